@@ -90,7 +90,7 @@ type Policy struct {
 	Restart RestartPolicy `json:"restart,omitempty"`
 
 	// MaxStarts limits the starts for any reason, on all agents. 1 means at most once. Each start then needs the control plane.
-	// A new spec does not restart a unit that has no start left. 0 means no limit.
+	// A unit that has no start left is not restarted for a new spec, and cannot be suspended or reassigned. 0 means no limit.
 	MaxStarts int32 `json:"maxStarts,omitempty"`
 
 	// GraceSeconds is how long the unit may take to stop: at most a day, or an hour if it is Exclusive. 0 means 10. The grace period of a

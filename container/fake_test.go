@@ -330,6 +330,23 @@ func TestSecretRestartsTheUnit(t *testing.T) {
 	})
 }
 
+func TestSecretDoesNotEndAUnitOnItsLastStart(t *testing.T) {
+	onFake(t, runtimetest.Config{}, func(t *testing.T, s *site, m *fakeMachine) {
+		s.start("")
+		s.setLogin(map[string]string{"PASSWORD": "correct horse"})
+		spec := s.script("sleep 100000")
+		spec.Needs.Secrets, spec.Needs.Policy.MaxStarts = []string{"login"}, 2
+		spec.Container.Secrets = []container.Secret{{Name: "login", Restarts: true}}
+		s.submit("j", spec)
+		s.await("j", agent.UnitStatus.Available)
+		for _, password := range []string{"battery staple", "third password"} {
+			s.setLogin(map[string]string{"PASSWORD": password})
+			m.fleet.Advance(30 * time.Second)
+			require.Equal(t, []any{true, int32(2)}, []any{s.status("j").Available(), s.status("j").Starts})
+		}
+	})
+}
+
 func TestInvalidSpecs(t *testing.T) {
 	onFake(t, runtimetest.Config{}, func(t *testing.T, s *site, _ *fakeMachine) {
 		s.start("")

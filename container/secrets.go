@@ -16,6 +16,7 @@ import (
 	"go.uber.org/zap"
 	runtimeapi "k8s.io/cri-api/pkg/apis/runtime/v1"
 
+	"github.com/keelson-dev/keelson/internal/cluster/unitstate"
 	"github.com/keelson-dev/keelson/internal/mask"
 	"github.com/keelson-dev/keelson/internal/rungroup"
 	"github.com/keelson-dev/keelson/kubelet/volume"
@@ -155,6 +156,9 @@ func (r *run) updateSecret(ctx context.Context, s *Secret) error {
 		return err
 	}
 	if s.Restarts && v.digest() != r.state.Digests[s.key()] {
+		if unitstate.Exhausted(&r.status) {
+			return fmt.Errorf("the Secret %s has changed, but the unit has no start left", s.Name)
+		}
 		r.restart("the Secret " + s.Name + " has changed")
 		return nil
 	}

@@ -87,7 +87,7 @@ type Secret struct {
 	// Keys selects keys, and maps each to the name of its file or variable. Nil means all, under their own names.
 	Keys map[string]string
 
-	// Restarts restarts the unit when those values change. All units that share the Secret then restart at once.
+	// Restarts restarts the unit when those values change, if it has a start left. All units that share the Secret then restart at once.
 	Restarts bool
 }
 

@@ -5,7 +5,7 @@ const (
 	// HeldCondition means that the request waits for an operator. Its message is the reason.
 	HeldCondition = "Held"
 
-	// EnrolledCondition means that the name is claimed. Its message is the instance for the certificate.
+	// EnrolledCondition means that the name is claimed. Its reason is the certificate's instance; release 2ca0ad0b uses the message.
 	EnrolledCondition = "Enrolled"
 
 	// ServingCondition has a serving certificate for the same key as its message, which saves the three writes of a second request.

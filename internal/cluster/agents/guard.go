@@ -63,7 +63,10 @@ func (d *declared) guard(ctx context.Context, r *admission.Request) (denial stri
 		return "", d.checkNeeds(ctx, r, unit, old)
 	}
 	if id, ok := agentapi.Parse(r.User.Name, r.User.Groups); ok && r.Subresource == "status" && id.Resource == d.resource {
-		return d.guardReport(ctx, id, unit, was, changes)
+		if denial, err = d.guardReport(ctx, id, unit, was, changes); denial != "" || err != nil || r.DryRun {
+			return denial, err
+		}
+		return d.guardGang(ctx, unit, old)
 	}
 	if changes.Beyond(unitstate.Client) != "" || !unitstate.Allows(unitstate.Client, unitstate.Of(was), unitstate.Of(now)) {
 		return "the control plane maintains the fields of agent.UnitStatus, so writes and conversions must keep them; " +
@@ -169,6 +172,16 @@ func (d *declared) guardRun(ctx context.Context, id agentapi.ID, unit kind.Insta
 	return "", fleet.HeldBack(apierrors.NewForbidden(d.Units.GroupResource(), unit.GetName(), errors.New(why)), why)
 }
 
+// guardGang evicts a member of a whole gang instead of letting it start alone. After a crash of its agent, that attempt is the only sign
+// that its run has ended.
+func (d *declared) guardGang(ctx context.Context, unit, old kind.Instance) (string, error) {
+	now := d.status(unit)
+	if now.Starts == d.status(old).Starts || !unitstate.RestartsAlone(now) || !d.gangMember(unit).needs.WholeGang {
+		return "", nil
+	}
+	return "the unit starts again only with its whole gang", d.view.Send(ctx, d.pools.Client, old, unitstate.RestartGang{})
+}
+
 // adoptsExclusive reports whether a new process of an agent takes over a run, and moves it to its own session. That is no start, so it is
 // also allowed for a unit that is about to stop.
 func adoptsExclusive(was, now *agent.UnitStatus) bool {
@@ -202,6 +215,8 @@ func (d *declared) checkNeeds(ctx context.Context, r *admission.Request, unit, o
 			err = errors.New("whether it keeps data cannot change: replace it")
 		case unitstate.Holds(s) && !unitstate.SamePorts(needs.Ports, before.Ports):
 			err = fmt.Errorf("its ports cannot change while it is bound to %s: suspend or replace it first", s.Agent)
+		case unitstate.OnLastStart(s) && mustLeave(&needs, s.Agent) && !needs.Canceled && !mustLeave(&before, s.Agent):
+			err = fmt.Errorf("it has no start left, so it would fail if it left %s: let it finish, or cancel or delete it", s.Agent)
 		case !d.Units.SameSpec(unit, old):
 			r.Warnings = append(r.Warnings, deferredChanges(s, &before, &needs)...)
 		}
@@ -215,9 +230,6 @@ func (d *declared) checkNeeds(ctx context.Context, r *admission.Request, unit, o
 
 // deferredChanges returns warnings about the parts of a changed spec that do not apply at once.
 func deferredChanges(s *agent.UnitStatus, before, now *agent.Needs) (warnings []string) {
-	if unitstate.Is(s, unitstate.Running) && unitstate.Exhausted(s) && mustLeave(now, s.Agent) && !now.Canceled {
-		return []string{"the unit has no start left, so it fails when it leaves " + s.Agent}
-	}
 	if !unitstate.Holds(s) || mustLeave(now, s.Agent) {
 		return nil
 	}
@@ -226,7 +238,7 @@ func deferredChanges(s *agent.UnitStatus, before, now *agent.Needs) (warnings []
 	}
 	if s.Phase == agent.Running && s.Policy.Restart != agent.Always {
 		warnings = append(warnings, "the unit keeps running with the spec that it was started with")
-	} else if s.Phase == agent.Running && unitstate.Exhausted(s) {
+	} else if unitstate.OnLastStart(s) {
 		warnings = append(warnings, "the unit has no start left, so it cannot restart with this spec: replace it")
 	}
 	return warnings

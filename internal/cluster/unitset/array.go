@@ -177,7 +177,7 @@ func (a *array) direct(m *member, reason string) {
 	switch {
 	case stops(a.was), a.stored.has(a.index(m)): // the latter is from a request that arrived long after its retry
 		want = agentapi.Canceled
-	case stops(reason):
+	case stops(reason), reason == agentapi.Suspended && unitstate.OnLastStart(m.status):
 		return
 	}
 	if m.unit.GetAnnotations()[agentapi.ArrayAnnotation] != want {

@@ -112,6 +112,17 @@ func (ev FailGang) apply(s *agent.UnitStatus, _ time.Time) {
 	}
 }
 
+// RestartGang is Evict for a member of a whole gang whose run was interrupted.
+type RestartGang struct{}
+
+func (RestartGang) applies(*agent.UnitStatus) bool { return true }
+
+func (RestartGang) apply(s *agent.UnitStatus, _ time.Time) { restartGang(s) }
+
+func restartGang(s *agent.UnitStatus) {
+	evict(s, ReasonGangRestarts, "the unit was interrupted, so its whole gang starts again")
+}
+
 // ReleaseGang lets a unit be placed again, now that the rest of its gang has stopped.
 type ReleaseGang struct{}
 

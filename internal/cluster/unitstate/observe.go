@@ -98,8 +98,8 @@ func stopIfDue(s *agent.UnitStatus, c *Observe) {
 		evict(s, "AgentGone", c.Why)
 	case c.Outdated != "":
 		evict(s, "AgentOutdated", c.Outdated)
-	case c.GangFence != 0 && restartsAlone(s):
-		evict(s, ReasonGangRestarts, "the unit was interrupted, so its whole gang starts again")
+	case c.GangFence != 0 && RestartsAlone(s):
+		restartGang(s)
 	case c.KeepsFailing && !Exhausted(s):
 		evict(s, "KeepsFailing", "the unit keeps failing on "+s.Agent+": "+s.Message)
 	}
@@ -165,7 +165,7 @@ func release(s *agent.UnitStatus, c *Observe, now time.Time) {
 	}
 }
 
-// restartsAlone reports whether a member's agent has started it again by itself, or is about to, as after a restart of that agent.
-func restartsAlone(s *agent.UnitStatus) bool {
+// RestartsAlone reports whether a member's agent has started it again by itself, or is about to, as after a restart of that agent.
+func RestartsAlone(s *agent.UnitStatus) bool {
 	return s.Phase == agent.Bound && s.StartedAt != nil || s.Starts > Extended(s).GangStarts+1
 }

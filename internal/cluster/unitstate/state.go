@@ -114,6 +114,9 @@ func Exhausted(s *agent.UnitStatus) bool {
 	return agentapi.StartsExhausted(s.Policy.MaxStarts, s.Starts, Extended(s).Sleeps)
 }
 
+// OnLastStart reports whether a unit runs, and would fail if it were interrupted.
+func OnLastStart(s *agent.UnitStatus) bool { return Is(s, Running) && Exhausted(s) }
+
 // MayRun reports whether a run has begun whose end is not known.
 func MayRun(s *agent.UnitStatus) bool { return s.Phase == agent.Running || s.Phase == agent.Stopping }
 

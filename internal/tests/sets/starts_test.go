@@ -30,7 +30,51 @@ func TestChangeDoesNotEndAUnitOnItsLastStart(t *testing.T) {
 		last := f.servers()[0]
 		require.EqualValues(t, 2, last.Status.Starts)
 		require.Contains(t, fmt.Sprint(change("3")), "no start left")
+		changeNeeds := func(needs string) error {
+			patch := fmt.Appendf(nil, `{"spec":{"needs":{%s}}}`, needs)
+			_, err := client.For(f.Client(), servers).Patch(t.Context(), "default", "service", types.MergePatchType, patch)
+			f.Advance(5 * time.Second)
+			return err
+		}
+		require.ErrorContains(t, changeNeeds(`"Suspended":true`), "no start left")
+		require.ErrorContains(t, changeNeeds(`"Agent":"b"`), "no start left")
+		require.NoError(t, changeNeeds(`"Agent":"a"`))
 		f.undisturbed(last)
+		require.NoError(t, changeNeeds(`"Canceled":true`))
+		require.Equal(t, agent.Canceled, f.servers()[0].Status.Phase)
+	})
+}
+
+func TestSuspendedArrayLetsLastStartsFinish(t *testing.T) {
+	inFarm(t, func(t *testing.T, f *farm) {
+		b := newBatch(f)
+		b.addWorker("a", 2)
+		b.start(4, 2, func(s *setSpec) { s.Template.Spec.Needs.Policy.MaxStarts = 1 })
+		b.Advance(time.Second)
+		b.change(func(s *setSpec) { s.Suspended = true })
+		b.Advance(5 * time.Second)
+		require.Equal(t, []string{"Reconciling"}, trueConditions(b.set()))
+		b.Advance(20 * time.Second)
+		b.requireRuns(1, 1)
+		b.change(func(s *setSpec) { s.Suspended = false })
+		b.await("Complete")
+		b.requireRuns(1, 1, 1, 1)
+	})
+}
+
+func TestCrashedAgentStartsNoMemberOfAWholeGang(t *testing.T) {
+	inFarm(t, func(t *testing.T, f *farm) {
+		a := f.addHost("a", 1)
+		f.addHost("b", 1)
+		for _, name := range []string{"x", "y"} {
+			f.queueAlone(name, agent.Needs{Gang: "g", GangSize: 2, WholeGang: true, Policy: agent.Policy{MaxStarts: 2}})
+		}
+		f.Advance(5 * time.Second)
+		a.Crash()
+		a.Restart()
+		f.Advance(time.Minute)
+		outcome := func(s *server) string { return fmt.Sprint(s.Status.Phase, " ", s.Status.Starts) }
+		require.Equal(t, map[string]int{"Running 2": 2}, f.tally(outcome))
 	})
 }
 
