@@ -1,0 +1,31 @@
+// Command traffic measures what the users of a set see during planned changes and faults of the control plane:
+//
+//	go -C bench run ./traffic
+//	go -C bench run ./traffic -only rollout,freeze -logs
+//
+// It requires Linux, root, ip and nft, and takes about seven minutes. Progress and failures go to standard error, and a table to standard
+// output. The command fails if a request has failed, or a stream to a unit that kept running was cut.
+//
+// Three members, each with a gateway, and three agents are processes with the default settings. Each agent is behind its own NAT router.
+// All are in new network namespaces, so the machine's network does not change. The set has six units, which call http.Serve and do nothing
+// to finish their requests when they stop.
+//
+// Each gateway gets -rate requests a second, whether or not earlier ones have finished. They alternate between GET and POST, and take the
+// unit 0.3 s, or 2 s for every seventh. The unit closes its connection after every fifth, so gateways keep dialing. Users never repeat a
+// request. Each gateway also carries three upgraded connections, which echo a byte each second, and are opened again when cut.
+// A delay is the time of a request beyond the unit's work, or that of an echo.
+//
+// Users leave a member before it stops or freezes, as if a load balancer knew in advance, and return when it is ready. So the figures are
+// for those whose own gateway is healthy. They include the recovery. The scenarios run in this order, on one cluster:
+//
+//   - rest: nothing happens, which shows the delay of the first connections.
+//   - rollout: the template changes.
+//   - scale-down: the set shrinks to three units, and grows again.
+//   - restart: each member in turn stops once CheckStop allows it, and starts again.
+//   - freeze: each member in turn gets SIGSTOP, for the time of -outage.
+//   - quorum-kill: both followers are killed, and start again after that time.
+//   - quorum-freeze: the leader and a follower get SIGSTOP for that time.
+//   - drain: an agent with units is drained.
+//
+// To measure the release 2ca0ad0b, copy this directory into a checkout of it.
+package main
