@@ -32,6 +32,16 @@
 // 1,000 sets of two units. Another control plane gets sets of 200 and 2,000 units. In each, 200 units are made busy, canceled and deleted,
 // at 50 a second. The last two figures include the unit's replacement.
 //
+// # Busy agents
+//
+// With -traffic 3s, each member has a gateway, and each agent's unit is a Stay unit that gets a request through every member at that
+// interval. Above 4 s, the gateways dial for each request. These steps follow the rest, each for the time of -hold:
+//
+//   - warm-up: the requests begin, and the tunnels open.
+//   - traffic: the requests continue.
+//   - no quorum: two of three members are frozen. Only the third gets requests, and is measured.
+//   - recovery: the two continue, and the third still gets the requests.
+//
 // # Simulated agents
 //
 // A real agent takes more memory and CPU in its load generator than in the control plane, so only -real of a fleet are real. The others

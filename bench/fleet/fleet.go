@@ -30,7 +30,7 @@ type fleet struct {
 
 func measureFleet(ctx context.Context, p *plan, size int, t *table) error {
 	f := &fleet{meter: meter{plan: p, size: size, table: t}, simulated: max(0, size-p.real)}
-	return f.run(ctx, f.simulate, f.join, f.place, f.rest, f.runJobs, f.killLeader, f.verify)
+	return f.run(ctx, f.simulate, f.join, f.place, f.rest, f.serveTraffic, f.runJobs, f.killLeader, f.verify)
 }
 
 // run starts the processes, takes the steps, and removes everything again.
@@ -58,9 +58,12 @@ func (f *fleet) run(ctx context.Context, steps ...func(context.Context) error) e
 }
 
 func (f *fleet) startMembers(ctx context.Context, dir string) (err error) {
-	cfg := MemberConfig{Dir: filepath.Join(dir, "member-1"), API: freePort, Agents: f.size, Timeout: f.timeout}
+	cfg := MemberConfig{Dir: filepath.Join(dir, "member-1"), API: freePort, Connections: f.size, Timeout: f.timeout}
+	if f.traffic > 0 {
+		cfg.Connections *= 4 // so that every member invites its own tunnels
+	}
 	transport := "TCP"
-	if f.shared || f.size+spareConnections+spareFiles > hostnet.MaxFiles() {
+	if f.shared || cfg.Connections+spareConnections+spareFiles > hostnet.MaxFiles() {
 		cfg.Trunks, transport = freePort, "own TLS over shared sockets"
 	}
 	f.report("members", "%d", f.members)
@@ -101,6 +104,9 @@ func (f *fleet) startMember(ctx context.Context, cfg MemberConfig) error {
 
 func (f *fleet) startGenerators(ctx context.Context, dir string) error {
 	files := (f.size - f.simulated) * filesPerAgent
+	if f.traffic > 0 {
+		files += f.size * (1 + 3*f.members) // the unit's listener, and for each member a tunnel and both ends of a connection
+	}
 	if f.configs[0].Trunks == "" {
 		files += f.simulated
 	}

@@ -30,6 +30,7 @@ type Generator struct {
 	trunks    map[string]*trunkDialer // by the address of the API
 	roots     *x509.CertPool
 	connected atomic.Int64
+	open      atomic.Int64 // connections
 	retried   atomic.Int64 // joins
 }
 
@@ -89,7 +90,7 @@ func (g *Generator) join(number int) error {
 	a, err := agent.Join(context.Background(), agent.Config{
 		Servers: servers, CAHash: g.cfg.Credentials.CAHash, Token: g.cfg.Credentials.AgentToken,
 		DataDir: filepath.Join(g.cfg.Dir, m.Name), Kind: machines.Kind(), Object: m, Dial: (&agentDialer{generator: g, number: number}).dial,
-		Runners: []agent.AnyRunner{agent.Runner[*job]{Kind: jobs, Run: runJob}},
+		Runners: []agent.AnyRunner{agent.Runner[*job]{Kind: jobs, Run: runJob}}, PortRange: portRange(number),
 	})
 	if err == nil {
 		background(m.Name, a.Run)
@@ -122,6 +123,9 @@ func (g *Generator) Simulate(issued Issued, _ *none) error {
 }
 
 func runJob(ctx context.Context, t *agent.Task[*job]) error {
+	if t.Unit.Spec.Serves {
+		return serveJob(t)
+	}
 	if t.Unit.Spec.Resident {
 		<-ctx.Done()
 	}
@@ -131,6 +135,12 @@ func runJob(ctx context.Context, t *agent.Task[*job]) error {
 // Connected counts the agents that have a connection.
 func (g *Generator) Connected(_ none, n *int) error { //nolint:unparam // net/rpc requires the error
 	*n = int(g.connected.Load())
+	return nil
+}
+
+// Extra counts the agents' connections beyond the first of each.
+func (g *Generator) Extra(_ none, n *int) error { //nolint:unparam // net/rpc requires the error
+	*n = int(g.open.Load() - g.connected.Load())
 	return nil
 }
 
@@ -176,6 +186,7 @@ func (c *countedConn) Read(p []byte) (int, error) {
 	defer c.mu.Unlock()
 	if n > 0 && !c.counted && !c.closed {
 		c.counted = true
+		c.dialer.generator.open.Add(1)
 		if c.dialer.open.Add(1) == 1 {
 			c.dialer.generator.connected.Add(1)
 		}
@@ -185,8 +196,11 @@ func (c *countedConn) Read(p []byte) (int, error) {
 
 func (c *countedConn) Close() error {
 	c.mu.Lock()
-	if c.counted && !c.closed && c.dialer.open.Add(-1) == 0 {
-		c.dialer.generator.connected.Add(-1)
+	if c.counted && !c.closed {
+		c.dialer.generator.open.Add(-1)
+		if c.dialer.open.Add(-1) == 0 {
+			c.dialer.generator.connected.Add(-1)
+		}
 	}
 	c.closed = true
 	c.mu.Unlock()

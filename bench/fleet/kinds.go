@@ -23,6 +23,7 @@ type machineStatus struct {
 type jobSpec struct {
 	Resident bool `json:"resident,omitempty"` // it keeps running, and an agent has capacity for one
 	Replica  bool `json:"replica,omitempty"`  // it belongs to a set, and needs none of that capacity
+	Serves   bool `json:"serves,omitempty"`   // it is resident, and has a port
 	Busy     bool `json:"busy,omitempty"`
 	Canceled bool `json:"canceled,omitempty"`
 }
@@ -56,6 +57,11 @@ func offer(m *machine) agent.Offer {
 func needs(j *job) agent.Needs {
 	if j.Spec.Replica {
 		return agent.Needs{Resources: agent.Resources{"cpu": 1}, Busy: j.Spec.Busy, Canceled: j.Spec.Canceled}
+	}
+	if j.Spec.Serves { // without a quorum, a Move unit would be served for only one timeout
+		return agent.Needs{
+			Resources: agent.Resources{"cpu": 1, "slot": 1}, Ports: []agent.Port{{Name: "http"}}, Policy: agent.Policy{OnLost: agent.Stay},
+		}
 	}
 	if j.Spec.Resident {
 		return agent.Needs{Resources: agent.Resources{"cpu": 1, "slot": 1}}

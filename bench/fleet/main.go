@@ -26,7 +26,7 @@ func main() {
 type plan struct {
 	sizes                                      []int
 	real, members, jobs, sets, objects, rounds int
-	hold, timeout, patience                    time.Duration
+	hold, timeout, patience, traffic           time.Duration
 	restart, shared                            bool
 	dir, agentDir, profiles                    string
 	progress                                   *log.Logger
@@ -85,6 +85,7 @@ func parse(args []string, progress io.Writer) (*plan, error) {
 	flags.DurationVar(&p.hold, "hold", 2*time.Minute, "how long each fleet is held at rest; Go collects garbage at least every 2m")
 	flags.DurationVar(&p.timeout, "timeout", 40*time.Second, "how long an agent may be silent, which is four heartbeats")
 	flags.DurationVar(&p.patience, "patience", 5*time.Minute, "how long a step may make no progress")
+	flags.DurationVar(&p.traffic, "traffic", 0, "request each agent's unit through every member at this interval; 0 skips the step")
 	flags.BoolVar(&p.restart, "restart", true, "kill the leader and measure the reconnection")
 	flags.BoolVar(&p.shared, "shared", false, "use shared sockets even if the limit on open files allows TCP")
 	flags.StringVar(&p.dir, "dir", os.TempDir(), "directory for the control plane's data, on the disk to measure")
@@ -98,6 +99,9 @@ func parse(args []string, progress io.Writer) (*plan, error) {
 		if err != nil || size < 1 {
 			return nil, fmt.Errorf("fleet: -agents %s: want positive numbers", *sizes)
 		}
+		if limit := min(p.real, maxBusyAgents); p.traffic > 0 && size > limit {
+			return nil, fmt.Errorf("fleet: -traffic with %d agents: want at most %d, all of them real", size, limit)
+		}
 		p.sizes = append(p.sizes, size)
 	}
 	switch {
@@ -109,6 +113,8 @@ func parse(args []string, progress io.Writer) (*plan, error) {
 		return nil, fmt.Errorf("fleet: -sets %d: want 0, or at least 5", p.sets)
 	case p.hold <= 0 || p.timeout <= 0 || p.patience <= 0:
 		return nil, errors.New("fleet: -hold, -timeout and -patience: want positive durations")
+	case p.traffic < 0 || p.traffic > p.hold:
+		return nil, fmt.Errorf("fleet: -traffic %s: want an interval up to -hold, or 0", p.traffic)
 	}
 	return p, nil
 }

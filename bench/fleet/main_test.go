@@ -20,6 +20,8 @@ func TestTinyRun(t *testing.T) {
 	for flags, rows := range map[string][]string{
 		"-shared -timeout 6s -objects 0":                {"over shared sockets", "all reconnected after a restart"},
 		"-members 3 -restart=false -objects 10 -sets 5": {"beside 5 sets", "in a set of 10", "| TCP |", "| JSON of an object | 2.0 kB |"},
+
+		"-members 3 -restart=false -objects 0 -real 4 -traffic 50ms": {"traffic: failed requests | 0 of", "no quorum: failed requests | 0 of"},
 	} {
 		t.Run(flags, func(t *testing.T) {
 			t.Parallel()
@@ -39,7 +41,10 @@ func TestTinyRun(t *testing.T) {
 }
 
 func TestInvalidFlags(t *testing.T) {
-	for _, args := range [][]string{{"-agents", "1,x"}, {"-agents", "0"}, {"-members", "2"}, {"-hold", "0"}, {"-sets", "1"}} {
+	for _, args := range [][]string{
+		{"-agents", "1,x"}, {"-agents", "0"}, {"-members", "2"}, {"-hold", "0"}, {"-sets", "1"},
+		{"-traffic", "-1s"}, {"-traffic", "1s", "-real", "1"},
+	} {
 		require.ErrorContains(t, command(t.Context(), args, io.Discard, io.Discard), args[0])
 	}
 }

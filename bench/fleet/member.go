@@ -29,12 +29,12 @@ type Member struct {
 
 // MemberConfig describes a Member.
 type MemberConfig struct {
-	Dir     string
-	API     string // the address to listen on
-	Trunks  string // the address for shared sockets; empty means none
-	Agents  int
-	Timeout time.Duration
-	Join    controlplane.JoinConfig
+	Dir         string
+	API         string // the address to listen on
+	Trunks      string // the address for shared sockets; empty means none
+	Connections int    // those of agents
+	Timeout     time.Duration
+	Join        controlplane.JoinConfig
 }
 
 // Open starts the control plane and waits until it is ready. It returns the configuration with the ports filled in, for a restart.
@@ -46,7 +46,7 @@ func (m *Member) Open(cfg MemberConfig, actual *MemberConfig) error {
 	plane := controlplane.Config{
 		DataDir: cfg.Dir, Listen: cfg.API, Join: cfg.Join, Logger: logger,
 		Authorizers:    []authz.Authorizer{authz.Func(m.noteWatcher)},
-		MaxConnections: cfg.Agents + spareConnections,
+		MaxConnections: cfg.Connections + spareConnections,
 		Kinds:          []*kind.Kind{machines.Kind(), jobs.Kind(), jobSets.Kind()},
 		Agents:         []controlplane.Agents{pool(cfg.Timeout)},
 	}

@@ -74,7 +74,7 @@ func (f *fleet) readyBeyond(ctx context.Context, earlier int) func() (int, error
 
 func (f *fleet) place(ctx context.Context) error {
 	c, err := f.step(ctx, "place", func() error {
-		return f.submit(ctx, "resident", f.size, jobSpec{Resident: true}, func(s Status) int { return s.Running })
+		return f.submit(ctx, "resident", f.size, jobSpec{Resident: true, Serves: f.traffic > 0}, func(s Status) int { return s.Running })
 	})
 	if err != nil {
 		return err
