@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -66,7 +67,7 @@ func (s *site) observe(ctx context.Context, sc scenario) (_ result, err error) {
 		err = sc.run(t, ctx)
 	}
 	t.leave(s.members)
-	return t.tally.snapshot().excusing(t.stopped), err
+	return t.tally.snapshot().excusing(t.stopped), cmp.Or(err, ctx.Err())
 }
 
 func (t *trial) arrive(ctx context.Context, members []*process) {
