@@ -53,6 +53,7 @@ var mixedCases = []struct {
 	{"ports", "2ca0ad0b", portsAreNeverIgnored},
 	{"private_ports", unreleased, privatePortsAreNeverPublished},
 	{"sleep", "2ca0ad0b", sleepIsNeverIgnored},
+	{"gateway", "2ca0ad0b", gatewaysReachSets},
 	{"drain_period", unreleased, drainPeriodIsNeverIgnored},
 	{"arrays", "2ca0ad0b", arraysAreNeverIgnored},
 	{"ordered", "2ca0ad0b", orderedSetsAreNeverIgnored},

@@ -44,6 +44,7 @@ func main() {
 	}
 	commands := cli.New(cli.App{Name: "app", Config: &server, Agent: &machine})
 	commands.Root.AddCommand(rewriteCommand())
+	addRequestCommand(commands)
 	cli.Main(commands.Root)
 }
 
@@ -75,6 +76,8 @@ func run(ctx context.Context, t *agent.Task[*api.Task]) error {
 		return nil
 	case api.Fail:
 		return errors.New("failed as specified")
+	case api.Serve:
+		return serve(t)
 	}
 	<-ctx.Done()
 	return nil
