@@ -5,6 +5,7 @@ import (
 	"errors"
 	"reflect"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"go.uber.org/zap"
@@ -32,6 +33,13 @@ const (
 	listTimeout      = 15 * time.Second // which lets a client pass two silent members
 	deniedWatchPause = time.Minute
 
+	// failedWatchPause is how long no set is watched after a watch could not be opened. Without a quorum, each attempt makes the client
+	// connect to every member, and leave its connections to units behind.
+	failedWatchPause = 10 * time.Second
+
+	// watchLife limits how long a gateway serves a set after its user has lost the permission, which ends no watch or connection.
+	watchLife = time.Minute
+
 	// viewLife is how long a view outlasts its last request. One without units gets only staleAfter, since clients can invent names.
 	viewLife = time.Minute
 
@@ -48,6 +56,8 @@ type views struct {
 
 	watches chan struct{} // has a value for each
 	bySet   syncmap.Map   // *view by types.NamespacedName
+
+	failedAt atomic.Pointer[time.Time] // see failedWatchPause; nil for never
 }
 
 // view is what the gateway last knew of a set. Only requests start the goroutine that feeds it, which exits at its first failure. So a
@@ -167,6 +177,9 @@ func (v *view) feed() {
 	if !occupied || time.Since(v.deniedAt) < deniedWatchPause {
 		return
 	}
+	if failed := v.source.failedAt.Load(); failed != nil && time.Since(*failed) < failedWatchPause {
+		return
+	}
 	select {
 	case v.source.watches <- struct{}{}:
 		defer func() { <-v.source.watches }()
@@ -215,7 +228,7 @@ func (v *view) list() (revision int64, occupied bool) {
 	return page.Revision, occupied
 }
 
-// watch returns nil when the last unit has gone, so that the next listing finds out why.
+// watch returns nil when the last unit has gone, so that the next listing finds out why, and after watchLife.
 func (v *view) watch(revision int64) error {
 	ctx, cancel := context.WithCancel(v.ctx)
 	defer cancel()
@@ -223,12 +236,19 @@ func (v *view) watch(revision int64) error {
 	watcher, err := v.source.client.Watch(ctx, v.request(client.Watch, client.FormatRevision(revision)))
 	opening.Stop()
 	if err != nil {
+		if !isDenied(err) && v.ctx.Err() == nil {
+			v.source.failedAt.Store(new(time.Now()))
+		}
 		return err
 	}
+	defer time.AfterFunc(watchLife, cancel).Stop() // a client would take a deadline for a silent member
 	defer func() { _ = watcher.Close() }()
 	v.update(func() { v.watching = true })
 	for occupied := true; occupied; {
 		event, err := watcher.Next(ctx)
+		if ctx.Err() != nil {
+			break
+		}
 		if err != nil {
 			return err
 		}

@@ -24,6 +24,7 @@ import (
 type observedClient struct {
 	client.Client
 	mayNotWatch bool
+	noQuorum    bool // watches fail
 	oldMember   bool // it does not pass on that a dial is a set's
 
 	failure           atomic.Pointer[apierrors.StatusError]
@@ -45,6 +46,9 @@ func (c *observedClient) Watch(ctx context.Context, r *client.Request) (client.W
 	c.requests.Add(1)
 	if c.mayNotWatch {
 		return nil, apierrors.NewForbidden(r.Kind.GroupResource(), "", errors.New("it may not watch"))
+	}
+	if c.noQuorum {
+		return nil, apierrors.NewServiceUnavailable("alone")
 	}
 	c.watches.Add(1)
 	context.AfterFunc(ctx, func() { c.watches.Add(-1) })
@@ -125,5 +129,36 @@ func TestWaitingRequestsShareTheirDials(t *testing.T) {
 		require.EqualValues(t, 10, c.requests.Load())
 		c.failure.Store(nil)
 		requireAll(t, 20, results, "200 web")
+	})
+}
+
+func TestAWatchThatCannotOpenIsRarelyRepeated(t *testing.T) {
+	inService(t, func(t *testing.T, s *service) {
+		s.startSet(1, serving(0))
+		c := &observedClient{Client: s.self.Client(), noQuorum: true}
+		f := s.frontWith(c, s.route, gateway.Config{})
+		require.Contains(t, f.get("pool"), "200")
+		s.Advance(time.Second)
+		c.requests.Store(0)
+		for range 20 {
+			require.Contains(t, f.get("pool"), "200")
+			s.Advance(time.Second)
+		}
+		require.EqualValues(t, 22, c.requests.Load(), "20 listings and 2 watches")
+	})
+}
+
+func TestABusyGatewayNoticesThatItHasLostItsPermissions(t *testing.T) {
+	inService(t, func(t *testing.T, s *service) {
+		s.startSet(1, serving(0))
+		c := &observedClient{Client: s.self.Client()}
+		f := s.frontWith(c, s.route, gateway.Config{})
+		require.Contains(t, f.get("pool"), "200")
+		c.failure.Store(apierrors.NewForbidden(apps.Kind().GroupResource(), "", errors.New("its role is gone")))
+		for range 33 {
+			f.get("pool") // keeps the connection
+			s.Advance(2 * time.Second)
+		}
+		require.Equal(t, "500 the gateway is misconfigured: see its log", f.get("pool"))
 	})
 }
