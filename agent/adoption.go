@@ -95,11 +95,13 @@ func (a *attempt) updateRecord(change func(*runRecord)) {
 }
 
 // detached reports whether the attempt is over for this process, but not for the unit.
-func (a *attempt) detached() bool {
-	if a.runner.backend == nil || a.ctx.Err() == nil {
+func (a *attempt) detached() bool { return a.ctx.Err() != nil && a.outlasts(context.Cause(a.ctx)) }
+
+// outlasts reports whether a stop with a cause leaves the run's container running.
+func (a *attempt) outlasts(cause error) bool {
+	if a.runner.backend == nil {
 		return false
 	}
-	cause := context.Cause(a.ctx)
 	restarts := errors.Is(cause, errAgentStopped) && !errors.Is(cause, ErrRevoked) && !errors.Is(cause, ErrCloned)
 	return restarts && a.record.Load() != nil || agentapi.Crashed(a.ctx) != nil
 }

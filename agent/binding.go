@@ -181,13 +181,23 @@ func (b *binding) reportNotReady(ctx context.Context) {
 // reportReason writes the reason of a unit that is being prepared. The next start or stop replaces it.
 func (b *binding) reportReason(ctx context.Context, reason, message string) {
 	_, _ = b.write(ctx, b.link.disconnected, func(unit kind.Instance, s *UnitStatus) error {
-		s.Reason, s.Message = reason, message
+		if !showsDrain(s) || b.running.Load() == nil {
+			s.Reason, s.Message = reason, message
+		}
 		s.Ready = s.Ready && b.running.Load() != nil
 		if s.Keelson != nil {
 			s.Keelson.Prepared = false
 		}
 		return stopRequest(unit, s)
 	})
+}
+
+// ownReason returns the reason in a status if only the agent can have written it, and otherwise "". A request to stop may have any.
+func ownReason(s *UnitStatus) string {
+	if s.Phase != Bound && s.Phase != Running {
+		return ""
+	}
+	return s.Reason
 }
 
 // owns reports whether this worker may change the status of a version of its unit.

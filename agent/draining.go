@@ -8,6 +8,10 @@ import (
 	"sync"
 	"sync/atomic"
 	"time"
+
+	"github.com/keelson-dev/keelson/apiserver/kind"
+	"github.com/keelson-dev/keelson/internal/agentapi"
+	"github.com/keelson-dev/keelson/internal/rungroup"
 )
 
 // planned is the cause of a stop that the control plane has planned.
@@ -51,6 +55,9 @@ func (d drainer) drain(a *attempt) error {
 		unit, changed := a.newestUnit()
 		s := d.status(unit)
 		cause := cmp.Or(stopRequest(unit, s), context.Cause(d.wanted), context.Cause(a.wanted))
+		if first := context.Cause(d.wanted); isPlanned(cause) && errors.Is(first, errAgentLeft) { // its set deletes it for that reason
+			cause = first
+		}
 		left := drainPeriod(s) - time.Since(began)
 		switch {
 		case d.unbound.isSet():
@@ -73,6 +80,43 @@ func (d drainer) drain(a *attempt) error {
 		}
 	}
 }
+
+// report is the watcher that shows a drain in the status, unless the control plane has asked for the stop. A unit that outlives the agent
+// stays ready, since its published addresses keep working.
+func (d drainer) report(a *attempt) {
+	if !await(a.ctx, a.reported) { // or that report would undo this one
+		return
+	}
+	d.retractEarlier(a)
+	if !rungroup.Sleep(a.ctx, slowStop) || a.outlasts(context.Cause(a.wanted)) || stopRequest(d.unit(), d.status(d.unit())) != nil {
+		return
+	}
+	_, _ = d.write(a.ctx, always, func(unit kind.Instance, s *UnitStatus) error { // the outcome or the next start replaces it
+		if s.Phase == Running {
+			s.Ready, s.Reason, s.Message = false, string(agentapi.DrainingCause), "the unit finishes its connections before it stops"
+		}
+		return stopRequest(unit, s)
+	})
+}
+
+// retractEarlier undoes the report of an earlier process, or one that a restore has brought back, for as long as the attempt is wanted.
+func (d drainer) retractEarlier(a *attempt) {
+	for a.wanted.Err() == nil {
+		unit, changed := a.newestUnit()
+		if showsDrain(d.status(unit)) {
+			_, _ = d.write(a.wanted, always, func(_ kind.Instance, s *UnitStatus) error { // it fails only if the attempt is to stop
+				if showsDrain(s) {
+					s.Ready, s.Reason, s.Message = a.ready.Load(), "", ""
+				}
+				return nil
+			})
+		}
+		await(a.wanted, changed)
+	}
+}
+
+// showsDrain reports whether a status has the report of a drain. The unit is then not ready, whatever it or its probes report.
+func showsDrain(s *UnitStatus) bool { return ownReason(s) == string(agentapi.DrainingCause) }
 
 // connections counts the dialed connections of an attempt that delay a planned stop. A dial is added before it checks that the attempt is
 // wanted, and the drainer counts after that has changed. So each dial is either awaited or refused.

@@ -101,7 +101,7 @@ func (f follower) restoreReadiness(a *attempt, shown bool) error {
 	}
 	_, err := f.write(a.ctx, always, func(_ kind.Instance, s *UnitStatus) error {
 		if contested := f.startedByOther(s) && s.Starts >= f.status(a.unit).Starts; s.Phase == Running && !contested {
-			s.Ready = a.ready.Load()
+			s.Ready = a.ready.Load() && !showsDrain(s)
 		}
 		return nil
 	})

@@ -35,9 +35,7 @@ func noteUnreportedStop(s *UnitStatus, o *outcome) {
 	switch {
 	case o == nil && s.Phase == Running:
 		o = &outcome{Reason: "AgentRestarted", Message: "the agent exited without reporting how the run ended"}
-	case o == nil, s.Phase != Running && s.Reason == o.Reason && s.Message == o.Message:
-		return
-	case s.Phase != Running && s.LastStop() != nil && s.LastStop().Start == s.Starts: // Runner.Prepare has replaced the reason since
+	case o == nil, s.Phase != Running && s.LastStop() != nil && s.LastStop().Start == s.Starts:
 		return
 	}
 	if o.Usage != nil {

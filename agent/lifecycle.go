@@ -68,6 +68,7 @@ func (w *worker) watchers(a *attempt, probes prober) []watcher {
 		{probed, probes.reportReadiness},
 		{a.hasPorts(), w.sleeper.watch},
 		{a.hasPorts(), drainer{w.binding}.watch},
+		{a.hasPorts(), drainer{w.binding}.report},
 		{a.hasPorts(), checkAddresses},
 		{w.runner.prepare != nil, w.preparation.watch},
 	}

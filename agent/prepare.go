@@ -116,7 +116,7 @@ func (p *preparation) prepareLatest(s *start) error {
 
 // announceRetry replaces the reason PrepareFailed, since the control plane cannot tell a repeated failure from the previous one otherwise.
 func (p *preparation) announceRetry(unit kind.Instance) {
-	if p.status(unit).Reason == agentapi.PrepareFailed {
+	if ownReason(p.status(unit)) == agentapi.PrepareFailed {
 		ctx, cancel := context.WithTimeout(p.wanted, minPatience)
 		defer cancel()
 		p.reportReason(ctx, agentapi.Preparing, preparingMessage)

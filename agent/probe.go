@@ -193,7 +193,7 @@ func (a *attempt) setReady(ready bool) {
 func (r prober) reportReadiness(a *attempt) {
 	for await(a.ctx, a.changed) && await(a.ctx, a.reported) { // the report of the start would undo this one
 		_, _ = r.write(a.ctx, always, func(_ kind.Instance, s *UnitStatus) error { // it fails only if the attempt is to stop
-			s.Ready = s.Phase == Running && a.ready.Load()
+			s.Ready = s.Phase == Running && a.ready.Load() && !showsDrain(s)
 			return nil
 		})
 	}

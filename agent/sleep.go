@@ -109,7 +109,7 @@ func (s *sleeper) watch(a *attempt) {
 	}
 }
 
-// afterBackOff stops a unit that was woken and keeps exiting, once it is idle. A dial that still waits wakes it again, which resets its
+// afterBackOff stops a unit that was woken and keeps failing, once it is idle. A dial that still waits wakes it again, which resets its
 // back-off, so that takes at least the longest one. A unit that has never slept stays awake, since sleep would make it pass for working.
 func (s *sleeper) afterBackOff() {
 	status := s.status(s.unit())
@@ -117,7 +117,7 @@ func (s *sleeper) afterBackOff() {
 	if limit == 0 || status.Keelson.Sleeps == 0 || s.idle.idleFor() < max(limit, maxRestartDelay) {
 		return
 	}
-	restarting := func(now UnitStatus) bool { return now.Phase == Bound && now.StartedAt != nil }
+	restarting := func(now UnitStatus) bool { return now.Phase == Bound }
 	if s.mayStop(s.wanted, limit, restarting) && s.idle.closeIfIdleFor(limit) {
 		s.fallAsleep(limit)
 	}

@@ -71,6 +71,7 @@ func (t *Task[U]) UpdateStatus(ctx context.Context, change func(U)) error {
 			a.noteReady(s.Ready)
 			a.ready.Store(s.Ready)
 		}
+		s.Ready = s.Ready && !showsDrain(s)
 		return nil
 	})
 	if err != nil {

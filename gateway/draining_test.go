@@ -8,6 +8,7 @@ import (
 	"net/http"
 	"net/url"
 	"strings"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -261,5 +262,55 @@ func TestAUnitThatCrashesOnWakingSleepsAgain(t *testing.T) {
 		require.True(t, s.status("web").Asleep())
 		require.Equal(t, "broken", s.status("web").LastStop().Message)
 		require.Contains(t, f.get("web"), "200 web")
+	})
+}
+
+func TestAUnitThatCannotBePreparedOnWakingSleepsAgain(t *testing.T) {
+	inService(t, func(t *testing.T, s *service) {
+		var broken atomic.Bool
+		s.prepare = func(context.Context, *agent.Task[*app]) error {
+			if broken.Load() {
+				return errors.New("broken")
+			}
+			return nil
+		}
+		s.addMachine("b")
+		spec := serving(time.Second)
+		spec.Needs.Agent, spec.Needs.Policy.Restart = "b", agent.Always
+		s.start("web", spec)
+		s.Advance(5 * time.Second)
+		broken.Store(true)
+		f := s.front(gateway.Config{})
+		require.Contains(t, f.get("web"), "503")
+		s.Advance(time.Minute)
+		require.True(t, s.status("web").Asleep())
+		require.EqualValues(t, 1, s.status("web").Keelson.Sleeps, "it gets back no start that it has not used")
+		require.Equal(t, "broken", s.status("web").LastStop().Message)
+		broken.Store(false)
+		require.Contains(t, f.get("web"), "200 web")
+	})
+}
+
+func TestAUnitThatItsAgentDrainsIsNotReady(t *testing.T) {
+	inService(t, func(t *testing.T, s *service) {
+		spec := serving(0)
+		spec.Needs.DrainPeriod, spec.Needs.Policy.Restart = time.Minute, agent.Always
+		s.start("web", spec)
+		s.addMachine("b")
+		for _, stop := range []func(){
+			func() { s.edit("web", func(n *agent.Needs) { n.DeletionCost++ }) },
+			func() { go func() { _ = s.machine.Agent().Leave(t.Context()) }() },
+		} {
+			conn, starts := s.holdOpen("web"), s.status("web").Starts
+			stop()
+			s.Advance(10 * time.Second)
+			require.False(t, s.status("web").Ready)
+			require.Equal(t, "UnitDraining", s.status("web").Reason)
+			require.Equal(t, starts, s.status("web").Starts)
+			conn.Reset()
+			s.Advance(5 * time.Second)
+			require.True(t, s.status("web").Available())
+			require.Empty(t, s.status("web").Reason)
+		}
 	})
 }

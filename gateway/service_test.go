@@ -34,7 +34,8 @@ type (
 		Needs    agent.Needs   `json:"needs"`
 		StartsIn time.Duration `json:"startsIn,omitempty"`
 		StopsIn  time.Duration `json:"stopsIn,omitempty"`
-		Deaf     bool          `json:"deaf,omitempty"` // it never listens
+		Deaf     bool          `json:"deaf,omitempty"`    // it never listens
+		Unready  bool          `json:"unready,omitempty"` // it listens, but is never ready
 	}
 	app = kind.Object[appSpec, agent.UnitStatus]
 )
@@ -61,6 +62,7 @@ type service struct {
 
 	serve       func(context.Context, net.Listener) // replaces the HTTP server
 	beforeStart func(context.Context, *app) error
+	prepare     func(context.Context, *agent.Task[*app]) error // of the machines that are added later
 
 	wakes, connections atomic.Int32
 	mu                 sync.Mutex
@@ -98,7 +100,7 @@ func (s *service) countWake(_ context.Context, r *admission.Request) error {
 func (s *service) addMachine(name string) *agenttest.Agent {
 	m := machines.New()
 	m.Name = name
-	runner := agent.Runner[*app]{Kind: apps, Run: s.run, Exec: execSlowly}
+	runner := agent.Runner[*app]{Kind: apps, Run: s.run, Exec: execSlowly, Prepare: s.prepare}
 	return s.AddAgent(agent.Config{Kind: machines.Kind(), Object: m, Runners: []agent.AnyRunner{runner}})
 }
 
@@ -124,7 +126,7 @@ func (s *service) run(ctx context.Context, t *agent.Task[*app]) error {
 		err = listener.Close()
 	}
 	if err == nil {
-		err = t.UpdateStatus(ctx, func(a *app) { a.Status.Ready = true })
+		err = t.UpdateStatus(ctx, func(a *app) { a.Status.Ready = !a.Spec.Unready })
 	}
 	if err != nil {
 		return err

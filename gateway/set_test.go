@@ -2,6 +2,7 @@ package gateway_test
 
 import (
 	"net/http"
+	"slices"
 	"testing"
 	"time"
 
@@ -25,19 +26,26 @@ func TestASetServesThroughARolloutAndAScaleDown(t *testing.T) {
 	inService(t, func(t *testing.T, s *service) {
 		s.startSet(1, serving(0))
 		f := s.front(gateway.Config{})
-		steady := func(what string) {
-			for i := range 30 {
+		steady := func(what string, replicas int, startsIn time.Duration) {
+			pending := func(a *app) bool { return a.Spec.StartsIn != startsIn || !a.Status.Available() }
+			for i, afterwards := 0, 0; afterwards < 10; i++ {
+				require.Less(t, i, 500, "%s does not end", what)
+				page, err := s.apps().List(t.Context())
+				require.NoError(t, err)
+				if len(page.Items) == replicas && !slices.ContainsFunc(page.Items, pending) {
+					afterwards++
+				}
 				s.Advance(70 * time.Millisecond)
 				require.Contains(t, f.post("pool", "body"), "200 pool-", "request %d after %s", i, what)
 			}
 		}
-		steady("the start")
+		steady("the start", 1, 0)
 		s.editSet(func(spec *agent.SetSpec[appSpec]) { spec.Template.Spec.StartsIn = 100 * time.Millisecond })
-		steady("a rollout")
+		steady("a rollout", 1, 100*time.Millisecond)
 		s.editSet(func(spec *agent.SetSpec[appSpec]) { spec.Replicas = new(int32(20)) })
-		steady("a scale-up")
+		steady("a scale-up", 20, 100*time.Millisecond)
 		s.editSet(func(spec *agent.SetSpec[appSpec]) { spec.Replicas = new(int32(1)) })
-		steady("a scale-down")
+		steady("a scale-down", 1, 100*time.Millisecond)
 	})
 }
 

@@ -39,7 +39,7 @@ func stageOf(s *agent.UnitStatus) stage {
 		return asleep
 	case unitstate.Stranded(s):
 		return withoutData
-	case unitstate.Is(s, unitstate.Stopping):
+	case unitstate.Is(s, unitstate.Stopping), unitstate.AgentDrains(s):
 		return draining
 	case unitstate.Is(s, unitstate.Restarting|unitstate.BackingOff|unitstate.Stopped), unitstate.Failure(s) != "":
 		return failing

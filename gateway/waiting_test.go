@@ -121,3 +121,16 @@ func TestARequestWaitsForTheOnlyUnitOfASet(t *testing.T) {
 		})
 	}
 }
+
+func TestANamedUnitThatRunsIsAwaitedOnlyIfItDoesNotListen(t *testing.T) {
+	inService(t, func(t *testing.T, s *service) {
+		unready, slow := serving(0), serving(0)
+		unready.Unready, slow.StartsIn = true, 20*time.Second
+		require.NoError(t, s.submit("unready", unready))
+		require.NoError(t, s.submit("slow", slow))
+		s.Advance(time.Second)
+		f := s.front(gateway.Config{})
+		require.Contains(t, f.post("slow", "body"), "200 slow")
+		require.Contains(t, f.post("unready", "body"), "200 unready")
+	})
+}

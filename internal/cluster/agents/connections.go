@@ -33,7 +33,8 @@ func drains(unit kind.Instance, s *agent.UnitStatus) bool {
 	if unit.GetDeletionTimestamp() != nil {
 		return agentapi.PlannedDeletion(unit) && unitstate.MayRun(s)
 	}
-	return unitstate.Is(s, unitstate.Stopping) && unitstate.CauseOf(s) == unitstate.CauseEvicted && !s.AgentLost
+	evicted := unitstate.Is(s, unitstate.Stopping) && unitstate.CauseOf(s) == unitstate.CauseEvicted
+	return (evicted || unitstate.AgentDrains(s)) && !s.AgentLost
 }
 
 // agentState returns what an agent has last reported according to the cache, or the zero value.

@@ -12,6 +12,7 @@ import (
 	"github.com/keelson-dev/keelson/apiserver/kind"
 	"github.com/keelson-dev/keelson/internal/agentapi"
 	"github.com/keelson-dev/keelson/internal/cluster/unitstate"
+	"github.com/keelson-dev/keelson/internal/conn/duplex"
 	"github.com/keelson-dev/keelson/internal/rungroup"
 )
 
@@ -28,7 +29,8 @@ const (
 type patience struct {
 	unready bool // a unit that may sleep, and runs without being ready
 	restart bool // any unit that has run before, and will again
-	start   bool // any unit that will be ready
+	start   bool // any unit that will be ready, unless it runs and accepts the connection
+	refused bool // with start: the unit has not accepted it
 	stop    bool // a unit that drains, or whose agent restarts; a client that repeats its dial waits for these itself
 }
 
@@ -39,7 +41,7 @@ func (d *declared) patienceOf(call *kind.Call) patience {
 	case call.Query.Has(agentapi.DialSetParameter): // the gateway has other units, and sees when one is ready
 		return patience{unready: true}
 	case call.Query.Get(agentapi.DialRepeatsParameter) == "true": // the gateway may have no permission to watch the unit
-		return patience{start: true}
+		return patience{unready: true, start: true}
 	case call.Query.Has("uid") && d.view.InSet(unit) && unit.GetLabels()[agent.ClaimLabel] == "": // a gateway of 2ca0ad0b names no set
 		return patience{unready: true}
 	}
@@ -55,7 +57,7 @@ func (d *declared) waits(p patience, unit kind.Instance) bool {
 	needs, _ := d.needs(unit) // the scheduler reports a panic
 	sleeps := needs.SleepAfter > 0 || s.Asleep() || unitstate.CauseOf(s) == unitstate.CauseWaking
 	if unitstate.MayRun(s) && !drains(unit, s) {
-		return p.start || p.unready && sleeps
+		return p.start && (p.refused || s.Phase != agent.Running) || p.unready && sleeps
 	}
 	return p.start || sleeps || p.restart && s.Starts > 0
 }
@@ -80,6 +82,8 @@ func (d *declared) whenReady(ctx context.Context, unit kind.Instance, p patience
 			again = p.stop
 		case apierrors.IsServiceUnavailable(err): // the unit may have outlived its agent
 			again = p.stop && d.agentState(ctx, s.Agent).Stopped
+		case p.start && !p.refused && !s.Ready && (apierrors.IsConflict(err) || apierrors.ReasonForError(err) == duplex.ReasonRefused):
+			again, p.refused = true, true
 		case apierrors.IsConflict(err): // its agent has most likely stopped it, and is about to report that
 			reportDue = cmp.Or(reportDue, time.Now().Add(maxReportDelay))
 			again = (p.start || p.restart || unitstate.Extended(s).SleepAfter != nil) && time.Now().Before(reportDue)

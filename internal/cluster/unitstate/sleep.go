@@ -16,8 +16,12 @@ import (
 
 // fallAsleep marks a unit that is being released, if its agent has stopped it for being idle.
 func fallAsleep(s *agent.UnitStatus) {
-	if Is(s, FallingAsleep) && s.StartedAt != nil {
+	switch {
+	case !Is(s, FallingAsleep):
+	case s.StartedAt != nil:
 		changeExtended(s, func(e *agent.ExtendedStatus) { e.Asleep, e.Sleeps = true, e.Sleeps+1 })
+	case Extended(s).Sleeps > 0: // it was woken and could not be prepared, so it has no start to get back
+		changeExtended(s, func(e *agent.ExtendedStatus) { e.Asleep = true })
 	}
 }
 

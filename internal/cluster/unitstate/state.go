@@ -120,6 +120,11 @@ func OnLastStart(s *agent.UnitStatus) bool { return Is(s, Running) && Exhausted(
 // MayRun reports whether a run has begun whose end is not known.
 func MayRun(s *agent.UnitStatus) bool { return s.Phase == agent.Running || s.Phase == agent.Stopping }
 
+// AgentDrains reports whether a unit finishes its connections before a stop that its agent has decided on, as for a new spec.
+func AgentDrains(s *agent.UnitStatus) bool {
+	return s.Phase == agent.Running && s.Reason == string(agentapi.DrainingCause) // in this phase, only the agent writes the reason
+}
+
 // DataObstacle returns why a unit waits for its data, or "".
 func DataObstacle(s *agent.UnitStatus) string {
 	if data := s.Data(); data != nil {

@@ -62,9 +62,9 @@ func stamp(s *agent.UnitStatus, now time.Time) {
 
 // extend completes UnitStatus.Keelson, and leaves it unshared.
 func extend(was, now *agent.UnitStatus, w Write) {
-	preparing := now.Reason == agentapi.Preparing || now.Reason == agentapi.PrepareFailed
+	ofAgent := now.Reason == agentapi.Preparing || now.Reason == agentapi.PrepareFailed || now.Reason == string(agentapi.DrainingCause)
 	restored := now.Reason == was.Reason && (now.Reason == ReasonAdopted || now.Reason == agentapi.Restored)
-	if (preparing || restored) && now.Phase == agent.Stopping && was.Phase != agent.Stopping { // an eviction that gives no reason of its own
+	if (ofAgent || restored) && now.Phase == agent.Stopping && was.Phase != agent.Stopping { // an eviction that gives no reason of its own
 		now.Reason, now.Message = "", ""
 	}
 	process, stop := processOf(was, now), lastStop(was, now, w.Time)
