@@ -53,6 +53,7 @@ func (g *Gateway) forward(a *attempt) error {
 	defer func() {
 		if a.err != nil {
 			abandon()
+			a.stopping = a.endpoint.isRetired()
 		}
 	}()
 	if h := a.response.Header(); len(h) > 0 {

@@ -314,3 +314,12 @@ func TestAUnitThatItsAgentDrainsIsNotReady(t *testing.T) {
 		}
 	})
 }
+
+func TestARequestThatOutlastsADrainIsToldWhy(t *testing.T) {
+	inService(t, func(t *testing.T, s *service) {
+		s.servePlainly(time.Minute)
+		s.start("web", serving(0))
+		time.AfterFunc(time.Second, s.evictWeb)
+		require.Equal(t, "502 the unit has stopped before it responded", s.front(gateway.Config{}).post("web", ""))
+	})
+}

@@ -54,6 +54,12 @@ func (e *endpoint) leave() { e.update(func() { e.requests-- }) }
 // retire closes the connections as soon as no request can be using one. The agent of a draining unit waits for that.
 func (e *endpoint) retire() { e.update(func() { e.retired = true }) }
 
+func (e *endpoint) isRetired() bool {
+	e.all.mu.Lock()
+	defer e.all.mu.Unlock()
+	return e.retired
+}
+
 func (e *endpoint) add(c *conn) {
 	e.update(func() {
 		e.conns[c] = true

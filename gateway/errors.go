@@ -51,6 +51,7 @@ var (
 	errNoPort        = &Error{Code: http.StatusNotFound, Message: "the unit has no such port"}
 	errMisconfigured = &Error{Code: http.StatusInternalServerError, Message: "the gateway is misconfigured: see its log"}
 	errBroken        = &Error{Code: http.StatusBadGateway, Message: "the unit has not sent a valid response"}
+	errStopped       = &Error{Code: http.StatusBadGateway, Message: "the unit has stopped before it responded"}
 	errRefused       = &Error{Code: http.StatusBadGateway, Message: "the unit accepts no connection at its port"}
 	errEnded         = &Error{Code: http.StatusServiceUnavailable, Message: "the unit has ended"}
 	errSuspended     = &Error{Code: http.StatusServiceUnavailable, Message: "the unit is suspended"}
@@ -156,6 +157,8 @@ func (g *Gateway) reject(e *exchange, err error) {
 		response, err = errCut, final(errCut, err)
 	case e.passGRPCReset(err):
 		return
+	case e.stopping:
+		response, err = errStopped, final(errStopped, err)
 	default:
 		response, err = errBroken, final(errBroken, err)
 	}

@@ -26,6 +26,7 @@ type exchange struct {
 	http2    bool          // to the unit
 	body     *trackedBody  // nil before the first attempt, and for a request without a body
 	unit     kind.Instance // of the latest attempt
+	stopping bool          // that attempt has failed after the agent had announced a stop
 
 	deadline  time.Time // for getting a connection
 	pause     time.Duration
