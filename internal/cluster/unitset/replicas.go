@@ -34,7 +34,7 @@ func (p *plan) planReplicas() {
 		if limits.Surge == 0 || m.successor != nil { // it may be back before its successor is prepared
 			return p.replace(m)
 		}
-		return p.stop(m)
+		return !p.lacksAgents(m) && p.stop(m)
 	})
 
 	// A deleted unit takes up the surge until it has stopped, also on a lost agent: an Exclusive one runs until its grace period is over.
@@ -66,13 +66,16 @@ func (p *plan) planWithoutSurge() {
 	p.minimum, p.tolerated = p.status.DesiredReplicas, 0
 }
 
-// divide returns the units that stay, and those that a rollout or a drain replaces. It stops those that a drain need not wait for.
+// divide returns the units that stay, and those that a rollout or a drain replaces. It stops those that a drain need not wait for, and
+// those that are in the way.
 func (p *plan) divide() (kept, outgoing []*member) {
 	// A drain needs the surge that a halted rollout has spent on units that are not available.
 	reclaim := p.halted && p.fallback().Hash != p.current.Hash &&
 		slices.ContainsFunc(p.members, func(m *member) bool { return m.departure >= leaves && p.idle(m) })
+	sleeper := p.blockedSleeper()
 	for _, m := range filter(p.members, (*member).active) {
-		dispensable := m.departure >= leaves && !p.available(m) || reclaim && p.updated(m) && !p.serves(m) || p.spreadsHarm(m)
+		dispensable := m.departure >= leaves && !p.available(m) || reclaim && p.updated(m) && !p.serves(m) ||
+			p.spreadsHarm(m) || p.mayBlock(m, sleeper)
 		switch {
 		case dispensable && p.stop(m):
 		case m.departure != stays || p.outdated(m):

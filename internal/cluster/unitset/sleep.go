@@ -1,6 +1,8 @@
 package unitset
 
 import (
+	"slices"
+
 	"github.com/keelson-dev/keelson/agent"
 	"github.com/keelson-dev/keelson/internal/cluster/unitstate"
 )
@@ -16,6 +18,30 @@ func (m *member) asleep() bool { return m.active() && sleeps(m.status) }
 // onCall reports whether a unit sleeps, and could wake. The disruption budget counts it, or a unit in use could never be replaced while the
 // others sleep.
 func (m *member) onCall() bool { return m.asleep() && !m.offline() }
+
+// blockedSleeper returns an old unit that has been woken and finds no agent while no unit serves, or nil. The units of an untried template
+// may have taken the resources that it had freed, and may never become ready.
+func (p *plan) blockedSleeper() *member {
+	if !p.untried || slices.ContainsFunc(p.members, (*member).ready) {
+		return nil
+	}
+	for _, m := range p.members {
+		if m.active() && !p.updated(m) && m.is(unitstate.Waking) && p.unplaceable(m) {
+			return m
+		}
+	}
+	return nil
+}
+
+// mayBlock reports whether an updated unit has to make room for the result of blockedSleeper. One that was created after the wake-up was
+// behind it in the queue, so a sleeper that fits nowhere interrupts a rollout only once.
+func (p *plan) mayBlock(m, sleeper *member) bool {
+	if sleeper == nil || !p.updated(m) || !unitstate.Holds(m.status) {
+		return false
+	}
+	woken := sleeper.status.QueuedAt
+	return woken != nil && !m.unit.GetCreationTimestamp().After(woken.Time)
+}
 
 // starts returns how often a unit has started, apart from wake-ups.
 func (m *member) starts() int32 { return m.status.Starts - m.extended().Sleeps }
