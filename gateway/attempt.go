@@ -27,6 +27,7 @@ type attempt struct {
 	conn     *conn           // nil unless the request is traced
 	header   http.Header     // what the application has set on the response; nil for nothing
 	upgrade  io.Closer       // the connection, if the unit has switched protocols
+	status   int             // of the unit's response, or 0
 	err      error
 }
 

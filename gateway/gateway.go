@@ -64,8 +64,9 @@ type Target struct {
 	Rewrite func(out *http.Request)
 
 	// Concurrency is how many of this gateway's requests a unit of the Set should have at once. Units are filled in order, and load beyond
-	// that wakes further ones, so a surplus falls asleep again. It is not a limit: while all ready units are full, the least busy one gets
-	// the request. 0 spreads requests over the ready units, and wakes another only at Config.MaxRequestsPerUnit.
+	// that wakes further ones, so a surplus falls asleep again. It is not a limit: while all ready units are full, a request waits for
+	// one that is waking, for up to a third of Config.WaitTimeout, and otherwise goes to the least busy one. 0 spreads requests over the
+	// ready units, and wakes another only at Config.MaxRequestsPerUnit.
 	Concurrency int
 
 	// Tenant is whose share of the gateway the request counts against: see Config.MaxRequestsPerTenant. Empty means the namespace.

@@ -6,6 +6,7 @@ import (
 	"math"
 	"math/rand/v2"
 	"slices"
+	"sync/atomic"
 	"time"
 
 	"k8s.io/apimachinery/pkg/types"
@@ -22,6 +23,16 @@ const (
 	avoidSlowFor = 5 * time.Second
 )
 
+// A unit that fails its requests at once always looks idle, and would attract most of them. After suspectAfter failures in a row, others
+// are preferred to it until it succeeds. One request in recheckOneIn ignores that: unlike a timer, this suits any rate of requests.
+const (
+	suspectAfter = 5
+	recheckOneIn = 20
+)
+
+// placedWithin is how soon a woken unit has an agent, unless the fleet is full or the control plane is in trouble.
+const placedWithin = time.Second
+
 // replicas has the units of a set that have not ended, and chooses among them. It does no I/O, and all its times are of one clock.
 type replicas struct {
 	status     func(unit any) *agent.UnitStatus
@@ -33,6 +44,8 @@ type replica struct {
 	stage   stage
 	wokenAt time.Time // zero unless it is waking, and the gateway has caused or seen the beginning of that
 	failed  failedDial
+
+	badResponses atomic.Int64 // consecutive ones that were 5xx or did not arrive; needs no lock
 }
 
 type failedDial struct {
@@ -46,6 +59,7 @@ type demand struct {
 	port        string
 	concurrency int                 // above 0
 	fills       bool                // units are filled in order, so that the last ones fall asleep
+	rechecks    bool                // see recheckOneIn
 	wakeTime    time.Duration       // a unit that takes longer to wake may never become ready
 	tried       map[types.UID]error // the attempts since the request last waited
 }
@@ -94,6 +108,7 @@ func (rs *replicas) follow(unit kind.Instance, since time.Time) *replica {
 	}
 	if next == ready && r.stage != ready {
 		r.failed = failedDial{}
+		r.badResponses.Store(0)
 	}
 	r.unit, r.stage = unit, next
 	return r
@@ -122,7 +137,11 @@ func (rs *replicas) pick(d *demand, requests *limit, now time.Time) (best *repli
 		if r.failure(d, now) != nil { // it is the last resort, since its kept connections may still work
 			return math.MaxInt
 		}
-		return requests.units.taken(r.unit.GetUID())
+		taken := requests.units.taken(r.unit.GetUID())
+		if r.suspect() && !d.rechecks {
+			return math.MaxInt/2 + taken
+		}
+		return taken
 	}
 	n, first := len(rs.ready), 0
 	if n > 1 && !d.fills { // the less busy of two also avoids a machine that has gone silent, long before that counts as lost
@@ -149,6 +168,9 @@ func (rs *replicas) pick(d *demand, requests *limit, now time.Time) (best *repli
 // never become ready, whereas one that sleeps has been.
 func (rs *replicas) toWake(d *demand, requests int, now time.Time) []*replica {
 	missing := (requests + d.concurrency - 1) / d.concurrency
+	if slices.ContainsFunc(rs.ready, (*replica).suspect) {
+		missing++ // only one, since the cause may be common to all units
+	}
 	var sleeping, stranded []*replica
 	for _, r := range rs.all {
 		switch {
@@ -163,6 +185,17 @@ func (rs *replicas) toWake(d *demand, requests int, now time.Time) []*replica {
 	}
 	sleeping = append(sleeping, stranded...)
 	return sleeping[:max(0, min(missing, len(sleeping)))]
+}
+
+// growing reports whether a woken unit is likely to be ready soon.
+func (rs *replicas) growing(d *demand, now time.Time) bool {
+	return slices.ContainsFunc(rs.all, func(r *replica) bool {
+		if !r.waking(d, now) {
+			return false
+		}
+		placed := r.stage == starting && rs.status(r.unit).Agent != ""
+		return placed || r.failed.err == nil && now.Sub(r.wokenAt) < placedWithin
+	})
 }
 
 // outlook returns why no unit has taken a request, which is transient if the request should wait. full is the error of the limit that has
@@ -198,6 +231,8 @@ func (rs *replicas) outlook(d *demand, full error, now time.Time) error {
 func (rs *replicas) hasOther() bool {
 	return len(rs.ready) > 1 || slices.ContainsFunc(rs.all, func(r *replica) bool { return r.stage == asleep })
 }
+
+func (r *replica) suspect() bool { return r.badResponses.Load() >= suspectAfter }
 
 func (r *replica) waking(d *demand, now time.Time) bool { return now.Sub(r.wokenAt) < d.wakeTime }
 

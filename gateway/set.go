@@ -4,6 +4,8 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	"math/rand/v2"
+	"net/http"
 	"time"
 
 	"k8s.io/apimachinery/pkg/types"
@@ -27,6 +29,7 @@ type search struct {
 	gateway  *Gateway
 	view     *view
 	tenant   string
+	began    time.Time
 	attempts int
 	waiting  bool // it counts against the limits on waiting requests
 }
@@ -45,12 +48,14 @@ func (g *Gateway) serveSet(e *exchange) error {
 	if len(validation.IsValidLabelValue(t.Set)) > 0 { // it may come from the client
 		return errNoSet
 	}
-	s := &search{gateway: g, tenant: t.tenant(), view: g.views.enter(types.NamespacedName{Namespace: t.Namespace, Name: t.Set})}
+	set := types.NamespacedName{Namespace: t.Namespace, Name: t.Set}
+	s := &search{gateway: g, tenant: t.tenant(), began: time.Now(), view: g.views.enter(set)}
 	defer s.view.leave()
 	defer s.stopWaiting()
 	s.demand = demand{
 		port: t.Port, concurrency: min(cmp.Or(t.Concurrency, g.cfg.MaxRequestsPerUnit), g.cfg.MaxRequestsPerUnit), fills: t.Concurrency > 0,
 		wakeTime: g.cfg.WaitTimeout / 3, // which leaves a request the time to wake two more
+		rechecks: rand.IntN(recheckOneIn) == 0,
 	}
 	for {
 		c := s.choose(time.Now())
@@ -86,6 +91,10 @@ func (s *search) choose(now time.Time) choice {
 			sleeper.wokenAt = now
 			go s.wake(sleeper, sleeper.unit)
 		}
+	}
+	// A request cannot be taken back from a unit, so a burst would stay with the first that is ready while the others wake in vain.
+	if r != nil && !hasCapacity && now.Sub(s.began) < s.wakeTime && v.replicas.growing(&s.demand, now) && s.startWaitingLocked() == nil {
+		return choice{err: errSetStarting, changed: v.changed}
 	}
 	var full error
 	if r != nil {
@@ -150,14 +159,23 @@ func (s *search) try(e *exchange, c choice) error {
 	s.stopWaiting()
 	s.attempts++
 	first, began := s.attempts == 1, time.Now()
-	return s.gateway.forward(&attempt{exchange: e, unit: c.unit, overtaken: func(ctx context.Context) bool {
+	a := &attempt{exchange: e, unit: c.unit, overtaken: func(ctx context.Context) bool {
 		for !s.hasBetter(c.replica, first && time.Since(began) >= slowDial) { // only once, since all dials may be slow
 			if !rungroup.Sleep(ctx, slowDial/8) {
 				return false
 			}
 		}
 		return true
-	}})
+	}}
+	err := s.gateway.forward(a)
+	_, rejected := errors.AsType[*Error](err) // see noteFailure
+	switch {
+	case err == nil && a.status < http.StatusInternalServerError:
+		c.replica.badResponses.Store(0)
+	case err == nil, !rejected && e.request.Context().Err() == nil:
+		c.replica.badResponses.Add(1)
+	}
+	return err
 }
 
 // hasBetter reports whether a dial should be given up.
