@@ -130,6 +130,7 @@ type TemplateMetadata struct {
 }
 
 // SetStatus is the state of a set. Its counts omit units that have ended or were deleted.
+// With PerAgent, the ready and available ones include old units on agents that the template no longer matches.
 type SetStatus[Spec any] struct {
 	ObservedGeneration int64 `json:"observedGeneration,omitempty"` // -1 until the controller has seen the set
 
@@ -140,6 +141,9 @@ type SetStatus[Spec any] struct {
 	AvailableReplicas int32 `json:"availableReplicas"`
 	BusyReplicas      int32 `json:"busyReplicas"`
 	OfflineReplicas   int32 `json:"offlineReplicas"` // those that wait for a lost agent
+
+	// SleepingReplicas is how many units are asleep, and wait for a connection.
+	SleepingReplicas int32 `json:"sleepingReplicas,omitempty"`
 
 	// InitializedReplicas is how many members of an ordered set have passed their first start. The set creates these again at once.
 	InitializedReplicas int32 `json:"initializedReplicas,omitempty"`

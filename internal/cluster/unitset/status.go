@@ -49,22 +49,43 @@ func (p *plan) count() {
 					agents[m.agent] = true
 				}
 			}
-			return int32(len(agents))
+			return int32(len(agents)) + p.leftBehind(match)
 		}
 	}
 	s.Replicas, s.BusyReplicas = int32(len(active)+len(p.successors)), count(active, func(m *member) bool { return m.busy })
 	s.UpdatedReplicas, s.ReadyReplicas, s.AvailableReplicas = number(p.updated), number((*member).ready), number(p.available)
+	s.SleepingReplicas = number((*member).onCall)
 	for _, m := range filter(online, (*member).ready) {
 		p.wake(p.untilAvailable(m))
 	}
+}
+
+// leftBehind counts the online agents that the template of a perAgent set excludes, and that still have an old unit in some state.
+func (p *plan) leftBehind(inState func(*member) bool) (n int32) {
+	if !p.set.Spec.PerAgent {
+		return 0
+	}
+	hasUnit := map[string]bool{}
+	for _, m := range p.members {
+		if m.active() && !m.status.AgentLost && !p.updated(m) && inState(m) {
+			hasUnit[m.agent] = true
+		}
+	}
+	for _, host := range p.machines {
+		if !host.matches && !host.evacuated && host.online && hasUnit[host.name] {
+			n++
+		}
+	}
+	return n
 }
 
 // report sets the conditions, and follows the progress of the rollout.
 func (p *plan) report() {
 	s := &p.status
 	minimum := max(min(1, p.minimum)-count(p.scope, (*member).asleep), p.minimum-count(p.scope, p.resting), 0)
-	message := fmt.Sprintf("%s, and the minimum is %d", p.share(s.AvailableReplicas, "available"), minimum)
-	if s.AvailableReplicas >= minimum {
+	available := s.AvailableReplicas - p.leftBehind(p.available) // the minimum is about the agents that match
+	message := fmt.Sprintf("%s, and the minimum is %d", p.share(available, "available"), minimum)
+	if available >= minimum {
 		p.setCondition(agentapi.Available, metav1.ConditionTrue, "MinimumReplicasAvailable", message)
 	} else {
 		p.setCondition(agentapi.Available, metav1.ConditionFalse, "MinimumReplicasUnavailable", message)

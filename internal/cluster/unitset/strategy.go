@@ -95,6 +95,9 @@ func Columns() []kind.Column {
 			if isArray(obj) {
 				return describeArray(obj, c.Reason)
 			}
+			if n := countOf(obj, "SleepingReplicas"); n > 0 {
+				return fmt.Sprintf("%s (%d asleep)", c.Reason, n)
+			}
 			return c.Reason
 		}},
 	}
