@@ -227,3 +227,51 @@ func TestAdoptData(t *testing.T) {
 	command("data adopt --yes " + id).succeeds(t)
 	awaitFile(logs, "position")
 }
+
+func TestAdoptTheDataOfAnOrphan(t *testing.T) {
+	t.Parallel()
+	admin, dir := startPoolsWithData(t), t.TempDir()
+	run(t, "agent --name a --data-dir "+dir+" "+admin.do("token create agent"))
+	app := withPools()
+	app.Config.Agents[0].Runs[0] = tasksWithData()
+	command := func(line string) *process {
+		return start(t, app, "", strings.Fields(line+" --kubeconfig "+admin.kubeconfig)...)
+	}
+	create := func(generation string) (unit string) {
+		const manifest = `{apiVersion: farm.example.com/v1, kind: Pool, metadata: {name: kv},
+  spec: {perAgent: true, template: {metadata: {labels: {generation: %s}}, spec: {cpus: 1}}}}`
+		admin.pipe(fmt.Sprintf(manifest, generation), "apply").succeeds(t)
+		admin.until("get tasks -o yaml -l generation="+generation, "created: true")
+		return regexp.MustCompile(`kv-\w+`).FindString(admin.do("get tasks -l generation=%s", generation))
+	}
+	deleteSet := func(cascade string) (warnings string) {
+		p := command("delete pool kv --cascade " + cascade)
+		p.succeeds(t)
+		return p.stderr.String()
+	}
+	orphan := create("first")
+	admin.until("logs "+orphan, "three\n")
+	id := strings.Fields(admin.do("data list"))[4]
+	require.NoError(t, os.WriteFile(filepath.Join(dir, "data", id, "files", "keys"), nil, 0o600))
+	const advice = `: run "data give-up" for that first` // a deletion would destroy the data
+	command("data adopt "+id).fails(t, 1, orphan+advice)
+	command("data remove "+id).fails(t, 1, orphan+": delete its set")
+
+	warnings := deleteSet("orphan")
+	require.Contains(t, warnings, "units keep their lasting data")
+	require.NotContains(t, warnings, "removed")
+	heir := create("second")
+	command("data adopt "+id).fails(t, 1, orphan+advice)
+	command("data remove "+id).fails(t, 1, orphan+": delete that")
+
+	admin.do("data give-up --yes %s", orphan)
+	admin.until("data list", "GivenUp")
+	output := command("data adopt --yes --to " + heir + " " + id).succeeds(t)
+	_, newID, found := strings.Cut(strings.TrimSpace(output), "; its new ID is ")
+	require.True(t, found, output)
+	require.EventuallyWithT(t, func(t *assert.CollectT) {
+		require.FileExists(t, filepath.Join(dir, "data", newID, "files", "keys"))
+	}, patience, patience/600)
+	require.Regexp(t, newID+" +a +tasks default/"+heir+" +Owned", command("data list").succeeds(t))
+	require.Contains(t, deleteSet("background"), "is removed with its units")
+}

@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/stretchr/testify/require"
 
@@ -66,4 +67,47 @@ func TestRolloutStatusWaitsForAnAgent(t *testing.T) {
 	start(t, withPools(), "", "rollout", "status", "p", "--timeout", "1s", "--kubeconfig", admin.kubeconfig).fails(t, 1, "pool/p")
 	status := start(t, withPools(), "", "status", "--kubeconfig", admin.kubeconfig).succeeds(t)
 	require.Contains(t, status, "sets that are not ready: pool default/p (WaitingForAgents)")
+}
+
+func TestGetAndUndoWithATemplateThatMatchesNoAgent(t *testing.T) {
+	t.Parallel()
+	s := start(t, withPools(), "", "server", "--listen", "127.0.0.1:0", "--data-dir", t.TempDir())
+	admin := user{t, s.await(t, `kubectl --kubeconfig (\S+) get boxes\n`)}
+	run(t, "agent --name a --data-dir "+t.TempDir()+" "+admin.do("token create agent"))
+	apply := func(box, awaited string) {
+		const pool = `{apiVersion: farm.example.com/v1, kind: Pool, metadata: {name: p},
+  spec: {perAgent: true, template: {spec: {cpus: 1, box: %s}}}}`
+		admin.pipe(fmt.Sprintf(pool, box), "apply").succeeds(t)
+		admin.until("get pool/p -o yaml", awaited)
+	}
+	undo := func(flags string) string {
+		p := start(t, withPools(), "", strings.Fields("rollout undo p --kubeconfig "+admin.kubeconfig+" "+flags)...)
+		return p.succeeds(t) + p.stderr.String()
+	}
+	apply("a", "stableRevision: 1")
+	apply("mistyped", "revision: 2")
+	require.Regexp(t, `NAME +READY +UP-TO-DATE +AVAILABLE +BUSY +ROLLOUT +AGE\np +1/0 +0 +1 +0 `, admin.do("get pools"))
+
+	apply("mistyped-again", "revision: 3")
+	output := undo("")
+	require.Contains(t, output, "has the template of revision 2")
+	require.Equal(t, 1, strings.Count(output, "Warning: the template matches no box"), output)
+	require.Contains(t, output, "not the stable one: to return to that, add --to-revision 1")
+	require.Equal(t, "pool/p has the template of revision 1\n", undo("--to-revision 1"))
+}
+
+func TestGetShowsThatASetSleeps(t *testing.T) {
+	t.Parallel()
+	app := withPools()
+	app.Config.Agents[0].Runs[0] = agent.Units[*task]{Kind: tasks, Sets: pools.Kind(), Needs: func(*task) agent.Needs {
+		return agent.Needs{SleepAfter: time.Second, Ports: []agent.Port{{Name: "http", Private: true}}}
+	}}
+	s := start(t, app, "", "server", "--listen", "127.0.0.1:0", "--data-dir", t.TempDir())
+	admin := user{t, s.await(t, `kubectl --kubeconfig (\S+) get boxes\n`)}
+	run(t, "agent --name a --data-dir "+t.TempDir()+" "+admin.do("token create agent"))
+	const pool = `{apiVersion: farm.example.com/v1, kind: Pool, metadata: {name: p}, spec: {replicas: %d, template: {spec: {cpus: 1}}}}`
+	admin.pipe(fmt.Sprintf(pool, 2), "apply").succeeds(t)
+	admin.until("get pools", "RolloutComplete (2 asleep)")
+	admin.pipe(fmt.Sprintf(pool, 0), "apply").succeeds(t)
+	admin.until("get pools", "RolloutComplete  ")
 }

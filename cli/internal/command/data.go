@@ -161,11 +161,11 @@ func (r *remote) unusedData(ctx context.Context, id string) (dataDirectory, erro
 	if err != nil {
 		return dataDirectory{}, err
 	}
-	return findUnused(dirs, id)
+	return findUnused(dirs, id, dataDirectory.removalAdvice)
 }
 
 // findUnused returns the directory with an ID, unless a unit has it.
-func findUnused(dirs []dataDirectory, id string) (dataDirectory, error) {
+func findUnused(dirs []dataDirectory, id string, advice func(dataDirectory) string) (dataDirectory, error) {
 	at := slices.IndexFunc(dirs, func(d dataDirectory) bool { return d.ID == id })
 	switch {
 	case at < 0:
@@ -173,13 +173,20 @@ func findUnused(dirs []dataDirectory, id string) (dataDirectory, error) {
 	case dirs[at].State != dataOwned && dirs[at].State != dataMissing:
 		return dirs[at], nil
 	}
+	return dataDirectory{}, fmt.Errorf("%s belongs to %s: %s", id, dirs[at].describeOwner(), advice(dirs[at]))
+}
+
+// removalAdvice tells how to take a directory from its unit.
+func (d dataDirectory) removalAdvice() string {
 	remedy := "delete that"
-	if dirs[at].perAgent {
+	switch {
+	case d.standalone:
+	case d.perAgent:
 		remedy = "delete its set"
-	} else if dirs[at].Owner.Member {
+	case d.Owner.Member:
 		remedy = "scale down or delete its set"
 	}
-	return dataDirectory{}, fmt.Errorf(`%s belongs to %s: %s, or run "data give-up" first`, id, dirs[at].describeOwner(), remedy)
+	return remedy + `, or run "data give-up" first`
 }
 
 // noteData records what the command status says about directories of lasting data.

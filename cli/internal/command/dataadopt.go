@@ -58,7 +58,7 @@ The unit restarts on that machine, and gives up the data that it had. All direct
 				return errors.New("a unit was replaced meanwhile: try again")
 			}
 			if err := a.write(ctx); err == nil {
-				return r.done("gave %s", summary)
+				return a.report(r)
 			} else if !apierrors.IsConflict(err) && !apierrors.IsAlreadyExists(err) {
 				return err
 			}
@@ -73,6 +73,7 @@ type adoption struct {
 	leases  map[agentapi.DataOwner]*coordinationv1.Lease // as they were read
 	heirs   []agentapi.DataOwner
 	summary []string
+	newIDs  []string
 }
 
 func (r *remote) planAdoption(ctx context.Context, ids []string, to string) (*adoption, error) {
@@ -84,7 +85,7 @@ func (r *remote) planAdoption(ctx context.Context, ids []string, to string) (*ad
 		client: r.client, records: map[agentapi.DataOwner]*agentapi.DataRecord{}, leases: map[agentapi.DataOwner]*coordinationv1.Lease{},
 	}
 	for _, id := range ids {
-		d, err := findUnused(dirs, id)
+		d, err := findUnused(dirs, id, dataDirectory.adoptionAdvice)
 		if err != nil {
 			return nil, err
 		}
@@ -116,9 +117,11 @@ func (a *adoption) add(ctx context.Context, d dataDirectory, heir agentapi.DataO
 	if had := record.Current(); had != nil {
 		record.GivenUp, had.Stray = had.Generation, true // so that it is removed if it is empty
 	}
-	record.Take(from, d.generation, max(page.Revision, record.GivenUp+1)).Requested = true
+	next := agentapi.DataDirectory{Owner: heir, Generation: max(page.Revision, record.GivenUp+1)}
+	record.Take(from, d.generation, next.Generation).Requested = true
 	record.Existed = true
 	a.heirs = append(a.heirs, heir)
+	a.newIDs = append(a.newIDs, next.Name())
 	a.summary = append(a.summary, fmt.Sprintf("%s on %s to %s", d.ID, d.Agent, name))
 	return nil
 }
@@ -143,6 +146,23 @@ func (a *adoption) write(ctx context.Context) error {
 	}
 	_, err := client.Transact(ctx, a.client, writes...)
 	return err
+}
+
+func (a *adoption) report(r *remote) error {
+	for i, transfer := range a.summary {
+		if err := r.done("gave %s; its new ID is %s", transfer, a.newIDs[i]); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// adoptionAdvice tells how to free a directory and keep its files. Only the data of an ordered set outlasts a deletion.
+func (d dataDirectory) adoptionAdvice() string {
+	if d.Owner.Member && !d.perAgent {
+		return d.removalAdvice()
+	}
+	return `run "data give-up" for that first, and then name the new owner with --to`
 }
 
 // findHeir returns the new owner of a directory. An empty name means the earlier owner's.

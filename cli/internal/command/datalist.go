@@ -14,6 +14,7 @@ import (
 	"github.com/keelson-dev/keelson/agent"
 	"github.com/keelson-dev/keelson/apiserver/client"
 	"github.com/keelson-dev/keelson/apiserver/kind"
+	"github.com/keelson-dev/keelson/controller"
 	"github.com/keelson-dev/keelson/internal/agentapi"
 )
 
@@ -39,6 +40,7 @@ type dataDirectory struct {
 	generation int64
 	machine    string
 	perAgent   bool
+	standalone bool // its unit exists and has no set, as after a deletion with --cascade orphan
 	lease      *coordinationv1.Lease
 }
 
@@ -59,6 +61,8 @@ type dataOwners struct {
 	units    map[agentapi.DataOwner]agent.DataStatus
 	replicas map[types.UID]int // of each set
 	perAgent map[types.UID]bool
+
+	standalone map[agentapi.DataOwner]bool
 }
 
 // has also counts a member that its set is about to create again.
@@ -109,6 +113,7 @@ func directoriesOf(record *agentapi.DataRecord, lease *coordinationv1.Lease, own
 		id := agentapi.DataDirectory{Owner: record.Owner, Generation: c.Generation}.Name()
 		d := dataDirectory{ID: id, Agent: c.Agent, Owner: record.Owner, State: dataUnowned, generation: c.Generation, lease: lease}
 		d.machine, d.perAgent = c.Machine, record.PerAgent != nil || record.Claimed || owners.perAgent[record.Owner.UID]
+		d.standalone = owners.standalone[record.Owner]
 		switch {
 		case c.Remove:
 			d.State = dataRemoving
@@ -139,9 +144,11 @@ func (r *remote) dataOwners(ctx context.Context, declared agent.Units[kind.Insta
 		return nil, err
 	}
 	o := &dataOwners{units: map[agentapi.DataOwner]agent.DataStatus{}, replicas: map[types.UID]int{}, perAgent: map[types.UID]bool{}}
+	o.standalone = map[agentapi.DataOwner]bool{}
 	for _, unit := range units.Items {
 		data := dataOf(unit, statusOf(unit))
-		o.units[agentapi.DataOwnerOf(k.String(), unit, data.Set)] = *data
+		owner := agentapi.DataOwnerOf(k.String(), unit, data.Set)
+		o.units[owner], o.standalone[owner] = *data, controller.OwnerOf(unit) == nil
 	}
 	if declared.Sets == nil {
 		return o, nil

@@ -43,7 +43,7 @@ func TestACommandDiscoversMembersUnlessItHasALoadBalancer(t *testing.T) {
 			cfg := https.Config{Server: "https://" + first, Insecure: true, Dial: dial}
 			c, err := https.New(cfg)
 			require.NoError(t, err)
-			go (&remote{client: c, config: cfg}).followMembers(t.Context())
+			go (&remote{client: &warningClient{Client: c, note: t.Logf}, config: cfg}).followMembers(t.Context())
 			time.Sleep(5 * time.Second)
 			down.Store(true)
 			_, err = nodebootstrap.Servers(t.Context(), c)

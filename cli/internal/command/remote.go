@@ -28,7 +28,7 @@ const serviceAccountDir = "/var/run/secrets/kubernetes.io/serviceaccount"
 type remote struct {
 	*Program
 	cmd    *cobra.Command
-	client *https.Client
+	client *warningClient
 	config https.Config
 
 	namespace string // from --namespace, the kubeconfig or the ServiceAccount
@@ -119,7 +119,7 @@ func (c Commands) WithClient(cmd *cobra.Command, run ClientFunc) *cobra.Command 
 			defer cancel()
 			following.Go(func() { r.followMembers(ctx) })
 		}
-		return run(ctx, r.client, r.namespace, args)
+		return run(ctx, r.client.Client, r.namespace, args)
 	})
 }
 
@@ -234,7 +234,8 @@ func (r *remote) connect(flags remoteFlags) (err error) {
 		}
 	}
 	r.namespace = cmp.Or(flagValue(r.cmd, "namespace"), r.namespace, "default")
-	r.client, err = https.New(*cfg)
+	r.client = &warningClient{note: r.note}
+	r.client.Client, err = https.New(*cfg)
 	return err
 }
 

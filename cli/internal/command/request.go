@@ -92,14 +92,11 @@ func (r *remote) read(ctx context.Context, accept, path string, response any) er
 	return nil
 }
 
-// do sends a request of the Kubernetes API, and prints the server's warnings. The object is nil if the response has none.
+// do sends a request of the Kubernetes API. The object is nil if the response has none.
 func (r *remote) do(ctx context.Context, req *client.Request) (*object, error) {
 	resp, err := r.client.Do(ctx, req)
 	if err != nil {
 		return nil, err
-	}
-	for _, warning := range resp.Warnings {
-		r.note("Warning: %s", warning)
 	}
 	obj, _ := resp.Object.(*object)
 	return obj, nil

@@ -204,6 +204,9 @@ func (p *Program) rolloutUndoCommand() *cobra.Command {
 		if err := s.replace(ctx, set, "template", target.Template, recordTemplate(set, target.Template)...); err != nil {
 			return err
 		}
+		if stable := set.Status.StableRevision; *number == 0 && stable != 0 && stable != target.Number {
+			s.note("revision %d is the previous one, not the stable one: to return to that, add --to-revision %d", target.Number, stable)
+		}
 		if set.Spec.Paused {
 			s.note(`%s is paused: its units change after "rollout resume"`, s)
 		}

@@ -115,6 +115,6 @@ func (d *declared) reviewSet(ctx context.Context, r *admission.Request) {
 	case obj != nil && r.Old == nil:
 		r.Warnings = append(r.Warnings, d.data.CreationWarnings(obj, true)...)
 	case old != nil && r.Verb == client.Delete:
-		r.Warnings = append(r.Warnings, d.data.DeletionWarnings(old)...)
+		r.Warnings = append(r.Warnings, d.data.DeletionWarnings(old, r.Delete)...)
 	}
 }

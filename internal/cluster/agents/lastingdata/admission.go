@@ -7,6 +7,7 @@ import (
 	"strings"
 
 	coordinationv1 "k8s.io/api/coordination/v1"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
 	"github.com/keelson-dev/keelson/apiserver/kind"
 	"github.com/keelson-dev/keelson/internal/agentapi"
@@ -31,16 +32,29 @@ func (p *Records) GuardRecord(lease, old *coordinationv1.Lease) string {
 }
 
 // DeletionWarnings tells what becomes of the data of a set that is being deleted.
-func (d *Keeper) DeletionWarnings(set kind.Instance) []string {
+func (d *Keeper) DeletionWarnings(set kind.Instance, options *metav1.DeleteOptions) []string {
 	command := d.adoptCommand(set, func(r *agentapi.DataRecord) bool { return r.Set().UID == set.GetUID() })
 	switch ordered := unitset.IsOrdered(set); {
 	case ordered && command != "":
 		const text = `the set's lasting data stays, but a new set with its name starts empty until you run %q; "data remove" frees the space`
 		return []string{fmt.Sprintf(text, command)}
-	case !ordered && (command != "" || d.Sets.TemplateNeeds(set).Data.Keep):
-		return []string{`the lasting data of the set is removed with its units, so "data adopt" cannot give it to a new set`}
+	case ordered, command == "" && !d.Sets.TemplateNeeds(set).Data.Keep:
+		return nil
+	case orphans(set, options):
+		return []string{"the set's units keep their lasting data until they are deleted; a new set with its name starts empty"}
 	}
-	return nil
+	return []string{`the lasting data of the set is removed with its units, so "data adopt" cannot give it to a new set`}
+}
+
+// orphans reports whether the deletion of a set leaves its units. The options override the set's finalizer.
+func orphans(set kind.Instance, options *metav1.DeleteOptions) bool {
+	if orphan := options.OrphanDependents; orphan != nil { //nolint:staticcheck // clients may still send it
+		return *orphan
+	}
+	if policy := options.PropagationPolicy; policy != nil {
+		return *policy == metav1.DeletePropagationOrphan
+	}
+	return slices.Contains(set.GetFinalizers(), metav1.FinalizerOrphanDependents)
 }
 
 // CreationWarnings tells about the data that earlier sets or units with the name of a new one have left.
