@@ -142,7 +142,7 @@ func (d *declared) checkBinding(b *unitstate.Bind, state agentapi.State) error {
 
 // featurePlugins returns the scheduler plugins that hold back units for their timeouts, retries and devices.
 func (p *pool) featurePlugins() []scheduler.Plugin {
-	return []scheduler.Plugin{p.newFeatureFilter(), retryScore{p}}
+	return []scheduler.Plugin{p.newFeatureFilter(), retryScore{p}, wakeScore{p}}
 }
 
 // declaredOf returns the declaration of a unit of the pool's scheduler.
