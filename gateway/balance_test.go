@@ -162,3 +162,41 @@ func TestAnUntriedTemplateMakesRoomForAWokenUnit(t *testing.T) {
 		})
 	}
 }
+
+func TestAnUnprovenUnitThatKeepsCrashingGetsNoRequests(t *testing.T) {
+	testenv.Long(t)
+	inService(t, func(t *testing.T, s *service) {
+		spec := serving(0)
+		spec.Needs.Policy.Restart = agent.Always
+		s.startSet(1, spec)
+		f := s.front(gateway.Config{})
+		good := f.get("pool")
+		s.editSet(func(spec *agent.SetSpec[appSpec]) { spec.Template.Spec.FailsIn = 2 * time.Second })
+		s.Advance(2500 * time.Millisecond)
+		for range 100 {
+			require.Equal(t, good, f.post("pool", "body"))
+			s.Advance(200 * time.Millisecond)
+		}
+		s.mu.Lock()
+		defer s.mu.Unlock()
+		require.Greater(t, len(s.causes), 2, "crashes")
+	})
+}
+
+func TestAReplicaWakesWhereItsDataIs(t *testing.T) {
+	testenv.Long(t)
+	inService(t, func(t *testing.T, s *service) {
+		spec := serving(time.Second)
+		spec.Needs.Data.Keep = true
+		s.startSet(1, spec)
+		s.addMachine("b")
+		s.addMachine("c")
+		f := s.front(gateway.Config{IdleTimeout: time.Second})
+		for range 8 {
+			s.Advance(5 * time.Second)
+			require.Zero(t, s.awake())
+			name := strings.Fields(f.get("pool"))[1]
+			require.Equal(t, "a", s.status(name).Agent)
+		}
+	})
+}

@@ -14,6 +14,7 @@ import (
 	"github.com/keelson-dev/keelson/agent"
 	"github.com/keelson-dev/keelson/apiserver/client"
 	"github.com/keelson-dev/keelson/apiserver/kind"
+	"github.com/keelson-dev/keelson/internal/agentapi"
 	"github.com/keelson-dev/keelson/internal/cluster/unitstate"
 )
 
@@ -44,6 +45,9 @@ type replica struct {
 	stage   stage
 	wokenAt time.Time // zero unless it is waking, and the gateway has caused or seen the beginning of that
 	failed  failedDial
+
+	// Until then, it is likely to crash again under its requests. See relapseTime.
+	unstableUntil time.Time
 
 	badResponses atomic.Int64 // consecutive ones that were 5xx or did not arrive; needs no lock
 }
@@ -109,9 +113,21 @@ func (rs *replicas) follow(unit kind.Instance, since time.Time) *replica {
 	if next == ready && r.stage != ready {
 		r.failed = failedDial{}
 		r.badResponses.Store(0)
+		if d := relapseTime(unit, rs.status(unit)); d > 0 {
+			r.unstableUntil = since.Add(d)
+		}
 	}
 	r.unit, r.stage = unit, next
 	return r
+}
+
+// relapseTime returns how long others are preferred to a unit that has become ready again after it failed its template's proof. It is only
+// half of the proof, or a template that crashes at a request would pass for lack of one.
+func relapseTime(unit kind.Instance, s *agent.UnitStatus) time.Duration {
+	if stop := s.LastStop(); stop != nil && agentapi.IsFailure(stop.Reason) && unitstate.Unproven(unit, s) {
+		return agentapi.ProofOf(unit) / 2
+	}
+	return 0
 }
 
 func find(sorted []*replica, unit kind.Instance) (at int, found bool) {
@@ -138,7 +154,7 @@ func (rs *replicas) pick(d *demand, requests *limit, now time.Time) (best *repli
 			return math.MaxInt
 		}
 		taken := requests.units.taken(r.unit.GetUID())
-		if r.suspect() && !d.rechecks {
+		if r.suspect() && !d.rechecks || now.Before(r.unstableUntil) {
 			return math.MaxInt/2 + taken
 		}
 		return taken
@@ -174,7 +190,7 @@ func (rs *replicas) toWake(d *demand, requests int, now time.Time) []*replica {
 	var sleeping, stranded []*replica
 	for _, r := range rs.all {
 		switch {
-		case r.failure(d, now) != nil, d.tried[r.unit.GetUID()] != nil && r.stage == ready:
+		case r.failure(d, now) != nil, d.tried[r.unit.GetUID()] != nil && r.stage == ready, now.Before(r.unstableUntil):
 		case r.stage == ready, r.waking(d, now):
 			missing--
 		case r.stage == asleep && unitstate.Stranded(rs.status(r.unit)): // once woken, it starts when its data is back

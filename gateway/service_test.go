@@ -36,6 +36,7 @@ type (
 		StopsIn  time.Duration `json:"stopsIn,omitempty"`
 		Deaf     bool          `json:"deaf,omitempty"`    // it never listens
 		Unready  bool          `json:"unready,omitempty"` // it listens, but is never ready
+		FailsIn  time.Duration `json:"failsIn,omitempty"`
 	}
 	app = kind.Object[appSpec, agent.UnitStatus]
 )
@@ -147,6 +148,10 @@ func (s *service) run(ctx context.Context, t *agent.Task[*app]) error {
 		if state == http.StateNew {
 			s.connections.Add(1)
 		}
+	}
+	if t.Unit.Spec.FailsIn > 0 {
+		time.AfterFunc(t.Unit.Spec.FailsIn, func() { _ = server.Close() })
+		return server.Serve(listener)
 	}
 	_ = server.Serve(listener)
 	<-ctx.Done()
