@@ -80,10 +80,20 @@ func (d *dataStore) run(ctx context.Context) error {
 func (d *dataStore) report(ctx context.Context, ack *agentapi.Acknowledgment) error {
 	defer d.lockNames()()
 	found, err := d.scan()
+	var names []string
+	if ack.Restored != 0 && len(found) < agentapi.MaxReportedData {
+		names = make([]string, len(found))
+		for i, dir := range found {
+			names[i] = dir.Name()
+		}
+	}
 	for more := len(found) > 0 || ack.Restored != 0; more && err == nil; {
 		n := min(len(found), agentapi.MaxDataBatch)
-		more = n < len(found)
-		_, err = d.call(ctx, agentapi.DataRequest{Found: found[:n], Complete: !more})
+		request := agentapi.DataRequest{Found: found[:n]}
+		if more = n < len(found); !more {
+			request.Complete, request.Names = true, names
+		}
+		_, err = d.call(ctx, request)
 		found = found[n:]
 	}
 	if err == nil {

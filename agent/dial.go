@@ -31,12 +31,23 @@ var (
 // serveDial connects a client with a TCP port of the binding that the request names.
 func (s *supervisor) serveDial(out http.ResponseWriter, r *http.Request) {
 	w := (*s.workers.Load())[string(CallOf(r).UID)+"."+r.URL.Query().Get("fence")]
+	if w != nil && r.URL.Query().Has(agentapi.DialSetParameter) {
+		w = cmp.Or(s.standInFor(w), w)
+	}
 	if w == nil || !w.sleeper.idle.enter() {
 		http.Error(out, errNotStarted.Error(), http.StatusConflict)
 		return
 	}
 	defer w.sleeper.idle.leave()
 	w.dials.serve(out, r)
+}
+
+// standInFor returns the held run that serves the set of a waiting binding, or nil. Its own dials refuse the set if it is a tenant's.
+func (s *supervisor) standInFor(w *worker) *worker {
+	if id := w.gate.standIn.Load(); id != nil {
+		return (*s.workers.Load())[*id]
+	}
+	return nil
 }
 
 // serveConnections serves agentapi.ConnectionsPath.

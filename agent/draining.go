@@ -51,6 +51,10 @@ func (d drainer) watch(a *attempt) {
 // drain waits until the connections have ended, their time is up, or a stop follows that is not planned. It returns the cause that
 // applies by then: a unit that was to restart or to outlive the agent may have been evicted.
 func (d drainer) drain(a *attempt) error {
+	unbound := d.unbound
+	if errors.Is(context.Cause(d.wanted), errReleased) { // it has been serving without a binding
+		unbound = newLatch()
+	}
 	for began := time.Now(); ; {
 		unit, changed := a.newestUnit()
 		s := d.status(unit)
@@ -60,7 +64,7 @@ func (d drainer) drain(a *attempt) error {
 		}
 		left := drainPeriod(s) - time.Since(began)
 		switch {
-		case d.unbound.isSet():
+		case unbound.isSet():
 			return ErrUnbound
 		case !isPlanned(cause), d.link.shutdown.abrupt.isSet(), a.ctx.Err() != nil, a.connections.count() == 0:
 			return cause
@@ -74,7 +78,7 @@ func (d drainer) drain(a *attempt) error {
 		case <-a.connections.ended:
 		case <-time.After(left):
 		case <-changed:
-		case <-d.unbound.done:
+		case <-unbound.done:
 		case <-d.link.shutdown.abrupt.done:
 		case <-a.ctx.Done():
 		}

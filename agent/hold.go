@@ -13,7 +13,7 @@ var (
 	// errVanished means that the control plane does not have a binding at all, which a restore can cause.
 	errVanished = fmt.Errorf("%w", ErrUnbound)
 
-	errReleased = classified{&interruption{agentapi.Restored, "the restored backup does not have this run"}, ErrUnbound}
+	errReleased = planned{classified{&interruption{agentapi.Restored, "the restored backup does not have this run"}, ErrUnbound}}
 )
 
 // hold is the time for which a run continues although its binding has vanished. To the run, it looks like an outage of the control plane.

@@ -67,7 +67,7 @@ func TestARestoredOrderedSetGoesBackOneMemberAtATime(t *testing.T) {
 		f.expect()
 		s := f.job("crew-1").Status
 		require.Equal(t, agent.Bound, s.Phase)
-		require.Contains(t, s.Message, "waits until its agents have reported")
+		require.Regexp(t, `waits out the agents' timeout .*, until about [\d:]+ UTC`, s.Message)
 		require.Equal(t, address, s.Address("db"), "its peers must reach the run")
 		require.Len(t, f.adminStatus().HeldRuns, 3)
 		require.Len(t, f.adminStatus().HeldStarts, 3)

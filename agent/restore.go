@@ -21,6 +21,7 @@ type restoreGate struct {
 	hasData  bool
 	admitted atomic.Bool              // it has passed both steps
 	question atomic.Pointer[question] // for the arbiter; nil unless it waits
+	standIn  atomic.Pointer[string]   // see agentapi.StartVerdict; nil unless it has had one in this wait
 }
 
 // question is one wait at a restoreGate.
@@ -73,15 +74,19 @@ func (g *restoreGate) hasRival() bool {
 func (g *restoreGate) ask(prepares bool) error {
 	q := &question{prepares: prepares, since: time.Now(), verdicts: make(chan agentapi.StartVerdict, 1)}
 	g.question.Store(q)
+	defer g.standIn.Store(nil)
 	notify(g.link.runsChanged)
 	for {
 		select {
 		case <-g.wanted.Done():
 			return context.Cause(g.wanted)
 		case v := <-q.verdicts:
+			if v.StandIn != "" {
+				g.standIn.Store(&v.StandIn)
+			}
 			if g.revived && v.Restored {
 				g.reportHeldBack(v, &outcome{Reason: agentapi.Restored, Message: agentapi.EndedAfterBackup})
-			} else if v.Wait != "" {
+			} else if v.Wait != "" || g.standIn.Load() != nil {
 				g.reportHeldBack(v, nil)
 			}
 			if v.Wait == "" {
@@ -101,9 +106,13 @@ func (b *binding) reportDenial(err error, previous *outcome) {
 // reportHeldBack shows that a unit does not run, and why. previous is how its last run has ended, if that is known.
 func (b *binding) reportHeldBack(v agentapi.StartVerdict, previous *outcome) {
 	message := cmp.Or(v.Wait, "the control plane was restored, and the unit starts again")
+	reason := agentapi.Restored
+	if v.StandIn != "" {
+		reason = agentapi.StandIn
+	}
 	s := b.status(b.unit())
 	published := len(v.Addresses) == 0 || s.Keelson != nil && maps.Equal(s.Keelson.Addresses, v.Addresses)
-	if s.Phase == Bound && s.Message == message && published {
+	if s.Phase == Bound && s.Reason == reason && s.Message == message && published {
 		return
 	}
 	_, _ = b.write(b.wanted, b.link.disconnected, func(unit kind.Instance, s *UnitStatus) error { // the start replaces it
@@ -116,7 +125,7 @@ func (b *binding) reportHeldBack(v agentapi.StartVerdict, previous *outcome) {
 		if len(v.Addresses) > 0 {
 			s.extended().Addresses = v.Addresses
 		}
-		s.Phase, s.Ready, s.Session, s.Reason, s.Message = Bound, false, "", agentapi.Restored, message
+		s.Phase, s.Ready, s.Session, s.Reason, s.Message = Bound, false, "", reason, message
 		return nil
 	})
 }

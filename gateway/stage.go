@@ -57,6 +57,8 @@ func stageInSet(unit kind.Instance, s *agent.UnitStatus) stage {
 		return claimed
 	case deleted:
 		return draining
+	case unitstate.HasStandIn(s):
+		return ready
 	default:
 		return stage
 	}

@@ -103,6 +103,9 @@ type DataRequest struct {
 	Found    []DataDirectory `json:"found,omitempty"`
 	Complete bool            `json:"complete,omitempty"`
 
+	// Names has those of all directories, in the last part of a report to a restored cluster. It is nil if they are not known.
+	Names []string `json:"names,omitzero"`
+
 	// Removed confirms orders.
 	Removed []DataDirectory `json:"removed,omitempty"`
 }

@@ -92,6 +92,9 @@ type DataCopy struct {
 	Missing bool `json:"missing,omitempty"` // it has vanished from the machine
 	Remove  bool `json:"remove,omitempty"`  // the agent is to remove it
 
+	// Unreported means that only a restored backup has it. Unlike Missing, that is no loss: it may have been renamed since.
+	Unreported bool `json:"unreported,omitempty"`
+
 	Transfer *DataTransfer `json:"transfer,omitempty"` // until the agent has renamed it
 }
 

@@ -17,6 +17,9 @@ const (
 	// Restored is the reason of a unit that a restore has stopped or holds back.
 	Restored = "Restored"
 
+	// StandIn is the reason instead while a held run serves the dials of the unit's set.
+	StandIn = "StandIn"
+
 	// EndedAfterBackup is the message of the last stop of a unit that only the backup shows as running.
 	EndedAfterBackup = "the run had ended after the backup from which the control plane was restored"
 
@@ -85,6 +88,7 @@ const (
 type StartVerdict struct {
 	Wait     string `json:"wait,omitempty"`     // why it may not continue
 	Restored bool   `json:"restored,omitempty"` // the binding is from a backup
+	StandIn  string `json:"standIn,omitempty"`  // the binding of a held run that serves the dials of its set meanwhile
 
 	// Addresses are those of the held run that still is this member of an ordered set. Its peers need them to become ready.
 	Addresses map[string]string `json:"addresses,omitempty"`

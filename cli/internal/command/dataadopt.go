@@ -111,7 +111,7 @@ func (a *adoption) add(ctx context.Context, d dataDirectory, heir agentapi.DataO
 		return err
 	}
 	from, record := a.recordOf(d.Owner, d.lease), a.recordOf(heir, cmp.Or(page.Items...))
-	if c := from.Find(d.generation); c == nil || c.Remove || c.Missing {
+	if c := from.Find(d.generation); c == nil || c.Remove || c.Missing || c.Unreported {
 		return errors.New("it is being removed, or has vanished")
 	}
 	if had := record.Current(); had != nil {

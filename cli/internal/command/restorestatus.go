@@ -3,7 +3,7 @@ package command
 // diagnoseRestore warns of what a restore holds back. Agents have written parts of the texts.
 func (s *report) diagnoseRestore() {
 	if len(s.HeldRuns) > 0 {
-		s.warn("runs that the restored backup lacks, and that no gateway reaches: "+printable(abbreviate(s.HeldRuns)),
+		s.warn("runs that the restored backup lacks: "+printable(abbreviate(s.HeldRuns)),
 			"apply the templates that have changed since the backup, or their sets go back to the old ones")
 	}
 	if len(s.HeldStarts) > 0 {

@@ -28,6 +28,9 @@ func (d *declared) serveDial(ctx context.Context, call kind.Call) (io.ReadCloser
 	if call.Query.Get("fence") != "" { // that binding ends with a sleep
 		return d.dialRunning(ctx, call)
 	}
+	if d.reachesStandIn(&call) {
+		return d.dialRunning(ctx, call)
+	}
 	return d.whenReady(ctx, call.Object, d.patienceOf(&call), func(unit kind.Instance) (io.ReadCloser, error) {
 		call.Object = unit
 		if err := d.checkDial(&call); err != nil { // its ports may have changed
@@ -47,7 +50,7 @@ func (d *declared) dialRunning(ctx context.Context, call kind.Call) (io.ReadClos
 	if drains(call.Object, s) {
 		return nil, d.dialRefusal(call.Object, agentapi.DrainingCause, "the unit is stopping, and takes no new connections")
 	}
-	if s.Phase != agent.Running {
+	if s.Phase != agent.Running && !d.reachesStandIn(&call) {
 		return nil, d.dialConflict(call.Object, fmt.Sprintf("the unit is %s, and can be dialed only while it is Running", s.Phase))
 	}
 	call.Query = url.Values{
@@ -59,6 +62,11 @@ func (d *declared) dialRunning(ctx context.Context, call kind.Call) (io.ReadClos
 		failure.ErrStatus.Code, failure.ErrStatus.Reason = http.StatusBadGateway, duplex.ReasonRefused
 	}
 	return stream, err
+}
+
+// reachesStandIn reports whether a held run takes a dial. Only a set's dial may reach another unit than the one that it names.
+func (d *declared) reachesStandIn(call *kind.Call) bool {
+	return call.Query.Has(agentapi.DialSetParameter) && unitstate.HasStandIn(d.status(call.Object))
 }
 
 // checkDial checks a request against the unit's declaration, and against its own preconditions.

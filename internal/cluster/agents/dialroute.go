@@ -60,7 +60,7 @@ func (d *declared) dialWithoutQuorum(ctx context.Context, call kind.Call) (io.Re
 	if err := d.checkDial(&call); err != nil {
 		return nil, d.pools.noQuorum("by its last state: " + err.Error())
 	}
-	if s := d.status(call.Object); s.Phase != agent.Running {
+	if s := d.status(call.Object); s.Phase != agent.Running && !d.reachesStandIn(&call) {
 		return nil, d.pools.noQuorum(fmt.Sprintf("cannot wake or start %s %s", d.Units.Name, call.Object.GetName()))
 	}
 	stream, err := d.dialRunning(ctx, call)

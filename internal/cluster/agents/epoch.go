@@ -73,7 +73,7 @@ func (p *Pools) RestoreHolds(ctx context.Context) (runs, starts []string) {
 			continue
 		}
 		for _, unit := range page.Items {
-			if s := d.status(unit); s.Reason == agentapi.Restored {
+			if s := d.status(unit); unitstate.AwaitsRestore(s) {
 				starts = append(starts, fmt.Sprintf("%s %s (%s)", d.Units.Singular, controller.KeyOf(unit), s.Message))
 			}
 		}

@@ -6,12 +6,15 @@ import (
 	"strconv"
 	"time"
 
+	"k8s.io/apimachinery/pkg/api/meta"
+	"k8s.io/apimachinery/pkg/util/intstr"
 	"k8s.io/apimachinery/pkg/util/validation/field"
 
 	"github.com/keelson-dev/keelson/agent"
 	"github.com/keelson-dev/keelson/apiserver/kind"
 	"github.com/keelson-dev/keelson/controller"
 	"github.com/keelson-dev/keelson/internal/agentapi"
+	"github.com/keelson-dev/keelson/internal/rollout"
 )
 
 // What an ordered set needs apart from its plan: the names of its members, its validation, and the inputs of its snapshot.
@@ -120,4 +123,23 @@ func Size(set kind.Instance) int { return int(desiredOf(set)) }
 // MinReady returns the MinReadySeconds of a set.
 func MinReady(set kind.Instance) time.Duration {
 	return time.Duration(*fieldOf[int32](set, "Spec", "MinReadySeconds")) * time.Second
+}
+
+// AgentsAtOnce returns on how many agents a perAgent set replaces its units at once.
+func AgentsAtOnce(set kind.Instance) int {
+	share := func(name string) int {
+		return rollout.Share(*fieldOf[*intstr.IntOrString](set, "Spec", name), int(*fieldOf[int32](set, "Status", "DesiredReplicas")))
+	}
+	return max(1, share("MaxUnavailable"), share("MaxSurge"))
+}
+
+// CurrentTemplate returns the agentapi.RevisionLabel of a set's template, and whether its rollout is paused or has failed.
+func CurrentTemplate(obj kind.Instance) (hash string, halted bool, _ error) {
+	set, err := decode(obj)
+	if err != nil {
+		return "", false, err
+	}
+	s := recordRevision(set)
+	failed := s.Revision == set.Status.Revision && meta.IsStatusConditionFalse(s.Conditions, agentapi.Progressing)
+	return s.History[len(s.History)-1].Hash, failed || set.Spec.Paused, nil
 }

@@ -43,3 +43,13 @@ func (ev Adopt) apply(s *agent.UnitStatus, _ time.Time) {
 func adopts(was, now *agent.UnitStatus) bool {
 	return Is(was, Active) && Is(now, Running) && now.Reason == ReasonAdopted
 }
+
+// AwaitsRestore reports whether a restore keeps a bound unit from starting.
+func AwaitsRestore(s *agent.UnitStatus) bool {
+	return s.Phase == agent.Bound && (s.Reason == agentapi.Restored || s.Reason == agentapi.StandIn)
+}
+
+// HasStandIn reports whether the agent of such a unit passes the dials of its set to a run that the backup lacks.
+func HasStandIn(s *agent.UnitStatus) bool {
+	return s.Phase == agent.Bound && s.Reason == agentapi.StandIn && !s.AgentLost
+}

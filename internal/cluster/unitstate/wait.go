@@ -43,7 +43,7 @@ func AwaitedStart(s *agent.UnitStatus) string {
 	switch e := Extended(s); {
 	case e.Prepared && e.Predecessor != "":
 		return "it is prepared, and waits until its predecessor on " + s.Agent + " has stopped"
-	case s.Reason == agentapi.Restored:
+	case AwaitsRestore(s):
 		return s.Message
 	case s.Reason == agentapi.Preparing:
 		return strings.TrimSuffix(s.Agent+" is preparing it: "+s.Message, ": ")

@@ -63,7 +63,7 @@ func stamp(s *agent.UnitStatus, now time.Time) {
 // extend completes UnitStatus.Keelson, and leaves it unshared.
 func extend(was, now *agent.UnitStatus, w Write) {
 	ofAgent := now.Reason == agentapi.Preparing || now.Reason == agentapi.PrepareFailed || now.Reason == string(agentapi.DrainingCause)
-	restored := now.Reason == was.Reason && (now.Reason == ReasonAdopted || now.Reason == agentapi.Restored)
+	restored := now.Reason == was.Reason && (now.Reason == ReasonAdopted || AwaitsRestore(was))
 	if (ofAgent || restored) && now.Phase == agent.Stopping && was.Phase != agent.Stopping { // an eviction that gives no reason of its own
 		now.Reason, now.Message = "", ""
 	}

@@ -236,8 +236,8 @@ func (h *dataHistory) checkCurrent(d *directory, r *unitRun) {
 		return
 	}
 	d.continued = d.continued || r.offline && later.unrecorded
-	if d.continued && later.unrecorded && !r.offline && r.unit.Spec.Needs.Policy.OnLost != agent.Exclusive &&
-		h.fleet.history.faultySince(time.Now().Add(-reconnectBound)) {
+	silent := h.agents[later.machine].absent > 0
+	if d.continued && later.unrecorded && silent && !r.offline && r.unit.Spec.Needs.Policy.OnLost != agent.Exclusive {
 		return // it continues a run while the machine with the later data is silent
 	}
 	unaware := h.fleet.history.faultySince(time.Now().Add(-offlineDelay)) && (r.offline || revisionOf(r.unit) < revisionOf(later.first.unit))

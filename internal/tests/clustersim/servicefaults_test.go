@@ -147,7 +147,6 @@ func (s *service) restoreUnchanged() {
 
 // restoreAfterRollout brings back an old template, and units that no longer exist. Sometimes, an agent is silent meanwhile.
 func (s *service) restoreAfterRollout() {
-	s.excused = excuseAll // no gateway knows the units that run
 	s.takeBackup()
 	s.quiet.Store(true) // it saves CPU time
 	s.release(1, "")
@@ -162,12 +161,20 @@ func (s *service) restoreAfterRollout() {
 			s.keep(a, a.budget(), appGrace+3*hookTime)
 		}
 	}
-	if s.rand.IntN(3) == 0 {
+	silent := s.rand.IntN(3) == 0
+	if silent {
 		m := s.anyMachine()
 		s.verdict.tellf(nil, "%s is cut off", m.name)
 		s.net.separate(m.host, memberHosts...)
 	}
 	s.restoreBackup()
+	reconnected := time.Now().Add(-s.timeout)
+	s.maxDelay = 8 * time.Second // a request that waits out the agents' timeout has not been served
+	s.excused = func(q *request) bool {
+		mayLackUnits := q.app.has("exclusive") || q.app.has("sleep") || silent && (q.unit != nil || !q.app.has("per-agent"))
+		mayHaveMoved := q.app.has("data") && !q.app.has("ordered") && !q.app.has("per-agent") // a run stands in only on its own machine
+		return q.began.Before(reconnected) || mayLackUnits || mayHaveMoved && q.began.Before(reconnected.Add(s.timeout))
+	}
 	s.repair()
 }
 

@@ -78,7 +78,7 @@ func (d *Keeper) adoptCommand(obj kind.Instance, match func(*agentapi.DataRecord
 	for _, lease := range d.recordsNamed(obj) {
 		r := agentapi.DataRecordOf(lease)
 		for _, c := range r.Copies {
-			if match(r) && !c.Remove && !c.Missing && c.Generation > max(r.GivenUp, latest[r.Owner.Name].Generation) {
+			if match(r) && !c.Remove && !c.Missing && !c.Unreported && c.Generation > max(r.GivenUp, latest[r.Owner.Name].Generation) {
 				latest[r.Owner.Name] = agentapi.DataDirectory{Owner: r.Owner, Generation: c.Generation}
 			}
 		}

@@ -16,6 +16,7 @@ func (r *dataController) collect(ctx context.Context, record *dataRecord, hasUni
 	// A machine that returns reports its directories, which are then listed again.
 	r.dropUnreachable(record, hasUnit)
 	if hasUnit {
+		record.dropUnreported(true)
 		return r.records.writeData(ctx, record)
 	}
 	hasSet, err := r.findSet(ctx, record)
@@ -34,6 +35,7 @@ func (r *dataController) collect(ctx context.Context, record *dataRecord, hasUni
 	if record.PerAgent != nil && !record.Owner.Member {
 		record.Existed = false // so that a leader of release 2ca0ad0b keeps it
 	}
+	record.dropUnreported(hasSet)
 	mayReturn := hasSet && record.PerAgent == nil // the record must then tell what the member has given up
 	if mayReturn || len(record.Copies) > 0 && (hasSet || !r.exceedsListing(record)) {
 		return r.records.writeData(ctx, record)

@@ -22,8 +22,6 @@ import (
 	"github.com/keelson-dev/keelson/store"
 )
 
-const awaitingReports = "the control plane was restored, and waits until its agents have reported their data"
-
 // dataEpoch records what a restored cluster has learned about lasting data. Its records lack the directories that were created after the
 // backup, so they count only once the agents have reported.
 //
@@ -47,6 +45,15 @@ type dataEpoch struct {
 // earlier restore has given higher revisions: see store.RestoreBump.
 func (e *dataEpoch) precedes(generation int64) bool {
 	return e.Cluster != 0 && (e.Revision == 0 || generation <= e.Revision || generation > e.newest)
+}
+
+// awaitingTimeout describes the wait until the epoch is settled. No report shortens it, since the backup may lack agents.
+func (e *dataEpoch) awaitingTimeout(timeout time.Duration) string {
+	why := fmt.Sprintf("the control plane was restored, and waits out the agents' timeout of %s for any that the backup lacks", timeout)
+	if e.At.IsZero() {
+		return why
+	}
+	return why + ", until about " + e.At.Add(timeout).UTC().Format("15:04:05 MST")
 }
 
 func awaitingAgents(unheard []string) string {
@@ -192,7 +199,7 @@ func (d *Keeper) mayHaveUnknownData(ctx context.Context, unit kind.Instance, rec
 	case err != nil || e.Revision != 0 && created.After(e.At):
 		return "", err
 	case !e.Settled:
-		return awaitingReports, nil
+		return e.awaitingTimeout(d.Timeout), nil
 	}
 	return awaitingAgents(unheard), nil
 }

@@ -192,7 +192,7 @@ func (r *dataReporter) requireReport(ctx context.Context, e *dataEpoch) error {
 	}
 	kv, _, err := r.Store.Get(ctx, []byte(r.dataReportsPrefix()+r.id.Name))
 	if err == nil && string(kv.Value) != strconv.FormatUint(e.Cluster, 10) {
-		return r.tooEarly(r.id, awaitingReports)
+		return r.tooEarly(r.id, "the control plane was restored, and waits until this agent has reported its data")
 	}
 	return err
 }

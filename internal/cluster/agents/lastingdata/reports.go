@@ -56,7 +56,7 @@ func (p *Records) Serve(ctx context.Context, call kind.Call) (io.ReadCloser, err
 	case request.Open != nil:
 		response, err = r.open(ctx, &request)
 	case len(request.Found) > 0 || request.Complete:
-		err = r.found(ctx, request.Found, request.Complete)
+		err = r.found(ctx, &request)
 	case len(request.Removed) > 0:
 		err = r.removed(ctx, request.Removed)
 	case len(request.Empty) > 0:
@@ -183,7 +183,7 @@ func (r *dataReporter) userOf(ctx context.Context, dir agentapi.DataDirectory) (
 }
 
 // found records the directories that a machine has. A report makes one current only after a restore, which may have lost its record.
-func (r *dataReporter) found(ctx context.Context, dirs []agentapi.DataDirectory, complete bool) error {
+func (r *dataReporter) found(ctx context.Context, request *agentapi.DataRequest) error {
 	e, err := r.readDataEpoch(ctx)
 	if err != nil {
 		return err
@@ -195,7 +195,7 @@ func (r *dataReporter) found(ctx context.Context, dirs []agentapi.DataDirectory,
 		limit = maxGeneration
 	}
 	renamed := r.newNames(r.dataByAgent())
-	for _, dir := range dirs {
+	for _, dir := range request.Found {
 		dir = cmp.Or(renamed[dir], dir)
 		if !dir.Valid() || r.keepers[dir.Owner.Resource] == nil || dir.Generation > limit {
 			continue
@@ -220,10 +220,13 @@ func (r *dataReporter) found(ctx context.Context, dirs []agentapi.DataDirectory,
 			return err
 		}
 	}
-	if complete && awaited {
-		return r.noteDataReport(ctx, r.id.Name)
+	if !request.Complete || !awaited {
+		return nil
 	}
-	return nil
+	if err := r.markUnreported(ctx, &e, request.Names); err != nil {
+		return err
+	}
+	return r.noteDataReport(ctx, r.id.Name)
 }
 
 // confirm notes that this machine has a recorded directory. It follows a machine that has a new name, and a disk that was moved to the
@@ -238,7 +241,7 @@ func (r *dataReporter) confirm(ctx context.Context, c *agentapi.DataCopy) error 
 			return err
 		}
 	}
-	c.Agent, c.Machine, c.Missing = r.id.Name, r.machine, false
+	c.Agent, c.Machine, c.Missing, c.Unreported = r.id.Name, r.machine, false, false
 	return nil
 }
 

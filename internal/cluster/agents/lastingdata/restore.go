@@ -4,6 +4,7 @@ import (
 	"context"
 	"encoding/json"
 	"slices"
+	"time"
 
 	"github.com/keelson-dev/keelson/apiserver/kind"
 	"github.com/keelson-dev/keelson/internal/agentapi"
@@ -28,6 +29,9 @@ func (r *Restore) Follows(revision int64) bool { return r.epoch.precedes(revisio
 
 // Settled reports whether agents have been heard for a whole timeout.
 func (r *Restore) Settled() bool { return r.epoch.Settled }
+
+// WhyUnsettled describes the wait until then.
+func (r *Restore) WhyUnsettled(timeout time.Duration) string { return r.epoch.awaitingTimeout(timeout) }
 
 // Awaits reports whether an agent may have yet to learn of the restore.
 func (r *Restore) Awaits(agentName string) bool {
@@ -56,7 +60,7 @@ func (d *Keeper) holdsBack(e *dataEpoch, unit kind.Instance, known bool) string 
 	case !e.precedes(d.Status(unit).Data().Generation):
 		return ""
 	case !e.Settled:
-		return awaitingReports
+		return e.awaitingTimeout(d.Timeout)
 	case len(e.Unheard) > 0 && (!known || d.dataMayHaveMoved(unit)) && !d.wasInUse(e, unit):
 		return awaitingAgents(e.Unheard)
 	}
@@ -101,4 +105,36 @@ func (d *Keeper) wasInUse(e *dataEpoch, unit kind.Instance) bool {
 	data := d.Status(unit).Data()
 	dir := agentapi.DataDirectory{Owner: d.dataOwner(unit), Generation: data.Generation}
 	return slices.Contains(d.records.inUse(e, data.Agent), dir.Name())
+}
+
+// markUnreported marks the directories that the backup has on this machine, and that are not among its names.
+func (r *dataReporter) markUnreported(ctx context.Context, e *dataEpoch, names []string) error {
+	if names == nil {
+		return nil
+	}
+	slices.Sort(names)
+	exists := func(dir agentapi.DataDirectory) bool {
+		_, found := slices.BinarySearch(names, dir.Name())
+		return found
+	}
+	for _, lease := range r.indexedData(r.dataByAgent(), r.id.Name) { // a stale write conflicts, and the agent repeats the report
+		record := &dataRecord{*agentapi.DataRecordOf(lease), lease}
+		for i, c := range record.Copies {
+			found := exists(agentapi.DataDirectory{Owner: record.Owner, Generation: c.Generation}) || slices.ContainsFunc(c.EarlierNames(), exists)
+			if !found && c.On(r.id.Name, r.machine) && e.precedes(c.Generation) {
+				record.Copies[i].Unreported = true
+			}
+		}
+		if err := r.writeData(ctx, record); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// dropUnreported drops the directories that only a backup has. An owner keeps its current one, or it would start empty.
+func (r *dataRecord) dropUnreported(owned bool) {
+	r.Drop(func(c agentapi.DataCopy) bool {
+		return c.Unreported && !c.Remove && (!owned || c.Stray || c.Generation <= r.GivenUp)
+	})
 }

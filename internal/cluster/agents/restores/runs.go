@@ -114,6 +114,8 @@ func (r *review) judgeSurplus(ctx context.Context, h *run) (_ agentapi.RunVerdic
 		return agentapi.RunAwaited, nil
 	case h.report.Unneeded < r.Timeout || h.set != nil && !r.restore.Settled():
 		return "", nil
+	case !h.ordered():
+		return agentapi.RunReleased, nil
 	}
 	if h.why, err = r.takeTurn(ctx, h.unit); h.why != "" || err != nil {
 		return "", err
@@ -131,7 +133,7 @@ func (r *review) judgeReplaced(ctx context.Context, h *run) (agentapi.RunVerdict
 	// The backup can show a unit as Running on a machine that is off.
 	starts := s.Phase == agent.Running && (!r.restore.Awaits(s.Agent) || !r.restore.Follows(s.Fence))
 	if next.ordered() && !starts {
-		t, err := r.readTurn(ctx, next)
+		t, err := r.readTurn(ctx, turnKey(next))
 		if err != nil {
 			return "", err
 		}

@@ -10,6 +10,7 @@ import (
 	"github.com/keelson-dev/keelson/agent"
 	"github.com/keelson-dev/keelson/internal/agentapi"
 	"github.com/keelson-dev/keelson/internal/cluster/matching"
+	"github.com/keelson-dev/keelson/internal/cluster/unitset"
 	"github.com/keelson-dev/keelson/internal/cluster/unitstate"
 )
 
@@ -32,8 +33,23 @@ func (r *review) judgeStart(ctx context.Context, u *unit, w agentapi.WaitingStar
 	}
 	if v.Wait == "" {
 		r.request.Admitted = append(r.request.Admitted, w.Binding)
+	} else {
+		v.StandIn = standIn(u, slices.Concat(obstacles, r.runs))
 	}
 	return v, nil
+}
+
+// standIn returns the binding of the first run that can serve the set of a waiting unit, or "".
+func standIn(u *unit, runs []*run) string {
+	if u.claim() != "" || u.status.Policy.OnLost == agent.Exclusive || len(u.needs.Ports) == 0 {
+		return ""
+	}
+	for _, h := range runs {
+		if h.kept() && u.inSetOf(h.unit) && h.claim() == "" && h.status.Ready {
+			return h.binding()
+		}
+	}
+	return ""
 }
 
 // sharedAddresses returns the addresses of a run for the ports that a unit has too.
@@ -112,19 +128,25 @@ func (r *review) whyWait(ctx context.Context, u *unit, w agentapi.WaitingStart, 
 	if why, err := r.holdsBack(ctx, u); why != "" || err != nil {
 		return why, err
 	}
-	replacesHere := false
+	var replaced *run
 	for _, h := range obstacles {
 		if u.replaces(h.unit) {
-			replacesHere = true
+			replaced = h
 		} else if yields, err := r.yields(ctx, h, u, w.Waited); !yields {
 			return "the control plane was restored, and a run that the backup lacks still has the resources that the unit needs", err
 		}
 	}
+	if why, err := r.awaitsRollout(ctx, u, replaced); why != "" || err != nil {
+		return why, err
+	}
+	if replaced != nil && replaced.status.Ready && u.kind.PerAgent(u.Instance) {
+		return r.takeTurn(ctx, u)
+	}
 	if !u.ordered() {
 		return "", nil
 	}
-	if !replacesHere && w.Revived && r.restore.Follows(u.status.Fence) && !r.restore.Settled() {
-		return "the control plane was restored, and waits until its agents have reported whether they run this member", nil
+	if replaced == nil && w.Revived && r.restore.Follows(u.status.Fence) && !r.restore.Settled() {
+		return r.restore.WhyUnsettled(r.Timeout), nil
 	}
 	elsewhere := r.holderOf(ctx, u.name(), r.id.Name)
 	if elsewhere == "" && !slices.ContainsFunc(obstacles, func(h *run) bool { return u.inSetOf(h.unit) }) {
@@ -133,10 +155,32 @@ func (r *review) whyWait(ctx context.Context, u *unit, w agentapi.WaitingStart, 
 	if why, err := r.takeTurn(ctx, u); why != "" || err != nil || elsewhere == "" {
 		return why, err
 	}
-	if t, err := r.readTurn(ctx, u); err != nil || time.Since(t.Since) > r.Timeout+u.status.Policy.GracePeriod() {
+	if t, err := r.readTurn(ctx, turnKey(u)); err != nil || time.Since(t.Since) > r.Timeout+u.status.Policy.GracePeriod() {
 		return "", err
 	}
 	return "the control plane was restored, and this member's later run has yet to stop on " + elsewhere, nil
+}
+
+// awaitsRollout keeps a run from being stopped for a template that its set has left, and which may not understand the run's data.
+// replaced is nil unless the run is on this machine.
+func (r *review) awaitsRollout(ctx context.Context, u *unit, replaced *run) (why string, _ error) {
+	switch {
+	case u.claim() != "" || u.needs.Busy: // no rollout replaces it
+		return "", nil
+	case replaced != nil && replaced.template() == u.template():
+		return "", nil
+	case replaced == nil && (!u.ordered() || r.holderOf(ctx, u.name(), r.id.Name) == ""):
+		return "", nil
+	}
+	set, err := u.readSet(ctx)
+	if set == nil {
+		return "", err
+	}
+	current, halted, err := unitset.CurrentTemplate(set)
+	if err != nil || u.template() == current || halted && (replaced == nil || replaced.template() != current) {
+		return "", err
+	}
+	return "the control plane was restored, and the unit has an earlier template: it waits until its set's rollout replaces it", nil
 }
 
 // yields reports whether a run stops for a unit that does not replace it. Units that have swapped machines or devices since the backup
@@ -152,7 +196,7 @@ func (r *review) yields(ctx context.Context, h *run, u *unit, waited time.Durati
 		return unitstate.DataObstacle(h.successor.status) == "" && !h.ordered(), nil
 	}
 	why, err := r.holdsBack(ctx, h.successor)
-	if why == "" && err == nil && !u.inSetOf(h.unit) {
+	if why == "" && err == nil && h.successor.ordered() && !u.inSetOf(h.unit) {
 		why, err = r.takeTurn(ctx, h.successor)
 	}
 	return why == "" && err == nil, err

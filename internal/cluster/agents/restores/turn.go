@@ -4,21 +4,30 @@ import (
 	"context"
 	"encoding/json"
 	"errors"
+	"fmt"
+	"hash/crc32"
 	"time"
 
+	apierrors "k8s.io/apimachinery/pkg/api/errors"
+	"k8s.io/apimachinery/pkg/fields"
+
 	"github.com/keelson-dev/keelson/agent"
+	"github.com/keelson-dev/keelson/apiserver/client"
 	"github.com/keelson-dev/keelson/apiserver/kind"
+	"github.com/keelson-dev/keelson/internal/agentapi"
 	"github.com/keelson-dev/keelson/internal/cluster/agents/fleet"
 	"github.com/keelson-dev/keelson/internal/cluster/unitset"
 	"github.com/keelson-dev/keelson/store"
 )
 
 // turn is the one member of an ordered set whose held run may stop. It lasts until that member is available again, without a limit: a
-// template that cannot read the later data must not replace the others.
+// template that cannot read the later data must not replace the others. A perAgent set has one turn for each unit that may be unavailable,
+// and its agents are divided among them.
 type turn struct {
 	Cluster uint64    `json:"cluster"`
 	Member  string    `json:"member"`
 	Name    string    `json:"name"` // see unit.name
+	Agent   string    `json:"agent,omitempty"`
 	Index   int       `json:"index"`
 	Since   time.Time `json:"since"`
 
@@ -29,16 +38,16 @@ type turn struct {
 	version int64 // of its key
 }
 
-// steadyTime is how long a member must have been available before the next one stops, unless its set asks for more.
+// steadyTime is how long a member, or a unit with data, must have been available at least before the next one stops.
 const steadyTime = 10 * time.Second
 
 func turnKey(member *unit) []byte {
 	return []byte(fleet.KeyPrefix + "restore-turns/" + string(member.setUID()))
 }
 
-// readTurn returns the turn in a member's set. Its Member is empty if there has been none since the restore.
-func (r *review) readTurn(ctx context.Context, member *unit) (t turn, _ error) {
-	kv, _, err := r.Store.Get(ctx, turnKey(member))
+// readTurn returns the turn at a key. Its Member is empty if there has been none since the restore.
+func (r *review) readTurn(ctx context.Context, key []byte) (t turn, _ error) {
+	kv, _, err := r.Store.Get(ctx, key)
 	if json.Unmarshal(kv.Value, &t) != nil || t.Cluster != r.restore.Cluster() {
 		t = turn{}
 	}
@@ -46,29 +55,31 @@ func (r *review) readTurn(ctx context.Context, member *unit) (t turn, _ error) {
 	return t, err
 }
 
-// takeTurn returns why it is not a unit's turn, or "". Only the members of an ordered set need one.
+// takeTurn returns why it is not a unit's turn, or "". The unit is of an ordered or a perAgent set.
 func (r *review) takeTurn(ctx context.Context, u *unit) (why string, _ error) {
-	if !u.ordered() {
-		return "", nil
-	}
 	set, err := u.readSet(ctx)
 	if set == nil {
 		return "", err
 	}
-	last, err := r.readTurn(ctx, u)
+	key, isOver, pace := turnKey(u), r.isOver, "one member at a time"
+	if !u.ordered() {
+		key = fmt.Appendf(key, "/%d", crc32.ChecksumIEEE([]byte(r.id.Name))%uint32(unitset.AgentsAtOnce(set)))
+		isOver, pace = r.isOverOnAgent, "within its maxUnavailable"
+	}
+	last, err := r.readTurn(ctx, key)
 	if err != nil || last.Member == u.GetName() {
 		return "", err
 	}
-	if over, err := r.isOver(ctx, &last, u.kind, set); !over {
-		return "the control plane was restored, and the set goes back one member at a time: it waits for " + last.Member, err
+	if over, err := isOver(ctx, &last, u.kind, set); !over {
+		return "the control plane was restored, and the set goes back " + pace + ": it waits for " + last.Member, err
 	}
 	value, _ := json.Marshal(turn{ // cannot fail
 		Cluster: r.restore.Cluster(), Member: u.GetName(), Name: u.name(), Index: agent.Index(u.Instance), Since: time.Now(),
-		Fence: u.status.Fence, Starts: u.status.Starts,
+		Fence: u.status.Fence, Starts: u.status.Starts, Agent: r.id.Name,
 	})
 	result, err := r.Store.Txn(ctx, store.Txn{
-		Compares: []store.Compare{{Key: turnKey(u), Target: store.CompareVersion, Op: store.Equal, Number: last.version}},
-		Then:     []store.Op{{Put: &store.PutRequest{Key: turnKey(u), Value: value}}}, UseReserve: true,
+		Compares: []store.Compare{{Key: key, Target: store.CompareVersion, Op: store.Equal, Number: last.version}},
+		Then:     []store.Op{{Put: &store.PutRequest{Key: key, Value: value}}}, UseReserve: true,
 	})
 	if err == nil && !result.Succeeded {
 		err = errors.New("another member has just taken its turn")
@@ -88,8 +99,43 @@ func (r *review) isOver(ctx context.Context, t *turn, k *unitKind, set kind.Inst
 		returns := member == nil && t.Index < unitset.Size(set)
 		return !returns && r.holderOf(ctx, t.Name, "") == "", nil
 	}
+	return r.isBack(t, member, set), nil
+}
+
+// isOverOnAgent is isOver for a perAgent set, whose next unit on an agent has another name. Like a rollout, it skips offline agents.
+func (r *review) isOverOnAgent(ctx context.Context, t *turn, k *unitKind, set kind.Instance) (bool, error) {
+	if t.Member == "" || t.Agent == r.id.Name {
+		return true, nil
+	}
+	there := client.Fields(fields.OneTermEqualSelector(agentapi.UnitField, t.Agent))
+	page, err := client.For(r.Client, kind.Untyped(k.Units)).List(ctx, client.InNamespace(set.GetNamespace()), there)
+	if err != nil {
+		return false, err
+	}
+	over := time.Since(t.Since) > r.Timeout // if the set has no unit there any more
+	for _, obj := range page.Items {
+		switch u := k.wrap(obj); {
+		case u.setUID() != set.GetUID():
+		case r.isBack(t, u, set):
+			return true, nil
+		default:
+			over = false
+		}
+	}
+	if over {
+		return true, nil
+	}
+	host, err := client.For(r.Client, kind.Untyped(r.Kind)).Get(ctx, "", t.Agent, client.Cached())
+	return apierrors.IsNotFound(err) || err == nil && !agent.Ready(host), client.IgnoreNotFound(err)
+}
+
+// isBack reports whether a unit has started in a turn, and has been available for long enough.
+func (r *review) isBack(t *turn, member *unit, set kind.Instance) bool {
 	s := member.status
 	started := s.Fence != t.Fence || s.Starts != t.Starts || time.Since(t.Since) > r.Timeout
-	steady := max(steadyTime, unitset.MinReady(set))
-	return started && member.active() && s.Available() && s.AvailableAt != nil && time.Since(s.AvailableAt.Time) >= steady, nil
+	steady := unitset.MinReady(set)
+	if member.ordered() || member.needs.Data.Keep {
+		steady = max(steady, steadyTime)
+	}
+	return started && member.active() && s.Available() && s.AvailableAt != nil && time.Since(s.AvailableAt.Time) >= steady
 }

@@ -66,8 +66,9 @@ func (k *unitKind) get(ctx context.Context, namespace, name string) (*unit, erro
 func (u *unit) name() string {
 	return u.kind.Units.Singular + " " + controller.KeyOf(u.Instance).String()
 }
-func (u *unit) binding() string { return agentapi.BindingID(u.GetUID(), u.status.Fence) }
-func (u *unit) claim() string   { return u.GetLabels()[agentapi.ClaimLabel] }
+func (u *unit) binding() string  { return agentapi.BindingID(u.GetUID(), u.status.Fence) }
+func (u *unit) claim() string    { return u.GetLabels()[agentapi.ClaimLabel] }
+func (u *unit) template() string { return u.GetLabels()[agentapi.RevisionLabel] }
 func (u *unit) ordered() bool {
 	return u.setUID() != "" && u.GetAnnotations()[agentapi.MemberAnnotation] != ""
 }
