@@ -5,6 +5,7 @@ import (
 	"io"
 	"net/http"
 	"net/http/httptrace"
+	"sync/atomic"
 	"time"
 
 	"github.com/keelson-dev/keelson/apiserver/kind"
@@ -24,6 +25,7 @@ type attempt struct {
 	endpoint *endpoint
 	left     bool            // it no longer counts among the endpoint's requests
 	wanted   context.Context // of its dial
+	over     atomic.Bool     // forward has returned
 	conn     *conn           // nil unless the request is traced
 	header   http.Header     // what the application has set on the response; nil for nothing
 	upgrade  io.Closer       // the connection, if the unit has switched protocols
@@ -52,6 +54,7 @@ func (g *Gateway) forward(a *attempt) error {
 	var abandon context.CancelFunc
 	a.wanted, abandon = context.WithCancel(context.WithoutCancel(ctx))
 	defer func() {
+		a.over.Store(true)
 		if a.err != nil {
 			abandon()
 			a.stopping = a.endpoint.isRetired()

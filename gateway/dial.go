@@ -21,7 +21,7 @@ import (
 )
 
 // dial opens a connection for the attempt in ctx, which it may outlast.
-func (g *Gateway) dial(ctx context.Context, _, _ string) (net.Conn, error) {
+func (g *Gateway) dial(ctx context.Context, _, _ string) (_ net.Conn, err error) {
 	a := attemptOf(ctx)
 	ctx, cancel := context.WithDeadline(a.wanted, a.deadline)
 	defer cancel()
@@ -31,6 +31,16 @@ func (g *Gateway) dial(ctx context.Context, _, _ string) (net.Conn, error) {
 				cancel()
 			}
 		}()
+	}
+	if stageOf(g.status(a.unit)) == ready { // otherwise it waits for the unit, at no cost
+		if !a.endpoint.dials.enter(ctx) {
+			return nil, transient(errSlowDial, ctx.Err())
+		}
+		began := time.Now()
+		defer func() { a.endpoint.dials.leave(began, err == nil, !a.over.Load()) }()
+		if a.over.Load() {
+			return nil, transient(errSlowDial, errors.New("another connection has served the request"))
+		}
 	}
 	stream, err := g.open(ctx, a.unit, &a.target, a.endpoint.retire)
 	if streamlimit.ScopeOf(err) == streamlimit.MemberMemory && g.reclaim(ctx) {

@@ -29,6 +29,8 @@ type endpoint struct {
 	key  endpointKey
 	host string // by which the transports keep its connections; it is never used again
 
+	dials dialQueue // has its own lock
+
 	requests  int
 	conns     map[*conn]bool // without the upgraded ones
 	unguarded map[*conn]bool // those of a set that the agent has not been seen to guard

@@ -243,9 +243,11 @@ func (rs *replicas) outlook(d *demand, full error, now time.Time) error {
 	return cmp.Or[error](passing, waking, rejection, stopping, returning, lasting, errEmptySet)
 }
 
-// hasOther reports whether a request has an alternative to a ready unit.
-func (rs *replicas) hasOther() bool {
-	return len(rs.ready) > 1 || slices.ContainsFunc(rs.all, func(r *replica) bool { return r.stage == asleep })
+// hasOther reports whether a request has an alternative to a slow unit. One that has just been slow itself is none.
+func (rs *replicas) hasOther(slow *replica, d *demand, now time.Time) bool {
+	return slices.ContainsFunc(rs.all, func(r *replica) bool {
+		return r != slow && (r.stage == ready || r.stage == asleep) && r.failure(d, now) == nil
+	})
 }
 
 func (r *replica) suspect() bool { return r.badResponses.Load() >= suspectAfter }

@@ -184,7 +184,7 @@ func (s *search) hasBetter(r *replica, slow bool) bool {
 	v.mu.Lock()
 	defer v.mu.Unlock()
 	v.refreshLocked(time.Now(), refreshAfter)
-	return r.stage != ready || slow && v.replicas.hasOther()
+	return r.stage != ready || slow && v.replicas.hasOther(r, &s.demand, time.Now())
 }
 
 func (s *search) noteFailure(c choice, err error) {

@@ -167,7 +167,9 @@ func (f *forwarding) send(ctx context.Context) (io.ReadCloser, error) {
 	if f.stale {
 		req.Header.Set(agentapi.StaleHeader, "true")
 	}
-	resp, err := f.to.transport(f.gateway).RoundTrip(req) // follows no redirect
+	transport := f.to.transport(f.gateway)
+	defer transport.CloseIdleConnections() // or the search and the handshake of a canceled request would continue
+	resp, err := transport.RoundTrip(req)  // follows no redirect
 	switch {
 	case apierrors.IsTooManyRequests(err):
 		return nil, err

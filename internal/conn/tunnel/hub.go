@@ -4,6 +4,7 @@ import (
 	"context"
 	"net"
 	"net/http"
+	"net/url"
 	"sync"
 	"time"
 
@@ -58,7 +59,7 @@ func NewHub(members Members, limit int) *Hub {
 	h.streams.Capacity, h.streams.Scope = limits.Member, streamlimit.MemberMemory
 	h.windows.free = limits.Windows
 	h.running, h.stop = context.WithCancel(context.Background())
-	h.relays, h.pooledRelays = newTransport(h.dialMember), h.newPooledRelays()
+	h.relays, h.pooledRelays = h.newRelays(), h.newPooledRelays()
 	return h
 }
 
@@ -116,10 +117,14 @@ func (h *Hub) closeUnused(ctx context.Context) {
 // Serve turns an authenticated request into its owner's newest tunnel. It returns when the tunnel is closed, which canceling the request's
 // context also does.
 func (h *Hub) Serve(w http.ResponseWriter, r *http.Request, owner Owner) {
-	switch o := offerOf(r.URL); {
+	o, self := offerOf(r.URL), h.members.Self()
+	misdirected := o.member != "" && o.member != self
+	o.spare = o.spare || misdirected
+	w.Header().Set(memberHeader, url.QueryEscape(self))
+	switch {
 	case !duplex.Requested(r) || r.ContentLength != 0:
 		http.Error(w, "want a POST without a body, and with Upgrade: "+duplex.Protocol, http.StatusBadRequest)
-	case o.member != "" && o.member != h.members.Self():
+	case misdirected && h.tunnels.crowded():
 		http.Error(w, "this is another member", http.StatusMisdirectedRequest)
 	case o.sole() && !h.members.HasLeader():
 		http.Error(w, "this member has no leader", http.StatusServiceUnavailable)

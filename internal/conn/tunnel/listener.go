@@ -25,10 +25,11 @@ var ErrRejected = errors.New("the control plane rejects the tunnel")
 
 // Open upgrades a TLS connection to a control plane to a sole tunnel, for Listener.Serve. If it fails, it closes conn.
 func Open(ctx context.Context, conn net.Conn, server *url.URL) (net.Conn, error) {
-	return upgrade(ctx, conn, offer{}.url(server))
+	tunnel, _, err := upgrade(ctx, conn, offer{}.url(server))
+	return tunnel, err
 }
 
-func upgrade(ctx context.Context, conn net.Conn, target string) (_ net.Conn, err error) {
+func upgrade(ctx context.Context, conn net.Conn, target string) (_ net.Conn, member string, err error) {
 	defer context.AfterFunc(ctx, func() { _ = conn.Close() })()
 	defer func() {
 		if err != nil {
@@ -37,29 +38,30 @@ func upgrade(ctx context.Context, conn net.Conn, target string) (_ net.Conn, err
 	}()
 	req, err := http.NewRequestWithContext(ctx, http.MethodPost, target, nil)
 	if err != nil {
-		return nil, err
+		return nil, "", err
 	}
 	duplex.Request(req.Header)
 	if err := req.Write(conn); err != nil {
-		return nil, err
+		return nil, "", err
 	}
 	reader := bufio.NewReader(conn)
 	resp, err := http.ReadResponse(reader, req) //nolint:bodyclose // conn is closed instead
 	if err != nil {
-		return nil, err
+		return nil, "", err
 	}
+	member, _ = url.QueryUnescape(resp.Header.Get(memberHeader)) // it is unknown otherwise
 	if resp.StatusCode != http.StatusSwitchingProtocols {
 		text, _ := io.ReadAll(io.LimitReader(resp.Body, 1024)) // the status is enough
 		err = &rejection{resp.StatusCode, string(bytes.TrimSpace(text))}
 		if resp.StatusCode < http.StatusInternalServerError && resp.StatusCode != http.StatusUnauthorized {
 			err = fmt.Errorf("%w: %w", ErrRejected, err)
 		}
-		return nil, err
+		return nil, member, err
 	}
 	if _, err := reader.Peek(prefaceLength); err != nil { // pings begin only after it
-		return nil, err
+		return nil, "", err
 	}
-	return duplex.Resume(conn, reader), nil
+	return duplex.Resume(conn, reader), member, nil
 }
 
 // Listener accepts the connections that control planes open through a machine's tunnels.

@@ -14,12 +14,15 @@ const (
 
 	// AgentPath is where it accepts one of an agent's several tunnels. Release 2ca0ad0b rejects those, and so closes no other for them.
 	AgentPath = "/keelson/v2/tunnel"
+
+	// memberHeader has the escaped name of the member that responds to an offer.
+	memberHeader = "Keelson-Tunnel-Member"
 )
 
 // offer describes a tunnel that a machine opens. The zero value is a sole tunnel.
 type offer struct {
 	epoch  string // changes when the agent doubts its tunnels; a member accepts only one for each
-	member string // only this one is to accept it; may be empty
+	member string // the one that has asked for it, so that it is a spare at any other; may be empty
 	spare  bool   // no member has asked for it
 }
 

@@ -5,15 +5,11 @@ import (
 	"crypto/rand"
 	"encoding/json"
 	"errors"
-	"maps"
 	"net"
 	"net/http"
 	"net/url"
-	"slices"
 	"sync"
 	"time"
-
-	"github.com/keelson-dev/keelson/internal/hostnet"
 )
 
 const (
@@ -32,6 +28,7 @@ const (
 type Agent struct {
 	Current func() string // the server of the Standby
 	Servers func() []string
+	Direct  func(server string) bool                                     // reports whether it is known not to be a load balancer
 	Connect func(ctx context.Context, server *url.URL) (net.Conn, error) // with TLS
 	Serving func() bool                                                  // reports whether it has units that gateways may need
 	Spread  func(time.Duration) time.Duration                            // returns this agent's fraction of a duration
@@ -65,7 +62,7 @@ func (o *Opener) Notify(data []byte) {
 func (o *Opener) StandbyWorks(pulses bool) { o.post(func(r *openerRun) { r.endOutage(pulses) }) }
 
 // StandbyFailed reports that no member has.
-func (o *Opener) StandbyFailed() { o.post((*openerRun).beginOutage) }
+func (o *Opener) StandbyFailed() { o.post((*openerRun).loseStandby) }
 
 // post drops an event if Run is behind or not running. All are repeated.
 func (o *Opener) post(event func(*openerRun)) {
@@ -79,7 +76,7 @@ func (o *Opener) post(event func(*openerRun)) {
 func (o *Opener) Run(ctx context.Context, listener *Listener) {
 	r := &openerRun{
 		Opener: o, ctx: ctx, listener: listener, epoch: newEpoch(), timer: time.NewTimer(time.Hour),
-		servers: map[string]string{}, invited: map[string]time.Time{},
+		servers: map[string]*server{}, invited: map[string]time.Time{},
 	}
 	defer r.tunnels.Wait()
 	defer r.timer.Stop()
@@ -92,7 +89,7 @@ func (o *Opener) Run(ctx context.Context, listener *Listener) {
 			event(r)
 		case <-r.timer.C:
 			if r.outage.IsZero() {
-				r.beginOutage()
+				r.loseStandby()
 			} else {
 				r.openSpares()
 			}
@@ -108,7 +105,7 @@ type openerRun struct {
 	tunnels  sync.WaitGroup
 
 	epoch   *epoch
-	servers map[string]string    // by member: where it was last reached
+	servers map[string]*server   // by URL
 	invited map[string]time.Time // by member: when it last asked for a tunnel
 	hasSole bool                 // or is opening it
 	asked   time.Time            // when the last attempt of openAny began; zero after a tunnel has ended
@@ -116,9 +113,13 @@ type openerRun struct {
 	fleet  int         // the last notice.Pulse
 	outage time.Time   // since when the Standby does not work; zero if it does
 	timer  *time.Timer // for the next attempts during an outage, and otherwise for a missing pulse
+
+	lost     bool      // the Standby has failed or been silent during this outage
+	pulsed   time.Time // when the last pulse arrived
+	patience patience  // with pulses
 }
 
-// epoch has the tunnels since the last outage began. Its cause may have broken earlier ones too, as when NAT changes its address.
+// epoch has the tunnels since the Standby was last lost. The cause may have broken earlier ones too, as when NAT changes its address.
 type epoch struct {
 	id     string
 	open   map[string]int       // by server; without zeros
@@ -136,29 +137,45 @@ func (r *openerRun) follow(n notice) {
 	case n.Any && (n.Again || len(r.epoch.open) == 0 && !r.hasSole):
 		r.openAny()
 	case n.Isolated:
+		r.notePulse()
 		r.beginOutage()
 	case n.Pulse > 0:
 		r.fleet = n.Pulse
+		r.notePulse()
 		r.endOutage(true)
 	}
 }
 
+func (r *openerRun) notePulse() {
+	if delay := time.Since(r.pulsed) - pulseInterval(r.fleet); delay < maxPatience { // a longer gap was an outage
+		r.patience.observe(delay)
+	}
+	r.pulsed = time.Now()
+}
+
+func (r *openerRun) loseStandby() {
+	if !r.lost {
+		r.lost, r.epoch = true, newEpoch()
+	}
+	r.beginOutage()
+}
+
 func (r *openerRun) beginOutage() {
 	if r.outage.IsZero() {
-		r.outage, r.epoch = time.Now(), newEpoch()
+		r.outage = time.Now()
 		r.timer.Reset(r.agent.Spread(time.Duration(r.fleet) * timePerAgent))
 	}
 }
 
 func (r *openerRun) endOutage(pulses bool) {
-	r.outage = time.Time{}
+	r.outage, r.lost = time.Time{}, false
 	r.timer.Stop()
 	if pulses {
-		r.timer.Reset(2 * pulseInterval(r.fleet))
+		interval := pulseInterval(r.fleet)
+		r.timer.Reset(interval + r.patience.atLeast(interval))
 	}
 }
 
-// openSpares does not wait for earlier attempts, which a load balancer may have sent to a silent member.
 func (r *openerRun) openSpares() {
 	age, e := time.Since(r.outage), r.epoch
 	r.timer.Reset(max(min(age/4, maxSparePause), minSparePause, pulseInterval(r.fleet)))
@@ -169,7 +186,7 @@ func (r *openerRun) openSpares() {
 		if e.open[server] > 0 || time.Now().Before(e.paused[server]) {
 			continue
 		}
-		r.open(offer{epoch: e.id, spare: true}, []string{server}, func(_ string, err error) {
+		r.open(server, offer{spare: true}, func(err error) {
 			if errors.As(err, new(*rejection)) {
 				e.paused[server] = time.Now().Add(min(age, maxRejectedPause))
 			}
@@ -177,28 +194,13 @@ func (r *openerRun) openSpares() {
 	}
 }
 
-// openTo tries all servers, since a member cannot know the address at which an agent reaches it. If none leads there, it keeps relaying.
 func (r *openerRun) openTo(member string) {
 	if time.Since(r.invited[member]) < ownHeadStart { // an invitation can arrive through each member
 		return
 	}
 	r.invited[member] = time.Now()
-	known, servers := slices.Collect(maps.Values(r.servers)), r.agent.Servers()
-	rank := func(server string) int {
-		switch {
-		case server == r.servers[member]:
-			return 0
-		case slices.Contains(known, server):
-			return 2
-		}
-		return 1
-	}
-	slices.SortStableFunc(servers, func(a, b string) int { return rank(a) - rank(b) })
-	r.open(offer{epoch: r.epoch.id, member: member}, servers, func(server string, err error) {
-		if err == nil {
-			r.servers[member] = server
-		}
-	})
+	l := &lookup{run: r, member: member, untried: r.agent.Servers()}
+	l.advance()
 }
 
 // openAny does not retry, because a member keeps asking for as long as a stream waits.
@@ -207,10 +209,11 @@ func (r *openerRun) openAny() {
 		return
 	}
 	r.asked = time.Now()
-	r.open(offer{epoch: r.epoch.id}, []string{r.agent.Current()}, func(_ string, err error) {
+	r.open(r.agent.Current(), offer{}, func(err error) {
 		rejected, ok := errors.AsType[*rejection](err)
 		switch {
 		case ok && rejected.code == http.StatusConflict: // the tunnel that it has is slow
+		case ok && rejected.code == http.StatusMisdirectedRequest: // the attempt was shared with a lookup
 		case ok && (rejected.code == http.StatusForbidden || rejected.code == http.StatusNotFound): // it may run release 2ca0ad0b
 			r.openSole()
 		default:
@@ -225,34 +228,12 @@ func (r *openerRun) openSole() {
 	}
 	r.hasSole = true
 	r.tunnels.Go(func() {
-		conn, _, err := r.connect(offer{}, []string{r.agent.Current()})
+		conn, _, err := r.connect(offer{}, r.agent.Current())
 		r.do(func() { r.agent.Report(err) })
 		if err == nil {
 			r.listener.Serve(r.ctx, conn)
 		}
 		r.do(func() { r.hasSole = false })
-	})
-}
-
-// open opens and serves a tunnel of the current epoch in the background. It calls opened on the goroutine of Run.
-func (r *openerRun) open(o offer, servers []string, opened func(server string, err error)) {
-	e := r.epoch
-	r.tunnels.Go(func() {
-		conn, server, err := r.connect(o, servers)
-		r.do(func() { opened(server, err) })
-		if err != nil {
-			return
-		}
-		r.do(func() { e.open[server]++ })
-		serveStreams(r.ctx, r.listener.windows.server(conn), r.serveRequest)
-		r.do(func() {
-			if e.open[server]--; e.open[server] == 0 {
-				delete(e.open, server)
-			}
-			r.asked = time.Time{}
-			delete(r.invited, o.member)
-			clear(e.paused) // this tunnel may be why they were rejected
-		})
 	})
 }
 
@@ -274,31 +255,4 @@ func (r *openerRun) do(f func()) {
 	case r.events <- func(*openerRun) { f() }:
 	case <-r.ctx.Done():
 	}
-}
-
-// connect returns a tunnel to the first server that accepts an offer.
-func (r *openerRun) connect(o offer, servers []string) (_ net.Conn, server string, _ error) {
-	type accepted struct {
-		net.Conn
-		server string
-	}
-	var attempts []hostnet.Attempt
-	for _, server := range servers {
-		attempts = append(attempts, func(ctx context.Context) (net.Conn, error) {
-			u, err := url.Parse(server)
-			if err != nil {
-				return nil, err
-			}
-			conn, err := r.agent.Connect(ctx, u)
-			if err == nil {
-				conn, err = upgrade(ctx, conn, o.url(u))
-			}
-			return accepted{conn, server}, err
-		})
-	}
-	ctx, cancel := context.WithTimeout(r.ctx, OpenTimeout)
-	defer cancel()
-	conn, err := hostnet.Race(serverHeadStart, attempts...)(ctx)
-	first, _ := conn.(accepted)
-	return first.Conn, first.server, err
 }

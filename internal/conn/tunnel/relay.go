@@ -12,9 +12,15 @@ import (
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
 )
 
+func (h *Hub) newRelays() *http.Transport {
+	t := newTransport(h.dialMember)
+	t.MaxConnsPerHost = 1 // or each stream would dial until the first handshake has ended
+	return t
+}
+
 // newPooledRelays returns the transport for Route.Pooled. Unlike the uplinks of machines, the links between members are fast.
 func (h *Hub) newPooledRelays() *http.Transport {
-	t := newTransport(h.dialMember)
+	t := h.newRelays()
 	t.HTTP2.SendPingTimeout, t.HTTP2.PingTimeout, t.IdleConnTimeout = time.Second, 3*time.Second, idleTimeout
 	return t
 }
@@ -63,7 +69,7 @@ func (h *Hub) serveMember(w http.ResponseWriter, r *http.Request) {
 
 // relay connects another member's stream with a tunnel of this one. It never asks a third member.
 func (h *Hub) relay(w http.ResponseWriter, r *http.Request) {
-	conn, err := h.dialLocal(r.Context(), strings.TrimPrefix(r.URL.Path, "/"), ticketOf(r.Header))
+	conn, err := h.dialLocal(r.Context(), strings.TrimPrefix(r.URL.Path, "/"), ticketOf(r.Header), new(pending))
 	if apierrors.IsTooManyRequests(err) {
 		rejectStream(w, err)
 		return

@@ -110,36 +110,46 @@ func (h *Hub) search(route Route, stream ticket, reject func(error)) hostnet.Att
 		}
 		return conn, err
 	}
+	var sent pending
 	return func(ctx context.Context) (net.Conn, error) {
+		if sent.alive() {
+			return nil, errNoTunnel
+		}
 		t := stream
 		t.Early = time.Since(began) < lateAfter
-		local := func(ctx context.Context) (net.Conn, error) { return checked(h.dialLocal(ctx, route.Key, t)) }
+		local := func(ctx context.Context) (net.Conn, error) { return checked(h.dialLocal(ctx, route.Key, t, &sent)) }
 		if len(members) == 0 {
 			return local(ctx)
 		}
 		var others []hostnet.Attempt
 		for _, name := range members {
 			others = append(others, func(ctx context.Context) (net.Conn, error) {
+				sent.awaitSilence(ctx) // also because a relayed stream would depend on another member for all its life
+				if ctx.Err() != nil || !sent.beginRelay(name) {
+					return nil, errNoTunnel
+				}
+				defer sent.endRelay(name)
 				return checked(openStream(ctx, windowClient{next: relays}, hostOf(name), route.Key, t.header()))
 			})
 		}
-		headStart := localHeadStart
 		if route.HasOpener {
 			h.invite(ctx, route.Key)
-			if h.tunnels.works(route.Key) { // a relayed stream would depend on another member for all its life
-				headStart = lateAfter
-			}
 		}
-		return hostnet.Race(headStart, local, hostnet.Race(0, others...))(ctx)
+		return hostnet.Race(localHeadStart, local, hostnet.Race(0, others...))(ctx)
 	}
 }
 
-func (h *Hub) dialLocal(ctx context.Context, key string, stream ticket) (net.Conn, error) {
+func (h *Hub) dialLocal(ctx context.Context, key string, stream ticket, sent *pending) (net.Conn, error) {
 	h.demand(ctx, key, !stream.Early)
 	t := h.tunnels.acquire(key)
 	if t == nil {
 		return nil, errNoTunnel
 	}
+	if sent.own.Swap(t) == t { // a second stream would get no response sooner
+		h.tunnels.release(t)
+		return nil, errNoTunnel
+	}
+	defer sent.own.CompareAndSwap(t, nil)
 	releaseShare, err := h.streams.Take(key, stream.ID, stream.Claim)
 	if err != nil {
 		h.tunnels.release(t)
@@ -149,7 +159,7 @@ func (h *Hub) dialLocal(ctx context.Context, key string, stream ticket) (net.Con
 		releaseShare()
 		h.tunnels.release(t)
 	})
-	t.awaited.CompareAndSwap(nil, new(time.Now()))
+	t.await()
 	conn, err := openStream(ctx, windowClient{t.client, t.conn}, "tunnel", "", stream.header())
 	if err != nil {
 		release()

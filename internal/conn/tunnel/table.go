@@ -13,7 +13,7 @@ import (
 
 const (
 	idleTimeout   = time.Minute // a tunnel that was opened on demand stays for so long without a stream
-	lateAfter     = time.Second // a tunnel that is silent for so long after a new stream may be replaced
+	lateAfter     = time.Second // a fast tunnel that is silent for so long after a new stream may be replaced
 	maxPerMachine = 4           // the newest tunnel, and earlier ones that still have streams
 )
 
@@ -28,10 +28,11 @@ type table struct {
 
 type tunnel struct {
 	Owner
-	offer   offer
-	close   context.CancelFunc
-	conn    *windowConn               // is set before client
-	awaited atomic.Pointer[time.Time] // since when a response is due; nil once anything has arrived
+	offer    offer
+	close    context.CancelFunc
+	conn     *windowConn               // is set before client
+	awaited  atomic.Pointer[time.Time] // since when a response is due; nil once anything has arrived
+	patience patience
 
 	// Guarded by table.mu.
 	client  *http.ClientConn // nil until it is open
@@ -162,8 +163,11 @@ func (tb *table) closeLocked(t *tunnel) {
 // late reports whether the tunnel may be dead. It may also be slow, so only a ping that times out closes it.
 func (t *tunnel) late() bool {
 	since := t.awaited.Load()
-	return !t.offer.sole() && since != nil && time.Since(*since) >= lateAfter
+	return !t.offer.sole() && since != nil && time.Since(*since) >= t.patience.atLeast(lateAfter)
 }
+
+// await notes that a response is due.
+func (t *tunnel) await() { t.awaited.CompareAndSwap(nil, new(time.Now())) }
 
 // heardConn is the connection of a tunnel, which it tells whenever data arrives.
 type heardConn struct {
@@ -174,7 +178,9 @@ type heardConn struct {
 func (c heardConn) Read(p []byte) (int, error) {
 	n, err := c.Conn.Read(p)
 	if n > 0 {
-		c.tunnel.awaited.Store(nil)
+		if since := c.tunnel.awaited.Swap(nil); since != nil {
+			c.tunnel.patience.observe(time.Since(*since))
+		}
 	}
 	return n, err
 }

@@ -55,7 +55,9 @@ func eachPath(t *testing.T, test func(*testing.T, *path)) {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				t.Cleanup(func() { time.Sleep(time.Minute) })
-				holder := NewHub(Members{Others: func() []string { return nil }, HasLeader: func() bool { return true }}, 1)
+				holder := NewHub(Members{
+					Self: func() string { return "holder" }, Others: func() []string { return nil }, HasLeader: func() bool { return true },
+				}, 1)
 				p := &path{entry: holder, holder: holder, machine: NewListener(), upload: c.upload}
 				port, server := memnet.Listen("api"), &http.Server{Handler: http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 					holder.Serve(w, r, Owner{Replaced: func(context.Context) bool { return false }})

@@ -91,10 +91,16 @@ func (id *Identity) keepTunnel(ctx context.Context, listener *tunnel.Listener) {
 func (id *Identity) NewOpener(serving func() bool) *tunnel.Opener {
 	failures := rungroup.NewFailures(id.cfg.Logger)
 	return tunnel.NewOpener(tunnel.Agent{
-		Current: id.Client.Server, Servers: id.knownServers, Connect: id.connectTunnel, Serving: serving,
+		Current: id.Client.Server, Servers: id.knownServers, Direct: id.isDirect, Connect: id.connectTunnel, Serving: serving,
 		Spread: func(d time.Duration) time.Duration { return d * time.Duration(id.spread(1000)) / 1000 },
 		Report: func(err error) { failures.Report("tunnel", err) },
 	})
+}
+
+// isDirect reports whether a server is one member's own address. If all members publish the same one, it is a load balancer's.
+func (id *Identity) isDirect(server string) bool {
+	published := slices.Compact(id.savedServers())
+	return len(published) > 1 && slices.Contains(published, server)
 }
 
 // knownServers returns each configured and discovered server once.

@@ -18,7 +18,9 @@ import (
 
 // newTunnel returns both ends of a tunnel whose key is empty.
 func newTunnel(t *testing.T) (*tunnel.Hub, *tunnel.Listener) {
-	hub := tunnel.NewHub(tunnel.Members{Others: func() []string { return nil }, HasLeader: func() bool { return true }}, 1)
+	hub := tunnel.NewHub(tunnel.Members{
+		Self: func() string { return "" }, Others: func() []string { return nil }, HasLeader: func() bool { return true },
+	}, 1)
 	server := &http.Server{Handler: http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		hub.Serve(w, r, tunnel.Owner{Replaced: func(context.Context) bool { return false }})
 	})}

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"net"
 	"sync"
+	"time"
 
 	"github.com/keelson-dev/keelson/internal/conn/memnet"
 )
@@ -16,7 +17,14 @@ type network struct {
 	silent    func(a, b string) bool
 	changed   chan struct{}  // closed when silent is replaced
 	open      map[string]int // connections, by the machine that has dialed
+
+	perByte   time.Duration // see Throttle
+	busyUntil time.Time
+	usage     Usage
 }
+
+// Usage is the work that a network has done.
+type Usage struct{ Dials, Bytes int }
 
 type listener struct {
 	*memnet.Listener
@@ -35,6 +43,26 @@ func (n *network) Silence(silent func(a, b string) bool) {
 	n.silent, n.changed = silent, make(chan struct{})
 }
 
+// Throttle makes all connections take turns at one bottleneck, as processes do at a CPU, so that any work delays all other work.
+// It returns the usage since the last call.
+func (n *network) Throttle(perByte time.Duration) Usage {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	used := n.usage
+	n.perByte, n.usage = perByte, Usage{}
+	return used
+}
+
+// enqueue returns how long some bytes take to pass the bottleneck.
+func (n *network) enqueue(size int) time.Duration {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	n.usage.Bytes += size
+	delay := max(0, time.Until(n.busyUntil)) + time.Duration(size)*n.perByte
+	n.busyUntil = time.Now().Add(delay)
+	return delay
+}
+
 // Connections returns how many connections a machine has opened and not closed.
 func (n *network) Connections(machine string) int {
 	n.mu.Lock()
@@ -46,6 +74,7 @@ func (n *network) count(machine string, change int) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	n.open[machine] += change
+	n.usage.Dials += max(0, change)
 }
 
 func (n *network) listen(machine, address string) net.Listener {
@@ -84,6 +113,7 @@ func (n *network) carry(to, from net.Conn, a, b string) {
 	buffer := make([]byte, 4<<10)
 	for {
 		size, err := from.Read(buffer)
+		time.Sleep(n.enqueue(size))
 		n.await(context.Background(), a, b)
 		if err != nil {
 			return
