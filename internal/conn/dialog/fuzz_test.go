@@ -53,7 +53,9 @@ func FuzzResponses(f *testing.F) {
 	f.Fuzz(func(t *testing.T, stream string) {
 		var signals []string
 		c := dialog.Client{
-			Post:     func(context.Context, *dialog.Input) (io.ReadCloser, error) { return io.NopCloser(strings.NewReader(stream)), nil },
+			Post: func(context.Context, *dialog.Input) (io.ReadCloser, error) {
+				return io.NopCloser(strings.NewReader(stream)), nil
+			},
 			OnSignal: func() { signals = append(signals, "") },
 			OnNotice: func(notice []byte) { signals = append(signals, "!"+string(notice)) },
 		}
