@@ -132,7 +132,7 @@ func (s *snapshot) expectsConfirmation(m *member) bool {
 func (p *plan) blame(m *member) string {
 	// Once the template has worked somewhere, a unit that has been moved or replaced leaves nothing behind to wait for.
 	replaceable := p.hasPassed() && !p.set.Spec.PerAgent
-	if !m.unproven || !p.updated(m) || m.deleted || p.provesTemplate(m) || replaceable && m.status.Ended() {
+	if !m.unproven || !p.updated(m) || m.deleted || p.predatesRollout(m) || p.provesTemplate(m) || replaceable && m.status.Ended() {
 		return ""
 	}
 	if p.health[m.status.Agent] == unhealthy { // it was healthy when it got the unit, whose preparation may have filled its disk
@@ -156,6 +156,15 @@ func (p *plan) blame(m *member) string {
 		return stop.Agent
 	}
 	return ""
+}
+
+// predatesRollout reports whether an updated unit is left from an earlier use of its template, as after an undo.
+func (p *plan) predatesRollout(m *member) bool {
+	if m.proof > 0 && !m.confirmed || p.hasPassed() {
+		return false
+	}
+	began := p.status.Progress.Time
+	return began == nil || m.unit.GetCreationTimestamp().Time.Before(began.Time)
 }
 
 func (m *member) casualty() bool { return m.failedAgent != "" }

@@ -232,14 +232,17 @@ func TestClaimsPreferUpdatedUnitsOnAgentsThatAreHeard(t *testing.T) {
 		f.addHost("b", 6)
 		f.change(func(s *setSpec) { s.Replicas = new(int32(6)) })
 		f.await("RolloutComplete")
-		f.change(func(s *setSpec) { s.MaxSurge, s.MinReadySeconds, s.Template.Spec.Version = amount("3"), 300, "2" })
+		f.change(func(s *setSpec) { s.MaxSurge, s.MinReadySeconds, s.Template.Spec.Version = amount("3"), 20, "2" })
 		silent.Cut()
 		f.Advance(15 * time.Second)
+		f.change(func(s *setSpec) { s.Paused = true })
+		require.Equal(t, "b/1", hostAndVersion(f.claim("", nil)), "the new template has yet to prove itself")
+		f.Advance(7 * time.Second)
 		var order []string
-		for range 9 {
+		for range 8 {
 			order = append(order, hostAndVersion(f.claim("", nil)))
 		}
-		require.Equal(t, "b/2 b/2 b/2 b/1 b/1 b/1 silent/1 silent/1 silent/1", strings.Join(order, " "))
+		require.Equal(t, "b/2 b/2 b/2 b/1 b/1 silent/1 silent/1 silent/1", strings.Join(order, " "))
 	})
 }
 

@@ -122,6 +122,25 @@ func TestRolloutContinuesWhenTheFailedAgentReturns(t *testing.T) {
 	})
 }
 
+func TestAgentThatWasLostEarlierHaltsNoUndo(t *testing.T) {
+	testenv.Long(t)
+	inFarm(t, func(t *testing.T, f *farm) {
+		lost := f.addHost("lost", 1)
+		spec := setSpec{Replicas: new(int32(1))}
+		spec.Template.Spec.Needs.Policy.MaxStarts = 1
+		f.create(spec)
+		f.claim("", nil)
+		f.addHost("b", 4)
+		f.change(func(s *setSpec) { s.Replicas, s.Template.Spec.Version = new(int32(2)), "2" })
+		f.Advance(15 * time.Second)
+		lost.Crash()
+		f.await("RolloutComplete")
+		f.roll("1")
+		f.Advance(time.Minute)
+		require.EqualValues(t, 3, f.set().Status.StableRevision, message(f.set(), "Progressing"))
+	})
+}
+
 func TestAgentThatLeavesHaltsNoRollout(t *testing.T) {
 	testenv.Long(t)
 	for name, spec := range kindsOfSets() {
