@@ -30,7 +30,7 @@ func (b *trackedBody) Read(p []byte) (int, error) {
 	b.reading <- struct{}{}
 	n, err := b.ReadCloser.Read(p)
 	<-b.reading
-	if err == io.EOF {
+	if errors.Is(err, io.EOF) {
 		b.finished.Store(true)
 	}
 	return n, err
@@ -96,7 +96,7 @@ func (b *attemptBody) Read(p []byte) (int, error) {
 		return 0, http.ErrBodyReadAfterClose
 	}
 	n, err := b.body.Read(p)
-	if err == io.EOF {
+	if errors.Is(err, io.EOF) {
 		for name := range b.trailer {
 			b.trailer[name] = b.received[name]
 		}

@@ -15,7 +15,7 @@ const (
 	reportFD = 3
 )
 
-func init() {
+func init() { //nolint:gochecknoinits // it must run before the other packages are initialized
 	if syscall.Getpid() != 1 {
 		return
 	}
