@@ -179,9 +179,11 @@ func (c *Certificate) wait(ctx context.Context, cl client.Client, name string) (
 		last = nil
 		var displaced string
 		for _, cond := range req.Status.Conditions {
-			if cond.Type == agentapi.DisplacedCondition { // it precedes the denial
+			if cond.Type == agentapi.DisplacedCondition {
 				displaced = cond.Message
 			}
+		}
+		for _, cond := range req.Status.Conditions {
 			if cond.Type == certificatesv1.CertificateDenied || cond.Type == certificatesv1.CertificateFailed {
 				message := fmt.Sprintf("identity: the certificate request %s is %s: %s %s", name, cond.Type, cond.Reason, cond.Message)
 				return nil, deniedError{agentapi.ReadDenial(message, displaced)}

@@ -99,8 +99,8 @@ func (e *Enrollments) denyDisplaced(ctx context.Context, req *csr, d *agentapi.D
 		verdict = certificatesv1.CertificateFailed
 	}
 	details, _ := json.Marshal(d) // cannot fail
-	req = withCondition(req, agentapi.DisplacedCondition, "NameTaken", string(details))
-	_, err := e.Client.Do(ctx, conditionsUpdate(withCondition(req, verdict, "AutoDenied", message)))
+	req = withCondition(req, verdict, "AutoDenied", message)
+	_, err := e.Client.Do(ctx, conditionsUpdate(withCondition(req, agentapi.DisplacedCondition, "NameTaken", string(details))))
 	return err
 }
 
