@@ -195,7 +195,7 @@ func TestStoredGracePeriodsAboveTheCeilingKeepWorking(t *testing.T) {
 		})
 		require.NoError(t, err)
 		f.host("a")
-		pass(5 * time.Second)
+		pass(15 * time.Second) // the changed template has to prove itself
 		f.requireState("j", agent.Running, "a")
 		set, err := sets.Get(t.Context(), "default", "c")
 		require.NoError(t, err)
