@@ -10,6 +10,8 @@ import (
 	"slices"
 	"sync"
 	"time"
+
+	"github.com/keelson-dev/keelson/internal/syncmap"
 )
 
 // Listen listens on a TCP port of the unit's Needs.Ports, at its UnitStatus.Address. It is only for Runner.Run. The listener
@@ -53,6 +55,7 @@ func (a *attempt) bind(port Port) (io.Closer, error) {
 	if !a.sockets.add(socket) {
 		return nil, errNotRunning
 	}
+	a.sockets.ports.Store(port.Name, true)
 	return socket, nil
 }
 
@@ -82,7 +85,8 @@ func (a *attempt) find(name string, udp bool) (Port, portHost, uint16, error) {
 
 // openSockets has the sockets of an attempt. They are closed at its end, as those of a process are when it exits.
 type openSockets struct {
-	since time.Time // when Runner.Run was called
+	since time.Time   // when Runner.Run was called
+	ports syncmap.Map // the names of those that it has bound
 
 	mu     sync.Mutex
 	all    map[io.Closer]bool

@@ -134,15 +134,18 @@ func (e endpoint) unused() (unused bool) {
 		return false
 	}
 	_ = e.inside(func() error { // if that fails, nothing is known
-		v4, err := hasListener("/proc/thread-self/net/tcp", e.number)
+		if v4, err := hasListener("/proc/thread-self/net/tcp", e.number); v4 || err != nil {
+			return err
+		}
 		v6, _ := hasListener("/proc/thread-self/net/tcp6", e.number) // IPv6 may be disabled
-		unused = err == nil && !v4 && !v6
+		unused = !v6
 		return nil
 	})
 	return unused
 }
 
-// hasListener searches a table of proc_pid_net(5). Listeners come first, so it does not read the connections.
+// hasListener searches a table of proc_pid_net(5). Listeners come first, so it does not read the connections. It can still take
+// milliseconds, since the kernel scans a hash table for the first of those.
 func hasListener(table string, number uint16) (bool, error) {
 	const local, state, listen = 1, 3, "0A"
 	f, err := os.Open(table)
@@ -175,6 +178,9 @@ func checkAddresses(a *attempt) {
 
 // checkAddress reports false if the unit does not listen yet.
 func checkAddress(a *attempt, name string) bool {
+	if _, own := a.sockets.ports.Load(name); own { // the agent has chosen the address
+		return true
+	}
 	e, err := a.endpointOf(a.ctx, name)
 	if err != nil || e.unused() || len(e.listening()) == 0 {
 		return false

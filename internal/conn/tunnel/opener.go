@@ -17,11 +17,6 @@ const (
 	OpenTimeout = 10 * time.Second
 
 	serverHeadStart = 200 * time.Millisecond // of each server over the next, in the search for a member
-
-	// The pause between attempts to open spare tunnels grows with the outage. That for a server that has rejected one grows further.
-	minSparePause    = time.Second
-	maxSparePause    = 8 * time.Second
-	maxRejectedPause = 5 * time.Minute
 )
 
 // Agent is an Opener's view of its agent. Servers are URLs.
@@ -111,6 +106,7 @@ type openerRun struct {
 	asked   time.Time            // when the last attempt of openAny began; zero after a tunnel has ended
 
 	fleet  int         // the last notice.Pulse
+	budget spareBudget // across outages
 	outage time.Time   // since when the Standby does not work; zero if it does
 	timer  *time.Timer // for the next attempts during an outage, and otherwise for a missing pulse
 
@@ -173,24 +169,6 @@ func (r *openerRun) endOutage(pulses bool) {
 	if pulses {
 		interval := pulseInterval(r.fleet)
 		r.timer.Reset(interval + r.patience.atLeast(interval))
-	}
-}
-
-func (r *openerRun) openSpares() {
-	age, e := time.Since(r.outage), r.epoch
-	r.timer.Reset(max(min(age/4, maxSparePause), minSparePause, pulseInterval(r.fleet)))
-	if !r.agent.Serving() {
-		return
-	}
-	for _, server := range r.agent.Servers() {
-		if e.open[server] > 0 || time.Now().Before(e.paused[server]) {
-			continue
-		}
-		r.open(server, offer{spare: true}, func(err error) {
-			if errors.As(err, new(*rejection)) {
-				e.paused[server] = time.Now().Add(min(age, maxRejectedPause))
-			}
-		})
 	}
 }
 

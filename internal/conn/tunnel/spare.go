@@ -1,0 +1,61 @@
+package tunnel
+
+import (
+	"errors"
+	"slices"
+	"time"
+)
+
+const (
+	// The pause between attempts to open spare tunnels grows with the outage. That for a server that has rejected one grows further.
+	minSparePause    = time.Second
+	maxSparePause    = 8 * time.Second
+	maxRejectedPause = 5 * time.Minute
+
+	// sparesPerSecond is how many attempts the agents of one member sustain together.
+	sparesPerSecond = 25
+
+	// minSpareBurst lets an agent get past a silent member behind a load balancer.
+	minSpareBurst = 4
+
+	// maxSpareCost lets an agent afford new spares to three members by the time that they close the idle ones.
+	maxSpareCost = idleTimeout / 3
+)
+
+// spareBudget is a token bucket for an agent's attempts to open spare tunnels. An overloaded member looks like a silent one again and
+// again, so without it a fleet's TLS handshakes would sustain the overload. The argument fleet is notice.Pulse.
+type spareBudget struct{ full time.Time }
+
+func spareCost(fleet int) time.Duration {
+	return min(time.Duration(fleet)*time.Second/sparesPerSecond, maxSpareCost)
+}
+
+func (b *spareBudget) allows(fleet, burst int) bool {
+	return time.Until(b.full) <= time.Duration(burst-1)*spareCost(fleet)
+}
+
+func (b *spareBudget) spend(fleet int) {
+	b.full = time.Now().Add(max(0, time.Until(b.full)) + spareCost(fleet))
+}
+
+func (r *openerRun) openSpares() {
+	age, e := time.Since(r.outage), r.epoch
+	r.timer.Reset(max(min(age/4, maxSparePause), minSparePause, pulseInterval(r.fleet)))
+	if !r.agent.Serving() {
+		return
+	}
+	// Servers take turns, so that silent ones do not use up the budget.
+	servers := slices.SortedStableFunc(slices.Values(r.agent.Servers()), func(a, b string) int {
+		return r.server(a).lastTried().Compare(r.server(b).lastTried())
+	})
+	for _, server := range servers {
+		if e.open[server] > 0 || time.Now().Before(e.paused[server]) || !r.budget.allows(r.fleet, max(len(servers), minSpareBurst)) {
+			continue
+		}
+		r.open(server, offer{spare: true}, func(err error) {
+			if errors.As(err, new(*rejection)) {
+				e.paused[server] = time.Now().Add(min(age, maxRejectedPause))
+			}
+		})
+	}
+}

@@ -1,0 +1,68 @@
+package tunnel
+
+import (
+	"context"
+	"net"
+	"net/url"
+	"sync"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/stretchr/testify/require"
+)
+
+// silentServers runs an Opener whose three servers never respond. attempts returns those since its last call, by host.
+func silentServers(t *testing.T) (_ *Opener, attempts func() map[string]int) {
+	var mu sync.Mutex
+	counts := map[string]int{}
+	o := NewOpener(Agent{
+		Servers: func() []string { return []string{"https://a", "https://b", "https://c"} },
+		Direct:  func(string) bool { return false },
+		Serving: func() bool { return true },
+		Spread:  func(time.Duration) time.Duration { return 0 },
+		Connect: func(ctx context.Context, server *url.URL) (net.Conn, error) {
+			mu.Lock()
+			counts[server.Host]++
+			mu.Unlock()
+			<-ctx.Done()
+			return nil, ctx.Err()
+		},
+	})
+	go o.Run(t.Context(), NewListener())
+	return o, func() map[string]int {
+		synctest.Wait()
+		mu.Lock()
+		defer mu.Unlock()
+		taken := counts
+		counts = map[string]int{}
+		return taken
+	}
+}
+
+// pulse sends the pulses of a member with a number of agents.
+func pulse(o *Opener, fleet int, interval, duration time.Duration) {
+	for range duration / interval {
+		o.Notify([]byte(notice{Pulse: fleet}.String()))
+		time.Sleep(interval)
+	}
+}
+
+func TestAFleetDoesNotSustainAnOverload(t *testing.T) {
+	const fleet, seconds = 250, 300
+	for name, interval := range map[string]time.Duration{"late pulses": 6 * time.Second, "no pulses": seconds * time.Second} {
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				o, attempts := silentServers(t)
+				pulse(o, fleet, interval, seconds*time.Second)
+				const each = (minSpareBurst + sparesPerSecond*seconds/fleet) / 3
+				require.InDeltaMapValues(t, map[string]int{"a": each, "b": each, "c": each}, attempts(), 1)
+
+				pulse(o, fleet, time.Second, idleTimeout)
+				require.Empty(t, attempts())
+				time.Sleep(time.Second)
+				require.Equal(t, map[string]int{"a": 1, "b": 1, "c": 1}, attempts(), "the next outage does not wait for the budget")
+			})
+		})
+	}
+}
