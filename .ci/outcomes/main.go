@@ -2,8 +2,8 @@
 //
 //	outcomes FILE go [-C DIR] test [ARGUMENTS]
 //
-// It prints the closing line of each package, the output of the tests that failed, each skipped test with its reason, and last an
-// excerpt of each failure, so that the end of a long log has the cause.
+// It prints the closing line of each package, the output of the tests that failed, the slow tests, each skipped test with its reason,
+// and last an excerpt of each failure, so that the end of a long log has the cause.
 //
 // It appends to FILE a line "pass PACKAGE TEST" or "skip PACKAGE TEST REASON" for each test and subtest, which .ci/skips reads.
 package main
@@ -20,6 +20,9 @@ import (
 	"slices"
 	"strings"
 )
+
+// slowSeconds is how long a test may take without being listed.
+const slowSeconds = 5
 
 func main() {
 	if len(os.Args) < 4 || !slices.Contains(os.Args[3:], "test") {
@@ -46,6 +49,9 @@ func run(file string, command []string, w io.Writer) error {
 	r := &report{w: w, output: map[string]map[string][]string{}}
 	r.read(out)
 	err = cmd.Wait()
+	if len(r.slow) > 0 {
+		fmt.Fprintf(w, "slow:\n    %s\n", strings.Join(r.slow, "\n    "))
+	}
 	if len(r.skipped) > 0 {
 		fmt.Fprintf(w, "skipped:\n    %s\n", strings.Join(r.skipped, "\n    "))
 	}
@@ -71,13 +77,17 @@ type report struct {
 	// output is kept by package and top-level test until the test passes or is skipped. The empty name stands for the package itself.
 	output   map[string]map[string][]string
 	failed   []string // packages
+	slow     []string
 	skipped  []string
 	outcomes strings.Builder
 	excerpts strings.Builder
 }
 
 // event is one of go test -json (go doc test2json), or of its build output.
-type event struct{ Action, Package, Test, Output string }
+type event struct {
+	Action, Package, Test, Output string
+	Elapsed                       float64 // in seconds
+}
 
 func (r *report) read(events io.Reader) {
 	lines := bufio.NewReader(events)
@@ -124,6 +134,9 @@ func (r *report) add(e event) {
 		delete(output, e.Test)
 	case e.Action == "pass" && e.Test != "":
 		fmt.Fprintln(&r.outcomes, "pass", e.Package, e.Test)
+		if e.Test == top && e.Elapsed > slowSeconds {
+			r.slow = append(r.slow, fmt.Sprintf("%4.0fs %s %s", e.Elapsed, e.Package, e.Test))
+		}
 		delete(output, e.Test)
 	}
 }

@@ -72,6 +72,14 @@ func TestRun(t *testing.T) {
 	}
 }
 
+func TestSlowTestsAreListed(t *testing.T) {
+	r := &report{output: map[string]map[string][]string{}}
+	r.read(strings.NewReader(`{"Action":"pass","Package":"m","Test":"TestQuick","Elapsed":0.2}
+{"Action":"pass","Package":"m","Test":"TestSlow/part","Elapsed":60}
+{"Action":"pass","Package":"m","Test":"TestSlow","Elapsed":61.2}`))
+	require.Equal(t, []string{"  61s m TestSlow"}, r.slow)
+}
+
 func TestOutputEndsWithTheCause(t *testing.T) {
 	const leaky = `package m
 

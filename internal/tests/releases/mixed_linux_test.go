@@ -1,6 +1,7 @@
 package releases_test
 
 import (
+	"flag"
 	"fmt"
 	"os"
 	"path/filepath"
@@ -23,6 +24,11 @@ import (
 
 // mixedReleases each form a cluster with the checkout. The oldest is first.
 var mixedReleases = []string{"81e41234", "2ca0ad0b"}
+
+var allReleases = flag.Bool("all-releases", false, "in TestMixedVersions, use each of mixedReleases instead of the latest")
+
+// mixedShards is how many clusters share the cases of one release. A cluster mostly waits, so pass this number to -parallel.
+const mixedShards = 4
 
 // unreleased is the version of the checkout.
 const unreleased = "unreleased"
@@ -73,16 +79,23 @@ var mixedCases = []struct {
 // TestMixedVersions runs members, agents and clients of a release together with those of the checkout.
 func TestMixedVersions(t *testing.T) {
 	testenv.Long(t)
-	for _, release := range mixedReleases {
+	releases := mixedReleases
+	if !*allReleases {
+		releases = releases[len(releases)-1:]
+	}
+	for _, release := range releases {
 		testenv.Need(t, "a git checkout with commit "+release+" (git fetch --unshallow)",
 			"git", "-C", checkout, "cat-file", "-e", release+"^{commit}")
 	}
 	newApp := buildCheckout(t)
-	for _, release := range mixedReleases {
-		t.Run(release, func(t *testing.T) {
-			t.Parallel() // a cluster mostly waits
-			upgradeInStages(startMixedCluster(t, release, buildRelease(t, release, newApp)))
-		})
+	for _, release := range releases {
+		bin := buildRelease(t, release, newApp)
+		for shard := range mixedShards {
+			t.Run(fmt.Sprint(release, "/", shard), func(t *testing.T) {
+				t.Parallel()
+				upgradeInStages(startMixedCluster(t, release, bin), shard)
+			})
+		}
 	}
 }
 
@@ -98,13 +111,14 @@ func TestMixedReleasesAreCurrent(t *testing.T) {
 	}
 }
 
-func upgradeInStages(c *mixedCluster) {
+func upgradeInStages(c *mixedCluster, shard int) {
 	// Nothing that follows may replace the units of this set.
 	c.lead(c.member(oldBuild))
 	c.createSet("steady", agent.SetSpec[api.TaskSpec]{PerAgent: true}, agent.Needs{Policy: agent.Policy{OnLost: agent.Stay}})
 	_, steady := c.awaitSet("steady", 1, "v1")
 	runCases := func(stage string, leader *member) {
-		for _, each := range mixedCases {
+		for i := shard; i < len(mixedCases); i += mixedShards {
+			each := mixedCases[i]
 			c.lead(leader) // for each case, because a loaded machine can cause a failover
 			c.runCase(stage+"/"+each.name, each.since, each.run)
 		}
