@@ -42,7 +42,7 @@ func (a *access) reportServing() bool {
 }
 
 // noteHeartbeat takes the outcome of a heartbeat, and agentapi.Acknowledgment.Pulses.
-func (a *access) noteHeartbeat(pulses bool, err error) {
+func (a *access) noteHeartbeat(pulses int, err error) {
 	switch {
 	case err == nil:
 		a.quorum.acknowledge()

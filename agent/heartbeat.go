@@ -129,7 +129,7 @@ func (h *heartbeat) send(ctx context.Context) error {
 	first := h.renewed == 0
 	if first {
 		if err := h.renewLease(ctx); err != nil {
-			h.access.noteHeartbeat(false, err)
+			h.access.noteHeartbeat(0, err)
 			return err
 		}
 	}

@@ -37,7 +37,7 @@
 // With -traffic 3s, each member has a gateway, and each agent's unit is a Stay unit that gets a request through every member at that
 // interval. Above 4 s, the gateways dial for each request. These steps follow the rest, each for the time of -hold:
 //
-//   - warm-up: the requests begin, and the tunnels open.
+//   - warm-up: the requests begin, and the tunnels open. -ramp makes it longer, for a machine that the handshakes would overload.
 //   - traffic: the requests continue.
 //   - no quorum: two of three members are frozen. Only the third gets requests, and is measured.
 //   - recovery: the two continue, and the third still gets the requests.

@@ -26,7 +26,7 @@ func main() {
 type plan struct {
 	sizes                                      []int
 	real, members, jobs, sets, objects, rounds int
-	hold, timeout, patience, traffic           time.Duration
+	hold, timeout, patience, traffic, ramp     time.Duration
 	restart, shared                            bool
 	dir, agentDir, profiles                    string
 	progress                                   *log.Logger
@@ -86,6 +86,7 @@ func parse(args []string, progress io.Writer) (*plan, error) {
 	flags.DurationVar(&p.timeout, "timeout", 40*time.Second, "how long an agent may be silent, which is four heartbeats")
 	flags.DurationVar(&p.patience, "patience", 5*time.Minute, "how long a step may make no progress")
 	flags.DurationVar(&p.traffic, "traffic", 0, "request each agent's unit through every member at this interval; 0 skips the step")
+	flags.DurationVar(&p.ramp, "ramp", 0, "spread the first requests of -traffic, which open the tunnels, over at least this time")
 	flags.BoolVar(&p.restart, "restart", true, "kill the leader and measure the reconnection")
 	flags.BoolVar(&p.shared, "shared", false, "use shared sockets even if the limit on open files allows TCP")
 	flags.StringVar(&p.dir, "dir", os.TempDir(), "directory for the control plane's data, on the disk to measure")
@@ -115,6 +116,8 @@ func parse(args []string, progress io.Writer) (*plan, error) {
 		return nil, errors.New("fleet: -hold, -timeout and -patience: want positive durations")
 	case p.traffic < 0 || p.traffic > p.hold:
 		return nil, fmt.Errorf("fleet: -traffic %s: want an interval up to -hold, or 0", p.traffic)
+	case p.ramp < 0 || p.ramp > 0 && p.traffic == 0:
+		return nil, fmt.Errorf("fleet: -ramp %s: want a positive duration together with -traffic, or 0", p.ramp)
 	}
 	return p, nil
 }

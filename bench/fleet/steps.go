@@ -165,6 +165,15 @@ func (f *fleet) runJobs(ctx context.Context) error {
 	return nil
 }
 
+func (f *fleet) spareCPU(ctx context.Context) error {
+	for _, p := range f.generators {
+		if _, err := call[none](ctx, p, "SpareCPU", none{}); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
 func (f *fleet) killLeader(ctx context.Context) error {
 	if !f.restart {
 		return nil
@@ -176,10 +185,8 @@ func (f *fleet) killLeader(ctx context.Context) error {
 	if leader < 0 {
 		return errors.New("restart: no member leads")
 	}
-	for _, p := range f.generators {
-		if _, err := call[none](ctx, p, "SpareCPU", none{}); err != nil {
-			return err
-		}
+	if err := f.spareCPU(ctx); err != nil {
+		return err
 	}
 	event, cfg, killed := "failover", f.configs[leader], time.Now()
 	kill(f.processes[leader])

@@ -61,13 +61,16 @@ func (f *fleet) serveTraffic(ctx context.Context) (err error) {
 	if f.traffic == 0 {
 		return nil
 	}
+	if err := f.spareCPU(ctx); err != nil {
+		return err
+	}
 	gateways := make([]string, f.members)
 	for i, p := range f.processes {
 		if gateways[i], err = call[string](ctx, p, "Gateway", none{}); err != nil {
 			return err
 		}
 	}
-	if err := f.requestUnits(ctx, "warm-up", gateways, f.hold/2); err != nil {
+	if err := f.requestUnits(ctx, "warm-up", gateways, f.ramp); err != nil {
 		return err
 	}
 	if err := f.requestUnits(ctx, "traffic", gateways, 0); err != nil || f.members == 1 {
@@ -115,7 +118,7 @@ func (f *fleet) requestUnits(ctx context.Context, step string, gateways []string
 				}
 			})
 		}
-		return f.idle(ctx, f.hold)
+		return f.idle(ctx, max(ramp, f.hold))
 	})
 	connections, sumErr := f.sum(ctx, "Extra")
 	var resident int64

@@ -27,8 +27,8 @@ type Acknowledgment struct {
 	// Reasons means that the member reads State.Reason. Release 81e41234 does not.
 	Reasons bool `json:"reasons,omitempty"`
 
-	// Pulses means that the member sends the pulses that Heartbeat.Serving asks for.
-	Pulses bool `json:"pulses,omitempty"`
+	// Pulses promises pulses to an agent that is Serving. It is how many agents get them, from which their interval follows.
+	Pulses int `json:"pulses,omitempty"`
 
 	// RemoveData means that there are orders for the agent at DataSubresource. Restored is the ID of a cluster that has ever been restored,
 	// which needs a report of lasting data even from an agent that has none.

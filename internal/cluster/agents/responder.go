@@ -124,9 +124,13 @@ func (r *responder) acknowledge(ctx context.Context, beat *agentapi.Heartbeat) (
 	pulses := beat.Notices && beat.Serving && r.pools.Store.Name() != "" // without other members, the agent has no alternative
 	r.standby.notices.Store(beat.Notices)
 	r.standby.pulses.Store(pulses)
+	pulsed := 0
+	if pulses {
+		pulsed = r.pools.tunnels.Pulsed()
+	}
 	v := r.pools.currentVersions(ctx)
 	return agentapi.Acknowledgment{
-		Session: r.session, TimeoutSeconds: int64(lease.TTL / time.Second), CAs: v.cas, Servers: v.servers, Reasons: true, Pulses: pulses,
+		Session: r.session, TimeoutSeconds: int64(lease.TTL / time.Second), CAs: v.cas, Servers: v.servers, Reasons: true, Pulses: pulsed,
 		BackoffSeconds: min(r.dialogs.Load()/retriesPerSecond, int64(r.Timeout/time.Second/2)),
 		RenewLease:     r.session != beat.Session || !unchanged || !r.sessions.IsMonitored(ctx),
 		RemoveData:     r.records.HasRemovals(r.id.Name), Restored: r.pools.RestoredCluster(),

@@ -49,6 +49,7 @@ func (d DialFunc) Peer(ctx context.Context, address string) (net.Conn, error) {
 type Splitter struct {
 	listener   net.Listener
 	api, peers *branch
+	intake     hostnet.Intake // for the API
 	loops      sync.WaitGroup
 	ended      chan struct{} // closed when the listener has failed or was closed
 	err        error         // set before ended is closed
@@ -59,7 +60,7 @@ type Splitter struct {
 
 // Split starts to accept connections. The Splitter closes the listener.
 func Split(listener net.Listener) *Splitter {
-	s := &Splitter{listener: listener, ended: make(chan struct{})}
+	s := &Splitter{listener: listener, intake: hostnet.NewIntake(), ended: make(chan struct{})}
 	s.api = &branch{splitter: s, conns: make(chan net.Conn), closed: make(chan struct{})}
 	s.peers = &branch{splitter: s, conns: make(chan net.Conn), closed: make(chan struct{})}
 	s.loops.Go(s.accept)
@@ -150,10 +151,13 @@ func (s *Splitter) route(conn net.Conn) {
 	}
 	timeout := time.NewTimer(time.Until(deadline))
 	defer timeout.Stop()
-	if first[0] == peerMark {
+	switch {
+	case first[0] == peerMark:
 		s.peers.deliver(conn, timeout.C)
-	} else {
+	case s.intake.Admit(context.Background()):
 		s.api.deliver(&replayConn{Conn: conn, unread: first}, timeout.C)
+	default:
+		_ = conn.Close()
 	}
 }
 

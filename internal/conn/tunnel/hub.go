@@ -6,11 +6,13 @@ import (
 	"net/http"
 	"net/url"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/keelson-dev/keelson/internal/conn/duplex"
 	"github.com/keelson-dev/keelson/internal/conn/streamlimit"
 	"github.com/keelson-dev/keelson/internal/conn/streammemory"
+	"github.com/keelson-dev/keelson/internal/hostnet"
 	"github.com/keelson-dev/keelson/internal/rungroup"
 )
 
@@ -45,6 +47,8 @@ type Hub struct {
 	stop         context.CancelFunc
 	streams      streamlimit.Table
 	windows      windowPool
+	intake       hostnet.Intake // for dials
+	pulsed       atomic.Int64   // the last notice.Pulse
 
 	mu          sync.Mutex             // before that of tunnels
 	invitations map[string]*invitation // by key
@@ -53,7 +57,7 @@ type Hub struct {
 
 // NewHub returns a Hub for about limit tunnels.
 func NewHub(members Members, limit int) *Hub {
-	h := &Hub{members: members, invitations: map[string]*invitation{}, standbys: map[string]*standby{}}
+	h := &Hub{members: members, intake: hostnet.NewIntake(), invitations: map[string]*invitation{}, standbys: map[string]*standby{}}
 	h.tunnels.limit, h.tunnels.byKey = limit, map[string][]*tunnel{}
 	limits := streammemory.Current()
 	h.streams.Capacity, h.streams.Scope = limits.Member, streamlimit.MemberMemory

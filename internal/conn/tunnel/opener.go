@@ -53,8 +53,8 @@ func (o *Opener) Notify(data []byte) {
 	}
 }
 
-// StandbyWorks reports that a member has responded over the Standby, and whether it has promised pulses.
-func (o *Opener) StandbyWorks(pulses bool) { o.post(func(r *openerRun) { r.endOutage(pulses) }) }
+// StandbyWorks reports that a member has responded over the Standby. pulsed is Hub.Pulsed, or 0 if it has promised no pulses.
+func (o *Opener) StandbyWorks(pulsed int) { o.post(func(r *openerRun) { r.endOutage(pulsed) }) }
 
 // StandbyFailed reports that no member has.
 func (o *Opener) StandbyFailed() { o.post((*openerRun).loseStandby) }
@@ -75,7 +75,7 @@ func (o *Opener) Run(ctx context.Context, listener *Listener) {
 	}
 	defer r.tunnels.Wait()
 	defer r.timer.Stop()
-	r.endOutage(false)
+	r.endOutage(0)
 	for {
 		select {
 		case <-ctx.Done():
@@ -85,6 +85,7 @@ func (o *Opener) Run(ctx context.Context, listener *Listener) {
 		case <-r.timer.C:
 			if r.outage.IsZero() {
 				r.loseStandby()
+				r.silent = r.agent.Current()
 			} else {
 				r.openSpares()
 			}
@@ -111,13 +112,15 @@ type openerRun struct {
 	timer  *time.Timer // for the next attempts during an outage, and otherwise for a missing pulse
 
 	lost     bool      // the Standby has failed or been silent during this outage
+	silent   string    // the server whose missing pulses are so far the only sign of this outage
 	pulsed   time.Time // when the last pulse arrived
 	patience patience  // with pulses
 }
 
-// epoch has the tunnels since the Standby was last lost. The cause may have broken earlier ones too, as when NAT changes its address.
+// epoch has the tunnels since the last long loss of the Standby. Its cause may have broken earlier ones too, as a NAT's new address does.
 type epoch struct {
 	id     string
+	ends   time.Time            // unless the Standby is back by then; zero while it works
 	open   map[string]int       // by server; without zeros
 	paused map[string]time.Time // by server: until when it gets no spare
 }
@@ -136,9 +139,8 @@ func (r *openerRun) follow(n notice) {
 		r.notePulse()
 		r.beginOutage()
 	case n.Pulse > 0:
-		r.fleet = n.Pulse
 		r.notePulse()
-		r.endOutage(true)
+		r.endOutage(n.Pulse)
 	}
 }
 
@@ -151,22 +153,24 @@ func (r *openerRun) notePulse() {
 
 func (r *openerRun) loseStandby() {
 	if !r.lost {
-		r.lost, r.epoch = true, newEpoch()
+		r.lost, r.epoch.ends = true, time.Now().Add(r.agent.Spread(epochGrace(r.fleet)))
 	}
 	r.beginOutage()
 }
 
 func (r *openerRun) beginOutage() {
+	r.silent = ""
 	if r.outage.IsZero() {
 		r.outage = time.Now()
-		r.timer.Reset(r.agent.Spread(time.Duration(r.fleet) * timePerAgent))
+		r.timer.Reset(r.agent.Spread(spareSpread(r.fleet)))
 	}
 }
 
-func (r *openerRun) endOutage(pulses bool) {
-	r.outage, r.lost = time.Time{}, false
+func (r *openerRun) endOutage(pulsed int) {
+	r.outage, r.lost, r.epoch.ends = time.Time{}, false, time.Time{}
 	r.timer.Stop()
-	if pulses {
+	if pulsed > 0 {
+		r.fleet = pulsed
 		interval := pulseInterval(r.fleet)
 		r.timer.Reset(interval + r.patience.atLeast(interval))
 	}

@@ -11,12 +11,15 @@ import (
 
 const (
 	minPulseInterval = time.Second
-	timePerAgent     = time.Millisecond // limits the rate of a member's pulses, and of the tunnels that follow when they stop
+	timePerAgent     = 4 * time.Millisecond // limits the rate of a member's pulses
 )
 
 func pulseInterval(agents int) time.Duration {
 	return max(minPulseInterval, time.Duration(agents)*timePerAgent)
 }
+
+// Pulsed returns the argument of Opener.StandbyWorks for an agent that wants pulses.
+func (h *Hub) Pulsed() int { return max(1, int(h.pulsed.Load())) }
 
 // sendPulses keeps telling the agents that want it that their Standby works. Heartbeats would reveal a silent member ten times later.
 func (h *Hub) sendPulses(ctx context.Context) {
@@ -25,7 +28,9 @@ func (h *Hub) sendPulses(ctx context.Context) {
 			_, pulses := s.Wants()
 			return !pulses
 		})
-		if agents = len(all); agents == 0 {
+		agents = len(all)
+		h.pulsed.Store(int64(agents))
+		if agents == 0 {
 			continue
 		}
 		pulse := notice{Pulse: agents, Isolated: h.isolated(ctx)}.String()

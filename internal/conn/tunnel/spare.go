@@ -38,9 +38,18 @@ func (b *spareBudget) spend(fleet int) {
 	b.full = time.Now().Add(max(0, time.Until(b.full)) + spareCost(fleet))
 }
 
+// spareSpread returns the time over which a fleet begins to open spares, so that a short pause of its member alarms only a part of it.
+func spareSpread(fleet int) time.Duration { return spareCost(fleet) / 3 }
+
+// epochGrace returns the time over which a fleet that has lost its Standbys replaces its tunnels. Most likely they work, and carry requests.
+func epochGrace(fleet int) time.Duration { return (3 * spareCost(fleet)).Truncate(time.Second) }
+
 func (r *openerRun) openSpares() {
+	if ends := r.epoch.ends; !ends.IsZero() && !time.Now().Before(ends) {
+		r.epoch = newEpoch()
+	}
 	age, e := time.Since(r.outage), r.epoch
-	r.timer.Reset(max(min(age/4, maxSparePause), minSparePause, pulseInterval(r.fleet)))
+	r.timer.Reset(max(min(age/4, maxSparePause), minSparePause))
 	if !r.agent.Serving() {
 		return
 	}
@@ -49,8 +58,13 @@ func (r *openerRun) openSpares() {
 		return r.server(a).lastTried().Compare(r.server(b).lastTried())
 	})
 	for _, server := range servers {
-		if e.open[server] > 0 || time.Now().Before(e.paused[server]) || !r.budget.allows(r.fleet, max(len(servers), minSpareBurst)) {
+		switch {
+		case e.open[server] > 0 || time.Now().Before(e.paused[server]):
 			continue
+		case server == r.silent && r.agent.Direct(server): // if it runs at all, it is overloaded
+			continue
+		case !r.budget.allows(r.fleet, max(len(servers), minSpareBurst)):
+			return
 		}
 		r.open(server, offer{spare: true}, func(err error) {
 			if errors.As(err, new(*rejection)) {

@@ -13,12 +13,13 @@ import (
 )
 
 // silentServers runs an Opener whose three servers never respond. attempts returns those since its last call, by host.
-func silentServers(t *testing.T) (_ *Opener, attempts func() map[string]int) {
+func silentServers(t *testing.T, direct bool) (_ *Opener, attempts func() map[string]int) {
 	var mu sync.Mutex
 	counts := map[string]int{}
 	o := NewOpener(Agent{
 		Servers: func() []string { return []string{"https://a", "https://b", "https://c"} },
-		Direct:  func(string) bool { return false },
+		Direct:  func(string) bool { return direct },
+		Current: func() string { return "https://a" },
 		Serving: func() bool { return true },
 		Spread:  func(time.Duration) time.Duration { return 0 },
 		Connect: func(ctx context.Context, server *url.URL) (net.Conn, error) {
@@ -53,7 +54,7 @@ func TestAFleetDoesNotSustainAnOverload(t *testing.T) {
 	for name, interval := range map[string]time.Duration{"late pulses": 6 * time.Second, "no pulses": seconds * time.Second} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
-				o, attempts := silentServers(t)
+				o, attempts := silentServers(t, false)
 				pulse(o, fleet, interval, seconds*time.Second)
 				const each = (minSpareBurst + sparesPerSecond*seconds/fleet) / 3
 				require.InDeltaMapValues(t, map[string]int{"a": each, "b": each, "c": each}, attempts(), 1)
@@ -62,6 +63,52 @@ func TestAFleetDoesNotSustainAnOverload(t *testing.T) {
 				require.Empty(t, attempts())
 				time.Sleep(time.Second)
 				require.Equal(t, map[string]int{"a": 1, "b": 1, "c": 1}, attempts(), "the next outage does not wait for the budget")
+			})
+		})
+	}
+}
+
+func TestLatePulsesAddNoLoadToTheirMember(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		const fleet = 1000
+		o, attempts := silentServers(t, true)
+		o.StandbyWorks(fleet)
+		time.Sleep(pulseInterval(fleet))
+		require.Empty(t, attempts(), "the first pulse is not late yet")
+		time.Sleep(pulseInterval(fleet))
+		require.Equal(t, map[string]int{"b": 1, "c": 1}, attempts())
+		o.StandbyFailed()
+		time.Sleep(minSparePause)
+		require.Equal(t, map[string]int{"a": 1}, attempts(), "it may be the only member left")
+	})
+}
+
+func TestALargeFleetKeepsItsTunnelsThroughAShortSilence(t *testing.T) {
+	for name, tc := range map[string]struct {
+		fleet    int
+		silence  time.Duration
+		replaced bool
+	}{
+		"small fleet":   {fleet: 5, silence: 3 * time.Second, replaced: true},
+		"short silence": {fleet: 500, silence: 10 * time.Second},
+		"long silence":  {fleet: 500, silence: time.Minute, replaced: true},
+	} {
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				o := NewOpener(Agent{
+					Current: func() string { return "" },
+					Serving: func() bool { return false },
+					Spread:  func(d time.Duration) time.Duration { return d / 2 },
+				})
+				go o.Run(t.Context(), NewListener())
+				epochID := func() string {
+					id := make(chan string)
+					o.post(func(r *openerRun) { id <- r.epoch.id })
+					return <-id
+				}
+				before := epochID()
+				pulse(o, tc.fleet, tc.silence, 5*tc.silence)
+				require.Equal(t, tc.replaced, epochID() != before)
 			})
 		})
 	}

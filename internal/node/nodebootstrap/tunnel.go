@@ -100,6 +100,9 @@ func (id *Identity) NewOpener(serving func() bool) *tunnel.Opener {
 // isDirect reports whether a server is one member's own address. If all members publish the same one, it is a load balancer's.
 func (id *Identity) isDirect(server string) bool {
 	published := slices.Compact(id.savedServers())
+	if len(published) == 0 { // members on loopback publish no address
+		published = id.cfg.Servers
+	}
 	return len(published) > 1 && slices.Contains(published, server)
 }
 
