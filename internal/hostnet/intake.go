@@ -12,7 +12,7 @@ const intakeTimeout = 4 * time.Second
 // Intake admits new connections no faster than the process gets through its other work. Go has no priorities, so thousands of concurrent
 // TLS handshakes would otherwise delay Raft and heartbeats by seconds, and the resulting timeouts would cause further connections.
 //
-// It admits a few connections each time that all runnable goroutines have had their turn. With idle CPUs that takes no time, and unlike a
+// A few connections at a time pass through the scheduler's global run queue. With idle CPUs that takes no time, and unlike a
 // limit on open handshakes, it does not depend on slow or silent peers.
 type Intake struct{ turns chan struct{} }
 

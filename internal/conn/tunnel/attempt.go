@@ -43,14 +43,6 @@ func (r *openerRun) server(address string) *server {
 	return r.servers[address]
 }
 
-// lastTried returns the zero time if there was no attempt.
-func (s *server) lastTried() time.Time {
-	if s.newest == nil {
-		return time.Time{}
-	}
-	return s.newest.began
-}
-
 // open opens a tunnel, or shares a recent attempt. It calls ended on the goroutine of Run, possibly at once.
 func (r *openerRun) open(address string, o offer, ended func(error)) {
 	s := r.server(address)
@@ -77,9 +69,6 @@ func (r *openerRun) start(a *attempt, address string, o offer) {
 	s, e := r.server(address), r.epoch
 	o.epoch = e.id
 	s.pending++
-	if o.spare {
-		r.budget.spend(r.fleet)
-	}
 	r.tunnels.Go(func() {
 		conn, member, err := r.connect(o, address)
 		r.do(func() { s.end(a, member, err) })
@@ -122,6 +111,9 @@ func (r *openerRun) connect(o offer, address string) (_ net.Conn, member string,
 	conn, err := r.agent.Connect(ctx, u)
 	if err != nil {
 		return nil, "", err
+	}
+	if o.spare { // a dial that fails costs the server nothing
+		r.do(func() { r.budget.spend(r.fleet) })
 	}
 	return upgrade(ctx, conn, o.url(u))
 }

@@ -1,7 +1,6 @@
 package tunnel
 
 import (
-	"cmp"
 	"context"
 	"crypto/rand"
 	"errors"
@@ -44,13 +43,16 @@ type Route struct {
 // Dial opens a connection to a machine, through its tunnel on any member or directly. The caller must authenticate the other end.
 // The connection counts against the streamlimit.Claim of ctx until it is closed. Beyond a limit, the error is a 429.
 func (h *Hub) Dial(ctx context.Context, route Route) (net.Conn, error) {
-	if !h.intake.Admit(ctx) {
-		return nil, cmp.Or[error](ctx.Err(), apierrors.NewTooManyRequests("this member lacks the CPU time for further streams", 1))
-	}
 	t := ticket{ID: rand.Text(), Claim: streamlimit.ClaimOf(ctx)}
 	release, err := h.streams.Take(route.Key, t.ID, t.Claim)
 	if err != nil {
 		return nil, err
+	}
+	for !h.intake.Admit(ctx) { // at the end of the queue again, or an overload would admit only dials that are about to time out
+		if ctx.Err() != nil {
+			release()
+			return nil, ctx.Err()
+		}
 	}
 	ctx, reject := context.WithCancelCause(ctx)
 	defer reject(nil)

@@ -2,7 +2,6 @@ package tunnel
 
 import (
 	"errors"
-	"slices"
 	"time"
 )
 
@@ -15,8 +14,9 @@ const (
 	// sparesPerSecond is how many attempts the agents of one member sustain together.
 	sparesPerSecond = 25
 
-	// minSpareBurst lets an agent get past a silent member behind a load balancer.
-	minSpareBurst = 4
+	// spareBurst lets an agent get past a silent member behind a load balancer. unreachableBurst gets it past a silent majority.
+	spareBurst       = 4
+	unreachableBurst = 12
 
 	// maxSpareCost lets an agent afford new spares to three members by the time that they close the idle ones.
 	maxSpareCost = idleTimeout / 3
@@ -50,21 +50,17 @@ func (r *openerRun) openSpares() {
 	}
 	age, e := time.Since(r.outage), r.epoch
 	r.timer.Reset(max(min(age/4, maxSparePause), minSparePause))
-	if !r.agent.Serving() {
+	burst := spareBurst
+	if len(e.open) == 0 && r.silent == "" {
+		burst = unreachableBurst
+	}
+	if !r.agent.Serving() || !r.budget.allows(r.fleet, burst) {
 		return
 	}
-	// Servers take turns, so that silent ones do not use up the budget.
-	servers := slices.SortedStableFunc(slices.Values(r.agent.Servers()), func(a, b string) int {
-		return r.server(a).lastTried().Compare(r.server(b).lastTried())
-	})
-	for _, server := range servers {
-		switch {
-		case e.open[server] > 0 || time.Now().Before(e.paused[server]):
+	for _, server := range r.agent.Servers() {
+		overloaded := server == r.silent && r.agent.Direct(server) // if it runs at all
+		if overloaded || e.open[server] > 0 || time.Now().Before(e.paused[server]) {
 			continue
-		case server == r.silent && r.agent.Direct(server): // if it runs at all, it is overloaded
-			continue
-		case !r.budget.allows(r.fleet, max(len(servers), minSpareBurst)):
-			return
 		}
 		r.open(server, offer{spare: true}, func(err error) {
 			if errors.As(err, new(*rejection)) {

@@ -22,12 +22,12 @@ func silentServers(t *testing.T, direct bool) (_ *Opener, attempts func() map[st
 		Current: func() string { return "https://a" },
 		Serving: func() bool { return true },
 		Spread:  func(time.Duration) time.Duration { return 0 },
-		Connect: func(ctx context.Context, server *url.URL) (net.Conn, error) {
+		Connect: func(_ context.Context, server *url.URL) (net.Conn, error) {
 			mu.Lock()
 			counts[server.Host]++
 			mu.Unlock()
-			<-ctx.Done()
-			return nil, ctx.Err()
+			conn, _ := net.Pipe()
+			return conn, nil
 		},
 	})
 	go o.Run(t.Context(), NewListener())
@@ -56,7 +56,7 @@ func TestAFleetDoesNotSustainAnOverload(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				o, attempts := silentServers(t, false)
 				pulse(o, fleet, interval, seconds*time.Second)
-				const each = (minSpareBurst + sparesPerSecond*seconds/fleet) / 3
+				const each = (spareBurst + sparesPerSecond*seconds/fleet) / 3
 				require.InDeltaMapValues(t, map[string]int{"a": each, "b": each, "c": each}, attempts(), 1)
 
 				pulse(o, fleet, time.Second, idleTimeout)
@@ -66,6 +66,16 @@ func TestAFleetDoesNotSustainAnOverload(t *testing.T) {
 			})
 		})
 	}
+}
+
+func TestAnAgentWithoutAnyConnectionTriesHarder(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		o, attempts := silentServers(t, false)
+		o.StandbyWorks(500)
+		o.StandbyFailed()
+		time.Sleep(15 * time.Second)
+		require.GreaterOrEqual(t, attempts()["a"], unreachableBurst/3)
+	})
 }
 
 func TestLatePulsesAddNoLoadToTheirMember(t *testing.T) {
