@@ -1,0 +1,8 @@
+# shellcheck shell=bash disable=SC2034
+# The tests that .ci/run leaves to the part "costly" of .ci/nightly, as a pattern for the name after "Test". They are large runs of
+# features that have smaller tests too. Each step of .ci/run lists its slow tests.
+costly='ASlowlyReturningFleet.*|ALargeFleetKeepsTime.*|ALargeFleetWaitsLonger.*' # agent
+costly+='|LargeArray|ArrayWaitsForItsArchive' # internal/tests/sets
+costly+='|ADayInVirtualTime|PostgresMoves' # internal/tests/e2e
+costly+='|AcceptedRaceDoesNotFailByChance|SearchWithFewRunsRepeats' # controller/controllertest
+costly+='|Operator' # compat/kubebuilder
