@@ -201,3 +201,27 @@ func TestARunThatReturnsDuringADrain(t *testing.T) {
 		})
 	}
 }
+
+func TestARunWhoseExitEndsTheDrainKeepsItsResult(t *testing.T) {
+	inFarm(t, func(t *testing.T, f *farm) {
+		exited := make(chan struct{})
+		f.host("a", withRunner(agent.Runner[*job]{Run: func(ctx context.Context, t *task) error {
+			go func() { _ = servingWeb(shout).Run(ctx, t) }()
+			select {
+			case <-exited:
+			case <-ctx.Done():
+			}
+			return nil
+		}}))
+		f.submit("j", withPorts(agent.Policy{}))
+		conn := f.dialWeb()
+		require.NoError(t, f.writeUnitStatus(f.cp.Client(), func(s *agent.UnitStatus) { s.Phase = agent.Stopping }))
+		pass(time.Second)
+		require.NoError(t, conn.Close())
+		pass(250 * time.Millisecond) // as for a container on a runtime without events
+		close(exited)
+		pass(5 * time.Second)
+		require.Equal(t, agent.Succeeded, f.job("j").Status.Phase)
+		require.EqualValues(t, 1, f.job("j").Status.Starts)
+	})
+}

@@ -14,6 +14,10 @@ import (
 	"github.com/keelson-dev/keelson/internal/rungroup"
 )
 
+// exitDelay is how long a drain outlasts its last connection. That may have ended because the unit has exited, which the agent learns a
+// little later. A stop in between would discard the result, and a finished job would run again.
+const exitDelay = 400 * time.Millisecond // more than package container takes to poll a runtime and to collect the output
+
 // planned is the cause of a stop that the control plane has planned.
 type planned struct{ error }
 
@@ -55,6 +59,7 @@ func (d drainer) drain(a *attempt) error {
 	if errors.Is(context.Cause(d.wanted), errReleased) { // it has been serving without a binding
 		unbound = newLatch()
 	}
+	var drained time.Time
 	for began := time.Now(); ; {
 		unit, changed := a.newestUnit()
 		s := d.status(unit)
@@ -63,13 +68,17 @@ func (d drainer) drain(a *attempt) error {
 			cause = first
 		}
 		left := drainPeriod(s) - time.Since(began)
+		if a.connections.count() == 0 {
+			drained = cmp.Or(drained, time.Now())
+			left = min(left, exitDelay-time.Since(drained))
+		}
 		switch {
 		case unbound.isSet():
 			return ErrUnbound
-		case !isPlanned(cause), d.link.shutdown.abrupt.isSet(), a.ctx.Err() != nil, a.connections.count() == 0:
+		case !isPlanned(cause), d.link.shutdown.abrupt.isSet(), a.ctx.Err() != nil:
 			return cause
 		case left <= 0:
-			if period := drainPeriod(s); period > 0 {
+			if period := drainPeriod(s); period > 0 && drained.IsZero() {
 				d.warn("DrainTimedOut", fmt.Sprintf("The unit is stopped although connections are still open after %s", period))
 			}
 			return cause

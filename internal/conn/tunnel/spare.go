@@ -41,7 +41,7 @@ func (b *spareBudget) spend(fleet int) {
 // spareSpread returns the time over which a fleet begins to open spares, so that a short pause of its member alarms only a part of it.
 func spareSpread(fleet int) time.Duration { return spareCost(fleet) / 3 }
 
-// epochGrace returns the time over which a fleet that has lost its Standbys replaces its tunnels. Most likely they work, and carry requests.
+// epochGrace returns the time over which a fleet that has lost its Standbys replaces its tunnels. Most likely they still work.
 func epochGrace(fleet int) time.Duration { return (3 * spareCost(fleet)).Truncate(time.Second) }
 
 func (r *openerRun) openSpares() {
