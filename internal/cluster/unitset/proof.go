@@ -149,7 +149,8 @@ func (p *plan) blame(m *member) string {
 		left := stop != nil && stop.Agent == name && stop.Reason == reasonAgentLeft && !p.set.Spec.PerAgent
 		return p.health[name] == absent && !left
 	}
-	if m.status.StartedAt != nil && failed(m.status.Agent) {
+	lost := m.active() && m.status.AgentLost // the unit can show that before the agent's object does, and for longer
+	if m.status.StartedAt != nil && (lost || failed(m.status.Agent)) {
 		return m.status.Agent
 	}
 	if stop != nil && stop.Start > 0 && !replaceable && failed(stop.Agent) {
