@@ -9,12 +9,12 @@ import (
 	"github.com/keelson-dev/keelson/internal/rollout"
 )
 
-// planReplicas plans a set that has a number of replicas. A unit that waits for a lost agent keeps its place, and the rollout proceeds as
-// if the set were that much smaller, unless it is a casualty.
+// planReplicas plans a set that has a number of replicas. An offline unit keeps its place, and the rollout proceeds as if the set were
+// that much smaller.
 func (p *plan) planReplicas() {
 	limits := rollout.Resolve(p.status.DesiredReplicas, p.set.Spec.MaxSurge, p.set.Spec.MaxUnavailable)
 	p.minimum = limits.Desired - limits.Unavailable
-	offline := func(m *member) bool { return m.status.AgentLost && !m.casualty() }
+	offline := p.offlineUnits()
 	removed := func(m *member) bool { return m.removed }
 	p.scope = filter(p.members, func(m *member) bool { return !offline(m) })
 
@@ -41,6 +41,17 @@ func (p *plan) planReplicas() {
 	existing := count(p.members, func(m *member) bool { return m.active() || m.terminating() }) - away
 	p.addReplicas(limits, int32(len(kept)), existing, -spare)
 	p.handOver(limits, kept, slices.DeleteFunc(outgoing, removed))
+}
+
+// offlineUnits returns the test for the units that wait for a lost agent and keep their places. A casualty does not, and counts as a
+// successor that is unavailable. So do all updated units, if they would leave no place for one that is still available.
+func (p *plan) offlineUnits() func(*member) bool {
+	lost := func(m *member) bool { return m.status.AgentLost && !m.casualty() }
+	active := filter(p.members, (*member).active)
+	if count(active, lost) < p.status.DesiredReplicas || !slices.ContainsFunc(active, p.idle) {
+		return lost
+	}
+	return func(m *member) bool { return lost(m) && (m.busy || !p.updated(m)) }
 }
 
 // isExclusiveSingleton reports whether a set has one replica that must not run twice, and does not ask for a surge. Limits that forbid

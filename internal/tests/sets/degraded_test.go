@@ -52,6 +52,44 @@ func TestRolloutKeepsTheLastOnlineUnit(t *testing.T) {
 	}
 }
 
+func TestLostSuccessorReplacesNoLastUnit(t *testing.T) {
+	testenv.Long(t)
+	for name, replace := range map[string]func(*farm){
+		"rollout": func(f *farm) { f.roll("3") },
+		"undo":    func(f *farm) { f.roll("1") },
+		"drain":   (*farm).evacuateA,
+	} {
+		t.Run(name, func(t *testing.T) {
+			inFarm(t, func(t *testing.T, f *farm) {
+				f.addHost("a", 2)
+				spec := setSpec{Replicas: new(int32(1))}
+				spec.Template.Spec.Needs.Policy.OnLost = agent.Stay
+				f.create(spec)
+				f.Advance(15 * time.Second) // so that a return to this template needs no proof
+				f.roll("2")
+				f.await("RolloutComplete")
+				f.Advance(5 * time.Second)
+				f.changeOffer("a", func(o *agent.Offer) { o.Resources = oneSlot })
+				away := f.addHost("b", 1)
+				last, bounds := f.running(), f.observe()
+
+				replace(f)
+				f.Advance(time.Second)
+				require.Len(t, f.running(), 2)
+				away.Cut()
+				f.Advance(2 * time.Minute)
+				f.undisturbed(last...)
+
+				away.Heal()
+				f.Advance(time.Minute)
+				f.await("RolloutComplete")
+				require.Equal(t, map[string]int{"b": 1}, f.tally(hostOf))
+				require.Equal(t, extremes{2, 1}, bounds())
+			})
+		})
+	}
+}
+
 func TestMistypedSelector(t *testing.T) {
 	for name, spec := range map[string]setSpec{
 		"perAgent": {PerAgent: true}, "ordered": orderedSpec(3), "replicas": {Replicas: new(int32(3)), MaxSurge: amount("0")},
