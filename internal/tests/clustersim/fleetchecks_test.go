@@ -97,8 +97,9 @@ func (f *fleet) phasesMatch(ctx context.Context) error {
 	errs, runs := []error{err}, f.history.running()
 	for _, u := range all {
 		s, needs := u.Status, u.Spec.Needs
+		followsSpec := s.Policy.Restart == agent.Always && (s.Policy.MaxStarts == 0 || s.Starts < s.Policy.MaxStarts)
 		at := slices.IndexFunc(runs, func(r *unitRun) bool {
-			current := s.Policy.Restart != agent.Always || r.unit.Spec.Version == u.Spec.Version
+			current := !followsSpec || r.unit.Spec.Version == u.Spec.Version
 			return r.unit.UID == u.UID && r.unit.Status.Fence == s.Fence && r.process.agent == s.Agent && r.ctx.Err() == nil && current
 		})
 		switch {
