@@ -7,6 +7,7 @@ import (
 	"k8s.io/apimachinery/pkg/types"
 
 	"github.com/keelson-dev/keelson/agent"
+	"github.com/keelson-dev/keelson/internal/agentapi"
 )
 
 const (
@@ -77,14 +78,14 @@ func (b *setBounds) observe(u *unit, gone bool) {
 	case !serves(old) || serves(u) && !gone:
 	case !deleted && !preempted:
 		b.failed[u.UID] = time.Now()
-	case deleted && b.wasTooYoung(old, u):
+	case deleted && readyForLessThan(time.Duration(b.sim.limits.minReadySeconds)*time.Second, old, u):
 	case available < setMinAvailable:
 		b.sim.failf("%s: stopping %s leaves %d, which is below minAvailable", tooFewAvailable, describe(u), available)
 	case preempted:
 		b.preempted[u.UID] = time.Now()
 		b.sim.count("available unit of a set preempted", 1)
 	default:
-		b.checkDeletion(old)
+		b.checkDeletion(old, readyForLessThan(agentapi.ProofOf(old), old, u))
 	}
 }
 
@@ -113,9 +114,9 @@ func (b *setBounds) checkSurge(changed *unit) {
 	}
 }
 
-// wasTooYoung reports whether a unit had not been ready for minReadySeconds when it was deleted. Stored times are rounded down.
-func (b *setBounds) wasTooYoung(old, deleted *unit) bool {
-	seconds := int64(b.sim.limits.minReadySeconds)
+// readyForLessThan reports whether a unit had not been ready for a period when it was deleted. Stored times are rounded down.
+func readyForLessThan(period time.Duration, old, deleted *unit) bool {
+	seconds := int64(period.Seconds())
 	if seconds == 0 || deleted.DeletionTimestamp == nil {
 		return false
 	}
@@ -123,14 +124,15 @@ func (b *setBounds) wasTooYoung(old, deleted *unit) bool {
 	return at-cmp.Or(old.Status.AvailableAt, old.Status.StartedAt).Unix() <= seconds+1
 }
 
-// checkDeletion checks that a rollout or a drain starts the successor first, unless there is no surge or no place for it.
-func (b *setBounds) checkDeletion(u *unit) {
+// checkDeletion checks that a rollout or a drain starts the successor first, unless there is no surge or no place for it. A unit whose
+// template is replaced during its proof gets no successor first, but maxUnavailable still applies.
+func (b *setBounds) checkDeletion(u *unit, duringProof bool) {
 	limits, unplaced := b.sim.limits, b.recent(b.unplaced)
 	floor, rule := int32(setReplicas), afterSuccessor
 	switch {
 	case unplaced && b.sim.history.drainedSince(u.Status.Agent, u.CreationTimestamp.Add(-b.sim.decisionAge)):
 		floor, rule = setMinAvailable, byMinAvailable
-	case unplaced || limits.surge == 0:
+	case unplaced || limits.surge == 0 || duringProof:
 		floor, rule = setReplicas-limits.unavailable, byMaxUnavailable
 	}
 	if left := b.count(b.failed, b.preempted, b.excused); left < floor {
