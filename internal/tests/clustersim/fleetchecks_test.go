@@ -109,6 +109,8 @@ func (f *fleet) phasesMatch(ctx context.Context) error {
 			runs = slices.Delete(runs, at, at+1)
 		case holdsAgent(u):
 			errs = append(errs, fmt.Errorf("%s is not available, or does not run with its current spec", describe(u)))
+		case queued(u): // nothingFits checks why
+			runs = slices.DeleteFunc(runs, func(r *unitRun) bool { return f.history.awaitsReplacement(r, u) })
 		}
 	}
 	for _, r := range runs {

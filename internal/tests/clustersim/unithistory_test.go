@@ -95,6 +95,14 @@ func (h *unitHistory) restored() {
 	clear(h.versions)
 }
 
+// awaitsReplacement reports whether a run from before a restore may continue until the unit with its name can start.
+func (h *unitHistory) awaitsReplacement(r *unitRun, next *unit) bool {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	exclusive := r.unit.Status.Policy.OnLost == agent.Exclusive || next.Spec.Needs.Policy.OnLost == agent.Exclusive
+	return r.era < h.era && !exclusive && r.unit.Namespace == next.Namespace && r.unit.Name == next.Name
+}
+
 func (h *unitHistory) faultySince(t time.Time) bool {
 	h.mu.Lock()
 	defer h.mu.Unlock()
