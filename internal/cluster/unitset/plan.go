@@ -32,6 +32,7 @@ type plan struct {
 	casualties      []*member // see blame
 	limitsDrains    bool      // the user has set maxUnavailable
 	spare           int32     // how many available units the disruption budget lets go
+	proving         int32     // how many units that stay are protectedInProof
 
 	degraded string // see shortfall
 
@@ -80,6 +81,7 @@ func decide(s *snapshot) *plan {
 	p.sizeBySpare()
 	p.count()
 	p.spare = p.budgeted() - minAvailable(s.set.Spec.MinAvailable, p.status.DesiredReplicas, s.set.Spec.PerAgent)
+	p.proving = count(p.members, p.protectedInProof)
 	switch {
 	case s.set.Spec.Ordered:
 		p.planOrdered()
@@ -188,12 +190,14 @@ func (p *plan) stop(m *member) bool {
 
 // spend charges the stop of a unit to the disruption budget, or returns false if the unit must stay.
 func (p *plan) spend(m *member) bool {
-	if m.busy || p.available(m) && p.spare <= 0 {
+	if m.busy || p.available(m) && p.spare <= 0 || p.protectedInProof(m) && p.spare+p.proving <= 0 {
 		m.spared = true
 		return false
 	}
 	if p.available(m) || m.onCall() {
 		p.spare--
+	} else if p.protectedInProof(m) {
+		p.proving--
 	}
 	return true
 }

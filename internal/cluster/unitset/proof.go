@@ -82,6 +82,12 @@ func (p *plan) hasPassed() bool {
 // provesTemplate reports whether a unit shows that the current template works. None falls asleep during its proof.
 func (p *plan) provesTemplate(m *member) bool { return p.updated(m) && (p.available(m) || m.asleep()) }
 
+// protectedInProof reports whether only the default proof keeps a unit from being available, in a set with a disruption budget. Such a unit
+// lets no available one go. But it already serves, so it stays if the budget needs it.
+func (p *plan) protectedInProof(m *member) bool {
+	return p.set.Spec.MinAvailable != nil && p.set.Spec.MinReadySeconds == 0 && m.ready() && !p.available(m) && !m.casualty()
+}
+
 // everyUnitWaits reports whether the proof applies to all units of a rollout, and not only to the first.
 func (p *plan) everyUnitWaits() bool { return p.set.Spec.Ordered || p.set.Spec.MinReadySeconds > 0 }
 

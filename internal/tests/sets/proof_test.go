@@ -12,6 +12,7 @@ import (
 	"k8s.io/apimachinery/pkg/api/meta"
 
 	"github.com/keelson-dev/keelson/agent"
+	"github.com/keelson-dev/keelson/apiserver/client"
 	"github.com/keelson-dev/keelson/apiserver/kind"
 	"github.com/keelson-dev/keelson/controller/controllertest/agenttest"
 	"github.com/keelson-dev/keelson/controlplane"
@@ -54,6 +55,33 @@ func TestTemplateThatCrashesWhenReady(t *testing.T) {
 				f.RestartControlPlane()
 				require.EqualValues(t, 1, f.await("ProgressDeadlineExceeded").Status.StableRevision)
 				require.GreaterOrEqual(t, f.serving("1"), 2)
+			})
+		})
+	}
+}
+
+func TestMinAvailableProtectsAUnitInItsProof(t *testing.T) {
+	for name, disrupt := range map[string]func(*farm){
+		"rollout": func(f *farm) { f.roll("3") },
+		"drain":   (*farm).evacuateA,
+		"preempt": func(f *farm) { f.addUrgent("urgent") },
+	} {
+		t.Run(name, func(t *testing.T) {
+			inFarm(t, func(t *testing.T, f *farm) {
+				f.addHost("b", 1)
+				f.create(setSpec{Replicas: new(int32(1)), MinAvailable: amount("1"), MaxUnavailable: amount("1")})
+				old := f.servers()[0]
+				f.changeOffer("b", func(o *agent.Offer) { o.Unschedulable = true })
+				f.addHost("a", 1)
+				f.roll("2")
+				f.Advance(3 * time.Second)
+				require.NoError(t, client.For(f.Client(), servers).Delete(t.Context(), old.Namespace, old.Name))
+				f.Advance(2 * time.Second)
+				last := f.running()
+				require.Len(t, last, 1)
+				disrupt(f)
+				f.Advance(4 * time.Second)
+				f.undisturbed(last...)
 			})
 		})
 	}
