@@ -83,6 +83,7 @@ func (m *machine) breakUnits(result error) {
 func (m *machine) fillDisk() {
 	m.fleet.notef("the disk of %s is full", m.current.name)
 	m.fullSince.CompareAndSwap(nil, new(time.Now()))
+	m.fleet.history.noteFilledDisk(m.name)
 }
 
 // skewClock sets the clock back or forward. Half of the time, that happens at a reboot.

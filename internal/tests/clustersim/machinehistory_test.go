@@ -56,6 +56,18 @@ func (h *unitHistory) hasStartedUnits(p *agentProcess) bool {
 	return slices.ContainsFunc(h.runs, func(r *unitRun) bool { return r.process == p })
 }
 
+func (h *unitHistory) noteFilledDisk(name string) {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	h.diskFilledAt[name] = time.Now()
+}
+
+func (h *unitHistory) diskFilledSince(name string, t time.Time) bool {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	return h.diskFilledAt[name].After(t)
+}
+
 // setDrained records whether an agent has a reason to give its units away: it is drained, or leaves.
 func (h *unitHistory) setDrained(name string, drained bool) {
 	h.mu.Lock()

@@ -8,6 +8,7 @@ import (
 
 	"github.com/keelson-dev/keelson/agent"
 	"github.com/keelson-dev/keelson/internal/agentapi"
+	"github.com/keelson-dev/keelson/internal/cluster/unitstate"
 )
 
 const (
@@ -85,7 +86,7 @@ func (b *setBounds) observe(u *unit, gone bool) {
 		b.preempted[u.UID] = time.Now()
 		b.sim.count("available unit of a set preempted", 1)
 	default:
-		b.checkDeletion(old, readyForLessThan(agentapi.ProofOf(old), old, u))
+		b.checkDeletion(old, b.lackedProof(old, u))
 	}
 }
 
@@ -122,6 +123,14 @@ func readyForLessThan(period time.Duration, old, deleted *unit) bool {
 	}
 	at := deleted.DeletionTimestamp.Unix() - *cmp.Or(deleted.DeletionGracePeriodSeconds, new(int64))
 	return at-cmp.Or(old.Status.AvailableAt, old.Status.StartedAt).Unix() <= seconds+1
+}
+
+// lackedProof reports whether a unit that was to prove its template had not done so when it was deleted: it was too young, its agent had
+// not confirmed it, or it may have filled its machine's disk.
+func (b *setBounds) lackedProof(old, deleted *unit) bool {
+	proof := agentapi.ProofOf(old)
+	filled := b.sim.history.diskFilledSince(old.Status.Agent, old.CreationTimestamp.Time)
+	return proof > 0 && (readyForLessThan(proof, old, deleted) || unitstate.Unproven(old, &old.Status) || filled)
 }
 
 // checkDeletion checks that a rollout or a drain starts the successor first, unless there is no surge or no place for it. A unit whose

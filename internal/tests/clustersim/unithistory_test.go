@@ -24,6 +24,7 @@ type unitHistory struct {
 	era          int64 // the number of restores
 	faultyUntil  time.Time
 	drainedUntil map[string]time.Time // by agent
+	diskFilledAt map[string]time.Time // likewise
 	runs         []*unitRun
 	versions     map[types.UID]map[int64]*unit // in the current store, by revision
 	bindings     map[bindingKey]*binding
@@ -62,6 +63,7 @@ type binding struct {
 func newUnitHistory(s *simulation) *unitHistory {
 	return &unitHistory{
 		sim: s, versions: map[types.UID]map[int64]*unit{}, bindings: map[bindingKey]*binding{}, drainedUntil: map[string]time.Time{},
+		diskFilledAt: map[string]time.Time{},
 	}
 }
 
