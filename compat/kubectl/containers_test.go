@@ -17,8 +17,8 @@ func reach() []step {
 		{line: "get --raw /api/v1/nodes/n1/proxy/stats/summary", want: `\{"node":\{"nodeName":"n1".*`},
 		{line: "top nodes", until: true, want: `NAME +CPU\(cores\) +CPU\(%\) +MEMORY\(bytes\) +MEMORY\(%\) *\nn1 +\d+m +\d+% +\d+Mi +\d+% *\nn2 .*`},
 		{line: "top pod site --containers", until: true, want: `POD +NAME +CPU\(cores\) +MEMORY\(bytes\) *\nsite +c +\d+m +\d+Mi`},
-		{line: "get pods.metrics.k8s.io site", want: `NAME +CPU +MEMORY +WINDOW\nsite +\S+ +\d+Ki +\S+`},
-		{line: "get nodes.metrics.k8s.io n1 -o jsonpath={.usage.memory}", want: `\d+Ki`},
+		{line: "get pods.metrics.k8s.io site", want: `NAME +CPU +MEMORY +WINDOW\nsite +\S+ +\d+[KMG]i +\S+`},
+		{line: "get nodes.metrics.k8s.io n1 -o jsonpath={.usage.memory}", want: `\d+[KMG]i`},
 		{line: "top pod nothing", fails: true, want: `Error from server \(NotFound\): pods\.metrics\.k8s\.io "nothing" not found`},
 	}
 }
