@@ -58,7 +58,7 @@ func (d *Document) SyntaxError(err error) error {
 		case quoteForToken.MatchString(content):
 			return causeQuotes
 		}
-		return ""
+		return missingQuotes(err, content)
 	})
 }
 
@@ -104,4 +104,27 @@ func (d *Document) blame(err error, suspect func(indent, content string) string)
 		}
 	}
 	return err
+}
+
+// These match a line with a value that begins with one of YAML's indicators, as in "*/5 * * * *" or "@daily".
+var (
+	starForText     = regexp.MustCompile(valueStart + `([*&])([^\w-]|$)`)
+	reservedForText = regexp.MustCompile(valueStart + "([@%`])")
+)
+
+const valueStart = `^(?:- +)*(?:- +|[\w./-]+: +)(?:[\[{](?:.*[,:])? *)?`
+
+// missingQuotes returns the cause of a parser's error if that is an unquoted value on this line.
+func missingQuotes(err error, content string) string {
+	var match []string
+	switch {
+	case strings.Contains(err.Error(), "expected alphabetic or numeric character"):
+		match = starForText.FindStringSubmatch(content)
+	case strings.Contains(err.Error(), "cannot start any token"):
+		match = reservedForText.FindStringSubmatch(content)
+	}
+	if match == nil {
+		return ""
+	}
+	return "has a value that begins with " + match[1] + ", and YAML wants quotes around it"
 }

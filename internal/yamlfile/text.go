@@ -23,6 +23,7 @@ func Text(data []byte) ([]byte, error) {
 	data = bytes.TrimPrefix(data, []byte("\ufeff"))
 	data = bytes.ReplaceAll(data, []byte("\r\n"), []byte("\n"))
 	data = bytes.ReplaceAll(data, []byte("\r"), []byte("\n"))
+	data = bytes.ReplaceAll(data, []byte("\n\ufeff"), []byte("\n")) // of files that were concatenated
 	n := 0
 	for line := range bytes.Lines(data) {
 		n++

@@ -94,6 +94,12 @@ func TestErrorsNameTheirCause(t *testing.T) {
 		{sample, "```yaml\n---\n" + sample + "```\n", "line 1 is Markdown"},
 		{`"größe"`, "“größe”", "line 3 has typographic quotes"},
 		{`"größe"`, "‘a: b’", "line 3 has typographic quotes"},
+		{"1m", "*/5 * * * *", "line 8 has a value that begins with *, and YAML wants quotes"},
+		{"1m", "* * * * *", "line 8 has a value that begins with *"},
+		{"1m", "@daily", "line 8 has a value that begins with @"},
+		{"1m", "[get, *]", "line 8 has a value that begins with *"},
+		{"name: b", "name: %b", "line 6 has a value that begins with %"},
+		{sample, "a: &a 'b: *'\nc: *a\nd:\n- *.example.com", "line 4 has a value that begins with *"},
 		{"größe", "gr\xf6\xdfe", "line 3 is not UTF-8"},
 		{sample, inUTF16(sample, binary.LittleEndian), "line 1 has a zero byte, as in UTF-16"},
 		{"  port", "  prot", `line 4: servers[0]: unknown field "prot": want one of name, port, secure`},
@@ -114,6 +120,19 @@ func TestErrorsNameTheirCause(t *testing.T) {
 	} {
 		err := yamlfile.Unmarshal([]byte(strings.Replace(sample, c.old, c.new, 1)), &config{})
 		require.ErrorContains(t, err, c.want, "%q", c.new)
+	}
+}
+
+func TestConcatenatedFilesWithByteOrderMarks(t *testing.T) {
+	for _, file := range []string{"\ufeffa: 1\r\n---\r\n", "\ufeff---\na: 1\n", "\ufeff# b\n---\na: 1\n", "\ufeff{\"a\": 1}\n"} {
+		documents, err := yamlfile.Documents([]byte(file + file))
+		require.NoError(t, err)
+		require.Len(t, documents, 2, "%q", file)
+		for _, d := range documents {
+			data, err := d.JSON()
+			require.NoError(t, err)
+			require.JSONEq(t, `{"a": 1}`, string(data), "%q", file)
+		}
 	}
 }
 
