@@ -18,6 +18,9 @@ func (p Path) Find(v any) []any {
 	return found
 }
 
+// Lookup is Find that also reports whether the path fits the value. It does not with an index beyond a list, but does with an absent field.
+func (p Path) Lookup(v any) (found []any, fits bool) { return p.from([]any{v}) }
+
 func (p Path) from(values []any) (_ []any, ok bool) {
 	for _, s := range p {
 		if values, ok = s(values); !ok {
