@@ -43,6 +43,13 @@ func TestFlagsOverrideTheEnvironmentWhichOverridesTheFile(t *testing.T) {
 	require.Equal(t, "from-file", configOf(t, "--token-file", write(t, "\ufefffrom-file\r\n")).Join.Token)
 }
 
+func TestTimeoutOfAgents(t *testing.T) {
+	t.Parallel()
+	require.Equal(t, farm().Config.Agents[0].Timeout, configOf(t).Agents[0].Timeout)
+	require.Equal(t, 24*time.Hour, configOf(t, "--timeout=1d").Agents[0].Timeout)
+	run(t, "server --timeout 1.5s").fails(t, 2, "want whole seconds")
+}
+
 func TestVariablesThatDoNotApplyAreIgnored(t *testing.T) {
 	t.Setenv("KEELSON_TOKEN", "x")
 	t.Setenv("KEELSON_BACKUP_PASSPHRASE", "secret")

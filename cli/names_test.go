@@ -28,6 +28,8 @@ var (
 	ownedFlags = []struct{ command, name, shorthand string }{ // those of the root are persistent
 		{"server", "runtime", ""},
 		{"server", "ignore-newer-backups", ""},
+		{"server", "timeout", ""},
+		{"", "timeout", ""},
 		{"", "year", "y"},
 		{"agent", "runtime", ""},
 		{"agent", "port-range", ""},

@@ -90,6 +90,5 @@ func main() {
 	machine := agent.Config{Kind: machines.Kind(), Object: machines.New(), Runners: []agent.AnyRunner{runner}}
 
 	commands := cli.New(cli.App{Name: "database", Config: &plane, Agent: &machine, Kubeconfig: "kubeconfig"})
-	commands.Server.Flags().DurationVar(&plane.Agents[0].Timeout, "timeout", 0, "how long a machine may be silent; 0 means 40s")
 	cli.Main(commands.Root)
 }

@@ -68,12 +68,11 @@ func main() {
 	machine := agent.Config{Kind: hosts.Kind(), Object: host, Runners: []agent.AnyRunner{runner}}
 
 	commands := cli.New(cli.App{Name: "gameservers", Config: &plane, Agent: &machine, Kubeconfig: "kubeconfig"})
-	addCommandsAndFlags(commands, &plane, host)
+	addCommandsAndFlags(commands, host)
 	cli.Main(commands.Root)
 }
 
-func addCommandsAndFlags(commands cli.Commands, plane *controlplane.Config, host *Host) {
-	commands.Server.Flags().DurationVar(&plane.Agents[0].Timeout, "timeout", 0, "how long a host may be silent; 0 means 40s")
+func addCommandsAndFlags(commands cli.Commands, host *Host) {
 	commands.Agent.Flags().StringVar(&host.Status.IP, "ip", "127.0.0.1", "address at which players reach this host")
 	commands.Agent.Flags().Int64Var(&host.Status.Slots, "slots", 10, "how many servers this host runs")
 	commands.Root.AddCommand(allocateCommand(), gameCommand())

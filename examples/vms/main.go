@@ -61,8 +61,10 @@ var (
 
 func main() {
 	cfg := controlplane.Config{
-		Kinds:     []*kind.Kind{machines.Kind(), vms.Kind()},
-		Agents:    []controlplane.Agents{{Kind: machines.Kind(), Units: vms.Kind(), Field: "spec.machine", Subresources: []string{"log"}}},
+		Kinds: []*kind.Kind{machines.Kind(), vms.Kind()},
+		Agents: []controlplane.Agents{{
+			Kind: machines.Kind(), Units: vms.Kind(), Field: "spec.machine", Subresources: []string{"log"}, Timeout: 20 * time.Second,
+		}},
 		Scheduler: scheduler.Config{Workload: scheduler.Place(vms, machines, asPod, asNode, bind)},
 		Stages:    []scheduler.Plugin{sameRack{}},
 	}
@@ -72,8 +74,6 @@ func main() {
 		Name: "vms", Config: &cfg, Agent: &h.cfg, RunAgent: h.run, Kubeconfig: "kubeconfig", JSONLogs: true, AlwaysPrintToken: true,
 	})
 	commands.Server.Aliases = []string{"serve"}
-	commands.Server.Flags().DurationVar(&cfg.Agents[0].Timeout, "timeout", 20*time.Second,
-		"how long a machine may be silent before its VMs move")
 	commands.Agent.Flags().Int64Var(&machine.Status.CPUs, "cpus", 4, "CPUs to offer")
 	rack := commands.Agent.Flags().String("rack", "default", "rack of this machine")
 	commands.Agent.PreRun = func(*cobra.Command, []string) { metav1.SetMetaDataLabel(&machine.ObjectMeta, "rack", *rack) }

@@ -7,10 +7,12 @@ import (
 	"net"
 	"os"
 	"strings"
+	"time"
 
 	"github.com/spf13/pflag"
 	"k8s.io/apimachinery/pkg/api/resource"
 
+	"github.com/keelson-dev/keelson/controlplane"
 	"github.com/keelson-dev/keelson/store"
 )
 
@@ -33,6 +35,11 @@ func (s *server) defineFlags() {
 	Needs(f, "audit-policy", "audit-log")
 	s.defineMemberFlags(f)
 	s.defineBackupFlags(f)
+	if len(*cfg.Agents) > 0 {
+		LaterFlags(s.cmd, func(f *pflag.FlagSet) {
+			f.Var(agentsTimeout{cfg.Agents}, "timeout", "how long an agent may be silent before it is lost; 0 means 40s")
+		})
+	}
 }
 
 func (s *server) defineMemberFlags(f *pflag.FlagSet) {
@@ -125,6 +132,29 @@ func (s *server) complete() error {
 func checkAddress(flag, address string) error {
 	if _, _, err := net.SplitHostPort(address); err != nil || strings.Contains(address, "/") {
 		return fmt.Errorf("--%s %q: want host:port, such as 127.0.0.1:8443 or [::1]:8443", flag, address)
+	}
+	return nil
+}
+
+// agentsTimeout is a flag for the Timeout of all kinds of agents. Without it, each keeps its own.
+type agentsTimeout struct{ pools *[]controlplane.Agents }
+
+func (agentsTimeout) Type() string { return "duration" }
+
+func (a agentsTimeout) String() string {
+	if pools := *a.pools; len(pools) == 1 && pools[0].Timeout != 0 {
+		return pools[0].Timeout.String()
+	}
+	return "0"
+}
+
+func (a agentsTimeout) Set(text string) error {
+	timeout, err := time.ParseDuration(text)
+	if err != nil || timeout < 0 || timeout%time.Second != 0 {
+		return errors.New("want whole seconds, such as 40s or 10m")
+	}
+	for i := range *a.pools {
+		(*a.pools)[i].Timeout = timeout
 	}
 	return nil
 }
