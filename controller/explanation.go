@@ -7,7 +7,6 @@ import (
 	"time"
 
 	corev1 "k8s.io/api/core/v1"
-	"k8s.io/apimachinery/pkg/types"
 
 	"github.com/keelson-dev/keelson/apiserver/kind"
 )
@@ -90,7 +89,8 @@ func (e Explanation) String() string {
 // the attempts for dependents of obj, such as a Deployment's ReplicaSets, that are waiting for something or failing.
 // For a pod that is not ready, the first entry is the reason reported by the scheduler or the kubelet.
 //
-// Only the kind, namespace and name of obj are used. Each controller keeps records for at least the 10,000 objects that
+// Dependents are found by their owner references, among all kinds that the manager has informers for. If obj is of such a kind,
+// only its kind, namespace and name are used. Each controller keeps records for at least the 10,000 objects that
 // it reconciled most recently, and has none from before this process became the leader.
 func (m *Manager) Explain(obj kind.Instance) Explanation {
 	if obj == nil {
@@ -100,54 +100,46 @@ func (m *Manager) Explain(obj kind.Instance) Explanation {
 	controllers := slices.DeleteFunc(slices.Clone(m.controllers), func(c *Controller) bool { return c.objects == nil })
 	m.mu.Unlock()
 	ref := referenceTo(obj)
-	var all, owned Explanation
-	latest := obj
-	seen := map[types.UID]bool{}
-	for _, c := range controllers {
-		if k := c.objects.kind; k.Name != ref.Kind || ref.APIVersion != "" && k.APIVersion() != ref.APIVersion {
+	matches := func(k *kind.Kind) bool {
+		return k.Name == ref.Kind && (ref.APIVersion == "" || k.APIVersion() == ref.APIVersion)
+	}
+	informers := m.known()
+	var k *kind.Kind
+	for _, i := range informers {
+		if !matches(i.kind) {
 			continue
 		}
-		now, exists := c.objects.cache.get(KeyOf(obj))
-		if exists {
-			latest = now
-		} else {
-			now = obj
+		if latest, exists := i.cache.get(KeyOf(obj)); exists {
+			k, obj = i.kind, latest
+			break
 		}
-		if a := c.explain(now); !a.Began.IsZero() || !a.Queued.IsZero() || !a.Running.IsZero() {
+	}
+	all := explainPod(obj)
+	for _, c := range controllers {
+		if !matches(c.objects.kind) {
+			continue
+		}
+		if a := c.explain(obj); !a.Began.IsZero() || !a.Queued.IsZero() || !a.Running.IsZero() {
 			all = append(all, a)
 		}
-		if exists {
-			owned = append(owned, explainOwned(controllers, now.GetUID(), seen)...)
-		}
 	}
-	if p, ok := latest.(*corev1.Pod); ok && PodActive(p) {
-		if _, ready := PodReady(p); !ready {
-			who := "scheduler"
-			if p.Spec.NodeName != "" {
-				who = "kubelet"
-			}
-			all = slices.Insert(all, 0, Attempt{Controller: who, Kind: ref.Kind, Object: KeyOf(p), Message: whyUnready(p)})
-		}
-	}
-	return append(all, owned...)
+	return append(all, findDependents(informers, controllers, obj.GetNamespace()).explain(k, obj.GetUID())...)
 }
 
-// explainOwned gives the attempts that say something, for what an object owns, near or far.
-func explainOwned(controllers []*Controller, owner types.UID, seen map[types.UID]bool) (all Explanation) {
-	if seen[owner] {
+// explainPod returns what the scheduler or the kubelet reports, if obj is a pod that is not ready.
+func explainPod(obj kind.Instance) Explanation {
+	p, ok := obj.(*corev1.Pod)
+	if !ok || !PodActive(p) {
 		return nil
 	}
-	seen[owner] = true
-	for _, c := range controllers {
-		owned, _ := c.objects.cache.byIndex(ownerIndex, string(owner))
-		for _, obj := range owned {
-			if a := c.explain(obj); a.Err != "" || a.Message != "" {
-				all = append(all, a)
-			}
-			all = append(all, explainOwned(controllers, obj.GetUID(), seen)...)
-		}
+	if _, ready := PodReady(p); ready {
+		return nil
 	}
-	return all
+	who := "scheduler"
+	if p.Spec.NodeName != "" {
+		who = "kubelet"
+	}
+	return Explanation{{Controller: who, Kind: "Pod", Object: KeyOf(p), Message: whyUnready(p)}}
 }
 
 func (c *Controller) explain(obj kind.Instance) Attempt {

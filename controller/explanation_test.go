@@ -36,8 +36,6 @@ func TestExplain(t *testing.T) {
 				return r, err
 			})
 		}
-		_, err := OwnedIn(InformerFor(m, kind.ConfigMap))
-		require.NoError(t, err)
 		add := func(name string, r Reconciler, sources ...Source) {
 			_, err := New(m, name, r, Config{}, sources...)
 			require.NoError(t, err)
