@@ -17,7 +17,7 @@ const maxConditionMessage = 32768
 
 // SetCondition adds or replaces the condition of c's type, and reports whether that changed anything. observed is the object
 // that was reconciled, whose generation becomes ObservedGeneration. LastTransitionTime changes only with the status, and a
-// message that is too long is truncated. Call it in MutateStatus, which writes nothing if nothing changed.
+// message that is too long is truncated. Use it with [Define] or MutateStatus, which write nothing if nothing changed.
 func SetCondition(conditions *[]metav1.Condition, observed kind.Instance, c metav1.Condition) bool {
 	c.ObservedGeneration = observed.GetGeneration()
 	if c.LastTransitionTime.IsZero() {

@@ -2,6 +2,10 @@
 // objects, agree with them. It knows a control plane only as a client.Client, so the same controller runs in the
 // control plane's process and on another machine.
 //
+// A controller of one kind is a function that gets an object and sets its status. [Define] adds the rest:
+//
+//	err := controller.Define(websites, deploy, controller.Owns(kind.Deployment, websites)).Register(m)
+//
 // # Parts
 //
 // An [Informer] is a typed, always current view of a kind. A [Queue] holds keys that wait to be worked on. A
@@ -70,7 +74,7 @@
 //
 // # What it does not do
 //
-// It makes no writes of its own except leases, events and those of Finalize, and has no webhooks: admission is the server's.
+// It makes no writes of its own except leases, events and those of Define and Finalize, and has no webhooks: admission is the server's.
 //
 // [NodeMatches] does not call k8s.io/component-helpers, which parses and validates a selector before it can match it. The scheduler
 // matches each pod against each node, and compat/placement shows that this would take tens of times as long. It also compares the results.

@@ -15,6 +15,53 @@ import (
 	"github.com/keelson-dev/keelson/store"
 )
 
+// In a control plane, list Register in Config.Controllers. This example has its own manager and API server.
+func ExampleDefine() {
+	type Text struct {
+		Text string `json:"text"`
+	}
+	type Greeting = kind.Object[Text, Text]
+	greetings := kind.Must(kind.Define[Text, Text]("example.com/v1", "Greeting"))
+	greeter := controller.Define(greetings, func(_ context.Context, _ client.Client, g *Greeting) (controller.Result, error) {
+		g.Status.Text = "hello, " + g.Spec.Text
+		return controller.Result{}, nil
+	})
+
+	ctx, cancel := context.WithCancel(context.Background())
+	defer cancel()
+	st, err := store.Open(ctx, store.Config{})
+	if err != nil {
+		log.Fatal(err)
+	}
+	defer func() { _ = st.Close() }()
+	server, err := apiserver.New(st, apiserver.Config{Kinds: []*kind.Kind{greetings.Kind()}})
+	if err != nil {
+		log.Fatal(err)
+	}
+	m, err := controller.NewManager(server.Client(authn.System("example")), controller.ManagerConfig{})
+	if err != nil {
+		log.Fatal(err)
+	}
+	m.AddStandby(server)
+	if err := greeter.Register(m); err != nil {
+		log.Fatal(err)
+	}
+	done := make(chan error)
+	go func() { done <- m.Run(ctx) }()
+
+	g := greetings.New()
+	g.Namespace, g.Name, g.Spec.Text = "default", "first", "world"
+	if _, err := client.For(m.Client(), greetings).Create(ctx, g); err != nil {
+		log.Fatal(err)
+	}
+	g, err = controller.InformerFor(m, greetings).WaitFor(ctx, "default", "first", func(g *Greeting, exists bool) bool {
+		return exists && g.Status.Text != ""
+	})
+	cancel()
+	fmt.Println(g.Status.Text, err, <-done)
+	// Output: hello, world <nil> <nil>
+}
+
 // This controller runs against an API server in memory. Any other client.Client works too.
 func ExampleController() {
 	ctx, cancel := context.WithCancel(context.Background())

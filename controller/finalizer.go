@@ -24,6 +24,9 @@ import (
 // means that the finalizer is in place. The error is a conflict if obj has changed meanwhile.
 // Finalize needs the verbs get and patch.
 func Finalize[T kind.Instance](ctx context.Context, c client.Typed[T], obj T, finalizer string, cleanup func(context.Context, T) error) (deleted bool, err error) {
+	if ctx.Value(definedKey{}) == obj.GetUID() {
+		return false, fmt.Errorf("finalizer %s would stay forever, since Define skips deleted objects: set Definition.Finalizer", finalizer)
+	}
 	if !slices.Contains(obj.GetFinalizers(), finalizer) {
 		if obj.GetDeletionTimestamp() != nil {
 			return true, nil

@@ -1,0 +1,150 @@
+package controller
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+
+	"k8s.io/apimachinery/pkg/util/validation"
+
+	"github.com/keelson-dev/keelson/apiserver/client"
+	"github.com/keelson-dev/keelson/apiserver/kind"
+)
+
+// Definition is a controller of one kind. Create it with [Define]; its fields are optional.
+type Definition[T kind.Instance] struct {
+	// Name identifies the controller in logs, metrics and events, and must be unique in a manager. Empty means the kind's plural.
+	Name string
+
+	// Config sets the number of workers, the backoff and the like.
+	Config Config
+
+	// Finalizer, such as example.com/storage, is added to each object before its first reconcile. When the object is deleted,
+	// Cleanup is called until it succeeds, and then the finalizer is removed. Cleanup may set the status, and must be idempotent.
+	// Set both or neither. Owned objects need no cleanup, because the garbage collector deletes them.
+	Finalizer string
+	Cleanup   func(ctx context.Context, c client.Client, obj T) error
+
+	kind      kind.Type[T]
+	reconcile func(context.Context, client.Client, T) (Result, error)
+	sources   []Source
+}
+
+// Define returns a controller that calls reconcile for each object of a kind: at the start, when the object changes, and when one of
+// the sources reports it, such as [Owns]. Objects that are gone or being deleted are skipped.
+//
+// reconcile gets its own copy of the object, read from the server and so never from a stale cache, and sets its status. A changed
+// status is written, even if reconcile returns an error. That write does not cause another call: use Result.RequeueAfter for one.
+// If another client has changed the status meanwhile, nothing is written, and reconcile is called again.
+// A change to any other part of the copy is an error; write the spec and the metadata through the client.
+//
+// On another cluster, the controller needs the verbs get, list and watch, update on the status, and patch if it has a finalizer.
+func Define[T kind.Instance](t kind.Type[T], reconcile func(ctx context.Context, c client.Client, obj T) (Result, error),
+	sources ...Source,
+) Definition[T] {
+	return Definition[T]{kind: t, reconcile: reconcile, sources: sources}
+}
+
+// Register adds the controller to a manager. List it in a control plane's Config.Controllers, or call it for a manager of your own.
+func (d Definition[T]) Register(m *Manager) error {
+	if m == nil || d.kind.Kind() == nil || d.reconcile == nil {
+		return errors.New("controller: Register needs a manager, and the result of Define with a kind and a function")
+	}
+	r := &objectReconciler{kind: d.kind.Kind(), client: m.Client(), finalizer: d.Finalizer}
+	r.reconcile = func(ctx context.Context, obj kind.Instance) (Result, error) {
+		return d.reconcile(ctx, r.client, obj.(T))
+	}
+	if d.Cleanup != nil {
+		r.cleanup = func(ctx context.Context, obj kind.Instance) (Result, error) {
+			return Result{}, d.Cleanup(ctx, r.client, obj.(T))
+		}
+	}
+	return r.register(m, cmp.Or(d.Name, r.kind.Plural), d.Config, For(d.kind, r.writes.isNews), d.sources)
+}
+
+// objectReconciler implements a Definition in one manager. It is not generic, so that it is compiled only once.
+type objectReconciler struct {
+	kind               *kind.Kind
+	client             client.Client
+	finalizer          string
+	reconcile, cleanup objectFunc
+	controller         *Controller
+	writes             statusWrites
+}
+
+type objectFunc func(context.Context, kind.Instance) (Result, error)
+
+// definedKey is the context key for the UID of the object that the function of a Definition was called for.
+type definedKey struct{}
+
+func (r *objectReconciler) register(m *Manager, name string, cfg Config, primary Source, sources []Source) error {
+	if (r.finalizer == "") != (r.cleanup == nil) {
+		return fmt.Errorf("controller %q: set both Finalizer and Cleanup, or neither", name)
+	}
+	if r.finalizer != "" && (!strings.Contains(r.finalizer, "/") || len(validation.IsQualifiedName(r.finalizer)) > 0) {
+		return fmt.Errorf("controller %q: Finalizer is %q: want a name with a domain, such as example.com/storage", name, r.finalizer)
+	}
+	if slices.ContainsFunc(sources, func(s Source) bool { return s.primary }) {
+		return fmt.Errorf("controller %q: Define already watches %s, and takes no For source: use Owns, Watches or From", name, r.kind)
+	}
+	// A running manager starts the controller before New returns, but after the sources are attached.
+	self := Source{attach: func(_ *Manager, c *Controller) { r.controller = c }}
+	_, err := New(m, name, r, cfg, append([]Source{self, primary}, sources...)...)
+	return err
+}
+
+func (r *objectReconciler) Reconcile(ctx context.Context, key Key) (Result, error) {
+	if !r.controller.exists(key) {
+		return Result{}, nil
+	}
+	objects := client.For(r.client, kind.Untyped(r.kind))
+	obj, err := objects.Get(ctx, key.Namespace, key.Name)
+	if err != nil {
+		return Result{}, client.IgnoreNotFound(err)
+	}
+	deleted := obj.GetDeletionTimestamp() != nil
+	if r.finalizer != "" && (deleted || !slices.Contains(obj.GetFinalizers(), r.finalizer)) {
+		_, err := Finalize(ctx, objects, obj, r.finalizer, func(ctx context.Context, obj kind.Instance) error {
+			_, err := r.call(ctx, r.cleanup, obj)
+			return err
+		})
+		return Result{}, err // a new finalizer causes the next reconcile
+	}
+	if deleted {
+		return Result{}, nil
+	}
+	return r.call(ctx, r.reconcile, obj)
+}
+
+// call passes a copy of an object to f, and writes the status that f has set.
+func (r *objectReconciler) call(ctx context.Context, f objectFunc, read kind.Instance) (Result, error) {
+	obj := r.kind.Copy(read)
+	result, err := f(context.WithValue(ctx, definedKey{}, read.GetUID()), obj)
+	if kind.Same(read, obj) {
+		return result, err
+	}
+	if !kind.Same(read, withStatus(obj, read)) {
+		return Result{}, errors.Join(err, fmt.Errorf("the controller changed more than the status of its %s, so nothing was written: "+
+			"change the spec and the metadata with client.Typed.Mutate", r.kind.Name))
+	}
+	if errors.Is(ctx.Err(), context.DeadlineExceeded) { // f has used up Config.Timeout, which its status may report
+		var cancel context.CancelFunc
+		ctx, cancel = context.WithTimeout(context.WithoutCancel(ctx), ViewTimeout)
+		defer cancel()
+	}
+	end := r.writes.begin(KeyOf(read))
+	revision, writeErr := replaceStatus(ctx, client.For(r.client, kind.Untyped(r.kind)), read, obj)
+	overtaken := end(revision)
+	switch {
+	case writeErr != nil && err != nil: // err is not wrapped, because the write must be retried even if err is terminal
+		return Result{}, fmt.Errorf("%s; write the status: %w", err.Error(), writeErr)
+	case writeErr != nil:
+		return Result{}, fmt.Errorf("write the status: %w", writeErr)
+	case overtaken:
+		r.controller.loop.Add(KeyOf(read), Causes{{Reason: Updated, Kind: r.kind.Name, Object: KeyOf(read)}})
+	}
+	return result, err
+}
