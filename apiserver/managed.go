@@ -128,7 +128,7 @@ func (c *call) encodeAs(ctx context.Context, old *entry, obj kind.Instance) (kin
 		return nil, nil, err
 	}
 	if old != nil && old.stored != nil && old.stored.obj != nil { // it is nil if it cannot be converted
-		stored = c.keepUnwritten(old, obj, stored)
+		stored = c.keepUnwritten(old, obj, c.keepUnchangedSpec(ctx, old, stored))
 	}
 	if raw := c.encoded; raw != nil {
 		c.encoded = nil

@@ -202,6 +202,30 @@ func (c *call) stored(ctx context.Context, obj kind.Instance) (kind.Instance, er
 	return nil, c.conversionError(ctx, err)
 }
 
+// keepUnchangedSpec returns stored with the old object's spec if they differ only by what the conversions drop, as after a write of a
+// label or a finalizer. It compares in the storage version, because an annotation of the call's version may stand for a field.
+// Built-in kinds and custom resources behave as in Kubernetes instead.
+func (c *call) keepUnchangedSpec(ctx context.Context, old *entry, stored kind.Instance) kind.Instance {
+	hub, was := c.cache.kind, old.stored.obj
+	if hub.Protobuf() || kind.MetaOf(stored) == nil || hub.SameSpec(stored, was) {
+		return stored
+	}
+	if unchanged, err := c.kind.ToStored(ctx, old.obj); err != nil || !hub.SameSpec(stored, unchanged) {
+		return stored // the write may repair what cannot be converted
+	}
+	return withSpecOf(hub, was, stored)
+}
+
+// withSpecOf returns a copy of was with the metadata of obj, and with its status if that is a subresource.
+func withSpecOf(k *kind.Kind, was, obj kind.Instance) kind.Instance {
+	kept := k.Copy(was)
+	*kind.MetaOf(kept) = *kind.MetaOf(obj)
+	if k.Status {
+		k.KeepStatus(kept, obj)
+	}
+	return kept
+}
+
 // keepUnwritten returns stored, which was converted from obj, with the spec or status of the old object if the request does not write
 // it: converting there and back may have changed it. If the request does write the spec, such a change counts as a new generation.
 func (c *call) keepUnwritten(old *entry, obj, stored kind.Instance) kind.Instance {
@@ -212,10 +236,7 @@ func (c *call) keepUnwritten(old *entry, obj, stored kind.Instance) kind.Instanc
 	status := c.req.Subresource == subStatus
 	switch writesSpec := !status && (c.req.Verb == client.Update || c.req.Verb == client.Patch); {
 	case !writesSpec && c.kind.SameSpec(obj, old.obj):
-		kept := hub.Copy(was)
-		*kind.MetaOf(kept) = *kind.MetaOf(stored)
-		hub.KeepStatus(kept, stored)
-		stored = kept
+		stored = withSpecOf(hub, was, stored)
 	case writesSpec && hub.CountsGeneration() && !hub.SameSpec(stored, was):
 		obj.SetGeneration(was.GetGeneration() + 1)
 		stored.SetGeneration(obj.GetGeneration())

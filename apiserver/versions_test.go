@@ -403,3 +403,39 @@ func TestApplyInTwoVersions(t *testing.T) {
 	require.NoError(t, err, "the value is there")
 	require.Equal(t, map[string]string{"two Apply": `{"f:spec":{"f:count":{}}}`, "three Update": `{"f:spec":{"f:size":{}}}`}, owners(resp.Object))
 }
+
+func TestUnchangedSpecKeepsWhatConversionsDrop(t *testing.T) {
+	for _, statusIsSubresource := range []bool{true, false} {
+		type bare = kind.Object[struct{}, fleetStatus] // it has the image in an annotation, and lacks the size
+		stored := kind.Must(kind.Define[fleetSpec, fleetStatus]("games.example.com/v1", "Convoy"))
+		older := kind.Must(kind.Define[struct{}, fleetStatus]("games.example.com/v1alpha1", "Convoy")).Version(kind.Conversions(stored,
+			func(b *bare) (*fleet, error) {
+				return &fleet{ObjectMeta: b.ObjectMeta, Spec: fleetSpec{Image: b.Annotations["image"]}, Status: b.Status}, nil
+			},
+			func(f *fleet) (*bare, error) {
+				b := &bare{ObjectMeta: f.ObjectMeta, Status: f.Status}
+				b.Annotations = map[string]string{"image": f.Spec.Image}
+				return b, nil
+			}))
+		stored.Kind().Status, older.Kind().Status = statusIsSubresource, statusIsSubresource
+		_, c := start(t, func(cfg *apiserver.Config) { cfg.Kinds = append(testKinds(), stored.Kind(), older.Kind()) })
+		created := stored.New()
+		created.Namespace, created.Name, created.Spec = "default", "a", fleetSpec{Size: 3, Image: "first"}
+		created, err := client.For(c, stored).Create(t.Context(), created)
+		require.NoError(t, err)
+		patch := func(metadata string) *fleet {
+			_, err := client.For(c, older).Patch(t.Context(), "default", "a", types.MergePatchType, []byte(`{"metadata":`+metadata+`}`))
+			require.NoError(t, err)
+			f, err := client.For(c, stored).Get(t.Context(), "default", "a")
+			require.NoError(t, err)
+			return f
+		}
+
+		f := patch(`{"labels":{"team":"red"},"finalizers":["example.com/hold"]}`)
+		require.Equal(t, created.Spec, f.Spec)
+		require.Equal(t, created.Generation, f.Generation)
+		require.Equal(t, "red", f.Labels["team"])
+		require.Len(t, f.Finalizers, 1)
+		require.Equal(t, "second", patch(`{"annotations":{"image":"second"}}`).Spec.Image)
+	}
+}

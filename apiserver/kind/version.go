@@ -33,8 +33,8 @@ type Hub struct {
 // Conversions is a Hub made of two functions over Go types: to gives the stored version, from the further one. Of the metadata they carry over
 // name, namespace and uid, which the usual copy of ObjectMeta does, and may change labels and annotations; nil ones stay as they are.
 //
-// Conversions must round-trip in both directions. A write through another version converts the whole object there and back, so even a
-// label patch or an old agent's status write erases what they drop. controllertest.RoundTrip checks that.
+// Conversions must round-trip in both directions. A write through another version converts the whole object there and back, so a
+// change of the spec or the status erases what they drop from it. controllertest.RoundTrip checks that.
 func Conversions[V, H Instance](stored Type[H], to func(V) (H, error), from func(H) (V, error)) *Hub {
 	return &Hub{Kind: stored.Kind(), To: each(to), From: each(from)}
 }
