@@ -40,6 +40,9 @@ type BackupSchedule struct {
 
 	// Keep is how many backups are kept. Zero means 5. Those from before a restore, or of another cluster, are never deleted.
 	// Older ones are deleted only once the new one is complete.
+	//
+	// An extra backup begins within a minute of a certificate's revocation or a step of a CA rotation. It replaces the previous such
+	// backup, and does not count.
 	Keep int
 
 	// Passphrase encrypts the backups; see BackupOptions.

@@ -34,6 +34,7 @@ func (c *Core) openBackups(ctx context.Context) error {
 	c.backups.schedule = &backup.Schedule{
 		Store: c.Store, Storage: cfg.storage(), Every: cmp.Or(cfg.Every, 12*time.Hour), Keep: cmp.Or(cfg.Keep, 5),
 		Passphrase: cfg.Passphrase, Restores: cfg.RestoreIfEmpty, Responsible: c.takesBackups, Report: c.reportBackups,
+		PerMember: cfg.Dir != "", AccessChanged: c.accessChanged,
 		Write: func(ctx context.Context, w io.Writer) error {
 			return c.backup(ctx, w, backup.Options{Passphrase: cfg.Passphrase})
 		},
@@ -109,6 +110,13 @@ func (c *Core) runBackups(ctx context.Context) error {
 func (c *Core) takesBackups() bool {
 	status, err := c.Store.Status(context.Background()) // from memory
 	return c.cfg.Backups.Dir != "" || err == nil && status.Leader
+}
+
+func (c *Core) accessChanged() int64 {
+	if c.Credentials == nil {
+		return 0
+	}
+	return c.Credentials.AccessChanged()
 }
 
 // reportBackups passes the state of the storage to the metric, and to the Health of every member.

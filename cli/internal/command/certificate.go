@@ -90,7 +90,7 @@ A name that the cluster does not know is revoked too, with a warning.`,
 		if status.Message != "" {
 			r.note("Warning: %s", status.Message)
 		}
-		r.note("take a backup now, since restoring an earlier one undoes this")
+		r.note("restoring an earlier backup undoes this, so take a backup now unless the server has scheduled ones")
 		return r.done("revoked the certificates of %s", args[0])
 	})
 }

@@ -11,7 +11,8 @@ import (
 type inventory struct {
 	all     []Stored
 	lineage []string // the clusters that this one was restored from, and then its own name
-	finals  []string // the value of finalsKey
+	finals  []string // the value of finalsKey, and accessRecord.Extras
+	access  accessRecord
 }
 
 // inventory needs no quorum.
@@ -29,7 +30,8 @@ func (s *Schedule) inventory(ctx context.Context) (*inventory, error) {
 		return strings.Fields(string(stored.Value))
 	}
 	lineage := append(words(lineageKey), ClusterName(s.Store.Position().ClusterID))
-	return &inventory{all: all, lineage: lineage, finals: words(finalsKey)}, nil
+	inv := &inventory{all: all, lineage: lineage, finals: words(finalsKey)}
+	return inv, s.readAccess(view, inv)
 }
 
 func (inv *inventory) cluster() string { return last(inv.lineage) }
@@ -43,7 +45,7 @@ func (inv *inventory) own() []Stored {
 	return inv.where(func(b Stored) bool { return b.Cluster == inv.cluster() && !b.Time.After(time.Now()) })
 }
 
-// regular returns the own backups that were not taken at a stop.
+// regular returns the own backups that were taken neither at a stop nor by takeExtra.
 func (inv *inventory) regular() []Stored { return slices.DeleteFunc(inv.own(), inv.isFinal) }
 
 func (inv *inventory) isFinal(b Stored) bool { return slices.Contains(inv.finals, b.Name) }

@@ -25,6 +25,9 @@ type Schedule struct {
 	Keep       int
 	Passphrase string
 	Restores   bool // a start with an empty data directory calls RestoreNewest
+	PerMember  bool // each member takes backups, possibly into a storage of its own
+
+	AccessChanged func() int64 // the revision of the last revocation or CA rotation, or 0
 
 	Write       func(context.Context, io.Writer) error
 	Responsible func() bool                  // whether this member takes, verifies and deletes backups
@@ -35,7 +38,8 @@ type Schedule struct {
 	upload, deletion, verification attempt
 }
 
-// Run writes a backup whenever the newest is older than Every, until ctx ends. So restarts neither delay backups nor add any.
+// Run writes a backup whenever the newest is older than Every or lacks a revocation or CA rotation, until ctx ends.
+// So restarts neither delay backups nor add any.
 func (s *Schedule) Run(ctx context.Context) {
 	for {
 		wait := min(s.Every, pollEvery)
@@ -58,6 +62,8 @@ func (s *Schedule) step(ctx context.Context, inv *inventory) time.Duration {
 		if untilDue() <= 0 {
 			_, err := s.take(ctx, inv)
 			saved = err == nil
+		} else if s.lacksAccessChange(inv) {
+			s.takeExtra(ctx, inv)
 		}
 		s.prune(ctx, inv)
 		s.report(ctx, inv) // the download may take long
@@ -103,6 +109,9 @@ func (s *Schedule) take(ctx context.Context, inv *inventory) (Stored, error) {
 	b, err := nextName(ctx, inv.cluster(), inv.all)
 	if err != nil {
 		return Stored{}, err
+	}
+	if s.lacksAccessChange(inv) {
+		_ = s.noteAccess(ctx, inv, accessRecord{Since: b.Name}) // a failure only causes an extra backup
 	}
 	return s.put(ctx, inv, b)
 }

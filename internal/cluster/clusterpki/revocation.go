@@ -61,6 +61,16 @@ func (c *Credentials) Revoke(ctx context.Context, user string) error {
 	})
 }
 
+// AccessChanged returns the store revision of the last revocation or step of a rotation, or 0.
+func (c *Credentials) AccessChanged() int64 {
+	s := c.state.Load()
+	revision := s.modified[rotationKey]
+	for _, r := range s.revoked {
+		revision = max(revision, r.revision)
+	}
+	return revision
+}
+
 // RevokedAt returns the store revision of a user's last revocation, or 0.
 func (c *Credentials) RevokedAt(user string) int64 { return c.state.Load().revoked[user].revision }
 
