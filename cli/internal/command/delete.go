@@ -31,9 +31,10 @@ type deleter struct {
 func (p *Program) deleteCommand() *cobra.Command {
 	typ := p.exampleType()
 	cmd := &cobra.Command{
-		Use:     "delete (TYPE NAME... | TYPE/NAME... | TYPE -l SELECTOR | TYPE --all | -f FILE)",
-		Short:   "Delete objects",
-		Long:    "Delete objects, and wait until they are gone. It does not ask for confirmation.",
+		Use:   "delete (TYPE NAME... | TYPE/NAME... | TYPE -l SELECTOR | TYPE --all | -f FILE)",
+		Short: "Delete objects",
+		Long: `Delete objects, and wait until they are gone. It does not ask for confirmation.
+At a terminal, it waits ten seconds before it destroys the lasting data of units, unless you pass --yes.`,
 		Example: p.example("$0 delete "+typ+" web", "$0 delete "+typ+" -l app=web", "$0 delete -f web.yaml --ignore-not-found"),
 	}
 	d := &deleter{cascade: "background"}
@@ -64,6 +65,9 @@ func (d *deleter) run(ctx context.Context, r *remote, args []string) error {
 		}
 	}
 	queries, invalid := d.queries(ctx, r, args)
+	if err := d.announceDataLoss(ctx, queries); err != nil {
+		return err
+	}
 	selected := 0
 	failed := forEach(ctx, queries, func(q query) error {
 		if !q.resource.Namespaced && flagValue(r.cmd, "namespace") != "" {
