@@ -438,3 +438,27 @@ func TestAgentsEventsStayInTheirNamespace(t *testing.T) {
 		require.ErrorContains(t, create("default", "", "example.com/keep"), "may not have finalizers")
 	})
 }
+
+func TestWarningsAboutWhatACertificateStillGives(t *testing.T) {
+	inDepot(t, nil, func(t *testing.T, d *depot) {
+		d.enroll("a", d.token(agent.TokenLimits{Labels: prodTrust}))
+		const zone = agent.ReservedLabelPrefix + "zone"
+		const advice = ": to prevent that, revoke the certificates of system:agent:machines.example.com:a"
+		d.label("a", zone, "east")
+		warnings := func(req client.Request) []string {
+			req.Kind, req.Name = machines.Kind(), "a"
+			response, err := d.Client().Do(t.Context(), &req)
+			require.NoError(t, err)
+			return response.Warnings
+		}
+		unlabel := func(key string) []string {
+			patch := `{"metadata":{"labels":{"` + key + `":null}}}`
+			return warnings(client.Request{Verb: client.Patch, PatchType: "application/merge-patch+json", PatchData: []byte(patch)})
+		}
+		require.Empty(t, unlabel(zone))
+		const regained = "the machine gets the labels " + trustLabel + "=prod back if it registers again"
+		require.Equal(t, []string{regained + advice}, unlabel(trustLabel))
+		deletion := client.Request{Verb: client.Delete, DryRun: true}
+		require.Equal(t, []string{"the machine can register again without a token" + advice}, warnings(deletion))
+	})
+}

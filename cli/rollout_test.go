@@ -111,3 +111,23 @@ func TestGetShowsThatASetSleeps(t *testing.T) {
 	admin.pipe(fmt.Sprintf(pool, 0), "apply").succeeds(t)
 	admin.until("get pools", "RolloutComplete  ")
 }
+
+func TestWarmPoolWithPeersGetsAWarning(t *testing.T) {
+	t.Parallel()
+	app := withPools()
+	app.Config.Agents[0].Runs[0] = agent.Units[*task]{Kind: tasks, Sets: pools.Kind(), Needs: func(t *task) agent.Needs {
+		return agent.Needs{Peers: t.Spec.CPUs > 1}
+	}}
+	server := start(t, app, "", "server", "--listen", "127.0.0.1:0", "--data-dir", t.TempDir())
+	admin := user{t, server.await(t, `kubectl --kubeconfig (\S+) get boxes\n`)}
+	warnings := func(name, size string, cpus int) string {
+		const manifest = `{apiVersion: farm.example.com/v1, kind: Pool, metadata: {name: %s}, spec: {%s, template: {spec: {cpus: %d}}}}`
+		p := admin.pipe(fmt.Sprintf(manifest, name, size, cpus), "apply")
+		p.succeeds(t)
+		return p.stderr.String()
+	}
+	require.NotContains(t, warnings("plain", "replicas: 2", 2), "has Peers")
+	require.NotContains(t, warnings("warm", "spare: {units: 1, max: 2}", 1), "has Peers")
+	require.Contains(t, warnings("warm", "spare: {units: 1, max: 2}", 2), "has Peers")
+	require.NotContains(t, warnings("warm", "spare: {units: 1, max: 3}", 2), "has Peers")
+}

@@ -36,6 +36,7 @@ func (p *Pools) Admission() admission.Plugin {
 		if denial != "" {
 			return admission.Forbidden(r, denial)
 		}
+		p.reviewWithdrawal(ctx, r)
 		return err
 	}}
 }

@@ -102,7 +102,7 @@ func (m machine) usable() bool { return m.online && !m.evacuated }
 
 // Review returns warnings about a write of a set. old may be nil.
 func (s *Sets) Review(ctx context.Context, c client.Client, obj, old kind.Instance) []string {
-	return append(s.reviewMatching(ctx, c, obj, old), s.reviewSurge(obj, old)...)
+	return slices.Concat(s.reviewMatching(ctx, c, obj, old), s.reviewSurge(obj, old), s.reviewPeers(obj, old))
 }
 
 func (s *Sets) reviewMatching(ctx context.Context, c client.Client, obj, old kind.Instance) []string {

@@ -18,6 +18,14 @@ const defaultScaleDownSeconds = 60
 
 func spareOf(obj kind.Instance) *agent.Spare { return *fieldOf[*agent.Spare](obj, "Spec", "Spare") }
 
+func (s *Sets) reviewPeers(obj, old kind.Instance) []string {
+	exposes := func(set kind.Instance) bool { return set != nil && spareOf(set) != nil && s.TemplateNeeds(set).Peers }
+	if !exposes(obj) || exposes(old) {
+		return nil
+	}
+	return []string{"the template has Peers, so each unit can read what claims write to the others: let only one tenant claim from this set"}
+}
+
 // taken reports whether a unit has a place in its set, but is no spare.
 func (m *member) taken() bool { return m.active() && (m.busy || m.status.AgentLost) }
 
