@@ -6,6 +6,8 @@ import (
 	"strings"
 	"time"
 
+	"github.com/robfig/cron/v3"
+
 	"github.com/keelson-dev/keelson/internal/crontab"
 )
 
@@ -17,36 +19,66 @@ import (
 //
 // last is the latest time that was due, or at first the time from which the schedule applies. If it lies beyond the next scheduled time,
 // the clock was set back, and the schedule resumes from the present. An error means that an argument is invalid.
+//
+// After an edit of the schedule, pass the time of the edit as last, or a time before it may be due. An interval is rounded down to whole
+// seconds, and is at least one.
 func Due(expression, zone string, deadline time.Duration, last, now time.Time) (due time.Time, wait time.Duration, err error) {
-	location, err := time.LoadLocation(zone)
+	location, err := loadZone(zone)
 	switch {
-	case err != nil || location == time.Local: // which differs between members
-		return time.Time{}, 0, fmt.Errorf(`the time zone %q is unknown, want a name such as "Europe/Berlin", or none for UTC`, zone)
-	case strings.Contains(expression, "TZ="):
-		return time.Time{}, 0, fmt.Errorf("the schedule %q has a time zone: specify that separately", expression)
+	case err != nil:
+		return time.Time{}, 0, err
 	case deadline < 0:
 		return time.Time{}, 0, fmt.Errorf("the deadline is %s, want a positive duration, or 0 for none", deadline)
 	case last.IsZero():
 		return time.Time{}, 0, errors.New("the last run is the zero time: before the first run, pass the time of the schedule's creation")
 	}
+	now = now.In(location)
+	schedule, err := parse(expression, now)
+	if err != nil {
+		return time.Time{}, 0, err
+	}
+	runs := pending(schedule, deadline, last, now)
+	if runs.Missed {
+		return time.Time{}, runs.Wait, nil
+	}
+	return runs.Latest, runs.Wait, nil
+}
+
+func loadZone(zone string) (*time.Location, error) {
+	location, err := time.LoadLocation(zone)
+	if err != nil || location == time.Local { // which differs between members
+		return nil, unknownZone(zone)
+	}
+	return location, nil
+}
+
+func unknownZone(zone string) error {
+	return fmt.Errorf(`the time zone %q is unknown, want a name such as "Europe/Berlin", or none for UTC`, zone)
+}
+
+// parse returns a schedule that has a run after now.
+func parse(expression string, now time.Time) (cron.Schedule, error) {
+	if strings.Contains(expression, "TZ=") {
+		return nil, fmt.Errorf("the schedule %q has a time zone: specify that separately", expression)
+	}
 	schedule, err := crontab.Parse(expression)
 	if err != nil {
-		return time.Time{}, 0, fmt.Errorf(`the schedule %q is invalid, want five fields such as "30 2 * * *": %w`, expression, err)
+		return nil, fmt.Errorf(`the schedule %q is invalid, want five fields such as "30 2 * * *": %w`, expression, err)
 	}
-	next := schedule.Next(now.In(location))
-	if next.IsZero() {
-		return time.Time{}, 0, fmt.Errorf("the schedule %q matches no date in the next five years", expression)
+	if schedule.Next(now).IsZero() {
+		return nil, fmt.Errorf("the schedule %q matches no date in the next five years", expression)
 	}
-	if last.After(next) { // the margin is for a caller that wakes late
+	return schedule, nil
+}
+
+// pending returns the runs after last, in the location of now.
+func pending(schedule cron.Schedule, deadline time.Duration, last, now time.Time) crontab.Runs {
+	if last.After(schedule.Next(now)) { // the margin is for a caller that wakes late
 		last = now.Add(-max(time.Minute, crontab.Interval(schedule)))
 	}
 	var earliest time.Time
 	if deadline > 0 {
 		earliest = now.Add(-deadline)
 	}
-	runs := crontab.Pending(schedule, last.In(location), earliest, now)
-	if runs.Missed {
-		return time.Time{}, runs.Wait, nil
-	}
-	return runs.Latest, runs.Wait, nil
+	return crontab.Pending(schedule, last.In(now.Location()), earliest, now)
 }

@@ -1,7 +1,6 @@
 package cronjob
 
 import (
-	"cmp"
 	"fmt"
 	"slices"
 	"strconv"
@@ -16,6 +15,7 @@ import (
 	"github.com/keelson-dev/keelson/apiserver/kind"
 	"github.com/keelson-dev/keelson/controller"
 	"github.com/keelson-dev/keelson/controller/internal/elapsed"
+	"github.com/keelson-dev/keelson/controller/internal/runpolicy"
 	"github.com/keelson-dev/keelson/internal/crontab"
 )
 
@@ -73,19 +73,19 @@ func plan(c *batchv1.CronJob, jobs []*batchv1.Job, changed time.Time, now elapse
 		name = jobName(c, due)
 	}
 	d.follow(jobs, name)
-	switch {
-	case due.IsZero():
+	if due.IsZero() {
 		return d
-	case c.Spec.ConcurrencyPolicy == batchv1.ForbidConcurrent && len(d.status.Active) > 0:
+	}
+	active := slices.DeleteFunc(slices.Clone(jobs), func(j *batchv1.Job) bool { return !refers(d.status.Active, j.UID) })
+	replaced, starts := runpolicy.Admit(c.Spec.ConcurrencyPolicy, name, active)
+	if !starts {
 		d.tell(corev1.EventTypeNormal, "JobAlreadyActive", "The run of %s does not start: the one before it is active, and concurrencyPolicy is Forbid", utc(due))
 		return d
-	case c.Spec.ConcurrencyPolicy == batchv1.ReplaceConcurrent:
-		for _, j := range jobs {
-			if j.Name != name && d.drop(j.UID) {
-				d.remove = append(d.remove, j)
-			}
-		}
 	}
+	for _, j := range replaced {
+		d.drop(j.UID)
+	}
+	d.remove = append(d.remove, replaced...)
 	d.start = due
 	return d
 }
@@ -127,17 +127,8 @@ func (d *decision) drop(uid types.UID) bool {
 
 // forget picks the oldest of the Jobs that ended in one way, beyond a limit.
 func (d *decision) forget(jobs []*batchv1.Job, end batchv1.JobConditionType, limit *int32) {
-	if limit == nil {
-		return
-	}
-	var ended []*batchv1.Job
-	for _, j := range jobs {
-		if finished(j) == end && j.DeletionTimestamp == nil {
-			ended = append(ended, j)
-		}
-	}
-	slices.SortFunc(ended, func(a, b *batchv1.Job) int { return cmp.Or(d.compareStart(a, b), cmp.Compare(a.Name, b.Name)) })
-	d.remove = append(d.remove, ended[:max(0, len(ended)-int(*limit))]...)
+	counts := func(j *batchv1.Job) bool { return finished(j) == end }
+	d.remove = append(d.remove, runpolicy.Surplus(jobs, limit, counts, d.compareStart)...)
 }
 
 // due is the run that a Job is to be made for, if there is one, and sets when to look again.

@@ -1,6 +1,7 @@
 package main
 
 import (
+	"encoding/json"
 	"fmt"
 	"os"
 	"strings"
@@ -63,18 +64,32 @@ func TestNightlySchedule(t *testing.T) {
 		require.Equal(t, []string{nameOf(0)}, outageUntil(0, 30*time.Minute))
 		require.Equal(t, []string{nameOf(0)}, outageUntil(1, 2*time.Hour))
 		require.Equal(t, []string{nameOf(0), nameOf(3)}, outageUntil(3, 30*time.Minute))
+		require.Equal(t, []string{nameOf(0), nameOf(3)}, outageUntil(4, time.Minute), "the last run has not ended")
 	})
+}
+
+func TestAScheduleOfAnEarlierReleaseIsReadUnchanged(t *testing.T) {
+	const stored = `{"apiVersion": "ci.example.com/v1", "kind": "Schedule", "metadata": {"name": "nightly"},
+		"spec": {"cron": "30 3 * * *", "zone": "Europe/Berlin", "array": {"completions": 4, "template": {"spec": {"script": "true"}}}},
+		"status": {"last": "2026-03-02T02:30:00Z"}}`
+	s, err := schedules.Kind().DecodeJSON([]byte(stored), true)
+	require.NoError(t, err)
+	require.Empty(t, schedules.Kind().Validate(s, nil))
+	written, err := json.Marshal(s)
+	require.NoError(t, err)
+	require.JSONEq(t, stored, string(written))
 }
 
 func TestInvalidSchedulesAreRejected(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		fleet := agenttest.New(t, serverConfig())
 		for want, change := range map[string]func(*Schedule){
-			"want five fields":       func(s *Schedule) { s.Spec.Cron = "61 * * * *" },
-			"matches no date":        func(s *Schedule) { s.Spec.Cron = "0 0 30 2 *" },
-			`"Berlin" is unknown`:    func(s *Schedule) { s.Spec.Zone = "Berlin" },
-			"spec.array.completions": func(s *Schedule) { s.Spec.Array.Completions = nil },
-			"metadata.name":          func(s *Schedule) { s.Name = strings.Repeat("n", maxScheduleName+1) },
+			"want five fields":           func(s *Schedule) { s.Spec.Cron = "61 * * * *" },
+			"matches no date":            func(s *Schedule) { s.Spec.Cron = "0 0 30 2 *" },
+			`"Berlin" is unknown`:        func(s *Schedule) { s.Spec.Zone = "Berlin" },
+			"spec.array.completions":     func(s *Schedule) { s.Spec.Array.Completions = nil },
+			"metadata.name":              func(s *Schedule) { s.Name = strings.Repeat("n", 53) },
+			"its Array would be invalid": func(s *Schedule) { s.Spec.Array.Template.Spec.CPUs = -1 },
 		} {
 			s := schedules.New()
 			s.Namespace, s.Name, s.Spec.Cron, s.Spec.Array.Completions = "default", "nightly", "@daily", new(int32(1))

@@ -11,6 +11,7 @@ import (
 
 	"github.com/keelson-dev/keelson/agent"
 	"github.com/keelson-dev/keelson/apiserver/kind"
+	"github.com/keelson-dev/keelson/controller/cron"
 )
 
 // Runner is a machine that runs jobs and services. Its status is its capacity.
@@ -53,9 +54,7 @@ var (
 	services = kind.Must(kind.Define[WorkSpec, agent.UnitStatus]("ci.example.com/v1", "Service"))
 
 	arrays    = kind.Must(agent.DefineSet[WorkSpec](jobs.Kind(), "Array"))
-	schedules = kind.Must(kind.Define[ScheduleSpec, ScheduleStatus]("ci.example.com/v1", "Schedule")).With(kind.Strategy{
-		Validate: validateSchedule,
-	})
+	schedules = kind.Must(cron.Define[ScheduleSpec]("ci.example.com/v1", "Schedule"))
 )
 
 func offer(r *Runner) agent.Offer {

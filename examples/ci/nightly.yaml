@@ -3,8 +3,12 @@ kind: Schedule
 metadata:
   name: nightly
 spec:
-  cron: 30 3 * * *
+  cron: "30 3 * * *"
   zone: Europe/Berlin
+  adjustForDST: true
+  concurrencyPolicy: Forbid
+  successfulRunsHistoryLimit: 7
+  failedRunsHistoryLimit: 7
   array:
     completions: 4
     replicas: 2

@@ -10,6 +10,7 @@ import (
 	"k8s.io/apimachinery/pkg/api/resource"
 
 	"github.com/keelson-dev/keelson/agent"
+	"github.com/keelson-dev/keelson/apiserver/admission"
 	"github.com/keelson-dev/keelson/apiserver/kind"
 	"github.com/keelson-dev/keelson/controller"
 	"github.com/keelson-dev/keelson/controlplane"
@@ -34,7 +35,8 @@ func serverConfig() controlplane.Config {
 			},
 			ReserveAfter: 10 * time.Minute,
 		}},
-		Controllers: []func(*controller.Manager) error{addSchedules},
+		Controllers: []func(*controller.Manager) error{scheduledArrays.Register},
+		Admission:   []admission.Plugin{scheduledArrays.Admission()},
 	}
 }
 

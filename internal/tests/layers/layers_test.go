@@ -58,7 +58,11 @@ var rules = []rule{
 	{"internal/tests/clockjump", nil, "it shifts a process's clock; only its tests know clusters"},
 	{"internal/crontab", nil, "a schedule knows no kinds"},
 	{"internal/indexes", nil, "arithmetic that knows neither pods nor units"},
-	{"controller/cron", []string{"internal/crontab"}, "an application that has schedules links no controller of pods"},
+	{"controller/internal/runpolicy", nil, "pure decisions about runs of any kind"},
+	{"controller/cron", []string{
+		"apiserver/admission", "apiserver/client", "apiserver/kind", "controller", "controller/internal/elapsed",
+		"controller/internal/runpolicy", "internal/crontab",
+	}, "an application that has schedules links no controller of pods"},
 	{"apiserver/internal/protobuf", nil, "an encoding of any Go structs"},
 	{"internal/kubernetes/csivolume", nil, "what drivers and claims are told of a volume, whoever tells it"},
 	{"internal/conn/spdyclient", nil, "streams know nothing of what they carry"},
@@ -231,7 +235,7 @@ var rules = []rule{
 	{"controller", []string{
 		"internal/unitquota", "internal/indexes", "internal/rollout", "internal/tracing", "internal/seeded", "watch", "apiserver/kind",
 		"apiserver/client", "apiserver/quota", "apiserver/usage/metrics", "controller", "controller/internal/elapsed", "internal/crontab",
-		"internal/kubernetes/servicecidr", "internal/workloop",
+		"internal/kubernetes/servicecidr", "internal/workloop", "controller/internal/runpolicy",
 	}, "all that controllers know of the cluster is a client.Client"},
 	{"controller/volumedriver", []string{"apiserver/kind", "apiserver/client", "controller", "internal/kubernetes/csivolume"}, "it speaks to drivers of volumes, and no other controller links them"},
 	{"controller/controllertest/assets", []string{"internal/kubernetes", "internal/kubernetes/policyquirk", "", "apiserver/...", "controller/...", "store", "store/etcdapi", "store/etcdapi/transport", "internal/conn/memnet", "internal/trust", "internal/kubernetes/featuregates", "internal/release"}, "programs that whole clusters and stores are made of"},
