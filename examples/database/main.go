@@ -6,6 +6,8 @@ import (
 	"net"
 	"time"
 
+	"github.com/spf13/cobra"
+
 	"github.com/keelson-dev/keelson/agent"
 	"github.com/keelson-dev/keelson/apiserver/kind"
 	"github.com/keelson-dev/keelson/cli"
@@ -90,5 +92,7 @@ func main() {
 	machine := agent.Config{Kind: machines.Kind(), Object: machines.New(), Runners: []agent.AnyRunner{runner}}
 
 	commands := cli.New(cli.App{Name: "database", Config: &plane, Agent: &machine, Kubeconfig: "kubeconfig"})
+	proxy := &cobra.Command{Use: "proxy DATABASE IP:PORT", Short: "Serve a database's primary at one address", Args: cobra.ExactArgs(2)}
+	commands.Root.AddCommand(commands.WithClient(proxy, servePrimary))
 	cli.Main(commands.Root)
 }

@@ -22,6 +22,7 @@ import (
 	"github.com/keelson-dev/keelson/apiserver/client/https"
 	"github.com/keelson-dev/keelson/internal/tests/supervisortest"
 	"github.com/keelson-dev/keelson/internal/tests/testenv"
+	"github.com/keelson-dev/keelson/internal/tests/testport"
 	"github.com/keelson-dev/keelson/runtime/process"
 )
 
@@ -52,6 +53,7 @@ func TestWritesSurviveUpgradesARolloutAndALostMachine(t *testing.T) {
 	require.NoError(t, err)
 	s.run("apply", "-f", manifest)
 	s.run("rollout", "status", "database/shop")
+	s.start(s.command("proxy", "shop", s.proxy))
 	require.Regexp(t, `shop-0 .* true +127\.0\.0\.1:\d+`, s.run("get", "members"))
 	w := s.startWriter()
 
@@ -111,13 +113,14 @@ func TestWritesSurviveUpgradesARolloutAndALostMachine(t *testing.T) {
 type site struct {
 	t      *testing.T
 	dir    string
+	proxy  string // its address
 	join   []string
 	agents map[string]*exec.Cmd
 	client *https.Client
 }
 
 func newSite(t *testing.T) *site {
-	s := &site{t: t, dir: t.TempDir(), agents: map[string]*exec.Cmd{}}
+	s := &site{t: t, dir: t.TempDir(), proxy: testport.Reserve(t).String(), agents: map[string]*exec.Cmd{}}
 	t.Cleanup(s.removeContainers)
 	server := s.command("server", "--listen", "127.0.0.1:0", "--timeout", "10s")
 	out, err := server.StdoutPipe()
@@ -231,7 +234,7 @@ func (s *site) info(name string) (values []string) {
 	return values
 }
 
-// awaitHealth returns the primary, once all members are available and the others follow it.
+// awaitHealth returns the primary, once all members are available, and the others and the proxy follow it.
 func (s *site) awaitHealth() (primary *Member) {
 	s.t.Helper()
 	require.EventuallyWithT(s.t, func(c *assert.CollectT) {
@@ -242,7 +245,7 @@ func (s *site) awaitHealth() (primary *Member) {
 		}
 		all = slices.DeleteFunc(all, func(m *Member) bool { return !isPrimary(m) })
 		require.Len(c, all, 1)
-		replicas, err := clientOf(all[0]).do(s.t.Context(), "SET probe 1", "WAIT 2 1000")
+		replicas, err := redis{s.proxy, password}.do(s.t.Context(), "SET probe 1", "WAIT 2 1000")
 		require.NoError(c, err)
 		require.Equal(c, "2", replicas)
 		primary = all[0]

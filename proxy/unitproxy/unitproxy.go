@@ -32,7 +32,7 @@ const (
 
 // Config specifies what a dataplane serves.
 type Config struct {
-	// Routes must not be empty. A port of a set can have one for each address family.
+	// Routes must not be empty. A port of a set can have one for each address family, and any number with a Filter.
 	Routes []Route
 
 	// Logger receives the dataplane's errors, such as an address that is in use. Nil discards them.
@@ -51,6 +51,9 @@ type Route struct {
 
 	// Port is one of the units' Needs.Ports.
 	Port agent.Port
+
+	// Filter chooses among the units. Nil means all.
+	Filter *Filter
 }
 
 // Run keeps a dataplane up to date until ctx is canceled, and then returns nil. It fails only if cfg is invalid, and retries what the
@@ -97,6 +100,7 @@ type setKey struct {
 
 type route struct {
 	Route
+	name   proxy.ServicePortName
 	units  *controller.Informer[kind.Instance]
 	status func(unit any) *agent.UnitStatus
 }
@@ -109,11 +113,15 @@ func (b *balancer) addRoute(c client.Client, r *Route) error {
 	if err != nil {
 		return fmt.Errorf("Units: %s: %w", r.Units, err)
 	}
+	name := proxy.ServicePortName{Namespace: r.Namespace, Name: r.Set, Port: r.Port.Name}
+	if r.Filter != nil { // each rule needs its own name
+		name.Port += fmt.Sprint(".", len(b.routes))
+	}
 	at, duplicate := slices.BinarySearchFunc(b.routes, r, func(other route, r *Route) int {
-		return cmp.Or(other.name().Compare(r.name()), cmp.Compare(other.Address.Addr().BitLen(), r.Address.Addr().BitLen()))
+		return cmp.Or(other.name.Compare(name), cmp.Compare(other.Address.Addr().BitLen(), r.Address.Addr().BitLen()))
 	})
 	if duplicate || slices.ContainsFunc(b.routes, func(o route) bool { return o.Address == r.Address && o.Port.UDP == r.Port.UDP }) {
-		return fmt.Errorf("an earlier route also has %s or %s: list each once", r.name(), r.Address)
+		return fmt.Errorf("an earlier route also has %s or %s: list each once", name, r.Address)
 	}
 	key := setKey{r.Units, r.Namespace, r.Set}
 	if b.sets[key] == nil {
@@ -127,7 +135,7 @@ func (b *balancer) addRoute(c client.Client, r *Route) error {
 			}
 		})
 	}
-	b.routes = slices.Insert(b.routes, at, route{*r, b.sets[key], status})
+	b.routes = slices.Insert(b.routes, at, route{*r, name, b.sets[key], status})
 	return nil
 }
 
@@ -145,12 +153,10 @@ func (r *Route) validate() error {
 		return fmt.Errorf("Port: %q, want a name in the units' Needs.Ports", r.Port.Name)
 	case r.Port.Private:
 		return fmt.Errorf("Port: %s is private: publish it, or use a gateway", r.Port.Name)
+	case r.Filter != nil && (r.Filter.matches == nil || !r.Units.GoType().AssignableTo(r.Filter.unitType)):
+		return fmt.Errorf("Filter: want one from Where, with a function that takes %s", r.Units.GoType())
 	}
 	return nil
-}
-
-func (r *Route) name() proxy.ServicePortName {
-	return proxy.ServicePortName{Namespace: r.Namespace, Name: r.Set, Port: r.Port.Name}
 }
 
 func (b *balancer) run(ctx context.Context) {
@@ -192,21 +198,21 @@ func (b *balancer) table() (table proxy.Table, unusable error) {
 
 func (r *route) rule() (rule proxy.Rule, unusable error) {
 	// Kernel dataplanes masquerade the traffic to an external address, so that the responses of other machines return through this one.
-	rule = proxy.Rule{Name: r.name(), Protocol: corev1.ProtocolTCP, IPv6: r.Address.Addr().Is6(), ExternalIPs: []netip.AddrPort{r.Address}}
+	rule = proxy.Rule{Name: r.name, Protocol: corev1.ProtocolTCP, IPv6: r.Address.Addr().Is6(), ExternalIPs: []netip.AddrPort{r.Address}}
 	if r.Port.UDP {
 		rule.Protocol = corev1.ProtocolUDP
 	}
 	backends := map[netip.AddrPort]bool{} // whether each is ready; a unit of a lost agent may have the address of another
-	for _, unit := range r.units.List() {
+	for _, unit := range r.chosen() {
 		s := r.status(unit)
-		ready := s.Available() && unit.GetDeletionTimestamp() == nil && unit.GetLabels()[agentapi.ClaimLabel] == ""
+		ready := r.isReady(unit)
 		address, err := netip.ParseAddrPort(s.Address(r.Port.Name))
 		switch {
 		case err == nil && slices.Contains(s.Keelson.Ports, r.Port) && r.reaches(address.Addr()):
 			backends[address] = backends[address] || ready
 		case ready:
 			unusable = fmt.Errorf("%s: some units lack this %s port, or have an address that %s cannot lead to",
-				r.name(), rule.Protocol, r.Address)
+				r.name, rule.Protocol, r.Address)
 		}
 	}
 	for _, address := range slices.SortedFunc(maps.Keys(backends), netip.AddrPort.Compare) {
@@ -217,6 +223,24 @@ func (r *route) rule() (rule proxy.Rule, unusable error) {
 	}
 	rule.External = rule.Internal
 	return rule, unusable
+}
+
+// chosen returns the units that may have connections.
+func (r *route) chosen() []kind.Instance {
+	units := r.units.List()
+	if r.Filter == nil {
+		return units
+	}
+	units = slices.DeleteFunc(units, func(unit kind.Instance) bool { return !r.Filter.matches(unit) })
+	if slices.ContainsFunc(units, r.isReady) {
+		units = slices.DeleteFunc(units, func(unit kind.Instance) bool { return r.status(unit).AgentLost })
+	}
+	return units
+}
+
+// isReady reports whether a chosen unit gets new connections.
+func (r *route) isReady(unit kind.Instance) bool {
+	return r.status(unit).Available() && unit.GetDeletionTimestamp() == nil && unit.GetLabels()[agentapi.ClaimLabel] == ""
 }
 
 // reaches reports whether a route may lead to an IP address. An agent must not expose what listens on the dataplane's own machine.

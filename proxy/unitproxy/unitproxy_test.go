@@ -5,6 +5,7 @@ import (
 	"errors"
 	"io"
 	"net/netip"
+	"slices"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -84,6 +85,59 @@ func TestTableFollowsTheAvailableUnits(t *testing.T) {
 	})
 }
 
+func TestAFilterFollowsThePrimary(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		plane := planeConfig()
+		plane.Agents[0].Runs[0] = agent.Units[*Server]{Kind: servers, Sets: pools.Kind(), Needs: func(*Server) agent.Needs {
+			return agent.Needs{Ports: []agent.Port{web, ping}, Spread: []agent.Spread{{Max: 1}}, Policy: agent.Policy{OnLost: agent.Stay}}
+		}}
+		f := agenttest.New(t, plane)
+		cut := map[string]func(){"a": f.AddAgent(agentConfig("a")).Cut, "b": f.AddAgent(agentConfig("b")).Cut}
+		_, err := client.For(f.Client(), pools).Create(t.Context(), newPool("shop", 2))
+		require.NoError(t, err)
+
+		primary := shopRoute(web)
+		primary.Address = netip.MustParseAddrPort("198.51.100.1:81")
+		primary.Filter = unitproxy.Where(func(s *Server) bool { return s.Labels["role"] == "primary" })
+		dataplane, result := &proxytest.Fake{}, make(chan error)
+		cfg := unitproxy.Config{Routes: []unitproxy.Route{primary, shopRoute(web)}}
+		go func() { result <- unitproxy.Run(t.Context(), f.Client(), dataplane, cfg) }()
+		t.Cleanup(func() { require.NoError(t, <-result) })
+
+		// backends returns the addresses that keep their connections, and whether each gets new ones.
+		backends := func(after time.Duration) map[string]bool {
+			f.Advance(after)
+			rules, found := dataplane.Table().Rules, map[string]bool{}
+			require.Len(t, rules[0].Backends, 2, "the route without a filter")
+			for _, b := range rules[1].Backends {
+				found[b.Addr.String()] = slices.Contains(rules[1].External, b.Addr)
+			}
+			return found
+		}
+		setRole := func(s *Server, role string) {
+			_, err := client.For(f.Client(), servers).Mutate(t.Context(), "default", s.Name, func(s *Server) error {
+				s.Labels["role"] = role
+				return nil
+			})
+			require.NoError(t, err)
+		}
+		require.Empty(t, backends(10*time.Second))
+		page, err := client.For(f.Client(), servers).List(t.Context())
+		require.NoError(t, err)
+		first, second := page.Items[0], page.Items[1]
+
+		setRole(first, "primary")
+		require.Equal(t, map[string]bool{first.Status.Address("web"): true}, backends(time.Second))
+		setRole(first, "replica")
+		setRole(second, "primary")
+		require.Equal(t, map[string]bool{second.Status.Address("web"): true}, backends(time.Second))
+		cut[second.Status.Agent]()
+		require.Equal(t, map[string]bool{second.Status.Address("web"): false}, backends(2*time.Minute))
+		setRole(first, "primary")
+		require.Equal(t, map[string]bool{first.Status.Address("web"): true}, backends(time.Second))
+	})
+}
+
 func TestInvalidRoutes(t *testing.T) {
 	for want, change := range map[string]func(*unitproxy.Route){
 		"Address: 0.0.0.0:80":               func(r *unitproxy.Route) { r.Address = netip.MustParseAddrPort("0.0.0.0:80") },
@@ -93,7 +147,11 @@ func TestInvalidRoutes(t *testing.T) {
 		`Set: "a,b"`:                        func(r *unitproxy.Route) { r.Set = "a,b" },
 		`Port: ""`:                          func(r *unitproxy.Route) { r.Port.Name = "" },
 		"Port: " + web.Name + " is private": func(r *unitproxy.Route) { r.Port.Private = true },
-		"an earlier route also has":         func(r *unitproxy.Route) { r.Set = "other" },
+		"Filter: want one from Where":       func(r *unitproxy.Route) { r.Filter = unitproxy.Where[*Server](nil) },
+		"Filter: want one from Where, with a function that takes": func(r *unitproxy.Route) {
+			r.Filter = unitproxy.Where(func(*agent.Set[struct{}]) bool { return true })
+		},
+		"an earlier route also has": func(r *unitproxy.Route) { r.Set = "other" },
 	} {
 		routes := []unitproxy.Route{shopRoute(web), shopRoute(web)}
 		change(&routes[1])
