@@ -50,6 +50,7 @@ func TestApplyMerges(t *testing.T) {
 		}
 		labels := func() string { return s.do("get %s -o jsonpath={.metadata.labels}", name) }
 		require.Equal(t, " created (server dry run)\n", apply("a: v, b: v", "--dry-run=server"))
+		require.Equal(t, " created (dry run)\n", apply("a: v, b: v", "--dry-run=client"))
 		require.Equal(t, " created\n", apply("a: v, b: v", ""))
 		require.Equal(t, " unchanged\n", apply("a: v, b: v", ""))
 		saved := s.do("get %s -o yaml", name)
@@ -57,6 +58,8 @@ func TestApplyMerges(t *testing.T) {
 
 		s.patch(k, "a", `{"metadata":{"labels":{"a":"theirs","b":"theirs","c":"theirs"}}}`)
 		require.Equal(t, " configured (server dry run)\n", apply("a: v", "--dry-run=server"))
+		require.Equal(t, " configured (dry run)\n", apply("a: v", "--dry-run=client"))
+		require.Contains(t, s.do("delete %s --dry-run=client", name), "deleted from default namespace (dry run)")
 		require.JSONEq(t, `{"a":"theirs","b":"theirs","c":"theirs"}`, labels())
 		require.Equal(t, " configured\n", apply("a: v", ""))
 		require.JSONEq(t, `{"a":"v","c":"theirs"}`, labels())
@@ -131,6 +134,8 @@ func TestApplyReadsManifests(t *testing.T) {
 	for name, content := range map[string]string{
 		"a.json":    `{"apiVersion":"v1","kind":"ConfigMapList","items":[{"metadata":{"name":"a"}}]}`,
 		"b.YAML":    string(windows),
+		"._b.yaml":  "\x00\x05",
+		".#b.yaml":  "a lock",
 		"notes.txt": "not a manifest",
 		"sub/c.yml": "---\n" + configMap("name: c", "") + "---\n" + list + "\n---\n",
 	} {
@@ -148,7 +153,9 @@ func TestApplyReadsManifests(t *testing.T) {
 		"{apiVersion: v1, kind: List, items: [3]}":                          "items[0]: want an object with apiVersion and kind",
 		`{"apiVersion": "v1", "kind": "Secret", "kind": "ConfigMap"}`:       `duplicate field "kind"`,
 		"a:\n\tb: c":                                   "line 3 is indented by a tab",
-		configMap("generateName: a", ""):               "metadata.name: the name is empty",
+		configMap("generateName: a", ""):               "set it instead of generateName",
+		configMap("", ""):                              "metadata.name: the name is empty",
+		`[{"kind": "Secret"}]`:                         "make them the items of a List",
 		configMap("name: a, namespace: 7", ""):         "put quotes around",
 		configMap("name: a, annotations: {n: 7}", ""):  "put quotes around",
 		configMap("name: a, namespace: elsewhere", ""): `is in the namespace "elsewhere", but --namespace is "default"`,
@@ -177,6 +184,7 @@ func TestGet(t *testing.T) {
 		"apply").succeeds(t)
 	for line, want := range map[string]string{
 		"cm a":                           `NAME   DATA   AGE\na      1      \w+\n`,
+		"cm a --show-labels":             `NAME +DATA +AGE +LABELS\na .* app=x\n`,
 		"cm -A -l app=x":                 `NAMESPACE     NAME   DATA   AGE\ndefault       a .*\nkube-system   b .*\n`,
 		"cm/b -n kube-system -o name":    `configmap/b\n`,
 		"cm,tasks -l app!=y":             `NAME +DATA +AGE\nconfigmap/a .*\n\nNAME +PHASE .*\ntask.farm.example.com/t .*\n`,
@@ -199,6 +207,7 @@ func TestGet(t *testing.T) {
 	partial := s.run("get cm absent a -o name")
 	partial.fails(t, 1, `configmaps "absent" not found`)
 	require.Equal(t, "configmap/a\n", partial.stdout.String())
+	s.run("get cm -o jsonpath={.items[9].kind}").fails(t, 1, "{.items[9].kind}: an index is out of range")
 	s.run("get tsaks").fails(t, 1, `the server doesn't have a resource type "tsaks"; did you mean tasks.farm.example.com?`)
 	s.run("get task absent -w").fails(t, 1, "not found")
 	s.newUser("guest").run("get tasks -w").fails(t, 1, "forbidden")
@@ -215,8 +224,10 @@ func TestGet(t *testing.T) {
 		"get cm -o jsonpath={items}":                  "want a path that begins with a dot",
 		"get cm -o jsonpath={.items":                  "no closing brace",
 		"apply":                                       "want --filename",
-		"apply -f a.yaml b.yaml":                      `unknown argument "b.yaml"`,
-		"apply -f a.yaml --dry-run=client":            "want none or server",
+		"apply -f a.yaml b.yaml":                      `"b.yaml"; put -f before each file`,
+		"apply -f a.yaml --dry-run=local":             "client or server",
+		"get cm --show-labels -o name":                "needs a table",
+		"get cm --sort-by {}":                         "want a path such as",
 		"delete cm":                                   "a --selector or --all",
 		"delete cm --field-selector ,":                "a --selector or --all",
 		"delete cm a --all":                           "names cannot be combined",
@@ -232,6 +243,19 @@ func TestGet(t *testing.T) {
 	} {
 		s.run("%s", line).fails(t, 2, want)
 	}
+}
+
+func TestGetSorts(t *testing.T) {
+	t.Parallel()
+	s := startServer(t, t.TempDir(), "")
+	for name, data := range map[string]string{"a": "k: web-10", "b": "k: web-2", "c": "k: 1Gi", "d": "k: 20Mi", "e": "k: '-3'", "f": ""} {
+		s.pipe(configMap("labels: {app: x}, name: "+name, data), "apply").succeeds(t)
+	}
+	require.Equal(t, "f e d c b a", s.do("get cm -l app=x --sort-by {.data.k} -o jsonpath={.items[*].metadata.name}"))
+	require.Regexp(t, `^f .*\ne .*\nd `, s.do("get cm -l app=x --sort-by data.k --no-headers"))
+	require.Regexp(t, `^b .*\na `, s.do("get cm a b --sort-by .data.k --no-headers"))
+	s.run("get cm --sort-by .dta").fails(t, 1, "no object has the field .dta")
+	s.run("get cm --sort-by .data.k -w").fails(t, 2, "--sort-by")
 }
 
 func TestTypesAreCompleted(t *testing.T) {

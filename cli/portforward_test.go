@@ -43,9 +43,10 @@ func TestPortForward(t *testing.T) {
 	admin.run("port-forward shop 8080").fails(t, 1, `Task shop has no TCP port "8080": it has ["shout"]`)
 	admin.run("port-forward shop shout:8080").fails(t, 2, "such as 8080:http")
 	admin.run("port-forward shop shout --address everywhere").fails(t, 2, "want an IP address")
+	admin.run("port-forward box/a shout").fails(t, 2, "box/a is an agent: name one of the units that it runs")
 	admin.newUser("bob").run("port-forward shop shout").fails(t, 1, `cannot create resource "tasks/keelson-dial"`)
 
-	forward := admin.run("port-forward task/shop shout")
+	forward := admin.run("port-forward task/shop :shout --address localhost")
 	require.Eventually(t, func() bool { return forward.stdout.String() != "" }, patience, 5*time.Millisecond)
 	address := regexp.MustCompile(`^Forwarding from (127\.0\.0\.1:\d+) -> shout\n$`).FindStringSubmatch(forward.stdout.String())[1]
 	ask := func(text string) (string, error) {
@@ -74,6 +75,13 @@ func TestPortForward(t *testing.T) {
 	response, err := ask(large)
 	require.NoError(t, err)
 	require.Equal(t, strings.ToUpper(large), response)
+
+	if l, err := net.Listen("tcp", "[::1]:0"); err == nil && l.Close() == nil && !strings.Contains(forward.stderr.String(), "in use") {
+		address = strings.Replace(address, "127.0.0.1", "[::1]", 1)
+		response, err = ask("six")
+		require.NoError(t, err)
+		require.Equal(t, "SIX", response)
+	}
 
 	open, err := net.Dial("tcp", address)
 	require.NoError(t, err)

@@ -49,6 +49,12 @@ from the object, and a field that no manifest has had is left alone.`,
 	var a applier
 	input.define(cmd.Flags())
 	a.dryRun.define(cmd)
+	cmd.Args = func(cmd *cobra.Command, args []string) error {
+		if len(args) > 0 && isManifestName(args[0]) { // as from -f *.yaml
+			return usagef("unknown argument %q; put -f before each file, or name their directory", args[0])
+		}
+		return arguments(0, 0)(cmd, args)
+	}
 	return p.remoteCommand(withTimeout(withNamespace(cmd), 0), func(ctx context.Context, r *remote, _ []string) (err error) {
 		if len(input.paths) == 0 {
 			return usagef("want --filename with a file, a directory, or - for standard input")
@@ -138,6 +144,9 @@ func (a *applier) write(ctx context.Context, q query, desired *object) (string, 
 	req.DryRun, req.FieldManager, req.FieldValidation = a.dryRun.enabled(), applyManager, metav1.FieldValidationStrict
 	live, err := a.do(ctx, q.request(client.Get))
 	if apierrors.IsNotFound(err) {
+		if a.dryRun.sendsNothing() {
+			return "created", nil
+		}
 		created := desired.DeepCopy()
 		removeNulls(created.Object)
 		req.Object = created
@@ -164,6 +173,9 @@ func (a *applier) update(ctx context.Context, q query, req *client.Request, desi
 	if req.PatchType, req.PatchData, err = a.patch(desired.DeepCopy(), live); err != nil || string(req.PatchData) == "{}" {
 		return "unchanged", err
 	}
+	if a.dryRun.sendsNothing() {
+		return "configured", nil
+	}
 	patched, err := a.do(ctx, req)
 	if err != nil {
 		return "", err
@@ -184,13 +196,19 @@ func (a *applier) update(ctx context.Context, q query, req *client.Request, desi
 type dryRun struct{ mode string }
 
 func (d *dryRun) define(cmd *cobra.Command) {
-	cmd.Flags().Var(&choice{&d.mode, []string{"none", "server"}}, "dry-run", "with server, the server checks each change and stores none")
+	cmd.Flags().Var(&choice{&d.mode, []string{"none", "client", "server"}}, "dry-run",
+		"with client, only print the changes; with server, the server also checks them")
 }
 
-func (d *dryRun) enabled() bool { return d.mode == "server" }
+func (d *dryRun) enabled() bool { return d.mode == "server" || d.sendsNothing() }
+
+func (d *dryRun) sendsNothing() bool { return d.mode == "client" }
 
 func (d *dryRun) suffix() string {
-	if d.enabled() {
+	switch d.mode {
+	case "client":
+		return " (dry run)"
+	case "server":
 		return " (server dry run)"
 	}
 	return ""

@@ -97,6 +97,9 @@ func (d *deleter) delete(ctx context.Context, q query, listed *metav1.Preconditi
 	req := q.request(client.Delete)
 	req.Delete, req.DryRun = d.options(), d.dryRun.enabled()
 	req.Delete.Preconditions = listed
+	if d.dryRun.sendsNothing() {
+		req = q.request(client.Get)
+	}
 	remaining, err := d.do(ctx, req)
 	if apierrors.IsNotFound(err) && (d.ignoreNotFound || listed != nil) {
 		return nil
@@ -107,7 +110,7 @@ func (d *deleter) delete(ctx context.Context, q query, listed *metav1.Preconditi
 	if err != nil {
 		return err
 	}
-	if remaining != nil && d.wait && !req.DryRun {
+	if remaining != nil && d.wait && !d.dryRun.enabled() {
 		d.terminating = append(d.terminating, target{query: q, uid: remaining.GetUID(), last: remaining})
 	}
 	outcome := "deleted"

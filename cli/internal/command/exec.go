@@ -44,7 +44,7 @@ The command gets standard input, and a terminal if you are at one.`,
 		return arguments(1, math.MaxInt)(cmd, command)
 	}
 	return p.remoteCommand(p.completeObjects(withNamespace(cmd), kinds), func(ctx context.Context, r *remote, args []string) error {
-		k, name, err := findObject(kinds, args[0])
+		k, name, err := p.findUnit(kinds, args[0])
 		if err != nil {
 			return err
 		}

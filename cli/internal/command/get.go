@@ -17,6 +17,7 @@ type getter struct {
 	*remote
 	selection
 	printer                  printer
+	order                    sortOrder
 	watching, ignoreNotFound bool
 }
 
@@ -36,17 +37,24 @@ func (p *Program) getCommand() *cobra.Command {
 	f.BoolVar(&g.printer.noHeaders, "no-headers", false, "omit the header of a table")
 	f.BoolVarP(&g.watching, "watch", "w", false, "keep running, and print each object that changes")
 	f.BoolVar(&g.ignoreNotFound, "ignore-not-found", false, "succeed if a named object does not exist")
+	f.BoolVar(&g.printer.withLabels, "show-labels", false, "add the labels to a table")
+	f.Var(&g.order, "sort-by", "sort the objects of each type by a JSONPath, such as .metadata.creationTimestamp")
+	alternatives(f, "sort-by", "watch")
 	return p.remoteCommand(withTimeout(cmd, 0), g.run)
 }
 
 func (g *getter) run(ctx context.Context, r *remote, args []string) error {
 	g.remote = r
+	if g.printer.withLabels && !g.printer.format.isTable() {
+		return usagef("--show-labels needs a table, not --output %s", g.printer.format.name)
+	}
 	queries, invalid := g.queries(ctx, r, args)
 	if len(queries) == 0 {
 		return invalid
 	}
 	for i := range queries {
 		queries[i].table = g.printer.format.isTable()
+		queries[i].wholeRows = g.order.path != nil
 	}
 	g.printer.out, g.printer.withNamespace = r.cmd.OutOrStdout(), g.allNamespaces
 	g.printer.withType = slices.ContainsFunc(queries, func(q query) bool { return q.resource != queries[0].resource })
@@ -79,6 +87,9 @@ func (g *getter) printAll(ctx context.Context, queries []query) error {
 		}
 		return err
 	})
+	if err := g.order.sort(sections); err != nil {
+		return errors.Join(failed, err)
+	}
 	single := len(queries) == 1 && queries[0].name != ""
 	switch {
 	case len(sections) == 0 && (failed != nil || single || g.ignoreNotFound):

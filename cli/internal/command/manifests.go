@@ -122,13 +122,19 @@ func (fs *fileFlags) readPath(ctx context.Context, path string) (all []manifest,
 	}
 	entries, failed := os.ReadDir(path)
 	for _, entry := range entries {
-		isManifest := slices.Contains([]string{".yaml", ".yml", ".json"}, strings.ToLower(filepath.Ext(entry.Name())))
-		if entry.IsDir() && fs.recursive || !entry.IsDir() && isManifest {
+		if strings.HasPrefix(entry.Name(), ".") { // such as macOS's ._a.yaml, an editor's .#a.yaml, or .github
+			continue
+		}
+		if entry.IsDir() && fs.recursive || !entry.IsDir() && isManifestName(entry.Name()) {
 			manifests, err := fs.readPath(ctx, filepath.Join(path, entry.Name()))
 			all, failed = append(all, manifests...), errors.Join(failed, err)
 		}
 	}
 	return all, failed
+}
+
+func isManifestName(name string) bool {
+	return slices.Contains([]string{".yaml", ".yml", ".json"}, strings.ToLower(filepath.Ext(name)))
 }
 
 func readStream(ctx context.Context, file string, in io.Reader) (all []manifest, failed error) {
@@ -171,6 +177,9 @@ func decodeDocument(document *yamlfile.Document) (objects []*object, failed erro
 	duplicates, err := kjson.UnmarshalStrict(data, &value)
 	if err := errors.Join(append(duplicates, err)...); err != nil || value == nil {
 		return nil, err
+	}
+	if _, isArray := value.([]any); isArray {
+		return nil, errors.New("want an object, not an array: separate objects with ---, or make them the items of a List")
 	}
 	top := &object{}
 	top.Object, _ = value.(map[string]any)
@@ -219,6 +228,9 @@ func prepareObject(obj *object) error {
 	}
 	if len(unknown) > 0 { // a misspelled namespace would select the object in the default one
 		return errors.Join(unknown...)
+	}
+	if obj.GetName() == "" && obj.GetGenerateName() != "" {
+		return errors.New("metadata.name is required to find the object again: set it instead of generateName, or use kubectl create")
 	}
 	if err := checkName(obj.GetName()); err != nil {
 		return fmt.Errorf("metadata.name: %w", err)

@@ -72,6 +72,15 @@ func findObject(kinds []*kind.Kind, arg string) (k *kind.Kind, name string, err 
 	return k, name, err
 }
 
+// findUnit is findObject with advice for a user who has named an agent.
+func (p *Program) findUnit(kinds []*kind.Kind, arg string) (*kind.Kind, string, error) {
+	k, name, err := findObject(kinds, arg)
+	if _, _, notAgent := findObject(p.agentKinds(), arg); err != nil && notAgent == nil {
+		return nil, "", usagef("%s is an agent: name one of the units that it runs, which get %s lists", arg, kinds[0].Plural)
+	}
+	return k, name, err
+}
+
 // namespaceOf returns the command's namespace, or "" for a cluster-scoped kind.
 func (r *remote) namespaceOf(k *kind.Kind) string {
 	if k.Namespaced {

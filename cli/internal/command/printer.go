@@ -10,6 +10,8 @@ import (
 	"slices"
 	"strings"
 	"unicode/utf8"
+
+	"k8s.io/apimachinery/pkg/labels"
 )
 
 const outputFormats = "wide, json, yaml, name or jsonpath=TEMPLATE"
@@ -45,6 +47,7 @@ type printer struct {
 	out                                io.Writer
 	format                             outputFormat
 	noHeaders, withNamespace, withType bool
+	withLabels                         bool
 
 	started bool  // the current table or stream of documents has begun
 	widths  []int // of the current table's columns, which never shrink
@@ -121,7 +124,9 @@ func (p *printer) writeDocument(text *bytes.Buffer, document map[string]any) err
 		return err
 	}
 	var values bytes.Buffer
-	p.format.template.execute(&values, document)
+	if err := p.format.template.execute(&values, document); err != nil {
+		return err
+	}
 	if terminalOf(p.out) >= 0 {
 		text.WriteString(printableLines(values.String()))
 	} else { // scripts need the exact values
@@ -185,6 +190,9 @@ func (p *printer) cells(s section) [][]string {
 			}
 			return formatValue(item.Cells[i])
 		})
+	}
+	if p.withLabels {
+		addColumn("Labels", func(item row) string { return labels.FormatLabels(item.Object.GetLabels()) })
 	}
 	return lines
 }

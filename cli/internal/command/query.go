@@ -35,6 +35,7 @@ type query struct {
 	name           string
 	labels, fields string
 	table          bool // the rows have cells, and their objects only metadata
+	wholeRows      bool // the objects of a table have all fields
 }
 
 func (q query) String() string { return q.resource.typeName() + "/" + printable(q.name) }
@@ -55,6 +56,14 @@ func (q query) accept() string {
 	return "application/json"
 }
 
+// includeObject returns the parameter of that name, or "" for its default.
+func (q query) includeObject() string {
+	if q.table && q.wholeRows {
+		return string(metav1.IncludeObject)
+	}
+	return ""
+}
+
 func (q query) collectionPath() string {
 	path := "/apis/" + q.resource.APIVersion()
 	if q.resource.Group == "" {
@@ -73,6 +82,7 @@ func (q query) listPath(parameters url.Values) string {
 	}
 	parameters.Set("labelSelector", q.labels)
 	parameters.Set("fieldSelector", q.fields)
+	parameters.Set("includeObject", q.includeObject())
 	maps.DeleteFunc(parameters, func(_ string, values []string) bool { return values[0] == "" })
 	return q.collectionPath() + "?" + parameters.Encode()
 }
@@ -98,7 +108,11 @@ func (r *remote) fetch(ctx context.Context, q query) (result, error) {
 		return r.list(ctx, q)
 	case q.table:
 		var table result
-		err := r.read(ctx, q.accept(), q.collectionPath()+"/"+url.PathEscape(q.name), &table)
+		path := q.collectionPath() + "/" + url.PathEscape(q.name)
+		if q.wholeRows {
+			path += "?includeObject=" + q.includeObject()
+		}
+		err := r.read(ctx, q.accept(), path, &table)
 		return table, err
 	}
 	obj, err := r.do(ctx, q.request(client.Get))

@@ -14,7 +14,7 @@ import (
 type template []templatePart
 
 type templatePart struct {
-	text    string
+	text    string        // or the source of the path
 	path    jsonpath.Path // nil for text
 	isRange bool
 	body    template
@@ -38,7 +38,7 @@ func parseTemplate(text string, inRange bool) (t template, rest string, err erro
 		if action = strings.TrimSpace(action); action == "end" && inRange {
 			return t, after, nil
 		}
-		var part templatePart
+		part := templatePart{text: action}
 		action, part.isRange = strings.CutPrefix(action, "range")
 		part.path, err = parsePath(strings.TrimSpace(action))
 		if err == nil && part.isRange {
@@ -88,15 +88,21 @@ func cutUnnested(text string, separator byte) (before, after string, found bool)
 	return text, "", false
 }
 
-func (t template) execute(out *bytes.Buffer, value any) {
+func (t template) execute(out *bytes.Buffer, value any) error {
 	for _, part := range t {
 		if part.path == nil {
 			out.WriteString(part.text)
 			continue
 		}
-		for i, found := range part.path.Find(value) {
+		values, fits := part.path.Lookup(value)
+		if !fits {
+			return fmt.Errorf("jsonpath {%s}: an index is out of range, or a value has another type than the path expects", part.text)
+		}
+		for i, found := range values {
 			if part.isRange {
-				part.body.execute(out, found)
+				if err := part.body.execute(out, found); err != nil {
+					return err
+				}
 				continue
 			}
 			if i > 0 {
@@ -105,6 +111,7 @@ func (t template) execute(out *bytes.Buffer, value any) {
 			out.WriteString(formatValue(found))
 		}
 	}
+	return nil
 }
 
 // formatValue returns a string as it is, and any other value as JSON.
