@@ -50,6 +50,9 @@ type reconciler struct {
 // pollInterval is how often a quota is recounted while it holds objects of a kind that is not watched, such as that of a CRD.
 const pollInterval = 2 * time.Second
 
+// settleDelay is when new limits are counted once more. A write that was admitted before them is not charged, and may be stored after them.
+const settleDelay = 5 * time.Second
+
 // New registers the controller with a manager.
 func New(m *controller.Manager, cfg Config) error {
 	switch {
@@ -165,6 +168,10 @@ func (r *reconciler) Reconcile(ctx context.Context, key controller.Key) (control
 		r.keepUsage(used, q, k)
 	}
 	status := corev1.ResourceQuotaStatus{Hard: q.Spec.Hard, Used: used}
+	again := r.resync
+	if !equality.Semantic.DeepEqual(q.Status.Hard, status.Hard) {
+		again = min(settleDelay, again)
+	}
 	if !equality.Semantic.DeepEqual(q.Status, status) {
 		q = q.DeepCopy()
 		q.Status = status
@@ -180,7 +187,7 @@ func (r *reconciler) Reconcile(ctx context.Context, key controller.Key) (control
 	if r.polls(q) {
 		return controller.Result{RequeueAfter: min(pollInterval, r.resync)}, uncounted
 	}
-	return controller.Result{RequeueAfter: r.resync}, uncounted
+	return controller.Result{RequeueAfter: again}, uncounted
 }
 
 // keepUsage leaves the usage of a kind that cannot be listed as it is in the status. If it was never counted it stays unknown, and the API server

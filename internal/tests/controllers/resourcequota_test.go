@@ -271,3 +271,17 @@ func TestResourceQuotaWithAFinalizerStaysCurrent(t *testing.T) {
 		require.Equal(t, "secrets 0/1", used(cp, "q"))
 	})
 }
+
+func TestQuotaCountsAnObjectThatWasAdmittedBeforeIt(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		// The object is stored without a charge after the quota has been counted, as if its write had been under way.
+		cp := controllertest.New(t)
+		require.NoError(t, resourcequota.New(cp.Manager, resourcequota.Config{Kinds: cp.Server.Kinds()}))
+		cp.Start()
+		cp.Apply("{apiVersion: v1, kind: ResourceQuota, metadata: {name: q}, spec: {hard: {count/secrets: 2}}}")
+		require.Equal(t, "count/secrets 0/2", used(cp, "q"))
+		cp.Apply("{apiVersion: v1, kind: Secret, metadata: {name: late}}")
+		time.Sleep(6 * time.Second)
+		require.Equal(t, "count/secrets 1/2", used(cp, "q"))
+	})
+}
