@@ -137,6 +137,19 @@ func TestAFailedPreparationIsRetriedOnlyWithoutExitCodes(t *testing.T) {
 	})
 }
 
+func TestExitCode124RetriesATimeout(t *testing.T) {
+	inFarm(t, func(t *testing.T, f *farm) {
+		f.host("a")
+		for code, starts := range map[int32]int{124: 2, 75: 1} {
+			name, retry := fmt.Sprint("j", code), agent.Retry{Limit: 1, ExitCodes: []int32{code}}
+			f.submit(name, jobSpec{Seconds: 100, Needs: agent.Needs{Timeout: time.Second, Retry: retry}})
+			pass(time.Minute)
+			require.Equal(t, "TimedOut", f.job(name).Status.Reason)
+			require.EqualValues(t, starts, f.job(name).Status.Starts)
+		}
+	})
+}
+
 func TestAUnitThatCannotBePreparedMovesToAnotherAgent(t *testing.T) {
 	testenv.Long(t)
 	inFarm(t, func(t *testing.T, f *farm) {

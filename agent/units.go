@@ -149,7 +149,7 @@ type Retry struct {
 	// Limit is the number of retries, at most 10,000. Interruptions, such as a lost agent, do not count. Policy.MaxStarts still applies.
 	Limit int32
 
-	// ExitCodes restricts the retries to runs that end with one of these codes. Nil means any failure of a run, including its Timeout.
+	// ExitCodes restricts the retries to runs that end with one of these codes; 124 also matches a Timeout. Nil means any failed run.
 	ExitCodes []int32
 
 	// Backoff is the delay before the first retry, at most a day. It doubles for each further one, up to 10 minutes or its own value.

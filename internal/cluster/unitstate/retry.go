@@ -37,12 +37,17 @@ func retryIfDue(was, now *agent.UnitStatus, r agent.Retry, w Write) {
 	beginRetry(now, r, w.Time)
 }
 
+// timeoutExitCode stands for Needs.Timeout in Retry.ExitCodes. Source: timeout(1).
+const timeoutExitCode = 124
+
 // retryDue reports whether a bound unit is to be retried after the failure that now describes.
 func retryDue(was, now *agent.UnitStatus, r agent.Retry) bool {
 	switch {
 	case Extended(was).Retries >= r.Limit, Exhausted(now), CauseOf(now) == CauseWaitTimedOut, CauseOf(now) == CauseGangFailed:
 		return false
 	case len(r.ExitCodes) == 0:
+		return true
+	case now.Reason == agentapi.TimedOut && slices.Contains(r.ExitCodes, timeoutExitCode):
 		return true
 	}
 	return now.Reason != agentapi.PrepareFailed && slices.Contains(r.ExitCodes, now.ExitCode)
