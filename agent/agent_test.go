@@ -224,7 +224,7 @@ func TestSubresourcesAreForwarded(t *testing.T) {
 	inFleet(t, func(t *testing.T, f *fleet) {
 		f.addVM("web", "")
 		_, err := f.log("web")
-		require.ErrorContains(t, err, "VM web is not bound to a Machine yet")
+		require.ErrorContains(t, err, "VM web is not bound to any Machine yet")
 		a := f.join("a")
 		pass(5 * time.Second)
 		admin := client.For(f.cp.Client(), vms)

@@ -55,7 +55,10 @@ func (s *Scheduler) bind(ctx context.Context, e *entry, c *Cycle, t *Target) *Ve
 	}
 	s.log.Info("binding failed", zap.Stringer("unit", c.Unit.key), zap.String("target", t.Name), zap.String("plugin", v.Plugin), zap.String("reason", v.Reason))
 	if v.Code == Failed {
-		s.refuse(ctx, c.Unit, corev1.PodReasonSchedulerError, "binding to "+t.Name+": "+v.failure())
+		// A declared unit is bound at the version that was placed, so any edit meanwhile is a conflict.
+		if edited := c.Unit.key.kind.declared() && v.Plugin == "" && apierrors.IsConflict(v.Err); !edited {
+			s.refuse(ctx, c.Unit, corev1.PodReasonSchedulerError, "binding to "+t.Name+": "+v.failure())
+		}
 		s.queue.resume(e)
 		return v
 	}

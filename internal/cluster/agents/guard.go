@@ -230,6 +230,9 @@ func (d *declared) checkNeeds(ctx context.Context, r *admission.Request, unit, o
 
 // deferredChanges returns warnings about the parts of a changed spec that do not apply at once.
 func deferredChanges(s *agent.UnitStatus, before, now *agent.Needs) (warnings []string) {
+	if s.Ended() && !now.Canceled {
+		return []string{fmt.Sprintf("the unit has ended as %s, and does not run again: delete it and create it again", s.Phase)}
+	}
 	if !unitstate.Holds(s) || mustLeave(now, s.Agent) {
 		return nil
 	}

@@ -167,10 +167,10 @@ func (u *unitKind) whyUnbound(unit kind.Instance) string {
 	if u.declared != nil {
 		s = u.declared.status(unit)
 	}
-	state := "is not bound to a " + u.Kind.Name + " yet"
+	state := "is not bound to any " + u.Kind.Name + " yet"
 	switch {
 	case s.Ended():
-		state = "has ended without a " + u.Kind.Name + ": " + cmp.Or(s.Message, string(s.Phase))
+		state = "has ended without any " + u.Kind.Name + ": " + cmp.Or(s.Message, string(s.Phase))
 	case s.Asleep():
 		state = "is asleep, and has no " + u.Kind.Name + " until a connection to one of its ports wakes it"
 	case unitstate.Is(s, unitstate.Suspended):

@@ -100,7 +100,7 @@ func (r *reconciler) editUnits(ctx context.Context, edits []edit) error {
 			if err == nil || apierrors.IsConflict(err) || apierrors.IsNotFound(err) {
 				return nil
 			}
-			return fmt.Errorf("update a %s: %w", r.cfg.Units.Name, err)
+			return fmt.Errorf("update %s: %w", r.cfg.Units.Name, err)
 		}))
 	}
 	return cmp.Or(errs...)

@@ -80,9 +80,11 @@ func (r *reconciler) observeMembers(obj kind.Instance, snap *snapshot) {
 		switch {
 		case !exists || controller.OwnedBy(unit, obj):
 		case unit.GetDeletionTimestamp() != nil:
-			snap.taken[index] = fmt.Sprintf("the name %s is taken by a %s that is still being deleted", unit.GetName(), r.cfg.Units.Name)
+			snap.taken[index] = fmt.Sprintf("the name %s is taken by another %s that is still being deleted",
+				unit.GetName(), r.cfg.Units.Name)
 		default:
-			snap.taken[index] = fmt.Sprintf("the name %s is taken by a %s that is not the set's: delete that", unit.GetName(), r.cfg.Units.Name)
+			snap.taken[index] = fmt.Sprintf("the name %s is taken by another %s that is not the set's: delete that",
+				unit.GetName(), r.cfg.Units.Name)
 		}
 	}
 	if stored, ok := r.retired.Load(controller.KeyOf(obj)); ok {
