@@ -209,16 +209,23 @@ type lateTrips struct {
 }
 
 func (c lateTrips) Watch(ctx context.Context, req *client.Request) (client.Watcher, error) {
-	if req.Kind.Is(trips.Kind()) {
-		return c.late.Watch(ctx, req)
+	if !req.Kind.Is(trips.Kind()) {
+		return c.Client.Watch(ctx, req)
 	}
-	return c.Client.Watch(ctx, req)
+	w, err := c.late.Watch(ctx, req)
+	if err != nil {
+		return nil, err
+	}
+	return struct { // without client.Poller, which has no lag
+		client.Watcher
+		client.Progresser
+	}{w, w.(client.Progresser)}, nil
 }
 
 func TestScheduleForbidsOverlapWithAStaleCache(t *testing.T) {
 	withSchedule(t, cron.Spec{Cron: "@every 2s", ConcurrencyPolicy: "Forbid"}, func(t *testing.T, p *schedulePlane) {
 		var faults controllertest.Faults
-		faults.SetLag(5 * time.Second)
+		faults.SetLag(20 * time.Second) // this watch gets two fifths of it
 		p.startController(lateTrips{p.Client, p.Client.(client.Transactor), faults.Wrap(p.Client)})
 		require.Len(t, p.runsAt(2), 1)
 	})
