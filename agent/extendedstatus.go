@@ -7,8 +7,8 @@ import (
 
 // ExtendedStatus has further fields of a [UnitStatus], under one JSON name so that none collides with the application's.
 //
-// Applications read Usage, Retries, RetryAt and Sleeps, and through the methods of UnitStatus also LastStop, Devices, Addresses, Data and
-// Asleep. The other fields are the protocol between the control plane and its agents:
+// Applications read Usage, Retries, RetryAt and Sleeps, and through the methods of UnitStatus also LastStop, LastFailure, Devices,
+// Addresses, Data and Asleep. The other fields are the protocol between the control plane and its agents:
 //
 //   - Needs that the agent enforces: Timeout, Ports, SleepAfter and DrainPeriod.
 //   - The run: Process, NoOutput and Cause.
@@ -75,6 +75,12 @@ type ExtendedStatus struct {
 
 	// DrainPeriod is Needs.DrainPeriod while the unit is bound. Nil means the grace period, and 0 no delay.
 	DrainPeriod *metav1.Duration `json:"drainPeriod,omitempty"`
+
+	// EarlierFailure is the last failure, once a stop of another sort has replaced it in LastStop. See [UnitStatus.LastFailure].
+	EarlierFailure *Stop `json:"earlierFailure,omitempty"`
+
+	// ArchivedAttempts is the number of the last attempt that Units.ArchiveAttempt has taken.
+	ArchivedAttempts int32 `json:"archivedAttempts,omitempty"`
 }
 
 // StopCause is why the control plane has stopped a unit or keeps it waiting, such as Evicted, Suspended or Canceled. No client can set it.

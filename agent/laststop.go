@@ -2,6 +2,8 @@ package agent
 
 import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+
+	"github.com/keelson-dev/keelson/internal/agentapi"
 )
 
 // Stop describes the end of one run of a unit.
@@ -27,6 +29,15 @@ func (s UnitStatus) LastStop() *Stop {
 		return nil
 	}
 	return s.Keelson.LastStop
+}
+
+// LastFailure returns the last stop at which a run or its preparation failed, or nil. Later stops, such as for sleep, an eviction or a lost
+// agent, do not replace it. The caller must not change it.
+func (s UnitStatus) LastFailure() *Stop {
+	if stop := s.LastStop(); stop == nil || agentapi.IsFailure(stop.Reason) {
+		return stop
+	}
+	return s.Keelson.EarlierFailure
 }
 
 // noteUnreportedStop adds to the claim of a start why the previous run ended, unless the status has that already. The control plane

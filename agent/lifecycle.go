@@ -79,6 +79,7 @@ func (w *worker) start(first bool) (outcome, kind.Instance) {
 	if first && w.record != nil && !w.record.stoppedWithAgent() {
 		return w.adopt()
 	}
+	w.output.BeginRun()
 	for s := (&start{first: first, previous: w.previous}); ; s.repeated = true {
 		var err error
 		for _, step := range w.steps(s) {

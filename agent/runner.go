@@ -56,8 +56,9 @@ type Runner[U kind.Instance] struct {
 	// 0 means 64 MiB.
 	MaxLogBytes int64
 
-	// SavedLogBytes is how much of the end of that output is copied to the control plane when a unit ends, for when the agent is gone.
-	// It takes memory there, compressed, until the unit is deleted. 0 means 64 KiB, a negative value none, and the limit is 1 MiB.
+	// SavedLogBytes is how much of the end of that output is copied to the control plane when a run fails, and when a unit ends or leaves
+	// the agent. The latest copy of each sort takes memory there, compressed, until the unit is deleted. 0 means 64 KiB, a negative value
+	// none, and the limit is 1 MiB.
 	SavedLogBytes int64
 
 	privateRunner

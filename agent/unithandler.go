@@ -10,8 +10,10 @@ import (
 	"k8s.io/apimachinery/pkg/types"
 
 	"github.com/keelson-dev/keelson/agent/internal/unitlog"
+	"github.com/keelson-dev/keelson/apiserver/kind"
 	"github.com/keelson-dev/keelson/internal/agentapi"
 	"github.com/keelson-dev/keelson/internal/conn/duplex"
+	"github.com/keelson-dev/keelson/internal/logstream"
 	"github.com/keelson-dev/keelson/internal/rungroup"
 )
 
@@ -41,7 +43,7 @@ func (a *Agent) serveUnits(w http.ResponseWriter, r *http.Request) {
 	case subresource == "exec":
 		serveExec(w, r, unit)
 	case unit != nil && !unit.finished.isSet():
-		serveLog(w, r, unit.output)
+		s.serveLog(w, r, unit.unit(), unit.output)
 	default:
 		s.serveClosedLog(w, r, call.UID)
 	}
@@ -63,20 +65,21 @@ func (s *supervisor) serveClosedLog(w http.ResponseWriter, r *http.Request, uid 
 			break
 		}
 		if start, end, _ := log.Extent(); end == 0 || start < end || s.savedLogBytes < 0 { // otherwise the control plane has more
-			serveLog(w, r, log)
+			s.serveLog(w, r, unit, log)
 			return
 		}
 	}
 	http.Error(w, "the agent has no output of the unit", http.StatusNotFound)
 }
 
-func serveLog(out http.ResponseWriter, r *http.Request, log *unitlog.Log) {
-	options, err := agentapi.ParseLogOptions(r.URL.Query())
+func (s *supervisor) serveLog(out http.ResponseWriter, r *http.Request, unit kind.Instance, log *unitlog.Log) {
+	options, err := logstream.ParseOptions(r.URL.Query())
 	if err != nil {
 		http.Error(out, err.Error(), http.StatusBadRequest)
 		return
 	}
-	if log.CopyTo(r.Context(), out, options, http.NewResponseController(out).Flush) != nil {
+	w := &logstream.Writer{Options: options, To: out, UID: unit.GetUID(), Fence: s.status(unit).Fence}
+	if log.CopyTo(r.Context(), w, http.NewResponseController(out).Flush) != nil {
 		panic(http.ErrAbortHandler) // so that the client does not take what it got for the whole log
 	}
 }

@@ -26,7 +26,16 @@ type Units[U kind.Instance] struct {
 
 	// Archive is called before a unit expires, with what remains of its log, and has ten minutes. The unit stays until it returns nil, so
 	// it can be called more than once, and on any member. It is not called for a unit that a client deletes. Nil means none.
+	//
+	// For a unit of an array that has succeeded, it is called at once, even if the array keeps the unit.
 	Archive func(ctx context.Context, unit U, log io.Reader) error
+
+	// ArchiveAttempt is like Archive, but is called at once for each failed attempt: before each retry of Needs.Retry, and when a unit ends
+	// as Failed on an agent. The retry or the expiry waits until it returns nil. Restarts by Policy.Restart are part of one attempt.
+	//
+	// UnitStatus.LastStop and ExtendedStatus.Usage describe the attempt. Before a retry, the log is limited to Runner.SavedLogBytes, and
+	// Usage is cleared after the call. It requires ExpireAfter. Nil means none.
+	ArchiveAttempt func(ctx context.Context, unit U, log io.Reader) error
 }
 
 // AnyUnits is [Units] of any kind.
@@ -41,6 +50,11 @@ func (u Units[U]) Untyped() Units[kind.Instance] {
 	if u.Archive != nil {
 		out.Archive = func(ctx context.Context, unit kind.Instance, log io.Reader) error {
 			return u.Archive(ctx, unit.(U), log)
+		}
+	}
+	if u.ArchiveAttempt != nil {
+		out.ArchiveAttempt = func(ctx context.Context, unit kind.Instance, log io.Reader) error {
+			return u.ArchiveAttempt(ctx, unit.(U), log)
 		}
 	}
 	return out

@@ -244,9 +244,9 @@ func TestLogOutlivesItsAgentUntilTheUnitExpires(t *testing.T) {
 		require.NoError(t, f.jobs().Delete(t.Context(), "default", "first"))
 		pass(time.Second)
 		kept, _ := filepath.Glob(filepath.Join(a.cfg.DataDir, "units", "*", "*", "*"))
-		require.Len(t, kept, 2, "the log and the outcome of j")
+		require.Len(t, kept, 3, "the log, its times and the outcome of j")
 		_, err := f.jobs().Stream(t.Context(), "default", "j", "log", url.Values{"tail": {"1"}})
-		require.ErrorContains(t, err, "want follow or tailBytes")
+		require.ErrorContains(t, err, "want follow, tailBytes")
 
 		require.NoError(t, a.stop())
 		a = f.boot(a.cfg)

@@ -5,6 +5,8 @@ import (
 	"sync"
 	"time"
 
+	"go.uber.org/zap"
+
 	"github.com/keelson-dev/keelson/agent/internal/inputs"
 	"github.com/keelson-dev/keelson/apiserver/kind"
 	"github.com/keelson-dev/keelson/internal/agentapi"
@@ -33,6 +35,7 @@ type worker struct {
 	starter     *starter
 	sleeper     *sleeper
 	dials       dials
+	logs        *logSaver
 
 	// The worker's goroutine owns these.
 	previous *outcome   // of the last attempt
@@ -52,6 +55,7 @@ func (s *supervisor) newWorker(ctx context.Context, unit kind.Instance) *worker 
 	w.admission = admission{b, a.supervisors}
 	w.gate, w.tenancy = newRestoreGate(w.admission, status), newTenancy(b, unit, w.data)
 	w.output = a.logs.Open(b.dir.path, s.maxLogBytes, b.log)
+	w.logs = &logSaver{binding: b, output: w.output, limit: s.savedLogBytes}
 	w.inputs = a.inputs.NewReader(inputs.Unit{
 		Kind: s.kind, Key: b.key, Dir: b.dir, Stays: b.policy.OnLost == Stay, OfflineSecrets: s.offlineSecrets, Log: b.log,
 	})
@@ -116,6 +120,7 @@ func (w *worker) work() {
 	defer w.data.close()
 	defer w.finished.set()
 	defer w.output.Close()
+	defer w.logs.close()
 	defer w.inputs.Close()
 	defer func() {
 		if w.superseded() { // it may have ended while the agent was not running
@@ -144,7 +149,7 @@ func (w *worker) work() {
 	for _, id := range result.Sessions {
 		w.sessions.Store(id, true)
 	}
-	if !w.abandoned.Load() && (reporter{w.binding, w.output, w.runner.savedLogBytes}).reportOutcome(w.lifetime, &result) {
+	if !w.abandoned.Load() && (reporter{w.binding, w.logs}).reportOutcome(w.lifetime, &result) {
 		w.saved.forget()
 		w.dir.Remove(workDir)
 	}
@@ -162,6 +167,10 @@ func (w *worker) execute() outcome {
 	for delay, first := minRestartDelay, true; ; first = false {
 		began := time.Now()
 		result, unit := w.start(first)
+		if result.Phase == Failed {
+			w.log.Warn("the unit has failed", zap.String("reason", result.Reason), zap.Int32("exitCode", result.ExitCode),
+				zap.String("error", w.output.Masked(result.Message)))
+		}
 		switch {
 		case result.unreported:
 			return result
@@ -174,6 +183,9 @@ func (w *worker) execute() outcome {
 			return result
 		case time.Since(began) >= maxRestartDelay:
 			delay = minRestartDelay
+		}
+		if result.Phase == Failed {
+			w.logs.saveCrash(unit)
 		}
 		w.backOff(&result, delay, unit.GetGeneration())
 		w.sleeper.afterBackOff()

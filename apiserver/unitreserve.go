@@ -53,11 +53,23 @@ func (c *call) advancesUnit(old *entry, stored kind.Instance) bool {
 		old = old.stored
 	}
 	phase := k.Fields[agentapi.PhaseField]
-	if phase(old.obj) == "Waiting" && phase(stored) == "Waiting" { // it only reports why
+	if phase(old.obj) == "Waiting" && phase(stored) == "Waiting" && !advancesRetry(old.obj, stored) { // it only reports why
 		return false
 	}
 	return ownStatusSize(stored) <= max(ownStatusBytes, ownStatusSize(old.obj)) &&
 		maps.Equal(stored.GetLabels(), old.obj.GetLabels()) && maps.Equal(stored.GetAnnotations(), old.obj.GetAnnotations())
+}
+
+// advancesRetry reports whether a write of a waiting unit is one of the steps before its retry, which add no text.
+func advancesRetry(old, unit kind.Instance) bool {
+	text := func(unit kind.Instance, name string) string {
+		status := reflect.ValueOf(unit).Elem().FieldByName("Status")
+		if embedded := status.FieldByName("UnitStatus"); embedded.IsValid() {
+			status = embedded
+		}
+		return status.FieldByName(name).String()
+	}
+	return text(unit, "Reason") == agentapi.Retrying && text(unit, "Message") == text(old, "Message")
 }
 
 // ownStatusSize returns the memory that the application's fields of a unit's status refer to. See agentapi.LocateStatus for its shape.

@@ -32,7 +32,8 @@ func TestArrayRunsEachShard(t *testing.T) {
 
 		array := agenttest.WaitFor(fleet, arrays, "default", "tests", isComplete)
 		require.Equal(t, "0-19", array.Status.Array.SucceededIndexes)
-		agenttest.WaitGone(fleet, jobs, "default", "tests-19")
+		fleet.Advance(time.Minute)
+		agenttest.WaitFor(fleet, jobs, "default", "tests-19", func(w *Work) bool { return w.Status.Ended() }) // it stays, with its log
 	})
 }
 

@@ -90,7 +90,8 @@ type Backups struct {
 // Explanation is what the controllers and the scheduler report about an object, as far as the caller may see it.
 type Explanation struct {
 	Controllers []string   `json:"controllers"`
-	Placement   *Placement `json:"placement,omitempty"` // nil unless the object waits for the scheduler
+	Placement   *Placement `json:"placement,omitempty"`   // nil unless the object waits for the scheduler
+	LastFailure string     `json:"lastFailure,omitempty"` // of a unit
 
 	// Elsewhere is set instead if another member runs the controllers, and has the URLs of the others.
 	Elsewhere []string `json:"elsewhere,omitempty"`

@@ -2,9 +2,7 @@ package agentapi
 
 import (
 	"fmt"
-	"net/url"
 	"reflect"
-	"strconv"
 	"strings"
 )
 
@@ -71,32 +69,4 @@ func embedded(outer, inner reflect.Type) (int, error) {
 func jsonName(f reflect.StructField) string {
 	name, _, _ := strings.Cut(f.Tag.Get("json"), ",")
 	return name
-}
-
-// LogOptions are the parameters of a declared unit's log subresource.
-type LogOptions struct {
-	Follow    bool
-	TailBytes int64 // -1 means all
-}
-
-// ParseLogOptions reads a request's query.
-func ParseLogOptions(query url.Values) (LogOptions, error) {
-	o := LogOptions{TailBytes: -1}
-	for name := range query {
-		var err error
-		switch value := query.Get(name); name {
-		case "follow":
-			if o.Follow, err = strconv.ParseBool(value); err != nil {
-				return o, fmt.Errorf("follow is %q, want true or false", value)
-			}
-		case "tailBytes":
-			if o.TailBytes, err = strconv.ParseInt(value, 10, 64); err != nil || o.TailBytes < 0 {
-				return o, fmt.Errorf("tailBytes is %q, want a number of bytes", value)
-			}
-		case "timeout": // the client's own, which kubectl adds
-		default:
-			return o, fmt.Errorf("unknown parameter %q, want follow or tailBytes", name)
-		}
-	}
-	return o, nil
 }

@@ -48,6 +48,7 @@ func (c *Core) serveExplanation(_ http.ResponseWriter, r *http.Request, user aut
 		return nil, err
 	}
 	e := adminapi.Explanation{Controllers: []string{}, Placement: c.placement(ctx, user, k, obj)}
+	e.LastFailure = c.agents.LastFailure(k, obj)
 	for _, a := range attempts {
 		superseded := e.Placement != nil && (a.Controller == "scheduler" || a.Message == "" && a.Err == "" && a.Running.IsZero())
 		if !superseded && c.mayRead(ctx, user, a, k, obj) {

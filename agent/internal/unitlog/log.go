@@ -1,20 +1,15 @@
 package unitlog
 
 import (
-	"bytes"
-	"context"
-	"errors"
 	"fmt"
-	"io"
-	"io/fs"
 	"os"
 	"path/filepath"
+	"strconv"
 	"sync"
 	"time"
 
 	"go.uber.org/zap"
 
-	"github.com/keelson-dev/keelson/internal/agentapi"
 	"github.com/keelson-dev/keelson/internal/mask"
 )
 
@@ -26,6 +21,9 @@ const (
 	// lostNotice stands for output that could not be written. Until the notice itself can be, the empty file lostFile exists.
 	lostNotice = "\n[output was lost here: the agent could not write to its disk]\n"
 	lostFile   = "log.lost"
+
+	// runFile has the offset at which the latest run began, unless that is 0.
+	runFile = "log.run"
 )
 
 // Log is the output of one binding. Readers use the files, so that they never delay the writer.
@@ -39,6 +37,8 @@ type Log struct {
 	start, end int64         // the offsets of what is kept
 	file       *os.File      // the last segment, if it is open
 	grown      chan struct{} // closed by the next write; nil if no reader waits
+	times      timeIndex
+	runOffset  int64 // see runFile
 	closed     bool
 	written    time.Time
 	failing    bool  // output was lost at the end
@@ -69,6 +69,24 @@ func (l *Log) load() {
 		if end := first + info.Size(); end > l.end {
 			l.end, l.written = end, info.ModTime()
 		}
+	}
+	l.times = timeIndex{dir: l.dir, sizes: map[int64]int64{}}
+	l.times.load(entries, l.start, l.end)
+	if found {
+		text, _ := os.ReadFile(filepath.Join(l.dir, runFile)) // it need not exist
+		offset, _ := strconv.ParseInt(string(text), 10, 64)
+		l.runOffset = min(max(0, offset), l.end)
+	}
+}
+
+// BeginRun notes that the following output is that of another run.
+func (l *Log) BeginRun() {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if l.flushMasker(); l.runOffset != l.end {
+		l.runOffset = l.end
+		// At worst, a run that another process adopts includes earlier output.
+		_ = os.WriteFile(filepath.Join(l.dir, runFile), strconv.AppendInt(nil, l.end, 10), 0o600)
 	}
 }
 
@@ -145,8 +163,10 @@ func (l *Log) appendBytes(p []byte) (err error) {
 			}
 		}
 		n, err := l.file.Write(p[:min(int64(len(p)), segmentBytes-l.end%segmentBytes)])
+		if n > 0 {
+			l.all.used.Add(int64(n) + l.times.mark(l.end, l.written))
+		}
 		p, l.end = p[n:], l.end+int64(n)
-		l.all.used.Add(int64(n))
 		if err != nil {
 			return err
 		}
@@ -164,7 +184,7 @@ func (l *Log) appendBytes(p []byte) (err error) {
 func (l *Log) discardSegment() {
 	oldest, _ := l.segment(l.start, l.start)
 	next := min(l.end, nextSegment(l.start))
-	l.all.used.Add(l.start - next)
+	l.all.used.Add(l.start - next - l.times.discard(l.start/segmentBytes))
 	l.start = next
 	l.closeFile()
 	_ = os.Remove(oldest) // at worst it goes with the directory
@@ -220,79 +240,6 @@ func (l *Log) Extent() (start, end int64, grown <-chan struct{}) {
 		l.grown = make(chan struct{})
 	}
 	return l.start, l.end, l.grown
-}
-
-// CopyTo writes the log to w, and calls flush before it waits for more. A line stands for any part that is no longer kept.
-func (l *Log) CopyTo(ctx context.Context, w io.Writer, o agentapi.LogOptions, flush func() error) error {
-	var at int64
-	start, end, grown := l.Extent()
-	if o.TailBytes >= 0 {
-		at = max(0, end-o.TailBytes)
-	}
-	for {
-		for at < end {
-			var n int64
-			var err error
-			next := start
-			if at >= start {
-				next = min(end, nextSegment(at))
-				n, err = l.copySegment(w, start, at, next)
-			}
-			if err == nil && at+n < next {
-				_, err = fmt.Fprintf(w, "[%d bytes of output are no longer available]\n", next-at-n)
-			}
-			if err != nil {
-				return err
-			}
-			at = next
-		}
-		if !o.Follow || grown == nil {
-			return l.copyLostNotice(w)
-		}
-		if err := flush(); err != nil {
-			return err
-		}
-		select {
-		case <-grown:
-		case <-ctx.Done():
-			return ctx.Err()
-		}
-		start, end, grown = l.Extent()
-	}
-}
-
-func (l *Log) copyLostNotice(w io.Writer) (err error) {
-	l.mu.Lock()
-	failing := l.failing
-	l.mu.Unlock()
-	if failing {
-		_, err = io.WriteString(w, lostNotice)
-	}
-	return err
-}
-
-func (l *Log) copySegment(w io.Writer, start, from, to int64) (int64, error) {
-	path, first := l.segment(start, from)
-	f, err := os.Open(path)
-	if errors.Is(err, fs.ErrNotExist) {
-		return 0, nil
-	} else if err != nil {
-		return 0, err
-	}
-	defer func() { _ = f.Close() }()
-	return io.Copy(w, io.NewSectionReader(f, from-first, to-from))
-}
-
-// Tail returns up to n bytes from the end of the log, and the number of bytes before them.
-func (l *Log) Tail(ctx context.Context, n int64) (data []byte, omitted int64, err error) {
-	l.mu.Lock()
-	l.flushMasker()
-	l.mu.Unlock()
-	var b bytes.Buffer
-	_, end, _ := l.Extent()
-	err = l.CopyTo(ctx, &b, agentapi.LogOptions{TailBytes: n}, nil)
-	excess := max(0, int64(b.Len())-agentapi.MaxSavedLogBytes) // because of notices
-	return b.Bytes()[excess:], max(0, end-n) + excess, err
 }
 
 // Mask hides a secret in all later output.

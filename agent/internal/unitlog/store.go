@@ -40,7 +40,7 @@ func (s *Store) Open(dir string, limit int64, log *zap.Logger) *Log {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.logs[dir] = l
-	s.used.Add(l.end - l.start)
+	s.used.Add(l.size())
 	return l
 }
 
@@ -56,7 +56,7 @@ func (s *Store) Forget(dir string) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if l := s.logs[dir]; l != nil {
-		s.used.Add(-l.usage().bytes)
+		s.used.Add(-l.size())
 		delete(s.logs, dir)
 	}
 }
@@ -106,6 +106,13 @@ func (l *Log) usage() logUsage {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	return logUsage{l, l.end - l.start, l.written, l.closed}
+}
+
+// size returns what the log counts for in Store.used.
+func (l *Log) size() int64 {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	return l.end - l.start + l.times.size()
 }
 
 // shorten discards the log's oldest file, and returns how many bytes remain.

@@ -12,7 +12,7 @@ import (
 	"github.com/stretchr/testify/require"
 	"go.uber.org/zap"
 
-	"github.com/keelson-dev/keelson/internal/agentapi"
+	"github.com/keelson-dev/keelson/internal/logstream"
 )
 
 type healthyDisk struct{}
@@ -53,7 +53,7 @@ func TestLogsAreBoundedInTotal(t *testing.T) {
 		for i, l := range logs {
 			l.Close()
 			var got strings.Builder
-			require.NoError(t, l.CopyTo(t.Context(), &got, agentapi.LogOptions{TailBytes: -1}, nil))
+			require.NoError(t, l.CopyTo(t.Context(), &logstream.Writer{To: &got, Options: logstream.Options{TailBytes: -1}}, nil))
 			want := string(written[i][l.start:])
 			if l.start > 0 {
 				want = fmt.Sprintf("[%d bytes of output are no longer available]\n", l.start) + want

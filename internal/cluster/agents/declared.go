@@ -71,8 +71,8 @@ func (p *pool) declare(units agent.Units[kind.Instance], kinds []*kind.Kind) err
 		return fmt.Errorf("Kind: %s needs a status subresource: set kind.Strategy.Status", k)
 	case slices.ContainsFunc(kinds, ownGrace):
 		return fmt.Errorf("Kind: %s has a kind.Strategy.GracePeriod: use agent.Policy.GraceSeconds instead", k)
-	case units.ExpireAfter < time.Second && (units.ExpireAfter != 0 || units.Archive != nil):
-		return fmt.Errorf("ExpireAfter: %s, want at least a second, or 0 and no Archive to keep ended units", units.ExpireAfter)
+	case units.ExpireAfter < time.Second && (units.ExpireAfter != 0 || units.Archive != nil || units.ArchiveAttempt != nil):
+		return fmt.Errorf("ExpireAfter: %s, want at least a second, or 0 and no Archive or ArchiveAttempt to keep ended units", units.ExpireAfter)
 	}
 	d := &declared{declaration: units}
 	if d.status, err = agentapi.LocateStatus[agent.UnitStatus](k.GoType()); err != nil {

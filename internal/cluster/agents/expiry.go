@@ -16,6 +16,8 @@ import (
 	"github.com/keelson-dev/keelson/controller"
 	"github.com/keelson-dev/keelson/internal/agentapi"
 	"github.com/keelson-dev/keelson/internal/cluster/agents/fleet"
+	"github.com/keelson-dev/keelson/internal/cluster/unitset"
+	"github.com/keelson-dev/keelson/internal/logstream"
 	"github.com/keelson-dev/keelson/internal/rungroup"
 	"github.com/keelson-dev/keelson/internal/syncmap"
 )
@@ -28,7 +30,23 @@ type expiry struct {
 	units     *controller.Informer[kind.Instance]
 	lifecycle *lifecycle
 	queue     *controller.Controller
-	early     syncmap.Map // by controller.Key, the UIDs of the units that exceed the bound of their set
+	early     unitMarks // they exceed the bound of their set
+	recorded  unitMarks // their array has recorded their success, so they are archived now
+	archived  unitMarks // the cache may not show that yet
+}
+
+// unitMarks is a set of units. It has their UIDs by controller.Key.
+type unitMarks struct{ syncmap.Map }
+
+// add reports whether the unit is new.
+func (m *unitMarks) add(unit kind.Instance) bool {
+	previous, _ := m.Swap(controller.KeyOf(unit), unit.GetUID())
+	return previous != unit.GetUID()
+}
+
+func (m *unitMarks) has(unit kind.Instance) bool {
+	uid, _ := m.Load(controller.KeyOf(unit))
+	return uid == unit.GetUID()
 }
 
 func (d *declared) addExpiry(m *controller.Manager, units *controller.Informer[kind.Instance], l *lifecycle) (_ *expiry, err error) {
@@ -41,9 +59,15 @@ func (d *declared) addExpiry(m *controller.Manager, units *controller.Informer[k
 
 // expireEarly implements unitset.Pool.Expire. A repeated call does not shorten the back-off after a failure of Archive.
 func (r *expiry) expireEarly(unit kind.Instance) {
-	key := controller.KeyOf(unit)
-	if previous, _ := r.early.Swap(key, unit.GetUID()); previous != unit.GetUID() {
-		r.queue.Enqueue(key)
+	if r.early.add(unit) {
+		r.queue.Enqueue(controller.KeyOf(unit))
+	}
+}
+
+// archiveEarly likewise implements unitset.Pool.Archive.
+func (r *expiry) archiveEarly(unit kind.Instance) {
+	if r.recorded.add(unit) {
+		r.queue.Enqueue(controller.KeyOf(unit))
 	}
 }
 
@@ -66,13 +90,20 @@ func (r *expiry) Reconcile(ctx context.Context, key controller.Key) (controller.
 	unit, exists := r.units.Get(key.Namespace, key.Name)
 	if !exists {
 		r.early.Delete(key)
-		return controller.Result{}, r.deleteSavedLog(ctx, key)
+		r.recorded.Delete(key)
+		r.archived.Delete(key)
+		return controller.Result{}, r.deleteSavedLogs(ctx, key)
 	}
 	s, keep := r.status(unit), r.declaration.ExpireAfter
-	if keep == 0 || !s.Ended() || s.EndedAt == nil || unit.GetDeletionTimestamp() != nil {
+	if keep == 0 || !s.Ended() || s.EndedAt == nil || unit.GetDeletionTimestamp() != nil || r.owesAttempt(unit) {
 		return controller.Result{}, nil
 	}
-	if uid, _ := r.early.Load(key); uid == unit.GetUID() {
+	if r.recorded.has(unit) && !unitset.Archived(unit) {
+		if err := r.archiveAndKeep(ctx, unit); err != nil {
+			return controller.Result{}, err
+		}
+	}
+	if r.early.has(unit) {
 		keep = 0
 	} else if r.view.InSet(unit) {
 		keep = max(keep, r.view.Sets.Retention(unit))
@@ -83,48 +114,77 @@ func (r *expiry) Reconcile(ctx context.Context, key controller.Key) (controller.
 	if needs, _ := r.needs(unit); r.lifecycle.gangIsUnfinished(key.Namespace, needs.Gang) {
 		return controller.Result{RequeueAfter: time.Minute, Message: "the rest of its gang may need it to be placed again"}, nil
 	}
-	if err := r.archive(ctx, unit); err != nil {
-		return controller.Result{}, fmt.Errorf("archive: %w", err)
+	if err := r.archiveOnce(ctx, unit); err != nil {
+		return controller.Result{}, err
 	}
 	err := client.For(r.client, kind.Untyped(r.Units)).Delete(ctx, key.Namespace, key.Name, client.IfUID(unit.GetUID()))
 	return controller.Result{}, client.IgnoreNotFound(err)
 }
 
-func (r *expiry) archive(ctx context.Context, unit kind.Instance) (err error) {
-	if r.declaration.Archive == nil {
+// archiveOnce calls Units.Archive, unless that has taken the unit.
+func (r *expiry) archiveOnce(ctx context.Context, unit kind.Instance) error {
+	if r.declaration.Archive == nil || r.archived.has(unit) || unitset.Archived(unit) {
 		return nil
 	}
+	err := r.archive(ctx, "Archive", r.declaration.Archive, unit)
+	if err == nil {
+		r.archived.add(unit)
+	}
+	return err
+}
+
+// archiveAndKeep archives a unit before its time, and records that in the unit.
+func (r *expiry) archiveAndKeep(ctx context.Context, unit kind.Instance) error {
+	if err := r.archiveOnce(ctx, unit); err != nil {
+		return err
+	}
+	_, err := client.For(r.client, kind.Untyped(r.Units)).Mutate(ctx, unit.GetNamespace(), unit.GetName(), func(now kind.Instance) error {
+		if now.GetUID() == unit.GetUID() {
+			unitset.MarkArchived(now)
+		}
+		return nil
+	})
+	return client.IgnoreNotFound(err)
+}
+
+type archiveFunc = func(ctx context.Context, unit kind.Instance, log io.Reader) error
+
+// archive passes a unit and its log to a function of the application.
+func (d *declared) archive(ctx context.Context, name string, function archiveFunc, unit kind.Instance) (err error) {
 	ctx, cancel := context.WithTimeout(ctx, 10*time.Minute)
 	defer cancel()
-	log, err := r.wholeLog(ctx, unit)
+	log, err := d.wholeLog(ctx, unit)
 	if err != nil {
-		return fmt.Errorf("read the log: %w", err)
+		return fmt.Errorf("archive: read the log: %w", err)
 	}
 	defer func() { _ = log.Close() }()
-	defer fleet.Catch("Archive", &err)
-	return r.declaration.Archive(ctx, r.Units.Copy(unit), log)
+	defer fleet.Catch(name, &err)
+	if err := function(ctx, d.Units.Copy(unit), log); err != nil {
+		return fmt.Errorf("archive: %w", err)
+	}
+	return nil
 }
 
 // wholeLog returns a unit's log from its agent. It settles for the saved part only if the agent is lost or does not have the log.
-func (r *expiry) wholeLog(ctx context.Context, unit kind.Instance) (io.ReadCloser, error) {
-	if name := r.agentOf(unit); name != "" {
+func (d *declared) wholeLog(ctx context.Context, unit kind.Instance) (io.ReadCloser, error) {
+	if name := d.agentOf(unit); name != "" {
 		user := authn.System("kube-controller-manager")
-		log, err := r.forward(ctx, http.MethodGet, "log", &kind.Call{Object: unit, User: user.Info()})
+		log, err := d.forward(ctx, http.MethodGet, "log", &kind.Call{Object: unit, User: user.Info()})
 		if err == nil {
 			return log, nil
 		}
-		lease, leaseErr := r.pools.Leases().Get(ctx, agentapi.LeaseNamespace, r.view.LeaseName(name))
+		lease, leaseErr := d.pools.Leases().Get(ctx, agentapi.LeaseNamespace, d.view.LeaseName(name))
 		if client.IgnoreNotFound(leaseErr) != nil {
 			return nil, leaseErr
 		}
-		if leaseErr == nil && fleet.Live(lease) && slices.Contains(agentapi.StateOf(lease).Runs, r.Units.String()) &&
+		if leaseErr == nil && fleet.Live(lease) && slices.Contains(agentapi.StateOf(lease).Runs, d.Units.String()) &&
 			!apierrors.IsNotFound(err) {
 			return nil, err
 		}
 	}
-	log, err := r.savedLog(ctx, unit, -1)
+	log, err := d.lastLog(ctx, unit)
 	if log == nil {
-		log = http.NoBody
+		return http.NoBody, err
 	}
-	return log, err
+	return log.open(logstream.Options{TailBytes: -1})
 }

@@ -68,3 +68,11 @@ func stopNeedsEvent(was, now *agent.UnitStatus) bool {
 	repeats := before.Reason == stop.Reason && before.Message == stop.Message && before.Agent == stop.Agent
 	return !repeats || !before.At.Truncate(repeatInterval).Equal(stop.At.Truncate(repeatInterval))
 }
+
+// LastFailure describes the last failure of a declared unit. It returns "" if there is none, and for any other object.
+func (p *Pools) LastFailure(k *kind.Kind, obj kind.Instance) string {
+	if d := p.declaredAs(k); d != nil && d.status(obj).LastFailure() != nil {
+		return unitstate.DescribeStop(d.status(obj).LastFailure())
+	}
+	return ""
+}

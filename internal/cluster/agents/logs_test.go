@@ -8,14 +8,16 @@ import (
 	"testing"
 
 	"github.com/stretchr/testify/require"
+
+	"github.com/keelson-dev/keelson/internal/logstream"
 )
 
 func TestCompressedLogOutlivesItsCompressor(t *testing.T) {
 	only := gzip.NewWriter(nil)
 	compressors := &sync.Pool{New: func() any { return only }}
-	first, err := compressLog(compressors, "a.1", 7, []byte("first"))
+	first, err := compressLog(compressors, &savedLog{logstream.Excerpt{Offset: 7, Text: []byte("first")}, "a", 1})
 	require.NoError(t, err)
-	_, err = compressLog(compressors, "b.2", 0, []byte("second"))
+	_, err = compressLog(compressors, &savedLog{logstream.Excerpt{Text: []byte("second")}, "b", 2})
 	require.NoError(t, err)
 
 	r, err := gzip.NewReader(bytes.NewReader(first))

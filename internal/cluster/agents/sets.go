@@ -79,6 +79,10 @@ func (d *declared) addSetController(m *controller.Manager, e *expiry) error {
 	if d.declaration.ExpireAfter > 0 {
 		pool.Expire = e.expireEarly
 	}
+	if d.declaration.Archive != nil {
+		pool.Archive = e.archiveEarly
+	}
+	pool.Fits = func(bytes int64) bool { return d.pools.fits(bytes) }
 	for _, u := range d.kinds {
 		units := controller.InformerFor(m, kind.Untyped(u.Units))
 		pool.Occupants = append(pool.Occupants, unitset.Occupants{Units: units, Agent: u.declared.occupiedAgent})

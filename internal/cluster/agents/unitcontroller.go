@@ -60,6 +60,7 @@ func (d *declared) addControllers(m *controller.Manager, l *lifecycle) (_ *unitC
 			return nil
 		}))
 	err = errors.Join(err, d.data.AddTo(m, r.units, l.Env, l.monitor))
+	err = errors.Join(err, d.addAttemptArchiver(m))
 	expiry, expiryErr := d.addExpiry(m, r.units, l)
 	return r, errors.Join(err, r.units.AddIndex(byGang, d.gangIndex), expiryErr, d.addSetController(m, expiry))
 }
@@ -96,6 +97,7 @@ func (r *unitController) Reconcile(ctx context.Context, key controller.Key) (res
 	c := &unitstate.Observe{
 		Needs: needs, NeedsUnknown: needsErr != nil, Created: unit.GetCreationTimestamp().Time, Deleted: unit.GetDeletionTimestamp() != nil,
 	}
+	c.OwesAttempt = r.owesAttempt(unit)
 	if needs.Peers {
 		c.Group = r.groupOf(unit, &needs)
 	}
@@ -121,6 +123,9 @@ func (r *unitController) Reconcile(ctx context.Context, key controller.Key) (res
 	next, err := r.view.Advance(ctx, r.lifecycle.Client, unit, c)
 	if due := unitstate.UntilDue(&next, c, now); due > 0 {
 		result.RequeueAfter = min(due, cmp.Or(result.RequeueAfter, due))
+	}
+	if c.OwesAttempt && !next.Ended() {
+		result.Message = "its retry waits until the failed attempt has been archived"
 	}
 	result.Message = cmp.Or(result.Message, awaited(&next, evacuated, r.view.PerAgent(unit), &needs))
 	if result.Message == "" && queued(&next) && lacksIndex(unit, &needs) {

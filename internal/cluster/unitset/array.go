@@ -151,8 +151,9 @@ func stops(reason string) bool {
 	return reason == agentapi.Failing || reason == agentapi.Canceling || hasEnded(reason)
 }
 
-// settle passes the array's state on to its active units, and removes the others as far as they have not failed.
+// settle passes the array's state on to its active units, and removes the others as far as they have not failed and are not kept.
 func (a *array) settle(reason string) {
+	kept := a.keepSuccesses()
 	for _, m := range a.indexed {
 		index := a.index(m)
 		switch over := a.stored.has(index) && m.status.Ended() || a.withdrawn(m); {
@@ -160,9 +161,11 @@ func (a *array) settle(reason string) {
 			a.direct(m, reason)
 		case !over:
 		case m.ganged && !hasEnded(a.was): // the scheduler counts it if it has to place another member again
+		case a.awaitsArchive(m):
+			a.archive = append(a.archive, m)
 		case m.held():
 			a.edits = append(a.edits, edit{member: m, release: true})
-		case m.deleted || a.stored.failed.Has(index):
+		case m.deleted || a.stored.failed.Has(index) || slices.Contains(kept, m):
 		case a.unitsExpire:
 			a.expire = append(a.expire, m)
 		default:

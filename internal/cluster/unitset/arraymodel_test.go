@@ -67,7 +67,7 @@ func TestPlansOfALargeArray(t *testing.T) {
 	m := newArrayModel(t, 1)
 	m.peaceful, m.ganged, m.widest = true, false, 50
 	m.set.Spec.Completions, m.set.Spec.Replicas = new(int32(100_000)), new(m.widest)
-	for !hasEnded(reasonOf(&m.set.Status)) || len(m.units) > 0 {
+	for !hasEnded(reasonOf(&m.set.Status)) || len(m.units) > keptSuccesses {
 		m.reconcile()
 		require.LessOrEqual(t, len(m.units), 250)
 	}
@@ -260,7 +260,7 @@ func (m *arrayModel) checkEnd() (reason string) {
 	m.check(hasEnded(reason), "it has not ended")
 	m.checkStatus()
 	for index, u := range m.units {
-		m.check(m.record().failed.Has(index) && !u.held, "%d is left: %+v", index, u)
+		m.check(m.record().has(index) && !u.held, "%d is left: %+v", index, u)
 	}
 	return reason
 }

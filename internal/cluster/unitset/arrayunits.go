@@ -114,14 +114,18 @@ func (e edit) applyTo(unit kind.Instance) kind.Instance {
 		delete(unit.GetAnnotations(), agentapi.PlannedAnnotation)
 	}
 	if e.want != "" {
-		annotations := unit.GetAnnotations()
-		if annotations == nil {
-			annotations = map[string]string{}
-		}
-		annotations[agentapi.ArrayAnnotation] = e.want
-		unit.SetAnnotations(annotations)
+		annotate(unit, agentapi.ArrayAnnotation, e.want)
 	}
 	return unit
+}
+
+func annotate(unit kind.Instance, name, value string) {
+	annotations := unit.GetAnnotations()
+	if annotations == nil {
+		annotations = map[string]string{}
+	}
+	annotations[name] = value
+	unit.SetAnnotations(annotations)
 }
 
 // recordEnd records an event if the status that was just written has ended an array.

@@ -32,6 +32,12 @@ type Pool struct {
 	// their set deletes them.
 	Expire func(unit kind.Instance)
 
+	// Archive has a unit archived, and then written with MarkArchived. It must not block. Nil means that the kind has no Units.Archive.
+	Archive func(unit kind.Instance)
+
+	// Fits reports whether the storage quota has room. Nil means that it has.
+	Fits func(bytes int64) bool
+
 	// Evict stops a unit on an evacuated agent, so that it waits to be placed again. It returns a conflict if the unit has changed.
 	Evict func(ctx context.Context, unit kind.Instance) error
 
@@ -145,6 +151,7 @@ func (r *reconciler) plan(ctx context.Context, obj kind.Instance, units []kind.I
 		return nil, err
 	}
 	snap.atCountQuota = r.atCountQuota(ctx, snap.set)
+	snap.excessUnits, snap.unitsAreArchived = r.excessUnits(ctx, snap.set), r.pool.Archive != nil
 	snap.connections = connections
 	return decide(snap), nil
 }
@@ -155,6 +162,12 @@ func (r *reconciler) carryOut(ctx context.Context, obj kind.Instance, p *plan) (
 	r.rememberRetired(key, p)
 	for _, m := range p.expire {
 		r.pool.Expire(m.unit)
+	}
+	for _, m := range p.archive {
+		r.pool.Archive(m.unit)
+	}
+	if p.atCountQuota {
+		r.reclaimSuccesses(p.set)
 	}
 	err := errors.Join(r.createUnits(ctx, obj, p), r.removeUnits(ctx, p), r.evictUnits(ctx, p), r.editUnits(ctx, p.edits))
 	if err != nil {

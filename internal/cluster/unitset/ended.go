@@ -71,16 +71,27 @@ func (p *plan) retire(m *member) {
 
 // atCountQuota reports whether a set's writes fail, and a ResourceQuota allows no further unit in its namespace.
 func (r *reconciler) atCountQuota(ctx context.Context, set *set) bool {
-	if set.Namespace == "" || meta.FindStatusCondition(set.Status.Conditions, agentapi.ReplicaFailure) == nil {
-		return false
+	return meta.FindStatusCondition(set.Status.Conditions, agentapi.ReplicaFailure) != nil &&
+		slices.ContainsFunc(r.countQuotas(ctx, set.Namespace), func(q countQuota) bool { return q.used >= q.limit })
+}
+
+// countQuota is what a ResourceQuota says about the number of units.
+type countQuota struct{ used, limit int64 }
+
+func (r *reconciler) countQuotas(ctx context.Context, namespace string) (quotas []countQuota) {
+	if namespace == "" {
+		return nil
 	}
-	// The control plane may not serve quotas. After any other error, the next attempt to write asks again.
-	page, _ := client.For(r.client, kind.ResourceQuota).List(ctx, client.InNamespace(set.Namespace), client.Cached())
+	// The control plane may not serve quotas. After any other error, the next plan asks again.
+	page, _ := client.For(r.client, kind.ResourceQuota).List(ctx, client.InNamespace(namespace), client.Cached())
 	name := corev1.ResourceName("count/" + r.cfg.Units.GroupResource().String())
-	return slices.ContainsFunc(page.Items, func(q *corev1.ResourceQuota) bool {
-		limit, limited := q.Status.Hard[name]
-		return limited && limit.Cmp(q.Status.Used[name]) <= 0
-	})
+	for _, q := range page.Items {
+		if limit, limited := q.Status.Hard[name]; limited {
+			used := q.Status.Used[name]
+			quotas = append(quotas, countQuota{used.Value(), limit.Value()})
+		}
+	}
+	return quotas
 }
 
 func (m *member) endedAt() time.Time {

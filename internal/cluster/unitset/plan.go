@@ -15,13 +15,14 @@ import (
 type plan struct {
 	*snapshot
 
-	create []creation
-	remove []*member
-	evict  []*member // only with PerAgent
-	expire []*member // ended units that are to expire early
-	edits  []edit
-	status status
-	again  time.Duration // until something changes without an event; 0 means never
+	create  []creation
+	remove  []*member
+	evict   []*member // only with PerAgent
+	expire  []*member // ended units that are to expire early
+	archive []*member // see Pool.Archive
+	edits   []edit
+	status  status
+	again   time.Duration // until something changes without an event; 0 means never
 
 	current, stable *revision // stable is current unless the rollout of that has yet to succeed
 	halted          bool      // the rollout is paused, has exceeded its deadline, or waits for Progress.FailedAgent

@@ -41,6 +41,10 @@ type snapshot struct {
 
 	now     time.Time
 	started time.Time // of the controller; no progress deadline includes an outage before it
+
+	// These concern the successes of an array.
+	unitsAreArchived bool
+	excessUnits      int64
 }
 
 // member is a unit of a set.

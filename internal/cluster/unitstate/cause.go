@@ -1,6 +1,9 @@
 package unitstate
 
 import (
+	"fmt"
+	"time"
+
 	"github.com/keelson-dev/keelson/agent"
 	"github.com/keelson-dev/keelson/internal/agentapi"
 )
@@ -70,4 +73,13 @@ func setCause(s *agent.UnitStatus, cause agent.StopCause, message string) {
 // reasons of sleep, a member of release 2ca0ad0b would return a start or let the unit jump the queue.
 func Misleads(s *agent.UnitStatus) bool {
 	return CauseOf(s) != CauseEvicted || impliedCause(s) == CauseAsleep || impliedCause(s) == CauseWaking
+}
+
+// DescribeStop returns when, where and why a run has ended.
+func DescribeStop(stop *agent.Stop) string {
+	why := stop.Reason
+	if stop.ExitCode != 0 {
+		why += fmt.Sprintf(" with exit code %d", stop.ExitCode)
+	}
+	return fmt.Sprintf("%s on %s, start %d: %s: %s", stop.At.UTC().Format(time.RFC3339), stop.Agent, stop.Start, why, stop.Message)
 }

@@ -76,6 +76,9 @@ var rules = map[string]rule{
 	"Sleeps":      {by: ControlPlane},
 	"DrainPeriod": {by: ControlPlane, untilUnbound: true, untilEnded: true, kept: true},
 	"Cause":       {by: ControlPlane, kept: true},
+
+	"EarlierFailure":   {by: ControlPlane, kept: true},
+	"ArchivedAttempts": {by: ControlPlane, kept: true},
 }
 
 // statusField is a field with its rule.

@@ -30,6 +30,7 @@ type Observe struct {
 	NeedsUnknown bool // the application's function has panicked
 	Created      time.Time
 	Deleted      bool
+	OwesAttempt  bool   // its retry waits for Units.ArchiveAttempt
 	Group        string // see ExtendedStatus.Group
 	GangFence    int64  // the store's revision if the unit has Needs.WholeGang, and otherwise 0
 
@@ -65,7 +66,7 @@ func (c *Observe) apply(s *agent.UnitStatus, now time.Time) {
 		resume(s, c, now)
 	}
 	reviewSleep(s, c, now)
-	if s.Phase == agent.Waiting {
+	if s.Phase == agent.Waiting && !c.OwesAttempt {
 		endBackoff(s, now)
 	}
 	endWait(s, c, now)

@@ -78,7 +78,7 @@ func AwaitsRetry(s *agent.UnitStatus) bool { return s.Keelson != nil && s.Keelso
 // describeRetry gives a unit that waits for its retry a reason and a message.
 func describeRetry(s *agent.UnitStatus, limit int32) {
 	number := Extended(s).Retries
-	s.Reason, s.Message = "Retrying", fmt.Sprintf("retry %d of %d", number, max(limit, number))
+	s.Reason, s.Message = agentapi.Retrying, fmt.Sprintf("retry %d of %d", number, max(limit, number))
 	if stop := s.LastStop(); stop != nil {
 		s.Message += fmt.Sprintf(" after %s on %s: %s", stop.Reason, stop.Agent, stop.Message)
 	}

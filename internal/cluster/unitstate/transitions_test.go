@@ -76,6 +76,12 @@ func TestRandomLivesFollowTheTables(t *testing.T) {
 			} else if CauseOf(&now) != CauseEvicted {
 				require.Equal(t, to, Of(new(asReleased(now))), "a released member sees the same state")
 			}
+			if by == Agent && from == Running && now.Reason == "Error" {
+				require.Equal(t, was.Starts, now.LastFailure().Start)
+				require.Nil(t, now.Keelson.EarlierFailure, "a failure is stored once")
+			} else {
+				require.Equal(t, was.LastFailure(), now.LastFailure(), "%s to %s", from, to)
+			}
 			require.Equal(t, shared, Extended(&was))
 			for i, row := range transitions {
 				used[i] = used[i] || from != to && row.by&by != 0 && row.from&from != 0 && row.to&to != 0

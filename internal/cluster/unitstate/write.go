@@ -78,6 +78,9 @@ func extend(was, now *agent.UnitStatus, w Write) {
 			f.in(now).Set(f.in(was))
 		}
 	}
+	if stop != was.LastStop() {
+		now.Keelson.EarlierFailure = earlierFailure(was, stop)
+	}
 	now.Keelson.Cause = causeAfter(was, now)
 	applyNeeds(was, now, w)
 	ends, unbinds := now.Ended() && !was.Ended(), was.Agent != "" && now.Agent == ""
@@ -134,6 +137,15 @@ func lastStop(was, now *agent.UnitStatus, at time.Time) *agent.Stop {
 	}
 	stop.Agent, stop.Start, stop.At = was.Agent, was.Starts, metav1.NewTime(at)
 	return stop
+}
+
+// earlierFailure returns ExtendedStatus.EarlierFailure after a new stop. A failure is stored only once, which keeps a failed unit within
+// what it has paid the storage quota for.
+func earlierFailure(was *agent.UnitStatus, stop *agent.Stop) *agent.Stop {
+	if agentapi.IsFailure(stop.Reason) {
+		return nil
+	}
+	return was.LastFailure()
 }
 
 // newStop returns the reason, message and exit code of the stop that a write reveals, or nil.

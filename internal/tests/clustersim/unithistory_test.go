@@ -9,9 +9,11 @@ import (
 	"sync/atomic"
 	"time"
 
+	"k8s.io/apimachinery/pkg/api/equality"
 	"k8s.io/apimachinery/pkg/types"
 
 	"github.com/keelson-dev/keelson/agent"
+	"github.com/keelson-dev/keelson/internal/agentapi"
 	"github.com/keelson-dev/keelson/internal/cluster/unitstate"
 	"github.com/keelson-dev/keelson/store"
 )
@@ -135,6 +137,7 @@ func (h *unitHistory) observe(old, u *unit, deleted bool) {
 	revision := revisionOf(u)
 	if old != nil {
 		h.hold(old, revision-1)
+		h.checkLastFailure(old, u)
 		if err := unitstate.Check(&old.Status, &u.Status); err != nil {
 			h.sim.failf("the table of transitions forbids the change from %s to %s: %v", describe(old), describe(u), err)
 		}
@@ -161,6 +164,23 @@ func (h *unitHistory) observe(old, u *unit, deleted bool) {
 		}
 	}
 	h.versions[u.UID][revision] = u
+}
+
+// checkLastFailure checks that a reported failure becomes the last one, and that only another replaces it.
+func (h *unitHistory) checkLastFailure(old, u *unit) {
+	was, is, stop := old.Status.LastFailure(), u.Status.LastFailure(), u.Status.LastStop()
+	runs := old.Status.Phase == agent.Running && old.Status.Reason != unitstate.ReasonAdopted // which may repeat the number of a start
+	switch {
+	case runs && u.Status.Phase != agent.Running && unitstate.Failure(&u.Status) == "Error":
+		if is == nil || is.Start != old.Status.Starts || is.Agent != old.Status.Agent {
+			h.sim.failf("the last failure is %+v after the change from %s to %s", is, describe(old), describe(u))
+		}
+	case stop != nil && agentapi.IsFailure(stop.Reason):
+	case !equality.Semantic.DeepEqual(was, is):
+		h.sim.failf("the last failure %+v has become %+v in %s", was, is, describe(u))
+	case is != nil && was == old.Status.LastStop():
+		h.sim.count("last failure kept after a routine stop", 1)
+	}
 }
 
 // checkRelease checks that an Exclusive unit has stopped when the store lets it start again. Waiting for that start would miss most

@@ -133,7 +133,7 @@ func TestArrayRunsEachIndexOnce(t *testing.T) {
 		b.start(7, 3)
 		b.awaitText("3 of 7 indexes have succeeded, 3 on agents")
 		require.Equal(t, []string{"Progressing", "Reconciling"}, trueConditions(b.await("Running")))
-		b.requireLeft("web-3", "web-4", "web-5")
+		b.requireLeft(unitsOfIndexes(0, 5)...)
 		_, err := client.For(b.Client(), sets).MutateStatus(t.Context(), "default", "web", func(s *set) error {
 			s.Status.Array = nil // as a client of an earlier release does
 			return nil
@@ -147,7 +147,7 @@ func TestArrayRunsEachIndexOnce(t *testing.T) {
 		require.Equal(t, []string{"Complete", "Progressing", "Ready", "Updated"}, trueConditions(s))
 		require.Equal(t, "0-6", s.Status.Array.SucceededIndexes)
 		require.Equal(t, "0/0", unitset.Columns()[0].Cell(s, time.Now()))
-		b.requireLeft()
+		b.requireLeft(unitsOfIndexes(0, 6)...)
 		b.requireRuns(1, 1, 1, 1, 1, 1, 1)
 		require.Equal(t, 3, b.width)
 
@@ -170,9 +170,9 @@ func TestArrayRetriesAndToleratesFailures(t *testing.T) {
 		s := b.await("IndexesFailed")
 		require.Equal(t, []string{"Failed", "Stalled"}, trueConditions(s))
 		require.Equal(t, "IndexesFailed (3/4, 1 failed)", unitset.Columns()[4].Cell(s, time.Now()))
-		b.requireLeft("web-1")
+		b.requireLeft(unitsOfIndexes(0, 3)...)
 		b.deleteUnit(1)
-		b.requireLeft()
+		b.requireLeft("web-0", "web-2", "web-3")
 		b.awaitText("3 of 4 indexes have succeeded, 1 failed; web-1 failed on a: broken")
 		b.requireRuns(1, 2, 2, 1)
 	})
@@ -215,7 +215,7 @@ func TestArrayIsSuspendedAndCanceled(t *testing.T) {
 		require.Equal(t, []string{"Failed", "Stalled"}, trueConditions(s))
 		require.Zero(t, s.Status.Array.Failed)
 		require.Zero(t, b.active)
-		b.requireLeft()
+		b.requireLeft("web-0", "web-1")
 		b.requireRuns(1, 1, 2, 2)
 	})
 }
@@ -230,7 +230,7 @@ func TestArrayIsScaled(t *testing.T) {
 		b.Advance(2 * time.Second)
 		require.NoError(t, client.For(b.Client(), sets).Scale(t.Context(), "default", "web", 0))
 		b.awaitText("2 of 6 indexes have succeeded; no further index starts, since replicas is 0")
-		b.requireLeft()
+		b.requireLeft("web-0", "web-1")
 		require.NoError(t, client.For(b.Client(), sets).Scale(t.Context(), "default", "web", 100))
 		b.await("Complete")
 		b.requireRuns(1, 1, 1, 1, 1, 1)
@@ -305,7 +305,6 @@ func TestArrayArchivesItsUnits(t *testing.T) {
 		b.RestartControlPlane()
 		works.Store(true)
 		b.Advance(2 * time.Minute)
-		b.requireLeft()
 		for index := range 3 {
 			log, _ := logs.Load(fmt.Sprint("web-", index))
 			require.Equal(t, fmt.Sprint("index ", index), log)
@@ -384,7 +383,7 @@ func TestDeletedArrayLeavesNoFinalizers(t *testing.T) {
 					b.deleteUnit(1)
 				}
 				b.await("Complete")
-				b.requireLeft()
+				b.requireLeft("web-0", "web-1")
 			})
 		})
 	}

@@ -28,7 +28,7 @@ var arraySize = flag.Int("array-size", 1500, "the completions of TestLargeArray"
 // indexes cost no more than the first. The CPU time that it logs includes the agents.
 func TestLargeArray(t *testing.T) {
 	testenv.Long(t)
-	const parallelism = 100
+	const parallelism, kept = 100, 32
 	var calls, statusWrites, unitWrites, archived atomic.Int64
 	measure := func(cfg *controlplane.Config) {
 		cfg.Agents[0].Runs[0] = agent.Units[*server]{
@@ -73,7 +73,8 @@ func TestLargeArray(t *testing.T) {
 			}
 			require.Less(t, len(s.Status.Array.SucceededIndexes), 14*(parallelism+1))
 		}
-		b.requireLeft()
+		b.Advance(5 * time.Second)
+		require.Len(t, b.servers(), kept)
 		t.Logf("%d indexes, each: %s of CPU, %.1f writes of its unit, %.3f of the set; at most %d units; %d and %d calls of Needs by half",
 			size, (usedCPU(t)-cpuBefore)/time.Duration(size), float64(unitWrites.Load())/float64(size),
 			float64(statusWrites.Load())/float64(size), mostUnits, firstHalf, calls.Load()-firstHalf)
@@ -83,7 +84,7 @@ func TestLargeArray(t *testing.T) {
 		}
 		require.GreaterOrEqual(t, archived.Load(), int64(size))
 		require.LessOrEqual(t, b.width, parallelism)
-		require.Less(t, mostUnits, 3*parallelism)
+		require.Less(t, mostUnits, 3*parallelism+kept)
 		require.Less(t, calls.Load()-firstHalf, firstHalf*5/4)
 		require.Less(t, float64(statusWrites.Load()), 2*time.Since(begun).Seconds())
 	}, measure)

@@ -31,7 +31,9 @@ func TestExploreArray(t *testing.T) {
 		require.NoError(t, workers.add(cp.Manager))
 		cp.Start()
 		cp.Deploy(func(m *controller.Manager) error { return declared.AddController(m, unitset.Pool{}) })
-		t.Ignore("Server default/web-2") // a failed unit that a user deletes must not return
+		for _, name := range unitsOfIndexes(0, 2) { // a finished unit that a user deletes must not return
+			t.Ignore("Server default/" + name)
+		}
 		t.Invariant("each index runs once, and two at a time", func() error { return workers.check(t.Context(), cp.Client) })
 		change := func(edit func(*setSpec)) func() {
 			return func() { controllertest.Mutate(cp, sets, "default", "web", func(s *set) { edit(&s.Spec) }) }

@@ -1,0 +1,55 @@
+package agents
+
+import (
+	"context"
+	"time"
+
+	apierrors "k8s.io/apimachinery/pkg/api/errors"
+
+	"github.com/keelson-dev/keelson/apiserver/client"
+	"github.com/keelson-dev/keelson/apiserver/kind"
+	"github.com/keelson-dev/keelson/controller"
+	"github.com/keelson-dev/keelson/internal/cluster/unitstate"
+)
+
+// attemptArchiver calls Units.ArchiveAttempt. A unit is neither retried nor expires before that, so the unit and its saved log are the only
+// record that is needed, and no backlog can grow. It is a controller of its own, so that a slow Units.Archive delays no retry.
+type attemptArchiver struct {
+	*declared
+	client client.Client
+}
+
+func (d *declared) addAttemptArchiver(m *controller.Manager) error {
+	if d.declaration.ArchiveAttempt == nil {
+		return nil
+	}
+	r := attemptArchiver{d, m.Client()}
+	_, err := controller.New(m, "unitattempts-"+d.Units.String(), r, controller.Config{Workers: 4, MaxDelay: time.Minute},
+		controller.For(kind.Untyped(d.Units), func(_, now kind.Instance) bool { return now != nil && d.owesAttempt(now) }))
+	return err
+}
+
+// owesAttempt reports whether the application has yet to get a failed attempt of a unit.
+func (d *declared) owesAttempt(unit kind.Instance) bool {
+	return d.declaration.ArchiveAttempt != nil && unit.GetDeletionTimestamp() == nil && unitstate.UnarchivedAttempt(d.status(unit)) > 0
+}
+
+// Reconcile implements controller.Reconciler. It uses no cache, and outlasts conflicts, since either would repeat the call.
+func (r attemptArchiver) Reconcile(ctx context.Context, key controller.Key) (none controller.Result, _ error) {
+	units := client.For(r.client, kind.Untyped(r.Units))
+	unit, err := units.Get(ctx, key.Namespace, key.Name)
+	if err != nil || !r.owesAttempt(unit) || unitstate.Holds(r.status(unit)) { // its agent would remove the log during the call
+		return none, client.IgnoreNotFound(err)
+	}
+	if err := r.archive(ctx, "ArchiveAttempt", r.declaration.ArchiveAttempt, unit); err != nil {
+		return none, err
+	}
+	uid, number := unit.GetUID(), unitstate.UnarchivedAttempt(r.status(unit))
+	for err == nil && unit.GetUID() == uid && unitstate.UnarchivedAttempt(r.status(unit)) == number {
+		if err = r.view.Send(ctx, r.client, unit, unitstate.ArchiveAttempt{Number: number}); !apierrors.IsConflict(err) {
+			break
+		}
+		unit, err = units.Get(ctx, key.Namespace, key.Name)
+	}
+	return none, client.IgnoreNotFound(err)
+}
