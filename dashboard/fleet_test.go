@@ -2,6 +2,8 @@ package dashboard_test
 
 import (
 	"context"
+	"errors"
+	"fmt"
 	"net/http"
 	"testing"
 	"testing/synctest"
@@ -38,7 +40,7 @@ var (
 // startFleet runs the agents a and b with four GPUs each, on which three tasks of three GPUs do not all fit.
 func startFleet(t *testing.T) (*agenttest.Fleet, map[string]*agenttest.Agent) {
 	needs := func(t *task) agent.Needs {
-		return agent.Needs{Resources: agent.Resources{"gpu": t.Spec.GPUs}, Policy: agent.Policy{OnLost: agent.Stay}}
+		return agent.Needs{Resources: agent.Resources{"gpu": t.Spec.GPUs}, Policy: agent.Policy{OnLost: agent.Stay, Restart: agent.OnFailure}}
 	}
 	fleet := agenttest.New(t, controlplane.Config{
 		Tokens: tokens(), Kinds: []*kind.Kind{workers.Kind(), tasks.Kind()},
@@ -48,7 +50,11 @@ func startFleet(t *testing.T) (*agenttest.Fleet, map[string]*agenttest.Agent) {
 			Runs:  []agent.AnyUnits{agent.Units[*task]{Kind: tasks, Needs: needs}},
 		}},
 	})
-	runner := agent.Runner[*task]{Kind: tasks, Run: func(ctx context.Context, _ *agent.Task[*task]) error {
+	runner := agent.Runner[*task]{Kind: tasks, Run: func(ctx context.Context, t *agent.Task[*task]) error {
+		_, _ = fmt.Fprintln(t.Log, "output", t.Unit.Status.Starts)
+		if t.Unit.Name == "crashes" && t.Unit.Status.Starts == 1 {
+			return errors.New("out of ink")
+		}
 		<-ctx.Done()
 		return nil
 	}}
@@ -94,6 +100,23 @@ func TestOverviewOfAgents(t *testing.T) {
 		})
 		require.NoError(t, err)
 		require.Regexp(t, `a Draining .*0 of 2 ready`, ann.text("?"))
+	})
+}
+
+func TestLastFailureOfAUnit(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		fleet, _ := startFleet(t)
+		unit := tasks.New()
+		unit.Namespace, unit.Name = "default", "crashes"
+		_, err := client.For(fleet.Client(), tasks).Create(t.Context(), unit)
+		require.NoError(t, err)
+		fleet.Advance(30 * time.Second)
+		ann := logIn(t, dashboard.New(fleet.ControlPlane()), "admin-token")
+		const page = "?kind=tasks.example.com&object=default/"
+		require.Regexp(t, `Last failure Error start 1 on [ab] \d+s ago out of ink output 1 Show its log`, ann.text(page+"crashes"))
+		require.Contains(t, ann.text(page+"crashes&tab=Logs"), "Show failed run output 1 output 2")
+		require.Contains(t, ann.text(page+"crashes&tab=Logs&previous=true"), "Show current run output 1 Up to")
+		require.NotContains(t, ann.text(page+"one"), "Last failure")
 	})
 }
 

@@ -28,6 +28,7 @@ const (
 type logs struct {
 	Containers []container
 	Container  string
+	HasFailure bool // it is a unit that has had one
 	Text       string
 	Error      string // such as that the container has not started
 }
@@ -46,6 +47,8 @@ func (v *viewer) logs(ctx context.Context, p *page, o *objectPage) (*logs, error
 			l.Container = cmp.Or(p.Param("container"), worstOf(l.Containers).Name, preferred, l.Containers[0].Name)
 		}
 		path += logQuery(l.Container, logLines, p.Param("previous") != "")
+	} else if l.HasFailure = lastFailureOf(o) != nil; l.HasFailure && p.Param("previous") != "" {
+		path += "?previous=true"
 	}
 	return l, v.readLog(ctx, path, l)
 }

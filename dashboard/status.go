@@ -39,7 +39,7 @@ type wireStatus struct {
 
 	// Those of a Deployment, a StatefulSet or a set of units.
 	Replicas, UpdatedReplicas, DesiredReplicas, BusyReplicas, OfflineReplicas int
-	AvailableReplicas                                                         int
+	AvailableReplicas, ReadyReplicas, SleepingReplicas                        int
 
 	// An array's.
 	Array *struct{ Failed int }
@@ -112,6 +112,17 @@ func (r *rollout) health() health {
 func (s *wireStatus) isReadySet() bool {
 	ready := func(c condition) bool { return c.Type == agentapi.Ready && c.Status == "True" }
 	return s.AvailableReplicas < s.DesiredReplicas && s.progress() == agentapi.RolloutComplete && slices.ContainsFunc(s.Conditions, ready)
+}
+
+// outage marks a set of units that can serve nothing, even if its conditions only report a rollout. Units that are ready serve before they
+// count as available, and those that sleep can wake.
+func (s *wireStatus) outage() health {
+	at := slices.IndexFunc(s.Conditions, func(c condition) bool { return c.Type == agentapi.Ready && c.Status == "False" })
+	isSet := slices.ContainsFunc(s.Conditions, func(c condition) bool { return c.Type == agentapi.Updated })
+	if at < 0 || !isSet || s.DesiredReplicas == 0 || s.AvailableReplicas+s.ReadyReplicas+s.SleepingReplicas > 0 {
+		return health{}
+	}
+	return health{bad, "No unit available", s.Conditions[at].Message}
 }
 
 // isUnit reports whether the status is an agent.UnitStatus.

@@ -21,6 +21,7 @@ type summary struct {
 	Labels, Annotations []fact
 	Conditions          []conditionRow
 	Containers          []container
+	LastFailure         *unitFailure
 	Deleted             time.Time
 	Finalizers          []string
 	Warnings            []event
@@ -72,6 +73,7 @@ func (v *viewer) summary(ctx context.Context, p *page, o *objectPage, t *table) 
 		return nil, err
 	}
 	s.Facts = append(s.Facts, generic.Status.unitFacts(obj.GetLabels())...)
+	s.LastFailure = v.unitFailure(ctx, p, o)
 	for _, c := range generic.Status.Conditions {
 		s.Conditions = append(s.Conditions, conditionRow{c, parseTime(c.LastTransitionTime)})
 	}
@@ -124,6 +126,9 @@ func (s *summary) dropRepetitions() {
 	}
 	if s.Why.Placement != nil {
 		repeats(s.Why.Placement.Message)
+	}
+	if s.LastFailure != nil {
+		repeats(s.LastFailure.Message)
 	}
 	explained := worstOf(s.Containers).Health.Message != ""
 	s.Why.Attempts = slices.DeleteFunc(s.Why.Attempts, func(a attempt) bool {

@@ -174,6 +174,8 @@ func (t *table) decodeRow(d *json.Decoder) (*row, int64, error) {
 		r.health = o.Status.arrayHealth()
 	case o.Status.isUnit():
 		r.health = o.Status.unitHealth()
+	case o.Status.outage().unhealthy():
+		r.health = o.Status.outage()
 	case o.Status.isReadySet():
 		r.health = health{Tone: good, State: "Ready"}.worse(assess(func(string) string { return "" }, o.Status.Conditions))
 	default:

@@ -2,8 +2,11 @@ package dashboard
 
 import (
 	"cmp"
+	"context"
+	"fmt"
 	"maps"
 	"slices"
+	"strings"
 
 	"github.com/keelson-dev/keelson/agent"
 	"github.com/keelson-dev/keelson/internal/agentapi"
@@ -17,6 +20,34 @@ type wireExtendedStatus struct {
 	GangFence int64
 	Addresses map[string]string
 	Data      agent.DataStatus
+}
+
+// unitFailure is the last failure of a unit.
+type unitFailure struct {
+	*agent.Stop
+	LastLines string // empty unless the viewer can read its log
+}
+
+// lastFailureOf returns nil unless an object is a unit that has had a failure.
+func lastFailureOf(o *objectPage) *agent.Stop {
+	var unit struct {
+		Status struct{ Keelson *agent.ExtendedStatus }
+	}
+	_ = convert(o.object, &unit) // an object that does not fit is no unit
+	return agent.UnitStatus{Keelson: unit.Status.Keelson}.LastFailure()
+}
+
+func (v *viewer) unitFailure(ctx context.Context, p *page, o *objectPage) *unitFailure {
+	stop := lastFailureOf(o)
+	if stop == nil {
+		return nil
+	}
+	ctx, cancel := context.WithTimeout(ctx, probeTimeout)
+	defer cancel()
+	var l logs
+	_ = v.readLog(ctx, fmt.Sprintf("%s/log?previous=true&tailBytes=%d", p.Resource.path(o.Namespace, o.Name), maxValueBytes), &l)
+	lines := slices.Collect(strings.Lines(l.Text))
+	return &unitFailure{stop, strings.Join(lines[max(0, len(lines)-crashLines):], "")}
 }
 
 // obstacle returns what keeps a waiting unit out of the queue, and false if nothing does.
