@@ -72,6 +72,9 @@ func (r *remote) explain(ctx context.Context, query url.Values) (*adminapi.Expla
 }
 
 func printExplanation(w io.Writer, e *adminapi.Explanation) {
+	if e.LastFailure != "" {
+		fmt.Fprintf(w, "Last failure: %s\nFor its output, use logs --previous.\n", printable(e.LastFailure))
+	}
 	for _, line := range e.Controllers {
 		fmt.Fprintln(w, printable(line))
 	}

@@ -6,54 +6,123 @@ import (
 	"context"
 	"errors"
 	"io"
-	"net/url"
-	"strconv"
+	"strings"
 
 	"github.com/spf13/cobra"
+	"github.com/spf13/pflag"
+	"k8s.io/apimachinery/pkg/labels"
 
+	"github.com/keelson-dev/keelson/agent"
 	"github.com/keelson-dev/keelson/apiserver/client"
 	"github.com/keelson-dev/keelson/apiserver/kind"
+	"github.com/keelson-dev/keelson/internal/logstream"
 )
 
+// logRequest is the flags of the command logs.
+type logRequest struct {
+	logstream.Options
+	tailLines int
+	selector  string
+}
+
 func (p *Program) logsCommand() *cobra.Command {
-	kinds := p.unitKinds("log")
+	kinds := append(p.unitKinds("log"), p.setKinds()...)
+	var l logRequest
 	cmd := &cobra.Command{
-		Use:     "logs [KIND/]NAME",
-		Short:   "Print the output of the named " + kinds[0].Name,
-		Long:    "Print the output of the named " + kinds[0].Name + ", or of another KIND that agents run.",
+		Use:   "logs [KIND/]NAME",
+		Short: "Print the output of the named " + kinds[0].Name,
+		Long: "Print the output of the named " + kinds[0].Name + `, or of another KIND that agents run.
+For a set, or with --selector and an optional KIND, each line begins with the name of its unit. --follow then includes new units,
+and continues until it is interrupted.`,
 		Example: p.example("$0 logs build --tail 20", "$0 logs -f -n team "+singular(kinds[0])+"/build"),
-		Args:    arguments(1, 1),
+		Args: func(cmd *cobra.Command, args []string) error {
+			if l.selector != "" && len(args) == 0 {
+				return nil
+			}
+			return arguments(1, 1)(cmd, args)
+		},
 	}
 	f := cmd.Flags()
-	follow := f.BoolP("follow", "f", false, "wait for it to start, and keep printing until it stops")
-	tailLines := f.Int("tail", -1, "print only this many `lines` from the end; not with --follow")
-	tailBytes := f.Int64("tail-bytes", -1, "begin this many `bytes` before the end")
+	f.BoolVarP(&l.Follow, "follow", "f", false, "wait for it to start, and keep printing until it stops")
+	f.IntVar(&l.tailLines, "tail", -1, "print only this many `lines` from the end; not with --follow")
+	f.Int64Var(&l.TailBytes, "tail-bytes", -1, "begin this many `bytes` before the end")
 	alternatives(f, "tail", "follow")
-	return p.remoteCommand(p.completeObjects(withNamespace(cmd), kinds), func(ctx context.Context, r *remote, args []string) error {
-		k, name, err := findObject(kinds, args[0])
-		if err != nil {
-			return err
-		}
-		query := url.Values{}
-		if *follow {
-			query.Set("follow", "true")
-		}
-		if *tailBytes >= 0 {
-			query.Set("tailBytes", strconv.FormatInt(*tailBytes, 10))
-		}
-		log, err := client.For(r.client, kind.Untyped(k)).Stream(ctx, r.namespaceOf(k), name, "log", query)
-		if err != nil {
-			return err
-		}
-		defer log.Close()
-		if *tailLines >= 0 {
-			return copyTail(cmd.OutOrStdout(), log, *tailLines)
-		}
-		if _, err := io.Copy(cmd.OutOrStdout(), log); ctx.Err() == nil || !*follow { // an interrupt is how following ends
-			return err
-		}
-		return nil
+	LaterFlags(cmd, func(f *pflag.FlagSet) {
+		f.BoolVarP(&l.Previous, "previous", "p", false, "print the end of the last run that has failed")
+		f.BoolVar(&l.Timestamps, "timestamps", false, "begin each line with the time at which the agent got it")
+		f.StringVarP(&l.selector, "selector", "l", "", "label `selector` of the units, such as app=web")
 	})
+	return p.remoteCommand(p.completeObjects(withNamespace(cmd), kinds), func(ctx context.Context, r *remote, args []string) error {
+		q, err := l.target(ctx, r, kinds, args)
+		switch k := q.resource.Kind; {
+		case err != nil:
+			return err
+		case l.Previous && l.Follow:
+			return usagef("--previous and --follow are both set, but a run that has failed has no further output")
+		case !p.runsUnitsOf(k) && (l.Previous || l.Timestamps || q.name == ""):
+			return usagef("the application itself serves the logs of %s, so --previous, --timestamps and --selector do not apply", k.Plural)
+		case q.name != "":
+			return l.printOne(ctx, r, k, q.name, cmd.OutOrStdout())
+		case l.Follow:
+			return l.followAll(ctx, r, q)
+		}
+		return l.printAll(ctx, r, q)
+	})
+}
+
+// target returns the query for the units that the arguments and the selector name.
+func (l *logRequest) target(ctx context.Context, r *remote, kinds []*kind.Kind, args []string) (q query, _ error) {
+	selector, err := labels.Parse(l.selector)
+	if err != nil || l.selector != "" && selector.Empty() {
+		return q, usagef("--selector %q: want labels, such as app=web,tier!=db", l.selector)
+	}
+	k := kinds[0]
+	switch {
+	case len(args) == 0:
+	case l.selector != "" && !strings.Contains(args[0], "/"):
+		k, err = findKind(r.unitKinds("log"), args[0])
+	default:
+		k, q.name, err = findObject(kinds, args[0])
+	}
+	if err != nil {
+		return q, err
+	}
+	q.resource.Kind, q.namespace, q.labels = k, r.namespaceOf(k), l.selector
+	if units := r.memberKind(k); units != nil {
+		_, err = r.fetch(ctx, q)
+		q.labels = strings.TrimSuffix(agent.SetLabel+"="+q.name+","+l.selector, ",")
+		q.resource.Kind, q.name = units, ""
+	} else if q.name != "" && l.selector != "" {
+		err = usagef("the name of a unit cannot be combined with --selector")
+	}
+	return q, err
+}
+
+// memberKind returns the kind of the units of a kind of sets, and nil for any other.
+func (p *Program) memberKind(sets *kind.Kind) *kind.Kind {
+	for _, a := range *p.Config.Agents {
+		for _, units := range a.Runs {
+			if units != nil && units.Untyped().Sets == sets {
+				return units.Untyped().Kind.Kind()
+			}
+		}
+	}
+	return nil
+}
+
+func (l *logRequest) printOne(ctx context.Context, r *remote, k *kind.Kind, name string, to io.Writer) error {
+	log, err := client.For(r.client, kind.Untyped(k)).Stream(ctx, r.namespaceOf(k), name, "log", l.Query())
+	if err != nil {
+		return err
+	}
+	defer log.Close()
+	if l.tailLines >= 0 {
+		return copyTail(to, log, l.tailLines)
+	}
+	if _, err := io.Copy(to, log); ctx.Err() == nil || !l.Follow { // an interrupt is how following ends
+		return err
+	}
+	return nil
 }
 
 // copyTail copies the last n lines.

@@ -52,6 +52,8 @@ var mixedCases = []struct {
 	{"rollout", "81e41234", setsRollOut},
 	{"old_client", "81e41234", oldClientLosesNothing},
 	{"last_stop", "2ca0ad0b", lastStopSurvivesOldWriters},
+	{"log_options", unreleased, logOptionsAreNeverIgnored},
+	{"saved_logs", "2ca0ad0b", savedLogsCrossReleases},
 	{"limited_token", "2ca0ad0b", tokenLimitsAreNeverIgnored},
 	{"timeouts", "2ca0ad0b", timeoutsAreNeverIgnored},
 	{"retries", "2ca0ad0b", retriesAreNeverIgnored},
