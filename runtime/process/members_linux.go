@@ -2,7 +2,6 @@ package process
 
 import (
 	"bytes"
-	"cmp"
 	"maps"
 	"os"
 	"strconv"
@@ -79,17 +78,14 @@ func (h *host) processes(container string, main *launched, only bool) map[int]pr
 	return found
 }
 
-// usage adds up what a container's living processes use.
+// usage adds up what a container's living processes use, with the CPU time of the children that they have waited for.
 func (h *host) usage(container string, main *launched) usage {
 	u := usage{Known: true}
-	for pid, stat := range h.processes(container, main, false) {
+	for _, stat := range h.processes(container, main, false) {
 		u.Processes++
-		u.CPU += (stat.utime + stat.stime) * (uint64(time.Second) / clockTicks)
+		u.CPU += (stat.utime + stat.stime + stat.cutime + stat.cstime) * (uint64(time.Second) / clockTicks)
 		u.RSS += stat.rss * uint64(os.Getpagesize())
 		u.Faults += stat.faults
-		if main != nil && pid == cmp.Or(main.innerPID, main.pid) {
-			u.CPU += (stat.cutime + stat.cstime) * (uint64(time.Second) / clockTicks)
-		}
 	}
 	return u
 }

@@ -123,3 +123,12 @@ func TestUsageOfAKilledShell(t *testing.T) {
 	require.GreaterOrEqual(t, cpu, running)
 	require.Positive(t, memory)
 }
+
+func TestUsageIncludesGrandchildrenThatHaveExited(t *testing.T) {
+	const tenTicks = `while read -r s </proc/self/stat; set -- $s; [ $((${14} + ${15})) -lt 10 ]; do :; done`
+	p, id := unit{Script: "(for i in 1 2 3; do (" + tenTicks + "); done; sleep 1000); true"}.start(t, open(t, process.Config{}))
+	eventually(t, "the CPU time of all three", func() bool {
+		cpu, _ := p.usage(id)
+		return cpu >= 250*time.Millisecond
+	})
+}
