@@ -52,6 +52,7 @@ type Agent struct {
 	listener     net.Listener // nil without a Handler
 	address      string       // of listener, as control planes reach it
 	access       *access
+	metrics      exporter
 	unlock       func() // releases DataDir; it may be called repeatedly
 	ran          atomic.Bool
 	supervisors  []*supervisor
@@ -77,6 +78,7 @@ func Join(ctx context.Context, cfg Config) (*Agent, error) {
 	a := &Agent{cfg: cfg, listener: cfg.Listener, unlock: func() {}}
 	a.link = link{kind: cfg.Kind, announced: newLatch(), drainReported: newLatch(), stateChanged: make(chan struct{}, 1)}
 	a.runsChanged = make(chan struct{}, 1)
+	a.metrics = exporter{agent: a, turn: make(chan struct{}, 1)}
 	a.shutdown.init(cfg.Ephemeral)
 	if err := a.join(ctx); err != nil {
 		return nil, errors.Join(fmt.Errorf("agent: Join: %w", err), a.Close())
@@ -200,6 +202,7 @@ func (a *Agent) Run(ctx context.Context) error {
 	defer a.unlock()
 	defer agentapi.PublishControls(ctx, &agentapi.Controls{Units: a.runningUnits, Stop: a.hurry, Kill: a.processes.Kill})()
 	a.openDisk(ctx)
+	notify(a.metrics.turn)
 	a.ports.open(ctx, &a.cfg)
 	h := a.newHeartbeat()
 	g := rungroup.New(context.WithoutCancel(ctx)) // units need all of it while they stop

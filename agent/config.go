@@ -11,6 +11,7 @@ import (
 
 	"go.uber.org/zap"
 	"k8s.io/apimachinery/pkg/labels"
+	"k8s.io/apimachinery/pkg/util/validation"
 
 	"github.com/keelson-dev/keelson/apiserver/kind"
 	"github.com/keelson-dev/keelson/internal/agentapi"
@@ -85,6 +86,9 @@ type Config struct {
 
 	// Logger receives the agent's logs. Nil discards them.
 	Logger *zap.Logger
+
+	// TenantLabel is the label of units whose value is the tenant in the agent's metrics. For a unit without it, that is the namespace.
+	TenantLabel string
 }
 
 func (c *Config) complete() error {
@@ -105,6 +109,8 @@ func (c *Config) complete() error {
 		return fmt.Errorf("MaxTotalLogBytes: %d, want a number of bytes, or 0 for 1 GiB", c.MaxTotalLogBytes)
 	case (c.MinFreeBytes != 0 || c.MaxTotalLogBytes != 0) && len(c.Runners) == 0:
 		return errors.New("Runners: required with MinFreeBytes or MaxTotalLogBytes")
+	case c.TenantLabel != "" && len(validation.IsQualifiedName(c.TenantLabel)) > 0:
+		return fmt.Errorf("TenantLabel: %q, want the key of a label, such as example.com/tenant", c.TenantLabel)
 	case c.Listen != "" && c.Listener != nil:
 		return fmt.Errorf("Listener and Listen (%q) are both set: set only one of them", c.Listen)
 	case c.Handler == nil && (c.Listen != "" || c.Listener != nil):

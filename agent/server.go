@@ -35,7 +35,7 @@ func CallOf(r *http.Request) Call { return Call(agentapi.CallOf(r.Header)) }
 
 // serve serves a.handler through a tunnel, and on a.listener if there is one, until ctx is canceled.
 func (a *Agent) serve(ctx context.Context) error {
-	s := &server{handler: a.handler, quorum: &a.access.quorum, limit: int64(streammemory.Current().Machine)}
+	s := &server{handler: a.metrics.before(a.handler), quorum: &a.access.quorum, limit: int64(streammemory.Current().Machine)}
 	defer s.awaitHandlers()
 	g := rungroup.New(ctx)
 	g.Go("tunnel", func(ctx context.Context) error { return a.identity.ServeTunnel(ctx, s, a.access.tunnels) })

@@ -9,6 +9,7 @@ import (
 	"slices"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"go.uber.org/zap"
@@ -41,6 +42,7 @@ type run struct {
 	namespaceFile sandbox.Network // of its own network, if the runtime reveals it
 	subnets       []netip.Prefix  // of the machine, when the firewall was last applied; keepIsolated takes it over
 	commands      commands
+	cpu           atomic.Uint64 // see raiseCPU
 }
 
 // run runs a unit until its container has exited, or is stopped or detached.

@@ -54,7 +54,7 @@ func agentConfig(host *container.Host) agent.Config {
 		}
 		return run(ctx, t)
 	}
-	return agent.Config{Kind: machines.Kind(), Object: m, Runners: []agent.AnyRunner{runner}, MinFreeBytes: -1}
+	return agent.Config{Kind: machines.Kind(), Object: m, Runners: []agent.AnyRunner{runner}, MinFreeBytes: -1, TenantLabel: "owner"}
 }
 
 // machine is an agent and its runtime.

@@ -31,6 +31,7 @@ var suite = []struct {
 	{"StartError", testStartError},
 	{"Environment", testEnvironment},
 	{"Exec", testExec},
+	{"Metrics", testMetrics},
 	{"Probes", testProbes},
 	{"Timeout", testTimeout},
 	{"OutOfMemory", testOutOfMemory},

@@ -21,6 +21,9 @@ const (
 
 	PrivatePortsFeature = "private-ports"
 
+	// MetricsFeature means that it serves MetricsSubresource.
+	MetricsFeature = "metrics"
+
 	// TunnelsFeature means that it keeps tunnels to several members, and knows StaleHeader and QuorumPath.
 	TunnelsFeature = "tunnels"
 
@@ -35,7 +38,7 @@ const (
 func Features() []string {
 	return []string{
 		TimeoutFeature, DevicesFeature, DataFeature, PortsFeature, SleepFeature, PeersFeature, StayFeature, TunnelsFeature,
-		PrivatePortsFeature, ProofFeature,
+		PrivatePortsFeature, ProofFeature, MetricsFeature,
 		DrainFeature,
 		DataTransferFeature,
 	}

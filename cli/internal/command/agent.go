@@ -17,6 +17,7 @@ import (
 
 func (p *Program) agentCommand() *cobra.Command {
 	cfg := p.Agent
+	var metricsAddress string
 	cmd := &cobra.Command{
 		Use:   "agent",
 		Short: "Join this machine to a cluster, and run its share of the work",
@@ -26,7 +27,7 @@ A restart with the same --data-dir needs neither --join, --ca-hash nor a token.`
 		Example: p.example(
 			`# The server prints these flags, and so does "token create agent".`,
 			"$0 agent --data-dir ./agent --join https://10.0.0.1:6443 --ca-hash sha256:... --token-file ./token"),
-		RunE: p.runAgent,
+		RunE: func(cmd *cobra.Command, _ []string) error { return p.runAgent(cmd, metricsAddress) },
 	}
 	f := cmd.Flags()
 	JoinFlags(f, &cfg.Servers, &cfg.CAHash, &cfg.Token)
@@ -45,6 +46,9 @@ A restart with the same --data-dir needs neither --join, --ca-hash nor a token.`
 				"`IP` address at which clients reach those ports; empty means that of the route to the first server")
 		})
 	}
+	LaterFlags(cmd, func(f *pflag.FlagSet) {
+		f.StringVar(&metricsAddress, "metrics-listen", "", "`address` at which to serve /metrics, without TLS or authentication")
+	})
 	p.Daemon(cmd, &cfg.Logger, func() error { return completeAgent(cfg, *name, *extra) })
 	return cmd
 }
@@ -78,17 +82,23 @@ func completeAgent(cfg *agent.Config, name string, extra map[string]string) erro
 // agentPKI returns where agent.Join keeps the certificates.
 func agentPKI(cfg *agent.Config) string { return filepath.Join(cfg.DataDir, "pki") }
 
-func (p *Program) runAgent(cmd *cobra.Command, _ []string) (err error) {
+func (p *Program) runAgent(cmd *cobra.Command, metricsAddress string) (err error) {
 	ctx, stop := WithSignals(cmd.Context())
 	defer stop()
 	ctx, release := withShutdown(ctx, p.Agent, cmd.ErrOrStderr())
 	defer release()
+	routes, stopMetrics, err := listenForMetrics(ctx, metricsAddress, p.Agent.Logger) // before a join uses up the token
+	if err != nil {
+		return err
+	}
+	defer stopMetrics()
 	ctx, joined := WithJoinRetries(ctx)
 	a, err := agent.Join(ctx, *p.Agent)
 	if err != nil {
 		return err
 	}
 	defer func() { err = errors.Join(err, a.Close()) }()
+	routes.Handle("GET /metrics", a.MetricsHandler())
 	defer ReportJoin(cmd.ErrOrStderr(), p.Agent.Object.GetName(), joined, func() {
 		SaveJoin(agentPKI(p.Agent), p.Agent.Servers, p.Agent.Logger)
 	})()

@@ -42,6 +42,7 @@ func (p *pool) addLifecycle(m *controller.Manager) (err error) {
 		Leases: controller.SelectedInformer(m, kind.Lease, controller.InformerConfig{Namespace: agentapi.LeaseNamespace}),
 	}}
 	r.monitor = liveness.NewMonitor(p.sessions, r.Env, r)
+	r.Leases.OnChange(r.countLoss)
 	var sources []controller.Source
 	for _, u := range p.kinds {
 		if u.declared != nil {

@@ -2,11 +2,20 @@ package agents
 
 import (
 	"cmp"
+	"context"
+	"fmt"
+	"io"
+	"net/http"
+	"slices"
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
+	coordinationv1 "k8s.io/api/coordination/v1"
+	apierrors "k8s.io/apimachinery/pkg/api/errors"
 
 	"github.com/keelson-dev/keelson/agent"
+	"github.com/keelson-dev/keelson/apiserver/client"
+	"github.com/keelson-dev/keelson/apiserver/kind"
 	"github.com/keelson-dev/keelson/internal/agentapi"
 	"github.com/keelson-dev/keelson/internal/cluster/agents/fleet"
 	"github.com/keelson-dev/keelson/internal/cluster/unitstate"
@@ -14,10 +23,11 @@ import (
 
 // metrics counts agents and units when it is scraped, on the member that runs the controllers.
 type metrics struct {
-	pools                  *Pools
-	agents, units, longest *prometheus.Desc
-	closed, offline        *prometheus.Desc
-	wait                   *prometheus.HistogramVec
+	pools                       *Pools
+	agents, units, longest      *prometheus.Desc
+	closed, offline, unreported *prometheus.Desc
+	wait                        *prometheus.HistogramVec
+	stops, losses               *prometheus.CounterVec
 }
 
 func newMetrics(p *Pools) *metrics {
@@ -33,6 +43,14 @@ func newMetrics(p *Pools) *metrics {
 		wait: prometheus.NewHistogramVec(prometheus.HistogramOpts{
 			Name: "keelson_unit_wait_seconds", Help: "Time that units waited for an agent.", Buckets: prometheus.ExponentialBuckets(1, 2, 17),
 		}, []string{"resource"}),
+		unreported: prometheus.NewDesc("keelson_agents_unreported", "Agents whose reports of data a restored cluster waits for.",
+			[]string{"resource"}, nil),
+		stops: prometheus.NewCounterVec(prometheus.CounterOpts{
+			Name: "keelson_unit_stops_total", Help: "Runs of units that have ended while this member led.",
+		}, []string{"resource", "cause"}),
+		losses: prometheus.NewCounterVec(prometheus.CounterOpts{
+			Name: "keelson_agent_losses_total", Help: "Agents that have timed out while this member led.",
+		}, []string{"resource"}),
 	}
 }
 
@@ -46,19 +64,74 @@ func (m *metrics) Describe(out chan<- *prometheus.Desc) {
 	out <- m.offline
 	out <- m.units
 	out <- m.longest
-	m.wait.Describe(out)
+	out <- m.unreported
+	for _, c := range m.vectors(newUnitGauges(), newSetGauges()) {
+		c.Describe(out)
+	}
+}
+
+func (m *metrics) vectors(units unitGauges, sets setGauges) []prometheus.Collector {
+	return slices.Concat([]prometheus.Collector{m.wait, m.stops, m.losses}, units.all(), sets.all())
 }
 
 // Collect implements prometheus.Collector.
 func (m *metrics) Collect(out chan<- prometheus.Metric) {
-	m.wait.Collect(out)
+	m.createCounters()
+	unitGauges, setGauges := newUnitGauges(), newSetGauges()
 	for _, p := range m.pools.all {
-		if r := p.running.Load(); r != nil {
-			m.collectAgents(r, out)
-			for _, c := range r.unitControllers {
-				m.collectUnits(c, out)
+		r := p.running.Load()
+		if r == nil {
+			continue
+		}
+		m.collectAgents(r, out)
+		offered := offeredResources(r)
+		for _, c := range r.unitControllers {
+			units := c.units.List()
+			m.collectUnits(c, units, out)
+			unitGauges.add(c, units, offered)
+			if sets := c.view.Sets; sets != nil {
+				setGauges.add(sets.Kind().String(), sets.Health(c.sets.List(), units, time.Now()))
 			}
 		}
+	}
+	for _, c := range m.vectors(unitGauges, setGauges) {
+		c.Collect(out)
+	}
+}
+
+// createCounters gives every member all series, since increase() misses the event with which one begins.
+func (m *metrics) createCounters() {
+	for _, p := range m.pools.all {
+		m.losses.WithLabelValues(p.resource)
+	}
+	for _, d := range m.pools.declared {
+		for _, cause := range stopCauses {
+			m.stops.WithLabelValues(d.Units.String(), cause)
+		}
+	}
+}
+
+func offeredResources(r *lifecycle) map[string]bool {
+	names := map[string]bool{}
+	for _, obj := range r.Agents.List() {
+		offer, _ := r.offer(obj) // the scheduler reports a panic
+		for name := range offer.Resources {
+			names[name] = true
+		}
+		for name := range offer.Devices {
+			names[name] = true
+		}
+	}
+	return names
+}
+
+// countLoss follows the Leases on every member. An agent can be lost and back between two scrapes.
+func (r *lifecycle) countLoss(old, now *coordinationv1.Lease) {
+	if r.running.Load() != r || now == nil || !fleet.Live(old) || fleet.Held(now) || agentapi.StateOf(now).Left {
+		return
+	}
+	if _, own := agentapi.NameOfLease(now.Name, r.resource); own {
+		r.pools.metrics.losses.WithLabelValues(r.resource).Inc()
 	}
 }
 
@@ -89,15 +162,16 @@ func (m *metrics) collectAgents(r *lifecycle, out chan<- prometheus.Metric) {
 	for namespace, n := range closed {
 		out <- prometheus.MustNewConstMetric(m.closed, prometheus.GaugeValue, n, r.resource, namespace)
 	}
+	out <- prometheus.MustNewConstMetric(m.unreported, prometheus.GaugeValue, float64(len(r.records.Unreported())), r.resource)
 	for state, n := range counts {
 		out <- prometheus.MustNewConstMetric(m.agents, prometheus.GaugeValue, n, r.resource, state)
 	}
 }
 
-func (m *metrics) collectUnits(c *unitController, out chan<- prometheus.Metric) {
+func (m *metrics) collectUnits(c *unitController, units []kind.Instance, out chan<- prometheus.Metric) {
 	counts := map[agent.Phase]float64{}
 	var longest time.Duration
-	for _, unit := range c.units.List() {
+	for _, unit := range units {
 		phase := cmp.Or(c.status(unit).Phase, agent.Waiting)
 		if phase == agent.Waiting {
 			if needs, _ := c.needs(unit); needs.Suspended || c.data.AwaitsUncordon(unit) {
@@ -119,4 +193,18 @@ func (m *metrics) collectUnits(c *unitController, out chan<- prometheus.Metric) 
 		out <- prometheus.MustNewConstMetric(m.units, prometheus.GaugeValue, counts[phase], c.Units.String(), string(phase))
 	}
 	out <- prometheus.MustNewConstMetric(m.longest, prometheus.GaugeValue, longest.Seconds(), c.Units.String())
+}
+
+// serveMetrics serves agentapi.MetricsSubresource. The request travels like one for a unit that is bound to the agent.
+func (p *pool) serveMetrics(ctx context.Context, call kind.Call) (io.ReadCloser, error) {
+	name := call.Object.GetName()
+	lease, err := p.pools.Leases().Get(ctx, agentapi.LeaseNamespace, p.view.LeaseName(name))
+	if client.IgnoreNotFound(err) != nil {
+		return nil, err
+	}
+	if err == nil && fleet.Live(lease) && !slices.Contains(agentapi.StateOf(lease).Features, agentapi.MetricsFeature) {
+		return nil, apierrors.NewBadRequest(fmt.Sprintf("%s %s runs an earlier release, which has no metrics", p.Kind.Name, name))
+	}
+	own := &unitKind{pool: p, Units: p.Kind, binding: func(kind.Instance) *string { return &name }}
+	return own.forward(ctx, http.MethodGet, agentapi.MetricsSubresource, &call)
 }

@@ -143,6 +143,7 @@ func (p *Pools) add(cfg Config, kinds []*kind.Kind) error {
 	}
 	heartbeat := kind.Handler{Post: added.serveHeartbeats, ContentType: dialog.MediaType}
 	handlers := map[string]kind.Handler{agentapi.HeartbeatSubresource: heartbeat}
+	handlers[agentapi.MetricsSubresource] = kind.Handler{Get: added.serveMetrics, ContentType: agentapi.MetricsContentType}
 	if len(cfg.Runs) > 0 {
 		handlers[agentapi.DataSubresource] = kind.Handler{Post: added.records.Serve}
 		handlers[agentapi.RunsSubresource] = kind.Handler{Post: added.restores.Serve}

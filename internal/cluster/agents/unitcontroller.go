@@ -28,6 +28,7 @@ type unitController struct {
 	*declared
 	lifecycle *lifecycle
 	units     *controller.Informer[kind.Instance]
+	sets      *controller.Informer[kind.Instance] // nil if the kind has none
 	queue     *controller.Controller
 	expired   syncmap.Map // a sessionEnd by controller.Key
 }
@@ -43,10 +44,14 @@ func (d *declared) addControllers(m *controller.Manager, l *lifecycle) (_ *unitC
 	if r.units, err = d.informer(m); err != nil {
 		return nil, err
 	}
+	if d.view.Sets != nil {
+		r.sets = controller.InformerFor(m, kind.Untyped(d.view.Sets.Kind()))
+	}
 	r.units.OnChange(func(old, unit kind.Instance) {
 		select {
 		case <-m.Leading(): // the informer runs on every member
 			r.recordStop(old, unit)
+			d.pools.metrics.countStop(d, old, unit)
 		default:
 		}
 	})
