@@ -29,7 +29,6 @@ type attempt struct {
 	conn     *conn           // nil unless the request is traced
 	header   http.Header     // what the application has set on the response; nil for nothing
 	upgrade  io.Closer       // the connection, if the unit has switched protocols
-	status   int             // of the unit's response, or 0
 	err      error
 }
 
@@ -42,6 +41,7 @@ func (g *Gateway) forward(a *attempt) error {
 	a.exchange.unit, a.deadline = a.unit, a.exchange.deadline
 	a.endpoint = g.endpoints.enter(g.endpointKey(a))
 	defer a.leaveEndpoint()
+	a.member = a.endpoint.key.member
 	ctx := a.request.Context()
 	if a.target.Set != "" && !a.endpoint.guarded() {
 		ctx, cancel := context.WithDeadline(ctx, a.deadline)

@@ -78,6 +78,13 @@ func (g *Gateway) open(ctx context.Context, unit kind.Instance, t *Target, drain
 	if t.Set != "" {
 		query.Set(agentapi.DialSetParameter, t.Set)
 	}
+	stage, began, timesWakeUp := stageOf(g.status(unit)), time.Now(), false
+	if stage == asleep && g.metrics != nil {
+		if _, taken := g.waking.LoadOrStore(unit.GetUID(), true); !taken { // a burst wakes the unit once
+			defer g.waking.Delete(unit.GetUID())
+			timesWakeUp = true
+		}
+	}
 	dialer := duplex.Dialer{Draining: draining, DetectSilence: true}
 	stream, err := dialer.Dial(ctx, unit.GetName(), func(ctx context.Context, input io.Reader) (io.ReadCloser, error) {
 		response, err := g.client.Do(ctx, &client.Request{
@@ -94,9 +101,11 @@ func (g *Gateway) open(ctx context.Context, unit kind.Instance, t *Target, drain
 	})
 	if err == nil {
 		g.backoffs.record(unit.GetUID(), nil)
+		if timesWakeUp {
+			g.metrics.countWakeUp(t, began)
+		}
 		return stream, nil
 	}
-	stage := stageOf(g.status(unit))
 	switch {
 	case ctx.Err() == nil:
 		err = dialFailure(err, stage, t.Set != "")

@@ -2,11 +2,11 @@ package gateway
 
 import (
 	"cmp"
+	"context"
 	"errors"
 	"fmt"
 	"net/http"
 
-	"go.uber.org/zap"
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
 
 	"github.com/keelson-dev/keelson/internal/agentapi"
@@ -36,11 +36,14 @@ func (e *Error) ServeHTTP(w http.ResponseWriter, _ *http.Request) {
 			w.Header().Add(name, value)
 		}
 	}
-	code := e.Code
-	if code < http.StatusMultipleChoices || code > 599 {
-		code = http.StatusInternalServerError
+	http.Error(w, e.text(), e.status())
+}
+
+func (e *Error) status() int {
+	if e.Code < http.StatusMultipleChoices || e.Code > 599 {
+		return http.StatusInternalServerError
 	}
-	http.Error(w, e.text(), code)
+	return e.Code
 }
 
 func (e *Error) text() string { return cmp.Or(e.Message, http.StatusText(e.Code)) }
@@ -156,14 +159,23 @@ func (g *Gateway) reject(e *exchange, err error) {
 	case errors.Is(err, duplex.ErrBroken):
 		response, err = errCut, final(errCut, err)
 	case e.passGRPCReset(err):
+		e.meter.respond(fromUnit, http.StatusOK)
 		return
 	case e.stopping:
 		response, err = errStopped, final(errStopped, err)
 	default:
 		response, err = errBroken, final(errBroken, err)
 	}
-	if errors.As(err, new(*failure)) && e.request.Context().Err() == nil {
-		g.cfg.Logger.Warn("cannot serve a request", zap.String("host", e.request.Host), zap.String("unit", e.unitName()), zap.Error(err))
+	switch code := response.status(); {
+	case e.denied:
+		e.meter.respond(fromRoute, code)
+	case errors.Is(e.request.Context().Err(), context.Canceled):
+		e.meter.respond(fromGateway, statusAbandoned)
+	default:
+		e.meter.respond(fromGateway, code)
+		if code >= http.StatusInternalServerError || errors.As(err, new(*failure)) {
+			e.response.Header().Set(requestIDHeader, g.logFailure(e, code, err))
+		}
 	}
 	e.closeIfUnread(e.response.Header())
 	response.ServeHTTP(e.response, e.request)

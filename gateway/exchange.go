@@ -25,8 +25,13 @@ type exchange struct {
 	target   Target
 	http2    bool          // to the unit
 	body     *trackedBody  // nil before the first attempt, and for a request without a body
-	unit     kind.Instance // of the latest attempt
+	unit     kind.Instance // of the latest attempt, or else Target.Unit
+	member   string        // that attempt has used it; empty in a member's process
 	stopping bool          // that attempt has failed after the agent had announced a stop
+
+	meter     meter
+	denied    bool // the route has returned an Error
+	responded int  // the status of the unit's response, or 0
 
 	deadline  time.Time // for getting a connection
 	pause     time.Duration

@@ -10,6 +10,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/prometheus/client_golang/prometheus"
 	"go.uber.org/zap"
 	"k8s.io/apimachinery/pkg/types"
 	"k8s.io/apimachinery/pkg/util/validation"
@@ -19,6 +20,7 @@ import (
 	"github.com/keelson-dev/keelson/apiserver/kind"
 	"github.com/keelson-dev/keelson/internal/agentapi"
 	"github.com/keelson-dev/keelson/internal/conn/streammemory"
+	"github.com/keelson-dev/keelson/internal/syncmap"
 )
 
 // Gateway is an http.Handler that passes requests on to units of one kind. It is safe for concurrent use.
@@ -37,6 +39,9 @@ type Gateway struct {
 	backoffs          *backoffs
 	heldBytes         atomic.Int64              // see grpcBody
 	reclaimedAt       atomic.Pointer[time.Time] // see reclaim
+
+	metrics *metrics    // may be nil
+	waking  syncmap.Map // the UIDs of the units whose wake-up a dial is timing
 }
 
 // Route decides where a request goes, and whether its sender may make it. It is called for each request, also on a kept connection, and
@@ -70,7 +75,12 @@ type Target struct {
 	Concurrency int
 
 	// Tenant is whose share of the gateway the request counts against: see Config.MaxRequestsPerTenant. Empty means the namespace.
+	// It is also a label of the metrics, so it must not be a secret.
 	Tenant string
+
+	// OnResponse gets the unit that has responded, and its response, before the client does. It may change the response's Header, but
+	// nothing else, and must not read the Body. It is not called for the gateway's own responses, and may be nil.
+	OnResponse func(unit kind.Instance, response *http.Response)
 }
 
 func (t *Target) tenant() string {
@@ -105,12 +115,17 @@ type Config struct {
 	// unit's server, or a request can meet a connection that is being closed. 0 means 4 s, since many servers have 5 s.
 	IdleTimeout time.Duration
 
-	// Logger gets the causes of failed requests, of which clients learn no details. Nil discards them.
+	// Logger gets the causes of failed requests, of which clients learn no details. An entry has the X-Request-Id of its response.
+	// Nil discards them.
 	Logger *zap.Logger
 
 	// MaxRequestsPerTenant limits the requests in flight for one Target.Tenant, which gets the same fraction of MaxWaiting. Further ones get
 	// 429. 0 means three quarters of the default MaxRequests, and all of a MaxRequests or MaxWaiting that is set.
 	MaxRequestsPerTenant int
+
+	// Metrics gets the metrics of docs/metrics.md, and keeps them after Close. Gateways to one kind that share it add up their counts.
+	// In a member's process, pass the result of ControlPlane.Metrics or Self.Metrics. Nil counts nothing.
+	Metrics prometheus.Registerer
 }
 
 func (c *Config) complete() error {
@@ -171,17 +186,29 @@ func New(c client.Client, units *kind.Kind, route Route, cfg Config) (*Gateway, 
 		endpoints: &endpoints{current: map[endpointKey]*endpoint{}},
 	}
 	g.views = &views{client: c, units: units, sets: cfg.Sets, status: status, log: cfg.Logger, watches: make(chan struct{}, maxWatches)}
+	if g.metrics, err = registerMetrics(cfg.Metrics, units); err != nil {
+		return nil, err
+	}
 	g.http1, g.http2 = g.newProxy(false), g.newProxy(true)
 	return g, nil
 }
 
 // ServeHTTP implements http.Handler.
 func (g *Gateway) ServeHTTP(w http.ResponseWriter, r *http.Request) {
-	e := &exchange{response: w, request: r}
+	e := &exchange{response: w, request: r, meter: newMeter(g.metrics)}
 	defer e.stopReading()
+	aborted := true // the proxy panics if it cannot copy a body
+	defer func() {
+		broken := aborted && e.responded != 0 && r.Context().Err() == nil
+		if broken {
+			g.logFailure(e, e.responded, errors.New("the response broke off after it had begun"))
+		}
+		e.meter.end(broken)
+	}()
 	if err := g.serve(e); err != nil {
 		g.reject(e, err)
 	}
+	aborted = false
 }
 
 // Close closes the connections and watches that are not in use, which otherwise expire. Requests are not interrupted.
@@ -207,11 +234,14 @@ func (g *Gateway) serve(e *exchange) (err error) {
 	}
 	defer g.requests.total.release(struct{}{})
 	if e.target, err = g.route(e.request); err != nil {
+		e.denied = errors.As(err, new(*Error))
 		return routeError(err)
 	}
 	if err := g.check(&e.target); err != nil {
 		return err
 	}
+	e.unit = e.target.Unit
+	e.meter.assign(&e.target, e.unit != nil)
 	tenant := e.target.tenant()
 	if err := g.requests.tenants.take(tenant); err != nil {
 		return err

@@ -74,7 +74,11 @@ func (g *Gateway) begin(response *http.Response) error {
 		return fmt.Errorf("its status is %d", response.StatusCode)
 	}
 	a := attemptOf(response.Request.Context())
-	a.status = response.StatusCode
+	a.responded = response.StatusCode
+	a.meter.respond(fromUnit, a.responded)
+	if a.target.OnResponse != nil {
+		a.target.OnResponse(a.unit, response)
+	}
 	a.restoreHeader()
 	if h := a.response.Header(); len(h["Content-Type"]) == 0 {
 		h["Content-Type"] = nil // or net/http would guess one if the unit has sent none, and could turn an upload into HTML

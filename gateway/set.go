@@ -32,6 +32,7 @@ type search struct {
 	began    time.Time
 	attempts int
 	waiting  bool // it counts against the limits on waiting requests
+	exists   bool // the view has shown that the set does
 }
 
 // choice is a unit to try, which counts the request already, or else the reason why there is none.
@@ -59,6 +60,7 @@ func (g *Gateway) serveSet(e *exchange) error {
 	}
 	for {
 		c := s.choose(time.Now())
+		e.meter.assign(t, s.exists)
 		if c.unit == nil {
 			if !isTransient(c.err) || !e.wait(c.err, c.changed) {
 				return c.err
@@ -82,6 +84,7 @@ func (s *search) choose(now time.Time) choice {
 	g, v := s.gateway, s.view
 	v.mu.Lock()
 	defer v.mu.Unlock()
+	s.exists = len(v.replicas.all) > 0 || errors.Is(v.vacancy, errEmptySet)
 	if v.refreshLocked(now, refreshAfter) && now.Sub(v.currentAt) > staleAfter {
 		return choice{err: errNotListed, changed: v.changed}
 	}
@@ -170,7 +173,7 @@ func (s *search) try(e *exchange, c choice) error {
 	err := s.gateway.forward(a)
 	_, rejected := errors.AsType[*Error](err) // see noteFailure
 	switch {
-	case err == nil && a.status < http.StatusInternalServerError:
+	case err == nil && a.responded < http.StatusInternalServerError:
 		c.replica.badResponses.Store(0)
 	case err == nil, !rejected && e.request.Context().Err() == nil:
 		c.replica.badResponses.Add(1)
@@ -204,7 +207,7 @@ func (s *search) wake(r *replica, unit kind.Instance) {
 	v := s.view
 	ctx, cancel := context.WithTimeout(v.ctx, s.gateway.cfg.WaitTimeout)
 	defer cancel()
-	conn, err := s.gateway.open(ctx, unit, &Target{Set: v.set.Name, Port: s.port}, nil)
+	conn, err := s.gateway.open(ctx, unit, &Target{Namespace: v.set.Namespace, Set: v.set.Name, Port: s.port, Tenant: s.tenant}, nil)
 	if err == nil {
 		_ = conn.Close() // never fails
 	}

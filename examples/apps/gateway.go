@@ -8,6 +8,8 @@ import (
 	"strings"
 	"time"
 
+	"github.com/prometheus/client_golang/prometheus"
+	"github.com/prometheus/client_golang/prometheus/promhttp"
 	"go.uber.org/zap"
 	"golang.org/x/sync/errgroup"
 
@@ -36,7 +38,8 @@ func routeTo(cache *controller.Informer[*App]) gateway.Route {
 // serve runs a gateway until ctx is canceled, and then lets its requests finish.
 func serve(ctx context.Context, c client.Client, listener net.Listener, log *zap.Logger) error {
 	cache := controller.NewInformer(c, apps, controller.InformerConfig{Logger: log})
-	handler, err := gateway.New(c, instances.Kind(), routeTo(cache), gateway.Config{Sets: tracks.Kind(), Logger: log})
+	cfg := gateway.Config{Sets: tracks.Kind(), Logger: log, Metrics: prometheus.DefaultRegisterer}
+	handler, err := gateway.New(c, instances.Kind(), routeTo(cache), cfg)
 	if err != nil {
 		return err
 	}
@@ -59,4 +62,17 @@ func serve(ctx context.Context, c client.Client, listener net.Listener, log *zap
 	defer cancel()
 	group.Go(func() error { return web.Shutdown(grace) })
 	return group.Wait()
+}
+
+// serveMetrics serves them until the process exits. They need their own address, since they name all apps.
+func serveMetrics(address string) error {
+	if address == "" {
+		return nil
+	}
+	listener, err := net.Listen("tcp", address)
+	if err == nil {
+		web := &http.Server{Handler: promhttp.Handler(), ReadHeaderTimeout: 10 * time.Second}
+		go func() { _ = web.Serve(listener) }() // it retries temporary errors
+	}
+	return err
 }

@@ -44,7 +44,11 @@ func main() {
 
 	command := &cobra.Command{Use: "gateway", Short: "Serve the apps"}
 	address := command.Flags().String("listen", "127.0.0.1:8080", "address at which to serve")
+	metrics := command.Flags().String("metrics-listen", "", "address at which to serve metrics")
 	commands.Root.AddCommand(commands.WithClient(command, func(ctx context.Context, c client.Client, _ string, _ []string) error {
+		if err := serveMetrics(*metrics); err != nil {
+			return err
+		}
 		listener, err := net.Listen("tcp", *address)
 		if err != nil {
 			return err

@@ -28,5 +28,7 @@ func agentConfig(m *Machine, host *container.Host) agent.Config {
 		Kind:    machines.Kind(),
 		Object:  m,
 		Runners: []agent.AnyRunner{container.Runner(host, sandboxes, describe)},
+
+		TenantLabel: tenantLabel, // for the metrics of containers
 	}
 }

@@ -34,7 +34,7 @@ func main() {
 	var address, domain string
 	serveTenants := func(ctx context.Context, cp *controlplane.ControlPlane) error {
 		s := &service{client: cp.Client(), domain: domain}
-		handler, err := s.handler(gateway.Config{Logger: server.Logger})
+		handler, err := s.handler(gateway.Config{Logger: server.Logger, Metrics: cp.Metrics()})
 		if err != nil {
 			return err
 		}

@@ -47,6 +47,8 @@ type Core struct {
 	Failures    *rungroup.Failures
 	Metrics     prometheus.Registerer // for all components but the API server; nil if nobody reads them
 
+	ApplicationMetrics *prometheus.Registry // served at /metrics; Self.Attach replaces it
+
 	// Set by the steps of a start, in this order.
 	Dir          string // the absolute DataDir; empty without one
 	Store        *store.Store

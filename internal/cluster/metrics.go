@@ -33,7 +33,7 @@ func (b bothRegisterers) Unregister(c prometheus.Collector) bool {
 
 // setUpMetrics decides where components register their metrics. A control plane that listens always records them, for /metrics.
 func (c *Core) setUpMetrics() {
-	c.Metrics = c.cfg.Metrics
+	c.Metrics, c.ApplicationMetrics = c.cfg.Metrics, prometheus.NewRegistry()
 	if c.cfg.Listen == "" && c.cfg.Listener == nil {
 		return
 	}
@@ -42,4 +42,22 @@ func (c *Core) setUpMetrics() {
 	if c.cfg.Metrics != nil {
 		c.Metrics = bothRegisterers{registry, c.cfg.Metrics}
 	}
+}
+
+// extraMetrics returns what /metrics serves in addition to the API server's own metrics.
+func (c *Core) extraMetrics() prometheus.Gatherer {
+	if c.gatherer == nil {
+		return c.ApplicationMetrics
+	}
+	return prometheus.Gatherers{c.gatherer, c.ApplicationMetrics}
+}
+
+// Metrics returns Core.ApplicationMetrics of each control plane that is attached to s.
+func (s *Self) Metrics() *prometheus.Registry {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if s.metrics == nil {
+		s.metrics = prometheus.NewRegistry()
+	}
+	return s.metrics
 }

@@ -7,6 +7,8 @@ import (
 	"sync"
 	"sync/atomic"
 
+	"github.com/prometheus/client_golang/prometheus"
+
 	"github.com/keelson-dev/keelson/apiserver/authn"
 	"github.com/keelson-dev/keelson/apiserver/client"
 )
@@ -16,7 +18,8 @@ type Self struct {
 	core atomic.Value // a *Core; naming that type would make importers of controlplane compile the generic types in it
 
 	mu       sync.Mutex
-	attached chan struct{} // closed by the next Attach; nil while no caller waits
+	attached chan struct{}        // closed by the next Attach; nil while no caller waits
+	metrics  *prometheus.Registry // nil until its first use
 }
 
 // Attach makes s refer to a control plane. s may be nil.
@@ -24,6 +27,7 @@ func (s *Self) Attach(c *Core) {
 	if s == nil {
 		return
 	}
+	c.ApplicationMetrics = s.Metrics()
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.core.Store(c)

@@ -35,7 +35,7 @@ func (c *Core) ServerConfig(plugins func(self client.Client) []admission.Plugin)
 	}
 	cfg := apiserver.Config{
 		Audit: c.audit, Kinds: c.Kinds.All(), Logger: c.log.Named("api"),
-		Metrics: c.cfg.Metrics, ExtraMetrics: c.gatherer, TracerProvider: c.cfg.TracerProvider,
+		Metrics: c.cfg.Metrics, ExtraMetrics: c.extraMetrics(), TracerProvider: c.cfg.TracerProvider,
 		AuthenticatorFrom: c.joinAuthenticator,
 		AuthorizerFrom:    func(self client.Client) authz.Authorizer { return accessFor(self).authorizer },
 		AdmissionFrom: func(self client.Client) []admission.Plugin {

@@ -117,7 +117,7 @@ func (c *Core) newWaitingAPI(certificates authn.Authenticator) (*waitingAPI, err
 	}
 	a.front, err = wire.New(wire.Config{
 		Kinds: c.Kinds, Client: c.ClientFor, Authenticator: a.users, Authorizer: authz.Masters(),
-		Audit: c.audit, ExtraMetrics: c.gatherer, FormBytes: -1, Logger: c.log.Named("api"),
+		Audit: c.audit, ExtraMetrics: c.extraMetrics(), FormBytes: -1, Logger: c.log.Named("api"),
 	})
 	if err != nil {
 		return nil, err

@@ -1,0 +1,14 @@
+package controlplane
+
+import (
+	"github.com/prometheus/client_golang/prometheus"
+
+	"github.com/keelson-dev/keelson/internal/cluster"
+)
+
+// Metrics returns a registry for the application's own metrics, such as those of a gateway. The control plane serves them at /metrics.
+// They do not reach Config.Metrics.
+func (s *Self) Metrics() prometheus.Registerer { return (*cluster.Self)(s).Metrics() }
+
+// Metrics is [Self.Metrics] for a control plane that exists already. It needs no Config.Self.
+func (c *ControlPlane) Metrics() prometheus.Registerer { return coreOf(c).ApplicationMetrics }

@@ -1,0 +1,41 @@
+package gateway
+
+import (
+	"cmp"
+	"crypto/rand"
+
+	"go.uber.org/zap"
+)
+
+const (
+	requestIDHeader = "X-Request-Id"
+	maxLoggedBytes  = 256 // of each text that a client has chosen
+)
+
+// logFailure returns the request's ID, which is that of the application or a load balancer if it has one. The query is left out, since it
+// often has credentials.
+func (g *Gateway) logFailure(e *exchange, code int, cause error) (id string) {
+	r := e.request
+	id = truncate(cmp.Or(e.response.Header().Get(requestIDHeader), r.Header.Get(requestIDHeader), rand.Text()), maxLoggedBytes)
+	entry := g.cfg.Logger.Check(zap.WarnLevel, "cannot serve a request")
+	if entry == nil {
+		return id
+	}
+	fields := []zap.Field{zap.String("requestID", id), zap.Int("code", code), zap.String("unit", e.unitName()), zap.Error(cause)}
+	add := func(name, value string) {
+		if value != "" {
+			fields = append(fields, zap.String(name, truncate(value, maxLoggedBytes)))
+		}
+	}
+	add("method", r.Method)
+	add("host", r.Host)
+	add("path", r.URL.Path)
+	add("namespace", e.target.Namespace)
+	add("set", e.target.Set)
+	add("member", e.member)
+	if e.unit != nil {
+		add("agent", g.status(e.unit).Agent)
+	}
+	entry.Write(fields...)
+	return id
+}

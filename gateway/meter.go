@@ -1,0 +1,71 @@
+package gateway
+
+import (
+	"slices"
+	"time"
+)
+
+// meter counts one request, in its handler's goroutine. It allocates nothing, and the zero value counts nothing.
+type meter struct {
+	all     *metrics
+	account *account // has the request in flight
+	began   time.Time
+	exists  bool // its target does
+	counted bool
+}
+
+// newMeter counts a request as in flight until end is called. all may be nil.
+func newMeter(all *metrics) meter {
+	if all == nil {
+		return meter{}
+	}
+	m := meter{all: all, account: all.other, began: time.Now()}
+	all.mu.Lock()
+	defer all.mu.Unlock()
+	m.account.inFlight++
+	return m
+}
+
+// assign moves the request to the account of its target.
+func (m *meter) assign(t *Target, exists bool) {
+	if m.all == nil || m.exists {
+		return
+	}
+	key := accountKeyOf(t)
+	m.all.mu.Lock()
+	defer m.all.mu.Unlock()
+	m.account.inFlight--
+	m.account, m.exists = m.all.accountLocked(key, exists, m.began), exists
+	m.account.inFlight++
+}
+
+// respond counts the response when it begins, since a stream may never end. Only the first call counts.
+func (m *meter) respond(source string, code int) {
+	if m.all == nil || m.counted {
+		return
+	}
+	m.counted = true
+	seconds, at := time.Since(m.began).Seconds(), outcomeIndex(source, code)
+	bucket, _ := slices.BinarySearch(durationBounds[:], seconds)
+	m.all.mu.Lock()
+	defer m.all.mu.Unlock()
+	m.account.requests[at]++
+	m.account.buckets[bucket]++
+	m.account.seconds += seconds
+}
+
+func (m *meter) end(broken bool) {
+	if m.all == nil {
+		return
+	}
+	now := time.Now()
+	m.all.mu.Lock()
+	defer m.all.mu.Unlock()
+	m.account.inFlight--
+	if broken {
+		m.account.broken++
+	}
+	if m.exists {
+		m.account.seenAt = now
+	}
+}
