@@ -145,6 +145,8 @@ func TestAnAgentOfAnEarlierReleaseNeedsAQuorum(t *testing.T) {
 			return nil
 		})
 		require.NoError(t, err)
+		_, err = client.For(s.Z.Client(), machines).Stream(t.Context(), "", "a", agentapi.MetricsSubresource, nil)
+		require.ErrorContains(t, err, "runs an earlier release, which has no metrics")
 		s.connect(s.Z.Client(), "web")
 		s.Freeze("x", "y")
 		time.Sleep(10 * time.Second)

@@ -8,6 +8,7 @@ import (
 	"net/netip"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -26,6 +27,8 @@ type Site struct {
 	X, Y, Z *Member
 	t       *testing.T
 	cfg     controlplane.Config
+
+	AgentsFull atomic.Bool // their disks are
 }
 
 // Member is one control plane of a Site.
@@ -96,7 +99,7 @@ func (s *Site) AddAgent(cfg agent.Config) {
 	require.NoError(s.t, err)
 	s.background(func(ctx context.Context) error {
 		ctx = agentapi.WithNetwork(ctx, new(memnet.Network), netip.MustParseAddr("198.18.0.1"))
-		return errors.Join(a.Run(ctx), a.Close())
+		return errors.Join(a.Run(agentapi.WithFullDisk(ctx, s.AgentsFull.Load)), a.Close())
 	})
 }
 
