@@ -85,19 +85,15 @@ func (c *Cluster) AgentToken(ctx context.Context, k *kind.Kind, valid time.Durat
 
 // RotateAccountKey creates a new key for signing service account tokens. Tokens signed with the newest keep previous keys
 // stay valid until they expire. Older ones, or all if keep is 0, are rejected within ten seconds; their pods get new
-// tokens after 80% of the tokens' lifetime. RotateAccountKey waits until the cluster is ready. It fails if the
-// application supplies the keys in Config.ServiceAccounts.Keys.
+// tokens after 80% of the tokens' lifetime. RotateAccountKey waits until the cluster is ready.
+//
+// The key also signs the tokens of units: see [controlplane.ControlPlane.RotateAccountKey]. With Config.ServiceAccounts.Keys it signs only
+// those, and the call fails if there are no Config.Agents.
 func (c *Cluster) RotateAccountKey(ctx context.Context, keep int) error {
-	if c.cfg.ServiceAccounts.Keys != nil {
+	if c.cfg.ServiceAccounts.Keys != nil && len(c.cfg.Agents) == 0 {
 		return errors.New("keelson: RotateAccountKey: the keys come from Config.ServiceAccounts.Keys: change them there")
 	}
-	if err := c.Ready(ctx); err != nil {
-		return err
-	}
-	if err := c.core.AccountKeys.Rotate(ctx, keep); err != nil {
-		return fmt.Errorf("keelson: RotateAccountKey: %w", err)
-	}
-	return nil
+	return c.core.RotateAccountKey(ctx, keep)
 }
 
 // The types of CA rotation are those of package controlplane.

@@ -75,6 +75,7 @@ type taskEnv struct {
 	inputs  *inputs.Reader
 	data    *unitData
 	ports   *unitPorts
+	tokens  *unitTokens
 	host    *proctree.Host
 	engine  agentapi.Engine
 }

@@ -4,7 +4,9 @@ import (
 	"cmp"
 	"context"
 	"os/exec"
+	"slices"
 
+	"github.com/keelson-dev/keelson/internal/agentapi"
 	"github.com/keelson-dev/keelson/internal/proctree"
 )
 
@@ -27,6 +29,9 @@ import (
 // A daemon also hides that variable by changing its user or setting its title. With a cgroup, it escapes only if it also moves itself to
 // another one. A process that survives SIGKILL holds back its unit, and is named in the event ProcessSurvived.
 //
+// With Needs.Tokens, the process finds TokenDir at $KEELSON_TOKEN_DIR. For another user than the agent's, that works only on Linux, through
+// a file descriptor after cmd.ExtraFiles, which must stay open.
+//
 // RunCommand returns after all of the process's output has been written, however slow cmd.Stdout and cmd.Stderr are. It does not wait for
 // a daemon that has inherited them. Such a daemon can keep writing to Log, but not to other writers.
 func (t *Task[U]) RunCommand(ctx context.Context, cmd *exec.Cmd) error {
@@ -35,6 +40,17 @@ func (t *Task[U]) RunCommand(ctx context.Context, cmd *exec.Cmd) error {
 	}
 	if cmd.Dir == "" {
 		cmd.Dir = t.Dir
+	}
+	if t.TokenDir != "" {
+		path, release, err := shareDir(cmd, t.TokenDir)
+		if err != nil {
+			return err
+		}
+		defer release()
+		if cmd.Env == nil {
+			cmd.Env = cmd.Environ()
+		}
+		cmd.Env = append(slices.Clip(cmd.Env), agentapi.TokenDirVariable+"="+path)
 	}
 	if cmd.Stdout == nil || cmd.Stderr == nil {
 		log, flush, err := pipeTo(t.Log, t.Log, t.attempt.processes)

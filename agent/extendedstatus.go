@@ -10,7 +10,7 @@ import (
 // Applications read Usage, Retries, RetryAt and Sleeps, and through the methods of UnitStatus also LastStop, LastFailure, Devices,
 // Addresses, Data and Asleep. The other fields are the protocol between the control plane and its agents:
 //
-//   - Needs that the agent enforces: Timeout, Ports, SleepAfter and DrainPeriod.
+//   - Needs that the agent enforces: Timeout, Ports, SleepAfter, DrainPeriod and Tokens.
 //   - The run: Process, NoOutput and Cause.
 //   - Sets and gangs: Group, GangStarts, GangFence, Predecessor and Prepared.
 type ExtendedStatus struct {
@@ -81,6 +81,9 @@ type ExtendedStatus struct {
 
 	// ArchivedAttempts is the number of the last attempt that Units.ArchiveAttempt has taken.
 	ArchivedAttempts int32 `json:"archivedAttempts,omitempty"`
+
+	// Tokens has the audiences of Needs.Tokens while the unit is bound.
+	Tokens []string `json:"tokens,omitempty"`
 }
 
 // StopCause is why the control plane has stopped a unit or keeps it waiting, such as Evicted, Suspended or Canceled. No client can set it.

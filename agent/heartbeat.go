@@ -188,6 +188,7 @@ func (h *heartbeat) renewSession(ctx context.Context) (ack agentapi.Acknowledgme
 	h.disk.setReasonsRead(ack.Reasons)
 	h.data.acknowledged(ack)
 	h.noteRestored(ack.Restored)
+	h.noteTokenTerms(ack)
 	return ack, nil
 }
 

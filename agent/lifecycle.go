@@ -39,6 +39,7 @@ func (w *worker) steps(s *start) []step {
 		{!s.repeated, w.preparation.chooseVersion}, // decides whether anything is prepared
 		{true, w.data.open},                        // Runner.Prepare gets the directory
 		{true, w.ports.assign},                     // and the addresses
+		{true, w.tokens.await},                     // and the tokens
 		{true, w.preparation.prepareLatest},        // while the unit that this one replaces still serves
 		{true, handover.await},                     // stops that unit, so it follows all that can fail or be slow
 		{true, w.gate.awaitRun},                    // likewise stops the runs that a restored backup lacks
@@ -127,6 +128,7 @@ func (w *worker) adopt() (outcome, kind.Instance) {
 		w.sleeper.fallAsleep(r.IdleFor)
 	}
 	w.devices.resume()
+	w.tokens.resume()
 	w.preparation.prepared.CompareAndSwap(nil, &unit)
 	a := w.newAttempt(unit)
 	a.id, a.adopted, a.before = r.ID, true, nil

@@ -28,6 +28,7 @@ type link struct {
 	restored      atomic.Uint64           // the last agentapi.Acknowledgment.Restored
 	announced     *latch                  // this process has written its Lease
 	drainReported *latch                  // the Lease says that the agent gives its units away
+	tokenTerms    agentapi.Acknowledgment // see noteTokenTerms, which alone uses it
 
 	// Any goroutine passes these to the heartbeats.
 	exclusive    atomic.Int64          // how many Exclusive units are running

@@ -38,6 +38,10 @@ type Task[U kind.Instance] struct {
 	// Client acts as the agent, which may read the Secrets that the unit declares.
 	Client client.Client
 
+	// TokenDir has a file with the current [Task.Token] for each audience, under that name. It is empty without Needs.Tokens.
+	// Commands and containers find the directory at $KEELSON_TOKEN_DIR.
+	TokenDir string
+
 	attempt *attempt
 }
 
@@ -45,7 +49,7 @@ func newTask[U kind.Instance](a *attempt, unit kind.Instance) *Task[U] {
 	b := a.binding
 	return &Task[U]{
 		Unit: b.kind.Copy(a.ports.withAddresses(unit)).(U), Log: a.output, Dir: b.dir.join(workDir), Client: b.link.client(),
-		attempt: a, DataDir: a.data.path(), NewData: a.newData,
+		attempt: a, DataDir: a.data.path(), NewData: a.newData, TokenDir: a.tokens.path(),
 	}
 }
 

@@ -155,6 +155,10 @@ type Needs struct {
 	// period follow. It needs a TCP port, is at most an hour, and may change at any time. 0 means the grace period, and a negative value
 	// no delay.
 	DrainPeriod time.Duration
+
+	// Tokens names the audiences to which the unit proves its identity, as up to eight DNS names. It has a token for each before it is
+	// prepared or started: see [Task.Token]. The API rejects a change of them while the unit is bound.
+	Tokens []string
 }
 
 // Retry specifies when a unit that has failed is placed again. It prefers an agent on which the unit has not failed. The zero value

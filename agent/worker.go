@@ -56,6 +56,7 @@ func (s *supervisor) newWorker(ctx context.Context, unit kind.Instance) *worker 
 	w.gate, w.tenancy = newRestoreGate(w.admission, status), newTenancy(b, unit, w.data)
 	w.output = a.logs.Open(b.dir.path, s.maxLogBytes, b.log)
 	w.logs = &logSaver{binding: b, output: w.output, limit: s.savedLogBytes}
+	w.tokens = newUnitTokens(b, w.output)
 	w.inputs = a.inputs.NewReader(inputs.Unit{
 		Kind: s.kind, Key: b.key, Dir: b.dir, Stays: b.policy.OnLost == Stay, OfflineSecrets: s.offlineSecrets, Log: b.log,
 	})
@@ -122,6 +123,7 @@ func (w *worker) work() {
 	defer w.output.Close()
 	defer w.logs.close()
 	defer w.inputs.Close()
+	defer w.tokens.close()
 	defer func() {
 		if w.superseded() { // it may have ended while the agent was not running
 			w.saved.forget()

@@ -178,6 +178,9 @@ func (r *run) containerConfig(ctx context.Context) (*runtimeapi.ContainerConfig,
 	if err := r.addSecrets(ctx, config, env); err != nil {
 		return nil, err
 	}
+	if err := r.addTokens(config, env); err != nil {
+		return nil, err
+	}
 	for _, name := range slices.Sorted(maps.Keys(env)) {
 		config.Envs = append(config.Envs, &runtimeapi.KeyValue{Key: name, Value: []byte(env[name])})
 	}

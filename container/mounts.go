@@ -28,9 +28,7 @@ func (r *run) addMounts(config *runtimeapi.ContainerConfig) error {
 		if _, err := r.unitDir(relative); err != nil {
 			return err
 		}
-		// A process needs no mount namespace for the path on the machine, but another user cannot reach that.
-		uid := config.Linux.SecurityContext.RunAsUser
-		if r.can.Images || uid != nil && uid.Value != int64(os.Geteuid()) {
+		if !r.usesMachinePaths(config) {
 			at = unitPath
 		}
 		mounts, config.WorkingDir = append(mounts, Mount{Path: at}), path.Join(at, relative)
@@ -49,6 +47,13 @@ func (r *run) addMounts(config *runtimeapi.ContainerConfig) error {
 		config.Mounts = append(config.Mounts, &runtimeapi.Mount{HostPath: source, ContainerPath: m.Path, Readonly: m.ReadOnly})
 	}
 	return r.addDataMounts(config, at)
+}
+
+// usesMachinePaths reports whether the container finds the unit's directories at their paths on the machine. A process then needs no mount
+// namespace, but another user cannot reach them.
+func (r *run) usesMachinePaths(config *runtimeapi.ContainerConfig) bool {
+	uid := config.Linux.SecurityContext.RunAsUser
+	return !r.can.Images && (uid == nil || uid.Value == int64(os.Geteuid()))
 }
 
 // unitDir creates a directory in Task.Dir, and returns its path. An earlier container may have left a symbolic link on the way, which the

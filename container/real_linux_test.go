@@ -147,7 +147,7 @@ func newRealSite(t *testing.T, endpoint string) *site {
 	m.options.Token, err = plane.AgentToken(ctx, machines.Kind(), time.Hour)
 	require.NoError(t, err)
 	t.Cleanup(m.cleanUp)
-	s := &site{machine: m, t: t, client: plane.Client}
+	s := &site{machine: m, t: t, client: plane.Client, plane: plane}
 	if endpoint != "" {
 		s.image = "example.com/busybox:1"
 	}
@@ -235,6 +235,7 @@ var realSuite = []struct {
 	test func(*testing.T, *site)
 }{
 	{"Files", testFiles},
+	{"Tokens", testTokens},
 	{"Data", testData},
 	{"DataOfAnotherUser", testDataOfAnotherUser},
 	{"Terminal", testTerminal},

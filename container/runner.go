@@ -55,7 +55,7 @@ func Runner[U kind.Instance](host *Host, units kind.Type[U], describe func(U) Sp
 	unitOf := func(t *agent.Task[U]) *unit {
 		return &unit{
 			Spec: describe(t.Unit), namespace: t.Unit.GetNamespace(), name: t.Unit.GetName(), policy: statusOf(t.Unit).Policy,
-			dataDir: t.DataDir, newData: t.NewData, status: *statusOf(t.Unit),
+			dataDir: t.DataDir, newData: t.NewData, tokenDir: t.TokenDir, status: *statusOf(t.Unit),
 			workDir: t.Dir, log: t.Log, mask: t.Mask, secret: t.Secret, restart: t.Restart,
 			follow: func(ctx context.Context, changed func()) {
 				for range t.Changes(ctx) {
@@ -90,6 +90,7 @@ type unit struct {
 	namespace, name string
 	policy          agent.Policy
 	status          agent.UnitStatus
+	tokenDir        string
 
 	dataDir string
 	newData bool

@@ -74,6 +74,7 @@ type site struct {
 	machine
 	t       *testing.T
 	client  func() client.Client
+	plane   *controlplane.ControlPlane // nil with the fake
 	image   string
 	virtual bool // the runtime is the fake
 }

@@ -178,6 +178,7 @@ type Agents struct {
 
 	// ServeWithoutQuorum is how long a member that has lost its quorum keeps connecting gateways with running units. It authorizes them by
 	// its last state, and uses only agents that cannot reach a quorum either. 0 means no limit, and a negative value turns that off.
+	// It also limits Self.AuthenticateUnit.
 	ServeWithoutQuorum time.Duration
 }
 

@@ -58,7 +58,8 @@ func (c *ControlPlane) CAStatus(ctx context.Context) (CAStatus, error) {
 
 // Revoke invalidates every certificate that a user has now, on all members, and ends the watches and streams that were opened
 // with one. Certificates that the cluster issues to the user afterwards work; those signed elsewhere with its CA do not.
-// Tokens are not affected. An unknown name is no error, since the cluster does not record every certificate.
+// Tokens are not affected, except those of an agent's units.
+// An unknown name is no error, since the cluster does not record every certificate.
 //
 // The user is "keelson-admin" for Kubeconfig, the name given to KubeconfigFor, "system:node:NAME" for a joined node, or
 // "system:agent:RESOURCE:NAME" for an agent, such as system:agent:machines.example.com:a. A revoked node or agent gets its
@@ -67,4 +68,10 @@ func (c *ControlPlane) CAStatus(ctx context.Context) (CAStatus, error) {
 // Over HTTPS, a cluster administrator can POST {"user": NAME} to /keelson/v1/revoke.
 func (c *ControlPlane) Revoke(ctx context.Context, user string) error {
 	return coreOf(c).Revoke(ctx, user)
+}
+
+// RotateAccountKey creates a new key for signing the tokens of units, and keeps accepting the newest keep previous keys. Agents replace
+// their units' tokens after their next heartbeat, so with a keep of 0, running units are rejected until then.
+func (c *ControlPlane) RotateAccountKey(ctx context.Context, keep int) error {
+	return coreOf(c).RotateAccountKey(ctx, keep)
 }

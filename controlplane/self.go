@@ -5,6 +5,7 @@ import (
 
 	"github.com/keelson-dev/keelson/apiserver/authn"
 	"github.com/keelson-dev/keelson/apiserver/client"
+	"github.com/keelson-dev/keelson/apiserver/kind"
 	"github.com/keelson-dev/keelson/internal/cluster"
 )
 
@@ -26,4 +27,15 @@ func (s *Self) ClientFor(user authn.User) client.Client { return (*cluster.Self)
 // by Config.Tokens or by Config.Authenticators, which therefore must not call it. The control plane needs Listen or Listener.
 func (s *Self) Authenticate(r *http.Request) (user authn.User, ok bool, err error) {
 	return (*cluster.Self)(s).Authenticate(r)
+}
+
+// AuthenticateUnit returns a copy of the unit whose bearer token for an audience is in a request: see agent.Needs.Tokens. The unit has the
+// Go type and the kind that are in Agents.Runs. The error wraps authn.ErrInvalid if the request has no such token, or its binding has
+// ended. After any other error the sender should retry.
+//
+// A token is accepted from this member's caches, which can be a moment behind. Without a quorum, the member goes by its last state for as
+// long as Agents.ServeWithoutQuorum allows, and for an Exclusive unit at most for Agents.Timeout and the grace period. So a token does
+// not replace agent.UnitStatus.Fence.
+func (s *Self) AuthenticateUnit(r *http.Request, audience string) (kind.Instance, error) {
+	return (*cluster.Self)(s).AuthenticateUnit(r, audience)
 }

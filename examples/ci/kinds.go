@@ -46,6 +46,8 @@ type WorkSpec struct {
 	Memory  resource.Quantity `json:"memory,omitzero"`
 	Timeout metav1.Duration   `json:"timeout,omitzero"`
 	Retries int32             `json:"retries,omitempty"`
+
+	Artifacts bool `json:"artifacts,omitempty"` // get a token for the team's files; see artifacts.yaml
 }
 
 var (
@@ -83,6 +85,9 @@ func jobNeeds(w *Work) agent.Needs {
 	}
 	if w.Spec.Once {
 		needs.Policy = agent.Policy{OnLost: agent.Exclusive, MaxStarts: 1}
+	}
+	if w.Spec.Artifacts {
+		needs.Tokens = []string{"artifacts"}
 	}
 	return needs
 }

@@ -2,8 +2,13 @@
 package main
 
 import (
+	"context"
+	"errors"
+	"path/filepath"
+
 	"github.com/keelson-dev/keelson/cli"
 	"github.com/keelson-dev/keelson/container"
+	"github.com/keelson-dev/keelson/controlplane"
 	"github.com/keelson-dev/keelson/runtime/process"
 )
 
@@ -12,7 +17,14 @@ func main() {
 	r, host := runners.New(), &container.Host{}
 	server, runner := serverConfig(), runnerConfig(r, host)
 	server.DataDir, runner.DataDir = "ci-server", "ci-runner"
-	commands := cli.New(cli.App{Name: "ci", Config: &server, Started: inviteServers, Agent: &runner, Kubeconfig: "kubeconfig", JSONLogs: true})
+	server.Self = &controlplane.Self{}
+	var artifactsAt string
+	started := func(ctx context.Context, cp *controlplane.ControlPlane) error {
+		files := artifacts{server.Self, filepath.Join(server.DataDir, "artifacts")}
+		return errors.Join(files.listen(ctx, artifactsAt), inviteServers(ctx, cp))
+	}
+	commands := cli.New(cli.App{Name: "ci", Config: &server, Started: started, Agent: &runner, Kubeconfig: "kubeconfig", JSONLogs: true})
+	commands.Server.Flags().StringVar(&artifactsAt, "artifacts", "", "serve the artifacts of jobs at this host:port, over plain HTTP")
 	commands.Agent.Use, commands.Agent.Aliases = "runner", []string{"agent"}
 	commands.Agent.Flags().Int64Var(&r.Status.CPUs, "cpus", 2, "CPUs to offer")
 	commands.Agent.Flags().Int64Var(&r.Status.GPUs, "gpus", 0, "GPUs to offer")

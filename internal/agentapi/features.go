@@ -20,6 +20,7 @@ const (
 	ProofFeature   = "proof" // it sets ExtendedStatus.Proven
 
 	PrivatePortsFeature = "private-ports"
+	TokensFeature       = "tokens"
 
 	// MetricsFeature means that it serves MetricsSubresource.
 	MetricsFeature = "metrics"
@@ -40,6 +41,7 @@ func Features() []string {
 		TimeoutFeature, DevicesFeature, DataFeature, PortsFeature, SleepFeature, PeersFeature, StayFeature, TunnelsFeature,
 		PrivatePortsFeature, ProofFeature, MetricsFeature,
 		DrainFeature,
+		TokensFeature,
 		DataTransferFeature,
 	}
 }

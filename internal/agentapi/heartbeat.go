@@ -35,6 +35,9 @@ type Acknowledgment struct {
 	RemoveData bool   `json:"removeData,omitempty"`
 	Restored   uint64 `json:"restored,omitempty"`
 
+	// TokenKey changes with the key that signs the tokens of units. It is empty until there is one.
+	TokenKey string `json:"tokenKey,omitempty"`
+
 	// These spare the agent from polling. They are empty if the member does not know them.
 	CAs     string `json:"cas,omitempty"`     // see trust.Digest
 	Servers string `json:"servers,omitempty"` // the resourceVersion of the Endpoints of the kubernetes Service, or 0 without them

@@ -156,3 +156,13 @@ func (c *Core) Revoke(ctx context.Context, user string) error {
 	}
 	return nil
 }
+
+func (c *Core) RotateAccountKey(ctx context.Context, keep int) error {
+	if err := c.Ready(ctx); err != nil {
+		return err
+	}
+	if err := c.AccountKeys.Rotate(ctx, keep); err != nil {
+		return fmt.Errorf("keelson: RotateAccountKey: %w", err)
+	}
+	return nil
+}

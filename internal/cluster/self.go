@@ -11,6 +11,7 @@ import (
 
 	"github.com/keelson-dev/keelson/apiserver/authn"
 	"github.com/keelson-dev/keelson/apiserver/client"
+	"github.com/keelson-dev/keelson/apiserver/kind"
 )
 
 // Self implements controlplane.Self.
@@ -70,4 +71,20 @@ func (s *Self) Authenticate(r *http.Request) (authn.User, bool, error) {
 		return authn.User{}, false, err
 	}
 	return c.authenticator().Authenticate(r)
+}
+
+// AuthenticateUnit returns the unit whose token a request has.
+func (s *Self) AuthenticateUnit(r *http.Request, audience string) (kind.Instance, error) {
+	token, ok := authn.BearerToken(r)
+	if !ok {
+		return nil, fmt.Errorf("%w: the request has no bearer token", authn.ErrInvalid)
+	}
+	c, err := s.await(r.Context())
+	if err == nil {
+		err = c.Ready(r.Context())
+	}
+	if err != nil {
+		return nil, err
+	}
+	return c.agents.VerifyToken(r.Context(), token, audience)
 }

@@ -68,6 +68,7 @@ func (c *Core) NewServer(cfg apiserver.Config) (err error) {
 		c.agents.SetQuorum(private.Of(c.Server).Quorum)
 		private.Of(c.Server).CachedDials = true
 		c.agents.AllowClaims(c.Server.Client)
+		c.agents.AllowTokens(c.AccountKeys, c.Credentials)
 	}
 	if c.Store.Name() != "" {
 		return c.serveMembers()

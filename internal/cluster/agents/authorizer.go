@@ -78,7 +78,8 @@ func (u *unitKind) authorize(ctx context.Context, r *request, agent string) (aut
 			}
 		}
 		return decide(selected, "an agent may list and watch only with the field selector %s=%s", u.Field, agent), nil
-	case r.is(u.Units, "", "get"), r.is(u.Units, "status", "get", "update", "patch"), r.is(u.Units, agentapi.SavedLogSubresource, "create"):
+	case r.is(u.Units, "", "get"), r.is(u.Units, "status", "get", "update", "patch"), r.is(u.Units, agentapi.SavedLogSubresource, "create"),
+		r.is(u.Units, agentapi.TokensSubresource, "create"):
 		bound, err := u.isBound(ctx, r.Namespace, r.Name, agent)
 		return decide(bound, "an agent may access only %s whose %s is %s", u.Units.Plural, u.Field, agent), err
 	}

@@ -31,6 +31,11 @@ func (d *declared) bind(ctx context.Context, c client.Client, unit kind.Instance
 	if err := d.checkBinding(&event, state); err != nil {
 		return err
 	}
+	if len(needs.Tokens) > 0 { // this creates the first key, so that every backup that has the binding can verify its tokens
+		if _, err := d.pools.tokens.Keys.Read(ctx); err != nil {
+			return err
+		}
+	}
 	if event.Data, err = d.data.Bind(ctx, unit, &event, lease); err != nil {
 		return err
 	}

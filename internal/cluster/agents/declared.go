@@ -103,6 +103,7 @@ func (p *pool) declare(units agent.Units[kind.Instance], kinds []*kind.Kind) err
 		"exec":                       d.execHandler(),
 		duplex.DialSubresource:       {Post: d.acceptDial, Upgrade: d.acceptDial},
 		agentapi.SavedLogSubresource: {Post: d.saveLog},
+		agentapi.TokensSubresource:   {Post: d.serveTokens},
 	})
 }
 

@@ -118,12 +118,19 @@ func ignoredTerm(s *agent.UnitStatus, needs *agent.Needs, state agentapi.State) 
 }
 
 // outdatedStart returns why the agent that reports a start would ignore the unit's needs, or "". One that was rolled back starts its
-// units before the unit controller can take them away. It has no features, and is known by the lack of a process.
-func outdatedStart(s *agent.UnitStatus, needs *agent.Needs) string {
-	if unitstate.Extended(s).Process != "" {
+// units before the unit controller can take them away. Release 81e41234 has no features, and is known by the lack of a process.
+func (d *declared) outdatedStart(ctx context.Context, s *agent.UnitStatus, needs *agent.Needs) string {
+	if unitstate.Extended(s).Process == "" {
+		return ignoredTerm(s, needs, agentapi.State{})
+	}
+	if matching.Lacks(nil, needs, nil) == "" {
 		return ""
 	}
-	return ignoredTerm(s, needs, agentapi.State{})
+	lease, err := d.pools.Leases().Get(ctx, agentapi.LeaseNamespace, d.view.LeaseName(s.Agent), client.Cached())
+	if err != nil || !fleet.Live(lease) { // the unit controller decides
+		return ""
+	}
+	return outdatedAgent(s.Agent, agentapi.StateOf(lease), needs, nil)
 }
 
 // checkBinding fails if a member, or an agent with a state, would ignore a part of a new binding.

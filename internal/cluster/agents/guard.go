@@ -150,7 +150,7 @@ func (d *declared) guardRun(ctx context.Context, id agentapi.ID, unit kind.Insta
 	if needs, _ := d.needs(unit); !adopts && mustLeave(&needs, id.Name) {
 		return "the unit is canceled, suspended or needs another agent", nil
 	} else if !adopts {
-		if denial := outdatedStart(now, &needs); denial != "" {
+		if denial := d.outdatedStart(ctx, now, &needs); denial != "" {
 			return denial, nil
 		}
 		if denial, err := d.data.GuardStart(ctx, unit, &needs); denial != "" || err != nil {
@@ -215,6 +215,8 @@ func (d *declared) checkNeeds(ctx context.Context, r *admission.Request, unit, o
 			err = errors.New("whether it keeps data cannot change: replace it")
 		case unitstate.Holds(s) && !unitstate.SamePorts(needs.Ports, before.Ports):
 			err = fmt.Errorf("its ports cannot change while it is bound to %s: suspend or replace it first", s.Agent)
+		case unitstate.Holds(s) && !unitstate.SameAudiences(needs.Tokens, before.Tokens):
+			err = fmt.Errorf("the audiences of its tokens cannot change while it is bound to %s: suspend or replace it first", s.Agent)
 		case unitstate.OnLastStart(s) && mustLeave(&needs, s.Agent) && !needs.Canceled && !mustLeave(&before, s.Agent):
 			err = fmt.Errorf("it has no start left, so it would fail if it left %s: let it finish, or cancel or delete it", s.Agent)
 		case !d.Units.SameSpec(unit, old):
@@ -270,7 +272,7 @@ func (d *declared) validate(n *agent.Needs) error {
 	}
 	return cmp.Or(
 		validateResources("requests", n.Resources), validateTimeouts(n), validateRetry(n.Retry, n.Policy), validateData(n.Data),
-		validateGroup(n), unitstate.ValidatePorts(n.Ports),
+		validateGroup(n), unitstate.ValidatePorts(n.Ports), agentapi.ValidateAudiences(n.Tokens),
 	)
 }
 

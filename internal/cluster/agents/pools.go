@@ -27,6 +27,7 @@ import (
 	"github.com/keelson-dev/keelson/internal/cluster/agents/lastingdata"
 	"github.com/keelson-dev/keelson/internal/cluster/agents/liveness"
 	"github.com/keelson-dev/keelson/internal/cluster/agents/restores"
+	"github.com/keelson-dev/keelson/internal/cluster/agents/unittoken"
 	"github.com/keelson-dev/keelson/internal/conn/dialog"
 	"github.com/keelson-dev/keelson/internal/conn/tunnel"
 	"github.com/keelson-dev/keelson/scheduler"
@@ -72,6 +73,7 @@ type Pools struct {
 
 	clientFor   func(authn.User) client.Client
 	credentials Credentials
+	tokens      *unittoken.Authority
 	versions    atomic.Pointer[versions]
 }
 

@@ -133,7 +133,7 @@ func (r *responder) acknowledge(ctx context.Context, beat *agentapi.Heartbeat) (
 		Session: r.session, TimeoutSeconds: int64(lease.TTL / time.Second), CAs: v.cas, Servers: v.servers, Reasons: true, Pulses: pulsed,
 		BackoffSeconds: min(r.dialogs.Load()/retriesPerSecond, int64(r.Timeout/time.Second/2)),
 		RenewLease:     r.session != beat.Session || !unchanged || !r.sessions.IsMonitored(ctx),
-		RemoveData:     r.records.HasRemovals(r.id.Name), Restored: r.pools.RestoredCluster(),
+		RemoveData:     r.records.HasRemovals(r.id.Name), Restored: r.pools.RestoredCluster(), TokenKey: v.tokenKey,
 	}, nil
 }
 
@@ -172,6 +172,7 @@ func (r *responder) leaseIsUnchanged(ctx context.Context, beat *agentapi.Heartbe
 // versions are those in every agentapi.Acknowledgment.
 type versions struct {
 	cas, servers string
+	tokenKey     string
 	read         time.Time
 }
 
@@ -179,7 +180,7 @@ func (p *Pools) currentVersions(ctx context.Context) *versions {
 	if v := p.versions.Load(); v != nil && time.Since(v.read) < versionsTTL {
 		return v
 	}
-	v := &versions{cas: p.credentials.TrustDigest(), read: time.Now()}
+	v := &versions{cas: p.credentials.TrustDigest(), tokenKey: p.tokens.KeyVersion(ctx), read: time.Now()}
 	switch e, err := client.For(p.Client, kind.Endpoints).Get(ctx, metav1.NamespaceDefault, "kubernetes", client.Cached()); {
 	case err == nil:
 		v.servers = e.ResourceVersion

@@ -12,7 +12,7 @@ import (
 // accountKeysKey is the store key of the service account signing keys.
 var accountKeysKey = []byte("/keelson/authority/accounts.key")
 
-// AccountKeys are the keys that sign service account tokens. All control planes of a store share them.
+// AccountKeys are the keys that sign the tokens of service accounts and units. All control planes of a store share them.
 type AccountKeys struct {
 	store *store.Store
 
@@ -26,12 +26,8 @@ func NewAccountKeys(s *store.Store) *AccountKeys { return &AccountKeys{store: s}
 
 // Read returns the keys, newest first. It needs quorum only to create the first key.
 func (a *AccountKeys) Read(ctx context.Context) ([]serviceaccount.Key, error) {
-	res, err := a.store.Range(ctx, store.RangeRequest{Key: accountKeysKey, Serializable: true})
-	if err != nil {
-		return nil, err
-	}
-	if len(res.KVs) > 0 {
-		return a.parse(res.KVs[0])
+	if keys, err := a.Known(ctx); err != nil || len(keys) > 0 {
+		return keys, err
 	}
 	return a.change(ctx, func(keys []serviceaccount.Key) ([]serviceaccount.Key, error) {
 		if len(keys) > 0 {
@@ -40,6 +36,15 @@ func (a *AccountKeys) Read(ctx context.Context) ([]serviceaccount.Key, error) {
 		key, err := serviceaccount.GenerateKey()
 		return []serviceaccount.Key{key}, err
 	})
+}
+
+// Known returns the keys that this member has, which may be none.
+func (a *AccountKeys) Known(ctx context.Context) ([]serviceaccount.Key, error) {
+	res, err := a.store.Range(ctx, store.RangeRequest{Key: accountKeysKey, Serializable: true})
+	if err != nil || len(res.KVs) == 0 {
+		return nil, err
+	}
+	return a.parse(res.KVs[0])
 }
 
 func (a *AccountKeys) parse(kv store.KV) ([]serviceaccount.Key, error) {

@@ -48,6 +48,8 @@ var features = [...]Feature{
 	{"its whole gang", membership.UnitTermsLevel, "", "", func(n *agent.Needs) bool { return n.WholeGang }},
 	{"a period for draining", membership.ServingLevel, agentapi.DrainFeature, "drains no connections",
 		func(n *agent.Needs) bool { return n.DrainPeriod != 0 }},
+	{"tokens", membership.ServingLevel, agentapi.TokensFeature, "gives a unit no tokens",
+		func(n *agent.Needs) bool { return len(n.Tokens) > 0 }},
 }
 
 // setFields has the fields of agent.SetSpec that an earlier release ignores. A dot leads into a nested struct.

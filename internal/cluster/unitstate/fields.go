@@ -74,6 +74,7 @@ var rules = map[string]rule{
 	"Data":        {by: ControlPlane},
 	"Asleep":      {by: ControlPlane},
 	"Sleeps":      {by: ControlPlane},
+	"Tokens":      {by: ControlPlane, untilUnbound: true, untilEnded: true, kept: true},
 	"DrainPeriod": {by: ControlPlane, untilUnbound: true, untilEnded: true, kept: true},
 	"Cause":       {by: ControlPlane, kept: true},
 

@@ -1,11 +1,13 @@
 package unitstate
 
 import (
+	"slices"
 	"time"
 
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
 	"github.com/keelson-dev/keelson/agent"
+	"github.com/keelson-dev/keelson/internal/agentapi"
 )
 
 // applyNeeds makes the status of a bound unit follow its needs.
@@ -27,6 +29,18 @@ func applyNeeds(was, now *agent.UnitStatus, w Write) {
 func copyNeeds(s *agent.UnitStatus, needs *agent.Needs) {
 	setDurations(s, needs)
 	setPorts(s, needs.Ports)
+	setTokens(s, needs.Tokens)
+}
+
+func setTokens(s *agent.UnitStatus, audiences []string) {
+	if !SameAudiences(Extended(s).Tokens, audiences) && agentapi.ValidateAudiences(audiences) == nil {
+		changeExtended(s, func(e *agent.ExtendedStatus) { e.Tokens = slices.Sorted(slices.Values(audiences)) })
+	}
+}
+
+// SameAudiences reports whether two valid values of Needs.Tokens differ at most in their order.
+func SameAudiences(a, b []string) bool {
+	return len(a) == len(b) && !slices.ContainsFunc(a, func(audience string) bool { return !slices.Contains(b, audience) })
 }
 
 func setDurations(s *agent.UnitStatus, needs *agent.Needs) {

@@ -76,6 +76,7 @@ func (c *Observe) apply(s *agent.UnitStatus, now time.Time) {
 	}
 	if Holds(s) { // in case a write has bypassed Complete
 		setDurations(s, &c.Needs)
+		setTokens(s, c.Needs.Tokens)
 	}
 	if c.Group != Extended(s).Group {
 		changeExtended(s, func(e *agent.ExtendedStatus) { e.Group = c.Group })

@@ -57,6 +57,7 @@ func TestRandomLivesFollowTheTables(t *testing.T) {
 	r, used, seen := rand.New(rand.NewPCG(1, 2)), map[int]bool{}, State(0)
 	for range 2000 {
 		needs := oneOf(r, agent.Needs{SleepAfter: time.Minute}, agent.Needs{WholeGang: true}, agent.Needs{WaitTimeout: 20 * time.Second})
+		needs.Tokens = []string{"files"}
 		needs.Retry.Limit, needs.Policy.MaxStarts = r.Int32N(3), r.Int32N(4)
 		for was, w := (agent.UnitStatus{Phase: agent.Waiting}), writeWith(needs); !was.Ended(); w.Time = w.Time.Add(time.Second) {
 			shared := Extended(&was)

@@ -13,7 +13,7 @@
 //
 // TestAgents takes the same flags. It runs three members without pods, three agents and two kinds of unit with every policy
 // (units_test.go), through faults that include freezes, name takeovers and restores (fleetfaults_test.go). It checks every start
-// and stored version of a unit (unithistory_test.go), and at the end the phases and the queue (fleetchecks_test.go).
+// and stored version of a unit (unithistory_test.go), and at the end the phases, the queue (fleetchecks_test.go) and the tokens.
 //
 // TestSets rolls out a set of units through the same faults, and checks its surge, its availability and its busy units at every revision
 // (setbounds_test.go).

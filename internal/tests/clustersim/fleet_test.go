@@ -24,7 +24,7 @@ import (
 func TestAgents(t *testing.T) {
 	totals, done := runSeeds(t, cmp.Or(*seeds, testenv.Size[uint64](t, 1, 3)), func(s *simulation) {
 		f := newFleet(s)
-		f.run(f.pinUnits, f.injectFaults, f.checkSettles, f.checkQueueMoves, f.checkEmpties, f.history.checkBindings)
+		f.run(f.pinUnits, f.injectFaults, f.checkSettles, f.checkTokens, f.checkQueueMoves, f.checkEmpties, f.history.checkBindings)
 	})
 	if done < effectSeeds {
 		return
@@ -83,6 +83,7 @@ var machineEffects = []string{cloneFound, successorBound, exitedAtOnce, fullDisk
 
 var fleetEffects = []string{
 	exclusiveMoved, frozenOverlap, allowedOverlap, offlineStart, responseLost, nameTaken, heldByQuota, gangStarted, dataKept,
+	tokenAccepted, tokenRejected,
 	stoppedFor + "Preempted", stoppedFor + "SessionExpired", stoppedFor + "Canceled", stoppedFor + "Suspended", stoppedFor + "Deleted",
 	stoppedFor + "Evicted", stoppedFor + "SpecChanged", stoppedFor + "AgentStopped", stoppedFor + "AgentLeft",
 }

@@ -35,6 +35,7 @@ type server struct {
 type serverProcess struct {
 	*process
 	plane *controlplane.ControlPlane
+	self  controlplane.Self
 }
 
 // start starts the member unless it runs. It does not wait for it.
@@ -46,7 +47,7 @@ func (s *server) start() {
 	proc := &serverProcess{process: f.newProcess(s.name, s.host)}
 	needs := func(u *unit) agent.Needs { return u.Spec.Needs }
 	cfg := controlplane.Config{
-		DataDir: s.dir, Listener: proc.sockets.listen(apiPort), Hosts: []string{s.host}, Logger: f.logger(s.name),
+		DataDir: s.dir, Listener: proc.sockets.listen(apiPort), Hosts: []string{s.host}, Logger: f.logger(s.name), Self: &proc.self,
 		Kinds: []*kind.Kind{workers.Kind(), jobs.Kind(), daemons.Kind(), unitSets.Kind()}, CertificateLifetime: f.lifetime,
 		Agents: []controlplane.Agents{{
 			Kind: workers.Kind(), Timeout: f.timeout, ReserveAfter: f.reserveAfter, Dial: proc.sockets.dial,

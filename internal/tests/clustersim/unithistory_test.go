@@ -40,6 +40,8 @@ type unitRun struct {
 	began     time.Time
 	foundData bool // of an earlier run, in its directory
 
+	token func(audience string) (string, error) // nil unless it needs one
+
 	warned atomic.Bool // BeforeStop was called, which may be why it returns
 
 	// Guarded by the history's mutex.

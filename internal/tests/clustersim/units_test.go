@@ -84,6 +84,7 @@ func (f *fleet) runUnit(ctx context.Context, p *agentProcess, t *agent.Task[*uni
 	if r.foundData, err = leaveData(t.Dir); err != nil && ctx.Err() == nil {
 		f.failf("%s cannot use its directory: %v", describe(t.Unit), err)
 	}
+	f.takeToken(r, t)
 	f.history.begin(r)
 	defer func() { f.history.end(r, err) }()
 	f.groups.begin(r)
@@ -117,7 +118,7 @@ func (f *fleet) runUnit(ctx context.Context, p *agentProcess, t *agent.Task[*uni
 func (f *fleet) pinUnits() {
 	for _, name := range agentNames {
 		policy := agent.Policy{OnLost: agent.Exclusive, GraceSeconds: 5}
-		spec := unitSpec{Lingers: true, Needs: agent.Needs{Agent: name, Policy: policy}}
+		spec := unitSpec{Lingers: true, Needs: agent.Needs{Agent: name, Policy: policy, Tokens: []string{audience}}}
 		_, err := client.For(f.client(), daemons).Create(f.ctx, newUnit("default", "daemon-"+name, spec))
 		f.must("create a unit", err)
 	}
@@ -134,11 +135,14 @@ type unitUser struct {
 func (f *fleet) changeUnits(ctx context.Context) {
 	user := &unitUser{fleet: f, rand: rand.New(rand.NewPCG(f.seed, 2))}
 	user.backlog = pick(user.rand, 5, 8, 12)
-	for ctx.Err() == nil {
+	for turn := 1; ctx.Err() == nil; turn++ {
 		if proc := f.servers[user.rand.IntN(len(f.servers))].running.Load(); proc != nil {
 			one, cancel := context.WithTimeout(ctx, time.Second)
 			if user.act(one, proc.plane.Client()) == nil {
 				f.count(writeAcknowledged, 1)
+			}
+			if turn%20 == 0 {
+				f.notef("rotate the signing key: %v", proc.plane.RotateAccountKey(one, turn/20%3))
 			}
 			cancel()
 		}
@@ -170,6 +174,9 @@ func (w *unitUser) create(ctx context.Context, c client.Client) error {
 			OnLost: pick(r, agent.Move, agent.Stay, agent.Exclusive, agent.Exclusive), Restart: pick(r, "", "", agent.OnFailure, agent.Always),
 			MaxStarts: pick[int32](r, 0, 0, 0, 1, 3), GraceSeconds: pick[int32](r, 0, 1, 3),
 		},
+	}
+	if w.created%2 == 0 {
+		spec.Needs.Tokens = []string{audience}
 	}
 	if r.IntN(8) == 0 {
 		spec.Needs.Gang, spec.Needs.GangSize = fmt.Sprint("gang-", w.created), 2

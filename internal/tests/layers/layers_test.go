@@ -131,6 +131,10 @@ var rules = []rule{
 		"agent", "apiserver/admission", "apiserver/authn", "apiserver/client", "apiserver/kind", "controller", "internal/agentapi",
 		"internal/cluster/agents/fleet", "internal/cluster/agents/lastingdata", "internal/cluster/unitset", "internal/conn/membody",
 	}, "a claim is a write by its user"},
+	{"internal/cluster/agents/unittoken", []string{
+		"apiserver/authn/...", "apiserver/client", "apiserver/kind", "internal/agentapi", "internal/cluster/agents/fleet",
+		"internal/cluster/unitstate",
+	}, "a token depends only on a binding, its agent and the keys"},
 	{"internal/cluster/agents/enrollment", []string{
 		"agent", "apiserver/authn", "apiserver/client", "apiserver/kind", "controller/certificate", "internal/agentapi",
 		"internal/cluster/agents/fleet",
@@ -159,7 +163,7 @@ var rules = []rule{
 	{"agent/internal/unitlog", []string{"internal/logstream", "internal/agentapi", "internal/mask"}, "a log knows only its directory"},
 	{"agent/internal/inputs", []string{"apiserver/kind", "apiserver/client", "controller", "internal/agentapi", "internal/rungroup"},
 		"what a unit reads does not depend on how it is run"},
-	{"agent", []string{"internal/logstream", "internal/conn/streammemory", "internal/conn/tunnel", "agent/internal/...", "internal/proctree", "internal/conn/dialog", "controller", "internal/conn/duplex", "apiserver/kind", "apiserver/client", "internal/agentapi", "internal/certrotation", "internal/trust", "internal/hostnet", "internal/node/nodebootstrap", "internal/rungroup"}, "an agent knows the control plane only through HTTPS"},
+	{"agent", []string{"internal/logstream", "internal/mask", "internal/conn/streammemory", "internal/conn/tunnel", "agent/internal/...", "internal/proctree", "internal/conn/dialog", "controller", "internal/conn/duplex", "apiserver/kind", "apiserver/client", "internal/agentapi", "internal/certrotation", "internal/trust", "internal/hostnet", "internal/node/nodebootstrap", "internal/rungroup"}, "an agent knows the control plane only through HTTPS"},
 	{"container", []string{
 		"container/internal/...", "agent", "apiserver/kind", "apiserver/client", "runtime/...", "kubelet/probe", "kubelet/logs",
 		"internal/confinement", "internal/mask",
@@ -307,7 +311,7 @@ var leaves = map[string][]string{
 	"github.com/coreos/go-iptables":          {"proxy/iptables", "kubelet/podnetwork"},
 	"github.com/moby/ipvs":                   {"proxy/ipvs"},
 	"github.com/vishvananda/netlink":         {"proxy/ipvs", "proxy/nftables", "proxy/conntrack", "kubelet/podnetwork"},
-	"github.com/go-jose/go-jose":             {"apiserver/authn"},
+	"github.com/go-jose/go-jose":             {"apiserver/authn", "internal/cluster/agents/unittoken"},
 	"github.com/google/cel-go":               {"apiserver/expr", "apiserver/crd", "apiserver/admission/review", "apiserver/admission/policy", "controller/controllertest/assets/internal/authnconfig"},
 	"k8s.io/kube-openapi":                    {"apiserver/expr", "apiserver/openapi", "apiserver/wire", "apiserver/fieldmanager", "apiserver/crd", "apiserver/admission/policy"},
 }

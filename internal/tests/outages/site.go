@@ -37,6 +37,7 @@ type Member struct {
 	Name, Address string
 	Stop          func()
 	disk          store.MemoryDisk
+	self          controlplane.Self
 }
 
 // NewSite starts three members with the same configuration. They stop with the test.
@@ -54,6 +55,7 @@ func NewSite(t *testing.T, cfg controlplane.Config) *Site {
 func (s *Site) Start(members ...*Member) {
 	for _, m := range members {
 		cfg := s.cfg
+		cfg.Self = &m.self
 		cfg.Listener = s.listen(m.Name, m.Address)
 		cfg.Member = &controlplane.MemberConfig{
 			Name: m.Name, Peers: []store.Peer{{Name: "x", Addr: "x"}, {Name: "y", Addr: "y"}, {Name: "z", Addr: "z"}},

@@ -60,6 +60,7 @@ var mixedCases = []struct {
 	{"devices", "2ca0ad0b", devicesAreNeverIgnored},
 	{"ports", "2ca0ad0b", portsAreNeverIgnored},
 	{"private_ports", unreleased, privatePortsAreNeverPublished},
+	{"tokens", unreleased, tokensAreNeverIgnored},
 	{"sleep", "2ca0ad0b", sleepIsNeverIgnored},
 	{"gateway", "2ca0ad0b", gatewaysReachSets},
 	{"drain_period", unreleased, drainPeriodIsNeverIgnored},

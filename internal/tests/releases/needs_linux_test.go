@@ -60,6 +60,17 @@ func peersAreNeverIgnored(c *mixedCluster) {
 	}
 }
 
+func tokensAreNeverIgnored(c *mixedCluster) {
+	needs := agent.Needs{Tokens: []string{"files"}}
+	if c.waitsForMembers(needs) {
+		return
+	}
+	for _, running := range c.runOnEachAgent(needs, "gives a unit no tokens") { // it starts only once it has them
+		require.Equal(c.t, needs.Tokens, running.Status.Keelson.Tokens)
+		c.requireTaskSurvivesRewrite(running)
+	}
+}
+
 // spreadingIsNeverIgnored also uses the old agent, which needs to know nothing of that.
 func spreadingIsNeverIgnored(c *mixedCluster) {
 	needs := agent.Needs{Gang: "gang", GangSize: 1, Spread: []agent.Spread{{Max: 1}}}
