@@ -145,6 +145,10 @@ type Config struct {
 	// Kinds are the application's own, beside the built-in ones.
 	Kinds []*kind.Kind
 
+	// Manifest is the YAML of objects that are applied at each start, as described at [controlplane.Config]. It may have CRDs and
+	// their custom resources. Empty means none.
+	Manifest string
+
 	// APIs selects the built-in resources. Nil means all; an empty list means only namespaces, RBAC, events and leases, which are
 	// always served. An entry is a resource as kubectl api-resources -o name prints it ("pods", "deployments.apps"), an API
 	// group ("batch", or "core" for v1), or "*". A leading "-" removes it from what earlier entries selected. New reports what
@@ -369,7 +373,7 @@ func (c *Config) core() cluster.Config {
 		Listen: c.Listen, Listener: c.Listener, MaxRequests: c.MaxRequests, MaxConnections: c.MaxConnections,
 		Hosts: c.Hosts, CertificateLifetime: c.CertificateLifetime,
 		Tokens: c.Tokens, Authenticators: c.Authenticators, Authorizers: c.Authorizers, Admission: c.Admission, Audit: c.Audit,
-		Kinds: c.Kinds, APIs: c.APIs, BuiltinControllers: c.BuiltinControllers, Controllers: c.Controllers,
+		Kinds: c.Kinds, Manifest: c.Manifest, APIs: c.APIs, BuiltinControllers: c.BuiltinControllers, Controllers: c.Controllers,
 		Scheduler: c.Scheduler, Stages: c.Stages, Logger: c.Logger, Metrics: c.Metrics, TracerProvider: c.TracerProvider,
 	}
 	for _, a := range c.Agents {

@@ -88,6 +88,14 @@ type Config struct {
 	// Kinds are the application's own.
 	Kinds []*kind.Kind
 
+	// Manifest is the YAML of objects that the application always needs, such as its roles. Empty means none. Each member applies it
+	// once at its start, before Ready, by a forced server-side apply: namespaces and CRDs first, quotas and webhooks last.
+	// A field that you remove from the manifest is removed from its object, but an object that you remove stays.
+	//
+	// New rejects malformed YAML, and unknown kinds and fields. An invalid value or a missing namespace fails the first Run of a single
+	// control plane. Any other rejected object is logged, reported by Health and retried, and a restart waits for it three seconds at most.
+	Manifest string
+
 	// APIs adds built-in resources to those that are always served, in the form of keelson.Config.APIs. This package offers
 	// configmaps, secrets, certificatesigningrequests.certificates.k8s.io, endpoints, endpointslices.discovery.k8s.io and resourcequotas,
 	// and serves none of them by default. Agents implies the first three, or the first five if Member or DataDir is set too.
@@ -191,7 +199,7 @@ func coreConfig(c *Config) cluster.Config {
 		Listen: c.Listen, Listener: c.Listener, MaxRequests: c.MaxRequests, MaxConnections: c.MaxConnections,
 		Hosts: c.Hosts, CertificateLifetime: c.CertificateLifetime,
 		Tokens: c.Tokens, Authenticators: c.Authenticators, Authorizers: c.Authorizers, Admission: c.Admission, Audit: c.Audit,
-		Kinds: c.Kinds, APIs: c.APIs, BuiltinControllers: c.BuiltinControllers, Controllers: c.Controllers,
+		Kinds: c.Kinds, Manifest: c.Manifest, APIs: c.APIs, BuiltinControllers: c.BuiltinControllers, Controllers: c.Controllers,
 		Scheduler: c.Scheduler, Stages: c.Stages, Logger: c.Logger, Metrics: c.Metrics, TracerProvider: c.TracerProvider,
 	}
 	for _, a := range c.Agents {

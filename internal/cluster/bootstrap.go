@@ -2,7 +2,6 @@ package cluster
 
 import (
 	"context"
-	"fmt"
 	"time"
 
 	"go.uber.org/zap"
@@ -22,6 +21,7 @@ const withdrawWait = 2 * time.Second
 func (c *Core) ObjectsConfig() systemobjects.Config {
 	cfg := systemobjects.Config{
 		Client: c.As("kube-apiserver"), Kinds: c.Kinds, Store: c.Store, ServiceCIDRs: c.ServiceCIDRs, Failures: c.Failures,
+		Manifest: c.manifest,
 	}
 	if cr := c.Credentials; cr != nil {
 		cfg.API = &systemobjects.API{
@@ -48,8 +48,5 @@ func (c *Core) ReconcileObjects(ctx context.Context, cfg systemobjects.Config) e
 		}
 		return err
 	})
-	if err := c.Objects.Started(ctx); err != nil {
-		return fmt.Errorf("Admission rejects a built-in object: %w", err)
-	}
-	return nil
+	return c.Objects.Started(ctx)
 }

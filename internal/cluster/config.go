@@ -47,6 +47,7 @@ type Config struct {
 	Authorizers                 []authz.Authorizer
 	Audit                       *audit.Config
 	Kinds                       []*kind.Kind
+	Manifest                    string
 	APIs                        []string
 	BuiltinControllers          []string
 	Admission                   []admission.Plugin

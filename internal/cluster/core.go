@@ -63,6 +63,7 @@ type Core struct {
 
 	cfg         Config
 	standalone  error
+	manifest    systemobjects.Manifest
 	narrowed    bool                      // some built-in kinds are not served
 	builtin     []Controller              // those that run
 	plugins     func() []scheduler.Plugin // the scheduler's default ones; nil if there is no scheduler
@@ -125,6 +126,9 @@ func New(cfg Config, builtins Builtins) (_ *Core, err error) {
 	c.setUpMetrics()
 	if err := c.collectKinds(builtins); err != nil {
 		return nil, err
+	}
+	if c.manifest, err = systemobjects.ParseManifest(c.Kinds, cfg.Manifest); err != nil {
+		return nil, fmt.Errorf("keelson: Manifest: %w", err)
 	}
 	if cfg.Audit != nil {
 		if c.audit, err = audit.New(*cfg.Audit); err != nil {

@@ -2,6 +2,7 @@ package systemobjects
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"net/netip"
 	"sync"
@@ -41,6 +42,8 @@ type Config struct {
 	StorageClass bool // create the default StorageClass at the start
 	JoinObjects  bool // create at the start what joining nodes need
 
+	Manifest Manifest // applied after the built-in objects
+
 	Failures *rungroup.Failures
 }
 
@@ -76,6 +79,8 @@ type Reconciler struct {
 	targetPortSet bool // only ensureService uses it
 
 	clusterInfo parsedKubeconfig // only refreshClusterInfo uses it
+
+	unapplied Manifest // only applyManifest uses it
 }
 
 // task is a group of objects that is reconciled independently of the others.
@@ -91,9 +96,20 @@ func newTask(name string, resync time.Duration, reconcile func(context.Context) 
 	return &task{name: name, reconcile: reconcile, resync: resync, tried: make(chan struct{})}
 }
 
+// refusal returns the error of the first attempt if, in a new cluster, it shows that the application's configuration is wrong.
+func (t *task) refusal() error {
+	switch {
+	case errors.As(t.first, new(invalidManifestError)):
+		return fmt.Errorf("%s: %w", t.name, t.first)
+	case t.name != manifestTask && (apierrors.IsForbidden(t.first) || apierrors.IsInvalid(t.first)):
+		return fmt.Errorf("Admission rejects a built-in object: %s: %w", t.name, t.first)
+	}
+	return nil
+}
+
 // New returns a reconciler. It starts nothing.
 func New(cfg Config) *Reconciler {
-	r := &Reconciler{cfg: cfg, client: cfg.Client, tasks: make(chan *task, 1), started: make(chan struct{})}
+	r := &Reconciler{cfg: cfg, client: cfg.Client, tasks: make(chan *task, 1), started: make(chan struct{}), unapplied: cfg.Manifest}
 	r.storage = newTask("default StorageClass", 0, r.ensureStorageClass)
 	return r
 }
@@ -117,8 +133,8 @@ func (r *Reconciler) Run(ctx context.Context) error {
 		start(t) // in order, since later ones need the namespaces
 		select {
 		case <-t.tried:
-			if isNew && r.cfg.Store.Name() == "" && r.refused == nil && (apierrors.IsForbidden(t.first) || apierrors.IsInvalid(t.first)) {
-				r.refused = fmt.Errorf("%s: %w", t.name, t.first)
+			if isNew && r.cfg.Store.Name() == "" && r.refused == nil {
+				r.refused = t.refusal()
 			}
 		case <-waiting.Done():
 		}
@@ -165,6 +181,7 @@ func (r *Reconciler) startupTasks() []*task {
 	if r.cfg.JoinObjects {
 		tasks = append(tasks, newTask("objects for joining nodes", 0, r.ensureJoinObjects))
 	}
+	add(len(r.cfg.Manifest) > 0, manifestTask, 0, r.applyManifest)
 	return tasks
 }
 
