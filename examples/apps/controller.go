@@ -16,26 +16,9 @@ const (
 	canary = "-canary"
 )
 
-// addController registers the controller that keeps a set for each version of an app.
-func addController(m *controller.Manager) error {
-	cache := controller.InformerFor(m, apps)
-	reconcile := func(ctx context.Context, key controller.Key) (controller.Result, error) {
-		app, ok := cache.Get(key.Namespace, key.Name)
-		if !ok || app.DeletionTimestamp != nil {
-			return controller.Result{}, nil // the garbage collector deletes its sets
-		}
-		status, err := deploy(ctx, m.Client(), app)
-		if err != nil {
-			return controller.Result{}, err
-		}
-		return controller.Result{}, controller.WriteStatus(ctx, m.Client(), apps, app, func(a *App) { a.Status = status })
-	}
-	_, err := controller.New(m, "apps", controller.ReconcilerFunc(reconcile), controller.Config{},
-		controller.For(apps), controller.Owns(tracks, apps))
-	return err
-}
-
-func deploy(ctx context.Context, c client.Client, app *App) (status AppStatus, _ error) {
+// deploy keeps a set for each version of an app.
+func deploy(ctx context.Context, c client.Client, app *App) (controller.Result, error) {
+	var status AppStatus
 	scripts := map[string]string{stable: app.Spec.Script, canary: ""}
 	if app.Spec.Canary != nil {
 		scripts[canary] = app.Spec.Canary.Script
@@ -51,14 +34,15 @@ func deploy(ctx context.Context, c client.Client, app *App) (status AppStatus, _
 			return controller.Own(app, t, apps.Kind())
 		})
 		if err != nil {
-			return status, err
+			return controller.Result{}, err
 		}
 		status.Awake += track.Status.ReadyReplicas
 		if suffix == canary && rolledOut(track) {
 			status.Canary = script
 		}
 	}
-	return status, nil
+	app.Status = status
+	return controller.Result{}, nil
 }
 
 func rolledOut(t *Track) bool {

@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/keelson-dev/keelson/agent"
+	"github.com/keelson-dev/keelson/apiserver/crd"
 	"github.com/keelson-dev/keelson/apiserver/kind"
 )
 
@@ -49,7 +50,7 @@ type (
 )
 
 var (
-	apps      = kind.Must(kind.Define[AppSpec, AppStatus]("apps.example.com/v1", "App"))
+	apps      = kind.Must(crd.Tagged(kind.Must(kind.Define[AppSpec, AppStatus]("apps.example.com/v1", "App"))))
 	instances = kind.Must(kind.Define[InstanceSpec, agent.UnitStatus]("apps.example.com/v1", "Instance"))
 	tracks    = kind.Must(agent.DefineSet[InstanceSpec](instances.Kind(), "Track"))
 	machines  = kind.Must(kind.Define[struct{}, struct{}]("apps.example.com/v1", "Machine")).ClusterScoped()

@@ -3,6 +3,7 @@ package main
 
 import (
 	"context"
+	_ "embed"
 	"net"
 	"strconv"
 
@@ -19,10 +20,14 @@ import (
 	"github.com/keelson-dev/keelson/runtime/process"
 )
 
+//go:embed role.yaml
+var gatewayRole string
+
 var server = controlplane.Config{
 	Kinds:       []*kind.Kind{apps.Kind(), tracks.Kind(), instances.Kind(), machines.Kind()},
 	Agents:      []controlplane.Agents{{Kind: machines.Kind(), Runs: []agent.AnyUnits{units}}},
-	Controllers: []func(*controller.Manager) error{addController},
+	Controllers: []func(*controller.Manager) error{controller.Define(apps, deploy, controller.Owns(tracks, apps)).Register},
+	Manifest:    gatewayRole,
 }
 
 func describe(i *Instance) container.Spec {

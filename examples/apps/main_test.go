@@ -14,6 +14,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/keelson-dev/keelson/agent"
+	"github.com/keelson-dev/keelson/apiserver/authn"
 	"github.com/keelson-dev/keelson/apiserver/client"
 	"github.com/keelson-dev/keelson/controller"
 	"github.com/keelson-dev/keelson/controller/controllertest/agenttest"
@@ -63,7 +64,11 @@ func TestAnAppScalesAndChangesItsVersion(t *testing.T) {
 		machine.Name = "a"
 		runner := agent.Runner[*Instance]{Kind: instances, Prepare: fakePrepare, Run: fakeInstance}
 		fleet.AddAgent(agent.Config{Kind: machines.Kind(), Object: machine, Runners: []agent.AnyRunner{runner}})
-		cache := controller.NewInformer(fleet.Client(), apps, controller.InformerConfig{})
+		_, err := client.Apply(t.Context(), fleet.Client(), fleet.ControlPlane().Kinds(),
+			[]byte(`{apiVersion: apps.example.com/v1, kind: App, metadata: {name: a}, spec: {script: a, maxInstances: 1, concurrency: 0}}`))
+		require.ErrorContains(t, err, "spec.concurrency")
+		asGateway := fleet.ControlPlane().ClientFor(authn.User{Name: "gateway"}) // whose role is in the manifest
+		cache := controller.NewInformer(asGateway, apps, controller.InformerConfig{})
 		go func() { _ = cache.Run(t.Context()) }()
 		handler, err := gateway.New(fleet.Client(), instances.Kind(), routeTo(cache), gateway.Config{Sets: tracks.Kind()})
 		require.NoError(t, err)

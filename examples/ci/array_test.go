@@ -90,10 +90,12 @@ func TestInvalidSchedulesAreRejected(t *testing.T) {
 			`"Berlin" is unknown`:        func(s *Schedule) { s.Spec.Zone = "Berlin" },
 			"spec.array.completions":     func(s *Schedule) { s.Spec.Array.Completions = nil },
 			"metadata.name":              func(s *Schedule) { s.Name = strings.Repeat("n", 53) },
+			"template.spec.script":       func(s *Schedule) { s.Spec.Array.Template.Spec.Script = "" },
 			"its Array would be invalid": func(s *Schedule) { s.Spec.Array.Template.Spec.CPUs = -1 },
 		} {
 			s := schedules.New()
 			s.Namespace, s.Name, s.Spec.Cron, s.Spec.Array.Completions = "default", "nightly", "@daily", new(int32(1))
+			s.Spec.Array.Template.Spec.Script = "make"
 			change(s)
 			_, err := client.For(fleet.Client(), schedules).Create(t.Context(), s)
 			require.ErrorContains(t, err, want)

@@ -20,6 +20,15 @@ import (
 	"github.com/keelson-dev/keelson/runtime/runtimetest"
 )
 
+func TestJobNeedsAScript(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		job := jobs.New()
+		job.Namespace, job.Name = "default", "empty"
+		_, err := client.For(agenttest.New(t, serverConfig()).Client(), jobs).Create(t.Context(), job)
+		require.ErrorContains(t, err, "spec.script")
+	})
+}
+
 func TestDeploymentIsNotRepeated(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		fleet := agenttest.New(t, serverConfig())

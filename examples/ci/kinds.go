@@ -10,6 +10,7 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
 	"github.com/keelson-dev/keelson/agent"
+	"github.com/keelson-dev/keelson/apiserver/crd"
 	"github.com/keelson-dev/keelson/apiserver/kind"
 	"github.com/keelson-dev/keelson/controller/cron"
 )
@@ -34,7 +35,7 @@ type Work = kind.Object[WorkSpec, agent.UnitStatus]
 
 // WorkSpec describes a Job or a Service.
 type WorkSpec struct {
-	Script   string `json:"script"`
+	Script   string `json:"script" minLength:"1"`
 	CPUs     int64  `json:"cpus,omitempty"`
 	GPUs     int64  `json:"gpus,omitempty"`
 	Priority int32  `json:"priority,omitempty"`
@@ -52,11 +53,11 @@ type WorkSpec struct {
 
 var (
 	runners  = kind.Must(kind.Define[RunnerSpec, RunnerStatus]("ci.example.com/v1", "Runner")).ClusterScoped()
-	jobs     = kind.Must(kind.Define[WorkSpec, agent.UnitStatus]("ci.example.com/v1", "Job"))
-	services = kind.Must(kind.Define[WorkSpec, agent.UnitStatus]("ci.example.com/v1", "Service"))
+	jobs     = kind.Must(crd.Tagged(kind.Must(kind.Define[WorkSpec, agent.UnitStatus]("ci.example.com/v1", "Job"))))
+	services = kind.Must(crd.Tagged(kind.Must(kind.Define[WorkSpec, agent.UnitStatus]("ci.example.com/v1", "Service"))))
 
 	arrays    = kind.Must(agent.DefineSet[WorkSpec](jobs.Kind(), "Array"))
-	schedules = kind.Must(cron.Define[ScheduleSpec]("ci.example.com/v1", "Schedule"))
+	schedules = kind.Must(crd.Tagged(kind.Must(cron.Define[ScheduleSpec]("ci.example.com/v1", "Schedule"))))
 )
 
 func offer(r *Runner) agent.Offer {

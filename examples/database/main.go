@@ -33,8 +33,8 @@ type (
 var (
 	machines = kind.Must(kind.Define[struct{}, struct{}]("db.example.com/v1", "Machine")).ClusterScoped()
 	members  = kind.Must(kind.Define[MemberSpec, MemberStatus]("db.example.com/v1", "Member")).With(kind.Strategy{Columns: []kind.Column{
-		{Name: "Primary", Type: "boolean", Cell: func(m kind.Instance, _ time.Time) any { return isPrimary(m.(*Member)) }},
-		{Name: "Address", Cell: func(m kind.Instance, _ time.Time) any { return m.(*Member).Status.Address("redis") }},
+		{Name: "Primary", Type: "boolean", Additional: true, Cell: func(m kind.Instance, _ time.Time) any { return isPrimary(m.(*Member)) }},
+		{Name: "Address", Additional: true, Cell: func(m kind.Instance, _ time.Time) any { return m.(*Member).Status.Address("redis") }},
 	}})
 	databases = kind.Must(agent.DefineSet[MemberSpec](members.Kind(), "Database"))
 )

@@ -54,7 +54,7 @@ func TestWritesSurviveUpgradesARolloutAndALostMachine(t *testing.T) {
 	s.run("apply", "-f", manifest)
 	s.run("rollout", "status", "database/shop")
 	s.start(s.command("proxy", "shop", s.proxy))
-	require.Regexp(t, `shop-0 .* true +127\.0\.0\.1:\d+`, s.run("get", "members"))
+	require.Regexp(t, `shop-0 +Running +true +[a-d] .* true +127\.0\.0\.1:\d+`, s.run("get", "members"))
 	w := s.startWriter()
 
 	t.Log("the agents are upgraded, and one crashes, without a restart of Redis")

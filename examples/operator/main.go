@@ -37,27 +37,16 @@ var buckets = kind.Must(crd.Portable(kind.Must(kind.Define[BucketSpec, BucketSta
 const finalizer = "storage.example.com/directory"
 
 type reconciler struct {
-	client  client.Client
-	buckets *controller.Informer[*Bucket]
 	secrets *controller.Informer[*corev1.Secret]
 	root    string
 }
 
-func (r *reconciler) Reconcile(ctx context.Context, key controller.Key) (controller.Result, error) {
-	b, ok := r.buckets.Get(key.Namespace, key.Name)
-	if !ok {
+func (r reconciler) provision(ctx context.Context, c client.Client, b *Bucket) (controller.Result, error) {
+	if _, ok := r.secrets.Get(b.Namespace, b.Spec.SecretName); !ok {
+		setReady(b, metav1.ConditionFalse, "SecretNotFound")
 		return controller.Result{}, nil
 	}
 	dir := filepath.Join(r.root, string(b.UID))
-
-	// Finalizer: it is added before the external resource is created, and removed after the resource is deleted.
-	cleanup := func(context.Context, *Bucket) error { return os.RemoveAll(dir) }
-	if deleted, err := controller.Finalize(ctx, client.For(r.client, buckets), b, finalizer, cleanup); deleted || err != nil {
-		return controller.Result{}, err
-	}
-	if _, ok := r.secrets.Get(b.Namespace, b.Spec.SecretName); !ok {
-		return controller.Result{}, r.setReady(ctx, b, metav1.ConditionFalse, "SecretNotFound")
-	}
 	if err := os.MkdirAll(dir, 0o700); err != nil {
 		return controller.Result{}, err
 	}
@@ -68,37 +57,39 @@ func (r *reconciler) Reconcile(ctx context.Context, key controller.Key) (control
 	if err := controller.Own(b, cm, buckets.Kind()); err != nil {
 		return controller.Result{}, err
 	}
-	if _, err := client.For(r.client, kind.ConfigMap).Apply(ctx, cm, client.ManagedBy("buckets"), client.Force()); err != nil {
+	if _, err := client.For(c, kind.ConfigMap).Apply(ctx, cm, client.ManagedBy("buckets"), client.Force()); err != nil {
 		return controller.Result{}, err
 	}
-	return controller.Result{}, r.setReady(ctx, b, metav1.ConditionTrue, "Provisioned")
+	setReady(b, metav1.ConditionTrue, "Provisioned")
+	return controller.Result{}, nil
 }
 
-func (r *reconciler) setReady(ctx context.Context, b *Bucket, status metav1.ConditionStatus, reason string) error {
-	_, err := client.For(r.client, buckets).MutateStatus(ctx, b.Namespace, b.Name, func(latest *Bucket) error {
-		controller.SetCondition(&latest.Status.Conditions, b, metav1.Condition{Type: "Ready", Status: status, Reason: reason})
-		return nil
-	})
-	return client.IgnoreNotFound(err)
+func (r reconciler) remove(_ context.Context, _ client.Client, b *Bucket) error {
+	return os.RemoveAll(filepath.Join(r.root, string(b.UID)))
+}
+
+func setReady(b *Bucket, status metav1.ConditionStatus, reason string) {
+	controller.SetCondition(&b.Status.Conditions, b, metav1.Condition{Type: "Ready", Status: status, Reason: reason})
 }
 
 func addBuckets(m *controller.Manager, root string) error {
-	r := &reconciler{m.Client(), controller.InformerFor(m, buckets), controller.InformerFor(m, kind.Secret), root}
-
 	// Index: find the Buckets that refer to a Secret, and reconcile them when it changes.
-	err := r.buckets.AddIndex("secret", func(b *Bucket) []string { return []string{b.Namespace + "/" + b.Spec.SecretName} })
+	cache := controller.InformerFor(m, buckets)
+	err := cache.AddIndex("secret", func(b *Bucket) []string { return []string{b.Namespace + "/" + b.Spec.SecretName} })
 	if err != nil {
 		return err
 	}
 	bucketsOf := func(s *corev1.Secret) (keys []controller.Key) {
-		for _, b := range r.buckets.ByIndex("secret", s.Namespace+"/"+s.Name) {
+		for _, b := range cache.ByIndex("secret", s.Namespace+"/"+s.Name) {
 			keys = append(keys, controller.KeyOf(b))
 		}
 		return keys
 	}
-	_, err = controller.New(m, "buckets", r, controller.Config{Workers: 4, Resync: time.Hour},
-		controller.For(buckets), controller.Owns(kind.ConfigMap, buckets), controller.Watches(kind.Secret, bucketsOf))
-	return err
+	r := reconciler{controller.InformerFor(m, kind.Secret), root}
+	d := controller.Define(buckets, r.provision, controller.Owns(kind.ConfigMap, buckets), controller.Watches(kind.Secret, bucketsOf))
+	d.Config = controller.Config{Workers: 4, Resync: time.Hour}
+	d.Finalizer, d.Cleanup = finalizer, r.remove
+	return d.Register(m)
 }
 
 func run(ctx context.Context, kubeconfig, root string) (err error) {

@@ -6,6 +6,7 @@ import (
 	"os/exec"
 
 	"github.com/keelson-dev/keelson/agent"
+	"github.com/keelson-dev/keelson/apiserver/crd"
 	"github.com/keelson-dev/keelson/apiserver/kind"
 	"github.com/keelson-dev/keelson/cli"
 	"github.com/keelson-dev/keelson/controller"
@@ -13,13 +14,13 @@ import (
 )
 
 type JobSpec struct {
-	Script string `json:"script"`
-	CPUs   int64  `json:"cpus,omitempty"`
+	Script string `json:"script" minLength:"1"`
+	CPUs   int64  `json:"cpus,omitempty" minimum:"0"`
 }
 
 type Job = kind.Object[JobSpec, agent.UnitStatus]
 
-var jobs = kind.Must(kind.Define[JobSpec, agent.UnitStatus]("example.com/v1", "Job"))
+var jobs = kind.Must(crd.Tagged(kind.Must(kind.Define[JobSpec, agent.UnitStatus]("example.com/v1", "Job"))))
 var workers = kind.Must(kind.Define[struct{}, WorkerStatus]("example.com/v1", "Worker")).ClusterScoped()
 var jobSets = kind.Must(agent.DefineSet[JobSpec](jobs.Kind(), "JobSet"))
 
@@ -30,7 +31,7 @@ var server = controlplane.Config{
 		Offer: agent.Offers(offer),
 		Runs:  []agent.AnyUnits{agent.Units[*Job]{Kind: jobs, Needs: needs, Sets: jobSets.Kind()}},
 	}},
-	Controllers: []func(*controller.Manager) error{addPipelines},
+	Controllers: []func(*controller.Manager) error{pipelineController.Register},
 }
 
 func run(ctx context.Context, t *agent.Task[*Job]) error {

@@ -6,6 +6,7 @@ import (
 
 	"github.com/keelson-dev/keelson/agent"
 	"github.com/keelson-dev/keelson/apiserver/client"
+	"github.com/keelson-dev/keelson/apiserver/crd"
 	"github.com/keelson-dev/keelson/apiserver/kind"
 	"github.com/keelson-dev/keelson/controller"
 )
@@ -20,43 +21,27 @@ type PipelineStatus struct {
 
 type Pipeline = kind.Object[PipelineSpec, PipelineStatus]
 
-var pipelines = kind.Must(kind.Define[PipelineSpec, PipelineStatus]("example.com/v1", "Pipeline"))
+var pipelines = kind.Must(crd.Tagged(kind.Must(kind.Define[PipelineSpec, PipelineStatus]("example.com/v1", "Pipeline"))))
 
-// addPipelines registers a controller that is called whenever a Pipeline or one of its Jobs changes.
-func addPipelines(m *controller.Manager) error {
-	cache := controller.InformerFor(m, pipelines)
-	reconcile := func(ctx context.Context, key controller.Key) (controller.Result, error) {
-		pipeline, ok := cache.Get(key.Namespace, key.Name)
-		if !ok || pipeline.DeletionTimestamp != nil {
-			return controller.Result{}, nil // the garbage collector deletes its Jobs
-		}
-		phase, err := advance(ctx, m.Client(), pipeline)
-		if err != nil {
-			return controller.Result{}, err // retried with exponential backoff
-		}
-		return controller.Result{}, controller.WriteStatus(ctx, m.Client(), pipelines, pipeline, func(p *Pipeline) {
-			p.Status.Phase = phase
-		})
-	}
-	_, err := controller.New(m, "pipelines", controller.ReconcilerFunc(reconcile), controller.Config{},
-		controller.For(pipelines), controller.Owns(jobs, pipelines))
-	return err
-}
+// pipelineController calls advance whenever a Pipeline or one of its Jobs changes, and writes the status that it has set.
+var pipelineController = controller.Define(pipelines, advance, controller.Owns(jobs, pipelines))
 
-// advance creates the Job of the first step that has not succeeded, and returns its phase.
-func advance(ctx context.Context, c client.Client, pipeline *Pipeline) (agent.Phase, error) {
+// advance creates the Job of the first step that has not succeeded.
+func advance(ctx context.Context, c client.Client, pipeline *Pipeline) (controller.Result, error) {
 	for i, step := range pipeline.Spec.Steps {
 		name := fmt.Sprintf("%s-%d", pipeline.Name, i+1)
 		job, err := client.For(c, jobs).CreateOrUpdate(ctx, pipeline.Namespace, name, func(job *Job) error {
 			job.Spec = step
-			return controller.Own(pipeline, job, pipelines.Kind())
+			return controller.Own(pipeline, job, pipelines.Kind()) // so it is deleted with the Pipeline
 		})
 		if err != nil {
-			return "", err
+			return controller.Result{}, err // retried with exponential backoff
 		}
 		if job.Status.Phase != agent.Succeeded {
-			return job.Status.Phase, nil
+			pipeline.Status.Phase = job.Status.Phase
+			return controller.Result{Message: name + " has not succeeded"}, nil // for the command explain
 		}
 	}
-	return agent.Succeeded, nil
+	pipeline.Status.Phase = agent.Succeeded
+	return controller.Result{}, nil
 }

@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/keelson-dev/keelson/agent"
+	"github.com/keelson-dev/keelson/apiserver/crd"
 	"github.com/keelson-dev/keelson/apiserver/kind"
 )
 
@@ -33,7 +34,7 @@ type (
 const tenantLabel = "sandboxes.example.com/tenant"
 
 var (
-	sandboxes = kind.Must(kind.Define[SandboxSpec, agent.UnitStatus]("sandboxes.example.com/v1", "Sandbox"))
+	sandboxes = kind.Must(crd.Tagged(kind.Must(kind.Define[SandboxSpec, agent.UnitStatus]("sandboxes.example.com/v1", "Sandbox"))))
 	pools     = kind.Must(agent.DefineSet[SandboxSpec](sandboxes.Kind(), "Pool"))
 	machines  = kind.Must(kind.Define[struct{}, MachineStatus]("sandboxes.example.com/v1", "Machine")).ClusterScoped()
 

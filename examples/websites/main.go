@@ -35,7 +35,7 @@ func run(ctx context.Context, listen string) error {
 	}
 	cluster, err := keelson.New(keelson.Config{
 		Kinds:       []*kind.Kind{websites.Kind()},
-		Controllers: []func(*controller.Manager) error{addWebsites},
+		Controllers: []func(*controller.Manager) error{websiteController.Register},
 		Nodes:       []keelson.NodeConfig{{Name: "node-1"}}, // runs pods as local processes
 		DataDir:     "data",
 		Listen:      listen,

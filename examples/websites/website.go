@@ -24,31 +24,20 @@ type Website = kind.Object[WebsiteSpec, WebsiteStatus]
 
 var websites = kind.Must(kind.Define[WebsiteSpec, WebsiteStatus]("web.example.com/v1", "Website"))
 
-// addWebsites registers a controller that keeps one Deployment for each Website.
-func addWebsites(m *controller.Manager) error {
-	cache := controller.InformerFor(m, websites)
-	reconcile := func(ctx context.Context, key controller.Key) (controller.Result, error) {
-		website, ok := cache.Get(key.Namespace, key.Name)
-		if !ok || website.DeletionTimestamp != nil {
-			return controller.Result{}, nil // the garbage collector deletes the Deployment
-		}
-		desired := deploymentFor(website)
-		if err := controller.Own(website, desired, websites.Kind()); err != nil {
-			return controller.Result{}, err
-		}
-		deployment, err := client.For(m.Client(), kind.Deployment).Apply(ctx, desired, client.ManagedBy("websites"), client.Force())
-		if err != nil {
-			return controller.Result{}, err // retried with exponential backoff
-		}
-		_, err = client.For(m.Client(), websites).MutateStatus(ctx, key.Namespace, key.Name, func(f *Website) error {
-			f.Status.Ready = deployment.Status.ReadyReplicas
-			return nil
-		})
-		return controller.Result{}, client.IgnoreNotFound(err)
+var websiteController = controller.Define(websites, deploy, controller.Owns(kind.Deployment, websites))
+
+// deploy keeps one Deployment for a Website, and sets the Website's status.
+func deploy(ctx context.Context, c client.Client, website *Website) (controller.Result, error) {
+	desired := deploymentFor(website)
+	if err := controller.Own(website, desired, websites.Kind()); err != nil {
+		return controller.Result{}, err
 	}
-	_, err := controller.New(m, "websites", controller.ReconcilerFunc(reconcile), controller.Config{},
-		controller.For(websites), controller.Owns(kind.Deployment, websites))
-	return err
+	deployment, err := client.For(c, kind.Deployment).Apply(ctx, desired, client.ManagedBy("websites"), client.Force())
+	if err != nil {
+		return controller.Result{}, err // retried with exponential backoff
+	}
+	website.Status.Ready = deployment.Status.ReadyReplicas
+	return controller.Result{}, nil
 }
 
 func deploymentFor(website *Website) *appsv1.Deployment {

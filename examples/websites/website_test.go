@@ -17,7 +17,7 @@ const shop = `{apiVersion: web.example.com/v1, kind: Website, metadata: {name: s
 func TestWebsiteSurvivesOutage(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		cp := controllertest.New(t, controllertest.Kinds(websites.Kind()))
-		require.NoError(t, addWebsites(cp.Manager))
+		require.NoError(t, websiteController.Register(cp.Manager))
 		cp.Start()
 
 		outage := cp.Faults.Inject(controllertest.Fault{Kind: kind.Deployment.Kind(), Err: errors.New("outage")})

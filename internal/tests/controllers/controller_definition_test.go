@@ -16,6 +16,7 @@ import (
 	"github.com/keelson-dev/keelson/apiserver/kind"
 	"github.com/keelson-dev/keelson/controller"
 	"github.com/keelson-dev/keelson/controller/controllertest"
+	"github.com/keelson-dev/keelson/internal/tests/testenv"
 )
 
 type (
@@ -260,5 +261,28 @@ func TestExplainFollowsAnyDependent(t *testing.T) {
 			got = append(got, a.Controller+" "+a.Kind+" "+a.Object.Name)
 		}
 		require.Equal(t, []string{"scheduler Pod a", "configmaps ConfigMap a"}, got)
+	})
+}
+
+func TestDefineUnderExplore(t *testing.T) {
+	testenv.Long(t)
+	mirror := func(ctx context.Context, api client.Client, c *counter) (controller.Result, error) {
+		_, err := client.For(api, kind.ConfigMap).CreateOrUpdate(ctx, c.Namespace, c.Name, func(m *corev1.ConfigMap) error {
+			m.Data = map[string]string{"note": c.Spec.Note}
+			return controller.Own(c, m, counters.Kind())
+		})
+		if err == nil {
+			c.Status = c.Spec
+		}
+		return controller.Result{}, err
+	}
+	d := controller.Define(counters, mirror, controller.Owns(kind.ConfigMap, counters))
+	d.Finalizer, d.Cleanup = "example.com/mirror", func(context.Context, client.Client, *counter) error { return nil }
+	controllertest.Explore(t, func(t *controllertest.T) {
+		cp := controllertest.New(t, controllertest.Kinds(counters.Kind()))
+		cp.Deploy(d.Register)
+		t.Step("create", func() { cp.Apply(oneCounter) })
+		t.Step("edit", func() { controllertest.Mutate(cp, counters, "default", "a", func(c *counter) { c.Spec.Note = "new" }) })
+		require.Equal(t, "new", controllertest.Get(cp, counters, "default", "a").Status.Note)
 	})
 }
