@@ -136,6 +136,10 @@ func (r *unitController) Reconcile(ctx context.Context, key controller.Key) (res
 	if result.Message == "" && queued(&next) && lacksIndex(unit, &needs) {
 		result.Message = awaitedIndex(&needs)
 	}
+	if result.Message == "" && next.Phase == agent.Waiting && len(unit.GetOwnerReferences()) > 0 && unit.GetLabels()[agent.SetLabel] == "" {
+		// The explanation of an owner does not ask the scheduler, and only a set summarizes its units.
+		result.Message = strings.TrimSuffix("it is waiting to be placed: "+cmp.Or(whyGated(unit, &next, &needs), next.Message), ": ")
+	}
 	if why := unitstate.DataObstacle(&next); why != "" && unitstate.Holds(&next) {
 		result.Message = strings.TrimPrefix(result.Message+"; "+why, "; ")
 	}
