@@ -15,6 +15,7 @@ func (c *Core) Begin(ctx context.Context) (context.Context, error) {
 	if c.started.Swap(true) {
 		return nil, ErrAlreadyRun
 	}
+	c.warnOfIgnoredTags()
 	ctx, c.cancel = context.WithCancel(ctx)
 	c.Defer(c.closeSplitter) // it is opened before or after the store, which uses it until it is closed
 	return ctx, nil

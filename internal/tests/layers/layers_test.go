@@ -94,6 +94,7 @@ var rules = []rule{
 	{"internal/kubernetes/embeddednet", []string{"internal/rungroup"}, "it reserves addresses and knows no API objects"},
 	{"internal/cluster/clusterpki", []string{"store", "apiserver/authn/...", "internal/agentapi", "internal/certrotation", "internal/hostnet", "internal/rungroup", "internal/trust"}, "keys are needed before the API server starts"},
 	{"internal/node/nodebootstrap", []string{"internal/agentapi", "internal/hostnet", "internal/conn/tunnel", "apiserver/kind", "apiserver/client/...", "apiserver/authn/pki", "controller", "controller/clusterinfo", "internal/certrotation", "internal/trust", "internal/rungroup"}, "a node knows the cluster only through HTTPS"},
+	{"internal/cluster/structtags", []string{"apiserver/kind"}, "a control plane checks tags without linking package crd"},
 	{"internal/cluster/systemobjects", []string{"store", "apiserver/kind", "apiserver/client/...", "apiserver/authz", "apiserver/builtin", "apiserver/wire", "controller", "controller/clusterinfo", "internal/cluster/clusterpki", "internal/hostnet", "internal/node/nodebootstrap", "internal/rungroup", "internal/trust"}, "built-in objects are written through a client, like any others"},
 	{"internal/certrotation", []string{"internal/agentapi", "apiserver/kind", "apiserver/client"},
 		"certificates are requested through any client"},
