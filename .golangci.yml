@@ -22,7 +22,7 @@ linters:
       - linters: [staticcheck]
         text: "SA1019: corev1.Endpoint" # deprecated, and served all the same
       - linters: [staticcheck]
-        path: ^(agent/(agent|backend|config|machineports|runner|supervisor)|internal/cluster/(bootstrap|join|learner|quota|run|agents/(pools|declared|demand|sets|unitkind))|internal/node/nodebootstrap/joiner|proxy/unitproxy/unitproxy|reconcile/config|runtime/command|scheduler/spec)\.go$
+        path: ^(agent/(agent|backend|config|machineports|runner|supervisor)|internal/cluster/(systemobjects/reconciler|join|learner|quota|run|agents/(pools|declared|demand|sets|unitkind))|internal/node/nodebootstrap/joiner|proxy/unitproxy/unitproxy|reconcile/config|runtime/command|scheduler/spec)\.go$
         text: ST1005 # these errors start with the name of a configuration field
       - linters: [unused]
         path: ^scheduler/(plugins|internal/podsonly)/
