@@ -45,6 +45,7 @@ type attempt struct {
 	requestStop    context.CancelCauseFunc
 	connections    connections
 	askedToRestart atomic.Bool // with Task.Restart
+	readsChanges   atomic.Bool // with Task.Changes
 
 	ctx     context.Context // canceled when the application's function has to stop
 	cancel  context.CancelCauseFunc

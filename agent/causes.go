@@ -23,7 +23,7 @@ var (
 	// ErrEvicted means that the unit loses its agent for any other reason, such as preemption, evacuation or an agent that leaves.
 	ErrEvicted = errors.New("the unit was evicted")
 
-	// ErrSpecChanged means that the unit restarts on this agent, with its new spec or because of [Task.Restart].
+	// ErrSpecChanged means that the unit restarts on this agent: with its new spec, for [Task.Restart], or by the command restart.
 	ErrSpecChanged error = errSpecChanged
 
 	// ErrTimedOut means that the run has exceeded Needs.Timeout. It counts as failed.

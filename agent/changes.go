@@ -27,6 +27,9 @@ import (
 func (t *Task[U]) Changes(ctx context.Context) iter.Seq[U] {
 	a, b := t.attempt, t.attempt.binding
 	return func(yield func(U) bool) {
+		if !a.readsChanges.Swap(true) {
+			b.announceChange() // see generationReporter
+		}
 		for ctx.Err() == nil && !b.finished.isSet() {
 			changed := a.inputs.Follow() // before the body reads anything
 			unit, _ := a.newestUnit()

@@ -84,6 +84,10 @@ type ExtendedStatus struct {
 
 	// Tokens has the audiences of Needs.Tokens while the unit is bound.
 	Tokens []string `json:"tokens,omitempty"`
+
+	// FollowedGeneration is the latest metadata.generation that a run has taken over without a restart: Runner.Restarts has returned
+	// false for it, or the unit uses Task.Changes. The status is about the greater of this and UnitStatus.StartedGeneration.
+	FollowedGeneration int64 `json:"followedGeneration,omitempty"`
 }
 
 // StopCause is why the control plane has stopped a unit or keeps it waiting, such as Evicted, Suspended or Canceled. No client can set it.

@@ -9,6 +9,7 @@ import (
 
 	"github.com/keelson-dev/keelson/apiserver/client"
 	"github.com/keelson-dev/keelson/apiserver/kind"
+	"github.com/keelson-dev/keelson/internal/agentapi"
 )
 
 // follower is the watcher that compares a run with the control plane's version of its unit.
@@ -31,18 +32,26 @@ func (f follower) follow(a *attempt) (err error) {
 	outdated := func(unit kind.Instance) bool {
 		return f.preparation.mustRestart(a.unit, unit) && f.preparation.isPrepared(unit)
 	}
+	restartDue := func(unit kind.Instance) bool {
+		s := f.status(unit)
+		return s.Phase == Running && agentapi.RestartRequested(unit, s.Fence, s.Starts) && !exhausted(s)
+	}
 	shownReady, cluster := f.status(a.unit).Ready, f.confirmedIn.Load()
 	for err == nil {
 		_, changed := f.watchUnit()
 		checked := cluster
 		cluster = f.link.restored.Load()
 		restored := cluster != checked
-		if seen := f.unit(); restored || seen != a.before && (outdated(seen) || f.status(seen).Phase == Bound) {
+		if seen := f.unit(); restored || seen != a.before && (outdated(seen) || restartDue(seen) || f.status(seen).Phase == Bound) {
 			var since time.Time
 			_, err = f.write(a.ctx, always, func(unit kind.Instance, s *UnitStatus) error {
 				if outdated(unit) {
 					since = cmp.Or(since, time.Now())
-					return f.specChanged(a, unit, since)
+					return cmp.Or(f.restartObstacle(a, unit, since), ErrSpecChanged)
+				}
+				if restartDue(unit) {
+					since = cmp.Or(since, time.Now())
+					return cmp.Or[error](f.restartObstacle(a, unit, since), errRestarted)
 				}
 				if s.Phase != Bound {
 					return nil
@@ -67,19 +76,20 @@ func (f follower) follow(a *attempt) (err error) {
 	return err
 }
 
-// specChanged returns why an attempt must stop whose unit has a new spec, or an error that is not final if that is not known yet.
+// restartObstacle returns nil if an attempt may stop in order to restart. Otherwise it returns why it must stop instead, or an error that
+// is not final if that is not known yet.
 //
-// The spec may also suspend, cancel or reassign the unit. Only the control plane knows a unit's Needs, and its request to stop follows in
+// A new spec may also suspend, cancel or reassign the unit. Only the control plane knows a unit's Needs, and its request to stop follows in
 // a later write. Meanwhile it denies every start, so a dry run of one tells the cases apart. An admission plugin may deny that too,
 // so the request is awaited only for a while after the first call, which was at since. A unit whose data holds back its next start
 // keeps running for as long as that lasts.
-func (f follower) specChanged(a *attempt, unit kind.Instance, since time.Time) error {
+func (f follower) restartObstacle(a *attempt, unit kind.Instance, since time.Time) error {
 	if cause := stopRequest(unit, f.status(unit)); cause != nil {
 		return cause
 	}
 	late := time.Since(since) > writeTimeout
 	if late && a.data.root == "" {
-		return errSpecChanged
+		return nil
 	}
 	unit = f.kind.Copy(unit)
 	s := f.status(unit)
@@ -91,7 +101,7 @@ func (f follower) specChanged(a *attempt, unit kind.Instance, since time.Time) e
 	if awaitsData(err) || err != nil && !invalid && !late {
 		return err
 	}
-	return errSpecChanged
+	return nil
 }
 
 // restoreReadiness reports the readiness again if the unit's status has changed to another. A unit reports it only when it changes.

@@ -246,7 +246,7 @@ func (h *heartbeat) renewLease(ctx context.Context) error {
 
 func (h *heartbeat) state() agentapi.State {
 	state := h.drainingState()
-	state.Features = agentapi.Features()
+	state.Features, state.Release = agentapi.Features(), releaseName()
 	for _, s := range h.supervisors {
 		state.Runs = append(state.Runs, s.kind.String())
 		if s.prepare != nil {

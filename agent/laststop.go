@@ -9,7 +9,7 @@ import (
 // Stop describes the end of one run of a unit.
 type Stop struct {
 	// Reason, Message and ExitCode are as in UnitStatus. Further reasons are Completed for a function that has returned nil,
-	// SpecChanged, AgentRestarted for an agent that exited without a report, Restored for a run whose end a backup lacks, and
+	// SpecChanged, Restarted, AgentRestarted for an agent that exited without a report, Restored for a run whose end a backup lacks, and
 	// Unknown for one that does not report why it restarts units.
 	Reason   string `json:"reason,omitempty"`
 	Message  string `json:"message,omitempty"`

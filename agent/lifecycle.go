@@ -62,6 +62,7 @@ func (w *worker) watchers(a *attempt, probes prober) []watcher {
 	return []watcher{
 		{w.policy.OnLost == Exclusive, sessionGuard{w.binding}.watch},
 		{true, follower{w.binding, w.preparation, w.starter.claim}.watch},
+		{true, generationReporter{w.preparation}.watch},
 		{inSet(a.unit), w.tenancy.watch},
 		{true, timeLimit{w.binding}.watch},
 		{agentapi.ProofOf(a.unit) > 0, prover{w.binding}.watch},
@@ -146,6 +147,7 @@ func (w *worker) runAttempt(a *attempt) outcome {
 		w.output.EndReplay()
 	}
 	result.Usage = a.usage.Load()
+	result.FollowedGeneration = generationReporter{w.preparation}.followed(a, w.unit())
 	a.updateRecord(func(r *runRecord) { r.Outcome = new(result) })
 	w.previous, w.record = new(result), a.record.Load()
 	if cleanup := a.cleanup.Load(); cleanup != nil {

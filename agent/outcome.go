@@ -22,6 +22,7 @@ var (
 	errDraining       = &interruption{"AgentDraining", "the agent takes no new units"}
 	errSessionExpired = &interruption{"SessionExpired", "the agent's heartbeats were not acknowledged in time"}
 	errSpecChanged    = &interruption{"SpecChanged", "the unit restarts with its new spec"}
+	errRestarted      = classified{&interruption{agentapi.Restarted, "a user has restarted the unit"}, ErrSpecChanged}
 	errExhausted      = &interruption{"Interrupted", "the unit was interrupted"}
 )
 
@@ -42,6 +43,8 @@ type outcome struct {
 	Sessions []string `json:"sessions,omitempty"` // see binding.sessions
 	Usage    *Usage   `json:"usage,omitempty"`
 
+	FollowedGeneration int64 `json:"followedGeneration,omitempty"`
+
 	// Restart is why the agent starts the unit again whatever its policy is, or empty. Reason cannot tell, since a request to stop
 	// may have any.
 	Restart restartCause `json:"restart,omitempty"`
@@ -53,7 +56,7 @@ type restartCause string
 
 const (
 	newSpec       restartCause = "NewSpec"
-	unitAsked     restartCause = "UnitAsked"     // with Task.Restart
+	unitAsked     restartCause = "UnitAsked"     // with Task.Restart or agentapi.RestartAnnotation
 	containerLost restartCause = "ContainerLost" // it has gone without a result
 )
 
@@ -102,8 +105,11 @@ func interrupted(cause error) outcome {
 }
 
 // apply writes the outcome into a unit's status.
-func (o *outcome) apply(_ kind.Instance, s *UnitStatus) error {
+func (o *outcome) apply(unit kind.Instance, s *UnitStatus) error {
 	s.Ready, s.Session = false, ""
+	if o.FollowedGeneration != 0 && o.FollowedGeneration <= unit.GetGeneration() { // a restore can lower that
+		s.extended().FollowedGeneration = o.FollowedGeneration
+	}
 	if o.Usage != nil {
 		s.extended().Usage = o.Usage
 	}

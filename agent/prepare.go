@@ -83,8 +83,13 @@ func (p *preparation) chooseVersion(s *start) error {
 
 // mustRestart reports whether a version of the unit has a spec that replaces the one with which it was started. A unit on its last
 // start keeps running, since stopping would end it.
-func (p *preparation) mustRestart(started, unit kind.Instance) (restart bool) {
-	if p.env.runner.restarts == nil && p.policy.Restart != Always || exhausted(p.status(unit)) || p.kind.SameSpec(unit, started) {
+func (p *preparation) mustRestart(started, unit kind.Instance) bool {
+	return !exhausted(p.status(unit)) && p.replaces(started, unit)
+}
+
+// replaces is mustRestart for a unit that has a start left.
+func (p *preparation) replaces(started, unit kind.Instance) (restart bool) {
+	if p.env.runner.restarts == nil && p.policy.Restart != Always || p.kind.SameSpec(unit, started) {
 		return false
 	}
 	if p.env.runner.restarts == nil {

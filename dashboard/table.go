@@ -191,6 +191,11 @@ func (t *table) decodeRow(d *json.Decoder) (*row, int64, error) {
 	if r.draining && r.health.Tone == good && isAgent(r) {
 		r.health = health{State: "Draining"}
 	}
+	if labels[agentapi.CordonLabel] == "true" && isAgent(r) {
+		if r.draining = true; r.health.Tone == good {
+			r.health = health{State: "Cordoned"}
+		}
+	}
 	return r, parseRevision(o.Metadata.ResourceVersion), nil
 }
 

@@ -39,6 +39,9 @@ type Status struct {
 	Backups      *Backups      `json:"backups,omitempty"`    // nil without scheduled backups
 	Problems     []string      `json:"problems"`             // what Health reports
 
+	// Founders are the members that would found a second cluster if they lost their data directory.
+	Founders []string `json:"founders,omitempty"`
+
 	// UnreportedAgents, each as KIND/NAME, hold back the units with lasting data after a restore.
 	UnreportedAgents []string `json:"unreportedAgents,omitempty"`
 

@@ -1,5 +1,7 @@
 package agentapi
 
+import metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+
 // DrainingReasonAnnotation is on an object that has DrainingLabel, and holds a DrainingReason. Only the control plane sets it. It is
 // absent for an agent of release 81e41234, which reports no reason.
 const DrainingReasonAnnotation = "agent.keelson.dev/draining-reason"
@@ -13,3 +15,9 @@ const (
 	Restarting DrainingReason = "Restarting"
 	Unhealthy  DrainingReason = "Unhealthy"
 )
+
+// ShowsDraining reports whether people see an agent as draining. One that is only unhealthy has DrainingLabel too, but keeps its units.
+func ShowsDraining(obj metav1.Object) bool {
+	unhealthy := obj.GetAnnotations()[DrainingReasonAnnotation] == string(Unhealthy)
+	return obj.GetLabels()[EvacuateLabel] == "true" || obj.GetLabels()[DrainingLabel] == "true" && !unhealthy
+}

@@ -19,6 +19,8 @@ const (
 	StayFeature    = "stay"  // it follows a claim that turns Move into Stay
 	ProofFeature   = "proof" // it sets ExtendedStatus.Proven
 
+	RestartFeature = "restart" // it follows RestartAnnotation
+
 	PrivatePortsFeature = "private-ports"
 	TokensFeature       = "tokens"
 
@@ -39,7 +41,7 @@ const (
 func Features() []string {
 	return []string{
 		TimeoutFeature, DevicesFeature, DataFeature, PortsFeature, SleepFeature, PeersFeature, StayFeature, TunnelsFeature,
-		PrivatePortsFeature, ProofFeature, MetricsFeature,
+		PrivatePortsFeature, ProofFeature, MetricsFeature, RestartFeature,
 		DrainFeature,
 		TokensFeature,
 		DataTransferFeature,

@@ -10,6 +10,9 @@ const (
 	// ProblemAnnotation holds State.Problem of a ready agent.
 	ProblemAnnotation = "agent.keelson.dev/problem"
 
+	// ReleaseAnnotation holds State.Release.
+	ReleaseAnnotation = "agent.keelson.dev/release"
+
 	// OfflineSinceAnnotation holds when an agent that is not ready stopped or was found to be lost, in RFC 3339.
 	OfflineSinceAnnotation = "agent.keelson.dev/offline-since"
 

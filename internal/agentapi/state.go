@@ -22,6 +22,9 @@ type State struct {
 
 	// Features lists what the agent can do that release 81e41234 cannot.
 	Features []string `json:"features,omitempty"`
+
+	// Release is that of Keelson in its binary. Release 2ca0ad0b neither sets nor reads it.
+	Release string `json:"release,omitempty"`
 }
 
 // storedState names the renewal that it belongs to. A later one therefore cancels it, even if it comes from an earlier release that

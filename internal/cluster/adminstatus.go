@@ -11,6 +11,7 @@ import (
 	"github.com/keelson-dev/keelson/apiserver/authn"
 	"github.com/keelson-dev/keelson/apiserver/authz"
 	"github.com/keelson-dev/keelson/internal/adminapi"
+	"github.com/keelson-dev/keelson/internal/cluster/membership"
 	"github.com/keelson-dev/keelson/store"
 )
 
@@ -31,6 +32,7 @@ func (c *Core) serveStatus(_ http.ResponseWriter, r *http.Request, user authn.Us
 		Backups: c.backupStatus(r.Context()), Problems: []string{}, UnreportedAgents: c.agents.Unreported(),
 	}
 	status.HeldRuns, status.HeldStarts = c.agents.RestoreHolds(r.Context())
+	status.Founders = membership.Founders(r.Context(), c.Store)
 	for _, m := range members {
 		status.Members = append(status.Members, adminapi.Member(m))
 	}

@@ -89,6 +89,9 @@ func (c *Core) storeConfig() (store.Config, error) {
 	if len(c.cfg.Agents) > 0 {
 		cfg.ClientURLs = []string{membership.LevelURL()}
 	}
+	if j := &c.cfg.Join; c.cfg.Member == nil && c.cfg.DataDir != "" && !j.joins() && j.Name == "" { // see loadMembership
+		cfg.ClientURLs = append(cfg.ClientURLs, membership.FounderURL)
+	}
 	if c.cfg.Store == nil {
 		return cfg, nil
 	}

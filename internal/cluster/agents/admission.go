@@ -62,6 +62,9 @@ func (p *Pools) mutate(ctx context.Context, r *admission.Request) error {
 		p.completeLease(r, lease)
 	}
 	p.conferLabels(r)
+	if err := p.admitCordon(r); err != nil {
+		return err
+	}
 	if err := p.noteLabeled(ctx, r); err != nil {
 		return err
 	}

@@ -58,7 +58,7 @@ func (r *unitController) shouldMove(unit kind.Instance, needs *agent.Needs) bool
 // hasRoom reports whether an agent would take a unit now, unless a plugin of the application objects.
 func (r *unitController) hasRoom(obj kind.Instance, needs *agent.Needs) bool {
 	offer, err := r.validOffer(obj)
-	if err != nil || !agent.Ready(obj) || fleet.Draining(obj) || offer.Unschedulable || offer.Evacuate {
+	if err != nil || !fleet.Open(obj) || offer.Unschedulable || offer.Evacuate {
 		return false
 	}
 	if candidate := matching.Read(obj, &offer, r.Units); !candidate.Suits(needs) {

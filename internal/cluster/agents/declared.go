@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"runtime"
 	"slices"
+	"strings"
 	"time"
 
 	"k8s.io/apimachinery/pkg/api/equality"
@@ -179,7 +180,20 @@ func (p *pool) agentColumns() []kind.Column {
 		{Name: "Ready", Type: "boolean", Cell: func(obj kind.Instance, _ time.Time) any { return agent.Ready(obj) }},
 		{Name: "Draining", Type: "boolean", Cell: func(obj kind.Instance, _ time.Time) any {
 			offer, _ := p.offer(obj)
-			return fleet.Draining(obj) || offer.Unschedulable || offer.Evacuate
+			return agentapi.ShowsDraining(obj) || offer.Unschedulable || offer.Evacuate
+		}},
+		{Name: "Closed", Cell: func(obj kind.Instance, _ time.Time) any { // what else keeps new units away
+			var why []string
+			if agentapi.Cordoned(obj) {
+				why = append(why, "Cordoned")
+			}
+			if obj.GetAnnotations()[agentapi.ProblemAnnotation] != "" {
+				why = append(why, string(agentapi.Unhealthy))
+			}
+			return cmp.Or(strings.Join(why, ","), "-")
+		}},
+		{Name: "Release", Cell: func(obj kind.Instance, _ time.Time) any {
+			return cmp.Or(obj.GetAnnotations()[agentapi.ReleaseAnnotation], "<unknown>")
 		}},
 	}
 }

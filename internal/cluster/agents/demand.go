@@ -158,7 +158,7 @@ func (s *survey) readData(ctx context.Context, api client.Client, p *pool) error
 
 func (s *survey) addAgent(p *pool, obj kind.Instance) {
 	offer, err := p.validOffer(obj)
-	open := err == nil && agent.Ready(obj) && !fleet.Draining(obj) && !offer.Unschedulable && !offer.Evacuate && obj.GetName() != s.drained
+	open := err == nil && fleet.Open(obj) && !offer.Unschedulable && !offer.Evacuate && obj.GetName() != s.drained
 	a := &surveyedAgent{bin: matching.NewBin(obj, &offer, open), offer: offer}
 	s.agents[obj.GetName()], s.packing.Bins = a, append(s.packing.Bins, a.bin)
 }

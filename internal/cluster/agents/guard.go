@@ -54,6 +54,9 @@ func (d *declared) guard(ctx context.Context, r *admission.Request) (denial stri
 		r.Warnings = append(r.Warnings, d.data.CreationWarnings(unit, false)...)
 		return "", d.checkNeeds(ctx, r, unit, nil)
 	}
+	if denial = d.guardRestart(ctx, unit, old); denial != "" {
+		return denial, nil
+	}
 	was, now := d.status(old), d.status(unit)
 	changes := unitstate.Changes(was, now, d.write(unit, old))
 	if changes.Beyond(unitstate.Application) == "" && d.becomesBusyTooLate(unit, old) { // the agent's other reports must get through

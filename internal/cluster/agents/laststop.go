@@ -46,7 +46,7 @@ func (r *unitController) recordStop(old, unit kind.Instance) {
 	stop := r.status(unit).LastStop()
 	eventType, message := corev1.EventTypeWarning, fmt.Sprintf("On %s: %s: %s", stop.Agent, stop.Reason, stop.Message)
 	switch stop.Reason {
-	case unitstate.ReasonCompleted, "SpecChanged", "AgentStopped", "Canceled":
+	case unitstate.ReasonCompleted, "SpecChanged", agentapi.Restarted, "AgentStopped", "Canceled":
 		eventType = corev1.EventTypeNormal
 	case agentapi.PrepareFailed:
 		reason = agentapi.PrepareFailed

@@ -30,6 +30,7 @@ import (
 	"github.com/keelson-dev/keelson/internal/cluster/agents/unittoken"
 	"github.com/keelson-dev/keelson/internal/conn/dialog"
 	"github.com/keelson-dev/keelson/internal/conn/tunnel"
+	"github.com/keelson-dev/keelson/internal/syncmap"
 	"github.com/keelson-dev/keelson/scheduler"
 	"github.com/keelson-dev/keelson/store"
 )
@@ -97,6 +98,7 @@ type pool struct {
 	failures avoidance.Tracker
 	devices  deviceGrants
 	states   states
+	cordoned syncmap.Map               // the names of the agents that the scheduler has last read as cordoned
 	dialogs  atomic.Int64              // that are open on this member
 	running  atomic.Pointer[lifecycle] // nil unless this member runs the controllers
 }

@@ -68,7 +68,7 @@ func (p *pool) plugins() []scheduler.Plugin {
 	places := p.newDataPlaces()
 	closed, failures := p.failures.Plugins()
 	return append([]scheduler.Plugin{
-		readyFilter{declared: true}, plugins.Taints{}, affinity{pool: p}, resourceFit{}, gangs{}, p.newPreemption(),
+		readyFilter{declared: true}, cordons{p}, plugins.Taints{}, affinity{pool: p}, resourceFit{}, gangs{}, p.newPreemption(),
 		closed, failures, spread{places}, places,
 	}, slices.Concat(p.featurePlugins(), p.Stages)...)
 }
@@ -88,6 +88,8 @@ func (f readyFilter) Filter(c *scheduler.Cycle, t *scheduler.Target) *scheduler.
 		return scheduler.RejectForGood("node(s) had a problem with their disk or container runtime")
 	case fleet.Draining(t.Object):
 		return scheduler.RejectForGood("node(s) were draining")
+	case !f.declared && agentapi.Cordoned(t.Object): // see cordons for the others
+		return scheduler.RejectForGood("node(s) were cordoned")
 	case !f.declared:
 		return nil
 	case t.Node.Spec.Unschedulable: // which no toleration overrides

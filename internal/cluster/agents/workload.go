@@ -98,6 +98,7 @@ func (p *pool) readAgent(obj kind.Instance) (*corev1.Node, placement.Target, err
 	if err != nil {
 		return nil, placement.Target{}, err
 	}
+	p.noteCordon(obj)
 	if len(offer.Devices) > 0 {
 		p.devices.offered.Store(true)
 	}

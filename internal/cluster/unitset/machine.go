@@ -50,6 +50,7 @@ type host struct {
 	traits      matching.Agent
 	online      bool
 	schedulable bool
+	cordoned    bool // which does not concern a set with PerAgent
 	departure   departure
 	health      health
 }
@@ -61,7 +62,7 @@ func (s *Sets) hostOf(obj kind.Instance) host {
 	}
 	offer, err := s.cfg.Offer(obj)
 	return host{
-		name: obj.GetName(), traits: matching.Read(obj, &offer, s.cfg.Units), health: healthOf(obj),
+		name: obj.GetName(), traits: matching.Read(obj, &offer, s.cfg.Units), health: healthOf(obj), cordoned: agentapi.Cordoned(obj),
 		online: agent.Ready(obj) && err == nil, schedulable: !offer.Unschedulable && !draining(obj), departure: departureOf(obj, &offer),
 	}
 }

@@ -171,6 +171,7 @@ func (r *reconciler) observeSites(snap *snapshot) {
 		if offer, _ := r.cfg.Offer(obj); matching.Fits(&offer, needs.Resources, nil) { // the scheduler considers the other units
 			h := r.hostOf(obj)
 			m.site = h.machine(needs)
+			m.site.open = m.site.open && (snap.set.Spec.PerAgent || !h.cordoned)
 			m.site.online = m.site.online && !restarts(obj) // it is about to be offline
 		}
 		sites[m.status.Agent] = m.site

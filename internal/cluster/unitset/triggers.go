@@ -139,7 +139,8 @@ func (r *reconciler) agentChanged(old, now kind.Instance) {
 	if reflect.DeepEqual(before, after) {
 		return
 	}
-	if before.name != after.name || before.departure != after.departure || before.online != after.online || before.health != after.health {
+	if before.name != after.name || before.departure != after.departure || before.online != after.online || before.health != after.health ||
+		before.cordoned != after.cordoned {
 		r.enqueueSetsOn(cmp.Or(after.name, before.name))
 	}
 	for key, value := range r.interests.Range {

@@ -54,6 +54,8 @@ var rules = map[string]rule{
 	"AvailableAt":       {by: ControlPlane},
 	"Policy":            {by: ControlPlane},
 
+	"FollowedGeneration": {by: Agent, kept: true},
+
 	"LastStop":    {by: Agent},
 	"Process":     {by: Agent},
 	"Usage":       {by: Agent},

@@ -56,6 +56,11 @@ var triggers = []trigger{
 	{name: "eviction", run: (*service).evict},
 	{name: "preemption", run: (*service).preempt, shapes: "unit singleton replicas", with: "cpu", without: "data min-available"},
 	{name: "claims", run: (*service).claimInUse, shapes: "spare", spares: isClaimed},
+	{name: "cordon", run: (*service).cordonAll, shapes: editable, spares: anyUnit},
+	{name: "cordon-rollout", run: (*service).rollOutPastCordon, shapes: editable, without: "devices", spares: isClaimed},
+	{name: "unit-restart", run: (*service).restartUnits, shapes: rollingSets + " unit"},
+	{name: "set-restart", run: (*service).restartSets, shapes: rollingSets + " gang", without: "data", spares: isClaimed},
+	{name: "set-restart-data", run: (*service).restartSets, shapes: rollingSets, with: "data", without: "surge", spares: isClaimed},
 	{name: "agent-restart", run: (*service).restartBusyAgent},
 	{name: "server-restart", run: (*service).restartMembers, members: 1, spares: notFenced},
 

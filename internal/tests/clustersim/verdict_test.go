@@ -32,6 +32,7 @@ const (
 	devicesCheck     check = "devices"     // a unit has its device to itself
 	hooksCheck       check = "hooks"       // Prepare precedes a start, and BeforeStop a stop
 	warningCheck     check = "warning"     // a template that matches no agent gets one
+	cordonCheck      check = "cordon"      // a cordoned machine gets no new unit
 	progressCheck    check = "progress"    // an operation completes
 	recoveryCheck    check = "recovery"    // in the end, each app is complete and serves through every gateway
 )

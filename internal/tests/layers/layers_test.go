@@ -103,6 +103,9 @@ var rules = []rule{
 	{"internal/cluster/matching", []string{"internal/cluster/membership", "agent", "apiserver/kind", "internal/agentapi"},
 		"it compares needs with offers, and reads nothing"},
 	{"internal/cluster/unitstate", []string{"agent", "internal/agentapi"}, "clients read states too, without linking the server"},
+	{"internal/cluster/restart", []string{
+		"agent", "apiserver/kind", "apiserver/client", "controller", "internal/agentapi", "internal/rollout",
+	}, "it is a client of the API"},
 	{"internal/cluster/unitset", []string{
 		"internal/cluster/matching", "agent", "apiserver/kind", "apiserver/client", "controller", "internal/agentapi", "internal/rollout",
 		"internal/indexes",
@@ -164,7 +167,12 @@ var rules = []rule{
 	{"agent/internal/unitlog", []string{"internal/logstream", "internal/agentapi", "internal/mask"}, "a log knows only its directory"},
 	{"agent/internal/inputs", []string{"apiserver/kind", "apiserver/client", "controller", "internal/agentapi", "internal/rungroup"},
 		"what a unit reads does not depend on how it is run"},
-	{"agent", []string{"internal/logstream", "internal/mask", "internal/conn/streammemory", "internal/conn/tunnel", "agent/internal/...", "internal/proctree", "internal/conn/dialog", "controller", "internal/conn/duplex", "apiserver/kind", "apiserver/client", "internal/agentapi", "internal/certrotation", "internal/trust", "internal/hostnet", "internal/node/nodebootstrap", "internal/rungroup"}, "an agent knows the control plane only through HTTPS"},
+	{"agent", []string{
+		"internal/logstream", "internal/mask",
+		"internal/release", "internal/conn/streammemory", "internal/conn/tunnel", "agent/internal/...", "internal/proctree",
+		"internal/conn/dialog", "controller", "internal/conn/duplex", "apiserver/kind", "apiserver/client", "internal/agentapi",
+		"internal/certrotation", "internal/trust", "internal/hostnet", "internal/node/nodebootstrap", "internal/rungroup",
+	}, "an agent knows the control plane only through HTTPS"},
 	{"container", []string{
 		"container/internal/...", "agent", "apiserver/kind", "apiserver/client", "runtime/...", "kubelet/probe", "kubelet/logs",
 		"internal/confinement", "internal/mask",
@@ -188,7 +196,7 @@ var rules = []rule{
 		"internal/logstream",
 		"internal/conn/duplex", "internal/node/nodebootstrap", "internal/rungroup", "cli/internal/...", "agent", "controlplane",
 		"dashboard", "store", "apiserver/...", "controller", "scheduler", "internal/agentapi", "internal/adminapi", "internal/yamlfile",
-		"internal/kubernetes/jsonpath", "internal/cluster/agents",
+		"internal/kubernetes/jsonpath", "internal/cluster/agents", "internal/cluster/restart",
 	}, "a command line for orchestrators without pods"},
 	{"cli/clustercli", []string{"", "cli/...", "agent", "apiserver/builtin", "dashboard", "kubelet/...", "proxy/...", "runtime/..."}, "it adds what needs the kubelet, which cli must not link"},
 	{"internal/adminapi", []string{"internal/agentapi"}, "control planes and their command line both import these types"},

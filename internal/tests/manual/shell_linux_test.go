@@ -26,8 +26,8 @@ const useCheckout = `go() {
 	if [ "$*" = "mod tidy" ]; then rm -f go.work && command go work init . "$CHECKOUT"; else command go "$@"; fi
 }`
 
-// varying matches what differs between two runs: ages and other durations, and the generated names of a set's units.
-var varying = regexp.MustCompile(`\b(\d+(\.\d+)?[hms])+\b|\bweb-[\w-]+`)
+// varying matches what differs between two runs: ages and other durations, the generated names of a set's units, and releases.
+var varying = regexp.MustCompile(`\b(\d+(\.\d+)?[hms])+\b|\bweb-[\w-]+|\b(devel|[0-9a-f]{12}(\.dirty)?|v\d+\.\d+\.\d\S*)\b`)
 
 // background matches a command that starts a background job, and may keep its process ID.
 var background = regexp.MustCompile(` &( \w+=\$!)?$`)

@@ -5,7 +5,6 @@ import (
 	"sync"
 	"time"
 
-	"github.com/keelson-dev/keelson/agent"
 	"github.com/keelson-dev/keelson/apiserver/client"
 	"github.com/keelson-dev/keelson/apiserver/kind"
 	"github.com/keelson-dev/keelson/internal/agentapi"
@@ -72,10 +71,10 @@ func (a *avoidedAgents) discover(ctx context.Context, name string) bool {
 	return h.avoided
 }
 
-// takesClaims reports whether an agent is ready, is not draining, and can follow every change that a claim may make.
+// takesClaims reports whether an agent takes new work, and can follow every change that a claim may make.
 func (a *avoidedAgents) takesClaims(ctx context.Context, name string) bool {
 	obj, err := client.For(a.Client, kind.Untyped(a.Kind)).Get(ctx, "", name, client.Cached())
-	if err != nil || !agent.Ready(obj) || fleet.Draining(obj) {
+	if err != nil || !fleet.Open(obj) {
 		return false
 	}
 	offer, _ := a.Offer(obj) // the scheduler reports a panic

@@ -6,6 +6,7 @@ import (
 	coordinationv1 "k8s.io/api/coordination/v1"
 	"k8s.io/apimachinery/pkg/labels"
 
+	"github.com/keelson-dev/keelson/agent"
 	"github.com/keelson-dev/keelson/apiserver/kind"
 	"github.com/keelson-dev/keelson/internal/agentapi"
 )
@@ -33,6 +34,11 @@ func Ephemeral(obj kind.Instance) bool { return obj.GetLabels()[agentapi.Ephemer
 // Draining reports whether an agent takes no new units, by its own report or by an administrator.
 func Draining(obj kind.Instance) bool {
 	return obj.GetLabels()[agentapi.DrainingLabel] == "true" || Evacuated(obj)
+}
+
+// Open reports whether an agent takes new work, unless its offer says otherwise.
+func Open(obj kind.Instance) bool {
+	return agent.Ready(obj) && !Draining(obj) && !agentapi.Cordoned(obj)
 }
 
 // Evacuated reports whether an administrator drains an agent.

@@ -24,6 +24,7 @@ func annotationsFor(obj kind.Instance, state agentapi.State, ready bool, now tim
 	all = fleet.With(all, agentapi.FeaturesAnnotation, strings.Join(state.Features, ","))
 	all = fleet.With(all, agentapi.DrainingReasonAnnotation, truncateProblem(string(state.Reason)))
 	all = fleet.With(all, agentapi.ProblemAnnotation, truncateProblem(state.Problem))
+	all = fleet.With(all, agentapi.ReleaseAnnotation, truncateProblem(state.Release))
 	switch {
 	case ready:
 		delete(all, agentapi.OfflineSinceAnnotation)

@@ -1,0 +1,86 @@
+package restart
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"strings"
+
+	apierrors "k8s.io/apimachinery/pkg/api/errors"
+	"k8s.io/apimachinery/pkg/types"
+
+	"github.com/keelson-dev/keelson/agent"
+	"github.com/keelson-dev/keelson/apiserver/client"
+	"github.com/keelson-dev/keelson/apiserver/kind"
+	"github.com/keelson-dev/keelson/internal/agentapi"
+	"github.com/keelson-dev/keelson/internal/cluster/unitstate"
+)
+
+// Unit restarts one run of a unit in place, so that the unit keeps its binding, files and claim.
+type Unit struct {
+	client     client.Client
+	kind       *kind.Kind
+	status     func(unit any) *agent.UnitStatus
+	before     kind.Instance
+	requested  bool
+	sparesBusy func(kind.Instance) bool // nil if a busy unit restarts too
+}
+
+// NewUnit returns the restart of the run that a version of a unit shows.
+func NewUnit(c client.Client, k *kind.Kind, unit kind.Instance) (*Unit, error) {
+	status, err := agentapi.LocateStatus[agent.UnitStatus](k.GoType())
+	return &Unit{client: c, kind: k, status: status, before: unit}, err
+}
+
+// Idle reports whether the unit had no run to restart, because it was asleep.
+func (u *Unit) Idle() bool { return sleeps(u.status(u.before)) }
+
+// Agent returns the name of the agent that has the run, or "".
+func (u *Unit) Agent() string { return u.status(u.before).Agent }
+
+func sleeps(s *agent.UnitStatus) bool {
+	return unitstate.Is(s, unitstate.Asleep|unitstate.FallingAsleep)
+}
+
+// Step returns what the restart waits for, or "" once a later run is ready or has succeeded, or the unit sleeps.
+func (u *Unit) Step(ctx context.Context) (pending string, _ error) {
+	unit, err := client.For(u.client, kind.Untyped(u.kind)).Get(ctx, u.before.GetNamespace(), u.before.GetName())
+	if client.IgnoreNotFound(err) != nil {
+		return "", err
+	}
+	if err != nil || unit.GetUID() != u.before.GetUID() || unit.GetDeletionTimestamp() != nil {
+		return "", errDeleted
+	}
+	s := u.status(unit)
+	restarted := s.Starts != u.status(u.before).Starts
+	switch {
+	case sleeps(s), restarted && (s.Available() || s.Phase == agent.Succeeded):
+		return "", nil
+	case !restarted && !u.requested:
+		return u.request(ctx, unit)
+	case s.Ended():
+		return "", fmt.Errorf("it has ended as %s", strings.TrimSuffix(fmt.Sprint(s.Phase, ": ", s.Message), ": "))
+	case restarted:
+		return strings.TrimSuffix(unit.GetName()+" to be ready: "+s.Message, ": "), nil
+	}
+	return unit.GetName() + " to restart", nil
+}
+
+var errDeleted = errors.New("it was deleted")
+
+func (u *Unit) request(ctx context.Context, unit kind.Instance) (pending string, _ error) {
+	s := u.status(unit)
+	if u.sparesBusy != nil && u.sparesBusy(unit) {
+		return "", nil
+	}
+	if why := unitstate.RestartObstacle(s); why != "" {
+		return "", errors.New("it cannot restart: " + why)
+	}
+	patch := fmt.Appendf(nil, `{"metadata":{"resourceVersion":%q,"annotations":{%q:%q}}}`,
+		unit.GetResourceVersion(), agentapi.RestartAnnotation, agentapi.RunID(s.Fence, s.Starts))
+	_, err := client.For(u.client, kind.Untyped(u.kind)).Patch(ctx, unit.GetNamespace(), unit.GetName(), types.MergePatchType, patch)
+	if u.requested = err == nil; err != nil && !apierrors.IsConflict(err) {
+		return "", err
+	}
+	return unit.GetName() + " to restart", nil
+}
