@@ -42,7 +42,7 @@ func TestDataHoldsUpADrainUntilItIsGivenUp(t *testing.T) {
 	drain := admin.run("drain a")
 	drain.await(t, `waiting for task default/db \((its data is on a)\)`)
 	admin.run("drain a --force --yes").fails(t, 1, `can run nowhere else: task default/db (its data is on a); run "data give-up"`)
-	admin.until("status", "units that wait for their data: tasks default/db (its data is on Box a, which is being drained)")
+	admin.until("status", "Problem: units that wait for their data: tasks default/db (its data is on Box a, which is being drained)")
 	admin.until("explain db", "It waits: the unit was suspended; its data is on Box a, which is being drained")
 	require.Contains(t, admin.do("data list"), "Owned (MachineDrained)")
 	start(t, farm(), "n\n", strings.Fields("data give-up db --kubeconfig "+admin.kubeconfig)...).fails(t, 1, "not confirmed")

@@ -199,6 +199,8 @@ func TestMembers(t *testing.T) {
 		s.until("explain kept", "It waits")
 	}
 
+	two.until("status", "would found a second cluster if they lost their data directory: member-1\n")
+
 	three.run("member move-leader four").fails(t, 1, "want one of member-1, three, two")
 	three.until("member move-leader two", "two is the leader")
 	var members adminapi.List[adminapi.Member]

@@ -16,12 +16,16 @@ type agentHealth struct {
 	OfflineSince map[string]time.Time                   `json:"offlineSince,omitempty"`
 	Unhealthy    map[string]string                      `json:"unhealthy,omitempty"`
 	Closed       map[string]map[string]agentapi.Closure `json:"closed,omitempty"` // and then by namespace
+	Cordoned     []string                               `json:"cordoned,omitempty"`
 }
 
 func healthOf(agents []kind.Instance) agentHealth {
-	h := agentHealth{map[string]time.Time{}, map[string]string{}, map[string]map[string]agentapi.Closure{}}
+	h := agentHealth{map[string]time.Time{}, map[string]string{}, map[string]map[string]agentapi.Closure{}, nil}
 	for _, obj := range agents {
 		name, annotations := obj.GetName(), obj.GetAnnotations()
+		if agentapi.Cordoned(obj) {
+			h.Cordoned = append(h.Cordoned, name)
+		}
 		if !agent.Ready(obj) {
 			if since, err := time.Parse(time.RFC3339, annotations[agentapi.OfflineSinceAnnotation]); err == nil {
 				h.OfflineSince[name] = since
@@ -54,6 +58,9 @@ func (h agentHealth) counts() (text string) {
 	if len(h.Unhealthy) > 0 {
 		text = fmt.Sprintf(", %d unhealthy", len(h.Unhealthy))
 	}
+	if len(h.Cordoned) > 0 {
+		text += fmt.Sprintf(", %d cordoned", len(h.Cordoned))
+	}
 	if len(h.Closed) > 0 {
 		text += fmt.Sprintf(", %d closed to a namespace", len(h.Closed))
 	}
@@ -75,6 +82,9 @@ func (s *report) diagnoseAgentHealth(m *machines) {
 	if len(unhealthy) > 0 {
 		s.fail(fmt.Sprintf("%s that take no new units: %s", m.Resource, abbreviate(unhealthy)),
 			"free space on the disks of their data directories, or repair those or their container runtimes")
+	}
+	if len(m.Cordoned) > 0 {
+		s.warn(m.Resource+" that are cordoned: "+abbreviate(m.Cordoned), `run "uncordon NAME" for those that are to take new work again`)
 	}
 	if len(closed) > 0 { // only a warning, since a tenant can cause it
 		s.warn(fmt.Sprintf("%s on which units fail that work elsewhere: %s", m.Resource, abbreviate(closed)),

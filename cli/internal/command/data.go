@@ -202,15 +202,18 @@ func (s *report) noteData(dirs []dataDirectory) {
 		unit := fmt.Sprintf("%s (%s)", d.describeOwner(), printable(why))
 		s.UnavailableData = append(s.UnavailableData, unit)
 		s.replacedMachine = s.replacedMachine || d.Reason == agentapi.MachineReplaced
-		if d.Reason != "" {
+		switch {
+		case d.perAgent && d.Reason == agentapi.MachineDrained:
+			s.drainedData = append(s.drainedData, unit)
+		case d.Reason != "":
 			s.strandedData = append(s.strandedData, unit)
-		} else {
+		default:
 			s.delayedData = append(s.delayedData, unit)
 		}
 	}
 }
 
-// diagnoseData only warns, since a tenant can cause most of it, and a silent agent is reported as not ready too.
+// diagnoseData fails for stranded data, which only an operator can bring back.
 func (s *report) diagnoseData() {
 	if len(s.UnreportedAgents) > 0 {
 		s.warn("after a restore, units whose lasting data was not in use do not start until these report: "+abbreviate(s.UnreportedAgents),
@@ -221,7 +224,10 @@ func (s *report) diagnoseData() {
 		if s.replacedMachine {
 			advice = agentapi.ReturnAdvice + "; otherwise " + advice
 		}
-		s.warn("units that wait for their data: "+abbreviate(s.strandedData), advice)
+		s.fail("units that wait for their data: "+abbreviate(s.strandedData), advice)
+	}
+	if len(s.drainedData) > 0 {
+		s.warn("units that wait for the end of a drain: "+abbreviate(s.drainedData), `run "uncordon" for their machines`)
 	}
 	if len(s.delayedData) > 0 { // giving up would abandon data that is intact
 		s.warn("units that wait, although their data is not lost: "+abbreviate(s.delayedData), `run "explain" for each`)

@@ -21,7 +21,7 @@ func TestStatusAdvisesGivingUpOnlyStrandedData(t *testing.T) {
 	require.Len(t, s.Problems, 3)
 	require.Contains(t, s.Problems[0].Message, "until these report: box/b")
 	require.Equal(t, []problem{
-		{"units that wait for their data: tasks default/lost (b is lost)", `start or uncordon their machines, or run "data give-up"`, true},
+		{"units that wait for their data: tasks default/lost (b is lost)", `start or uncordon their machines, or run "data give-up"`, false},
 		{"units that wait, although their data is not lost: tasks default/intact (it was restored)", `run "explain" for each`, true},
 	}, s.Problems[1:])
 }

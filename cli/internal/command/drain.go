@@ -3,7 +3,6 @@ package command
 import (
 	"context"
 	"encoding/json"
-	"fmt"
 	"os"
 	"slices"
 	"strings"
@@ -51,7 +50,7 @@ Work that can run only on this agent holds up the drain. Work that no other agen
 				return err
 			}
 		}
-		_, _, err = r.markAgent(ctx, args[0], `"true"`)
+		_, err = r.labelAgent(ctx, k, name, map[string]any{agentapi.EvacuateLabel: "true"})
 		if apierrors.IsNotFound(err) && slices.Contains(r.drainedNames(ctx, k), name) {
 			err = nil
 		}
@@ -69,45 +68,12 @@ Work that can run only on this agent holds up the drain. Work that no other agen
 			return abbreviate(left), err
 		})
 		if err != nil {
+			r.note(`%s/%s keeps draining, and its sleeping units cannot wake there: "uncordon %s" ends that`, singular(k), name, args[0])
 			return err
 		}
 		r.noteRemainingData(ctx, pool, name)
 		return r.done("%s/%s is drained", singular(k), name)
 	})
-}
-
-func (p *Program) uncordonCommand() *cobra.Command {
-	cmd := &cobra.Command{
-		Use:     "uncordon [KIND/]NAME",
-		Short:   "Let a drained agent take work again",
-		Example: p.example("$0 uncordon rack-1"),
-		Args:    arguments(1, 1),
-	}
-	return p.quick(p.completeObjects(cmd, p.agentKinds()), func(ctx context.Context, r *remote, args []string) error {
-		k, name, err := r.markAgent(ctx, args[0], "null")
-		if client.IgnoreNotFound(err) == nil {
-			// If the object exists, the control plane also deletes the record, so the user needs no permission for that.
-			record := agentapi.ID{Resource: k.String(), Name: name}.DrainLease()
-			failed := client.For(r.client, kind.Lease).Delete(ctx, agentapi.LeaseNamespace, record)
-			if err != nil && !apierrors.IsNotFound(failed) {
-				err = failed
-			}
-		}
-		if err != nil {
-			return err
-		}
-		return r.done("%s/%s is uncordoned", singular(k), name)
-	})
-}
-
-// markAgent sets an agent's EvacuateLabel to a JSON value.
-func (r *remote) markAgent(ctx context.Context, arg, value string) (*kind.Kind, string, error) {
-	k, name, err := findObject(r.agentKinds(), arg)
-	if err == nil {
-		patch := fmt.Appendf(nil, `{"metadata":{"labels":{%q:%s}}}`, agentapi.EvacuateLabel, value)
-		_, err = client.For(r.client, kind.Untyped(k)).Patch(ctx, "", name, types.MergePatchType, patch)
-	}
-	return k, name, err
 }
 
 // drainedNames returns the drained names of a kind of agents, with or without an object. A user who may not list them gets none.

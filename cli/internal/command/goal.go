@@ -1,28 +1,33 @@
 package command
 
 import (
+	"cmp"
 	"fmt"
 	"regexp"
 	"strings"
 
 	"k8s.io/apimachinery/pkg/apis/meta/v1/unstructured"
-
-	"github.com/keelson-dev/keelson/agent"
 )
 
 const goalForms = "create, delete, condition=TYPE[=STATUS] or jsonpath='{PATH}'[=VALUE]"
 
-var phasePath = regexp.MustCompile(`^\W*status\.phase\W*=`)
+// outsideStatus matches the paths that cannot reach an object's status.
+var outsideStatus = regexp.MustCompile(`^\$?(\.|\[['"])(metadata|spec|kind|apiVersion)\b`)
 
 // goal is what wait's --for asks of an object.
 type goal struct {
 	created, deleted bool
 	checks           []check
-	phase            check // the one of them that is about .status.phase, or nil
+	interpret        interpreter // nil for a kind whose status means nothing to Keelson
 }
 
-// check returns how an object differs from what is wanted, or "" if it does not.
-type check func(*object) string
+// check is one --for about a condition or a path.
+type check struct {
+	condition, path string // one of them is empty
+	want            string // empty for a path that only has to exist
+
+	differs func(*object) string // returns how an object differs from what is wanted, or ""
+}
 
 func parseGoal(conditions []string) (g goal, _ error) {
 	if len(conditions) == 0 {
@@ -43,9 +48,6 @@ func parseGoal(conditions []string) (g goal, _ error) {
 				return g, usagef("--for=%s: %w", condition, err)
 			}
 			g.checks = append(g.checks, c)
-			if phasePath.MatchString(rest) {
-				g.phase = c
-			}
 		default:
 			return g, usagef("--for=%s: want %s", condition, goalForms)
 		}
@@ -67,26 +69,34 @@ func (g goal) unmet(t *target) string {
 		return "it does not exist"
 	}
 	for _, c := range g.checks {
-		if difference := c(t.last); difference != "" {
+		if difference, _ := g.evaluate(c, t.last); difference != "" {
 			return difference
 		}
 	}
 	return ""
 }
 
-// missedBy returns an error if a unit has ended in another phase than the wanted one, which it never leaves.
-func (g goal) missedBy(unit *object) error {
-	if g.phase == nil || unit == nil || g.phase(unit) == "" {
+// missedBy returns an error if an object, which may be nil, can no longer meet the goal.
+func (g goal) missedBy(obj *object) error {
+	if obj == nil {
 		return nil
 	}
-	phase, _, _ := unstructured.NestedString(unit.Object, "status", "phase")
-	if !(agent.UnitStatus{Phase: agent.Phase(phase)}).Ended() {
-		return nil
+	for _, c := range g.checks {
+		if difference, final := g.evaluate(c, obj); difference != "" && final != "" {
+			return fmt.Errorf("%s; %s", printable(final), difference)
+		}
 	}
-	if message, _, _ := unstructured.NestedString(unit.Object, "status", "message"); message != "" {
-		phase += ": " + message
+	return nil
+}
+
+// evaluate returns what keeps an object from passing a check, and why that cannot change. Either may be empty.
+func (g goal) evaluate(c check, obj *object) (difference, final string) {
+	if g.interpret == nil || outsideStatus.MatchString(c.path) {
+		return c.differs(obj), ""
 	}
-	return fmt.Errorf("it has ended as %s", printable(phase))
+	obj = obj.DeepCopy()
+	outdated, final := g.interpret(obj, c)
+	return cmp.Or(printable(outdated), c.differs(obj)), final
 }
 
 func stillExists(obj *object) string {
@@ -105,7 +115,7 @@ func conditionCheck(text string) check {
 	if !hasStatus {
 		want = "True"
 	}
-	return func(obj *object) string {
+	return check{condition: name, want: want, differs: func(obj *object) string {
 		field, _, _ := unstructured.NestedFieldNoCopy(obj.Object, "status", "conditions")
 		conditions, _ := field.([]any)
 		var others []string
@@ -135,7 +145,7 @@ func conditionCheck(text string) check {
 			return "it has no conditions"
 		}
 		return fmt.Sprintf("it has no condition %s, only %q", name, others)
-	}
+	}}
 }
 
 // pathCheck takes {PATH}=VALUE, or {PATH} for a field that only has to exist. The braces are optional.
@@ -143,20 +153,20 @@ func pathCheck(text string) (check, error) {
 	expression, want, hasValue := cutUnnested(text, '=')
 	want = strings.Trim(want, `'"`)
 	if hasValue && (want == "" || want[0] == '=') {
-		return nil, fmt.Errorf("want %s=VALUE", expression)
+		return check{}, fmt.Errorf("want %s=VALUE", expression)
 	}
 	inner := strings.Trim(expression, `'"`)
 	if strings.HasPrefix(inner, "{") && strings.HasSuffix(inner, "}") {
 		inner = inner[1 : len(inner)-1]
 	}
 	if inner == "" || strings.ContainsAny(inner, "{}") {
-		return nil, fmt.Errorf("%q: want one path, such as {.status.phase}", expression)
+		return check{}, fmt.Errorf("%q: want one path, such as {.status.phase}", expression)
 	}
 	if !strings.ContainsAny(inner[:1], ".$[") {
 		inner = "." + inner
 	}
 	path, err := parsePath(inner)
-	return func(obj *object) string {
+	return check{path: inner, want: want, differs: func(obj *object) string {
 		switch found := path.Find(obj.Object); {
 		case len(found) == 0 || len(found) == 1 && found[0] == nil:
 			return inner + " is not set"
@@ -168,5 +178,5 @@ func pathCheck(text string) (check, error) {
 			return fmt.Sprintf("%s is %q, not %q", inner, formatValue(found[0]), want)
 		}
 		return ""
-	}, err
+	}}, err
 }

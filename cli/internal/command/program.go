@@ -108,7 +108,8 @@ func New(p *Program) Commands {
 	}
 	if len(*p.Config.Agents) > 0 {
 		root.AddCommand(p.drainCommand(), p.uncordonCommand())
-		LaterCommands(root, p.enrollmentCommand())
+		LaterCommands(root, p.enrollmentCommand(), p.cordonCommand())
+		LaterCommands(root, p.restartCommands()...)
 		LaterCommands(root, p.dataCommands()...)
 	}
 	root.AddCommand(p.rolloutCommands()...)

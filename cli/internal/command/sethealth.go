@@ -3,31 +3,69 @@ package command
 import (
 	"context"
 	"fmt"
+	"sync"
 
 	"k8s.io/apimachinery/pkg/api/meta"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	"k8s.io/apimachinery/pkg/types"
 
+	"github.com/keelson-dev/keelson/agent"
 	"github.com/keelson-dev/keelson/apiserver/client"
 	"github.com/keelson-dev/keelson/apiserver/kind"
 	"github.com/keelson-dev/keelson/internal/agentapi"
+	"github.com/keelson-dev/keelson/internal/cluster/unitstate"
 )
 
-// unreadySets describes the sets that are not ready, other than those that are only changing. A user who may not list them gets none.
-func (r *remote) unreadySets(ctx context.Context) (described []string) {
-	for _, k := range r.setKinds() {
+// troubledSets describes the sets that are not ready, other than those that are only changing, and the sets that serve nothing. A user
+// who may not list them gets none.
+func (r *remote) troubledSets(ctx context.Context) (unready, unavailable []string) {
+	for _, units := range r.declaredKinds() {
+		k := units.Sets
+		if k == nil {
+			continue
+		}
+		suspended := sync.OnceValue(func() map[types.UID]bool { return r.suspendedSets(ctx, units) })
 		page, _ := client.For(r.client, kind.Untyped(k)).List(ctx, client.Cached())
 		for _, obj := range page.Items {
 			set, err := asAnySet(obj)
 			if err != nil || isRegularArray(set) {
 				continue
 			}
+			if servesNothing(set) && !suspended()[set.UID] {
+				unavailable = append(unavailable, describe(k, obj))
+			}
 			switch reason := whyNotReady(set); reason {
 			case "", agentapi.RollingOut, agentapi.Scaling, agentapi.WaitingForBusy, agentapi.Paused:
 			default:
-				described = append(described, fmt.Sprintf("%s (%s)", describe(k, obj), printable(reason)))
+				unready = append(unready, fmt.Sprintf("%s (%s)", describe(k, obj), printable(reason)))
 			}
 		}
 	}
-	return described
+	return unready, unavailable
+}
+
+// servesNothing reports whether a set wants units, and has none that is available or could wake.
+func servesNothing(set *anySet) bool {
+	s := &set.Status
+	wantsUnits := set.Spec.Completions == nil && set.DeletionTimestamp == nil && s.DesiredReplicas > 0
+	return wantsUnits && s.AvailableReplicas+s.SleepingReplicas == 0
+}
+
+// suspendedSets returns the sets whose units are all suspended or asleep, which their status does not tell.
+func (r *remote) suspendedSets(ctx context.Context, units agent.Units[kind.Instance]) map[types.UID]bool {
+	statusOf, err := agentapi.LocateStatus[agent.UnitStatus](units.Kind.Kind().GoType())
+	if err != nil { // the server reports it
+		return nil
+	}
+	suspended := map[types.UID]bool{}
+	page, _ := client.For(r.client, units.Kind).List(ctx, client.Cached())
+	for _, unit := range page.Items {
+		if owner, s := metav1.GetControllerOf(unit), statusOf(unit); owner != nil && !s.Ended() {
+			others, seen := suspended[owner.UID]
+			suspended[owner.UID] = (others || !seen) && unitstate.Is(s, unitstate.Suspended|unitstate.Asleep)
+		}
+	}
+	return suspended
 }
 
 // whyNotReady returns the reason of the condition Ready if that is false for the current spec, or "".

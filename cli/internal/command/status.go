@@ -29,12 +29,14 @@ type report struct {
 
 	HeldEnrollments []string `json:"heldEnrollments,omitempty"` // the names that they ask for
 	UnreadySets     []string `json:"unreadySets,omitempty"`
+	UnavailableSets []string `json:"unavailableSets,omitempty"`
 	UnownedData     []string `json:"unownedData,omitempty"`
 	UnavailableData []string `json:"unavailableData,omitempty"`
 
 	replacedMachine bool // some data is on a machine that has lost its name
 
 	strandedData  []string // those of UnavailableData that have an agent.DataStatus.Reason
+	drainedData   []string // except these, of per-agent units that a drain has stopped
 	delayedData   []string // the others
 	mayBeElecting bool     // there was no time to wait for a quorum
 }
@@ -97,7 +99,7 @@ func (r *remote) report(ctx context.Context) (*report, error) {
 		s.Quorum = false
 		return s, nil
 	}
-	s.UnreadySets = r.unreadySets(ctx)
+	s.UnreadySets, s.UnavailableSets = r.troubledSets(ctx)
 	if len(r.declaredKinds()) > 0 {
 		dirs, _ := r.dataDirectories(ctx, client.Cached()) // a user may not be permitted to list them
 		s.noteData(dirs)
@@ -127,11 +129,7 @@ func (r *remote) countMachines(ctx context.Context, k *kind.Kind) (_ machines, s
 		m.Error = err.Error()
 	}
 	for _, obj := range page.Items {
-		labels := obj.GetLabels()
-		ready, draining := agent.Ready(obj), labels[agentapi.DrainingLabel] == "true" || labels[agentapi.EvacuateLabel] == "true"
-		if obj.GetAnnotations()[agentapi.DrainingReasonAnnotation] == string(agentapi.Unhealthy) {
-			draining = labels[agentapi.EvacuateLabel] == "true"
-		}
+		ready, draining := agent.Ready(obj), agentapi.ShowsDraining(obj)
 		if node, ok := obj.(*corev1.Node); ok {
 			draining = node.Spec.Unschedulable
 			ready = slices.ContainsFunc(node.Status.Conditions, func(c corev1.NodeCondition) bool {
@@ -173,7 +171,10 @@ func (s *report) diagnose(now time.Time) {
 				"check that they run and reach the API, or delete the objects of those that are permanently gone")
 		}
 	}
-	if len(s.UnreadySets) > 0 { // only a warning, since a tenant can cause it
+	if len(s.UnavailableSets) > 0 {
+		s.fail("sets that have no available unit: "+abbreviate(s.UnavailableSets), `run "explain" for each, and "logs" for its units`)
+	}
+	if len(s.UnreadySets) > 0 {
 		s.warn("sets that are not ready: "+abbreviate(s.UnreadySets), `run "rollout status" for each`)
 	}
 	s.diagnoseRestore()
@@ -216,6 +217,10 @@ func (s *report) diagnoseMembers() {
 		} else if !m.Healthy && s.Quorum {
 			s.warn("member "+m.Name+": "+m.Problem, "")
 		}
+	}
+	if len(s.Founders) > 0 {
+		s.warn("members that would found a second cluster if they lost their data directory: "+abbreviate(s.Founders),
+			"add --join with another member's URL to their flags, and restart them")
 	}
 	if voters > 0 && voters%2 == 0 {
 		s.warn(fmt.Sprintf("%d voters tolerate no more failures than %d", voters, voters-1), `add a member, with "token create member"`)

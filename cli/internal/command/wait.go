@@ -35,8 +35,11 @@ func (p *Program) waitCommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "wait (TYPE NAME... | TYPE/NAME... | TYPE -l SELECTOR | TYPE --all | -f FILE) --for=CONDITION",
 		Short: "Wait until objects meet a condition",
+		Long: `Wait until objects meet a condition, and fail as soon as one no longer can.
+Unless its kind has conditions of its own, a unit has Ready, Complete, Failed, Canceled and Ended, and an agent has Ready.
+The status of a unit or set does not count while it is about an earlier spec, or comes from a lost agent.`,
 		Example: p.example(
-			"$0 wait "+typ+"/web --for=jsonpath='{.status.phase}'=Succeeded",
+			"$0 wait "+typ+"/report --for=jsonpath='{.status.phase}'=Succeeded",
 			"$0 wait "+typ+" -l app=web --for=condition=Ready --timeout 5m",
 			"$0 wait "+typ+"/web --for=delete"),
 	}
@@ -72,6 +75,8 @@ func (w *waiter) run(ctx context.Context, r *remote, args []string) error {
 		return errors.New("no matching resources found")
 	}
 	return errors.Join(failed, forEach(ctx, targets, func(t target) error {
+		g := g
+		g.interpret = r.interpreterOf(t.resource.Kind)
 		err := w.awaitGoal(waiting, &t, g)
 		if err != nil && waiting.Err() != nil && ctx.Err() == nil {
 			err = w.checkOnce(ctx, &t, g)
@@ -122,9 +127,6 @@ func (t *target) observe(obj *object) {
 
 // awaitGoal returns nil once the target has met the goal.
 func (r *remote) awaitGoal(ctx context.Context, t *target, g goal) error {
-	if !r.runsUnitsOf(t.resource.Kind) {
-		g.phase = nil
-	}
 	if err := g.missedBy(t.last); err != nil || g.unmet(t) == "" {
 		return err
 	}

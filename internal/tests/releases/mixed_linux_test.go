@@ -74,6 +74,8 @@ var mixedCases = []struct {
 	{"data", "2ca0ad0b", dataIsNeverIgnored},
 	{"data_rollback", "2ca0ad0b", dataOutlastsARollback},
 	{"per_agent_data", unreleased, perAgentDataLasts},
+	{"cordon", unreleased, cordonsAreNeverIgnored},
+	{"restart", unreleased, restartsAreNeverIgnored},
 	{"clone", "2ca0ad0b", aCloneExits},
 	{"agent_upgrade", "81e41234", agentIsUpgradedAndRolledBack},
 	{"adoption", "2ca0ad0b", containersAreAdopted},
