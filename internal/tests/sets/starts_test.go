@@ -106,7 +106,7 @@ func TestNoMemberOfAWholeGangRestartsAlone(t *testing.T) {
 			require.NoError(t, f.mark(f.running()[0], func(s *serverStatus) { s.Phase = agent.Stopping }))
 			f.Advance(time.Minute)
 			outcome := func(s *server) string { return fmt.Sprint(s.Status.Phase, " ", s.Status.Reason, " ", s.Status.Starts) }
-			require.Equal(t, map[string]int{"Failed GangFailed 1": 2}, f.tally(outcome))
+			require.Equal(t, map[string]int{"Failed GangFailed 1": 2, "Succeeded  1": 1}, f.tally(outcome))
 		})
 	})
 	t.Run("replicas", func(t *testing.T) {
