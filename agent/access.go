@@ -2,6 +2,7 @@ package agent
 
 import (
 	"sync/atomic"
+	"time"
 
 	"github.com/keelson-dev/keelson/internal/conn/tunnel"
 	"github.com/keelson-dev/keelson/internal/node/nodebootstrap"
@@ -41,12 +42,12 @@ func (a *access) reportServing() bool {
 	return a.reported.Load()
 }
 
-// noteHeartbeat takes the outcome of a heartbeat, and agentapi.Acknowledgment.Pulses.
-func (a *access) noteHeartbeat(pulses int, err error) {
+// noteHeartbeat takes the outcome of a heartbeat, agentapi.Acknowledgment.Pulses, and their least interval.
+func (a *access) noteHeartbeat(pulses int, interval time.Duration, err error) {
 	switch {
 	case err == nil:
 		a.quorum.acknowledge()
-		a.tunnels.StandbyWorks(pulses)
+		a.tunnels.StandbyWorks(pulses, interval)
 	case unreachable(err):
 		a.tunnels.StandbyFailed()
 	}

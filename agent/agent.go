@@ -53,6 +53,7 @@ type Agent struct {
 	address      string       // of listener, as control planes reach it
 	access       *access
 	metrics      exporter
+	pacer        *pacer
 	unlock       func() // releases DataDir; it may be called repeatedly
 	ran          atomic.Bool
 	supervisors  []*supervisor
@@ -99,7 +100,7 @@ func (a *Agent) join(ctx context.Context) (err error) {
 	}
 	a.id = cfg.id()
 	bootstrap := nodebootstrap.Config{
-		Dir: filepath.Join(cfg.DataDir, "pki"), Joiner: a.joiner(),
+		Dir: filepath.Join(cfg.DataDir, "pki"), Joiner: a.joiner(), PingInterval: cfg.PingInterval,
 		Servers: cfg.Servers, CAHash: cfg.CAHash, Token: cfg.Token, Dial: cfg.Dial, Logger: cfg.Logger,
 	}
 	if err := bootstrap.Validate(); err != nil {
@@ -129,9 +130,11 @@ func (a *Agent) join(ctx context.Context) (err error) {
 	if a.identity, err = nodebootstrap.Open(ctx, bootstrap); err != nil {
 		return err
 	}
+	a.pacer = newPacer(a.identity)
+	a.processes.Stretch = a.pacer.stretch
 	a.access = newAccess(a.identity, func() { notify(a.stateChanged) })
 	a.events = controller.NewRecorder(a.Client(), "agent", a.id.Name)
-	a.inputs = inputs.NewCache(a.Client(), cfg.Kind, a.id.Name, a.disconnected, cfg.Logger)
+	a.inputs = inputs.NewCache(a.pacer, cfg.Kind, a.id.Name, a.disconnected, cfg.Logger)
 	for _, s := range a.supervisors {
 		if err := s.connect(); err != nil {
 			return err

@@ -342,6 +342,20 @@ func TestSecretFollowsTheNeeds(t *testing.T) {
 	})
 }
 
+func TestSecretIsNotReadAgainWhenItsWatchTimesOut(t *testing.T) {
+	testenv.Long(t)
+	inVault(t, false, func(t *testing.T, v *vault) {
+		v.submit("j", keyUser(false))
+		v.Advance(time.Second)
+		reads := v.gets.Load() + v.lists.Load()
+		v.Advance(61 * time.Minute)
+		require.Equal(t, reads, v.gets.Load()+v.lists.Load())
+		v.setSecret("default", "value-two")
+		v.Advance(time.Second)
+		v.expect("j:0 value-one []", "j:0 value-two []")
+	})
+}
+
 func TestSecretIsPolledIfTheWatchIsDenied(t *testing.T) {
 	testenv.Long(t)
 	inVault(t, false, func(t *testing.T, v *vault) {

@@ -84,6 +84,11 @@ type Config struct {
 	// memory, an agent runs in a testing/synctest bubble.
 	Dial func(ctx context.Context, network, address string) (net.Conn, error)
 
+	// PingInterval is how long the connection to the control plane may be silent before the agent pings it, so that NATs and firewalls
+	// keep it. 0 means 12 s. A longer one saves traffic, and applies up to 30% of Agents.Timeout. TCP keep-alives follow it, unless
+	// Dial is set.
+	PingInterval time.Duration
+
 	// Logger receives the agent's logs. Nil discards them.
 	Logger *zap.Logger
 
@@ -105,6 +110,8 @@ func (c *Config) complete() error {
 		return fmt.Errorf("DrainTimeout: %s, want how long units may take to end, or 0", c.DrainTimeout)
 	case c.DrainTimeout > 0 && len(c.Runners) == 0:
 		return errors.New("Runners: required with DrainTimeout")
+	case c.PingInterval != 0 && c.PingInterval < time.Second:
+		return fmt.Errorf("PingInterval: %s, want at least 1s, or 0 for 12s", c.PingInterval)
 	case c.MaxTotalLogBytes < 0:
 		return fmt.Errorf("MaxTotalLogBytes: %d, want a number of bytes, or 0 for 1 GiB", c.MaxTotalLogBytes)
 	case (c.MinFreeBytes != 0 || c.MaxTotalLogBytes != 0) && len(c.Runners) == 0:

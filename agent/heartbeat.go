@@ -129,12 +129,13 @@ func (h *heartbeat) send(ctx context.Context) error {
 	first := h.renewed == 0
 	if first {
 		if err := h.renewLease(ctx); err != nil {
-			h.access.noteHeartbeat(0, err)
+			h.access.noteHeartbeat(0, 0, err)
 			return err
 		}
 	}
 	ack, err := h.renewSession(ctx)
-	h.access.noteHeartbeat(ack.Pulses, err)
+	timeout := time.Duration(ack.TimeoutSeconds) * time.Second
+	h.access.noteHeartbeat(ack.Pulses, agentapi.Pace(timeout).Pulse(h.cfg.PingInterval), err)
 	var leaseErr error
 	state := h.state()
 	changed := state.Reason != h.reported.Reason || state.Problem != h.reported.Problem
@@ -148,7 +149,11 @@ func (h *heartbeat) send(ctx context.Context) error {
 	}
 	switch {
 	case err == nil:
-		h.interval = time.Duration(ack.TimeoutSeconds) * time.Second / 4
+		h.interval = timeout / 4
+		if h.pacer.follow(timeout) {
+			h.dialog.Close()
+			notify(h.stateChanged)
+		}
 	case leaseErr == nil && unreachable(err): // rather than a control plane of an earlier release
 		return err
 	}
@@ -158,7 +163,7 @@ func (h *heartbeat) send(ctx context.Context) error {
 // updateIdentity passes on what an acknowledgment says about polling and reconnecting. It is empty if the control plane offers no session.
 func (h *heartbeat) updateIdentity(ack *agentapi.Acknowledgment) {
 	timeout := time.Duration(ack.TimeoutSeconds) * time.Second
-	h.identity.Announce(ack.CAs, ack.Servers, timeout/4)
+	h.identity.Announce(ack.CAs, ack.Servers)
 	var urgent time.Duration
 	if h.exclusive.Load() > 0 {
 		urgent = timeout
@@ -167,7 +172,9 @@ func (h *heartbeat) updateIdentity(ack *agentapi.Acknowledgment) {
 }
 
 func (h *heartbeat) renewSession(ctx context.Context) (ack agentapi.Acknowledgment, err error) {
-	request := agentapi.Heartbeat{InUse: h.exclusive.Load() > 0, Renewed: h.renewed, Notices: true, Serving: h.access.reportServing()}
+	request := agentapi.Heartbeat{
+		InUse: h.exclusive.Load() > 0, Renewed: h.renewed, Notices: true, Serving: h.access.reportServing(), Ping: h.cfg.PingInterval,
+	}
 	if s := h.session.Load(); s != nil {
 		request.Session, request.Late = s.id, time.Since(s.sent) >= s.timeout/2
 	}

@@ -80,7 +80,7 @@ func (a *Agent) workers(yield func(*worker) bool) {
 
 // connect prepares the informer, once the agent has joined.
 func (s *supervisor) connect() error {
-	s.units = controller.NewInformer(s.agent.Client(), kind.Untyped(s.kind), controller.InformerConfig{
+	s.units = controller.NewInformer(s.agent.pacer, kind.Untyped(s.kind), controller.InformerConfig{
 		FieldSelector: agentapi.UnitField + "=" + s.agent.id.Name, Logger: s.agent.cfg.Logger,
 	})
 	s.units.OnChange(func(old, now kind.Instance) {

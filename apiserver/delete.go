@@ -16,6 +16,7 @@ import (
 	"github.com/keelson-dev/keelson/apiserver/authn"
 	"github.com/keelson-dev/keelson/apiserver/client"
 	"github.com/keelson-dev/keelson/apiserver/kind"
+	"github.com/keelson-dev/keelson/internal/private"
 )
 
 // parallelWrites is how many objects of a collection are written at once, so that they share the store's disk syncs.
@@ -93,6 +94,9 @@ func (c *call) deleteInTurn(ctx context.Context, turn *deleteTurn) (*client.Resp
 			resp.Object, err = c.store(ctx, old, marked)
 		}
 		if err == nil {
+			if report := private.Of(c.server).OnDelete; report != nil && !c.req.DryRun && old.obj.GetDeletionTimestamp() == nil {
+				report(ctx, c.user, c.kind, old.obj)
+			}
 			return resp, nil
 		}
 		if retry, err := c.again(ctx, err); !retry {

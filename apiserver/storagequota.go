@@ -5,11 +5,13 @@ import (
 	"errors"
 	"net/http"
 	"sync/atomic"
+	"time"
 
 	"go.uber.org/zap"
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
+	"github.com/keelson-dev/keelson/apiserver/authn"
 	"github.com/keelson-dev/keelson/apiserver/internal/heapsize"
 	"github.com/keelson-dev/keelson/apiserver/internal/objectmeta"
 	"github.com/keelson-dev/keelson/apiserver/kind"
@@ -46,6 +48,13 @@ type privateServer = private.Fields[struct {
 
 	// CachedDials gives the handlers of dials a cached object, even without a quorum. Set it before Run.
 	CachedDials bool
+
+	// StretchBookmarks returns the interval of the bookmarks in a user's long watches. It may be nil. Set it before Run.
+	StretchBookmarks func(user authn.User, usual time.Duration) time.Duration
+
+	// OnDelete is called concurrently once a request has deleted an object, or begun its deletion. old is of the version k. It may be nil.
+	// Set it before Run.
+	OnDelete func(ctx context.Context, user authn.User, k *kind.Kind, old kind.Instance)
 }]
 
 // SetStorageQuota limits StorageUsed from now on; 0, the default, means no limit. A write that would exceed it gets 507, unless it is one

@@ -19,9 +19,6 @@ import (
 	"github.com/keelson-dev/keelson/watch"
 )
 
-// bookmarkEvery is how often a quiet watch that allows bookmarks gets one; upstream promises one a minute.
-const bookmarkEvery = 55 * time.Second
-
 // rightsEvery is how often a watch's user is asked for the right to it again. Upstream never asks.
 const rightsEvery = time.Minute
 
@@ -202,7 +199,7 @@ func (c *call) follow(ctx, period context.Context, sel *selector, v view, revisi
 	}
 	w := &watcher{call: c, sel: sel, log: v.log, cursor: cursor, ctx: ctx, period: period, start: revision, upTo: revision}
 	if c.req.List.AllowWatchBookmarks {
-		w.bookmarks = time.AfterFunc(bookmarkEvery, func() { w.wake(&w.tick) })
+		w.bookmarks = time.AfterFunc(c.bookmarkInterval(), func() { w.wake(&w.tick) })
 	}
 	if s := c.req.List.TimeoutSeconds; s != nil && *s > 0 {
 		w.farewell = *s <= leastFarewell
@@ -316,7 +313,7 @@ func (w *watcher) due(ctx context.Context) (e client.Event, done bool, err error
 		w.owed = 0
 		w.farewell = last
 		if w.bookmarks != nil && !last {
-			w.bookmarks.Reset(bookmarkEvery)
+			w.bookmarks.Reset(w.call.bookmarkInterval())
 		}
 		return client.Event{Type: client.Bookmark, Revision: w.upTo}, true, nil
 	}

@@ -32,6 +32,7 @@ var (
 		{"", "timeout", ""},
 		{"", "year", "y"},
 		{"agent", "runtime", ""},
+		{"agent", "ping-interval", ""},
 		{"agent", "port-range", ""},
 		{"agent", "advertise-ip", ""},
 		{"", "runtime", ""},

@@ -15,6 +15,7 @@ import (
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
 
 	"github.com/keelson-dev/keelson/controller/internal/elapsed"
+	"github.com/keelson-dev/keelson/internal/origin"
 	"github.com/keelson-dev/keelson/internal/tracing"
 	"github.com/keelson-dev/keelson/internal/workloop"
 )
@@ -148,7 +149,7 @@ func (c *Controller) Run(ctx context.Context) error {
 	if c.running.Swap(true) {
 		return fmt.Errorf("controller %s: %w", c.name, ErrAlreadyRun)
 	}
-	c.loop.Work(ctx)
+	c.loop.Work(origin.WithController(ctx, c.name))
 	c.loop.Close()
 	return nil
 }

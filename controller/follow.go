@@ -209,7 +209,11 @@ func (i *informer) stream(ctx context.Context, anew bool) (opened bool, err erro
 	defer cancel()
 	var timeout *int64
 	if !i.inProcess() {
-		lasts := (leastWatch + seeded.Jitter(leastWatch)).Truncate(time.Second)
+		least := leastWatch
+		if c, ok := i.client.(quietClient); ok {
+			least = c.StretchWatch(least)
+		}
+		lasts := (least + seeded.Jitter(least)).Truncate(time.Second)
 		timeout = new(int64(lasts / time.Second))
 		ctx, cancel = context.WithTimeout(ctx, lasts+watchGrace)
 		defer cancel()
@@ -244,6 +248,11 @@ func (i *informer) stream(ctx context.Context, anew bool) (opened bool, err erro
 		}
 	}
 	return true, err
+}
+
+// quietClient is the client of an agent, whose watches last longer if its timeout is long.
+type quietClient interface {
+	StretchWatch(usual time.Duration) time.Duration
 }
 
 // inProcess reports whether the server is in this process, so that there is no connection that could die unnoticed.

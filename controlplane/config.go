@@ -160,7 +160,8 @@ type Agents struct {
 	// other errors keep their code.
 	Subresources []string
 
-	// Timeout is how long an agent may be silent before it is lost, in whole seconds. 0 means 40 s.
+	// Timeout is how long an agent may be silent before it is lost, in whole seconds. 0 means 40 s. With a longer one, idle agents
+	// cause less traffic, and notice a silent member later. See also agent.Config.PingInterval.
 	Timeout time.Duration
 
 	// Dial opens connections to agents' addresses, in preference to their tunnels. Nil means the tunnel, or TCP if there is none.

@@ -27,10 +27,11 @@ type Child struct {
 
 // ChildConfig describes a Child.
 type ChildConfig struct {
-	Name, Dir    string
-	API, Gateway string // where a member listens
-	Logs         bool
-	Credentials  // zero for the first member
+	Name, Dir     string
+	API, Gateway  string // where a member listens
+	Logs          bool
+	Timeout, Ping time.Duration // Agents.Timeout and agent.Config.PingInterval
+	Credentials                 // zero for the first member
 }
 
 // Credentials admit members, agents and the administrator.
@@ -54,7 +55,7 @@ func (c *Child) StartMember(cfg ChildConfig, _ *none) (err error) {
 	units := agent.Units[*app]{Kind: apps, Needs: needs, Sets: appSets.Kind()}
 	plane := controlplane.Config{
 		DataDir: cfg.Dir, Listen: cfg.API, Logger: cfg.logger(), Kinds: []*kind.Kind{machines.Kind(), apps.Kind(), appSets.Kind()},
-		Agents: []controlplane.Agents{{Kind: machines.Kind(), Runs: []agent.AnyUnits{units}}},
+		Agents: []controlplane.Agents{{Kind: machines.Kind(), Runs: []agent.AnyUnits{units}, Timeout: cfg.Timeout}},
 	}
 	if cfg.MemberToken != "" {
 		plane.Join = controlplane.JoinConfig{Name: cfg.Name, Servers: []string{cfg.Admin.Server}, CAHash: cfg.CAHash, Token: cfg.MemberToken}
@@ -87,6 +88,7 @@ func (c *Child) StartAgent(cfg ChildConfig, _ *none) error {
 	a, err := agent.Join(context.Background(), agent.Config{
 		Servers: []string{cfg.Admin.Server}, CAHash: cfg.CAHash, Token: cfg.AgentToken, DataDir: cfg.Dir, Logger: cfg.logger(),
 		Kind: machines.Kind(), Object: machine, Runners: []agent.AnyRunner{agent.Runner[*app]{Kind: apps, Run: runApp}},
+		PingInterval: cfg.Ping,
 	})
 	if err == nil {
 		c.run(cfg.Name, a.Run)

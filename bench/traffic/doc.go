@@ -27,5 +27,8 @@
 //   - quorum-freeze: the leader and a follower get SIGSTOP for that time.
 //   - drain: an agent with units is drained.
 //
-// To measure the release 2ca0ad0b, copy this directory into a checkout of it.
+// With -idle, there are no users, and the set has one unit. After two minutes, the command counts the IP packets in each agent's
+// namespace, in both directions, and extrapolates to a day.
+//
+// To measure the release 2ca0ad0b, copy this directory into a checkout of it, and remove the line that sets PingInterval.
 package main

@@ -28,11 +28,12 @@ func main() {
 
 // plan holds the command's flags.
 type plan struct {
-	scenarios      []scenario
-	outage, settle time.Duration
-	rate           int
-	logs           bool
-	progress       *log.Logger
+	scenarios           []scenario
+	outage, settle      time.Duration
+	idle, timeout, ping time.Duration
+	rate                int
+	logs                bool
+	progress            *log.Logger
 }
 
 func command(ctx context.Context, args []string, out, progress io.Writer) error {
@@ -44,6 +45,9 @@ func command(ctx context.Context, args []string, out, progress io.Writer) error 
 	defer s.close()
 	if err := s.start(ctx); err != nil {
 		return fmt.Errorf("traffic: start: %w", err)
+	}
+	if p.idle > 0 {
+		return s.measureIdle(ctx, out)
 	}
 	var table strings.Builder
 	defer func() { fmt.Fprintf(out, "machine: %s\n\n%s", measure.Processor(), &table) }() // also what was measured before a failure
@@ -79,6 +83,9 @@ func parse(args []string, progress io.Writer) (*plan, error) {
 	only := flags.String("only", strings.Join(names, ","), "scenarios to run, separated by commas")
 	flags.DurationVar(&p.outage, "outage", 50*time.Second, "how long a fault lasts; an agent may be silent for 40s")
 	flags.DurationVar(&p.settle, "settle", 5*time.Second, "how long the traffic runs before and after each change")
+	flags.DurationVar(&p.idle, "idle", 0, "instead of the scenarios, count the IP bytes of idle agents for this long")
+	flags.DurationVar(&p.timeout, "timeout", 0, "Agents.Timeout; 0 means the default")
+	flags.DurationVar(&p.ping, "ping-interval", 0, "the agents' PingInterval; 0 means the default")
 	flags.IntVar(&p.rate, "rate", 10, "requests a second at each gateway")
 	flags.BoolVar(&p.logs, "logs", false, "show the logs of members, gateways and agents")
 	if err := flags.Parse(args); err != nil {
@@ -86,6 +93,9 @@ func parse(args []string, progress io.Writer) (*plan, error) {
 	}
 	if p.rate <= 0 || p.outage <= 0 || p.settle <= 0 || flags.NArg() > 0 {
 		return nil, errors.New("traffic: want -rate, -outage and -settle above 0, and no arguments")
+	}
+	if p.idle < 0 || p.idle > 0 && *only != strings.Join(names, ",") {
+		return nil, errors.New("traffic: want -idle above 0, and not with -only")
 	}
 	chosen := strings.Split(*only, ",")
 	for _, name := range chosen {

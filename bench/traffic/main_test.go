@@ -66,7 +66,9 @@ func TestUsersNoticeFailures(t *testing.T) {
 }
 
 func TestInvalidFlags(t *testing.T) {
-	for _, args := range [][]string{{"-only", "rollout,x"}, {"-only", ""}, {"-rate", "0"}, {"-outage", "0"}, {"-settle", "-1s"}} {
+	for _, args := range [][]string{
+		{"-only", "rollout,x"}, {"-only", ""}, {"-rate", "0"}, {"-outage", "0"}, {"-settle", "-1s"}, {"-idle", "-1s"},
+	} {
 		require.ErrorContains(t, command(t.Context(), args, io.Discard, io.Discard), args[0])
 	}
 }

@@ -71,7 +71,7 @@ func (s *site) start(ctx context.Context) (err error) {
 	config := func(role string, number int) ChildConfig {
 		name := fmt.Sprint(role, "-", number)
 		s.progress.Printf("starting %s", name)
-		return ChildConfig{Name: name, Dir: filepath.Join(s.dir, name), Logs: s.logs, Credentials: credentials}
+		return ChildConfig{Name: name, Dir: filepath.Join(s.dir, name), Logs: s.logs, Timeout: s.timeout, Ping: s.ping, Credentials: credentials}
 	}
 	for i := 1; i <= 3; i++ {
 		m := &process{ChildConfig: config("member", i), netns: s.network.internet, method: "StartMember"}

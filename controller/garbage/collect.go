@@ -16,6 +16,7 @@ import (
 	"github.com/keelson-dev/keelson/apiserver/client"
 	"github.com/keelson-dev/keelson/apiserver/kind"
 	"github.com/keelson-dev/keelson/controller"
+	"github.com/keelson-dev/keelson/internal/origin"
 )
 
 // Reconcile implements controller.Reconciler for an object of a kind.
@@ -71,6 +72,7 @@ func (w *watched) collect(ctx context.Context, seen kind.Instance, states []owne
 		return nil
 	}
 	w.collector.logger.Debug("delete", zap.Stringer("kind", w.kind), zap.Stringer("key", controller.KeyOf(obj)), zap.String("propagation", string(a.policy)))
+	ctx = origin.WithReason(ctx, "its owner was deleted")
 	return w.typed().Delete(ctx, obj.GetNamespace(), obj.GetName(), client.IfUID(obj.GetUID()), ifRevision(obj.GetResourceVersion()), client.Propagation(a.policy))
 }
 

@@ -13,6 +13,7 @@ import (
 	"github.com/keelson-dev/keelson/apiserver/client"
 	"github.com/keelson-dev/keelson/apiserver/kind"
 	"github.com/keelson-dev/keelson/controller"
+	"github.com/keelson-dev/keelson/internal/origin"
 )
 
 // Config adjusts the controller.
@@ -178,6 +179,7 @@ func (r *reconciler) emptyKind(ctx context.Context, namespace string, k *kind.Ki
 	}
 	var refused error
 	if slices.ContainsFunc(page.Items, func(obj kind.Instance) bool { return obj.GetDeletionTimestamp() == nil }) {
+		ctx := origin.WithReason(ctx, "its namespace was deleted")
 		refused = all.DeleteAll(ctx, client.InNamespace(namespace), client.Propagation(metav1.DeletePropagationBackground))
 		if page, err = all.List(ctx, client.InNamespace(namespace)); err != nil {
 			return nil, errors.Join(refused, err)

@@ -13,6 +13,8 @@ type Heartbeat struct {
 	Late    bool   `json:"late,omitempty"`    // it has had no acknowledgment for half of the timeout
 	Notices bool   `json:"notices,omitempty"` // it reads the notices of package tunnel
 	Serving bool   `json:"serving,omitempty"` // it runs a unit with ports, and so asks for that package's pulses
+
+	Ping time.Duration `json:"ping,omitempty"` // agent.Config.PingInterval
 }
 
 // Acknowledgment promises that a session lasts for TimeoutSeconds after the heartbeat was sent.
@@ -27,7 +29,8 @@ type Acknowledgment struct {
 	// Reasons means that the member reads State.Reason. Release 81e41234 does not.
 	Reasons bool `json:"reasons,omitempty"`
 
-	// Pulses promises pulses to an agent that is Serving. It is how many agents get them, from which their interval follows.
+	// Pulses promises pulses to an agent that is Serving. It is how many agents get them, from which and Pace.Pulse
+	// their interval follows.
 	Pulses int `json:"pulses,omitempty"`
 
 	// RemoveData means that there are orders for the agent at DataSubresource. Restored is the ID of a cluster that has ever been restored,

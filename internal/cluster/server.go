@@ -67,6 +67,8 @@ func (c *Core) NewServer(cfg apiserver.Config) (err error) {
 		c.agents.Connect(c.Store, c.As("apiserver"), c.Tunnels, c.Credentials, c.quotaFits)
 		c.agents.SetQuorum(private.Of(c.Server).Quorum)
 		private.Of(c.Server).CachedDials = true
+		private.Of(c.Server).StretchBookmarks = c.agents.Stretch
+		private.Of(c.Server).OnDelete = c.agents.NewDeletionLog(c.log).Record
 		c.agents.AllowClaims(c.Server.Client)
 		c.agents.AllowTokens(c.AccountKeys, c.Credentials)
 	}

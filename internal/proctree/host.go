@@ -12,6 +12,9 @@ import (
 
 // Host is what the trees of one agent share.
 type Host struct {
+	// Stretch returns the interval at which trees that have run for that long list their processes. It may be nil. Set it before any use.
+	Stretch func(usual time.Duration) time.Duration
+
 	dir    string
 	self   func() owner
 	cgroup func() cgroup // the agent's own

@@ -115,11 +115,11 @@ func (t *Tree) open() {
 
 // watch keeps the record current for processes that have lost their mark, such as by setting their title.
 func (t *Tree) watch() {
-	interval := watchInterval
-	if os.Getpid() == 1 {
-		interval = reapInterval
-	}
-	for rungroup.Sleep(t.gone, interval-time.Duration(time.Now().UnixNano())%interval) { // all trees together, to share a snapshot
+	for began := time.Now(); ; {
+		interval := t.host.listingInterval(time.Since(began))
+		if !rungroup.Sleep(t.gone, interval-time.Duration(time.Now().UnixNano())%interval) { // all trees together, to share a snapshot
+			return
+		}
 		after := time.Now().Add(-interval / 2)
 		unlock := t.lock()
 		if after.Before(t.updated) {
@@ -130,6 +130,17 @@ func (t *Tree) watch() {
 		}
 		unlock()
 	}
+}
+
+// listingInterval is short for a young tree, because daemons detach soon after their start.
+func (h *Host) listingInterval(age time.Duration) time.Duration {
+	switch {
+	case os.Getpid() == 1:
+		return reapInterval
+	case h.Stretch == nil || age < h.Stretch(watchInterval):
+		return watchInterval
+	}
+	return h.Stretch(watchInterval)
 }
 
 // Linger calls f in a goroutine if the tree may still have processes, and reports whether it does. The context is canceled when they

@@ -2,6 +2,8 @@ package inputs
 
 import (
 	"context"
+	"errors"
+	"io"
 	"maps"
 	"math/rand/v2"
 	"slices"
@@ -211,24 +213,37 @@ func (s *source) watch(ctx context.Context, revision int64) {
 	}
 }
 
-// receive passes on the events of one watch, and closes the channel when that ends. The next fetch finds out why.
+// receive passes on the events after a revision, and closes the channel when that fails. The next fetch finds out why.
 func (s *source) receive(ctx context.Context, from int64, events chan<- client.Event) {
 	defer close(events)
+	for from != 0 {
+		from = s.receiveOnce(ctx, from, events)
+	}
+}
+
+// receiveOnce follows one watch. If that has only timed out, it returns where to resume without reading the object again; otherwise 0.
+func (s *source) receiveOnce(ctx context.Context, from int64, events chan<- client.Event) int64 {
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
 	bookmarks := func(r *client.Request) { r.List.AllowWatchBookmarks = true }
 	watcher, err := objectsOf(s).Watch(ctx, s.selectObject, client.FromRevision(from), bookmarks)
 	if err != nil {
-		return
+		return 0
 	}
 	defer watcher.Close()
-	for {
+	for last := (client.Event{}); ; {
 		e, err := watcher.Next(ctx)
+		if errors.Is(err, io.EOF) && last.Type == client.Bookmark {
+			return last.Revision
+		}
 		if err != nil {
-			return
+			return 0
 		}
 		select {
 		case events <- e:
+			last = e
 		case <-ctx.Done():
-			return
+			return 0
 		}
 	}
 }

@@ -88,13 +88,16 @@ type Config struct {
 	privateConfig
 }
 
-// privateConfig is for nodes and agents, whose clocks may be wrong. Either function may be nil.
+// privateConfig is for nodes and agents, whose clocks may be wrong and whose links may be metered. Any function may be nil.
 type privateConfig = private.Fields[struct {
 	// VerifyConnection is as in tls.Config. With Insecure, it replaces the verification of the server's certificate.
 	VerifyConnection func(tls.ConnectionState) error
 
 	// ObserveDate is called concurrently with the server's time, from the Date header of responses.
 	ObserveDate func(time.Time)
+
+	// PingAfter replaces pingAfter. It is called with each request, and another result than before causes new connections.
+	PingAfter func() time.Duration
 }]
 
 // Client is a client.Client, client.Streamer, client.Transactor, client.Historian and client.Explainer over HTTPS.
@@ -207,6 +210,12 @@ func over(t http.RoundTripper) *http.Client {
 func (c *Client) connected() (*http.Client, error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
+	if current := private.Of(&c.cfg).PingAfter; current != nil {
+		if after := current(); after != c.transport.HTTP2.SendPingTimeout {
+			c.renew()
+			c.transport.HTTP2 = &http.HTTP2Config{SendPingTimeout: after, PingTimeout: pingTimeout}
+		}
+	}
 	if c.cfg.Certificate == nil {
 		return c.http, nil
 	}

@@ -35,6 +35,10 @@ A restart with the same --data-dir needs neither --join, --ca-hash nor a token.`
 	name := f.String("name", "", "this machine's name; empty means the host name")
 	extra := f.StringToString("labels", nil, "`labels` for the first registration, such as zone=a,disk=ssd")
 	f.BoolVar(&cfg.Ephemeral, "ephemeral", cfg.Ephemeral, "leave the cluster when stopped")
+	LaterFlags(cmd, func(f *pflag.FlagSet) {
+		f.DurationVar(&cfg.PingInterval, "ping-interval", cfg.PingInterval,
+			"how long the connection may be idle before a ping; 0 means 12s, and more applies up to 30% of the server's --timeout")
+	})
 	if len(cfg.Runners) > 0 {
 		f.DurationVar(&cfg.DrainTimeout, "drain-timeout", cfg.DrainTimeout, "how long work may take to finish after SIGTERM; 0 stops it at once")
 		LaterFlags(cmd, func(f *pflag.FlagSet) {

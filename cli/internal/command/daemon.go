@@ -14,6 +14,7 @@ import (
 	"go.uber.org/zap"
 	"go.uber.org/zap/zapcore"
 
+	"github.com/keelson-dev/keelson/internal/origin"
 	"github.com/keelson-dev/keelson/internal/yamlfile"
 )
 
@@ -68,8 +69,39 @@ func (l *logFlags) logger(cmd *cobra.Command) *zap.Logger {
 	if l.verbose {
 		l.level = zap.DebugLevel
 	}
-	core := zapcore.NewCore(encoder, zapcore.Lock(zapcore.AddSync(cmd.ErrOrStderr())), l.level)
-	return zap.New(zapcore.NewSamplerWithOptions(core, time.Second, cfg.Sampling.Initial, cfg.Sampling.Thereafter), zap.AddCaller())
+	out := zapcore.Lock(zapcore.AddSync(cmd.ErrOrStderr()))
+	core := zapcore.NewCore(encoder, out, l.level)
+	return zap.New(&logCore{
+		Core:      zapcore.NewSamplerWithOptions(core, time.Second, cfg.Sampling.Initial, cfg.Sampling.Thereafter),
+		deletions: zapcore.NewCore(encoder, out, l.deletionLevel()),
+	}, zap.AddCaller())
+}
+
+// deletionLevel shows deletions at the default level too, since one asks for them only afterwards.
+func (l *logFlags) deletionLevel() zapcore.Level {
+	if l.level == zap.WarnLevel {
+		return zap.InfoLevel
+	}
+	return l.level
+}
+
+// logCore passes the records of deletions to a core of their own, which does not sample them.
+type logCore struct {
+	zapcore.Core
+	deletions zapcore.Core
+}
+
+func (c *logCore) Enabled(level zapcore.Level) bool { return c.deletions.Enabled(level) }
+
+func (c *logCore) With(fields []zapcore.Field) zapcore.Core {
+	return &logCore{c.Core.With(fields), c.deletions.With(fields)}
+}
+
+func (c *logCore) Check(entry zapcore.Entry, checked *zapcore.CheckedEntry) *zapcore.CheckedEntry {
+	if entry.LoggerName == origin.DeletionLogger {
+		return c.deletions.Check(entry, checked)
+	}
+	return c.Core.Check(entry, checked)
 }
 
 // JoinFlags defines the flags with which a member, an agent or a node joins.

@@ -18,6 +18,7 @@ import (
 	"github.com/keelson-dev/keelson/internal/cluster/agents/fleet"
 	"github.com/keelson-dev/keelson/internal/cluster/unitset"
 	"github.com/keelson-dev/keelson/internal/logstream"
+	"github.com/keelson-dev/keelson/internal/origin"
 	"github.com/keelson-dev/keelson/internal/rungroup"
 	"github.com/keelson-dev/keelson/internal/syncmap"
 )
@@ -117,6 +118,7 @@ func (r *expiry) Reconcile(ctx context.Context, key controller.Key) (controller.
 	if err := r.archiveOnce(ctx, unit); err != nil {
 		return controller.Result{}, err
 	}
+	ctx = origin.WithReason(ctx, "it has expired")
 	err := client.For(r.client, kind.Untyped(r.Units)).Delete(ctx, key.Namespace, key.Name, client.IfUID(unit.GetUID()))
 	return controller.Result{}, client.IgnoreNotFound(err)
 }

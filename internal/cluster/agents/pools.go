@@ -127,7 +127,7 @@ func (p *Pools) add(cfg Config, kinds []*kind.Kind) error {
 	if err != nil {
 		return fmt.Errorf("Kind: %w", err)
 	}
-	cfg.Timeout = cmp.Or(cfg.Timeout, 40*time.Second)
+	cfg.Timeout = cmp.Or(cfg.Timeout, agentapi.DefaultTimeout)
 	switch {
 	case cfg.Kind.Namespaced:
 		return fmt.Errorf("Kind: %s is namespaced, want a cluster-scoped kind: see kind.Type.ClusterScoped", cfg.Kind)
@@ -216,6 +216,7 @@ func (p *Pools) Run(ctx context.Context, log *zap.Logger) error {
 	var loops sync.WaitGroup
 	defer loops.Wait()
 	loops.Go(func() { p.followQuorum(ctx) })
+	loops.Go(func() { p.announceCAs(ctx) })
 	for _, pool := range p.all {
 		loops.Go(func() { pool.sessions.Run(ctx, log) })
 	}

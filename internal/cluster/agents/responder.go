@@ -59,10 +59,13 @@ type responder struct {
 // standby is an agent's dialog as a tunnel.Standby.
 type standby struct {
 	*dialog.Server
-	notices, pulses atomic.Bool
+	notices atomic.Bool
+	pulses  atomic.Int64 // a time.Duration
 }
 
-func (s *standby) Wants() (notices, pulses bool) { return s.notices.Load(), s.pulses.Load() }
+func (s *standby) Wants() (notices bool, pulses time.Duration) {
+	return s.notices.Load(), time.Duration(s.pulses.Load())
+}
 
 // serveHeartbeats begins the caller's dialog.
 func (p *pool) serveHeartbeats(_ context.Context, call kind.Call) (io.ReadCloser, error) {
@@ -106,6 +109,9 @@ func (r *responder) acknowledge(ctx context.Context, beat *agentapi.Heartbeat) (
 		r.sessions.NoteLate(r.id.Name)
 	}
 	first := r.session == ""
+	if first {
+		r.delayKeepAlives(ctx)
+	}
 	if !first && r.pools.Store.Name() != "" && r.dialogs.Load() >= batchAgents {
 		rungroup.Sleep(ctx, batchInterval-time.Duration(time.Now().Nanosecond())%batchInterval)
 	}
@@ -121,13 +127,12 @@ func (r *responder) acknowledge(ctx context.Context, beat *agentapi.Heartbeat) (
 	if lease.ID != r.lease {
 		r.session, r.lease = r.sessions.ID(lease.ID), lease.ID
 	}
-	pulses := beat.Notices && beat.Serving && r.pools.Store.Name() != "" // without other members, the agent has no alternative
-	r.standby.notices.Store(beat.Notices)
-	r.standby.pulses.Store(pulses)
-	pulsed := 0
-	if pulses {
-		pulsed = r.pools.tunnels.Pulsed()
+	pulsed, interval := 0, time.Duration(0)
+	if beat.Notices && beat.Serving && r.pools.Store.Name() != "" { // without other members, the agent has no alternative
+		pulsed, interval = r.pools.tunnels.Pulsed(), agentapi.Pace(lease.TTL).Pulse(beat.Ping)
 	}
+	r.standby.notices.Store(beat.Notices)
+	r.standby.pulses.Store(int64(interval))
 	v := r.pools.currentVersions(ctx)
 	return agentapi.Acknowledgment{
 		Session: r.session, TimeoutSeconds: int64(lease.TTL / time.Second), CAs: v.cas, Servers: v.servers, Reasons: true, Pulses: pulsed,

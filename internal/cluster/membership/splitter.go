@@ -210,6 +210,9 @@ type replayConn struct {
 	unread []byte
 }
 
+// NetConn gives access to the options of the socket.
+func (c *replayConn) NetConn() net.Conn { return c.Conn }
+
 func (c *replayConn) Read(p []byte) (int, error) {
 	if len(c.unread) == 0 {
 		return c.Conn.Read(p)

@@ -10,11 +10,17 @@ import (
 	"github.com/keelson-dev/keelson/apiserver/kind"
 	"github.com/keelson-dev/keelson/internal/agentapi"
 	"github.com/keelson-dev/keelson/internal/cluster/unitstate"
+	"github.com/keelson-dev/keelson/internal/origin"
 )
 
 func (r *reconciler) removeUnits(ctx context.Context, p *plan) error {
 	units := client.For(r.client, kind.Untyped(r.cfg.Units))
+	reasons := make(map[string]string, len(p.remove))
+	for _, m := range p.remove {
+		reasons[m.unit.GetName()] = p.whyRemoved(m)
+	}
 	return r.writeUnits(p.remove, func(unit kind.Instance) error {
+		ctx := origin.WithReason(ctx, reasons[unit.GetName()])
 		unit, err := r.markPlanned(ctx, unit)
 		if err != nil {
 			return err
@@ -22,6 +28,27 @@ func (r *reconciler) removeUnits(ctx context.Context, p *plan) error {
 		uid, version := client.IfUID(unit.GetUID()), client.IfVersion(unit.GetResourceVersion())
 		return units.Delete(ctx, unit.GetNamespace(), unit.GetName(), uid, version)
 	})
+}
+
+// whyRemoved returns the first fact that speaks against a unit that the plan removes, for the log.
+func (p *plan) whyRemoved(m *member) string {
+	switch {
+	case m.status.Ended():
+		return "it has ended"
+	case p.set.Spec.Completions != nil:
+		return "its array no longer needs it"
+	case m.departure != stays:
+		return "its agent is being drained"
+	case !p.updated(m):
+		return "its template is outdated"
+	case p.set.Spec.PerAgent:
+		return "its agent is gone, no longer matches, or has another unit of the set"
+	case m.wholeGang:
+		return "its gang is incomplete or no longer needed"
+	case p.halted && !p.available(m):
+		return "it is unavailable, and its rollout has halted"
+	}
+	return "its set no longer needs it"
 }
 
 // markPlanned asks the agent of a unit that may have connections to drain it when it is deleted. It returns the version to delete.

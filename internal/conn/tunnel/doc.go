@@ -14,6 +14,7 @@
 // An agent cannot be asked while the member with its Standby is silent or isolated. So an agent that serves gateways gets a pulse from that
 // member each second. While pulses or heartbeats fail, it keeps a spare tunnel to every member that it can reach, even without a quorum.
 // Both slow down as the member's fleet grows: with 500 such agents, the spares follow its silence after 4 to 11 s.
+// An agent with a long timeout gets fewer pulses.
 //
 // Nothing records where a tunnel is. A member asks all others, over HTTP/2 on the store's peer connections, and they try only their
 // own tunnels. A stream counts as open once the machine has responded, so a tunnel that it has abandoned never wins over its newest.

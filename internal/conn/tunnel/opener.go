@@ -54,7 +54,13 @@ func (o *Opener) Notify(data []byte) {
 }
 
 // StandbyWorks reports that a member has responded over the Standby. pulsed is Hub.Pulsed, or 0 if it has promised no pulses.
-func (o *Opener) StandbyWorks(pulsed int) { o.post(func(r *openerRun) { r.endOutage(pulsed) }) }
+// interval is that of Standby.Wants.
+func (o *Opener) StandbyWorks(pulsed int, interval time.Duration) {
+	o.post(func(r *openerRun) {
+		r.wanted = interval
+		r.endOutage(pulsed)
+	})
+}
 
 // StandbyFailed reports that no member has.
 func (o *Opener) StandbyFailed() { o.post((*openerRun).loseStandby) }
@@ -111,10 +117,11 @@ type openerRun struct {
 	outage time.Time   // since when the Standby does not work; zero if it does
 	timer  *time.Timer // for the next attempts during an outage, and otherwise for a missing pulse
 
-	lost     bool      // the Standby has failed or been silent during this outage
-	silent   string    // the server whose missing pulses are so far the only sign of this outage
-	pulsed   time.Time // when the last pulse arrived
-	patience patience  // with pulses
+	lost     bool          // the Standby has failed or been silent during this outage
+	silent   string        // the server whose missing pulses are so far the only sign of this outage
+	pulsed   time.Time     // when the last pulse arrived
+	wanted   time.Duration // between pulses
+	patience patience      // with pulses
 }
 
 // epoch has the tunnels since the last long loss of the Standby. Its cause may have broken earlier ones too, as a NAT's new address does.
@@ -144,8 +151,10 @@ func (r *openerRun) follow(n notice) {
 	}
 }
 
+func (r *openerRun) pulseInterval() time.Duration { return max(r.wanted, pulseInterval(r.fleet)) }
+
 func (r *openerRun) notePulse() {
-	if delay := time.Since(r.pulsed) - pulseInterval(r.fleet); delay < maxPatience { // a longer gap was an outage
+	if delay := time.Since(r.pulsed) - r.pulseInterval(); delay < maxPatience { // a longer gap was an outage
 		r.patience.observe(delay)
 	}
 	r.pulsed = time.Now()
@@ -171,7 +180,7 @@ func (r *openerRun) endOutage(pulsed int) {
 	r.timer.Stop()
 	if pulsed > 0 {
 		r.fleet = pulsed
-		interval := pulseInterval(r.fleet)
+		interval := r.pulseInterval()
 		r.timer.Reset(interval + r.patience.atLeast(interval))
 	}
 }

@@ -26,15 +26,24 @@ func (h *Hub) sendPulses(ctx context.Context) {
 	for agents := 0; rungroup.Sleep(ctx, pulseInterval(agents)); {
 		all := slices.DeleteFunc(h.allStandbys(), func(s *standby) bool {
 			_, pulses := s.Wants()
-			return !pulses
+			return pulses == 0
 		})
 		agents = len(all)
 		h.pulsed.Store(int64(agents))
 		if agents == 0 {
 			continue
 		}
-		pulse := notice{Pulse: agents, Isolated: h.isolated(ctx)}.String()
+		isolated := h.isolated(ctx)
+		pulse, now := notice{Pulse: agents, Isolated: isolated}.String(), time.Now()
 		for _, s := range all {
+			switch _, interval := s.Wants(); {
+			case isolated: // neither this nor its end waits
+				s.due = now
+			case s.due.Sub(now) >= pulseInterval(agents): // the next round is early enough
+				continue
+			default:
+				s.due = now.Add(interval)
+			}
 			s.Notify(pulse)
 		}
 	}

@@ -71,7 +71,7 @@ func TestAFleetDoesNotSustainAnOverload(t *testing.T) {
 func TestAnAgentWithoutAnyConnectionTriesHarder(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		o, attempts := silentServers(t, false)
-		o.StandbyWorks(500)
+		o.StandbyWorks(500, time.Second)
 		o.StandbyFailed()
 		time.Sleep(15 * time.Second)
 		require.GreaterOrEqual(t, attempts()["a"], unreachableBurst/3)
@@ -82,7 +82,7 @@ func TestLatePulsesAddNoLoadToTheirMember(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		const fleet = 1000
 		o, attempts := silentServers(t, true)
-		o.StandbyWorks(fleet)
+		o.StandbyWorks(fleet, time.Second)
 		time.Sleep(pulseInterval(fleet))
 		require.Empty(t, attempts(), "the first pulse is not late yet")
 		time.Sleep(pulseInterval(fleet))

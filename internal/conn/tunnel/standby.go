@@ -10,7 +10,9 @@ import (
 
 // Standby is another connection of a machine, over which a member can ask it for a tunnel. No method may block.
 type Standby interface {
-	Wants() (notices, pulses bool)
+	// Wants returns whether the machine reads notices, and the interval of pulses that is enough for it, or 0 for none.
+	Wants() (notices bool, pulses time.Duration)
+
 	Notify(notice string) // calls Opener.Notify
 	Signal()              // calls Opener.Signal, for a machine that wants no notices
 	End()                 // makes the machine connect again
@@ -19,6 +21,7 @@ type Standby interface {
 type standby struct {
 	Standby
 	opened chan struct{} // closed when a tunnel arrives; nil until one is asked for. Guarded by Hub.mu
+	due    time.Time     // of the next pulse; only sendPulses uses it
 }
 
 // notice is a message to an Opener.

@@ -5,29 +5,28 @@ import (
 	"time"
 )
 
-// maxSkippedPolls bounds how long announcements replace a poll. Polls also report the machine's CA, and a member may lose that report.
+// maxSkippedPolls bounds how long announcements replace a poll, with the default timeout. Polls also report the machine's CA, and a member
+// may lose that report.
 const maxSkippedPolls = 20
 
 // announcement has the current versions of what an Identity polls.
 type announcement struct{ cas, servers string }
 
-// Announce passes on the versions in an agentapi.Acknowledgment, and when the next one is due. While they match what the Identity has, it
-// skips most polls. A new version of the control planes is fetched at once.
-func (id *Identity) Announce(cas, servers string, next time.Duration) {
+// Announce passes on the versions in an agentapi.Acknowledgment. While they match what the Identity has, it skips most polls.
+// A new version of the control planes is fetched at once.
+func (id *Identity) Announce(cas, servers string) {
 	if before := id.announcedServers.Swap(&servers); before != nil && *before != servers && servers != "" {
 		notify(id.pollServers)
 	}
-	if next > trustInterval { // polling notices a change sooner
-		id.announced.Store(nil)
-		return
+	if before := id.announced.Swap(&announcement{cas, servers}); before != nil && before.cas != cas && id.Pace().Slow() {
+		notify(id.pollTrust) // the announcement has taken long enough
 	}
-	id.announced.Store(&announcement{cas, servers})
 }
 
 // awaitPoll waits for one interval, and for more while unchanged holds, or until it receives from now. It reports whether ctx
 // is still live.
 func (id *Identity) awaitPoll(ctx context.Context, interval time.Duration, now <-chan struct{}, unchanged func(*announcement) bool) bool {
-	for range maxSkippedPolls {
+	for waited := time.Duration(0); waited < id.longestPause(interval); waited += interval {
 		select {
 		case <-ctx.Done():
 			return false
@@ -40,6 +39,14 @@ func (id *Identity) awaitPoll(ctx context.Context, interval time.Duration, now <
 		}
 	}
 	return true
+}
+
+// longestPause returns for how long polls may be skipped. Those that are more frequent than usual, as during a rotation, are urgent.
+func (id *Identity) longestPause(interval time.Duration) time.Duration {
+	if interval < trustInterval {
+		return maxSkippedPolls * interval
+	}
+	return id.Pace().Stretch(maxSkippedPolls * interval)
 }
 
 func notify(c chan<- struct{}) {

@@ -10,6 +10,7 @@ import (
 	"os"
 	"strings"
 	"sync/atomic"
+	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
 	"go.uber.org/zap"
@@ -44,6 +45,8 @@ type Config struct {
 	Logger  *zap.Logger
 	Metrics prometheus.Registerer // an empty registry for a kubelet's metrics; may be nil
 
+	PingInterval time.Duration // as in agent.Config
+
 	direct func(context.Context) (net.Conn, error) // replaces TCP in tests of the proxy
 }
 
@@ -56,6 +59,7 @@ type Identity struct {
 	dir              *os.Root
 	trust            atomic.Pointer[trustedCAs]
 	announced        atomic.Pointer[announcement] // nil unless one is current
+	pace             atomic.Int64                 // an agentapi.Pace
 	members          atomic.Int64                 // how many control planes were last discovered
 	own, serving     *certrotation.Certificate
 	clock            clusterClock
@@ -183,6 +187,7 @@ func (id *Identity) connect(cfg https.Config) (*https.Client, error) {
 	cfg.Server, cfg.Servers = all[0], all[1:]
 	cfg.Insecure, private.Of(&cfg).VerifyConnection = true, id.verifyServer
 	private.Of(&cfg).ObserveDate = id.clock.observe
+	private.Of(&cfg).PingAfter = id.PingAfter
 	cfg.ServerName, cfg.UserAgent, cfg.Dial = trust.ServerName, "keelson-"+id.cfg.Joiner.Client.Holder, id.dialAPI
 	cfg.DisableCompression = id.cfg.Joiner.DisableCompression
 	return https.New(cfg)

@@ -46,7 +46,7 @@ const proxyHeadStart = 2 * time.Second
 func (id *Identity) dialWithProxy(ctx context.Context, network, address string) (net.Conn, error) {
 	direct := id.cfg.direct
 	if direct == nil {
-		direct = func(ctx context.Context) (net.Conn, error) { return new(net.Dialer).DialContext(ctx, network, address) }
+		direct = func(ctx context.Context) (net.Conn, error) { return id.dialer().DialContext(ctx, network, address) }
 	}
 	via, err := proxyFor(address)
 	if err != nil {
@@ -55,7 +55,7 @@ func (id *Identity) dialWithProxy(ctx context.Context, network, address string) 
 	if via == nil {
 		return direct(ctx)
 	}
-	through := func(ctx context.Context) (net.Conn, error) { return dialThrough(ctx, via, address) }
+	through := func(ctx context.Context) (net.Conn, error) { return dialThrough(ctx, id.dialer(), via, address) }
 	proxied := checkRoute(through, func() { id.bypassed.Store(address, true) })
 	routes := []hostnet.Attempt{proxied, direct}
 	if _, ok := id.bypassed.Load(address); ok {
@@ -74,15 +74,15 @@ func (id *Identity) dialWithProxy(ctx context.Context, network, address string) 
 	return conn, nil
 }
 
-func dialThrough(ctx context.Context, via *url.URL, address string) (net.Conn, error) {
+func dialThrough(ctx context.Context, tcp *net.Dialer, via *url.URL, address string) (net.Conn, error) {
 	var dialer proxy.ContextDialer
 	switch via.Scheme {
 	case "http":
-		dialer = new(net.Dialer)
+		dialer = tcp
 	case "https":
-		dialer = new(tls.Dialer)
+		dialer = &tls.Dialer{NetDialer: tcp}
 	case "socks5", "socks5h":
-		socks, err := proxy.FromURL(via, proxy.Direct)
+		socks, err := proxy.FromURL(via, tcp)
 		if err != nil {
 			return nil, err
 		}

@@ -179,12 +179,17 @@ func (id *Identity) followTrust(ctx context.Context) {
 		if len(id.trust.Load().anchors) > 1 {
 			interval = rotationInterval
 		}
+		tolerable := trustInterval // between announcements
 		if cert, err := id.own.Certificate(); err == nil {
-			interval = min(interval, max(certrotation.Lifetime(cert.Leaf)/10, time.Second))
+			tenth := max(certrotation.Lifetime(cert.Leaf)/10, time.Second)
+			interval, tolerable = min(interval, tenth), max(tolerable, tenth)
 		}
 		t := id.trust.Load()
 		digest := trust.Digest(t.bundle, t.former)
-		if !id.awaitPoll(ctx, interval, id.pollTrust, func(a *announcement) bool { return err == nil && a.cas == digest }) {
+		unchanged := func(a *announcement) bool {
+			return err == nil && a.cas == digest && time.Duration(id.Pace())/4 <= tolerable
+		}
+		if !id.awaitPoll(ctx, interval, id.pollTrust, unchanged) {
 			return
 		}
 	}

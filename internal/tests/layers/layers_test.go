@@ -90,6 +90,7 @@ var rules = []rule{
 	{"internal/release", nil, "it reads only the build information"},
 	{"internal/cluster/membership", []string{"internal/conn/shares", "internal/hostnet", "store", "apiserver/kind", "apiserver/client", "apiserver/authn/...", "apiserver/wire", "internal/cluster/clusterpki", "internal/rungroup", "internal/trust"}, "a control plane joins before its API server exists"},
 	{"internal/rungroup", nil, "it runs components without knowing what they are"},
+	{"internal/origin", nil, "it has only values of contexts"},
 	{"internal/hostnet", nil, "the machine's addresses do not depend on a cluster"},
 	{"internal/kubernetes/embeddednet", []string{"internal/rungroup"}, "it reserves addresses and knows no API objects"},
 	{"internal/cluster/clusterpki", []string{"store", "apiserver/authn/...", "internal/agentapi", "internal/certrotation", "internal/hostnet", "internal/rungroup", "internal/trust"}, "keys are needed before the API server starts"},
@@ -384,6 +385,9 @@ func checkOurs(t *testing.T, imp imported) {
 	}
 	if (target == "internal/ordered" || target == "internal/syncmap") && !under(imp.pkg, "examples") {
 		return // the one way to keep these containers from being compiled in every importer
+	}
+	if target == "internal/origin" && !under(imp.pkg, "examples") {
+		return // the one way to say why a request is made
 	}
 	if target == "internal/yamlfile" && !under(imp.pkg, "examples") {
 		return // the one way to read what people write

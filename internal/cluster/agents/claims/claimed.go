@@ -14,6 +14,7 @@ import (
 	"github.com/keelson-dev/keelson/apiserver/kind"
 	"github.com/keelson-dev/keelson/internal/agentapi"
 	"github.com/keelson-dev/keelson/internal/cluster/unitstate"
+	"github.com/keelson-dev/keelson/internal/origin"
 )
 
 // Label returns "" for nil, and for a unit that is not claimed.
@@ -91,6 +92,7 @@ func (s *Server) discardIfRestored(ctx context.Context, unit kind.Instance) (dis
 		return false, err
 	}
 	units := client.For(s.Client, kind.Untyped(s.Units))
+	ctx = origin.WithReason(ctx, "it may have been claimed since the restored backup")
 	err := units.Delete(ctx, unit.GetNamespace(), unit.GetName(), client.IfUID(unit.GetUID()), client.IfVersion(unit.GetResourceVersion()))
 	if apierrors.IsConflict(err) { // it is examined again
 		return true, nil

@@ -18,6 +18,7 @@ import (
 	"github.com/keelson-dev/keelson/internal/cluster/agents/fleet"
 	"github.com/keelson-dev/keelson/internal/cluster/agents/lastingdata"
 	"github.com/keelson-dev/keelson/internal/conn/membody"
+	"github.com/keelson-dev/keelson/internal/origin"
 )
 
 // Server decides for the agents of one pool. It is safe for concurrent use once its kinds are added.
@@ -171,5 +172,6 @@ func (r *review) discard(ctx context.Context, u *unit) error {
 	}
 	delete(r.bound, u.binding())
 	units := client.For(r.Client, kind.Untyped(u.kind.Units))
+	ctx = origin.WithReason(ctx, "the restored backup lacks its claim")
 	return units.Delete(ctx, u.GetNamespace(), u.GetName(), client.IfVersion(u.GetResourceVersion()))
 }
