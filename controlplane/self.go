@@ -34,8 +34,8 @@ func (s *Self) Authenticate(r *http.Request) (user authn.User, ok bool, err erro
 // ended. After any other error the sender should retry.
 //
 // A token is accepted from this member's caches, which can be a moment behind. Without a quorum, the member goes by its last state for as
-// long as Agents.ServeWithoutQuorum allows, and for an Exclusive unit at most for Agents.Timeout and the grace period. So a token does
-// not replace agent.UnitStatus.Fence.
+// long as Agents.ServeWithoutQuorum allows, but at most for Agents.Timeout for a Move unit that is not pinned, and for that and the grace
+// period for an Exclusive unit. So a token does not replace agent.UnitStatus.Fence.
 func (s *Self) AuthenticateUnit(r *http.Request, audience string) (kind.Instance, error) {
 	return (*cluster.Self)(s).AuthenticateUnit(r, audience)
 }

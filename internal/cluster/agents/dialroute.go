@@ -81,9 +81,13 @@ func (d *declared) whyNotStale(ctx context.Context, call *kind.Call, outage time
 	case outage < d.Timeout || call.Query.Get(agentapi.DialSetParameter) != "":
 		return ""
 	}
-	s := d.status(d.refreshed(ctx, call.Object)) // a claim may have changed the policy since the dial
-	if s.Policy.OnLost == agent.Stay || s.Policy.OnLost == agent.Exclusive || pinned(s) {
+	return d.whyMaybeMoved(d.refreshed(ctx, call.Object)) // a claim may have changed the policy since the dial
+}
+
+// whyMaybeMoved returns why a unit may be running beside its replacement after Agents.Timeout without a quorum, or "" if it cannot.
+func (d *declared) whyMaybeMoved(unit kind.Instance) string {
+	if s := d.status(unit); s.Policy.OnLost == agent.Stay || s.Policy.OnLost == agent.Exclusive || pinned(s) {
 		return ""
 	}
-	return fmt.Sprintf("%s %s may have been moved, since that has lasted for %s", d.Units.Name, call.Object.GetName(), d.Timeout)
+	return fmt.Sprintf("%s %s may have been moved, since that has lasted for %s", d.Units.Name, unit.GetName(), d.Timeout)
 }

@@ -67,6 +67,10 @@ func (p *Pools) VerifyToken(ctx context.Context, token, audience string) (kind.I
 		return nil, p.noQuorum("Agents.ServeWithoutQuorum does not let it accept tokens")
 	case policy.OnLost == agent.Exclusive && outage >= d.Timeout+policy.GracePeriod():
 		return nil, p.noQuorum(fmt.Sprintf("the session of %s %s may have expired", d.Units.Name, unit.GetName()))
+	case outage >= d.Timeout:
+		if why := d.whyMaybeMoved(unit); why != "" {
+			return nil, p.noQuorum(why)
+		}
 	}
 	return unit, nil
 }

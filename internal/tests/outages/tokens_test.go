@@ -51,17 +51,23 @@ func TestUnitTokensOutlastTheQuorum(t *testing.T) {
 	inService(t, direct, func(t *testing.T, s *service) {
 		run := s.tokenAgent(s.X)
 		movable, exclusive, deleted := run("movable", agent.Move), run("exclusive", agent.Exclusive), run("deleted", agent.Move)
+		staying := run("staying", agent.Stay)
 		require.NoError(t, client.For(s.X.Client(), apps).Delete(t.Context(), "default", "deleted"))
 		time.Sleep(time.Second)
 		s.Freeze("x", "y")
 		require.NoError(t, s.Z.verify(exclusive))
 		for began := time.Now(); time.Since(began) < *outage; time.Sleep(time.Second) {
-			require.NoError(t, s.Z.verify(movable))
+			require.NoError(t, s.Z.verify(staying))
+			if time.Since(began) < 35*time.Second {
+				require.NoError(t, s.Z.verify(movable))
+			}
 		}
+		require.ErrorContains(t, s.Z.verify(movable), "may have been moved")
+		require.True(t, apierrors.IsServiceUnavailable(s.Z.verify(movable)))
 		require.ErrorIs(t, s.Z.verify(deleted), authn.ErrInvalid)
 		require.ErrorContains(t, s.Z.verify(exclusive), "may have expired")
 		time.Sleep(90 * time.Second)
-		require.ErrorContains(t, s.Z.verify(movable), "ServeWithoutQuorum")
+		require.ErrorContains(t, s.Z.verify(staying), "ServeWithoutQuorum")
 		s.Silence(nil)
 		time.Sleep(30 * time.Second)
 		require.NoError(t, s.Z.verify(movable))
