@@ -9,6 +9,7 @@ import (
 	"net/http"
 	"os"
 	"path/filepath"
+	"slices"
 	"time"
 
 	"k8s.io/apimachinery/pkg/util/validation"
@@ -75,7 +76,8 @@ func store(dir, name string, content io.Reader) error {
 		return err
 	}
 	defer func() { _, _ = upload.Close(), os.Remove(upload.Name()) }()
-	if files, err := os.ReadDir(dir); err != nil || len(files) > maxArtifacts {
+	isReplaced := func(file os.DirEntry) bool { return file.Name() == name }
+	if files, err := os.ReadDir(dir); err != nil || len(slices.DeleteFunc(files, isReplaced)) > maxArtifacts {
 		return cmp.Or(err, errors.New("the team has too many artifacts: delete one"))
 	}
 	if _, err := io.Copy(upload, content); err != nil {

@@ -71,4 +71,5 @@ func TestArtifacts(t *testing.T) {
 		require.NoError(t, store(other, strings.Repeat("a", i), strings.NewReader("")))
 	}
 	require.ErrorContains(t, store(other, "b", strings.NewReader("")), "too many")
+	require.NoError(t, store(other, "a", strings.NewReader("a replacement")))
 }
