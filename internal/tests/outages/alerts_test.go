@@ -236,7 +236,9 @@ func breakTemplate(p *platform) {
 
 func drainMachine(p *platform) {
 	p.startSingle()
-	p.apply("asleep", func(s *setSpec) { s.Ordered, s.Template.Spec.Data.Keep, s.Template.Spec.SleepAfter = true, true, 10*time.Second })
+	p.apply("asleep", func(s *setSpec) {
+		s.Ordered, s.Template.Spec.Data.Keep, s.Template.Spec.SleepAfter = true, true, 10*time.Second
+	})
 	p.watch(30 * time.Second)
 	_, err := client.For(p.client, machines).Mutate(p.t.Context(), "", "a", func(m *kind.Object[struct{}, struct{}]) error {
 		m.Labels[agentapi.EvacuateLabel] = "true"
