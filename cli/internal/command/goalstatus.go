@@ -44,12 +44,13 @@ func (p *Program) interpreterOf(k *kind.Kind) interpreter {
 // hasConditions reports whether the application maintains conditions of a kind. A derived one would pass before its own is written.
 func hasConditions(k *kind.Kind) bool {
 	status, ok := k.GoType().Elem().FieldByName("Status")
-	if !ok || status.Type.Kind() != reflect.Struct {
-		return false
-	}
-	return slices.ContainsFunc(reflect.VisibleFields(status.Type), func(f reflect.StructField) bool {
+	return ok && status.Type.Kind() == reflect.Struct && hasJSONField(status.Type, "conditions")
+}
+
+func hasJSONField(t reflect.Type, want string) bool {
+	return slices.ContainsFunc(reflect.VisibleFields(t), func(f reflect.StructField) bool {
 		name, _, _ := strings.Cut(f.Tag.Get("json"), ",")
-		return name == "conditions"
+		return name == want
 	})
 }
 
@@ -100,9 +101,6 @@ func (i unitInterpreter) interpret(obj *object, c check) (outdated, final string
 			return "", "a unit never gets that condition"
 		}
 	}
-	if s.Ended() {
-		final = "it has ended as " + strings.TrimSuffix(fmt.Sprint(s.Phase, ": ", s.Message), ": ")
-	}
 	// The control plane knows these without the agent, and whatever the spec is.
 	known := strings.Contains(c.path, "agentLost") || !i.ownConditions && (asked("Ended") || asked(agentapi.Ready)) && !c.wantsService()
 	switch generation := unitstate.RunGeneration(s); {
@@ -117,7 +115,22 @@ func (i unitInterpreter) interpret(obj *object, c check) (outdated, final string
 	case unitstate.AwaitsRestart(obj, s):
 		outdated = "it has yet to restart"
 	}
+	if s.Ended() && (outdated != "" || !i.applicationWrites(c)) {
+		final = "it has ended as " + strings.TrimSuffix(fmt.Sprint(s.Phase, ": ", s.Message), ": ")
+	}
 	return outdated, final
+}
+
+// firstStatusField captures the field of the status with which a path begins.
+var firstStatusField = regexp.MustCompile(`^\W*(?:status\W+)?(\w+)`)
+
+// applicationWrites reports whether a check may be about the application's part of the status, which can change after the unit's end.
+func (i unitInterpreter) applicationWrites(c check) bool {
+	field := firstStatusField.FindStringSubmatch(c.path)
+	if c.condition != "" || field != nil && field[1] == "conditions" {
+		return i.ownConditions
+	}
+	return field == nil || !hasJSONField(reflect.TypeFor[agent.UnitStatus](), field[1])
 }
 
 func interpretSet(obj *object, c check) (outdated, final string) {
