@@ -85,9 +85,12 @@ func TestGetAndStatusShowWhyASetIsDown(t *testing.T) {
 	require.Regexp(t, `READY +DRAINING +CLOSED +RELEASE +AGE\na +true +false +Cordoned +\w`, admin.do("get boxes"))
 	awaitStatus(0, `(?s)0 draining, 1 cordoned.*Warning: boxes that are cordoned: a`)
 
-	const pool = `{apiVersion: farm.example.com/v1, kind: Pool, metadata: {name: %s}, spec: {template: {spec: {cpus: %d}}}}`
-	admin.pipe(fmt.Sprintf(pool, "suspended", 0), "apply").succeeds(t)
-	admin.pipe(fmt.Sprintf(pool, "web", 1), "apply").succeeds(t)
+	const pool = `{apiVersion: farm.example.com/v1, kind: Pool, metadata: {name: %s}, spec: {replicas: %d, template: {spec: {cpus: %d}}}}`
+	for cpus, name := range []string{"suspended", "web"} { // an empty set completes its first rollout at once
+		admin.pipe(fmt.Sprintf(pool, name, 0, cpus), "apply").succeeds(t)
+		admin.do("wait pool/%s --for=jsonpath={.status.stableRevision}=1 --timeout %s", name, patience)
+		admin.pipe(fmt.Sprintf(pool, name, 1, cpus), "apply").succeeds(t)
+	}
 	awaitStatus(1, "Problem: sets that have no available unit: pool default/web\n")
 	admin.do("uncordon a")
 	awaitStatus(0, "0 draining\n")

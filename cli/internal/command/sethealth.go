@@ -44,11 +44,13 @@ func (r *remote) troubledSets(ctx context.Context) (unready, unavailable []strin
 	return unready, unavailable
 }
 
-// servesNothing reports whether a set wants units, and has none that is available or could wake.
+// servesNothing reports whether a set wants units, and has none that is available or could wake. A new set has until its progress
+// deadline.
 func servesNothing(set *anySet) bool {
 	s := &set.Status
 	wantsUnits := set.Spec.Completions == nil && set.DeletionTimestamp == nil && s.DesiredReplicas > 0
-	return wantsUnits && s.AvailableReplicas+s.SleepingReplicas == 0
+	isNew := s.StableRevision == 0 && !meta.IsStatusConditionTrue(s.Conditions, agentapi.Stalled)
+	return wantsUnits && !isNew && s.AvailableReplicas+s.SleepingReplicas == 0
 }
 
 // suspendedSets returns the sets whose units are all suspended or asleep, which their status does not tell.

@@ -1,0 +1,20 @@
+package command
+
+import (
+	"testing"
+
+	"github.com/stretchr/testify/assert"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+
+	"github.com/keelson-dev/keelson/internal/agentapi"
+)
+
+func TestANewSetIsDownOnlyAfterItsDeadline(t *testing.T) {
+	set := &anySet{}
+	set.Status.DesiredReplicas = 1
+	assert.False(t, servesNothing(set))
+	set.Status.Conditions = []metav1.Condition{{Type: agentapi.Stalled, Status: metav1.ConditionTrue}}
+	assert.True(t, servesNothing(set))
+	set.Status.Conditions, set.Status.StableRevision = nil, 1
+	assert.True(t, servesNothing(set), "it has been rolled out before")
+}
