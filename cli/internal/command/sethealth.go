@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"sync"
+	"time"
 
 	"k8s.io/apimachinery/pkg/api/meta"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
@@ -53,7 +54,7 @@ func servesNothing(set *anySet) bool {
 	return wantsUnits && !isNew && s.AvailableReplicas+s.SleepingReplicas == 0
 }
 
-// suspendedSets returns the sets whose units are all suspended or asleep, which their status does not tell.
+// suspendedSets returns the sets whose units are all suspended, asleep or waking, which their status does not tell.
 func (r *remote) suspendedSets(ctx context.Context, units agent.Units[kind.Instance]) map[types.UID]bool {
 	statusOf, err := agentapi.LocateStatus[agent.UnitStatus](units.Kind.Kind().GoType())
 	if err != nil { // the server reports it
@@ -64,10 +65,14 @@ func (r *remote) suspendedSets(ctx context.Context, units agent.Units[kind.Insta
 	for _, unit := range page.Items {
 		if owner, s := metav1.GetControllerOf(unit), statusOf(unit); owner != nil && !s.Ended() {
 			others, seen := suspended[owner.UID]
-			suspended[owner.UID] = (others || !seen) && unitstate.Is(s, unitstate.Suspended|unitstate.Asleep)
+			suspended[owner.UID] = (others || !seen) && restsOrWakes(s, time.Now())
 		}
 	}
 	return suspended
+}
+
+func restsOrWakes(s *agent.UnitStatus, now time.Time) bool {
+	return unitstate.Is(s, unitstate.Suspended|unitstate.Asleep) || !s.AgentLost && unitstate.JustWoken(s, now)
 }
 
 // whyNotReady returns the reason of the condition Ready if that is false for the current spec, or "".

@@ -2,10 +2,12 @@ package command
 
 import (
 	"testing"
+	"time"
 
 	"github.com/stretchr/testify/assert"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
+	"github.com/keelson-dev/keelson/agent"
 	"github.com/keelson-dev/keelson/internal/agentapi"
 )
 
@@ -17,4 +19,13 @@ func TestANewSetIsDownOnlyAfterItsDeadline(t *testing.T) {
 	assert.True(t, servesNothing(set))
 	set.Status.Conditions, set.Status.StableRevision = nil, 1
 	assert.True(t, servesNothing(set), "it has been rolled out before")
+}
+
+func TestAWakingUnitIsNoOutage(t *testing.T) {
+	woken, stop := metav1.Now(), &agent.Stop{Reason: agentapi.Asleep}
+	s := &agent.UnitStatus{Phase: agent.Running, Agent: "a", QueuedAt: &woken, Keelson: &agent.ExtendedStatus{LastStop: stop}}
+	assert.True(t, restsOrWakes(s, woken.Add(time.Second)))
+	assert.False(t, restsOrWakes(s, woken.Add(time.Hour)))
+	stop.Reason = agentapi.ProbeFailed
+	assert.False(t, restsOrWakes(s, woken.Add(time.Second)))
 }

@@ -14,9 +14,6 @@ import (
 	"github.com/keelson-dev/keelson/internal/cluster/unitstate"
 )
 
-// wakeUpTime is how long a woken unit still counts as serving, since requests wait for it.
-const wakeUpTime = time.Minute
-
 // Health is what the metrics show of a set. Their help texts define the fields.
 type Health struct {
 	Namespace, Name                              string
@@ -79,7 +76,5 @@ func takesRequests(s *agent.UnitStatus, now time.Time) bool {
 	case s.Available() || unitstate.HasStandIn(s) || sleeps(s):
 		return true
 	}
-	stop := s.LastStop()
-	woken := stop != nil && stop.Reason == agentapi.Asleep && unitstate.Is(s, unitstate.InQueue|unitstate.Active)
-	return woken && s.QueuedAt != nil && now.Sub(s.QueuedAt.Time) < wakeUpTime
+	return unitstate.JustWoken(s, now)
 }

@@ -2,6 +2,7 @@ package unitstate
 
 import (
 	"fmt"
+	"time"
 
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
@@ -35,4 +36,14 @@ func RestartObstacle(s *agent.UnitStatus) string {
 		return fmt.Sprintf("it has no start left (the limit is %d), so that would end it", s.Policy.MaxStarts)
 	}
 	return ""
+}
+
+// wakeUpTime is how long a woken unit still counts as serving, since requests wait for it.
+const wakeUpTime = time.Minute
+
+// JustWoken reports whether a unit has left its sleep so recently that it need not be ready yet.
+func JustWoken(s *agent.UnitStatus, now time.Time) bool {
+	stop := s.LastStop()
+	woken := stop != nil && stop.Reason == agentapi.Asleep && Is(s, InQueue|Active)
+	return woken && s.QueuedAt != nil && now.Sub(s.QueuedAt.Time) < wakeUpTime
 }
