@@ -54,7 +54,12 @@ func (a artifacts) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		r.URL.Path = "/artifact" // ServeFile would redirect /index.html
 		http.ServeFile(w, r, filepath.Join(a.dir, job.GetNamespace(), name))
 	case r.Method == http.MethodPut:
-		if err := store(filepath.Join(a.dir, job.GetNamespace()), name, http.MaxBytesReader(w, r.Body, maxArtifactBytes)); err != nil {
+		stillBound := func() error { // or a slow upload could overwrite that of the job's next attempt
+			_, err := a.self.AuthenticateUnit(r, "artifacts")
+			return err
+		}
+		content := http.MaxBytesReader(w, r.Body, maxArtifactBytes)
+		if err := store(filepath.Join(a.dir, job.GetNamespace()), name, content, stillBound); err != nil {
 			http.Error(w, err.Error(), http.StatusInsufficientStorage)
 		}
 	case r.Method == http.MethodDelete:
@@ -66,8 +71,8 @@ func (a artifacts) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	}
 }
 
-// store replaces a file once all of it has arrived. Uploads in progress count against maxArtifacts.
-func store(dir, name string, content io.Reader) error {
+// store replaces a file once all of it has arrived and confirm has succeeded. Uploads in progress count against maxArtifacts.
+func store(dir, name string, content io.Reader, confirm func() error) error {
 	if err := os.MkdirAll(dir, 0o700); err != nil {
 		return err
 	}
@@ -83,7 +88,7 @@ func store(dir, name string, content io.Reader) error {
 	if _, err := io.Copy(upload, content); err != nil {
 		return err
 	}
-	if err := upload.Sync(); err != nil {
+	if err := errors.Join(upload.Sync(), confirm()); err != nil {
 		return err
 	}
 	return os.Rename(upload.Name(), filepath.Join(dir, name))

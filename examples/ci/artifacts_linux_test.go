@@ -58,8 +58,9 @@ func TestArtifacts(t *testing.T) {
 	apply(download)
 	require.Equal(t, "built by upload", in.firstLine("download"))
 
+	bound := func() error { return nil }
 	other := filepath.Join(dir, "ci-server", "artifacts", "other")
-	require.NoError(t, store(other, "private", strings.NewReader("of another team")))
+	require.NoError(t, store(other, "private", strings.NewReader("of another team"), bound))
 	in.submit(jobs, "mistakes", WorkSpec{Artifacts: true, Script: `token=$(cat "$KEELSON_TOKEN_DIR/artifacts"); url=http://` + address + `
 		status() { curl -s --path-as-is -o /dev/null -w '%{http_code} ' -H "Authorization: Bearer $token" "$@" || true; }
 		status $url/private; status $url/../other/private; status $url/..; status $url/
@@ -67,9 +68,11 @@ func TestArtifacts(t *testing.T) {
 		status -X DELETE $url/report.txt; status $url/report.txt; (token=; status $url/private); echo $token`})
 	require.Equal(t, "404 400 400 400 404 200 404 401 ***", in.firstLine("mistakes"))
 
+	require.Error(t, store(other, "late", strings.NewReader(""), func() error { return os.ErrPermission }))
+	require.NoFileExists(t, filepath.Join(other, "late"))
 	for i := 1; i < maxArtifacts; i++ {
-		require.NoError(t, store(other, strings.Repeat("a", i), strings.NewReader("")))
+		require.NoError(t, store(other, strings.Repeat("a", i), strings.NewReader(""), bound))
 	}
-	require.ErrorContains(t, store(other, "b", strings.NewReader("")), "too many")
-	require.NoError(t, store(other, "a", strings.NewReader("a replacement")))
+	require.ErrorContains(t, store(other, "b", strings.NewReader(""), bound), "too many")
+	require.NoError(t, store(other, "a", strings.NewReader("a replacement"), bound))
 }
