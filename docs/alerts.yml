@@ -89,7 +89,7 @@ groups:
     labels: {severity: warning}
     annotations: {summary: 'Set {{ $labels.namespace }}/{{ $labels.set }} makes no progress. Run rollout status.'}
   - alert: KeelsonPoolEmpty
-    expr: max without (instance) (keelson_set_spare_units) == 0
+    expr: max without (instance) (keelson_set_spare_units and keelson_set_desired_units > 0) == 0
     for: 2m
     labels: {severity: warning}
     annotations: {summary: 'Set {{ $labels.namespace }}/{{ $labels.set }} has no spare unit, so claims wait or fail.'}
