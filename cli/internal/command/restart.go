@@ -95,7 +95,7 @@ func (s namedSet) restart(ctx context.Context) (result string, _ error) {
 		return "", err
 	}
 	if err := s.await(ctx, func() (string, error) { return plan.Step(ctx) }); err != nil || plan.InPlace() {
-		return "has restarted its units in place, other than busy and offline ones", err
+		return "has restarted its running units in place, other than busy and offline ones", err
 	}
 	result = "has restarted"
 	err = s.await(ctx, func() (string, error) {
