@@ -75,6 +75,24 @@ func TestPlansOfALargeArray(t *testing.T) {
 	require.Equal(t, "0-99999", m.set.Status.Array.SucceededIndexes)
 }
 
+func TestSuccessesThatCannotExpireGoAfterADay(t *testing.T) {
+	for seed, left := range map[uint64]int{1: 0, 2: 3} { // units expire with an even seed
+		m := newArrayModel(t, seed)
+		m.peaceful, m.ganged, m.widest = true, false, 3
+		m.set.Spec.Completions, m.set.Spec.Replicas = new(m.widest), new(m.widest)
+		for range 20 {
+			m.reconcile()
+		}
+		require.Equal(t, agentapi.Complete, m.checkEnd())
+		m.now = m.now.Add(23 * time.Hour)
+		m.reconcile()
+		require.Len(t, m.units, 3)
+		m.now = m.now.Add(time.Hour)
+		m.reconcile()
+		require.Len(t, m.units, left)
+	}
+}
+
 func newArrayModel(t *testing.T, seed uint64) *arrayModel {
 	r := rand.New(rand.NewPCG(seed, 67))
 	m := &arrayModel{
@@ -146,6 +164,7 @@ func (m *arrayModel) run(index int, u *indexUnit) {
 		if s.Phase = agent.Succeeded; m.chance(8) {
 			s.Phase = agent.Failed
 		}
+		s.EndedAt = new(metav1.NewTime(m.now))
 		m.results[index] = s.Phase
 	case u.deleted || u.want == agentapi.Canceled:
 		s.Phase = agent.Canceled

@@ -19,6 +19,9 @@ const (
 	quotaInterval   = time.Minute // how often an array that keeps some looks at the quotas
 )
 
+// successLifetime applies if the kind has no Units.ExpireAfter. Arrays never expire, so those of a schedule would fill the storage quota.
+const successLifetime = 24 * time.Hour
+
 // archivedAnnotation has the UID of a unit that Units.Archive has taken, so that neither a template nor a copy can pass it on.
 const archivedAnnotation = "agent.keelson.dev/archived"
 
@@ -41,7 +44,10 @@ func (a *array) awaitsArchive(m *member) bool {
 
 // keepSuccesses returns the units that stay, and takes them out of the backlog. One with lasting data would keep that too, so it goes.
 func (a *array) keepSuccesses() []*member {
-	kept := filter(a.backlog, func(m *member) bool { return m.is(unitstate.Succeeded) && !m.deleted && m.status.Data() == nil })
+	kept := filter(a.backlog, func(m *member) bool {
+		tooOld := !a.unitsExpire && a.now.Sub(m.endedAt()) >= successLifetime
+		return m.is(unitstate.Succeeded) && !m.deleted && m.status.Data() == nil && !tooOld
+	})
 	slices.SortFunc(kept, func(x, y *member) int {
 		return cmp.Or(y.endedAt().Compare(x.endedAt()), cmp.Compare(a.index(y), a.index(x)))
 	})
