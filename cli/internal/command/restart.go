@@ -103,6 +103,9 @@ func (s namedSet) restart(ctx context.Context) (result string, _ error) {
 		if err != nil {
 			return "", err
 		}
+		if err := plan.CheckRollout(set.Spec.Template.Metadata.Annotations); err != nil {
+			return "", err
+		}
 		if whyNotReady(set) == agentapi.WaitingForBusy && set.Status.Progress == nil || allBusy(set) {
 			result = "has restarted, and replaces its busy units when they are idle"
 			return "", nil

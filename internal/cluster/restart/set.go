@@ -34,6 +34,7 @@ type Set struct {
 	status   func(unit any) *agent.UnitStatus
 	key      controller.Key
 	began    time.Time
+	previous string // the template's restartedAtAnnotation
 	inPlace  bool
 	left     []*Unit
 }
@@ -53,6 +54,7 @@ func NewSet(ctx context.Context, c client.Client, declared agent.Units[kind.Inst
 	case set.Spec.Paused:
 		return nil, errors.New(`it is paused: run "rollout resume" first`)
 	}
+	s.previous = set.Spec.Template.Metadata.Annotations[restartedAtAnnotation]
 	if s.inPlace = slices.ContainsFunc(units, s.ownsData); !s.inPlace {
 		return s, nil
 	}
@@ -98,6 +100,16 @@ func (s *Set) Step(ctx context.Context) (pending string, err error) {
 		}
 	}
 	return "", nil
+}
+
+// CheckRollout takes the annotations of the set's template after the last step, and fails if the restart was undone. The set then
+// reports a complete rollout, although it has kept its units.
+func (s *Set) CheckRollout(annotations map[string]string) error {
+	if now := annotations[restartedAtAnnotation]; now != "" && now != s.previous {
+		return nil
+	}
+	return errors.New("another client has undone the restart, such as a controller that owns the set: " +
+		"let that keep the template's annotations, or restart the units by name")
 }
 
 // awaitedBudget returns "" if the set can spare a unit now. As in a drain without successors, a maxUnavailable of 0 applies only if it is

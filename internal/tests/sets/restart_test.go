@@ -117,6 +117,21 @@ func TestRestartOfASetIsARollout(t *testing.T) {
 	})
 }
 
+func TestRestartOfASetFailsIfItIsUndone(t *testing.T) {
+	inFarm(t, func(t *testing.T, f *farm) {
+		f.create(setSpec{})
+		for range 2 { // without and with an earlier restart
+			before := f.set().Spec.Template
+			plan, err := restart.NewSet(t.Context(), f.Client(), config().Agents[0].Runs[0].Untyped(), controller.KeyOf(f.set()))
+			require.NoError(t, err)
+			require.NoError(t, f.takeSteps(plan.Step))
+			require.NoError(t, plan.CheckRollout(f.set().Spec.Template.Metadata.Annotations))
+			require.ErrorContains(t, plan.CheckRollout(before.Metadata.Annotations), "has undone the restart")
+			f.Advance(time.Second)
+		}
+	})
+}
+
 func TestRestartOfASetKeepsTheDataOfReplicas(t *testing.T) {
 	inFarm(t, func(t *testing.T, f *farm) {
 		f.addHost("a", 5)
