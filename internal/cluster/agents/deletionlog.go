@@ -28,10 +28,11 @@ func (p *Pools) NewDeletionLog(log *zap.Logger) *DeletionLog {
 // Record takes the deletion of an object of any kind and version.
 func (l *DeletionLog) Record(ctx context.Context, user authn.User, k *kind.Kind, old kind.Instance) {
 	units, concerned := l.classify(k)
-	if !concerned || !l.log.Core().Enabled(zap.InfoLevel) {
+	name, reason := origin.Of(ctx)
+	mayOwnUnits := name == "" && !k.Protobuf() // a client has deleted an object of the application
+	if !concerned && !mayOwnUnits || !l.log.Core().Enabled(zap.InfoLevel) {
 		return
 	}
-	name, reason := origin.Of(ctx)
 	level := zap.InfoLevel
 	if name != "" && units != nil && units.endedInVersion(ctx, k, old) { // routine cleanup
 		level = zap.DebugLevel

@@ -11,10 +11,12 @@ import (
 
 	"github.com/keelson-dev/keelson/agent"
 	"github.com/keelson-dev/keelson/apiserver/client"
+	"github.com/keelson-dev/keelson/apiserver/kind"
 	"github.com/keelson-dev/keelson/controlplane"
 )
 
 func TestTheLogTellsWhoHasDeletedAUnit(t *testing.T) {
+	sites := kind.Must(kind.Define[struct{}, struct{}]("example.com/v1", "Site"))
 	core, logs := observer.New(zap.InfoLevel)
 	inFarm(t, func(t *testing.T, f *farm) {
 		expect := func(want ...string) {
@@ -55,7 +57,15 @@ func TestTheLogTellsWhoHasDeletedAUnit(t *testing.T) {
 		require.NoError(t, err)
 		expect()
 		require.Empty(t, f.servers(), "it has expired")
+
+		site := sites.New()
+		site.Namespace, site.Name = "default", "owner"
+		_, err = client.For(f.Client(), sites).Create(t.Context(), site)
+		require.NoError(t, err)
+		require.NoError(t, client.For(f.Client(), sites).Delete(t.Context(), "default", "owner"))
+		expect("Site by system:admin")
 	}, func(cfg *controlplane.Config) {
+		cfg.Kinds = append(cfg.Kinds, sites.Kind())
 		cfg.Logger = zap.New(core)
 		cfg.Agents[0].Runs[0] = agent.Units[*server]{Kind: servers, Needs: needsOf, Sets: sets.Kind(), ExpireAfter: time.Second}
 	})
