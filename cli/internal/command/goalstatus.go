@@ -112,6 +112,9 @@ func (i unitInterpreter) interpret(obj *object, c check) (outdated, final string
 	case unitstate.CauseOf(s) != "" || s.Phase == agent.Canceled: // the control plane has stopped it, possibly for the new spec
 	case generation != 0 && generation < obj.GetGeneration():
 		outdated = fmt.Sprintf("its run has the spec of generation %d, not %d", generation, obj.GetGeneration())
+		if s.Ended() {
+			outdated += ": create it again to run the current one"
+		}
 	case unitstate.AwaitsRestart(obj, s):
 		outdated = "it has yet to restart"
 	}

@@ -245,7 +245,11 @@ func deferredChanges(s *agent.UnitStatus, before, now *agent.Needs) (warnings []
 		warnings = append(warnings, "the unit stays on "+s.Agent+" until it is evicted")
 	}
 	if s.Phase == agent.Running && s.Policy.Restart != agent.Always {
-		warnings = append(warnings, "the unit keeps running with the spec that it was started with")
+		warning := "the unit keeps running with the spec that it was started with"
+		if now.Timeout != before.Timeout {
+			warning += ", but the new timeout applies"
+		}
+		warnings = append(warnings, warning)
 	} else if unitstate.OnLastStart(s) {
 		warnings = append(warnings, "the unit has no start left, so it cannot restart with this spec: replace it")
 	}
