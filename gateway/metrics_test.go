@@ -80,7 +80,7 @@ func TestLabelsAreBoundedAndExpire(t *testing.T) {
 		require.Contains(t, f.get("private"), "401")
 		require.Equal(t, 1, accounts())
 		for i := range 510 {
-			require.Contains(t, f.get(fmt.Sprint("pool?tenant=%ff", i)), "777")
+			require.Contains(t, f.get(fmt.Sprintf("pool?tenant=%%ff%d", i)), "777")
 		}
 		require.Equal(t, 501, accounts())
 		s.machine.Stop() // which makes the hour cheap

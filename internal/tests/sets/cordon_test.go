@@ -12,8 +12,9 @@ import (
 	"github.com/keelson-dev/keelson/internal/agentapi"
 )
 
-func (f *farm) cordon(name string, cordoned bool) {
-	_, err := client.For(f.Client(), hosts).Mutate(f.t.Context(), "", name, func(h *host) error {
+// cordon applies to the host a.
+func (f *farm) cordon(cordoned bool) {
+	_, err := client.For(f.Client(), hosts).Mutate(f.t.Context(), "", "a", func(h *host) error {
 		h.Labels[agentapi.CordonLabel] = strconv.FormatBool(cordoned)
 		return nil
 	})
@@ -27,7 +28,7 @@ func TestCordonKeepsOnlyNewUnitsAway(t *testing.T) {
 		f.create(withData(setSpec{}))
 		busy := f.running()[0]
 		f.setBusy(true, busy)
-		f.cordon("a", true)
+		f.cordon(true)
 		f.change(func(s *setSpec) { s.Replicas = new(int32(2)) })
 		f.Advance(time.Minute)
 		f.undisturbed(busy)
@@ -38,7 +39,7 @@ func TestCordonKeepsOnlyNewUnitsAway(t *testing.T) {
 		f.undisturbed(busy)
 		require.Equal(t, map[string]int{"a": 1, "": 1}, f.tally(hostOf))
 
-		f.cordon("a", false)
+		f.cordon(false)
 		f.await("RolloutComplete")
 	})
 }
@@ -55,7 +56,7 @@ func TestCordonLetsUnitsWake(t *testing.T) {
 				f.addHostThatRuns("a", 50, runListening)
 				spec.Replicas = new(int32(2))
 				sleepers := f.createSleepers(spec)
-				f.cordon("a", true)
+				f.cordon(true)
 				f.keepAwake(sleepers[0])
 				f.addHostThatRuns("b", 1, runListening)
 				f.keepAwake(sleepers[1])
@@ -70,7 +71,7 @@ func TestCordonedUnitsAreClaimedLast(t *testing.T) {
 		f.addHost("a", 3)
 		f.addHost("b", 3)
 		f.create(setSpec{Replicas: new(int32(6))})
-		f.cordon("a", true)
+		f.cordon(true)
 		for i, want := range []string{"b", "b", "b", "a"} {
 			require.Equal(t, want, f.claim(strconv.Itoa(i), nil).Status.Agent)
 		}
@@ -83,7 +84,7 @@ func TestCordonLetsSetsReplaceWhatBelongsThere(t *testing.T) {
 			inFarm(t, func(t *testing.T, f *farm) {
 				f.addHost("a", 5)
 				f.create(spec)
-				f.cordon("a", true)
+				f.cordon(true)
 				f.roll("2")
 				f.await("RolloutComplete")
 				require.Equal(t, map[string]int{"a/2": 1}, f.tally(hostAndVersion))
