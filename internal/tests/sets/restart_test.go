@@ -119,6 +119,7 @@ func TestRestartOfASetIsARollout(t *testing.T) {
 
 func TestRestartOfASetFailsIfItIsUndone(t *testing.T) {
 	inFarm(t, func(t *testing.T, f *farm) {
+		f.addHost("a", 5)
 		f.create(setSpec{})
 		for range 2 { // without and with an earlier restart
 			before := f.set().Spec.Template
