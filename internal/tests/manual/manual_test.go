@@ -24,6 +24,26 @@ var (
 	packagePath   = regexp.MustCompile("`(?:go doc \\./)?((?:apiserver|controller|kubelet|proxy|runtime|scheduler|store)/[a-z/]+)`")
 )
 
+// guides are the pages whose first section adds to examples/jobs. TestGuides compiles their Go files straight from the page.
+var guides = []string{"ports", "data", "groups"}
+
+// splitGuide returns the first section of a page, and the other sections.
+func splitGuide(text string) (steps, rest string) {
+	_, sections, _ := strings.Cut(text, "\n## ")
+	steps, rest, _ = strings.Cut(sections, "\n## ")
+	return steps, rest
+}
+
+// quotingPages returns the text whose Go is quoted from the repository, by path. That is all but the steps of the guides.
+func quotingPages(t *testing.T) map[string]string {
+	pages := sources(t, ".md")
+	for _, name := range guides {
+		path := filepath.Join("docs", name+".md")
+		_, pages[path] = splitGuide(pages[path])
+	}
+	return pages
+}
+
 // sources returns the contents of all files with a suffix below the current directory, by path. It skips directories that it
 // cannot read, such as the data of a cluster that runs as root.
 func sources(t *testing.T, ending string) map[string]string {
@@ -69,7 +89,7 @@ func TestSnippets(t *testing.T) {
 		code.WriteString(unindented(text))
 	}
 	found := 0
-	for page, text := range sources(t, ".md") {
+	for page, text := range quotingPages(t) {
 		for _, s := range snippet.FindAllStringSubmatch(text, -1) {
 			found++
 			if !strings.Contains(code.String(), unindented(s[1])) {
@@ -119,7 +139,7 @@ func TestPrograms(t *testing.T) {
 	t.Chdir("../../..") // the repository root
 	files := slices.Collect(maps.Values(sources(t, ".go")))
 	found := 0
-	for page, text := range sources(t, ".md") {
+	for page, text := range quotingPages(t) {
 		for _, s := range snippet.FindAllStringSubmatch(text, -1) {
 			if !packageClause.MatchString(s[1]) {
 				continue

@@ -84,7 +84,7 @@ func (sh *shell) replay(transcript string) {
 			sh.await(func(t *assert.CollectT) { require.Subset(t, sh.read(t, output), want) })
 		case strings.HasPrefix(command, "./jobs get "):
 			sh.await(func(t *assert.CollectT) { require.Equal(t, want, sh.read(t, sh.run(command))) })
-		case strings.HasPrefix(command, "./jobs "):
+		case strings.HasPrefix(command, "./jobs ") && !strings.HasPrefix(command, "./jobs restart "): // its progress lines vary
 			require.Equal(sh.t, want, sh.read(sh.t, output))
 		default:
 			require.Subset(sh.t, sh.read(sh.t, output), want)

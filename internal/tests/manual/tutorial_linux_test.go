@@ -37,7 +37,6 @@ func TestGettingStarted(t *testing.T) {
 }
 
 // follow does what a page says, in an empty directory that it returns. It types the commands of console blocks and compares their output.
-// It saves Go and YAML blocks, and applies diff blocks, to the file that the preceding paragraph names.
 func follow(t *testing.T, page string) string {
 	testenv.Long(t)
 	sh := startShell(t)
@@ -47,16 +46,21 @@ func follow(t *testing.T, page string) string {
 			sh.replay(text)
 			continue
 		}
-		name := fileName.FindStringSubmatch(paragraph)
-		require.NotNil(t, name, "the paragraph before this block names no file:\n%s", text)
-		path := filepath.Join(sh.dir, name[1])
-		if language == "diff" {
-			text = patch(t, readFile(t, path), text)
-		}
-		require.NoError(t, os.WriteFile(path, []byte(text), 0o600))
+		edit(t, sh.dir, paragraph, language, text)
 	}
 	require.Positive(t, sh.commands)
 	return sh.dir
+}
+
+// edit saves a Go or YAML block, or applies a diff block, to the file that the preceding paragraph names.
+func edit(t *testing.T, dir, paragraph, language, text string) {
+	name := fileName.FindStringSubmatch(paragraph)
+	require.NotNil(t, name, "the paragraph before this block names no file:\n%s", text)
+	path := filepath.Join(dir, name[1])
+	if language == "diff" {
+		text = patch(t, readFile(t, path), text)
+	}
+	require.NoError(t, os.WriteFile(path, []byte(text), 0o600))
 }
 
 // patch applies a diff whose hunks are separated by @@. As a reader would, it finds each by its text, which must be unique.
