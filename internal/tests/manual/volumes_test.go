@@ -20,7 +20,7 @@ import (
 	"github.com/keelson-dev/keelson/kubelet"
 )
 
-// The code of docs/volumes.md.
+// The minimal driver that docs/volumes.md describes.
 
 // shares is a CSI driver whose volumes are directories of a file system that every node has mounted at dir.
 type shares struct {
