@@ -35,7 +35,7 @@ func stageOf(s *agent.UnitStatus) stage {
 		return suspended
 	case s.AgentLost:
 		return lost
-	case unitstate.Is(s, unitstate.Asleep|unitstate.FallingAsleep):
+	case unitstate.Sleeps(s):
 		return asleep
 	case unitstate.Stranded(s):
 		return withoutData

@@ -124,7 +124,7 @@ func (s *Set) awaitedBudget(ctx context.Context, next kind.Instance) (string, er
 		switch status := s.status(unit); {
 		case unit.GetUID() == next.GetUID():
 			serves = status.Available()
-		case sleeps(status), isAvailable(set, status) && !unitstate.AwaitsRestart(unit, status):
+		case unitstate.Sleeps(status), isAvailable(set, status) && !unitstate.AwaitsRestart(unit, status):
 			others++
 		}
 	}

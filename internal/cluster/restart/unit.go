@@ -33,14 +33,10 @@ func NewUnit(c client.Client, k *kind.Kind, unit kind.Instance) (*Unit, error) {
 }
 
 // Idle reports whether the unit had no run to restart, because it was asleep.
-func (u *Unit) Idle() bool { return sleeps(u.status(u.before)) }
+func (u *Unit) Idle() bool { return unitstate.Sleeps(u.status(u.before)) }
 
 // Agent returns the name of the agent that has the run, or "".
 func (u *Unit) Agent() string { return u.status(u.before).Agent }
-
-func sleeps(s *agent.UnitStatus) bool {
-	return unitstate.Is(s, unitstate.Asleep|unitstate.FallingAsleep)
-}
 
 // Step returns what the restart waits for, or "" once a later run is ready or has succeeded, or the unit sleeps.
 func (u *Unit) Step(ctx context.Context) (pending string, _ error) {
@@ -51,10 +47,10 @@ func (u *Unit) Step(ctx context.Context) (pending string, _ error) {
 	if err != nil || unit.GetUID() != u.before.GetUID() || unit.GetDeletionTimestamp() != nil {
 		return "", errDeleted
 	}
-	s := u.status(unit)
-	restarted := s.Starts != u.status(u.before).Starts
+	s, before := u.status(unit), u.status(u.before)
+	restarted := s.Starts != before.Starts || unitstate.Extended(s).Sleeps != unitstate.Extended(before).Sleeps // or it is waking
 	switch {
-	case sleeps(s), restarted && (s.Available() || s.Phase == agent.Succeeded):
+	case unitstate.Sleeps(s), restarted && (s.Available() || s.Phase == agent.Succeeded):
 		return "", nil
 	case !restarted && !u.requested:
 		return u.request(ctx, unit)

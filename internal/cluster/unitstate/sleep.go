@@ -14,6 +14,9 @@ import (
 //  2. The unit controller unbinds it, and sets Asleep in the same write, which hides it from the scheduler.
 //  3. A dial sends Wake.
 
+// Sleeps reports whether a unit is asleep, or is about to be unbound for that.
+func Sleeps(s *agent.UnitStatus) bool { return Is(s, Asleep|FallingAsleep) }
+
 // fallAsleep marks a unit that is being released, if its agent has stopped it for being idle.
 func fallAsleep(s *agent.UnitStatus) {
 	switch {

@@ -150,3 +150,31 @@ func TestRestartOfASetKeepsTheDataOfReplicas(t *testing.T) {
 		}
 	})
 }
+
+// The turn of a unit in the restart of its set can come long after that was planned.
+func TestRestartWaitsForAUnitThatHasSleptAndIsWaking(t *testing.T) {
+	inFarm(t, func(t *testing.T, f *farm) {
+		f.addHostThatRuns("a", 5, runListening)
+		var spec setSpec
+		spec.Template.Spec.Needs.Ports, spec.Template.Spec.Needs.SleepAfter = []agent.Port{{Name: "web"}}, 10*time.Second
+		f.create(spec)
+		s := f.running()[0]
+		plan, err := restart.NewUnit(f.Client(), servers.Kind(), s)
+		require.NoError(t, err)
+		f.Advance(time.Minute)
+
+		f.changeOffer("a", func(o *agent.Offer) { o.Unschedulable = true })
+		f.Advance(time.Second)
+		ctx, cancel := context.WithTimeout(t.Context(), time.Second)
+		defer cancel()
+		_, err = client.For(f.Client(), servers).Dial(ctx, s.Namespace, s.Name, "web")
+		require.Error(t, err)
+		pending, err := plan.Step(t.Context())
+		require.NoError(t, err)
+		require.Contains(t, pending, "to be ready")
+
+		f.changeOffer("a", func(o *agent.Offer) { o.Unschedulable = false })
+		require.NoError(t, f.takeSteps(plan.Step))
+		require.EqualValues(t, 2, f.reread(s).Status.Starts)
+	})
+}
