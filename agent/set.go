@@ -103,7 +103,7 @@ type SetSpec[Spec any] struct {
 
 	// MinReadySeconds is how long a unit must have been ready to count as available. 0 means 10 for the first units of a
 	// new template, and in an ordered set for all members until it is stable. That default is at most half of the progress deadline, and
-	// does not apply to a set's first template.
+	// does not apply to a set's first template. A unit that wakes is available as soon as it is ready.
 	MinReadySeconds int32 `json:"minReadySeconds,omitempty"`
 
 	// Paused stops the rollout. The set still keeps its number of units.

@@ -26,7 +26,7 @@ type plan struct {
 
 	current, stable *revision // stable is current unless the rollout of that has yet to succeed
 	halted          bool      // the rollout is paused, has exceeded its deadline, or waits for Progress.FailedAgent
-	untried         bool      // the rollout has yet to succeed, and no updated unit is available
+	untried         bool      // the rollout has yet to succeed, and no updated unit is available; but see createdSuspended
 	ended           []*member // the latest first
 	backingOff      []*member // ended units that are not replaced yet
 	successors      []*member // units that wait for a predecessor in service; they are not among members
@@ -76,6 +76,7 @@ func decide(s *snapshot) *plan {
 	}
 	p.status.UnavailableSince = nil // see noteOutage
 	p.judgeTemplate()
+	p.markWaking()
 	slices.SortFunc(s.members, s.removalOrder)
 	p.spreadRemovals()
 	p.pairSuccessors()
@@ -180,7 +181,7 @@ func (p *plan) addLike(n int32, c creation) {
 	}
 }
 
-// stop deletes a unit and returns true, unless it is busy or the disruption budget needs it.
+// stop deletes a unit and returns true, unless it is busy or waking, or the disruption budget needs it.
 func (p *plan) stop(m *member) bool {
 	if !p.spend(m) {
 		return false
@@ -191,7 +192,7 @@ func (p *plan) stop(m *member) bool {
 
 // spend charges the stop of a unit to the disruption budget, or returns false if the unit must stay.
 func (p *plan) spend(m *member) bool {
-	if m.busy || p.available(m) && p.spare <= 0 || p.protectedInProof(m) && p.spare+p.proving <= 0 {
+	if m.busy || m.waking || p.available(m) && p.spare <= 0 || p.protectedInProof(m) && p.spare+p.proving <= 0 {
 		m.spared = true
 		return false
 	}

@@ -50,9 +50,19 @@ func (p *plan) judgeTemplate() {
 			p.casualties = append(p.casualties, m)
 		}
 	}
-	p.untried = p.status.Progress != nil && !slices.ContainsFunc(p.members, p.provesTemplate)
+	p.untried = p.status.Progress != nil && !slices.ContainsFunc(p.members, p.provesTemplate) && !p.createdSuspended()
 	p.trackFailedAgent()
 	p.halted = p.set.Spec.Paused || p.exceeded() || p.failedAgent() != ""
+}
+
+// createdSuspended reports whether a set has never had a stable template, and all its units are suspended. Its template can neither be
+// tried, nor displace a unit that serves.
+func (p *plan) createdSuspended() bool {
+	if p.status.StableRevision != 0 {
+		return false
+	}
+	active := filter(p.members, (*member).active)
+	return slices.ContainsFunc(active, p.updated) && !slices.ContainsFunc(active, func(m *member) bool { return !m.suspended || m.asleep() })
 }
 
 // rememberProven records, when a rollout begins, whether a return to the stable template will need a proof. Being stable is not enough,

@@ -19,7 +19,7 @@ func (p *plan) planReplicas() {
 	p.scope = filter(p.members, func(m *member) bool { return !offline(m) })
 
 	kept, outgoing := p.trimToMax(p.divide())
-	kept = p.stopFirst(p.surplus(kept, limits), kept)
+	kept = takeFirst(p.surplus(kept, limits), kept, p.stopSurplus)
 
 	away := count(kept, offline) + count(outgoing, offline)
 	limits = p.withoutOffline(limits, away)
@@ -122,6 +122,15 @@ func (p *plan) withoutOffline(all rollout.Limits, offline int32) rollout.Limits 
 		online.Unavailable = min(online.Unavailable, max(0, online.Desired-1))
 	}
 	return online
+}
+
+// stopSurplus is stop for a unit that needs no successor. It does not spare a waking one, or one that serves would go instead.
+func (p *plan) stopSurplus(m *member) bool {
+	if m.waking && !m.busy {
+		p.discard(m)
+		return true
+	}
+	return p.stop(m)
 }
 
 // surplus returns how many of the units that no rollout replaces are too many. A halted rollout keeps its surge.

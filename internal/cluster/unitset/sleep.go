@@ -3,21 +3,34 @@ package unitset
 import (
 	"slices"
 
-	"github.com/keelson-dev/keelson/agent"
 	"github.com/keelson-dev/keelson/internal/cluster/unitstate"
 )
 
-// sleeps reports whether a unit is asleep, or is about to be unbound for that. A plan treats it as suspended, except that it has been
-// ready and serves the next connection.
-func sleeps(s *agent.UnitStatus) bool {
-	return unitstate.Is(s, unitstate.Asleep|unitstate.FallingAsleep)
-}
-
-func (m *member) asleep() bool { return m.active() && sleeps(m.status) }
+// asleep reports whether a unit sleeps. A plan treats it as suspended, except that it has been ready and serves the next connection.
+func (m *member) asleep() bool { return m.active() && unitstate.Sleeps(m.status) }
 
 // onCall reports whether a unit sleeps, and could wake. The disruption budget counts it, or a unit in use could never be replaced while the
 // others sleep.
 func (m *member) onCall() bool { return m.asleep() && !m.offline() }
+
+// markWaking marks the units that a connection waits for. Such a unit is not available, so it lets no other go. But it is not broken
+// either, so rollouts and drains leave it alone until it is ready, fails, finds no agent, or has taken longer than a short outage.
+func (p *plan) markWaking() {
+	for _, m := range p.members {
+		expected := unitstate.JustWoken(m.status, p.now) && m.active() && !m.suspended && !m.offline() && !m.crashed() && !m.casualty()
+		if !expected || m.ready() || m.is(unitstate.InQueue) && p.unplaceable(m) {
+			continue
+		}
+		left := remaining(m.status.QueuedAt, p.outagePatience(), p.now)
+		m.waking = left > 0
+		p.wake(left)
+	}
+}
+
+// readyAfterSleep reports whether a unit has been ready since it woke. It counted while it slept, so minReadySeconds does not apply again.
+func (m *member) readyAfterSleep() bool {
+	return m.status.AvailableAt != nil && unitstate.JustWoken(m.status, m.status.AvailableAt.Time)
+}
 
 // blockedSleeper returns an old unit that has been woken and finds no agent while no unit serves, or nil. The units of an untried template
 // may have taken the resources that it had freed, and may never become ready.

@@ -76,8 +76,9 @@ type member struct {
 	unproven    bool    // it is available only after a proof
 	failedAgent string  // see blame
 	excused     bool    // see plan.excused
+	waking      bool    // see markWaking
 	removed     bool
-	spared      bool // it would be removed, but is busy or needed for the disruption budget
+	spared      bool // it would be removed, but is busy, waking, or needed for the disruption budget
 	lastIdle    bool // it would be removed, but all other units are busy
 }
 
@@ -112,7 +113,7 @@ func (s *snapshot) untilAvailable(m *member) time.Duration {
 	if m.unproven && m.extended().Sleeps == 0 {
 		wait = proofPeriod(s.set)
 	}
-	if wait == 0 {
+	if wait == 0 || m.readyAfterSleep() {
 		return 0
 	}
 	// A stored time is rounded down to a second.
@@ -139,8 +140,8 @@ func (s *snapshot) removalOrder(a, b *member) int {
 // byLoss is removalOrder without the connections, the age and the name, which only break ties.
 func (s *snapshot) byLoss(a, b *member) int {
 	rank := func(m *member) int {
-		awake := !m.onCall() // one that sleeps is known to work
-		return slices.Index([]bool{awake && m.status.Agent == "", awake && !m.ready(), awake && !s.available(m), !awake, true}, true)
+		unsure := !s.available(m) && !m.onCall() && !m.waking // one that has slept is known to work
+		return slices.Index([]bool{unsure && m.status.Agent == "", unsure && !m.ready(), unsure, m.onCall(), m.waking, true}, true)
 	}
 	return cmp.Or(cmp.Compare(rank(a), rank(b)), cmp.Compare(a.cost, b.cost))
 }
@@ -152,7 +153,7 @@ func (s *Sets) memberOf(unit kind.Instance) member {
 		unit: unit, status: s.unitStatus(unit), deleted: unit.GetDeletionTimestamp() != nil, pinned: needs.Agent != "",
 		hash: unit.GetLabels()[agentapi.RevisionLabel], agent: unit.GetAnnotations()[agentapi.AgentAnnotation],
 		busy: needs.Busy || err != nil, cost: needs.DeletionCost, wholeGang: needs.WholeGang, // the scheduler reports the error
-		suspended: needs.Suspended || sleeps(s.unitStatus(unit)), spread: len(needs.Spread) > 0,
+		suspended: needs.Suspended || unitstate.Sleeps(s.unitStatus(unit)), spread: len(needs.Spread) > 0,
 		replaces: agentapi.PredecessorOf(unit.GetAnnotations()), canceled: needs.Canceled, ganged: needs.Gang != "",
 		gangSize: needs.GangSize,
 		proof:    agentapi.ProofOf(unit), confirmed: agentapi.ProofOf(unit) > 0 && !unitstate.Unproven(unit, s.unitStatus(unit)),

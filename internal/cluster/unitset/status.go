@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"fmt"
 	"slices"
+	"strings"
 	"time"
 
 	"k8s.io/apimachinery/pkg/api/meta"
@@ -11,6 +12,7 @@ import (
 
 	"github.com/keelson-dev/keelson/controller"
 	"github.com/keelson-dev/keelson/internal/agentapi"
+	"github.com/keelson-dev/keelson/internal/cluster/unitstate"
 )
 
 func deadlineOf(set *set) time.Duration {
@@ -264,7 +266,21 @@ func (p *plan) describe(t *tally) string {
 	} else if at := slices.IndexFunc(p.ended, func(m *member) bool { return m.failed() && p.updated(m) }); at >= 0 && s.Progress != nil {
 		text += "; " + p.ended[at].describeFailure() // a halted rollout starts no further unit, and still tells why
 	}
-	return text + p.describeProof() + p.describeSpare() + describePreparation(p.successors)
+	return text + p.describeWait() + p.describeProof() + p.describeSpare() + describePreparation(p.successors)
+}
+
+// describeWait names a unit that finds no agent, or whose wake-up postpones its removal, or returns "".
+func (p *plan) describeWait() string {
+	for _, m := range p.scope {
+		switch {
+		case !m.active() || m.removed:
+		case m.waking && m.spared:
+			return fmt.Sprintf("; %s stays while it wakes", m.name())
+		case m.is(unitstate.InQueue) && p.unplaceable(m): // one that only waits for capacity has no message
+			return strings.TrimSuffix(fmt.Sprintf("; %s waits for an agent: %s", m.name(), abbreviate(m.status.Message)), ": ")
+		}
+	}
+	return ""
 }
 
 func (p *plan) setCondition(name string, value metav1.ConditionStatus, reason, message string) {

@@ -54,6 +54,17 @@ var successorTraits = map[string]func(*member){
 	"queued":   func(m *member) { *m.status = agent.UnitStatus{Phase: agent.Waiting, QueuedAt: secondsAgo(1)} },
 	"unplaced": func(m *member) { *m.status = agent.UnitStatus{Phase: agent.Waiting, QueuedAt: secondsAgo(6)} },
 	"retries":  func(m *member) { m.status.Keelson = &agent.ExtendedStatus{RetryAt: secondsAgo(-300)} },
+
+	"asleep": func(m *member) {
+		m.suspended, m.status = true, &agent.UnitStatus{Phase: agent.Waiting, Keelson: &agent.ExtendedStatus{Asleep: true, Sleeps: 1}}
+	},
+	"waking": func(m *member) {
+		m.status.Phase, m.status.Ready, m.status.StartedAt, m.status.QueuedAt = agent.Bound, false, nil, secondsAgo(2)
+		m.status.Keelson = &agent.ExtendedStatus{Sleeps: 1, LastStop: &agent.Stop{Reason: agentapi.Asleep}}
+	},
+	"unbound": func(m *member) { m.status.Phase, m.status.Agent = agent.Waiting, "" },
+	"running": func(m *member) { m.status.Phase = agent.Running },
+	"ready":   func(m *member) { m.status.Ready, m.status.AvailableAt = true, secondsAgo(1) },
 }
 
 func (c *successorCase) snapshot(perAgent bool) *snapshot {

@@ -92,3 +92,16 @@ func TestCordonLetsSetsReplaceWhatBelongsThere(t *testing.T) {
 		})
 	}
 }
+
+func TestARolloutNamesTheCordonThatBlocksIt(t *testing.T) {
+	inFarm(t, func(t *testing.T, f *farm) {
+		f.addHost("a", 5)
+		f.create(setSpec{})
+		f.cordon(true)
+		f.roll("2")
+		f.Advance(10 * time.Second)
+		require.Regexp(t, `; web-\w+ waits for an agent`, message(f.set(), "Progressing"))
+		f.Advance(2 * time.Minute)
+		require.Regexp(t, `; web-\w+ waits for an agent: .*cordoned`, message(f.set(), "Progressing"))
+	})
+}

@@ -120,3 +120,26 @@ func TestRolloutNeedsOneAvailableUnit(t *testing.T) {
 		})
 	}
 }
+
+func TestASetThatIsCreatedSuspendedDoesNotStall(t *testing.T) {
+	for name, spec := range map[string]setSpec{
+		"plain": {Replicas: new(int32(2))}, "ordered": {Replicas: new(int32(2)), Ordered: true}, "per agent": {PerAgent: true},
+	} {
+		t.Run(name, func(t *testing.T) {
+			inFarm(t, func(t *testing.T, f *farm) {
+				f.addHost("a", 5)
+				f.addHost("b", 5)
+				spec.Template.Spec.Needs.Suspended, spec.ProgressDeadlineSeconds = true, 30
+				f.create(spec)
+				f.Advance(time.Minute)
+				require.Equal(t, []string{"Progressing", "Ready", "Updated"}, trueConditions(f.set()))
+				require.Contains(t, message(f.set(), "Ready"), "2 suspended")
+				f.roll("2")
+				f.await("RolloutComplete")
+
+				f.change(func(s *setSpec) { s.Template.Spec.Needs.Suspended = false })
+				require.EqualValues(t, 2, f.await("RolloutComplete").Status.AvailableReplicas)
+			})
+		})
+	}
+}

@@ -1,0 +1,104 @@
+package unitset
+
+import (
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/require"
+	"k8s.io/apimachinery/pkg/util/intstr"
+)
+
+// planWaking plans a successorCase whose agents do not prepare units, and returns the units that it removes.
+func planWaking(shape, a, b string, change func(*snapshot)) (p *plan, removed string) {
+	c := successorCase{units: map[string]string{"a": a + " plain", "b": b + " plain"}, change: change}
+	s := c.snapshot(shape == "perAgent")
+	s.set.Status.History[len(s.set.Status.History)-1].Proven = true // otherwise a perAgent set spares every unit that has just gone down
+	if shape == "ordered" {
+		s.set.Spec.Ordered, s.set.Status.InitializedReplicas = true, 2
+		for index, m := range s.members {
+			m.unit.SetName(memberName(s.set, index))
+		}
+	}
+	p = decide(s)
+	for _, m := range p.remove {
+		removed += string(m.unit.GetUID())
+	}
+	return p, removed
+}
+
+func withoutRollout(s *snapshot) {
+	s.set.Spec.Template = s.set.Status.History[0].Template
+	s.set.Status = status{Revision: 1, StableRevision: 1, History: s.set.Status.History[:1]}
+}
+
+func TestRolloutsAndDrainsWaitForAWakingUnit(t *testing.T) {
+	for name, c := range map[string]struct {
+		traits          string
+		later, deadline int32
+		patience        int32 // 0 if the unit is removed
+	}{
+		"queued":           {traits: "unbound", patience: 3},
+		"bound":            {patience: 58},
+		"not ready yet":    {traits: "running", later: 57, patience: 1},
+		"a short deadline": {deadline: 20, patience: 8},
+		"never ready":      {traits: "running", later: 58},
+		"never placed":     {traits: "unbound", later: 3},
+		"failing":          {traits: "failing"},
+		"a clock set back": {later: -600},
+	} {
+		for _, scenario := range []string{"plain", "perAgent", "ordered", "plain drain", "perAgent drain", "ordered drain"} {
+			t.Run(name+"/"+scenario, func(t *testing.T) {
+				shape, drains := strings.CutSuffix(scenario, " drain")
+				p, removed := planWaking(shape, "waking "+c.traits, "", func(s *snapshot) {
+					s.now, s.set.Spec.ProgressDeadlineSeconds = s.now.Add(seconds(c.later)), c.deadline
+					if drains {
+						withoutRollout(s)
+						s.members[0].departure = evacuates
+					}
+					if drains && s.set.Spec.PerAgent {
+						s.machines[0] = machine{name: "a", online: true, evacuated: true}
+					}
+				})
+				if c.patience == 0 {
+					require.Equal(t, "a", removed)
+					return
+				}
+				require.Empty(t, removed)
+				require.Equal(t, seconds(c.patience), p.again)
+				if !drains {
+					require.Contains(t, p.describe(new(p.tally())), "stays while it wakes")
+				}
+			})
+		}
+	}
+}
+
+func TestAWokenUnitCountsOnceItIsReady(t *testing.T) {
+	for _, shape := range []string{"plain", "perAgent", "ordered"} {
+		for _, later := range []time.Duration{0, 2 * time.Minute} {
+			p, removed := planWaking(shape, "waking running ready", "", func(s *snapshot) {
+				s.now, s.set.Spec.MinReadySeconds, s.set.Spec.MinAvailable = s.now.Add(later), 300, new(intstr.FromInt32(2))
+			})
+			require.Empty(t, removed, shape)
+			require.EqualValues(t, 2, p.status.AvailableReplicas, shape)
+		}
+	}
+}
+
+func TestScalingDownWithAWakingUnit(t *testing.T) {
+	for _, c := range []struct{ shape, a, b, removed string }{
+		{"plain", "waking", "asleep", "b"},
+		{"plain", "waking unbound", "unready", "b"},
+		{"plain", "", "waking", "b"},
+		{"plain", "", "waking busy", "a"},
+		{"ordered", "unready", "waking", ""},
+		{"ordered", "waking", "", ""},
+	} {
+		_, removed := planWaking(c.shape, c.a, c.b, func(s *snapshot) {
+			withoutRollout(s)
+			s.set.Spec.Replicas = new(int32(1))
+		})
+		require.Equal(t, c.removed, removed, "%+v", c)
+	}
+}
