@@ -1,6 +1,7 @@
 package proxy_test
 
 import (
+	"fmt"
 	"net/netip"
 	"testing"
 
@@ -86,4 +87,21 @@ func TestPendingLoadBalancerWithSourcesIsValid(t *testing.T) {
 	table, err := proxy.BuildTable([]*corev1.Service{svc}, nil, proxy.Node{}).Normalize()
 	require.NoError(t, err)
 	require.Len(t, table.Rules, 1)
+}
+
+// A dataplane of your own programs the valid rules of a table, and returns the error about the others.
+func ExampleTable_Normalize() {
+	vip := netip.MustParseAddrPort("192.0.2.1:80")
+	a, b := netip.MustParseAddrPort("10.0.0.1:8080"), netip.MustParseAddrPort("10.0.0.2:8080")
+	table, err := proxy.Table{Rules: []proxy.Rule{
+		{Name: proxy.ServicePortName{Name: "web"}, ClusterIPs: []netip.AddrPort{vip}, Internal: []netip.AddrPort{b, a, b}},
+		{Name: proxy.ServicePortName{Name: "no-address"}, Internal: []netip.AddrPort{a}},
+	}}.Normalize()
+	for _, rule := range table.Rules {
+		fmt.Println(rule.Name.Name, rule.Protocol, rule.Internal)
+	}
+	fmt.Println("has mistakes:", err != nil)
+	// Output:
+	// web TCP [10.0.0.1:8080 10.0.0.2:8080]
+	// has mistakes: true
 }

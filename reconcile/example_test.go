@@ -2,9 +2,12 @@ package reconcile_test
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"log"
 	"time"
+
+	"github.com/prometheus/client_golang/prometheus"
 
 	"github.com/keelson-dev/keelson/reconcile"
 )
@@ -78,5 +81,131 @@ func ExampleSource() {
 	fmt.Println(loop.Run(ctx))
 	// Output:
 	// building main
+	// <nil>
+}
+
+// A source that lists and then watches reports which keys exist.
+func ExampleKeys() {
+	ctx, cancel := context.WithCancel(context.Background())
+	defer cancel()
+	merged := make(chan string, 1)
+
+	branches := func(ctx context.Context, keys *reconcile.Keys[string]) error {
+		keys.Add("fix-login")
+		keys.Complete()
+		for {
+			select {
+			case branch := <-merged:
+				keys.Remove(branch)
+			case <-ctx.Done():
+				return nil
+			}
+		}
+	}
+	loop, err := reconcile.New("previews", func(_ context.Context, req reconcile.Request[string]) (reconcile.Result, error) {
+		if req.Exists {
+			fmt.Printf("deploying %s (%s)\n", req.Key, req.Cause)
+			merged <- req.Key
+		} else {
+			fmt.Printf("deleting %s (%s)\n", req.Key, req.Cause)
+			cancel()
+		}
+		return reconcile.Result{}, nil
+	}, reconcile.Config{}, branches)
+	if err != nil {
+		log.Fatal(err)
+	}
+	fmt.Println(loop.Run(ctx))
+	// Output:
+	// deploying fix-login (listed)
+	// deleting fix-login (removed)
+	// <nil>
+}
+
+// This loop orders certificates from a service with a rate limit, and a status page shows how far each has come.
+func ExampleLoop_Status() {
+	ctx, cancel := context.WithCancel(context.Background())
+	defer cancel()
+	domains := reconcile.Poll(time.Minute, func(context.Context) (map[string]bool, error) {
+		return map[string]bool{"a.example": true, "b.example": true, "*.example": true}, nil
+	})
+	order := func(_ context.Context, req reconcile.Request[string]) (reconcile.Result, error) {
+		switch req.Key {
+		case "*.example":
+			return reconcile.Result{}, reconcile.Terminal(errors.New("wildcards are not supported"))
+		case "b.example":
+			return reconcile.Result{}, errors.New("the service is unavailable")
+		}
+		return reconcile.Result{Message: "waiting for DNS", RequeueAfter: time.Hour, MinInterval: time.Minute}, nil
+	}
+	loop, err := reconcile.New("certificates", order, reconcile.Config{
+		Workers: 4, Timeout: time.Minute,
+		Rate: 1, Burst: 10,
+		BaseDelay: 10 * time.Minute, MaxDelay: time.Hour,
+		Metrics: prometheus.NewRegistry(),
+	}, domains)
+	if err != nil {
+		log.Fatal(err)
+	}
+	done := make(chan error)
+	go func() { done <- loop.Run(ctx) }()
+	if err := loop.Idle(ctx); err != nil {
+		log.Fatal(err)
+	}
+
+	for _, domain := range []string{"a.example", "b.example", "*.example", "c.example"} {
+		fmt.Printf("%s: %s\n", domain, describeStatus(loop.Status(domain)))
+	}
+	fmt.Println("health:", loop.Health())
+	cancel()
+	fmt.Println(<-done)
+	// Output:
+	// a.example: waiting for DNS
+	// b.example: attempt 1 failed: the service is unavailable
+	// *.example: gave up: wildcards are not supported
+	// c.example: unknown
+	// health: <nil>
+	// <nil>
+}
+
+func describeStatus(s reconcile.Status) string {
+	switch {
+	case !s.Exists:
+		return "unknown"
+	case !s.Running.IsZero():
+		return fmt.Sprint("running for ", time.Since(s.Running))
+	case !s.Queued.IsZero():
+		return fmt.Sprint("queued for ", time.Since(s.Queued))
+	case s.Err != nil && s.Next.IsZero():
+		return fmt.Sprint("gave up: ", s.Err)
+	case s.Err != nil:
+		return fmt.Sprintf("attempt %d failed: %v", s.Failures, s.Err)
+	case s.Message != "":
+		return s.Message
+	}
+	return fmt.Sprintf("reconciled at %s in %s", s.Began.Format(time.TimeOnly), s.Took)
+}
+
+// A loop needs no source if the application, such as a webhook's handler, enqueues its keys.
+func ExampleLoop_Enqueue() {
+	ctx, cancel := context.WithCancel(context.Background())
+	defer cancel()
+	loop, err := reconcile.New("mirrors", func(_ context.Context, req reconcile.Request[string]) (reconcile.Result, error) {
+		fmt.Println("fetching", req.Key)
+		cancel()
+		return reconcile.Result{}, nil
+	}, reconcile.Config{})
+	if err != nil {
+		log.Fatal(err)
+	}
+	done := make(chan error)
+	go func() { done <- loop.Run(ctx) }()
+	if err := loop.WaitSynced(ctx); err != nil { // accept requests only once the workers run
+		log.Fatal(err)
+	}
+	loop.Enqueue("website.git")
+	fmt.Println(<-done)
+	// Output:
+	// fetching website.git
 	// <nil>
 }

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"log"
 	"os"
+	"time"
 
 	kruntime "github.com/keelson-dev/keelson/runtime"
 	"github.com/keelson-dev/keelson/runtime/process"
@@ -24,11 +25,16 @@ func ExampleRunCommand() {
 	defer func() { _ = rt.Close(ctx) }()
 
 	err = kruntime.RunCommand(ctx, rt, kruntime.Command{
-		Command: []string{"sh", "-c", "echo hello; exit 3"},
-		Stdout:  os.Stdout,
+		Name:      "greeter",
+		Command:   []string{"sh", "-c"},
+		Args:      []string{"echo hello; exit 3"},
+		Dir:       os.TempDir(),
+		Stdout:    os.Stdout,
+		Stderr:    os.Stderr,
+		StopGrace: 5 * time.Second,
 	})
 	fmt.Println(err)
 	// Output:
 	// hello
-	// run command: command terminated with exit code 3
+	// run greeter: command terminated with exit code 3
 }

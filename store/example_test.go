@@ -232,8 +232,8 @@ func ExampleStore_AddMember() {
 	}
 	defer b.Close()
 	for membership, err := range b.WatchMembership(ctx) {
-		if err != nil || len(membership.Voters) == 2 {
-			fmt.Println(len(membership.Voters), "voters", err)
+		if err != nil || len(membership.Voters) == 2 && membership.Leader != "" {
+			fmt.Println(len(membership.Voters), "voters,", len(membership.Learners), "learners", err)
 			break
 		}
 	}
@@ -241,6 +241,6 @@ func ExampleStore_AddMember() {
 	fmt.Printf("%s %v\n", kv.Value, err)
 	// Output:
 	// 2 <nil>
-	// 2 voters <nil>
+	// 2 voters, 0 learners <nil>
 	// hello <nil>
 }

@@ -39,6 +39,17 @@ func ExampleHTTP() {
 	// Output: {false HTTP probe failed with statuscode: 503}
 }
 
+// A server that redirects to its login page is up, whatever that page returns.
+func ExampleRequest_noRedirects() {
+	server := httptest.NewServer(http.RedirectHandler("/login", http.StatusFound))
+	defer server.Close()
+	at := netip.MustParseAddrPort(server.Listener.Addr().String())
+	app := probe.Target{Host: at.Addr().String(), Port: int(at.Port())}
+	result, code := probe.HTTPStatus(context.Background(), app, probe.Request{NoRedirects: true})
+	fmt.Println(result.OK, code)
+	// Output: true 302
+}
+
 func target(t *testing.T, h http.Handler, withTLS bool) probe.Target {
 	server := httptest.NewUnstartedServer(h)
 	if withTLS {

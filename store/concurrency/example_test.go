@@ -32,16 +32,19 @@ func ExampleMutex() {
 		fmt.Println(err)
 		return
 	}
-	result, err := s.Txn(ctx, store.Txn{Compares: []store.Compare{lock.IsOwner()}, Then: []store.Op{write}})
+	result, err := s.Txn(lock.Context(), store.Txn{Compares: []store.Compare{lock.IsOwner()}, Then: []store.Op{write}})
 	fmt.Println(result.Succeeded, err)
 	fmt.Println(lock.Unlock(ctx))
 
-	result, err = s.Txn(ctx, store.Txn{Compares: []store.Compare{lock.IsOwner()}, Then: []store.Op{write}})
-	fmt.Println(result.Succeeded, err)
+	_, err = s.Update(ctx, func(tx *store.Tx) error {
+		tx.Delete([]byte("/report"))
+		return nil
+	}, lock.IsOwner())
+	fmt.Println("rejected:", errors.Is(err, store.ErrGuard))
 	// Output:
 	// true <nil>
 	// <nil>
-	// false <nil>
+	// rejected: true
 }
 
 // One of many leads, and all can see who. Work that only the leader does ends with its leadership.
@@ -68,7 +71,9 @@ func ExampleElection() {
 	lead := func(ctx context.Context) { fmt.Println("leads:", ctx.Err() == nil) }
 	lead(election.Context())
 
-	for leader, err := range election.Watch(ctx) {
+	connected, cancel := s.WithLeader(ctx) // ends the watch if this member is cut off
+	defer cancel()
+	for leader, err := range election.Watch(connected) {
 		fmt.Println(string(leader.Value), err)
 		break
 	}

@@ -1,6 +1,8 @@
 package https_test
 
 import (
+	"fmt"
+	"log"
 	"strings"
 	"testing"
 
@@ -24,4 +26,15 @@ func TestAKubeconfigNamesFurtherServers(t *testing.T) {
 	}
 	_, err = https.ParseKubeconfig([]byte(strings.Replace(string(data), " servers:", " members:", 1)))
 	require.ErrorContains(t, err, "members")
+}
+
+// With high availability, a kubeconfig lists every member, so that its clients can fail over.
+func ExampleKubeconfig_servers() {
+	data, err := https.Kubeconfig{Server: "https://a:6443", Servers: []string{"https://b:6443", "https://c:6443"}, Token: "s3cret"}.Encode()
+	if err != nil {
+		log.Fatal(err)
+	}
+	cfg, err := https.ParseKubeconfig(data)
+	fmt.Println(cfg.Server, cfg.Servers, err)
+	// Output: https://a:6443 [https://b:6443 https://c:6443] <nil>
 }
