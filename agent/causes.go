@@ -60,13 +60,13 @@ func stopRequest(unit kind.Instance, s *UnitStatus) error {
 		return nil
 	}
 	why := &interruption{cmp.Or(s.Reason, "Evicted"), cmp.Or(s.Message, "the unit was asked to stop")}
-	cause := StopCause(s.Reason) // a member of release 2ca0ad0b stores no other
+	cause := s.Reason // a member of release 2ca0ad0b stores no other
 	if s.Keelson != nil {
 		cause = cmp.Or(s.Keelson.Cause, cause)
 	}
 	class := ErrEvicted
 	switch {
-	case cause == StopCause(Canceled) || s.Phase == Canceled:
+	case cause == string(Canceled) || s.Phase == Canceled:
 		return classified{why, ErrCanceled}
 	case cause == agentapi.Suspended:
 		class = ErrSuspended

@@ -34,9 +34,9 @@
 //
 // An agent may create its own object, read it and write its status. It may read the units that are bound to it, list and
 // watch them with a field selector, and write their status. It may record events about both, and read the peers of a unit that has
-// Needs.Peers. It may read the Secrets in Needs.Secrets of its units, so it needs no role for them. It may change no labels, owner
-// references or bindings. An RBAC role for its group applies to every machine. It can let them read other objects, and call the
-// subresources of other agents and units, but never write those.
+// Needs.Peers. It may save its units' logs, request their Needs.Tokens and read their Needs.Secrets, so it needs no role for Secrets.
+// It may change no labels, owner references or bindings. An RBAC role for its group applies to every machine. It can let them read other
+// objects, and call the subresources of other agents and units, but never write those.
 //
 // # Lost agents
 //

@@ -11,8 +11,9 @@ import (
 // Addresses, Data and Asleep. The other fields are the protocol between the control plane and its agents:
 //
 //   - Needs that the agent enforces: Timeout, Ports, SleepAfter, DrainPeriod and Tokens.
-//   - The run: Process, NoOutput and Cause.
-//   - Sets and gangs: Group, GangStarts, GangFence, Predecessor and Prepared.
+//   - The run: Process, NoOutput, Cause and FollowedGeneration.
+//   - Earlier runs: EarlierFailure and ArchivedAttempts.
+//   - Sets and gangs: Group, GangStarts, GangFence, Predecessor, Prepared and Proven.
 type ExtendedStatus struct {
 	// LastStop is why the unit last stopped. Unlike UnitStatus.Reason, it stays when the unit starts again, on any agent.
 	// A unit that ends as Succeeded keeps the stop before that, if it had one.
@@ -67,8 +68,11 @@ type ExtendedStatus struct {
 	// SleepAfter is Needs.SleepAfter while the unit is bound.
 	SleepAfter *metav1.Duration `json:"sleepAfter,omitempty"`
 
-	// Cause decides what follows a stop, whatever UnitStatus.Reason says. It stays until the unit is placed again.
-	Cause StopCause `json:"cause,omitempty"`
+	// The remaining fields are protocol, and are exported only to be encoded.
+
+	// Cause is why the control plane has stopped the unit or keeps it waiting. It decides what follows, whatever UnitStatus.Reason says,
+	// and stays until the unit is placed again. No client can set it.
+	Cause string `json:"cause,omitempty"`
 
 	// Proven is set by the agent once a unit with which a set tries a new template has stayed ready for SetSpec.MinReadySeconds.
 	Proven bool `json:"proven,omitempty"`
@@ -89,9 +93,6 @@ type ExtendedStatus struct {
 	// false for it, or the unit uses Task.Changes. The status is about the greater of this and UnitStatus.StartedGeneration.
 	FollowedGeneration int64 `json:"followedGeneration,omitempty"`
 }
-
-// StopCause is why the control plane has stopped a unit or keeps it waiting, such as Evicted, Suspended or Canceled. No client can set it.
-type StopCause string
 
 // Usage is what one run of a unit has used. A field is 0 if the runtime has not measured it.
 type Usage struct {

@@ -148,8 +148,9 @@ type SetStatus[Spec any] struct {
 	// InitializedReplicas is how many members of an ordered set have passed their first start. The set creates these again at once.
 	InitializedReplicas int32 `json:"initializedReplicas,omitempty"`
 
-	// UnavailableSince has since when the members of an ordered set have been unavailable, by name. With PerAgent it has the agents whose
-	// units are, unless that began with the template that is being rolled out. It has at most 500 entries.
+	// UnavailableSince is the controller's own record of when each member of an ordered set became unavailable, by name. With PerAgent it
+	// has the agents whose units did, unless that began with the template that is being rolled out. It has at most 500 entries.
+	// Applications read the counts and Conditions instead.
 	UnavailableSince map[string]metav1.Time `json:"unavailableSince,omitempty"`
 
 	// Array is nil unless the set has Completions.
@@ -190,7 +191,8 @@ type Revision[Spec any] struct {
 	Cause    string         `json:"cause,omitempty"` // the set's annotation kubernetes.io/change-cause
 	Template Template[Spec] `json:"template"`
 
-	// Proven means that the template was stable and working when it was last replaced, so that a return to it needs no proof.
+	// Proven is the controller's own record that the template was stable and working when it was last replaced. A return to it then
+	// needs no proof.
 	Proven bool `json:"proven,omitempty"`
 }
 
@@ -202,8 +204,8 @@ type Progress struct {
 	// UnavailableReplicas is the fewest members of an ordered set that have been unavailable at once.
 	UnavailableReplicas int32 `json:"unavailableReplicas,omitempty"`
 
-	// FailedAgent has gone offline or become unhealthy after it got the template, and before any unit had proved that. The rollout waits
-	// until it recovers, and the deadline keeps running.
+	// FailedAgent names an agent that went offline or became unhealthy after it got the template, while that was not yet proven. The
+	// rollout waits until it recovers, and the deadline keeps running.
 	FailedAgent string `json:"failedAgent,omitempty"`
 
 	// Time is when the progress deadline began. It is nil while the rollout is paused or has nothing to do.

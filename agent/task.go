@@ -38,7 +38,7 @@ type Task[U kind.Instance] struct {
 	// Client acts as the agent, which may read the Secrets that the unit declares.
 	Client client.Client
 
-	// TokenDir has a file with the current [Task.Token] for each audience, under that name. It is empty without Needs.Tokens.
+	// TokenDir has a file with the current [Task.Token] for each audience, under that name. Without Needs.Tokens, it is "".
 	// Commands and containers find the directory at $KEELSON_TOKEN_DIR.
 	TokenDir string
 

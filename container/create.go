@@ -19,7 +19,6 @@ import (
 	"github.com/keelson-dev/keelson/internal/confinement"
 	"github.com/keelson-dev/keelson/internal/files"
 	kruntime "github.com/keelson-dev/keelson/runtime"
-	"github.com/keelson-dev/keelson/runtime/process"
 )
 
 // unitPath is where a container finds Task.Dir for a relative Spec.Dir, if it cannot use the path on the machine.
@@ -106,7 +105,7 @@ func (r *run) sandboxConfig(ctx context.Context, attempt uint32) (*runtimeapi.Po
 			Name: r.name, Namespace: cmp.Or(r.namespace, "cluster"), Uid: r.handle.ID(), Attempt: attempt,
 		},
 		LogDirectory: r.dir, Labels: r.labels(r.handle.ID()),
-		Annotations: map[string]string{kruntime.MeterAnnotation: "true", process.UnitAnnotation: "true"},
+		Annotations: map[string]string{kruntime.MeterAnnotation: "true", confinement.UnitAnnotation: "true"},
 		Linux:       &runtimeapi.LinuxPodSandboxConfig{SecurityContext: &runtimeapi.LinuxSandboxSecurityContext{NamespaceOptions: options}},
 	}
 	if r.policy.OnLost != agent.Exclusive { // whose time may have run out while the agent was down

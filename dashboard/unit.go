@@ -15,7 +15,7 @@ import (
 
 // wireExtendedStatus is the part of agent.ExtendedStatus that the dashboard shows.
 type wireExtendedStatus struct {
-	Cause     agent.StopCause
+	Cause     string
 	Asleep    bool
 	GangFence int64
 	Addresses map[string]string

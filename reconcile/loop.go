@@ -54,7 +54,7 @@ func New[K comparable](name string, f Func[K], cfg Config, sources ...Source[K])
 		Backoff: workloop.Backoff{Base: cfg.BaseDelay, Max: cfg.MaxDelay},
 		Resync:  cfg.Resync, ResyncPriority: workloop.Background,
 		Logger: logger, Metrics: cfg.Metrics != nil,
-		Merge: latest, Retried: Retried, Requeued: Requeued, Resynced: Resynced,
+		Merge: latest, Retried: causeRetried, Requeued: causeRequeued, Resynced: causeResynced,
 		Display: func(key K) string { return fmt.Sprint(key) },
 		Reconcile: func(ctx context.Context, req workloop.Request[K, Cause]) (workloop.Result, error) {
 			result, err := f(ctx, Request[K]{Key: req.Key, Exists: req.Held, Cause: req.Causes})
@@ -152,7 +152,7 @@ func (l *Loop[K]) runTerm(ctx, term context.Context, resign func()) error {
 }
 
 // Enqueue requests a reconcile. The key waits until the workers run. After Run has returned, Enqueue does nothing.
-func (l *Loop[K]) Enqueue(key K) { l.core.Add(key, Enqueued) }
+func (l *Loop[K]) Enqueue(key K) { l.core.Add(key, causeEnqueued) }
 
 // WaitSynced waits until the loop leads and every source has reported all of its keys. From then on, [Loop.Status] tells
 // whether a key exists. If ctx is done first, the error says what the loop is waiting for.
@@ -171,8 +171,8 @@ func (l *Loop[K]) WaitSynced(ctx context.Context) error {
 	}
 }
 
-// Idle waits until the loop is synced, and no key is ready, being reconciled, or in a back-off of at most 200 ms. It does not
-// wait for later retries, requeues, resyncs, or changes that a source has yet to report.
+// Idle waits until the loop is synced, and no key is ready, being reconciled, held by Result.MinInterval, or in a back-off of at most
+// 200 ms. It does not wait for later retries, requeues, resyncs, or changes that a source has yet to report.
 func (l *Loop[K]) Idle(ctx context.Context) error {
 	if err := l.WaitSynced(ctx); err != nil {
 		return err

@@ -113,7 +113,7 @@ func TestNewRejectsBadInput(t *testing.T) {
 func TestTimeoutAndBackoff(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		r := start(t, func(ctx context.Context, req request) (result, error) {
-			if req.Cause == reconcile.Enqueued {
+			if req.Cause == "enqueued" {
 				return result{RequeueAfter: time.Second}, reconcile.Terminal(errDown)
 			}
 			<-ctx.Done()
@@ -123,7 +123,7 @@ func TestTimeoutAndBackoff(t *testing.T) {
 		require.Equal(t, want, r.after(10*time.Second))
 		status := r.Status("a")
 		require.ErrorIs(t, status.Err, context.DeadlineExceeded)
-		require.Equal(t, reconcile.Retried, status.Cause)
+		require.EqualValues(t, "retried", status.Cause)
 		require.Equal(t, 4, status.Failures)
 		require.Equal(t, 3*time.Second, time.Until(status.Next))
 
@@ -136,7 +136,7 @@ func TestTimeoutAndBackoff(t *testing.T) {
 func TestRequeueAndMinInterval(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		r := start(t, func(_ context.Context, req request) (result, error) {
-			if req.Cause == reconcile.Listed {
+			if req.Cause == "listed" {
 				return result{RequeueAfter: time.Second}, nil
 			}
 			time.Sleep(time.Second)
@@ -193,7 +193,7 @@ func TestPanicsArePrintedAndRetried(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var first sync.Once
 		r := start(t, func(_ context.Context, req request) (result, error) {
-			if req.Cause == reconcile.Listed {
+			if req.Cause == "listed" {
 				panic("in the function")
 			}
 			return result{}, nil

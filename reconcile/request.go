@@ -17,23 +17,30 @@ type Request[K comparable] struct {
 	Cause  Cause // the latest one; use it for logs, and base decisions on the current state
 }
 
-// Cause is the reason for a reconcile.
+// Cause is the reason for a reconcile, as a word for logs and status pages:
+//
+//   - listed: a source had the key when it started.
+//   - changed: a source added the key later, or reported a change.
+//   - removed: a source no longer has the key.
+//   - enqueued: Enqueue was called.
+//   - requeued: Result.RequeueAfter has passed.
+//   - retried: the last reconcile failed.
+//   - resynced: Config.Resync has passed.
 type Cause string
 
-// The causes.
 const (
-	Listed   Cause = "listed"   // a source had the key when it started
-	Changed  Cause = "changed"  // a source added the key later, or reported a change
-	Removed  Cause = "removed"  // a source no longer has the key
-	Enqueued Cause = "enqueued" // Enqueue was called
-	Requeued Cause = "requeued" // Result.RequeueAfter has passed
-	Retried  Cause = "retried"  // the last reconcile failed
-	Resynced Cause = "resynced" // Config.Resync has passed
+	causeListed   Cause = "listed"
+	causeChanged  Cause = "changed"
+	causeRemoved  Cause = "removed"
+	causeEnqueued Cause = "enqueued"
+	causeRequeued Cause = "requeued"
+	causeRetried  Cause = "retried"
+	causeResynced Cause = "resynced"
 )
 
 // latest merges causes. A resync does not hide the change for which a key is already waiting.
 func latest(old, next Cause) Cause {
-	if next == "" || next == Resynced && old != "" {
+	if next == "" || next == causeResynced && old != "" {
 		return old
 	}
 	return next

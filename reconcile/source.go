@@ -37,9 +37,9 @@ func (k *Keys[K]) Add(key K) {
 	defer k.mu.Unlock()
 	before := len(k.seen)
 	k.seen[key] = k.call
-	cause, priority := Changed, workloop.Normal
+	cause, priority := causeChanged, workloop.Normal
 	if k.listing {
-		cause, priority = Listed, workloop.Background
+		cause, priority = causeListed, workloop.Background
 	}
 	k.queue.Report(key, cause, priority, int32(len(k.seen)-before))
 }
@@ -54,11 +54,11 @@ func (k *Keys[K]) Remove(key K) {
 func (k *Keys[K]) remove(key K) {
 	before := len(k.seen)
 	delete(k.seen, key)
-	k.queue.Report(key, Removed, workloop.Normal, int32(len(k.seen)-before))
+	k.queue.Report(key, causeRemoved, workloop.Normal, int32(len(k.seen)-before))
 }
 
 // Enqueue requests a reconcile without saying whether the key exists, as for an event or a change of something related.
-func (k *Keys[K]) Enqueue(key K) { k.queue.Add(key, Enqueued) }
+func (k *Keys[K]) Enqueue(key K) { k.queue.Add(key, causeEnqueued) }
 
 // Complete reports that every existing key has been added. The workers wait for it, so a source with nothing to list calls it
 // first. Further calls change no keys.

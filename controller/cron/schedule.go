@@ -48,7 +48,8 @@ type Status struct {
 	// Last is the scheduled time of the latest run.
 	Last metav1.Time `json:"last,omitzero"`
 
-	// SkippedUntil is when the schedule was edited or has missed a run, if that was after Last. Only later times are due.
+	// SkippedUntil is the controller's own record, and is exported only to be encoded. It is when the schedule was edited or missed a
+	// run, if that was after Last. Only later times are due.
 	SkippedUntil metav1.Time `json:"skippedUntil,omitzero"`
 }
 

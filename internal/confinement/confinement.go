@@ -11,3 +11,6 @@ func Apply(security *runtimeapi.LinuxContainerSecurityContext) {
 		"/proc/scsi", "/proc/timer_list", "/proc/timer_stats", "/sys/devices/virtual/powercap", "/sys/firmware",
 	}
 }
+
+// UnitAnnotation is "true" on the sandbox of a unit, as opposed to that of a pod. See "Units" in the documentation of runtime/process.
+const UnitAnnotation = "runtime.keelson.dev/unit"

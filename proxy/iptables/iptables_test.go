@@ -45,8 +45,8 @@ func TestSuite(t *testing.T) {
 			many = 10
 		}
 		proxytest.Run(t, proxytest.Harness{
-			HandMade: true,
-			Many:     many,
+			Normalizes: true,
+			Many:       many,
 			New: func(t *testing.T) proxy.Dataplane {
 				dp, err := iptables.New(iptables.Config{})
 				require.NoError(t, err)

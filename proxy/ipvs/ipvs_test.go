@@ -33,7 +33,7 @@ func TestSuite(t *testing.T) {
 		require.NoError(t, err)
 		require.NoError(t, dp.Close())
 		proxytest.Run(t, proxytest.Harness{
-			HandMade: true,
+			Normalizes: true,
 			New: func(t *testing.T) proxy.Dataplane {
 				dp, err := ipvs.New(ipvs.Config{})
 				require.NoError(t, err)

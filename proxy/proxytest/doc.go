@@ -6,7 +6,7 @@
 // Whatever the dataplane, a test runs the suite in a few lines:
 //
 //	func TestSuite(t *testing.T) {
-//		proxytest.Run(t, proxytest.Harness{New: func(t *testing.T) proxy.Dataplane { ... }, VIP: ..., Backend: ...})
+//		proxytest.Run(t, proxytest.Harness{New: func(t *testing.T) proxy.Dataplane { ... }, VIP: ..., Backend: ..., Normalizes: true})
 //	}
 //
 // A dataplane of the kernel is tested in a network namespace of its own, see InNamespace, and on Linux between a pod and a

@@ -34,8 +34,8 @@ type Harness struct {
 	// Many is how many Services the largest table has; 0 means 100. In a user namespace the kernel takes short
 	// transactions only.
 	Many int
-	// HandMade adds the tests of unsorted, incomplete and invalid tables, for a dataplane that calls Table.Normalize.
-	HandMade bool
+	// Normalizes means that the dataplane calls Table.Normalize. It adds the tests of unsorted, incomplete and invalid tables.
+	Normalizes bool
 
 	updates bool // the dataplane is told of changes alone
 }
@@ -61,9 +61,9 @@ func Run(t *testing.T, h Harness) {
 		{"NodePort", !h.Node.IsValid(), testNodePort, true},
 		{"UDP", h.NoUDP, testUDP, true},
 		{"ManyServices", false, testMany, true},
-		{"HandMade", !h.HandMade, testHandMade, true},
-		{"HandMadeUDP", !h.HandMade || h.NoUDP, testHandMadeUDP, true},
-		{"InvalidRules", !h.HandMade, testInvalidRules, true},
+		{"HandMade", !h.Normalizes, testHandMade, true},
+		{"HandMadeUDP", !h.Normalizes || h.NoUDP, testHandMadeUDP, true},
+		{"InvalidRules", !h.Normalizes, testInvalidRules, true},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			if c.skip {

@@ -48,11 +48,11 @@ func dataplane(t testing.TB, cfg userspace.Config) *userspace.Dataplane {
 
 func TestSuite(t *testing.T) {
 	proxytest.Run(t, proxytest.Harness{
-		HandMade: true,
-		New:      func(t *testing.T) proxy.Dataplane { return dataplane(t, userspace.Config{Drain: time.Nanosecond}) },
-		VIP:      loopback(1),
-		Backend:  loopback(2),
-		Node:     netip.AddrFrom4([4]byte{127, 0, 0, 1}),
+		Normalizes: true,
+		New:        func(t *testing.T) proxy.Dataplane { return dataplane(t, userspace.Config{Drain: time.Nanosecond}) },
+		VIP:        loopback(1),
+		Backend:    loopback(2),
+		Node:       netip.AddrFrom4([4]byte{127, 0, 0, 1}),
 	})
 }
 

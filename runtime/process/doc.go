@@ -76,7 +76,7 @@
 //
 // # Units
 //
-// In a sandbox with [UnitAnnotation], the stop signal goes to the main process alone. The processes that are left when it exits get
+// In a sandbox of package container, the stop signal goes to the main process alone. The processes that are left when it exits get
 // SIGTERM and the rest of the grace period. When a command of ExecSync exits, the rest of its session is killed.
 //
 // With PID namespaces and Linux 5.8, up to 64 such sandboxes share a supervisor process; otherwise each has its own, like a pod. Each

@@ -12,6 +12,7 @@ import (
 	"github.com/stretchr/testify/require"
 	runtimeapi "k8s.io/cri-api/pkg/apis/runtime/v1"
 
+	"github.com/keelson-dev/keelson/internal/confinement"
 	"github.com/keelson-dev/keelson/internal/tests/testenv"
 	kruntime "github.com/keelson-dev/keelson/runtime"
 	"github.com/keelson-dev/keelson/runtime/process"
@@ -38,7 +39,7 @@ func (u unit) create(ctx context.Context, r *process.Runtime) (sandbox, containe
 	pod := podConfig(fmt.Sprint("unit", time.Now().UnixNano()))
 	pod.LogDirectory = u.Logs
 	pod.Annotations = map[string]string{kruntime.MeterAnnotation: "true", kruntime.TetherAnnotation: fmt.Sprint(u.Tethered)}
-	pod.Annotations[process.UnitAnnotation] = "true"
+	pod.Annotations[confinement.UnitAnnotation] = "true"
 	if sandbox, err = r.RunPodSandbox(ctx, pod, ""); err != nil {
 		return "", "", err
 	}

@@ -15,6 +15,7 @@ import (
 	"github.com/stretchr/testify/require"
 	runtimeapi "k8s.io/cri-api/pkg/apis/runtime/v1"
 
+	"github.com/keelson-dev/keelson/internal/confinement"
 	"github.com/keelson-dev/keelson/internal/tests/testenv"
 	kruntime "github.com/keelson-dev/keelson/runtime"
 	"github.com/keelson-dev/keelson/runtime/process"
@@ -45,7 +46,7 @@ type asUnits struct{ *process.Runtime }
 
 func (r asUnits) RunPodSandbox(ctx context.Context, config *runtimeapi.PodSandboxConfig, handler string) (string, error) {
 	if config.GetAnnotations() != nil {
-		config.Annotations[process.UnitAnnotation] = "true"
+		config.Annotations[confinement.UnitAnnotation] = "true"
 	}
 	return r.Runtime.RunPodSandbox(ctx, config, handler)
 }

@@ -5,13 +5,12 @@ import (
 	"time"
 
 	runtimeapi "k8s.io/cri-api/pkg/apis/runtime/v1"
+
+	"github.com/keelson-dev/keelson/internal/confinement"
 )
 
-// UnitAnnotation is "true" on the sandbox of a unit, as opposed to that of a pod. See "Units" in the package's documentation.
-const UnitAnnotation = "runtime.keelson.dev/unit"
-
 func isUnit(config *runtimeapi.PodSandboxConfig) bool {
-	return config.Annotations[UnitAnnotation] == "true"
+	return config.Annotations[confinement.UnitAnnotation] == "true"
 }
 
 // sendStopSignal asks the container to exit. A unit's signal may mean something else to its children, as SIGINT does in PostgreSQL.

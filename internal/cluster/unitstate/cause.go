@@ -8,29 +8,32 @@ import (
 	"github.com/keelson-dev/keelson/internal/agentapi"
 )
 
+// Cause is a value of agent.ExtendedStatus.Cause.
+type Cause string
+
 // The causes. Each but CauseResumed is also the reason by which release 2ca0ad0b knows it.
 const (
-	CauseEvicted      agent.StopCause = "Evicted" // by the control plane or a client, with any reason
-	CauseCanceled     agent.StopCause = "Canceled"
-	CauseSuspended    agent.StopCause = agentapi.Suspended
-	CauseResumed      agent.StopCause = "Resumed"
-	CauseAsleep       agent.StopCause = agentapi.Asleep
-	CauseWaking       agent.StopCause = agentapi.Waking
-	CauseGangFailed   agent.StopCause = agentapi.GangFailed
-	CauseWaitTimedOut agent.StopCause = "WaitTimedOut"
+	CauseEvicted      Cause = "Evicted" // by the control plane or a client, with any reason
+	CauseCanceled     Cause = "Canceled"
+	CauseSuspended    Cause = agentapi.Suspended
+	CauseResumed      Cause = "Resumed"
+	CauseAsleep       Cause = agentapi.Asleep
+	CauseWaking       Cause = agentapi.Waking
+	CauseGangFailed   Cause = agentapi.GangFailed
+	CauseWaitTimedOut Cause = "WaitTimedOut"
 )
 
 // CauseOf returns why a unit stops, waits or has ended. It is empty if the unit is new or active, or if its run has ended by itself.
-func CauseOf(s *agent.UnitStatus) agent.StopCause {
+func CauseOf(s *agent.UnitStatus) Cause {
 	if s.Keelson != nil && s.Keelson.Cause != "" {
-		return s.Keelson.Cause
+		return Cause(s.Keelson.Cause)
 	}
 	return impliedCause(s)
 }
 
 // impliedCause reads a status as release 2ca0ad0b does, whose members store no cause.
-func impliedCause(s *agent.UnitStatus) agent.StopCause {
-	switch cause := agent.StopCause(s.Reason); cause {
+func impliedCause(s *agent.UnitStatus) Cause {
+	switch cause := Cause(s.Reason); cause {
 	case CauseCanceled, CauseSuspended, CauseAsleep, CauseWaking, CauseGangFailed, CauseWaitTimedOut:
 		return cause
 	}
@@ -49,8 +52,8 @@ func Failure(s *agent.UnitStatus) string {
 }
 
 // causeAfter returns ExtendedStatus.Cause after a write. Events bring their own, and agents and clients have none.
-func causeAfter(was, now *agent.UnitStatus) agent.StopCause {
-	switch given := Extended(now).Cause; {
+func causeAfter(was, now *agent.UnitStatus) Cause {
+	switch given := Cause(Extended(now).Cause); {
 	case Is(now, Active|Succeeded):
 		return ""
 	case given != "" || now.Phase == was.Phase:
@@ -62,10 +65,10 @@ func causeAfter(was, now *agent.UnitStatus) agent.StopCause {
 }
 
 // setCause gives a status a cause, and the reason of the same name.
-func setCause(s *agent.UnitStatus, cause agent.StopCause, message string) {
+func setCause(s *agent.UnitStatus, cause Cause, message string) {
 	s.Reason, s.Message = string(cause), message
-	if Extended(s).Cause != cause {
-		changeExtended(s, func(e *agent.ExtendedStatus) { e.Cause = cause })
+	if Extended(s).Cause != string(cause) {
+		changeExtended(s, func(e *agent.ExtendedStatus) { e.Cause = string(cause) })
 	}
 }
 

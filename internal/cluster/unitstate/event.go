@@ -176,7 +176,7 @@ func (ev Note) apply(s *agent.UnitStatus, _ time.Time) { s.Message = ev.Message 
 
 // requestStop asks a bound unit's agent to stop it. That is not needed if the agent cannot start it without a write, which would
 // conflict with this one. Every stop that the control plane decides begins here. The reason defaults to the cause.
-func requestStop(s *agent.UnitStatus, cause agent.StopCause, reason, message string) {
+func requestStop(s *agent.UnitStatus, cause Cause, reason, message string) {
 	switch {
 	case Is(s, Bound) && (s.StartedAt == nil || s.Policy.OnLost == agent.Exclusive):
 		s.Phase = agent.Stopped

@@ -81,7 +81,7 @@ func extend(was, now *agent.UnitStatus, w Write) {
 	if stop != was.LastStop() {
 		now.Keelson.EarlierFailure = earlierFailure(was, stop)
 	}
-	now.Keelson.Cause = causeAfter(was, now)
+	now.Keelson.Cause = string(causeAfter(was, now))
 	applyNeeds(was, now, w)
 	ends, unbinds := now.Ended() && !was.Ended(), was.Agent != "" && now.Agent == ""
 	for _, f := range statusFields {
@@ -95,7 +95,7 @@ func extend(was, now *agent.UnitStatus, w Write) {
 // omitIfEmpty drops a Keelson that says nothing. A unit that has never run gets none just to repeat its reason.
 func omitIfEmpty(s *agent.UnitStatus) {
 	e := *s.Keelson
-	if s.Agent == "" && e.Cause == impliedCause(s) {
+	if s.Agent == "" && Cause(e.Cause) == impliedCause(s) {
 		e.Cause = ""
 	}
 	if reflect.ValueOf(&e).Elem().IsZero() {
