@@ -20,9 +20,10 @@ import (
 	"github.com/keelson-dev/keelson/apiserver/kind"
 	"github.com/keelson-dev/keelson/gateway"
 	"github.com/keelson-dev/keelson/internal/agentapi"
+	"github.com/keelson-dev/keelson/internal/rungroup"
 )
 
-// remote returns an HTTPS client. All its servers lead to the one control plane, except those named "silent".
+// remote returns an HTTPS client. All its servers lead to the one control plane, except those named "silent". A "slow" one takes 4 s.
 func (s *service) remote(user authn.User, servers ...string) *https.Client {
 	k, err := s.ControlPlane().KubeconfigFor(s.t.Context(), user)
 	require.NoError(s.t, err)
@@ -31,6 +32,9 @@ func (s *service) remote(user authn.User, servers ...string) *https.Client {
 	dial := func(ctx context.Context, network, address string) (net.Conn, error) {
 		if strings.HasPrefix(address, "silent") {
 			<-ctx.Done()
+			return nil, ctx.Err()
+		}
+		if strings.HasPrefix(address, "slow") && !rungroup.Sleep(ctx, 4*time.Second) {
 			return nil, ctx.Err()
 		}
 		return s.Dial(ctx, network, server.Host)
@@ -141,13 +145,33 @@ func TestDialsPassOverASilentMember(t *testing.T) {
 		_, err := client.For(c, kind.Endpoints).Get(t.Context(), "default", "kubernetes")
 		require.NoError(t, client.IgnoreNotFound(err), "a gateway may discover the members")
 		f, member := s.frontWith(c, s.route, gateway.Config{}), c.Server()
-		for _, want := range []time.Duration{5 * time.Second, 0} {
+		for _, want := range []time.Duration{time.Second, 0} {
 			require.NoError(t, c.SetServers("https://silent")) // as a 503 would move it there
 			require.NoError(t, c.SetServers("https://silent", member))
 			began := time.Now()
 			require.Contains(t, f.post("web", "body"), "200")
 			require.Equal(t, want, time.Since(began).Truncate(time.Second))
 			s.Advance(10 * time.Second)
+			if want > 0 {
+				require.Equal(t, member, c.Server(), "the overtaken dial has failed")
+			}
+		}
+	})
+}
+
+func TestAClientStaysWithASlowMemberThatADialHasPassedOver(t *testing.T) {
+	inService(t, func(t *testing.T, s *service) {
+		s.start("web", serving(0))
+		c := s.remote(gatewayAdmin)
+		f, member := s.frontWith(c, s.route, gateway.Config{}), c.Server()
+		require.NoError(t, c.SetServers("https://slow"))
+		require.NoError(t, c.SetServers("https://slow", member))
+		for range 2 { // the test ends during the second slow dial, which Close must cancel
+			s.Advance(10 * time.Second)
+			require.Equal(t, "https://slow", c.Server())
+			began := time.Now()
+			require.Contains(t, f.post("web", "body"), "200")
+			require.Equal(t, time.Second, time.Since(began).Truncate(time.Second))
 		}
 	})
 }

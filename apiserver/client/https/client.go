@@ -110,6 +110,9 @@ type Client struct {
 
 	handshakes syncmap.Map // *handshakes by address
 
+	hedged  syncmap.Map   // for each dial of dialHedged, its CancelFunc by the context that ends with the wait for it
+	hedging chan struct{} // has a value while hedge dials
+
 	tokenFile *tokenFile // takes precedence over Config.Token; may be nil
 
 	mu        sync.Mutex // guards what follows
@@ -176,13 +179,13 @@ func New(cfg Config) (*Client, error) {
 	if cfg.UserAgent == "" {
 		cfg.UserAgent = defaultAgent
 	}
-	c := &Client{cfg: cfg, base: base}
+	c := &Client{cfg: cfg, base: base, hedging: make(chan struct{}, 1)}
 	c.servers.replace(all)
 	dial := func(secured *tls.Config) func(context.Context, string, string) (net.Conn, error) {
 		return func(ctx context.Context, _, address string) (net.Conn, error) { return c.dial(ctx, address, secured) }
 	}
 	dialAny := func(secured *tls.Config) func(context.Context, string, string) (net.Conn, error) {
-		return func(ctx context.Context, _, _ string) (net.Conn, error) { return c.dialAny(ctx, secured) }
+		return func(ctx context.Context, _, _ string) (net.Conn, error) { return c.dialHedged(ctx, secured) }
 	}
 	c.transport = &http.Transport{
 		DialContext: dial(nil), DialTLSContext: dial(tlsConfig), ForceAttemptHTTP2: true, MaxIdleConnsPerHost: 32, IdleConnTimeout: 90 * time.Second,
@@ -243,6 +246,7 @@ func (c *Client) Close() error {
 	defer c.mu.Unlock()
 	c.http.CloseIdleConnections()
 	c.upgrades.CloseIdleConnections()
+	c.stopOvertaken()
 	return nil
 }
 

@@ -137,6 +137,25 @@ func (s *servers) reachable() string {
 	return oldest
 }
 
+// alternatives returns the addresses of all servers but one, from the current server on.
+func (s *servers) alternatives(except string) []string {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	var addresses []string
+	for i := range s.urls {
+		if address := addressOf(s.urls[(s.at+i)%len(s.urls)]); address != except {
+			addresses = append(addresses, address)
+		}
+	}
+	return addresses
+}
+
+// avoided reports whether a connection to an address has just failed.
+func (s *servers) avoided(address string) bool {
+	failed, ok := s.failedAt.Load(address)
+	return ok && time.Since(failed.(time.Time)) < avoidFor
+}
+
 func addressOf(server *url.URL) string {
 	if server.Port() != "" {
 		return server.Host
