@@ -188,8 +188,8 @@ func (c *Cluster) ExplainObject(ctx context.Context, obj kind.Instance) (control
 }
 
 // Store returns this control plane's store, for the application's locks and elections (package store/concurrency), and for adding
-// members with Config.Member. Keys below /registry/ and /keelson/ are the control plane's. It keeps 8 MB of history, and a member's 64 MB;
-// see Config.Store. Store returns ctx's error, or ErrStopped if Run has returned. The store is closed when Run returns.
+// members with Config.Member. Keys below /registry/ and /keelson/ are the control plane's. It keeps 8 MB of history, and a member up to
+// 64 MB; see Config.Store. Store returns ctx's error, or ErrStopped if Run has returned. The store is closed when Run returns.
 func (c *Cluster) Store(ctx context.Context) (*store.Store, error) {
 	return c.core.AwaitStore(ctx)
 }
