@@ -55,6 +55,7 @@ func TestMetricsOfTwoGateways(t *testing.T) {
 		requireAll(t, 4, toUnit, "200")
 		require.Contains(t, two.get("pool"), "200")
 		require.Contains(t, two.get("pool?port=none"), "404")
+		s.Advance(time.Millisecond) // the requests can finish before the dial that has woken their unit
 		s.RestartControlPlane()
 		s.requireSeries(
 			"requests_total{code=2xx,set=pool,source=unit} 4", "requests_total{code=404,set=pool,source=gateway} 1",
