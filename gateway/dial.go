@@ -50,6 +50,7 @@ func (g *Gateway) dial(ctx context.Context, _, _ string) (_ net.Conn, err error)
 		return nil, err
 	}
 	if a.target.Set != "" && !stream.Guarded() { // the dial may have waited for the same moment as a claim
+		defer stream.AfterGuarded(cancel)() // the read may have gone to a frozen member
 		if err := g.checkUnclaimed(ctx, a.unit); err != nil && !stream.Guarded() {
 			_ = stream.Close() // never fails
 			return nil, err

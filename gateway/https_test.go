@@ -173,5 +173,8 @@ func TestAClientStaysWithASlowMemberThatADialHasPassedOver(t *testing.T) {
 			require.Contains(t, f.post("web", "body"), "200")
 			require.Equal(t, time.Second, time.Since(began).Truncate(time.Second))
 		}
+		require.NoError(t, c.Close())
+		s.Advance(time.Second)
+		require.Equal(t, "https://slow", c.Server())
 	})
 }

@@ -6,6 +6,8 @@ import (
 	"io"
 	"net/http"
 	"net/url"
+	"sync/atomic"
+	"time"
 
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
@@ -46,7 +48,8 @@ func (c *Client) call(ctx context.Context, req *client.Request) (*client.Respons
 
 // upgrade sends a request to kind.Handler.Upgrade, on a connection of its own. It is never sent twice.
 func (c *Client) upgrade(ctx context.Context, u *url.URL, input io.Reader) (*client.Response, error) {
-	req, err := http.NewRequestWithContext(ctx, http.MethodPost, u.String(), nil)
+	var overtaker atomic.Value
+	req, err := http.NewRequestWithContext(context.WithValue(ctx, overtakerKey{}, &overtaker), http.MethodPost, u.String(), nil)
 	if err != nil {
 		return nil, fmt.Errorf("https: %w", err)
 	}
@@ -64,7 +67,11 @@ func (c *Client) upgrade(ctx context.Context, u *url.URL, input io.Reader) (*cli
 	if resp.StatusCode >= http.StatusMultipleChoices {
 		defer drain(resp.Body)
 		err := failure(resp)
-		if resp.StatusCode == http.StatusServiceUnavailable {
+		switch address := overtaker.Load(); {
+		case resp.StatusCode != http.StatusServiceUnavailable:
+		case address != nil:
+			c.servers.failedAt.Store(address, time.Now())
+		default:
 			c.servers.leave(at, err)
 		}
 		return nil, err

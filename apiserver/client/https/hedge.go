@@ -4,32 +4,37 @@ import (
 	"context"
 	"crypto/tls"
 	"net"
+	"sync/atomic"
 	"time"
 )
 
 // hedgeAfter is how long an upgrade waits for its server before it also tries the others.
 const hedgeAfter = time.Second
 
+// overtakerKey leads to an *atomic.Value in the context of an upgrade. It gets the address of the server that has overtaken the dial.
+type overtakerKey struct{}
+
 // dialHedged is dialAny, except that another server may overtake a slow one. The overtaken dial continues, because only its outcome
 // tells a frozen server, which the client leaves, from a busy one.
 func (c *Client) dialHedged(ctx context.Context, secured *tls.Config) (net.Conn, error) {
 	others := c.servers.alternatives(c.servers.reachable())
 	if len(others) == 0 {
-		return c.dialAny(ctx, secured)
+		return c.dialAny(ctx, ctx, secured)
 	}
 	type result struct {
-		conn net.Conn
-		err  error
+		conn      net.Conn
+		err       error
+		overtaker string
 	}
 	results := make(chan result)
 	waiting, stopWaiting := context.WithCancel(ctx)
 	defer stopWaiting()
-	offer := func(conn net.Conn, err error) {
+	offer := func(r result) {
 		select {
-		case results <- result{conn, err}:
+		case results <- r:
 		case <-waiting.Done():
-			if err == nil {
-				_ = conn.Close() // it has carried nothing
+			if r.err == nil {
+				_ = r.conn.Close() // it has carried nothing
 			}
 		}
 	}
@@ -39,16 +44,20 @@ func (c *Client) dialHedged(ctx context.Context, secured *tls.Config) (net.Conn,
 	go func() {
 		defer c.hedged.Delete(waiting)
 		defer stopDialing()
-		offer(c.dialAny(dialing, secured))
+		conn, err := c.dialAny(dialing, waiting, secured)
+		offer(result{conn: conn, err: err})
 	}()
 	defer time.AfterFunc(hedgeAfter, func() {
-		if conn := c.hedge(waiting, others, secured); conn != nil {
-			offer(conn, nil)
+		if conn, address := c.hedge(waiting, others, secured); conn != nil {
+			offer(result{conn: conn, overtaker: address})
 		}
 	}).Stop()
 
 	select {
 	case r := <-results:
+		if overtaker, ok := ctx.Value(overtakerKey{}).(*atomic.Value); ok && r.overtaker != "" {
+			overtaker.Store(r.overtaker)
+		}
 		return r.conn, r.err
 	case <-ctx.Done():
 		return nil, &dialError{ctx.Err()}
@@ -57,7 +66,7 @@ func (c *Client) dialHedged(ctx context.Context, secured *tls.Config) (net.Conn,
 
 // hedge connects to the first of the addresses that accepts, or returns nil. Calls take turns, so that a client adds at most one
 // handshake to the load of servers that are all slow.
-func (c *Client) hedge(ctx context.Context, addresses []string, secured *tls.Config) net.Conn {
+func (c *Client) hedge(ctx context.Context, addresses []string, secured *tls.Config) (net.Conn, string) {
 	select {
 	case c.hedging <- struct{}{}:
 		defer func() { <-c.hedging }()
@@ -68,10 +77,10 @@ func (c *Client) hedge(ctx context.Context, addresses []string, secured *tls.Con
 			continue
 		}
 		if conn, err := c.dial(ctx, address, secured); err == nil {
-			return conn
+			return conn, address
 		}
 	}
-	return nil
+	return nil, ""
 }
 
 // stopOvertaken cancels the dials that no request waits for.

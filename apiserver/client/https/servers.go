@@ -163,8 +163,8 @@ func addressOf(server *url.URL) string {
 	return net.JoinHostPort(server.Hostname(), map[string]string{"http": "80", "https": "443"}[server.Scheme])
 }
 
-// dialAny connects to the current server, or to the next one that accepts.
-func (c *Client) dialAny(ctx context.Context, secured *tls.Config) (net.Conn, error) {
+// dialAny connects to the current server, or to the next one that accepts. Once waiting is done, it tries no further one.
+func (c *Client) dialAny(ctx, waiting context.Context, secured *tls.Config) (net.Conn, error) {
 	var errs []error
 	for {
 		at, of := c.servers.current()
@@ -174,8 +174,10 @@ func (c *Client) dialAny(ctx context.Context, secured *tls.Config) (net.Conn, er
 			return conn, nil
 		}
 		errs = append(errs, err)
-		c.servers.leave(at, err)
-		if len(errs) >= of || ctx.Err() != nil {
+		if !abandoned(ctx) {
+			c.servers.leave(at, err)
+		}
+		if len(errs) >= of || waiting.Err() != nil {
 			return nil, errors.Join(errs...)
 		}
 	}

@@ -56,7 +56,8 @@ type Conn struct {
 	unread   []byte
 	deadline deadline
 
-	guarded   atomic.Bool
+	unguarded context.Context // ends when the frame Guarded arrives
+	guard     context.CancelFunc
 	longLived atomic.Bool // that frame is yet to be sent
 
 	delivered chan struct{} // closed when the agent has confirmed the half-close
@@ -88,6 +89,7 @@ func (d Dialer) Dial(ctx context.Context, name string, open OpenFunc) (*Conn, er
 		delivered: make(chan struct{}), closed: make(chan struct{}),
 	}
 	c.lifetime, c.end = context.WithCancelCause(context.WithoutCancel(ctx))
+	c.unguarded, c.guard = context.WithCancel(context.Background())
 	var input net.Conn
 	c.output, input = net.Pipe()
 	context.AfterFunc(c.lifetime, func() { _ = input.Close() })
@@ -157,7 +159,7 @@ func (c *Conn) receive(stream io.ReadCloser, d Dialer) {
 		case channel == Stdin:
 			confirm()
 		case channel == Guarded:
-			c.guarded.Store(true)
+			c.guard()
 		case channel == Draining && d.Draining != nil:
 			d.Draining()
 		case channel != Stdout || c.readErr != nil:
@@ -241,7 +243,10 @@ func (c *Conn) Write(p []byte) (int, error) {
 }
 
 // Guarded reports whether the frame of that name has arrived. It precedes all of the unit's bytes.
-func (c *Conn) Guarded() bool { return c.guarded.Load() }
+func (c *Conn) Guarded() bool { return c.unguarded.Err() != nil }
+
+// AfterGuarded calls f once the connection is Guarded, as context.AfterFunc does.
+func (c *Conn) AfterGuarded(f func()) (stop func() bool) { return context.AfterFunc(c.unguarded, f) }
 
 // MarkLongLived sends the frame LongLived. It blocks as Write does, and has no effect after CloseWrite.
 func (c *Conn) MarkLongLived() {
