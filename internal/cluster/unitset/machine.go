@@ -1,6 +1,7 @@
 package unitset
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"slices"
@@ -103,18 +104,34 @@ func (m machine) usable() bool { return m.online && !m.evacuated }
 
 // Review returns warnings about a write of a set. old may be nil.
 func (s *Sets) Review(ctx context.Context, c client.Client, obj, old kind.Instance) []string {
-	return slices.Concat(s.reviewMatching(ctx, c, obj, old), s.reviewSurge(obj, old), s.reviewPeers(obj, old))
+	return slices.Concat(s.reviewMatching(ctx, c, obj, old), s.reviewSurge(obj, old), s.reviewPeers(obj, old), s.reviewData(obj, old))
+}
+
+// reviewData warns about plain replicas with lasting data, at their creation and at each rollout. Spare units have none to lose.
+func (s *Sets) reviewData(obj, old kind.Instance) []string {
+	now, err := decode(obj)
+	if err != nil || now.Spec.Ordered || now.Spec.PerAgent || now.Spec.Spare != nil || now.Spec.Completions != nil {
+		return nil
+	}
+	if keepsTemplate(now, old) || !s.TemplateNeeds(obj).Data.Keep && !s.TemplateNeeds(cmp.Or(old, obj)).Data.Keep {
+		return nil
+	}
+	return []string{"rollouts and scaling down remove the lasting data of this set's unclaimed units: a set with spec.ordered keeps it"}
+}
+
+// keepsTemplate reports whether a write leaves the template of an existing set as it is.
+func keepsTemplate(now *set, old kind.Instance) bool {
+	if old == nil {
+		return false
+	}
+	before, err := decode(old)
+	return err == nil && sameTemplate(&before.Spec.Template, &now.Spec.Template)
 }
 
 func (s *Sets) reviewMatching(ctx context.Context, c client.Client, obj, old kind.Instance) []string {
 	now, err := decode(obj)
-	if err != nil { // validation reports it
+	if err != nil || keepsTemplate(now, old) { // validation reports the error
 		return nil
-	}
-	if old != nil {
-		if before, err := decode(old); err == nil && sameTemplate(&before.Spec.Template, &now.Spec.Template) {
-			return nil
-		}
 	}
 	agents, err := client.For(c, kind.Untyped(s.cfg.Agents)).List(ctx, client.Cached())
 	if err != nil || s.anySuits(agents.Items, new(s.TemplateNeeds(obj))) {
