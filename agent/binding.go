@@ -174,6 +174,9 @@ func (b *binding) noteWritten(unit kind.Instance, cluster uint64) {
 func (b *binding) reportNotReady(ctx context.Context) {
 	_, _ = b.write(ctx, unreachable, func(_ kind.Instance, s *UnitStatus) error { // the outcome replaces it
 		s.Ready = false
+		if cause := context.Cause(b.wanted); s.Phase == Running && errors.Is(cause, ErrAsleep) { // or its set would take it for broken
+			s.Reason, s.Message = agentapi.StoppingToSleep, cause.Error()
+		}
 		return nil
 	})
 }

@@ -201,3 +201,46 @@ func TestASetSleepsAsAWholeAndRollsOut(t *testing.T) {
 		requireReady("revision 2: 0 of 3 units are updated and available, 3 asleep")
 	})
 }
+
+func TestAChangeOfASetSparesTheUnitThatARequestWaitsFor(t *testing.T) {
+	for name, replicas := range map[string]int32{"rollout": 1, "scale-down": 4} {
+		t.Run(name, func(t *testing.T) {
+			inService(t, func(t *testing.T, s *service) {
+				spec := serving(10 * time.Second)
+				spec.StartsIn, spec.Needs.Policy.OnLost = 20*time.Second, agent.Exclusive // a second start would take too long
+				s.startSet(replicas, spec)
+				s.Advance(time.Minute)
+				result := s.front(gateway.Config{}).getMany(1, "pool")
+				s.Advance(15 * time.Second)
+				s.editSet(func(set *agent.SetSpec[appSpec]) {
+					*set.Replicas = 1
+					if name == "rollout" {
+						set.Template.Spec.StopsIn = time.Second
+					}
+				})
+				requireAll(t, 1, result, "200 ")
+			})
+		})
+	}
+}
+
+func TestABadRolloutSparesAUnitThatIsSlowToFallAsleep(t *testing.T) {
+	inService(t, func(t *testing.T, s *service) {
+		spec := serving(10 * time.Second)
+		spec.StopsIn = 3 * time.Second
+		s.startSet(1, spec)
+		s.editSet(func(set *agent.SetSpec[appSpec]) { set.Template.Spec.Unready = true })
+		reasons := map[string]bool{}
+		for range 20 {
+			s.Advance(time.Second)
+			page, err := s.apps().List(t.Context())
+			require.NoError(t, err)
+			for _, unit := range page.Items {
+				require.Nil(t, unit.DeletionTimestamp)
+				reasons[unit.Status.Reason] = true
+			}
+		}
+		require.Contains(t, reasons, "StoppingToSleep")
+		require.Contains(t, s.front(gateway.Config{}).get("pool"), "200 ")
+	})
+}

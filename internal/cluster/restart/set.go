@@ -145,6 +145,9 @@ func (s *Set) awaitedBudget(ctx context.Context, next kind.Instance) (string, er
 }
 
 func isAvailable(set *anySet, s *agent.UnitStatus) bool {
+	if unitstate.ReadyAfterSleep(s) {
+		return s.Available()
+	}
 	wait := time.Duration(set.Spec.MinReadySeconds) * time.Second
 	return s.Available() && (wait == 0 || s.AvailableAt != nil && time.Since(s.AvailableAt.Time) > wait+time.Second) // it is rounded down
 }

@@ -73,7 +73,7 @@ func takesRequests(s *agent.UnitStatus, now time.Time) bool {
 	switch {
 	case s.AgentLost || unitstate.Stranded(s):
 		return false
-	case s.Available() || unitstate.HasStandIn(s) || unitstate.Sleeps(s):
+	case s.Available() || unitstate.HasStandIn(s) || unitstate.Sleeps(s) || unitstate.StopsToSleep(s):
 		return true
 	}
 	return unitstate.JustWoken(s, now)

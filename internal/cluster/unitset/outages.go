@@ -45,10 +45,8 @@ func (p *plan) noteOutage(place string) {
 	p.wake(p.untilBroken(since))
 }
 
-func (p *plan) outagePatience() time.Duration { return min(shortOutage, deadlineOf(p.set)/2) }
-
 func (p *plan) untilBroken(since metav1.Time) time.Duration {
-	return max(0, since.Add(p.outagePatience()).Sub(p.now))
+	return max(0, since.Add(min(shortOutage, deadlineOf(p.set)/2)).Sub(p.now))
 }
 
 // broken reports whether the stored outage of a place is no longer a short one.

@@ -77,6 +77,7 @@ func decide(s *snapshot) *plan {
 	p.status.UnavailableSince = nil // see noteOutage
 	p.judgeTemplate()
 	p.markWaking()
+	p.markSettling()
 	slices.SortFunc(s.members, s.removalOrder)
 	p.spreadRemovals()
 	p.pairSuccessors()
@@ -192,7 +193,7 @@ func (p *plan) stop(m *member) bool {
 
 // spend charges the stop of a unit to the disruption budget, or returns false if the unit must stay.
 func (p *plan) spend(m *member) bool {
-	if m.busy || m.waking || p.available(m) && p.spare <= 0 || p.protectedInProof(m) && p.spare+p.proving <= 0 {
+	if m.busy || m.waking || m.settling || p.available(m) && p.spare <= 0 || p.protectedInProof(m) && p.spare+p.proving <= 0 {
 		m.spared = true
 		return false
 	}

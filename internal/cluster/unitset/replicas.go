@@ -124,12 +124,9 @@ func (p *plan) withoutOffline(all rollout.Limits, offline int32) rollout.Limits 
 	return online
 }
 
-// stopSurplus is stop for a unit that needs no successor. It does not spare a waking one, or one that serves would go instead.
+// stopSurplus is stop for a unit that needs no successor. It spares no waking or settling one, or one that serves would go instead.
 func (p *plan) stopSurplus(m *member) bool {
-	if m.waking && !m.busy {
-		p.discard(m)
-		return true
-	}
+	m.waking, m.settling = false, false
 	return p.stop(m)
 }
 

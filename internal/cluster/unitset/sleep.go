@@ -2,9 +2,13 @@ package unitset
 
 import (
 	"slices"
+	"time"
 
 	"github.com/keelson-dev/keelson/internal/cluster/unitstate"
 )
+
+// connectTime lets a waiting connection reach a unit that has woken. It counts from a time that is rounded down to a second.
+const connectTime = 2 * time.Second
 
 // asleep reports whether a unit sleeps. A plan treats it as suspended, except that it has been ready and serves the next connection.
 func (m *member) asleep() bool { return m.active() && unitstate.Sleeps(m.status) }
@@ -21,15 +25,31 @@ func (p *plan) markWaking() {
 		if !expected || m.ready() || m.is(unitstate.InQueue) && p.unplaceable(m) {
 			continue
 		}
-		left := remaining(m.status.QueuedAt, p.outagePatience(), p.now)
+		left := remaining(m.status.QueuedAt, min(shortOutage, deadlineOf(p.set)/4), p.now) // a proof may take half of the deadline
 		m.waking = left > 0
 		p.wake(left)
 	}
 }
 
-// readyAfterSleep reports whether a unit has been ready since it woke. It counted while it slept, so minReadySeconds does not apply again.
-func (m *member) readyAfterSleep() bool {
-	return m.status.AvailableAt != nil && unitstate.JustWoken(m.status, m.status.AvailableAt.Time)
+// markSettling marks the units at the two edges of a sleep, which rollouts and drains also leave alone. One that is stopping for it is not
+// broken. One that has just become ready has yet to get the connection that woke it.
+func (p *plan) markSettling() {
+	for _, m := range p.members {
+		m.settling = m.active() && !m.offline() && unitstate.StopsToSleep(m.status)
+		if m.ready() && unitstate.ReadyAfterSleep(m.status) {
+			left := remaining(m.status.AvailableAt, connectTime, p.now)
+			m.settling = left > 0
+			p.wake(left)
+		}
+	}
+}
+
+// byWakeUp sorts first the waking unit that is furthest from being ready.
+func byWakeUp(a, b *member) int {
+	if !a.waking || !b.waking {
+		return 0
+	}
+	return b.status.QueuedAt.Compare(a.status.QueuedAt.Time)
 }
 
 // blockedSleeper returns an old unit that has been woken and finds no agent while no unit serves, or nil. The units of an untried template

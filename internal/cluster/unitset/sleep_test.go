@@ -41,7 +41,7 @@ func TestRolloutsAndDrainsWaitForAWakingUnit(t *testing.T) {
 		"queued":           {traits: "unbound", patience: 3},
 		"bound":            {patience: 58},
 		"not ready yet":    {traits: "running", later: 57, patience: 1},
-		"a short deadline": {deadline: 20, patience: 8},
+		"a short deadline": {deadline: 20, patience: 3},
 		"never ready":      {traits: "running", later: 58},
 		"never placed":     {traits: "unbound", later: 3},
 		"failing":          {traits: "failing"},
@@ -71,6 +71,13 @@ func TestRolloutsAndDrainsWaitForAWakingUnit(t *testing.T) {
 				}
 			})
 		}
+	}
+}
+
+func TestRolloutsWaitForAUnitThatStopsToSleep(t *testing.T) {
+	for _, shape := range []string{"plain", "perAgent", "ordered"} {
+		_, removed := planWaking(shape, "stopsToSleep", "", func(*snapshot) {})
+		require.Empty(t, removed, shape)
 	}
 }
 

@@ -77,6 +77,7 @@ type member struct {
 	failedAgent string  // see blame
 	excused     bool    // see plan.excused
 	waking      bool    // see markWaking
+	settling    bool    // see markSettling
 	removed     bool
 	spared      bool // it would be removed, but is busy, waking, or needed for the disruption budget
 	lastIdle    bool // it would be removed, but all other units are busy
@@ -113,7 +114,7 @@ func (s *snapshot) untilAvailable(m *member) time.Duration {
 	if m.unproven && m.extended().Sleeps == 0 {
 		wait = proofPeriod(s.set)
 	}
-	if wait == 0 || m.readyAfterSleep() {
+	if wait == 0 || unitstate.ReadyAfterSleep(m.status) {
 		return 0
 	}
 	// A stored time is rounded down to a second.
@@ -131,6 +132,7 @@ func (s *snapshot) idle(m *member) bool { return s.available(m) && !m.busy }
 func (s *snapshot) removalOrder(a, b *member) int {
 	return cmp.Or(
 		s.byLoss(a, b),
+		byWakeUp(a, b),
 		cmp.Compare(s.connections[a.unit.GetUID()], s.connections[b.unit.GetUID()]),
 		b.unit.GetCreationTimestamp().Compare(a.unit.GetCreationTimestamp().Time),
 		cmp.Compare(a.unit.GetName(), b.unit.GetName()),

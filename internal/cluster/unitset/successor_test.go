@@ -62,6 +62,8 @@ var successorTraits = map[string]func(*member){
 		m.status.Phase, m.status.Ready, m.status.StartedAt, m.status.QueuedAt = agent.Bound, false, nil, secondsAgo(2)
 		m.status.Keelson = &agent.ExtendedStatus{Sleeps: 1, LastStop: &agent.Stop{Reason: agentapi.Asleep}}
 	},
+	"stopsToSleep": func(m *member) { m.status.Ready, m.status.Reason = false, agentapi.StoppingToSleep },
+
 	"unbound": func(m *member) { m.status.Phase, m.status.Agent = agent.Waiting, "" },
 	"running": func(m *member) { m.status.Phase = agent.Running },
 	"ready":   func(m *member) { m.status.Ready, m.status.AvailableAt = true, secondsAgo(1) },

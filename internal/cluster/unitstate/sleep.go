@@ -6,6 +6,7 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
 	"github.com/keelson-dev/keelson/agent"
+	"github.com/keelson-dev/keelson/internal/agentapi"
 )
 
 // Sleep has three steps:
@@ -16,6 +17,16 @@ import (
 
 // Sleeps reports whether a unit is asleep, or is about to be unbound for that.
 func Sleeps(s *agent.UnitStatus) bool { return Is(s, Asleep|FallingAsleep) }
+
+// StopsToSleep reports whether a unit is unready only because its agent is stopping it for being idle.
+func StopsToSleep(s *agent.UnitStatus) bool {
+	return s.Phase == agent.Running && !s.Ready && s.Reason == agentapi.StoppingToSleep // in this phase, only the agent writes the reason
+}
+
+// ReadyAfterSleep reports whether a unit has been ready since it woke. It counted while it slept, so minReadySeconds does not apply again.
+func ReadyAfterSleep(s *agent.UnitStatus) bool {
+	return s.AvailableAt != nil && JustWoken(s, s.AvailableAt.Time)
+}
 
 // fallAsleep marks a unit that is being released, if its agent has stopped it for being idle.
 func fallAsleep(s *agent.UnitStatus) {
