@@ -54,7 +54,7 @@ func servesNothing(set *anySet) bool {
 	return wantsUnits && !isNew && s.AvailableReplicas+s.SleepingReplicas == 0
 }
 
-// suspendedSets returns the sets whose units are all suspended, asleep or waking, which their status does not tell.
+// suspendedSets returns the sets whose units are all suspended, asleep, waking or served by a stand-in, which their status does not tell.
 func (r *remote) suspendedSets(ctx context.Context, units agent.Units[kind.Instance]) map[types.UID]bool {
 	statusOf, err := agentapi.LocateStatus[agent.UnitStatus](units.Kind.Kind().GoType())
 	if err != nil { // the server reports it
@@ -72,7 +72,10 @@ func (r *remote) suspendedSets(ctx context.Context, units agent.Units[kind.Insta
 }
 
 func restsOrWakes(s *agent.UnitStatus, now time.Time) bool {
-	return unitstate.Is(s, unitstate.Suspended|unitstate.Asleep) || !s.AgentLost && unitstate.JustWoken(s, now)
+	if unitstate.Is(s, unitstate.Suspended|unitstate.Asleep) || unitstate.HasStandIn(s) {
+		return true
+	}
+	return !s.AgentLost && (unitstate.JustWoken(s, now) || unitstate.StopsToSleep(s))
 }
 
 // whyNotReady returns the reason of the condition Ready if that is false for the current spec, or "".

@@ -29,3 +29,10 @@ func TestAWakingUnitIsNoOutage(t *testing.T) {
 	stop.Reason = agentapi.ProbeFailed
 	assert.False(t, restsOrWakes(s, woken.Add(time.Second)))
 }
+
+func TestAStandInAndAStopForSleepAreNoOutage(t *testing.T) {
+	for phase, reason := range map[agent.Phase]string{agent.Bound: agentapi.StandIn, agent.Running: agentapi.StoppingToSleep} {
+		assert.True(t, restsOrWakes(&agent.UnitStatus{Phase: phase, Reason: reason}, time.Now()))
+		assert.False(t, restsOrWakes(&agent.UnitStatus{Phase: phase, Reason: reason, AgentLost: true}, time.Now()))
+	}
+}

@@ -49,7 +49,7 @@ func (e *dataEpoch) precedes(generation int64) bool {
 
 // awaitingTimeout describes the wait until the epoch is settled. No report shortens it, since the backup may lack agents.
 func (e *dataEpoch) awaitingTimeout(timeout time.Duration) string {
-	why := fmt.Sprintf("the control plane was restored, and waits out the agents' timeout of %s for any that the backup lacks", timeout)
+	why := fmt.Sprintf("the control plane was restored, and waits out the agents' timeout of %s for agents that the backup lacks", timeout)
 	if e.At.IsZero() {
 		return why
 	}
