@@ -156,7 +156,13 @@ func (h *dataHistory) begin(r *unitRun, t *agent.Task[*unit]) *directory {
 	}
 	d := h.dirs[at]
 	f.notef("%s uses %s, new: %t", r.unit.Name, d, t.NewData)
-	switch found := readStarts(t.DataDir); {
+	found := readStarts(t.DataDir)
+	if d.revoked && found == 0 && r.unit.Status.Starts == 1 && d.first.era != r.era {
+		// A backup from before the first start has brought back a deleted unit, whose binding gives its new directory the same ID.
+		f.notef("%s was removed by an order, and is created again", d)
+		d.first, d.starts, d.offered, d.initialized = r, 0, false, false
+	}
+	switch {
 	case d.inUse():
 		f.failf("%s: %s and %s use %s", sharedData, describe(d.user.unit), describe(r.unit), d)
 	case d.owner != ownerOf(r.unit):
