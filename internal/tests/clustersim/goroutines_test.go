@@ -85,6 +85,8 @@ func (s *simulation) allowance(name string, baseline int) int {
 		return 4 * pairs // a pool of three connections to each peer, and one for replication
 	case strings.Contains(name, "store/internal/transport."):
 		return max(baseline, 2*pairs) // both ends of one connection for calls to each peer
+	case strings.Contains(name, "membership.(*Splitter).accept"):
+		return len(s.planes()) // a member with a peer listener of its own has one only if its start had to wait
 	case strings.HasSuffix(name, "controller.(*Recorder).Run"):
 		return 2 * baseline // a controller gets a second event recorder when a reconcile first fails
 	}
