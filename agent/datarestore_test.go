@@ -68,3 +68,33 @@ func TestRestoredUnitDoesNotStartOfflineOnOutdatedData(t *testing.T) {
 		f.expect("db-0@b 1")
 	}, func(cfg *controlplane.Config) { cfg.Admission = []admission.Plugin{failReports} })
 }
+
+func TestRestoreOfAUnitThatWasBoundButHadNotStarted(t *testing.T) {
+	testenv.Long(t)
+	for name, want := range map[string]string{"kept": "kept@a 1", "deleted": "deleted@a new"} {
+		inFarm(t, func(t *testing.T, f *farm) {
+			a := f.dataHost("a")
+			f.setCut(true, "a")
+			f.submit(name, keeping(agent.Move, 0))
+			require.Equal(t, agent.Bound, f.job(name).Status.Phase)
+			restore := f.backupForData()
+			f.setCut(false, "a")
+			pass(timeout)
+			f.expect(name + "@a new")
+			dirs := f.dataDirs(a)
+			if name == "deleted" {
+				require.NoError(t, f.jobs().Delete(t.Context(), "default", name))
+				pass(time.Minute)
+				require.Empty(t, f.dataDirs(a))
+			}
+			f.crash(a)
+
+			restore()
+			f.setCut(false, "a")
+			a = f.boot(a.cfg)
+			pass(5 * time.Minute)
+			f.expect(want)
+			require.Equal(t, dirs, f.dataDirs(a), "the same binding gives a directory the same ID")
+		})
+	}
+}
