@@ -15,7 +15,7 @@ type Explanation struct {
 	Unit      string // namespace/name
 	Bound     string // where it is bound already; the verdicts then ask whether it would fit once more
 	Chosen    string // where it would go; empty when it fits nowhere, or waits for others of its gang or for another scheduler
-	Nominated string // where others would have to leave for it then; empty when that is not done or would not help
+	Nominated string // where capacity is kept for it, or would be freed by preemption; empty when neither applies
 	Message   string // the sentence of the pod's condition; empty when it would be placed
 	Targets   []TargetVerdict
 
@@ -98,6 +98,8 @@ func (s *Scheduler) explain(c *Cycle) (*Explanation, error) {
 	}
 	if e.Message = cmp.Or(s.whyElsewhere(u), s.whyAlone(u)); e.Message == "" {
 		e.Chosen = d.Target.Name
+	} else if s.gangQueued(u) { // it fits, but the other members may need what is reserved
+		e.Nominated, e.ReservedFor = c.Nominated, u.names(capacityBlockers(c, &d))
 	}
 	given, v := s.profile(u).score(c, feasible)
 	if v != nil {
@@ -118,6 +120,16 @@ func (s *Scheduler) explain(c *Cycle) (*Explanation, error) {
 	return u.key.kind.reword(e), nil
 }
 
+// gangQueued reports whether u waits in a gang that has enough members to be placed.
+func (s *Scheduler) gangQueued(u *Unit) bool {
+	if u.gang == (gang{}) || !s.queue.knows(u.key) {
+		return false
+	}
+	rules, v := s.rules(u)
+	waiting := s.queue.members(u.gang)
+	return v == nil && waiting >= s.missing(u, rules, s.staying(u), waiting)
+}
+
 // quotaBlockers returns the waiting units without whose share of the quota u would not be held.
 func (s *Scheduler) quotaBlockers(u *Unit) []*Unit {
 	used, _ := s.cache.usageOf(u.key.Namespace)
@@ -135,7 +147,7 @@ func (s *Scheduler) quotaBlockers(u *Unit) []*Unit {
 	return units
 }
 
-// capacityBlockers returns the units that are nominated to targets where the cycle's unit would otherwise fit.
+// capacityBlockers returns the units outside its gang that are nominated to targets where the cycle's unit would otherwise fit.
 func capacityBlockers(c *Cycle, d *Decision) (units []*Unit) {
 	if d.whole != nil {
 		return nil
@@ -147,7 +159,7 @@ func capacityBlockers(c *Cycle, d *Decision) (units []*Unit) {
 			units = append(units, nominated...)
 		}
 	}
-	return slices.DeleteFunc(units, func(other *Unit) bool { return !c.Unit.yieldsTo(other) })
+	return slices.DeleteFunc(units, func(other *Unit) bool { return !c.Unit.yieldsTo(other) || c.Unit.inGangWith(other) })
 }
 
 // names returns the sorted names of other units, for a text about u.

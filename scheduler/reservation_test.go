@@ -83,6 +83,28 @@ func TestReservationYieldsToPriorityAndEndsWithItsUnit(t *testing.T) {
 	})
 }
 
+func TestExplainShowsWhatAGangHasReserved(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		p := newPool(t)
+		p.reserveAfter = time.Minute
+		for name, used := range map[string]int64{"a": 3, "b": 3, "c": 2} {
+			p.addRunner(name, runnerSpec{Slots: 4})
+			p.add(buildSpec{Slots: used, Runner: name})
+		}
+		large := p.addGang(2, buildSpec{Slots: 2})
+		time.Sleep(time.Minute)
+		small := p.addGang(2, buildSpec{Slots: 1})
+		p.start()
+		require.Len(t, p.running(), 3)
+
+		require.Equal(t, "c", p.explain(large[0]).Nominated)
+		require.Empty(t, p.explain(large[1]).ReservedFor, "its own gang is not in its way")
+		require.Contains(t, []string{"a", "b"}, p.explain(large[1]).Nominated)
+		require.Equal(t, []string{"default/" + large[0], "default/" + large[1]}, p.explain(small[0]).ReservedFor)
+		require.Empty(t, p.explain(p.add(buildSpec{Slots: 1, Gang: "incomplete/2"})).ReservedFor, "it would wait anyway")
+	})
+}
+
 func (p *pool) explain(name string) *scheduler.Explanation {
 	synctest.Wait()
 	why, err := p.scheduler.Explain(controllertest.Get(p.cp, p.builds, "default", name))

@@ -199,9 +199,11 @@ func (f *fleet) reserved(ctx context.Context, u *unit, all []*unit, free map[str
 		if err != nil {
 			return err
 		}
-		free[e.Nominated] -= cpusOf(other) // for a gang, ReservedFor is empty as long as one of its units fits
+		free[e.Nominated] -= cpusOf(other)
 	}
-	if len(own.ReservedFor) == 0 && places(u, free) >= needed {
+	// For a member of a gang that fits alone, ReservedFor does not prove that too few places are left.
+	fitsAlone := own.HeldBy == "" && slices.ContainsFunc(own.Targets, func(t scheduler.TargetVerdict) bool { return t.Fits })
+	if (len(own.ReservedFor) == 0 || fitsAlone) && places(u, free) >= needed {
 		return fmt.Errorf("%s waits although it fits into %v; the scheduler explains: %+v", describe(u), free, own)
 	}
 	f.count("unit held by a reservation", 1)
