@@ -3,6 +3,7 @@ package gateway_test
 import (
 	"context"
 	"net"
+	"net/http"
 	"net/url"
 	"strings"
 	"sync/atomic"
@@ -11,6 +12,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/keelson-dev/keelson/apiserver/client"
 	"github.com/keelson-dev/keelson/apiserver/client/https"
 	"github.com/keelson-dev/keelson/gateway"
 )
@@ -55,8 +57,6 @@ func (s *service) freezable() (*https.Client, *atomic.Bool) {
 	})
 	require.NoError(s.t, err)
 	s.t.Cleanup(func() { _ = c.Close() })
-	require.NoError(s.t, c.SetServers("https://first"))
-	require.NoError(s.t, c.SetServers("https://first", "https://second"))
 	return c, frozen
 }
 
@@ -72,4 +72,69 @@ func TestARequestForASetPassesOverAFrozenMember(t *testing.T) {
 		require.Contains(t, f.get("pool"), "200 ")
 		require.Equal(t, time.Second, time.Since(began).Truncate(time.Second))
 	})
+}
+
+func TestWaitingRequestsLeaveAFrozenMember(t *testing.T) {
+	const startsIn = 15 * time.Second
+	for _, target := range []string{"pool", "web"} {
+		for name, c := range map[string]struct{ freezeAt, servedBy time.Duration }{
+			"before the first read": {0, startsIn + 8*time.Second},
+			"early in a wake-up":    {2 * time.Second, startsIn + 2*time.Second},
+			"late in a wake-up":     {13 * time.Second, 20 * time.Second},
+		} {
+			t.Run(target+" "+name, func(t *testing.T) {
+				inService(t, func(t *testing.T, s *service) {
+					f, remote, frozen := s.sleepingBehindFreezable(startsIn)
+					frozen.Store(c.freezeAt == 0)
+					time.AfterFunc(c.freezeAt, func() { frozen.Store(true) })
+					began := time.Now()
+					require.Contains(t, f.post(target, "body"), "200 "+target)
+					require.LessOrEqual(t, time.Since(began), c.servedBy)
+					require.Equal(t, "https://second", remote.Server())
+				})
+			})
+		}
+	}
+}
+
+func TestALongWakeUpIsNoReasonToLeaveAMember(t *testing.T) {
+	inService(t, func(t *testing.T, s *service) {
+		f, remote, _ := s.sleepingBehindFreezable(25 * time.Second)
+		for _, target := range []string{"pool", "web"} {
+			require.Contains(t, f.get(target), "200 ")
+			require.Equal(t, "https://first", remote.Server())
+		}
+	})
+}
+
+func TestAWatchLeavesAFrozenMember(t *testing.T) {
+	inService(t, func(t *testing.T, s *service) {
+		f, remote, frozen := s.sleepingBehindFreezable(0)
+		require.Contains(t, f.get("pool"), "200 ")
+		frozen.Store(true)
+		s.Advance(7 * time.Second)
+		require.Equal(t, "https://second", remote.Server())
+	})
+}
+
+// sleepingBehindFreezable returns a gateway to a set and a unit that sleep. Its client is connected, and its route reads through that.
+func (s *service) sleepingBehindFreezable(startsIn time.Duration) (*front, *https.Client, *atomic.Bool) {
+	spec := serving(10 * time.Second)
+	spec.StartsIn = startsIn
+	s.startSet(1, spec)
+	s.start("web", spec)
+	s.Advance(time.Minute)
+	require.Zero(s.t, s.awake())
+	remote, frozen := s.freezable()
+	units := client.For(remote, apps)
+	_, err := units.List(s.t.Context())
+	require.NoError(s.t, err)
+	route := func(r *http.Request) (gateway.Target, error) {
+		target, err := s.route(r)
+		if err == nil && target.Unit != nil {
+			target.Unit, err = units.Get(r.Context(), target.Unit.GetNamespace(), target.Unit.GetName(), client.Cached())
+		}
+		return target, err
+	}
+	return s.frontWith(remote, route, gateway.Config{}), remote, frozen
 }

@@ -1,6 +1,7 @@
 package https
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"io"
@@ -48,8 +49,19 @@ func (c *Client) call(ctx context.Context, req *client.Request) (*client.Respons
 
 // upgrade sends a request to kind.Handler.Upgrade, on a connection of its own. It is never sent twice.
 func (c *Client) upgrade(ctx context.Context, u *url.URL, input io.Reader) (*client.Response, error) {
+	waiting, stopWaiting := context.WithCancelCause(ctx)
+	defer stopWaiting(nil)
 	var overtaker atomic.Value
-	req, err := http.NewRequestWithContext(context.WithValue(ctx, overtakerKey{}, &overtaker), http.MethodPost, u.String(), nil)
+	onDialed := func(d dialed) {
+		if d.overtook {
+			overtaker.Store(d.address)
+		}
+		c.monitor(waiting, d.address, func(cause error) {
+			stopWaiting(cause)
+			_ = d.conn.Close() // RoundTrip fails either way
+		})
+	}
+	req, err := http.NewRequestWithContext(context.WithValue(ctx, onDialedKey{}, onDialed), http.MethodPost, u.String(), nil)
 	if err != nil {
 		return nil, fmt.Errorf("https: %w", err)
 	}
@@ -62,7 +74,7 @@ func (c *Client) upgrade(ctx context.Context, u *url.URL, input io.Reader) (*cli
 	at, _ := c.servers.current()
 	resp, err := c.stream.Transport.RoundTrip(req) //nolint:bodyclose // the caller closes it
 	if err != nil {
-		return nil, fmt.Errorf("https: %w", err)
+		return nil, fmt.Errorf("https: %w", cmp.Or(context.Cause(waiting), err))
 	}
 	if resp.StatusCode >= http.StatusMultipleChoices {
 		defer drain(resp.Body)

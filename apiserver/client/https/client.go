@@ -113,6 +113,8 @@ type Client struct {
 	hedged  syncmap.Map   // for each dial of dialHedged, its CancelFunc by the context that ends with the wait for it
 	hedging chan struct{} // has a value while hedge dials
 
+	monitors monitors
+
 	tokenFile *tokenFile // takes precedence over Config.Token; may be nil
 
 	mu        sync.Mutex // guards what follows
@@ -179,7 +181,7 @@ func New(cfg Config) (*Client, error) {
 	if cfg.UserAgent == "" {
 		cfg.UserAgent = defaultAgent
 	}
-	c := &Client{cfg: cfg, base: base, hedging: make(chan struct{}, 1)}
+	c := &Client{cfg: cfg, base: base, hedging: make(chan struct{}, 1), monitors: monitors{byAddress: map[string]*monitor{}}}
 	c.servers.replace(all)
 	dial := func(secured *tls.Config) func(context.Context, string, string) (net.Conn, error) {
 		return func(ctx context.Context, _, address string) (net.Conn, error) { return c.dial(ctx, address, secured) }

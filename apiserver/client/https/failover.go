@@ -117,6 +117,7 @@ func (c *Client) sendTo(ctx context.Context, sender *http.Client, at *stay, m *m
 		cancel(context.Cause(at.ctx))
 	})
 	body := &responseBody{ctx: ctx, servers: &c.servers, at: at, release: func() { detach(); cancel(nil) }}
+	c.monitor(ctx, addressOf(at.url), nil)
 	start := time.Now()
 	resp, err := sender.Do(req)
 	if c.cfg.Observe != nil && !errors.Is(err, errConnected) {

@@ -4,27 +4,33 @@ import (
 	"context"
 	"crypto/tls"
 	"net"
-	"sync/atomic"
 	"time"
 )
 
 // hedgeAfter is how long an upgrade waits for its server before it also tries the others.
 const hedgeAfter = time.Second
 
-// overtakerKey leads to an *atomic.Value in the context of an upgrade. It gets the address of the server that has overtaken the dial.
-type overtakerKey struct{}
+// dialed is the connection of an upgrade.
+type dialed struct {
+	conn     net.Conn
+	address  string
+	overtook bool // another server was dialed first
+}
+
+// onDialedKey leads to a func(dialed) in the context of an upgrade. It is called if the client has several servers.
+type onDialedKey struct{}
 
 // dialHedged is dialAny, except that another server may overtake a slow one. The overtaken dial continues, because only its outcome
 // tells a frozen server, which the client leaves, from a busy one.
 func (c *Client) dialHedged(ctx context.Context, secured *tls.Config) (net.Conn, error) {
 	others := c.servers.alternatives(c.servers.reachable())
 	if len(others) == 0 {
-		return c.dialAny(ctx, ctx, secured)
+		d, err := c.dialAny(ctx, ctx, secured)
+		return d.conn, err
 	}
 	type result struct {
-		conn      net.Conn
-		err       error
-		overtaker string
+		dialed
+		err error
 	}
 	results := make(chan result)
 	waiting, stopWaiting := context.WithCancel(ctx)
@@ -44,19 +50,19 @@ func (c *Client) dialHedged(ctx context.Context, secured *tls.Config) (net.Conn,
 	go func() {
 		defer c.hedged.Delete(waiting)
 		defer stopDialing()
-		conn, err := c.dialAny(dialing, waiting, secured)
-		offer(result{conn: conn, err: err})
+		d, err := c.dialAny(dialing, waiting, secured)
+		offer(result{dialed: d, err: err})
 	}()
 	defer time.AfterFunc(hedgeAfter, func() {
 		if conn, address := c.hedge(waiting, others, secured); conn != nil {
-			offer(result{conn: conn, overtaker: address})
+			offer(result{dialed: dialed{conn: conn, address: address, overtook: true}})
 		}
 	}).Stop()
 
 	select {
 	case r := <-results:
-		if overtaker, ok := ctx.Value(overtakerKey{}).(*atomic.Value); ok && r.overtaker != "" {
-			overtaker.Store(r.overtaker)
+		if onDialed, ok := ctx.Value(onDialedKey{}).(func(dialed)); ok && r.err == nil {
+			onDialed(r.dialed)
 		}
 		return r.conn, r.err
 	case <-ctx.Done():

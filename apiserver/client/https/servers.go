@@ -164,21 +164,21 @@ func addressOf(server *url.URL) string {
 }
 
 // dialAny connects to the current server, or to the next one that accepts. Once waiting is done, it tries no further one.
-func (c *Client) dialAny(ctx, waiting context.Context, secured *tls.Config) (net.Conn, error) {
+func (c *Client) dialAny(ctx, waiting context.Context, secured *tls.Config) (dialed, error) {
 	var errs []error
 	for {
 		at, of := c.servers.current()
 		address := c.servers.reachable()
 		conn, err := c.dial(ctx, address, secured)
 		if err == nil {
-			return conn, nil
+			return dialed{conn: conn, address: address}, nil
 		}
 		errs = append(errs, err)
 		if !abandoned(ctx) {
 			c.servers.leave(at, err)
 		}
 		if len(errs) >= of || waiting.Err() != nil {
-			return nil, errors.Join(errs...)
+			return dialed{}, errors.Join(errs...)
 		}
 	}
 }
