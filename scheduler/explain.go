@@ -25,6 +25,7 @@ type Explanation struct {
 	HeldBy   string // the [Holder] that keeps it waiting whether or not it fits; Message has the reason
 
 	// ReservedFor names the waiting units whose reservation or nomination keeps it waiting: of quota if HeldBy is set, else of capacity.
+	// For a member of a gang, it names all that keep capacity which the member could use, even if the gang needs more than that.
 	ReservedFor []string
 }
 
@@ -148,6 +149,7 @@ func (s *Scheduler) quotaBlockers(u *Unit) []*Unit {
 }
 
 // capacityBlockers returns the units outside its gang that are nominated to targets where the cycle's unit would otherwise fit.
+// A target that has room for one member of a gang may have had room for more.
 func capacityBlockers(c *Cycle, d *Decision) (units []*Unit) {
 	if d.whole != nil {
 		return nil
@@ -155,7 +157,7 @@ func capacityBlockers(c *Cycle, d *Decision) (units []*Unit) {
 	alone, snapshot := *c, *c.Snapshot
 	alone.Snapshot, snapshot.Nominated = &snapshot, nil
 	for name, nominated := range c.Snapshot.Nominated {
-		if t, ok := snapshot.Target(name); ok && c.Fits(t) != nil && alone.Fits(t) == nil {
+		if t, ok := snapshot.Target(name); ok && (c.Unit.gang != (gang{}) || c.Fits(t) != nil) && alone.Fits(t) == nil {
 			units = append(units, nominated...)
 		}
 	}

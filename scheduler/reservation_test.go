@@ -105,6 +105,21 @@ func TestExplainShowsWhatAGangHasReserved(t *testing.T) {
 	})
 }
 
+func TestExplainShowsAReservationThatLeavesRoomForOneMember(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		p := newPool(t)
+		p.reserveAfter = time.Minute
+		p.addRunner("r", runnerSpec{Slots: 5})
+		p.addRunner("full", runnerSpec{Slots: 3})
+		p.add(buildSpec{Slots: 3, Runner: "full"})
+		large := p.addGang(2, buildSpec{Slots: 3})
+		time.Sleep(time.Minute)
+		small := p.addGang(2, buildSpec{Slots: 2})
+		p.start()
+		require.Equal(t, []string{"default/" + large[0]}, p.explain(small[0]).ReservedFor)
+	})
+}
+
 func (p *pool) explain(name string) *scheduler.Explanation {
 	synctest.Wait()
 	why, err := p.scheduler.Explain(controllertest.Get(p.cp, p.builds, "default", name))
