@@ -76,8 +76,8 @@ func (g *Gateway) forward(a *attempt) error {
 
 func (g *Gateway) endpointKey(a *attempt) endpointKey {
 	key := endpointKey{unit: a.unit.GetUID(), fence: g.status(a.unit).Fence, port: a.target.Port, forSet: a.target.Set != ""}
-	if g.remote != nil {
-		key.member = g.remote.Server()
+	if remote, ok := g.client.(interface{ Server() string }); ok {
+		key.member = remote.Server()
 	}
 	return key
 }

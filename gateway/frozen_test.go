@@ -136,5 +136,6 @@ func (s *service) sleepingBehindFreezable(startsIn time.Duration) (*front, *http
 		}
 		return target, err
 	}
-	return s.frontWith(remote, route, gateway.Config{}), remote, frozen
+	wrapped := struct{ client.Client }{remote}
+	return s.frontWith(wrapped, route, gateway.Config{}), remote, frozen
 }

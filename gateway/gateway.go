@@ -30,7 +30,6 @@ type Gateway struct {
 	route  Route
 	kind   *kind.Kind
 	client client.Client
-	remote remoteClient // the same; nil in a member's process
 	units  client.Typed[kind.Instance]
 	status func(unit any) *agent.UnitStatus
 
@@ -45,9 +44,6 @@ type Gateway struct {
 	metrics *metrics    // may be nil
 	waking  syncmap.Map // the UIDs of the units whose wake-up a dial is timing
 }
-
-// remoteClient is a client that chooses among members.
-type remoteClient interface{ Server() string }
 
 // Route decides where a request goes, and whether its sender may make it. It is called for each request, also on a kept connection, and
 // must neither change the request nor read its body.
@@ -190,7 +186,6 @@ func New(c client.Client, units *kind.Kind, route Route, cfg Config) (*Gateway, 
 		waiting:   newLimit("waiting requests", cfg.MaxWaiting, waitingPerTenant, cfg.MaxWaitingPerUnit),
 		endpoints: &endpoints{current: map[endpointKey]*endpoint{}},
 	}
-	g.remote, _ = c.(remoteClient)
 	g.views = &views{client: c, units: units, sets: cfg.Sets, status: status, log: cfg.Logger, watches: make(chan struct{}, maxWatches)}
 	if g.metrics, err = registerMetrics(cfg.Metrics, units); err != nil {
 		return nil, err
@@ -201,9 +196,7 @@ func New(c client.Client, units *kind.Kind, route Route, cfg Config) (*Gateway, 
 
 // ServeHTTP implements http.Handler.
 func (g *Gateway) ServeHTTP(w http.ResponseWriter, r *http.Request) {
-	if g.remote != nil {
-		r = r.WithContext(urgent.Mark(r.Context())) // also for what the route reads
-	}
+	r = r.WithContext(urgent.Mark(r.Context())) // also for what the route reads
 	e := &exchange{response: w, request: r, meter: newMeter(g.metrics)}
 	defer e.stopReading()
 	aborted := true // the proxy panics if it cannot copy a body

@@ -1,12 +1,13 @@
 package https
 
 import (
-	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"io"
 	"net/http"
 	"net/url"
+	"sync"
 	"sync/atomic"
 	"time"
 
@@ -49,19 +50,7 @@ func (c *Client) call(ctx context.Context, req *client.Request) (*client.Respons
 
 // upgrade sends a request to kind.Handler.Upgrade, on a connection of its own. It is never sent twice.
 func (c *Client) upgrade(ctx context.Context, u *url.URL, input io.Reader) (*client.Response, error) {
-	waiting, stopWaiting := context.WithCancelCause(ctx)
-	defer stopWaiting(nil)
-	var overtaker atomic.Value
-	onDialed := func(d dialed) {
-		if d.overtook {
-			overtaker.Store(d.address)
-		}
-		c.monitor(waiting, d.address, func(cause error) {
-			stopWaiting(cause)
-			_ = d.conn.Close() // RoundTrip fails either way
-		})
-	}
-	req, err := http.NewRequestWithContext(context.WithValue(ctx, onDialedKey{}, onDialed), http.MethodPost, u.String(), nil)
+	req, err := http.NewRequestWithContext(ctx, http.MethodPost, u.String(), nil)
 	if err != nil {
 		return nil, fmt.Errorf("https: %w", err)
 	}
@@ -72,9 +61,10 @@ func (c *Client) upgrade(ctx context.Context, u *url.URL, input io.Reader) (*cli
 		req.Header.Set(client.FenceHeader, f.String())
 	}
 	at, _ := c.servers.current()
-	resp, err := c.stream.Transport.RoundTrip(req) //nolint:bodyclose // the caller closes it
+	var overtaker atomic.Value
+	resp, err := c.roundTripUpgrade(req, &overtaker) //nolint:bodyclose // the caller closes it
 	if err != nil {
-		return nil, fmt.Errorf("https: %w", cmp.Or(context.Cause(waiting), err))
+		return nil, fmt.Errorf("https: %w", err)
 	}
 	if resp.StatusCode >= http.StatusMultipleChoices {
 		defer drain(resp.Body)
@@ -93,4 +83,30 @@ func (c *Client) upgrade(ctx context.Context, u *url.URL, input io.Reader) (*cli
 		return nil, fmt.Errorf("https: the control plane is too old, or a proxy does not pass upgrades on: %w", err)
 	}
 	return &client.Response{Body: body, Warnings: warnings(resp)}, nil
+}
+
+// roundTripUpgrade waits for the response to an upgrade, unless its server falls silent. If another server has overtaken the dial, overtaker
+// gets its address.
+func (c *Client) roundTripUpgrade(req *http.Request, overtaker *atomic.Value) (*http.Response, error) {
+	waiting, stopWaiting := context.WithCancel(req.Context())
+	defer stopWaiting()
+	var outcome sync.Once // the response or the silence, whichever is first
+	var silence error
+	onDialed := func(d dialed) {
+		if d.overtook {
+			overtaker.Store(d.address)
+		}
+		c.monitor(waiting, d.address, func(cause error) {
+			outcome.Do(func() { silence = errors.Join(cause, ignoreClosed(d.conn.Close())) })
+		})
+	}
+	resp, err := c.stream.Transport.RoundTrip(req.WithContext(context.WithValue(req.Context(), onDialedKey{}, onDialed)))
+	outcome.Do(func() {})
+	if silence == nil {
+		return resp, err
+	}
+	if err == nil {
+		_ = resp.Body.Close() // its connection is closed already
+	}
+	return nil, silence
 }

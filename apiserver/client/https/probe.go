@@ -68,19 +68,38 @@ func (ms *monitors) release(m *monitor, address string) {
 	}
 }
 
-// leaveWhenSilent returns when a probe has timed out, or ctx has ended. The requests notice any other failure themselves.
+// leaveWhenSilent returns when a probe has timed out and another server responds, or when ctx has ended. The requests notice any other
+// failure themselves.
 func (c *Client) leaveWhenSilent(ctx context.Context, address string) error {
 	for rungroup.Sleep(ctx, probeEvery) {
 		if !errors.Is(c.probe(ctx, address), context.DeadlineExceeded) {
 			continue
 		}
-		err := fmt.Errorf("%s has not responded to a probe within %s", address, nextTimeout)
-		if at, _ := c.servers.current(); addressOf(at.url) == address {
-			c.servers.leave(at, err)
+		if other := c.firstToRespond(ctx, c.servers.alternatives(address)); other != "" {
+			err := fmt.Errorf("%s has not responded to a probe within %s", address, nextTimeout)
+			c.servers.prefer(other, address, err)
+			return err
 		}
-		return err
 	}
 	return ctx.Err()
+}
+
+// firstToRespond probes all addresses at once. It returns "" if none responds.
+func (c *Client) firstToRespond(ctx context.Context, addresses []string) (first string) {
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	var found sync.Once
+	var probes sync.WaitGroup
+	for _, address := range addresses {
+		probes.Go(func() {
+			if c.probe(ctx, address) == nil {
+				found.Do(func() { first = address })
+				cancel()
+			}
+		})
+	}
+	probes.Wait()
+	return first
 }
 
 // probe accepts any response. It needs no quorum and is exempt from flow control, and it gets as long as a new connection, which costs

@@ -72,6 +72,18 @@ func (s *servers) leave(failed *stay, cause error) {
 	}
 }
 
+// prefer sends to a live server what would have gone to a silent one.
+func (s *servers) prefer(live, silent string, cause error) {
+	s.failedAt.Delete(live)
+	s.failedAt.Store(silent, time.Now())
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	to := slices.IndexFunc(s.urls, func(u *url.URL) bool { return addressOf(u) == live })
+	if to >= 0 && addressOf(s.stay.url) == silent {
+		s.move(to, cause.Error())
+	}
+}
+
 // move ends the current stay and begins one at another server. The caller holds the lock.
 func (s *servers) move(to int, reason string) {
 	if s.stay != nil {
