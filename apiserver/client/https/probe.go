@@ -9,7 +9,6 @@ import (
 	"time"
 
 	"github.com/keelson-dev/keelson/internal/conn/urgent"
-	"github.com/keelson-dev/keelson/internal/rungroup"
 )
 
 // probeEvery is the pause before each probe, so a request that is served sooner causes none.
@@ -71,7 +70,12 @@ func (ms *monitors) release(m *monitor, address string) {
 // leaveWhenSilent returns when a probe has timed out and another server responds, or when ctx has ended. The requests notice any other
 // failure themselves.
 func (c *Client) leaveWhenSilent(ctx context.Context, address string) error {
-	for rungroup.Sleep(ctx, probeEvery) {
+	for {
+		select {
+		case <-ctx.Done():
+			return ctx.Err()
+		case <-time.After(probeEvery):
+		}
 		if !errors.Is(c.probe(ctx, address), context.DeadlineExceeded) {
 			continue
 		}
@@ -81,7 +85,6 @@ func (c *Client) leaveWhenSilent(ctx context.Context, address string) error {
 			return err
 		}
 	}
-	return ctx.Err()
 }
 
 // firstToRespond probes all addresses at once. It returns "" if none responds.

@@ -67,6 +67,7 @@ var rules = []rule{
 	{"internal/kubernetes/csivolume", nil, "what drivers and claims are told of a volume, whoever tells it"},
 	{"internal/conn/spdyclient", nil, "streams know nothing of what they carry"},
 	{"internal/conn/membody", nil, "handlers and the server that calls them both import it"},
+	{"internal/conn/urgent", nil, "it connects the gateway with the HTTPS client"},
 	{"internal/conn/dialog", nil, "clients, servers and agents all import it"},
 	{"internal/conn/duplex", nil, "clients, servers and agents all import it"},
 	{"internal/conn/linger", []string{"internal/conn/duplex"}, "it closes connections, whatever they carry"},
@@ -215,7 +216,10 @@ var rules = []rule{
 	{"apiserver/kind", []string{"apiserver/internal/mismatch", "apiserver/internal/laterfields", "apiserver/internal/jsonvalue", "apiserver/internal/objectmeta", "apiserver/internal/twins", "apiserver/packed"}, "the leaf that servers, clients and controllers share"},
 	{"apiserver/client", []string{"internal/conn/duplex", "apiserver/kind"}, "the contract holds nothing of the server"},
 	{"apiserver/client/stream", []string{"apiserver/client", "internal/conn/spdyclient"}, "the client's half of logs and exec"},
-	{"apiserver/client/https", []string{"internal/conn/dialog", "internal/conn/duplex", "internal/tracing", "apiserver/kind", "apiserver/client", "apiserver/client/stream"}, "a remote client links no server"},
+	{"apiserver/client/https", []string{
+		"internal/conn/dialog", "internal/conn/duplex", "internal/conn/urgent", "internal/tracing",
+		"apiserver/kind", "apiserver/client", "apiserver/client/stream",
+	}, "a remote client links no server"},
 	{"apiserver/client/restconfig", []string{"apiserver/authn", "apiserver/client/https", "internal/conn/memnet"}, "the adapter for client-go links no server"},
 	{"apiserver/authn", []string{"internal/memlimit", "internal/ttlcache"}, "who somebody is does not depend on what they ask for"},
 	{"apiserver/authn/pki", nil, "certificates know no cluster"},
@@ -281,7 +285,7 @@ var rules = []rule{
 		"agent", "internal/agentapi", "apiserver/kind", "apiserver/client", "apiserver/authn", "controller", "scheduler",
 	}, "it reads through any API handler, as the viewer"},
 	{"gateway", []string{
-		"internal/conn/streamlimit", "internal/conn/streammemory",
+		"internal/conn/streamlimit", "internal/conn/streammemory", "internal/conn/urgent",
 		"agent", "apiserver/kind", "apiserver/client", "internal/agentapi", "internal/conn/duplex", "internal/rungroup",
 		"internal/cluster/unitstate", "internal/syncmap",
 	}, "it runs on any machine, over any client"},
