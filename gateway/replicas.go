@@ -3,6 +3,7 @@ package gateway
 import (
 	"cmp"
 	"errors"
+	"maps"
 	"math"
 	"math/rand/v2"
 	"slices"
@@ -44,7 +45,9 @@ type replica struct {
 	unit    kind.Instance
 	stage   stage
 	wokenAt time.Time // zero unless it is waking, and the gateway has caused or seen the beginning of that
-	failed  failedDial
+
+	failed      map[string]failedDial // by port
+	lastFailure error                 // at any port, since the unit last became ready
 
 	// Until then, it is likely to crash again under its requests. See relapseTime.
 	unstableUntil time.Time
@@ -54,7 +57,6 @@ type replica struct {
 
 type failedDial struct {
 	err   error
-	port  string
 	until time.Time
 }
 
@@ -111,7 +113,7 @@ func (rs *replicas) follow(unit kind.Instance, since time.Time) *replica {
 		r.wokenAt = time.Time{}
 	}
 	if next == ready && r.stage != ready {
-		r.failed = failedDial{}
+		r.failed, r.lastFailure = nil, nil
 		r.badResponses.Store(0)
 		if d := relapseTime(unit, rs.status(unit)); d > 0 {
 			r.unstableUntil = since.Add(d)
@@ -210,7 +212,7 @@ func (rs *replicas) growing(d *demand, now time.Time) bool {
 			return false
 		}
 		placed := r.stage == starting && rs.status(r.unit).Agent != ""
-		return placed || r.failed.err == nil && now.Sub(r.wokenAt) < placedWithin
+		return placed || r.lastFailure == nil && now.Sub(r.wokenAt) < placedWithin
 	})
 }
 
@@ -226,8 +228,8 @@ func (rs *replicas) outlook(d *demand, full error, now time.Time) error {
 		switch {
 		case r.stage == draining, r.stage == ready && errors.Is(err, errDraining):
 			stopping = errSetDraining
-		case r.stage == asleep && r.waking(d, now) && isTransient(r.failed.err): // it is being tried again
-			passing = r.failed.err
+		case r.stage == asleep && r.waking(d, now) && isTransient(r.lastFailure): // it is being tried again
+			passing = r.lastFailure
 		case r.waking(d, now):
 			waking = errSetStarting
 		case r.stage == starting, r.stage == failing:
@@ -255,16 +257,22 @@ func (r *replica) suspect() bool { return r.badResponses.Load() >= suspectAfter 
 func (r *replica) waking(d *demand, now time.Time) bool { return now.Sub(r.wokenAt) < d.wakeTime }
 
 func (r *replica) fail(err error, port string, now time.Time) {
-	r.wokenAt, r.failed = time.Time{}, failedDial{err, port, now.Add(avoidFor)}
-	if errors.Is(err, errSlowDial) {
-		r.failed.until = now.Add(avoidSlowFor)
+	if r.failed == nil {
+		r.failed = map[string]failedDial{}
 	}
+	maps.DeleteFunc(r.failed, func(_ string, f failedDial) bool { return !now.Before(f.until) }) // clients can invent ports
+	pause := avoidFor
+	if errors.Is(err, errSlowDial) {
+		pause = avoidSlowFor
+	}
+	r.failed[port] = failedDial{err, now.Add(pause)}
+	r.wokenAt, r.lastFailure = time.Time{}, err
 }
 
 // failure returns the error of a recent dial to the same port, or nil.
 func (r *replica) failure(d *demand, now time.Time) error {
-	if r.failed.port != d.port || !now.Before(r.failed.until) {
-		return nil
+	if f := r.failed[d.port]; now.Before(f.until) {
+		return f.err
 	}
-	return r.failed.err
+	return nil
 }

@@ -162,3 +162,24 @@ func TestABusyGatewayNoticesThatItHasLostItsPermissions(t *testing.T) {
 		require.Equal(t, "500 the gateway is misconfigured: see its log", f.get("pool"))
 	})
 }
+
+// If the failure at one port erased that at the other, each request would wake the unit again at once, and time would never pass.
+func TestRequestsForTwoPortsPauseAfterAFailedWakeUp(t *testing.T) {
+	inService(t, func(t *testing.T, s *service) {
+		spec := serving(10 * time.Second)
+		spec.Needs.Ports = append(spec.Needs.Ports, agent.Port{Name: "admin"})
+		s.startSet(1, spec)
+		c := &observedClient{Client: s.self.Client()}
+		f := s.frontWith(c, s.route, gateway.Config{WaitTimeout: 5 * time.Second})
+		require.Contains(t, f.get("pool"), "200 ")
+		s.Advance(30 * time.Second)
+		require.Zero(t, s.awake())
+
+		c.failure.Store(apierrors.NewServiceUnavailable("cut off"))
+		first, second := f.getMany(1, "pool"), f.getMany(1, "pool?port=admin")
+		require.Contains(t, <-first, "503 ")
+		require.Contains(t, <-second, "503 ")
+		c.failure.Store(nil)
+		require.Contains(t, f.get("pool"), "200 ")
+	})
+}
