@@ -66,6 +66,20 @@ func TestTheLaterClonesExit(t *testing.T) {
 	})
 }
 
+func TestACloneIsRemovedWhenItsEphemeralOriginalLeaves(t *testing.T) {
+	inFarm(t, func(t *testing.T, f *farm) {
+		original, clones := f.startImage(1, ephemeralHost)
+		clone := f.boot(clones[0])
+		require.NoError(t, original.stop())
+		pass(timeout)
+		require.ErrorIs(t, clone.stop(), agent.ErrRemoved)
+
+		f.boot(clones[0])
+		f.submit("j", jobSpec{})
+		f.expect("+j@a")
+	})
+}
+
 func TestACloneLeavesRunningUnitsToTheOriginal(t *testing.T) {
 	testenv.Long(t)
 	for name, c := range map[string]struct {

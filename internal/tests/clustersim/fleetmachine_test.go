@@ -34,6 +34,8 @@ type machine struct {
 	current         *agentProcess // nil before the first start
 	original        *machine      // itself, unless it is a clone
 	cloned          atomic.Bool   // it is an original that has clones
+
+	leftAt atomic.Pointer[time.Time] // of an ephemeral original: when it or a clone last left, which deletes the object that they share
 }
 
 type agentProcess struct {
@@ -116,8 +118,14 @@ func (f *fleet) checkExit(p *agentProcess, err error) {
 	}
 	f.notef("%s exits: %v", p.name, err)
 	_, removable := f.removable.Load(p.agent)
+	leftAt := p.machine.original.leftAt.Load()
+	copyLeft := leftAt != nil && leftAt.After(p.began)
 	switch text := fmt.Sprint(err); {
 	case p.ctx.Err() != nil && (err == nil || errors.Is(err, context.Canceled)):
+		if p.agent == ephemeralAgent {
+			p.machine.original.leftAt.Store(new(time.Now()))
+		}
+	case copyLeft && strings.Contains(text, "its object was deleted"):
 	case removable && strings.Contains(text, "another agent has joined"):
 		p.replaced.Store(true)
 		f.count(nameTaken, 1)
