@@ -66,6 +66,7 @@ type Kubelet struct {
 
 	node         atomic.Pointer[corev1.Node] // as last read; nil before that
 	nodeStale    chan struct{}               // a token: write the Node's status now
+	admitting    chan struct{}               // a lock: held while a pod of the API is handed to its worker
 	mirrorsStale chan struct{}               // a token: compare mirror pods with static pods
 	shuttingDown atomic.Bool                 // logind has announced a shutdown
 	logindDir    string                      // for a drop-in of logind.conf
@@ -117,7 +118,8 @@ func New(c client.Client, rt kruntime.Runtime, config Config) (*Kubelet, error) 
 			Base: config.RestartDelay, Limit: config.RestartDelayMax, Reset: config.RestartDelayReset, Hash: podstate.HashOf,
 		},
 		nodeStale: make(chan struct{}, 1), mirrorsStale: make(chan struct{}, 1), logindDir: logind.DropInDir,
-		workers: map[types.UID]*worker{}, byName: map[types.NamespacedName]types.UID{},
+		admitting: make(chan struct{}, 1),
+		workers:   map[types.UID]*worker{}, byName: map[types.NamespacedName]types.UID{},
 	}
 	if owner, ok := rt.(kruntime.MachineOwner); ok {
 		k.remote, k.ownsMachine = true, owner.OwnsMachine()
@@ -239,6 +241,8 @@ func (k *Kubelet) servicesOf(ctx context.Context, pod *corev1.Pod) ([]*corev1.Se
 
 // podChanged hands a change in the API to the pod's worker. It is called from one goroutine, in order.
 func (k *Kubelet) podChanged(ctx context.Context, old, new *corev1.Pod) {
+	k.admitting <- struct{}{}
+	defer func() { <-k.admitting }()
 	defer k.retryResizes()
 	if isMirror(old) || isMirror(new) {
 		token1(k.mirrorsStale)
@@ -259,9 +263,22 @@ func (k *Kubelet) podChanged(ctx context.Context, old, new *corev1.Pod) {
 		}
 		return
 	}
-	w := newWorker(k, new)
-	w.failed = k.rejection(ctx, new)
+	k.startPod(ctx, new)
+}
+
+func (k *Kubelet) startPod(ctx context.Context, pod *corev1.Pod) {
+	w := newWorker(k, pod)
+	w.failed = k.rejection(ctx, pod)
 	k.employ(ctx, w)
+}
+
+// startIfRestored starts a pod that a restore has brought back while its last worker was removing it. No further event would.
+func (k *Kubelet) startIfRestored(ctx context.Context, removed *corev1.Pod) {
+	k.admitting <- struct{}{}
+	defer func() { <-k.admitting }()
+	if pod, ok := k.pods.Get(removed.Namespace, removed.Name); ok && pod.UID == removed.UID && k.worker(pod.UID) == nil {
+		k.startPod(ctx, pod)
+	}
 }
 
 func (k *Kubelet) worker(uid types.UID) *worker {
@@ -291,11 +308,12 @@ func (k *Kubelet) employ(ctx context.Context, w *worker) {
 		}
 		k.mu.Lock()
 		delete(k.workers, w.uid)
-		name := types.NamespacedName{Namespace: w.pod.Namespace, Name: w.pod.Name}
+		name := types.NamespacedName{Namespace: pod.Namespace, Name: pod.Name}
 		if k.byName[name] == w.uid {
 			delete(k.byName, name)
 		}
 		k.mu.Unlock()
+		k.startIfRestored(ctx, pod)
 	})
 }
 

@@ -80,7 +80,7 @@ func Overdue(d *Desired, now time.Time) *Failure {
 // grace has become shorter.
 func Killing(d *Desired, deadline time.Time, graceFor int64, now time.Time) (time.Time, int64) {
 	if !d.Terminating() {
-		return deadline, graceFor
+		return time.Time{}, 0 // a restore can undo a deletion
 	}
 	seconds := int64(Grace(d.Pod) / time.Second)
 	if g := d.Pod.DeletionGracePeriodSeconds; g != nil {
