@@ -3,6 +3,7 @@ package clustersim_test
 import (
 	"cmp"
 	"context"
+	"errors"
 	"flag"
 	"fmt"
 	"slices"
@@ -159,7 +160,9 @@ func (s *service) deploy() {
 		}
 		t := target{app: a}
 		if a.has("unit") {
-			t.unit = s.record.find(func(in *instance) bool { return in.app == a })[0].unit
+			if t.unit = s.awaitProgram(a); t.unit == nil {
+				return
+			}
 		}
 		if a.has("claim") {
 			s.claim(s.using, a)
@@ -167,6 +170,19 @@ func (s *service) deploy() {
 		}
 		s.startClient(s.using, t)
 	}
+}
+
+// awaitProgram returns the first unit of an app whose program has begun, or nil. An agent stores a start before it makes it.
+func (s *service) awaitProgram(a *app) (u *unit) {
+	s.eventually(a.name+" runs", startBound, func(context.Context) error {
+		begun := s.record.find(func(in *instance) bool { return in.app == a })
+		if len(begun) == 0 {
+			return errors.New("no program has begun")
+		}
+		u = begun[0].unit
+		return nil
+	})
+	return u
 }
 
 // claim claims a unit, which its tenant uses until ctx is canceled.
