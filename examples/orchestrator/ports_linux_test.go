@@ -64,7 +64,8 @@ func TestPortForward(t *testing.T) {
 	_, err := (&http.Client{Transport: transport}).Get("http://127.0.0.1:" + other[1])
 	require.Error(t, err, "nobody listens there")
 	forward.out.wait(t, "error forwarding port 8099")
-	_ = forward.signal(syscall.SIGTERM) // by which it ends, and says so
+	_ = forward.cmd.Process.Signal(syscall.SIGTERM) // kubectl may have exited at that error
+	_ = forward.wait()
 	require.NoError(t, p.signal(syscall.SIGTERM))
 	require.Empty(t, m.processes())
 }
