@@ -58,8 +58,13 @@ func openReleasedFleet(t *testing.T, commit, dir string) {
 	parts := map[string]func(*releasedFleet){
 		"joined": (*releasedFleet).openJoined, "backups": (*releasedFleet).openBackups, "agent": (*releasedFleet).openAgent,
 		"units": (*releasedFleet).openUnits, "lasting": (*releasedFleet).openLasting, "outliving": (*releasedFleet).openOutliving,
+		"serving": (*releasedFleet).openServing,
 	}
-	predates := map[string][]string{"e733163": {"units", "lasting", "outliving"}, "81e41234": {"lasting", "outliving"}}
+	predates := map[string][]string{
+		"e733163":  {"units", "lasting", "outliving", "serving"},
+		"81e41234": {"lasting", "outliving", "serving"},
+		"2ca0ad0b": {"serving"},
+	}
 	for _, part := range predates[commit] {
 		delete(parts, part)
 	}
@@ -80,6 +85,7 @@ func writeReleasedFleet(t *testing.T, dir string) {
 	withReleasedFleet(t, dir, (*releasedFleet).writeUnits)
 	withReleasedFleet(t, dir, (*releasedFleet).writeLasting)
 	withReleasedFleet(t, dir, (*releasedFleet).writeOutliving)
+	withReleasedFleet(t, dir, (*releasedFleet).writeServing)
 }
 
 func (f *releasedFleet) writeJoined() {

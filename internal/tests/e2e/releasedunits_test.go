@@ -35,6 +35,8 @@ type releasedUnits struct {
 	duties  kind.Type[*duty]
 	rosters kind.Type[*roster]
 
+	configure func(*controlplane.Config) // adds to the control plane; may be nil
+
 	cp      *controlplane.ControlPlane
 	caHash  string
 	offline chan struct{} // closed to end the duty "unreported"
@@ -52,6 +54,9 @@ type (
 		Canceled  bool                `json:"canceled,omitempty"`
 		Data      bool                `json:"data,omitempty"`
 		Sleeps    bool                `json:"sleeps,omitempty"`
+		Ship      string              `json:"ship,omitempty"`
+		Audience  string              `json:"audience,omitempty"`
+		Private   bool                `json:"private,omitempty"`
 	}
 	dutyStatus struct {
 		agent.UnitStatus `json:",inline"`
@@ -212,6 +217,9 @@ func (u *releasedUnits) startControlPlane(held func(old kind.Instance) bool) (st
 		}
 		return nil
 	}}}
+	if u.configure != nil {
+		u.configure(&cfg)
+	}
 	var err error
 	u.cp, err = controlplane.New(cfg)
 	require.NoError(u.t, err)
@@ -228,10 +236,16 @@ func holdNone(kind.Instance) bool { return false }
 func dutyNeeds(d *duty) agent.Needs {
 	needs := agent.Needs{
 		Resources: agent.Resources{"hands": 1}, Policy: agent.Policy{OnLost: d.Spec.OnLost, Restart: d.Spec.Restart},
-		Suspended: d.Spec.Suspended, Canceled: d.Spec.Canceled, Data: agent.Data{Keep: d.Spec.Data},
+		Suspended: d.Spec.Suspended, Canceled: d.Spec.Canceled, Data: agent.Data{Keep: d.Spec.Data}, Agent: d.Spec.Ship,
 	}
 	if d.Spec.Sleeps {
 		needs.Ports, needs.SleepAfter = []agent.Port{{Name: hailPort}}, time.Minute
+	}
+	if d.Spec.Private {
+		needs.Ports = []agent.Port{{Name: hailPort, Private: true}}
+	}
+	if d.Spec.Audience != "" {
+		needs.Tokens = []string{d.Spec.Audience}
 	}
 	return needs
 }

@@ -120,6 +120,12 @@ func perAgentDataLasts(c *mixedCluster) {
 	switchTo(oldBuild)
 	kept := file()
 	require.FileExists(c.t, kept)
+	if !c.oldLacksFeature() {
+		roll()
+		require.FileExists(c.t, file())
+		c.restartMember(leader, newBuild)
+		return
+	}
 	roll() // the old build starts the successor empty, but keeps the directory
 	require.NoFileExists(c.t, file())
 	adopt := []string{"data", "adopt", "--yes", filepath.Base(filepath.Dir(filepath.Dir(kept)))}

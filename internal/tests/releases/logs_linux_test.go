@@ -27,9 +27,9 @@ func logOptionsAreNeverIgnored(c *mixedCluster) {
 				eventually(c.t, func(t *assert.CollectT) {
 					out, err := c.try(newBuild, through, "", "logs", name, flag, "--namespace", c.namespace)
 					switch {
-					case server == oldBuild:
+					case server == oldBuild && c.oldLacksFeature():
 						require.ErrorContains(t, err, "unknown parameter")
-					case host == oldBuild:
+					case host == oldBuild && c.oldLacksFeature():
 						require.ErrorContains(t, err, "earlier release")
 					case err == nil || !c.memberLacksFeature():
 						require.Regexp(t, prefix+regexp.QuoteMeta(plain), out, err)

@@ -52,5 +52,8 @@ func restartsAreNeverIgnored(c *mixedCluster) {
 			})
 			require.ErrorContains(t, err, "upgrade that agent first")
 		})
+		return
 	}
+	c.run(oldBuild, c.member(newBuild), "restart", "task/old", "--namespace", c.namespace)
+	require.Greater(c.t, c.awaitTask("old", agent.Running, oldBuild).Status.Starts, int32(1))
 }

@@ -23,7 +23,7 @@ import (
 )
 
 // mixedReleases each form a cluster with the checkout. The oldest is first.
-var mixedReleases = []string{"81e41234", "2ca0ad0b"}
+var mixedReleases = []string{"81e41234", "2ca0ad0b", "3444bd18"}
 
 var allReleases = flag.Bool("all-releases", false, "in TestMixedVersions, use each of mixedReleases instead of the latest")
 
@@ -52,18 +52,18 @@ var mixedCases = []struct {
 	{"rollout", "81e41234", setsRollOut},
 	{"old_client", "81e41234", oldClientLosesNothing},
 	{"last_stop", "2ca0ad0b", lastStopSurvivesOldWriters},
-	{"log_options", unreleased, logOptionsAreNeverIgnored},
+	{"log_options", "3444bd18", logOptionsAreNeverIgnored},
 	{"saved_logs", "2ca0ad0b", savedLogsCrossReleases},
 	{"limited_token", "2ca0ad0b", tokenLimitsAreNeverIgnored},
 	{"timeouts", "2ca0ad0b", timeoutsAreNeverIgnored},
 	{"retries", "2ca0ad0b", retriesAreNeverIgnored},
 	{"devices", "2ca0ad0b", devicesAreNeverIgnored},
 	{"ports", "2ca0ad0b", portsAreNeverIgnored},
-	{"private_ports", unreleased, privatePortsAreNeverPublished},
-	{"tokens", unreleased, tokensAreNeverIgnored},
+	{"private_ports", "3444bd18", privatePortsAreNeverPublished},
+	{"tokens", "3444bd18", tokensAreNeverIgnored},
 	{"sleep", "2ca0ad0b", sleepIsNeverIgnored},
 	{"gateway", "2ca0ad0b", gatewaysReachSets},
-	{"drain_period", unreleased, drainPeriodIsNeverIgnored},
+	{"drain_period", "3444bd18", drainPeriodIsNeverIgnored},
 	{"arrays", "2ca0ad0b", arraysAreNeverIgnored},
 	{"ordered", "2ca0ad0b", orderedSetsAreNeverIgnored},
 	{"claims", "2ca0ad0b", claimsAreNeverIgnored},
@@ -73,9 +73,9 @@ var mixedCases = []struct {
 	{"whole_gang", "2ca0ad0b", wholeGangsAreNeverIgnored},
 	{"data", "2ca0ad0b", dataIsNeverIgnored},
 	{"data_rollback", "2ca0ad0b", dataOutlastsARollback},
-	{"per_agent_data", unreleased, perAgentDataLasts},
-	{"cordon", unreleased, cordonsAreNeverIgnored},
-	{"restart", unreleased, restartsAreNeverIgnored},
+	{"per_agent_data", "3444bd18", perAgentDataLasts},
+	{"cordon", "3444bd18", cordonsAreNeverIgnored},
+	{"restart", "3444bd18", restartsAreNeverIgnored},
 	{"clone", "2ca0ad0b", aCloneExits},
 	{"agent_upgrade", "81e41234", agentIsUpgradedAndRolledBack},
 	{"adoption", "2ca0ad0b", containersAreAdopted},
