@@ -16,10 +16,21 @@
 //
 // The package does not terminate TLS, authenticate or limit rates. Serve it under a host name that neither the API nor the dashboard has.
 //
+// # Requests
+//
+// The route and the unit see the same target. A path and a query pass as they came, including %2F and empty segments, except that
+// characters that a path must not contain are percent-encoded. A target in absolute form is reduced to its path and query. The gateway
+// rejects any other form, a fragment, and a path with the segment "." or "..", also if that is percent-encoded, next to a backslash or
+// before a semicolon.
+//
+// Neither sees the headers that the client names in Connection, except that the route keeps those that no unit gets, such as Authorization.
+// So a handler in front of the gateway should pass its findings to the route in the context.
+//
 // # Responses
 //
 // [Config] has the limits that these refer to, and its Logger gets the details.
 //
+//   - 400: the target, the method or the host is invalid, or the path or the query after Target.Rewrite.
 //   - 404: the unit or its port does not exist, or the set, if Config.Sets has its kind.
 //   - 429: the unit or its tenant has too many requests in flight or waiting, or its machine or the control plane too many streams.
 //   - 500: the gateway's user lacks a permission, or the route has returned an invalid target.

@@ -71,6 +71,9 @@ func (g *Gateway) serveUnit(e *exchange) (err error) {
 
 // undelivered reports whether a request may have another attempt after an error.
 func (e *exchange) undelivered(err error) bool {
+	if errors.Is(err, errRewritten) { // which is no fault of the unit
+		return false
+	}
 	_, rejected := errors.AsType[*Error](err) // before or by a dial; a broken connection gives another error
 	return rejected && (e.body == nil || !e.body.begun.Load()) && e.hasTime()
 }

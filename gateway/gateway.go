@@ -19,6 +19,7 @@ import (
 	"github.com/keelson-dev/keelson/apiserver/client"
 	"github.com/keelson-dev/keelson/apiserver/kind"
 	"github.com/keelson-dev/keelson/internal/agentapi"
+	"github.com/keelson-dev/keelson/internal/conn/forwarding"
 	"github.com/keelson-dev/keelson/internal/conn/streammemory"
 	"github.com/keelson-dev/keelson/internal/conn/urgent"
 	"github.com/keelson-dev/keelson/internal/syncmap"
@@ -48,6 +49,8 @@ type Gateway struct {
 // Route decides where a request goes, and whether its sender may make it. It is called for each request, also on a kept connection, and
 // must neither change the request nor read its body.
 //
+// The request has the target that the unit gets: see "Requests" in the package's documentation.
+//
 // An [*Error] becomes the response. The API's NotFound becomes 404, and any other error is logged and becomes 503.
 type Route func(r *http.Request) (Target, error)
 
@@ -67,6 +70,12 @@ type Target struct {
 
 	// Rewrite changes the path, query, Host or headers of the outgoing request, after credentials have been removed. It may be called
 	// again for another attempt. Nil changes nothing.
+	//
+	// To change the path, set URL.Path. The segments that remain keep the client's encoding, such as %2F, unless URL.RawPath is then empty
+	// or an encoding of the new path. A path that is relative or has a dot segment, or a query with a space or #, gets the client a 400.
+	//
+	// Setting a header also removes the client's other spellings of it, such as X_User and X.User for X-User. So does deleting it by its
+	// name with hyphens.
 	Rewrite func(out *http.Request)
 
 	// Concurrency is how many of this gateway's requests a unit of the Set should have at once. Units are filled in order, and load beyond
@@ -227,10 +236,15 @@ func (g *Gateway) closeIdleConnections() {
 }
 
 // serve returns an error only if the response has not begun.
-func (g *Gateway) serve(e *exchange) (err error) {
+func (g *Gateway) serve(e *exchange) error {
 	if e.request.Method == http.MethodConnect {
 		return &Error{Code: http.StatusMethodNotAllowed, Message: "the gateway does not support CONNECT"}
 	}
+	checked, err := forwarding.Check(e.request)
+	if err != nil {
+		return &Error{Code: http.StatusBadRequest, Message: err.Error()}
+	}
+	e.request = withoutHopByHop(checked)
 	if err := g.requests.total.take(struct{}{}); err != nil {
 		return err
 	}

@@ -3,8 +3,11 @@ package gateway
 import (
 	"maps"
 	"net/http"
+	"net/textproto"
 	"slices"
 	"strings"
+
+	"github.com/keelson-dev/keelson/internal/conn/forwarding"
 )
 
 const (
@@ -15,15 +18,17 @@ const (
 // removeUntrusted removes from a request whatever the API or the dashboard would take for a user's identity, and whatever a unit would
 // take for a statement of the gateway.
 func removeUntrusted(h http.Header) {
-	for sent := range h {
-		switch name := dashed(sent); {
-		case name == "Authorization", strings.HasPrefix(name, "Impersonate-"), strings.HasPrefix(name, "X-Remote-"),
-			name == "Forwarded", name == "X-Real-Ip", strings.HasPrefix(name, "X-Forwarded-"):
-			delete(h, sent)
-		}
-	}
+	maps.DeleteFunc(h, func(name string, _ []string) bool { return isUntrusted(forwarding.Hyphenated(name)) })
 	removeElements(h, "Sec-Websocket-Protocol", ",", socketToken)
 	removeElements(h, "Cookie", ";", dashboardCookie)
+}
+
+func isUntrusted(name string) bool {
+	switch name {
+	case "Authorization", "Proxy-Authorization", "Forwarded", "X-Real-Ip":
+		return true
+	}
+	return strings.HasPrefix(name, "Impersonate-") || strings.HasPrefix(name, "X-Remote-") || strings.HasPrefix(name, "X-Forwarded-")
 }
 
 // removeElements removes the elements with a prefix from a header that is a list.
@@ -42,20 +47,57 @@ func removeElements(h http.Header, name, separator, prefix string) {
 	}
 }
 
-// dashed returns the name for which a CGI-style server takes a header, since it equates underscores with hyphens.
-func dashed(name string) string {
-	if !strings.Contains(name, "_") {
-		return name
+// withoutHopByHop returns r, or a copy without the headers that its Connection header names. The proxy removes those (RFC 9110, section
+// 7.6.1), so a route must not rely on them. Those that no unit gets stay, or a client could hide its address from the route.
+func withoutHopByHop(r *http.Request) *http.Request {
+	named := hopByHopNames(r.Header)
+	if named == nil {
+		return r
 	}
-	return http.CanonicalHeaderKey(strings.ReplaceAll(name, "_", "-"))
+	stripped := *r
+	stripped.Header = maps.Clone(r.Header)
+	maps.DeleteFunc(stripped.Header, func(name string, _ []string) bool {
+		name = forwarding.Hyphenated(name)
+		return named[name] && !isUntrusted(name)
+	})
+	return &stripped
 }
 
-// applyRewrite calls Target.Rewrite. A client cannot pass a header that this sets or deletes by spelling it with underscores, or as a
-// trailer.
-func applyRewrite(out *http.Request, rewrite func(*http.Request)) {
+func removeHopByHopTrailers(trailer, header http.Header) {
+	if len(trailer) == 0 {
+		return
+	}
+	named := hopByHopNames(header)
+	maps.DeleteFunc(trailer, func(name string, _ []string) bool { return named[forwarding.Hyphenated(name)] })
+}
+
+// hopByHopNames returns the hyphenated names in the Connection header, other than the standard ones. It is nil for an ordinary request.
+func hopByHopNames(h http.Header) map[string]bool {
+	standard := [...]string{"", "keep-alive", "close", "upgrade", "te", "http2-settings", "connection"}
+	var named map[string]bool
+	for _, options := range h["Connection"] {
+		for options != "" {
+			var name string
+			name, options, _ = strings.Cut(options, ",")
+			name = textproto.TrimString(name)
+			if slices.ContainsFunc(standard[:], func(s string) bool { return strings.EqualFold(s, name) }) {
+				continue
+			}
+			if named == nil {
+				named = map[string]bool{}
+			}
+			named[forwarding.Hyphenated(http.CanonicalHeaderKey(name))] = true
+		}
+	}
+	return named
+}
+
+// applyRewrite calls Target.Rewrite. A client cannot pass a header that this sets or deletes by spelling it with other separators, or as a
+// trailer. sent has the client's headers, and out must have only one spelling of each.
+func applyRewrite(out *http.Request, sent http.Header, rewrite func(*http.Request)) {
 	var aliases http.Header
 	for name, values := range out.Header {
-		if dashed(name) != name {
+		if forwarding.Hyphenated(name) != name {
 			if aliases == nil {
 				aliases = http.Header{}
 			}
@@ -64,19 +106,29 @@ func applyRewrite(out *http.Request, rewrite func(*http.Request)) {
 	}
 	for _, names := range []http.Header{aliases, out.Trailer} {
 		for name := range names {
-			if len(out.Header[dashed(name)]) == 0 {
-				out.Header[dashed(name)] = nil // is not sent, and reveals a deletion
+			if name = forwarding.Hyphenated(name); len(out.Header[name]) == 0 {
+				out.Header[name] = nil // is not sent, and reveals a deletion
 			}
 		}
 	}
 	rewrite(out)
+	for name, values := range out.Header {
+		hyphenated := forwarding.Hyphenated(name)
+		if hyphenated == name || slices.Equal(values, aliases[name]) {
+			continue
+		}
+		// Rewrite has set a name such as X_User, which displaces the client's X-User, or the placeholder for its other spellings.
+		if other := out.Header[hyphenated]; len(other) == 0 || (slices.Equal(other, sent[hyphenated]) && !slices.Equal(other, values)) {
+			delete(out.Header, hyphenated)
+		}
+	}
 	taken := func(name string, _ []string) bool {
-		values, kept := out.Header[dashed(name)]
+		values, kept := out.Header[forwarding.Hyphenated(name)]
 		return !kept || len(values) > 0
 	}
 	maps.DeleteFunc(out.Trailer, taken)
-	for name, sent := range aliases {
-		if taken(name, nil) && slices.Equal(out.Header[name], sent) {
+	for name, values := range aliases {
+		if taken(name, nil) && slices.Equal(out.Header[name], values) {
 			delete(out.Header, name)
 		}
 	}

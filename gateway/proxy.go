@@ -1,6 +1,7 @@
 package gateway
 
 import (
+	"context"
 	"fmt"
 	"maps"
 	"net/http"
@@ -10,6 +11,8 @@ import (
 	"time"
 
 	"go.uber.org/zap"
+
+	"github.com/keelson-dev/keelson/internal/conn/forwarding"
 )
 
 const (
@@ -43,7 +46,9 @@ func (g *Gateway) rewrite(p *httputil.ProxyRequest) {
 	a, out := attemptOf(p.In.Context()), p.Out
 	removeUntrusted(out.Header)
 	removeUntrusted(out.Trailer)
+	removeHopByHopTrailers(out.Trailer, p.In.Header)
 	p.SetXForwarded()
+	forwarding.DropAliases(out)
 	out.URL.RawQuery = p.In.URL.RawQuery // the proxy drops the parameters that net/url cannot parse
 	if !upgrades(out.Header) {
 		out.Header.Del("Upgrade")
@@ -53,12 +58,17 @@ func (g *Gateway) rewrite(p *httputil.ProxyRequest) {
 		a.setBody(out, g.http2.BufferPool)
 	}
 	if body := out.Body; a.target.Rewrite != nil {
-		applyRewrite(out, a.target.Rewrite)
+		applyRewrite(out, p.In.Header, a.target.Rewrite)
 		if out.Body != body && out.Body != nil { // the application has wrapped it
 			if out.GetBody = nil; a.http2 {
 				out.Body = interruptible(out.Body, g.http2.BufferPool)
 			}
 		}
+	}
+	if err := forwarding.CheckRewritten(out.URL, p.In.URL); err != nil {
+		ctx, cancel := context.WithCancelCause(out.Context())
+		cancel(final(errRewritten, err)) // the transport returns this before it takes a connection
+		out = out.WithContext(ctx)
 	}
 	out.URL.Scheme, out.URL.Host = "http", a.endpoint.host
 	out.URL.User = nil // which would become an Authorization header
