@@ -26,7 +26,11 @@
 // # Requests
 //
 // Host, path, query and body pass unchanged, in any size and for any time; X-Forwarded-For, -Host, -Port, -Proto and
-// -Scheme and X-Real-IP are set anew, whatever the client says. Upgrades such as WebSocket pass.
+// -Scheme and X-Real-IP are set anew, whatever the client says. Upgrades such as WebSocket pass, but not that to h2c,
+// which would carry requests past the rules. A header such as X_Real_IP is removed if the request has another spelling of it.
+//
+// The rules and the endpoint see the same path. A request gets 400 if its target is neither a path nor a URL with a host, has a
+// fragment, or has the segment "." or ".." in any encoding. CONNECT gets 405.
 //
 // Clients are served over HTTP/1.1 and HTTP/2, with and without TLS. Endpoints are asked over HTTP/1.1, but for gRPC, which
 // goes over HTTP/2 without any setting. The appProtocol of the Service's port says what else they speak: kubernetes.io/h2c is

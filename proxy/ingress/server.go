@@ -22,6 +22,7 @@ import (
 	"github.com/keelson-dev/keelson/apiserver/client"
 	"github.com/keelson-dev/keelson/apiserver/kind"
 	"github.com/keelson-dev/keelson/controller"
+	"github.com/keelson-dev/keelson/internal/conn/forwarding"
 	"github.com/keelson-dev/keelson/internal/conn/linger"
 )
 
@@ -174,6 +175,8 @@ func rewrite(r *httputil.ProxyRequest) {
 	r.Out.Header.Set("X-Forwarded-Scheme", scheme)
 	r.Out.Header.Set("X-Forwarded-Port", port)
 	r.Out.Header.Set("X-Real-IP", client)
+	forwarding.DropAliases(r.Out)
+	forwarding.DropH2C(r.Out.Header)
 }
 
 func (s *Server) touch() {
@@ -185,6 +188,15 @@ func (s *Server) touch() {
 
 // ServeHTTP routes one request. Before the first snapshot of the cluster has come it answers 503.
 func (s *Server) ServeHTTP(w http.ResponseWriter, req *http.Request) {
+	if req.Method == http.MethodConnect {
+		http.Error(w, "ingress: CONNECT is not supported", http.StatusMethodNotAllowed)
+		return
+	}
+	req, err := forwarding.Check(req)
+	if err != nil {
+		http.Error(w, "ingress: "+err.Error(), http.StatusBadRequest)
+		return
+	}
 	st := s.state.Load()
 	if st == nil {
 		http.Error(w, "ingress: not synchronized yet", http.StatusServiceUnavailable)

@@ -1,0 +1,70 @@
+package ingress_test
+
+import (
+	"fmt"
+	"net"
+	"net/http"
+	"strings"
+	"testing"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/keelson-dev/keelson/apiserver/kind"
+	"github.com/keelson-dev/keelson/internal/conn/forwarding/forwardingtest"
+	"github.com/keelson-dev/keelson/proxy/ingress"
+	"github.com/keelson-dev/keelson/proxy/proxytest"
+)
+
+// serveShop routes every path of shop.example to handler, and returns a function that sends a request.
+func serveShop(t *testing.T, handler http.HandlerFunc) func(*testing.T, forwardingtest.Request) string {
+	c := proxytest.NewCluster()
+	web(t, c, "shop", handler)
+	proxytest.Set(c, kind.Ingress, object("web", 1, classless, [4]string{"shop.example", "Prefix", "/", "shop"}))
+	s, _ := start(t, c, ingress.Config{})
+	addr, _, err := s.Addrs(t.Context())
+	require.NoError(t, err)
+	return func(t *testing.T, r forwardingtest.Request) string {
+		conn, err := net.Dial("tcp", addr.String())
+		require.NoError(t, err)
+		return r.Send(t, conn)
+	}
+}
+
+func TestTheRuleAndTheEndpointSeeTheSameTarget(t *testing.T) {
+	send := serveShop(t, func(w http.ResponseWriter, r *http.Request) {
+		fmt.Fprint(w, r.Host, " ", r.RequestURI, r.Header.Get("Authorization"))
+	})
+	for _, c := range forwardingtest.Cases("shop.example") {
+		t.Run(c.String(), func(t *testing.T) {
+			status, body, _ := strings.Cut(send(t, c.Request), " ")
+			require.Equal(t, c.Status, status, body)
+			if c.Forwarded == "" {
+				require.Contains(t, body, "ingress: ")
+			} else {
+				require.Equal(t, "shop.example "+c.Forwarded, body)
+			}
+		})
+	}
+}
+
+func TestOtherSpellingsOfForwardedHeadersAreRemoved(t *testing.T) {
+	send := serveShop(t, func(w http.ResponseWriter, r *http.Request) { fmt.Fprint(w, r.Header) })
+	header := []string{
+		"X_Forwarded_For: forged", "X.Forwarded.Proto: forged", "X~Real~IP: forged", "X-Forwarded_Port: forged", "Trace_id: 7",
+	}
+	for _, http2 := range []bool{false, true} {
+		got := send(t, forwardingtest.Request{HTTP2: http2, Host: "shop.example", Target: "/", Header: header})
+		require.Contains(t, got, "Trace_id:[7]")
+		require.NotContains(t, got, "forged")
+	}
+}
+
+func TestAnUpgradeToHTTP2IsIgnored(t *testing.T) {
+	send := serveShop(t, func(w http.ResponseWriter, r *http.Request) {
+		fmt.Fprint(w, r.Header["Upgrade"], r.Header["Connection"])
+	})
+	for protocols, want := range map[string]string{"h2c": "200 [] []", "echo, H2C": "200 [] []", "echo": "200 [echo] [Upgrade]"} {
+		header := []string{"Connection: Upgrade", "Upgrade: " + protocols, "HTTP2-Settings: AAMAAABk"}
+		require.Equal(t, want, send(t, forwardingtest.Request{Host: "shop.example", Target: "/", Header: header}))
+	}
+}
