@@ -5,6 +5,7 @@ import (
 	"crypto/tls"
 	"encoding/base64"
 	"encoding/json"
+	"fmt"
 	"io"
 	"net"
 	"net/http"
@@ -31,6 +32,7 @@ import (
 	"github.com/keelson-dev/keelson/apiserver/client"
 	"github.com/keelson-dev/keelson/apiserver/kind"
 	"github.com/keelson-dev/keelson/apiserver/wire"
+	"github.com/keelson-dev/keelson/internal/conn/forwarding/forwardingtest"
 	"github.com/keelson-dev/keelson/internal/conn/memnet"
 	"github.com/keelson-dev/keelson/store"
 )
@@ -66,6 +68,10 @@ func another(t *testing.T, group string, who authn.Authenticator) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if r.Header.Get("Authorization") != "" || strings.Contains(r.Header.Get("Sec-Websocket-Protocol"), "bearer") {
 			http.Error(w, "the client's token has come here", http.StatusTeapot)
+			return
+		}
+		if strings.HasSuffix(r.URL.Path, "/echo") {
+			_, _ = fmt.Fprint(w, r.RequestURI, " ", r.Header)
 			return
 		}
 		if code, err := strconv.Atoi(r.URL.Query().Get("code")); err == nil {
@@ -277,6 +283,21 @@ func TestOtherServers(t *testing.T) {
 		_, resp, err := websocket.Dial(t.Context(), "ws://front"+fruits+"?code=302&location=/other", &websocket.DialOptions{HTTPClient: &http.Client{Transport: transport}}) //nolint:bodyclose // websocket has read it
 		require.Error(t, err)
 		require.Equal(t, http.StatusServiceUnavailable, resp.StatusCode)
+
+		// The other server sees the request that was authorized.
+		send := func(target string, header ...string) string {
+			conn, err := front.DialContext(t.Context(), "mem", "front")
+			require.NoError(t, err)
+			return forwardingtest.Request{Host: "front", Target: target, Header: header}.Send(t, conn)
+		}
+		body = send("http://other"+fruits+"/echo?a=b", "X_Remote_Group: forged", "X.Remote.Extra.A: forged", "X.Forwarded.Uri: forged")
+		require.Contains(t, body, "200 "+fruits+"/echo?a=b ")
+		require.NotContains(t, body, "forged")
+		require.Contains(t, send(fruits+"/echo?a#&fieldSelector=metadata.name=plum"), `"code":400`)
+		require.Contains(t, send(fruits+"/echo?a;watch=true"), `"code":400`)
+		body = send(fruits+"/echo", "Connection: Upgrade", "Upgrade: h2c")
+		require.Contains(t, body, "200 "+fruits+"/echo ")
+		require.NotContains(t, body, "h2c")
 
 		// It goes away, and comes to be served here instead.
 		stopRemote()

@@ -26,6 +26,7 @@ import (
 	"github.com/keelson-dev/keelson/apiserver/authn"
 	"github.com/keelson-dev/keelson/apiserver/nodeproxy"
 	"github.com/keelson-dev/keelson/apiserver/wire"
+	"github.com/keelson-dev/keelson/internal/conn/forwarding"
 	"github.com/keelson-dev/keelson/internal/conn/linger"
 )
 
@@ -96,10 +97,12 @@ func (c *Controller) remote(a *APIService) (*server, *http.Transport, error) {
 				pr.Out.Header["X-Forwarded-For"] = pr.In.Header["X-Forwarded-For"]
 				pr.SetXForwarded()
 				pr.Out.Header.Set("X-Forwarded-Uri", r.URL.EscapedPath())
+				forwarding.DropAliases(pr.Out)
+				forwarding.DropH2C(pr.Out.Header)
 				authn.SetRemote(pr.Out.Header, user)
 			},
 			ModifyResponse: func(resp *http.Response) error {
-				upgrade := httpguts.HeaderValuesContainsToken(r.Header["Connection"], "Upgrade")
+				upgrade := httpguts.HeaderValuesContainsToken(resp.Request.Header["Connection"], "Upgrade")
 				if upgrade && resp.StatusCode != http.StatusSwitchingProtocols && resp.StatusCode < http.StatusBadRequest {
 					return fmt.Errorf("invalid upgrade response: status code %d", resp.StatusCode)
 				}
@@ -149,6 +152,10 @@ func (s *server) delegate() wire.Delegate {
 
 // serve passes a request on, with the name of its user.
 func (s *server) serve(w http.ResponseWriter, r *http.Request, user authn.User) error {
+	r, err := forwarding.Check(r)
+	if err != nil {
+		return apierrors.NewBadRequest(err.Error())
+	}
 	s.mu.Lock()
 	available := s.available
 	s.mu.Unlock()

@@ -6,6 +6,8 @@ import (
 	"net/url"
 	"slices"
 	"strings"
+
+	"github.com/keelson-dev/keelson/internal/conn/forwarding"
 )
 
 // The headers in which a server in front of another one says who has sent a request.
@@ -19,9 +21,9 @@ const (
 // DropCredentials removes from the headers of a request that is passed on what says who its client is: whoever gets a token could use it.
 func DropCredentials(h http.Header) {
 	h.Del("Authorization")
-	for name := range h {
-		if strings.HasPrefix(name, "X-Remote-") || strings.HasPrefix(name, "Impersonate-") {
-			h.Del(name)
+	for sent := range h {
+		if name := forwarding.Hyphenated(sent); strings.HasPrefix(name, "X-Remote-") || strings.HasPrefix(name, "Impersonate-") {
+			delete(h, sent)
 		}
 	}
 	protocols := h["Sec-Websocket-Protocol"]

@@ -21,6 +21,7 @@ import (
 	"github.com/keelson-dev/keelson/apiserver/authn"
 	"github.com/keelson-dev/keelson/apiserver/client"
 	"github.com/keelson-dev/keelson/apiserver/kind"
+	"github.com/keelson-dev/keelson/internal/conn/forwarding"
 	"github.com/keelson-dev/keelson/internal/conn/linger"
 )
 
@@ -28,6 +29,10 @@ import (
 // or SCHEME:NAME:PORT. path is what follows "proxy" in the request's path, empty or with a slash in front, and still escaped. As with
 // ServeHTTP, an error is a status for the client, and nothing was written then.
 func (p *Proxy) Forward(w http.ResponseWriter, r *http.Request, k *kind.Kind, namespace, id, path string) error {
+	r, err := forwarding.Check(r)
+	if err != nil {
+		return apierrors.NewBadRequest(err.Error())
+	}
 	scheme, name, port, ok := netutil.SplitSchemeNamePort(id)
 	if !ok {
 		return apierrors.NewBadRequest(fmt.Sprintf("invalid %s request %q", k.Singular, id))
@@ -54,6 +59,7 @@ func (p *Proxy) Forward(w http.ResponseWriter, r *http.Request, k *kind.Kind, na
 		return apierrors.NewBadRequest(err.Error())
 	}
 	to.RawPath, to.RawQuery = path, r.URL.RawQuery
+	to.RawPath, to.ForceQuery = forwarding.EscapedPath(to), r.URL.ForceQuery
 	seen := links{prefix: strings.TrimSuffix(r.URL.Path, to.Path), hosts: []string{to.Host, r.Host}}
 	rp := &httputil.ReverseProxy{
 		Transport:     transport,
@@ -63,6 +69,7 @@ func (p *Proxy) Forward(w http.ResponseWriter, r *http.Request, k *kind.Kind, na
 			pr.Out.Header["X-Forwarded-For"] = pr.In.Header["X-Forwarded-For"]
 			pr.SetXForwarded()
 			pr.Out.Header.Set("X-Forwarded-Uri", r.URL.EscapedPath())
+			forwarding.DropAliases(pr.Out)
 			authn.DropCredentials(pr.Out.Header)
 		},
 		ModifyResponse: func(resp *http.Response) error {

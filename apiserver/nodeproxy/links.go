@@ -12,6 +12,8 @@ import (
 	"strings"
 
 	"golang.org/x/net/html"
+
+	"github.com/keelson-dev/keelson/internal/conn/forwarding"
 )
 
 // linkAttributes are those of HTML whose values are addresses.
@@ -105,6 +107,7 @@ func (l links) address(s string) string {
 	u.Scheme, u.Host, u.Path = "", "", l.prefix+u.Path
 	if u.RawPath != "" {
 		u.RawPath = l.prefix + u.RawPath
+		u.RawPath = forwarding.EscapedPath(u)
 	}
 	return u.String()
 }

@@ -8,6 +8,8 @@ import (
 
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	"k8s.io/apimachinery/pkg/runtime/schema"
+
+	"github.com/keelson-dev/keelson/internal/conn/forwarding"
 )
 
 const (
@@ -28,7 +30,7 @@ type resourcePath struct {
 // cutProxy divides a path at the subresource proxy. What is behind it is the path of a program's own, whose rules are not the API's: it stays as
 // it came. Other paths are whole.
 func cutProxy(u *url.URL) (api *url.URL, behind string) {
-	path := u.EscapedPath()
+	path := forwarding.EscapedPath(u)
 	s := strings.SplitN(path, "/", 9)
 	at := 0
 	switch {
