@@ -2,10 +2,13 @@ package container
 
 import (
 	"context"
+	"errors"
 	"fmt"
+	"io/fs"
 	"net"
 	"net/netip"
 	"os"
+	"path/filepath"
 	"slices"
 
 	"go.uber.org/zap"
@@ -14,6 +17,9 @@ import (
 	"github.com/keelson-dev/keelson/container/internal/sandbox"
 	"github.com/keelson-dev/keelson/internal/rungroup"
 )
+
+// guardFile, in the directory of a run, holds its sandbox.Guard.
+const guardFile = "guard.json"
 
 // isolate filters the network of a sandbox that has no container yet.
 func (r *run) isolate(ctx context.Context, config *runtimeapi.PodSandboxConfig) error {
@@ -46,22 +52,68 @@ func (r *run) isolate(ctx context.Context, config *runtimeapi.PodSandboxConfig) 
 	return r.applyFirewall(ctx)
 }
 
-func (r *run) applyFirewall(ctx context.Context) (err error) {
+// applyFirewall installs the rules in the sandbox, and its guard on the machine.
+func (r *run) applyFirewall(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, callTimeout)
 	defer cancel()
-	if r.subnets, err = sandbox.Subnets(); err == nil {
-		err = r.state.Firewall.Apply(ctx, r.namespaceFile, r.subnets)
+	subnets, err := sandbox.Subnets()
+	if err == nil {
+		err = r.state.Firewall.Apply(ctx, r.namespaceFile, subnets)
+	}
+	if err == nil {
+		err = r.installGuard(ctx)
 	}
 	if err != nil {
 		return fmt.Errorf("cannot isolate the container's network: %w", err)
 	}
+	r.subnets = subnets
 	return nil
 }
 
-// keepIsolated updates the rules when the machine gets other addresses, until ctx is canceled.
+// installGuard records the guard first, so that a later process can remove it after a crash.
+func (r *run) installGuard(ctx context.Context) error {
+	guard, err := sandbox.NewGuard(r.namespaceFile)
+	if err != nil {
+		return err
+	}
+	if !slices.Equal(guard.MACs, r.guard.MACs) {
+		if err := saveJSON(filepath.Join(r.dir, guardFile), guard); err != nil {
+			// A full disk must not stop a container that is running. The rules that then remain match no other.
+			r.Logger.Warn("cannot record a container's firewall rules", zap.String("unit", r.name), zap.Error(err))
+		}
+	}
+	r.guard = guard
+	return guard.Install(ctx, r.state.Firewall.Allowed)
+}
+
+// removeGuard removes the guard of a run whose sandboxes are gone, if it has one. A failure only leaves rules that match nothing.
+func (e *engine) removeGuard(ctx context.Context, runID string) {
+	var guard sandbox.Guard
+	err := loadJSON(filepath.Join(e.runDir(runID), guardFile), &guard)
+	if errors.Is(err, fs.ErrNotExist) {
+		return
+	}
+	if err == nil {
+		err = guard.Remove(ctx)
+	}
+	if err != nil {
+		e.Logger.Warn("cannot remove a container's firewall rules", zap.String("run", runID), zap.Error(err))
+	}
+}
+
+// renewIsolation gives an adopted container the rules of this release. It fails for a sandbox that has stopped, whose result must not be
+// replaced by a restart, so it leaves a failure to keepIsolated.
+func (r *run) renewIsolation(ctx context.Context) {
+	if r.state.Firewall != nil {
+		_ = r.applyFirewall(ctx)
+	}
+}
+
+// keepIsolated updates the rules when the machine gets other addresses or loses the guard, until ctx is canceled.
 func (r *run) keepIsolated(ctx context.Context) {
 	for r.state.Firewall != nil && rungroup.Sleep(ctx, healthInterval) {
-		if now, err := sandbox.Subnets(); err != nil || slices.Equal(now, r.subnets) {
+		now, err := sandbox.Subnets()
+		if err != nil || (slices.Equal(now, r.subnets) && r.guard.Installed()) {
 			continue
 		}
 		if err := r.applyFirewall(ctx); err != nil && ctx.Err() == nil {

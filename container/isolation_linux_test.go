@@ -44,7 +44,8 @@ func TestIsolationOnContainerd(t *testing.T) {
 	s.submit("peer", spec)
 	open, openIP := s.routedNetwork("open")
 	isolated, isolatedIP := s.routedNetwork("j")
-	_, peerIP := s.routedNetwork("peer")
+	peer, peerIP := s.routedNetwork("peer")
+	guard, peerGuard := guardOf(t, isolated), guardOf(t, peer)
 	s.requireServes("j")
 	require.Len(t, strings.Split(s.inside("j", "cat /etc/hosts"), "\n"), 3, "localhost twice, and its own name")
 	require.Contains(t, s.inside("j", "arping -c 1 -I eth0 10.88.0.1; true"), "not permitted", "root has no raw sockets")
@@ -77,9 +78,24 @@ func TestIsolationOnContainerd(t *testing.T) {
 	_, err := net.Dial("tcp", isolatedIP+":80")
 	require.ErrorIs(t, err, syscall.ECONNREFUSED, "from the machine to a private port")
 
+	require.NoError(t, shell("ip route add local 192.0.2.3 dev world"))
+	requireOvertaken(t, isolated, open, "192.0.2.3")
+
+	// An earlier release has no rules on the machine, and others in the container.
+	require.NoError(t, shell("nft delete table inet keelson-isolation; nsenter --net=%q nft flush ruleset", isolated))
 	s.start("")
 	s.requireServes("j")
+	require.False(t, sends(isolated, "udp", "192.0.2.3"+local), "after the adoption")
+	require.True(t, guard.Installed())
+	require.NoError(t, shell("nft delete table inet keelson-isolation"))
+	require.False(t, sends(isolated, "udp", "192.0.2.3"+local), "after a reload of the machine's firewall")
+	s.awaitGuard(guard, true)
+	s.awaitGuard(peerGuard, true)
+	s.cancel("peer")
+	s.awaitGuard(peerGuard, false)
+
 	require.NoError(t, shell("ip address add 192.0.2.2/32 dev world"))
+	requireOvertaken(t, isolated, open, "192.0.2.2")
 	require.True(t, sends(open, "tcp", "192.0.2.2"+local))
 	s.eventually(func() any {
 		if sends(isolated, "udp", "192.0.2.2"+local) {
@@ -88,6 +104,16 @@ func TestIsolationOnContainerd(t *testing.T) {
 		return nil
 	})
 	require.EqualValues(t, 1, s.status("j").Starts)
+
+	tethered := spec
+	tethered.Container.Outlives, tethered.Needs.Policy.MaxStarts = false, 1
+	s.submit("tethered", tethered)
+	leftover, _ := s.routedNetwork("tethered")
+	leftoverGuard := guardOf(t, leftover)
+	require.True(t, leftoverGuard.Installed())
+	s.kill()
+	s.start("")
+	s.awaitGuard(leftoverGuard, false)
 
 	s.stop()
 	path := os.Getenv("PATH")
@@ -147,6 +173,48 @@ func (s *site) routedNetwork(name string) (network sandbox.Network, ip string) {
 	require.NoError(s.t, shell(`ip address replace fd00:88::1/64 dev pods nodad
 		nsenter --net=%q sh -ec 'ip route replace default via 10.88.0.1; ip address add fd00:88::%s/64 dev eth0 nodad'`, network, ip))
 	return network, ip
+}
+
+func guardOf(t *testing.T, n sandbox.Network) sandbox.Guard {
+	guard, err := sandbox.NewGuard(n)
+	require.NoError(t, err)
+	require.Len(t, guard.MACs, 1)
+	return guard
+}
+
+func (s *site) awaitGuard(guard sandbox.Guard, installed bool) {
+	s.t.Helper()
+	s.eventually(func() any {
+		if guard.Installed() != installed {
+			return fmt.Sprintf("the guard %v is installed: %t", guard, !installed)
+		}
+		return nil
+	})
+}
+
+// requireOvertaken checks that the machine receives a datagram from open, and not an earlier one from isolated.
+func requireOvertaken(t *testing.T, isolated, open sandbox.Network, ip string) {
+	server, err := net.ListenUDP("udp", nil)
+	require.NoError(t, err)
+	defer func() { _ = server.Close() }()
+	send := func(from sandbox.Network, text string) error {
+		return from.Enter(func() error {
+			conn, err := net.DialUDP("udp", nil, &net.UDPAddr{IP: net.ParseIP(ip), Port: server.LocalAddr().(*net.UDPAddr).Port})
+			if err != nil {
+				return err
+			}
+			defer func() { _ = conn.Close() }()
+			_, err = conn.Write([]byte(text))
+			return err
+		})
+	}
+	_ = send(isolated, "isolated") // only the arrival counts
+	require.NoError(t, send(open, "open"))
+	require.NoError(t, server.SetDeadline(time.Now().Add(time.Minute)))
+	received := make([]byte, 10)
+	n, err := server.Read(received)
+	require.NoError(t, err)
+	require.Equal(t, "open", string(received[:n]))
 }
 
 // sends reports whether a connection is accepted, or a datagram leaves.

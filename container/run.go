@@ -41,6 +41,7 @@ type run struct {
 
 	namespaceFile sandbox.Network // of its own network, if the runtime reveals it
 	subnets       []netip.Prefix  // of the machine, when the firewall was last applied; keepIsolated takes it over
+	guard         sandbox.Guard   // likewise
 	commands      commands
 	cpu           atomic.Uint64 // see raiseCPU
 }
@@ -142,10 +143,14 @@ func (r *run) adopt(ctx context.Context) error {
 	if r.state.Address == "" {
 		return nil
 	}
-	return r.insist(ctx, callTimeout, func(ctx context.Context) error {
+	err = r.insist(ctx, callTimeout, func(ctx context.Context) error {
 		_, err := r.findNetwork(ctx)
 		return ignoreNotFound(err)
 	})
+	if err == nil {
+		r.renewIsolation(ctx)
+	}
+	return err
 }
 
 // wait starts the container if that has not been done, and returns its status when it has exited.

@@ -130,9 +130,13 @@ const (
 
 	// IsolatedNetwork is an OwnNetwork that reaches only public addresses, its name servers and Spec.Egress: neither other containers,
 	// nor the machine and its subnets, nor private and link-local addresses. Only dials, probes and connections to its published ports
-	// reach it. A running agent covers a new public subnet of the machine within five seconds.
+	// reach it. It cannot forge its source address, and has no raw sockets.
 	//
-	// It needs containerd with runc, the command nft, and an agent that is root in containerd's network. The container has no raw sockets.
+	// The rules are in the container's network, where they outlast the agent and a reload of the machine's firewall. The machine's nftables
+	// table keelson-isolation also covers an address that the machine gains later, at once, if the container is attached by a veth pair.
+	// Within five seconds, a running agent restores that table, and adds new addresses and their subnets to the container's rules.
+	//
+	// It needs containerd with runc, the command nft, the kernel module nft_fib_inet, and an agent that is root in containerd's network.
 	IsolatedNetwork Network = "Isolated"
 )
 

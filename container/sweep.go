@@ -113,6 +113,9 @@ func (e *engine) removeSandboxes(ctx context.Context, runID string) error {
 			return err
 		}
 	}
+	if err == nil {
+		e.removeGuard(ctx, runID)
+	}
 	return err
 }
 

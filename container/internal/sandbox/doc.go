@@ -2,5 +2,5 @@
 // command with its descendants.
 //
 // It works from the verbose status of the runtime, and needs root on the runtime's machine, which must run Linux. It keeps no state: all
-// that it changes is removed with the sandbox.
+// that it changes is removed with the sandbox, except for a [Guard], which the caller removes.
 package sandbox

@@ -14,6 +14,8 @@ import (
 
 // Firewall isolates a sandbox. Its rules are in the sandbox's own network namespace, so they work with any CNI plugin, outlast the agent,
 // and survive a reload of the machine's firewall. The container must have neither CAP_NET_ADMIN nor CAP_NET_RAW.
+//
+// These rules know the machine only as it was when they were applied. A [Guard] covers the addresses that it gains later.
 type Firewall struct {
 	Address netip.Addr    `json:"address"`       // the sandbox's
 	TCP     []int32       `json:"tcp,omitempty"` // the ports that accept connections from outside
@@ -40,17 +42,23 @@ func ParseDestination(text string) (d Destination, ok bool) {
 	return d, ip.IsValid()
 }
 
-// Subnets returns the subnets of the caller's network interfaces, in order.
+// Subnets returns the subnets of the caller's network interfaces and the destinations of its local routes, in order and without overlaps.
+// It leaves out those that are never reachable, such as the link-local ones, which come and go with each container.
 func Subnets() ([]netip.Prefix, error) {
+	subnets, err := localRoutes()
+	if err != nil {
+		return nil, err
+	}
 	addresses, err := net.InterfaceAddrs()
-	var subnets []netip.Prefix
 	for _, address := range addresses {
-		if prefix, err := netip.ParsePrefix(address.String()); err == nil && prefix.Addr().IsGlobalUnicast() {
+		if prefix, err := netip.ParsePrefix(address.String()); err == nil {
 			subnets = append(subnets, prefix.Masked())
 		}
 	}
-	slices.SortFunc(subnets, netip.Prefix.Compare)
-	return slices.Compact(subnets), err
+	return disjoint(slices.DeleteFunc(subnets, func(p netip.Prefix) bool {
+		ip := p.Addr()
+		return ip.IsLoopback() || ip.IsLinkLocalUnicast()
+	})), err
 }
 
 // Apply installs or replaces the rules in one transaction. machine is the result of Subnets.
@@ -67,22 +75,20 @@ func (f *Firewall) Apply(ctx context.Context, n Network, machine []netip.Prefix)
 		if !slices.ContainsFunc(own, func(p netip.Prefix) bool { return p.Contains(f.Address) }) {
 			return unsupported // a replacement of runc has moved the address to a network stack of its own
 		}
-		nft := exec.CommandContext(ctx, "nft", "-f", "-")
-		nft.Stdin = strings.NewReader(f.rules(slices.Concat(machine, own)))
-		if output, err := nft.CombinedOutput(); err != nil {
-			return fmt.Errorf("that needs nftables: %w %s", err, bytes.TrimSpace(output))
-		}
-		return nil
+		return runNft(ctx, f.rules(slices.Concat(machine, own)))
 	})
 }
 
-// The ranges are those of RFC 6890 that are private, shared or link-local, as metadata services are, and multicast. Azure serves a
-// machine's configuration at the public address 168.63.129.16, and 64:ff9b:1::/48 can be translated to private addresses (RFC 8215).
+// The output chain denies what it does not accept:
+//
+//   - Allowed cannot open the machine's loopback addresses, which a socket that is bound to an interface would reach if the machine has
+//     route_localnet set (CVE-2020-8558). Nor does it permit a forged source address, which IP_FREEBIND offers to any user.
+//   - Only replies pass because of their connection, so new rules also apply to the connections that the container already has.
+//   - The rest must go to the unicast addresses of the internet, which include the prefix of NAT64 (RFC 6052).
 const ruleset = `add table inet keelson
 delete table inet keelson
 table inet keelson {
-	chain always {
-		ct state established,related accept
+	chain neighbors {
 		icmpv6 type { nd-neighbor-solicit, nd-neighbor-advert, mld-listener-query, mld-listener-report, mld2-listener-report } accept
 	}
 	chain deny {
@@ -92,41 +98,87 @@ table inet keelson {
 	chain input {
 		type filter hook input priority 0; policy drop;
 		iif lo accept
-		jump always
+		ct state established,related accept
+		jump neighbors
 		%s
 		goto deny
 	}
 	chain output {
-		type filter hook output priority 0; policy accept;
+		type filter hook output priority 0; policy drop;
 		oif lo accept
-		jump always
+		jump neighbors
+		ip daddr { 0.0.0.0/8, 127.0.0.0/8 } goto deny
+		fib saddr type != local goto deny
+		ct state related accept
+		ct direction reply accept
 		%s
-		ip daddr { 10.0.0.0/8, 100.64.0.0/10, 169.254.0.0/16, 172.16.0.0/12, 192.0.0.0/24, 192.168.0.0/16, 198.18.0.0/15 } goto deny
-		ip daddr { 168.63.129.16/32, 224.0.0.0/3 } goto deny
-		ip6 daddr { 64:ff9b:1::/48, fc00::/6 } goto deny
+		ip daddr { %s } goto deny
+		ip6 daddr { %s } goto deny
+		ip daddr 1.0.0.0-223.255.255.255 accept
+		ip6 daddr { 64:ff9b::/96, 2000::/3 } accept
+		goto deny
 	}
 }
 `
 
+// private returns the IPv4 CIDRs of RFC 6890 that are private, shared, loopback or link-local, as metadata services are. Azure serves a
+// machine's configuration at the public address 168.63.129.16.
+func private() (prefixes []netip.Prefix) {
+	for _, text := range []string{
+		"0.0.0.0/8", "10.0.0.0/8", "100.64.0.0/10", "127.0.0.0/8", "168.63.129.16/32", "169.254.0.0/16", "172.16.0.0/12", "192.0.0.0/24",
+		"192.168.0.0/16", "198.18.0.0/15",
+	} {
+		prefixes = append(prefixes, netip.MustParsePrefix(text))
+	}
+	return prefixes
+}
+
 func (f *Firewall) rules(denied []netip.Prefix) string {
-	var input, output strings.Builder
+	var input strings.Builder
 	for _, port := range f.TCP {
 		fmt.Fprintf(&input, "tcp dport %d accept\n", port)
 	}
 	for _, port := range f.UDP {
 		fmt.Fprintf(&input, "udp dport %d accept\n", port)
 	}
-	for _, d := range f.Allowed {
-		if d.Port == 0 {
-			fmt.Fprintf(&output, "%s accept\n", matchDestination(d.Prefix))
-		} else {
-			fmt.Fprintf(&output, "%s meta l4proto { tcp, udp } th dport %d accept\n", matchDestination(d.Prefix), d.Port)
+	denied = slices.Concat(denied, private())
+	var translated []netip.Prefix
+	for _, prefix := range denied {
+		if prefix.Addr().Is4() {
+			translated = append(translated, netip.PrefixFrom(netip.MustParseAddr("64:ff9b::"+prefix.Addr().String()), 96+prefix.Bits()))
 		}
 	}
-	for _, prefix := range denied {
-		fmt.Fprintf(&output, "%s goto deny\n", matchDestination(prefix))
+	var v4, v6 []string
+	for _, prefix := range disjoint(slices.Concat(denied, translated)) {
+		if prefix.Addr().Is4() {
+			v4 = append(v4, prefix.String())
+		} else {
+			v6 = append(v6, prefix.String())
+		}
 	}
-	return fmt.Sprintf(ruleset, &input, &output)
+	return fmt.Sprintf(ruleset, &input, acceptRules(f.Allowed), strings.Join(v4, ", "), strings.Join(v6, ", "))
+}
+
+// disjoint sorts prefixes and removes those that another contains, which nft would reject in a set.
+func disjoint(prefixes []netip.Prefix) (outermost []netip.Prefix) {
+	for _, prefix := range slices.SortedFunc(slices.Values(prefixes), netip.Prefix.Compare) {
+		if len(outermost) == 0 || !outermost[len(outermost)-1].Overlaps(prefix) {
+			outermost = append(outermost, prefix)
+		}
+	}
+	return outermost
+}
+
+func acceptRules(allowed []Destination) string {
+	var rules strings.Builder
+	for _, d := range allowed {
+		if d.Port == 0 {
+			fmt.Fprintf(&rules, "%s accept\n", matchDestination(d.Prefix))
+		} else {
+			fmt.Fprintf(&rules, "%s meta l4proto { tcp, udp } th dport %d accept\n", matchDestination(d.Prefix), d.Port)
+		}
+	}
+	return rules.String()
 }
 
 func matchDestination(p netip.Prefix) string {
@@ -134,4 +186,14 @@ func matchDestination(p netip.Prefix) string {
 		return "ip daddr " + p.String()
 	}
 	return "ip6 daddr " + p.String()
+}
+
+// runNft runs a script as one transaction, in the caller's network namespace.
+func runNft(ctx context.Context, script string) error {
+	nft := exec.CommandContext(ctx, "nft", "-f", "-")
+	nft.Stdin = strings.NewReader(script)
+	if output, err := nft.CombinedOutput(); err != nil {
+		return fmt.Errorf("that needs nftables, with the kernel module nft_fib_inet: %w %s", err, bytes.TrimSpace(output))
+	}
+	return nil
 }

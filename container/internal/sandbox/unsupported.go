@@ -5,6 +5,7 @@ package sandbox
 import (
 	"context"
 	"errors"
+	"net/netip"
 )
 
 var errNotLinux = errors.New("that needs Linux")
@@ -20,3 +21,7 @@ func MachineSharedMemory() int64 { return 0 }
 
 // Kill does nothing.
 func (Info) Kill(context.Context, Command) {}
+
+func localRoutes() ([]netip.Prefix, error) { return nil, errNotLinux }
+
+func hasRules(_, _ string) bool { return false }
