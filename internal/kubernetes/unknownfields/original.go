@@ -1,0 +1,63 @@
+package unknownfields
+
+import (
+	"bytes"
+	"reflect"
+
+	"github.com/keelson-dev/keelson/apiserver/kind"
+)
+
+// Original is an object as a get has read it. The zero value is empty. It is not safe for concurrent use.
+type Original struct {
+	data   []byte        // JSON, or a protobuf envelope
+	object kind.Instance // decoded from data
+}
+
+// Record remembers that obj was decoded from data. Neither may change afterwards. It does nothing if o is nil.
+func (o *Original) Record(data []byte, obj kind.Instance) {
+	if o != nil {
+		o.data, o.object = data, obj
+	}
+}
+
+// Describes reports whether o, which may be nil, holds a version of obj. The other methods require that.
+func (o *Original) Describes(obj kind.Instance) bool {
+	if o == nil || o.object == nil || reflect.TypeOf(obj) != reflect.TypeOf(o.object) {
+		return false
+	}
+	return o.object.GetName() == obj.GetName() && o.object.GetNamespace() == obj.GetNamespace()
+}
+
+// Protobuf reports whether the object was read as protobuf, which Merge cannot use.
+func (o *Original) Protobuf() bool { return bytes.HasPrefix(o.data, []byte(kind.ProtobufPrefix)) }
+
+// LostInProtobuf reports whether the protobuf message that was read has fields that the Go type lacks.
+func (o *Original) LostInProtobuf(k *kind.Kind) (bool, error) {
+	stored, _, err := kind.OpenEnvelope(o.data)
+	if err != nil {
+		return false, err
+	}
+	encoded, err := k.EncodeProtobuf(o.object)
+	if err != nil {
+		return false, err
+	}
+	known, _ := kind.Message(encoded)
+	return !covers(known, stored), nil
+}
+
+// Merge returns the JSON that was read, changed as obj differs from the object that was decoded from it. It does not modify obj.
+func (o *Original) Merge(k *kind.Kind, obj kind.Instance) ([]byte, error) {
+	before, err := k.EncodeJSON(o.object)
+	if err != nil {
+		return nil, err
+	}
+	after, err := k.EncodeJSON(kind.Shallow(obj)) // which sets apiVersion and kind
+	if err != nil {
+		return nil, err
+	}
+	root := place{document: bytes.TrimSpace(o.data)}
+	if !k.IsDynamic() {
+		root.goType = k.GoType().Elem()
+	}
+	return root.merge(root.document, before, after), nil
+}
