@@ -9,6 +9,7 @@ import (
 	"github.com/keelson-dev/keelson/apiserver/client"
 	"github.com/keelson-dev/keelson/apiserver/internal/mismatch"
 	"github.com/keelson-dev/keelson/apiserver/kind"
+	"github.com/keelson-dev/keelson/internal/private"
 )
 
 // A program may know a kind by another Go type than the server: by its own struct where a definition brought the kind, or as a map where the program
@@ -26,7 +27,11 @@ func (c *call) adopt() error {
 	if obj == nil || !c.foreign() || reflect.TypeOf(obj) != c.req.Kind.GoType() {
 		return nil
 	}
-	own, err := retype(kind.Shallow(obj), c.req.Kind, c.kind)
+	data, err := c.sentJSON()
+	if err != nil {
+		return badRequest("%v", err)
+	}
+	own, err := decodeAs(data, obj, c.req.Kind, c.kind)
 	if wrong, ok := errors.AsType[*mismatch.Error](err); ok {
 		return invalid(c.kind, obj.GetName(), wrong.Fields)
 	}
@@ -35,6 +40,14 @@ func (c *call) adopt() error {
 	}
 	c.req.Object, c.req.Again = own, nil
 	return nil
+}
+
+// sentJSON encodes the request's object, with the fields that the caller's Go type has dropped from it if the caller keeps those.
+func (c *call) sentJSON() ([]byte, error) {
+	if original := private.Of(&c.req).Original; c.req.Verb == client.Update && original.Describes(c.req.Object) {
+		return original.Merge(c.req.Kind, c.req.Object)
+	}
+	return c.req.Kind.EncodeJSON(kind.Shallow(c.req.Object))
 }
 
 // answer gives objects the caller's Go type.
@@ -70,7 +83,15 @@ func (c *call) answerOne(obj kind.Instance) (kind.Instance, error) {
 	if obj == nil || !c.foreign() || reflect.TypeOf(obj) != c.kind.GoType() {
 		return obj, nil
 	}
-	return retype(obj, c.kind, c.req.Kind)
+	data, err := c.kind.EncodeJSON(obj)
+	if err != nil {
+		return nil, err
+	}
+	out, err := decodeAs(data, obj, c.kind, c.req.Kind)
+	if err == nil && c.req.Verb == client.Get {
+		private.Of(&c.req).Original.Record(data, out)
+	}
+	return out, err
 }
 
 func retype(obj kind.Instance, from, to *kind.Kind) (kind.Instance, error) {
@@ -78,6 +99,11 @@ func retype(obj kind.Instance, from, to *kind.Kind) (kind.Instance, error) {
 	if err != nil {
 		return nil, err
 	}
+	return decodeAs(data, obj, from, to)
+}
+
+// decodeAs decodes the JSON of obj as another Go type.
+func decodeAs(data []byte, obj kind.Instance, from, to *kind.Kind) (kind.Instance, error) {
 	out, err := to.DecodeJSON(data, false)
 	if err != nil {
 		return nil, fmt.Errorf("%s %s/%s as a %v: %w", from, obj.GetNamespace(), obj.GetName(), to.GoType(), err)

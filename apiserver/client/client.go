@@ -11,6 +11,8 @@ import (
 	"k8s.io/apimachinery/pkg/types"
 
 	"github.com/keelson-dev/keelson/apiserver/kind"
+	"github.com/keelson-dev/keelson/internal/kubernetes/unknownfields"
+	"github.com/keelson-dev/keelson/internal/private"
 )
 
 // Client carries requests to a control plane. It is safe for concurrent use.
@@ -72,7 +74,15 @@ type Request struct {
 	Delete metav1.DeleteOptions // for delete and deletecollection
 
 	zeros []string // see WithZero
+
+	privateRequest
 }
+
+type privateRequest = private.Fields[struct {
+	// Original receives the object of a get as it was encoded. An update with the same Original keeps the fields that the Go type
+	// lacks. It may be nil.
+	Original *unknownfields.Original
+}]
 
 // Response is the answer to a request.
 type Response struct {

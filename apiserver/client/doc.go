@@ -14,6 +14,9 @@
 // Objects that a client returns may be shared with every other reader in the process. They are read-only: change a
 // copy (Type.Copy), or use [Typed.Mutate], which copies. Objects given to a client stay the caller's.
 //
+// A wrapper that changes a [Request] should copy the whole value. One that is rebuilt from the exported fields makes Mutate erase the
+// stored fields that the Go type lacks.
+//
 // # Errors
 //
 // Errors are Kubernetes API statuses (k8s.io/apimachinery/pkg/api/errors: IsNotFound, IsConflict, ...) whatever the

@@ -60,12 +60,13 @@ func (t Typed[T]) Create(ctx context.Context, obj T, opts ...Option) (T, error) 
 	return as[T](coreOf(t).create(ctx, obj, opts))
 }
 
-// Update replaces an object; its resourceVersion, if set, must be the stored one (409 Conflict otherwise).
+// Update replaces an object; its resourceVersion, if set, must be the stored one (409 Conflict otherwise). Stored fields that T lacks
+// are erased; [Typed.Mutate] keeps them.
 func (t Typed[T]) Update(ctx context.Context, obj T, opts ...Option) (T, error) {
 	return as[T](coreOf(t).update(ctx, "", obj, opts))
 }
 
-// UpdateStatus replaces an object's status.
+// UpdateStatus replaces an object's status, including the fields that T lacks.
 func (t Typed[T]) UpdateStatus(ctx context.Context, obj T, opts ...Option) (T, error) {
 	return as[T](coreOf(t).update(ctx, "status", obj, opts))
 }
@@ -73,6 +74,10 @@ func (t Typed[T]) UpdateStatus(ctx context.Context, obj T, opts ...Option) (T, e
 // Mutate reads an object, lets change alter a copy, and writes it, again from the start after a conflict, up to 64
 // times with growing pauses, some ten seconds in all; then the conflict is the error. When change alters nothing, nothing
 // is written. An error from change is returned as it is.
+//
+// Mutate needs the verbs get and update. It writes only what change has changed, so stored fields that T lacks are kept, unless change
+// removes the pointer, map entry or list item that contains them. A changed list item keeps them only if it has the same merge key:
+// that of the tag listMapKeys or patchMergeKey, a condition's type, or the key by which the object's managedFields list the items.
 func (t Typed[T]) Mutate(ctx context.Context, namespace, name string, change func(T) error, opts ...Option) (T, error) {
 	return as[T](coreOf(t).mutate(ctx, "", namespace, name, func(obj kind.Instance) error { return change(obj.(T)) }, opts))
 }

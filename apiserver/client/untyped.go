@@ -13,6 +13,8 @@ import (
 	"k8s.io/apimachinery/pkg/types"
 
 	"github.com/keelson-dev/keelson/apiserver/kind"
+	"github.com/keelson-dev/keelson/internal/kubernetes/unknownfields"
+	"github.com/keelson-dev/keelson/internal/private"
 )
 
 // untyped implements [Typed]. Every package that uses Typed compiles its methods again, and wraps each for every type argument, so Typed
@@ -80,8 +82,10 @@ func (u untyped) update(ctx context.Context, subresource string, obj kind.Instan
 func (u untyped) mutate(ctx context.Context, sub, namespace, name string, change func(kind.Instance) error,
 	opts []Option,
 ) (kind.Instance, error) {
+	var original unknownfields.Original
+	keepUnknown := func(r *Request) { private.Of(r).Original = &original }
 	for tries := 1; ; tries++ {
-		old, err := u.get(ctx, namespace, name, nil)
+		old, err := u.get(ctx, namespace, name, []Option{keepUnknown})
 		if err != nil {
 			return old, err
 		}
@@ -92,7 +96,9 @@ func (u untyped) mutate(ctx context.Context, sub, namespace, name string, change
 		if kind.Same(old, obj) {
 			return old, nil
 		}
-		out, err := u.update(ctx, sub, obj, opts)
+		req := u.updateRequest(sub, obj, opts)
+		keepUnknown(req)
+		out, err := u.one(ctx, req)
 		if !apierrors.IsConflict(err) || tries == mutateTries || !pause(ctx, tries) {
 			return out, err
 		}

@@ -260,10 +260,18 @@ func (c *Client) Do(ctx context.Context, req *client.Request) (*client.Response,
 	if req.Call != nil {
 		return c.call(ctx, req)
 	}
+	if err := c.rereadAsJSON(ctx, req); err != nil {
+		return nil, err
+	}
 	out, err := c.encode(req)
 	if err != nil {
 		return nil, err
 	}
+	return c.exchange(ctx, req, out)
+}
+
+// exchange sends the message of a request and decodes the response.
+func (c *Client) exchange(ctx context.Context, req *client.Request, out *message) (*client.Response, error) {
 	resp, err := c.send(ctx, out)
 	if err != nil {
 		return nil, err
@@ -272,7 +280,11 @@ func (c *Client) Do(ctx context.Context, req *client.Request) (*client.Response,
 	if err != nil {
 		return nil, err
 	}
-	return c.decode(req, resp, body)
+	decoded, err := c.decode(req, resp, body)
+	if err == nil && req.Verb == client.Get {
+		private.Of(req).Original.Record(body, decoded.Object)
+	}
+	return decoded, err
 }
 
 func readAnswer(req *client.Request, resp *http.Response) ([]byte, error) {

@@ -52,6 +52,11 @@ func (c *Client) encode(req *client.Request) (*message, error) {
 		if req.Object == nil {
 			return nil, fmt.Errorf("https: %s %s: an object is required", req.Verb, req.Kind)
 		}
+		if original := originalOf(req); original != nil && !original.Protobuf() {
+			m.header.Set("Content-Type", mediaJSON)
+			m.body, err = original.Merge(sent, req.Object)
+			return m, err
+		}
 		return m, c.encodeObject(m, sent, req.Object)
 	case client.Patch:
 		m.method = http.MethodPatch
