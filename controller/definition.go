@@ -12,6 +12,8 @@ import (
 
 	"github.com/keelson-dev/keelson/apiserver/client"
 	"github.com/keelson-dev/keelson/apiserver/kind"
+	"github.com/keelson-dev/keelson/internal/kubernetes/unknownfields"
+	"github.com/keelson-dev/keelson/internal/private"
 )
 
 // Definition is a controller of one kind. Create it with [Define]; its fields are optional.
@@ -39,6 +41,7 @@ type Definition[T kind.Instance] struct {
 // reconcile gets its own copy of the object, read from the server and so never from a stale cache, and sets its status. A changed
 // status is written, even if reconcile returns an error. That write does not cause another call: use Result.RequeueAfter for one.
 // If another client has changed the status meanwhile, nothing is written, and reconcile is called again.
+// Stored fields that T lacks are kept, as by [client.Typed.Mutate].
 // A change to any other part of the copy is an error; write the spec and the metadata through the client.
 //
 // On another cluster, the controller needs the verbs get, list and watch, update on the status, and patch if it has a finalizer.
@@ -101,26 +104,28 @@ func (r *objectReconciler) Reconcile(ctx context.Context, key Key) (Result, erro
 		return Result{}, nil
 	}
 	objects := client.For(r.client, kind.Untyped(r.kind))
-	obj, err := objects.Get(ctx, key.Namespace, key.Name)
+	var original unknownfields.Original
+	keepUnknown := func(req *client.Request) { private.Of(req).Original = &original }
+	obj, err := objects.Get(ctx, key.Namespace, key.Name, keepUnknown)
 	if err != nil {
 		return Result{}, client.IgnoreNotFound(err)
 	}
 	deleted := obj.GetDeletionTimestamp() != nil
 	if r.finalizer != "" && (deleted || !slices.Contains(obj.GetFinalizers(), r.finalizer)) {
-		_, err := Finalize(ctx, objects, obj, r.finalizer, func(ctx context.Context, obj kind.Instance) error {
-			_, err := r.call(ctx, r.cleanup, obj)
+		_, err := finalize(ctx, objects, obj, r.finalizer, func(ctx context.Context, obj kind.Instance) error {
+			_, err := r.call(ctx, r.cleanup, obj, keepUnknown)
 			return err
-		})
+		}, keepUnknown)
 		return Result{}, err // a new finalizer causes the next reconcile
 	}
 	if deleted {
 		return Result{}, nil
 	}
-	return r.call(ctx, r.reconcile, obj)
+	return r.call(ctx, r.reconcile, obj, keepUnknown)
 }
 
-// call passes a copy of an object to f, and writes the status that f has set.
-func (r *objectReconciler) call(ctx context.Context, f objectFunc, read kind.Instance) (Result, error) {
+// call passes a copy of an object to f, and writes the status that f has set. keepUnknown is the option that read was read with.
+func (r *objectReconciler) call(ctx context.Context, f objectFunc, read kind.Instance, keepUnknown client.Option) (Result, error) {
 	obj := r.kind.Copy(read)
 	result, err := f(context.WithValue(ctx, definedKey{}, read.GetUID()), obj)
 	if kind.Same(read, obj) {
@@ -136,7 +141,7 @@ func (r *objectReconciler) call(ctx context.Context, f objectFunc, read kind.Ins
 		defer cancel()
 	}
 	end := r.writes.begin(KeyOf(read))
-	revision, writeErr := replaceStatus(ctx, client.For(r.client, kind.Untyped(r.kind)), read, obj)
+	revision, writeErr := replaceStatus(ctx, client.For(r.client, kind.Untyped(r.kind)), read, obj, keepUnknown)
 	overtaken := end(revision)
 	switch {
 	case writeErr != nil && err != nil: // err is not wrapped, because the write must be retried even if err is terminal

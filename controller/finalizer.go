@@ -24,6 +24,13 @@ import (
 // means that the finalizer is in place. The error is a conflict if obj has changed meanwhile.
 // Finalize needs the verbs get and patch.
 func Finalize[T kind.Instance](ctx context.Context, c client.Typed[T], obj T, finalizer string, cleanup func(context.Context, T) error) (deleted bool, err error) {
+	return finalize(ctx, c, obj, finalizer, cleanup)
+}
+
+// finalize is Finalize with options for the get whose result is passed to cleanup.
+func finalize[T kind.Instance](ctx context.Context, c client.Typed[T], obj T, finalizer string, cleanup func(context.Context, T) error,
+	opts ...client.Option,
+) (deleted bool, err error) {
 	if ctx.Value(definedKey{}) == obj.GetUID() {
 		return false, fmt.Errorf("finalizer %s would stay forever, since Define skips deleted objects: set Definition.Finalizer", finalizer)
 	}
@@ -33,12 +40,12 @@ func Finalize[T kind.Instance](ctx context.Context, c client.Typed[T], obj T, fi
 		}
 		return setFinalizers(ctx, c, obj, append(slices.Clone(obj.GetFinalizers()), finalizer))
 	}
-	latest, err := c.Get(ctx, obj.GetNamespace(), obj.GetName())
+	latest, err := c.Get(ctx, obj.GetNamespace(), obj.GetName(), opts...)
 	switch {
 	case err != nil || latest.GetUID() != obj.GetUID():
 		return true, client.IgnoreNotFound(err)
 	case !slices.Contains(latest.GetFinalizers(), finalizer):
-		return Finalize(ctx, c, latest, finalizer, cleanup)
+		return finalize(ctx, c, latest, finalizer, cleanup, opts...)
 	case latest.GetDeletionTimestamp() == nil:
 		return false, nil
 	}

@@ -92,16 +92,18 @@ const maxStatusAttempts = 5
 
 // replaceStatus writes the status of obj if the stored status is still that of read, and returns the new revision, or 0 if the
 // object is gone. Changes to the rest of the object are no conflict, since the status may record something that has already been done.
-func replaceStatus(ctx context.Context, objects client.Typed[kind.Instance], read, obj kind.Instance) (int64, error) {
+func replaceStatus(ctx context.Context, objects client.Typed[kind.Instance], read, obj kind.Instance,
+	opts ...client.Option,
+) (int64, error) {
 	for attempt := 1; ; attempt++ {
-		written, err := objects.UpdateStatus(ctx, obj)
+		written, err := objects.UpdateStatus(ctx, obj, opts...)
 		if err == nil {
 			return client.ParseRevision(written.GetResourceVersion())
 		}
 		if !apierrors.IsConflict(err) && !apierrors.IsNotFound(err) {
 			return 0, err
 		}
-		latest, getErr := objects.Get(ctx, read.GetNamespace(), read.GetName())
+		latest, getErr := objects.Get(ctx, read.GetNamespace(), read.GetName(), opts...)
 		switch {
 		case getErr != nil || latest.GetUID() != read.GetUID():
 			return 0, client.IgnoreNotFound(getErr)
