@@ -1,11 +1,14 @@
 package etcdapi
 
 import (
+	"bufio"
+	"context"
 	"encoding/binary"
 	"errors"
 	"fmt"
 	"io"
 	"net"
+	"net/http"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -18,8 +21,6 @@ const (
 	maxConnections = 10_000
 	// maxRefusals bounds the connections that are told why they are refused. Others are closed at once.
 	maxRefusals = 100
-	// refuseTime bounds how long that takes.
-	refuseTime = time.Second
 )
 
 // connections counts those of clients, to gRPC and HTTP together.
@@ -69,8 +70,10 @@ func (d *door) refuse(raw net.Conn) {
 	if d.connections.refusing.Add(1) > maxRefusals {
 		return
 	}
-	_ = raw.SetDeadline(time.Now().Add(refuseTime))
-	to, conn, err := d.recognize(d.ctx, raw)
+	ctx, cancel := context.WithTimeout(d.ctx, greetTime)
+	defer cancel()
+	defer context.AfterFunc(ctx, func() { _ = raw.SetDeadline(time.Unix(1, 0)) })()
+	to, conn, err := d.recognize(ctx, raw)
 	if err != nil {
 		return
 	}
@@ -78,11 +81,22 @@ func (d *door) refuse(raw net.Conn) {
 	if to == d.grpc {
 		err = refuseCall(conn, why)
 	} else {
-		_, err = fmt.Fprintf(conn, "HTTP/1.1 503 Service Unavailable\r\nContent-Type: text/plain\r\nConnection: close\r\nContent-Length: %d\r\n\r\n%s", len(why), why)
+		err = refuseRequest(conn, why)
 	}
 	if err == nil && closeWrite(conn) == nil {
 		_, _ = io.Copy(io.Discard, conn) // what is unread when it is closed would take the answer away
 	}
+}
+
+// refuseRequest responds to the first request on a connection of HTTP/1 with 503. It reads the request's header first, because clients
+// such as net/http discard a connection on which a response arrives before they have sent a request.
+func refuseRequest(conn io.ReadWriter, why string) error {
+	if _, err := http.ReadRequest(bufio.NewReader(io.LimitReader(conn, maxHeadBytes))); err != nil {
+		return err
+	}
+	const response = "HTTP/1.1 503 Service Unavailable\r\nContent-Type: text/plain\r\nConnection: close\r\nContent-Length: %d\r\n\r\n%s"
+	_, err := fmt.Fprintf(conn, response, len(why), why)
+	return err
 }
 
 // refuseCall answers the first call on a connection of HTTP/2 (RFC 9113) with Unavailable, after which clients turn to

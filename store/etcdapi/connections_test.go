@@ -1,11 +1,15 @@
 package etcdapi_test
 
 import (
+	"bufio"
+	"context"
 	"crypto/tls"
 	"io"
 	"net/http"
+	"os"
 	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
@@ -18,6 +22,7 @@ import (
 	"google.golang.org/grpc/credentials/insecure"
 	"google.golang.org/grpc/status"
 
+	"github.com/keelson-dev/keelson/internal/conn/memnet"
 	"github.com/keelson-dev/keelson/store"
 	"github.com/keelson-dev/keelson/store/etcdapi"
 )
@@ -75,4 +80,44 @@ keelson_etcdapi_connections 1
 			require.Eventually(t, func() bool { return call(second) == nil }, 20*time.Second, 10*time.Millisecond)
 		})
 	}
+}
+
+// TestRejectionWaitsForTheRequest has a slow client. It must get no response before it has sent its request, and one afterwards.
+func TestRejectionWaitsForTheRequest(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s, err := store.Open(t.Context(), store.Config{})
+		require.NoError(t, err)
+		defer func() { require.NoError(t, s.Close()) }()
+		config, pool := certificate(t)
+		listener := memnet.Listen("etcd")
+		ctx, cancel := context.WithCancel(t.Context())
+		served := make(chan error, 1)
+		go func() { served <- etcdapi.New(s, etcdapi.Config{MaxConnections: 1}).Serve(ctx, listener, config) }()
+		defer func() {
+			cancel()
+			require.NoError(t, <-served)
+		}()
+		connect := func() *tls.Conn {
+			raw, err := listener.Dial(t.Context())
+			require.NoError(t, err)
+			t.Cleanup(func() { _ = raw.Close() })
+			conn := tls.Client(raw, &tls.Config{RootCAs: pool, ServerName: "127.0.0.1"})
+			require.NoError(t, conn.HandshakeContext(t.Context()))
+			return conn
+		}
+		connect()
+		rejected := connect()
+
+		require.NoError(t, rejected.SetReadDeadline(time.Now().Add(5*time.Second)))
+		_, err = rejected.Read(make([]byte, 1))
+		require.ErrorIs(t, err, os.ErrDeadlineExceeded)
+
+		require.NoError(t, rejected.SetReadDeadline(time.Time{}))
+		_, err = io.WriteString(rejected, "GET /health HTTP/1.1\r\nHost: etcd\r\n\r\n")
+		require.NoError(t, err)
+		response, err := http.ReadResponse(bufio.NewReader(rejected), nil)
+		require.NoError(t, err)
+		require.NoError(t, response.Body.Close())
+		require.Equal(t, http.StatusServiceUnavailable, response.StatusCode)
+	})
 }
