@@ -41,7 +41,8 @@ func TestDataHoldsUpADrainUntilItIsGivenUp(t *testing.T) {
 	admin.until("get task db", "Waiting")
 	drain := admin.run("drain a")
 	drain.await(t, `waiting for task default/db \((its data is on a)\)`)
-	admin.run("drain a --force --yes").fails(t, 1, `can run nowhere else: task default/db (its data is on a); run "data give-up"`)
+	admin.run("drain a --force --yes").fails(t, 1, `can run nowhere else: task default/db (its data is on a); run "data give-up"`+
+		" for them, or delete them, before you remove it; either way they lose their lasting data on a")
 	admin.until("status", "Problem: units that wait for their data: tasks default/db (its data is on Box a, which is being drained)")
 	admin.until("explain db", "It waits: the unit was suspended; its data is on Box a, which is being drained")
 	require.Contains(t, admin.do("data list"), "Owned (MachineDrained)")
@@ -255,7 +256,7 @@ func TestAdoptTheDataOfAnOrphan(t *testing.T) {
 	require.NoError(t, os.WriteFile(filepath.Join(dir, "data", id, "files", "keys"), nil, 0o600))
 	const advice = `: run "data give-up" for that first` // a deletion would destroy the data
 	command("data adopt "+id).fails(t, 1, orphan+advice)
-	command("data remove "+id).fails(t, 1, orphan+": delete its set")
+	command("data remove "+id).fails(t, 1, orphan+": delete its set, which removes the set's data from every machine")
 
 	warnings := deleteSet("orphan")
 	require.Contains(t, warnings, "units keep their lasting data")

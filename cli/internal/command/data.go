@@ -178,19 +178,20 @@ func findUnused(dirs []dataDirectory, id string, advice func(dataDirectory) stri
 
 // removalAdvice tells how to take a directory from its unit.
 func (d dataDirectory) removalAdvice() string {
-	remedy := "delete that"
+	remedy := "delete that, which removes the data"
 	switch {
 	case d.standalone:
 	case d.perAgent:
-		remedy = "delete its set"
+		remedy = "delete its set, which removes the set's data from every machine"
 	case d.Owner.Member:
 		remedy = "scale down or delete its set"
 	}
-	return remedy + `, or run "data give-up" first`
+	return remedy + `, or run "data give-up" first, after which the unit starts empty`
 }
 
 // noteData records what the command status says about directories of lasting data.
 func (s *report) noteData(dirs []dataDirectory) {
+	s.directories = dirs
 	for _, d := range dirs {
 		if d.State == dataUnowned || d.State == dataGivenUp {
 			s.UnownedData = append(s.UnownedData, fmt.Sprintf("%s on %s (%s)", d.describeOwner(), d.Agent, d.ID))
@@ -213,14 +214,29 @@ func (s *report) noteData(dirs []dataDirectory) {
 	}
 }
 
+// dataAtStake returns the end of advice to delete the objects of agents: which lasting data their machines have.
+func (s *report) dataAtStake(agents []string) string {
+	var owners []string
+	for _, d := range s.directories {
+		if d.State != dataRemoving && d.State != dataMissing && slices.Contains(agents, d.Agent) {
+			owners = append(owners, d.describeOwner()+" on "+d.Agent)
+		}
+	}
+	if len(owners) == 0 {
+		return ""
+	}
+	return "; no other machine gets the lasting data of " + abbreviate(slices.Compact(owners))
+}
+
 // diagnoseData fails for stranded data, which only an operator can bring back.
 func (s *report) diagnoseData() {
 	if len(s.UnreportedAgents) > 0 {
 		s.warn("after a restore, units whose lasting data was not in use do not start until these report: "+abbreviate(s.UnreportedAgents),
-			"start those agents, or delete the objects of those that are permanently gone")
+			"start those agents, or delete the objects of those that are permanently gone: "+
+				"units then start without the data that only they have")
 	}
 	if len(s.strandedData) > 0 {
-		advice := `start or uncordon their machines, or run "data give-up"`
+		advice := `start or uncordon their machines, or run "data give-up" to let a unit start empty, without its data on that machine`
 		if s.replacedMachine {
 			advice = agentapi.ReturnAdvice + "; otherwise " + advice
 		}

@@ -162,7 +162,7 @@ func (d dataDirectory) adoptionAdvice() string {
 	if d.Owner.Member && !d.perAgent {
 		return d.removalAdvice()
 	}
-	return `run "data give-up" for that first, and then name the new owner with --to`
+	return `run "data give-up" for that first, so that it starts empty, and then name the new owner with --to`
 }
 
 // findHeir returns the new owner of a directory. An empty name means the earlier owner's.

@@ -90,12 +90,12 @@ func (r *remote) pinnedUnits(ctx context.Context, pool controlplane.Agents, agen
 		pinned, err = r.returningMembers(ctx, pool, agentName)
 	}
 	if force && len(pinned) > 0 {
-		remedy := "change or delete them"
+		remedy := "change or delete them before you remove it"
 		if hasData {
-			remedy = `run "data give-up" for them, or delete them,`
+			remedy = `run "data give-up" for them, or delete them, before you remove it; either way they lose their lasting data on ` +
+				agentName
 		}
-		return nil, fmt.Errorf("nothing runs on %s, but these can run nowhere else: %s; %s before you remove it",
-			agentName, abbreviate(pinned), remedy)
+		return nil, fmt.Errorf("nothing runs on %s, but these can run nowhere else: %s; %s", agentName, abbreviate(pinned), remedy)
 	}
 	return pinned, err
 }

@@ -113,7 +113,7 @@ func (i unitInterpreter) interpret(obj *object, c check) (outdated, final string
 	case generation != 0 && generation < obj.GetGeneration():
 		outdated = fmt.Sprintf("its run has the spec of generation %d, not %d", generation, obj.GetGeneration())
 		if s.Ended() {
-			outdated += ": create it again to run the current one"
+			outdated += ": create it again to run the current one" + unitstate.DeletionCost(obj, s)
 		}
 	case unitstate.AwaitsRestart(obj, s):
 		outdated = "it has yet to restart"

@@ -33,6 +33,7 @@ type report struct {
 	UnownedData     []string `json:"unownedData,omitempty"`
 	UnavailableData []string `json:"unavailableData,omitempty"`
 
+	directories     []dataDirectory
 	replacedMachine bool // some data is on a machine that has lost its name
 
 	strandedData  []string // those of UnavailableData that have an agent.DataStatus.Reason
@@ -168,7 +169,7 @@ func (s *report) diagnose(now time.Time) {
 		s.diagnoseAgentHealth(&m)
 		if len(m.NotReady) > 0 {
 			s.fail(fmt.Sprintf("%s that are not ready: %s", m.Resource, abbreviate(m.withOfflineTimes(m.NotReady))),
-				"check that they run and reach the API, or delete the objects of those that are permanently gone")
+				"check that they run and reach the API, or delete the objects of those that are permanently gone"+s.dataAtStake(m.NotReady))
 		}
 	}
 	if len(s.UnavailableSets) > 0 {

@@ -208,22 +208,25 @@ func (d *declared) checkNeeds(ctx context.Context, r *admission.Request, unit, o
 	}
 	if old != nil {
 		s := d.status(old)
+		replace := func(format string, args ...any) error { // for advice to replace or delete the unit
+			return errors.New(fmt.Sprintf(format, args...) + unitstate.DeletionCost(old, s))
+		}
 		switch before, errBefore := d.needs(old); {
 		case (errBefore != nil || d.validate(&before) != nil) && reflect.DeepEqual(needs, before): // so that it can lose its finalizers
 			return nil
 		case err != nil:
 		case unitstate.Holds(s) && (!maps.Equal(needs.Resources, before.Resources) || needs.Policy != before.Policy && !d.turnsToStay(unit, old)):
-			err = fmt.Errorf("its resources and policy cannot change while it is bound to %s: suspend or replace it first", s.Agent)
+			err = replace("its resources and policy cannot change while it is bound to %s: suspend or replace it first", s.Agent)
 		case needs.Data.Keep != before.Data.Keep && errBefore == nil:
-			err = errors.New("whether it keeps data cannot change: replace it")
+			err = replace("whether it keeps data cannot change: replace it")
 		case unitstate.Holds(s) && !unitstate.SamePorts(needs.Ports, before.Ports):
-			err = fmt.Errorf("its ports cannot change while it is bound to %s: suspend or replace it first", s.Agent)
+			err = replace("its ports cannot change while it is bound to %s: suspend or replace it first", s.Agent)
 		case unitstate.Holds(s) && !unitstate.SameAudiences(needs.Tokens, before.Tokens):
-			err = fmt.Errorf("the audiences of its tokens cannot change while it is bound to %s: suspend or replace it first", s.Agent)
+			err = replace("the audiences of its tokens cannot change while it is bound to %s: suspend or replace it first", s.Agent)
 		case unitstate.OnLastStart(s) && mustLeave(&needs, s.Agent) && !needs.Canceled && !mustLeave(&before, s.Agent):
-			err = fmt.Errorf("it has no start left, so it would fail if it left %s: let it finish, or cancel or delete it", s.Agent)
+			err = replace("it has no start left, so it would fail if it left %s: let it finish, or cancel or delete it", s.Agent)
 		case !d.Units.SameSpec(unit, old):
-			r.Warnings = append(r.Warnings, deferredChanges(s, &before, &needs)...)
+			r.Warnings = append(r.Warnings, deferredChanges(old, s, &before, &needs)...)
 		}
 	}
 	if err != nil {
@@ -234,9 +237,10 @@ func (d *declared) checkNeeds(ctx context.Context, r *admission.Request, unit, o
 }
 
 // deferredChanges returns warnings about the parts of a changed spec that do not apply at once.
-func deferredChanges(s *agent.UnitStatus, before, now *agent.Needs) (warnings []string) {
+func deferredChanges(unit kind.Instance, s *agent.UnitStatus, before, now *agent.Needs) (warnings []string) {
 	if s.Ended() && !now.Canceled {
-		return []string{fmt.Sprintf("the unit has ended as %s, and does not run again: delete it and create it again", s.Phase)}
+		const text = "the unit has ended as %s, and does not run again: delete it and create it again%s"
+		return []string{fmt.Sprintf(text, s.Phase, unitstate.DeletionCost(unit, s))}
 	}
 	if !unitstate.Holds(s) || mustLeave(now, s.Agent) {
 		return nil
@@ -251,7 +255,8 @@ func deferredChanges(s *agent.UnitStatus, before, now *agent.Needs) (warnings []
 		}
 		warnings = append(warnings, warning)
 	} else if unitstate.OnLastStart(s) {
-		warnings = append(warnings, "the unit has no start left, so it cannot restart with this spec: replace it")
+		const text = "the unit has no start left, so it cannot restart with this spec: replace it"
+		warnings = append(warnings, text+unitstate.DeletionCost(unit, s))
 	}
 	return warnings
 }

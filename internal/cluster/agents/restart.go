@@ -17,7 +17,7 @@ func (d *declared) guardRestart(ctx context.Context, unit, old kind.Instance) (d
 		return ""
 	}
 	const prefix = "the unit cannot restart: "
-	if why := unitstate.RestartObstacle(s); why != "" {
+	if why := unitstate.RestartObstacle(old, s); why != "" {
 		return prefix + why
 	}
 	if needs, _ := d.needs(unit); needs.WholeGang { // checkNeeds reports a panic

@@ -22,6 +22,7 @@ func (p *Pools) reviewWithdrawal(ctx context.Context, r *admission.Request) {
 	}
 	if r.Verb == client.Delete {
 		warn("the machine can register again without a token")
+		r.Warnings = append(r.Warnings, p.of(id.Resource).records.AgentDeletionWarnings(id.Name)...)
 		return
 	}
 	withdrawn := agentapi.Reserved(r.Old.GetLabels())

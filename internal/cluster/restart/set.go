@@ -50,7 +50,11 @@ func NewSet(ctx context.Context, c client.Client, declared agent.Units[kind.Inst
 	case err != nil:
 		return nil, err
 	case set.Spec.Completions != nil:
-		return nil, errors.New("an array runs each index once: restart one of its units, or create it again")
+		advice := "an array runs each index once: restart one of its units, or create it again"
+		if slices.ContainsFunc(units, s.ownsData) {
+			advice += "; deleting the array permanently removes the lasting data of its units"
+		}
+		return nil, errors.New(advice)
 	case set.Spec.Paused:
 		return nil, errors.New(`it is paused: run "rollout resume" first`)
 	}
@@ -63,7 +67,7 @@ func NewSet(ctx context.Context, c client.Client, declared agent.Units[kind.Inst
 		if !unitstate.Is(status, unitstate.Running) || status.AgentLost || s.busy(unit) {
 			continue
 		}
-		if why := unitstate.RestartObstacle(status); why != "" {
+		if why := unitstate.RestartObstacle(unit, status); why != "" {
 			return nil, fmt.Errorf("a rollout would delete its units' data, and %s cannot restart in place: %s", unit.GetName(), why)
 		}
 		at := len(s.left)

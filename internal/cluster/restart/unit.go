@@ -69,7 +69,7 @@ func (u *Unit) request(ctx context.Context, unit kind.Instance) (pending string,
 	if u.sparesBusy != nil && u.sparesBusy(unit) {
 		return "", nil
 	}
-	if why := unitstate.RestartObstacle(s); why != "" {
+	if why := unitstate.RestartObstacle(unit, s); why != "" {
 		return "", errors.New("it cannot restart: " + why)
 	}
 	patch := fmt.Appendf(nil, `{"metadata":{"resourceVersion":%q,"annotations":{%q:%q}}}`,

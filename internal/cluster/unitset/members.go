@@ -14,6 +14,7 @@ import (
 	"github.com/keelson-dev/keelson/apiserver/kind"
 	"github.com/keelson-dev/keelson/controller"
 	"github.com/keelson-dev/keelson/internal/agentapi"
+	"github.com/keelson-dev/keelson/internal/cluster/unitstate"
 	"github.com/keelson-dev/keelson/internal/rollout"
 )
 
@@ -83,8 +84,8 @@ func (r *reconciler) observeMembers(obj kind.Instance, snap *snapshot) {
 			snap.taken[index] = fmt.Sprintf("the name %s is taken by another %s that is still being deleted",
 				unit.GetName(), r.cfg.Units.Name)
 		default:
-			snap.taken[index] = fmt.Sprintf("the name %s is taken by another %s that is not the set's: delete that",
-				unit.GetName(), r.cfg.Units.Name)
+			snap.taken[index] = fmt.Sprintf("the name %s is taken by another %s that is not the set's: delete that%s",
+				unit.GetName(), r.cfg.Units.Name, unitstate.DeletionCost(unit, r.unitStatus(unit)))
 		}
 	}
 	if stored, ok := r.retired.Load(controller.KeyOf(obj)); ok {

@@ -23,11 +23,11 @@ func AwaitsRestart(unit metav1.Object, s *agent.UnitStatus) bool {
 	return Is(s, Running) && !Exhausted(s) && agentapi.RestartRequested(unit, s.Fence, s.Starts)
 }
 
-// RestartObstacle returns why a status does not let a unit restart in place, or "".
-func RestartObstacle(s *agent.UnitStatus) string {
+// RestartObstacle returns why a unit cannot restart in place, or "".
+func RestartObstacle(unit metav1.Object, s *agent.UnitStatus) string {
 	switch {
 	case s.Ended():
-		return fmt.Sprintf("it has ended as %s: create it again", s.Phase)
+		return fmt.Sprintf("it has ended as %s: create it again%s", s.Phase, DeletionCost(unit, s))
 	case s.AgentLost:
 		return "its agent " + s.Agent + " is lost"
 	case !Is(s, Running):

@@ -69,7 +69,11 @@ func (s *Server) Guard(ctx context.Context, r *admission.Request, unit, old kind
 	was, now, claiming := Label(old), Label(unit), agentapi.ClaimOf(ctx)
 	switch {
 	case was != "" && now != was, claiming != "" && now != claiming:
-		return "the label " + agentapi.ClaimLabel + " cannot be changed or removed: delete the unit to release it"
+		const denial = "the label " + agentapi.ClaimLabel + " cannot be changed or removed: delete the unit to release it"
+		if old == nil {
+			return denial
+		}
+		return denial + unitstate.DeletionCost(old, s.Status(old))
 	case now == was:
 		return ""
 	case claiming == "" && !r.User.In(authn.GroupMasters): // who may import a unit that was claimed

@@ -46,6 +46,29 @@ func (d *Keeper) DeletionWarnings(set kind.Instance, options *metav1.DeleteOptio
 	return []string{`the lasting data of the set is removed with its units, so "data adopt" cannot give it to a new set`}
 }
 
+// AgentDeletionWarnings names the data on the machine of an agent whose object is being deleted. It omits that of idle replicas.
+func (p *Records) AgentDeletionWarnings(agentName string) []string {
+	var owners []string
+	for _, lease := range p.indexedData(p.dataByAgent(), agentName) {
+		r := agentapi.DataRecordOf(lease)
+		kept := func(c agentapi.DataCopy) bool { return c.Agent == agentName && !c.Remove && !c.Missing }
+		if !r.Idle && slices.ContainsFunc(r.Copies, kept) {
+			owners = append(owners, strings.TrimPrefix(r.Owner.Namespace+"/"+r.Owner.Name, "/"))
+		}
+	}
+	if len(owners) == 0 {
+		return nil
+	}
+	slices.Sort(owners)
+	names := strings.Join(owners[:min(len(owners), maxNamedIDs)], ", ")
+	if len(owners) > maxNamedIDs {
+		names += fmt.Sprintf(" and %d more", len(owners)-maxNamedIDs)
+	}
+	const text = `%s has the only copy of the lasting data of %s: it stays on that machine's disk, ` +
+		`and its units wait for the machine, or start empty after "data give-up"`
+	return []string{fmt.Sprintf(text, agentName, names)}
+}
+
 // orphans reports whether the deletion of a set leaves its units. The options override the set's finalizer.
 func orphans(set kind.Instance, options *metav1.DeleteOptions) bool {
 	if orphan := options.OrphanDependents; orphan != nil { //nolint:staticcheck // clients may still send it

@@ -177,9 +177,9 @@ func (r *dataController) follow(ctx context.Context, unit kind.Instance, needs *
 			access.reason = ""
 		}
 	} else if access.lost && needs.Data.GiveUpAfter > 0 {
-		access.why += fmt.Sprintf("; it is given up after %s", needs.Data.GiveUpAfter)
+		access.why += fmt.Sprintf("; it is given up after %s, and the unit then starts empty", needs.Data.GiveUpAfter)
 	} else if access.lost {
-		access.why += `; the unit waits for it, or for "data give-up"`
+		access.why += `; the unit waits for it, or starts empty after "data give-up"`
 	}
 	if access.reason == agentapi.MachineReplaced {
 		access.why += "; " + agentapi.ReturnAdvice

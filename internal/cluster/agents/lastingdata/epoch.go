@@ -58,7 +58,8 @@ func (e *dataEpoch) awaitingTimeout(timeout time.Duration) string {
 
 func awaitingAgents(unheard []string) string {
 	return fmt.Sprintf("the control plane was restored, and the unit's latest data may be on an agent that has not reported since, "+
-		"such as %s: start those agents, or delete their objects", strings.Join(unheard[:min(len(unheard), 3)], ", "))
+		"such as %s: start those agents, or delete their objects, after which the unit starts without the data that only they have",
+		strings.Join(unheard[:min(len(unheard), 3)], ", "))
 }
 
 // dataMayHaveMoved reports whether a unit must run on its latest data, and can get that on any machine.
