@@ -280,7 +280,7 @@ func (c *Client) exchange(ctx context.Context, req *client.Request, out *message
 	if err != nil {
 		return nil, err
 	}
-	decoded, err := c.decode(req, resp, body)
+	decoded, err := c.decode(ctx, req, resp, body)
 	if err == nil && req.Verb == client.Get {
 		private.Of(req).Original.Record(body, decoded.Object)
 	}

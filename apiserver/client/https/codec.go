@@ -2,6 +2,7 @@ package https
 
 import (
 	"bytes"
+	"context"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -17,6 +18,7 @@ import (
 
 	"github.com/keelson-dev/keelson/apiserver/client"
 	"github.com/keelson-dev/keelson/apiserver/kind"
+	"github.com/keelson-dev/keelson/internal/conn/undecodable"
 )
 
 // protobuf reports whether a kind travels as protobuf.
@@ -95,7 +97,8 @@ func (c *Client) encodeObject(m *message, k *kind.Kind, obj kind.Instance) error
 }
 
 // decode reads an answer that is no error.
-func (c *Client) decode(req *client.Request, resp *http.Response, body []byte) (*client.Response, error) {
+func (c *Client) decode(ctx context.Context, req *client.Request, resp *http.Response, body []byte) (*client.Response, error) {
+	policy := undecodable.PolicyOf(ctx)
 	out := &client.Response{Created: resp.StatusCode == http.StatusCreated && req.Verb != client.Create, Warnings: warnings(resp)}
 	media, _, err := mime.ParseMediaType(resp.Header.Get("Content-Type"))
 	if err != nil || media != mediaJSON && media != mediaProtobuf {
@@ -111,13 +114,13 @@ func (c *Client) decode(req *client.Request, resp *http.Response, body []byte) (
 	case name == "Status":
 		out.Deleted = req.Verb == client.Delete
 	case name == req.Kind.ListName && (req.Verb == client.List || req.Verb == client.DeleteCollection):
-		return out, decodeList(out, req.Kind, media, body)
+		return out, decodeList(out, policy, req.Kind, media, body)
 	default:
 		k := req.Kind
 		if sent := k.Sent(req.Subresource); sent.Name == name {
 			k = sent
 		}
-		if out.Object, err = k.Decode(body); err != nil {
+		if out.Object, err = decodeObject(policy, k, body); err != nil {
 			return nil, fmt.Errorf("%s %s: %w", req.Verb, req.Kind, err)
 		}
 	}
@@ -137,13 +140,13 @@ func kindOf(media string, body []byte) (string, error) {
 	return t.Kind, nil
 }
 
-func decodeList(out *client.Response, k *kind.Kind, media string, body []byte) error {
+func decodeList(out *client.Response, policy undecodable.Policy, k *kind.Kind, media string, body []byte) error {
 	var meta metav1.ListMeta
 	var err error
 	if media == mediaProtobuf {
-		out.Items, err = listProtobuf(k, &meta, body)
+		out.Items, err = listProtobuf(policy, k, &meta, body)
 	} else {
-		out.Items, err = listJSON(k, &meta, body)
+		out.Items, err = listJSON(policy, k, &meta, body)
 	}
 	if err != nil {
 		return fmt.Errorf("list %s: %w", k, err)
@@ -155,7 +158,7 @@ func decodeList(out *client.Response, k *kind.Kind, media string, body []byte) e
 	return nil
 }
 
-func listJSON(k *kind.Kind, meta *metav1.ListMeta, body []byte) ([]kind.Instance, error) {
+func listJSON(policy undecodable.Policy, k *kind.Kind, meta *metav1.ListMeta, body []byte) ([]kind.Instance, error) {
 	var list struct {
 		Metadata metav1.ListMeta   `json:"metadata"`
 		Items    []json.RawMessage `json:"items"`
@@ -166,28 +169,32 @@ func listJSON(k *kind.Kind, meta *metav1.ListMeta, body []byte) ([]kind.Instance
 	*meta = list.Metadata
 	items := make([]kind.Instance, len(list.Items))
 	for i, data := range list.Items {
-		obj, err := k.DecodeJSON(data, false)
+		obj, err := decodeObject(policy, k, data)
 		if err != nil {
-			return nil, fmt.Errorf("decode %s%s: %w", k, nameIn(data), err)
+			return nil, err
 		}
 		items[i] = obj
 	}
 	return items, nil
 }
 
-// nameIn returns " namespace/name" for an object in JSON that its Go type cannot hold, or "" if that is unreadable too.
-func nameIn(data []byte) string {
-	var obj struct {
-		Metadata struct{ Namespace, Name string }
+// decodeObject reads an object in JSON or in a protobuf envelope. If its Go type cannot hold it, the policy decides.
+func decodeObject(policy undecodable.Policy, k *kind.Kind, data []byte) (kind.Instance, error) {
+	obj, cause := k.Decode(data)
+	if cause == nil {
+		return obj, nil
 	}
-	if json.Unmarshal(data, &obj) != nil || obj.Metadata.Name == "" {
-		return ""
+	if message, ok := kind.Message(data); ok {
+		return policy.FromProtobuf(k, message, cause)
 	}
-	return " " + strings.TrimPrefix(obj.Metadata.Namespace+"/"+obj.Metadata.Name, "/")
+	if _, located := k.DecodeJSON(data, false); located != nil && json.Valid(data) { // which names the fields
+		cause = located
+	}
+	return policy.FromJSON(k, data, cause)
 }
 
 // listProtobuf reads a list: field 1 is its metadata, field 2 the items.
-func listProtobuf(k *kind.Kind, meta *metav1.ListMeta, body []byte) ([]kind.Instance, error) {
+func listProtobuf(policy undecodable.Policy, k *kind.Kind, meta *metav1.ListMeta, body []byte) ([]kind.Instance, error) {
 	raw, _, err := kind.OpenEnvelope(body)
 	if err != nil {
 		return nil, err
@@ -222,8 +229,10 @@ func listProtobuf(k *kind.Kind, meta *metav1.ListMeta, body []byte) ([]kind.Inst
 		if !ok {
 			return nil, fmt.Errorf("decode answer: %T has no protobuf form", obj)
 		}
-		if err := m.Unmarshal(value); err != nil {
-			return nil, fmt.Errorf("decode answer: %w", err)
+		if cause := m.Unmarshal(value); cause != nil {
+			if obj, err = policy.FromProtobuf(k, value, cause); err != nil {
+				return nil, fmt.Errorf("decode answer: %w", err)
+			}
 		}
 		k.Stamp(obj)
 		items = append(items, obj)

@@ -2,6 +2,7 @@ package https
 
 import (
 	"bytes"
+	"context"
 	"errors"
 	"io"
 	"testing"
@@ -10,6 +11,7 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
 	"github.com/keelson-dev/keelson/apiserver/kind"
+	"github.com/keelson-dev/keelson/internal/conn/undecodable"
 )
 
 // FuzzDecoder holds that a stream of whatever bytes ends, in events or an error.
@@ -60,7 +62,8 @@ func FuzzList(f *testing.F) {
 	f.Add([]byte("k8s\x00"))
 	f.Fuzz(func(t *testing.T, data []byte) {
 		var meta metav1.ListMeta
-		_, _ = listProtobuf(kind.Pod.Kind(), &meta, data)
-		_, _ = listJSON(kind.Pod.Kind(), &meta, data)
+		policy := undecodable.PolicyOf(undecodable.Allow(context.Background(), kind.Pod.Kind()))
+		_, _ = listProtobuf(policy, kind.Pod.Kind(), &meta, data)
+		_, _ = listJSON(policy, kind.Pod.Kind(), &meta, data)
 	})
 }

@@ -47,7 +47,8 @@ func (c *Client) Transact(ctx context.Context, reqs ...*client.Request) ([]*clie
 	}
 	out := make([]*client.Response, len(reqs))
 	for i, a := range got.Answers {
-		if out[i], err = c.decode(reqs[i], &http.Response{StatusCode: a.Code, Header: http.Header{"Content-Type": {mediaJSON}}}, a.Body); err != nil {
+		part := &http.Response{StatusCode: a.Code, Header: http.Header{"Content-Type": {mediaJSON}}}
+		if out[i], err = c.decode(ctx, reqs[i], part, a.Body); err != nil {
 			return nil, fmt.Errorf("https: the transaction was carried out: answer %d: %w", i, err)
 		}
 		out[i].Warnings = a.Warnings

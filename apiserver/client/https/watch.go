@@ -15,6 +15,7 @@ import (
 
 	"github.com/keelson-dev/keelson/apiserver/client"
 	"github.com/keelson-dev/keelson/apiserver/kind"
+	"github.com/keelson-dev/keelson/internal/conn/undecodable"
 )
 
 const (
@@ -52,7 +53,9 @@ func (c *Client) Watch(ctx context.Context, req *client.Request) (client.Watcher
 		return nil, fmt.Errorf("watch %s: the server answered with %q, want %s or %s", r.Kind, resp.Header.Get("Content-Type"), mediaJSON, mediaProtobuf)
 	}
 	w := &watcher{cancel: cancel, events: make(chan client.Event, readAhead), done: make(chan struct{})}
-	go w.read(ctx, resp.Body, newDecoder(r.Kind, media, resp.Body))
+	d := newDecoder(r.Kind, media, resp.Body)
+	d.policy = undecodable.PolicyOf(ctx)
+	go w.read(ctx, resp.Body, d)
 	return w, nil
 }
 
@@ -125,6 +128,8 @@ type decoder struct {
 	lines *json.Decoder // JSON, or
 	raw   *bufio.Reader // protobuf
 	limit *limited
+
+	policy undecodable.Policy
 }
 
 // limited fails a read that goes past what one event may have.
@@ -173,9 +178,9 @@ func (d *decoder) next() (client.Event, error) {
 	default:
 		return client.Event{}, fmt.Errorf("watch %s: %q is no event type", d.kind, eventType)
 	}
-	obj, err := d.kind.Decode(object)
+	obj, err := decodeObject(d.policy, d.kind, object)
 	if err != nil {
-		return client.Event{}, fmt.Errorf("watch %s%s: %w", d.kind, nameIn(object), err)
+		return client.Event{}, fmt.Errorf("watch %s: %w", d.kind, err)
 	}
 	if ev.Revision, err = client.ParseRevision(obj.GetResourceVersion()); err != nil {
 		return client.Event{}, fmt.Errorf("watch %s: %w", d.kind, err)

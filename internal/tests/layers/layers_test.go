@@ -69,6 +69,7 @@ var rules = []rule{
 	{"internal/conn/spdyclient", nil, "streams know nothing of what they carry"},
 	{"internal/conn/membody", nil, "handlers and the server that calls them both import it"},
 	{"internal/conn/urgent", nil, "it connects the gateway with the HTTPS client"},
+	{"internal/conn/undecodable", []string{"apiserver/kind"}, "it connects the HTTPS client with those that follow a kind"},
 	{"internal/conn/dialog", nil, "clients, servers and agents all import it"},
 	{"internal/conn/duplex", nil, "clients, servers and agents all import it"},
 	{"internal/conn/linger", []string{"internal/conn/duplex"}, "it closes connections, whatever they carry"},
@@ -392,6 +393,9 @@ func checkOurs(t *testing.T, imp imported) {
 	}
 	if (target == "internal/ordered" || target == "internal/syncmap") && !under(imp.pkg, "examples") {
 		return // the one way to keep these containers from being compiled in every importer
+	}
+	if target == "internal/conn/undecodable" && !under(imp.pkg, "examples") {
+		return // the one way to get past an object that cannot be decoded
 	}
 	if target == "internal/origin" && !under(imp.pkg, "examples") {
 		return // the one way to say why a request is made

@@ -1,0 +1,129 @@
+package undecodable
+
+import (
+	"cmp"
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"strings"
+
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	kjson "sigs.k8s.io/json"
+
+	"github.com/keelson-dev/keelson/apiserver/kind"
+)
+
+// reasonAnnotation marks a placeholder, and survives its copies. The key is invalid on purpose: no stored object can have it, and the
+// API rejects an update with a placeholder.
+const reasonAnnotation = "keelson.dev/cannot be decoded"
+
+// Error means that an object exists, but does not fit the Go type of its kind.
+type Error struct {
+	Resource        string // such as jobs.example.com
+	Namespace, Name string
+	Err             error
+}
+
+func (e *Error) Error() string {
+	object := strings.TrimSpace(e.Resource + " " + strings.TrimPrefix(e.Namespace+"/"+e.Name, "/"))
+	return fmt.Sprintf("decode %s: %v", object, e.Err)
+}
+
+func (e *Error) Unwrap() error { return e.Err }
+
+// Failed reports whether err wraps an [*Error].
+func Failed(err error) bool { return errors.As(err, new(*Error)) }
+
+// Is reports whether an object is a placeholder.
+func Is(obj kind.Instance) bool { return obj.GetAnnotations()[reasonAnnotation] != "" }
+
+// Reason returns why the object of a placeholder could not be decoded, and nil for any other object.
+func Reason(k *kind.Kind, obj kind.Instance) *Error {
+	if !Is(obj) {
+		return nil
+	}
+	cause := errors.New(obj.GetAnnotations()[reasonAnnotation])
+	return &Error{Resource: k.String(), Namespace: obj.GetNamespace(), Name: obj.GetName(), Err: cause}
+}
+
+// Policy specifies whether a caller accepts placeholders. The zero value accepts none.
+type Policy struct {
+	kind   *kind.Kind
+	status func(obj any) any // may be nil
+}
+
+type policyKey struct{}
+
+// Allow returns a context whose requests return placeholders for the objects of a kind that cannot be decoded.
+func Allow(ctx context.Context, k *kind.Kind) context.Context {
+	return context.WithValue(ctx, policyKey{}, Policy{kind: k})
+}
+
+// AllowWithStatus is like [Allow], but placeholders also have a part of the status. status returns that part of an object, which must be
+// the whole status or inline in it.
+func AllowWithStatus[S any](ctx context.Context, k *kind.Kind, status func(obj any) *S) context.Context {
+	return context.WithValue(ctx, policyKey{}, Policy{kind: k, status: func(obj any) any { return status(obj) }})
+}
+
+// PolicyOf returns the policy for the requests of a context.
+func PolicyOf(ctx context.Context) Policy {
+	policy, _ := ctx.Value(policyKey{}).(Policy)
+	return policy
+}
+
+// Allows reports whether the caller accepts placeholders of a kind.
+func (p Policy) Allows(k *kind.Kind) bool { return p.kind != nil && p.kind.Is(k) }
+
+// FromJSON returns the placeholder for a document that has failed to decode with cause, or an error if there is to be none.
+func (p Policy) FromJSON(k *kind.Kind, data []byte, cause error) (kind.Instance, error) {
+	var document struct {
+		Metadata metav1.ObjectMeta `json:"metadata"`
+		Status   json.RawMessage   `json:"status"`
+	}
+	if json.Unmarshal(data, &document) != nil {
+		return nil, cause
+	}
+	obj, err := p.placeholder(k, &document.Metadata, cause)
+	if err == nil && p.status != nil {
+		decodeFields(document.Status, p.status(obj))
+	}
+	return obj, err
+}
+
+// FromProtobuf is like FromJSON, for a message without its envelope. The placeholder has no status.
+func (p Policy) FromProtobuf(k *kind.Kind, message []byte, cause error) (kind.Instance, error) {
+	var partial metav1.PartialObjectMetadata
+	if partial.Unmarshal(message) != nil {
+		return nil, cause
+	}
+	return p.placeholder(k, &partial.ObjectMeta, cause)
+}
+
+func (p Policy) placeholder(k *kind.Kind, metadata *metav1.ObjectMeta, cause error) (kind.Instance, error) {
+	if errors.Is(cause, kind.ErrWrongKind) { // the response is wrong, and not the Go type
+		return nil, cause
+	}
+	obj := k.New()
+	var into *metav1.ObjectMeta
+	if accessor, ok := obj.(metav1.ObjectMetaAccessor); ok {
+		into, _ = accessor.GetObjectMeta().(*metav1.ObjectMeta)
+	}
+	if into == nil || !p.Allows(k) {
+		return nil, &Error{Resource: k.String(), Namespace: metadata.Namespace, Name: metadata.Name, Err: cause}
+	}
+	*into = *metadata
+	metav1.SetMetaDataAnnotation(into, reasonAnnotation, cmp.Or(cause.Error(), "the decoder gives no reason"))
+	k.Stamp(obj)
+	return obj, nil
+}
+
+// decodeFields decodes the fields of a JSON object one by one, so that a bad one does not keep the later ones from being decoded.
+func decodeFields(object json.RawMessage, into any) {
+	var fields map[string]json.RawMessage
+	_ = json.Unmarshal(object, &fields) // anything but an object has no fields
+	for name, value := range fields {
+		field, _ := json.Marshal(map[string]json.RawMessage{name: value}) // the value is valid JSON
+		_ = kjson.UnmarshalCaseSensitivePreserveInts(field, into)         // the placeholder has the reason already
+	}
+}
