@@ -277,3 +277,14 @@ func (c *call) deleteUnread(ctx context.Context) (*client.Response, error) {
 		}
 	}
 }
+
+// DecodeError returns why an object that the watcher leaves out, or has reported as deleted, cannot be read. It is nil for any other name.
+// Informers call it, so that controllers do not take such an object for deleted.
+func (w *watcher) DecodeError(namespace, name string) error {
+	c := w.call.cache
+	e := c.unreadAt(c.key(namespace, name))
+	if e == nil || c.retired.Load() { // a retired cache would never learn of a repair
+		return nil
+	}
+	return failure{key: e.key, rev: e.rev, err: errors.New("get the object to see why")}
+}

@@ -30,6 +30,11 @@ type cache struct {
 	reached  []revisionWaiter
 	live     polled // the present stream, if it can be read without waiting
 	ended    error  // why live is no more
+
+	// See setAside.
+	showsPlaceholders  bool // set before the stream starts
+	placeholders       map[Key]kind.Instance
+	untoldPlaceholders []Key // whose entry in placeholders has changed
 }
 
 // entry is an object under a key and, in an index, under a value.
@@ -63,6 +68,8 @@ func newCache(check func(client.Event) (int64, error)) *cache {
 		objects: ordered.New(16, entryLess),
 		indices: map[string]*index{},
 		waiters: map[Key][]chan struct{}{},
+
+		placeholders: map[Key]kind.Instance{},
 	}
 }
 

@@ -40,7 +40,8 @@ type Controller struct {
 	tracer     trace.Tracer // may be nil
 	running    atomic.Bool
 	manager    *Manager
-	objects    *informer // of what the keys name; nil: of no one kind
+	objects    *informer   // of what the keys name; nil: of no one kind
+	watched    []*informer // of all sources
 
 	mu        sync.Mutex
 	troubles  map[Key]trouble         // of keys that fail
@@ -172,6 +173,9 @@ func (c *Controller) begin(ctx context.Context, req workloop.Request[Key, Causes
 }
 
 func (c *Controller) reconcile(ctx context.Context, req workloop.Request[Key, Causes]) (workloop.Result, error) {
+	if err := c.checkDecoded(req.Key); err != nil {
+		return workloop.Result{}, err
+	}
 	result, err := c.reconciler.Reconcile(ctx, req.Key)
 	result.Message = shorten(result.Message)
 	return workloop.Result(result), err

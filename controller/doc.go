@@ -47,12 +47,18 @@
 //
 // An informer outlives every error of its stream: it continues the watch where it ended or, when the server no longer
 // has that history (410), lists again and reports the difference, so that a deletion that it did not see is still
-// reported, with the last state it knew. It also lists again if two streams in a row fail at one revision, as on an object that
-// cannot be decoded. Retries back off exponentially with jitter. A reconcile that fails or panics
+// reported, with the last state it knew. It also lists again if two streams in a row fail at one revision.
+// Retries back off exponentially with jitter. A reconcile that fails or panics
 // is retried with back-off by key; [Terminal] errors are not. A manager that loses its lease cancels its controllers,
 // waits for them and returns [ErrLeadershipLost]; a process usually ends then, or builds a new manager. What it ran can't write any more
 // from the moment in which another process has the lease, even if it does not know yet: its contexts carry a client.Fence, which
 // Keelson's server compares with each write. To write to another cluster, remove it with client.WithFence(ctx, client.Fence{}).
+//
+// An object that a remote informer's Go type cannot hold affects only itself. The informer logs it, and keeps the last version that it has
+// decoded; if there is none, reads do not find the object. A controller whose [For] source has the object records the event FailedDecode,
+// and does not reconcile it until it can be decoded or is deleted. Nor does it reconcile an object whose owner it watches and has never
+// decoded. In the server's process, the same reconciles are held back for a stored object that the server cannot decode. Any other code
+// must confirm with a get that an object is gone before it deletes what depends on it: only a deleted object is NotFound.
 //
 // # Why nothing moves
 //

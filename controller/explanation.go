@@ -119,7 +119,9 @@ func (m *Manager) Explain(obj kind.Instance) Explanation {
 		if !matches(c.objects.kind) {
 			continue
 		}
-		if a := c.explain(obj); !a.Began.IsZero() || !a.Queued.IsZero() || !a.Running.IsZero() {
+		a := c.explain(obj)
+		active := !a.Began.IsZero() || !a.Queued.IsZero() || !a.Running.IsZero()
+		if active || a.Err != "" {
 			all = append(all, a)
 		}
 	}
@@ -149,6 +151,9 @@ func (c *Controller) explain(obj kind.Instance) Attempt {
 		Controller: c.name, Kind: c.objects.kind.Name, Object: key,
 		Began: s.Began, Took: s.Took, Trigger: slices.Clone(s.Causes), Message: s.Message, Failures: s.Failures, Next: s.Next,
 		Queued: s.Queued, Running: s.Running,
+	}
+	if err := c.objects.decodeError(key); err != nil {
+		s.Err = err
 	}
 	switch {
 	case s.Err != nil:

@@ -15,6 +15,7 @@ import (
 
 	"github.com/keelson-dev/keelson/apiserver/client"
 	"github.com/keelson-dev/keelson/apiserver/kind"
+	"github.com/keelson-dev/keelson/internal/conn/undecodable"
 	"github.com/keelson-dev/keelson/internal/seeded"
 	"github.com/keelson-dev/keelson/internal/syncmap"
 )
@@ -57,6 +58,8 @@ type informer struct {
 	switched  chan struct{}   // closed when watcher changes
 	alone     time.Time       // since when there is no watcher
 	failure   error           // why the last stream ended or could not be opened
+
+	placeholderHandlers []func(Key) // guarded by mu; see onUndecodable
 }
 
 func newInformer(c client.Client, k *kind.Kind, cfg InformerConfig, accepts func(kind.Instance) bool) *informer {
@@ -103,6 +106,11 @@ func (i *informer) Run(ctx context.Context) error {
 	i.mu.Lock()
 	i.alone = time.Now()
 	i.mu.Unlock()
+	// A caller in this module that accepts placeholders gets them like any other object.
+	i.cache.showsPlaceholders = undecodable.PolicyOf(ctx).Allows(i.kind)
+	if !i.cache.showsPlaceholders {
+		ctx = undecodable.Allow(ctx, i.kind)
+	}
 	var following sync.WaitGroup
 	following.Go(func() { i.follow(ctx) })
 	defer following.Wait()
@@ -137,6 +145,9 @@ func (i *informer) tell(handlers []func(old, new kind.Instance)) []func(old, new
 		for _, obj := range n.all {
 			i.survive("a handler", obj, func() { f(nil, obj) })
 		}
+	}
+	for _, key := range n.undecodable {
+		i.tellUndecodable(key)
 	}
 	i.told.Store(n.revision)
 	if len(n.changes) > 0 {

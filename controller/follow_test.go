@@ -52,12 +52,12 @@ func TestInProcessInformerResumesSoonAfterAnOutage(t *testing.T) {
 	})
 }
 
-// undecodable fails a watch at each ConfigMap with the label value=bad.
-type undecodable struct{ *fake }
+// strictClient fails a watch at each ConfigMap with the label value=bad.
+type strictClient struct{ *fake }
 
 type undecodableWatcher struct{ client.Watcher }
 
-func (u undecodable) Watch(ctx context.Context, req *client.Request) (client.Watcher, error) {
+func (u strictClient) Watch(ctx context.Context, req *client.Request) (client.Watcher, error) {
 	w, err := u.fake.Watch(ctx, req)
 	return undecodableWatcher{w}, err
 }
@@ -76,7 +76,7 @@ func TestInformerGetsPastAnUndecodableEvent(t *testing.T) {
 		maps := client.For(f, kind.ConfigMap)
 		_, err := maps.Create(t.Context(), configMap("a", "b", ""))
 		require.NoError(t, err)
-		informer := NewInformer(undecodable{f}, kind.ConfigMap, InformerConfig{})
+		informer := NewInformer(strictClient{f}, kind.ConfigMap, InformerConfig{})
 		runs(t, informer)
 		require.NoError(t, informer.Wait(t.Context()))
 		for _, value := range []string{"bad", "corrected"} {

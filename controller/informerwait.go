@@ -8,6 +8,7 @@ import (
 
 	"github.com/keelson-dev/keelson/apiserver/client"
 	"github.com/keelson-dev/keelson/apiserver/kind"
+	"github.com/keelson-dev/keelson/internal/conn/undecodable"
 )
 
 func (i *informer) wait(ctx context.Context) error {
@@ -103,7 +104,7 @@ func (i *informer) catchUp(ctx context.Context) error {
 	listed := map[Key]struct{}{}
 	retry := backoff{base: informerBaseDelay, max: informerMaxDelay}
 	for {
-		resp, err := i.client.Do(ctx, req)
+		resp, err := i.client.Do(undecodable.Allow(ctx, i.kind), req)
 		if apierrors.IsNotFound(err) && i.absent.Load() {
 			return nil
 		}

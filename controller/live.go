@@ -79,6 +79,10 @@ func (c *cache) apply(t client.EventType, obj kind.Instance) {
 	key := KeyOf(obj)
 	found, exists := c.objects.Get(entry{key: key})
 	switch {
+	case c.setAside(obj, t == client.Deleted):
+		if exists && (t == client.Deleted || found.obj.GetUID() != obj.GetUID()) {
+			c.commit([]edit{c.edit(key, found.obj, nil)}, []change{{old: found.obj}})
+		}
 	case t != client.Deleted:
 		c.commit([]edit{c.edit(key, found.obj, obj)}, changes(found.obj, obj))
 	case exists:
@@ -89,6 +93,7 @@ func (c *cache) apply(t client.EventType, obj kind.Instance) {
 // replace makes the cache hold exactly objs, notes the difference, deletions first, and follows live if that is not nil. The last known state of
 // what was deleted is the one that the cache had. Only the informer's stream calls it, while there is no live one, so nobody else writes.
 func (c *cache) replace(objs []kind.Instance, revision int64, live polled) {
+	objs = c.setAsideAll(objs)
 	fresh := make(map[Key]struct{}, len(objs))
 	for _, obj := range objs {
 		fresh[KeyOf(obj)] = struct{}{}
@@ -149,6 +154,7 @@ func (c *cache) toTell(all bool) (n news) {
 	defer c.mu.Unlock()
 	n = news{changes: c.untold, since: c.since, revision: c.revision, complete: c.complete}
 	c.untold = nil
+	n.undecodable, c.untoldPlaceholders = c.untoldPlaceholders, nil
 	if all {
 		n.all = c.everything()
 	}
@@ -162,4 +168,6 @@ type news struct {
 	revision int64
 	complete bool // the cache was filled
 	all      []kind.Instance
+
+	undecodable []Key // these have become undecodable, or no longer are
 }

@@ -31,6 +31,7 @@ func For[T kind.Instance](t kind.Type[T], where ...Predicate) Source {
 					c.loop.DropRecord(KeyOf(old))
 				}
 			})
+			i.core.onUndecodable(c.reportUndecodable)
 		}
 		From(i, func(obj T) []Key { return []Key{KeyOf(obj)} }, where...).attach(m, c)
 	}}
@@ -71,6 +72,7 @@ func From[T kind.Instance](i *Informer[T], keys func(obj T) []Key, where ...Pred
 	}
 	return Source{attach: func(_ *Manager, c *Controller) {
 		name := i.core.kind.Name
+		c.watched = append(c.watched, i.core)
 		i.core.onChange(func(old, new kind.Instance) {
 			for _, p := range where {
 				if !p(old, new) {
