@@ -99,7 +99,7 @@ func (s *supervisor) unbindSuperseded(ctx context.Context) error {
 	for _, ended := range []Phase{Succeeded, Failed, Canceled} {
 		own = fields.AndSelectors(own, fields.OneTermNotEqualSelector(agentapi.PhaseField, string(ended)))
 	}
-	page, err := client.For(s.agent.Client(), kind.Untyped(s.kind)).List(ctx, client.Fields(own))
+	page, err := client.For(s.agent.Client(), kind.Untyped(s.kind)).List(s.allowPlaceholders(ctx), client.Fields(own))
 	if err != nil {
 		return err
 	}

@@ -7,8 +7,11 @@ import (
 	"strings"
 	"time"
 
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+
 	"github.com/keelson-dev/keelson/apiserver/kind"
 	"github.com/keelson-dev/keelson/internal/agentapi"
+	"github.com/keelson-dev/keelson/internal/conn/undecodable"
 )
 
 // runRecord is the runFile of a run that outlives the agent. It is written before the unit starts, gets its Outcome before the Backend
@@ -44,11 +47,17 @@ func (s *supervisor) loadRecord(binding string) *runRecord {
 	return &r
 }
 
-// unit returns the unit of a record, or nil if the runner now has another version of the kind.
-func (r *runRecord) unit(k *kind.Kind) kind.Instance {
-	unit := k.New()
-	if json.Unmarshal(r.Unit, unit) != nil || unit.GetObjectKind().GroupVersionKind() != k.GroupVersionKind() {
+// unit returns the unit of a record, a placeholder if the runner's Go type cannot hold it, or nil if the runner now has another version of
+// the kind.
+func (r *runRecord) unit(k unitKind) kind.Instance {
+	unit, err := k.kind.DecodeJSON(r.Unit, false)
+	var written metav1.TypeMeta
+	if json.Unmarshal(r.Unit, &written) != nil || written.GroupVersionKind() != k.kind.GroupVersionKind() {
 		return nil
+	}
+	if err != nil {
+		policy := undecodable.PolicyOf(k.allowPlaceholders(context.Background()))
+		unit, _ = policy.FromJSON(k.kind, r.Unit, err) // nil if even the metadata is unreadable
 	}
 	return unit
 }
@@ -102,6 +111,10 @@ func (a *attempt) outlasts(cause error) bool {
 	if a.runner.backend == nil {
 		return false
 	}
-	restarts := errors.Is(cause, errAgentStopped) && !errors.Is(cause, ErrRevoked) && !errors.Is(cause, ErrCloned)
-	return restarts && a.record.Load() != nil || agentapi.Crashed(a.ctx) != nil
+	return (isAgentRestart(cause) && a.record.Load() != nil) || agentapi.Crashed(a.ctx) != nil
+}
+
+// isAgentRestart reports whether a cause is a stop of the agent after which it continues its units.
+func isAgentRestart(cause error) bool {
+	return errors.Is(cause, errAgentStopped) && !errors.Is(cause, ErrRevoked) && !errors.Is(cause, ErrCloned)
 }

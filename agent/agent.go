@@ -24,6 +24,7 @@ import (
 	"github.com/keelson-dev/keelson/controller"
 	"github.com/keelson-dev/keelson/internal/agentapi"
 	"github.com/keelson-dev/keelson/internal/certrotation"
+	"github.com/keelson-dev/keelson/internal/conn/undecodable"
 	"github.com/keelson-dev/keelson/internal/files"
 	"github.com/keelson-dev/keelson/internal/node/nodebootstrap"
 	"github.com/keelson-dev/keelson/internal/proctree"
@@ -178,6 +179,7 @@ func (a *Agent) joiner() nodebootstrap.Joiner {
 		OnReenroll:   a.displacement.observe,
 		Check:        func(context.Context, client.Client, bool) error { return nil }, // the control plane guards the name
 		Admit: func(ctx context.Context, c client.Client) error {
+			ctx = undecodable.Allow(ctx, a.cfg.Kind) // a default can make the response undecodable
 			if _, err := client.For(c, kind.Untyped(a.cfg.Kind)).Create(ctx, a.cfg.Object, client.DryRun()); err != nil && !apierrors.IsAlreadyExists(err) {
 				return fmt.Errorf("Object: %w", err)
 			}

@@ -10,6 +10,7 @@ import (
 	"go.uber.org/zap"
 
 	"github.com/keelson-dev/keelson/internal/agentapi"
+	"github.com/keelson-dev/keelson/internal/conn/undecodable"
 )
 
 // beforeStopFailed is the reason of the event about an error of Runner.BeforeStop.
@@ -60,7 +61,7 @@ func (a *attempt) mayHandOver() bool {
 			return false
 		}
 	}
-	return a.started.isSet() || a.adopted
+	return a.started.isSet() || (a.adopted && !undecodable.Is(a.unit))
 }
 
 // awaitTurn waits until the turn of Runner.BeforeStop is over, or a test crashes the agent.

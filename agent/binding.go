@@ -15,6 +15,7 @@ import (
 	"github.com/keelson-dev/keelson/apiserver/kind"
 	"github.com/keelson-dev/keelson/controller"
 	"github.com/keelson-dev/keelson/internal/agentapi"
+	"github.com/keelson-dev/keelson/internal/conn/undecodable"
 	"github.com/keelson-dev/keelson/internal/rungroup"
 	"github.com/keelson-dev/keelson/internal/syncmap"
 )
@@ -39,6 +40,7 @@ type binding struct {
 	unbound   *latch      // the control plane no longer has the binding
 
 	latest  atomic.Pointer[kind.Instance] // only the supervisor's goroutine sets it
+	decoded atomic.Pointer[kind.Instance] // the last value of latest that was no placeholder, or nil
 	updated atomic.Pointer[latch]         // is set and replaced after each change of latest
 	written atomic.Pointer[kind.Instance] // the response to a recent write, or nil
 
@@ -78,6 +80,14 @@ func (k unitKind) bindingOf(unit kind.Instance) string {
 func (b *binding) name() string { return b.kind.Singular + " " + b.key.String() }
 
 func (b *binding) unit() kind.Instance { return *b.latest.Load() }
+
+// decodedUnit returns the latest version of the unit that is no placeholder, or nil.
+func (b *binding) decodedUnit() kind.Instance {
+	if unit := b.decoded.Load(); unit != nil {
+		return *unit
+	}
+	return nil
+}
 
 // watchUnit returns the latest version of the unit, and a channel that is closed when there is another.
 func (b *binding) watchUnit() (kind.Instance, <-chan struct{}) {
@@ -121,17 +131,21 @@ type statusChange func(kind.Instance, *UnitStatus) error
 func (b *binding) write(ctx context.Context, again func(error) bool, change statusChange) (kind.Instance, error) {
 	var written kind.Instance
 	var cluster uint64
+	changeOwn := func(unit kind.Instance) error {
+		if b.bindingOf(unit) != b.id {
+			return errVanished
+		}
+		if !b.owns(unit) {
+			return ErrUnbound
+		}
+		return change(unit, b.status(unit))
+	}
 	err := b.retry(ctx, again, func(ctx context.Context) (err error) {
 		cluster = b.link.restored.Load()
-		written, err = unitsOf(b).MutateStatus(ctx, b.key.Namespace, b.key.Name, func(unit kind.Instance) error {
-			if b.bindingOf(unit) != b.id {
-				return errVanished
-			}
-			if !b.owns(unit) {
-				return ErrUnbound
-			}
-			return change(unit, b.status(unit))
-		})
+		written, err = unitsOf(b).MutateStatus(ctx, b.key.Namespace, b.key.Name, changeOwn)
+		if undecodable.Failed(err) {
+			written, err = b.patchStatus(ctx, changeOwn)
+		}
 		return err
 	})
 	if err == nil {
@@ -149,6 +163,9 @@ func (b *binding) writeUnread(ctx context.Context, change statusChange) (kind.In
 	}
 	if !b.owns(unit) || unit.GetResourceVersion() == "" {
 		return nil, ErrUnbound
+	}
+	if err := undecodable.Reason(b.kind, unit); err != nil {
+		return nil, err
 	}
 	unit = b.kind.Copy(unit)
 	if err := change(unit, b.status(unit)); err != nil {
@@ -249,7 +266,7 @@ func (b *binding) isUnbound(ctx context.Context) bool {
 	ctx, cancel := context.WithTimeout(ctx, writeTimeout)
 	defer cancel()
 	selector := fields.SelectorFromSet(fields.Set{agentapi.UnitField: b.link.id.Name, "metadata.name": b.key.Name})
-	page, err := unitsOf(b).List(ctx, client.InNamespace(b.key.Namespace), client.Fields(selector))
+	page, err := unitsOf(b).List(b.allowPlaceholders(ctx), client.InNamespace(b.key.Namespace), client.Fields(selector))
 	return err == nil && (len(page.Items) == 0 || b.bindingOf(page.Items[0]) != b.id)
 }
 

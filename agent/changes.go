@@ -16,6 +16,7 @@ import (
 
 	"github.com/keelson-dev/keelson/agent/internal/inputs"
 	"github.com/keelson-dev/keelson/apiserver/kind"
+	"github.com/keelson-dev/keelson/internal/conn/undecodable"
 )
 
 // Changes yields a copy of the latest unit at once, and again after a change of its spec, labels or annotations, or of an object that the
@@ -23,7 +24,7 @@ import (
 // and no annotation that the control plane maintains on the agent's object. After [Task.Peers], any change of a peer counts too.
 //
 // Changes that happen while the loop's body runs cause one more iteration. No unit is older than Task.Unit. The loop ends when ctx is
-// canceled, and several may run at once.
+// canceled, and several may run at once. A version that the Go type cannot hold is skipped.
 func (t *Task[U]) Changes(ctx context.Context) iter.Seq[U] {
 	a, b := t.attempt, t.attempt.binding
 	return func(yield func(U) bool) {
@@ -41,12 +42,19 @@ func (t *Task[U]) Changes(ctx context.Context) iter.Seq[U] {
 	}
 }
 
-// newestUnit is binding.watchUnit, except that the watch may not have reached the version with which the attempt started.
+// newestUnit is binding.watchUnit, except that the watch may not have reached the version with which the attempt started, and
+// that it skips placeholders.
 func (a *attempt) newestUnit() (kind.Instance, <-chan struct{}) {
 	unit, updated := a.binding.watchUnit()
 	restored := a.before != nil && revisionOf(unit) < revisionOf(a.before) // only a restore takes the watch itself back
 	if revisionOf(unit) < revisionOf(a.unit) && !restored {
 		unit = a.unit
+	}
+	if undecodable.Is(unit) {
+		unit = a.unit
+		if decoded := a.binding.decodedUnit(); decoded != nil && revisionOf(decoded) >= revisionOf(unit) {
+			unit = decoded
+		}
 	}
 	return unit, updated
 }
@@ -109,6 +117,7 @@ func (a *attempt) readSecret(ctx context.Context, name string) (kind.Instance, e
 
 // Agent returns a copy of the agent's own object, which has the type of Config.Object. It outlasts an outage as [Task.Secret] does.
 // A Stay unit that has read the object also has it when it starts offline, although possibly with an earlier status.
+// It returns an error while that type cannot hold the object.
 func (t *Task[U]) Agent(ctx context.Context) (kind.Instance, error) {
 	obj, err := t.attempt.inputs.Agent(ctx, t.attempt.binding.unit().GetGeneration())
 	if err != nil {
@@ -122,7 +131,7 @@ func (t *Task[U]) Agent(ctx context.Context) (kind.Instance, error) {
 // another member continues [Task.Changes].
 //
 // While the control plane is unreachable, Peers returns the last result, which a Stay unit also has after a restart of its agent.
-// Without one, it waits until ctx is canceled.
+// Without one, it waits until ctx is canceled. Another member that the Go type cannot hold has only its metadata and its UnitStatus.
 func (t *Task[U]) Peers(ctx context.Context) ([]U, error) {
 	own, _ := t.attempt.newestUnit()
 	extended := t.attempt.binding.status(own).Keelson
@@ -146,7 +155,7 @@ func withOwn(members []kind.Instance, own kind.Instance) []kind.Instance {
 	for _, member := range members {
 		if member.GetName() != own.GetName() {
 			sorted = append(sorted, member)
-		} else if member.GetUID() == own.GetUID() && revisionOf(member) > revisionOf(own) {
+		} else if member.GetUID() == own.GetUID() && revisionOf(member) > revisionOf(own) && !undecodable.Is(member) {
 			own = member
 		}
 	}

@@ -10,6 +10,7 @@ import (
 	"github.com/keelson-dev/keelson/apiserver/client"
 	"github.com/keelson-dev/keelson/apiserver/kind"
 	"github.com/keelson-dev/keelson/internal/agentapi"
+	"github.com/keelson-dev/keelson/internal/conn/undecodable"
 )
 
 // follower is the watcher that compares a run with the control plane's version of its unit.
@@ -33,6 +34,9 @@ func (f follower) follow(a *attempt) (err error) {
 		return f.preparation.mustRestart(a.unit, unit) && f.preparation.isPrepared(unit)
 	}
 	restartDue := func(unit kind.Instance) bool {
+		if undecodable.Is(unit) { // it could not start again
+			return false
+		}
 		s := f.status(unit)
 		return s.Phase == Running && agentapi.RestartRequested(unit, s.Fence, s.Starts) && !exhausted(s)
 	}

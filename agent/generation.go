@@ -4,6 +4,7 @@ import (
 	"time"
 
 	"github.com/keelson-dev/keelson/apiserver/kind"
+	"github.com/keelson-dev/keelson/internal/conn/undecodable"
 	"github.com/keelson-dev/keelson/internal/rungroup"
 )
 
@@ -39,7 +40,7 @@ func (r generationReporter) watch(a *attempt) {
 // followed returns the generation of a later version of the unit if that applies to an attempt without a restart, and otherwise 0.
 func (r generationReporter) followed(a *attempt, unit kind.Instance) int64 {
 	started := a.unit
-	if unit.GetGeneration() <= started.GetGeneration() {
+	if unit.GetGeneration() <= started.GetGeneration() || undecodable.Is(started) || undecodable.Is(unit) {
 		return 0
 	}
 	if a.runner.backend != nil { // it compares the containers only for this policy, but under none does a container follow a change

@@ -16,6 +16,7 @@ import (
 	"github.com/keelson-dev/keelson/apiserver/kind"
 	"github.com/keelson-dev/keelson/internal/agentapi"
 	"github.com/keelson-dev/keelson/internal/conn/dialog"
+	"github.com/keelson-dev/keelson/internal/conn/undecodable"
 	"github.com/keelson-dev/keelson/internal/rungroup"
 )
 
@@ -62,9 +63,15 @@ func (a *Agent) newHeartbeat() *heartbeat {
 func (h *heartbeat) run(ctx context.Context) error {
 	defer h.dialog.Close()
 	failures := rungroup.NewFailures(h.cfg.Logger)
+	var err error
 	for {
 		next := time.Now()
-		err := h.send(ctx)
+		if err != nil || h.took >= watchPatience {
+			for _, s := range h.supervisors {
+				s.health.excuse(h.reported.Problem)
+			}
+		}
+		err = h.send(ctx)
 		h.took = time.Since(next)
 		switch {
 		case ctx.Err() != nil:
@@ -200,6 +207,7 @@ func (h *heartbeat) renewSession(ctx context.Context) (ack agentapi.Acknowledgme
 }
 
 func (h *heartbeat) renewLease(ctx context.Context) error {
+	ctx = undecodable.Allow(ctx, h.cfg.Kind) // of its own object, the agent needs only the metadata
 	lease, err := client.For(h.Client(), kind.Lease).Get(ctx, agentapi.LeaseNamespace, h.id.Lease())
 	switch {
 	case apierrors.IsNotFound(err):
@@ -284,6 +292,9 @@ func (h *heartbeat) reportStop(ctx context.Context) error {
 
 // unreachable reports whether a request failed without a decision of the control plane.
 func unreachable(err error) bool {
+	if undecodable.Failed(err) {
+		return false
+	}
 	var status apierrors.APIStatus
 	return !errors.As(err, &status) || status.Status().Code >= 500 || apierrors.IsTooManyRequests(err) || apierrors.IsConflict(err)
 }

@@ -8,6 +8,7 @@ import (
 
 	"github.com/keelson-dev/keelson/apiserver/kind"
 	"github.com/keelson-dev/keelson/internal/agentapi"
+	"github.com/keelson-dev/keelson/internal/conn/undecodable"
 )
 
 // start is what the steps before a run pass on.
@@ -63,6 +64,7 @@ func (w *worker) watchers(a *attempt, probes prober) []watcher {
 		{w.policy.OnLost == Exclusive, sessionGuard{w.binding}.watch},
 		{true, follower{w.binding, w.preparation, w.starter.claim}.watch},
 		{true, generationReporter{w.preparation}.watch},
+		{true, decodeReporter{w.binding}.watch},
 		{inSet(a.unit), w.tenancy.watch},
 		{true, timeLimit{w.binding}.watch},
 		{agentapi.ProofOf(a.unit) > 0, prover{w.binding}.watch},
@@ -120,7 +122,7 @@ func (w *worker) adopt() (outcome, kind.Instance) {
 	for _, id := range r.Sessions {
 		w.sessions.Store(id, true)
 	}
-	unit := cmp.Or(r.unit(w.kind), w.unit())
+	unit := cmp.Or(r.unit(w.unitKind), w.unit())
 	if r.Outcome != nil {
 		w.previous = r.Outcome
 		return *r.Outcome, unit
@@ -128,12 +130,20 @@ func (w *worker) adopt() (outcome, kind.Instance) {
 	if r.IdleFor > 0 {
 		w.sleeper.fallAsleep(r.IdleFor)
 	}
+	if undecodable.Is(unit) {
+		unit = decodeReporter{w.binding}.awaitDecoded()
+	}
 	w.devices.resume()
 	w.tokens.resume()
-	w.preparation.prepared.CompareAndSwap(nil, &unit)
+	if !undecodable.Is(unit) {
+		w.preparation.prepared.CompareAndSwap(nil, &unit)
+	}
 	a := w.newAttempt(unit)
 	a.id, a.adopted, a.before = r.ID, true, nil
 	a.record.Store(r)
+	if undecodable.Is(unit) && isAgentRestart(context.Cause(w.wanted)) { // only a stop of the container needs Runner.Run
+		return outcome{unreported: true}, unit
+	}
 	return w.runAttempt(a), unit
 }
 

@@ -49,7 +49,8 @@ type outcome struct {
 	// may have any.
 	Restart restartCause `json:"restart,omitempty"`
 
-	unreported bool // the unit may keep running, so nothing is saved or reported
+	unreported  bool // the unit may keep running, so nothing is saved or reported
+	undecodable bool // the unit has not started because the agent cannot decode it
 }
 
 type restartCause string
@@ -70,7 +71,7 @@ func returned(err error) outcome {
 	}
 	o := outcome{Phase: Failed, Reason: "Error", Message: shorten(err.Error())}
 	if failure, ok := errors.AsType[*agentapi.Failure](err); ok {
-		o.Reason = failure.Reason
+		o.Reason, o.undecodable = failure.Reason, errors.Is(failure.Err, errUndecodable)
 	}
 	var exit interface{ ExitCode() int }
 	if errors.As(err, &exit) {

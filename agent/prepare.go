@@ -1,6 +1,7 @@
 package agent
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -12,6 +13,7 @@ import (
 
 	"github.com/keelson-dev/keelson/apiserver/kind"
 	"github.com/keelson-dev/keelson/internal/agentapi"
+	"github.com/keelson-dev/keelson/internal/conn/undecodable"
 )
 
 // slowPrepare is how long Runner.Prepare may take before the status shows it.
@@ -41,6 +43,9 @@ func (p *preparation) version() kind.Instance {
 
 // isPrepared reports whether a version of the unit may start.
 func (p *preparation) isPrepared(unit kind.Instance) bool {
+	if undecodable.Is(unit) {
+		return false
+	}
 	prepared := p.version()
 	return p.env.runner.prepare == nil || prepared != nil && p.kind.SameSpec(prepared, unit)
 }
@@ -89,6 +94,9 @@ func (p *preparation) mustRestart(started, unit kind.Instance) bool {
 
 // replaces is mustRestart for a unit that has a start left.
 func (p *preparation) replaces(started, unit kind.Instance) (restart bool) {
+	if undecodable.Is(started) || undecodable.Is(unit) {
+		return false
+	}
 	if p.env.runner.restarts == nil && p.policy.Restart != Always || p.kind.SameSpec(unit, started) {
 		return false
 	}
@@ -111,6 +119,9 @@ func (p *preparation) prepareLatest(s *start) error {
 		unit := p.unit()
 		if s.version != nil || p.isPrepared(unit) {
 			return nil
+		}
+		if undecodable.Is(unit) {
+			return cmp.Or[error](context.Cause(p.wanted), &agentapi.Failure{Reason: agentapi.PrepareFailed, Err: p.decodeError(unit)})
 		}
 		p.announceRetry(unit)
 		if err := p.prepareVersion(p.wanted, unit); !errors.Is(err, errUnprepared) {

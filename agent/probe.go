@@ -10,6 +10,7 @@ import (
 
 	"github.com/keelson-dev/keelson/apiserver/kind"
 	"github.com/keelson-dev/keelson/internal/agentapi"
+	"github.com/keelson-dev/keelson/internal/conn/undecodable"
 	"github.com/keelson-dev/keelson/internal/rungroup"
 )
 
@@ -80,7 +81,7 @@ func (p *Probe) eagerPause(waited time.Duration) time.Duration {
 
 // probesOf calls the application's function for an attempt that runs a version of the unit.
 func (a *attempt) probesOf(unit kind.Instance) (p Probes, err error) {
-	if a.runner.probes == nil {
+	if a.runner.probes == nil || undecodable.Is(unit) {
 		return p, nil
 	}
 	defer catch("Runner.Probes", &err)

@@ -14,7 +14,9 @@ import (
 // Runner runs the units of one kind, which the control plane declares with [Units]. The agent starts, stops and restarts
 // them, reports their status, and serves their log and exec subresources. Kind and Run are required.
 type Runner[U kind.Instance] struct {
-	// Kind is any served version of the units' kind.
+	// Kind is any served version of the units' kind. A unit that its Go type cannot hold does not start, and has the reason PrepareFailed.
+	// It fails, unless it has run before or its policy restarts it: then it waits until it can be decoded. A unit that is running keeps
+	// running with its previous spec, and can be stopped as usual.
 	Kind kind.Type[U]
 
 	// Run runs one unit, which succeeds if Run returns nil and fails otherwise. When ctx is canceled, Run must return within the

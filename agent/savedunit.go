@@ -1,14 +1,16 @@
 package agent
 
 import (
+	"cmp"
 	"sync/atomic"
 
 	"github.com/keelson-dev/keelson/agent/internal/inputs"
 	"github.com/keelson-dev/keelson/apiserver/kind"
+	"github.com/keelson-dev/keelson/internal/conn/undecodable"
 )
 
-// savedUnit keeps what a Stay unit needs to start offline. unitFile has the newest version that the agent has seen, from the unit's first
-// start until it must no longer start. It is safe for concurrent use.
+// savedUnit keeps what a Stay unit needs to start offline. unitFile has the newest version that the agent has decoded, from the unit's
+// first start until it must no longer start. It is safe for concurrent use.
 type savedUnit struct {
 	*binding
 	inputs        *inputs.Reader
@@ -42,6 +44,9 @@ func (s *savedUnit) begin(unit kind.Instance) {
 
 // followClaim saves the unit if a version has turned its policy into Stay. unitFile lets it start offline, so that comes last.
 func (s *savedUnit) followClaim(unit kind.Instance, savePrepared func()) {
+	if undecodable.Is(unit) {
+		return
+	}
 	if status := s.status(unit); s.stays() || status.Policy.OnLost != Stay || stopRequest(unit, status) != nil {
 		return
 	}
@@ -58,6 +63,9 @@ func (s *savedUnit) followClaim(unit kind.Instance, savePrepared func()) {
 
 // noteVersion brings the copy up to date. The watch can be behind the agent's own writes, so the order of the calls means nothing.
 func (s *savedUnit) noteVersion(unit kind.Instance) {
+	if undecodable.Is(unit) {
+		return
+	}
 	s.locked(func() {
 		cluster := s.link.restored.Load()
 		if s.newest != nil && s.cluster == cluster && revisionOf(unit) <= revisionOf(s.newest) {
@@ -79,8 +87,8 @@ func (s *savedUnit) writeNewest() {
 
 // offlineUnit returns the version with which the unit starts while the control plane cannot be asked.
 func (s *savedUnit) offlineUnit() kind.Instance {
-	unit := s.unit()
-	s.locked(func() { unit = s.newest })
+	unit := s.decodedUnit()
+	s.locked(func() { unit = cmp.Or(s.newest, unit) })
 	return unit
 }
 

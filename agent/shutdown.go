@@ -137,7 +137,7 @@ func (a *Agent) Leave(ctx context.Context) error {
 
 // drainingState returns whether the agent takes new units, and why not.
 func (a *Agent) drainingState() (s agentapi.State) {
-	s.Problem = cmp.Or(a.disk.problem(), a.engine.currentProblem())
+	s.Problem = cmp.Or(a.disk.problem(), a.engine.currentProblem(), a.watchProblem())
 	switch closed := a.shutdown.at(draining).isSet(); {
 	case closed && (a.shutdown.is(leaving) || a.shutdown.is(vacating)):
 		s.Reason = agentapi.Leaving

@@ -28,6 +28,7 @@ type supervisor struct {
 	root     string                             // has a directory for each binding
 	workers  atomic.Pointer[map[string]*worker] // by binding; only supervise replaces the map, and never changes it
 	units    *controller.Informer[kind.Instance]
+	health   *watchHealth
 	obsolete syncmap.Map // its keys are the bindings of ended units that were deleted
 	wake     chan struct{}
 	edited   syncmap.Map   // its keys are the controller.Keys of units that have changed and keep running
@@ -80,7 +81,8 @@ func (a *Agent) workers(yield func(*worker) bool) {
 
 // connect prepares the informer, once the agent has joined.
 func (s *supervisor) connect() error {
-	s.units = controller.NewInformer(s.agent.pacer, kind.Untyped(s.kind), controller.InformerConfig{
+	s.health = &watchHealth{pacer: s.agent.pacer, link: &s.agent.link, kind: s.kind, log: s.agent.cfg.Logger}
+	s.units = controller.NewInformer(s.health, kind.Untyped(s.kind), controller.InformerConfig{
 		FieldSelector: agentapi.UnitField + "=" + s.agent.id.Name, Logger: s.agent.cfg.Logger,
 	})
 	s.units.OnChange(func(old, now kind.Instance) {
@@ -100,8 +102,9 @@ func (s *supervisor) connect() error {
 // supervise runs the units until ctx is canceled, and waits until they have stopped. The cause of ctx is why they stop.
 func (s *supervisor) supervise(ctx context.Context) {
 	defer s.group.Wait()
-	watching, stopWatching := context.WithCancel(context.WithoutCancel(ctx))
+	watching, stopWatching := context.WithCancel(s.allowPlaceholders(context.WithoutCancel(ctx)))
 	defer stopWatching()
+	s.health.begin()
 	s.group.Go(func() { _ = s.units.Run(watching) }) // fails only if it runs twice
 	s.sync(ctx, s.byBinding(s.savedUnits()))
 	if s.units.Wait(ctx) != nil {
@@ -275,7 +278,7 @@ func (s *supervisor) savedUnits() (units []kind.Instance) {
 		if unit := s.dirOf(binding).loadUnit(unitFile, s.kind); unit != nil && s.bindingOf(unit) == binding {
 			units = append(units, unit)
 		} else if r := s.loadRecord(binding); r != nil && r.Outcome == nil {
-			if unit := r.unit(s.kind); unit != nil {
+			if unit := r.unit(s.unitKind); unit != nil {
 				units = append(units, unit)
 			}
 		}

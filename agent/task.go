@@ -11,6 +11,7 @@ import (
 	"github.com/keelson-dev/keelson/agent/internal/inputs"
 	"github.com/keelson-dev/keelson/apiserver/client"
 	"github.com/keelson-dev/keelson/apiserver/kind"
+	"github.com/keelson-dev/keelson/internal/conn/undecodable"
 )
 
 // ErrUnbound is returned by [Task.UpdateStatus] when the unit was deleted, has ended or has a later binding.
@@ -55,7 +56,7 @@ func newTask[U kind.Instance](a *attempt, unit kind.Instance) *Task[U] {
 
 // UpdateStatus changes the application's own fields in the unit's status, and UnitStatus.Ready. change gets the current unit, and may
 // be called repeatedly. While the control plane is unreachable, UpdateStatus retries until ctx is canceled. The fields stay until the
-// application changes them, also when the unit moves.
+// application changes them, also when the unit moves. It returns an error while the Go type cannot hold the current unit.
 func (t *Task[U]) UpdateStatus(ctx context.Context, change func(U)) error {
 	a, b := t.attempt, t.attempt.binding
 	if !await(ctx, a.reported) { // or that report would undo this one
@@ -64,6 +65,9 @@ func (t *Task[U]) UpdateStatus(ctx context.Context, change func(U)) error {
 	_, err := b.write(ctx, b.link.disconnected, func(unit kind.Instance, s *UnitStatus) error {
 		if !a.calling.Load() {
 			return ErrUnbound
+		}
+		if err := undecodable.Reason(b.kind, unit); err != nil {
+			return err
 		}
 		want := b.status(b.kind.Copy(unit))
 		was := s.Ready

@@ -10,6 +10,7 @@ import (
 	"github.com/keelson-dev/keelson/agent/internal/inputs"
 	"github.com/keelson-dev/keelson/apiserver/kind"
 	"github.com/keelson-dev/keelson/internal/agentapi"
+	"github.com/keelson-dev/keelson/internal/conn/undecodable"
 	"github.com/keelson-dev/keelson/internal/rungroup"
 )
 
@@ -59,6 +60,7 @@ func (s *supervisor) newWorker(ctx context.Context, unit kind.Instance) *worker 
 	w.tokens = newUnitTokens(b, w.output)
 	w.inputs = a.inputs.NewReader(inputs.Unit{
 		Kind: s.kind, Key: b.key, Dir: b.dir, Stays: b.policy.OnLost == Stay, OfflineSecrets: s.offlineSecrets, Log: b.log,
+		AllowPlaceholders: s.allowPlaceholders,
 	})
 	w.earlier = earlierRuns{binding: b, leftovers: a.leftovers}
 	if s.backend != nil {
@@ -92,6 +94,9 @@ func (w *worker) update(unit kind.Instance) {
 		return
 	}
 	w.dials.noteVersion(unit)
+	if !undecodable.Is(unit) {
+		w.decoded.Store(&unit)
+	}
 	w.latest.Store(&unit)
 	if cause := stopRequest(unit, w.status(unit)); cause != nil {
 		w.stop(cause)
@@ -197,6 +202,9 @@ func (w *worker) execute() outcome {
 
 // repeats reports whether this agent starts the unit again after an outcome, if it has a start left.
 func (w *worker) repeats(o *outcome) bool {
+	if o.undecodable && w.status(w.unit()).Starts > 0 { // to end it would discard what it has done so far
+		return true
+	}
 	return o.Phase == Failed && w.policy.Restart != "" || o.Phase == Succeeded && w.policy.Restart == Always || o.Restart == containerLost
 }
 

@@ -79,15 +79,15 @@ func (r *Reader) viewGroup(key groupKey) *groupView {
 	}
 	r.leaveGroup()
 	if r.cache.groups[key] == nil {
-		r.cache.groups[key] = r.cache.startView(key)
+		r.cache.groups[key] = r.cache.startView(r.unit.AllowPlaceholders(context.Background()), key)
 	}
 	r.group = r.cache.groups[key]
 	r.group.readers[r] = true
 	return r.group
 }
 
-func (c *Cache) startView(key groupKey) *groupView {
-	ctx, stop := context.WithCancel(context.Background())
+func (c *Cache) startView(ctx context.Context, key groupKey) *groupView {
+	ctx, stop := context.WithCancel(ctx)
 	view := &groupView{key: key, stop: stop, readers: map[*Reader]bool{}}
 	view.members = controller.NewInformer(c.client, kind.Untyped(key.kind), controller.InformerConfig{
 		Namespace: key.namespace, FieldSelector: fields.OneTermEqualSelector(agentapi.GroupField, key.group).String(),

@@ -54,6 +54,9 @@ type Unit struct {
 	Stays          bool // it may start offline, so what it reads is saved
 	OfflineSecrets bool // that includes Secrets
 	Log            *zap.Logger
+
+	// AllowPlaceholders returns a context under which a peer that cannot be decoded is a placeholder.
+	AllowPlaceholders func(context.Context) context.Context
 }
 
 // Reader is what one binding has read.

@@ -187,6 +187,8 @@ func awaited(s *agent.UnitStatus, evacuated, perAgent bool, needs *agent.Needs) 
 		return s.Agent + " is being drained, and the unit stays until its set can spare it"
 	case s.Phase == agent.Bound:
 		return unitstate.AwaitedStart(s)
+	case s.Phase == agent.Running && s.Reason == agentapi.PrepareFailed:
+		return s.Agent + " has failed to prepare its latest version: " + s.Message
 	case !s.Ready:
 		return fmt.Sprintf("it is not ready yet after start %d", s.Starts)
 	}

@@ -1,0 +1,152 @@
+package agent
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"reflect"
+	"strings"
+
+	apierrors "k8s.io/apimachinery/pkg/api/errors"
+	"k8s.io/apimachinery/pkg/types"
+
+	"github.com/keelson-dev/keelson/apiserver/client"
+	"github.com/keelson-dev/keelson/apiserver/kind"
+	"github.com/keelson-dev/keelson/internal/agentapi"
+	"github.com/keelson-dev/keelson/internal/conn/undecodable"
+)
+
+// A version of a unit that the runner's Go type cannot hold reaches its worker as a placeholder, with only its metadata and its UnitStatus.
+// That suffices to keep its binding, to stop it and to report on it. A placeholder is never prepared, so it neither starts nor restarts a
+// unit, and it is not saved.
+
+// errUndecodable begins each message about such a unit.
+var errUndecodable = errors.New("the agent cannot decode the unit")
+
+// allowPlaceholders returns a context whose requests return placeholders for units that cannot be decoded.
+func (k unitKind) allowPlaceholders(ctx context.Context) context.Context {
+	return undecodable.AllowWithStatus(ctx, k.kind, k.status)
+}
+
+// decodeError describes a placeholder for the unit's status.
+func (k unitKind) decodeError(placeholder kind.Instance) error {
+	return fmt.Errorf("%w (correct it, or upgrade the agent): %w", errUndecodable, undecodable.Reason(k.kind, placeholder).Err)
+}
+
+// patchStatus changes the UnitStatus of a unit that cannot be decoded. An update would erase the rest of the status.
+func (b *binding) patchStatus(ctx context.Context, change func(kind.Instance) error) (kind.Instance, error) {
+	ctx = b.allowPlaceholders(ctx)
+	old, err := unitsOf(b).Get(ctx, b.key.Namespace, b.key.Name)
+	if err != nil {
+		return nil, err
+	}
+	if !undecodable.Is(old) { // so change may also set the application's fields
+		return nil, apierrors.NewConflict(b.kind.GroupResource(), b.key.Name, errors.New("it has changed meanwhile: try again"))
+	}
+	unit := b.kind.Copy(old)
+	if err := change(unit); err != nil {
+		return nil, err
+	}
+	before, errBefore := documentOf(b.status(old))
+	after, errAfter := documentOf(b.status(unit))
+	if err := errors.Join(errBefore, errAfter); err != nil {
+		return nil, err
+	}
+	changes := mergePatch(before, after)
+	if len(changes) == 0 {
+		return old, nil
+	}
+	precondition := map[string]any{"resourceVersion": old.GetResourceVersion()}
+	patch, _ := json.Marshal(map[string]any{"metadata": precondition, "status": changes}) // all of it was decoded from JSON
+	onStatus := func(r *client.Request) { r.Subresource = "status" }
+	return unitsOf(b).Patch(ctx, b.key.Namespace, b.key.Name, types.MergePatchType, patch, onStatus)
+}
+
+// mergePatch returns the JSON merge patch (RFC 7386) that turns one object into another.
+func mergePatch(before, after map[string]any) map[string]any {
+	patch := map[string]any{}
+	for key := range before {
+		if _, kept := after[key]; !kept {
+			patch[key] = nil
+		}
+	}
+	for key, value := range after {
+		oldObject, wasObject := before[key].(map[string]any)
+		newObject, isObject := value.(map[string]any)
+		switch {
+		case reflect.DeepEqual(before[key], value):
+		case wasObject && isObject:
+			patch[key] = mergePatch(oldObject, newObject)
+		default:
+			patch[key] = value
+		}
+	}
+	return patch
+}
+
+// decodeReporter shows in the status of a running unit that its latest version cannot be decoded, for as long as that lasts.
+type decodeReporter struct{ *binding }
+
+func (r decodeReporter) watch(a *attempt) {
+	if await(a.ctx, a.reported) {
+		r.reportUntil(a.ctx, func(kind.Instance) bool { return false })
+	}
+}
+
+// reportUntil reports until a version of the unit matches, or ctx is canceled. It goes by the status, which other reports can replace.
+func (r decodeReporter) reportUntil(ctx context.Context, done func(kind.Instance) bool) {
+	var reported string // the status may have a shortened copy
+	for ctx.Err() == nil {
+		unit, changed := r.watchUnit()
+		if done(unit) {
+			return
+		}
+		message := r.message(unit)
+		if message != reported && message != "" {
+			r.warn(agentapi.PrepareFailed, message)
+		}
+		if message != reported || showsDecodeError(r.status(unit)) != (message != "") {
+			_, _ = r.write(ctx, always, r.apply) // fails only if the run or the binding is over
+		}
+		reported = message
+		await(ctx, changed)
+	}
+}
+
+// message returns "" for a unit that was decoded.
+func (r decodeReporter) message(unit kind.Instance) string {
+	if !undecodable.Is(unit) {
+		return ""
+	}
+	return shorten(fmt.Sprintf("%v; it keeps running with its previous spec", r.decodeError(unit)))
+}
+
+func (r decodeReporter) apply(unit kind.Instance, s *UnitStatus) error {
+	switch {
+	case s.Phase != Running || showsDrain(s): // the reason for its stop matters more
+	case undecodable.Is(unit):
+		s.Reason, s.Message = agentapi.PrepareFailed, r.message(unit)
+	case showsDecodeError(s):
+		s.Reason, s.Message = "", ""
+	}
+	return nil
+}
+
+func showsDecodeError(s *UnitStatus) bool {
+	return s.Reason == agentapi.PrepareFailed && strings.HasPrefix(s.Message, errUndecodable.Error())
+}
+
+// awaitDecoded holds back the adoption of a run of which the agent can decode no version, and returns the version to adopt it with. That is
+// a placeholder only if the unit must stop. An Exclusive one must at once, since nothing would stop it when its session expires.
+func (r decodeReporter) awaitDecoded() kind.Instance {
+	if unit := r.unit(); undecodable.Is(unit) && r.policy.OnLost == Exclusive {
+		r.stop(&interruption{reason: errExhausted.reason, message: shorten(r.decodeError(unit).Error())})
+	}
+	for {
+		r.reportUntil(r.wanted, func(unit kind.Instance) bool { return !undecodable.Is(unit) })
+		if unit := r.unit(); !undecodable.Is(unit) || r.wanted.Err() != nil {
+			return unit
+		}
+	}
+}
