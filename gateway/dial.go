@@ -17,6 +17,7 @@ import (
 	"github.com/keelson-dev/keelson/internal/agentapi"
 	"github.com/keelson-dev/keelson/internal/conn/duplex"
 	"github.com/keelson-dev/keelson/internal/conn/streamlimit"
+	"github.com/keelson-dev/keelson/internal/conn/undecodable"
 	"github.com/keelson-dev/keelson/internal/rungroup"
 )
 
@@ -157,6 +158,7 @@ func isDenied(err error) bool {
 
 // checkUnclaimed reads a unit of a set again. That is for members and agents of release 2ca0ad0b, which guard no connection.
 func (g *Gateway) checkUnclaimed(ctx context.Context, unit kind.Instance) error {
+	ctx = undecodable.AllowWithStatus(ctx, g.kind, g.status)
 	now, err := g.units.Get(ctx, unit.GetNamespace(), unit.GetName(), client.Cached())
 	switch {
 	case isDenied(err):

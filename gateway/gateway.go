@@ -90,6 +90,7 @@ type Target struct {
 
 	// OnResponse gets the unit that has responded, and its response, before the client does. It may change the response's Header, but
 	// nothing else, and must not read the Body. It is not called for the gateway's own responses, and may be nil.
+	// A unit of a set that the gateway's Go type cannot hold has only its metadata and its agent.UnitStatus.
 	OnResponse func(unit kind.Instance, response *http.Response)
 }
 

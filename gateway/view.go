@@ -16,6 +16,7 @@ import (
 	"github.com/keelson-dev/keelson/agent"
 	"github.com/keelson-dev/keelson/apiserver/client"
 	"github.com/keelson-dev/keelson/apiserver/kind"
+	"github.com/keelson-dev/keelson/internal/conn/undecodable"
 	"github.com/keelson-dev/keelson/internal/conn/urgent"
 	"github.com/keelson-dev/keelson/internal/syncmap"
 )
@@ -92,7 +93,8 @@ func (vs *views) enter(set types.NamespacedName) *view {
 		found, ok := vs.bySet.Load(set)
 		if !ok {
 			v := &view{source: vs, set: set, replicas: replicas{status: vs.status}, changed: make(chan struct{})}
-			v.ctx, v.cancel = context.WithCancel(urgent.Mark(context.Background()))
+			ctx := undecodable.AllowWithStatus(context.Background(), vs.units, vs.status) // routing needs nothing else of a unit
+			v.ctx, v.cancel = context.WithCancel(urgent.Mark(ctx))
 			if found, ok = vs.bySet.LoadOrStore(set, v); !ok {
 				time.AfterFunc(staleAfter, v.expire)
 			}

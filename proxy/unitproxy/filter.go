@@ -4,6 +4,7 @@ import (
 	"reflect"
 
 	"github.com/keelson-dev/keelson/apiserver/kind"
+	"github.com/keelson-dev/keelson/internal/conn/undecodable"
 )
 
 // Filter restricts a [Route] to some of a set's available units. Create it with [Where].
@@ -17,10 +18,10 @@ type Filter struct {
 }
 
 // Where returns a filter for the units that match, such as a database's primary. The function is called whenever a unit changes. It must
-// depend only on the unit, and must not block or change it.
+// depend only on the unit, and must not block or change it. A unit that T cannot hold does not match.
 func Where[T kind.Instance](matches func(unit T) bool) *Filter {
 	if matches == nil {
 		return &Filter{} // which Run rejects
 	}
-	return &Filter{reflect.TypeFor[T](), func(unit kind.Instance) bool { return matches(unit.(T)) }}
+	return &Filter{reflect.TypeFor[T](), func(unit kind.Instance) bool { return !undecodable.Is(unit) && matches(unit.(T)) }}
 }

@@ -20,6 +20,7 @@ import (
 	"github.com/keelson-dev/keelson/apiserver/kind"
 	"github.com/keelson-dev/keelson/controller"
 	"github.com/keelson-dev/keelson/internal/agentapi"
+	"github.com/keelson-dev/keelson/internal/conn/undecodable"
 	"github.com/keelson-dev/keelson/internal/rungroup"
 	"github.com/keelson-dev/keelson/proxy"
 )
@@ -73,8 +74,10 @@ func Run(ctx context.Context, c client.Client, dataplane proxy.Dataplane, cfg Co
 	}
 	var running sync.WaitGroup
 	defer running.Wait()
-	for _, units := range b.sets {
-		running.Go(func() { _ = units.Run(ctx) }) // fails only if it runs twice
+	for key, units := range b.sets {
+		status, _ := agentapi.LocateStatus[agent.UnitStatus](key.units.GoType()) // addRoute has checked it
+		following := undecodable.AllowWithStatus(ctx, key.units, status)
+		running.Go(func() { _ = units.Run(following) }) // fails only if it runs twice
 	}
 	for _, units := range b.sets {
 		if units.Wait(ctx) != nil {
