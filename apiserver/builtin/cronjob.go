@@ -71,7 +71,9 @@ func cronJobWarnings(c, old *batchv1.CronJob) []string {
 func validateCronJob(c, old *batchv1.CronJob) field.ErrorList {
 	at, s := field.NewPath("spec"), &c.Spec
 	var errs field.ErrorList
-	if s.Schedule != "" {
+	if len(s.Schedule) > crontab.MaxLength && (old == nil || s.Schedule != old.Spec.Schedule) {
+		errs = append(errs, field.TooLong(at.Child("schedule"), "", crontab.MaxLength))
+	} else if s.Schedule != "" {
 		zoned := old != nil && strings.Contains(old.Spec.Schedule, "TZ")
 		errs = append(errs, validateSchedule(s.Schedule, zoned, s.TimeZone, at.Child("schedule"))...)
 	}

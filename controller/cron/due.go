@@ -22,6 +22,8 @@ import (
 //
 // After an edit of the schedule, pass the time of the edit as last, or a time before it may be due. An interval is rounded down to whole
 // seconds, and is at least one.
+//
+// The expression may have any length, so that a stored one stays valid. Reading it takes linear time and constant memory.
 func Due(expression, zone string, deadline time.Duration, last, now time.Time) (due time.Time, wait time.Duration, err error) {
 	location, err := loadZone(zone)
 	switch {
@@ -33,7 +35,7 @@ func Due(expression, zone string, deadline time.Duration, last, now time.Time) (
 		return time.Time{}, 0, errors.New("the last run is the zero time: before the first run, pass the time of the schedule's creation")
 	}
 	now = now.In(location)
-	schedule, err := parse(expression, now)
+	schedule, err := parse(crontab.Parse, expression, now)
 	if err != nil {
 		return time.Time{}, 0, err
 	}
@@ -53,20 +55,20 @@ func loadZone(zone string) (*time.Location, error) {
 }
 
 func unknownZone(zone string) error {
-	return fmt.Errorf(`the time zone %q is unknown, want a name such as "Europe/Berlin", or none for UTC`, zone)
+	return fmt.Errorf(`the time zone %q is unknown, want a name such as "Europe/Berlin", or none for UTC`, crontab.Excerpt(zone))
 }
 
 // parse returns a schedule that has a run after now.
-func parse(expression string, now time.Time) (cron.Schedule, error) {
+func parse(read func(string) (cron.Schedule, error), expression string, now time.Time) (cron.Schedule, error) {
 	if strings.Contains(expression, "TZ=") {
-		return nil, fmt.Errorf("the schedule %q has a time zone: specify that separately", expression)
+		return nil, fmt.Errorf("the schedule %q has a time zone: specify that separately", crontab.Excerpt(expression))
 	}
-	schedule, err := crontab.Parse(expression)
+	schedule, err := read(expression)
 	if err != nil {
-		return nil, fmt.Errorf(`the schedule %q is invalid, want five fields such as "30 2 * * *": %w`, expression, err)
+		return nil, fmt.Errorf(`the schedule %q is invalid, want five fields such as "30 2 * * *": %w`, crontab.Excerpt(expression), err)
 	}
 	if schedule.Next(now).IsZero() {
-		return nil, fmt.Errorf("the schedule %q matches no date in the next five years", expression)
+		return nil, fmt.Errorf("the schedule %q matches no date in the next five years", crontab.Excerpt(expression))
 	}
 	return schedule, nil
 }

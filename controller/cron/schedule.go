@@ -18,7 +18,7 @@ import (
 //
 // A change of Cron, Zone, AdjustForDST or Suspend applies to the times after it, so it never starts a run by itself.
 type Spec struct {
-	// Cron has five fields as in crontab, or is a descriptor such as "@daily" or "@every 90s".
+	// Cron has five fields as in crontab, or is a descriptor such as "@daily" or "@every 90s". A new value has at most 1,024 bytes.
 	Cron string `json:"cron"`
 
 	// Zone is a name such as "Europe/Berlin". Empty means UTC.

@@ -1,10 +1,8 @@
 package cron
 
 import (
-	"cmp"
 	"fmt"
-	"regexp"
-	"strconv"
+	"path"
 	"strings"
 	"time"
 	"unicode"
@@ -21,7 +19,7 @@ func pendingRuns(spec Spec, status *Status, created, now time.Time) (runs cronta
 		return runs, next, err
 	}
 	now = now.In(location)
-	schedule, err := parse(sundayAsZero(spec.Cron), now)
+	schedule, err := parse(crontab.ParseWithSeven, spec.Cron, now)
 	if err != nil {
 		return runs, next, err
 	}
@@ -48,9 +46,13 @@ func pendingRuns(spec Spec, status *Status, created, now time.Time) (runs cronta
 	return runs, schedule.Next(since.In(location)), nil
 }
 
-// checkExpression also rejects the intervals that the parser would round.
+// checkExpression checks a new expression. It also rejects the intervals that the parser would round.
 func checkExpression(expression string) error {
-	schedule, err := parse(sundayAsZero(expression), time.Now().UTC())
+	if len(expression) > crontab.MaxLength {
+		return fmt.Errorf(`the schedule has %d bytes, want at most %d: use ranges and steps, as in "*/5 8-17 * * *"`,
+			len(expression), crontab.MaxLength)
+	}
+	schedule, err := parse(crontab.ParseWithSeven, expression, time.Now().UTC())
 	if err != nil {
 		return err
 	}
@@ -62,38 +64,14 @@ func checkExpression(expression string) error {
 	return nil
 }
 
-// checkZone also rejects the files that a machine keeps among its zones, such as localtime. All IANA names begin with a capital.
+// checkZone also rejects what only a machine's own files resolve: a path such as Europe//Berlin, and a file such as localtime. All IANA
+// names begin with a capital.
 func checkZone(zone string) error {
-	if zone != "" && !unicode.IsUpper(rune(zone[0])) {
+	if zone != "" && (!unicode.IsUpper(rune(zone[0])) || path.Clean(zone) != zone) {
 		return unknownZone(zone)
 	}
 	_, err := loadZone(zone)
 	return err
-}
-
-var daysUntilSeven = regexp.MustCompile(`^(?:([0-7])-)?7(?:/([1-7]))?$`)
-
-// sundayAsZero rewrites the day of the week 7, which crontab accepts and the parser does not.
-func sundayAsZero(expression string) string {
-	fields := strings.Fields(expression)
-	if len(fields) != 5 {
-		return expression
-	}
-	var days []string
-	for item := range strings.SplitSeq(fields[4], ",") {
-		match := daysUntilSeven.FindStringSubmatch(item)
-		if match == nil {
-			days = append(days, item)
-			continue
-		}
-		first, _ := strconv.Atoi(cmp.Or(match[1], "7")) // both are digits
-		step, _ := strconv.Atoi(cmp.Or(match[2], "1"))
-		for day := first; day <= 7; day += step {
-			days = append(days, strconv.Itoa(day%7))
-		}
-	}
-	fields[4] = strings.Join(days, ",")
-	return strings.Join(fields, " ")
 }
 
 // runsEveryHour reports whether five fields match all hours of the days that they match.

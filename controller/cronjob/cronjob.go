@@ -40,7 +40,7 @@ type reconciler struct {
 // memory is what is remembered of a CronJob between reconciles. Nothing goes wrong without it, after a restart.
 type memory struct {
 	uid      types.UID
-	schedule string
+	schedule timing
 	changed  time.Time // when the schedule was seen to change
 	told     []notice  // of the last decision
 }
@@ -99,7 +99,7 @@ func (r *reconciler) remember(key controller.Key, c *batchv1.CronJob, now time.T
 		delete(r.seen, key)
 		return nil
 	}
-	m, schedule := r.seen[key], scheduleText(c)
+	m, schedule := r.seen[key], timingOf(c)
 	switch {
 	case m == nil || m.uid != c.UID:
 		m = &memory{uid: c.UID}

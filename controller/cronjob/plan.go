@@ -143,18 +143,19 @@ func (d *decision) due(c *batchv1.CronJob, changed time.Time) time.Time {
 		d.idle = "it is suspended (spec.suspend)"
 		return time.Time{}
 	}
+	quoted := crontab.Excerpt(c.Spec.Schedule)
 	if zoned(c) {
-		d.tell(corev1.EventTypeWarning, "UnsupportedSchedule", "The schedule %q names a time zone itself, which belongs in timeZone", c.Spec.Schedule)
+		d.tell(corev1.EventTypeWarning, "UnsupportedSchedule", "The schedule %q names a time zone itself, which belongs in timeZone", quoted)
 	}
 	s, err := parse(c)
 	if err != nil {
-		d.tell(corev1.EventTypeWarning, "UnparseableSchedule", "The schedule %q can not be read: %v", c.Spec.Schedule, err)
+		d.tell(corev1.EventTypeWarning, "UnparseableSchedule", "The schedule %q can not be read: %v", quoted, err)
 		return time.Time{}
 	}
 	now := d.now.Local() // what a schedule without a zone means
 	next := s.Next(now)
 	if next.IsZero() {
-		d.tell(corev1.EventTypeWarning, "InvalidSchedule", "No date in the next five years fits the schedule %q", c.Spec.Schedule)
+		d.tell(corev1.EventTypeWarning, "InvalidSchedule", "No date in the next five years fits the schedule %q", quoted)
 		return time.Time{}
 	}
 	d.next = next

@@ -2,6 +2,7 @@ package cronjob
 
 import (
 	"strings"
+	"time"
 
 	"github.com/robfig/cron/v3"
 	batchv1 "k8s.io/api/batch/v1"
@@ -12,12 +13,29 @@ import (
 // zoned reports whether the time zone stands in the schedule itself. The server refuses that for new ones.
 func zoned(c *batchv1.CronJob) bool { return strings.Contains(c.Spec.Schedule, "TZ") }
 
-// scheduleText is the schedule with its time zone.
-func scheduleText(c *batchv1.CronJob) string {
-	if c.Spec.TimeZone == nil || zoned(c) {
-		return c.Spec.Schedule
-	}
-	return "TZ=" + *c.Spec.TimeZone + " " + c.Spec.Schedule
+// timing is the part of a CronJob's spec that determines its times.
+type timing struct {
+	schedule string
+	zone     string
+	hasZone  bool
 }
 
-func parse(c *batchv1.CronJob) (cron.Schedule, error) { return crontab.Parse(scheduleText(c)) }
+func timingOf(c *batchv1.CronJob) timing {
+	if c.Spec.TimeZone == nil || zoned(c) {
+		return timing{schedule: c.Spec.Schedule}
+	}
+	return timing{schedule: c.Spec.Schedule, zone: *c.Spec.TimeZone, hasZone: true}
+}
+
+func parse(c *batchv1.CronJob) (cron.Schedule, error) {
+	t := timingOf(c)
+	s, err := crontab.Parse(t.schedule)
+	if err != nil || !t.hasZone {
+		return s, err
+	}
+	location, err := time.LoadLocation(t.zone)
+	if err != nil {
+		return nil, err
+	}
+	return crontab.In(s, location), nil
+}

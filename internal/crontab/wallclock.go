@@ -13,6 +13,9 @@ type wallClock struct{ fields cron.SpecSchedule }
 // Next is the first run after t, in t's location; the zero time when there is none in the next five years. Between two changes of the clock the wall shows UTC
 // and an offset, and in UTC the fields are simple.
 func (s wallClock) Next(t time.Time) time.Time {
+	if s.fields.Minute == 0 || s.fields.Hour == 0 { // The list is only a comma. The library would try each minute of five years.
+		return time.Time{}
+	}
 	zone := s.fields.Location
 	if zone == time.Local { // the parser's word for none
 		zone = t.Location()
