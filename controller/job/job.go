@@ -91,9 +91,6 @@ func (r *reconciler) Reconcile(ctx context.Context, key controller.Key) (control
 	if j == nil {
 		return controller.Result{}, nil
 	}
-	if err := checkIndexes(j); err != nil {
-		return controller.Result{}, controller.Terminal(err)
-	}
 	d := plan(j, pods, now, deleted...)
 	if d.expired {
 		err := client.For(r.client, kind.Job).Delete(ctx, j.Namespace, j.Name, client.IfUID(j.UID), client.Propagation(metav1.DeletePropagationBackground))

@@ -13,6 +13,7 @@ import (
 
 	"github.com/keelson-dev/keelson/controller"
 	"github.com/keelson-dev/keelson/controller/internal/elapsed"
+	"github.com/keelson-dev/keelson/internal/indexes"
 )
 
 // maxPlanned bounds the pods that one plan creates, so that memory does not grow with spec.parallelism. It is the API's limit for Indexed Jobs.
@@ -40,7 +41,7 @@ type planning struct {
 	now         elapsed.Instant
 	d           decision
 	completions int // -1: one success is enough, and then no new pods
-	completed   map[int]bool
+	completed   indexes.Set
 	succeeded   int32 // counted or about to be
 	failed      int32
 	policy      string // why the failure policy ends the Job
@@ -108,9 +109,8 @@ func (p *planning) suspension() {
 // neither a repeated nor an interrupted step counts it twice or not at all.
 func (p *planning) account() {
 	s := &p.d.status
-	p.completed = make(map[int]bool)
 	if indexed(p.job) {
-		p.completed = parseIndexes(s.CompletedIndexes, p.completions)
+		p.completed = indexes.Parse(s.CompletedIndexes, p.completions)
 	}
 	p.try()
 	waiting := make(map[types.UID]bool)
@@ -140,6 +140,7 @@ func (p *planning) account() {
 	uncounted.Failed = settle(uncounted.Failed, &s.Failed)
 	failing := p.failing()
 	over := failing || find(s.Conditions, batchv1.JobSuccessCriteriaMet) != nil
+	var completed []int
 	for _, pod := range p.pods {
 		index := indexOf(pod, p.completions)
 		fits := !indexed(p.job) || index >= 0
@@ -166,9 +167,9 @@ func (p *planning) account() {
 		}
 		p.d.release = append(p.d.release, pod)
 		switch {
-		case noted[pod.UID] || !fits || pod.Status.Phase == corev1.PodSucceeded && p.tries.failed[index]:
+		case noted[pod.UID] || !fits || pod.Status.Phase == corev1.PodSucceeded && p.tries.failed.Has(index):
 		case pod.Status.Phase == corev1.PodSucceeded && indexed(p.job):
-			p.completed[index] = true
+			completed = append(completed, index)
 		case pod.Status.Phase == corev1.PodSucceeded:
 			uncounted.Succeeded = append(uncounted.Succeeded, pod.UID)
 		case v.counts:
@@ -176,7 +177,8 @@ func (p *planning) account() {
 		}
 	}
 	if indexed(p.job) {
-		s.CompletedIndexes, s.Succeeded = formatIndexes(p.completed), int32(len(p.completed))
+		p.completed = p.completed.Union(indexes.Of(completed...))
+		s.CompletedIndexes, s.Succeeded = p.completed.String(), int32(p.completed.Len())
 	}
 	p.succeeded = s.Succeeded + int32(len(uncounted.Succeeded))
 	p.failed = s.Failed + int32(len(uncounted.Failed)) + p.held
@@ -209,9 +211,9 @@ func (p *planning) target() {
 		fail(batchv1.JobReasonBackoffLimitExceeded, fmt.Sprintf("More pods failed than the back-off limit of %d allows", backoffLimit(p.job)))
 	case deadline && left <= 0:
 		fail(batchv1.JobReasonDeadlineExceeded, "The Job was active longer than its deadline")
-	case p.job.Spec.MaxFailedIndexes != nil && len(p.tries.failed) > int(*p.job.Spec.MaxFailedIndexes):
+	case p.job.Spec.MaxFailedIndexes != nil && p.tries.failed.Len() > int(*p.job.Spec.MaxFailedIndexes):
 		fail(batchv1.JobReasonMaxFailedIndexesExceeded, fmt.Sprintf("More indexes failed than the %d that may", *p.job.Spec.MaxFailedIndexes))
-	case len(p.tries.failed) > 0 && len(p.tries.failed)+len(p.completed) >= p.completions:
+	case p.tries.failed.Len() > 0 && p.tries.failed.Len()+p.completed.Len() >= p.completions:
 		fail(batchv1.JobReasonFailedIndexes, "Some indexes have failed, and all others are done")
 	case rule != "":
 		set(s, batchv1.JobSuccessCriteriaMet, corev1.ConditionTrue, batchv1.JobReasonSuccessPolicy, rule, p.now.Time)
@@ -311,8 +313,11 @@ func (p *planning) pick() {
 		}
 	}
 	p.d.before = p.tries.last
-	for i := 0; i < p.completions && missing > 0; i++ {
-		if taken[i] || p.completed[i] || p.tries.failed[i] {
+	for i := range p.completed.Union(p.tries.failed).Missing(p.completions) {
+		if missing == 0 {
+			break
+		}
+		if taken[i] {
 			continue
 		}
 		missing-- // also for one that waits: another index does not take its turn
@@ -347,7 +352,7 @@ func (p *planning) oneEach() []*corev1.Pod {
 	var keep []*corev1.Pod
 	for _, pod := range p.active {
 		i := indexOf(pod, p.completions)
-		if i < 0 || seen[i] || p.completed[i] {
+		if i < 0 || seen[i] || p.completed.Has(i) {
 			p.d.discard = append(p.d.discard, pod)
 			continue
 		}

@@ -1,6 +1,7 @@
 package job
 
 import (
+	"runtime"
 	"testing"
 	"time"
 
@@ -11,24 +12,25 @@ import (
 	"k8s.io/apimachinery/pkg/types"
 
 	"github.com/keelson-dev/keelson/controller/internal/elapsed"
+	"github.com/keelson-dev/keelson/internal/indexes"
 )
 
 var epoch = time.Unix(1e9, 0)
 
-func TestIndexText(t *testing.T) {
-	for text, want := range map[string]string{
-		"": "", "0": "0", "0,1": "0,1", "0-2,4": "0-2,4", "1,0,2": "0-2", "8-99": "8,9", "x,3,-1,2-y": "3", "5-3": "", "0-999999999": "0-9",
-	} {
-		require.Equal(t, want, formatIndexes(parseIndexes(text, 10)), text)
-	}
-}
-
-func FuzzIndexText(f *testing.F) {
-	f.Add("0-2,4")
-	f.Fuzz(func(t *testing.T, text string) {
-		set := parseIndexes(text, 50)
-		require.Equal(t, set, parseIndexes(formatIndexes(set), 50))
-	})
+// A few bytes of a status can name billions of indexes.
+func TestLargeRangesOfIndexesAreCheap(t *testing.T) {
+	j := newJob(10_000_000)
+	j.Spec.CompletionMode, j.Spec.Parallelism = new(batchv1.IndexedCompletion), new(int32(2))
+	j.Spec.BackoffLimit, j.Spec.BackoffLimitPerIndex = new(int32(6)), new(int32(1))
+	j.Spec.SuccessPolicy = &batchv1.SuccessPolicy{Rules: []batchv1.SuccessPolicyRule{{SucceededIndexes: new("0-9999999")}}}
+	j.Status.CompletedIndexes, j.Status.FailedIndexes = "1-4999999", new("5000000-9999997")
+	var before, after runtime.MemStats
+	runtime.ReadMemStats(&before)
+	d := plan(j, nil, elapsed.Instant{Time: epoch})
+	runtime.ReadMemStats(&after)
+	require.Less(t, after.TotalAlloc-before.TotalAlloc, uint64(1<<20))
+	require.Equal(t, []int{0, 9_999_998}, d.create)
+	require.EqualValues(t, 4_999_999, d.status.Succeeded)
 }
 
 func newJob(completions int32) *batchv1.Job {
@@ -160,7 +162,7 @@ func TestSuccessRules(t *testing.T) {
 		if c.count > 0 {
 			rule.SucceededCount = &c.count
 		}
-		got := succeeds(&batchv1.SuccessPolicy{Rules: []batchv1.SuccessPolicyRule{rule}}, parseIndexes(c.done, 10), 10)
+		got := succeeds(&batchv1.SuccessPolicy{Rules: []batchv1.SuccessPolicyRule{rule}}, indexes.Parse(c.done, 10), 10)
 		require.Equal(t, c.met, got != "", "%+v", c)
 	}
 }

@@ -2,6 +2,8 @@ package job
 
 import (
 	"fmt"
+	"maps"
+	"slices"
 	"strconv"
 	"time"
 
@@ -15,7 +17,7 @@ import (
 // tries are how the indexes of a Job with backoffLimitPerIndex stand. How often an index has failed is written on its pods: each carries on the count
 // of the one before. Source: KEP-3850.
 type tries struct {
-	failed map[int]bool        // indexes that are not tried again
+	failed indexes.Set         // indexes that are not tried again
 	last   map[int]*corev1.Pod // of indexes that wait for another pod, the one that failed last. It keeps its finalizer, and with it its count, until then
 }
 
@@ -26,9 +28,9 @@ func (p *planning) try() {
 	if !perIndex(p.job) {
 		return
 	}
-	p.tries = tries{failed: make(map[int]bool), last: make(map[int]*corev1.Pod)}
+	p.tries = tries{last: make(map[int]*corev1.Pod)}
 	if s := p.job.Status.FailedIndexes; s != nil {
-		p.tries.failed = parseIndexes(*s, p.completions)
+		p.tries.failed = indexes.Parse(*s, p.completions)
 	}
 	busy := make(map[int]bool)
 	for _, pod := range p.pods {
@@ -36,22 +38,25 @@ func (p *planning) try() {
 			busy[indexOf(pod, p.completions)] = true
 		}
 	}
+	exhausted := make(map[int]bool)
 	for _, pod := range p.pods {
 		i := indexOf(pod, p.completions)
-		if i < 0 || busy[i] || p.completed[i] || p.tries.failed[i] || !tracked(pod) || !failed(p.job, pod) {
+		finished := p.completed.Has(i) || p.tries.failed.Has(i) || exhausted[i]
+		if i < 0 || busy[i] || finished || !tracked(pod) || !failed(p.job, pod) {
 			continue
 		}
 		v := judge(p.job, pod)
 		before := p.tries.last[i]
 		switch {
 		case v.failIndex || v.counts && number(pod, batchv1.JobIndexFailureCountAnnotation) >= int(*p.job.Spec.BackoffLimitPerIndex):
-			p.tries.failed[i] = true
+			exhausted[i] = true
 			delete(p.tries.last, i)
 		case before == nil || failures(before) < failures(pod) || failures(before) == failures(pod) && endedAt(before).Before(endedAt(pod)):
 			p.tries.last[i] = pod
 		}
 	}
-	text := formatIndexes(p.tries.failed)
+	p.tries.failed = p.tries.failed.Union(indexes.Of(slices.Collect(maps.Keys(exhausted))...))
+	text := p.tries.failed.String()
 	p.d.status.FailedIndexes = &text
 }
 
@@ -95,16 +100,16 @@ func (t tries) wait(index int, now elapsed.Instant) time.Duration {
 }
 
 // succeeds says which rule of the success policy is met; empty for none. Source: KEP-3998.
-func succeeds(policy *batchv1.SuccessPolicy, completed map[int]bool, completions int) string {
-	if policy == nil || len(completed) == 0 {
+func succeeds(policy *batchv1.SuccessPolicy, completed indexes.Set, completions int) string {
+	if policy == nil || completed.Len() == 0 {
 		return ""
 	}
 	for i, rule := range policy.Rules {
-		have, all := len(completed), completions
+		have, all := completed.Len(), completions
 		if rule.SucceededIndexes != nil {
 			have, all = 0, 0
 			for first, last := range indexes.Ranges(*rule.SucceededIndexes, completions) {
-				have += countIn(completed, first, last)
+				have += completed.Count(first, last)
 				all += last - first + 1
 			}
 		}

@@ -17,7 +17,11 @@ type interval struct{ first, last int }
 
 // Parse returns the set of what Ranges yields.
 func Parse(text string, limit int) Set {
-	var all []interval
+	count := 0
+	for range Ranges(text, limit) { // Growing the slice would take five times the memory.
+		count++
+	}
+	all := make([]interval, 0, count)
 	for first, last := range Ranges(text, limit) {
 		all = append(all, interval{first, last})
 	}
@@ -75,8 +79,8 @@ func merge(all []interval) Set {
 
 // Has reports whether an index is in the set.
 func (s Set) Has(index int) bool {
-	at, _ := slices.BinarySearchFunc(s.intervals, index, func(i interval, index int) int { return cmp.Compare(i.last, index) })
-	return at < len(s.intervals) && s.intervals[at].first <= index
+	rest := s.from(index)
+	return len(rest) > 0 && rest[0].first <= index
 }
 
 // Len returns the number of indexes.
@@ -85,6 +89,23 @@ func (s Set) Len() (n int) {
 		n += i.last - i.first + 1
 	}
 	return n
+}
+
+// Count returns the number of indexes from first to last, both included.
+func (s Set) Count(first, last int) (n int) {
+	for _, i := range s.from(first) {
+		if i.first > last {
+			break
+		}
+		n += min(i.last, last) - max(i.first, first) + 1
+	}
+	return n
+}
+
+// from returns the intervals that end at an index or after it.
+func (s Set) from(index int) []interval {
+	at, _ := slices.BinarySearchFunc(s.intervals, index, func(i interval, index int) int { return cmp.Compare(i.last, index) })
+	return s.intervals[at:]
 }
 
 // Missing yields the indexes below limit that are not in the set, in ascending order.

@@ -36,6 +36,8 @@ func FuzzSet(f *testing.F) {
 		set := indexes.Parse(text, limit).Union(indexes.Of(added...))
 		for i, has := range model {
 			require.Equal(t, has, set.Has(i), i)
+			require.Equal(t, i-len(missing), set.Count(0, i-1), i)
+			require.Equal(t, set.Len(), set.Count(0, i)+set.Count(i+1, limit), i)
 			if !has {
 				missing = append(missing, i)
 			}

@@ -278,6 +278,6 @@ func TestHugeSpecs(t *testing.T) {
 		cp.Apply(fmt.Sprintf("{apiVersion: batch/v1, kind: Job, metadata: {name: c}, spec: {completionMode: Indexed, completions: %d, %s}}", math.MaxInt32, jobTemplate))
 		controllertest.MutateStatus(cp, kind.Job, "default", "c", func(j *batchv1.Job) { j.Status.CompletedIndexes = fmt.Sprint("0-", math.MaxInt32-2) })
 		cp.Idle()
-		require.Contains(t, fmt.Sprint(controllertest.List(cp, kind.Event, "default")), "the controller handles at most")
+		require.EqualValues(t, math.MaxInt32-1, controllertest.Get(cp, kind.Job, "default", "c").Status.Succeeded)
 	})
 }
