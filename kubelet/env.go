@@ -42,6 +42,7 @@ func (in *envInput) render() ([]envVar, error) {
 	service := serviceEnv(in.services, in.pod.Namespace, in.pod.Spec.EnableServiceLinks == nil || *in.pod.Spec.EnableServiceLinks)
 	values := map[string]string{}
 	var order []string
+	size := allowance{limit: maxArguments}
 	set := func(name, value string) {
 		if _, ok := values[name]; !ok {
 			order = append(order, name)
@@ -49,7 +50,7 @@ func (in *envInput) render() ([]envVar, error) {
 		values[name] = value
 	}
 	for i := range in.container.EnvFrom {
-		if err := in.from(&in.container.EnvFrom[i], set); err != nil {
+		if err := in.from(&in.container.EnvFrom[i], &size, set); err != nil {
 			return nil, err
 		}
 	}
@@ -62,7 +63,7 @@ func (in *envInput) render() ([]envVar, error) {
 	}
 	for i := range in.container.Env {
 		e := &in.container.Env[i]
-		value, ok, err := in.value(e, find)
+		value, ok, err := in.value(e, &size, find)
 		if err != nil {
 			return nil, fmt.Errorf("environment variable %s: %w", e.Name, err)
 		}
@@ -82,7 +83,7 @@ func (in *envInput) render() ([]envVar, error) {
 	return out, nil
 }
 
-func (in *envInput) from(src *corev1.EnvFromSource, set func(name, value string)) error {
+func (in *envInput) from(src *corev1.EnvFromSource, size *allowance, set func(name, value string)) error {
 	data := map[string]string{}
 	switch {
 	case src.ConfigMapRef != nil:
@@ -107,6 +108,9 @@ func (in *envInput) from(src *corev1.EnvFromSource, set func(name, value string)
 		}
 	}
 	for _, k := range slices.Sorted(maps.Keys(data)) {
+		if err := size.take(len(src.Prefix) + len(k) + len(data[k]) + perString); err != nil {
+			return fmt.Errorf("envFrom: %w", err)
+		}
 		if name := src.Prefix + k; len(validation.IsRelaxedEnvVarName(name)) == 0 {
 			set(name, data[k])
 		}
@@ -115,11 +119,19 @@ func (in *envInput) from(src *corev1.EnvFromSource, set func(name, value string)
 }
 
 // value is one variable's value; false leaves it out (an optional source that does not exist).
-func (in *envInput) value(e *corev1.EnvVar, find func(string) (string, bool)) (string, bool, error) {
-	src := e.ValueFrom
-	if src == nil {
-		return expand(e.Value, find), true, nil
+func (in *envInput) value(e *corev1.EnvVar, size *allowance, find func(string) (string, bool)) (string, bool, error) {
+	if e.ValueFrom == nil {
+		v, err := size.expand(e.Value, find)
+		return v, err == nil, err
 	}
+	v, ok, err := in.valueFrom(e.ValueFrom)
+	if err != nil {
+		return "", false, err
+	}
+	return v, ok, size.take(len(v))
+}
+
+func (in *envInput) valueFrom(src *corev1.EnvVarSource) (string, bool, error) {
 	switch {
 	case src.FieldRef != nil:
 		v, err := fieldValue(in.pod, src.FieldRef.FieldPath)
@@ -169,41 +181,6 @@ func skipAbsent(err error, opt *bool) (string, bool, error) {
 }
 
 func optional(b *bool) bool { return b != nil && *b }
-
-// expand replaces $(NAME) by a variable's value; $$ stands for one $, and an unknown name stays as it is written.
-// The syntax is that of container commands, args and env in the Kubernetes API.
-func expand(s string, find func(string) (string, bool)) string {
-	var b strings.Builder
-	for {
-		i := strings.IndexByte(s, '$')
-		if i < 0 || i+1 == len(s) {
-			b.WriteString(s)
-			return b.String()
-		}
-		b.WriteString(s[:i])
-		switch s[i+1] {
-		case '$':
-			b.WriteByte('$')
-			s = s[i+2:]
-		case '(':
-			end := strings.IndexByte(s[i:], ')')
-			if end < 0 {
-				b.WriteString(s[i:])
-				return b.String()
-			}
-			name := s[i+2 : i+end]
-			if v, ok := find(name); ok {
-				b.WriteString(v)
-			} else {
-				b.WriteString(s[i : i+end+1])
-			}
-			s = s[i+end+1:]
-		default:
-			b.WriteString(s[i : i+2])
-			s = s[i+2:]
-		}
-	}
-}
 
 // serviceEnv is the variables that tell about Services: those of the namespace when links is set, and the API server's
 // (default/kubernetes) always. The docker-link forms are there too.

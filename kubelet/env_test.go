@@ -149,7 +149,11 @@ func FuzzExpand(f *testing.F) {
 		f.Add(s)
 	}
 	f.Fuzz(func(t *testing.T, s string) {
-		require.LessOrEqual(t, len(expand(s, func(string) (string, bool) { return "", true })), len(s))
-		expand(s, func(string) (string, bool) { return "", false })
+		for _, known := range []bool{true, false} {
+			size := allowance{limit: len(s)}
+			expanded, err := size.expand(s, func(string) (string, bool) { return "", known })
+			require.NoError(t, err)
+			require.Len(t, expanded, size.used)
+		}
 	})
 }

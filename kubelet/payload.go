@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
+	"maps"
 	"os"
 	"path"
 	"slices"
@@ -25,6 +26,7 @@ type payload struct {
 	objects lookup
 	volume  string
 	files   volume.Files
+	size    allowance
 	again   time.Time
 
 	group      int            // the pod's fsGroup; negative: none
@@ -33,6 +35,9 @@ type payload struct {
 }
 
 func (p *payload) add(name string, data []byte, m fs.FileMode) error {
+	if err := p.size.take(len(name) + len(data) + perFile); err != nil {
+		return err
+	}
 	if !slices.Contains(strings.Split(name, "/"), "..") { // Check rejects those
 		name = path.Clean(name)
 	}
@@ -104,12 +109,22 @@ func (p *payload) configMap(name string, items []corev1.KeyToPath, opt bool, m f
 	if err != nil {
 		return err
 	}
-	data := make(map[string][]byte, len(cm.Data)+len(cm.BinaryData))
-	for k, s := range cm.Data {
-		data[k] = []byte(s)
+	data := map[string][]byte{}
+	pick := func(key string) {
+		if b, ok := cm.BinaryData[key]; ok {
+			data[key] = b
+		} else if s, ok := cm.Data[key]; ok && data[key] == nil {
+			data[key] = []byte(s)
+		}
 	}
-	for k, b := range cm.BinaryData {
-		data[k] = b
+	for _, item := range items { // Many sources may name one ConfigMap, so each copies only its own keys.
+		pick(item.Key)
+	}
+	if len(items) == 0 {
+		for key := range cm.Data {
+			pick(key)
+		}
+		maps.Copy(data, cm.BinaryData)
 	}
 	return p.keys("configmap "+name, data, items, opt, m)
 }

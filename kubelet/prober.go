@@ -156,22 +156,23 @@ func (p *prober) verdict(h podstate.Health, c *check, ok bool) podstate.Health {
 // ask runs a probe once. An error means that there is no result, which counts neither as a success nor as a failure.
 func (p *prober) ask(ctx context.Context, c *check) (probe.Result, error) {
 	if c.spec.Exec != nil {
-		return p.kubelet.execProbe(ctx, p.container.ID, probeCommand(c.spec.Exec.Command, p.spec), c.timeout())
+		command, err := probeCommand(c.spec.Exec.Command, p.spec)
+		if err != nil {
+			return probe.Result{Output: "exec.command: " + err.Error()}, nil
+		}
+		return p.kubelet.execProbe(ctx, p.container.ID, command, c.timeout())
 	}
 	return p.networkProbe(ctx, c), nil
 }
 
 // probeCommand expands $(NAME) to the container's variables that have a literal value.
-func probeCommand(command []string, spec *corev1.Container) []string {
+func probeCommand(command []string, spec *corev1.Container) ([]string, error) {
 	values := map[string]string{}
 	for _, e := range spec.Env {
 		values[e.Name] = e.Value
 	}
-	out := make([]string, len(command))
-	for i, arg := range command {
-		out[i] = expand(arg, func(name string) (string, bool) { v, ok := values[name]; return v, ok })
-	}
-	return out
+	size := allowance{limit: maxArguments}
+	return size.expandAll(command, func(name string) (string, bool) { v, ok := values[name]; return v, ok })
 }
 
 func (p *prober) networkProbe(ctx context.Context, c *check) probe.Result {

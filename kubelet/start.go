@@ -117,11 +117,12 @@ func (k *Kubelet) containerConfig(ctx context.Context, pod *corev1.Pod, spec *co
 		values[e.Key] = string(e.Value)
 	}
 	find := func(name string) (string, bool) { v, ok := values[name]; return v, ok }
-	for _, c := range spec.Command {
-		config.Command = append(config.Command, expand(c, find))
+	size := allowance{limit: maxArguments}
+	if config.Command, err = size.expandAll(spec.Command, find); err != nil {
+		return nil, &podstate.StepError{Reason: podstate.ReasonConfig, Err: fmt.Errorf("command: %w", err)}
 	}
-	for _, a := range spec.Args {
-		config.Args = append(config.Args, expand(a, find))
+	if config.Args, err = size.expandAll(spec.Args, find); err != nil {
+		return nil, &podstate.StepError{Reason: podstate.ReasonConfig, Err: fmt.Errorf("args: %w", err)}
 	}
 	if err := k.addDevices(pod, spec, config, f); err != nil {
 		return nil, &podstate.StepError{Reason: podstate.ReasonConfig, Err: err}

@@ -89,6 +89,7 @@ func (v *volumes) prepare(ctx context.Context, pod *corev1.Pod) (again time.Time
 func (v *volumes) one(ctx context.Context, pod *corev1.Pod, vol *corev1.Volume, f *features, group int) (time.Time, error) {
 	dir := v.dir(pod, vol)
 	in := payload{volumes: v, ctx: ctx, pod: pod, objects: v.objects(ctx, pod), volume: vol.Name, files: volume.Files{}, group: group, owners: map[string]int{}}
+	in.size.limit = maxVolumeBytes
 	var err error
 	if vol.Secret != nil || vol.Projected != nil {
 		if err := v.inMemory(pod, dir, f); err != nil {
@@ -278,13 +279,18 @@ func subPathOf(m *corev1.VolumeMount, find func(string) (string, bool)) (string,
 	sub := m.SubPath
 	if m.SubPathExpr != "" {
 		var missing []string
-		sub = expand(m.SubPathExpr, func(name string) (string, bool) {
+		var err error
+		size := allowance{limit: maxSubPath}
+		sub, err = size.expand(m.SubPathExpr, func(name string) (string, bool) {
 			value, ok := find(name)
 			if !ok || value == "" { // the container would get more of the volume than intended
 				missing = append(missing, name)
 			}
 			return value, true
 		})
+		if err != nil {
+			return "", fmt.Errorf("subPathExpr: %w", err)
+		}
 		if len(missing) > 0 {
 			return "", fmt.Errorf("subPathExpr %q: missing value for %s", m.SubPathExpr, strings.Join(missing, ", "))
 		}
