@@ -133,14 +133,43 @@ func (e escalation) may(ctx context.Context, r *admission.Request, verb string, 
 
 // holds refuses the request unless its user has all the rights of some rules.
 func (e escalation) holds(ctx context.Context, r *admission.Request, rules []rbacv1.PolicyRule) error {
+	if n := countPermissions(rules); n > maxPermissions {
+		return forbidden(r, fmt.Sprintf("the role's rules combine to %.0f permissions, and at most %d can be compared "+
+			"with those of user %q: split the role, or ask for the verb escalate or bind", n, maxPermissions, r.User.Name))
+	}
 	held, err := e.rbac.Rules(ctx, r.User, r.Namespace)
 	missing := authz.Missing(held.Rules, rules)
 	if len(missing) == 0 {
 		return nil
 	}
-	why := fmt.Sprintf("user %q (groups=%q) is attempting to grant RBAC permissions not currently held:\n%s", r.User.Name, r.User.Groups, authz.Describe(missing))
+	why := fmt.Sprintf("user %q (groups=%q) is attempting to grant RBAC permissions not currently held:\n%s",
+		r.User.Name, r.User.Groups, describe(missing))
 	if err != nil {
 		why += fmt.Sprintf("; resolution errors: [%v]", err)
 	}
 	return forbidden(r, why)
+}
+
+// maxPermissions bounds a check, which compares each combination of a rule's groups, resources, verbs and names by itself.
+const maxPermissions = 100_000
+
+// countPermissions returns a float, since the product can overflow an integer.
+func countPermissions(rules []rbacv1.PolicyRule) (n float64) {
+	for _, r := range rules {
+		objects := float64(len(r.APIGroups)) * float64(len(r.Resources)) * float64(max(len(r.ResourceNames), 1))
+		n += float64(len(r.Verbs)) * (objects + float64(len(r.NonResourceURLs)))
+	}
+	return n
+}
+
+// describe lists as many permissions as fit into a message. Each of them may repeat the same long name.
+func describe(missing []rbacv1.PolicyRule) string {
+	const maxBytes = 128 << 10
+	size := 0
+	for i := range missing {
+		if size += missing[i].Size(); size > maxBytes {
+			return fmt.Sprintf("%s\n(and %d more)", authz.Describe(missing[:i]), len(missing)-i)
+		}
+	}
+	return authz.Describe(missing)
 }
