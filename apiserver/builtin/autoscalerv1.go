@@ -9,6 +9,7 @@ import (
 	autoscalingv2 "k8s.io/api/autoscaling/v2"
 	corev1 "k8s.io/api/core/v1"
 	"k8s.io/apimachinery/pkg/api/resource"
+	"k8s.io/apimachinery/pkg/util/validation/field"
 
 	"github.com/keelson-dev/keelson/apiserver/internal/gonames"
 	"github.com/keelson-dev/keelson/apiserver/kind"
@@ -77,7 +78,28 @@ func dropV1Annotations(annotations map[string]string) {
 	}
 }
 
+// checkV1Annotations rejects the annotations that would cost too much to decode.
+func checkV1Annotations(annotations map[string]string) error {
+	for name, into := range sorted(map[string]any{
+		metricsAnnotation:        &[]autoscalingv1.MetricSpec{},
+		currentMetricsAnnotation: &[]autoscalingv1.MetricStatus{},
+		behaviorAnnotation:       &autoscalingv2.HorizontalPodAutoscalerBehavior{},
+		conditionsAnnotation:     &[]autoscalingv2.HorizontalPodAutoscalerCondition{},
+	}) {
+		if annotations[name] == "" {
+			continue
+		}
+		if err := checkEmbedded([]byte(annotations[name]), into); err != nil {
+			return field.Invalid(field.NewPath("metadata", "annotations").Key(name), field.OmitValueType{}, err.Error())
+		}
+	}
+	return nil
+}
+
 func autoscalerFromV1(in *autoscalingv1.HorizontalPodAutoscaler) (*autoscalingv2.HorizontalPodAutoscaler, error) {
+	if err := checkV1Annotations(in.Annotations); err != nil {
+		return nil, err
+	}
 	out := &autoscalingv2.HorizontalPodAutoscaler{
 		ObjectMeta: *in.ObjectMeta.DeepCopy(),
 		Spec: autoscalingv2.HorizontalPodAutoscalerSpec{

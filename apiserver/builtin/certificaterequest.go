@@ -3,6 +3,7 @@ package builtin
 import (
 	"bytes"
 	"context"
+	"crypto/rsa"
 	"crypto/x509"
 	"encoding/pem"
 	"errors"
@@ -321,6 +322,9 @@ func kubernetesSigner(name string) bool {
 	return domain == "kubernetes.io" || strings.HasSuffix(domain, ".kubernetes.io")
 }
 
+// maxRSABits is OpenSSL's limit. The time to check a signature grows with the square of the key's length.
+const maxRSABits = 16384
+
 func signedRequest(data []byte) error {
 	block, _ := pem.Decode(data)
 	if block == nil || block.Type != "CERTIFICATE REQUEST" {
@@ -329,6 +333,9 @@ func signedRequest(data []byte) error {
 	parsed, err := x509.ParseCertificateRequest(block.Bytes)
 	if err != nil {
 		return err
+	}
+	if key, ok := parsed.PublicKey.(*rsa.PublicKey); ok && key.N.BitLen() > maxRSABits {
+		return fmt.Errorf("the RSA key has %d bits, must have at most %d", key.N.BitLen(), maxRSABits)
 	}
 	return parsed.CheckSignature()
 }

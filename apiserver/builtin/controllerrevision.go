@@ -48,6 +48,10 @@ func validateControllerRevision(r, old *appsv1.ControllerRevision) field.ErrorLi
 	if r.Data.Raw == nil {
 		return append(errs, field.Required(at, "data is mandatory"))
 	}
+	// The StatefulSet controller decodes the template in the data.
+	if err := checkEmbedded(r.Data.Raw, &appsv1.StatefulSet{}); err != nil {
+		return append(errs, field.Invalid(at, field.OmitValueType{}, err.Error()))
+	}
 	if err := json.Unmarshal(r.Data.Raw, &value); err != nil {
 		return append(errs, field.Invalid(at, "<value omitted>", "error parsing data: "+err.Error()))
 	}

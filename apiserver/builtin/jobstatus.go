@@ -159,7 +159,7 @@ func validSpans(text string, n int32) (out []span) {
 }
 
 func parseSpan(text string, n int32) (span, error) {
-	limits := strings.Split(text, "-")
+	limits := strings.SplitN(text, "-", 3)
 	if len(limits) > 2 {
 		return span{}, fmt.Errorf("the fragment %q violates the requirement that an index interval can have at most two parts separated by '-'", text)
 	}

@@ -126,10 +126,13 @@ func podWithin(l *corev1.LimitRangeItem, p *corev1.Pod) error {
 	if l.Type != corev1.LimitTypeContainer {
 		return nil
 	}
+	const maxContainers = 64 // in the message, since joining n errors costs n*n
 	var errs []error
 	for _, list := range [][]corev1.Container{p.Spec.Containers, p.Spec.InitContainers} {
-		for i := range list {
-			errs = append(errs, withinRange(l, list[i].Resources))
+		for i := 0; i < len(list) && len(errs) < maxContainers; i++ {
+			if err := withinRange(l, list[i].Resources); err != nil {
+				errs = append(errs, err)
+			}
 		}
 	}
 	return flat(errs)

@@ -2,7 +2,6 @@ package builtin
 
 import (
 	"cmp"
-	"encoding/json"
 	"fmt"
 	"regexp"
 	"slices"
@@ -274,7 +273,7 @@ func validateAvoidPods(annotations map[string]string) (errs field.ErrorList) {
 	}
 	at := field.NewPath("metadata", "annotations")
 	var avoid corev1.AvoidPods
-	if err := json.Unmarshal([]byte(annotations[key]), &avoid); err != nil {
+	if err := unmarshalEmbedded(annotations[key], &avoid); err != nil {
 		return field.ErrorList{field.Invalid(at.Child("AvoidPods"), key, err.Error())}
 	}
 	for i, entry := range avoid.PreferAvoidPods {

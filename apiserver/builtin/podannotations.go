@@ -128,7 +128,7 @@ func decodeAnnotation(annotations map[string]string, key string, into any, at *f
 	if annotations[key] == "" {
 		return nil
 	}
-	if err := json.Unmarshal([]byte(annotations[key]), into); err != nil {
+	if err := unmarshalEmbedded(annotations[key], into); err != nil {
 		if wrong := (*json.UnmarshalTypeError)(nil); errors.As(err, &wrong) && wrong.Field != "" {
 			wrong.Field = strings.ToUpper(wrong.Field[:1]) + wrong.Field[1:] // that type has no JSON tags
 		}

@@ -10,6 +10,8 @@ import (
 	apivalidation "k8s.io/apimachinery/pkg/api/validation"
 	"k8s.io/apimachinery/pkg/util/validation"
 	"k8s.io/apimachinery/pkg/util/validation/field"
+
+	"github.com/keelson-dev/keelson/apiserver/internal/footprint"
 )
 
 // The names of resources. Those without a domain, or in Kubernetes' own, are native; others are extended, such as example.com/gpu.
@@ -141,7 +143,11 @@ func validateResources(r *corev1.ResourceRequirements, rule func(corev1.Resource
 
 // wholePages says whether an amount of memory is a number of pages of the size in the resource's name. The Value of a huge size is 0.
 func wholePages(name corev1.ResourceName, q resource.Quantity) bool {
-	size, err := resource.ParseQuantity(strings.TrimPrefix(string(name), corev1.ResourceHugePagesPrefix))
+	text := strings.TrimPrefix(string(name), corev1.ResourceHugePagesPrefix)
+	if footprint.CheckQuantity([]byte(text)) != nil {
+		return false
+	}
+	size, err := resource.ParseQuantity(text)
 	return err == nil && size.Sign() > 0 && size.Value() != 0 && size.MilliValue()%1000 == 0 && q.Value()%size.Value() == 0
 }
 

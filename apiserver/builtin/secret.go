@@ -84,7 +84,7 @@ func validateSecret(s, old *corev1.Secret) field.ErrorList {
 			key = corev1.DockerConfigJsonKey
 		}
 		need(false, key)
-		if raw, ok := s.Data[key]; ok {
+		if raw, ok := s.Data[key]; ok && size <= corev1.MaxSecretSize {
 			if err := json.Unmarshal(raw, &map[string]any{}); err != nil {
 				errs = append(errs, field.Invalid(data.Key(key), "<secret contents redacted>", err.Error()))
 			}

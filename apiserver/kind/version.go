@@ -2,6 +2,7 @@ package kind
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"reflect"
 	"runtime/debug"
@@ -255,6 +256,9 @@ func (k *Kind) through(obj, old Instance, change func(obj, old Instance)) {
 
 func (k *Kind) checked(obj, old Instance, check func(obj, old Instance) field.ErrorList) field.ErrorList {
 	obj, old, err := k.both(obj, old)
+	if invalid, ok := errors.AsType[*field.Error](err); ok {
+		return field.ErrorList{invalid}
+	}
 	if err != nil {
 		return field.ErrorList{field.InternalError(nil, err)}
 	}
