@@ -66,6 +66,9 @@ func newEnv(r regexes) (*Env, error) {
 		ext.Strings(ext.StringsVersion(2)), ext.Sets(), ext.TwoVarComprehensions(), ext.Lists(ext.ListsVersion(3)),
 		lists(), cel.Lib(r), networks(), urls(), quantities(), formats(), semvers(), authorizers(),
 	)
+	if err == nil {
+		base, err = withMemoryGuard(base)
+	}
 	if err != nil {
 		return nil, fmt.Errorf("expr: %w", err)
 	}

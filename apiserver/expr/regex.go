@@ -70,7 +70,12 @@ func findAll(re *regexp.Regexp, args []ref.Val) ref.Val {
 	if !ok {
 		return noOverload(args[2])
 	}
+	if tooMany := types.Int(maxCallBytes/matchBytes + 1); limit < 0 || limit > tooMany {
+		limit = tooMany
+	}
 	return onText(func(text string) ref.Val {
-		return types.NewStringList(types.DefaultTypeAdapter, re.FindAllString(text, int(limit)))
+		found := re.FindAllString(text, int(limit))
+		checkDemand("findAll", float64(matchBytes*len(found)))
+		return types.NewStringList(types.DefaultTypeAdapter, found)
 	})(args[0])
 }

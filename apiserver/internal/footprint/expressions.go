@@ -4,9 +4,11 @@ import (
 	"fmt"
 	"math"
 	"reflect"
+	"regexp"
 	"regexp/syntax"
 	"strconv"
 	"strings"
+	"unicode/utf8"
 
 	"k8s.io/apimachinery/pkg/util/validation/field"
 )
@@ -84,7 +86,7 @@ func (e *expressions) field(f reflect.StructField, v reflect.Value, at *field.Pa
 	case f.Name == "Rule" || strings.HasSuffix(f.Name, "Expression"):
 		cost = Expression(v.String())
 	case f.Name == "Pattern":
-		cost = patternCost(v.String())
+		cost = Pattern(v.String())
 	}
 	if e.cost += cost; cost > e.largest {
 		e.largest, e.largestAt = cost, at
@@ -130,7 +132,7 @@ func (l *celLexer) scan(text string) {
 		case isString(token):
 			l.tokens += int64(len(token)) / bytesPerToken
 			if searches {
-				l.patterns += patternCost(stringValue(token))
+				l.patterns += Pattern(stringValue(token))
 			}
 		case c == '(' || c == '[' || c == '{':
 			l.open(c, previous, rest)
@@ -232,10 +234,11 @@ func stringValue(token string) string {
 	return value.String()
 }
 
-// patternCost is the cost of compiling a regular expression, which writes out each counted repetition.
-func patternCost(pattern string) int64 {
+// Pattern returns the cost of compiling a regular expression, which writes out each counted repetition.
+func Pattern(pattern string) int64 {
 	const perUnicodeClass = 16 << 10 // its ranges are copied
 	cost := perInstruction*int64(len(pattern)) + perUnicodeClass*int64(strings.Count(pattern, `\p`)+strings.Count(pattern, `\P`))
+	cost += foldingCost(pattern)
 	if !strings.Contains(pattern, "{") {
 		return cost
 	}
@@ -247,6 +250,28 @@ func patternCost(pattern string) int64 {
 		return cost
 	}
 	return cost + perInstruction*instructions(parsed)
+}
+
+var ignoresCase = regexp.MustCompile(`\(\?[msU]*i`)
+
+// foldingCost is the cost of the ranges in a pattern that ignores case, since the parser visits each of their characters.
+func foldingCost(pattern string) (cost int64) {
+	const perCharacter, lastWithCase = 2, 0x1e943
+	if !ignoresCase.MatchString(pattern) {
+		return 0
+	}
+	for after := range strings.SplitSeq(pattern, "-") {
+		last, _ := utf8.DecodeRuneInString(after)
+		if escaped, ok := strings.CutPrefix(after, `\x{`); ok {
+			digits, _, _ := strings.Cut(escaped, "}")
+			code, _ := strconv.ParseInt(digits, 16, 32) // the parser reports an error
+			last = rune(code)
+		}
+		if after != "" {
+			cost += perCharacter * int64(min(last, lastWithCase))
+		}
+	}
+	return cost
 }
 
 func instructions(re *syntax.Regexp) int64 {

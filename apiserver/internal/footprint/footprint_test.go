@@ -219,6 +219,24 @@ func TestDepth(t *testing.T) {
 	require.NoError(t, revision.CheckGrowth(revision))
 }
 
+func TestPatternsThatIgnoreCase(t *testing.T) {
+	for _, wide := range []string{"[B-\U0001E942]", `[B-\x{1E942}]`} {
+		require.Less(t, Pattern(strings.Repeat(wide, 500)), int64(MaxCost/16))
+		require.Greater(t, Pattern("(?si)"+strings.Repeat(wide, 500)), int64(MaxCost))
+	}
+	require.Less(t, Pattern(`(?i)^[a-zа-я\x{00A0}-\x{D7FF}-]{1,63}$`), int64(MaxCost/400))
+}
+
+func TestJSONInKeysOfManagedFields(t *testing.T) {
+	var types Types
+	check := func(key string) error { return types.JSON([]byte(`{"fieldsV1":{"`+key+`":{}}}`), nil).Check() }
+	require.NoError(t, check("v:"+strings.Repeat("a", 1<<20)))
+	for _, prefix := range []string{"v:", "k:", `\u0076:`, `v\u003a`} {
+		require.Error(t, check(prefix+"["+strings.Repeat("{},", 300_000)+"0]"), prefix)
+		require.Error(t, check(prefix+"["+strings.Repeat(`0\u002c`, 300_000)+"0]"), prefix)
+	}
+}
+
 func TestExpressions(t *testing.T) {
 	policy := func(n int, expression string) *registration.ValidatingAdmissionPolicy {
 		validations := slices.Repeat([]registration.Validation{{Expression: expression}}, n)

@@ -115,6 +115,7 @@ func (s *scan) key(in *container, quoted []byte) {
 		if isMetadata(quoted) { // That of a custom resource, and of those embedded in it, is also decoded into its Go type.
 			in.next.shape = s.types.shapeOf(reflect.TypeFor[*metav1.ObjectMeta]())
 		}
+		s.work += fieldKeyCost(quoted)
 	case in.shape.form == formMap:
 		in.next = member{shape: in.shape.elem}
 		s.entry(in.shape, in.length, in.validated)
@@ -135,6 +136,22 @@ func (s *scan) key(in *container, quoted []byte) {
 	} else if in.length > 8 {
 		s.Bytes += mapEntry
 	}
+}
+
+// fieldKeyCost is the cost of the JSON in a key of managed fields, such as k:{"name":"a"}, beyond the few values that real ones have.
+func fieldKeyCost(quoted []byte) int64 {
+	const usualValues, perValue = 4, 400
+	if first := quoted[1]; first != 'k' && first != 'v' && first != '\\' {
+		return 0
+	}
+	if quoted[1] != '\\' && quoted[2] != ':' && quoted[2] != '\\' { // An escape may stand for either character of the prefix.
+		return 0
+	}
+	values := 0
+	for _, start := range []string{"{", "[", ",", `\u002`, `\u005`, `\u007`} {
+		values += bytes.Count(quoted, []byte(start))
+	}
+	return perValue * int64(max(values-usualValues, 0))
 }
 
 // isMetadata decodes only a key with the one escape that can stand for a letter. Many keys of managed fields have others.
