@@ -235,6 +235,13 @@ func game(name, spec string) string {
 	return "apiVersion: example.com/v1\nkind: Game\nmetadata: {name: " + name + "}\nspec: " + spec
 }
 
+func TestLongDurationIsRejected(t *testing.T) {
+	p := start(t, crd.Config{})
+	p.define(games("wait: {type: string, format: duration}"))
+	p.ok("POST", all, game("a", "{wait: "+strings.Repeat("1s", 2048)+"}"))
+	require.Contains(t, p.bad(422, "POST", all, game("b", "{wait: 1"+strings.Repeat("1s", 2048)+"}")), "must be of type duration")
+}
+
 func TestServedAtOnce(t *testing.T) {
 	p := start(t, crd.Config{})
 	d := p.define(games("players: {type: array, items: {type: string}}"))

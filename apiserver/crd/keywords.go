@@ -37,9 +37,18 @@ func newKeywords(p *JSONSchemaProps) (*keywords, error) {
 	}
 	k.schema = sync.OnceValue(func() *spec.Schema { return levelSchema(p, false) })
 	k.general = sync.OnceValue(func() *validate.SchemaValidator {
-		return validate.NewSchemaValidator(k.schema(), nil, "", strfmt.Default)
+		return validate.NewSchemaValidator(k.schema(), nil, "", formats{Registry: strfmt.Default})
 	})
 	return k, nil
+}
+
+// formats rejects a duration too long to be meant as one, since parsing it takes about a hundred times its length.
+type formats struct{ strfmt.Registry }
+
+// Validates implements strfmt.Registry.
+func (f formats) Validates(format, value string) bool {
+	const maxDuration = 4096
+	return (format != "duration" || len(value) <= maxDuration) && f.Registry.Validates(format, value)
 }
 
 // valid reports whether a value satisfies the keywords.
@@ -47,12 +56,12 @@ func (k *keywords) valid(v any) bool { return k.clearlyValid(v) || k.general().V
 
 // problems returns kube-openapi's errors for a value at a path.
 func (k *keywords) problems(path string, v any) []error {
-	return validate.NewSchemaValidator(k.schema(), nil, path, strfmt.Default).Validate(v).Errors
+	return validate.NewSchemaValidator(k.schema(), nil, path, formats{Registry: strfmt.Default}).Validate(v).Errors
 }
 
 // defaultProblems is problems for a value in a default.
 func (k *keywords) defaultProblems(path string, v any) []error {
-	return validate.NewSchemaValidator(levelSchema(k.props, true), nil, path, strfmt.Default).Validate(v).Errors
+	return validate.NewSchemaValidator(levelSchema(k.props, true), nil, path, formats{Registry: strfmt.Default}).Validate(v).Errors
 }
 
 // clearlyValid is the fast path for common keywords. False means that kube-openapi has to decide.
@@ -97,7 +106,7 @@ func (k *keywords) validString(s string) bool {
 			return false
 		}
 	}
-	return k.format == "" || strfmt.Default.Validates(k.format, s)
+	return k.format == "" || formats{Registry: strfmt.Default}.Validates(k.format, s)
 }
 
 func (k *keywords) validInteger(n int64) bool {

@@ -10,7 +10,14 @@ import (
 // Lacking returns an error for each required field that is missing from the JSON that a client sent and is not filled
 // in by defaulting. The subresource argument names the subresource being written, and is empty for the object itself.
 // An absent spec counts as an empty one, unless the Go type can omit it.
+// It returns at most 64 errors, since joining n of them into a message costs n*n.
 func (k *Kind) Lacking(sent []byte, subresource string) field.ErrorList {
+	const maxErrors = 64
+	errs := k.allLacking(sent, subresource)
+	return errs[:min(len(errs), maxErrors)]
+}
+
+func (k *Kind) allLacking(sent []byte, subresource string) field.ErrorList {
 	if k.Required == nil {
 		return nil
 	}

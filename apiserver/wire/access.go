@@ -133,8 +133,8 @@ func selectors(a *authz.Attributes, res *authorizationv1.ResourceAttributes) (pr
 		}
 	}
 	if s := res.FieldSelector; s != nil {
-		bad := false
-		if s.RawSelector != "" {
+		bad := len(s.RawSelector) > maxQuery // No request has such a selector, and parsing takes hundreds of times its length.
+		if s.RawSelector != "" && !bad {
 			parsed, err := fields.ParseSelector(s.RawSelector)
 			if bad = err != nil; !bad {
 				a.Fields = parsed.Requirements()
@@ -151,8 +151,8 @@ func selectors(a *authz.Attributes, res *authorizationv1.ResourceAttributes) (pr
 		say("field", bad, len(a.Fields))
 	}
 	if s := res.LabelSelector; s != nil {
-		bad := false
-		if s.RawSelector != "" {
+		bad := len(s.RawSelector) > maxQuery
+		if s.RawSelector != "" && !bad {
 			parsed, err := labels.Parse(s.RawSelector)
 			if bad = err != nil; !bad {
 				a.Labels, _ = parsed.Requirements()
@@ -177,7 +177,8 @@ func refused(errs vfield.ErrorList) error {
 	if len(errs) == 0 {
 		return nil
 	}
-	return apierrors.NewInvalid(schema.GroupKind{Group: authorizationv1.GroupName}, "", errs)
+	const maxErrors = 64 // since joining n of them costs n*n
+	return apierrors.NewInvalid(schema.GroupKind{Group: authorizationv1.GroupName}, "", errs[:min(len(errs), maxErrors)])
 }
 
 func checkSubject(spec *authorizationv1.SubjectAccessReviewSpec) vfield.ErrorList {

@@ -88,6 +88,30 @@ func TestReviews(t *testing.T) {
 	require.Contains(t, ask(h, "POST", "/apis/authentication.k8s.io/v1/selfsubjectreviews", `{}`).Body.String(), `"username":"admin"`)
 }
 
+func TestReviewsDoNotParseLongStrings(t *testing.T) {
+	var asked authz.Attributes
+	h := handler(t, &fake{}, func(c *wire.Config) { c.Authorizer = telling{&asked} })
+	longest := strings.Repeat("a=b,", 16_383) + "a=bc"
+	for _, name := range []string{"labelSelector", "fieldSelector"} {
+		review := func(selector string) string {
+			body := fmt.Sprintf(`{"spec":{"resourceAttributes":{%q:{"rawSelector":%q}}}}`, name, selector)
+			return ask(h, "POST", "/apis/authorization.k8s.io/v1/selfsubjectaccessreviews", body).Body.String()
+		}
+		review(longest)
+		require.Equal(t, 16_384, len(asked.Labels)+len(asked.Fields))
+		require.True(t, strings.Contains(review(longest+"d"), name+" ignored due to parse error"))
+		require.Zero(t, len(asked.Labels)+len(asked.Fields))
+	}
+	w := ask(h, "POST", "/apis/authentication.k8s.io/v1/tokenreviews", `{"spec":{"token":"`+strings.Repeat("a", 256<<10+1)+`"}}`)
+	require.True(t, strings.Contains(w.Body.String(), "the token has 262145 bytes"), "%.300s", w.Body)
+}
+
+func TestReviewsReportFewErrors(t *testing.T) {
+	body := `{"spec":{"resourceAttributes":{"labelSelector":{"requirements":[` + strings.Repeat("{},", 100) + `{}]}}}}`
+	w := ask(handler(t, &fake{}), "POST", "/apis/authorization.k8s.io/v1/selfsubjectaccessreviews", body)
+	require.Equal(t, 64, strings.Count(w.Body.String(), `"field":`))
+}
+
 // TestPathsHaveOneReading puts paths together from pieces that readers of paths disagree about. Each is refused before anybody is asked, or
 // what the authorizer is asked about is what is then written.
 func TestPathsHaveOneReading(t *testing.T) {

@@ -30,6 +30,11 @@ func whoseToken(ctx context.Context, h *Handler, _ authn.User, obj kind.Instance
 	if review.Spec.Token == "" {
 		return apierrors.NewBadRequest("token is required for TokenReview in authentication")
 	}
+	const maxToken = 256 << 10 // as for the header of a request. Parsing a JWT can take 40 times its length.
+	if n := len(review.Spec.Token); n > maxToken {
+		review.Status.Error = fmt.Sprintf("the token has %d bytes, and at most %d are accepted", n, maxToken)
+		return nil
+	}
 	reviewer, ok := h.cfg.Authenticator.(authn.Reviewer)
 	if !ok {
 		return nil
