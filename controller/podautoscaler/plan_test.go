@@ -3,6 +3,7 @@ package podautoscaler
 import (
 	"errors"
 	"fmt"
+	"strings"
 	"testing"
 	"time"
 
@@ -95,6 +96,14 @@ func neverReady(p *corev1.Pod) {
 func deleted(p *corev1.Pod) { p.DeletionTimestamp = &metav1.Time{} }
 
 // Each pod requests a processor and is to use half of it.
+func TestLongSelectorIsNotParsed(t *testing.T) {
+	longest := strings.Repeat("a,", 32_767) + "ab"
+	_, err := parseSelector(longest)
+	require.NoError(t, err)
+	_, err = parseSelector(longest + "c")
+	require.EqualError(t, err, "it has 65537 bytes, want at most 65536")
+}
+
 func TestPodsCount(t *testing.T) {
 	type pods []struct {
 		used   int64

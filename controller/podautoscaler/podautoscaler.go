@@ -154,6 +154,16 @@ func (r *reconciler) Reconcile(ctx context.Context, key controller.Key) (control
 	return result, r.writeStatus(ctx, a, d.status)
 }
 
+// parseSelector limits the text as the API server limits a query. A custom resource can have megabytes there, and parsing takes hundreds of
+// times the length.
+func parseSelector(text string) (labels.Selector, error) {
+	const maxLength = 64 << 10
+	if len(text) > maxLength {
+		return nil, fmt.Errorf("it has %d bytes, want at most %d", len(text), maxLength)
+	}
+	return labels.Parse(text)
+}
+
 // observe gathers what the decision needs.
 func (r *reconciler) observe(ctx context.Context, a *autoscalingv2.HorizontalPodAutoscaler, scale *autoscalingv1.Scale) (state, labels.Selector) {
 	s := state{autoscaler: a, scale: scale}
@@ -163,7 +173,7 @@ func (r *reconciler) observe(ctx context.Context, a *autoscalingv2.HorizontalPod
 		s.history = m.history
 	}
 	r.mu.Unlock()
-	selector, err := labels.Parse(scale.Status.Selector)
+	selector, err := parseSelector(scale.Status.Selector)
 	switch {
 	case err != nil:
 		s.trouble = &trouble{"InvalidSelector", "InvalidSelector", fmt.Sprintf("The selector of the target can't be read: %v", err)}
