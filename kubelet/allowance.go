@@ -9,6 +9,7 @@ import (
 const (
 	maxArguments   = 6 << 20  // of an environment, or of a command with its arguments. Linux starts no process with more.
 	maxSubPath     = 4096     // PATH_MAX
+	maxPullSecrets = 2 << 20  // of a pod. Their credentials take up to 30 times as much.
 	maxVolumeBytes = 64 << 20 // of the files that the kubelet writes into one volume
 
 	perString = 10  // what Linux counts for a variable in addition to its text

@@ -16,7 +16,10 @@ const tooMuch = "the values add up to more than"
 
 func TestEnvironmentIsBounded(t *testing.T) {
 	large := strings.Repeat("x", 1<<20)
-	objects := shelf{configMaps: map[string]map[string]string{"": {"a": large}}, secrets: map[string]map[string][]byte{"": {"a": []byte(large)}}}
+	objects := shelf{
+		configMaps: map[string]map[string]string{"": {"a": large}},
+		secrets:    map[string]map[string][]byte{"": {"a": []byte(large)}},
+	}
 	render := func(c corev1.Container) error {
 		_, err := (&envInput{pod: &corev1.Pod{}, container: &c, objects: objects}).render()
 		return err
@@ -47,6 +50,26 @@ func TestExpansionsAreBounded(t *testing.T) {
 	half := func(string) (string, bool) { return strings.Repeat("x", 2048), true }
 	_, err = subPathOf(&corev1.VolumeMount{SubPathExpr: "$(A)/$(A)"}, half)
 	require.ErrorContains(t, err, tooMuch)
+}
+
+func TestPullSecretsAreBounded(t *testing.T) {
+	pod := &corev1.Pod{}
+	for _, name := range []string{"a", "a", "a", "b", "c"} {
+		pod.Spec.ImagePullSecrets = append(pod.Spec.ImagePullSecrets, corev1.LocalObjectReference{Name: name})
+	}
+	var users []string
+	for _, c := range new(Kubelet).credentials(pod, largePullSecrets{}, "example.com/app") {
+		users = append(users, c.Auth.Username)
+	}
+	require.Equal(t, []string{"a", "b"}, users)
+}
+
+// largePullSecrets has a pull secret of almost 1 MiB for each name, which is also its user.
+type largePullSecrets struct{ shelf }
+
+func (largePullSecrets) Secret(name string) (*corev1.Secret, error) {
+	config := fmt.Sprintf(`{"example.com":{"username":%q}}`, name) + strings.Repeat(" ", 1_000_000)
+	return &corev1.Secret{Type: corev1.SecretTypeDockercfg, Data: map[string][]byte{corev1.DockerConfigKey: []byte(config)}}, nil
 }
 
 func TestVolumeIsBounded(t *testing.T) {

@@ -13,8 +13,16 @@ import (
 // credentials are those of a pod's pull secrets for an image. A secret that can't be used is an event, and no reason not to try.
 func (k *Kubelet) credentials(pod *corev1.Pod, objects lookup, image string) []pullsecret.Credential {
 	var all []pullsecret.Credential
+	size, seen := allowance{limit: maxPullSecrets}, map[string]bool{}
 	for _, ref := range pod.Spec.ImagePullSecrets {
+		if seen[ref.Name] {
+			continue
+		}
+		seen[ref.Name] = true
 		s, err := objects.Secret(ref.Name)
+		if err == nil {
+			err = size.take(len(s.Data[corev1.DockerConfigJsonKey]) + len(s.Data[corev1.DockerConfigKey]))
+		}
 		var some []pullsecret.Credential
 		if err == nil {
 			some, err = pullsecret.Parse(s)
