@@ -196,6 +196,14 @@ func newNode(t *testing.T) (*Enforcer, host) {
 	return e, node
 }
 
+// A rule that the kernel rejects would keep every new pod of the node from starting.
+func TestKernelAcceptsLargePolicies(t *testing.T) {
+	proxytest.InNamespace(t, func(t *testing.T) {
+		e, _ := newNode(t)
+		require.NoError(t, e.apply(t.Context(), render(largeCluster(100))))
+	})
+}
+
 // TestPacketsAgreeWithExplain sends packets between three local pods, a pod of another node and an outside host under random policies.
 // NETWORKPOLICY_ROUNDS sets how many sets of policies are tried.
 func TestPacketsAgreeWithExplain(t *testing.T) {

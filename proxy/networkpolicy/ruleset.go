@@ -149,13 +149,28 @@ func (b *builder) allow(r rule, d direction, namespace string, destinations []ne
 		if len(peers) == 0 {
 			continue
 		}
-		for _, port := range b.portMatches(r, destinations, f) {
+		for _, port := range b.portRules(b.portMatches(r, destinations, f), len(peers)) {
 			for _, peer := range peers {
-				rules = append(rules, strings.TrimSpace(peer+" "+port)+" accept")
+				rules = append(rules, peer+" "+port)
 			}
 		}
 	}
 	return rules
+}
+
+// portRules returns what follows the match of each peer. Several peers share a chain for several ports, so that the number of rules is
+// their sum and not their product.
+func (b *builder) portRules(matches []string, peers int) []string {
+	rules := make([]string, len(matches))
+	for i, match := range matches {
+		rules[i] = strings.TrimSpace(match + " accept")
+	}
+	if peers == 1 || len(rules) <= 1 {
+		return rules
+	}
+	c := chain{name: fmt.Sprint("ports-", len(b.chains)), rules: rules}
+	b.chains = append(b.chains, c)
+	return []string{"jump " + c.name}
 }
 
 // peerMatches returns alternative matches for the rule's peers in an address family.
@@ -171,10 +186,14 @@ func (b *builder) peerMatches(r rule, d direction, namespace string, f family) [
 			selectors = append(selectors, peerSelector(peer, namespace, b.namespaces))
 		} else if cidr, except, ok := parseBlock(peer.IPBlock); ok && familyOf(cidr.Addr()) == f {
 			match := fmt.Sprintf("%s %s %s", f.match, field, cidr)
+			var excluded []string
 			for _, e := range except {
 				if familyOf(e.Addr()) == f {
-					match += fmt.Sprintf(" %s %s != %s", f.match, field, e)
+					excluded = append(excluded, e.String())
 				}
+			}
+			if len(excluded) > 0 { // as a set, since the kernel limits the expressions of a rule
+				match += fmt.Sprintf(" %s %s != { %s }", f.match, field, strings.Join(excluded, ", "))
 			}
 			matches = append(matches, match)
 		}
