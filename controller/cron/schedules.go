@@ -148,7 +148,8 @@ func (d *declaration) checkRun(served *kind.Set, schedule kind.Instance) error {
 		errs = append(errs, k.Validate(run, nil)...)
 	}
 	if len(errs) > 0 {
-		return fmt.Errorf("its %s would be invalid: %w", k.Name, errs.ToAggregate())
+		const maxErrors = 64 // since joining n of them costs n*n
+		return fmt.Errorf("its %s would be invalid: %w", k.Name, errs[:min(len(errs), maxErrors)].ToAggregate())
 	}
 	return nil
 }

@@ -48,7 +48,8 @@ func TestFieldsMatchTheLibrary(t *testing.T) {
 
 func FuzzParse(f *testing.F) {
 	for _, text := range []string{
-		"", " ", " @daily", "@daily ", "1\t2\n3\u00a04 5 ", ", , , , ,", "1 2 3 4 5 6 7 8 9 10 11 12", "TZ=UTC", "TZ=UTC ", "TZ=UTC\t* * * * *",
+		"", " ", " @daily", "@daily ", "1\t2\n3\u00a04 5 ", ", , , , ,", "1 2 3 4 5 6 7 8 9 10 11 12",
+		"TZ=UTC", "TZ=UTC ", "TZ=UTC\t* * * * *",
 		"TZ= * * * * *", "TZ=x *", "CRON_TZ=Asia/Tokyo  1 2 3 4 5", "TZ=UTC TZ=UTC * * * *", "TZ=UTC  @every 1m ",
 	} {
 		f.Add(text)

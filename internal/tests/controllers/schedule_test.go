@@ -104,6 +104,34 @@ func (p *schedulePlane) events() (reasons []string) {
 	return reasons
 }
 
+// An earlier release accepted expressions of any length.
+func TestStoredLongScheduleKeepsWorking(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		upgraded := false
+		served := timetables.With(kind.Strategy{Validate: func(obj, old kind.Instance) field.ErrorList {
+			if !upgraded {
+				return nil
+			}
+			return timetables.Kind().Validate(obj, old)
+		}})
+		p := &schedulePlane{t: t, midnight: time.Now()}
+		p.ControlPlane = controllertest.New(t, controllertest.Kinds(served.Kind(), trips.Kind()),
+			controllertest.Admission(scheduledTrips.Admission()), controllertest.Timeout(24*time.Hour))
+		s := timetables.New()
+		s.Namespace, s.Name, s.Spec.Cron = "default", "bus", "*/10 * * * "+strings.Repeat("0-7,", 300_000)
+		controllertest.Create(p.ControlPlane, timetables, s)
+
+		upgraded, s.Name = true, "new"
+		_, err := client.For(p.Client, timetables).Create(t.Context(), s)
+		require.ErrorContains(t, err, "want at most 1024")
+		p.startController(p.Client)
+		require.Equal(t, []int64{10}, p.runsAt(15))
+		p.edit(func(s *timetableSpec) { s.Label, s.Suspend = "night", true })
+		require.Equal(t, []int64{10}, p.runsAt(25))
+		controllertest.Delete(p.ControlPlane, timetables, "default", "bus")
+	})
+}
+
 func TestScheduleConcurrency(t *testing.T) {
 	spec := cron.Spec{Cron: "*/10 * * * *", ConcurrencyPolicy: "Forbid", StartingDeadlineSeconds: new(int32(300))}
 	withSchedule(t, spec, func(t *testing.T, p *schedulePlane) {
