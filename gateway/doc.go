@@ -24,7 +24,8 @@
 // before a semicolon.
 //
 // Neither sees the headers that the client names in Connection, except that the route keeps those that no unit gets, such as Authorization.
-// So a handler in front of the gateway should pass its findings to the route in the context.
+// Nor do they see a header such as X_Team if another spelling, such as X-Team, has other values. So a handler in front of the gateway
+// should pass its findings to the route in the context.
 //
 // # Responses
 //

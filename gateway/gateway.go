@@ -75,7 +75,7 @@ type Target struct {
 	// or an encoding of the new path. A path that is relative or has a dot segment, or a query with a space or #, gets the client a 400.
 	//
 	// Setting a header also removes the client's other spellings of it, such as X_User and X.User for X-User. So does deleting it by its
-	// name with hyphens.
+	// name with hyphens. Of a header that the client has sent in several spellings, out has at most the one with hyphens.
 	Rewrite func(out *http.Request)
 
 	// Concurrency is how many of this gateway's requests a unit of the Set should have at once. Units are filled in order, and load beyond
@@ -245,7 +245,7 @@ func (g *Gateway) serve(e *exchange) error {
 	if err != nil {
 		return &Error{Code: http.StatusBadRequest, Message: err.Error()}
 	}
-	e.request = withoutHopByHop(checked)
+	e.request = withoutHiddenHeaders(checked)
 	if err := g.requests.total.take(struct{}{}); err != nil {
 		return err
 	}

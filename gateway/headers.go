@@ -47,28 +47,61 @@ func removeElements(h http.Header, name, separator, prefix string) {
 	}
 }
 
-// withoutHopByHop returns r, or a copy without the headers that its Connection header names. The proxy removes those (RFC 9110, section
-// 7.6.1), so a route must not rely on them. Those that no unit gets stay, or a client could hide its address from the route.
-func withoutHopByHop(r *http.Request) *http.Request {
-	named := hopByHopNames(r.Header)
-	if named == nil {
+// withoutHiddenHeaders returns r, or a copy without the headers that a client could show to the route and keep from the unit:
+//
+//   - those that its Connection header names, which the proxy removes (RFC 9110, section 7.6.1);
+//   - a spelling such as X_Team if another one has other values, since a CGI-style server would mix them up.
+//
+// Those that no unit gets stay, or a client could hide its address from the route.
+func withoutHiddenHeaders(r *http.Request) *http.Request {
+	named, conflicts := hopByHopNames(r.Header), respelledNames(r.Header)
+	if len(named) == 0 && len(conflicts) == 0 {
 		return r
 	}
 	stripped := *r
 	stripped.Header = maps.Clone(r.Header)
-	maps.DeleteFunc(stripped.Header, func(name string, _ []string) bool {
-		name = forwarding.Hyphenated(name)
-		return named[name] && !isUntrusted(name)
+	maps.DeleteFunc(stripped.Header, func(sent string, _ []string) bool {
+		name := forwarding.Hyphenated(sent)
+		hidden := named[name] || (conflicts[name] && sent != name)
+		return hidden && !isUntrusted(name)
 	})
 	return &stripped
 }
 
-func removeHopByHopTrailers(trailer, header http.Header) {
+// respelledNames maps the hyphenated names that h has in several spellings to whether their values conflict.
+func respelledNames(h http.Header) (conflicts map[string]bool) {
+	var aliases http.Header // by hyphenated name
+	for sent, values := range h {
+		name := forwarding.Hyphenated(sent)
+		if name == sent {
+			continue
+		}
+		if aliases == nil {
+			aliases, conflicts = http.Header{}, map[string]bool{}
+		}
+		for _, other := range [][]string{h[name], aliases[name]} {
+			if other != nil {
+				conflicts[name] = conflicts[name] || !slices.Equal(other, values)
+			}
+		}
+		aliases[name] = values
+	}
+	return conflicts
+}
+
+// removeShadowedTrailers removes the trailers that the request also has as a header, in any spelling, or names in Connection.
+func removeShadowedTrailers(trailer, header http.Header) {
 	if len(trailer) == 0 {
 		return
 	}
-	named := hopByHopNames(header)
-	maps.DeleteFunc(trailer, func(name string, _ []string) bool { return named[forwarding.Hyphenated(name)] })
+	named, inHeader := hopByHopNames(header), map[string]bool{}
+	for name := range header {
+		inHeader[forwarding.Hyphenated(name)] = true
+	}
+	maps.DeleteFunc(trailer, func(sent string, _ []string) bool {
+		name := forwarding.Hyphenated(sent)
+		return named[name] || inHeader[name]
+	})
 }
 
 // hopByHopNames returns the hyphenated names in the Connection header, other than the standard ones. It is nil for an ordinary request.
@@ -93,16 +126,23 @@ func hopByHopNames(h http.Header) map[string]bool {
 }
 
 // applyRewrite calls Target.Rewrite. A client cannot pass a header that this sets or deletes by spelling it with other separators, or as a
-// trailer. sent has the client's headers, and out must have only one spelling of each.
+// trailer. sent has the client's headers.
 func applyRewrite(out *http.Request, sent http.Header, rewrite func(*http.Request)) {
+	respelled := respelledNames(out.Header)
 	var aliases http.Header
 	for name, values := range out.Header {
-		if forwarding.Hyphenated(name) != name {
-			if aliases == nil {
-				aliases = http.Header{}
-			}
-			aliases[name] = values
+		hyphenated := forwarding.Hyphenated(name)
+		if hyphenated == name {
+			continue
 		}
+		if _, found := respelled[hyphenated]; found { // with several spellings, it could not be told which one Rewrite has set
+			delete(out.Header, name)
+			continue
+		}
+		if aliases == nil {
+			aliases = http.Header{}
+		}
+		aliases[name] = values
 	}
 	for _, names := range []http.Header{aliases, out.Trailer} {
 		for name := range names {

@@ -10,9 +10,9 @@ import (
 func TestOrdinaryHeadersNeedNoAllocation(t *testing.T) {
 	r := &http.Request{Header: http.Header{"Accept": {"*/*"}, "Cookie": {"a=1"}, "Connection": {"keep-alive, Upgrade"}}}
 	require.Zero(t, testing.AllocsPerRun(100, func() {
-		out := withoutHopByHop(r)
+		out := withoutHiddenHeaders(r)
 		removeUntrusted(out.Header)
-		removeHopByHopTrailers(out.Trailer, r.Header)
+		removeShadowedTrailers(out.Trailer, r.Header)
 		applyRewrite(out, r.Header, func(*http.Request) {})
 	}))
 }

@@ -46,9 +46,8 @@ func (g *Gateway) rewrite(p *httputil.ProxyRequest) {
 	a, out := attemptOf(p.In.Context()), p.Out
 	removeUntrusted(out.Header)
 	removeUntrusted(out.Trailer)
-	removeHopByHopTrailers(out.Trailer, p.In.Header)
-	p.SetXForwarded()
-	forwarding.DropAliases(out)
+	removeShadowedTrailers(out.Trailer, p.In.Header)
+	forwarding.SetXForwarded(p)
 	out.URL.RawQuery = p.In.URL.RawQuery // the proxy drops the parameters that net/url cannot parse
 	if !upgrades(out.Header) {
 		out.Header.Del("Upgrade")

@@ -183,6 +183,8 @@ func TestOtherSpellingsOfHeaders(t *testing.T) {
 			require.Equal(t, "200 X-User=alice X_plan=free|", post(rewriting, http.Header{"X_plan": {"free"}, "X.plan": {"gold"}}, nil))
 			require.Equal(t, "200 X-User=alice X_plan=free|", post(rewriting, http.Header{"X_plan": {"free"}, "X-Plan": {"gold"}}, nil))
 			require.Equal(t, "200 X-User=alice X_plan=free|", post(rewriting, http.Header{"X_debug": {"1"}, "X.debug": {"1"}}, nil))
+			require.Contains(t, post(rewriting, http.Header{"X_plan": {"free"}, "X-Plan": {"free"}}, nil), "X_plan=free")
+			require.Equal(t, "200 X-User=alice X_plan=free|", post(rewriting, http.Header{"X_user": {"alice"}, "X-User": {"alice"}}, nil))
 			require.Equal(t, "200 X-Team=a|", post(plain, http.Header{"X-Team": {"a"}, "X.team": {"b"}}, http.Header{"X_team": {"c"}}))
 			require.Equal(t, "200 X.b=2 X_a=1|X_c=3", post(plain, http.Header{"X_a": {"1"}, "X.b": {"2"}}, http.Header{"X_c": {"3"}}))
 			plain.useHTTP2()
@@ -208,5 +210,53 @@ func TestTheRouteSeesNoHeaderThatConnectionTakesFromTheUnit(t *testing.T) {
 		header := []string{"Connection: keep-alive, x-team", "Connection: X-Real-IP", "X-Team: a", "X.Team: b", "X-Real-IP: c", "X-Other: d"}
 		require.Equal(t, "200 X-Other=d", f.send(forwardingtest.Request{Host: "web", Target: "/", Header: header}))
 		require.Equal(t, "X-Other=d X-Real-Ip=c", routed, "a client must not hide what only the route gets")
+	})
+}
+
+func TestTheRouteAndTheUnitSeeTheSameSpellings(t *testing.T) {
+	inService(t, func(t *testing.T, s *service) {
+		s.handler = func(w http.ResponseWriter, r *http.Request) { fmt.Fprint(w, testFields(r.Header)) }
+		s.start("web", serving(0))
+		var routed string
+		f := s.frontWith(s.Client(), func(r *http.Request) (gateway.Target, error) {
+			routed = testFields(r.Header)
+			return s.route(r)
+		}, gateway.Config{})
+		for _, c := range []struct{ sent, want string }{
+			{sent: "X_Team: a, X-Team: b", want: "X-Team=b"},
+			{sent: "X_Team: a, X.Team: b, X-Other: c", want: "X-Other=c"},
+			{sent: "X_Team: a, X.Team: b, X-Team: a", want: "X-Team=a"},
+			{sent: "X_Team: a, X-Team: a", want: "X-Team=a X_team=a"},
+			{sent: "X_Team: a, X.Team: a", want: "X.team=a X_team=a"},
+		} {
+			got := f.send(forwardingtest.Request{Host: "web", Target: "/", Header: strings.Split(c.sent, ", ")})
+			require.Equal(t, "200 "+c.want, got, c.sent)
+			require.Equal(t, c.want, routed, c.sent)
+		}
+	})
+}
+
+func TestTheForwardedHostIsNoList(t *testing.T) {
+	inService(t, func(t *testing.T, s *service) {
+		s.handler = func(w http.ResponseWriter, r *http.Request) { fmt.Fprint(w, r.Header["X-Forwarded-Host"]) }
+		web := s.start("web", serving(0))
+		f := s.frontWith(s.Client(), func(*http.Request) (gateway.Target, error) {
+			return gateway.Target{Unit: web, Port: "http"}, nil
+		}, gateway.Config{})
+		require.Equal(t, "200 [alice:80%2Cbob]", f.send(forwardingtest.Request{Host: "alice:80,bob", Target: "/"}))
+	})
+}
+
+func TestARejectedRewriteIsNotSentOnAKeptConnection(t *testing.T) {
+	inService(t, func(t *testing.T, s *service) {
+		s.handler = func(w http.ResponseWriter, r *http.Request) { fmt.Fprint(w, r.URL.Path) }
+		s.start("web", serving(0))
+		f := s.frontWithRewrite(func(out *http.Request) { out.URL.Path = strings.Replace(out.URL.Path, "/app", "/alice/", 1) })
+		for _, query := range []string{"", "?h2"} {
+			require.Equal(t, "200 /alice/a", f.get("web/appa"+query))
+			require.Equal(t, "400 the request's path or query is invalid for this route", f.get("web/app../bob"+query))
+			require.Equal(t, "200 /alice/b", f.get("web/appb"+query))
+		}
+		require.EqualValues(t, 2, s.connections.Load())
 	})
 }

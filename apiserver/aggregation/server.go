@@ -95,9 +95,8 @@ func (c *Controller) remote(a *APIService) (*server, *http.Transport, error) {
 			Rewrite: func(pr *httputil.ProxyRequest) {
 				pr.Out.URL.Scheme, pr.Out.URL.Host, pr.Out.Host = "https", host, host
 				pr.Out.Header["X-Forwarded-For"] = pr.In.Header["X-Forwarded-For"]
-				pr.SetXForwarded()
+				forwarding.SetXForwarded(pr)
 				pr.Out.Header.Set("X-Forwarded-Uri", r.URL.EscapedPath())
-				forwarding.DropAliases(pr.Out)
 				forwarding.DropH2C(pr.Out.Header)
 				authn.SetRemote(pr.Out.Header, user)
 			},

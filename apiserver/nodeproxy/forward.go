@@ -67,9 +67,8 @@ func (p *Proxy) Forward(w http.ResponseWriter, r *http.Request, k *kind.Kind, na
 		Rewrite: func(pr *httputil.ProxyRequest) {
 			pr.Out.URL = to
 			pr.Out.Header["X-Forwarded-For"] = pr.In.Header["X-Forwarded-For"]
-			pr.SetXForwarded()
+			forwarding.SetXForwarded(pr)
 			pr.Out.Header.Set("X-Forwarded-Uri", r.URL.EscapedPath())
-			forwarding.DropAliases(pr.Out)
 			authn.DropCredentials(pr.Out.Header)
 		},
 		ModifyResponse: func(resp *http.Response) error {

@@ -27,7 +27,7 @@
 //
 // Host, path, query and body pass unchanged, in any size and for any time; X-Forwarded-For, -Host, -Port, -Proto and
 // -Scheme and X-Real-IP are set anew, whatever the client says. Upgrades such as WebSocket pass, but not that to h2c,
-// which would carry requests past the rules. A header such as X_Real_IP is removed if the request has another spelling of it.
+// which would carry requests past the rules. Other spellings of those headers, such as X_Real_IP, are removed.
 //
 // The rules and the endpoint see the same path. A request gets 400 if its target is neither a path nor a URL with a host, has a
 // fragment, or has the segment "." or ".." in any encoding. CONNECT gets 405.

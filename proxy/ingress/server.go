@@ -9,6 +9,7 @@ import (
 	"net/http"
 	"net/http/httputil"
 	"net/netip"
+	"strings"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -163,19 +164,18 @@ func New(c client.Client, cfg Config) (*Server, error) {
 func rewrite(r *httputil.ProxyRequest) {
 	r.Out.Host = r.In.Host
 	r.Out.URL.RawQuery = r.In.URL.RawQuery // without what net/url can't parse until here; that is for the endpoint to judge
-	r.SetXForwarded()
+	forwarding.SetXForwarded(r)
 	scheme, port := "http", "80"
 	if r.In.TLS != nil {
 		scheme, port = "https", "443"
 	}
-	if _, p, err := net.SplitHostPort(r.In.Host); err == nil && p != "" {
+	if _, p, err := net.SplitHostPort(r.In.Host); err == nil && p != "" && strings.Trim(p, "0123456789") == "" {
 		port = p
 	}
 	client, _, _ := net.SplitHostPort(r.In.RemoteAddr)
 	r.Out.Header.Set("X-Forwarded-Scheme", scheme)
 	r.Out.Header.Set("X-Forwarded-Port", port)
 	r.Out.Header.Set("X-Real-IP", client)
-	forwarding.DropAliases(r.Out)
 	forwarding.DropH2C(r.Out.Header)
 }
 

@@ -51,10 +51,11 @@ func TestOtherSpellingsOfForwardedHeadersAreRemoved(t *testing.T) {
 	send := serveShop(t, func(w http.ResponseWriter, r *http.Request) { fmt.Fprint(w, r.Header) })
 	header := []string{
 		"X_Forwarded_For: forged", "X.Forwarded.Proto: forged", "X~Real~IP: forged", "X-Forwarded_Port: forged", "Trace_id: 7",
+		"Trace-Id: 8", "Trace.id: 9",
 	}
 	for _, http2 := range []bool{false, true} {
 		got := send(t, forwardingtest.Request{HTTP2: http2, Host: "shop.example", Target: "/", Header: header})
-		require.Contains(t, got, "Trace_id:[7]")
+		require.Contains(t, got, "Trace-Id:[8] Trace.id:[9] Trace_id:[7]")
 		require.NotContains(t, got, "forged")
 	}
 }
@@ -67,4 +68,12 @@ func TestAnUpgradeToHTTP2IsIgnored(t *testing.T) {
 		header := []string{"Connection: Upgrade", "Upgrade: " + protocols, "HTTP2-Settings: AAMAAABk"}
 		require.Equal(t, want, send(t, forwardingtest.Request{Host: "shop.example", Target: "/", Header: header}))
 	}
+}
+
+func TestTheForwardedHostAndPortAreNoLists(t *testing.T) {
+	send := serveShop(t, func(w http.ResponseWriter, r *http.Request) {
+		fmt.Fprint(w, r.Header["X-Forwarded-Host"], r.Header["X-Forwarded-Port"])
+	})
+	require.Equal(t, "200 [shop.example:81] [81]", send(t, forwardingtest.Request{Host: "shop.example:81", Target: "/"}))
+	require.Equal(t, "200 [shop.example:81%2Cadmin] [80]", send(t, forwardingtest.Request{Host: "shop.example:81,admin", Target: "/"}))
 }

@@ -3,6 +3,8 @@ package forwarding
 import (
 	"maps"
 	"net/http"
+	"net/http/httputil"
+	"strings"
 
 	"golang.org/x/net/http/httpguts"
 )
@@ -26,29 +28,22 @@ func Hyphenated(name string) string {
 	return http.CanonicalHeaderKey(string(replaced))
 }
 
-// DropAliases leaves an outgoing request at most one spelling of each name: that with hyphens, or the only one. A header also displaces
-// the trailers of its name.
-func DropAliases(out *http.Request) {
-	var aliases map[string]int
-	for name := range out.Header {
-		if hyphenated := Hyphenated(name); hyphenated != name {
-			if aliases == nil {
-				aliases = map[string]int{}
-			}
-			aliases[hyphenated]++
-		}
+// SetXForwarded is p.SetXForwarded, except that a client cannot add values of its own: neither with another spelling of X-Forwarded-* or
+// X-Real-IP, nor with a comma in its host, at which servers split X-Forwarded-Host into a list.
+func SetXForwarded(p *httputil.ProxyRequest) {
+	p.SetXForwarded()
+	if strings.Contains(p.In.Host, ",") {
+		p.Out.Header.Set("X-Forwarded-Host", strings.ReplaceAll(p.In.Host, ",", "%2C"))
 	}
-	maps.DeleteFunc(out.Trailer, func(name string, _ []string) bool {
+	maps.DeleteFunc(p.Out.Header, func(name string, _ []string) bool {
 		hyphenated := Hyphenated(name)
-		return len(out.Header[hyphenated]) > 0 || aliases[hyphenated] > 0
+		return hyphenated != name && isForwarded(hyphenated)
 	})
-	if aliases == nil {
-		return
-	}
-	maps.DeleteFunc(out.Header, func(name string, _ []string) bool {
-		hyphenated := Hyphenated(name)
-		return hyphenated != name && (len(out.Header[hyphenated]) > 0 || aliases[hyphenated] > 1)
-	})
+	maps.DeleteFunc(p.Out.Trailer, func(name string, _ []string) bool { return isForwarded(Hyphenated(name)) })
+}
+
+func isForwarded(name string) bool {
+	return name == "X-Real-Ip" || strings.HasPrefix(name, "X-Forwarded-")
 }
 
 // DropH2C removes an upgrade to HTTP/2 from the headers of an outgoing request. The upgraded connection would carry further requests,

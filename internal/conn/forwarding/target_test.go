@@ -136,7 +136,6 @@ func TestOrdinaryRequestsNeedNoAllocation(t *testing.T) {
 		require.Zero(t, testing.AllocsPerRun(100, func() {
 			_, checkErr = forwarding.Check(r)
 			rewriteErr = forwarding.CheckRewritten(&rewritten, r.URL)
-			forwarding.DropAliases(r)
 			forwarding.DropH2C(r.Header)
 		}), target)
 		require.NoError(t, checkErr)
