@@ -129,6 +129,7 @@ func TestTargetsBehindOtherHandlers(t *testing.T) {
 		}
 		require.Equal(t, "200 web /a%2Fb/%7Bc%7D", serve(http.MethodGet, "/app/a%2Fb/{c}"))
 		require.Equal(t, "200 web /", serve(http.MethodGet, "/app"))
+		require.Equal(t, "200 web /a/b%2Fc", serve(http.MethodGet, "/app%2Fa/b%2Fc"))
 		require.Contains(t, serve(http.MethodGet, "/apphttp://bob/f"), "400 the request's path")
 		require.Contains(t, serve(http.MethodOptions, "*"), `400 invalid request target "*"`)
 	})

@@ -197,6 +197,10 @@ func (s *Server) ServeHTTP(w http.ResponseWriter, req *http.Request) {
 		http.Error(w, "ingress: "+err.Error(), http.StatusBadRequest)
 		return
 	}
+	if path := req.URL.EscapedPath(); path != "" && path[0] != '/' { // http.StripPrefix has cut a segment, and may have left a URL
+		http.Error(w, fmt.Sprintf("ingress: invalid path %.256q: want one that begins with a slash", path), http.StatusBadRequest)
+		return
+	}
 	st := s.state.Load()
 	if st == nil {
 		http.Error(w, "ingress: not synchronized yet", http.StatusServiceUnavailable)

@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"net"
 	"net/http"
+	"net/http/httptest"
 	"strings"
 	"testing"
 
@@ -76,4 +77,23 @@ func TestTheForwardedHostAndPortAreNoLists(t *testing.T) {
 	})
 	require.Equal(t, "200 [shop.example:81] [81]", send(t, forwardingtest.Request{Host: "shop.example:81", Target: "/"}))
 	require.Equal(t, "200 [shop.example:81%2Cadmin] [80]", send(t, forwardingtest.Request{Host: "shop.example:81,admin", Target: "/"}))
+}
+
+func TestTargetsBehindStripPrefix(t *testing.T) {
+	c := proxytest.NewCluster()
+	web(t, c, "shop", func(w http.ResponseWriter, r *http.Request) { fmt.Fprint(w, r.Host, " ", r.RequestURI) })
+	withDefault := object("web", 1, classless, [4]string{"shop.example", "Prefix", "/", "shop"})
+	withDefault.Spec.DefaultBackend = &withDefault.Spec.Rules[0].HTTP.Paths[0].Backend
+	proxytest.Set(c, kind.Ingress, withDefault)
+	s, _ := start(t, c, ingress.Config{})
+	for target, want := range map[string]string{
+		"/app/a%2Fb":         "200 example.com /a%2Fb",
+		"/app":               "200 example.com /",
+		"/apphttp://admin/f": "400 ingress: invalid path",
+		"/app%2Fa":           "400 ingress: invalid path",
+	} {
+		w := httptest.NewRecorder()
+		http.StripPrefix("/app", s).ServeHTTP(w, httptest.NewRequest(http.MethodGet, target, nil))
+		require.Contains(t, fmt.Sprint(w.Code, " ", w.Body), want, target)
+	}
 }

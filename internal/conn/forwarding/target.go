@@ -67,7 +67,8 @@ func CheckRewritten(u, original *url.URL) error {
 	if u.Path != "" && u.Path[0] != '/' {
 		return fmt.Errorf("invalid path %.256q: want one that begins with a slash", u.Path)
 	}
-	if u.Path == original.Path && u.RawPath == original.RawPath && u.RawQuery == original.RawQuery {
+	unchanged := u.Path == original.Path && u.RawPath == original.RawPath && u.RawQuery == original.RawQuery
+	if unchanged && (u.RawPath == "" || u.RawPath[0] == '/') { // http.StripPrefix can leave %2F in front
 		return nil
 	}
 	if err := checkURL(u); err != nil {
