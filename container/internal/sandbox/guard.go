@@ -72,23 +72,26 @@ const (
 	// misses the local routes of other routing tables, which input covers. A packet for the internet that arrives there translated or
 	// marked was diverted by the machine's own firewall, such as to a transparent proxy.
 	//
-	// Neighbor discovery is untracked. A TCP connection can look new in its middle, if it is older than the machine's connection tracking.
+	// A TCP connection can look new in its middle, if it is older than the machine's connection tracking. Neighbor discovery is untracked,
+	// and so is what the machine's firewall exempts: such a datagram may be a reply if it goes to the address of the sandbox's own link.
 	// The verdict is drop, because older kernels cannot reject in prerouting.
 	guardHooks = `flush chain ` + inGuardTable + ` prerouting
 flush chain ` + inGuardTable + ` input
 flush chain ` + inGuardTable + ` to-machine
 table ` + inGuardTable + ` {
 	chain prerouting {
-		ct state established,related,untracked accept
+		ct state established,related accept
 		fib daddr type { local, broadcast, anycast, multicast } goto to-machine
 	}
 	chain input {
-		ct state established,related,untracked accept
+		ct state established,related accept
 		ct status dnat accept
 		meta mark 0 goto to-machine
 	}
 	chain to-machine {
 		tcp flags & (syn | ack) != syn accept
+		ct state untracked meta l4proto ipv6-icmp accept
+		ct state untracked meta l4proto udp fib daddr . iif type local accept
 		ether saddr vmap @sandboxes
 	}
 }

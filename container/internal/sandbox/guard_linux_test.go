@@ -31,6 +31,28 @@ func TestGuardBlocksNewAddressesAtOnce(t *testing.T) {
 	})
 }
 
+// Busy servers exempt their ports from connection tracking.
+func TestGuardWithoutConnectionTracking(t *testing.T) {
+	onMachine(t, func(m *machine) {
+		m.run(thisMachine, `nft 'table inet raw { chain prerouting { type filter hook prerouting priority -300; notrack; };
+			chain output { type filter hook output priority -300; notrack; }; }'`)
+		m.isolate()
+		m.run(thisMachine, addAddresses+"; ip neighbor flush all")
+		m.run(m.isolated, "ip neighbor flush all")
+		for _, ip := range []string{"10.88.0.2", "2001:db8:88::2"} {
+			m.requireArrives(thisMachine, packet{to: ip, at: m.isolated})
+			m.exchange(thisMachine, m.isolated, ip)
+		}
+		m.requireBlocks(map[string]packet{
+			"an address":            {to: "192.0.2.2"},
+			"an IPv6 address":       {to: "2001:db8:2::2"},
+			"a local route":         {to: "203.0.113.7"},
+			"a local IPv6 prefix":   {to: "2001:db8:3:ffff::1", udpOnly: true},
+			"another routing table": {to: "203.0.113.8", udpOnly: true},
+		})
+	})
+}
+
 // The CNI plugin ptp, and Calico, route to each sandbox.
 func TestGuardWithoutABridge(t *testing.T) {
 	onMachine(t, func(m *machine) {
