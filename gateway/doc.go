@@ -23,15 +23,16 @@
 // rejects any other form, a fragment, and a path with the segment "." or "..", also if that is percent-encoded, next to a backslash or
 // before a semicolon.
 //
-// Neither sees the headers that the client names in Connection, except that the route keeps those that no unit gets, such as Authorization.
-// Nor do they see a header such as X_Team if another spelling, such as X-Team, has other values. So a handler in front of the gateway
-// should pass its findings to the route in the context.
+// The unit gets neither the headers that the client names in Connection, nor one such as X_Team if another spelling, such as X-Team, has
+// other values. The route must accept such a request both with and without them, and choose the same unit or set. So a client can hide
+// a header neither from the route, nor from the unit alone if the route requires it.
 //
 // # Responses
 //
 // [Config] has the limits that these refer to, and its Logger gets the details.
 //
-//   - 400: the target, the method or the host is invalid, or the path or the query after Target.Rewrite.
+//   - 400: the target, the method or the host is invalid, or the path or the query after Target.Rewrite, or the route
+//     chooses by a header that the unit would not get.
 //   - 404: the unit or its port does not exist, or the set, if Config.Sets has its kind.
 //   - 429: the unit or its tenant has too many requests in flight or waiting, or its machine or the control plane too many streams.
 //   - 500: the gateway's user lacks a permission, or the route has returned an invalid target.

@@ -51,6 +51,7 @@ func (e *Error) text() string { return cmp.Or(e.Message, http.StatusText(e.Code)
 // The gateway's own responses name no machine, user or other unit, since its clients are the application's tenants.
 var (
 	errRewritten     = &Error{Code: http.StatusBadRequest, Message: "the request's path or query is invalid for this route"}
+	errHiddenHeader  = &Error{Code: http.StatusBadRequest, Message: "a needed header is named in Connection, or has two spellings"}
 	errNoUnit        = &Error{Code: http.StatusNotFound}
 	errNoPort        = &Error{Code: http.StatusNotFound, Message: "the unit has no such port"}
 	errMisconfigured = &Error{Code: http.StatusInternalServerError, Message: "the gateway is misconfigured: see its log"}

@@ -49,7 +49,8 @@ type Gateway struct {
 // Route decides where a request goes, and whether its sender may make it. It is called for each request, also on a kept connection, and
 // must neither change the request nor read its body.
 //
-// The request has the target that the unit gets: see "Requests" in the package's documentation.
+// The request has the target that the unit gets. It is called twice for one with headers that the unit will not get: see
+// "Requests" in the package's documentation.
 //
 // An [*Error] becomes the response. The API's NotFound becomes 404, and any other error is logged and becomes 503.
 type Route func(r *http.Request) (Target, error)
@@ -92,6 +93,16 @@ type Target struct {
 	// nothing else, and must not read the Body. It is not called for the gateway's own responses, and may be nil.
 	// A unit of a set that the gateway's Go type cannot hold has only its metadata and its agent.UnitStatus.
 	OnResponse func(unit kind.Instance, response *http.Response)
+}
+
+func (t *Target) sameDestination(other *Target) bool {
+	if t.Set != other.Set || t.Port != other.Port {
+		return false
+	}
+	if t.Set != "" {
+		return t.Namespace == other.Namespace
+	}
+	return t.Unit.GetUID() == other.Unit.GetUID()
 }
 
 func (t *Target) tenant() string {
@@ -250,12 +261,19 @@ func (g *Gateway) serve(e *exchange) error {
 		return err
 	}
 	defer g.requests.total.release(struct{}{})
-	if e.target, err = g.route(e.request); err != nil {
-		e.denied = errors.As(err, new(*Error))
-		return routeError(err)
-	}
-	if err := g.check(&e.target); err != nil {
+	if e.target, err = g.targetOf(e, checked); err != nil {
 		return err
+	}
+	// The route must also accept the request as the unit gets it. That alone would not do: the client could hide a header that middleware
+	// has set for the route.
+	if e.request != checked {
+		other, err := g.targetOf(e, e.request)
+		if err != nil {
+			return err
+		}
+		if !other.sameDestination(&e.target) {
+			return errHiddenHeader
+		}
 	}
 	e.unit = e.target.Unit
 	e.meter.assign(&e.target, e.unit != nil)
@@ -270,6 +288,16 @@ func (g *Gateway) serve(e *exchange) error {
 		return g.serveSet(e)
 	}
 	return g.serveUnit(e)
+}
+
+// targetOf calls the route, and checks its result.
+func (g *Gateway) targetOf(e *exchange, r *http.Request) (Target, error) {
+	target, err := g.route(r)
+	if err != nil {
+		e.denied = errors.As(err, new(*Error))
+		return target, routeError(err)
+	}
+	return target, g.check(&target)
 }
 
 func (g *Gateway) check(t *Target) error {

@@ -199,7 +199,7 @@ func TestOtherSpellingsOfHeaders(t *testing.T) {
 	})
 }
 
-func TestTheRouteSeesNoHeaderThatConnectionTakesFromTheUnit(t *testing.T) {
+func TestTheRouteIsAskedWithoutTheHeadersThatConnectionNames(t *testing.T) {
 	inService(t, func(t *testing.T, s *service) {
 		s.handler = func(w http.ResponseWriter, r *http.Request) { fmt.Fprint(w, testFields(r.Header)) }
 		s.start("web", serving(0))
@@ -211,6 +211,33 @@ func TestTheRouteSeesNoHeaderThatConnectionTakesFromTheUnit(t *testing.T) {
 		header := []string{"Connection: keep-alive, x-team", "Connection: X-Real-IP", "X-Team: a", "X.Team: b", "X-Real-IP: c", "X-Other: d"}
 		require.Equal(t, "200 X-Other=d", f.send(forwardingtest.Request{Host: "web", Target: "/", Header: header}))
 		require.Equal(t, "X-Other=d X-Real-Ip=c", routed, "a client must not hide what only the route gets")
+	})
+}
+
+func TestAClientCannotHideAHeaderThatTheRouteDependsOn(t *testing.T) {
+	inService(t, func(t *testing.T, s *service) {
+		s.handler = func(w http.ResponseWriter, r *http.Request) { fmt.Fprint(w, r.URL.Path) }
+		web, other := s.start("web", serving(0)), s.start("other", serving(0))
+		f := s.frontWith(s.Client(), func(r *http.Request) (gateway.Target, error) {
+			target := gateway.Target{Unit: web, Port: "http"}
+			if r.Header.Get("X-Blocked") != "" || (r.URL.Path == "/private" && r.Header.Get("X-User") == "") {
+				return target, &gateway.Error{Code: http.StatusForbidden}
+			}
+			if r.Header.Get("X-Canary") != "" {
+				target.Unit = other
+			}
+			if tenant := r.Header.Get("X-Tenant"); tenant != "" {
+				target.Rewrite = func(out *http.Request) { out.URL.Path = "/" + tenant + out.URL.Path }
+			}
+			return target, nil
+		}, gateway.Config{})
+		hiding := func(name, path string) string {
+			return f.send(forwardingtest.Request{Host: "web", Target: path, Header: []string{"Connection: " + name, name + ": alice"}})
+		}
+		require.Equal(t, "403 Forbidden", hiding("X-Blocked", "/"))
+		require.Equal(t, "403 Forbidden", hiding("X-User", "/private"))
+		require.Equal(t, "400 a needed header is named in Connection, or has two spellings", hiding("X-Canary", "/"))
+		require.Equal(t, "200 /alice/a", hiding("X-Tenant", "/a"))
 	})
 }
 
