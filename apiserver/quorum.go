@@ -10,7 +10,7 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
 	"github.com/keelson-dev/keelson/internal/agentapi"
-	"github.com/keelson-dev/keelson/store"
+	"github.com/keelson-dev/keelson/internal/private"
 )
 
 const (
@@ -20,48 +20,71 @@ const (
 	quorumTimeout = 5 * time.Second
 )
 
-// quorum tracks whether the store's member keeps up with its cluster. The probe is a linearizable read, which fails when there is no
-// leader, when the leader is unreachable in either direction, and when the member hears the leader but does not catch up. In all of
-// these cases the caches are stale, and an open watch would look like a quiet one.
-type quorum struct {
-	// period is canceled when the quorum is lost, with the status that clients get as its cause. It is replaced when the quorum is back.
-	period atomic.Pointer[context.Context]
+// period is a context that is replaced some time after it was canceled. Its cause is the status that clients get in between. The zero
+// value never ends. One goroutine begins and ends it, and any may read it.
+type period struct {
+	ctx atomic.Pointer[context.Context]
+	end context.CancelCauseFunc
 }
 
-// current returns a context that is canceled once the quorum is lost. It is canceled already if there is no quorum.
-func (q *quorum) current() context.Context {
-	if period := q.period.Load(); period != nil {
-		return *period
+// current returns a context that is canceled when the period ends, or already is.
+func (p *period) current() context.Context {
+	if ctx := p.ctx.Load(); ctx != nil {
+		return *ctx
 	}
 	return context.Background()
 }
 
-// err returns a 503 status while there is no quorum.
-func (q *quorum) err() error { return context.Cause(q.current()) }
+// err returns a 503 status between two periods.
+func (p *period) err() error { return context.Cause(p.current()) }
 
-// begin starts a period with quorum and returns the function that ends it.
-func (q *quorum) begin() context.CancelCauseFunc {
-	period, end := context.WithCancelCause(context.Background())
-	q.period.Store(&period)
-	return end
+func (p *period) begin() {
+	ctx, end := context.WithCancelCause(context.Background())
+	p.end = end
+	p.ctx.Store(&ctx)
 }
 
-// run probes until ctx ends. end ends the current period.
-func (q *quorum) run(ctx context.Context, end context.CancelCauseFunc, st *store.Store, log *zap.Logger) {
+// endAfter ends the period after a delay. The function that it returns prevents that, or else begins the next period.
+func (p *period) endAfter(delay time.Duration, cause error) (renew func()) {
+	end := p.end
+	timer := time.AfterFunc(delay, func() { end(cause) })
+	return func() {
+		if !timer.Stop() {
+			p.begin()
+		}
+	}
+}
+
+// beginPeriods prepares for probeQuorum.
+func (s *Server) beginPeriods() {
+	s.quorum.begin()
+	s.stale.users.begin()
+	if private.Of(s).StaleLimits.Gateways != 0 {
+		s.stale.gateways.begin()
+	}
+}
+
+// probeQuorum tracks, until ctx ends, whether the store's member keeps up with its cluster. The probe is a linearizable read, which fails
+// when there is no leader, when the leader is unreachable in either direction, and when the member hears the leader but does not catch up.
+// In all of these cases the caches are stale, and an open watch would look like a quiet one.
+func (s *Server) probeQuorum(ctx context.Context) {
+	var renew func() // set when the quorum is lost
 	for {
 		probe, cancel := context.WithTimeout(ctx, quorumTimeout)
-		_, err := st.Revision(probe)
+		_, err := s.store.Revision(probe)
 		cancel()
-		switch lost := q.err() != nil; {
+		switch lost, member := s.quorum.err() != nil, s.store.Name(); {
 		case ctx.Err() != nil:
 			return
-		case st.Name() == "": // it has no peers to lose
+		case member == "": // it has no peers to lose
 		case err != nil && !lost:
-			log.Warn("no quorum: ending watches and rejecting requests", zap.String("member", st.Name()), zap.Error(err))
-			end(noQuorum(st.Name()))
+			s.log.Warn("no quorum: ending watches and rejecting requests", zap.String("member", member), zap.Error(err))
+			s.quorum.end(noQuorum(member, ""))
+			renew = s.stale.expire(private.Of(s).StaleLimits, member)
 		case err == nil && lost:
-			log.Info("quorum is back", zap.String("member", st.Name()))
-			end = q.begin()
+			s.log.Info("quorum is back", zap.String("member", member))
+			renew()
+			s.quorum.begin()
 		}
 		select {
 		case <-time.After(quorumInterval):
@@ -71,9 +94,13 @@ func (q *quorum) run(ctx context.Context, end context.CancelCauseFunc, st *store
 	}
 }
 
-func noQuorum(member string) error {
+// noQuorum returns the 503 of a member without a quorum. detail may be empty.
+func noQuorum(member, detail string) error {
+	if detail != "" {
+		detail = "; " + detail
+	}
 	err := status(http.StatusServiceUnavailable, metav1.StatusReasonServiceUnavailable,
-		"member %q has no quorum, or has fallen behind it: retry, or use another control plane", member)
+		"member %q has no quorum, or has fallen behind it%s: retry, or use another control plane", member, detail)
 	err.ErrStatus.Details = &metav1.StatusDetails{RetryAfterSeconds: 1, Causes: []metav1.StatusCause{{Type: agentapi.NoQuorumCause}}}
 	return err
 }

@@ -145,7 +145,8 @@ type Server struct {
 	verdicts   *verdicts
 	sizes      footprint.Types
 	expiry     expiry
-	quorum     quorum
+	quorum     period // ends when the quorum is lost
+	stale      staleAccess
 	quota      storageQuota
 	memory     int64 // the process's limit
 
@@ -197,6 +198,7 @@ func New(st *store.Store, cfg Config) (*Server, error) {
 		cfg.FormBytes = min(wire.DefaultFormBytes, s.memory/cacheShare)
 	}
 	private.Of(s).Quorum = s.quorum.current
+	private.Of(s).RoutesExpired = s.routesExpired
 	s.warnUnhandled(kinds)
 	if s.feed, err = newFeed(s, kinds); err != nil {
 		return nil, fmt.Errorf("apiserver: Config.Kinds: %w", err)
@@ -230,6 +232,7 @@ func New(st *store.Store, cfg Config) (*Server, error) {
 	if err != nil {
 		return nil, fmt.Errorf("apiserver: %w", err)
 	}
+	private.Of(s.handler).Expiry = s.requestExpiry
 	return s, nil
 }
 
@@ -273,6 +276,7 @@ func (s *Server) SetDelegates(all []wire.Delegate) { s.handler.SetDelegates(all)
 //
 // When the store is a member of a cluster and has had no quorum for five seconds, the server ends its watches and responds to new watches and to
 // HTTP requests with 503, until the quorum is back. Reads with resourceVersion 0 are still served, and other in-process requests wait.
+// After 40 seconds it serves those reads only in this process and to the group keelson:gateways, and ends the streams of other users.
 func (s *Server) Run(ctx context.Context) error {
 	if !s.running.CompareAndSwap(false, true) {
 		return errors.New("apiserver: Run was called before")
@@ -289,8 +293,8 @@ func (s *Server) Run(ctx context.Context) error {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	if status, _ := s.store.Status(ctx); status.Name != "" || status.Durable { // a durable store can become a member while it runs
-		end := s.quorum.begin()
-		loops.Go(func() { s.quorum.run(ctx, end, s.store, s.log) })
+		s.beginPeriods()
+		loops.Go(func() { s.probeQuorum(ctx) })
 	}
 	for {
 		err := s.feed.run(ctx)

@@ -46,6 +46,12 @@ type privateServer = private.Fields[struct {
 	// Quorum returns a context that is canceled when the quorum is lost, or already is. Its cause is a 503 status.
 	Quorum func() context.Context
 
+	// StaleLimits bound what is served without a quorum. Set them before Run.
+	StaleLimits staleLimits
+
+	// RoutesExpired returns a 503 status while the application's own servers must not authenticate users by this member's state.
+	RoutesExpired func() error
+
 	// CachedDials gives the handlers of dials a cached object, even without a quorum. Set it before Run.
 	CachedDials bool
 

@@ -187,7 +187,8 @@ type Agents struct {
 
 	// ServeWithoutQuorum is how long a member that has lost its quorum keeps connecting gateways with running units. It authorizes them by
 	// its last state, and uses only agents that cannot reach a quorum either. 0 means no limit, and a negative value turns that off.
-	// It also limits Self.AuthenticateUnit.
+	// It also limits the cached reads of gateways, Self.Authenticate and Self.AuthenticateUnit. The cached reads and open streams of other
+	// remote users end after Timeout, or after this time if it is shorter.
 	ServeWithoutQuorum time.Duration
 }
 

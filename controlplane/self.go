@@ -25,6 +25,9 @@ func (s *Self) ClientFor(user authn.User) client.Client { return (*cluster.Self)
 
 // Authenticate identifies the sender of a request to one of the application's own servers: by a client certificate of the cluster's CA,
 // by Config.Tokens or by Config.Authenticators, which therefore must not call it. The control plane needs Listen or Listener.
+//
+// Without a quorum, the member goes by its last state, and learns of no revocation. It returns a 503 status after
+// Agents.ServeWithoutQuorum, or after Agents.Timeout (40 s) if no Agents have Runs.
 func (s *Self) Authenticate(r *http.Request) (user authn.User, ok bool, err error) {
 	return (*cluster.Self)(s).Authenticate(r)
 }

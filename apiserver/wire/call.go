@@ -137,6 +137,7 @@ func (c *call) upgrade() error {
 
 // beginStream waits for the turn of a request that lasts until its client leaves or the server drains.
 func (c *call) beginStream() error {
+	c.r = c.h.untilExpiry(c.w, c.r, c.path)
 	ctx, cancel := c.h.drainer.stream(c.r.Context())
 	c.r, c.w.cancel = c.r.WithContext(ctx), cancel
 	return c.w.sit(func() (*flow.Ticket, error) { return c.h.turn(ctx, c.w, c.attributes(string(c.req.Verb)), 1) })

@@ -90,6 +90,9 @@ func (h *Handler) delegated(w *response, r *http.Request, user authn.User, p res
 	}
 	ticket.Release()                                               // the work is that server's
 	_ = http.NewResponseController(w).SetReadDeadline(time.Time{}) // that server has limits of its own
+	if !d.AlwaysReadable {
+		r = h.untilExpiry(w, r, p)
+	}
 	return d.Serve(w, r, user)
 }
 

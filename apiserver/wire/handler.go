@@ -1,6 +1,7 @@
 package wire
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -88,6 +89,8 @@ const DefaultVersion = "v1.37.2"
 
 // Handler serves the API. It is safe for concurrent use.
 type Handler struct {
+	privateHandler
+
 	cfg     Config
 	log     *zap.Logger
 	forms   *forms
@@ -215,6 +218,9 @@ func (h *Handler) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	if rw.follow != nil {
 		err = rw.follow()
 	}
+	if err != nil && rw.expiry != nil {
+		err = cmp.Or(context.Cause(rw.expiry), err)
+	}
 	if !rw.known {
 		hurry(rw, r)
 	}
@@ -228,6 +234,11 @@ type response struct {
 	http.ResponseWriter
 	begun bool
 	known bool // the request took credentials, and had them
+
+	sender authn.User      // before any impersonation
+	stale  bool            // it is served although Config.Unavailable has an error
+	expiry context.Context // nil unless untilExpiry has bound the request to it
+	unbind func()          // from expiry
 
 	authenticated bool // the sender is not anonymous
 	socket        bool // see isStreamSocket
@@ -265,6 +276,9 @@ func (h *Handler) leave(w *response) {
 	w.ticket.Release()
 	if w.cancel != nil {
 		w.cancel()
+	}
+	if w.unbind != nil {
+		w.unbind()
 	}
 }
 
@@ -339,6 +353,7 @@ func (h *Handler) serve(w *response, r *http.Request) error {
 		return err
 	}
 	sender := user
+	w.sender = sender
 	user, err = h.impersonate(w, r, segments, user)
 	if err != nil {
 		return err
@@ -373,6 +388,12 @@ func (h *Handler) serve(w *response, r *http.Request) error {
 	}
 	if t, ok := parseResource(segments); ok {
 		t.behind = behind
+		if w.stale {
+			if err := context.Cause(h.expiry(w, r, t)); err != nil {
+				w.Header().Set("Connection", "close")
+				return err
+			}
+		}
 		if d := h.served.Load().delegate(schema.GroupVersion{Group: t.group, Version: t.version}); d != nil {
 			return h.delegated(w, r, user, t, d)
 		}
@@ -414,10 +435,11 @@ func (h *Handler) available(w *response, r *http.Request, segments []string) err
 	if d != nil && d.AlwaysReadable && r.Method == http.MethodGet {
 		return nil
 	}
-	if q := r.URL.Query(); resource && r.Method == http.MethodGet && q.Get("resourceVersion") == "0" && !q.Has("watch") {
-		return nil
-	}
-	if resource && p.subresource == duplex.DialSubresource && duplex.Requested(r) { // the server decides, since a gateway's needs no quorum
+	q := r.URL.Query()
+	cached := r.Method == http.MethodGet && q.Get("resourceVersion") == "0" && !q.Has("watch")
+	dial := p.subresource == duplex.DialSubresource && duplex.Requested(r) // the server decides, since a gateway's needs no quorum
+	if resource && (cached || dial) {
+		w.stale = true
 		return nil
 	}
 	w.Header().Set("Connection", "close")

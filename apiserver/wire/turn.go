@@ -73,6 +73,9 @@ func (c *call) begin() error {
 	collection := c.path.name == ""
 	a := c.attributes(c.verb(collection))
 	watch := c.path.watch || a.Verb == "watch"
+	if streams(c.path.subresource) {
+		c.r = c.h.untilExpiry(c.w, c.r, c.path)
+	}
 	if watch || streams(c.path.subresource) {
 		ctx, cancel := c.h.drainer.stream(c.r.Context())
 		c.r, c.w.cancel = c.r.WithContext(ctx), cancel

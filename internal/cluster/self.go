@@ -12,6 +12,7 @@ import (
 	"github.com/keelson-dev/keelson/apiserver/authn"
 	"github.com/keelson-dev/keelson/apiserver/client"
 	"github.com/keelson-dev/keelson/apiserver/kind"
+	"github.com/keelson-dev/keelson/internal/private"
 )
 
 // Self implements controlplane.Self.
@@ -66,6 +67,9 @@ func (s *Self) Authenticate(r *http.Request) (authn.User, bool, error) {
 	c, err := s.await(r.Context())
 	if err == nil {
 		_, err = c.credentials(r.Context())
+	}
+	if err == nil {
+		err = private.Of(c.Server).RoutesExpired()
 	}
 	if err != nil {
 		return authn.User{}, false, err

@@ -62,6 +62,7 @@ func (c *Core) NewServer(cfg apiserver.Config) (err error) {
 	if c.Server, err = apiserver.New(c.Store, cfg); err != nil {
 		return err
 	}
+	c.limitStaleAccess()
 	c.enrollments = c.newEnrollments()
 	if len(c.cfg.Agents) > 0 {
 		c.agents.Connect(c.Store, c.As("apiserver"), c.Tunnels, c.Credentials, c.quotaFits)
