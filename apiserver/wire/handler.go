@@ -30,7 +30,6 @@ import (
 	"github.com/keelson-dev/keelson/apiserver/kind"
 	"github.com/keelson-dev/keelson/apiserver/nodeproxy"
 	"github.com/keelson-dev/keelson/apiserver/openapi"
-	"github.com/keelson-dev/keelson/internal/conn/duplex"
 	"github.com/keelson-dev/keelson/internal/conn/shares"
 	"github.com/keelson-dev/keelson/internal/stack"
 	"github.com/keelson-dev/keelson/internal/tracing"
@@ -415,35 +414,6 @@ func (h *Handler) serve(w *response, r *http.Request) error {
 		return err
 	}
 	return h.nonResource(w, r, segments)
-}
-
-// available rejects a request for objects while Config.Unavailable says so. It closes the connection, so that a client behind a load balancer
-// reaches another server with its next request.
-func (h *Handler) available(w *response, r *http.Request, segments []string) error {
-	if h.cfg.Unavailable == nil {
-		return nil
-	}
-	err := h.cfg.Unavailable()
-	if err == nil {
-		return nil
-	}
-	p, resource := parseResource(segments)
-	if !resource && r.URL.Path != client.TransactionPath && routeOf(r) == nil {
-		return nil
-	}
-	d := h.served.Load().delegate(schema.GroupVersion{Group: p.group, Version: p.version})
-	if d != nil && d.AlwaysReadable && r.Method == http.MethodGet {
-		return nil
-	}
-	q := r.URL.Query()
-	cached := r.Method == http.MethodGet && q.Get("resourceVersion") == "0" && !q.Has("watch")
-	dial := p.subresource == duplex.DialSubresource && duplex.Requested(r) // the server decides, since a gateway's needs no quorum
-	if resource && (cached || dial) {
-		w.stale = true
-		return nil
-	}
-	w.Header().Set("Connection", "close")
-	return err
 }
 
 const maxHeader = 128 << 10

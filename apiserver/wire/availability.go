@@ -7,6 +7,8 @@ import (
 	"k8s.io/apimachinery/pkg/runtime/schema"
 
 	"github.com/keelson-dev/keelson/apiserver/authn"
+	"github.com/keelson-dev/keelson/apiserver/client"
+	"github.com/keelson-dev/keelson/internal/conn/duplex"
 	"github.com/keelson-dev/keelson/internal/private"
 )
 
@@ -15,6 +17,35 @@ type privateHandler = private.Fields[struct {
 	// is canceled, with a status as its cause, once the sender must no longer be served. Nil sets no limit. Set it before the first request.
 	Expiry func(r *http.Request, sender authn.User, resource schema.GroupResource, subresource string) context.Context
 }]
+
+// available rejects a request for objects while Config.Unavailable says so. It closes the connection, so that a client behind a
+// load balancer reaches another server with its next request.
+func (h *Handler) available(w *response, r *http.Request, segments []string) error {
+	if h.cfg.Unavailable == nil {
+		return nil
+	}
+	err := h.cfg.Unavailable()
+	if err == nil {
+		return nil
+	}
+	p, resource := parseResource(segments)
+	if !resource && r.URL.Path != client.TransactionPath && routeOf(r) == nil {
+		return nil
+	}
+	d := h.served.Load().delegate(schema.GroupVersion{Group: p.group, Version: p.version})
+	if d != nil && d.AlwaysReadable && r.Method == http.MethodGet {
+		return nil
+	}
+	q := r.URL.Query()
+	cached := r.Method == http.MethodGet && q.Get("resourceVersion") == "0" && !q.Has("watch")
+	dial := p.subresource == duplex.DialSubresource && duplex.Requested(r) // the server decides, since a gateway's needs no quorum
+	if resource && (cached || dial) {
+		w.stale = true
+		return nil
+	}
+	w.Header().Set("Connection", "close")
+	return err
+}
 
 // expiry returns the context that limits a request. It depends on the sender, so that impersonating another user cannot extend it.
 func (h *Handler) expiry(w *response, r *http.Request, p resourcePath) context.Context {
