@@ -1,0 +1,20 @@
+package yamlfile_test
+
+import (
+	"testing"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/keelson-dev/keelson/internal/yamlfile"
+)
+
+func TestAKeyOverridesAMergedOne(t *testing.T) {
+	d := yamlfile.Document{Text: []byte("base: &base {a: 1, b: 2}\nown: {<<: *base, a: 3}\n"), Line: 1}
+	data, err := d.JSON()
+	require.NoError(t, err)
+	require.JSONEq(t, `{"base": {"a": 1, "b": 2}, "own": {"a": 3, "b": 2}}`, string(data))
+
+	d.Text = []byte("base: &base {a: 1}\nown: {<<: *base, b: 3, b: 4}\n")
+	_, err = d.JSON()
+	require.ErrorContains(t, err, `key "b" already set`)
+}
