@@ -90,7 +90,13 @@ type Config struct {
 
 	// Manifest is the YAML of objects that the application always needs, such as its roles. Empty means none. Each member applies it
 	// once at its start, before Ready, by a forced server-side apply: namespaces and CRDs first, quotas and webhooks last.
-	// A field that you remove from the manifest is removed from its object, but an object that you remove stays.
+	// As with kubectl apply, a status and the metadata that the server sets are ignored, and the last document for an object counts.
+	//
+	// A field that you remove from the manifest is removed from its object, even if another client has set it too. Fields that the
+	// manifest never declared stay. A binding whose roleRef changes is deleted and created again.
+	//
+	// An object that you remove stays. But a role or a binding loses the fields that the manifest declared, and so its permissions, once
+	// every member has started without it. That also holds if Manifest is empty. To keep one, first remove its label keelson.dev/manifest.
 	//
 	// New rejects malformed YAML, and unknown kinds and fields. An invalid value or a missing namespace fails the first Run of a single
 	// control plane. Any other rejected object is logged, reported by Health and retried, and a restart waits for it three seconds at most.

@@ -21,7 +21,7 @@ const withdrawWait = 2 * time.Second
 func (c *Core) ObjectsConfig() systemobjects.Config {
 	cfg := systemobjects.Config{
 		Client: c.As("kube-apiserver"), Kinds: c.Kinds, Store: c.Store, ServiceCIDRs: c.ServiceCIDRs, Failures: c.Failures,
-		Manifest: c.manifest,
+		Manifest: c.manifest, Logger: c.log,
 	}
 	if cr := c.Credentials; cr != nil {
 		cfg.API = &systemobjects.API{

@@ -8,6 +8,7 @@ import (
 	"sync"
 	"time"
 
+	"go.uber.org/zap"
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
@@ -29,7 +30,7 @@ const (
 	rolesTask = "default RBAC roles"
 )
 
-// Config describes the control plane whose objects are reconciled. Client, Kinds, Store and Failures are
+// Config describes the control plane whose objects are reconciled. Client, Kinds, Store, Failures and Logger are
 // required, and ServiceCIDRs if Services are served. Objects of kinds that are not in Kinds are left out.
 type Config struct {
 	Client       client.Client
@@ -45,6 +46,7 @@ type Config struct {
 	Manifest Manifest // applied after the built-in objects
 
 	Failures *rungroup.Failures
+	Logger   *zap.Logger
 }
 
 // API describes a control plane's HTTPS API.
@@ -80,7 +82,7 @@ type Reconciler struct {
 
 	clusterInfo parsedKubeconfig // only refreshClusterInfo uses it
 
-	unapplied Manifest // only applyManifest uses it
+	manifest *applier
 }
 
 // task is a group of objects that is reconciled independently of the others.
@@ -109,7 +111,8 @@ func (t *task) refusal() error {
 
 // New returns a reconciler. It starts nothing.
 func New(cfg Config) *Reconciler {
-	r := &Reconciler{cfg: cfg, client: cfg.Client, tasks: make(chan *task, 1), started: make(chan struct{}), unapplied: cfg.Manifest}
+	r := &Reconciler{cfg: cfg, client: cfg.Client, tasks: make(chan *task, 1), started: make(chan struct{})}
+	r.manifest = &applier{client: cfg.Client, store: cfg.Store, log: cfg.Logger, manifest: cfg.Manifest, unapplied: cfg.Manifest}
 	r.storage = newTask("default StorageClass", 0, r.ensureStorageClass)
 	return r
 }
@@ -129,7 +132,7 @@ func (r *Reconciler) Run(ctx context.Context) error {
 		waiting, cancel = context.WithTimeout(ctx, patience)
 		defer cancel()
 	}
-	for _, t := range needed(ctx, r.startupTasks()) {
+	for _, t := range needed(ctx, r.startupTasks(isNew)) {
 		start(t) // in order, since later ones need the namespaces
 		select {
 		case <-t.tried:
@@ -149,7 +152,7 @@ func (r *Reconciler) Run(ctx context.Context) error {
 	return nil
 }
 
-func (r *Reconciler) startupTasks() []*task {
+func (r *Reconciler) startupTasks(isNew bool) []*task {
 	var tasks []*task
 	add := func(wanted bool, name string, resync time.Duration, reconcile func(context.Context) error) {
 		if wanted {
@@ -181,7 +184,10 @@ func (r *Reconciler) startupTasks() []*task {
 	if r.cfg.JoinObjects {
 		tasks = append(tasks, newTask("objects for joining nodes", 0, r.ensureJoinObjects))
 	}
-	add(len(r.cfg.Manifest) > 0, manifestTask, 0, r.applyManifest)
+	add(len(r.cfg.Manifest) > 0 || r.cfg.Store.Name() != "", manifestTask, 0, r.manifest.applyAll) // a member announces an empty one too
+	if !isNew {
+		tasks = append(tasks, r.manifest.newRevocationTask()) // last, so that a renamed binding leaves no gap
+	}
 	return tasks
 }
 

@@ -1,0 +1,157 @@
+package systemobjects
+
+import (
+	"cmp"
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"slices"
+
+	"go.uber.org/zap"
+	"k8s.io/apimachinery/pkg/labels"
+
+	"github.com/keelson-dev/keelson/apiserver/authz"
+	"github.com/keelson-dev/keelson/apiserver/client"
+	"github.com/keelson-dev/keelson/apiserver/kind"
+	"github.com/keelson-dev/keelson/store"
+)
+
+const (
+	revocationTask = "roles and bindings removed from Manifest"
+
+	// membersPrefix is followed by a member's name. The value lists the roles and bindings in that member's manifest.
+	membersPrefix = "/keelson/manifest/members/"
+)
+
+// grants returns the names of the manifest's roles and bindings.
+func (m Manifest) grants() (names []string) {
+	for _, o := range m {
+		if isRBAC(o.kind) {
+			names = append(names, o.String())
+		}
+	}
+	return names
+}
+
+// announce tells the other members which roles and bindings this one needs. It precedes their creation.
+func (a *applier) announce(ctx context.Context) error {
+	return a.save(ctx, membersPrefix+cmp.Or(a.store.Name(), store.FirstMember), a.manifest.grants())
+}
+
+// newRevocationTask returns a task that repeats revokeRemoved for as long as that waits for another member.
+func (a *applier) newRevocationTask() *task {
+	t := &task{name: revocationTask, resync: otherResync, tried: make(chan struct{})}
+	t.reconcile = func(ctx context.Context) error {
+		err := a.revokeRemoved(ctx)
+		if err == nil && len(a.waiting) == 0 {
+			t.resync = 0
+		}
+		return err
+	}
+	return t
+}
+
+// revokeRemoved removes the declared fields from the roles and bindings that are no longer in any member's manifest. So a rolling upgrade
+// takes no permission from a version that is still running. It deletes nothing.
+func (a *applier) revokeRemoved(ctx context.Context) error {
+	var errs []error
+	own, waiting := a.manifest.grants(), map[string][]string{}
+	for _, k := range []*kind.Kind{kind.ClusterRoleBinding.Kind(), kind.RoleBinding.Kind(), kind.ClusterRole.Kind(), kind.Role.Kind()} {
+		page, err := a.objects(k).List(ctx, client.Labels(labels.SelectorFromSet(labels.Set{manifestLabel: "true"})))
+		if err != nil {
+			errs = append(errs, fmt.Errorf("%s: %w", k, err))
+		}
+		for _, live := range page.Items {
+			o := manifestObject{kind: k, namespace: live.GetNamespace(), name: live.GetName()}
+			if slices.Contains(own, o.String()) || len(grantsOf(live)) == 0 {
+				continue
+			}
+			members, err := a.membersThatNeed(ctx, o)
+			if err == nil && len(members) == 0 {
+				err = a.revoke(ctx, o, live)
+			}
+			switch {
+			case err != nil:
+				errs = append(errs, fmt.Errorf("%s is still in force: %w", o, err))
+			case len(members) > 0:
+				waiting[o.String()] = members
+				if !slices.Equal(members, a.waiting[o.String()]) {
+					a.log.Warn("a role or binding that is not in the manifest stays in force until other members start without it",
+						zap.Stringer("object", o), zap.Strings("members", members))
+				}
+			}
+		}
+	}
+	a.waiting = waiting
+	return errors.Join(errs...)
+}
+
+// membersThatNeed returns the other members whose manifest has an object, or is unknown, as that of release 3444bd18 is.
+func (a *applier) membersThatNeed(ctx context.Context, o manifestObject) (names []string, _ error) {
+	self := a.store.Name()
+	if self == "" {
+		return nil, nil
+	}
+	members, err := a.store.Members(ctx)
+	if err != nil {
+		return nil, err
+	}
+	for _, m := range members {
+		var grants []string
+		known, err := a.load(ctx, membersPrefix+m.Name, &grants)
+		if err != nil {
+			return nil, err
+		}
+		if m.Name != self && (!known || slices.Contains(grants, o.String())) {
+			names = append(names, m.Name)
+		}
+	}
+	return names, nil
+}
+
+// revoke applies a document that declares as little as possible. For a default role or binding, it restores the default instead.
+func (a *applier) revoke(ctx context.Context, o manifestObject, live kind.Instance) error {
+	d, err := a.declared(ctx, o, live)
+	if err != nil || len(d.Fields) == 0 { // a copy of an object has only the label
+		return err
+	}
+	metadata := map[string]any{"name": o.name}
+	document := map[string]any{"apiVersion": o.kind.APIVersion(), "kind": o.kind.Name, "metadata": metadata}
+	model := defaultOf(o)
+	if model == nil {
+		model = live
+		metadata["labels"] = labels.Set{manifestLabel: "true"} // operators find the object by it
+	} else {
+		for field, value := range grantsOf(model) {
+			if d.Fields["f:"+field] != nil {
+				document[field] = value
+			}
+		}
+	}
+	if role := roleOf(model); role != nil {
+		document["roleRef"] = role
+	}
+	if o.patch, err = json.Marshal(document); err != nil {
+		return err
+	}
+	if o.object, err = o.kind.DecodeJSON(o.patch, false); err != nil {
+		return err
+	}
+	o.object.SetNamespace(o.namespace)
+	if err := a.apply(ctx, o); err != nil && !errors.Is(err, errBeingDeleted) {
+		return err
+	}
+	a.log.Warn("revoked the permissions of a role or binding that is no longer in the manifest", zap.Stringer("object", o))
+	return nil
+}
+
+// defaultOf returns the default role or binding with an object's name, or nil.
+func defaultOf(o manifestObject) kind.Instance {
+	for _, d := range authz.Bootstrap() {
+		if d.Kind.Is(o.kind) && d.Object.GetNamespace() == o.namespace && d.Object.GetName() == o.name {
+			return d.Object
+		}
+	}
+	return nil
+}
