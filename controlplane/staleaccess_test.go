@@ -123,7 +123,8 @@ func TestOnlyGatewaysReadAfterATimeoutWithoutQuorum(t *testing.T) {
 		time.Sleep(5 * time.Second)
 		for _, path := range []string{
 			cachedSecrets, "/api/v1/namespaces/default/secrets/a?resourceVersion=0", "/api/v1/watch/secrets?resourceVersion=0",
-			"/api/v1/namespaces/default/secrets/a/history?resourceVersion=0", "/apis/outage.example.com/v1/feeds/news/tail?resourceVersion=0",
+			"/api/v1/namespaces/default/secrets/a/history?resourceVersion=0",
+			"/apis/outage.example.com/v1/feeds/news/tail?resourceVersion=0",
 		} {
 			require.Contains(t, s.requireGet(503, "ann", path), "may have missed revocations")
 			s.requireGet(503, "root", path)

@@ -26,6 +26,9 @@ const (
 
 	// conflictRetries is how often one attempt starts over because another client has written the object.
 	conflictRetries = 5
+
+	immutableAdvice = "to change an immutable field, delete the object, and it is created again; " +
+		"that loses its stored data and dependents, such as a CRD's custom resources or a claim's volume"
 )
 
 // applier applies a member's manifest. applyAll and revokeRemoved may run at the same time, but each in one goroutine.
@@ -48,7 +51,8 @@ func (a *applier) applyAll(ctx context.Context) error {
 	established := time.Now().Add(establishTimeout)
 	for _, o := range a.unapplied {
 		err := a.apply(ctx, o)
-		for o.custom && apierrors.IsNotFound(err) && !isMistake(err) && time.Now().Before(established) && rungroup.Sleep(ctx, establishPoll) {
+		unserved := func() bool { return o.custom && apierrors.IsNotFound(err) && !isMistake(err) }
+		for unserved() && time.Now().Before(established) && rungroup.Sleep(ctx, establishPoll) {
 			err = a.apply(ctx, o)
 		}
 		if err != nil {
@@ -97,7 +101,7 @@ func (a *applier) tryApply(ctx context.Context, o manifestObject) error {
 	}
 	err = a.send(ctx, o)
 	if apierrors.IsInvalid(err) {
-		return fmt.Errorf("%w (to change an immutable field, delete the object: it is created again, with only the manifest's data)", err)
+		return fmt.Errorf("%w (%s)", err, immutableAdvice)
 	}
 	return err
 }
