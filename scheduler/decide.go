@@ -338,11 +338,24 @@ func (d *Decision) Sentence(targets int) string {
 	return fmt.Sprintf("0/%d nodes are available: %s.", targets, reasons(objections))
 }
 
+// splitReasons splits a verdict that lists several reasons. A comma that begins a clause does not end a reason.
+func splitReasons(text string) (all []string) {
+	for part := range strings.SplitSeq(text, ", ") {
+		word, _, _ := strings.Cut(part, " ")
+		if len(all) > 0 && slices.Contains([]string{"and", "but", "or", "so", "which"}, word) {
+			all[len(all)-1] += ", " + part
+		} else {
+			all = append(all, part)
+		}
+	}
+	return all
+}
+
 // reasons counts each reason.
 func reasons(objections map[objection]int) string {
 	counts := make(map[string]int)
 	for o, n := range objections {
-		for reason := range strings.SplitSeq(o.reason, ", ") {
+		for _, reason := range splitReasons(o.reason) {
 			counts[reason] += n
 		}
 	}

@@ -58,6 +58,16 @@ func TestDecideNamesEveryReason(t *testing.T) {
 	require.Equal(t, "n1", d.Target.Name)
 }
 
+func TestAClauseIsNoReasonOfItsOwn(t *testing.T) {
+	objections := map[objection]int{
+		{reason: "Insufficient cpu, Too many pods"}:       1,
+		{reason: "node(s) were old, which is bad"}:        2,
+		{reason: "node(s) were ephemeral, and keep none"}: 3,
+	}
+	want := "1 Insufficient cpu, 1 Too many pods, 2 node(s) were old, which is bad, 3 node(s) were ephemeral, and keep none"
+	require.Equal(t, want, reasons(objections))
+}
+
 type closed struct{}
 
 func (closed) Name() string              { return "Closed" }
