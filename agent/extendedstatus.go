@@ -12,7 +12,7 @@ import (
 //
 //   - Needs that the agent enforces: Timeout, Ports, SleepAfter, DrainPeriod and Tokens.
 //   - The run: Process, NoOutput, Cause and FollowedGeneration.
-//   - Earlier runs: EarlierFailure and ArchivedAttempts.
+//   - Earlier runs: EarlierFailure, ArchivedAttempts and Required.
 //   - Sets and gangs: Group, GangStarts, GangFence, Predecessor, Prepared and Proven.
 type ExtendedStatus struct {
 	// LastStop is why the unit last stopped. Unlike UnitStatus.Reason, it stays when the unit starts again, on any agent.
@@ -92,6 +92,9 @@ type ExtendedStatus struct {
 	// FollowedGeneration is the latest metadata.generation that a run has taken over without a restart: Runner.Restarts has returned
 	// false for it, or the unit uses Task.Changes. The status is about the greater of this and UnitStatus.StartedGeneration.
 	FollowedGeneration int64 `json:"followedGeneration,omitempty"`
+
+	// Required lists the features without which the unit may not return to the agent on which it last ran, and the ports that it had there.
+	Required string `json:"required,omitempty"`
 }
 
 // Usage is what one run of a unit has used. A field is 0 if the runtime has not measured it.

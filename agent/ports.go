@@ -56,6 +56,11 @@ func portsOf(s *UnitStatus) []Port {
 	return s.Keelson.Ports
 }
 
+// publishesPrivatePort reports whether a run was started with a public port that has become private, as after a start while offline.
+func publishesPrivatePort(run, now *UnitStatus) bool {
+	return slices.ContainsFunc(portsOf(now), func(p Port) bool { return p.Private && slices.Contains(portsOf(run), Port{Name: p.Name}) })
+}
+
 // publicAddress returns the address of a port that is not private, or "".
 func publicAddress(s *UnitStatus) string {
 	for _, port := range portsOf(s) {

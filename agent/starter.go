@@ -78,6 +78,16 @@ func (r *starter) retriesStart(err error, previous *outcome) bool {
 	return true
 }
 
+// awaitFeatures briefly waits until this process has reported its features, which decide the needs of a start after an upgrade. It follows
+// a read of the unit, and so does not delay a start while the control plane is unreachable.
+func (r *starter) awaitFeatures() {
+	if !r.link.announced.isSet() {
+		ctx, cancel := context.WithTimeout(r.wanted, retryDelay)
+		defer cancel()
+		await(ctx, r.link.announced.done)
+	}
+}
+
 // claim returns the change that records one start, however often it is written. running means that the attempt has begun.
 func (r *starter) claim(a *attempt, running bool) statusChange {
 	var number int32
@@ -85,11 +95,14 @@ func (r *starter) claim(a *attempt, running bool) statusChange {
 		if cause := stopRequest(unit, s); cause != nil {
 			return cause
 		}
+		r.awaitFeatures()
 		started := a.unit
 		if started == nil {
-			if started = unit; !r.mayStart(unit) || hasPredecessor(s) {
+			if started = unit; !r.mayStart(unit) || hasPredecessor(s) || a.tokens.lacksAny(s) {
 				return errUnprepared
 			}
+		} else if running && publishesPrivatePort(r.status(started), s) {
+			return ErrSpecChanged
 		}
 		// A run from before this process most likely ended with a crash, so it is contested only if the unit would otherwise fail.
 		other := r.startedByOther(s)

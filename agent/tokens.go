@@ -82,6 +82,11 @@ func (t *unitTokens) byAudience() map[string]string {
 	return nil
 }
 
+// lacksAny reports whether a status has an audience for which there is no token yet.
+func (t *unitTokens) lacksAny(s *UnitStatus) bool {
+	return s.Keelson != nil && slices.ContainsFunc(s.Keelson.Tokens, func(audience string) bool { return t.byAudience()[audience] == "" })
+}
+
 // path returns Task.TokenDir.
 func (t *unitTokens) path() string {
 	if len(t.byAudience()) == 0 {

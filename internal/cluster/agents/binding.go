@@ -26,6 +26,8 @@ func (d *declared) bind(ctx context.Context, c client.Client, unit kind.Instance
 	if err != nil || !fleet.Live(lease) || state.Stopped || state.Draining {
 		return fmt.Errorf("%s %s no longer takes units", d.Kind.Name, target)
 	}
+	keepsData := needs.Data.Keep
+	d.withhold(d.status(unit), &needs, target, func() []string { return state.Features })
 	event := unitstate.Bind{Agent: target, Fence: d.pools.Store.Position().Revision, Needs: &needs}
 	event.Predecessor = d.predecessor(unit, &needs).UID
 	if err := d.checkBinding(&event, state); err != nil {
@@ -36,8 +38,10 @@ func (d *declared) bind(ctx context.Context, c client.Client, unit kind.Instance
 			return err
 		}
 	}
-	if event.Data, err = d.data.Bind(ctx, unit, &event, lease); err != nil {
-		return err
+	if needs.Data.Keep == keepsData { // otherwise the data is withheld
+		if event.Data, err = d.data.Bind(ctx, unit, &event, lease); err != nil {
+			return err
+		}
 	}
 	if d.devices.offered.Load() && event.Predecessor == "" {
 		err = d.grantDevices(ctx, c, unit, target, event)

@@ -80,7 +80,7 @@ func (p *pool) declare(units agent.Units[kind.Instance], kinds []*kind.Kind) err
 		return fmt.Errorf("Kind: %s: %w", k, err)
 	}
 	d.unitKind = &unitKind{pool: p, Units: units.Kind.Kind(), Field: agentapi.UnitField, declared: d}
-	d.view = &fleet.Declared{Pool: p.view, Units: d.Units, Status: d.status, Needs: d.needs}
+	d.view = &fleet.Declared{Pool: p.view, Units: d.Units, Status: d.status, Needs: d.needs, Withhold: d.withholdOnAgent}
 	d.data = lastingdata.NewKeeper(p.records, d.view, d.needsWithoutData)
 	p.restores.Add(d.data, kinds)
 	d.binding = func(unit kind.Instance) *string { return &d.status(unit).Agent }
@@ -153,8 +153,11 @@ func (d *declared) strategy(k *kind.Kind) kind.Strategy {
 
 // write describes a write of a unit. old may be nil.
 func (d *declared) write(unit, old kind.Instance) unitstate.Write {
-	needs := func() (agent.Needs, error) { return d.needs(unit) }
-	return unitstate.Write{Time: time.Now(), Needs: needs, CheckMembers: d.pools.checkMembers, TurnsToStay: d.turnsToStay(unit, old)}
+	return unitstate.Write{
+		Time: time.Now(), CheckMembers: d.pools.checkMembers, TurnsToStay: d.turnsToStay(unit, old),
+		Needs:    func() (agent.Needs, error) { return d.needs(unit) },
+		Withhold: d.withholdInWrite(func() (agent.Needs, error) { return d.needs(old) }),
+	}
 }
 
 func (d *declared) columns() []kind.Column {

@@ -230,20 +230,45 @@ func (f *featureFilter) watchMembers(level membership.Level) error {
 
 // PreFilter implements scheduler.PreFilter.
 func (f *featureFilter) PreFilter(c *scheduler.Cycle) *scheduler.Verdict {
-	if err := checkFeatures(f.needs(c.Unit), nil, f.watchMembers); err != nil {
+	needs, run := f.needs(c.Unit), f.lastRun(c.Unit)
+	run.Withhold(needs, func(*matching.Feature) bool { return true }) // Filter checks these, for the agents on which they apply
+	if err := checkFeatures(needs, nil, f.watchMembers); err != nil {
 		return scheduler.RejectForGood("%v", err)
+	}
+	return nil
+}
+
+func (f *featureFilter) lastRun(u *scheduler.Unit) *matching.LastRun {
+	return new(matching.LastRunOf(f.pool.declaredOf(u).status(u.Object)))
+}
+
+// checkTarget rejects an agent that lacks a feature, or on which a unit would need one that a member lacks.
+func (f *featureFilter) checkTarget(u *scheduler.Unit, t *scheduler.Target) *scheduler.Verdict {
+	d, annotations := f.pool.declaredOf(u), t.Object.GetAnnotations()
+	s := d.status(u.Object)
+	if s.Starts == 0 && strings.HasPrefix(annotations[agentapi.FeaturesAnnotation], f.current) { // which spares most a call of Needs
+		return nil
+	}
+	needs, reported := f.needs(u), agentapi.FeaturesOf(annotations)
+	uncheckedByPreFilter := f.lastRun(u).MayWithhold(needs)
+	d.withhold(s, needs, t.Name, func() []string { return reported })
+	if lack := matching.Lacks(reported, needs, nil); lack != "" {
+		return scheduler.RejectForGood("node(s) ran an earlier release, which %s", lack)
+	}
+	if uncheckedByPreFilter {
+		if err := checkFeatures(needs, nil, f.watchMembers); err != nil {
+			return scheduler.RejectForGood("node(s) could not take the unit yet: %v", err)
+		}
 	}
 	return nil
 }
 
 // Filter implements scheduler.Filter.
 func (f *featureFilter) Filter(c *scheduler.Cycle, t *scheduler.Target) *scheduler.Verdict {
-	annotations := t.Object.GetAnnotations()
-	if !strings.HasPrefix(annotations[agentapi.FeaturesAnnotation], f.current) { // which spares most agents a call of Needs
-		if lack := matching.Lacks(agentapi.FeaturesOf(annotations), f.needs(c.Unit), nil); lack != "" {
-			return scheduler.RejectForGood("node(s) ran an earlier release, which %s", lack)
-		}
+	if verdict := f.checkTarget(c.Unit, t); verdict != nil {
+		return verdict
 	}
+	annotations := t.Object.GetAnnotations()
 	switch {
 	case fleet.Ephemeral(t.Object) && lastingdata.NeedsLastingAgent(f.pool.declaredOf(c.Unit).status(c.Unit.Object)):
 		return scheduler.RejectForGood("node(s) were ephemeral, and keep no data of a member")
@@ -260,7 +285,11 @@ func (f *featureFilter) Filter(c *scheduler.Cycle, t *scheduler.Target) *schedul
 
 // Group implements scheduler.Grouper. The requests also matter, and are in the grouping of resourceFit.
 func (f *featureFilter) Group(u *scheduler.Unit) (scheduler.Grouping, bool) {
-	key := strconv.FormatUint(uint64(matching.FeatureSet(f.needs(u))), 16)
+	needs := f.needs(u)
+	key := strconv.FormatUint(uint64(matching.FeatureSet(needs)), 16)
+	if run := f.lastRun(u); run.MayWithhold(needs) {
+		key += fmt.Sprint(", after ", *run, checkFeatures(needs, nil, f.watchMembers))
+	}
 	if lastingdata.NeedsLastingAgent(f.pool.declaredOf(u).status(u.Object)) {
 		key += ", member"
 	}

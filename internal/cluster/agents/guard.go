@@ -69,7 +69,10 @@ func (d *declared) guard(ctx context.Context, r *admission.Request) (denial stri
 		if denial, err = d.guardReport(ctx, id, unit, was, changes); denial != "" || err != nil || r.DryRun {
 			return denial, err
 		}
-		return d.guardGang(ctx, unit, old)
+		if denial, err = d.guardGang(ctx, unit, old); denial != "" || err != nil {
+			return denial, err
+		}
+		return "", d.applyBeforeStart(ctx, unit, old)
 	}
 	if changes.Beyond(unitstate.Client) != "" || !unitstate.Allows(unitstate.Client, unitstate.Of(was), unitstate.Of(now)) {
 		return "the control plane maintains the fields of agent.UnitStatus, so writes and conversions must keep them; " +
@@ -145,14 +148,16 @@ func (d *declared) guardReport(ctx context.Context, id agentapi.ID, unit kind.In
 	case !adopts && unitstate.Extended(was).Predecessor != "":
 		return "the unit may not start until its predecessor has stopped", nil
 	}
-	return d.guardRun(ctx, id, unit, now, adopts)
+	return d.guardRun(ctx, id, unit, was, adopts)
 }
 
 // guardRun checks a report that starts or adopts a run.
-func (d *declared) guardRun(ctx context.Context, id agentapi.ID, unit kind.Instance, now *agent.UnitStatus, adopts bool) (string, error) {
+func (d *declared) guardRun(ctx context.Context, id agentapi.ID, unit kind.Instance, was *agent.UnitStatus, adopts bool) (string, error) {
+	now := d.status(unit)
 	if needs, _ := d.needs(unit); !adopts && mustLeave(&needs, id.Name) {
 		return "the unit is canceled, suspended or needs another agent", nil
 	} else if !adopts {
+		d.withholdOnAgent(was, &needs)
 		if denial := d.outdatedStart(ctx, now, &needs); denial != "" {
 			return denial, nil
 		}

@@ -25,14 +25,17 @@ func (d *declared) extendInVersion(version *kind.Kind) *kind.Kind {
 	}
 	return version.With(kind.Strategy{PrepareStatus: func(unit, old kind.Instance) {
 		version.PrepareStatus(unit, old)
-		w := d.write(nil, nil)
-		w.Needs = func() (agent.Needs, error) {
-			stored, err := version.ToStored(context.Background(), unit)
-			if err != nil {
-				return agent.Needs{}, err
+		needsOf := func(obj kind.Instance) func() (agent.Needs, error) {
+			return func() (agent.Needs, error) {
+				stored, err := version.ToStored(context.Background(), obj)
+				if err != nil {
+					return agent.Needs{}, err
+				}
+				return d.needs(stored)
 			}
-			return d.needs(stored)
 		}
+		w := d.write(nil, nil)
+		w.Needs, w.Withhold = needsOf(unit), d.withholdInWrite(needsOf(old))
 		unitstate.Complete(status(old), status(unit), w)
 	}})
 }

@@ -31,6 +31,7 @@ type unitController struct {
 	sets      *controller.Informer[kind.Instance] // nil if the kind has none
 	queue     *controller.Controller
 	expired   syncmap.Map // a sessionEnd by controller.Key
+	warned    syncmap.Map // the last warning of warnUnapplied, by controller.Key
 }
 
 // sessionEnd is when the controller found that a unit's session had expired.
@@ -95,14 +96,21 @@ func (r *unitController) Reconcile(ctx context.Context, key controller.Key) (res
 		r.expired.Delete(key)
 	}
 	if !exists {
+		r.warned.Delete(key)
 		return result, nil
 	}
 	s := r.status(unit)
 	needs, needsErr := r.needs(unit) // which the scheduler reports
+	declaredNeeds := needs
+	lease, _ := r.lifecycle.Leases.Get(agentapi.LeaseNamespace, r.view.LeaseName(s.Agent))
+	var withheld []matching.Feature
+	if unitstate.Holds(s) {
+		withheld = r.withhold(s, &needs, s.Agent, func() []string { return r.states.of(lease).Features })
+	}
 	c := &unitstate.Observe{
 		Needs: needs, NeedsUnknown: needsErr != nil, Created: unit.GetCreationTimestamp().Time, Deleted: unit.GetDeletionTimestamp() != nil,
 	}
-	c.OwesAttempt = r.owesAttempt(unit)
+	c.OwesAttempt, c.Required = r.owesAttempt(unit), r.missingRecord(s, &declaredNeeds)
 	if needs.Peers {
 		c.Group = r.groupOf(unit, &needs)
 	}
@@ -116,8 +124,8 @@ func (r *unitController) Reconcile(ctx context.Context, key controller.Key) (res
 		c.GangFence = r.pools.Store.Position().Revision
 	}
 	if unitstate.Holds(s) {
-		c.KeepsFailing = r.shouldMove(unit, &needs)
-		if result, err = r.examine(ctx, key, s, &needs, c); err != nil {
+		c.KeepsFailing = r.shouldMove(unit, &declaredNeeds)
+		if result, err = r.examine(ctx, key, s, lease, c); err != nil {
 			return result, err
 		}
 	}
@@ -142,6 +150,14 @@ func (r *unitController) Reconcile(ctx context.Context, key controller.Key) (res
 	}
 	if why := unitstate.DataObstacle(&next); why != "" && unitstate.Holds(&next) {
 		result.Message = strings.TrimPrefix(result.Message+"; "+why, "; ")
+	}
+	if len(withheld) > 0 {
+		result.RequeueAfter = min(withheldRecheck, cmp.Or(result.RequeueAfter, withheldRecheck))
+	}
+	if err == nil && c.Agent == unitstate.Present {
+		why := r.explainUnapplied(&next, &needs, withheld)
+		r.warnUnapplied(unit, why)
+		result.Message = strings.Trim(result.Message+"; "+why, "; ")
 	}
 	if !unitstate.Equal(s, &next) {
 		if err == nil && next.Asleep() && !s.Asleep() {
@@ -196,21 +212,21 @@ func awaited(s *agent.UnitStatus, evacuated, perAgent bool, needs *agent.Needs) 
 }
 
 // examine adds what concerns a bound unit's agent and session to c, and returns when that may change without an event.
-func (r *unitController) examine(ctx context.Context, key controller.Key, s *agent.UnitStatus, needs *agent.Needs, c *unitstate.Observe,
+func (r *unitController) examine(ctx context.Context, key controller.Key, s *agent.UnitStatus, lease *coordinationv1.Lease,
+	c *unitstate.Observe,
 ) (controller.Result, error) {
 	verdict, err := r.lifecycle.monitor.Judge(ctx, s.Agent)
 	if err != nil {
 		return controller.Result{}, err
 	}
-	lease, _ := r.lifecycle.Leases.Get(agentapi.LeaseNamespace, r.view.LeaseName(s.Agent))
 	if fleet.Live(lease) && !slices.Contains(r.states.of(lease).Runs, r.Units.String()) {
 		verdict.Presence, verdict.Why = unitstate.Gone, "has no runner for "+r.Units.Plural
 	}
 	if fleet.Live(lease) && fleet.BoundToPredecessor(lease, s.Fence) {
 		verdict.Presence, verdict.Why = unitstate.Gone, "was replaced by another machine"
 	}
-	if fleet.Live(lease) && (matching.FeatureSet(needs) != 0 || len(devicesOf(s)) > 0) {
-		c.Outdated = ignoredTerm(s, needs, r.states.of(lease))
+	if fleet.Live(lease) && (matching.FeatureSet(&c.Needs) != 0 || len(devicesOf(s)) > 0) {
+		c.Outdated = ignoredTerm(s, &c.Needs, r.states.of(lease))
 	}
 	if c.Agent = verdict.Presence; c.Agent != unitstate.Present {
 		c.Why = fmt.Sprintf("%s %s %s", r.Kind.Name, s.Agent, verdict.Why)

@@ -36,7 +36,19 @@ func Runs(obj kind.Instance, units *kind.Kind) bool {
 
 // Suits reports whether the agent has the runner, name, labels and features that a unit needs, and no taint that repels it.
 func (a *Agent) Suits(needs *agent.Needs) bool {
-	if !a.runs || cmp.Or(needs.Agent, a.name) != a.name || Lacks(a.features, needs, nil) != "" {
+	return a.SuitsIfUpgraded(needs) && Lacks(a.features, needs, nil) == ""
+}
+
+// Keeps reports whether a unit last ran on the agent, and does without a feature of its needs there.
+func (a *Agent) Keeps(s *agent.UnitStatus, needs agent.Needs) bool {
+	run := LastRunOf(s)
+	withheld := run.Withhold(&needs, func(f *Feature) bool { return !slices.Contains(a.features, f.Agent) })
+	return run.Agent == a.name && len(withheld) > 0 && Lacks(a.features, &needs, nil) == ""
+}
+
+// SuitsIfUpgraded is Suits without the features.
+func (a *Agent) SuitsIfUpgraded(needs *agent.Needs) bool {
+	if !a.runs || cmp.Or(needs.Agent, a.name) != a.name {
 		return false
 	}
 	for key, want := range needs.Selector {

@@ -25,32 +25,73 @@ type Feature struct {
 	Agent, Lack string
 
 	needed func(*agent.Needs) bool
+
+	// These are set with Agent. applied reports whether a binding has the feature. drop removes it from needs, whose slices are shared.
+	applied func(*agent.ExtendedStatus) bool
+	drop    func(*agent.Needs)
 }
 
 var features = [...]Feature{
-	{"a timeout", membership.UnitTermsLevel, agentapi.TimeoutFeature, "does not enforce timeouts",
-		func(n *agent.Needs) bool { return n.Timeout != 0 }},
-	{"a timeout for waiting", membership.UnitTermsLevel, "", "", func(n *agent.Needs) bool { return n.WaitTimeout != 0 }},
-	{"retries", membership.UnitTermsLevel, "", "", func(n *agent.Needs) bool { return n.Retry.Limit != 0 }},
-	{"lasting data", membership.UnitTermsLevel, agentapi.DataFeature, "keeps no lasting data",
-		func(n *agent.Needs) bool { return n.Data.Keep }},
-	{"ports", membership.UnitTermsLevel, agentapi.PortsFeature, "gives a unit no ports",
-		func(n *agent.Needs) bool { return len(n.Ports) > 0 }},
-	{"private ports", membership.ServingLevel, agentapi.PrivatePortsFeature, "publishes private ports",
-		func(n *agent.Needs) bool {
-			return slices.ContainsFunc(n.Ports, func(p agent.Port) bool { return p.Private })
-		}},
-	{"sleep", membership.UnitTermsLevel, agentapi.SleepFeature, "lets no unit sleep",
-		func(n *agent.Needs) bool { return n.SleepAfter != 0 }},
-	{"its peers", membership.UnitTermsLevel, agentapi.PeersFeature, "shows a unit no peers",
-		func(n *agent.Needs) bool { return n.Peers }},
-	{"spreading", membership.UnitTermsLevel, "", "", func(n *agent.Needs) bool { return len(n.Spread) > 0 }},
-	{"its whole gang", membership.UnitTermsLevel, "", "", func(n *agent.Needs) bool { return n.WholeGang }},
-	{"a period for draining", membership.ServingLevel, agentapi.DrainFeature, "drains no connections",
-		func(n *agent.Needs) bool { return n.DrainPeriod != 0 }},
-	{"tokens", membership.ServingLevel, agentapi.TokensFeature, "gives a unit no tokens",
-		func(n *agent.Needs) bool { return len(n.Tokens) > 0 }},
+	{
+		Name: "a timeout", Level: membership.UnitTermsLevel, Agent: agentapi.TimeoutFeature, Lack: "does not enforce timeouts",
+		needed:  func(n *agent.Needs) bool { return n.Timeout != 0 },
+		applied: func(e *agent.ExtendedStatus) bool { return e.Timeout != nil },
+		drop:    func(n *agent.Needs) { n.Timeout = 0 },
+	},
+	{Name: "a timeout for waiting", Level: membership.UnitTermsLevel, needed: func(n *agent.Needs) bool { return n.WaitTimeout != 0 }},
+	{Name: "retries", Level: membership.UnitTermsLevel, needed: func(n *agent.Needs) bool { return n.Retry.Limit != 0 }},
+	{
+		Name: "lasting data", Level: membership.UnitTermsLevel, Agent: agentapi.DataFeature, Lack: "keeps no lasting data",
+		needed:  func(n *agent.Needs) bool { return n.Data.Keep },
+		applied: func(e *agent.ExtendedStatus) bool { return e.Data != nil },
+		drop:    func(n *agent.Needs) { n.Data = agent.Data{} },
+	},
+	{
+		Name: "ports", Level: membership.UnitTermsLevel, Agent: agentapi.PortsFeature, Lack: "gives a unit no ports",
+		needed:  func(n *agent.Needs) bool { return len(n.Ports) > 0 },
+		applied: func(e *agent.ExtendedStatus) bool { return len(e.Ports) > 0 },
+		drop:    func(n *agent.Needs) { n.Ports, n.SleepAfter, n.DrainPeriod = nil, 0, 0 },
+	},
+	{
+		Name: "private ports", Level: membership.ServingLevel, Agent: agentapi.PrivatePortsFeature, Lack: "publishes private ports",
+		needed:  func(n *agent.Needs) bool { return slices.ContainsFunc(n.Ports, isPrivate) },
+		applied: func(e *agent.ExtendedStatus) bool { return slices.ContainsFunc(e.Ports, isPrivate) },
+		drop: func(n *agent.Needs) {
+			n.Ports = slices.Clone(n.Ports)
+			for i := range n.Ports {
+				n.Ports[i].Private = false
+			}
+		},
+	},
+	{
+		Name: "sleep", Level: membership.UnitTermsLevel, Agent: agentapi.SleepFeature, Lack: "lets no unit sleep",
+		needed:  func(n *agent.Needs) bool { return n.SleepAfter != 0 },
+		applied: func(e *agent.ExtendedStatus) bool { return e.SleepAfter != nil },
+		drop:    func(n *agent.Needs) { n.SleepAfter = 0 },
+	},
+	{
+		Name: "its peers", Level: membership.UnitTermsLevel, Agent: agentapi.PeersFeature, Lack: "shows a unit no peers",
+		needed:  func(n *agent.Needs) bool { return n.Peers },
+		applied: func(e *agent.ExtendedStatus) bool { return e.Group != "" },
+		drop:    func(n *agent.Needs) { n.Peers = false },
+	},
+	{Name: "spreading", Level: membership.UnitTermsLevel, needed: func(n *agent.Needs) bool { return len(n.Spread) > 0 }},
+	{Name: "its whole gang", Level: membership.UnitTermsLevel, needed: func(n *agent.Needs) bool { return n.WholeGang }},
+	{
+		Name: "a period for draining", Level: membership.ServingLevel, Agent: agentapi.DrainFeature, Lack: "drains no connections",
+		needed:  func(n *agent.Needs) bool { return n.DrainPeriod != 0 },
+		applied: func(e *agent.ExtendedStatus) bool { return e.DrainPeriod != nil },
+		drop:    func(n *agent.Needs) { n.DrainPeriod = 0 },
+	},
+	{
+		Name: "tokens", Level: membership.ServingLevel, Agent: agentapi.TokensFeature, Lack: "gives a unit no tokens",
+		needed:  func(n *agent.Needs) bool { return len(n.Tokens) > 0 },
+		applied: func(e *agent.ExtendedStatus) bool { return len(e.Tokens) > 0 },
+		drop:    func(n *agent.Needs) { n.Tokens = nil },
+	},
 }
+
+func isPrivate(p agent.Port) bool { return p.Private }
 
 // setFields has the fields of agent.SetSpec that an earlier release ignores. A dot leads into a nested struct.
 var setFields = [...]struct {

@@ -86,6 +86,7 @@ func departureOf(obj kind.Instance, offer *agent.Offer) departure {
 type machine struct {
 	name      string
 	matches   bool // the set is to have a unit there
+	outdated  bool // it would match if it had all features
 	online    bool
 	open      bool // a new unit would be placed there now
 	evacuated bool
@@ -96,6 +97,7 @@ type machine struct {
 func (h *host) machine(needs *agent.Needs) machine {
 	m := machine{name: h.name, online: h.online, evacuated: h.departure == evacuates}
 	m.matches = !m.evacuated && h.traits.Suits(needs)
+	m.outdated = !m.evacuated && !m.matches && h.traits.SuitsIfUpgraded(needs)
 	m.open = m.matches && h.online && h.schedulable
 	return m
 }

@@ -202,7 +202,7 @@ func (r *reconciler) observe(obj kind.Instance, units []kind.Instance) (*snapsho
 	}
 	if set.Spec.PerAgent {
 		snap.sharesData = r.sharesData(obj)
-		snap.machines, err = r.machines(set)
+		snap.machines, err = r.machines(set, snap.members)
 	}
 	return snap, err
 }
@@ -256,14 +256,24 @@ func (r *reconciler) departureFrom(agentName string) departure {
 	return departureOf(obj, &offer)
 }
 
-func (r *reconciler) machines(set *set) (all []machine, err error) {
+func (r *reconciler) machines(set *set, members []*member) (all []machine, err error) {
 	needs, err := r.templateNeeds(set)
 	if err != nil {
 		return nil, err
 	}
+	byAgent := map[string][]*member{}
+	for _, m := range filter(members, (*member).active) {
+		byAgent[m.agent] = append(byAgent[m.agent], m)
+	}
 	for _, obj := range r.agents.List() {
 		h := r.hostOf(obj)
 		m := h.machine(&needs)
+		if m.outdated { // it gets no new unit, but may keep the one that it has
+			m.matches = slices.ContainsFunc(byAgent[m.name], func(own *member) bool {
+				its, _ := r.cfg.Needs(own.unit) // the scheduler reports the error
+				return h.traits.Keeps(own.status, its)
+			})
+		}
 		m.occupied = m.evacuated && r.occupied(m.name)
 		all = append(all, m)
 	}

@@ -53,6 +53,9 @@ func (ev Bind) apply(s *agent.UnitStatus, _ time.Time) {
 	s.Phase, s.Agent, s.Fence, s.Policy = agent.Bound, ev.Agent, ev.Fence, ev.Needs.Policy
 	s.Reason, s.Message = "", ""
 	copyNeeds(s, ev.Needs)
+	if !ev.Needs.Peers {
+		setGroup(s, "")
+	}
 	if s.Keelson != nil || ev.Predecessor != "" || ev.Data != nil {
 		changeExtended(s, func(e *agent.ExtendedStatus) { e.Predecessor, e.Data, e.Devices = ev.Predecessor, ev.Data, nil })
 	}

@@ -82,6 +82,7 @@ var rules = map[string]rule{
 
 	"EarlierFailure":   {by: ControlPlane, kept: true},
 	"ArchivedAttempts": {by: ControlPlane, kept: true},
+	"Required":         {by: ControlPlane, untilEnded: true, kept: true},
 }
 
 // statusField is a field with its rule.

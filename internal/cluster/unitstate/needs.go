@@ -10,18 +10,58 @@ import (
 	"github.com/keelson-dev/keelson/internal/agentapi"
 )
 
-// applyNeeds makes the status of a bound unit follow its needs.
+// applyNeeds makes the status of a unit follow its needs, if it is bound or has run. now.Keelson must be unshared.
 func applyNeeds(was, now *agent.UnitStatus, w Write) {
-	if !Holds(was) || now.Agent == "" || now.Phase == agent.Succeeded {
+	bound, hasRun := Holds(was) && now.Agent != "", LastAgent(was) != ""
+	if (!bound && !hasRun) || now.Phase == agent.Succeeded {
 		return
 	}
 	current, err := w.Needs()
 	if err != nil { // guard and the scheduler report it
 		return
 	}
+	if hasRun && w.Withhold != nil {
+		now.Keelson.Required = w.Withhold(was, now, &current)
+	}
+	if !bound {
+		return
+	}
 	retryIfDue(was, now, current.Retry, w)
 	if Holds(now) {
 		copyNeeds(now, &current)
+	}
+}
+
+// LastAgent returns the agent on which a unit runs or last ran. It returns "" if the unit has never started, or has ended.
+func LastAgent(s *agent.UnitStatus) string {
+	switch {
+	case s.Starts == 0 || s.Ended():
+		return ""
+	case s.StartedAt != nil:
+		return s.Agent
+	case s.LastStop() != nil:
+		return s.LastStop().Agent
+	}
+	return ""
+}
+
+// FollowNeeds gives a unit the needs of a start that its agent is about to report. The status may still show the previous run.
+type FollowNeeds struct {
+	Needs *agent.Needs
+	Group string // see ExtendedStatus.Group
+}
+
+func (FollowNeeds) applies(s *agent.UnitStatus) bool { return Is(s, Active) }
+
+func (ev FollowNeeds) apply(s *agent.UnitStatus, _ time.Time) {
+	copyNeeds(s, ev.Needs)
+	replacePorts(s, ev.Needs.Ports)
+	setGroup(s, ev.Group)
+}
+
+func setGroup(s *agent.UnitStatus, group string) {
+	if group != Extended(s).Group {
+		changeExtended(s, func(e *agent.ExtendedStatus) { e.Group = group })
 	}
 }
 

@@ -10,8 +10,11 @@ import (
 	"github.com/keelson-dev/keelson/agent"
 )
 
-// ReasonLost is that of a unit whose agent is lost.
-const ReasonLost = "AgentLost"
+// The reasons of a unit whose agent is lost, or lacks a feature that the unit requires.
+const (
+	ReasonLost     = "AgentLost"
+	ReasonOutdated = "AgentOutdated"
+)
 
 // Presence is what the control plane concludes about an agent.
 type Presence int
@@ -32,6 +35,7 @@ type Observe struct {
 	Deleted      bool
 	OwesAttempt  bool   // its retry waits for Units.ArchiveAttempt
 	Group        string // see ExtendedStatus.Group
+	Required     string // ExtendedStatus.Required, if a member of an earlier release has left the unit without it
 	GangFence    int64  // the store's revision if the unit has Needs.WholeGang, and otherwise 0
 
 	// These concern a unit that has an agent.
@@ -78,8 +82,9 @@ func (c *Observe) apply(s *agent.UnitStatus, now time.Time) {
 		setDurations(s, &c.Needs)
 		setTokens(s, c.Needs.Tokens)
 	}
-	if c.Group != Extended(s).Group {
-		changeExtended(s, func(e *agent.ExtendedStatus) { e.Group = c.Group })
+	setGroup(s, c.Group)
+	if c.Required != "" {
+		changeExtended(s, func(e *agent.ExtendedStatus) { e.Required = c.Required })
 	}
 }
 
@@ -99,7 +104,7 @@ func stopIfDue(s *agent.UnitStatus, c *Observe) {
 	case c.Agent == Gone:
 		evict(s, "AgentGone", c.Why)
 	case c.Outdated != "":
-		evict(s, "AgentOutdated", c.Outdated)
+		evict(s, ReasonOutdated, c.Outdated)
 	case c.GangFence != 0 && RestartsAlone(s):
 		restartGang(s)
 	case c.KeepsFailing && !Exhausted(s):

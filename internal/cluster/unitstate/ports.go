@@ -46,7 +46,13 @@ func SamePorts(a, b []agent.Port) bool {
 // setPorts gives a unit the ports of its next start. No write may change them while the unit is bound, but a new release of the
 // application can.
 func setPorts(s *agent.UnitStatus, ports []agent.Port) {
-	if s.Phase != agent.Bound || SamePorts(Extended(s).Ports, ports) || ValidatePorts(ports) != nil {
+	if s.Phase == agent.Bound {
+		replacePorts(s, ports)
+	}
+}
+
+func replacePorts(s *agent.UnitStatus, ports []agent.Port) {
+	if SamePorts(Extended(s).Ports, ports) || ValidatePorts(ports) != nil {
 		return
 	}
 	changeExtended(s, func(e *agent.ExtendedStatus) {

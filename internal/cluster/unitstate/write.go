@@ -22,6 +22,10 @@ type Write struct {
 	Needs        func() (agent.Needs, error) // of the unit as it is written
 	CheckMembers func() error                // fails while a member runs release 81e41234
 	TurnsToStay  bool                        // it claims the unit, whose policy thereby becomes Stay
+
+	// Withhold is called for a unit that has run. It removes from needs what the unit does without on its agent, and returns
+	// ExtendedStatus.Required. It may be nil.
+	Withhold func(was, now *agent.UnitStatus, needs *agent.Needs) (required string)
 }
 
 // Complete adds to now what follows from a write, so that this costs no write of its own, and needs nothing from agents and clients of

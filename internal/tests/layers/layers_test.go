@@ -119,6 +119,7 @@ var rules = []rule{
 	{"internal/agentapi", nil, "agents and control planes both import these names"},
 	{"internal/cluster/agents/fleet", []string{
 		"agent", "apiserver/client", "apiserver/kind", "controller", "internal/agentapi", "internal/cluster/unitset", "store",
+		"internal/cluster/matching",
 	}, "the parts share it, so it knows none of them"},
 	{"internal/cluster/agents/liveness", []string{
 		"agent", "apiserver/client", "apiserver/kind", "controller", "internal/agentapi", "internal/cluster/agents/fleet",

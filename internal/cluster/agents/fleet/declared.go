@@ -8,6 +8,7 @@ import (
 	"github.com/keelson-dev/keelson/apiserver/client"
 	"github.com/keelson-dev/keelson/apiserver/kind"
 	"github.com/keelson-dev/keelson/internal/agentapi"
+	"github.com/keelson-dev/keelson/internal/cluster/matching"
 	"github.com/keelson-dev/keelson/internal/cluster/unitset"
 	"github.com/keelson-dev/keelson/internal/cluster/unitstate"
 )
@@ -19,6 +20,9 @@ type Declared struct {
 	Status func(unit any) *agent.UnitStatus              // only for reading
 	Needs  func(unit kind.Instance) (agent.Needs, error) // fails if the application's function panics
 	Sets   *unitset.Sets                                 // nil if it has none
+
+	// Withhold removes from the needs of a bound unit what it does without on its agent, and returns that. See matching.LastRun.
+	Withhold func(s *agent.UnitStatus, needs *agent.Needs) []matching.Feature
 }
 
 // InSet reports whether a set controls a unit.
