@@ -46,6 +46,9 @@ func (s *server) start() {
 	f := s.fleet
 	proc := &serverProcess{process: f.newProcess(s.name, s.host)}
 	needs := func(u *unit) agent.Needs { return u.Spec.Needs }
+	if f.service != nil && f.service.newRelease.Load() {
+		needs = needsOfNewRelease
+	}
 	cfg := controlplane.Config{
 		DataDir: s.dir, Listener: proc.sockets.listen(apiPort), Hosts: []string{s.host}, Logger: f.logger(s.name), Self: &proc.self,
 		Kinds: []*kind.Kind{workers.Kind(), jobs.Kind(), daemons.Kind(), unitSets.Kind()}, CertificateLifetime: f.lifetime,
@@ -59,6 +62,9 @@ func (s *server) start() {
 			},
 			Stages: []scheduler.Plugin{plugins.Quota{limitedNamespace: {"cpu": *resource.NewQuantity(quotaCPUs, resource.DecimalSI)}}},
 		}},
+	}
+	if f.service != nil && f.service.trigger.oldAgents {
+		cfg.Admission = append(cfg.Admission, hidePrivatePorts)
 	}
 	if s.join != nil {
 		cfg.Join = *s.join

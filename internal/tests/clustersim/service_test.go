@@ -93,6 +93,8 @@ type service struct {
 	outage  atomic.Bool // all readiness probes fail
 	harmful atomic.Bool // harmsMachine has its effect
 
+	newRelease atomic.Bool // members that start declare needsOfNewRelease
+
 	// Only the main goroutine uses these. By default, every request must succeed.
 	targets     []target
 	triggeredAt time.Time

@@ -19,6 +19,7 @@ type trigger struct {
 	shapes        string           // of the apps; empty means any
 	with, without string           // features
 	alone         bool             // there is one app instead of two
+	oldAgents     bool             // they lack private ports
 	members       int              // 0 means one or three
 	spares        func(*unit) bool // the units that must keep running; nil means none
 }
@@ -73,6 +74,8 @@ var triggers = []trigger{
 	{name: "restore-rollout", run: (*service).restoreAfterRollout, shapes: rollingSets},
 	{name: "restore-claim", run: (*service).restoreAfterClaim, shapes: "spare", with: "data", without: "no-ports"},
 	{name: "random-faults", run: (*service).rollOutThroughFaults, shapes: editable, members: 3},
+
+	{name: "new-need", run: (*service).upgradeMembers, shapes: editable, without: "no-ports", members: 3, oldAgents: true, spares: notFenced},
 }
 
 func anyUnit(*unit) bool { return true }
