@@ -212,7 +212,8 @@ func TestAUnitKeepsItsNeedsUntilItsAgentIsUpgraded(t *testing.T) {
 				u.restartServer(true)
 				u.expect()
 				u.requireState("j", agent.Running, "a")
-				warning := "it now needs " + need.name + ", but keeps its earlier needs because a runs an earlier release: upgrade that agent"
+				warning := "it now needs " + need.name +
+					", but keeps its earlier needs because a runs an earlier release: upgrade that agent"
 				require.Contains(t, u.events(), "j: On a: "+warning)
 				require.Contains(t, u.explanation("j"), warning)
 

@@ -75,7 +75,10 @@ var triggers = []trigger{
 	{name: "restore-claim", run: (*service).restoreAfterClaim, shapes: "spare", with: "data", without: "no-ports"},
 	{name: "random-faults", run: (*service).rollOutThroughFaults, shapes: editable, members: 3},
 
-	{name: "new-need", run: (*service).upgradeMembers, shapes: editable, without: "no-ports", members: 3, oldAgents: true, spares: notFenced},
+	{
+		name: "new-need", run: (*service).upgradeMembers, shapes: editable, without: "no-ports", members: 3, oldAgents: true,
+		spares: notFenced,
+	},
 }
 
 func anyUnit(*unit) bool { return true }

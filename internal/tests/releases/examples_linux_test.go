@@ -59,7 +59,8 @@ var examples = []example{
 	},
 	{
 		name: "ci", apiVersion: "ci.example.com/v1", unitKind: "Service", agentKind: "Runner", agents: 2, running: 1, // a runner leaves
-		manifest: `{apiVersion: ci.example.com/v1, kind: Service, metadata: {name: cache}, spec: {timeout: 24h, script: ` + sleepScript + `}}`,
+		manifest: `{apiVersion: ci.example.com/v1, kind: Service, metadata: {name: cache},
+  spec: {timeout: 24h, script: ` + sleepScript + `}}`,
 	},
 	{
 		name: "database", apiVersion: "db.example.com/v1", unitKind: "Member", agentKind: "Machine", programs: []string{"redis-server"},
@@ -73,7 +74,8 @@ var examples = []example{
 	{
 		name: "gameservers", apiVersion: "games.example.com/v1", unitKind: "Server", agentKind: "Host",
 		agents: 2, running: 2, beforeRestart: "drain",
-		manifest: `{apiVersion: games.example.com/v1, kind: Fleet, metadata: {name: duel}, spec: {replicas: 2, template: {spec: {version: v1}}}}`,
+		manifest: `{apiVersion: games.example.com/v1, kind: Fleet, metadata: {name: duel},
+  spec: {replicas: 2, template: {spec: {version: v1}}}}`,
 	},
 	{
 		name: "jobs", apiVersion: "example.com/v1", unitKind: "Job", agentKind: "Worker", agents: 2, running: 1, beforeRestart: "drain",
