@@ -8,8 +8,10 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 
+	"github.com/keelson-dev/keelson/internal/conn/memnet"
 	kruntime "github.com/keelson-dev/keelson/runtime"
 	"github.com/keelson-dev/keelson/runtime/cri"
 	"github.com/keelson-dev/keelson/runtime/runtimetest"
@@ -31,6 +33,11 @@ func serve(t *testing.T, fake kruntime.Runtime) string {
 	path := filepath.Join(dir, "s")
 	listener, err := net.Listen("unix", path)
 	require.NoError(t, err)
+	serveOn(t, listener, fake)
+	return path
+}
+
+func serveOn(t *testing.T, listener net.Listener, fake kruntime.Runtime) {
 	server := grpc.NewServer()
 	cri.Register(server, fake)
 	ended := make(chan error, 1)
@@ -40,7 +47,6 @@ func serve(t *testing.T, fake kruntime.Runtime) string {
 		require.NoError(t, <-ended)
 		require.NoError(t, fake.Close(context.Background()))
 	})
-	return path
 }
 
 func dial(t *testing.T, endpoint string, config cri.Config) *cri.Runtime {
@@ -58,17 +64,22 @@ func TestSuite(t *testing.T) {
 
 // A call that the runtime never answers ends with its time, and the next one is served.
 func TestCallTimeout(t *testing.T) {
-	fake := runtimetest.New(runtimetest.Config{})
-	r := dial(t, serve(t, fake), cri.Config{CallTimeout: 50 * time.Millisecond})
-	fake.SetFault(func(c runtimetest.Call) runtimetest.Fault {
-		return runtimetest.Fault{Hang: c.Method == "ListPodSandbox"}
+	synctest.Test(t, func(t *testing.T) { // on the real clock, a busy machine would exceed the timeout in the other calls too
+		fake := runtimetest.New(runtimetest.Config{})
+		listener := memnet.Listen("runtime")
+		serveOn(t, listener, fake)
+		inMemory := grpc.WithContextDialer(func(ctx context.Context, _ string) (net.Conn, error) { return listener.Dial(ctx) })
+		r := dial(t, "unix:///runtime", cri.Config{CallTimeout: 50 * time.Millisecond, DialOptions: []grpc.DialOption{inMemory}})
+		fake.SetFault(func(c runtimetest.Call) runtimetest.Fault {
+			return runtimetest.Fault{Hang: c.Method == "ListPodSandbox"}
+		})
+		_, err := r.ListPodSandbox(t.Context(), nil)
+		require.Equal(t, codes.DeadlineExceeded, status.Code(err), "%v", err)
+		require.Equal(t, 1, fake.Faulted())
+		fake.SetFault(nil)
+		_, err = r.ListPodSandbox(t.Context(), nil)
+		require.NoError(t, err)
 	})
-	_, err := r.ListPodSandbox(t.Context(), nil)
-	require.Equal(t, codes.DeadlineExceeded, status.Code(err), "%v", err)
-	require.Equal(t, 1, fake.Faulted())
-	fake.SetFault(nil)
-	_, err = r.ListPodSandbox(t.Context(), nil)
-	require.NoError(t, err)
 }
 
 // A broken event stream is reported, so that the reader lists and opens another.
