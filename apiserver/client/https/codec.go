@@ -120,7 +120,7 @@ func (c *Client) decode(ctx context.Context, req *client.Request, resp *http.Res
 		if sent := k.Sent(req.Subresource); sent.Name == name {
 			k = sent
 		}
-		if out.Object, err = decodeObject(policy, k, body); err != nil {
+		if out.Object, err = policy.Decode(k, body); err != nil {
 			return nil, fmt.Errorf("%s %s: %w", req.Verb, req.Kind, err)
 		}
 	}
@@ -169,28 +169,13 @@ func listJSON(policy undecodable.Policy, k *kind.Kind, meta *metav1.ListMeta, bo
 	*meta = list.Metadata
 	items := make([]kind.Instance, len(list.Items))
 	for i, data := range list.Items {
-		obj, err := decodeObject(policy, k, data)
+		obj, err := policy.Decode(k, data)
 		if err != nil {
 			return nil, err
 		}
 		items[i] = obj
 	}
 	return items, nil
-}
-
-// decodeObject reads an object in JSON or in a protobuf envelope. If its Go type cannot hold it, the policy decides.
-func decodeObject(policy undecodable.Policy, k *kind.Kind, data []byte) (kind.Instance, error) {
-	obj, cause := k.Decode(data)
-	if cause == nil {
-		return obj, nil
-	}
-	if message, ok := kind.Message(data); ok {
-		return policy.FromProtobuf(k, message, cause)
-	}
-	if _, located := k.DecodeJSON(data, false); located != nil && json.Valid(data) { // which names the fields
-		cause = located
-	}
-	return policy.FromJSON(k, data, cause)
 }
 
 // listProtobuf reads a list: field 1 is its metadata, field 2 the items.

@@ -178,7 +178,7 @@ func (d *decoder) next() (client.Event, error) {
 	default:
 		return client.Event{}, fmt.Errorf("watch %s: %q is no event type", d.kind, eventType)
 	}
-	obj, err := decodeObject(d.policy, d.kind, object)
+	obj, err := d.policy.Decode(d.kind, object)
 	if err != nil {
 		return client.Event{}, fmt.Errorf("watch %s: %w", d.kind, err)
 	}

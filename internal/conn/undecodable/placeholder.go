@@ -7,6 +7,7 @@ import (
 	"errors"
 	"fmt"
 	"strings"
+	"sync/atomic"
 
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	kjson "sigs.k8s.io/json"
@@ -14,8 +15,7 @@ import (
 	"github.com/keelson-dev/keelson/apiserver/kind"
 )
 
-// reasonAnnotation marks a placeholder, and survives its copies. The key is invalid on purpose: no stored object can have it, and the
-// API rejects an update with a placeholder.
+// reasonAnnotation marks a placeholder, and survives its copies. The key is invalid on purpose, so no stored object can have it.
 const reasonAnnotation = "keelson.dev/cannot be decoded"
 
 // Error means that an object exists, but does not fit the Go type of its kind.
@@ -49,11 +49,15 @@ func Reason(k *kind.Kind, obj kind.Instance) *Error {
 
 // Policy specifies whether a caller accepts placeholders. The zero value accepts none.
 type Policy struct {
-	kind   *kind.Kind
-	status func(obj any) any // may be nil
+	kind    *kind.Kind
+	status  func(obj any) any // may be nil
+	unknown *atomic.Bool      // may be nil; see NoteUnknownFields
 }
 
-type policyKey struct{}
+type (
+	policyKey  struct{}
+	unknownKey struct{}
+)
 
 // Allow returns a context whose requests return placeholders for the objects of a kind that cannot be decoded.
 func Allow(ctx context.Context, k *kind.Kind) context.Context {
@@ -66,14 +70,45 @@ func AllowWithStatus[S any](ctx context.Context, k *kind.Kind, status func(obj a
 	return context.WithValue(ctx, policyKey{}, Policy{kind: k, status: func(obj any) any { return status(obj) }})
 }
 
+// NoteUnknownFields returns a context whose requests set seen before they return a JSON object with a field that its Go type lacks. They
+// miss those within a type that has its own UnmarshalJSON.
+func NoteUnknownFields(ctx context.Context, seen *atomic.Bool) context.Context {
+	return context.WithValue(ctx, unknownKey{}, seen)
+}
+
 // PolicyOf returns the policy for the requests of a context.
 func PolicyOf(ctx context.Context) Policy {
 	policy, _ := ctx.Value(policyKey{}).(Policy)
+	policy.unknown, _ = ctx.Value(unknownKey{}).(*atomic.Bool)
 	return policy
 }
 
 // Allows reports whether the caller accepts placeholders of a kind.
 func (p Policy) Allows(k *kind.Kind) bool { return p.kind != nil && p.kind.Is(k) }
+
+// Decode reads an object in JSON or in a protobuf envelope. If its Go type cannot hold it, the policy decides.
+func (p Policy) Decode(k *kind.Kind, data []byte) (kind.Instance, error) {
+	if p.unknown != nil && !p.unknown.Load() {
+		obj, err := k.DecodeJSON(data, true)
+		if err == nil {
+			return obj, nil
+		}
+		if errors.As(err, new(*kind.StrictError)) {
+			p.unknown.Store(true)
+		}
+	}
+	obj, cause := k.Decode(data)
+	if cause == nil {
+		return obj, nil
+	}
+	if message, ok := kind.Message(data); ok {
+		return p.FromProtobuf(k, message, cause)
+	}
+	if _, located := k.DecodeJSON(data, false); located != nil && json.Valid(data) { // which names the fields
+		cause = located
+	}
+	return p.FromJSON(k, data, cause)
+}
 
 // FromJSON returns the placeholder for a document that has failed to decode with cause, or an error if there is to be none.
 func (p Policy) FromJSON(k *kind.Kind, data []byte, cause error) (kind.Instance, error) {
