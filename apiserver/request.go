@@ -176,7 +176,7 @@ func (c *call) enter(ctx context.Context, s *Server, user authn.User, verb clien
 			fmt.Sprintf("%s %s is not served here", req.Kind.APIVersion(), req.Kind.Name), 0, true)
 	}
 	c.server, c.cache, c.kind, c.user = s, now.cache(k), k, user
-	if err := c.adopt(); err != nil {
+	if err := c.adopt(ctx); err != nil {
 		return err
 	}
 	if err := c.address(verb); err != nil {

@@ -6,6 +6,8 @@ import (
 	"fmt"
 	"reflect"
 
+	apierrors "k8s.io/apimachinery/pkg/api/errors"
+
 	"github.com/keelson-dev/keelson/apiserver/client"
 	"github.com/keelson-dev/keelson/apiserver/internal/mismatch"
 	"github.com/keelson-dev/keelson/apiserver/kind"
@@ -22,10 +24,16 @@ func (c *call) foreign() bool {
 }
 
 // adopt gives the request's object the server's Go type.
-func (c *call) adopt() error {
-	obj := c.req.Object
-	if obj == nil || !c.foreign() || reflect.TypeOf(obj) != c.req.Kind.GoType() {
+func (c *call) adopt(ctx context.Context) error {
+	if !c.foreign() {
 		return nil
+	}
+	obj := c.req.Object
+	if obj == nil || reflect.TypeOf(obj) != c.req.Kind.GoType() {
+		return nil
+	}
+	if err := c.readOriginal(ctx); err != nil {
+		return err
 	}
 	data, err := c.sentJSON()
 	if err != nil {
@@ -39,6 +47,20 @@ func (c *call) adopt() error {
 		return badRequest("%v", err)
 	}
 	c.req.Object, c.req.Again = own, nil
+	return nil
+}
+
+// readOriginal reads the original of an update if that is missing, and the user may get it.
+func (c *call) readOriginal(ctx context.Context) error {
+	original := private.Of(&c.req).Original
+	if original == nil || c.req.Verb != client.Update || original.Describes(c.req.Object) {
+		return nil
+	}
+	get := &client.Request{Verb: client.Get, Kind: c.req.Kind, Namespace: c.req.Namespace, Name: c.req.Name}
+	private.Of(get).Original = original
+	if _, err := c.server.do(ctx, c.user, get); !apierrors.IsForbidden(err) {
+		return err
+	}
 	return nil
 }
 

@@ -80,7 +80,7 @@ type Request struct {
 
 type privateRequest = private.Fields[struct {
 	// Original receives the object of a get as it was encoded. An update with the same Original keeps the fields that the Go type
-	// lacks. It may be nil.
+	// lacks, and reads the object first if the Original has another version or none. It may be nil.
 	Original *unknownfields.Original
 }]
 

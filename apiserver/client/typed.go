@@ -78,6 +78,7 @@ func (t Typed[T]) UpdateStatus(ctx context.Context, obj T, opts ...Option) (T, e
 // Mutate needs the verbs get and update. It writes only what change has changed, so stored fields that T lacks are kept, unless change
 // removes the pointer, map entry or list item that contains them. A changed list item keeps them only if it has the same merge key:
 // that of the tag listMapKeys or patchMergeKey, a condition's type, or the key by which the object's managedFields list the items.
+// A zero value that the stored object lacks is written only as part of a changed status, or if the object is invalid without it.
 func (t Typed[T]) Mutate(ctx context.Context, namespace, name string, change func(T) error, opts ...Option) (T, error) {
 	return as[T](coreOf(t).mutate(ctx, "", namespace, name, func(obj kind.Instance) error { return change(obj.(T)) }, opts))
 }

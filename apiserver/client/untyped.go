@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"math/rand/v2"
 	"reflect"
+	"slices"
 	"time"
 
 	autoscalingv1 "k8s.io/api/autoscaling/v1"
@@ -76,7 +77,12 @@ func (u untyped) create(ctx context.Context, obj kind.Instance, opts []Option) (
 }
 
 func (u untyped) update(ctx context.Context, subresource string, obj kind.Instance, opts []Option) (kind.Instance, error) {
-	return u.one(ctx, u.updateRequest(subresource, obj, opts))
+	req := u.updateRequest(subresource, obj, opts)
+	out, err := u.one(ctx, req)
+	if original := private.Of(req).Original; original != nil && apierrors.IsInvalid(err) && original.IncludeZeros(u.kind, obj) {
+		return u.one(ctx, u.updateRequest(subresource, obj, opts))
+	}
+	return out, err
 }
 
 func (u untyped) mutate(ctx context.Context, sub, namespace, name string, change func(kind.Instance) error,
@@ -96,9 +102,7 @@ func (u untyped) mutate(ctx context.Context, sub, namespace, name string, change
 		if kind.Same(old, obj) {
 			return old, nil
 		}
-		req := u.updateRequest(sub, obj, opts)
-		keepUnknown(req)
-		out, err := u.one(ctx, req)
+		out, err := u.update(ctx, sub, obj, append(slices.Clip(opts), keepUnknown))
 		if !apierrors.IsConflict(err) || tries == mutateTries || !pause(ctx, tries) {
 			return out, err
 		}

@@ -260,7 +260,7 @@ func (c *Client) Do(ctx context.Context, req *client.Request) (*client.Response,
 	if req.Call != nil {
 		return c.call(ctx, req)
 	}
-	if err := c.rereadAsJSON(ctx, req); err != nil {
+	if err := c.readOriginal(ctx, req); err != nil {
 		return nil, err
 	}
 	out, err := c.encode(req)

@@ -4,6 +4,8 @@ import (
 	"context"
 	"fmt"
 
+	apierrors "k8s.io/apimachinery/pkg/api/errors"
+
 	"github.com/keelson-dev/keelson/apiserver/client"
 	"github.com/keelson-dev/keelson/internal/kubernetes/unknownfields"
 	"github.com/keelson-dev/keelson/internal/private"
@@ -17,19 +19,25 @@ func originalOf(req *client.Request) *unknownfields.Original {
 	return nil
 }
 
-// rereadAsJSON reads the original of an update again if it came as protobuf, from a later Kubernetes release, with fields that the
-// Go type lacks. If the object has changed meanwhile, the update still has the earlier resourceVersion, and is a conflict.
-func (c *Client) rereadAsJSON(ctx context.Context, req *client.Request) error {
-	original := originalOf(req)
-	if original == nil || !original.Protobuf() {
+// readOriginal reads the original of an update as JSON if it is missing. It also does if that came as protobuf, from a later Kubernetes
+// release, with fields that the Go type lacks. If the object has changed meanwhile, the update still has the earlier resourceVersion, and
+// is a conflict.
+func (c *Client) readOriginal(ctx context.Context, req *client.Request) error {
+	original := private.Of(req).Original
+	if original == nil || req.Verb != client.Update || req.Object == nil {
 		return nil
 	}
-	lost, err := original.LostInProtobuf(req.Kind)
-	if err != nil {
-		return fmt.Errorf("https: %s %s: %w", req.Verb, req.Kind, err)
-	}
-	if !lost {
-		return nil
+	if original.Describes(req.Object) {
+		if !original.Protobuf() {
+			return nil
+		}
+		lost, err := original.LostInProtobuf(req.Kind)
+		if err != nil {
+			return fmt.Errorf("https: %s %s: %w", req.Verb, req.Kind, err)
+		}
+		if !lost {
+			return nil
+		}
 	}
 	get := &client.Request{Verb: client.Get, Kind: req.Kind, Namespace: req.Namespace, Name: req.Name}
 	private.Of(get).Original = original
@@ -38,6 +46,8 @@ func (c *Client) rereadAsJSON(ctx context.Context, req *client.Request) error {
 		return err
 	}
 	m.header.Set("Accept", mediaJSON)
-	_, err = c.exchange(ctx, get, m)
-	return err
+	if _, err = c.exchange(ctx, get, m); !apierrors.IsForbidden(err) {
+		return err
+	}
+	return nil
 }

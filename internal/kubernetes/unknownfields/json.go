@@ -104,6 +104,12 @@ func joinMembers(members []member) []byte {
 	return append(out, '}')
 }
 
+// joinItems encodes a list.
+func joinItems(items [][]byte) []byte {
+	out := append([]byte("["), bytes.Join(items, []byte(","))...)
+	return append(out, ']')
+}
+
 // within reports whether whole has everything that part has.
 func within(part, whole []byte) bool {
 	if !isObject(part) || !isObject(whole) {

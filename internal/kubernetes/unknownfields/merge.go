@@ -26,7 +26,8 @@ func (p place) merge(stored, before, after []byte) []byte {
 		return after
 	}
 	// Such a type may read a member under two names, or sort its items. A remnant of stored must not undo the change.
-	if p.hasJSONMethods() && !p.decodesAlike(merged, after) {
+	// That does not concern a placeholder, whose stored value the type cannot read at all.
+	if p.hasJSONMethods() && !p.decodesAlike(merged, after) && p.decodesAlike(stored, before) {
 		return after
 	}
 	return merged
@@ -86,6 +87,5 @@ func (p place) mergeLists(stored, before, after []byte) []byte {
 			items[i] = p.item().merge(storedItems[origin], oldItems[origin], items[i])
 		}
 	}
-	out := append([]byte("["), bytes.Join(items, []byte(","))...)
-	return append(out, ']')
+	return joinItems(items)
 }

@@ -199,6 +199,34 @@ func TestMerge(t *testing.T) {
 	}
 }
 
+// Only a part of a placeholder has been decoded.
+func TestAValueThatCannotBeDecodedIsKept(t *testing.T) {
+	var original Original
+	placeholder := things.New()
+	placeholder.Spec.Renamed = &renamed{N: 1}
+	things.Kind().Stamp(placeholder)
+	original.Record([]byte(`{"spec":{"size":"wide","renamed":{"n":1,"former":"wide"}}}`), placeholder)
+	obj := things.Copy(placeholder)
+	obj.Spec.Renamed.N = 2
+	merged, err := original.Merge(things.Kind(), obj)
+	require.NoError(t, err)
+	require.JSONEq(t, `{"spec":{"size":"wide","renamed":{"n":2,"former":"wide"}}}`, string(merged))
+}
+
+func TestIncludeZeros(t *testing.T) {
+	const stored = `{"kind":"Thing","apiVersion":"example.com/v1","spec":{"value":{"low":1,"x":1},"conditions":[{"type":"A","x":2}]}}`
+	obj, err := things.Kind().DecodeJSON([]byte(stored), false)
+	require.NoError(t, err)
+	var original Original
+	original.Record([]byte(stored), obj)
+	require.True(t, original.IncludeZeros(things.Kind(), obj))
+	merged, err := original.Merge(things.Kind(), obj)
+	require.NoError(t, err)
+	const want = `{"size":0,"value":{"low":1,"high":0,"x":1},"conditions":[{"type":"A","status":"","x":2}]}`
+	require.JSONEq(t, want, string(lookup(merged, "spec")))
+	require.False(t, original.IncludeZeros(things.Kind(), obj))
+}
+
 func TestKeysFromManagedFields(t *testing.T) {
 	for key, want := range map[string]string{
 		`{\"name\":\"a\"}`:         `[{"name":"a","n":1,"id":1}]`,

@@ -11,21 +11,24 @@ import (
 type Original struct {
 	data   []byte        // JSON, or a protobuf envelope
 	object kind.Instance // decoded from data
+	zeros  bool          // see IncludeZeros
 }
 
 // Record remembers that obj was decoded from data. Neither may change afterwards. It does nothing if o is nil.
 func (o *Original) Record(data []byte, obj kind.Instance) {
 	if o != nil {
-		o.data, o.object = data, obj
+		*o = Original{data: data, object: obj}
 	}
 }
 
-// Describes reports whether o, which may be nil, holds a version of obj. The other methods require that.
+// Describes reports whether o, which may be nil, holds the version that obj is based on. Except for IncludeZeros, the other
+// methods require that.
 func (o *Original) Describes(obj kind.Instance) bool {
 	if o == nil || o.object == nil || reflect.TypeOf(obj) != reflect.TypeOf(o.object) {
 		return false
 	}
-	return o.object.GetName() == obj.GetName() && o.object.GetNamespace() == obj.GetNamespace()
+	sameVersion := obj.GetResourceVersion() == "" || obj.GetResourceVersion() == o.object.GetResourceVersion()
+	return sameVersion && o.object.GetName() == obj.GetName() && o.object.GetNamespace() == obj.GetNamespace()
 }
 
 // Protobuf reports whether the object was read as protobuf, which Merge cannot use.
@@ -59,5 +62,27 @@ func (o *Original) Merge(k *kind.Kind, obj kind.Instance) ([]byte, error) {
 	if !k.IsDynamic() {
 		root.goType = k.GoType().Elem()
 	}
-	return root.merge(root.document, before, after), nil
+	merged := root.merge(root.document, before, after)
+	switch {
+	case bytes.Equal(merged, after):
+		return merged, nil
+	case o.zeros:
+		return root.withZeros(merged, after), nil
+	}
+	if status := lookup(after, "status"); !bytes.Equal(status, lookup(before, "status")) {
+		return root.withZeros(merged, joinMembers([]member{{key: []byte(`"status"`), value: status}})), nil
+	}
+	return merged, nil
+}
+
+// IncludeZeros makes Merge add all zero values that the Go type encodes and the stored object lacks, since a schema can come to require
+// one. It reports whether that changes the result for obj.
+func (o *Original) IncludeZeros(k *kind.Kind, obj kind.Instance) bool {
+	if !o.Describes(obj) || o.Protobuf() {
+		return false
+	}
+	without, _ := o.Merge(k, obj) // after an error, both are nil
+	o.zeros = true
+	with, _ := o.Merge(k, obj)
+	return !bytes.Equal(with, without)
 }
