@@ -25,6 +25,7 @@ import (
 	"github.com/keelson-dev/keelson/apiserver/internal/objectmeta"
 	"github.com/keelson-dev/keelson/apiserver/kind"
 	"github.com/keelson-dev/keelson/internal/agentapi"
+	"github.com/keelson-dev/keelson/internal/conn/undecodable"
 	"github.com/keelson-dev/keelson/internal/tracing"
 )
 
@@ -61,6 +62,8 @@ type call struct {
 
 	mended       *entry   // the object that the request writes, if that cannot be converted to the storage version
 	mendedClaims []string // what it holds
+
+	undecodable undecodable.Policy // for objects that the caller's Go type cannot hold
 
 	paid charges // to the budget of the server
 	cost int64   // of the stored form that checkStored has seen last

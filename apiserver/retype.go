@@ -11,6 +11,7 @@ import (
 	"github.com/keelson-dev/keelson/apiserver/client"
 	"github.com/keelson-dev/keelson/apiserver/internal/mismatch"
 	"github.com/keelson-dev/keelson/apiserver/kind"
+	"github.com/keelson-dev/keelson/internal/conn/undecodable"
 	"github.com/keelson-dev/keelson/internal/private"
 )
 
@@ -28,6 +29,7 @@ func (c *call) adopt(ctx context.Context) error {
 	if !c.foreign() {
 		return nil
 	}
+	c.undecodable = undecodable.PolicyOf(ctx)
 	obj := c.req.Object
 	if obj == nil || reflect.TypeOf(obj) != c.req.Kind.GoType() {
 		return nil
@@ -110,6 +112,9 @@ func (c *call) answerOne(obj kind.Instance) (kind.Instance, error) {
 		return nil, err
 	}
 	out, err := decodeAs(data, obj, c.kind, c.req.Kind)
+	if err != nil && c.undecodable.Allows(c.req.Kind) {
+		out, err = c.undecodable.Decode(c.req.Kind, data)
+	}
 	if err == nil && c.req.Verb == client.Get {
 		private.Of(&c.req).Original.Record(data, out)
 	}

@@ -278,6 +278,11 @@ func (c *call) deleteUnread(ctx context.Context) (*client.Response, error) {
 	}
 }
 
+// decodeErrorSource is the optional interface that informers look for in a watcher.
+type decodeErrorSource interface {
+	DecodeError(namespace, name string) error
+}
+
 // DecodeError returns why an object that the watcher leaves out, or has reported as deleted, cannot be read. It is nil for any other name.
 // Informers call it, so that controllers do not take such an object for deleted.
 func (w *watcher) DecodeError(namespace, name string) error {

@@ -76,15 +76,16 @@ type converting struct {
 	client.Watcher
 	client.Progresser
 	client.Buffered
+	decodeErrorSource
 }
 
 // public is the watcher as clients get it.
 func (w *watcher) public() client.Watcher {
 	if w.call.foreign() {
-		return converting{retyped{w}, w, w}
+		return converting{retyped{w}, w, w, w}
 	}
 	if w.call.kind.Hub != nil {
-		return converting{w, w, w}
+		return converting{w, w, w, w}
 	}
 	return w
 }

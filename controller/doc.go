@@ -54,11 +54,12 @@
 // from the moment in which another process has the lease, even if it does not know yet: its contexts carry a client.Fence, which
 // Keelson's server compares with each write. To write to another cluster, remove it with client.WithFence(ctx, client.Fence{}).
 //
-// An object that a remote informer's Go type cannot hold affects only itself. The informer logs it, and keeps the last version that it has
+// An object that an informer's Go type cannot hold does not stop the informer, which logs it and keeps the last version that it has
 // decoded; if there is none, reads do not find the object. A controller whose [For] source has the object records the event FailedDecode,
-// and does not reconcile it until it can be decoded or is deleted. Nor does it reconcile an object whose owner it watches and has never
-// decoded. In the server's process, the same reconciles are held back for a stored object that the server cannot decode. Any other code
-// must confirm with a get that an object is gone before it deletes what depends on it: only a deleted object is NotFound.
+// and does not reconcile it until it can be decoded or is deleted. Nor does it reconcile an object with an owner or a dependent that it
+// watches and has never decoded. In the server's process, a stored object that the server cannot decode holds back its own reconciles and
+// those of its dependents. Any other code must confirm with a get that an object is gone before it deletes what depends on it: only a
+// deleted object is NotFound.
 //
 // # Why nothing moves
 //

@@ -7,7 +7,9 @@ import (
 
 	"go.uber.org/zap"
 	corev1 "k8s.io/api/core/v1"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/runtime/schema"
+	"k8s.io/apimachinery/pkg/types"
 
 	"github.com/keelson-dev/keelson/apiserver/kind"
 	"github.com/keelson-dev/keelson/internal/conn/undecodable"
@@ -57,6 +59,20 @@ func (c *cache) placeholder(key Key) kind.Instance {
 	c.mu.RLock()
 	defer c.mu.RUnlock()
 	return c.placeholders[key]
+}
+
+// hiddenDependent returns the placeholder of an object that has an owner, and of which readers see no version. It returns nil if there is
+// none.
+func (c *cache) hiddenDependent(owner types.UID) kind.Instance {
+	c.mu.RLock()
+	defer c.mu.RUnlock()
+	isOwner := func(ref metav1.OwnerReference) bool { return ref.UID == owner }
+	for key, obj := range c.placeholders {
+		if _, shown := c.objects.Get(entry{key: key}); !shown && slices.ContainsFunc(obj.GetOwnerReferences(), isOwner) {
+			return obj
+		}
+	}
+	return nil
 }
 
 // onUndecodable calls f with the keys that cannot be decoded now, and with each key for which that changes. It may repeat a key.
@@ -124,7 +140,7 @@ func (c *Controller) reportUndecodable(key Key) {
 }
 
 // checkDecoded returns an error if the reconciler would take an object that cannot be decoded for deleted, or act on an outdated version
-// of it. That concerns the key's object, and those of its owners that the controller watches.
+// of it. That concerns the key's object, and those of its owners and dependents that the controller watches.
 func (c *Controller) checkDecoded(key Key) error {
 	if c.objects == nil {
 		return nil
@@ -135,6 +151,11 @@ func (c *Controller) checkDecoded(key Key) error {
 	obj, exists := c.objects.cache.get(key)
 	if !exists {
 		return nil
+	}
+	for _, i := range c.watched {
+		if dependent := i.cache.hiddenDependent(obj.GetUID()); dependent != nil {
+			return fmt.Errorf("read a dependent: %w", undecodable.Reason(i.kind, dependent))
+		}
 	}
 	for _, ref := range obj.GetOwnerReferences() {
 		ownerKind := schema.FromAPIVersionAndKind(ref.APIVersion, ref.Kind).GroupKind()

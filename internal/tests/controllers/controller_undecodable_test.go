@@ -128,6 +128,25 @@ func TestUndecodableObjectFailsPlainRequests(t *testing.T) {
 	})
 }
 
+func TestInProcessInformerSetsAnUndecodableObjectAside(t *testing.T) {
+	inDepot(t, func(t *testing.T, d depot) {
+		d.put("listed", oversize)
+		d.put("a", 1)
+		var changes calls
+		informer := controller.NewInformer(d.Client(), narrowCrates, controller.InformerConfig{})
+		informer.OnChange(func(old, now *narrowCrate) { changes.add("%s>%s", describeCrate(old), describeCrate(now)) })
+		runUntilCleanup(t, informer)
+		d.put("added", oversize)
+		d.put("a", oversize)
+		d.put("b", 2)
+		d.put("listed", 3)
+		d.delete("a")
+		require.Equal(t, []string{"none>a:1", "none>b:2", "none>listed:3", "a:1>none"}, changes.take())
+		_, err := client.For(d.Client(), narrowCrates).List(t.Context())
+		require.ErrorContains(t, err, "default/added")
+	})
+}
+
 func TestInformerSetsAnUndecodableObjectAside(t *testing.T) {
 	inDepot(t, func(t *testing.T, d depot) {
 		d.put("listed", oversize)
@@ -206,19 +225,61 @@ func TestControllerDoesNotTakeAnUndecodableObjectForDeleted(t *testing.T) {
 	})
 }
 
+// A reconciler that counts what an object owns would create a replacement.
+func TestControllerDoesNotTakeAnUndecodableDependentForDeleted(t *testing.T) {
+	inDepot(t, func(t *testing.T, d depot) {
+		var owner kind.Instance
+		for _, name := range []string{"other", "owner"} {
+			lid := lids.New()
+			lid.Namespace, lid.Name = "default", name
+			var err error
+			owner, err = client.For(d.Client(), lids).Create(t.Context(), lid)
+			require.NoError(t, err)
+		}
+		crate := wideCrates.New()
+		crate.Namespace, crate.Name, crate.Spec.Size = "default", "bad", oversize
+		controller.SetOwner(owner, crate, lids.Kind())
+		_, err := client.For(d.Client(), wideCrates).Create(t.Context(), crate)
+		require.NoError(t, err)
+
+		m, err := controller.NewManager(d.remote, controller.ManagerConfig{})
+		require.NoError(t, err)
+		var reconciled calls
+		reconcile := func(_ context.Context, key controller.Key) (controller.Result, error) {
+			reconciled.add("%s", key.Name)
+			return controller.Result{}, nil
+		}
+		_, err = controller.New(m, "lids", controller.ReconcilerFunc(reconcile), controller.Config{},
+			controller.For(lids), controller.Owns(narrowCrates, lids))
+		require.NoError(t, err)
+		runUntilCleanup(t, m)
+		d.Advance(time.Hour)
+		require.Equal(t, []string{"other"}, reconciled.take())
+		require.Contains(t, m.Explain(owner).String(), "decode crates.example.com default/bad: spec.size")
+		d.put("bad", 1)
+		require.Equal(t, []string{"owner"}, reconciled.take())
+	})
+}
+
 func TestControllerDoesNotTakeAnUndecodableStoredObjectForDeleted(t *testing.T) {
+	dynamic := kind.Must(kind.Dynamic(kind.Kind{Version: "v1", Name: "Secret", Namespaced: true}))
+	t.Run("the server's Go type", func(t *testing.T) { testUndecodableStoredSecret(t, kind.Untyped(kind.Secret.Kind())) })
+	t.Run("another Go type", func(t *testing.T) { testUndecodableStoredSecret(t, kind.Untyped(dynamic.Kind())) })
+}
+
+func testUndecodableStoredSecret(t *testing.T, watched kind.Type[kind.Instance]) {
 	synctest.Test(t, func(t *testing.T) {
 		cp := controllertest.New(t)
 		m, err := controller.NewManager(cp.Client, controller.ManagerConfig{})
 		require.NoError(t, err)
 		var reconciled calls
-		secrets := controller.InformerFor(m, kind.Secret)
+		secrets := controller.InformerFor(m, watched)
 		reconcile := func(_ context.Context, key controller.Key) (controller.Result, error) {
 			_, exists := secrets.Get(key.Namespace, key.Name)
 			reconciled.add("%s exists: %t", key.Name, exists)
 			return controller.Result{}, nil
 		}
-		_, err = controller.New(m, "secrets", controller.ReconcilerFunc(reconcile), controller.Config{}, controller.For(kind.Secret))
+		_, err = controller.New(m, "secrets", controller.ReconcilerFunc(reconcile), controller.Config{}, controller.For(watched))
 		require.NoError(t, err)
 		cp.Run(m)
 		createOwned(cp, kind.Secret, "a", nil, nil)
