@@ -13,6 +13,8 @@ import (
 	"github.com/keelson-dev/keelson/controlplane"
 	"github.com/keelson-dev/keelson/internal/agentapi"
 	"github.com/keelson-dev/keelson/internal/cluster/agents"
+	"github.com/keelson-dev/keelson/internal/kubernetes/unknownfields"
+	"github.com/keelson-dev/keelson/internal/private"
 )
 
 // declaredUnit is an object of a kind in Agents.Runs.
@@ -54,7 +56,7 @@ func (r *remote) remainingUnits(ctx context.Context, pool controlplane.Agents, a
 	for _, u := range units {
 		if force && (!u.perAgent() || !othersLeft) && (u.status.Phase == agent.Bound || u.status.Phase == agent.Running) {
 			u.status.Phase = agent.Stopping
-			if _, err := client.For(r.client, u.declared.Kind).UpdateStatus(ctx, u.object); ignoreStale(err) != nil {
+			if _, err := client.For(r.client, u.declared.Kind).UpdateStatus(ctx, u.object, keepUnknownFields); ignoreStale(err) != nil {
 				return nil, err
 			}
 		}
@@ -69,6 +71,10 @@ func (r *remote) remainingUnits(ctx context.Context, pool controlplane.Agents, a
 	}
 	return left, err
 }
+
+// keepUnknownFields makes an update keep the stored fields that this binary's Go type lacks. Unlike Mutate, it also works for a user who
+// may only list and update, although then without that effect.
+func keepUnknownFields(req *client.Request) { private.Of(req).Original = new(unknownfields.Original) }
 
 // waitingFor returns the waiting units that can run only on an agent.
 func (r *remote) waitingFor(ctx context.Context, pool controlplane.Agents, agentName string) ([]declaredUnit, error) {

@@ -199,7 +199,7 @@ var rules = []rule{
 	{"watch", nil, "the event log is the floor: the standard library is all it needs"},
 	{"store", []string{"watch", "store/internal/...", "internal/release"}, "people import the store alone"},
 	{"cli", []string{
-		"internal/logstream",
+		"internal/logstream", "internal/kubernetes/unknownfields",
 		"internal/conn/duplex", "internal/node/nodebootstrap", "internal/rungroup", "cli/internal/...", "agent", "controlplane",
 		"dashboard", "store", "apiserver/...", "controller", "scheduler", "internal/agentapi", "internal/adminapi", "internal/yamlfile",
 		"internal/kubernetes/jsonpath", "internal/cluster/agents", "internal/cluster/restart",
