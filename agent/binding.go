@@ -33,6 +33,9 @@ type binding struct {
 	log       *zap.Logger
 	onWritten func(kind.Instance) // gets the result of each write
 
+	listed        <-chan struct{} // closed once the informer has listed the units; until then, the unit may be a saved copy
+	unknownFields *atomic.Bool    // see supervisor
+
 	wanted    context.Context // canceled when the unit must stop, with an interruption as the cause
 	stop      context.CancelCauseFunc
 	overdue   *latch      // the unit has outlived a grace period
@@ -56,7 +59,7 @@ type binding struct {
 func (s *supervisor) newBinding(ctx context.Context, unit kind.Instance) *binding {
 	b := &binding{
 		unitKind: s.unitKind, link: &s.agent.link, key: controller.KeyOf(unit), id: s.bindingOf(unit), policy: s.status(unit).Policy,
-		unbound: newLatch(), overdue: newLatch(), finished: newLatch(),
+		unbound: newLatch(), overdue: newLatch(), finished: newLatch(), listed: s.units.Synced(), unknownFields: &s.unknownFields,
 	}
 	b.log = s.agent.cfg.Logger.With(zap.Stringer(s.kind.Singular, b.key))
 	b.dir = stateDir{s.root, s.agent.disk, b.log}.sub(b.id)
@@ -140,11 +143,11 @@ func (b *binding) write(ctx context.Context, again func(error) bool, change stat
 		}
 		return change(unit, b.status(unit))
 	}
-	err := b.retry(ctx, again, func(ctx context.Context) (err error) {
+	err := b.retry(undecodable.NoteUnknownFields(ctx, b.unknownFields), again, func(ctx context.Context) (err error) {
 		cluster = b.link.restored.Load()
 		written, err = unitsOf(b).MutateStatus(ctx, b.key.Namespace, b.key.Name, changeOwn)
 		if undecodable.Failed(err) {
-			written, err = b.patchStatus(ctx, changeOwn)
+			written, err = b.mutatePlaceholder(ctx, changeOwn)
 		}
 		return err
 	})
@@ -155,7 +158,7 @@ func (b *binding) write(ctx context.Context, again func(error) bool, change stat
 }
 
 // writeUnread tries once to change the status without reading the unit first. It fails with a conflict if the agent's copy is stale, so no
-// error of it is final.
+// error of it is final. It also fails if that copy may lack stored fields, which only write keeps.
 func (b *binding) writeUnread(ctx context.Context, change statusChange) (kind.Instance, error) {
 	unit := b.unit()
 	if own := b.written.Load(); own != nil && revisionOf(*own) > revisionOf(unit) { // a short run ends before the watch shows its start
@@ -167,12 +170,15 @@ func (b *binding) writeUnread(ctx context.Context, change statusChange) (kind.In
 	if err := undecodable.Reason(b.kind, unit); err != nil {
 		return nil, err
 	}
+	if !b.hasAllFields() { // after the unit was loaded, whose decoding may have shown that
+		return nil, errors.New("the agent's copy of the unit may lack stored fields")
+	}
 	unit = b.kind.Copy(unit)
 	if err := change(unit, b.status(unit)); err != nil {
 		return nil, err
 	}
 	unit.SetManagedFields(nil) // they are half of the JSON, and a write of the status ignores them
-	ctx, cancel := context.WithTimeout(ctx, writeTimeout)
+	ctx, cancel := context.WithTimeout(undecodable.NoteUnknownFields(ctx, b.unknownFields), writeTimeout)
 	defer cancel()
 	cluster := b.link.restored.Load()
 	written, err := unitsOf(b).UpdateStatus(ctx, unit)
@@ -180,6 +186,16 @@ func (b *binding) writeUnread(ctx context.Context, change statusChange) (kind.In
 		b.noteWritten(written, cluster)
 	}
 	return written, err
+}
+
+// hasAllFields reports whether the Go type has had a field for everything in the stored units so far.
+func (b *binding) hasAllFields() bool {
+	select {
+	case <-b.listed:
+		return !b.unknownFields.Load()
+	default:
+		return false
+	}
 }
 
 func (b *binding) noteWritten(unit kind.Instance, cluster uint64) {

@@ -98,8 +98,8 @@ func patchOf[U kind.Instance](t kind.Type[U], change func(U)) ([]byte, error) {
 	return json.Marshal(after)
 }
 
-func documentOf(value any) (document map[string]any, err error) {
-	data, err := json.Marshal(value)
+func documentOf(unit kind.Instance) (document map[string]any, err error) {
+	data, err := json.Marshal(unit)
 	if err != nil {
 		return nil, err
 	}

@@ -14,6 +14,7 @@ import (
 	"github.com/keelson-dev/keelson/apiserver/kind"
 	"github.com/keelson-dev/keelson/controller"
 	"github.com/keelson-dev/keelson/internal/agentapi"
+	"github.com/keelson-dev/keelson/internal/conn/undecodable"
 	"github.com/keelson-dev/keelson/internal/syncmap"
 )
 
@@ -35,6 +36,8 @@ type supervisor struct {
 	edit     chan struct{} // is wake for those
 	synced   *latch        // the workers have been compared with the control plane's units
 	group    sync.WaitGroup
+
+	unknownFields atomic.Bool // a unit has had a field that the runner's Go type lacks, as during an upgrade
 
 	lastToStop context.Context // is to per-agent units what the context of supervise is to the others
 }
@@ -102,7 +105,8 @@ func (s *supervisor) connect() error {
 // supervise runs the units until ctx is canceled, and waits until they have stopped. The cause of ctx is why they stop.
 func (s *supervisor) supervise(ctx context.Context) {
 	defer s.group.Wait()
-	watching, stopWatching := context.WithCancel(s.allowPlaceholders(context.WithoutCancel(ctx)))
+	watching := undecodable.NoteUnknownFields(s.allowPlaceholders(context.WithoutCancel(ctx)), &s.unknownFields)
+	watching, stopWatching := context.WithCancel(watching)
 	defer stopWatching()
 	s.health.begin()
 	s.group.Go(func() { _ = s.units.Run(watching) }) // fails only if it runs twice

@@ -2,16 +2,12 @@ package agent
 
 import (
 	"context"
-	"encoding/json"
 	"errors"
 	"fmt"
-	"reflect"
 	"strings"
 
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
-	"k8s.io/apimachinery/pkg/types"
 
-	"github.com/keelson-dev/keelson/apiserver/client"
 	"github.com/keelson-dev/keelson/apiserver/kind"
 	"github.com/keelson-dev/keelson/internal/agentapi"
 	"github.com/keelson-dev/keelson/internal/conn/undecodable"
@@ -34,55 +30,14 @@ func (k unitKind) decodeError(placeholder kind.Instance) error {
 	return fmt.Errorf("%w (correct it, or upgrade the agent): %w", errUndecodable, undecodable.Reason(k.kind, placeholder).Err)
 }
 
-// patchStatus changes the UnitStatus of a unit that cannot be decoded. An update would erase the rest of the status.
-func (b *binding) patchStatus(ctx context.Context, change func(kind.Instance) error) (kind.Instance, error) {
-	ctx = b.allowPlaceholders(ctx)
-	old, err := unitsOf(b).Get(ctx, b.key.Namespace, b.key.Name)
-	if err != nil {
-		return nil, err
-	}
-	if !undecodable.Is(old) { // so change may also set the application's fields
-		return nil, apierrors.NewConflict(b.kind.GroupResource(), b.key.Name, errors.New("it has changed meanwhile: try again"))
-	}
-	unit := b.kind.Copy(old)
-	if err := change(unit); err != nil {
-		return nil, err
-	}
-	before, errBefore := documentOf(b.status(old))
-	after, errAfter := documentOf(b.status(unit))
-	if err := errors.Join(errBefore, errAfter); err != nil {
-		return nil, err
-	}
-	changes := mergePatch(before, after)
-	if len(changes) == 0 {
-		return old, nil
-	}
-	precondition := map[string]any{"resourceVersion": old.GetResourceVersion()}
-	patch, _ := json.Marshal(map[string]any{"metadata": precondition, "status": changes}) // all of it was decoded from JSON
-	onStatus := func(r *client.Request) { r.Subresource = "status" }
-	return unitsOf(b).Patch(ctx, b.key.Namespace, b.key.Name, types.MergePatchType, patch, onStatus)
-}
-
-// mergePatch returns the JSON merge patch (RFC 7386) that turns one object into another.
-func mergePatch(before, after map[string]any) map[string]any {
-	patch := map[string]any{}
-	for key := range before {
-		if _, kept := after[key]; !kept {
-			patch[key] = nil
+// mutatePlaceholder changes the UnitStatus of a unit that cannot be decoded. The rest of its status stays as it is stored.
+func (b *binding) mutatePlaceholder(ctx context.Context, change func(kind.Instance) error) (kind.Instance, error) {
+	return unitsOf(b).MutateStatus(b.allowPlaceholders(ctx), b.key.Namespace, b.key.Name, func(unit kind.Instance) error {
+		if !undecodable.Is(unit) { // change could start it, and the response may be a placeholder again
+			return apierrors.NewConflict(b.kind.GroupResource(), b.key.Name, errors.New("it has changed meanwhile: try again"))
 		}
-	}
-	for key, value := range after {
-		oldObject, wasObject := before[key].(map[string]any)
-		newObject, isObject := value.(map[string]any)
-		switch {
-		case reflect.DeepEqual(before[key], value):
-		case wasObject && isObject:
-			patch[key] = mergePatch(oldObject, newObject)
-		default:
-			patch[key] = value
-		}
-	}
-	return patch
+		return change(unit)
+	})
 }
 
 // decodeReporter shows in the status of a running unit that its latest version cannot be decoded, for as long as that lasts.
