@@ -109,6 +109,7 @@ func (s *supervisor) supervise(ctx context.Context) {
 	watching, stopWatching := context.WithCancel(watching)
 	defer stopWatching()
 	s.health.begin()
+	defer s.health.end()
 	s.group.Go(func() { _ = s.units.Run(watching) }) // fails only if it runs twice
 	s.sync(ctx, s.byBinding(s.savedUnits()))
 	if s.units.Wait(ctx) != nil {

@@ -34,6 +34,7 @@ type watchHealth struct {
 	log  *zap.Logger
 
 	mu         sync.Mutex
+	ended      bool           // the agent stops, and no longer needs a watch
 	current    *observedWatch // the open watch, or nil
 	since      time.Time      // since when the agent has had heartbeats but no steady watch; zero while it has one
 	failure    error          // of the last request since then; nil if none has returned
@@ -46,6 +47,13 @@ func (h *watchHealth) begin() {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	h.since = time.Now()
+}
+
+// end precedes the informer's stop, after which the heartbeats continue for as long as the units take to stop.
+func (h *watchHealth) end() {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	h.ended = true
 }
 
 func (h *watchHealth) Do(ctx context.Context, req *client.Request) (*client.Response, error) {
@@ -166,7 +174,7 @@ func (h *watchHealth) excuse(reported string) {
 
 // isDue reports whether the patience has run out, and there is no problem yet. The caller holds the mutex.
 func (h *watchHealth) isDue() bool {
-	overdue := !h.since.IsZero() && time.Since(h.since) >= watchPatience
+	overdue := !h.ended && !h.since.IsZero() && time.Since(h.since) >= watchPatience
 	return overdue && !h.undeclared && h.problem == ""
 }
 

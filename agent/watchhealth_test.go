@@ -127,3 +127,14 @@ func TestARunnerOfAnUndeclaredKindIsNoProblem(t *testing.T) {
 		f.expect("+j@a")
 	}, func(cfg *controlplane.Config) { cfg.Agents[0].Runs = cfg.Agents[0].Runs[:1] })
 }
+
+// The watch ends as soon as the units are asked to stop.
+func TestAnAgentWhoseUnitsStopSlowlyIsNotUnhealthy(t *testing.T) {
+	inFarm(t, func(t *testing.T, f *farm) {
+		a := f.host("a")
+		f.submit("j", jobSpec{Lingers: 100, Needs: agent.Needs{Policy: agent.Policy{GraceSeconds: 120}}})
+		require.NoError(t, a.stop())
+		pass(2 * time.Second)
+		require.NotContains(t, f.machineEvents("a"), "AgentUnhealthy")
+	})
+}
