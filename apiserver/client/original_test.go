@@ -74,8 +74,9 @@ func TestMutateWritesAZeroValueThatHasBecomeRequired(t *testing.T) {
 		crd, _, _ := strings.Cut(gadgetManifest, "---")
 		const properties = "\n            properties:"
 		cp.Apply(strings.Replace(crd, properties, "\n            required: [absent]"+properties, 1))
+		resize := []byte(`{"spec":{"size":3}}`)
 		require.Eventually(t, func() bool {
-			_, err := client.For(c, gadgets).Patch(t.Context(), "default", "a", types.MergePatchType, []byte(`{"spec":{"size":3}}`), client.DryRun())
+			_, err := client.For(c, gadgets).Patch(t.Context(), "default", "a", types.MergePatchType, resize, client.DryRun())
 			return apierrors.IsInvalid(err)
 		}, time.Minute, 10*time.Millisecond)
 		_, err := client.For(c, gadgets).Mutate(t.Context(), "default", "a", func(g *gadget) error {
