@@ -291,18 +291,14 @@ func (estimator) CallCost(function, overload string, args []ref.Val, result ref.
 			cost = traversal(args[0])
 		case "url", "lowerAscii", "upperAscii", "substring", "trim", "jsonpatch.escapeKey", "ip", "cidr", "isIP", "isCIDR", "quantity", "isQuantity", "semver", "isSemver":
 			cost = reading(size(args[0]), 1).Max
-		case "split", "ip.isCanonical":
+		case "replace", "split", "ip.isCanonical":
 			cost = reading(size(args[0]), 2).Max
-		case "replace":
-			cost = max(reading(size(args[0]), 2).Max, resultCost(uint64(len(textOf(result)))))
-		case "format":
-			cost = max(reading(size(args[0]), 1).Max, resultCost(uint64(len(textOf(result)))))
 		case "join":
 			cost = reading(size(result), 2).Max
 		case "find":
 			cost = searching(size(args[0]), size(args[1])).Max
 		case "findAll":
-			cost = max(searching(size(args[0]), size(args[1])).Max, resultCost(itemBytes*length(result)))
+			cost = max(searching(size(args[0]), size(args[1])).Max, uint64(bytesCost(itemBytes*float64(length(result)))))
 		case "containsIP", "containsCIDR":
 			bytes := size(args[0])
 			cost = reading(bytes, 2).Max

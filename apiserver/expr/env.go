@@ -67,7 +67,7 @@ func newEnv(r regexes) (*Env, error) {
 		lists(), cel.Lib(r), networks(), urls(), quantities(), formats(), semvers(), authorizers(),
 	)
 	if err == nil {
-		base, err = withMemoryGuard(base)
+		base, err = withMeter(base)
 	}
 	if err != nil {
 		return nil, fmt.Errorf("expr: %w", err)
@@ -163,11 +163,7 @@ func (p *Program) Uses(name string) bool { return p.names[name] }
 
 // Eval evaluates the expression: its value in Go and what it cost. An error that is ErrCost ended it because of the limit.
 func (p *Program) Eval(ctx context.Context, variables map[string]any) (any, int64, error) {
-	out, details, err := p.program.ContextEval(ctx, variables)
-	cost := int64(0)
-	if details != nil && details.ActualCost() != nil {
-		cost = int64(min(*details.ActualCost(), 1<<62))
-	}
+	out, cost, err := p.Value(ctx, variables)
 	if err != nil {
 		if strings.Contains(err.Error(), "actual cost limit exceeded") {
 			err = fmt.Errorf("%w: %w", ErrCost, err)

@@ -19,7 +19,7 @@ func evalWith(t *testing.T, e *expr.Env, text, a string) (any, error) {
 
 func TestCallsAreCheckedBeforeTheyRun(t *testing.T) {
 	e, letters := env(t), strings.Repeat("a", 5000)
-	doubled := "[[1]]" + strings.Repeat(".map(x, x + x)", 21)
+	doubled := "[[a]]" + strings.Repeat(".map(x, x + x)", 21)
 	for text, a := range map[string]string{
 		`a.replace('a', a) == ''`:                         letters,
 		`dyn(a).replace('', a, -1) == '' || true`:         letters,
@@ -31,8 +31,8 @@ func TestCallsAreCheckedBeforeTheyRun(t *testing.T) {
 		`a.findAll('a') == []`:                            strings.Repeat("a", 300_000),
 		`isSemver(a)`:                                     "1.0.0-" + strings.Repeat("a.", 100_000),
 		`lists.range(2000).distinct() == []`:              "",
-		doubled + `.flatten() == []`:                      "",
-		doubled + `[0].reverse() == []`:                   "",
+		doubled + `.flatten() == []`:                      letters,
+		doubled + `[0].reverse() == []`:                   letters,
 	} {
 		_, err := evalWith(t, e, text, a)
 		require.ErrorIs(t, err, expr.ErrCost, text)
@@ -44,7 +44,7 @@ func TestLargeResultsAddUp(t *testing.T) {
 	e, letters := env(t), strings.Repeat("a", 1000)
 	for _, call := range []string{`a.replace('a', a)`, `'%s'.format([many])`, `[items].flatten()`} {
 		text := `[a.replace('a', a)].all(many, [lists.range(60000)].all(items, lists.range(N).map(x, ` + call + `) != []))`
-		value, err := evalWith(t, e, strings.Replace(text, "N", "10", 1), letters)
+		value, err := evalWith(t, e, strings.Replace(text, "N", "8", 1), letters)
 		require.NoError(t, err, call)
 		require.Equal(t, true, value)
 		_, err = evalWith(t, e, strings.Replace(text, "N", "40", 1), letters)

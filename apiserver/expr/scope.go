@@ -189,12 +189,15 @@ func gives(out *cel.Type, want []*cel.Type) error {
 
 // Value is Eval for who wants the value as the language has it.
 func (p *Program) Value(ctx context.Context, variables map[string]any) (ref.Val, int64, error) {
-	out, details, err := p.program.ContextEval(ctx, variables)
+	var used meter
+	given := map[string]any{meterName: &used}
+	maps.Copy(given, variables)
+	out, details, err := p.program.ContextEval(ctx, given)
 	cost := int64(PerCallLimit) // of an evaluation that does not tell
 	if details != nil && details.ActualCost() != nil {
 		cost = int64(min(*details.ActualCost(), 1<<62))
 	}
-	return out, cost, err
+	return out, max(cost, bytesCost(used.bytes)), err
 }
 
 // Lazy is an object for the variable "variables" of a Scope: get gives a field's value when an expression first asks for it. It belongs to one

@@ -201,7 +201,7 @@ func (s *Selector) Matches(ctx context.Context, d Value) (bool, error) {
 	}
 	ok, isBool := out.(bool)
 	if !isBool {
-		return false, fmt.Errorf("the expression gave %v, must be true or false", out)
+		return false, fmt.Errorf("the expression gave %.100s, must be true or false", fmt.Sprint(out))
 	}
 	return ok, nil
 }

@@ -2,6 +2,7 @@ package device_test
 
 import (
 	"fmt"
+	"strings"
 	"testing"
 
 	"github.com/stretchr/testify/require"
@@ -50,6 +51,8 @@ func TestSelectors(t *testing.T) {
 		{`"model" in device.attributes["other.example.com"]`, "false"},
 		{`"other.example.com" in device.attributes`, "false"},
 		{`device.name == "gpu-0"`, "undefined field 'name'"},
+		{`dyn(lists.range(1000))`, "34 35 3, must be true or false"},
+		{`[dyn(1)]` + strings.Repeat(`.map(x, dyn([x, x]))`, 40) + `.all(x, x == x)`, "cost limit exceeded"},
 		{`1 + 1`, "must evaluate to bool"},
 		{`device.driver ==`, "compilation failed"},
 	} {
