@@ -8,6 +8,7 @@ import (
 	"fmt"
 	"hash/fnv"
 	"maps"
+	"regexp"
 	"slices"
 	"strconv"
 	"strings"
@@ -182,15 +183,41 @@ func templatePatch(t *corev1.PodTemplateSpec) ([]byte, error) {
 
 // RevisionTemplate is the pod template that a revision keeps.
 func RevisionTemplate(c *appsv1.ControllerRevision) (*corev1.PodTemplateSpec, error) {
-	var patch struct {
-		Spec struct {
-			Template corev1.PodTemplateSpec `json:"template"`
-		} `json:"spec"`
+	if err := checkRevisionData(c.Data.Raw); err != nil {
+		return nil, fmt.Errorf("revision %s: %w", c.Name, err)
 	}
+	var patch revisionData
 	if err := json.Unmarshal(c.Data.Raw, &patch); err != nil {
 		return nil, fmt.Errorf("revision %s: %w", c.Name, err)
 	}
 	return &patch.Spec.Template, nil
+}
+
+type revisionData struct {
+	Spec struct {
+		Template corev1.PodTemplateSpec `json:"template"`
+	} `json:"spec"`
+}
+
+var (
+	jsonString = regexp.MustCompile(`"(?:[^"\\]|\\.)*"`)
+	hugeNumber = regexp.MustCompile(`([eE][+-]?0*[1-9][0-9]{3}|[0-9]{256})[0-9]`)
+)
+
+// checkRevisionData rejects what would take minutes or gigabytes to decode. Earlier releases stored any JSON as a revision's data.
+func checkRevisionData(data []byte) error {
+	const maxValues = 250_000
+	if n := bytes.Count(jsonString.ReplaceAll(data, nil), []byte(",")); n > maxValues {
+		return fmt.Errorf("its data has %d values, and at most %d are accepted", n, maxValues)
+	}
+	if !hugeNumber.Match(data) {
+		return nil
+	}
+	// Only the decoder knows which values are quantities. An f in place of a digit makes a quantity invalid, and leaves a string valid.
+	if err := json.Unmarshal(hugeNumber.ReplaceAll(data, []byte("${1}f")), new(revisionData)); err != nil {
+		return fmt.Errorf("its data is invalid, or a quantity is out of range: %w", err)
+	}
+	return nil
 }
 
 // withSuffix appends a suffix to an object's name, which it shortens as far as needed for the result to be a valid name.
