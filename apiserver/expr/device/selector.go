@@ -190,11 +190,17 @@ func (m domains) Find(key ref.Val) (ref.Val, bool) {
 	return types.DefaultTypeAdapter.NativeToValue(map[string]any{}), true
 }
 
-// Matches reports whether the selector matches the device.
+// maxEvaluation is about ten times what the cost limit allows. It stops loops over steps that cost too little, such as the size of a long
+// string.
+const maxEvaluation = 3 * time.Second
+
+// Matches reports whether the selector matches the device. It fails if the evaluation costs too much or takes more than three seconds.
 func (s *Selector) Matches(ctx context.Context, d Value) (bool, error) {
 	if d.err != nil {
 		return false, d.err
 	}
+	ctx, cancel := context.WithTimeout(ctx, maxEvaluation)
+	defer cancel()
 	out, _, err := s.program.Eval(ctx, map[string]any{"device": d.fields})
 	if err != nil {
 		return false, err

@@ -1,6 +1,7 @@
 package device_test
 
 import (
+	"context"
 	"fmt"
 	"strings"
 	"testing"
@@ -10,6 +11,7 @@ import (
 	"k8s.io/apimachinery/pkg/api/resource"
 
 	"github.com/keelson-dev/keelson/apiserver/expr/device"
+	"github.com/keelson-dev/keelson/internal/tests/testenv"
 )
 
 func TestSelectors(t *testing.T) {
@@ -98,4 +100,16 @@ func TestScalarAttributes(t *testing.T) {
 		require.NoError(t, err, text)
 		require.Equal(t, list.MaxCost(), scalar.MaxCost(), text)
 	}
+}
+
+func TestSlowSelectorIsStopped(t *testing.T) {
+	testenv.Long(t)
+	c, err := device.NewCompiler()
+	require.NoError(t, err)
+	doubled := `cel.bind(s, '` + strings.Repeat("a", 1000) + `', ` + strings.Repeat(`cel.bind(s, s + s, `, 11)
+	s, err := c.Compile(doubled + `lists.range(50000).all(i, s.size() > 0)` + strings.Repeat(")", 12))
+	require.NoError(t, err)
+	require.Less(t, s.MaxCost(), uint64(resourcev1.CELSelectorExpressionMaxCost), "the API accepts it")
+	_, err = s.Matches(t.Context(), device.Of("gpu.example.com", &resourcev1.Device{}))
+	require.ErrorIs(t, err, context.DeadlineExceeded)
 }
