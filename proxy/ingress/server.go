@@ -216,7 +216,14 @@ func (s *Server) ServeHTTP(w http.ResponseWriter, req *http.Request) {
 		http.Error(w, "ingress: service "+route.Backend.String()+" has no endpoints", http.StatusServiceUnavailable)
 		return
 	}
-	linger.Proxy(s.proxy, w, req.WithContext(withPool(req.Context(), p)))
+	proxy := *s.proxy
+	proxy.ModifyResponse = func(*http.Response) error { // not earlier, since the proxy clears the header after a 1xx response
+		if h := w.Header(); len(h["Content-Type"]) == 0 {
+			h["Content-Type"] = nil // or net/http would guess one if the endpoint has sent none, and could turn an upload into HTML
+		}
+		return nil
+	}
+	linger.Proxy(&proxy, w, req.WithContext(withPool(req.Context(), p)))
 }
 
 func (s *Server) failed(w http.ResponseWriter, req *http.Request, err error) {

@@ -97,3 +97,26 @@ func TestTargetsBehindStripPrefix(t *testing.T) {
 		require.Contains(t, fmt.Sprint(w.Code, " ", w.Body), want, target)
 	}
 }
+
+func TestNoContentTypeIsGuessed(t *testing.T) {
+	c := proxytest.NewCluster()
+	web(t, c, "shop", func(w http.ResponseWriter, r *http.Request) {
+		if r.URL.Query().Has("hints") {
+			w.WriteHeader(http.StatusEarlyHints)
+		}
+		w.Header()["Content-Type"] = r.URL.Query()["type"]
+		fmt.Fprint(w, "<html>an upload</html>")
+	})
+	proxytest.Set(c, kind.Ingress, object("web", 1, classless, [4]string{"", "Prefix", "/", "shop"}))
+	s, _ := start(t, c, ingress.Config{})
+	front := httptest.NewServer(s)
+	defer front.Close()
+	for query, want := range map[string][]string{"": nil, "hints": nil, "type=text/css": {"text/css"}, "hints&type=text/css": {"text/css"}} {
+		request, err := http.NewRequestWithContext(t.Context(), http.MethodGet, front.URL+"/?"+query, nil)
+		require.NoError(t, err)
+		response, err := front.Client().Do(request)
+		require.NoError(t, err)
+		require.NoError(t, response.Body.Close())
+		require.Equal(t, want, response.Header["Content-Type"], "query %q", query)
+	}
+}
