@@ -101,7 +101,7 @@ func (parts accessor) validate(obj, old kind.Instance) (errs field.ErrorList) {
 		errs = append(errs, field.TooLong(field.NewPath("metadata", "name"), obj.GetName(), maxName))
 	}
 	path := field.NewPath("spec")
-	// A stored value stays valid: Due accepts more.
+	// A stored value stays valid, even beyond the limits for new ones.
 	if err := checkExpression(s.Cron); err != nil && (old == nil || s.Cron != was.Cron) {
 		errs = append(errs, field.Invalid(path.Child("cron"), field.OmitValueType{}, err.Error()))
 	}

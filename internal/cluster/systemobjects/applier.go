@@ -96,6 +96,7 @@ func (a *applier) tryApply(ctx context.Context, o manifestObject) error {
 	if endsAggregation(o.object, live, d.Fields) {
 		d.Fields.add(fieldSet{"f:rules": {}})
 	}
+	d.Fields.add(displacedDefaults(o.object, live))
 	if err := a.own(ctx, o, live, d); err != nil {
 		return err
 	}

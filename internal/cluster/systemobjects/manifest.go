@@ -130,11 +130,12 @@ func patchFor(d kind.Decoded, source []byte, namespace string) ([]byte, error) {
 			patch["data"] = data
 			delete(patch, "stringData")
 		}
-	case *rbacv1.ClusterRole: // the customary "rules: []" would revoke the aggregated rules at each start
-		if obj.AggregationRule != nil && len(obj.Rules) == 0 {
+	case *rbacv1.ClusterRole: // each start would replace the aggregated rules with the customary "rules: []", or with exported ones
+		if obj.AggregationRule != nil {
 			delete(patch, "rules")
 		}
 	}
+	dropOverriddenVariables(d.Kind, patch)
 	return json.Marshal(patch)
 }
 
