@@ -179,6 +179,10 @@ func (d *decoder) next() (client.Event, error) {
 		return client.Event{}, fmt.Errorf("watch %s: %q is no event type", d.kind, eventType)
 	}
 	obj, err := d.policy.Decode(d.kind, object)
+	if named, ok := errors.AsType[*undecodable.Error](err); ok {
+		named.Op = "watch"
+		return client.Event{}, named
+	}
 	if err != nil {
 		return client.Event{}, fmt.Errorf("watch %s: %w", d.kind, err)
 	}

@@ -20,6 +20,7 @@ const reasonAnnotation = "keelson.dev/cannot be decoded"
 
 // Error means that an object exists, but does not fit the Go type of its kind.
 type Error struct {
+	Op              string // empty means "decode"
 	Resource        string // such as jobs.example.com
 	Namespace, Name string
 	Err             error
@@ -27,7 +28,7 @@ type Error struct {
 
 func (e *Error) Error() string {
 	object := strings.TrimSpace(e.Resource + " " + strings.TrimPrefix(e.Namespace+"/"+e.Name, "/"))
-	return fmt.Sprintf("decode %s: %v", object, e.Err)
+	return fmt.Sprintf("%s %s: %v", cmp.Or(e.Op, "decode"), object, e.Err)
 }
 
 func (e *Error) Unwrap() error { return e.Err }

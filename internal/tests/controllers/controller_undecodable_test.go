@@ -124,7 +124,7 @@ func TestUndecodableObjectFailsPlainRequests(t *testing.T) {
 		require.NoError(t, err)
 		defer w.Close()
 		_, err = w.Next(t.Context())
-		require.ErrorContains(t, err, want)
+		require.ErrorContains(t, err, "watch crates.example.com default/bad: spec.size")
 	})
 }
 
