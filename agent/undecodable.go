@@ -27,7 +27,8 @@ func (k unitKind) allowPlaceholders(ctx context.Context) context.Context {
 
 // decodeError describes a placeholder for the unit's status.
 func (k unitKind) decodeError(placeholder kind.Instance) error {
-	return fmt.Errorf("%w (correct it, or upgrade the agent): %w", errUndecodable, undecodable.Reason(k.kind, placeholder).Err)
+	const advice = "correct it or upgrade the agent, and create it again if it has ended"
+	return fmt.Errorf("%w (%s): %w", errUndecodable, advice, undecodable.Reason(k.kind, placeholder).Err)
 }
 
 // mutatePlaceholder changes the UnitStatus of a unit that cannot be decoded. The rest of its status stays as it is stored.

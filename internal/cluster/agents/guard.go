@@ -213,6 +213,7 @@ func (d *declared) checkNeeds(ctx context.Context, r *admission.Request, unit, o
 	}
 	if old != nil {
 		s := d.status(old)
+		const unbind = "first suspend it and wait until it has stopped, or replace it"
 		replace := func(format string, args ...any) error { // for advice to replace or delete the unit
 			return errors.New(fmt.Sprintf(format, args...) + unitstate.DeletionCost(old, s))
 		}
@@ -221,13 +222,13 @@ func (d *declared) checkNeeds(ctx context.Context, r *admission.Request, unit, o
 			return nil
 		case err != nil:
 		case unitstate.Holds(s) && (!maps.Equal(needs.Resources, before.Resources) || needs.Policy != before.Policy && !d.turnsToStay(unit, old)):
-			err = replace("its resources and policy cannot change while it is bound to %s: suspend or replace it first", s.Agent)
+			err = replace("its resources and policy cannot change while it is bound to %s: %s", s.Agent, unbind)
 		case needs.Data.Keep != before.Data.Keep && errBefore == nil:
 			err = replace("whether it keeps data cannot change: replace it")
 		case unitstate.Holds(s) && !unitstate.SamePorts(needs.Ports, before.Ports):
-			err = replace("its ports cannot change while it is bound to %s: suspend or replace it first", s.Agent)
+			err = replace("its ports cannot change while it is bound to %s: %s", s.Agent, unbind)
 		case unitstate.Holds(s) && !unitstate.SameAudiences(needs.Tokens, before.Tokens):
-			err = replace("the audiences of its tokens cannot change while it is bound to %s: suspend or replace it first", s.Agent)
+			err = replace("the audiences of its tokens cannot change while it is bound to %s: %s", s.Agent, unbind)
 		case unitstate.OnLastStart(s) && mustLeave(&needs, s.Agent) && !needs.Canceled && !mustLeave(&before, s.Agent):
 			err = replace("it has no start left, so it would fail if it left %s: let it finish, or cancel or delete it", s.Agent)
 		case !d.Units.SameSpec(unit, old):
