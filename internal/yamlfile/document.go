@@ -7,7 +7,6 @@ import (
 	"io"
 
 	yamlconv "sigs.k8s.io/yaml"
-	yaml "sigs.k8s.io/yaml/goyaml.v3"
 )
 
 // Document is one YAML document or JSON value of a file.
@@ -23,7 +22,7 @@ func (d *Document) JSON() ([]byte, error) {
 		return d.Text, nil
 	}
 	data, err := yamlconv.YAMLToJSONStrict(d.Text)
-	if err != nil && bytes.Contains(d.Text, []byte("<<")) && yaml.Unmarshal(d.Text, new(any)) == nil {
+	if err != nil && bytes.Contains(d.Text, []byte("<<")) && onlyOverridesMergedKeys(d.Text) {
 		data, err = yamlconv.YAMLToJSON(d.Text) // the strict conversion takes a key that overrides a merged one for a duplicate
 	}
 	if err != nil {
