@@ -328,6 +328,23 @@ func TestANewPrivatePortIsNotPublished(t *testing.T) {
 	})
 }
 
+func TestAUnitWithoutItsNewPortDoesNotSleep(t *testing.T) {
+	need := privatePorts
+	need.add = func(n *agent.Needs) {
+		n.Ports, n.SleepAfter = append(slices.Clone(n.Ports), agent.Port{Name: "web", Private: true}), time.Minute
+	}
+	need.has = func(t *task) bool { return t.Unit.Status.Address("web") != "" }
+	inUpgrade(t, need, func(t *testing.T, u *upgrade) {
+		u.submit("j", jobSpec{Needs: agent.Needs{Ports: []agent.Port{{Name: "game", UDP: true}}, Policy: webServer.Needs.Policy}})
+		u.restartServer(true)
+		u.restartAgent(false)
+		pass(5 * time.Minute)
+		require.False(t, u.job("j").Status.Asleep(), "no connection could wake it")
+		u.requireState("j", agent.Running, "a")
+		u.expect("without", "without")
+	})
+}
+
 func TestTheStartAfterACrashHasTheNewNeeds(t *testing.T) {
 	for _, need := range []newNeed{privatePorts, unitTokens} {
 		t.Run(need.name, func(t *testing.T) {

@@ -50,7 +50,7 @@ var features = [...]Feature{
 		Name: "ports", Level: membership.UnitTermsLevel, Agent: agentapi.PortsFeature, Lack: "gives a unit no ports",
 		needed:  func(n *agent.Needs) bool { return len(n.Ports) > 0 },
 		applied: func(e *agent.ExtendedStatus) bool { return len(e.Ports) > 0 },
-		drop:    func(n *agent.Needs) { n.Ports, n.SleepAfter, n.DrainPeriod = nil, 0, 0 },
+		drop:    func(n *agent.Needs) { n.Ports = nil },
 	},
 	{
 		Name: "private ports", Level: membership.ServingLevel, Agent: agentapi.PrivatePortsFeature, Lack: "publishes private ports",

@@ -69,15 +69,19 @@ func (r *LastRun) optional(needs *agent.Needs) featureSet {
 // Withhold removes from needs the features that the unit may do without and that are unavailable, and returns those.
 func (r *LastRun) Withhold(needs *agent.Needs, unavailable func(*Feature) bool) []Feature {
 	withheld := slices.DeleteFunc(r.optional(needs).list(), func(f Feature) bool { return !unavailable(&f) })
+	if len(withheld) == 0 {
+		return nil
+	}
+	declared := needs.Ports
 	for _, f := range withheld {
-		declared := needs.Ports
 		f.drop(needs)
-		for _, port := range declared {
-			// A private port that the unit did not have must not be published.
-			if port.Private && !r.unknown && !slices.Contains(r.ports, port.Name) && !slices.Contains(needs.Ports, port) {
-				needs.Ports = slices.DeleteFunc(needs.Ports, func(p agent.Port) bool { return p.Name == port.Name })
-			}
-		}
+	}
+	// A private port that the unit did not have must not be published.
+	needs.Ports = slices.DeleteFunc(slices.Clone(needs.Ports), func(p agent.Port) bool {
+		return !r.unknown && !slices.Contains(r.ports, p.Name) && !slices.Contains(declared, p)
+	})
+	if !slices.ContainsFunc(needs.Ports, func(p agent.Port) bool { return !p.UDP }) { // nothing could wake it, or connect to it
+		needs.SleepAfter, needs.DrainPeriod = 0, 0
 	}
 	return withheld
 }
