@@ -207,6 +207,57 @@ func TestManifestLeavesDefaultsAndCopies(t *testing.T) {
 	})
 }
 
+func TestManifestLeavesACopyWithManagedFields(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		r := newReleases(t)
+		staff := clusterBinding("staff", "cluster-admin", "ann")
+		r.deploy(first, staff)
+		bindings := client.For(r.client(), kind.ClusterRoleBinding)
+		binding, err := bindings.Get(t.Context(), "", "staff")
+		require.NoError(t, err)
+		binding = binding.DeepCopy()
+		binding.Name, binding.UID, binding.ResourceVersion, binding.Subjects[0].Name = "copy", "", "", "bob"
+		_, err = bindings.Create(t.Context(), binding)
+		require.NoError(t, err)
+		r.deploy(first, staff)
+		r.requireReaders("ann", "bob")
+	})
+}
+
+func TestManifestRestoresTheDefaultsThatItNoLongerDeclares(t *testing.T) {
+	const selector = `aggregationRule: {clusterRoleSelectors: [{matchLabels: {rbac.authorization.k8s.io/aggregate-to-view: "true"}}]}`
+	declared := clusterRole("view", `rbac.authorization.k8s.io/aggregate-to-edit: "true"`, selector) +
+		clusterRole("system:basic-user", "", secretRules) + clusterBinding("system:discovery", "system:discovery", "ann")
+	bare := clusterRole("view", "", "") + clusterRole("system:basic-user", "", "") + clusterBinding("system:discovery", "system:discovery")
+	for name, after := range map[string]string{"objects": "", "fields": bare} {
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				r := newReleases(t)
+				grants := func() (all []any) {
+					for _, name := range []string{"view", "edit", "system:basic-user"} {
+						role, err := client.For(r.client(), kind.ClusterRole).Get(t.Context(), "", name)
+						require.NoError(t, err)
+						all = append(all, role.AggregationRule, role.Rules, role.Labels["rbac.authorization.k8s.io/aggregate-to-edit"])
+					}
+					binding, err := client.For(r.client(), kind.ClusterRoleBinding).Get(t.Context(), "", "system:discovery")
+					require.NoError(t, err)
+					return append(all, binding.Subjects)
+				}
+				r.deploy(first, "")
+				defaults := grants()
+				r.applyReleased(bare)
+				for _, manifest := range []string{bare, declared, after} {
+					r.deploy(first, manifest)
+					require.NoError(t, r.planes[first].Health())
+					if manifest != declared {
+						require.Equal(t, defaults, grants())
+					}
+				}
+			})
+		})
+	}
+}
+
 func TestManifestReplacesABindingForAnotherRole(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		r := newReleases(t)

@@ -93,6 +93,9 @@ func (a *applier) tryApply(ctx context.Context, o manifestObject) error {
 	if !sameRole(o.object, live) {
 		return a.replaceBinding(ctx, o, live, d.Fields)
 	}
+	if live, err = a.restoreDefaults(ctx, o, live, d.Fields); err != nil {
+		return err
+	}
 	if endsAggregation(o.object, live, d.Fields) {
 		d.Fields.add(fieldSet{"f:rules": {}})
 	}

@@ -131,7 +131,7 @@ func (a *applier) replaceBinding(ctx context.Context, o manifestObject, live kin
 	}
 	held := len(live.GetFinalizers()) > 0
 	if held { // a binding is in force until it is gone
-		if err := a.merge(ctx, o, map[string]any{"subjects": nil}); err != nil {
+		if _, err := a.merge(ctx, o, map[string]any{"subjects": nil}); err != nil {
 			return err
 		}
 	}
@@ -154,8 +154,9 @@ func (a *applier) replaceBinding(ctx context.Context, o manifestObject, live kin
 		})
 		return kept
 	}
-	return a.merge(ctx, o, map[string]any{"metadata": map[string]any{
+	_, err := a.merge(ctx, o, map[string]any{"metadata": map[string]any{
 		"labels":      foreign(live.GetLabels(), o.object.GetLabels(), declared["f:metadata"]["f:labels"]),
 		"annotations": foreign(live.GetAnnotations(), o.object.GetAnnotations(), declared["f:metadata"]["f:annotations"]),
 	}})
+	return err
 }

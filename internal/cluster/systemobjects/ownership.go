@@ -83,7 +83,7 @@ func (a *applier) own(ctx context.Context, o manifestObject, live kind.Instance,
 	}
 	if changed {
 		metadata := map[string]any{"resourceVersion": live.GetResourceVersion(), "managedFields": next}
-		if err := a.merge(ctx, o, map[string]any{"metadata": metadata}); err != nil {
+		if _, err := a.merge(ctx, o, map[string]any{"metadata": metadata}); err != nil {
 			return err
 		}
 	}
@@ -101,10 +101,10 @@ func (a *applier) ownApplied(ctx context.Context, o manifestObject, stored kind.
 	return a.own(ctx, o, stored, declaration{UID: stored.GetUID(), APIVersion: o.kind.APIVersion(), Fields: entry.Fields})
 }
 
-func (a *applier) merge(ctx context.Context, o manifestObject, patch map[string]any) error {
+func (a *applier) merge(ctx context.Context, o manifestObject, patch map[string]any) (kind.Instance, error) {
 	data, err := json.Marshal(patch)
-	if err == nil {
-		_, err = a.objects(o.kind).Patch(ctx, o.namespace, o.name, types.MergePatchType, data)
+	if err != nil {
+		return nil, err
 	}
-	return err
+	return a.objects(o.kind).Patch(ctx, o.namespace, o.name, types.MergePatchType, data)
 }

@@ -11,7 +11,6 @@ import (
 	"go.uber.org/zap"
 	"k8s.io/apimachinery/pkg/labels"
 
-	"github.com/keelson-dev/keelson/apiserver/authz"
 	"github.com/keelson-dev/keelson/apiserver/client"
 	"github.com/keelson-dev/keelson/apiserver/kind"
 	"github.com/keelson-dev/keelson/store"
@@ -110,7 +109,7 @@ func (a *applier) membersThatNeed(ctx context.Context, o manifestObject) (names 
 	return names, nil
 }
 
-// revoke applies a document that declares as little as possible. For a default role or binding, it restores the default instead.
+// revoke applies a document that declares as little as possible. A default role or binding thereby gets its defaults back.
 func (a *applier) revoke(ctx context.Context, o manifestObject, live kind.Instance) error {
 	d, err := a.declared(ctx, o, live)
 	if err != nil || len(d.Fields) == 0 { // a copy of an object has only the label
@@ -122,12 +121,6 @@ func (a *applier) revoke(ctx context.Context, o manifestObject, live kind.Instan
 	if model == nil {
 		model = live
 		metadata["labels"] = labels.Set{manifestLabel: "true"} // operators find the object by it
-	} else {
-		for field, value := range grantsOf(model) {
-			if d.Fields["f:"+field] != nil {
-				document[field] = value
-			}
-		}
 	}
 	if role := roleOf(model); role != nil {
 		document["roleRef"] = role
@@ -143,15 +136,5 @@ func (a *applier) revoke(ctx context.Context, o manifestObject, live kind.Instan
 		return err
 	}
 	a.log.Warn("revoked the permissions of a role or binding that is no longer in the manifest", zap.Stringer("object", o))
-	return nil
-}
-
-// defaultOf returns the default role or binding with an object's name, or nil.
-func defaultOf(o manifestObject) kind.Instance {
-	for _, d := range authz.Bootstrap() {
-		if d.Kind.Is(o.kind) && d.Object.GetNamespace() == o.namespace && d.Object.GetName() == o.name {
-			return d.Object
-		}
-	}
 	return nil
 }
