@@ -258,6 +258,34 @@ func TestManifestRestoresTheDefaultsThatItNoLongerDeclares(t *testing.T) {
 	}
 }
 
+func TestManifestRenamesABindingWithoutAGap(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		r := newReleases(t)
+		r.plugins = []admission.Plugin{{Name: "slow", Validate: func(_ context.Context, req *admission.Request) error {
+			if req.Name == "new" && req.Verb != client.Delete {
+				time.Sleep(25 * time.Second)
+			}
+			return nil
+		}}}
+		r.deploy(first, clusterBinding("old", "cluster-admin", "ann", "bob"))
+		r.deploy(first, clusterBinding("new", "cluster-admin", "ann"))
+		r.requireReaders("ann", "bob")
+		time.Sleep(time.Minute)
+		r.requireReaders("ann")
+	})
+}
+
+func TestManifestRevokesAfterTheRollbackOfAFirstManifest(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		r := newReleases(t)
+		r.startThree()
+		r.deploy("b", clusterBinding("staff", "cluster-admin", "ann"))
+		r.requireReaders("ann")
+		r.deploy("b", "")
+		r.requireReaders()
+	})
+}
+
 func TestManifestReplacesABindingForAnotherRole(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		r := newReleases(t)

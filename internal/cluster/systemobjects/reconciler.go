@@ -184,9 +184,10 @@ func (r *Reconciler) startupTasks(isNew bool) []*task {
 	if r.cfg.JoinObjects {
 		tasks = append(tasks, newTask("objects for joining nodes", 0, r.ensureJoinObjects))
 	}
-	add(len(r.cfg.Manifest) > 0 || r.cfg.Store.Name() != "", manifestTask, 0, r.manifest.applyAll) // a member announces an empty one too
+	apply := newTask(manifestTask, 0, r.manifest.applyAll)
+	tasks = append(tasks, apply)
 	if !isNew {
-		tasks = append(tasks, r.manifest.newRevocationTask()) // last, so that a renamed binding leaves no gap
+		tasks = append(tasks, r.manifest.newRevocationTask(apply))
 	}
 	return tasks
 }

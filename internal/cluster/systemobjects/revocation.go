@@ -33,15 +33,25 @@ func (m Manifest) grants() (names []string) {
 	return names
 }
 
-// announce tells the other members which roles and bindings this one needs. It precedes their creation.
+// announce tells the other members which roles and bindings this one needs. It precedes their creation. A single control plane
+// announces them too, even if there are none, since a durable store can become a member while it runs.
 func (a *applier) announce(ctx context.Context) error {
+	if status, err := a.store.Status(ctx); err != nil || (status.Name == "" && !status.Durable) {
+		return err
+	}
 	return a.save(ctx, membersPrefix+cmp.Or(a.store.Name(), store.FirstMember), a.manifest.grants())
 }
 
-// newRevocationTask returns a task that repeats revokeRemoved for as long as that waits for another member.
-func (a *applier) newRevocationTask() *task {
+// newRevocationTask returns a task that repeats revokeRemoved for as long as that waits for another member. It begins after the
+// first attempt to apply the manifest, however long that takes, so that a renamed binding leaves no gap.
+func (a *applier) newRevocationTask(apply *task) *task {
 	t := &task{name: revocationTask, resync: otherResync, tried: make(chan struct{})}
 	t.reconcile = func(ctx context.Context) error {
+		select {
+		case <-apply.tried:
+		case <-ctx.Done():
+			return ctx.Err()
+		}
 		err := a.revokeRemoved(ctx)
 		if err == nil && len(a.waiting) == 0 {
 			t.resync = 0
