@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/stretchr/testify/require"
+	rbacv1 "k8s.io/api/rbac/v1"
 	"k8s.io/apimachinery/pkg/types"
 
 	"github.com/keelson-dev/keelson/apiserver/admission"
@@ -282,6 +283,25 @@ func TestManifestRevokesAfterTheRollbackOfAFirstManifest(t *testing.T) {
 		r.deploy("b", clusterBinding("staff", "cluster-admin", "ann"))
 		r.requireReaders("ann")
 		r.deploy("b", "")
+		r.requireReaders()
+	})
+}
+
+func TestManifestEndsAnAggregationThatIsUnderWay(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		r := newReleases(t)
+		staff, part := clusterBinding("staff", "staff", "ann"), clusterRole("part", `staff: "true"`, secretRules)
+		r.deploy(first, clusterRole("staff", "", aggregation)+staff)
+		r.plugins = []admission.Plugin{{Name: "slow", Validate: func(_ context.Context, req *admission.Request) error {
+			if role, ok := req.Object.(*rbacv1.ClusterRole); ok && role.Name == "staff" && len(role.Rules) > 0 {
+				time.Sleep(10 * time.Second) // the controller's write
+			} else if req.Name == "pause" {
+				time.Sleep(5 * time.Second)
+			}
+			return nil
+		}}}
+		r.deploy(first, part+clusterRole("pause", "", "")+clusterRole("staff", "", "")+staff)
+		time.Sleep(time.Minute)
 		r.requireReaders()
 	})
 }

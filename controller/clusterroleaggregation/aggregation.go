@@ -67,10 +67,12 @@ func (r *reconciler) Reconcile(ctx context.Context, key controller.Key) (control
 	if equality.Semantic.DeepEqual(rules, role.Rules) {
 		return controller.Result{}, nil
 	}
-	wanted := &rbacv1.ClusterRole{ObjectMeta: metav1.ObjectMeta{Name: role.Name, UID: role.UID}, Rules: rules}
+	// The version keeps the rules from a role that has lost its aggregation rule meanwhile: nothing would remove them again.
+	meta := metav1.ObjectMeta{Name: role.Name, UID: role.UID, ResourceVersion: role.ResourceVersion}
+	wanted := &rbacv1.ClusterRole{ObjectMeta: meta, Rules: rules}
 	_, err = client.For(r.client, kind.ClusterRole).Apply(ctx, wanted, client.ManagedBy("clusterrole-aggregation-controller"), client.Force())
 	if apierrors.IsConflict(err) || apierrors.IsNotFound(err) {
-		return controller.Result{}, nil // it was made anew, or is gone: that event comes
+		return controller.Result{}, nil // it has changed or is gone, and that event follows
 	}
 	return controller.Result{}, err
 }
