@@ -96,7 +96,8 @@ type Config struct {
 	// manifest never declared stay. A binding whose roleRef changes is deleted and created again.
 	//
 	// An object that you remove stays. But a role or a binding loses the fields that the manifest declared, and so its permissions, once
-	// every member has started without it. That also holds if Manifest is empty. To keep one, first remove its label keelson.dev/manifest.
+	// every member has started without it. That also holds if Manifest is empty. To keep one, set its label keelson.dev/manifest to "false"
+	// just before.
 	//
 	// New rejects malformed YAML, and unknown kinds and fields. An invalid value or a missing namespace fails the first Run of a single
 	// control plane. Any other rejected object is logged, reported by Health and retried, and a restart waits for it three seconds at most.

@@ -12,6 +12,8 @@ import (
 	"time"
 
 	"github.com/stretchr/testify/require"
+	"go.uber.org/zap"
+	"go.uber.org/zap/zaptest/observer"
 	rbacv1 "k8s.io/api/rbac/v1"
 	"k8s.io/apimachinery/pkg/types"
 
@@ -205,6 +207,39 @@ func TestManifestLeavesDefaultsAndCopies(t *testing.T) {
 		require.NoError(t, err)
 		require.Len(t, binding.Subjects, 1)
 		require.Equal(t, authn.GroupMasters, binding.Subjects[0].Name)
+	})
+}
+
+func TestManifestRevokesABindingThatHasLostItsLabel(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		r := newReleases(t)
+		r.deploy(first, clusterBinding("replaced", "cluster-admin", "ann")+clusterBinding("exempt", "cluster-admin", "bob"))
+		for name, labels := range map[string]map[string]string{"replaced": nil, "exempt": {"keelson.dev/manifest": "false"}} {
+			bindings := client.For(r.client(), kind.ClusterRoleBinding)
+			binding, err := bindings.Get(t.Context(), "", name)
+			require.NoError(t, err)
+			binding = binding.DeepCopy()
+			binding.Labels = labels
+			_, err = bindings.Update(t.Context(), binding)
+			require.NoError(t, err)
+		}
+		r.deploy(first, "")
+		r.requireReaders("bob")
+	})
+}
+
+func TestManifestLogsOnlyRealRevocations(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		r := newReleases(t)
+		core, logs := observer.New(zap.WarnLevel)
+		r.adjust = func(_ string, cfg *controlplane.Config) { cfg.Manifest, cfg.Logger = r.manifest, zap.New(core) }
+		staff := clusterBinding("staff", "cluster-admin", "ann")
+		r.deploy(first, staff)
+		r.deploy(first, "")
+		r.write(staff)
+		r.deploy(first, "")
+		r.requireReaders("ann")
+		require.Equal(t, 1, logs.FilterMessageSnippet("revoked the permissions").Len())
 	})
 }
 

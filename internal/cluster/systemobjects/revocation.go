@@ -11,7 +11,6 @@ import (
 	"go.uber.org/zap"
 	"k8s.io/apimachinery/pkg/labels"
 
-	"github.com/keelson-dev/keelson/apiserver/client"
 	"github.com/keelson-dev/keelson/apiserver/kind"
 	"github.com/keelson-dev/keelson/store"
 )
@@ -67,11 +66,11 @@ func (a *applier) revokeRemoved(ctx context.Context) error {
 	var errs []error
 	own, waiting := a.manifest.grants(), map[string][]string{}
 	for _, k := range []*kind.Kind{kind.ClusterRoleBinding.Kind(), kind.RoleBinding.Kind(), kind.ClusterRole.Kind(), kind.Role.Kind()} {
-		page, err := a.objects(k).List(ctx, client.Labels(labels.SelectorFromSet(labels.Set{manifestLabel: "true"})))
+		applied, err := a.everApplied(ctx, k)
 		if err != nil {
 			errs = append(errs, fmt.Errorf("%s: %w", k, err))
 		}
-		for _, live := range page.Items {
+		for _, live := range applied {
 			o := manifestObject{kind: k, namespace: live.GetNamespace(), name: live.GetName()}
 			if slices.Contains(own, o.String()) || len(grantsOf(live)) == 0 {
 				continue
@@ -94,6 +93,27 @@ func (a *applier) revokeRemoved(ctx context.Context) error {
 	}
 	a.waiting = waiting
 	return errors.Join(errs...)
+}
+
+// everApplied returns the objects of a kind that have the manifest's label, or have lost it, as with kubectl replace. Another value of the
+// label exempts an object.
+func (a *applier) everApplied(ctx context.Context, k *kind.Kind) ([]kind.Instance, error) {
+	prefix := []byte(manifestObject{kind: k}.declarationKey() + "/")
+	records, err := a.store.Range(ctx, store.RangeRequest{Key: prefix, End: store.PrefixEnd(prefix)})
+	if err != nil {
+		return nil, err
+	}
+	recorded := map[string]bool{}
+	for _, kv := range records.KVs {
+		recorded[string(kv.Key)] = true
+	}
+	page, err := a.objects(k).List(ctx)
+	return slices.DeleteFunc(slices.Clone(page.Items), func(live kind.Instance) bool {
+		if value, labeled := live.GetLabels()[manifestLabel]; labeled {
+			return value != "true"
+		}
+		return !recorded[manifestObject{kind: k, namespace: live.GetNamespace(), name: live.GetName()}.declarationKey()]
+	}), err
 }
 
 // membersThatNeed returns the other members whose manifest has an object, or is unknown, as that of release 3444bd18 is.
@@ -145,6 +165,11 @@ func (a *applier) revoke(ctx context.Context, o manifestObject, live kind.Instan
 	if err := a.apply(ctx, o); err != nil && !errors.Is(err, errBeingDeleted) {
 		return err
 	}
-	a.log.Warn("revoked the permissions of a role or binding that is no longer in the manifest", zap.Stringer("object", o))
+	for field := range grantsOf(live) {
+		if d.Fields["f:"+field] != nil {
+			a.log.Warn("revoked the permissions of a role or binding that is no longer in the manifest", zap.Stringer("object", o))
+			break
+		}
+	}
 	return nil
 }
