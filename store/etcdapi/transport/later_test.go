@@ -6,6 +6,7 @@ import (
 	"net"
 	"sync"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/stretchr/testify/require"
@@ -16,6 +17,7 @@ import (
 	"google.golang.org/grpc/status"
 	"google.golang.org/protobuf/proto"
 
+	"github.com/keelson-dev/keelson/internal/conn/memnet"
 	"github.com/keelson-dev/keelson/store/etcdapi/transport"
 )
 
@@ -39,6 +41,21 @@ func (k *task) answer() {
 // serveLater starts a server whose quick calls are answered later, and gives the tasks that come. Those with mode: now are
 // answered before the form returns, those with mode: not are not taken.
 func serveLater(t *testing.T, limit time.Duration) (*transport.Server, *grpc.ClientConn, <-chan *task) {
+	l, err := net.Listen("tcp", "127.0.0.1:0")
+	require.NoError(t, err)
+	return serveLaterOn(t, limit, l)
+}
+
+// serveLaterInMemory is serveLater for a synctest bubble.
+func serveLaterInMemory(t *testing.T) (*grpc.ClientConn, <-chan *task) {
+	l := memnet.Listen("server")
+	inMemory := grpc.WithContextDialer(func(ctx context.Context, _ string) (net.Conn, error) { return l.Dial(ctx) })
+	_, client, tasks := serveLaterOn(t, time.Hour, l, inMemory)
+	return client, tasks
+}
+
+func serveLaterOn(t *testing.T, limit time.Duration, l net.Listener, opts ...grpc.DialOption,
+) (*transport.Server, *grpc.ClientConn, <-chan *task) {
 	server, err := transport.New(transport.Config{})
 	require.NoError(t, err)
 	server.RegisterService(description(), &echo{})
@@ -61,11 +78,10 @@ func serveLater(t *testing.T, limit time.Duration) (*transport.Server, *grpc.Cli
 		c.Until(limit, k)
 		return true
 	}))
-	l, err := net.Listen("tcp", "127.0.0.1:0")
-	require.NoError(t, err)
 	served := make(chan error, 1)
 	go func() { served <- server.Serve(l) }()
-	client, err := grpc.NewClient(l.Addr().String(), grpc.WithTransportCredentials(insecure.NewCredentials()))
+	opts = append(opts, grpc.WithTransportCredentials(insecure.NewCredentials()))
+	client, err := grpc.NewClient("passthrough:"+l.Addr().String(), opts...)
 	require.NoError(t, err)
 	t.Cleanup(func() {
 		require.NoError(t, client.Close())
@@ -118,8 +134,10 @@ func TestLater(t *testing.T) {
 }
 
 func TestLaterGivesUp(t *testing.T) {
-	t.Run("client's deadline", func(t *testing.T) {
-		_, client, tasks := serveLater(t, time.Hour)
+	// On the real clock, a short deadline can pass before the request is sent.
+	inBubble := func(name string, test func(*testing.T)) { t.Run(name, func(t *testing.T) { synctest.Test(t, test) }) }
+	inBubble("client's deadline", func(t *testing.T) {
+		client, tasks := serveLaterInMemory(t)
 		ctx, cancel := context.WithTimeout(t.Context(), 50*time.Millisecond)
 		defer cancel()
 		_, err := invoke(ctx, client, "Quick", nil)
@@ -138,8 +156,8 @@ func TestLaterGivesUp(t *testing.T) {
 			k.answer()
 		}
 	})
-	t.Run("earlier after later", func(t *testing.T) {
-		_, client, tasks := serveLater(t, time.Hour)
+	inBubble("earlier after later", func(t *testing.T) {
+		client, tasks := serveLaterInMemory(t)
 		done := make(chan error, 1)
 		go func() {
 			_, err := invoke(t.Context(), client, "Quick", []byte("patient"))
