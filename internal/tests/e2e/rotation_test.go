@@ -277,6 +277,9 @@ func TestMembersShareRotationAndRevocation(t *testing.T) {
 			cfg, listeners[name] = inMemory(keelson.Config{Without: keelson.Controllers | keelson.Scheduler}, "127.0.0.1:6443")
 			return cfg
 		})
+		for _, cluster := range clusters { // until then, a member serves health checks with a certificate of its own
+			require.NoError(t, cluster.Ready(ctx))
+		}
 		for _, end := range []func() error{
 			func() error { return clusters["a"].Revoke(ctx, "keelson-admin") },
 			func() error {
