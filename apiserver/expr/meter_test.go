@@ -43,7 +43,8 @@ func TestVariablesCannotMultiply(t *testing.T) {
 	double, err := scope.Compile(`Object{a: variables.last, b: variables.last}`)
 	require.NoError(t, err)
 	for i := 0; i < 20 && err == nil; i++ {
-		last, _, err = double.Value(t.Context(), map[string]any{"variables": expr.Lazy([]string{"last"}, func(string) ref.Val { return last })})
+		variables := expr.Lazy([]string{"last"}, func(string) ref.Val { return last })
+		last, _, err = double.Value(t.Context(), map[string]any{"variables": variables})
 	}
 	require.ErrorContains(t, err, "actual cost limit exceeded")
 }

@@ -42,7 +42,7 @@ var mutations = []mutation{
 		name:    "watches stay on a member without quorum",
 		failure: "is not ready and deaf",
 		edits: []edit{
-			{"apiserver/quorum.go", "end(noQuorum(st.Name()))", ""},
+			{"apiserver/quorum.go", `s.quorum.end(noQuorum(member, ""))`, ""},
 			{"apiserver/client/https/failover.go", "if m.detached {", "if true {"},
 		},
 	},
