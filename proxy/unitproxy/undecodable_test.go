@@ -28,7 +28,7 @@ func TestAnUndecodableUnitIsRoutedButMatchesNoFilter(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		f := agenttest.New(t, planeConfig())
 		f.AddAgent(agentConfig("a"))
-		_, err := client.For(f.Client(), pools).Create(t.Context(), newPool("shop", 2))
+		_, err := client.For(f.Client(), pools).Create(t.Context(), newPool("shop", 3))
 		require.NoError(t, err)
 		k, err := f.ControlPlane().KubeconfigFor(t.Context(), authn.User{Name: "admin", Groups: []string{authn.GroupMasters}})
 		require.NoError(t, err)
@@ -50,7 +50,7 @@ func TestAnUndecodableUnitIsRoutedButMatchesNoFilter(t *testing.T) {
 		f.Advance(10 * time.Second)
 		rules := dataplane.Table().Rules
 		require.Len(t, rules, 2)
-		require.Len(t, rules[0].External, 2)
+		require.Len(t, rules[0].External, 3)
 		require.Empty(t, rules[1].External)
 	})
 }

@@ -11,16 +11,17 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/keelson-dev/keelson/internal/conn/memnet"
-	kruntime "github.com/keelson-dev/keelson/runtime"
-	"github.com/keelson-dev/keelson/runtime/cri"
-	"github.com/keelson-dev/keelson/runtime/runtimetest"
 	"github.com/stretchr/testify/require"
 	"go.uber.org/goleak"
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 	runtimeapi "k8s.io/cri-api/pkg/apis/runtime/v1"
+
+	"github.com/keelson-dev/keelson/internal/conn/memnet"
+	kruntime "github.com/keelson-dev/keelson/runtime"
+	"github.com/keelson-dev/keelson/runtime/cri"
+	"github.com/keelson-dev/keelson/runtime/runtimetest"
 )
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }

@@ -37,7 +37,7 @@ func Cases(host string) []Case {
 		}
 		for _, c := range [][2]string{
 			{"/a%2Fb/{c}", "/a%2Fb/%7Bc%7D"}, {"/a%2Fb/ü", "/a%2Fb/%C3%BC"},
-			{`/a%3Bb;c/"^|`, "/a%3Bb;c/%22%5E%7C"}, {`/\other`, "/%5Cother"},
+			{`/a%3Bb;c/"^|`, "/a%3Bb;c/%22%5E%7C"}, {`/\a.example`, "/%5Ca.example"},
 		} {
 			add(Request{HTTP2: http2, Target: c[0]}, "200", c[1])
 		}
