@@ -16,16 +16,14 @@ import (
 	"github.com/keelson-dev/keelson/agent"
 	"github.com/keelson-dev/keelson/apiserver/client"
 	"github.com/keelson-dev/keelson/apiserver/kind"
+	"github.com/keelson-dev/keelson/cli"
 	"github.com/keelson-dev/keelson/internal/agentapi"
 )
 
 func TestDataHoldsUpADrainUntilItIsGivenUp(t *testing.T) {
 	t.Parallel()
-	app := farm()
+	app := withSuspendableData()
 	app.Config.Agents[0].Timeout = 8 * time.Second // an order arrives with the next heartbeat
-	app.Config.Agents[0].Runs[0] = agent.Units[*task]{Kind: tasks, Needs: func(t *task) agent.Needs {
-		return agent.Needs{Data: agent.Data{Keep: true}, Suspended: t.Spec.CPUs == 0}
-	}}
 	server := start(t, app, "", "server", "--listen", "127.0.0.1:0", "--data-dir", t.TempDir())
 	admin := user{t, server.await(t, `kubectl --kubeconfig (\S+) get boxes\n`)}
 	dir := t.TempDir()
@@ -56,6 +54,15 @@ func TestDataHoldsUpADrainUntilItIsGivenUp(t *testing.T) {
 	admin.do("data remove %s --yes", id)
 	require.Eventually(t, func() bool { return !strings.Contains(admin.do("data list"), id) }, patience, patience/600)
 	require.NoDirExists(t, filepath.Join(dir, "data", id))
+}
+
+// withSuspendableData returns the application with tasks that have lasting data, and are suspended while they ask for no CPU.
+func withSuspendableData() cli.App {
+	app := farm()
+	app.Config.Agents[0].Runs[0] = agent.Units[*task]{Kind: tasks, Needs: func(t *task) agent.Needs {
+		return agent.Needs{Data: agent.Data{Keep: true}, Suspended: t.Spec.CPUs == 0}
+	}}
+	return app
 }
 
 func tasksWithData() agent.Units[*task] {
@@ -106,10 +113,7 @@ func TestDrainNamesTheDataThatHasNoUnit(t *testing.T) {
 
 func TestDrainNamesAllUnitsAndRemovalSparesAMachineThatIsGone(t *testing.T) {
 	t.Parallel()
-	app := farm()
-	app.Config.Agents[0].Runs[0] = agent.Units[*task]{Kind: tasks, Needs: func(t *task) agent.Needs {
-		return agent.Needs{Data: agent.Data{Keep: true}, Suspended: t.Spec.CPUs == 0}
-	}}
+	app := withSuspendableData()
 	server := start(t, app, "", "server", "--listen", "127.0.0.1:0", "--data-dir", t.TempDir())
 	admin := user{t, server.await(t, `kubectl --kubeconfig (\S+) get boxes\n`)}
 	machine := run(t, "agent --name a --data-dir "+t.TempDir()+" "+admin.do("token create agent"))

@@ -8,6 +8,7 @@ import (
 	"strings"
 
 	"github.com/spf13/cobra"
+	apierrors "k8s.io/apimachinery/pkg/api/errors"
 
 	"github.com/keelson-dev/keelson/agent"
 	"github.com/keelson-dev/keelson/apiserver/client"
@@ -122,22 +123,46 @@ If the machine's object was deleted, or another machine has its name, the direct
 		if err := r.confirm(ctx, consequence); err != nil {
 			return err
 		}
-		if d, err = r.unusedData(ctx, args[0]); err != nil { // its owner may have returned while the user was asked
-			return err
-		}
-		record := agentapi.DataRecordOf(d.lease)
-		if record.Current() == record.Find(d.generation) {
-			record.GiveUp()
-		}
-		record.Find(d.generation).Remove = true
-		if _, err := client.For(r.client, kind.Lease).Update(ctx, record.InLease(d.lease)); err != nil {
-			return err
-		}
-		if gone {
-			return r.done("took %s off the list; its files stay on the machine that was %s", d.ID, d.Agent)
-		}
-		return r.done("ordered %s to remove %s", d.Agent, d.ID)
+		return retryIfStale(func() error { return r.orderRemoval(ctx, d.ID, gone) })
 	})
+}
+
+// orderRemoval reads the directory again, since its owner or its machine may have returned after the user was asked. keepFiles means that
+// the user was told that the directory is only taken off the list.
+func (r *remote) orderRemoval(ctx context.Context, id string, keepFiles bool) error {
+	d, err := r.unusedData(ctx, id)
+	if err != nil {
+		return err
+	}
+	gone, err := r.machineIsGone(ctx, d)
+	if err != nil {
+		return err
+	}
+	if keepFiles && !gone {
+		return fmt.Errorf("%s has joined again, so this would permanently remove the files of %s: repeat the command to do that", d.Agent, id)
+	}
+	record := agentapi.DataRecordOf(d.lease)
+	if record.Current() == record.Find(d.generation) {
+		record.GiveUp()
+	}
+	record.Find(d.generation).Remove = true
+	if _, err := client.For(r.client, kind.Lease).Update(ctx, record.InLease(d.lease)); err != nil {
+		return err
+	}
+	if gone {
+		return r.done("took %s off the list; its files stay on the machine that was %s", d.ID, d.Agent)
+	}
+	return r.done("ordered %s to remove %s", d.Agent, d.ID)
+}
+
+// retryIfStale repeats a function that reads and writes records of data, until the control plane has written none of them in between.
+// The function's requests fail when the command's time is up.
+func retryIfStale(change func() error) error {
+	for {
+		if err := change(); !apierrors.IsConflict(err) && !apierrors.IsAlreadyExists(err) {
+			return err
+		}
+	}
 }
 
 // machineIsGone reports whether the control plane drops an order to remove a directory, since no agent would get it.

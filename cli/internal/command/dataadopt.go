@@ -11,7 +11,6 @@ import (
 
 	"github.com/spf13/cobra"
 	coordinationv1 "k8s.io/api/coordination/v1"
-	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	"k8s.io/apimachinery/pkg/fields"
 	"k8s.io/apimachinery/pkg/labels"
 
@@ -49,7 +48,7 @@ The unit restarts on that machine, and gives up the data that it had. All direct
 		if err := r.confirm(ctx, "This gives "+summary+". Each unit restarts there, and gives up the data that it has now."); err != nil {
 			return err
 		}
-		for { // the control plane also writes the records
+		return retryIfStale(func() error {
 			a, err := r.planAdoption(ctx, ids, *to)
 			if err != nil {
 				return err
@@ -57,12 +56,11 @@ The unit restarts on that machine, and gives up the data that it had. All direct
 			if !slices.Equal(a.heirs, asked.heirs) {
 				return errors.New("a unit was replaced meanwhile: try again")
 			}
-			if err := a.write(ctx); err == nil {
-				return a.report(r)
-			} else if !apierrors.IsConflict(err) && !apierrors.IsAlreadyExists(err) {
+			if err := a.write(ctx); err != nil {
 				return err
 			}
-		}
+			return a.report(r)
+		})
 	})
 }
 
