@@ -5,7 +5,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"io"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -60,13 +59,7 @@ func newMachine(t *testing.T) *machine {
 	self, err := os.Executable()
 	require.NoError(t, err)
 	if os.Link(self, m.executable) != nil { // another file system
-		in, err := os.Open(self)
-		require.NoError(t, err)
-		defer func() { _ = in.Close() }()
-		out, err := os.OpenFile(m.executable, os.O_CREATE|os.O_WRONLY, 0o700)
-		require.NoError(t, err)
-		_, err = io.Copy(out, in)
-		require.NoError(t, errors.Join(err, out.Close()))
+		require.NoError(t, copyExecutable(self, m.executable))
 	}
 	t.Cleanup(func() {
 		for pid := range m.processes() {
@@ -74,6 +67,18 @@ func newMachine(t *testing.T) *machine {
 		}
 	})
 	return m
+}
+
+// copyExecutable keeps parallel tests from forking while the copy is open. Their children would inherit it until their exec, and running
+// the copy meanwhile fails with ETXTBSY (https://go.dev/issue/22315).
+func copyExecutable(from, to string) error {
+	data, err := os.ReadFile(from)
+	if err != nil {
+		return err
+	}
+	syscall.ForkLock.RLock()
+	defer syscall.ForkLock.RUnlock()
+	return os.WriteFile(to, data, 0o700)
 }
 
 // kill ends a process that need not be a child of this one, and waits until it has.
