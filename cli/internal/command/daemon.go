@@ -7,6 +7,7 @@ import (
 	"net"
 	"os"
 	"strings"
+	"sync"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -150,9 +151,16 @@ func underSystemd(cmd *cobra.Command) bool {
 }
 
 // NotifyReady tells systemd that a service of Type=notify is ready and, when ctx is canceled, that it is stopping. See sd_notify(3).
-func NotifyReady(ctx context.Context, log *zap.Logger) (release func() bool) {
+func NotifyReady(ctx context.Context, log *zap.Logger) (release func()) {
 	notifySystemd("READY=1", log)
-	return context.AfterFunc(ctx, func() { notifySystemd("STOPPING=1", log) })
+	notifyStopping := sync.OnceFunc(func() { notifySystemd("STOPPING=1", log) })
+	stop := context.AfterFunc(ctx, notifyStopping)
+	return func() {
+		stop()
+		if ctx.Err() != nil { // the caller may have seen the cancellation first
+			notifyStopping()
+		}
+	}
 }
 
 func notifySystemd(state string, log *zap.Logger) {
