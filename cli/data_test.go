@@ -133,12 +133,21 @@ func TestDrainNamesAllUnitsAndRemovalSparesAMachineThatIsGone(t *testing.T) {
 	id := regexp.MustCompile(`(\S+) +a +tasks default/web`).FindStringSubmatch(admin.do("data list"))[1]
 	machine.stop()
 	admin.do("delete box a")
-	leases, lease := client.For(admin.client(), kind.Lease), agentapi.ID{Resource: boxes.Kind().String(), Name: "a"}.Lease()
-	require.Eventually(t, func() bool {
-		_, err := leases.Get(t.Context(), agentapi.LeaseNamespace, lease)
+	admin.awaitAgentLease("a", false)
+	require.Equal(t, "took "+id+" off the list; its files stay on the machine that was a\n", admin.do("data remove %s --yes", id))
+}
+
+// awaitAgentLease waits until an agent's Lease exists, or until it is gone.
+func (u user) awaitAgentLease(name string, exists bool) {
+	u.t.Helper()
+	leases, lease := client.For(u.client(), kind.Lease), agentapi.ID{Resource: boxes.Kind().String(), Name: name}.Lease()
+	require.Eventually(u.t, func() bool {
+		_, err := leases.Get(u.t.Context(), agentapi.LeaseNamespace, lease)
+		if exists {
+			return err == nil
+		}
 		return apierrors.IsNotFound(err)
 	}, patience, patience/600)
-	require.Equal(t, "took "+id+" off the list; its files stay on the machine that was a\n", admin.do("data remove %s --yes", id))
 }
 
 func TestDrainKeepsTheDataOfAPerAgentUnit(t *testing.T) {

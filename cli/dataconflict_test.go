@@ -10,7 +10,6 @@ import (
 	"time"
 
 	"github.com/stretchr/testify/require"
-	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	"k8s.io/apimachinery/pkg/types"
 
 	"github.com/keelson-dev/keelson/apiserver/admission"
@@ -60,18 +59,7 @@ func newContestedData(t *testing.T) *contestedData {
 
 func (c *contestedData) join(t *testing.T) {
 	c.machine = run(t, "agent --name a --data-dir "+c.dir+" "+c.admin.do("token create agent"))
-	c.awaitAgentLease(t, true) // the agent registers after it has joined
-}
-
-func (c *contestedData) awaitAgentLease(t *testing.T, exists bool) {
-	leases, lease := client.For(c.admin.client(), kind.Lease), agentapi.ID{Resource: boxes.Kind().String(), Name: "a"}.Lease()
-	require.Eventually(t, func() bool {
-		_, err := leases.Get(t.Context(), agentapi.LeaseNamespace, lease)
-		if exists {
-			return err == nil
-		}
-		return apierrors.IsNotFound(err)
-	}, patience, patience/600)
+	c.admin.awaitAgentLease("a", true) // the agent registers after it has joined
 }
 
 func (c *contestedData) hold(ctx context.Context, r *admission.Request) error {
@@ -140,7 +128,7 @@ func TestRemoveDataOfAMachineThatReturnsMeanwhile(t *testing.T) {
 	c := newContestedData(t)
 	c.machine.stop()
 	c.admin.do("delete box a")
-	c.awaitAgentLease(t, false)
+	c.admin.awaitAgentLease("a", false)
 
 	c.removeDuring(t, func() { c.join(t) }).fails(t, 1, "a has joined again, so this would permanently remove the files")
 	require.Regexp(t, c.id+` +a +tasks default/db +GivenUp`, c.admin.do("data list"))
