@@ -209,7 +209,9 @@ var rules = []rule{
 		"apiserver/kind", "apiserver/client", "apiserver/client/stream", "internal/kubernetes/unknownfields",
 	}, "a remote client links no server"},
 	{"apiserver/client/restconfig", []string{"apiserver/authn", "apiserver/client/https", "internal/conn/memnet"}, "the adapter for client-go links no server"},
-	{"apiserver/authn", []string{"internal/conn/forwarding", "internal/memlimit", "internal/ttlcache"}, "who somebody is does not depend on what they ask for"},
+	{"apiserver/authn", []string{
+		"internal/conn/forwarding", "internal/memlimit", "internal/ttlcache",
+	}, "a user's identity does not depend on the request"},
 	{"apiserver/authn/pki", nil, "certificates know no cluster"},
 	{"apiserver/authn/serviceaccount", []string{"internal/ttlcache", "apiserver/kind", "apiserver/client", "apiserver/authn"}, "tokens refer to objects, which any client can read"},
 	{"apiserver/authn/bootstrap", []string{"apiserver/kind", "apiserver/client", "apiserver/authn"}, "tokens are Secrets, which any client can read"},
