@@ -36,7 +36,7 @@ import (
 	"github.com/keelson-dev/keelson/controlplane"
 	"github.com/keelson-dev/keelson/internal/cluster"
 	"github.com/keelson-dev/keelson/internal/cluster/agents"
-	"github.com/keelson-dev/keelson/internal/hostnet"
+	"github.com/keelson-dev/keelson/internal/host/hostnet"
 	"github.com/keelson-dev/keelson/kubelet"
 	"github.com/keelson-dev/keelson/proxy"
 	kruntime "github.com/keelson-dev/keelson/runtime"

@@ -12,7 +12,7 @@ import (
 
 	"github.com/keelson-dev/keelson/internal/cluster/clusterpki"
 	"github.com/keelson-dev/keelson/internal/cluster/clustertest"
-	"github.com/keelson-dev/keelson/internal/hostnet"
+	"github.com/keelson-dev/keelson/internal/host/hostnet"
 	"github.com/keelson-dev/keelson/internal/tests/testenv"
 	"github.com/keelson-dev/keelson/kubelet"
 	"github.com/keelson-dev/keelson/proxy"

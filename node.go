@@ -28,7 +28,7 @@ import (
 	"github.com/keelson-dev/keelson/controller/volumedriver"
 	"github.com/keelson-dev/keelson/internal/conn/memnet"
 	"github.com/keelson-dev/keelson/internal/files"
-	"github.com/keelson-dev/keelson/internal/hostnet"
+	"github.com/keelson-dev/keelson/internal/host/hostnet"
 	"github.com/keelson-dev/keelson/internal/node/kubeletauth"
 	"github.com/keelson-dev/keelson/internal/node/nodebootstrap"
 	"github.com/keelson-dev/keelson/internal/rungroup"

@@ -28,7 +28,7 @@ import (
 	"github.com/keelson-dev/keelson/internal/cluster"
 	"github.com/keelson-dev/keelson/internal/cluster/systemobjects"
 	"github.com/keelson-dev/keelson/internal/conn/tunnel"
-	"github.com/keelson-dev/keelson/internal/hostnet"
+	"github.com/keelson-dev/keelson/internal/host/hostnet"
 	"github.com/keelson-dev/keelson/internal/kubernetes"
 	"github.com/keelson-dev/keelson/store/etcdapi/transport"
 )

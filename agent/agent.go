@@ -23,12 +23,12 @@ import (
 	"github.com/keelson-dev/keelson/apiserver/kind"
 	"github.com/keelson-dev/keelson/controller"
 	"github.com/keelson-dev/keelson/internal/agentapi"
-	"github.com/keelson-dev/keelson/internal/certrotation"
+	"github.com/keelson-dev/keelson/internal/certs/certrotation"
 	"github.com/keelson-dev/keelson/internal/conn/undecodable"
 	"github.com/keelson-dev/keelson/internal/files"
 	"github.com/keelson-dev/keelson/internal/node/nodebootstrap"
-	"github.com/keelson-dev/keelson/internal/proctree"
 	"github.com/keelson-dev/keelson/internal/rungroup"
+	"github.com/keelson-dev/keelson/internal/unit/proctree"
 )
 
 // ErrRemoved is returned by [Agent.Run] when the agent's object was deleted, or another agent has taken its name. Its units

@@ -11,7 +11,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/keelson-dev/keelson/agent"
-	"github.com/keelson-dev/keelson/internal/proctree/proctreetest"
+	"github.com/keelson-dev/keelson/internal/unit/proctree/proctreetest"
 )
 
 func TestBeforeStopPrecedesTheSignal(t *testing.T) {

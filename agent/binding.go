@@ -15,9 +15,9 @@ import (
 	"github.com/keelson-dev/keelson/apiserver/kind"
 	"github.com/keelson-dev/keelson/controller"
 	"github.com/keelson-dev/keelson/internal/agentapi"
+	"github.com/keelson-dev/keelson/internal/collection/syncmap"
 	"github.com/keelson-dev/keelson/internal/conn/undecodable"
 	"github.com/keelson-dev/keelson/internal/rungroup"
-	"github.com/keelson-dev/keelson/internal/syncmap"
 )
 
 // binding is one placement of a unit on this agent, as its steps and watchers see it: the unit's versions, whether it is still wanted, its

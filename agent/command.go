@@ -7,7 +7,7 @@ import (
 	"slices"
 
 	"github.com/keelson-dev/keelson/internal/agentapi"
-	"github.com/keelson-dev/keelson/internal/proctree"
+	"github.com/keelson-dev/keelson/internal/unit/proctree"
 )
 
 // RunCommand runs a process, by default in Dir and with its output in Log. Create cmd with exec.Command, without a context.

@@ -19,7 +19,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/keelson-dev/keelson/apiserver/kind"
-	"github.com/keelson-dev/keelson/internal/proctree"
+	"github.com/keelson-dev/keelson/internal/unit/proctree"
 )
 
 func commandTask(t *testing.T, log io.Writer) *Task[kind.Instance] {

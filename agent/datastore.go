@@ -17,9 +17,9 @@ import (
 	"github.com/keelson-dev/keelson/apiserver/kind"
 	"github.com/keelson-dev/keelson/controller"
 	"github.com/keelson-dev/keelson/internal/agentapi"
+	"github.com/keelson-dev/keelson/internal/collection/syncmap"
 	"github.com/keelson-dev/keelson/internal/files"
 	"github.com/keelson-dev/keelson/internal/rungroup"
-	"github.com/keelson-dev/keelson/internal/syncmap"
 )
 
 // dataStore reports the machine's lasting data once in each session, and removes what the control plane orders it to. Nothing else

@@ -10,7 +10,7 @@ import (
 	"k8s.io/apimachinery/pkg/types"
 
 	"github.com/keelson-dev/keelson/apiserver/kind"
-	"github.com/keelson-dev/keelson/internal/proctree"
+	"github.com/keelson-dev/keelson/internal/unit/proctree"
 )
 
 func TestLeftoverProcessesKeepTheirDevices(t *testing.T) {

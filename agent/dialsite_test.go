@@ -24,9 +24,9 @@ import (
 	"github.com/keelson-dev/keelson/apiserver/client"
 	"github.com/keelson-dev/keelson/apiserver/kind"
 	"github.com/keelson-dev/keelson/controlplane"
+	"github.com/keelson-dev/keelson/internal/certs/trust"
 	"github.com/keelson-dev/keelson/internal/conn/streamlimit"
 	"github.com/keelson-dev/keelson/internal/tests/testenv"
-	"github.com/keelson-dev/keelson/internal/trust"
 )
 
 const socketProtocol = "v1.stream.keelson.dev"

@@ -16,8 +16,8 @@ import (
 
 	"github.com/keelson-dev/keelson/apiserver/client"
 	"github.com/keelson-dev/keelson/internal/conn/duplex"
-	"github.com/keelson-dev/keelson/internal/proctree"
 	"github.com/keelson-dev/keelson/internal/rungroup"
+	"github.com/keelson-dev/keelson/internal/unit/proctree"
 )
 
 // execKeepAlive is the interval of the frames that keep a quiet command's connection open. They also reveal that the client has left

@@ -11,7 +11,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/keelson-dev/keelson/internal/syncmap"
+	"github.com/keelson-dev/keelson/internal/collection/syncmap"
 )
 
 // Listen listens on a TCP port of the unit's Needs.Ports, at its UnitStatus.Address. It is only for Runner.Run. The listener

@@ -13,7 +13,7 @@ import (
 	"github.com/keelson-dev/keelson/apiserver/client"
 	"github.com/keelson-dev/keelson/apiserver/kind"
 	"github.com/keelson-dev/keelson/internal/agentapi"
-	"github.com/keelson-dev/keelson/internal/logstream"
+	"github.com/keelson-dev/keelson/internal/unit/logstream"
 )
 
 // logSaver copies the end of a binding's log to the control plane. Only the worker's goroutine calls it.

@@ -10,7 +10,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/keelson-dev/keelson/internal/proctree"
+	"github.com/keelson-dev/keelson/internal/unit/proctree"
 )
 
 // After a process has exited, a daemon that has left its group may still hold the pipe. What the process wrote is then in the pipe's

@@ -11,7 +11,7 @@ import (
 
 	"github.com/keelson-dev/keelson/apiserver/kind"
 	"github.com/keelson-dev/keelson/internal/agentapi"
-	"github.com/keelson-dev/keelson/internal/proctree"
+	"github.com/keelson-dev/keelson/internal/unit/proctree"
 )
 
 // survivedReason is the reason of the event about a process that outlives SIGKILL.

@@ -17,7 +17,7 @@ import (
 	"github.com/keelson-dev/keelson/apiserver/authn"
 	"github.com/keelson-dev/keelson/apiserver/client/https"
 	"github.com/keelson-dev/keelson/controlplane"
-	"github.com/keelson-dev/keelson/internal/trust"
+	"github.com/keelson-dev/keelson/internal/certs/trust"
 	"github.com/keelson-dev/keelson/store"
 )
 

@@ -14,8 +14,8 @@ import (
 	"github.com/keelson-dev/keelson/apiserver/kind"
 	"github.com/keelson-dev/keelson/controller"
 	"github.com/keelson-dev/keelson/internal/agentapi"
+	"github.com/keelson-dev/keelson/internal/collection/syncmap"
 	"github.com/keelson-dev/keelson/internal/conn/undecodable"
-	"github.com/keelson-dev/keelson/internal/syncmap"
 )
 
 // byEnded indexes units by whether they have ended.

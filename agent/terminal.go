@@ -10,7 +10,7 @@ import (
 
 	"github.com/creack/pty"
 
-	"github.com/keelson-dev/keelson/internal/proctree"
+	"github.com/keelson-dev/keelson/internal/unit/proctree"
 )
 
 // runOnTerminal is Run with a pseudo-terminal, which merges stderr into stdout.

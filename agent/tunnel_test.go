@@ -21,9 +21,9 @@ import (
 	"github.com/keelson-dev/keelson/apiserver/authn"
 	"github.com/keelson-dev/keelson/apiserver/client"
 	"github.com/keelson-dev/keelson/controlplane"
+	"github.com/keelson-dev/keelson/internal/certs/trust"
 	"github.com/keelson-dev/keelson/internal/conn/tunnel"
 	"github.com/keelson-dev/keelson/internal/tests/testenv"
-	"github.com/keelson-dev/keelson/internal/trust"
 )
 
 func TestTunnelsOutlastABalancerRestartAndAMember(t *testing.T) {

@@ -13,8 +13,8 @@ import (
 	"github.com/keelson-dev/keelson/apiserver/kind"
 	"github.com/keelson-dev/keelson/internal/agentapi"
 	"github.com/keelson-dev/keelson/internal/conn/duplex"
-	"github.com/keelson-dev/keelson/internal/logstream"
 	"github.com/keelson-dev/keelson/internal/rungroup"
+	"github.com/keelson-dev/keelson/internal/unit/logstream"
 )
 
 // serveUnits serves the log, exec and dial subresources of the Runners' units, and passes other requests to Config.Handler.

@@ -13,7 +13,7 @@ import (
 	"github.com/keelson-dev/keelson/apiserver/fieldmanager"
 	"github.com/keelson-dev/keelson/apiserver/kind"
 	"github.com/keelson-dev/keelson/apiserver/packed"
-	"github.com/keelson-dev/keelson/internal/ordered"
+	"github.com/keelson-dev/keelson/internal/collection/ordered"
 	"github.com/keelson-dev/keelson/store"
 	"github.com/keelson-dev/keelson/watch"
 )

@@ -5,7 +5,7 @@ import (
 	"strings"
 
 	"github.com/keelson-dev/keelson/apiserver/kind"
-	"github.com/keelson-dev/keelson/internal/ordered"
+	"github.com/keelson-dev/keelson/internal/collection/ordered"
 	"github.com/keelson-dev/keelson/watch"
 )
 

@@ -26,9 +26,9 @@ import (
 	"github.com/keelson-dev/keelson/apiserver/kind"
 	"github.com/keelson-dev/keelson/apiserver/nodeproxy"
 	"github.com/keelson-dev/keelson/apiserver/wire"
-	"github.com/keelson-dev/keelson/internal/memlimit"
+	"github.com/keelson-dev/keelson/internal/host/memlimit"
 	"github.com/keelson-dev/keelson/internal/private"
-	"github.com/keelson-dev/keelson/internal/tracing"
+	"github.com/keelson-dev/keelson/internal/telemetry/tracing"
 	"github.com/keelson-dev/keelson/store"
 )
 

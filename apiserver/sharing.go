@@ -15,7 +15,7 @@ import (
 
 	"github.com/keelson-dev/keelson/apiserver/internal/heapsize"
 	"github.com/keelson-dev/keelson/apiserver/kind"
-	"github.com/keelson-dev/keelson/internal/ttlcache"
+	"github.com/keelson-dev/keelson/internal/collection/ttlcache"
 )
 
 const (

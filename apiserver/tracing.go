@@ -8,7 +8,7 @@ import (
 
 	"github.com/keelson-dev/keelson/apiserver/authn"
 	"github.com/keelson-dev/keelson/apiserver/client"
-	"github.com/keelson-dev/keelson/internal/tracing"
+	"github.com/keelson-dev/keelson/internal/telemetry/tracing"
 )
 
 // startWrite starts the span of a write, such as "create pods/binding". The server must have a tracer.

@@ -18,8 +18,8 @@ import (
 	"github.com/keelson-dev/keelson/agent"
 	"github.com/keelson-dev/keelson/apiserver/client"
 	"github.com/keelson-dev/keelson/cli"
-	"github.com/keelson-dev/keelson/internal/proctree"
-	"github.com/keelson-dev/keelson/internal/proctree/proctreetest"
+	"github.com/keelson-dev/keelson/internal/unit/proctree"
+	"github.com/keelson-dev/keelson/internal/unit/proctree/proctreetest"
 )
 
 // These make TestSignals run the command agent, with a script for its tasks.

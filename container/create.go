@@ -16,8 +16,8 @@ import (
 
 	"github.com/keelson-dev/keelson/agent"
 	"github.com/keelson-dev/keelson/container/internal/sandbox"
-	"github.com/keelson-dev/keelson/internal/confinement"
 	"github.com/keelson-dev/keelson/internal/files"
+	"github.com/keelson-dev/keelson/internal/unit/confinement"
 	kruntime "github.com/keelson-dev/keelson/runtime"
 )
 

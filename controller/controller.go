@@ -15,8 +15,8 @@ import (
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
 
 	"github.com/keelson-dev/keelson/controller/internal/elapsed"
-	"github.com/keelson-dev/keelson/internal/origin"
-	"github.com/keelson-dev/keelson/internal/tracing"
+	"github.com/keelson-dev/keelson/internal/telemetry/origin"
+	"github.com/keelson-dev/keelson/internal/telemetry/tracing"
 	"github.com/keelson-dev/keelson/internal/workloop"
 )
 

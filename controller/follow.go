@@ -15,9 +15,9 @@ import (
 
 	"github.com/keelson-dev/keelson/apiserver/client"
 	"github.com/keelson-dev/keelson/apiserver/kind"
+	"github.com/keelson-dev/keelson/internal/collection/syncmap"
 	"github.com/keelson-dev/keelson/internal/conn/undecodable"
 	"github.com/keelson-dev/keelson/internal/seeded"
-	"github.com/keelson-dev/keelson/internal/syncmap"
 )
 
 const (

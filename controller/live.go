@@ -8,7 +8,7 @@ import (
 
 	"github.com/keelson-dev/keelson/apiserver/client"
 	"github.com/keelson-dev/keelson/apiserver/kind"
-	"github.com/keelson-dev/keelson/internal/ordered"
+	"github.com/keelson-dev/keelson/internal/collection/ordered"
 )
 
 // polled is a stream that can be read without waiting.

@@ -5,7 +5,7 @@ import (
 
 	"go.opentelemetry.io/otel/trace"
 
-	"github.com/keelson-dev/keelson/internal/tracing"
+	"github.com/keelson-dev/keelson/internal/telemetry/tracing"
 )
 
 // startSpan starts the trace of a reconcile. The span is nil without ManagerConfig.TracerProvider.

@@ -1,6 +1,6 @@
 package controlplane
 
-import "github.com/keelson-dev/keelson/internal/memlimit"
+import "github.com/keelson-dev/keelson/internal/host/memlimit"
 
 // SoftMemoryLimit returns a soft memory limit for a process that runs a control plane: GOMEMLIMIT if it is set, and otherwise 7/8 of the
 // cgroup's limit or the machine's memory. Keelson changes no process-wide setting, so call this in main, before New:

@@ -19,10 +19,10 @@ import (
 	"github.com/keelson-dev/keelson/apiserver/client"
 	"github.com/keelson-dev/keelson/apiserver/kind"
 	"github.com/keelson-dev/keelson/internal/agentapi"
+	"github.com/keelson-dev/keelson/internal/collection/syncmap"
 	"github.com/keelson-dev/keelson/internal/conn/forwarding"
 	"github.com/keelson-dev/keelson/internal/conn/streammemory"
 	"github.com/keelson-dev/keelson/internal/conn/urgent"
-	"github.com/keelson-dev/keelson/internal/syncmap"
 )
 
 // Gateway is an http.Handler that passes requests on to units of one kind. It is safe for concurrent use.

@@ -18,7 +18,7 @@ import (
 	"k8s.io/apimachinery/pkg/types"
 
 	"github.com/keelson-dev/keelson/internal/node/podstate"
-	"github.com/keelson-dev/keelson/internal/profiling"
+	"github.com/keelson-dev/keelson/internal/telemetry/profiling"
 	"github.com/keelson-dev/keelson/kubelet/logs"
 	"github.com/keelson-dev/keelson/kubelet/streaming"
 	kruntime "github.com/keelson-dev/keelson/runtime"

@@ -6,7 +6,7 @@ import (
 	"errors"
 	goruntime "runtime"
 
-	"github.com/keelson-dev/keelson/internal/memlimit"
+	"github.com/keelson-dev/keelson/internal/host/memlimit"
 )
 
 // machineMemory is the machine's memory in bytes.

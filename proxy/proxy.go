@@ -18,7 +18,7 @@ import (
 	"github.com/keelson-dev/keelson/apiserver/client"
 	"github.com/keelson-dev/keelson/apiserver/kind"
 	"github.com/keelson-dev/keelson/controller"
-	"github.com/keelson-dev/keelson/internal/ordered"
+	"github.com/keelson-dev/keelson/internal/collection/ordered"
 )
 
 // ErrAlreadyRun is the sentinel for a second call of Run.

@@ -1,8 +1,8 @@
 package scheduler
 
 import (
-	"github.com/keelson-dev/keelson/internal/placement"
 	"github.com/keelson-dev/keelson/internal/private"
+	"github.com/keelson-dev/keelson/internal/unit/placement"
 )
 
 // These aliases keep the embedded fields unexported.

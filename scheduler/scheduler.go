@@ -19,7 +19,7 @@ import (
 	"github.com/keelson-dev/keelson/controller"
 	"github.com/keelson-dev/keelson/internal/private"
 	"github.com/keelson-dev/keelson/internal/stack"
-	"github.com/keelson-dev/keelson/internal/tracing"
+	"github.com/keelson-dev/keelson/internal/telemetry/tracing"
 )
 
 // Config adjusts a scheduler. The zero value schedules pods of the default scheduler's name on nodes.

@@ -9,8 +9,8 @@ import (
 	"k8s.io/apimachinery/pkg/types"
 
 	"github.com/keelson-dev/keelson/apiserver/kind"
-	"github.com/keelson-dev/keelson/internal/placement"
 	"github.com/keelson-dev/keelson/internal/private"
+	"github.com/keelson-dev/keelson/internal/unit/placement"
 )
 
 // lineage creates units of one declared kind, in one namespace and with one owner, that are pinned to the target a.

@@ -6,7 +6,7 @@ import (
 	"math/rand/v2"
 	"time"
 
-	"github.com/keelson-dev/keelson/internal/ordered"
+	"github.com/keelson-dev/keelson/internal/collection/ordered"
 )
 
 // MaxLeaseTTL bounds a lease's time to live, as etcd does.

@@ -6,7 +6,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/keelson-dev/keelson/internal/ordered"
+	"github.com/keelson-dev/keelson/internal/collection/ordered"
 )
 
 // leaseKeeper keeps the time of leases: it proposes their expiry, and the state machine decides.

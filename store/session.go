@@ -4,7 +4,7 @@ import (
 	"errors"
 	"slices"
 
-	"github.com/keelson-dev/keelson/internal/ordered"
+	"github.com/keelson-dev/keelson/internal/collection/ordered"
 )
 
 // A member numbers what it proposes, under a session it chose when it was opened, so that it may propose the same

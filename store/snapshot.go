@@ -10,7 +10,7 @@ import (
 	"io"
 	"time"
 
-	"github.com/keelson-dev/keelson/internal/ordered"
+	"github.com/keelson-dev/keelson/internal/collection/ordered"
 	"github.com/keelson-dev/keelson/store/internal/mvcc"
 )
 

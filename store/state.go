@@ -7,7 +7,7 @@ import (
 	"sort"
 	"time"
 
-	"github.com/keelson-dev/keelson/internal/ordered"
+	"github.com/keelson-dev/keelson/internal/collection/ordered"
 	"github.com/keelson-dev/keelson/store/internal/mvcc"
 	"github.com/keelson-dev/keelson/watch"
 )

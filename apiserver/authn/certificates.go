@@ -10,8 +10,8 @@ import (
 	"slices"
 	"time"
 
-	"github.com/keelson-dev/keelson/internal/memlimit"
-	"github.com/keelson-dev/keelson/internal/ttlcache"
+	"github.com/keelson-dev/keelson/internal/collection/ttlcache"
+	"github.com/keelson-dev/keelson/internal/host/memlimit"
 )
 
 // maxVerified returns how many certificates Certificates remembers under a memory limit. Each takes less than 1 KiB. It is more than

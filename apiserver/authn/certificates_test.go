@@ -14,7 +14,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/keelson-dev/keelson/apiserver/authn/pki"
-	"github.com/keelson-dev/keelson/internal/ttlcache"
+	"github.com/keelson-dev/keelson/internal/collection/ttlcache"
 )
 
 func requestWith(t testing.TB, ca *pki.CA, name string, validity time.Duration) *http.Request {

@@ -8,7 +8,7 @@ import (
 	"k8s.io/apimachinery/pkg/api/resource"
 
 	"github.com/keelson-dev/keelson/apiserver/kind"
-	"github.com/keelson-dev/keelson/internal/unitquota"
+	"github.com/keelson-dev/keelson/internal/unit/unitquota"
 )
 
 const byStorageClass = ".storageclass.storage.k8s.io/"

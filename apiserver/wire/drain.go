@@ -4,7 +4,7 @@ import (
 	"context"
 	"net/http"
 
-	"github.com/keelson-dev/keelson/internal/syncmap"
+	"github.com/keelson-dev/keelson/internal/collection/syncmap"
 )
 
 // drainer ends the requests that last as long as their clients want: all of them on Drain, and those that an http.Server has accepted when

@@ -14,7 +14,7 @@ import (
 	"github.com/keelson-dev/keelson/apiserver/kind"
 	"github.com/keelson-dev/keelson/apiserver/packed"
 	"github.com/keelson-dev/keelson/apiserver/table"
-	"github.com/keelson-dev/keelson/internal/ttlcache"
+	"github.com/keelson-dev/keelson/internal/collection/ttlcache"
 )
 
 // DefaultFormBytes is how much of encoded objects is kept when the configuration does not say.

@@ -5,7 +5,7 @@ import (
 	"unicode/utf8"
 
 	"github.com/keelson-dev/keelson/apiserver/internal/footprint"
-	"github.com/keelson-dev/keelson/internal/syncmap"
+	"github.com/keelson-dev/keelson/internal/collection/syncmap"
 )
 
 // goTypes are what the checks of bodies want to know of Go types, found out once for each. The zero value knows none.

@@ -32,7 +32,7 @@ import (
 	"github.com/keelson-dev/keelson/apiserver/openapi"
 	"github.com/keelson-dev/keelson/internal/conn/shares"
 	"github.com/keelson-dev/keelson/internal/stack"
-	"github.com/keelson-dev/keelson/internal/tracing"
+	"github.com/keelson-dev/keelson/internal/telemetry/tracing"
 )
 
 // Config is what a front needs. Kinds and Client are required.

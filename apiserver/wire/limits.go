@@ -18,7 +18,7 @@ import (
 	"github.com/keelson-dev/keelson/apiserver/internal/budget"
 	"github.com/keelson-dev/keelson/apiserver/internal/footprint"
 	"github.com/keelson-dev/keelson/internal/conn/shares"
-	"github.com/keelson-dev/keelson/internal/memlimit"
+	"github.com/keelson-dev/keelson/internal/host/memlimit"
 )
 
 var (

@@ -11,7 +11,7 @@ import (
 
 	"github.com/keelson-dev/keelson/apiserver/client"
 	"github.com/keelson-dev/keelson/apiserver/kind"
-	"github.com/keelson-dev/keelson/internal/ttlcache"
+	"github.com/keelson-dev/keelson/internal/collection/ttlcache"
 )
 
 // members keeps compressed pieces of lists. A gzip stream may be several members one after the other (RFC 1952, 2.2), so that a

@@ -18,7 +18,7 @@ import (
 	"github.com/keelson-dev/keelson/apiserver/authn"
 	"github.com/keelson-dev/keelson/apiserver/internal/apimetrics"
 	"github.com/keelson-dev/keelson/apiserver/kind"
-	"github.com/keelson-dev/keelson/internal/profiling"
+	"github.com/keelson-dev/keelson/internal/telemetry/profiling"
 )
 
 func (h *Handler) newMetrics() *apimetrics.Metrics {

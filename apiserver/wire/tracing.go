@@ -10,7 +10,7 @@ import (
 	"go.opentelemetry.io/otel/trace"
 
 	"github.com/keelson-dev/keelson/apiserver/authn"
-	"github.com/keelson-dev/keelson/internal/tracing"
+	"github.com/keelson-dev/keelson/internal/telemetry/tracing"
 )
 
 // startSpan starts the span of a request. As in kube-apiserver, only a privileged caller's trace is continued: anyone else could have

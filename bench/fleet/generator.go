@@ -14,7 +14,7 @@ import (
 	"time"
 
 	"github.com/keelson-dev/keelson/agent"
-	"github.com/keelson-dev/keelson/internal/trust"
+	"github.com/keelson-dev/keelson/internal/certs/trust"
 )
 
 const (

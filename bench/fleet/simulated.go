@@ -17,8 +17,8 @@ import (
 
 	"github.com/keelson-dev/keelson/agent"
 	"github.com/keelson-dev/keelson/internal/agentapi"
-	"github.com/keelson-dev/keelson/internal/hostnet"
-	"github.com/keelson-dev/keelson/internal/trust"
+	"github.com/keelson-dev/keelson/internal/certs/trust"
+	"github.com/keelson-dev/keelson/internal/host/hostnet"
 )
 
 const (

@@ -16,7 +16,7 @@ import (
 	"github.com/keelson-dev/keelson/controller"
 	"github.com/keelson-dev/keelson/controller/internal/elapsed"
 	"github.com/keelson-dev/keelson/controller/internal/runpolicy"
-	"github.com/keelson-dev/keelson/internal/crontab"
+	"github.com/keelson-dev/keelson/internal/workload/crontab"
 )
 
 // manyMissed runs are worth a warning. Source: kube-controller-manager.

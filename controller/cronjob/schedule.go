@@ -7,7 +7,7 @@ import (
 	"github.com/robfig/cron/v3"
 	batchv1 "k8s.io/api/batch/v1"
 
-	"github.com/keelson-dev/keelson/internal/crontab"
+	"github.com/keelson-dev/keelson/internal/workload/crontab"
 )
 
 // zoned reports whether the time zone stands in the schedule itself. The server refuses that for new ones.

@@ -14,7 +14,7 @@ import (
 
 	"github.com/keelson-dev/keelson/controller"
 	"github.com/keelson-dev/keelson/controller/internal/elapsed"
-	"github.com/keelson-dev/keelson/internal/rollout"
+	"github.com/keelson-dev/keelson/internal/workload/rollout"
 )
 
 // ownTaints are tolerated by the pods of all DaemonSets: they belong to the node as much as its agent does. Source: core/v1 documentation of

@@ -8,7 +8,7 @@ import (
 
 	appsv1 "k8s.io/api/apps/v1"
 
-	"github.com/keelson-dev/keelson/internal/rollout"
+	"github.com/keelson-dev/keelson/internal/workload/rollout"
 )
 
 // plan says how many replicas each set of a Deployment should have now, by the set's name. present is the set of the

@@ -16,7 +16,7 @@ import (
 	"github.com/keelson-dev/keelson/apiserver/client"
 	"github.com/keelson-dev/keelson/apiserver/kind"
 	"github.com/keelson-dev/keelson/controller"
-	"github.com/keelson-dev/keelson/internal/origin"
+	"github.com/keelson-dev/keelson/internal/telemetry/origin"
 )
 
 // Reconcile implements controller.Reconciler for an object of a kind.

@@ -13,7 +13,7 @@ import (
 
 	"github.com/keelson-dev/keelson/controller"
 	"github.com/keelson-dev/keelson/controller/internal/elapsed"
-	"github.com/keelson-dev/keelson/internal/indexes"
+	"github.com/keelson-dev/keelson/internal/workload/indexes"
 )
 
 // maxPlanned bounds the pods that one plan creates, so that memory does not grow with spec.parallelism. It is the API's limit for Indexed Jobs.

@@ -12,7 +12,7 @@ import (
 	"k8s.io/apimachinery/pkg/types"
 
 	"github.com/keelson-dev/keelson/controller/internal/elapsed"
-	"github.com/keelson-dev/keelson/internal/indexes"
+	"github.com/keelson-dev/keelson/internal/workload/indexes"
 )
 
 var epoch = time.Unix(1e9, 0)

@@ -11,7 +11,7 @@ import (
 	corev1 "k8s.io/api/core/v1"
 
 	"github.com/keelson-dev/keelson/controller/internal/elapsed"
-	"github.com/keelson-dev/keelson/internal/indexes"
+	"github.com/keelson-dev/keelson/internal/workload/indexes"
 )
 
 // tries are how the indexes of a Job with backoffLimitPerIndex stand. How often an index has failed is written on its pods: each carries on the count

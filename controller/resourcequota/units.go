@@ -6,7 +6,7 @@ import (
 
 	"github.com/keelson-dev/keelson/apiserver/kind"
 	"github.com/keelson-dev/keelson/controller"
-	"github.com/keelson-dev/keelson/internal/unitquota"
+	"github.com/keelson-dev/keelson/internal/unit/unitquota"
 )
 
 // requests returns nil unless k is a kind of units.

@@ -11,7 +11,7 @@ import (
 
 	"github.com/keelson-dev/keelson/controller"
 	"github.com/keelson-dev/keelson/controller/internal/elapsed"
-	"github.com/keelson-dev/keelson/internal/rollout"
+	"github.com/keelson-dev/keelson/internal/workload/rollout"
 )
 
 // maxMissing is how many missing pods one plan covers at least. The rest wait for a later plan, so that memory does not grow with spec.replicas.

@@ -20,9 +20,9 @@ import (
 	"github.com/keelson-dev/keelson/apiserver/wire"
 	"github.com/keelson-dev/keelson/internal/adminapi"
 	"github.com/keelson-dev/keelson/internal/agentapi"
+	"github.com/keelson-dev/keelson/internal/certs/trust"
 	"github.com/keelson-dev/keelson/internal/cluster/clusterpki"
 	"github.com/keelson-dev/keelson/internal/cluster/membership"
-	"github.com/keelson-dev/keelson/internal/trust"
 )
 
 const maxCertificateBody = 1 << 20

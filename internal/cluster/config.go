@@ -22,7 +22,7 @@ import (
 	"github.com/keelson-dev/keelson/controller"
 	"github.com/keelson-dev/keelson/internal/cluster/agents"
 	"github.com/keelson-dev/keelson/internal/cluster/clusterpki"
-	"github.com/keelson-dev/keelson/internal/hostnet"
+	"github.com/keelson-dev/keelson/internal/host/hostnet"
 	"github.com/keelson-dev/keelson/scheduler"
 	"github.com/keelson-dev/keelson/store"
 )

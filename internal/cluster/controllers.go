@@ -21,10 +21,10 @@ import (
 	"github.com/keelson-dev/keelson/controller/clusterroleaggregation"
 	"github.com/keelson-dev/keelson/controller/garbage"
 	"github.com/keelson-dev/keelson/controller/namespace"
+	"github.com/keelson-dev/keelson/internal/certs/trust"
 	"github.com/keelson-dev/keelson/internal/cluster/clusterpki"
 	"github.com/keelson-dev/keelson/internal/cluster/membership"
 	"github.com/keelson-dev/keelson/internal/rungroup"
-	"github.com/keelson-dev/keelson/internal/trust"
 	"github.com/keelson-dev/keelson/scheduler"
 )
 

@@ -27,7 +27,7 @@ import (
 	"github.com/keelson-dev/keelson/internal/cluster/systemobjects"
 	"github.com/keelson-dev/keelson/internal/conn/shares"
 	"github.com/keelson-dev/keelson/internal/conn/tunnel"
-	"github.com/keelson-dev/keelson/internal/memlimit"
+	"github.com/keelson-dev/keelson/internal/host/memlimit"
 	"github.com/keelson-dev/keelson/internal/rungroup"
 	"github.com/keelson-dev/keelson/scheduler"
 	"github.com/keelson-dev/keelson/store"

@@ -10,9 +10,9 @@ import (
 	"github.com/keelson-dev/keelson/apiserver/authn"
 	"github.com/keelson-dev/keelson/apiserver/authn/pki"
 	"github.com/keelson-dev/keelson/apiserver/client/https"
+	"github.com/keelson-dev/keelson/internal/certs/trust"
 	"github.com/keelson-dev/keelson/internal/cluster/clusterpki"
 	"github.com/keelson-dev/keelson/internal/node/nodebootstrap"
-	"github.com/keelson-dev/keelson/internal/trust"
 )
 
 // errNoAddress is returned by the methods that need the HTTPS API.

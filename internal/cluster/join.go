@@ -19,7 +19,7 @@ import (
 	"github.com/keelson-dev/keelson/internal/cluster/backup"
 	"github.com/keelson-dev/keelson/internal/cluster/membership"
 	"github.com/keelson-dev/keelson/internal/cluster/systemobjects"
-	"github.com/keelson-dev/keelson/internal/hostnet"
+	"github.com/keelson-dev/keelson/internal/host/hostnet"
 	"github.com/keelson-dev/keelson/internal/rungroup"
 	"github.com/keelson-dev/keelson/store"
 )

@@ -15,7 +15,7 @@ import (
 	"github.com/keelson-dev/keelson/internal/cluster/systemobjects"
 	"github.com/keelson-dev/keelson/internal/conn/deadpeer"
 	"github.com/keelson-dev/keelson/internal/conn/shares"
-	"github.com/keelson-dev/keelson/internal/hostnet"
+	"github.com/keelson-dev/keelson/internal/host/hostnet"
 )
 
 // minSharedMemory is the least memory limit that the shares of clients follow from. With less, one operator could not start its informers.

@@ -17,7 +17,7 @@ import (
 	"github.com/keelson-dev/keelson/apiserver/quota"
 	"github.com/keelson-dev/keelson/controller/resourcequota"
 	"github.com/keelson-dev/keelson/internal/private"
-	"github.com/keelson-dev/keelson/internal/unitquota"
+	"github.com/keelson-dev/keelson/internal/unit/unitquota"
 )
 
 // QuotaController returns the controller of ResourceQuotas, which also counts the resources of units.

@@ -18,7 +18,7 @@ import (
 	"github.com/keelson-dev/keelson/apiserver/kind"
 	"github.com/keelson-dev/keelson/apiserver/wire"
 	"github.com/keelson-dev/keelson/internal/cluster/admissionchain"
-	"github.com/keelson-dev/keelson/internal/hostnet"
+	"github.com/keelson-dev/keelson/internal/host/hostnet"
 	"github.com/keelson-dev/keelson/internal/private"
 	"github.com/keelson-dev/keelson/internal/rungroup"
 )

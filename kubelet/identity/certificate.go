@@ -8,7 +8,7 @@ import (
 	"go.uber.org/zap"
 
 	"github.com/keelson-dev/keelson/apiserver/client"
-	"github.com/keelson-dev/keelson/internal/certrotation"
+	"github.com/keelson-dev/keelson/internal/certs/certrotation"
 )
 
 // Use is the purpose of a certificate.

@@ -11,7 +11,7 @@ import (
 	"golang.org/x/sys/unix"
 	"sigs.k8s.io/knftables"
 
-	"github.com/keelson-dev/keelson/internal/netsysctl"
+	"github.com/keelson-dev/keelson/internal/host/netsysctl"
 )
 
 // protocol marks the routes that are this package's (rtm_protocol); iproute2 gives the number no name.

@@ -11,7 +11,7 @@ import (
 	discoveryv1 "k8s.io/api/discovery/v1"
 	"k8s.io/apimachinery/pkg/types"
 
-	"github.com/keelson-dev/keelson/internal/ordered"
+	"github.com/keelson-dev/keelson/internal/collection/ordered"
 )
 
 // builder keeps records current Service by Service, so that the cost of a change does not grow with their number: what it hands

@@ -9,7 +9,7 @@ import (
 	"slices"
 	"syscall"
 
-	"github.com/keelson-dev/keelson/internal/hostnet"
+	"github.com/keelson-dev/keelson/internal/host/hostnet"
 )
 
 // listen binds one port for UDP and TCP. A free port of one may be taken of the other: then another is tried.

@@ -6,7 +6,7 @@ import (
 
 	"sigs.k8s.io/knftables"
 
-	"github.com/keelson-dev/keelson/internal/netsysctl"
+	"github.com/keelson-dev/keelson/internal/host/netsysctl"
 )
 
 const tableName = "keelson-policy"

@@ -12,7 +12,7 @@ import (
 
 	"github.com/keelson-dev/keelson/apiserver/expr/device"
 	"github.com/keelson-dev/keelson/controller"
-	"github.com/keelson-dev/keelson/internal/syncmap"
+	"github.com/keelson-dev/keelson/internal/collection/syncmap"
 )
 
 // ID identifies a device.

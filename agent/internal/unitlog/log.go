@@ -10,7 +10,7 @@ import (
 
 	"go.uber.org/zap"
 
-	"github.com/keelson-dev/keelson/internal/mask"
+	"github.com/keelson-dev/keelson/internal/unit/mask"
 )
 
 const (

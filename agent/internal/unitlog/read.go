@@ -9,7 +9,7 @@ import (
 	"os"
 
 	"github.com/keelson-dev/keelson/internal/agentapi"
-	"github.com/keelson-dev/keelson/internal/logstream"
+	"github.com/keelson-dev/keelson/internal/unit/logstream"
 )
 
 // CopyTo writes the log to w, and calls flush before it waits for more. A line stands for any part that is no longer kept.

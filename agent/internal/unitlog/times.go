@@ -10,7 +10,7 @@ import (
 	"sort"
 	"time"
 
-	"github.com/keelson-dev/keelson/internal/logstream"
+	"github.com/keelson-dev/keelson/internal/unit/logstream"
 )
 
 const (

@@ -11,7 +11,7 @@ import (
 	"github.com/stretchr/testify/require"
 	"go.uber.org/zap"
 
-	"github.com/keelson-dev/keelson/internal/logstream"
+	"github.com/keelson-dev/keelson/internal/unit/logstream"
 )
 
 func TestTimesAndRunsOutlastSegmentsAndRestarts(t *testing.T) {

@@ -15,7 +15,7 @@ import (
 
 	"github.com/keelson-dev/keelson/apiserver/authn"
 	"github.com/keelson-dev/keelson/apiserver/client"
-	"github.com/keelson-dev/keelson/internal/ttlcache"
+	"github.com/keelson-dev/keelson/internal/collection/ttlcache"
 )
 
 // DefaultIssuer is who makes tokens unless Config.Issuer says otherwise.

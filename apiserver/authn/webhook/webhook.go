@@ -16,7 +16,7 @@ import (
 
 	"github.com/keelson-dev/keelson/apiserver/authn"
 	"github.com/keelson-dev/keelson/apiserver/hook"
-	"github.com/keelson-dev/keelson/internal/ttlcache"
+	"github.com/keelson-dev/keelson/internal/collection/ttlcache"
 )
 
 // Config says whom to ask. URL is required.

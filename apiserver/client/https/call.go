@@ -16,7 +16,7 @@ import (
 	"github.com/keelson-dev/keelson/apiserver/client"
 	"github.com/keelson-dev/keelson/internal/conn/dialog"
 	"github.com/keelson-dev/keelson/internal/conn/duplex"
-	"github.com/keelson-dev/keelson/internal/tracing"
+	"github.com/keelson-dev/keelson/internal/telemetry/tracing"
 )
 
 // call sends a request to a kind.Handler, and returns the response body unread.

@@ -24,8 +24,8 @@ import (
 	"github.com/keelson-dev/keelson/apiserver/client"
 	"github.com/keelson-dev/keelson/apiserver/client/stream"
 	"github.com/keelson-dev/keelson/apiserver/kind"
+	"github.com/keelson-dev/keelson/internal/collection/syncmap"
 	"github.com/keelson-dev/keelson/internal/private"
-	"github.com/keelson-dev/keelson/internal/syncmap"
 )
 
 const (

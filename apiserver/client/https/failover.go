@@ -13,7 +13,7 @@ import (
 	"github.com/keelson-dev/keelson/apiserver/client"
 	"github.com/keelson-dev/keelson/internal/conn/dialog"
 	"github.com/keelson-dev/keelson/internal/private"
-	"github.com/keelson-dev/keelson/internal/tracing"
+	"github.com/keelson-dev/keelson/internal/telemetry/tracing"
 )
 
 // writeGrace is how long a write in flight may still take at a server that the client has left. Canceling it makes its outcome unknown.

@@ -18,7 +18,7 @@ import (
 
 	"github.com/keelson-dev/keelson/apiserver/expr"
 	"github.com/keelson-dev/keelson/apiserver/internal/footprint"
-	"github.com/keelson-dev/keelson/internal/ttlcache"
+	"github.com/keelson-dev/keelson/internal/collection/ttlcache"
 )
 
 // What is remembered of compiled expressions.

@@ -15,7 +15,7 @@ import (
 	"go.uber.org/zap"
 	"go.uber.org/zap/zapcore"
 
-	"github.com/keelson-dev/keelson/internal/origin"
+	"github.com/keelson-dev/keelson/internal/telemetry/origin"
 	"github.com/keelson-dev/keelson/internal/yamlfile"
 )
 

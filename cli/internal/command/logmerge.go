@@ -14,7 +14,7 @@ import (
 	kruntime "k8s.io/apimachinery/pkg/runtime"
 
 	"github.com/keelson-dev/keelson/agent"
-	"github.com/keelson-dev/keelson/internal/logstream"
+	"github.com/keelson-dev/keelson/internal/unit/logstream"
 )
 
 // printAll prints the logs of the units that a query selects, one after the other. A log that cannot be read does not hide the rest.

@@ -14,7 +14,7 @@ import (
 	"github.com/keelson-dev/keelson/apiserver/kind"
 	"github.com/keelson-dev/keelson/controller"
 	"github.com/keelson-dev/keelson/internal/agentapi"
-	"github.com/keelson-dev/keelson/internal/cluster/restart"
+	"github.com/keelson-dev/keelson/internal/unit/restart"
 )
 
 // restartCommands returns none for an application that declares no units.

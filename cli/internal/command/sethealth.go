@@ -14,7 +14,7 @@ import (
 	"github.com/keelson-dev/keelson/apiserver/client"
 	"github.com/keelson-dev/keelson/apiserver/kind"
 	"github.com/keelson-dev/keelson/internal/agentapi"
-	"github.com/keelson-dev/keelson/internal/cluster/unitstate"
+	"github.com/keelson-dev/keelson/internal/unit/unitstate"
 )
 
 // troubledSets describes the sets that are not ready, other than those that are only changing, and the sets that serve nothing. A user

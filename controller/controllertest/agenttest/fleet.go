@@ -17,8 +17,8 @@ import (
 	"github.com/keelson-dev/keelson/apiserver/kind"
 	"github.com/keelson-dev/keelson/controller"
 	"github.com/keelson-dev/keelson/controlplane"
+	"github.com/keelson-dev/keelson/internal/collection/syncmap"
 	"github.com/keelson-dev/keelson/internal/conn/memnet"
-	"github.com/keelson-dev/keelson/internal/syncmap"
 )
 
 const (

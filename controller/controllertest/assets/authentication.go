@@ -19,7 +19,7 @@ import (
 	"github.com/keelson-dev/keelson/apiserver/authn/serviceaccount"
 	"github.com/keelson-dev/keelson/apiserver/authn/webhook"
 	"github.com/keelson-dev/keelson/apiserver/client/https"
-	"github.com/keelson-dev/keelson/internal/trust"
+	"github.com/keelson-dev/keelson/internal/certs/trust"
 	"github.com/keelson-dev/keelson/internal/yamlfile"
 )
 

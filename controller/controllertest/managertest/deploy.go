@@ -17,7 +17,7 @@ import (
 
 	"github.com/keelson-dev/keelson/apiserver/authn"
 	"github.com/keelson-dev/keelson/controller/controllertest/internal/explore"
-	"github.com/keelson-dev/keelson/internal/syncmap"
+	"github.com/keelson-dev/keelson/internal/collection/syncmap"
 )
 
 // Process has what a manager needs at one start.

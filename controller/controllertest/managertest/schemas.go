@@ -10,7 +10,7 @@ import (
 	"github.com/keelson-dev/keelson/apiserver/crd"
 	"github.com/keelson-dev/keelson/apiserver/kind"
 	"github.com/keelson-dev/keelson/controller/controllertest/internal/explore"
-	"github.com/keelson-dev/keelson/internal/syncmap"
+	"github.com/keelson-dev/keelson/internal/collection/syncmap"
 )
 
 // schemas spares the runs of an exploration the decoding, validation and storing of large CRDs. The first run installs them as they are.

@@ -21,8 +21,8 @@ import (
 	"github.com/keelson-dev/keelson/internal/cluster/agents/fleet"
 	"github.com/keelson-dev/keelson/internal/cluster/agents/lastingdata"
 	"github.com/keelson-dev/keelson/internal/cluster/unitset"
-	"github.com/keelson-dev/keelson/internal/cluster/unitstate"
 	"github.com/keelson-dev/keelson/internal/conn/duplex"
+	"github.com/keelson-dev/keelson/internal/unit/unitstate"
 )
 
 // declared is a kind of Config.Runs, whose whole life the control plane manages.

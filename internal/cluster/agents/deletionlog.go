@@ -10,7 +10,7 @@ import (
 	"github.com/keelson-dev/keelson/apiserver/kind"
 	"github.com/keelson-dev/keelson/controller"
 	"github.com/keelson-dev/keelson/internal/agentapi"
-	"github.com/keelson-dev/keelson/internal/origin"
+	"github.com/keelson-dev/keelson/internal/telemetry/origin"
 )
 
 // DeletionLog records who deletes units, and the sets, agents and namespaces that take units with them. Events would cost a write each,

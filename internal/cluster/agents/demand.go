@@ -15,7 +15,7 @@ import (
 	"github.com/keelson-dev/keelson/internal/cluster/agents/fleet"
 	"github.com/keelson-dev/keelson/internal/cluster/matching"
 	"github.com/keelson-dev/keelson/internal/cluster/unitset"
-	"github.com/keelson-dev/keelson/internal/cluster/unitstate"
+	"github.com/keelson-dev/keelson/internal/unit/unitstate"
 	"github.com/keelson-dev/keelson/scheduler"
 )
 

@@ -16,8 +16,8 @@ import (
 	"github.com/keelson-dev/keelson/agent"
 	"github.com/keelson-dev/keelson/apiserver/kind"
 	"github.com/keelson-dev/keelson/internal/agentapi"
-	"github.com/keelson-dev/keelson/internal/cluster/unitstate"
 	"github.com/keelson-dev/keelson/internal/conn/duplex"
+	"github.com/keelson-dev/keelson/internal/unit/unitstate"
 )
 
 // serveDial connects a client with a TCP port of a unit that runs or sleeps.

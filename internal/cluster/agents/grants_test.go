@@ -18,9 +18,9 @@ import (
 	"github.com/keelson-dev/keelson/controller/controllertest"
 	"github.com/keelson-dev/keelson/internal/agentapi"
 	"github.com/keelson-dev/keelson/internal/cluster/membership"
-	"github.com/keelson-dev/keelson/internal/cluster/unitstate"
-	"github.com/keelson-dev/keelson/internal/placement"
 	"github.com/keelson-dev/keelson/internal/private"
+	"github.com/keelson-dev/keelson/internal/unit/placement"
+	"github.com/keelson-dev/keelson/internal/unit/unitstate"
 	"github.com/keelson-dev/keelson/scheduler"
 	"github.com/keelson-dev/keelson/store"
 )

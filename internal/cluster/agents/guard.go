@@ -20,7 +20,7 @@ import (
 	"github.com/keelson-dev/keelson/internal/agentapi"
 	"github.com/keelson-dev/keelson/internal/cluster/agents/fleet"
 	"github.com/keelson-dev/keelson/internal/cluster/agents/lastingdata"
-	"github.com/keelson-dev/keelson/internal/cluster/unitstate"
+	"github.com/keelson-dev/keelson/internal/unit/unitstate"
 )
 
 // guard returns why a write of a declared unit is denied, or "". It applies to every user, administrators included.

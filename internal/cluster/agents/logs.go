@@ -13,9 +13,9 @@ import (
 	"github.com/keelson-dev/keelson/agent"
 	"github.com/keelson-dev/keelson/apiserver/client"
 	"github.com/keelson-dev/keelson/apiserver/kind"
-	"github.com/keelson-dev/keelson/internal/cluster/unitstate"
-	"github.com/keelson-dev/keelson/internal/logstream"
 	"github.com/keelson-dev/keelson/internal/rungroup"
+	"github.com/keelson-dev/keelson/internal/unit/logstream"
+	"github.com/keelson-dev/keelson/internal/unit/unitstate"
 )
 
 // serveLog serves a declared unit's log from its agent, or else the part that was saved. It wakes no unit.

@@ -28,9 +28,9 @@ import (
 	"github.com/keelson-dev/keelson/internal/cluster/agents/liveness"
 	"github.com/keelson-dev/keelson/internal/cluster/agents/restores"
 	"github.com/keelson-dev/keelson/internal/cluster/agents/unittoken"
+	"github.com/keelson-dev/keelson/internal/collection/syncmap"
 	"github.com/keelson-dev/keelson/internal/conn/dialog"
 	"github.com/keelson-dev/keelson/internal/conn/tunnel"
-	"github.com/keelson-dev/keelson/internal/syncmap"
 	"github.com/keelson-dev/keelson/scheduler"
 	"github.com/keelson-dev/keelson/store"
 )

@@ -11,8 +11,8 @@ import (
 	"github.com/keelson-dev/keelson/apiserver/client"
 	"github.com/keelson-dev/keelson/apiserver/kind"
 	"github.com/keelson-dev/keelson/internal/cluster/agents/fleet"
-	"github.com/keelson-dev/keelson/internal/cluster/unitstate"
-	"github.com/keelson-dev/keelson/internal/unitquota"
+	"github.com/keelson-dev/keelson/internal/unit/unitquota"
+	"github.com/keelson-dev/keelson/internal/unit/unitstate"
 )
 
 // HasNamespacedUnits reports whether there are declared units for ResourceQuotas to count.

@@ -15,7 +15,7 @@ import (
 	"github.com/keelson-dev/keelson/internal/cluster/agents/claims"
 	"github.com/keelson-dev/keelson/internal/cluster/membership"
 	"github.com/keelson-dev/keelson/internal/cluster/unitset"
-	"github.com/keelson-dev/keelson/internal/cluster/unitstate"
+	"github.com/keelson-dev/keelson/internal/unit/unitstate"
 )
 
 // addSets gives a declared kind the set kind of its declaration, if it has one.

@@ -9,8 +9,8 @@ import (
 	"github.com/keelson-dev/keelson/apiserver/kind"
 	"github.com/keelson-dev/keelson/controller"
 	"github.com/keelson-dev/keelson/internal/agentapi"
-	"github.com/keelson-dev/keelson/internal/placement"
 	"github.com/keelson-dev/keelson/internal/private"
+	"github.com/keelson-dev/keelson/internal/unit/placement"
 	"github.com/keelson-dev/keelson/scheduler"
 )
 

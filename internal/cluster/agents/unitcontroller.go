@@ -19,8 +19,8 @@ import (
 	"github.com/keelson-dev/keelson/internal/agentapi"
 	"github.com/keelson-dev/keelson/internal/cluster/agents/fleet"
 	"github.com/keelson-dev/keelson/internal/cluster/matching"
-	"github.com/keelson-dev/keelson/internal/cluster/unitstate"
-	"github.com/keelson-dev/keelson/internal/syncmap"
+	"github.com/keelson-dev/keelson/internal/collection/syncmap"
+	"github.com/keelson-dev/keelson/internal/unit/unitstate"
 )
 
 // unitController sends unitstate.Observe to the units of one declared kind, and completes their deletion.

@@ -15,8 +15,8 @@ import (
 
 	"github.com/keelson-dev/keelson/apiserver/client"
 	"github.com/keelson-dev/keelson/apiserver/kind"
-	"github.com/keelson-dev/keelson/internal/cluster/unitstate"
 	"github.com/keelson-dev/keelson/internal/rungroup"
+	"github.com/keelson-dev/keelson/internal/unit/unitstate"
 )
 
 // Limits on the dials that wait for units of one kind, on each member.

@@ -2,7 +2,7 @@ package agents
 
 import (
 	"github.com/keelson-dev/keelson/internal/cluster/agents/avoidance"
-	"github.com/keelson-dev/keelson/internal/cluster/unitstate"
+	"github.com/keelson-dev/keelson/internal/unit/unitstate"
 	"github.com/keelson-dev/keelson/scheduler"
 )
 

@@ -12,7 +12,7 @@ import (
 
 	"github.com/keelson-dev/keelson/apiserver/authn"
 	"github.com/keelson-dev/keelson/internal/agentapi"
-	"github.com/keelson-dev/keelson/internal/trust"
+	"github.com/keelson-dev/keelson/internal/certs/trust"
 )
 
 func isCertificateID(id string) bool { return strings.HasPrefix(id, trust.CertificateIDPrefix) }

@@ -11,7 +11,7 @@ import (
 	"time"
 
 	"github.com/keelson-dev/keelson/apiserver/authn/pki"
-	"github.com/keelson-dev/keelson/internal/trust"
+	"github.com/keelson-dev/keelson/internal/certs/trust"
 )
 
 // authority is a CA with its chain. It is immutable.

@@ -18,10 +18,10 @@ import (
 
 	"github.com/keelson-dev/keelson/apiserver/authn"
 	"github.com/keelson-dev/keelson/apiserver/authn/pki"
+	"github.com/keelson-dev/keelson/internal/certs/trust"
 	"github.com/keelson-dev/keelson/internal/files"
-	"github.com/keelson-dev/keelson/internal/hostnet"
+	"github.com/keelson-dev/keelson/internal/host/hostnet"
 	"github.com/keelson-dev/keelson/internal/rungroup"
-	"github.com/keelson-dev/keelson/internal/trust"
 	"github.com/keelson-dev/keelson/store"
 )
 

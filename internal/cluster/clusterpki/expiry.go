@@ -11,7 +11,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 	"go.uber.org/zap"
 
-	"github.com/keelson-dev/keelson/internal/certrotation"
+	"github.com/keelson-dev/keelson/internal/certs/certrotation"
 )
 
 // maxNotice is how long before its expiry a certificate that the user must replace is first logged.

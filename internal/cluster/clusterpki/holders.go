@@ -9,7 +9,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/keelson-dev/keelson/internal/syncmap"
+	"github.com/keelson-dev/keelson/internal/collection/syncmap"
 	"github.com/keelson-dev/keelson/store"
 )
 

@@ -14,8 +14,8 @@ import (
 
 	"github.com/keelson-dev/keelson/apiserver/authn"
 	"github.com/keelson-dev/keelson/apiserver/authn/pki"
+	"github.com/keelson-dev/keelson/internal/certs/trust"
 	"github.com/keelson-dev/keelson/internal/files"
-	"github.com/keelson-dev/keelson/internal/trust"
 )
 
 // trustFile is the name of a savedTrust in Config.Dir.

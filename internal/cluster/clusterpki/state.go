@@ -13,7 +13,7 @@ import (
 	"time"
 
 	"github.com/keelson-dev/keelson/apiserver/authn"
-	"github.com/keelson-dev/keelson/internal/trust"
+	"github.com/keelson-dev/keelson/internal/certs/trust"
 	"github.com/keelson-dev/keelson/store"
 )
 

@@ -7,7 +7,7 @@ import (
 	"time"
 
 	"github.com/keelson-dev/keelson/apiserver/authn/pki"
-	"github.com/keelson-dev/keelson/internal/certrotation"
+	"github.com/keelson-dev/keelson/internal/certs/certrotation"
 )
 
 // The common names of the CAs that this package creates. A rotation's CA has a suffix, since clients select CAs by name.

@@ -6,7 +6,7 @@ import (
 
 	"github.com/keelson-dev/keelson/agent"
 	"github.com/keelson-dev/keelson/internal/cluster/membership"
-	"github.com/keelson-dev/keelson/internal/cluster/unitstate"
+	"github.com/keelson-dev/keelson/internal/unit/unitstate"
 )
 
 // LastRun is what a unit ran with on the agent that last started it. A new release of the application can declare a need that this agent

@@ -15,7 +15,7 @@ import (
 	"time"
 
 	"github.com/keelson-dev/keelson/apiserver/authn/pki"
-	"github.com/keelson-dev/keelson/internal/trust"
+	"github.com/keelson-dev/keelson/internal/certs/trust"
 )
 
 const connectTimeout = 5 * time.Second

@@ -10,7 +10,7 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/keelson-dev/keelson/internal/hostnet"
+	"github.com/keelson-dev/keelson/internal/host/hostnet"
 )
 
 const (

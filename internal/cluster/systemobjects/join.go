@@ -21,9 +21,9 @@ import (
 	"github.com/keelson-dev/keelson/apiserver/kind"
 	"github.com/keelson-dev/keelson/apiserver/wire"
 	"github.com/keelson-dev/keelson/controller/clusterinfo"
-	"github.com/keelson-dev/keelson/internal/hostnet"
+	"github.com/keelson-dev/keelson/internal/certs/trust"
+	"github.com/keelson-dev/keelson/internal/host/hostnet"
 	"github.com/keelson-dev/keelson/internal/node/nodebootstrap"
-	"github.com/keelson-dev/keelson/internal/trust"
 )
 
 // NewJoinToken creates a bootstrap token, and the other objects that a node needs to join with it. It requires Config.API.

@@ -5,9 +5,9 @@ import (
 	"slices"
 
 	"github.com/keelson-dev/keelson/internal/agentapi"
-	"github.com/keelson-dev/keelson/internal/cluster/unitstate"
-	"github.com/keelson-dev/keelson/internal/indexes"
-	"github.com/keelson-dev/keelson/internal/rollout"
+	"github.com/keelson-dev/keelson/internal/unit/unitstate"
+	"github.com/keelson-dev/keelson/internal/workload/indexes"
+	"github.com/keelson-dev/keelson/internal/workload/rollout"
 )
 
 // maxBacklog is how many more finished units than spec.replicas may wait for their removal before an array starts no further index.

@@ -15,8 +15,8 @@ import (
 
 	"github.com/keelson-dev/keelson/agent"
 	"github.com/keelson-dev/keelson/internal/agentapi"
-	"github.com/keelson-dev/keelson/internal/indexes"
 	"github.com/keelson-dev/keelson/internal/tests/testenv"
+	"github.com/keelson-dev/keelson/internal/workload/indexes"
 )
 
 // arrayModel is a store with one array, its agents and a careless user. The world moves between the reads and the writes of a plan, and

@@ -14,8 +14,8 @@ import (
 	"github.com/keelson-dev/keelson/apiserver/kind"
 	"github.com/keelson-dev/keelson/controller"
 	"github.com/keelson-dev/keelson/internal/agentapi"
-	"github.com/keelson-dev/keelson/internal/cluster/unitstate"
-	"github.com/keelson-dev/keelson/internal/rollout"
+	"github.com/keelson-dev/keelson/internal/unit/unitstate"
+	"github.com/keelson-dev/keelson/internal/workload/rollout"
 )
 
 // What an ordered set needs apart from its plan: the names of its members, its validation, and the inputs of its snapshot.

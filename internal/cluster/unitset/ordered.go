@@ -7,8 +7,8 @@ import (
 	"strings"
 	"time"
 
-	"github.com/keelson-dev/keelson/internal/cluster/unitstate"
-	"github.com/keelson-dev/keelson/internal/rollout"
+	"github.com/keelson-dev/keelson/internal/unit/unitstate"
+	"github.com/keelson-dev/keelson/internal/workload/rollout"
 )
 
 // startPatience is how long a new member may run without being ready before the next one follows, since its readiness may need that.

@@ -7,8 +7,8 @@ import (
 	"k8s.io/apimachinery/pkg/util/intstr"
 
 	"github.com/keelson-dev/keelson/apiserver/kind"
-	"github.com/keelson-dev/keelson/internal/cluster/unitstate"
-	"github.com/keelson-dev/keelson/internal/rollout"
+	"github.com/keelson-dev/keelson/internal/unit/unitstate"
+	"github.com/keelson-dev/keelson/internal/workload/rollout"
 )
 
 // planPerAgent plans a set that has one unit on each matching agent. It leaves alone the agents on which no new unit would start.

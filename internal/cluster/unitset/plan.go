@@ -8,7 +8,7 @@ import (
 	"k8s.io/apimachinery/pkg/util/intstr"
 
 	"github.com/keelson-dev/keelson/internal/agentapi"
-	"github.com/keelson-dev/keelson/internal/rollout"
+	"github.com/keelson-dev/keelson/internal/workload/rollout"
 )
 
 // plan is what a reconcile does.

@@ -7,7 +7,7 @@ import (
 	"time"
 
 	"github.com/keelson-dev/keelson/agent"
-	"github.com/keelson-dev/keelson/internal/cluster/unitstate"
+	"github.com/keelson-dev/keelson/internal/unit/unitstate"
 )
 
 // A new template proves itself before it costs further good units. The policies need to know little of that:

@@ -9,8 +9,8 @@ import (
 	"github.com/keelson-dev/keelson/apiserver/client"
 	"github.com/keelson-dev/keelson/apiserver/kind"
 	"github.com/keelson-dev/keelson/internal/agentapi"
-	"github.com/keelson-dev/keelson/internal/cluster/unitstate"
-	"github.com/keelson-dev/keelson/internal/origin"
+	"github.com/keelson-dev/keelson/internal/telemetry/origin"
+	"github.com/keelson-dev/keelson/internal/unit/unitstate"
 )
 
 func (r *reconciler) removeUnits(ctx context.Context, p *plan) error {

@@ -6,7 +6,7 @@ import (
 	"k8s.io/apimachinery/pkg/util/intstr"
 
 	"github.com/keelson-dev/keelson/agent"
-	"github.com/keelson-dev/keelson/internal/rollout"
+	"github.com/keelson-dev/keelson/internal/workload/rollout"
 )
 
 // planReplicas plans a set that has a number of replicas. An offline unit keeps its place, and the rollout proceeds as if the set were

@@ -4,7 +4,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/keelson-dev/keelson/internal/cluster/unitstate"
+	"github.com/keelson-dev/keelson/internal/unit/unitstate"
 )
 
 // connectTime lets a waiting connection reach a unit that has woken. It counts from a time that is rounded down to a second.

@@ -12,7 +12,7 @@ import (
 
 	"github.com/keelson-dev/keelson/controller"
 	"github.com/keelson-dev/keelson/internal/agentapi"
-	"github.com/keelson-dev/keelson/internal/cluster/unitstate"
+	"github.com/keelson-dev/keelson/internal/unit/unitstate"
 )
 
 func deadlineOf(set *set) time.Duration {

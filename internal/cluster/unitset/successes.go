@@ -8,7 +8,7 @@ import (
 
 	"github.com/keelson-dev/keelson/apiserver/kind"
 	"github.com/keelson-dev/keelson/controller"
-	"github.com/keelson-dev/keelson/internal/cluster/unitstate"
+	"github.com/keelson-dev/keelson/internal/unit/unitstate"
 )
 
 // An array keeps the units that have succeeded last, for their statuses and logs. They must not keep any work out, so they give way well

@@ -12,7 +12,7 @@ import (
 	"github.com/keelson-dev/keelson/apiserver/kind"
 	"github.com/keelson-dev/keelson/internal/agentapi"
 	"github.com/keelson-dev/keelson/internal/cluster/matching"
-	"github.com/keelson-dev/keelson/internal/cluster/unitstate"
+	"github.com/keelson-dev/keelson/internal/unit/unitstate"
 )
 
 // A rollout that has to stop a unit before its successor can start first has the successor prepared on the same agent, if that agent

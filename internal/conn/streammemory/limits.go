@@ -1,6 +1,6 @@
 package streammemory
 
-import "github.com/keelson-dev/keelson/internal/memlimit"
+import "github.com/keelson-dev/keelson/internal/host/memlimit"
 
 // The most that a stalled stream holds in bytes of heap and stack, without a larger window. See the gateway's TestStalledStreams.
 const (

@@ -12,7 +12,7 @@ import (
 	"github.com/keelson-dev/keelson/internal/conn/duplex"
 	"github.com/keelson-dev/keelson/internal/conn/streamlimit"
 	"github.com/keelson-dev/keelson/internal/conn/streammemory"
-	"github.com/keelson-dev/keelson/internal/hostnet"
+	"github.com/keelson-dev/keelson/internal/host/hostnet"
 	"github.com/keelson-dev/keelson/internal/rungroup"
 )
 

@@ -10,7 +10,7 @@ import (
 
 	"github.com/keelson-dev/keelson/apiserver/client/https"
 	"github.com/keelson-dev/keelson/apiserver/kind"
-	"github.com/keelson-dev/keelson/internal/trust"
+	"github.com/keelson-dev/keelson/internal/certs/trust"
 )
 
 // Direct is how to reach the API server without the node's credentials. A TokenReview does not consult an application's

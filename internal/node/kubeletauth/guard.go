@@ -18,8 +18,8 @@ import (
 
 	"github.com/keelson-dev/keelson/apiserver/client"
 	"github.com/keelson-dev/keelson/apiserver/kind"
-	"github.com/keelson-dev/keelson/internal/trust"
-	"github.com/keelson-dev/keelson/internal/ttlcache"
+	"github.com/keelson-dev/keelson/internal/certs/trust"
+	"github.com/keelson-dev/keelson/internal/collection/ttlcache"
 )
 
 const (

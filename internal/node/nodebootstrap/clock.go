@@ -8,7 +8,7 @@ import (
 
 	"go.uber.org/zap"
 
-	"github.com/keelson-dev/keelson/internal/trust"
+	"github.com/keelson-dev/keelson/internal/certs/trust"
 )
 
 const (

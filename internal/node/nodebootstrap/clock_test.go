@@ -9,7 +9,7 @@ import (
 	"go.uber.org/zap"
 
 	"github.com/keelson-dev/keelson/apiserver/authn/pki"
-	"github.com/keelson-dev/keelson/internal/trust"
+	"github.com/keelson-dev/keelson/internal/certs/trust"
 )
 
 func TestVerificationToleratesOnlyWrongClocks(t *testing.T) {

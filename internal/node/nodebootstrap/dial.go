@@ -9,7 +9,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/keelson-dev/keelson/internal/hostnet"
+	"github.com/keelson-dev/keelson/internal/host/hostnet"
 	"github.com/keelson-dev/keelson/internal/rungroup"
 )
 

@@ -16,7 +16,7 @@ import (
 	"golang.org/x/net/http/httpproxy"
 	"golang.org/x/net/proxy"
 
-	"github.com/keelson-dev/keelson/internal/hostnet"
+	"github.com/keelson-dev/keelson/internal/host/hostnet"
 )
 
 // proxyFor returns the proxy that HTTPS_PROXY and NO_PROXY specify for a host, or nil.

@@ -16,10 +16,10 @@ import (
 	"github.com/keelson-dev/keelson/apiserver/client"
 	"github.com/keelson-dev/keelson/apiserver/client/https"
 	"github.com/keelson-dev/keelson/apiserver/kind"
-	"github.com/keelson-dev/keelson/internal/certrotation"
+	"github.com/keelson-dev/keelson/internal/certs/certrotation"
+	"github.com/keelson-dev/keelson/internal/certs/trust"
 	"github.com/keelson-dev/keelson/internal/files"
 	"github.com/keelson-dev/keelson/internal/rungroup"
-	"github.com/keelson-dev/keelson/internal/trust"
 )
 
 const (

@@ -14,7 +14,7 @@ import (
 	"github.com/keelson-dev/keelson/apiserver/client"
 	"github.com/keelson-dev/keelson/controller"
 	"github.com/keelson-dev/keelson/internal/agentapi"
-	"github.com/keelson-dev/keelson/internal/cluster/restart"
+	"github.com/keelson-dev/keelson/internal/unit/restart"
 )
 
 // cordonAll closes every machine. No request may fail, although the units sleep and wake meanwhile.

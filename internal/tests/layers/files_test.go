@@ -20,7 +20,7 @@ var directAccess = map[string][]string{
 	"it implements durable writes itself": {
 		"internal/files", "store", "internal/cluster/backup:publish", "agent:retireData", "agent:rename", "agent:identify", "examples/ci:store",
 	},
-	"kernel interfaces, not files on a disk":      {"proxy/ipvs", "internal/netsysctl"},
+	"kernel interfaces, not files on a disk":      {"proxy/ipvs", "internal/host/netsysctl"},
 	"logs: readers skip damaged lines":            {"agent/internal/unitlog:openLogFile", "container:createLog", "container:follow", "cli/internal/command:openAuditLog", "kubelet:rotate", "kubelet:compress", "runtime/internal/crilog", "runtime/process:spawn", "controller/controllertest/assets"},
 	"hints about a log, which load checks":        {"agent/internal/unitlog:mark", "agent/internal/unitlog:BeginRun"},
 	"empty files: locks and mount points":         {"agent:lockDataDir", "kubelet:hostPath", "kubelet:messageMount", "kubelet/podnetwork:lockDir", "kubelet/volume:Bind", "kubelet/volume:realize", "runtime/process:lockDir", "runtime:lockCommandDir"},
@@ -28,7 +28,7 @@ var directAccess = map[string][]string{
 	"written again at every start":                {"examples/orchestrator:writeJoinFlags", "cli/internal/command:serveDashboard"},
 	"compared by content and rewritten":           {"kubelet:hostsMount", "kubelet/volume:WriteOwned", "kubelet/volume:file"},
 	"discarded at the next start if unreadable":   {"runtime/process:writeFile"},
-	"processes do not outlive a power cut":        {"internal/proctree:create"},
+	"processes do not outlive a power cut":        {"internal/unit/proctree:create"},
 	"examples that run no pods and mount nothing": {"examples/kvstore", "examples/operator", "examples/simulate", "examples/vms"},
 }
 

@@ -68,19 +68,19 @@ func checkOurs(t *testing.T, imp imported) {
 	if target == "internal/files" && !under(imp.pkg, "examples") {
 		return // the one way to write and remove files
 	}
-	if target == "internal/cluster/unitstate" && r.allows("agent") && !under(imp.pkg, "examples") {
+	if target == "internal/unit/unitstate" && r.allows("agent") && !under(imp.pkg, "examples") {
 		return // the one way to read the state of a unit
 	}
 	if target == "internal/private" && !under(imp.pkg, "examples") {
 		return // the one way to keep a field out of the API
 	}
-	if (target == "internal/ordered" || target == "internal/syncmap") && !under(imp.pkg, "examples") {
+	if (target == "internal/collection/ordered" || target == "internal/collection/syncmap") && !under(imp.pkg, "examples") {
 		return // the one way to keep these containers from being compiled in every importer
 	}
 	if target == "internal/conn/undecodable" && !under(imp.pkg, "examples") {
 		return // the one way to get past an object that cannot be decoded
 	}
-	if target == "internal/origin" && !under(imp.pkg, "examples") {
+	if target == "internal/telemetry/origin" && !under(imp.pkg, "examples") {
 		return // the one way to say why a request is made
 	}
 	if target == "internal/yamlfile" && !under(imp.pkg, "examples") {

@@ -23,9 +23,9 @@ import (
 	"github.com/keelson-dev/keelson/apiserver/kind"
 	"github.com/keelson-dev/keelson/controlplane"
 	"github.com/keelson-dev/keelson/internal/agentapi"
+	"github.com/keelson-dev/keelson/internal/certs/trust"
 	"github.com/keelson-dev/keelson/internal/conn/duplex"
 	"github.com/keelson-dev/keelson/internal/tests/testenv"
-	"github.com/keelson-dev/keelson/internal/trust"
 )
 
 type app = kind.Object[agent.Needs, agent.UnitStatus]

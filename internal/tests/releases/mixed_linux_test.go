@@ -17,9 +17,9 @@ import (
 
 	"github.com/keelson-dev/keelson/agent"
 	"github.com/keelson-dev/keelson/apiserver/client"
-	"github.com/keelson-dev/keelson/internal/cluster/unitstate"
 	"github.com/keelson-dev/keelson/internal/tests/releases/testdata/app/api"
 	"github.com/keelson-dev/keelson/internal/tests/testenv"
+	"github.com/keelson-dev/keelson/internal/unit/unitstate"
 )
 
 // mixedReleases each form a cluster with the checkout. The oldest is first.

@@ -17,7 +17,7 @@ import (
 	"github.com/keelson-dev/keelson/controller"
 	"github.com/keelson-dev/keelson/controller/controllertest/agenttest"
 	"github.com/keelson-dev/keelson/internal/agentapi"
-	"github.com/keelson-dev/keelson/internal/cluster/restart"
+	"github.com/keelson-dev/keelson/internal/unit/restart"
 )
 
 func (f *farm) reread(s *server) *server {

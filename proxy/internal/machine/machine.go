@@ -7,7 +7,7 @@ import (
 
 	"go.uber.org/zap"
 
-	"github.com/keelson-dev/keelson/internal/netsysctl"
+	"github.com/keelson-dev/keelson/internal/host/netsysctl"
 	"github.com/keelson-dev/keelson/proxy"
 )
 

@@ -13,8 +13,8 @@ import (
 
 	"k8s.io/apimachinery/pkg/runtime/schema"
 
+	"github.com/keelson-dev/keelson/internal/collection/syncmap"
 	"github.com/keelson-dev/keelson/internal/seeded"
-	"github.com/keelson-dev/keelson/internal/syncmap"
 )
 
 // Config has the fields of controllertest.Explorer.

@@ -22,8 +22,8 @@ import (
 	"github.com/keelson-dev/keelson/internal/cluster/agents/fleet"
 	"github.com/keelson-dev/keelson/internal/cluster/agents/lastingdata"
 	"github.com/keelson-dev/keelson/internal/cluster/unitset"
-	"github.com/keelson-dev/keelson/internal/cluster/unitstate"
 	"github.com/keelson-dev/keelson/internal/conn/membody"
+	"github.com/keelson-dev/keelson/internal/unit/unitstate"
 )
 
 const (

@@ -10,7 +10,7 @@ import (
 	"github.com/keelson-dev/keelson/internal/agentapi"
 	"github.com/keelson-dev/keelson/internal/cluster/matching"
 	"github.com/keelson-dev/keelson/internal/cluster/unitset"
-	"github.com/keelson-dev/keelson/internal/cluster/unitstate"
+	"github.com/keelson-dev/keelson/internal/unit/unitstate"
 )
 
 // Declared is a kind of units whose whole life the control plane manages.

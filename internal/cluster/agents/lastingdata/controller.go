@@ -16,8 +16,8 @@ import (
 	"github.com/keelson-dev/keelson/internal/agentapi"
 	"github.com/keelson-dev/keelson/internal/cluster/agents/fleet"
 	"github.com/keelson-dev/keelson/internal/cluster/agents/liveness"
-	"github.com/keelson-dev/keelson/internal/cluster/unitstate"
-	"github.com/keelson-dev/keelson/internal/syncmap"
+	"github.com/keelson-dev/keelson/internal/collection/syncmap"
+	"github.com/keelson-dev/keelson/internal/unit/unitstate"
 )
 
 // dataController keeps the records of one kind's lasting data, and makes the units' status follow them. Its keys are those of units,

@@ -17,8 +17,8 @@ import (
 	"github.com/keelson-dev/keelson/apiserver/kind"
 	"github.com/keelson-dev/keelson/internal/agentapi"
 	"github.com/keelson-dev/keelson/internal/cluster/agents/fleet"
-	"github.com/keelson-dev/keelson/internal/cluster/unitstate"
 	"github.com/keelson-dev/keelson/internal/conn/membody"
+	"github.com/keelson-dev/keelson/internal/unit/unitstate"
 )
 
 // maxGeneration is above every revision that a restore chooses.

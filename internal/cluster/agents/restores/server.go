@@ -18,7 +18,7 @@ import (
 	"github.com/keelson-dev/keelson/internal/cluster/agents/fleet"
 	"github.com/keelson-dev/keelson/internal/cluster/agents/lastingdata"
 	"github.com/keelson-dev/keelson/internal/conn/membody"
-	"github.com/keelson-dev/keelson/internal/origin"
+	"github.com/keelson-dev/keelson/internal/telemetry/origin"
 )
 
 // Server decides for the agents of one pool. It is safe for concurrent use once its kinds are added.

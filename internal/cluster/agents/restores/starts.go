@@ -11,7 +11,7 @@ import (
 	"github.com/keelson-dev/keelson/internal/agentapi"
 	"github.com/keelson-dev/keelson/internal/cluster/matching"
 	"github.com/keelson-dev/keelson/internal/cluster/unitset"
-	"github.com/keelson-dev/keelson/internal/cluster/unitstate"
+	"github.com/keelson-dev/keelson/internal/unit/unitstate"
 )
 
 // judgeStart lets a binding continue and releases the runs in its way, or does neither.

@@ -16,7 +16,7 @@ import (
 	"github.com/keelson-dev/keelson/internal/agentapi"
 	"github.com/keelson-dev/keelson/internal/cluster/agents/lastingdata"
 	"github.com/keelson-dev/keelson/internal/cluster/matching"
-	"github.com/keelson-dev/keelson/internal/cluster/unitstate"
+	"github.com/keelson-dev/keelson/internal/unit/unitstate"
 )
 
 // unit is a version of a unit, from the store or from an agent. It is read-only.

@@ -15,8 +15,8 @@ import (
 	"github.com/keelson-dev/keelson/apiserver/kind"
 	"github.com/keelson-dev/keelson/internal/agentapi"
 	"github.com/keelson-dev/keelson/internal/cluster/agents/fleet"
-	"github.com/keelson-dev/keelson/internal/cluster/unitstate"
-	"github.com/keelson-dev/keelson/internal/syncmap"
+	"github.com/keelson-dev/keelson/internal/collection/syncmap"
+	"github.com/keelson-dev/keelson/internal/unit/unitstate"
 )
 
 // confirmTimeout limits the wait for a quorum that is to confirm a rejection.

@@ -6,7 +6,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"github.com/keelson-dev/keelson/internal/indexes"
+	"github.com/keelson-dev/keelson/internal/workload/indexes"
 )
 
 func TestText(t *testing.T) {

@@ -7,7 +7,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"github.com/keelson-dev/keelson/internal/profiling"
+	"github.com/keelson-dev/keelson/internal/telemetry/profiling"
 )
 
 func TestServe(t *testing.T) {

@@ -7,7 +7,7 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/keelson-dev/keelson/internal/syncmap"
+	"github.com/keelson-dev/keelson/internal/collection/syncmap"
 )
 
 // Host is what the trees of one agent share.

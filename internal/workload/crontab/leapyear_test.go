@@ -6,7 +6,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"github.com/keelson-dev/keelson/internal/crontab"
+	"github.com/keelson-dev/keelson/internal/workload/crontab"
 )
 
 // Beyond the transitions that a zone's file lists, time.Time.ZoneBounds ends each year after 365 days. That is from 2038 on with most

@@ -9,7 +9,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"github.com/keelson-dev/keelson/internal/proctree/proctreetest"
+	"github.com/keelson-dev/keelson/internal/unit/proctree/proctreetest"
 )
 
 func TestACopiedDirectoryStopsNothingWhileTheOriginalRuns(t *testing.T) {

@@ -17,8 +17,8 @@ import (
 	"go.uber.org/goleak"
 	"golang.org/x/sys/unix"
 
-	"github.com/keelson-dev/keelson/internal/proctree/proctreetest"
 	"github.com/keelson-dev/keelson/internal/tests/testenv"
+	"github.com/keelson-dev/keelson/internal/unit/proctree/proctreetest"
 )
 
 // roleVariable makes the test binary play an agent, with the arguments DIR, MODE and SCRIPT.

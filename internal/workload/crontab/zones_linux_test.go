@@ -11,7 +11,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"github.com/keelson-dev/keelson/internal/crontab"
+	"github.com/keelson-dev/keelson/internal/workload/crontab"
 )
 
 // emptyRoot tells this program, started again, which directory is to be all that it sees.

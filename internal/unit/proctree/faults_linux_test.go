@@ -13,7 +13,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"github.com/keelson-dev/keelson/internal/proctree/proctreetest"
+	"github.com/keelson-dev/keelson/internal/unit/proctree/proctreetest"
 )
 
 // A job server, such as atd, runs commands with the environments of its clients.

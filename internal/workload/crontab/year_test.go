@@ -12,8 +12,8 @@ import (
 	"github.com/robfig/cron/v3"
 	"github.com/stretchr/testify/require"
 
-	"github.com/keelson-dev/keelson/internal/crontab"
 	"github.com/keelson-dev/keelson/internal/tests/testenv"
+	"github.com/keelson-dev/keelson/internal/workload/crontab"
 )
 
 // zones are the names of all time zones, from the file that time/tzdata is made of.
