@@ -85,6 +85,7 @@ type service struct {
 	record    *serviceRecord
 	verdict   *verdict
 	entrances entrances
+	culprits  culprits
 
 	using context.Context // of the clients, and of the checks that run beside them
 	users sync.WaitGroup
