@@ -12,6 +12,7 @@ import (
 	"github.com/keelson-dev/keelson/internal/agentapi"
 	"github.com/keelson-dev/keelson/internal/files"
 	"github.com/keelson-dev/keelson/internal/rungroup"
+	"github.com/keelson-dev/keelson/internal/unit/unitstate"
 )
 
 // admission has the steps that wait until the machine has room for a binding.
@@ -67,7 +68,7 @@ func (a admission) requireWorkDir(*start) error {
 	if err := a.createWorkDir(); err != nil {
 		a.log.Warn("returning the unit to the queue", zap.Error(err))
 		rungroup.Sleep(a.wanted, retryDelay) // so that the scheduler knows before it gets the unit back
-		return &interruption{"AgentDiskError", err.Error()}
+		return interrupt(unitstate.ReasonDiskError, err.Error())
 	}
 	return nil
 }
@@ -104,7 +105,7 @@ func (s *supervisor) unbindSuperseded(ctx context.Context) error {
 		return err
 	}
 	for _, unit := range page.Items {
-		if w := started[s.bindingOf(unit)]; w != nil && !active(s.status(unit)) {
+		if w := started[s.bindingOf(unit)]; w != nil && !s.status(unit).is(unitstate.OnAgent) {
 			w.unbind(ErrUnbound)
 		}
 		delete(started, s.bindingOf(unit))

@@ -18,6 +18,7 @@ import (
 	"github.com/keelson-dev/keelson/internal/collection/syncmap"
 	"github.com/keelson-dev/keelson/internal/conn/undecodable"
 	"github.com/keelson-dev/keelson/internal/rungroup"
+	"github.com/keelson-dev/keelson/internal/unit/unitstate"
 )
 
 // binding is one placement of a unit on this agent, as its steps and watchers see it: the unit's versions, whether it is still wanted, its
@@ -114,7 +115,9 @@ func (b *binding) awaitUnit(ctx context.Context, match func(kind.Instance) bool)
 func (b *binding) announceChange() { b.updated.Swap(newLatch()).set() }
 
 // superseded reports whether the control plane has freed the unit's resources.
-func (b *binding) superseded() bool { return b.unbound.isSet() || !active(b.status(b.unit())) }
+func (b *binding) superseded() bool {
+	return b.unbound.isSet() || !b.status(b.unit()).is(unitstate.OnAgent)
+}
 
 // warn records an event about the unit.
 func (b *binding) warn(reason, message string) { b.link.warn(b.kind, b.unit(), reason, message) }
@@ -207,8 +210,8 @@ func (b *binding) noteWritten(unit kind.Instance, cluster uint64) {
 func (b *binding) reportNotReady(ctx context.Context) {
 	_, _ = b.write(ctx, unreachable, func(_ kind.Instance, s *UnitStatus) error { // the outcome replaces it
 		s.Ready = false
-		if cause := context.Cause(b.wanted); s.Phase == Running && errors.Is(cause, ErrAsleep) { // or its set would take it for broken
-			s.Reason, s.Message = agentapi.StoppingToSleep, cause.Error()
+		if cause := context.Cause(b.wanted); s.is(unitstate.Started) && errors.Is(cause, ErrAsleep) { // or its set would take it for broken
+			s.Reason, s.Message = unitstate.ReasonStoppingToSleep, cause.Error()
 		}
 		return nil
 	})
@@ -217,7 +220,7 @@ func (b *binding) reportNotReady(ctx context.Context) {
 // reportReason writes the reason of a unit that is being prepared. The next start or stop replaces it.
 func (b *binding) reportReason(ctx context.Context, reason, message string) {
 	_, _ = b.write(ctx, b.link.disconnected, func(unit kind.Instance, s *UnitStatus) error {
-		if !showsDrain(s) || b.running.Load() == nil {
+		if !s.is(unitstate.Draining) || b.running.Load() == nil {
 			s.Reason, s.Message = reason, message
 		}
 		s.Ready = s.Ready && b.running.Load() != nil
@@ -228,19 +231,11 @@ func (b *binding) reportReason(ctx context.Context, reason, message string) {
 	})
 }
 
-// ownReason returns the reason in a status if only the agent can have written it, and otherwise "". A request to stop may have any.
-func ownReason(s *UnitStatus) string {
-	if s.Phase != Bound && s.Phase != Running {
-		return ""
-	}
-	return s.Reason
-}
-
 // owns reports whether this worker may change the status of a version of its unit.
 func (b *binding) owns(unit kind.Instance) bool {
 	s := b.status(unit)
 	_, own := b.sessions.Load(s.Session)
-	return b.bindingOf(unit) == b.id && active(s) && (s.Session == "" || own) && !b.link.shutdown.is(yielding)
+	return b.bindingOf(unit) == b.id && s.is(unitstate.OnAgent) && (s.Session == "" || own) && !b.link.shutdown.is(yielding)
 }
 
 func (b *binding) ownSessions() (ids []string) {

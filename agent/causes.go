@@ -6,6 +6,7 @@ import (
 
 	"github.com/keelson-dev/keelson/apiserver/kind"
 	"github.com/keelson-dev/keelson/internal/agentapi"
+	"github.com/keelson-dev/keelson/internal/unit/unitstate"
 )
 
 // The causes with which the context of Runner.Run is canceled, in addition to [ErrUnbound]. Test context.Cause with errors.Is.
@@ -50,29 +51,24 @@ func (c classified) Unwrap() []error { return []error{c.interruption, c.class} }
 // stopRequest returns why the control plane does not want a unit to run, or nil.
 func stopRequest(unit kind.Instance, s *UnitStatus) error {
 	if unit.GetDeletionTimestamp() != nil {
-		deleted := classified{&interruption{"Deleted", "the unit was deleted"}, ErrDeleted}
-		if agentapi.PlannedDeletion(unit) && active(s) {
-			return planned{deleted}
-		}
-		return deleted
+		why := interrupt(unitstate.ReasonDeleted, "the unit was deleted")
+		why.meaning.Planned = agentapi.PlannedDeletion(unit) && s.is(unitstate.OnAgent)
+		return classified{why, ErrDeleted}
 	}
-	if s.Phase == Bound || s.Phase == Running {
+	if s.is(unitstate.Active) {
 		return nil
 	}
-	why := &interruption{cmp.Or(s.Reason, "Evicted"), cmp.Or(s.Message, "the unit was asked to stop")}
-	cause := s.Reason // a member of release 2ca0ad0b stores no other
-	if s.Keelson != nil {
-		cause = cmp.Or(s.Keelson.Cause, cause)
+	cause, class := unitstate.CauseEvicted, ErrEvicted
+	switch given := new(s.facts()).Cause(); {
+	case given == unitstate.CauseCanceled || s.is(unitstate.Canceled):
+		cause, class = unitstate.CauseCanceled, ErrCanceled
+	case given == unitstate.CauseSuspended:
+		cause, class = given, ErrSuspended
+	case given == unitstate.CauseGangFailed:
+		cause = given
 	}
-	class := ErrEvicted
-	switch {
-	case cause == string(Canceled) || s.Phase == Canceled:
-		return classified{why, ErrCanceled}
-	case cause == agentapi.Suspended:
-		class = ErrSuspended
-	}
-	if s.Phase == Stopping { // also for a failed gang, whose other member a set may have removed
-		return planned{classified{why, class}}
-	}
+	why := interrupt(string(cause), cmp.Or(s.Message, "the unit was asked to stop"))
+	why.reason = cmp.Or(s.Reason, unitstate.ReasonEvicted) // a client can give any, so it means nothing
+	why.meaning.Planned = why.meaning.Planned && s.is(unitstate.Stopping)
 	return classified{why, class}
 }

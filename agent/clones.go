@@ -19,6 +19,7 @@ import (
 	"github.com/keelson-dev/keelson/internal/agentapi"
 	"github.com/keelson-dev/keelson/internal/files"
 	"github.com/keelson-dev/keelson/internal/rungroup"
+	"github.com/keelson-dev/keelson/internal/unit/unitstate"
 )
 
 // Copies of one DataDir find each other in their Lease. The control plane asks an agent to write its Lease again when that has changed, so
@@ -117,7 +118,7 @@ func (b *binding) startedByOther(s *UnitStatus) bool {
 func (b *binding) contest(ctx context.Context, ready func() bool) error {
 	b.link.confirmLease(ctx)
 	_, err := b.write(ctx, always, func(_ kind.Instance, s *UnitStatus) error {
-		if b.startedByOther(s) && s.Phase == Running {
+		if b.startedByOther(s) && s.is(unitstate.Started) {
 			s.Keelson.Process, s.Ready = b.link.process, ready()
 		}
 		return nil

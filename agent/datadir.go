@@ -18,6 +18,7 @@ import (
 	"github.com/keelson-dev/keelson/internal/agentapi"
 	"github.com/keelson-dev/keelson/internal/files"
 	"github.com/keelson-dev/keelson/internal/rungroup"
+	"github.com/keelson-dev/keelson/internal/unit/unitstate"
 )
 
 // Each directory of lasting data is DataDir/data/NAME, with the name of its agentapi.DataDirectory. These are its entries, in the order
@@ -84,7 +85,7 @@ func (d *unitData) open(*start) error {
 	if err != nil && !final(err) {
 		d.log.Warn("cannot open the unit's lasting data; returning it to the queue", zap.Error(err))
 		rungroup.Sleep(d.wanted, diskInterval)
-		return &interruption{"AgentDiskError", err.Error()}
+		return interrupt(unitstate.ReasonDiskError, err.Error())
 	}
 	if err != nil {
 		return err
@@ -135,7 +136,7 @@ func (d *unitData) obtain() error {
 	}
 	if response.Missing || d.recorded {
 		d.log.Error("the unit's lasting data has vanished", zap.String("dir", d.path()))
-		return &interruption{agentapi.DataMissing, d.path() + " has vanished"}
+		return interrupt(unitstate.ReasonDataMissing, d.path()+" has vanished")
 	}
 	return d.create()
 }
@@ -174,7 +175,7 @@ func interruptionOf(cause error) error {
 	if final(cause) {
 		return cause
 	}
-	return &interruption{"Interrupted", cause.Error()}
+	return interrupt(unitstate.ReasonInterrupted, cause.Error())
 }
 
 // mayBeOutdated reports whether a binding that has started before is not one that this machine has kept. A restore has then brought

@@ -10,23 +10,18 @@ import (
 	"time"
 
 	"github.com/keelson-dev/keelson/apiserver/kind"
-	"github.com/keelson-dev/keelson/internal/agentapi"
 	"github.com/keelson-dev/keelson/internal/rungroup"
+	"github.com/keelson-dev/keelson/internal/unit/unitstate"
 )
 
 // exitDelay is how long a drain outlasts its last connection. That may have ended because the unit has exited, which the agent learns a
 // little later. A stop in between would discard the result, and a finished job would run again.
 const exitDelay = 400 * time.Millisecond // more than package container takes to poll a runtime and to collect the output
 
-// planned is the cause of a stop that the control plane has planned.
-type planned struct{ error }
-
-func (p planned) Unwrap() error { return p.error }
-
 // isPlanned reports whether a stop lets the unit's connections finish first. For the agent's own stop, see also shutdown.abrupt.
 func isPlanned(cause error) bool {
-	return errors.As(cause, new(planned)) || errors.Is(cause, ErrSpecChanged) ||
-		errors.Is(cause, errAgentStopped) || errors.Is(cause, errAgentLeft)
+	why, ok := errors.AsType[*interruption](cause)
+	return ok && why.meaning.Planned
 }
 
 // drainPeriod returns how long a planned stop waits for a unit's connections.
@@ -95,7 +90,7 @@ func (d drainer) drain(a *attempt) error {
 }
 
 // report is the watcher that shows a drain in the status, unless the control plane has asked for the stop. A unit that outlives the agent
-// stays ready, since its published addresses keep working.
+// stays ready, since its published addresses keep working. Any other is not ready, whatever it or its probes report.
 func (d drainer) report(a *attempt) {
 	if !await(a.ctx, a.reported) { // or that report would undo this one
 		return
@@ -105,8 +100,8 @@ func (d drainer) report(a *attempt) {
 		return
 	}
 	_, _ = d.write(a.ctx, always, func(unit kind.Instance, s *UnitStatus) error { // the outcome or the next start replaces it
-		if s.Phase == Running {
-			s.Ready, s.Reason, s.Message = false, string(agentapi.DrainingCause), "the unit finishes its connections before it stops"
+		if s.is(unitstate.Started) {
+			s.Ready, s.Reason, s.Message = false, unitstate.ReasonDraining, "the unit finishes its connections before it stops"
 		}
 		return stopRequest(unit, s)
 	})
@@ -116,9 +111,9 @@ func (d drainer) report(a *attempt) {
 func (d drainer) retractEarlier(a *attempt) {
 	for a.wanted.Err() == nil {
 		unit, changed := a.newestUnit()
-		if showsDrain(d.status(unit)) {
+		if d.status(unit).is(unitstate.Draining) {
 			_, _ = d.write(a.wanted, always, func(_ kind.Instance, s *UnitStatus) error { // it fails only if the attempt is to stop
-				if showsDrain(s) {
+				if s.is(unitstate.Draining) {
 					s.Ready, s.Reason, s.Message = a.ready.Load(), "", ""
 				}
 				return nil
@@ -127,9 +122,6 @@ func (d drainer) retractEarlier(a *attempt) {
 		await(a.wanted, changed)
 	}
 }
-
-// showsDrain reports whether a status has the report of a drain. The unit is then not ready, whatever it or its probes report.
-func showsDrain(s *UnitStatus) bool { return ownReason(s) == string(agentapi.DrainingCause) }
 
 // connections counts the dialed connections of an attempt that delay a planned stop. A dial is added before it checks that the attempt is
 // wanted, and the drainer counts after that has changed. So each dial is either awaited or refused.

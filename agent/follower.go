@@ -11,6 +11,7 @@ import (
 	"github.com/keelson-dev/keelson/apiserver/kind"
 	"github.com/keelson-dev/keelson/internal/agentapi"
 	"github.com/keelson-dev/keelson/internal/conn/undecodable"
+	"github.com/keelson-dev/keelson/internal/unit/unitstate"
 )
 
 // follower is the watcher that compares a run with the control plane's version of its unit.
@@ -38,7 +39,10 @@ func (f follower) follow(a *attempt) (err error) {
 			return false
 		}
 		s := f.status(unit)
-		return s.Phase == Running && agentapi.RestartRequested(unit, s.Fence, s.Starts) && !exhausted(s)
+		return s.is(unitstate.Started) && agentapi.RestartRequested(unit, s.Fence, s.Starts) && !exhausted(s)
+	}
+	differs := func(seen kind.Instance) bool {
+		return seen != a.before && (outdated(seen) || restartDue(seen) || f.status(seen).is(unitstate.Bound))
 	}
 	shownReady, cluster := f.status(a.unit).Ready, f.confirmedIn.Load()
 	for err == nil {
@@ -46,7 +50,7 @@ func (f follower) follow(a *attempt) (err error) {
 		checked := cluster
 		cluster = f.link.restored.Load()
 		restored := cluster != checked
-		if seen := f.unit(); restored || seen != a.before && (outdated(seen) || restartDue(seen) || f.status(seen).Phase == Bound) {
+		if restored || differs(f.unit()) {
 			var since time.Time
 			_, err = f.write(a.ctx, always, func(unit kind.Instance, s *UnitStatus) error {
 				if outdated(unit) {
@@ -57,7 +61,7 @@ func (f follower) follow(a *attempt) (err error) {
 					since = cmp.Or(since, time.Now())
 					return cmp.Or[error](f.restartObstacle(a, unit, since), errRestarted)
 				}
-				if s.Phase != Bound {
+				if !s.is(unitstate.Bound) {
 					return nil
 				}
 				return f.claim(a, true)(unit, s)
@@ -66,7 +70,7 @@ func (f follower) follow(a *attempt) (err error) {
 		if s := f.status(f.unit()); err == nil && f.startedByOther(s) && s.Starts >= f.status(a.unit).Starts {
 			err = f.contest(a.ctx, a.ready.Load)
 		}
-		if seen := f.unit(); err == nil && seen != a.before && f.status(seen).Phase == Running && f.status(seen).Ready != shownReady {
+		if seen := f.unit(); err == nil && seen != a.before && f.status(seen).is(unitstate.Started) && f.status(seen).Ready != shownReady {
 			shownReady = !shownReady
 			err = f.restoreReadiness(a, shownReady)
 		}
@@ -114,8 +118,8 @@ func (f follower) restoreReadiness(a *attempt, shown bool) error {
 		return nil
 	}
 	_, err := f.write(a.ctx, always, func(_ kind.Instance, s *UnitStatus) error {
-		if contested := f.startedByOther(s) && s.Starts >= f.status(a.unit).Starts; s.Phase == Running && !contested {
-			s.Ready = a.ready.Load() && !showsDrain(s)
+		if contested := f.startedByOther(s) && s.Starts >= f.status(a.unit).Starts; s.is(unitstate.Started) && !contested {
+			s.Ready = a.ready.Load() && !s.is(unitstate.Draining)
 		}
 		return nil
 	})

@@ -6,6 +6,7 @@ import (
 	"github.com/keelson-dev/keelson/apiserver/kind"
 	"github.com/keelson-dev/keelson/internal/conn/undecodable"
 	"github.com/keelson-dev/keelson/internal/rungroup"
+	"github.com/keelson-dev/keelson/internal/unit/unitstate"
 )
 
 // generationDelay keeps the report of a generation from competing with the writes that follow a change, such as a claim.
@@ -26,7 +27,7 @@ func (r generationReporter) watch(a *attempt) {
 	for r.awaitUnit(a.ctx, due) && rungroup.Sleep(a.ctx, generationDelay) {
 		reported, cluster = r.unit().GetGeneration(), r.link.restored.Load()
 		_, err := r.write(a.ctx, always, func(unit kind.Instance, s *UnitStatus) error {
-			if generation := r.followed(a, unit); generation != 0 && s.Phase == Running {
+			if generation := r.followed(a, unit); generation != 0 && s.is(unitstate.Started) {
 				s.extended().FollowedGeneration = generation
 			}
 			return nil

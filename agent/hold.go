@@ -6,14 +6,14 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/keelson-dev/keelson/internal/agentapi"
+	"github.com/keelson-dev/keelson/internal/unit/unitstate"
 )
 
 var (
 	// errVanished means that the control plane does not have a binding at all, which a restore can cause.
 	errVanished = fmt.Errorf("%w", ErrUnbound)
 
-	errReleased = planned{classified{&interruption{agentapi.Restored, "the restored backup does not have this run"}, ErrUnbound}}
+	errReleased = classified{interrupt(unitstate.ReasonRestored, "the restored backup does not have this run"), ErrUnbound}
 )
 
 // hold is the time for which a run continues although its binding has vanished. To the run, it looks like an outage of the control plane.

@@ -3,7 +3,7 @@ package agent
 import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
-	"github.com/keelson-dev/keelson/internal/agentapi"
+	"github.com/keelson-dev/keelson/internal/unit/unitstate"
 )
 
 // Stop describes the end of one run of a unit.
@@ -34,7 +34,7 @@ func (s UnitStatus) LastStop() *Stop {
 // LastFailure returns the last stop at which a run or its preparation failed, or nil. Later stops, such as for sleep, an eviction or a lost
 // agent, do not replace it. The caller must not change it.
 func (s UnitStatus) LastFailure() *Stop {
-	if stop := s.LastStop(); stop == nil || agentapi.IsFailure(stop.Reason) {
+	if stop := s.LastStop(); stop == nil || unitstate.IsFailure(stop.Reason) {
 		return stop
 	}
 	return s.Keelson.EarlierFailure
@@ -44,9 +44,9 @@ func (s UnitStatus) LastFailure() *Stop {
 // derives every other stop from the phases.
 func noteUnreportedStop(s *UnitStatus, o *outcome) {
 	switch {
-	case o == nil && s.Phase == Running:
-		o = &outcome{Reason: "AgentRestarted", Message: "the agent exited without reporting how the run ended"}
-	case o == nil, s.Phase != Running && s.LastStop() != nil && s.LastStop().Start == s.Starts:
+	case o == nil && s.is(unitstate.Started):
+		o = &outcome{Reason: unitstate.ReasonAgentRestarted, Message: "the agent exited without reporting how the run ended"}
+	case o == nil, !s.is(unitstate.Started) && s.LastStop() != nil && s.LastStop().Start == s.Starts:
 		return
 	}
 	if o.Usage != nil {

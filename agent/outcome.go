@@ -6,24 +6,33 @@ import (
 
 	"github.com/keelson-dev/keelson/apiserver/kind"
 	"github.com/keelson-dev/keelson/internal/agentapi"
+	"github.com/keelson-dev/keelson/internal/unit/unitstate"
 )
 
 // maxMessageBytes limits the text of an error in a unit's status.
 const maxMessageBytes = 2048
 
 // interruption is why a unit is stopped, or not started.
-type interruption struct{ reason, message string }
+type interruption struct {
+	reason, message string
+	meaning         unitstate.Stop
+}
+
+// interrupt returns an interruption for a reason of package unitstate.
+func interrupt(reason, message string) *interruption {
+	return &interruption{reason: reason, message: message, meaning: unitstate.StopFor(reason)}
+}
 
 func (i *interruption) Error() string { return i.reason + ": " + i.message }
 
 var (
-	errAgentStopped   = &interruption{"AgentStopped", "the agent was stopped"}
-	errAgentLeft      = classified{&interruption{"AgentLeft", "the agent has left"}, ErrEvicted}
-	errDraining       = &interruption{"AgentDraining", "the agent takes no new units"}
-	errSessionExpired = &interruption{"SessionExpired", "the agent's heartbeats were not acknowledged in time"}
-	errSpecChanged    = &interruption{"SpecChanged", "the unit restarts with its new spec"}
-	errRestarted      = classified{&interruption{agentapi.Restarted, "a user has restarted the unit"}, ErrSpecChanged}
-	errExhausted      = &interruption{"Interrupted", "the unit was interrupted"}
+	errAgentStopped   = interrupt(unitstate.ReasonAgentStopped, "the agent was stopped")
+	errAgentLeft      = classified{interrupt(unitstate.ReasonAgentLeft, "the agent has left"), ErrEvicted}
+	errDraining       = interrupt(unitstate.ReasonAgentDraining, "the agent takes no new units")
+	errSessionExpired = interrupt(unitstate.ReasonSessionExpired, "the agent's heartbeats were not acknowledged in time")
+	errSpecChanged    = interrupt(unitstate.ReasonSpecChanged, "the unit restarts with its new spec")
+	errRestarted      = classified{interrupt(unitstate.ReasonRestarted, "a user has restarted the unit"), ErrSpecChanged}
+	errExhausted      = interrupt(unitstate.ReasonInterrupted, "the unit was interrupted")
 )
 
 func exhausted(s *UnitStatus) bool {
@@ -67,9 +76,9 @@ func returned(err error) outcome {
 		return outcome{Phase: Succeeded}
 	}
 	if errors.Is(err, agentapi.ErrLost) {
-		return outcome{Phase: Bound, Reason: "ContainerLost", Message: shorten(err.Error()), Restart: containerLost}
+		return outcome{Phase: Bound, Reason: unitstate.ReasonContainerLost, Message: shorten(err.Error()), Restart: containerLost}
 	}
-	o := outcome{Phase: Failed, Reason: "Error", Message: shorten(err.Error())}
+	o := outcome{Phase: Failed, Reason: unitstate.ReasonError, Message: shorten(err.Error())}
 	if failure, ok := errors.AsType[*agentapi.Failure](err); ok {
 		o.Reason, o.undecodable = failure.Reason, errors.Is(failure.Err, errUndecodable)
 	}
@@ -89,17 +98,17 @@ func shorten(message string) string {
 }
 
 func interrupted(cause error) outcome {
-	why := &interruption{"Interrupted", cause.Error()}
+	why := interrupt(unitstate.ReasonInterrupted, cause.Error())
 	errors.As(cause, &why)
 	o := outcome{Phase: Stopped, Reason: why.reason, Message: why.message}
 	switch {
-	case errors.Is(cause, ErrTimedOut) || errors.Is(cause, ErrUnhealthy):
+	case why.meaning.Failure:
 		o.Phase = Failed
 	case why == errAgentStopped:
 		o.Phase = Bound
 	case why == errSpecChanged:
 		o.Restart = newSpec
-	case errors.Is(cause, ErrSpecChanged):
+	case why.meaning.Restart:
 		o.Restart = unitAsked
 	}
 	return o
@@ -114,7 +123,7 @@ func (o *outcome) apply(unit kind.Instance, s *UnitStatus) error {
 	if o.Usage != nil {
 		s.extended().Usage = o.Usage
 	}
-	if s.Phase == Stopping && (o.Phase == Bound || o.Phase == Stopped) { // it keeps the reason of the request
+	if s.is(unitstate.Stopping) && (o.Phase == Bound || o.Phase == Stopped) { // it keeps the reason of the request
 		s.Phase = Stopped
 		return nil
 	}

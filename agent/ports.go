@@ -14,6 +14,7 @@ import (
 
 	"github.com/keelson-dev/keelson/apiserver/kind"
 	"github.com/keelson-dev/keelson/internal/rungroup"
+	"github.com/keelson-dev/keelson/internal/unit/unitstate"
 )
 
 // portPatience is how long a unit waits for a free number on its machine. It may be placed there again.
@@ -134,7 +135,7 @@ func (u *unitPorts) pick(s *UnitStatus) *interruption {
 			next.numbers[port.Name] = uint16(known[at].Port(port.Name))
 		} else if next.numbers[port.Name] = p.free(next.host, port, used); next.numbers[port.Name] == 0 {
 			message := fmt.Sprintf("no number from %d to %d is free for the port %s on %s", p.first, p.last, port.Name, u.link.id.Name)
-			return &interruption{"NoFreePort", message}
+			return interrupt(unitstate.ReasonNoFreePort, message)
 		}
 		used[next.numbers[port.Name]] = true
 	}

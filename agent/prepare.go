@@ -14,6 +14,7 @@ import (
 	"github.com/keelson-dev/keelson/apiserver/kind"
 	"github.com/keelson-dev/keelson/internal/agentapi"
 	"github.com/keelson-dev/keelson/internal/conn/undecodable"
+	"github.com/keelson-dev/keelson/internal/unit/unitstate"
 )
 
 // slowPrepare is how long Runner.Prepare may take before the status shows it.
@@ -121,7 +122,8 @@ func (p *preparation) prepareLatest(s *start) error {
 			return nil
 		}
 		if undecodable.Is(unit) {
-			return cmp.Or[error](context.Cause(p.wanted), &agentapi.Failure{Reason: agentapi.PrepareFailed, Err: p.decodeError(unit)})
+			failure := &agentapi.Failure{Reason: unitstate.ReasonPrepareFailed, Err: p.decodeError(unit)}
+			return cmp.Or[error](context.Cause(p.wanted), failure)
 		}
 		p.announceRetry(unit)
 		if err := p.prepareVersion(p.wanted, unit); !errors.Is(err, errUnprepared) {
@@ -132,10 +134,10 @@ func (p *preparation) prepareLatest(s *start) error {
 
 // announceRetry replaces the reason PrepareFailed, since the control plane cannot tell a repeated failure from the previous one otherwise.
 func (p *preparation) announceRetry(unit kind.Instance) {
-	if ownReason(p.status(unit)) == agentapi.PrepareFailed {
+	if s := p.status(unit); s.is(unitstate.Active) && s.Reason == unitstate.ReasonPrepareFailed { // a request to stop may have any
 		ctx, cancel := context.WithTimeout(p.wanted, minPatience)
 		defer cancel()
-		p.reportReason(ctx, agentapi.Preparing, preparingMessage)
+		p.reportReason(ctx, unitstate.ReasonPreparing, preparingMessage)
 	}
 }
 
@@ -162,11 +164,11 @@ func (p *preparation) prepareVersion(ctx context.Context, unit kind.Instance) er
 	}
 	switch {
 	case ctx.Err() == nil && errors.Is(context.Cause(a.ctx), ErrSpecChanged):
-		return &agentapi.Failure{Reason: agentapi.PrepareFailed, Err: errors.New("Task.Restart is only for Runner.Run")}
+		return &agentapi.Failure{Reason: unitstate.ReasonPrepareFailed, Err: errors.New("Task.Restart is only for Runner.Run")}
 	case a.ctx.Err() != nil:
 		return context.Cause(a.ctx)
 	case err != nil:
-		return &agentapi.Failure{Reason: agentapi.PrepareFailed, Err: err}
+		return &agentapi.Failure{Reason: unitstate.ReasonPrepareFailed, Err: err}
 	}
 	p.prepared.Store(&unit)
 	p.save()
@@ -188,7 +190,7 @@ func (p *preparation) reportPreparing(a *attempt) {
 		if activity := a.activity.Load(); activity != nil {
 			message = shorten(*activity)
 		}
-		p.reportReason(a.ctx, agentapi.Preparing, message)
+		p.reportReason(a.ctx, unitstate.ReasonPreparing, message)
 	}
 }
 
@@ -209,9 +211,9 @@ func (p *preparation) watch(a *attempt) {
 		}
 		if errors.As(err, new(*agentapi.Failure)) {
 			message := shorten(fmt.Sprintf("the unit keeps running with its previous spec: %v", err))
-			p.warn(agentapi.PrepareFailed, message)
+			p.warn(unitstate.ReasonPrepareFailed, message)
 			pause, cancel := context.WithTimeout(a.ctx, delay)
-			p.reportReason(pause, agentapi.PrepareFailed, message)
+			p.reportReason(pause, unitstate.ReasonPrepareFailed, message)
 			p.awaitUnit(pause, func(now kind.Instance) bool { return !p.kind.SameSpec(now, unit) })
 			cancel()
 			delay = min(2*delay, maxRestartDelay)

@@ -12,6 +12,7 @@ import (
 	"github.com/keelson-dev/keelson/internal/agentapi"
 	"github.com/keelson-dev/keelson/internal/conn/undecodable"
 	"github.com/keelson-dev/keelson/internal/rungroup"
+	"github.com/keelson-dev/keelson/internal/unit/unitstate"
 )
 
 // firstProbeDelay is the shortest pause before a unit's first success. The pauses grow with the time that it has taken so far.
@@ -169,7 +170,7 @@ func (r prober) checkReadiness(ctx context.Context, a *attempt, p *Probe) {
 			if failures >= p.Failures && overdue && !warned {
 				warned = true
 				a.setReady(false)
-				r.warn(agentapi.ProbeFailed, "The readiness probe fails: "+shorten(err.Error()))
+				r.warn(unitstate.ReasonProbeFailed, "The readiness probe fails: "+shorten(err.Error()))
 			}
 		}
 		if pause = p.Period; !wasReady {
@@ -179,7 +180,7 @@ func (r prober) checkReadiness(ctx context.Context, a *attempt, p *Probe) {
 }
 
 func unhealthy(format string, args ...any) error {
-	return classified{&interruption{agentapi.ProbeFailed, shorten(fmt.Sprintf(format, args...))}, ErrUnhealthy}
+	return classified{interrupt(unitstate.ReasonProbeFailed, shorten(fmt.Sprintf(format, args...))), ErrUnhealthy}
 }
 
 func (a *attempt) setReady(ready bool) {
@@ -194,7 +195,7 @@ func (a *attempt) setReady(ready bool) {
 func (r prober) reportReadiness(a *attempt) {
 	for await(a.ctx, a.changed) && await(a.ctx, a.reported) { // the report of the start would undo this one
 		_, _ = r.write(a.ctx, always, func(_ kind.Instance, s *UnitStatus) error { // it fails only if the attempt is to stop
-			s.Ready = s.Phase == Running && a.ready.Load() && !showsDrain(s)
+			s.Ready = s.is(unitstate.Started) && a.ready.Load() && !s.is(unitstate.Draining)
 			return nil
 		})
 	}

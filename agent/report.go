@@ -5,6 +5,7 @@ import (
 	"sync"
 
 	"github.com/keelson-dev/keelson/internal/rungroup"
+	"github.com/keelson-dev/keelson/internal/unit/unitstate"
 )
 
 // reporter tells the control plane how a binding has ended.
@@ -45,5 +46,5 @@ func (r reporter) reportOutcome(stopping context.Context, result *outcome) bool 
 	if silent && (err != nil || !r.status(written).hasNoOutput()) {
 		r.logs.saveEnd(ctx, result)
 	}
-	return err == nil && !active(r.status(written)) || r.superseded()
+	return err == nil && !r.status(written).is(unitstate.OnAgent) || r.superseded()
 }

@@ -11,6 +11,7 @@ import (
 
 	"github.com/keelson-dev/keelson/apiserver/kind"
 	"github.com/keelson-dev/keelson/internal/agentapi"
+	"github.com/keelson-dev/keelson/internal/unit/unitstate"
 )
 
 // restoreGate has the steps that keep a binding from taking anything from a held run, until the control plane releases that. It also
@@ -85,7 +86,7 @@ func (g *restoreGate) ask(prepares bool) error {
 				g.standIn.Store(&v.StandIn)
 			}
 			if g.revived && v.Restored {
-				g.reportHeldBack(v, &outcome{Reason: agentapi.Restored, Message: agentapi.EndedAfterBackup})
+				g.reportHeldBack(v, &outcome{Reason: unitstate.ReasonRestored, Message: agentapi.EndedAfterBackup})
 			} else if v.Wait != "" || g.standIn.Load() != nil {
 				g.reportHeldBack(v, nil)
 			}
@@ -106,20 +107,20 @@ func (b *binding) reportDenial(err error, previous *outcome) {
 // reportHeldBack shows that a unit does not run, and why. previous is how its last run has ended, if that is known.
 func (b *binding) reportHeldBack(v agentapi.StartVerdict, previous *outcome) {
 	message := cmp.Or(v.Wait, "the control plane was restored, and the unit starts again")
-	reason := agentapi.Restored
+	reason := unitstate.ReasonRestored
 	if v.StandIn != "" {
-		reason = agentapi.StandIn
+		reason = unitstate.ReasonStandIn
 	}
 	s := b.status(b.unit())
 	published := len(v.Addresses) == 0 || s.Keelson != nil && maps.Equal(s.Keelson.Addresses, v.Addresses)
-	if s.Phase == Bound && s.Reason == reason && s.Message == message && published {
+	if s.is(unitstate.Bound) && s.Reason == reason && s.Message == message && published {
 		return
 	}
 	_, _ = b.write(b.wanted, b.link.disconnected, func(unit kind.Instance, s *UnitStatus) error { // the start replaces it
 		if cause := stopRequest(unit, s); cause != nil {
 			return cause
 		}
-		if s.Phase == Running {
+		if s.is(unitstate.Started) {
 			noteUnreportedStop(s, previous)
 		}
 		if len(v.Addresses) > 0 {

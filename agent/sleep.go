@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/keelson-dev/keelson/internal/agentapi"
+	"github.com/keelson-dev/keelson/internal/unit/unitstate"
 )
 
 // ErrAsleep is the cause with which the context of Runner.Run is canceled when the unit has been idle for Needs.SleepAfter. The next
@@ -117,7 +118,7 @@ func (s *sleeper) afterBackOff() {
 	if limit == 0 || status.Keelson.Sleeps == 0 || s.idle.idleFor() < max(limit, maxRestartDelay) {
 		return
 	}
-	restarting := func(now UnitStatus) bool { return now.Phase == Bound }
+	restarting := func(now UnitStatus) bool { return now.is(unitstate.Bound) }
 	if s.mayStop(s.wanted, limit, restarting) && s.idle.closeIfIdleFor(limit) {
 		s.fallAsleep(limit)
 	}
@@ -133,5 +134,5 @@ func (s *sleeper) mayStop(ctx context.Context, limit time.Duration, expected fun
 }
 
 func (s *sleeper) fallAsleep(idleFor time.Duration) {
-	s.stop(classified{&interruption{agentapi.Asleep, fmt.Sprintf("the unit had no connection for %s", idleFor)}, ErrAsleep})
+	s.stop(classified{interrupt(unitstate.ReasonAsleep, fmt.Sprintf("the unit had no connection for %s", idleFor)), ErrAsleep})
 }

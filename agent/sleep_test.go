@@ -14,6 +14,7 @@ import (
 	"github.com/keelson-dev/keelson/controller/controllertest/agenttest"
 	"github.com/keelson-dev/keelson/internal/agentapi"
 	"github.com/keelson-dev/keelson/internal/private"
+	"github.com/keelson-dev/keelson/internal/unit/unitstate"
 )
 
 func TestAContainerFallsAsleepAcrossACrashOfItsAgent(t *testing.T) {
@@ -53,7 +54,7 @@ func TestAnEvictionCannotPassForSleep(t *testing.T) {
 	inFarm(t, func(t *testing.T, f *farm) {
 		f.host("a")
 		f.submit("j", withPolicy(agent.Policy{MaxStarts: 1}))
-		for _, reason := range []string{agentapi.Asleep, agentapi.Waking} {
+		for _, reason := range []string{unitstate.ReasonAsleep, string(unitstate.CauseWaking)} {
 			err := f.writeUnitStatus(f.cp.Client(), func(s *agent.UnitStatus) { s.Phase, s.Reason = agent.Stopping, reason })
 			require.ErrorContains(t, err, "choose another")
 		}

@@ -8,6 +8,7 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
 	"github.com/keelson-dev/keelson/apiserver/kind"
+	"github.com/keelson-dev/keelson/internal/unit/unitstate"
 )
 
 // starter records the starts of a binding in the unit's status.
@@ -25,7 +26,7 @@ func (r *starter) begin(s *start) error {
 	a, restart := r.env.newAttempt(s.version), s.previous != nil
 	s.attempt, a.previous = a, s.previous
 	known := r.status(r.unit())
-	first := !r.started.Swap(true) && known.Phase == Bound && known.StartedAt == nil
+	first := !r.started.Swap(true) && known.is(unitstate.Bound) && known.StartedAt == nil
 	if !restart && known.StartedAt == nil && r.link.shutdown.at(draining).isSet() {
 		return errDraining
 	}
@@ -110,7 +111,7 @@ func (r *starter) claim(a *attempt, running bool) statusChange {
 			return errContested
 		}
 		// Otherwise an earlier write succeeded, and its response was lost.
-		if number == 0 || s.Starts != number || s.Phase != Running || other {
+		if number == 0 || s.Starts != number || !s.is(unitstate.Started) || other {
 			if exhausted(s) {
 				return errExhausted
 			}

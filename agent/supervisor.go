@@ -16,6 +16,7 @@ import (
 	"github.com/keelson-dev/keelson/internal/agentapi"
 	"github.com/keelson-dev/keelson/internal/collection/syncmap"
 	"github.com/keelson-dev/keelson/internal/conn/undecodable"
+	"github.com/keelson-dev/keelson/internal/unit/unitstate"
 )
 
 // byEnded indexes units by whether they have ended.
@@ -199,7 +200,7 @@ func (s *supervisor) updateEdited() bool {
 }
 
 func (s *supervisor) isRunning(unit kind.Instance) bool {
-	return unit != nil && s.status(unit).Phase == Running
+	return unit != nil && s.status(unit).is(unitstate.Started)
 }
 
 func (s *supervisor) byBinding(units []kind.Instance) map[string]kind.Instance {
@@ -232,7 +233,7 @@ func (s *supervisor) sync(ctx context.Context, bound map[string]kind.Instance) {
 			continue
 		}
 		// After a restore, the control plane may have forgotten what a worker reported. A new one reports it again.
-		if w == nil || w.finished.isSet() && active(s.status(unit)) {
+		if w == nil || w.finished.isSet() && s.status(unit).is(unitstate.OnAgent) {
 			w = s.newWorker(ctx, unit)
 			workers[binding], added = w, append(added, w)
 		}
@@ -302,6 +303,3 @@ func (a *Agent) removeDisallowedSecrets() {
 		}
 	}
 }
-
-// active reports whether the control plane expects something from a unit's agent.
-func active(s *UnitStatus) bool { return s.Phase == Bound || s.Phase == Running || s.Phase == Stopping }

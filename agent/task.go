@@ -12,6 +12,7 @@ import (
 	"github.com/keelson-dev/keelson/apiserver/client"
 	"github.com/keelson-dev/keelson/apiserver/kind"
 	"github.com/keelson-dev/keelson/internal/conn/undecodable"
+	"github.com/keelson-dev/keelson/internal/unit/unitstate"
 )
 
 // ErrUnbound is returned by [Task.UpdateStatus] when the unit was deleted, has ended or has a later binding.
@@ -79,7 +80,7 @@ func (t *Task[U]) UpdateStatus(ctx context.Context, change func(U)) error {
 			a.noteReady(s.Ready)
 			a.ready.Store(s.Ready)
 		}
-		s.Ready = s.Ready && !showsDrain(s)
+		s.Ready = s.Ready && !s.is(unitstate.Draining)
 		return nil
 	})
 	if err != nil {
@@ -94,7 +95,7 @@ func (t *Task[U]) UpdateStatus(ctx context.Context, change func(U)) error {
 // preparation.
 func (t *Task[U]) Restart(why string) {
 	t.attempt.askedToRestart.Store(true)
-	t.attempt.requestStop(classified{&interruption{errSpecChanged.reason, shorten(why)}, ErrSpecChanged})
+	t.attempt.requestStop(classified{interrupt(unitstate.ReasonSpecChanged, shorten(why)), ErrSpecChanged})
 }
 
 // Mask makes Log replace a secret with *** from now on, also in later runs while the unit stays bound to this process. It applies to the

@@ -4,7 +4,7 @@ import (
 	"fmt"
 	"time"
 
-	"github.com/keelson-dev/keelson/internal/agentapi"
+	"github.com/keelson-dev/keelson/internal/unit/unitstate"
 )
 
 // timeLimit is the watcher for Needs.Timeout.
@@ -33,7 +33,8 @@ func (l timeLimit) watch(a *attempt) {
 		}
 		select {
 		case <-expired:
-			a.cancel(classified{&interruption{agentapi.TimedOut, fmt.Sprintf("the unit has run for longer than %s", limit)}, ErrTimedOut})
+			message := fmt.Sprintf("the unit has run for longer than %s", limit)
+			a.cancel(classified{interrupt(unitstate.ReasonTimedOut, message), ErrTimedOut})
 		case <-changed:
 		case <-a.ctx.Done():
 		}

@@ -24,6 +24,7 @@ import (
 	"github.com/keelson-dev/keelson/internal/files"
 	"github.com/keelson-dev/keelson/internal/rungroup"
 	"github.com/keelson-dev/keelson/internal/unit/mask"
+	"github.com/keelson-dev/keelson/internal/unit/unitstate"
 )
 
 const (
@@ -111,7 +112,7 @@ func (t *unitTokens) await(*start) error {
 	}
 	for reported := false; slices.ContainsFunc(t.audiences(), missing); {
 		if failure := t.failure.Load(); failure != nil && *failure != nil && !reported {
-			t.reportReason(t.wanted, agentapi.Preparing, shorten(fmt.Sprint("the agent cannot get the unit's tokens: ", *failure)))
+			t.reportReason(t.wanted, unitstate.ReasonPreparing, shorten(fmt.Sprint("the agent cannot get the unit's tokens: ", *failure)))
 			reported = true
 		}
 		notify(t.outdated)

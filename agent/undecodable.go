@@ -9,8 +9,8 @@ import (
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
 
 	"github.com/keelson-dev/keelson/apiserver/kind"
-	"github.com/keelson-dev/keelson/internal/agentapi"
 	"github.com/keelson-dev/keelson/internal/conn/undecodable"
+	"github.com/keelson-dev/keelson/internal/unit/unitstate"
 )
 
 // A version of a unit that the runner's Go type cannot hold reaches its worker as a placeholder, with only its metadata and its UnitStatus.
@@ -60,7 +60,7 @@ func (r decodeReporter) reportUntil(ctx context.Context, done func(kind.Instance
 		}
 		message := r.message(unit)
 		if message != reported && message != "" {
-			r.warn(agentapi.PrepareFailed, message)
+			r.warn(unitstate.ReasonPrepareFailed, message)
 		}
 		if message != reported || showsDecodeError(r.status(unit)) != (message != "") {
 			_, _ = r.write(ctx, always, r.apply) // fails only if the run or the binding is over
@@ -80,9 +80,9 @@ func (r decodeReporter) message(unit kind.Instance) string {
 
 func (r decodeReporter) apply(unit kind.Instance, s *UnitStatus) error {
 	switch {
-	case s.Phase != Running || showsDrain(s): // the reason for its stop matters more
+	case !s.is(unitstate.Started &^ unitstate.Draining): // the reason for its stop matters more
 	case undecodable.Is(unit):
-		s.Reason, s.Message = agentapi.PrepareFailed, r.message(unit)
+		s.Reason, s.Message = unitstate.ReasonPrepareFailed, r.message(unit)
 	case showsDecodeError(s):
 		s.Reason, s.Message = "", ""
 	}
@@ -90,14 +90,14 @@ func (r decodeReporter) apply(unit kind.Instance, s *UnitStatus) error {
 }
 
 func showsDecodeError(s *UnitStatus) bool {
-	return s.Reason == agentapi.PrepareFailed && strings.HasPrefix(s.Message, errUndecodable.Error())
+	return s.Reason == unitstate.ReasonPrepareFailed && strings.HasPrefix(s.Message, errUndecodable.Error())
 }
 
 // awaitDecoded holds back the adoption of a run of which the agent can decode no version, and returns the version to adopt it with. That is
 // a placeholder only if the unit must stop. An Exclusive one must at once, since nothing would stop it when its session expires.
 func (r decodeReporter) awaitDecoded() kind.Instance {
 	if unit := r.unit(); undecodable.Is(unit) && r.policy.OnLost == Exclusive {
-		r.stop(&interruption{reason: errExhausted.reason, message: shorten(r.decodeError(unit).Error())})
+		r.stop(interrupt(unitstate.ReasonInterrupted, shorten(r.decodeError(unit).Error())))
 	}
 	for {
 		r.reportUntil(r.wanted, func(unit kind.Instance) bool { return !undecodable.Is(unit) })

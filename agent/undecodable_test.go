@@ -21,6 +21,7 @@ import (
 	"github.com/keelson-dev/keelson/internal/agentapi"
 	"github.com/keelson-dev/keelson/internal/private"
 	"github.com/keelson-dev/keelson/internal/tests/testenv"
+	"github.com/keelson-dev/keelson/internal/unit/unitstate"
 )
 
 // A narrowJob holds only some of the jobs that the control plane accepts.
@@ -83,7 +84,7 @@ func (f *farm) requireReported(name, why string) {
 	f.t.Helper()
 	pass(2 * time.Second)
 	j := f.job(name)
-	require.Equal(f.t, agentapi.PrepareFailed, j.Status.Reason)
+	require.Equal(f.t, unitstate.ReasonPrepareFailed, j.Status.Reason)
 	require.Contains(f.t, j.Status.Message, cannotDecode)
 	require.Contains(f.t, j.Status.Message, why)
 	require.Contains(f.t, strings.Join(f.events(), "\n"), j.Status.Message)

@@ -4,6 +4,8 @@ import (
 	"time"
 
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+
+	"github.com/keelson-dev/keelson/internal/unit/unitstate"
 )
 
 // UnitStatus is the part of a unit's status that Keelson maintains. Use it as the status of a kind in [Units], or embed it
@@ -65,6 +67,18 @@ func (s UnitStatus) Ended() bool {
 
 // Available reports whether the unit is running and ready, on an agent that is not lost.
 func (s UnitStatus) Available() bool { return s.Phase == Running && s.Ready && !s.AgentLost }
+
+// facts returns what decides the state of a unit that has an agent. It does not tell all waiting states apart.
+func (s *UnitStatus) facts() unitstate.Facts {
+	f := unitstate.Facts{Phase: string(s.Phase), Reason: s.Reason, Ready: s.Ready, HasStarted: s.StartedAt != nil}
+	if s.Keelson != nil {
+		f.StoredCause = s.Keelson.Cause
+	}
+	return f
+}
+
+// is reports whether a unit is in one of some states.
+func (s *UnitStatus) is(states unitstate.State) bool { return new(s.facts()).State().In(states) }
 
 // Phase is where a unit is in its life. It holds its agent's resources from Bound to Stopped.
 type Phase string

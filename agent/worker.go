@@ -12,6 +12,7 @@ import (
 	"github.com/keelson-dev/keelson/internal/agentapi"
 	"github.com/keelson-dev/keelson/internal/conn/undecodable"
 	"github.com/keelson-dev/keelson/internal/rungroup"
+	"github.com/keelson-dev/keelson/internal/unit/unitstate"
 )
 
 // worker runs one binding of a unit, one attempt at a time, and reports how it ended. It only connects the features, and calls them in the
@@ -64,7 +65,8 @@ func (s *supervisor) newWorker(ctx context.Context, unit kind.Instance) *worker 
 	})
 	w.earlier = earlierRuns{binding: b, leftovers: a.leftovers}
 	if s.backend != nil {
-		w.earlier.engine, w.earlier.mayHaveRun = &a.engine, !synced && active(status) && status.StartedAt != nil && w.record == nil
+		w.earlier.engine = &a.engine
+		w.earlier.mayHaveRun = !synced && status.is(unitstate.OnAgent) && status.StartedAt != nil && w.record == nil
 	}
 	w.devices = unitDevices{b, a.devices, a.leftovers, &a.engine}
 	w.saved = &savedUnit{binding: b, inputs: w.inputs, saving: make(chan struct{}, 1)}
@@ -79,7 +81,7 @@ func (s *supervisor) newWorker(ctx context.Context, unit kind.Instance) *worker 
 	w.preparation = &preparation{binding: b, env: env, saved: w.saved, synced: s.synced}
 	w.ports = &unitPorts{binding: b, machine: a.ports, inUse: a.portsInUse, prepared: w.preparation.version}
 	mayStart := func(unit kind.Instance) bool { return w.preparation.isPrepared(unit) && !w.tenancy.forgotten(unit) }
-	w.starter = &starter{b, env, w.saved, mayStart, !synced && status.Phase == Running}
+	w.starter = &starter{binding: b, env: env, saved: w.saved, mayStart: mayStart, inherited: !synced && status.is(unitstate.Started)}
 	w.sleeper = &sleeper{binding: b, idle: idleGate{since: time.Now()}}
 	return w
 }

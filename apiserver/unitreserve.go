@@ -7,6 +7,7 @@ import (
 	"github.com/keelson-dev/keelson/apiserver/internal/heapsize"
 	"github.com/keelson-dev/keelson/apiserver/kind"
 	"github.com/keelson-dev/keelson/internal/agentapi"
+	"github.com/keelson-dev/keelson/internal/unit/unitstatus"
 )
 
 // A queue of units has to be worked off at a full storage quota, however long it is. So a unit pays in advance for its agent.UnitStatus.
@@ -69,7 +70,7 @@ func advancesRetry(old, unit kind.Instance) bool {
 		}
 		return status.FieldByName(name).String()
 	}
-	return text(unit, "Reason") == agentapi.Retrying && text(unit, "Message") == text(old, "Message")
+	return text(unit, "Reason") == unitstatus.ReasonRetrying && text(unit, "Message") == text(old, "Message")
 }
 
 // ownStatusSize returns the memory that the application's fields of a unit's status refer to. See agentapi.LocateStatus for its shape.

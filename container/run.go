@@ -21,6 +21,7 @@ import (
 	"github.com/keelson-dev/keelson/container/internal/sandbox"
 	"github.com/keelson-dev/keelson/internal/agentapi"
 	"github.com/keelson-dev/keelson/internal/rungroup"
+	"github.com/keelson-dev/keelson/internal/unit/unitstate"
 	kruntime "github.com/keelson-dev/keelson/runtime"
 )
 
@@ -259,15 +260,15 @@ func (r *run) finish(ctx context.Context, ended *runtimeapi.ContainerStatus, err
 	}
 	exit := &exitError{code: int(ended.ExitCode), detail: ended.Message}
 	switch {
-	case ended.Reason == agentapi.OOMKilled:
+	case ended.Reason == unitstate.ReasonOOMKilled:
 		exit.detail = "it ran out of memory"
 		if r.Limits.MemoryBytes > 0 {
 			exit.detail += fmt.Sprintf(", of which its limit is %d bytes", r.Limits.MemoryBytes)
 		}
-		return &agentapi.Failure{Reason: agentapi.OOMKilled, Err: exit}
-	case ended.Reason == agentapi.StartError && r.handle.Adopted(): // the crash may have canceled the start
+		return &agentapi.Failure{Reason: unitstate.ReasonOOMKilled, Err: exit}
+	case ended.Reason == unitstate.ReasonStartError && r.handle.Adopted(): // the crash may have canceled the start
 		return fmt.Errorf("%w: %s", agentapi.ErrLost, ended.Message)
-	case ended.Reason == agentapi.StartError:
+	case ended.Reason == unitstate.ReasonStartError:
 		return startError(errors.New(ended.Message + r.Limits.suspicion()))
 	case r.diedWithSandbox(ctx, ended):
 		return fmt.Errorf("%w: its sandbox has stopped, as it does in a reboot", agentapi.ErrLost)
@@ -289,7 +290,7 @@ func startError(err error) error {
 	if s, ok := status.FromError(err); ok && errors.Unwrap(err) == nil { // without "rpc error: code = ..."
 		err = errors.New(s.Message())
 	}
-	return &agentapi.Failure{Reason: agentapi.StartError, Err: err}
+	return &agentapi.Failure{Reason: unitstate.ReasonStartError, Err: err}
 }
 
 // exitError is the result of a container or command that has exited with a code other than 0.

@@ -18,7 +18,7 @@ import (
 
 	"github.com/keelson-dev/keelson/internal/rungroup"
 	"github.com/keelson-dev/keelson/internal/unit/mask"
-	"github.com/keelson-dev/keelson/internal/unit/unitstate"
+	"github.com/keelson-dev/keelson/internal/unit/unitstatus"
 	"github.com/keelson-dev/keelson/kubelet/volume"
 )
 
@@ -156,7 +156,7 @@ func (r *run) updateSecret(ctx context.Context, s *Secret) error {
 		return err
 	}
 	if s.Restarts && v.digest() != r.state.Digests[s.key()] {
-		if unitstate.Exhausted(&r.status) {
+		if unitstatus.Exhausted(&r.status) {
 			return fmt.Errorf("the Secret %s has changed, but the unit has no start left", s.Name)
 		}
 		r.restart("the Secret " + s.Name + " has changed")

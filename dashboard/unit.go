@@ -11,6 +11,7 @@ import (
 	"github.com/keelson-dev/keelson/agent"
 	"github.com/keelson-dev/keelson/internal/agentapi"
 	"github.com/keelson-dev/keelson/internal/unit/unitstate"
+	"github.com/keelson-dev/keelson/internal/unit/unitstatus"
 )
 
 // wireExtendedStatus is the part of agent.ExtendedStatus that the dashboard shows.
@@ -54,7 +55,7 @@ func (v *viewer) unitFailure(ctx context.Context, p *page, o *objectPage) *unitF
 func (s *wireStatus) obstacle() (health, bool) {
 	e := &s.Keelson
 	known := agent.ExtendedStatus{Cause: e.Cause, Asleep: e.Asleep, GangFence: e.GangFence}
-	switch state := unitstate.Of(&agent.UnitStatus{Reason: s.Reason, Keelson: &known}); {
+	switch state := unitstatus.Of(&agent.UnitStatus{Reason: s.Reason, Keelson: &known}); {
 	case s.Phase != "Waiting":
 	case state == unitstate.Suspended:
 		return health{State: "Suspended"}, true

@@ -12,6 +12,7 @@ import (
 	"github.com/keelson-dev/keelson/internal/agentapi"
 	"github.com/keelson-dev/keelson/internal/conn/duplex"
 	"github.com/keelson-dev/keelson/internal/conn/streamlimit"
+	"github.com/keelson-dev/keelson/internal/unit/unitstate"
 )
 
 // Error is a response with which a [Route] rejects or redirects a request.
@@ -117,7 +118,7 @@ func dataError(reason string) *Error {
 		message += ": its machine was replaced"
 	case agentapi.MachineDrained:
 		message += ": its machine is drained"
-	case agentapi.DataMissing:
+	case unitstate.ReasonDataMissing:
 		message += ": it has vanished from its machine"
 	}
 	return &Error{Code: http.StatusServiceUnavailable, Message: message}

@@ -17,6 +17,7 @@ import (
 	"github.com/keelson-dev/keelson/apiserver/kind"
 	"github.com/keelson-dev/keelson/internal/agentapi"
 	"github.com/keelson-dev/keelson/internal/unit/unitstate"
+	"github.com/keelson-dev/keelson/internal/unit/unitstatus"
 )
 
 // How long other units are preferred to one whose dial has failed, or has hung, which the next request would pay for again.
@@ -126,7 +127,7 @@ func (rs *replicas) follow(unit kind.Instance, since time.Time) *replica {
 // relapseTime returns how long others are preferred to a unit that has become ready again after it failed its template's proof. It is only
 // half of the proof, or a template that crashes at a request would pass for lack of one.
 func relapseTime(unit kind.Instance, s *agent.UnitStatus) time.Duration {
-	if stop := s.LastStop(); stop != nil && agentapi.IsFailure(stop.Reason) && unitstate.Unproven(unit, s) {
+	if stop := s.LastStop(); stop != nil && unitstate.IsFailure(stop.Reason) && unitstatus.Unproven(unit, s) {
 		return agentapi.ProofOf(unit) / 2
 	}
 	return 0
@@ -195,7 +196,7 @@ func (rs *replicas) toWake(d *demand, requests int, now time.Time) []*replica {
 		case r.failure(d, now) != nil, d.tried[r.unit.GetUID()] != nil && r.stage == ready, now.Before(r.unstableUntil):
 		case r.stage == ready, r.waking(d, now):
 			missing--
-		case r.stage == asleep && unitstate.Stranded(rs.status(r.unit)): // once woken, it starts when its data is back
+		case r.stage == asleep && unitstatus.Stranded(rs.status(r.unit)): // once woken, it starts when its data is back
 			stranded = append(stranded, r)
 		case r.stage == asleep:
 			sleeping = append(sleeping, r)

@@ -5,6 +5,7 @@ import (
 	"github.com/keelson-dev/keelson/apiserver/kind"
 	"github.com/keelson-dev/keelson/internal/agentapi"
 	"github.com/keelson-dev/keelson/internal/unit/unitstate"
+	"github.com/keelson-dev/keelson/internal/unit/unitstatus"
 )
 
 // stage is what a unit's state means for a request.
@@ -29,19 +30,21 @@ func stageOf(s *agent.UnitStatus) stage {
 	switch {
 	case s.Available():
 		return ready
-	case unitstate.Is(s, unitstate.Ended):
+	case unitstatus.Is(s, unitstate.Ended):
 		return ended
-	case unitstate.CauseOf(s) == unitstate.CauseSuspended:
+	case unitstatus.CauseOf(s) == unitstate.CauseSuspended:
 		return suspended
 	case s.AgentLost:
 		return lost
-	case unitstate.Sleeps(s):
+	case unitstatus.Sleeps(s):
 		return asleep
-	case unitstate.Stranded(s):
+	case unitstatus.Stranded(s):
 		return withoutData
-	case unitstate.Is(s, unitstate.Stopping), unitstate.AgentDrains(s):
+	case unitstatus.Is(s, unitstate.Stopping|unitstate.Draining):
 		return draining
-	case unitstate.Is(s, unitstate.Restarting|unitstate.BackingOff|unitstate.Stopped), unitstate.Failure(s) != "":
+	case unitstatus.Is(s, unitstate.Restarting|unitstate.BackingOff|unitstate.Stopped), unitstatus.Failure(s) != "":
+		return failing
+	case unitstatus.Is(s, unitstate.HeldBack) && s.StartedAt != nil:
 		return failing
 	}
 	return starting
@@ -51,13 +54,13 @@ func stageOf(s *agent.UnitStatus) stage {
 func stageInSet(unit kind.Instance, s *agent.UnitStatus) stage {
 	deleted := unit.GetDeletionTimestamp() != nil
 	switch stage := stageOf(s); {
-	case stage == ended, deleted && (stage == lost || !unitstate.MayRun(s)):
+	case stage == ended, deleted && (stage == lost || !unitstatus.MayRun(s)):
 		return ended
 	case unit.GetLabels()[agentapi.ClaimLabel] != "":
 		return claimed
 	case deleted:
 		return draining
-	case unitstate.HasStandIn(s):
+	case unitstatus.HasStandIn(s):
 		return ready
 	default:
 		return stage

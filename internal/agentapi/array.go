@@ -25,8 +25,5 @@ const (
 	IndexesFailed = "IndexesFailed"
 )
 
-// GangFailed is the reason of a unit that has failed only because another member of its gang has.
-const GangFailed = "GangFailed"
-
 // InArray reports whether the annotations are those of a unit that an array has created.
 func InArray(annotations map[string]string) bool { return annotations[ArrayAnnotation] != "" }

@@ -111,16 +111,6 @@ var (
 	ErrLost = errors.New("the unit's container was lost")
 )
 
-// The reasons of units that more than one package knows.
-const (
-	Preparing     = "Preparing"
-	PrepareFailed = "PrepareFailed"
-	StartError    = "StartError"
-	OOMKilled     = "OOMKilled"
-	TimedOut      = "TimedOut"
-	ProbeFailed   = "Unhealthy"
-)
-
 // Failure is an error of Runner.Run with a reason other than Error.
 type Failure struct {
 	Reason string

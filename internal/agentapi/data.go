@@ -17,9 +17,6 @@ const (
 	// GiveUpDataAnnotation on a unit gives up its data, if that has the generation in the value.
 	GiveUpDataAnnotation = "agent.keelson.dev/give-up-data"
 
-	// DataMissing is the reason of a unit whose directory has vanished from its machine.
-	DataMissing = "DataMissing"
-
 	// MaxDataBatch limits each list in a DataRequest or DataResponse.
 	MaxDataBatch = 256
 
@@ -27,7 +24,7 @@ const (
 	MaxReportedData = 4096
 )
 
-// The values of agent.DataStatus.Reason, in addition to DataMissing.
+// The values of agent.DataStatus.Reason, in addition to unitstate.ReasonDataMissing.
 const (
 	MachineLost     = "MachineLost"
 	MachineReplaced = "MachineReplaced"

@@ -5,6 +5,18 @@ import (
 	"strings"
 )
 
+// Level counts the changes of the API that every member must support before anything may depend on them. Release 81e41234 has level 0.
+// Unlike the version of the store's formats, it commits the cluster to nothing, so a member can be rolled back until a feature is used.
+type Level int
+
+// A release that adds such a feature adds a level, and makes it the current one.
+const (
+	UnitTermsLevel Level = 1 // timeouts, retries, devices and predecessors of units
+	ServingLevel   Level = 2 // what units, sets and tunnels have gained since release 2ca0ad0b
+
+	CurrentLevel = ServingLevel
+)
+
 // FeaturesAnnotation is on an agent's object, and holds State.Features, separated by commas.
 const FeaturesAnnotation = "agent.keelson.dev/features"
 

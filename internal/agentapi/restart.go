@@ -6,13 +6,8 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 )
 
-const (
-	// RestartAnnotation on a unit holds the RunID of a run that its agent is to restart. The next start makes it void.
-	RestartAnnotation = "agent.keelson.dev/restart"
-
-	// Restarted is the reason of such a stop.
-	Restarted = "Restarted"
-)
+// RestartAnnotation on a unit holds the RunID of a run that its agent is to restart. The next start makes it void.
+const RestartAnnotation = "agent.keelson.dev/restart"
 
 // RunID identifies one run of a unit by its status.
 func RunID(fence int64, starts int32) string { return fmt.Sprintf("%d.%d", fence, starts) }

@@ -14,17 +14,11 @@ const (
 	// RunsSubresource of an agent's object takes a RunsRequest and returns a RunsResponse, in JSON.
 	RunsSubresource = "keelson-runs"
 
-	// Restored is the reason of a unit that a restore has stopped or holds back.
-	Restored = "Restored"
-
-	// StandIn is the reason instead while a held run serves the dials of the unit's set.
-	StandIn = "StandIn"
-
 	// EndedAfterBackup is the message of the last stop of a unit that only the backup shows as running.
 	EndedAfterBackup = "the run had ended after the backup from which the control plane was restored"
 
 	// RestoredCause is in the denial of a start that a restore holds back. Its message is for the unit's status.
-	RestoredCause metav1.CauseType = Restored
+	RestoredCause metav1.CauseType = "Restored"
 
 	// MaxHeldRuns and MaxHeldBytes keep a RunsRequest within the limit of a request's body. An agent stops the runs beyond them.
 	MaxHeldRuns  = 1024

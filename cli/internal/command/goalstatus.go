@@ -16,7 +16,7 @@ import (
 	"github.com/keelson-dev/keelson/agent"
 	"github.com/keelson-dev/keelson/apiserver/kind"
 	"github.com/keelson-dev/keelson/internal/agentapi"
-	"github.com/keelson-dev/keelson/internal/unit/unitstate"
+	"github.com/keelson-dev/keelson/internal/unit/unitstatus"
 )
 
 // interpreter reads the status of an object for a check, and may add what follows from it. It returns why the status must not pass the
@@ -103,19 +103,19 @@ func (i unitInterpreter) interpret(obj *object, c check) (outdated, final string
 	}
 	// The control plane knows these without the agent, and whatever the spec is.
 	known := strings.Contains(c.path, "agentLost") || !i.ownConditions && (asked("Ended") || asked(agentapi.Ready)) && !c.wantsService()
-	switch generation := unitstate.RunGeneration(s); {
+	switch generation := unitstatus.RunGeneration(s); {
 	case obj.GetDeletionTimestamp() != nil && c.wantsService():
 		return "it will not be ready again", "it is being deleted"
 	case known:
 	case s.AgentLost:
 		outdated = "its agent " + s.Agent + " is lost"
-	case unitstate.CauseOf(s) != "" || s.Phase == agent.Canceled: // the control plane has stopped it, possibly for the new spec
+	case unitstatus.CauseOf(s) != "" || s.Phase == agent.Canceled: // the control plane has stopped it, possibly for the new spec
 	case generation != 0 && generation < obj.GetGeneration():
 		outdated = fmt.Sprintf("its run has the spec of generation %d, not %d", generation, obj.GetGeneration())
 		if s.Ended() {
-			outdated += ": create it again to run the current one" + unitstate.DeletionCost(obj, s)
+			outdated += ": create it again to run the current one" + unitstatus.DeletionCost(obj, s)
 		}
-	case unitstate.AwaitsRestart(obj, s):
+	case unitstatus.AwaitsRestart(obj, s):
 		outdated = "it has yet to restart"
 	}
 	if s.Ended() && (outdated != "" || !i.applicationWrites(c)) {

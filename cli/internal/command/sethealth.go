@@ -15,6 +15,7 @@ import (
 	"github.com/keelson-dev/keelson/apiserver/kind"
 	"github.com/keelson-dev/keelson/internal/agentapi"
 	"github.com/keelson-dev/keelson/internal/unit/unitstate"
+	"github.com/keelson-dev/keelson/internal/unit/unitstatus"
 )
 
 // troubledSets describes the sets that are not ready, other than those that are only changing, and the sets that serve nothing. A user
@@ -72,10 +73,10 @@ func (r *remote) suspendedSets(ctx context.Context, units agent.Units[kind.Insta
 }
 
 func restsOrWakes(s *agent.UnitStatus, now time.Time) bool {
-	if unitstate.Is(s, unitstate.Suspended|unitstate.Asleep) || unitstate.HasStandIn(s) {
+	if unitstatus.Is(s, unitstate.Suspended|unitstate.Asleep) || unitstatus.HasStandIn(s) {
 		return true
 	}
-	return !s.AgentLost && (unitstate.JustWoken(s, now) || unitstate.StopsToSleep(s))
+	return !s.AgentLost && (unitstatus.JustWoken(s, now) || unitstatus.Is(s, unitstate.StoppingToSleep))
 }
 
 // whyNotReady returns the reason of the condition Ready if that is false for the current spec, or "".

@@ -9,6 +9,7 @@ import (
 
 	"github.com/keelson-dev/keelson/agent"
 	"github.com/keelson-dev/keelson/internal/agentapi"
+	"github.com/keelson-dev/keelson/internal/unit/unitstate"
 )
 
 func TestANewSetIsDownOnlyAfterItsDeadline(t *testing.T) {
@@ -22,16 +23,17 @@ func TestANewSetIsDownOnlyAfterItsDeadline(t *testing.T) {
 }
 
 func TestAWakingUnitIsNoOutage(t *testing.T) {
-	woken, stop := metav1.Now(), &agent.Stop{Reason: agentapi.Asleep}
+	woken, stop := metav1.Now(), &agent.Stop{Reason: unitstate.ReasonAsleep}
 	s := &agent.UnitStatus{Phase: agent.Running, Agent: "a", QueuedAt: &woken, Keelson: &agent.ExtendedStatus{LastStop: stop}}
 	assert.True(t, restsOrWakes(s, woken.Add(time.Second)))
 	assert.False(t, restsOrWakes(s, woken.Add(time.Hour)))
-	stop.Reason = agentapi.ProbeFailed
+	stop.Reason = unitstate.ReasonProbeFailed
 	assert.False(t, restsOrWakes(s, woken.Add(time.Second)))
 }
 
 func TestAStandInAndAStopForSleepAreNoOutage(t *testing.T) {
-	for phase, reason := range map[agent.Phase]string{agent.Bound: agentapi.StandIn, agent.Running: agentapi.StoppingToSleep} {
+	reasons := map[agent.Phase]string{agent.Bound: unitstate.ReasonStandIn, agent.Running: unitstate.ReasonStoppingToSleep}
+	for phase, reason := range reasons {
 		assert.True(t, restsOrWakes(&agent.UnitStatus{Phase: phase, Reason: reason}, time.Now()))
 		assert.False(t, restsOrWakes(&agent.UnitStatus{Phase: phase, Reason: reason, AgentLost: true}, time.Now()))
 	}

@@ -9,7 +9,7 @@ import (
 	"github.com/keelson-dev/keelson/apiserver/client"
 	"github.com/keelson-dev/keelson/apiserver/kind"
 	"github.com/keelson-dev/keelson/controller"
-	"github.com/keelson-dev/keelson/internal/unit/unitstate"
+	"github.com/keelson-dev/keelson/internal/unit/unitstatus"
 )
 
 // attemptArchiver calls Units.ArchiveAttempt. A unit is neither retried nor expires before that, so the unit and its saved log are the only
@@ -31,22 +31,22 @@ func (d *declared) addAttemptArchiver(m *controller.Manager) error {
 
 // owesAttempt reports whether the application has yet to get a failed attempt of a unit.
 func (d *declared) owesAttempt(unit kind.Instance) bool {
-	return d.declaration.ArchiveAttempt != nil && unit.GetDeletionTimestamp() == nil && unitstate.UnarchivedAttempt(d.status(unit)) > 0
+	return d.declaration.ArchiveAttempt != nil && unit.GetDeletionTimestamp() == nil && unitstatus.UnarchivedAttempt(d.status(unit)) > 0
 }
 
 // Reconcile implements controller.Reconciler. It uses no cache, and outlasts conflicts, since either would repeat the call.
 func (r attemptArchiver) Reconcile(ctx context.Context, key controller.Key) (none controller.Result, _ error) {
 	units := client.For(r.client, kind.Untyped(r.Units))
 	unit, err := units.Get(ctx, key.Namespace, key.Name)
-	if err != nil || !r.owesAttempt(unit) || unitstate.Holds(r.status(unit)) { // its agent would remove the log during the call
+	if err != nil || !r.owesAttempt(unit) || unitstatus.Holds(r.status(unit)) { // its agent would remove the log during the call
 		return none, client.IgnoreNotFound(err)
 	}
 	if err := r.archive(ctx, "ArchiveAttempt", r.declaration.ArchiveAttempt, unit); err != nil {
 		return none, err
 	}
-	uid, number := unit.GetUID(), unitstate.UnarchivedAttempt(r.status(unit))
-	for err == nil && unit.GetUID() == uid && unitstate.UnarchivedAttempt(r.status(unit)) == number {
-		if err = r.view.Send(ctx, r.client, unit, unitstate.ArchiveAttempt{Number: number}); !apierrors.IsConflict(err) {
+	uid, number := unit.GetUID(), unitstatus.UnarchivedAttempt(r.status(unit))
+	for err == nil && unit.GetUID() == uid && unitstatus.UnarchivedAttempt(r.status(unit)) == number {
+		if err = r.view.Send(ctx, r.client, unit, unitstatus.ArchiveAttempt{Number: number}); !apierrors.IsConflict(err) {
 			break
 		}
 		unit, err = units.Get(ctx, key.Namespace, key.Name)

@@ -18,7 +18,7 @@ import (
 	"github.com/keelson-dev/keelson/internal/agentapi"
 	"github.com/keelson-dev/keelson/internal/cluster/agents/enrollment"
 	"github.com/keelson-dev/keelson/internal/cluster/agents/fleet"
-	"github.com/keelson-dev/keelson/internal/unit/unitstate"
+	"github.com/keelson-dev/keelson/internal/unit/unitstatus"
 )
 
 // Authorize implements authz.Authorizer. It allows what agents and their tokens need, and denies everything to an agent
@@ -104,7 +104,7 @@ func (p *pool) authorizeSecret(ctx context.Context, namespace, name string, id a
 		for _, unit := range page.Items {
 			s := u.declared.status(unit)
 			needs, _ := u.declared.needs(unit)
-			if !unitstate.Holds(s) || !slices.Contains(needs.Secrets, name) {
+			if !unitstatus.Holds(s) || !slices.Contains(needs.Secrets, name) {
 				continue
 			}
 			own, err := p.view.OwnsBinding(ctx, id, s.Fence)

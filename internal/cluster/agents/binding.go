@@ -10,7 +10,7 @@ import (
 	"github.com/keelson-dev/keelson/apiserver/kind"
 	"github.com/keelson-dev/keelson/internal/agentapi"
 	"github.com/keelson-dev/keelson/internal/cluster/agents/fleet"
-	"github.com/keelson-dev/keelson/internal/unit/unitstate"
+	"github.com/keelson-dev/keelson/internal/unit/unitstatus"
 )
 
 // bind gives a unit an agent, and the store's revision as its fence. The write fails if the unit has changed, so that revision is
@@ -28,7 +28,7 @@ func (d *declared) bind(ctx context.Context, c client.Client, unit kind.Instance
 	}
 	keepsData := needs.Data.Keep
 	d.withhold(d.status(unit), &needs, target, func() []string { return state.Features })
-	event := unitstate.Bind{Agent: target, Fence: d.pools.Store.Position().Revision, Needs: &needs}
+	event := unitstatus.Bind{Agent: target, Fence: d.pools.Store.Position().Revision, Needs: &needs}
 	event.Predecessor = d.predecessor(unit, &needs).UID
 	if err := d.checkBinding(&event, state); err != nil {
 		return err

@@ -3,11 +3,9 @@ package agents
 import (
 	"context"
 	"encoding/json"
-	"errors"
 	"io"
 	"net/http"
 	"slices"
-	"time"
 
 	"k8s.io/apimachinery/pkg/types"
 
@@ -16,25 +14,16 @@ import (
 	"github.com/keelson-dev/keelson/apiserver/kind"
 	"github.com/keelson-dev/keelson/internal/agentapi"
 	"github.com/keelson-dev/keelson/internal/unit/unitstate"
+	"github.com/keelson-dev/keelson/internal/unit/unitstatus"
 )
-
-// maxDrainPeriod limits how long a unit's clients can hold up drains and preemption.
-const maxDrainPeriod = time.Hour
-
-func validateDrainPeriod(n *agent.Needs) error {
-	if n.DrainPeriod != 0 && !slices.ContainsFunc(n.Ports, func(p agent.Port) bool { return !p.UDP }) {
-		return errors.New("it has a DrainPeriod but no TCP port, so it has no connections to wait for: add one to Ports")
-	}
-	return validateDuration("period for draining", max(0, n.DrainPeriod), maxDrainPeriod, "the grace period")
-}
 
 // drains reports whether a unit's status shows a planned stop that it or a successor follows.
 func drains(unit kind.Instance, s *agent.UnitStatus) bool {
 	if unit.GetDeletionTimestamp() != nil {
-		return agentapi.PlannedDeletion(unit) && unitstate.MayRun(s)
+		return agentapi.PlannedDeletion(unit) && unitstatus.MayRun(s)
 	}
-	evicted := unitstate.Is(s, unitstate.Stopping) && unitstate.CauseOf(s) == unitstate.CauseEvicted
-	return (evicted || unitstate.AgentDrains(s)) && !s.AgentLost
+	evicted := unitstatus.Is(s, unitstate.Stopping) && unitstatus.CauseOf(s) == unitstate.CauseEvicted
+	return (evicted || unitstatus.Is(s, unitstate.Draining)) && !s.AgentLost
 }
 
 // agentState returns what an agent has last reported according to the cache, or the zero value.

@@ -9,7 +9,6 @@ import (
 	"github.com/keelson-dev/keelson/apiserver/kind"
 	"github.com/keelson-dev/keelson/internal/agentapi"
 	"github.com/keelson-dev/keelson/internal/cluster/agents/fleet"
-	"github.com/keelson-dev/keelson/internal/cluster/membership"
 	"github.com/keelson-dev/keelson/scheduler"
 )
 
@@ -24,7 +23,7 @@ func (p *Pools) admitCordon(r *admission.Request) error {
 		if was {
 			since = r.Old.GetAnnotations()[agentapi.CordonedSinceAnnotation]
 		}
-		if err := p.checkLevel(membership.ServingLevel); err == nil {
+		if err := p.checkLevel(agentapi.ServingLevel); err == nil {
 			since = cmp.Or(since, time.Now().UTC().Format(time.RFC3339))
 		} else if !was {
 			return admission.Forbidden(r, fmt.Sprintf("it cannot be cordoned, because %v: upgrade or remove that member first", err))

@@ -12,7 +12,7 @@ import (
 	"github.com/keelson-dev/keelson/controller"
 	"github.com/keelson-dev/keelson/internal/agentapi"
 	"github.com/keelson-dev/keelson/internal/cluster/agents/lastingdata"
-	"github.com/keelson-dev/keelson/internal/unit/unitstate"
+	"github.com/keelson-dev/keelson/internal/unit/unitstatus"
 	"github.com/keelson-dev/keelson/scheduler"
 )
 
@@ -93,9 +93,9 @@ func (p *dataPlaces) follow(d *declared, unit kind.Instance) {
 		switch {
 		case needs.Suspended || s.Asleep():
 			return nil
-		case !member && (s.Agent != "" || s.Ended() || had == nil && unitstate.DataObstacle(s) == ""):
+		case !member && (s.Agent != "" || s.Ended() || had == nil && unitstatus.DataObstacle(s) == ""):
 			return nil
-		case had != nil && had.agent == place.agent && !unitstate.Holds(s): // a template that asks for more gets no more than the unit has left
+		case had != nil && had.agent == place.agent && !unitstatus.Holds(s): // a new template gets no more than the unit has left
 			place.resources = had.resources
 		}
 		return place

@@ -23,6 +23,7 @@ import (
 	"github.com/keelson-dev/keelson/internal/cluster/unitset"
 	"github.com/keelson-dev/keelson/internal/conn/duplex"
 	"github.com/keelson-dev/keelson/internal/unit/unitstate"
+	"github.com/keelson-dev/keelson/internal/unit/unitstatus"
 )
 
 // declared is a kind of Config.Runs, whose whole life the control plane manages.
@@ -141,19 +142,19 @@ func (d *declared) strategy(k *kind.Kind) kind.Strategy {
 				own(unit, old)
 			}
 			if old == nil {
-				unitstate.Complete(nil, d.status(unit), d.write(unit, nil))
+				unitstatus.Complete(nil, d.status(unit), d.write(unit, nil))
 				return
 			}
-			unitstate.Complete(d.status(old), d.status(unit), d.write(unit, old))
-			unitstate.ShortenMessages(d.status(old), d.status(unit), d.pools.fits)
+			unitstatus.Complete(d.status(old), d.status(unit), d.write(unit, old))
+			unitstatus.ShortenMessages(d.status(old), d.status(unit), d.pools.fits)
 		}
 	}
 	return kind.Strategy{Prepare: then(k.Prepare), PrepareStatus: then(k.PrepareStatus), GracePeriod: d.gracePeriod}
 }
 
 // write describes a write of a unit. old may be nil.
-func (d *declared) write(unit, old kind.Instance) unitstate.Write {
-	return unitstate.Write{
+func (d *declared) write(unit, old kind.Instance) unitstatus.Write {
+	return unitstatus.Write{
 		Time: time.Now(), CheckMembers: d.pools.checkMembers, TurnsToStay: d.turnsToStay(unit, old),
 		Needs:    func() (agent.Needs, error) { return d.needs(unit) },
 		Withhold: d.withholdInWrite(func() (agent.Needs, error) { return d.needs(old) }),
@@ -210,7 +211,7 @@ func ageColumn() kind.Column {
 // gracePeriod keeps a deleted unit until it has stopped. A client can skip that, but not for an Exclusive unit that may be running.
 func (d *declared) gracePeriod(unit kind.Instance, requested *int64) int64 {
 	s := d.status(unit)
-	if !unitstate.Holds(s) && !d.awaitedByGang(unit) || requested != nil && *requested == 0 && s.Session == "" {
+	if !unitstatus.Holds(s) && !d.awaitedByGang(unit) || requested != nil && *requested == 0 && s.Session == "" {
 		return 0
 	}
 	return int64(s.Policy.GracePeriod() / time.Second)

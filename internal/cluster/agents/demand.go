@@ -15,7 +15,7 @@ import (
 	"github.com/keelson-dev/keelson/internal/cluster/agents/fleet"
 	"github.com/keelson-dev/keelson/internal/cluster/matching"
 	"github.com/keelson-dev/keelson/internal/cluster/unitset"
-	"github.com/keelson-dev/keelson/internal/unit/unitstate"
+	"github.com/keelson-dev/keelson/internal/unit/unitstatus"
 	"github.com/keelson-dev/keelson/scheduler"
 )
 
@@ -176,17 +176,17 @@ func (s *survey) addUnit(d *declared, unit kind.Instance) {
 	}
 	switch a := s.agents[status.Agent]; {
 	case err != nil || pod.DeletionTimestamp != nil: // it never runs, or is about to free its resources
-	case unitstate.Holds(status) && status.Agent == s.drained && !d.view.PerAgent(unit) && (s.forced || !needs.Busy):
+	case unitstatus.Holds(status) && status.Agent == s.drained && !d.view.PerAgent(unit) && (s.forced || !needs.Busy):
 		s.evacuees = append(s.evacuees, Evacuee{Kind: d.Units, Unit: unit, item: item})
-		if needs.Agent == "" && (!unitstate.Exhausted(status) || d.view.ReplacedBySet(unit)) {
+		if needs.Agent == "" && (!unitstatus.Exhausted(status) || d.view.ReplacedBySet(unit)) {
 			s.packing.Waiting = append(s.packing.Waiting, item)
 		}
 	case status.Agent != "":
 		s.packing.Placed[item.Gang]++
-		if a != nil && unitstate.Holds(status) {
+		if a != nil && unitstatus.Holds(status) {
 			a.bin.Hold(item, &a.offer, devicesOf(status))
 		}
-	case pod.Status.Phase != "" || len(pod.Spec.SchedulingGates) > 0 || unitstate.Extended(status).Asleep:
+	case pod.Status.Phase != "" || len(pod.Spec.SchedulingGates) > 0 || unitstatus.Extended(status).Asleep:
 	case needs.Agent != "":
 		s.packing.Placed[item.Gang]++
 		if a := s.agents[needs.Agent]; a != nil { // as a unit of a set with perAgent on an agent that has just joined

@@ -18,7 +18,8 @@ import (
 	"github.com/keelson-dev/keelson/apiserver/kind"
 	"github.com/keelson-dev/keelson/internal/agentapi"
 	"github.com/keelson-dev/keelson/internal/cluster/matching"
-	"github.com/keelson-dev/keelson/internal/unit/unitstate"
+	"github.com/keelson-dev/keelson/internal/unit/unitneeds"
+	"github.com/keelson-dev/keelson/internal/unit/unitstatus"
 	"github.com/keelson-dev/keelson/scheduler"
 )
 
@@ -33,7 +34,7 @@ var errNoDevices = errors.New("the unit cannot get its devices")
 
 // grantDevices sends the event after which a unit may start on an agent, together with the IDs of the devices that it requests.
 // It is the only way in which a unit gets devices, and only the leader may call it.
-func (d *declared) grantDevices(ctx context.Context, c client.Client, unit kind.Instance, agentName string, event unitstate.Event) error {
+func (d *declared) grantDevices(ctx context.Context, c client.Client, unit kind.Instance, agentName string, event unitstatus.Event) error {
 	needs, err := d.needs(unit)
 	if err != nil {
 		return err
@@ -64,7 +65,7 @@ func (d *declared) grantDevices(ctx context.Context, c client.Client, unit kind.
 	if err != nil {
 		return err
 	}
-	err = d.view.Send(ctx, c, unit, event, unitstate.GrantDevices{IDs: devices})
+	err = d.view.Send(ctx, c, unit, event, unitstatus.GrantDevices{IDs: devices})
 	grants.record(grant{kind: d, unit: unit, devices: devices}, err)
 	return err
 }
@@ -121,7 +122,7 @@ func (p *pool) readHoldings(ctx context.Context, agentName string, except kind.I
 			return nil, err
 		}
 		for _, unit := range page.Items {
-			if unit.GetUID() != except.GetUID() && !unitstate.HasPredecessor(k.declared.status(unit)) {
+			if unit.GetUID() != except.GetUID() && !unitstatus.HasPredecessor(k.declared.status(unit)) {
 				all = append(all, k.declared.holding(unit))
 			}
 		}
@@ -187,7 +188,7 @@ func validateOffer(offer *agent.Offer) error {
 			return err
 		}
 	}
-	return validateResources("offers", offer.Resources)
+	return unitneeds.ValidateResources("offers", offer.Resources)
 }
 
 // validateDeviceIDs keeps IDs fit for a list in an environment variable, such as CUDA_VISIBLE_DEVICES.

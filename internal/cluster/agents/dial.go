@@ -17,7 +17,7 @@ import (
 	"github.com/keelson-dev/keelson/apiserver/kind"
 	"github.com/keelson-dev/keelson/internal/agentapi"
 	"github.com/keelson-dev/keelson/internal/conn/duplex"
-	"github.com/keelson-dev/keelson/internal/unit/unitstate"
+	"github.com/keelson-dev/keelson/internal/unit/unitstatus"
 )
 
 // serveDial connects a client with a TCP port of a unit that runs or sleeps.
@@ -42,7 +42,7 @@ func (d *declared) serveDial(ctx context.Context, call kind.Call) (io.ReadCloser
 
 func (d *declared) dialRunning(ctx context.Context, call kind.Call) (io.ReadCloser, error) {
 	s := d.status(call.Object)
-	if unitstate.Stranded(s) {
+	if unitstatus.Stranded(s) {
 		conflict := d.dialConflict(call.Object, s.Data().Unavailable)
 		conflict.ErrStatus.Details.Causes = []metav1.StatusCause{{Type: agentapi.DataUnavailableCause, Message: s.Data().Reason}}
 		return nil, conflict
@@ -66,7 +66,7 @@ func (d *declared) dialRunning(ctx context.Context, call kind.Call) (io.ReadClos
 
 // reachesStandIn reports whether a held run takes a dial. Only a set's dial may reach another unit than the one that it names.
 func (d *declared) reachesStandIn(call *kind.Call) bool {
-	return call.Query.Has(agentapi.DialSetParameter) && unitstate.HasStandIn(d.status(call.Object))
+	return call.Query.Has(agentapi.DialSetParameter) && unitstatus.HasStandIn(d.status(call.Object))
 }
 
 // checkDial checks a request against the unit's declaration, and against its own preconditions.
@@ -81,8 +81,8 @@ func (d *declared) checkDial(call *kind.Call) error {
 	if call.Query.Has(agentapi.DialSetParameter) && unit.GetLabels()[agent.ClaimLabel] != "" {
 		return d.dialRefusal(unit, agentapi.ClaimedCause, "the unit is claimed, and no longer serves its set")
 	}
-	ports := unitstate.Extended(s).Ports
-	if !unitstate.Holds(s) {
+	ports := unitstatus.Extended(s).Ports
+	if !unitstatus.Holds(s) {
 		needs, err := d.needs(unit)
 		if err != nil {
 			return err

@@ -8,7 +8,7 @@
 //   - restores decides about the runs that a restored backup lacks.
 //   - claims hands out the free units of sets.
 //
-// They see a pool through package fleet, and change a unit only by sending it the events of package unitstate.
+// They see a pool through package fleet, and change a unit only by sending it the events of package unitstatus.
 //
 // Agents, their Leases and units are in the API, in the form that package agentapi describes. Sessions, epochs, surges, the monitor and
 // saved logs are raw keys of the store, below /keelson/agents/.

@@ -19,6 +19,7 @@ import (
 	"github.com/keelson-dev/keelson/internal/cluster/agents/fleet"
 	"github.com/keelson-dev/keelson/internal/rungroup"
 	"github.com/keelson-dev/keelson/internal/unit/unitstate"
+	"github.com/keelson-dev/keelson/internal/unit/unitstatus"
 	"github.com/keelson-dev/keelson/store"
 )
 
@@ -73,7 +74,7 @@ func (p *Pools) RestoreHolds(ctx context.Context) (runs, starts []string) {
 			continue
 		}
 		for _, unit := range page.Items {
-			if s := d.status(unit); unitstate.AwaitsRestore(s) {
+			if s := d.status(unit); unitstatus.Is(s, unitstate.HeldBack) {
 				starts = append(starts, fmt.Sprintf("%s %s (%s)", d.Units.Singular, controller.KeyOf(unit), s.Message))
 			}
 		}
@@ -157,11 +158,12 @@ func (r *lifecycle) evictExclusive(ctx context.Context, e *epoch) error {
 			return err
 		}
 		for _, unit := range page.Items {
-			if s := c.status(unit); !unitstate.Holds(s) || s.Policy.OnLost != agent.Exclusive || !e.waits(cluster, unit.GetNamespace()) {
+			if s := c.status(unit); !unitstatus.Holds(s) || s.Policy.OnLost != agent.Exclusive || !e.waits(cluster, unit.GetNamespace()) {
 				continue
 			}
 			always := func(kind.Instance) error { return nil }
-			if err := c.view.Evict(ctx, r.Client, unit, "Restored", "the control plane was restored from a backup", always); err != nil {
+			const message = "the control plane was restored from a backup"
+			if err := c.view.Evict(ctx, r.Client, unit, unitstate.ReasonRestored, message, always); err != nil {
 				return err
 			}
 		}

@@ -23,21 +23,22 @@ import (
 	"github.com/keelson-dev/keelson/internal/cluster/membership"
 	"github.com/keelson-dev/keelson/internal/collection/syncmap"
 	"github.com/keelson-dev/keelson/internal/rungroup"
-	"github.com/keelson-dev/keelson/internal/unit/unitstate"
+	"github.com/keelson-dev/keelson/internal/unit/unitneeds"
+	"github.com/keelson-dev/keelson/internal/unit/unitstatus"
 	"github.com/keelson-dev/keelson/scheduler"
 )
 
 // checkMembers returns an error that names a member which does not support the features since release 81e41234, or nil.
 // It reads only memory.
-func (p *Pools) checkMembers() error { return p.checkLevel(membership.UnitTermsLevel) }
+func (p *Pools) checkMembers() error { return p.checkLevel(agentapi.UnitTermsLevel) }
 
-func (p *Pools) checkLevel(level membership.Level) error {
+func (p *Pools) checkLevel(level agentapi.Level) error {
 	return membership.CheckLevel(p.Store, level)
 }
 
 // checkFeatures rejects needs that have gained a feature which a member would ignore. before is nil for a new object.
-func checkFeatures(now, before *agent.Needs, checkLevel func(membership.Level) error) error {
-	for feature := range matching.NewFeatures(now, before) {
+func checkFeatures(now, before *agent.Needs, checkLevel func(agentapi.Level) error) error {
+	for feature := range unitneeds.NewFeatures(now, before) {
 		if err := checkLevel(feature.Level); err != nil {
 			return fmt.Errorf("it needs %s, but %w: upgrade or remove that member first", feature.Name, err)
 		}
@@ -77,7 +78,7 @@ func (d *declared) withTemplateFeatures(s kind.Strategy) kind.Strategy {
 func (d *declared) checkUnitFeatures(ctx context.Context, user *authn.User, now *agent.Needs, unit, old kind.Instance) error {
 	var before agent.Needs
 	switch {
-	case matching.FeatureSet(now) == 0:
+	case unitneeds.FeatureSet(now) == 0:
 		return nil
 	case old != nil:
 		before, _ = d.needs(old) // after a panic, it counts as new
@@ -88,7 +89,7 @@ func (d *declared) checkUnitFeatures(ctx context.Context, user *authn.User, now 
 		return err
 	}
 	s := d.status(unit)
-	if matching.Lacks(nil, now, &before) == "" || !unitstate.Holds(s) || mustLeave(now, s.Agent) {
+	if unitneeds.Lacks(nil, now, &before) == "" || !unitstatus.Holds(s) || mustLeave(now, s.Agent) {
 		return nil
 	}
 	lease, err := d.pools.Leases().Get(ctx, agentapi.LeaseNamespace, d.view.LeaseName(s.Agent), client.Cached())
@@ -103,7 +104,7 @@ func (d *declared) checkUnitFeatures(ctx context.Context, user *authn.User, now 
 
 // outdatedAgent returns why an agent with a state would ignore a feature that now needs and before does not, or "". before may be nil.
 func outdatedAgent(name string, state agentapi.State, now, before *agent.Needs) string {
-	if lack := matching.Lacks(state.Features, now, before); lack != "" {
+	if lack := unitneeds.Lacks(state.Features, now, before); lack != "" {
 		return name + " runs an earlier release, which " + lack
 	}
 	return ""
@@ -120,10 +121,10 @@ func ignoredTerm(s *agent.UnitStatus, needs *agent.Needs, state agentapi.State) 
 // outdatedStart returns why the agent that reports a start would ignore the unit's needs, or "". One that was rolled back starts its
 // units before the unit controller can take them away. Release 81e41234 has no features, and is known by the lack of a process.
 func (d *declared) outdatedStart(ctx context.Context, s *agent.UnitStatus, needs *agent.Needs) string {
-	if unitstate.Extended(s).Process == "" {
+	if unitstatus.Extended(s).Process == "" {
 		return ignoredTerm(s, needs, agentapi.State{})
 	}
-	if matching.Lacks(nil, needs, nil) == "" {
+	if unitneeds.Lacks(nil, needs, nil) == "" {
 		return ""
 	}
 	lease, err := d.pools.Leases().Get(ctx, agentapi.LeaseNamespace, d.view.LeaseName(s.Agent), client.Cached())
@@ -134,7 +135,7 @@ func (d *declared) outdatedStart(ctx context.Context, s *agent.UnitStatus, needs
 }
 
 // checkBinding fails if a member, or an agent with a state, would ignore a part of a new binding.
-func (d *declared) checkBinding(b *unitstate.Bind, state agentapi.State) error {
+func (d *declared) checkBinding(b *unitstatus.Bind, state agentapi.State) error {
 	if err := checkFeatures(b.Needs, nil, d.pools.checkLevel); err != nil {
 		return err
 	}
@@ -164,7 +165,7 @@ func (p *pool) declaredOf(u *scheduler.Unit) *declared {
 // unless it is written through that member. Likewise, it keeps units from named devices whose IDs an agent or a member would drop.
 type featureFilter struct {
 	pool       *pool
-	checkLevel func(membership.Level) error
+	checkLevel func(agentapi.Level) error
 	holding    chan struct{} // has a value after a member was found to hold back units
 	awaited    syncmap.Map   // the levels that they wait for
 	changed    func()
@@ -201,7 +202,7 @@ func (f *featureFilter) Run(ctx context.Context) error {
 			return nil
 		}
 		f.awaited.Range(func(level, _ any) bool {
-			if f.watchMembers(level.(membership.Level)) == nil {
+			if f.watchMembers(level.(agentapi.Level)) == nil {
 				f.awaited.Delete(level)
 				f.changed()
 			}
@@ -216,7 +217,7 @@ func (f *featureFilter) needs(u *scheduler.Unit) *agent.Needs {
 }
 
 // watchMembers is checkLevel, and has Run report the end of the error that it returns.
-func (f *featureFilter) watchMembers(level membership.Level) error {
+func (f *featureFilter) watchMembers(level agentapi.Level) error {
 	err := f.checkLevel(level)
 	if err != nil {
 		f.awaited.Store(level, true)
@@ -231,15 +232,15 @@ func (f *featureFilter) watchMembers(level membership.Level) error {
 // PreFilter implements scheduler.PreFilter.
 func (f *featureFilter) PreFilter(c *scheduler.Cycle) *scheduler.Verdict {
 	needs, run := f.needs(c.Unit), f.lastRun(c.Unit)
-	run.Withhold(needs, func(*matching.Feature) bool { return true }) // Filter checks these, for the agents on which they apply
+	run.Withhold(needs, func(*unitneeds.Feature) bool { return true }) // Filter checks these, for the agents on which they apply
 	if err := checkFeatures(needs, nil, f.watchMembers); err != nil {
 		return scheduler.RejectForGood("%v", err)
 	}
 	return nil
 }
 
-func (f *featureFilter) lastRun(u *scheduler.Unit) *matching.LastRun {
-	return new(matching.LastRunOf(f.pool.declaredOf(u).status(u.Object)))
+func (f *featureFilter) lastRun(u *scheduler.Unit) *unitneeds.LastRun {
+	return new(unitneeds.LastRunOf(f.pool.declaredOf(u).status(u.Object)))
 }
 
 // checkTarget rejects an agent that lacks a feature, or on which a unit would need one that a member lacks.
@@ -252,7 +253,7 @@ func (f *featureFilter) checkTarget(u *scheduler.Unit, t *scheduler.Target) *sch
 	needs, reported := f.needs(u), agentapi.FeaturesOf(annotations)
 	uncheckedByPreFilter := f.lastRun(u).MayWithhold(needs)
 	d.withhold(s, needs, t.Name, func() []string { return reported })
-	if lack := matching.Lacks(reported, needs, nil); lack != "" {
+	if lack := unitneeds.Lacks(reported, needs, nil); lack != "" {
 		return scheduler.RejectForGood("node(s) ran an earlier release, which %s", lack)
 	}
 	if uncheckedByPreFilter {
@@ -277,7 +278,7 @@ func (f *featureFilter) Filter(c *scheduler.Cycle, t *scheduler.Target) *schedul
 	case !agentapi.HasFeature(annotations, agentapi.DevicesFeature):
 		return scheduler.RejectForGood("node(s) needed an upgrade to support named devices")
 	}
-	if err := f.watchMembers(membership.UnitTermsLevel); err != nil {
+	if err := f.watchMembers(agentapi.UnitTermsLevel); err != nil {
 		return scheduler.RejectForGood("node(s) had named devices, which the control plane does not support yet: %v", err)
 	}
 	return nil
@@ -286,14 +287,14 @@ func (f *featureFilter) Filter(c *scheduler.Cycle, t *scheduler.Target) *schedul
 // Group implements scheduler.Grouper. The requests also matter, and are in the grouping of resourceFit.
 func (f *featureFilter) Group(u *scheduler.Unit) (scheduler.Grouping, bool) {
 	needs := f.needs(u)
-	key := strconv.FormatUint(uint64(matching.FeatureSet(needs)), 16)
+	key := strconv.FormatUint(uint64(unitneeds.FeatureSet(needs)), 16)
 	if run := f.lastRun(u); run.MayWithhold(needs) {
 		key += fmt.Sprint(", after ", *run, checkFeatures(needs, nil, f.watchMembers))
 	}
 	if lastingdata.NeedsLastingAgent(f.pool.declaredOf(u).status(u.Object)) {
 		key += ", member"
 	}
-	if f.pool.devices.offered.Load() && f.watchMembers(membership.UnitTermsLevel) != nil {
+	if f.pool.devices.offered.Load() && f.watchMembers(agentapi.UnitTermsLevel) != nil {
 		key += ", awaits members"
 	}
 	return scheduler.Grouping{Unit: key}, true

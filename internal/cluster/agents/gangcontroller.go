@@ -16,6 +16,7 @@ import (
 	"github.com/keelson-dev/keelson/apiserver/kind"
 	"github.com/keelson-dev/keelson/controller"
 	"github.com/keelson-dev/keelson/internal/unit/unitstate"
+	"github.com/keelson-dev/keelson/internal/unit/unitstatus"
 )
 
 // byWholeGang is the name of the index of units by gang that, unlike byGang, has the ended ones.
@@ -56,7 +57,8 @@ func (r *lifecycle) addGangController(m *controller.Manager) error {
 			return err
 		}
 		sources = append(sources, controller.From(c.units, func(unit kind.Instance) []controller.Key {
-			if needs, _ := c.needs(unit); needs.Gang != "" && (needs.Peers || needs.WholeGang || unitstate.Extended(c.status(unit)).GangFence != 0) {
+			needs, _ := c.needs(unit)
+			if needs.Gang != "" && (needs.Peers || needs.WholeGang || unitstatus.Extended(c.status(unit)).GangFence != 0) {
 				return []controller.Key{{Namespace: unit.GetNamespace(), Name: needs.Gang}}
 			}
 			return nil
@@ -93,7 +95,7 @@ func (r gangController) Reconcile(ctx context.Context, key controller.Key) (cont
 // gangChange is an event for a member.
 type gangChange struct {
 	gangMember
-	event unitstate.Event
+	event unitstatus.Event
 }
 
 func planGang(members []gangMember) (changed []gangChange) {
@@ -104,7 +106,7 @@ func planGang(members []gangMember) (changed []gangChange) {
 	for i, m := range members {
 		if !m.status.Ended() {
 			unfinished++
-		} else if unitstate.Is(m.status, unitstate.Succeeded) && (succeeded == nil || m.status.Fence > succeeded.status.Fence) {
+		} else if unitstatus.Is(m.status, unitstate.Succeeded) && (succeeded == nil || m.status.Fence > succeeded.status.Fence) {
 			succeeded = &members[i]
 		}
 		if m.failsGang() && (failed == nil || m.endedAfter(failed)) {
@@ -113,27 +115,27 @@ func planGang(members []gangMember) (changed []gangChange) {
 		if m.gangFence() != 0 && (restarted == nil || m.gangFence() > restarted.gangFence()) {
 			restarted = &members[i]
 		}
-		if unitstate.Holds(m.status) {
+		if unitstatus.Holds(m.status) {
 			oldest = min(m.status.Fence, cmp.Or(oldest, m.status.Fence))
 		}
 	}
 	for _, m := range members {
-		var event unitstate.Event
+		var event unitstatus.Event
 		switch s := m.status; {
-		case unitstate.Is(s, unitstate.Leaving|unitstate.Ended):
+		case unitstatus.Is(s, unitstate.Leaving|unitstate.Ended):
 			continue
 		case failed != nil && m.precedes(failed):
 			why := fmt.Sprintf("its gang's member %s has ended: %s", failed.unit.GetName(), cmp.Or(failed.status.Message, failed.status.Reason))
-			event = unitstate.FailGang{Why: why}
-		case unitstate.Holds(s) && restarted != nil && s.Fence <= restarted.gangFence():
+			event = unitstatus.FailGang{Why: why}
+		case unitstatus.Holds(s) && restarted != nil && s.Fence <= restarted.gangFence():
 			why := fmt.Sprintf("its gang's member %s has stopped, so all start again", restarted.unit.GetName())
-			event = unitstate.Evict{Reason: unitstate.ReasonGangRestarts, Message: why}
+			event = unitstatus.Evict{Reason: unitstate.ReasonGangRestarts, Message: why}
 		case m.gangFence() != 0 && (oldest == 0 || oldest > m.gangFence()):
-			event = unitstate.ReleaseGang{}
+			event = unitstatus.ReleaseGang{}
 			if succeeded != nil && unfinished < m.needs.GangSize { // the scheduler would count that member, and place the rest
 				why := fmt.Sprintf("its gang cannot start again as a whole, since %s has succeeded; it stopped with: %s",
 					succeeded.unit.GetName(), s.Message)
-				event = unitstate.FailGang{Why: why}
+				event = unitstatus.FailGang{Why: why}
 			}
 		default:
 			continue
@@ -147,17 +149,17 @@ func (m *gangMember) gangFence() int64 {
 	if m.status.Ended() {
 		return 0
 	}
-	return unitstate.Extended(m.status).GangFence
+	return unitstatus.Extended(m.status).GangFence
 }
 
 // failsGang reports whether a member has ended the rest of its gang. One that was only ended by another has not.
 func (m *gangMember) failsGang() bool {
 	s := m.status
-	return m.needs.WholeGang && unitstate.Is(s, unitstate.Failed|unitstate.Canceled) && !m.failsWithGang() && s.EndedAt != nil
+	return m.needs.WholeGang && unitstatus.Is(s, unitstate.Failed|unitstate.Canceled) && !m.failsWithGang() && s.EndedAt != nil
 }
 
 func (m *gangMember) failsWithGang() bool {
-	return unitstate.CauseOf(m.status) == unitstate.CauseGangFailed
+	return unitstatus.CauseOf(m.status) == unitstate.CauseGangFailed
 }
 
 // endedAfter orders two ended members. The version only breaks a tie, since any later write of an ended unit raises it.

@@ -1,14 +1,9 @@
 package agents
 
 import (
-	"cmp"
 	"context"
-	"errors"
-	"fmt"
-	"slices"
 
 	corev1 "k8s.io/api/core/v1"
-	"k8s.io/apimachinery/pkg/util/validation"
 
 	"github.com/keelson-dev/keelson/agent"
 	"github.com/keelson-dev/keelson/apiserver/kind"
@@ -66,29 +61,4 @@ func (r *lifecycle) checkGangSize(unit kind.Instance, needs *agent.Needs) {
 			}
 		}
 	}
-}
-
-// maxSpreads limits Needs.Spread.
-const maxSpreads = 4
-
-func validateGroup(n *agent.Needs) error {
-	switch {
-	case n.WholeGang && n.Gang == "":
-		return errors.New("it has WholeGang, but no gang: set Gang and GangSize")
-	case n.WholeGang && n.Policy.Restart != "":
-		return fmt.Errorf("it has both WholeGang and the restart policy %s, which restarts one member alone: use Retry", n.Policy.Restart)
-	case len(n.Spread) > maxSpreads:
-		return fmt.Errorf("it has %d rules for spreading, want at most %d", len(n.Spread), maxSpreads)
-	}
-	for i, rule := range n.Spread {
-		switch {
-		case rule.Max < 0:
-			return fmt.Errorf("its spreading allows %d members together, want a positive number, or 0 for no limit", rule.Max)
-		case rule.Label != "" && len(validation.IsQualifiedName(rule.Label)) > 0:
-			return fmt.Errorf("it is spread over %q, want the key of a label such as zone, or none to spread over agents", rule.Label)
-		case slices.ContainsFunc(n.Spread[:i], func(earlier agent.Spread) bool { return earlier.Label == rule.Label }):
-			return fmt.Errorf("it is spread twice over %s, want one rule", cmp.Or(rule.Label, "agents"))
-		}
-	}
-	return nil
 }

@@ -7,7 +7,7 @@ import (
 	"github.com/keelson-dev/keelson/agent"
 	"github.com/keelson-dev/keelson/apiserver/kind"
 	"github.com/keelson-dev/keelson/internal/cluster/agents/lastingdata"
-	"github.com/keelson-dev/keelson/internal/unit/unitstate"
+	"github.com/keelson-dev/keelson/internal/unit/unitstatus"
 	"github.com/keelson-dev/keelson/scheduler"
 )
 
@@ -35,7 +35,7 @@ func gateOf(unit kind.Instance, s *agent.UnitStatus, needs *agent.Needs) string 
 		return gateSuspended
 	case s.Asleep():
 		return gateAsleep
-	case unitstate.AwaitsRetry(s):
+	case unitstatus.AwaitsRetry(s):
 		return gateRetrying
 	case s.Agent == "" && lastingdata.Awaited(s, needs):
 		return gateData
@@ -53,7 +53,7 @@ func whyGated(unit kind.Instance, s *agent.UnitStatus, needs *agent.Needs) (why 
 	case gateRetrying:
 		why = cmp.Or(s.Message, "it is in a back-off")
 	case gateData:
-		return cmp.Or(unitstate.DataObstacle(s), "the control plane has yet to look up its data")
+		return cmp.Or(unitstatus.DataObstacle(s), "the control plane has yet to look up its data")
 	case gatePeers:
 		why = "the control plane has yet to assign it to its peers"
 	case gateGangIndex:
@@ -61,7 +61,7 @@ func whyGated(unit kind.Instance, s *agent.UnitStatus, needs *agent.Needs) (why 
 	case gateGangRestart:
 		why = awaitedGang
 	}
-	if obstacle := unitstate.DataObstacle(s); why != "" && obstacle != "" {
+	if obstacle := unitstatus.DataObstacle(s); why != "" && obstacle != "" {
 		why += "; " + obstacle
 	}
 	return why
@@ -80,7 +80,7 @@ func (p *Pools) ExplainGate(unit kind.Instance, e *scheduler.Explanation) {
 		return
 	}
 	*e = scheduler.Explanation{Unit: e.Unit, Message: why, Requests: e.Requests, Targets: e.Targets}
-	if unitstate.DataObstacle(s) != "" { // the scheduler knows machines only by name, so one that lacks the data may seem to fit
+	if unitstatus.DataObstacle(s) != "" { // the scheduler knows machines only by name, so one that lacks the data may seem to fit
 		e.Targets = nil
 	}
 }

@@ -14,7 +14,7 @@ import (
 	"github.com/keelson-dev/keelson/apiserver/client"
 	"github.com/keelson-dev/keelson/apiserver/kind"
 	"github.com/keelson-dev/keelson/internal/cluster/matching"
-	"github.com/keelson-dev/keelson/internal/unit/unitstate"
+	"github.com/keelson-dev/keelson/internal/unit/unitstatus"
 )
 
 // deviceGrants keeps two units from getting one device. The zero value is ready for use.
@@ -119,7 +119,7 @@ func (g grant) isFor(unit kind.Instance) bool {
 // that the write is a change.
 func (g grant) revoke(ctx context.Context, c client.Client) bool {
 	message := "a write of the unit's devices was not confirmed at resourceVersion " + g.unit.GetResourceVersion()
-	return versionIsGone(g.kind.view.Send(ctx, c, g.unit, unitstate.Note{Message: message}))
+	return versionIsGone(g.kind.view.Send(ctx, c, g.unit, unitstatus.Note{Message: message}))
 }
 
 // versionIsGone reports whether the result of an update proves that the object no longer has the version that was given.

@@ -17,10 +17,9 @@ import (
 	"github.com/keelson-dev/keelson/apiserver/kind"
 	"github.com/keelson-dev/keelson/controller/controllertest"
 	"github.com/keelson-dev/keelson/internal/agentapi"
-	"github.com/keelson-dev/keelson/internal/cluster/membership"
 	"github.com/keelson-dev/keelson/internal/private"
 	"github.com/keelson-dev/keelson/internal/unit/placement"
-	"github.com/keelson-dev/keelson/internal/unit/unitstate"
+	"github.com/keelson-dev/keelson/internal/unit/unitstatus"
 	"github.com/keelson-dev/keelson/scheduler"
 	"github.com/keelson-dev/keelson/store"
 )
@@ -76,9 +75,9 @@ func (b grantBench) create(name string) *gpuTask {
 }
 
 func (b grantBench) grant(c client.Client, u *gpuTask) error {
-	var event unitstate.Event = unitstate.Bind{Agent: "a", Needs: &u.Spec}
-	if unitstate.HasPredecessor(&u.Status) {
-		event = unitstate.TakeOver{}
+	var event unitstatus.Event = unitstatus.Bind{Agent: "a", Needs: &u.Spec}
+	if unitstatus.HasPredecessor(&u.Status) {
+		event = unitstatus.TakeOver{}
 	}
 	return b.grantDevices(b.t.Context(), c, u, "a", event)
 }
@@ -151,11 +150,11 @@ func TestASuccessorGetsDevicesOnceItsPredecessorHasGone(t *testing.T) {
 	onGrantBench(t, []string{"0"}, func(t *testing.T, b grantBench) {
 		old := b.create("old")
 		require.NoError(t, b.grant(b.c, old))
-		preparing := unitstate.Bind{Agent: "a", Needs: &old.Spec, Predecessor: old.UID}
+		preparing := unitstatus.Bind{Agent: "a", Needs: &old.Spec, Predecessor: old.UID}
 		require.NoError(t, b.view.Send(t.Context(), b.c, b.create("new"), preparing))
 		require.Empty(t, b.get("new").Status.Devices("gpu"))
 		require.ErrorIs(t, b.grant(b.c, b.get("new")), errNoDevices)
-		require.NoError(t, b.view.Send(t.Context(), b.c, b.get("old"), unitstate.Evacuate{}, &unitstate.Observe{}))
+		require.NoError(t, b.view.Send(t.Context(), b.c, b.get("old"), unitstatus.Evacuate{}, &unitstatus.Observe{}))
 		require.NoError(t, b.grant(b.c, b.get("new")))
 		require.Equal(t, []string{"0"}, b.get("new").Status.Devices("gpu"))
 	})
@@ -204,7 +203,7 @@ func TestDevicesWaitForEveryMember(t *testing.T) {
 		require.NoError(t, err)
 		upgraded, bound := make(chan struct{}), make(chan struct{})
 		filter := b.newFeatureFilter()
-		filter.checkLevel = func(membership.Level) error {
+		filter.checkLevel = func(agentapi.Level) error {
 			select {
 			case <-upgraded:
 				return nil

@@ -20,7 +20,9 @@ import (
 	"github.com/keelson-dev/keelson/internal/agentapi"
 	"github.com/keelson-dev/keelson/internal/cluster/agents/fleet"
 	"github.com/keelson-dev/keelson/internal/cluster/agents/lastingdata"
+	"github.com/keelson-dev/keelson/internal/unit/unitneeds"
 	"github.com/keelson-dev/keelson/internal/unit/unitstate"
+	"github.com/keelson-dev/keelson/internal/unit/unitstatus"
 )
 
 // guard returns why a write of a declared unit is denied, or "". It applies to every user, administrators included.
@@ -58,7 +60,7 @@ func (d *declared) guard(ctx context.Context, r *admission.Request) (denial stri
 		return denial, nil
 	}
 	was, now := d.status(old), d.status(unit)
-	changes := unitstate.Changes(was, now, d.write(unit, old))
+	changes := unitstatus.Changes(was, now, d.write(unit, old))
 	if changes.Beyond(unitstate.Application) == "" && d.becomesBusyTooLate(unit, old) { // the agent's other reports must get through
 		return "the unit has been asked to stop or has ended, so it cannot become busy", nil
 	}
@@ -74,11 +76,11 @@ func (d *declared) guard(ctx context.Context, r *admission.Request) (denial stri
 		}
 		return "", d.applyBeforeStart(ctx, unit, old)
 	}
-	if changes.Beyond(unitstate.Client) != "" || !unitstate.Allows(unitstate.Client, unitstate.Of(was), unitstate.Of(now)) {
+	if changes.Beyond(unitstate.Client) != "" || !unitstate.Allows(unitstate.Client, unitstatus.Of(was), unitstatus.Of(now)) {
 		return "the control plane maintains the fields of agent.UnitStatus, so writes and conversions must keep them; " +
 			"to evict a unit that is Bound or Running, set status.phase to Stopping", nil
 	}
-	if unitstate.Misleads(now) {
+	if unitstatus.Misleads(now) {
 		return "the reason " + now.Reason + " is reserved: choose another", nil
 	}
 	return "", d.checkNeeds(ctx, r, unit, old)
@@ -87,7 +89,7 @@ func (d *declared) guard(ctx context.Context, r *admission.Request) (denial stri
 // becomesBusyTooLate reports whether a write would give work to a unit that being busy can no longer protect.
 func (d *declared) becomesBusyTooLate(unit, old kind.Instance) bool {
 	s := d.status(old)
-	if old.GetDeletionTimestamp() == nil && !unitstate.Is(s, unitstate.Leaving|unitstate.Ended) {
+	if old.GetDeletionTimestamp() == nil && !unitstatus.Is(s, unitstate.Leaving|unitstate.Ended) {
 		return false
 	}
 	before, _ := d.needs(old)
@@ -119,7 +121,7 @@ func (d *declared) change(ctx context.Context, r *admission.Request) (old, unit 
 }
 
 // guardReport checks the status that a unit's agent writes.
-func (d *declared) guardReport(ctx context.Context, id agentapi.ID, unit kind.Instance, was *agent.UnitStatus, changes unitstate.Fields,
+func (d *declared) guardReport(ctx context.Context, id agentapi.ID, unit kind.Instance, was *agent.UnitStatus, changes unitstatus.Fields,
 ) (string, error) {
 	if own, err := d.view.OwnsBinding(ctx, id, was.Fence); err != nil {
 		return "", err
@@ -127,25 +129,25 @@ func (d *declared) guardReport(ctx context.Context, id agentapi.ID, unit kind.In
 		return "the unit was bound to an earlier machine with the name " + id.Name, nil
 	}
 	now := d.status(unit)
-	from, to := unitstate.Of(was), unitstate.Of(now)
+	from, to := unitstatus.Of(was), unitstatus.Of(now)
 	starts := now.Phase == agent.Running && (was.Phase != agent.Running || now.Starts != was.Starts || now.Session != was.Session)
 	adopts := adoptsExclusive(was, now)
 	switch {
 	case now.Fence != was.Fence:
 		return fmt.Sprintf("status.fence is %d, but the unit's binding is %d", now.Fence, was.Fence), nil
-	case (from != to || !unitstate.MayRun(was)) && !unitstate.Allows(unitstate.Agent, from, to):
+	case (from != to || !unitstatus.MayRun(was)) && !unitstate.Allows(unitstate.Agent, from, to):
 		return fmt.Sprintf("an agent may not report the phase %q of a unit that is %s", now.Phase, was.Phase), nil
 	case now.Starts < was.Starts:
 		return "an agent may not lower status.starts", nil
 	case changes.Beyond(unitstate.Agent) != "":
 		return "an agent may not change the fields that the control plane maintains, such as " + changes.Beyond(unitstate.Agent), nil
-	case !unitstate.ValidAddresses(now):
+	case !unitneeds.ValidAddresses(now):
 		return "status.keelson.addresses may have only an IP address and a number for each of the unit's ports", nil
-	case !unitstate.MayRun(now) && now.Session != "" || unitstate.MayRun(now) && !starts && !adopts && now.Session != was.Session:
+	case !unitstatus.MayRun(now) && now.Session != "" || unitstatus.MayRun(now) && !starts && !adopts && now.Session != was.Session:
 		return "status.session must be set when the unit starts, and cleared when it has stopped", nil
 	case !starts && !adopts:
 		return "", nil
-	case !adopts && unitstate.Extended(was).Predecessor != "":
+	case !adopts && unitstatus.Extended(was).Predecessor != "":
 		return "the unit may not start until its predecessor has stopped", nil
 	}
 	return d.guardRun(ctx, id, unit, was, adopts)
@@ -184,17 +186,18 @@ func (d *declared) guardRun(ctx context.Context, id agentapi.ID, unit kind.Insta
 // that its run has ended.
 func (d *declared) guardGang(ctx context.Context, unit, old kind.Instance) (string, error) {
 	now := d.status(unit)
-	if now.Starts == d.status(old).Starts || !unitstate.RestartsAlone(now) || !d.gangMember(unit).needs.WholeGang {
+	if now.Starts == d.status(old).Starts || !unitstatus.RestartsAlone(now) || !d.gangMember(unit).needs.WholeGang {
 		return "", nil
 	}
-	return "the unit starts again only with its whole gang", d.view.Send(ctx, d.pools.Client, old, unitstate.RestartGang{})
+	return "the unit starts again only with its whole gang", d.view.Send(ctx, d.pools.Client, old, unitstatus.RestartGang{})
 }
 
 // adoptsExclusive reports whether a new process of an agent takes over a run, and moves it to its own session. That is no start, so it is
 // also allowed for a unit that is about to stop.
 func adoptsExclusive(was, now *agent.UnitStatus) bool {
-	continues := unitstate.MayRun(was) && now.Phase == was.Phase && now.Starts == was.Starts
-	return continues && was.Session != "" && now.Session != was.Session && unitstate.Extended(now).Process != unitstate.Extended(was).Process
+	continues := unitstatus.MayRun(was) && now.Phase == was.Phase && now.Starts == was.Starts
+	newProcess := unitstatus.Extended(now).Process != unitstatus.Extended(was).Process
+	return continues && newProcess && was.Session != "" && now.Session != was.Session
 }
 
 // mustLeave reports whether a unit's needs make the control plane take it off an agent.
@@ -213,23 +216,24 @@ func (d *declared) checkNeeds(ctx context.Context, r *admission.Request, unit, o
 	}
 	if old != nil {
 		s := d.status(old)
+		bound := unitstatus.Holds(s)
 		const unbind = "first suspend it and wait until it has stopped, or replace it"
 		replace := func(format string, args ...any) error { // for advice to replace or delete the unit
-			return errors.New(fmt.Sprintf(format, args...) + unitstate.DeletionCost(old, s))
+			return errors.New(fmt.Sprintf(format, args...) + unitstatus.DeletionCost(old, s))
 		}
 		switch before, errBefore := d.needs(old); {
 		case (errBefore != nil || d.validate(&before) != nil) && reflect.DeepEqual(needs, before): // so that it can lose its finalizers
 			return nil
 		case err != nil:
-		case unitstate.Holds(s) && (!maps.Equal(needs.Resources, before.Resources) || needs.Policy != before.Policy && !d.turnsToStay(unit, old)):
+		case bound && (!maps.Equal(needs.Resources, before.Resources) || (needs.Policy != before.Policy && !d.turnsToStay(unit, old))):
 			err = replace("its resources and policy cannot change while it is bound to %s: %s", s.Agent, unbind)
 		case needs.Data.Keep != before.Data.Keep && errBefore == nil:
 			err = replace("whether it keeps data cannot change: replace it")
-		case unitstate.Holds(s) && !unitstate.SamePorts(needs.Ports, before.Ports):
+		case bound && !unitneeds.SamePorts(needs.Ports, before.Ports):
 			err = replace("its ports cannot change while it is bound to %s: %s", s.Agent, unbind)
-		case unitstate.Holds(s) && !unitstate.SameAudiences(needs.Tokens, before.Tokens):
+		case bound && !unitneeds.SameAudiences(needs.Tokens, before.Tokens):
 			err = replace("the audiences of its tokens cannot change while it is bound to %s: %s", s.Agent, unbind)
-		case unitstate.OnLastStart(s) && mustLeave(&needs, s.Agent) && !needs.Canceled && !mustLeave(&before, s.Agent):
+		case unitstatus.OnLastStart(s) && mustLeave(&needs, s.Agent) && !needs.Canceled && !mustLeave(&before, s.Agent):
 			err = replace("it has no start left, so it would fail if it left %s: let it finish, or cancel or delete it", s.Agent)
 		case !d.Units.SameSpec(unit, old):
 			r.Warnings = append(r.Warnings, deferredChanges(old, s, &before, &needs)...)
@@ -246,9 +250,9 @@ func (d *declared) checkNeeds(ctx context.Context, r *admission.Request, unit, o
 func deferredChanges(unit kind.Instance, s *agent.UnitStatus, before, now *agent.Needs) (warnings []string) {
 	if s.Ended() && !now.Canceled {
 		const text = "the unit has ended as %s, and does not run again: delete it and create it again%s"
-		return []string{fmt.Sprintf(text, s.Phase, unitstate.DeletionCost(unit, s))}
+		return []string{fmt.Sprintf(text, s.Phase, unitstatus.DeletionCost(unit, s))}
 	}
-	if !unitstate.Holds(s) || mustLeave(now, s.Agent) {
+	if !unitstatus.Holds(s) || mustLeave(now, s.Agent) {
 		return nil
 	}
 	if !maps.Equal(now.Selector, before.Selector) || !slices.Equal(now.Tolerates, before.Tolerates) {
@@ -260,47 +264,18 @@ func deferredChanges(unit kind.Instance, s *agent.UnitStatus, before, now *agent
 			warning += ", but the new timeout applies"
 		}
 		warnings = append(warnings, warning)
-	} else if unitstate.OnLastStart(s) {
+	} else if unitstatus.OnLastStart(s) {
 		const text = "the unit has no start left, so it cannot restart with this spec: replace it"
-		warnings = append(warnings, text+unitstate.DeletionCost(unit, s))
+		warnings = append(warnings, text+unitstatus.DeletionCost(unit, s))
 	}
 	return warnings
 }
 
-// maxAmount keeps the scheduler's sums within the range of int64.
-const maxAmount = 1 << 50
-
 func (d *declared) validate(n *agent.Needs) error {
-	if err := validateSleep(n); err != nil {
-		return err
-	}
-	switch p := n.Policy; {
-	case !slices.Contains([]agent.LossPolicy{"", agent.Move, agent.Stay, agent.Exclusive}, p.OnLost):
-		return fmt.Errorf("its policy for a lost agent is %q, want Move, Stay or Exclusive", p.OnLost)
-	case !slices.Contains([]agent.RestartPolicy{"", agent.OnFailure, agent.Always}, p.Restart):
-		return fmt.Errorf("its restart policy is %q, want OnFailure, Always or none", p.Restart)
-	case p.MaxStarts < 0:
-		return fmt.Errorf("its limit of starts is %d, want a positive number, or 0 for none", p.MaxStarts)
-	case p.GraceSeconds < 0:
-		return fmt.Errorf("its grace period is %d s, want a positive number, or 0 for 10 s", p.GraceSeconds)
-	case n.GangSize < 0 || (n.Gang == "") != (n.GangSize == 0):
-		return fmt.Errorf("its gang is %q with the size %d, want a name and a positive size, or neither", n.Gang, n.GangSize)
-	case len(n.Secrets) > 0 && !d.Units.Namespaced:
+	if len(n.Secrets) > 0 && !d.Units.Namespaced {
 		return fmt.Errorf("it names Secrets, but %s have no namespace", d.Units.Plural)
 	}
-	return cmp.Or(
-		validateResources("requests", n.Resources), validateTimeouts(n), validateRetry(n.Retry, n.Policy), validateData(n.Data),
-		validateGroup(n), unitstate.ValidatePorts(n.Ports), agentapi.ValidateAudiences(n.Tokens),
-	)
-}
-
-func validateResources(verb string, resources agent.Resources) error {
-	for name, amount := range resources {
-		if name == "" || name == "pods" || amount < 0 || amount > maxAmount {
-			return fmt.Errorf(`it %s %d of %q, want between 0 and 2^50 of a resource that has a name other than "pods"`, verb, amount, name)
-		}
-	}
-	return nil
+	return unitneeds.Validate(n)
 }
 
 // checkOffer rejects a write of an agent's object that makes its offer invalid.

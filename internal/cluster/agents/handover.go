@@ -14,6 +14,7 @@ import (
 	"github.com/keelson-dev/keelson/internal/agentapi"
 	"github.com/keelson-dev/keelson/internal/private"
 	"github.com/keelson-dev/keelson/internal/unit/unitstate"
+	"github.com/keelson-dev/keelson/internal/unit/unitstatus"
 	"github.com/keelson-dev/keelson/scheduler"
 )
 
@@ -27,7 +28,7 @@ import (
 // predecessor returns the unit beside which a unit is bound, or asks to be. Once it is bound, the annotation no longer matters.
 func (d *declared) predecessor(unit kind.Instance, needs *agent.Needs) (none agentapi.Predecessor) {
 	switch s := d.status(unit); {
-	case unitstate.Holds(s) && unitstate.HasPredecessor(s):
+	case unitstatus.Holds(s) && unitstatus.HasPredecessor(s):
 		return agentapi.Predecessor{Agent: s.Agent, UID: s.Keelson.Predecessor}
 	case s.Agent == "" && s.Starts == 0 && needs.Gang == "" && d.view.InSet(unit):
 		return agentapi.PredecessorOf(unit.GetAnnotations())
@@ -64,7 +65,7 @@ func (d *declared) addHandovers(m *controller.Manager) error {
 	r := &handovers{declared: d, client: m.Client(), units: controller.InformerFor(m, kind.Untyped(d.Units))}
 	queue, err := controller.New(m, "unithandover-"+d.Units.String(), r, controller.Config{Workers: 4, MaxDelay: d.Timeout / 4},
 		controller.From(r.units, func(unit kind.Instance) []controller.Key {
-			if !unitstate.HasPredecessor(d.status(unit)) {
+			if !unitstatus.HasPredecessor(d.status(unit)) {
 				return nil
 			}
 			return []controller.Key{controller.KeyOf(unit)}
@@ -73,14 +74,14 @@ func (d *declared) addHandovers(m *controller.Manager) error {
 		return err
 	}
 	r.units.OnChange(func(old, now kind.Instance) {
-		if old == nil || !unitstate.Holds(d.status(old)) {
+		if old == nil || !unitstatus.Holds(d.status(old)) {
 			return
 		}
-		if now != nil && unitstate.Holds(d.status(now)) && d.status(now).Fence == d.status(old).Fence && d.setUID(now) == d.setUID(old) {
+		if now != nil && unitstatus.Holds(d.status(now)) && d.status(now).Fence == d.status(old).Fence && d.setUID(now) == d.setUID(old) {
 			return
 		}
 		for _, unit := range r.units.ByIndex(d.byAgent(), d.agentOf(old)) {
-			if unitstate.Extended(d.status(unit)).Predecessor == old.GetUID() {
+			if unitstatus.Extended(d.status(unit)).Predecessor == old.GetUID() {
 				queue.Enqueue(controller.KeyOf(unit))
 			}
 		}
@@ -91,13 +92,13 @@ func (d *declared) addHandovers(m *controller.Manager) error {
 // Reconcile implements controller.Reconciler.
 func (r *handovers) Reconcile(ctx context.Context, key controller.Key) (controller.Result, error) {
 	unit, exists := r.units.Get(key.Namespace, key.Name)
-	if !exists || r.status(unit).Phase != agent.Bound || !unitstate.HasPredecessor(r.status(unit)) {
+	if !exists || r.status(unit).Phase != agent.Bound || !unitstatus.HasPredecessor(r.status(unit)) {
 		return controller.Result{}, nil
 	}
 	var err error
 	switch old := r.findPredecessor(r.status(unit)); {
 	case old == nil:
-		err = r.grantDevices(ctx, r.client, unit, r.agentOf(unit), unitstate.TakeOver{})
+		err = r.grantDevices(ctx, r.client, unit, r.agentOf(unit), unitstatus.TakeOver{})
 		if errors.Is(err, errNoDevices) { // one was withdrawn
 			err = r.cancel(ctx, unit, err.Error())
 		}
@@ -119,7 +120,7 @@ func (r *handovers) findPredecessor(successor *agent.UnitStatus) kind.Instance {
 
 // cancel returns a successor to the queue, where its set replaces it by an ordinary unit.
 func (r *handovers) cancel(ctx context.Context, unit kind.Instance, why string) error {
-	return r.view.Send(ctx, r.client, unit, unitstate.Evict{Reason: "HandoverCanceled", Message: why})
+	return r.view.Send(ctx, r.client, unit, unitstatus.Evict{Reason: unitstate.ReasonHandoverCanceled, Message: why})
 }
 
 // setUID returns the UID of the set that controls a unit, or "".

@@ -2,7 +2,6 @@ package agents
 
 import (
 	"context"
-	"fmt"
 	"time"
 
 	corev1 "k8s.io/api/core/v1"
@@ -12,12 +11,13 @@ import (
 	"github.com/keelson-dev/keelson/apiserver/kind"
 	"github.com/keelson-dev/keelson/internal/agentapi"
 	"github.com/keelson-dev/keelson/internal/unit/unitstate"
+	"github.com/keelson-dev/keelson/internal/unit/unitstatus"
 )
 
 // repeatInterval is how often a unit that keeps stopping in the same way gets an event. The recorder limits the others.
 const repeatInterval = 10 * time.Minute
 
-// extendInVersion adds unitstate.Complete to another version of the kind whose PrepareStatus replaces that of the storage version.
+// extendInVersion adds unitstatus.Complete to another version of the kind whose PrepareStatus replaces that of the storage version.
 func (d *declared) extendInVersion(version *kind.Kind) *kind.Kind {
 	status, err := agentapi.LocateStatus[agent.UnitStatus](version.GoType())
 	if err != nil || version.PrepareStatus == nil {
@@ -36,7 +36,7 @@ func (d *declared) extendInVersion(version *kind.Kind) *kind.Kind {
 		}
 		w := d.write(nil, nil)
 		w.Needs, w.Withhold = needsOf(unit), d.withholdInWrite(needsOf(old))
-		unitstate.Complete(status(old), status(unit), w)
+		unitstatus.Complete(status(old), status(unit), w)
 	}})
 }
 
@@ -45,16 +45,12 @@ func (r *unitController) recordStop(old, unit kind.Instance) {
 	if old == nil || unit == nil || unit.GetDeletionTimestamp() != nil || !stopNeedsEvent(r.status(old), r.status(unit)) {
 		return
 	}
-	reason := "Stopped"
 	stop := r.status(unit).LastStop()
-	eventType, message := corev1.EventTypeWarning, fmt.Sprintf("On %s: %s: %s", stop.Agent, stop.Reason, stop.Message)
-	switch stop.Reason {
-	case unitstate.ReasonCompleted, "SpecChanged", agentapi.Restarted, "AgentStopped", "Canceled":
+	meaning, eventType := unitstate.StopFor(stop.Reason), corev1.EventTypeWarning
+	if meaning.Normal {
 		eventType = corev1.EventTypeNormal
-	case agentapi.PrepareFailed:
-		reason = agentapi.PrepareFailed
 	}
-	r.lifecycle.Recorder.Event(unit, eventType, reason, "%s", message)
+	r.lifecycle.Recorder.Event(unit, eventType, meaning.Event, "On %s: %s: %s", stop.Agent, stop.Reason, stop.Message)
 }
 
 // stopNeedsEvent reports whether a change shows a stop that has no event yet. A unit that returns to the queue gets the event Unbound.
@@ -75,7 +71,7 @@ func stopNeedsEvent(was, now *agent.UnitStatus) bool {
 // LastFailure describes the last failure of a declared unit. It returns "" if there is none, and for any other object.
 func (p *Pools) LastFailure(k *kind.Kind, obj kind.Instance) string {
 	if d := p.declaredAs(k); d != nil && d.status(obj).LastFailure() != nil {
-		return unitstate.DescribeStop(d.status(obj).LastFailure())
+		return unitstatus.DescribeStop(d.status(obj).LastFailure())
 	}
 	return ""
 }

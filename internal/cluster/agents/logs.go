@@ -15,7 +15,7 @@ import (
 	"github.com/keelson-dev/keelson/apiserver/kind"
 	"github.com/keelson-dev/keelson/internal/rungroup"
 	"github.com/keelson-dev/keelson/internal/unit/logstream"
-	"github.com/keelson-dev/keelson/internal/unit/unitstate"
+	"github.com/keelson-dev/keelson/internal/unit/unitstatus"
 )
 
 // serveLog serves a declared unit's log from its agent, or else the part that was saved. It wakes no unit.
@@ -45,7 +45,7 @@ func (d *declared) serveLog(ctx context.Context, call kind.Call) (io.ReadCloser,
 		return nil, savedErr
 	case saved != nil:
 		return saved.open(options)
-	case s.Ended() && s.StartedAt == nil || unitstate.Extended(s).NoOutput:
+	case s.Ended() && s.StartedAt == nil || unitstatus.Extended(s).NoOutput:
 		return http.NoBody, nil
 	}
 	return nil, err
@@ -53,7 +53,7 @@ func (d *declared) serveLog(ctx context.Context, call kind.Call) (io.ReadCloser,
 
 // betweenBindings reports whether a unit has no agent after a retry or sleep, so that its log is that of its last binding.
 func betweenBindings(s *agent.UnitStatus) bool {
-	e := unitstate.Extended(s)
+	e := unitstatus.Extended(s)
 	return s.Agent == "" && (e.Retries > 0 || e.Sleeps > 0)
 }
 

@@ -19,6 +19,7 @@ import (
 	"github.com/keelson-dev/keelson/internal/agentapi"
 	"github.com/keelson-dev/keelson/internal/cluster/agents/fleet"
 	"github.com/keelson-dev/keelson/internal/unit/unitstate"
+	"github.com/keelson-dev/keelson/internal/unit/unitstatus"
 )
 
 // metrics counts agents and units when it is scraped, on the member that runs the controllers.
@@ -105,8 +106,8 @@ func (m *metrics) createCounters() {
 		m.losses.WithLabelValues(p.resource)
 	}
 	for _, d := range m.pools.declared {
-		for _, cause := range stopCauses {
-			m.stops.WithLabelValues(d.Units.String(), cause)
+		for reason := range unitstate.StopReasons() {
+			m.stops.WithLabelValues(d.Units.String(), unitstate.StopFor(reason).Metric)
 		}
 	}
 }
@@ -177,8 +178,8 @@ func (m *metrics) collectUnits(c *unitController, units []kind.Instance, out cha
 			if needs, _ := c.needs(unit); needs.Suspended || c.data.AwaitsUncordon(unit) {
 				phase = "Suspended" // so that it asks no autoscaler for agents
 			} else if c.status(unit).Asleep() {
-				phase = agentapi.Asleep // likewise
-			} else if unitstate.AwaitsRetry(c.status(unit)) {
+				phase = unitstate.ReasonAsleep // likewise
+			} else if unitstatus.AwaitsRetry(c.status(unit)) {
 				phase = "Retrying" // likewise
 			} else {
 				longest = max(longest, c.waited(unit))
@@ -188,7 +189,7 @@ func (m *metrics) collectUnits(c *unitController, units []kind.Instance, out cha
 	}
 	for _, phase := range []agent.Phase{
 		"Suspended", agent.Waiting, agent.Bound, agent.Running, agent.Stopping, agent.Stopped, agent.Succeeded, agent.Failed, agent.Canceled,
-		"Retrying", agentapi.Asleep,
+		"Retrying", unitstate.ReasonAsleep,
 	} {
 		out <- prometheus.MustNewConstMetric(m.units, prometheus.GaugeValue, counts[phase], c.Units.String(), string(phase))
 	}

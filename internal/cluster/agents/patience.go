@@ -14,6 +14,7 @@ import (
 	"github.com/keelson-dev/keelson/internal/conn/duplex"
 	"github.com/keelson-dev/keelson/internal/rungroup"
 	"github.com/keelson-dev/keelson/internal/unit/unitstate"
+	"github.com/keelson-dev/keelson/internal/unit/unitstatus"
 )
 
 const (
@@ -55,8 +56,8 @@ func (d *declared) waits(p patience, unit kind.Instance) bool {
 		return false
 	}
 	needs, _ := d.needs(unit) // the scheduler reports a panic
-	sleeps := needs.SleepAfter > 0 || s.Asleep() || unitstate.CauseOf(s) == unitstate.CauseWaking
-	if unitstate.MayRun(s) && !drains(unit, s) {
+	sleeps := needs.SleepAfter > 0 || s.Asleep() || unitstatus.CauseOf(s) == unitstate.CauseWaking
+	if unitstatus.MayRun(s) && !drains(unit, s) {
 		return p.start && (p.refused || s.Phase != agent.Running) || p.unready && sleeps
 	}
 	return p.start || sleeps || p.restart && s.Starts > 0
@@ -86,7 +87,7 @@ func (d *declared) whenReady(ctx context.Context, unit kind.Instance, p patience
 			again, p.refused = true, true
 		case apierrors.IsConflict(err): // its agent has most likely stopped it, and is about to report that
 			reportDue = cmp.Or(reportDue, time.Now().Add(maxReportDelay))
-			again = (p.start || p.restart || unitstate.Extended(s).SleepAfter != nil) && time.Now().Before(reportDue)
+			again = (p.start || p.restart || unitstatus.Extended(s).SleepAfter != nil) && time.Now().Before(reportDue)
 		}
 		if !again || time.Now().After(deadline) || !rungroup.Sleep(ctx, pause) {
 			return output, err

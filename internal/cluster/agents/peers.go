@@ -14,7 +14,7 @@ import (
 	"github.com/keelson-dev/keelson/apiserver/kind"
 	"github.com/keelson-dev/keelson/controller"
 	"github.com/keelson-dev/keelson/internal/agentapi"
-	"github.com/keelson-dev/keelson/internal/unit/unitstate"
+	"github.com/keelson-dev/keelson/internal/unit/unitstatus"
 )
 
 // groupOf identifies a unit's gang, or else its set, within its namespace. A unit that has neither is a group of its own.
@@ -32,11 +32,11 @@ func (d *declared) groupOf(unit kind.Instance, needs *agent.Needs) string {
 func awaitsGroup(unit kind.Instance, s *agent.UnitStatus, needs *agent.Needs) string {
 	switch {
 	case s.Agent != "":
-	case needs.Peers && unitstate.Extended(s).Group == "":
+	case needs.Peers && unitstatus.Extended(s).Group == "":
 		return gatePeers
 	case lacksIndex(unit, needs):
 		return gateGangIndex
-	case unitstate.Extended(s).GangFence != 0:
+	case unitstatus.Extended(s).GangFence != 0:
 		return gateGangRestart
 	}
 	return ""
@@ -57,7 +57,7 @@ func (u *unitKind) selectsPeers(ctx context.Context, r *request, agentName strin
 		return false, err
 	}
 	for _, unit := range page.Items {
-		if s := u.declared.status(unit); unitstate.Holds(s) && unitstate.Extended(s).Group == r.Fields[at].Value {
+		if s := u.declared.status(unit); unitstatus.Holds(s) && unitstatus.Extended(s).Group == r.Fields[at].Value {
 			if owns, err := u.view.OwnsBinding(ctx, id, s.Fence); owns || err != nil {
 				return err == nil, err
 			}

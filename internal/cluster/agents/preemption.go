@@ -13,6 +13,7 @@ import (
 	"github.com/keelson-dev/keelson/controller"
 	"github.com/keelson-dev/keelson/internal/cluster/unitset"
 	"github.com/keelson-dev/keelson/internal/private"
+	"github.com/keelson-dev/keelson/internal/unit/unitstate"
 	"github.com/keelson-dev/keelson/scheduler"
 	"github.com/keelson-dev/keelson/scheduler/plugins"
 )
@@ -135,7 +136,7 @@ func (d *declared) evict(ctx context.Context, c client.Client, victim kind.Insta
 		}
 		return nil
 	}
-	stop := func() error { return d.view.Evict(ctx, c, victim, "Preempted", why, idle) }
+	stop := func() error { return d.view.Evict(ctx, c, victim, unitstate.ReasonPreempted, why, idle) }
 	if d.view.InSet(victim) {
 		return d.view.Sets.Disrupt(ctx, c, victim, stop)
 	}

@@ -12,7 +12,7 @@ import (
 	"github.com/keelson-dev/keelson/apiserver/kind"
 	"github.com/keelson-dev/keelson/internal/cluster/agents/fleet"
 	"github.com/keelson-dev/keelson/internal/unit/unitquota"
-	"github.com/keelson-dev/keelson/internal/unit/unitstate"
+	"github.com/keelson-dev/keelson/internal/unit/unitstatus"
 )
 
 // HasNamespacedUnits reports whether there are declared units for ResourceQuotas to count.
@@ -36,7 +36,7 @@ func (d *declared) requests(unit kind.Instance) corev1.ResourceList {
 		return nil
 	}
 	needs, _ := d.needs(unit) // the scheduler reports a panic, and does not place the unit
-	if needs.Suspended && !unitstate.Holds(s) {
+	if needs.Suspended && !unitstatus.Holds(s) {
 		return nil
 	}
 	return resourceList(needs.Resources)

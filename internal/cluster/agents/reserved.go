@@ -17,6 +17,7 @@ import (
 	"github.com/keelson-dev/keelson/internal/cluster/agents/enrollment"
 	"github.com/keelson-dev/keelson/internal/cluster/agents/fleet"
 	"github.com/keelson-dev/keelson/internal/unit/unitstate"
+	"github.com/keelson-dev/keelson/internal/unit/unitstatus"
 )
 
 // conferLabels gives the object that an agent creates the labels of its enrollment.
@@ -118,11 +119,11 @@ func (p *pool) evictReserved(ctx context.Context, successor agentapi.ID) error {
 		}
 		for _, unit := range page.Items {
 			needs, _ := d.needs(unit)
-			if !unitstate.Holds(d.status(unit)) || enrollment.MatchesReserved(needs.Selector, successor.Conferred()) {
+			if !unitstatus.Holds(d.status(unit)) || enrollment.MatchesReserved(needs.Selector, successor.Conferred()) {
 				continue
 			}
 			const message = "a machine without the reserved labels of its selector has taken over the agent's name"
-			err := d.view.Evict(ctx, p.pools.Client, unit, enrollment.ReasonReplaced, message, func(kind.Instance) error { return nil })
+			err := d.view.Evict(ctx, p.pools.Client, unit, unitstate.ReasonReplaced, message, func(kind.Instance) error { return nil })
 			if err != nil {
 				return err
 			}

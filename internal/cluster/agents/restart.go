@@ -7,7 +7,7 @@ import (
 	"github.com/keelson-dev/keelson/apiserver/client"
 	"github.com/keelson-dev/keelson/apiserver/kind"
 	"github.com/keelson-dev/keelson/internal/agentapi"
-	"github.com/keelson-dev/keelson/internal/unit/unitstate"
+	"github.com/keelson-dev/keelson/internal/unit/unitstatus"
 )
 
 // guardRestart returns why a write may not ask for the restart of a unit, or "". The agent does the rest.
@@ -17,7 +17,7 @@ func (d *declared) guardRestart(ctx context.Context, unit, old kind.Instance) (d
 		return ""
 	}
 	const prefix = "the unit cannot restart: "
-	if why := unitstate.RestartObstacle(old, s); why != "" {
+	if why := unitstatus.RestartObstacle(old, s); why != "" {
 		return prefix + why
 	}
 	if needs, _ := d.needs(unit); needs.WholeGang { // checkNeeds reports a panic

@@ -1,39 +1,9 @@
 package agents
 
 import (
-	"errors"
-	"fmt"
-	"slices"
-	"time"
-
-	"github.com/keelson-dev/keelson/agent"
 	"github.com/keelson-dev/keelson/internal/cluster/agents/avoidance"
-	"github.com/keelson-dev/keelson/internal/unit/unitstate"
 	"github.com/keelson-dev/keelson/scheduler"
 )
-
-const (
-	maxBackoff   = 24 * time.Hour
-	maxRetries   = 10_000
-	maxExitCodes = 256
-)
-
-func validateRetry(r agent.Retry, policy agent.Policy) error {
-	switch {
-	case r.Limit < 0 || r.Limit > maxRetries:
-		return fmt.Errorf("its limit of retries is %d, want between 1 and %d, or 0 for none", r.Limit, maxRetries)
-	case r.Limit == 0 && (len(r.ExitCodes) > 0 || r.Backoff != 0):
-		return errors.New("it has exit codes or a back-off for retries, but their limit is 0: set Retry.Limit")
-	case r.Limit > 0 && policy.Restart != "":
-		return fmt.Errorf("it has both retries and the restart policy %s, want Retry to place it again or Policy.Restart to keep its agent",
-			policy.Restart)
-	case len(r.ExitCodes) > maxExitCodes:
-		return fmt.Errorf("it has %d exit codes for retries, want at most %d, or none to retry any failure", len(r.ExitCodes), maxExitCodes)
-	case slices.Contains(r.ExitCodes, 0):
-		return errors.New("its exit codes for retries include 0, want those of failures, or none to retry any failure")
-	}
-	return validateDuration("back-off for retries", r.Backoff, maxBackoff, unitstate.DefaultBackoff.String())
-}
 
 // retryScore prefers any agent to the one on which a retried unit has last failed. Unlike package avoidance it goes by the status, so it
 // holds after a failover and a back-off of any length, and for any failure.

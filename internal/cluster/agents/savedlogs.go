@@ -22,7 +22,7 @@ import (
 	"github.com/keelson-dev/keelson/internal/cluster/agents/fleet"
 	"github.com/keelson-dev/keelson/internal/conn/membody"
 	"github.com/keelson-dev/keelson/internal/unit/logstream"
-	"github.com/keelson-dev/keelson/internal/unit/unitstate"
+	"github.com/keelson-dev/keelson/internal/unit/unitstatus"
 	"github.com/keelson-dev/keelson/store"
 )
 
@@ -92,7 +92,7 @@ func (d *declared) saveLog(ctx context.Context, call kind.Call) (io.ReadCloser, 
 
 func (d *declared) hasRetryLeft(unit kind.Instance) bool {
 	needs, _ := d.needs(unit) // after a panic, it is not retried
-	return unitstate.Extended(d.status(unit)).Retries < needs.Retry.Limit
+	return unitstatus.Extended(d.status(unit)).Retries < needs.Retry.Limit
 }
 
 // excerptOf reads an agent's request, whose body is an index and a text. Release 2ca0ad0b sends no index, and names the offset omitted.

@@ -13,9 +13,8 @@ import (
 	"github.com/keelson-dev/keelson/controller"
 	"github.com/keelson-dev/keelson/internal/agentapi"
 	"github.com/keelson-dev/keelson/internal/cluster/agents/claims"
-	"github.com/keelson-dev/keelson/internal/cluster/membership"
 	"github.com/keelson-dev/keelson/internal/cluster/unitset"
-	"github.com/keelson-dev/keelson/internal/unit/unitstate"
+	"github.com/keelson-dev/keelson/internal/unit/unitstatus"
 )
 
 // addSets gives a declared kind the set kind of its declaration, if it has one.
@@ -71,10 +70,10 @@ func (d *declared) addSetController(m *controller.Manager, e *expiry) error {
 		return nil
 	}
 	pool := unitset.Pool{CheckMembers: d.pools.checkMembers}
-	pool.StoresProofs = func() bool { return d.pools.checkLevel(membership.ServingLevel) == nil }
+	pool.StoresProofs = func() bool { return d.pools.checkLevel(agentapi.ServingLevel) == nil }
 	pool.Connections = d.countConnections
 	pool.Evict = func(ctx context.Context, unit kind.Instance) error {
-		return d.view.Send(ctx, m.Client(), unit, unitstate.Evacuate{})
+		return d.view.Send(ctx, m.Client(), unit, unitstatus.Evacuate{})
 	}
 	if d.declaration.ExpireAfter > 0 {
 		pool.Expire = e.expireEarly
@@ -92,7 +91,7 @@ func (d *declared) addSetController(m *controller.Manager, e *expiry) error {
 
 // occupiedAgent returns the agent whose resources a unit holds, unless the unit is one of those that leave it last.
 func (d *declared) occupiedAgent(unit kind.Instance) string {
-	if !unitstate.Holds(d.status(unit)) {
+	if !unitstatus.Holds(d.status(unit)) {
 		return ""
 	}
 	if d.view.PerAgent(unit) {

@@ -18,12 +18,13 @@ import (
 	"github.com/keelson-dev/keelson/controller"
 	"github.com/keelson-dev/keelson/internal/agentapi"
 	"github.com/keelson-dev/keelson/internal/cluster/agents/fleet"
-	"github.com/keelson-dev/keelson/internal/cluster/matching"
 	"github.com/keelson-dev/keelson/internal/collection/syncmap"
+	"github.com/keelson-dev/keelson/internal/unit/unitneeds"
 	"github.com/keelson-dev/keelson/internal/unit/unitstate"
+	"github.com/keelson-dev/keelson/internal/unit/unitstatus"
 )
 
-// unitController sends unitstate.Observe to the units of one declared kind, and completes their deletion.
+// unitController sends unitstatus.Observe to the units of one declared kind, and completes their deletion.
 type unitController struct {
 	*declared
 	lifecycle *lifecycle
@@ -103,11 +104,11 @@ func (r *unitController) Reconcile(ctx context.Context, key controller.Key) (res
 	needs, needsErr := r.needs(unit) // which the scheduler reports
 	declaredNeeds := needs
 	lease, _ := r.lifecycle.Leases.Get(agentapi.LeaseNamespace, r.view.LeaseName(s.Agent))
-	var withheld []matching.Feature
-	if unitstate.Holds(s) {
+	var withheld []unitneeds.Feature
+	if unitstatus.Holds(s) {
 		withheld = r.withhold(s, &needs, s.Agent, func() []string { return r.states.of(lease).Features })
 	}
-	c := &unitstate.Observe{
+	c := &unitstatus.Observe{
 		Needs: needs, NeedsUnknown: needsErr != nil, Created: unit.GetCreationTimestamp().Time, Deleted: unit.GetDeletionTimestamp() != nil,
 	}
 	c.OwesAttempt, c.Required = r.owesAttempt(unit), r.missingRecord(s, &declaredNeeds)
@@ -123,7 +124,7 @@ func (r *unitController) Reconcile(ctx context.Context, key controller.Key) (res
 	if needs.WholeGang {
 		c.GangFence = r.pools.Store.Position().Revision
 	}
-	if unitstate.Holds(s) {
+	if unitstatus.Holds(s) {
 		c.KeepsFailing = r.shouldMove(unit, &declaredNeeds)
 		if result, err = r.examine(ctx, key, s, lease, c); err != nil {
 			return result, err
@@ -134,7 +135,7 @@ func (r *unitController) Reconcile(ctx context.Context, key controller.Key) (res
 	c.Evacuated = evacuated && !needs.Busy && !r.view.ReplacedBySet(unit) && needs.Agent == ""
 	now := time.Now()
 	next, err := r.view.Advance(ctx, r.lifecycle.Client, unit, c)
-	if due := unitstate.UntilDue(&next, c, now); due > 0 {
+	if due := unitstatus.UntilDue(&next, c, now); due > 0 {
 		result.RequeueAfter = min(due, cmp.Or(result.RequeueAfter, due))
 	}
 	if c.OwesAttempt && !next.Ended() {
@@ -148,24 +149,24 @@ func (r *unitController) Reconcile(ctx context.Context, key controller.Key) (res
 		// The explanation of an owner does not ask the scheduler, and only a set summarizes its units.
 		result.Message = strings.TrimSuffix("it is waiting to be placed: "+cmp.Or(whyGated(unit, &next, &needs), next.Message), ": ")
 	}
-	if why := unitstate.DataObstacle(&next); why != "" && unitstate.Holds(&next) {
+	if why := unitstatus.DataObstacle(&next); why != "" && unitstatus.Holds(&next) {
 		result.Message = strings.TrimPrefix(result.Message+"; "+why, "; ")
 	}
 	if len(withheld) > 0 {
 		result.RequeueAfter = min(withheldRecheck, cmp.Or(result.RequeueAfter, withheldRecheck))
 	}
-	if err == nil && c.Agent == unitstate.Present {
+	if err == nil && c.Agent == unitstatus.Present {
 		why := r.explainUnapplied(&next, &needs, withheld)
 		r.warnUnapplied(unit, why)
 		result.Message = strings.Trim(result.Message+"; "+why, "; ")
 	}
-	if !unitstate.Equal(s, &next) {
+	if !unitstatus.Equal(s, &next) {
 		if err == nil && next.Asleep() && !s.Asleep() {
-			r.lifecycle.Recorder.Event(unit, corev1.EventTypeNormal, agentapi.Asleep, "On %s: %s", s.Agent, next.Message)
+			r.lifecycle.Recorder.Event(unit, corev1.EventTypeNormal, unitstate.ReasonAsleep, "On %s: %s", s.Agent, next.Message)
 		} else if err == nil && next.Agent != s.Agent {
 			r.lifecycle.Recorder.Event(unit, corev1.EventTypeWarning, "Unbound", "From %s: %s", s.Agent, next.Message)
 		}
-		if err == nil && unitstate.CauseOf(&next) == unitstate.CauseWaitTimedOut && !s.Ended() {
+		if err == nil && unitstatus.CauseOf(&next) == unitstate.CauseWaitTimedOut && !s.Ended() {
 			r.lifecycle.Recorder.Event(unit, corev1.EventTypeWarning, next.Reason, "%s", next.Message)
 		}
 	} else if grace := unit.GetDeletionGracePeriodSeconds(); grace != nil && *grace > 0 && s.Ended() {
@@ -183,13 +184,13 @@ func awaited(s *agent.UnitStatus, evacuated, perAgent bool, needs *agent.Needs) 
 	switch {
 	case s.Phase == agent.Failed:
 		return "it has failed: " + cmp.Or(s.Message, s.Reason)
-	case unitstate.AwaitsRetry(s):
+	case unitstatus.AwaitsRetry(s):
 		return fmt.Sprintf("it is in a back-off until %s: %s", s.Keelson.RetryAt.UTC().Format(time.RFC3339), s.Message)
-	case !unitstate.Holds(s) && !s.Ended() && unitstate.Extended(s).GangFence != 0:
+	case !unitstatus.Holds(s) && !s.Ended() && unitstatus.Extended(s).GangFence != 0:
 		return awaitedGang
 	case s.Asleep():
 		return "it is asleep until a connection wakes it: " + s.Message
-	case !unitstate.Holds(s):
+	case !unitstatus.Holds(s):
 		return ""
 	case s.Phase == agent.Stopping:
 		return fmt.Sprintf("%s has yet to stop it: %s", s.Agent, cmp.Or(s.Message, "the unit was evicted"))
@@ -202,8 +203,8 @@ func awaited(s *agent.UnitStatus, evacuated, perAgent bool, needs *agent.Needs) 
 	case evacuated:
 		return s.Agent + " is being drained, and the unit stays until its set can spare it"
 	case s.Phase == agent.Bound:
-		return unitstate.AwaitedStart(s)
-	case s.Phase == agent.Running && s.Reason == agentapi.PrepareFailed:
+		return unitstatus.AwaitedStart(s)
+	case s.Phase == agent.Running && s.Reason == unitstate.ReasonPrepareFailed:
 		return s.Agent + " has failed to prepare its latest version: " + s.Message
 	case !s.Ready:
 		return fmt.Sprintf("it is not ready yet after start %d", s.Starts)
@@ -213,22 +214,22 @@ func awaited(s *agent.UnitStatus, evacuated, perAgent bool, needs *agent.Needs) 
 
 // examine adds what concerns a bound unit's agent and session to c, and returns when that may change without an event.
 func (r *unitController) examine(ctx context.Context, key controller.Key, s *agent.UnitStatus, lease *coordinationv1.Lease,
-	c *unitstate.Observe,
+	c *unitstatus.Observe,
 ) (controller.Result, error) {
 	verdict, err := r.lifecycle.monitor.Judge(ctx, s.Agent)
 	if err != nil {
 		return controller.Result{}, err
 	}
 	if fleet.Live(lease) && !slices.Contains(r.states.of(lease).Runs, r.Units.String()) {
-		verdict.Presence, verdict.Why = unitstate.Gone, "has no runner for "+r.Units.Plural
+		verdict.Presence, verdict.Why = unitstatus.Gone, "has no runner for "+r.Units.Plural
 	}
 	if fleet.Live(lease) && fleet.BoundToPredecessor(lease, s.Fence) {
-		verdict.Presence, verdict.Why = unitstate.Gone, "was replaced by another machine"
+		verdict.Presence, verdict.Why = unitstatus.Gone, "was replaced by another machine"
 	}
-	if fleet.Live(lease) && (matching.FeatureSet(&c.Needs) != 0 || len(devicesOf(s)) > 0) {
+	if fleet.Live(lease) && (unitneeds.FeatureSet(&c.Needs) != 0 || len(devicesOf(s)) > 0) {
 		c.Outdated = ignoredTerm(s, &c.Needs, r.states.of(lease))
 	}
-	if c.Agent = verdict.Presence; c.Agent != unitstate.Present {
+	if c.Agent = verdict.Presence; c.Agent != unitstatus.Present {
 		c.Why = fmt.Sprintf("%s %s %s", r.Kind.Name, s.Agent, verdict.Why)
 	}
 	if obj, ok := r.lifecycle.Agents.Get("", s.Agent); ok {

@@ -14,7 +14,7 @@ import (
 	"github.com/keelson-dev/keelson/apiserver/kind"
 	"github.com/keelson-dev/keelson/controller"
 	"github.com/keelson-dev/keelson/internal/agentapi"
-	"github.com/keelson-dev/keelson/internal/unit/unitstate"
+	"github.com/keelson-dev/keelson/internal/unit/unitstatus"
 	"github.com/keelson-dev/keelson/scheduler"
 )
 
@@ -79,7 +79,8 @@ func (u *unitKind) register(kinds []*kind.Kind, at int, handlers map[string]kind
 		}
 		if u.declared != nil {
 			fields[agentapi.PhaseField] = u.declared.statusField(k, func(s *agent.UnitStatus) string { return string(s.Phase) })
-			fields[agentapi.GroupField] = u.declared.statusField(k, func(s *agent.UnitStatus) string { return unitstate.Extended(s).Group })
+			group := func(s *agent.UnitStatus) string { return unitstatus.Extended(s).Group }
+			fields[agentapi.GroupField] = u.declared.statusField(k, group)
 			fields[agentapi.PinnedField] = u.declared.statusField(k, func(s *agent.UnitStatus) string { return strconv.FormatBool(pinned(s)) })
 		}
 		if i != at {
@@ -180,7 +181,7 @@ func (p *Pools) workloadOf(k *kind.Kind) *scheduler.Workload {
 func (u *unitKind) informer(m *controller.Manager) (*controller.Informer[kind.Instance], error) {
 	units := controller.InformerFor(m, kind.Untyped(u.Units))
 	return units, units.AddIndex(u.byAgent(), func(unit kind.Instance) []string {
-		if u.declared != nil && !unitstate.Holds(u.declared.status(unit)) {
+		if u.declared != nil && !unitstatus.Holds(u.declared.status(unit)) {
 			return nil
 		}
 		return []string{u.agentOf(unit)}

@@ -1,7 +1,6 @@
 package agents
 
 import (
-	"slices"
 	"strconv"
 	"time"
 
@@ -9,8 +8,8 @@ import (
 
 	"github.com/keelson-dev/keelson/agent"
 	"github.com/keelson-dev/keelson/apiserver/kind"
-	"github.com/keelson-dev/keelson/internal/agentapi"
 	"github.com/keelson-dev/keelson/internal/unit/unitstate"
+	"github.com/keelson-dev/keelson/internal/unit/unitstatus"
 )
 
 // failingFor is how long a unit counts as failing after a failure. It spans the longest pause between restarts.
@@ -47,7 +46,11 @@ func (g unitGauges) add(c *unitController, units []kind.Instance, offered map[st
 		if s.AgentLost {
 			ready = "unknown"
 		}
-		g.states.WithLabelValues(resource, namespace, unitstate.Of(s).String(), ready).Inc()
+		state := unitstatus.Of(s)
+		if state.In(unitstate.Started) { // queries for running units must find all of them
+			state = unitstate.Running
+		}
+		g.states.WithLabelValues(resource, namespace, state.String(), ready).Inc()
 		if s.Ended() {
 			continue
 		}
@@ -57,7 +60,7 @@ func (g unitGauges) add(c *unitController, units []kind.Instance, offered map[st
 		if data := s.Data(); data != nil && data.Reason != "" && !c.data.AwaitsUncordon(unit) {
 			g.stranded.WithLabelValues(resource, namespace, data.Reason).Inc()
 		}
-		if !unitstate.Holds(s) {
+		if !unitstatus.Holds(s) {
 			continue
 		}
 		needs, _ := c.needs(unit) // the scheduler reports a panic
@@ -72,20 +75,9 @@ func (g unitGauges) add(c *unitController, units []kind.Instance, offered map[st
 // isFailing also looks at the present reason, because a preparation that keeps failing in the same way is recorded only once.
 func isFailing(s *agent.UnitStatus) bool {
 	stop := s.LastStop()
-	recent := stop != nil && agentapi.IsFailure(stop.Reason) && time.Since(stop.At.Time) < failingFor
-	return recent || unitstate.Is(s, unitstate.Bound) && unitstate.Failure(s) != ""
+	recent := stop != nil && unitstate.IsFailure(stop.Reason) && time.Since(stop.At.Time) < failingFor
+	return recent || unitstatus.Is(s, unitstate.Bound) && unitstatus.Failure(s) != ""
 }
-
-// The values of the label cause. Agents and clients can write any reason.
-var (
-	evictionCauses = []string{"Evicted", "Preempted", "Evacuated", "KeepsFailing", unitstate.ReasonGangRestarts, agentapi.Restored}
-	stopCauses     = append([]string{
-		unitstate.ReasonCompleted, "Deleted", "Canceled", "SpecChanged", "Restarted", agentapi.Suspended, agentapi.Asleep,
-		agentapi.GangFailed,
-		"Error", agentapi.TimedOut, agentapi.OOMKilled, agentapi.ProbeFailed, agentapi.StartError, agentapi.PrepareFailed,
-		unitstate.ReasonLost, "AgentRestarted", "AgentStopped", "AgentLeft", "SessionExpired", "ContainerLost", "Other",
-	}, evictionCauses...)
-)
 
 // countStop counts the end of a run, if a change of a unit shows one. Only the leader calls it.
 func (m *metrics) countStop(d *declared, old, unit kind.Instance) {
@@ -94,27 +86,25 @@ func (m *metrics) countStop(d *declared, old, unit kind.Instance) {
 	case old == nil:
 	case unit != nil && unit.GetUID() == old.GetUID():
 		cause = stopCause(d.status(old), d.status(unit))
-	case unitstate.MayRun(d.status(old)): // it was deleted without a grace period
-		cause = "Deleted"
+	case unitstatus.MayRun(d.status(old)): // it was deleted without a grace period
+		cause = unitstate.ReasonDeleted
 	}
 	if cause != "" {
 		m.stops.WithLabelValues(d.Units.String(), cause).Inc()
 	}
 }
 
-// stopCause returns one of stopCauses, or "" if a change shows no new stop.
+// stopCause returns the label cause, or "" if a change shows no new stop.
 func stopCause(was, now *agent.UnitStatus) string {
 	before, stop := was.LastStop(), now.LastStop()
-	isNew := stop != nil && (before == nil || before.Start != stop.Start || unitstate.FailsToPrepare(was, now))
+	isNew := stop != nil && (before == nil || before.Start != stop.Start || unitstatus.FailsToPrepare(was, now))
 	switch {
 	case now.Phase == agent.Succeeded && !was.Ended(): // which keeps the stop before
 		return unitstate.ReasonCompleted
 	case !isNew:
 		return ""
-	case unitstate.CauseOf(was) == unitstate.CauseEvicted && stop.Reason == was.Reason && !slices.Contains(evictionCauses, stop.Reason):
-		return string(unitstate.CauseEvicted) // or a tenant's eviction could pass for a lost agent
-	case slices.Contains(stopCauses, stop.Reason):
-		return stop.Reason
+	case unitstatus.CauseOf(was) == unitstate.CauseEvicted && stop.Reason == was.Reason && !unitstate.StopFor(stop.Reason).Eviction:
+		return unitstate.ReasonEvicted
 	}
-	return "Other"
+	return unitstate.StopFor(stop.Reason).Metric
 }

@@ -14,10 +14,11 @@ import (
 	"github.com/keelson-dev/keelson/apiserver/client"
 	"github.com/keelson-dev/keelson/apiserver/kind"
 	"github.com/keelson-dev/keelson/controller"
-	"github.com/keelson-dev/keelson/internal/cluster/matching"
 	"github.com/keelson-dev/keelson/internal/collection/ttlcache"
 	"github.com/keelson-dev/keelson/internal/private"
+	"github.com/keelson-dev/keelson/internal/unit/unitneeds"
 	"github.com/keelson-dev/keelson/internal/unit/unitstate"
+	"github.com/keelson-dev/keelson/internal/unit/unitstatus"
 	"github.com/keelson-dev/keelson/scheduler"
 )
 
@@ -77,7 +78,7 @@ func (r *obstacleReporter) noteBinding(old, unit kind.Instance) {
 
 func (r *obstacleReporter) needsKey(unit kind.Instance) ttlcache.Key {
 	n, _ := r.needs(unit)
-	feature := matching.FeatureSet(&n)
+	feature := unitneeds.FeatureSet(&n)
 	return sha256.Sum256(fmt.Appendln(nil, unit.GetNamespace(), n.Resources, n.Selector, n.Tolerates, n.Agent, n.Gang, n.Spread, feature))
 }
 
@@ -88,7 +89,7 @@ func (r *obstacleReporter) keyIfQueued(unit kind.Instance) []controller.Key {
 	return []controller.Key{controller.KeyOf(unit)}
 }
 
-func queued(s *agent.UnitStatus) bool { return unitstate.Is(s, unitstate.InQueue) }
+func queued(s *agent.UnitStatus) bool { return unitstatus.Is(s, unitstate.InQueue) }
 
 // Reconcile implements controller.Reconciler.
 func (r *obstacleReporter) Reconcile(ctx context.Context, key controller.Key) (controller.Result, error) {
@@ -117,15 +118,16 @@ func (r *obstacleReporter) report(ctx context.Context, unit kind.Instance) error
 	if err := r.scheduler.Ready(ctx); err != nil {
 		return err
 	}
-	obstacle := unitstate.DataObstacle(r.status(unit))
+	obstacle := unitstatus.DataObstacle(r.status(unit))
 	if v := private.Of(r.scheduler).Obstacle(unit); v != nil && obstacle == "" {
 		if r.queueMoves(unit, v) {
 			return nil
 		}
 		obstacle = v.Why()
 	}
-	s, event := r.status(unit), unitstate.Obstruct{Why: obstacle}
-	if next, err := unitstate.Apply(*s, time.Now(), event); err != nil || next == *s || obstacle != "" && !r.mayReport(unit.GetNamespace()) {
+	s, event := r.status(unit), unitstatus.Obstruct{Why: obstacle}
+	next, err := unitstatus.Apply(*s, time.Now(), event)
+	if err != nil || next == *s || (obstacle != "" && !r.mayReport(unit.GetNamespace())) {
 		return err
 	}
 	return r.view.Send(ctx, r.client, unit, event)
@@ -173,9 +175,9 @@ func (u *unitKind) whyUnbound(unit kind.Instance) string {
 		state = "has ended without any " + u.Kind.Name + ": " + cmp.Or(s.Message, string(s.Phase))
 	case s.Asleep():
 		state = "is asleep, and has no " + u.Kind.Name + " until a connection to one of its ports wakes it"
-	case unitstate.Is(s, unitstate.Suspended):
+	case unitstatus.Is(s, unitstate.Suspended):
 		state = "is suspended, and has no " + u.Kind.Name + " until it is resumed"
-	case s.QueuedAt != nil && s.Reason != "" && s.Reason != unitstate.ReasonUnschedulable: // otherwise it was resumed
+	case s.QueuedAt != nil && s.Reason != "" && s.Reason != unitstatus.ReasonUnschedulable: // otherwise it was resumed
 		state = strings.TrimSuffix("has left its "+u.Kind.Name+" and waits to be placed again: "+s.Message, ": ")
 	case s.Message != "":
 		state += ": " + s.Message

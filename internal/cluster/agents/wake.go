@@ -17,6 +17,7 @@ import (
 	"github.com/keelson-dev/keelson/apiserver/kind"
 	"github.com/keelson-dev/keelson/internal/rungroup"
 	"github.com/keelson-dev/keelson/internal/unit/unitstate"
+	"github.com/keelson-dev/keelson/internal/unit/unitstatus"
 )
 
 // Limits on the dials that wait for units of one kind, on each member.
@@ -84,7 +85,7 @@ func (d *declared) becomesReady(unit kind.Instance) bool {
 	if s.Available() || s.Ended() || s.AgentLost || unit.GetDeletionTimestamp() != nil {
 		return false
 	}
-	if unitstate.Stranded(s) && !s.Asleep() { // a sleeping one is woken first, so that it starts when its data is back or given up
+	if unitstatus.Stranded(s) && !s.Asleep() { // a sleeping one is woken first, so that it starts when its data is back or given up
 		return false
 	}
 	needs, _ := d.needs(unit)
@@ -170,10 +171,10 @@ func (f *follower) follow(ctx context.Context) error {
 }
 
 func (f *follower) wakeIfAsleep(ctx context.Context) error {
-	if !unitstate.Is(f.status(f.unit), unitstate.Asleep) {
+	if !unitstatus.Is(f.status(f.unit), unitstate.Asleep) {
 		return nil
 	}
-	err := f.view.Send(ctx, f.pools.Client, f.unit, unitstate.Wake{Why: "a connection has woken the unit"})
+	err := f.view.Send(ctx, f.pools.Client, f.unit, unitstatus.Wake{Why: "a connection has woken the unit"})
 	switch {
 	case apierrors.IsConflict(err): // the watch brings the later version
 		return nil

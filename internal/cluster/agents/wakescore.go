@@ -3,6 +3,7 @@ package agents
 import (
 	"github.com/keelson-dev/keelson/internal/cluster/agents/avoidance"
 	"github.com/keelson-dev/keelson/internal/unit/unitstate"
+	"github.com/keelson-dev/keelson/internal/unit/unitstatus"
 	"github.com/keelson-dev/keelson/scheduler"
 )
 
@@ -34,7 +35,7 @@ func (w wakeScore) Group(u *scheduler.Unit) (g scheduler.Grouping, _ bool) {
 
 func (w wakeScore) dataAgent(u *scheduler.Unit) string {
 	s := w.pool.declaredOf(u).status(u.Object)
-	if data := s.Data(); data != nil && !data.Pinned && unitstate.Is(s, unitstate.Waking) {
+	if data := s.Data(); data != nil && !data.Pinned && unitstatus.Is(s, unitstate.Waking) {
 		return data.Agent
 	}
 	return ""

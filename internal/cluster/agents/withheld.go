@@ -16,8 +16,9 @@ import (
 	"github.com/keelson-dev/keelson/apiserver/kind"
 	"github.com/keelson-dev/keelson/controller"
 	"github.com/keelson-dev/keelson/internal/agentapi"
-	"github.com/keelson-dev/keelson/internal/cluster/matching"
+	"github.com/keelson-dev/keelson/internal/unit/unitneeds"
 	"github.com/keelson-dev/keelson/internal/unit/unitstate"
+	"github.com/keelson-dev/keelson/internal/unit/unitstatus"
 )
 
 const (
@@ -28,9 +29,9 @@ const (
 	withheldRecheck = time.Minute
 )
 
-// withhold removes from needs what a unit does without on an agent that reports some features, and returns that. See matching.LastRun.
-func (d *declared) withhold(s *agent.UnitStatus, needs *agent.Needs, agentName string, reported func() []string) []matching.Feature {
-	run := matching.LastRunOf(s)
+// withhold removes from needs what a unit does without on an agent that reports some features, and returns that. See unitneeds.LastRun.
+func (d *declared) withhold(s *agent.UnitStatus, needs *agent.Needs, agentName string, reported func() []string) []unitneeds.Feature {
+	run := unitneeds.LastRunOf(s)
 	if run.Agent != agentName {
 		return nil
 	}
@@ -38,8 +39,8 @@ func (d *declared) withhold(s *agent.UnitStatus, needs *agent.Needs, agentName s
 }
 
 // unavailable returns a function that reports whether an agent or a member lacks a feature.
-func (d *declared) unavailable(reported func() []string) func(*matching.Feature) bool {
-	return func(f *matching.Feature) bool {
+func (d *declared) unavailable(reported func() []string) func(*unitneeds.Feature) bool {
+	return func(f *unitneeds.Feature) bool {
 		return !slices.Contains(reported(), f.Agent) || d.pools.checkLevel(f.Level) != nil
 	}
 }
@@ -54,14 +55,14 @@ func (d *declared) featuresOf(agentName string) func() []string {
 }
 
 // withholdOnAgent is withhold for the agent of a bound unit.
-func (d *declared) withholdOnAgent(s *agent.UnitStatus, needs *agent.Needs) []matching.Feature {
+func (d *declared) withholdOnAgent(s *agent.UnitStatus, needs *agent.Needs) []unitneeds.Feature {
 	return d.withhold(s, needs, s.Agent, d.featuresOf(s.Agent))
 }
 
-// withholdInWrite returns unitstate.Write.Withhold. before returns the needs of the stored unit.
+// withholdInWrite returns unitstatus.Write.Withhold. before returns the needs of the stored unit.
 func (d *declared) withholdInWrite(before func() (agent.Needs, error)) func(was, now *agent.UnitStatus, needs *agent.Needs) string {
 	return func(was, now *agent.UnitStatus, needs *agent.Needs) string {
-		run := matching.LastRunOf(was)
+		run := unitneeds.LastRunOf(was)
 		if run.MayWithhold(needs) {
 			earlier, _ := before() // after a panic, all count as new
 			run.Require(needs, &earlier)
@@ -79,7 +80,7 @@ func (d *declared) withholdInWrite(before func() (agent.Needs, error)) func(was,
 
 // missingRecord returns ExtendedStatus.Required for a waiting unit that lacks it, or "". It must be stored before the agent is rolled back.
 func (d *declared) missingRecord(s *agent.UnitStatus, needs *agent.Needs) string {
-	run := matching.LastRunOf(s)
+	run := unitneeds.LastRunOf(s)
 	if !run.Unknown() || !run.MayWithhold(needs) {
 		return ""
 	}
@@ -92,11 +93,11 @@ func (d *declared) missingRecord(s *agent.UnitStatus, needs *agent.Needs) string
 // the status shows a run, whose ports must not change.
 func (d *declared) applyBeforeStart(ctx context.Context, unit, old kind.Instance) error {
 	was := d.status(old)
-	if d.status(unit).Starts == was.Starts || !unitstate.Is(was, unitstate.Active) {
+	if d.status(unit).Starts == was.Starts || !unitstatus.Is(was, unitstate.Active) {
 		return nil
 	}
 	needs, _ := d.needs(old) // the scheduler reports a panic
-	if len(matching.Unapplied(&needs, was)) == 0 {
+	if len(unitneeds.Unapplied(&needs, was)) == 0 {
 		return nil
 	}
 	lease, err := d.pools.Leases().Get(ctx, agentapi.LeaseNamespace, d.view.LeaseName(was.Agent)) // the cache may predate the upgrade
@@ -104,27 +105,27 @@ func (d *declared) applyBeforeStart(ctx context.Context, unit, old kind.Instance
 		return client.IgnoreNotFound(err)
 	}
 	d.withhold(was, &needs, was.Agent, func() []string { return agentapi.StateOf(lease).Features })
-	if len(matching.Unapplied(&needs, was)) == 0 {
+	if len(unitneeds.Unapplied(&needs, was)) == 0 {
 		return nil
 	}
-	event := unitstate.FollowNeeds{Needs: &needs}
+	event := unitstatus.FollowNeeds{Needs: &needs}
 	if needs.Peers {
 		event.Group = d.groupOf(old, &needs)
 	}
 	next, err := d.view.Advance(ctx, d.pools.Client, old, event)
-	if err != nil || unitstate.Equal(was, &next) {
+	if err != nil || unitstatus.Equal(was, &next) {
 		return err
 	}
 	return apierrors.NewConflict(d.Units.GroupResource(), unit.GetName(), errors.New("it has new needs: read it again"))
 }
 
 // explainUnapplied returns why a unit with a status lacks some of its needs, or "". kept is what remains of them without the withheld ones.
-func (d *declared) explainUnapplied(s *agent.UnitStatus, kept *agent.Needs, withheld []matching.Feature) string {
-	if !unitstate.Is(s, unitstate.Active) {
+func (d *declared) explainUnapplied(s *agent.UnitStatus, kept *agent.Needs, withheld []unitneeds.Feature) string {
+	if !unitstatus.Is(s, unitstate.Active) {
 		return ""
 	}
 	if len(withheld) == 0 {
-		if pending := matching.Unapplied(kept, s); len(pending) > 0 && unitstate.Is(s, unitstate.Running) {
+		if pending := unitneeds.Unapplied(kept, s); len(pending) > 0 && unitstatus.Is(s, unitstate.Started) {
 			return fmt.Sprintf("it now needs %s, but keeps its earlier needs until its next start", namesOf(pending))
 		}
 		return ""
@@ -138,7 +139,7 @@ func (d *declared) explainUnapplied(s *agent.UnitStatus, kept *agent.Needs, with
 	return fmt.Sprintf("it now needs %s, but keeps its earlier needs because %s", namesOf(withheld), cause)
 }
 
-func namesOf(features []matching.Feature) string {
+func namesOf(features []unitneeds.Feature) string {
 	var names []string
 	for _, f := range features {
 		names = append(names, f.Name)

@@ -12,6 +12,7 @@ import (
 	"github.com/keelson-dev/keelson/internal/private"
 	"github.com/keelson-dev/keelson/internal/unit/placement"
 	"github.com/keelson-dev/keelson/internal/unit/unitstate"
+	"github.com/keelson-dev/keelson/internal/unit/unitstatus"
 	"github.com/keelson-dev/keelson/scheduler"
 )
 
@@ -41,12 +42,12 @@ func (d *declared) readUnit(unit kind.Instance) (*corev1.Pod, placement.Unit, er
 	}
 	pod := podOf(unit, s, &needs)
 	attached := placement.Unit{Predecessor: d.predecessor(unit, &needs).UID, Fence: s.Fence}
-	attached.Urgent = unitstate.CauseOf(s) == unitstate.CauseWaking
+	attached.Urgent = unitstatus.CauseOf(s) == unitstate.CauseWaking
 	if needs.Gang != "" {
 		attached.Gang, attached.GangSize = unit.GetNamespace()+"/"+needs.Gang, needs.GangSize
 	}
 	attached.Group, attached.Spread = d.spreadOf(unit, &needs)
-	if unitstate.Holds(s) {
+	if unitstatus.Holds(s) {
 		attached.Busy = needs.Busy && pod.DeletionTimestamp == nil
 		attached.DeletionCost, attached.Budget, attached.Devices = needs.DeletionCost, d.budgetOf(unit), devicesOf(s)
 	}
@@ -82,7 +83,7 @@ func podOf(unit kind.Instance, s *agent.UnitStatus, needs *agent.Needs) *corev1.
 		pod.Status.Phase = corev1.PodSucceeded
 	case s.Ended(), s.Agent == "" && needs.Canceled:
 		pod.Status.Phase = corev1.PodFailed
-	case unitstate.Is(s, unitstate.Leaving):
+	case unitstatus.Is(s, unitstate.Leaving):
 		pod.DeletionTimestamp = &pod.CreationTimestamp
 	default:
 		if gate := gateOf(unit, s, needs); gate != "" {

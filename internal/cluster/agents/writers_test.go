@@ -11,7 +11,7 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-// Only fleet.Declared may write the status of a unit, and only package unitstate may change one.
+// Only fleet.Declared may write the status of a unit, and only package unitstatus may change one.
 func TestTheControlPlaneOnlySendsEvents(t *testing.T) {
 	writes := regexp.MustCompile(`(Update|Mutate|Patch|Apply)Status\w*\(|Subresource: +"status"`)
 	edits := regexp.MustCompile(`(?m)^\s*(\w+\.[sS]tatus\(\w+\)\.\w+|[\w.]+\.Keelson[\w.]*|\w+(\.status)?\.Phase)(, [^=\n]+)? [+]?= `)
@@ -21,7 +21,7 @@ func TestTheControlPlaneOnlySendsEvents(t *testing.T) {
 		for _, file := range slices.DeleteFunc(files, func(name string) bool { return strings.HasSuffix(name, "_test.go") }) {
 			source, err := os.ReadFile(file)
 			require.NoError(t, err)
-			require.Empty(t, string(edits.Find(source)), "%s: add an event to package unitstate", file)
+			require.Empty(t, string(edits.Find(source)), "%s: add an event to package unitstatus", file)
 			if !strings.HasPrefix(file, "..") { // a set has a status of its own
 				require.Equal(t, file == filepath.Join("fleet", "declared.go"), writes.Match(source), "%s: use fleet.Declared.Send", file)
 			}

@@ -10,6 +10,7 @@ import (
 	"github.com/keelson-dev/keelson/agent"
 	"github.com/keelson-dev/keelson/apiserver/kind"
 	"github.com/keelson-dev/keelson/internal/agentapi"
+	"github.com/keelson-dev/keelson/internal/unit/unitneeds"
 )
 
 // Agent is what decides which units of one kind an agent can run, apart from its health and capacity. The zero value suits no unit.
@@ -36,14 +37,14 @@ func Runs(obj kind.Instance, units *kind.Kind) bool {
 
 // Suits reports whether the agent has the runner, name, labels and features that a unit needs, and no taint that repels it.
 func (a *Agent) Suits(needs *agent.Needs) bool {
-	return a.SuitsIfUpgraded(needs) && Lacks(a.features, needs, nil) == ""
+	return a.SuitsIfUpgraded(needs) && unitneeds.Lacks(a.features, needs, nil) == ""
 }
 
 // Keeps reports whether a unit last ran on the agent, and does without a feature of its needs there.
 func (a *Agent) Keeps(s *agent.UnitStatus, needs agent.Needs) bool {
-	run := LastRunOf(s)
-	withheld := run.Withhold(&needs, func(f *Feature) bool { return !slices.Contains(a.features, f.Agent) })
-	return run.Agent == a.name && len(withheld) > 0 && Lacks(a.features, &needs, nil) == ""
+	run := unitneeds.LastRunOf(s)
+	withheld := run.Withhold(&needs, func(f *unitneeds.Feature) bool { return !slices.Contains(a.features, f.Agent) })
+	return run.Agent == a.name && len(withheld) > 0 && unitneeds.Lacks(a.features, &needs, nil) == ""
 }
 
 // SuitsIfUpgraded is Suits without the features.

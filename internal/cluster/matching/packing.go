@@ -11,6 +11,7 @@ import (
 	"github.com/keelson-dev/keelson/agent"
 	"github.com/keelson-dev/keelson/apiserver/kind"
 	"github.com/keelson-dev/keelson/internal/agentapi"
+	"github.com/keelson-dev/keelson/internal/unit/unitneeds"
 )
 
 // Item is a unit in a Packing.
@@ -138,7 +139,8 @@ func (p *Packing) sorted() []*Item {
 	shares := make(map[*Item]float64, len(p.Waiting))
 	for _, item := range p.Waiting {
 		n := &item.Needs
-		item.shape = fmt.Sprintf("%s %#v", item.Kind, []any{n.Resources, n.Selector, n.Tolerates, n.Spread, item.Group, FeatureSet(n)})
+		shape := []any{n.Resources, n.Selector, n.Tolerates, n.Spread, item.Group, unitneeds.FeatureSet(n)}
+		item.shape = fmt.Sprintf("%s %#v", item.Kind, shape)
 		for name, amount := range n.Resources {
 			shares[item] = max(shares[item], float64(amount)/float64(max(1, p.Future.free[name])))
 		}

@@ -6,19 +6,8 @@ import (
 	"strconv"
 	"strings"
 
+	"github.com/keelson-dev/keelson/internal/agentapi"
 	"github.com/keelson-dev/keelson/store"
-)
-
-// Level counts the changes of the API that every member must support before anything may depend on them. Release 81e41234 has level 0.
-// Unlike the version of the store's formats, it commits the cluster to nothing, so a member can be rolled back until a feature is used.
-type Level int
-
-// A release that adds such a feature adds a level, and makes it the current one.
-const (
-	UnitTermsLevel Level = 1 // timeouts, retries, devices and predecessors of units
-	ServingLevel   Level = 2 // what units, sets and tunnels have gained since release 2ca0ad0b
-
-	currentLevel = ServingLevel
 )
 
 // levelPrefix begins the entry of store.Config.ClientURLs that has a member's level. That list is the one thing that members of every
@@ -27,10 +16,10 @@ const (
 const levelPrefix = "keelson://level/"
 
 // LevelURL returns what a member of this release adds to store.Config.ClientURLs.
-func LevelURL() string { return levelPrefix + strconv.Itoa(int(currentLevel)) }
+func LevelURL() string { return levelPrefix + strconv.Itoa(int(agentapi.CurrentLevel)) }
 
 // CheckLevel returns an error that names a member below a level, or nil. It reads only memory, and lags about a second behind a start.
-func CheckLevel(s *store.Store, want Level) error {
+func CheckLevel(s *store.Store, want agentapi.Level) error {
 	if s.Name() == "" {
 		return nil
 	}
@@ -41,7 +30,7 @@ func CheckLevel(s *store.Store, want Level) error {
 	return checkLevel(status.Members, status.Name, want)
 }
 
-func checkLevel(members []store.MemberStatus, self string, want Level) error {
+func checkLevel(members []store.MemberStatus, self string, want agentapi.Level) error {
 	for _, m := range members {
 		switch started := m.Version != 0; {
 		case m.Name == self:
@@ -55,11 +44,11 @@ func checkLevel(members []store.MemberStatus, self string, want Level) error {
 	return nil
 }
 
-func levelOf(m store.MemberStatus) Level {
+func levelOf(m store.MemberStatus) agentapi.Level {
 	for _, url := range m.ClientURLs {
 		if text, found := strings.CutPrefix(url, levelPrefix); found {
 			level, _ := strconv.Atoi(text) // 0 if it is malformed
-			return Level(level)
+			return agentapi.Level(level)
 		}
 	}
 	return 0

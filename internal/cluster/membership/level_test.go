@@ -5,6 +5,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/keelson-dev/keelson/internal/agentapi"
 	"github.com/keelson-dev/keelson/store"
 )
 
@@ -24,7 +25,7 @@ func TestCheckLevel(t *testing.T) {
 	} {
 		test.other.Name = "b"
 		self := store.MemberStatus{Peer: store.Peer{Name: "a"}, Voter: true} // its own report may be on its way
-		if err := checkLevel([]store.MemberStatus{self, test.other}, "a", currentLevel); test.want == "" {
+		if err := checkLevel([]store.MemberStatus{self, test.other}, "a", agentapi.CurrentLevel); test.want == "" {
 			require.NoError(t, err, name)
 		} else {
 			require.EqualError(t, err, test.want, name)

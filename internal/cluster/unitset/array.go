@@ -6,6 +6,7 @@ import (
 
 	"github.com/keelson-dev/keelson/internal/agentapi"
 	"github.com/keelson-dev/keelson/internal/unit/unitstate"
+	"github.com/keelson-dev/keelson/internal/unit/unitstatus"
 	"github.com/keelson-dev/keelson/internal/workload/indexes"
 	"github.com/keelson-dev/keelson/internal/workload/rollout"
 )
@@ -114,7 +115,7 @@ func (a *array) withdrawn(m *member) bool {
 		return true
 	}
 	stopped := m.is(unitstate.Canceled | unitstate.Waiting)
-	exhausted := unitstate.Exhausted(s)
+	exhausted := unitstatus.Exhausted(s)
 	return m.deleted && stopped && !m.canceled && !m.ganged && !exhausted
 }
 
@@ -180,7 +181,7 @@ func (a *array) direct(m *member, reason string) {
 	switch {
 	case stops(a.was), a.stored.has(a.index(m)): // the latter is from a request that arrived long after its retry
 		want = agentapi.Canceled
-	case stops(reason), reason == agentapi.Suspended && unitstate.OnLastStart(m.status):
+	case stops(reason), reason == agentapi.Suspended && unitstatus.OnLastStart(m.status):
 		return
 	}
 	if m.unit.GetAnnotations()[agentapi.ArrayAnnotation] != want {

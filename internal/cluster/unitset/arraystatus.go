@@ -13,6 +13,7 @@ import (
 	"github.com/keelson-dev/keelson/apiserver/kind"
 	"github.com/keelson-dev/keelson/internal/agentapi"
 	"github.com/keelson-dev/keelson/internal/unit/unitstate"
+	"github.com/keelson-dev/keelson/internal/unit/unitstatus"
 )
 
 // The counts of an array are written at most once in recordInterval, plus recordDelayPerByte for the size of its record.
@@ -113,7 +114,7 @@ func (a *array) describe(reason string) string {
 // byCause sorts first the unit whose failure may have caused the others.
 func byCause(a, b *member) int {
 	rank := func(m *member) int {
-		return slices.Index([]bool{unitstate.CauseOf(m.status) != unitstate.CauseGangFailed, true}, true)
+		return slices.Index([]bool{unitstatus.CauseOf(m.status) != unitstate.CauseGangFailed, true}, true)
 	}
 	return cmp.Or(cmp.Compare(rank(a), rank(b)), a.endedAt().Compare(b.endedAt()), cmp.Compare(a.unit.GetName(), b.unit.GetName()))
 }

@@ -17,6 +17,7 @@ import (
 	"github.com/keelson-dev/keelson/apiserver/kind"
 	"github.com/keelson-dev/keelson/internal/agentapi"
 	"github.com/keelson-dev/keelson/internal/unit/unitstate"
+	"github.com/keelson-dev/keelson/internal/unit/unitstatus"
 )
 
 // The back-off before an ended unit is replaced doubles with each failure in a row.
@@ -115,16 +116,16 @@ func (m *member) failed() bool {
 
 // crashed reports whether a unit waits after a failure: for its agent to restart it or to prepare it again, or for its retry.
 func (m *member) crashed() bool {
-	return !m.deleted && !m.claimed() && (m.is(unitstate.Bound) && unitstate.Failure(m.status) != "" || m.awaitsRetry())
+	return !m.deleted && !m.claimed() && (m.is(unitstate.Bound) && unitstatus.Failure(m.status) != "" || m.awaitsRetry())
 }
 
 // stoppedByFailure reports whether a unit's latest stop was a failure. It may run again by now.
 func (m *member) stoppedByFailure() bool {
 	stop := m.status.LastStop()
-	return stop != nil && agentapi.IsFailure(stop.Reason)
+	return stop != nil && unitstate.IsFailure(stop.Reason)
 }
 
-func (m *member) awaitsRetry() bool { return unitstate.AwaitsRetry(m.status) && !m.suspended }
+func (m *member) awaitsRetry() bool { return unitstatus.AwaitsRetry(m.status) && !m.suspended }
 
 // failures returns how many units have failed in a row, up to and including an ended one.
 func (m *member) failures() int {

@@ -12,6 +12,7 @@ import (
 	"github.com/keelson-dev/keelson/controller"
 	"github.com/keelson-dev/keelson/internal/agentapi"
 	"github.com/keelson-dev/keelson/internal/unit/unitstate"
+	"github.com/keelson-dev/keelson/internal/unit/unitstatus"
 )
 
 // Health is what the metrics show of a set. Their help texts define the fields.
@@ -53,7 +54,7 @@ func (s *Sets) healthOf(obj kind.Instance, units []kind.Instance, now time.Time)
 			if h.IsPool && s.isSpare(unit) {
 				h.Spare++
 			}
-		case !status.Ended() && unitstate.CauseOf(status) == unitstate.CauseSuspended:
+		case !status.Ended() && unitstatus.CauseOf(status) == unitstate.CauseSuspended:
 			suspended++
 		}
 	}
@@ -71,10 +72,10 @@ func (s *Sets) isSpare(unit kind.Instance) bool {
 // takesRequests reports whether a request for a unit can expect a response.
 func takesRequests(s *agent.UnitStatus, now time.Time) bool {
 	switch {
-	case s.AgentLost || unitstate.Stranded(s):
+	case s.AgentLost || unitstatus.Stranded(s):
 		return false
-	case s.Available() || unitstate.HasStandIn(s) || unitstate.Sleeps(s) || unitstate.StopsToSleep(s):
+	case s.Available() || unitstatus.HasStandIn(s) || unitstatus.Sleeps(s) || unitstatus.Is(s, unitstate.StoppingToSleep):
 		return true
 	}
-	return unitstate.JustWoken(s, now)
+	return unitstatus.JustWoken(s, now)
 }

@@ -14,7 +14,7 @@ import (
 	"github.com/keelson-dev/keelson/apiserver/kind"
 	"github.com/keelson-dev/keelson/controller"
 	"github.com/keelson-dev/keelson/internal/agentapi"
-	"github.com/keelson-dev/keelson/internal/unit/unitstate"
+	"github.com/keelson-dev/keelson/internal/unit/unitstatus"
 	"github.com/keelson-dev/keelson/internal/workload/rollout"
 )
 
@@ -85,7 +85,7 @@ func (r *reconciler) observeMembers(obj kind.Instance, snap *snapshot) {
 				unit.GetName(), r.cfg.Units.Name)
 		default:
 			snap.taken[index] = fmt.Sprintf("the name %s is taken by another %s that is not the set's: delete that%s",
-				unit.GetName(), r.cfg.Units.Name, unitstate.DeletionCost(unit, r.unitStatus(unit)))
+				unit.GetName(), r.cfg.Units.Name, unitstatus.DeletionCost(unit, r.unitStatus(unit)))
 		}
 	}
 	if stored, ok := r.retired.Load(controller.KeyOf(obj)); ok {

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/keelson-dev/keelson/internal/unit/unitstate"
+	"github.com/keelson-dev/keelson/internal/unit/unitstatus"
 	"github.com/keelson-dev/keelson/internal/workload/rollout"
 )
 
@@ -54,7 +55,7 @@ func (m *member) stopping() bool {
 
 // offline reports whether a member waits for a lost agent, or for its data. m may be nil.
 func (m *member) offline() bool {
-	return m != nil && (m.status.AgentLost || unitstate.DataObstacle(m.status) != "")
+	return m != nil && (m.status.AgentLost || unitstatus.DataObstacle(m.status) != "")
 }
 
 func (p *plan) indexOf(m *member) int { return rollout.Ordinal(p.set.Name, m.name()) }
@@ -113,7 +114,7 @@ func (o *ordering) initialized(m *member) bool {
 	switch {
 	case o.up(m), m.active() && (m.offline() || m.suspended):
 		return true
-	case m.deleted || !m.is(unitstate.Running) || m.ready():
+	case m.deleted || !m.is(unitstate.Started) || m.ready():
 		return false
 	}
 	left := max(remaining(m.status.StartedAt, startPatience, o.now), o.untilSettled(m)) // the agent's clock may be behind

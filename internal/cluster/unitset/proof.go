@@ -25,9 +25,6 @@ const (
 
 	// agentPoll is how often a set that waits for an agent on which it has no unit looks for it.
 	agentPoll = 5 * time.Second
-
-	// reasonAgentLeft is how an agent of any release reports a stop for Agent.Leave.
-	reasonAgentLeft = "AgentLeft"
 )
 
 func proofPeriod(set *set) time.Duration {
@@ -162,7 +159,7 @@ func (p *plan) blame(m *member) string {
 	}
 	stop := m.status.LastStop()
 	failed := func(name string) bool { // an agent can have left before any plan has seen it drain
-		left := stop != nil && stop.Agent == name && stop.Reason == reasonAgentLeft && !p.set.Spec.PerAgent
+		left := stop != nil && stop.Agent == name && stop.Reason == unitstate.ReasonAgentLeft && !p.set.Spec.PerAgent
 		return p.health[name] == absent && !left
 	}
 	lost := m.active() && m.status.AgentLost // the unit can show that before the agent's object does, and for longer

@@ -11,6 +11,7 @@ import (
 	"github.com/keelson-dev/keelson/internal/agentapi"
 	"github.com/keelson-dev/keelson/internal/telemetry/origin"
 	"github.com/keelson-dev/keelson/internal/unit/unitstate"
+	"github.com/keelson-dev/keelson/internal/unit/unitstatus"
 )
 
 func (r *reconciler) removeUnits(ctx context.Context, p *plan) error {
@@ -53,7 +54,7 @@ func (p *plan) whyRemoved(m *member) string {
 
 // markPlanned asks the agent of a unit that may have connections to drain it when it is deleted. It returns the version to delete.
 func (r *reconciler) markPlanned(ctx context.Context, unit kind.Instance) (kind.Instance, error) {
-	if s := r.unitStatus(unit); !unitstate.Is(s, unitstate.Running) || len(unitstate.Extended(s).Ports) == 0 || markedPlanned(unit) {
+	if s := r.unitStatus(unit); !unitstatus.Is(s, unitstate.Started) || len(unitstatus.Extended(s).Ports) == 0 || markedPlanned(unit) {
 		return unit, nil
 	}
 	marked := r.cfg.Units.Copy(unit)

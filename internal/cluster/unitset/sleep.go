@@ -5,13 +5,14 @@ import (
 	"time"
 
 	"github.com/keelson-dev/keelson/internal/unit/unitstate"
+	"github.com/keelson-dev/keelson/internal/unit/unitstatus"
 )
 
 // connectTime lets a waiting connection reach a unit that has woken. It counts from a time that is rounded down to a second.
 const connectTime = 2 * time.Second
 
 // asleep reports whether a unit sleeps. A plan treats it as suspended, except that it has been ready and serves the next connection.
-func (m *member) asleep() bool { return m.active() && unitstate.Sleeps(m.status) }
+func (m *member) asleep() bool { return m.active() && unitstatus.Sleeps(m.status) }
 
 // onCall reports whether a unit sleeps, and could wake. The disruption budget counts it, or a unit in use could never be replaced while the
 // others sleep.
@@ -21,7 +22,7 @@ func (m *member) onCall() bool { return m.asleep() && !m.offline() }
 // either, so rollouts and drains leave it alone until it is ready, fails, finds no agent, or has taken longer than a short outage.
 func (p *plan) markWaking() {
 	for _, m := range p.members {
-		expected := unitstate.JustWoken(m.status, p.now) && m.active() && !m.suspended && !m.offline() && !m.crashed() && !m.casualty()
+		expected := unitstatus.JustWoken(m.status, p.now) && m.active() && !m.suspended && !m.offline() && !m.crashed() && !m.casualty()
 		if !expected || m.ready() || m.is(unitstate.InQueue) && p.unplaceable(m) {
 			continue
 		}
@@ -35,8 +36,8 @@ func (p *plan) markWaking() {
 // broken. One that has just become ready has yet to get the connection that woke it.
 func (p *plan) markSettling() {
 	for _, m := range p.members {
-		m.settling = m.active() && !m.offline() && unitstate.StopsToSleep(m.status)
-		if m.ready() && unitstate.ReadyAfterSleep(m.status) {
+		m.settling = m.active() && !m.offline() && m.is(unitstate.StoppingToSleep)
+		if m.ready() && unitstatus.ReadyAfterSleep(m.status) {
 			left := remaining(m.status.AvailableAt, connectTime, p.now)
 			m.settling = left > 0
 			p.wake(left)
@@ -69,7 +70,7 @@ func (p *plan) blockedSleeper() *member {
 // mayBlock reports whether an updated unit has to make room for the result of blockedSleeper. One that was created after the wake-up was
 // behind it in the queue, so a sleeper that fits nowhere interrupts a rollout only once.
 func (p *plan) mayBlock(m, sleeper *member) bool {
-	if sleeper == nil || !p.updated(m) || !unitstate.Holds(m.status) {
+	if sleeper == nil || !p.updated(m) || !unitstatus.Holds(m.status) {
 		return false
 	}
 	woken := sleeper.status.QueuedAt

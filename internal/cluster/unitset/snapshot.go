@@ -12,6 +12,7 @@ import (
 	"github.com/keelson-dev/keelson/apiserver/kind"
 	"github.com/keelson-dev/keelson/internal/agentapi"
 	"github.com/keelson-dev/keelson/internal/unit/unitstate"
+	"github.com/keelson-dev/keelson/internal/unit/unitstatus"
 )
 
 // snapshot is what a plan depends on.
@@ -96,7 +97,7 @@ func remaining(since *metav1.Time, wait time.Duration, now time.Time) time.Durat
 	return max(0, since.Add(wait).Sub(now))
 }
 
-func (m *member) is(states unitstate.State) bool { return unitstate.Is(m.status, states) }
+func (m *member) is(states unitstate.State) bool { return unitstatus.Is(m.status, states) }
 
 func (m *member) active() bool { return !m.deleted && !m.status.Ended() }
 
@@ -104,7 +105,7 @@ func (m *member) active() bool { return !m.deleted && !m.status.Ended() }
 func (m *member) heldByData() bool { return m.pinned && m.status.Data() != nil }
 
 // terminating reports whether a deleted unit may still be running.
-func (m *member) terminating() bool { return m.deleted && unitstate.Holds(m.status) }
+func (m *member) terminating() bool { return m.deleted && unitstatus.Holds(m.status) }
 
 func (m *member) ready() bool { return !m.deleted && m.status.Available() }
 
@@ -114,7 +115,7 @@ func (s *snapshot) untilAvailable(m *member) time.Duration {
 	if m.unproven && m.extended().Sleeps == 0 {
 		wait = proofPeriod(s.set)
 	}
-	if wait == 0 || unitstate.ReadyAfterSleep(m.status) {
+	if wait == 0 || unitstatus.ReadyAfterSleep(m.status) {
 		return 0
 	}
 	// A stored time is rounded down to a second.
@@ -155,10 +156,10 @@ func (s *Sets) memberOf(unit kind.Instance) member {
 		unit: unit, status: s.unitStatus(unit), deleted: unit.GetDeletionTimestamp() != nil, pinned: needs.Agent != "",
 		hash: unit.GetLabels()[agentapi.RevisionLabel], agent: unit.GetAnnotations()[agentapi.AgentAnnotation],
 		busy: needs.Busy || err != nil, cost: needs.DeletionCost, wholeGang: needs.WholeGang, // the scheduler reports the error
-		suspended: needs.Suspended || unitstate.Sleeps(s.unitStatus(unit)), spread: len(needs.Spread) > 0,
+		suspended: needs.Suspended || unitstatus.Sleeps(s.unitStatus(unit)), spread: len(needs.Spread) > 0,
 		replaces: agentapi.PredecessorOf(unit.GetAnnotations()), canceled: needs.Canceled, ganged: needs.Gang != "",
 		gangSize: needs.GangSize,
-		proof:    agentapi.ProofOf(unit), confirmed: agentapi.ProofOf(unit) > 0 && !unitstate.Unproven(unit, s.unitStatus(unit)),
+		proof:    agentapi.ProofOf(unit), confirmed: agentapi.ProofOf(unit) > 0 && !unitstatus.Unproven(unit, s.unitStatus(unit)),
 	}
 }
 
@@ -242,7 +243,7 @@ func (r *reconciler) observeRollout(snap *snapshot) {
 		if stop := m.status.LastStop(); stop != nil {
 			observe(stop.Agent)
 		}
-		dropped := m.is(unitstate.Running) && m.extended().Process == "" // by a conversion that predates status.keelson
+		dropped := m.is(unitstate.Started) && m.extended().Process == "" // by a conversion that predates status.keelson
 		m.confirms = confirms[cmp.Or(m.status.Agent, m.agent)] && !dropped
 	}
 }

@@ -9,6 +9,7 @@ import (
 	"github.com/keelson-dev/keelson/apiserver/kind"
 	"github.com/keelson-dev/keelson/controller"
 	"github.com/keelson-dev/keelson/internal/unit/unitstate"
+	"github.com/keelson-dev/keelson/internal/unit/unitstatus"
 )
 
 // An array keeps the units that have succeeded last, for their statuses and logs. They must not keep any work out, so they give way well
@@ -79,7 +80,7 @@ func (r *reconciler) reclaimSuccesses(blocked *set) {
 		if obj.GetNamespace() != blocked.Namespace || obj.GetName() == blocked.Name || !isArray(obj) {
 			continue
 		}
-		succeeded := func(unit kind.Instance) bool { return unitstate.Is(r.unitStatus(unit), unitstate.Succeeded) }
+		succeeded := func(unit kind.Instance) bool { return unitstatus.Is(r.unitStatus(unit), unitstate.Succeeded) }
 		if slices.ContainsFunc(r.owned.By(obj), succeeded) {
 			r.queue.EnqueueAfter(controller.KeyOf(obj), time.Second) // two blocked arrays must not keep each other busy
 		}

@@ -13,6 +13,7 @@ import (
 	"github.com/keelson-dev/keelson/internal/agentapi"
 	"github.com/keelson-dev/keelson/internal/cluster/matching"
 	"github.com/keelson-dev/keelson/internal/unit/unitstate"
+	"github.com/keelson-dev/keelson/internal/unit/unitstatus"
 )
 
 // A rollout that has to stop a unit before its successor can start first has the successor prepared on the same agent, if that agent
@@ -21,13 +22,13 @@ import (
 // and the limits are those of the moment of the stop.
 
 // extended returns a unit's ExtendedStatus, which is zero if it has none.
-func (m *member) extended() agent.ExtendedStatus { return unitstate.Extended(m.status) }
+func (m *member) extended() agent.ExtendedStatus { return unitstatus.Extended(m.status) }
 
 func (m *member) prepared() bool { return m.extended().Prepared }
 
 // inService reports whether a unit has started on its agent, and has not been asked to stop. It may be waiting for a restart.
 func (m *member) inService() bool {
-	return !m.deleted && (m.is(unitstate.Running) || m.is(unitstate.Bound) && m.status.StartedAt != nil)
+	return !m.deleted && (m.is(unitstate.Started) || m.is(unitstate.Bound) && m.status.StartedAt != nil)
 }
 
 // awaits returns the unit that must stop before this one can start, or "".
@@ -110,7 +111,7 @@ func (p *plan) awaitsPreparation(m *member) bool {
 
 // unplaceable reports whether a waiting unit has had its time to find an agent. The back-off of a retry does not count.
 func (p *plan) unplaceable(m *member) bool {
-	return !unitstate.AwaitsRetry(m.status) && p.overdue(cmp.Or(m.status.QueuedAt, new(m.unit.GetCreationTimestamp())))
+	return !unitstatus.AwaitsRetry(m.status) && p.overdue(cmp.Or(m.status.QueuedAt, new(m.unit.GetCreationTimestamp())))
 }
 
 // writesRejected reports whether the API has rejected the set's writes for longer than placementPatience.
@@ -138,7 +139,7 @@ func describePreparation(successors []*member) string {
 	for _, m := range successors {
 		switch stop := m.status.LastStop(); {
 		case m.prepared() || m.crashed(): // which describe reports
-		case stop != nil && stop.Reason == agentapi.PrepareFailed: // it is being tried again
+		case stop != nil && stop.Reason == unitstate.ReasonPrepareFailed: // it is being tried again
 			return fmt.Sprintf("; %s failed on %s: %s", m.unit.GetName(), stop.Agent, abbreviate(stop.Message))
 		case m.is(unitstate.Preparing):
 			return fmt.Sprintf("; %s is being prepared on %s: %s", m.unit.GetName(), m.status.Agent, abbreviate(m.status.Message))

@@ -17,6 +17,7 @@ import (
 
 	"github.com/keelson-dev/keelson/agent"
 	"github.com/keelson-dev/keelson/internal/agentapi"
+	"github.com/keelson-dev/keelson/internal/unit/unitstate"
 )
 
 // successorCase is a rollout from the template "old" to "new" on the agents a and b. Their old units are named after them.
@@ -60,9 +61,9 @@ var successorTraits = map[string]func(*member){
 	},
 	"waking": func(m *member) {
 		m.status.Phase, m.status.Ready, m.status.StartedAt, m.status.QueuedAt = agent.Bound, false, nil, secondsAgo(2)
-		m.status.Keelson = &agent.ExtendedStatus{Sleeps: 1, LastStop: &agent.Stop{Reason: agentapi.Asleep}}
+		m.status.Keelson = &agent.ExtendedStatus{Sleeps: 1, LastStop: &agent.Stop{Reason: unitstate.ReasonAsleep}}
 	},
-	"stopsToSleep": func(m *member) { m.status.Ready, m.status.Reason = false, agentapi.StoppingToSleep },
+	"stopsToSleep": func(m *member) { m.status.Ready, m.status.Reason = false, unitstate.ReasonStoppingToSleep },
 
 	"unbound": func(m *member) { m.status.Phase, m.status.Agent = agent.Waiting, "" },
 	"running": func(m *member) { m.status.Phase = agent.Running },

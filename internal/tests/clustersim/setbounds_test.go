@@ -8,7 +8,7 @@ import (
 
 	"github.com/keelson-dev/keelson/agent"
 	"github.com/keelson-dev/keelson/internal/agentapi"
-	"github.com/keelson-dev/keelson/internal/unit/unitstate"
+	"github.com/keelson-dev/keelson/internal/unit/unitstatus"
 )
 
 const (
@@ -130,7 +130,7 @@ func readyForLessThan(period time.Duration, old, deleted *unit) bool {
 func (b *setBounds) lackedProof(old, deleted *unit) bool {
 	proof := agentapi.ProofOf(old)
 	filled := b.sim.history.diskFilledSince(old.Status.Agent, old.CreationTimestamp.Time)
-	return proof > 0 && (readyForLessThan(proof, old, deleted) || unitstate.Unproven(old, &old.Status) || filled)
+	return proof > 0 && (readyForLessThan(proof, old, deleted) || unitstatus.Unproven(old, &old.Status) || filled)
 }
 
 // checkDeletion checks that a rollout or a drain starts the successor first, unless there is no surge or no place for it. A unit whose

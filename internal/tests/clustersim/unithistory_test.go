@@ -13,8 +13,8 @@ import (
 	"k8s.io/apimachinery/pkg/types"
 
 	"github.com/keelson-dev/keelson/agent"
-	"github.com/keelson-dev/keelson/internal/agentapi"
 	"github.com/keelson-dev/keelson/internal/unit/unitstate"
+	"github.com/keelson-dev/keelson/internal/unit/unitstatus"
 	"github.com/keelson-dev/keelson/store"
 )
 
@@ -140,7 +140,7 @@ func (h *unitHistory) observe(old, u *unit, deleted bool) {
 	if old != nil {
 		h.hold(old, revision-1)
 		h.checkLastFailure(old, u)
-		if err := unitstate.Check(&old.Status, &u.Status); err != nil {
+		if err := unitstatus.Check(&old.Status, &u.Status); err != nil {
 			h.sim.failf("the table of transitions forbids the change from %s to %s: %v", describe(old), describe(u), err)
 		}
 	}
@@ -173,11 +173,11 @@ func (h *unitHistory) checkLastFailure(old, u *unit) {
 	was, is, stop := old.Status.LastFailure(), u.Status.LastFailure(), u.Status.LastStop()
 	runs := old.Status.Phase == agent.Running && old.Status.Reason != unitstate.ReasonAdopted // which may repeat the number of a start
 	switch {
-	case runs && u.Status.Phase != agent.Running && unitstate.Failure(&u.Status) == "Error":
+	case runs && u.Status.Phase != agent.Running && unitstatus.Failure(&u.Status) == "Error":
 		if is == nil || is.Start != old.Status.Starts || is.Agent != old.Status.Agent {
 			h.sim.failf("the last failure is %+v after the change from %s to %s", is, describe(old), describe(u))
 		}
-	case stop != nil && agentapi.IsFailure(stop.Reason):
+	case stop != nil && unitstate.IsFailure(stop.Reason):
 	case !equality.Semantic.DeepEqual(was, is):
 		h.sim.failf("the last failure %+v has become %+v in %s", was, is, describe(u))
 	case is != nil && was == old.Status.LastStop():

@@ -68,7 +68,8 @@ func checkOurs(t *testing.T, imp imported) {
 	if target == "internal/files" && !under(imp.pkg, "examples") {
 		return // the one way to write and remove files
 	}
-	if target == "internal/unit/unitstate" && r.allows("agent") && !under(imp.pkg, "examples") {
+	model := []string{"internal/unit/unitstate", "internal/unit/unitstatus", "internal/unit/unitneeds"}
+	if slices.Contains(model, target) && r.allows("agent") && !under(imp.pkg, "examples") {
 		return // the one way to read the state of a unit
 	}
 	if target == "internal/private" && !under(imp.pkg, "examples") {

@@ -75,7 +75,10 @@ var rules = []rule{
 	{"internal/tests/sets", nil, "it has only tests"},
 	{"internal/tests/volumes", nil, "it has only tests"},
 	{"internal/release", nil, "it reads only the build information"},
-	{"internal/cluster/membership", []string{"internal/conn/shares", "internal/host/hostnet", "store", "apiserver/kind", "apiserver/client", "apiserver/authn/...", "apiserver/wire", "internal/cluster/clusterpki", "internal/rungroup", "internal/certs/trust"}, "a control plane joins before its API server exists"},
+	{"internal/cluster/membership", []string{
+		"store", "apiserver/kind", "apiserver/client", "apiserver/authn/...", "apiserver/wire", "internal/agentapi", "internal/certs/trust",
+		"internal/cluster/clusterpki", "internal/conn/shares", "internal/host/hostnet", "internal/rungroup",
+	}, "a control plane joins before its API server exists"},
 	{"internal/rungroup", nil, "it runs components without knowing what they are"},
 	{"internal/telemetry/origin", nil, "it has only values of contexts"},
 	{"internal/host/hostnet", nil, "the machine's addresses do not depend on a cluster"},
@@ -88,9 +91,11 @@ var rules = []rule{
 		"certificates are requested through any client"},
 	{"internal/workload/rollout", nil, "arithmetic that knows neither pods nor units"},
 	{"internal/unit/placement", []string{"apiserver/kind"}, "the scheduler and the pools of agents both import these types"},
-	{"internal/cluster/matching", []string{"internal/cluster/membership", "agent", "apiserver/kind", "internal/agentapi"},
+	{"internal/cluster/matching", []string{"agent", "apiserver/kind", "internal/agentapi"},
 		"it compares needs with offers, and reads nothing"},
-	{"internal/unit/unitstate", []string{"agent", "internal/agentapi"}, "clients read states too, without linking the server"},
+	{"internal/unit/unitstate", nil, "the agent, the control plane and their clients all import the model"},
+	{"internal/unit/unitneeds", []string{"agent", "internal/agentapi"}, "it is a table of pure functions"},
+	{"internal/unit/unitstatus", []string{"agent", "internal/agentapi"}, "clients read a status too, without linking the server"},
 	{"internal/unit/restart", []string{
 		"agent", "apiserver/kind", "apiserver/client", "controller", "internal/agentapi", "internal/workload/rollout",
 	}, "it is a client of the API"},
@@ -126,7 +131,7 @@ var rules = []rule{
 	}, "a claim is a write by its user"},
 	{"internal/cluster/agents/unittoken", []string{
 		"apiserver/authn/...", "apiserver/client", "apiserver/kind", "internal/agentapi", "internal/cluster/agents/fleet",
-		"internal/unit/unitstate",
+		"internal/unit/unitstate", "internal/unit/unitstatus",
 	}, "a token depends only on a binding, its agent and the keys"},
 	{"internal/cluster/agents/enrollment", []string{
 		"agent", "apiserver/authn", "apiserver/client", "apiserver/kind", "controller/certificate", "internal/agentapi",

@@ -19,7 +19,7 @@ import (
 	"github.com/keelson-dev/keelson/apiserver/client"
 	"github.com/keelson-dev/keelson/internal/tests/releases/testdata/app/api"
 	"github.com/keelson-dev/keelson/internal/tests/testenv"
-	"github.com/keelson-dev/keelson/internal/unit/unitstate"
+	"github.com/keelson-dev/keelson/internal/unit/unitstatus"
 )
 
 // mixedReleases each form a cluster with the checkout. The oldest is first.
@@ -243,11 +243,11 @@ func (c *mixedCluster) requireTaskSurvivesRewrite(before *api.Task) {
 		after := await(c, api.Tasks, before.Name, func(require.TestingT, *api.Task) {})
 		want := before.Status
 		want.Note = m.name
-		require.Equal(c.t, unitstate.CauseOf(&want.UnitStatus), unitstate.CauseOf(&after.Status.UnitStatus), "through %s", m.name)
+		require.Equal(c.t, unitstatus.CauseOf(&want.UnitStatus), unitstatus.CauseOf(&after.Status.UnitStatus), "through %s", m.name)
 		if c.member(oldBuild) != nil && want.Keelson != nil { // it drops the stored cause, which then follows from the reason
 			want.Keelson = new(*want.Keelson)
-			want.Keelson.Cause = unitstate.Extended(&after.Status.UnitStatus).Cause
-			want.Keelson.Required = unitstate.Extended(&after.Status.UnitStatus).Required // it drops this too
+			want.Keelson.Cause = unitstatus.Extended(&after.Status.UnitStatus).Cause
+			want.Keelson.Required = unitstatus.Extended(&after.Status.UnitStatus).Required // it drops this too
 		}
 		require.Equal(c.t, before.Spec, after.Spec, "through %s", m.name)
 		require.Equal(c.t, want, after.Status, "through %s", m.name)

@@ -13,6 +13,7 @@ import (
 	"github.com/keelson-dev/keelson/apiserver/client"
 	"github.com/keelson-dev/keelson/internal/agentapi"
 	"github.com/keelson-dev/keelson/internal/tests/testenv"
+	"github.com/keelson-dev/keelson/internal/unit/unitstate"
 )
 
 // readyReasons returns the reasons that the set's condition Ready has during some time.
@@ -30,7 +31,7 @@ func (f *farm) readyReasons(d time.Duration) map[string]bool {
 func TestSetNoticesACrashLoopOfAnyFailure(t *testing.T) {
 	testenv.Long(t)
 	restarts := agent.Policy{Restart: agent.Always}
-	killed := &agentapi.Failure{Reason: agentapi.OOMKilled, Err: errors.New("no memory")}
+	killed := &agentapi.Failure{Reason: unitstate.ReasonOOMKilled, Err: errors.New("no memory")}
 	for name, test := range map[string]struct {
 		needs agent.Needs
 		err   error // without one, the unit runs until its timeout

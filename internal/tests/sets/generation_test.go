@@ -9,7 +9,7 @@ import (
 
 	"github.com/keelson-dev/keelson/agent"
 	"github.com/keelson-dev/keelson/apiserver/client"
-	"github.com/keelson-dev/keelson/internal/unit/unitstate"
+	"github.com/keelson-dev/keelson/internal/unit/unitstatus"
 )
 
 func TestStatusTellsWhichSpecARunHas(t *testing.T) {
@@ -57,7 +57,7 @@ func TestStatusTellsWhichSpecARunHas(t *testing.T) {
 				})
 				require.NoError(t, err)
 				f.Advance(5 * time.Second)
-				require.Equal(t, c.want, unitstate.RunGeneration(&f.reread(s).Status.UnitStatus))
+				require.Equal(t, c.want, unitstatus.RunGeneration(&f.reread(s).Status.UnitStatus))
 			})
 		})
 	}

@@ -18,6 +18,7 @@ import (
 	"github.com/keelson-dev/keelson/controller/controllertest/agenttest"
 	"github.com/keelson-dev/keelson/internal/agentapi"
 	"github.com/keelson-dev/keelson/internal/unit/restart"
+	"github.com/keelson-dev/keelson/internal/unit/unitstate"
 )
 
 func (f *farm) reread(s *server) *server {
@@ -67,7 +68,7 @@ func TestRestartKeepsAUnitAndNeverEndsIt(t *testing.T) {
 			f.Advance(time.Minute)
 			now := f.reread(claimed)
 			require.Equal(t, starts, now.Status.Starts)
-			require.Equal(t, agentapi.Restarted, now.Status.LastStop().Reason)
+			require.Equal(t, unitstate.ReasonRestarted, now.Status.LastStop().Reason)
 			require.Equal(t, claimed.Labels, now.Labels)
 		}
 		require.ErrorContains(t, f.restartUnit(claimed), "no start left")

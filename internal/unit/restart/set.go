@@ -18,6 +18,7 @@ import (
 	"github.com/keelson-dev/keelson/controller"
 	"github.com/keelson-dev/keelson/internal/agentapi"
 	"github.com/keelson-dev/keelson/internal/unit/unitstate"
+	"github.com/keelson-dev/keelson/internal/unit/unitstatus"
 	"github.com/keelson-dev/keelson/internal/workload/rollout"
 )
 
@@ -64,10 +65,10 @@ func NewSet(ctx context.Context, c client.Client, declared agent.Units[kind.Inst
 	}
 	for _, unit := range units {
 		status := s.status(unit)
-		if !unitstate.Is(status, unitstate.Running) || status.AgentLost || s.busy(unit) {
+		if !unitstatus.Is(status, unitstate.Started) || status.AgentLost || s.busy(unit) {
 			continue
 		}
-		if why := unitstate.RestartObstacle(unit, status); why != "" {
+		if why := unitstatus.RestartObstacle(unit, status); why != "" {
 			return nil, fmt.Errorf("a rollout would delete its units' data, and %s cannot restart in place: %s", unit.GetName(), why)
 		}
 		at := len(s.left)
@@ -128,7 +129,7 @@ func (s *Set) awaitedBudget(ctx context.Context, next kind.Instance) (string, er
 		switch status := s.status(unit); {
 		case unit.GetUID() == next.GetUID():
 			serves = status.Available()
-		case unitstate.Sleeps(status), isAvailable(set, status) && !unitstate.AwaitsRestart(unit, status):
+		case unitstatus.Sleeps(status), isAvailable(set, status) && !unitstatus.AwaitsRestart(unit, status):
 			others++
 		}
 	}
@@ -149,7 +150,7 @@ func (s *Set) awaitedBudget(ctx context.Context, next kind.Instance) (string, er
 }
 
 func isAvailable(set *anySet, s *agent.UnitStatus) bool {
-	if unitstate.ReadyAfterSleep(s) {
+	if unitstatus.ReadyAfterSleep(s) {
 		return s.Available()
 	}
 	wait := time.Duration(set.Spec.MinReadySeconds) * time.Second

@@ -13,7 +13,7 @@ import (
 	"github.com/keelson-dev/keelson/apiserver/client"
 	"github.com/keelson-dev/keelson/apiserver/kind"
 	"github.com/keelson-dev/keelson/internal/agentapi"
-	"github.com/keelson-dev/keelson/internal/unit/unitstate"
+	"github.com/keelson-dev/keelson/internal/unit/unitstatus"
 )
 
 // Unit restarts one run of a unit in place, so that the unit keeps its binding, files and claim.
@@ -33,7 +33,7 @@ func NewUnit(c client.Client, k *kind.Kind, unit kind.Instance) (*Unit, error) {
 }
 
 // Idle reports whether the unit had no run to restart, because it was asleep.
-func (u *Unit) Idle() bool { return unitstate.Sleeps(u.status(u.before)) }
+func (u *Unit) Idle() bool { return unitstatus.Sleeps(u.status(u.before)) }
 
 // Agent returns the name of the agent that has the run, or "".
 func (u *Unit) Agent() string { return u.status(u.before).Agent }
@@ -48,9 +48,9 @@ func (u *Unit) Step(ctx context.Context) (pending string, _ error) {
 		return "", errDeleted
 	}
 	s, before := u.status(unit), u.status(u.before)
-	restarted := s.Starts != before.Starts || unitstate.Extended(s).Sleeps != unitstate.Extended(before).Sleeps // or it is waking
+	restarted := s.Starts != before.Starts || unitstatus.Extended(s).Sleeps != unitstatus.Extended(before).Sleeps // or it is waking
 	switch {
-	case unitstate.Sleeps(s), restarted && (s.Available() || s.Phase == agent.Succeeded):
+	case unitstatus.Sleeps(s), restarted && (s.Available() || s.Phase == agent.Succeeded):
 		return "", nil
 	case !restarted && !u.requested:
 		return u.request(ctx, unit)
@@ -69,7 +69,7 @@ func (u *Unit) request(ctx context.Context, unit kind.Instance) (pending string,
 	if u.sparesBusy != nil && u.sparesBusy(unit) {
 		return "", nil
 	}
-	if why := unitstate.RestartObstacle(unit, s); why != "" {
+	if why := unitstatus.RestartObstacle(unit, s); why != "" {
 		return "", errors.New("it cannot restart: " + why)
 	}
 	patch := fmt.Appendf(nil, `{"metadata":{"resourceVersion":%q,"annotations":{%q:%q}}}`,

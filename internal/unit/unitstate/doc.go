@@ -1,10 +1,5 @@
-// Package unitstate is the life cycle of a declared unit. It reads and writes nothing, and has no clock.
+// Package unitstate is the model of a unit's life cycle: its states, the transitions between them, and what each stop means.
 //
-//   - [Of] returns the state of a stored status, and [CauseOf] why the unit has stopped.
-//   - [Apply] applies or rejects an [Event]. The control plane changes a status in no other way.
-//   - [Complete] adds what follows from any write, in the API server.
-//   - [Changes] and [Allows] tell whether the write of an agent or a client is its own to make.
-//   - [Check] compares two consecutive versions with the table of transitions.
-//
-// No function changes what the fields of a status point to, so a status may be a shallow copy of a cached one.
+// Agents, the control plane, the gateway and the command line all use it, so it does not import package agent, which declares the public
+// types. It sees a status as [Facts]. Package unitstatus reads and changes the stored status.
 package unitstate

@@ -1,11 +1,6 @@
 package unitstate
 
-import (
-	"math/bits"
-
-	"github.com/keelson-dev/keelson/agent"
-	"github.com/keelson-dev/keelson/internal/agentapi"
-)
+import "math/bits"
 
 // State refines a unit's phase. Each is one bit, so that states combine into sets.
 type State uint32
@@ -20,8 +15,13 @@ const (
 	Waking
 	Queued
 	Preparing
-	Restarting // it has run in this binding
+	AwaitingRestore // a restore keeps it from starting
+	StandIn         // likewise, and its agent passes the dials of its set to a run that the backup lacks
+	Restarting      // it has run in this binding
 	Starting
+	Draining        // it finishes its connections before a stop that its agent has decided on, as for a new spec
+	StoppingToSleep // it is unready only because its agent is stopping it for being idle
+	Adopted         // it continues a run that began after the restored backup
 	Running
 	Stopping
 	FallingAsleep
@@ -31,19 +31,23 @@ const (
 	Canceled
 )
 
-// Sets of states, for [Is].
+// Sets of states, for [State.In].
 const (
-	InQueue = AwaitingData | AwaitingGang | Waking | Queued // its wait counts against Needs.WaitTimeout
-	Waiting = Suspended | Asleep | BackingOff | InQueue
-	Bound   = Preparing | Restarting | Starting
-	Active  = Bound | Running
-	Leaving = Stopping | FallingAsleep | Stopped
-	Ended   = Succeeded | Failed | Canceled
+	InQueue  = AwaitingData | AwaitingGang | Waking | Queued // its wait counts against Needs.WaitTimeout
+	Waiting  = Suspended | Asleep | BackingOff | InQueue
+	HeldBack = AwaitingRestore | StandIn
+	Bound    = Preparing | HeldBack | Restarting | Starting
+	Started  = Draining | StoppingToSleep | Adopted | Running // the phase Running
+	Active   = Bound | Started                                // the control plane wants it to run
+	OnAgent  = Active | Stopping                              // its agent has yet to give it up
+	Leaving  = Stopping | FallingAsleep | Stopped
+	Ended    = Succeeded | Failed | Canceled
 )
 
 var names = [...]string{
-	"Suspended", "Asleep", "BackingOff", "AwaitingData", "AwaitingGang", "Waking", "Queued", "Preparing", "Restarting", "Starting",
-	"Running", "Stopping", "FallingAsleep", "Stopped", "Succeeded", "Failed", "Canceled",
+	"Suspended", "Asleep", "BackingOff", "AwaitingData", "AwaitingGang", "Waking", "Queued",
+	"Preparing", "AwaitingRestore", "StandIn", "Restarting", "Starting", "Draining", "StoppingToSleep", "Adopted", "Running",
+	"Stopping", "FallingAsleep", "Stopped", "Succeeded", "Failed", "Canceled",
 }
 
 func (s State) String() string {
@@ -53,49 +57,65 @@ func (s State) String() string {
 	return "Invalid"
 }
 
-// Of returns the state of a unit, or 0 if its phase is invalid.
-func Of(s *agent.UnitStatus) State {
-	switch s.Phase {
-	case "", agent.Waiting:
-		return ofWaiting(s)
-	case agent.Bound:
-		if s.Reason == agentapi.Preparing { // in this phase, only the agent writes the reason
-			return Preparing
-		}
-		if s.StartedAt != nil {
-			return Restarting
-		}
-		return Starting
-	case agent.Running:
-		return Running
-	case agent.Stopping:
+// In reports whether a state is one of a set.
+func (s State) In(set State) bool { return s&set != 0 }
+
+// The reasons that are the stored form of a state. In the phases Bound and Running, no client can write a reason. See also ReasonRestored.
+const (
+	ReasonPreparing       = "Preparing"
+	ReasonStandIn         = "StandIn"
+	ReasonDraining        = "UnitDraining"
+	ReasonStoppingToSleep = "StoppingToSleep"
+	ReasonAdopted         = "Adopted"
+)
+
+// Facts is what decides the state in an agent.UnitStatus.
+type Facts struct {
+	Phase, Reason     string
+	StoredCause       string // ExtendedStatus.Cause
+	Ready, HasStarted bool
+
+	// These matter only to a waiting unit.
+	Asleep, AwaitsRetry, AwaitsData, AwaitsGang bool
+}
+
+// State returns the state of a unit, or 0 if its phase is invalid.
+func (f *Facts) State() State {
+	switch f.Phase {
+	case "", "Waiting":
+		return f.waiting()
+	case "Bound":
+		return f.bound()
+	case "Running":
+		return f.started()
+	case "Stopping":
 		return Stopping
-	case agent.Stopped:
-		if CauseOf(s) == CauseAsleep {
+	case "Stopped":
+		if f.Cause() == CauseAsleep {
 			return FallingAsleep
 		}
 		return Stopped
-	case agent.Succeeded:
+	case "Succeeded":
 		return Succeeded
-	case agent.Failed:
+	case "Failed":
 		return Failed
-	case agent.Canceled:
+	case "Canceled":
 		return Canceled
 	}
 	return 0
 }
 
-func ofWaiting(s *agent.UnitStatus) State {
-	switch cause := CauseOf(s); {
+func (f *Facts) waiting() State {
+	switch cause := f.Cause(); {
 	case cause == CauseSuspended:
 		return Suspended
-	case s.Asleep():
+	case f.Asleep:
 		return Asleep
-	case AwaitsRetry(s):
+	case f.AwaitsRetry:
 		return BackingOff
-	case DataObstacle(s) != "":
+	case f.AwaitsData:
 		return AwaitingData
-	case Extended(s).GangFence != 0:
+	case f.AwaitsGang:
 		return AwaitingGang
 	case cause == CauseWaking:
 		return Waking
@@ -103,56 +123,28 @@ func ofWaiting(s *agent.UnitStatus) State {
 	return Queued
 }
 
-// Is reports whether a unit is in one of some states.
-func Is(s *agent.UnitStatus, states State) bool { return Of(s)&states != 0 }
-
-// Holds reports whether a unit holds resources of an agent.
-func Holds(s *agent.UnitStatus) bool { return s.Agent != "" && !s.Ended() }
-
-// Exhausted reports whether a unit may not start again.
-func Exhausted(s *agent.UnitStatus) bool {
-	return agentapi.StartsExhausted(s.Policy.MaxStarts, s.Starts, Extended(s).Sleeps)
-}
-
-// OnLastStart reports whether a unit runs, and would fail if it were interrupted.
-func OnLastStart(s *agent.UnitStatus) bool { return Is(s, Running) && Exhausted(s) }
-
-// MayRun reports whether a run has begun whose end is not known.
-func MayRun(s *agent.UnitStatus) bool { return s.Phase == agent.Running || s.Phase == agent.Stopping }
-
-// AgentDrains reports whether a unit finishes its connections before a stop that its agent has decided on, as for a new spec.
-func AgentDrains(s *agent.UnitStatus) bool {
-	return s.Phase == agent.Running && s.Reason == string(agentapi.DrainingCause) // in this phase, only the agent writes the reason
-}
-
-// DataObstacle returns why a unit waits for its data, or "".
-func DataObstacle(s *agent.UnitStatus) string {
-	if data := s.Data(); data != nil {
-		return data.Unavailable
+func (f *Facts) bound() State {
+	switch {
+	case f.Reason == ReasonPreparing:
+		return Preparing
+	case f.Reason == ReasonRestored:
+		return AwaitingRestore
+	case f.Reason == ReasonStandIn:
+		return StandIn
+	case f.HasStarted:
+		return Restarting
 	}
-	return ""
+	return Starting
 }
 
-// Stranded reports whether a unit waits for data that is unlikely to be back soon.
-func Stranded(s *agent.UnitStatus) bool {
-	return s.Phase == agent.Waiting && s.Data() != nil && s.Data().Reason != ""
-}
-
-// HasPredecessor reports whether a unit may only be prepared, because the unit that it replaces has yet to stop.
-func HasPredecessor(s *agent.UnitStatus) bool { return s.Keelson != nil && s.Keelson.Predecessor != "" }
-
-// Extended returns a copy of UnitStatus.Keelson, or the zero value.
-func Extended(s *agent.UnitStatus) agent.ExtendedStatus {
-	if s.Keelson == nil {
-		return agent.ExtendedStatus{}
+func (f *Facts) started() State {
+	switch {
+	case f.Reason == ReasonDraining:
+		return Draining
+	case f.Reason == ReasonStoppingToSleep && !f.Ready:
+		return StoppingToSleep
+	case f.Reason == ReasonAdopted:
+		return Adopted
 	}
-	return *s.Keelson
-}
-
-// changeExtended replaces UnitStatus.Keelson, which may be shared, by a changed copy. That is never nil, since a write that omits the
-// field keeps the stored value.
-func changeExtended(s *agent.UnitStatus, change func(*agent.ExtendedStatus)) {
-	e := Extended(s)
-	change(&e)
-	s.Keelson = &e
+	return Running
 }

@@ -1,17 +1,32 @@
 package unitstate
 
 import (
-	"fmt"
-
-	"github.com/keelson-dev/keelson/agent"
+	"iter"
+	"slices"
 )
 
+// Writer is a set of those who write a unit's status.
+type Writer uint8
+
+// The writers.
+const (
+	ControlPlane Writer = 1 << iota // by an event, or within any write
+	Agent                           // the one that the unit is bound to
+	Application                     // the running unit, through its agent
+	Client                          // any other user, and only to evict the unit
+
+	Anyone = ControlPlane | Agent | Application | Client
+)
+
+// Transition leads from any state of one set to any of another.
+type Transition struct {
+	From, To State
+	By       Writer
+	Label    string
+}
+
 // transitions has every change of state that one write can make. The diagram in docs/agents.md is generated from it.
-var transitions = [...]struct {
-	from, to State
-	by       Writer
-	label    string
-}{
+var transitions = [...]Transition{
 	{Queued | Waking | Suspended, Starting, ControlPlane, "placed"}, // the scheduler can see a resumption first
 	{Waiting, Suspended, ControlPlane, "suspended"},
 	{Suspended, BackingOff | InQueue&^Waking, ControlPlane, "resumed"},
@@ -21,13 +36,14 @@ var transitions = [...]struct {
 	{AwaitingData, InQueue, ControlPlane, "data available"},
 	{AwaitingGang, Queued, ControlPlane, "gang stopped"},
 
-	{Bound, Running, Agent, "started"},
-	{Bound, Running, ControlPlane, "adopted"},
+	{Active, Running, Agent, "started"}, // or a drain was called off
+	{Active, Adopted, ControlPlane, "adopted"},
+	{Started, Draining | StoppingToSleep, Agent, "about to stop"},
 	{Active, Bound, Agent, "interrupted"},
 	{Active, Stopping, ControlPlane | Client, "evicted"},
 	{Bound, Stopped, ControlPlane, "evicted"},
-	{Active | Stopping, Stopped | FallingAsleep, Agent, "reported"},
-	{Active | Stopping, Succeeded | Failed, Agent, "exited"},
+	{OnAgent, Stopped | FallingAsleep, Agent, "reported"},
+	{OnAgent, Succeeded | Failed, Agent, "exited"},
 
 	// A unit that has not started, or whose agent is lost, skips Stopped.
 	{Active | Leaving, Suspended | InQueue&^Waking, ControlPlane, "unbound"},
@@ -36,27 +52,15 @@ var transitions = [...]struct {
 	{Waiting | Active | Leaving, Failed | Canceled, ControlPlane, "ended"},
 }
 
+// Transitions yields the rows of the table, with their indexes.
+func Transitions() iter.Seq2[int, Transition] { return slices.All(transitions[:]) }
+
 // Allows reports whether a writer may take a unit from one state to another.
 func Allows(by Writer, from, to State) bool {
 	for _, t := range &transitions {
-		if t.by&by != 0 && t.from&from != 0 && t.to&to != 0 {
+		if t.By&by != 0 && from.In(t.From) && to.In(t.To) {
 			return true
 		}
 	}
 	return false
-}
-
-// Check returns an error unless one write can change was into now. They must be consecutive stored versions of one unit.
-func Check(was, now *agent.UnitStatus) error {
-	switch from, to := Of(was), Of(now); {
-	case from != to && !Allows(anyone, from, to):
-		return fmt.Errorf("a unit that is %s cannot become %s", from, to)
-	case to&Ended == 0 && (to&Waiting != 0) != (now.Agent == ""):
-		return fmt.Errorf("a unit that is %s has the agent %q", to, now.Agent)
-	case was.Agent != "" && to&Waiting == 0 && (now.Agent != was.Agent || now.Fence != was.Fence && !adopts(was, now)):
-		return fmt.Errorf("the binding %d to %s became %d to %q without a wait", was.Fence, was.Agent, now.Fence, now.Agent)
-	case now.Starts < was.Starts:
-		return fmt.Errorf("the starts fell from %d to %d", was.Starts, now.Starts)
-	}
-	return nil
 }

@@ -15,13 +15,14 @@ import (
 	"github.com/keelson-dev/keelson/internal/agentapi"
 	"github.com/keelson-dev/keelson/internal/cluster/agents/fleet"
 	"github.com/keelson-dev/keelson/internal/unit/unitstate"
+	"github.com/keelson-dev/keelson/internal/unit/unitstatus"
 )
 
 // suggestsBrokenAgent reports whether a unit shows a failure that its machine may have caused. A unit that exceeds its own limit of
 // time or memory would do so on any.
 func suggestsBrokenAgent(s *agent.UnitStatus) bool {
-	reason := unitstate.Failure(s)
-	return reason != "" && reason != agentapi.TimedOut && reason != agentapi.OOMKilled
+	reason := unitstatus.Failure(s)
+	return reason != "" && reason != unitstate.ReasonTimedOut && reason != unitstate.ReasonOOMKilled
 }
 
 // Tracker has a pool's runHistory for each namespace. Every member derives it from the changes of units, so it costs no writes and
@@ -75,7 +76,7 @@ func (d runs) trackRuns(old, unit kind.Instance) (changed string) {
 	}
 	continues := was.Phase == now.Phase && was.Starts == now.Starts && was.Fence == now.Fence
 	stops := was.Phase == agent.Running && !continues
-	if unitstate.FailsToPrepare(was, now) { // which counts as a run that fails at once
+	if unitstatus.FailsToPrepare(was, now) { // which counts as a run that fails at once
 		stops = true
 		d.trackStart(old, false)
 	}
@@ -132,7 +133,7 @@ func (d runs) trackStop(unit kind.Instance, next *agent.UnitStatus) bool {
 	switch {
 	case next.Phase == agent.Succeeded:
 		h.succeed(r, familyOf(unit))
-	case suggestsBrokenAgent(next) && (next.Phase == agent.Failed || next.Phase == agent.Bound || unitstate.AwaitsRetry(next)):
+	case suggestsBrokenAgent(next) && (next.Phase == agent.Failed || next.Phase == agent.Bound || unitstatus.AwaitsRetry(next)):
 		if !next.Ended() || metav1.GetControllerOfNoCopy(unit) != nil {
 			h.avoid(familyOf(unit), r.agent, r.ended)
 		}

@@ -14,7 +14,7 @@ import (
 	"github.com/keelson-dev/keelson/apiserver/kind"
 	"github.com/keelson-dev/keelson/internal/agentapi"
 	"github.com/keelson-dev/keelson/internal/telemetry/origin"
-	"github.com/keelson-dev/keelson/internal/unit/unitstate"
+	"github.com/keelson-dev/keelson/internal/unit/unitstatus"
 )
 
 // Label returns "" for nil, and for a unit that is not claimed.
@@ -54,7 +54,7 @@ func (s *Server) WithClaimNames(k *kind.Kind) *kind.Kind {
 
 // TurnsToStay reports whether a write claims a bound unit, and changes nothing in its policy but Move to Stay. old may be nil.
 func (s *Server) TurnsToStay(unit, old kind.Instance) bool {
-	if old == nil || Label(unit) == "" || Label(old) != "" || !unitstate.Holds(s.Status(old)) {
+	if old == nil || Label(unit) == "" || Label(old) != "" || !unitstatus.Holds(s.Status(old)) {
 		return false
 	}
 	needs, _ := s.Needs(unit) // guard reports a panic
@@ -73,7 +73,7 @@ func (s *Server) Guard(ctx context.Context, r *admission.Request, unit, old kind
 		if old == nil {
 			return denial
 		}
-		return denial + unitstate.DeletionCost(old, s.Status(old))
+		return denial + unitstatus.DeletionCost(old, s.Status(old))
 	case now == was:
 		return ""
 	case claiming == "" && !r.User.In(authn.GroupMasters): // who may import a unit that was claimed

@@ -23,7 +23,7 @@ import (
 	"github.com/keelson-dev/keelson/internal/cluster/agents/lastingdata"
 	"github.com/keelson-dev/keelson/internal/cluster/unitset"
 	"github.com/keelson-dev/keelson/internal/conn/membody"
-	"github.com/keelson-dev/keelson/internal/unit/unitstate"
+	"github.com/keelson-dev/keelson/internal/unit/unitstatus"
 )
 
 const (
@@ -101,7 +101,7 @@ func (s *Server) positionOf(unit kind.Instance) (_ position, free bool) {
 		return position{}, false
 	}
 	needs, err := s.Needs(unit)
-	c := class{revision: unit.GetLabels()[agentapi.RevisionLabel], asleep: asleep, unproven: unitstate.Unproven(unit, status)}
+	c := class{revision: unit.GetLabels()[agentapi.RevisionLabel], asleep: asleep, unproven: unitstatus.Unproven(unit, status)}
 	p := position{set: controller.OwnerOf(unit).UID, class: c, agent: status.Agent}
 	if data := status.Data(); asleep && data != nil { // a claim pins it there
 		p.agent = data.Agent

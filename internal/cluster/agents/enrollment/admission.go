@@ -18,10 +18,8 @@ import (
 	"github.com/keelson-dev/keelson/apiserver/kind"
 	"github.com/keelson-dev/keelson/internal/agentapi"
 	"github.com/keelson-dev/keelson/internal/cluster/agents/fleet"
+	"github.com/keelson-dev/keelson/internal/unit/unitstate"
 )
-
-// ReasonReplaced is that of the event and the evictions when another machine takes over a name.
-const ReasonReplaced = "AgentReplaced"
 
 // admit approves a candidate's request, counts the use of its token, gives it the name and replaces the reserved labels, in one
 // transaction. That fails with a conflict if any of them has changed since it was read, so of concurrent claims one wins.
@@ -121,7 +119,7 @@ func (e *Enrollments) reportTakeover(ctx context.Context, c *candidate) {
 		ObjectMeta:     metav1.ObjectMeta{Namespace: metav1.NamespaceDefault, GenerateName: "agent-replaced-"},
 		InvolvedObject: corev1.ObjectReference{APIVersion: k.APIVersion(), Kind: k.Name, Name: c.id.Name, UID: c.object.GetUID()},
 		Source:         corev1.EventSource{Component: "agent-controller"},
-		Type:           corev1.EventTypeWarning, Reason: ReasonReplaced, Message: message, Count: 1, FirstTimestamp: now,
+		Type:           corev1.EventTypeWarning, Reason: unitstate.ReasonReplaced, Message: message, Count: 1, FirstTimestamp: now,
 		LastTimestamp: now,
 	})
 	e.Log.Warn("another machine has taken over an agent's name", zap.String("resource", c.id.Resource), zap.String("name", c.id.Name),

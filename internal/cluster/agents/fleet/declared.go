@@ -8,9 +8,9 @@ import (
 	"github.com/keelson-dev/keelson/apiserver/client"
 	"github.com/keelson-dev/keelson/apiserver/kind"
 	"github.com/keelson-dev/keelson/internal/agentapi"
-	"github.com/keelson-dev/keelson/internal/cluster/matching"
 	"github.com/keelson-dev/keelson/internal/cluster/unitset"
-	"github.com/keelson-dev/keelson/internal/unit/unitstate"
+	"github.com/keelson-dev/keelson/internal/unit/unitneeds"
+	"github.com/keelson-dev/keelson/internal/unit/unitstatus"
 )
 
 // Declared is a kind of units whose whole life the control plane manages.
@@ -21,8 +21,8 @@ type Declared struct {
 	Needs  func(unit kind.Instance) (agent.Needs, error) // fails if the application's function panics
 	Sets   *unitset.Sets                                 // nil if it has none
 
-	// Withhold removes from the needs of a bound unit what it does without on its agent, and returns that. See matching.LastRun.
-	Withhold func(s *agent.UnitStatus, needs *agent.Needs) []matching.Feature
+	// Withhold removes from the needs of a bound unit what it does without on its agent, and returns that. See unitneeds.LastRun.
+	Withhold func(s *agent.UnitStatus, needs *agent.Needs) []unitneeds.Feature
 }
 
 // InSet reports whether a set controls a unit.
@@ -42,10 +42,10 @@ func (d *Declared) ReplacedBySet(unit kind.Instance) bool {
 type OwnWrite struct{}
 
 // Advance applies events to a unit, and writes its status if they change that. It fails if the unit has changed meanwhile.
-func (d *Declared) Advance(ctx context.Context, c client.Client, unit kind.Instance, events ...unitstate.Event) (agent.UnitStatus, error) {
+func (d *Declared) Advance(ctx context.Context, c client.Client, unit kind.Instance, events ...unitstatus.Event) (agent.UnitStatus, error) {
 	s := d.Status(unit)
-	next, err := unitstate.Apply(*s, time.Now(), events...)
-	if err != nil || unitstate.Equal(s, &next) {
+	next, err := unitstatus.Apply(*s, time.Now(), events...)
+	if err != nil || unitstatus.Equal(s, &next) {
 		return next, err
 	}
 	unit = kind.Shallow(unit) // a client does not modify what it sends
@@ -55,7 +55,7 @@ func (d *Declared) Advance(ctx context.Context, c client.Client, unit kind.Insta
 }
 
 // Send is Advance for a caller that does not need the new status.
-func (d *Declared) Send(ctx context.Context, c client.Client, unit kind.Instance, events ...unitstate.Event) error {
+func (d *Declared) Send(ctx context.Context, c client.Client, unit kind.Instance, events ...unitstatus.Event) error {
 	_, err := d.Advance(ctx, c, unit, events...)
 	return err
 }
@@ -72,7 +72,7 @@ func (d *Declared) Evict(ctx context.Context, c client.Client, victim kind.Insta
 			if err := check(unit); err != nil {
 				return err
 			}
-			next, err := unitstate.Apply(*s, time.Now(), unitstate.Evict{Reason: reason, Message: message})
+			next, err := unitstatus.Apply(*s, time.Now(), unitstatus.Evict{Reason: reason, Message: message})
 			*s = next
 			return err
 		}

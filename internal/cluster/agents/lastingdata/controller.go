@@ -18,6 +18,7 @@ import (
 	"github.com/keelson-dev/keelson/internal/cluster/agents/liveness"
 	"github.com/keelson-dev/keelson/internal/collection/syncmap"
 	"github.com/keelson-dev/keelson/internal/unit/unitstate"
+	"github.com/keelson-dev/keelson/internal/unit/unitstatus"
 )
 
 // dataController keeps the records of one kind's lasting data, and makes the units' status follow them. Its keys are those of units,
@@ -134,7 +135,7 @@ func (r *dataController) Reconcile(ctx context.Context, key controller.Key) (res
 	if err != nil {
 		return result, nil //nolint:nilerr // the scheduler reports it
 	}
-	if s := r.Status(unit); unitstate.Holds(s) && s.Data() == nil {
+	if s := r.Status(unit); unitstatus.Holds(s) && s.Data() == nil {
 		if r.Withhold(s, &needs); !needs.Data.Keep { // until its agent is upgraded
 			return controller.Result{RequeueAfter: r.Timeout / 4}, nil
 		}
@@ -161,11 +162,11 @@ func (r *dataController) follow(ctx context.Context, unit kind.Instance, needs *
 		record.Recovering = false
 	}
 	var access dataAccess
-	if current != nil && r.PerAgent(unit) && !unitstate.Holds(s) {
+	if current != nil && r.PerAgent(unit) && !unitstatus.Holds(s) {
 		access = r.drainedAccess(current) // the machine may be off for maintenance, so the time to give up does not count
 	}
 	if current != nil && pins && access.why == "" {
-		if access, err = r.access(ctx, current, needs, unitstate.Holds(s)); err != nil {
+		if access, err = r.access(ctx, current, needs, unitstatus.Holds(s)); err != nil {
 			return "", false, err
 		}
 	}
@@ -190,7 +191,7 @@ func (r *dataController) follow(ctx context.Context, unit kind.Instance, needs *
 		access.why += "; " + agentapi.ReturnAdvice
 	}
 	again = access.recheck || access.lost && needs.Data.GiveUpAfter > 0
-	if current == nil && !unitstate.Holds(s) && pins {
+	if current == nil && !unitstatus.Holds(s) && pins {
 		if access.why, err = r.mayHaveUnknownData(ctx, unit, record); err != nil {
 			return "", false, err
 		}
@@ -208,13 +209,13 @@ func (r *dataController) follow(ctx context.Context, unit kind.Instance, needs *
 	if err := r.records.writeData(ctx, record); err != nil {
 		return "", false, err
 	}
-	events := []unitstate.Event{r.followRecord(unit, record, pins, access)}
+	events := []unitstatus.Event{r.followRecord(unit, record, pins, access)}
 	if s.Asleep() && current != nil && !pins {
 		// An idle unit of a pool gets new data elsewhere. A claim would otherwise pin it to an agent on which it cannot start.
 		if idle, err := r.access(ctx, current, needs, false); err != nil {
 			return "", false, err
 		} else if idle.why != "" {
-			events = append(events, unitstate.Wake{Why: idle.why})
+			events = append(events, unitstatus.Wake{Why: idle.why})
 		}
 	}
 	err = r.Send(ctx, r.env.Client, unit, events...)
@@ -225,17 +226,17 @@ func (r *dataController) follow(ctx context.Context, unit kind.Instance, needs *
 }
 
 // followRecord returns the event for a unit that has not ended. A binding keeps its directory, so a unit is stopped to get another.
-func (r *dataController) followRecord(unit kind.Instance, record *dataRecord, pins bool, access dataAccess) unitstate.Event {
+func (r *dataController) followRecord(unit kind.Instance, record *dataRecord, pins bool, access dataAccess) unitstatus.Event {
 	s := r.Status(unit)
 	var data agent.DataStatus
 	current := record.Current()
 	switch {
-	case unitstate.Holds(s) && s.Data() == nil:
-		return unitstate.Evict{Reason: "DataChanged", Message: "the unit now needs lasting data"}
-	case unitstate.Holds(s):
+	case unitstatus.Holds(s) && s.Data() == nil:
+		return unitstatus.Evict{Reason: unitstate.ReasonDataChanged, Message: "the unit now needs lasting data"}
+	case unitstatus.Holds(s):
 		data = *s.Data()
 		if why := record.supersedes(&data); why != "" {
-			return unitstate.Evict{Reason: "DataChanged", Message: why}
+			return unitstatus.Evict{Reason: unitstate.ReasonDataChanged, Message: why}
 		}
 		data.Created = current != nil && current.Generation == data.Generation
 	case current != nil:
@@ -245,7 +246,7 @@ func (r *dataController) followRecord(unit kind.Instance, record *dataRecord, pi
 		data.Set = record.Owner.UID
 	}
 	data.Pinned, data.Unavailable, data.Reason = pins && data.Agent != "", access.why, access.reason
-	return unitstate.LocateData{Data: data, RestartWait: r.AwaitsUncordon(unit) && access.reason != agentapi.MachineDrained}
+	return unitstatus.LocateData{Data: data, RestartWait: r.AwaitsUncordon(unit) && access.reason != agentapi.MachineDrained}
 }
 
 // dataAccess is why a pinned unit cannot use its directory. The zero value means that it can.
@@ -264,14 +265,14 @@ func (r *dataController) access(ctx context.Context, c *agentapi.DataCopy, needs
 	where := fmt.Sprintf("its data is on %s %s", r.Kind.Name, c.Agent)
 	lease, _ := r.env.Leases.Get(agentapi.LeaseNamespace, r.LeaseName(c.Agent))
 	obj, exists := r.env.Agents.Get("", c.Agent)
-	a := dataAccess{recheck: v.Presence == unitstate.Present && v.Recheck > 0}
+	a := dataAccess{recheck: v.Presence == unitstatus.Present && v.Recheck > 0}
 	switch drained := r.drainedAccess(c); {
-	case v.Presence != unitstate.Present:
+	case v.Presence != unitstatus.Present:
 		a.why, a.reason, a.lost = where+", which "+v.Why, agentapi.MachineLost, true
 	case fleet.Live(lease) && fleet.MachineOf(lease) != "" && !c.On(c.Agent, fleet.MachineOf(lease)):
 		a.why, a.reason, a.lost = where+", whose name another machine has taken", agentapi.MachineReplaced, true
 	case c.Missing:
-		a.why, a.reason, a.lost = fmt.Sprintf("its data has vanished from %s %s", r.Kind.Name, c.Agent), agentapi.DataMissing, true
+		a.why, a.reason, a.lost = fmt.Sprintf("its data has vanished from %s %s", r.Kind.Name, c.Agent), unitstate.ReasonDataMissing, true
 	case bound: // the unit controller explains the rest
 	case needs.Agent != "" && needs.Agent != c.Agent:
 		a.why = fmt.Sprintf("%s, but it needs %s", where, needs.Agent)

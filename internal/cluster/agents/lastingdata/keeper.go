@@ -17,7 +17,7 @@ import (
 	"github.com/keelson-dev/keelson/apiserver/kind"
 	"github.com/keelson-dev/keelson/internal/agentapi"
 	"github.com/keelson-dev/keelson/internal/cluster/agents/fleet"
-	"github.com/keelson-dev/keelson/internal/unit/unitstate"
+	"github.com/keelson-dev/keelson/internal/unit/unitstatus"
 )
 
 // Keeper decides about the data of one kind of units.
@@ -85,7 +85,7 @@ func Awaited(s *agent.UnitStatus, needs *agent.Needs) bool {
 // AwaitsUncordon reports whether a per-agent unit waits on a drained agent with its data. As with a suspension, that wait does not count.
 func (d *Keeper) AwaitsUncordon(unit kind.Instance) bool {
 	s := d.Status(unit)
-	return unitstate.Stranded(s) && s.Data().Reason == agentapi.MachineDrained && d.PerAgent(unit)
+	return unitstatus.Stranded(s) && s.Data().Reason == agentapi.MachineDrained && d.PerAgent(unit)
 }
 
 // NeedsLastingAgent reports whether a unit is a member with data, which no ephemeral agent gets.
@@ -97,7 +97,7 @@ func InOrderedSet(unit kind.Instance, s *agent.UnitStatus) bool {
 }
 
 // Bind returns the data of a new binding to the agent of a Lease.
-func (d *Keeper) Bind(ctx context.Context, unit kind.Instance, b *unitstate.Bind, lease *coordinationv1.Lease,
+func (d *Keeper) Bind(ctx context.Context, unit kind.Instance, b *unitstatus.Bind, lease *coordinationv1.Lease,
 ) (*agent.DataStatus, error) {
 	s, needs := d.Status(unit), b.Needs
 	switch {

@@ -11,7 +11,7 @@ import (
 	"github.com/keelson-dev/keelson/apiserver/client"
 	"github.com/keelson-dev/keelson/apiserver/kind"
 	"github.com/keelson-dev/keelson/controller"
-	"github.com/keelson-dev/keelson/internal/unit/unitstate"
+	"github.com/keelson-dev/keelson/internal/unit/unitstatus"
 )
 
 // lossSteps is how often the time of a loss is written before it is over. A failover repeats at most one step.
@@ -53,7 +53,7 @@ func (r *dataController) countLoss(key controller.Key, record *dataRecord, lost 
 // giveUpIfSafe gives up data whose time is over, or returns why it does not.
 func (r *dataController) giveUpIfSafe(ctx context.Context, unit kind.Instance, needs *agent.Needs, record *dataRecord) (string, error) {
 	switch {
-	case needs.Suspended || unitstate.Extended(r.Status(unit)).Asleep:
+	case needs.Suspended || unitstatus.Extended(r.Status(unit)).Asleep:
 		return "the unit does not need it now", nil
 	case !r.monitor.Trusted():
 		return "no other agent is heard", nil

@@ -19,7 +19,7 @@ import (
 	"github.com/keelson-dev/keelson/internal/agentapi"
 	"github.com/keelson-dev/keelson/internal/cluster/agents/fleet"
 	"github.com/keelson-dev/keelson/internal/cluster/membership"
-	"github.com/keelson-dev/keelson/internal/unit/unitstate"
+	"github.com/keelson-dev/keelson/internal/unit/unitstatus"
 )
 
 // The data of a perAgent set belongs to the set and the machine. Each unit still has a record and a directory name of its own, so that
@@ -30,7 +30,7 @@ func claimed(unit kind.Instance) bool { return unit.GetLabels()[agentapi.ClaimLa
 
 // checkMembers fails while a member would ignore a transfer.
 func (p *Records) checkMembers() error {
-	return membership.CheckLevel(p.Store, membership.ServingLevel)
+	return membership.CheckLevel(p.Store, agentapi.ServingLevel)
 }
 
 func transfers(lease *coordinationv1.Lease) bool {
@@ -178,7 +178,7 @@ func (r *dataReporter) requireReleased(ctx context.Context, d *Keeper, record *d
 	if unit == nil {
 		return err
 	}
-	if s := d.Status(unit); unitstate.Holds(s) || !s.Ended() && unit.GetDeletionTimestamp() == nil {
+	if s := d.Status(unit); unitstatus.Holds(s) || !s.Ended() && unit.GetDeletionTimestamp() == nil {
 		return r.tooEarly(r.id, unit.GetName()+" still has the set's data on this machine")
 	}
 	_, err = d.noteOwner(ctx, unit, record)

@@ -18,7 +18,7 @@ import (
 	"github.com/keelson-dev/keelson/internal/agentapi"
 	"github.com/keelson-dev/keelson/internal/cluster/agents/fleet"
 	"github.com/keelson-dev/keelson/internal/conn/membody"
-	"github.com/keelson-dev/keelson/internal/unit/unitstate"
+	"github.com/keelson-dev/keelson/internal/unit/unitstatus"
 )
 
 // maxGeneration is above every revision that a restore chooses.
@@ -172,7 +172,8 @@ func (r *dataReporter) userOf(ctx context.Context, dir agentapi.DataDirectory) (
 		return nil, nil, err
 	}
 	s := d.Status(unit)
-	if !unitstate.Holds(s) || s.Agent != r.id.Name || s.Data() == nil || s.Data().Generation != dir.Generation || d.dataOwner(unit) != dir.Owner {
+	sameData := s.Data() != nil && s.Data().Generation == dir.Generation && d.dataOwner(unit) == dir.Owner
+	if !unitstatus.Holds(s) || s.Agent != r.id.Name || !sameData {
 		return nil, nil, denial
 	}
 	own, err := r.OwnsBinding(ctx, r.id, s.Fence)
@@ -284,7 +285,7 @@ func (r *dataReporter) empty(ctx context.Context, dirs []agentapi.DataDirectory)
 // mayOpen reports whether a unit can still use the directory with a generation.
 func (d *Keeper) mayOpen(unit kind.Instance, generation int64) bool {
 	s := d.Status(unit)
-	return s.Data() != nil && s.Data().Generation == generation && (s.Data().Created || unitstate.Holds(s))
+	return s.Data() != nil && s.Data().Generation == generation && (s.Data().Created || unitstatus.Holds(s))
 }
 
 // orders returns the directories that this machine is to remove. An order is never withdrawn, so the cache may be behind.

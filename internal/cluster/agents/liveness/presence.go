@@ -20,6 +20,7 @@ import (
 	"github.com/keelson-dev/keelson/internal/agentapi"
 	"github.com/keelson-dev/keelson/internal/cluster/agents/fleet"
 	"github.com/keelson-dev/keelson/internal/unit/unitstate"
+	"github.com/keelson-dev/keelson/internal/unit/unitstatus"
 )
 
 // ephemeralPatience is the number of timeouts after which a silent ephemeral agent is lost even though no other agent is heard. A
@@ -44,11 +45,11 @@ func (r *Monitor) Reconcile(ctx context.Context, key controller.Key) (controller
 	switch {
 	case err != nil:
 		return controller.Result{}, err
-	case v.Presence == unitstate.Present:
+	case v.Presence == unitstatus.Present:
 		return controller.Result{RequeueAfter: max(0, left)}, nil
-	case v.Presence == unitstate.Silent && !fleet.Ephemeral(obj) && len(r.units.Unfinished(key.Name)) == 0:
+	case v.Presence == unitstatus.Silent && !fleet.Ephemeral(obj) && len(r.units.Unfinished(key.Name)) == 0:
 		return controller.Result{}, nil
-	case v.Presence == unitstate.Silent:
+	case v.Presence == unitstatus.Silent:
 		message := fmt.Sprintf("its units stay until other agents have been ready for %s", r.Timeout)
 		return controller.Result{RequeueAfter: v.Recheck, Message: message}, nil
 	case fleet.Ephemeral(obj) && obj.GetDeletionTimestamp() == nil:
@@ -98,7 +99,7 @@ func (r *Monitor) collect(ctx context.Context, obj kind.Instance, lease *coordin
 
 // Verdict is an agent's presence, why it is not present, and when that may change without an event.
 type Verdict struct {
-	Presence unitstate.Presence
+	Presence unitstatus.Presence
 	Why      string
 	Recheck  time.Duration
 }
@@ -113,24 +114,24 @@ func (r *Monitor) Judge(ctx context.Context, name string) (Verdict, error) {
 		if missing, err := r.isMissing(ctx, name); !missing {
 			return Verdict{}, err
 		}
-		return Verdict{Presence: unitstate.Gone, Why: "does not exist"}, nil
+		return Verdict{Presence: unitstatus.Gone, Why: "does not exist"}, nil
 	}
 	lease, _ := r.env.Leases.Get(agentapi.LeaseNamespace, r.LeaseName(name))
 	unchanged := r.heartbeats.unchanged(name, lease, time.Now())
 	switch {
 	case obj.GetDeletionTimestamp() != nil:
-		return Verdict{Presence: unitstate.Gone, Why: "is being deleted"}, nil
+		return Verdict{Presence: unitstatus.Gone, Why: "is being deleted"}, nil
 	case fleet.Held(lease):
 		return Verdict{}, nil
 	case lease == nil && unchanged < r.Timeout:
 		return Verdict{Recheck: r.Timeout - unchanged}, nil
 	case agentapi.StateOf(lease).Left:
-		return Verdict{Presence: unitstate.Gone, Why: "has left"}, nil
+		return Verdict{Presence: unitstatus.Gone, Why: "has left"}, nil
 	}
 	if wait := r.heartbeats.untilTrusted(time.Now()); wait > 0 && (!fleet.Ephemeral(obj) || unchanged < ephemeralPatience*r.Timeout) {
-		return Verdict{Presence: unitstate.Silent, Why: "is lost", Recheck: wait}, nil
+		return Verdict{Presence: unitstatus.Silent, Why: "is lost", Recheck: wait}, nil
 	}
-	return Verdict{Presence: unitstate.Lost, Why: "is lost"}, nil
+	return Verdict{Presence: unitstatus.Lost, Why: "is lost"}, nil
 }
 
 // isMissing confirms that an agent has no object. Otherwise the informer is about to report it.

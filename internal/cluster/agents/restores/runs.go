@@ -12,7 +12,7 @@ import (
 	"github.com/keelson-dev/keelson/apiserver/client"
 	"github.com/keelson-dev/keelson/apiserver/kind"
 	"github.com/keelson-dev/keelson/internal/agentapi"
-	"github.com/keelson-dev/keelson/internal/unit/unitstate"
+	"github.com/keelson-dev/keelson/internal/unit/unitstatus"
 )
 
 // run is a held run, and what a review has found out about it.
@@ -53,7 +53,7 @@ func (r *review) judgeRun(ctx context.Context, h *run) (_ agentapi.RunVerdict, e
 		return agentapi.RunBound, nil
 	case next.status.Asleep() && r.mayAdopt(h, next): // the scheduler checks its resources and its quota
 		h.why = "its unit is waking"
-		return agentapi.RunAwaited, next.kind.Send(ctx, r.Client, next.Instance, unitstate.Wake{Why: "it still runs after a restore"})
+		return agentapi.RunAwaited, next.kind.Send(ctx, r.Client, next.Instance, unitstatus.Wake{Why: "it still runs after a restore"})
 	case next.unwanted() || next.status.Asleep():
 		return r.judgeSurplus(ctx, h)
 	}
@@ -95,8 +95,8 @@ func (r *review) mayAdopt(h *run, next *unit) bool {
 
 // adopt reports whether it has given a run its binding back. If only the write fails, the stored binding does not start in this review.
 func (r *review) adopt(ctx context.Context, h *run, next *unit) bool {
-	event := unitstate.Adopt{Run: h.status}
-	if _, err := unitstate.Apply(*next.status, time.Now(), event); err != nil || r.bound[next.binding()] == nil || !r.mayAdopt(h, next) {
+	event := unitstatus.Adopt{Run: h.status}
+	if _, err := unitstatus.Apply(*next.status, time.Now(), event); err != nil || r.bound[next.binding()] == nil || !r.mayAdopt(h, next) {
 		return false
 	}
 	if own, err := r.OwnsBinding(ctx, r.id, h.status.Fence); err == nil && !own {

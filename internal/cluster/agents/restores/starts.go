@@ -11,7 +11,7 @@ import (
 	"github.com/keelson-dev/keelson/internal/agentapi"
 	"github.com/keelson-dev/keelson/internal/cluster/matching"
 	"github.com/keelson-dev/keelson/internal/cluster/unitset"
-	"github.com/keelson-dev/keelson/internal/unit/unitstate"
+	"github.com/keelson-dev/keelson/internal/unit/unitstatus"
 )
 
 // judgeStart lets a binding continue and releases the runs in its way, or does neither.
@@ -55,8 +55,8 @@ func standIn(u *unit, runs []*run) string {
 // sharedAddresses returns the addresses of a run for the ports that a unit has too.
 func sharedAddresses(u, run *unit) map[string]string {
 	addresses := map[string]string{}
-	for _, port := range unitstate.Extended(u.status).Ports {
-		if address := run.status.Address(port.Name); address != "" && slices.Contains(unitstate.Extended(run.status).Ports, port) {
+	for _, port := range unitstatus.Extended(u.status).Ports {
+		if address := run.status.Address(port.Name); address != "" && slices.Contains(unitstatus.Extended(run.status).Ports, port) {
 			addresses[port.Name] = address
 		}
 	}
@@ -193,7 +193,7 @@ func (r *review) yields(ctx context.Context, h *run, u *unit, waited time.Durati
 		return false, nil
 	}
 	if !h.successor.active() { // the scheduler has given its room to this unit
-		return unitstate.DataObstacle(h.successor.status) == "" && !h.ordered(), nil
+		return unitstatus.DataObstacle(h.successor.status) == "" && !h.ordered(), nil
 	}
 	why, err := r.holdsBack(ctx, h.successor)
 	if why == "" && err == nil && h.successor.ordered() && !u.inSetOf(h.unit) {

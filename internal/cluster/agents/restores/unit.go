@@ -17,6 +17,7 @@ import (
 	"github.com/keelson-dev/keelson/internal/cluster/agents/lastingdata"
 	"github.com/keelson-dev/keelson/internal/cluster/matching"
 	"github.com/keelson-dev/keelson/internal/unit/unitstate"
+	"github.com/keelson-dev/keelson/internal/unit/unitstatus"
 )
 
 // unit is a version of a unit, from the store or from an agent. It is read-only.
@@ -72,7 +73,7 @@ func (u *unit) template() string { return u.GetLabels()[agentapi.RevisionLabel] 
 func (u *unit) ordered() bool {
 	return u.setUID() != "" && u.GetAnnotations()[agentapi.MemberAnnotation] != ""
 }
-func (u *unit) active() bool { return !u.unwanted() && unitstate.Is(u.status, unitstate.Active) }
+func (u *unit) active() bool { return !u.unwanted() && unitstatus.Is(u.status, unitstate.Active) }
 
 func (u *unit) unwanted() bool {
 	return u.GetDeletionTimestamp() != nil || u.needs.Canceled || u.needs.Suspended || u.status.Ended()
@@ -117,7 +118,7 @@ func (u *unit) replaces(other *unit) bool {
 }
 
 func (u *unit) holding() matching.Holding {
-	return matching.Holding{Resources: u.needs.Resources, Devices: unitstate.Extended(u.status).Devices}
+	return matching.Holding{Resources: u.needs.Resources, Devices: unitstatus.Extended(u.status).Devices}
 }
 
 func (u *unit) sharesDevice(other *unit) bool {

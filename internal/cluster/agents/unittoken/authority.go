@@ -17,6 +17,7 @@ import (
 	"github.com/keelson-dev/keelson/internal/cluster/agents/fleet"
 	"github.com/keelson-dev/keelson/internal/collection/syncmap"
 	"github.com/keelson-dev/keelson/internal/unit/unitstate"
+	"github.com/keelson-dev/keelson/internal/unit/unitstatus"
 )
 
 // confirmTimeout limits the wait for a quorum that is to confirm a rejection.
@@ -72,7 +73,7 @@ func (a *Authority) Issue(ctx context.Context, d *fleet.Declared, unit kind.Inst
 	if err != nil {
 		return nil, err
 	}
-	audiences := unitstate.Extended(d.Status(unit)).Tokens
+	audiences := unitstatus.Extended(d.Status(unit)).Tokens
 	version := fmt.Sprintf("%s %s %d %s", keys[0].ID(), c.Instance, c.RevokedAt, audiences)
 	issued := &agentapi.UnitTokens{Version: version, Tokens: map[string]string{}}
 	for _, c.Audience = range audiences {
@@ -129,7 +130,7 @@ func (a *Authority) unitOf(ctx context.Context, c *claims, opts ...client.Option
 	if err := a.checkBinding(ctx, d, unit, c, opts...); err != nil {
 		return nil, err
 	}
-	if !slices.Contains(unitstate.Extended(d.Status(unit)).Tokens, c.Audience) {
+	if !slices.Contains(unitstatus.Extended(d.Status(unit)).Tokens, c.Audience) {
 		return nil, invalid("the unit no longer needs a token for %s", c.Audience)
 	}
 	unit = d.Units.Copy(unit)
@@ -142,7 +143,7 @@ var errUnbound = invalid("the unit's binding has ended")
 // checkBinding fails unless the binding in the claims lasts, which includes its grace period, and still belongs to their agent.
 func (a *Authority) checkBinding(ctx context.Context, d *fleet.Declared, unit kind.Instance, c *claims, opts ...client.Option) error {
 	s := d.Status(unit)
-	if agentapi.BindingID(unit.GetUID(), s.Fence) != c.Binding || !unitstate.Is(s, unitstate.Active|unitstate.Stopping) {
+	if agentapi.BindingID(unit.GetUID(), s.Fence) != c.Binding || !unitstatus.Is(s, unitstate.OnAgent) {
 		return errUnbound
 	}
 	id := agentapi.ID{Resource: d.Resource, Name: s.Agent}

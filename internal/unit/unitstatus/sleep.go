@@ -1,4 +1,4 @@
-package unitstate
+package unitstatus
 
 import (
 	"time"
@@ -6,7 +6,7 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
 	"github.com/keelson-dev/keelson/agent"
-	"github.com/keelson-dev/keelson/internal/agentapi"
+	"github.com/keelson-dev/keelson/internal/unit/unitstate"
 )
 
 // Sleep has three steps:
@@ -16,12 +16,7 @@ import (
 //  3. A dial sends Wake.
 
 // Sleeps reports whether a unit is asleep, or is about to be unbound for that.
-func Sleeps(s *agent.UnitStatus) bool { return Is(s, Asleep|FallingAsleep) }
-
-// StopsToSleep reports whether a unit is unready only because its agent is stopping it for being idle.
-func StopsToSleep(s *agent.UnitStatus) bool {
-	return s.Phase == agent.Running && !s.Ready && s.Reason == agentapi.StoppingToSleep // in this phase, only the agent writes the reason
-}
+func Sleeps(s *agent.UnitStatus) bool { return Is(s, unitstate.Asleep|unitstate.FallingAsleep) }
 
 // ReadyAfterSleep reports whether a unit has been ready since it woke. It counted while it slept, so minReadySeconds does not apply again.
 func ReadyAfterSleep(s *agent.UnitStatus) bool {
@@ -31,7 +26,7 @@ func ReadyAfterSleep(s *agent.UnitStatus) bool {
 // fallAsleep marks a unit that is being released, if its agent has stopped it for being idle.
 func fallAsleep(s *agent.UnitStatus) {
 	switch {
-	case !Is(s, FallingAsleep):
+	case !Is(s, unitstate.FallingAsleep):
 	case s.StartedAt != nil:
 		changeExtended(s, func(e *agent.ExtendedStatus) { e.Asleep, e.Sleeps = true, e.Sleeps+1 })
 	case Extended(s).Sleeps > 0: // it was woken and could not be prepared, so it has no start to get back
@@ -47,7 +42,7 @@ func reviewSleep(s *agent.UnitStatus, c *Observe, now time.Time) {
 		changeExtended(s, func(e *agent.ExtendedStatus) { e.Asleep = false })
 	case c.Needs.Suspended:
 		changeExtended(s, func(e *agent.ExtendedStatus) { e.Asleep = false })
-		setCause(s, CauseSuspended, "the unit was suspended")
+		setCause(s, unitstate.CauseSuspended, "the unit was suspended")
 	case c.Needs.SleepAfter <= 0:
 		wake(s, "the unit may no longer sleep", now)
 	}
@@ -56,6 +51,6 @@ func reviewSleep(s *agent.UnitStatus, c *Observe, now time.Time) {
 // wake returns a sleeping unit to the queue. Its wait counts from now.
 func wake(s *agent.UnitStatus, why string, now time.Time) {
 	changeExtended(s, func(e *agent.ExtendedStatus) { e.Asleep = false })
-	setCause(s, CauseWaking, why)
+	setCause(s, unitstate.CauseWaking, why)
 	s.QueuedAt = new(metav1.NewTime(now))
 }

@@ -1,4 +1,4 @@
-package unitstate
+package unitstatus
 
 import (
 	"reflect"
@@ -9,24 +9,13 @@ import (
 	"k8s.io/apimachinery/pkg/api/equality"
 
 	"github.com/keelson-dev/keelson/agent"
-)
-
-// Writer is a set of those who write a unit's status.
-type Writer uint8
-
-// The writers.
-const (
-	ControlPlane Writer = 1 << iota // by an Event, or in Complete
-	Agent                           // the one that the unit is bound to
-	Application                     // the running unit, through its agent
-	Client                          // any other user, and only to evict the unit
-
-	anyone = ControlPlane | Agent | Application | Client
+	"github.com/keelson-dev/keelson/internal/unit/unitneeds"
+	"github.com/keelson-dev/keelson/internal/unit/unitstate"
 )
 
 // rule says how a field is written. The control plane may write every field. The flags apply only to ExtendedStatus.
 type rule struct {
-	by Writer
+	by unitstate.Writer
 
 	untilUnbound, untilEnded bool // Complete clears it then
 
@@ -37,52 +26,52 @@ type rule struct {
 
 // rules has each field of agent.UnitStatus and agent.ExtendedStatus.
 var rules = map[string]rule{
-	"Phase":             {by: Agent | Client},
-	"Reason":            {by: Agent | Client},
-	"Message":           {by: Agent | Client},
-	"Ready":             {by: Agent | Application},
-	"ExitCode":          {by: Agent},
-	"Starts":            {by: Agent},
-	"StartedGeneration": {by: Agent},
-	"StartedAt":         {by: Agent},
-	"Session":           {by: Agent},
-	"Agent":             {by: ControlPlane},
-	"Fence":             {by: ControlPlane},
-	"AgentLost":         {by: ControlPlane},
-	"QueuedAt":          {by: ControlPlane},
-	"EndedAt":           {by: ControlPlane},
-	"AvailableAt":       {by: ControlPlane},
-	"Policy":            {by: ControlPlane},
+	"Phase":             {by: unitstate.Agent | unitstate.Client},
+	"Reason":            {by: unitstate.Agent | unitstate.Client},
+	"Message":           {by: unitstate.Agent | unitstate.Client},
+	"Ready":             {by: unitstate.Agent | unitstate.Application},
+	"ExitCode":          {by: unitstate.Agent},
+	"Starts":            {by: unitstate.Agent},
+	"StartedGeneration": {by: unitstate.Agent},
+	"StartedAt":         {by: unitstate.Agent},
+	"Session":           {by: unitstate.Agent},
+	"Agent":             {by: unitstate.ControlPlane},
+	"Fence":             {by: unitstate.ControlPlane},
+	"AgentLost":         {by: unitstate.ControlPlane},
+	"QueuedAt":          {by: unitstate.ControlPlane},
+	"EndedAt":           {by: unitstate.ControlPlane},
+	"AvailableAt":       {by: unitstate.ControlPlane},
+	"Policy":            {by: unitstate.ControlPlane},
 
-	"FollowedGeneration": {by: Agent, kept: true},
+	"FollowedGeneration": {by: unitstate.Agent, kept: true},
 
-	"LastStop":    {by: Agent},
-	"Process":     {by: Agent},
-	"Usage":       {by: Agent},
-	"NoOutput":    {by: Agent},
-	"Proven":      {by: Agent, kept: true},
-	"Prepared":    {by: Agent, untilUnbound: true, untilEnded: true},
-	"Addresses":   {by: Agent, untilUnbound: true, untilEnded: true},
-	"Timeout":     {by: ControlPlane, untilUnbound: true, untilEnded: true},
-	"SleepAfter":  {by: ControlPlane, untilUnbound: true, untilEnded: true},
-	"Ports":       {by: ControlPlane, untilUnbound: true, untilEnded: true},
-	"Predecessor": {by: ControlPlane, untilUnbound: true, untilEnded: true},
-	"Devices":     {by: ControlPlane, untilUnbound: true},
-	"RetryAt":     {by: ControlPlane, untilEnded: true},
-	"Retries":     {by: ControlPlane},
-	"Group":       {by: ControlPlane},
-	"GangStarts":  {by: ControlPlane},
-	"GangFence":   {by: ControlPlane},
-	"Data":        {by: ControlPlane},
-	"Asleep":      {by: ControlPlane},
-	"Sleeps":      {by: ControlPlane},
-	"Tokens":      {by: ControlPlane, untilUnbound: true, untilEnded: true, kept: true},
-	"DrainPeriod": {by: ControlPlane, untilUnbound: true, untilEnded: true, kept: true},
-	"Cause":       {by: ControlPlane, kept: true},
+	"LastStop":    {by: unitstate.Agent},
+	"Process":     {by: unitstate.Agent},
+	"Usage":       {by: unitstate.Agent},
+	"NoOutput":    {by: unitstate.Agent},
+	"Proven":      {by: unitstate.Agent, kept: true},
+	"Prepared":    {by: unitstate.Agent, untilUnbound: true, untilEnded: true},
+	"Addresses":   {by: unitstate.Agent, untilUnbound: true, untilEnded: true},
+	"Timeout":     {by: unitstate.ControlPlane, untilUnbound: true, untilEnded: true},
+	"SleepAfter":  {by: unitstate.ControlPlane, untilUnbound: true, untilEnded: true},
+	"Ports":       {by: unitstate.ControlPlane, untilUnbound: true, untilEnded: true},
+	"Predecessor": {by: unitstate.ControlPlane, untilUnbound: true, untilEnded: true},
+	"Devices":     {by: unitstate.ControlPlane, untilUnbound: true},
+	"RetryAt":     {by: unitstate.ControlPlane, untilEnded: true},
+	"Retries":     {by: unitstate.ControlPlane},
+	"Group":       {by: unitstate.ControlPlane},
+	"GangStarts":  {by: unitstate.ControlPlane},
+	"GangFence":   {by: unitstate.ControlPlane},
+	"Data":        {by: unitstate.ControlPlane},
+	"Asleep":      {by: unitstate.ControlPlane},
+	"Sleeps":      {by: unitstate.ControlPlane},
+	"Tokens":      {by: unitstate.ControlPlane, untilUnbound: true, untilEnded: true, kept: true},
+	"DrainPeriod": {by: unitstate.ControlPlane, untilUnbound: true, untilEnded: true, kept: true},
+	"Cause":       {by: unitstate.ControlPlane, kept: true},
 
-	"EarlierFailure":   {by: ControlPlane, kept: true},
-	"ArchivedAttempts": {by: ControlPlane, kept: true},
-	"Required":         {by: ControlPlane, untilEnded: true, kept: true},
+	"EarlierFailure":   {by: unitstate.ControlPlane, kept: true},
+	"ArchivedAttempts": {by: unitstate.ControlPlane, kept: true},
+	"Required":         {by: unitstate.ControlPlane, untilEnded: true, kept: true},
 }
 
 // statusField is a field with its rule.
@@ -130,7 +119,7 @@ func (f *statusField) equal(a, b *agent.UnitStatus) bool {
 type Fields uint64
 
 // Beyond returns the path of a field in the set that a writer may not change, or "".
-func (set Fields) Beyond(by Writer) string {
+func (set Fields) Beyond(by unitstate.Writer) string {
 	for i, f := range statusFields {
 		if set&(1<<i) != 0 && f.by&by == 0 {
 			return f.path
@@ -147,7 +136,7 @@ func Changes(stored, now *agent.UnitStatus, w Write) Fields {
 	if now.Ended() && was.EndedAt == nil {
 		was.EndedAt = now.EndedAt
 	}
-	if Is(&was, Waiting) && Is(now, Waiting) { // either phase may be empty
+	if Is(&was, unitstate.Waiting) && Is(now, unitstate.Waiting) { // either phase may be empty
 		was.Phase = now.Phase
 	}
 	if now.Keelson == nil && was.Ended() {
@@ -158,7 +147,9 @@ func Changes(stored, now *agent.UnitStatus, w Write) Fields {
 		return others
 	}
 	reserved, _ = differences(replay(&was, now, w), now)
-	setPorts(&was, Extended(now).Ports) // which takes the addresses of removed ports along
+	if e := Extended(&was); was.Phase == agent.Bound && unitneeds.ReplacePorts(&e, Extended(now).Ports) {
+		was.Keelson = &e // without the addresses of removed ports
+	}
 	_, others = differences(&was, now)
 	return reserved | others
 }
@@ -167,10 +158,10 @@ func Changes(stored, now *agent.UnitStatus, w Write) Fields {
 func differences(was, now *agent.UnitStatus) (reserved, others Fields) {
 	for i, f := range statusFields {
 		switch {
-		case f.extended && now.Keelson == nil && (f.by != ControlPlane || f.kept):
+		case f.extended && now.Keelson == nil && (f.by != unitstate.ControlPlane || f.kept):
 		// A conversion that was written before Keelson existed drops it. That is harmless unless it has terms that still apply.
 		case f.equal(was, now):
-		case f.by == ControlPlane:
+		case f.by == unitstate.ControlPlane:
 			reserved |= 1 << i
 		default:
 			others |= 1 << i
@@ -184,7 +175,7 @@ func replay(was, now *agent.UnitStatus, w Write) *agent.UnitStatus {
 	want := *now
 	want.Keelson = new(Extended(now))
 	for _, f := range statusFields {
-		if f.by == ControlPlane {
+		if f.by == unitstate.ControlPlane {
 			f.in(&want).Set(f.in(was))
 		}
 	}

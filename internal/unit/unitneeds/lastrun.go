@@ -1,11 +1,11 @@
-package matching
+package unitneeds
 
 import (
 	"slices"
 	"strings"
 
 	"github.com/keelson-dev/keelson/agent"
-	"github.com/keelson-dev/keelson/internal/cluster/membership"
+	"github.com/keelson-dev/keelson/internal/agentapi"
 	"github.com/keelson-dev/keelson/internal/unit/unitstate"
 )
 
@@ -29,13 +29,33 @@ const (
 	emptyRecord = "none"
 )
 
+// LastAgent returns the agent on which a unit runs or last ran. It returns "" if the unit has never started, or has ended.
+func LastAgent(s *agent.UnitStatus) string {
+	switch {
+	case s.Starts == 0 || s.Ended():
+		return ""
+	case s.StartedAt != nil:
+		return s.Agent
+	case s.LastStop() != nil:
+		return s.LastStop().Agent
+	}
+	return ""
+}
+
+func extended(s *agent.UnitStatus) agent.ExtendedStatus {
+	if s.Keelson == nil {
+		return agent.ExtendedStatus{}
+	}
+	return *s.Keelson
+}
+
 // LastRunOf reads a unit's status.
 func LastRunOf(s *agent.UnitStatus) LastRun {
-	run := LastRun{Agent: unitstate.LastAgent(s)}
+	run := LastRun{Agent: LastAgent(s)}
 	if run.Agent == "" {
 		return run
 	}
-	e := unitstate.Extended(s)
+	e := extended(s)
 	for entry := range strings.SplitSeq(e.Required, ",") {
 		if port, ok := strings.CutPrefix(entry, portPrefix); ok {
 			run.ports = append(run.ports, port)
@@ -50,7 +70,7 @@ func LastRunOf(s *agent.UnitStatus) LastRun {
 	case e.Required == "":
 		// It may have had any feature that release 2ca0ad0b has. If its agent has given it up, it had a later one too.
 		givenUp := s.Reason == unitstate.ReasonOutdated
-		run.required = selectFeatures(func(f *Feature) bool { return givenUp || f.Level <= membership.UnitTermsLevel })
+		run.required = selectFeatures(func(f *Feature) bool { return givenUp || f.Level <= agentapi.UnitTermsLevel })
 		run.unknown = true
 	}
 	return run
@@ -80,7 +100,7 @@ func (r *LastRun) Withhold(needs *agent.Needs, unavailable func(*Feature) bool) 
 	needs.Ports = slices.DeleteFunc(slices.Clone(needs.Ports), func(p agent.Port) bool {
 		return !r.unknown && !slices.Contains(r.ports, p.Name) && !slices.Contains(declared, p)
 	})
-	if !slices.ContainsFunc(needs.Ports, func(p agent.Port) bool { return !p.UDP }) { // nothing could wake it, or connect to it
+	if !slices.ContainsFunc(needs.Ports, isTCP) { // nothing could wake it, or connect to it
 		needs.SleepAfter, needs.DrainPeriod = 0, 0
 	}
 	return withheld
@@ -126,12 +146,12 @@ func Unapplied(needs *agent.Needs, s *agent.UnitStatus) []Feature {
 	return (neededBy(needs) &^ appliedTo(s)).list()
 }
 
-// featureSet has a bit for each index of features. It holds only features of agents.
+// featureSet has a bit for each index of table. It holds only features of agents.
 type featureSet uint
 
 func selectFeatures(match func(*Feature) bool) (set featureSet) {
-	for i := range features {
-		if f := &features[i]; f.Agent != "" && match(f) {
+	for i := range table {
+		if f := &table[i].Feature; f.Agent != "" && match(f) {
 			set |= 1 << i
 		}
 	}
@@ -147,9 +167,9 @@ func appliedTo(s *agent.UnitStatus) featureSet {
 }
 
 func (set featureSet) list() (all []Feature) {
-	for i := range features {
+	for i := range table {
 		if set&(1<<i) != 0 {
-			all = append(all, features[i])
+			all = append(all, table[i].Feature)
 		}
 	}
 	return all

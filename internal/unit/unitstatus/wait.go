@@ -1,4 +1,4 @@
-package unitstate
+package unitstatus
 
 import (
 	"cmp"
@@ -7,12 +7,12 @@ import (
 	"time"
 
 	"github.com/keelson-dev/keelson/agent"
-	"github.com/keelson-dev/keelson/internal/agentapi"
+	"github.com/keelson-dev/keelson/internal/unit/unitstate"
 )
 
 // waitDeadline returns when a unit exceeds Needs.WaitTimeout, unless that is not being counted.
 func waitDeadline(s *agent.UnitStatus, c *Observe) (deadline time.Time, counts bool) {
-	waits := Is(s, InQueue) || s.Phase == agent.Bound && s.StartedAt == nil
+	waits := Is(s, unitstate.InQueue) || s.Phase == agent.Bound && s.StartedAt == nil
 	if c.Needs.WaitTimeout <= 0 || !waits || HasPredecessor(s) && s.Keelson.Prepared { // it is then up to its set
 		return time.Time{}, false
 	}
@@ -35,7 +35,7 @@ func endWait(s *agent.UnitStatus, c *Observe, now time.Time) {
 		why = cmp.Or(c.Why, AwaitedStart(s))
 	}
 	s.Phase = agent.Failed
-	setCause(s, CauseWaitTimedOut, fmt.Sprintf("the unit did not start within %s: %s", c.Needs.WaitTimeout, why))
+	setCause(s, unitstate.CauseWaitTimedOut, fmt.Sprintf("the unit did not start within %s: %s", c.Needs.WaitTimeout, why))
 }
 
 // AwaitedStart returns what a unit in the phase Bound waits for.
@@ -43,11 +43,11 @@ func AwaitedStart(s *agent.UnitStatus) string {
 	switch e := Extended(s); {
 	case e.Prepared && e.Predecessor != "":
 		return "it is prepared, and waits until its predecessor on " + s.Agent + " has stopped"
-	case AwaitsRestore(s):
+	case Is(s, unitstate.HeldBack):
 		return s.Message
-	case s.Reason == agentapi.Preparing:
+	case Is(s, unitstate.Preparing):
 		return strings.TrimSuffix(s.Agent+" is preparing it: "+s.Message, ": ")
-	case s.Reason == agentapi.PrepareFailed:
+	case s.Reason == unitstate.ReasonPrepareFailed:
 		return s.Agent + " has failed to prepare it: " + s.Message
 	case s.Reason != "" && s.StartedAt != nil:
 		return fmt.Sprintf("%s has yet to restart it; start %d ended with: %s", s.Agent, s.Starts, cmp.Or(s.Message, s.Reason))

@@ -1,10 +1,10 @@
-package unitstate
+package unitstatus
 
 import (
 	"time"
 
 	"github.com/keelson-dev/keelson/agent"
-	"github.com/keelson-dev/keelson/internal/agentapi"
+	"github.com/keelson-dev/keelson/internal/unit/unitstate"
 )
 
 // UnarchivedAttempt returns the number of the failed attempt that a status describes, from 1. It returns 0 if there is none, or if
@@ -13,10 +13,10 @@ func UnarchivedAttempt(s *agent.UnitStatus) int32 {
 	e := Extended(s)
 	number := e.Retries
 	switch {
-	case Is(s, Failed) && s.Agent != "":
+	case Is(s, unitstate.Failed) && s.Agent != "":
 		number++
 	case AwaitsRetry(s):
-	case Is(s, Failed|Canceled) && e.LastStop != nil && agentapi.IsFailure(e.LastStop.Reason): // it has ended before its retry
+	case Is(s, unitstate.Failed|unitstate.Canceled) && e.LastStop != nil && unitstate.IsFailure(e.LastStop.Reason): // before its retry
 	default:
 		return 0
 	}

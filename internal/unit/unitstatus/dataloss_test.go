@@ -1,4 +1,4 @@
-package unitstate_test
+package unitstatus_test
 
 import (
 	"testing"
@@ -8,7 +8,7 @@ import (
 
 	"github.com/keelson-dev/keelson/agent"
 	"github.com/keelson-dev/keelson/internal/agentapi"
-	"github.com/keelson-dev/keelson/internal/unit/unitstate"
+	"github.com/keelson-dev/keelson/internal/unit/unitstatus"
 )
 
 func TestDeletionCost(t *testing.T) {
@@ -33,7 +33,7 @@ func TestDeletionCost(t *testing.T) {
 		"per agent and claimed": {meta: metav1.ObjectMeta{OwnerReferences: controlled, Labels: claimed}, data: ofSet, costs: true},
 		"per agent and no set":  {data: ofSet, costs: true},
 	} {
-		cost := unitstate.DeletionCost(&c.meta, &agent.UnitStatus{Keelson: &agent.ExtendedStatus{Data: c.data}})
+		cost := unitstatus.DeletionCost(&c.meta, &agent.UnitStatus{Keelson: &agent.ExtendedStatus{Data: c.data}})
 		if c.costs {
 			require.Contains(t, cost, "permanently removes its lasting data on a", name)
 		} else {

@@ -1,4 +1,4 @@
-package unitstate
+package unitstatus
 
 import (
 	"flag"
@@ -14,30 +14,34 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/keelson-dev/keelson/agent"
+	"github.com/keelson-dev/keelson/internal/unit/unitstate"
 )
 
 func oneOf[T any](r *rand.Rand, values ...T) T { return values[r.IntN(len(values))] }
 
 // randomWrite returns what some writer sends for a unit. Agents and clients are those of release 2ca0ad0b.
-func randomWrite(r *rand.Rand, s agent.UnitStatus, needs agent.Needs, now time.Time) (agent.UnitStatus, Writer, error) {
+func randomWrite(r *rand.Rand, s agent.UnitStatus, needs agent.Needs, now time.Time) (agent.UnitStatus, unitstate.Writer, error) {
 	switch n := r.IntN(10); {
-	case n == 0 && Is(&s, Active):
+	case n == 0 && Is(&s, unitstate.Active):
 		s.Phase, s.Reason = agent.Stopping, oneOf(r, "", "Canceled", "Suspended", "GangFailed", "WaitTimedOut", "Error")
-		return asReleased(s), Client, nil
-	case n < 3 && Is(&s, Stopping):
+		return asReleased(s), unitstate.Client, nil
+	case n < 3 && Is(&s, unitstate.Stopping):
 		s.Phase = agent.Stopped
-		return asReleased(s), Agent, nil
-	case n < 4 && Is(&s, Bound):
+		return asReleased(s), unitstate.Agent, nil
+	case n < 4 && Is(&s, unitstate.Bound):
 		s.Phase, s.Reason, s.Starts, s.StartedAt = agent.Running, "", s.Starts+1, atSecond(0)
-		return asReleased(s), Agent, nil
-	case n < 6 && Is(&s, Running):
+		return asReleased(s), unitstate.Agent, nil
+	case n < 6 && Is(&s, unitstate.Started):
 		reports := [][2]string{{"Bound", "Error"}, {"Bound", "Preparing"}, {"Failed", "Error"}, {"Succeeded", ""}}
+		reports = append(reports, [][2]string{
+			{"Bound", "Restored"}, {"Bound", "StandIn"}, {"Running", "UnitDraining"}, {"Running", "StoppingToSleep"},
+		}...)
 		if needs.SleepAfter > 0 {
 			reports = append(reports, [2]string{"Stopped", "Asleep"})
 		}
 		report := oneOf(r, reports...)
 		s.Phase, s.Reason = agent.Phase(report[0]), report[1]
-		return asReleased(s), Agent, nil
+		return asReleased(s), unitstate.Agent, nil
 	}
 	c := &Observe{Needs: needs, Created: atSecond(0).Time, Agent: oneOf(r, Present, Present, Present, Silent, Lost, Gone)}
 	c.Needs.Suspended, c.Needs.Canceled = r.IntN(8) == 0, r.IntN(40) == 0
@@ -50,11 +54,11 @@ func randomWrite(r *rand.Rand, s agent.UnitStatus, needs agent.Needs, now time.T
 		c.GangFence, events = now.Unix(), append(events, FailGang{}, ReleaseGang{})
 	}
 	s, err := Apply(s, now, oneOf(r, events...))
-	return s, ControlPlane, err
+	return s, unitstate.ControlPlane, err
 }
 
 func TestRandomLivesFollowTheTables(t *testing.T) {
-	r, used, seen := rand.New(rand.NewPCG(1, 2)), map[int]bool{}, State(0)
+	r, used, seen := rand.New(rand.NewPCG(1, 2)), map[int]bool{}, unitstate.State(0)
 	for range 2000 {
 		needs := oneOf(r, agent.Needs{SleepAfter: time.Minute}, agent.Needs{WholeGang: true}, agent.Needs{WaitTimeout: 20 * time.Second})
 		needs.Tokens = []string{"files"}
@@ -68,31 +72,31 @@ func TestRandomLivesFollowTheTables(t *testing.T) {
 			Complete(&was, &now, w)
 			from, to := Of(&was), Of(&now)
 			require.NoError(t, Check(&was, &now))
-			require.True(t, from == to || Allows(by, from, to), "%s to %s", from, to)
-			if by != ControlPlane {
+			require.True(t, from == to || unitstate.Allows(by, from, to), "%s to %s", from, to)
+			if by != unitstate.ControlPlane {
 				require.Empty(t, Changes(&was, &now, w).Beyond(by), "%s to %s", from, to)
 			}
-			if by == Client || by == Agent && CauseOf(&was) == CauseEvicted {
-				require.Equal(t, CauseEvicted, CauseOf(&now))
-			} else if CauseOf(&now) != CauseEvicted {
+			if by == unitstate.Client || by == unitstate.Agent && CauseOf(&was) == unitstate.CauseEvicted {
+				require.Equal(t, unitstate.CauseEvicted, CauseOf(&now))
+			} else if CauseOf(&now) != unitstate.CauseEvicted {
 				require.Equal(t, to, Of(new(asReleased(now))), "a released member sees the same state")
 			}
-			if by == Agent && from == Running && now.Reason == "Error" {
+			if by == unitstate.Agent && from.In(unitstate.Started) && now.Reason == "Error" {
 				require.Equal(t, was.Starts, now.LastFailure().Start)
 				require.Nil(t, now.Keelson.EarlierFailure, "a failure is stored once")
 			} else {
 				require.Equal(t, was.LastFailure(), now.LastFailure(), "%s to %s", from, to)
 			}
 			require.Equal(t, shared, Extended(&was))
-			for i, row := range transitions {
-				used[i] = used[i] || from != to && row.by&by != 0 && row.from&from != 0 && row.to&to != 0
+			for i, row := range unitstate.Transitions() {
+				used[i] = used[i] || from != to && row.By&by != 0 && row.From&from != 0 && row.To&to != 0
 			}
 			was, seen = now, seen|to
 		}
 	}
-	require.Equal(t, State(1<<len(names)-1), seen)
-	for i, row := range transitions {
-		require.True(t, used[i], row.label)
+	require.Equal(t, unitstate.Canceled<<1-1, seen)
+	for i, row := range unitstate.Transitions() {
+		require.True(t, used[i], row.Label)
 	}
 }
 
@@ -117,18 +121,19 @@ var write = flag.Bool("write", false, "rewrite the diagram in the manual")
 func diagram() string {
 	phases := []struct {
 		name   agent.Phase
-		states State
+		states unitstate.State
 	}{
-		{agent.Waiting, Waiting}, {agent.Bound, Bound}, {agent.Running, Running}, {agent.Stopping, Stopping},
-		{agent.Stopped, Stopped | FallingAsleep}, {agent.Succeeded, Succeeded}, {agent.Failed, Failed}, {agent.Canceled, Canceled},
+		{agent.Waiting, unitstate.Waiting}, {agent.Bound, unitstate.Bound}, {agent.Running, unitstate.Started},
+		{agent.Stopping, unitstate.Stopping}, {agent.Stopped, unitstate.Stopped | unitstate.FallingAsleep},
+		{agent.Succeeded, unitstate.Succeeded}, {agent.Failed, unitstate.Failed}, {agent.Canceled, unitstate.Canceled},
 	}
 	lines := []string{"stateDiagram-v2", "direction LR"}
 	for _, from := range phases {
 		for _, to := range phases {
 			var labels []string
-			for _, row := range transitions {
-				if from != to && row.from&from.states != 0 && row.to&to.states != 0 {
-					labels = append(labels, row.label)
+			for _, row := range unitstate.Transitions() {
+				if from != to && row.From&from.states != 0 && row.To&to.states != 0 {
+					labels = append(labels, row.Label)
 				}
 			}
 			if labels != nil {

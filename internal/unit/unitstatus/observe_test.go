@@ -1,4 +1,4 @@
-package unitstate
+package unitstatus
 
 import (
 	"testing"

@@ -1,4 +1,4 @@
-package unitstate
+package unitstatus
 
 import (
 	"cmp"
@@ -11,12 +11,13 @@ import (
 	"k8s.io/apimachinery/pkg/types"
 
 	"github.com/keelson-dev/keelson/agent"
+	"github.com/keelson-dev/keelson/internal/unit/unitstate"
 )
 
-// The reasons that events share with their senders.
+// The reasons of a waiting unit that are not those of a stop.
 const (
-	ReasonGangRestarts  = "GangRestarts"
 	ReasonUnschedulable = "Unschedulable"
+	ReasonRetrying      = "Retrying"
 )
 
 // Event is something that the control plane does to a unit.
@@ -46,7 +47,7 @@ type Bind struct {
 }
 
 func (Bind) applies(s *agent.UnitStatus) bool {
-	return Is(s, Queued|Waking|Suspended) && !AwaitsRetry(s)
+	return Is(s, unitstate.Queued|unitstate.Waking|unitstate.Suspended) && !AwaitsRetry(s)
 }
 
 func (ev Bind) apply(s *agent.UnitStatus, _ time.Time) {
@@ -64,7 +65,7 @@ func (ev Bind) apply(s *agent.UnitStatus, _ time.Time) {
 // GrantDevices gives a unit the IDs of its devices, by resource.
 type GrantDevices struct{ IDs map[string][]string }
 
-func (GrantDevices) applies(s *agent.UnitStatus) bool { return Is(s, Bound) }
+func (GrantDevices) applies(s *agent.UnitStatus) bool { return Is(s, unitstate.Bound) }
 
 func (ev GrantDevices) apply(s *agent.UnitStatus, _ time.Time) {
 	changeExtended(s, func(e *agent.ExtendedStatus) { e.Devices = ev.IDs })
@@ -73,7 +74,7 @@ func (ev GrantDevices) apply(s *agent.UnitStatus, _ time.Time) {
 // TakeOver lets a unit start whose predecessor has stopped.
 type TakeOver struct{}
 
-func (TakeOver) applies(s *agent.UnitStatus) bool { return Is(s, Bound) }
+func (TakeOver) applies(s *agent.UnitStatus) bool { return Is(s, unitstate.Bound) }
 
 func (TakeOver) apply(s *agent.UnitStatus, now time.Time) {
 	changeExtended(s, func(e *agent.ExtendedStatus) { e.Predecessor = "" })
@@ -99,19 +100,19 @@ func (Evacuate) apply(s *agent.UnitStatus, _ time.Time) { evacuate(s) }
 // Wake returns a sleeping unit to the queue, ahead of others.
 type Wake struct{ Why string }
 
-func (Wake) applies(s *agent.UnitStatus) bool { return Is(s, Asleep) }
+func (Wake) applies(s *agent.UnitStatus) bool { return Is(s, unitstate.Asleep) }
 
 func (ev Wake) apply(s *agent.UnitStatus, now time.Time) { wake(s, ev.Why, now) }
 
 // FailGang ends a unit because another member of its gang has ended.
 type FailGang struct{ Why string }
 
-func (FailGang) applies(s *agent.UnitStatus) bool { return Is(s, Waiting|Active) }
+func (FailGang) applies(s *agent.UnitStatus) bool { return Is(s, unitstate.Waiting|unitstate.Active) }
 
 func (ev FailGang) apply(s *agent.UnitStatus, _ time.Time) {
-	if requestStop(s, CauseGangFailed, "", ev.Why); !Holds(s) {
+	if requestStop(s, unitstate.CauseGangFailed, "", ev.Why); !Holds(s) {
 		s.Phase = agent.Failed
-		setCause(s, CauseGangFailed, ev.Why)
+		setCause(s, unitstate.CauseGangFailed, ev.Why)
 	}
 }
 
@@ -123,13 +124,15 @@ func (RestartGang) applies(*agent.UnitStatus) bool { return true }
 func (RestartGang) apply(s *agent.UnitStatus, _ time.Time) { restartGang(s) }
 
 func restartGang(s *agent.UnitStatus) {
-	evict(s, ReasonGangRestarts, "the unit was interrupted, so its whole gang starts again")
+	evict(s, unitstate.ReasonGangRestarts, "the unit was interrupted, so its whole gang starts again")
 }
 
 // ReleaseGang lets a unit be placed again, now that the rest of its gang has stopped.
 type ReleaseGang struct{}
 
-func (ReleaseGang) applies(s *agent.UnitStatus) bool { return Is(s, Waiting|Active) }
+func (ReleaseGang) applies(s *agent.UnitStatus) bool {
+	return Is(s, unitstate.Waiting|unitstate.Active)
+}
 
 func (ReleaseGang) apply(s *agent.UnitStatus, _ time.Time) {
 	changeExtended(s, func(e *agent.ExtendedStatus) { e.GangFence = 0 })
@@ -153,11 +156,11 @@ func (ev LocateData) apply(s *agent.UnitStatus, now time.Time) {
 // Obstruct shows what keeps a unit from being placed, instead of the previous obstacle. Empty means nothing.
 type Obstruct struct{ Why string }
 
-func (Obstruct) applies(s *agent.UnitStatus) bool { return Is(s, InQueue) }
+func (Obstruct) applies(s *agent.UnitStatus) bool { return Is(s, unitstate.InQueue) }
 
 func (ev Obstruct) apply(s *agent.UnitStatus, _ time.Time) {
 	const separator, maxBytes = "; it cannot be placed: ", 1024 // the message of the latest stop stays in front
-	if s.Reason == ReasonUnschedulable && CauseOf(s) != CauseEvicted {
+	if s.Reason == ReasonUnschedulable && CauseOf(s) != unitstate.CauseEvicted {
 		s.Reason, s.Message = "", ""
 	}
 	s.Message, _, _ = strings.Cut(s.Message, separator)
@@ -179,11 +182,11 @@ func (ev Note) apply(s *agent.UnitStatus, _ time.Time) { s.Message = ev.Message 
 
 // requestStop asks a bound unit's agent to stop it. That is not needed if the agent cannot start it without a write, which would
 // conflict with this one. Every stop that the control plane decides begins here. The reason defaults to the cause.
-func requestStop(s *agent.UnitStatus, cause Cause, reason, message string) {
+func requestStop(s *agent.UnitStatus, cause unitstate.Cause, reason, message string) {
 	switch {
-	case Is(s, Bound) && (s.StartedAt == nil || s.Policy.OnLost == agent.Exclusive):
+	case Is(s, unitstate.Bound) && (s.StartedAt == nil || s.Policy.OnLost == agent.Exclusive):
 		s.Phase = agent.Stopped
-	case Is(s, Active):
+	case Is(s, unitstate.Active):
 		s.Phase = agent.Stopping
 	default:
 		return
@@ -193,10 +196,12 @@ func requestStop(s *agent.UnitStatus, cause Cause, reason, message string) {
 }
 
 func evict(s *agent.UnitStatus, reason, message string) {
-	requestStop(s, CauseEvicted, reason, message)
+	requestStop(s, unitstate.CauseEvicted, reason, message)
 }
 
-func evacuate(s *agent.UnitStatus) { evict(s, "Evacuated", s.Agent+" is being evacuated") }
+func evacuate(s *agent.UnitStatus) {
+	evict(s, unitstate.ReasonEvacuated, s.Agent+" is being evacuated")
+}
 
 // Equal reports whether two statuses are the same when they are stored.
 func Equal(a, b *agent.UnitStatus) bool {

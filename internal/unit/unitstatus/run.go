@@ -1,4 +1,4 @@
-package unitstate
+package unitstatus
 
 import (
 	"fmt"
@@ -8,6 +8,7 @@ import (
 
 	"github.com/keelson-dev/keelson/agent"
 	"github.com/keelson-dev/keelson/internal/agentapi"
+	"github.com/keelson-dev/keelson/internal/unit/unitstate"
 )
 
 // RunGeneration returns the generation of the spec that the latest run of a unit's binding has, or 0 if there was none.
@@ -20,7 +21,7 @@ func RunGeneration(s *agent.UnitStatus) int64 {
 
 // AwaitsRestart reports whether a user has asked for the restart of a unit's current run.
 func AwaitsRestart(unit metav1.Object, s *agent.UnitStatus) bool {
-	return Is(s, Running) && !Exhausted(s) && agentapi.RestartRequested(unit, s.Fence, s.Starts)
+	return Is(s, unitstate.Started) && !Exhausted(s) && agentapi.RestartRequested(unit, s.Fence, s.Starts)
 }
 
 // RestartObstacle returns why a unit cannot restart in place, or "".
@@ -30,7 +31,7 @@ func RestartObstacle(unit metav1.Object, s *agent.UnitStatus) string {
 		return fmt.Sprintf("it has ended as %s: create it again%s", s.Phase, DeletionCost(unit, s))
 	case s.AgentLost:
 		return "its agent " + s.Agent + " is lost"
-	case !Is(s, Running):
+	case !Is(s, unitstate.Started):
 		return fmt.Sprintf("it is %s, not Running", Of(s))
 	case Exhausted(s):
 		return fmt.Sprintf("it has no start left (the limit is %d), so that would end it", s.Policy.MaxStarts)
@@ -44,6 +45,6 @@ const wakeUpTime = time.Minute
 // JustWoken reports whether a unit has left its sleep so recently that it need not be ready yet.
 func JustWoken(s *agent.UnitStatus, now time.Time) bool {
 	stop := s.LastStop()
-	woken := stop != nil && stop.Reason == agentapi.Asleep && Is(s, InQueue|Active)
+	woken := stop != nil && stop.Reason == unitstate.ReasonAsleep && Is(s, unitstate.InQueue|unitstate.Active)
 	return woken && s.QueuedAt != nil && now.Sub(s.QueuedAt.Time) < wakeUpTime
 }

@@ -1,4 +1,4 @@
-package unitstate
+package unitstatus
 
 import (
 	"reflect"
@@ -7,6 +7,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/keelson-dev/keelson/agent"
+	"github.com/keelson-dev/keelson/internal/unit/unitstate"
 )
 
 func writeWith(needs agent.Needs) Write {
@@ -47,7 +48,7 @@ func TestAChangeOfAnyFieldIsSeen(t *testing.T) {
 			continue
 		}
 		changes := Changes(&was, &now, writeWith(agent.Needs{}))
-		require.Equal(t, f.path, changes.Beyond(anyone&^f.by))
+		require.Equal(t, f.path, changes.Beyond(unitstate.Anyone&^f.by))
 		require.Empty(t, changes.Beyond(f.by))
 	}
 }

@@ -1,4 +1,4 @@
-package unitstate
+package unitstatus
 
 import (
 	"cmp"
@@ -8,12 +8,7 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
 	"github.com/keelson-dev/keelson/agent"
-)
-
-// The reasons of a unit whose agent is lost, or lacks a feature that the unit requires.
-const (
-	ReasonLost     = "AgentLost"
-	ReasonOutdated = "AgentOutdated"
+	"github.com/keelson-dev/keelson/internal/unit/unitstate"
 )
 
 // Presence is what the control plane concludes about an agent.
@@ -55,7 +50,7 @@ func (c *Observe) apply(s *agent.UnitStatus, now time.Time) {
 	case Holds(s):
 		stopIfDue(s, c)
 		if s.AgentLost = c.Agent == Silent || c.Agent == Lost; abandoned(s, c) {
-			evict(s, ReasonLost, cmp.Or(c.Why, "the session of "+s.Agent+" has expired"))
+			evict(s, unitstate.ReasonLost, cmp.Or(c.Why, "the session of "+s.Agent+" has expired"))
 			s.Phase = agent.Stopped
 		}
 		if s.Phase == agent.Stopped || s.Phase == agent.Bound && Exhausted(s) {
@@ -63,10 +58,10 @@ func (c *Observe) apply(s *agent.UnitStatus, now time.Time) {
 		}
 	case c.Needs.Canceled || c.Deleted:
 		s.Phase = agent.Canceled
-		setCause(s, CauseCanceled, "the unit was canceled")
-	case c.Needs.Suspended && !Is(s, Suspended):
-		setCause(s, CauseSuspended, "the unit was suspended")
-	case !c.Needs.Suspended && Is(s, Suspended):
+		setCause(s, unitstate.CauseCanceled, "the unit was canceled")
+	case c.Needs.Suspended && !Is(s, unitstate.Suspended):
+		setCause(s, unitstate.CauseSuspended, "the unit was suspended")
+	case !c.Needs.Suspended && Is(s, unitstate.Suspended):
 		resume(s, c, now)
 	}
 	reviewSleep(s, c, now)
@@ -79,8 +74,7 @@ func (c *Observe) apply(s *agent.UnitStatus, now time.Time) {
 		return
 	}
 	if Holds(s) { // in case a write has bypassed Complete
-		setDurations(s, &c.Needs)
-		setTokens(s, c.Needs.Tokens)
+		copyNeeds(s, &c.Needs)
 	}
 	setGroup(s, c.Group)
 	if c.Required != "" {
@@ -92,23 +86,23 @@ func (c *Observe) apply(s *agent.UnitStatus, now time.Time) {
 func stopIfDue(s *agent.UnitStatus, c *Observe) {
 	switch {
 	case c.Deleted:
-		requestStop(s, CauseCanceled, "Deleted", "the unit was deleted")
+		requestStop(s, unitstate.CauseCanceled, unitstate.ReasonDeleted, "the unit was deleted")
 	case c.Needs.Canceled:
-		requestStop(s, CauseCanceled, "", "the unit was canceled")
+		requestStop(s, unitstate.CauseCanceled, "", "the unit was canceled")
 	case c.Needs.Suspended:
-		requestStop(s, CauseSuspended, "", "the unit was suspended")
+		requestStop(s, unitstate.CauseSuspended, "", "the unit was suspended")
 	case c.Evacuated:
 		evacuate(s)
 	case c.Needs.Agent != "" && c.Needs.Agent != s.Agent:
-		evict(s, "Reassigned", "the unit needs another agent")
+		evict(s, unitstate.ReasonReassigned, "the unit needs another agent")
 	case c.Agent == Gone:
-		evict(s, "AgentGone", c.Why)
+		evict(s, unitstate.ReasonAgentGone, c.Why)
 	case c.Outdated != "":
-		evict(s, ReasonOutdated, c.Outdated)
+		evict(s, unitstate.ReasonOutdated, c.Outdated)
 	case c.GangFence != 0 && RestartsAlone(s):
 		restartGang(s)
 	case c.KeepsFailing && !Exhausted(s):
-		evict(s, "KeepsFailing", "the unit keeps failing on "+s.Agent+": "+s.Message)
+		evict(s, unitstate.ReasonKeepsFailing, "the unit keeps failing on "+s.Agent+": "+s.Message)
 	}
 }
 
@@ -125,7 +119,7 @@ func UntilDue(s *agent.UnitStatus, c *Observe, now time.Time) time.Duration {
 
 // resume ends the suspension of a waiting unit, whose wait then counts from the beginning.
 func resume(s *agent.UnitStatus, c *Observe, now time.Time) {
-	setCause(s, CauseResumed, "")
+	setCause(s, unitstate.CauseResumed, "")
 	s.Reason, s.QueuedAt = "", new(metav1.NewTime(now))
 	if AwaitsRetry(s) {
 		describeRetry(s, c.Needs.Retry.Limit)
@@ -146,12 +140,12 @@ func abandoned(s *agent.UnitStatus, c *Observe) bool {
 // release ends a stopped unit, or returns it to the queue.
 func release(s *agent.UnitStatus, c *Observe, now time.Time) {
 	s.Ready, s.AgentLost, s.Session = false, false, ""
-	s.Reason, s.Message = cmp.Or(s.Reason, "Evicted"), cmp.Or(s.Message, "the unit was evicted")
+	s.Reason, s.Message = cmp.Or(s.Reason, unitstate.ReasonEvicted), cmp.Or(s.Message, "the unit was evicted")
 	fallAsleep(s)
 	switch {
 	case c.Needs.Canceled || c.Deleted:
 		s.Phase = agent.Canceled
-	case CauseOf(s) == CauseGangFailed:
+	case CauseOf(s) == unitstate.CauseGangFailed:
 		s.Phase = agent.Failed
 	case Exhausted(s):
 		s.Phase = agent.Failed
@@ -161,8 +155,8 @@ func release(s *agent.UnitStatus, c *Observe, now time.Time) {
 			Phase: agent.Waiting, Reason: s.Reason, Message: s.Message, Starts: s.Starts,
 			QueuedAt: new(metav1.NewTime(now)), Keelson: s.Keelson,
 		}
-		if Is(s, Suspended) { // a failure may have replaced the reason
-			setCause(s, CauseSuspended, "the unit was suspended")
+		if Is(s, unitstate.Suspended) { // a failure may have replaced the reason
+			setCause(s, unitstate.CauseSuspended, "the unit was suspended")
 		} else if AwaitsRetry(s) {
 			describeRetry(s, c.Needs.Retry.Limit)
 		}

@@ -1,8 +1,9 @@
-package unitstate
+package unitstatus
 
 import (
 	"cmp"
 	"reflect"
+	"slices"
 	"strings"
 	"time"
 
@@ -10,11 +11,8 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
 	"github.com/keelson-dev/keelson/agent"
-	"github.com/keelson-dev/keelson/internal/agentapi"
+	"github.com/keelson-dev/keelson/internal/unit/unitstate"
 )
-
-// ReasonCompleted is that of the stop of a unit whose function has returned nil.
-const ReasonCompleted = "Completed"
 
 // Write is the context of one write of a unit.
 type Write struct {
@@ -39,7 +37,7 @@ func Complete(was, now *agent.UnitStatus, w Write) {
 		if was.Starts == now.Starts {
 			now.AvailableAt = was.AvailableAt
 		}
-		if Is(was, Suspended) && Holds(now) { // the scheduler has seen the resumption first
+		if Is(was, unitstate.Suspended) && Holds(now) { // the scheduler has seen the resumption first
 			now.QueuedAt = new(metav1.NewTime(w.Time))
 		}
 		extend(was, now, w)
@@ -66,9 +64,9 @@ func stamp(s *agent.UnitStatus, now time.Time) {
 
 // extend completes UnitStatus.Keelson, and leaves it unshared.
 func extend(was, now *agent.UnitStatus, w Write) {
-	ofAgent := now.Reason == agentapi.Preparing || now.Reason == agentapi.PrepareFailed || now.Reason == string(agentapi.DrainingCause)
-	restored := now.Reason == was.Reason && (now.Reason == ReasonAdopted || AwaitsRestore(was))
-	if (ofAgent || restored) && now.Phase == agent.Stopping && was.Phase != agent.Stopping { // an eviction that gives no reason of its own
+	ofAgent := slices.Contains([]string{unitstate.ReasonPreparing, unitstate.ReasonPrepareFailed, unitstate.ReasonDraining}, now.Reason)
+	ofState := now.Reason == was.Reason && Is(was, unitstate.Adopted|unitstate.HeldBack|unitstate.StoppingToSleep)
+	if (ofAgent || ofState) && now.Phase == agent.Stopping && was.Phase != agent.Stopping { // an eviction that gives no reason of its own
 		now.Reason, now.Message = "", ""
 	}
 	process, stop := processOf(was, now), lastStop(was, now, w.Time)
@@ -99,7 +97,7 @@ func extend(was, now *agent.UnitStatus, w Write) {
 // omitIfEmpty drops a Keelson that says nothing. A unit that has never run gets none just to repeat its reason.
 func omitIfEmpty(s *agent.UnitStatus) {
 	e := *s.Keelson
-	if s.Agent == "" && Cause(e.Cause) == impliedCause(s) {
+	if s.Agent == "" && unitstate.Cause(e.Cause) == impliedCause(s) {
 		e.Cause = ""
 	}
 	if reflect.ValueOf(&e).Elem().IsZero() {
@@ -135,9 +133,9 @@ func lastStop(was, now *agent.UnitStatus, at time.Time) *agent.Stop {
 	case stop == nil:
 		return was.LastStop()
 	case stop.Reason == "":
-		stop.Reason, stop.Message = ReasonCompleted, "the unit exited without an error"
-	case was.Phase == agent.Stopping && stop.Reason == was.Reason && agentapi.IsFailure(stop.Reason): // sets would count it as one
-		stop.Reason = string(CauseEvicted)
+		stop.Reason, stop.Message = unitstate.ReasonCompleted, "the unit exited without an error"
+	case was.Phase == agent.Stopping && stop.Reason == was.Reason && unitstate.IsFailure(stop.Reason): // sets would count it as one
+		stop.Reason = unitstate.ReasonEvicted
 	}
 	stop.Agent, stop.Start, stop.At = was.Agent, was.Starts, metav1.NewTime(at)
 	return stop
@@ -146,7 +144,7 @@ func lastStop(was, now *agent.UnitStatus, at time.Time) *agent.Stop {
 // earlierFailure returns ExtendedStatus.EarlierFailure after a new stop. A failure is stored only once, which keeps a failed unit within
 // what it has paid the storage quota for.
 func earlierFailure(was *agent.UnitStatus, stop *agent.Stop) *agent.Stop {
-	if agentapi.IsFailure(stop.Reason) {
+	if unitstate.IsFailure(stop.Reason) {
 		return nil
 	}
 	return was.LastFailure()
@@ -163,18 +161,18 @@ func newStop(was, now *agent.UnitStatus) *agent.Stop {
 	case !MayRun(was), last != nil && last.Start == was.Starts: // a unit can be asked to stop while it waits for its restart
 		return nil
 	case now.Starts != was.Starts:
-		return &agent.Stop{Reason: "Unknown", Message: "the agent restarted the unit without reporting why"}
-	case MayRun(now), now.Phase == agent.Succeeded, now.Reason == agentapi.Preparing:
+		return &agent.Stop{Reason: unitstate.ReasonUnknown, Message: "the agent restarted the unit without reporting why"}
+	case MayRun(now), now.Phase == agent.Succeeded, now.Reason == unitstate.ReasonPreparing:
 		return nil
 	case now.Phase == agent.Stopped:
-		return &agent.Stop{Reason: cmp.Or(now.Reason, "Evicted"), Message: cmp.Or(now.Message, "the unit was evicted")}
+		return &agent.Stop{Reason: cmp.Or(now.Reason, unitstate.ReasonEvicted), Message: cmp.Or(now.Message, "the unit was evicted")}
 	}
 	return &agent.Stop{Reason: now.Reason, Message: now.Message, ExitCode: now.ExitCode}
 }
 
 // FailsToPrepare reports whether a change shows a new failure of the step before a start.
 func FailsToPrepare(was, now *agent.UnitStatus) bool {
-	if was.Phase != agent.Bound || now.Reason != agentapi.PrepareFailed || now.Phase == agent.Stopping {
+	if was.Phase != agent.Bound || now.Reason != unitstate.ReasonPrepareFailed || now.Phase == agent.Stopping {
 		return false
 	}
 	return now.Phase != agent.Bound || now.Reason != was.Reason || now.Message != was.Message
@@ -198,4 +196,12 @@ func ShortenMessages(was, now *agent.UnitStatus, fits func(bytes int64) bool) {
 	if stop := now.LastStop(); stop != nil && stop != was.LastStop() {
 		shorten(&stop.Message)
 	}
+}
+
+// keepPrivate returns the ports of a write with Port.Private, which a client of release 2ca0ad0b drops.
+func keepPrivate(stored, sent []agent.Port) []agent.Port {
+	if slices.EqualFunc(stored, sent, func(a, b agent.Port) bool { return b == agent.Port{Name: a.Name, UDP: a.UDP} }) {
+		return stored
+	}
+	return sent
 }

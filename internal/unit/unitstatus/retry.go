@@ -1,4 +1,4 @@
-package unitstate
+package unitstatus
 
 import (
 	"cmp"
@@ -9,7 +9,8 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
 	"github.com/keelson-dev/keelson/agent"
-	"github.com/keelson-dev/keelson/internal/agentapi"
+	"github.com/keelson-dev/keelson/internal/unit/unitneeds"
+	"github.com/keelson-dev/keelson/internal/unit/unitstate"
 )
 
 // A retry takes three writes, and needs nothing from the agent:
@@ -18,11 +19,7 @@ import (
 //  2. The unit controller returns the unit to the queue, like any that is Stopped.
 //  3. At RetryAt it clears that field, and only then does the scheduler see the unit.
 
-const (
-	// DefaultBackoff is that of a Retry without a Backoff.
-	DefaultBackoff    = 10 * time.Second
-	maxDoubledBackoff = 10 * time.Minute
-)
+const maxDoubledBackoff = 10 * time.Minute
 
 // retryIfDue turns a write of the phase Failed into the first step of a retry, if one is due.
 func retryIfDue(was, now *agent.UnitStatus, r agent.Retry, w Write) {
@@ -42,15 +39,15 @@ const timeoutExitCode = 124
 
 // retryDue reports whether a bound unit is to be retried after the failure that now describes.
 func retryDue(was, now *agent.UnitStatus, r agent.Retry) bool {
-	switch {
-	case Extended(was).Retries >= r.Limit, Exhausted(now), CauseOf(now) == CauseWaitTimedOut, CauseOf(now) == CauseGangFailed:
+	switch cause := CauseOf(now); {
+	case Extended(was).Retries >= r.Limit, Exhausted(now), cause == unitstate.CauseWaitTimedOut, cause == unitstate.CauseGangFailed:
 		return false
 	case len(r.ExitCodes) == 0:
 		return true
-	case now.Reason == agentapi.TimedOut && slices.Contains(r.ExitCodes, timeoutExitCode):
+	case now.Reason == unitstate.ReasonTimedOut && slices.Contains(r.ExitCodes, timeoutExitCode):
 		return true
 	}
-	return now.Reason != agentapi.PrepareFailed && slices.Contains(r.ExitCodes, now.ExitCode)
+	return now.Reason != unitstate.ReasonPrepareFailed && slices.Contains(r.ExitCodes, now.ExitCode)
 }
 
 func beginRetry(s *agent.UnitStatus, r agent.Retry, now time.Time) {
@@ -64,7 +61,7 @@ func beginRetry(s *agent.UnitStatus, r agent.Retry, now time.Time) {
 
 // backoff returns the delay before a retry. The first has the number 1.
 func backoff(r agent.Retry, number int32) time.Duration {
-	delay := cmp.Or(r.Backoff, DefaultBackoff)
+	delay := cmp.Or(r.Backoff, unitneeds.DefaultBackoff)
 	limit := max(delay, maxDoubledBackoff)
 	for ; number > 1 && delay > 0 && delay < limit; number-- {
 		delay *= 2
@@ -78,7 +75,7 @@ func AwaitsRetry(s *agent.UnitStatus) bool { return s.Keelson != nil && s.Keelso
 // describeRetry gives a unit that waits for its retry a reason and a message.
 func describeRetry(s *agent.UnitStatus, limit int32) {
 	number := Extended(s).Retries
-	s.Reason, s.Message = agentapi.Retrying, fmt.Sprintf("retry %d of %d", number, max(limit, number))
+	s.Reason, s.Message = ReasonRetrying, fmt.Sprintf("retry %d of %d", number, max(limit, number))
 	if stop := s.LastStop(); stop != nil {
 		s.Message += fmt.Sprintf(" after %s on %s: %s", stop.Reason, stop.Agent, stop.Message)
 	}

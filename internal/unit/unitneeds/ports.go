@@ -1,4 +1,4 @@
-package unitstate
+package unitneeds
 
 import (
 	"fmt"
@@ -15,8 +15,7 @@ import (
 // maxPorts keeps one unit from taking all numbers of a machine.
 const maxPorts = 32
 
-// ValidatePorts checks Needs.Ports.
-func ValidatePorts(ports []agent.Port) error {
+func validatePorts(ports []agent.Port) error {
 	if len(ports) > maxPorts {
 		return fmt.Errorf("it has %d ports, want at most %d", len(ports), maxPorts)
 	}
@@ -43,30 +42,39 @@ func SamePorts(a, b []agent.Port) bool {
 	return len(a) == len(b) && !slices.ContainsFunc(a, func(p agent.Port) bool { return !slices.Contains(b, p) })
 }
 
-// setPorts gives a unit the ports of its next start. No write may change them while the unit is bound, but a new release of the
+// copyPorts gives a unit the ports of its next start. No write may change them while the unit is bound, but a new release of the
 // application can.
-func setPorts(s *agent.UnitStatus, ports []agent.Port) {
-	if s.Phase == agent.Bound {
-		replacePorts(s, ports)
-	}
+func copyPorts(e *agent.ExtendedStatus, n *agent.Needs, phase agent.Phase) bool {
+	return phase == agent.Bound && ReplacePorts(e, n.Ports)
 }
 
-func replacePorts(s *agent.UnitStatus, ports []agent.Port) {
-	if SamePorts(Extended(s).Ports, ports) || ValidatePorts(ports) != nil {
-		return
+// ReplacePorts sets a status's ports if they are valid, drops the addresses that no longer apply, and reports whether that is a change.
+func ReplacePorts(e *agent.ExtendedStatus, ports []agent.Port) bool {
+	if SamePorts(e.Ports, ports) || validatePorts(ports) != nil {
+		return false
 	}
-	changeExtended(s, func(e *agent.ExtendedStatus) {
-		e.Ports, e.Addresses = slices.Clone(ports), maps.Clone(e.Addresses)
-		maps.DeleteFunc(e.Addresses, func(name, address string) bool { return !hasPort(ports, name) || exposes(ports, name, address) })
-		if len(e.Addresses) == 0 {
-			e.Addresses = nil
-		}
-	})
+	e.Ports, e.Addresses = slices.Clone(ports), maps.Clone(e.Addresses)
+	maps.DeleteFunc(e.Addresses, func(name, address string) bool { return !hasPort(ports, name) || exposes(ports, name, address) })
+	if len(e.Addresses) == 0 {
+		e.Addresses = nil
+	}
+	return true
+}
+
+func isPrivate(p agent.Port) bool { return p.Private }
+
+func isTCP(p agent.Port) bool { return !p.UDP }
+
+func dropPrivate(n *agent.Needs) {
+	n.Ports = slices.Clone(n.Ports)
+	for i := range n.Ports {
+		n.Ports[i].Private = false
+	}
 }
 
 // ValidAddresses reports whether an agent's report has only addresses of the unit's ports.
 func ValidAddresses(s *agent.UnitStatus) bool {
-	e := Extended(s)
+	e := extended(s)
 	for name, text := range e.Addresses {
 		address, err := netip.ParseAddrPort(text)
 		if err != nil || address.Port() == 0 || !agentapi.IsUnitIP(address.Addr()) || !hasPort(e.Ports, name) {
@@ -83,12 +91,4 @@ func ValidAddresses(s *agent.UnitStatus) bool {
 func exposes(ports []agent.Port, name, text string) bool {
 	address, _ := netip.ParseAddrPort(text) // an invalid one is not on that interface either
 	return slices.Contains(ports, agent.Port{Name: name, Private: true}) && !address.Addr().IsLoopback()
-}
-
-// keepPrivate returns the ports of a write with Port.Private, which a client of release 2ca0ad0b drops.
-func keepPrivate(stored, sent []agent.Port) []agent.Port {
-	if slices.EqualFunc(stored, sent, func(a, b agent.Port) bool { return b == agent.Port{Name: a.Name, UDP: a.UDP} }) {
-		return stored
-	}
-	return sent
 }

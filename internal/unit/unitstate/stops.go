@@ -1,0 +1,133 @@
+package unitstate
+
+import (
+	"cmp"
+	"iter"
+	"maps"
+)
+
+// The reasons for which a run stops. Each needs a row in stops.
+const (
+	ReasonCompleted     = "Completed" // its function has returned nil
+	ReasonError         = "Error"
+	ReasonTimedOut      = "TimedOut"
+	ReasonOOMKilled     = "OOMKilled"
+	ReasonProbeFailed   = "Unhealthy"
+	ReasonStartError    = "StartError"
+	ReasonPrepareFailed = "PrepareFailed"
+
+	ReasonSpecChanged    = "SpecChanged"
+	ReasonRestarted      = "Restarted" // by agentapi.RestartAnnotation
+	ReasonAsleep         = "Asleep"    // it stays while the unit sleeps
+	ReasonAgentStopped   = "AgentStopped"
+	ReasonAgentLeft      = "AgentLeft"
+	ReasonAgentRestarted = "AgentRestarted" // it exited without a report
+	ReasonSessionExpired = "SessionExpired"
+	ReasonContainerLost  = "ContainerLost"
+	ReasonAgentDraining  = "AgentDraining"
+	ReasonDiskError      = "AgentDiskError"
+	ReasonDataMissing    = "DataMissing"
+	ReasonNoFreePort     = "NoFreePort"
+	ReasonInterrupted    = "Interrupted"
+	ReasonUnknown        = "Unknown" // its agent does not report why it restarts units
+
+	ReasonDeleted          = "Deleted"
+	ReasonCanceled         = "Canceled"
+	ReasonSuspended        = "Suspended"
+	ReasonGangFailed       = "GangFailed" // only because another member of its gang has
+	ReasonLost             = "AgentLost"
+	ReasonEvicted          = "Evicted"
+	ReasonPreempted        = "Preempted"
+	ReasonEvacuated        = "Evacuated"
+	ReasonKeepsFailing     = "KeepsFailing"
+	ReasonGangRestarts     = "GangRestarts"
+	ReasonRestored         = "Restored" // also that of a unit which a restore holds back
+	ReasonReassigned       = "Reassigned"
+	ReasonAgentGone        = "AgentGone"
+	ReasonOutdated         = "AgentOutdated" // its agent lacks a feature that it requires
+	ReasonReplaced         = "AgentReplaced" // another machine has taken over its agent's name
+	ReasonHandoverCanceled = "HandoverCanceled"
+	ReasonDataChanged      = "DataChanged"
+)
+
+// Stop is what a reason means.
+type Stop struct {
+	Failure bool // the run ends as Failed, which counts for retries and against a template
+	Planned bool // the unit's connections may finish first
+	Restart bool // the agent starts the unit again at once, whatever its policy is
+	Normal  bool // its event is no warning
+
+	// Event is the reason of its event. Empty means Stopped.
+	Event string
+
+	// Metric is the label cause of keelson_unit_stops_total. Empty means the reason itself.
+	Metric string
+
+	// Eviction means that an eviction with this reason is counted under it. Clients can give any reason, and one that could pass for a
+	// lost agent must not.
+	Eviction bool
+}
+
+const otherMetric = "Other"
+
+var stops = map[string]Stop{
+	// The run has ended by itself, or has failed.
+	ReasonCompleted:     {Normal: true},
+	ReasonError:         {Failure: true},
+	ReasonTimedOut:      {Failure: true},
+	ReasonOOMKilled:     {Failure: true},
+	ReasonProbeFailed:   {Failure: true},
+	ReasonStartError:    {Failure: true},
+	ReasonPrepareFailed: {Failure: true, Event: ReasonPrepareFailed},
+
+	// The agent has stopped it, or has not started it.
+	ReasonSpecChanged:    {Planned: true, Restart: true, Normal: true},
+	ReasonRestarted:      {Planned: true, Restart: true, Normal: true},
+	ReasonAsleep:         {},
+	ReasonAgentStopped:   {Planned: true, Normal: true},
+	ReasonAgentLeft:      {Planned: true},
+	ReasonAgentRestarted: {},
+	ReasonSessionExpired: {},
+	ReasonContainerLost:  {},
+	ReasonAgentDraining:  {Metric: otherMetric},
+	ReasonDiskError:      {Metric: otherMetric},
+	ReasonDataMissing:    {Metric: otherMetric},
+	ReasonNoFreePort:     {Metric: otherMetric},
+	ReasonInterrupted:    {Metric: otherMetric},
+	ReasonUnknown:        {Metric: otherMetric},
+
+	// The control plane has asked for the stop. The agent goes by the row of the Cause, since it cannot trust the reason.
+	ReasonDeleted:          {}, // planned only if a set has marked the deletion
+	ReasonCanceled:         {Normal: true},
+	ReasonSuspended:        {Planned: true},
+	ReasonGangFailed:       {Planned: true}, // a set may have removed the other member
+	ReasonLost:             {},
+	ReasonEvicted:          {Planned: true, Eviction: true},
+	ReasonPreempted:        {Planned: true, Eviction: true},
+	ReasonEvacuated:        {Planned: true, Eviction: true},
+	ReasonKeepsFailing:     {Planned: true, Eviction: true},
+	ReasonGangRestarts:     {Planned: true, Eviction: true},
+	ReasonRestored:         {Planned: true, Eviction: true},
+	ReasonReassigned:       {Planned: true, Metric: ReasonEvicted},
+	ReasonAgentGone:        {Planned: true, Metric: ReasonEvicted},
+	ReasonOutdated:         {Planned: true, Metric: ReasonEvicted},
+	ReasonReplaced:         {Planned: true, Metric: ReasonEvicted},
+	ReasonHandoverCanceled: {Planned: true, Metric: ReasonEvicted},
+	ReasonDataChanged:      {Planned: true, Metric: ReasonEvicted},
+}
+
+// StopFor returns what a reason means, with the defaults filled in. Agents and clients can write one that has no row.
+func StopFor(reason string) Stop {
+	stop, known := stops[reason]
+	if !known {
+		stop.Metric = otherMetric
+	}
+	stop.Event, stop.Metric = cmp.Or(stop.Event, "Stopped"), cmp.Or(stop.Metric, reason)
+	return stop
+}
+
+// IsFailure reports whether a reason is one with which an agent reports a failure, as opposed to an interruption.
+func IsFailure(reason string) bool { return stops[reason].Failure }
+
+// StopReasons yields the reasons that have a row.
+func StopReasons() iter.Seq[string] { return maps.Keys(stops) }

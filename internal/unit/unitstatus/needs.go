@@ -1,0 +1,58 @@
+package unitstatus
+
+import (
+	"time"
+
+	"github.com/keelson-dev/keelson/agent"
+	"github.com/keelson-dev/keelson/internal/unit/unitneeds"
+	"github.com/keelson-dev/keelson/internal/unit/unitstate"
+)
+
+// applyNeeds makes the status of a unit follow its needs, if it is bound or has run. now.Keelson must be unshared.
+func applyNeeds(was, now *agent.UnitStatus, w Write) {
+	bound, hasRun := Holds(was) && now.Agent != "", unitneeds.LastAgent(was) != ""
+	if (!bound && !hasRun) || now.Phase == agent.Succeeded {
+		return
+	}
+	current, err := w.Needs()
+	if err != nil { // guard and the scheduler report it
+		return
+	}
+	if hasRun && w.Withhold != nil {
+		now.Keelson.Required = w.Withhold(was, now, &current)
+	}
+	if !bound {
+		return
+	}
+	retryIfDue(was, now, current.Retry, w)
+	if Holds(now) {
+		copyNeeds(now, &current)
+	}
+}
+
+// FollowNeeds gives a unit the needs of a start that its agent is about to report. The status may still show the previous run.
+type FollowNeeds struct {
+	Needs *agent.Needs
+	Group string // see ExtendedStatus.Group
+}
+
+func (FollowNeeds) applies(s *agent.UnitStatus) bool { return Is(s, unitstate.Active) }
+
+func (ev FollowNeeds) apply(s *agent.UnitStatus, _ time.Time) {
+	copyNeeds(s, ev.Needs)
+	changeExtended(s, func(e *agent.ExtendedStatus) { unitneeds.ReplacePorts(e, ev.Needs.Ports) })
+	setGroup(s, ev.Group)
+}
+
+func setGroup(s *agent.UnitStatus, group string) {
+	if group != Extended(s).Group {
+		changeExtended(s, func(e *agent.ExtendedStatus) { e.Group = group })
+	}
+}
+
+// copyNeeds tells a bound unit's agent, which does not know Needs, those that it enforces.
+func copyNeeds(s *agent.UnitStatus, needs *agent.Needs) {
+	if e := Extended(s); unitneeds.Copy(&e, needs, s.Phase) {
+		s.Keelson = &e
+	}
+}
