@@ -31,7 +31,7 @@ func (s *Sets) Health(sets, units []kind.Instance, now time.Time) (all []Health)
 		}
 	}
 	for _, obj := range sets {
-		if obj.GetDeletionTimestamp() == nil && *fieldOf[*int32](obj, "Spec", "Completions") == nil {
+		if obj.GetDeletionTimestamp() == nil && !isArray(obj) {
 			all = append(all, s.healthOf(obj, bySet[obj.GetUID()], now))
 		}
 	}
@@ -39,11 +39,10 @@ func (s *Sets) Health(sets, units []kind.Instance, now time.Time) (all []Health)
 }
 
 func (s *Sets) healthOf(obj kind.Instance, units []kind.Instance, now time.Time) Health {
-	number := func(name string) int32 { return *fieldOf[int32](obj, "Status", name) }
 	conditions := *fieldOf[[]metav1.Condition](obj, "Status", "Conditions")
 	h := Health{
 		Namespace: obj.GetNamespace(), Name: obj.GetName(), IsPool: spareOf(obj) != nil,
-		Desired: number("DesiredReplicas"), Available: number("AvailableReplicas"), Sleeping: number("SleepingReplicas"),
+		Desired: countOf(obj, "DesiredReplicas"), Available: countOf(obj, "AvailableReplicas"), Sleeping: countOf(obj, "SleepingReplicas"),
 		Stalled: meta.IsStatusConditionTrue(conditions, agentapi.Stalled) || meta.IsStatusConditionTrue(conditions, agentapi.ReplicaFailure),
 	}
 	var serving, suspended int32
@@ -51,7 +50,7 @@ func (s *Sets) healthOf(obj kind.Instance, units []kind.Instance, now time.Time)
 		switch status := s.unitStatus(unit); {
 		case takesRequests(status, now):
 			serving++
-			if h.IsPool && s.isSpare(unit) {
+			if h.IsPool && !s.memberOf(unit).busy {
 				h.Spare++
 			}
 		case !status.Ended() && unitstatus.CauseOf(status) == unitstate.CauseSuspended:
@@ -62,11 +61,6 @@ func (s *Sets) healthOf(obj kind.Instance, units []kind.Instance, now time.Time)
 	h.Stalled = h.Stalled && (suspended == 0 || serving+h.Missing > 0) // a suspended template cannot be tried
 	h.Down = serving == 0 && h.Missing > 0 && *fieldOf[int64](obj, "Status", "StableRevision") != 0
 	return h
-}
-
-func (s *Sets) isSpare(unit kind.Instance) bool {
-	needs, err := s.cfg.Needs(unit)
-	return err == nil && !needs.Busy && unit.GetLabels()[agentapi.ClaimLabel] == ""
 }
 
 // takesRequests reports whether a request for a unit can expect a response.

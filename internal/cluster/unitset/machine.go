@@ -151,6 +151,14 @@ func (s *Sets) anySuits(agents []kind.Instance, needs *agent.Needs) bool {
 	})
 }
 
+// TemplateNeeds returns the needs of the units that a set would create, or the zero value if its template is invalid.
+func (s *Sets) TemplateNeeds(obj kind.Instance) (needs agent.Needs) {
+	if set, err := decode(obj); err == nil {
+		needs, _ = s.templateNeeds(set) // zero after an error
+	}
+	return needs
+}
+
 // templateNeeds returns the needs of a unit with a set's current template.
 func (s *Sets) templateNeeds(set *set) (agent.Needs, error) {
 	sample, err := s.sampleUnit(set)
