@@ -13,8 +13,9 @@ type Level int
 const (
 	UnitTermsLevel Level = 1 // timeouts, retries, devices and predecessors of units
 	ServingLevel   Level = 2 // what units, sets and tunnels have gained since release 2ca0ad0b
+	RestartLevel   Level = 3 // since release 3444bd18, beginning with proposed restarts
 
-	CurrentLevel = ServingLevel
+	CurrentLevel = RestartLevel
 )
 
 // FeaturesAnnotation is on an agent's object, and holds State.Features, separated by commas.

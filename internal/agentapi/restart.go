@@ -6,8 +6,14 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 )
 
-// RestartAnnotation on a unit holds the RunID of a run that its agent is to restart. The next start makes it void.
-const RestartAnnotation = "agent.keelson.dev/restart"
+const (
+	// RestartAnnotation on a unit holds the RunID of a run that its agent is to restart. The next start makes it void.
+	RestartAnnotation = "agent.keelson.dev/restart"
+
+	// ProposedRestartAnnotation holds the RunID of a run that is to restart if its set can spare it. The control plane removes it at once,
+	// and sets RestartAnnotation if it accepts.
+	ProposedRestartAnnotation = "agent.keelson.dev/proposed-restart"
+)
 
 // RunID identifies one run of a unit by its status.
 func RunID(fence int64, starts int32) string { return fmt.Sprintf("%d.%d", fence, starts) }
@@ -15,5 +21,11 @@ func RunID(fence int64, starts int32) string { return fmt.Sprintf("%d.%d", fence
 // RestartRequested reports whether a unit's RestartAnnotation names a run.
 func RestartRequested(unit metav1.Object, fence int64, starts int32) bool {
 	id := unit.GetAnnotations()[RestartAnnotation]
+	return id != "" && id == RunID(fence, starts)
+}
+
+// RestartProposed reports whether a unit's ProposedRestartAnnotation names a run.
+func RestartProposed(unit metav1.Object, fence int64, starts int32) bool {
+	id := unit.GetAnnotations()[ProposedRestartAnnotation]
 	return id != "" && id == RunID(fence, starts)
 }

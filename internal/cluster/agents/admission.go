@@ -62,6 +62,11 @@ func (p *Pools) mutate(ctx context.Context, r *admission.Request) error {
 		p.completeLease(r, lease)
 	}
 	p.conferLabels(r)
+	for _, d := range p.declared {
+		if r.Verb == client.Update && r.Kind.Is(d.Units) {
+			d.deferRestart(r.Object, r.Old)
+		}
+	}
 	if err := p.admitCordon(r); err != nil {
 		return err
 	}

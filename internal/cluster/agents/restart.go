@@ -7,13 +7,17 @@ import (
 	"github.com/keelson-dev/keelson/apiserver/client"
 	"github.com/keelson-dev/keelson/apiserver/kind"
 	"github.com/keelson-dev/keelson/internal/agentapi"
+	"github.com/keelson-dev/keelson/internal/cluster/agents/fleet"
 	"github.com/keelson-dev/keelson/internal/unit/unitstatus"
 )
 
 // guardRestart returns why a write may not ask for the restart of a unit, or "". The agent does the rest.
 func (d *declared) guardRestart(ctx context.Context, unit, old kind.Instance) (denial string) {
 	s := d.status(old)
-	if !agentapi.RestartRequested(unit, s.Fence, s.Starts) || agentapi.RestartRequested(old, s.Fence, s.Starts) {
+	asks := func(u kind.Instance) bool {
+		return agentapi.RestartRequested(u, s.Fence, s.Starts) || agentapi.RestartProposed(u, s.Fence, s.Starts)
+	}
+	if !asks(unit) || asks(old) {
 		return ""
 	}
 	const prefix = "the unit cannot restart: "
@@ -28,4 +32,14 @@ func (d *declared) guardRestart(ctx context.Context, unit, old kind.Instance) (d
 		return prefix + s.Agent + " runs an earlier release: upgrade that agent first"
 	}
 	return ""
+}
+
+// deferRestart leaves it to a unit's set whether a run restarts, if a write both requests and proposes that. A client cannot tell
+// whether the leader knows proposals, so it sends both, and the request stays while any member is old.
+func (d *declared) deferRestart(unit, old kind.Instance) {
+	id := unit.GetAnnotations()[agentapi.RestartAnnotation]
+	both := id == unit.GetAnnotations()[agentapi.ProposedRestartAnnotation] && id != old.GetAnnotations()[agentapi.RestartAnnotation]
+	if both && d.view.ReplacedBySet(old) && d.pools.checkLevel(agentapi.RestartLevel) == nil {
+		unit.SetAnnotations(fleet.With(unit.GetAnnotations(), agentapi.RestartAnnotation, ""))
+	}
 }

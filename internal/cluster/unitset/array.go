@@ -45,7 +45,8 @@ type edit struct {
 	*member
 	want    string // the new value of agentapi.ArrayAnnotation, or "" to keep it
 	release bool   // remove agentapi.RecordFinalizer
-	unmark  bool   // remove agentapi.PlannedAnnotation
+	drop    string // the name of an annotation to remove, or ""
+	restart bool   // set agentapi.RestartAnnotation
 }
 
 // planArray is decide for an array, which has no rollouts.
@@ -85,7 +86,7 @@ func (a *array) collectResults() {
 	for _, m := range a.members {
 		index := a.index(m)
 		if index < 0 { // a user has made the array its owner
-			if m.held() {
+			if isHeld(m.unit) {
 				a.edits = append(a.edits, edit{member: m, release: true})
 			}
 			continue
@@ -164,13 +165,11 @@ func (a *array) settle(reason string) {
 		case m.ganged && !hasEnded(a.was): // the scheduler counts it if it has to place another member again
 		case a.awaitsArchive(m):
 			a.archive = append(a.archive, m)
-		case m.held():
+		case isHeld(m.unit):
 			a.edits = append(a.edits, edit{member: m, release: true})
 		case m.deleted || a.stored.failed.Has(index) || slices.Contains(kept, m):
-		case a.unitsExpire:
-			a.expire = append(a.expire, m)
 		default:
-			a.discard(m)
+			a.retire(m)
 		}
 	}
 }
@@ -223,6 +222,3 @@ func (a *array) shrink() {
 	}
 	a.edits = slices.DeleteFunc(a.edits, func(e edit) bool { return e.removed })
 }
-
-// held reports whether a unit has the finalizer of an array.
-func (m *member) held() bool { return isHeld(m.unit) }

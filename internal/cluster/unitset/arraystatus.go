@@ -91,7 +91,7 @@ func (a *array) describe(reason string) string {
 	note(int(count(a.pending, func(m *member) bool { return m.status.Agent != "" && !m.status.Ended() })), "on agents")
 	note(len(waiting), "waiting")
 	explained := slices.IndexFunc(waiting, func(m *member) bool { return m.status.Message != "" })
-	deleted := slices.IndexFunc(a.pending, func(m *member) bool { return m.deleted && !m.held() })
+	deleted := slices.IndexFunc(a.pending, func(m *member) bool { return m.deleted && !isHeld(m.unit) })
 	switch limit := int(a.set.Spec.MaxFailedIndexes); {
 	case a.next.failed.Len() > limit:
 		text += fmt.Sprintf("; maxFailedIndexes is %d", limit)

@@ -10,6 +10,7 @@ import (
 	corev1 "k8s.io/api/core/v1"
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	"k8s.io/apimachinery/pkg/api/meta"
+	"k8s.io/apimachinery/pkg/labels"
 
 	"github.com/keelson-dev/keelson/agent"
 	"github.com/keelson-dev/keelson/apiserver/client"
@@ -110,8 +111,9 @@ func (e edit) applyTo(unit kind.Instance) kind.Instance {
 	if e.release {
 		unit.SetFinalizers(slices.DeleteFunc(unit.GetFinalizers(), func(name string) bool { return name == agentapi.RecordFinalizer }))
 	}
-	if e.unmark {
-		delete(unit.GetAnnotations(), agentapi.PlannedAnnotation)
+	delete(unit.GetAnnotations(), e.drop)
+	if e.restart {
+		annotate(unit, agentapi.RestartAnnotation, agentapi.RunID(e.status.Fence, e.status.Starts))
 	}
 	if e.want != "" {
 		annotate(unit, agentapi.ArrayAnnotation, e.want)
@@ -120,12 +122,7 @@ func (e edit) applyTo(unit kind.Instance) kind.Instance {
 }
 
 func annotate(unit kind.Instance, name, value string) {
-	annotations := unit.GetAnnotations()
-	if annotations == nil {
-		annotations = map[string]string{}
-	}
-	annotations[name] = value
-	unit.SetAnnotations(annotations)
+	unit.SetAnnotations(labels.Merge(unit.GetAnnotations(), labels.Set{name: value}))
 }
 
 // recordEnd records an event if the status that was just written has ended an array.

@@ -11,13 +11,18 @@ import (
 
 	"github.com/keelson-dev/keelson/apiserver/client"
 	"github.com/keelson-dev/keelson/apiserver/kind"
+	"github.com/keelson-dev/keelson/controller"
 	"github.com/keelson-dev/keelson/internal/agentapi"
+	"github.com/keelson-dev/keelson/internal/unit/unitstatus"
 )
 
 // Disruptions returns how many available units a set's budget lets go, according to its status. limited is false if it has no budget.
 func Disruptions(obj kind.Instance) (allowed int32, limited bool) {
 	budget := *fieldOf[*intstr.IntOrString](obj, "Spec", "MinAvailable")
-	minimum := keptAvailable(obj, minAvailable(budget, desiredOf(obj), *fieldOf[bool](obj, "Spec", "PerAgent")))
+	minimum := minAvailable(budget, desiredOf(obj), IsPerAgent(obj))
+	if IsOrdered(obj) { // it loses only one member at a time
+		minimum = max(minimum, desiredOf(obj)-1)
+	}
 	return max(0, countOf(obj, "AvailableReplicas")-minimum), minimum > 0
 }
 
@@ -30,36 +35,70 @@ func (s *Sets) Disrupt(ctx context.Context, c client.Client, unit kind.Instance,
 		return err
 	}
 	defer unlock()
-	obj, units, err := s.read(ctx, c, key, []kind.Instance{unit})
+	snap, err := s.survey(ctx, c, unit)
 	if apierrors.IsNotFound(err) {
 		return stop()
 	} else if err != nil {
 		return err
 	}
-	set, err := decode(obj)
-	if err != nil {
-		return err
-	}
-	snap := &snapshot{set: set, now: time.Now()}
-	units = slices.DeleteFunc(units, func(other kind.Instance) bool {
-		unproven := set.Status.Progress != nil && agentapi.ProofOf(other) > 0
-		return !snap.available(&member{status: s.unitStatus(other), deleted: other.GetDeletionTimestamp() != nil, unproven: unproven})
-	})
-	counts := slices.ContainsFunc(units, func(other kind.Instance) bool { return other.GetUID() == unit.GetUID() })
-	available := len(units)
-	if set.Spec.PerAgent { // an agent counts once, and still counts if it keeps another unit
-		onAgent := map[string]int{}
-		for _, other := range units {
-			onAgent[s.unitStatus(other).Agent]++
-		}
-		available = len(onAgent)
-		counts = counts && onAgent[s.unitStatus(unit).Agent] <= 1
-	}
-	if minimum := minAvailable(set.Spec.MinAvailable, desiredOf(obj), set.Spec.PerAgent); counts && available <= int(minimum) {
+	spec, desired := &snap.set.Spec, snap.set.Status.DesiredReplicas
+	available := snap.countPlaces(snap.available)
+	left := snap.countPlaces(func(m *member) bool { return m.unit.GetUID() != unit.GetUID() && snap.available(m) })
+	switch minimum := minAvailable(spec.MinAvailable, desired, spec.PerAgent); {
+	case left == available:
+	case left < minimum:
 		return fmt.Errorf("%s %s has %d available units, and its minAvailable is %d", s.cfg.Kind.Name, key.Name, available, minimum)
-	}
-	if counts && available <= int(keptAvailable(obj, 0)) {
+	case spec.Ordered && left < desired-1:
 		return fmt.Errorf("%s %s is ordered, and another of its members is unavailable", s.cfg.Kind.Name, key.Name)
 	}
 	return stop()
+}
+
+// survey reads from the server what decides whether the set of a unit can spare that unit.
+func (s *Sets) survey(ctx context.Context, c client.Client, unit kind.Instance) (*snapshot, error) {
+	set, units, err := s.Load(ctx, c, setOf(unit), unit)
+	if err != nil {
+		return nil, err
+	}
+	snap := &snapshot{set: set, now: time.Now()}
+	for _, other := range units {
+		m := &member{unit: other, status: s.unitStatus(other), unproven: set.Status.Progress != nil && agentapi.ProofOf(other) > 0}
+		m.agent = m.status.Agent
+		m.restarting = other.GetUID() != unit.GetUID() && unitstatus.AwaitsRestart(other, m.status) // an old agent may ignore the request
+		snap.members = append(snap.members, m)
+	}
+	return snap, nil
+}
+
+// Load reads a set from the server, with those of its units that have neither ended nor been deleted.
+func (s *Sets) Load(ctx context.Context, c client.Client, key controller.Key, known ...kind.Instance) (*set, []kind.Instance, error) {
+	obj, units, err := s.read(ctx, c, key, known)
+	if err != nil {
+		return nil, nil, err
+	}
+	set, err := decode(obj)
+	set.Status.DesiredReplicas = desiredOf(obj)
+	gone := func(unit kind.Instance) bool { return unit.GetDeletionTimestamp() != nil || s.unitStatus(unit).Ended() }
+	return set, slices.DeleteFunc(units, gone), err
+}
+
+// countPlaces counts the members that match. With PerAgent, an agent counts once.
+func (s *snapshot) countPlaces(match func(*member) bool) int32 {
+	if !s.set.Spec.PerAgent {
+		return count(s.members, match)
+	}
+	agents := map[string]bool{}
+	for _, m := range filter(s.members, match) {
+		agents[m.agent] = true
+	}
+	return int32(len(agents))
+}
+
+// countAgents counts the online agents of a set with PerAgent that have a member which matches.
+func (s *snapshot) countAgents(match func(machine, *member) bool) int32 {
+	hosts := make(map[string]machine, len(s.machines))
+	for _, host := range s.machines {
+		hosts[host.name] = host
+	}
+	return s.countPlaces(func(m *member) bool { return hosts[m.agent].online && match(hosts[m.agent], m) })
 }

@@ -5,7 +5,8 @@
 // planReplicas, to choose the units to create and to stop. triggers.go and pace.go decide when to plan. successor.go postpones a
 // stop until the unit's successor is prepared.
 // proof.go decides when a new template may cost further units, and outages.go which units it cannot make worse.
-// An array has no rollouts, so decide leaves all of its plan to planArray.
+// An array has no rollouts, so decide leaves all of its plan to planArray. restart.go spends what a policy has left of the budget on
+// restarts in place.
 //
 // spare.go works out the replicas of a set that keeps idle units, and refill.go replaces those of a large one between plans.
 //

@@ -33,14 +33,6 @@ func nameMember(unit kind.Instance, owner *set, index int) {
 // IsOrdered reports whether the units of a set are members with an index.
 func IsOrdered(obj kind.Instance) bool { return *fieldOf[bool](obj, "Spec", "Ordered") }
 
-// keptAvailable returns how many available units preemption must leave to a set. An ordered one loses only one member at a time.
-func keptAvailable(obj kind.Instance, budget int32) int32 {
-	if IsOrdered(obj) {
-		return max(budget, desiredOf(obj)-1)
-	}
-	return budget
-}
-
 func (s *Sets) validateOrdered(set *set, path *field.Path) (errs field.ErrorList) {
 	spec := &set.Spec
 	forbid := func(present bool, path *field.Path, why string) {
@@ -125,7 +117,7 @@ func Size(set kind.Instance) int { return int(desiredOf(set)) }
 
 // MinReady returns the MinReadySeconds of a set.
 func MinReady(set kind.Instance) time.Duration {
-	return time.Duration(*fieldOf[int32](set, "Spec", "MinReadySeconds")) * time.Second
+	return seconds(*fieldOf[int32](set, "Spec", "MinReadySeconds"))
 }
 
 // AgentsAtOnce returns on how many agents a perAgent set replaces its units at once.

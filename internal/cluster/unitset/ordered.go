@@ -61,8 +61,8 @@ func (m *member) offline() bool {
 func (p *plan) indexOf(m *member) int { return rollout.Ordinal(p.set.Name, m.name()) }
 
 // up reports whether a member serves, or would on demand. m may be nil.
-func (p *plan) up(m *member) bool {
-	return m != nil && (p.available(m) || m.asleep())
+func (s *snapshot) up(m *member) bool {
+	return m != nil && (s.available(m) || m.asleep())
 }
 
 // waitFor records the first thing that the set waits for.

@@ -4,7 +4,6 @@ import (
 	"slices"
 	"time"
 
-	"k8s.io/apimachinery/pkg/api/meta"
 	"k8s.io/apimachinery/pkg/util/intstr"
 
 	"github.com/keelson-dev/keelson/internal/agentapi"
@@ -68,6 +67,7 @@ func decide(s *snapshot) *plan {
 	if s.set.Spec.Completions != nil {
 		return planArray(s)
 	}
+	stored := s.set // some policies replace it with one that has other limits
 	p := &plan{snapshot: s, status: recordRevision(s.set), limitsDrains: s.set.Spec.MaxUnavailable != nil}
 	p.current = new(p.status.History[len(p.status.History)-1])
 	p.stable = p.current
@@ -101,6 +101,7 @@ func decide(s *snapshot) *plan {
 		p.collectEnded()
 		p.planReplicas()
 	}
+	p.planRestarts(stored)
 	p.requestProofs()
 	p.withdrawMarks()
 	p.report()
@@ -111,8 +112,7 @@ func decide(s *snapshot) *plan {
 
 // exceeded reports whether an earlier reconcile has stopped the current rollout.
 func (p *plan) exceeded() bool {
-	c := meta.FindStatusCondition(p.set.Status.Conditions, agentapi.Progressing)
-	return c != nil && c.Reason == agentapi.DeadlineExceeded && p.status.Revision == p.set.Status.Revision
+	return reasonOf(&p.set.Status) == agentapi.DeadlineExceeded && p.status.Revision == p.set.Status.Revision
 }
 
 func (p *plan) updated(m *member) bool { return m.hash == p.current.Hash }
@@ -246,23 +246,13 @@ func minAvailable(budget *intstr.IntOrString, desired int32, perAgent bool) int3
 
 // budgeted returns what the disruption budget counts: the units that are available or on call, or with PerAgent their agents, even those
 // that no longer match.
-func (p *plan) budgeted() (n int32) {
+func (p *plan) budgeted() int32 {
 	if !p.set.Spec.PerAgent {
 		return p.status.AvailableReplicas + count(p.members, (*member).onCall)
 	}
-	served, evacuated := map[string]bool{}, map[string]bool{}
-	for _, host := range p.machines {
-		evacuated[host.name] = host.evacuated
-	}
-	for _, m := range filter(p.members, func(m *member) bool { return p.available(m) || m.onCall() }) {
-		served[m.agent] = served[m.agent] || p.available(m) || !evacuated[m.agent] // a unit cannot wake there
-	}
-	for _, host := range p.machines {
-		if host.online && served[host.name] {
-			n++
-		}
-	}
-	return n
+	return p.countAgents(func(host machine, m *member) bool {
+		return p.available(m) || (m.onCall() && !host.evacuated) // a unit cannot wake there
+	})
 }
 
 func count(members []*member, match func(*member) bool) (n int32) {

@@ -4,7 +4,6 @@ import (
 	"context"
 
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
-	"k8s.io/apimachinery/pkg/labels"
 
 	"github.com/keelson-dev/keelson/apiserver/client"
 	"github.com/keelson-dev/keelson/apiserver/kind"
@@ -58,7 +57,7 @@ func (r *reconciler) markPlanned(ctx context.Context, unit kind.Instance) (kind.
 		return unit, nil
 	}
 	marked := r.cfg.Units.Copy(unit)
-	marked.SetAnnotations(labels.Merge(unit.GetAnnotations(), labels.Set{agentapi.PlannedAnnotation: "true"}))
+	annotate(marked, agentapi.PlannedAnnotation, "true")
 	marked, err := client.For(r.client, kind.Untyped(r.cfg.Units)).Update(ctx, marked)
 	if apierrors.IsForbidden(err) || apierrors.IsInvalid(err) || apierrors.IsBadRequest(err) {
 		return unit, nil // a unit that the application's rules no longer accept must still be replaceable
@@ -74,7 +73,7 @@ func markedPlanned(unit kind.Instance) bool {
 func (p *plan) withdrawMarks() {
 	for _, m := range p.members {
 		if m.active() && !m.removed && markedPlanned(m.unit) {
-			p.edits = append(p.edits, edit{member: m, unmark: true})
+			p.edits = append(p.edits, edit{member: m, drop: agentapi.PlannedAnnotation})
 		}
 	}
 }

@@ -28,7 +28,7 @@ type (
 	revision = agent.Revision[json.RawMessage]
 )
 
-// Config describes a set kind. All fields are required.
+// Config describes a set kind. All fields are required, but a client that only reads sets needs just Kind and Units.
 type Config struct {
 	Kind, Units, Agents *kind.Kind
 

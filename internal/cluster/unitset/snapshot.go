@@ -72,6 +72,9 @@ type member struct {
 	confirms  bool          // its agent can confirm a proof, and all members of the control plane would store that
 	confirmed bool
 
+	restartFrom time.Time // see RestartDue
+	restarting  bool      // its agent has been asked to restart it, so it is no longer ready
+
 	// The plan sets these.
 	successor   *member // that waits for it
 	unproven    bool    // it is available only after a proof
@@ -101,13 +104,15 @@ func (m *member) is(states unitstate.State) bool { return unitstatus.Is(m.status
 
 func (m *member) active() bool { return !m.deleted && !m.status.Ended() }
 
+func (m *member) online() bool { return m.active() && !m.status.AgentLost }
+
 // heldByData reports whether replacing a unit would take it from its lasting data.
 func (m *member) heldByData() bool { return m.pinned && m.status.Data() != nil }
 
 // terminating reports whether a deleted unit may still be running.
 func (m *member) terminating() bool { return m.deleted && unitstatus.Holds(m.status) }
 
-func (m *member) ready() bool { return !m.deleted && m.status.Available() }
+func (m *member) ready() bool { return !m.deleted && !m.restarting && m.status.Available() }
 
 // untilAvailable returns how long a ready unit has yet to stay ready.
 func (s *snapshot) untilAvailable(m *member) time.Duration {
@@ -158,8 +163,8 @@ func (s *Sets) memberOf(unit kind.Instance) member {
 		busy: needs.Busy || err != nil, cost: needs.DeletionCost, wholeGang: needs.WholeGang, // the scheduler reports the error
 		suspended: needs.Suspended || unitstatus.Sleeps(s.unitStatus(unit)), spread: len(needs.Spread) > 0,
 		replaces: agentapi.PredecessorOf(unit.GetAnnotations()), canceled: needs.Canceled, ganged: needs.Gang != "",
-		gangSize: needs.GangSize,
-		proof:    agentapi.ProofOf(unit), confirmed: agentapi.ProofOf(unit) > 0 && !unitstatus.Unproven(unit, s.unitStatus(unit)),
+		gangSize: needs.GangSize, restartFrom: RestartDue(unit, s.unitStatus(unit), &needs),
+		proof: agentapi.ProofOf(unit), confirmed: agentapi.ProofOf(unit) > 0 && !unitstatus.Unproven(unit, s.unitStatus(unit)),
 	}
 }
 
@@ -168,6 +173,10 @@ func (r *reconciler) recall(unit kind.Instance) member {
 	m := r.memberOf(unit)
 	if m.is(unitstate.Succeeded) {
 		_, m.wasBusy = r.wasBusy.Load(unit.GetUID())
+	}
+	if unitstatus.AwaitsRestart(unit, m.status) { // a member of release 2ca0ad0b also accepts a request that the agent ignores
+		host, exists := r.agents.Get("", m.status.Agent)
+		m.restarting = !exists || agentapi.HasFeature(host.GetAnnotations(), agentapi.RestartFeature)
 	}
 	return m
 }

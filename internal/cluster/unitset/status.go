@@ -26,32 +26,22 @@ func (p *plan) count() {
 	if p.set.Spec.Replicas != nil {
 		s.DesiredReplicas = *p.set.Spec.Replicas
 	}
-	machines := map[string]machine{}
-	for _, host := range p.machines {
-		if host.matches {
-			machines[host.name] = host
-			s.DesiredReplicas++
-		}
-	}
 	active := filter(p.members, (*member).active)
-	online := filter(active, func(m *member) bool { return !m.status.AgentLost })
+	online := filter(active, (*member).online)
 	s.OfflineReplicas = int32(len(active) - len(online))
 	number := func(match func(*member) bool) int32 { return count(online, match) }
 	if p.set.Spec.PerAgent { // an agent counts once, even if it has two units or none
 		s.OfflineReplicas = 0
-		for _, host := range machines {
-			if !host.online {
+		for _, host := range p.machines {
+			if host.matches {
+				s.DesiredReplicas++
+			}
+			if host.matches && !host.online {
 				s.OfflineReplicas++
 			}
 		}
 		number = func(match func(*member) bool) int32 {
-			agents := map[string]bool{}
-			for _, m := range online {
-				if machines[m.agent].online && match(m) {
-					agents[m.agent] = true
-				}
-			}
-			return int32(len(agents)) + p.leftBehind(match)
+			return p.countAgents(func(host machine, m *member) bool { return host.matches && m.online() && match(m) }) + p.leftBehind(match)
 		}
 	}
 	s.Replicas, s.BusyReplicas = int32(len(active)+len(p.successors)), count(active, func(m *member) bool { return m.busy })
@@ -63,22 +53,11 @@ func (p *plan) count() {
 }
 
 // leftBehind counts the online agents that the template of a perAgent set excludes, and that still have an old unit in some state.
-func (p *plan) leftBehind(inState func(*member) bool) (n int32) {
-	if !p.set.Spec.PerAgent {
-		return 0
-	}
-	hasUnit := map[string]bool{}
-	for _, m := range p.members {
-		if m.active() && !m.status.AgentLost && !p.updated(m) && inState(m) {
-			hasUnit[m.agent] = true
-		}
-	}
-	for _, host := range p.machines {
-		if !host.matches && !host.evacuated && host.online && hasUnit[host.name] {
-			n++
-		}
-	}
-	return n
+func (p *plan) leftBehind(inState func(*member) bool) int32 {
+	return p.countAgents(func(host machine, m *member) bool {
+		excluded := !host.matches && !host.evacuated
+		return excluded && m.online() && !p.updated(m) && inState(m)
+	})
 }
 
 // report sets the conditions, and follows the progress of the rollout.

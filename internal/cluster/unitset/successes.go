@@ -56,7 +56,7 @@ func (a *array) keepSuccesses() []*member {
 	if len(kept) > 0 {
 		a.wake(quotaInterval)
 	}
-	a.backlog = slices.DeleteFunc(a.backlog, func(m *member) bool { return !m.held() && slices.Contains(kept, m) })
+	a.backlog = slices.DeleteFunc(a.backlog, func(m *member) bool { return !isHeld(m.unit) && slices.Contains(kept, m) })
 	return kept
 }
 

@@ -97,8 +97,8 @@ var rules = []rule{
 	{"internal/unit/unitneeds", []string{"agent", "internal/agentapi"}, "it is a table of pure functions"},
 	{"internal/unit/unitstatus", []string{"agent", "internal/agentapi"}, "clients read a status too, without linking the server"},
 	{"internal/unit/restart", []string{
-		"agent", "apiserver/kind", "apiserver/client", "controller", "internal/agentapi", "internal/workload/rollout",
-	}, "it is a client of the API"},
+		"agent", "apiserver/kind", "apiserver/client", "controller", "internal/agentapi", "internal/cluster/unitset",
+	}, "it is a client of the API, and predicts the budget of a set as its controller calculates it"},
 	{"internal/cluster/unitset", []string{
 		"internal/cluster/matching", "agent", "apiserver/kind", "apiserver/client", "controller", "internal/agentapi", "internal/workload/rollout",
 		"internal/workload/indexes",

@@ -57,3 +57,25 @@ func restartsAreNeverIgnored(c *mixedCluster) {
 	c.run(oldBuild, c.member(newBuild), "restart", "task/old", "--namespace", c.namespace)
 	require.Greater(c.t, c.awaitTask("old", agent.Running, oldBuild).Status.Starts, int32(1))
 }
+
+// setsRestartInPlace shows that each unit restarts once, whichever builds send, admit and decide the proposal.
+func setsRestartInPlace(c *mixedCluster) {
+	if c.release == "81e41234" { // that release has no data
+		return
+	}
+	needs := agent.Needs{Agent: string(newBuild), Data: agent.Data{Keep: true}}
+	c.createSet("kept", agent.SetSpec[api.TaskSpec]{Replicas: new(int32(2))}, needs)
+	before := c.awaitServers("kept", agent.UnitStatus.Available)
+	starts := int32(1)
+	c.eachRoute(func(caller build, through *member) {
+		if caller == oldBuild && c.release == "2ca0ad0b" { // that release lacks the command
+			return
+		}
+		c.run(caller, through, "restart", "taskset/kept", "--namespace", c.namespace)
+		starts++
+		after := c.awaitServers("kept", func(s agent.UnitStatus) bool { return s.Available() && s.Starts == starts })
+		for i := range after {
+			require.Equal(c.t, before[i].UID, after[i].UID)
+		}
+	})
+}

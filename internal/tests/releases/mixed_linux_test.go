@@ -76,6 +76,7 @@ var mixedCases = []struct {
 	{"per_agent_data", "3444bd18", perAgentDataLasts},
 	{"cordon", "3444bd18", cordonsAreNeverIgnored},
 	{"restart", "3444bd18", restartsAreNeverIgnored},
+	{"set_restart", unreleased, setsRestartInPlace},
 	{"clone", "2ca0ad0b", aCloneExits},
 	{"agent_upgrade", "81e41234", agentIsUpgradedAndRolledBack},
 	{"adoption", "2ca0ad0b", containersAreAdopted},

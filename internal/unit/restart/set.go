@@ -1,15 +1,12 @@
 package restart
 
 import (
-	"cmp"
 	"context"
-	"encoding/json"
 	"errors"
 	"fmt"
 	"slices"
 	"time"
 
-	"k8s.io/apimachinery/pkg/labels"
 	"k8s.io/apimachinery/pkg/types"
 
 	"github.com/keelson-dev/keelson/agent"
@@ -17,21 +14,20 @@ import (
 	"github.com/keelson-dev/keelson/apiserver/kind"
 	"github.com/keelson-dev/keelson/controller"
 	"github.com/keelson-dev/keelson/internal/agentapi"
+	"github.com/keelson-dev/keelson/internal/cluster/unitset"
 	"github.com/keelson-dev/keelson/internal/unit/unitstate"
 	"github.com/keelson-dev/keelson/internal/unit/unitstatus"
-	"github.com/keelson-dev/keelson/internal/workload/rollout"
 )
 
 // restartedAtAnnotation changes a template as "kubectl rollout restart" does.
 const restartedAtAnnotation = "kubectl.kubernetes.io/restartedAt"
 
-type anySet = agent.Set[json.RawMessage]
-
 // Set restarts the units of a set that are not busy. That is a rollout, unless one would delete lasting data. The units then restart in
-// place, one at a time, for as long as the caller takes steps.
+// place, one at a time, for as long as the caller takes steps. Each such restart is a proposal, which the set accepts within its budget.
 type Set struct {
 	client   client.Client
 	declared agent.Units[kind.Instance]
+	sets     *unitset.Sets
 	status   func(unit any) *agent.UnitStatus
 	key      controller.Key
 	began    time.Time
@@ -46,7 +42,10 @@ func NewSet(ctx context.Context, c client.Client, declared agent.Units[kind.Inst
 	if s.status, err = agentapi.LocateStatus[agent.UnitStatus](declared.Kind.Kind().GoType()); err != nil {
 		return nil, err
 	}
-	set, units, err := s.read(ctx)
+	if s.sets, err = unitset.New(unitset.Config{Kind: declared.Sets, Units: declared.Kind.Kind()}); err != nil {
+		return nil, err
+	}
+	set, units, err := s.sets.Load(ctx, c, key)
 	switch {
 	case err != nil:
 		return nil, err
@@ -94,7 +93,7 @@ func (s *Set) Step(ctx context.Context) (pending string, err error) {
 	for ; len(s.left) > 0; s.left = s.left[1:] {
 		next := s.left[0]
 		if !next.requested {
-			if pending, err = s.awaitedBudget(ctx, next.before); pending != "" || err != nil {
+			if pending, err = s.sets.AwaitedForRestart(ctx, s.client, next.before); pending != "" || err != nil {
 				return pending, err
 			}
 		}
@@ -115,64 +114,6 @@ func (s *Set) CheckRollout(annotations map[string]string) error {
 	}
 	return errors.New("another client has undone the restart, such as a controller that owns the set: " +
 		"let that keep the template's annotations, or restart the units by name")
-}
-
-// awaitedBudget returns "" if the set can spare a unit now. As in a drain without successors, a maxUnavailable of 0 applies only if it is
-// set.
-func (s *Set) awaitedBudget(ctx context.Context, next kind.Instance) (string, error) {
-	set, units, err := s.read(ctx)
-	if err != nil {
-		return "", err
-	}
-	others, serves := 0, false
-	for _, unit := range units {
-		switch status := s.status(unit); {
-		case unit.GetUID() == next.GetUID():
-			serves = status.Available()
-		case unitstatus.Sleeps(status), isAvailable(set, status) && !unitstatus.AwaitsRestart(unit, status):
-			others++
-		}
-	}
-	desired := int(set.Status.DesiredReplicas)
-	unavailable := int(rollout.Resolve(set.Status.DesiredReplicas, set.Spec.MaxSurge, set.Spec.MaxUnavailable).Unavailable)
-	if set.Spec.MaxUnavailable == nil {
-		unavailable = max(1, unavailable)
-	}
-	switch least := max(desired-unavailable, rollout.Share(set.Spec.MinAvailable, desired)); {
-	case !serves || others >= least:
-		return "", nil
-	case least >= desired:
-		return "", errors.New("a rollout would delete its units' data, and its maxUnavailable or minAvailable lets none restart in place: " +
-			"change those, or restart the units by name")
-	default:
-		return fmt.Sprintf("%d units other than %s to be available, not %d", least, next.GetName(), others), nil
-	}
-}
-
-func isAvailable(set *anySet, s *agent.UnitStatus) bool {
-	if unitstatus.ReadyAfterSleep(s) {
-		return s.Available()
-	}
-	wait := time.Duration(set.Spec.MinReadySeconds) * time.Second
-	return s.Available() && (wait == 0 || s.AvailableAt != nil && time.Since(s.AvailableAt.Time) > wait+time.Second) // it is rounded down
-}
-
-// read returns the set, and its units that have not ended.
-func (s *Set) read(ctx context.Context) (*anySet, []kind.Instance, error) {
-	obj, err := client.For(s.client, kind.Untyped(s.declared.Sets)).Get(ctx, s.key.Namespace, s.key.Name)
-	if err != nil {
-		return nil, nil, err
-	}
-	set := &anySet{}
-	data, err := json.Marshal(obj)
-	if err = cmp.Or(err, json.Unmarshal(data, set)); err != nil {
-		return nil, nil, err
-	}
-	selector := labels.SelectorFromSet(labels.Set{agent.SetLabel: s.key.Name})
-	page, err := client.For(s.client, s.declared.Kind).List(ctx, client.InNamespace(s.key.Namespace), client.Labels(selector))
-	return set, slices.DeleteFunc(page.Items, func(unit kind.Instance) bool {
-		return !controller.OwnedBy(unit, obj) || unit.GetDeletionTimestamp() != nil || s.status(unit).Ended()
-	}), err
 }
 
 // ownsData reports whether a rollout would replace a unit, and its successor would start empty.

@@ -22,8 +22,9 @@ type Unit struct {
 	kind       *kind.Kind
 	status     func(unit any) *agent.UnitStatus
 	before     kind.Instance
-	requested  bool
-	sparesBusy func(kind.Instance) bool // nil if a busy unit restarts too
+	run        string                   // the agentapi.RunID of the latest request
+	requested  bool                     // false again if the set has not accepted it
+	sparesBusy func(kind.Instance) bool // only in the restart of a set
 }
 
 // NewUnit returns the restart of the run that a version of a unit shows.
@@ -49,16 +50,18 @@ func (u *Unit) Step(ctx context.Context) (pending string, _ error) {
 	}
 	s, before := u.status(unit), u.status(u.before)
 	restarted := s.Starts != before.Starts || unitstatus.Extended(s).Sleeps != unitstatus.Extended(before).Sleeps // or it is waking
+	accepted := u.run != "" && unit.GetAnnotations()[agentapi.RestartAnnotation] == u.run
 	switch {
 	case unitstatus.Sleeps(s), restarted && (s.Available() || s.Phase == agent.Succeeded):
 		return "", nil
-	case !restarted && !u.requested:
+	case !restarted && !accepted && !u.requested:
 		return u.request(ctx, unit)
 	case s.Ended():
 		return "", fmt.Errorf("it has ended as %s", strings.TrimSuffix(fmt.Sprint(s.Phase, ": ", s.Message), ": "))
 	case restarted:
 		return strings.TrimSuffix(unit.GetName()+" to be ready: "+s.Message, ": "), nil
 	}
+	u.requested = accepted
 	return unit.GetName() + " to restart", nil
 }
 
@@ -72,8 +75,12 @@ func (u *Unit) request(ctx context.Context, unit kind.Instance) (pending string,
 	if why := unitstatus.RestartObstacle(unit, s); why != "" {
 		return "", errors.New("it cannot restart: " + why)
 	}
-	patch := fmt.Appendf(nil, `{"metadata":{"resourceVersion":%q,"annotations":{%q:%q}}}`,
-		unit.GetResourceVersion(), agentapi.RestartAnnotation, agentapi.RunID(s.Fence, s.Starts))
+	u.run = agentapi.RunID(s.Fence, s.Starts)
+	annotations := fmt.Sprintf("%q:%q", agentapi.RestartAnnotation, u.run)
+	if u.sparesBusy != nil { // the control plane then drops the request, unless a member is too old to decide
+		annotations += fmt.Sprintf(",%q:%q", agentapi.ProposedRestartAnnotation, u.run)
+	}
+	patch := fmt.Appendf(nil, `{"metadata":{"resourceVersion":%q,"annotations":{%s}}}`, unit.GetResourceVersion(), annotations)
 	_, err := client.For(u.client, kind.Untyped(u.kind)).Patch(ctx, unit.GetNamespace(), unit.GetName(), types.MergePatchType, patch)
 	if u.requested = err == nil; err != nil && !apierrors.IsConflict(err) {
 		return "", err

@@ -1,0 +1,82 @@
+package unitset
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/keelson-dev/keelson/agent"
+	"github.com/keelson-dev/keelson/apiserver/client"
+	"github.com/keelson-dev/keelson/apiserver/kind"
+	"github.com/keelson-dev/keelson/internal/agentapi"
+	"github.com/keelson-dev/keelson/internal/unit/unitstatus"
+	"github.com/keelson-dev/keelson/internal/workload/rollout"
+)
+
+// RestartDue returns from when a unit's current run is to restart in place, or the zero time if it is not. A set requests such a
+// restart as soon as its budget allows.
+func RestartDue(unit kind.Instance, s *agent.UnitStatus, needs *agent.Needs) (from time.Time) {
+	if agentapi.RestartProposed(unit, s.Fence, s.Starts) {
+		from = time.Unix(0, 0)
+	}
+	spared := needs.Busy || needs.WholeGang || unitstatus.AwaitsRestart(unit, s)
+	if from.IsZero() || spared || unitstatus.RestartObstacle(unit, s) != "" {
+		return time.Time{}
+	}
+	return from
+}
+
+// planRestarts requests the restarts that are due, with the budget that the rest of the plan has left. It declines the other proposals,
+// so that none takes effect long after its client has gone.
+func (p *plan) planRestarts(stored *set) {
+	proposed := func(m *member) bool { return agentapi.RestartProposed(m.unit, m.status.Fence, m.status.Starts) }
+	if !slices.ContainsFunc(p.members, func(m *member) bool { return !m.restartFrom.IsZero() || proposed(m) }) {
+		return
+	}
+	stays := func(m *member) bool { return m.active() && !m.removed && !slices.Contains(p.evict, m) }
+	spare := p.countPlaces(func(m *member) bool { return stays(m) && p.up(m) }) - keptInRestart(stored, p.status.DesiredReplicas)
+	for _, m := range filter(p.members, stays) {
+		p.wake(m.restartFrom.Sub(p.now))
+		due := !m.busy && !m.restartFrom.IsZero() && !m.restartFrom.After(p.now)
+		affordable := spare > 0 || !m.ready() || (spare == 0 && !p.up(m))
+		accepted := due && affordable
+		if accepted && p.up(m) {
+			spare--
+		}
+		if accepted || proposed(m) {
+			p.edits = append(p.edits, edit{member: m, drop: agentapi.ProposedRestartAnnotation, restart: accepted})
+		}
+	}
+}
+
+// keptInRestart returns how many units must be up while others restart. As in a drain without successors, a maxUnavailable of 0 applies
+// only if it is set.
+func keptInRestart(set *set, desired int32) int32 {
+	unavailable := rollout.Resolve(desired, set.Spec.MaxSurge, set.Spec.MaxUnavailable).Unavailable
+	if set.Spec.Ordered || (set.Spec.MaxUnavailable == nil && unavailable == 0) {
+		unavailable = 1
+	}
+	return max(desired-unavailable, minAvailable(set.Spec.MinAvailable, desired, set.Spec.PerAgent))
+}
+
+// AwaitedForRestart returns what a unit's set has to wait for before it can spare the unit, or "". It takes no lock, so it only predicts.
+func (s *Sets) AwaitedForRestart(ctx context.Context, c client.Client, unit kind.Instance) (string, error) {
+	snap, err := s.survey(ctx, c, unit)
+	if err != nil {
+		return "", err
+	}
+	serves := slices.ContainsFunc(snap.members, func(m *member) bool { return m.unit.GetUID() == unit.GetUID() && m.ready() })
+	others := snap.countPlaces(func(m *member) bool { return m.unit.GetUID() != unit.GetUID() && snap.up(m) })
+	desired := snap.set.Status.DesiredReplicas
+	switch least := keptInRestart(snap.set, desired); {
+	case !serves || others >= least:
+		return "", nil
+	case least >= desired:
+		return "", errors.New("a rollout would delete its units' data, and its maxUnavailable or minAvailable lets none restart in place: " +
+			"change those, or restart the units by name")
+	default:
+		return fmt.Sprintf("%d units other than %s to be available, not %d", least, unit.GetName(), others), nil
+	}
+}
