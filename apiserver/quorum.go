@@ -9,7 +9,7 @@ import (
 	"go.uber.org/zap"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
-	"github.com/keelson-dev/keelson/internal/agentapi"
+	"github.com/keelson-dev/keelson/internal/conn/wellknown"
 	"github.com/keelson-dev/keelson/internal/private"
 )
 
@@ -101,7 +101,7 @@ func noQuorum(member, detail string) error {
 	}
 	err := status(http.StatusServiceUnavailable, metav1.StatusReasonServiceUnavailable,
 		"member %q has no quorum, or has fallen behind it%s: retry, or use another control plane", member, detail)
-	err.ErrStatus.Details = &metav1.StatusDetails{RetryAfterSeconds: 1, Causes: []metav1.StatusCause{{Type: agentapi.NoQuorumCause}}}
+	err.ErrStatus.Details = &metav1.StatusDetails{RetryAfterSeconds: 1, Causes: []metav1.StatusCause{{Type: wellknown.NoQuorumCause}}}
 	return err
 }
 

@@ -24,8 +24,8 @@ import (
 	"github.com/keelson-dev/keelson/apiserver/internal/budget"
 	"github.com/keelson-dev/keelson/apiserver/internal/objectmeta"
 	"github.com/keelson-dev/keelson/apiserver/kind"
-	"github.com/keelson-dev/keelson/internal/agentapi"
 	"github.com/keelson-dev/keelson/internal/conn/undecodable"
+	"github.com/keelson-dev/keelson/internal/private"
 	"github.com/keelson-dev/keelson/internal/telemetry/tracing"
 )
 
@@ -92,7 +92,8 @@ func (s *Server) doWith(ctx context.Context, user authn.User, req *client.Reques
 		ctx, span = s.startWrite(ctx, user, req)
 		defer func() { tracing.End(span, err) }()
 	}
-	if s.cfg.Audit.InProcess(writes(req.Verb)) || s.cfg.Audit != nil && agentapi.ClaimOf(ctx) != "" { // a claim may come from the network
+	relayed := private.Of(s).Relayed
+	if s.cfg.Audit.InProcess(writes(req.Verb)) || (s.cfg.Audit != nil && relayed != nil && relayed(ctx)) {
 		var record *audit.Record
 		ctx, record = s.record(ctx, user, req)
 		defer func() { finish(record, err) }()

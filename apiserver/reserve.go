@@ -1,6 +1,7 @@
 package apiserver
 
 import (
+	"maps"
 	"slices"
 	"strings"
 
@@ -11,7 +12,8 @@ import (
 	"github.com/keelson-dev/keelson/apiserver/authn"
 	"github.com/keelson-dev/keelson/apiserver/client"
 	"github.com/keelson-dev/keelson/apiserver/kind"
-	"github.com/keelson-dev/keelson/internal/agentapi"
+	"github.com/keelson-dev/keelson/internal/conn/wellknown"
+	"github.com/keelson-dev/keelson/internal/private"
 )
 
 // reserve is how far beyond the storage quota a write may go. Controllers act for tenants, so they stop before administrators do.
@@ -94,9 +96,9 @@ func (c *call) bounded(old *entry, obj kind.Instance, growth int64) bool {
 		return false
 	case growth <= finalizerBytes && (obj.GetDeletionTimestamp() != nil || releases(old.obj, obj)): // a note on the way out
 		return true
-	case isUnit(k):
-		return c.advancesUnit(old, obj)
-	case isAgent(k), !c.user.In(authn.GroupMasters): // machines, and their reports on what they have capacity for
+	case k.Prepaid != nil:
+		return c.prepaid(old, obj)
+	case c.isMachine(), !c.user.In(authn.GroupMasters): // machines, and their reports on what they have capacity for
 		return true
 	}
 	switch obj := obj.(type) {
@@ -113,6 +115,19 @@ func (c *call) bounded(old *entry, obj kind.Instance, growth int64) bool {
 	return builtIn && !k.Namespaced
 }
 
+// prepaid reports whether an object has paid for a write in advance. stored is in the storage version.
+func (c *call) prepaid(old *entry, stored kind.Instance) bool {
+	k := c.cache.kind
+	if k.Prepaid == nil || old == nil || c.req.Subresource != subStatus || !isTrusted(c.user) {
+		return false
+	}
+	if old.stored != nil {
+		old = old.stored
+	}
+	_, covered := k.Prepaid(stored, old.obj)
+	return covered && maps.Equal(stored.GetLabels(), old.obj.GetLabels()) && maps.Equal(stored.GetAnnotations(), old.obj.GetAnnotations())
+}
+
 // joins reports whether a node or an agent needs a write in order to join, or to renew its certificate.
 func (c *call) joins(obj kind.Instance) bool {
 	k := c.cache.kind
@@ -121,7 +136,11 @@ func (c *call) joins(obj kind.Instance) bool {
 	}
 	secret, ok := obj.(*corev1.Secret)
 	token := ok && secret.Type == corev1.SecretTypeBootstrapToken && secret.Namespace == metav1.NamespaceSystem
-	return isTrusted(c.user) && (token || isAgent(k) || k.Is(kind.Node.Kind()) || k.Is(kind.CSINode.Kind()))
+	return isTrusted(c.user) && (token || c.isMachine() || k.Is(kind.Node.Kind()) || k.Is(kind.CSINode.Kind()))
+}
+
+func (c *call) isMachine() bool {
+	return slices.ContainsFunc(private.Of(c.server).MachineKinds, c.cache.kind.Is)
 }
 
 func (c *call) isEndpoints() bool {
@@ -133,7 +152,7 @@ func isTrusted(user authn.User) bool {
 	if user.In(authn.GroupMasters) || user.In(authn.GroupNodes) {
 		return true
 	}
-	_, agent := agentapi.Parse(user.Name, user.Groups)
+	_, agent := wellknown.ParseAgent(user.Name, user.Groups)
 	return agent
 }
 

@@ -12,15 +12,17 @@ import (
 	"k8s.io/apimachinery/pkg/runtime/schema"
 
 	"github.com/keelson-dev/keelson/apiserver/authn"
-	"github.com/keelson-dev/keelson/internal/agentapi"
 	"github.com/keelson-dev/keelson/internal/conn/duplex"
+	"github.com/keelson-dev/keelson/internal/conn/wellknown"
 	"github.com/keelson-dev/keelson/internal/private"
 )
+
+const defaultStaleLimit = 40 * time.Second
 
 // staleLimits specify how long a member without a quorum serves cached reads and open streams over HTTP. It authorizes them by its last
 // state, which lacks any later revocation. A negative duration means not at all.
 type staleLimits struct {
-	Users    time.Duration // 0 means agentapi.DefaultTimeout
+	Users    time.Duration // 0 means defaultStaleLimit
 	Gateways time.Duration // 0 means no limit
 
 	// Routed are the resources that a gateway reads and dials. For these, an administrator counts as a gateway, since a gateway may have
@@ -35,7 +37,7 @@ type staleAccess struct {
 
 // expire begins the countdown of an outage, and returns the function to call when the quorum is back.
 func (a *staleAccess) expire(limits staleLimits, member string) (renew func()) {
-	limit := cmp.Or(limits.Users, agentapi.DefaultTimeout)
+	limit := cmp.Or(limits.Users, defaultStaleLimit)
 	why := fmt.Sprintf("it may have missed revocations, so it serves only gateways after %s", max(limit, 0))
 	renewUsers := a.users.endAfter(limit-quorumTimeout, noQuorum(member, why)) // the outage began with the probe that has failed
 	if limits.Gateways == 0 {
@@ -52,7 +54,7 @@ func (a *staleAccess) expire(limits staleLimits, member string) (renew func()) {
 // requestExpiry returns the context that is canceled when the sender of an HTTP request is no longer served without a quorum.
 func (s *Server) requestExpiry(r *http.Request, sender authn.User, resource schema.GroupResource, subresource string) context.Context {
 	routed := (subresource == "" || subresource == duplex.DialSubresource) && slices.Contains(private.Of(s).StaleLimits.Routed, resource)
-	if sender.In(agentapi.GatewayGroup) || (routed && sender.In(authn.GroupMasters)) || s.inProcess(r) {
+	if sender.In(wellknown.GatewayGroup) || (routed && sender.In(authn.GroupMasters)) || s.inProcess(r) {
 		return s.stale.gateways.current()
 	}
 	return s.stale.users.current()

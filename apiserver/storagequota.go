@@ -12,9 +12,9 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
 	"github.com/keelson-dev/keelson/apiserver/authn"
-	"github.com/keelson-dev/keelson/apiserver/internal/heapsize"
 	"github.com/keelson-dev/keelson/apiserver/internal/objectmeta"
 	"github.com/keelson-dev/keelson/apiserver/kind"
+	"github.com/keelson-dev/keelson/internal/host/heapsize"
 	"github.com/keelson-dev/keelson/internal/private"
 	"github.com/keelson-dev/keelson/store"
 )
@@ -54,6 +54,13 @@ type privateServer = private.Fields[struct {
 
 	// CachedDials gives the handlers of dials a cached object, even without a quorum. Set it before Run.
 	CachedDials bool
+
+	// MachineKinds have objects that join and report at a full storage quota, as Nodes do. Set them before Run.
+	MachineKinds []*kind.Kind
+
+	// Relayed reports whether a request in this process is made for a client on the network, and so is audited. It may be nil.
+	// Set it before Run.
+	Relayed func(ctx context.Context) bool
 
 	// StretchBookmarks returns the interval of the bookmarks in a user's long watches. It may be nil. Set it before Run.
 	StretchBookmarks func(user authn.User, usual time.Duration) time.Duration
@@ -190,7 +197,11 @@ func (c *cache) charge(key string, obj kind.Instance, encoded int) int64 {
 	if c.kind.Is(kind.Lease.Kind()) {
 		return max(size, leaseBytes)
 	}
-	return size + unitAdvance(c.kind, obj)
+	if c.kind.Prepaid != nil {
+		prepaid, _ := c.kind.Prepaid(obj, nil)
+		size += prepaid
+	}
+	return size
 }
 
 // charged returns what an entry, which may be nil, counts towards the storage quota.

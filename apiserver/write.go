@@ -72,7 +72,7 @@ func (c *call) store(ctx context.Context, old *entry, obj kind.Instance) (kind.I
 	charge := c.cache.charge(key, stored, size)
 	growth := charge - old.charged()
 	if growth > 0 {
-		if !c.server.quota.fits(growth) && c.advancesUnit(old, stored) && dropUpdaters(obj) {
+		if !c.server.quota.fits(growth) && c.prepaid(old, stored) && dropUpdaters(obj) {
 			return c.store(ctx, old, obj)
 		}
 		if err := c.reserveSpace(ctx, old, stored, growth); err != nil {

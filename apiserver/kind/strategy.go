@@ -111,6 +111,13 @@ type Strategy struct {
 	// not agree. Objects that were copied into the store past a server hold none.
 	Claims func(obj Instance) []string
 
+	// Prepaid lets an object make progress while the storage quota is full. The object counts for bytes more than its size, which pays in
+	// advance for the growth of its status. covered reports whether it has paid for the status that replaces that of old. A full quota
+	// then accepts that write to /status from any user but a tenant, unless it changes labels or annotations, and drops the managed fields
+	// of updates. old is nil when the server needs only bytes. Only the stored version is asked. Nil means that nothing is prepaid.
+	// A control plane sets its own for a kind of units.
+	Prepaid func(obj, old Instance) (bytes int64, covered bool)
+
 	// Verbs are those with which clients on the network may use the kind, of create, delete, deletecollection, get, list, patch,
 	// update and watch; nil means all of them.
 	Verbs []string

@@ -4,7 +4,12 @@ import (
 	"net/http"
 
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+
+	"github.com/keelson-dev/keelson/internal/conn/wellknown"
 )
+
+// GatewayGroup has the users that dial on behalf of many others.
+const GatewayGroup = wellknown.GatewayGroup
 
 // The parameters of a dial that release 2ca0ad0b ignores. Package duplex has the frames that belong to them.
 const (
@@ -25,7 +30,7 @@ const (
 	ClaimedCause metav1.CauseType = "UnitClaimed"
 
 	// NoQuorumCause means that the member would need a quorum for this dial.
-	NoQuorumCause metav1.CauseType = "NoQuorum"
+	NoQuorumCause metav1.CauseType = wellknown.NoQuorumCause
 )
 
 // ConnectionsPath is called like a subresource of any unit on an agent, but is none in the API. The response is a JSON object with the

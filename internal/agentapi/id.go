@@ -6,11 +6,12 @@ import (
 	"crypto/x509"
 	"fmt"
 	"net/netip"
-	"slices"
 	"strings"
 
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/util/validation"
+
+	"github.com/keelson-dev/keelson/internal/conn/wellknown"
 )
 
 const (
@@ -43,10 +44,7 @@ const (
 	// LeaseNamespace holds agents' Leases.
 	LeaseNamespace = metav1.NamespaceSystem
 
-	leasePrefix    = "agent."
-	userPrefix     = "system:agent:"
-	groupPrefix    = "system:agents:"
-	instancePrefix = "system:agent-instance:"
+	leasePrefix = "agent."
 )
 
 // ID identifies an agent.
@@ -57,11 +55,11 @@ type ID struct {
 }
 
 // User returns the agent's user name.
-func (id ID) User() string { return userPrefix + id.Resource + ":" + id.Name }
+func (id ID) User() string { return wellknown.AgentUserPrefix + id.Resource + ":" + id.Name }
 
 // Groups returns the groups in the agent's certificates.
 func (id ID) Groups() []string {
-	return []string{groupPrefix + id.Resource, instancePrefix + id.Instance}
+	return []string{wellknown.AgentGroupPrefix + id.Resource, wellknown.AgentInstancePrefix + id.Instance}
 }
 
 // Lease returns the name of the agent's Lease.
@@ -88,17 +86,8 @@ func (id ID) Validate() error {
 
 // Parse returns the agent that a user is, if it is one.
 func Parse(user string, groups []string) (id ID, ok bool) {
-	rest, ok := strings.CutPrefix(user, userPrefix)
-	if !ok {
-		return ID{}, false
-	}
-	id.Resource, id.Name, _ = strings.Cut(rest, ":")
-	for _, g := range groups {
-		if instance, ok := strings.CutPrefix(g, instancePrefix); ok {
-			id.Instance = instance
-		}
-	}
-	return id, id.Name != "" && id.Instance != "" && slices.Contains(groups, groupPrefix+id.Resource)
+	agent, ok := wellknown.ParseAgent(user, groups)
+	return ID(agent), ok
 }
 
 // InstanceOf returns the instance of an agent that joins with a key.

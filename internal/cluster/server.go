@@ -17,6 +17,7 @@ import (
 	"github.com/keelson-dev/keelson/apiserver/client"
 	"github.com/keelson-dev/keelson/apiserver/kind"
 	"github.com/keelson-dev/keelson/apiserver/wire"
+	"github.com/keelson-dev/keelson/internal/agentapi"
 	"github.com/keelson-dev/keelson/internal/cluster/admissionchain"
 	"github.com/keelson-dev/keelson/internal/host/hostnet"
 	"github.com/keelson-dev/keelson/internal/private"
@@ -70,6 +71,10 @@ func (c *Core) NewServer(cfg apiserver.Config) (err error) {
 		private.Of(c.Server).CachedDials = true
 		private.Of(c.Server).StretchBookmarks = c.agents.Stretch
 		private.Of(c.Server).OnDelete = c.agents.NewDeletionLog(c.log).Record
+		private.Of(c.Server).Relayed = func(ctx context.Context) bool { return agentapi.ClaimOf(ctx) != "" }
+		for _, pool := range c.cfg.Agents {
+			private.Of(c.Server).MachineKinds = append(private.Of(c.Server).MachineKinds, pool.Kind)
+		}
 		c.agents.AllowClaims(c.Server.Client)
 		c.agents.AllowTokens(c.AccountKeys, c.Credentials)
 	}

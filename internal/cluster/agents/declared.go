@@ -149,7 +149,7 @@ func (d *declared) strategy(k *kind.Kind) kind.Strategy {
 			unitstatus.ShortenMessages(d.status(old), d.status(unit), d.pools.fits)
 		}
 	}
-	return kind.Strategy{Prepare: then(k.Prepare), PrepareStatus: then(k.PrepareStatus), GracePeriod: d.gracePeriod}
+	return kind.Strategy{Prepare: then(k.Prepare), PrepareStatus: then(k.PrepareStatus), GracePeriod: d.gracePeriod, Prepaid: d.prepaid}
 }
 
 // write describes a write of a unit. old may be nil.

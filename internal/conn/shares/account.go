@@ -8,6 +8,7 @@ import (
 
 	"github.com/keelson-dev/keelson/apiserver/authn"
 	"github.com/keelson-dev/keelson/internal/conn/streamlimit"
+	"github.com/keelson-dev/keelson/internal/conn/wellknown"
 )
 
 // Class decides from which pools an account is served.
@@ -37,7 +38,7 @@ func AccountOf(user authn.User) Account {
 	switch {
 	case user.In(authn.GroupMasters):
 		a.Class = Administrator
-	case user.In(authn.GroupNodes), strings.HasPrefix(user.Name, "system:agent:"):
+	case user.In(authn.GroupNodes), strings.HasPrefix(user.Name, wellknown.AgentUserPrefix):
 		a.Class = Machine
 	case serviceAccount && namespace != "kube-system":
 		a.Name = `the ServiceAccounts of namespace "` + namespace + `"`
@@ -56,11 +57,10 @@ func WithStream(ctx context.Context, user authn.User, resource, namespace, name 
 	return streamlimit.WithClaim(ctx, claim)
 }
 
-// gatewayGroup is agentapi.GatewayGroup.
-const gatewayGroup = "keelson:gateways"
-
 // IsGateway reports whether a user's dials are those of a gateway.
-func IsGateway(user authn.User) bool { return user.In(gatewayGroup) || user.In(authn.GroupMasters) }
+func IsGateway(user authn.User) bool {
+	return user.In(wellknown.GatewayGroup) || user.In(authn.GroupMasters)
+}
 
 // AsGateway raises the share in a context from WithStream to that of a user who dials for many clients.
 func AsGateway(ctx context.Context) context.Context {

@@ -29,6 +29,7 @@ func TestWhatProgramsLink(t *testing.T) {
 		"reconcile":     append([]string{"k8s.io", "sigs.k8s.io"}, database...),
 		"agent":         slices.Concat(pods, database),
 		"container":     append(ours("apiserver/builtin", "proxy"), database...),
+		"apiserver":     ours("agent", "internal/agentapi", "internal/unit"),
 		"controller":    slices.Concat(pods, database),
 		"scheduler":     slices.Concat(pods, database),
 

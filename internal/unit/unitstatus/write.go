@@ -178,7 +178,7 @@ func FailsToPrepare(was, now *agent.UnitStatus) bool {
 	return now.Phase != agent.Bound || now.Reason != was.Reason || now.Message != was.Message
 }
 
-// shortMessageBytes is what a unit has paid the storage quota for in advance; see unitAdvance in package apiserver.
+// shortMessageBytes is what a unit has paid the storage quota for in advance; see prepaid.go in package agents.
 const shortMessageBytes = 80
 
 // ShortenMessages cuts the new messages of a unit that has an agent, if the storage quota has no room for them. Call it after Complete,

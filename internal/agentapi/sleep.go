@@ -1,4 +1,0 @@
-package agentapi
-
-// GatewayGroup has the users that dial on behalf of many others.
-const GatewayGroup = "keelson:gateways"

@@ -1,0 +1,39 @@
+package wellknown
+
+import (
+	"slices"
+	"strings"
+)
+
+const (
+	// GatewayGroup has the users that dial on behalf of many others.
+	GatewayGroup = "keelson:gateways"
+
+	// NoQuorumCause is the type of the cause in the 503 of a member that would need a quorum for a request.
+	NoQuorumCause = "NoQuorum"
+)
+
+// The prefixes of an agent's user name, and of the two groups in its certificates.
+const (
+	AgentUserPrefix     = "system:agent:"
+	AgentGroupPrefix    = "system:agents:"
+	AgentInstancePrefix = "system:agent-instance:"
+)
+
+// Agent has the fields of agentapi.ID.
+type Agent struct{ Resource, Name, Instance string }
+
+// ParseAgent returns the agent that a user is, if it is one.
+func ParseAgent(user string, groups []string) (id Agent, ok bool) {
+	rest, ok := strings.CutPrefix(user, AgentUserPrefix)
+	if !ok {
+		return Agent{}, false
+	}
+	id.Resource, id.Name, _ = strings.Cut(rest, ":")
+	for _, g := range groups {
+		if instance, ok := strings.CutPrefix(g, AgentInstancePrefix); ok {
+			id.Instance = instance
+		}
+	}
+	return id, id.Name != "" && id.Instance != "" && slices.Contains(groups, AgentGroupPrefix+id.Resource)
+}
