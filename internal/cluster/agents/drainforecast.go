@@ -17,8 +17,7 @@ type Evacuee struct {
 	item *matching.Item
 }
 
-// WithoutSuccessor returns the units of an agent that could not start again on any other now, by the rules of Demand. It omits those of
-// sets with PerAgent, and the busy ones unless the drain is forced.
+// WithoutSuccessor implements controlplane.Agents.WithoutSuccessor.
 func (c Config) WithoutSuccessor(ctx context.Context, api client.Client, agentName string, forced bool) (left []Evacuee, _ error) {
 	p, err := c.detachedPool()
 	if err != nil {

@@ -48,6 +48,17 @@ func TestRulesMatter(t *testing.T) {
 	require.True(t, r.allows("scheduler"))
 }
 
+// TestClientsDoNotImportTheControlPlane holds whatever the rules allow.
+func TestClientsDoNotImportTheControlPlane(t *testing.T) {
+	for _, imp := range imports(t, "../../..") {
+		top, _, _ := strings.Cut(imp.pkg, "/")
+		if !imp.test && slices.Contains([]string{"cli", "container", "dashboard", "gateway"}, top) {
+			require.False(t, under(imp.path, module+"/internal/cluster"),
+				"%q imports %q: what clients share with the control plane belongs below internal/unit", imp.pkg, imp.path)
+		}
+	}
+}
+
 func checkOurs(t *testing.T, imp imported) {
 	target, ok := strings.CutPrefix(imp.path, module)
 	if !ok {

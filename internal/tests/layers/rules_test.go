@@ -191,7 +191,7 @@ var rules = []rule{
 		"internal/unit/logstream", "internal/kubernetes/unknownfields",
 		"internal/conn/duplex", "internal/node/nodebootstrap", "internal/rungroup", "cli/internal/...", "agent", "controlplane",
 		"dashboard", "store", "apiserver/...", "controller", "scheduler", "internal/agentapi", "internal/adminapi", "internal/yamlfile",
-		"internal/kubernetes/jsonpath", "internal/cluster/agents", "internal/unit/restart",
+		"internal/kubernetes/jsonpath", "internal/unit/restart",
 	}, "a command line for orchestrators without pods"},
 	{"cli/clustercli", []string{"", "cli/...", "agent", "apiserver/builtin", "dashboard", "kubelet/...", "proxy/...", "runtime/..."}, "it adds what needs the kubelet, which cli must not link"},
 	{"internal/adminapi", []string{"internal/agentapi"}, "control planes and their command line both import these types"},
