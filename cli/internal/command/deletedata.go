@@ -7,12 +7,11 @@ import (
 	"time"
 
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
-	"k8s.io/apimachinery/pkg/apis/meta/v1/unstructured"
 
 	"github.com/keelson-dev/keelson/agent"
 	"github.com/keelson-dev/keelson/apiserver/kind"
-	"github.com/keelson-dev/keelson/internal/agentapi"
 	"github.com/keelson-dev/keelson/internal/rungroup"
+	"github.com/keelson-dev/keelson/internal/unit/unitstate"
 )
 
 // dataLossDelay is the time to interrupt a deletion that destroys lasting data.
@@ -53,7 +52,7 @@ func (d *deleter) unitsLosingData(ctx context.Context, declared agent.Units[kind
 	selects := func(k *kind.Kind) bool { return k != nil && k.GroupResource() == q.resource.GroupResource() }
 	switch resource := (apiResource{Kind: unitKind}); {
 	case selects(unitKind):
-		units = slices.DeleteFunc(d.readable(ctx, q), leavesDataToSet)
+		units = d.readable(ctx, q)
 	case selects(declared.Sets) && d.cascade != "orphan":
 		for _, set := range d.readable(ctx, q) {
 			labeled := d.readable(ctx, query{resource: resource, namespace: set.GetNamespace(), labels: agent.SetLabel + "=" + set.GetName()})
@@ -64,7 +63,9 @@ func (d *deleter) unitsLosingData(ctx context.Context, declared agent.Units[kind
 			units = append(units, d.readable(ctx, query{resource: resource, namespace: namespace.GetName()})...)
 		}
 	}
-	return slices.DeleteFunc(units, func(unit *object) bool { return !hasDataToLose(unit) })
+	return slices.DeleteFunc(units, func(unit *object) bool {
+		return !unitstate.LosesData(unit, new(unitStatusOf(unit)), !selects(unitKind))
+	})
 }
 
 // readable returns what a query selects, or nothing after an error: a user may delete objects without the permission to read them.
@@ -74,17 +75,4 @@ func (d *deleter) readable(ctx context.Context, q query) (objects []*object) {
 		objects = append(objects, item.Object)
 	}
 	return objects
-}
-
-// hasDataToLose is false for an idle replica, whose data is disposable, and for a member of an ordered set, whose data stays.
-func hasDataToLose(unit *object) bool {
-	created, _, _ := unstructured.NestedBool(unit.Object, "status", "keelson", "data", "created")
-	pinned, _, _ := unstructured.NestedBool(unit.Object, "status", "keelson", "data", "pinned")
-	return created && pinned && unit.GetAnnotations()[agentapi.MemberAnnotation] == ""
-}
-
-// leavesDataToSet reports whether a unit's successor inherits its data.
-func leavesDataToSet(unit *object) bool {
-	set, _, _ := unstructured.NestedString(unit.Object, "status", "keelson", "data", "set")
-	return set != "" && metav1.GetControllerOf(unit) != nil && unit.GetLabels()[agentapi.ClaimLabel] == ""
 }

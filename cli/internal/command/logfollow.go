@@ -65,7 +65,7 @@ func (l *logRequest) followAll(ctx context.Context, r *remote, q query) error {
 			}
 			log.versions <- unit
 			// A unit that is still on its agent may only have lost a label, and keeps its cursor for its return.
-			if s := logStatusOf(unit.Object); unit.deleted && (s.Ended() || s.Agent == "" || unit.Object.GetDeletionTimestamp() != nil) {
+			if s := unitStatusOf(unit.Object); unit.deleted && (s.Ended() || s.Agent == "" || unit.Object.GetDeletionTimestamp() != nil) {
 				close(log.versions)
 				delete(logs, uid)
 			}
@@ -103,7 +103,7 @@ func (f *logFollower) followUnit(ctx context.Context, log *followedLog) {
 		if !open || ctx.Err() != nil {
 			return
 		}
-		s := logStatusOf(unit.Object)
+		s := unitStatusOf(unit.Object)
 		if unit.deleted || !hasLog(&s) {
 			continue
 		}

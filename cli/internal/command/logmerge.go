@@ -29,7 +29,7 @@ func (l *logRequest) printAll(ctx context.Context, r *remote, q query) error {
 	})
 	var tried, failed int
 	for _, unit := range units.Rows {
-		name, s := unit.Object.GetName(), logStatusOf(unit.Object)
+		name, s := unit.Object.GetName(), unitStatusOf(unit.Object)
 		if l.Previous && s.LastFailure() == nil || !l.Previous && !hasLog(&s) {
 			continue
 		}
@@ -55,7 +55,7 @@ func (l *logRequest) printAll(ctx context.Context, r *remote, q query) error {
 	return nil
 }
 
-func logStatusOf(unit *object) (s agent.UnitStatus) {
+func unitStatusOf(unit *object) (s agent.UnitStatus) {
 	fields, _ := unit.Object["status"].(map[string]any)
 	_ = kruntime.DefaultUnstructuredConverter.FromUnstructured(fields, &s) // the server has encoded it from that type
 	return s

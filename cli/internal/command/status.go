@@ -18,6 +18,7 @@ import (
 	"github.com/keelson-dev/keelson/apiserver/kind"
 	"github.com/keelson-dev/keelson/internal/adminapi"
 	"github.com/keelson-dev/keelson/internal/agentapi"
+	"github.com/keelson-dev/keelson/internal/collection/shortlist"
 )
 
 // report is the result of the command status.
@@ -281,9 +282,5 @@ func (s *report) print(w io.Writer) {
 
 // abbreviate lists the first few names.
 func abbreviate(names []string) string {
-	const most = 5
-	if len(names) <= most {
-		return strings.Join(names, ", ")
-	}
-	return fmt.Sprintf("%s and %d more", strings.Join(names[:most], ", "), len(names)-most)
+	return shortlist.Join(names, 5)
 }

@@ -31,9 +31,6 @@ type DialServer struct {
 	LongLived func()
 }
 
-// ServeDial calls DialServer.Serve without options.
-func ServeDial(w http.ResponseWriter, r *http.Request, unit net.Conn) { DialServer{}.Serve(w, r, unit) }
-
 // Serve is the agent's end of a dial. It accepts the stream and joins it with a unit's connection, until the client ends it or the
 // request is canceled. It closes unit, with a reset unless the client has closed its side.
 func (s DialServer) Serve(w http.ResponseWriter, r *http.Request, unit net.Conn) {

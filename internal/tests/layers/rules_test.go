@@ -15,6 +15,7 @@ var rules = []rule{
 	{"internal/conn/memnet", nil, "connections know nothing of what they carry"},
 	{"internal/private", nil, "it holds the fields of any struct"},
 	{"internal/collection/ordered", nil, "a container for any values"},
+	{"internal/collection/shortlist", nil, "it abbreviates any list"},
 	{"internal/collection/syncmap", nil, "a container for any values"},
 	{"internal/unit/unitquota", []string{"apiserver/kind"}, "admission and the controller of quotas both import it"},
 	{"internal/stack", nil, "it concerns the Go runtime alone"},
@@ -120,7 +121,7 @@ var rules = []rule{
 	{"internal/cluster/agents/lastingdata", []string{
 		"agent", "apiserver/authn", "apiserver/client", "apiserver/kind", "controller", "internal/agentapi",
 		"internal/cluster/agents/fleet", "internal/cluster/agents/liveness", "internal/conn/membody", "internal/rungroup", "store",
-		"internal/cluster/membership", "internal/cluster/unitset",
+		"internal/cluster/membership", "internal/cluster/unitset", "internal/collection/shortlist",
 	}, "it knows neither the scheduler nor claims"},
 	{"internal/cluster/agents/restores", []string{
 		"agent", "apiserver/client", "apiserver/kind", "controller", "internal/agentapi", "internal/cluster/agents/fleet",
@@ -191,7 +192,7 @@ var rules = []rule{
 		"internal/unit/logstream", "internal/kubernetes/unknownfields",
 		"internal/conn/duplex", "internal/node/nodebootstrap", "internal/rungroup", "cli/internal/...", "agent", "controlplane",
 		"dashboard", "store", "apiserver/...", "controller", "scheduler", "internal/agentapi", "internal/adminapi", "internal/yamlfile",
-		"internal/kubernetes/jsonpath", "internal/unit/restart",
+		"internal/kubernetes/jsonpath", "internal/collection/shortlist", "internal/unit/restart",
 	}, "a command line for orchestrators without pods"},
 	{"cli/clustercli", []string{"", "cli/...", "agent", "apiserver/builtin", "dashboard", "kubelet/...", "proxy/...", "runtime/..."}, "it adds what needs the kubelet, which cli must not link"},
 	{"internal/adminapi", []string{"internal/agentapi"}, "control planes and their command line both import these types"},

@@ -12,6 +12,7 @@ import (
 	"github.com/keelson-dev/keelson/apiserver/kind"
 	"github.com/keelson-dev/keelson/internal/agentapi"
 	"github.com/keelson-dev/keelson/internal/cluster/unitset"
+	"github.com/keelson-dev/keelson/internal/collection/shortlist"
 )
 
 // maxNamedIDs limits the directories in a warning.
@@ -60,13 +61,9 @@ func (p *Records) AgentDeletionWarnings(agentName string) []string {
 		return nil
 	}
 	slices.Sort(owners)
-	names := strings.Join(owners[:min(len(owners), maxNamedIDs)], ", ")
-	if len(owners) > maxNamedIDs {
-		names += fmt.Sprintf(" and %d more", len(owners)-maxNamedIDs)
-	}
 	const text = `%s has the only copy of the lasting data of %s: it stays on that machine's disk, ` +
 		`and its units wait for the machine, or start empty after "data give-up"`
-	return []string{fmt.Sprintf(text, agentName, names)}
+	return []string{fmt.Sprintf(text, agentName, shortlist.Join(owners, maxNamedIDs))}
 }
 
 // orphans reports whether the deletion of a set leaves its units. The options override the set's finalizer.

@@ -1,0 +1,2 @@
+// Package shortlist abbreviates lists for messages.
+package shortlist
