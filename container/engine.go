@@ -253,20 +253,11 @@ func (e *engine) whileDown(ctx context.Context, step func() error) error {
 // unavailable reports whether a call has failed without a decision of the runtime.
 func unavailable(err error) bool { return status.Code(err) == codes.Unavailable }
 
-func isClosed(c <-chan struct{}) bool {
-	select {
-	case <-c:
-		return true
-	default:
-		return false
-	}
-}
-
 // await waits until c is closed, and reports false if done is closed first.
 func await(c, done <-chan struct{}) bool {
 	select {
 	case <-c:
 	case <-done:
 	}
-	return isClosed(c)
+	return rungroup.IsClosed(c)
 }

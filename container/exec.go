@@ -20,7 +20,7 @@ const commandStartTime = 5 * time.Second
 func startedRun(ctx context.Context) (*run, error) {
 	e, id := engineOf(ctx), agentapi.RunOf(ctx).ID()
 	for {
-		if r, ok := e.runs.Load(id); ok && isClosed(r.(*run).started) {
+		if r, ok := e.runs.Load(id); ok && rungroup.IsClosed(r.(*run).started) {
 			return r.(*run), nil
 		}
 		if !rungroup.Sleep(ctx, 20*time.Millisecond) {

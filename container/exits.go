@@ -40,7 +40,7 @@ func (x *exits) watch(containerID string) (changed <-chan struct{}, stop func())
 	x.mu.Lock()
 	defer x.mu.Unlock()
 	x.waiters[containerID] = c
-	notify(x.added)
+	rungroup.Notify(x.added)
 	return c, func() {
 		x.mu.Lock()
 		defer x.mu.Unlock()
@@ -85,7 +85,7 @@ func (x *exits) run(ctx context.Context, rt kruntime.Runtime, owner string) {
 			delete(waiters, c.Id)
 		}
 		for _, waiter := range waiters {
-			notify(waiter)
+			rungroup.Notify(waiter)
 		}
 	}
 }
@@ -101,7 +101,7 @@ func (x *exits) followEvents(ctx context.Context, rt kruntime.Runtime) {
 			waiter := x.waiters[event.ContainerId]
 			x.mu.Unlock()
 			if event.ContainerEventType == runtimeapi.ContainerEventType_CONTAINER_STOPPED_EVENT {
-				notify(waiter)
+				rungroup.Notify(waiter)
 			}
 		}
 	})
@@ -111,13 +111,5 @@ func (x *exits) followEvents(ctx context.Context, rt kruntime.Runtime) {
 		if status.Code(err) == codes.Unimplemented || !rungroup.Sleep(ctx, retryDelay) {
 			return
 		}
-	}
-}
-
-// notify does nothing if c is nil or full.
-func notify(c chan<- struct{}) {
-	select {
-	case c <- struct{}{}:
-	default:
 	}
 }

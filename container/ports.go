@@ -10,17 +10,9 @@ import (
 
 	runtimeapi "k8s.io/cri-api/pkg/apis/runtime/v1"
 
-	"github.com/keelson-dev/keelson/agent"
 	"github.com/keelson-dev/keelson/internal/agentapi"
+	"github.com/keelson-dev/keelson/internal/unit/unitstatus"
 )
-
-// ports returns the ports of the unit's binding.
-func (u *unit) ports() []agent.Port {
-	if u.status.Keelson == nil {
-		return nil
-	}
-	return u.status.Keelson.Ports
-}
 
 // ownPort returns the number of a port in a network of the container's own.
 func (u *unit) ownPort(name string) int { return cmp.Or(u.Ports[name], u.status.Port(name)) }
@@ -42,7 +34,7 @@ func (r *run) mapPorts(config *runtimeapi.PodSandboxConfig) error {
 	if !own {
 		return nil
 	}
-	for _, port := range r.ports() {
+	for _, port := range unitstatus.Extended(&r.status).Ports {
 		if port.Private {
 			continue
 		}

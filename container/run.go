@@ -211,7 +211,7 @@ func (r *run) start(ctx context.Context, failures *int) error {
 }
 
 func (r *run) setStarted() {
-	if !isClosed(r.started) {
+	if !rungroup.IsClosed(r.started) {
 		close(r.started)
 		r.handle.Started()
 	}

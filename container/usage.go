@@ -8,11 +8,12 @@ import (
 	runtimeapi "k8s.io/cri-api/pkg/apis/runtime/v1"
 
 	"github.com/keelson-dev/keelson/internal/agentapi"
+	"github.com/keelson-dev/keelson/internal/rungroup"
 )
 
 // Measure implements agentapi.Meter.
 func (e *engine) Measure(ctx context.Context) (map[string]agentapi.Measurement, error) {
-	if !isClosed(e.connected) {
+	if !rungroup.IsClosed(e.connected) {
 		return nil, errors.New("the runtime is unavailable")
 	}
 	all, err := e.rt.ListContainerStats(ctx, &runtimeapi.ContainerStatsFilter{LabelSelector: e.labels("")})

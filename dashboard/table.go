@@ -9,7 +9,6 @@ import (
 	"errors"
 	"fmt"
 	"slices"
-	"strconv"
 	"strings"
 	"time"
 
@@ -17,6 +16,7 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/types"
 
+	"github.com/keelson-dev/keelson/apiserver/client"
 	"github.com/keelson-dev/keelson/internal/agentapi"
 )
 
@@ -244,12 +244,7 @@ func (t *table) newRow(w *wireRow) *row {
 
 // column returns the index of a column, or -1.
 func (t *table) column(name string) int {
-	for i := range t.columns {
-		if strings.EqualFold(t.columns[i].Name, name) {
-			return i
-		}
-	}
-	return -1
+	return slices.IndexFunc(t.columns, func(c metav1.TableColumnDefinition) bool { return strings.EqualFold(c.Name, name) })
 }
 
 // cell returns a row's text in a column, or "" if there is no such column.
@@ -276,9 +271,6 @@ func compareNames(a, b *row) int {
 }
 
 func parseRevision(resourceVersion string) int64 {
-	revision, err := strconv.ParseInt(resourceVersion, 10, 64)
-	if err != nil {
-		return 0
-	}
+	revision, _ := client.ParseRevision(resourceVersion) // 0 if it is opaque
 	return revision
 }

@@ -85,7 +85,7 @@ func (r *reconciler) Reconcile(ctx context.Context, key controller.Key) (control
 			m.Spec.Resource.String()))
 	}
 	if err := r.tell(ctx, m, "The migration is running"); err != nil {
-		return controller.Result{}, ignoreGone(err)
+		return controller.Result{}, client.IgnoreNotFound(err)
 	}
 	return controller.Result{}, r.migrate(ctx, m, k)
 }
@@ -128,7 +128,7 @@ func (r *reconciler) end(ctx context.Context, m *migration, err error) error {
 		text := err.Error()
 		outcome.Type, outcome.Reason, outcome.Message = string(storagemigrationv1.MigrationFailed), reasonFailed, strings.ToValidUTF8(text[:min(len(text), maxMessage)], "")
 	}
-	return ignoreGone(r.note(ctx, m,
+	return client.IgnoreNotFound(r.note(ctx, m,
 		metav1.Condition{Type: string(storagemigrationv1.MigrationRunning), Status: metav1.ConditionFalse, Reason: reasonCompleted, Message: completed}, outcome))
 }
 
@@ -170,11 +170,4 @@ func Succeeded(obj kind.Instance) bool {
 
 func ended(m *migration) bool {
 	return Succeeded(m) || meta.IsStatusConditionTrue(m.Status.Conditions, string(storagemigrationv1.MigrationFailed))
-}
-
-func ignoreGone(err error) error {
-	if apierrors.IsNotFound(err) {
-		return nil
-	}
-	return err
 }

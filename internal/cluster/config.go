@@ -1,6 +1,7 @@
 package cluster
 
 import (
+	"cmp"
 	"context"
 	"crypto/tls"
 	"errors"
@@ -75,15 +76,11 @@ type MemberConfig struct {
 func (c *Config) serves() bool { return c.Listen != "" || c.Listener != nil }
 
 func (c *Config) complete() error {
-	if c.Logger == nil {
-		c.Logger = zap.NewNop()
-	}
+	c.Logger = cmp.Or(c.Logger, zap.NewNop())
 	for i, a := range c.Agents {
 		c.Agents[i] = a.WithEvacuation()
 	}
-	if c.CertificateLifetime == 0 {
-		c.CertificateLifetime = clusterpki.DefaultLifetime
-	}
+	c.CertificateLifetime = cmp.Or(c.CertificateLifetime, clusterpki.DefaultLifetime)
 	if err := hostnet.CheckAddress(c.Listen); err != nil {
 		return fmt.Errorf("keelson: Listen: %w", err)
 	}

@@ -12,7 +12,6 @@ import (
 	authorizationv1 "k8s.io/api/authorization/v1"
 	"k8s.io/apimachinery/pkg/runtime/schema"
 
-	"github.com/keelson-dev/keelson/apiserver/authn"
 	"github.com/keelson-dev/keelson/apiserver/authz"
 	"github.com/keelson-dev/keelson/apiserver/kind"
 	"github.com/keelson-dev/keelson/controller"
@@ -22,6 +21,7 @@ import (
 	"github.com/keelson-dev/keelson/controller/garbage"
 	"github.com/keelson-dev/keelson/controller/namespace"
 	"github.com/keelson-dev/keelson/internal/certs/trust"
+	"github.com/keelson-dev/keelson/internal/cluster/agents/fleet"
 	"github.com/keelson-dev/keelson/internal/cluster/clusterpki"
 	"github.com/keelson-dev/keelson/internal/cluster/membership"
 	"github.com/keelson-dev/keelson/internal/rungroup"
@@ -90,10 +90,7 @@ func (c *Core) addSigner(t *Term) error {
 
 // allowed answers a SubjectAccessReview about a resource.
 func (c *Core) allowed(ctx context.Context, may authorizationv1.SubjectAccessReviewSpec) (bool, error) {
-	user := authn.User{Name: may.User, UID: may.UID, Groups: may.Groups, Extra: map[string][]string{}}
-	for k, v := range may.Extra {
-		user.Extra[k] = v
-	}
+	user := fleet.UserOf(may.User, may.UID, may.Groups, may.Extra)
 	r := may.ResourceAttributes
 	d, err := c.Server.Authorize(ctx, authz.Attributes{
 		User: user, Verb: r.Verb, Group: r.Group, Version: r.Version, Resource: r.Resource, Subresource: r.Subresource, Namespace: r.Namespace, Name: r.Name,
@@ -157,12 +154,8 @@ func (c *Core) NewTerm() error {
 	if err == nil && t.Plugins != nil {
 		cfg := c.cfg.Scheduler
 		cfg.Logger = c.log.Named("scheduler")
-		if cfg.Metrics == nil {
-			cfg.Metrics = c.Metrics
-		}
-		if cfg.TracerProvider == nil {
-			cfg.TracerProvider = c.cfg.TracerProvider
-		}
+		cfg.Metrics = cmp.Or(cfg.Metrics, c.Metrics)
+		cfg.TracerProvider = cmp.Or(cfg.TracerProvider, c.cfg.TracerProvider)
 		t.Scheduler, err = scheduler.New(c.As("kube-scheduler"), t.Plugins, cfg)
 	}
 	if err == nil {
@@ -247,14 +240,7 @@ func (c *Core) runAlone(ctx context.Context, t *Term) error {
 }
 
 // leads reports whether the controllers and the scheduler of a term run here.
-func (c *Core) leads(t *Term) bool {
-	select {
-	case <-t.Manager.Leading():
-		return true
-	default:
-		return !t.Elected
-	}
-}
+func (c *Core) leads(t *Term) bool { return !t.Elected || rungroup.IsClosed(t.Manager.Leading()) }
 
 // Scheduler waits for the scheduler, and fails if it does not run in this control plane.
 func (c *Core) Scheduler(ctx context.Context) (*scheduler.Scheduler, error) {

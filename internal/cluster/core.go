@@ -139,19 +139,15 @@ func New(cfg Config, builtins Builtins) (_ *Core, err error) {
 }
 
 func (c *Core) ServedKinds() *kind.Set {
-	select {
-	case <-c.ready:
+	if rungroup.IsClosed(c.ready) {
 		return c.Server.Kinds()
-	default:
-		return c.Kinds
 	}
+	return c.Kinds
 }
 
 func (c *Core) Ready(ctx context.Context) error {
-	select {
-	case <-c.stopped:
+	if rungroup.IsClosed(c.stopped) {
 		return c.ended()
-	default:
 	}
 	select {
 	case <-c.ready:
@@ -164,18 +160,14 @@ func (c *Core) Ready(ctx context.Context) error {
 }
 
 func (c *Core) Health() error {
-	select {
-	case <-c.stopped:
+	if rungroup.IsClosed(c.stopped) {
 		return c.ended()
-	default:
-		return errors.Join(c.storeHealth(), c.quotaHealth(), c.misdials.health(), c.Failures.Err())
 	}
+	return errors.Join(c.storeHealth(), c.quotaHealth(), c.misdials.health(), c.Failures.Err())
 }
 
 func (c *Core) storeHealth() error {
-	select {
-	case <-c.opened:
-	default:
+	if !rungroup.IsClosed(c.opened) {
 		return nil
 	}
 	status, err := c.Store.Status(context.Background()) // from memory

@@ -13,6 +13,7 @@ import (
 
 	"github.com/keelson-dev/keelson/apiserver/client"
 	"github.com/keelson-dev/keelson/apiserver/wire"
+	"github.com/keelson-dev/keelson/internal/rungroup"
 )
 
 // startupChecks returns the health checks by which kube-apiserver reports its startup steps, each for the equivalent step
@@ -52,12 +53,10 @@ func (c *Core) startupChecks() []wire.Check {
 
 // checkStarted passes once the caches, with those of CRDs, are filled and the API server's controllers run.
 func (c *Core) checkStarted(context.Context) error {
-	select {
-	case <-c.ready:
-		return nil
-	default:
+	if !rungroup.IsClosed(c.ready) {
 		return errors.New("the control plane is starting")
 	}
+	return nil
 }
 
 // aggregatorCheck returns a check that passes once the aggregation controller, which does the work of all of upstream's,

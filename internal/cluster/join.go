@@ -35,11 +35,11 @@ type JoinConfig struct {
 
 func (j *JoinConfig) joins() bool { return len(j.Servers) > 0 || j.CAHash != "" || j.Token != "" }
 
-// checkJoin finds the mistakes that do not depend on what DataDir holds.
 func (j *JoinConfig) isSet() bool {
 	return j.joins() || j.Name != "" || j.Address != "" || j.Dial != nil
 }
 
+// checkJoin finds the mistakes that do not depend on what DataDir holds.
 func (c *Config) checkJoin() error {
 	j := &c.Join
 	switch {

@@ -1,6 +1,7 @@
 package cluster
 
 import (
+	"cmp"
 	"context"
 	"crypto/rand"
 	"encoding/json"
@@ -53,9 +54,7 @@ func (c *Core) serveKeyRotation(_ http.ResponseWriter, r *http.Request, user aut
 	}
 	var rotation adminapi.KeyRotation
 	for _, m := range status.Members {
-		if m.Name == "" {
-			m.Name = store.FirstMember
-		}
+		m.Name = cmp.Or(m.Name, store.FirstMember)
 		requested, result, err := c.keyRotationOf(ctx, m.Name)
 		if err != nil {
 			return nil, err

@@ -16,6 +16,7 @@ import (
 	"github.com/keelson-dev/keelson/internal/conn/deadpeer"
 	"github.com/keelson-dev/keelson/internal/conn/shares"
 	"github.com/keelson-dev/keelson/internal/host/hostnet"
+	"github.com/keelson-dev/keelson/internal/rungroup"
 )
 
 // minSharedMemory is the least memory limit that the shares of clients follow from. With less, one operator could not start its informers.
@@ -95,12 +96,7 @@ func (c *Core) closeSplitter() error {
 }
 
 func (c *Core) URL() string {
-	select {
-	case <-c.ready:
-	default:
-		return ""
-	}
-	if c.Listener == nil {
+	if !rungroup.IsClosed(c.ready) || c.Listener == nil {
 		return ""
 	}
 	return "https://" + hostnet.Dialable(c.Listener.Addr())

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/keelson-dev/keelson/internal/cluster/membership"
+	"github.com/keelson-dev/keelson/internal/rungroup"
 	"github.com/keelson-dev/keelson/store"
 )
 
@@ -140,9 +141,7 @@ func (c *Core) found(ctx context.Context, joiner string) (err error) {
 	if err := c.member.StoreCA(ctx, c.Store); err != nil {
 		return err
 	}
-	select {
-	case <-c.replicated:
-	default:
+	if !rungroup.IsClosed(c.replicated) {
 		var cfg store.Config
 		if err := c.configureMember(&cfg); err != nil {
 			return err

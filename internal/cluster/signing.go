@@ -17,6 +17,7 @@ import (
 	"github.com/keelson-dev/keelson/apiserver/kind"
 	"github.com/keelson-dev/keelson/controller"
 	"github.com/keelson-dev/keelson/internal/cluster/agents/enrollment"
+	"github.com/keelson-dev/keelson/internal/cluster/agents/fleet"
 	"github.com/keelson-dev/keelson/internal/cluster/clusterpki"
 )
 
@@ -36,10 +37,7 @@ func (c *Core) restrictSigning(ctx context.Context, req *certificatesv1.Certific
 	if err := cr.Refresh(ctx); err != nil {
 		return "", 0, err
 	}
-	requester := authn.User{Name: spec.Username, Groups: spec.Groups, Extra: map[string][]string{}}
-	for k, v := range spec.Extra {
-		requester.Extra[k] = v
-	}
+	requester := fleet.UserOf(spec.Username, spec.UID, spec.Groups, spec.Extra)
 	if cr.Revoked(requester) {
 		return "the certificate of " + requester.Name + " was revoked after it made this request", 0, nil
 	}

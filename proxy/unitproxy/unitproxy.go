@@ -132,10 +132,7 @@ func (b *balancer) addRoute(c client.Client, r *Route) error {
 			Namespace: r.Namespace, LabelSelector: agent.SetLabel + "=" + r.Set, Logger: b.log,
 		})
 		b.sets[key].OnChange(func(_, _ kind.Instance) {
-			select {
-			case b.changed <- struct{}{}:
-			default:
-			}
+			rungroup.Notify(b.changed)
 		})
 	}
 	b.routes = slices.Insert(b.routes, at, route{*r, name, b.sets[key], status})

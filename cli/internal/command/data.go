@@ -55,10 +55,7 @@ func (p *Program) dataList() *cobra.Command {
 }
 
 func (p *Program) dataGiveUp() *cobra.Command {
-	var kinds []*kind.Kind
-	for _, units := range p.declaredKinds() {
-		kinds = append(kinds, units.Kind.Kind())
-	}
+	kinds := p.unitKinds("")
 	cmd := &cobra.Command{
 		Use:   "give-up [KIND/]NAME",
 		Short: "Let a unit start on any agent with an empty directory",
@@ -68,8 +65,8 @@ Unlike the unit's own time to give up, this does not check the other members of 
 		Example: p.example("$0 data give-up " + singular(kinds[0]) + "/db-1"),
 		Args:    arguments(1, 1),
 	}
-	cmd.Flags().BoolP("yes", "y", false, "do not ask for confirmation")
-	return p.quick(p.completeObjects(withNamespace(cmd), kinds), func(ctx context.Context, r *remote, args []string) error {
+	cmd = withNamespace(withConfirmation(cmd))
+	return p.quick(p.completeObjects(cmd, kinds), func(ctx context.Context, r *remote, args []string) error {
 		k, name, err := findObject(kinds, args[0])
 		if err != nil {
 			return err
@@ -106,8 +103,7 @@ If the machine's object was deleted, or another machine has its name, the direct
 		Example: p.example("$0 data remove 3f2a9c1b7d4e5f60718293a4-172"),
 		Args:    arguments(1, 1),
 	}
-	cmd.Flags().BoolP("yes", "y", false, "do not ask for confirmation")
-	return p.quick(cmd, func(ctx context.Context, r *remote, args []string) error {
+	return p.quick(withConfirmation(cmd), func(ctx context.Context, r *remote, args []string) error {
 		d, err := r.unusedData(ctx, args[0])
 		if err != nil {
 			return err

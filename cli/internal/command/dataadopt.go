@@ -35,8 +35,7 @@ The unit restarts on that machine, and gives up the data that it had. All direct
 		Args:    arguments(1, maxAdoptions),
 	}
 	to := cmd.Flags().String("to", "", "the `name` of another unit or member in the same namespace")
-	cmd.Flags().BoolP("yes", "y", false, "do not ask for confirmation")
-	return p.quick(cmd, func(ctx context.Context, r *remote, ids []string) error {
+	return p.quick(withConfirmation(cmd), func(ctx context.Context, r *remote, ids []string) error {
 		if *to != "" && len(ids) > 1 {
 			return usagef("--to takes one ID, since a unit has one directory")
 		}

@@ -134,21 +134,16 @@ func directoriesOf(record *agentapi.DataRecord, lease *coordinationv1.Lease, own
 }
 
 func (r *remote) dataOwners(ctx context.Context, declared agent.Units[kind.Instance], opts []client.Option) (*dataOwners, error) {
-	k := declared.Kind.Kind()
-	statusOf, err := agentapi.LocateStatus[agent.UnitStatus](k.GoType())
-	if err != nil {
-		return nil, err
-	}
-	units, err := client.For(r.client, declared.Kind).List(ctx, opts...)
+	units, err := r.listUnits(ctx, declared, opts...)
 	if err != nil {
 		return nil, err
 	}
 	o := &dataOwners{units: map[agentapi.DataOwner]agent.DataStatus{}, replicas: map[types.UID]int{}, perAgent: map[types.UID]bool{}}
 	o.standalone = map[agentapi.DataOwner]bool{}
-	for _, unit := range units.Items {
-		data := dataOf(unit, statusOf(unit))
-		owner := agentapi.DataOwnerOf(k.String(), unit, data.Set)
-		o.units[owner], o.standalone[owner] = *data, controller.OwnerOf(unit) == nil
+	for _, u := range units {
+		data := dataOf(u.object, u.status)
+		owner := agentapi.DataOwnerOf(declared.Kind.Kind().String(), u.object, data.Set)
+		o.units[owner], o.standalone[owner] = *data, controller.OwnerOf(u.object) == nil
 	}
 	if declared.Sets == nil {
 		return o, nil

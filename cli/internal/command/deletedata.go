@@ -11,7 +11,7 @@ import (
 	"github.com/keelson-dev/keelson/agent"
 	"github.com/keelson-dev/keelson/apiserver/kind"
 	"github.com/keelson-dev/keelson/internal/rungroup"
-	"github.com/keelson-dev/keelson/internal/unit/unitstate"
+	"github.com/keelson-dev/keelson/internal/unit/unitstatus"
 )
 
 // dataLossDelay is the time to interrupt a deletion that destroys lasting data.
@@ -64,7 +64,7 @@ func (d *deleter) unitsLosingData(ctx context.Context, declared agent.Units[kind
 		}
 	}
 	return slices.DeleteFunc(units, func(unit *object) bool {
-		return !unitstate.LosesData(unit, new(unitStatusOf(unit)), !selects(unitKind))
+		return !unitstatus.LosesData(unit, new(unitStatusOf(unit)), !selects(unitKind))
 	})
 }
 

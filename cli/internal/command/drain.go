@@ -3,13 +3,11 @@ package command
 import (
 	"context"
 	"encoding/json"
-	"os"
 	"slices"
 	"strings"
 
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
-	"golang.org/x/term"
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	"k8s.io/apimachinery/pkg/fields"
 	"k8s.io/apimachinery/pkg/labels"
@@ -45,7 +43,7 @@ Work that can run only on this agent holds up the drain. Work that no other agen
 		pool := (*p.Config.Agents)[slices.IndexFunc(*p.Config.Agents, func(a controlplane.Agents) bool { return a.Kind == k })]
 		r.noteMissingSuccessors(ctx, pool, name, *force)
 		// Scripts that were written for earlier releases pass --force alone.
-		if in, ok := cmd.InOrStdin().(*os.File); ok && *force && !yes && term.IsTerminal(int(in.Fd())) {
+		if *force && !yes && terminalOf(cmd.InOrStdin()) >= 0 {
 			if err := r.confirm(ctx, "This stops all work on "+args[0]+", even if it is busy."); err != nil {
 				return err
 			}
@@ -88,22 +86,18 @@ func (r *remote) drainedNames(ctx context.Context, k *kind.Kind) (names []string
 	return names
 }
 
-func (r *remote) boundTo(ctx context.Context, k *kind.Kind, field, agentName string) ([]kind.Instance, error) {
-	page, err := client.For(r.client, kind.Untyped(k)).List(ctx, client.Fields(fields.OneTermEqualSelector(field, agentName)))
-	return page.Items, err
-}
-
 func describe(k *kind.Kind, unit kind.Instance) string {
 	return singular(k) + " " + strings.TrimPrefix(unit.GetNamespace()+"/"+unit.GetName(), "/")
 }
 
 // unbindUnits clears Agents.Field of an agent's units that have not ended, as the control plane does for a lost agent, and returns them.
 func (r *remote) unbindUnits(ctx context.Context, pool controlplane.Agents, agentName string) (left []string, _ error) {
-	units, err := r.boundTo(ctx, pool.Units, pool.Field, agentName)
+	units := client.For(r.client, kind.Untyped(pool.Units))
+	page, err := units.List(ctx, client.Fields(fields.OneTermEqualSelector(pool.Field, agentName)))
 	if err != nil {
 		return nil, err
 	}
-	for _, unit := range units {
+	for _, unit := range page.Items {
 		if r.hasEnded(pool.Units, unit) {
 			continue
 		}
@@ -115,7 +109,7 @@ func (r *remote) unbindUnits(ctx context.Context, pool controlplane.Agents, agen
 		change.(map[string]any)["metadata"] = map[string]string{"resourceVersion": unit.GetResourceVersion()}
 		patch, err := json.Marshal(change)
 		if err == nil {
-			_, err = client.For(r.client, kind.Untyped(pool.Units)).Patch(ctx, unit.GetNamespace(), unit.GetName(), types.MergePatchType, patch)
+			_, err = units.Patch(ctx, unit.GetNamespace(), unit.GetName(), types.MergePatchType, patch)
 		}
 		if ignoreStale(err) != nil {
 			return nil, err

@@ -6,6 +6,7 @@ import (
 	"slices"
 
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
+	"k8s.io/apimachinery/pkg/fields"
 
 	"github.com/keelson-dev/keelson/agent"
 	"github.com/keelson-dev/keelson/apiserver/client"
@@ -110,23 +111,27 @@ func (r *remote) pinnedUnits(ctx context.Context, pool controlplane.Agents, agen
 
 // unfinishedUnits returns the units that have not ended, and are bound to an agent, or to none if its name is empty.
 func (r *remote) unfinishedUnits(ctx context.Context, pool controlplane.Agents, agentName string) (units []declaredUnit, _ error) {
-	for _, each := range pool.Runs {
-		declared := each.Untyped()
-		statusOf, err := agentapi.LocateStatus[agent.UnitStatus](declared.Kind.Kind().GoType())
+	for _, declared := range pool.Runs {
+		bound, err := r.listUnits(ctx, declared.Untyped(), client.Fields(fields.OneTermEqualSelector(agentapi.UnitField, agentName)))
 		if err != nil {
 			return nil, err
 		}
-		objects, err := r.boundTo(ctx, declared.Kind.Kind(), agentapi.UnitField, agentName)
-		if err != nil {
-			return nil, err
-		}
-		for _, obj := range objects {
-			if status := statusOf(obj); !status.Ended() {
-				units = append(units, declaredUnit{declared, obj, status})
-			}
-		}
+		units = append(units, bound...)
 	}
-	return units, nil
+	return slices.DeleteFunc(units, func(u declaredUnit) bool { return u.status.Ended() }), nil
+}
+
+func (r *remote) listUnits(ctx context.Context, declared agent.Units[kind.Instance], opts ...client.Option,
+) (units []declaredUnit, _ error) {
+	statusOf, err := agentapi.LocateStatus[agent.UnitStatus](declared.Kind.Kind().GoType())
+	if err != nil {
+		return nil, err
+	}
+	page, err := client.For(r.client, declared.Kind).List(ctx, opts...)
+	for _, obj := range page.Items {
+		units = append(units, declaredUnit{declared: declared, object: obj, status: statusOf(obj)})
+	}
+	return units, err
 }
 
 func (u declaredUnit) needs() (needs agent.Needs) {

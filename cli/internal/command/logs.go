@@ -100,11 +100,9 @@ func (l *logRequest) target(ctx context.Context, r *remote, kinds []*kind.Kind, 
 
 // memberKind returns the kind of the units of a kind of sets, and nil for any other.
 func (p *Program) memberKind(sets *kind.Kind) *kind.Kind {
-	for _, a := range *p.Config.Agents {
-		for _, units := range a.Runs {
-			if units != nil && units.Untyped().Sets == sets {
-				return units.Untyped().Kind.Kind()
-			}
+	for _, units := range p.declaredKinds() {
+		if units.Sets == sets {
+			return units.Kind.Kind()
 		}
 	}
 	return nil

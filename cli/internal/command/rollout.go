@@ -28,11 +28,9 @@ import (
 type anySet = agent.Set[json.RawMessage]
 
 func (p *Program) setKinds() (kinds []*kind.Kind) {
-	for _, a := range *p.Config.Agents {
-		for _, units := range a.Runs {
-			if units != nil && units.Untyped().Sets != nil {
-				kinds = append(kinds, units.Untyped().Sets)
-			}
+	for _, units := range p.declaredKinds() {
+		if units.Sets != nil {
+			kinds = append(kinds, units.Sets)
 		}
 	}
 	return kinds

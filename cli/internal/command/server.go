@@ -22,6 +22,7 @@ import (
 	"github.com/keelson-dev/keelson/apiserver/audit"
 	"github.com/keelson-dev/keelson/controlplane"
 	"github.com/keelson-dev/keelson/internal/files"
+	"github.com/keelson-dev/keelson/internal/rungroup"
 )
 
 // server is the command server, with the flags that are no field of the Config.
@@ -159,16 +160,12 @@ func (s *server) accompany(ctx context.Context, plane Plane) error {
 		return err
 	}
 	defer NotifyReady(ctx, log)()
-	for {
-		select {
-		case <-ctx.Done():
-			return nil
-		case <-time.After(2 * time.Second):
-		}
+	for rungroup.Sleep(ctx, 2*time.Second) {
 		if err := file.update(ctx); err != nil && ctx.Err() == nil {
 			log.Error("cannot update the kubeconfig", zap.String("file", file.path), zap.Error(err))
 		}
 	}
+	return nil
 }
 
 func (s *server) kubeconfigPath() string {

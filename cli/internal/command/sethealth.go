@@ -56,17 +56,13 @@ func servesNothing(set *anySet) bool {
 }
 
 // suspendedSets returns the sets whose units are all suspended, asleep, waking or served by a stand-in, which their status does not tell.
-func (r *remote) suspendedSets(ctx context.Context, units agent.Units[kind.Instance]) map[types.UID]bool {
-	statusOf, err := agentapi.LocateStatus[agent.UnitStatus](units.Kind.Kind().GoType())
-	if err != nil { // the server reports it
-		return nil
-	}
+func (r *remote) suspendedSets(ctx context.Context, declared agent.Units[kind.Instance]) map[types.UID]bool {
 	suspended := map[types.UID]bool{}
-	page, _ := client.For(r.client, units.Kind).List(ctx, client.Cached())
-	for _, unit := range page.Items {
-		if owner, s := metav1.GetControllerOf(unit), statusOf(unit); owner != nil && !s.Ended() {
+	units, _ := r.listUnits(ctx, declared, client.Cached()) // the server reports an invalid kind
+	for _, u := range units {
+		if owner := metav1.GetControllerOf(u.object); owner != nil && !u.status.Ended() {
 			others, seen := suspended[owner.UID]
-			suspended[owner.UID] = (others || !seen) && restsOrWakes(s, time.Now())
+			suspended[owner.UID] = (others || !seen) && restsOrWakes(u.status, time.Now())
 		}
 	}
 	return suspended

@@ -281,6 +281,4 @@ func (s *report) print(w io.Writer) {
 }
 
 // abbreviate lists the first few names.
-func abbreviate(names []string) string {
-	return shortlist.Join(names, 5)
-}
+func abbreviate(names []string) string { return shortlist.Join(names, 5) }

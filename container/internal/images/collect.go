@@ -10,6 +10,8 @@ import (
 
 	"go.uber.org/zap"
 	runtimeapi "k8s.io/cri-api/pkg/apis/runtime/v1"
+
+	"github.com/keelson-dev/keelson/internal/rungroup"
 )
 
 const (
@@ -32,12 +34,7 @@ func (s *Store) Run(ctx context.Context) {
 		return
 	}
 	defer s.inventory.save(0)
-	for {
-		select {
-		case <-time.After(collectInterval):
-		case <-ctx.Done():
-			return
-		}
+	for rungroup.Sleep(ctx, collectInterval) {
 		// Pruning comes first, so that a record outlasts its image by an interval: a pull that has just listed the image would take it for
 		// a public one.
 		if err := errors.Join(s.pruneAccess(ctx), s.collect(ctx)); err != nil && ctx.Err() == nil {

@@ -22,6 +22,7 @@ import (
 	"github.com/keelson-dev/keelson/internal/files"
 	"github.com/keelson-dev/keelson/internal/image/pullrecord"
 	"github.com/keelson-dev/keelson/internal/image/pullsecret"
+	"github.com/keelson-dev/keelson/internal/rungroup"
 	kruntime "github.com/keelson-dev/keelson/runtime"
 )
 
@@ -130,12 +131,8 @@ func (s *Store) Ensure(ctx context.Context, r Request) (ref string, release func
 		if err == nil {
 			return id, sync.OnceFunc(func() { s.inventory.release(id) }), nil
 		}
-		if attempt < pullAttempts && isWorthRepeating(err) {
-			select {
-			case <-time.After(firstBackoff << (attempt - 1)):
-				continue
-			case <-ctx.Done():
-			}
+		if attempt < pullAttempts && isWorthRepeating(err) && rungroup.Sleep(ctx, firstBackoff<<(attempt-1)) {
+			continue
 		}
 		return "", nil, fmt.Errorf("image %q: %w", r.Image, cmp.Or(ctx.Err(), err))
 	}

@@ -18,6 +18,7 @@ import (
 	"github.com/keelson-dev/keelson/apiserver/client"
 	"github.com/keelson-dev/keelson/apiserver/kind"
 	"github.com/keelson-dev/keelson/internal/agentapi"
+	"github.com/keelson-dev/keelson/internal/rungroup"
 )
 
 // How long an agent waits before it looks again whether a request was answered: twice as long each time.
@@ -60,21 +61,9 @@ func (c *Certificate) Run(ctx context.Context, cl client.Client) error {
 				due = min(due, max(Lifetime(cert.Leaf)/20, time.Second))
 			}
 		}
-		if !pause(ctx, min(due, clockCheck)) {
+		if !rungroup.Sleep(ctx, min(due, clockCheck)) {
 			return nil
 		}
-	}
-}
-
-// pause reports whether d has passed before ctx ended.
-func pause(ctx context.Context, d time.Duration) bool {
-	timer := time.NewTimer(d)
-	defer timer.Stop()
-	select {
-	case <-ctx.Done():
-		return false
-	case <-timer.C:
-		return ctx.Err() == nil
 	}
 }
 
@@ -153,7 +142,7 @@ func (c *Certificate) wait(ctx context.Context, cl client.Client, name string) (
 	var last, held error
 	var reason string
 	for look := firstLook; ; look = min(2*look, lastLook) {
-		if !pause(ctx, look) {
+		if !rungroup.Sleep(ctx, look) {
 			if held != nil {
 				return nil, fmt.Errorf("identity: %w: %w", held, context.Cause(ctx))
 			}

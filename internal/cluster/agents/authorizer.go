@@ -18,7 +18,6 @@ import (
 	"github.com/keelson-dev/keelson/internal/agentapi"
 	"github.com/keelson-dev/keelson/internal/cluster/agents/enrollment"
 	"github.com/keelson-dev/keelson/internal/cluster/agents/fleet"
-	"github.com/keelson-dev/keelson/internal/unit/unitstatus"
 )
 
 // Authorize implements authz.Authorizer. It allows what agents and their tokens need, and denies everything to an agent
@@ -96,18 +95,16 @@ func (p *pool) authorizeSecret(ctx context.Context, namespace, name string, id a
 		if !u.Units.Namespaced {
 			continue
 		}
-		own := client.Fields(fields.OneTermEqualSelector(u.Field, id.Name))
-		page, err := client.For(p.pools.Client, kind.Untyped(u.Units)).List(ctx, client.InNamespace(namespace), own)
+		units, err := u.declared.view.Holders(ctx, namespace, id.Name)
 		if err != nil {
 			return authz.Decision{}, err
 		}
-		for _, unit := range page.Items {
-			s := u.declared.status(unit)
+		for _, unit := range units {
 			needs, _ := u.declared.needs(unit)
-			if !unitstatus.Holds(s) || !slices.Contains(needs.Secrets, name) {
+			if !slices.Contains(needs.Secrets, name) {
 				continue
 			}
-			own, err := p.view.OwnsBinding(ctx, id, s.Fence)
+			own, err := p.view.OwnsBinding(ctx, id, u.declared.status(unit).Fence)
 			if own && err == nil {
 				own, err = p.hasReserved(ctx, id.Name, needs.Selector)
 			}

@@ -11,7 +11,6 @@ import (
 	"unicode/utf8"
 
 	corev1 "k8s.io/api/core/v1"
-	"k8s.io/apimachinery/pkg/fields"
 
 	"github.com/keelson-dev/keelson/agent"
 	"github.com/keelson-dev/keelson/apiserver/client"
@@ -111,17 +110,13 @@ func (p *pool) checkDeviceSupport(ctx context.Context, agentName string) error {
 
 // readHoldings returns what the units of all kinds hold of an agent, except for one unit, by a consistent read.
 func (p *pool) readHoldings(ctx context.Context, agentName string, except kind.Instance) ([]matching.Holding, error) {
-	bound := fields.OneTermEqualSelector(agentapi.UnitField, agentName)
-	for _, ended := range []agent.Phase{agent.Succeeded, agent.Failed, agent.Canceled} {
-		bound = fields.AndSelectors(bound, fields.OneTermNotEqualSelector(agentapi.PhaseField, string(ended)))
-	}
 	var all []matching.Holding
 	for _, k := range p.kinds {
-		page, err := client.For(p.pools.Client, kind.Untyped(k.Units)).List(ctx, client.Fields(bound))
+		units, err := k.declared.view.Holders(ctx, "", agentName)
 		if err != nil {
 			return nil, err
 		}
-		for _, unit := range page.Items {
+		for _, unit := range units {
 			if unit.GetUID() != except.GetUID() && !unitstatus.HasPredecessor(k.declared.status(unit)) {
 				all = append(all, k.declared.holding(unit))
 			}
@@ -155,12 +150,7 @@ func pickDevices(offer *agent.Offer, request agent.Resources, others []matching.
 }
 
 // devicesOf returns the devices in a status, by resource.
-func devicesOf(s *agent.UnitStatus) map[string][]string {
-	if s.Keelson == nil {
-		return nil
-	}
-	return s.Keelson.Devices
-}
+func devicesOf(s *agent.UnitStatus) map[string][]string { return unitstatus.Extended(s).Devices }
 
 // validOffer returns an agent's offer, or why no unit can be placed by it.
 func (p *pool) validOffer(obj kind.Instance) (agent.Offer, error) {

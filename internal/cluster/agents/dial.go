@@ -25,10 +25,7 @@ func (d *declared) serveDial(ctx context.Context, call kind.Call) (io.ReadCloser
 	if err := d.checkDial(&call); err != nil {
 		return nil, err
 	}
-	if call.Query.Get("fence") != "" { // that binding ends with a sleep
-		return d.dialRunning(ctx, call)
-	}
-	if d.reachesStandIn(&call) {
+	if call.Query.Get("fence") != "" || d.reachesStandIn(&call) { // the binding of a fence ends with a sleep
 		return d.dialRunning(ctx, call)
 	}
 	return d.whenReady(ctx, call.Object, d.patienceOf(&call), func(unit kind.Instance) (io.ReadCloser, error) {

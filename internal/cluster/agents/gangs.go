@@ -2,6 +2,7 @@ package agents
 
 import (
 	"context"
+	"slices"
 
 	corev1 "k8s.io/api/core/v1"
 
@@ -40,12 +41,9 @@ func (d *declared) gangIndex(unit kind.Instance) []string {
 
 // gangIsUnfinished reports whether a gang has a member of any kind that has not ended.
 func (r *lifecycle) gangIsUnfinished(namespace, gang string) bool {
-	for _, c := range r.unitControllers {
-		if len(c.units.ByIndex(byGang, namespace+"/"+gang)) > 0 {
-			return true
-		}
-	}
-	return false
+	return slices.ContainsFunc(r.unitControllers, func(c *unitController) bool {
+		return len(c.units.ByIndex(byGang, namespace+"/"+gang)) > 0
+	})
 }
 
 // checkGangSize reports a member that disagrees with a unit about the size of their gang. The scheduler takes them for two gangs.

@@ -5,8 +5,6 @@ import (
 	"context"
 	"errors"
 
-	"k8s.io/apimachinery/pkg/types"
-
 	"github.com/keelson-dev/keelson/agent"
 	"github.com/keelson-dev/keelson/apiserver/client"
 	"github.com/keelson-dev/keelson/apiserver/kind"
@@ -77,7 +75,8 @@ func (d *declared) addHandovers(m *controller.Manager) error {
 		if old == nil || !unitstatus.Holds(d.status(old)) {
 			return
 		}
-		if now != nil && unitstatus.Holds(d.status(now)) && d.status(now).Fence == d.status(old).Fence && d.setUID(now) == d.setUID(old) {
+		if now != nil && unitstatus.Holds(d.status(now)) && d.status(now).Fence == d.status(old).Fence &&
+			d.view.SetUID(now) == d.view.SetUID(old) {
 			return
 		}
 		for _, unit := range r.units.ByIndex(d.byAgent(), d.agentOf(old)) {
@@ -102,7 +101,7 @@ func (r *handovers) Reconcile(ctx context.Context, key controller.Key) (controll
 		if errors.Is(err, errNoDevices) { // one was withdrawn
 			err = r.cancel(ctx, unit, err.Error())
 		}
-	case r.setUID(unit) == "" || r.setUID(unit) != r.setUID(old): // nothing would stop the predecessor
+	case r.view.SetUID(unit) == "" || r.view.SetUID(unit) != r.view.SetUID(old): // nothing would stop the predecessor
 		err = r.cancel(ctx, unit, "the unit or its predecessor was taken out of their set")
 	}
 	return controller.Result{}, client.IgnoreNotFound(err)
@@ -121,12 +120,4 @@ func (r *handovers) findPredecessor(successor *agent.UnitStatus) kind.Instance {
 // cancel returns a successor to the queue, where its set replaces it by an ordinary unit.
 func (r *handovers) cancel(ctx context.Context, unit kind.Instance, why string) error {
 	return r.view.Send(ctx, r.client, unit, unitstatus.Evict{Reason: unitstate.ReasonHandoverCanceled, Message: why})
-}
-
-// setUID returns the UID of the set that controls a unit, or "".
-func (d *declared) setUID(unit kind.Instance) types.UID {
-	if !d.view.InSet(unit) {
-		return ""
-	}
-	return controller.OwnerOf(unit).UID
 }

@@ -4,16 +4,16 @@ import (
 	"context"
 	"fmt"
 	"io"
-	"maps"
 	"net/http"
-	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
 	"github.com/keelson-dev/keelson/internal/agentapi"
+	"github.com/keelson-dev/keelson/internal/collection/syncmap"
 	"github.com/keelson-dev/keelson/internal/rungroup"
 )
 
@@ -27,9 +27,8 @@ const (
 // openStreams has this member's streams to agents with agentapi.TunnelsFeature, whose tunnels outlast the quorum. It is safe for
 // concurrent use.
 type openStreams struct {
-	mu     sync.Mutex
-	all    map[*openStream]struct{}
-	outage time.Time // when the quorum was lost; zero while there is one
+	all    syncmap.Map               // its keys are the *openStream
+	outage atomic.Pointer[time.Time] // when the quorum was lost; nil while there is one
 }
 
 type openStream struct {
@@ -41,39 +40,23 @@ type openStream struct {
 // add registers a stream until ctx is canceled, and returns the context for it.
 func (o *openStreams) add(ctx context.Context, s *openStream) context.Context {
 	ctx, s.end = context.WithCancelCause(ctx)
-	o.mu.Lock()
-	defer o.mu.Unlock()
-	if o.all == nil {
-		o.all = map[*openStream]struct{}{}
-	}
-	o.all[s] = struct{}{}
-	context.AfterFunc(ctx, func() {
-		o.mu.Lock()
-		defer o.mu.Unlock()
-		delete(o.all, s)
-	})
+	o.all.Store(s, nil)
+	context.AfterFunc(ctx, func() { o.all.Delete(s) })
 	return ctx
 }
 
-func (o *openStreams) list() []*openStream {
-	o.mu.Lock()
-	defer o.mu.Unlock()
-	return slices.Collect(maps.Keys(o.all))
-}
-
-func (o *openStreams) setOutage(since time.Time) {
-	o.mu.Lock()
-	defer o.mu.Unlock()
-	o.outage = since
+func (o *openStreams) list() (streams []*openStream) {
+	for s := range o.all.Range {
+		streams = append(streams, s.(*openStream))
+	}
+	return streams
 }
 
 func (o *openStreams) outageAge() time.Duration {
-	o.mu.Lock()
-	defer o.mu.Unlock()
-	if o.outage.IsZero() {
-		return 0
+	if since := o.outage.Load(); since != nil {
+		return time.Since(*since)
 	}
-	return time.Since(o.outage)
+	return 0
 }
 
 // followQuorum ends the streams that this member must not serve without a quorum.
@@ -87,8 +70,8 @@ func (p *Pools) followQuorum(ctx context.Context) {
 
 // superviseOutage returns when a lost quorum is back.
 func (p *Pools) superviseOutage(ctx, lost context.Context) {
-	p.streams.setOutage(time.Now())
-	defer p.streams.setOutage(time.Time{})
+	p.streams.outage.Store(new(time.Now()))
+	defer p.streams.outage.Store(nil)
 	var watchers sync.WaitGroup
 	defer watchers.Wait()
 	ctx, cancel := context.WithCancel(ctx)

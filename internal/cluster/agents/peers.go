@@ -10,7 +10,6 @@ import (
 	"k8s.io/apimachinery/pkg/selection"
 
 	"github.com/keelson-dev/keelson/agent"
-	"github.com/keelson-dev/keelson/apiserver/client"
 	"github.com/keelson-dev/keelson/apiserver/kind"
 	"github.com/keelson-dev/keelson/controller"
 	"github.com/keelson-dev/keelson/internal/agentapi"
@@ -51,13 +50,12 @@ func (u *unitKind) selectsPeers(ctx context.Context, r *request, agentName strin
 		return false, nil
 	}
 	id, _ := agentapi.Parse(r.User.Name, r.User.Groups)
-	own := client.Fields(fields.OneTermEqualSelector(u.Field, agentName))
-	page, err := client.For(u.pools.Client, kind.Untyped(u.Units)).List(ctx, client.InNamespace(r.Namespace), own)
+	units, err := u.declared.view.Holders(ctx, r.Namespace, agentName)
 	if err != nil {
 		return false, err
 	}
-	for _, unit := range page.Items {
-		if s := u.declared.status(unit); unitstatus.Holds(s) && unitstatus.Extended(s).Group == r.Fields[at].Value {
+	for _, unit := range units {
+		if s := u.declared.status(unit); unitstatus.Extended(s).Group == r.Fields[at].Value {
 			if owns, err := u.view.OwnsBinding(ctx, id, s.Fence); owns || err != nil {
 				return err == nil, err
 			}

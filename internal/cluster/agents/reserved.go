@@ -6,7 +6,6 @@ import (
 	"maps"
 
 	coordinationv1 "k8s.io/api/coordination/v1"
-	"k8s.io/apimachinery/pkg/fields"
 	"k8s.io/apimachinery/pkg/labels"
 
 	"github.com/keelson-dev/keelson/agent"
@@ -17,7 +16,6 @@ import (
 	"github.com/keelson-dev/keelson/internal/cluster/agents/enrollment"
 	"github.com/keelson-dev/keelson/internal/cluster/agents/fleet"
 	"github.com/keelson-dev/keelson/internal/unit/unitstate"
-	"github.com/keelson-dev/keelson/internal/unit/unitstatus"
 )
 
 // conferLabels gives the object that an agent creates the labels of its enrollment.
@@ -112,14 +110,13 @@ func (p *pool) evictReserved(ctx context.Context, successor agentapi.ID) error {
 		if d == nil {
 			continue
 		}
-		bound := client.Fields(fields.OneTermEqualSelector(u.Field, successor.Name))
-		page, err := client.For(p.pools.Client, kind.Untyped(u.Units)).List(ctx, bound)
+		units, err := d.view.Holders(ctx, "", successor.Name)
 		if err != nil {
 			return err
 		}
-		for _, unit := range page.Items {
+		for _, unit := range units {
 			needs, _ := d.needs(unit)
-			if !unitstatus.Holds(d.status(unit)) || enrollment.MatchesReserved(needs.Selector, successor.Conferred()) {
+			if enrollment.MatchesReserved(needs.Selector, successor.Conferred()) {
 				continue
 			}
 			const message = "a machine without the reserved labels of its selector has taken over the agent's name"

@@ -13,6 +13,7 @@ import (
 	"github.com/keelson-dev/keelson/agent"
 	"github.com/keelson-dev/keelson/apiserver/authn"
 	"github.com/keelson-dev/keelson/apiserver/kind"
+	"github.com/keelson-dev/keelson/internal/cluster/agents/fleet"
 	"github.com/keelson-dev/keelson/internal/cluster/agents/unittoken"
 	"github.com/keelson-dev/keelson/internal/conn/membody"
 )
@@ -27,10 +28,7 @@ func (p *Pools) AllowTokens(keys unittoken.Keys, revocations unittoken.Revocatio
 
 // serveTokens serves agentapi.TokensSubresource.
 func (d *declared) serveTokens(ctx context.Context, call kind.Call) (io.ReadCloser, error) {
-	unit, user := call.Object, authn.User{Name: call.User.Username, Groups: call.User.Groups, Extra: map[string][]string{}}
-	for name, values := range call.User.Extra {
-		user.Extra[name] = values
-	}
+	unit, user := call.Object, fleet.UserOf(call.User.Username, call.User.UID, call.User.Groups, call.User.Extra)
 	tokens, err := d.pools.tokens.Issue(ctx, d.view, unit, call.Query.Get("binding"), user)
 	if errors.Is(err, authn.ErrInvalid) {
 		err = apierrors.NewForbidden(d.Units.GroupResource(), unit.GetName(), err)

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/keelson-dev/keelson/internal/collection/syncmap"
+	"github.com/keelson-dev/keelson/internal/rungroup"
 	"github.com/keelson-dev/keelson/store"
 )
 
@@ -64,10 +65,7 @@ func (hs *holders) note(s *state, leaf *x509.Certificate, trusts string) {
 	defer hs.mu.Unlock()
 	if merged := hs.known[user].merge(seen, s.ca.hash); merged != hs.known[user] {
 		hs.known[user], hs.unsaved[user] = merged, hs.unsaved[user].merge(seen, s.ca.hash)
-		select {
-		case hs.wake <- struct{}{}:
-		default:
-		}
+		rungroup.Notify(hs.wake)
 	}
 }
 

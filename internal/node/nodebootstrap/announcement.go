@@ -3,6 +3,8 @@ package nodebootstrap
 import (
 	"context"
 	"time"
+
+	"github.com/keelson-dev/keelson/internal/rungroup"
 )
 
 // maxSkippedPolls bounds how long announcements replace a poll, with the default timeout. Polls also report the machine's CA, and a member
@@ -16,10 +18,10 @@ type announcement struct{ cas, servers string }
 // A new version of the control planes is fetched at once.
 func (id *Identity) Announce(cas, servers string) {
 	if before := id.announcedServers.Swap(&servers); before != nil && *before != servers && servers != "" {
-		notify(id.pollServers)
+		rungroup.Notify(id.pollServers)
 	}
 	if before := id.announced.Swap(&announcement{cas, servers}); before != nil && before.cas != cas && id.Pace().Slow() {
-		notify(id.pollTrust) // the announcement has taken long enough
+		rungroup.Notify(id.pollTrust) // the announcement has taken long enough
 	}
 }
 
@@ -47,11 +49,4 @@ func (id *Identity) longestPause(interval time.Duration) time.Duration {
 		return maxSkippedPolls * interval
 	}
 	return id.Pace().Stretch(maxSkippedPolls * interval)
-}
-
-func notify(c chan<- struct{}) {
-	select {
-	case c <- struct{}{}:
-	default:
-	}
 }

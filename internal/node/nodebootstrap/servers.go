@@ -16,6 +16,7 @@ import (
 	"github.com/keelson-dev/keelson/apiserver/kind"
 	"github.com/keelson-dev/keelson/controller"
 	"github.com/keelson-dev/keelson/internal/files"
+	"github.com/keelson-dev/keelson/internal/rungroup"
 )
 
 // serversInterval is how often a machine looks for control planes without having been told of a change.
@@ -83,7 +84,7 @@ func (id *Identity) watchServers(ctx context.Context) error {
 	endpoints := controller.NewInformer(id.Client, kind.Endpoints, controller.InformerConfig{
 		Namespace: metav1.NamespaceDefault, FieldSelector: "metadata.name=kubernetes",
 	})
-	endpoints.OnChange(func(_, _ *corev1.Endpoints) { notify(id.pollServers) })
+	endpoints.OnChange(func(_, _ *corev1.Endpoints) { rungroup.Notify(id.pollServers) })
 	return endpoints.Run(ctx)
 }
 

@@ -144,7 +144,7 @@ func (id *Identity) Rejected(ctx context.Context) bool {
 	var err error
 	c := id.Client
 	if id.Expired() { // which can last, so it must not cost a connection each time
-		notify(id.pollTrust)
+		rungroup.Notify(id.pollTrust)
 	} else {
 		if c, err = id.connect(https.Config{Certificate: id.own.Certificate}); err != nil {
 			return false

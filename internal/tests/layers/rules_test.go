@@ -88,7 +88,7 @@ var rules = []rule{
 	{"internal/node/nodebootstrap", []string{"internal/agentapi", "internal/host/hostnet", "internal/conn/tunnel", "apiserver/kind", "apiserver/client/...", "apiserver/authn/pki", "controller", "controller/clusterinfo", "internal/certs/certrotation", "internal/certs/trust", "internal/rungroup"}, "a node knows the cluster only through HTTPS"},
 	{"internal/cluster/structtags", []string{"apiserver/kind"}, "a control plane checks tags without linking package crd"},
 	{"internal/cluster/systemobjects", []string{"store", "apiserver/kind", "apiserver/client/...", "apiserver/authz", "apiserver/builtin", "apiserver/wire", "controller", "controller/clusterinfo", "internal/cluster/clusterpki", "internal/host/hostnet", "internal/node/nodebootstrap", "internal/rungroup", "internal/certs/trust"}, "built-in objects are written through a client, like any others"},
-	{"internal/certs/certrotation", []string{"internal/agentapi", "apiserver/kind", "apiserver/client"},
+	{"internal/certs/certrotation", []string{"internal/agentapi", "apiserver/kind", "apiserver/client", "internal/rungroup"},
 		"certificates are requested through any client"},
 	{"internal/workload/rollout", nil, "arithmetic that knows neither pods nor units"},
 	{"internal/unit/placement", []string{"apiserver/kind"}, "the scheduler and the pools of agents both import these types"},
@@ -109,7 +109,7 @@ var rules = []rule{
 	{"internal/agentapi", []string{"internal/conn/wellknown"}, "agents and control planes both import these names"},
 	{"internal/cluster/agents/fleet", []string{
 		"agent", "apiserver/client", "apiserver/kind", "controller", "internal/agentapi", "internal/cluster/unitset", "store",
-		"internal/cluster/matching",
+		"internal/cluster/matching", "apiserver/authn",
 	}, "the parts share it, so it knows none of them"},
 	{"internal/cluster/agents/liveness", []string{
 		"agent", "apiserver/client", "apiserver/kind", "controller", "internal/agentapi", "internal/cluster/agents/fleet",
@@ -117,6 +117,7 @@ var rules = []rule{
 	}, "it knows units only through an interface"},
 	{"internal/cluster/agents/avoidance", []string{
 		"agent", "apiserver/client", "apiserver/kind", "controller", "internal/agentapi", "internal/cluster/agents/fleet", "scheduler",
+		"internal/rungroup",
 	}, "it only reads units, and advises the scheduler"},
 	{"internal/cluster/agents/lastingdata", []string{
 		"agent", "apiserver/authn", "apiserver/client", "apiserver/kind", "controller", "internal/agentapi",
@@ -130,6 +131,7 @@ var rules = []rule{
 	{"internal/cluster/agents/claims", []string{
 		"agent", "apiserver/admission", "apiserver/authn", "apiserver/client", "apiserver/kind", "controller", "internal/agentapi",
 		"internal/cluster/agents/fleet", "internal/cluster/agents/lastingdata", "internal/cluster/unitset", "internal/conn/membody",
+		"internal/rungroup",
 	}, "a claim is a write by its user"},
 	{"internal/cluster/agents/unittoken", []string{
 		"apiserver/authn/...", "apiserver/client", "apiserver/kind", "internal/agentapi", "internal/cluster/agents/fleet",
@@ -177,7 +179,7 @@ var rules = []rule{
 	{"controlplane/backuptest", []string{"controlplane"}, "a suite for storages of backups"},
 	{"controlplane", []string{"agent", "store", "apiserver/...", "controller/...", "scheduler/...", "internal/..."}, "it runs no pods: the root package adds those"},
 	{"internal/image", []string{"internal/image/..."}, "the kubelet and the containers of units both import it"},
-	{"container/internal/images", []string{"container/internal/shares", "internal/image/...", "runtime"},
+	{"container/internal/images", []string{"container/internal/shares", "internal/image/...", "runtime", "internal/rungroup"},
 		"it knows a runtime and a Secret, and no units"},
 	{"container/internal/sandbox", []string{"internal/rungroup"}, "it knows the kernel, and neither a runtime nor units"},
 	{"container/internal/shares", nil, "pulls and output both import it"},

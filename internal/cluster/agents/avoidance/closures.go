@@ -13,6 +13,7 @@ import (
 	"github.com/keelson-dev/keelson/controller"
 	"github.com/keelson-dev/keelson/internal/agentapi"
 	"github.com/keelson-dev/keelson/internal/cluster/agents/fleet"
+	"github.com/keelson-dev/keelson/internal/rungroup"
 )
 
 // closureController ends the pauses and closures of agents, and copies the closures to their objects. The scheduler does not wait for that
@@ -28,12 +29,7 @@ func (t *Tracker) AddTo(m *controller.Manager, p *fleet.Pool, env fleet.Env) (fu
 	r := closureController{p, env, t}
 	t.reset()
 	r.env.Agents.OnChange(func(old, obj kind.Instance) {
-		select {
-		case <-m.Leading():
-			r.failures.trackAgent(old, obj, old == nil) // later annotations are this member's own
-		default:
-			r.failures.trackAgent(old, obj, true)
-		}
+		r.failures.trackAgent(old, obj, old == nil || !rungroup.IsClosed(m.Leading())) // a leader's later annotations are its own
 	})
 	concerned := func(old, obj kind.Instance) bool {
 		return old == nil || obj == nil || agent.Ready(old) != agent.Ready(obj) || closuresText(old) != closuresText(obj)

@@ -8,7 +8,6 @@ import (
 	"time"
 
 	"go.uber.org/zap"
-	authenticationv1 "k8s.io/api/authentication/v1"
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/types"
@@ -23,6 +22,7 @@ import (
 	"github.com/keelson-dev/keelson/internal/cluster/agents/lastingdata"
 	"github.com/keelson-dev/keelson/internal/cluster/unitset"
 	"github.com/keelson-dev/keelson/internal/conn/membody"
+	"github.com/keelson-dev/keelson/internal/rungroup"
 	"github.com/keelson-dev/keelson/internal/unit/unitstatus"
 )
 
@@ -111,10 +111,7 @@ func (s *Server) positionOf(unit kind.Instance) (_ position, free bool) {
 
 // catchUp waits until free has every write that this member has seen.
 func (s *Server) catchUp(ctx context.Context) error {
-	select {
-	case s.wanted <- struct{}{}:
-	default:
-	}
+	rungroup.Notify(s.wanted)
 	select {
 	case <-s.started:
 	case <-ctx.Done():
@@ -146,9 +143,10 @@ func (s *Server) Serve(ctx context.Context, call kind.Call) (io.ReadCloser, erro
 		return nil, apierrors.NewBadRequest(fmt.Sprintf("cannot claim a unit while %v: upgrade or remove that member first", err))
 	}
 	set := call.Object
+	user := fleet.UserOf(call.User.Username, call.User.UID, call.User.Groups, call.User.Extra)
 	c := &pendingClaim{
 		Server: s, claimRequest: request, owner: set, deadline: time.Now().Add(request.wait),
-		caller: client.For(s.cfg.ClientFor(userOf(&call.User)), kind.Untyped(s.Units)),
+		caller: client.For(s.cfg.ClientFor(user), kind.Untyped(s.Units)),
 		waiter: waiter{set: set.GetUID(), claim: s.claimName(set.GetNamespace(), request.label), revision: unitset.CurrentRevision(set)},
 	}
 	unit, err := c.carryOut(ctx)
@@ -157,17 +155,6 @@ func (s *Server) Serve(ctx context.Context, call kind.Call) (io.ReadCloser, erro
 	}
 	data, err := s.Units.EncodeJSON(unit)
 	return membody.New(data), err
-}
-
-func userOf(info *authenticationv1.UserInfo) authn.User {
-	user := authn.User{Name: info.Username, UID: info.UID, Groups: info.Groups}
-	for key, values := range info.Extra {
-		if user.Extra == nil {
-			user.Extra = map[string][]string{}
-		}
-		user.Extra[key] = values
-	}
-	return user
 }
 
 // carryOut returns the unit that the claim holds, after taking one if there is none.

@@ -4,9 +4,13 @@ import (
 	"context"
 	"time"
 
+	"k8s.io/apimachinery/pkg/fields"
+	"k8s.io/apimachinery/pkg/types"
+
 	"github.com/keelson-dev/keelson/agent"
 	"github.com/keelson-dev/keelson/apiserver/client"
 	"github.com/keelson-dev/keelson/apiserver/kind"
+	"github.com/keelson-dev/keelson/controller"
 	"github.com/keelson-dev/keelson/internal/agentapi"
 	"github.com/keelson-dev/keelson/internal/cluster/unitset"
 	"github.com/keelson-dev/keelson/internal/unit/unitneeds"
@@ -28,6 +32,14 @@ type Declared struct {
 // InSet reports whether a set controls a unit.
 func (d *Declared) InSet(unit kind.Instance) bool { return d.Sets != nil && d.Sets.Controls(unit) }
 
+// SetUID returns the UID of the set that controls a unit, or "".
+func (d *Declared) SetUID(unit kind.Instance) types.UID {
+	if !d.InSet(unit) {
+		return ""
+	}
+	return controller.OwnerOf(unit).UID
+}
+
 // PerAgent reports whether a unit belongs to a set that has one on each agent.
 func (d *Declared) PerAgent(unit kind.Instance) bool {
 	return d.InSet(unit) && unit.GetAnnotations()[agentapi.AgentAnnotation] != ""
@@ -36,6 +48,16 @@ func (d *Declared) PerAgent(unit kind.Instance) bool {
 // ReplacedBySet reports whether a set moves a unit by replacing it. The unit of an array returns to the queue instead.
 func (d *Declared) ReplacedBySet(unit kind.Instance) bool {
 	return d.InSet(unit) && !agentapi.InArray(unit.GetAnnotations())
+}
+
+// Holders returns the units that hold resources of an agent, by a consistent read. An empty namespace means all.
+func (d *Declared) Holders(ctx context.Context, namespace, agentName string) ([]kind.Instance, error) {
+	bound := fields.OneTermEqualSelector(agentapi.UnitField, agentName)
+	for _, ended := range []agent.Phase{agent.Succeeded, agent.Failed, agent.Canceled} {
+		bound = fields.AndSelectors(bound, fields.OneTermNotEqualSelector(agentapi.PhaseField, string(ended)))
+	}
+	page, err := client.For(d.Client, kind.Untyped(d.Units)).List(ctx, client.InNamespace(namespace), client.Fields(bound))
+	return page.Items, err
 }
 
 // OwnWrite marks the context of the writes that need no guard. The application's controllers act as the same user.

@@ -11,6 +11,7 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
 	"github.com/keelson-dev/keelson/agent"
+	"github.com/keelson-dev/keelson/apiserver/authn"
 	"github.com/keelson-dev/keelson/apiserver/client"
 	"github.com/keelson-dev/keelson/apiserver/kind"
 	"github.com/keelson-dev/keelson/controller"
@@ -93,4 +94,16 @@ func Catch(function string, err *error) {
 	default:
 		*err = fmt.Errorf("the application's function %s panicked: %v", function, v)
 	}
+}
+
+// UserOf returns a user from the form that the API has in reviews, certificate requests and calls.
+func UserOf[V ~[]string](name, uid string, groups []string, extra map[string]V) authn.User {
+	user := authn.User{Name: name, UID: uid, Groups: groups}
+	if len(extra) > 0 {
+		user.Extra = map[string][]string{}
+	}
+	for key, values := range extra {
+		user.Extra[key] = values
+	}
+	return user
 }

@@ -42,12 +42,8 @@ func (s *surge) noteLate(name string, now time.Time) {
 		clear(s.names)
 		s.since = now
 	}
-	if s.names[name] = true; len(s.names) < surgeAgents {
-		return
-	}
-	select {
-	case s.detected <- struct{}{}:
-	default:
+	if s.names[name] = true; len(s.names) >= surgeAgents {
+		rungroup.Notify(s.detected)
 	}
 }
 

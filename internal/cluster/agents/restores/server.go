@@ -9,7 +9,6 @@ import (
 	"slices"
 
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
-	"k8s.io/apimachinery/pkg/fields"
 
 	"github.com/keelson-dev/keelson/agent"
 	"github.com/keelson-dev/keelson/apiserver/client"
@@ -140,16 +139,12 @@ func (r *review) listBound(ctx context.Context) error {
 	if len(r.runs)+len(r.request.Waiting)+len(r.request.Claimed) == 0 {
 		return nil
 	}
-	selector := fields.OneTermEqualSelector(agentapi.UnitField, r.id.Name)
-	for _, ended := range []agent.Phase{agent.Succeeded, agent.Failed, agent.Canceled} {
-		selector = fields.AndSelectors(selector, fields.OneTermNotEqualSelector(agentapi.PhaseField, string(ended)))
-	}
 	for _, k := range r.kinds {
-		page, err := client.For(r.Client, kind.Untyped(k.Units)).List(ctx, client.Fields(selector))
+		units, err := k.Holders(ctx, "", r.id.Name)
 		if err != nil {
 			return err
 		}
-		for _, obj := range page.Items {
+		for _, obj := range units {
 			u := k.wrap(obj)
 			if own, err := r.OwnsBinding(ctx, r.id, u.status.Fence); err != nil {
 				return err

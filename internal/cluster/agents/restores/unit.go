@@ -90,12 +90,7 @@ func (u *unit) pinnedTo(agentName string) bool {
 	return data != nil && data.Pinned && data.Agent == agentName && stop != nil && stop.Agent == agentName
 }
 
-func (u *unit) setUID() types.UID {
-	if !u.kind.InSet(u.Instance) {
-		return ""
-	}
-	return controller.OwnerOf(u.Instance).UID
-}
+func (u *unit) setUID() types.UID { return u.kind.SetUID(u.Instance) }
 
 // readSet returns nil unless the unit has a set that exists.
 func (u *unit) readSet(ctx context.Context) (kind.Instance, error) {
