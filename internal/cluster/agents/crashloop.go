@@ -9,7 +9,7 @@ import (
 	"github.com/keelson-dev/keelson/internal/agentapi"
 	"github.com/keelson-dev/keelson/internal/cluster/agents/avoidance"
 	"github.com/keelson-dev/keelson/internal/cluster/agents/fleet"
-	"github.com/keelson-dev/keelson/internal/cluster/matching"
+	"github.com/keelson-dev/keelson/internal/unit/matching"
 )
 
 // maxDestinations bounds one search for a better agent, since all units of a large fleet can fail at once.

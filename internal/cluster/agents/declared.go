@@ -20,8 +20,8 @@ import (
 	"github.com/keelson-dev/keelson/internal/cluster/agents/claims"
 	"github.com/keelson-dev/keelson/internal/cluster/agents/fleet"
 	"github.com/keelson-dev/keelson/internal/cluster/agents/lastingdata"
-	"github.com/keelson-dev/keelson/internal/cluster/unitset"
 	"github.com/keelson-dev/keelson/internal/conn/duplex"
+	"github.com/keelson-dev/keelson/internal/unit/unitset"
 	"github.com/keelson-dev/keelson/internal/unit/unitstate"
 	"github.com/keelson-dev/keelson/internal/unit/unitstatus"
 )

@@ -16,7 +16,7 @@ import (
 	"github.com/keelson-dev/keelson/apiserver/client"
 	"github.com/keelson-dev/keelson/apiserver/kind"
 	"github.com/keelson-dev/keelson/internal/agentapi"
-	"github.com/keelson-dev/keelson/internal/cluster/matching"
+	"github.com/keelson-dev/keelson/internal/unit/matching"
 	"github.com/keelson-dev/keelson/internal/unit/unitneeds"
 	"github.com/keelson-dev/keelson/internal/unit/unitstatus"
 	"github.com/keelson-dev/keelson/scheduler"

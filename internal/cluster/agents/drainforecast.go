@@ -6,7 +6,7 @@ import (
 	"github.com/keelson-dev/keelson/agent"
 	"github.com/keelson-dev/keelson/apiserver/client"
 	"github.com/keelson-dev/keelson/apiserver/kind"
-	"github.com/keelson-dev/keelson/internal/cluster/matching"
+	"github.com/keelson-dev/keelson/internal/unit/matching"
 )
 
 // Evacuee is a unit on an agent that is about to be drained.

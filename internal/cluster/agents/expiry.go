@@ -16,11 +16,11 @@ import (
 	"github.com/keelson-dev/keelson/controller"
 	"github.com/keelson-dev/keelson/internal/agentapi"
 	"github.com/keelson-dev/keelson/internal/cluster/agents/fleet"
-	"github.com/keelson-dev/keelson/internal/cluster/unitset"
 	"github.com/keelson-dev/keelson/internal/collection/syncmap"
 	"github.com/keelson-dev/keelson/internal/rungroup"
 	"github.com/keelson-dev/keelson/internal/telemetry/origin"
 	"github.com/keelson-dev/keelson/internal/unit/logstream"
+	"github.com/keelson-dev/keelson/internal/unit/unitset"
 )
 
 // expiry archives and deletes ended units, and deletes the saved logs of deleted ones. It is a controller of its own, so that a slow

@@ -13,7 +13,7 @@ import (
 
 	"github.com/keelson-dev/keelson/apiserver/client"
 	"github.com/keelson-dev/keelson/apiserver/kind"
-	"github.com/keelson-dev/keelson/internal/cluster/matching"
+	"github.com/keelson-dev/keelson/internal/unit/matching"
 	"github.com/keelson-dev/keelson/internal/unit/unitstatus"
 )
 

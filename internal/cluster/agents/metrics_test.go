@@ -8,7 +8,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/keelson-dev/keelson/agent"
-	"github.com/keelson-dev/keelson/internal/cluster/unitset"
+	"github.com/keelson-dev/keelson/internal/unit/unitset"
 )
 
 func TestStopCause(t *testing.T) {

@@ -7,8 +7,8 @@ import (
 	corev1 "k8s.io/api/core/v1"
 	"k8s.io/apimachinery/pkg/api/resource"
 
-	"github.com/keelson-dev/keelson/internal/cluster/matching"
 	"github.com/keelson-dev/keelson/internal/private"
+	"github.com/keelson-dev/keelson/internal/unit/matching"
 	"github.com/keelson-dev/keelson/scheduler"
 	"github.com/keelson-dev/keelson/scheduler/plugins"
 )

@@ -12,7 +12,7 @@ import (
 	"github.com/keelson-dev/keelson/apiserver/kind"
 	"github.com/keelson-dev/keelson/internal/agentapi"
 	"github.com/keelson-dev/keelson/internal/cluster/agents/fleet"
-	"github.com/keelson-dev/keelson/internal/cluster/matching"
+	"github.com/keelson-dev/keelson/internal/unit/matching"
 	"github.com/keelson-dev/keelson/scheduler"
 	"github.com/keelson-dev/keelson/scheduler/plugins"
 )

@@ -6,7 +6,7 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 
-	"github.com/keelson-dev/keelson/internal/cluster/unitset"
+	"github.com/keelson-dev/keelson/internal/unit/unitset"
 )
 
 // maxSetSeries is how many sets of a kind have series, since tenants can create any number.

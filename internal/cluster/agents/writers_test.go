@@ -15,7 +15,7 @@ import (
 func TestTheControlPlaneOnlySendsEvents(t *testing.T) {
 	writes := regexp.MustCompile(`(Update|Mutate|Patch|Apply)Status\w*\(|Subresource: +"status"`)
 	edits := regexp.MustCompile(`(?m)^\s*(\w+\.[sS]tatus\(\w+\)\.\w+|[\w.]+\.Keelson[\w.]*|\w+(\.status)?\.Phase)(, [^=\n]+)? [+]?= `)
-	for _, pattern := range []string{"*.go", "*/*.go", "../unitset/*.go"} {
+	for _, pattern := range []string{"*.go", "*/*.go", "../../unit/unitset/*.go"} {
 		files, _ := filepath.Glob(pattern)
 		require.NotEmpty(t, files)
 		for _, file := range slices.DeleteFunc(files, func(name string) bool { return strings.HasSuffix(name, "_test.go") }) {

@@ -139,19 +139,19 @@ var mutations = []mutation{
 		name:    "a set stops a unit before its successor is available",
 		test:    "TestMachines",
 		failure: tooFewAvailable,
-		edits:   []edit{{"internal/cluster/unitset/handover.go", "case h.limits.Surge == 0 ||", "case true || h.limits.Surge == 0 ||"}},
+		edits:   []edit{{"internal/unit/unitset/handover.go", "case h.limits.Surge == 0 ||", "case true || h.limits.Surge == 0 ||"}},
 	},
 	{
 		name:    "a drain goes only by minAvailable",
 		test:    "TestMachines",
 		failure: tooFewAvailable,
-		edits:   []edit{{"internal/cluster/unitset/handover.go", "case surplus:", "case surplus, drained:"}},
+		edits:   []edit{{"internal/unit/unitset/handover.go", "case surplus:", "case surplus, drained:"}},
 	},
 	{
 		name:    "units that are stopping do not count as surge",
 		test:    "TestMachines",
 		failure: surgeExceeded,
-		edits:   []edit{{"internal/cluster/unitset/replicas.go", "|| m.terminating()", "|| false && m.terminating()"}},
+		edits:   []edit{{"internal/unit/unitset/replicas.go", "|| m.terminating()", "|| false && m.terminating()"}},
 	},
 	{
 		name:    "an outage counts as a loss of data",

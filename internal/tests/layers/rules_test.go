@@ -92,24 +92,24 @@ var rules = []rule{
 		"certificates are requested through any client"},
 	{"internal/workload/rollout", nil, "arithmetic that knows neither pods nor units"},
 	{"internal/unit/placement", []string{"apiserver/kind"}, "the scheduler and the pools of agents both import these types"},
-	{"internal/cluster/matching", []string{"agent", "apiserver/kind", "internal/agentapi"},
+	{"internal/unit/matching", []string{"agent", "apiserver/kind", "internal/agentapi"},
 		"it compares needs with offers, and reads nothing"},
 	{"internal/unit/unitstate", nil, "the agent, the control plane and their clients all import the model"},
 	{"internal/unit/unitneeds", []string{"agent", "internal/agentapi"}, "it is a table of pure functions"},
 	{"internal/unit/unitstatus", []string{"agent", "internal/agentapi"}, "clients read a status too, without linking the server"},
 	{"internal/unit/restart", []string{
-		"agent", "apiserver/kind", "apiserver/client", "controller", "internal/agentapi", "internal/cluster/unitset",
+		"agent", "apiserver/kind", "apiserver/client", "controller", "internal/agentapi", "internal/unit/unitset",
 	}, "it is a client of the API, and predicts the budget of a set as its controller calculates it"},
-	{"internal/cluster/unitset", []string{
-		"internal/cluster/matching", "agent", "apiserver/kind", "apiserver/client", "controller", "internal/agentapi", "internal/workload/rollout",
+	{"internal/unit/unitset", []string{
+		"internal/unit/matching", "agent", "apiserver/kind", "apiserver/client", "controller", "internal/agentapi", "internal/workload/rollout",
 		"internal/workload/indexes",
 	},
 		"a controller like any other, which links none of those for pods"},
 	{"internal/conn/wellknown", nil, "the API server imports it, and knows nothing of units"},
 	{"internal/agentapi", []string{"internal/conn/wellknown"}, "agents and control planes both import these names"},
 	{"internal/cluster/agents/fleet", []string{
-		"agent", "apiserver/client", "apiserver/kind", "controller", "internal/agentapi", "internal/cluster/unitset", "store",
-		"internal/cluster/matching", "apiserver/authn",
+		"agent", "apiserver/client", "apiserver/kind", "controller", "internal/agentapi", "internal/unit/unitset", "store",
+		"internal/unit/matching", "apiserver/authn",
 	}, "the parts share it, so it knows none of them"},
 	{"internal/cluster/agents/liveness", []string{
 		"agent", "apiserver/client", "apiserver/kind", "controller", "internal/agentapi", "internal/cluster/agents/fleet",
@@ -122,15 +122,15 @@ var rules = []rule{
 	{"internal/cluster/agents/lastingdata", []string{
 		"agent", "apiserver/authn", "apiserver/client", "apiserver/kind", "controller", "internal/agentapi",
 		"internal/cluster/agents/fleet", "internal/cluster/agents/liveness", "internal/conn/membody", "internal/rungroup", "store",
-		"internal/cluster/membership", "internal/cluster/unitset", "internal/collection/shortlist",
+		"internal/cluster/membership", "internal/unit/unitset", "internal/collection/shortlist",
 	}, "it knows neither the scheduler nor claims"},
 	{"internal/cluster/agents/restores", []string{
 		"agent", "apiserver/client", "apiserver/kind", "controller", "internal/agentapi", "internal/cluster/agents/fleet",
-		"internal/cluster/agents/lastingdata", "internal/cluster/matching", "internal/cluster/unitset", "internal/conn/membody", "store",
+		"internal/cluster/agents/lastingdata", "internal/unit/matching", "internal/unit/unitset", "internal/conn/membody", "store",
 	}, "it places nothing, and only responds to agents"},
 	{"internal/cluster/agents/claims", []string{
 		"agent", "apiserver/admission", "apiserver/authn", "apiserver/client", "apiserver/kind", "controller", "internal/agentapi",
-		"internal/cluster/agents/fleet", "internal/cluster/agents/lastingdata", "internal/cluster/unitset", "internal/conn/membody",
+		"internal/cluster/agents/fleet", "internal/cluster/agents/lastingdata", "internal/unit/unitset", "internal/conn/membody",
 		"internal/rungroup",
 	}, "a claim is a write by its user"},
 	{"internal/cluster/agents/unittoken", []string{
@@ -143,8 +143,8 @@ var rules = []rule{
 	}, "it knows no units"},
 	{"internal/cluster/agents", []string{
 		"internal/cluster/agents/...",
-		"internal/unit/unitquota", "internal/cluster/membership", "internal/unit/placement", "internal/cluster/matching", "internal/collection/ttlcache",
-		"internal/conn/shares", "apiserver/quota", "internal/conn/dialog", "internal/conn/membody", "internal/cluster/unitset", "agent",
+		"internal/unit/unitquota", "internal/cluster/membership", "internal/unit/placement", "internal/unit/matching", "internal/collection/ttlcache",
+		"internal/conn/shares", "apiserver/quota", "internal/conn/dialog", "internal/conn/membody", "internal/unit/unitset", "agent",
 		"store", "scheduler/plugins", "internal/rungroup", "internal/conn/duplex", "internal/conn/tunnel", "apiserver/kind",
 		"apiserver/client", "apiserver/authn", "apiserver/authz", "apiserver/admission", "controller", "controller/certificate",
 		"controller/clusterinfo", "scheduler", "internal/agentapi", "internal/unit/logstream", "internal/host/heapsize",

@@ -22,8 +22,8 @@ import (
 	"github.com/keelson-dev/keelson/apiserver/client"
 	"github.com/keelson-dev/keelson/controller/controllertest/agenttest"
 	"github.com/keelson-dev/keelson/controlplane"
-	"github.com/keelson-dev/keelson/internal/cluster/unitset"
 	"github.com/keelson-dev/keelson/internal/tests/testenv"
+	"github.com/keelson-dev/keelson/internal/unit/unitset"
 )
 
 // batch is a farm whose set is an array. A run takes ten seconds, unless behave says otherwise.

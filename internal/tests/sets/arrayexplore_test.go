@@ -15,7 +15,7 @@ import (
 	"github.com/keelson-dev/keelson/controller"
 	"github.com/keelson-dev/keelson/controller/controllertest"
 	"github.com/keelson-dev/keelson/internal/agentapi"
-	"github.com/keelson-dev/keelson/internal/cluster/unitset"
+	"github.com/keelson-dev/keelson/internal/unit/unitset"
 )
 
 // TestExploreArray is TestExplore for an array of three, whose index 2 fails.

@@ -16,7 +16,7 @@ import (
 	"github.com/keelson-dev/keelson/controller"
 	"github.com/keelson-dev/keelson/controller/controllertest"
 	"github.com/keelson-dev/keelson/internal/agentapi"
-	"github.com/keelson-dev/keelson/internal/cluster/unitset"
+	"github.com/keelson-dev/keelson/internal/unit/unitset"
 )
 
 var allFaults = flag.Bool("all-faults", false, "explore the set controller with all single faults, and with pairs")

@@ -10,8 +10,8 @@ import (
 	"github.com/keelson-dev/keelson/apiserver/client"
 	"github.com/keelson-dev/keelson/controller"
 	"github.com/keelson-dev/keelson/controller/controllertest"
-	"github.com/keelson-dev/keelson/internal/cluster/unitset"
 	"github.com/keelson-dev/keelson/internal/tests/testenv"
+	"github.com/keelson-dev/keelson/internal/unit/unitset"
 )
 
 // TestExploreOrdered is TestExplore for an ordered set.

@@ -14,8 +14,8 @@ import (
 	"github.com/keelson-dev/keelson/apiserver/kind"
 	"github.com/keelson-dev/keelson/controller/controllertest"
 	"github.com/keelson-dev/keelson/internal/agentapi"
-	"github.com/keelson-dev/keelson/internal/cluster/unitset"
 	"github.com/keelson-dev/keelson/internal/tests/testenv"
+	"github.com/keelson-dev/keelson/internal/unit/unitset"
 )
 
 // rig is the set controller alone, with the agents a and b. The test writes the status of agents and units.

@@ -20,9 +20,9 @@ import (
 	"github.com/keelson-dev/keelson/internal/agentapi"
 	"github.com/keelson-dev/keelson/internal/cluster/agents/fleet"
 	"github.com/keelson-dev/keelson/internal/cluster/agents/lastingdata"
-	"github.com/keelson-dev/keelson/internal/cluster/unitset"
 	"github.com/keelson-dev/keelson/internal/conn/membody"
 	"github.com/keelson-dev/keelson/internal/rungroup"
+	"github.com/keelson-dev/keelson/internal/unit/unitset"
 	"github.com/keelson-dev/keelson/internal/unit/unitstatus"
 )
 

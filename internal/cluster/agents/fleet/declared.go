@@ -12,8 +12,8 @@ import (
 	"github.com/keelson-dev/keelson/apiserver/kind"
 	"github.com/keelson-dev/keelson/controller"
 	"github.com/keelson-dev/keelson/internal/agentapi"
-	"github.com/keelson-dev/keelson/internal/cluster/unitset"
 	"github.com/keelson-dev/keelson/internal/unit/unitneeds"
+	"github.com/keelson-dev/keelson/internal/unit/unitset"
 	"github.com/keelson-dev/keelson/internal/unit/unitstatus"
 )
 

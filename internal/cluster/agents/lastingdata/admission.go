@@ -11,8 +11,8 @@ import (
 
 	"github.com/keelson-dev/keelson/apiserver/kind"
 	"github.com/keelson-dev/keelson/internal/agentapi"
-	"github.com/keelson-dev/keelson/internal/cluster/unitset"
 	"github.com/keelson-dev/keelson/internal/collection/shortlist"
+	"github.com/keelson-dev/keelson/internal/unit/unitset"
 )
 
 // maxNamedIDs limits the directories in a warning.

@@ -8,7 +8,7 @@ import (
 	"github.com/keelson-dev/keelson/apiserver/kind"
 	"github.com/keelson-dev/keelson/internal/agentapi"
 	"github.com/keelson-dev/keelson/internal/cluster/agents/fleet"
-	"github.com/keelson-dev/keelson/internal/cluster/unitset"
+	"github.com/keelson-dev/keelson/internal/unit/unitset"
 )
 
 // collect orders the removal of data whose owner was deleted, and deletes a record that says nothing. hasUnit is from the cache.

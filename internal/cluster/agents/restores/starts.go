@@ -9,8 +9,8 @@ import (
 
 	"github.com/keelson-dev/keelson/agent"
 	"github.com/keelson-dev/keelson/internal/agentapi"
-	"github.com/keelson-dev/keelson/internal/cluster/matching"
-	"github.com/keelson-dev/keelson/internal/cluster/unitset"
+	"github.com/keelson-dev/keelson/internal/unit/matching"
+	"github.com/keelson-dev/keelson/internal/unit/unitset"
 	"github.com/keelson-dev/keelson/internal/unit/unitstatus"
 )
 

@@ -15,7 +15,7 @@ import (
 	"github.com/keelson-dev/keelson/controller"
 	"github.com/keelson-dev/keelson/internal/agentapi"
 	"github.com/keelson-dev/keelson/internal/cluster/agents/lastingdata"
-	"github.com/keelson-dev/keelson/internal/cluster/matching"
+	"github.com/keelson-dev/keelson/internal/unit/matching"
 	"github.com/keelson-dev/keelson/internal/unit/unitstate"
 	"github.com/keelson-dev/keelson/internal/unit/unitstatus"
 )

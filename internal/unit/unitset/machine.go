@@ -10,7 +10,7 @@ import (
 	"github.com/keelson-dev/keelson/apiserver/client"
 	"github.com/keelson-dev/keelson/apiserver/kind"
 	"github.com/keelson-dev/keelson/internal/agentapi"
-	"github.com/keelson-dev/keelson/internal/cluster/matching"
+	"github.com/keelson-dev/keelson/internal/unit/matching"
 )
 
 // departure is whether units are to leave an agent.
