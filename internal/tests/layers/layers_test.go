@@ -41,6 +41,12 @@ func TestEveryPackageHasADoc(t *testing.T) {
 	}
 }
 
+func TestInternalIsSortedByOwner(t *testing.T) {
+	entries, err := os.ReadDir("../..")
+	require.NoError(t, err)
+	require.LessOrEqual(t, len(entries), 25, "move the new package into its owner's directory")
+}
+
 func TestRulesMatter(t *testing.T) {
 	r, ok := ruleFor("scheduler/plugins")
 	require.True(t, ok)

@@ -101,7 +101,8 @@ var rules = []rule{
 		"agent", "apiserver/kind", "apiserver/client", "controller", "internal/agentapi", "internal/unit/unitset",
 	}, "it is a client of the API, and predicts the budget of a set as its controller calculates it"},
 	{"internal/unit/unitset", []string{
-		"internal/unit/matching", "agent", "apiserver/kind", "apiserver/client", "controller", "internal/agentapi", "internal/workload/rollout",
+		"internal/unit/matching", "agent", "apiserver/kind", "apiserver/client", "controller", "internal/agentapi",
+		"internal/workload/rollout",
 		"internal/workload/indexes",
 	},
 		"a controller like any other, which links none of those for pods"},
@@ -143,7 +144,8 @@ var rules = []rule{
 	}, "it knows no units"},
 	{"internal/cluster/agents", []string{
 		"internal/cluster/agents/...",
-		"internal/unit/unitquota", "internal/cluster/membership", "internal/unit/placement", "internal/unit/matching", "internal/collection/ttlcache",
+		"internal/unit/unitquota", "internal/cluster/membership", "internal/unit/placement", "internal/unit/matching",
+		"internal/collection/ttlcache",
 		"internal/conn/shares", "apiserver/quota", "internal/conn/dialog", "internal/conn/membody", "internal/unit/unitset", "agent",
 		"store", "scheduler/plugins", "internal/rungroup", "internal/conn/duplex", "internal/conn/tunnel", "apiserver/kind",
 		"apiserver/client", "apiserver/authn", "apiserver/authz", "apiserver/admission", "controller", "controller/certificate",
@@ -252,8 +254,10 @@ var rules = []rule{
 	{"apiserver/builtin", []string{"apiserver/kind", "apiserver/client", "apiserver/admission", "apiserver/authn", "apiserver/authz", "apiserver/expr", "apiserver/expr/device", "apiserver/hook", "apiserver/quota", "internal/workload/crontab", "apiserver/internal/footprint", "apiserver/internal/gonames", "internal/kubernetes/jsonpath", "internal/kubernetes/servicecidr", "apiserver/internal/twins"}, "behaviour of kinds; imported only by who assembles a server"},
 	{"apiserver", []string{"internal/conn/duplex", "internal/conn/shares", "apiserver/internal/mismatch", "internal/conn/dialog", "internal/conn/membody", "internal/host/memlimit", "internal/host/heapsize", "internal/conn/wellknown", "internal/telemetry/tracing", "apiserver/internal/jsonvalue", "apiserver/internal/objectmeta", "internal/seeded", "internal/collection/ttlcache", "apiserver/internal/jsonpatch", "apiserver/internal/twins", "apiserver/packed", "apiserver/audit", "watch", "store", "apiserver/kind", "apiserver/client", "apiserver/authn/...", "apiserver/authn", "apiserver/authz", "apiserver/admission", "apiserver/fieldmanager", "apiserver/flow", "apiserver/wire", "apiserver/nodeproxy", "apiserver/internal/footprint", "apiserver/internal/budget"}, "resources over the store; behaviour of kinds is passed in"},
 	{"controller", []string{
-		"internal/unit/unitquota", "internal/workload/indexes", "internal/workload/rollout", "internal/telemetry/tracing", "internal/seeded", "watch", "apiserver/kind",
-		"apiserver/client", "apiserver/quota", "apiserver/usage/metrics", "controller", "controller/internal/elapsed", "internal/workload/crontab",
+		"internal/unit/unitquota", "internal/workload/indexes", "internal/workload/rollout", "internal/telemetry/tracing",
+		"internal/seeded", "watch", "apiserver/kind",
+		"apiserver/client", "apiserver/quota", "apiserver/usage/metrics", "controller", "controller/internal/elapsed",
+		"internal/workload/crontab",
 		"internal/kubernetes/servicecidr", "internal/workloop", "controller/internal/runpolicy", "internal/kubernetes/unknownfields",
 	}, "all that controllers know of the cluster is a client.Client"},
 	{"controller/volumedriver", []string{"apiserver/kind", "apiserver/client", "controller", "internal/kubernetes/csivolume"}, "it speaks to drivers of volumes, and no other controller links them"},
