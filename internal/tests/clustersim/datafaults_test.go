@@ -24,7 +24,7 @@ var dataFaults = slices.Concat([]fleetFault{
 
 // outlastTimers sleeps until data that is lost from now on would have been given up.
 func (f *fleet) outlastTimers() {
-	f.sleep(f.timeout + giveUpAfter + 2*catchUp + upTo(f.rand, 5*time.Second))
+	f.sleep(f.timeout + giveUpAfter + 2*catchUp + f.span())
 }
 
 func (f *fleet) takeAway(m *machine) {
@@ -64,6 +64,7 @@ func (f *fleet) startServers() {
 }
 
 // outageDuringLoss takes a machine away for less than giveUpAfter, apart from an outage of the control plane in the middle of that.
+// Only that outage is a span, since the time around it has to stay below giveUpAfter.
 func (f *fleet) outageDuringLoss(outage func()) {
 	lost := f.machineOfMember()
 	f.takeAway(lost)
@@ -94,10 +95,10 @@ func (f *fleet) cutPower() {
 		m.crash(true)
 	}
 	f.longOutage()
-	f.sleep(upTo(f.rand, 2*giveUpAfter))
+	f.sleep(f.span())
 	for _, i := range f.rand.Perm(len(agentNames)) {
 		f.machineOf(agentNames[i]).start()
-		f.sleep(upTo(f.rand, 5*time.Second))
+		f.sleep(f.raceOrSpan(5 * time.Second))
 	}
 }
 
@@ -105,14 +106,14 @@ func (f *fleet) cutPower() {
 func (f *fleet) restoreAfterLoss() {
 	f.loseMachine()
 	if f.endFaults(); f.ctx.Err() == nil {
-		f.sleep(reconnectBound + time.Second)
+		f.sleep(reconnectBound + f.span())
 		f.history.setFaulty(true)
 		f.restore()
 	}
 }
 
 func (f *fleet) restoreWithoutAgent() {
-	f.sleep(upTo(f.rand, 20*time.Second)) // for data that the backup lacks
+	f.sleep(f.span()) // for data that the backup lacks
 	f.takeAway(f.anyMachine())
 	f.restore()
 	f.sleep(3 * f.timeout)

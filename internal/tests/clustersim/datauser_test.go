@@ -36,7 +36,7 @@ func (f *fleet) changeData(ctx context.Context) {
 	defer claimants.Wait()
 	claimants.Go(func() { f.claimUnits(ctx) })
 	w := &dataUser{fleet: f, random: rand.New(rand.NewPCG(f.seed, 2))}
-	for ; ctx.Err() == nil; sleep(ctx, upTo(w.random, 6*time.Second)) {
+	for ; ctx.Err() == nil; f.pace(ctx, upTo(w.random, 6*time.Second)) {
 		if proc := f.servers[w.random.IntN(len(f.servers))].running.Load(); proc != nil {
 			one, cancel := context.WithTimeout(ctx, time.Second)
 			if w.act(one, proc.plane.Client()) == nil {
@@ -192,7 +192,7 @@ func (f *fleet) claimUnits(ctx context.Context) {
 		if proc := f.servers[r.IntN(len(f.servers))].running.Load(); proc != nil {
 			releaseUnits(ctx, proc.plane.Client())
 		}
-		sleep(ctx, upTo(r, 40*time.Second))
+		f.pace(ctx, upTo(r, 40*time.Second))
 	}
 }
 

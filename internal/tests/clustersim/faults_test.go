@@ -60,7 +60,7 @@ func (s *simulation) injectFaults() {
 		s.count(f.name, 1)
 	}
 	for round := 0; round < rounds && s.ctx.Err() == nil; round++ {
-		s.sleep(upTo(s.rand, 4*time.Second))
+		s.sleep(s.raceOrSpan(4 * time.Second))
 		f := pick(s.rand, possible...)
 		if round == 0 { // the seeds of each topology take turns, so that a few dozen cover all faults
 			f = possible[len(possible)-1-int((s.seed/4*2+s.seed%2)%uint64(len(possible)))]
@@ -69,14 +69,22 @@ func (s *simulation) injectFaults() {
 		if !f.alone {
 			for s.rand.IntN(2) == 0 {
 				if other := pick(s.rand, possible...); !other.alone {
+					s.sleep(s.raceOrSpan(time.Millisecond))
 					inject(other)
 				}
 			}
-			// Most faults are brief. Some outlast leader election (15s), and a few the node grace period (40s).
-			s.sleep(upTo(s.rand, pick[time.Duration](s.rand, 1, 1, 5, 5, 5, 25, 25, 70)*time.Second))
+			s.sleep(s.outage())
 		}
 		s.endFaults()
 	}
+}
+
+// outage returns how long the faults of a round last. A few end so soon that the repair races with the reactions to them.
+func (s *simulation) outage() time.Duration {
+	if s.rand.IntN(5) == 0 {
+		return upTo(s.rand, time.Second)
+	}
+	return s.span()
 }
 
 // endFaults repairs all machines and checks that they start. Objects that block requests stay.
@@ -191,7 +199,7 @@ func (s *simulation) restartWithFullDisk() {
 	full, restarted := s.anyPlane(), s.anyPlane()
 	s.notef("the disk of %s is full", full.name)
 	full.disk.SetFull(true)
-	s.sleep(3 * time.Second)
+	s.sleep(s.span())
 	pick(s.rand, restarted.stop, func() { restarted.crash(false) })()
 	restarted.start()
 	s.awaitPlanes()
@@ -239,6 +247,7 @@ func (s *simulation) isolateMember() {
 		}
 		return fmt.Errorf("it renews its lease, but has not started pod %s", probe.Name)
 	})
+	s.sleep(s.span())
 }
 
 func (s *simulation) otherPlane(than *plane) *plane {
@@ -258,6 +267,7 @@ func (s *simulation) replaceMember() {
 	}
 	if s.rand.IntN(2) == 0 {
 		old.crash(true)
+		s.sleep(s.raceOrSpan(time.Millisecond))
 	} else {
 		old.running.Load().mayEnd.Store(true)
 	}
@@ -278,6 +288,6 @@ func (s *simulation) replaceMember() {
 	})
 	s.eventually(old.name+" is removed", startBound, func(ctx context.Context) error { return st.RemoveMember(ctx, old.name) })
 	s.members.Store(new(slices.DeleteFunc(slices.Clone(s.planes()), func(p *plane) bool { return p == old })))
-	s.sleep(upTo(s.rand, 5*time.Second))
+	s.sleep(s.raceOrSpan(5 * time.Second))
 	old.stop()
 }

@@ -173,7 +173,7 @@ func (f *fleet) startFleet() {
 	f.must("create a namespace", err)
 	f.caHash, err = plane.CAHash(f.ctx)
 	f.must("get the CA hash", err)
-	f.joinToken, err = plane.AgentToken(f.ctx, workers.Kind(), time.Hour)
+	f.joinToken, err = plane.AgentToken(f.ctx, workers.Kind(), forever)
 	f.must("create a token", err)
 	for _, name := range agentNames {
 		f.addMachine(name).start()

@@ -57,8 +57,8 @@ func (f *fleet) injectFaults() {
 	ctx, cancel := context.WithCancel(f.ctx)
 	defer cancel()
 	users.Go(func() { f.user(ctx) })
-	inject := func(fault fleetFault) {
-		if f.sleep(upTo(f.rand, 2*time.Second)); f.ctx.Err() == nil {
+	inject := func(delay time.Duration, fault fleetFault) {
+		if f.sleep(delay); f.ctx.Err() == nil {
 			f.notef("FAULT: %s", fault.name)
 			f.history.setFaulty(true)
 			fault.inject(f)
@@ -74,16 +74,16 @@ func (f *fleet) injectFaults() {
 		if round == 0 {
 			fault = f.firstFault()
 		}
-		inject(fault)
+		inject(f.raceOrSpan(2*time.Second), fault)
 		for n := 1; n < f.atOnce || f.rand.IntN(2) == 0; n++ {
-			inject(pick(f.rand, f.faults...))
+			inject(f.raceOrSpan(2*time.Second), pick(f.rand, f.faults...))
 		}
 		if round == rounds-1 && f.seed%3 == 0 { // by now, the backup lacks much
-			inject(restoreFault)
+			inject(f.raceOrSpan(2*time.Second), restoreFault)
 		}
-		// Some faults are brief, some end near the timeout, and some outlast every grace period.
-		lengths := []time.Duration{f.timeout + 9*time.Second, f.timeout * 3 / 4, 0}
-		f.sleep(lengths[(round+int(f.seed/uint64(len(f.faults))))%len(lengths)] + upTo(f.rand, 5*time.Second))
+		// In each seed, one round outlasts every grace period, and one lasts at least until the timeout is near.
+		least := []time.Duration{f.timeout + 9*time.Second, f.timeout * 3 / 4, 0}
+		f.sleep(least[(round+int(f.seed/uint64(len(f.faults))))%len(least)] + f.outage())
 		f.endFaults()
 	}
 }
@@ -205,7 +205,7 @@ func (f *fleet) takeOverName() {
 	} else {
 		f.sleep(f.timeout)
 	}
-	f.sleep(upTo(f.rand, time.Second))
+	f.sleep(f.raceOrSpan(time.Second))
 	f.addMachine(m.name).start()
 }
 

@@ -161,7 +161,7 @@ func (m *machine) crash(powerLoss bool) {
 func (m *machine) freeze() {
 	if m.runs() {
 		m.fleet.notef("%s freezes", m.current.name)
-		m.current.frozenUntil.Store(new(time.Now().Add(time.Hour)))
+		m.current.frozenUntil.Store(new(time.Now().Add(forever)))
 		m.current.pause()
 		m.fleet.net.separate(m.host, memberHosts...)
 	}

@@ -69,7 +69,7 @@ func (m *machine) clone() *machine {
 func (m *machine) replace() *machine {
 	m.fleet.removable.Store(m.name, true)
 	m.crash(true)
-	m.fleet.sleep(m.fleet.timeout)
+	m.fleet.sleep(m.fleet.timeout + m.fleet.raceOrSpan(time.Millisecond))
 	return m.fleet.addMachine(m.name)
 }
 
@@ -121,7 +121,7 @@ func (m *machine) expireCertificate() {
 	if expiry.IsZero() || f.lifetime == 0 {
 		return
 	}
-	f.sleep(time.Until(expiry) + 2*time.Second)
+	f.sleep(time.Until(expiry) + time.Second + f.span())
 	if m.certificateExpiry().Equal(expiry) {
 		f.notef("the certificate of %s has expired", m.current.name)
 		f.count(expiredOffline, 1)

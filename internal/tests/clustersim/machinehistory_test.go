@@ -74,7 +74,7 @@ func (h *unitHistory) setDrained(name string, drained bool) {
 	defer h.mu.Unlock()
 	h.drainedUntil[name] = time.Now()
 	if drained {
-		h.drainedUntil[name] = time.Now().Add(time.Hour)
+		h.drainedUntil[name] = time.Now().Add(forever)
 	}
 }
 

@@ -133,6 +133,7 @@ func (f *fleet) tryClone(m *machine) {
 	}
 	f.eventually(cloneExits, noticeBound, exited)
 	f.awaitWarning(m.name, "AgentCloned")
+	f.sleep(f.raceOrSpan(time.Millisecond))
 	clone.start() // as a service manager does
 	f.eventually(cloneExits+" again", noticeBound, exited)
 	if f.history.hasStartedUnits(clone.current) {
@@ -174,6 +175,7 @@ func (f *fleet) tryBrokenMachine(m *machine) {
 		return len(closures) == 1 && closures["default"].Count > 0
 	})
 	f.awaitWarning(m.name, "AgentClosed")
+	f.sleep(f.span())
 	f.checkUndisturbed(resident)
 }
 
@@ -194,7 +196,7 @@ func (f *fleet) tryFullDisk(m *machine) {
 	f.awaitAgent(diskIsReported, m.name, func(w *worker) bool {
 		return agent.Ready(w) && !takesUnits(w) && w.Annotations[agentapi.ProblemAnnotation] != ""
 	})
-	f.sleep(10 * time.Second) // for the set, which has to do without this agent
+	f.sleep(10*time.Second + f.span()) // for the set, which has to do without this agent
 	m.repair()
 	f.awaitRun(m, "job-needs-space")
 	f.checkUndisturbed(resident)
@@ -221,6 +223,7 @@ func (f *fleet) tryWrongClock(m *machine) {
 		}
 		return nil
 	})
+	f.sleep(f.span())
 	f.awaitHealing() // while the clock is still wrong
 	f.checkUndisturbed(resident)
 }
@@ -234,6 +237,7 @@ func (f *fleet) tryLossWhileDrained(m *machine) {
 		}
 		return nil
 	})
+	f.sleep(f.span())
 	f.net.heal()
 	f.awaitAgent(drainStays, m.name, func(w *worker) bool { return agent.Ready(w) && w.Labels[agentapi.EvacuateLabel] == "true" })
 }

@@ -123,7 +123,7 @@ func (o *site) operate() {
 		if round == 0 { // the seeds take turns
 			i = incidents[o.seed%uint64(len(incidents))]
 		}
-		o.sleep(upTo(o.rand, 2*time.Second))
+		o.sleep(o.raceOrSpan(2 * time.Second))
 		o.notef("INCIDENT: %s", i.name)
 		i.run(o)
 		o.count(i.name, 1)

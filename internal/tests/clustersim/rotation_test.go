@@ -30,7 +30,7 @@ func (s *simulation) rotateCA() {
 		ctx, cancel := context.WithTimeout(s.ctx, 2*time.Second)
 		_, _ = s.advanceRotation(ctx, true) // finishRotation takes the steps that fail here
 		cancel()
-		s.sleep(upTo(s.rand, time.Second))
+		s.sleep(s.raceOrSpan(time.Second))
 	}
 }
 

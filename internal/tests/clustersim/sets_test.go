@@ -117,7 +117,7 @@ func (f *fleet) injectFaultsIntoRollouts() {
 	defer cancel()
 	r := rand.New(rand.NewPCG(f.seed, 3))
 	user.Go(func() {
-		for ; ctx.Err() == nil; sleep(ctx, upTo(r, 2*time.Second)) {
+		for ; ctx.Err() == nil; f.pace(ctx, upTo(r, 2*time.Second)) {
 			if proc := f.servers[r.IntN(len(f.servers))].running.Load(); proc != nil {
 				one, cancel := context.WithTimeout(ctx, time.Second)
 				_ = changeSet(one, proc.plane.Client(), r) // faults make it fail

@@ -38,6 +38,8 @@ const (
 	effectSeeds = 100
 	// stallTimeout is how long virtual time may stand still, in real time. It does when a goroutine spins or waits for a mutex.
 	stallTimeout = 2 * time.Minute
+	// stepLength divides a long sleep, which can take more real time than stallTimeout.
+	stepLength = 30 * time.Second
 )
 
 func TestSimulation(t *testing.T) {
@@ -124,12 +126,15 @@ var effects = []string{
 
 // simulate runs one seed of a scenario.
 func simulate(t *testing.T, seed uint64, scenario func(*simulation)) (s *simulation) {
+	longest, err := spanLimit(*longestFlag, *seeds, *timeBudget)
+	require.NoError(t, err)
 	dir, err := os.MkdirTemp("/dev/shm", "keelson-sim-")
 	if err != nil {
 		dir = t.TempDir()
 	}
 	defer func() { require.NoError(t, os.RemoveAll(dir)) }()
 	s = &simulation{seed: seed, dir: dir, rand: rand.New(rand.NewPCG(seed, 1)), pods: newPodHistory(), counts: map[string]int{}}
+	s.spans = newSpans(seed, longest)
 	s.test, _, _ = strings.Cut(t.Name(), "/")
 	go s.watchdog(t.Context())
 	defer func() {
@@ -170,6 +175,8 @@ type simulation struct {
 	ctx   context.Context // ends at the first failure
 	abort context.CancelFunc
 	start time.Time
+	spans *spans
+	lull  atomic.Pointer[lull] // the latest
 
 	net        *network
 	nodes      []*node
@@ -286,6 +293,11 @@ func (s *simulation) planes() []*plane { return *s.members.Load() }
 
 // sleep waits for d, or until the simulation has failed.
 func (s *simulation) sleep(d time.Duration) {
+	s.lull.Store(&lull{from: time.Now().Add(busyAfter), until: time.Now().Add(d - busyBefore)})
+	for ; d > stepLength; d -= stepLength {
+		sleep(s.ctx, stepLength)
+		s.count(steps, 1)
+	}
 	sleep(s.ctx, d)
 	s.count(steps, 1)
 }
@@ -364,8 +376,8 @@ func (s *simulation) report() string {
 		timeline = timeline[:i]
 	}
 	return fmt.Sprintf("seed %d failed %s\ntimeline (end):\n%s\n"+
-		"replay: go test ./internal/tests/clustersim -run %s -seed %d -seeds 1 -count 10 -failfast -logs",
-		s.seed, strings.Join(s.problems, "\n"), strings.Join(timeline[max(0, len(timeline)-60):], "\n"), s.test, s.seed)
+		"replay: go test ./internal/tests/clustersim -run %s -seed %d -seeds 1 -longest %v -count 10 -failfast -logs",
+		s.seed, strings.Join(s.problems, "\n"), strings.Join(timeline[max(0, len(timeline)-60):], "\n"), s.test, s.seed, s.spans.longest)
 }
 
 // logger returns the logger of one machine, which is nil without -logs.

@@ -55,7 +55,7 @@ func (w *writer) start() {
 	var ctx context.Context
 	ctx, w.cancel = context.WithCancel(w.sim.ctx)
 	w.done.Go(func() {
-		for ; ctx.Err() == nil; sleep(ctx, upTo(w.rand, 2*time.Second)) {
+		for ; ctx.Err() == nil; w.sim.pace(ctx, upTo(w.rand, 2*time.Second)) {
 			w.write(ctx)
 		}
 	})

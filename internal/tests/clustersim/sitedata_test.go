@@ -35,6 +35,7 @@ func (o *site) replaceCluster(rollBack func(), fill func(*plane)) {
 	for _, p := range o.planes() {
 		o.halt(p)
 	}
+	o.sleep(o.raceOrSpan(time.Millisecond))
 	rollBack()
 	p := o.newPlane()
 	p.name, p.host = store.FirstMember, pick(o.rand, p.host, o.anyPlane().host)
@@ -48,6 +49,7 @@ func (o *site) replaceCluster(rollBack func(), fill func(*plane)) {
 func (o *site) restoreOnce() {
 	restore := o.takeBackup()
 	o.writer.burst(1 + o.rand.IntN(10))
+	o.sleep(o.raceOrSpan(time.Millisecond)) // the backup ages
 	restore()
 }
 
@@ -103,7 +105,7 @@ func (o *site) loseQuorum() {
 		o.halt(survivor)
 		survivor.start()
 	}
-	o.sleep(5 * time.Second)
+	o.sleep(4*time.Second + o.span()) // long enough for it to miss the quorum
 	o.eventually("a member without quorum lists the members", startBound, func(ctx context.Context) error {
 		listed, err := survivor.cluster().Members(ctx)
 		if err == nil && len(listed) != len(members) {
@@ -117,7 +119,7 @@ func (o *site) loseQuorum() {
 		lost[0].mayEnd = true
 		lost[0].start()
 		o.writer.burst(3)
-		o.sleep(5 * time.Second)
+		o.sleep(o.span())
 		o.resize(3)
 		lost[0].stop()
 	}
@@ -155,7 +157,7 @@ func (o *site) revertDirectory() {
 	o.writer.paused(func() { o.halt(p) })
 	o.notef("%s is reverted", p.name)
 	p.dir = earlier
-	o.sleep(upTo(o.rand, pick(o.rand, time.Millisecond, 5*time.Second)))
+	o.sleep(o.raceOrSpan(time.Millisecond))
 	p.start()
 	o.checkMembers()
 	o.count(revertedRejoins, 1)
@@ -170,7 +172,7 @@ func (o *site) revertWithStaleQuorum() {
 	o.halt(stale)
 	o.writer.burst(3 + o.rand.IntN(10))
 	o.writer.stop() // what the stale quorum acknowledges is lost in the recovery
-	o.sleep(3 * time.Second)
+	o.sleep(2*time.Second + o.span())
 	o.halt(keeper)
 	o.halt(reverted)
 	o.notef("%s is reverted", reverted.name)
@@ -178,7 +180,7 @@ func (o *site) revertWithStaleQuorum() {
 	reverted.start()
 	stale.start()
 	o.awaitPlanes()
-	o.sleep(upTo(o.rand, 10*time.Second))
+	o.sleep(o.outage())
 	keeper.mayEnd = true
 	for range 1 + o.rand.IntN(2) { // a restart does not change its mind
 		keeper.start()
@@ -213,7 +215,7 @@ func (o *site) copyDirectory() {
 	original, twin := o.anyPlane(), o.newPlane()
 	twin.name, twin.dir, twin.mayEnd = original.name, o.copyOf(original.dir), true
 	o.retired = append(o.retired, twin)
-	o.sleep(upTo(o.rand, pick(o.rand, time.Millisecond, 5*time.Second)))
+	o.sleep(o.raceOrSpan(time.Millisecond))
 	original.running.Load().mayEnd.Store(true)
 	original.mayEnd = true
 	if o.rand.IntN(2) == 0 {
@@ -221,7 +223,7 @@ func (o *site) copyDirectory() {
 		o.halt(original)
 	}
 	twin.start()
-	o.sleep(upTo(o.rand, pick(o.rand, time.Millisecond, 10*time.Second)))
+	o.sleep(o.raceOrSpan(time.Millisecond))
 	original.start()
 	exited := o.awaitExit(twin, original)
 	exited.stop()

@@ -48,7 +48,7 @@ func (o *site) checkHandover(impaired *plane) {
 	if status, err := storeStatus(o.ctx, impaired); err == nil && status.Leader {
 		defer o.count(handedOver, 1)
 	}
-	o.sleep(handoverBound)
+	o.sleep(handoverBound + o.raceOrSpan(time.Millisecond))
 	for range 1 + o.rand.IntN(8) {
 		for _, p := range o.except(impaired) {
 			if status, err := storeStatus(o.ctx, p); err != nil || status.LeaderName == impaired.name {
@@ -93,7 +93,7 @@ func (o *site) changeAddresses() {
 		}
 		p.start()
 		p.join = controlplane.JoinConfig{}
-		o.sleep(upTo(o.rand, pick(o.rand, time.Millisecond, 3*time.Second)))
+		o.sleep(o.raceOrSpan(time.Millisecond))
 	}
 	o.checkMembers()
 	if all {
@@ -110,7 +110,7 @@ func (o *site) removeConcurrently() {
 	members := o.shuffled()
 	off, healthy := members[0], members[1:]
 	o.halt(off)
-	o.sleep(upTo(o.rand, 3*time.Second))
+	o.sleep(o.raceOrSpan(3 * time.Second))
 	targets, callers := healthy[1:], o.rand.Perm(len(healthy))
 	if o.rand.IntN(4) == 0 { // repeated calls, too
 		targets = []*plane{o.anyPlane(), o.anyPlane(), o.anyPlane()}

@@ -122,7 +122,7 @@ func (h *unitHistory) setFaulty(faulty bool) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	if h.faultyUntil = time.Now(); faulty {
-		h.faultyUntil = h.faultyUntil.Add(time.Hour)
+		h.faultyUntil = h.faultyUntil.Add(forever)
 	}
 }
 

@@ -100,7 +100,7 @@ func (f *fleet) runUnit(ctx context.Context, p *agentProcess, t *agent.Task[*uni
 	}
 	spec, policy := t.Unit.Spec, t.Unit.Status.Policy
 	if spec.Seconds > 0 {
-		sleep(ctx, time.Duration(spec.Seconds)*time.Second)
+		f.pace(ctx, time.Duration(spec.Seconds)*time.Second)
 	}
 	if spec.Seconds == 0 || f.calm.Load() && policy.Restart != "" {
 		<-ctx.Done()
@@ -146,7 +146,7 @@ func (f *fleet) changeUnits(ctx context.Context) {
 			}
 			cancel()
 		}
-		sleep(ctx, upTo(user.rand, 4*time.Second))
+		f.pace(ctx, upTo(user.rand, 4*time.Second))
 	}
 }
 

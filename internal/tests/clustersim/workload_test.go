@@ -66,7 +66,7 @@ func (w *workload) start() {
 			}
 			for ; changes > 0 && ctx.Err() == nil; changes-- {
 				w.change()
-				sleep(ctx, upTo(w.rand, 100*time.Millisecond))
+				w.sim.pace(ctx, upTo(w.rand, 100*time.Millisecond))
 			}
 		}
 	})
