@@ -69,7 +69,7 @@ func (s *simulation) injectFaults() {
 		if !f.alone {
 			for s.rand.IntN(2) == 0 {
 				if other := pick(s.rand, possible...); !other.alone {
-					s.sleep(s.raceOrSpan(time.Millisecond))
+					s.sleep(s.raceOrSpan(instant))
 					inject(other)
 				}
 			}
@@ -267,7 +267,7 @@ func (s *simulation) replaceMember() {
 	}
 	if s.rand.IntN(2) == 0 {
 		old.crash(true)
-		s.sleep(s.raceOrSpan(time.Millisecond))
+		s.sleep(s.raceOrSpan(instant))
 	} else {
 		old.running.Load().mayEnd.Store(true)
 	}

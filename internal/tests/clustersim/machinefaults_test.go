@@ -69,7 +69,7 @@ func (m *machine) clone() *machine {
 func (m *machine) replace() *machine {
 	m.fleet.removable.Store(m.name, true)
 	m.crash(true)
-	m.fleet.sleep(m.fleet.timeout + m.fleet.raceOrSpan(time.Millisecond))
+	m.fleet.sleep(m.fleet.timeout + m.fleet.raceOrSpan(instant))
 	return m.fleet.addMachine(m.name)
 }
 

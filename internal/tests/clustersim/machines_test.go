@@ -133,7 +133,7 @@ func (f *fleet) tryClone(m *machine) {
 	}
 	f.eventually(cloneExits, noticeBound, exited)
 	f.awaitWarning(m.name, "AgentCloned")
-	f.sleep(f.raceOrSpan(time.Millisecond))
+	f.sleep(f.raceOrSpan(instant))
 	clone.start() // as a service manager does
 	f.eventually(cloneExits+" again", noticeBound, exited)
 	if f.history.hasStartedUnits(clone.current) {

@@ -221,8 +221,9 @@ func TestMutations(t *testing.T) {
 			out, err := exec.CommandContext(t.Context(), "go", "test", "-c", "-vet=off", "-overlay", overlay, "-o", binary, ".").CombinedOutput()
 			require.NoError(t, err, "%s", out)
 			run := "-test.run=" + cmp.Or(m.test, "TestSimulation")
+			longest := fmt.Sprint("-longest=", quickSpan) // these bugs need many seeds, not long outages
 			for seed := 1; seed <= 200; seed++ {
-				out, err := exec.CommandContext(t.Context(), binary, run, "-seeds=1", fmt.Sprint("-seed=", seed)).CombinedOutput()
+				out, err := exec.CommandContext(t.Context(), binary, run, longest, "-seeds=1", fmt.Sprint("-seed=", seed)).CombinedOutput()
 				if failure, _, _ := strings.Cut(string(out), "timeline"); err != nil && strings.Contains(failure, m.failure) {
 					t.Log(failure)
 					return

@@ -47,10 +47,12 @@ const (
 	keptCommitted   = "member stopped and kept committed entries"
 	twinStopped     = "one of two copies stopped"
 	writeUndone     = "acknowledged write undone by a restore"
+	diskTimedOut    = "member exited because its disk hangs"
 )
 
 var siteEffects = []string{
 	writeAcknowledged, handedOver, allMoved, addressesSwap, removalRejected, revertedRejoins, keptCommitted, twinStopped, writeUndone,
+	diskTimedOut,
 }
 
 // incident is a fault together with what the manual tells an operator to do about it. It begins with three healthy members, and ends
@@ -220,7 +222,9 @@ type slowLog struct {
 func (l slowLog) StoreLog(entry *raft.Log) error { return l.StoreLogs([]*raft.Log{entry}) }
 
 func (l slowLog) StoreLogs(entries []*raft.Log) error {
-	time.Sleep(time.Duration(l.delay.Load()))
+	for left := time.Duration(l.delay.Load()); left > 0 && l.delay.Load() > 0; left -= time.Second { // a repair ends it within a second
+		time.Sleep(min(left, time.Second))
+	}
 	return l.walStore.StoreLogs(entries)
 }
 

@@ -35,7 +35,7 @@ func (o *site) replaceCluster(rollBack func(), fill func(*plane)) {
 	for _, p := range o.planes() {
 		o.halt(p)
 	}
-	o.sleep(o.raceOrSpan(time.Millisecond))
+	o.sleep(o.raceOrSpan(instant))
 	rollBack()
 	p := o.newPlane()
 	p.name, p.host = store.FirstMember, pick(o.rand, p.host, o.anyPlane().host)
@@ -49,7 +49,7 @@ func (o *site) replaceCluster(rollBack func(), fill func(*plane)) {
 func (o *site) restoreOnce() {
 	restore := o.takeBackup()
 	o.writer.burst(1 + o.rand.IntN(10))
-	o.sleep(o.raceOrSpan(time.Millisecond)) // the backup ages
+	o.sleep(o.raceOrSpan(instant)) // the backup ages
 	restore()
 }
 
@@ -157,7 +157,7 @@ func (o *site) revertDirectory() {
 	o.writer.paused(func() { o.halt(p) })
 	o.notef("%s is reverted", p.name)
 	p.dir = earlier
-	o.sleep(o.raceOrSpan(time.Millisecond))
+	o.sleep(o.raceOrSpan(instant))
 	p.start()
 	o.checkMembers()
 	o.count(revertedRejoins, 1)
@@ -215,7 +215,7 @@ func (o *site) copyDirectory() {
 	original, twin := o.anyPlane(), o.newPlane()
 	twin.name, twin.dir, twin.mayEnd = original.name, o.copyOf(original.dir), true
 	o.retired = append(o.retired, twin)
-	o.sleep(o.raceOrSpan(time.Millisecond))
+	o.sleep(o.raceOrSpan(instant))
 	original.running.Load().mayEnd.Store(true)
 	original.mayEnd = true
 	if o.rand.IntN(2) == 0 {
@@ -223,7 +223,7 @@ func (o *site) copyDirectory() {
 		o.halt(original)
 	}
 	twin.start()
-	o.sleep(o.raceOrSpan(time.Millisecond))
+	o.sleep(o.raceOrSpan(instant))
 	original.start()
 	exited := o.awaitExit(twin, original)
 	exited.stop()

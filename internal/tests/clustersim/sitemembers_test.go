@@ -14,6 +14,7 @@ import (
 	"github.com/keelson-dev/keelson/apiserver/client"
 	"github.com/keelson-dev/keelson/apiserver/kind"
 	"github.com/keelson-dev/keelson/controlplane"
+	"github.com/keelson-dev/keelson/store"
 )
 
 // handoverBound is how long a member may keep leading while its port is closed or its disk is slow.
@@ -35,12 +36,26 @@ func (o *site) closePort() {
 	o.checkHandover(victim)
 }
 
+// slowDownDisk makes each write take at least two seconds. Beyond the store's DiskTimeout, the member has to exit with that cause.
 func (o *site) slowDownDisk() {
-	victim, delay := pick(o.rand, o.leader(), o.leader(), o.anyPlane()), pick[time.Duration](o.rand, 2, 2, 3, 5)*time.Second
+	victim, delay := pick(o.rand, o.leader(), o.leader(), o.anyPlane()), time.Second+o.span()
 	o.notef("each write to the disk of %s takes %v", victim.name, delay)
+	hangs := delay > store.DefaultDiskTimeout
+	victim.running.Load().mayEnd.Store(hangs)
 	victim.diskDelay.Store(int64(delay))
 	defer victim.diskDelay.Store(0)
 	o.checkHandover(victim)
+	if !hangs {
+		return
+	}
+	if err := o.awaitExit(victim).running.Load().err; !errors.Is(err, store.ErrDiskTimeout) {
+		o.failf("%s exited with %v, want ErrDiskTimeout", victim.name, err)
+	}
+	o.count(diskTimedOut, 1)
+	victim.diskDelay.Store(0)
+	o.sleep(2 * time.Second) // its files stay open until the write ends
+	victim.stop()
+	victim.start()
 }
 
 // checkHandover checks that the other members soon have another leader than an impaired one, and then serve without delay.
@@ -48,7 +63,13 @@ func (o *site) checkHandover(impaired *plane) {
 	if status, err := storeStatus(o.ctx, impaired); err == nil && status.Leader {
 		defer o.count(handedOver, 1)
 	}
-	o.sleep(handoverBound + o.raceOrSpan(time.Millisecond))
+	o.sleep(handoverBound)
+	o.checkOthersServe(impaired)
+	o.sleep(o.span())
+	o.checkOthersServe(impaired)
+}
+
+func (o *site) checkOthersServe(impaired *plane) {
 	for range 1 + o.rand.IntN(8) {
 		for _, p := range o.except(impaired) {
 			if status, err := storeStatus(o.ctx, p); err != nil || status.LeaderName == impaired.name {
@@ -93,7 +114,7 @@ func (o *site) changeAddresses() {
 		}
 		p.start()
 		p.join = controlplane.JoinConfig{}
-		o.sleep(o.raceOrSpan(time.Millisecond))
+		o.sleep(o.raceOrSpan(instant))
 	}
 	o.checkMembers()
 	if all {

@@ -24,6 +24,8 @@ const (
 	// spanBands is the number of equal ratios into which the range is divided. Up to an hour, each is about a factor of two.
 	spanBands = 12
 
+	// instant is a window for raceOrSpan in which nothing can react.
+	instant = time.Millisecond
 	// forever exceeds the virtual time of any seed.
 	forever = 30 * 24 * time.Hour
 )
