@@ -58,14 +58,14 @@ func stopRequest(unit kind.Instance, s *UnitStatus) error {
 	if s.is(unitstate.Active) {
 		return nil
 	}
-	cause, class := unitstate.CauseEvicted, ErrEvicted
-	switch given := new(s.facts()).Cause(); {
-	case given == unitstate.CauseCanceled || s.is(unitstate.Canceled):
+	cause, class := new(s.facts()).Cause(), ErrEvicted
+	switch {
+	case cause == unitstate.CauseCanceled || s.is(unitstate.Canceled):
 		cause, class = unitstate.CauseCanceled, ErrCanceled
-	case given == unitstate.CauseSuspended:
-		cause, class = given, ErrSuspended
-	case given == unitstate.CauseGangFailed:
-		cause = given
+	case cause == unitstate.CauseSuspended:
+		class = ErrSuspended
+	case cause == unitstate.CauseAsleep, !unitstate.IsStop(string(cause)): // a client's reason under 2ca0ad0b, or a later release's cause
+		cause = unitstate.CauseEvicted
 	}
 	why := interrupt(string(cause), cmp.Or(s.Message, "the unit was asked to stop"))
 	why.reason = cmp.Or(s.Reason, unitstate.ReasonEvicted) // a client can give any, so it means nothing

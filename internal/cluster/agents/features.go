@@ -287,7 +287,7 @@ func (f *featureFilter) Filter(c *scheduler.Cycle, t *scheduler.Target) *schedul
 // Group implements scheduler.Grouper. The requests also matter, and are in the grouping of resourceFit.
 func (f *featureFilter) Group(u *scheduler.Unit) (scheduler.Grouping, bool) {
 	needs := f.needs(u)
-	key := strconv.FormatUint(uint64(unitneeds.FeatureSet(needs)), 16)
+	key := strconv.FormatUint(unitneeds.FeatureSet(needs), 16)
 	if run := f.lastRun(u); run.MayWithhold(needs) {
 		key += fmt.Sprint(", after ", *run, checkFeatures(needs, nil, f.watchMembers))
 	}

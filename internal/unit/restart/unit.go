@@ -51,9 +51,13 @@ func (u *Unit) Step(ctx context.Context) (pending string, _ error) {
 	s, before := u.status(unit), u.status(u.before)
 	restarted := s.Starts != before.Starts || unitstatus.Extended(s).Sleeps != unitstatus.Extended(before).Sleeps // or it is waking
 	accepted := u.run != "" && unit.GetAnnotations()[agentapi.RestartAnnotation] == u.run
+	proposal := unit.GetAnnotations()[agentapi.ProposedRestartAnnotation]
+	denied := u.sparesBusy != nil && u.run != "" && proposal != "" && proposal != u.run
 	switch {
 	case unitstatus.Sleeps(s), restarted && (s.Available() || s.Phase == agent.Succeeded):
 		return "", nil
+	case !restarted && !accepted && denied:
+		return "", errors.New("the control plane may not request its restart, so restart it by name: " + proposal)
 	case !restarted && !accepted && !u.requested:
 		return u.request(ctx, unit)
 	case s.Ended():

@@ -41,7 +41,7 @@ func NewFeatures(now, before *agent.Needs) iter.Seq[Feature] {
 }
 
 // FeatureSet returns a value that is equal for needs with the same features, and 0 for those with none.
-func FeatureSet(needs *agent.Needs) (set uint) {
+func FeatureSet(needs *agent.Needs) (set uint64) {
 	for i := range table {
 		if table[i].isNeeded(needs) {
 			set |= 1 << i

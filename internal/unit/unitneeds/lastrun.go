@@ -147,7 +147,7 @@ func Unapplied(needs *agent.Needs, s *agent.UnitStatus) []Feature {
 }
 
 // featureSet has a bit for each index of table. It holds only features of agents.
-type featureSet uint
+type featureSet uint64
 
 func selectFeatures(match func(*Feature) bool) (set featureSet) {
 	for i := range table {

@@ -88,6 +88,9 @@ func needsWith(t *testing.T, path string) *agent.Needs {
 }
 
 func TestRowsAreComplete(t *testing.T) {
+	ofControlPlane := []string{"WaitTimeout", "Retry", "Spread", "WholeGang"} // any agent can run such a unit
+	require.LessOrEqual(t, len(table), 64, "a featureSet has a bit for each row")
+	features := map[string]bool{}
 	for _, row := range &table {
 		t.Run(row.field, func(t *testing.T) {
 			if row.Level == 0 {
@@ -101,9 +104,12 @@ func TestRowsAreComplete(t *testing.T) {
 			require.False(t, row.isNeeded(&agent.Needs{}))
 			if row.Agent == "" {
 				require.Nil(t, row.copy, "an earlier agent would ignore the copy")
+				require.Contains(t, ofControlPlane, row.field, "name the agent's feature, or list the field in ofControlPlane")
 				return
 			}
 			require.Contains(t, agentapi.Features(), row.Agent, "no agent would get the unit")
+			require.NotContains(t, features, row.Agent, "ExtendedStatus.Required could not tell two rows apart")
+			features[row.Agent] = true
 			require.NotEmpty(t, row.Lack)
 			requireReachesAgent(t, &row, needs)
 			row.drop(needs)

@@ -97,7 +97,13 @@ func (r *reconciler) editUnits(ctx context.Context, edits []edit) error {
 	var errs []error
 	for batch := range slices.Chunk(edits, 64) {
 		errs = append(errs, controller.SideBySide(len(batch), func(i int) error {
-			_, err := client.For(r.client, kind.Untyped(r.cfg.Units)).Update(ctx, batch[i].applyTo(r.cfg.Units.Copy(batch[i].unit)))
+			units, e := client.For(r.client, kind.Untyped(r.cfg.Units)), batch[i]
+			_, err := units.Update(ctx, e.applyTo(r.cfg.Units.Copy(e.unit)))
+			if e.restart && apierrors.IsForbidden(err) {
+				declined := r.cfg.Units.Copy(e.unit)
+				annotate(declined, agentapi.ProposedRestartAnnotation, err.Error())
+				_, err = units.Update(ctx, declined)
+			}
 			if err == nil || apierrors.IsConflict(err) || apierrors.IsNotFound(err) {
 				return nil
 			}

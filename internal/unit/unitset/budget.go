@@ -1,6 +1,7 @@
 package unitset
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"slices"
@@ -63,7 +64,7 @@ func (s *Sets) survey(ctx context.Context, c client.Client, unit kind.Instance) 
 	snap := &snapshot{set: set, now: time.Now()}
 	for _, other := range units {
 		m := &member{unit: other, status: s.unitStatus(other), unproven: set.Status.Progress != nil && agentapi.ProofOf(other) > 0}
-		m.agent = m.status.Agent
+		m.agent = cmp.Or(m.status.Agent, other.GetAnnotations()[agentapi.AgentAnnotation])          // it may be asleep
 		m.restarting = other.GetUID() != unit.GetUID() && unitstatus.AwaitsRestart(other, m.status) // an old agent may ignore the request
 		snap.members = append(snap.members, m)
 	}

@@ -248,13 +248,15 @@ func (p *plan) describe(t *tally) string {
 	return text + p.describeWait() + p.describeProof() + p.describeSpare() + describePreparation(p.successors)
 }
 
-// describeWait names a unit that finds no agent, or whose wake-up postpones its removal, or returns "".
+// describeWait names a unit that finds no agent, is to restart, or whose wake-up postpones its removal, or returns "".
 func (p *plan) describeWait() string {
 	for _, m := range p.scope {
 		switch {
 		case !m.active() || m.removed:
 		case m.waking && m.spared:
 			return fmt.Sprintf("; %s stays while it wakes", m.name())
+		case m.restarting:
+			return fmt.Sprintf("; %s is unavailable until it restarts, or loses its annotation %s", m.name(), agentapi.RestartAnnotation)
 		case m.is(unitstate.InQueue) && p.unplaceable(m): // one that only waits for capacity has no message
 			return strings.TrimSuffix(fmt.Sprintf("; %s waits for an agent: %s", m.name(), abbreviate(m.status.Message)), ": ")
 		}

@@ -96,34 +96,41 @@ var stops = map[string]Stop{
 	ReasonInterrupted:    {Metric: otherMetric},
 	ReasonUnknown:        {Metric: otherMetric},
 
-	// The control plane has asked for the stop. The agent goes by the row of the Cause, since it cannot trust the reason.
+	// The control plane has asked for the stop. A client can give any reason, so the agent goes by the row of the Cause: that of
+	// ReasonEvicted for all evictions.
 	ReasonDeleted:          {}, // planned only if a set has marked the deletion
 	ReasonCanceled:         {Normal: true},
 	ReasonSuspended:        {Planned: true},
 	ReasonGangFailed:       {Planned: true}, // a set may have removed the other member
 	ReasonLost:             {},
 	ReasonEvicted:          {Planned: true, Eviction: true},
-	ReasonPreempted:        {Planned: true, Eviction: true},
-	ReasonEvacuated:        {Planned: true, Eviction: true},
-	ReasonKeepsFailing:     {Planned: true, Eviction: true},
-	ReasonGangRestarts:     {Planned: true, Eviction: true},
-	ReasonRestored:         {Planned: true, Eviction: true},
-	ReasonReassigned:       {Planned: true, Metric: ReasonEvicted},
-	ReasonAgentGone:        {Planned: true, Metric: ReasonEvicted},
-	ReasonOutdated:         {Planned: true, Metric: ReasonEvicted},
-	ReasonReplaced:         {Planned: true, Metric: ReasonEvicted},
-	ReasonHandoverCanceled: {Planned: true, Metric: ReasonEvicted},
-	ReasonDataChanged:      {Planned: true, Metric: ReasonEvicted},
+	ReasonPreempted:        {Eviction: true},
+	ReasonEvacuated:        {Eviction: true},
+	ReasonKeepsFailing:     {Eviction: true},
+	ReasonGangRestarts:     {Eviction: true},
+	ReasonRestored:         {Planned: true, Eviction: true}, // an agent also stops a held run for it
+	ReasonReassigned:       {Metric: ReasonEvicted},
+	ReasonAgentGone:        {Metric: ReasonEvicted},
+	ReasonOutdated:         {Metric: ReasonEvicted},
+	ReasonReplaced:         {Metric: ReasonEvicted},
+	ReasonHandoverCanceled: {Metric: ReasonEvicted},
+	ReasonDataChanged:      {Metric: ReasonEvicted},
 }
 
 // StopFor returns what a reason means, with the defaults filled in. Agents and clients can write one that has no row.
 func StopFor(reason string) Stop {
-	stop, known := stops[reason]
-	if !known {
+	stop := stops[reason]
+	if !IsStop(reason) {
 		stop.Metric = otherMetric
 	}
 	stop.Event, stop.Metric = cmp.Or(stop.Event, "Stopped"), cmp.Or(stop.Metric, reason)
 	return stop
+}
+
+// IsStop reports whether a reason has a row.
+func IsStop(reason string) bool {
+	_, known := stops[reason]
+	return known
 }
 
 // IsFailure reports whether a reason is one with which an agent reports a failure, as opposed to an interruption.

@@ -30,6 +30,17 @@ func TestEveryReasonHasARow(t *testing.T) {
 	require.ElementsMatch(t, declared, slices.Collect(StopReasons()))
 }
 
+func TestEveryCauseHasARow(t *testing.T) {
+	file, err := parser.ParseFile(token.NewFileSet(), "cause.go", nil, 0)
+	require.NoError(t, err)
+	require.Contains(t, constants(file), "CauseEvicted")
+	for name, value := range constants(file) {
+		if !slices.Contains([]string{"CauseResumed", "CauseWaking", "CauseWaitTimedOut"}, name) { // these stop no run
+			require.True(t, strings.HasPrefix(nameOf(value), "Reason"), "give %s the value of a reason in stops.go", name)
+		}
+	}
+}
+
 func constants(file *ast.File) map[string]ast.Expr {
 	all := map[string]ast.Expr{}
 	for node := range ast.Preorder(file) {
