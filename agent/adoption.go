@@ -4,6 +4,7 @@ import (
 	"context"
 	"encoding/json"
 	"errors"
+	"slices"
 	"strings"
 	"time"
 
@@ -65,12 +66,10 @@ func (r *runRecord) unit(k unitKind) kind.Instance {
 // isRecorded implements agentapi.EngineConfig.Recorded.
 func (a *Agent) isRecorded(runID string) bool {
 	binding, _, _ := strings.Cut(runID, runSeparator)
-	for _, s := range a.supervisors {
-		if r := s.loadRecord(binding); r != nil && r.ID == runID && r.Outcome == nil {
-			return true
-		}
-	}
-	return false
+	return slices.ContainsFunc(a.supervisors, func(s *supervisor) bool {
+		r := s.loadRecord(binding)
+		return r != nil && r.ID == runID && r.Outcome == nil
+	})
 }
 
 // createRecord implements agentapi.Run.Outlive.

@@ -133,7 +133,7 @@ func (a *Agent) join(ctx context.Context) (err error) {
 	}
 	a.pacer = newPacer(a.identity)
 	a.processes.Stretch = a.pacer.stretch
-	a.access = newAccess(a.identity, func() { notify(a.stateChanged) })
+	a.access = newAccess(a.identity, func() { rungroup.Notify(a.stateChanged) })
 	a.events = controller.NewRecorder(a.Client(), "agent", a.id.Name)
 	a.inputs = inputs.NewCache(a.pacer, cfg.Kind, a.id.Name, a.disconnected, cfg.Logger)
 	for _, s := range a.supervisors {
@@ -207,7 +207,7 @@ func (a *Agent) Run(ctx context.Context) error {
 	defer a.unlock()
 	defer agentapi.PublishControls(ctx, &agentapi.Controls{Units: a.runningUnits, Stop: a.hurry, Kill: a.processes.Kill})()
 	a.openDisk(ctx)
-	notify(a.metrics.turn)
+	rungroup.Notify(a.metrics.turn)
 	a.ports.open(ctx, &a.cfg)
 	h := a.newHeartbeat()
 	g := rungroup.New(context.WithoutCancel(ctx)) // units need all of it while they stop

@@ -13,6 +13,7 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
 	"github.com/keelson-dev/keelson/internal/agentapi"
+	"github.com/keelson-dev/keelson/internal/rungroup"
 )
 
 // engine is the agent's side of its runners' Backend.
@@ -73,7 +74,7 @@ func (a *Agent) addEngine() (err error) {
 		Dir: dir, Logger: a.cfg.Logger, Recorded: a.isRecorded, Swept: a.engine.setSwept,
 		SetProblem: func(problem string) {
 			if before, _ := a.engine.problem.Swap(problem).(string); before != problem {
-				notify(a.stateChanged)
+				rungroup.Notify(a.stateChanged)
 			}
 		},
 	})
@@ -120,7 +121,7 @@ func (r backendRun) Outlive() error {
 
 func (r backendRun) SetActivity(message string) {
 	r.activity.Store(&message)
-	notify(r.changed)
+	rungroup.Notify(r.changed)
 }
 
 func (r backendRun) SetUsage(cpu time.Duration, peakMemoryBytes int64) {

@@ -193,12 +193,7 @@ func (b *binding) writeUnread(ctx context.Context, change statusChange) (kind.In
 
 // hasAllFields reports whether the Go type has had a field for everything in the stored units so far.
 func (b *binding) hasAllFields() bool {
-	select {
-	case <-b.listed:
-		return !b.unknownFields.Load()
-	default:
-		return false
-	}
+	return rungroup.IsClosed(b.listed) && !b.unknownFields.Load()
 }
 
 func (b *binding) noteWritten(unit kind.Instance, cluster uint64) {

@@ -38,9 +38,7 @@ func (t *Task[U]) RunCommand(ctx context.Context, cmd *exec.Cmd) error {
 	if err := ctx.Err(); err != nil {
 		return err
 	}
-	if cmd.Dir == "" {
-		cmd.Dir = t.Dir
-	}
+	cmd.Dir = cmp.Or(cmd.Dir, t.Dir)
 	if t.TokenDir != "" {
 		path, release, err := shareDir(cmd, t.TokenDir)
 		if err != nil {

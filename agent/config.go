@@ -1,6 +1,7 @@
 package agent
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -133,9 +134,7 @@ func (c *Config) complete() error {
 	if c.Ephemeral {
 		c.Object.SetLabels(labels.Merge(c.Object.GetLabels(), labels.Set{agentapi.EphemeralLabel: "true"}))
 	}
-	if c.Logger == nil {
-		c.Logger = zap.NewNop()
-	}
+	c.Logger = cmp.Or(c.Logger, zap.NewNop())
 	return nil
 }
 

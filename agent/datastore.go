@@ -51,7 +51,7 @@ func (d *dataStore) acknowledged(ack agentapi.Acknowledgment) {
 	}
 	if due {
 		d.ack.Store(new(ack))
-		notify(d.wake)
+		rungroup.Notify(d.wake)
 	}
 }
 

@@ -17,6 +17,7 @@ import (
 	"github.com/keelson-dev/keelson/agent/internal/unitlog"
 	"github.com/keelson-dev/keelson/internal/agentapi"
 	"github.com/keelson-dev/keelson/internal/files"
+	"github.com/keelson-dev/keelson/internal/rungroup"
 )
 
 const (
@@ -82,7 +83,7 @@ func (d *disk) Write(write func() error) error {
 		err = write()
 	}
 	if err != nil && !d.suspect.Swap(true) && d.problem() == "" {
-		notify(d.wake)
+		rungroup.Notify(d.wake)
 	}
 	return err
 }
@@ -90,7 +91,7 @@ func (d *disk) Write(write func() error) error {
 // setReasonsRead records whether the control plane can tell an unhealthy agent from one that leaves.
 func (d *disk) setReasonsRead(read bool) {
 	if d.reasonsRead.Swap(read) != read {
-		notify(d.wake)
+		rungroup.Notify(d.wake)
 	}
 }
 
@@ -127,7 +128,7 @@ func (d *disk) check() (problem string) {
 		return problem
 	}
 	d.found.Store(problem)
-	notify(d.agent.stateChanged)
+	rungroup.Notify(d.agent.stateChanged)
 	if log := d.agent.cfg.Logger.With(zap.String("dataDir", d.agent.cfg.DataDir)); problem != "" {
 		log.Error("the agent takes no new units", zap.String("problem", problem))
 	} else {

@@ -135,7 +135,7 @@ func (c *connections) add() (release func()) {
 	c.open.Add(1)
 	return sync.OnceFunc(func() {
 		if c.open.Add(-1) == 0 {
-			notify(c.ended)
+			rungroup.Notify(c.ended)
 		}
 	})
 }

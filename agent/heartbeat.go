@@ -159,7 +159,7 @@ func (h *heartbeat) send(ctx context.Context) error {
 		h.interval = timeout / 4
 		if h.pacer.follow(timeout) {
 			h.dialog.Close()
-			notify(h.stateChanged)
+			rungroup.Notify(h.stateChanged)
 		}
 	case leaseErr == nil && unreachable(err): // rather than a control plane of an earlier release
 		return err

@@ -6,6 +6,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/keelson-dev/keelson/internal/rungroup"
 	"github.com/keelson-dev/keelson/internal/unit/unitstate"
 )
 
@@ -41,7 +42,7 @@ func (b *binding) holdRun() *hold {
 			return h
 		}
 		b.held.CompareAndSwap(nil, &hold{a, newLatch(), time.Now()})
-		notify(b.link.runsChanged)
+		rungroup.Notify(b.link.runsChanged)
 	}
 }
 

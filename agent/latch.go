@@ -3,6 +3,8 @@ package agent
 import (
 	"context"
 	"sync"
+
+	"github.com/keelson-dev/keelson/internal/rungroup"
 )
 
 // latch is a flag that is set once, and that goroutines can wait for.
@@ -16,21 +18,7 @@ func newLatch() *latch {
 	return &latch{done, sync.OnceFunc(func() { close(done) })}
 }
 
-func (l *latch) isSet() bool {
-	select {
-	case <-l.done:
-		return true
-	default:
-		return false
-	}
-}
-
-func notify(c chan<- struct{}) {
-	select {
-	case c <- struct{}{}:
-	default:
-	}
-}
+func (l *latch) isSet() bool { return rungroup.IsClosed(l.done) }
 
 // await waits for a channel, and reports false if ctx is canceled first.
 func await(ctx context.Context, c <-chan struct{}) bool {

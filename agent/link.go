@@ -12,6 +12,7 @@ import (
 	"github.com/keelson-dev/keelson/controller"
 	"github.com/keelson-dev/keelson/internal/agentapi"
 	"github.com/keelson-dev/keelson/internal/node/nodebootstrap"
+	"github.com/keelson-dev/keelson/internal/rungroup"
 )
 
 // link is the agent's standing with the control plane, which is all that a binding sees of the agent. Join sets the plain fields.
@@ -52,7 +53,7 @@ func (l *link) confirmLease(ctx context.Context) {
 		l.leaseWanted.CompareAndSwap(nil, newLatch())
 		renewed = l.leaseWanted.Load()
 	}
-	notify(l.stateChanged)
+	rungroup.Notify(l.stateChanged)
 	await(ctx, renewed.done)
 }
 
@@ -69,7 +70,7 @@ func (a *Agent) noteRestored(cluster uint64) {
 	if a.restored.Swap(cluster) == cluster {
 		return
 	}
-	notify(a.runsChanged)
+	rungroup.Notify(a.runsChanged)
 	for w := range a.workers {
 		w.announceChange()
 	}

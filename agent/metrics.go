@@ -12,6 +12,7 @@ import (
 	"go.uber.org/zap"
 
 	"github.com/keelson-dev/keelson/internal/agentapi"
+	"github.com/keelson-dev/keelson/internal/rungroup"
 )
 
 // measureTimeout is half of Prometheus' default timeout, so that a runtime that hangs does not hide the other metrics.
@@ -49,7 +50,7 @@ func (e *exporter) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 }
 
 func (e *exporter) measure(ctx context.Context) prometheus.Gatherer {
-	defer notify(e.turn)
+	defer rungroup.Notify(e.turn)
 	a, s := e.agent, scrape{prometheus.NewRegistry()}
 	s.MustRegister(prometheus.NewProcessCollector(prometheus.ProcessCollectorOpts{})) //nolint:staticcheck // collectors links database/sql
 	session := a.session.Load()

@@ -186,7 +186,7 @@ func unhealthy(format string, args ...any) error {
 func (a *attempt) setReady(ready bool) {
 	a.noteReady(ready)
 	if a.ready.Swap(ready) != ready {
-		notify(a.changed)
+		rungroup.Notify(a.changed)
 		a.updateRecord(func(r *runRecord) { r.Ready = ready })
 	}
 }

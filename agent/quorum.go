@@ -53,12 +53,7 @@ func (q *quorumCheck) rejects(r *http.Request) bool {
 		ctx, cancel = context.WithDeadline(ctx, asked.Add(quorumPatience))
 		defer cancel()
 	}
-	select {
-	case <-next:
-		return true
-	case <-ctx.Done():
-		return false
-	}
+	return await(ctx, next)
 }
 
 // ask returns a nil channel if a heartbeat has just been acknowledged.

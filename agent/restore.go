@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"maps"
+	"slices"
 	"sync/atomic"
 	"time"
 
@@ -11,6 +12,7 @@ import (
 
 	"github.com/keelson-dev/keelson/apiserver/kind"
 	"github.com/keelson-dev/keelson/internal/agentapi"
+	"github.com/keelson-dev/keelson/internal/rungroup"
 	"github.com/keelson-dev/keelson/internal/unit/unitstate"
 )
 
@@ -64,19 +66,14 @@ func (g *restoreGate) hasRival() bool {
 		adopted := w.binding != g.binding && w.key == g.key && w.kind == g.kind && !w.superseded()
 		return !w.finished.isSet() && (w.held.Load() != nil || adopted)
 	}
-	for _, s := range g.supervisors {
-		if s.find(rival) != nil {
-			return true
-		}
-	}
-	return false
+	return slices.ContainsFunc(g.supervisors, func(s *supervisor) bool { return s.find(rival) != nil })
 }
 
 func (g *restoreGate) ask(prepares bool) error {
 	q := &question{prepares: prepares, since: time.Now(), verdicts: make(chan agentapi.StartVerdict, 1)}
 	g.question.Store(q)
 	defer g.standIn.Store(nil)
-	notify(g.link.runsChanged)
+	rungroup.Notify(g.link.runsChanged)
 	for {
 		select {
 		case <-g.wanted.Done():

@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/keelson-dev/keelson/internal/agentapi"
+	"github.com/keelson-dev/keelson/internal/rungroup"
 )
 
 // shutdown is how the agent is stopping. Its mode and its stage only rise, and any goroutine may raise them.
@@ -79,7 +80,7 @@ func (s *shutdown) cause() error {
 // beginDrain reports that the agent takes no new units. It may have been draining in another mode.
 func (a *Agent) beginDrain() {
 	a.shutdown.advance(draining)
-	notify(a.stateChanged)
+	rungroup.Notify(a.stateChanged)
 }
 
 func (a *Agent) skipDrain() {

@@ -16,6 +16,7 @@ import (
 	"github.com/keelson-dev/keelson/internal/agentapi"
 	"github.com/keelson-dev/keelson/internal/collection/syncmap"
 	"github.com/keelson-dev/keelson/internal/conn/undecodable"
+	"github.com/keelson-dev/keelson/internal/rungroup"
 	"github.com/keelson-dev/keelson/internal/unit/unitstate"
 )
 
@@ -92,13 +93,13 @@ func (s *supervisor) connect() error {
 	s.units.OnChange(func(old, now kind.Instance) {
 		if s.isRunning(old) && s.isRunning(now) && s.bindingOf(old) == s.bindingOf(now) {
 			s.edited.Store(controller.KeyOf(now), true)
-			notify(s.edit)
+			rungroup.Notify(s.edit)
 			return
 		}
 		if old != nil && s.status(old).Ended() && (now == nil || s.bindingOf(now) != s.bindingOf(old)) {
 			s.obsolete.Store(s.bindingOf(old), true)
 		}
-		notify(s.wake)
+		rungroup.Notify(s.wake)
 	})
 	return s.units.AddIndex(byEnded, func(unit kind.Instance) []string { return []string{strconv.FormatBool(s.status(unit).Ended())} })
 }
@@ -247,7 +248,7 @@ func (s *supervisor) sync(ctx context.Context, bound map[string]kind.Instance) {
 			}
 			w.work()
 			if w.unbound.isSet() || w.held.Load() != nil {
-				notify(s.wake)
+				rungroup.Notify(s.wake)
 			}
 		})
 	}

@@ -8,6 +8,7 @@ import (
 
 	"github.com/keelson-dev/keelson/apiserver/kind"
 	"github.com/keelson-dev/keelson/internal/agentapi"
+	"github.com/keelson-dev/keelson/internal/rungroup"
 )
 
 // tenantFile has the UID of a claimed unit. It is with the unit's lasting data, or else in the directory of its binding.
@@ -42,7 +43,7 @@ func (t *tenancy) awaitClaim(*start) error {
 	if !t.forgotten(t.unit()) {
 		return nil
 	}
-	notify(t.link.runsChanged)
+	rungroup.Notify(t.link.runsChanged)
 	if t.link.restored.Load() != 0 {
 		t.reportHeldBack(agentapi.StartVerdict{Wait: "the unit was claimed after the restored backup, so it must be replaced"}, nil)
 	}
@@ -59,7 +60,7 @@ func (t *tenancy) watch(a *attempt) {
 		t.home.saveOrWarn(tenantFile, a.unit.GetUID())
 	}
 	for t.awaitUnit(a.ctx, t.forgotten) {
-		notify(t.link.runsChanged)
+		rungroup.Notify(t.link.runsChanged)
 		t.awaitUnit(a.ctx, isClaimed)
 	}
 }

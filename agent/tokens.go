@@ -115,7 +115,7 @@ func (t *unitTokens) await(*start) error {
 			t.reportReason(t.wanted, unitstate.ReasonPreparing, shorten(fmt.Sprint("the agent cannot get the unit's tokens: ", *failure)))
 			reported = true
 		}
-		notify(t.outdated)
+		rungroup.Notify(t.outdated)
 		if !await(t.wanted, t.renewed) {
 			return context.Cause(t.wanted)
 		}
@@ -149,7 +149,7 @@ func (t *unitTokens) keepCurrent(ctx context.Context) {
 	for failures := 0; ; {
 		err := t.renew(ctx)
 		t.failure.Store(&err)
-		notify(t.renewed)
+		rungroup.Notify(t.renewed)
 		delay := min(100*time.Millisecond<<min(failures, 10), maxTokenDelay)
 		if !rungroup.Sleep(ctx, delay-rand.N(delay/2)) {
 			return
@@ -226,6 +226,6 @@ func (a *Agent) noteTokenTerms(ack agentapi.Acknowledgment) {
 	}
 	a.tokenTerms = terms
 	for w := range a.workers {
-		notify(w.tokens.outdated)
+		rungroup.Notify(w.tokens.outdated)
 	}
 }

@@ -15,6 +15,7 @@ import (
 	"github.com/keelson-dev/keelson/apiserver/client"
 	"github.com/keelson-dev/keelson/apiserver/kind"
 	"github.com/keelson-dev/keelson/internal/agentapi"
+	"github.com/keelson-dev/keelson/internal/rungroup"
 )
 
 const (
@@ -114,7 +115,7 @@ func (h *watchHealth) noteSteady(w *observedWatch) {
 	h.mu.Unlock()
 	if recovered {
 		h.log.Info("the agent follows its units again", zap.Stringer("resource", h.kind))
-		notify(h.link.stateChanged)
+		rungroup.Notify(h.link.stateChanged)
 	}
 }
 
@@ -131,7 +132,7 @@ func (h *watchHealth) noteFailure(ctx context.Context, err error) {
 	due := h.isDue()
 	h.mu.Unlock()
 	if due { // the next heartbeat can be far away
-		notify(h.link.stateChanged)
+		rungroup.Notify(h.link.stateChanged)
 	}
 }
 

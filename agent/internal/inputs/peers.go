@@ -12,6 +12,7 @@ import (
 	"github.com/keelson-dev/keelson/apiserver/kind"
 	"github.com/keelson-dev/keelson/controller"
 	"github.com/keelson-dev/keelson/internal/agentapi"
+	"github.com/keelson-dev/keelson/internal/rungroup"
 )
 
 // peersFile is in the directory of a Stay unit's binding, and has what Task.Peers has last returned.
@@ -59,12 +60,7 @@ func (v *groupView) await(ctx context.Context, r *Reader) bool {
 	case <-ctx.Done():
 	case <-r.closed:
 	}
-	select {
-	case <-v.members.Synced():
-		return true
-	default:
-		return false
-	}
+	return rungroup.IsClosed(v.members.Synced())
 }
 
 // viewGroup subscribes to a group, and to no other. It returns nil if the Reader is closed.

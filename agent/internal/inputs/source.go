@@ -53,10 +53,7 @@ type source struct {
 
 // request asks for a fetch that starts after the call, and returns its number. The caller holds the mutex.
 func (s *source) request() int {
-	select {
-	case s.wake <- struct{}{}:
-	default:
-	}
+	rungroup.Notify(s.wake)
 	return s.started + 1
 }
 

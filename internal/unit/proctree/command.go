@@ -12,6 +12,8 @@ import (
 	"strings"
 	"syscall"
 	"time"
+
+	"github.com/keelson-dev/keelson/internal/rungroup"
 )
 
 // ErrClosed is returned by [Tree.Run] after [Tree.Close].
@@ -147,7 +149,7 @@ func (t *Tree) forget(c *command) {
 	t.Leaders = slices.DeleteFunc(t.Leaders, func(l leader) bool { return l.identity == c.identity })
 }
 
-func (c *command) hasExited() bool { return isClosed(c.exited) }
+func (c *command) hasExited() bool { return rungroup.IsClosed(c.exited) }
 
 // signalUnlisted signals the process group without a snapshot, which can block, fail or be denied a process. It does nothing once the
 // command's process was waited for, because the number may then be another's.
@@ -196,14 +198,5 @@ func (c *command) descendants(shared int) scope {
 			}
 		}
 		return selected
-	}
-}
-
-func isClosed(c <-chan struct{}) bool {
-	select {
-	case <-c:
-		return true
-	default:
-		return false
 	}
 }

@@ -121,7 +121,7 @@ func (t *Tree) stop(st stopping) error {
 		if len(r.survivors) > 0 && t.cfg.Survived != nil {
 			t.cfg.Survived(strings.Join(r.survivors, ", "))
 		}
-		if r.stuck && isClosed(t.cfg.Abandon) {
+		if r.stuck && rungroup.IsClosed(t.cfg.Abandon) {
 			return fmt.Errorf("%w: %v", ErrAbandoned, r.pending)
 		}
 		// Looking at the known processes is much cheaper than a snapshot.
