@@ -11,6 +11,7 @@ import (
 	"k8s.io/apimachinery/pkg/api/equality"
 
 	"github.com/keelson-dev/keelson/internal/node/podstate"
+	"github.com/keelson-dev/keelson/internal/rungroup"
 )
 
 // allocation is the CPU and memory that the node has set aside for a pod. It is immutable, and replaced with Kubelet.allocating held.
@@ -136,7 +137,7 @@ func (k *Kubelet) decideResize(w *worker, a *allocation) bool {
 		k.resizesPending.Store(true)
 	}
 	if old := w.allocation.Swap(next); f == nil || old.pending != *f {
-		token1(w.wake)
+		rungroup.Notify(w.wake)
 	}
 	if f != nil && a.pending.Reason != f.Reason {
 		k.event(a.wanted, corev1.EventTypeWarning, "Resize"+f.Reason, "%s", f.Message)

@@ -13,6 +13,7 @@ import (
 	runtimeapi "k8s.io/cri-api/pkg/apis/runtime/v1"
 	pluginapi "k8s.io/kubelet/pkg/apis/deviceplugin/v1beta1"
 
+	"github.com/keelson-dev/keelson/internal/rungroup"
 	"github.com/keelson-dev/keelson/kubelet/internal/deviceplugin"
 	"github.com/keelson-dev/keelson/kubelet/plugins"
 )
@@ -48,10 +49,10 @@ func (k *Kubelet) openDevicePlugins(root *os.Root, w *plugins.Watcher) (func(), 
 
 // devicesChanged has the statuses of the Node and of the pods with devices written again.
 func (k *Kubelet) devicesChanged() {
-	token1(k.nodeStale)
+	rungroup.Notify(k.nodeStale)
 	for _, uid := range k.devicePlugins.Pods() {
 		if w := k.worker(uid); w != nil {
-			token1(w.wake)
+			rungroup.Notify(w.wake)
 		}
 	}
 }

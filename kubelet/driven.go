@@ -21,6 +21,7 @@ import (
 	"github.com/keelson-dev/keelson/apiserver/client"
 	"github.com/keelson-dev/keelson/apiserver/kind"
 	"github.com/keelson-dev/keelson/controller"
+	"github.com/keelson-dev/keelson/internal/rungroup"
 	"github.com/keelson-dev/keelson/kubelet/csi"
 )
 
@@ -305,10 +306,8 @@ func (v *volumes) attachment(ctx context.Context, d *driven) (map[string]string,
 				return a.Status.AttachmentMetadata, nil
 			}
 		}
-		select {
-		case <-ctx.Done():
+		if !rungroup.Sleep(ctx, pause) {
 			return nil, fmt.Errorf("volume %s is not attached to the node: %w", d.volume.Name, err)
-		case <-time.After(pause):
 		}
 	}
 }

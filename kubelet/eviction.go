@@ -15,6 +15,7 @@ import (
 	"k8s.io/apimachinery/pkg/types"
 
 	"github.com/keelson-dev/keelson/internal/node/podstate"
+	"github.com/keelson-dev/keelson/internal/rungroup"
 	"github.com/keelson-dev/keelson/kubelet/volume"
 )
 
@@ -345,7 +346,7 @@ func (w *worker) evict(why podstate.Failure, how podstate.Eviction) bool {
 	w.mu.Unlock()
 	if first {
 		w.kubelet.event(pod, corev1.EventTypeWarning, why.Reason, "%s", why.Message)
-		token1(w.wake)
+		rungroup.Notify(w.wake)
 	}
 	return first
 }
@@ -365,6 +366,6 @@ func (w *worker) release() bool {
 		return false
 	}
 	w.released = true
-	token1(w.wake)
+	rungroup.Notify(w.wake)
 	return true
 }

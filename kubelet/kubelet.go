@@ -23,6 +23,7 @@ import (
 	"github.com/keelson-dev/keelson/controller"
 	"github.com/keelson-dev/keelson/internal/image/pullrecord"
 	"github.com/keelson-dev/keelson/internal/node/podstate"
+	"github.com/keelson-dev/keelson/internal/rungroup"
 	"github.com/keelson-dev/keelson/kubelet/csi"
 	"github.com/keelson-dev/keelson/kubelet/devices"
 	"github.com/keelson-dev/keelson/kubelet/internal/deviceplugin"
@@ -245,7 +246,7 @@ func (k *Kubelet) podChanged(ctx context.Context, old, new *corev1.Pod) {
 	defer func() { <-k.admitting }()
 	defer k.retryResizes()
 	if isMirror(old) || isMirror(new) {
-		token1(k.mirrorsStale)
+		rungroup.Notify(k.mirrorsStale)
 	}
 	if old != nil && (new == nil || new.UID != old.UID) {
 		if w := k.worker(old.UID); w != nil {

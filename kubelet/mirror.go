@@ -16,6 +16,7 @@ import (
 	"github.com/keelson-dev/keelson/apiserver/client"
 	"github.com/keelson-dev/keelson/apiserver/kind"
 	"github.com/keelson-dev/keelson/internal/node/podstate"
+	"github.com/keelson-dev/keelson/internal/rungroup"
 )
 
 // isMirror reports whether a pod, which may be nil, only represents a static pod in the API. The kubelet never runs it.
@@ -94,7 +95,7 @@ func (w *worker) keepMirror(mirror *corev1.Pod) bool {
 	merged := mirror.Status.DeepCopy()
 	podstate.MergeStatus(merged, st)
 	if !equality.Semantic.DeepEqual(merged, &mirror.Status) {
-		token1(w.dirty)
+		rungroup.Notify(w.dirty)
 	}
 	return true
 }

@@ -19,6 +19,7 @@ import (
 
 	"github.com/keelson-dev/keelson/apiserver/client"
 	"github.com/keelson-dev/keelson/apiserver/kind"
+	"github.com/keelson-dev/keelson/internal/rungroup"
 )
 
 // prefix is what container ids begin with in the API, such as containerd://.
@@ -175,10 +176,7 @@ func (k *Kubelet) heartbeat(ctx context.Context) {
 		} else {
 			delay = 200 * time.Millisecond
 		}
-		select {
-		case <-ctx.Done():
-		case <-time.After(wait):
-		}
+		rungroup.Sleep(ctx, wait)
 	}
 }
 

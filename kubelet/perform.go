@@ -20,6 +20,7 @@ import (
 	"github.com/keelson-dev/keelson/apiserver/client"
 	"github.com/keelson-dev/keelson/apiserver/kind"
 	"github.com/keelson-dev/keelson/internal/node/podstate"
+	"github.com/keelson-dev/keelson/internal/rungroup"
 )
 
 // begin starts a step in a goroutine of its own, so that the worker hears of changes meanwhile. The step sees copies; what
@@ -105,7 +106,7 @@ func (w *worker) perform(ctx context.Context, pod *corev1.Pod, a podstate.Action
 		starting.Store(false)
 		if err == nil {
 			if hooks := a.Container.Lifecycle; hooks != nil && hooks.PostStart != nil {
-				token1(w.wake) // an interruption that waited for the start does not wait for the hook
+				rungroup.Notify(w.wake) // an interruption that waited for the start does not wait for the hook
 			}
 			err = k.postStart(ctx, pod, a.Container, view.Containers[len(view.Containers)-1].ID, host)
 		}
@@ -428,7 +429,7 @@ func (k *Kubelet) putStatus(ctx context.Context, pod *corev1.Pod, st *corev1.Pod
 		return nil
 	})
 	if podstate.Terminal(st) {
-		token1(k.ended)
+		rungroup.Notify(k.ended)
 	}
 	if apierrors.IsNotFound(err) || errors.Is(err, errReplaced) {
 		return nil

@@ -9,6 +9,7 @@ import (
 	corev1 "k8s.io/api/core/v1"
 
 	"github.com/keelson-dev/keelson/internal/node/podstate"
+	"github.com/keelson-dev/keelson/internal/rungroup"
 )
 
 const (
@@ -67,10 +68,8 @@ func victimsFor(pod *corev1.Pod, others []*corev1.Pod, allocatable corev1.Resour
 // awaitPreempted waits until the containers of the pods that were evicted for pod have stopped.
 func (k *Kubelet) awaitPreempted(ctx context.Context, pod *corev1.Pod) error {
 	for essential(pod) && k.evicting(pod.UID) {
-		select {
-		case <-ctx.Done():
+		if !rungroup.Sleep(ctx, preemptedPoll) {
 			return ctx.Err()
-		case <-time.After(preemptedPoll):
 		}
 	}
 	return nil

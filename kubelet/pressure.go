@@ -14,6 +14,7 @@ import (
 
 	"github.com/keelson-dev/keelson/controller"
 	"github.com/keelson-dev/keelson/internal/node/podstate"
+	"github.com/keelson-dev/keelson/internal/rungroup"
 )
 
 const (
@@ -157,7 +158,7 @@ func (k *Kubelet) measure(ctx context.Context) []shortage {
 	}
 	due, raised := k.pressure.update(readings, time.Now())
 	if raised {
-		token1(k.nodeStale)
+		rungroup.Notify(k.nodeStale)
 	}
 	return due
 }

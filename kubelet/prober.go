@@ -16,6 +16,7 @@ import (
 	"k8s.io/apimachinery/pkg/util/intstr"
 
 	"github.com/keelson-dev/keelson/internal/node/podstate"
+	"github.com/keelson-dev/keelson/internal/rungroup"
 	"github.com/keelson-dev/keelson/kubelet/probe"
 )
 
@@ -96,14 +97,8 @@ func (p *prober) run(ctx context.Context) {
 		if next == nil {
 			return
 		}
-		if wait := time.Until(next.due); wait > 0 {
-			timer := time.NewTimer(wait)
-			select {
-			case <-ctx.Done():
-				timer.Stop()
-				return
-			case <-timer.C:
-			}
+		if wait := time.Until(next.due); wait > 0 && !rungroup.Sleep(ctx, wait) {
+			return
 		}
 		if p.obsolete(next) {
 			continue

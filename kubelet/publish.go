@@ -10,6 +10,7 @@ import (
 	"k8s.io/apimachinery/pkg/api/equality"
 
 	"github.com/keelson-dev/keelson/internal/node/podstate"
+	"github.com/keelson-dev/keelson/internal/rungroup"
 )
 
 // publish computes the status and hands it to the writer if it is new.
@@ -40,13 +41,13 @@ func (w *worker) publish(d *podstate.Desired, now time.Time) {
 		// Another client may have overwritten the status: the pods of an unreachable node are marked not ready, for example.
 		// One check for each version of the object is enough; the writer writes only what differs.
 		if w.compared != d.Pod.ResourceVersion && !shows(d.Pod, &st) {
-			token1(w.dirty)
+			rungroup.Notify(w.dirty)
 		}
 		w.compared = d.Pod.ResourceVersion
 		return
 	}
 	if w.status == nil && podstate.IsStatic(d.Pod) {
-		defer token1(w.kubelet.mirrorsStale) // the mirror pod may have finished before this kubelet started
+		defer rungroup.Notify(w.kubelet.mirrorsStale) // the mirror pod may have finished before this kubelet started
 	}
 	w.status = &st
 	w.kubelet.metrics.statusChanged(w.created, previous, &st)
@@ -54,7 +55,7 @@ func (w *worker) publish(d *podstate.Desired, now time.Time) {
 	w.mu.Lock()
 	w.latest = &st
 	w.mu.Unlock()
-	token1(w.dirty)
+	rungroup.Notify(w.dirty)
 }
 
 // shows reports whether a pod has all of the status that the kubelet owns.
@@ -86,12 +87,7 @@ func (w *worker) write(ctx context.Context) {
 	var confirm <-chan time.Time
 	for {
 		if delay > 0 {
-			t := time.NewTimer(delay)
-			select {
-			case <-ctx.Done():
-			case <-t.C:
-			}
-			t.Stop()
+			rungroup.Sleep(ctx, delay)
 		} else {
 			select {
 			case <-ctx.Done():

@@ -17,6 +17,7 @@ import (
 
 	"github.com/keelson-dev/keelson/apiserver/client"
 	"github.com/keelson-dev/keelson/apiserver/kind"
+	"github.com/keelson-dev/keelson/internal/rungroup"
 )
 
 // deletionWait is how long a watch may take to deliver a deletion that has already happened.
@@ -72,7 +73,7 @@ func (r *registrar) sync(ctx context.Context) error {
 		return err
 	}
 	if old := r.kubelet.node.Swap(r.last); old == nil || old.UID != r.last.UID {
-		token1(r.kubelet.mirrorsStale) // they need an owner
+		rungroup.Notify(r.kubelet.mirrorsStale) // they need an owner
 	}
 	// The status comes first and does not depend on the labels: an admission webhook for Nodes may be down, and need this node to run.
 	return errors.Join(r.writeStatus(ctx, status), r.label(ctx))

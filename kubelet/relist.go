@@ -17,6 +17,7 @@ import (
 	runtimeapi "k8s.io/cri-api/pkg/apis/runtime/v1"
 
 	"github.com/keelson-dev/keelson/internal/node/podstate"
+	"github.com/keelson-dev/keelson/internal/rungroup"
 )
 
 // followEvents wakes the workers of pods that the runtime reports about.
@@ -28,7 +29,7 @@ func (k *Kubelet) followEvents(ctx context.Context) {
 		ended := make(chan error, 1)
 		go func() {
 			ended <- k.runtime.GetContainerEvents(stream, events, func(runtimeapi.RuntimeService_GetContainerEventsClient) {
-				token1(k.relists) // what happened before the stream began
+				rungroup.Notify(k.relists) // what happened before the stream began
 			})
 		}()
 		var err error
@@ -51,10 +52,7 @@ func (k *Kubelet) followEvents(ctx context.Context) {
 			told = true
 			k.logger.Info("the runtime tells no events: it is asked every second instead")
 		}
-		select {
-		case <-ctx.Done():
-		case <-time.After(time.Second):
-		}
+		rungroup.Sleep(ctx, time.Second)
 	}
 }
 
@@ -63,10 +61,10 @@ func (k *Kubelet) runtimeEvent(e *runtimeapi.ContainerEventResponse) {
 		return // another agent's
 	}
 	if w := k.worker(types.UID(e.GetPodSandboxStatus().GetMetadata().GetUid())); w != nil {
-		token1(w.wake)
+		rungroup.Notify(w.wake)
 		return
 	}
-	token1(k.relists) // the event names no pod, or one without a worker
+	rungroup.Notify(k.relists) // the event names no pod, or one without a worker
 }
 
 // relist compares all that the runtime has with the last time, wakes the workers of pods that changed, and finds pods
@@ -104,14 +102,7 @@ func (k *Kubelet) relist(ctx context.Context) {
 	}
 }
 
-func (k *Kubelet) synced() bool {
-	select {
-	case <-k.pods.Synced():
-		return true
-	default:
-		return false
-	}
-}
+func (k *Kubelet) synced() bool { return rungroup.IsClosed(k.pods.Synced()) }
 
 // survey lists the runtime: a fingerprint by pod, and what its sandbox tells about the pod.
 func (k *Kubelet) survey(ctx context.Context) (map[types.UID]string, map[types.UID]*corev1.Pod, error) {
@@ -158,7 +149,7 @@ func (k *Kubelet) compare(ctx context.Context, last, now map[types.UID]string, p
 		w := k.worker(uid)
 		switch {
 		case w != nil && print != last[uid]:
-			token1(w.wake)
+			rungroup.Notify(w.wake)
 		case w == nil && pods[uid] != nil && (k.synced() || podstate.IsStatic(pods[uid])):
 			k.logger.Info("terminating a pod that no longer exists", zap.String("pod", pods[uid].Namespace+"/"+pods[uid].Name))
 			stranger := newWorker(k, pods[uid])
@@ -169,7 +160,7 @@ func (k *Kubelet) compare(ctx context.Context, last, now map[types.UID]string, p
 	for _, w := range k.all() {
 		// By what the worker saw, not by the last relist: a sandbox may come and go between two of them.
 		if _, seen, _ := w.snapshot(); now[w.uid] == "" && len(seen.sandboxes) > 0 {
-			token1(w.wake)
+			rungroup.Notify(w.wake)
 		}
 	}
 }
@@ -189,7 +180,7 @@ func (k *Kubelet) stopPods(ctx context.Context) error {
 	k.mu.Unlock()
 	if running {
 		for _, w := range k.all() {
-			token1(w.wake)
+			rungroup.Notify(w.wake)
 		}
 		for _, w := range k.all() {
 			select {

@@ -9,6 +9,7 @@ import (
 	corev1 "k8s.io/api/core/v1"
 
 	"github.com/keelson-dev/keelson/internal/node/podstate"
+	"github.com/keelson-dev/keelson/internal/rungroup"
 	"github.com/keelson-dev/keelson/kubelet/internal/logind"
 )
 
@@ -31,10 +32,8 @@ func (k *Kubelet) watchShutdown(ctx context.Context) {
 			k.logger.Error(message)
 			k.nodeEvent(corev1.EventTypeWarning, "GracefulShutdownUnavailable", message)
 		}
-		select {
-		case <-ctx.Done():
+		if !rungroup.Sleep(ctx, delay) {
 			return
-		case <-time.After(delay):
 		}
 	}
 }
@@ -87,7 +86,7 @@ func (k *Kubelet) announceShutdown(down bool) {
 	}
 	k.logger.Warn(message)
 	k.nodeEvent(corev1.EventTypeNormal, "Shutdown", message)
-	token1(k.nodeStale)
+	rungroup.Notify(k.nodeStale)
 }
 
 // shutDownPods terminates the regular pods and then the critical ones. Each group ends when its pods have, or when its part of total is over.
@@ -139,7 +138,7 @@ func (w *worker) shutDown(period time.Duration) {
 		w.shutdownBy = time.Now().Add(min(period, podstate.Grace(w.pod)))
 	}
 	w.mu.Unlock()
-	token1(w.wake)
+	rungroup.Notify(w.wake)
 }
 
 // finished reports whether the pod has a final status, and the kubelet has tried to write it.

@@ -14,6 +14,7 @@ import (
 	runtimeapi "k8s.io/cri-api/pkg/apis/runtime/v1"
 
 	"github.com/keelson-dev/keelson/internal/node/podstate"
+	"github.com/keelson-dev/keelson/internal/rungroup"
 )
 
 // Annotations of static pods, their sandboxes and their mirror pods, as in Kubernetes.
@@ -65,7 +66,7 @@ func (k *Kubelet) syncStaticPods(ctx context.Context, reported []string) []strin
 		w.mu.Unlock()
 		if remove {
 			w.update(nil, nil)
-			token1(k.mirrorsStale)
+			rungroup.Notify(k.mirrorsStale)
 		}
 	}
 	for _, pod := range pods {
@@ -75,7 +76,7 @@ func (k *Kubelet) syncStaticPods(ctx context.Context, reported []string) []strin
 		w := newWorker(k, k.staticPod(pod))
 		w.failed = k.rejection(ctx, w.pod)
 		k.employ(ctx, w)
-		token1(k.mirrorsStale)
+		rungroup.Notify(k.mirrorsStale)
 	}
 	problems := errorMessages(err)
 	for _, p := range problems {
@@ -138,10 +139,8 @@ func (k *Kubelet) awaitPredecessor(ctx context.Context, pod *corev1.Pod) error {
 		}) {
 			return err
 		}
-		select {
-		case <-ctx.Done():
+		if !rungroup.Sleep(ctx, 500*time.Millisecond) {
 			return ctx.Err()
-		case <-time.After(500 * time.Millisecond):
 		}
 	}
 	return nil
@@ -163,10 +162,8 @@ func (w *worker) readmit(ctx context.Context, pod *corev1.Pod) {
 			if err == nil {
 				return
 			}
-			select {
-			case <-ctx.Done():
+			if !rungroup.Sleep(ctx, staticPodInterval) {
 				return
-			case <-time.After(staticPodInterval):
 			}
 		}
 	})

@@ -1,6 +1,7 @@
 package kubelet
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"path"
@@ -49,10 +50,7 @@ func (v *volumes) token(ctx context.Context, pod *corev1.Pod, purpose string, sr
 }
 
 func (v *volumes) requestToken(ctx context.Context, pod *corev1.Pod, src *corev1.ServiceAccountTokenProjection) (token, error) {
-	account := pod.Spec.ServiceAccountName
-	if account == "" {
-		account = "default"
-	}
+	account := cmp.Or(pod.Spec.ServiceAccountName, "default")
 	seconds := int64(3600)
 	if src.ExpirationSeconds != nil {
 		seconds = *src.ExpirationSeconds

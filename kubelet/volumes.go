@@ -402,20 +402,8 @@ func (v *volumes) forget(uid string) error {
 func (v *volumes) dropState(uid string) {
 	v.mu.Lock()
 	defer v.mu.Unlock()
-	for key := range v.tokens {
-		if strings.HasPrefix(key, uid+"/") {
-			delete(v.tokens, key)
-		}
-	}
-	for key := range v.issued {
-		if strings.HasPrefix(key, uid+"/") {
-			delete(v.issued, key)
-		}
-	}
-	for key := range v.places {
-		if strings.HasPrefix(key, uid+"/") {
-			delete(v.places, key)
-		}
-	}
+	maps.DeleteFunc(v.tokens, func(key string, _ token) bool { return strings.HasPrefix(key, uid+"/") })
+	maps.DeleteFunc(v.issued, func(key string, _ *podCertificate) bool { return strings.HasPrefix(key, uid+"/") })
+	maps.DeleteFunc(v.places, func(key string, _ place) bool { return strings.HasPrefix(key, uid+"/") })
 	maps.DeleteFunc(v.ready, func(key string, _ bool) bool { return strings.HasPrefix(key, uid+"/") })
 }

@@ -15,6 +15,7 @@ import (
 	"k8s.io/apimachinery/pkg/types"
 
 	"github.com/keelson-dev/keelson/internal/node/podstate"
+	"github.com/keelson-dev/keelson/internal/rungroup"
 	"github.com/keelson-dev/keelson/kubelet/probe"
 )
 
@@ -85,13 +86,6 @@ func newWorker(k *Kubelet, pod *corev1.Pod) *worker {
 	return w
 }
 
-func token1(ch chan struct{}) {
-	select {
-	case ch <- struct{}{}:
-	default:
-	}
-}
-
 // update gives the worker the API's newest object; nil means that the API has it no more.
 func (w *worker) update(pod *corev1.Pod, last *corev1.Pod) {
 	w.mu.Lock()
@@ -104,7 +98,7 @@ func (w *worker) update(pod *corev1.Pod, last *corev1.Pod) {
 		}
 	}
 	w.mu.Unlock()
-	token1(w.wake)
+	rungroup.Notify(w.wake)
 }
 
 // objectsChanged says that a ConfigMap or Secret of the pod is another one now.
@@ -112,7 +106,7 @@ func (w *worker) objectsChanged() {
 	w.mu.Lock()
 	w.fresh = true
 	w.mu.Unlock()
-	token1(w.wake)
+	rungroup.Notify(w.wake)
 }
 
 // snapshot is what the worker knows, for the HTTP handler.
@@ -297,14 +291,7 @@ func (w *worker) run(ctx context.Context) {
 	}
 }
 
-func (w *worker) isResting() bool {
-	select {
-	case <-w.resting:
-		return true
-	default:
-		return false
-	}
-}
+func (w *worker) isResting() bool { return rungroup.IsClosed(w.resting) }
 
 // observe refreshes what the runtime says.
 func (w *worker) observe(ctx context.Context, d *podstate.Desired) error {
@@ -391,7 +378,7 @@ func (w *worker) syncProbers(ctx context.Context, d *podstate.Desired) {
 					w.mu.Lock()
 					w.results[id] = h
 					w.mu.Unlock()
-					token1(w.wake)
+					rungroup.Notify(w.wake)
 				},
 			}
 			p.unhealthy = func(kind string, out probe.Result) {

@@ -1,6 +1,7 @@
 package plugins
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -135,10 +136,7 @@ func (w *Watcher) register(ctx context.Context, path string) (kind, name string,
 	if !ok {
 		return "", "", nil
 	}
-	p := Plugin{Name: info.Name, Endpoint: info.Endpoint, Versions: info.SupportedVersions}
-	if p.Endpoint == "" {
-		p.Endpoint = path
-	}
+	p := Plugin{Name: info.Name, Endpoint: cmp.Or(info.Endpoint, path), Versions: info.SupportedVersions}
 	if err := h.Register(ctx, p); err != nil {
 		_, told := c.NotifyRegistrationStatus(ctx, &registration.RegistrationStatus{Error: err.Error()})
 		return "", "", errors.Join(err, told)

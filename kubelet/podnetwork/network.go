@@ -1,6 +1,7 @@
 package podnetwork
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -19,6 +20,7 @@ import (
 	"github.com/keelson-dev/keelson/apiserver/kind"
 	"github.com/keelson-dev/keelson/controller"
 	"github.com/keelson-dev/keelson/internal/files"
+	"github.com/keelson-dev/keelson/internal/rungroup"
 )
 
 // Config configures a [Network]. CNIDir is required.
@@ -70,9 +72,7 @@ func New(cfg Config) (*Network, error) {
 	if info, err := os.Stat(cfg.CNIDir); err != nil || !info.IsDir() {
 		return nil, fmt.Errorf("podnetwork: Config.CNIDir: %q, want the directory where the container runtime looks for CNI configurations, such as /etc/cni/net.d", cfg.CNIDir)
 	}
-	if cfg.Logger == nil {
-		cfg.Logger = zap.NewNop()
-	}
+	cfg.Logger = cmp.Or(cfg.Logger, zap.NewNop())
 	k, err := newKernel()
 	if err != nil {
 		return nil, fmt.Errorf("podnetwork: %w", err)
@@ -91,12 +91,7 @@ func (n *Network) Run(ctx context.Context, c client.Client, node string) error {
 	defer unlock()
 	nodes := controller.NewInformer(c, kind.Node, controller.InformerConfig{Logger: n.cfg.Logger})
 	wake := make(chan struct{}, 1)
-	nodes.OnChange(func(_, _ *corev1.Node) {
-		select {
-		case wake <- struct{}{}:
-		default:
-		}
-	})
+	nodes.OnChange(func(_, _ *corev1.Node) { rungroup.Notify(wake) })
 	ctx, cancel := context.WithCancel(ctx)
 	var running sync.WaitGroup
 	defer running.Wait()
@@ -141,10 +136,7 @@ func (n *Network) announce(ctx context.Context) {
 		if err := n.kernel.announce(ctx, warn); ctx.Err() == nil {
 			warn(err)
 		}
-		select {
-		case <-ctx.Done():
-		case <-time.After(lookEvery):
-		}
+		rungroup.Sleep(ctx, lookEvery)
 	}
 }
 

@@ -3,6 +3,8 @@ package streaming
 import (
 	"io"
 	"sync"
+
+	"github.com/keelson-dev/keelson/internal/rungroup"
 )
 
 // maxBacklog is how much input waits for a command before its client has to.
@@ -22,13 +24,6 @@ func newBacklog() *backlog {
 	return &backlog{wake: make(chan struct{}, 1), room: make(chan struct{}, 1)}
 }
 
-func notify(token chan struct{}) {
-	select {
-	case token <- struct{}{}:
-	default:
-	}
-}
-
 // add appends input, for one writer at a time. It waits until there is room, and forgets what comes after the end.
 func (b *backlog) add(p []byte) {
 	for !b.tryAdd(p) {
@@ -46,7 +41,7 @@ func (b *backlog) tryAdd(p []byte) bool {
 		return false
 	}
 	b.data = append(b.data, p...)
-	notify(b.wake)
+	rungroup.Notify(b.wake)
 	return true
 }
 
@@ -55,8 +50,8 @@ func (b *backlog) end() {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	b.ended = true
-	notify(b.wake)
-	notify(b.room)
+	rungroup.Notify(b.wake)
+	rungroup.Notify(b.room)
 }
 
 // Read implements io.Reader for one reader at a time.
@@ -71,11 +66,11 @@ func (b *backlog) Read(p []byte) (int, error) {
 		ended := b.ended
 		b.mu.Unlock()
 		if n > 0 {
-			notify(b.room)
+			rungroup.Notify(b.room)
 			return n, nil
 		}
 		if ended {
-			notify(b.wake) // for the next call
+			rungroup.Notify(b.wake) // for the next call
 			return 0, io.EOF
 		}
 		<-b.wake

@@ -9,6 +9,7 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
+	"maps"
 	"os"
 	"path/filepath"
 	"slices"
@@ -50,10 +51,7 @@ func (s *Source) Pods() ([]*corev1.Pod, error) {
 	paths, err := s.list()
 	errs := []error{err}
 	if err != nil {
-		for path := range s.manifests {
-			paths = append(paths, path)
-		}
-		slices.Sort(paths)
+		paths = slices.Sorted(maps.Keys(s.manifests))
 	}
 	var pods []*corev1.Pod
 	manifests, definedIn := map[string]*manifest{}, map[string]string{}

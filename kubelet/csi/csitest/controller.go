@@ -71,7 +71,7 @@ func (s *Storage) CreateVolume(ctx context.Context, r *csi.CreateVolumeRequest) 
 		if limit := r.CapacityRange.GetLimitBytes(); limit > 0 && limit < size {
 			return nil, status.Errorf(codes.OutOfRange, "capacity_range: %d bytes are the least, and the limit is %d", size, limit)
 		}
-		v := &volume{name: r.Name, block: r.VolumeCapabilities[0].GetBlock() != nil, mutable: r.MutableParameters, usable: size, capability: r.VolumeCapabilities[0],
+		v := &volume{block: r.VolumeCapabilities[0].GetBlock() != nil, mutable: r.MutableParameters, usable: size,
 			attached: map[string]*csi.ControllerPublishVolumeRequest{}, spec: &csi.Volume{VolumeId: idOf("vol", r.Name), CapacityBytes: size,
 				ContentSource: r.VolumeContentSource, VolumeContext: maps.Clone(r.Parameters)}}
 		s.mu.Lock()

@@ -260,7 +260,8 @@ func (n *Node) makeEphemeral(id string) error {
 	if known {
 		return nil
 	}
-	v := &volume{name: id, ephemeral: true, spec: &csi.Volume{VolumeId: id, CapacityBytes: 1 << 20}, attached: map[string]*csi.ControllerPublishVolumeRequest{}}
+	spec := &csi.Volume{VolumeId: id, CapacityBytes: 1 << 20}
+	v := &volume{ephemeral: true, spec: spec, attached: map[string]*csi.ControllerPublishVolumeRequest{}}
 	if err := s.fill(v, ""); err != nil {
 		return err
 	}

@@ -70,14 +70,12 @@ type Storage struct {
 
 // volume is what is known about one. It is changed with the mutex held.
 type volume struct {
-	name       string
-	spec       *csi.Volume
-	block      bool
-	mutable    map[string]string
-	attached   map[string]*csi.ControllerPublishVolumeRequest // by node
-	usable     int64                                          // what the file system in it has: less than its capacity until a node has expanded it
-	ephemeral  bool                                           // made by a node for one pod
-	capability *csi.VolumeCapability                          // the first it was made for
+	spec      *csi.Volume
+	block     bool
+	mutable   map[string]string
+	attached  map[string]*csi.ControllerPublishVolumeRequest // by node
+	usable    int64                                          // file system size: less than the capacity until a node expands it
+	ephemeral bool                                           // made by a node for one pod
 }
 
 // New returns a Storage with no volumes and no nodes.
