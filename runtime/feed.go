@@ -7,6 +7,8 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 	runtimeapi "k8s.io/cri-api/pkg/apis/runtime/v1"
+
+	"github.com/keelson-dev/keelson/internal/rungroup"
 )
 
 // feedBacklog is how many events a reader of a Feed may be behind before it is ended.
@@ -33,13 +35,6 @@ func (r *feedReader) end(err error) {
 	close(r.ended)
 }
 
-func (r *feedReader) notify() {
-	select {
-	case r.wake <- struct{}{}:
-	default:
-	}
-}
-
 // Publish hands event to every reader. The event belongs to the readers from then on.
 func (f *Feed) Publish(event *runtimeapi.ContainerEventResponse) {
 	f.mu.Lock()
@@ -51,7 +46,7 @@ func (f *Feed) Publish(event *runtimeapi.ContainerEventResponse) {
 			delete(f.readers, r)
 		} else {
 			r.events = append(r.events, event)
-			r.notify()
+			rungroup.Notify(r.wake)
 		}
 	}
 }

@@ -5,6 +5,7 @@ import (
 
 	runtimeapi "k8s.io/cri-api/pkg/apis/runtime/v1"
 
+	"github.com/keelson-dev/keelson/internal/rungroup"
 	"github.com/keelson-dev/keelson/runtime/internal/cgroup"
 )
 
@@ -52,14 +53,7 @@ type launched struct {
 	peakMemory int64 // bytes, of the largest of those processes; 0 if unknown
 }
 
-func (p *launched) exited() bool {
-	select {
-	case <-p.done:
-		return true
-	default:
-		return false
-	}
-}
+func (p *launched) exited() bool { return rungroup.IsClosed(p.done) }
 
 // launchError says that the command could not be executed, in contrast to a fault of ours.
 type launchError struct {

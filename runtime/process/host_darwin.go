@@ -2,18 +2,16 @@ package process
 
 import (
 	"errors"
-	"fmt"
 	"net/netip"
 	"os"
-	"os/exec"
 	"path/filepath"
-	"strings"
 	"syscall"
-
-	"golang.org/x/sys/unix"
 
 	"github.com/keelson-dev/keelson/internal/files"
 )
+
+// defaultPath is searched for the command of a container that sets no PATH.
+const defaultPath = "/usr/local/bin:/usr/bin:/bin:/usr/sbin:/sbin"
 
 // host starts and ends the processes of one pod: process groups are all there is to hold them together.
 type host struct {
@@ -57,59 +55,14 @@ func (h *host) start(l *launch) (*launched, error) {
 	}
 	p := &launched{pid: pid, done: make(chan struct{}), id: h.identify(pid)}
 	go func() {
-		var ws unix.WaitStatus
-		var ru unix.Rusage
-		_, err := unix.Wait4(pid, &ws, 0, &ru)
-		for errors.Is(err, unix.EINTR) {
-			_, err = unix.Wait4(pid, &ws, 0, &ru)
-		}
-		switch {
-		case err != nil:
-			p.code = 255
-		case ws.Signaled():
-			p.code = 128 + int(ws.Signal())
-		default:
-			p.code = ws.ExitStatus()
-		}
-		p.cpu = uint64(ru.Utime.Nano() + ru.Stime.Nano())
+		ru := p.waitForExit()
 		p.peakMemory = ru.Maxrss
 		close(p.done)
 	}()
 	return p, nil
 }
 
-func lookPath(name string, env []string) (string, error) {
-	if strings.Contains(name, "/") {
-		return name, nil
-	}
-	path := "/usr/local/bin:/usr/bin:/bin:/usr/sbin:/sbin"
-	for _, kv := range env {
-		if v, ok := strings.CutPrefix(kv, "PATH="); ok {
-			path = v
-		}
-	}
-	for _, dir := range filepath.SplitList(path) {
-		file := filepath.Join(dir, name)
-		if info, err := os.Stat(file); err == nil && info.Mode().IsRegular() && info.Mode().Perm()&0o111 != 0 {
-			return file, nil
-		}
-	}
-	return "", fmt.Errorf("%w (%s)", exec.ErrNotFound, path)
-}
-
-func (h *host) identify(pid int) processID {
-	id := processID{PID: pid, Boot: bootID()}
-	id.Start, _ = startTime(pid)
-	return id
-}
-
-func (h *host) signal(p *launched, sig syscall.Signal) {
-	select {
-	case <-p.done:
-	default:
-		syscall.Kill(-p.pid, sig)
-	}
-}
+func (h *host) identify(pid int) processID { return identify(pid) }
 
 func (h *host) signalAll(_ string, main *launched, sig syscall.Signal) bool {
 	return syscall.Kill(-main.pid, sig) == nil

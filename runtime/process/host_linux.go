@@ -4,7 +4,6 @@ import (
 	"errors"
 	"fmt"
 	"os"
-	"os/exec"
 	"os/signal"
 	"path/filepath"
 	"runtime"
@@ -15,6 +14,9 @@ import (
 
 	"golang.org/x/sys/unix"
 )
+
+// defaultPath is searched for the command of a container that sets no PATH.
+const defaultPath = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin"
 
 // host starts, finds and ends the processes of one pod.
 type host struct {
@@ -156,21 +158,7 @@ func (h *host) start(l *launch) (*launched, error) {
 
 // reap waits for the process, and notes its exit code and usage. inherited is the supervisor's peak memory at its start.
 func (p *launched) reap(inherited int64) {
-	var ws unix.WaitStatus
-	var ru unix.Rusage
-	_, err := unix.Wait4(p.pid, &ws, 0, &ru)
-	for errors.Is(err, unix.EINTR) {
-		_, err = unix.Wait4(p.pid, &ws, 0, &ru)
-	}
-	switch {
-	case err != nil:
-		p.code = 255
-	case ws.Signaled():
-		p.code = 128 + int(ws.Signal())
-	default:
-		p.code = ws.ExitStatus()
-	}
-	p.cpu = uint64(ru.Utime.Nano() + ru.Stime.Nano())
+	ru := p.waitForExit()
 	if peak := int64(ru.Maxrss) << 10; peak > inherited { //nolint:unconvert // it has 32 bits on some architectures
 		p.peakMemory = peak
 	}
@@ -295,32 +283,6 @@ func (h *host) startOnThread(l *launch, p *launched) error {
 func isNoexec(path string) bool {
 	var fs unix.Statfs_t
 	return unix.Statfs(path, &fs) == nil && fs.Flags&unix.ST_NOEXEC != 0
-}
-
-// lookPath finds a command by the container's own PATH, in the root and directory of the calling thread.
-func lookPath(name string, env []string) (string, error) {
-	if strings.Contains(name, "/") {
-		return name, nil
-	}
-	path := "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin"
-	for _, kv := range env {
-		if v, ok := strings.CutPrefix(kv, "PATH="); ok {
-			path = v
-		}
-	}
-	for _, dir := range filepath.SplitList(path) {
-		if dir == "" {
-			dir = "."
-		}
-		file := filepath.Join(dir, name)
-		if info, err := os.Stat(file); err == nil && info.Mode().IsRegular() && info.Mode().Perm()&0o111 != 0 {
-			if !strings.Contains(file, "/") {
-				file = "./" + file
-			}
-			return file, nil
-		}
-	}
-	return "", fmt.Errorf("%w (%s)", exec.ErrNotFound, path)
 }
 
 // dropAmbient takes from the calling thread what would let its child keep capabilities over execve.

@@ -9,15 +9,6 @@ import (
 	"time"
 )
 
-// signal signals the process group of a process.
-func (h *host) signal(p *launched, sig syscall.Signal) {
-	select {
-	case <-p.done:
-	default:
-		_ = syscall.Kill(-p.pid, sig)
-	}
-}
-
 // signalAll signals all processes of a container, and reports whether it has any.
 func (h *host) signalAll(container string, main *launched, sig syscall.Signal) bool {
 	found := h.processes(container, main, false)

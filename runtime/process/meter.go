@@ -1,6 +1,7 @@
 package process
 
 import (
+	"cmp"
 	"context"
 	"time"
 
@@ -53,12 +54,8 @@ func (c *container) finalUsage(main *launched) cgroup.Usage {
 	u := c.command.Cgroup.Usage()
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if u.CPU == 0 {
-		u.CPU = time.Duration(max(main.cpu, c.sampled.CPU))
-	}
-	if u.PeakMemory == 0 {
-		u.PeakMemory = max(main.peakMemory, int64(c.sampled.RSS))
-	}
+	u.CPU = cmp.Or(u.CPU, time.Duration(max(main.cpu, c.sampled.CPU)))
+	u.PeakMemory = cmp.Or(u.PeakMemory, max(main.peakMemory, int64(c.sampled.RSS)))
 	u.OOMKills -= c.survivedOOMKills
 	return u
 }

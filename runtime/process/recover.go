@@ -8,11 +8,11 @@ import (
 	"os"
 	"path/filepath"
 	"sync"
-	"time"
 
 	"go.uber.org/zap"
 
 	"github.com/keelson-dev/keelson/internal/files"
+	"github.com/keelson-dev/keelson/internal/rungroup"
 )
 
 // errNoAnswer means that a supervisor holds its lock but cannot be reached.
@@ -97,9 +97,7 @@ func locate(dir string) (*link, *podState, error) {
 		if err == nil {
 			return l, state, nil
 		}
-		select {
-		case <-time.After(pollTime):
-		case <-ctx.Done():
+		if !rungroup.Sleep(ctx, pollTime) {
 			return nil, nil, fmt.Errorf("%w: %w", errNoAnswer, err)
 		}
 	}
@@ -153,9 +151,7 @@ func (r *Runtime) discard(dir string) error {
 		} else if !running {
 			return files.RemoveAll(dir)
 		}
-		select {
-		case <-time.After(pollTime):
-		case <-ctx.Done():
+		if !rungroup.Sleep(ctx, pollTime) {
 			return errNoAnswer
 		}
 	}

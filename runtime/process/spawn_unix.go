@@ -248,6 +248,59 @@ func killLeftover(id processID) {
 	}
 }
 
+// lookPath finds a command by the container's own PATH, in the root and directory of the calling thread.
+func lookPath(name string, env []string) (string, error) {
+	if strings.Contains(name, "/") {
+		return name, nil
+	}
+	path := defaultPath
+	for _, kv := range env {
+		if v, ok := strings.CutPrefix(kv, "PATH="); ok {
+			path = v
+		}
+	}
+	for _, dir := range filepath.SplitList(path) {
+		if dir == "" {
+			dir = "."
+		}
+		file := filepath.Join(dir, name)
+		if info, err := os.Stat(file); err == nil && info.Mode().IsRegular() && info.Mode().Perm()&0o111 != 0 {
+			if !strings.Contains(file, "/") {
+				file = "./" + file
+			}
+			return file, nil
+		}
+	}
+	return "", fmt.Errorf("%w (%s)", exec.ErrNotFound, path)
+}
+
+// waitForExit waits for the process, notes its exit code and CPU time, and returns its resource usage.
+func (p *launched) waitForExit() *unix.Rusage {
+	var ws unix.WaitStatus
+	var ru unix.Rusage
+	_, err := unix.Wait4(p.pid, &ws, 0, &ru)
+	for errors.Is(err, unix.EINTR) {
+		_, err = unix.Wait4(p.pid, &ws, 0, &ru)
+	}
+	switch {
+	case err != nil:
+		p.code = 255
+	case ws.Signaled():
+		p.code = 128 + int(ws.Signal())
+	default:
+		p.code = ws.ExitStatus()
+	}
+	p.cpu = uint64(ru.Utime.Nano() + ru.Stime.Nano())
+	return &ru
+}
+
+// signal signals the process group of a process.
+func (h *host) signal(p *launched, sig syscall.Signal) {
+	if !p.exited() {
+		_ = syscall.Kill(-p.pid, sig)
+	}
+}
+
 // signal sends a signal to this process alone. The default is SIGTERM.
 func (p *launched) signal(s runtimeapi.Signal) {
 	if !p.exited() {

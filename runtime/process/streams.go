@@ -79,9 +79,7 @@ func (s *supervisor) runExec(conn *frameConn, q request, c *container) (int, err
 
 // killExec kills a command with its session. One that has ended is left alone: its pid may be somebody else's by now.
 func (s *supervisor) killExec(container string, p *launched) {
-	select {
-	case <-p.done:
-	default:
+	if !p.exited() {
 		s.host.killAll(container, p, true)
 	}
 }

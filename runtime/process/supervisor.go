@@ -18,6 +18,8 @@ import (
 	"google.golang.org/grpc/status"
 	"google.golang.org/protobuf/proto"
 	runtimeapi "k8s.io/cri-api/pkg/apis/runtime/v1"
+
+	"github.com/keelson-dev/keelson/internal/rungroup"
 )
 
 // supervisor owns the processes of one sandbox: it starts them, writes their logs, waits for them, and keeps the state
@@ -126,10 +128,7 @@ func (s *supervisor) commit(change func(*podState)) error {
 	err := s.save(state)
 	s.mu.Lock()
 	for _, wake := range s.watchers {
-		select {
-		case wake <- struct{}{}:
-		default:
-		}
+		rungroup.Notify(wake)
 	}
 	s.mu.Unlock()
 	return err
@@ -298,10 +297,7 @@ func (s *supervisor) handle(q request, answer *reply) error {
 	case opStats:
 		answer.Usage = s.usages()
 		return nil
-	case opStopPod:
-		s.stopAll()
-		return s.commit(func(state *podState) { state.Stopped = true })
-	case opEnd:
+	case opStopPod, opEnd:
 		s.stopAll()
 		return s.commit(func(state *podState) { state.Stopped = true })
 	case opKillExec:

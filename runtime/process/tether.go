@@ -4,12 +4,15 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"maps"
 	"os"
+	"slices"
 	"sync"
 	"time"
 
 	runtimeapi "k8s.io/cri-api/pkg/apis/runtime/v1"
 
+	"github.com/keelson-dev/keelson/internal/rungroup"
 	kruntime "github.com/keelson-dev/keelson/runtime"
 )
 
@@ -54,11 +57,8 @@ func (r *Runtime) cutTether(s *sandbox) {
 
 // cutTethers cuts all tethers of a closed runtime, and waits until their supervisors have exited.
 func (r *Runtime) cutTethers(ctx context.Context) error {
-	var sandboxes []*sandbox
 	r.mu.Lock()
-	for s := range r.tethers {
-		sandboxes = append(sandboxes, s)
-	}
+	sandboxes := slices.Collect(maps.Keys(r.tethers))
 	r.mu.Unlock()
 	for _, s := range sandboxes {
 		r.cutTether(s)
@@ -68,9 +68,7 @@ func (r *Runtime) cutTethers(ctx context.Context) error {
 	for _, s := range sandboxes {
 		state, _ := s.snapshot()
 		for alive(state.Supervisor) || alive(state.Shared) && locked(s.dir) {
-			select {
-			case <-time.After(pollTime):
-			case <-ctx.Done():
+			if !rungroup.Sleep(ctx, pollTime) {
 				return fmt.Errorf("process: wait for the containers of sandbox %s to be killed: %w", s.id, ctx.Err())
 			}
 		}

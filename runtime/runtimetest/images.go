@@ -6,6 +6,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/keelson-dev/keelson/internal/rungroup"
 	kruntime "github.com/keelson-dev/keelson/runtime"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
@@ -27,14 +28,8 @@ func (r *Runtime) PullImage(ctx context.Context, spec *runtimeapi.ImageSpec, _ *
 	if name == "" {
 		return "", status.Error(codes.InvalidArgument, "image has no name")
 	}
-	if r.config.PullTime > 0 {
-		timer := time.NewTimer(r.config.PullTime)
-		defer timer.Stop()
-		select {
-		case <-timer.C:
-		case <-ctx.Done():
-			return "", status.FromContextError(ctx.Err()).Err()
-		}
+	if r.config.PullTime > 0 && !rungroup.Sleep(ctx, r.config.PullTime) {
+		return "", status.FromContextError(ctx.Err()).Err()
 	}
 	if slices.Contains(r.config.MissingImages, name) {
 		return "", status.Errorf(codes.NotFound, "image %q not found", name)

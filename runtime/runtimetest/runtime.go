@@ -10,6 +10,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/keelson-dev/keelson/internal/rungroup"
 	kruntime "github.com/keelson-dev/keelson/runtime"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
@@ -161,14 +162,8 @@ func (r *Runtime) enter(ctx context.Context, call Call) (leave func(error) error
 		r.faulted++
 		r.mu.Unlock()
 	}
-	if fault.Delay > 0 {
-		timer := time.NewTimer(fault.Delay)
-		defer timer.Stop()
-		select {
-		case <-timer.C:
-		case <-ctx.Done():
-			return nil, status.FromContextError(ctx.Err()).Err()
-		}
+	if fault.Delay > 0 && !rungroup.Sleep(ctx, fault.Delay) {
+		return nil, status.FromContextError(ctx.Err()).Err()
 	}
 	if fault.Hang {
 		<-ctx.Done()

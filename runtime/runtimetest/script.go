@@ -8,6 +8,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/keelson-dev/keelson/internal/rungroup"
 	kruntime "github.com/keelson-dev/keelson/runtime"
 )
 
@@ -118,14 +119,8 @@ func runScript(ctx context.Context, p Process) (stdout, stderr []byte, err error
 	if b.StartError != "" {
 		return nil, nil, errors.New(b.StartError)
 	}
-	if b.Exits && b.After > 0 {
-		timer := time.NewTimer(b.After)
-		defer timer.Stop()
-		select {
-		case <-timer.C:
-		case <-ctx.Done():
-			return []byte(b.Stdout), []byte(b.Stderr), ctx.Err()
-		}
+	if b.Exits && b.After > 0 && !rungroup.Sleep(ctx, b.After) {
+		return []byte(b.Stdout), []byte(b.Stderr), ctx.Err()
 	}
 	if b.Code != 0 {
 		err = &kruntime.ExitError{Code: int(b.Code)}
