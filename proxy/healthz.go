@@ -3,6 +3,8 @@ package proxy
 import (
 	"net/http"
 	"time"
+
+	"github.com/keelson-dev/keelson/internal/rungroup"
 )
 
 // healthyLag is how old a change may be that the dataplane does not know yet.
@@ -13,9 +15,7 @@ const taintLeaving = "ToBeDeletedByClusterAutoscaler"
 
 // healthy reports whether the dataplane follows the cluster.
 func (p *Proxy) healthy() bool {
-	select {
-	case <-p.synced:
-	default:
+	if !rungroup.IsClosed(p.synced) {
 		return false
 	}
 	p.mu.Lock()

@@ -19,6 +19,7 @@ import (
 	"github.com/keelson-dev/keelson/apiserver/kind"
 	"github.com/keelson-dev/keelson/controller"
 	"github.com/keelson-dev/keelson/internal/collection/ordered"
+	"github.com/keelson-dev/keelson/internal/rungroup"
 )
 
 // ErrAlreadyRun is the sentinel for a second call of Run.
@@ -181,10 +182,7 @@ func (p *Proxy) touch(service types.NamespacedName) {
 	p.dirty[service] = struct{}{}
 	p.behind()
 	p.mu.Unlock()
-	select {
-	case p.wake <- struct{}{}:
-	default:
-	}
+	rungroup.Notify(p.wake)
 }
 
 // behind notes that the dataplane does not know everything; the mutex is held.

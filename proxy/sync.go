@@ -9,13 +9,11 @@ import (
 	"k8s.io/apimachinery/pkg/types"
 
 	"github.com/keelson-dev/keelson/internal/collection/ordered"
+	"github.com/keelson-dev/keelson/internal/rungroup"
 )
 
 // loop applies tables until ctx ends.
 func (p *Proxy) loop(ctx context.Context) {
-	pause := time.NewTimer(0)
-	defer pause.Stop()
-	<-pause.C
 	retry := time.NewTimer(0)
 	defer retry.Stop()
 	verifier, ok := p.dp.(Verifier)
@@ -46,11 +44,8 @@ func (p *Proxy) loop(ctx context.Context) {
 		if !p.sync(ctx) {
 			retry.Reset(time.Until(p.retryAt))
 		}
-		pause.Reset(p.cfg.MinSyncPeriod)
-		select {
-		case <-ctx.Done():
+		if !rungroup.Sleep(ctx, p.cfg.MinSyncPeriod) {
 			return
-		case <-pause.C:
 		}
 	}
 }
@@ -93,9 +88,7 @@ func (p *Proxy) sync(ctx context.Context) bool {
 	close(p.applied)
 	p.applied = make(chan struct{})
 	p.mu.Unlock()
-	select {
-	case <-p.synced:
-	default:
+	if !rungroup.IsClosed(p.synced) {
 		close(p.synced)
 	}
 	p.report(failed)

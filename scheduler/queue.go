@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/keelson-dev/keelson/internal/private"
+	"github.com/keelson-dev/keelson/internal/rungroup"
 )
 
 // queue holds the units that wait. An entry is in one place: ready in its lane, in woken, parked in a cohort, backing off, or being
@@ -163,12 +164,7 @@ func (q *queue) push(e *entry, to *entryHeap) {
 	q.signal()
 }
 
-func (q *queue) signal() {
-	select {
-	case q.wake <- struct{}{}:
-	default:
-	}
-}
+func (q *queue) signal() { rungroup.Notify(q.wake) }
 
 // pop waits for the next unit. Its entry stays until done, retry or park.
 func (q *queue) pop(ctx context.Context) (*entry, *Unit, error) {

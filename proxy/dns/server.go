@@ -19,6 +19,7 @@ import (
 	"github.com/keelson-dev/keelson/apiserver/client"
 	"github.com/keelson-dev/keelson/apiserver/kind"
 	"github.com/keelson-dev/keelson/controller"
+	"github.com/keelson-dev/keelson/internal/rungroup"
 )
 
 // ErrAlreadyRun is the sentinel for a second call of Run.
@@ -151,10 +152,7 @@ func (s *Server) touch(service types.NamespacedName) {
 	s.mu.Lock()
 	s.dirty[service] = struct{}{}
 	s.mu.Unlock()
-	select {
-	case s.wake <- struct{}{}:
-	default:
-	}
+	rungroup.Notify(s.wake)
 }
 
 // Synced is closed when the first complete records are answered from.
@@ -253,8 +251,6 @@ func (s *Server) Run(ctx context.Context) error {
 
 // build keeps the records current until ctx ends.
 func (s *Server) build(ctx context.Context) {
-	pause := time.NewTimer(0)
-	defer pause.Stop()
 	b := newBuilder(Zone{Domain: s.cfg.Domain, TTL: s.cfg.TTL})
 	for serial := uint32(1); ; serial++ {
 		s.mu.Lock()
@@ -274,11 +270,8 @@ func (s *Server) build(ctx context.Context) {
 		if serial == 1 {
 			close(s.synced)
 		}
-		pause.Reset(s.cfg.MinBuildPeriod)
-		select {
-		case <-ctx.Done():
+		if !rungroup.Sleep(ctx, s.cfg.MinBuildPeriod) {
 			return
-		case <-pause.C:
 		}
 		select {
 		case <-ctx.Done():

@@ -25,6 +25,7 @@ import (
 	"github.com/keelson-dev/keelson/controller"
 	"github.com/keelson-dev/keelson/internal/conn/forwarding"
 	"github.com/keelson-dev/keelson/internal/conn/linger"
+	"github.com/keelson-dev/keelson/internal/rungroup"
 )
 
 // ErrAlreadyRun is the sentinel for a second call of Run.
@@ -179,12 +180,7 @@ func rewrite(r *httputil.ProxyRequest) {
 	forwarding.DropH2C(r.Out.Header)
 }
 
-func (s *Server) touch() {
-	select {
-	case s.wake <- struct{}{}:
-	default:
-	}
-}
+func (s *Server) touch() { rungroup.Notify(s.wake) }
 
 // ServeHTTP routes one request. Before the first snapshot of the cluster has come it answers 503.
 func (s *Server) ServeHTTP(w http.ResponseWriter, req *http.Request) {
@@ -409,8 +405,7 @@ func (s *Server) follow(ctx context.Context) {
 			return
 		}
 	}
-	pause, retry := time.NewTimer(0), time.NewTimer(0)
-	defer pause.Stop()
+	retry := time.NewTimer(0)
 	defer retry.Stop()
 	delay := 100 * time.Millisecond
 	for {
@@ -423,11 +418,8 @@ func (s *Server) follow(ctx context.Context) {
 			retry.Stop()
 			delay = 100 * time.Millisecond
 		}
-		pause.Reset(s.cfg.MinBuildPeriod)
-		select {
-		case <-ctx.Done():
+		if !rungroup.Sleep(ctx, s.cfg.MinBuildPeriod) {
 			return
-		case <-pause.C:
 		}
 		select {
 		case <-ctx.Done():

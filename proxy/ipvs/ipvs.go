@@ -43,7 +43,6 @@ type Kernel interface {
 
 // Dataplane keeps virtual servers. Create it with [New].
 type Dataplane struct {
-	cfg    Config
 	kernel Kernel
 	apply  chan struct{} // held (by its one token) by who uses kernel
 	closed bool
@@ -86,7 +85,7 @@ func New(cfg Config) (*Dataplane, error) {
 			return nil, fmt.Errorf("%w: %w", ErrUnsupported, err)
 		}
 	}
-	return &Dataplane{cfg: cfg, kernel: k, apply: make(chan struct{}, 1)}, nil
+	return &Dataplane{kernel: k, apply: make(chan struct{}, 1)}, nil
 }
 
 // Apply carries a table out, step by step.

@@ -21,6 +21,7 @@ import (
 	"github.com/keelson-dev/keelson/apiserver/client"
 	"github.com/keelson-dev/keelson/apiserver/kind"
 	"github.com/keelson-dev/keelson/controller"
+	"github.com/keelson-dev/keelson/internal/rungroup"
 )
 
 const (
@@ -104,12 +105,7 @@ func (e *Enforcer) Run(ctx context.Context, c client.Client, node string) error 
 	config := controller.InformerConfig{Logger: e.log}
 	v := &view{c, node, controller.NewInformer(c, kind.Pod, config), controller.NewInformer(c, kind.Namespace, config), controller.NewInformer(c, kind.NetworkPolicy, config)}
 	changes := make(chan struct{}, 1)
-	changed := func() {
-		select {
-		case changes <- struct{}{}:
-		default:
-		}
-	}
+	changed := func() { rungroup.Notify(changes) }
 	v.pods.OnChange(func(old, now *corev1.Pod) {
 		if old == nil || now == nil || old.UID != now.UID || !maps.Equal(old.Labels, now.Labels) || !slices.Equal(addressesOf(old), addressesOf(now)) {
 			changed()

@@ -1,6 +1,7 @@
 package nftables
 
 import (
+	"maps"
 	"slices"
 	"strings"
 
@@ -126,11 +127,4 @@ func comment(s string) *string {
 	return &s
 }
 
-func sorted[V any](m map[string]V) []string {
-	keys := make([]string, 0, len(m))
-	for k := range m {
-		keys = append(keys, k)
-	}
-	slices.Sort(keys)
-	return keys
-}
+func sorted[V any](m map[string]V) []string { return slices.Sorted(maps.Keys(m)) }

@@ -11,6 +11,7 @@ import (
 
 	"github.com/keelson-dev/keelson/apiserver/client"
 	"github.com/keelson-dev/keelson/apiserver/kind"
+	"github.com/keelson-dev/keelson/internal/rungroup"
 )
 
 // Cluster holds objects and answers get, list, watch, update and view for them: enough of a control plane for
@@ -83,10 +84,7 @@ func (c *Cluster) publish(k *kind.Kind, e client.Event) {
 	for w := range c.watchers {
 		if w.kind.Is(k) && (w.namespace == "" || w.namespace == e.Object.GetNamespace()) {
 			w.events = append(w.events, e)
-			select {
-			case w.wake <- struct{}{}:
-			default:
-			}
+			rungroup.Notify(w.wake)
 		}
 	}
 }

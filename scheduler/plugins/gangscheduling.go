@@ -17,6 +17,7 @@ import (
 	"github.com/keelson-dev/keelson/apiserver/client"
 	"github.com/keelson-dev/keelson/apiserver/kind"
 	"github.com/keelson-dev/keelson/controller"
+	"github.com/keelson-dev/keelson/internal/rungroup"
 	"github.com/keelson-dev/keelson/scheduler"
 )
 
@@ -188,10 +189,8 @@ func (p *podGroups[T]) follow(m *controller.Manager, t kind.Type[T], changed fun
 				break
 			}
 			changed()
-			select {
-			case <-ctx.Done():
+			if !rungroup.Sleep(ctx, missingPause) {
 				return nil
-			case <-time.After(missingPause):
 			}
 		}
 		var told sync.WaitGroup
@@ -219,12 +218,7 @@ func (p *podGroups[T]) start() {
 
 // known says whether it is certain which groups exist.
 func (p *podGroups[T]) known() bool {
-	select {
-	case <-p.informer.Synced():
-		return true
-	default:
-		return p.missing.Load()
-	}
+	return rungroup.IsClosed(p.informer.Synced()) || p.missing.Load()
 }
 
 func (p *podGroups[T]) get(name string) (group T, v *scheduler.Verdict) {

@@ -9,6 +9,7 @@ import (
 
 	corev1 "k8s.io/api/core/v1"
 	storagev1 "k8s.io/api/storage/v1"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
 	"github.com/keelson-dev/keelson/apiserver/client"
 	"github.com/keelson-dev/keelson/apiserver/kind"
@@ -308,10 +309,7 @@ func (p *VolumeBinding) request(ctx context.Context, c *corev1.PersistentVolumeC
 		if other := now.Annotations[controller.SelectedNode]; other != "" && other != node {
 			return fmt.Errorf("claim %q gets its volume on node %q, for another pod", c.Name, other)
 		}
-		if now.Annotations == nil {
-			now.Annotations = map[string]string{}
-		}
-		now.Annotations[controller.SelectedNode] = node
+		metav1.SetMetaDataAnnotation(&now.ObjectMeta, controller.SelectedNode, node)
 		return nil
 	})
 	if err != nil {
