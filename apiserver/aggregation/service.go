@@ -10,6 +10,7 @@ import (
 
 	"github.com/keelson-dev/keelson/apiserver/client"
 	"github.com/keelson-dev/keelson/apiserver/kind"
+	"github.com/keelson-dev/keelson/internal/rungroup"
 )
 
 // watchService returns a channel that receives after a Service or its EndpointSlices may have changed, until ctx is canceled.
@@ -38,12 +39,7 @@ func (c *Controller) signalChanges(ctx context.Context, req *client.Request, cha
 		return err
 	}
 	defer func() { _ = view.Watcher.Close() }()
-	signal := func() {
-		select {
-		case changed <- struct{}{}:
-		default:
-		}
-	}
+	signal := func() { rungroup.Notify(changed) }
 	signal()
 	for {
 		e, err := view.Watcher.Next(ctx)

@@ -7,6 +7,8 @@ import (
 	"net/http"
 	"strconv"
 	"time"
+
+	"github.com/keelson-dev/keelson/internal/rungroup"
 )
 
 const maxRetries = 10 // as in client-go
@@ -37,9 +39,7 @@ func retryBusy(ctx context.Context, attempt func() ([]byte, error)) ([]byte, err
 		if retries == maxRetries {
 			return nil, busy.error
 		}
-		select {
-		case <-time.After(busy.delay):
-		case <-ctx.Done():
+		if !rungroup.Sleep(ctx, busy.delay) {
 			return nil, fmt.Errorf("%w while waiting to retry: %w", ctx.Err(), busy.error)
 		}
 	}

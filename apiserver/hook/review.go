@@ -11,6 +11,7 @@ import (
 	utilnet "k8s.io/apimachinery/pkg/util/net"
 
 	"github.com/keelson-dev/keelson/apiserver/internal/hookbody"
+	"github.com/keelson-dev/keelson/internal/rungroup"
 )
 
 const (
@@ -34,11 +35,7 @@ func Review(ctx context.Context, c *http.Client, url string, question []byte, an
 		if !again || try == tries {
 			return err
 		}
-		timer := time.NewTimer(pause)
-		select {
-		case <-timer.C:
-		case <-ctx.Done():
-			timer.Stop()
+		if !rungroup.Sleep(ctx, pause) {
 			return err // which says more than that time was up
 		}
 		pause += pause / 2

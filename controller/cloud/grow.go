@@ -8,6 +8,7 @@ import (
 
 	corev1 "k8s.io/api/core/v1"
 	"k8s.io/apimachinery/pkg/api/equality"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/types"
 
 	"github.com/keelson-dev/keelson/apiserver/quota"
@@ -27,10 +28,7 @@ func (o *offer) another(i int) *corev1.Node {
 	n := o.node.DeepCopy()
 	n.ObjectMeta = *o.node.ObjectMeta.DeepCopy()
 	n.Name, n.UID = fmt.Sprintf("%s-new-%d", o.Name, i), ""
-	if n.Labels == nil {
-		n.Labels = map[string]string{}
-	}
-	n.Labels[corev1.LabelHostname] = n.Name
+	metav1.SetMetaDataLabel(&n.ObjectMeta, corev1.LabelHostname, n.Name)
 	n.Spec.Unschedulable = false
 	n.Spec.Taints = slices.DeleteFunc(n.Spec.Taints, func(t corev1.Taint) bool { return passing(t.Key) })
 	return n

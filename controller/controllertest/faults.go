@@ -16,6 +16,7 @@ import (
 
 	"github.com/keelson-dev/keelson/apiserver/client"
 	"github.com/keelson-dev/keelson/apiserver/kind"
+	"github.com/keelson-dev/keelson/internal/rungroup"
 )
 
 // Fault says which requests go wrong, and how. Empty fields select every request.
@@ -189,10 +190,8 @@ func (f *Faults) disturb(ctx context.Context, req *client.Request, verb client.V
 	if !ok {
 		return false, nil
 	}
-	if fault.Delay > 0 {
-		if err := sleep(ctx, fault.Delay); err != nil {
-			return false, err
-		}
+	if fault.Delay > 0 && !rungroup.Sleep(ctx, fault.Delay) {
+		return false, ctx.Err()
 	}
 	err = fault.Err
 	switch {

@@ -7,6 +7,7 @@ import (
 	"k8s.io/apimachinery/pkg/runtime/schema"
 
 	"github.com/keelson-dev/keelson/apiserver/client"
+	"github.com/keelson-dev/keelson/internal/rungroup"
 )
 
 // SetLag simulates stale informer caches, as a busy API server causes them: from now on, watch events are delivered up
@@ -73,10 +74,8 @@ func (s *stream) arrive(ctx context.Context) (client.Event, error) {
 			return client.Event{}, ctx.Err()
 		}
 	}
-	if left := s.faults.lagOf(s.kind) - time.Since(s.next.at); left > 0 && !s.listing {
-		if err := sleep(ctx, left); err != nil {
-			return client.Event{}, err
-		}
+	if left := s.faults.lagOf(s.kind) - time.Since(s.next.at); left > 0 && !s.listing && !rungroup.Sleep(ctx, left) {
+		return client.Event{}, ctx.Err()
 	}
 	a := s.next
 	s.next = nil
@@ -96,17 +95,5 @@ func (s *stream) read() {
 		if err != nil {
 			return
 		}
-	}
-}
-
-// sleep waits, or fails when ctx ends first.
-func sleep(ctx context.Context, d time.Duration) error {
-	t := time.NewTimer(d)
-	defer t.Stop()
-	select {
-	case <-t.C:
-		return nil
-	case <-ctx.Done():
-		return ctx.Err()
 	}
 }

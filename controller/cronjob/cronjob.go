@@ -1,6 +1,7 @@
 package cronjob
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -47,9 +48,7 @@ type memory struct {
 
 // New registers the CronJob controller with m.
 func New(m *controller.Manager, cfg Config) error {
-	if cfg.Workers == 0 {
-		cfg.Workers = 5
-	}
+	cfg.Workers = cmp.Or(cfg.Workers, 5)
 	r := &reconciler{
 		client: m.Client(), recorder: m.Recorder("cronjob-controller"), seen: make(map[types.NamespacedName]*memory),
 		crons: controller.InformerFor(m, kind.CronJob), jobs: controller.InformerFor(m, kind.Job),

@@ -9,6 +9,7 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/util/intstr"
 
+	"github.com/keelson-dev/keelson/controller"
 	"github.com/keelson-dev/keelson/controller/internal/elapsed"
 )
 
@@ -61,20 +62,12 @@ func evicted(noted map[string]metav1.Time, pods []*corev1.Pod, now elapsed.Insta
 func healthy(pods []*corev1.Pod, evicted map[string]metav1.Time) int {
 	n := 0
 	for _, p := range pods {
-		if _, gone := evicted[p.Name]; !gone && p.DeletionTimestamp == nil && ready(p) {
+		_, ready := controller.PodReady(p)
+		if _, gone := evicted[p.Name]; !gone && p.DeletionTimestamp == nil && ready {
 			n++
 		}
 	}
 	return n
-}
-
-func ready(p *corev1.Pod) bool {
-	for _, c := range p.Status.Conditions {
-		if c.Type == corev1.PodReady {
-			return c.Status == corev1.ConditionTrue
-		}
-	}
-	return false
 }
 
 // statusOf is a budget's new status. failure says why it could not be found out; then nothing may be evicted.

@@ -1,6 +1,7 @@
 package nodeipam
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -44,12 +45,9 @@ func (c *Config) pools() ([]pool, error) {
 		if !r.IsValid() || r.Addr().Is4In6() {
 			return nil, fmt.Errorf("nodeipam: Config.Ranges[%d]: %s, want a prefix such as 10.244.0.0/16", i, r)
 		}
-		field, bits, zero := "IPv4Bits", c.IPv4Bits, 24
+		field, bits := "IPv4Bits", cmp.Or(c.IPv4Bits, 24)
 		if r.Addr().Is6() {
-			field, bits, zero = "IPv6Bits", c.IPv6Bits, 64
-		}
-		if bits == 0 {
-			bits = zero
+			field, bits = "IPv6Bits", cmp.Or(c.IPv6Bits, 64)
 		}
 		if bits < r.Bits() || bits > r.Bits()+maxBlocks || bits > r.Addr().BitLen() {
 			return nil, fmt.Errorf("nodeipam: Config.%s: nodes would get a /%d of %s, want /%d to /%d", field, bits, r, r.Bits(), min(r.Bits()+maxBlocks, r.Addr().BitLen()))

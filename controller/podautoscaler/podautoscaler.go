@@ -1,6 +1,7 @@
 package podautoscaler
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -51,20 +52,13 @@ func (c *Config) complete() error {
 	if c.Workers < 0 || c.Interval < 0 || c.Tolerance < 0 || c.Stabilization < 0 || c.Initialization < 0 || c.ReadinessDelay < 0 {
 		return errors.New("podautoscaler: Config: numbers and times must not be negative")
 	}
-	fill(&c.Workers, 5)
-	fill(&c.Interval, 15*time.Second)
-	fill(&c.Tolerance, 0.1)
-	fill(&c.Stabilization, 5*time.Minute)
-	fill(&c.Initialization, 5*time.Minute)
-	fill(&c.ReadinessDelay, 30*time.Second)
+	c.Workers = cmp.Or(c.Workers, 5)
+	c.Interval = cmp.Or(c.Interval, 15*time.Second)
+	c.Tolerance = cmp.Or(c.Tolerance, 0.1)
+	c.Stabilization = cmp.Or(c.Stabilization, 5*time.Minute)
+	c.Initialization = cmp.Or(c.Initialization, 5*time.Minute)
+	c.ReadinessDelay = cmp.Or(c.ReadinessDelay, 30*time.Second)
 	return nil
-}
-
-func fill[T comparable](v *T, otherwise T) {
-	var zero T
-	if *v == zero {
-		*v = otherwise
-	}
 }
 
 type reconciler struct {

@@ -13,7 +13,6 @@ import (
 
 	"go.uber.org/zap"
 	registration "k8s.io/api/admissionregistration/v1"
-	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	"k8s.io/apimachinery/pkg/runtime/schema"
 	"k8s.io/apimachinery/pkg/types"
 	"k8s.io/apimachinery/pkg/util/validation/field"
@@ -107,10 +106,7 @@ func (c *Checker) look(ctx context.Context, obj kind.Instance) error {
 		Verb: client.Patch, Kind: kind.ValidatingAdmissionPolicy.Kind(), Subresource: "status", Name: p.Name, PatchType: types.ApplyYAMLPatchType, PatchData: data,
 		FieldManager: checkerName, Force: true,
 	})
-	if apierrors.IsNotFound(err) {
-		return nil
-	}
-	return err
+	return client.IgnoreNotFound(err)
 }
 
 // Check is what is wrong with a policy's expressions, for each kind that its rules name.

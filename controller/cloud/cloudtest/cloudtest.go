@@ -1,6 +1,7 @@
 package cloudtest
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"maps"
@@ -16,6 +17,7 @@ import (
 	"k8s.io/apimachinery/pkg/types"
 
 	"github.com/keelson-dev/keelson/controller/cloud"
+	"github.com/keelson-dev/keelson/internal/rungroup"
 )
 
 // Cloud is an in-memory fake cloud provider. The zero value is ready to use and has no instances.
@@ -94,12 +96,8 @@ func (c *Cloud) Calls(call string) int {
 // do makes a call, with the fault that is in force for it.
 func (c *Cloud) do(ctx context.Context, call string, f func() error) error {
 	fault := c.arrive(call)
-	if fault.Delay > 0 {
-		select {
-		case <-time.After(fault.Delay):
-		case <-ctx.Done():
-			return ctx.Err()
-		}
+	if fault.Delay > 0 && !rungroup.Sleep(ctx, fault.Delay) {
+		return ctx.Err()
 	}
 	if fault.Err != nil && !fault.LoseReply {
 		return fault.Err
@@ -141,9 +139,7 @@ func (c *Cloud) AddInstance(node string, i cloud.Instance) {
 }
 
 func (c *Cloud) addInstance(node string, m *machine) {
-	if m.ProviderID == "" {
-		m.ProviderID = "memory:///" + node
-	}
+	m.ProviderID = cmp.Or(m.ProviderID, "memory:///"+node)
 	if c.machines == nil {
 		c.machines = map[string]*machine{}
 	}
@@ -331,10 +327,7 @@ func nodeOf(name string, template *corev1.Node) *corev1.Node {
 		n = template.DeepCopy()
 	}
 	n.ObjectMeta = metav1.ObjectMeta{Name: name, Labels: n.Labels, Annotations: n.Annotations}
-	if n.Labels == nil {
-		n.Labels = map[string]string{}
-	}
-	n.Labels[corev1.LabelHostname] = name
+	metav1.SetMetaDataLabel(&n.ObjectMeta, corev1.LabelHostname, name)
 	n.Spec.Taints = append(n.Spec.Taints, corev1.Taint{Key: cloud.Uninitialized, Value: "true", Effect: corev1.TaintEffectNoSchedule})
 	return n
 }

@@ -18,6 +18,7 @@ import (
 	"github.com/keelson-dev/keelson/internal/agentapi"
 	"github.com/keelson-dev/keelson/internal/conn/memnet"
 	"github.com/keelson-dev/keelson/internal/files"
+	"github.com/keelson-dev/keelson/internal/rungroup"
 )
 
 // ErrCrashed is the cause with which [Agent.Crash] and the end of a test cancel the contexts of units. A real crash would leave a unit no
@@ -148,14 +149,7 @@ func (a *Agent) Restart() {
 }
 
 // Running reports whether Run or one of the loops has yet to return.
-func (a *Agent) Running() bool {
-	select {
-	case <-a.current.done:
-		return false
-	default:
-		return true
-	}
-}
+func (a *Agent) Running() bool { return !rungroup.IsClosed(a.current.done) }
 
 // Wait lets time pass until the agent has exited, for up to DrainTimeout plus an hour, and returns the errors of Run and the loops.
 // An error that the test does not get from Wait fails it.

@@ -12,6 +12,7 @@ import (
 	"github.com/keelson-dev/keelson/apiserver/client"
 	"github.com/keelson-dev/keelson/apiserver/crd"
 	"github.com/keelson-dev/keelson/apiserver/kind"
+	"github.com/keelson-dev/keelson/internal/rungroup"
 )
 
 // How long a change takes to come into effect. In the library that is at once, so a test that does not wait would pass falsely.
@@ -110,10 +111,7 @@ func (w *laggingWatcher) collect(ctx context.Context, lag time.Duration) {
 		w.mu.Lock()
 		w.queue = append(w.queue, heldEvent{e, err, time.Now().Add(lag)})
 		w.mu.Unlock()
-		select {
-		case w.arrived <- struct{}{}:
-		default:
-		}
+		rungroup.Notify(w.arrived)
 		if err != nil {
 			return
 		}

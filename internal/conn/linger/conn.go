@@ -139,7 +139,7 @@ func (c *conn) CloseWrite() error {
 	return err
 }
 
-func closeWrite(c net.Conn) error {
+func closeWrite(c io.Closer) error {
 	if half, ok := c.(interface{ CloseWrite() error }); ok {
 		return half.CloseWrite()
 	}

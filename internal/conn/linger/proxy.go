@@ -1,7 +1,6 @@
 package linger
 
 import (
-	"errors"
 	"io"
 	"net/http"
 	"net/http/httputil"
@@ -37,9 +36,4 @@ func (b backend) Write(p []byte) (int, error) {
 	return len(p), nil
 }
 
-func (b backend) CloseWrite() error {
-	if half, ok := b.ReadWriteCloser.(interface{ CloseWrite() error }); ok {
-		return half.CloseWrite()
-	}
-	return errors.ErrUnsupported
-}
+func (b backend) CloseWrite() error { return closeWrite(b.ReadWriteCloser) }

@@ -9,6 +9,8 @@ import (
 	"sync"
 	"sync/atomic"
 	"time"
+
+	"github.com/keelson-dev/keelson/internal/rungroup"
 )
 
 const (
@@ -161,13 +163,6 @@ func (l *Listener) ConnState(of net.Conn, state http.ConnState) {
 	}
 }
 
-func signal(ch chan struct{}) {
-	select {
-	case ch <- struct{}{}:
-	default:
-	}
-}
-
 // conn is an accepted connection. The methods that requests call do nothing on nil.
 type conn struct {
 	net.Conn
@@ -264,8 +259,8 @@ func (c *conn) leaveIdle() {
 		c.large = false
 		<-c.listener.large // never blocks: this connection's token is there
 	}
-	signal(c.wake)
-	signal(c.listener.changed)
+	rungroup.Notify(c.wake)
+	rungroup.Notify(c.listener.changed)
 }
 
 // Read waits before it reads much for a client that has no admitted request.

@@ -8,6 +8,7 @@ import (
 
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
 
+	"github.com/keelson-dev/keelson/internal/rungroup"
 	"github.com/keelson-dev/keelson/internal/seeded"
 )
 
@@ -52,7 +53,7 @@ func (r *Run) drive() {
 		case <-r.ended:
 			return
 		}
-		for more := true; more && !closed(r.ended); more = r.advance() {
+		for more := true; more && !rungroup.IsClosed(r.ended); more = r.advance() {
 			time.Sleep(tick + time.Duration(r.variant)*time.Microsecond)
 			r.proceed()
 			r.checkInvariants()
@@ -63,7 +64,7 @@ func (r *Run) drive() {
 // proceed tells the watchdog that the run makes progress, and abandons it after its deadline.
 func (r *Run) proceed() {
 	r.progress.Add(1)
-	if r.overdue.Load() && !closed(r.ended) && r.untilSynced() <= 0 {
+	if r.overdue.Load() && !rungroup.IsClosed(r.ended) && r.untilSynced() <= 0 {
 		r.mu.Lock()
 		defer r.mu.Unlock()
 		r.abandon()
@@ -121,7 +122,7 @@ func (p *Process) await(ctx context.Context, name string, w waiter) error {
 	r.mu.Lock()
 	r.waiters = append(r.waiters, &w)
 	r.mu.Unlock()
-	signal(r.wake)
+	rungroup.Notify(r.wake)
 	select {
 	case <-w.open:
 	case <-p.dead:
@@ -201,7 +202,7 @@ func (r *Run) lift() {
 	}
 	r.hold = nil
 	close(h.lifted)
-	signal(r.wake)
+	rungroup.Notify(r.wake)
 	switch h.class {
 	case late:
 		return
@@ -209,7 +210,7 @@ func (r *Run) lift() {
 		r.crash()
 	case missed:
 		r.relistAt = time.Now().Add(relistTime)
-		time.AfterFunc(relistTime, func() { signal(r.wake) })
+		time.AfterFunc(relistTime, func() { rungroup.Notify(r.wake) })
 		r.note(entry{text: "the watches expire"})
 	case podSlow, podUnready:
 		r.note(entry{text: "the pods become ready"})

@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/keelson-dev/keelson/apiserver/client"
+	"github.com/keelson-dev/keelson/internal/rungroup"
 )
 
 type external struct {
@@ -41,7 +42,7 @@ func (r *Run) Invariant(name string, check func() error) {
 // while the controller repairs what a fault has tampered with, and once another client takes part.
 func (r *Run) checkInvariants() {
 	r.mu.Lock()
-	due, invariants := r.unchecked && !closed(r.ended), r.invariants
+	due, invariants := r.unchecked && !rungroup.IsClosed(r.ended), r.invariants
 	if r.unchecked = false; r.tampered || r.hasFired(foreignLabel, foreignFinalizer) || r.runsPrevious() {
 		invariants = nil
 	}

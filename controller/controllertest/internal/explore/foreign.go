@@ -11,6 +11,7 @@ import (
 	"github.com/keelson-dev/keelson/apiserver/authn"
 	"github.com/keelson-dev/keelson/apiserver/client"
 	"github.com/keelson-dev/keelson/apiserver/kind"
+	"github.com/keelson-dev/keelson/internal/rungroup"
 )
 
 // foreignChanges lists the labels and finalizers that another client can add after step i: a label to each new object, and a finalizer to
@@ -122,7 +123,7 @@ func hasFinalizer(obj kind.Instance) bool { return slices.Contains(obj.GetFinali
 // intrude updates an object as another client.
 func (r *Run) intrude(k *kind.Kind, o id, subresource string, change func(kind.Instance)) error {
 	c := r.clientFor(authn.System(intruder))
-	for !closed(r.ended) {
+	for !rungroup.IsClosed(r.ended) {
 		resp, err := c.Do(r.ctx, &client.Request{Verb: client.Get, Kind: k, Namespace: o.namespace, Name: o.name})
 		if err != nil {
 			return err
@@ -183,7 +184,7 @@ func (r *Run) finalize(deletion *write) {
 	})
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	if client.IgnoreNotFound(err) != nil && !closed(r.ended) {
+	if client.IgnoreNotFound(err) != nil && !rungroup.IsClosed(r.ended) {
 		r.abandon()
 	}
 }

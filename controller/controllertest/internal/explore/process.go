@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"github.com/keelson-dev/keelson/apiserver/authn"
+	"github.com/keelson-dev/keelson/internal/rungroup"
 )
 
 const (
@@ -56,10 +57,10 @@ func (r *Run) Deploy(main func(context.Context, *Process) error) {
 func (r *Run) launch(main func(context.Context, *Process) error) {
 	r.changedAt = time.Now()
 	switch {
-	case closed(r.ended):
+	case rungroup.IsClosed(r.ended):
 	case r.process == nil:
 		r.process = r.start()
-	case !closed(r.process.dead):
+	case !rungroup.IsClosed(r.process.dead):
 		r.process.launch(main)
 		if r.standby != nil {
 			r.standby.launch(main)
@@ -91,7 +92,7 @@ func (r *Run) untilSynced() time.Duration {
 func (r *Run) kill() { r.process.kill() }
 
 func (p *Process) kill() {
-	if p == nil || closed(p.dead) {
+	if p == nil || rungroup.IsClosed(p.dead) {
 		return
 	}
 	close(p.dead)
@@ -103,7 +104,7 @@ func (p *Process) kill() {
 // crash kills the process and starts another when it has ended.
 func (r *Run) crash() {
 	r.kill()
-	if r.starting || r.process == nil || closed(r.ended) {
+	if r.starting || r.process == nil || rungroup.IsClosed(r.ended) {
 		return
 	}
 	r.starting = true
@@ -116,7 +117,7 @@ func (r *Run) crash() {
 		r.mu.Lock()
 		defer r.mu.Unlock()
 		r.starting, r.changedAt = false, time.Now()
-		if !closed(r.ended) && (r.hold == nil || r.hold.class != down) {
+		if !rungroup.IsClosed(r.ended) && (r.hold == nil || r.hold.class != down) {
 			r.note(entry{text: "the controller starts again"})
 			r.process = r.start()
 			if r.hold != nil && r.hold.class == stale {
@@ -145,7 +146,7 @@ func (p *Process) exited(err error) {
 	r := p.run
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	if closed(p.dead) {
+	if rungroup.IsClosed(p.dead) {
 		return
 	}
 	text := fmt.Sprintf("the controller exits: %v", err)
@@ -182,7 +183,7 @@ func (p *Process) wait() {
 
 // alive returns an error after the crash.
 func (p *Process) alive() error {
-	if !closed(p.dead) {
+	if !rungroup.IsClosed(p.dead) {
 		return nil
 	}
 	if p.refused.Add(1) > 1000 {
@@ -237,7 +238,7 @@ var frameworkFrame = regexp.MustCompile(`^(github.com/keelson-dev/keelson/contro
 func (p *Process) locked(f func(*Run)) {
 	p.run.mu.Lock()
 	defer p.run.mu.Unlock()
-	if !closed(p.dead) {
+	if !rungroup.IsClosed(p.dead) {
 		f(p.run)
 	}
 }

@@ -11,6 +11,7 @@ import (
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
 
 	"github.com/keelson-dev/keelson/apiserver/client"
+	"github.com/keelson-dev/keelson/internal/rungroup"
 )
 
 // request is a request of the process to the API server, or a call to an external system.
@@ -144,7 +145,7 @@ func (r *Run) arrive(name string, req *client.Request) (*request, fault) {
 			r.outages[name] = time.Now().Add(outageTime)
 		case overtake:
 			r.overtaken, r.behind, r.skipped = make(chan struct{}), true, true
-			signal(r.interrupt)
+			rungroup.Notify(r.interrupt)
 		}
 		r.fire(f)
 		return q, f
@@ -167,7 +168,7 @@ func (r *Run) after(f fault) {
 	case crashLong:
 		r.fire(f)
 		r.impose(fault{class: down, step: f.step, last: f.step + 1})
-		time.AfterFunc(restartTime, func() { signal(r.interrupt) })
+		time.AfterFunc(restartTime, func() { rungroup.Notify(r.interrupt) })
 	}
 }
 

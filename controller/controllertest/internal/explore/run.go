@@ -19,6 +19,7 @@ import (
 	"github.com/keelson-dev/keelson/apiserver/kind"
 	"github.com/keelson-dev/keelson/controller/controllertest/internal/role"
 	"github.com/keelson-dev/keelson/internal/collection/syncmap"
+	"github.com/keelson-dev/keelson/internal/rungroup"
 )
 
 // trial says how to make a run.
@@ -339,26 +340,10 @@ func (r *Run) abandon() {
 
 // end stops the process and lifts the faults. The caller holds mu.
 func (r *Run) end() {
-	if !closed(r.ended) {
+	if !rungroup.IsClosed(r.ended) {
 		close(r.ended)
 		r.kill()
 		r.standby.kill()
 		r.lift()
-	}
-}
-
-func closed(c chan struct{}) bool {
-	select {
-	case <-c:
-		return true
-	default:
-		return false
-	}
-}
-
-func signal(c chan struct{}) {
-	select {
-	case c <- struct{}{}:
-	default:
 	}
 }

@@ -7,6 +7,8 @@ import (
 	"strconv"
 	"strings"
 	"time"
+
+	"github.com/keelson-dev/keelson/internal/rungroup"
 )
 
 // Limits of waiting, in multiples of Config.Quiet.
@@ -259,7 +261,7 @@ func (r *Run) sleep(d time.Duration) bool {
 	case <-timer.C:
 		return true
 	case <-r.interrupt:
-		signal(r.interrupt) // until the next step begins
+		rungroup.Notify(r.interrupt) // until the next step begins
 	case <-r.ended:
 	}
 	return false
@@ -279,7 +281,7 @@ func (r *Run) drain() {
 }
 
 func (r *Run) exitIfEnded() {
-	if closed(r.ended) {
+	if rungroup.IsClosed(r.ended) {
 		runtime.Goexit()
 	}
 }

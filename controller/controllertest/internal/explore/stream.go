@@ -7,6 +7,7 @@ import (
 
 	"github.com/keelson-dev/keelson/apiserver/client"
 	"github.com/keelson-dev/keelson/apiserver/kind"
+	"github.com/keelson-dev/keelson/internal/rungroup"
 )
 
 // stream is a watch whose events wait for the driver. Run.mu guards queue and released.
@@ -54,7 +55,7 @@ func (s *stream) read(listing, background bool) {
 			if s.released == len(s.queue)-1 && (listing || !r.holds(s) && (!change || r.ungated)) {
 				s.release()
 			} else {
-				signal(r.wake)
+				rungroup.Notify(r.wake)
 			}
 		})
 		if err != nil {
@@ -66,7 +67,7 @@ func (s *stream) read(listing, background bool) {
 
 func (s *stream) release() {
 	s.released++
-	signal(s.ready)
+	rungroup.Notify(s.ready)
 }
 
 func (s *stream) Next(ctx context.Context) (client.Event, error) {

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/keelson-dev/keelson/apiserver/client"
+	"github.com/keelson-dev/keelson/internal/rungroup"
 )
 
 // entry is a line of the timeline.
@@ -22,7 +23,7 @@ type entry struct {
 
 // note adds to the timeline. The caller holds mu.
 func (r *Run) note(e entry) {
-	if e.at = time.Now(); !closed(r.ended) {
+	if e.at = time.Now(); !rungroup.IsClosed(r.ended) {
 		r.timeline = append(r.timeline, e)
 	}
 }

@@ -13,6 +13,7 @@ import (
 	"github.com/keelson-dev/keelson/apiserver/authn"
 	"github.com/keelson-dev/keelson/apiserver/client"
 	"github.com/keelson-dev/keelson/apiserver/kind"
+	"github.com/keelson-dev/keelson/internal/rungroup"
 )
 
 // actor is who writes.
@@ -96,7 +97,7 @@ func (r *Run) Plugin() admission.Plugin {
 func (r *Run) mutate(_ context.Context, req *admission.Request) error {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	if r.clientFor != nil && !background(req.Kind) && !closed(r.ended) {
+	if r.clientFor != nil && !background(req.Kind) && !rungroup.IsClosed(r.ended) {
 		r.touched[req.Kind.GroupResource()] = true
 		if actorOf(req.User) != byCluster {
 			r.useCostly(req.Kind)
@@ -178,7 +179,7 @@ func (s *step) add(w *write) {
 func (r *Run) record(w *write, revision int64) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	if closed(r.ended) {
+	if rungroup.IsClosed(r.ended) {
 		return
 	}
 	s, _ := r.now()
@@ -186,7 +187,7 @@ func (r *Run) record(w *write, revision int64) {
 	s.add(w)
 	r.revision, r.unchecked = max(r.revision, revision), true
 	if len(r.invariants) > 0 {
-		signal(r.wake)
+		rungroup.Notify(r.wake)
 	}
 	r.kinds[w.kind.GroupResource()] = w.kind.Stored()
 	r.recordBirth(w.uid)
