@@ -1,10 +1,13 @@
 package clustersim_test
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
+	"math/rand/v2"
 	"slices"
+	"strings"
 	"time"
 
 	"k8s.io/apimachinery/pkg/api/meta"
@@ -22,10 +25,13 @@ type app struct {
 	name     string
 	features []string // the first is its shape
 	spec     agent.SetSpec[unitSpec]
+
+	agents      int // of the fleet
+	concurrency int // of its gateway.Target
 }
 
 func newApp(names []string) *app {
-	a := &app{name: "daemon-" + names[0], features: names} // see kindOf and arrayName
+	a := &app{name: "daemon-" + names[0], features: names, agents: len(agentNames)} // see kindOf and arrayName
 	a.spec.Template.Spec.Program = &program{App: a.name}
 	*a.needs() = agent.Needs{
 		Resources: agent.Resources{}, Ports: []agent.Port{{Name: "http"}}, Policy: agent.Policy{GraceSeconds: int32(appGrace.Seconds())},
@@ -46,9 +52,40 @@ func (a *app) setLimits(surge, unavailable int32) {
 	a.spec.MaxSurge, a.spec.MaxUnavailable = new(intstr.FromInt32(surge)), new(intstr.FromInt32(unavailable))
 }
 
+// vary draws the numbers that are otherwise fixed.
+func (a *app) vary(r *rand.Rand, agents int) {
+	a.agents, a.concurrency = agents, pick(r, 0, 0, 1, 2, 4, 10, 10)
+	switch {
+	case a.has("replicas"):
+		a.spec.Replicas = new(2 + r.Int32N(6))
+	case a.has("ordered"):
+		a.spec.Replicas = new(pick[int32](r, 3, 5))
+	}
+	if r.IntN(4) > 0 {
+		a.spec.MinReadySeconds = int32(between(r, 4*time.Second, 90*time.Second).Seconds())
+	}
+	limit := min(pick[int32](r, 1, 1, 2, 2, 3), int32(max(1, a.size()-1)))
+	switch {
+	case a.has("surge"):
+		a.setLimits(limit, 0)
+	case a.has("no-surge"):
+		a.setLimits(0, limit)
+	case a.has("per-agent") && r.IntN(2) == 0:
+		a.setLimits(0, limit)
+	case a.has("replicas") && r.IntN(2) == 0:
+		a.setLimits(1, limit)
+	}
+}
+
+func (a *app) String() string {
+	surge, unavailable := a.limits()
+	return fmt.Sprintf("%s (%d units on %d agents, maxSurge %d, maxUnavailable %d, minReadySeconds %d, concurrency %d)",
+		strings.Join(a.features, ","), a.size(), a.agents, surge, unavailable, a.spec.MinReadySeconds, a.concurrency)
+}
+
 // setTimeouts sets limits that only the hanging units of an array reach.
 func (a *app) setTimeouts() {
-	a.needs().Timeout, a.needs().WaitTimeout = time.Hour, time.Hour
+	a.needs().Timeout, a.needs().WaitTimeout = 24*time.Hour, 24*time.Hour
 	if a.has("array") {
 		a.needs().Timeout = indexTime + time.Second
 	}
@@ -67,20 +104,62 @@ func sizeOf(spec *agent.SetSpec[unitSpec]) int {
 	return 1
 }
 
+func (a *app) size() int { return a.sizeWith(&a.spec) }
+
+func (a *app) sizeWith(spec *agent.SetSpec[unitSpec]) int {
+	if spec.PerAgent {
+		return a.agents
+	}
+	return sizeOf(spec)
+}
+
+// limits returns the maxSurge and maxUnavailable that are in effect.
+func (a *app) limits() (surge, unavailable int) {
+	switch size := a.size(); {
+	case a.spec.MaxSurge != nil && a.has("per-agent") && a.has("data"): // two units never have one directory open
+		return 0, a.spec.MaxSurge.IntValue() + a.spec.MaxUnavailable.IntValue()
+	case a.spec.MaxSurge != nil:
+		return a.spec.MaxSurge.IntValue(), a.spec.MaxUnavailable.IntValue()
+	case a.has("per-agent"), a.has("ordered"), a.has("exclusive") && size == 1:
+		return 0, 1
+	default:
+		return (size + 3) / 4, size / 4
+	}
+}
+
 // budget returns how many good, unclaimed units a rollout must leave.
 func (a *app) budget() int {
-	size := sizeOf(&a.spec)
-	switch {
-	case a.has("unit"), a.has("array"), a.has("gang"):
+	if a.has("unit") || a.has("array") || a.has("gang") {
 		return 0
-	case a.has("per-agent") && a.has("data"): // two units never have one directory open
-		return size - 1
-	case a.has("surge"):
-		return size
-	case a.has("no-surge"), a.has("exclusive"), a.has("per-agent"), a.has("ordered"):
-		return size - 1
 	}
-	return size - size/4
+	_, unavailable := a.limits()
+	return a.size() - unavailable
+}
+
+// proof returns how long the first units of a new template must stay ready.
+func (a *app) proof() time.Duration {
+	return time.Duration(cmp.Or(a.spec.MinReadySeconds, 10)) * time.Second
+}
+
+// readyTime returns how long a rollout may wait for minReadySeconds in all.
+func (a *app) readyTime() time.Duration {
+	return time.Duration(a.size()) * time.Duration(a.spec.MinReadySeconds) * time.Second
+}
+
+// rolloutTime returns how long a good rollout may take, with one unit at a time.
+func (a *app) rolloutTime() time.Duration {
+	if a.has("ordered") {
+		return time.Duration(a.size()) * (a.proof() + handoverTime)
+	}
+	return a.proof() + a.readyTime() + time.Duration(a.size())*handoverTime
+}
+
+// wakePatience returns how long a gateway may hold a request for a unit that is waking, although another is ready.
+func (a *app) wakePatience() time.Duration {
+	if a.concurrency > 0 && a.has("sleep") {
+		return 10 * time.Second
+	}
+	return 0
 }
 
 func (a *app) create(ctx context.Context, c client.Client) (err error) {
@@ -142,7 +221,7 @@ func (a *app) settled(ctx context.Context, c client.Client) error {
 	if err != nil {
 		return err
 	}
-	idle, size := slices.DeleteFunc(slices.Clone(units), isClaimed), sizeOf(&set.Spec)
+	idle, size := slices.DeleteFunc(slices.Clone(units), isClaimed), a.sizeWith(&set.Spec)
 	switch status := set.Status; {
 	case a.has("array") && meta.IsStatusConditionTrue(status.Conditions, "Complete"):
 	case a.has("array"):

@@ -1,12 +1,14 @@
 package clustersim_test
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"io"
 	"math/rand/v2"
 	"net/http"
 	"net/url"
+	"strconv"
 	"strings"
 	"sync/atomic"
 	"time"
@@ -18,11 +20,12 @@ const (
 	slowSeconds   = 2 // it fits into appGrace
 	streamSeconds = 6 // it does not
 
-	// clientPatience is longer than a gateway waits for a unit.
+	// clientPatience is that of the most patient clients. It is longer than a gateway waits for a unit.
 	clientPatience = 40 * time.Second
 
-	requestServed = "request served"
-	requestJudged = "request that had to succeed"
+	requestServed    = "request served"
+	requestAbandoned = "request whose client gave up"
+	requestJudged    = "request that had to succeed"
 )
 
 // target is what a client uses.
@@ -41,22 +44,28 @@ func (t target) host() string {
 // request is one request of a client. Its result may be read once the clients have stopped.
 type request struct {
 	target
-	id       int
-	through  *entrance
-	port     string
-	body     string // empty for a GET
-	seconds  int    // that the unit takes
-	stream   bool
-	began    time.Time
-	receiver atomic.Pointer[instance]
+	caller
+	id        int
+	through   *entrance
+	port      string
+	body      string // empty for a GET
+	emptyPost bool
+	seconds   int // that the unit takes
+	stream    bool
+	luck      int  // below 100; a unit that fails a higher percentage of requests fails this one
+	provokes  flaw // what it causes on every version, if it is from the client that provokes errors
+	began     time.Time
+	hadRoom   []*instance // when it began
+	receiver  atomic.Pointer[instance]
 
-	ended time.Time
-	code  int
-	err   error
+	ended  time.Time
+	code   int
+	err    error
+	gaveUp bool // sooner than clientPatience
 }
 
 func (q *request) method() string {
-	if q.body != "" {
+	if q.body != "" || q.emptyPost {
 		return http.MethodPost
 	}
 	return http.MethodGet
@@ -79,17 +88,19 @@ func (s *service) startClient(ctx context.Context, t target) {
 	}
 	s.targets = append(s.targets, t)
 	r := rand.New(rand.NewPCG(s.seed, uint64(100+len(s.targets))))
+	callers := s.drawCallers(r)
 	s.users.Go(func() {
-		for ; ctx.Err() == nil; sleep(ctx, upTo(r, time.Second)) {
-			if t.app.has("sleep") && r.IntN(5) == 0 {
+		for ; ctx.Err() == nil; sleep(ctx, upTo(r, s.traffic.gap)) {
+			if t.app.has("sleep") && r.IntN(s.traffic.run) == 0 {
 				sleep(ctx, 5*time.Second+upTo(r, 8*time.Second))
 			}
 			open := s.entrances.open()
-			if s.quiet.Load() || len(open) == 0 {
+			if s.quiet.Load() || len(open) == 0 || (s.traffic.thin() && r.IntN(thinning) > 0) {
 				continue
 			}
 			q := &request{target: t, through: pick(r, open...), port: pick(r, ports...).Name, body: pick(r, "", " posted")}
 			q.seconds = pick(r, 0, 0, 0, 0, 0, slowSeconds, slowSeconds, slowSeconds, slowSeconds, streamSeconds)
+			q.caller, q.luck, q.emptyPost = pick(r, callers...), r.IntN(100), r.IntN(4) == 0
 			q.stream = q.seconds == streamSeconds
 			s.users.Go(func() { s.send(q) })
 		}
@@ -109,18 +120,23 @@ func (s *service) sendBurst() {
 
 // send makes a request, and records its result.
 func (s *service) send(q *request) {
-	q.began = time.Now()
+	q.began, q.hadRoom = time.Now(), s.record.withRoom(q.app)
 	s.record.add(q)
-	ctx, cancel := context.WithTimeout(s.ctx, clientPatience+time.Duration(q.seconds)*time.Second)
+	defer s.record.finish(q)
+	ctx, cancel := context.WithTimeout(s.ctx, cmp.Or(q.patience, clientPatience)+time.Duration(q.seconds)*time.Second)
 	defer cancel()
 	q.err = q.exchange(ctx)
-	if q.ended = time.Now(); q.err == nil {
+	q.ended, q.gaveUp = time.Now(), q.err != nil && q.patience > 0 && ctx.Err() != nil
+	switch {
+	case q.err == nil:
 		s.count(requestServed, 1)
+	case q.gaveUp:
+		s.count(requestAbandoned, 1)
 	}
 }
 
 func (q *request) exchange(ctx context.Context) error {
-	query := url.Values{"port": {q.port}}
+	query := url.Values{"port": {q.port}, "from": {q.address}, "concurrency": {strconv.Itoa(q.app.concurrency)}}
 	if q.unit != nil {
 		query.Set("uid", string(q.unit.UID))
 	}
@@ -154,6 +170,9 @@ func (s *service) judgeRequests() {
 	for _, q := range s.record.requests {
 		in, closedAt := q.receiver.Load(), q.through.closedAt.Load()
 		report := func(c check) {
+			if s.reconnecting.overlaps(q) && q.code != http.StatusNotFound {
+				c = reconnectCheck
+			}
 			sent := q.began.Sub(s.start).Seconds()
 			s.verdict.reportAtf(q.ended, c, q.app, "%s, sent at %.3f and received by %v: error: %v", q, sent, in, q.err)
 		}
@@ -162,10 +181,10 @@ func (s *service) judgeRequests() {
 			continue
 		case q.code == http.StatusNotFound && q.unit == nil: // the set exists, so nothing excuses that
 			report(requestCheck)
-		case q.app.has("array"), s.metCrash(q), !q.ended.Before(s.triggeredAt) && s.excused(q):
+		case q.app.has("array"), q.provokes != "", s.metCrash(q), !q.ended.Before(s.triggeredAt) && s.excused(q):
 			continue
-		case q.err == nil:
-			if s.maxDelay > 0 && q.delay() > s.maxDelay {
+		case q.err == nil, q.gaveUp:
+			if s.maxDelay > 0 && q.delay() > s.maxDelay+q.app.wakePatience() {
 				report(delayCheck)
 			}
 		case !q.stream && q.through.remote() && in != nil && !in.stoppedBy(q.ended.Add(appGrace/2)):

@@ -4,6 +4,7 @@ import (
 	"context"
 	"net/http"
 	"slices"
+	"strconv"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -108,6 +109,7 @@ func (s *service) serveGateway(ctx context.Context, p *process, c client.Client)
 		switch {
 		case !query.Has("uid"):
 			t.Set = r.Host
+			t.Concurrency, err = strconv.Atoi(query.Get("concurrency"))
 		case e.remote(): // as from an informer
 			t.Unit = s.record.latest(types.UID(query.Get("uid")))
 		default:
@@ -119,7 +121,7 @@ func (s *service) serveGateway(ctx context.Context, p *process, c client.Client)
 	if !s.must("create a gateway", err) {
 		return
 	}
-	server := &http.Server{Handler: g}
+	server := &http.Server{Handler: fromCallers(g)}
 	go func() { _ = server.Serve(l) }()
 	s.entrances.add(e)
 	<-ctx.Done()

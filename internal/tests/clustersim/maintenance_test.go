@@ -25,7 +25,7 @@ func (s *service) cordonAll() {
 	_, err := units.Create(s.ctx, newUnit("default", "job-new", unitSpec{}))
 	s.must("create a unit", err)
 	s.pauseClients(15 * time.Second)
-	s.sleep(35 * time.Second) // longer than a request waits for a unit
+	s.wait(35*time.Second + s.span()) // longer than a request waits for a unit
 	if u, err := units.Get(s.ctx, "default", "job-new"); s.must("get the unit", err) && u.Status.Agent != "" {
 		s.verdict.reportf(cordonCheck, s.apps[0], "a new unit is %s", summarize(u))
 	}

@@ -3,7 +3,6 @@ package clustersim_test
 import (
 	"context"
 	"slices"
-	"time"
 
 	coordinationv1 "k8s.io/api/coordination/v1"
 
@@ -37,7 +36,7 @@ func needsOfNewRelease(u *unit) agent.Needs {
 func (s *service) upgradeMembers() {
 	s.newRelease.Store(true)
 	s.restartMembers()
-	s.sleep(30 * time.Second)
+	s.wait(s.span())
 	s.newRelease.Store(false)
 	s.restartMembers()
 }

@@ -14,16 +14,14 @@ import (
 )
 
 // release gives all apps a version. They begin with version 0.
-func (s *service) release(version int, f flaw) {
-	s.verdict.tellf(nil, "release v%d %s", version, f)
-	for _, a := range s.apps {
-		s.must("change "+a.name, a.edit(s.ctx, s.client(), func(spec *unitSpec) { spec.Version, spec.Program.Flaw = version, f }))
-	}
-}
+func (s *service) release(version int, f flaw) { s.releaseProgram(version, program{Flaw: f}) }
 
-// excuseUntil excuses the requests that began before a time.
-func (s *service) excuseUntil(t time.Time) {
-	s.excused = func(q *request) bool { return q.began.Before(t) }
+func (s *service) releaseProgram(version int, p program) {
+	s.verdict.tellf(nil, "release v%d %s", version, p)
+	for _, a := range s.apps {
+		p.App = a.name
+		s.must("change "+a.name, a.edit(s.ctx, s.client(), func(spec *unitSpec) { spec.Version, spec.Program = version, new(p) }))
+	}
 }
 
 func excuseAll(*request) bool { return true }
@@ -39,64 +37,7 @@ func (s *service) rollOutGood() {
 	s.release(1, "")
 }
 
-func rollOutBad(f flaw) func(*service) {
-	return func(s *service) {
-		s.keepBudgets()
-		s.excused = func(q *request) bool { return q.app.budget() == 0 }
-		s.maxDelay = 5 * time.Second // enough to wake a good unit
-		s.release(1, f)
-		s.sleep(pick[time.Duration](s.rand, 15, 25, 35) * time.Second)
-		s.release(pick(s.rand, 0, 0, 2), "") // an undo, or a fix
-	}
-}
-
-func (s *service) rollOutAsleep() {
-	s.pauseClients(15 * time.Second)
-	rollOutBad(neverReady)(s)
-}
-
-// rollOutHarmful waits long enough for a bad unit to be moved twice.
-func (s *service) rollOutHarmful() {
-	a := s.apps[0]
-	ctx, cancel := context.WithCancel(s.using)
-	defer cancel()
-	s.users.Go(func() { s.record.watchBudget(ctx, a, a.budget(), 0) })
-	s.excused = excuseAll // good units share the machines
-	s.history.setFaulty(true)
-	s.harmful.Store(true)
-	s.release(1, harmsMachine)
-	s.sleep(2*s.timeout + 5*flawDelay)
-	harmed := slices.DeleteFunc(slices.Clone(s.machines), func(m *machine) bool { return s.net.passes(m.host, memberHosts[0]) })
-	allowed := 1
-	if a.has("replicas") && a.spec.MaxSurge == nil { // one of the surge, and one that may be unavailable
-		allowed = 2
-	}
-	if len(harmed) > allowed {
-		s.verdict.reportf(machinesCheck, a, "%d machines are cut off, want at most %d", len(harmed), allowed)
-	}
-	cancel() // machines that return stop the units that were moved
-	s.harmful.Store(false)
-	s.release(0, "")
-	s.repair()
-}
-
-// rollOutInOutage applies a bad template while all members are not ready, as in an election.
-func (s *service) rollOutInOutage() {
-	const length = 21 * time.Second
-	s.keepBudgets()
-	s.excuseUntil(time.Now().Add(length + 3*time.Second))
-	s.outage.Store(true)
-	before := 4*time.Second + upTo(s.rand, 10*time.Second)
-	s.sleep(before)
-	s.release(1, neverReady)
-	s.sleep(length - before)
-	s.verdict.tellf(nil, "the outage ends")
-	s.outage.Store(false)
-	s.sleep(15 * time.Second)
-	s.release(0, "")
-}
-
-// rollOutPastFailure rolls out a good template while the app has long been failing on one machine.
+// rollOutPastFailure rolls out a good template while the app is failing on one machine.
 func (s *service) rollOutPastFailure() {
 	a, m := s.apps[0], s.anyMachine()
 	s.keep(a, a.budget()-1, 0)
@@ -104,25 +45,27 @@ func (s *service) rollOutPastFailure() {
 	m.breakUnits(errCrash)
 	for _, in := range s.record.serving(a) {
 		if in.process.machine == m {
-			close(in.crash)
+			in.kill()
 		}
 	}
-	s.pauseClients(90 * time.Second)
+	s.strike(a.name, m.name)
+	s.pauseClients(s.span())
 	s.release(1, "")
-	s.await(progressCheck, a, noticeBound, func(ctx context.Context) error {
-		updated := slices.DeleteFunc(s.record.serving(a), func(in *instance) bool { return in.unit.Spec.Version == 0 })
-		set, err := client.For(s.client(), unitSets).Get(ctx, "default", a.name)
-		if err == nil && (len(updated) < len(agentNames)-1 || set.Status.StableRevision != set.Status.Revision) {
-			err = fmt.Errorf("the template runs as %v, and the stable revision is %d", updated, set.Status.StableRevision)
-		}
-		return err
-	})
+	s.await(progressCheck, a, noticeBound+max(0, 90*time.Second-time.Since(s.triggeredAt)), // a short failure may pass
+		func(ctx context.Context) error {
+			updated := slices.DeleteFunc(s.record.serving(a), func(in *instance) bool { return in.unit.Spec.Version == 0 })
+			set, err := client.For(s.client(), unitSets).Get(ctx, "default", a.name)
+			if err == nil && (len(updated) < len(agentNames)-1 || set.Status.StableRevision != set.Status.Revision) {
+				err = fmt.Errorf("the template runs as %v, and the stable revision is %d", updated, set.Status.StableRevision)
+			}
+			return err
+		})
 	s.repair()
 }
 
 func (s *service) pauseClients(d time.Duration) {
 	s.quiet.Store(true)
-	s.sleep(d)
+	s.wait(d)
 	s.quiet.Store(false)
 }
 
@@ -148,7 +91,8 @@ func (s *service) matchNoAgent() {
 	if c.count == 0 {
 		s.verdict.reportf(warningCheck, a, "a selector that matches no agent was accepted without a warning")
 	}
-	s.sleep(15 * time.Second)
+	s.strike(a.name)
+	s.wait(s.span())
 	s.verdict.tellf(nil, "remove the selector")
 	s.must("remove the selector", a.edit(s.ctx, c, func(spec *unitSpec) { spec.Needs.Selector = nil }))
 }
@@ -242,7 +186,8 @@ func (s *service) drainAll() {
 	for _, name := range agentNames {
 		s.must("drain "+name, s.drain(name))
 	}
-	s.sleep(4 * placementPatience)
+	s.strike(agentNames...)
+	s.wait(s.span())
 	s.repair()
 }
 
@@ -291,20 +236,48 @@ func (s *service) restartBusyAgent() {
 	m := s.busyMachine()
 	s.verdict.tellf(nil, "the agent %s shuts down", m.name)
 	m.current.stop()
-	s.sleep(upTo(s.rand, 5*time.Second))
-	s.repair()
+	s.stayDown(m.name)
 	s.sleep(3 * time.Second)
+}
+
+// stayDown starts an agent or the only member again after a span. Requests wait for a short one. After a longer one, they may fail unless
+// the agent is not needed for them.
+func (s *service) stayDown(name string) {
+	down, length := period{from: time.Now()}, s.span()
+	s.strike(name)
+	s.wait(length)
+	s.repair()
+	if length <= briefOutage {
+		return
+	}
+	down.until = time.Now().Add(reconnectBound)
+	earlier, isAgent := s.excused, slices.Contains(agentNames, name)
+	if !isAgent {
+		s.noteReturn(length)
+	}
+	s.excused = func(q *request) bool {
+		return earlier(q) || (down.overlaps(q) && (!isAgent || !s.hadRunningUnit(q, q.began)))
+	}
+	s.sleep(2 * reconnectBound) // for requests that nothing excuses
 }
 
 // restartMembers restarts each in turn. That may cut the streams of the remote gateway, which enter through one of them.
 func (s *service) restartMembers() {
-	s.excused = func(q *request) bool { return q.through.remote() && q.stream && q.receiver.Load() != nil }
+	earlier := s.excused
+	s.excused = func(q *request) bool {
+		return earlier(q) || (q.through.remote() && q.stream && q.receiver.Load() != nil)
+	}
 	for _, i := range s.rand.Perm(len(s.servers)) {
 		s.history.setFaulty(true)
 		s.verdict.tellf(nil, "%s shuts down", s.servers[i].name)
 		s.servers[i].stop()
-		s.sleep(upTo(s.rand, 2*time.Second))
-		s.repair()
+		if len(s.servers) == 1 {
+			s.stayDown(s.servers[i].name)
+		} else {
+			s.strike(s.servers[i].name)
+			s.wait(s.span())
+			s.repair()
+		}
 		s.sleep(3 * time.Second)
 	}
 }

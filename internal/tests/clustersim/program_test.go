@@ -19,20 +19,18 @@ import (
 
 // program makes a unit an HTTP server with the features of an app.
 type program struct {
-	App  string `json:"app"`
-	Flaw flaw   `json:"flaw,omitempty"`
+	App string `json:"app"`
+
+	Flaw    flaw          `json:"flaw,omitempty"`
+	Delay   time.Duration `json:"delay,omitempty"`   // from each start until the flaw shows
+	Lag     time.Duration `json:"lag,omitempty"`     // for isSlow
+	Percent int           `json:"percent,omitempty"` // for failsSome
+	Aborts  bool          `json:"aborts,omitempty"`  // a request that fails gets no response
+	MaxLoad int32         `json:"maxLoad,omitempty"` // for crashesUnderLoad
 }
 
-// flaw is what is wrong with a bad template.
-type flaw string
-
 const (
-	failsAtOnce  flaw = "fails at once"
-	failsLater   flaw = "fails after seconds"
-	neverReady   flaw = "is never ready"
-	harmsMachine flaw = "cuts off its machine"
-
-	flawDelay = 3 * time.Second
+	flawDelay = 3 * time.Second        // until a unit of an array fails
 	hookTime  = 700 * time.Millisecond // for Prepare, for BeforeStop, and until a probe succeeds
 	indexTime = 4 * time.Second        // for which a unit of an array runs
 )
@@ -113,8 +111,11 @@ func (s *service) probes(p *agentProcess, u *unit) agent.Probes {
 	}
 	ready := func(context.Context) error {
 		in := s.record.instanceOf(p, u)
-		if in == nil || time.Now().Before(in.readyAt) || in.flaw() == neverReady || s.outage.Load() {
+		if in == nil || time.Now().Before(in.readyAt) || s.outage.Load() {
 			return errors.New("not ready")
+		}
+		if in.flaw() == neverReady || in.symptoms().Flaw == turnsUnready {
+			return errors.New("broken")
 		}
 		return nil
 	}
@@ -144,8 +145,13 @@ func (s *service) runProgram(r *unitRun, t *task) (err error) {
 			_ = server.Close()
 		}
 	}()
-	if in.flaw() == failsAtOnce || r.process.machine.result.Load() != nil {
+	if r.process.machine.result.Load() != nil {
 		return errCrash
+	}
+	if in.flaw() != "" && r.unit.Spec.Program.Delay == 0 {
+		if err := s.showFlaw(in); err != nil {
+			return err
+		}
 	}
 	for _, port := range r.unit.Spec.Needs.Ports {
 		l, err := t.Listen(port.Name)
@@ -163,13 +169,11 @@ func (s *service) runProgram(r *unitRun, t *task) (err error) {
 
 // live returns when the program is told to stop, or exits.
 func (s *service) live(in *instance) error {
-	var fails, harms, succeeds <-chan time.Time
+	var fails, shows, succeeds <-chan time.Time
 	extended := in.unit.Status.Keelson
 	switch willRetry := in.app.has("retries") && agent.Index(in.unit) == 1 && (extended == nil || extended.Retries == 0); {
-	case in.flaw() == failsLater:
-		fails = time.After(flawDelay)
-	case in.flaw() == harmsMachine:
-		harms = time.After(flawDelay)
+	case in.unit.Spec.Program.Delay > 0:
+		shows = time.After(in.unit.Spec.Program.Delay)
 	case !in.app.has("array"):
 	case !willRetry:
 		succeeds = time.After(indexTime)
@@ -186,10 +190,9 @@ func (s *service) live(in *instance) error {
 			return errCrash
 		case <-in.crash:
 			return errCrash
-		case <-harms:
-			if s.harmful.Load() {
-				s.verdict.tellf(in.app, "%s cuts off its machine", in)
-				s.net.separate(in.process.sockets.host, memberHosts...)
+		case <-shows:
+			if err := s.showFlaw(in); err != nil {
+				return err
 			}
 		}
 	}
@@ -201,14 +204,18 @@ func (s *service) handler(in *instance, port string) http.HandlerFunc {
 		id, _ := strconv.Atoi(r.URL.Path[1:]) // the client compares it
 		q := s.record.receive(id, in, port)
 		body, _ := io.ReadAll(r.Body) // likewise
+		in.load.Add(1)
+		defer in.load.Add(-1)
+		if err := s.misbehave(in, q, r); err != nil {
+			http.Error(w, err.Error(), http.StatusInternalServerError)
+			return
+		}
 		for range q.seconds {
 			if q.stream {
 				_, _ = io.WriteString(w, ".")
 				_ = http.NewResponseController(w).Flush()
 			}
-			if sleep(r.Context(), time.Second); r.Context().Err() != nil {
-				panic(http.ErrAbortHandler)
-			}
+			work(r, time.Second)
 		}
 		_, _ = fmt.Fprintf(w, "%d%s", id, body)
 	}

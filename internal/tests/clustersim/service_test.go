@@ -16,6 +16,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/keelson-dev/keelson/agent"
+	"github.com/keelson-dev/keelson/apiserver/client"
 	"github.com/keelson-dev/keelson/internal/tests/testenv"
 )
 
@@ -48,11 +49,30 @@ func TestService(t *testing.T) {
 	if done >= 10 && *onlyTriggers == "" && *onlyFeatures == "" {
 		require.Greater(t, totals[requestJudged], totals[requestServed]/4, "the triggers excuse most requests")
 	}
+	requireFaultsFired(t, totals)
 	t.Log(&covered)
 	for _, line := range known {
 		if _, name, _ := strings.Cut(line, " "); totals[triggered+name] > 0 && totals[knownFailure+line] == 0 {
 			t.Logf("the known failure %q has not occurred", line)
 		}
+	}
+}
+
+// requireFaultsFired guards the checks of health against being vacuous, in runs that are long enough to exclude chance.
+func requireFaultsFired(t *testing.T, totals map[string]int) {
+	const enough = 8
+	sickReplicas := 0
+	for _, trigger := range triggers {
+		ran := totals[triggered+trigger.name]
+		if trigger.health && trigger.name != variedRollout && ran >= enough {
+			require.Positive(t, totals[faultFired+trigger.name], "the fault of %s never took effect", trigger.name)
+		}
+		if strings.HasPrefix(trigger.name, "replica-") {
+			sickReplicas += ran
+		}
+	}
+	if sickReplicas >= enough && *onlyFeatures == "" {
+		require.Positive(t, totals[roomJudgedSick], "no request was judged while a replica was sick")
 	}
 }
 
@@ -72,7 +92,7 @@ func chooseTriggers(t *testing.T) (chosen []trigger, count uint64) {
 		require.NotEmpty(t, chosen, "-features: they exclude each other, or the triggers exclude them")
 	}
 	if *onlyTriggers == "" {
-		return chosen, testenv.Size[uint64](t, 1, 14)
+		return chosen, testenv.Size[uint64](t, 3, 19)
 	}
 	return chosen, uint64(len(chosen))
 }
@@ -86,6 +106,7 @@ type service struct {
 	verdict   *verdict
 	entrances entrances
 	culprits  culprits
+	traffic   traffic
 
 	using context.Context // of the clients, and of the checks that run beside them
 	users sync.WaitGroup
@@ -94,6 +115,8 @@ type service struct {
 	outage  atomic.Bool // all readiness probes fail
 	harmful atomic.Bool // harmsMachine has its effect
 
+	dependencyFails atomic.Bool // all requests fail
+
 	newRelease atomic.Bool // members that start declare needsOfNewRelease
 
 	// Only the main goroutine uses these. By default, every request must succeed.
@@ -101,6 +124,9 @@ type service struct {
 	triggeredAt time.Time
 	excused     func(*request) bool
 	maxDelay    time.Duration // 0 means any
+
+	outagePeriod period // of a dependency, including the time to notice its end
+	reconnecting period // after a long outage of the control plane
 }
 
 func newService(sim *simulation, t trigger) *service {
@@ -114,6 +140,16 @@ func newService(sim *simulation, t trigger) *service {
 		s.apps = []*app{newApp(append(strings.Split(*onlyFeatures, ","), strings.Fields(t.with)...))}
 	} else {
 		s.apps = t.drawApps(s.rand)
+	}
+	s.traffic.gap = pick[time.Duration](s.rand, 1, 1, 1, 1, 1, 1, 1, 15) * time.Second
+	s.traffic.run = 5
+	if t.health {
+		s.traffic.run = pick(s.rand, 5, 100, 100)
+		s.traffic.gap = pick[time.Duration](s.rand, 300, 1000, 1000, 1000, 3000, 15000) * time.Millisecond
+		agents := pick(s.rand, 3, 5, 7, 7, 7)
+		for _, a := range s.apps {
+			a.vary(s.rand, agents)
+		}
 	}
 	return s
 }
@@ -131,12 +167,13 @@ func (s *service) operate() {
 	var stopUsers context.CancelFunc
 	s.using, stopUsers = context.WithCancel(s.ctx)
 	defer stopUsers()
+	s.addAgents()
 	s.deploy()
 	if s.sleep(3*time.Second + upTo(s.rand, 5*time.Second)); s.ctx.Err() != nil {
 		return
 	}
 	s.sendBurst()
-	s.verdict.tellf(nil, "TRIGGER: %s (members: %d)", s.trigger.name, len(s.servers))
+	s.verdict.tellf(nil, "TRIGGER: %s (members: %d, requests up to %v apart)", s.trigger.name, len(s.servers), s.traffic.gap)
 	s.triggeredAt = time.Now()
 	s.trigger.run(s)
 	s.count(triggered+s.trigger.name, 1)
@@ -144,21 +181,42 @@ func (s *service) operate() {
 	stopUsers()
 	s.users.Wait()
 	s.judgeRequests()
+	if s.trigger.health {
+		for _, a := range s.apps {
+			s.checkServed(a)
+		}
+	}
 	s.checkSpared()
 	if recovered {
 		s.checkReachable()
 	}
 }
 
+// addAgents starts the agents that the apps have beyond those of every fleet.
+func (s *service) addAgents() {
+	for len(s.machines) < s.apps[0].agents {
+		s.addMachine(string(rune('a' + len(s.machines)))).start()
+	}
+	for _, m := range s.machines[len(agentNames):] {
+		s.eventually(m.name+" becomes ready", startBound, func(ctx context.Context) error {
+			w, err := client.For(s.client(), workers).Get(ctx, "", m.name)
+			if err == nil && !takesUnits(w) {
+				return errors.New("it takes no units")
+			}
+			return err
+		})
+	}
+}
+
 // deploy creates the apps, and starts their clients.
 func (s *service) deploy() {
 	for _, a := range s.apps {
-		s.verdict.tellf(nil, "create %s", strings.Join(a.features, ","))
+		s.verdict.tellf(nil, "create %s", a)
 		s.must("create "+a.name, a.create(s.ctx, s.client()))
 	}
 	for _, a := range s.apps {
 		settled := func(ctx context.Context) error { return a.settled(ctx, s.client()) }
-		if !a.has("array") && !s.eventually(a.name+" starts", startBound, settled) {
+		if !a.has("array") && !s.eventually(a.name+" starts", startBound+a.readyTime(), settled) {
 			return
 		}
 		t := target{app: a}
@@ -169,7 +227,7 @@ func (s *service) deploy() {
 		}
 		if a.has("claim") {
 			s.claim(s.using, a)
-			s.eventually(a.name+" has its spares again", startBound, settled)
+			s.eventually(a.name+" has its spares again", startBound+a.readyTime(), settled)
 		}
 		s.startClient(s.using, t)
 	}
@@ -215,7 +273,7 @@ func (s *service) await(c check, a *app, bound time.Duration, condition func(con
 func (s *service) settle(c check) bool {
 	all := true
 	for _, a := range s.apps {
-		all = s.await(c, a, settleBound, func(ctx context.Context) error { return a.settled(ctx, s.client()) }) && all
+		all = s.await(c, a, settleBound+a.readyTime(), func(ctx context.Context) error { return a.settled(ctx, s.client()) }) && all
 	}
 	return all
 }

@@ -17,18 +17,26 @@ const (
 
 	// failoverTime is how long the remote gateway may keep using a member that is lost.
 	failoverTime = 5 * time.Second
+
+	// briefOutage is one that requests wait out. With the time to stop and to start, it is well below the agents' timeout.
+	briefOutage = 8 * time.Second
 )
 
 // repair ends all faults and drains, and starts what is down.
 func (s *service) repair() {
 	s.verdict.tellf(nil, "everything is repaired, started and uncordoned")
 	s.endFaults()
+	for _, m := range s.machines[len(agentNames):] {
+		m.start()
+	}
 }
 
 func (s *service) crashUnits() {
 	for _, a := range s.apps {
 		if serving := s.record.serving(a); len(serving) > 0 {
-			close(pick(s.rand, serving...).crash)
+			in := pick(s.rand, serving...)
+			s.strike(a.name, in.unit.Name)
+			in.kill()
 		}
 	}
 	s.sleep(3 * time.Second)
@@ -36,15 +44,21 @@ func (s *service) crashUnits() {
 
 func (s *service) losePower() { s.switchOff(s.busyMachine()) }
 
-// switchOff takes a machine's power until its agent is lost. Until then, requests for a set may go there.
+// switchOff takes a machine's power for a span. Until its agent is lost, requests for a set may go there.
 func (s *service) switchOff(m *machine) {
 	lostAt := time.Now().Add(s.timeout + 2*time.Second)
 	s.excused = func(q *request) bool { return !s.hadRunningUnit(q, q.began) || q.unit == nil && q.began.Before(lostAt) }
+	s.cutPower(m)
+	s.wait(s.span())
+	s.repair()
+}
+
+func (s *service) cutPower(m *machine) {
 	s.verdict.tellf(nil, "%s loses power", m.name)
 	s.history.setFaulty(true)
+	s.strike(m.name)
+	s.record.silence(m.name)
 	m.crash(true)
-	s.sleep(s.timeout + 12*time.Second)
-	s.repair()
 }
 
 // loseHalfOfGang lets one member of a gang of jobs succeed before the loss of the other is noticed.
@@ -62,7 +76,7 @@ func (s *service) loseHalfOfGang() {
 		return
 	}
 	s.switchOff(s.machineOf(lost.Status.Agent))
-	s.await(gangCheck, s.apps[0], 10*time.Second, func(ctx context.Context) error {
+	s.await(gangCheck, s.apps[0], noticeBound, func(ctx context.Context) error {
 		page, err := units.List(ctx)
 		if err != nil {
 			return err
@@ -89,7 +103,8 @@ func loseMember(what string, inject func(*service, *server)) func(*service) {
 		s.verdict.tellf(nil, "%s %s", m.name, what)
 		s.history.setFaulty(true)
 		inject(s, m)
-		s.sleep(pick[time.Duration](s.rand, 12, 12, 35) * time.Second)
+		s.strike(m.name)
+		s.wait(s.span())
 		s.repair()
 	}
 }
@@ -98,7 +113,7 @@ func (s *service) beforeFailover(q *request) bool {
 	return q.through.remote() && q.began.Sub(s.triggeredAt) < failoverTime
 }
 
-// loseQuorum kills two members, or separates all three, for longer than the timeout.
+// loseQuorum kills two members, or separates all three.
 func (s *service) loseQuorum() {
 	s.maxDelay = quorumLossDelay
 	s.excused = func(q *request) bool {
@@ -108,6 +123,7 @@ func (s *service) loseQuorum() {
 	s.history.setFaulty(true)
 	killed := s.rand.IntN(3) > 0
 	for _, i := range s.rand.Perm(len(s.servers))[:2] {
+		s.strike(s.servers[i].name)
 		if m := &s.servers[i]; killed {
 			s.verdict.tellf(nil, "%s is killed", m.name)
 			s.killMember(m)
@@ -116,11 +132,18 @@ func (s *service) loseQuorum() {
 			s.cutMember(m)
 		}
 	}
-	s.sleep(s.timeout + quorumLossDelay)
+	s.wait(s.span())
 	s.repair()
 }
 
-// restoreBackup restores the backup, and waits until the runs that it lacks need no longer be kept.
+// noteReturn is called when the control plane is back after an outage.
+func (s *service) noteReturn(outage time.Duration) {
+	if outage > briefOutage {
+		s.reconnecting = period{from: time.Now(), until: time.Now().Add(40 * time.Second)}
+	}
+}
+
+// restoreBackup restores the backup a span after the members were lost, and waits until the runs that it lacks need no longer be kept.
 func (s *service) restoreBackup() {
 	if s.ctx.Err() != nil {
 		return
@@ -128,10 +151,14 @@ func (s *service) restoreBackup() {
 	s.verdict.tellf(nil, "restore the backup")
 	s.history.setFaulty(true)
 	for i := range s.servers {
+		s.strike(s.servers[i].name)
 		s.killMember(&s.servers[i])
 	}
+	outage := s.span()
+	s.wait(outage)
 	s.record.restored()
 	s.restore()
+	s.noteReturn(outage)
 	s.verdict.tellf(nil, "the members are ready")
 	s.sleep(s.timeout + 10*time.Second)
 	s.history.setFaulty(false)
@@ -139,7 +166,7 @@ func (s *service) restoreBackup() {
 
 func (s *service) restoreUnchanged() {
 	s.takeBackup()
-	s.sleep(upTo(s.rand, 3*time.Second))
+	s.wait(s.span())
 	s.restoreBackup()
 	since := time.Now().Add(-10 * time.Second)
 	s.excused = func(q *request) bool { return q.began.Before(since) || !s.hadRunningUnit(q, s.triggeredAt) }
@@ -165,6 +192,7 @@ func (s *service) restoreAfterRollout() {
 	if silent {
 		m := s.anyMachine()
 		s.verdict.tellf(nil, "%s is cut off", m.name)
+		s.strike(m.name)
 		s.net.separate(m.host, memberHosts...)
 	}
 	s.restoreBackup()
@@ -174,6 +202,10 @@ func (s *service) restoreAfterRollout() {
 		mayLackUnits := q.app.has("exclusive") || q.app.has("sleep") || silent && (q.unit != nil || !q.app.has("per-agent"))
 		mayHaveMoved := q.app.has("data") && !q.app.has("ordered") && !q.app.has("per-agent") // a run stands in only on its own machine
 		return q.began.Before(reconnected) || mayLackUnits || mayHaveMoved && q.began.Before(reconnected.Add(s.timeout))
+	}
+	if silent {
+		s.history.setFaulty(true)
+		s.wait(s.span())
 	}
 	s.repair()
 }
@@ -207,14 +239,26 @@ func (s *service) rollOutThroughFaults() {
 	})
 	for version := 1; version <= 2 && s.ctx.Err() == nil; version++ {
 		s.release(version, "")
+		released := time.Now()
+		s.wait(min(s.span(), s.duringRollout()))
 		s.history.setFaulty(true)
+		left := s.span()
 		for range 2 {
-			s.sleep(upTo(s.rand, 3*time.Second))
 			fault := pick(s.rand, s.faults...)
 			s.verdict.tellf(nil, "FAULT: %s", fault.name)
+			for _, m := range s.machines { // the fault chooses its victim
+				s.strike(m.name)
+			}
+			for i := range s.servers {
+				s.strike(s.servers[i].name)
+			}
 			fault.inject(s.fleet)
+			part := upTo(s.rand, left)
+			s.wait(part)
+			left -= part
 		}
-		s.sleep(upTo(s.rand, s.timeout*3/2))
+		s.wait(left)
 		s.repair()
+		s.retryAfterDeadline(released)
 	}
 }

@@ -5,6 +5,8 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"maps"
+	"net/http"
 	"os"
 	"path/filepath"
 	"slices"
@@ -24,6 +26,10 @@ type instance struct {
 	dataDir string
 	readyAt time.Time
 	crash   chan struct{} // closing it makes the program fail
+	killed  sync.Once
+
+	illness atomic.Pointer[illness] // nil if no flaw has taken effect
+	load    atomic.Int32            // the requests that it is handling
 
 	stopped atomic.Pointer[ending] // nil while it serves
 	exited  atomic.Bool
@@ -40,6 +46,8 @@ func (in *instance) String() string {
 }
 
 func (in *instance) flaw() flaw { return in.unit.Spec.Program.Flaw }
+
+func (in *instance) kill() { in.killed.Do(func() { close(in.crash) }) }
 
 func (in *instance) stoppedBy(t time.Time) bool {
 	end := in.stopped.Load()
@@ -64,12 +72,19 @@ type serviceRecord struct {
 	claimedAt map[types.UID]time.Time
 	prepared  map[string]bool // by preparation
 	written   map[string]bool // the owners whose data must last
+
+	lifetimes    map[types.UID]lifetime
+	replacements []replacement
+	finished     []*request           // in the order of their ends
+	silent       map[string]time.Time // by agent: when its machine was cut off or switched off
+	lostAt       map[string]time.Time // by agent: when the store first showed it lost with a unit of a bad template
 }
 
 func newServiceRecord(s *service) *serviceRecord {
 	return &serviceRecord{
 		service: s, stored: map[types.UID]*unit{}, deleted: map[types.UID]bool{}, claimedAt: map[types.UID]time.Time{},
 		prepared: map[string]bool{}, written: map[string]bool{}, revisions: map[types.UID]int64{},
+		lifetimes: map[types.UID]lifetime{}, silent: map[string]time.Time{}, lostAt: map[string]time.Time{},
 	}
 }
 
@@ -100,6 +115,7 @@ func (h *serviceRecord) observe(u *unit, gone bool) {
 	}
 	h.revisions[u.UID] = revisionOf(u)
 	h.stored[u.UID], h.deleted[u.UID] = u, gone || u.DeletionTimestamp != nil
+	h.trackLife(old, u)
 	if isClaimed(u) && h.claimedAt[u.UID].IsZero() {
 		h.claimedAt[u.UID] = time.Now()
 	}
@@ -241,6 +257,41 @@ func (h *serviceRecord) add(q *request) {
 	h.requests = append(h.requests, q)
 }
 
+func (h *serviceRecord) finish(q *request) {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	h.finished = append(h.finished, q)
+}
+
+// completed returns the requests that have ended, in that order. Their results may be read at any time.
+func (h *serviceRecord) completed() []*request {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	return slices.Clone(h.finished)
+}
+
+// silence records that the machine of an agent no longer responds.
+func (h *serviceRecord) silence(name string) {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	if _, found := h.silent[name]; !found {
+		h.silent[name] = time.Now()
+	}
+}
+
+func (h *serviceRecord) silentSince(name string) (since time.Time, found bool) {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	since, found = h.silent[name]
+	return since, found
+}
+
+func (h *serviceRecord) silences() map[string]time.Time {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	return maps.Clone(h.silent)
+}
+
 // claimDelay is how long an agent may take to see a claim.
 const claimDelay = 500 * time.Millisecond
 
@@ -249,7 +300,7 @@ func (h *serviceRecord) receive(id int, in *instance, port string) *request {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	q, v, claimedAt := h.requests[id], h.service.verdict, h.claimedAt[in.unit.UID]
-	if earlier := q.receiver.Swap(in); earlier != nil && q.body != "" {
+	if earlier := q.receiver.Swap(in); earlier != nil && q.method() == http.MethodPost {
 		v.reportf(onceCheck, q.app, "%s reaches %s after %s", q, in, earlier)
 	}
 	switch {
@@ -288,11 +339,21 @@ func (h *serviceRecord) goodUnits(a *app) (count int) {
 
 // watchBudget reports an app that has fewer good units than least for longer than patience, until ctx is canceled.
 func (h *serviceRecord) watchBudget(ctx context.Context, a *app, least int, patience time.Duration) {
+	h.watch(ctx, budgetCheck, a, least, patience)
+}
+
+func (h *serviceRecord) watch(ctx context.Context, c check, a *app, least int, patience time.Duration) {
 	for held := time.Now(); ctx.Err() == nil; sleep(ctx, 20*time.Millisecond) {
+		if h.service.traffic.thin() {
+			sleep(ctx, time.Second)
+			if ctx.Err() != nil {
+				return
+			}
+		}
 		if good := h.goodUnits(a); good >= least {
 			held = time.Now()
 		} else if time.Since(held) > patience {
-			h.service.verdict.reportf(budgetCheck, a, "%d good units are left, want at least %d", good, least)
+			h.service.verdict.reportf(c, a, "%d good units are left, want at least %d", good, least)
 			return
 		}
 	}

@@ -19,6 +19,7 @@ type trigger struct {
 	shapes        string           // of the apps; empty means any
 	with, without string           // features
 	alone         bool             // there is one app instead of two
+	health        bool             // the sets have random numbers, all clients give up, and servedCheck applies
 	oldAgents     bool             // they lack private ports
 	members       int              // 0 means one or three
 	spares        func(*unit) bool // the units that must keep running; nil means none
@@ -27,27 +28,34 @@ type trigger struct {
 const (
 	rollingSets = "singleton replicas per-agent ordered spare"
 	editable    = rollingSets + " gang unit"
+	replicated  = "replicas per-agent ordered"
+
+	variedRollout = "rollout-varied"
 )
 
 // The seeds take turns, so a short run has only the first rows.
 var triggers = []trigger{
 	{name: "rollout", run: (*service).rollOutGood, shapes: editable, spares: isClaimed},
-	{name: "bad-later", run: rollOutBad(failsLater), shapes: rollingSets + " gang", spares: isClaimed},
+	sickReplica("replica-hangs", hangs),
+	badTemplate("bad-errors", failsAll),
+	{name: "bad-later", run: rollOutBad(failsLater), shapes: rollingSets + " gang", health: true, spares: isClaimed},
 	{name: "drain", run: (*service).drainOne, spares: isClaimed},
 	{name: "member-restart", run: (*service).restartMembers, members: 3, spares: notFenced},
 	{name: "member-freeze", run: loseMember("freezes", (*service).freezeMember), members: 3, spares: notFenced},
 	{name: "quorum-loss", run: (*service).loseQuorum, members: 3, spares: notFenced},
 	{name: "restore-data", run: (*service).restoreAfterRollout, shapes: "ordered per-agent", with: "data", without: "exclusive sleep"},
-	{name: "bad-machine", run: (*service).rollOutHarmful, shapes: rollingSets, without: "exclusive sleep", alone: true},
+	ofHealth(trigger{name: "bad-machine", run: (*service).rollOutHarmful, shapes: "replicas per-agent", without: "exclusive sleep"}),
 	{name: "agent-restart-single", run: (*service).restartBusyAgent, shapes: "unit singleton"},
 	{name: "scale", run: (*service).scaleDownAndUp, shapes: "replicas ordered"},
+	ofHealth(trigger{name: "bad-in-outage", run: rollOutBadIn(forReadiness), shapes: "ordered", with: "probes", without: "sleep"}),
+	ofHealth(trigger{name: "device-off", run: (*service).switchOffInRollout, shapes: "per-agent", without: "sleep min-available"}),
+	ofHealth(trigger{name: "provoked-rollout", run: provoke(true)}),
 
 	{name: "rollout-exclusive", run: (*service).rollOutGood, shapes: "singleton", with: "exclusive", without: "surge no-surge"},
 	{name: "rollout-data", run: (*service).rollOutGood, shapes: "per-agent ordered", with: "data"},
 	{name: "bad-at-once", run: rollOutBad(failsAtOnce), shapes: rollingSets + " gang", spares: isClaimed},
 	{name: "bad-unready", run: rollOutBad(neverReady), shapes: rollingSets + " gang", with: "probes", spares: isClaimed},
 	{name: "bad-asleep", run: (*service).rollOutAsleep, shapes: rollingSets, with: "probes sleep", spares: isClaimed},
-	{name: "bad-in-outage", run: (*service).rollOutInOutage, shapes: "ordered", with: "probes", without: "sleep"},
 	{name: "failing-device", run: (*service).rollOutPastFailure, shapes: "per-agent", with: "restart", without: "sleep min-available"},
 	{name: "failing-units", run: (*service).rollOutPastFailure, shapes: "per-agent", without: "restart sleep min-available"},
 	{name: "no-match", run: (*service).matchNoAgent, shapes: "per-agent", with: "data"},
@@ -65,6 +73,30 @@ var triggers = []trigger{
 	{name: "agent-restart", run: (*service).restartBusyAgent},
 	{name: "server-restart", run: (*service).restartMembers, members: 1, spares: notFenced},
 
+	sickReplica("replica-slow", isSlow),
+	sickReplica("replica-errors", failsAll),
+	sickReplica("replica-flaky", failsSome),
+	badTemplate("bad-hangs", hangs),
+	badTemplate("bad-slow", isSlow),
+	badTemplate("bad-flaky", failsSome),
+	badTemplate("bad-under-load", crashesUnderLoad),
+	badTemplate("bad-first-request", crashesAtRequest),
+	ofHealth(trigger{name: "bad-unready-later", run: rollOutBad(turnsUnready), shapes: rollingSets, with: "probes", spares: isClaimed}),
+	ofHealth(trigger{
+		name: "bad-machine-few", run: (*service).rollOutHarmful, shapes: "singleton ordered spare", without: "exclusive sleep",
+	}),
+	ofHealth(trigger{name: variedRollout, run: (*service).rollOutGood, shapes: rollingSets, spares: isClaimed}),
+	ofHealth(trigger{name: "machine-off", run: (*service).switchOffInRollout, shapes: "replicas ordered", without: "sleep min-available"}),
+	ofHealth(trigger{name: "provoked", run: provoke(false), spares: anyUnit}),
+	ofHealth(trigger{name: "outage", run: outageOf(forReadiness), with: "probes", without: "sleep", spares: anyUnit}),
+	ofHealth(trigger{name: "rollout-in-outage", run: rollOutGoodIn(forReadiness), with: "probes", without: "sleep"}),
+	ofHealth(trigger{
+		name: "bad-in-outage-unordered", run: rollOutBadIn(forReadiness), shapes: "replicas per-agent", with: "probes", without: "sleep",
+	}),
+	ofHealth(trigger{name: "errors", run: outageOf(forRequests), spares: anyUnit}),
+	ofHealth(trigger{name: "rollout-in-errors", run: rollOutGoodIn(forRequests)}),
+	ofHealth(trigger{name: "bad-in-errors", run: rollOutBadIn(forRequests)}),
+
 	{name: "unit-crash", run: (*service).crashUnits, shapes: rollingSets + " unit", with: "restart"},
 	{name: "machine-loss", run: (*service).losePower},
 	{name: "gang-loss", run: (*service).loseHalfOfGang, shapes: "gang"},
@@ -79,6 +111,21 @@ var triggers = []trigger{
 		name: "new-need", run: (*service).upgradeMembers, shapes: editable, without: "no-ports", members: 3, oldAgents: true,
 		spares: notFenced,
 	},
+}
+
+// ofHealth completes a trigger whose fault leaves things alive. Its only app has ports, and by default several units.
+func ofHealth(t trigger) trigger {
+	t.health, t.alone = true, true
+	t.shapes, t.without = cmp.Or(t.shapes, replicated), t.without+" no-ports"
+	return t
+}
+
+func sickReplica(name string, f flaw) trigger {
+	return ofHealth(trigger{name: name, run: sickenReplica(f), spares: anyUnit})
+}
+
+func badTemplate(name string, f flaw) trigger {
+	return ofHealth(trigger{name: name, run: rollOutBad(f)})
 }
 
 func anyUnit(*unit) bool { return true }

@@ -19,11 +19,18 @@ const (
 	requestCheck     check = "request"     // a request succeeds, unless the trigger excuses it
 	delayCheck       check = "delay"       // and does so in time
 	inFlightCheck    check = "in-flight"   // also one that the remote gateway has passed to a unit through a member that then stops
+	reconnectCheck   check = "reconnect"   // and one that is sent soon after a long outage of the control plane
 	streamCheck      check = "stream"      // a stream lasts as long as its unit and its gateway
 	rightUnitCheck   check = "right-unit"  // a request reaches only its target, and one for a set no tenant's unit
 	onceCheck        check = "once"        // a POST reaches at most one unit
 	budgetCheck      check = "budget"      // enough good units serve or sleep
 	machinesCheck    check = "machines"    // a template that harms machines reaches only the first ones
+	servedCheck      check = "served"      // while a healthy replica has room, nine of ten requests are served
+	haltCheck        check = "halt"        // once a flaw is evident, a rollout takes no good unit of the budget
+	spreadCheck      check = "spread"      // nor a further machine
+	fallbackCheck    check = "fallback"    // and the units of a worse template give way to stable ones
+	oneMemberCheck   check = "one-member"  // during an outage, an unproven template reaches one member of an ordered set, and so no majority
+	casualtyCheck    check = "casualty"    // a good rollout completes without a machine, if its budget has room
 	singletonCheck   check = "singleton"   // an Exclusive singleton without a surge never runs twice
 	undisturbedCheck check = "undisturbed" // no unit stops without a reason
 	gangCheck        check = "gang"        // no member of a whole gang starts again alone
@@ -114,7 +121,7 @@ func (v *verdict) pronounce(trigger string, known []string) {
 			continue
 		}
 		s.problems = append(s.problems, fmt.Sprintf("\nBROKEN %q (%d times) with %s:%s\n%s",
-			name, b.times, strings.Join(b.app.features, ","), v.format(b.entry), strings.Join(v.history(b.app, b.at), "\n")))
+			name, b.times, b.app, v.format(b.entry), strings.Join(v.history(b.app, b.at), "\n")))
 	}
 }
 
