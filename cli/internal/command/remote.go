@@ -19,6 +19,7 @@ import (
 
 	"github.com/keelson-dev/keelson/apiserver/client"
 	"github.com/keelson-dev/keelson/apiserver/client/https"
+	"github.com/keelson-dev/keelson/internal/adminapi"
 	"github.com/keelson-dev/keelson/internal/yamlfile"
 )
 
@@ -222,6 +223,7 @@ func (r *remote) connect(flags remoteFlags) (err error) {
 	}
 	cfg := &r.config
 	cfg.Server, cfg.UserAgent = cmp.Or(flags.server, cfg.Server), r.Name
+	cfg.Dial = adminapi.DialOf(r.cmd.Context())
 	if flags.server != "" {
 		cfg.Servers = nil
 	}

@@ -137,8 +137,11 @@ func (r *remote) transport() (*http.Transport, error) {
 		cfg.Certificates = []tls.Certificate{pair}
 	}
 	const timeout = 10 * time.Second
-	dialer := &net.Dialer{Timeout: timeout}
-	return &http.Transport{TLSClientConfig: cfg, DialContext: dialer.DialContext, TLSHandshakeTimeout: timeout, DisableKeepAlives: true}, nil
+	dial := r.config.Dial
+	if dial == nil {
+		dial = (&net.Dialer{Timeout: timeout}).DialContext
+	}
+	return &http.Transport{TLSClientConfig: cfg, DialContext: dial, TLSHandshakeTimeout: timeout, DisableKeepAlives: true}, nil
 }
 
 func responseError(req *http.Request, resp *http.Response) error {
