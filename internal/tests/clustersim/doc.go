@@ -6,9 +6,9 @@
 // injects rounds of faults (faults_test.go). It then ends the faults and checks that the cluster converges, has lost
 // nothing and leaks no goroutines (checks_test.go, goroutines_test.go).
 //
-//	go test ./internal/tests/clustersim -run Simulation                          # one seed, or six with KEELSON_LONG_TESTS=1
-//	go test ./internal/tests/clustersim -run Simulation -seed 1 -seeds 2000 -v   # many, with progress
-//	go test ./internal/tests/clustersim -run Simulation -seed 17 -seeds 1 -logs  # one, with the logs of all components
+//	go test ./internal/tests/clustersim -run Simulation                                     # one seed, or six with KEELSON_LONG_TESTS=1
+//	go test ./internal/tests/clustersim -run Simulation -seeds 2000 -longest 1m -v          # many, with progress
+//	go test ./internal/tests/clustersim -run Simulation -seed 17 -seeds 1 -logs             # one, with the logs of all components
 //	go test ./internal/tests/clustersim -run Mutations -mutations
 //
 // TestAgents takes the same flags. It runs three members without pods, three agents and two kinds of unit with every policy
@@ -29,17 +29,34 @@
 // (grouphistory_test.go).
 //
 // TestService is the user of units. Each seed draws apps with random features (features_test.go), which clients use through a gateway in
-// each member and one over HTTPS (clients_test.go), while a planned operation or a fault happens (triggers_test.go). A broken promise
-// (verdict_test.go) fails the test, unless testdata/known-failures.txt lists it for that trigger. -v shows the pairs of features covered.
+// each member and often one over HTTPS (clients_test.go), while a planned operation or a fault happens (triggers_test.go). A broken
+// promise (verdict_test.go) fails the test, unless testdata/known-failures.txt lists it for that trigger. -v shows the pairs of features
+// covered.
 //
 //	go test ./internal/tests/clustersim -run Service -budget 10m -v                          # all triggers in turn
 //	go test ./internal/tests/clustersim -run Service -strict -triggers drain,scale -seeds 6  # without the known failures
 //	go test ./internal/tests/clustersim -run Service -triggers rollout -features ordered,data
 //
+// Some triggers leave things alive and useless (healthfaults_test.go): a replica or a template with a flaw that may show only after a delay
+// (flaws_test.go), a dependency that fails every version, a machine that goes off during a rollout, or a client that provokes errors. Their
+// sets have random sizes, budgets, minReadySeconds and concurrency. Clients give up, may be sparse, and thin out during long waits
+// (traffic_test.go). While a healthy replica has room, nine of ten requests must be served (served_test.go). Once a flaw is evident, its
+// rollout must take no further good unit or machine (badrollout_test.go). Only some seeds of such a trigger meet a given fault:
+//
+//	go test ./internal/tests/clustersim -run Service -strict -triggers bad-machine -seeds 100 -longest 5m
+//
+// TestService also runs the command status (commandline_test.go). Once clients, a controller, a watch or a gateway have been failing for a
+// minute, a problem must name the cause, and without a fault there must be none (problems_test.go, loopfaults_test.go). Most seeds have a
+// gateway in its own process, and some outlive their certificates (gatewayprocess_test.go).
+//
 // TestOperations takes the flags too. It runs members that join by token, and behind their load balancer a node and remote informers
-// (operations_test.go). Its incidents are closed ports, slow disks, changed addresses and concurrent changes of membership
-// (sitemembers_test.go), and restores, recoveries and copied or reverted directories (sitedata_test.go). At the end, every member must have
-// exactly the acknowledged writes, and the informers and the node must equal the store (siteclients_test.go).
+// (operations_test.go). Its incidents are closed ports, slow or hanging disks, changed addresses and concurrent changes of
+// membership (sitemembers_test.go), and restores, recoveries and copied or reverted directories (sitedata_test.go). At the end, every
+// member must have exactly the acknowledged writes, and the informers and the node must equal the store (siteclients_test.go).
+//
+// Delays and outages last from a second to an hour, evenly by magnitude, so that they fall on both sides of the product's timers
+// (span_test.go). A virtual hour takes about 40 s of CPU time, so without -seeds or -budget they last at most a minute. -longest sets
+// that limit. Many short seeds find more races than a few long ones.
 //
 // A seed fixes the topology and the random choices, but not the order in which goroutines run. Use -count to repeat a seed
 // whose failure depends on a race.

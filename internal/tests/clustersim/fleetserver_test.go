@@ -45,26 +45,12 @@ func (s *server) start() {
 	}
 	f := s.fleet
 	proc := &serverProcess{process: f.newProcess(s.name, s.host)}
-	needs := func(u *unit) agent.Needs { return u.Spec.Needs }
-	if f.service != nil && f.service.newRelease.Load() {
-		needs = needsOfNewRelease
-	}
 	cfg := controlplane.Config{
 		DataDir: s.dir, Listener: proc.sockets.listen(apiPort), Hosts: []string{s.host}, Logger: f.logger(s.name), Self: &proc.self,
-		Kinds: []*kind.Kind{workers.Kind(), jobs.Kind(), daemons.Kind(), unitSets.Kind()}, CertificateLifetime: f.lifetime,
-		Agents: []controlplane.Agents{{
-			Kind: workers.Kind(), Timeout: f.timeout, ReserveAfter: f.reserveAfter, Dial: proc.sockets.dial,
-			Offer: agent.Offers(func(w *worker) agent.Offer {
-				return agent.Offer{Resources: w.Status.Capacity, Devices: w.Status.Devices}
-			}),
-			Runs: []agent.AnyUnits{
-				agent.Units[*unit]{Kind: jobs, Needs: needs}, agent.Units[*unit]{Kind: daemons, Needs: needs, Sets: unitSets.Kind()},
-			},
-			Stages: []scheduler.Plugin{plugins.Quota{limitedNamespace: {"cpu": *resource.NewQuantity(quotaCPUs, resource.DecimalSI)}}},
-		}},
+		Kinds: fleetKinds(), Agents: f.agentPools(proc.sockets.dial), CertificateLifetime: f.lifetime,
 	}
-	if f.service != nil && f.service.trigger.oldAgents {
-		cfg.Admission = append(cfg.Admission, hidePrivatePorts)
+	if f.service != nil {
+		f.service.configureMember(&cfg)
 	}
 	if s.join != nil {
 		cfg.Join = *s.join
@@ -96,6 +82,39 @@ func (s *server) start() {
 		}
 		return proc.plane.Run(ctx)
 	})
+}
+
+func fleetKinds() []*kind.Kind {
+	return []*kind.Kind{workers.Kind(), jobs.Kind(), daemons.Kind(), unitSets.Kind()}
+}
+
+// agentPools returns the declarations of the application's current release.
+func (f *fleet) agentPools(dial dialFunc) []controlplane.Agents {
+	needs := func(u *unit) agent.Needs { return u.Spec.Needs }
+	if f.service != nil && f.service.newRelease.Load() {
+		needs = needsOfNewRelease
+	}
+	return []controlplane.Agents{{
+		Kind: workers.Kind(), Timeout: f.timeout, ReserveAfter: f.reserveAfter, Dial: dial,
+		Offer: agent.Offers(func(w *worker) agent.Offer {
+			return agent.Offer{Resources: w.Status.Capacity, Devices: w.Status.Devices}
+		}),
+		Runs: []agent.AnyUnits{
+			agent.Units[*unit]{Kind: jobs, Needs: needs}, agent.Units[*unit]{Kind: daemons, Needs: needs, Sets: unitSets.Kind()},
+		},
+		Stages: []scheduler.Plugin{plugins.Quota{limitedNamespace: {"cpu": *resource.NewQuantity(quotaCPUs, resource.DecimalSI)}}},
+	}}
+}
+
+// configureMember adds the application's controller, and what the trigger needs.
+func (s *service) configureMember(cfg *controlplane.Config) {
+	cfg.Controllers = append(cfg.Controllers, s.loops.addController)
+	if s.trigger.oldAgents {
+		cfg.Admission = append(cfg.Admission, hidePrivatePorts)
+	}
+	if s.trigger.agentWatches {
+		cfg.Authorizers = append(cfg.Authorizers, &s.loops)
+	}
 }
 
 func (s *server) stop() {

@@ -12,12 +12,9 @@ import (
 	rbacv1 "k8s.io/api/rbac/v1"
 	"k8s.io/apimachinery/pkg/types"
 
-	"github.com/keelson-dev/keelson/apiserver/authn"
 	"github.com/keelson-dev/keelson/apiserver/client"
-	"github.com/keelson-dev/keelson/apiserver/client/https"
 	"github.com/keelson-dev/keelson/apiserver/kind"
 	"github.com/keelson-dev/keelson/gateway"
-	"github.com/keelson-dev/keelson/internal/agentapi"
 	"github.com/keelson-dev/keelson/internal/conn/duplex"
 	"github.com/keelson-dev/keelson/internal/conn/memnet"
 )
@@ -28,10 +25,15 @@ const gatewayHost = "10.0.4.1"
 type entrance struct {
 	process   *process
 	transport *http.Transport
-	closedAt  atomic.Pointer[time.Time] // when its process was told to stop, or has crashed
+	closedAt  atomic.Pointer[time.Time] // when its process was told to stop, or has crashed, frozen or lost its access
 }
 
 func (e *entrance) remote() bool { return e.process.sockets.host == gatewayHost }
+
+func (e *entrance) closedBy(t time.Time) bool {
+	closedAt := e.closedAt.Load()
+	return closedAt != nil && !closedAt.After(t)
+}
 
 type entrances struct {
 	mu  sync.Mutex
@@ -50,31 +52,23 @@ func (l *entrances) open() []*entrance {
 	return slices.DeleteFunc(slices.Clone(l.all), func(e *entrance) bool { return e.closedAt.Load() != nil })
 }
 
+// close records that the entrances of a process have been closed since a time, and returns those that were open then.
+func (l *entrances) close(p *process, since time.Time) (closed []*entrance) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	for _, e := range l.all {
+		if e.process == p && !e.closedBy(since) {
+			e.closedAt.Store(&since)
+			closed = append(closed, e)
+		}
+	}
+	return closed
+}
+
 func (s *service) serveInMember(ctx context.Context, proc *serverProcess) {
 	if proc.plane.Ready(ctx) == nil {
 		s.serveGateway(ctx, proc.process, proc.plane.Client())
 	}
-}
-
-// startRemoteGateway starts a gateway in its own process, which reaches the members over HTTPS.
-func (s *service) startRemoteGateway() (stop func()) {
-	user := authn.User{Name: "gateway", Groups: []string{agentapi.GatewayGroup}}
-	s.authorizeGateway(user.Name)
-	k, err := s.servers[0].running.Load().plane.KubeconfigFor(s.ctx, user)
-	s.must("create a kubeconfig", err)
-	p, urls := s.newProcess("the remote gateway", gatewayHost), s.serverURLs()
-	s.rand.Shuffle(len(urls), func(i, j int) { urls[i], urls[j] = urls[j], urls[i] })
-	s.launch(p, func(ctx context.Context) error {
-		c, err := https.New(https.Config{
-			Server: urls[0], Servers: urls[1:], CAData: k.CAData, CertData: k.CertData, KeyData: k.KeyData, Dial: p.sockets.dial,
-		})
-		if err != nil {
-			return err
-		}
-		s.serveGateway(ctx, p, c)
-		return c.Close()
-	})
-	return p.cancel
 }
 
 func (s *service) authorizeGateway(user string) {
@@ -125,7 +119,7 @@ func (s *service) serveGateway(ctx context.Context, p *process, c client.Client)
 	go func() { _ = server.Serve(l) }()
 	s.entrances.add(e)
 	<-ctx.Done()
-	e.closedAt.Store(new(time.Now()))
+	s.entrances.close(p, time.Now())
 	_ = server.Close()
 	s.must("close a gateway", g.Close())
 }

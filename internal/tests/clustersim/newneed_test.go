@@ -36,7 +36,11 @@ func needsOfNewRelease(u *unit) agent.Needs {
 func (s *service) upgradeMembers() {
 	s.newRelease.Store(true)
 	s.restartMembers()
-	s.wait(s.span())
+	var names []string
+	for _, a := range s.apps {
+		names = append(names, a.name)
+	}
+	s.suffer(breakdown{what: "all units are on outdated agents", names: names})
 	s.newRelease.Store(false)
 	s.restartMembers()
 }

@@ -159,7 +159,7 @@ func (o *site) startSite() {
 	var err error
 	o.caHash, err = first.cluster().CAHash(o.ctx)
 	o.must("get the CA hash", err)
-	o.joinToken, err = first.cluster().JoinToken(o.ctx, time.Hour)
+	o.joinToken, err = first.cluster().JoinToken(o.ctx, forever)
 	o.must("create a join token", err)
 	o.watchers = startWatchers(o.simulation, first.cluster())
 	n := newNode(o.simulation, 1)

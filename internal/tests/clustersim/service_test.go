@@ -37,6 +37,7 @@ func TestService(t *testing.T) {
 	if !*strict {
 		known = knownFailures(t)
 	}
+	requireSimulatedDials(t)
 	var covered coverage
 	totals, done := runSeeds(t, cmp.Or(*seeds, count), func(sim *simulation) {
 		s := newService(sim, chosen[(sim.seed-1)%uint64(len(chosen))])
@@ -50,6 +51,7 @@ func TestService(t *testing.T) {
 		require.Greater(t, totals[requestJudged], totals[requestServed]/4, "the triggers excuse most requests")
 	}
 	requireFaultsFired(t, totals)
+	requireStatusJudged(t, totals, done)
 	t.Log(&covered)
 	for _, line := range known {
 		if _, name, _ := strings.Cut(line, " "); totals[triggered+name] > 0 && totals[knownFailure+line] == 0 {
@@ -92,7 +94,7 @@ func chooseTriggers(t *testing.T) (chosen []trigger, count uint64) {
 		require.NotEmpty(t, chosen, "-features: they exclude each other, or the triggers exclude them")
 	}
 	if *onlyTriggers == "" {
-		return chosen, testenv.Size[uint64](t, 3, 19)
+		return chosen, testenv.Size[uint64](t, 3, 21)
 	}
 	return chosen, uint64(len(chosen))
 }
@@ -100,6 +102,7 @@ func chooseTriggers(t *testing.T) (chosen []trigger, count uint64) {
 // service is the scenario in which clients use apps on a fleet while one trigger happens.
 type service struct {
 	*fleet
+	infrastructure
 	trigger   trigger
 	apps      []*app
 	record    *serviceRecord
@@ -134,6 +137,7 @@ func newService(sim *simulation, t trigger) *service {
 	s.service, s.record = s, newServiceRecord(s)
 	s.timeout, s.lifetime = 20*time.Second, 0                           // as by default, a loss takes longer than the proof of a template
 	s.servers = s.servers[:cmp.Or(t.members, pick(s.rand, 1, 1, 1, 3))] // one takes half of the CPU time
+	s.drawInfrastructure()
 	s.test += " -strict -triggers " + t.name
 	if *onlyFeatures != "" {
 		s.test += " -features " + *onlyFeatures
@@ -172,14 +176,22 @@ func (s *service) operate() {
 	if s.sleep(3*time.Second + upTo(s.rand, 5*time.Second)); s.ctx.Err() != nil {
 		return
 	}
+	s.sampleStatus()
 	s.sendBurst()
 	s.verdict.tellf(nil, "TRIGGER: %s (members: %d, requests up to %v apart)", s.trigger.name, len(s.servers), s.traffic.gap)
 	s.triggeredAt = time.Now()
 	s.trigger.run(s)
 	s.count(triggered+s.trigger.name, 1)
 	recovered := s.settle(recoveryCheck)
+	if recovered {
+		s.excuseLapsedRenewals()
+		s.awaitCalm()
+		s.outliveCertificates()
+	}
 	stopUsers()
 	s.users.Wait()
+	s.judgeCertificates()
+	s.judgeStatus()
 	s.judgeRequests()
 	if s.trigger.health {
 		for _, a := range s.apps {

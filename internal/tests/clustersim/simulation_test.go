@@ -254,7 +254,7 @@ func (s *simulation) startCluster() {
 	cluster := s.planes()[0].cluster()
 	s.eventually("a join token is issued", startBound, func(ctx context.Context) (err error) {
 		if s.caHash, err = cluster.CAHash(ctx); err == nil {
-			s.joinToken, err = cluster.JoinToken(ctx, time.Hour)
+			s.joinToken, err = cluster.JoinToken(ctx, forever)
 		}
 		return err
 	})

@@ -23,6 +23,9 @@ type trigger struct {
 	oldAgents     bool             // they lack private ports
 	members       int              // 0 means one or three
 	spares        func(*unit) bool // the units that must keep running; nil means none
+
+	remoteGateway bool // the seed must have one
+	agentWatches  bool // the members can break them
 }
 
 const (
@@ -50,6 +53,8 @@ var triggers = []trigger{
 	ofHealth(trigger{name: "bad-in-outage", run: rollOutBadIn(forReadiness), shapes: "ordered", with: "probes", without: "sleep"}),
 	ofHealth(trigger{name: "device-off", run: (*service).switchOffInRollout, shapes: "per-agent", without: "sleep min-available"}),
 	ofHealth(trigger{name: "provoked-rollout", run: provoke(true)}),
+	{name: "controller-hangs", run: breakController(loopHangs), spares: anyUnit},
+	{name: "gateway-kill", run: (*service).killGateway, remoteGateway: true, spares: anyUnit},
 
 	{name: "rollout-exclusive", run: (*service).rollOutGood, shapes: "singleton", with: "exclusive", without: "surge no-surge"},
 	{name: "rollout-data", run: (*service).rollOutGood, shapes: "per-agent ordered", with: "data"},
@@ -111,6 +116,13 @@ var triggers = []trigger{
 		name: "new-need", run: (*service).upgradeMembers, shapes: editable, without: "no-ports", members: 3, oldAgents: true,
 		spares: notFenced,
 	},
+
+	{name: "controller-fails", run: breakController(loopFails), spares: anyUnit},
+	{name: "source-fails", run: breakSource(loopFails), spares: anyUnit},
+	{name: "source-hangs", run: breakSource(loopHangs), spares: anyUnit},
+	{name: "agent-watch-fails", run: breakAgentWatch(loopFails), shapes: editable, agentWatches: true},
+	{name: "agent-watch-hangs", run: breakAgentWatch(loopHangs), shapes: editable, agentWatches: true},
+	{name: "gateway-freeze", run: (*service).freezeGateway, remoteGateway: true, spares: anyUnit},
 }
 
 // ofHealth completes a trigger whose fault leaves things alive. Its only app has ports, and by default several units.

@@ -42,11 +42,17 @@ const (
 	cordonCheck      check = "cordon"      // a cordoned machine gets no new unit
 	progressCheck    check = "progress"    // an operation completes
 	recoveryCheck    check = "recovery"    // in the end, each app is complete and serves through every gateway
+
+	problemCheck       check = "problem"        // once clients, a loop or a gateway fail for a minute, a problem names the cause
+	falseAlarmCheck    check = "false-alarm"    // without a fault there is no problem
+	startAlarmCheck    check = "start-alarm"    // nor for the moment in which a set's units wake, are claimed or are replaced as planned
+	certificateCheck   check = "certificate"    // a gateway in its own process serves beyond its first certificate
+	expiryProblemCheck check = "expiry-problem" // or else a problem names it within a minute
 )
 
 const knownFailuresFile = "testdata/known-failures.txt"
 
-// knownFailures returns the lines of that file, as "CHECK TRIGGER".
+// knownFailures returns the lines of that file, as "CHECK TRIGGER". The trigger * stands for all.
 func knownFailures(t *testing.T) (known []string) {
 	text, err := os.ReadFile(knownFailuresFile)
 	require.NoError(t, err)
@@ -54,7 +60,7 @@ func knownFailures(t *testing.T) (known []string) {
 		line, _, _ = strings.Cut(line, "#")
 		if words := strings.Fields(line); len(words) > 0 {
 			require.Len(t, words, 2, "%s: want a check and a trigger", knownFailuresFile)
-			require.Contains(t, triggerNames(), words[1], knownFailuresFile)
+			require.Contains(t, append(triggerNames(), "*"), words[1], knownFailuresFile)
 			known = append(known, strings.Join(words, " "))
 		}
 	}
@@ -116,6 +122,9 @@ func (v *verdict) pronounce(trigger string, known []string) {
 	}
 	for _, b := range v.breaches {
 		name := fmt.Sprint(b.check, " ", trigger)
+		if general := fmt.Sprint(b.check, " *"); slices.Contains(known, general) {
+			name = general
+		}
 		if slices.Contains(known, name) {
 			s.count(knownFailure+name, 1)
 			continue
