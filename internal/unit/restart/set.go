@@ -70,13 +70,23 @@ func NewSet(ctx context.Context, c client.Client, declared agent.Units[kind.Inst
 		if why := unitstatus.RestartObstacle(unit, status); why != "" {
 			return nil, fmt.Errorf("a rollout would delete its units' data, and %s cannot restart in place: %s", unit.GetName(), why)
 		}
-		at := len(s.left)
-		if !status.Available() { // the others would wait for it
-			at = 0
-		}
-		s.left = slices.Insert(s.left, at, &Unit{client: c, kind: declared.Kind.Kind(), status: s.status, before: unit, sparesBusy: s.busy})
+		s.left = append(s.left, &Unit{client: c, kind: declared.Kind.Kind(), status: s.status, before: unit, sparesBusy: s.busy})
 	}
+	s.preferUnready(units)
 	return s, nil
+}
+
+// preferUnready moves the restart of a running unit that is not ready to the front, since the others would wait for it.
+func (s *Set) preferUnready(units []kind.Instance) {
+	for _, unit := range units {
+		if status := s.status(unit); status.Ready || status.AgentLost || !unitstatus.Is(status, unitstate.Started) {
+			continue
+		}
+		if at := slices.IndexFunc(s.left, func(u *Unit) bool { return u.before.GetUID() == unit.GetUID() }); at > 0 {
+			next := s.left[at]
+			s.left = slices.Insert(slices.Delete(s.left, at, at+1), 0, next)
+		}
+	}
 }
 
 // InPlace reports whether the restart is no rollout.
@@ -93,7 +103,11 @@ func (s *Set) Step(ctx context.Context) (pending string, err error) {
 	for ; len(s.left) > 0; s.left = s.left[1:] {
 		next := s.left[0]
 		if !next.requested {
-			if pending, err = s.sets.AwaitedForRestart(ctx, s.client, next.before); pending != "" || err != nil {
+			if pending, err = s.sets.AwaitedForRestart(ctx, s.client, next.before); err != nil {
+				return "", err
+			} else if pending != "" {
+				_, units, err := s.sets.Load(ctx, s.client, s.key)
+				s.preferUnready(units)
 				return pending, err
 			}
 		}

@@ -193,7 +193,7 @@ func (p *plan) stop(m *member) bool {
 
 // spend charges the stop of a unit to the disruption budget, or returns false if the unit must stay.
 func (p *plan) spend(m *member) bool {
-	returns := m.waking || m.settling || (m.restarting && m.departure >= leaves) // a drain must not take it for broken
+	returns := m.waking || m.settling || (m.departure >= leaves && p.inRestart(m))
 	if m.busy || returns || (p.available(m) && p.spare <= 0) || (p.protectedInProof(m) && p.spare+p.proving <= 0) {
 		m.spared = true
 		return false

@@ -11,6 +11,7 @@ import (
 	"github.com/keelson-dev/keelson/apiserver/client"
 	"github.com/keelson-dev/keelson/apiserver/kind"
 	"github.com/keelson-dev/keelson/internal/agentapi"
+	"github.com/keelson-dev/keelson/internal/unit/unitstate"
 	"github.com/keelson-dev/keelson/internal/unit/unitstatus"
 	"github.com/keelson-dev/keelson/internal/workload/rollout"
 )
@@ -49,6 +50,17 @@ func (p *plan) planRestarts(stored *set) {
 			p.edits = append(p.edits, edit{member: m, drop: agentapi.ProposedRestartAnnotation, restart: accepted})
 		}
 	}
+}
+
+// inRestart reports whether a unit is unavailable only for a requested restart, so that a drain must not take it for broken.
+func (p *plan) inRestart(m *member) bool {
+	stop := m.status.LastStop()
+	if m.restarting || stop == nil || stop.Reason != unitstate.ReasonRestarted || m.offline() || p.available(m) {
+		return m.restarting
+	}
+	left := remaining(&stop.At, deadlineOf(p.set), p.now)
+	p.wake(left)
+	return left > 0
 }
 
 // keptInRestart returns how many units must be up while others restart. As in a drain without successors, a maxUnavailable of 0 applies

@@ -97,7 +97,8 @@ func (s *Server) unitChanged(old, unit kind.Instance) {
 func (s *Server) positionOf(unit kind.Instance) (_ position, free bool) {
 	status := s.Status(unit)
 	asleep := status.Asleep()
-	if !status.Available() && !asleep || Label(unit) != "" || unit.GetDeletionTimestamp() != nil || !s.ReplacedBySet(unit) {
+	usable := asleep || (status.Available() && !unitstatus.AwaitsRestart(unit, status))
+	if !usable || Label(unit) != "" || unit.GetDeletionTimestamp() != nil || !s.ReplacedBySet(unit) {
 		return position{}, false
 	}
 	needs, err := s.Needs(unit)
