@@ -42,13 +42,5 @@ func (a Agents) Demand(ctx context.Context, c client.Client, offer agent.Offer, 
 // drain is forced.
 func (a Agents) WithoutSuccessor(ctx context.Context, c client.Client, agentName string, forced bool,
 ) (map[*kind.Kind][]kind.Instance, error) {
-	evacuees, err := agents.Config(a).WithoutSuccessor(ctx, c, agentName, forced)
-	if err != nil {
-		return nil, err
-	}
-	units := map[*kind.Kind][]kind.Instance{}
-	for _, e := range evacuees {
-		units[e.Kind] = append(units[e.Kind], e.Unit)
-	}
-	return units, nil
+	return agents.Config(a).WithoutSuccessor(ctx, c, agentName, forced)
 }

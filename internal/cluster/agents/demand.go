@@ -35,7 +35,7 @@ type survey struct {
 	// Only for WithoutSuccessor.
 	drained  string
 	forced   bool
-	evacuees []Evacuee
+	evacuees []evacuee
 }
 
 func newSurvey() *survey {
@@ -177,7 +177,7 @@ func (s *survey) addUnit(d *declared, unit kind.Instance) {
 	switch a := s.agents[status.Agent]; {
 	case err != nil || pod.DeletionTimestamp != nil: // it never runs, or is about to free its resources
 	case unitstatus.Holds(status) && status.Agent == s.drained && !d.view.PerAgent(unit) && (s.forced || !needs.Busy):
-		s.evacuees = append(s.evacuees, Evacuee{Kind: d.Units, Unit: unit, item: item})
+		s.evacuees = append(s.evacuees, evacuee{kind: d.Units, unit: unit, item: item})
 		if needs.Agent == "" && (!unitstatus.Exhausted(status) || d.view.ReplacedBySet(unit)) {
 			s.packing.Waiting = append(s.packing.Waiting, item)
 		}

@@ -9,16 +9,16 @@ import (
 	"github.com/keelson-dev/keelson/internal/unit/matching"
 )
 
-// Evacuee is a unit on an agent that is about to be drained.
-type Evacuee struct {
-	Kind *kind.Kind
-	Unit kind.Instance
-
+// evacuee is a unit on an agent that is about to be drained.
+type evacuee struct {
+	kind *kind.Kind
+	unit kind.Instance
 	item *matching.Item
 }
 
 // WithoutSuccessor implements controlplane.Agents.WithoutSuccessor.
-func (c Config) WithoutSuccessor(ctx context.Context, api client.Client, agentName string, forced bool) (left []Evacuee, _ error) {
+func (c Config) WithoutSuccessor(ctx context.Context, api client.Client, agentName string, forced bool,
+) (map[*kind.Kind][]kind.Instance, error) {
 	p, err := c.detachedPool()
 	if err != nil {
 		return nil, err
@@ -30,9 +30,10 @@ func (c Config) WithoutSuccessor(ctx context.Context, api client.Client, agentNa
 	}
 	s.packing.Future = matching.NewBin(p.Kind.New(), &agent.Offer{}, false)
 	s.packing.Pack()
+	left := map[*kind.Kind][]kind.Instance{}
 	for _, e := range s.evacuees {
 		if !e.item.Packed() {
-			left = append(left, e)
+			left[e.kind] = append(left[e.kind], e.unit)
 		}
 	}
 	return left, nil

@@ -221,10 +221,7 @@ func (f *featureFilter) watchMembers(level agentapi.Level) error {
 	err := f.checkLevel(level)
 	if err != nil {
 		f.awaited.Store(level, true)
-		select {
-		case f.holding <- struct{}{}:
-		default:
-		}
+		rungroup.Notify(f.holding)
 	}
 	return err
 }

@@ -65,7 +65,7 @@ func stopNeedsEvent(was, now *agent.UnitStatus) bool {
 		return was.Phase == agent.Stopped && was.StartedAt != nil && now.Ended() // only now is it known that it stays with its agent
 	}
 	repeats := before.Reason == stop.Reason && before.Message == stop.Message && before.Agent == stop.Agent
-	return !repeats || !before.At.Truncate(repeatInterval).Equal(stop.At.Truncate(repeatInterval))
+	return !repeats || now.Ended() || !before.At.Truncate(repeatInterval).Equal(stop.At.Truncate(repeatInterval))
 }
 
 // LastFailure describes the last failure of a declared unit. It returns "" if there is none, and for any other object.

@@ -44,6 +44,8 @@ var standingAdvice = regexp.MustCompile(`^(no backups are scheduled|members that
 // unavailableUnits matches the problems of a set that lacks available units.
 var unavailableUnits = regexp.MustCompile(`UnitsUnavailable|no available unit`)
 
+const unownedData = "data that nothing owns"
+
 // infrastructure is the part of a service that concerns controllers, the remote gateway and problems.
 type infrastructure struct {
 	loops       loopFaults
@@ -150,7 +152,9 @@ func (s *service) lostParts(machines []*machine) (names []string) {
 func (s *service) awaitCalm() {
 	s.count(calmJudged, 1)
 	calm := func(ctx context.Context) error {
-		if x := s.unfounded(s.takeSample(ctx)); x.err != nil || len(x.problems) > 0 {
+		x := s.unfounded(s.takeSample(ctx))
+		passes := func(p shownProblem) bool { return !strings.HasPrefix(p.Message, unownedData) } // judgeCalm reports the others
+		if x.err != nil || slices.ContainsFunc(x.problems, passes) {
 			return fmt.Errorf("nothing is wrong, but %s", &x)
 		}
 		return nil
@@ -167,7 +171,7 @@ func (s *service) unfounded(x statusSample) statusSample {
 		switch {
 		case mentions(p.Message, gatewayUser): // its kubeconfig does expire
 			return s.hasGateway && s.lifetime > 0
-		case strings.HasPrefix(p.Message, "data that nothing owns"): // it waits for an operator's order
+		case strings.HasPrefix(p.Message, unownedData): // it waits for an operator's order
 			return afterFault
 		case mentions(p.Message, "cordoned"): // that trigger leaves it so
 			return afterFault && s.trigger.name == "cordon-rollout"
@@ -186,6 +190,8 @@ func (s *service) judgeCalm(x statusSample) {
 		c := falseAlarmCheck
 		if unavailableUnits.MatchString(p.Message) {
 			c = startAlarmCheck
+		} else if strings.HasPrefix(p.Message, unownedData) {
+			c = dataAlarmCheck
 		}
 		s.verdict.reportAtf(x.ended, c, s.apps[0], "nothing is wrong, but status shows %+v", p)
 	}

@@ -159,6 +159,7 @@ func (s *service) restoreBackup() {
 	s.record.restored()
 	s.restore()
 	s.noteReturn(outage)
+	s.strikeApps() // their units may be held back
 	s.verdict.tellf(nil, "the members are ready")
 	s.sleep(s.timeout + 10*time.Second)
 	s.history.setFaulty(false)

@@ -46,6 +46,7 @@ const (
 	problemCheck       check = "problem"        // once clients, a loop or a gateway fail for a minute, a problem names the cause
 	falseAlarmCheck    check = "false-alarm"    // without a fault there is no problem
 	startAlarmCheck    check = "start-alarm"    // nor for the moment in which a set's units wake, are claimed or are replaced as planned
+	dataAlarmCheck     check = "data-alarm"     // nor for the disposable data that an idle unit leaves behind when it moves
 	certificateCheck   check = "certificate"    // a gateway in its own process serves beyond its first certificate
 	expiryProblemCheck check = "expiry-problem" // or else a problem names it within a minute
 )

@@ -168,7 +168,7 @@ func TestForecastOfADrain(t *testing.T) {
 			f.Advance(time.Second)
 			units, err := agents.Config(config().Agents[0]).WithoutSuccessor(t.Context(), f.Client(), "a", forced)
 			require.NoError(t, err)
-			return len(units)
+			return len(units[servers.Kind()])
 		}
 		require.Equal(t, 2, left(false))
 		f.queueAlone("once", agent.Needs{Policy: agent.Policy{MaxStarts: 1}})

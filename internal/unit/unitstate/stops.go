@@ -52,10 +52,11 @@ const (
 
 // Stop is what a reason means.
 type Stop struct {
-	Failure bool // the run ends as Failed, which counts for retries and against a template
-	Planned bool // the unit's connections may finish first
-	Restart bool // the agent starts the unit again at once, whatever its policy is
-	Normal  bool // its event is no warning
+	Failure  bool // the run ends as Failed, which counts for retries and against a template
+	OwnLimit bool // the unit would exceed it on any machine, so the failure does not count against its agent
+	Planned  bool // the unit's connections may finish first
+	Restart  bool // the agent starts the unit again at once, whatever its policy is
+	Normal   bool // its event is no warning
 
 	// Event is the reason of its event. Empty means Stopped.
 	Event string
@@ -74,8 +75,8 @@ var stops = map[string]Stop{
 	// The run has ended by itself, or has failed.
 	ReasonCompleted:     {Normal: true},
 	ReasonError:         {Failure: true},
-	ReasonTimedOut:      {Failure: true},
-	ReasonOOMKilled:     {Failure: true},
+	ReasonTimedOut:      {Failure: true, OwnLimit: true},
+	ReasonOOMKilled:     {Failure: true, OwnLimit: true},
 	ReasonProbeFailed:   {Failure: true},
 	ReasonStartError:    {Failure: true},
 	ReasonPrepareFailed: {Failure: true, Event: ReasonPrepareFailed},

@@ -20,7 +20,7 @@ type rule struct {
 	untilUnbound, untilEnded bool // Complete clears it then
 
 	// A write in which it is zero keeps the stored value. Every field that release 2ca0ad0b lacks needs this, since its agents and
-	// clients drop it. So no event can clear it: give it another value, or one of the flags above.
+	// clients drop it. So no event can clear it: give it another value, or one of the flags above. A need's copy can.
 	kept bool
 }
 

@@ -18,11 +18,10 @@ import (
 	"github.com/keelson-dev/keelson/internal/unit/unitstatus"
 )
 
-// suggestsBrokenAgent reports whether a unit shows a failure that its machine may have caused. A unit that exceeds its own limit of
-// time or memory would do so on any.
+// suggestsBrokenAgent reports whether a unit shows a failure that its machine may have caused.
 func suggestsBrokenAgent(s *agent.UnitStatus) bool {
 	reason := unitstatus.Failure(s)
-	return reason != "" && reason != unitstate.ReasonTimedOut && reason != unitstate.ReasonOOMKilled
+	return reason != "" && !unitstate.StopFor(reason).OwnLimit
 }
 
 // Tracker has a pool's runHistory for each namespace. Every member derives it from the changes of units, so it costs no writes and
