@@ -6,11 +6,12 @@ import (
 	"slices"
 	"time"
 
-	"github.com/keelson-dev/keelson/internal/rungroup"
-	kruntime "github.com/keelson-dev/keelson/runtime"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 	runtimeapi "k8s.io/cri-api/pkg/apis/runtime/v1"
+
+	"github.com/keelson-dev/keelson/internal/rungroup"
+	kruntime "github.com/keelson-dev/keelson/runtime"
 )
 
 // image is a name as CRI describes an image. Its programs run as nobody, so that runAsNonRoot is kept.

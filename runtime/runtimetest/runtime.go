@@ -10,12 +10,13 @@ import (
 	"sync"
 	"time"
 
-	"github.com/keelson-dev/keelson/internal/rungroup"
-	kruntime "github.com/keelson-dev/keelson/runtime"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 	"google.golang.org/protobuf/proto"
 	runtimeapi "k8s.io/cri-api/pkg/apis/runtime/v1"
+
+	"github.com/keelson-dev/keelson/internal/rungroup"
+	kruntime "github.com/keelson-dev/keelson/runtime"
 )
 
 // Runtime is a fake with a runtime's semantics: sandboxes and containers live in memory, their processes are timers. It

@@ -193,6 +193,7 @@ func (s *service) operate() {
 	s.judgeCertificates()
 	s.judgeStatus()
 	s.judgeRequests()
+	s.verdict.attribute(budgetCheck, reconnectCheck, s.reconnecting)
 	if s.trigger.health {
 		for _, a := range s.apps {
 			s.checkServed(a)

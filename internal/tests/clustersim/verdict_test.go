@@ -19,7 +19,7 @@ const (
 	requestCheck     check = "request"     // a request succeeds, unless the trigger excuses it
 	delayCheck       check = "delay"       // and does so in time
 	inFlightCheck    check = "in-flight"   // also one that the remote gateway has passed to a unit through a member that then stops
-	reconnectCheck   check = "reconnect"   // and one that is sent soon after a long outage of the control plane
+	reconnectCheck   check = "reconnect"   // also soon after a long outage of the control plane, when budgets hold too
 	streamCheck      check = "stream"      // a stream lasts as long as its unit and its gateway
 	rightUnitCheck   check = "right-unit"  // a request reaches only its target, and one for a set no tenant's unit
 	onceCheck        check = "once"        // a POST reaches at most one unit
@@ -113,6 +113,17 @@ func (v *verdict) reportAtf(at time.Time, c check, a *app, format string, args .
 		return
 	}
 	v.breaches = append(v.breaches, &breach{entry{at, a, fmt.Sprintf(format, args...)}, c, 1})
+}
+
+// attribute moves the breaches of a check that began in a period to another check.
+func (v *verdict) attribute(from, to check, p period) {
+	v.mu.Lock()
+	defer v.mu.Unlock()
+	for _, b := range v.breaches {
+		if b.check == from && b.at.After(p.from) && b.at.Before(p.until) {
+			b.check = to
+		}
+	}
 }
 
 // pronounce fails the simulation for each breach that is not known, and counts the others. Everything must have stopped.

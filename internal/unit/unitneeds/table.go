@@ -23,8 +23,8 @@ type need struct {
 var table = [...]need{
 	{field: "Policy", validate: validatePolicy},
 	{field: "Resources", validate: func(n *agent.Needs) error { return ValidateResources("requests", n.Resources) }},
-	{field: "Gang"},
-	{field: "GangSize", validate: validateGang},
+	{field: "Gang", validate: validateGang}, // with GangSize and WholeGang
+	{field: "GangSize"},
 	{field: "Priority"},
 	{field: "Preempts"},
 	{field: "Selector"},
@@ -80,7 +80,7 @@ var table = [...]need{
 	{field: "Spread", validate: validateSpread, Feature: Feature{
 		Name: "spreading", Level: agentapi.UnitTermsLevel, needed: func(n *agent.Needs) bool { return len(n.Spread) > 0 },
 	}},
-	{field: "WholeGang", validate: validateWholeGang, Feature: Feature{
+	{field: "WholeGang", Feature: Feature{
 		Name: "its whole gang", Level: agentapi.UnitTermsLevel, needed: func(n *agent.Needs) bool { return n.WholeGang },
 	}},
 	{field: "DrainPeriod", validate: validateDrainPeriod, copy: copyDrainPeriod, Feature: Feature{

@@ -55,8 +55,13 @@ func ValidateResources(verb string, resources agent.Resources) error {
 }
 
 func validateGang(n *agent.Needs) error {
-	if n.GangSize < 0 || (n.Gang == "") != (n.GangSize == 0) {
+	switch {
+	case n.GangSize < 0 || (n.Gang == "") != (n.GangSize == 0):
 		return fmt.Errorf("its gang is %q with the size %d, want a name and a positive size, or neither", n.Gang, n.GangSize)
+	case n.WholeGang && n.Gang == "":
+		return errors.New("it has WholeGang, but no gang: set Gang and GangSize")
+	case n.WholeGang && n.Policy.Restart != "":
+		return fmt.Errorf("it has both WholeGang and the restart policy %s, which restarts one member alone: use Retry", n.Policy.Restart)
 	}
 	return nil
 }
@@ -104,16 +109,6 @@ func validateSleep(n *agent.Needs) error {
 		return errors.New("it has SleepAfter but no TCP port, so nothing could wake it: add one to Ports")
 	case n.Gang != "":
 		return errors.New("it has both SleepAfter and a gang, whose members run together: remove one of them")
-	}
-	return nil
-}
-
-func validateWholeGang(n *agent.Needs) error {
-	switch {
-	case n.WholeGang && n.Gang == "":
-		return errors.New("it has WholeGang, but no gang: set Gang and GangSize")
-	case n.WholeGang && n.Policy.Restart != "":
-		return fmt.Errorf("it has both WholeGang and the restart policy %s, which restarts one member alone: use Retry", n.Policy.Restart)
 	}
 	return nil
 }
