@@ -77,6 +77,14 @@ func (a *app) vary(r *rand.Rand, agents int) {
 	}
 }
 
+// slowDown gives a set a rollout of many long steps. Most others complete before a lost machine is noticed.
+func (a *app) slowDown(r *rand.Rand) {
+	a.agents, a.spec.MinReadySeconds = 7, int32(between(r, 15*time.Second, time.Minute).Seconds())
+	if a.has("replicas") {
+		a.spec.Replicas = new(5 + r.Int32N(3))
+	}
+}
+
 func (a *app) String() string {
 	surge, unavailable := a.limits()
 	return fmt.Sprintf("%s (%d units on %d agents, maxSurge %d, maxUnavailable %d, minReadySeconds %d, concurrency %d)",

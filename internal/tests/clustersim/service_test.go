@@ -153,6 +153,9 @@ func newService(sim *simulation, t trigger) *service {
 		agents := pick(s.rand, 3, 5, 7, 7, 7)
 		for _, a := range s.apps {
 			a.vary(s.rand, agents)
+			if t.slow && s.rand.IntN(4) > 0 {
+				a.slowDown(s.rand)
+			}
 		}
 	}
 	return s

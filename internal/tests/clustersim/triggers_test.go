@@ -20,6 +20,7 @@ type trigger struct {
 	with, without string           // features
 	alone         bool             // there is one app instead of two
 	health        bool             // the sets have random numbers, all clients give up, and servedCheck applies
+	slow          bool             // its rollouts are mostly long
 	oldAgents     bool             // they lack private ports
 	members       int              // 0 means one or three
 	spares        func(*unit) bool // the units that must keep running; nil means none
@@ -47,11 +48,15 @@ var triggers = []trigger{
 	{name: "member-freeze", run: loseMember("freezes", (*service).freezeMember), members: 3, spares: notFenced},
 	{name: "quorum-loss", run: (*service).loseQuorum, members: 3, spares: notFenced},
 	{name: "restore-data", run: (*service).restoreAfterRollout, shapes: "ordered per-agent", with: "data", without: "exclusive sleep"},
-	ofHealth(trigger{name: "bad-machine", run: (*service).rollOutHarmful, shapes: "replicas per-agent", without: "exclusive sleep"}),
+	ofHealth(trigger{
+		name: "bad-machine", run: (*service).rollOutHarmful, shapes: "replicas per-agent", without: "exclusive sleep", slow: true,
+	}),
 	{name: "agent-restart-single", run: (*service).restartBusyAgent, shapes: "unit singleton"},
 	{name: "scale", run: (*service).scaleDownAndUp, shapes: "replicas ordered"},
 	ofHealth(trigger{name: "bad-in-outage", run: rollOutBadIn(forReadiness), shapes: "ordered", with: "probes", without: "sleep"}),
-	ofHealth(trigger{name: "device-off", run: (*service).switchOffInRollout, shapes: "per-agent", without: "sleep min-available"}),
+	ofHealth(trigger{
+		name: "device-off", run: (*service).switchOffInRollout, shapes: "per-agent", without: "sleep min-available", slow: true,
+	}),
 	ofHealth(trigger{name: "provoked-rollout", run: provoke(true)}),
 	{name: "controller-hangs", run: breakController(loopHangs), spares: anyUnit},
 	{name: "gateway-kill", run: (*service).killGateway, remoteGateway: true, spares: anyUnit},
