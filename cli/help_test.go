@@ -5,6 +5,7 @@ import (
 	"encoding/json"
 	"fmt"
 	"os"
+	"path/filepath"
 	"regexp"
 	"slices"
 	"strings"
@@ -86,7 +87,12 @@ func helpApp() cli.App {
 	app.Agent.Runners[0] = agent.Runner[*task]{
 		Kind: tasks, Exec: func(context.Context, *agent.Task[*task], *agent.Exec) error { return nil },
 		Run: func(ctx context.Context, t *agent.Task[*task]) error {
-			if fmt.Fprintln(t.Log, "started"); t.Unit.Name != "report" {
+			if t.DataDir != "" { // an empty directory is removed when it is given up
+				if err := os.WriteFile(filepath.Join(t.DataDir, "table"), nil, 0o600); err != nil {
+					return err
+				}
+			}
+			if fmt.Fprintln(t.Log, "started", t.Unit.Status.Starts); t.Unit.Name != "report" {
 				<-ctx.Done()
 			}
 			return nil
@@ -153,7 +159,7 @@ func (s *helpSite) groups() []exampleGroup {
 		}},
 		{"data adopt", func() {
 			givenUp()
-			s.do("wait task/db-1 --for=jsonpath={.status.starts}=2 --timeout=-1s")
+			s.await("logs db-1", "started 2")
 		}},
 		{"data remove", func() {
 			s.do("wait task/db-1 --for=jsonpath={.status.starts}=3 --timeout=-1s")
