@@ -54,9 +54,7 @@ var triggers = []trigger{
 	{name: "agent-restart-single", run: (*service).restartBusyAgent, shapes: "unit singleton"},
 	{name: "scale", run: (*service).scaleDownAndUp, shapes: "replicas ordered"},
 	ofHealth(trigger{name: "bad-in-outage", run: rollOutBadIn(forReadiness), shapes: "ordered", with: "probes", without: "sleep"}),
-	ofHealth(trigger{
-		name: "device-off", run: (*service).switchOffInRollout, shapes: "per-agent", without: "sleep min-available", slow: true,
-	}),
+	ofHealth(trigger{name: "device-off", run: (*service).switchOffInRollout, shapes: "per-agent", without: "sleep min-available"}),
 	ofHealth(trigger{name: "provoked-rollout", run: provoke(true)}),
 	{name: "controller-hangs", run: breakController(loopHangs), spares: anyUnit},
 	{name: "gateway-kill", run: (*service).killGateway, remoteGateway: true, spares: anyUnit},
