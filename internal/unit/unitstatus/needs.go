@@ -26,7 +26,7 @@ func applyNeeds(was, now *agent.UnitStatus, w Write) {
 	}
 	retryIfDue(was, now, current.Retry, w)
 	if Holds(now) {
-		copyNeeds(now, &current)
+		unitneeds.Copy(now.Keelson, &current, now.Phase)
 	}
 }
 
