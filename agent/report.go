@@ -46,5 +46,5 @@ func (r reporter) reportOutcome(stopping context.Context, result *outcome) bool 
 	if silent && (err != nil || !r.status(written).hasNoOutput()) {
 		r.logs.saveEnd(ctx, result)
 	}
-	return err == nil && !r.status(written).is(unitstate.OnAgent) || r.superseded()
+	return (err == nil && !r.status(written).is(unitstate.OnAgent)) || r.superseded()
 }

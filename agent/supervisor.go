@@ -234,7 +234,7 @@ func (s *supervisor) sync(ctx context.Context, bound map[string]kind.Instance) {
 			continue
 		}
 		// After a restore, the control plane may have forgotten what a worker reported. A new one reports it again.
-		if w == nil || w.finished.isSet() && s.status(unit).is(unitstate.OnAgent) {
+		if w == nil || (w.finished.isSet() && s.status(unit).is(unitstate.OnAgent)) {
 			w = s.newWorker(ctx, unit)
 			workers[binding], added = w, append(added, w)
 		}

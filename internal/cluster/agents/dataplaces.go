@@ -93,7 +93,7 @@ func (p *dataPlaces) follow(d *declared, unit kind.Instance) {
 		switch {
 		case needs.Suspended || s.Asleep():
 			return nil
-		case !member && (s.Agent != "" || s.Ended() || had == nil && unitstatus.DataObstacle(s) == ""):
+		case !member && (s.Agent != "" || s.Ended() || (had == nil && unitstatus.DataObstacle(s) == "")):
 			return nil
 		case had != nil && had.agent == place.agent && !unitstatus.Holds(s): // a new template gets no more than the unit has left
 			place.resources = had.resources

@@ -211,7 +211,7 @@ func ageColumn() kind.Column {
 // gracePeriod keeps a deleted unit until it has stopped. A client can skip that, but not for an Exclusive unit that may be running.
 func (d *declared) gracePeriod(unit kind.Instance, requested *int64) int64 {
 	s := d.status(unit)
-	if !unitstatus.Holds(s) && !d.awaitedByGang(unit) || requested != nil && *requested == 0 && s.Session == "" {
+	if (!unitstatus.Holds(s) && !d.awaitedByGang(unit)) || (requested != nil && *requested == 0 && s.Session == "") {
 		return 0
 	}
 	return int64(s.Policy.GracePeriod() / time.Second)

@@ -143,7 +143,7 @@ func (d *declared) guardReport(ctx context.Context, id agentapi.ID, unit kind.In
 		return "an agent may not change the fields that the control plane maintains, such as " + changes.Beyond(unitstate.Agent), nil
 	case !unitneeds.ValidAddresses(now):
 		return "status.keelson.addresses may have only an IP address and a number for each of the unit's ports", nil
-	case !unitstatus.MayRun(now) && now.Session != "" || unitstatus.MayRun(now) && !starts && !adopts && now.Session != was.Session:
+	case !unitstatus.MayRun(now) && now.Session != "", unitstatus.MayRun(now) && !starts && !adopts && now.Session != was.Session:
 		return "status.session must be set when the unit starts, and cleared when it has stopped", nil
 	case !starts && !adopts:
 		return "", nil

@@ -45,7 +45,7 @@ func (d *declared) serveLog(ctx context.Context, call kind.Call) (io.ReadCloser,
 		return nil, savedErr
 	case saved != nil:
 		return saved.open(options)
-	case s.Ended() && s.StartedAt == nil || unitstatus.Extended(s).NoOutput:
+	case s.Ended() && s.StartedAt == nil, unitstatus.Extended(s).NoOutput:
 		return http.NoBody, nil
 	}
 	return nil, err

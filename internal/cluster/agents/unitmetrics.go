@@ -76,7 +76,7 @@ func (g unitGauges) add(c *unitController, units []kind.Instance, offered map[st
 func isFailing(s *agent.UnitStatus) bool {
 	stop := s.LastStop()
 	recent := stop != nil && unitstate.IsFailure(stop.Reason) && time.Since(stop.At.Time) < failingFor
-	return recent || unitstatus.Is(s, unitstate.Bound) && unitstatus.Failure(s) != ""
+	return recent || (unitstatus.Is(s, unitstate.Bound) && unitstatus.Failure(s) != "")
 }
 
 // countStop counts the end of a run, if a change of a unit shows one. Only the leader calls it.

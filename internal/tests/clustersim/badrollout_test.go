@@ -38,7 +38,9 @@ type badRollout struct {
 func (s *service) judgeBadRollout(a *app, bad program, began time.Time) {
 	r := &badRollout{service: s, app: a, bad: bad, began: began}
 	r.updated = s.record.find(func(in *instance) bool { return in.app == a && in.flaw() != "" })
-	r.requests = slices.DeleteFunc(s.record.completed(), func(q *request) bool { return q.app != a || q.unit != nil || q.began.Before(began) })
+	r.requests = slices.DeleteFunc(s.record.completed(), func(q *request) bool {
+		return q.app != a || q.unit != nil || q.began.Before(began)
+	})
 	if len(r.updated) == 0 {
 		return
 	}

@@ -17,8 +17,8 @@ import (
 // TestGenericCodeIsCompiledOnce keeps large generic types out of the reach of importers.
 //
 // A package that uses a type compiles all methods of each generic type that it can reach from there, through fields and the signatures of
-// methods, exported or not. The bodies of functions that are not generic do not count. So use internal/collection/ordered and internal/collection/syncmap,
-// and hold other such values in an interface.
+// methods, exported or not. The bodies of functions that are not generic do not count. So use the packages ordered and syncmap of
+// internal/collection, and hold other such values in an interface.
 func TestGenericCodeIsCompiledOnce(t *testing.T) {
 	large := append(ours("watch.Log", "watch.Cursor"), "github.com/google/btree.BTreeG", "sync.Map")
 	mentions := typeMentions(t, "../../..")

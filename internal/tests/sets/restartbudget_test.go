@@ -69,7 +69,8 @@ func (f *farm) spreadOut(spec setSpec) (units []*server, agents map[string]*agen
 }
 
 func (f *farm) preempt(s *server) {
-	urgent := &server{Spec: serverSpec{Version: "1", Needs: agent.Needs{Agent: s.Status.Agent, Resources: oneSlot, Priority: 1, Preempts: true}}}
+	needs := agent.Needs{Agent: s.Status.Agent, Resources: oneSlot, Priority: 1, Preempts: true}
+	urgent := &server{Spec: serverSpec{Version: "1", Needs: needs}}
 	urgent.Namespace, urgent.Name = "default", "urgent"
 	_, err := client.For(f.Client(), servers).Create(f.t.Context(), urgent)
 	require.NoError(f.t, err)

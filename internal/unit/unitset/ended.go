@@ -116,7 +116,7 @@ func (m *member) failed() bool {
 
 // crashed reports whether a unit waits after a failure: for its agent to restart it or to prepare it again, or for its retry.
 func (m *member) crashed() bool {
-	return !m.deleted && !m.claimed() && (m.is(unitstate.Bound) && unitstatus.Failure(m.status) != "" || m.awaitsRetry())
+	return !m.deleted && !m.claimed() && ((m.is(unitstate.Bound) && unitstatus.Failure(m.status) != "") || m.awaitsRetry())
 }
 
 // stoppedByFailure reports whether a unit's latest stop was a failure. It may run again by now.

@@ -86,8 +86,8 @@ func (s *Sets) AwaitedForRestart(ctx context.Context, c client.Client, unit kind
 	case !serves || others >= least:
 		return "", nil
 	case least >= desired:
-		return "", errors.New("a rollout would delete its units' data, and its maxUnavailable or minAvailable lets none restart in place: " +
-			"change those, or restart the units by name")
+		return "", errors.New("a rollout would delete its units' data, and its maxUnavailable or minAvailable lets none restart " +
+			"in place: change those, or restart the units by name")
 	default:
 		return fmt.Sprintf("%d units other than %s to be available, not %d", least, unit.GetName(), others), nil
 	}

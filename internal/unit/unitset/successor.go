@@ -28,7 +28,7 @@ func (m *member) prepared() bool { return m.extended().Prepared }
 
 // inService reports whether a unit has started on its agent, and has not been asked to stop. It may be waiting for a restart.
 func (m *member) inService() bool {
-	return !m.deleted && (m.is(unitstate.Started) || m.is(unitstate.Bound) && m.status.StartedAt != nil)
+	return !m.deleted && (m.is(unitstate.Started) || (m.is(unitstate.Bound) && m.status.StartedAt != nil))
 }
 
 // awaits returns the unit that must stop before this one can start, or "".

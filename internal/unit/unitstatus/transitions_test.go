@@ -76,7 +76,7 @@ func TestRandomLivesFollowTheTables(t *testing.T) {
 			if by != unitstate.ControlPlane {
 				require.Empty(t, Changes(&was, &now, w).Beyond(by), "%s to %s", from, to)
 			}
-			if by == unitstate.Client || by == unitstate.Agent && CauseOf(&was) == unitstate.CauseEvicted {
+			if by == unitstate.Client || (by == unitstate.Agent && CauseOf(&was) == unitstate.CauseEvicted) {
 				require.Equal(t, unitstate.CauseEvicted, CauseOf(&now))
 			} else if CauseOf(&now) != unitstate.CauseEvicted {
 				require.Equal(t, to, Of(new(asReleased(now))), "a released member sees the same state")
@@ -89,7 +89,7 @@ func TestRandomLivesFollowTheTables(t *testing.T) {
 			}
 			require.Equal(t, shared, Extended(&was))
 			for i, row := range unitstate.Transitions() {
-				used[i] = used[i] || from != to && row.By&by != 0 && row.From&from != 0 && row.To&to != 0
+				used[i] = used[i] || (from != to && row.By&by != 0 && row.From&from != 0 && row.To&to != 0)
 			}
 			was, seen = now, seen|to
 		}

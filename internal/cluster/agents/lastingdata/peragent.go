@@ -178,7 +178,7 @@ func (r *dataReporter) requireReleased(ctx context.Context, d *Keeper, record *d
 	if unit == nil {
 		return err
 	}
-	if s := d.Status(unit); unitstatus.Holds(s) || !s.Ended() && unit.GetDeletionTimestamp() == nil {
+	if s := d.Status(unit); unitstatus.Holds(s) || (!s.Ended() && unit.GetDeletionTimestamp() == nil) {
 		return r.tooEarly(r.id, unit.GetName()+" still has the set's data on this machine")
 	}
 	_, err = d.noteOwner(ctx, unit, record)
