@@ -2,13 +2,13 @@ package cli
 
 import (
 	"context"
-	"os"
 
 	"github.com/spf13/cobra"
 
 	"github.com/keelson-dev/keelson/agent"
 	"github.com/keelson-dev/keelson/apiserver/builtin"
 	"github.com/keelson-dev/keelson/apiserver/client"
+	"github.com/keelson-dev/keelson/cli/internal/cmdline"
 	"github.com/keelson-dev/keelson/cli/internal/command"
 	"github.com/keelson-dev/keelson/controlplane"
 	"github.com/keelson-dev/keelson/dashboard"
@@ -69,8 +69,9 @@ func New(app App) Commands {
 		cfg = &controlplane.Config{}
 	}
 	p := &command.Program{
-		Name: app.Name, Kubeconfig: app.Kubeconfig, EnvPrefix: app.EnvPrefix, JSONLogs: app.JSONLogs, AlwaysPrintToken: app.AlwaysPrintToken,
-		Agent: app.Agent, RunAgent: app.RunAgent, BackupStorages: app.BackupStorages, Dashboard: app.Dashboard,
+		App: cmdline.App{Name: app.Name, Agent: app.Agent, RunAgent: app.RunAgent, EnvPrefix: app.EnvPrefix, JSONLogs: app.JSONLogs},
+
+		Kubeconfig: app.Kubeconfig, AlwaysPrintToken: app.AlwaysPrintToken, BackupStorages: app.BackupStorages, Dashboard: app.Dashboard,
 		Builtins: builtin.Essential,
 		Config: command.Config{
 			DataDir: &cfg.DataDir, Keys: &cfg.Keys, Backups: &cfg.Backups, Join: &cfg.Join, Store: &cfg.Store, StorageQuota: &cfg.StorageQuota,
@@ -106,16 +107,11 @@ func (c Commands) WithClient(
 // application has replaced, other than by cobra.NoArgs, gets no commands: their names may be its arguments.
 //
 // Main calls it. An application that calls cobra's Execute itself calls Finalize first, with the root of its complete tree.
-func Finalize(root *cobra.Command) { command.Finalize(root) }
+func Finalize(root *cobra.Command) { cmdline.Finalize(root) }
 
 // Main calls [Finalize], executes a command with the process's arguments, and exits: with 2 after an error that precedes a command's RunE,
 // such as a wrong flag, with the remote command's code after exec, and with 1 after any other error. Long flags may have one dash.
 //
 // SIGINT and SIGTERM cancel the command's context. A second signal, at least a second later, ends the process. The command agent first
 // stops its units then, and exits at the third.
-func Main(root *cobra.Command) {
-	ctx, stop := command.WithSignals(context.Background())
-	code := command.Execute(ctx, root, os.Args[1:])
-	stop()
-	os.Exit(code)
-}
+func Main(root *cobra.Command) { cmdline.Main(root) }

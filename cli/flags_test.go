@@ -13,7 +13,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/keelson-dev/keelson/cli"
-	"github.com/keelson-dev/keelson/cli/internal/command"
+	"github.com/keelson-dev/keelson/cli/internal/cmdline"
 	"github.com/keelson-dev/keelson/controlplane"
 	"github.com/keelson-dev/keelson/store"
 )
@@ -25,7 +25,7 @@ func configOf(t *testing.T, args ...string) *controlplane.Config {
 	commands := cli.New(app)
 	commands.Server.RunE = func(*cobra.Command, []string) error { return nil }
 	commands.Root.SetErr(t.Output())
-	require.Zero(t, command.Execute(t.Context(), commands.Root, append([]string{"server"}, args...)))
+	require.Zero(t, cmdline.Execute(t.Context(), commands.Root, append([]string{"server"}, args...)))
 	return app.Config
 }
 

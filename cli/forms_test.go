@@ -12,7 +12,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/keelson-dev/keelson/cli"
-	"github.com/keelson-dev/keelson/cli/internal/command"
+	"github.com/keelson-dev/keelson/cli/internal/cmdline"
 	"github.com/keelson-dev/keelson/controlplane"
 )
 
@@ -38,7 +38,7 @@ func parse(t *testing.T, args ...string) parsed {
 	cmd.RunE = func(*cobra.Command, []string) error { return nil }
 	var stderr strings.Builder
 	commands.Root.SetErr(&stderr)
-	p.cmd, p.code = cmd, command.Execute(t.Context(), commands.Root, args)
+	p.cmd, p.code = cmd, cmdline.Execute(t.Context(), commands.Root, args)
 	p.stderr = stderr.String()
 	return p
 }

@@ -17,7 +17,7 @@ import (
 	"github.com/keelson-dev/keelson/apiserver/client"
 	"github.com/keelson-dev/keelson/apiserver/kind"
 	"github.com/keelson-dev/keelson/cli"
-	"github.com/keelson-dev/keelson/cli/internal/command"
+	"github.com/keelson-dev/keelson/cli/internal/cmdline"
 	"github.com/keelson-dev/keelson/controlplane"
 )
 
@@ -141,7 +141,7 @@ func TestAdditionsToAMountedTree(t *testing.T) {
 	var format, taken, free string
 	mount := func() *cobra.Command {
 		commands := cli.New(farm())
-		command.LaterFlags(commands.Server, func(f *pflag.FlagSet) {
+		cmdline.LaterFlags(commands.Server, func(f *pflag.FlagSet) {
 			f.StringVar(&taken, "format", "", "")
 			f.StringVarP(&free, "later", "o", "", "")
 		})

@@ -9,7 +9,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/keelson-dev/keelson/cli"
-	"github.com/keelson-dev/keelson/cli/internal/command"
+	"github.com/keelson-dev/keelson/cli/internal/cmdline"
 )
 
 func TestChildrenInheritNoCredentials(t *testing.T) {
@@ -37,7 +37,7 @@ func TestChildrenInheritNoCredentials(t *testing.T) {
 				cmd.PreRun = func(*cobra.Command, []string) { inherited = os.Environ() }
 				cmd.RunE = func(*cobra.Command, []string) error { return nil }
 			}
-			require.Zero(t, command.Execute(t.Context(), commands.Root, strings.Fields(line)))
+			require.Zero(t, cmdline.Execute(t.Context(), commands.Root, strings.Fields(line)))
 			require.Equal(t, wantToken, app.Agent.Token+app.Config.Join.Token)
 			require.Contains(t, inherited, "FARM_LOG_LEVEL=error")
 			for _, variable := range inherited {

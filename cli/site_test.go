@@ -23,7 +23,7 @@ import (
 	"github.com/keelson-dev/keelson/apiserver/client/https"
 	"github.com/keelson-dev/keelson/apiserver/kind"
 	"github.com/keelson-dev/keelson/cli"
-	"github.com/keelson-dev/keelson/cli/internal/command"
+	"github.com/keelson-dev/keelson/cli/internal/cmdline"
 	"github.com/keelson-dev/keelson/controlplane"
 )
 
@@ -120,7 +120,7 @@ func startTree(t *testing.T, root *cobra.Command, stdin string, args ...string) 
 	root.SetErr(&p.stderr)
 	go func() {
 		defer close(p.exited)
-		p.code = command.Execute(ctx, root, args)
+		p.code = cmdline.Execute(ctx, root, args)
 	}()
 	t.Cleanup(func() { p.stop() })
 	return p

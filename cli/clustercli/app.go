@@ -9,6 +9,7 @@ import (
 	"github.com/keelson-dev/keelson/agent"
 	"github.com/keelson-dev/keelson/apiserver/builtin"
 	"github.com/keelson-dev/keelson/cli"
+	"github.com/keelson-dev/keelson/cli/internal/cmdline"
 	"github.com/keelson-dev/keelson/cli/internal/command"
 	"github.com/keelson-dev/keelson/dashboard"
 )
@@ -43,7 +44,7 @@ func New(app App) Commands {
 	p := app.program()
 	commands := Commands{Commands: cli.Commands(command.New(p))}
 	if app.Node != nil {
-		commands.Node = (&node{cfg: app.Node}).command(p)
+		commands.Node = (&node{cfg: app.Node}).command(&p.App)
 		commands.Root.AddCommand(commands.Node)
 	}
 	return commands
@@ -55,8 +56,9 @@ func (app App) program() *command.Program {
 		cfg = &keelson.Config{}
 	}
 	p := &command.Program{
-		Name: app.Name, Kubeconfig: app.Kubeconfig, EnvPrefix: app.EnvPrefix, JSONLogs: app.JSONLogs,
-		Agent: app.Agent, RunAgent: app.RunAgent, BackupStorages: app.BackupStorages, Dashboard: app.Dashboard, Pods: true,
+		App: cmdline.App{Name: app.Name, Agent: app.Agent, RunAgent: app.RunAgent, EnvPrefix: app.EnvPrefix, JSONLogs: app.JSONLogs},
+
+		Kubeconfig: app.Kubeconfig, BackupStorages: app.BackupStorages, Dashboard: app.Dashboard, Pods: true,
 		AlwaysPrintToken: app.AlwaysPrintToken, Builtins: builtin.Kinds,
 		Config: command.Config{
 			DataDir: &cfg.DataDir, Keys: &cfg.Keys, Backups: &cfg.Backups, Join: &cfg.Join, Store: &cfg.Store, StorageQuota: &cfg.StorageQuota,
@@ -76,5 +78,5 @@ func (app App) program() *command.Program {
 
 // NewNode returns the command node alone, as the root of a binary for machines that run no control plane.
 func NewNode(cfg *keelson.JoinConfig) *cobra.Command {
-	return (&node{cfg: cfg}).command(&command.Program{})
+	return (&node{cfg: cfg}).command(&cmdline.App{})
 }

@@ -12,7 +12,7 @@ import (
 	"github.com/keelson-dev/keelson"
 	"github.com/keelson-dev/keelson/apiserver/kind"
 	"github.com/keelson-dev/keelson/cli"
-	"github.com/keelson-dev/keelson/cli/internal/command"
+	"github.com/keelson-dev/keelson/cli/internal/cmdline"
 )
 
 func TestAppHasEveryFieldOfCLI(t *testing.T) {
@@ -76,7 +76,7 @@ func TestBuiltInKindsAndCRDs(t *testing.T) {
 		root.SetIn(strings.NewReader(input))
 		root.SetOut(&out)
 		root.SetErr(&problems)
-		require.Zero(t, command.Execute(ctx, root, strings.Fields(line+" --kubeconfig "+path)), "%s: %s", line, &problems)
+		require.Zero(t, cmdline.Execute(ctx, root, strings.Fields(line+" --kubeconfig "+path)), "%s: %s", line, &problems)
 		return out.String()
 	}
 

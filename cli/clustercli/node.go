@@ -15,7 +15,7 @@ import (
 	"go.uber.org/zap"
 
 	"github.com/keelson-dev/keelson"
-	"github.com/keelson-dev/keelson/cli/internal/command"
+	"github.com/keelson-dev/keelson/cli/internal/cmdline"
 	"github.com/keelson-dev/keelson/kubelet/podnetwork"
 	"github.com/keelson-dev/keelson/proxy/networkpolicy"
 	"github.com/keelson-dev/keelson/proxy/nftables"
@@ -35,7 +35,7 @@ type node struct {
 	healthz                    netip.AddrPort
 }
 
-func (n *node) command(p *command.Program) *cobra.Command {
+func (n *node) command(app *cmdline.App) *cobra.Command {
 	cfg := n.cfg
 	cmd := &cobra.Command{
 		Use:   "node",
@@ -46,16 +46,16 @@ A restart with the same --data-dir needs neither --join, --ca-hash nor a token. 
   %[1]s --join https://10.0.0.1:6443 --ca-hash sha256:... --token-file ./token
 
   # Run containers, with a pod network and Services. This needs root.
-  %[1]s --join ... --runtime /run/containerd/containerd.sock --cni /etc/cni/net.d --services`, strings.TrimSpace(p.Name+" node")),
+  %[1]s --join ... --runtime /run/containerd/containerd.sock --cni /etc/cni/net.d --services`, strings.TrimSpace(app.Name+" node")),
 		RunE: n.run,
 	}
 	f := cmd.Flags()
-	command.JoinFlags(f, &cfg.Servers, &cfg.CAHash, &cfg.Token)
+	cmdline.JoinFlags(f, &cfg.Servers, &cfg.CAHash, &cfg.Token)
 	n.machineFlags(f)
 	n.networkFlags(f)
 	resourceFlags(f, &cfg.Node.Kubelet)
-	p.Daemon(cmd, &cfg.Logger, func() error { return n.complete(f) })
-	command.AcceptCommonForms(cmd)
+	app.Daemon(cmd, &cfg.Logger, func() error { return n.complete(f) })
+	cmdline.AcceptCommonForms(cmd)
 	return cmd
 }
 
@@ -107,8 +107,8 @@ func (n *node) networkFlags(f *pflag.FlagSet) {
 			return nil
 		})
 	f.BoolVar(&n.policies, "network-policy", false, "enforce NetworkPolicies; needs --runtime, and --network-policy on the control plane")
-	command.Needs(f, "pod-interface", "services")
-	command.Needs(f, "pod-cidr", "services")
+	cmdline.Needs(f, "pod-interface", "services")
+	cmdline.Needs(f, "pod-cidr", "services")
 }
 
 // complete sets the defaults that depend on other flags.
@@ -123,7 +123,7 @@ func (n *node) complete(f *pflag.FlagSet) (err error) {
 			return fmt.Errorf("--name: %w", err)
 		}
 	}
-	return command.CompleteJoin(n.pkiDir(), &cfg.Servers, &cfg.CAHash)
+	return cmdline.CompleteJoin(n.pkiDir(), &cfg.Servers, &cfg.CAHash)
 }
 
 // pkiDir returns where keelson.Join keeps the certificates.
@@ -132,7 +132,7 @@ func (n *node) pkiDir() string {
 }
 
 func (n *node) run(cmd *cobra.Command, _ []string) error {
-	ctx, stop := command.WithSignals(cmd.Context())
+	ctx, stop := cmdline.WithSignals(cmd.Context())
 	defer stop()
 	cfg := n.cfg
 	if n.runtime != "" {
@@ -146,13 +146,13 @@ func (n *node) run(cmd *cobra.Command, _ []string) error {
 	if err := n.addNetwork(cmd.Flags().Changed("healthz")); err != nil {
 		return err
 	}
-	ctx, accepted := command.WithJoinRetries(ctx)
+	ctx, accepted := cmdline.WithJoinRetries(ctx)
 	joined, err := keelson.Join(ctx, *cfg)
 	if err != nil {
 		return err
 	}
-	defer command.ReportJoin(cmd.OutOrStdout(), joined.Name(), accepted, func() { command.SaveJoin(n.pkiDir(), cfg.Servers, cfg.Logger) })()
-	defer command.NotifyReady(ctx, cfg.Logger)()
+	defer cmdline.ReportJoin(cmd.OutOrStdout(), joined.Name(), accepted, func() { cmdline.SaveJoin(n.pkiDir(), cfg.Servers, cfg.Logger) })()
+	defer cmdline.NotifyReady(ctx, cfg.Logger)()
 	return errors.Join(joined.Run(ctx), joined.Close())
 }
 

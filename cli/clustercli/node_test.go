@@ -18,7 +18,7 @@ import (
 	"github.com/keelson-dev/keelson"
 	"github.com/keelson-dev/keelson/apiserver/client"
 	"github.com/keelson-dev/keelson/apiserver/kind"
-	"github.com/keelson-dev/keelson/cli/internal/command"
+	"github.com/keelson-dev/keelson/cli/internal/cmdline"
 	"github.com/keelson-dev/keelson/controller"
 	"github.com/keelson-dev/keelson/internal/tests/supervisortest"
 	"github.com/keelson-dev/keelson/runtime/process"
@@ -34,7 +34,7 @@ var joinFlags = "--join=https://127.0.0.1:1 --ca-hash=sha256:" + strings.Repeat(
 // parse applies the flags of the command node, and runs nothing.
 func parse(args []string) (*node, error) {
 	n := &node{cfg: &keelson.JoinConfig{}}
-	cmd := n.command(&command.Program{})
+	cmd := n.command(&cmdline.App{})
 	if err := cmd.ParseFlags(args); err != nil {
 		return nil, err
 	}

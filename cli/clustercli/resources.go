@@ -8,7 +8,7 @@ import (
 	"github.com/spf13/pflag"
 	"k8s.io/apimachinery/pkg/api/resource"
 
-	"github.com/keelson-dev/keelson/cli/internal/command"
+	"github.com/keelson-dev/keelson/cli/internal/cmdline"
 	"github.com/keelson-dev/keelson/kubelet"
 )
 
@@ -23,7 +23,7 @@ func resourceFlags(f *pflag.FlagSet, c *kubelet.Config) {
 		pairs(&c.EvictionHard, "<", text))
 	f.Func("eviction-soft", "`thresholds` with a grace period, as in --eviction-hard", pairs(&c.EvictionSoft, "<", text))
 	f.Func("eviction-soft-grace-period", "`durations` for which each soft threshold may be crossed, such as memory.available=1m30s",
-		pairs(&c.EvictionSoftGracePeriod, "=", command.ParseDuration))
+		pairs(&c.EvictionSoftGracePeriod, "=", cmdline.ParseDuration))
 	f.Func("eviction-minimum-reclaim", "`amounts` to reclaim beyond a threshold, such as imagefs.available=2Gi",
 		pairs(&c.EvictionMinimumReclaim, "=", text))
 	f.Func("eviction-max-pod-grace-period", "the longest grace period in a soft eviction, in `seconds`", func(s string) (err error) {

@@ -18,6 +18,7 @@ import (
 
 	"github.com/keelson-dev/keelson/apiserver/client"
 	"github.com/keelson-dev/keelson/apiserver/kind"
+	"github.com/keelson-dev/keelson/cli/internal/cmdline"
 )
 
 // applier does what kubectl apply does by default: it records the manifest in an annotation, and patches with a three-way merge of that
@@ -196,7 +197,7 @@ func (a *applier) update(ctx context.Context, q query, req *client.Request, desi
 type dryRun struct{ mode string }
 
 func (d *dryRun) define(cmd *cobra.Command) {
-	cmd.Flags().Var(&choice{&d.mode, []string{"none", "client", "server"}}, "dry-run",
+	cmd.Flags().Var(cmdline.Choice(&d.mode, []string{"none", "client", "server"}), "dry-run",
 		"with client, only print the changes; with server, the server also checks them")
 }
 

@@ -13,6 +13,7 @@ import (
 	"github.com/spf13/cobra"
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
 
+	"github.com/keelson-dev/keelson/cli/internal/cmdline"
 	"github.com/keelson-dev/keelson/controlplane"
 	"github.com/keelson-dev/keelson/internal/adminapi"
 	"github.com/keelson-dev/keelson/internal/files"
@@ -20,7 +21,7 @@ import (
 
 func (p *Program) backupCommand() *cobra.Command {
 	cmd := group("backup", "Save, list, verify and restore backups", p.backupSave(), p.backupList(), p.backupVerify(), p.backupRestore())
-	LaterCommands(cmd, p.backupDelete())
+	cmdline.LaterCommands(cmd, p.backupDelete())
 	return cmd
 }
 

@@ -17,6 +17,7 @@ import (
 	"k8s.io/apimachinery/pkg/util/validation"
 
 	"github.com/keelson-dev/keelson/apiserver/client/https"
+	"github.com/keelson-dev/keelson/cli/internal/cmdline"
 	"github.com/keelson-dev/keelson/controlplane"
 	"github.com/keelson-dev/keelson/internal/adminapi"
 )
@@ -45,7 +46,7 @@ func (p *Program) kubeconfigCreate() *cobra.Command {
 	f.DurationVar(&request.TTL.Duration, "ttl", 0, "how long the certificate is valid; 0 means the server's --certificate-lifetime")
 	file := f.String("file", "", "`file` to write with mode 0600, instead of standard output")
 	var namespace string
-	LaterFlags(cmd, func(f *pflag.FlagSet) {
+	cmdline.LaterFlags(cmd, func(f *pflag.FlagSet) {
 		f.StringVarP(&namespace, "namespace", "n", "", "default `namespace` of the user's commands")
 	})
 	return p.quick(cmd, func(ctx context.Context, r *remote, args []string) error {
@@ -139,8 +140,8 @@ func (p *Program) rotateCA() *cobra.Command {
 	f := cmd.Flags()
 	certificate := f.String("ca-cert", "", "with trust, the PEM `file` of your own CA, instead of a generated one")
 	key := f.String("ca-key", "", "PEM `file` of that CA's key")
-	Needs(f, "ca-cert", "ca-key")
-	Needs(f, "ca-key", "ca-cert")
+	cmdline.Needs(f, "ca-cert", "ca-key")
+	cmdline.Needs(f, "ca-key", "ca-cert")
 	f.BoolVar(&step.Force, "force", false, "with retire, lock out the nodes and agents that still use the old CA")
 	return p.quick(withOutput(withConfirmation(cmd)), func(ctx context.Context, r *remote, args []string) error {
 		switch step.Step = args[0]; {

@@ -12,6 +12,7 @@ import (
 	"k8s.io/apimachinery/pkg/apis/meta/v1/unstructured"
 
 	"github.com/keelson-dev/keelson/apiserver/client"
+	"github.com/keelson-dev/keelson/cli/internal/cmdline"
 )
 
 // deleter is the command delete.
@@ -44,12 +45,12 @@ At a terminal, it waits ten seconds before it destroys the lasting data of units
 	f := cmd.Flags()
 	f.BoolVar(&d.ignoreNotFound, "ignore-not-found", false, "succeed if a named object does not exist")
 	f.BoolVar(&d.wait, "wait", true, "wait until the objects are gone")
-	f.Var(&choice{&d.cascade, []string{"background", "foreground", "orphan"}}, "cascade", "how to delete the objects' dependents")
+	f.Var(cmdline.Choice(&d.cascade, []string{"background", "foreground", "orphan"}), "cascade", "how to delete the objects' dependents")
 	f.Int64Var(&d.gracePeriod, "grace-period", -1, "`seconds` for an object to stop, if its kind has a grace period; -1 means its own")
 	f.BoolVar(&d.force, "force", false, "delete with a grace period of 0, although the work may still be running")
 	f.BoolVar(&d.unreadable, "unreadable", false, "delete a named object that the server cannot decode, ignoring its finalizers")
 	for _, name := range []string{"cascade", "grace-period", "force"} {
-		alternatives(f, "unreadable", name)
+		cmdline.Alternatives(f, "unreadable", name)
 	}
 	return p.remoteCommand(withTimeout(cmd, 0), d.run)
 }

@@ -15,6 +15,7 @@ import (
 
 	"github.com/keelson-dev/keelson/apiserver/client"
 	"github.com/keelson-dev/keelson/apiserver/kind"
+	"github.com/keelson-dev/keelson/cli/internal/cmdline"
 	"github.com/keelson-dev/keelson/controller"
 	"github.com/keelson-dev/keelson/controlplane"
 	"github.com/keelson-dev/keelson/internal/agentapi"
@@ -34,7 +35,7 @@ Work that can run only on this agent holds up the drain. Work that no other agen
 	}
 	force := cmd.Flags().Bool("force", false, "also stop work that is busy, protected or pinned to the agent")
 	var yes bool
-	LaterFlags(cmd, func(f *pflag.FlagSet) { f.BoolVarP(&yes, "yes", "y", false, "do not ask for confirmation of --force") })
+	cmdline.LaterFlags(cmd, func(f *pflag.FlagSet) { f.BoolVarP(&yes, "yes", "y", false, "do not ask for confirmation of --force") })
 	return p.remoteCommand(p.completeObjects(withTimeout(cmd, 0), kinds), func(ctx context.Context, r *remote, args []string) error {
 		k, name, err := findObject(r.agentKinds(), args[0])
 		if err != nil {

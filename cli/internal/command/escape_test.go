@@ -12,6 +12,7 @@ import (
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	"sigs.k8s.io/yaml"
 
+	"github.com/keelson-dev/keelson/cli/internal/cmdline"
 	"github.com/keelson-dev/keelson/internal/adminapi"
 )
 
@@ -25,7 +26,7 @@ func outputOf(t *testing.T, run func(*remote) error, args ...string) string {
 	cmd := withOutput(&cobra.Command{Use: "app", RunE: func(cmd *cobra.Command, _ []string) error { return run(&remote{cmd: cmd}) }})
 	cmd.SetOut(&out)
 	cmd.SetErr(&out)
-	Execute(t.Context(), cmd, args)
+	cmdline.Execute(t.Context(), cmd, args)
 	return out.String()
 }
 
@@ -45,7 +46,7 @@ func TestTextIsEscaped(t *testing.T) {
 		},
 		"done: %s\\nnext\n": func(r *remote) error { return r.done("done: %s", withControls) },
 		"app: first\n%s\n  next\n": func(*remote) error {
-			return escapeError(errors.Join(errors.New("first"), apierrors.NewBadRequest(withControls)))
+			return cmdline.EscapeError(errors.Join(errors.New("first"), apierrors.NewBadRequest(withControls)))
 		},
 		"app: %s\nnext\n": func(*remote) error { return errors.New(withControls) },
 	} {

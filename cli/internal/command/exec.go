@@ -12,6 +12,7 @@ import (
 
 	"github.com/keelson-dev/keelson/apiserver/client"
 	"github.com/keelson-dev/keelson/apiserver/kind"
+	"github.com/keelson-dev/keelson/cli/internal/cmdline"
 )
 
 func (p *Program) execCommand() *cobra.Command {
@@ -22,7 +23,7 @@ func (p *Program) execCommand() *cobra.Command {
 		Long: "Run a command in a running " + kinds[0].Name + `, or in another KIND that agents run, and exit with its code.
 The command gets standard input, and a terminal if you are at one.`,
 		Example:     p.example("$0 exec build ls -l", "$0 exec "+singular(kinds[0])+"/build -n team -- sh"),
-		Annotations: map[string]string{takesCommand: "true"},
+		Annotations: map[string]string{cmdline.TakesCommand: "true"},
 	}
 	f := cmd.Flags()
 	f.SetInterspersed(false)
@@ -37,7 +38,7 @@ The command gets standard input, and a terminal if you are at one.`,
 				return err
 			}
 			if f.NArg() > 0 {
-				return unknownArgument(cmd, f.Arg(0))
+				return cmdline.UnknownArgument(cmd, f.Arg(0))
 			}
 			command = command[dash+1:]
 		}

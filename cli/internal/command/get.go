@@ -10,6 +10,7 @@ import (
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
 
 	"github.com/keelson-dev/keelson/apiserver/client"
+	"github.com/keelson-dev/keelson/cli/internal/cmdline"
 )
 
 // getter is the command get.
@@ -39,7 +40,7 @@ func (p *Program) getCommand() *cobra.Command {
 	f.BoolVar(&g.ignoreNotFound, "ignore-not-found", false, "succeed if a named object does not exist")
 	f.BoolVar(&g.printer.withLabels, "show-labels", false, "add the labels to a table")
 	f.Var(&g.order, "sort-by", "sort the objects of each type by a JSONPath, such as .metadata.creationTimestamp")
-	alternatives(f, "sort-by", "watch")
+	cmdline.Alternatives(f, "sort-by", "watch")
 	return p.remoteCommand(withTimeout(cmd, 0), g.run)
 }
 

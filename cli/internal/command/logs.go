@@ -15,6 +15,7 @@ import (
 	"github.com/keelson-dev/keelson/agent"
 	"github.com/keelson-dev/keelson/apiserver/client"
 	"github.com/keelson-dev/keelson/apiserver/kind"
+	"github.com/keelson-dev/keelson/cli/internal/cmdline"
 	"github.com/keelson-dev/keelson/internal/unit/logstream"
 )
 
@@ -46,8 +47,8 @@ and continues until it is interrupted.`,
 	f.BoolVarP(&l.Follow, "follow", "f", false, "wait for it to start, and keep printing until it stops")
 	f.IntVar(&l.tailLines, "tail", -1, "print only this many `lines` from the end; not with --follow")
 	f.Int64Var(&l.TailBytes, "tail-bytes", -1, "begin this many `bytes` before the end")
-	alternatives(f, "tail", "follow")
-	LaterFlags(cmd, func(f *pflag.FlagSet) {
+	cmdline.Alternatives(f, "tail", "follow")
+	cmdline.LaterFlags(cmd, func(f *pflag.FlagSet) {
 		f.BoolVarP(&l.Previous, "previous", "p", false, "print the end of the last run that has failed")
 		f.BoolVar(&l.Timestamps, "timestamps", false, "begin each line with the time at which the agent got it")
 		f.StringVarP(&l.selector, "selector", "l", "", "label `selector` of the units, such as app=web")

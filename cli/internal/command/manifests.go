@@ -19,6 +19,7 @@ import (
 	kjson "sigs.k8s.io/json"
 
 	"github.com/keelson-dev/keelson/apiserver/kind"
+	"github.com/keelson-dev/keelson/cli/internal/cmdline"
 	"github.com/keelson-dev/keelson/internal/yamlfile"
 )
 
@@ -31,7 +32,7 @@ type fileFlags struct {
 func (fs *fileFlags) define(f *pflag.FlagSet) {
 	f.StringArrayVarP(&fs.paths, "filename", "f", nil, "`file` or directory of YAML or JSON manifests, or - for standard input; repeatable")
 	f.BoolVarP(&fs.recursive, "recursive", "R", false, "also read the subdirectories of --filename")
-	Needs(f, "recursive", "filename")
+	cmdline.Needs(f, "recursive", "filename")
 }
 
 // manifest is an object in a file.

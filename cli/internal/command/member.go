@@ -18,6 +18,7 @@ import (
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
+	"github.com/keelson-dev/keelson/cli/internal/cmdline"
 	"github.com/keelson-dev/keelson/controlplane"
 	"github.com/keelson-dev/keelson/internal/adminapi"
 	"github.com/keelson-dev/keelson/store"
@@ -178,15 +179,15 @@ func (p *Program) localCommand(cmd *cobra.Command, run func(ctx context.Context,
 		cmd.Args = arguments(0, 0)
 	}
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
-		if flag, value := cmd.Flag("data-dir"), os.Getenv(p.variable("data-dir")); !flag.Changed && !isUnset(flag, value) {
+		if flag, value := cmd.Flag("data-dir"), os.Getenv(p.Variable("data-dir")); !flag.Changed && !cmdline.IsUnset(flag, value) {
 			if err := flag.Value.Set(value); err != nil {
-				return usagef("%s: %w", p.variable("data-dir"), err)
+				return usagef("%s: %w", p.Variable("data-dir"), err)
 			}
 		}
 		if *dir == "" {
 			return usagef("--data-dir is required")
 		}
-		ctx, stop := WithSignals(cmd.Context())
+		ctx, stop := cmdline.WithSignals(cmd.Context())
 		defer stop()
 		err := run(ctx, *dir, args)
 		if errors.Is(err, store.ErrLocked) {

@@ -12,6 +12,8 @@ import (
 	"unicode/utf8"
 
 	"k8s.io/apimachinery/pkg/labels"
+
+	"github.com/keelson-dev/keelson/cli/internal/cmdline"
 )
 
 const outputFormats = "wide, json, yaml, name or jsonpath=TEMPLATE"
@@ -111,7 +113,7 @@ func withoutManagedFields(obj *object) map[string]any {
 func (p *printer) writeDocument(text *bytes.Buffer, document map[string]any) error {
 	switch p.format.name {
 	case "json":
-		encoder := json.NewEncoder(escapedJSON{text})
+		encoder := json.NewEncoder(cmdline.EscapedJSON{Out: text})
 		encoder.SetIndent("", "    ")
 		return encoder.Encode(document)
 	case "yaml":
@@ -119,7 +121,7 @@ func (p *printer) writeDocument(text *bytes.Buffer, document map[string]any) err
 			text.WriteString("---\n")
 		}
 		p.started = true
-		data, err := marshalYAML(document)
+		data, err := cmdline.MarshalYAML(document)
 		text.Write(data)
 		return err
 	}
@@ -128,7 +130,7 @@ func (p *printer) writeDocument(text *bytes.Buffer, document map[string]any) err
 		return err
 	}
 	if terminalOf(p.out) >= 0 {
-		text.WriteString(printableLines(values.String()))
+		text.WriteString(cmdline.PrintableLines(values.String()))
 	} else { // scripts need the exact values
 		text.Write(values.Bytes())
 	}

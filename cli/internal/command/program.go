@@ -1,24 +1,20 @@
 package command
 
 import (
-	"cmp"
 	"context"
 	"net"
 	"net/http"
-	"os"
-	"path/filepath"
-	"strings"
 	"time"
 
 	"github.com/spf13/cobra"
 	"go.uber.org/zap"
 
-	"github.com/keelson-dev/keelson/agent"
 	"github.com/keelson-dev/keelson/apiserver/audit"
 	"github.com/keelson-dev/keelson/apiserver/authn"
 	"github.com/keelson-dev/keelson/apiserver/authz"
 	"github.com/keelson-dev/keelson/apiserver/client/https"
 	"github.com/keelson-dev/keelson/apiserver/kind"
+	"github.com/keelson-dev/keelson/cli/internal/cmdline"
 	"github.com/keelson-dev/keelson/controlplane"
 	"github.com/keelson-dev/keelson/dashboard"
 	"github.com/keelson-dev/keelson/internal/conn/duplex"
@@ -28,18 +24,17 @@ import (
 
 // Program is a cli.App or a clustercli.App.
 type Program struct {
-	Name, Kubeconfig, EnvPrefix string
-	JSONLogs, AlwaysPrintToken  bool
-	Pods                        bool // the control plane is a keelson.Cluster
+	cmdline.App
+
+	Kubeconfig       string
+	AlwaysPrintToken bool
+	Pods             bool // the control plane is a keelson.Cluster
 
 	Builtins func() []*kind.Kind // the control plane's built-in kinds
 
 	Config   Config
 	NewPlane func() (Plane, error)
 	Started  func(context.Context, Plane) error // may be nil
-
-	Agent    *agent.Config // may be nil
-	RunAgent func(context.Context, *agent.Agent) error
 
 	BackupStorages map[string]func(ctx context.Context, url string) (controlplane.BackupStorage, error)
 	Dashboard      dashboard.Config
@@ -87,12 +82,11 @@ type Commands struct {
 
 // New creates a program's commands. A new command goes into the call of LaterCommands: applications may own its name.
 func New(p *Program) Commands {
-	p.Name = cmp.Or(p.Name, strings.TrimSuffix(filepath.Base(os.Args[0]), ".exe"))
-	root := group(p.Name, "Run and operate a cluster")
+	root := p.NewRoot("Run and operate a cluster")
 	p.commands = Commands{Root: root, Server: p.serverCommand()}
 	root.AddCommand(p.commands.Server)
 	if p.Agent != nil {
-		p.commands.Agent = p.agentCommand()
+		p.commands.Agent = p.AgentCommand()
 		root.AddCommand(p.commands.Agent)
 	}
 	root.AddCommand(p.statusCommand(), p.tokenCommand(), p.kubeconfigCommand(), p.certificateCommand(), p.memberCommand(), p.backupCommand())
@@ -104,38 +98,29 @@ func New(p *Program) Commands {
 		root.AddCommand(p.execCommand())
 	}
 	if len(p.unitKinds(duplex.DialSubresource)) > 0 {
-		LaterCommands(root, p.portForwardCommand())
+		cmdline.LaterCommands(root, p.portForwardCommand())
 	}
 	if len(*p.Config.Agents) > 0 {
 		root.AddCommand(p.drainCommand(), p.uncordonCommand())
-		LaterCommands(root, p.enrollmentCommand(), p.cordonCommand())
-		LaterCommands(root, p.restartCommands()...)
-		LaterCommands(root, p.dataCommands()...)
+		cmdline.LaterCommands(root, p.enrollmentCommand(), p.cordonCommand())
+		cmdline.LaterCommands(root, p.restartCommands()...)
+		cmdline.LaterCommands(root, p.dataCommands()...)
 	}
 	root.AddCommand(p.rolloutCommands()...)
-	AcceptCommonForms(root)
-	additionsOf(root).program = p
-	LaterCommands(root, p.applyCommand(), p.getCommand(), p.deleteCommand(), p.waitCommand())
+	cmdline.AcceptCommonForms(root)
+	cmdline.Attach(root, p)
+	cmdline.LaterCommands(root, p.applyCommand(), p.getCommand(), p.deleteCommand(), p.waitCommand())
 	return p.commands
 }
 
-// group returns a command that only has subcommands.
-func group(use, short string, subcommands ...*cobra.Command) *cobra.Command {
-	cmd := &cobra.Command{Use: use, Short: short, SuggestionsMinimumDistance: 2}
-	cmd.Args = wantCommand
-	cmd.Run = func(*cobra.Command, []string) {} // without it, cobra succeeds whatever the arguments are
-	cmd.AddCommand(subcommands...)
-	return cmd
-}
-
-func wantCommand(cmd *cobra.Command, args []string) error {
-	if len(args) > 0 {
-		return unknownArgument(cmd, args[0])
+// program returns nil if the commands are not from New. The application may have replaced Root by a tree of its own.
+func (c Commands) program() *Program {
+	var p *Program
+	if c.Server != nil && c.Server.HasParent() {
+		p, _ = cmdline.Attached(c.Server.Parent()).(*Program)
 	}
-	return usagef("want a command\n\n%s", strings.TrimSpace(cmd.UsageString()))
-}
-
-// example formats a command's examples, in which $0 stands for the program.
-func (p *Program) example(lines ...string) string {
-	return "  " + strings.ReplaceAll(strings.Join(lines, "\n  "), "$0", p.Name)
+	if p == nil && c.Root != nil {
+		p, _ = cmdline.Attached(c.Root).(*Program)
+	}
+	return p
 }

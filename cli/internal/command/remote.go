@@ -19,6 +19,7 @@ import (
 
 	"github.com/keelson-dev/keelson/apiserver/client"
 	"github.com/keelson-dev/keelson/apiserver/client/https"
+	"github.com/keelson-dev/keelson/cli/internal/cmdline"
 	"github.com/keelson-dev/keelson/internal/adminapi"
 	"github.com/keelson-dev/keelson/internal/yamlfile"
 )
@@ -50,22 +51,22 @@ func (p *Program) connected(cmd *cobra.Command, run func(ctx context.Context, r 
 	f.StringVar(&flags.kubeconfig, "kubeconfig", "", "the caller's kubeconfig `file`; without it, "+p.kubeconfigHelp())
 	f.StringVar(&flags.server, "server", "", "`URL` of a control plane, instead of the kubeconfig's")
 	f.StringVar(&flags.caFile, "certificate-authority", "", "`file` with the cluster's CA, instead of the kubeconfig's")
-	secretFlags(f, &flags.token, "token", "bearer `token`, instead of the kubeconfig's credentials")
+	cmdline.SecretFlags(f, &flags.token, "token", "bearer `token`, instead of the kubeconfig's credentials")
 	if cmd.Args == nil {
 		cmd.Args = arguments(0, 0)
 	}
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
-		if err := checkFlags(cmd.Flags()); err != nil {
+		if err := cmdline.CheckFlags(cmd.Flags()); err != nil {
 			return err
 		}
-		ctx, stop := WithSignals(cmd.Context())
+		ctx, stop := cmdline.WithSignals(cmd.Context())
 		defer stop()
 		r := &remote{Program: p, cmd: cmd}
 		if err := r.connect(flags); err != nil {
 			return err
 		}
 		defer r.client.Close()
-		err := escapeError(run(ctx, r, args))
+		err := cmdline.EscapeError(run(ctx, r, args))
 		if apierrors.IsUnauthorized(err) {
 			return fmt.Errorf("%w: %s does not accept the credentials, which may be expired or revoked", err, r.config.Server)
 		}
@@ -76,7 +77,7 @@ func (p *Program) connected(cmd *cobra.Command, run func(ctx context.Context, r 
 
 // remoteCommand is connected for a command that may also have the flag of withTimeout.
 func (p *Program) remoteCommand(cmd *cobra.Command, run func(ctx context.Context, r *remote, args []string) error) *cobra.Command {
-	LaterFlags(cmd, func(f *pflag.FlagSet) { // so that a script need not know which commands ask
+	cmdline.LaterFlags(cmd, func(f *pflag.FlagSet) { // so that a script need not know which commands ask
 		f.BoolP("yes", "y", false, "do not ask for confirmation")
 		f.Lookup("yes").Hidden = true
 	})
@@ -147,19 +148,11 @@ func (p *Program) quick(cmd *cobra.Command, run func(ctx context.Context, r *rem
 	return p.remoteCommand(withTimeout(cmd, requestTimeout), run)
 }
 
-// flagValue returns "" if cmd lacks the flag.
-func flagValue(cmd *cobra.Command, name string) string {
-	if flag := cmd.Flags().Lookup(name); flag != nil {
-		return flag.Value.String()
-	}
-	return ""
-}
-
 // arguments accepts a number of arguments in a range.
 func arguments(least, most int) cobra.PositionalArgs {
 	return func(cmd *cobra.Command, args []string) error {
 		if len(args) > most {
-			return unknownArgument(cmd, args[most])
+			return cmdline.UnknownArgument(cmd, args[most])
 		}
 		if len(args) < least || slices.Contains(args[:least], "") {
 			return usagef("too few arguments; want %s", cmd.UseLine())
@@ -174,10 +167,10 @@ func (p *Program) kubeconfigHelp() string {
 
 // ownKubeconfigs returns where a server on this machine writes its kubeconfig, as far as the program and the environment tell.
 func (p *Program) ownKubeconfigs() []string {
-	if path := cmp.Or(pathVariable(p.variable("kubeconfig")), p.Kubeconfig); path != "" {
+	if path := cmp.Or(cmdline.PathVariable(p.Variable("kubeconfig")), p.Kubeconfig); path != "" {
 		return []string{path}
 	}
-	if dir := cmp.Or(pathVariable(p.variable("data-dir")), *p.Config.DataDir); dir != "" {
+	if dir := cmp.Or(cmdline.PathVariable(p.Variable("data-dir")), *p.Config.DataDir); dir != "" {
 		return []string{filepath.Join(dir, "kubeconfig")}
 	}
 	return nil
@@ -185,7 +178,7 @@ func (p *Program) ownKubeconfigs() []string {
 
 // findKubeconfig returns "" if there is none.
 func (p *Program) findKubeconfig() (string, error) {
-	if listed := filepath.SplitList(pathVariable("KUBECONFIG")); len(listed) > 1 {
+	if listed := filepath.SplitList(cmdline.PathVariable("KUBECONFIG")); len(listed) > 1 {
 		return "", errors.New("KUBECONFIG lists several files, which are not merged: choose one with --kubeconfig")
 	} else if len(listed) == 1 {
 		return listed[0], nil

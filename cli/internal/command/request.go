@@ -19,6 +19,7 @@ import (
 	kjson "sigs.k8s.io/json"
 
 	"github.com/keelson-dev/keelson/apiserver/client"
+	"github.com/keelson-dev/keelson/cli/internal/cmdline"
 	"github.com/keelson-dev/keelson/internal/rungroup"
 )
 
@@ -195,11 +196,11 @@ func (r *remote) await(ctx context.Context, pending func() (string, error)) erro
 
 // note prints a line of progress or advice.
 func (r *remote) note(format string, args ...any) {
-	fmt.Fprintln(r.cmd.ErrOrStderr(), printableLine(format, args...))
+	fmt.Fprintln(r.cmd.ErrOrStderr(), cmdline.PrintableLine(format, args...))
 }
 
 // done prints a command's result.
 func (r *remote) done(format string, args ...any) error {
-	_, err := fmt.Fprintln(r.cmd.OutOrStdout(), printableLine(format, args...))
+	_, err := fmt.Fprintln(r.cmd.OutOrStdout(), cmdline.PrintableLine(format, args...))
 	return err
 }

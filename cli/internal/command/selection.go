@@ -9,6 +9,8 @@ import (
 
 	"github.com/spf13/cobra"
 	"k8s.io/apimachinery/pkg/api/validate/content"
+
+	"github.com/keelson-dev/keelson/cli/internal/cmdline"
 )
 
 // selection is the flags with which get, delete and wait select objects.
@@ -26,7 +28,7 @@ func (s *selection) define(cmd *cobra.Command) {
 	f.StringVarP(&s.labels, "selector", "l", "", "label `selector`, such as app=web,tier!=db")
 	f.StringVar(&s.fields, "field-selector", "", "field `selector`, such as metadata.name!=web")
 	f.BoolVarP(&s.allNamespaces, "all-namespaces", "A", false, "select objects in all namespaces")
-	alternatives(f, "all-namespaces", "namespace")
+	cmdline.Alternatives(f, "all-namespaces", "namespace")
 	s.files.define(f)
 }
 

@@ -20,6 +20,7 @@ import (
 	"go.uber.org/zap"
 
 	"github.com/keelson-dev/keelson/apiserver/audit"
+	"github.com/keelson-dev/keelson/cli/internal/cmdline"
 	"github.com/keelson-dev/keelson/controlplane"
 	"github.com/keelson-dev/keelson/internal/files"
 	"github.com/keelson-dev/keelson/internal/rungroup"
@@ -49,7 +50,7 @@ func (p *Program) serverCommand() *cobra.Command {
 			`# Add a member, with the flags from "token create member".`,
 			"$0 server --data-dir ./data --listen 0.0.0.0:6443 --join https://10.0.0.1:6443 --ca-hash sha256:... --token-file ./token"),
 		RunE: func(cmd *cobra.Command, _ []string) error {
-			ctx, stop := WithSignals(cmd.Context())
+			ctx, stop := cmdline.WithSignals(cmd.Context())
 			defer stop()
 			return s.run(ctx)
 		},
@@ -84,7 +85,7 @@ func (s *server) run(ctx context.Context) (err error) {
 	if *s.Config.DataDir == "" {
 		fmt.Fprintf(s.cmd.ErrOrStderr(),
 			"Warning: the cluster is IN MEMORY, and is lost when the server stops; to keep it, set --data-dir or %s\n",
-			s.variable("data-dir"))
+			s.Variable("data-dir"))
 	}
 	if s.restore != "" {
 		info, err := s.restoreBackup(ctx, s.cmd, s.restore, s.passphrase)
@@ -159,7 +160,7 @@ func (s *server) accompany(ctx context.Context, plane Plane) error {
 	if err := s.announce(ctx, plane, file); err != nil {
 		return err
 	}
-	defer NotifyReady(ctx, log)()
+	defer cmdline.NotifyReady(ctx, log)()
 	for rungroup.Sleep(ctx, 2*time.Second) {
 		if err := file.update(ctx); err != nil && ctx.Err() == nil {
 			log.Error("cannot update the kubeconfig", zap.String("file", file.path), zap.Error(err))
@@ -212,7 +213,7 @@ func (s *server) inviteAgents(ctx context.Context, plane Plane) error {
 	if s.Agent == nil {
 		return nil
 	}
-	if underSystemd(s.cmd) && !s.AlwaysPrintToken {
+	if cmdline.UnderSystemd(s.cmd) && !s.AlwaysPrintToken {
 		fmt.Fprintf(s.cmd.OutOrStdout(), "%ss join with the flags from \"%s token create agent\"\n", s.commands.Agent.Name(), s.Name)
 		return nil
 	}

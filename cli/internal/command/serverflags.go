@@ -10,8 +10,8 @@ import (
 	"time"
 
 	"github.com/spf13/pflag"
-	"k8s.io/apimachinery/pkg/api/resource"
 
+	"github.com/keelson-dev/keelson/cli/internal/cmdline"
 	"github.com/keelson-dev/keelson/controlplane"
 	"github.com/keelson-dev/keelson/store"
 )
@@ -27,16 +27,16 @@ func (s *server) defineFlags() {
 	f.StringVar(&s.kubeconfig, "kubeconfig", s.Kubeconfig,
 		"`file` in which to keep the administrator's kubeconfig current; without it, the file kubeconfig in --data-dir")
 	f.StringVar(&s.dashboard, "dashboard", "", "`address` of the read-only web dashboard, such as 127.0.0.1:8080")
-	f.Var((*byteSize)(cfg.StorageQuota), "storage-quota", "limit on the memory for stored data, such as 2Gi, or -1 for none; "+
+	f.Var((*cmdline.ByteSize)(cfg.StorageQuota), "storage-quota", "limit on the memory for stored data, such as 2Gi, or -1 for none; "+
 		"0 means about a quarter of the memory limit")
 	f.IntVar(&s.holdVersion, "hold-version", 0, "the newest storage format to use, so that an upgrade can be rolled back; 0 means any")
 	f.StringVar(&s.auditLog, "audit-log", "", "`file` to which audit events are appended")
 	f.StringVar(&s.auditPolicy, "audit-policy", "", "`file` with an audit policy; without it, requests are recorded without bodies")
-	Needs(f, "audit-policy", "audit-log")
+	cmdline.Needs(f, "audit-policy", "audit-log")
 	s.defineMemberFlags(f)
 	s.defineBackupFlags(f)
 	if len(*cfg.Agents) > 0 {
-		LaterFlags(s.cmd, func(f *pflag.FlagSet) {
+		cmdline.LaterFlags(s.cmd, func(f *pflag.FlagSet) {
 			f.Var(agentsTimeout{cfg.Agents}, "timeout", "how long an agent may be silent before it is lost; 0 means 40s")
 		})
 	}
@@ -44,20 +44,20 @@ func (s *server) defineFlags() {
 
 func (s *server) defineMemberFlags(f *pflag.FlagSet) {
 	join := s.Config.Join
-	JoinFlags(f, &join.Servers, &join.CAHash, &join.Token)
+	cmdline.JoinFlags(f, &join.Servers, &join.CAHash, &join.Token)
 	f.StringVar(&join.Name, "name", join.Name, "this member's name, with --join; empty means the host name with a random suffix")
 	f.StringVar(&join.Address, "advertise-address", join.Address, "`host:port` at which the other members reach this one, as behind NAT")
 	for _, name := range []string{"ca-hash", "token", "token-file", "name"} {
-		Needs(f, name, "join")
+		cmdline.Needs(f, name, "join")
 	}
-	Needs(f, "join", "data-dir")
+	cmdline.Needs(f, "join", "data-dir")
 }
 
 func (s *server) defineBackupFlags(f *pflag.FlagSet) {
 	b := s.Config.Backups
 	f.StringVar(&b.Dir, "backup-dir", b.Dir, "`directory` for scheduled backups")
 	f.StringVar(&s.backupURL, "backup-url", "", "`URL` of a storage for scheduled backups, such as s3://BUCKET/PREFIX; "+s.knownSchemes())
-	alternatives(f, "backup-dir", "backup-url")
+	cmdline.Alternatives(f, "backup-dir", "backup-url")
 	f.DurationVar(&b.Every, "backup-every", b.Every, "time between backups; 0 means 12h")
 	f.IntVar(&b.Keep, "backup-keep", b.Keep, "how many backups to keep; 0 means 5")
 	s.passphraseFlag(f, "backup-passphrase-file", &s.passphrase)
@@ -66,25 +66,25 @@ func (s *server) defineBackupFlags(f *pflag.FlagSet) {
 	f.StringVar(&s.restore, "restore", "", "`file` or URL of a backup to restore into an empty --data-dir before starting")
 	if b.Storage == nil {
 		for _, name := range []string{"backup-every", "backup-keep", "restore-if-empty"} {
-			Needs(f, name, "backup-dir", "backup-url")
+			cmdline.Needs(f, name, "backup-dir", "backup-url")
 		}
-		Needs(f, "backup-passphrase-file", "backup-dir", "backup-url", "restore")
+		cmdline.Needs(f, "backup-passphrase-file", "backup-dir", "backup-url", "restore")
 	}
-	Needs(f, "first-start", "restore-if-empty")
-	Needs(f, "restore", "data-dir")
-	LaterFlags(s.cmd, func(f *pflag.FlagSet) {
+	cmdline.Needs(f, "first-start", "restore-if-empty")
+	cmdline.Needs(f, "restore", "data-dir")
+	cmdline.LaterFlags(s.cmd, func(f *pflag.FlagSet) {
 		f.BoolVar(&b.IgnoreNewerBackups, "ignore-newer-backups", b.IgnoreNewerBackups,
 			"with --restore-if-empty, serve the data in --data-dir although the cluster has since run elsewhere")
-		Needs(f, "ignore-newer-backups", "restore-if-empty")
+		cmdline.Needs(f, "ignore-newer-backups", "restore-if-empty")
 	})
 }
 
 // passphraseFlag defines the flag for the passphrase of backups. It takes a file, since a value would be visible to every user of
 // the machine.
 func (p *Program) passphraseFlag(f *pflag.FlagSet, name string, into *string) {
-	variable := p.variable("backup-passphrase")
+	variable := p.Variable("backup-passphrase")
 	*into = cmp.Or(os.Getenv(variable), p.Config.Backups.Passphrase)
-	f.Var(&secretFile{into: into}, name, "file with the passphrase that encrypts backups; or set "+variable)
+	f.Var(cmdline.SecretFile(into), name, "file with the passphrase that encrypts backups; or set "+variable)
 }
 
 // complete checks the flags, and applies those that are not bound to the Config.
@@ -156,22 +156,5 @@ func (a agentsTimeout) Set(text string) error {
 	for i := range *a.pools {
 		(*a.pools)[i].Timeout = timeout
 	}
-	return nil
-}
-
-// byteSize is a flag for a number of bytes, written as a Kubernetes quantity.
-type byteSize int64
-
-func (b *byteSize) String() string {
-	return resource.NewQuantity(int64(*b), resource.BinarySI).String()
-}
-func (b *byteSize) Type() string { return "size" }
-
-func (b *byteSize) Set(text string) error {
-	q, err := resource.ParseQuantity(text)
-	if err != nil || q.CmpInt64(q.Value()) != 0 {
-		return errors.New("want whole bytes, such as 500Mi or 2G")
-	}
-	*b = byteSize(q.Value())
 	return nil
 }

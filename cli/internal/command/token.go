@@ -23,6 +23,7 @@ import (
 
 	"github.com/keelson-dev/keelson/apiserver/client"
 	"github.com/keelson-dev/keelson/apiserver/kind"
+	"github.com/keelson-dev/keelson/cli/internal/cmdline"
 	"github.com/keelson-dev/keelson/internal/adminapi"
 	"github.com/keelson-dev/keelson/internal/agentapi"
 )
@@ -81,7 +82,7 @@ A member is a further control plane, so its token gives access to everything.`,
 	ttl := cmd.Flags().Duration("ttl", time.Hour, "how long the token is valid")
 	var limits agentapi.TokenLimits
 	if len(*p.Config.Agents) > 0 {
-		LaterFlags(cmd, func(f *pflag.FlagSet) {
+		cmdline.LaterFlags(cmd, func(f *pflag.FlagSet) {
 			f.StringVar(&limits.Name, "name", "", "the only `name` under which an agent can join")
 			f.IntVar(&limits.Uses, "uses", 0, "how many agents can join; 0 means any `number`")
 			f.StringToStringVar(&limits.Labels, "labels", nil, reservedLabelsUsage)

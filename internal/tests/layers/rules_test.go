@@ -210,10 +210,14 @@ var rules = []rule{
 	{"store", []string{"watch", "store/internal/...", "internal/release"}, "people import the store alone"},
 	{"cli", []string{
 		"internal/unit/logstream", "internal/kubernetes/unknownfields",
-		"internal/conn/duplex", "internal/node/nodebootstrap", "internal/rungroup", "cli/internal/...", "agent", "controlplane",
+		"internal/conn/duplex", "internal/rungroup", "cli/internal/...", "agent", "controlplane",
 		"dashboard", "store", "apiserver/...", "controller", "scheduler", "internal/agentapi", "internal/adminapi", "internal/yamlfile",
 		"internal/kubernetes/jsonpath", "internal/collection/shortlist", "internal/unit/restart",
 	}, "a command line for orchestrators without pods"},
+	{"cli/internal/cmdline", []string{
+		"agent", "apiserver/client", "internal/agentapi", "internal/node/nodebootstrap", "internal/collection/shortlist", "internal/release",
+	}, "a small agent links it, and no control plane"},
+	{"cli/agentcli", []string{"agent", "cli/internal/cmdline"}, "a small agent links no control plane"},
 	{"cli/clustercli", []string{"", "cli/...", "agent", "apiserver/builtin", "dashboard", "kubelet/...", "proxy/...", "runtime/..."}, "it adds what needs the kubelet, which cli must not link"},
 	{"internal/adminapi", []string{"internal/agentapi"}, "control planes and their command line both import these types"},
 	{"store/internal/fault", nil, "kinds of errors stand below all that have them"},

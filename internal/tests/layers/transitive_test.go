@@ -21,9 +21,11 @@ func TestWhatProgramsLink(t *testing.T) {
 		"google.golang.org/grpc", "k8s.io/cri-api", "k8s.io/client-go")
 	database := append(ours("store"),
 		"github.com/hashicorp/raft", "github.com/hashicorp/raft-boltdb", "go.etcd.io/bbolt", "github.com/boltdb/bolt")
+	server := append(ours("controlplane", "internal/cluster", "scheduler", "dashboard", "apiserver/expr"), "github.com/google/cel-go")
 	for pkg, banned := range map[string][]string{
 		"controlplane":  append(ours("apiserver/admission/webhook", "apiserver/admission/policy"), pods...),
 		"cli":           pods,
+		"cli/agentcli":  slices.Concat(pods, database, server),
 		"examples/jobs": pods,
 		"examples/vms":  pods,
 		"reconcile":     append([]string{"k8s.io", "sigs.k8s.io"}, database...),
@@ -42,6 +44,8 @@ func TestWhatProgramsLink(t *testing.T) {
 			}
 		}
 	}
+	// The packages below apiserver include the client, so it cannot be banned with them.
+	require.Empty(t, reachable(direct, path.Join(module, "cli/agentcli"))[path.Join(module, "apiserver")], "an agent links no API server")
 	require.Contains(t, reachable(direct, path.Join(module, "controlplane")), "github.com/hashicorp/raft", "the walk must go deep")
 }
 

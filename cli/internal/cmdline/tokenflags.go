@@ -1,4 +1,4 @@
-package command
+package cmdline
 
 import (
 	"errors"
@@ -8,13 +8,13 @@ import (
 	"github.com/spf13/pflag"
 )
 
-// secretFlags defines --NAME for a token, and --NAME-file, which keeps it out of the process list. Both also take the whole line that
+// SecretFlags defines --NAME for a token, and --NAME-file, which keeps it out of the process list. Both also take the whole line that
 // "token create" prints.
-func secretFlags(f *pflag.FlagSet, into *string, name, usage string) {
+func SecretFlags(f *pflag.FlagSet, into *string, name, usage string) {
 	token := &tokenValue{into: into, flags: f, name: name}
 	f.Var(token, name, usage)
 	f.Var(&tokenFile{secretFile{into: new(string)}, token}, name+"-file", "file that holds the "+name)
-	alternatives(f, name, name+"-file")
+	Alternatives(f, name, name+"-file")
 }
 
 // tokenValue is a flag that never shows its value.

@@ -1,4 +1,4 @@
-package command
+package cmdline
 
 import (
 	"bytes"
@@ -14,18 +14,18 @@ import (
 	"sigs.k8s.io/yaml"
 )
 
-// printable escapes the characters with which another user's text could forge a line or control the terminal.
-func printable(text string) string { return escapeExcept(text, "") }
+// Printable escapes the characters with which another user's text could forge a line or control the terminal.
+func Printable(text string) string { return escapeExcept(text, "") }
 
-// printableLines is printable for text that has a layout of its own.
-func printableLines(text string) string { return escapeExcept(text, "\n\t") }
+// PrintableLines is Printable for text that has a layout of its own.
+func PrintableLines(text string) string { return escapeExcept(text, "\n\t") }
 
-// printableLine formats a message, which has several lines only if its format has.
-func printableLine(format string, args ...any) string {
+// PrintableLine formats a message, which has several lines only if its format has.
+func PrintableLine(format string, args ...any) string {
 	if strings.Contains(format, "\n") {
-		return printableLines(fmt.Sprintf(format, args...))
+		return PrintableLines(fmt.Sprintf(format, args...))
 	}
-	return printable(fmt.Sprintf(format, args...))
+	return Printable(fmt.Sprintf(format, args...))
 }
 
 // isText includes the zero-width non-joiner and joiner, which are part of Persian and Indic words, and of emoji.
@@ -46,8 +46,8 @@ func escapeExcept(text, kept string) string {
 // escapedError is an error whose text is safe to print, even for an application that executes the commands itself.
 type escapedError struct{ error }
 
-// escapeError returns err itself if it is nil or safe.
-func escapeError(err error) error {
+// EscapeError returns err itself if it is nil or safe.
+func EscapeError(err error) error {
 	if err == nil || (escapedError{err}).Error() == err.Error() {
 		return err
 	}
@@ -62,14 +62,14 @@ func (e escapedError) Error() string {
 	if status, ok := errors.AsType[*apierrors.StatusError](e.error); ok {
 		text = strings.Replace(text, status.Error(), strings.ReplaceAll(status.Error(), "\n", "\n  "), 1)
 	}
-	return printableLines(text)
+	return PrintableLines(text)
 }
 
-// escapedJSON escapes what package json leaves as it is, such as C1 controls and bidirectional overrides. The values stay the same.
+// EscapedJSON escapes what package json leaves as it is, such as C1 controls and bidirectional overrides. The values stay the same.
 // Each write must be a whole document, as those of a json.Encoder are.
-type escapedJSON struct{ out io.Writer }
+type EscapedJSON struct{ Out io.Writer }
 
-func (w escapedJSON) Write(document []byte) (int, error) {
+func (w EscapedJSON) Write(document []byte) (int, error) {
 	var escaped bytes.Buffer
 	for _, c := range string(document) {
 		if c >= unicode.MaxASCII && c <= 0xffff && !isText(c) {
@@ -78,16 +78,16 @@ func (w escapedJSON) Write(document []byte) (int, error) {
 			escaped.WriteRune(c)
 		}
 	}
-	if _, err := escaped.WriteTo(w.out); err != nil {
+	if _, err := escaped.WriteTo(w.Out); err != nil {
 		return 0, err
 	}
 	return len(document), nil
 }
 
-// marshalYAML is yaml.Marshal, which fails or changes the value if a string has DEL or a C1 control.
-func marshalYAML(value any) ([]byte, error) {
+// MarshalYAML is yaml.Marshal, which fails or changes the value if a string has DEL or a C1 control.
+func MarshalYAML(value any) ([]byte, error) {
 	var document bytes.Buffer
-	if err := json.NewEncoder(escapedJSON{&document}).Encode(value); err != nil {
+	if err := json.NewEncoder(EscapedJSON{Out: &document}).Encode(value); err != nil {
 		return nil, err
 	}
 	return yaml.JSONToYAML(document.Bytes())

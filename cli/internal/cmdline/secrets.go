@@ -1,4 +1,4 @@
-package command
+package cmdline
 
 import (
 	"os"
@@ -14,8 +14,8 @@ var secretName = regexp.MustCompile(`(^|-)(token|passphrase|password|secret|key)
 // unsetSecrets removes the variables that may hold credentials from the environment, so that no child process inherits them. That
 // includes those of the other commands, since a server and an agent on one machine often share a file of variables.
 // Variables that set no flag, such as the keys of the AWS SDK, stay: the application may read them later.
-func (p *Program) unsetSecrets(cmd *cobra.Command) {
-	unset := func(flag string) { _ = os.Unsetenv(p.variable(flag)) }              // fails only for a name that no variable can have
+func (app *App) unsetSecrets(cmd *cobra.Command) {
+	unset := func(flag string) { _ = os.Unsetenv(app.Variable(flag)) }            // fails only for a name that no variable can have
 	for _, name := range []string{"backup-passphrase", "backup-url", "restore"} { // a URL may have a password or a signature
 		unset(name)
 	}

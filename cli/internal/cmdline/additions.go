@@ -1,4 +1,4 @@
-package command
+package cmdline
 
 import (
 	"errors"
@@ -16,7 +16,7 @@ import (
 type additions struct {
 	commands []*cobra.Command
 	flags    []func(*pflag.FlagSet)
-	program  *Program // set on the program's root only
+	attached any // set on the program's root only
 }
 
 const additionsFlag = "keelson-additions"
@@ -33,25 +33,17 @@ func additionsOf(cmd *cobra.Command) *additions {
 	return f.Lookup(additionsFlag).Value.(*additions)
 }
 
-// program returns nil if the commands are not from New. The application may have replaced Root by a tree of its own.
-func (c Commands) program() *Program {
-	var p *Program
-	if c.Server != nil && c.Server.HasParent() {
-		p = programIn(c.Server.Parent())
-	}
-	if p == nil && c.Root != nil {
-		p = programIn(c.Root)
-	}
-	return p
-}
+// Attach stores a value in a root command, where [Attached] finds it.
+func Attach(root *cobra.Command, value any) { additionsOf(root).attached = value }
 
-func programIn(tree *cobra.Command) (p *Program) {
+// Attached returns the first value that is attached to a command in a tree, or nil.
+func Attached(tree *cobra.Command) (value any) {
 	walk(tree, func(cmd *cobra.Command) {
-		if p == nil && cmd.Flags().Lookup(additionsFlag) != nil {
-			p = additionsOf(cmd).program
+		if value == nil && cmd.Flags().Lookup(additionsFlag) != nil {
+			value = additionsOf(cmd).attached
 		}
 	})
-	return p
+	return value
 }
 
 // LaterCommands makes Finalize add each subcommand, unless the application uses its name as a command or an alias, or takes arguments.

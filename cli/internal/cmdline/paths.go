@@ -1,4 +1,4 @@
-package command
+package cmdline
 
 import (
 	"cmp"
@@ -22,8 +22,8 @@ func rewritePath(cmd *cobra.Command, flag, text string) (string, error) {
 	return path, err
 }
 
-// pathVariable is resolvePath for a variable that sets no flag. A path that cannot be resolved is left for its reader to report.
-func pathVariable(name string) string {
+// PathVariable is resolvePath for a variable that sets no flag. A path that cannot be resolved is left for its reader to report.
+func PathVariable(name string) string {
 	path, _, err := resolvePath(os.Getenv(name))
 	if err != nil {
 		return strings.TrimSpace(os.Getenv(name))

@@ -1,4 +1,4 @@
-package command
+package cmdline
 
 import (
 	"fmt"
@@ -12,19 +12,19 @@ import (
 
 // warnOfMistypedVariables reports the variables with the program's prefix that set no flag, but resemble one that does. They are no
 // error, since the application may read variables of its own.
-func (p *Program) warnOfMistypedVariables(cmd *cobra.Command) {
-	known := []string{p.variable("backup-passphrase")}
+func (app *App) warnOfMistypedVariables(cmd *cobra.Command) {
+	known := []string{app.Variable("backup-passphrase")}
 	walk(cmd.Root(), func(other *cobra.Command) {
-		other.Flags().VisitAll(func(f *pflag.Flag) { known = append(known, p.variable(f.Name)) })
+		other.Flags().VisitAll(func(f *pflag.Flag) { known = append(known, app.Variable(f.Name)) })
 	})
 	for _, entry := range os.Environ() {
 		name, _, _ := strings.Cut(entry, "=")
-		rest, prefixed := strings.CutPrefix(name, p.variable(""))
+		rest, prefixed := strings.CutPrefix(name, app.Variable(""))
 		if !prefixed || slices.Contains(known, name) {
 			continue
 		}
 		if flag := nearestFlag(cmd.Flags(), rest); flag != "" {
-			fmt.Fprintf(cmd.ErrOrStderr(), "Warning: %s sets no flag; did you mean %s?\n", name, p.variable(flag))
+			fmt.Fprintf(cmd.ErrOrStderr(), "Warning: %s sets no flag; did you mean %s?\n", name, app.Variable(flag))
 		}
 	}
 }

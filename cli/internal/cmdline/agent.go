@@ -1,4 +1,4 @@
-package command
+package cmdline
 
 import (
 	"errors"
@@ -15,8 +15,10 @@ import (
 	"github.com/keelson-dev/keelson/agent"
 )
 
-func (p *Program) agentCommand() *cobra.Command {
-	cfg := p.Agent
+// AgentCommand returns the command agent of every binary. The Config's values are by now the defaults of its flags, and its Runners decide
+// which flags there are. The rest is read when the command runs.
+func (app *App) AgentCommand() *cobra.Command {
+	cfg := app.Agent
 	var metricsAddress string
 	cmd := &cobra.Command{
 		Use:   "agent",
@@ -24,10 +26,10 @@ func (p *Program) agentCommand() *cobra.Command {
 		Long: `Join this machine to a cluster, and run its share of the work until SIGINT or SIGTERM.
 A second signal, or closing the terminal, stops the work within its grace period. A third kills it and exits.
 A restart with the same --data-dir needs neither --join, --ca-hash nor a token.`,
-		Example: p.example(
+		Example: app.Example(
 			`# The server prints these flags, and so does "token create agent".`,
 			"$0 agent --data-dir ./agent --join https://10.0.0.1:6443 --ca-hash sha256:... --token-file ./token"),
-		RunE: func(cmd *cobra.Command, _ []string) error { return p.runAgent(cmd, metricsAddress) },
+		RunE: func(cmd *cobra.Command, _ []string) error { return app.runAgent(cmd, metricsAddress) },
 	}
 	f := cmd.Flags()
 	JoinFlags(f, &cfg.Servers, &cfg.CAHash, &cfg.Token)
@@ -42,9 +44,9 @@ A restart with the same --data-dir needs neither --join, --ca-hash nor a token.`
 	if len(cfg.Runners) > 0 {
 		f.DurationVar(&cfg.DrainTimeout, "drain-timeout", cfg.DrainTimeout, "how long work may take to finish after SIGTERM; 0 stops it at once")
 		LaterFlags(cmd, func(f *pflag.FlagSet) {
-			f.Var((*byteSize)(&cfg.MinFreeBytes), "min-free-space",
+			f.Var((*ByteSize)(&cfg.MinFreeBytes), "min-free-space",
 				"take no new work with less free in --data-dir; 0 means 64Mi, -1 no minimum")
-			f.Var((*byteSize)(&cfg.MaxTotalLogBytes), "max-unit-logs", "limit on the logs of all work together; 0 means 1Gi")
+			f.Var((*ByteSize)(&cfg.MaxTotalLogBytes), "max-unit-logs", "limit on the logs of all work together; 0 means 1Gi")
 			f.StringVar(&cfg.PortRange, "port-range", cfg.PortRange, "`FIRST-LAST` numbers for the ports of work; empty means 20000-29999")
 			f.StringVar(&cfg.AdvertiseIP, "advertise-ip", cfg.AdvertiseIP,
 				"`IP` address at which clients reach those ports; empty means that of the route to the first server")
@@ -53,7 +55,7 @@ A restart with the same --data-dir needs neither --join, --ca-hash nor a token.`
 	LaterFlags(cmd, func(f *pflag.FlagSet) {
 		f.StringVar(&metricsAddress, "metrics-listen", "", "`address` at which to serve /metrics, without TLS or authentication")
 	})
-	p.Daemon(cmd, &cfg.Logger, func() error { return completeAgent(cfg, *name, *extra) })
+	app.Daemon(cmd, &cfg.Logger, func() error { return completeAgent(cfg, *name, *extra) })
 	return cmd
 }
 
@@ -86,29 +88,29 @@ func completeAgent(cfg *agent.Config, name string, extra map[string]string) erro
 // agentPKI returns where agent.Join keeps the certificates.
 func agentPKI(cfg *agent.Config) string { return filepath.Join(cfg.DataDir, "pki") }
 
-func (p *Program) runAgent(cmd *cobra.Command, metricsAddress string) (err error) {
+func (app *App) runAgent(cmd *cobra.Command, metricsAddress string) (err error) {
 	ctx, stop := WithSignals(cmd.Context())
 	defer stop()
-	ctx, release := withShutdown(ctx, p.Agent, cmd.ErrOrStderr())
+	ctx, release := withShutdown(ctx, app.Agent, cmd.ErrOrStderr())
 	defer release()
-	routes, stopMetrics, err := listenForMetrics(ctx, metricsAddress, p.Agent.Logger) // before a join uses up the token
+	routes, stopMetrics, err := listenForMetrics(ctx, metricsAddress, app.Agent.Logger) // before a join uses up the token
 	if err != nil {
 		return err
 	}
 	defer stopMetrics()
 	ctx, joined := WithJoinRetries(ctx)
-	a, err := agent.Join(ctx, *p.Agent)
+	a, err := agent.Join(ctx, *app.Agent)
 	if err != nil {
 		return err
 	}
 	defer func() { err = errors.Join(err, a.Close()) }()
 	routes.Handle("GET /metrics", a.MetricsHandler())
-	defer ReportJoin(cmd.ErrOrStderr(), p.Agent.Object.GetName(), joined, func() {
-		SaveJoin(agentPKI(p.Agent), p.Agent.Servers, p.Agent.Logger)
+	defer ReportJoin(cmd.ErrOrStderr(), app.Agent.Object.GetName(), joined, func() {
+		SaveJoin(agentPKI(app.Agent), app.Agent.Servers, app.Agent.Logger)
 	})()
-	defer NotifyReady(ctx, p.Agent.Logger)()
-	if p.RunAgent != nil {
-		return p.RunAgent(ctx, a)
+	defer NotifyReady(ctx, app.Agent.Logger)()
+	if app.RunAgent != nil {
+		return app.RunAgent(ctx, a)
 	}
 	return a.Run(ctx)
 }

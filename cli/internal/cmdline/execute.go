@@ -1,4 +1,4 @@
-package command
+package cmdline
 
 import (
 	"context"
@@ -20,7 +20,16 @@ import (
 // usageError is a mistake in the arguments that a command finds while it runs.
 type usageError struct{ error }
 
-func usagef(format string, args ...any) error { return usageError{fmt.Errorf(format, args...)} }
+// Usagef returns an error for which the exit code is 2.
+func Usagef(format string, args ...any) error { return usageError{fmt.Errorf(format, args...)} }
+
+// Main implements cli.Main and agentcli.Main.
+func Main(root *cobra.Command) {
+	ctx, stop := WithSignals(context.Background())
+	code := Execute(ctx, root, os.Args[1:])
+	stop()
+	os.Exit(code)
+}
 
 // Execute runs the command that args select, prints its error and returns the exit code.
 func Execute(ctx context.Context, root *cobra.Command, args []string) int {
@@ -50,7 +59,7 @@ func Execute(ctx context.Context, root *cobra.Command, args []string) int {
 		err = unknownFlag(cmd, unknown.GetSpecifiedName())
 	}
 	message := strings.TrimPrefix(err.Error(), root.Name()+": ") // the errors of the library begin with "keelson: "
-	fmt.Fprintf(root.ErrOrStderr(), "%s: %s\n", root.Name(), printableLines(message))
+	fmt.Fprintf(root.ErrOrStderr(), "%s: %s\n", root.Name(), PrintableLines(message))
 	if _, usage := errors.AsType[usageError](err); usage || !started {
 		return 2
 	}
@@ -74,7 +83,7 @@ func normalize(root *cobra.Command, args []string) []string {
 			at := slices.IndexFunc(cmd.Commands(), func(sub *cobra.Command) bool { return sub.Name() == arg || sub.HasAlias(arg) })
 			if at >= 0 {
 				cmd = cmd.Commands()[at]
-			} else if cmd.Annotations[takesCommand] != "" || cmd.DisableFlagParsing {
+			} else if cmd.Annotations[TakesCommand] != "" || cmd.DisableFlagParsing {
 				break
 			}
 			continue
@@ -99,8 +108,8 @@ func normalize(root *cobra.Command, args []string) []string {
 	return args
 }
 
-// takesCommand annotates a command whose arguments are another program's, flags included.
-const takesCommand = "keelson.dev/takes-command"
+// TakesCommand annotates a command whose arguments are another program's, flags included.
+const TakesCommand = "keelson.dev/takes-command"
 
 func shorthand(cmd *cobra.Command, letter string) *pflag.Flag {
 	if flag := cmd.Flags().ShorthandLookup(letter); flag != nil {
@@ -128,14 +137,15 @@ func similarFlag(flags *pflag.FlagSet, name string) (similar string) {
 	return similar
 }
 
-func unknownArgument(cmd *cobra.Command, arg string) error {
+// UnknownArgument returns the error for an argument that cmd does not take.
+func UnknownArgument(cmd *cobra.Command, arg string) error {
 	if value, _ := rewriteBool(arg); value == "true" || value == "false" {
-		return usagef("unknown argument %q; a flag that is true or false takes its value as in --NAME=%s", arg, arg)
+		return Usagef("unknown argument %q; a flag that is true or false takes its value as in --NAME=%s", arg, arg)
 	}
 	if similar := cmd.SuggestionsFor(arg); len(similar) > 0 {
-		return usagef("unknown argument %q; did you mean %s?", arg, strings.Join(similar, " or "))
+		return Usagef("unknown argument %q; did you mean %s?", arg, strings.Join(similar, " or "))
 	}
-	return usagef("unknown argument %q; see %s --help", arg, cmd.CommandPath())
+	return Usagef("unknown argument %q; see %s --help", arg, cmd.CommandPath())
 }
 
 // WithSignals returns a context that SIGINT and SIGTERM cancel, unless the caller has made its own cancelable.

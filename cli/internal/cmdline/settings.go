@@ -1,4 +1,4 @@
-package command
+package cmdline
 
 import (
 	"cmp"
@@ -30,8 +30,8 @@ func Needs(f *pflag.FlagSet, name string, oneOf ...string) {
 	annotate(f.Lookup(name), needsOneOf, oneOf)
 }
 
-// alternatives makes two flags one setting: only one of them can be given, and it overrides the other's lower sources.
-func alternatives(f *pflag.FlagSet, a, b string) {
+// Alternatives makes two flags one setting: only one of them can be given, and it overrides the other's lower sources.
+func Alternatives(f *pflag.FlagSet, a, b string) {
 	annotate(f.Lookup(a), alternativeTo, append(f.Lookup(a).Annotations[alternativeTo], b))
 	annotate(f.Lookup(b), alternativeTo, append(f.Lookup(b).Annotations[alternativeTo], a))
 }
@@ -43,8 +43,9 @@ func annotate(flag *pflag.Flag, key string, values []string) {
 	flag.Annotations[key] = values
 }
 
-func (p *Program) variable(flag string) string {
-	return cmp.Or(p.EnvPrefix, "KEELSON") + "_" + strings.ToUpper(strings.ReplaceAll(flag, "-", "_"))
+// Variable returns the name of the environment variable that sets a flag.
+func (app *App) Variable(flag string) string {
+	return cmp.Or(app.EnvPrefix, "KEELSON") + "_" + strings.ToUpper(strings.ReplaceAll(flag, "-", "_"))
 }
 
 // setting is the value of a flag that the command line lacks.
@@ -56,18 +57,18 @@ type setting struct {
 }
 
 // applySettings fills the flags that the command line lacks from the environment, and then from the config file.
-func (p *Program) applySettings(cmd *cobra.Command) error {
+func (app *App) applySettings(cmd *cobra.Command) error {
 	wrapFlags(cmd, false)
 	f := cmd.Flags()
 	var settings []setting
 	f.VisitAll(func(flag *pflag.Flag) {
-		name := p.variable(flag.Name)
-		if value := os.Getenv(name); !isUnset(flag, value) && flag.Name != "help" {
+		name := app.Variable(flag.Name)
+		if value := os.Getenv(name); !IsUnset(flag, value) && flag.Name != "help" {
 			settings = append(settings, setting{flag: flag, values: []string{value}, source: name, environment: true})
 		}
 	})
 	settings = slices.DeleteFunc(settings, func(s setting) bool { return isGiven(f, s.flag) })
-	if path := cmp.Or(f.Lookup(configFlag).Value.String(), pathVariable(p.variable(configFlag))); path != "" {
+	if path := cmp.Or(f.Lookup(configFlag).Value.String(), PathVariable(app.Variable(configFlag))); path != "" {
 		fromFile, err := readSettings(f, path)
 		if err != nil {
 			return fmt.Errorf("--config: %w", err)
@@ -96,11 +97,11 @@ func (p *Program) applySettings(cmd *cobra.Command) error {
 			}
 		}
 	}
-	return checkFlags(f)
+	return CheckFlags(f)
 }
 
-// isUnset reports whether a variable has no value, as after NAME= in a file with CRLF.
-func isUnset(flag *pflag.Flag, value string) bool {
+// IsUnset reports whether a variable has no value, as after NAME= in a file with CRLF.
+func IsUnset(flag *pflag.Flag, value string) bool {
 	_, isExistingPath, _ := resolvePath(value)
 	return value == "" || isLenient(flag) && trim(value) == "" && !isExistingPath
 }
@@ -134,13 +135,13 @@ func sameSetting(a, b *pflag.Flag) bool {
 	return a == b || slices.Contains(a.Annotations[alternativeTo], b.Name)
 }
 
-// checkFlags enforces Needs and alternatives.
-func checkFlags(f *pflag.FlagSet) (err error) {
+// CheckFlags enforces Needs and Alternatives.
+func CheckFlags(f *pflag.FlagSet) (err error) {
 	f.Visit(func(flag *pflag.Flag) {
 		err = cmp.Or(err, checkNeeds(f, flag))
 		for _, other := range flag.Annotations[alternativeTo] {
 			if f.Changed(other) {
-				err = cmp.Or(err, usagef("--%s and --%s are both set: choose one", flag.Name, other))
+				err = cmp.Or(err, Usagef("--%s and --%s are both set: choose one", flag.Name, other))
 			}
 		}
 	})
@@ -155,7 +156,7 @@ func checkNeeds(f *pflag.FlagSet, flag *pflag.Flag) error {
 	if len(oneOf) == 0 || slices.ContainsFunc(oneOf, f.Changed) || slices.ContainsFunc(oneOf, hasValue) {
 		return nil
 	}
-	return usagef("--%s needs --%s", flag.Name, strings.Join(oneOf, " or --"))
+	return Usagef("--%s needs --%s", flag.Name, strings.Join(oneOf, " or --"))
 }
 
 // readSettings reads a config file. It takes each value as it is written, so that 010 and no stay what they are.
@@ -226,6 +227,9 @@ type choice struct {
 	into    *string
 	allowed []string
 }
+
+// Choice returns a flag that takes one of some values.
+func Choice(into *string, allowed []string) pflag.Value { return &choice{into: into, allowed: allowed} }
 
 func (c *choice) String() string { return *c.into }
 func (c *choice) Type() string   { return strings.Join(c.allowed, "|") }

@@ -1,4 +1,4 @@
-package command
+package cmdline
 
 import (
 	"context"
@@ -13,6 +13,7 @@ import (
 
 	"github.com/keelson-dev/keelson/agent"
 	"github.com/keelson-dev/keelson/internal/agentapi"
+	"github.com/keelson-dev/keelson/internal/collection/shortlist"
 )
 
 const (
@@ -156,3 +157,5 @@ func (s *shutdown) announce() {
 func (s *shutdown) extendTimeout(d time.Duration) {
 	notifySystemd(fmt.Sprintf("STOPPING=1\nEXTEND_TIMEOUT_USEC=%d", d.Microseconds()+reportTime.Microseconds()), s.cfg.Logger)
 }
+
+func abbreviate(names []string) string { return shortlist.Join(names, 5) }

@@ -1,4 +1,4 @@
-package command
+package cmdline
 
 import (
 	"context"
@@ -21,26 +21,26 @@ import (
 
 // Daemon gives a long-running command the flags for a config file and for logging. Before the command's PreRunE, which is the
 // application's, it applies the environment and that file, sets *log unless it is set, and calls complete.
-func (p *Program) Daemon(cmd *cobra.Command, log **zap.Logger, complete func() error) {
+func (app *App) Daemon(cmd *cobra.Command, log **zap.Logger, complete func() error) {
 	f := cmd.Flags()
 	f.String(configFlag, "", "YAML `file` whose keys are the names of these flags")
 	logging := &logFlags{level: zap.WarnLevel, format: "text"}
-	if p.JSONLogs {
+	if app.JSONLogs {
 		logging.format = "json"
 	}
 	if *log == nil {
 		logging.define(f)
 	}
-	cmd.Long += "\n\nFlags can also be set in the environment, as in " + p.variable("data-dir") + ", and in the file of --config."
+	cmd.Long += "\n\nFlags can also be set in the environment, as in " + app.Variable("data-dir") + ", and in the file of --config."
 	cmd.Args = func(cmd *cobra.Command, args []string) error {
 		if len(args) > 0 {
-			return unknownArgument(cmd, args[0])
+			return UnknownArgument(cmd, args[0])
 		}
-		p.warnOfMistypedVariables(cmd)
-		if err := p.applySettings(cmd); err != nil {
+		app.warnOfMistypedVariables(cmd)
+		if err := app.applySettings(cmd); err != nil {
 			return err
 		}
-		p.unsetSecrets(cmd)
+		app.unsetSecrets(cmd)
 		if *log == nil {
 			*log = logging.logger(cmd)
 		}
@@ -56,7 +56,7 @@ type logFlags struct {
 
 func (l *logFlags) define(f *pflag.FlagSet) {
 	f.TextVar(&l.level, "log-level", l.level, "the lowest `level` that is logged: debug, info, warn or error")
-	f.Var(&choice{&l.format, []string{"text", "json"}}, "log-format", "format of the log")
+	f.Var(Choice(&l.format, []string{"text", "json"}), "log-format", "format of the log")
 	f.BoolVarP(&l.verbose, "verbose", "v", false, "the same as --log-level debug")
 }
 
@@ -109,7 +109,7 @@ func (c *logCore) Check(entry zapcore.Entry, checked *zapcore.CheckedEntry) *zap
 func JoinFlags(f *pflag.FlagSet, servers *[]string, caHash, token *string) {
 	f.StringSliceVar(servers, "join", *servers, "`URLs` of control planes, separated by commas")
 	f.StringVar(caHash, "ca-hash", *caHash, "`hash` of the cluster's CA")
-	secretFlags(f, token, "token", "`token` to join with, which only the first start needs")
+	SecretFlags(f, token, "token", "`token` to join with, which only the first start needs")
 }
 
 // secretFile is a flag that reads a value from a file.
@@ -117,6 +117,9 @@ type secretFile struct {
 	path string
 	into *string
 }
+
+// SecretFile returns a flag that reads a value from a file.
+func SecretFile(into *string) pflag.Value { return &secretFile{into: into} }
 
 func (s *secretFile) String() string { return s.path }
 func (s *secretFile) Type() string   { return "file" }
@@ -136,9 +139,9 @@ func (s *secretFile) Set(path string) error {
 	return nil
 }
 
-// underSystemd reports whether the command's output may reach the journal. Shells and CI jobs inherit JOURNAL_STREAM from the services
+// UnderSystemd reports whether the command's output may reach the journal. Shells and CI jobs inherit JOURNAL_STREAM from the services
 // that start them, so it counts only if standard output is a socket, as the journal's is.
-func underSystemd(cmd *cobra.Command) bool {
+func UnderSystemd(cmd *cobra.Command) bool {
 	if os.Getenv("NOTIFY_SOCKET") != "" {
 		return true
 	}
