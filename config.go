@@ -27,6 +27,7 @@ import (
 	"github.com/keelson-dev/keelson/apiserver/authz"
 	"github.com/keelson-dev/keelson/apiserver/client"
 	"github.com/keelson-dev/keelson/apiserver/kind"
+	"github.com/keelson-dev/keelson/app"
 	"github.com/keelson-dev/keelson/controller"
 	"github.com/keelson-dev/keelson/controller/cloud"
 	"github.com/keelson-dev/keelson/controller/endpointslice"
@@ -34,6 +35,7 @@ import (
 	"github.com/keelson-dev/keelson/controller/nodelifecycle"
 	"github.com/keelson-dev/keelson/controller/podautoscaler"
 	"github.com/keelson-dev/keelson/controlplane"
+	"github.com/keelson-dev/keelson/internal/assembly"
 	"github.com/keelson-dev/keelson/internal/cluster"
 	"github.com/keelson-dev/keelson/internal/cluster/agents"
 	"github.com/keelson-dev/keelson/internal/host/hostnet"
@@ -142,7 +144,10 @@ type Config struct {
 	// Audit records who did what, as JSON lines in the form of kube-apiserver's audit log. Nil means that nothing is recorded.
 	Audit *audit.Config
 
-	// Kinds are the application's own, beside the built-in ones.
+	// Parts are the application's kinds, units, agents, controllers and roles, as described at [controlplane.Config].
+	Parts app.Parts
+
+	// Kinds are the application's own, beside the built-in ones and those in Parts.
 	Kinds []*kind.Kind
 
 	// Manifest is the YAML of objects that are applied at each start, as described at [controlplane.Config]. It may have CRDs and
@@ -373,6 +378,7 @@ func (c *Config) core() cluster.Config {
 		Listen: c.Listen, Listener: c.Listener, MaxRequests: c.MaxRequests, MaxConnections: c.MaxConnections,
 		Hosts: c.Hosts, CertificateLifetime: c.CertificateLifetime,
 		Tokens: c.Tokens, Authenticators: c.Authenticators, Authorizers: c.Authorizers, Admission: c.Admission, Audit: c.Audit,
+		Parts: assembly.Collect(c.Parts),
 		Kinds: c.Kinds, Manifest: c.Manifest, APIs: c.APIs, BuiltinControllers: c.BuiltinControllers, Controllers: c.Controllers,
 		Scheduler: c.Scheduler, Stages: c.Stages, Logger: c.Logger, Metrics: c.Metrics, TracerProvider: c.TracerProvider,
 	}

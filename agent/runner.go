@@ -67,7 +67,8 @@ type Runner[U kind.Instance] struct {
 }
 
 type privateRunner = private.Fields[struct {
-	Backend agentapi.Backend // set by container.Runner
+	Backend     agentapi.Backend // set by container.Runner
+	RequireMain bool             // set by package app; see agentapi.EngineConfig
 }]
 
 // AnyRunner is a [Runner] of any kind.
@@ -83,7 +84,7 @@ type runner struct {
 	probes                     func(*attempt, kind.Instance) Probes         // likewise
 	restarts                   func(started, changed kind.Instance) bool    // likewise
 	backend                    agentapi.Backend                             // likewise
-	offlineSecrets             bool
+	offlineSecrets, needsMain  bool
 	maxLogBytes, savedLogBytes int64
 }
 
@@ -104,6 +105,7 @@ func (r Runner[U]) untyped() (*runner, error) {
 		return nil, fmt.Errorf("Kind: %s: %w", k, err)
 	}
 	out := &runner{unitKind: unitKind{k, status}, offlineSecrets: r.OfflineSecrets, backend: private.Of(&r).Backend}
+	out.needsMain = private.Of(&r).RequireMain
 	out.run = func(ctx context.Context, a *attempt) error { return r.Run(ctx, newTask[U](a, a.unit)) }
 	out.maxLogBytes, out.savedLogBytes = cmp.Or(r.MaxLogBytes, 64<<20), cmp.Or(r.SavedLogBytes, 64<<10)
 	if r.Probes != nil {

@@ -4,10 +4,12 @@ import (
 	"fmt"
 	"reflect"
 
+	"k8s.io/apimachinery/pkg/api/meta"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/util/intstr"
 
 	"github.com/keelson-dev/keelson/apiserver/kind"
+	"github.com/keelson-dev/keelson/internal/agentapi"
 )
 
 // SetLabel is on each unit of a set, and holds the name of the set.
@@ -29,8 +31,8 @@ const SetLabel = "agent.keelson.dev/set"
 // running, and the set creates another.
 type Set[Spec any] = kind.Object[SetSpec[Spec], SetStatus[Spec]]
 
-// DefineSet returns a kind of sets, in the API group, version and scope of a kind of units whose field Spec has the type Spec. List it
-// in Config.Kinds and in [Units].Sets. The control plane then adds validation, columns, the scale subresource and a controller.
+// DefineSet returns a kind of sets, in the API group, version and scope of a kind of units whose field Spec has the type Spec. Pass it
+// to app.UnitsPart.WithSets. The control plane then adds validation, columns, the scale subresource and a controller.
 func DefineSet[Spec any](units *kind.Kind, name string) (kind.Type[*Set[Spec]], error) {
 	if units == nil || units.GoType() == nil {
 		return kind.Type[*Set[Spec]]{}, fmt.Errorf("kind %q: want a kind of units from kind.Define or kind.Describe", name)
@@ -42,6 +44,12 @@ func DefineSet[Spec any](units *kind.Kind, name string) (kind.Type[*Set[Spec]], 
 	return kind.Describe[*Set[Spec]](kind.Kind{
 		Group: units.Group, Version: units.Version, Name: name, Namespaced: units.Namespaced, Strategy: kind.Strategy{Status: true},
 	})
+}
+
+// RolledOut reports whether a set has completed the rollout and the scaling of its current spec. The owner of a set can also follow that
+// without code: see controller.Definition.WithReadyCondition.
+func RolledOut[Spec any](set *Set[Spec]) bool {
+	return set.Status.ObservedGeneration == set.Generation && meta.IsStatusConditionTrue(set.Status.Conditions, agentapi.Updated)
 }
 
 // SetSpec specifies which units a set keeps, and how it replaces them. Percentages refer to SetStatus.DesiredReplicas.

@@ -26,8 +26,8 @@ type App struct {
 	// Started is called once the control plane is ready. ctx is canceled when it stops, and an error stops it. Nil means none.
 	Started func(ctx context.Context, cp *controlplane.ControlPlane) error
 
-	// Agent is to the command agent what Config is to server. It needs a Kind and an Object, whose name defaults to the host name.
-	// Nil means no such command.
+	// Agent is to the command agent what Config is to server. Config.Parts fills it in, as app.Parts.FillAgent does; otherwise it needs a
+	// Kind and an Object. The object's name defaults to the host name. Nil means no such command, unless the parts have app.Agents.
 	Agent *agent.Config
 
 	// RunAgent runs the agent that has joined, for an application that runs more beside it. Nil means Agent.Run.
@@ -59,17 +59,19 @@ type App struct {
 // configuration has its Logger.
 type Commands struct {
 	Root, Server *cobra.Command
-	Agent        *cobra.Command // nil without App.Agent
+	Agent        *cobra.Command // nil without App.Agent or app.Agents
 }
 
-// New creates the commands, which can be executed once. Config.Kinds and Config.Agents must be set by now.
+// New creates the commands, which can be executed once. Config.Parts, Config.Kinds and Config.Agents must be set by now.
 func New(app App) Commands {
 	cfg := app.Config
 	if cfg == nil {
 		cfg = &controlplane.Config{}
 	}
 	p := &command.Program{
-		App: cmdline.App{Name: app.Name, Agent: app.Agent, RunAgent: app.RunAgent, EnvPrefix: app.EnvPrefix, JSONLogs: app.JSONLogs},
+		App: cmdline.App{
+			Name: app.Name, Parts: cfg.Parts, Agent: app.Agent, RunAgent: app.RunAgent, EnvPrefix: app.EnvPrefix, JSONLogs: app.JSONLogs,
+		},
 
 		Kubeconfig: app.Kubeconfig, AlwaysPrintToken: app.AlwaysPrintToken, BackupStorages: app.BackupStorages, Dashboard: app.Dashboard,
 		Builtins: builtin.Essential,

@@ -1,9 +1,10 @@
 // Package cli gives an orchestrator its command line: one binary that runs the control plane and its agents, and operates them.
 //
 //	func main() {
-//		commands := cli.New(cli.App{Name: "ci", Config: &serverConfig, Agent: &agentConfig})
-//		cli.Main(commands.Root)
+//		cli.Run(app.Agents(workers), app.Units(jobs).WithRun(run))
 //	}
+//
+// Package app describes these parts. [New] also takes settings, and returns the commands.
 //
 // The binary has apply, get, delete and wait, so its users need no kubectl. docs/command-line.md describes all commands.
 //

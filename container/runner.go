@@ -16,6 +16,7 @@ import (
 	"github.com/keelson-dev/keelson/apiserver/kind"
 	"github.com/keelson-dev/keelson/container/internal/shares"
 	"github.com/keelson-dev/keelson/internal/agentapi"
+	"github.com/keelson-dev/keelson/internal/host/reexec"
 	"github.com/keelson-dev/keelson/internal/private"
 	kruntime "github.com/keelson-dev/keelson/runtime"
 	"github.com/keelson-dev/keelson/runtime/cri"
@@ -114,6 +115,10 @@ func (b *backend) NewEngine(cfg agentapi.EngineConfig) (agentapi.Engine, error) 
 	}
 	if b.PullTimeout < 0 {
 		return nil, fmt.Errorf("container.Host: PullTimeout is %s, want a positive duration, or 0 for the default", b.PullTimeout)
+	}
+	if processes := b.Endpoint == "" && b.Open == nil; processes && cfg.RequireMain && !reexec.Allowed() {
+		return nil, errors.New("container.Host: units run as processes, which this binary must supervise: " +
+			"call process.Main() of github.com/keelson-dev/keelson/runtime/process first in main, or in TestMain")
 	}
 	return &engine{
 		EngineConfig: cfg, host: Host(*b), connected: make(chan struct{}), opened: make(chan struct{}), exits: newExits(),

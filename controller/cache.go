@@ -104,6 +104,13 @@ func (c *cache) read() {
 	}
 }
 
+// isLive reports whether reads show every write that the server has acknowledged.
+func (c *cache) isLive() bool {
+	c.mu.RLock()
+	defer c.mu.RUnlock()
+	return c.live != nil
+}
+
 func (c *cache) get(key Key) (kind.Instance, bool) {
 	c.read()
 	defer c.mu.RUnlock()

@@ -33,10 +33,11 @@ type Definition[T kind.Instance] struct {
 	kind      kind.Type[T]
 	reconcile func(context.Context, client.Client, T) (Result, error)
 	sources   []Source
+	setsReady bool
 }
 
 // Define returns a controller that calls reconcile for each object of a kind: at the start, when the object changes, and when one of
-// the sources reports it, such as [Owns]. Objects that are gone or being deleted are skipped.
+// the sources reports it, or an object that it owns changes: see [Definition.Owns]. Objects that are gone or being deleted are skipped.
 //
 // reconcile gets its own copy of the object, read from the server and so never from a stale cache, and sets its status. A changed
 // status is written, even if reconcile returns an error. That write does not cause another call: use Result.RequeueAfter for one.
@@ -51,7 +52,40 @@ func Define[T kind.Instance](t kind.Type[T], reconcile func(ctx context.Context,
 	return Definition[T]{kind: t, reconcile: reconcile, sources: sources}
 }
 
-// Register adds the controller to a manager. List it in a control plane's Config.Controllers, or call it for a manager of your own.
+// Owns returns a copy of the controller that also reconciles an object when one that it owns, of these kinds, changes. [Own] makes it
+// the owner. To filter the changes, pass the source [Owns] to Define instead.
+func (d Definition[T]) Owns(kinds ...kind.AnyType) Definition[T] {
+	d.sources = slices.Clip(d.sources)
+	for _, t := range kinds {
+		source := Source{err: errors.New("Owns: a kind is not defined")}
+		if t != nil && t.Kind() != nil {
+			source = Owns(kind.Untyped(t.Kind()), d.kind)
+		}
+		d.sources = append(d.sources, source)
+	}
+	return d
+}
+
+// WithReadyCondition returns a copy of the controller that keeps the conditions Ready and Stalled, in the field Status.Conditions of the
+// type []metav1.Condition. After each call of reconcile, Ready is false:
+//
+//   - with the reason ReconcileFailed and the error's text, if it has failed other than by a conflict;
+//   - with the reason Progressing, if it has returned a Result.Message;
+//   - with the reason and message of an owned object that is not ready, such as a set during a rollout.
+//
+// Otherwise Ready is true. Stalled is added after a [Terminal] error, and while an owned object has it. An owned object counts if its kind
+// is passed to Owns and has such a field too, and it is ready once its Ready is true for its current spec.
+//
+// All who can read the object can read the error, so keep secrets out of it.
+func (d Definition[T]) WithReadyCondition() Definition[T] {
+	d.setsReady = true
+	return d
+}
+
+// Kinds returns the controller's kind. It makes a Definition an app.Part.
+func (d Definition[T]) Kinds() []*kind.Kind { return d.kind.Kinds() }
+
+// Register adds the controller to a manager of your own. For a control plane, list the Definition in its Config.Parts instead.
 func (d Definition[T]) Register(m *Manager) error {
 	if m == nil || d.kind.Kind() == nil || d.reconcile == nil {
 		return errors.New("controller: Register needs a manager, and the result of Define with a kind and a function")
@@ -65,7 +99,15 @@ func (d Definition[T]) Register(m *Manager) error {
 			return Result{}, d.Cleanup(ctx, r.client, obj.(T))
 		}
 	}
-	return r.register(m, cmp.Or(d.Name, r.kind.Plural), d.Config, For(d.kind, r.writes.isNews), d.sources)
+	name := cmp.Or(d.Name, r.kind.Plural)
+	if d.setsReady {
+		ready, err := newReadiness(m, r.kind, d.sources)
+		if err != nil {
+			return fmt.Errorf("controller %q: %w", name, err)
+		}
+		r.reconcile = ready.reporting(r.reconcile)
+	}
+	return r.register(m, name, d.Config, For(d.kind, r.writes.isNews), d.sources)
 }
 
 // objectReconciler implements a Definition in one manager. It is not generic, so that it is compiled only once.

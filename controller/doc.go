@@ -4,7 +4,7 @@
 //
 // A controller of one kind is a function that gets an object and sets its status. [Define] adds the rest:
 //
-//	err := controller.Define(websites, deploy, controller.Owns(kind.Deployment, websites)).Register(m)
+//	err := controller.Define(websites, deploy).Owns(kind.Deployment).Register(m)
 //
 // # Parts
 //

@@ -17,6 +17,7 @@ import (
 
 	"github.com/keelson-dev/keelson/apiserver/client"
 	"github.com/keelson-dev/keelson/apiserver/kind"
+	"github.com/keelson-dev/keelson/internal/private"
 )
 
 // ManagerConfig adjusts a Manager.
@@ -83,6 +84,23 @@ type Manager struct {
 	names       map[string]bool    // of controllers, including those that New is still setting up
 	controllers []*Controller
 	recorders   map[string]*Recorder
+
+	privateManager
+}
+
+type privateManager = private.Fields[struct {
+	Watched func() []*kind.Kind // the kinds of the informers that are required
+}]
+
+func (m *Manager) watched() (kinds []*kind.Kind) {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	for _, i := range m.cores {
+		if m.required[i] && !slices.ContainsFunc(kinds, i.kind.Is) {
+			kinds = append(kinds, i.kind)
+		}
+	}
+	return kinds
 }
 
 type informerID struct {
@@ -110,6 +128,7 @@ func NewManager(c client.Client, cfg ManagerConfig) (*Manager, error) {
 		standby: newGroup(), leader: newGroup(), names: map[string]bool{},
 		informers: map[informerID]any{}, recorders: map[string]*Recorder{}, required: map[*informer]bool{},
 	}
+	private.Of(m).Watched = m.watched
 	if m.logger == nil {
 		m.logger = zap.NewNop()
 	}

@@ -14,13 +14,14 @@ const ownerIndex = "controller/owner"
 
 // OwnedIn adds the index to an informer; several callers share one.
 func OwnedIn[T kind.Instance](i *Informer[T]) (Owned[T], error) {
-	err := i.AddIndex(ownerIndex, func(obj T) []string {
-		if ref := OwnerOf(obj); ref != nil {
-			return []string{string(ref.UID)}
-		}
-		return []string{orphansOf(obj.GetNamespace())}
-	})
-	return Owned[T]{i}, err
+	return Owned[T]{i}, i.core.addIndex(ownerIndex, ownerKeys)
+}
+
+func ownerKeys(obj kind.Instance) []string {
+	if ref := OwnerOf(obj); ref != nil {
+		return []string{string(ref.UID)}
+	}
+	return []string{orphansOf(obj.GetNamespace())}
 }
 
 // By is the objects that owner controls, ordered by name. The slice is the caller's.

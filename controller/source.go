@@ -15,6 +15,8 @@ type Source struct {
 	err         error // why the source is invalid
 	primary     bool  // it is a For source
 	needsClient bool  // it uses an informer of the manager
+
+	owned func(m *Manager) *informer // of an Owns source; else nil
 }
 
 var errIncompleteSource = errors.New("a source needs an informer and a function from objects to keys")
@@ -41,7 +43,7 @@ func For[T kind.Instance](t kind.Type[T], where ...Predicate) Source {
 // changes, both are reconciled. An owner reference may name any version of the kind.
 func Owns[T, O kind.Instance](t kind.Type[T], owner kind.Type[O], where ...Predicate) Source {
 	k := owner.Kind()
-	return Watches(t, func(obj T) []Key {
+	source := Watches(t, func(obj T) []Key {
 		ref := OwnerOf(obj)
 		if ref == nil || ref.Kind != k.Name || schema.FromAPIVersionAndKind(ref.APIVersion, ref.Kind).Group != k.Group {
 			return nil
@@ -52,6 +54,8 @@ func Owns[T, O kind.Instance](t kind.Type[T], owner kind.Type[O], where ...Predi
 		}
 		return []Key{key}
 	}, where...)
+	source.owned = func(m *Manager) *informer { return InformerFor(m, t).core }
+	return source
 }
 
 // Watches reconciles the keys that keys gives for a changed object: for its state before and after. keys must be quick

@@ -16,7 +16,9 @@ import (
 	"github.com/keelson-dev/keelson/apiserver/authn"
 	"github.com/keelson-dev/keelson/apiserver/authz"
 	"github.com/keelson-dev/keelson/apiserver/kind"
+	"github.com/keelson-dev/keelson/app"
 	"github.com/keelson-dev/keelson/controller"
+	"github.com/keelson-dev/keelson/internal/assembly"
 	"github.com/keelson-dev/keelson/internal/cluster"
 	"github.com/keelson-dev/keelson/internal/cluster/agents"
 	"github.com/keelson-dev/keelson/scheduler"
@@ -85,7 +87,11 @@ type Config struct {
 	// Audit configures the audit log. Nil means none.
 	Audit *audit.Config
 
-	// Kinds are the application's own.
+	// Parts are the application's kinds, units, agents, controllers and roles. New adds them to Kinds, Agents, Controllers, Admission and
+	// Manifest, after what those fields have, and applies the kinds' struct tags. A kind in Kinds replaces a part's definition of it.
+	Parts app.Parts
+
+	// Kinds are the application's own, apart from those in Parts. They are served as they are: see crd.Tagged.
 	Kinds []*kind.Kind
 
 	// Manifest is the YAML of objects that the application always needs, such as its roles. Empty means none. Each member applies it
@@ -144,7 +150,8 @@ type Config struct {
 }
 
 // Agents describes the agents of one kind, and the units that they run. Package agent is their side, and describes their
-// permissions and what happens when one is lost. Kind is required, and so is Runs, or else Units and Field.
+// permissions and what happens when one is lost. Kind is required, and so is Runs, or else Units and Field. With app.Agents and
+// app.Units in Config.Parts, those fill in Kind, Offer and Runs.
 type Agents struct {
 	// Kind is the cluster-scoped kind of the agents' own objects. It and the kinds of units must be in Config.Kinds, with Go types
 	// and in their storage versions.
@@ -208,6 +215,7 @@ func coreConfig(c *Config) cluster.Config {
 		Listen: c.Listen, Listener: c.Listener, MaxRequests: c.MaxRequests, MaxConnections: c.MaxConnections,
 		Hosts: c.Hosts, CertificateLifetime: c.CertificateLifetime,
 		Tokens: c.Tokens, Authenticators: c.Authenticators, Authorizers: c.Authorizers, Admission: c.Admission, Audit: c.Audit,
+		Parts: assembly.Collect(c.Parts),
 		Kinds: c.Kinds, Manifest: c.Manifest, APIs: c.APIs, BuiltinControllers: c.BuiltinControllers, Controllers: c.Controllers,
 		Scheduler: c.Scheduler, Stages: c.Stages, Logger: c.Logger, Metrics: c.Metrics, TracerProvider: c.TracerProvider,
 	}

@@ -14,6 +14,12 @@ type Type[T Instance] struct{ kind *Kind }
 // Kind is the plain description.
 func (t Type[T]) Kind() *Kind { return t.kind }
 
+// Kinds returns only the plain description. It makes a Type an app.Part: a kind that the server stores.
+func (t Type[T]) Kinds() []*Kind { return []*Kind{t.kind} }
+
+// AnyType is a [Type] of any Go type.
+type AnyType interface{ Kind() *Kind }
+
 // New is an empty object with its apiVersion and kind set.
 func (t Type[T]) New() T { return t.kind.New().(T) }
 

@@ -6,6 +6,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/keelson-dev/keelson/agent"
+	"github.com/keelson-dev/keelson/app"
 	"github.com/keelson-dev/keelson/cli/internal/cmdline"
 )
 
@@ -14,8 +15,12 @@ type App struct {
 	// Name is the binary's, for help and errors. Empty means the name under which it was started.
 	Name string
 
-	// Agent is required, and needs a Kind and an Object, whose name defaults to the host name. Its values are the defaults of the flags,
-	// which are written into it, so an application can bind its own flags to it too. If it has a Logger, there are no flags for logging.
+	// Parts fill in Agent, as app.Parts.FillAgent does. Only app.Agents and app.Units matter here, and the binary links what the others need.
+	Parts app.Parts
+
+	// Agent has further settings. Without Parts it needs a Kind and an Object. The object's name defaults to the host name. Its values are
+	// the defaults of the flags, which are written into it, so an application can bind its own flags to it too. If it has a Logger, there
+	// are no flags for logging. Nil means the zero value.
 	Agent *agent.Config
 
 	// RunAgent runs the agent that has joined, for an application that runs more beside it. Nil means Agent.Run.
@@ -36,7 +41,10 @@ type Commands struct {
 	Root, Agent *cobra.Command
 }
 
-// New creates the commands, which can be executed once. Agent.Runners must be set by now.
+// Run is the whole main of an agent's binary that needs no further settings. It does not return.
+func Run(parts ...app.Part) { Main(New(App{Parts: parts}).Root) }
+
+// New creates the commands, which can be executed once. Parts and Agent.Runners must be set by now.
 func New(app App) Commands {
 	shared := cmdline.App(app)
 	if shared.Agent == nil {

@@ -56,7 +56,9 @@ func (app App) program() *command.Program {
 		cfg = &keelson.Config{}
 	}
 	p := &command.Program{
-		App: cmdline.App{Name: app.Name, Agent: app.Agent, RunAgent: app.RunAgent, EnvPrefix: app.EnvPrefix, JSONLogs: app.JSONLogs},
+		App: cmdline.App{
+			Name: app.Name, Parts: cfg.Parts, Agent: app.Agent, RunAgent: app.RunAgent, EnvPrefix: app.EnvPrefix, JSONLogs: app.JSONLogs,
+		},
 
 		Kubeconfig: app.Kubeconfig, BackupStorages: app.BackupStorages, Dashboard: app.Dashboard, Pods: true,
 		AlwaysPrintToken: app.AlwaysPrintToken, Builtins: builtin.Kinds,

@@ -17,8 +17,7 @@ import (
 	"github.com/keelson-dev/keelson/controller"
 )
 
-// Schedules declares what a kind of schedules runs. All fields are required. List Register in a control plane's Config.Controllers, and
-// Admission() in its Config.Admission.
+// Schedules declares what a kind of schedules runs. All fields are required. List it in a control plane's Config.Parts.
 //
 // Runs are created with the controller's permissions, so a user who may write a schedule can create them.
 type Schedules[S embedsSpec, R kind.Instance] struct {
@@ -33,6 +32,9 @@ type Schedules[S embedsSpec, R kind.Instance] struct {
 	// gets the schedule as its owner, and is named after it and the scheduled Unix time.
 	NewRun func(schedule *kind.Object[S, Status]) (R, error)
 }
+
+// Kinds returns Kind. It makes Schedules an app.Part, which brings its controller and its admission plugin.
+func (s Schedules[S, R]) Kinds() []*kind.Kind { return s.Kind.Kinds() }
 
 // Register adds the controller to a manager, whose client must support client.Transact.
 func (s Schedules[S, R]) Register(m *controller.Manager) error {

@@ -21,6 +21,7 @@ import (
 	"github.com/keelson-dev/keelson/apiserver/authz"
 	"github.com/keelson-dev/keelson/apiserver/kind"
 	"github.com/keelson-dev/keelson/controller"
+	"github.com/keelson-dev/keelson/internal/assembly"
 	"github.com/keelson-dev/keelson/internal/cluster/agents"
 	"github.com/keelson-dev/keelson/internal/cluster/clusterpki"
 	"github.com/keelson-dev/keelson/internal/host/hostnet"
@@ -47,6 +48,7 @@ type Config struct {
 	Authenticators              []authn.Authenticator
 	Authorizers                 []authz.Authorizer
 	Audit                       *audit.Config
+	Parts                       *assembly.Plan // nil means none
 	Kinds                       []*kind.Kind
 	Manifest                    string
 	APIs                        []string
@@ -76,7 +78,10 @@ type MemberConfig struct {
 func (c *Config) serves() bool { return c.Listen != "" || c.Listener != nil }
 
 func (c *Config) complete() error {
-	c.Logger = cmp.Or(c.Logger, zap.NewNop())
+	c.Logger, c.Parts = cmp.Or(c.Logger, zap.NewNop()), cmp.Or(c.Parts, &assembly.Plan{})
+	if err := c.addParts(); err != nil {
+		return err
+	}
 	for i, a := range c.Agents {
 		c.Agents[i] = a.WithEvacuation()
 	}

@@ -130,6 +130,9 @@ func New(cfg Config, builtins Builtins) (_ *Core, err error) {
 	if c.manifest, err = systemobjects.ParseManifest(c.Kinds, cfg.Manifest); err != nil {
 		return nil, fmt.Errorf("keelson: Manifest: %w", err)
 	}
+	if err := c.completeParts(); err != nil {
+		return nil, err
+	}
 	if cfg.Audit != nil {
 		if c.audit, err = audit.New(*cfg.Audit); err != nil {
 			return nil, fmt.Errorf("keelson: Audit: %w", err)

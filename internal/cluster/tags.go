@@ -1,15 +1,34 @@
 package cluster
 
 import (
+	"errors"
 	"fmt"
 	"log"
 	"strings"
 
 	"go.uber.org/zap"
 
+	"github.com/keelson-dev/keelson/apiserver/crd"
 	"github.com/keelson-dev/keelson/apiserver/kind"
 	"github.com/keelson-dev/keelson/internal/cluster/structtags"
 )
+
+// applyTags passes the kinds of Parts to crd.Tagged, if they have tags that it has not applied yet. Without tags a kind is served as it is,
+// which saves a validation on every write.
+func (c *Config) applyTags() error {
+	var errs []error
+	for i, k := range c.Kinds {
+		if !c.Parts.Brings(k) || c.isSet(k) || len(structtags.Ignored(k)) == 0 {
+			continue
+		}
+		tagged, err := crd.Tagged(kind.Untyped(k))
+		if err != nil {
+			errs = append(errs, fmt.Errorf("Parts: %w", err))
+		}
+		c.Kinds[i] = tagged.Kind()
+	}
+	return errors.Join(errs...)
+}
 
 // warnOfIgnoredTags logs the application's kinds whose struct tags have no effect. Without a logger it uses the standard one, because
 // invalid objects would otherwise be accepted without any sign.
@@ -19,7 +38,8 @@ func (c *Core) warnOfIgnoredTags() {
 		if len(ignored) == 0 || c.cfg.isSet(k) { // the kind of a set's units validates its template
 			continue
 		}
-		text := fmt.Sprintf("struct tags of the kind %s (%s) have no effect (%s): pass the kind to crd.Tagged, after any call of With",
+		text := fmt.Sprintf("struct tags of the kind %s (%s) have no effect (%s): "+
+			"list the kind in Parts, or pass it to crd.Tagged after any With",
 			k.Name, k.APIVersion(), strings.Join(ignored, ", "))
 		if c.log.Core().Enabled(zap.ErrorLevel) {
 			c.log.Warn(text)
@@ -32,7 +52,7 @@ func (c *Core) warnOfIgnoredTags() {
 func (c *Config) isSet(k *kind.Kind) bool {
 	for _, a := range c.Agents {
 		for _, units := range a.Runs {
-			if k.Is(units.Untyped().Sets) {
+			if units != nil && k.Is(units.Untyped().Sets) {
 				return true
 			}
 		}

@@ -18,8 +18,6 @@ func Main() {}
 
 type host struct{ isolation isolation }
 
-func mainCalled() bool { return false }
-
 func isolations() []isolation { return []isolation{{}} }
 
 func newHost(string, isolation, bool, string) (*host, error) { return nil, errors.ErrUnsupported }

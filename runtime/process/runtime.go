@@ -18,6 +18,7 @@ import (
 	runtimeapi "k8s.io/cri-api/pkg/apis/runtime/v1"
 
 	"github.com/keelson-dev/keelson/internal/files"
+	"github.com/keelson-dev/keelson/internal/host/reexec"
 	kruntime "github.com/keelson-dev/keelson/runtime"
 	"github.com/keelson-dev/keelson/runtime/internal/addresspool"
 	"github.com/keelson-dev/keelson/runtime/internal/cgroup"
@@ -140,7 +141,7 @@ func New(config Config) (*Runtime, error) {
 	return r, nil
 }
 
-func (r *Runtime) inProcess() bool { return r.config.InProcess || !mainCalled() }
+func (r *Runtime) inProcess() bool { return r.config.InProcess || !reexec.Allowed() }
 
 // Close lets go of all pods. Those supervised in this process are stopped first, with Config.StopGrace. Those with
 // runtime.TetherAnnotation are killed.

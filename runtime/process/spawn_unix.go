@@ -14,13 +14,14 @@ import (
 	"path/filepath"
 	"runtime"
 	"runtime/debug"
-	"strconv"
 	"strings"
 	"syscall"
 	"time"
 
 	"golang.org/x/sys/unix"
 	runtimeapi "k8s.io/cri-api/pkg/apis/runtime/v1"
+
+	"github.com/keelson-dev/keelson/internal/host/reexec"
 )
 
 const (
@@ -28,8 +29,6 @@ const (
 	supervisorEnv = "KEELSON_SUPERVISOR"
 	// isolationEnv holds the namespaces it was started in, as JSON.
 	isolationEnv = "KEELSON_SUPERVISOR_ISOLATION"
-	// mainEnv holds the pid of a process that has called Main. Children that inherit it have another pid.
-	mainEnv = "KEELSON_SUPERVISOR_MAIN"
 
 	supported = true
 
@@ -44,14 +43,11 @@ const (
 // that was started by a user. In one that a Runtime started as the supervisor of a pod it never returns.
 func Main() {
 	if os.Getenv(supervisorEnv) == "" {
-		os.Setenv(mainEnv, strconv.Itoa(os.Getpid()))
+		reexec.Allow()
 		return
 	}
 	os.Exit(supervise())
 }
-
-// mainCalled reports whether this process may be executed again as a supervisor.
-func mainCalled() bool { return os.Getenv(mainEnv) == strconv.Itoa(os.Getpid()) }
 
 // readiness is what a new supervisor tells the agent over its pipe.
 type readiness struct {

@@ -19,6 +19,7 @@ import (
 // which flags there are. The rest is read when the command runs.
 func (app *App) AgentCommand() *cobra.Command {
 	cfg := app.Agent
+	partFlags, partsErr := app.fillAgent()
 	var metricsAddress string
 	cmd := &cobra.Command{
 		Use:   "agent",
@@ -55,7 +56,13 @@ A restart with the same --data-dir needs neither --join, --ca-hash nor a token.`
 	LaterFlags(cmd, func(f *pflag.FlagSet) {
 		f.StringVar(&metricsAddress, "metrics-listen", "", "`address` at which to serve /metrics, without TLS or authentication")
 	})
-	app.Daemon(cmd, &cfg.Logger, func() error { return completeAgent(cfg, *name, *extra) })
+	app.Daemon(cmd, &cfg.Logger, func() error {
+		if partsErr != nil {
+			return partsErr
+		}
+		return completeAgent(cfg, *name, *extra)
+	})
+	partsErr = errors.Join(partsErr, addPartFlags(f, partFlags))
 	return cmd
 }
 

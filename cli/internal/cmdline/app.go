@@ -10,11 +10,13 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/keelson-dev/keelson/agent"
+	"github.com/keelson-dev/keelson/app"
 )
 
 // App has the fields that cli.App, clustercli.App and agentcli.App share.
 type App struct {
 	Name      string
+	Parts     app.Parts
 	Agent     *agent.Config // may be nil
 	RunAgent  func(context.Context, *agent.Agent) error
 	EnvPrefix string

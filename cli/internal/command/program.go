@@ -82,6 +82,7 @@ type Commands struct {
 
 // New creates a program's commands. A new command goes into the call of LaterCommands: applications may own its name.
 func New(p *Program) Commands {
+	p.addParts()
 	root := p.NewRoot("Run and operate a cluster")
 	p.commands = Commands{Root: root, Server: p.serverCommand()}
 	root.AddCommand(p.commands.Server)

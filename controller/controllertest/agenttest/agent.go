@@ -50,6 +50,8 @@ type process struct {
 // AddAgent joins and runs an agent, and waits until it is ready or has exited. It replaces Servers, CAHash, Token, DataDir, Listen,
 // Listener and Dial in cfg. Any goroutine may call it, such as that of a fake cloud.
 //
+// Without a Kind, cfg gets that and its runners from the control plane's Config.Parts. It needs only an Object then.
+//
 // loops are the application's own code in the agent's process. Each start calls them concurrently with Run, and cancels their context
 // together with Run's, or when Run returns. An error of one stops the agent.
 func (f *Fleet) AddAgent(cfg agent.Config, loops ...func(context.Context, *agent.Agent) error) *Agent {
@@ -60,7 +62,7 @@ func (f *Fleet) AddAgent(cfg agent.Config, loops ...func(context.Context, *agent
 	ctx, cancel := context.WithTimeout(context.Background(), waitLimit)
 	defer cancel()
 	for delay := time.Millisecond; a.Running(); delay *= 2 {
-		obj, err := client.For(f.Client(), kind.Untyped(cfg.Kind)).Get(ctx, "", a.name())
+		obj, err := client.For(f.Client(), kind.Untyped(a.cfg.Kind)).Get(ctx, "", a.name())
 		f.must("wait until "+a.name()+" is ready", errors.Join(ctx.Err(), client.IgnoreNotFound(err)))
 		if err == nil && agent.Ready(obj) {
 			break
@@ -83,6 +85,9 @@ func (f *Fleet) EnrollAgent(cfg agent.Config, loops ...func(context.Context, *ag
 
 func (f *Fleet) newAgent(cfg agent.Config, loops []func(context.Context, *agent.Agent) error, enrolls bool) *Agent {
 	f.t.Helper()
+	if cfg.Kind == nil && len(f.cfg.Parts) > 0 {
+		f.must("AddAgent", f.fillAgent(&cfg, nil))
+	}
 	if cfg.Kind == nil {
 		f.t.Fatalf("agenttest: AddAgent: Kind: required")
 	}

@@ -3,7 +3,6 @@ package agenttest
 import (
 	"context"
 	"net"
-	"slices"
 	"sync"
 	"sync/atomic"
 	"syscall"
@@ -17,6 +16,7 @@ import (
 	"github.com/keelson-dev/keelson/apiserver/kind"
 	"github.com/keelson-dev/keelson/controller"
 	"github.com/keelson-dev/keelson/controlplane"
+	"github.com/keelson-dev/keelson/internal/assembly"
 	"github.com/keelson-dev/keelson/internal/collection/syncmap"
 	"github.com/keelson-dev/keelson/internal/conn/memnet"
 )
@@ -36,6 +36,9 @@ type Fleet struct {
 	agents  atomic.Int64
 	dialers syncmap.Map // a dialFunc by address
 	ports   memnet.Network
+
+	planMu sync.Mutex
+	plan   *assembly.Plan // of cfg.Parts, with the runs that the test has replaced
 }
 
 type dialFunc = func(ctx context.Context, network, address string) (net.Conn, error)
@@ -49,10 +52,10 @@ func New(t testing.TB, cfg controlplane.Config) *Fleet {
 	case cfg.Member != nil || len(cfg.Join.Servers) > 0:
 		t.Fatalf("agenttest: New runs a single control plane: leave Member and Join empty")
 	}
-	f := &Fleet{t: t}
+	f := &Fleet{t: t, plan: assembly.Collect(cfg.Parts)}
 	cfg.DataDir, cfg.Listen, cfg.Join.Dial = t.TempDir(), "", f.dial
 	cfg.Hosts = append([]string{apiHost}, cfg.Hosts...) // so that its kubeconfigs work with Dial
-	cfg.Agents = slices.Clone(cfg.Agents)
+	cfg.Agents = f.withAgentsOfParts(cfg.Agents)
 	for i := range cfg.Agents {
 		cfg.Agents[i].Dial = f.dial
 	}

@@ -73,8 +73,22 @@ func ParseManifest(kinds *kind.Set, text string) (Manifest, error) {
 		places[o.String()] = len(m)
 		m = append(m, o)
 	}
+	return m.sorted(), nil
+}
+
+// Join returns the objects of both manifests, which must have none in common.
+func (m Manifest) Join(other Manifest) (Manifest, error) {
+	for _, o := range other {
+		if slices.ContainsFunc(m, func(own manifestObject) bool { return own.String() == o.String() }) {
+			return nil, fmt.Errorf("%s is also in Manifest: declare it once", o)
+		}
+	}
+	return slices.Concat(m, other).sorted(), nil
+}
+
+func (m Manifest) sorted() Manifest {
 	slices.SortStableFunc(m, func(a, b manifestObject) int { return cmp.Compare(applyOrder(a.kind), applyOrder(b.kind)) })
-	return m, nil
+	return m
 }
 
 func newManifestObject(kinds *kind.Set, d kind.Decoded, source []byte) (o manifestObject, err error) {

@@ -1,0 +1,190 @@
+package controller
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"reflect"
+	"slices"
+
+	apierrors "k8s.io/apimachinery/pkg/api/errors"
+	"k8s.io/apimachinery/pkg/api/meta"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+
+	"github.com/keelson-dev/keelson/apiserver/client"
+	"github.com/keelson-dev/keelson/apiserver/kind"
+)
+
+// The conditions that Definition.WithReadyCondition keeps, as kstatus reads them, and its own reasons.
+const (
+	conditionReady   = "Ready"
+	conditionStalled = "Stalled"
+
+	reasonReconciled  = "Reconciled"
+	reasonFailed      = "ReconcileFailed"
+	reasonProgressing = "Progressing"
+)
+
+// readiness sets the conditions of a Definition's objects from the outcome of a reconcile and from the objects that they own.
+type readiness struct {
+	client client.Client
+	owned  []*informer // of the owned kinds that have conditions
+}
+
+// verdict is why an object is not ready. The zero value means that it is.
+type verdict struct {
+	reason, message string
+	stalled         bool // it stays so until something is changed
+}
+
+func newReadiness(m *Manager, k *kind.Kind, sources []Source) (*readiness, error) {
+	if conditionsOf(k.New()) == nil {
+		return nil, fmt.Errorf("WithReadyCondition: the status of %s needs the field Conditions []metav1.Condition", k.Name)
+	}
+	r := &readiness{client: m.Client()}
+	for _, s := range sources {
+		if s.owned == nil {
+			continue
+		}
+		if i := s.owned(m); conditionsOf(i.kind.New()) != nil {
+			if err := i.addIndex(ownerIndex, ownerKeys); err != nil {
+				return nil, err
+			}
+			r.owned = append(r.owned, i)
+		}
+	}
+	return r, nil
+}
+
+// reporting returns a function that calls reconcile, and then sets the conditions.
+func (r *readiness) reporting(reconcile objectFunc) objectFunc {
+	return func(ctx context.Context, obj kind.Instance) (Result, error) {
+		before := slices.Clone(*conditionsOf(obj))
+		result, err := reconcile(ctx, obj)
+		restoreConditions(obj, before)
+		var v verdict
+		switch {
+		case apierrors.IsConflict(err) || errors.Is(ctx.Err(), context.Canceled): // the next call decides
+			return result, err
+		case err != nil:
+			v = verdict{reason: reasonFailed, message: err.Error(), stalled: IsTerminal(err)}
+		default:
+			if v, err = r.judgeOwned(ctx, obj); err != nil {
+				return result, err
+			}
+			if result.Message != "" && !v.stalled {
+				v = verdict{reason: reasonProgressing, message: result.Message}
+			}
+			result.Message = v.message
+		}
+		v.setOn(obj)
+		return result, err
+	}
+}
+
+// restoreConditions undoes what reconcile has done to Ready and Stalled, as by assigning a new status. Otherwise each call would give them
+// a new transition time.
+func restoreConditions(obj kind.Instance, before []metav1.Condition) {
+	conditions := conditionsOf(obj)
+	for _, c := range before {
+		if c.Type != conditionReady && c.Type != conditionStalled {
+			continue
+		}
+		if now := meta.FindStatusCondition(*conditions, c.Type); now != nil {
+			*now = c
+		} else {
+			*conditions = append(*conditions, c)
+		}
+	}
+}
+
+// judgeOwned returns the verdict on an owned object that has stalled, or else on one that is not ready.
+func (r *readiness) judgeOwned(ctx context.Context, owner kind.Instance) (worst verdict, _ error) {
+	for _, i := range r.owned {
+		objects, _ := i.cache.byIndex(ownerIndex, string(owner.GetUID()))
+		v := judgeAll(i.kind, objects)
+		// A view over the network may lack what this reconcile has written, and a new spec must not look rolled out.
+		if v == (verdict{}) && !i.cache.isLive() && judge(owner) != (verdict{}) {
+			page, err := client.For(r.client, kind.Untyped(i.kind)).List(ctx, client.InNamespace(owner.GetNamespace()))
+			if err != nil {
+				return verdict{}, fmt.Errorf("list the %s for the condition Ready: %w", i.kind.Plural, err)
+			}
+			v = judgeAll(i.kind, slices.DeleteFunc(slices.Clone(page.Items), func(obj kind.Instance) bool {
+				return !metav1.IsControlledBy(obj, owner)
+			}))
+		}
+		worst = worst.orWorse(v)
+	}
+	return worst, nil
+}
+
+func judgeAll(k *kind.Kind, objects []kind.Instance) (worst verdict) {
+	for _, obj := range objects {
+		if v := judge(obj); v != (verdict{}) && obj.GetDeletionTimestamp() == nil {
+			v.message = fmt.Sprintf("%s %s: %s", k.Name, obj.GetName(), v.message)
+			worst = worst.orWorse(v)
+		}
+	}
+	return worst
+}
+
+// judge reads the conditions of an object that has them.
+func judge(obj kind.Instance) verdict {
+	conditions := *conditionsOf(obj)
+	ready := meta.FindStatusCondition(conditions, conditionReady)
+	switch {
+	case ready == nil:
+		return verdict{reason: reasonProgressing, message: "it has no condition Ready yet"}
+	case ready.ObservedGeneration != 0 && ready.ObservedGeneration != obj.GetGeneration():
+		return verdict{reason: reasonProgressing, message: "its controller has not seen the latest change yet"}
+	case ready.Status == metav1.ConditionTrue:
+		return verdict{}
+	}
+	v := verdict{reason: ready.Reason, message: ready.Message, stalled: meta.IsStatusConditionTrue(conditions, conditionStalled)}
+	if v.reason == "" {
+		v.reason = reasonProgressing
+	}
+	return v
+}
+
+// orWorse keeps the first of two equally bad verdicts, so that the condition does not alternate between them.
+func (v verdict) orWorse(other verdict) verdict {
+	if v == (verdict{}) || (other.stalled && !v.stalled) {
+		return other
+	}
+	return v
+}
+
+func (v verdict) setOn(obj kind.Instance) {
+	conditions := conditionsOf(obj)
+	ready := metav1.Condition{Type: conditionReady, Status: metav1.ConditionFalse, Reason: v.reason, Message: v.message}
+	if v == (verdict{}) {
+		ready.Status, ready.Reason = metav1.ConditionTrue, reasonReconciled
+	}
+	SetCondition(conditions, obj, ready)
+	if v.stalled {
+		SetCondition(conditions, obj, metav1.Condition{Type: conditionStalled, Status: metav1.ConditionTrue, Reason: v.reason, Message: v.message})
+	} else {
+		meta.RemoveStatusCondition(conditions, conditionStalled)
+	}
+}
+
+// conditionsOf returns the field Status.Conditions of an object, or nil if its Go type has no such []metav1.Condition.
+func conditionsOf(obj kind.Instance) *[]metav1.Condition {
+	v := reflect.ValueOf(obj).Elem()
+	for _, name := range []string{"Status", "Conditions"} {
+		if v.Kind() != reflect.Struct {
+			return nil
+		}
+		field, ok := v.Type().FieldByName(name)
+		if !ok {
+			return nil
+		}
+		var err error
+		if v, err = v.FieldByIndexErr(field.Index); err != nil { // it is in an embedded pointer
+			return nil
+		}
+	}
+	conditions, _ := reflect.TypeAssert[*[]metav1.Condition](v.Addr())
+	return conditions
+}

@@ -1,0 +1,80 @@
+package assembly
+
+import (
+	"errors"
+	"flag"
+	"fmt"
+	"reflect"
+	"slices"
+
+	"github.com/keelson-dev/keelson/agent"
+	"github.com/keelson-dev/keelson/apiserver/kind"
+)
+
+// FillAgent implements app.Parts.FillAgent. It fills in what it can, even with an error, so that a command line can show its help.
+func (p *Plan) FillAgent(cfg *agent.Config, flags *flag.FlagSet) error {
+	agents, err := p.agentsOf(cfg)
+	if err != nil {
+		return errors.Join(p.Err(), err)
+	}
+	cfg.Kind = agents.Kind
+	if cfg.Object == nil {
+		cfg.Object = agents.Kind.New()
+	}
+	if reflect.TypeOf(cfg.Object) != agents.Kind.GoType() || reflect.ValueOf(cfg.Object).IsNil() {
+		return errors.Join(p.Err(), fmt.Errorf("Object: got %T, want a %s that is not nil", cfg.Object, agents.Kind.GoType()))
+	}
+	if flags != nil && agents.Flags != nil {
+		agents.Flags(flags, cfg.Object)
+	}
+	return errors.Join(p.Err(), p.addRunners(cfg))
+}
+
+// agentsOf returns the part that an agent's configuration selects.
+func (p *Plan) agentsOf(cfg *agent.Config) (Agents, error) {
+	if cfg.Kind != nil {
+		if at := slices.IndexFunc(p.Agents, func(a Agents) bool { return a.Kind.Is(cfg.Kind) }); at >= 0 {
+			return p.Agents[at], nil
+		}
+		return Agents{Kind: cfg.Kind}, nil // the server's Config.Agents may have it
+	}
+	if len(p.Agents) == 0 {
+		return Agents{}, errors.New("Parts: there is no kind of agents: add app.Agents")
+	}
+	if cfg.Object == nil || len(p.Agents) == 1 {
+		return p.Agents[0], nil
+	}
+	matching := slices.DeleteFunc(slices.Clone(p.Agents), func(a Agents) bool { return !isObjectOf(a.Kind, cfg.Object) })
+	if len(matching) != 1 {
+		return Agents{}, fmt.Errorf("Object: a %T fits %d of the kinds of agents: set Kind, or create it with the method New of its kind",
+			cfg.Object, len(matching))
+	}
+	return matching[0], nil
+}
+
+// isObjectOf tells kinds with the same Go type apart by the name that Kind.New has stamped on the object.
+func isObjectOf(k *kind.Kind, object kind.Instance) bool {
+	if reflect.TypeOf(object) != k.GoType() || reflect.ValueOf(object).IsNil() {
+		return false
+	}
+	stamp := object.GetObjectKind().GroupVersionKind()
+	return stamp.Empty() || stamp == k.GroupVersionKind()
+}
+
+// addRunners adds the runners of the units that this agent's kind runs. Units may lack one only if the configuration has runners of its own.
+func (p *Plan) addRunners(cfg *agent.Config) error {
+	var errs []error
+	hasOwn := len(cfg.Runners) > 0
+	for _, u := range p.Units {
+		switch {
+		case u.Agents == nil && len(p.Agents) > 1:
+			errs = append(errs, fmt.Errorf("Parts: %w", u.checkAgents(len(p.Agents), true)))
+		case u.Agents != nil && !u.Agents.Is(cfg.Kind):
+		case u.Runner != nil:
+			cfg.Runners = append(slices.Clip(cfg.Runners), u.Runner)
+		case !hasOwn && u.Err == nil:
+			errs = append(errs, fmt.Errorf("Parts: Units(%s): an agent cannot run them: add WithRun or WithRunner", u.Kind))
+		}
+	}
+	return errors.Join(errs...)
+}

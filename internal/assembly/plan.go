@@ -1,0 +1,180 @@
+package assembly
+
+import (
+	"errors"
+	"flag"
+	"fmt"
+	"reflect"
+	"slices"
+	"strings"
+
+	"github.com/keelson-dev/keelson/agent"
+	"github.com/keelson-dev/keelson/apiserver/admission"
+	"github.com/keelson-dev/keelson/apiserver/kind"
+	"github.com/keelson-dev/keelson/controller"
+)
+
+// Plan is what a list of parts declares.
+type Plan struct {
+	Agents      []Agents
+	Units       []Units
+	Controllers []func(*controller.Manager) error
+	Admission   []admission.Plugin
+	Roles       []Role
+
+	declared []*kind.Kind // each version once
+	referred []*kind.Kind // by controllers; served only if no other part declares them
+	errs     []error
+}
+
+// Agents is the content of an app.AgentsPart.
+type Agents struct {
+	Kind  *kind.Kind
+	Offer func(kind.Instance) agent.Offer    // may be nil
+	Flags func(*flag.FlagSet, kind.Instance) // may be nil
+}
+
+// Units is the content of an app.UnitsPart.
+type Units struct {
+	Kind     *kind.Kind
+	Declared agent.AnyUnits
+	Runner   agent.AnyRunner // may be nil
+	Agents   *kind.Kind      // nil means the only kind of agents
+	Err      error           // of the part's methods
+}
+
+// Holder is embedded in the parts of package app, whose contents only this package can read.
+type Holder struct{ content content }
+
+type content interface{ addTo(*Plan) error }
+
+// Hold wraps an [Agents], a [Units] or a [Role].
+func Hold(c content) Holder { return Holder{content: c} }
+
+func (h Holder) heldContent() content { return h.content }
+
+// part is app.Part.
+type part interface{ Kinds() []*kind.Kind }
+
+// Collect reads an app.Parts. The plan has whatever could be read, and [Plan.Err] the mistakes.
+func Collect[List ~[]Part, Part part](parts List) *Plan {
+	p := &Plan{}
+	var collect func(path string, parts List)
+	collect = func(path string, parts List) {
+		for i, one := range parts {
+			at := fmt.Sprintf("%s[%d]", path, i)
+			if nested, ok := any(one).(List); ok {
+				collect(at, nested)
+			} else if err := p.add(one); err != nil {
+				p.errs = append(p.errs, fmt.Errorf("%s: %w", at, err))
+			}
+		}
+	}
+	collect("Parts", parts)
+	return p
+}
+
+// Err returns the mistakes in the parts.
+func (p *Plan) Err() error { return errors.Join(p.errs...) }
+
+func (p *Plan) add(one part) error {
+	if v := reflect.ValueOf(one); !v.IsValid() || (v.Kind() == reflect.Pointer && v.IsNil()) {
+		return errors.New("it is nil")
+	}
+	kinds := one.Kinds()
+	if slices.Contains(kinds, nil) {
+		return errors.New("its kind is not defined: want one from kind.Define, in a variable that is set before the list of parts")
+	}
+	if held, ok := one.(interface{ heldContent() content }); ok {
+		if held.heldContent() == nil {
+			return errors.New("it is the zero value: create it with app.Agents, app.Units or app.Role")
+		}
+		return errors.Join(p.declare(kinds), held.heldContent().addTo(p))
+	}
+	if admitter, ok := one.(interface{ Admission() admission.Plugin }); ok {
+		p.Admission = append(p.Admission, admitter.Admission())
+	} else if reflect.ValueOf(one).MethodByName("Admission").IsValid() {
+		return fmt.Errorf("%T has the wrong method Admission: want Admission() admission.Plugin", one)
+	}
+	if registrar, ok := one.(interface {
+		Register(*controller.Manager) error
+	}); ok {
+		p.Controllers = append(p.Controllers, registrar.Register)
+		p.referred = append(p.referred, kinds...)
+		return nil
+	} else if reflect.ValueOf(one).MethodByName("Register").IsValid() {
+		return fmt.Errorf("%T has the wrong method Register: want Register(*controller.Manager) error", one)
+	}
+	return p.declare(kinds)
+}
+
+func (p *Plan) declare(kinds []*kind.Kind) error {
+	var errs []error
+	for _, k := range kinds {
+		switch earlier := find(p.declared, k); {
+		case earlier == nil:
+			p.declared = append(p.declared, k)
+		case earlier != k:
+			errs = append(errs, fmt.Errorf("an earlier part has another definition of %s: use the same variable in both", k))
+		}
+	}
+	return errors.Join(errs...)
+}
+
+func (a Agents) addTo(p *Plan) error {
+	if slices.ContainsFunc(p.Agents, func(other Agents) bool { return other.Kind.Is(a.Kind) }) {
+		return fmt.Errorf("Agents(%s) is listed twice", a.Kind)
+	}
+	p.Agents = append(p.Agents, a)
+	if a.Kind.Namespaced {
+		return fmt.Errorf("Agents(%s): the kind is namespaced: add .ClusterScoped() to its definition", a.Kind)
+	}
+	return nil
+}
+
+func (u Units) addTo(p *Plan) error {
+	if slices.ContainsFunc(p.Units, func(other Units) bool { return other.Kind.Is(u.Kind) }) {
+		return fmt.Errorf("Units(%s) is listed twice", u.Kind)
+	}
+	p.Units = append(p.Units, u)
+	if u.Err != nil {
+		return fmt.Errorf("Units(%s): %w", u.Kind, u.Err)
+	}
+	return nil
+}
+
+// Kinds returns the kinds that the parts bring, each version once.
+func (p *Plan) Kinds() []*kind.Kind {
+	kinds := slices.Clone(p.declared)
+	for _, k := range p.referred {
+		if find(kinds, k) == nil && !builtIn(k) {
+			kinds = append(kinds, k)
+		}
+	}
+	return kinds
+}
+
+// MergeKinds returns those of Config.Kinds, which take precedence, and then the others that the parts bring.
+func (p *Plan) MergeKinds(configured []*kind.Kind) []*kind.Kind {
+	brought := slices.DeleteFunc(p.Kinds(), func(k *kind.Kind) bool { return find(configured, k) != nil })
+	return slices.Concat(configured, brought)
+}
+
+// Brings reports whether a part names this version of a kind.
+func (p *Plan) Brings(k *kind.Kind) bool { return k != nil && find(p.Kinds(), k) != nil }
+
+// find returns the kind that has the group, version and name of k, or nil.
+func find(kinds []*kind.Kind, k *kind.Kind) *kind.Kind {
+	for _, other := range kinds {
+		if other != nil && other.GroupVersionKind() == k.GroupVersionKind() {
+			return other
+		}
+	}
+	return nil
+}
+
+// builtIn reports whether k is one of Kubernetes' own kinds, which Config.APIs selects.
+func builtIn(k *kind.Kind) bool {
+	t := k.GoType()
+	return t.Kind() == reflect.Pointer && strings.HasPrefix(t.Elem().PkgPath(), "k8s.io/api/")
+}

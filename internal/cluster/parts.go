@@ -1,0 +1,101 @@
+package cluster
+
+import (
+	"encoding/json"
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+
+	"github.com/keelson-dev/keelson/apiserver/kind"
+	"github.com/keelson-dev/keelson/controller"
+	"github.com/keelson-dev/keelson/internal/assembly"
+	"github.com/keelson-dev/keelson/internal/cluster/agents"
+	"github.com/keelson-dev/keelson/internal/cluster/systemobjects"
+	"github.com/keelson-dev/keelson/internal/private"
+)
+
+const crdResource = "customresourcedefinitions.apiextensions.k8s.io"
+
+// addParts fills in the fields that Parts stands for, except the roles, which need the served kinds.
+func (c *Config) addParts() error {
+	plan := c.Parts
+	var mergeErr error
+	c.Agents, mergeErr = assembly.MergeAgents(plan, c.Agents, func(a *agents.Config) assembly.Pool {
+		return assembly.Pool{Kind: &a.Kind, Offer: &a.Offer, Runs: &a.Runs}
+	})
+	c.Kinds = plan.MergeKinds(c.Kinds)
+	c.Controllers = slices.Concat(c.Controllers, plan.Controllers)
+	c.Admission = slices.Concat(c.Admission, plan.Admission)
+	if err := errors.Join(plan.Err(), mergeErr, c.applyTags()); err != nil {
+		return fmt.Errorf("keelson: %w", err)
+	}
+	return nil
+}
+
+// setsOf returns the kind of the sets of a kind of units, or nil.
+func (c *Config) setsOf(k *kind.Kind) *kind.Kind {
+	for _, a := range c.Agents {
+		for _, units := range a.Runs {
+			if declared := units.Untyped(); k.Is(declared.Kind.Kind()) {
+				return declared.Sets
+			}
+		}
+	}
+	return nil
+}
+
+// completeParts does what needs the served kinds, and reports all mistakes that remain.
+func (c *Core) completeParts() error {
+	if err := errors.Join(c.addRoles(), c.tryControllers()); err != nil {
+		return fmt.Errorf("keelson: Parts: %w", err)
+	}
+	return nil
+}
+
+// addRoles adds the parts' roles to the manifest.
+func (c *Core) addRoles() error {
+	server := assembly.Server{Kinds: c.Kinds, HasCRDs: c.Serves(crdResource), SetsOf: c.cfg.setsOf, IsAgents: c.agents.Has}
+	var documents []string
+	var errs []error
+	for _, role := range c.cfg.Parts.Roles {
+		objects, err := role.Objects(server)
+		errs = append(errs, err)
+		for _, obj := range objects {
+			document, err := json.Marshal(obj)
+			documents, errs = append(documents, string(document)), append(errs, err)
+		}
+	}
+	if err := errors.Join(errs...); err != nil || len(documents) == 0 {
+		return err
+	}
+	roles, err := systemobjects.ParseManifest(c.Kinds, "---\n"+strings.Join(documents, "\n---\n"))
+	if err != nil {
+		return err
+	}
+	c.manifest, err = c.manifest.Join(roles)
+	return err
+}
+
+// tryControllers registers the parts' controllers with a manager that never runs. Otherwise their mistakes would show only once the store
+// is open, and a kind that nothing serves would only be logged.
+func (c *Core) tryControllers() error {
+	if len(c.cfg.Parts.Controllers) == 0 {
+		return nil
+	}
+	m, err := controller.NewManager(c.Client(), controller.ManagerConfig{})
+	if err != nil {
+		return err
+	}
+	var errs []error
+	for _, register := range c.cfg.Parts.Controllers {
+		errs = append(errs, register(m))
+	}
+	for _, k := range private.Of(m).Watched() {
+		if _, served := c.Kinds.Find(k); !served && !c.Serves(crdResource) {
+			errs = append(errs, fmt.Errorf("a controller watches %s of %s, which is not served: add it to Parts, or to APIs if it is built in",
+				k.Name, k.APIVersion()))
+		}
+	}
+	return errors.Join(errs...)
+}
