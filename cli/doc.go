@@ -11,4 +11,5 @@
 // and call [Finalize]. [Commands.WithClient] connects a command of your own to the cluster.
 //
 // This package links no kubelet. Package clustercli is its counterpart for a keelson.Config, and adds the command node.
+// Package agentcli is for a binary that is only an agent, and links no control plane.
 package cli

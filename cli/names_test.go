@@ -23,13 +23,14 @@ import (
 
 // The names that an application of release 81e41234 is likely to own. Add the name of each new command, flag and status field.
 var (
-	ownedCommands = []string{"port-forward", "get", "apply", "delete", "wait", "approve"}
+	ownedCommands = []string{"port-forward", "get", "apply", "delete", "wait", "approve", "version"}
 
 	ownedFlags = []struct{ command, name, shorthand string }{ // those of the root are persistent
 		{"server", "runtime", ""},
 		{"server", "ignore-newer-backups", ""},
 		{"server", "timeout", ""},
 		{"", "timeout", ""},
+		{"", "version", ""},
 		{"", "year", "y"},
 		{"agent", "runtime", ""},
 		{"agent", "ping-interval", ""},

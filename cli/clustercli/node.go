@@ -135,6 +135,7 @@ func (n *node) run(cmd *cobra.Command, _ []string) error {
 	ctx, stop := cmdline.WithSignals(cmd.Context())
 	defer stop()
 	cfg := n.cfg
+	defer cmdline.SurviveHangups(cfg.Logger)()
 	if n.runtime != "" {
 		containers, err := cri.Dial(ctx, n.runtime, cri.Config{SharedMachine: n.shared})
 		if err != nil {

@@ -45,7 +45,7 @@ func main() {
 	commands.Server.RunE = func(cmd *cobra.Command, args []string) error {
 		return o.run(cmd.Context(), func() error { return serve(cmd, args) })
 	}
-	if len(os.Args) == 1 || strings.HasPrefix(os.Args[1], "-") {
+	if len(os.Args) == 1 || (strings.HasPrefix(os.Args[1], "-") && os.Args[1] != "--version") {
 		os.Args = slices.Insert(os.Args, 1, "server")
 	}
 	cli.Main(commands.Root)

@@ -21,30 +21,50 @@ func Name() string {
 }
 
 func nameOf(info *debug.BuildInfo) string {
-	for _, m := range append([]*debug.Module{&info.Main}, info.Deps...) {
-		if m.Path != module {
-			continue
-		}
-		if m.Replace != nil {
-			m = m.Replace
-		}
-		if strings.HasPrefix(m.Version, "v") {
-			return shorten(m.Version)
-		}
+	if version := keelsonVersion(info); version != "" {
+		return shorten(version)
 	}
-	commit, suffix := "", ""
-	for _, s := range info.Settings {
-		switch {
-		case s.Key == "vcs.revision":
-			commit = s.Value[:min(len(s.Value), commitDigits)]
-		case s.Key == "vcs.modified" && s.Value == "true":
-			suffix = ".dirty"
-		}
-	}
+	commit, modified := revisionOf(info)
 	if commit == "" {
 		return Unknown
 	}
-	return commit + suffix
+	commit = commit[:min(len(commit), commitDigits)]
+	if modified {
+		return commit + ".dirty"
+	}
+	return commit
+}
+
+func keelsonVersion(info *debug.BuildInfo) string {
+	for _, m := range append([]*debug.Module{&info.Main}, info.Deps...) {
+		if m.Path == module && versionOf(m) != "" {
+			return versionOf(m)
+		}
+	}
+	return ""
+}
+
+// versionOf returns "" for a module that was built from a directory without a version.
+func versionOf(m *debug.Module) string {
+	if m.Replace != nil {
+		m = m.Replace
+	}
+	if !strings.HasPrefix(m.Version, "v") {
+		return ""
+	}
+	return m.Version
+}
+
+func revisionOf(info *debug.BuildInfo) (commit string, modified bool) {
+	for _, s := range info.Settings {
+		switch s.Key {
+		case "vcs.revision":
+			commit = s.Value
+		case "vcs.modified":
+			modified = s.Value == "true"
+		}
+	}
+	return commit, modified
 }
 
 const commitDigits = 12

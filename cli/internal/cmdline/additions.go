@@ -16,7 +16,9 @@ import (
 type additions struct {
 	commands []*cobra.Command
 	flags    []func(*pflag.FlagSet)
-	attached any // set on the program's root only
+	isRoot   bool                 // the command is from NewRoot, though it may be mounted in another tree
+	attached any                  // see Attach
+	noArgs   cobra.PositionalArgs // a validator of ours that rejects all arguments, or nil
 }
 
 const additionsFlag = "keelson-additions"
@@ -64,6 +66,7 @@ func LaterFlags(cmd *cobra.Command, define func(*pflag.FlagSet)) {
 
 // Finalize makes the additions to a tree of commands. A second call does nothing.
 func Finalize(root *cobra.Command) {
+	addVersion(root) // first, or the --version of a mounted tree would count as the application's
 	walk(root, func(cmd *cobra.Command) {
 		if cmd.Flags().Lookup(additionsFlag) == nil {
 			return
@@ -78,6 +81,9 @@ func Finalize(root *cobra.Command) {
 			}
 		}
 		a.commands, a.flags = nil, nil
+		if a.isRoot {
+			addVersion(cmd)
+		}
 	})
 }
 
@@ -85,10 +91,13 @@ func Finalize(root *cobra.Command) {
 // It does not call the application's validator, which may depend on flags or on the number of arguments.
 func takesArguments(cmd *cobra.Command) bool {
 	if cmd.Args == nil {
-		return cmd.HasParent() // cobra then rejects arguments only for a root
+		return cmd.HasParent() || !cmd.HasSubCommands() // cobra then rejects arguments only for a root with commands
 	}
 	is := func(f cobra.PositionalArgs) bool {
 		return reflect.ValueOf(f).Pointer() == reflect.ValueOf(cmd.Args).Pointer()
+	}
+	if cmd.Flags().Lookup(additionsFlag) != nil && is(additionsOf(cmd).noArgs) {
+		return false
 	}
 	return !is(wantCommand) && !is(cobra.NoArgs)
 }

@@ -24,7 +24,9 @@ type App struct {
 // NewRoot sets the default of Name, and returns the root command.
 func (app *App) NewRoot(short string) *cobra.Command {
 	app.Name = cmp.Or(app.Name, strings.TrimSuffix(filepath.Base(os.Args[0]), ".exe"))
-	return Group(app.Name, short)
+	root := Group(app.Name, short)
+	additionsOf(root).isRoot = true
+	return root
 }
 
 // Group returns a command that only has subcommands.
@@ -36,9 +38,16 @@ func Group(use, short string, subcommands ...*cobra.Command) *cobra.Command {
 	return cmd
 }
 
-func wantCommand(cmd *cobra.Command, args []string) error {
+func rejectArguments(cmd *cobra.Command, args []string) error {
 	if len(args) > 0 {
 		return UnknownArgument(cmd, args[0])
+	}
+	return nil
+}
+
+func wantCommand(cmd *cobra.Command, args []string) error {
+	if err := rejectArguments(cmd, args); err != nil {
+		return err
 	}
 	return Usagef("want a command\n\n%s", strings.TrimSpace(cmd.UsageString()))
 }

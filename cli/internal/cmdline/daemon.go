@@ -33,9 +33,10 @@ func (app *App) Daemon(cmd *cobra.Command, log **zap.Logger, complete func() err
 	}
 	cmd.Long += "\n\nFlags can also be set in the environment, as in " + app.Variable("data-dir") + ", and in the file of --config."
 	cmd.Args = func(cmd *cobra.Command, args []string) error {
-		if len(args) > 0 {
-			return UnknownArgument(cmd, args[0])
+		if err := rejectArguments(cmd, args); err != nil {
+			return err
 		}
+		surviveBrokenPipes()
 		app.warnOfMistypedVariables(cmd)
 		if err := app.applySettings(cmd); err != nil {
 			return err
@@ -46,6 +47,7 @@ func (app *App) Daemon(cmd *cobra.Command, log **zap.Logger, complete func() err
 		}
 		return complete()
 	}
+	additionsOf(cmd).noArgs = cmd.Args
 }
 
 type logFlags struct {

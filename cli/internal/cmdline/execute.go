@@ -5,11 +5,8 @@ import (
 	"errors"
 	"fmt"
 	"os"
-	"os/signal"
 	"slices"
 	"strings"
-	"syscall"
-	"time"
 
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
@@ -147,17 +144,3 @@ func UnknownArgument(cmd *cobra.Command, arg string) error {
 	}
 	return Usagef("unknown argument %q; see %s --help", arg, cmd.CommandPath())
 }
-
-// WithSignals returns a context that SIGINT and SIGTERM cancel, unless the caller has made its own cancelable.
-func WithSignals(ctx context.Context) (_ context.Context, stop func()) {
-	if ctx.Done() != nil {
-		return ctx, func() {}
-	}
-	ctx, stop = signal.NotifyContext(ctx, os.Interrupt, syscall.SIGTERM)
-	// A later signal ends the process, unless withShutdown handles it.
-	context.AfterFunc(ctx, func() { time.AfterFunc(repeatWindow, stop) })
-	return context.WithValue(ctx, firstSignalKey{}, ctx.Done()), stop
-}
-
-// firstSignalKey is the key of a channel that the first signal closes.
-type firstSignalKey struct{}

@@ -63,7 +63,7 @@ func (app *App) applySettings(cmd *cobra.Command) error {
 	var settings []setting
 	f.VisitAll(func(flag *pflag.Flag) {
 		name := app.Variable(flag.Name)
-		if value := os.Getenv(name); !IsUnset(flag, value) && flag.Name != "help" {
+		if value := os.Getenv(name); !IsUnset(flag, value) && isSetting(flag) {
 			settings = append(settings, setting{flag: flag, values: []string{value}, source: name, environment: true})
 		}
 	})
@@ -98,6 +98,11 @@ func (app *App) applySettings(cmd *cobra.Command) error {
 		}
 	}
 	return CheckFlags(f)
+}
+
+// isSetting reports whether the environment and the config file can set a flag. That excludes --help and --version.
+func isSetting(flag *pflag.Flag) bool {
+	return flag.Name != "help" && flag.Annotations[cobra.FlagSetByCobraAnnotation] == nil
 }
 
 // IsUnset reports whether a variable has no value, as after NAME= in a file with CRLF.
@@ -182,7 +187,7 @@ func readSettings(f *pflag.FlagSet, path string) ([]setting, error) {
 		switch similar := similarFlag(f, key.Value); {
 		case s.flag == nil && similar != "":
 			return nil, fmt.Errorf("%s: unknown key %q; did you mean %s?", s.source, key.Value, similar)
-		case s.flag == nil || key.Value == configFlag || key.Value == "help":
+		case s.flag == nil || key.Value == configFlag || !isSetting(s.flag):
 			return nil, fmt.Errorf("%s: unknown key %q: want the name of one of this command's flags", s.source, key.Value)
 		}
 		if s.values, err = flagValues(s.flag, pair[1]); err != nil {

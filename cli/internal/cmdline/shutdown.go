@@ -36,7 +36,7 @@ type shutdown struct {
 	inTerminal bool // the process had a controlling terminal at its start
 }
 
-// withShutdown returns the context for an agent's Run. It handles signals only if WithSignals does so for ctx.
+// withShutdown returns the context for an agent's Run. Signals stop the agent only if WithSignals handles them for ctx.
 func withShutdown(ctx context.Context, cfg *agent.Config, out io.Writer) (_ context.Context, stop func()) {
 	s := &shutdown{cfg: cfg, out: out, exit: os.Exit, inTerminal: hasTerminal()}
 	ctx, s.cancel = context.WithCancel(agentapi.WithControls(ctx, &s.controls))
@@ -50,16 +50,16 @@ func withShutdown(ctx context.Context, cfg *agent.Config, out io.Writer) (_ cont
 		}
 	})
 	signals, dropped := make(chan os.Signal, 4), make(chan os.Signal, 1)
-	if first, ok := ctx.Value(firstSignalKey{}).(<-chan struct{}); ok {
+	first, ownsSignals := ctx.Value(firstSignalKey{}).(<-chan struct{})
+	if ownsSignals {
 		signal.Notify(signals, os.Interrupt, syscall.SIGTERM)
-		if signal.Ignored(syscall.SIGHUP) { // by nohup; commands would inherit that, and a shell cannot undo it
-			signal.Notify(dropped, syscall.SIGHUP)
-		} else {
-			signal.Notify(signals, syscall.SIGHUP)
-		}
-		signal.Notify(dropped, syscall.SIGPIPE) // Ctrl-C also ends a tee, and the next line of output would end the agent
-		running.Go(func() { s.handle(first, signals, done) })
 	}
+	if signal.Ignored(syscall.SIGHUP) { // by nohup; commands would inherit that, and a shell cannot undo it
+		signal.Notify(dropped, syscall.SIGHUP)
+	} else if ownsSignals || !s.inTerminal {
+		signal.Notify(signals, syscall.SIGHUP)
+	}
+	running.Go(func() { s.handle(first, signals, done) })
 	return ctx, func() {
 		close(done)
 		running.Wait()

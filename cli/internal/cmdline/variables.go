@@ -35,7 +35,7 @@ func nearestFlag(flags *pflag.FlagSet, name string) (nearest string) {
 	name = strings.ToLower(bare.Replace(name))
 	limit := min(2, len(name)/3)
 	flags.VisitAll(func(f *pflag.Flag) {
-		if d := editDistance(name, bare.Replace(f.Name)); d <= limit && f.Name != "help" {
+		if d := editDistance(name, bare.Replace(f.Name)); d <= limit && isSetting(f) {
 			nearest, limit = f.Name, d-1
 		}
 	})

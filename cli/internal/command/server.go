@@ -52,6 +52,7 @@ func (p *Program) serverCommand() *cobra.Command {
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			ctx, stop := cmdline.WithSignals(cmd.Context())
 			defer stop()
+			defer cmdline.SurviveHangups(*p.Config.Logger)()
 			return s.run(ctx)
 		},
 	}
