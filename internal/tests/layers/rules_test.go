@@ -210,7 +210,7 @@ var rules = []rule{
 	{"store", []string{"watch", "store/internal/...", "internal/release"}, "people import the store alone"},
 	{"cli", []string{
 		"internal/unit/logstream", "internal/kubernetes/unknownfields",
-		"internal/conn/duplex", "internal/rungroup", "cli/internal/...", "agent", "controlplane",
+		"internal/conn/duplex", "internal/node/nodebootstrap", "internal/rungroup", "cli/internal/...", "agent", "controlplane",
 		"dashboard", "store", "apiserver/...", "controller", "scheduler", "internal/agentapi", "internal/adminapi", "internal/yamlfile",
 		"internal/kubernetes/jsonpath", "internal/collection/shortlist", "internal/unit/restart",
 	}, "a command line for orchestrators without pods"},
