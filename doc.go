@@ -10,26 +10,15 @@
 //	var jobs = kind.Must(kind.Define[JobSpec, agent.UnitStatus]("example.com/v1", "Job"))
 //	var workers = kind.Must(kind.Define[struct{}, struct{}]("example.com/v1", "Worker")).ClusterScoped()
 //
-//	var server = controlplane.Config{
-//		Kinds: []*kind.Kind{jobs.Kind(), workers.Kind()},
-//		Agents: []controlplane.Agents{{
-//			Kind: workers.Kind(),
-//			Runs: []agent.AnyUnits{agent.Units[*Job]{Kind: jobs}},
-//		}},
-//	}
-//
 //	func run(ctx context.Context, t *agent.Task[*Job]) error {
 //		return t.RunCommand(ctx, exec.Command("sh", "-c", t.Unit.Spec.Script))
 //	}
 //
 //	func main() {
-//		runner := agent.Runner[*Job]{Kind: jobs, Run: run}
-//		worker := agent.Config{Kind: workers.Kind(), Object: workers.New(), Runners: []agent.AnyRunner{runner}}
-//		commands := cli.New(cli.App{Config: &server, Agent: &worker, Kubeconfig: "kubeconfig"})
-//		cli.Main(commands.Root)
+//		cli.Run(app.Agents(workers), app.Units(jobs).WithRun(run))
 //	}
 //
-// It imports [github.com/keelson-dev/keelson/apiserver/kind] to define kinds, [github.com/keelson-dev/keelson/controlplane] to serve them,
+// It imports [github.com/keelson-dev/keelson/apiserver/kind] to define kinds, [github.com/keelson-dev/keelson/app] to declare them,
 // [github.com/keelson-dev/keelson/agent] to run them and [github.com/keelson-dev/keelson/cli] for its commands. The manual begins with
 // docs/getting-started.md. To test in virtual time, see [github.com/keelson-dev/keelson/controller/controllertest] and its subpackages.
 //

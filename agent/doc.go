@@ -3,7 +3,7 @@
 //
 // # Declare units
 //
-//   - [Units] declares a kind of units to the control plane, and [Offer] what each agent provides.
+//   - Package app declares a kind of units, as [Units] and a [Runner], and a kind of agents. [Offer] is what each agent provides.
 //   - [Needs] is what a unit asks for: [Resources], a [Policy] for restarts and lost agents, a [Retry], a [Port], lasting [Data] or sleep.
 //   - [DefineSet] adds a kind of [Set], for replicas and rollouts, a unit on each agent, ordered members, arrays or [Spare] units.
 //

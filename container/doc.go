@@ -7,7 +7,7 @@
 //		runner := container.Runner(host, jobs, func(j *Job) container.Spec {
 //			return container.Spec{Image: j.Spec.Image, Command: []string{"sh", "-ec", j.Spec.Script}}
 //		})
-//		cfg := agent.Config{Runners: []agent.AnyRunner{runner}, ...}
+//		cli.Run(app.Agents(workers), app.Units(jobs).WithRunner(runner))
 //	}
 //
 // docs/containers.md is the guide, and says which runtimes isolate tenants.

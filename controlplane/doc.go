@@ -2,11 +2,11 @@
 // and a scheduler, without pods. It imports neither the kubelet, the proxy, a container runtime nor the workload controllers.
 // Package keelson adds those to the same implementation.
 //
-//	cp, err := controlplane.New(controlplane.Config{Kinds: []*kind.Kind{machines.Kind(), vms.Kind()}})
+//	cp, err := controlplane.New(controlplane.Config{Parts: app.Parts{machines, vms}})
 //	go cp.Run(ctx)
 //	page, err := client.For(cp.Client(), vms).List(ctx) // a request waits until the control plane is ready
 //
-// [Config.Agents] lets processes on other machines join with package agent. examples/ci is a complete orchestrator.
+// [Config.Parts] also takes agents, units, controllers and roles: see package app. examples/ci is a complete orchestrator.
 //
 // # Data
 //

@@ -19,7 +19,8 @@ import (
 	"github.com/keelson-dev/keelson/apiserver/kind"
 )
 
-// Tagged returns a kind that is validated, defaulted, merged and printed as the struct tags of its Go type specify.
+// Tagged returns a kind that is validated, defaulted, merged and printed as the struct tags of its Go type specify. A control plane
+// calls it for each kind in its Config.Parts that has such tags.
 //
 //	type FleetSpec struct {
 //		Size  int32  `json:"size" minimum:"1" maximum:"9" printColumn:"Size"`

@@ -7,6 +7,7 @@ import (
 
 	"github.com/keelson-dev/keelson/agent"
 	"github.com/keelson-dev/keelson/apiserver/kind"
+	"github.com/keelson-dev/keelson/app"
 	"github.com/keelson-dev/keelson/cli/agentcli"
 )
 
@@ -22,10 +23,7 @@ func Example() {
 		return t.RunCommand(ctx, exec.Command("sh", "-c", t.Unit.Spec.Script))
 	}
 
-	runner := agent.Runner[*Job]{Kind: jobs, Run: run}
-	worker := agent.Config{Kind: workers.Kind(), Object: workers.New(), Runners: []agent.AnyRunner{runner}}
-	commands := agentcli.New(agentcli.App{Agent: &worker})
-	agentcli.Main(commands.Root)
+	agentcli.Run(app.Agents(workers), app.Units(jobs).WithRun(run))
 }
 
 // An application binds its own flags to the agent's object.

@@ -3,9 +3,9 @@ package main
 import (
 	"context"
 
-	"k8s.io/apimachinery/pkg/api/meta"
 	"k8s.io/apimachinery/pkg/util/intstr"
 
+	"github.com/keelson-dev/keelson/agent"
 	"github.com/keelson-dev/keelson/apiserver/client"
 	"github.com/keelson-dev/keelson/controller"
 )
@@ -37,14 +37,10 @@ func deploy(ctx context.Context, c client.Client, app *App) (controller.Result, 
 			return controller.Result{}, err
 		}
 		status.Awake += track.Status.ReadyReplicas
-		if suffix == canary && rolledOut(track) {
+		if suffix == canary && agent.RolledOut(track) {
 			status.Canary = script
 		}
 	}
 	app.Status = status
 	return controller.Result{}, nil
-}
-
-func rolledOut(t *Track) bool {
-	return t.Status.ObservedGeneration == t.Generation && meta.IsStatusConditionTrue(t.Status.Conditions, "Updated")
 }

@@ -4,8 +4,9 @@ import (
 	"cmp"
 	"time"
 
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+
 	"github.com/keelson-dev/keelson/agent"
-	"github.com/keelson-dev/keelson/apiserver/crd"
 	"github.com/keelson-dev/keelson/apiserver/kind"
 )
 
@@ -35,6 +36,8 @@ type Canary struct {
 type AppStatus struct {
 	Awake  int32  `json:"awake"`            // instances of both versions
 	Canary string `json:"canary,omitempty"` // the script that the canary's set has rolled out
+
+	Conditions []metav1.Condition `json:"conditions,omitempty" printColumn:"Ready"` // Ready once both sets are
 }
 
 // InstanceSpec is the template of a set.
@@ -50,12 +53,10 @@ type (
 )
 
 var (
-	apps      = kind.Must(crd.Tagged(kind.Must(kind.Define[AppSpec, AppStatus]("apps.example.com/v1", "App"))))
+	apps      = kind.Must(kind.Define[AppSpec, AppStatus]("apps.example.com/v1", "App"))
 	instances = kind.Must(kind.Define[InstanceSpec, agent.UnitStatus]("apps.example.com/v1", "Instance"))
 	tracks    = kind.Must(agent.DefineSet[InstanceSpec](instances.Kind(), "Track"))
 	machines  = kind.Must(kind.Define[struct{}, struct{}]("apps.example.com/v1", "Machine")).ClusterScoped()
-
-	units = agent.Units[*Instance]{Kind: instances, Sets: tracks.Kind(), Needs: needs}
 )
 
 func needs(i *Instance) agent.Needs {

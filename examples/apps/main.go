@@ -3,7 +3,6 @@ package main
 
 import (
 	"context"
-	_ "embed"
 	"net"
 	"strconv"
 
@@ -12,7 +11,7 @@ import (
 
 	"github.com/keelson-dev/keelson/agent"
 	"github.com/keelson-dev/keelson/apiserver/client"
-	"github.com/keelson-dev/keelson/apiserver/kind"
+	"github.com/keelson-dev/keelson/app"
 	"github.com/keelson-dev/keelson/cli"
 	"github.com/keelson-dev/keelson/container"
 	"github.com/keelson-dev/keelson/controller"
@@ -20,14 +19,12 @@ import (
 	"github.com/keelson-dev/keelson/runtime/process"
 )
 
-//go:embed role.yaml
-var gatewayRole string
-
-var server = controlplane.Config{
-	Kinds:       []*kind.Kind{apps.Kind(), tracks.Kind(), instances.Kind(), machines.Kind()},
-	Agents:      []controlplane.Agents{{Kind: machines.Kind(), Runs: []agent.AnyUnits{units}}},
-	Controllers: []func(*controller.Manager) error{controller.Define(apps, deploy, controller.Owns(tracks, apps)).Register},
-	Manifest:    gatewayRole,
+var parts = app.Parts{
+	app.Agents(machines),
+	app.Units(instances).WithNeeds(needs).WithSets(tracks).WithRunner(container.Runner(&container.Host{}, instances, describe)),
+	controller.Define(apps, deploy).Owns(tracks).WithReadyCondition(),
+	app.Role("gateway").CanRead(apps).CanDial(instances).ForUsers("gateway"),
+	app.Role("tenant").CanEdit(apps).CanReadLogs(instances),
 }
 
 func describe(i *Instance) container.Spec {
@@ -42,10 +39,8 @@ func describe(i *Instance) container.Spec {
 
 func main() {
 	process.Main() // must come first: this binary also supervises the processes of instances
-	server.DataDir = "apps-server"
-	runner := container.Runner(&container.Host{}, instances, describe)
-	machine := agent.Config{DataDir: "apps-agent", Kind: machines.Kind(), Object: machines.New(), Runners: []agent.AnyRunner{runner}}
-	commands := cli.New(cli.App{Name: "apps", Config: &server, Agent: &machine, Kubeconfig: "kubeconfig"})
+	server := controlplane.Config{Parts: parts, DataDir: "apps-server"}
+	commands := cli.New(cli.App{Name: "apps", Config: &server, Agent: &agent.Config{DataDir: "apps-agent"}, Kubeconfig: "kubeconfig"})
 
 	command := &cobra.Command{Use: "gateway", Short: "Serve the apps"}
 	address := command.Flags().String("listen", "127.0.0.1:8080", "address at which to serve")

@@ -18,6 +18,7 @@ import (
 	"github.com/keelson-dev/keelson/apiserver/client"
 	"github.com/keelson-dev/keelson/controller"
 	"github.com/keelson-dev/keelson/controller/controllertest/agenttest"
+	"github.com/keelson-dev/keelson/controlplane"
 	"github.com/keelson-dev/keelson/gateway"
 )
 
@@ -60,14 +61,14 @@ func load(handler http.Handler, perSecond, seconds int) map[string]int {
 
 func TestAnAppScalesAndChangesItsVersion(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		fleet, machine := agenttest.New(t, server), machines.New()
+		fleet, machine := agenttest.New(t, controlplane.Config{Parts: parts}), machines.New()
 		machine.Name = "a"
 		runner := agent.Runner[*Instance]{Kind: instances, Prepare: fakePrepare, Run: fakeInstance}
 		fleet.AddAgent(agent.Config{Kind: machines.Kind(), Object: machine, Runners: []agent.AnyRunner{runner}})
 		_, err := client.Apply(t.Context(), fleet.Client(), fleet.ControlPlane().Kinds(),
 			[]byte(`{apiVersion: apps.example.com/v1, kind: App, metadata: {name: a}, spec: {script: a, maxInstances: 1, concurrency: 0}}`))
 		require.ErrorContains(t, err, "spec.concurrency")
-		asGateway := fleet.ControlPlane().ClientFor(authn.User{Name: "gateway"}) // whose role is in the manifest
+		asGateway := fleet.ControlPlane().ClientFor(authn.User{Name: "gateway"}) // whose role is a part
 		cache := controller.NewInformer(asGateway, apps, controller.InformerConfig{})
 		go func() { _ = cache.Run(t.Context()) }()
 		handler, err := gateway.New(fleet.Client(), instances.Kind(), routeTo(cache), gateway.Config{Sets: tracks.Kind()})

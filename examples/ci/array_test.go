@@ -20,8 +20,8 @@ import (
 
 func TestArrayRunsEachShard(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		fleet := agenttest.New(t, serverConfig())
-		fleet.AddAgent(fakeRunner("r1", 8))
+		fleet := agenttest.New(t, serverConfig(fakeHost()))
+		fleet.Join("r1", "--cpus=8")
 		applyFile(t, fleet, "tests.yaml")
 		second := agenttest.WaitFor(fleet, jobs, "default", "tests-1", func(w *Work) bool { return w.Status.Available() })
 		require.Equal(t, "1", containerOf(second, false).Env["CI_INDEX"])
@@ -42,7 +42,7 @@ func TestNightlySchedule(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		first := time.Now().Add(150 * time.Minute)
 		nameOf := func(night int) string { return fmt.Sprint("nightly-", first.AddDate(0, 0, night).Unix()) }
-		fleet := agenttest.New(t, serverConfig())
+		fleet := agenttest.New(t, serverConfig(fakeHost()))
 		applyFile(t, fleet, "nightly.yaml")
 		outageUntil := func(night int, late time.Duration) (names []string) {
 			fleet.StopControlPlane()
@@ -57,7 +57,7 @@ func TestNightlySchedule(t *testing.T) {
 			return names
 		}
 		require.Empty(t, outageUntil(0, -2*time.Minute))
-		runner := fleet.AddAgent(fakeRunner("r1", 2))
+		runner := fleet.Join("r1", "--cpus=2")
 		array := agenttest.WaitFor(fleet, arrays, "default", nameOf(0), isComplete)
 		require.WithinDuration(t, first, array.CreationTimestamp.Time, 0)
 		runner.Stop()
@@ -83,7 +83,7 @@ func TestAScheduleOfAnEarlierReleaseIsReadUnchanged(t *testing.T) {
 
 func TestInvalidSchedulesAreRejected(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		fleet := agenttest.New(t, serverConfig())
+		fleet := agenttest.New(t, serverConfig(fakeHost()))
 		for want, change := range map[string]func(*Schedule){
 			"want five fields":           func(s *Schedule) { s.Spec.Cron = "61 * * * *" },
 			"matches no date":            func(s *Schedule) { s.Spec.Cron = "0 0 30 2 *" },
@@ -110,7 +110,7 @@ func isComplete(array *agent.Set[WorkSpec]) bool {
 func applyFile(t *testing.T, fleet *agenttest.Fleet, name string) {
 	manifest, err := os.ReadFile(name)
 	require.NoError(t, err)
-	kinds, err := kind.NewSet(serverConfig().Kinds...)
+	kinds, err := kind.NewSet(parts(fakeHost()).Kinds()...)
 	require.NoError(t, err)
 	_, err = client.Apply(t.Context(), fleet.Client(), kinds, manifest, client.InNamespace("default"))
 	require.NoError(t, err)

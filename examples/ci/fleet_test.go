@@ -24,18 +24,18 @@ func TestJobNeedsAScript(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		job := jobs.New()
 		job.Namespace, job.Name = "default", "empty"
-		_, err := client.For(agenttest.New(t, serverConfig()).Client(), jobs).Create(t.Context(), job)
+		_, err := client.For(agenttest.New(t, serverConfig(fakeHost())).Client(), jobs).Create(t.Context(), job)
 		require.ErrorContains(t, err, "spec.script")
 	})
 }
 
 func TestDeploymentIsNotRepeated(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		fleet := agenttest.New(t, serverConfig())
-		first := fleet.AddAgent(fakeRunner("r1", 1))
+		fleet := agenttest.New(t, serverConfig(fakeHost()))
+		first := fleet.Join("r1", "--cpus=1")
 		addTeam(t, fleet, "release", 1, WorkSpec{Script: "deploy", Once: true})
 		agenttest.WaitFor(fleet, jobs, "release", "job-0", func(w *Work) bool { return w.Status.Available() })
-		fleet.AddAgent(fakeRunner("r2", 1))
+		fleet.Join("r2", "--cpus=1")
 
 		first.Cut()
 		job := agenttest.WaitFor(fleet, jobs, "release", "job-0", func(w *Work) bool { return w.Status.Ended() })
@@ -46,8 +46,8 @@ func TestDeploymentIsNotRepeated(t *testing.T) {
 
 func TestSandboxHasAQuota(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		fleet := agenttest.New(t, serverConfig())
-		fleet.AddAgent(fakeRunner("r1", 8))
+		fleet := agenttest.New(t, serverConfig(fakeHost()))
+		fleet.Join("r1", "--cpus=8")
 		addTeam(t, fleet, "sandbox", 3, WorkSpec{Script: "make"})
 		fleet.Advance(time.Second)
 		require.Equal(t, 2, countRunning(t, fleet, "sandbox"))
@@ -58,10 +58,10 @@ func TestSandboxHasAQuota(t *testing.T) {
 
 func TestReleaseGetsADoubleShare(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		fleet := agenttest.New(t, serverConfig())
+		fleet := agenttest.New(t, serverConfig(fakeHost()))
 		addTeam(t, fleet, "web", 6, WorkSpec{Script: "make"})
 		addTeam(t, fleet, "release", 6, WorkSpec{Script: "make"})
-		fleet.AddAgent(fakeRunner("r1", 6))
+		fleet.Join("r1", "--cpus=6")
 		fleet.Advance(time.Second)
 		require.Equal(t, 2, countRunning(t, fleet, "web"))
 		require.Equal(t, 4, countRunning(t, fleet, "release"))
@@ -70,8 +70,8 @@ func TestReleaseGetsADoubleShare(t *testing.T) {
 
 func TestTimeoutAndRetry(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		fleet := agenttest.New(t, serverConfig())
-		fleet.AddAgent(fakeRunner("r1", 1))
+		fleet := agenttest.New(t, serverConfig(fakeHost()))
+		fleet.Join("r1", "--cpus=1")
 		addTeam(t, fleet, "web", 1, WorkSpec{Script: "make", Timeout: metav1.Duration{Duration: 30 * time.Second}, Retries: 1})
 		job := agenttest.WaitFor(fleet, jobs, "web", "job-0", func(w *Work) bool { return w.Status.Ended() })
 		require.Equal(t, "TimedOut", job.Status.Reason)
@@ -81,15 +81,15 @@ func TestTimeoutAndRetry(t *testing.T) {
 
 func TestSecretsAreMaskedInTheLog(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		fleet := agenttest.New(t, serverConfig())
+		fleet := agenttest.New(t, serverConfig(fakeHost()))
 		addTeam(t, fleet, "web", 1, WorkSpec{Script: "make", Secret: "login", GPUs: 1})
 		secret := kind.Secret.New()
 		secret.Namespace, secret.Name, secret.StringData = "web", "login", map[string]string{"PASSWORD": "correct horse"}
 		_, err := client.For(fleet.Client(), kind.Secret).Create(t.Context(), secret)
 		require.NoError(t, err)
-		runner := fakeRunner("r1", 1)
-		runner.Object.(*Runner).Status.GPUs, runner.Object.(*Runner).Spec.BrokenGPUs = 2, "0"
-		fleet.AddAgent(runner)
+		r := runners.New()
+		r.Name, r.Status, r.Spec.BrokenGPUs = "r1", RunnerStatus{CPUs: 1, GPUs: 2}, "0"
+		fleet.AddAgent(agent.Config{Object: r})
 		agenttest.WaitFor(fleet, jobs, "web", "job-0", func(w *Work) bool { return w.Status.Ended() })
 
 		log, err := client.For(fleet.Client(), jobs).Stream(t.Context(), "web", "job-0", "log", nil)
@@ -101,17 +101,15 @@ func TestSecretsAreMaskedInTheLog(t *testing.T) {
 	})
 }
 
-// fakeRunner has a runtime on which every script prints two variables and takes a minute.
-func fakeRunner(name string, cpus int64) agent.Config {
+// fakeHost has a runtime on which every script prints two variables and takes a minute.
+func fakeHost() *container.Host {
 	behave := func(p runtimetest.Process) runtimetest.Behavior {
 		output := fmt.Sprintf("password %s, GPU %s\n", p.Env["PASSWORD"], p.Env["CUDA_VISIBLE_DEVICES"])
 		return runtimetest.Behavior{Exits: true, After: time.Minute, Stdout: output}
 	}
-	r := runners.New()
-	r.Name, r.Status.CPUs = name, cpus
-	return runnerConfig(r, &container.Host{Open: func(context.Context, string) (kruntime.Runtime, error) {
+	return &container.Host{Open: func(context.Context, string) (kruntime.Runtime, error) {
 		return processes{runtimetest.New(runtimetest.Config{Behave: behave})}, nil
-	}})
+	}}
 }
 
 // processes is the fake without images.

@@ -2,6 +2,7 @@ package main
 
 import (
 	"cmp"
+	"flag"
 	"slices"
 	"strconv"
 	"strings"
@@ -10,7 +11,6 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
 	"github.com/keelson-dev/keelson/agent"
-	"github.com/keelson-dev/keelson/apiserver/crd"
 	"github.com/keelson-dev/keelson/apiserver/kind"
 	"github.com/keelson-dev/keelson/controller/cron"
 )
@@ -53,12 +53,17 @@ type WorkSpec struct {
 
 var (
 	runners  = kind.Must(kind.Define[RunnerSpec, RunnerStatus]("ci.example.com/v1", "Runner")).ClusterScoped()
-	jobs     = kind.Must(crd.Tagged(kind.Must(kind.Define[WorkSpec, agent.UnitStatus]("ci.example.com/v1", "Job"))))
-	services = kind.Must(crd.Tagged(kind.Must(kind.Define[WorkSpec, agent.UnitStatus]("ci.example.com/v1", "Service"))))
+	jobs     = kind.Must(kind.Define[WorkSpec, agent.UnitStatus]("ci.example.com/v1", "Job"))
+	services = kind.Must(kind.Define[WorkSpec, agent.UnitStatus]("ci.example.com/v1", "Service"))
 
 	arrays    = kind.Must(agent.DefineSet[WorkSpec](jobs.Kind(), "Array"))
-	schedules = kind.Must(crd.Tagged(kind.Must(cron.Define[ScheduleSpec]("ci.example.com/v1", "Schedule"))))
+	schedules = kind.Must(cron.Define[ScheduleSpec]("ci.example.com/v1", "Schedule"))
 )
+
+func flags(f *flag.FlagSet, r *Runner) {
+	f.Int64Var(&r.Status.CPUs, "cpus", 2, "CPUs to offer")
+	f.Int64Var(&r.Status.GPUs, "gpus", 0, "GPUs to offer")
+}
 
 func offer(r *Runner) agent.Offer {
 	var gpus []string

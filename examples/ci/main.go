@@ -5,7 +5,9 @@ import (
 	"context"
 	"errors"
 	"path/filepath"
+	"time"
 
+	"github.com/keelson-dev/keelson/agent"
 	"github.com/keelson-dev/keelson/cli"
 	"github.com/keelson-dev/keelson/container"
 	"github.com/keelson-dev/keelson/controlplane"
@@ -14,10 +16,10 @@ import (
 
 func main() {
 	process.Main() // must come first: this binary also supervises the processes of jobs
-	r, host := runners.New(), &container.Host{}
-	server, runner := serverConfig(), runnerConfig(r, host)
-	server.DataDir, runner.DataDir = "ci-server", "ci-runner"
-	server.Self = &controlplane.Self{}
+	host := &container.Host{}
+	server := serverConfig(host)
+	server.DataDir, server.Self = "ci-server", &controlplane.Self{}
+	runner := agent.Config{DataDir: "ci-runner", DrainTimeout: time.Hour, Ephemeral: true} // on SIGTERM it finishes its jobs, and leaves
 	var artifactsAt string
 	started := func(ctx context.Context, cp *controlplane.ControlPlane) error {
 		files := artifacts{server.Self, filepath.Join(server.DataDir, "artifacts")}
@@ -26,8 +28,6 @@ func main() {
 	commands := cli.New(cli.App{Name: "ci", Config: &server, Started: started, Agent: &runner, Kubeconfig: "kubeconfig", JSONLogs: true})
 	commands.Server.Flags().StringVar(&artifactsAt, "artifacts", "", "serve the artifacts of jobs at this host:port, over plain HTTP")
 	commands.Agent.Use, commands.Agent.Aliases = "runner", []string{"agent"}
-	commands.Agent.Flags().Int64Var(&r.Status.CPUs, "cpus", 2, "CPUs to offer")
-	commands.Agent.Flags().Int64Var(&r.Status.GPUs, "gpus", 0, "GPUs to offer")
 	commands.Agent.Flags().StringVar(&host.Endpoint, "containerd", "", "run work in containers, with the containerd at this socket")
 	cli.Main(commands.Root)
 }

@@ -3,23 +3,10 @@ package main
 import (
 	"cmp"
 	"strings"
-	"time"
 
 	"github.com/keelson-dev/keelson/agent"
 	"github.com/keelson-dev/keelson/container"
 )
-
-// runnerConfig describes a runner. On SIGTERM it finishes its jobs, hands its services over, and leaves.
-func runnerConfig(r *Runner, host *container.Host) agent.Config {
-	describe := func(w *Work) container.Spec { return containerOf(w, host.Endpoint != "") }
-	return agent.Config{
-		Kind:         runners.Kind(),
-		Object:       r,
-		Runners:      []agent.AnyRunner{container.Runner(host, jobs, describe), container.Runner(host, services, describe)},
-		DrainTimeout: time.Hour,
-		Ephemeral:    true,
-	}
-}
 
 func containerOf(w *Work, containerd bool) container.Spec {
 	spec := container.Spec{

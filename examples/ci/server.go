@@ -10,34 +10,28 @@ import (
 	"k8s.io/apimachinery/pkg/api/resource"
 
 	"github.com/keelson-dev/keelson/agent"
-	"github.com/keelson-dev/keelson/apiserver/admission"
-	"github.com/keelson-dev/keelson/apiserver/kind"
-	"github.com/keelson-dev/keelson/controller"
+	"github.com/keelson-dev/keelson/app"
+	"github.com/keelson-dev/keelson/container"
 	"github.com/keelson-dev/keelson/controlplane"
 	"github.com/keelson-dev/keelson/scheduler"
 	"github.com/keelson-dev/keelson/scheduler/plugins"
 )
 
-// serverConfig declares the orchestrator. Each namespace is a team.
-func serverConfig() controlplane.Config {
-	return controlplane.Config{
-		Kinds: []*kind.Kind{runners.Kind(), jobs.Kind(), services.Kind(), arrays.Kind(), schedules.Kind()},
-		Agents: []controlplane.Agents{{
-			Kind:  runners.Kind(),
-			Offer: agent.Offers(offer),
-			Runs: []agent.AnyUnits{
-				agent.Units[*Work]{Kind: jobs, Needs: jobNeeds, Sets: arrays.Kind(), ExpireAfter: 24 * time.Hour},
-				agent.Units[*Work]{Kind: services, Needs: serviceNeeds},
-			},
-			Stages: []scheduler.Plugin{
-				plugins.FairShare{"release": 2},
-				plugins.Quota{"sandbox": {"cpu": resource.MustParse("2")}},
-			},
-			ReserveAfter: 10 * time.Minute,
-		}},
-		Controllers: []func(*controller.Manager) error{scheduledArrays.Register},
-		Admission:   []admission.Plugin{scheduledArrays.Admission()},
+// parts declares the orchestrator, whose work runs on a host. Each namespace is a team.
+func parts(host *container.Host) app.Parts {
+	describe := func(w *Work) container.Spec { return containerOf(w, host.Endpoint != "") }
+	keepForADay := agent.Units[*Work]{ExpireAfter: 24 * time.Hour}
+	return app.Parts{
+		app.Agents(runners).WithOffer(offer).WithFlags(flags),
+		app.Units(jobs).WithNeeds(jobNeeds).WithSets(arrays).With(keepForADay).WithRunner(container.Runner(host, jobs, describe)),
+		app.Units(services).WithNeeds(serviceNeeds).WithRunner(container.Runner(host, services, describe)),
+		scheduledArrays,
 	}
+}
+
+func serverConfig(host *container.Host) controlplane.Config {
+	stages := []scheduler.Plugin{plugins.FairShare{"release": 2}, plugins.Quota{"sandbox": {"cpu": resource.MustParse("2")}}}
+	return controlplane.Config{Parts: parts(host), Agents: []controlplane.Agents{{Stages: stages, ReserveAfter: 10 * time.Minute}}}
 }
 
 // inviteServers prints how further servers join. A server that cannot have any still serves.

@@ -11,7 +11,7 @@ import (
 )
 
 func TestTheJournalGetsNoToken(t *testing.T) {
-	cfg := serverConfig()
+	cfg := serverConfig(fakeHost())
 	cfg.DataDir, cfg.Listen = t.TempDir(), "127.0.0.1:0"
 	cp, err := controlplane.New(cfg)
 	require.NoError(t, err)

@@ -10,6 +10,7 @@ import (
 
 	"github.com/keelson-dev/keelson/agent"
 	"github.com/keelson-dev/keelson/apiserver/kind"
+	"github.com/keelson-dev/keelson/app"
 	"github.com/keelson-dev/keelson/cli"
 	"github.com/keelson-dev/keelson/container"
 	"github.com/keelson-dev/keelson/controlplane"
@@ -78,20 +79,13 @@ func describe(m *Member) container.Spec {
 
 func main() {
 	process.Main()
-	plane := controlplane.Config{
-		Kinds: []*kind.Kind{machines.Kind(), members.Kind(), databases.Kind()},
-		Agents: []controlplane.Agents{{
-			Kind: machines.Kind(),
-			Runs: []agent.AnyUnits{agent.Units[*Member]{Kind: members, Needs: needs, Sets: databases.Kind()}},
-		}},
-	}
 	runner := container.Runner(&container.Host{}, members, describe)
 	runner.Probes = probes
 	runner.BeforeStop = handOver
 	runner.OfflineSecrets = true
-	machine := agent.Config{Kind: machines.Kind(), Object: machines.New(), Runners: []agent.AnyRunner{runner}}
+	parts := app.Parts{app.Agents(machines), app.Units(members).WithNeeds(needs).WithSets(databases).WithRunner(runner)}
 
-	commands := cli.New(cli.App{Name: "database", Config: &plane, Agent: &machine, Kubeconfig: "kubeconfig"})
+	commands := cli.New(cli.App{Name: "database", Config: &controlplane.Config{Parts: parts}, Kubeconfig: "kubeconfig"})
 	proxy := &cobra.Command{Use: "proxy DATABASE IP:PORT", Short: "Serve a database's primary at one address", Args: cobra.ExactArgs(2)}
 	commands.Root.AddCommand(commands.WithClient(proxy, servePrimary))
 	cli.Main(commands.Root)

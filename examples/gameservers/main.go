@@ -3,8 +3,11 @@
 package main
 
 import (
+	"flag"
+
 	"github.com/keelson-dev/keelson/agent"
 	"github.com/keelson-dev/keelson/apiserver/kind"
+	"github.com/keelson-dev/keelson/app"
 	"github.com/keelson-dev/keelson/cli"
 	"github.com/keelson-dev/keelson/controlplane"
 )
@@ -35,7 +38,7 @@ var (
 	servers = kind.Must(kind.Define[ServerSpec, ServerStatus]("games.example.com/v1", "Server"))
 	fleets  = kind.Must(agent.DefineSet[ServerSpec](servers.Kind(), "Fleet"))
 
-	serverUnits = agent.Units[*Server]{Kind: servers, Needs: needs, Sets: fleets.Kind()}
+	serverUnits = app.Units(servers).WithNeeds(needs).WithSets(fleets)
 )
 
 func offer(h *Host) agent.Offer {
@@ -54,26 +57,19 @@ func needs(s *Server) agent.Needs {
 	return n
 }
 
-func main() {
-	host := hosts.New()
-	plane := controlplane.Config{
-		Kinds: []*kind.Kind{hosts.Kind(), servers.Kind(), fleets.Kind(), matches.Kind()},
-		Agents: []controlplane.Agents{{
-			Kind:  hosts.Kind(),
-			Offer: agent.Offers(offer),
-			Runs:  []agent.AnyUnits{serverUnits},
-		}},
-	}
-	runner := agent.Runner[*Server]{Kind: servers, Run: serverRunner{host}.run}
-	machine := agent.Config{Kind: hosts.Kind(), Object: host, Runners: []agent.AnyRunner{runner}}
-
-	commands := cli.New(cli.App{Name: "gameservers", Config: &plane, Agent: &machine, Kubeconfig: "kubeconfig"})
-	addCommandsAndFlags(commands, host)
-	cli.Main(commands.Root)
+func flags(f *flag.FlagSet, host *Host) {
+	f.StringVar(&host.Status.IP, "ip", "127.0.0.1", "address at which players reach this host")
+	f.Int64Var(&host.Status.Slots, "slots", 10, "how many servers this host runs")
 }
 
-func addCommandsAndFlags(commands cli.Commands, host *Host) {
-	commands.Agent.Flags().StringVar(&host.Status.IP, "ip", "127.0.0.1", "address at which players reach this host")
-	commands.Agent.Flags().Int64Var(&host.Status.Slots, "slots", 10, "how many servers this host runs")
+func main() {
+	host := hosts.New()
+	plane := controlplane.Config{Parts: app.Parts{
+		app.Agents(hosts).WithOffer(offer).WithFlags(flags),
+		serverUnits.WithRun(serverRunner{host}.run),
+		matches,
+	}}
+	commands := cli.New(cli.App{Name: "gameservers", Config: &plane, Agent: &agent.Config{Object: host}, Kubeconfig: "kubeconfig"})
 	commands.Root.AddCommand(allocateCommand(), gameCommand())
+	cli.Main(commands.Root)
 }

@@ -30,7 +30,7 @@ var matches = kind.Must(kind.Define[MatchSpec, struct{}]("games.example.com/v1",
 // allocate claims a free server for a match, and creates the match. It can be repeated after any error, and then gets the same server.
 func allocate(ctx context.Context, c client.Client, fleet, name string, wait time.Duration) (*Match, error) {
 	request := agent.ClaimRequest{Namespace: "default", Set: fleet, ID: name, Wait: wait}
-	server, err := agent.Claim(ctx, c, serverUnits, request, func(s *Server) { s.Spec.Match = name })
+	server, err := agent.Claim(ctx, c, serverUnits.Units(), request, func(s *Server) { s.Spec.Match = name })
 	if err != nil {
 		return nil, err
 	}

@@ -1,4 +1,3 @@
-// A server queues shell scripts, and agents on any number of machines run them.
 package main
 
 import (
@@ -6,11 +5,9 @@ import (
 	"os/exec"
 
 	"github.com/keelson-dev/keelson/agent"
-	"github.com/keelson-dev/keelson/apiserver/crd"
 	"github.com/keelson-dev/keelson/apiserver/kind"
+	"github.com/keelson-dev/keelson/app"
 	"github.com/keelson-dev/keelson/cli"
-	"github.com/keelson-dev/keelson/controller"
-	"github.com/keelson-dev/keelson/controlplane"
 )
 
 type JobSpec struct {
@@ -20,18 +17,14 @@ type JobSpec struct {
 
 type Job = kind.Object[JobSpec, agent.UnitStatus]
 
-var jobs = kind.Must(crd.Tagged(kind.Must(kind.Define[JobSpec, agent.UnitStatus]("example.com/v1", "Job"))))
+var jobs = kind.Must(kind.Define[JobSpec, agent.UnitStatus]("example.com/v1", "Job"))
 var workers = kind.Must(kind.Define[struct{}, WorkerStatus]("example.com/v1", "Worker")).ClusterScoped()
 var jobSets = kind.Must(agent.DefineSet[JobSpec](jobs.Kind(), "JobSet"))
 
-var server = controlplane.Config{
-	Kinds: []*kind.Kind{jobs.Kind(), workers.Kind(), jobSets.Kind(), pipelines.Kind()},
-	Agents: []controlplane.Agents{{
-		Kind:  workers.Kind(),
-		Offer: agent.Offers(offer),
-		Runs:  []agent.AnyUnits{agent.Units[*Job]{Kind: jobs, Needs: needs, Sets: jobSets.Kind()}},
-	}},
-	Controllers: []func(*controller.Manager) error{pipelineController.Register},
+var parts = app.Parts{
+	app.Agents(workers).WithOffer(offer).WithFlags(flags),
+	app.Units(jobs).WithNeeds(needs).WithSets(jobSets).WithRun(run),
+	pipelineController,
 }
 
 func run(ctx context.Context, t *agent.Task[*Job]) error {
@@ -39,9 +32,5 @@ func run(ctx context.Context, t *agent.Task[*Job]) error {
 }
 
 func main() {
-	runner := agent.Runner[*Job]{Kind: jobs, Run: run}
-	worker := agent.Config{Kind: workers.Kind(), Object: workers.New(), Runners: []agent.AnyRunner{runner}}
-	commands := cli.New(cli.App{Config: &server, Agent: &worker, Kubeconfig: "kubeconfig"})
-	commands.Agent.Flags().Int64Var(&worker.Object.(*Worker).Status.CPUs, "cpus", 4, "how many CPUs this machine offers")
-	cli.Main(commands.Root)
+	cli.Run(parts...)
 }

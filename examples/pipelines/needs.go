@@ -1,6 +1,8 @@
 package main
 
 import (
+	"flag"
+
 	"github.com/keelson-dev/keelson/agent"
 	"github.com/keelson-dev/keelson/apiserver/kind"
 )
@@ -10,6 +12,10 @@ type WorkerStatus struct {
 }
 
 type Worker = kind.Object[struct{}, WorkerStatus]
+
+func flags(f *flag.FlagSet, worker *Worker) {
+	f.Int64Var(&worker.Status.CPUs, "cpus", 4, "how many CPUs this machine offers")
+}
 
 func offer(worker *Worker) agent.Offer {
 	return agent.Offer{Resources: agent.Resources{"cpu": worker.Status.CPUs}}

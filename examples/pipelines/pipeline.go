@@ -6,7 +6,6 @@ import (
 
 	"github.com/keelson-dev/keelson/agent"
 	"github.com/keelson-dev/keelson/apiserver/client"
-	"github.com/keelson-dev/keelson/apiserver/crd"
 	"github.com/keelson-dev/keelson/apiserver/kind"
 	"github.com/keelson-dev/keelson/controller"
 )
@@ -21,10 +20,10 @@ type PipelineStatus struct {
 
 type Pipeline = kind.Object[PipelineSpec, PipelineStatus]
 
-var pipelines = kind.Must(crd.Tagged(kind.Must(kind.Define[PipelineSpec, PipelineStatus]("example.com/v1", "Pipeline"))))
+var pipelines = kind.Must(kind.Define[PipelineSpec, PipelineStatus]("example.com/v1", "Pipeline"))
 
 // pipelineController calls advance whenever a Pipeline or one of its Jobs changes, and writes the status that it has set.
-var pipelineController = controller.Define(pipelines, advance, controller.Owns(jobs, pipelines))
+var pipelineController = controller.Define(pipelines, advance).Owns(jobs)
 
 // advance creates the Job of the first step that has not succeeded.
 func advance(ctx context.Context, c client.Client, pipeline *Pipeline) (controller.Result, error) {

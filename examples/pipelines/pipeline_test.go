@@ -11,19 +11,21 @@ import (
 	"github.com/keelson-dev/keelson/agent"
 	"github.com/keelson-dev/keelson/apiserver/client"
 	"github.com/keelson-dev/keelson/controller/controllertest/agenttest"
+	"github.com/keelson-dev/keelson/controlplane"
 )
 
 func TestPipelineSurvivesACrash(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		fleet := agenttest.New(t, server)
-		first := fleet.AddAgent(fakeWorker("a"))
+		fleet := agenttest.New(t, controlplane.Config{Parts: parts})
+		agenttest.ReplaceRun(fleet, jobs, takeTenMinutes)
+		first := fleet.Join("a")
 		pipeline := &Pipeline{Spec: PipelineSpec{Steps: []JobSpec{{Script: "make"}, {Script: "make test"}}}}
 		pipeline.Namespace, pipeline.Name = "default", "release"
 		_, err := client.For(fleet.Client(), pipelines).Create(t.Context(), pipeline)
 		require.NoError(t, err)
 
 		fleet.Advance(15 * time.Minute) // the second step is half done
-		fleet.AddAgent(fakeWorker("b"))
+		fleet.Join("b", "--cpus=8")
 		first.Crash()
 
 		agenttest.WaitFor(fleet, pipelines, "default", "release", func(p *Pipeline) bool { return p.Status.Phase == agent.Succeeded })
@@ -34,17 +36,11 @@ func TestPipelineSurvivesACrash(t *testing.T) {
 	})
 }
 
-// fakeWorker configures an agent on which every script takes ten minutes.
-func fakeWorker(name string) agent.Config {
-	runner := agent.Runner[*Job]{Kind: jobs, Run: func(ctx context.Context, _ *agent.Task[*Job]) error {
-		select {
-		case <-time.After(10 * time.Minute):
-			return nil
-		case <-ctx.Done():
-			return ctx.Err()
-		}
-	}}
-	worker := workers.New()
-	worker.Name, worker.Status.CPUs = name, 4
-	return agent.Config{Kind: workers.Kind(), Object: worker, Runners: []agent.AnyRunner{runner}}
+func takeTenMinutes(ctx context.Context, _ *agent.Task[*Job]) error {
+	select {
+	case <-time.After(10 * time.Minute):
+		return nil
+	case <-ctx.Done():
+		return ctx.Err()
+	}
 }

@@ -5,8 +5,8 @@ import (
 	"time"
 
 	"github.com/keelson-dev/keelson/agent"
-	"github.com/keelson-dev/keelson/apiserver/crd"
 	"github.com/keelson-dev/keelson/apiserver/kind"
+	"github.com/keelson-dev/keelson/app"
 )
 
 // SandboxSpec is the template of a pool. Tenants cannot change it.
@@ -34,11 +34,11 @@ type (
 const tenantLabel = "sandboxes.example.com/tenant"
 
 var (
-	sandboxes = kind.Must(crd.Tagged(kind.Must(kind.Define[SandboxSpec, agent.UnitStatus]("sandboxes.example.com/v1", "Sandbox"))))
+	sandboxes = kind.Must(kind.Define[SandboxSpec, agent.UnitStatus]("sandboxes.example.com/v1", "Sandbox"))
 	pools     = kind.Must(agent.DefineSet[SandboxSpec](sandboxes.Kind(), "Pool"))
 	machines  = kind.Must(kind.Define[struct{}, MachineStatus]("sandboxes.example.com/v1", "Machine")).ClusterScoped()
 
-	units = agent.Units[*Sandbox]{Kind: sandboxes, Sets: pools.Kind(), Needs: needs}
+	units = app.Units(sandboxes).WithNeeds(needs).WithSets(pools)
 )
 
 func needs(s *Sandbox) agent.Needs {

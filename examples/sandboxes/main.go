@@ -13,7 +13,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/keelson-dev/keelson/agent"
-	"github.com/keelson-dev/keelson/apiserver/kind"
+	"github.com/keelson-dev/keelson/app"
 	"github.com/keelson-dev/keelson/cli"
 	"github.com/keelson-dev/keelson/container"
 	"github.com/keelson-dev/keelson/controlplane"
@@ -21,15 +21,15 @@ import (
 	"github.com/keelson-dev/keelson/runtime/process"
 )
 
+var parts = app.Parts{
+	app.Agents(machines).WithOffer(offer).WithFlags(flags),
+	units.WithRunner(container.Runner(host, sandboxes, describe)),
+}
+
 func main() {
 	process.Main() // must come first: this binary also supervises the processes of sandboxes
-	server := controlplane.Config{
-		DataDir: "sandboxes-server",
-		Kinds:   []*kind.Kind{sandboxes.Kind(), pools.Kind(), machines.Kind()},
-		Agents:  []controlplane.Agents{{Kind: machines.Kind(), Offer: agent.Offers(offer), Runs: []agent.AnyUnits{units}}},
-	}
-	m, host := machines.New(), &container.Host{}
-	machine := agentConfig(m, host)
+	server := controlplane.Config{Parts: parts, DataDir: "sandboxes-server"}
+	machine := agent.Config{DataDir: "sandboxes-agent", TenantLabel: tenantLabel} // the label is for the metrics of containers
 
 	var address, domain string
 	serveTenants := func(ctx context.Context, cp *controlplane.ControlPlane) error {
@@ -51,7 +51,6 @@ func main() {
 	commands := cli.New(cli.App{Name: "sandboxes", Config: &server, Started: serveTenants, Agent: &machine, Kubeconfig: "kubeconfig"})
 	commands.Server.Flags().StringVar(&address, "gateway", "127.0.0.1:8080", "address at which to serve tenants")
 	commands.Server.Flags().StringVar(&domain, "domain", "sandboxes.localhost:8080", "host at which tenants reach that address")
-	commands.Agent.Flags().Int64Var(&m.Status.Slots, "slots", 8, "how many sandboxes may be awake")
 	commands.Agent.Flags().StringVar(&host.Endpoint, "containerd", "", "run sandboxes in containers, with the containerd at this socket")
 	inviteCommand := &cobra.Command{Use: "invite TENANT", Short: "Print a new token for a tenant", Args: cobra.ExactArgs(1)}
 	commands.Root.AddCommand(commands.WithClient(inviteCommand, invite))

@@ -28,7 +28,7 @@ func serveName(_ context.Context, t *agent.Task[*Sandbox]) error {
 	return http.Serve(listener, http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) { _, _ = io.WriteString(w, t.Unit.Name) }))
 }
 
-// startupProbe makes a sandbox ready only once its run has begun, as in agentConfig. Without one, it is ready when its start is stored,
+// startupProbe makes a sandbox ready only once its run has begun, as in describe. Without one, it is ready when its start is stored,
 // and a member that freezes before it has confirmed that write leaves a claimed sandbox that does not run.
 func startupProbe(*agent.Task[*Sandbox]) agent.Probes {
 	return agent.Probes{Startup: agent.Probe{Check: func(context.Context) error { return nil }}}
@@ -36,10 +36,7 @@ func startupProbe(*agent.Task[*Sandbox]) agent.Probes {
 
 func TestSandboxesAreServedWithoutAQuorum(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		site := outages.NewSite(t, controlplane.Config{
-			Kinds:  []*kind.Kind{sandboxes.Kind(), pools.Kind(), machines.Kind()},
-			Agents: []controlplane.Agents{{Kind: machines.Kind(), Offer: agent.Offers(offer), Runs: []agent.AnyUnits{units}}},
-		})
+		site := outages.NewSite(t, controlplane.Config{Parts: parts})
 		m, runner := machines.New(), agent.Runner[*Sandbox]{Kind: sandboxes, Run: serveName, Probes: startupProbe}
 		m.Name, m.Status.Slots = "a", 1
 		site.AddAgent(agent.Config{Kind: machines.Kind(), Object: m, Runners: []agent.AnyRunner{runner}})

@@ -54,7 +54,7 @@ func (s *service) claim(r *http.Request) (string, error) {
 	}
 	id := tenant + "/" + r.PathValue("id")
 	request := agent.ClaimRequest{Namespace: namespace, Set: r.PathValue("pool"), ID: id, Wait: 20 * time.Second}
-	sandbox, err := agent.Claim(r.Context(), s.client, units, request, func(s *Sandbox) { s.Labels[tenantLabel] = tenant })
+	sandbox, err := agent.Claim(r.Context(), s.client, units.Units(), request, func(s *Sandbox) { s.Labels[tenantLabel] = tenant })
 	if err != nil {
 		return "", err
 	}

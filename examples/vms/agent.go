@@ -34,7 +34,7 @@ type process struct {
 
 func newHost(machine *Machine) *host {
 	mux := http.NewServeMux()
-	h := &host{cfg: agent.Config{Kind: machines.Kind(), Object: machine, Handler: mux}, running: map[controller.Key]*process{}}
+	h := &host{cfg: agent.Config{Object: machine, Handler: mux}, running: map[controller.Key]*process{}}
 	mux.HandleFunc("GET /log/{namespace}/{name}", func(w http.ResponseWriter, r *http.Request) {
 		http.ServeFile(w, r, h.logFile(controller.Key{Namespace: r.PathValue("namespace"), Name: r.PathValue("name")}))
 	})

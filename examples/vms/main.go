@@ -18,6 +18,7 @@ import (
 	"github.com/keelson-dev/keelson/agent"
 	"github.com/keelson-dev/keelson/apiserver/client"
 	"github.com/keelson-dev/keelson/apiserver/kind"
+	"github.com/keelson-dev/keelson/app"
 	"github.com/keelson-dev/keelson/cli"
 	"github.com/keelson-dev/keelson/controlplane"
 	"github.com/keelson-dev/keelson/scheduler"
@@ -61,10 +62,8 @@ var (
 
 func main() {
 	cfg := controlplane.Config{
-		Kinds: []*kind.Kind{machines.Kind(), vms.Kind()},
-		Agents: []controlplane.Agents{{
-			Kind: machines.Kind(), Units: vms.Kind(), Field: "spec.machine", Subresources: []string{"log"}, Timeout: 20 * time.Second,
-		}},
+		Parts:     app.Parts{app.Agents(machines), vms},
+		Agents:    []controlplane.Agents{{Units: vms.Kind(), Field: "spec.machine", Subresources: []string{"log"}, Timeout: 20 * time.Second}},
 		Scheduler: scheduler.Config{Workload: scheduler.Place(vms, machines, asPod, asNode, bind)},
 		Stages:    []scheduler.Plugin{sameRack{}},
 	}

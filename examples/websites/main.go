@@ -13,8 +13,7 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"github.com/keelson-dev/keelson"
-	"github.com/keelson-dev/keelson/apiserver/kind"
-	"github.com/keelson-dev/keelson/controller"
+	"github.com/keelson-dev/keelson/app"
 	"github.com/keelson-dev/keelson/runtime/process"
 )
 
@@ -34,13 +33,12 @@ func run(ctx context.Context, listen string) error {
 		return err
 	}
 	cluster, err := keelson.New(keelson.Config{
-		Kinds:       []*kind.Kind{websites.Kind()},
-		Controllers: []func(*controller.Manager) error{websiteController.Register},
-		Nodes:       []keelson.NodeConfig{{Name: "node-1"}}, // runs pods as local processes
-		DataDir:     "data",
-		Listen:      listen,
-		StopPods:    true,
-		Logger:      logger,
+		Parts:    app.Parts{websiteController},
+		Nodes:    []keelson.NodeConfig{{Name: "node-1"}}, // runs pods as local processes
+		DataDir:  "data",
+		Listen:   listen,
+		StopPods: true,
+		Logger:   logger,
 	})
 	if err != nil {
 		return err

@@ -24,7 +24,7 @@ type Website = kind.Object[WebsiteSpec, WebsiteStatus]
 
 var websites = kind.Must(kind.Define[WebsiteSpec, WebsiteStatus]("web.example.com/v1", "Website"))
 
-var websiteController = controller.Define(websites, deploy, controller.Owns(kind.Deployment, websites))
+var websiteController = controller.Define(websites, deploy).Owns(kind.Deployment)
 
 // deploy keeps one Deployment for a Website, and sets the Website's status.
 func deploy(ctx context.Context, c client.Client, website *Website) (controller.Result, error) {

@@ -13,6 +13,11 @@ var rules = []rule{
 	{"internal/tests/testport", nil, "the tests of any package reserve ports"},
 	{"internal/tests/teststream", []string{"internal/conn/memnet"}, "the tests of any decoder use it"},
 	{"internal/conn/memnet", nil, "connections know nothing of what they carry"},
+	{"internal/host/reexec", nil, "the process runtime and its callers both import it"},
+	{"app", []string{"agent", "apiserver/kind", "internal/assembly", "internal/private"}, "a small agent declares its application too"},
+	{"internal/assembly", []string{
+		"agent", "apiserver/admission", "apiserver/kind", "controller", "internal/conn/duplex", "internal/conn/wellknown",
+	}, "a small agent links it, and no server"},
 	{"internal/private", nil, "it holds the fields of any struct"},
 	{"internal/collection/ordered", nil, "a container for any values"},
 	{"internal/collection/shortlist", nil, "it abbreviates any list"},
@@ -95,7 +100,7 @@ var rules = []rule{
 		"apiserver/authn/pki", "controller", "controller/clusterinfo", "internal/certs/certrotation", "internal/certs/trust",
 		"internal/rungroup",
 	}, "a node knows the cluster only through HTTPS"},
-	{"internal/cluster/structtags", []string{"apiserver/kind"}, "a control plane checks tags without linking package crd"},
+	{"internal/cluster/structtags", []string{"apiserver/kind"}, "it reads tags, and applies none"},
 	{"internal/cluster/systemobjects", []string{
 		"store", "apiserver/kind", "apiserver/client/...", "apiserver/authz", "apiserver/builtin", "apiserver/wire", "controller",
 		"controller/clusterinfo", "internal/cluster/clusterpki", "internal/host/hostnet", "internal/node/nodebootstrap",
@@ -192,10 +197,11 @@ var rules = []rule{
 	{"container", []string{
 		"container/internal/...", "agent", "apiserver/kind", "apiserver/client", "runtime/...", "kubelet/probe", "kubelet/logs",
 		"internal/unit/confinement", "internal/unit/mask",
-		"kubelet/volume", "internal/agentapi", "internal/files", "internal/rungroup",
+		"kubelet/volume", "internal/agentapi", "internal/files", "internal/host/reexec", "internal/rungroup",
 	}, "it runs on an agent's machine, and links neither a server nor the kubelet"},
 	{"controlplane/backuptest", []string{"controlplane"}, "a suite for storages of backups"},
-	{"controlplane", []string{"agent", "store", "apiserver/...", "controller/...", "scheduler/...", "internal/..."}, "it runs no pods: the root package adds those"},
+	{"controlplane", []string{"agent", "app", "store", "apiserver/...", "controller/...", "scheduler/...", "internal/..."},
+		"it runs no pods: the root package adds those"},
 	{"internal/image", []string{"internal/image/..."}, "the kubelet and the containers of units both import it"},
 	{"container/internal/images", []string{"container/internal/shares", "internal/image/...", "runtime", "internal/rungroup"},
 		"it knows a runtime and a Secret, and no units"},
@@ -209,15 +215,16 @@ var rules = []rule{
 	{"watch", nil, "the event log is the floor: the standard library is all it needs"},
 	{"store", []string{"watch", "store/internal/...", "internal/release"}, "people import the store alone"},
 	{"cli", []string{
-		"internal/unit/logstream", "internal/kubernetes/unknownfields",
+		"internal/unit/logstream", "internal/kubernetes/unknownfields", "app", "internal/assembly",
 		"internal/conn/duplex", "internal/node/nodebootstrap", "internal/rungroup", "cli/internal/...", "agent", "controlplane",
 		"dashboard", "store", "apiserver/...", "controller", "scheduler", "internal/agentapi", "internal/adminapi", "internal/yamlfile",
 		"internal/kubernetes/jsonpath", "internal/collection/shortlist", "internal/unit/restart",
 	}, "a command line for orchestrators without pods"},
 	{"cli/internal/cmdline", []string{
-		"agent", "apiserver/client", "internal/agentapi", "internal/node/nodebootstrap", "internal/collection/shortlist", "internal/release",
+		"agent", "app", "apiserver/client", "internal/agentapi", "internal/node/nodebootstrap", "internal/collection/shortlist",
+		"internal/release",
 	}, "a small agent links it, and no control plane"},
-	{"cli/agentcli", []string{"agent", "cli/internal/cmdline"}, "a small agent links no control plane"},
+	{"cli/agentcli", []string{"agent", "app", "cli/internal/cmdline"}, "a small agent links no control plane"},
 	{"cli/clustercli", []string{"", "cli/...", "agent", "apiserver/builtin", "dashboard", "kubelet/...", "proxy/...", "runtime/..."}, "it adds what needs the kubelet, which cli must not link"},
 	{"internal/adminapi", []string{"internal/agentapi"}, "control planes and their command line both import these types"},
 	{"store/internal/fault", nil, "kinds of errors stand below all that have them"},
@@ -362,15 +369,16 @@ var rules = []rule{
 	{"logging", nil, "an adapter between two loggers"},
 	{"runtime", []string{
 		"internal/conn/duplex", "runtime/...", "internal/conn/spdyclient", "internal/unit/confinement", "internal/rungroup",
+		"internal/host/reexec",
 	}, "container runtimes know nothing of clusters"},
 	{"runtime/internal/crilog", []string{"kubelet/logs"}, "it shares the parser of CRI's log format, and nothing else of the kubelet"},
 	{"internal/unit/confinement", nil, "units and single commands both import it"},
 	{"", []string{
-		"agent", "controlplane", "watch", "store", "store/etcdapi", "store/etcdapi/transport", "apiserver/...", "controller/...",
+		"agent", "app", "controlplane", "watch", "store", "store/etcdapi", "store/etcdapi/transport", "apiserver/...", "controller/...",
 		"scheduler/...", "kubelet/...", "proxy/...", "runtime/...", "internal/...",
 	}, "the root assembles everything"},
 	{"examples", []string{
-		"container", "gateway", "", "agent", "cli", "cli/clustercli", "controlplane", "dashboard", "logging", "watch", "store/...",
+		"container", "gateway", "", "agent", "app", "cli", "cli/clustercli", "controlplane", "dashboard", "logging", "watch", "store/...",
 		"apiserver/...", "controller/...", "scheduler/...", "kubelet/...", "proxy/...", "runtime/...", "reconcile/...", "examples/...",
 	}, "examples use only what users can"},
 }

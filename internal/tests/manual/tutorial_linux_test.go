@@ -88,6 +88,9 @@ func requireSameFiles(t *testing.T, example, dir string) {
 	extra, err := filepath.Glob(filepath.Join(dir, "*.go"))
 	require.NoError(t, err)
 	for _, entry := range entries {
+		if entry.Name() == "doc.go" { // the page has no use for a package comment
+			continue
+		}
 		path := filepath.Join(dir, entry.Name())
 		require.Equal(t, readFile(t, filepath.Join(example, entry.Name())), readFile(t, path), entry.Name())
 		extra = slices.DeleteFunc(extra, func(other string) bool { return other == path })

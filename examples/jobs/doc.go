@@ -1,0 +1,2 @@
+// Jobs is the README's program: a server queues shell scripts, and agents on any number of machines run them.
+package main

@@ -1,0 +1,2 @@
+// Pipelines is the finished program of docs/getting-started.md.
+package main
