@@ -17,7 +17,7 @@ func TestWhatProgramsLink(t *testing.T) {
 			direct[pkg] = append(direct[pkg], imp.path)
 		}
 	}
-	pods := append(ours("kubelet", "proxy", "runtime", "store/etcdapi", "apiserver/crd", "apiserver/aggregation", "controller/deployment"),
+	pods := append(ours("kubelet", "proxy", "runtime", "store/etcdapi", "apiserver/aggregation", "controller/deployment"),
 		"google.golang.org/grpc", "k8s.io/cri-api", "k8s.io/client-go")
 	database := append(ours("store"),
 		"github.com/hashicorp/raft", "github.com/hashicorp/raft-boltdb", "go.etcd.io/bbolt", "github.com/boltdb/bolt")
@@ -25,6 +25,7 @@ func TestWhatProgramsLink(t *testing.T) {
 	for pkg, banned := range map[string][]string{
 		"controlplane":  append(ours("apiserver/admission/webhook", "apiserver/admission/policy"), pods...),
 		"cli":           pods,
+		"app":           slices.Concat(pods, database, server),
 		"cli/agentcli":  slices.Concat(pods, database, server),
 		"examples/jobs": pods,
 		"examples/vms":  pods,
