@@ -35,7 +35,8 @@ func (p AgentsPart[A]) WithOffer(offer func(A) agent.Offer) AgentsPart[A] {
 // WithFlags sets the function that defines flags of the command agent for the fields of the machine's own object. The status is reported
 // at every start, and the labels and the spec only when the machine first registers.
 //
-// A test calls it for each agent, so it should bind nothing else. Add other flags to the command itself: see cli.Commands.
+// The flags' defaults replace what the object has. A test calls define for each agent, so it should bind nothing else. Add other flags
+// to the command itself: see cli.Commands.
 func (p AgentsPart[A]) WithFlags(define func(f *flag.FlagSet, object A)) AgentsPart[A] {
 	p.agents.Flags = nil
 	if define != nil {

@@ -13,6 +13,7 @@ import (
 
 	"github.com/keelson-dev/keelson/agent"
 	"github.com/keelson-dev/keelson/apiserver/client"
+	"github.com/keelson-dev/keelson/apiserver/kind"
 	"github.com/keelson-dev/keelson/app"
 	"github.com/keelson-dev/keelson/controller"
 	"github.com/keelson-dev/keelson/controller/controllertest"
@@ -28,6 +29,11 @@ func deploy(ctx context.Context, c client.Client, s *site) (controller.Result, e
 		return controller.Result{}, errors.New("the registry is down")
 	case "terminal":
 		return controller.Result{}, controller.Terminal(errors.New("no such image"))
+	case "panic":
+		panic("a bug")
+	case "invalid":
+		s.Status.Conditions = []metav1.Condition{{Type: "Own"}}
+		return controller.Result{}, nil
 	case "wait":
 		return controller.Result{Message: "the certificate is pending"}, nil
 	}
@@ -56,7 +62,9 @@ func TestAnOwnerFollowsItsSetAndItsErrors(t *testing.T) {
 		return nil
 	}
 	synctest.Test(t, func(t *testing.T) {
-		parts := app.Parts{hostsPart, tasksPart.WithRunner(agent.Runner[*task]{Run: serve, Prepare: prepare}), siteController}
+		// The predicate hides the changes of a set's status from the function, but not from the condition.
+		filtered := controller.Define(sites, deploy, controller.Owns(taskSets, sites, controller.GenerationChanged)).WithReadyCondition()
+		parts := app.Parts{hostsPart, tasksPart.WithRunner(agent.Runner[*task]{Run: serve, Prepare: prepare}), filtered}
 		fleet := agenttest.New(t, controlplane.Config{Parts: parts})
 		fleet.Join("a")
 		after := func(d time.Duration) (*site, metav1.Condition) {
@@ -80,6 +88,8 @@ func TestAnOwnerFollowsItsSetAndItsErrors(t *testing.T) {
 			{script: "two", wait: time.Hour, reason: "Reconciled"},
 			{script: "wait", wait: time.Second, reason: "Progressing", message: "the certificate is pending"},
 			{script: "error", wait: time.Second, reason: "ReconcileFailed", message: "the registry is down"},
+			{script: "invalid", wait: time.Second, reason: "ReconcileFailed", message: "write the status: "},
+			{script: "panic", wait: time.Second, reason: "ReconcileFailed", message: "panicked"},
 			{script: "terminal", wait: time.Second, reason: "ReconcileFailed", message: "no such image", stalled: true},
 			{script: "error", wait: time.Second, reason: "ReconcileFailed", message: "the registry is down"},
 		} {
@@ -100,18 +110,113 @@ func TestAnOwnerFollowsItsSetAndItsErrors(t *testing.T) {
 	})
 }
 
-func TestAStaleViewDoesNotMakeAnOwnerReady(t *testing.T) {
+// ownerSite runs a controller of sites without a controller of sets, so that the test sets their status.
+type ownerSite struct {
+	*controllertest.ControlPlane
+	t *testing.T
+}
+
+func newOwnerSite(t *testing.T, d controller.Definition[*site], options ...controllertest.Option) ownerSite {
+	cp := controllertest.New(t, append(options, controllertest.Kinds(sites.Kind(), taskSets.Kind()))...)
+	require.NoError(t, d.Register(cp.Manager))
+	cp.Start()
+	return ownerSite{ControlPlane: cp, t: t}
+}
+
+// report gives a set a true condition, for its current spec.
+func (o ownerSite) report(name, condition string) {
+	_, err := client.For(o.Client, taskSets).MutateStatus(o.t.Context(), "default", name, func(set *taskSet) error {
+		conditions := &set.Status.Conditions
+		*conditions = nil
+		controller.SetCondition(conditions, set, metav1.Condition{Type: "Ready", Status: metav1.ConditionFalse, Reason: "Test"})
+		controller.SetCondition(conditions, set, metav1.Condition{Type: condition, Status: metav1.ConditionTrue, Reason: "Test"})
+		return nil
+	})
+	require.NoError(o.t, err)
+}
+
+// everTrue lets ten seconds pass, and reports whether the site had a true condition for its current spec meanwhile.
+func (o ownerSite) everTrue(condition string) (seen bool) {
+	for range 100 {
+		time.Sleep(100 * time.Millisecond)
+		s := controllertest.Get(o.ControlPlane, sites, "default", "shop")
+		c := meta.FindStatusCondition(s.Status.Conditions, condition)
+		seen = seen || (c != nil && c.Status == metav1.ConditionTrue && c.ObservedGeneration == s.Generation)
+	}
+	return seen
+}
+
+func (o ownerSite) ready() metav1.Condition {
+	return *meta.FindStatusCondition(controllertest.Get(o.ControlPlane, sites, "default", "shop").Status.Conditions, "Ready")
+}
+
+func TestAStaleViewMakesAnOwnerNeitherReadyNorStalled(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		cp := controllertest.New(t, controllertest.Kinds(sites.Kind(), taskSets.Kind()), controllertest.Remote(time.Second))
-		require.NoError(t, siteController.Register(cp.Manager))
-		cp.Start()
-		setScript(t, cp.Client, "one") // no controller of sets runs, so the set never becomes ready
-		for range 100 {
-			time.Sleep(100 * time.Millisecond)
-			s := controllertest.Get(cp, sites, "default", "shop")
-			require.False(t, meta.IsStatusConditionTrue(s.Status.Conditions, "Ready"))
+		o := newOwnerSite(t, siteController, controllertest.Remote(time.Second))
+		setScript(t, o.Client, "one")
+		require.False(t, o.everTrue("Ready"))
+		require.Equal(t, "TaskSet shop: it has no condition Ready yet", o.ready().Message)
+		for script, condition := range map[string]string{"two": "Ready", "three": "Stalled"} {
+			o.report("shop", condition)
+			require.True(t, o.everTrue(condition))
+			setScript(t, o.Client, script)
+			require.False(t, o.everTrue(condition), condition)
 		}
-		ready := meta.FindStatusCondition(controllertest.Get(cp, sites, "default", "shop").Status.Conditions, "Ready")
-		require.Equal(t, "TaskSet shop: it has no condition Ready yet", ready.Message)
+	})
+}
+
+func TestAnOwnerIsNotReadyBetweenItsSteps(t *testing.T) {
+	inSteps := func(ctx context.Context, c client.Client, s *site) (controller.Result, error) {
+		for _, name := range []string{"first", "second"} {
+			set, err := client.For(c, taskSets).CreateOrUpdate(ctx, s.Namespace, name, func(set *taskSet) error {
+				return controller.Own(s, set, sites.Kind())
+			})
+			if err != nil || !meta.IsStatusConditionTrue(set.Status.Conditions, "Ready") {
+				time.Sleep(time.Second)
+				return controller.Result{}, err
+			}
+		}
+		return controller.Result{}, nil
+	}
+	synctest.Test(t, func(t *testing.T) {
+		o := newOwnerSite(t, controller.Define(sites, inSteps).Owns(taskSets, kind.Service).WithReadyCondition())
+		setScript(t, o.Client, "one")
+		time.Sleep(1500 * time.Millisecond) // the second call has found the first set unready
+		o.report("first", "Ready")
+		require.False(t, o.everTrue("Ready"))
+
+		service := kind.Service.New() // which has conditions, but never Ready
+		service.Namespace, service.Name, service.Spec.ClusterIP = "default", "shop", "None"
+		require.NoError(t, controller.Own(controllertest.Get(o.ControlPlane, sites, "default", "shop"), service, sites.Kind()))
+		_, err := client.For(o.Client, kind.Service).Create(t.Context(), service)
+		require.NoError(t, err)
+		o.report("second", "Ready")
+		require.True(t, o.everTrue("Ready"))
+	})
+}
+
+func TestNothingThatIsBeingDeletedIsReady(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		d := siteController
+		d.Finalizer = "example.com/bucket"
+		d.Cleanup = func(context.Context, client.Client, *site) error { return errors.New("the bucket is not empty") }
+		o := newOwnerSite(t, d)
+		setScript(t, o.Client, "one")
+		time.Sleep(time.Second)
+		o.report("shop", "Ready")
+		require.True(t, o.everTrue("Ready"))
+
+		sets := client.For(o.Client, taskSets)
+		_, err := sets.Mutate(t.Context(), "default", "shop", func(set *taskSet) error {
+			set.Finalizers = []string{"example.com/hold"}
+			return nil
+		})
+		require.NoError(t, errors.Join(err, sets.Delete(t.Context(), "default", "shop")))
+		require.False(t, o.everTrue("Ready"))
+		require.Equal(t, "TaskSet shop: it is being deleted", o.ready().Message)
+
+		require.NoError(t, client.For(o.Client, sites).Delete(t.Context(), "default", "shop"))
+		time.Sleep(time.Second)
+		require.Equal(t, "Deleting: the bucket is not empty", o.ready().Reason+": "+o.ready().Message)
 	})
 }

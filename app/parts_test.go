@@ -17,6 +17,7 @@ import (
 	"github.com/stretchr/testify/require"
 	"k8s.io/apimachinery/pkg/util/validation/field"
 
+	"github.com/keelson-dev/keelson"
 	"github.com/keelson-dev/keelson/agent"
 	"github.com/keelson-dev/keelson/apiserver/admission"
 	"github.com/keelson-dev/keelson/apiserver/client"
@@ -178,6 +179,16 @@ type misregistered struct{ rejecter }
 
 func (misregistered) Register(*controller.Manager) {}
 
+type byPointer struct{ rejecter }
+
+func (*byPointer) Register(*controller.Manager) error { return nil }
+
+type unitsWithController struct{ app.UnitsPart[*task] }
+
+func (unitsWithController) Register(*controller.Manager) error {
+	return errors.New("it was registered")
+}
+
 func TestAPartOfYourOwn(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		fleet := agenttest.New(t, controlplane.Config{Parts: app.Parts{rejecter{}}})
@@ -189,6 +200,11 @@ func TestTheServerReportsMistakes(t *testing.T) {
 	type badSpec struct {
 		Size string `json:"size" minimum:"many"`
 	}
+	type misspelledSpec struct {
+		Size int `json:"size" minimun:"1"`
+	}
+	second := siteController
+	second.Name = "second"
 	var undefined kind.Type[*task]
 	reader := app.Role("reader").CanRead(sites)
 	for want, cfg := range map[string]controlplane.Config{
@@ -226,6 +242,12 @@ func TestTheServerReportsMistakes(t *testing.T) {
 		"want a name without":                    {Parts: app.Parts{sites, app.Role("a/b").CanEdit(sites)}},
 		"want view, edit or admin":               {Parts: app.Parts{sites, reader.AggregateTo("viewer")}},
 		"ForAgents(sites.example.com): it is no": {Parts: app.Parts{sites, reader.ForAgents(sites)}},
+		"app_test.byPointer has the wrong":       {Parts: app.Parts{byPointer{}}},
+		"wraps an app.Parts":                     {Parts: app.Parts{struct{ app.Parts }{}}},
+		"it was registered":                      {Parts: app.Parts{hostsPart, unitsWithController{UnitsPart: tasksPart}}},
+		"did you mean minimum?":                  {Parts: app.Parts{kind.Must(kind.Define[misspelledSpec, struct{}]("example.com/v1", "Typo"))}},
+		"has Strategy.NeedsVersion":              {Parts: app.Parts{controller.Define(sites.With(kind.Strategy{NeedsVersion: true}), doNothing), sites}},
+		"leave it to one":                        {Parts: app.Parts{hostsPart, tasksPart, siteController, second}},
 		"reader is also in Manifest": {
 			Parts:    app.Parts{sites, reader},
 			Manifest: "{apiVersion: rbac.authorization.k8s.io/v1, kind: ClusterRole, metadata: {name: reader}}",
@@ -260,6 +282,7 @@ func TestTheAgentReportsMistakes(t *testing.T) {
 	for want, parts := range map[string]app.Parts{
 		"add WithRun or WithRunner":       {hostsPart, tasksPart},
 		"choose one by WithAgents":        {hostsPart, app.Agents(builders), tasksPart.WithRun(succeed)},
+		"run none of the units":           {hostsPart, tasksPart.WithAgents(builders).WithRun(succeed)},
 		"already has the flag --name":     {define("name"), tasksPart.WithRun(succeed)},
 		"already has the flag --config":   {define("config"), tasksPart.WithRun(succeed)},
 		"call process.Main() of github.c": {hostsPart, tasksPart.WithRunner(processes)},
@@ -287,5 +310,36 @@ func TestPartsBringTheirCommandsAndFlags(t *testing.T) {
 	commands.Root.SetArgs([]string{"agent", "--join", "https://127.0.0.1:1", "--ca-hash", "sha256:" + strings.Repeat("0", 64)})
 	require.ErrorIs(t, commands.Root.ExecuteContext(t.Context()), checked)
 	require.EqualValues(t, 12, h.Status.CPUs)
-	require.Empty(t, cfg.Agents, "the server would get the units twice")
+}
+
+func TestTheServersFlagsReachTheAgentsOfParts(t *testing.T) {
+	cfg, checked := controlplane.Config{Parts: app.Parts{hostsPart, tasksPart}}, errors.New("checked")
+	commands := cli.New(cli.App{Config: &cfg})
+	commands.Server.PreRunE = func(*cobra.Command, []string) error { return checked }
+	commands.Root.SetOut(io.Discard)
+	commands.Root.SetErr(io.Discard)
+	commands.Root.SetArgs([]string{"server", "--timeout=10m"})
+	cli.Finalize(commands.Root)
+	require.ErrorIs(t, commands.Root.ExecuteContext(t.Context()), checked)
+	require.Equal(t, []controlplane.Agents{{Kind: hosts.Kind(), Timeout: 10 * time.Minute}}, cfg.Agents)
+	_, err := controlplane.New(cfg)
+	require.NoError(t, err)
+}
+
+func TestPartsBesideCRDs(t *testing.T) {
+	const siteCRD = `{apiVersion: apiextensions.k8s.io/v1, kind: CustomResourceDefinition, metadata: {name: sites.example.com}, spec: {
+		group: example.com, scope: Namespaced, names: {kind: Site, plural: sites},
+		versions: [{name: v1, served: true, storage: true, schema: {openAPIV3Schema: {type: object}}}]}}`
+	foreign := kind.Must(kind.Define[struct{}, struct{}]("other.example.org/v1", "Certificate"))
+	owner := controller.Define(tasks, doNothing).Owns(sites, foreign)
+	reader := app.Role("reader").CanRead(sites, foreign)
+	manifest := strings.ReplaceAll(siteCRD, "\t", " ")
+
+	_, err := keelson.New(keelson.Config{Parts: app.Parts{owner, reader}, Manifest: manifest})
+	require.NoError(t, err)
+	_, err = keelson.New(keelson.Config{Parts: app.Parts{owner, reader}})
+	require.ErrorContains(t, err, "watches Site of example.com/v1")
+	require.ErrorContains(t, err, "CanRead(sites.example.com)")
+	_, err = keelson.New(keelson.Config{Parts: app.Parts{controller.Define(sites, doNothing)}, Manifest: manifest})
+	require.ErrorContains(t, err, "also has a CRD in Manifest")
 }

@@ -52,7 +52,7 @@ func TestRolesFollowFromKinds(t *testing.T) {
 			"admin":  editor,
 			"view":   {},
 			"logs":   {"tasks": read, "tasksets": read, "tasks/log": "get"},
-			"exec":   {"tasks": read, "tasksets": read, "tasks/exec": "get create"},
+			"exec":   {"tasks": read, "tasksets": read, "tasks/exec": "create"},
 			"dial":   {"tasks": read, "tasksets": read, "tasks/keelson-dial": "create", "sites": "explain", "sites/status": "update"},
 		} {
 			require.Equal(t, want, permissions(t, fleet, name), name)

@@ -69,14 +69,15 @@ func (d Definition[T]) Owns(kinds ...kind.AnyType) Definition[T] {
 // WithReadyCondition returns a copy of the controller that keeps the conditions Ready and Stalled, in the field Status.Conditions of the
 // type []metav1.Condition. After each call of reconcile, Ready is false:
 //
-//   - with the reason ReconcileFailed and the error's text, if it has failed other than by a conflict;
+//   - with the reason ReconcileFailed and the error's text, if it has failed other than by a conflict, or Deleting if Cleanup has;
 //   - with the reason Progressing, if it has returned a Result.Message;
-//   - with the reason and message of an owned object that is not ready, such as a set during a rollout.
+//   - with the reason and message of an owned object that is not ready, such as a set during a rollout, or that is being deleted.
 //
-// Otherwise Ready is true. Stalled is added after a [Terminal] error, and while an owned object has it. An owned object counts if its kind
-// is passed to Owns and has such a field too, and it is ready once its Ready is true for its current spec.
+// Otherwise Ready is true. Stalled is added after a [Terminal] error, and while an owned object has it. Only one controller of a kind may
+// keep these conditions. All who can read the object can read the error, so keep secrets out of it.
 //
-// All who can read the object can read the error, so keep secrets out of it.
+// An owned object counts if its kind is passed to Owns, is not built in, and has such a field too; units have none. It is ready once its
+// Ready is true for its current spec. For a kind whose conditions never include Ready, use [Watches] instead of Owns.
 func (d Definition[T]) WithReadyCondition() Definition[T] {
 	d.setsReady = true
 	return d
@@ -99,15 +100,18 @@ func (d Definition[T]) Register(m *Manager) error {
 			return Result{}, d.Cleanup(ctx, r.client, obj.(T))
 		}
 	}
-	name := cmp.Or(d.Name, r.kind.Plural)
+	name, sources := cmp.Or(d.Name, r.kind.Plural), d.sources
 	if d.setsReady {
 		ready, err := newReadiness(m, r.kind, d.sources)
 		if err != nil {
 			return fmt.Errorf("controller %q: %w", name, err)
 		}
-		r.reconcile = ready.reporting(r.reconcile)
+		r.setsReady, r.reconcile, sources = true, ready.reporting(r.reconcile), slices.Concat(sources, ready.sources)
+		if r.cleanup != nil {
+			r.cleanup = reportingFailure(r.cleanup)
+		}
 	}
-	return r.register(m, name, d.Config, For(d.kind, r.writes.isNews), d.sources)
+	return r.register(m, name, d.Config, For(d.kind, r.writes.isNews), sources)
 }
 
 // objectReconciler implements a Definition in one manager. It is not generic, so that it is compiled only once.
@@ -115,6 +119,7 @@ type objectReconciler struct {
 	kind               *kind.Kind
 	client             client.Client
 	finalizer          string
+	setsReady          bool
 	reconcile, cleanup objectFunc
 	controller         *Controller
 	writes             statusWrites
@@ -168,30 +173,60 @@ func (r *objectReconciler) Reconcile(ctx context.Context, key Key) (Result, erro
 
 // call passes a copy of an object to f, and writes the status that f has set. keepUnknown is the option that read was read with.
 func (r *objectReconciler) call(ctx context.Context, f objectFunc, read kind.Instance, keepUnknown client.Option) (Result, error) {
-	obj := r.kind.Copy(read)
+	obj, returned := r.kind.Copy(read), false
+	defer func() {
+		if !returned {
+			r.writeFailure(ctx, read, keepUnknown, errors.New("the controller has panicked: see its log"))
+		}
+	}()
 	result, err := f(context.WithValue(ctx, definedKey{}, read.GetUID()), obj)
+	returned = true
 	if kind.Same(read, obj) {
 		return result, err
 	}
 	if !kind.Same(read, withStatus(obj, read)) {
-		return Result{}, errors.Join(err, fmt.Errorf("the controller changed more than the status of its %s, so nothing was written: "+
+		err = errors.Join(err, fmt.Errorf("the controller changed more than the status of its %s, so nothing was written: "+
 			"change the spec and the metadata with client.Typed.Mutate", r.kind.Name))
+		r.writeFailure(ctx, read, keepUnknown, err)
+		return Result{}, err
 	}
-	if errors.Is(ctx.Err(), context.DeadlineExceeded) { // f has used up Config.Timeout, which its status may report
+	writeErr := r.writeStatus(ctx, read, obj, keepUnknown)
+	switch {
+	case writeErr == nil:
+		return result, err
+	case err != nil: // err is not wrapped, because the write must be retried even if err is terminal
+		err = fmt.Errorf("%s; write the status: %w", err.Error(), writeErr)
+	default:
+		err = fmt.Errorf("write the status: %w", writeErr)
+	}
+	if refused(writeErr) {
+		r.writeFailure(ctx, read, keepUnknown, err)
+	}
+	return Result{}, err
+}
+
+// writeFailure sets only the conditions of WithReadyCondition, after a reconcile whose own status cannot be written.
+func (r *objectReconciler) writeFailure(ctx context.Context, read kind.Instance, keepUnknown client.Option, cause error) {
+	if !r.setsReady {
+		return
+	}
+	obj := r.kind.Copy(read)
+	setFailure(ctx, obj, cause)
+	if !kind.Same(read, obj) {
+		_ = r.writeStatus(ctx, read, obj, keepUnknown) // the reconcile has failed anyway
+	}
+}
+
+func (r *objectReconciler) writeStatus(ctx context.Context, read, obj kind.Instance, keepUnknown client.Option) error {
+	if errors.Is(ctx.Err(), context.DeadlineExceeded) { // the function has used up Config.Timeout, which its status may report
 		var cancel context.CancelFunc
 		ctx, cancel = context.WithTimeout(context.WithoutCancel(ctx), ViewTimeout)
 		defer cancel()
 	}
 	end := r.writes.begin(KeyOf(read))
-	revision, writeErr := replaceStatus(ctx, client.For(r.client, kind.Untyped(r.kind)), read, obj, keepUnknown)
-	overtaken := end(revision)
-	switch {
-	case writeErr != nil && err != nil: // err is not wrapped, because the write must be retried even if err is terminal
-		return Result{}, fmt.Errorf("%s; write the status: %w", err.Error(), writeErr)
-	case writeErr != nil:
-		return Result{}, fmt.Errorf("write the status: %w", writeErr)
-	case overtaken:
+	revision, err := replaceStatus(ctx, client.For(r.client, kind.Untyped(r.kind)), read, obj, keepUnknown)
+	if overtaken := end(revision); overtaken && err == nil {
 		r.controller.loop.Add(KeyOf(read), Causes{{Reason: Updated, Kind: r.kind.Name, Object: KeyOf(read)}})
 	}
-	return result, err
+	return err
 }

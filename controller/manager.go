@@ -84,6 +84,7 @@ type Manager struct {
 	names       map[string]bool    // of controllers, including those that New is still setting up
 	controllers []*Controller
 	recorders   map[string]*Recorder
+	readyKinds  []*kind.Kind // whose condition Ready a controller keeps
 
 	privateManager
 }
@@ -265,7 +266,7 @@ func (m *Manager) reserve(c *Controller) error {
 	m.names[c.name] = true
 	m.mu.Unlock()
 	if taken {
-		return errors.New("the manager has one of this name already")
+		return errors.New("the manager has one of this name already: choose another, as with Definition.Name")
 	}
 	err := m.metrics.add(c.loop.Collector())
 	if err != nil {

@@ -23,12 +23,14 @@ const (
 	reasonReconciled  = "Reconciled"
 	reasonFailed      = "ReconcileFailed"
 	reasonProgressing = "Progressing"
+	reasonDeleting    = "Deleting"
 )
 
 // readiness sets the conditions of a Definition's objects from the outcome of a reconcile and from the objects that they own.
 type readiness struct {
-	client client.Client
-	owned  []*informer // of the owned kinds that have conditions
+	client  client.Client
+	owned   []*informer // of the owned kinds that count
+	sources []Source    // report what the controller's own predicates might hide
 }
 
 // verdict is why an object is not ready. The zero value means that it is.
@@ -41,45 +43,85 @@ func newReadiness(m *Manager, k *kind.Kind, sources []Source) (*readiness, error
 	if conditionsOf(k.New()) == nil {
 		return nil, fmt.Errorf("WithReadyCondition: the status of %s needs the field Conditions []metav1.Condition", k.Name)
 	}
+	if !m.reserveReady(k) { // two would overwrite and wake each other without end
+		return nil, fmt.Errorf("WithReadyCondition: another controller keeps the condition Ready of %s: leave it to one", k.Name)
+	}
 	r := &readiness{client: m.Client()}
 	for _, s := range sources {
-		if s.owned == nil {
+		// Built-in kinds with such conditions, such as Service, never have Ready.
+		if s.owned == nil || builtIn(s.owned.kind) || conditionsOf(s.owned.kind.New()) == nil {
 			continue
 		}
-		if i := s.owned(m); conditionsOf(i.kind.New()) != nil {
-			if err := i.addIndex(ownerIndex, ownerKeys); err != nil {
-				return nil, err
-			}
-			r.owned = append(r.owned, i)
+		i := s.owned.informer(m)
+		if err := i.addIndex(ownerIndex, ownerKeys); err != nil {
+			return nil, err
+		}
+		r.owned = append(r.owned, i)
+		if s.owned.where != nil {
+			r.sources = append(r.sources, s.owned.where(verdictChanged))
 		}
 	}
 	return r, nil
 }
 
+func (m *Manager) reserveReady(k *kind.Kind) bool {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	taken := slices.ContainsFunc(m.readyKinds, k.Is)
+	m.readyKinds = append(m.readyKinds, k)
+	return !taken
+}
+
+func verdictChanged(old, now kind.Instance) bool {
+	return old == nil || now == nil || judge(old) != judge(now) || !reflect.DeepEqual(OwnerOf(old), OwnerOf(now))
+}
+
 // reporting returns a function that calls reconcile, and then sets the conditions.
 func (r *readiness) reporting(reconcile objectFunc) objectFunc {
 	return func(ctx context.Context, obj kind.Instance) (Result, error) {
-		before := slices.Clone(*conditionsOf(obj))
+		conditions, before := slices.Clone(*conditionsOf(obj)), r.cachedVerdict(obj)
 		result, err := reconcile(ctx, obj)
-		restoreConditions(obj, before)
-		var v verdict
-		switch {
-		case apierrors.IsConflict(err) || errors.Is(ctx.Err(), context.Canceled): // the next call decides
+		restoreConditions(obj, conditions)
+		if err != nil {
+			setFailure(ctx, obj, err)
 			return result, err
-		case err != nil:
-			v = verdict{reason: reasonFailed, message: err.Error(), stalled: IsTerminal(err)}
-		default:
-			if v, err = r.judgeOwned(ctx, obj); err != nil {
-				return result, err
-			}
-			if result.Message != "" && !v.stalled {
-				v = verdict{reason: reasonProgressing, message: result.Message}
-			}
-			result.Message = v.message
+		}
+		v, err := r.currentVerdict(ctx, obj)
+		if err != nil {
+			return Result{}, err
+		}
+		switch {
+		case result.Message != "" && !v.stalled:
+			v = verdict{reason: reasonProgressing, message: result.Message}
+		case v == verdict{}: // reconcile may not have seen that an object has become ready, which causes another call
+			v = verdict{reason: before.reason, message: before.message}
 		}
 		v.setOn(obj)
+		result.Message = v.message
+		return result, nil
+	}
+}
+
+// reportingFailure returns a function that calls cleanup, and sets the conditions only if that fails.
+func reportingFailure(cleanup objectFunc) objectFunc {
+	return func(ctx context.Context, obj kind.Instance) (Result, error) {
+		result, err := cleanup(ctx, obj)
+		if err != nil {
+			setFailure(ctx, obj, err)
+		}
 		return result, err
 	}
+}
+
+func setFailure(ctx context.Context, obj kind.Instance, err error) {
+	if apierrors.IsConflict(err) || errors.Is(ctx.Err(), context.Canceled) { // the next call decides
+		return
+	}
+	v := verdict{reason: reasonFailed, message: err.Error(), stalled: IsTerminal(err)}
+	if obj.GetDeletionTimestamp() != nil {
+		v.reason = reasonDeleting
+	}
+	v.setOn(obj)
 }
 
 // restoreConditions undoes what reconcile has done to Ready and Stalled, as by assigning a new status. Otherwise each call would give them
@@ -98,29 +140,40 @@ func restoreConditions(obj kind.Instance, before []metav1.Condition) {
 	}
 }
 
-// judgeOwned returns the verdict on an owned object that has stalled, or else on one that is not ready.
-func (r *readiness) judgeOwned(ctx context.Context, owner kind.Instance) (worst verdict, _ error) {
+// cachedVerdict returns the verdict on an owned object that has stalled, or else on one that is not ready.
+func (r *readiness) cachedVerdict(owner kind.Instance) (worst verdict) {
 	for _, i := range r.owned {
 		objects, _ := i.cache.byIndex(ownerIndex, string(owner.GetUID()))
-		v := judgeAll(i.kind, objects)
-		// A view over the network may lack what this reconcile has written, and a new spec must not look rolled out.
-		if v == (verdict{}) && !i.cache.isLive() && judge(owner) != (verdict{}) {
-			page, err := client.For(r.client, kind.Untyped(i.kind)).List(ctx, client.InNamespace(owner.GetNamespace()))
-			if err != nil {
-				return verdict{}, fmt.Errorf("list the %s for the condition Ready: %w", i.kind.Plural, err)
-			}
-			v = judgeAll(i.kind, slices.DeleteFunc(slices.Clone(page.Items), func(obj kind.Instance) bool {
-				return !metav1.IsControlledBy(obj, owner)
-			}))
+		worst = worst.orWorse(judgeAll(i.kind, objects))
+	}
+	return worst
+}
+
+// currentVerdict is cachedVerdict, but asks the server before it declares an owner ready or stalled. A view over the network may lack what
+// the reconcile has just written.
+func (r *readiness) currentVerdict(ctx context.Context, owner kind.Instance) (verdict, error) {
+	cached, stored := r.cachedVerdict(owner), judge(owner)
+	becomesReady := cached == verdict{} && stored != verdict{}
+	becomesStalled := cached.stalled && !stored.stalled
+	mayBeStale := slices.ContainsFunc(r.owned, func(i *informer) bool { return !i.cache.isLive() })
+	if !mayBeStale || (!becomesReady && !becomesStalled) {
+		return cached, nil
+	}
+	var worst verdict
+	for _, i := range r.owned {
+		page, err := client.For(r.client, kind.Untyped(i.kind)).List(ctx, client.InNamespace(owner.GetNamespace()))
+		if err != nil {
+			return verdict{}, fmt.Errorf("list the %s for the condition Ready: %w", i.kind.Plural, err)
 		}
-		worst = worst.orWorse(v)
+		owned := slices.DeleteFunc(slices.Clone(page.Items), func(obj kind.Instance) bool { return !metav1.IsControlledBy(obj, owner) })
+		worst = worst.orWorse(judgeAll(i.kind, owned))
 	}
 	return worst, nil
 }
 
 func judgeAll(k *kind.Kind, objects []kind.Instance) (worst verdict) {
 	for _, obj := range objects {
-		if v := judge(obj); v != (verdict{}) && obj.GetDeletionTimestamp() == nil {
+		if v := judge(obj); v != (verdict{}) {
 			v.message = fmt.Sprintf("%s %s: %s", k.Name, obj.GetName(), v.message)
 			worst = worst.orWorse(v)
 		}
@@ -133,6 +186,8 @@ func judge(obj kind.Instance) verdict {
 	conditions := *conditionsOf(obj)
 	ready := meta.FindStatusCondition(conditions, conditionReady)
 	switch {
+	case obj.GetDeletionTimestamp() != nil:
+		return verdict{reason: reasonProgressing, message: "it is being deleted"}
 	case ready == nil:
 		return verdict{reason: reasonProgressing, message: "it has no condition Ready yet"}
 	case ready.ObservedGeneration != 0 && ready.ObservedGeneration != obj.GetGeneration():

@@ -16,7 +16,14 @@ type Source struct {
 	primary     bool  // it is a For source
 	needsClient bool  // it uses an informer of the manager
 
-	owned func(m *Manager) *informer // of an Owns source; else nil
+	owned *ownedKind // of an Owns source; else nil
+}
+
+// ownedKind is what Definition.WithReadyCondition needs of an Owns source.
+type ownedKind struct {
+	kind     *kind.Kind
+	informer func(m *Manager) *informer
+	where    func(Predicate) Source // the same source with another predicate; nil if it has none
 }
 
 var errIncompleteSource = errors.New("a source needs an informer and a function from objects to keys")
@@ -54,7 +61,10 @@ func Owns[T, O kind.Instance](t kind.Type[T], owner kind.Type[O], where ...Predi
 		}
 		return []Key{key}
 	}, where...)
-	source.owned = func(m *Manager) *informer { return InformerFor(m, t).core }
+	source.owned = &ownedKind{kind: t.Kind(), informer: func(m *Manager) *informer { return InformerFor(m, t).core }}
+	if len(where) > 0 {
+		source.owned.where = func(p Predicate) Source { return Owns(t, owner, p) }
+	}
 	return source
 }
 

@@ -15,6 +15,8 @@ import (
 	kresource "k8s.io/apimachinery/pkg/api/resource"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/util/intstr"
+
+	"github.com/keelson-dev/keelson/internal/kubernetes/structtags"
 )
 
 // The strings that time.ParseDuration and resource.ParseQuantity accept.
@@ -79,7 +81,7 @@ func (b *schemaBuilder) structure(t reflect.Type, prefix string) (*JSONSchemaPro
 
 // field adds a field to the schema of its struct.
 func (b *schemaBuilder) field(into *JSONSchemaProps, f *structField, prefix string) error {
-	tags, err := parseTags(f.Tag)
+	tags, err := structtags.Parse(f.Tag)
 	if err != nil {
 		return fmt.Errorf("%s: %w", f.Name, err)
 	}

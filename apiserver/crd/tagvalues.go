@@ -6,13 +6,13 @@ import (
 	"errors"
 	"fmt"
 	"math"
-	"reflect"
 	"slices"
 	"strconv"
 	"strings"
 )
 
-// tagTypes returns the struct tags that Tagged reads, each with the schema types that it applies to; nil means any.
+// tagTypes returns the struct tags that Tagged reads, each with the schema types that it applies to; nil means any. Package structtags
+// has the same names.
 func tagTypes() map[string][]string {
 	numbers, text, lists, objects := []string{"integer", "number"}, []string{"string"}, []string{"array"}, []string{"object"}
 	return map[string][]string{
@@ -23,54 +23,6 @@ func tagTypes() map[string][]string {
 		"selectable": {"string", "integer", "boolean"}, "scale": {"integer", "string"},
 		"rule": nil, "message": nil, "default": nil, "description": nil, "printColumn": nil,
 	}
-}
-
-// parseTags returns the tags of a field that Tagged reads. Tags of other packages are left alone, unless they look like a
-// misspelling. Unlike reflect.StructTag.Get, it reports bad syntax.
-func parseTags(tag reflect.StructTag) (map[string]string, error) {
-	tags, known := map[string]string{}, tagTypes()
-	for rest := strings.TrimLeft(string(tag), " "); rest != ""; rest = strings.TrimLeft(rest, " ") {
-		name, after, _ := strings.Cut(rest, ":")
-		quoted, err := strconv.QuotedPrefix(after)
-		if err != nil || quoted[0] != '"' || name == "" || strings.ContainsAny(name, " ,\"\t\n") {
-			return nil, fmt.Errorf(`malformed struct tag at %s: want name:"value" pairs separated by spaces, with backslashes doubled`, rest)
-		}
-		rest = after[len(quoted):]
-		if _, twice := tags[name]; twice {
-			return nil, fmt.Errorf("tag %s is given twice", name)
-		}
-		if _, ok := known[name]; ok {
-			tags[name] = tag.Get(name)
-			continue
-		}
-		if slices.Contains([]string{"exclusiveminimum", "exclusivemaximum", "multipleof", "uniqueitems"}, strings.ToLower(name)) {
-			return nil, fmt.Errorf("tag %s is not supported: use a rule or listType", name)
-		}
-		for _, meant := range sortedKeys(known) {
-			if misspells(name, meant) {
-				return nil, fmt.Errorf("tag %s is unknown: did you mean %s?", name, meant)
-			}
-		}
-	}
-	return tags, nil
-}
-
-// misspells reports whether two tag names differ only in case, separators, and one added, dropped, changed or swapped letter.
-func misspells(name, meant string) bool {
-	a, b := strings.ToLower(strings.NewReplacer("_", "", "-", "").Replace(name)), strings.ToLower(meant)
-	if a == "role" || a == "num" { // words in their own right
-		return false
-	}
-	if b == a+"imum" {
-		return true
-	}
-	for a != "" && b != "" && a[0] == b[0] {
-		a, b = a[1:], b[1:]
-	}
-	for a != "" && b != "" && a[len(a)-1] == b[len(b)-1] {
-		a, b = a[:len(a)-1], b[:len(b)-1]
-	}
-	return len(a) <= 1 && len(b) <= 1 || len(a) == 2 && b == string([]byte{a[1], a[0]})
 }
 
 // applyTags puts a field's tags into its schema.

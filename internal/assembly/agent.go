@@ -76,5 +76,8 @@ func (p *Plan) addRunners(cfg *agent.Config) error {
 			errs = append(errs, fmt.Errorf("Parts: Units(%s): an agent cannot run them: add WithRun or WithRunner", u.Kind))
 		}
 	}
+	if idle := len(cfg.Runners) == 0 && cfg.Handler == nil; idle && len(p.Units) > 0 && len(errs) == 0 {
+		return fmt.Errorf("Parts: Agents(%s) run none of the units: see WithAgents", cfg.Kind)
+	}
 	return errors.Join(errs...)
 }

@@ -53,8 +53,15 @@ func Hold(c content) Holder { return Holder{content: c} }
 
 func (h Holder) heldContent() content { return h.content }
 
-// part is app.Part.
-type part interface{ Kinds() []*kind.Kind }
+// part is app.Part, and the others are its optional methods.
+type (
+	part      interface{ Kinds() []*kind.Kind }
+	holder    interface{ heldContent() content }
+	admitter  interface{ Admission() admission.Plugin }
+	registrar interface {
+		Register(*controller.Manager) error
+	}
+)
 
 // Collect reads an app.Parts. The plan has whatever could be read, and [Plan.Err] the mistakes.
 func Collect[List ~[]Part, Part part](parts List) *Plan {
@@ -71,6 +78,7 @@ func Collect[List ~[]Part, Part part](parts List) *Plan {
 		}
 	}
 	collect("Parts", parts)
+	p.checkReferred()
 	return p
 }
 
@@ -78,34 +86,76 @@ func Collect[List ~[]Part, Part part](parts List) *Plan {
 func (p *Plan) Err() error { return errors.Join(p.errs...) }
 
 func (p *Plan) add(one part) error {
-	if v := reflect.ValueOf(one); !v.IsValid() || (v.Kind() == reflect.Pointer && v.IsNil()) {
-		return errors.New("it is nil")
+	if err := checkType(one); err != nil {
+		return err
 	}
 	kinds := one.Kinds()
 	if slices.Contains(kinds, nil) {
 		return errors.New("its kind is not defined: want one from kind.Define, in a variable that is set before the list of parts")
 	}
-	if held, ok := one.(interface{ heldContent() content }); ok {
-		if held.heldContent() == nil {
-			return errors.New("it is the zero value: create it with app.Agents, app.Units or app.Role")
-		}
-		return errors.Join(p.declare(kinds), held.heldContent().addTo(p))
+	if a, ok := one.(admitter); ok {
+		p.Admission = append(p.Admission, a.Admission())
 	}
-	if admitter, ok := one.(interface{ Admission() admission.Plugin }); ok {
-		p.Admission = append(p.Admission, admitter.Admission())
-	} else if reflect.ValueOf(one).MethodByName("Admission").IsValid() {
-		return fmt.Errorf("%T has the wrong method Admission: want Admission() admission.Plugin", one)
+	r, registers := one.(registrar)
+	if registers {
+		p.Controllers = append(p.Controllers, r.Register)
 	}
-	if registrar, ok := one.(interface {
-		Register(*controller.Manager) error
-	}); ok {
-		p.Controllers = append(p.Controllers, registrar.Register)
+	switch h, holds := one.(holder); {
+	case holds && h.heldContent() == nil:
+		return errors.New("it is the zero value: create it with app.Agents, app.Units or app.Role")
+	case holds:
+		return errors.Join(p.declare(kinds), h.heldContent().addTo(p))
+	case registers:
 		p.referred = append(p.referred, kinds...)
 		return nil
-	} else if reflect.ValueOf(one).MethodByName("Register").IsValid() {
-		return fmt.Errorf("%T has the wrong method Register: want Register(*controller.Manager) error", one)
 	}
 	return p.declare(kinds)
+}
+
+// checkType rejects a part whose type would make add overlook something that it is meant to bring. The names of the methods are
+// constants, or the linker would have to keep every method of the binary.
+func checkType(one part) error {
+	v := reflect.ValueOf(one)
+	if !v.IsValid() || (v.Kind() == reflect.Pointer && v.IsNil()) {
+		return errors.New("it is nil")
+	}
+	all := v.Type() // with the methods that have a pointer receiver
+	if all.Kind() != reflect.Pointer {
+		all = reflect.PointerTo(all)
+	}
+	_, wrapsList := all.MethodByName("FillAgent")
+	_, hasRegister := all.MethodByName("Register")
+	_, hasAdmission := all.MethodByName("Admission")
+	_, registers := one.(registrar)
+	_, admits := one.(admitter)
+	switch {
+	case wrapsList:
+		return fmt.Errorf("%T wraps an app.Parts: list that itself", one)
+	case hasRegister && !registers:
+		return fmt.Errorf("%T has the wrong method Register: want Register(*controller.Manager) error, and a pointer if its receiver is one", one)
+	case hasAdmission && !admits:
+		return fmt.Errorf("%T has the wrong method Admission: want Admission() admission.Plugin, and a pointer if its receiver is one", one)
+	}
+	return nil
+}
+
+// checkReferred rejects a controller's definition of a kind if it has behavior that the served one lacks.
+func (p *Plan) checkReferred() {
+	served := p.Kinds()
+	for _, k := range p.referred {
+		chosen := find(served, k)
+		if chosen == nil || chosen == k {
+			continue
+		}
+		have, want := reflect.ValueOf(chosen.Strategy), reflect.ValueOf(k.Strategy)
+		for i := range want.NumField() {
+			if have.Field(i).IsZero() && !want.Field(i).IsZero() {
+				p.errs = append(p.errs, fmt.Errorf("Parts: a controller's definition of %s has Strategy.%s, and that of another part has not: "+
+					"use the same variable in both", k, want.Type().Field(i).Name))
+				break
+			}
+		}
+	}
 }
 
 func (p *Plan) declare(kinds []*kind.Kind) error {

@@ -57,6 +57,17 @@ func MergeAgents[Config any](p *Plan, configured []Config, fields func(*Config) 
 	return merged, nil
 }
 
+// WithEntries returns a copy of Config.Agents that has an entry with a Kind for each kind of agents in the parts, and nothing else from
+// them. The caller can change their settings before the control plane merges the parts.
+func WithEntries[Config any](p *Plan, configured []Config, fields func(*Config) Pool) []Config {
+	var onlyKinds Plan
+	for _, a := range p.Agents {
+		onlyKinds.Agents = append(onlyKinds.Agents, Agents{Kind: a.Kind})
+	}
+	entries, _ := MergeAgents(&onlyKinds, configured, fields) // kinds alone cannot conflict
+	return entries
+}
+
 // checkAgents reports units whose kind of agents is missing or ambiguous, among so many kinds.
 func (u Units) checkAgents(kinds int, found bool) error {
 	switch {

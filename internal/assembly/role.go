@@ -45,7 +45,7 @@ var (
 	Read = Access{Method: "CanRead", Verbs: readVerbs}
 	Edit = Access{Method: "CanEdit", Verbs: slices.Concat(readVerbs, writeVerbs), scales: true}
 	Logs = Access{Method: "CanReadLogs", Subresource: "log", Verbs: []string{"get"}, finds: true}
-	Exec = Access{Method: "CanExec", Subresource: "exec", Verbs: []string{"get", "create"}, finds: true} // a WebSocket begins with GET
+	Exec = Access{Method: "CanExec", Subresource: "exec", Verbs: []string{"create"}, finds: true}
 	Dial = Access{Method: "CanDial", Subresource: duplex.DialSubresource, Verbs: []string{"create"}, finds: true}
 )
 
@@ -100,7 +100,7 @@ func (r Role) check() error {
 // Server is what roles need to know of a control plane.
 type Server struct {
 	Kinds    *kind.Set                   // as they are served, with the subresources of units
-	HasCRDs  bool                        // further kinds can come later
+	MayCome  func(*kind.Kind) bool       // a CRD may define this kind, which is not served yet
 	SetsOf   func(*kind.Kind) *kind.Kind // of a kind of units, or nil
 	IsAgents func(*kind.Kind) bool
 }
@@ -150,12 +150,15 @@ func (r Role) subjects(s Server) (subjects []rbacv1.Subject, _ error) {
 func (g Grant) rules(s Server) ([]rbacv1.PolicyRule, error) {
 	served, known := s.Kinds.Find(g.Kind)
 	switch {
-	case !known && (!s.HasCRDs || builtIn(g.Kind)):
+	case !known && !s.MayCome(g.Kind):
 		return nil, fmt.Errorf("%s(%s): the kind is not served: add it to Parts, or to APIs if it is built in", g.Method, g.Kind)
 	case known && !hasSubresource(served, g.Subresource):
 		return nil, fmt.Errorf("%s(%s): the kind has no subresource %s", g.Method, g.Kind, g.Subresource)
 	}
 	rules := []rbacv1.PolicyRule{rule(g.Kind, g.Subresource, g.Verbs)}
+	if g.Method == Exec.Method && builtIn(g.Kind) { // kubectl opens a WebSocket to a pod, which also needs this verb
+		rules = append(rules, rule(g.Kind, g.Subresource, []string{"get"}))
+	}
 	if g.scales && (!known || served.Scale != nil) {
 		rules = append(rules, rule(g.Kind, "scale", []string{"get", "update", "patch"}))
 	}

@@ -47,15 +47,33 @@ func (c *Config) setsOf(k *kind.Kind) *kind.Kind {
 
 // completeParts does what needs the served kinds, and reports all mistakes that remain.
 func (c *Core) completeParts() error {
-	if err := errors.Join(c.addRoles(), c.tryControllers()); err != nil {
+	if err := errors.Join(c.checkCRDs(), c.addRoles(), c.tryControllers()); err != nil {
 		return fmt.Errorf("keelson: Parts: %w", err)
 	}
 	return nil
 }
 
+// mayCome reports whether a CRD may bring a kind that is not served. In an API group that is served already, that would rather be a kind
+// that the application has forgotten to list, so its CRD must be in the manifest.
+func (c *Core) mayCome(k *kind.Kind) bool {
+	groupIsServed := slices.ContainsFunc(c.Kinds.All(), func(served *kind.Kind) bool { return served.Group == k.Group })
+	return c.Serves(crdResource) && (!groupIsServed || c.manifest.HasCRD(k))
+}
+
+// checkCRDs rejects a kind that both a part and the manifest bring. The CRD would never be established.
+func (c *Core) checkCRDs() error {
+	var errs []error
+	for _, k := range c.cfg.Parts.Kinds() {
+		if c.manifest.HasCRD(k) {
+			errs = append(errs, fmt.Errorf("%s also has a CRD in Manifest: remove that, or list the controller's Register in Controllers instead", k))
+		}
+	}
+	return errors.Join(errs...)
+}
+
 // addRoles adds the parts' roles to the manifest.
 func (c *Core) addRoles() error {
-	server := assembly.Server{Kinds: c.Kinds, HasCRDs: c.Serves(crdResource), SetsOf: c.cfg.setsOf, IsAgents: c.agents.Has}
+	server := assembly.Server{Kinds: c.Kinds, MayCome: c.mayCome, SetsOf: c.cfg.setsOf, IsAgents: c.agents.Has}
 	var documents []string
 	var errs []error
 	for _, role := range c.cfg.Parts.Roles {
@@ -92,7 +110,7 @@ func (c *Core) tryControllers() error {
 		errs = append(errs, register(m))
 	}
 	for _, k := range private.Of(m).Watched() {
-		if _, served := c.Kinds.Find(k); !served && !c.Serves(crdResource) {
+		if _, served := c.Kinds.Find(k); !served && !c.mayCome(k) {
 			errs = append(errs, fmt.Errorf("a controller watches %s of %s, which is not served: add it to Parts, or to APIs if it is built in",
 				k.Name, k.APIVersion()))
 		}

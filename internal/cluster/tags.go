@@ -10,7 +10,7 @@ import (
 
 	"github.com/keelson-dev/keelson/apiserver/crd"
 	"github.com/keelson-dev/keelson/apiserver/kind"
-	"github.com/keelson-dev/keelson/internal/cluster/structtags"
+	"github.com/keelson-dev/keelson/internal/kubernetes/structtags"
 )
 
 // applyTags passes the kinds of Parts to crd.Tagged, if they have tags that it has not applied yet. Without tags a kind is served as it is,
@@ -18,7 +18,10 @@ import (
 func (c *Config) applyTags() error {
 	var errs []error
 	for i, k := range c.Kinds {
-		if !c.Parts.Brings(k) || c.isSet(k) || len(structtags.Ignored(k)) == 0 {
+		if !c.Parts.Brings(k) || c.isSet(k) {
+			continue
+		}
+		if len(structtags.Ignored(k)) == 0 && !structtags.Mistaken(k) {
 			continue
 		}
 		tagged, err := crd.Tagged(kind.Untyped(k))

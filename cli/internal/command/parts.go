@@ -6,18 +6,22 @@ import (
 	"github.com/keelson-dev/keelson/internal/assembly"
 )
 
-// addParts lets the commands see the kinds and agents of the application's parts. The control plane's Config stays as it is: the command
-// server fills it in, and reports the mistakes.
+// addParts lets the commands see the kinds and agents of the application's parts. The control plane's Config only gets an entry for each
+// kind of agents, which flags can change. The command server fills in the rest, and reports the mistakes.
 func (p *Program) addParts() {
+	p.configuredAgents = p.Config.Agents
 	if len(p.Parts) == 0 {
 		return
 	}
 	plan := assembly.Collect(p.Parts)
-	agents, _ := assembly.MergeAgents(plan, *p.Config.Agents, func(a *controlplane.Agents) assembly.Pool {
-		return assembly.Pool{Kind: &a.Kind, Offer: &a.Offer, Runs: &a.Runs}
-	})
+	*p.configuredAgents = assembly.WithEntries(plan, *p.configuredAgents, poolOf)
+	agents, _ := assembly.MergeAgents(plan, *p.configuredAgents, poolOf)
 	p.Config.Agents, p.Config.Kinds = &agents, new(plan.MergeKinds(*p.Config.Kinds))
 	if p.Agent == nil && len(plan.Agents) > 0 {
 		p.Agent = &agent.Config{}
 	}
+}
+
+func poolOf(a *controlplane.Agents) assembly.Pool {
+	return assembly.Pool{Kind: &a.Kind, Offer: &a.Offer, Runs: &a.Runs}
 }

@@ -39,7 +39,8 @@ type Program struct {
 	BackupStorages map[string]func(ctx context.Context, url string) (controlplane.BackupStorage, error)
 	Dashboard      dashboard.Config
 
-	commands Commands
+	commands         Commands
+	configuredAgents *[]controlplane.Agents // what the server gets, whereas Config.Agents includes the parts
 }
 
 // Config points to the fields that controlplane.Config and keelson.Config share.

@@ -37,7 +37,7 @@ func (s *server) defineFlags() {
 	s.defineBackupFlags(f)
 	if len(*cfg.Agents) > 0 {
 		cmdline.LaterFlags(s.cmd, func(f *pflag.FlagSet) {
-			f.Var(agentsTimeout{cfg.Agents}, "timeout", "how long an agent may be silent before it is lost; 0 means 40s")
+			f.Var(agentsTimeout{pools: s.configuredAgents}, "timeout", "how long an agent may be silent before it is lost; 0 means 40s")
 		})
 	}
 }

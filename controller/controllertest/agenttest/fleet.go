@@ -55,7 +55,7 @@ func New(t testing.TB, cfg controlplane.Config) *Fleet {
 	f := &Fleet{t: t, plan: assembly.Collect(cfg.Parts)}
 	cfg.DataDir, cfg.Listen, cfg.Join.Dial = t.TempDir(), "", f.dial
 	cfg.Hosts = append([]string{apiHost}, cfg.Hosts...) // so that its kubeconfigs work with Dial
-	cfg.Agents = f.withAgentsOfParts(cfg.Agents)
+	cfg.Agents = assembly.WithEntries(f.plan, cfg.Agents, poolOf)
 	for i := range cfg.Agents {
 		cfg.Agents[i].Dial = f.dial
 	}

@@ -50,16 +50,8 @@ func ReplaceRun[U kind.Instance](f *Fleet, t kind.Type[U], run func(ctx context.
 	f.plan.Units[at].Runner = runner
 }
 
-// withAgentsOfParts returns a copy of Config.Agents with an entry for each kind of agents in the parts, so that each can get a Dial.
-func (f *Fleet) withAgentsOfParts(configured []controlplane.Agents) []controlplane.Agents {
-	var onlyKinds assembly.Plan
-	for _, a := range f.plan.Agents {
-		onlyKinds.Agents = append(onlyKinds.Agents, assembly.Agents{Kind: a.Kind})
-	}
-	entries, _ := assembly.MergeAgents(&onlyKinds, configured, func(a *controlplane.Agents) assembly.Pool { // kinds alone cannot conflict
-		return assembly.Pool{Kind: &a.Kind, Offer: &a.Offer, Runs: &a.Runs}
-	})
-	return entries
+func poolOf(a *controlplane.Agents) assembly.Pool {
+	return assembly.Pool{Kind: &a.Kind, Offer: &a.Offer, Runs: &a.Runs}
 }
 
 func (f *Fleet) fillAgent(cfg *agent.Config, flags *flag.FlagSet) error {

@@ -86,6 +86,11 @@ func (m Manifest) Join(other Manifest) (Manifest, error) {
 	return slices.Concat(m, other).sorted(), nil
 }
 
+// HasCRD reports whether the manifest defines a kind.
+func (m Manifest) HasCRD(k *kind.Kind) bool {
+	return slices.ContainsFunc(m, func(o manifestObject) bool { return o.kind.Group == "apiextensions.k8s.io" && o.name == k.String() })
+}
+
 func (m Manifest) sorted() Manifest {
 	slices.SortStableFunc(m, func(a, b manifestObject) int { return cmp.Compare(applyOrder(a.kind), applyOrder(b.kind)) })
 	return m

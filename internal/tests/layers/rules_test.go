@@ -100,7 +100,7 @@ var rules = []rule{
 		"apiserver/authn/pki", "controller", "controller/clusterinfo", "internal/certs/certrotation", "internal/certs/trust",
 		"internal/rungroup",
 	}, "a node knows the cluster only through HTTPS"},
-	{"internal/cluster/structtags", []string{"apiserver/kind"}, "it reads tags, and applies none"},
+	{"internal/kubernetes/structtags", []string{"apiserver/kind"}, "it reads tags, and applies none"},
 	{"internal/cluster/systemobjects", []string{
 		"store", "apiserver/kind", "apiserver/client/...", "apiserver/authz", "apiserver/builtin", "apiserver/wire", "controller",
 		"controller/clusterinfo", "internal/cluster/clusterpki", "internal/host/hostnet", "internal/node/nodebootstrap",
@@ -285,7 +285,8 @@ var rules = []rule{
 	{"apiserver/admission/review", []string{"apiserver/admission/internal/patching", "apiserver/kind", "apiserver/client", "apiserver/authn", "apiserver/authz", "apiserver/admission", "apiserver/expr"}, "requests as webhooks and policies see them"},
 	{"apiserver/admission/webhook", []string{"apiserver/internal/hookbody", "apiserver/internal/apimetrics", "apiserver/kind", "apiserver/client", "apiserver/admission", "apiserver/admission/review", "apiserver/hook"}, "a plugin like any other; imported only by who assembles a server"},
 	{"apiserver/admission/policy", []string{"internal/kubernetes/policyquirk", "apiserver/admission/internal/patching", "apiserver/kind", "apiserver/client", "apiserver/authn", "apiserver/authz", "apiserver/admission", "apiserver/admission/review", "apiserver/expr", "apiserver/fieldmanager", "apiserver/openapi"}, "a plugin like any other; imported only by who assembles a server"},
-	{"apiserver/crd", []string{"apiserver/internal/hookbody", "internal/kubernetes/jsonpath", "apiserver/internal/jsonvalue", "apiserver/kind", "apiserver/client", "apiserver/expr", "apiserver/hook", "apiserver/internal/gonames", "apiserver/internal/protobuf", "apiserver/internal/footprint"}, "definitions become kinds; the server is told by who assembles it"},
+	{"apiserver/crd", []string{"internal/kubernetes/structtags",
+		"apiserver/internal/hookbody", "internal/kubernetes/jsonpath", "apiserver/internal/jsonvalue", "apiserver/kind", "apiserver/client", "apiserver/expr", "apiserver/hook", "apiserver/internal/gonames", "apiserver/internal/protobuf", "apiserver/internal/footprint"}, "definitions become kinds; the server is told by who assembles it"},
 	{"apiserver/nodeproxy", []string{"internal/conn/forwarding", "internal/conn/linger", "internal/conn/duplex", "apiserver/kind", "apiserver/client", "apiserver/client/stream", "apiserver/authn", "internal/conn/spdyclient"}, "a way to node agents"},
 	{"apiserver/wire", []string{
 		"internal/conn/forwarding", "internal/stack", "apiserver/internal/mismatch", "internal/conn/dialog", "internal/conn/membody",
