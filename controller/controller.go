@@ -56,6 +56,7 @@ type keyLoop interface {
 	Close()
 	Idle(ctx context.Context) (adds uint64, err error)
 	Status(key Key) workloop.Status[Causes]
+	Troubles() []workloop.Trouble[Key]
 	DropRecord(key Key)
 	Panics() int64
 	Collector() prometheus.Collector

@@ -49,6 +49,7 @@ type informer struct {
 
 	emptyIfUnserved bool        // see ManagerConfig.EmptyIfUnserved
 	absent          atomic.Bool // the view is empty because the server lacks the kind
+	optional        atomic.Bool // its manager was asked for it only in Optionally
 	served          atomic.Bool // a stream has been open
 
 	mu        sync.Mutex
@@ -58,6 +59,7 @@ type informer struct {
 	switched  chan struct{}   // closed when watcher changes
 	alone     time.Time       // since when there is no watcher
 	failure   error           // why the last stream ended or could not be opened
+	attempts  attempts
 
 	placeholderHandlers []func(Key) // guarded by mu; see onUndecodable
 }
@@ -168,18 +170,18 @@ func (i *informer) tell(handlers []func(old, new kind.Instance)) []func(old, new
 
 // follow keeps a stream open until ctx ends. It continues where the last one ended while the server has that history.
 func (i *informer) follow(ctx context.Context) {
+	defer i.resetAttempts()
 	retry := backoff{base: informerBaseDelay, max: informerMaxDelay}
 	anew := true         // there is nothing to continue
 	stuckAt := int64(-1) // the revision at which the last stream failed for a reason that may recur
 	for ctx.Err() == nil {
 		began := time.Now()
+		i.beginAttempt()
 		opened, err := i.stream(ctx, anew)
 		if ctx.Err() != nil {
 			return
 		}
-		i.mu.Lock()
-		i.failure = err
-		i.mu.Unlock()
+		i.endAttempt(began, err)
 		absent := i.showEmpty(opened, err)
 		anew = anew && !opened || expired(err) || errors.Is(err, errUnusable) || absent
 		if opened {
@@ -349,6 +351,9 @@ func (i *informer) setWatcher(w client.Watcher) {
 	i.mu.Lock()
 	defer i.mu.Unlock()
 	i.watcher, i.alone = w, time.Now()
+	if w != nil {
+		i.attempts.running, i.attempts.opened = time.Time{}, i.alone
+	}
 	close(i.switched)
 	i.switched = make(chan struct{})
 }

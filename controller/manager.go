@@ -180,6 +180,7 @@ func (m *Manager) note(i *informer) {
 	if m.optional == 0 {
 		m.required[i] = true
 	}
+	i.optional.Store(!m.required[i])
 	if m.asked != nil {
 		m.asked = append(m.asked, i)
 	} else if !m.ran && !slices.Contains(m.essential, i) && builtIn(i.kind) {

@@ -1,55 +1,128 @@
 package controller
 
 import (
-	"errors"
+	"slices"
 	"time"
 
-	corev1 "k8s.io/api/core/v1"
+	apierrors "k8s.io/apimachinery/pkg/api/errors"
+
+	"github.com/keelson-dev/keelson/apiserver/kind"
+	"github.com/keelson-dev/keelson/internal/workloop"
 )
 
-// trouble is a key whose reconciles fail one after the other.
-type trouble struct {
-	since time.Time // the first failure
-	told  time.Time // the last event about it
+// Trouble describes a key whose reconciles fail or hang, or an informer whose requests do.
+//
+// A key fails if its last error was [Terminal], or if it has failed without a success for 10 seconds. Conflicts count only if
+// they recur for that long. A reconcile hangs once it has run for 45 seconds, and for 5 seconds beyond Config.Timeout. Set a
+// Timeout if reconciles may take longer than 45 seconds. The same times apply to an informer's attempts to list and watch.
+type Trouble struct {
+	Controller string     // the controller's name; empty for an informer
+	Kind       *kind.Kind // of the controller's For source, or of the informer; nil if the controller has no such source
+	Key        Key        // zero for an informer
+
+	Since    time.Time // the start of the first attempt that failed, or of the one that hangs
+	Failures int       // the number of consecutive failures; 0 if it only hangs
+	Err      error     // the last error; nil if it only hangs
+	Terminal bool      // Err is not retried
+	Running  time.Time // the start of the attempt in progress; zero if there is none
+	Hung     bool      // the attempt in progress hangs
 }
 
-const (
-	troubleLasts = time.Second // what is over sooner, such as a conflict with another writer, is no news
-	troubleAgain = time.Minute // between two events about one key, whatever their texts
-)
-
-// report makes an event of a failure that lasts, or that nobody tries to mend, about the object that the key names. The recorder counts repeated
-// ones, so that kubectl describe shows a line for each text.
-func (c *Controller) report(key Key, err error) {
-	now := time.Now()
-	c.mu.Lock()
-	t, ok := c.troubles[key]
-	if !ok {
-		t.since = now
+// Troubles returns the keys that fail or hang, oldest first. Its cost depends only on the number of those and of the running
+// keys. A terminal error is listed until the key's next reconcile succeeds or its object is deleted.
+func (c *Controller) Troubles() []Trouble {
+	var k *kind.Kind
+	if c.objects != nil {
+		k = c.objects.kind
 	}
-	var reported *reportedError
-	news := !errors.As(err, &reported) && (IsTerminal(err) || now.Sub(t.since) >= troubleLasts) && now.Sub(t.told) >= troubleAgain
-	if news {
-		t.told = now
+	var all []Trouble
+	for _, t := range c.loop.Troubles() {
+		abandoned := t.Terminal && !t.Hung
+		if abandoned && k != nil && !c.exists(t.Key) {
+			continue
+		}
+		all = append(all, Trouble{
+			Controller: c.name, Kind: k, Key: t.Key,
+			Since: t.Since, Failures: t.Failures, Err: t.Err, Terminal: t.Terminal, Running: t.Running, Hung: t.Hung,
+		})
 	}
-	c.troubles[key] = t
-	c.mu.Unlock()
-	if !news || c.objects == nil {
-		return
-	}
-	obj, exists := c.objects.cache.get(key)
-	if !exists {
-		return
-	}
-	then := "tries again"
-	if IsTerminal(err) {
-		then = "waits until something changes"
-	}
-	c.manager.Recorder(c.name).Event(obj, corev1.EventTypeWarning, "FailedReconcile", "The controller failed, and %s: %v", then, err)
+	return all
 }
 
-func (c *Controller) recovered(key Key) {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	delete(c.troubles, key)
+// Troubles returns those of the manager's informers and controllers, oldest first. An informer is not listed because the server
+// lacks its kind if the manager can work without it: see [Manager.Optionally] and ManagerConfig.EmptyIfUnserved.
+func (m *Manager) Troubles() []Trouble {
+	m.mu.Lock()
+	controllers := slices.Clone(m.controllers)
+	m.mu.Unlock()
+	var all []Trouble
+	for _, i := range m.known() {
+		if t, ok := i.trouble(); ok {
+			all = append(all, t)
+		}
+	}
+	for _, c := range controllers {
+		all = append(all, c.Troubles()...)
+	}
+	slices.SortStableFunc(all, func(a, b Trouble) int { return a.Since.Compare(b.Since) })
+	return all
+}
+
+// workingStream is how long a stream must stay open to end an informer's failures. A server may accept every watch and fail it at once.
+const workingStream = time.Second
+
+// attempts is the state of an informer's attempts to open a stream.
+type attempts struct {
+	running  time.Time // the start of the attempt that has yet to open a stream
+	opened   time.Time // when the last attempt opened its stream; zero if it has not
+	since    time.Time // the start of the first of the failures
+	failures int
+	lasting  bool // the failures span workloop.Lasting
+}
+
+func (a *attempts) working() bool {
+	return !a.opened.IsZero() && time.Since(a.opened) >= workingStream
+}
+
+func (i *informer) beginAttempt() {
+	i.mu.Lock()
+	defer i.mu.Unlock()
+	i.attempts.running = time.Now()
+}
+
+// endAttempt records why the attempt that began at the given time, or its stream, has ended.
+func (i *informer) endAttempt(began time.Time, err error) {
+	i.mu.Lock()
+	defer i.mu.Unlock()
+	i.failure = err
+	last := i.attempts
+	if last.working() {
+		i.attempts = attempts{}
+		return
+	}
+	if last.failures == 0 {
+		last.since = began
+	}
+	i.attempts = attempts{since: last.since, failures: last.failures + 1, lasting: time.Since(last.since) >= workloop.Lasting}
+}
+
+func (i *informer) resetAttempts() {
+	i.mu.Lock()
+	defer i.mu.Unlock()
+	i.attempts = attempts{}
+}
+
+// trouble returns false unless the informer's requests fail or hang.
+func (i *informer) trouble() (Trouble, bool) {
+	i.mu.Lock()
+	a, err := i.attempts, i.failure
+	i.mu.Unlock()
+	t := Trouble{Kind: i.kind, Since: a.running, Running: a.running}
+	t.Hung = !a.running.IsZero() && time.Since(a.running) >= workloop.Hang
+	if a.failures > 0 {
+		t.Since, t.Failures, t.Err = a.since, a.failures, err
+	}
+	dispensable := apierrors.IsNotFound(err) && (i.absent.Load() || i.optional.Load())
+	failing := a.lasting && !a.working() && !dispensable
+	return t, t.Hung || failing
 }

@@ -31,6 +31,7 @@ type item[K comparable, C any] struct {
 	holders   int32 // the number of sources that have the key
 	dropped   bool  // DropRecord was called while it was running
 	last      record[C]
+	streak    *streak // nil unless the last reconcile failed
 }
 
 // list is a doubly linked list of items. Unlike container/list, it does not allocate.

@@ -48,7 +48,7 @@ type Config[K comparable, C any] struct {
 	Begin func(context.Context, Request[K, C]) (context.Context, func(error))
 	// Exists, if set, replaces the count of Report in deciding which keys are resynced, and keep the record of a success.
 	Exists func(K) bool
-	// Expected, if set, selects errors that are only logged at debug level.
+	// Expected, if set, selects errors that are only logged at debug level, and are trouble only if they recur.
 	Expected func(error) bool
 }
 
@@ -79,6 +79,7 @@ func (l *Loop[K, C]) Work(ctx context.Context) {
 		workers.Go(func() { l.worker(ctx) })
 	}
 	workers.Wait()
+	l.forgetFailing()
 }
 
 // Panics returns the number of reconciles that have panicked.
@@ -91,6 +92,7 @@ type outcome struct {
 	err         error
 	ended       instant
 	terminal    bool
+	expected    bool // by Config.Expected
 	interrupted bool // it failed after the loop's context was canceled
 	exists      bool // by Config.Exists
 }
@@ -123,6 +125,7 @@ func (l *Loop[K, C]) process(ctx context.Context, t *task[K, C], o *outcome) {
 	o.ended = l.now()
 	if o.err != nil {
 		o.Result, o.terminal, o.interrupted = Result{}, IsTerminal(o.err), ctx.Err() != nil
+		o.expected = l.cfg.Expected != nil && l.cfg.Expected(o.err)
 	}
 	if o.interrupted {
 		return
@@ -186,7 +189,7 @@ func (l *Loop[K, C]) logFailure(t *task[K, C], o *outcome) {
 		return
 	}
 	level := zap.WarnLevel
-	if l.cfg.Expected != nil && l.cfg.Expected(o.err) {
+	if o.expected {
 		level = zap.DebugLevel
 	}
 	l.logger(t.Key).Log(level, "reconcile failed", zap.Error(o.err), trigger,
@@ -212,6 +215,11 @@ func (l *Loop[K, C]) plan(t *task[K, C], o *outcome) {
 		again = l.retry(it, l.cfg.Retried)
 	} else {
 		it.failures = 0
+	}
+	if o.err != nil {
+		l.noteFailure(t, o, again)
+	} else {
+		l.endStreak(it)
 	}
 	if resync := l.cfg.Resync; resync > 0 && (o.exists || it.holders > 0) && (again == 0 || again > resync) {
 		l.schedule(it, delay[K, C]{at: o.ended.add(resync), cause: l.cfg.Resynced, priority: l.cfg.ResyncPriority})

@@ -21,8 +21,9 @@ type Queue[K comparable, C any] struct {
 	ready      list[K, C]
 	background list[K, C] // ready, with priority Background
 	running    list[K, C]
-	retired    list[K, C]    // kept only for their record or their rest; oldest first
-	spare      []*item[K, C] // discarded, for reuse
+	retired    list[K, C]               // kept only for their record or their rest; oldest first
+	spare      []*item[K, C]            // discarded, for reuse
+	failing    map[*item[K, C]]struct{} // whose streak lasts, or will by the time of the retry
 	delayed    delayHeap[K, C]
 	near       int // the number of near delays
 	overtaken  int // how often the first background key was passed over
@@ -48,7 +49,7 @@ const maxOvertaken = 9
 
 // NewQueue returns an empty queue. merge combines the causes of a key; it runs under the queue's lock and must be pure.
 func NewQueue[K comparable, C any](backoff Backoff, merge func(old, next C) C) *Queue[K, C] {
-	q := &Queue[K, C]{backoff: backoff, merge: merge, items: map[K]*item[K, C]{}}
+	q := &Queue[K, C]{backoff: backoff, merge: merge, items: map[K]*item[K, C]{}, failing: map[*item[K, C]]struct{}{}}
 	q.epoch = time.Now().Add(-time.Nanosecond) // so that no instant is zero, even in virtual time
 	q.wake.L = &q.mu
 	return q

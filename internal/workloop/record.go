@@ -65,13 +65,16 @@ func (q *Queue[K, C]) DropRecord(key K) {
 	if it := q.items[key]; it != nil {
 		it = q.item(key)
 		it.last, it.dropped = record[C]{}, true
+		q.endStreak(it)
 		q.retire(it)
 	}
 }
 
 // retire bounds the memory for an item that has no pending work. It ignores other items. The caller must not use it afterward.
 func (q *Queue[K, C]) retire(it *item[K, C]) {
-	if it.list != nil || it.delay != nil || it.failures > 0 || it.holders > 0 {
+	pending := it.list != nil || it.delay != nil || it.failures > 0
+	pinned := it.streak != nil && it.streak.pinned
+	if pending || pinned || it.holders > 0 {
 		return
 	}
 	if it.last.began == 0 && it.restUntil == 0 {
@@ -95,6 +98,7 @@ const maxSpare = 10000
 
 func (q *Queue[K, C]) discard(it *item[K, C]) {
 	it.unlink()
+	q.endStreak(it)
 	delete(q.items, it.key)
 	*it = item[K, C]{}
 	if len(q.spare) < maxSpare {
