@@ -25,7 +25,7 @@ type Config struct {
 	Workers   int           // how many keys are reconciled side by side; 0 means 1
 	BaseDelay time.Duration // of the first retry of a key that failed; it doubles each time. 0 means 5 ms
 	MaxDelay  time.Duration // the longest time between retries; 0 means 5 minutes
-	Timeout   time.Duration // ends the context of one reconcile; 0 means none
+	Timeout   time.Duration // ends the context of one reconcile; 0 means none. See Trouble for reconciles that take long
 
 	// Resync reconciles an object again at most this long after its last reconcile, to repair drift that no watch reports. It
 	// needs a For source, and skips objects that are gone or were never reconciled. 0 means never.
@@ -44,7 +44,6 @@ type Controller struct {
 	watched    []*informer // of all sources
 
 	mu        sync.Mutex
-	troubles  map[Key]trouble         // of keys that fail
 	histories map[Key]elapsed.History // of keys whose last reconcile used stored timestamps
 }
 
@@ -80,7 +79,7 @@ func New(m *Manager, name string, r Reconciler, cfg Config, sources ...Source) (
 	}
 	c := &Controller{
 		name: name, reconciler: r, tracer: tracing.Tracer(m.cfg.TracerProvider, "controller"),
-		manager: m, troubles: map[Key]trouble{}, histories: map[Key]elapsed.History{},
+		manager: m, histories: map[Key]elapsed.History{},
 	}
 	c.loop = workloop.New(workloop.Config[Key, Causes]{
 		Name: name, Workers: cfg.Workers, Timeout: cfg.Timeout, Resync: cfg.Resync, KeepDelays: true,
@@ -89,6 +88,7 @@ func New(m *Manager, name string, r Reconciler, cfg Config, sources ...Source) (
 		Begin: c.begin, Reconcile: c.reconcile, Exists: c.exists, Display: display, Merge: mergeCauses,
 		Retried: Causes{{Reason: Retried}}, Requeued: Causes{{Reason: Requeued}}, Resynced: Causes{{Reason: Resynced}},
 		Expected: apierrors.IsConflict, // another writer was first
+		Announce: c.report, QuietDelays: isBuiltinReconciler(r),
 	})
 	if err := m.reserve(c); err != nil {
 		return nil, fmt.Errorf("controller %q: %w", name, err)
@@ -156,19 +156,13 @@ func (c *Controller) Run(ctx context.Context) error {
 	return nil
 }
 
-// begin adds the trace, the history of timestamps and the trigger to a reconcile's context. The function finishes them, and
-// reports a failure as an event.
+// begin adds the trace, the history of timestamps and the trigger to a reconcile's context. The function finishes them.
 func (c *Controller) begin(ctx context.Context, req workloop.Request[Key, Causes]) (context.Context, func(error)) {
 	history := c.history(req.Key)
 	traced, span := c.startSpan(ctx, req.Key, req.Causes)
 	end := func(err error) {
 		tracing.End(span, err)
 		c.keepHistory(req.Key, &history, err == nil)
-		if err == nil {
-			c.recovered(req.Key)
-		} else if ctx.Err() == nil {
-			c.report(req.Key, err)
-		}
 	}
 	return context.WithValue(elapsed.WithHistory(traced, &history), causesKey{}, req.Causes), end
 }

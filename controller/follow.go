@@ -176,13 +176,15 @@ func (i *informer) follow(ctx context.Context) {
 	stuckAt := int64(-1) // the revision at which the last stream failed for a reason that may recur
 	for ctx.Err() == nil {
 		began := time.Now()
-		i.beginAttempt()
+		hang := i.beginAttempt()
 		opened, err := i.stream(ctx, anew)
+		hang.Stop()
 		if ctx.Err() != nil {
 			return
 		}
 		i.endAttempt(began, err)
 		absent := i.showEmpty(opened, err)
+		i.logTrouble()
 		anew = anew && !opened || expired(err) || errors.Is(err, errUnusable) || absent
 		if opened {
 			// An event that cannot be decoded or converted fails every stream that resumes before it. Only a list gets past it.

@@ -15,7 +15,7 @@ type InformerConfig struct {
 	Namespace     string      // only this namespace; empty means all
 	LabelSelector string      // only objects with these labels; empty means all
 	FieldSelector string      // such as spec.nodeName=a; empty means all
-	Logger        *zap.Logger // nil means none
+	Logger        *zap.Logger // nil means that the standard logger prints only mistakes and lasting failures
 }
 
 // Informer is a view of the objects of one kind that keeps itself current while Run runs. Reads are answered from

@@ -21,7 +21,7 @@ import (
 
 // ManagerConfig adjusts a Manager.
 type ManagerConfig struct {
-	Logger         *zap.Logger     // nil means none
+	Logger         *zap.Logger     // nil means that the standard logger prints only panics, lasting failures and hangs, once each
 	LeaderElection *LeaderElection // nil means that controllers run without asking
 	Host           string          // what events name as their source host; empty means none
 

@@ -5,22 +5,44 @@ import (
 	"fmt"
 	"log"
 	"reflect"
+	goruntime "runtime"
 	"slices"
+	"strings"
 	"time"
 
 	"go.uber.org/zap"
 
 	"github.com/keelson-dev/keelson/apiserver/kind"
+	"github.com/keelson-dev/keelson/internal/workloop"
 )
 
 // reportMistake logs an error in how the program uses this package, where no error can be returned. Without a logger it
 // uses the standard one: the program would otherwise do nothing, and not say why.
 func reportMistake(logger *zap.Logger, format string, args ...any) {
-	if text := fmt.Sprintf(format, args...); logger.Core().Enabled(zap.ErrorLevel) {
+	if text := fmt.Sprintf(format, args...); !workloop.Silent(logger) {
 		logger.Warn(text)
 	} else {
 		log.Print("keelson: " + text)
 	}
+}
+
+// isBuiltinReconciler reports whether r is one of this module's built-in reconcilers. Many return their delay together with any error, and
+// mean the back-off to replace it. An application could do nothing about a warning for them.
+func isBuiltinReconciler(r Reconciler) bool {
+	t := reflect.TypeOf(r)
+	if t.Kind() == reflect.Pointer {
+		t = t.Elem()
+	}
+	path := t.PkgPath()
+	if f, ok := r.(ReconcilerFunc); ok && f != nil {
+		path = goruntime.FuncForPC(reflect.ValueOf(f).Pointer()).Name()
+	}
+	path, ours := strings.CutPrefix(path, "github.com/keelson-dev/keelson/")
+	if !ours || strings.Contains(path, "_test") {
+		return false
+	}
+	under := func(dir string) bool { return strings.HasPrefix(path, dir) }
+	return slices.ContainsFunc([]string{"controller/", "internal/cluster/", "internal/unit/"}, under)
 }
 
 // unknownIndex reports, once per name, a lookup in an index that was never added.

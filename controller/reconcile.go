@@ -19,7 +19,8 @@ type ReconcilerFunc func(ctx context.Context, key Key) (Result, error)
 // Reconcile calls f.
 func (f ReconcilerFunc) Reconcile(ctx context.Context, key Key) (Result, error) { return f(ctx, key) }
 
-// Result says when to look again although nothing changed, and why no more was done now. Beside an error it is ignored.
+// Result says when to look again although nothing changed, and why no more was done now. It is ignored if there is an
+// error, and a controller logs the first RequeueAfter that it ignores.
 type Result struct {
 	RequeueAfter time.Duration // 0 means not before something changes
 

@@ -78,16 +78,19 @@ type attempts struct {
 	since    time.Time // the start of the first of the failures
 	failures int
 	lasting  bool // the failures span workloop.Lasting
+	logged   bool
 }
 
 func (a *attempts) working() bool {
 	return !a.opened.IsZero() && time.Since(a.opened) >= workingStream
 }
 
-func (i *informer) beginAttempt() {
+// beginAttempt returns a timer that reports a hang. The caller must stop it.
+func (i *informer) beginAttempt() *time.Timer {
 	i.mu.Lock()
 	defer i.mu.Unlock()
 	i.attempts.running = time.Now()
+	return time.AfterFunc(workloop.Hang, i.logTrouble)
 }
 
 // endAttempt records why the attempt that began at the given time, or its stream, has ended.
@@ -95,15 +98,36 @@ func (i *informer) endAttempt(began time.Time, err error) {
 	i.mu.Lock()
 	defer i.mu.Unlock()
 	i.failure = err
-	last := i.attempts
-	if last.working() {
-		i.attempts = attempts{}
+	a := &i.attempts
+	if a.working() {
+		*a = attempts{}
 		return
 	}
-	if last.failures == 0 {
-		last.since = began
+	if a.failures == 0 {
+		a.since = began
 	}
-	i.attempts = attempts{since: last.since, failures: last.failures + 1, lasting: time.Since(last.since) >= workloop.Lasting}
+	a.failures++
+	a.lasting = time.Since(a.since) >= workloop.Lasting
+	a.running, a.opened = time.Time{}, time.Time{}
+}
+
+// logTrouble reports a hang, and without a logger also lasting failures, once until a stream works.
+func (i *informer) logTrouble() {
+	t, troubled := i.trouble()
+	if !troubled || (!t.Hung && !workloop.Silent(i.logger)) {
+		return
+	}
+	i.mu.Lock()
+	logged := i.attempts.logged
+	i.attempts.logged = true
+	i.mu.Unlock()
+	switch {
+	case logged:
+	case t.Hung:
+		reportMistake(i.logger, "the informer of %s has been waiting for the server for %v", i.kind, workloop.Hang)
+	default:
+		reportMistake(i.logger, "the informer of %s cannot list or watch, and keeps trying: %v", i.kind, t.Err)
+	}
 }
 
 func (i *informer) resetAttempts() {

@@ -3,13 +3,16 @@ package controller
 import (
 	"context"
 	"errors"
+	"log"
 	"strconv"
+	"strings"
 	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
 
 	"github.com/stretchr/testify/require"
+	corev1 "k8s.io/api/core/v1"
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
 
 	"github.com/keelson-dev/keelson/apiserver/client"
@@ -21,6 +24,14 @@ var errBroken = errors.New("broken")
 func advance(d time.Duration) {
 	time.Sleep(d)
 	synctest.Wait()
+}
+
+func standardLog(t *testing.T) *strings.Builder {
+	var printed strings.Builder
+	old := log.Writer()
+	log.SetOutput(&printed)
+	t.Cleanup(func() { log.SetOutput(old) })
+	return &printed
 }
 
 func troubledNames(m *Manager) []string {
@@ -100,7 +111,7 @@ func TestTerminalErrorOutlivesTheRecordsOfOtherKeys(t *testing.T) {
 
 func TestTroublesListInformers(t *testing.T) {
 	clients(t, func(t *testing.T, f *fake, c client.Client) {
-		m, began := newTestManager(t, c), time.Now()
+		m, began, printed := newTestManager(t, c), time.Now(), standardLog(t)
 		InformerFor(m, kind.ConfigMap)
 		require.NoError(t, m.Optionally(func() error {
 			InformerFor(m, kind.Secret)
@@ -141,7 +152,26 @@ func TestTroublesListInformers(t *testing.T) {
 		close(repaired)
 		require.Len(t, all, 1)
 		require.Equal(t, Trouble{Kind: kind.ConfigMap.Kind(), Since: all[0].Running, Running: all[0].Running, Hung: true}, all[0])
+		require.Regexp(t, "^.*cannot list or watch, and keeps trying: broken\n.*waiting for the server for 45s\n$", printed.String())
 		advance(time.Second)
 		require.Empty(t, m.Troubles())
 	})
+}
+
+func TestControllerWithoutLoggerPrintsOnce(t *testing.T) {
+	printed := standardLog(t)
+	synctest.Test(t, func(t *testing.T) {
+		f := newFake()
+		m := newTestManager(t, f)
+		limited := func(context.Context, client.Client, *corev1.ConfigMap) (Result, error) {
+			return Result{RequeueAfter: time.Minute}, errBroken
+		}
+		require.NoError(t, Define(kind.ConfigMap, limited).Register(m))
+		create(t, f, configMap("a", "b", ""))
+		runs(t, m)
+		advance(41 * time.Second)
+		require.Equal(t, 14, m.Troubles()[0].Failures)
+		advance(24 * time.Hour)
+	})
+	require.Regexp(t, "^.*a/b returned an error and Result.RequeueAfter.*\n.*a/b is failing: broken\n$", printed.String())
 }

@@ -131,10 +131,7 @@ func (c *Controller) reportUndecodable(key Key) {
 		c.manager.Recorder(c.name).Event(obj, corev1.EventTypeWarning, "FailedDecode", format, undecodable.Reason(c.objects.kind, obj))
 		return
 	}
-	c.mu.Lock()
-	_, failed := c.troubles[key]
-	c.mu.Unlock()
-	if failed {
+	if c.loop.Status(key).Err != nil {
 		c.loop.Add(key, Causes{{Reason: Retried}})
 	}
 }

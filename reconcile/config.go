@@ -16,7 +16,7 @@ type Config struct {
 	Workers   int           // the number of keys that are reconciled concurrently; 0 means 1
 	BaseDelay time.Duration // before the first retry of a key; it doubles with each failure. 0 means 5 ms
 	MaxDelay  time.Duration // the longest time between retries; 0 means 5 minutes, or BaseDelay if that is longer
-	Timeout   time.Duration // cancels the context of one reconcile; 0 means never
+	Timeout   time.Duration // cancels the context of one reconcile; 0 means never. See Trouble for reconciles that take long
 
 	// Resync queues a key again this long after its last reconcile, to repair drift that no source reports. It applies to the
 	// keys that a source has. 0 means never.
@@ -28,8 +28,8 @@ type Config struct {
 	// Lead restricts the loop to the terms in which this process is the leader. Nil means that it always runs.
 	Lead LeadFunc
 
-	// Logger receives failures, and each reconcile at debug level. If it is nil, the standard logger prints only panics and
-	// sources that keep the workers waiting for a minute.
+	// Logger receives failures, and each reconcile at debug level. If it is nil, the standard logger prints only panics, hangs
+	// and lasting failures of keys, sources and the election, once each.
 	Logger *zap.Logger
 
 	// Metrics has the loop's metrics while it runs. They are those of a controller (docs/metrics.md), so loops and controllers
@@ -39,7 +39,7 @@ type Config struct {
 
 // LeadFunc blocks until this process is the leader or ctx is done. It returns a context that is canceled when the leadership
 // is lost, from which those of the sources and reconciles derive. Once they have all returned, the loop calls resign, unless it
-// is nil.
+// is nil. A loop with a nil resign keeps its term while a source fails.
 type LeadFunc func(ctx context.Context) (term context.Context, resign func(), err error)
 
 func (c Config) validate() error {

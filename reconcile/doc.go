@@ -14,19 +14,26 @@
 // # Removed keys and orphans
 //
 // Workers start once every source has reported all of its keys. A [Request] whose Exists is false therefore means that the key
-// is gone, as far as the sources have seen. To find what was removed during a restart or a failover, add a source that passes
-// the keys of the actual state to [Keys.Enqueue] and returns nil, as the example does. It runs at the start of every term.
+// was gone when the sources last looked. [Poll] and storeloop.Prefix look again for a key from [Loop.Enqueue]. The key may
+// have been stored since, so read it from its origin before you delete anything, as the example does.
+//
+// To find what was removed during a restart or a failover, add a source that passes the keys of the actual state to
+// [Keys.Enqueue] and returns nil. It runs at the start of every term.
 //
 // # Leadership
 //
 // With Config.Lead, sources and workers run only during a term of leadership. Each term starts the sources again, and so
 // reconciles every key. The loop campaigns again when a term ends.
 //
+// If a source has returned errors for 10 seconds without being complete in this term, the loop resigns, so that a standby can
+// work. It campaigns again after a back-off that grows from 10 seconds to a minute. A source that is only slow, or that fails after
+// it was complete, keeps the term.
+//
 // # Failures
 //
 // A reconcile, a source or a campaign that fails or panics is retried with back-off, unless its error is [Terminal].
-// [Loop.Status] returns the error of a key, and [Loop.Health] the others. While a source fails, the workers continue with its last
-// known keys.
+// [Loop.Troubles] lists the keys that fail or hang, [Loop.Status] describes one key, and [Loop.Health] returns the errors of sources
+// and the election. While a source fails, the workers continue with its last known keys.
 //
 // The loop keeps its state in memory, and runs in a testing/synctest bubble.
 package reconcile

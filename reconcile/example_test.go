@@ -17,9 +17,10 @@ func Example() {
 	ctx, cancel := context.WithCancel(context.Background())
 	defer cancel()
 	mailboxes := map[int]bool{7: true}
+	table := map[int]string{1: "v1", 2: "v4"}
 
 	users := reconcile.Poll(time.Minute, func(context.Context) (map[int]string, error) {
-		return map[int]string{1: "v1", 2: "v4"}, nil // SELECT id, version FROM users
+		return table, nil // SELECT id, version FROM users
 	})
 	actual := func(_ context.Context, keys *reconcile.Keys[int]) error {
 		for id := range mailboxes {
@@ -28,7 +29,8 @@ func Example() {
 		return nil
 	}
 	loop, err := reconcile.New("mailboxes", func(_ context.Context, req reconcile.Request[int]) (reconcile.Result, error) {
-		if req.Exists {
+		// req.Exists is as old as the last poll, so it cannot justify deleting mail.
+		if _, found := table[req.Key]; found { // SELECT 1 FROM users WHERE id = $1
 			mailboxes[req.Key] = true
 		} else {
 			delete(mailboxes, req.Key)
@@ -89,6 +91,7 @@ func ExampleKeys() {
 	ctx, cancel := context.WithCancel(context.Background())
 	defer cancel()
 	merged := make(chan string, 1)
+	repository := map[string]bool{"fix-login": true}
 
 	branches := func(ctx context.Context, keys *reconcile.Keys[string]) error {
 		keys.Add("fix-login")
@@ -103,10 +106,14 @@ func ExampleKeys() {
 		}
 	}
 	loop, err := reconcile.New("previews", func(_ context.Context, req reconcile.Request[string]) (reconcile.Result, error) {
-		if req.Exists {
+		switch {
+		case req.Exists:
 			fmt.Printf("deploying %s (%s)\n", req.Key, req.Cause)
+			delete(repository, req.Key)
 			merged <- req.Key
-		} else {
+		case repository[req.Key]:
+			// The branch has been pushed again, which the source has yet to report.
+		default:
 			fmt.Printf("deleting %s (%s)\n", req.Key, req.Cause)
 			cancel()
 		}
@@ -207,5 +214,33 @@ func ExampleLoop_Enqueue() {
 	fmt.Println(<-done)
 	// Output:
 	// fetching website.git
+	// <nil>
+}
+
+// A status page lists the keys that fail or hang. The loop stays healthy, so one bad key does not fail a probe.
+func ExampleTrouble() {
+	ctx, cancel := context.WithCancel(context.Background())
+	defer cancel()
+	loop, err := reconcile.New("imports", func(context.Context, reconcile.Request[string]) (reconcile.Result, error) {
+		return reconcile.Result{}, reconcile.Terminal(errors.New("line 3 has no price"))
+	}, reconcile.Config{})
+	if err != nil {
+		log.Fatal(err)
+	}
+	loop.Enqueue("catalog.csv")
+	done := make(chan error)
+	go func() { done <- loop.Run(ctx) }()
+	if err := loop.Idle(ctx); err != nil {
+		log.Fatal(err)
+	}
+	for _, trouble := range loop.Troubles() {
+		fmt.Printf("%s: attempt %d failed: %v\n", trouble.Key, trouble.Failures, trouble.Err)
+	}
+	fmt.Println("health:", loop.Health())
+	cancel()
+	fmt.Println(<-done)
+	// Output:
+	// catalog.csv: attempt 1 failed: line 3 has no price
+	// health: <nil>
 	// <nil>
 }

@@ -23,6 +23,7 @@ type Loop[K comparable] struct {
 	core     *workloop.Loop[K, Cause]
 	sources  []Source[K]
 	keys     []*Keys[K] // of each source
+	catchUps *catchUps[K]
 	election *part
 	ran      atomic.Bool
 	stopped  chan struct{}
@@ -61,12 +62,13 @@ func New[K comparable](name string, f Func[K], cfg Config, sources ...Source[K])
 			return workloop.Result(result), err
 		},
 	})
+	l.catchUps = newCatchUps(l.core.Queue)
 	for i, source := range sources {
 		p := &part{name: fmt.Sprintf("loop %s: source %d", name, i+1), logger: logger}
 		if source == nil {
 			return nil, fmt.Errorf("%s is nil", p.name)
 		}
-		l.keys = append(l.keys, &Keys[K]{queue: l.core.Queue, part: p, seen: map[K]uint64{}})
+		l.keys = append(l.keys, &Keys[K]{queue: l.core.Queue, part: p, catchUps: l.catchUps, seen: map[K]uint64{}})
 	}
 	return l, nil
 }
@@ -86,25 +88,41 @@ func (l *Loop[K]) Run(ctx context.Context) error {
 		defer registry.Unregister(l.core.Collector())
 	}
 	if l.cfg.Lead == nil {
-		return l.runTerm(ctx, ctx, nil)
+		_, err := l.runTerm(ctx, ctx, nil)
+		return err
 	}
+	backoff, resignations := workloop.Backoff{Base: minResigned, Max: maxResigned}, 0
 	for {
 		term, resign, err := l.campaign(ctx)
-		if term != nil {
-			err = l.runTerm(ctx, term, resign)
+		if term == nil {
+			return err
 		}
-		if err != nil || !sleep(ctx, minRestart) {
+		stuck, err := l.runTerm(ctx, term, resign)
+		pause := minRestart
+		if stuck {
+			pause = backoff.Delay(resignations)
+			resignations++
+		} else {
+			resignations = 0
+		}
+		if err != nil || !sleep(ctx, pause) {
 			return err
 		}
 	}
 }
 
+// The bounds of the pause before a loop that has resigned because of a source campaigns again.
+const (
+	minResigned = 10 * time.Second
+	maxResigned = time.Minute
+)
+
 // campaign returns a nil term if ctx is done or the election has failed permanently.
 func (l *Loop[K]) campaign(ctx context.Context) (term context.Context, resign func(), err error) {
-	defer l.election.set(nil)
+	defer l.election.recovered()
 	err = l.election.retry(ctx, func() error {
 		// A healthy follower blocks in Lead indefinitely, so an earlier failure expires.
-		defer time.AfterFunc(maxRestart, func() { l.election.set(nil) }).Stop()
+		defer time.AfterFunc(maxRestart, l.election.recovered).Stop()
 		won, release, err := l.cfg.Lead(ctx)
 		if err != nil {
 			return err
@@ -114,12 +132,13 @@ func (l *Loop[K]) campaign(ctx context.Context) (term context.Context, resign fu
 		}
 		term, resign = won, release
 		return nil
-	})
+	}, func() {})
 	return term, resign, err
 }
 
-// runTerm runs the sources and then the workers, until ctx or term is done.
-func (l *Loop[K]) runTerm(ctx, term context.Context, resign func()) error {
+// runTerm runs the sources and then the workers, until ctx or term is done. stuck means that it has ended the term because a
+// source keeps the workers from starting.
+func (l *Loop[K]) runTerm(ctx, term context.Context, resign func()) (stuck bool, _ error) {
 	if resign != nil {
 		defer resign()
 	}
@@ -127,14 +146,25 @@ func (l *Loop[K]) runTerm(ctx, term context.Context, resign func()) error {
 	defer cancel()
 	defer context.AfterFunc(ctx, cancel)()
 
+	var resigning atomic.Bool
+	var stepDown func(error)
+	if resign != nil { // otherwise no standby could take over
+		stepDown = func(cause error) {
+			resigning.Store(true)
+			l.election.fail(fmt.Errorf("resigned, because a source keeps failing: %w", cause))
+			cancel()
+		}
+	}
+
 	var running, listing sync.WaitGroup
+	running.Go(func() { l.catchUps.run(term) })
 	errs := make([]error, len(l.sources))
 	for i, source := range l.sources {
 		listing.Add(1)
 		listed := sync.OnceFunc(listing.Done)
 		running.Go(func() {
 			defer listed()
-			if errs[i] = l.keys[i].follow(term, source, listed); errs[i] != nil {
+			if errs[i] = l.keys[i].follow(term, source, listed, stepDown); errs[i] != nil {
 				cancel()
 			}
 		})
@@ -148,11 +178,15 @@ func (l *Loop[K]) runTerm(ctx, term context.Context, resign func()) error {
 		l.mu.Unlock()
 	}
 	running.Wait()
-	return errors.Join(errs...)
+	return resigning.Load(), errors.Join(errs...)
 }
 
 // Enqueue requests a reconcile. The key waits until the workers run. After Run has returned, Enqueue does nothing.
-func (l *Loop[K]) Enqueue(key K) { l.core.Add(key, causeEnqueued) }
+//
+// If no source has the key, it also waits until those that can have caught up (see [Keys.OnCatchUp]). With [Poll] and
+// storeloop.Prefix, a key that is stored and then enqueued therefore arrives with Request.Exists true. So that it cannot starve,
+// an absent key that is enqueued again during three catch-ups in a row is reconciled as absent, and then once more.
+func (l *Loop[K]) Enqueue(key K) { l.core.Enqueue(key, causeEnqueued) }
 
 // WaitSynced waits until the loop leads and every source has reported all of its keys. From then on, [Loop.Status] tells
 // whether a key exists. If ctx is done first, the error says what the loop is waiting for.
@@ -171,8 +205,9 @@ func (l *Loop[K]) WaitSynced(ctx context.Context) error {
 	}
 }
 
-// Idle waits until the loop is synced, and no key is ready, being reconciled, held by Result.MinInterval, or in a back-off of at most
-// 200 ms. It does not wait for later retries, requeues, resyncs, or changes that a source has yet to report.
+// Idle waits until the loop is synced, and no key is ready, being reconciled, waiting for a source to catch up, held by
+// Result.MinInterval, or in a back-off of at most 200 ms. It does not wait for later retries, requeues, resyncs, or changes that a
+// source has yet to report.
 func (l *Loop[K]) Idle(ctx context.Context) error {
 	if err := l.WaitSynced(ctx); err != nil {
 		return err
@@ -194,7 +229,8 @@ func (l *Loop[K]) Status(key K) Status {
 }
 
 // Health returns an error if a source is failing or incomplete, the election is failing, or Run has returned. Sources are
-// numbered from 1. Waiting for leadership is healthy, and [Loop.Status] has the errors of keys.
+// numbered from 1. Waiting for leadership is healthy, except in the back-off after a source has made the loop resign. Keys do not
+// count: see [Loop.Troubles].
 func (l *Loop[K]) Health() error {
 	select {
 	case <-l.stopped:

@@ -18,8 +18,10 @@ type part struct {
 	name   string
 	logger *zap.Logger
 
-	mu  sync.Mutex
-	err error
+	mu      sync.Mutex
+	err     error
+	since   time.Time // of the first failure since it last worked
+	alerted bool      // since it last worked
 }
 
 // The bounds of the pause before a part starts again.
@@ -28,8 +30,8 @@ const (
 	maxRestart = 10 * time.Second
 )
 
-// retry calls f until it succeeds or ctx is done. It returns only terminal errors.
-func (p *part) retry(ctx context.Context, f func() error) error {
+// retry calls f until it succeeds or ctx is done. It returns only terminal errors, and calls failed after each other one.
+func (p *part) retry(ctx context.Context, f func() error, failed func()) error {
 	backoff := workloop.Backoff{Base: minRestart, Max: maxRestart}
 	for failures := 0; ; failures++ {
 		began := time.Now()
@@ -41,6 +43,7 @@ func (p *part) retry(ctx context.Context, f func() error) error {
 			return fmt.Errorf("%s: %w", p.name, err)
 		}
 		p.fail(err)
+		failed()
 		if time.Since(began) > maxRestart {
 			failures = 0
 		}
@@ -67,6 +70,9 @@ func (p *part) failIfSlow(f func()) {
 		defer close(marked)
 		p.set(fmt.Errorf("listing its keys has taken more than %v", slowListing))
 		p.logger.Warn("a source is slow", zap.Error(p.health()))
+		if workloop.Silent(p.logger) {
+			p.alertOnce()
+		}
 	})
 	defer func() {
 		if !slow.Stop() {
@@ -80,15 +86,41 @@ func (p *part) failIfSlow(f func()) {
 func (p *part) alert(err error) {
 	switch {
 	case err == nil:
-	case p.logger.Core().Enabled(zap.ErrorLevel):
+	case !workloop.Silent(p.logger):
 		p.logger.Error("the loop is not working", zap.Error(err))
 	default:
 		log.Printf("keelson: %v", err)
 	}
 }
 
+// alertOnce reports the part's health, unless it has done so since the part last worked.
+func (p *part) alertOnce() {
+	p.mu.Lock()
+	alerted := p.alerted
+	p.alerted = alerted || p.err != nil
+	p.mu.Unlock()
+	if !alerted {
+		p.alert(p.health())
+	}
+}
+
+func (p *part) recovered() {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	p.err, p.since, p.alerted = nil, time.Time{}, false
+}
+
 func (p *part) fail(err error) {
-	p.set(err)
+	p.mu.Lock()
+	p.err = err
+	if p.since.IsZero() {
+		p.since = time.Now()
+	}
+	lasting := time.Since(p.since) >= workloop.Lasting
+	p.mu.Unlock()
+	if lasting && workloop.Silent(p.logger) {
+		p.alertOnce()
+	}
 	p.logger.Warn("failed, and will be retried", zap.String("part", p.name), zap.Error(err))
 }
 

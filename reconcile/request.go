@@ -13,7 +13,7 @@ type Func[K comparable] func(ctx context.Context, req Request[K]) (Result, error
 // Request describes one reconcile.
 type Request[K comparable] struct {
 	Key    K
-	Exists bool  // at least one source has the key
+	Exists bool  // at least one source has reported the key; it may have been stored or deleted since
 	Cause  Cause // the latest one; use it for logs, and base decisions on the current state
 }
 
@@ -46,7 +46,7 @@ func latest(old, next Cause) Cause {
 	return next
 }
 
-// Result is the result of a reconcile. It is ignored if there is an error.
+// Result is the result of a reconcile. It is ignored if there is an error, and a loop logs the first RequeueAfter that it ignores.
 type Result struct {
 	RequeueAfter time.Duration // reconciles the key again after this time, even without a change; 0 means never
 	MinInterval  time.Duration // collects the changes of the key for this long before its next reconcile; 0 means no wait

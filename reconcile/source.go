@@ -3,9 +3,8 @@ package reconcile
 import (
 	"context"
 	"errors"
-	"fmt"
-	"maps"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/keelson-dev/keelson/internal/workloop"
@@ -21,17 +20,20 @@ type Source[K comparable] func(ctx context.Context, keys *Keys[K]) error
 // Keys is the set of keys that one [Source] has. Its methods do not block, and are safe for concurrent use until the source
 // returns.
 type Keys[K comparable] struct {
-	queue *workloop.Queue[K, Cause]
-	part  *part
+	queue    *workloop.Queue[K, Cause]
+	part     *part
+	catchUps *catchUps[K]
 
-	mu       sync.Mutex
-	seen     map[K]uint64 // the last call of the source that added each key
-	call     uint64
-	listing  bool
-	complete func() // tells the term; it may be called repeatedly
+	mu        sync.Mutex
+	seen      map[K]uint64 // the last call of the source that added each key
+	call      uint64
+	listing   bool
+	catchesUp bool   // this call of the source has called OnCatchUp
+	complete  func() // tells the term; it may be called repeatedly
 }
 
-// Add reports that a key exists, and is new or has changed.
+// Add reports that a key exists, and is new or has changed. It exists until the source removes it, so a source that does
+// not learn of every removal must use [Keys.Enqueue] instead.
 func (k *Keys[K]) Add(key K) {
 	k.mu.Lock()
 	defer k.mu.Unlock()
@@ -57,8 +59,9 @@ func (k *Keys[K]) remove(key K) {
 	k.queue.Report(key, causeRemoved, workloop.Normal, int32(len(k.seen)-before))
 }
 
-// Enqueue requests a reconcile without saying whether the key exists, as for an event or a change of something related.
-func (k *Keys[K]) Enqueue(key K) { k.queue.Add(key, causeEnqueued) }
+// Enqueue requests a reconcile without saying whether the key exists, as for an event or a change of something related. It
+// works like [Loop.Enqueue].
+func (k *Keys[K]) Enqueue(key K) { k.queue.Enqueue(key, causeEnqueued) }
 
 // Complete reports that every existing key has been added. The workers wait for it, so a source with nothing to list calls it
 // first. Further calls change no keys.
@@ -71,10 +74,13 @@ func (k *Keys[K]) Complete() {
 				k.remove(key)
 			}
 		}
+		if !k.catchesUp {
+			k.catchUps.register(k, nil) // an earlier call of the source may have registered
+		}
 	}
 	complete := k.complete
 	k.mu.Unlock()
-	k.part.set(nil)
+	k.part.recovered()
 	complete()
 }
 
@@ -83,74 +89,38 @@ var errIncomplete = errors.New("waiting for it to list its keys and call Complet
 // slowListing is how long a source may take to list its keys before that is reported.
 const slowListing = time.Minute
 
-// follow runs a source for one term, and returns only terminal errors.
-func (k *Keys[K]) follow(ctx context.Context, source Source[K], complete func()) error {
+// follow runs a source for one term, and returns only terminal errors. It calls stuck, unless that is nil, if the source keeps
+// returning errors without having been complete in this term.
+func (k *Keys[K]) follow(ctx context.Context, source Source[K], complete func(), stuck func(error)) error {
 	k.part.set(errIncomplete)
 	defer k.part.set(nil)
-	slow := time.AfterFunc(slowListing, func() { k.part.alert(k.part.health()) })
+	slow := time.AfterFunc(slowListing, k.part.alertOnce)
 	defer slow.Stop()
+	var completed atomic.Bool
+	var firstError time.Time
 	return k.part.retry(ctx, func() error {
 		k.mu.Lock()
 		k.call++
-		k.listing = true
+		k.listing, k.catchesUp = true, false
 		k.complete = func() {
 			slow.Stop()
+			completed.Store(true)
 			complete()
 		}
 		k.mu.Unlock()
+		defer k.catchUps.suspend(k)
 		err := source(ctx, k)
 		if err == nil && ctx.Err() == nil { // a canceled listing may be partial
 			k.Complete()
+			k.catchUps.register(k, nil) // its keys no longer change
 		}
 		return err
+	}, func() {
+		if firstError.IsZero() {
+			firstError = time.Now()
+		}
+		if stuck != nil && !completed.Load() && time.Since(firstError) >= workloop.Lasting {
+			stuck(k.part.health())
+		}
 	})
-}
-
-// Poll returns a source that calls list at once, and then an interval after each call. It reports the keys that have appeared,
-// have vanished, or have another value, such as a row's version. A call that fails changes no keys. The interval must be positive.
-//
-// [Loop.Health] reports a call that has run for a minute. The call is not canceled, so list should set its own deadline.
-func Poll[K, V comparable](interval time.Duration, list func(context.Context) (map[K]V, error)) Source[K] {
-	return func(ctx context.Context, keys *Keys[K]) error {
-		if interval <= 0 {
-			return Terminal(fmt.Errorf("the interval of Poll is %v, want more than 0", interval))
-		}
-		if list == nil {
-			return Terminal(errors.New("the function of Poll is nil"))
-		}
-		known, err := list(ctx)
-		if err != nil {
-			return err
-		}
-		known = reportDifference(keys, nil, known)
-		for sleep(ctx, interval) {
-			var current map[K]V
-			keys.part.failIfSlow(func() { current, err = list(ctx) })
-			switch {
-			case ctx.Err() != nil || workloop.IsTerminal(err):
-				return err
-			case err != nil:
-				keys.part.fail(err) // starting over would reconcile every key
-			default:
-				known = reportDifference(keys, known, current)
-			}
-		}
-		return nil
-	}
-}
-
-// reportDifference returns a copy of current, whose owner may reuse it.
-func reportDifference[K, V comparable](keys *Keys[K], known, current map[K]V) map[K]V {
-	for key, value := range current {
-		if old, ok := known[key]; !ok || old != value {
-			keys.Add(key)
-		}
-	}
-	for key := range known {
-		if _, ok := current[key]; !ok {
-			keys.Remove(key)
-		}
-	}
-	keys.Complete()
-	return maps.Clone(current)
 }

@@ -21,7 +21,12 @@ type task struct {
 // supervise keeps a process for each placement on this member, and publishes its address as the placement's value.
 func (m *member) supervise(ctx context.Context, req reconcile.Request[string]) (_ reconcile.Result, err error) {
 	t := m.processes[req.Key]
+	key := []byte("/placed/" + m.name + "/" + req.Key)
 	if !req.Exists {
+		// The watch may lag behind a new placement, so only the store can confirm the absence.
+		if _, placed, err := m.store.Get(ctx, key); placed || err != nil {
+			return reconcile.Result{}, err
+		}
 		if t != nil {
 			t.stop()
 			delete(m.processes, req.Key)
@@ -34,7 +39,6 @@ func (m *member) supervise(ctx context.Context, req reconcile.Request[string]) (
 		}
 		m.processes[req.Key] = t
 	}
-	key := []byte("/placed/" + m.name + "/" + req.Key)
 	_, err = m.store.Update(ctx, func(tx *store.Tx) error {
 		if published, placed := tx.Get(key); placed && string(published) != t.address {
 			tx.Put(key, []byte(t.address))

@@ -6,7 +6,7 @@ import (
 	"strings"
 )
 
-// Idle waits until no key is ready, running or about to be retried. It returns the number of adds so far, by which a caller
+// Idle waits until no key is ready, parked, running or about to be retried. It returns the number of adds so far, by which a caller
 // can tell that nothing happened between two calls. If ctx is done first, the error describes the pending work.
 func (l *Loop[K, C]) Idle(ctx context.Context) (uint64, error) {
 	for {
@@ -36,7 +36,9 @@ func (q *Queue[K, C]) Busy() (uint64, <-chan struct{}) {
 	return q.adds, q.idle
 }
 
-func (q *Queue[K, C]) isIdle() bool { return q.ready.len+q.background.len+q.running.len+q.near == 0 }
+func (q *Queue[K, C]) isIdle() bool {
+	return q.ready.len+q.background.len+q.parked.len+q.running.len+q.near == 0
+}
 
 func (q *Queue[K, C]) notifyIdle() {
 	if q.idle != nil && q.isIdle() {
@@ -51,6 +53,9 @@ func (l *Loop[K, C]) describe() string {
 	var samples []Request[K, C]
 	l.mu.Lock()
 	fmt.Fprintf(&b, "%d ready, %d being reconciled, %d about to be retried", l.ready.len+l.background.len, l.running.len, l.near)
+	if l.parked.len > 0 {
+		fmt.Fprintf(&b, ", %d waiting for a source to catch up", l.parked.len)
+	}
 	for key, it := range l.items {
 		if it.queued != 0 || it.began != 0 {
 			samples = append(samples, Request[K, C]{Key: key, Causes: it.causes})

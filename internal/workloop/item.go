@@ -23,15 +23,19 @@ type item[K comparable, C any] struct {
 	prev, next *item[K, C]
 	delay      *delay[K, C]
 
-	causes    C       // since the key was last handed out
-	queued    instant // when it became ready, or was added while running
-	began     instant // when it was handed out, if it is running
-	restUntil instant // it does not become ready before then
-	failures  int
-	holders   int32 // the number of sources that have the key
-	dropped   bool  // DropRecord was called while it was running
-	last      record[C]
-	streak    *streak // nil unless the last reconcile failed
+	causes     C       // since the key was last handed out
+	queued     instant // when it became ready, or was added while running
+	began      instant // when it was handed out, if it is running
+	restUntil  instant // it does not become ready before then
+	failures   int
+	holders    int32 // the number of sources that have the key
+	dropped    bool  // DropRecord was called while it was running
+	hangLogged bool  // the watchdog has reported a hang, and no reconcile has ended in time since
+	last       record[C]
+	streak     *streak // nil unless the last reconcile failed
+
+	enqueued, parkedAt uint64 // the numbers of its last Enqueue, and of the one that it waits for while it is parked
+	confirmations      int    // of its absence, since it was last handed out
 }
 
 // list is a doubly linked list of items. Unlike container/list, it does not allocate.

@@ -17,9 +17,11 @@ import (
 type Loop[K comparable, C any] struct {
 	*Queue[K, C]
 
-	cfg     Config[K, C]
-	metrics *metrics // nil without Config.Metrics
-	panics  atomic.Int64
+	cfg         Config[K, C]
+	metrics     *metrics // nil without Config.Metrics
+	panics      atomic.Int64
+	watchdog    watchdog
+	delayLogged atomic.Bool // a delay that came with an error
 }
 
 // Config configures a Loop. The caller has validated it, and its public counterparts document the numbers.
@@ -36,6 +38,7 @@ type Config[K comparable, C any] struct {
 
 	ResyncPriority Priority
 	KeepDelays     bool // a reconcile does not cancel the pending delay of its key
+	QuietDelays    bool // a delay that is returned with an error is not logged
 
 	Reconcile func(context.Context, Request[K, C]) (Result, error)
 	Display   func(K) string
@@ -50,6 +53,9 @@ type Config[K comparable, C any] struct {
 	Exists func(K) bool
 	// Expected, if set, selects errors that are only logged at debug level, and are trouble only if they recur.
 	Expected func(error) bool
+	// Announce, if set, receives the errors of a key that are terminal or have recurred for a second. If it returns true, it is not
+	// called for the same streak of failures for a minute.
+	Announce func(K, error) bool
 }
 
 // Result is the result of a successful reconcile.
@@ -80,6 +86,7 @@ func (l *Loop[K, C]) Work(ctx context.Context) {
 	}
 	workers.Wait()
 	l.forgetFailing()
+	l.stopWatchdog()
 }
 
 // Panics returns the number of reconciles that have panicked.
@@ -105,6 +112,7 @@ func (l *Loop[K, C]) worker(ctx context.Context) {
 		if t.item.delay != nil && !l.cfg.KeepDelays {
 			l.unschedule(t.item.delay)
 		}
+		l.armWatchdog()
 		l.mu.Unlock()
 		var o outcome
 		l.process(ctx, &t, &o)
@@ -121,8 +129,12 @@ func (l *Loop[K, C]) process(ctx context.Context, t *task[K, C], o *outcome) {
 	if verbose {
 		l.logger(t.Key).Debug("reconcile", zap.String("trigger", fmt.Sprint(t.Causes)))
 	}
-	o.Result, o.err = l.call(ctx, t.Request)
+	o.Result, o.err = l.call(ctx, t)
 	o.ended = l.now()
+	if ignored := o.err != nil && o.RequeueAfter > 0; ignored && !l.cfg.QuietDelays && !l.delayLogged.Swap(true) {
+		l.warn("the reconcile of %s returned an error and Result.RequeueAfter, which is ignored: return no error to wait for %v",
+			l.cfg.Display(t.Key), o.RequeueAfter)
+	}
 	if o.err != nil {
 		o.Result, o.terminal, o.interrupted = Result{}, IsTerminal(o.err), ctx.Err() != nil
 		o.expected = l.cfg.Expected != nil && l.cfg.Expected(o.err)
@@ -135,13 +147,14 @@ func (l *Loop[K, C]) process(ctx context.Context, t *task[K, C], o *outcome) {
 	l.metrics.reconciled(o, t.began.sub(t.queued), took)
 	if o.err != nil {
 		l.logFailure(t, o)
+		l.announce(t, o)
 	} else if verbose {
 		l.logger(t.Key).Debug("reconciled", zap.Duration("took", took), zap.Duration("requeue", o.RequeueAfter))
 	}
 }
 
-func (l *Loop[K, C]) call(loop context.Context, req Request[K, C]) (_ Result, err error) {
-	ctx := loop
+func (l *Loop[K, C]) call(loop context.Context, t *task[K, C]) (_ Result, err error) {
+	ctx, req := loop, t.Request
 	if l.cfg.Begin != nil {
 		var end func(error)
 		ctx, end = l.cfg.Begin(ctx, req)
@@ -166,7 +179,10 @@ func (l *Loop[K, C]) call(loop context.Context, req Request[K, C]) (_ Result, er
 		l.metrics.panicked()
 		err = fmt.Errorf("reconcile of %s panicked: %v\n%s", l.cfg.Display(req.Key), p, debug.Stack())
 		if !l.cfg.Logger.Core().Enabled(zap.WarnLevel) {
-			log.Printf("keelson: %s: %v", l.cfg.Name, err)
+			if s := t.failing(); !s.panicked {
+				s.panicked = true
+				log.Printf("keelson: %s: %v", l.cfg.Name, err)
+			}
 		} else if loop.Err() != nil { // an interrupted reconcile is not logged as a failure
 			l.cfg.Logger.Warn("panic while stopping", zap.Error(err))
 		}
@@ -180,7 +196,7 @@ func (l *Loop[K, C]) logger(key K) *zap.Logger {
 }
 
 func (l *Loop[K, C]) logFailure(t *task[K, C], o *outcome) {
-	if !l.cfg.Logger.Core().Enabled(zap.ErrorLevel) {
+	if Silent(l.cfg.Logger) {
 		return
 	}
 	trigger := zap.String("trigger", fmt.Sprint(t.Causes))
@@ -204,6 +220,7 @@ func (l *Loop[K, C]) plan(t *task[K, C], o *outcome) {
 		return
 	}
 	it.restUntil = 0
+	it.hangLogged = it.hangLogged && l.hung(it, o.ended)
 	if o.MinInterval > 0 {
 		it.restUntil = o.ended.add(o.MinInterval)
 	}

@@ -15,6 +15,8 @@ type Queue[K comparable, C any] struct {
 	merge   func(old, next C) C
 	epoch   time.Time
 
+	absences[K, C] // guarded by mu
+
 	mu         sync.Mutex
 	wake       sync.Cond // a key may be available, or a waiter has to stop
 	items      map[K]*item[K, C]
@@ -52,6 +54,7 @@ func NewQueue[K comparable, C any](backoff Backoff, merge func(old, next C) C) *
 	q := &Queue[K, C]{backoff: backoff, merge: merge, items: map[K]*item[K, C]{}, failing: map[*item[K, C]]struct{}{}}
 	q.epoch = time.Now().Add(-time.Nanosecond) // so that no instant is zero, even in virtual time
 	q.wake.L = &q.mu
+	q.confirmed, q.signal = AllConfirmed, make(chan struct{}, 1)
 	return q
 }
 
@@ -69,6 +72,9 @@ func (q *Queue[K, C]) Report(key K, cause C, priority Priority, holders int32) {
 	}
 	it := q.item(key)
 	it.holders += holders
+	if it.list == &q.parked && it.holders > 0 {
+		q.unpark(it)
+	}
 	q.add(it, cause, priority)
 }
 
@@ -141,6 +147,7 @@ type task[K comparable, C any] struct {
 	item          *item[K, C]
 	queued, began instant
 	failures      int
+	streak        *streak
 }
 
 // take waits for a key and describes it in t. The caller arranges for wakeAll to be called when ctx is canceled.
@@ -153,6 +160,8 @@ func (q *Queue[K, C]) take(ctx context.Context, t *task[K, C]) error {
 		if q.closed {
 			return ErrClosed
 		}
+		q.park(&q.ready)
+		q.park(&q.background)
 		if q.ready.len+q.background.len == 0 {
 			continue
 		}
@@ -165,8 +174,12 @@ func (q *Queue[K, C]) take(ctx context.Context, t *task[K, C]) error {
 		q.running.push(it)
 		t.Key, t.Causes, t.Held = it.key, it.causes, it.holders > 0
 		t.item, t.queued, t.began, t.failures = it, it.queued, now, it.failures
+		t.streak, it.confirmations = it.streak, 0
 		var none C
 		it.causes, it.queued, it.began, it.dropped = none, 0, now, false
+		if q.unconfirmed(it) { // see maxOutrun
+			q.add(it, t.Causes, Normal)
+		}
 		return nil
 	}
 }
@@ -221,7 +234,7 @@ func (q *Queue[K, C]) Close() {
 	q.delayed, q.near = nil, 0
 	for _, it := range q.items {
 		it.delay, it.queued, it.failures = nil, 0, 0
-		if it.list == &q.ready || it.list == &q.background {
+		if it.list == &q.ready || it.list == &q.background || it.list == &q.parked {
 			it.unlink()
 		}
 		q.retire(it)

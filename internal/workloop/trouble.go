@@ -1,6 +1,7 @@
 package workloop
 
 import (
+	"cmp"
 	"slices"
 	"time"
 )
@@ -13,6 +14,9 @@ const (
 
 	timeoutGrace     = 5 * time.Second // for a reconcile to return after its timeout
 	expectedFailures = 3               // the fewest failures in a row at which an expected error is trouble
+
+	announceAfter = time.Second // what is over sooner, such as a conflict with another writer, is not worth an event
+	announceEvery = time.Minute
 )
 
 // Trouble describes a key that fails or hangs. Its public counterparts document the fields.
@@ -33,15 +37,40 @@ type streak struct {
 	err      error
 	terminal bool
 	pinned   bool // Config.Exists has the key, so its item is not retired
+	logged   bool // by the watchdog
+
+	// The worker that runs the key owns these fields, and needs no lock.
+	panicked              bool // a panic has been printed
+	firstEnded, announced instant
+}
+
+func (s *streak) due(now instant) bool { return s.terminal || now.sub(s.since) >= Lasting }
+
+// failing returns the streak of a task that has failed.
+func (t *task[K, C]) failing() *streak {
+	if t.streak == nil {
+		t.streak = &streak{since: t.began}
+	}
+	return t.streak
+}
+
+func (l *Loop[K, C]) announce(t *task[K, C], o *outcome) {
+	s := t.failing()
+	s.firstEnded = cmp.Or(s.firstEnded, o.ended)
+	lasts := o.terminal || o.ended.sub(s.firstEnded) >= announceAfter
+	recent := s.announced != 0 && o.ended.sub(s.announced) < announceEvery
+	if l.cfg.Announce == nil || !lasts || recent {
+		return
+	}
+	if l.cfg.Announce(t.Key, o.err) {
+		s.announced = o.ended
+	}
 }
 
 // noteFailure extends the streak of a key. It needs mu.
 func (l *Loop[K, C]) noteFailure(t *task[K, C], o *outcome, retryAfter time.Duration) {
-	it := t.item
-	if it.streak == nil {
-		it.streak = &streak{since: t.began}
-	}
-	s := it.streak
+	it, s := t.item, t.failing()
+	it.streak = s
 	s.failures++
 	s.err, s.terminal, s.pinned = o.err, o.terminal, o.exists && !it.dropped
 
@@ -62,13 +91,15 @@ func (q *Queue[K, C]) endStreak(it *item[K, C]) {
 	}
 }
 
-// forgetFailing ends the listed streaks when the workers stop, since another process may repair the keys.
+// forgetFailing ends all streaks when the workers stop, since another process may repair the keys.
 func (q *Queue[K, C]) forgetFailing() {
 	q.mu.Lock()
 	defer q.mu.Unlock()
-	for it := range q.failing {
-		q.endStreak(it)
-		q.retire(it)
+	for _, it := range q.items {
+		if it.streak != nil {
+			q.endStreak(it)
+			q.retire(it)
+		}
 	}
 }
 
@@ -77,25 +108,19 @@ func (l *Loop[K, C]) Troubles() []Trouble[K] {
 	var all []Trouble[K]
 	l.mu.Lock()
 	now := l.now()
-	l.eachTroubled(now, func(it *item[K, C]) { all = append(all, l.trouble(it, now)) })
-	l.mu.Unlock()
-	slices.SortFunc(all, func(a, b Trouble[K]) int { return a.Since.Compare(b.Since) })
-	return all
-}
-
-// eachTroubled needs mu.
-func (l *Loop[K, C]) eachTroubled(now instant, visit func(*item[K, C])) {
 	for it := l.running.first; it != nil; it = it.next {
 		if l.hung(it, now) {
-			visit(it)
+			all = append(all, l.trouble(it, now))
 		}
 	}
 	for it := range l.failing {
-		due := it.streak.terminal || now.sub(it.streak.since) >= Lasting
-		if due && !l.hung(it, now) {
-			visit(it)
+		if it.streak.due(now) && !l.hung(it, now) {
+			all = append(all, l.trouble(it, now))
 		}
 	}
+	l.mu.Unlock()
+	slices.SortFunc(all, func(a, b Trouble[K]) int { return a.Since.Compare(b.Since) })
+	return all
 }
 
 func (l *Loop[K, C]) hung(it *item[K, C], now instant) bool {

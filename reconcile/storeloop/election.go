@@ -17,6 +17,7 @@ import (
 // its successor, where 0 means one minute.
 //
 // Each call of Election creates one candidate. Loops that share the result lead together, and the last to stop hands over at once.
+// One whose source keeps failing therefore hands over only if the others resign too. To fail over alone, it needs its own election.
 func Election(s *store.Store, name, candidate string, ttl time.Duration) reconcile.LeadFunc {
 	e := &elector{store: s, name: name, candidate: candidate, ttl: ttl, turn: make(chan struct{}, 1)}
 	return e.lead

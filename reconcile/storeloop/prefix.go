@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"sync/atomic"
 	"time"
 
 	"github.com/keelson-dev/keelson/reconcile"
@@ -16,7 +17,7 @@ import (
 // as long as one of them does.
 //
 // If the watch falls behind a compaction or the member loses its leader, the source lists again and reports the keys that have
-// vanished.
+// vanished. When keys are enqueued that no source has, it catches up with the store, at the cost of one linearizable read for all.
 func Prefix[K comparable](s *store.Store, prefix string, key func(name string) K) reconcile.Source[K] {
 	return func(ctx context.Context, keys *reconcile.Keys[K]) error {
 		if s == nil || prefix == "" || key == nil {
@@ -31,6 +32,8 @@ func Prefix[K comparable](s *store.Store, prefix string, key func(name string) K
 			return classify(err)
 		}
 		defer func() { _ = w.Close() }()
+		requests := &catchUp{store: s, watcher: w}
+		keys.OnCatchUp(requests.add)
 		counts := map[K]int{} // of the store's keys behind each key
 		for {
 			batch, err := w.Next(ctx)
@@ -61,18 +64,59 @@ func Prefix[K comparable](s *store.Store, prefix string, key func(name string) K
 			if batch.Initial {
 				keys.Complete()
 			}
+			if err := requests.answer(ctx, batch.Revision); err != nil {
+				return err
+			}
 		}
 	}
+}
+
+// catchUp answers a loop's requests to catch up. It serves one at a time, so that a stream of requests cannot delay all of them.
+type catchUp struct {
+	store   *store.Store
+	watcher *store.Watcher
+	next    atomic.Pointer[func()] // the done function of the latest request that is not being served
+
+	done   func() // of the request that is being served; nil if there is none
+	target int64  // the revision that it needs
+}
+
+func (c *catchUp) add(done func()) {
+	c.next.Store(&done)
+	c.watcher.Progress()
+}
+
+// answer is called when all events up to the given revision have been reported.
+func (c *catchUp) answer(ctx context.Context, reported int64) (err error) {
+	if c.done != nil && reported >= c.target {
+		c.done()
+		c.done = nil
+	}
+	if c.done == nil {
+		next := c.next.Swap(nil)
+		if next == nil {
+			return nil
+		}
+		c.done = *next
+		c.target, err = readRevision(ctx, c.store)
+	}
+	c.watcher.Progress()
+	return err
 }
 
 // quorumTimeout outlasts an election of the store's leader. A longer wait is a failure, which the loop's Health reports.
 const quorumTimeout = 5 * time.Second
 
 func awaitQuorum(ctx context.Context, s *store.Store) error {
+	_, err := readRevision(ctx, s)
+	return err
+}
+
+func readRevision(ctx context.Context, s *store.Store) (int64, error) {
 	ctx, cancel := context.WithTimeout(ctx, quorumTimeout)
 	defer cancel()
-	_, err := s.Revision(ctx)
-	return classify(err)
+	revision, err := s.Revision(ctx)
+	return revision, classify(err)
 }
 
 // classify marks the errors that no retry on the same store can fix, and explains the end of quorumTimeout.

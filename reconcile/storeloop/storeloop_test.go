@@ -29,7 +29,11 @@ func open(t *testing.T) *store.Store {
 }
 
 func start(t *testing.T, lead reconcile.LeadFunc, sources ...reconcile.Source[string]) *reconcile.Loop[string] {
-	loop, err := reconcile.New("test", succeed, reconcile.Config{Lead: lead}, sources...)
+	return run(t, succeed, lead, sources...)
+}
+
+func run(t *testing.T, f reconcile.Func[string], lead reconcile.LeadFunc, sources ...reconcile.Source[string]) *reconcile.Loop[string] {
+	loop, err := reconcile.New("test", f, reconcile.Config{Lead: lead}, sources...)
 	require.NoError(t, err)
 	done := make(chan error)
 	go func() { done <- loop.Run(t.Context()) }()
