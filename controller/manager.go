@@ -22,7 +22,7 @@ import (
 
 // ManagerConfig adjusts a Manager.
 type ManagerConfig struct {
-	Logger         *zap.Logger     // nil means none
+	Logger         *zap.Logger     // nil means that the standard logger prints only panics, lasting failures and hangs, once each
 	LeaderElection *LeaderElection // nil means that controllers run without asking
 	Host           string          // what events name as their source host; empty means none
 
@@ -200,6 +200,7 @@ func (m *Manager) note(i *informer) {
 	if m.optional == 0 {
 		m.required[i] = true
 	}
+	i.optional.Store(!m.required[i])
 	if m.asked != nil {
 		m.asked = append(m.asked, i)
 	} else if !m.ran && !slices.Contains(m.essential, i) && builtIn(i.kind) {

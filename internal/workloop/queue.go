@@ -15,14 +15,17 @@ type Queue[K comparable, C any] struct {
 	merge   func(old, next C) C
 	epoch   time.Time
 
+	absences[K, C] // guarded by mu
+
 	mu         sync.Mutex
 	wake       sync.Cond // a key may be available, or a waiter has to stop
 	items      map[K]*item[K, C]
 	ready      list[K, C]
 	background list[K, C] // ready, with priority Background
 	running    list[K, C]
-	retired    list[K, C]    // kept only for their record or their rest; oldest first
-	spare      []*item[K, C] // discarded, for reuse
+	retired    list[K, C]               // kept only for their record or their rest; oldest first
+	spare      []*item[K, C]            // discarded, for reuse
+	failing    map[*item[K, C]]struct{} // whose streak lasts, or will by the time of the retry
 	delayed    delayHeap[K, C]
 	near       int // the number of near delays
 	overtaken  int // how often the first background key was passed over
@@ -48,9 +51,10 @@ const maxOvertaken = 9
 
 // NewQueue returns an empty queue. merge combines the causes of a key; it runs under the queue's lock and must be pure.
 func NewQueue[K comparable, C any](backoff Backoff, merge func(old, next C) C) *Queue[K, C] {
-	q := &Queue[K, C]{backoff: backoff, merge: merge, items: map[K]*item[K, C]{}}
+	q := &Queue[K, C]{backoff: backoff, merge: merge, items: map[K]*item[K, C]{}, failing: map[*item[K, C]]struct{}{}}
 	q.epoch = time.Now().Add(-time.Nanosecond) // so that no instant is zero, even in virtual time
 	q.wake.L = &q.mu
+	q.confirmed, q.signal = AllConfirmed, make(chan struct{}, 1)
 	return q
 }
 
@@ -68,6 +72,9 @@ func (q *Queue[K, C]) Report(key K, cause C, priority Priority, holders int32) {
 	}
 	it := q.item(key)
 	it.holders += holders
+	if it.list == &q.parked && it.holders > 0 {
+		q.unpark(it)
+	}
 	q.add(it, cause, priority)
 }
 
@@ -140,6 +147,7 @@ type task[K comparable, C any] struct {
 	item          *item[K, C]
 	queued, began instant
 	failures      int
+	streak        *streak
 }
 
 // take waits for a key and describes it in t. The caller arranges for wakeAll to be called when ctx is canceled.
@@ -152,6 +160,8 @@ func (q *Queue[K, C]) take(ctx context.Context, t *task[K, C]) error {
 		if q.closed {
 			return ErrClosed
 		}
+		q.park(&q.ready)
+		q.park(&q.background)
 		if q.ready.len+q.background.len == 0 {
 			continue
 		}
@@ -164,8 +174,12 @@ func (q *Queue[K, C]) take(ctx context.Context, t *task[K, C]) error {
 		q.running.push(it)
 		t.Key, t.Causes, t.Held = it.key, it.causes, it.holders > 0
 		t.item, t.queued, t.began, t.failures = it, it.queued, now, it.failures
+		t.streak, it.confirmations = it.streak, 0
 		var none C
 		it.causes, it.queued, it.began, it.dropped = none, 0, now, false
+		if q.unconfirmed(it) { // see maxOutrun
+			q.add(it, t.Causes, Normal)
+		}
 		return nil
 	}
 }
@@ -220,7 +234,7 @@ func (q *Queue[K, C]) Close() {
 	q.delayed, q.near = nil, 0
 	for _, it := range q.items {
 		it.delay, it.queued, it.failures = nil, 0, 0
-		if it.list == &q.ready || it.list == &q.background {
+		if it.list == &q.ready || it.list == &q.background || it.list == &q.parked {
 			it.unlink()
 		}
 		q.retire(it)
