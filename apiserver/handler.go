@@ -22,6 +22,7 @@ import (
 	"github.com/keelson-dev/keelson/internal/conn/dialog"
 	"github.com/keelson-dev/keelson/internal/conn/duplex"
 	"github.com/keelson-dev/keelson/internal/conn/membody"
+	"github.com/keelson-dev/keelson/internal/conn/unitcall"
 	"github.com/keelson-dev/keelson/internal/private"
 )
 
@@ -95,8 +96,10 @@ func (c *call) handle(ctx context.Context) (*client.Response, error) {
 		case <-own.Done():
 		}
 	}(c.server.stopped)
+	attributes := c.attributes(c.req.Verb)
 	body, err := c.invoke(own, serve, kind.Call{
 		Object: current.obj, User: c.user.Info(), Query: c.req.Call.Query, Body: bytes.Clone(c.req.Call.Body), Input: input,
+		Unit: unitcall.Unit(ctx, &attributes),
 	})
 	if err != nil {
 		cancel(nil)
@@ -172,11 +175,17 @@ func (b *handlerBody) Close() error {
 	return b.close()
 }
 
-// warnUnhandled logs the subresources that a kind declares and nothing serves.
+// warnUnhandled logs the subresources that a kind declares and nothing serves, and the audiences that no unit can have.
 func (s *Server) warnUnhandled(kinds *kind.Set) {
 	for _, k := range kinds.All() {
 		if k.Group == "" && k.Protobuf() {
 			continue // the server serves those of pods, nodes, services, service accounts and namespaces
+		}
+		for name, h := range k.Handlers {
+			if h.Audience != "" && private.Of(&s.cfg).VerifyUnit == nil {
+				s.log.Warn("no unit can call a subresource with an Audience: that needs a control plane with Agents.Runs",
+					zap.Stringer("kind", k), zap.String("subresource", name))
+			}
 		}
 		for _, name := range k.Subresources {
 			_, handled := k.Handlers[name]

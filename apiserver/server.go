@@ -26,6 +26,7 @@ import (
 	"github.com/keelson-dev/keelson/apiserver/kind"
 	"github.com/keelson-dev/keelson/apiserver/nodeproxy"
 	"github.com/keelson-dev/keelson/apiserver/wire"
+	"github.com/keelson-dev/keelson/internal/conn/unitcall"
 	"github.com/keelson-dev/keelson/internal/host/memlimit"
 	"github.com/keelson-dev/keelson/internal/private"
 	"github.com/keelson-dev/keelson/internal/telemetry/tracing"
@@ -123,7 +124,14 @@ type Config struct {
 	TracerProvider oteltrace.TracerProvider
 
 	Logger *zap.Logger // nil means none
+
+	privateConfig
 }
+
+type privateConfig = private.Fields[struct {
+	// VerifyUnit serves kind.Handler.Audience. Nil means that there are no units.
+	VerifyUnit unitcall.Verifier
+}]
 
 // Server serves kinds over a store. Make one with New, then Run it.
 type Server struct {
@@ -233,6 +241,7 @@ func New(st *store.Store, cfg Config) (*Server, error) {
 		return nil, fmt.Errorf("apiserver: %w", err)
 	}
 	private.Of(s.handler).Expiry = s.requestExpiry
+	private.Of(s.handler).VerifyUnit = private.Of(&cfg).VerifyUnit
 	return s, nil
 }
 

@@ -82,6 +82,9 @@ type privateRequest = private.Fields[struct {
 	// Original receives the object of a get as it was encoded. An update with the same Original keeps the fields that the Go type
 	// lacks, and reads the object first if the Original has another version or none. It may be nil.
 	Original *unknownfields.Original
+
+	// Token is the bearer token of a request with a Call, for an HTTPS client that has none of its own.
+	Token string
 }]
 
 // Response is the answer to a request.

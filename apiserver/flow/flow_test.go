@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"math/rand/v2"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -130,6 +131,32 @@ func TestFairness(t *testing.T) {
 		require.LessOrEqual(t, waited(listPods(by("quiet"))), time.Second, "the next free seat is the quiet user's")
 		wg.Wait()
 		require.Greater(t, time.Since(begun), 5*time.Second, "the loud one has waited")
+	})
+}
+
+func TestUnitsOfANamespaceAreOneFlow(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		gate := flow.New(flow.Config{Seats: 50, Wait: time.Hour})
+		var wg sync.WaitGroup
+		defer wg.Wait()
+		var served atomic.Int32
+		serve := func(unit string) (position int32) {
+			ticket, err := gate.Enter(t.Context(), listPods(by("system:unit:jobs.example.com:"+unit)), 1)
+			if err != nil {
+				t.Error(err)
+				return 0
+			}
+			defer ticket.Release()
+			position = served.Add(1)
+			time.Sleep(time.Second)
+			return position
+		}
+		for i := range 290 {
+			wg.Go(func() { serve(fmt.Sprint("loud/job", i)) })
+		}
+		synctest.Wait()
+		seats := served.Load()
+		require.LessOrEqual(t, serve("quiet/job"), 2*seats, "it gets one of the next free seats")
 	})
 }
 

@@ -10,6 +10,7 @@ import (
 
 	"github.com/keelson-dev/keelson/apiserver/authn"
 	"github.com/keelson-dev/keelson/apiserver/authz"
+	"github.com/keelson-dev/keelson/internal/conn/wellknown"
 )
 
 // rule is a FlowSchema with its level. It is immutable.
@@ -61,6 +62,9 @@ func (r *rule) matches(a *authz.Attributes) bool {
 func (r *rule) flow(a *authz.Attributes) string {
 	switch r.by {
 	case flowcontrolv1.FlowDistinguisherMethodByUserType:
+		if namespace, ok := wellknown.UnitNamespace(a.User.Name); ok { // a tenant can create any number of units
+			return r.name + "\x00units\x00" + namespace
+		}
 		return r.name + "\x00" + a.User.Name
 	case flowcontrolv1.FlowDistinguisherMethodByNamespaceType:
 		return r.name + "\x00" + a.Namespace

@@ -30,6 +30,11 @@ type Handler struct {
 	// Upgrade serves a POST that has a Call.Input, which needs the verb create and has no time limit. It must return before it
 	// waits for input. Over HTTPS, the end of either direction closes the connection, so the content must mark its own end.
 	Upgrade func(ctx context.Context, call Call) (io.ReadCloser, error)
+
+	// Audience also lets units call the subresource, with their bearer token for this audience in agent.Needs.Tokens. They need no role,
+	// although an authorizer can deny them. Any such unit may call any object in its own namespace, or any object of a cluster-scoped kind,
+	// so check Call.Unit. It is a DNS name in lowercase, and needs a control plane with Agents.Runs. Empty means that no unit may call.
+	Audience string
 }
 
 // Call is a request to a [Handler]. A client sets Query, and Body or Input, and the server sets the rest.
@@ -41,6 +46,10 @@ type Call struct {
 
 	// Input is what the client sends while it reads the response. It is nil except for Handler.Upgrade.
 	Input io.Reader
+
+	// Unit is a copy of the unit that has called with its token for Handler.Audience, in the Go type and version of Agents.Runs. Its
+	// binding was current once the request, with its Body, had arrived. It is nil for any other caller, whatever User is.
+	Unit Instance
 }
 
 // checkHandlers returns what is wrong with the kind's handlers.
@@ -54,6 +63,8 @@ func (k *Kind) checkHandlers() (problems []string) {
 			problems = append(problems, fmt.Sprintf("the server serves the subresource %q itself: choose another name", name))
 		case h.Get == nil && h.Post == nil:
 			problems = append(problems, fmt.Sprintf("%q needs a Get or a Post function", name))
+		case h.Audience != "" && len(validation.IsDNS1123Subdomain(h.Audience)) > 0:
+			problems = append(problems, fmt.Sprintf("%q has the Audience %q, want a DNS name in lowercase", name, h.Audience))
 		}
 	}
 	return problems
@@ -75,7 +86,8 @@ func (k *Kind) inheritHandlers(of map[string]Handler) map[string]Handler {
 	}
 	handlers := maps.Clone(of)
 	for name, h := range of {
-		handlers[name] = Handler{Get: convert(h.Get), Post: convert(h.Post), Upgrade: convert(h.Upgrade), ContentType: h.ContentType}
+		h.Get, h.Post, h.Upgrade = convert(h.Get), convert(h.Post), convert(h.Upgrade)
+		handlers[name] = h
 	}
 	return handlers
 }

@@ -9,6 +9,7 @@ import (
 	"github.com/keelson-dev/keelson/apiserver/authn"
 	"github.com/keelson-dev/keelson/apiserver/client"
 	"github.com/keelson-dev/keelson/internal/conn/duplex"
+	"github.com/keelson-dev/keelson/internal/conn/unitcall"
 	"github.com/keelson-dev/keelson/internal/private"
 )
 
@@ -16,6 +17,9 @@ type privateHandler = private.Fields[struct {
 	// Expiry limits what Config.Unavailable lets through: cached reads, dials, and streams that are already open. It returns a context that
 	// is canceled, with a status as its cause, once the sender must no longer be served. Nil sets no limit. Set it before the first request.
 	Expiry func(r *http.Request, sender authn.User, resource schema.GroupResource, subresource string) context.Context
+
+	// VerifyUnit serves kind.Handler.Audience. Nil means that there are no units. Set it before the first request.
+	VerifyUnit unitcall.Verifier
 }]
 
 // available rejects a request for objects while Config.Unavailable says so. It closes the connection, so that a client behind a

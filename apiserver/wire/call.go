@@ -45,6 +45,11 @@ func (c *call) handle(h kind.Handler) error {
 		if c.req.Call.Body, err = readBody(c.w, c.r); err != nil {
 			return err
 		}
+		if c.w.fromUnit { // or a slow upload could overwrite the result of the unit's next binding
+			if _, err := c.h.identifyUnit(c.r, c.w.segments); err != nil {
+				return err
+			}
+		}
 	default:
 		return methodNotAllowed()
 	}

@@ -241,6 +241,7 @@ type response struct {
 
 	authenticated bool // the sender is not anonymous
 	socket        bool // see isStreamSocket
+	fromUnit      bool // see identifyUnit
 
 	record   *audit.Record // of the request; nil: none
 	code     int           // of the answer; 0 until it begins
@@ -333,8 +334,15 @@ func (h *Handler) serve(w *response, r *http.Request) error {
 	var user authn.User
 	if w.socket = h.isStreamSocket(r, segments); w.socket {
 		r = withMethod(r, http.MethodPost)
+	}
+	fromUnit, err := h.identifyUnit(r, segments)
+	switch {
+	case err != nil:
+	case fromUnit != nil:
+		user, w.fromUnit = fromUnit.User, true
+	case w.socket:
 		user, err = h.identifySocket(r)
-	} else {
+	default:
 		user, err = h.identify(r, public)
 	}
 	w.known = err == nil && !public
@@ -347,6 +355,9 @@ func (h *Handler) serve(w *response, r *http.Request) error {
 	}
 	if h.cfg.Audit != nil {
 		h.audit(w, r, segments, user, err)
+	}
+	if err == nil && fromUnit != nil {
+		r, err = fromUnit.confine(r, segments)
 	}
 	if err != nil {
 		return err

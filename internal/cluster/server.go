@@ -60,6 +60,9 @@ func (c *Core) NewServer(cfg apiserver.Config) (err error) {
 	if c.cfg.APIServer != nil {
 		c.cfg.APIServer(&cfg)
 	}
+	if len(c.cfg.Agents) > 0 {
+		private.Of(&cfg).VerifyUnit = c.agents.VerifyCaller
+	}
 	if c.Server, err = apiserver.New(c.Store, cfg); err != nil {
 		return err
 	}

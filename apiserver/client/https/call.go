@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"maps"
 	"net/http"
 	"net/url"
 	"sync"
@@ -16,6 +17,7 @@ import (
 	"github.com/keelson-dev/keelson/apiserver/client"
 	"github.com/keelson-dev/keelson/internal/conn/dialog"
 	"github.com/keelson-dev/keelson/internal/conn/duplex"
+	"github.com/keelson-dev/keelson/internal/private"
 	"github.com/keelson-dev/keelson/internal/telemetry/tracing"
 )
 
@@ -36,10 +38,15 @@ func (c *Client) call(ctx context.Context, req *client.Request) (*client.Respons
 		q.Set("dryRun", metav1.DryRunAll)
 		m.url.RawQuery = q.Encode()
 	}
+	credentials := http.Header{}
+	if token := private.Of(req).Token; token != "" {
+		credentials.Set("Authorization", "Bearer "+token)
+	}
+	maps.Copy(m.header, credentials)
 	if input, ok := req.Call.Input.(*dialog.Input); ok {
 		m.dialog, m.detached = input, false
 	} else if req.Call.Input != nil {
-		return c.upgrade(ctx, m.url, req.Call.Input)
+		return c.upgrade(ctx, m.url, credentials, req.Call.Input)
 	}
 	resp, err := c.send(ctx, m) //nolint:bodyclose // the caller closes it
 	if err != nil {
@@ -49,11 +56,12 @@ func (c *Client) call(ctx context.Context, req *client.Request) (*client.Respons
 }
 
 // upgrade sends a request to kind.Handler.Upgrade, on a connection of its own. It is never sent twice.
-func (c *Client) upgrade(ctx context.Context, u *url.URL, input io.Reader) (*client.Response, error) {
+func (c *Client) upgrade(ctx context.Context, u *url.URL, header http.Header, input io.Reader) (*client.Response, error) {
 	req, err := http.NewRequestWithContext(ctx, http.MethodPost, u.String(), nil)
 	if err != nil {
 		return nil, fmt.Errorf("https: %w", err)
 	}
+	req.Header = header
 	duplex.Request(req.Header)
 	c.identify(req.Header)
 	tracing.Inject(ctx, req.Header)

@@ -18,11 +18,15 @@ import (
 	"github.com/keelson-dev/keelson/internal/agentapi"
 	"github.com/keelson-dev/keelson/internal/cluster/agents/enrollment"
 	"github.com/keelson-dev/keelson/internal/cluster/agents/fleet"
+	"github.com/keelson-dev/keelson/internal/conn/unitcall"
 )
 
 // Authorize implements authz.Authorizer. It allows what agents and their tokens need, and denies everything to an agent
-// whose name was taken over. Admission checks the content of writes.
+// whose name was taken over. Admission checks the content of writes. It also allows the call for which a unit's token was verified.
 func (p *Pools) Authorize(ctx context.Context, a authz.Attributes) (authz.Decision, error) {
+	if a.Subresource != "" && unitcall.Unit(ctx, &a) != nil {
+		return authz.Decision{Allowed: true, Reason: "the unit has a token for the handler's audience"}, nil
+	}
 	r := request{a}
 	if r.is(kind.ConfigMap.Kind(), "", "get") && a.Namespace == metav1.NamespacePublic && a.Name == clusterinfo.Name {
 		return authz.Decision{Allowed: true}, nil // the CA, which a joining agent reads before it sends its token

@@ -118,6 +118,9 @@ func New(configs []Config, kinds []*kind.Kind, workload scheduler.Workload) (*Po
 			return nil, nil, fmt.Errorf("Agents[%d]: %w", i, err)
 		}
 	}
+	if err := p.checkAudiences(kinds); err != nil {
+		return nil, nil, fmt.Errorf("Kinds: %w", err)
+	}
 	return p, kinds, p.checkSets(kinds)
 }
 

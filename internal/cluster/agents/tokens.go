@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"maps"
 	"slices"
 
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
@@ -16,6 +17,8 @@ import (
 	"github.com/keelson-dev/keelson/internal/cluster/agents/fleet"
 	"github.com/keelson-dev/keelson/internal/cluster/agents/unittoken"
 	"github.com/keelson-dev/keelson/internal/conn/membody"
+	"github.com/keelson-dev/keelson/internal/conn/unitcall"
+	"github.com/keelson-dev/keelson/internal/conn/wellknown"
 )
 
 // AllowTokens provides what the tokens of units depend on. It follows SetQuorum.
@@ -58,8 +61,7 @@ func (p *Pools) VerifyToken(ctx context.Context, token, audience string) (kind.I
 	if err != nil || p.quorum().Err() == nil {
 		return unit, err
 	}
-	ofUnit := func(d *declared) bool { return d.Units.GroupVersionKind() == unit.GetObjectKind().GroupVersionKind() }
-	d := p.declared[slices.IndexFunc(p.declared, ofUnit)]
+	d := p.declaredOf(unit)
 	switch outage, policy := p.streams.outageAge(), d.status(unit).Policy; {
 	case d.ServeWithoutQuorum != 0 && outage >= d.ServeWithoutQuorum:
 		return nil, p.noQuorum("Agents.ServeWithoutQuorum does not let it accept tokens")
@@ -71,4 +73,47 @@ func (p *Pools) VerifyToken(ctx context.Context, token, audience string) (kind.I
 		}
 	}
 	return unit, nil
+}
+
+// declaredOf returns the kind of a unit that VerifyToken has found.
+func (p *Pools) declaredOf(unit kind.Instance) *declared {
+	ofUnit := func(d *declared) bool { return d.Units.GroupVersionKind() == unit.GetObjectKind().GroupVersionKind() }
+	return p.declared[slices.IndexFunc(p.declared, ofUnit)]
+}
+
+// VerifyCaller is a unitcall.Verifier.
+func (p *Pools) VerifyCaller(ctx context.Context, token, audience string) (*unitcall.Caller, error) {
+	if !unittoken.Claimed(token) {
+		return nil, nil
+	}
+	unit, err := p.VerifyToken(ctx, token, audience)
+	if err != nil {
+		return nil, err
+	}
+	user := authn.User{
+		Name:   wellknown.UnitUser(p.declaredOf(unit).Units.String(), unit.GetNamespace(), unit.GetName()),
+		UID:    string(unit.GetUID()),
+		Groups: []string{wellknown.UnitGroup, authn.GroupAuthenticated},
+	}
+	return &unitcall.Caller{Unit: unit, User: user}, nil
+}
+
+// checkAudiences rejects a kind.Handler with an Audience that no unit could call.
+func (p *Pools) checkAudiences(kinds []*kind.Kind) error {
+	for _, k := range kinds {
+		if k == nil {
+			continue
+		}
+		for _, name := range slices.Sorted(maps.Keys(k.Handlers)) {
+			switch audience := k.Handlers[name].Audience; {
+			case audience == "":
+			case len(p.declared) == 0:
+				return fmt.Errorf("%s/%s has the Audience %q, but there is no kind of units to call it: set Agents.Runs", k, name, audience)
+			case k.Namespaced && !slices.ContainsFunc(p.declared, func(d *declared) bool { return d.Units.Namespaced }):
+				return fmt.Errorf("%s/%s has the Audience %q, but units call only objects in their own namespace, and all kinds in "+
+					"Agents.Runs are cluster-scoped: give the handler to a cluster-scoped kind", k, name, audience)
+			}
+		}
+	}
+	return nil
 }

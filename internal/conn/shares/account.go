@@ -30,11 +30,13 @@ type Account struct {
 }
 
 // AccountOf returns the account of a user. The ServiceAccounts of a namespace have one together, because a tenant can create any number of them.
+// So do its units.
 // Those of kube-system, which belong to the cluster's own components, have one each.
 func AccountOf(user authn.User) Account {
 	a := Account{Name: `user "` + user.Name + `"`}
 	rest, serviceAccount := strings.CutPrefix(user.Name, "system:serviceaccount:")
 	namespace, _, _ := strings.Cut(rest, ":")
+	unitNamespace, unit := wellknown.UnitNamespace(user.Name)
 	switch {
 	case user.In(authn.GroupMasters):
 		a.Class = Administrator
@@ -42,6 +44,8 @@ func AccountOf(user authn.User) Account {
 		a.Class = Machine
 	case serviceAccount && namespace != "kube-system":
 		a.Name = `the ServiceAccounts of namespace "` + namespace + `"`
+	case unit:
+		a.Name = `the units of namespace "` + unitNamespace + `"`
 	}
 	return a
 }

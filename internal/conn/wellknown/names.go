@@ -1,6 +1,7 @@
 package wellknown
 
 import (
+	"path"
 	"slices"
 	"strings"
 )
@@ -36,4 +37,25 @@ func ParseAgent(user string, groups []string) (id Agent, ok bool) {
 		}
 	}
 	return id, id.Name != "" && id.Instance != "" && slices.Contains(groups, AgentGroupPrefix+id.Resource)
+}
+
+// UnitGroup has the units that call with their tokens.
+const UnitGroup = "system:units"
+
+const unitUserPrefix = "system:unit:"
+
+// UnitUser returns the user name of a unit. The namespace of a cluster-scoped one is empty.
+func UnitUser(resource, namespace, name string) string {
+	return unitUserPrefix + resource + ":" + path.Join(namespace, name)
+}
+
+// UnitNamespace returns the namespace of the unit that a user is, if it is one and has one.
+func UnitNamespace(user string) (namespace string, ok bool) {
+	rest, ok := strings.CutPrefix(user, unitUserPrefix)
+	if !ok {
+		return "", false
+	}
+	_, key, _ := strings.Cut(rest, ":")
+	namespace, _, ok = strings.Cut(key, "/")
+	return namespace, ok
 }

@@ -56,6 +56,8 @@ var rules = []rule{
 	{"internal/conn/membody", nil, "handlers and the server that calls them both import it"},
 	{"internal/conn/urgent", nil, "it connects the gateway with the HTTPS client"},
 	{"internal/conn/undecodable", []string{"apiserver/kind"}, "it connects the HTTPS client with those that follow a kind"},
+	{"internal/conn/unitcall", []string{"apiserver/authn", "apiserver/authz", "apiserver/kind"},
+		"it connects the HTTP layer with the authorizer and with handlers"},
 	{"internal/conn/dialog", nil, "clients, servers and agents all import it"},
 	{"internal/conn/duplex", nil, "clients, servers and agents all import it"},
 	{"internal/conn/linger", []string{"internal/conn/duplex"}, "it closes connections, whatever they carry"},
@@ -158,7 +160,7 @@ var rules = []rule{
 	{"internal/cluster/agents", []string{
 		"internal/cluster/agents/...",
 		"internal/unit/unitquota", "internal/cluster/membership", "internal/unit/placement", "internal/unit/matching",
-		"internal/collection/ttlcache",
+		"internal/collection/ttlcache", "internal/conn/unitcall", "internal/conn/wellknown",
 		"internal/conn/shares", "apiserver/quota", "internal/conn/dialog", "internal/conn/membody", "internal/unit/unitset", "agent",
 		"store", "scheduler/plugins", "internal/rungroup", "internal/conn/duplex", "internal/conn/tunnel", "apiserver/kind",
 		"apiserver/client", "apiserver/authn", "apiserver/authz", "apiserver/admission", "controller", "controller/certificate",
@@ -256,7 +258,10 @@ var rules = []rule{
 	{"apiserver/admission", []string{"apiserver/kind", "apiserver/client", "apiserver/authn", "apiserver/authz"}, "plugins see requests, not the server"},
 	{"apiserver/quota", []string{"apiserver/kind", "internal/unit/unitquota"},
 		"what objects count for is the same for the server and for controllers"},
-	{"apiserver/flow", []string{"internal/conn/shares", "apiserver/internal/gonames", "apiserver/kind", "apiserver/client", "apiserver/authn", "apiserver/authz", "apiserver/admission"}, "who is served first, whatever is served"},
+	{"apiserver/flow", []string{
+		"internal/conn/shares", "internal/conn/wellknown", "apiserver/internal/gonames", "apiserver/kind", "apiserver/client",
+		"apiserver/authn", "apiserver/authz", "apiserver/admission",
+	}, "who is served first, whatever is served"},
 	{"apiserver/table", []string{"apiserver/kind"}, "columns of an object"},
 	{"apiserver/openapi", []string{"apiserver/kind"}, "schemas of a kind"},
 	{"apiserver/fieldmanager", []string{"apiserver/internal/mismatch", "apiserver/internal/jsonvalue", "apiserver/internal/objectmeta", "apiserver/internal/twins", "apiserver/kind", "apiserver/openapi"}, "who manages the fields of one object"},
@@ -282,7 +287,7 @@ var rules = []rule{
 		"apiserver/internal/objectmeta", "internal/telemetry/profiling", "internal/release", "apiserver/internal/apimetrics",
 		"internal/collection/ttlcache", "apiserver/packed", "apiserver/audit", "apiserver/kind", "apiserver/client", "apiserver/authn",
 		"apiserver/authz", "apiserver/table", "apiserver/openapi", "apiserver/fieldmanager", "apiserver/flow", "apiserver/nodeproxy",
-		"apiserver/internal/footprint", "apiserver/internal/budget", "internal/host/memlimit",
+		"apiserver/internal/footprint", "apiserver/internal/budget", "internal/host/memlimit", "internal/conn/unitcall",
 	}, "HTTP over the client contract; it never sees the server"},
 	{"apiserver/builtin", []string{
 		"apiserver/kind", "apiserver/client", "apiserver/admission", "apiserver/authn", "apiserver/authz", "apiserver/expr",
@@ -292,6 +297,7 @@ var rules = []rule{
 	{"apiserver", []string{
 		"internal/conn/duplex", "internal/conn/shares", "apiserver/internal/mismatch", "internal/conn/dialog", "internal/conn/membody",
 		"internal/host/memlimit", "internal/host/heapsize", "internal/conn/wellknown", "internal/telemetry/tracing",
+		"internal/conn/unitcall",
 		"apiserver/internal/jsonvalue", "apiserver/internal/objectmeta", "internal/seeded", "internal/collection/ttlcache",
 		"apiserver/internal/jsonpatch", "apiserver/internal/twins", "apiserver/packed", "apiserver/audit", "watch", "store",
 		"apiserver/kind", "apiserver/client", "apiserver/authn/...", "apiserver/authn", "apiserver/authz", "apiserver/admission",

@@ -42,6 +42,12 @@ func invalid(format string, args ...any) error {
 	return fmt.Errorf("%w: %s", authn.ErrInvalid, fmt.Sprintf(format, args...))
 }
 
+// Claimed reports whether a token claims to be that of a unit. It verifies nothing.
+func Claimed(token string) bool {
+	claimed, ok := authn.ClaimedIssuer(token)
+	return ok && claimed == issuer
+}
+
 func (a *Authority) sign(key serviceaccount.Key, c claims) (string, error) {
 	private, err := a.privateKey(key)
 	if err != nil {
