@@ -203,6 +203,7 @@ func (h *heartbeat) renewSession(ctx context.Context) (ack agentapi.Acknowledgme
 	h.data.acknowledged(ack)
 	h.noteRestored(ack.Restored)
 	h.noteTokenTerms(ack)
+	h.checkEndpoints()
 	return ack, nil
 }
 

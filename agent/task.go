@@ -37,11 +37,17 @@ type Task[U kind.Instance] struct {
 	// interrupted attempt has left.
 	NewData bool
 
-	// Client acts as the agent, which may read the Secrets that the unit declares.
+	// Client acts as the agent, which may read the Secrets that the unit declares. [Task.ClientFor] acts as the unit.
 	Client client.Client
 
 	// TokenDir has a file with the current [Task.Token] for each audience, under that name. Without Needs.Tokens, it is "".
-	// Commands and containers find the directory at $KEELSON_TOKEN_DIR.
+	// Commands and containers find the directory at $KEELSON_TOKEN_DIR. Three more files let them call a kind.Handler:
+	//
+	//   - _address has the host and port of the control plane that the agent uses.
+	//   - _ca.crt has the CAs that verify it, under the name kubernetes.default.svc.
+	//   - _path has the unit's own path in the API, such as /apis/example.com/v1/namespaces/default/jobs/build.
+	//
+	// Read the files for each request, since the agent keeps them current.
 	TokenDir string
 
 	attempt *attempt

@@ -37,6 +37,7 @@ const (
 
 // Token returns the unit's bearer token for an audience in Needs.Tokens, which controlplane.Self.AuthenticateUnit verifies. It does not
 // wait, and needs no control plane. Call it for each use, since the agent replaces the token when the signing key changes. Log masks it.
+// To call a kind.Handler with it, use [Task.ClientFor].
 func (t *Task[U]) Token(audience string) (string, error) {
 	tokens := t.attempt.tokens.byAudience()
 	if tokens[audience] == "" {
@@ -55,6 +56,8 @@ type unitTokens struct {
 
 	outdated chan struct{} // asks for a renewal
 	renewed  chan struct{} // has a value after each one, also if it has failed
+	recheck  chan struct{} // asks whether the endpoint has changed
+	written  apiEndpoint   // that in the files; only keepCurrent uses it
 	cancel   context.CancelFunc
 	running  sync.WaitGroup
 }
@@ -66,7 +69,9 @@ type savedTokens struct {
 }
 
 func newUnitTokens(b *binding, output *unitlog.Log) *unitTokens {
-	return &unitTokens{binding: b, output: output, outdated: make(chan struct{}, 1), renewed: make(chan struct{}, 1)}
+	return &unitTokens{
+		binding: b, output: output, outdated: make(chan struct{}, 1), renewed: make(chan struct{}, 1), recheck: make(chan struct{}, 1),
+	}
 }
 
 func (t *unitTokens) audiences() []string {
@@ -146,8 +151,9 @@ func (t *unitTokens) use(tokens *savedTokens) {
 }
 
 func (t *unitTokens) keepCurrent(ctx context.Context) {
+	_ = t.writeFiles() // for a start with saved tokens, which does not await the renewal; that reports a failure
 	for failures := 0; ; {
-		err := t.renew(ctx)
+		err := cmp.Or(t.renew(ctx), t.writeFiles())
 		t.failure.Store(&err)
 		rungroup.Notify(t.renewed)
 		delay := min(100*time.Millisecond<<min(failures, 10), maxTokenDelay)
@@ -158,8 +164,25 @@ func (t *unitTokens) keepCurrent(ctx context.Context) {
 			if failures++; failures == 5 {
 				t.log.Warn("cannot renew the unit's tokens; retrying", zap.Error(err))
 			}
-		} else if failures = 0; !await(ctx, t.outdated) {
+		} else if failures = 0; !t.awaitOutdated(ctx) {
 			return
+		}
+	}
+}
+
+// awaitOutdated follows the endpoint, which takes no request, until a renewal is due or a write has to be retried. It returns false when
+// ctx is canceled.
+func (t *unitTokens) awaitOutdated(ctx context.Context) bool {
+	for {
+		select {
+		case <-ctx.Done():
+			return false
+		case <-t.outdated:
+			return true
+		case <-t.recheck:
+			if t.link.currentEndpoint() != t.written && t.writeFiles() != nil {
+				return true
+			}
 		}
 	}
 }
@@ -185,26 +208,47 @@ func (t *unitTokens) renew(ctx context.Context) error {
 		masked, _ := mask.Recent(current.Masked, slices.Collect(maps.Values(issued.Tokens)))
 		t.use(&savedTokens{issued, masked})
 	}
-	return t.writeFiles(t.current.Load())
+	return nil
 }
 
 // writeFiles writes those that differ. Any user can read them through a mount, but only the agent can enter the binding's directory.
-func (t *unitTokens) writeFiles(tokens *savedTokens) error {
-	dir, changed := t.dir.sub(tokensDir), maps.Clone(tokens.Tokens)
-	maps.DeleteFunc(changed, func(audience, token string) bool {
-		content, _ := os.ReadFile(dir.join(audience)) // it need not exist
-		return string(content) == token
-	})
+func (t *unitTokens) writeFiles() error {
+	tokens, dir := t.current.Load(), t.dir.sub(tokensDir)
+	if len(tokens.Tokens) == 0 {
+		return nil
+	}
+	t.written = t.link.currentEndpoint()
+	if err := replaceFiles(dir, changedFiles(dir, t.endpointFiles(t.written))); err != nil { // first, since a start waits only for tokens
+		return err
+	}
+	changed := changedFiles(dir, tokens.Tokens)
 	if len(changed) == 0 {
 		return nil
 	}
 	if err := t.dir.Save(tokensFile, tokens); err != nil { // first, so that the next process masks all that the unit has read
 		return err
 	}
+	return replaceFiles(dir, changed)
+}
+
+// changedFiles returns those of some contents, by file name, that a directory does not have.
+func changedFiles(dir stateDir, contents map[string]string) map[string]string {
+	changed := maps.Clone(contents)
+	maps.DeleteFunc(changed, func(name, want string) bool {
+		content, _ := os.ReadFile(dir.join(name)) // it need not exist
+		return string(content) == want
+	})
+	return changed
+}
+
+func replaceFiles(dir stateDir, contents map[string]string) error {
+	if len(contents) == 0 {
+		return nil
+	}
 	return dir.disk.Write(func() error {
 		err := cmp.Or(files.MkdirAll(dir.path, 0o700), os.Chmod(dir.path, 0o755))
-		for audience, token := range changed {
-			err = cmp.Or(err, files.ReplacePath(dir.join(audience), []byte(token), 0o644))
+		for name, content := range contents {
+			err = cmp.Or(err, files.ReplacePath(dir.join(name), []byte(content), 0o644))
 		}
 		return err
 	})

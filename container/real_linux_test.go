@@ -128,6 +128,7 @@ type realMachine struct {
 func newRealSite(t *testing.T, endpoint string) *site {
 	cfg := planeConfig()
 	cfg.Listen = "127.0.0.1:0"
+	cfg.Kinds[1] = withCaller(cfg.Kinds[1])
 	plane, err := controlplane.New(cfg)
 	require.NoError(t, err)
 	ctx, cancel := context.WithCancel(context.Background())
@@ -236,6 +237,7 @@ var realSuite = []struct {
 }{
 	{"Files", testFiles},
 	{"Tokens", testTokens},
+	{"HandlerCall", testHandlerCall},
 	{"Data", testData},
 	{"DataOfAnotherUser", testDataOfAnotherUser},
 	{"Terminal", testTerminal},

@@ -24,9 +24,16 @@ const (
 // may return a connection to one of those: all control planes have the same name in their certificates. The discovered address has a
 // head start because a configured server may accept connections although it has lost its quorum.
 func (id *Identity) Dial(ctx context.Context, network, address string) (net.Conn, error) {
-	dial := id.cfg.Dial
-	if dial == nil {
-		dial = id.dialWithProxy
+	connect := id.cfg.Dial
+	if connect == nil {
+		connect = id.dialWithProxy
+	}
+	dial := func(ctx context.Context, network, actual string) (net.Conn, error) {
+		conn, err := connect(ctx, network, actual)
+		if err == nil {
+			id.reached.Store(address, actual)
+		}
+		return conn, err
 	}
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
@@ -49,6 +56,16 @@ func (id *Identity) Dial(ctx context.Context, network, address string) (net.Conn
 		})
 	}
 	return hostnet.Race(0, attempts...)(ctx)
+}
+
+// Address returns the host and port at which Client reaches its current control plane.
+func (id *Identity) Address() string {
+	server, _ := url.Parse(id.Client.Server()) // the client has parsed it
+	address := addressOf(server)
+	if actual, ok := id.reached.Load(address); ok {
+		return actual.(string)
+	}
+	return address
 }
 
 func (id *Identity) dialAPI(ctx context.Context, network, address string) (net.Conn, error) {

@@ -55,6 +55,9 @@ type Identity struct {
 	Client  *https.Client   // authenticates as the node
 	Backoff hostnet.Backoff // of the connections to the API
 
+	// Anonymous has no credentials, and connections of its own. It carries the calls of units.
+	Anonymous *https.Client
+
 	cfg              Config
 	dir              *os.Root
 	trust            atomic.Pointer[trustedCAs]
@@ -65,6 +68,7 @@ type Identity struct {
 	clock            clusterClock
 	announcedServers atomic.Pointer[string] // the version that was last announced
 	bypassed         syncmap.Map            // its keys are the addresses that are dialed directly before HTTPS_PROXY is tried
+	reached          syncmap.Map            // by the address of a control plane: the one that Dial has last connected to for it
 
 	joined                 chan<- string // from WithRetries; nil without
 	accepted               bool          // a control plane has accepted the client certificate; only Open and then Run use it
@@ -102,6 +106,9 @@ func Open(ctx context.Context, cfg Config) (_ *Identity, err error) {
 		return nil, err
 	}
 	if id.Client, err = id.connect(https.Config{Certificate: id.own.Certificate, Observe: id.registerMetrics(cfg.Metrics)}); err != nil {
+		return nil, err
+	}
+	if id.Anonymous, err = id.connect(https.Config{}); err != nil {
 		return nil, err
 	}
 	id.trust.Store(newTrust("", ""))
@@ -250,8 +257,10 @@ func (id *Identity) ServerTLS() *tls.Config {
 // Close closes the connections and the directory.
 func (id *Identity) Close() error {
 	var errs []error
-	if id.Client != nil {
-		errs = append(errs, id.Client.Close())
+	for _, c := range []*https.Client{id.Client, id.Anonymous} {
+		if c != nil {
+			errs = append(errs, c.Close())
+		}
 	}
 	return errors.Join(append(errs, id.dir.Close())...)
 }

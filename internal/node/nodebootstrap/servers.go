@@ -65,7 +65,8 @@ func (id *Identity) followServers(ctx context.Context) error {
 			all := append(live, slices.DeleteFunc(slices.Clone(known), func(s string) bool { return slices.Contains(live, s) })...)
 			all = all[:min(len(all), max(maxServers, len(live)))]
 			if !applied || !slices.Equal(all, known) {
-				err = errors.Join(id.Client.SetServers(slices.Concat(id.ordered(live), all[len(live):])...),
+				ordered := slices.Concat(id.ordered(live), all[len(live):])
+				err = errors.Join(id.Client.SetServers(ordered...), id.Anonymous.SetServers(ordered...),
 					files.Replace(id.dir, serversFile, []byte(strings.Join(all, "\n")+"\n"), 0o600))
 				known, applied = all, err == nil
 			}

@@ -69,6 +69,9 @@ func (t *trustedCAs) issuerOf(c *certrotation.Certificate) *x509.Certificate {
 // Roots returns the CAs that are trusted now. The pool must not be changed.
 func (id *Identity) Roots() *x509.CertPool { return id.trust.Load().pool }
 
+// Bundle returns those CAs in PEM.
+func (id *Identity) Bundle() string { return id.trust.Load().bundle }
+
 // trusts reports whether the cluster's CAs are known.
 func (id *Identity) trusts() bool { return len(id.trust.Load().anchors) > 0 }
 
