@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"math/rand/v2"
 	"sync"
-	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -137,26 +136,22 @@ func TestFairness(t *testing.T) {
 func TestUnitsOfANamespaceAreOneFlow(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		gate := flow.New(flow.Config{Seats: 50, Wait: time.Hour})
+		serve := func(unit string) error {
+			ticket, err := gate.Enter(t.Context(), listPods(by("system:unit:jobs.example.com:"+unit)), 1)
+			if err == nil {
+				time.Sleep(time.Second)
+				ticket.Release()
+			}
+			return err
+		}
 		var wg sync.WaitGroup
 		defer wg.Wait()
-		var served atomic.Int32
-		serve := func(unit string) (position int32) {
-			ticket, err := gate.Enter(t.Context(), listPods(by("system:unit:jobs.example.com:"+unit)), 1)
-			if err != nil {
-				t.Error(err)
-				return 0
-			}
-			defer ticket.Release()
-			position = served.Add(1)
-			time.Sleep(time.Second)
-			return position
-		}
-		for i := range 290 {
-			wg.Go(func() { serve(fmt.Sprint("loud/job", i)) })
+		for i := range 400 { // a flow may have 300 that wait
+			wg.Go(func() { _ = serve(fmt.Sprint("loud/job", i)) })
 		}
 		synctest.Wait()
-		seats := served.Load()
-		require.LessOrEqual(t, serve("quiet/job"), 2*seats, "it gets one of the next free seats")
+		require.ErrorAs(t, serve("loud/another"), new(*flow.Rejected))
+		require.NoError(t, serve("quiet/job"))
 	})
 }
 
