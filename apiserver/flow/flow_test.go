@@ -133,6 +133,28 @@ func TestFairness(t *testing.T) {
 	})
 }
 
+func TestUnitsOfANamespaceAreOneFlow(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		gate := flow.New(flow.Config{Seats: 50, Wait: time.Hour})
+		serve := func(unit string) error {
+			ticket, err := gate.Enter(t.Context(), listPods(by("system:unit:jobs.example.com:"+unit)), 1)
+			if err == nil {
+				time.Sleep(time.Second)
+				ticket.Release()
+			}
+			return err
+		}
+		var wg sync.WaitGroup
+		defer wg.Wait()
+		for i := range 400 { // a flow may have 300 that wait
+			wg.Go(func() { _ = serve(fmt.Sprint("loud/job", i)) })
+		}
+		synctest.Wait()
+		require.ErrorAs(t, serve("loud/another"), new(*flow.Rejected))
+		require.NoError(t, serve("quiet/job"))
+	})
+}
+
 // TestWhoHoldsSeatsForLong takes as many as it gets, and gives none back.
 func TestWhoHoldsSeatsForLong(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
