@@ -2,7 +2,6 @@ package agent_test
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"io"
 	"log"
@@ -15,11 +14,11 @@ import (
 	"time"
 
 	corev1 "k8s.io/api/core/v1"
-	apierrors "k8s.io/apimachinery/pkg/api/errors"
 
 	"github.com/keelson-dev/keelson/agent"
 	"github.com/keelson-dev/keelson/apiserver/client"
 	"github.com/keelson-dev/keelson/apiserver/kind"
+	"github.com/keelson-dev/keelson/app"
 	"github.com/keelson-dev/keelson/controller"
 	"github.com/keelson-dev/keelson/controlplane"
 )
@@ -41,7 +40,7 @@ func printLetter(_ context.Context, t *agent.Task[*Letter]) error {
 	return nil
 }
 
-// This example runs a control plane and an agent in one process. Package cli turns the same two configurations into the commands
+// This example runs a control plane and an agent in one process. Package cli turns the same parts into the commands
 // server and agent of one binary.
 func Example() {
 	dataDir := orExit(os.MkdirTemp("", "agent"))
@@ -52,25 +51,22 @@ func Example() {
 	defer stop()
 
 	// The control plane queues Letters, and binds each to a Printer.
-	plane := orExit(controlplane.New(controlplane.Config{
-		Listen: "127.0.0.1:0",
-		Kinds:  []*kind.Kind{letters.Kind(), printers.Kind()},
-		Agents: []controlplane.Agents{{Kind: printers.Kind(), Runs: []agent.AnyUnits{agent.Units[*Letter]{Kind: letters}}}},
-	}))
+	parts := app.Parts{app.Agents(printers), app.Units(letters).WithRun(printLetter)}
+	plane := orExit(controlplane.New(controlplane.Config{Parts: parts, Listen: "127.0.0.1:0"}))
 	running.Go(func() { exitOn(plane.Run(ctx)) })
 
 	// A machine joins with a token, and runs the Letters that are bound to it.
 	printer := printers.New()
 	printer.Name = "lobby"
-	a := orExit(agent.Join(ctx, agent.Config{
+	cfg := agent.Config{
 		Servers: orExit(plane.Servers(ctx)),
 		CAHash:  orExit(plane.CAHash(ctx)),
 		Token:   orExit(plane.AgentToken(ctx, printers.Kind(), time.Hour)),
 		DataDir: dataDir,
-		Kind:    printers.Kind(),
 		Object:  printer,
-		Runners: []agent.AnyRunner{agent.Runner[*Letter]{Kind: letters, Run: printLetter}},
-	}))
+	}
+	exitOn(parts.FillAgent(&cfg, nil))
+	a := orExit(agent.Join(ctx, cfg))
 	running.Go(func() { exitOn(a.Run(ctx)) })
 
 	// A client creates a Letter, and waits until it has ended.
@@ -424,68 +420,6 @@ func ExampleTask_Listen() {
 	exitOn(a.Leave(ctx))
 
 	// Output: Dear reader,
-}
-
-func acceptReceipt(_ context.Context, call kind.Call) (io.ReadCloser, error) {
-	if call.Unit == nil || call.Unit.GetUID() != call.Object.GetUID() {
-		reason := errors.New("only the letter itself may send its receipt")
-		return nil, apierrors.NewForbidden(letters.Kind().GroupResource(), call.Object.GetName(), reason)
-	}
-	fmt.Printf("%s: %s\n", call.Unit.GetName(), call.Body)
-	return nil, nil
-}
-
-func sendReceipt(ctx context.Context, t *agent.Task[*Letter]) error {
-	_, err := client.For(t.ClientFor("receipts"), letters).Post(ctx, t.Unit.Namespace, t.Unit.Name, "receipt", []byte("2 pages"))
-	return err
-}
-
-// This unit reports a result to a custom subresource, whose handler knows which unit calls.
-func ExampleTask_ClientFor() {
-	dataDir := orExit(os.MkdirTemp("", "agent"))
-	defer os.RemoveAll(dataDir)
-	var running sync.WaitGroup
-	defer running.Wait()
-	ctx, stop := context.WithCancel(context.Background())
-	defer stop()
-
-	letters := letters.With(kind.Strategy{Handlers: map[string]kind.Handler{
-		"receipt": {Audience: "receipts", Post: acceptReceipt},
-	}})
-	units := agent.Units[*Letter]{Kind: letters, Needs: func(*Letter) agent.Needs {
-		return agent.Needs{Tokens: []string{"receipts"}}
-	}}
-	plane := orExit(controlplane.New(controlplane.Config{
-		Listen: "127.0.0.1:0",
-		Kinds:  []*kind.Kind{letters.Kind(), printers.Kind()},
-		Agents: []controlplane.Agents{{Kind: printers.Kind(), Runs: []agent.AnyUnits{units}}},
-	}))
-	running.Go(func() { exitOn(plane.Run(ctx)) })
-
-	printer := printers.New()
-	printer.Name = "lobby"
-	a := orExit(agent.Join(ctx, agent.Config{
-		Servers: orExit(plane.Servers(ctx)),
-		CAHash:  orExit(plane.CAHash(ctx)),
-		Token:   orExit(plane.AgentToken(ctx, printers.Kind(), time.Hour)),
-		DataDir: dataDir,
-		Kind:    printers.Kind(),
-		Object:  printer,
-		Runners: []agent.AnyRunner{agent.Runner[*Letter]{Kind: letters, Run: sendReceipt}},
-	}))
-	running.Go(func() { exitOn(a.Run(ctx)) })
-
-	letter := &Letter{Spec: LetterSpec{To: "reader"}}
-	letter.Namespace, letter.Name = "default", "welcome"
-	orExit(client.For(plane.Client(), letters).Create(ctx, letter))
-	cache := controller.NewInformer(plane.Client(), letters, controller.InformerConfig{})
-	running.Go(func() { exitOn(cache.Run(ctx)) })
-	letter = orExit(cache.WaitFor(ctx, "default", "welcome", func(l *Letter, exists bool) bool { return exists && l.Status.Ended() }))
-	fmt.Println(letter.Status.Phase)
-
-	// Output:
-	// welcome: 2 pages
-	// Succeeded
 }
 
 func orExit[T any](value T, err error) T {

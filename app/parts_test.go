@@ -34,7 +34,7 @@ import (
 func TestOneListMakesTheServerAndItsAgents(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		expiring := agent.Units[*task]{ExpireAfter: time.Hour}
-		fleet := agenttest.New(t, controlplane.Config{Parts: app.Parts{hostsPart, app.Parts{tasksPart.With(expiring).WithRun(succeed)}}})
+		fleet := agenttest.New(t, controlplane.Config{Parts: app.Parts{hostsPart, app.Parts{tasksPart.WithSettings(expiring).WithRun(succeed)}}})
 		fleet.Join("small")
 		fleet.Join("large", "--cpus=8")
 		require.Equal(t, "large", runToEnd(t, fleet, tasks, "big", 3).Status.Agent)
@@ -222,7 +222,7 @@ func TestTheServerReportsMistakes(t *testing.T) {
 		"which is no kind of agents":             {Parts: app.Parts{hostsPart, tasksPart.WithAgents(builders)}},
 		"it has two runners":                     {Parts: app.Parts{hostsPart, tasksPart.WithRun(succeed).WithRun(serve)}},
 		"the function Run is nil":                {Parts: app.Parts{hostsPart, tasksPart.WithRun(nil)}},
-		"With: its Kind is builds":               {Parts: app.Parts{hostsPart, tasksPart.With(agent.Units[*task]{Kind: builds})}},
+		"WithSettings: its Kind is builds":               {Parts: app.Parts{hostsPart, tasksPart.WithSettings(agent.Units[*task]{Kind: builds})}},
 		"WithRunner: its Kind is builds":         {Parts: app.Parts{hostsPart, tasksPart.WithRunner(agent.Runner[*task]{Kind: builds})}},
 		"WithSets: want a kind":                  {Parts: app.Parts{hostsPart, tasksPart.WithSets(nil)}},
 		"Sets: ":                                 {Parts: app.Parts{hostsPart, tasksPart.WithSets(sites)}},

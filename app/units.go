@@ -41,10 +41,10 @@ func (p UnitsPart[U]) WithSets(sets kind.AnyType) UnitsPart[U] {
 	return p.held()
 }
 
-// With sets the fields of agent.Units that are not zero in settings, such as ExpireAfter and Archive. Kind may be left out.
-func (p UnitsPart[U]) With(settings agent.Units[U]) UnitsPart[U] {
+// WithSettings sets the fields of agent.Units that are not zero in settings, such as ExpireAfter and Archive. Kind may be left out.
+func (p UnitsPart[U]) WithSettings(settings agent.Units[U]) UnitsPart[U] {
 	if err := checkKind(settings.Kind.Kind(), p.units.Kind.Kind()); err != nil {
-		return p.failed(fmt.Errorf("With: %w", err))
+		return p.failed(fmt.Errorf("WithSettings: %w", err))
 	}
 	settings.Kind = p.units.Kind
 	overlay(reflect.ValueOf(&p.units).Elem(), reflect.ValueOf(settings))

@@ -23,7 +23,7 @@ func parts(host *container.Host) app.Parts {
 	keepForADay := agent.Units[*Work]{ExpireAfter: 24 * time.Hour}
 	return app.Parts{
 		app.Agents(runners).WithOffer(offer).WithFlags(flags),
-		app.Units(jobs).WithNeeds(jobNeeds).WithSets(arrays).With(keepForADay).WithRunner(container.Runner(host, jobs, describe)),
+		app.Units(jobs).WithNeeds(jobNeeds).WithSets(arrays).WithSettings(keepForADay).WithRunner(container.Runner(host, jobs, describe)),
 		app.Units(services).WithNeeds(serviceNeeds).WithRunner(container.Runner(host, services, describe)),
 		scheduledArrays,
 	}

@@ -14,6 +14,9 @@ import (
 	"github.com/keelson-dev/keelson/controller"
 )
 
+// HowToServe is the advice about a kind that a part refers to, and none brings.
+const HowToServe = "add it to Parts, by WithSets if it is a kind of sets, or to APIs if it is built in"
+
 // Plan is what a list of parts declares.
 type Plan struct {
 	Agents      []Agents

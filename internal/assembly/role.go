@@ -151,7 +151,9 @@ func (g Grant) rules(s Server) ([]rbacv1.PolicyRule, error) {
 	served, known := s.Kinds.Find(g.Kind)
 	switch {
 	case !known && !s.MayCome(g.Kind):
-		return nil, fmt.Errorf("%s(%s): the kind is not served: add it to Parts, or to APIs if it is built in", g.Method, g.Kind)
+		return nil, fmt.Errorf("%s(%s): the kind is not served: %s", g.Method, g.Kind, HowToServe)
+	case known && g.finds && !hasSubresource(served, g.Subresource):
+		return nil, fmt.Errorf("%s(%s): the kind has no subresource %s: want a kind of units", g.Method, g.Kind, g.Subresource)
 	case known && !hasSubresource(served, g.Subresource):
 		return nil, fmt.Errorf("%s(%s): the kind has no subresource %s", g.Method, g.Kind, g.Subresource)
 	}

@@ -111,8 +111,7 @@ func (c *Core) tryControllers() error {
 	}
 	for _, k := range private.Of(m).Watched() {
 		if _, served := c.Kinds.Find(k); !served && !c.mayCome(k) {
-			errs = append(errs, fmt.Errorf("a controller watches %s of %s, which is not served: add it to Parts, or to APIs if it is built in",
-				k.Name, k.APIVersion()))
+			errs = append(errs, fmt.Errorf("a controller watches %s of %s, which is not served: %s", k.Name, k.APIVersion(), assembly.HowToServe))
 		}
 	}
 	return errors.Join(errs...)

@@ -23,7 +23,7 @@ import (
 // check whatever it says, and why it will not change. Either may be empty.
 type interpreter func(obj *object, c check) (outdated, final string)
 
-// interpreterOf returns nil unless a kind is one of units, sets or agents.
+// interpreterOf returns nil unless a kind is one of units, sets or agents, or is the application's and has conditions.
 func (p *Program) interpreterOf(k *kind.Kind) interpreter {
 	if slices.ContainsFunc(p.setKinds(), k.Is) {
 		return interpretSet
@@ -36,6 +36,11 @@ func (p *Program) interpreterOf(k *kind.Kind) interpreter {
 	for _, agents := range p.agentKinds() {
 		if agents.Is(k) && !hasConditions(agents) {
 			return interpretAgent
+		}
+	}
+	for _, own := range *p.Config.Kinds {
+		if own != nil && own.Is(k) && hasConditions(own) {
+			return interpretStalled
 		}
 	}
 	return nil
@@ -69,6 +74,22 @@ func setConditions(obj *object, holds map[string]bool) {
 
 func interpretAgent(obj *object, _ check) (outdated, final string) {
 	setConditions(obj, map[string]bool{agentapi.Ready: agent.Ready(obj)})
+	return "", ""
+}
+
+// interpretStalled gives up on an object whose controller has, by the convention of kstatus.
+func interpretStalled(obj *object, c check) (outdated, final string) {
+	var status struct {
+		Conditions []metav1.Condition `json:"conditions"`
+	}
+	if data, err := json.Marshal(obj.Object["status"]); err != nil || json.Unmarshal(data, &status) != nil {
+		return "", "" // its conditions have another form
+	}
+	stalled := meta.FindStatusCondition(status.Conditions, agentapi.Stalled)
+	current := stalled != nil && stalled.Status == metav1.ConditionTrue && stalled.ObservedGeneration == obj.GetGeneration()
+	if current && c.wantsService() {
+		return "", "it has stalled: " + stalled.Message
+	}
 	return "", ""
 }
 

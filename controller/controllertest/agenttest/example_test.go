@@ -14,6 +14,7 @@ import (
 	"github.com/keelson-dev/keelson/agent"
 	"github.com/keelson-dev/keelson/apiserver/client"
 	"github.com/keelson-dev/keelson/apiserver/kind"
+	"github.com/keelson-dev/keelson/app"
 	"github.com/keelson-dev/keelson/controller/controllertest/agenttest"
 	"github.com/keelson-dev/keelson/controlplane"
 )
@@ -32,29 +33,28 @@ func Example() {
 }
 
 func testVMMoves(t *testing.T) {
-	fleet := agenttest.New(t, controlplane.Config{
-		Kinds:  []*kind.Kind{vms.Kind(), hosts.Kind()},
-		Agents: []controlplane.Agents{{Kind: hosts.Kind(), Runs: []agent.AnyUnits{agent.Units[*VM]{Kind: vms}}}},
-	})
-	first := fleet.AddAgent(hostConfig("a"))
+	fleet := agenttest.New(t, controlplane.Config{Parts: app.Parts{app.Agents(hosts), app.Units(vms)}})
+	agenttest.ReplaceRun(fleet, vms, runUntilStopped)
+	first := fleet.Join("a")
 	vm := vms.New()
 	vm.Namespace, vm.Name = "default", "web"
 	_, err := client.For(fleet.Client(), vms).Create(t.Context(), vm)
 	require.NoError(t, err)
 	before := agenttest.WaitFor(fleet, vms, "default", "web", func(vm *VM) bool { return vm.Status.Available() })
 
-	fleet.AddAgent(hostConfig("b"))
+	fleet.Join("b")
 	first.Cut()
 	after := agenttest.WaitFor(fleet, vms, "default", "web", func(vm *VM) bool { return vm.Status.Available() && vm.Status.Agent == "b" })
 	require.Greater(t, after.Status.Fence, before.Status.Fence)
 }
 
-// hostConfig configures an agent whose VMs run until they are stopped.
+func runUntilStopped(ctx context.Context, _ *agent.Task[*VM]) error {
+	<-ctx.Done()
+	return nil
+}
+
 func hostConfig(name string) agent.Config {
-	runner := agent.Runner[*VM]{Kind: vms, Run: func(ctx context.Context, _ *agent.Task[*VM]) error {
-		<-ctx.Done()
-		return nil
-	}}
+	runner := agent.Runner[*VM]{Kind: vms, Run: runUntilStopped}
 	host := hosts.New()
 	host.Name = name
 	return agent.Config{Kind: hosts.Kind(), Object: host, Runners: []agent.AnyRunner{runner}}

@@ -1,4 +1,4 @@
-package structtags
+package structtags_test
 
 import (
 	"os"
@@ -11,6 +11,7 @@ import (
 
 	"github.com/keelson-dev/keelson/apiserver/crd"
 	"github.com/keelson-dev/keelson/apiserver/kind"
+	"github.com/keelson-dev/keelson/internal/kubernetes/structtags"
 )
 
 func TestIgnored(t *testing.T) {
@@ -40,14 +41,14 @@ func TestIgnored(t *testing.T) {
 	require.Equal(t, []string{
 		"spec.mode: default", "spec.mode: selectable", "spec.size: scale", "spec.ports: listMapKeys", "spec.ports.name: minLength",
 		"status.size: minimum", "status.size: printColumn", "status.size: scale",
-	}, Ignored(plain.Kind()))
-	require.Empty(t, Ignored(tagged.ClusterScoped().Kind()))
-	require.Empty(t, Ignored(kind.Must(crd.Portable(plain)).Kind()))
-	require.Empty(t, Ignored(kind.Must(crd.Tagged(plain.With(own))).Kind()))
-	require.Empty(t, Ignored(kind.Pod.Kind()))
-	require.Equal(t, []string{"spec.mode: default", "spec.ports.name: minLength"}, Ignored(tagged.With(own).Kind()))
-	require.Equal(t, []string{"status.size: printColumn"}, Ignored(tagged.With(kind.Strategy{Columns: []kind.Column{{Name: "A"}}}).Kind()))
-	require.Equal(t, []string{"spec.Depth: maximum"}, Ignored(version.Kind()))
+	}, structtags.Ignored(plain.Kind()))
+	require.Empty(t, structtags.Ignored(tagged.ClusterScoped().Kind()))
+	require.Empty(t, structtags.Ignored(kind.Must(crd.Portable(plain)).Kind()))
+	require.Empty(t, structtags.Ignored(kind.Must(crd.Tagged(plain.With(own))).Kind()))
+	require.Empty(t, structtags.Ignored(kind.Pod.Kind()))
+	require.Equal(t, []string{"spec.mode: default", "spec.ports.name: minLength"}, structtags.Ignored(tagged.With(own).Kind()))
+	require.Equal(t, []string{"status.size: printColumn"}, structtags.Ignored(tagged.With(kind.Strategy{Columns: []kind.Column{{Name: "A"}}}).Kind()))
+	require.Equal(t, []string{"spec.Depth: maximum"}, structtags.Ignored(version.Kind()))
 }
 
 func TestNamesAreThoseOfPackageCRD(t *testing.T) {
@@ -58,5 +59,5 @@ func TestNamesAreThoseOfPackageCRD(t *testing.T) {
 	for _, key := range regexp.MustCompile(`"(\w+)":`).FindAllStringSubmatch(table, -1) {
 		want = append(want, key[1])
 	}
-	require.ElementsMatch(t, want, strings.Fields(names+" message"))
+	require.ElementsMatch(t, want, strings.Fields(structtags.Names+" message"))
 }

@@ -1,0 +1,3 @@
+package structtags
+
+const Names = names
