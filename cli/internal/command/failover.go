@@ -25,7 +25,7 @@ func (r *remote) followMembers(ctx context.Context) {
 	direct := len(configured) > 1
 	var known []string
 	for pause := firstDiscovery; rungroup.Sleep(ctx, pause); pause = discoveryInterval {
-		live, err := nodebootstrap.Servers(ctx, r.client)
+		live, err := nodebootstrap.Servers(ctx, r.client.Client) // without the warning that Endpoints is deprecated
 		if apierrors.IsForbidden(err) {
 			return
 		}

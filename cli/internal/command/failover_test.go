@@ -22,6 +22,7 @@ import (
 func serveMembers(w http.ResponseWriter, _ *http.Request) {
 	w.Header().Set("Content-Type", "application/json")
 	w.Header().Set("Connection", "close")
+	w.Header().Set("Warning", `299 - "v1 Endpoints is deprecated"`)
 	fmt.Fprint(w, `{"apiVersion": "v1", "kind": "Endpoints", "metadata": {"resourceVersion": "1"},
 		"subsets": [{"addresses": [{"ip": "192.0.2.1"}, {"ip": "192.0.2.2"}], "ports": [{"port": 443}]}]}`)
 }
@@ -43,7 +44,8 @@ func TestACommandDiscoversMembersUnlessItHasALoadBalancer(t *testing.T) {
 			cfg := https.Config{Server: "https://" + first, Insecure: true, Dial: dial}
 			c, err := https.New(cfg)
 			require.NoError(t, err)
-			go (&remote{client: &warningClient{Client: c, note: t.Logf}, config: cfg}).followMembers(t.Context())
+			// The user has not asked for the Endpoints, and gets no warning about them.
+			go (&remote{client: &warningClient{Client: c, note: t.Errorf}, config: cfg}).followMembers(t.Context())
 			time.Sleep(5 * time.Second)
 			down.Store(true)
 			_, err = nodebootstrap.Servers(t.Context(), c)
