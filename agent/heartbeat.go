@@ -39,6 +39,7 @@ type heartbeat struct {
 	interval   time.Duration  // a quarter of the timeout
 	took       time.Duration  // the last heartbeat, even if it failed
 	confirmed  *session       // as of the last heartbeat that fully succeeded
+	spread     time.Duration  // the last agentapi.Acknowledgment.BackoffSeconds
 
 	writer      int64  // this process's agentapi.Writer.Number; 0 until it has written the Lease
 	overwritten bool   // a later process has written the Lease, and so the object's status
@@ -71,8 +72,12 @@ func (h *heartbeat) run(ctx context.Context) error {
 				s.health.excuse(h.reported.Problem)
 			}
 		}
+		failed := err != nil
 		err = h.send(ctx)
 		h.took = time.Since(next)
+		if failed && err == nil {
+			h.pacer.noteReconnect(h.spread)
+		}
 		switch {
 		case ctx.Err() != nil:
 			return nil
@@ -175,7 +180,8 @@ func (h *heartbeat) updateIdentity(ack *agentapi.Acknowledgment) {
 	if h.exclusive.Load() > 0 {
 		urgent = timeout
 	}
-	h.identity.Backoff.Succeeded(time.Duration(ack.BackoffSeconds)*time.Second, urgent)
+	h.spread = time.Duration(ack.BackoffSeconds) * time.Second
+	h.identity.Backoff.Succeeded(h.spread, urgent)
 }
 
 func (h *heartbeat) renewSession(ctx context.Context) (ack agentapi.Acknowledgment, err error) {

@@ -9,6 +9,7 @@ import (
 	"github.com/keelson-dev/keelson/apiserver/client"
 	"github.com/keelson-dev/keelson/internal/agentapi"
 	"github.com/keelson-dev/keelson/internal/node/nodebootstrap"
+	"github.com/keelson-dev/keelson/internal/seeded"
 )
 
 const (
@@ -28,6 +29,8 @@ type pacer struct {
 	period   atomic.Pointer[pacePeriod]
 	changed  time.Time
 	usual    atomic.Int64 // the argument of StretchWatch
+
+	reconnected atomic.Pointer[latch] // is set and replaced after each outage
 }
 
 // pacePeriod is canceled when the pace changes.
@@ -44,6 +47,7 @@ func newPacePeriod() *pacePeriod {
 func newPacer(identity *nodebootstrap.Identity) *pacer {
 	p := &pacer{Client: identity.Client, identity: identity}
 	p.period.Store(newPacePeriod())
+	p.reconnected.Store(newLatch())
 	return p
 }
 
@@ -66,6 +70,15 @@ func (p *pacer) stretch(usual time.Duration) time.Duration { return p.identity.P
 func (p *pacer) StretchWatch(usual time.Duration) time.Duration {
 	p.usual.Store(int64(usual))
 	return min(p.stretch(usual), longestWatch)
+}
+
+// NextReconnect is called by informers, which end their backoff when the channel is closed.
+func (p *pacer) NextReconnect() <-chan struct{} { return p.reconnected.Load().done }
+
+// noteReconnect follows the first heartbeat that succeeds after a failure. The watches of a fleet are spread over the same time as its
+// connections, which grows with its size.
+func (p *pacer) noteReconnect(spread time.Duration) {
+	time.AfterFunc(seeded.Jitter(spread+1), func() { p.reconnected.Swap(newLatch()).set() })
 }
 
 // Watch opens a watch that ends in order when the pace changes, so that its caller renews it. The caller must cancel ctx afterwards.

@@ -20,7 +20,7 @@ import (
 
 const (
 	// watchPatience is how long the agent may lack a watch of its units while its heartbeats succeed. It exceeds the 30 s that an informer
-	// may still pause after an outage.
+	// may pause between two attempts.
 	watchPatience = 45 * time.Second
 
 	// steadyWatch is how long a watch must stay open to count, since a server can accept one and fail it at once.

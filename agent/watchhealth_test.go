@@ -114,6 +114,46 @@ func TestAnOutageDoesNotMakeAnAgentUnhealthy(t *testing.T) {
 	}
 }
 
+func TestAnAgentFollowsItsUnitsSoonAfterAnOutage(t *testing.T) {
+	inFarm(t, func(t *testing.T, f *farm) {
+		f.host("a")
+		for i := range 5 { // since the informer's pause is random
+			f.stop()
+			pass(2 * time.Minute)
+			f.start()
+			name := fmt.Sprint("j", i)
+			f.submit(name, jobSpec{})
+			pass(4 * time.Second)
+			f.requireState(name, agent.Running, "a")
+			require.NoError(t, f.jobs().Delete(t.Context(), "default", name))
+			pass(time.Minute)
+		}
+	})
+}
+
+func TestAWatchThatFailsBetweenGoodHeartbeatsKeepsItsBackoff(t *testing.T) {
+	var lists atomic.Int32
+	deny := authz.Func(func(_ context.Context, a authz.Attributes) (authz.Decision, error) {
+		_, isAgent := agentapi.Parse(a.User.Name, a.User.Groups)
+		denied := isAgent && a.Resource == "jobs"
+		if denied {
+			lists.Add(1)
+		}
+		return authz.Decision{Denied: denied}, nil
+	})
+	inFarm(t, func(t *testing.T, f *farm) {
+		f.host("a")
+		f.stop()
+		pass(time.Minute)
+		f.start()
+		pass(time.Minute)
+		lists.Store(0)
+		pass(5 * time.Minute)
+		require.Positive(t, lists.Load())
+		require.LessOrEqual(t, lists.Load(), int32(2*21), "a request and an access review after each pause of 15 to 30 s")
+	}, func(cfg *controlplane.Config) { cfg.Authorizers = []authz.Authorizer{deny} })
+}
+
 // An agent may be upgraded before the control plane.
 func TestARunnerOfAnUndeclaredKindIsNoProblem(t *testing.T) {
 	unserved := kind.Must(kind.Define[jobSpec, jobStatus]("example.com/v1", "Later"))

@@ -172,7 +172,7 @@ func (i *informer) follow(ctx context.Context) {
 	anew := true         // there is nothing to continue
 	stuckAt := int64(-1) // the revision at which the last stream failed for a reason that may recur
 	for ctx.Err() == nil {
-		began := time.Now()
+		began, reconnected := time.Now(), nextReconnect(i.client)
 		opened, err := i.stream(ctx, anew)
 		if ctx.Err() != nil {
 			return
@@ -208,9 +208,7 @@ func (i *informer) follow(ctx context.Context) {
 		default:
 			i.logger.Debug("informer stream ended", zap.Error(err), zap.Duration("retry", delay))
 		}
-		if !pause(ctx, delay) {
-			return
-		}
+		retry.wait(ctx, delay, reconnected)
 	}
 }
 
