@@ -194,6 +194,20 @@ type Revision[Spec any] struct {
 	// Proven is the controller's own record that the template was stable and working when it was last replaced. A return to it then
 	// needs no proof.
 	Proven bool `json:"proven,omitempty"`
+
+	// StartedAt is when the rollout began. Release 3444bd18 and earlier ones record neither this nor the following fields, and drop them
+	// when they write the set.
+	StartedAt *metav1.Time `json:"startedAt,omitempty"`
+
+	// Result is InProgress, Paused, Complete, Stalled if the rollout has exceeded its progress deadline, or Superseded if the template was
+	// replaced before either. For the last two, Message says how far the rollout had come, and what it waited for.
+	Result  string `json:"result,omitempty"`
+	Message string `json:"message,omitempty"`
+
+	// LastFailure describes the latest failure of a unit with the template, during or after the rollout, and LastFailureAt is its time.
+	// They are kept if the template is used again.
+	LastFailure   string       `json:"lastFailure,omitempty"`
+	LastFailureAt *metav1.Time `json:"lastFailureAt,omitempty"`
 }
 
 // Progress is how far a rollout has come.

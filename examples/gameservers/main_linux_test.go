@@ -237,7 +237,7 @@ func TestMatchesSurviveARolloutAndTheLossOfAHost(t *testing.T) {
 	s.run("rollout", "pause", "duel")
 	require.Contains(t, s.run("rollout", "undo", "duel"), "has the template of revision 1")
 	s.await("Paused")
-	require.Regexp(t, `\n2 +\w+ +stable +<none>\n3 +\w+ +current +<none>\n$`, s.run("rollout", "history", "duel"))
+	require.Regexp(t, `\n2 .* Complete +stable +<none>\n3 .* current +<none>\n`, s.run("rollout", "history", "duel"))
 	_, err = client.For(s.client, fleets).Mutate(ctx, "default", "duel", func(f *agent.Set[ServerSpec]) error {
 		f.Spec.MinReadySeconds = 1 // which shortens the proof
 		return nil

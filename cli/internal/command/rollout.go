@@ -11,6 +11,7 @@ import (
 	"reflect"
 	"slices"
 	"strings"
+	"time"
 
 	"github.com/spf13/cobra"
 	corev1 "k8s.io/api/core/v1"
@@ -164,27 +165,46 @@ func lacksUnits(set *anySet) bool {
 }
 
 func (p *Program) rolloutHistoryCommand() *cobra.Command {
-	cmd := &cobra.Command{Use: "history", Short: "List the revisions of a set; --output also shows their templates"}
+	cmd := &cobra.Command{Use: "history", Short: "List the revisions of a set with their results; --output also shows their templates"}
 	return p.setCommand(withTimeout(withOutput(cmd), requestTimeout), "-o yaml", func(ctx context.Context, s namedSet) error {
 		set, err := s.get(ctx)
 		if err != nil {
 			return err
 		}
-		return printResult(cmd, set.Status.History, func(w io.Writer) {
-			fmt.Fprintln(w, "REVISION\tHASH\tSTATE\tCHANGE-CAUSE")
-			for _, r := range set.Status.History {
-				var states []string
-				if r.Number == set.Status.Revision {
-					states = append(states, "current")
-				}
-				if r.Number == set.Status.StableRevision {
-					states = append(states, "stable")
-				}
-				cause := strings.Join(strings.Fields(r.Cause), " ")
-				fmt.Fprintf(w, "%d\t%s\t%s\t%s\n", r.Number, r.Hash, cmp.Or(strings.Join(states, ","), "-"), cmp.Or(cause, "<none>"))
-			}
-		})
+		return printResult(cmd, set.Status.History, func(w io.Writer) { printHistory(w, set) })
 	})
+}
+
+// printHistory prints a row for each revision, and then what went wrong with them.
+func printHistory(w io.Writer, set *anySet) {
+	oneLine := func(text string) string { return strings.Join(strings.Fields(text), " ") }
+	var details []string
+	fmt.Fprintln(w, "REVISION\tHASH\tSTARTED\tRESULT\tSTATE\tCHANGE-CAUSE")
+	for _, r := range set.Status.History {
+		var states []string
+		if r.Number == set.Status.Revision {
+			states = append(states, "current")
+		}
+		if r.Number == set.Status.StableRevision {
+			states = append(states, "stable")
+		}
+		started := "<unknown>"
+		if r.StartedAt != nil {
+			started = r.StartedAt.UTC().Format(time.RFC3339)
+		}
+		state, cause := cmp.Or(strings.Join(states, ","), "-"), cmp.Or(oneLine(r.Cause), "<none>")
+		fmt.Fprintf(w, "%d\t%s\t%s\t%s\t%s\t%s\n", r.Number, r.Hash, started, cmp.Or(r.Result, "<unknown>"), state, cause)
+		if r.Message != "" {
+			details = append(details, fmt.Sprintf("Revision %d was %s at: %s", r.Number, strings.ToLower(r.Result), oneLine(r.Message)))
+		}
+		if r.LastFailureAt != nil {
+			at := r.LastFailureAt.UTC().Format(time.RFC3339)
+			details = append(details, fmt.Sprintf("Revision %d last failed at %s: %s", r.Number, at, oneLine(r.LastFailure)))
+		}
+	}
+	if len(details) > 0 {
+		fmt.Fprintf(w, "\n%s\n", strings.Join(details, "\n"))
+	}
 }
 
 func (p *Program) rolloutUndoCommand() *cobra.Command {

@@ -165,6 +165,7 @@ func (f *releasedFleet) openUnits() {
 		require.EqualValues(t, 3, now.Status.StableRevision, now.Name)
 		require.Len(t, now.Status.History, 2, now.Name)
 		history[1].Proven = now.Status.History[0].Proven // which depends on how long its units have run
+		history[1].Result = "Complete"
 		require.Equal(t, history[1], now.Status.History[0], now.Name)
 		require.Equal(t, history[0].Hash, now.Status.History[1].Hash, now.Name)
 	}

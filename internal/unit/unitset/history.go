@@ -35,6 +35,9 @@ func recordRevision(set *set) status {
 	if at >= 0 && at == len(s.History)-1 {
 		return s
 	}
+	if len(s.History) > 0 {
+		supersede(&s)
+	}
 	sum := sha256.Sum256(encode(&set.Spec.Template))
 	s.Revision++
 	next := revision{Number: s.Revision, Hash: hex.EncodeToString(sum[:5]), Template: set.Spec.Template}
@@ -43,6 +46,7 @@ func recordRevision(set *set) status {
 	if at >= 0 {
 		next.Hash = s.History[at].Hash // its units may still run, and the encoding may have changed since
 		next.Proven = s.History[at].Proven
+		next.LastFailure, next.LastFailureAt = s.History[at].LastFailure, s.History[at].LastFailureAt
 		if s.StableRevision == s.History[at].Number {
 			s.StableRevision = next.Number
 		}
@@ -61,9 +65,15 @@ func pruneHistory(s *status, limit *int32) {
 	}
 	for i := len(s.History) - 2; i >= 0; i-- {
 		keep--
-		size += len(encode(&s.History[i].Template)) + len(s.History[i].Cause) + 100
+		size += sizeOf(&s.History[i])
 		if (keep < 0 || size > maxHistoryBytes) && s.History[i].Number != s.StableRevision {
 			s.History = slices.Delete(s.History, i, i+1)
 		}
 	}
+}
+
+// sizeOf estimates the size of a revision's JSON.
+func sizeOf(r *revision) int {
+	const otherFields = 250
+	return len(encode(&r.Template)) + len(r.Cause) + len(r.Message) + len(r.LastFailure) + otherFields
 }

@@ -278,6 +278,7 @@ func (p *plan) conclude(err error) {
 		p.noteFailure(err)
 	}
 	p.summarize()
+	p.recordResults()
 }
 
 // noteFailure sets or removes the condition ReplicaFailure.

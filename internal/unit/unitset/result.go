@@ -1,0 +1,112 @@
+package unitset
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+
+	"k8s.io/apimachinery/pkg/api/meta"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+
+	"github.com/keelson-dev/keelson/agent"
+	"github.com/keelson-dev/keelson/internal/agentapi"
+)
+
+// The values of agent.Revision.Result.
+const (
+	resultInProgress = "InProgress"
+	resultPaused     = "Paused"
+	resultComplete   = "Complete"
+	resultStalled    = "Stalled"
+	resultSuperseded = "Superseded"
+)
+
+const maxResultBytes = 1024 // of agent.Revision.Message
+
+// recordResults completes the history of a status that is written anyway. So it causes no write of its own, not even if a member of an
+// earlier release keeps dropping its fields.
+func (p *plan) recordResults() {
+	s := &p.status
+	if p.set.Spec.Completions != nil || !p.statusChanged() {
+		return
+	}
+	current := &s.History[len(s.History)-1]
+	if s.Revision != p.set.Status.Revision {
+		current.StartedAt = new(metav1.NewTime(p.now).Rfc3339Copy())
+	}
+	current.Result, current.Message = resultOf(s), ""
+	if current.Result == resultStalled {
+		current.Message = obstacleOf(s)
+	}
+	for _, m := range slices.Concat(p.members, p.successors) {
+		p.recordFailure(m)
+	}
+}
+
+// supersede gives the current revision its final result, from the status of its last reconcile.
+func supersede(s *status) {
+	current := &s.History[len(s.History)-1]
+	current.Result = resultOf(s)
+	if current.Result == resultComplete {
+		return
+	}
+	current.Message = obstacleOf(s)
+	if current.Result != resultStalled {
+		current.Result = resultSuperseded
+	}
+}
+
+// resultOf returns the result of the current revision.
+func resultOf(s *status) string {
+	reason, succeeded := reasonOf(s), s.Progress == nil
+	replacing := reason == agentapi.RollingOut || reason == agentapi.WaitingForBusy // a template succeeds before its last old units go
+	switch {
+	case reason == agentapi.RolloutComplete:
+		return resultComplete
+	case succeeded && s.History[len(s.History)-1].Result == resultComplete: // whatever has happened to the set since
+		return resultComplete
+	case succeeded && !replacing && s.UpdatedReplicas+s.OfflineReplicas >= s.Replicas:
+		return resultComplete
+	case reason == agentapi.DeadlineExceeded:
+		return resultStalled
+	case reason == agentapi.Paused:
+		return resultPaused
+	}
+	return resultInProgress
+}
+
+// obstacleOf returns how far the current rollout has come, and what it waits for.
+func obstacleOf(s *status) string {
+	var text string
+	if c := meta.FindStatusCondition(s.Conditions, agentapi.Progressing); c != nil {
+		text = strings.TrimPrefix(c.Message, fmt.Sprintf("revision %d: ", s.Revision))
+	}
+	if c := meta.FindStatusCondition(s.Conditions, agentapi.ReplicaFailure); c != nil {
+		text += "; " + c.Message
+	}
+	return strings.ToValidUTF8(text[:min(len(text), maxResultBytes)], "")
+}
+
+// recordFailure keeps a unit's failure with its revision, unless that has a later one.
+func (p *plan) recordFailure(m *member) {
+	failed, at := m, m.status.EndedAt
+	switch stop := m.status.LastStop(); {
+	case m.failed():
+	case m.stoppedByFailure(): // it may run again by now
+		status := &agent.UnitStatus{Agent: stop.Agent, Reason: stop.Reason, Message: stop.Message, ExitCode: stop.ExitCode}
+		failed, at = &member{unit: m.unit, status: status}, new(stop.At)
+	case !m.crashed():
+		return
+	}
+	i := slices.IndexFunc(p.status.History, func(r revision) bool { return r.Hash == m.hash })
+	if i < 0 {
+		return
+	}
+	r, text := &p.status.History[i], failed.describeFailure()
+	if at.IsZero() && text != r.LastFailure { // a failed preparation has no time
+		at = new(metav1.NewTime(p.now).Rfc3339Copy())
+	}
+	if !at.IsZero() && !at.Before(r.LastFailureAt) {
+		r.LastFailure, r.LastFailureAt = text, at
+	}
+}
