@@ -85,6 +85,10 @@ type Config struct {
 	// the whole cluster. See docs/limits.md.
 	StorageQuota int64
 
+	// EventTTL is how long an event is kept after its last change, from a second to a year. Events that are older than an hour expire early
+	// if they take more than an eighth of the storage quota. Give all members the same value. 0 means an hour.
+	EventTTL time.Duration
+
 	// Listen is the host:port of the HTTPS API, port 0 for a free one, such as 0.0.0.0:6443 for machines that join. Empty means no socket: only
 	// Client reaches it. Leave it empty in a testing/synctest bubble: with a socket, virtual time does not advance.
 	Listen string
@@ -368,8 +372,8 @@ type ProxyConfig struct {
 func (c *Config) core() cluster.Config {
 	cfg := cluster.Config{
 		DataDir: c.DataDir, Keys: c.Keys, Backups: cluster.BackupSchedule(c.Backups), Store: c.Store, APIServer: c.APIServer,
-		StorageQuota: c.StorageQuota,
-		Join:         cluster.JoinConfig(c.Join), Member: (*cluster.MemberConfig)(c.Member),
+		StorageQuota: c.StorageQuota, EventTTL: c.EventTTL,
+		Join: cluster.JoinConfig(c.Join), Member: (*cluster.MemberConfig)(c.Member),
 		Listen: c.Listen, Listener: c.Listener, MaxRequests: c.MaxRequests, MaxConnections: c.MaxConnections,
 		Hosts: c.Hosts, CertificateLifetime: c.CertificateLifetime,
 		Tokens: c.Tokens, Authenticators: c.Authenticators, Authorizers: c.Authorizers, Admission: c.Admission, Audit: c.Audit,

@@ -14,7 +14,7 @@ const (
 	leaseShare      = time.Minute
 )
 
-// expiry gives Events the store's lease that deletes them. Events of one minute share one.
+// expiry gives Events the store's lease that deletes them. Events of about the same time share one.
 type expiry struct {
 	mu    sync.Mutex
 	lease int64
@@ -40,8 +40,9 @@ func (s *Server) leaseFor(ctx context.Context, k *kind.Kind) (int64, error) {
 	if err != nil {
 		return 0, storeError(err)
 	}
+	share := max(leaseShare, ttl/60) // so that a long lifetime takes no more leases
 	s.expiry.mu.Lock()
-	s.expiry.lease, s.expiry.until = granted.ID, time.Now().Add(min(leaseShare, ttl/2))
+	s.expiry.lease, s.expiry.until = granted.ID, time.Now().Add(min(share, ttl/2))
 	s.expiry.mu.Unlock()
 	return granted.ID, nil
 }

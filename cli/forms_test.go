@@ -96,6 +96,7 @@ func TestValuesAsPeopleTypeThem(t *testing.T) {
 		{"certificate-lifetime", "364d", "8736h0m0s"},
 		{"certificate-lifetime", "1y1.5d2h30m\r", "8798h30m0s"},
 		{"certificate-lifetime", "0", "0s"},
+		{"event-ttl", "7d", "168h0m0s"},
 		{"restore-if-empty", "Yes\r", "true"},
 		{"restore-if-empty", "off", "false"},
 		{"restore-if-empty", "T", "true"},

@@ -61,7 +61,7 @@ func (app App) program() *command.Program {
 		Config: command.Config{
 			DataDir: &cfg.DataDir, Keys: &cfg.Keys, Backups: &cfg.Backups, Join: &cfg.Join, Store: &cfg.Store, StorageQuota: &cfg.StorageQuota,
 			Listen: &cfg.Listen, Listener: &cfg.Listener, Hosts: &cfg.Hosts, CertificateLifetime: &cfg.CertificateLifetime,
-			Authenticators: &cfg.Authenticators, Authorizers: &cfg.Authorizers, Audit: &cfg.Audit,
+			Authenticators: &cfg.Authenticators, Authorizers: &cfg.Authorizers, Audit: &cfg.Audit, EventTTL: &cfg.EventTTL,
 			Kinds: &cfg.Kinds, Agents: &cfg.Agents, Scheduler: &cfg.Scheduler, Logger: &cfg.Logger,
 		},
 		NewPlane: func() (command.Plane, error) { return keelson.New(*cfg) },

@@ -37,6 +37,7 @@ type Config struct {
 	Member                      *MemberConfig
 	Store                       func(*store.Config)
 	StorageQuota                int64
+	EventTTL                    time.Duration
 	APIServer                   func(*apiserver.Config)
 	Listen                      string
 	Listener                    net.Listener
@@ -96,6 +97,8 @@ func (c *Config) complete() error {
 		return fmt.Errorf("keelson: MaxConnections: %d, want how many connections there may be, or 0 for half of the files that the process may open", c.MaxConnections)
 	case c.StorageQuota > 0 && c.StorageQuota < minStorageQuota:
 		return fmt.Errorf("keelson: StorageQuota: %d bytes, want at least 1 MiB, 0 for the default, or -1 for no limit", c.StorageQuota)
+	case c.EventTTL != 0 && (c.EventTTL < time.Second || c.EventTTL > 365*24*time.Hour):
+		return fmt.Errorf("keelson: EventTTL: %s, want between a second and a year, or 0 for an hour", c.EventTTL)
 	case c.MaxRequests < 0:
 		return fmt.Errorf("keelson: MaxRequests: %d, want how many requests are served at once, or 0 for 600", c.MaxRequests)
 	case len(c.Agents) > 0 && !c.serves():

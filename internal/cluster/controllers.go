@@ -171,6 +171,7 @@ func (c *Core) NewTerm() error {
 		for _, s := range t.pools {
 			m.Add(s)
 		}
+		c.addEventPruner(m)
 		return c.agents.ReportObstacles(m, t.pools)
 	})
 	c.term.Store(t)

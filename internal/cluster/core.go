@@ -74,6 +74,7 @@ type Core struct {
 	delegates   delegates
 	log         *zap.Logger
 	offer       storagequota.Offer // this member's part in the storage quota
+	eventTTL    time.Duration      // the API server's, which Config.APIServer may have changed
 
 	started atomic.Bool
 	cancel  context.CancelFunc   // stops the run

@@ -6,6 +6,8 @@ import (
 	"slices"
 
 	"github.com/keelson-dev/keelson/apiserver"
+	"github.com/keelson-dev/keelson/controller"
+	"github.com/keelson-dev/keelson/internal/cluster/eventpruner"
 	"github.com/keelson-dev/keelson/internal/cluster/storagequota"
 	"github.com/keelson-dev/keelson/internal/private"
 	"github.com/keelson-dev/keelson/internal/rungroup"
@@ -64,6 +66,20 @@ func (c *Core) membersWithoutQuotas() []string {
 func (c *Core) quotaFits(bytes int64) bool {
 	keeper := c.quota.Load()
 	return keeper == nil || keeper.Fits(bytes)
+}
+
+// addEventPruner keeps the events within their lifetime and their share of the quota, unless they are to be kept forever.
+func (c *Core) addEventPruner(m *controller.Manager) {
+	if c.eventTTL < 0 || !c.Serves("events") {
+		return
+	}
+	quota := func() int64 {
+		if keeper := c.quota.Load(); keeper != nil {
+			return keeper.Quota()
+		}
+		return 0
+	}
+	m.Add(&eventpruner.Pruner{Client: m.Client(), TTL: c.eventTTL, Quota: quota, Log: c.log.Named("events")})
 }
 
 // quotaServer implements storagequota.Server.

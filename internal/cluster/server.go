@@ -35,7 +35,7 @@ func (c *Core) ServerConfig(plugins func(self client.Client) []admission.Plugin)
 		return who
 	}
 	cfg := apiserver.Config{
-		Audit: c.audit, Kinds: c.Kinds.All(), Logger: c.log.Named("api"),
+		Audit: c.audit, Kinds: c.Kinds.All(), Logger: c.log.Named("api"), EventTTL: c.cfg.EventTTL,
 		Metrics: c.cfg.Metrics, ExtraMetrics: c.extraMetrics(), TracerProvider: c.cfg.TracerProvider,
 		AuthenticatorFrom: c.joinAuthenticator,
 		AuthorizerFrom:    func(self client.Client) authz.Authorizer { return accessFor(self).authorizer },
@@ -60,6 +60,7 @@ func (c *Core) NewServer(cfg apiserver.Config) (err error) {
 	if c.cfg.APIServer != nil {
 		c.cfg.APIServer(&cfg)
 	}
+	c.eventTTL = cfg.EventTTL
 	if c.Server, err = apiserver.New(c.Store, cfg); err != nil {
 		return err
 	}

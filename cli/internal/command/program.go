@@ -55,6 +55,7 @@ type Config struct {
 	Join                *controlplane.JoinConfig
 	Store               *func(*store.Config)
 	StorageQuota        *int64
+	EventTTL            *time.Duration
 	Listen              *string
 	Listener            *net.Listener
 	Hosts               *[]string

@@ -33,6 +33,9 @@ func (s *server) defineFlags() {
 	f.StringVar(&s.auditLog, "audit-log", "", "`file` to which audit events are appended")
 	f.StringVar(&s.auditPolicy, "audit-policy", "", "`file` with an audit policy; without it, requests are recorded without bodies")
 	Needs(f, "audit-policy", "audit-log")
+	LaterFlags(s.cmd, func(f *pflag.FlagSet) {
+		f.DurationVar(cfg.EventTTL, "event-ttl", *cfg.EventTTL, "how long events are kept, from 1s to 1y; 0 means 1h")
+	})
 	s.defineMemberFlags(f)
 	s.defineBackupFlags(f)
 	if len(*cfg.Agents) > 0 {

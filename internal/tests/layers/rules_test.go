@@ -39,6 +39,7 @@ var rules = []rule{
 	{"apiserver/internal/jsonpatch", []string{"apiserver/internal/footprint"}, "a patch of any JSON document"},
 	{"apiserver/internal/footprint", nil, "an estimate for any document and Go type"},
 	{"apiserver/internal/budget", nil, "it is told who needs how much memory"},
+	{"internal/host/cgroupinfo", nil, "the kubelet, containers and the process runtime all import it"},
 	{"internal/host/heapsize", nil, "the size of any Go value"},
 	{"internal/kubernetes/unknownfields", []string{"apiserver/kind"}, "both transports and the helpers above them import it"},
 	{"internal/kubernetes/jsonpath", nil, "a path into any JSON document"},
@@ -78,6 +79,8 @@ var rules = []rule{
 	{"internal/tests/sets", nil, "it has only tests"},
 	{"internal/tests/volumes", nil, "it has only tests"},
 	{"internal/release", nil, "it reads only the build information"},
+	{"internal/cluster/eventpruner", []string{"apiserver/kind", "apiserver/client", "controller", "internal/host/heapsize", "internal/rungroup"},
+		"it is an ordinary client of the API"},
 	{"internal/cluster/membership", []string{
 		"store", "apiserver/kind", "apiserver/client", "apiserver/authn/...", "apiserver/wire", "internal/agentapi", "internal/certs/trust",
 		"internal/cluster/clusterpki", "internal/conn/shares", "internal/host/hostnet", "internal/rungroup",
@@ -175,7 +178,7 @@ var rules = []rule{
 		"it never calls who calls it"},
 	{"internal/kubernetes", []string{"internal/cluster/admissionchain", "apiserver/..."},
 		"controllertest imports it, and must not link a whole cluster"},
-	{"internal/unit/proctree", []string{"internal/rungroup"}, "it knows processes, and nothing of the API"},
+	{"internal/unit/proctree", []string{"internal/host/cgroupinfo", "internal/rungroup"}, "it knows processes, and nothing of the API"},
 	{"internal/unit/mask", nil, "it filters any stream of bytes"},
 	{"internal/unit/logstream", nil, "agents, members and clients share these formats"},
 	{"agent/internal/unitlog", []string{
@@ -191,7 +194,7 @@ var rules = []rule{
 	}, "an agent knows the control plane only through HTTPS"},
 	{"container", []string{
 		"container/internal/...", "agent", "apiserver/kind", "apiserver/client", "runtime/...", "kubelet/probe", "kubelet/logs",
-		"internal/unit/confinement", "internal/unit/mask",
+		"internal/unit/confinement", "internal/unit/mask", "internal/host/cgroupinfo",
 		"kubelet/volume", "internal/agentapi", "internal/files", "internal/rungroup",
 	}, "it runs on an agent's machine, and links neither a server nor the kubelet"},
 	{"controlplane/backuptest", []string{"controlplane"}, "a suite for storages of backups"},
@@ -335,7 +338,7 @@ var rules = []rule{
 	{"scheduler/devices", []string{"controller", "apiserver/expr/device"}, "a choice among objects, by their selectors; it asks nobody"},
 	{"kubelet", []string{
 		"internal/node/podstate", "internal/image/...", "internal/conn/linger", "internal/host/memlimit", "internal/telemetry/profiling",
-		"controller", "apiserver/kind", "apiserver/client", "runtime", "kubelet/...", "internal/host/netsysctl",
+		"controller", "apiserver/kind", "apiserver/client", "runtime", "kubelet/...", "internal/host/netsysctl", "internal/host/cgroupinfo",
 		"internal/certs/certrotation", "internal/kubernetes/csivolume", "kubelet/internal/logind", "internal/conn/memnet",
 		"internal/rungroup",
 	}, "the node agent runs on any machine, over any client"},
@@ -358,6 +361,7 @@ var rules = []rule{
 	{"logging", nil, "an adapter between two loggers"},
 	{"runtime", []string{
 		"internal/conn/duplex", "runtime/...", "internal/conn/spdyclient", "internal/unit/confinement", "internal/rungroup",
+		"internal/host/cgroupinfo",
 	}, "container runtimes know nothing of clusters"},
 	{"runtime/internal/crilog", []string{"kubelet/logs"}, "it shares the parser of CRI's log format, and nothing else of the kubelet"},
 	{"internal/unit/confinement", nil, "units and single commands both import it"},
