@@ -43,6 +43,8 @@ type binding struct {
 	abandoned atomic.Bool // the agent stops, and processes of the unit have survived SIGKILL
 	unbound   *latch      // the control plane no longer has the binding
 
+	oomKills atomic.Int64 // of all its runs under this process
+
 	latest  atomic.Pointer[kind.Instance] // only the supervisor's goroutine sets it
 	decoded atomic.Pointer[kind.Instance] // the last value of latest that was no placeholder, or nil
 	updated atomic.Pointer[latch]         // is set and replaced after each change of latest

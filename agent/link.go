@@ -23,6 +23,7 @@ type link struct {
 	identity *nodebootstrap.Identity
 	events   *controller.Recorder
 	shutdown shutdown
+	oomKills atomic.Int64 // of all units, including those that have gone
 
 	// Only the goroutine of the heartbeats sets these.
 	session       atomic.Pointer[session] // nil until a heartbeat is acknowledged

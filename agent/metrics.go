@@ -61,6 +61,8 @@ func (e *exporter) measure(ctx context.Context) prometheus.Gatherer {
 		s.gauge("keelson_agent_disk_size_bytes", "Size of the file system of DataDir.").WithLabelValues().Set(float64(space.bytes))
 		s.gauge("keelson_agent_disk_free_bytes", "Free space in DataDir.").WithLabelValues().Set(float64(space.freeBytes))
 	}
+	s.counter("keelson_agent_oom_kills_total", "Processes of units that the kernel has killed for lack of memory.").
+		WithLabelValues().Add(float64(a.oomKills.Load()))
 	e.addUnits(s, e.measureRuns(ctx, s))
 	return s
 }
@@ -83,19 +85,29 @@ func (e *exporter) measureRuns(ctx context.Context, s scrape) map[string]agentap
 func (e *exporter) addUnits(s scrape, byRun map[string]agentapi.Measurement) {
 	running := s.gauge("keelson_agent_running_units", "Units that the agent runs.", "resource", "namespace", "tenant")
 	names := []string{"resource", "namespace", "tenant", "set", "unit"}
-	cpu := promauto.With(s).NewCounterVec(prometheus.CounterOpts{Name: "keelson_container_cpu_seconds_total", Help: "CPU time."}, names)
+	cpu := s.counter("keelson_container_cpu_seconds_total", "CPU time.", names...)
+	oom := s.counter("keelson_container_oom_events_total", "Processes that the kernel has killed for lack of memory.", names...)
 	memory := s.gauge("keelson_container_memory_bytes", "Working set, or resident memory of processes.", names...)
 	layer := s.gauge("keelson_container_writable_layer_bytes", "Size of what the container has written outside of its mounts.", names...)
 	for w := range e.agent.workers {
-		run := w.running.Load()
-		if run == nil {
+		run, kills := w.running.Load(), w.oomKills.Load()
+		if run == nil && kills == 0 {
 			continue
 		}
 		unit := w.unit()
 		tenant := cmp.Or(unit.GetLabels()[e.agent.cfg.TenantLabel], unit.GetNamespace())
-		running.WithLabelValues(w.kind.String(), unit.GetNamespace(), tenant).Inc()
 		labels := []string{w.kind.String(), unit.GetNamespace(), tenant, unit.GetLabels()[SetLabel], unit.GetName()}
-		used := byRun[run.id]
+		if kills > 0 { // also while it waits to restart
+			oom.WithLabelValues(labels...).Add(float64(kills))
+		}
+		if run == nil {
+			continue
+		}
+		running.WithLabelValues(w.kind.String(), unit.GetNamespace(), tenant).Inc()
+		used, measured := byRun[run.id]
+		if measured {
+			oom.WithLabelValues(labels...) // increase() needs the 0
+		}
 		if used.CPU != nil {
 			cpu.WithLabelValues(labels...).Add(used.CPU.Seconds())
 		}
@@ -113,6 +125,10 @@ type scrape struct{ *prometheus.Registry }
 
 func (s scrape) gauge(name, help string, labels ...string) *prometheus.GaugeVec {
 	return promauto.With(s).NewGaugeVec(prometheus.GaugeOpts{Name: name, Help: help}, labels)
+}
+
+func (s scrape) counter(name, help string, labels ...string) *prometheus.CounterVec {
+	return promauto.With(s).NewCounterVec(prometheus.CounterOpts{Name: name, Help: help}, labels)
 }
 
 func (s scrape) flag(name, help string, value bool) {

@@ -12,6 +12,7 @@ import (
 	"github.com/keelson-dev/keelson/apiserver/kind"
 	"github.com/keelson-dev/keelson/internal/agentapi"
 	"github.com/keelson-dev/keelson/internal/unit/proctree"
+	"github.com/keelson-dev/keelson/internal/unit/unitstate"
 )
 
 // survivedReason is the reason of the event about a process that outlives SIGKILL.
@@ -102,6 +103,7 @@ func (a *attempt) trackProcesses() (stop func()) {
 	cfg := proctree.Config{
 		Unit:  proctree.Unit{UID: string(a.unit.GetUID()), Name: b.name()},
 		Grace: b.policy.GracePeriod(), Survived: b.survived, Abandon: b.link.shutdown.at(stoppingUnits).done,
+		OOMKilled: b.addOOMKills,
 		Unrecorded: func(err error) {
 			b.log.Warn("cannot record the unit's processes; if the agent crashes, its next start will not stop them", zap.Error(err))
 		},
@@ -127,6 +129,14 @@ func (a *attempt) trackProcesses() (stop func()) {
 func (b *binding) survived(processes string) {
 	b.link.reportSurvivors(b.log, b.kind, b.unit(), b.name(), processes)
 	b.overdue.set()
+}
+
+// addOOMKills reports processes of the unit that the kernel has killed for lack of memory.
+func (b *binding) addOOMKills(count int64) {
+	b.oomKills.Add(count)
+	b.link.oomKills.Add(count)
+	b.log.Warn("the kernel has killed processes of the unit for lack of memory", zap.Int64("processes", count))
+	b.warn(unitstate.ReasonOOMKilled, "The kernel has killed a process of the unit for lack of memory")
 }
 
 // reportSurvivors records an event about an object of the kind k.

@@ -107,7 +107,7 @@ func needContainerd(t *testing.T) string {
 func runReal(t *testing.T, endpoint string) {
 	for _, c := range append(suite, realSuite...) {
 		t.Run(c.name, func(t *testing.T) {
-			if endpoint == "" && (c.name == "OutOfMemory" || c.name == "ProcessLimit") {
+			if endpoint == "" && (strings.HasSuffix(c.name, "OutOfMemory") || c.name == "ProcessLimit") {
 				testenv.NeedCgroups(t) // it can move this process
 			} else {
 				t.Parallel()
@@ -247,6 +247,33 @@ var realSuite = []struct {
 	{"ListenAddresses", testListenAddresses},
 	{"Rotation", testRotation},
 	{"ProcessLimit", testProcessLimit},
+	{"ChildOutOfMemory", testChildOutOfMemory},
+}
+
+func testChildOutOfMemory(t *testing.T, s *site) {
+	const child = "(" + eatsMemory + "); "
+	submit := func(name, script string) {
+		spec := outliving(s.script(script))
+		spec.Container.Limits.MemoryBytes = 32 << 20
+		s.submit(name, spec)
+	}
+	s.start("")
+	submit("brief", child+"sleep 1")
+	require.Equal(t, agent.Succeeded, s.await("brief", agent.UnitStatus.Ended).Phase)
+	s.awaitOOMEvents("brief", 1)
+
+	submit("j", child+"sleep 1000")
+	s.awaitOOMEvents("j", 1)
+	s.awaitMetrics(`keelson_container_oom_events_total\{.*unit="j"\} 1\n`, true)
+	s.awaitMetrics(`keelson_agent_oom_kills_total 2\n`, true)
+	s.stop()
+	s.start("")
+	s.awaitMetrics(`keelson_container_oom_events_total\{.*unit="j"\} 0\n`, true)
+	require.EqualValues(t, 1, s.await("j", agent.UnitStatus.Available).Starts)
+	s.cancel("j")
+	s.await("j", agent.UnitStatus.Ended)
+	s.awaitMetrics(`keelson_agent_oom_kills_total 0\n`, true) // the first agent has reported it
+	s.awaitNoSandboxes()
 }
 
 func testFiles(t *testing.T, s *site) {

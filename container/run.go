@@ -39,6 +39,7 @@ type run struct {
 	sandboxID, containerID string // empty until the container is created
 	started                chan struct{}
 	output                 *output
+	collected              bool // the container has exited; only the run's goroutine reads this
 
 	namespaceFile sandbox.Network // of its own network, if the runtime reveals it
 	subnets       []netip.Prefix  // of the machine, when the firewall was last applied; keepIsolated takes it over
@@ -72,12 +73,15 @@ func (e *engine) run(ctx context.Context, u *unit) error {
 	}
 	r.output = r.followOutput(ctx) // before the start, which needs the first checkpoint
 	defer r.output.stop()
+	oomKills := r.newOOMWatcher()
+	defer oomKills.finish(context.WithoutCancel(ctx))
 	following, stop := context.WithCancel(ctx)
 	var helpers sync.WaitGroup
 	defer helpers.Wait()
 	defer stop()
 	helpers.Go(func() { r.followSecrets(following) })
 	helpers.Go(func() { r.keepIsolated(following) })
+	helpers.Go(func() { oomKills.watch(following) })
 	ended, err := r.wait(ctx)
 	switch {
 	case ctx.Err() == nil:
@@ -236,6 +240,7 @@ func (r *run) collect(ctx context.Context) {
 	if r.can.Images {
 		rungroup.Sleep(ctx, lateOutput)
 	}
+	r.collected = true
 	r.output.finish()
 	if meter, ok := r.rt.(kruntime.Meter); ok {
 		ctx, cancel := context.WithTimeout(ctx, callTimeout)

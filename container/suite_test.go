@@ -11,6 +11,7 @@ import (
 
 	"github.com/keelson-dev/keelson/agent"
 	"github.com/keelson-dev/keelson/apiserver/client"
+	"github.com/keelson-dev/keelson/apiserver/kind"
 	"github.com/keelson-dev/keelson/container"
 	"github.com/keelson-dev/keelson/internal/tests/testenv"
 )
@@ -125,6 +126,26 @@ func testOutOfMemory(t *testing.T, s *site) {
 	status := s.await("j", agent.UnitStatus.Ended)
 	require.Equal(t, "OOMKilled", status.Reason, status.Message)
 	require.InDelta(t, 32<<20, status.Keelson.Usage.PeakMemoryBytes, 8<<20)
+	s.awaitOOMEvents("j", 1)
+	s.awaitMetrics(`keelson_agent_oom_kills_total [1-9]`, true)
+}
+
+// awaitOOMEvents waits until a unit has that many events about OOM kills.
+func (s *site) awaitOOMEvents(name string, want int32) {
+	s.t.Helper()
+	s.eventually(func() any {
+		page, err := client.For(s.client(), kind.Event).List(s.t.Context())
+		var count int32
+		for _, e := range page.Items {
+			if e.Reason == "OOMKilled" && e.InvolvedObject.Name == name {
+				count += e.Count
+			}
+		}
+		if err != nil || count != want {
+			return []any{name, count, want, err}
+		}
+		return nil
+	})
 }
 
 func testTinyLimit(t *testing.T, s *site) {

@@ -2,7 +2,6 @@ package kubelet
 
 import (
 	"context"
-	"encoding/json"
 	"io/fs"
 	"path"
 	"slices"
@@ -11,6 +10,8 @@ import (
 	"sync"
 
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+
+	"github.com/keelson-dev/keelson/internal/host/cgroupinfo"
 )
 
 // containerPIDs remembers the first process of each running container, since a verbose status is expensive.
@@ -35,9 +36,7 @@ func (k *Kubelet) pidsOf(ctx context.Context, all *summary) map[string]int {
 			if pid, ok := known[c.id]; ok {
 				out[c.id] = pid
 			} else if status, err := k.runtime.ContainerStatus(ctx, c.id, true); err == nil {
-				var info struct{ PID int }
-				_ = json.Unmarshal([]byte(status.GetInfo()["info"]), &info) // the format is the runtime's own
-				out[c.id] = info.PID
+				out[c.id] = cgroupinfo.PID(status.GetInfo())
 			}
 		}
 	}
@@ -57,21 +56,7 @@ type kernelStats struct {
 // kernelStatsOf finds a container's cgroups. It reports false unless their path holds the container's ID: the PID may have
 // been reused, or belong to another PID namespace.
 func kernelStatsOf(files fs.FS, pid int, id string) (kernelStats, bool) {
-	s := kernelStats{files: files, pid: pid, cgroups: map[string]string{}}
-	for _, line := range s.lines(path.Join("proc", strconv.Itoa(pid), "cgroup")) {
-		parts := strings.SplitN(line[0], ":", 3)
-		if len(parts) < 3 {
-			continue
-		}
-		before, after, found := strings.Cut(parts[2], id)
-		if !found {
-			continue
-		}
-		suffix, _, _ := strings.Cut(after, "/") // the process may be in a cgroup below the container's
-		for controller := range strings.SplitSeq(parts[1], ",") {
-			s.cgroups[controller] = path.Join("sys/fs/cgroup", controller, before+id+suffix)
-		}
-	}
+	s := kernelStats{files: files, pid: pid, cgroups: cgroupinfo.Dirs(files, pid, id)}
 	return s, len(s.cgroups) > 0
 }
 

@@ -45,6 +45,7 @@ type Kubelet struct {
 	handler  http.Handler
 	metrics  *instruments
 	pids     containerPIDs
+	oomKills *oomWatcher
 
 	remote      bool                // the runtime is a program of its own, and others may use it
 	ownsMachine bool                // what the machine runs short of is the node's to deal with
@@ -125,6 +126,9 @@ func New(c client.Client, rt kruntime.Runtime, config Config) (*Kubelet, error) 
 	if owner, ok := rt.(kruntime.MachineOwner); ok {
 		k.remote, k.ownsMachine = true, owner.OwnsMachine()
 	}
+	reporter, ok := rt.(kruntime.CapabilityReporter)
+	limited := ok && reporter.Capabilities().EnforcesLimits
+	k.oomKills = &oomWatcher{kubelet: k, cgroups: k.remote || limited, wake: make(chan struct{}, 1)}
 	if err := k.configureResources(); err != nil {
 		return nil, err
 	}
@@ -186,6 +190,7 @@ func (k *Kubelet) Run(ctx context.Context) error {
 	spawn(k.registerNode)
 	spawn(k.heartbeat)
 	spawn(k.followEvents)
+	spawn(k.oomKills.run)
 	spawn(k.rotateLogs)
 	spawn(k.watchClock)
 	spawn(k.keepPlugins)
@@ -314,6 +319,7 @@ func (k *Kubelet) employ(ctx context.Context, w *worker) {
 			delete(k.byName, name)
 		}
 		k.mu.Unlock()
+		rungroup.Notify(k.oomKills.wake)
 		k.startIfRestored(ctx, pod)
 	})
 }

@@ -185,6 +185,7 @@ func (k *Kubelet) serveContainerMetrics(w http.ResponseWriter, r *http.Request) 
 			}
 		}
 	}
+	k.oomKills.addMetrics(&out, of)
 	capacity := k.capacity
 	out.add(gauge("machine_cpu_cores", "Number of CPUs of the machine"), metav1.Time{}, float64(capacity.Cpu().MilliValue())/1000)
 	out.add(gauge("machine_memory_bytes", "Memory of the machine"), metav1.Time{}, float64(capacity.Memory().Value()))

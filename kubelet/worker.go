@@ -324,6 +324,7 @@ func (w *worker) observe(ctx context.Context, d *podstate.Desired) error {
 	w.mu.Lock()
 	w.seen = s
 	w.mu.Unlock()
+	rungroup.Notify(w.kubelet.oomKills.wake)
 	return nil
 }
 

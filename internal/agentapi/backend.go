@@ -90,6 +90,9 @@ type Run interface {
 	SetActivity(message string)
 	SetUsage(cpu time.Duration, peakMemoryBytes int64)
 
+	// AddOOMKills reports that the kernel has killed further processes for lack of memory.
+	AddOOMKills(count int64)
+
 	// Masked returns a text without the secrets that the unit's log masks.
 	Masked(text string) string
 

@@ -17,6 +17,7 @@ import (
 	runtimeapi "k8s.io/cri-api/pkg/apis/runtime/v1"
 
 	"github.com/keelson-dev/keelson/internal/files"
+	"github.com/keelson-dev/keelson/internal/host/cgroupinfo"
 	kruntime "github.com/keelson-dev/keelson/runtime"
 )
 
@@ -430,7 +431,7 @@ func (c *containerState) config() *runtimeapi.ContainerConfig {
 	return config
 }
 
-// ContainerStatus implements CRI. Verbose adds the pid of the main process as the host knows it.
+// ContainerStatus implements CRI. Verbose adds the pid of the main process as the host knows it, and the OOM kills in a cgroup.
 func (r *Runtime) ContainerStatus(ctx context.Context, id string, verbose bool) (*runtimeapi.ContainerStatusResponse, error) {
 	s, c, err := r.owner(id)
 	if err != nil {
@@ -439,6 +440,9 @@ func (r *Runtime) ContainerStatus(ctx context.Context, id string, verbose bool) 
 	out := &runtimeapi.ContainerStatusResponse{Status: s.containerStatus(c)}
 	if verbose {
 		out.Info = map[string]string{"pid": strconv.Itoa(c.Process.PID), "sandboxID": s.id}
+		if c.Cgroup != nil {
+			out.Info[cgroupinfo.OOMKillsKey] = strconv.FormatInt(max(c.OOMKills, c.Cgroup.Usage().OOMKills), 10)
+		}
 		if c.Process.Start != 0 {
 			out.Info["startTime"] = fmt.Sprint(c.Process.Start)
 		}

@@ -128,7 +128,7 @@ func (r *Runtime) bury(s *sandbox) {
 		changed = true
 		c.State, c.FinishedAt = runtimeapi.ContainerState_CONTAINER_EXITED, time.Now().UnixNano()
 		c.ExitCode, c.Reason, c.Message = 137, "Error", "the supervisor of the sandbox ended, and its processes with it"
-		c.recordUsage(c.Cgroup.Usage())
+		c.recordUsage(c.Cgroup.Usage(), 0)
 	}
 	r.removeCgroups(state)
 	r.cutTether(s)

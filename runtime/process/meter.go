@@ -48,22 +48,21 @@ func (c *container) sample(main *launched) {
 	c.sampled.CPU, c.sampled.RSS = max(c.sampled.CPU, now.CPU), max(c.sampled.RSS, now.RSS)
 }
 
-// finalUsage returns what a container has used, once its processes are gone. OOMKills omits those from before a request to stop,
-// which were not the cause of the exit.
-func (c *container) finalUsage(main *launched) cgroup.Usage {
-	u := c.command.Cgroup.Usage()
+// finalUsage returns what a container has used, once its processes are gone. survived counts the OOM kills from before a request to
+// stop, which were not the cause of the exit.
+func (c *container) finalUsage(main *launched) (u cgroup.Usage, survived int64) {
+	u = c.command.Cgroup.Usage()
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	u.CPU = cmp.Or(u.CPU, time.Duration(max(main.cpu, c.sampled.CPU)))
 	u.PeakMemory = cmp.Or(u.PeakMemory, max(main.peakMemory, int64(c.sampled.RSS)))
-	u.OOMKills -= c.survivedOOMKills
-	return u
+	return u, c.survivedOOMKills
 }
 
 // recordUsage completes the state of a container whose exit code and reason are set.
-func (c *containerState) recordUsage(u cgroup.Usage) {
-	c.CPU, c.PeakMemory = uint64(u.CPU), u.PeakMemory
-	if u.OOMKills > 0 && c.ExitCode != 0 {
+func (c *containerState) recordUsage(u cgroup.Usage, survived int64) {
+	c.CPU, c.PeakMemory, c.OOMKills = uint64(u.CPU), u.PeakMemory, u.OOMKills
+	if u.OOMKills > survived && c.ExitCode != 0 {
 		c.Reason = reasonOOMKilled
 	}
 }

@@ -76,6 +76,7 @@ type containerState struct {
 	Init       processID                 `json:"init,omitzero"`        // its process 1, if the supervisor is shared
 	CPU        uint64                    `json:"cpu,omitempty"`        // nanoseconds, of the ended process and what it waited for
 	PeakMemory int64                     `json:"peakMemory,omitempty"` // bytes, once it has exited
+	OOMKills   int64                     `json:"oomKills,omitempty"`   // once it has exited
 	Cgroup     *cgroup.Group             `json:"cgroup,omitempty"`
 }
 

@@ -194,7 +194,7 @@ func (c *container) watch(p *launched, io *stdio, log *crilog.File) {
 	finished := time.Now()
 	c.command.Cgroup.Kill()
 	c.s.host.killAll(c.id, p, false)
-	used := c.finalUsage(p)
+	used, survived := c.finalUsage(p)
 	_ = c.command.Cgroup.Remove() // the agent tries again when the sandbox is removed
 	drained := make(chan struct{})
 	go func() {
@@ -228,7 +228,7 @@ func (c *container) watch(p *launched, io *stdio, log *crilog.File) {
 		} else if c.s.aborted {
 			state.Message = "the container was killed because its agent had stopped"
 		}
-		state.recordUsage(used)
+		state.recordUsage(used, survived)
 	})
 	close(c.exited)
 	c.endTaps()

@@ -6,6 +6,7 @@ import (
 	"errors"
 	"io"
 	"net"
+	"slices"
 	"strconv"
 	"strings"
 	"testing"
@@ -135,6 +136,25 @@ spec:
 			require.NoError(t, err)
 			return p.Status.Phase == corev1.PodFailed && p.Status.ContainerStatuses[0].State.Terminated.Reason == "OOMKilled"
 		}, 30*time.Second, 100*time.Millisecond)
+	})
+	t.Run("a child is out of memory", func(t *testing.T) {
+		_, err = client.Apply(ctx, cluster.Client(), cluster.Kinds(), []byte(`
+apiVersion: v1
+kind: Pod
+metadata: {name: survivor, namespace: default}
+spec:
+  terminationGracePeriodSeconds: 1
+  containers:
+  - {name: main, image: "example.com/busybox:1", command: [sh, -c, "tail /dev/zero; sleep 1000"], resources: {limits: {memory: 16Mi}}}
+`))
+		require.NoError(t, err)
+		require.Eventually(t, func() bool {
+			page, err := client.For(cluster.Client(), kind.Event).List(ctx)
+			require.NoError(t, err)
+			return slices.ContainsFunc(page.Items, func(e *corev1.Event) bool {
+				return e.Reason == "OOMKilled" && e.InvolvedObject.Name == "survivor"
+			})
+		}, time.Minute, 100*time.Millisecond)
 	})
 	t.Run("another agent comes and goes", func(t *testing.T) {
 		other, leave := startStoppable(t, keelson.Config{Nodes: []keelson.NodeConfig{{Name: "neighbour", Runtime: containers}}, StopPods: true})

@@ -9,6 +9,8 @@ import (
 	"strconv"
 	"strings"
 	"syscall"
+
+	"github.com/keelson-dev/keelson/internal/host/cgroupinfo"
 )
 
 // cgroup is a directory of the cgroup v2 hierarchy. The empty one has no processes.
@@ -105,6 +107,13 @@ func (c cgroup) pids() (pids []int) {
 // had reports whether a zombie, which cgroup.procs omits, has exited in the cgroup.
 func (c cgroup) had(pid int) bool {
 	return c != "" && bytes.Contains(readProc("/proc/"+strconv.Itoa(pid)+"/cgroup"), []byte("/"+filepath.Base(string(c))))
+}
+
+func (c cgroup) oomKills() int64 {
+	if c == "" {
+		return 0
+	}
+	return cgroupinfo.ParseOOMKills(readProc(c.file("memory.events")))
 }
 
 // kill also reaches processes that fork faster than they can be listed, and those of other users. It needs Linux 5.14.

@@ -20,5 +20,6 @@ func (cgroup) enter(*syscall.SysProcAttr) func() { return func() {} }
 func (cgroup) pids() []int                       { return nil }
 func (cgroup) populated() bool                   { return false }
 func (cgroup) had(int) bool                      { return false }
+func (cgroup) oomKills() int64                   { return 0 }
 func (cgroup) kill()                             {}
 func (cgroup) remove()                           {}

@@ -132,3 +132,17 @@ func TestAnAgentThatAUnitHasStartedDoesNotStopItself(t *testing.T) {
 	scene.RequireGone()
 	r.Cgroup.remove()
 }
+
+func TestATreeReportsEachOOMKillOnce(t *testing.T) {
+	var reported []int64
+	tree := NewHost("").NewTree(Config{OOMKilled: func(count int64) { reported = append(reported, count) }})
+	tree.prepare()
+	tree.Cgroup = cgroup(t.TempDir())
+	tree.reportOOMKills() // without the memory controller
+	require.NoError(t, os.WriteFile(tree.Cgroup.file("memory.events"), []byte("oom 7\noom_kill 2\n"), 0o600))
+	tree.reportOOMKills()
+	tree.reportOOMKills()
+	require.NoError(t, os.WriteFile(tree.Cgroup.file("memory.events"), []byte("oom_kill 3\n"), 0o600))
+	require.NoError(t, tree.Close())
+	require.Equal(t, []int64{2, 1}, reported)
+}

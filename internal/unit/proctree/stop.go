@@ -78,6 +78,7 @@ func (t *Tree) Close() error {
 	t.background.Wait()
 	t.host.trees.Delete(t)
 	defer t.lock()()
+	t.reportOOMKills()
 	if err == nil {
 		t.Cgroup.remove()
 		_ = os.Remove(t.path) // there may be none, and a stale record finds nothing

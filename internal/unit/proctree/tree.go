@@ -36,6 +36,7 @@ type Tree struct {
 	empty    bool      // no process was found, and none was started since
 	deadline time.Time // the end of the unit's grace period; zero until it begins
 	closed   bool
+	oomKills int64 // those that were reported
 }
 
 // Unit identifies the unit of a tree.
@@ -56,6 +57,10 @@ type Config struct {
 
 	// Unrecorded is told why the record cannot be written. The tree works without one, but cannot be recovered. Nil means none.
 	Unrecorded func(error)
+
+	// OOMKilled is told how many further processes the kernel has killed for lack of memory. Those are counted only if the tree has a cgroup
+	// with the memory controller. It must not block. Nil means none.
+	OOMKilled func(count int64)
 
 	// Abandon is closed when the tree is no longer to wait for such processes. Nil means never.
 	Abandon <-chan struct{}
@@ -128,7 +133,16 @@ func (t *Tree) watch() {
 		if !t.empty {
 			t.refresh(t.host.snapshot(after, min(t.Since, t.host.self().Start)))
 		}
+		t.reportOOMKills()
 		unlock()
+	}
+}
+
+// reportOOMKills needs the lock.
+func (t *Tree) reportOOMKills() {
+	if kills := t.Cgroup.oomKills(); kills > t.oomKills && t.cfg.OOMKilled != nil {
+		t.cfg.OOMKilled(kills - t.oomKills)
+		t.oomKills = kills
 	}
 }
 
