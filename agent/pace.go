@@ -3,13 +3,13 @@ package agent
 import (
 	"context"
 	"io"
+	"math/rand/v2"
 	"sync/atomic"
 	"time"
 
 	"github.com/keelson-dev/keelson/apiserver/client"
 	"github.com/keelson-dev/keelson/internal/agentapi"
 	"github.com/keelson-dev/keelson/internal/node/nodebootstrap"
-	"github.com/keelson-dev/keelson/internal/seeded"
 )
 
 const (
@@ -78,7 +78,7 @@ func (p *pacer) NextReconnect() <-chan struct{} { return p.reconnected.Load().do
 // noteReconnect follows the first heartbeat that succeeds after a failure. The watches of a fleet are spread over the same time as its
 // connections, which grows with its size.
 func (p *pacer) noteReconnect(spread time.Duration) {
-	time.AfterFunc(seeded.Jitter(spread+1), func() { p.reconnected.Swap(newLatch()).set() })
+	time.AfterFunc(rand.N(max(spread, 0)+1), func() { p.reconnected.Swap(newLatch()).set() })
 }
 
 // Watch opens a watch that ends in order when the pace changes, so that its caller renews it. The caller must cancel ctx afterwards.
