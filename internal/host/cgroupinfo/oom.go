@@ -43,8 +43,8 @@ func (c *OOMCounter) Poll(ctx context.Context) int64 {
 	return c.Kills - before
 }
 
-// Finish is Poll for a container that has exited. Most runtimes have removed its cgroup by then, so that its reason is all that shows a kill
-// since the last Poll.
+// Finish is Poll for a container that has exited. Most runtimes have removed its cgroup by then, so that its reason is all that shows a
+// kill since the last Poll.
 func (c *OOMCounter) Finish(ctx context.Context, reason string) int64 {
 	added := c.Poll(ctx)
 	if reason == OOMReason && c.Kills == 0 {

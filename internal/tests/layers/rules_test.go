@@ -79,8 +79,9 @@ var rules = []rule{
 	{"internal/tests/sets", nil, "it has only tests"},
 	{"internal/tests/volumes", nil, "it has only tests"},
 	{"internal/release", nil, "it reads only the build information"},
-	{"internal/cluster/eventpruner", []string{"apiserver/kind", "apiserver/client", "controller", "internal/host/heapsize", "internal/rungroup"},
-		"it is an ordinary client of the API"},
+	{"internal/cluster/eventpruner", []string{
+		"apiserver/kind", "apiserver/client", "controller", "internal/host/heapsize", "internal/rungroup",
+	}, "it is an ordinary client of the API"},
 	{"internal/cluster/membership", []string{
 		"store", "apiserver/kind", "apiserver/client", "apiserver/authn/...", "apiserver/wire", "internal/agentapi", "internal/certs/trust",
 		"internal/cluster/clusterpki", "internal/conn/shares", "internal/host/hostnet", "internal/rungroup",
