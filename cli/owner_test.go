@@ -8,6 +8,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/stretchr/testify/require"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
 	"github.com/keelson-dev/keelson/agent"
@@ -47,8 +48,8 @@ func TestCommandsFollowAnOwner(t *testing.T) {
 	t.Parallel()
 	kubeconfig := filepath.Join(t.TempDir(), "kubeconfig")
 	enter := func(stdin, line string) *process {
-		parts := app.Parts{app.Agents(boxes), app.Units(tasks).WithSets(herds), controller.Define(barns, keepHerd).Owns(herds).WithReadyCondition()}
-		cfg := controlplane.Config{Parts: parts}
+		owner := controller.Define(barns, keepHerd).Owns(herds).WithReadyCondition()
+		cfg := controlplane.Config{Parts: app.Parts{app.Agents(boxes), app.Units(tasks).WithSets(herds), owner}}
 		return start(t, cli.App{Name: "farm", Config: &cfg}, stdin, strings.Fields(line+" --kubeconfig "+kubeconfig)...)
 	}
 	enter("", "server --listen 127.0.0.1:0").await(t, `get boxes\n`)
@@ -61,4 +62,7 @@ func TestCommandsFollowAnOwner(t *testing.T) {
 		enter(fmt.Sprintf(aBarn, cpus), "apply -f -").succeeds(t)
 		enter("", wait+" --for=condition=Ready").succeeds(t)
 	}
+	undo := enter("", "rollout undo herd/a")
+	undo.succeeds(t)
+	require.Contains(t, undo.stderr.String(), "its owner Barn a may restore the template")
 }

@@ -17,6 +17,7 @@ import (
 	corev1 "k8s.io/api/core/v1"
 	"k8s.io/apimachinery/pkg/api/meta"
 	apivalidation "k8s.io/apimachinery/pkg/api/validation"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/types"
 
 	"github.com/keelson-dev/keelson/agent"
@@ -224,6 +225,9 @@ func (p *Program) rolloutUndoCommand() *cobra.Command {
 		}
 		if stable := set.Status.StableRevision; *number == 0 && stable != 0 && stable != target.Number {
 			s.note("revision %d is the previous one, not the stable one: to return to that, add --to-revision %d", target.Number, stable)
+		}
+		if owner := metav1.GetControllerOf(set); owner != nil {
+			s.note("its owner %s %s may restore the template, so change that too", owner.Kind, owner.Name)
 		}
 		if set.Spec.Paused {
 			s.note(`%s is paused: its units change after "rollout resume"`, s)
