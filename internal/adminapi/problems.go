@@ -1,5 +1,10 @@
 package adminapi
 
+import (
+	"strings"
+	"time"
+)
+
 // The components that begin those lines of Status.Problems for which the command line has advice. A colon follows.
 const (
 	BackupProblem    = "scheduled backup"
@@ -7,3 +12,79 @@ const (
 	RestoreProblem   = "next restore"
 	MisdialProblem   = "second cluster"
 )
+
+// ProblemList is what is wrong with a cluster, as far as the caller may see it. A caller sees the problems of the objects that it may
+// get, and the others if it may get StatusPath.
+type ProblemList struct {
+	Current []Problem `json:"current"` // failures first, then warnings, then notices
+	Ended   []Problem `json:"ended"`   // recent failures and warnings, the latest first
+
+	Hidden  ProblemCount `json:"hidden,omitzero"`  // current problems that the caller may not see
+	Omitted ProblemCount `json:"omitted,omitzero"` // current problems beyond the limit for each cause and resource
+}
+
+// Healthy reports whether there is neither a failure nor a warning, visible or not.
+func (l *ProblemList) Healthy() bool { return l.Count() == ProblemCount{} }
+
+// Count counts the current problems, including the hidden and the omitted ones.
+func (l *ProblemList) Count() ProblemCount {
+	count := ProblemCount{Failures: l.Hidden.Failures + l.Omitted.Failures, Warnings: l.Hidden.Warnings + l.Omitted.Warnings}
+	for _, p := range l.Current {
+		count.Add(p.Severity)
+	}
+	return count
+}
+
+// ProblemCount counts problems by severity. Notices do not count.
+type ProblemCount struct {
+	Failures int `json:"failures,omitempty"`
+	Warnings int `json:"warnings,omitempty"`
+}
+
+// Add counts one problem.
+func (c *ProblemCount) Add(severity Severity) {
+	switch severity {
+	case Failure:
+		c.Failures++
+	case Warning:
+		c.Warnings++
+	case Notice:
+	}
+}
+
+// Problem is one thing that is wrong. Agents and tenants have written parts of its Message, so escape that before you show it.
+type Problem struct {
+	Cause    string        `json:"cause"` // one of the names in docs/problems.md, such as AgentNotReady
+	Severity Severity      `json:"severity"`
+	Object   ProblemObject `json:"object,omitzero"` // zero if the problem concerns the cluster
+	Message  string        `json:"message"`         // it does not repeat Object
+	Remedy   string        `json:"remedy"`
+	Since    time.Time     `json:"since"`
+	Ended    time.Time     `json:"ended,omitzero"`
+}
+
+// Severity is how serious a Problem is.
+type Severity string
+
+// The severities.
+const (
+	Failure Severity = "failure" // the infrastructure is broken
+	Warning Severity = "warning" // an object fails, or something is about to
+	Notice  Severity = "notice"  // advice about a healthy cluster, such as one without backups
+)
+
+// ProblemObject refers to the object that has a Problem. It may no longer exist.
+type ProblemObject struct {
+	Resource  string `json:"resource"` // as kind.Kind.String returns it, such as pods or jobs.example.com
+	Kind      string `json:"kind"`
+	Namespace string `json:"namespace,omitempty"`
+	Name      string `json:"name"`
+}
+
+// String returns a text such as "Job default/build", or "" for the zero value.
+func (o ProblemObject) String() string {
+	if o.Namespace != "" {
+		return o.Kind + " " + o.Namespace + "/" + o.Name
+	}
+	return strings.TrimSpace(o.Kind + " " + o.Name)
+}

@@ -12,6 +12,7 @@ import (
 const (
 	StatusPath       = "/keelson/v1/status"        // GET: Status
 	ExplainPath      = "/keelson/v1/explain"       // GET with the parameters resource, namespace and name: Explanation
+	ProblemsPath     = "/keelson/v1/problems"      // GET, for one object with the parameters of ExplainPath: ProblemList
 	CAPath           = "/keelson/v1/ca"            // GET, or POST a controlplane.CARotation: controlplane.CAStatus
 	RevokePath       = "/keelson/v1/revoke"        // POST a Revocation: a metav1.Status, whose message is a warning
 	KubeconfigPath   = "/keelson/v1/kubeconfig"    // POST a KubeconfigRequest: Credentials

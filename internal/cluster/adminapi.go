@@ -42,6 +42,8 @@ func (c *Core) adminRoute(path string) adminRoute {
 	switch path {
 	case adminapi.StatusPath:
 		return adminRoute{methods: "GET", serve: c.serveStatus, authorizes: true}
+	case adminapi.ProblemsPath:
+		return adminRoute{methods: "GET", serve: c.serveProblems, authorizes: true}
 	case adminapi.ExplainPath:
 		return adminRoute{methods: "GET", serve: c.serveExplanation, authorizes: true}
 	case adminapi.JoinTokensPath:
