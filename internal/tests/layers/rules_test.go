@@ -24,6 +24,7 @@ var rules = []rule{
 	{"internal/host/memlimit", nil, "it reads the limits of the process"},
 	{"apiserver/internal/apimetrics", []string{"internal/kubernetes/featuregates"}, "it is told what to count"},
 	{"internal/telemetry/tracing", nil, "it is told what to trace"},
+	{"internal/telemetry/lasthour", nil, "it is told what to count"},
 	{"internal/telemetry/profiling", nil, "its callers authorize"},
 	{"internal/node/kubeletauth", []string{
 		"apiserver/kind", "apiserver/client/...", "internal/certs/trust", "internal/collection/ttlcache",
@@ -163,6 +164,7 @@ var rules = []rule{
 		"store", "scheduler/plugins", "internal/rungroup", "internal/conn/duplex", "internal/conn/tunnel", "apiserver/kind",
 		"apiserver/client", "apiserver/authn", "apiserver/authz", "apiserver/admission", "controller", "controller/certificate",
 		"controller/clusterinfo", "scheduler", "internal/agentapi", "internal/unit/logstream", "internal/host/heapsize",
+		"internal/adminapi", "internal/telemetry/lasthour",
 	}, "agents are supported through the extension points that applications have"},
 	{"internal/conn/shares", []string{
 		"internal/stack", "internal/conn/streamlimit", "internal/conn/wellknown", "apiserver/authn", "internal/rungroup",
@@ -348,7 +350,7 @@ var rules = []rule{
 	},
 		"it joins units with dataplanes, so that neither links the other"},
 	{"dashboard", []string{
-		"agent", "internal/agentapi", "apiserver/kind", "apiserver/client", "apiserver/authn", "controller", "scheduler",
+		"agent", "internal/agentapi", "apiserver/kind", "apiserver/client", "apiserver/authn", "internal/adminapi",
 	}, "it reads through any API handler, as the viewer"},
 	{"gateway", []string{
 		"internal/conn/streamlimit", "internal/conn/streammemory", "internal/conn/urgent", "internal/conn/forwarding",
