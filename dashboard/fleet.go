@@ -3,6 +3,7 @@ package dashboard
 import (
 	"cmp"
 	"context"
+	"net/url"
 	"slices"
 
 	"github.com/keelson-dev/keelson/internal/agentapi"
@@ -68,20 +69,23 @@ func (v *viewer) addFleet(ctx context.Context, p *page, o *overview, listings []
 
 // pool sums up the agents, and keeps those that are least healthy.
 func (v *viewer) pool(ctx context.Context, p *page, l listing) pool {
-	out, targets, total := pool{Resource: l.resource, Total: len(l.table.rows)}, v.targets(ctx), newCapacity()
+	out := pool{Resource: l.resource, Total: len(l.table.rows)}
 	for _, r := range l.table.rows {
 		if slices.Contains(r.labels, agentapi.ReadyLabel+"=true") && !r.draining {
 			out.Ready++
-			if t := targets[r.uid]; t != nil {
-				total.add(t)
-			}
 		}
 	}
-	out.Shares = total.shares()
 	rows := slices.Clone(l.table.rows)
 	slices.SortStableFunc(rows, func(a, b *row) int { return cmp.Compare(b.health.Tone, a.health.Tone) })
-	for _, r := range rows[:min(len(rows), overviewRows)] {
-		out.Agents = append(out.Agents, agentRow{problemOf(p, l.resource, r), sharesOf(targets[r.uid])})
+	rows = rows[:min(len(rows), overviewRows)]
+	query := url.Values{"total": {"true"}}
+	for _, r := range rows {
+		query.Add("name", r.name)
+	}
+	capacity := v.capacity(ctx, l.resource, query)
+	out.Shares = sharesOf(capacity.Total)
+	for _, r := range rows {
+		out.Agents = append(out.Agents, agentRow{problem: problemOf(p, l.resource, r), Shares: sharesOf(capacity.Machines[r.name])})
 	}
 	return out
 }
@@ -92,10 +96,8 @@ func (v *viewer) queue(ctx context.Context, p *page, waiting []problem) *queue {
 	for _, unit := range waiting[:min(len(waiting), queueRows)] {
 		row := waitingUnit{problem: unit}
 		row.Kind, row.Link = unit.resource.Kind, p.ObjectLink(unit.resource, unit.Namespace, unit.Name)
-		if obj, err := v.explainable(ctx, unit.resource, unit.Namespace, unit.Name); err == nil && obj != nil {
-			if e, err := v.explainer.Explain(ctx, obj); err == nil {
-				row.Position, row.Health.Message = e.Position, e.Message
-			}
+		if e, err := v.explain(ctx, unit.resource, unit.Namespace, unit.Name, 0); err == nil && e.Placement != nil {
+			row.Position, row.Health.Message = e.Placement.Position, e.Placement.Message
 		}
 		q.Units = append(q.Units, row)
 	}

@@ -37,41 +37,72 @@ var (
 	})
 )
 
-// startFleet runs the agents a and b with four GPUs each, on which three tasks of three GPUs do not all fit.
-func startFleet(t *testing.T) (*agenttest.Fleet, map[string]*agenttest.Agent) {
+// fleetConfig runs tasks on workers that have four GPUs each. The task sleeps has lasting data, and falls asleep.
+func fleetConfig() controlplane.Config {
 	needs := func(t *task) agent.Needs {
-		return agent.Needs{Resources: agent.Resources{"gpu": t.Spec.GPUs}, Policy: agent.Policy{OnLost: agent.Stay, Restart: agent.OnFailure}}
+		n := agent.Needs{Resources: agent.Resources{"gpu": t.Spec.GPUs}, Policy: agent.Policy{OnLost: agent.Stay, Restart: agent.OnFailure}}
+		if t.Name == "sleeps" {
+			n.Data.Keep, n.Ports, n.SleepAfter = true, []agent.Port{{Name: "web"}}, 10*time.Second
+		}
+		return n
 	}
-	fleet := agenttest.New(t, controlplane.Config{
+	return controlplane.Config{
 		Tokens: tokens(), Kinds: []*kind.Kind{workers.Kind(), tasks.Kind()},
 		Agents: []controlplane.Agents{{
 			Kind:  workers.Kind(),
 			Offer: agent.Offers(func(*worker) agent.Offer { return agent.Offer{Resources: agent.Resources{"gpu": 4}} }),
 			Runs:  []agent.AnyUnits{agent.Units[*task]{Kind: tasks, Needs: needs}},
 		}},
-	})
+	}
+}
+
+// agentConfig is for a worker on which the task crashes fails once, and the task crashloop always.
+func agentConfig(name string) agent.Config {
 	runner := agent.Runner[*task]{Kind: tasks, Run: func(ctx context.Context, t *agent.Task[*task]) error {
 		_, _ = fmt.Fprintln(t.Log, "output", t.Unit.Status.Starts)
-		if t.Unit.Name == "crashes" && t.Unit.Status.Starts == 1 {
+		if t.Unit.Name == "crashloop" || (t.Unit.Name == "crashes" && t.Unit.Status.Starts == 1) {
 			return errors.New("out of ink")
 		}
 		<-ctx.Done()
 		return nil
 	}}
+	w := workers.New()
+	w.Name = name
+	return agent.Config{Kind: workers.Kind(), Object: w, Runners: []agent.AnyRunner{runner}}
+}
+
+// startFleet runs the agents a and b, on which three tasks of three GPUs do not all fit.
+func startFleet(t *testing.T) (*agenttest.Fleet, map[string]*agenttest.Agent) {
+	fleet := agenttest.New(t, fleetConfig())
 	agents := map[string]*agenttest.Agent{}
 	for _, name := range []string{"a", "b"} {
-		w := workers.New()
-		w.Name = name
-		agents[name] = fleet.AddAgent(agent.Config{Kind: workers.Kind(), Object: w, Runners: []agent.AnyRunner{runner}})
+		agents[name] = fleet.AddAgent(agentConfig(name))
 	}
 	for _, name := range []string{"one", "two", "three"} {
-		unit := tasks.New()
-		unit.Namespace, unit.Name, unit.Spec.GPUs = "default", name, 3
-		_, err := client.For(fleet.Client(), tasks).Create(t.Context(), unit)
-		require.NoError(t, err)
+		createTask(t, fleet.Client(), "default", name, 3)
 		fleet.Advance(5 * time.Second)
 	}
 	return fleet, agents
+}
+
+func createTask(t *testing.T, c client.Client, namespace, name string, gpus int64) {
+	unit := tasks.New()
+	unit.Namespace, unit.Name, unit.Spec.GPUs = namespace, name, gpus
+	_, err := client.For(c, tasks).Create(t.Context(), unit)
+	require.NoError(t, err)
+}
+
+// grantTasks lets bob use the tasks of a namespace, which it creates.
+func grantTasks(t *testing.T, cp *controlplane.ControlPlane, namespace, verbs string) {
+	_, err := client.Apply(t.Context(), cp.Client(), cp.Kinds(), fmt.Appendf(nil, `{apiVersion: v1, kind: Namespace, metadata: {name: %[1]s}}
+---
+{apiVersion: rbac.authorization.k8s.io/v1, kind: Role, metadata: {name: bob, namespace: %[1]s},
+ rules: [{apiGroups: [example.com], resources: [tasks], verbs: [%[2]s]}]}
+---
+{apiVersion: rbac.authorization.k8s.io/v1, kind: RoleBinding, metadata: {name: bob, namespace: %[1]s},
+ roleRef: {apiGroup: rbac.authorization.k8s.io, kind: Role, name: bob}, subjects: [{kind: User, name: bob}]}`, namespace, verbs))
+	require.NoError(t, err)
+	synctest.Wait()
 }
 
 func TestOverviewOfAgents(t *testing.T) {
@@ -106,10 +137,7 @@ func TestOverviewOfAgents(t *testing.T) {
 func TestLastFailureOfAUnit(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		fleet, _ := startFleet(t)
-		unit := tasks.New()
-		unit.Namespace, unit.Name = "default", "crashes"
-		_, err := client.For(fleet.Client(), tasks).Create(t.Context(), unit)
-		require.NoError(t, err)
+		createTask(t, fleet.Client(), "default", "crashes", 0)
 		fleet.Advance(30 * time.Second)
 		ann := logIn(t, dashboard.New(fleet.ControlPlane()), "admin-token")
 		const page = "?kind=tasks.example.com&object=default/"

@@ -37,8 +37,7 @@ type handler struct {
 }
 
 // New returns the dashboard of an API server. api serves the Kubernetes API and authenticates bearer tokens: a *keelson.Cluster
-// or *controlplane.ControlPlane with Listen or Listener set, or a reverse proxy that adds no credentials. Only the first two can
-// report what the controllers and the scheduler are waiting for, and only on the member where those run.
+// or *controlplane.ControlPlane with Listen or Listener set, or a reverse proxy that adds no credentials.
 //
 // Mount the handler at any path, with or without http.StripPrefix: its pages differ only in their query strings.
 func New(api http.Handler) http.Handler { return newHandler(api, Config{}) }

@@ -29,6 +29,7 @@ type overview struct {
 	Pools        []pool
 	Queue        *queue // nil if there are no agents
 	Rollouts     []rolloutRow
+	Charts       []chart
 	Empty        bool // the chosen namespace has none of the objects that are counted
 
 	Forbidden []string // kinds that the viewer cannot list
@@ -143,6 +144,7 @@ func (v *viewer) overview(ctx context.Context, p *page) (*overview, error) {
 		v.addSingleMember(ctx, o)
 	}
 	v.addFleet(ctx, p, o, listed)
+	o.Charts = v.charts(ctx, p.Namespace)
 	v.addOthers(ctx, p, o, v.allowed.filter(func(r *resource) bool { return r.stored() && !slices.Contains(kinds, r) }))
 	o.Empty = p.Namespace != "" && !slices.ContainsFunc(o.Counts, func(c kindCount) bool { return c.Resource.Namespaced && c.Total > 0 })
 	o.ProblemCount = len(o.Problems)

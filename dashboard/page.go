@@ -72,7 +72,7 @@ func link(query url.Values, pairs []string) string {
 }
 
 func templateFuncs() template.FuncMap {
-	return template.FuncMap{"age": age, "count": formatCount, "tone": wordTone}
+	return template.FuncMap{"age": age, "count": formatCount, "tone": wordTone, "shortage": describeShortage}
 }
 
 // age formats the time since t as kubectl does.

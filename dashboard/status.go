@@ -133,7 +133,7 @@ func (s *wireStatus) isUnit() bool {
 // queued reports whether a unit waits for the scheduler.
 func (s *wireStatus) queued() bool {
 	_, held := s.obstacle()
-	return s.Phase == "Waiting" && !held
+	return s.Phase == "Waiting" && !held && s.Keelson.RetryAt == ""
 }
 
 // unitHealth judges a unit by its status, whatever columns its kind has. The application's conditions count while it should be running.

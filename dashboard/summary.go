@@ -5,12 +5,15 @@ import (
 	"context"
 	"fmt"
 	"maps"
+	"net/url"
 	"slices"
 	"strings"
 	"time"
 
 	corev1 "k8s.io/api/core/v1"
 	"k8s.io/apimachinery/pkg/apis/meta/v1/unstructured"
+
+	"github.com/keelson-dev/keelson/internal/agentapi"
 )
 
 // summaryLines limits the lines of a spec or a status on the Summary tab.
@@ -90,6 +93,10 @@ func (v *viewer) summary(ctx context.Context, p *page, o *objectPage, t *table) 
 	case "configmaps", "secrets":
 		s.Facts = append(s.Facts, keysOf(obj))
 	}
+	if _, isAgent := obj.GetLabels()[agentapi.ReadyLabel]; isAgent {
+		link := p.Link("view", "search", "ns", "", "q", strings.ToLower(p.Resource.Kind)+`:"`+o.Name+`"`)
+		s.Facts = append(s.Facts, fact{Name: "Units", Value: "Bound or pinned here", Link: link})
+	}
 	if p.Resource.custom() {
 		var err error
 		if s.Fields, err = fieldsOf(obj); err != nil {
@@ -97,7 +104,7 @@ func (v *viewer) summary(ctx context.Context, p *page, o *objectPage, t *table) 
 		}
 	}
 	if !p.Resource.Namespaced {
-		s.Shares = sharesOf(v.targets(ctx)[obj.GetUID()])
+		s.Shares = sharesOf(v.capacity(ctx, p.Resource, url.Values{"name": {o.Name}}).Machines[o.Name])
 	}
 	if name := p.Resource.Name(); name == "pods" || name == "nodes" {
 		s.Facts = append(s.Facts, v.usageFacts(ctx, p.Resource, o)...)

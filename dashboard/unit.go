@@ -19,6 +19,7 @@ type wireExtendedStatus struct {
 	Cause     string
 	Asleep    bool
 	GangFence int64
+	RetryAt   string
 	Addresses map[string]string
 	Data      agent.DataStatus
 }

@@ -9,6 +9,7 @@ import (
 	"fmt"
 	"io"
 	"net/http"
+	"net/url"
 	"slices"
 	"strings"
 	"sync"
@@ -31,7 +32,6 @@ const (
 // viewer reads from the API server with one person's permissions, for the time of one page.
 type viewer struct {
 	api        http.Handler
-	explainer  explainer // may be nil
 	tables     *tableCache
 	token      string // empty if api serves as the viewer
 	trusted    bool   // api serves as the viewer
@@ -47,7 +47,6 @@ type viewer struct {
 func (h *handler) viewer(r *http.Request, token string) *viewer {
 	v := &viewer{api: h.api, tables: h.tables, token: token, identity: sha256.Sum256([]byte(token)), remoteAddr: r.RemoteAddr}
 	v.checks = h.cfg.Health
-	v.explainer, _ = h.api.(explainer)
 	return v
 }
 
@@ -85,6 +84,13 @@ func (v *viewer) whoAmI(ctx context.Context) (string, error) {
 
 func (v *viewer) get(ctx context.Context, path string, into any) error {
 	return v.getAs(ctx, path, mediaJSON, into)
+}
+
+// report reads a route of package adminapi, which the member that runs the controllers serves for all.
+func (v *viewer) report(ctx context.Context, path string, query url.Values, into any) error {
+	ctx, cancel := context.WithTimeout(ctx, probeTimeout)
+	defer cancel()
+	return v.get(ctx, path+"?"+query.Encode(), into)
 }
 
 func (v *viewer) getAs(ctx context.Context, path, accept string, into any) error {

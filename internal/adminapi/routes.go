@@ -13,6 +13,8 @@ const (
 	StatusPath       = "/keelson/v1/status"        // GET: Status
 	ExplainPath      = "/keelson/v1/explain"       // GET with the parameters resource, namespace and name: Explanation
 	ProblemsPath     = "/keelson/v1/problems"      // GET, for one object with the parameters of ExplainPath: ProblemList
+	CapacityPath     = "/keelson/v1/capacity"      // GET with the parameters resource, any number of name, and perhaps total: Capacity
+	ChartsPath       = "/keelson/v1/charts"        // GET, for one namespace with the parameter namespace: Charts
 	CAPath           = "/keelson/v1/ca"            // GET, or POST a controlplane.CARotation: controlplane.CAStatus
 	RevokePath       = "/keelson/v1/revoke"        // POST a Revocation: a metav1.Status, whose message is a warning
 	KubeconfigPath   = "/keelson/v1/kubeconfig"    // POST a KubeconfigRequest: Credentials
@@ -97,8 +99,24 @@ type Explanation struct {
 	Placement   *Placement `json:"placement,omitempty"`   // nil unless the object waits for the scheduler
 	LastFailure string     `json:"lastFailure,omitempty"` // of a unit
 
+	// Attempts has the parts of each line of Controllers. Earlier releases omit it.
+	Attempts []Attempt `json:"attempts,omitempty"`
+
 	// Elsewhere is set instead if another member runs the controllers, and has the URLs of the others.
 	Elsewhere []string `json:"elsewhere,omitempty"`
+}
+
+// Attempt has fields of controller.Attempt.
+type Attempt struct {
+	Controller string    `json:"controller"`
+	Kind       string    `json:"kind"`
+	Namespace  string    `json:"namespace,omitempty"`
+	Name       string    `json:"name"`
+	Began      time.Time `json:"began,omitzero"`
+	Message    string    `json:"message,omitempty"`
+	Error      string    `json:"error,omitempty"`
+	Failures   int       `json:"failures,omitempty"`
+	Pending    bool      `json:"pending,omitempty"` // a reconcile is queued or running
 }
 
 // Placement is the scheduler's view of a unit.
@@ -107,6 +125,10 @@ type Placement struct {
 	Position    int      `json:"position,omitempty"` // in the queue, from 1
 	ReservedFor []string `json:"reservedFor,omitempty"`
 	Targets     []Target `json:"targets,omitempty"`
+
+	// Earlier releases omit these. The parameter targets limits Targets to that many of the nearest misses.
+	TargetResource string `json:"targetResource,omitempty"`
+	OmittedTargets int    `json:"omittedTargets,omitempty"`
 }
 
 // Target is the verdict on one agent or node.
@@ -114,6 +136,11 @@ type Target struct {
 	Name    string   `json:"name"`
 	Fits    bool     `json:"fits"`
 	Reasons []string `json:"reasons,omitempty"`
+
+	// Earlier releases omit these.
+	Plugins   []string   `json:"plugins,omitempty"` // one for each reason
+	Shortages []Shortage `json:"shortages,omitempty"`
+	Victims   []string   `json:"victims,omitempty"` // the units that would have to be preempted
 }
 
 // Revocation names the user whose certificates are revoked.

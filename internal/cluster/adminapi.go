@@ -46,6 +46,10 @@ func (c *Core) adminRoute(path string) adminRoute {
 		return adminRoute{methods: "GET", serve: c.serveProblems, authorizes: true}
 	case adminapi.ExplainPath:
 		return adminRoute{methods: "GET", serve: c.serveExplanation, authorizes: true}
+	case adminapi.CapacityPath:
+		return adminRoute{methods: "GET", serve: c.serveCapacity, authorizes: true}
+	case adminapi.ChartsPath:
+		return adminRoute{methods: "GET", serve: c.serveCharts, authorizes: true}
 	case adminapi.JoinTokensPath:
 		return adminRoute{methods: "POST", serve: c.serveJoinToken, authorizes: true}
 	case adminapi.CAPath:

@@ -4,8 +4,10 @@ import (
 	"cmp"
 	"context"
 	"fmt"
+	"math"
 	"net/http"
 	"slices"
+	"strconv"
 
 	"github.com/keelson-dev/keelson/apiserver/audit"
 	"github.com/keelson-dev/keelson/apiserver/authn"
@@ -15,10 +17,11 @@ import (
 	"github.com/keelson-dev/keelson/controller"
 	"github.com/keelson-dev/keelson/internal/adminapi"
 	"github.com/keelson-dev/keelson/internal/cluster/clusterpki"
+	"github.com/keelson-dev/keelson/scheduler"
 )
 
-// serveExplanation reports what the controllers and the scheduler think of an object. Like the dashboard, it takes the verb explain, and
-// leaves out what concerns objects that the user cannot read.
+// serveExplanation reports what the controllers and the scheduler think of an object. It takes the verb explain, and leaves out
+// what concerns objects that the user cannot read.
 func (c *Core) serveExplanation(_ http.ResponseWriter, r *http.Request, user authn.User) (any, error) {
 	ctx, query := r.Context(), r.URL.Query()
 	resource, namespace, name := query.Get("resource"), query.Get("namespace"), query.Get("name")
@@ -27,6 +30,10 @@ func (c *Core) serveExplanation(_ http.ResponseWriter, r *http.Request, user aut
 	if at < 0 || name == "" || resource == "secrets" { // a controller's error could quote a value
 		return nil, fmt.Errorf("%w: resource is %q and name is %q: want a served resource other than secrets, such as jobs.example.com, "+
 			"and the name of one of its objects", clusterpki.ErrInvalid, resource, name)
+	}
+	limit, err := strconv.ParseUint(cmp.Or(query.Get("targets"), strconv.Itoa(math.MaxInt32)), 10, 31)
+	if err != nil {
+		return nil, fmt.Errorf("%w: targets is %q: want the most verdicts to return", clusterpki.ErrInvalid, query.Get("targets"))
 	}
 	k := served[at].Stored()
 	if !k.Namespaced {
@@ -47,12 +54,16 @@ func (c *Core) serveExplanation(_ http.ResponseWriter, r *http.Request, user aut
 	if err != nil {
 		return nil, err
 	}
-	e := adminapi.Explanation{Controllers: []string{}, Placement: c.placement(ctx, user, k, obj)}
+	e := adminapi.Explanation{Controllers: []string{}, Placement: c.placement(ctx, user, k, obj, int(limit))}
 	e.LastFailure = c.agents.LastFailure(k, obj)
 	for _, a := range attempts {
 		superseded := e.Placement != nil && (a.Controller == "scheduler" || a.Message == "" && a.Err == "" && a.Running.IsZero())
 		if !superseded && c.mayRead(ctx, user, a, k, obj) {
 			e.Controllers = append(e.Controllers, a.String())
+			e.Attempts = append(e.Attempts, adminapi.Attempt{
+				Controller: a.Controller, Kind: a.Kind, Namespace: a.Object.Namespace, Name: a.Object.Name, Began: a.Began,
+				Message: a.Message, Error: a.Err, Failures: a.Failures, Pending: !a.Running.IsZero() || !a.Queued.IsZero(),
+			})
 		}
 	}
 	return e, nil
@@ -92,8 +103,8 @@ func (c *Core) explainElsewhere(ctx context.Context) (adminapi.Explanation, erro
 	return adminapi.Explanation{Elsewhere: servers}, err
 }
 
-// placement returns nil unless obj is a unit that waits for a scheduler.
-func (c *Core) placement(ctx context.Context, user authn.User, k *kind.Kind, obj kind.Instance) *adminapi.Placement {
+// placement returns nil unless obj is a unit that waits for a scheduler. It has at most limit verdicts.
+func (c *Core) placement(ctx context.Context, user authn.User, k *kind.Kind, obj kind.Instance, limit int) *adminapi.Placement {
 	targets := c.targetsOf(k, obj)
 	if targets == nil {
 		return nil
@@ -109,16 +120,29 @@ func (c *Core) placement(ctx context.Context, user authn.User, k *kind.Kind, obj
 		return nil
 	}
 	p := &adminapi.Placement{Message: cmp.Or(e.Message, "it fits, and is waiting to be bound"), Position: e.Position}
-	if c.allows(ctx, attributes(user, "list", k, "", "")) {
+	seesOthers := c.allows(ctx, attributes(user, "list", k, "", "")) // which can be in any namespace
+	if seesOthers {
 		p.ReservedFor = e.ReservedFor
 	}
-	if !c.allows(ctx, attributes(user, "list", targets, "", "")) {
+	s, err := c.schedulerOf(ctx, c.agents.PoolOf(obj))
+	if err != nil || !c.allows(ctx, attributes(user, "list", targets, "", "")) {
 		return p
 	}
-	for _, t := range e.Targets {
+	p.TargetResource, p.OmittedTargets = targets.String(), max(0, len(e.Targets)-limit)
+	if p.OmittedTargets > 0 {
+		slices.SortStableFunc(e.Targets, func(a, b scheduler.TargetVerdict) int { return len(a.Reasons) - len(b.Reasons) })
+	}
+	snapshot := s.Snapshot()
+	for _, t := range e.Targets[:len(e.Targets)-p.OmittedTargets] {
 		target := adminapi.Target{Name: t.Target, Fits: t.Fits}
 		for _, verdict := range t.Reasons {
-			target.Reasons = append(target.Reasons, verdict.Reason)
+			target.Reasons, target.Plugins = append(target.Reasons, verdict.Reason), append(target.Plugins, verdict.Plugin)
+		}
+		if machine, ok := snapshot.Target(t.Target); ok && !t.Fits {
+			target.Shortages = shortages(e.Requests, machine)
+		}
+		if seesOthers {
+			target.Victims = t.Victims
 		}
 		p.Targets = append(p.Targets, target)
 	}
@@ -134,9 +158,11 @@ func (c *Core) targetsOf(k *kind.Kind, obj kind.Instance) *kind.Kind {
 			}
 		}
 	}
-	switch w := c.cfg.Scheduler.Workload; {
-	case w.Units != nil && w.Units.Is(k):
-		return w.Targets
+	w := c.cfg.Scheduler.Workload
+	places := func(w scheduler.Workload) bool { return w.Units != nil && w.Units.Is(k) }
+	switch {
+	case places(w), slices.ContainsFunc(w.More, places):
+		return cmp.Or(w.Targets, kind.Node.Kind())
 	case w.Units == nil && k.Is(kind.Pod.Kind()):
 		return kind.Node.Kind()
 	}

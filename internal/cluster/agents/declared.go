@@ -165,7 +165,12 @@ func (d *declared) columns() []kind.Column {
 	return []kind.Column{
 		{Name: "Phase", Cell: func(unit kind.Instance, _ time.Time) any { return string(d.status(unit).Phase) }},
 		{Name: "Ready", Type: "boolean", Cell: func(unit kind.Instance, _ time.Time) any { return d.status(unit).Available() }},
-		{Name: d.Kind.Name, Cell: func(unit kind.Instance, _ time.Time) any { return d.agentOf(unit) }},
+		{Name: d.Kind.Name, Cell: func(unit kind.Instance, _ time.Time) any {
+			if data := d.status(unit).Data(); data != nil && data.Pinned && d.status(unit).Phase == agent.Waiting {
+				return data.Agent // where it will run, as when it wakes
+			}
+			return d.agentOf(unit)
+		}},
 		{Name: "Starts", Type: "integer", Cell: func(unit kind.Instance, _ time.Time) any { return int64(d.status(unit).Starts) }},
 		{Name: "Reason", Cell: func(unit kind.Instance, _ time.Time) any {
 			if d.status(unit).AgentLost {

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"slices"
 	"sync"
+	"time"
 
 	corev1 "k8s.io/api/core/v1"
 
@@ -14,6 +15,7 @@ import (
 	"github.com/keelson-dev/keelson/internal/agentapi"
 	"github.com/keelson-dev/keelson/internal/cluster/agents/fleet"
 	"github.com/keelson-dev/keelson/internal/cluster/agents/liveness"
+	"github.com/keelson-dev/keelson/internal/telemetry/lasthour"
 )
 
 // lifecycle has the controllers of one pool.
@@ -21,6 +23,7 @@ type lifecycle struct {
 	*pool
 	fleet.Env
 	monitor *liveness.Monitor
+	history lasthour.Recorder // for Charts
 
 	units           *controller.Informer[kind.Instance] // of Config.Units, or nil
 	unitControllers []*unitController                   // of Config.Runs
@@ -69,8 +72,9 @@ func (p *pool) addLifecycle(m *controller.Manager) (err error) {
 	return errors.Join(r.trackFailures(m), p.records.Index(r.Leases), r.monitor.AddTo(m, sources...), r.addGangController(m))
 }
 
-// Run does what follows a restore, and provides the metrics, while this member leads.
+// Run does what follows a restore, and provides the metrics and charts, while this member leads.
 func (r *lifecycle) Run(ctx context.Context) error {
+	r.history.Start(time.Now())
 	r.running.Store(r)
 	defer r.running.Store(nil)
 	var loops sync.WaitGroup

@@ -49,6 +49,7 @@ func (d *declared) addControllers(m *controller.Manager, l *lifecycle) (_ *unitC
 	if d.view.Sets != nil {
 		r.sets = controller.InformerFor(m, kind.Untyped(d.view.Sets.Kind()))
 	}
+	r.units.OnChange(r.chart)
 	r.units.OnChange(func(old, unit kind.Instance) {
 		select {
 		case <-m.Leading(): // the informer runs on every member

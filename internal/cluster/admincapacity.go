@@ -1,0 +1,99 @@
+package cluster
+
+import (
+	"maps"
+	"net/http"
+	"slices"
+
+	"github.com/keelson-dev/keelson/apiserver/authn"
+	"github.com/keelson-dev/keelson/apiserver/kind"
+	"github.com/keelson-dev/keelson/internal/adminapi"
+	"github.com/keelson-dev/keelson/internal/cluster/agents/fleet"
+	"github.com/keelson-dev/keelson/scheduler"
+)
+
+// serveCapacity reports what is requested of the machines that the user may read. Other kinds of objects have no capacity.
+func (c *Core) serveCapacity(_ http.ResponseWriter, r *http.Request, user authn.User) (any, error) {
+	ctx, query := r.Context(), r.URL.Query()
+	capacity := adminapi.Capacity{Machines: map[string][]adminapi.Share{}}
+	t := c.term.Load()
+	k, s := c.machines(t, query.Get("resource"))
+	if s == nil {
+		return capacity, nil
+	}
+	if err := s.Ready(ctx); err != nil {
+		return nil, err
+	}
+	snapshot, mayList := s.Snapshot(), c.allows(ctx, attributes(user, "list", k, "", ""))
+	for _, name := range query["name"] {
+		if target, ok := snapshot.Target(name); ok && (mayList || c.allows(ctx, attributes(user, "get", k, "", name))) {
+			capacity.Machines[name] = sharesOf(target)
+		}
+	}
+	if mayList && query.Has("total") {
+		capacity.Total = sharesOf(slices.DeleteFunc(slices.Clone(snapshot.Targets), func(t *scheduler.Target) bool {
+			return !fleet.Open(t.Object) || t.Node.Spec.Unschedulable
+		})...)
+	}
+	return capacity, nil
+}
+
+// machines returns the kind with a resource name, and the scheduler that places units on its objects, or nil.
+func (c *Core) machines(t *Term, resource string) (*kind.Kind, *scheduler.Scheduler) {
+	for _, a := range c.cfg.Agents {
+		if s := t.pools[resource]; s != nil && a.Kind.String() == resource {
+			return a.Kind, s
+		}
+	}
+	k := c.cfg.Scheduler.Workload.Targets
+	if k == nil {
+		k = kind.Node.Kind()
+	}
+	if k.String() != resource {
+		return nil, nil
+	}
+	return k, t.Scheduler
+}
+
+// sharesOf adds up each resource that some of the targets offer.
+func sharesOf(targets ...*scheduler.Target) (all []adminapi.Share) {
+	offered, requested := amounts{}, amounts{}
+	for _, t := range targets {
+		offered.add(t.Allocatable)
+		requested.add(t.Requested)
+	}
+	for _, name := range slices.Sorted(maps.Keys(offered)) {
+		if offered[name] > 0 {
+			all = append(all, adminapi.Share{Name: name, Requested: requested[name], Offered: offered[name]})
+		}
+	}
+	return all
+}
+
+// shortages returns the resources of which a target has too little for a unit.
+func shortages(requests scheduler.Resources, t *scheduler.Target) (all []adminapi.Shortage) {
+	wanted, offered, requested, free := amounts{}, amounts{}, amounts{}, amounts{}
+	wanted.add(requests)
+	offered.add(t.Allocatable)
+	requested.add(t.Requested)
+	free.add(t.Free())
+	for _, name := range slices.Sorted(maps.Keys(wanted)) {
+		if wanted[name] > max(0, free[name]) {
+			share := adminapi.Share{Name: name, Requested: requested[name], Offered: offered[name]}
+			all = append(all, adminapi.Shortage{Share: share, Wanted: wanted[name]})
+		}
+	}
+	return all
+}
+
+// amounts are resources by name, with CPU in cores.
+type amounts map[string]float64
+
+func (a amounts) add(r scheduler.Resources) {
+	a["cpu"] += float64(r.MilliCPU) / 1000
+	a["memory"] += float64(r.Memory)
+	a["ephemeral-storage"] += float64(r.EphemeralStorage)
+	for name, n := range r.Others {
+		a[string(name)] += float64(n)
+	}
+}
