@@ -6,6 +6,7 @@ import (
 	"slices"
 	"strings"
 
+	corev1 "k8s.io/api/core/v1"
 	"k8s.io/apimachinery/pkg/types"
 )
 
@@ -15,7 +16,7 @@ const maxBlockers = 10
 // blockers are the objects that an unhealthy object waits for.
 type blockers struct {
 	Title   string
-	Objects []problem
+	Objects []item
 	Omitted int
 }
 
@@ -30,28 +31,43 @@ func (v *viewer) blockers(ctx context.Context, p *page, o *objectPage) (b blocke
 	b.Omitted = max(0, len(b.Objects)-maxBlockers)
 	b.Objects = b.Objects[:len(b.Objects)-b.Omitted]
 	for i := range b.Objects {
-		v.completeProblem(ctx, &b.Objects[i])
+		v.completeItem(ctx, &b.Objects[i])
 	}
 	return b
 }
 
+// completeItem adds the reason of a pod, which its row lacks.
+func (v *viewer) completeItem(ctx context.Context, pr *item) {
+	var pod corev1.Pod
+	if pr.resource.Name() != "pods" || v.get(ctx, pr.resource.path(pr.Namespace, pr.Name), &pod) != nil {
+		return
+	}
+	pr.Health.Message = cmp.Or(pr.Health.Message, worstOf(containersOf(&pod)).Health.Message)
+	for _, c := range pod.Status.Conditions {
+		if c.Status == corev1.ConditionFalse {
+			pr.Health.Message = cmp.Or(pr.Health.Message, c.Message)
+		}
+	}
+	pr.Health.Message = cmp.Or(pod.Status.Message, pr.Health.Message)
+}
+
 // contents returns the objects of a namespace, those with finalizers first.
-func (v *viewer) contents(ctx context.Context, p *page, namespace string) (all []problem) {
+func (v *viewer) contents(ctx context.Context, p *page, namespace string) (all []item) {
 	kinds := v.listable(ctx, namespace).filter(func(r *resource) bool { return r.Namespaced && r.stored() })
 	for _, l := range v.listAll(ctx, kinds, namespace) {
 		if l.err != nil {
 			continue // the namespace's conditions still count its objects
 		}
 		for _, r := range l.table.rows {
-			all = append(all, problemOf(p, l.resource, r))
+			all = append(all, itemOf(p, l.resource, r))
 		}
 	}
-	slices.SortStableFunc(all, func(a, b problem) int { return cmp.Compare(b.Health.Tone, a.Health.Tone) })
+	slices.SortStableFunc(all, func(a, b item) int { return cmp.Compare(b.Health.Tone, a.Health.Tone) })
 	return all
 }
 
 // unhealthyDependents returns the unhealthy pods and custom objects that an object owns, also through a ReplicaSet or a Job.
-func (v *viewer) unhealthyDependents(ctx context.Context, p *page, o *objectPage) (all []problem) {
+func (v *viewer) unhealthyDependents(ctx context.Context, p *page, o *objectPage) (all []item) {
 	allowed := v.listable(ctx, o.Namespace)
 	kinds := slices.Concat(allowed.named("replicasets.apps", "jobs.batch", "pods"), allowed.filter(func(r *resource) bool {
 		return r.Namespaced && r.custom()
@@ -67,7 +83,7 @@ func (v *viewer) unhealthyDependents(ctx context.Context, p *page, o *objectPage
 			case l.resource.Kind == "ReplicaSet" && l.resource.builtin(), l.resource.Name() == "jobs.batch":
 				owners[r.uid] = true
 			case r.health.unhealthy():
-				all = append(all, problemOf(p, l.resource, r))
+				all = append(all, itemOf(p, l.resource, r))
 			}
 		}
 	}

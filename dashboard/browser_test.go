@@ -2,6 +2,7 @@ package dashboard_test
 
 import (
 	"flag"
+	"net"
 	"net/http"
 	"net/http/httptest"
 	"os"
@@ -12,11 +13,13 @@ import (
 
 	"github.com/keelson-dev/keelson"
 	"github.com/keelson-dev/keelson/apiserver/client"
+	"github.com/keelson-dev/keelson/controlplane"
+	"github.com/keelson-dev/keelson/dashboard"
 )
 
 var browserScript = flag.String("browser", "", "copy of testdata/browser.js next to its npm packages; see .ci/browser")
 
-// TestBrowser runs a cluster with process pods, and lets testdata/browser.js use its dashboard in Chromium.
+// TestBrowser runs a cluster with process pods and one with agents, and lets testdata/browser.js use their dashboards in Chromium.
 func TestBrowser(t *testing.T) {
 	if *browserScript == "" {
 		t.Skip("needs Chromium: run .ci/browser test")
@@ -36,10 +39,33 @@ func TestBrowser(t *testing.T) {
 		}))
 	})
 	mux.HandleFunc("DELETE /outage", func(http.ResponseWriter, *http.Request) { f.intercept.Store(nil) })
+	mountFleet(t, mux)
 	server := httptest.NewServer(mux)
 	defer server.Close()
 
 	cmd := exec.CommandContext(t.Context(), "node", *browserScript, server.URL)
 	cmd.Stdout, cmd.Stderr = os.Stdout, os.Stderr
 	require.NoError(t, cmd.Run())
+}
+
+// mountFleet serves the dashboard of a healthy control plane with two agents. A POST to /fleet/break stops one of them, and adds a task
+// that keeps failing.
+func mountFleet(t *testing.T, mux *http.ServeMux) {
+	listener, err := net.Listen("tcp", "127.0.0.1:0")
+	require.NoError(t, err)
+	cfg := fleetConfig()
+	cfg.Listener = listener
+	cp, err := controlplane.New(cfg)
+	require.NoError(t, err)
+	run(t, cp)
+	runAgent(t, cp, "https://"+listener.Addr().String(), agentConfig("a"))
+	stop := runAgent(t, cp, "https://"+listener.Addr().String(), agentConfig("b"))
+	for _, name := range []string{"one", "two", "three"} {
+		createTask(t, cp.Client(), "default", name, 3)
+	}
+	mux.Handle("/fleet/", dashboard.New(cp))
+	mux.HandleFunc("POST /fleet/break", func(http.ResponseWriter, *http.Request) {
+		stop()
+		createTask(t, cp.Client(), "default", "crashloop", 0)
+	})
 }

@@ -34,13 +34,16 @@ type tableKey struct {
 	path   string
 }
 
-// objects returns the current table of a resource in a namespace, or in all.
+// objects returns the current table of a resource in a namespace, or in all, with the problems of its rows.
 func (v *viewer) objects(ctx context.Context, r *resource, namespace string) (*table, error) {
 	t, err := v.table(ctx, r, tablePath(r, namespace))
-	if err == nil && r.Name() == "services" && r.check == nil {
+	if err != nil {
+		return nil, err
+	}
+	if r.Name() == "services" && r.check == nil {
 		t = v.withEndpoints(ctx, t, namespace)
 	}
-	return t, err
+	return v.problemsIn(ctx, r, namespace).mark(r, t), nil
 }
 
 // table returns the current table at a path from tablePath.

@@ -21,7 +21,7 @@ type pool struct {
 }
 
 type agentRow struct {
-	problem
+	item
 	Shares []share
 }
 
@@ -32,13 +32,13 @@ type queue struct {
 }
 
 type waitingUnit struct {
-	problem
+	item
 	Position int // 0 if unknown
 }
 
 // rolloutRow is a workload that is being rolled out, on the overview.
 type rolloutRow struct {
-	problem
+	item
 	*rollout
 }
 
@@ -48,17 +48,17 @@ func isAgent(r *row) bool {
 
 // addFleet adds the agents, the waiting units and the rollouts among the listed objects.
 func (v *viewer) addFleet(ctx context.Context, p *page, o *overview, listings []listing) {
-	var waiting []problem
+	var waiting []item
 	for _, l := range listings {
 		if !l.resource.Namespaced && slices.ContainsFunc(l.table.rows, isAgent) {
 			o.Pools = append(o.Pools, v.pool(ctx, p, l))
 		}
 		for _, r := range l.table.rows {
 			if r.waiting {
-				waiting = append(waiting, problem{Namespace: r.namespace, Name: r.name, Created: r.created, resource: l.resource})
+				waiting = append(waiting, item{Namespace: r.namespace, Name: r.name, Created: r.created, resource: l.resource})
 			}
 			if r.rollout != nil && len(o.Rollouts) < overviewRows {
-				o.Rollouts = append(o.Rollouts, rolloutRow{problemOf(p, l.resource, r), r.rollout})
+				o.Rollouts = append(o.Rollouts, rolloutRow{itemOf(p, l.resource, r), r.rollout})
 			}
 		}
 	}
@@ -85,16 +85,16 @@ func (v *viewer) pool(ctx context.Context, p *page, l listing) pool {
 	capacity := v.capacity(ctx, l.resource, query)
 	out.Shares = sharesOf(capacity.Total)
 	for _, r := range rows {
-		out.Agents = append(out.Agents, agentRow{problem: problemOf(p, l.resource, r), Shares: sharesOf(capacity.Machines[r.name])})
+		out.Agents = append(out.Agents, agentRow{item: itemOf(p, l.resource, r), Shares: sharesOf(capacity.Machines[r.name])})
 	}
 	return out
 }
 
-func (v *viewer) queue(ctx context.Context, p *page, waiting []problem) *queue {
+func (v *viewer) queue(ctx context.Context, p *page, waiting []item) *queue {
 	q := &queue{Total: len(waiting)}
-	slices.SortStableFunc(waiting, func(a, b problem) int { return a.Created.Compare(b.Created) })
+	slices.SortStableFunc(waiting, func(a, b item) int { return a.Created.Compare(b.Created) })
 	for _, unit := range waiting[:min(len(waiting), queueRows)] {
-		row := waitingUnit{problem: unit}
+		row := waitingUnit{item: unit}
 		row.Kind, row.Link = unit.resource.Kind, p.ObjectLink(unit.resource, unit.Namespace, unit.Name)
 		if e, err := v.explain(ctx, unit.resource, unit.Namespace, unit.Name, 0); err == nil && e.Placement != nil {
 			row.Position, row.Health.Message = e.Placement.Position, e.Placement.Message

@@ -139,6 +139,7 @@ func (v *viewer) fill(ctx context.Context, p *page) (err error) {
 			return err
 		}
 	}
+	v.readProblems(ctx, p)
 	name := p.Param("kind")
 	switch {
 	case name == "" && p.Param("view") == "kinds":

@@ -27,7 +27,7 @@ type list struct {
 	Headings       []heading
 	Rows           []listRow
 	Total, Matches int
-	Unhealthy      int
+	Troubled       int
 	First, Last    int    // positions among the matches, from 1
 	Previous, Next string // URLs; empty at the ends
 	HasWide        bool
@@ -40,9 +40,10 @@ type heading struct {
 }
 
 type listRow struct {
-	Key    string
-	Health health
-	Cells  []listCell
+	Key      string
+	Health   health
+	Cells    []listCell
+	Problems []problem
 }
 
 type listCell struct {
@@ -62,8 +63,8 @@ func (v *viewer) list(ctx context.Context, p *page) (*list, error) {
 	}
 	l := &list{Total: len(t.rows), Matches: len(rows)}
 	for _, r := range t.rows {
-		if r.health.unhealthy() {
-			l.Unhealthy++
+		if r.troubled() {
+			l.Troubled++
 		}
 	}
 	order := p.Param("sort")
@@ -98,7 +99,7 @@ func (v *viewer) list(ctx context.Context, p *page) (*list, error) {
 		l.Next = p.With("page", strconv.Itoa(number+1))
 	}
 	for _, r := range rows[l.First-1 : l.Last] {
-		out := listRow{Key: r.namespace + "/" + r.name, Health: r.health}
+		out := listRow{Key: r.namespace + "/" + r.name, Health: r.health, Problems: v.describeAll(p, r.problems)}
 		for _, i := range columns {
 			out.Cells = append(out.Cells, v.listCell(p, t, r, i))
 		}

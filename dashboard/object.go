@@ -6,6 +6,7 @@ import (
 	"context"
 	"encoding/json"
 	"fmt"
+	"net/url"
 	"regexp"
 	"slices"
 	"strings"
@@ -24,6 +25,7 @@ type objectPage struct {
 	Tab             string
 	Tabs            []string
 	Health          health
+	Problems, Ended []problem
 
 	Summary *summary
 	YAML    []yamlLine
@@ -54,13 +56,18 @@ func (v *viewer) fillObject(ctx context.Context, p *page) (err error) {
 		return apierrors.NewBadRequest(fmt.Sprintf("tab %q: want one of %s", o.Tab, strings.Join(o.Tabs, ", ")))
 	}
 	path := r.path(o.Namespace, o.Name)
+	own := problems{}
+	if v.problems.known {
+		own, p.Unknown = v.problemsOf(ctx, url.Values{"resource": {r.Name()}, "namespace": {o.Namespace}, "name": {o.Name}})
+	}
+	o.Problems, o.Ended = v.describeAll(p, own.Current), v.describeAll(p, own.Ended)
 	row, rowErr := v.readTable(ctx, path+tableQuery(r), r.check)
 	if rowErr == nil && len(row.rows) == 1 {
 		if r.Name() == "services" && r.check == nil {
 			v.allowed = v.listable(ctx, o.Namespace)
 			row = v.withEndpoints(ctx, row, o.Namespace)
 		}
-		o.Health = row.rows[0].health
+		o.Health = own.mark(r, row).rows[0].health
 	}
 	if o.Tab == "History" { // which a deleted object has too
 		o.History, err = v.history(ctx, r, path)

@@ -17,28 +17,29 @@ import (
 const overviewRows = 8
 
 type overview struct {
-	Counts       []kindCount
-	Problems     []problem
-	ProblemCount int
-	Members      []member
-	Nodes        []node
-	NodeCount    int
-	CPU, Memory  usage
-	NoUsage      string // why usage is unknown
-	Warnings     []event
-	Pools        []pool
-	Queue        *queue // nil if there are no agents
-	Rollouts     []rolloutRow
-	Charts       []chart
-	Empty        bool // the chosen namespace has none of the objects that are counted
+	Counts      []kindCount
+	Problems    *problemCard
+	Members     []member
+	Nodes       []node
+	NodeCount   int
+	CPU, Memory usage
+	NoUsage     string // why usage is unknown
+	Warnings    []event
+	Pools       []pool
+	Queue       *queue // nil if there are no agents
+	Rollouts    []rolloutRow
+	Charts      []chart
+	Empty       bool // the chosen namespace has none of the objects that are counted
 
 	Forbidden []string // kinds that the viewer cannot list
 	Errors    []string
 }
 
+// kindCount counts the objects of a kind by their color.
 type kindCount struct {
 	Resource                  *resource
 	Total, Good, Warning, Bad int
+	Troubled                  int // those of Warning and Bad that have problems
 }
 
 func (c kindCount) Unhealthy() int { return c.Warning + c.Bad }
@@ -64,12 +65,13 @@ type segment struct {
 	Start, Width float64
 }
 
-type problem struct {
+// item is an object in a list.
+type item struct {
 	Kind, Namespace, Name, Link string
 	Health                      health
 	Created                     time.Time
 
-	resource *resource // nil for the API server itself
+	resource *resource
 }
 
 type member struct {
@@ -96,8 +98,8 @@ func (u usage) Bytes() string {
 
 func (u usage) plus(other usage) usage { return usage{u.Used + other.Used, u.Total + other.Total} }
 
-func problemOf(p *page, r *resource, from *row) problem {
-	return problem{
+func itemOf(p *page, r *resource, from *row) item {
+	return item{
 		Kind: r.Kind, Namespace: from.namespace, Name: from.name, Link: p.ObjectLink(r, from.namespace, from.name),
 		Health: from.health, Created: from.created, resource: r,
 	}
@@ -132,7 +134,7 @@ func (v *viewer) overview(ctx context.Context, p *page) (*overview, error) {
 			continue
 		}
 		listed = append(listed, l)
-		o.count(p, l)
+		o.count(l)
 		switch l.resource.Name() {
 		case membersResource:
 			o.addMembers(p, l)
@@ -143,38 +145,23 @@ func (v *viewer) overview(ctx context.Context, p *page) (*overview, error) {
 	if v.resources.byName(membersResource) == nil {
 		v.addSingleMember(ctx, o)
 	}
-	v.addFleet(ctx, p, o, listed)
-	o.Charts = v.charts(ctx, p.Namespace)
-	v.addOthers(ctx, p, o, v.allowed.filter(func(r *resource) bool { return r.stored() && !slices.Contains(kinds, r) }))
-	o.Empty = p.Namespace != "" && !slices.ContainsFunc(o.Counts, func(c kindCount) bool { return c.Resource.Namespaced && c.Total > 0 })
-	o.ProblemCount = len(o.Problems)
-	slices.SortStableFunc(o.Problems, func(a, b problem) int { return cmp.Compare(b.Health.Tone, a.Health.Tone) })
-	o.Problems = o.Problems[:min(len(o.Problems), overviewRows)]
-	for i := range o.Problems {
-		if pr := &o.Problems[i]; pr.resource != nil {
-			pr.Link = p.ObjectLink(pr.resource, pr.Namespace, pr.Name)
-			v.completeProblem(ctx, pr)
+	reporting, cancel := context.WithTimeout(ctx, probeTimeout) // for all reports together, since they come from one member
+	defer cancel()
+	o.Charts = v.charts(reporting, p.Namespace)
+	v.addFleet(reporting, p, o, listed)
+	checked := v.allowed.filter(func(r *resource) bool { return r.check != nil && !slices.Contains(kinds, r) })
+	for _, l := range v.listAll(ctx, checked, p.Namespace) {
+		if !apierrors.IsForbidden(l.err) && o.check(l.resource.Title(), l.err) {
+			listed = append(listed, l)
 		}
 	}
+	o.Problems = v.problemCard(p, listed)
+	o.Empty = p.Namespace != "" && !slices.ContainsFunc(o.Counts, func(c kindCount) bool { return c.Resource.Namespaced && c.Total > 0 })
 	warnings, err := v.events(ctx, p, p.Namespace, fields.Set{"type": corev1.EventTypeWarning})
 	if o.check("Events", err) {
 		o.Warnings = warnings[:min(len(warnings), overviewRows)]
 	}
 	return o, nil
-}
-
-// addOthers adds the objects of uncounted kinds that wait for a finalizer, or that the application judges to be unhealthy.
-func (v *viewer) addOthers(ctx context.Context, p *page, o *overview, kinds resources) {
-	for _, l := range v.listAll(ctx, kinds, p.Namespace) {
-		if apierrors.IsForbidden(l.err) || !o.check(l.resource.Title(), l.err) {
-			continue
-		}
-		for _, r := range l.table.rows {
-			if r.deleting || l.resource.check != nil && r.health.unhealthy() {
-				o.Problems = append(o.Problems, problemOf(p, l.resource, r))
-			}
-		}
-	}
 }
 
 // fillWithoutQuorum shows which members are down while the API server rejects all requests except discovery and cached reads. It
@@ -192,7 +179,10 @@ func (v *viewer) fillWithoutQuorum(ctx context.Context, p *page, outage error) e
 		return outage
 	}
 	p.Title, p.Navigation, p.Overview = "Overview", navigation(all), &overview{Errors: []string{"all kinds: " + outage.Error()}}
-	p.Overview.addMembers(p, listing{resource: members, table: t})
+	v.resources = all
+	v.readProblems(ctx, p)
+	p.Overview.Problems = v.problemCard(p, nil)
+	p.Overview.addMembers(p, listing{resource: members, table: v.problems.mark(members, t)})
 	return nil
 }
 
@@ -206,7 +196,7 @@ func (o *overview) check(title string, err error) bool {
 	return err == nil
 }
 
-func (o *overview) count(p *page, l listing) {
+func (o *overview) count(l listing) {
 	c := kindCount{Resource: l.resource, Total: len(l.table.rows)}
 	name := l.resource.Name()
 	for _, r := range l.table.rows {
@@ -218,10 +208,8 @@ func (o *overview) count(p *page, l listing) {
 		case bad:
 			c.Bad++
 		}
-		if r.health.unhealthy() && (name != "namespaces" || p.Namespace == "" || p.Namespace == r.name) {
-			o.Problems = append(o.Problems, problem{
-				Kind: l.resource.Kind, Namespace: r.namespace, Name: r.name, Health: r.health, Created: r.created, resource: l.resource,
-			})
+		if r.troubled() {
+			c.Troubled++
 		}
 	}
 	if name == "services" && c.Unhealthy() == 0 {
@@ -231,21 +219,6 @@ func (o *overview) count(p *page, l listing) {
 	if name != membersResource && name != "namespaces" && (c.Total > 0 || name == "pods" || name == "nodes" || l.resource.custom() && len(o.Counts) < 4) {
 		o.Counts = append(o.Counts, c)
 	}
-}
-
-// completeProblem adds the reason of a pod, which its row lacks.
-func (v *viewer) completeProblem(ctx context.Context, pr *problem) {
-	var pod corev1.Pod
-	if pr.resource.Name() != "pods" || v.get(ctx, pr.resource.path(pr.Namespace, pr.Name), &pod) != nil {
-		return
-	}
-	pr.Health.Message = cmp.Or(pr.Health.Message, worstOf(containersOf(&pod)).Health.Message)
-	for _, c := range pod.Status.Conditions {
-		if c.Status == corev1.ConditionFalse {
-			pr.Health.Message = cmp.Or(pr.Health.Message, c.Message)
-		}
-	}
-	pr.Health.Message = cmp.Or(pod.Status.Message, pr.Health.Message)
 }
 
 func (o *overview) addMembers(p *page, l listing) {
@@ -272,7 +245,6 @@ func (v *viewer) addSingleMember(ctx context.Context, o *overview) {
 	case err != nil:
 		checks := slices.DeleteFunc(strings.Split(err.Error(), "\n"), func(line string) bool { return strings.HasPrefix(line, "[+]") })
 		m.Health = health{bad, "NotReady", strings.Join(checks, "\n")}
-		o.Problems = append(o.Problems, problem{Kind: "Control plane", Name: m.Name, Health: m.Health})
 	default:
 		defer body.Close()
 	}

@@ -27,6 +27,7 @@ type page struct {
 	Resource   *resource
 	Failure    *failure
 	Notice     string // on the login page
+	Unknown    error  // why the list of problems is unknown
 
 	Overview *overview
 	Kinds    []resourceGroup

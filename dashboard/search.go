@@ -23,7 +23,7 @@ type results struct {
 type kindResults struct {
 	Resource *resource
 	Total    int
-	Matches  []problem
+	Matches  []item
 }
 
 func (v *viewer) searchAll(ctx context.Context, p *page) (*results, error) {
@@ -45,7 +45,7 @@ func (v *viewer) searchAll(ctx context.Context, p *page) (*results, error) {
 		}
 		matches := kindResults{Resource: l.resource, Total: len(rows)}
 		for _, r := range rows[:min(len(rows), matchesPerKind)] {
-			matches.Matches = append(matches.Matches, problemOf(p, l.resource, r))
+			matches.Matches = append(matches.Matches, itemOf(p, l.resource, r))
 		}
 		if len(rows) > 0 {
 			found.Kinds = append(found.Kinds, matches)
@@ -79,6 +79,8 @@ func (t *table) matcher(term string) (func(*row) bool, error) {
 		return func(r *row) bool { return r.health.unhealthy() }, nil
 	case lower == "is:healthy":
 		return func(r *row) bool { return r.health.Tone == good }, nil
+	case lower == "has:problem":
+		return (*row).troubled, nil
 	case qualified && name == "is":
 		return nil, apierrors.NewBadRequest(fmt.Sprintf("cannot search for %q: want is:healthy or is:unhealthy", term))
 	case qualified && column >= 0:

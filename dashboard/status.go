@@ -114,17 +114,6 @@ func (s *wireStatus) isReadySet() bool {
 	return s.AvailableReplicas < s.DesiredReplicas && s.progress() == agentapi.RolloutComplete && slices.ContainsFunc(s.Conditions, ready)
 }
 
-// outage marks a set of units that can serve nothing, even if its conditions only report a rollout. Units that are ready serve before they
-// count as available, and those that sleep can wake.
-func (s *wireStatus) outage() health {
-	at := slices.IndexFunc(s.Conditions, func(c condition) bool { return c.Type == agentapi.Ready && c.Status == "False" })
-	isSet := slices.ContainsFunc(s.Conditions, func(c condition) bool { return c.Type == agentapi.Updated })
-	if at < 0 || !isSet || s.DesiredReplicas == 0 || s.AvailableReplicas+s.ReadyReplicas+s.SleepingReplicas > 0 {
-		return health{}
-	}
-	return health{bad, "No unit available", s.Conditions[at].Message}
-}
-
 // isUnit reports whether the status is an agent.UnitStatus.
 func (s *wireStatus) isUnit() bool {
 	return s.Fence > 0 || s.Phase == "Waiting" || s.Phase == "Canceled"
@@ -176,7 +165,7 @@ func (o *wireObject) doubts() health {
 	}
 	switch generation := o.Metadata.Generation; {
 	case o.Metadata.Labels[agentapi.ReadyLabel] == "false":
-		return o.Metadata.Annotations.offlineHealth()
+		return health{Tone: bad, State: "Not ready"}
 	case o.Status.AgentLost:
 		return health{bad, "AgentLost", "Its agent is lost, so its status may be out of date."}
 	case o.Metadata.DeletionTimestamp != "":
@@ -185,7 +174,7 @@ func (o *wireObject) doubts() health {
 		const format = "The status is about generation %d, but the spec is at %d. If this lasts, check the controller."
 		return health{warning, "Not reconciled", fmt.Sprintf(format, observed, generation)}
 	case o.Metadata.Labels[agentapi.ReadyLabel] == "true":
-		return o.Metadata.Annotations.onlineHealth()
+		return health{Tone: good, State: "Ready"}
 	}
 	return health{}
 }

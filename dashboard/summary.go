@@ -118,13 +118,16 @@ func (v *viewer) summary(ctx context.Context, p *page, o *objectPage, t *table) 
 	if o.Health.unhealthy() && s.Deleted.IsZero() {
 		s.Note = o.Health.Message
 	}
-	s.dropRepetitions()
+	s.dropRepetitions(o.Problems)
 	return s, nil
 }
 
 // dropRepetitions keeps each explanation only in the card that shows it best.
-func (s *summary) dropRepetitions() {
+func (s *summary) dropRepetitions(problems []problem) {
 	var shown []string
+	for _, p := range problems {
+		shown = append(shown, p.Message)
+	}
 	repeats := func(message string) bool {
 		message = strings.TrimSuffix(message, ".")
 		found := slices.ContainsFunc(shown, func(other string) bool { return strings.Contains(other, message) })

@@ -17,6 +17,7 @@ import (
 	"k8s.io/apimachinery/pkg/types"
 
 	"github.com/keelson-dev/keelson/apiserver/client"
+	"github.com/keelson-dev/keelson/internal/adminapi"
 	"github.com/keelson-dev/keelson/internal/agentapi"
 )
 
@@ -40,6 +41,8 @@ type row struct {
 	owners          []types.UID
 	cells           []string
 	health          health
+	checked         health             // the result of the application's check
+	problems        []adminapi.Problem // failures and warnings; nil in the cache
 
 	deleting    bool
 	draining    bool // it is an agent that takes no new units
@@ -51,6 +54,9 @@ type row struct {
 	machine     string                         // is the same for nodes that share a machine; may be empty
 	event       *event
 }
+
+// troubled reports whether the overview lists the object. Others may be amber or red too, as while they start.
+func (r *row) troubled() bool { return len(r.problems) > 0 || r.checked.unhealthy() }
 
 // wireRow is a row of a Table response. Its object is either whole or only metadata.
 type wireRow struct {
@@ -66,7 +72,6 @@ type wireObject struct {
 		Generation                           int64
 		CreationTimestamp, DeletionTimestamp string
 		Labels                               map[string]string
-		Annotations                          agentAnnotations
 		Finalizers                           []string
 		OwnerReferences                      []struct{ UID types.UID }
 	}
@@ -169,13 +174,12 @@ func (t *table) decodeRow(d *json.Decoder) (*row, int64, error) {
 	r, o := t.newRow(&w), &w.Object
 	switch {
 	case t.check != nil:
-		r.health = t.check.judge(whole.Object)
+		r.checked = t.check.judge(whole.Object)
+		r.health = r.checked
 	case o.isArray():
 		r.health = o.Status.arrayHealth()
 	case o.Status.isUnit():
 		r.health = o.Status.unitHealth()
-	case o.Status.outage().unhealthy():
-		r.health = o.Status.outage()
 	case o.Status.isReadySet():
 		r.health = health{Tone: good, State: "Ready"}.worse(assess(func(string) string { return "" }, o.Status.Conditions))
 	default:

@@ -56,13 +56,3 @@ func TestASetWhoseUnitsSleepIsHealthy(t *testing.T) {
 		require.Equal(t, want, r.health.Tone)
 	}
 }
-
-func TestASetWithoutAnAvailableUnitIsMarked(t *testing.T) {
-	const rollingOut = `{"object": {"status": {"desiredReplicas": 2, %q: 1, "conditions": [
-		{"type": "Updated", "status": "False"}, {"type": "Ready", "status": "False", "reason": "RollingOut", "message": "why"}]}}}`
-	for count, want := range map[string]bool{"offlineReplicas": true, "readyReplicas": false, "sleepingReplicas": false} {
-		r, _, err := new(table).decodeRow(newDecoder(fmt.Appendf(nil, rollingOut, count)))
-		require.NoError(t, err)
-		require.Equal(t, want, r.health == health{bad, "No unit available", "why"}, count)
-	}
-}

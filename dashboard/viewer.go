@@ -27,6 +27,9 @@ const (
 
 	// probeTimeout limits the requests that every page makes, so that an unavailable API server is reported soon.
 	probeTimeout = 5 * time.Second
+
+	// reportTimeout lets a member give up on the one that runs the controllers, and report that.
+	reportTimeout = 12 * time.Second
 )
 
 // viewer reads from the API server with one person's permissions, for the time of one page.
@@ -41,6 +44,7 @@ type viewer struct {
 
 	administrator bool
 	resources     resources
+	problems      problems
 	allowed       resources // those that the viewer may be able to list in the page's namespace
 }
 
@@ -88,7 +92,7 @@ func (v *viewer) get(ctx context.Context, path string, into any) error {
 
 // report reads a route of package adminapi, which the member that runs the controllers serves for all.
 func (v *viewer) report(ctx context.Context, path string, query url.Values, into any) error {
-	ctx, cancel := context.WithTimeout(ctx, probeTimeout)
+	ctx, cancel := context.WithTimeout(ctx, reportTimeout)
 	defer cancel()
 	return v.get(ctx, path+"?"+query.Encode(), into)
 }

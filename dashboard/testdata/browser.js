@@ -43,7 +43,8 @@ const see = (text) => page.getByText(text).first().waitFor();
 /** @param {string} name */
 const follow = (name) => page.getByRole("link", { name, exact: true }).first().click();
 /** @param {number} n */
-const rows = (n) => page.locator(`.rows tbody > tr:nth-child(${n}):last-child`).waitFor();
+const rows = (n) =>
+  page.waitForFunction((want) => document.querySelectorAll(".rows tbody > tr:not(.problems)").length === want, n);
 
 /**
  * Checks that the page fits a wide and a narrow window.
@@ -145,7 +146,7 @@ try {
   await see("Exit code 1.");
   await see("cannot reach the database");
   await inspect("crash");
-  await follow("Overview");
+  await page.goto(`${ui}?kind=deployments.apps`);
   await follow("recommender");
   await see("Why it is in this state");
   await inspect("stuck");
@@ -199,6 +200,29 @@ try {
   await see("expired or was revoked");
   await logIn("admin-token");
   await rows(11);
+
+  // A control plane with agents: its charts need no script, and its problems appear while the page is open.
+  await page.goto(`${server}/fleet/`);
+  await logIn("admin-token");
+  await page.locator(".title .badge.good").waitFor();
+  await page.getByRole("img", { name: /^Units by state in the last hour: 2 ready.*1 waiting/ }).waitFor();
+  await inspect("fleet");
+  const plain = await browser.newPage({ javaScriptEnabled: false, extraHTTPHeaders: { Authorization: "Bearer admin-token" } });
+  await plain.goto(`${server}/fleet/`);
+  assert.ok(await plain.locator(".chart path.good").isVisible());
+  await plain.close();
+  await fetch(`${server}/fleet/break`, { method: "POST" });
+  await see("MachineNotReady");
+  await see("CrashLoop");
+  await page.locator(".title .badge.bad").waitFor();
+  assert.ok(await page.locator(".chart path.bad").first().isVisible(), "a series that an update adds is drawn");
+  await inspect("fleet-broken");
+  await follow("Tasks");
+  await page.locator("tr.problems").first().waitFor();
+  await inspect("fleet-tasks");
+  await follow("crashloop");
+  await see("What to do:");
+  await inspect("fleet-task");
   assert.deepEqual(errors, []);
 } catch (error) {
   console.error(page.url(), errors, await page.locator("body").innerText());

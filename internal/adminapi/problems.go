@@ -13,6 +13,9 @@ const (
 	MisdialProblem   = "second cluster"
 )
 
+// ObjectUnhealthy is the cause of a problem that an object's conditions report.
+const ObjectUnhealthy = "ObjectUnhealthy"
+
 // ProblemList is what is wrong with a cluster, as far as the caller may see it. A caller sees the problems of the objects that it may
 // get, and the others if it may get StatusPath.
 type ProblemList struct {
