@@ -32,6 +32,18 @@ func (c *Cluster) RevokeMemberTokens(ctx context.Context) error {
 	return c.core.RevokeMemberTokens(ctx)
 }
 
+// Problems returns what is wrong now, and what has ended recently; see [controlplane.ControlPlane.Problems].
+func (c *Cluster) Problems(ctx context.Context) (current, ended []controlplane.Problem, _ error) {
+	now, before, err := c.core.Problems(ctx)
+	for _, p := range now {
+		current = append(current, controlplane.Problem(p))
+	}
+	for _, p := range before {
+		ended = append(ended, controlplane.Problem(p))
+	}
+	return current, ended, err
+}
+
 // Members returns the current state of all control planes; see [controlplane.ControlPlane.Members].
 func (c *Cluster) Members(ctx context.Context) ([]controlplane.Member, error) {
 	found, err := c.core.Members(ctx)

@@ -184,7 +184,8 @@ func (h *watchHealth) check() string {
 	h.mu.Lock()
 	begins := h.isDue()
 	if begins {
-		h.problem = fmt.Sprintf("it cannot follow its %s: %v", h.kind, cmp.Or(h.failure, errors.New("the request has no response")))
+		why := cmp.Or(h.failure, errors.New("the request has no response"))
+		h.problem = fmt.Sprintf("%s%s: %v", agentapi.WatchProblem, h.kind, why)
 	}
 	problem := h.problem
 	h.mu.Unlock()

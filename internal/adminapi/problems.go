@@ -14,13 +14,14 @@ const (
 )
 
 // ProblemList is what is wrong with a cluster, as far as the caller may see it. A caller sees the problems of the objects that it may
-// get, and the others if it may get StatusPath.
+// get, and the others if it may get StatusPath. The list may be ten seconds old. With the parameter refresh, which takes that permission,
+// it is current and omits nothing.
 type ProblemList struct {
 	Current []Problem `json:"current"` // failures first, then warnings, then notices
 	Ended   []Problem `json:"ended"`   // recent failures and warnings, the latest first
 
 	Hidden  ProblemCount `json:"hidden,omitzero"`  // current problems that the caller may not see
-	Omitted ProblemCount `json:"omitted,omitzero"` // current problems beyond the limit for each cause and resource
+	Omitted ProblemCount `json:"omitted,omitzero"` // current problems beyond the limit for each cause, resource and namespace
 }
 
 // Healthy reports whether there is neither a failure nor a warning, visible or not.
@@ -61,6 +62,10 @@ type Problem struct {
 	Remedy   string        `json:"remedy"`
 	Since    time.Time     `json:"since"`
 	Ended    time.Time     `json:"ended,omitzero"`
+
+	// A summary lists the Entry of each problem after a Heading that they share, such as "hosts that are not ready". Both may be empty.
+	Heading string `json:"heading,omitempty"`
+	Entry   string `json:"entry,omitempty"`
 }
 
 // Severity is how serious a Problem is.

@@ -96,6 +96,7 @@ type Explanation struct {
 	Controllers []string   `json:"controllers"`
 	Placement   *Placement `json:"placement,omitempty"`   // nil unless the object waits for the scheduler
 	LastFailure string     `json:"lastFailure,omitempty"` // of a unit
+	Problems    []Problem  `json:"problems,omitempty"`    // the current ones, and then those that have ended
 
 	// Elsewhere is set instead if another member runs the controllers, and has the URLs of the others.
 	Elsewhere []string `json:"elsewhere,omitempty"`

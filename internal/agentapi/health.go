@@ -21,6 +21,9 @@ const (
 	ClosedAnnotation = "agent.keelson.dev/closed"
 )
 
+// WatchProblem begins the State.Problem of an agent whose list or watch of units does not work.
+const WatchProblem = "it cannot follow its "
+
 // Closure keeps the new units of a namespace off an agent, because units fail there that succeed elsewhere.
 type Closure struct {
 	Until time.Time `json:"until"`

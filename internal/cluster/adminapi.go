@@ -103,7 +103,8 @@ func (c *Core) serveAdmin(w http.ResponseWriter, r *http.Request, user authn.Use
 	if user.Name == authn.UserAnonymous {
 		return apierrors.NewUnauthorized("Unauthorized")
 	}
-	if _, err := c.credentials(ctx); err != nil { // HandlerFor also serves a control plane without them
+	// HandlerFor also serves a control plane without credentials.
+	if _, err := c.credentials(ctx); err != nil && (r.URL.Path != adminapi.ProblemsPath || !errors.Is(err, errNoAddress)) {
 		return apierrors.NewServiceUnavailable(err.Error())
 	}
 	route := c.adminRoute(r.URL.Path)

@@ -15,6 +15,7 @@ import (
 	"github.com/keelson-dev/keelson/controller"
 	"github.com/keelson-dev/keelson/internal/adminapi"
 	"github.com/keelson-dev/keelson/internal/cluster/clusterpki"
+	"github.com/keelson-dev/keelson/internal/cluster/problems"
 )
 
 // serveExplanation reports what the controllers and the scheduler think of an object. Like the dashboard, it takes the verb explain, and
@@ -49,6 +50,11 @@ func (c *Core) serveExplanation(_ http.ResponseWriter, r *http.Request, user aut
 	}
 	e := adminapi.Explanation{Controllers: []string{}, Placement: c.placement(ctx, user, k, obj)}
 	e.LastFailure = c.agents.LastFailure(k, obj)
+	list, err := c.listProblems(ctx, problems.Query{Object: problems.ObjectOf(k, namespace, name)})
+	if err != nil {
+		return nil, err
+	}
+	e.Problems = append(list.Current, list.Ended...)
 	for _, a := range attempts {
 		superseded := e.Placement != nil && (a.Controller == "scheduler" || a.Message == "" && a.Err == "" && a.Running.IsZero())
 		if !superseded && c.mayRead(ctx, user, a, k, obj) {

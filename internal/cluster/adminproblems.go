@@ -1,31 +1,80 @@
 package cluster
 
 import (
+	"context"
+	"fmt"
 	"net/http"
+	"slices"
 	"strings"
-	"time"
 
+	"github.com/keelson-dev/keelson/apiserver/audit"
 	"github.com/keelson-dev/keelson/apiserver/authn"
 	"github.com/keelson-dev/keelson/apiserver/authz"
 	"github.com/keelson-dev/keelson/internal/adminapi"
+	"github.com/keelson-dev/keelson/internal/cluster/clusterpki"
+	"github.com/keelson-dev/keelson/internal/cluster/problems"
 )
+
+// maxNamedChecks bounds the authorizations of single objects in one request. Further problems count as hidden.
+const maxNamedChecks = 500
 
 // serveProblems serves every authenticated user.
 func (c *Core) serveProblems(_ http.ResponseWriter, r *http.Request, user authn.User) (any, error) {
-	list := adminapi.ProblemList{Current: []adminapi.Problem{}, Ended: []adminapi.Problem{}}
-	err := c.Health()
-	if err == nil || r.URL.Query().Has("name") {
-		return list, nil
+	ctx, values := audit.With(r.Context(), nil), r.URL.Query() // no single decision describes the request
+	object := adminapi.ProblemObject{Resource: values.Get("resource"), Namespace: values.Get("namespace"), Name: values.Get("name")}
+	if object != (adminapi.ProblemObject{}) && (object.Resource == "" || object.Name == "") {
+		return nil, fmt.Errorf("%w: resource is %q and name is %q: want both, or neither and no namespace", clusterpki.ErrInvalid,
+			object.Resource, object.Name)
 	}
-	visible := c.allows(r.Context(), authz.Attributes{User: user, Verb: "get", Path: adminapi.StatusPath})
-	for line := range strings.SplitSeq(err.Error(), "\n") {
-		if !visible {
-			list.Hidden.Add(adminapi.Failure)
-			continue
+	v := &viewer{core: c, user: user, decisions: map[adminapi.ProblemObject]bool{}}
+	v.seesCluster = c.allows(ctx, authz.Attributes{User: user, Verb: "get", Path: adminapi.StatusPath})
+	if values.Has("refresh") && !v.seesCluster {
+		message := fmt.Sprintf("user %q may not use the parameter refresh: that takes the verb get on %s", user.Name, adminapi.StatusPath)
+		return nil, refusal(http.StatusForbidden, "Forbidden", message)
+	}
+	if object.Name != "" && !v.sees(ctx, object) { // a count would tell about an object that the user cannot read
+		return problems.Query{}.Select(nil, nil), nil
+	}
+	list, err := c.listProblems(ctx, problems.Query{Object: object, Refresh: values.Has("refresh")})
+	list.Current = slices.DeleteFunc(list.Current, func(p adminapi.Problem) bool {
+		qualifiesList := p.Cause == problems.NoQuorum || p.Cause == problems.ControllersUnreachable
+		if qualifiesList || v.sees(ctx, p.Object) {
+			return false
 		}
-		list.Current = append(list.Current, adminapi.Problem{
-			Cause: "ComponentFailing", Severity: adminapi.Failure, Message: line, Remedy: "see the server's log", Since: time.Now(),
-		})
+		list.Hidden.Add(p.Severity)
+		return true
+	})
+	list.Ended = slices.DeleteFunc(list.Ended, func(p adminapi.Problem) bool { return !v.sees(ctx, p.Object) })
+	return list, err
+}
+
+// viewer decides which problems a user sees in one request.
+type viewer struct {
+	core        *Core
+	user        authn.User
+	seesCluster bool
+	decisions   map[adminapi.ProblemObject]bool // without a name for all objects of a resource in a namespace
+	named       int
+}
+
+func (v *viewer) sees(ctx context.Context, o adminapi.ProblemObject) bool {
+	if o.Resource == "" || o.Resource == problems.MemberResource {
+		return v.seesCluster
 	}
-	return list, nil
+	return v.mayGet(ctx, adminapi.ProblemObject{Resource: o.Resource, Namespace: o.Namespace}) || v.mayGet(ctx, o)
+}
+
+func (v *viewer) mayGet(ctx context.Context, o adminapi.ProblemObject) bool {
+	if allowed, decided := v.decisions[o]; decided {
+		return allowed
+	}
+	if o.Name != "" {
+		if v.named++; v.named > maxNamedChecks {
+			return false
+		}
+	}
+	a := authz.Attributes{User: v.user, Verb: "get", Version: "*", Namespace: o.Namespace, Name: o.Name}
+	a.Resource, a.Group, _ = strings.Cut(o.Resource, ".")
+	v.decisions[o] = v.core.allows(ctx, a)
+	return v.decisions[o]
 }

@@ -11,6 +11,7 @@ import (
 	"github.com/keelson-dev/keelson/apiserver/authn"
 	"github.com/keelson-dev/keelson/apiserver/authz"
 	"github.com/keelson-dev/keelson/internal/adminapi"
+	"github.com/keelson-dev/keelson/internal/cluster/backup"
 	"github.com/keelson-dev/keelson/internal/cluster/membership"
 	"github.com/keelson-dev/keelson/store"
 )
@@ -29,7 +30,7 @@ func (c *Core) serveStatus(_ http.ResponseWriter, r *http.Request, user authn.Us
 	}
 	status := adminapi.Status{
 		Member: c.memberName(), Storage: &adminapi.Storage{UsedBytes: c.Server.StorageUsed()},
-		Backups: c.backupStatus(r.Context()), Problems: []string{}, UnreportedAgents: c.agents.Unreported(),
+		Backups: c.backupStatus(r.Context()), Certificates: c.certificates(), UnreportedAgents: c.agents.Unreported(),
 	}
 	status.HeldRuns, status.HeldStarts = c.agents.RestoreHolds(r.Context())
 	status.Founders = membership.Founders(r.Context(), c.Store)
@@ -39,15 +40,20 @@ func (c *Core) serveStatus(_ http.ResponseWriter, r *http.Request, user authn.Us
 	if keeper := c.quota.Load(); keeper != nil {
 		status.Storage.QuotaBytes, status.Storage.LimitedBy = keeper.Quota(), keeper.LimitedBy()
 	}
-	c.Credentials.Expiries(func(name string, at time.Time, due bool) {
-		status.Certificates = append(status.Certificates, adminapi.Certificate{Name: name, Expires: at.UTC(), Due: due})
-	})
-	slices.SortFunc(status.Certificates, func(a, b adminapi.Certificate) int { return strings.Compare(a.Name, b.Name) })
 	status.CARotation, _ = c.Credentials.Rotation()
-	if err := c.Health(); err != nil {
-		status.Problems = strings.Split(err.Error(), "\n")
-	}
+	status.Problems = linesOf(c.Health())
 	return status, nil
+}
+
+func (c *Core) certificates() (all []adminapi.Certificate) {
+	if c.Credentials == nil {
+		return nil
+	}
+	c.Credentials.Expiries(func(name string, at time.Time, due bool) {
+		all = append(all, adminapi.Certificate{Name: name, Expires: at.UTC(), Due: due})
+	})
+	slices.SortFunc(all, func(a, b adminapi.Certificate) int { return strings.Compare(a.Name, b.Name) })
+	return all
 }
 
 func (c *Core) memberName() string { return cmp.Or(c.Store.Name(), store.FirstMember) }
@@ -58,15 +64,26 @@ func (c *Core) backupStatus(ctx context.Context) *adminapi.Backups {
 	if err != nil {
 		return nil
 	}
+	inspecting, cancel := context.WithTimeout(ctx, listPatience)
+	defer cancel()
+	state, err := schedule.Inspect(inspecting) // which also brings Health up to date
+	if err != nil {
+		state = backup.State{Failure: err}
+	}
+	status := statusOf(schedule, state)
+	if ctx.Err() == nil {
+		c.backups.status.Store(status)
+	}
+	return status
+}
+
+func statusOf(schedule *backup.Schedule, state backup.State) *adminapi.Backups {
 	status := &adminapi.Backups{}
 	status.Every.Duration = schedule.Every
-	ctx, cancel := context.WithTimeout(ctx, listPatience)
-	defer cancel()
-	state, err := schedule.Inspect(ctx) // which also brings Health up to date
-	if err != nil {
-		status.Error = err.Error()
-	} else {
+	if listed := state.Lineage != nil; listed {
 		status.Last, status.Newest, status.Cluster = state.Newest.Time, state.Newest.Name, state.Lineage[len(state.Lineage)-1]
+	} else if state.Failure != nil {
+		status.Error = state.Failure.Error()
 	}
 	return status
 }

@@ -23,7 +23,12 @@ const finalBackupTimeout = 20 * time.Second
 type scheduledBackups struct {
 	schedule *backup.Schedule // set with the store; nil without a storage
 	newest   atomic.Int64     // the Unix time of this cluster's newest backup
+
+	status atomic.Pointer[adminapi.Backups] // at the last look at the storage; nil without one
 }
+
+// backupComponents are the lines of Health that a member publishes to the others.
+var backupComponents = []string{adminapi.BackupProblem, adminapi.RetentionProblem, adminapi.RestoreProblem}
 
 // openBackups follows the opening of the store. It fails if the data directory is older than the backups of RestoreIfEmpty.
 func (c *Core) openBackups(ctx context.Context) error {
@@ -42,6 +47,7 @@ func (c *Core) openBackups(ctx context.Context) error {
 			c.log.Info("wrote a backup", zap.String("file", filepath.Join(cfg.Dir, b.Name)))
 		},
 	}
+	c.backups.status.Store(statusOf(c.backups.schedule, backup.State{}))
 	if !cfg.RestoreIfEmpty {
 		return nil
 	}
@@ -121,6 +127,7 @@ func (c *Core) accessChanged() int64 {
 
 // reportBackups passes the state of the storage to the metric, and to the Health of every member.
 func (c *Core) reportBackups(ctx context.Context, state backup.State) {
+	c.backups.status.Store(statusOf(c.backups.schedule, state))
 	c.Failures.Report(adminapi.BackupProblem, state.Failure)
 	if listed := state.Lineage != nil; listed {
 		c.backups.newest.Store(max(state.Newest.Time.Unix(), 0))
@@ -128,7 +135,7 @@ func (c *Core) reportBackups(ctx context.Context, state backup.State) {
 		c.Failures.Report(adminapi.RestoreProblem, state.Restore)
 	}
 	problems := map[string]string{}
-	for _, component := range []string{adminapi.BackupProblem, adminapi.RetentionProblem, adminapi.RestoreProblem} {
+	for _, component := range backupComponents {
 		if err := c.Failures.Of(component); err != nil {
 			problems[component] = err.Error()
 		}

@@ -24,6 +24,7 @@ import (
 	"github.com/keelson-dev/keelson/internal/cluster/agents/fleet"
 	"github.com/keelson-dev/keelson/internal/cluster/clusterpki"
 	"github.com/keelson-dev/keelson/internal/cluster/membership"
+	"github.com/keelson-dev/keelson/internal/cluster/problems"
 	"github.com/keelson-dev/keelson/internal/rungroup"
 	"github.com/keelson-dev/keelson/scheduler"
 )
@@ -46,7 +47,8 @@ type Term struct {
 	Plugins   []scheduler.Plugin   // the scheduler's
 	Elected   bool                 // it runs only while it holds LeaderLease
 
-	pools map[string]*scheduler.Scheduler // those of declared units, by the resource of their agents
+	pools    map[string]*scheduler.Scheduler // those of declared units, by the resource of their agents
+	problems *problems.Keeper
 }
 
 // coreControllers are the built-in controllers that every kind of control plane has.
@@ -160,6 +162,9 @@ func (c *Core) NewTerm() error {
 	}
 	if err == nil {
 		t.pools, err = c.agents.NewSchedulers(c.As("kube-scheduler"), c.log.Named("scheduler"), c.cfg.TracerProvider)
+	}
+	if err == nil {
+		t.problems, err = c.newKeeper(m)
 	}
 	if err != nil {
 		return err

@@ -88,6 +88,7 @@ type Core struct {
 
 	backups  scheduledBackups
 	misdials misdials
+	outages  outages
 
 	listener   net.Listener         // of the HTTPS API
 	budget     *shares.Budget       // of its clients

@@ -103,6 +103,7 @@ func (c *Core) ServeAPI(ctx context.Context, components map[string]func(context.
 		api.Go("sessions of agents", func(ctx context.Context) error { return c.agents.Run(ctx, c.log) })
 	}
 	api.Go("expiry of learners", c.expireLearners)
+	api.Go("watch of the quorum", c.watchQuorum)
 	for name, run := range components {
 		api.Go(name, run)
 	}

@@ -16,6 +16,7 @@ import (
 func (c *Core) newHub() *tunnel.Hub {
 	members := tunnel.Members{
 		Self: c.Store.Name, Others: c.otherMembers, HasLeader: c.Store.HasLeader, Dial: c.Store.DialMember, Accept: c.Store.AcceptMember,
+		Serve: c.serveMember,
 	}
 	return tunnel.NewHub(members, c.maxConnections()/2)
 }

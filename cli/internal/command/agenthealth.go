@@ -2,8 +2,6 @@ package command
 
 import (
 	"fmt"
-	"maps"
-	"slices"
 	"time"
 
 	"github.com/keelson-dev/keelson/agent"
@@ -42,17 +40,6 @@ func healthOf(agents []kind.Instance) agentHealth {
 	return h
 }
 
-// withOfflineTimes adds to the names of agents since when each is offline, if that is known.
-func (h agentHealth) withOfflineTimes(names []string) (described []string) {
-	for _, name := range names {
-		if since, known := h.OfflineSince[name]; known {
-			name = fmt.Sprintf("%s (since %s, %s)", name, since.Format(time.RFC3339), relative(since))
-		}
-		described = append(described, name)
-	}
-	return described
-}
-
 // counts continues the line that counts the agents.
 func (h agentHealth) counts() (text string) {
 	if len(h.Unhealthy) > 0 {
@@ -65,29 +52,4 @@ func (h agentHealth) counts() (text string) {
 		text += fmt.Sprintf(", %d closed to a namespace", len(h.Closed))
 	}
 	return text
-}
-
-func (s *report) diagnoseAgentHealth(m *machines) {
-	var unhealthy, closed []string
-	for _, name := range slices.Sorted(maps.Keys(m.Unhealthy)) {
-		unhealthy = append(unhealthy, fmt.Sprintf("%s (%s)", name, printable(m.Unhealthy[name])))
-	}
-	for name, closures := range m.Closed {
-		for namespace, c := range closures {
-			closed = append(closed, fmt.Sprintf("%s (closed to %s, next trial %s)", name, agentapi.DescribeUnits(namespace),
-				relative(c.Until)))
-		}
-	}
-	slices.Sort(closed)
-	if len(unhealthy) > 0 {
-		s.fail(fmt.Sprintf("%s that take no new units: %s", m.Resource, abbreviate(unhealthy)),
-			"free space on the disks of their data directories, or repair those or their container runtimes")
-	}
-	if len(m.Cordoned) > 0 {
-		s.warn(m.Resource+" that are cordoned: "+abbreviate(m.Cordoned), `run "uncordon NAME" for those that are to take new work again`)
-	}
-	if len(closed) > 0 { // only a warning, since a tenant can cause it
-		s.warn(fmt.Sprintf("%s on which units fail that work elsewhere: %s", m.Resource, abbreviate(closed)),
-			"read the logs of the failed units, repair the machines, and restart their agents")
-	}
 }

@@ -23,8 +23,3 @@ func outcomeOf(set *anySet) string {
 	}
 	return "rolled out"
 }
-
-// isRegularArray reports whether a set is an array whose writes succeed. Whatever its result, that is no problem of the cluster.
-func isRegularArray(set *anySet) bool {
-	return set.Spec.Completions != nil && !meta.IsStatusConditionTrue(set.Status.Conditions, agentapi.ReplicaFailure)
-}

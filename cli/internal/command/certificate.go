@@ -19,6 +19,7 @@ import (
 	"github.com/keelson-dev/keelson/apiserver/client/https"
 	"github.com/keelson-dev/keelson/controlplane"
 	"github.com/keelson-dev/keelson/internal/adminapi"
+	"github.com/keelson-dev/keelson/internal/cluster/problems"
 )
 
 func (p *Program) kubeconfigCommand() *cobra.Command {
@@ -112,16 +113,6 @@ func (p *Program) certificateList() *cobra.Command {
 }
 
 // caAdvice says what follows the step that a rotation has reached.
-func caAdvice(step string) string {
-	switch step {
-	case "trust":
-		return `restart programs that read the CA only once, then run "certificate rotate-ca issue"`
-	case "issue":
-		return `replace all kubeconfigs with "kubeconfig create", then run "certificate rotate-ca retire"`
-	}
-	return ""
-}
-
 func (p *Program) rotateCA() *cobra.Command {
 	steps := []string{"trust", "issue", "retire", "cancel", "status"}
 	cmd := &cobra.Command{
@@ -180,7 +171,7 @@ func (r *remote) takeCAStep(ctx context.Context, step controlplane.CARotation) e
 			fmt.Fprintln(w, "Rotation:\tnone in progress")
 			return
 		}
-		fmt.Fprintf(w, "Also trusted:\t%s\nLast step:\t%s\nNext:\t%s\n", status.Other, status.Step, caAdvice(status.Step))
+		fmt.Fprintf(w, "Also trusted:\t%s\nLast step:\t%s\nNext:\t%s\n", status.Other, status.Step, problems.NextRotationStep(status.Step))
 		if len(status.Waiting) > 0 {
 			fmt.Fprintf(w, "Still on the old CA:\t%s\n", strings.Join(status.Waiting, ", "))
 		}

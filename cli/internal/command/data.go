@@ -5,7 +5,6 @@ import (
 	"fmt"
 	"io"
 	"slices"
-	"strings"
 
 	"github.com/spf13/cobra"
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
@@ -191,7 +190,7 @@ func findUnused(dirs []dataDirectory, id string, advice func(dataDirectory) stri
 	switch {
 	case at < 0:
 		return dataDirectory{}, fmt.Errorf(`no directory has the ID %q: see "data list"`, id)
-	case dirs[at].State != dataOwned && dirs[at].State != dataMissing:
+	case dirs[at].State != agentapi.DataOwned && dirs[at].State != agentapi.DataMissing:
 		return dirs[at], nil
 	}
 	return dataDirectory{}, fmt.Errorf("%s belongs to %s: %s", id, dirs[at].describeOwner(), advice(dirs[at]))
@@ -208,68 +207,4 @@ func (d dataDirectory) removalAdvice() string {
 		remedy = "scale down or delete its set"
 	}
 	return remedy + `, or run "data give-up" first, after which the unit starts empty`
-}
-
-// noteData records what the command status says about directories of lasting data.
-func (s *report) noteData(dirs []dataDirectory) {
-	s.directories = dirs
-	for _, d := range dirs {
-		if d.State == dataUnowned || d.State == dataGivenUp {
-			s.UnownedData = append(s.UnownedData, fmt.Sprintf("%s on %s (%s)", d.describeOwner(), d.Agent, d.ID))
-		}
-		if d.Unavailable == "" {
-			continue
-		}
-		why, _, _ := strings.Cut(d.Unavailable, ";")
-		unit := fmt.Sprintf("%s (%s)", d.describeOwner(), printable(why))
-		s.UnavailableData = append(s.UnavailableData, unit)
-		s.replacedMachine = s.replacedMachine || d.Reason == agentapi.MachineReplaced
-		switch {
-		case d.perAgent && d.Reason == agentapi.MachineDrained:
-			s.drainedData = append(s.drainedData, unit)
-		case d.Reason != "":
-			s.strandedData = append(s.strandedData, unit)
-		default:
-			s.delayedData = append(s.delayedData, unit)
-		}
-	}
-}
-
-// dataAtStake returns the end of advice to delete the objects of agents: which lasting data their machines have.
-func (s *report) dataAtStake(agents []string) string {
-	var owners []string
-	for _, d := range s.directories {
-		if d.State != dataRemoving && d.State != dataMissing && slices.Contains(agents, d.Agent) {
-			owners = append(owners, d.describeOwner()+" on "+d.Agent)
-		}
-	}
-	if len(owners) == 0 {
-		return ""
-	}
-	return "; no other machine gets the lasting data of " + abbreviate(slices.Compact(owners))
-}
-
-// diagnoseData fails for stranded data, which only an operator can bring back.
-func (s *report) diagnoseData() {
-	if len(s.UnreportedAgents) > 0 {
-		s.warn("after a restore, units whose lasting data was not in use do not start until these report: "+abbreviate(s.UnreportedAgents),
-			"start those agents, or delete the objects of those that are permanently gone: "+
-				"units then start without the data that only they have")
-	}
-	if len(s.strandedData) > 0 {
-		advice := `start or uncordon their machines, or run "data give-up" to let a unit start empty, without its data on that machine`
-		if s.replacedMachine {
-			advice = agentapi.ReturnAdvice + "; otherwise " + advice
-		}
-		s.fail("units that wait for their data: "+abbreviate(s.strandedData), advice)
-	}
-	if len(s.drainedData) > 0 {
-		s.warn("units that wait for the end of a drain: "+abbreviate(s.drainedData), `run "uncordon" for their machines`)
-	}
-	if len(s.delayedData) > 0 { // giving up would abandon data that is intact
-		s.warn("units that wait, although their data is not lost: "+abbreviate(s.delayedData), `run "explain" for each`)
-	}
-	if len(s.UnownedData) > 0 {
-		s.warn("data that nothing owns: "+abbreviate(s.UnownedData), `see "data list"; "data adopt" what you need, and "data remove" the rest`)
-	}
 }

@@ -4,8 +4,6 @@ import (
 	"cmp"
 	"context"
 	"slices"
-	"strconv"
-	"strings"
 
 	coordinationv1 "k8s.io/api/coordination/v1"
 	"k8s.io/apimachinery/pkg/labels"
@@ -16,16 +14,6 @@ import (
 	"github.com/keelson-dev/keelson/apiserver/kind"
 	"github.com/keelson-dev/keelson/controller"
 	"github.com/keelson-dev/keelson/internal/agentapi"
-)
-
-// The states of a dataDirectory.
-const (
-	dataOwned    = "Owned"
-	dataMissing  = "Missing"  // it is owned, and has vanished
-	dataRetained = "Retained" // its set has no unit for it now, and gives it to the next
-	dataGivenUp  = "GivenUp"
-	dataUnowned  = "Unowned"
-	dataRemoving = "Removing"
 )
 
 // dataDirectory is one directory of lasting data.
@@ -44,13 +32,10 @@ type dataDirectory struct {
 	lease      *coordinationv1.Lease
 }
 
-func (d dataDirectory) describeOwner() string {
-	plural, _, _ := strings.Cut(d.Owner.Resource, ".")
-	return printable(plural + " " + strings.TrimPrefix(d.Owner.Namespace+"/"+d.Owner.Name, "/"))
-}
+func (d dataDirectory) describeOwner() string { return printable(d.Owner.Describe()) }
 
 func (d dataDirectory) describeState() string {
-	if d.State == dataOwned && d.Reason != "" {
+	if d.State == agentapi.DataOwned && d.Reason != "" {
 		return d.State + " (" + printable(d.Reason) + ")"
 	}
 	return d.State
@@ -63,19 +48,6 @@ type dataOwners struct {
 	perAgent map[types.UID]bool
 
 	standalone map[agentapi.DataOwner]bool
-}
-
-// has also counts a member that its set is about to create again.
-func (o *dataOwners) has(owner agentapi.DataOwner) bool {
-	_, exists := o.units[owner]
-	index, err := strconv.Atoi(owner.Name[strings.LastIndex(owner.Name, "-")+1:])
-	return exists || owner.Member && err == nil && index < o.replicas[owner.UID]
-}
-
-// retains reports whether the data belongs to a set that still exists.
-func (o *dataOwners) retains(record *agentapi.DataRecord) bool {
-	_, exists := o.replicas[record.Set().UID]
-	return exists
 }
 
 // dataDirectories returns the data of the application's kinds. It fails unless it knows about each whether it is owned.
@@ -108,25 +80,16 @@ func (r *remote) dataDirectories(ctx context.Context, opts ...client.Option) ([]
 }
 
 func directoriesOf(record *agentapi.DataRecord, lease *coordinationv1.Lease, owners *dataOwners) (dirs []dataDirectory) {
-	current := record.Current()
+	data, hasUnit := owners.units[record.Owner]
+	_, hasSet := owners.replicas[record.Set().UID]
+	holders := agentapi.DataHolders{HasUnit: hasUnit, HasSet: hasSet, Replicas: owners.replicas[record.Owner.UID]}
 	for _, c := range record.Copies {
 		id := agentapi.DataDirectory{Owner: record.Owner, Generation: c.Generation}.Name()
-		d := dataDirectory{ID: id, Agent: c.Agent, Owner: record.Owner, State: dataUnowned, generation: c.Generation, lease: lease}
+		d := dataDirectory{ID: id, Agent: c.Agent, Owner: record.Owner, generation: c.Generation, lease: lease}
 		d.machine, d.perAgent = c.Machine, record.PerAgent != nil || record.Claimed || owners.perAgent[record.Owner.UID]
 		d.standalone = owners.standalone[record.Owner]
-		switch {
-		case c.Remove:
-			d.State = dataRemoving
-		case c.Generation <= record.GivenUp:
-			d.State = dataGivenUp
-		case current == nil || c.Generation != current.Generation:
-		case owners.has(record.Owner):
-			data := owners.units[record.Owner]
-			if d.State, d.Unavailable, d.Reason = dataOwned, data.Unavailable, data.Reason; c.Missing {
-				d.State = dataMissing
-			}
-		case owners.retains(record):
-			d.State = dataRetained
+		if d.State = record.StateOf(c, holders); d.State == agentapi.DataOwned || d.State == agentapi.DataMissing {
+			d.Unavailable, d.Reason = data.Unavailable, data.Reason
 		}
 		dirs = append(dirs, d)
 	}

@@ -9,6 +9,7 @@ import (
 
 	"github.com/keelson-dev/keelson/agent"
 	"github.com/keelson-dev/keelson/controlplane"
+	"github.com/keelson-dev/keelson/internal/agentapi"
 )
 
 // dataOn returns the directories that an agent keeps. A user who may not list them gets none.
@@ -21,7 +22,7 @@ func (r *remote) dataOn(ctx context.Context, pool controlplane.Agents, agentName
 		return nil, nil
 	}
 	return slices.DeleteFunc(dirs, func(d dataDirectory) bool {
-		return d.Agent != agentName || d.State == dataRemoving || d.State == dataMissing || !d.isIn(pool)
+		return d.Agent != agentName || d.State == agentapi.DataRemoving || d.State == agentapi.DataMissing || !d.isIn(pool)
 	}), err
 }
 
@@ -34,7 +35,7 @@ func (d dataDirectory) isIn(pool controlplane.Agents) bool {
 func (r *remote) returningMembers(ctx context.Context, pool controlplane.Agents, agentName string) (members []string, _ error) {
 	dirs, err := r.dataOn(ctx, pool, agentName)
 	for _, d := range dirs {
-		if d.Owner.Member && !d.perAgent && d.State == dataOwned {
+		if d.Owner.Member && !d.perAgent && d.State == agentapi.DataOwned {
 			members = append(members, fmt.Sprintf("%s (its data is on %s)", d.describeOwner(), agentName))
 		}
 	}

@@ -72,6 +72,13 @@ func (r *remote) explain(ctx context.Context, query url.Values) (*adminapi.Expla
 }
 
 func printExplanation(w io.Writer, e *adminapi.Explanation) {
+	for _, p := range e.Problems {
+		if p.Ended.IsZero() {
+			problem{Message: p.Message, Advice: p.Remedy, Warning: p.Severity != adminapi.Failure, since: p.Since}.print(w)
+		} else {
+			fmt.Fprintf(w, "Ended %s, after %s: %s\n", relative(p.Ended), lasted(p), printable(p.Message))
+		}
+	}
 	if e.LastFailure != "" {
 		fmt.Fprintf(w, "Last failure: %s\nFor its output, use logs --previous.\n", printable(e.LastFailure))
 	}
@@ -80,7 +87,7 @@ func printExplanation(w io.Writer, e *adminapi.Explanation) {
 	}
 	p := e.Placement
 	if p == nil {
-		if len(e.Controllers) == 0 {
+		if len(e.Controllers)+len(e.Problems) == 0 {
 			fmt.Fprintln(w, "It does not wait for the scheduler, and no controller has anything to report.")
 		}
 		return

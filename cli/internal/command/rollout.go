@@ -266,3 +266,12 @@ func (p *Program) rolloutPauseCommand(verb, short string, paused bool) *cobra.Co
 		return s.done("%s is %sd", s, verb)
 	})
 }
+
+// whyNotReady returns the reason of the condition Ready if that is false for the current spec, or "".
+func whyNotReady(set *anySet) string {
+	c := meta.FindStatusCondition(set.Status.Conditions, agentapi.Ready)
+	if !meta.IsStatusConditionFalse(set.Status.Conditions, agentapi.Ready) || c.ObservedGeneration != set.Generation {
+		return ""
+	}
+	return c.Reason
+}

@@ -64,9 +64,6 @@ func (p *Pools) RestoreHolds(ctx context.Context) (runs, starts []string) {
 	if p.Store == nil || p.RestoredCluster() == 0 {
 		return nil, nil
 	}
-	for _, each := range p.all {
-		runs = append(runs, each.restores.HeldRuns(ctx)...)
-	}
 	bound := client.Fields(fields.OneTermEqualSelector(agentapi.PhaseField, string(agent.Bound)))
 	for _, d := range p.declared {
 		page, err := client.For(p.Client, kind.Untyped(d.Units)).List(ctx, bound, client.Cached())
@@ -79,7 +76,18 @@ func (p *Pools) RestoreHolds(ctx context.Context) (runs, starts []string) {
 			}
 		}
 	}
-	return runs, starts
+	return p.HeldRuns(ctx), starts
+}
+
+// HeldRuns returns the first result of RestoreHolds, without listing units.
+func (p *Pools) HeldRuns(ctx context.Context) (runs []string) {
+	if p.Store == nil || p.RestoredCluster() == 0 {
+		return nil
+	}
+	for _, each := range p.all {
+		runs = append(runs, each.restores.HeldRuns(ctx)...)
+	}
+	return runs
 }
 
 // openEpoch writes the current epoch, after waiting out an earlier one.

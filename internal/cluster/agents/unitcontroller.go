@@ -33,6 +33,7 @@ type unitController struct {
 	queue     *controller.Controller
 	expired   syncmap.Map // a sessionEnd by controller.Key
 	warned    syncmap.Map // the last warning of warnUnapplied, by controller.Key
+	withheld  syncmap.Map // the result of explainUnapplied for the units that have withheld needs, by controller.Key
 }
 
 // sessionEnd is when the controller found that a unit's session had expired.
@@ -98,6 +99,7 @@ func (r *unitController) Reconcile(ctx context.Context, key controller.Key) (res
 	}
 	if !exists {
 		r.warned.Delete(key)
+		r.withheld.Delete(key)
 		return result, nil
 	}
 	s := r.status(unit)
@@ -155,6 +157,7 @@ func (r *unitController) Reconcile(ctx context.Context, key controller.Key) (res
 	if len(withheld) > 0 {
 		result.RequeueAfter = min(withheldRecheck, cmp.Or(result.RequeueAfter, withheldRecheck))
 	}
+	r.noteWithheld(key, &next, withheld)
 	if err == nil && c.Agent == unitstatus.Present {
 		why := r.explainUnapplied(&next, &needs, withheld)
 		r.warnUnapplied(unit, why)

@@ -15,6 +15,7 @@ import (
 	"github.com/keelson-dev/keelson/apiserver/client"
 	"github.com/keelson-dev/keelson/apiserver/kind"
 	"github.com/keelson-dev/keelson/controller"
+	"github.com/keelson-dev/keelson/internal/adminapi"
 	"github.com/keelson-dev/keelson/internal/agentapi"
 	"github.com/keelson-dev/keelson/internal/unit/unitneeds"
 	"github.com/keelson-dev/keelson/internal/unit/unitstate"
@@ -159,4 +160,32 @@ func (r *unitController) warnUnapplied(unit kind.Instance, why string) {
 		r.warned.Store(key, warning)
 		r.lifecycle.Recorder.Event(unit, corev1.EventTypeWarning, "NeedsNotApplied", "On %s: %s", r.agentOf(unit), why)
 	}
+}
+
+// noteWithheld keeps the result of Withheld current.
+func (r *unitController) noteWithheld(key controller.Key, s *agent.UnitStatus, withheld []unitneeds.Feature) {
+	if len(withheld) == 0 || s.AgentLost || !unitstatus.Is(s, unitstate.Active) {
+		r.withheld.Delete(key)
+		return
+	}
+	r.withheld.Store(key, r.explainUnapplied(s, nil, withheld))
+}
+
+// Withheld returns which needs the units on outdated agents do without, and why. Only the member that runs the controllers knows any.
+func (p *Pools) Withheld() map[adminapi.ProblemObject]string {
+	all := map[adminapi.ProblemObject]string{}
+	for _, each := range p.all {
+		running := each.running.Load()
+		if running == nil {
+			continue
+		}
+		for _, c := range running.unitControllers {
+			for stored, why := range c.withheld.Range {
+				key := stored.(controller.Key)
+				unit := adminapi.ProblemObject{Resource: c.Units.String(), Kind: c.Units.Name, Namespace: key.Namespace, Name: key.Name}
+				all[unit] = why.(string)
+			}
+		}
+	}
+	return all
 }

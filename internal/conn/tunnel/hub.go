@@ -28,6 +28,7 @@ type Members struct {
 	HasLeader func() bool
 	Dial      func(ctx context.Context, name string) (net.Conn, error)
 	Accept    func(ctx context.Context) (net.Conn, error) // an error is permanent
+	Serve     http.HandlerFunc                            // responds to the AskMember of others; nil means 404
 }
 
 // Owner is the machine at the other end of a tunnel.

@@ -54,12 +54,23 @@ func (h *Hub) askOthers(ctx context.Context, query url.Values) map[int]int {
 	return counts
 }
 
+// AskMember sends a GET to another member's Members.Serve. target is a path other than /, with any query.
+func (h *Hub) AskMember(ctx context.Context, name, target string) (*http.Response, error) {
+	req, err := http.NewRequestWithContext(ctx, http.MethodGet, "http://"+hostOf(name)+target, nil)
+	if err != nil {
+		return nil, err
+	}
+	return h.pooledRelays.RoundTrip(req)
+}
+
 // serveMember serves a request of another member.
 func (h *Hub) serveMember(w http.ResponseWriter, r *http.Request) {
 	query := r.URL.Query()
 	switch key, member := query.Get("invite"), query.Get("member"); {
 	case r.Method == http.MethodPost:
 		h.relay(w, r)
+	case r.URL.Path != "/" && h.members.Serve != nil:
+		h.members.Serve(w, r)
 	case h.inviteOverStandby(key, member) || h.inviteOverTunnel(r.Context(), key, member):
 		w.WriteHeader(http.StatusAccepted)
 	default:

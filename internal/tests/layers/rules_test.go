@@ -153,10 +153,10 @@ var rules = []rule{
 	}, "a token depends only on a binding, its agent and the keys"},
 	{"internal/cluster/agents/enrollment", []string{
 		"agent", "apiserver/authn", "apiserver/client", "apiserver/kind", "controller/certificate", "internal/agentapi",
-		"internal/cluster/agents/fleet",
+		"internal/cluster/agents/fleet", "controller",
 	}, "it knows no units"},
 	{"internal/cluster/agents", []string{
-		"internal/cluster/agents/...",
+		"internal/cluster/agents/...", "internal/adminapi",
 		"internal/unit/unitquota", "internal/cluster/membership", "internal/unit/placement", "internal/unit/matching",
 		"internal/collection/ttlcache",
 		"internal/conn/shares", "apiserver/quota", "internal/conn/dialog", "internal/conn/membody", "internal/unit/unitset", "agent",
@@ -168,6 +168,10 @@ var rules = []rule{
 		"internal/stack", "internal/conn/streamlimit", "internal/conn/wellknown", "apiserver/authn", "internal/rungroup",
 	}, "it limits the clients of any HTTP server"},
 	{"internal/certs/trust", []string{"apiserver/authn"}, "agents import it, and must not link the store"},
+	{"internal/cluster/problems", []string{
+		"agent", "apiserver/client", "apiserver/kind", "controller", "store", "internal/adminapi", "internal/agentapi",
+		"internal/collection/shortlist", "internal/rungroup", "internal/unit/unitstate", "internal/unit/unitstatus",
+	}, "it judges values, also in the command line"},
 	{"internal/cluster/storagequota", []string{"store"}, "it decides the quota, which the API server enforces"},
 	{"internal/cluster/admissionchain", []string{"apiserver/authn", "apiserver/kind", "apiserver/admission"},
 		"it knows plugins by name, so that a program links only its own"},
@@ -212,7 +216,7 @@ var rules = []rule{
 		"internal/unit/logstream", "internal/kubernetes/unknownfields",
 		"internal/conn/duplex", "internal/node/nodebootstrap", "internal/rungroup", "cli/internal/...", "agent", "controlplane",
 		"dashboard", "store", "apiserver/...", "controller", "scheduler", "internal/agentapi", "internal/adminapi", "internal/yamlfile",
-		"internal/kubernetes/jsonpath", "internal/collection/shortlist", "internal/unit/restart",
+		"internal/kubernetes/jsonpath", "internal/collection/shortlist", "internal/unit/restart", "internal/cluster/problems",
 	}, "a command line for orchestrators without pods"},
 	{"cli/clustercli", []string{"", "cli/...", "agent", "apiserver/builtin", "dashboard", "kubelet/...", "proxy/...", "runtime/..."}, "it adds what needs the kubelet, which cli must not link"},
 	{"internal/adminapi", []string{"internal/agentapi"}, "control planes and their command line both import these types"},

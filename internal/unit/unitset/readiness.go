@@ -5,6 +5,7 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
 	"github.com/keelson-dev/keelson/internal/agentapi"
+	"github.com/keelson-dev/keelson/internal/unit/unitstatus"
 )
 
 // shortfall returns why the units that are online are not as they should be, or "".
@@ -23,8 +24,7 @@ func (p *plan) shortfall(t *tally) (reason string) {
 // loop would otherwise be ready at each attempt.
 func (p *plan) onTrial(m *member) bool {
 	const repeated = 2
-	restarted := m.stoppedByFailure() && m.starts() > repeated
-	if m.earlierFailures() < repeated && !restarted || m.claimed() {
+	if (m.earlierFailures() < repeated && !unitstatus.FailsRepeatedly(m.status)) || m.claimed() {
 		return false
 	}
 	left := remaining(m.status.AvailableAt, healthyRun, p.now)

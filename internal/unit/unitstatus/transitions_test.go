@@ -1,6 +1,7 @@
 package unitstatus
 
 import (
+	"cmp"
 	"flag"
 	"fmt"
 	"math/rand/v2"
@@ -83,7 +84,7 @@ func TestRandomLivesFollowTheTables(t *testing.T) {
 			}
 			if by == unitstate.Agent && from.In(unitstate.Started) && now.Reason == "Error" {
 				require.Equal(t, was.Starts, now.LastFailure().Start)
-				require.Nil(t, now.Keelson.EarlierFailure, "a failure is stored once")
+				require.Empty(t, cmp.Or(now.Keelson.EarlierFailure, &agent.Stop{}).Reason, "a failure is stored once")
 			} else {
 				require.Equal(t, was.LastFailure(), now.LastFailure(), "%s to %s", from, to)
 			}

@@ -81,7 +81,7 @@ func extend(was, now *agent.UnitStatus, w Write) {
 		}
 	}
 	if stop != was.LastStop() {
-		now.Keelson.EarlierFailure = earlierFailure(was, stop)
+		now.Keelson.EarlierFailure = earlierFailure(was, now, stop)
 	}
 	now.Keelson.Cause = string(causeAfter(was, now))
 	applyNeeds(was, now, w)
@@ -142,12 +142,15 @@ func lastStop(was, now *agent.UnitStatus, at time.Time) *agent.Stop {
 }
 
 // earlierFailure returns ExtendedStatus.EarlierFailure after a new stop. A failure is stored only once, which keeps a failed unit within
-// what it has paid the storage quota for.
-func earlierFailure(was *agent.UnitStatus, stop *agent.Stop) *agent.Stop {
-	if unitstate.IsFailure(stop.Reason) {
-		return nil
+// what it has paid the storage quota for. Of one that another follows, only the time stays, for FailsRepeatedly.
+func earlierFailure(was, now *agent.UnitStatus, stop *agent.Stop) *agent.Stop {
+	switch last := was.LastStop(); {
+	case !unitstate.IsFailure(stop.Reason):
+		return was.LastFailure()
+	case last != nil && unitstate.IsFailure(last.Reason) && !now.Ended():
+		return &agent.Stop{At: last.At}
 	}
-	return was.LastFailure()
+	return nil
 }
 
 // newStop returns the reason, message and exit code of the stop that a write reveals, or nil.

@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"strconv"
 	"time"
 
 	"go.uber.org/zap"
@@ -16,6 +17,7 @@ import (
 	"github.com/keelson-dev/keelson/agent"
 	"github.com/keelson-dev/keelson/apiserver/client"
 	"github.com/keelson-dev/keelson/apiserver/kind"
+	"github.com/keelson-dev/keelson/controller"
 	"github.com/keelson-dev/keelson/internal/agentapi"
 )
 
@@ -41,6 +43,20 @@ func (e *Enrollments) heldRequests(ctx context.Context) (requests []*csr, _ erro
 		}
 	}
 	return requests, err
+}
+
+// WatchHeld returns a function that reports whether any request is held, in a time that does not depend on the number of requests.
+func (e *Enrollments) WatchHeld(m *controller.Manager) (anyHeld func() bool, _ error) {
+	if len(e.Pools) == 0 {
+		return func() bool { return false }, nil
+	}
+	const index = "held"
+	var requests *controller.Informer[*csr]
+	err := m.Optionally(func() error {
+		requests = controller.InformerFor(m, kind.CertificateSigningRequest)
+		return requests.AddIndex(index, func(req *csr) []string { return []string{strconv.FormatBool(isHeld(req))} })
+	})
+	return func() bool { return len(requests.ByIndex(index, "true")) > 0 }, err
 }
 
 // hold records why a request waits.

@@ -1,0 +1,49 @@
+package agentapi
+
+import (
+	"strconv"
+	"strings"
+)
+
+// The states of a directory of lasting data.
+const (
+	DataOwned    = "Owned"
+	DataMissing  = "Missing"  // it is owned, and has vanished
+	DataRetained = "Retained" // its set has no unit for it now, and gives it to the next
+	DataGivenUp  = "GivenUp"
+	DataUnowned  = "Unowned"
+	DataRemoving = "Removing"
+)
+
+// DataHolders tells which of the objects that a DataRecord names exist.
+type DataHolders struct {
+	HasUnit, HasSet bool
+	Replicas        int // of the set
+}
+
+// StateOf returns the state of one of the record's directories.
+func (r *DataRecord) StateOf(c DataCopy, h DataHolders) string {
+	index, err := strconv.Atoi(r.Owner.Name[strings.LastIndex(r.Owner.Name, "-")+1:])
+	isAboutToReturn := r.Owner.Member && err == nil && index < h.Replicas // its set creates the member again
+	isOwned := h.HasUnit || isAboutToReturn
+	switch current := r.Current(); {
+	case c.Remove:
+		return DataRemoving
+	case c.Generation <= r.GivenUp:
+		return DataGivenUp
+	case current == nil || c.Generation != current.Generation:
+	case isOwned && c.Missing:
+		return DataMissing
+	case isOwned:
+		return DataOwned
+	case h.HasSet:
+		return DataRetained
+	}
+	return DataUnowned
+}
+
+// Describe returns a text such as "tasks default/db".
+func (o DataOwner) Describe() string {
+	plural, _, _ := strings.Cut(o.Resource, ".")
+	return plural + " " + strings.TrimPrefix(o.Namespace+"/"+o.Name, "/")
+}

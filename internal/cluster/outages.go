@@ -1,0 +1,85 @@
+package cluster
+
+import (
+	"context"
+	"slices"
+	"sync"
+	"time"
+
+	"go.uber.org/zap"
+
+	"github.com/keelson-dev/keelson/internal/cluster/problems"
+	"github.com/keelson-dev/keelson/internal/rungroup"
+)
+
+const (
+	outageInterval = 2 * time.Second // between checks of the quorum
+
+	// outageMemory is how long a member reports an outage that has ended. It is ample for the election of one that keeps the list.
+	outageMemory = 10 * time.Minute
+)
+
+// outages notes when this member has no quorum. Nothing can be stored then, so the member that runs the controllers collects them
+// afterwards. It is safe for concurrent use.
+type outages struct {
+	mu    sync.Mutex
+	began time.Time // of the current one, which may be an election; zero with a quorum
+	ended []problems.Outage
+}
+
+// watchQuorum runs until ctx is canceled.
+func (c *Core) watchQuorum(ctx context.Context) error {
+	select {
+	case <-c.replicated:
+	case <-ctx.Done():
+		return nil
+	}
+	log := c.log.Named("problems").With(zap.String("cause", problems.NoQuorum))
+	for logged := false; rungroup.Sleep(ctx, outageInterval); {
+		began := c.outages.since()
+		c.outages.observe(c.Store.HasLeader(), time.Now())
+		switch lasts := c.outages.hasLasted(); {
+		case lasts && !logged:
+			log.Warn("a problem has begun", zap.String("problem", "this member has no quorum"), zap.Time("since", began))
+			logged = true
+		case !lasts && logged:
+			log.Info("a problem has ended", zap.Time("since", began), zap.Stringer("lasted", time.Since(began).Round(time.Second)))
+			logged = false
+		}
+	}
+	return nil
+}
+
+func (o *outages) observe(hasQuorum bool, now time.Time) {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	o.ended = slices.DeleteFunc(o.ended, func(past problems.Outage) bool { return now.Sub(past.Ended) > outageMemory })
+	switch {
+	case !hasQuorum && o.began.IsZero():
+		o.began = now
+	case hasQuorum && !o.began.IsZero():
+		if now.Sub(o.began) >= problems.ElectionTime+outageInterval {
+			o.ended = append(o.ended, problems.Outage{Since: o.began, Ended: now})
+		}
+		o.began = time.Time{}
+	}
+}
+
+// since returns when the current outage began, or zero.
+func (o *outages) since() time.Time {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	return o.began
+}
+
+// hasLasted reports whether there is an outage that is too long for an election.
+func (o *outages) hasLasted() bool {
+	began := o.since()
+	return !began.IsZero() && time.Since(began) >= problems.ElectionTime
+}
+
+func (o *outages) recent() []problems.Outage {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	return slices.Clone(o.ended)
+}

@@ -1,0 +1,134 @@
+package cluster
+
+import (
+	"context"
+	"errors"
+	"slices"
+	"strings"
+	"sync"
+	"time"
+
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+
+	"github.com/keelson-dev/keelson/apiserver/kind"
+	"github.com/keelson-dev/keelson/controller"
+	"github.com/keelson-dev/keelson/internal/adminapi"
+	"github.com/keelson-dev/keelson/internal/cluster/membership"
+	"github.com/keelson-dev/keelson/internal/cluster/problems"
+)
+
+// factTimeout bounds each request by which facts are gathered.
+const factTimeout = time.Second
+
+// newKeeper adds the keeper of the list of problems to a term's manager.
+func (c *Core) newKeeper(m *controller.Manager) (*problems.Keeper, error) {
+	anyHeld, err := c.enrollments.WatchHeld(m)
+	if err != nil {
+		return nil, err
+	}
+	gather := func(ctx context.Context) problems.Facts {
+		facts := c.ownFacts(ctx)
+		facts.Reports = append(facts.Reports, c.reportsOfOthers(ctx, facts.Members)...)
+		facts.Troubles, facts.Withheld = m.Troubles(), c.agents.Withheld()
+		if anyHeld() {
+			ctx, cancel := context.WithTimeout(ctx, factTimeout)
+			defer cancel()
+			facts.Enrollments, _ = c.enrollments.Held(ctx) // the store's problems are in the facts
+		}
+		return facts
+	}
+	lease := &metav1.PartialObjectMetadata{
+		TypeMeta:   metav1.TypeMeta{APIVersion: kind.Lease.Kind().APIVersion(), Kind: kind.Lease.Kind().Name},
+		ObjectMeta: metav1.ObjectMeta{Namespace: "kube-system", Name: LeaderLease},
+	}
+	return problems.NewKeeper(m, problems.Config{
+		Kinds: c.judgedKinds(), Facts: gather, Store: c.Store, Cluster: lease, Logger: c.log.Named("problems"), Metrics: c.Metrics,
+	})
+}
+
+// judgedKinds returns the kinds whose objects can have problems.
+func (c *Core) judgedKinds() (kinds problems.Kinds) {
+	known := []*kind.Kind{c.cfg.Scheduler.Workload.Units} // units that wait or have failed are not ready, and rightly so
+	for _, pool := range c.cfg.Agents {
+		kinds.Machines, known = append(kinds.Machines, pool.Kind), append(known, pool.Kind, pool.Units)
+		for _, units := range pool.Runs {
+			declared := units.Untyped()
+			kinds.Units, known = append(kinds.Units, declared), append(known, declared.Kind.Kind(), declared.Sets)
+		}
+	}
+	if c.Serves("nodes") {
+		kinds.Machines, known = append(kinds.Machines, kind.Node.Kind()), append(known, kind.Node.Kind())
+	}
+	for _, k := range []*kind.Kind{kind.Pod.Kind(), kind.Deployment.Kind()} {
+		if c.Serves(k.String()) {
+			kinds.Others, known = append(kinds.Others, k), append(known, k)
+		}
+	}
+	for _, k := range c.cfg.Kinds {
+		isKnown := slices.ContainsFunc(known, func(other *kind.Kind) bool { return other != nil && other.String() == k.String() })
+		if !isKnown && k.Hub == nil && problems.MayHaveConditions(k) {
+			kinds.Others = append(kinds.Others, k)
+		}
+	}
+	return kinds
+}
+
+// ownFacts returns what any member can tell. It probes the others.
+func (c *Core) ownFacts(ctx context.Context) problems.Facts {
+	facts := problems.Facts{Founders: membership.Founders(ctx, c.Store), UnreportedAgents: c.agents.Unreported()}
+	members, _ := membership.List(ctx, c.Store) // Health reports a store that has stopped
+	for _, m := range members {
+		facts.Members = append(facts.Members, adminapi.Member(m))
+	}
+	facts.Reports = []problems.Report{c.report(linesOf(c.Health()))}
+	if c.Credentials != nil {
+		facts.CARotation, _ = c.Credentials.Rotation()
+	}
+	ctx, cancel := context.WithTimeout(ctx, factTimeout)
+	defer cancel()
+	facts.HeldRuns = c.agents.HeldRuns(ctx)
+	return facts
+}
+
+func (c *Core) report(health []string) problems.Report {
+	r := problems.Report{
+		Member: c.memberName(), Health: health, Certificates: c.certificates(), Backups: c.backups.status.Load(), Outages: c.outages.recent(),
+	}
+	if status, err := c.Store.Status(context.Background()); err == nil { // from memory
+		r.DiskFree, r.StoreBytes = max(status.DiskFree, 0), status.Bytes
+	}
+	return r
+}
+
+// ownHealth returns the lines of Health that the other members do not have.
+func (c *Core) ownHealth() []string {
+	return slices.DeleteFunc(linesOf(errors.Join(c.misdials.health(), c.Failures.Err())), func(line string) bool {
+		component, _, _ := strings.Cut(line, ":")
+		return slices.Contains(backupComponents, component)
+	})
+}
+
+func linesOf(err error) []string {
+	if err == nil {
+		return []string{}
+	}
+	return strings.Split(err.Error(), "\n")
+}
+
+// reportsOfOthers omits the members that do not respond, or that run an earlier release.
+func (c *Core) reportsOfOthers(ctx context.Context, members []adminapi.Member) []problems.Report {
+	if len(members) < 2 {
+		return nil
+	}
+	ctx, cancel := context.WithTimeout(ctx, factTimeout)
+	defer cancel()
+	reports := make([]problems.Report, len(members))
+	var asking sync.WaitGroup
+	for i, m := range members {
+		if m.Name != c.memberName() {
+			asking.Go(func() { _ = c.askMember(ctx, m.Name, reportPath, &reports[i]) }) // its probe tells why
+		}
+	}
+	asking.Wait()
+	return slices.DeleteFunc(reports, func(r problems.Report) bool { return r.Member == "" })
+}

@@ -1,0 +1,141 @@
+package problems
+
+import (
+	"fmt"
+	"time"
+
+	"go.uber.org/zap"
+	corev1 "k8s.io/api/core/v1"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+
+	"github.com/keelson-dev/keelson/apiserver/kind"
+	"github.com/keelson-dev/keelson/internal/collection/shortlist"
+)
+
+// Each cause has a burst of announcements, and then one for each interval. An announced beginning pays for its end. The others are
+// summarized, once in each interval.
+const (
+	announceBurst    = 20
+	announceInterval = time.Minute
+	maxSummarized    = 100 // names in the log
+)
+
+// announcer logs the beginnings and ends of problems, and records them as events.
+type announcer struct {
+	log     *zap.Logger
+	event   func(obj kind.Instance, eventType, reason, message string, args ...any)
+	cluster kind.Instance // gets the events of problems that have no object, and the summaries
+
+	budgets map[string]*budget // by cause
+	paid    map[key]bool       // the problems whose end is to be announced
+}
+
+type budget struct {
+	fullAt time.Time // when the burst is restored
+
+	// What was not announced since a time.
+	since        time.Time
+	began, ended tally
+}
+
+type tally struct {
+	count int
+	names []string // the first of them
+}
+
+func (t *tally) add(name string) {
+	if t.count++; len(t.names) < maxSummarized {
+		t.names = append(t.names, name)
+	}
+}
+
+func (b *budget) take(now time.Time) bool {
+	if b.fullAt.Before(now) {
+		b.fullAt = now
+	}
+	if b.fullAt.Sub(now) > (announceBurst-1)*announceInterval {
+		return false
+	}
+	b.fullAt = b.fullAt.Add(announceInterval)
+	return true
+}
+
+// announce takes the changes of a ledger. Call it also without any, for the summaries.
+func (a *announcer) announce(changes []entry, now time.Time) {
+	for _, e := range changes {
+		b := a.budgets[e.Cause]
+		if b == nil {
+			b = &budget{}
+			a.budgets[e.Cause] = b
+		}
+		switch hasEnded := !e.Ended.IsZero(); {
+		case hasEnded && (a.paid[e.key()] || b.take(now)):
+			delete(a.paid, e.key())
+			a.announceEnd(&e)
+		case hasEnded:
+			b.ended.add(e.name())
+		case b.take(now):
+			a.paid[e.key()] = true
+			a.announceBeginning(&e)
+		default:
+			b.began.add(e.name())
+		}
+	}
+	for name, b := range a.budgets {
+		if b.began.count+b.ended.count > 0 && now.Sub(b.since) >= announceInterval {
+			a.summarize(name, b)
+			b.since, b.began, b.ended = now, tally{}, tally{}
+		}
+	}
+}
+
+func (e *entry) name() string {
+	if e.Object == cluster {
+		return e.Message
+	}
+	return e.Object.String()
+}
+
+func (e *entry) fields() []zap.Field {
+	return []zap.Field{
+		zap.String("cause", e.Cause), zap.String("severity", string(e.Severity)), zap.Stringer("object", e.Object),
+		zap.String("problem", e.Message), zap.Time("since", e.Since),
+	}
+}
+
+func (a *announcer) announceBeginning(e *entry) {
+	a.log.Warn("a problem has begun", append(e.fields(), zap.String("remedy", e.Remedy))...)
+	about, text := a.target(e)
+	a.event(about, corev1.EventTypeWarning, "ProblemBegan", "%s since %s: %s", e.Cause, timestamp(e.Since), text)
+}
+
+func (a *announcer) announceEnd(e *entry) {
+	lasted := e.Ended.Sub(e.Since).Round(time.Second)
+	a.log.Info("a problem has ended", append(e.fields(), zap.Stringer("lasted", lasted))...)
+	about, text := a.target(e)
+	a.event(about, corev1.EventTypeNormal, "ProblemEnded", "%s after %s: %s", e.Cause, lasted, text)
+}
+
+// target returns the object and the text of an event.
+func (a *announcer) target(e *entry) (kind.Instance, string) {
+	switch o := e.Object; {
+	case o == cluster:
+		return a.cluster, e.Message
+	case o.Resource == MemberResource:
+		return a.cluster, fmt.Sprintf("%s: %s", o, e.Message)
+	default:
+		return &metav1.PartialObjectMetadata{
+			TypeMeta:   metav1.TypeMeta{APIVersion: e.APIVersion, Kind: o.Kind},
+			ObjectMeta: metav1.ObjectMeta{Namespace: o.Namespace, Name: o.Name, UID: e.UID},
+		}, e.Message
+	}
+}
+
+func (a *announcer) summarize(name string, b *budget) {
+	a.log.Warn("further problems have begun or ended", zap.String("cause", name),
+		zap.Int("begun", b.began.count), zap.Strings("firstBegun", b.began.names),
+		zap.Int("ended", b.ended.count), zap.Strings("firstEnded", b.ended.names))
+	names := shortlist.Join(append(b.began.names, b.ended.names...), 5)
+	a.event(a.cluster, corev1.EventTypeWarning, "FurtherProblems", "%s: %d have begun and %d have ended, among them %s",
+		name, b.began.count, b.ended.count, names)
+}

@@ -1,0 +1,196 @@
+package problems
+
+import (
+	"maps"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/keelson-dev/keelson/apiserver/kind"
+	"github.com/keelson-dev/keelson/internal/adminapi"
+)
+
+// The causes. Their names are labels of a metric, so they never change.
+const (
+	NoQuorum               = "NoQuorum"
+	ControllersUnreachable = "ControllersUnreachable"
+	MemberUnhealthy        = "MemberUnhealthy"
+	MemberBehind           = "MemberBehind"
+	MemberWouldFound       = "MemberWouldFound"
+	EvenVoters             = "EvenVoters"
+	SecondCluster          = "SecondCluster"
+	DiskLow                = "DiskLow"
+	DiskFull               = "DiskFull"
+	StorageFull            = "StorageFull"
+	ComponentFailing       = "ComponentFailing"
+
+	CertificateDue      = "CertificateDue"
+	CertificateExpiring = "CertificateExpiring"
+	CARotating          = "CARotating"
+
+	NoBackups        = "NoBackups"
+	NoBackupYet      = "NoBackupYet"
+	BackupFailing    = "BackupFailing"
+	RetentionFailing = "RetentionFailing"
+	RestoreUnsafe    = "RestoreUnsafe"
+
+	MachineNotReady  = "MachineNotReady"
+	AgentUnhealthy   = "AgentUnhealthy"
+	AgentNotWatching = "AgentNotWatching"
+	AgentClosed      = "AgentClosed"
+	AgentCordoned    = "AgentCordoned"
+	NameDrained      = "NameDrained"
+	EnrollmentHeld   = "EnrollmentHeld"
+
+	SetUnavailable  = "SetUnavailable"
+	SetNotReady     = "SetNotReady"
+	CrashLoop       = "CrashLoop"
+	StartFailing    = "StartFailing"
+	NeedsWithheld   = "NeedsWithheld"
+	ObjectUnhealthy = "ObjectUnhealthy"
+
+	DataStranded = "DataStranded"
+	DataDrained  = "DataDrained"
+	DataDelayed  = "DataDelayed"
+	DataUnowned  = "DataUnowned"
+
+	AgentUnreported = "AgentUnreported"
+	RunHeld         = "RunHeld"
+	StartHeld       = "StartHeld"
+
+	ReconcileFailing = "ReconcileFailing"
+	ReconcileHung    = "ReconcileHung"
+	InformerFailing  = "InformerFailing"
+)
+
+// settleTime is the patience with a state that healthy objects pass through. With the Keeper's intervals, it stays within a minute.
+const settleTime = 40 * time.Second
+
+// cause is what the problems of one cause have in common. A judge may replace the remedy with a more specific one.
+type cause struct {
+	severity adminapi.Severity
+	remedy   string
+}
+
+func failure(remedy string) cause { return cause{severity: adminapi.Failure, remedy: remedy} }
+func warning(remedy string) cause { return cause{severity: adminapi.Warning, remedy: remedy} }
+func notice(remedy string) cause  { return cause{severity: adminapi.Notice, remedy: remedy} }
+
+var causes = map[string]cause{
+	NoQuorum: failure(`start or reconnect the other members; if they are permanently lost, stop this one and run "member recover"`),
+	ControllersUnreachable: failure(
+		"wait a minute for another member to take over; if none does, check the members' logs and the network between them"),
+	MemberUnhealthy:  failure("check its log, disk and network"),
+	MemberBehind:     warning("wait for it; if that lasts, check its disk and network"),
+	MemberWouldFound: notice("add --join with another member's URL to their flags, and restart them"),
+	EvenVoters:       notice(`add a member, with "token create member"`),
+	SecondCluster: failure(`if this was a member and has lost its data, stop it, run "member remove" at another member, and join with a ` +
+		"new --data-dir; after a restore, stop the former members"),
+	DiskLow:          warning("free space on the disk of its data directory, or enlarge it"),
+	DiskFull:         failure("free space on the disk of its data directory, or enlarge it"),
+	StorageFull:      failure("delete objects, or give every control plane more memory or a larger --storage-quota"),
+	ComponentFailing: failure("see the server's log, and remove the cause of the error; the component is retried"),
+
+	CertificateDue:      warning(`replace it, or run "certificate rotate-ca trust" and the steps that follow`),
+	CertificateExpiring: failure(`replace it, or run "certificate rotate-ca trust" and the steps that follow`),
+	CARotating:          notice(`see "certificate rotate-ca status"`),
+
+	NoBackups:        notice("start the server with --backup-dir or --backup-url"),
+	NoBackupYet:      notice(`run "backup save"`),
+	BackupFailing:    failure(`check the storage and the server's access to it, and run "backup save"`),
+	RetentionFailing: failure("allow the server to delete backups, or raise --backup-keep"),
+	RestoreUnsafe:    failure(`"backup list" shows each backup's cluster, and "backup save" takes a new one`),
+
+	MachineNotReady:  failure("check that they run and reach the API, or delete the objects of those that are permanently gone"),
+	AgentUnhealthy:   failure("free space on the disks of their data directories, or repair those or their container runtimes"),
+	AgentNotWatching: failure("let their lists and watches of units through: check authorizers, and proxies between them and the API"),
+	AgentClosed:      warning("read the logs of the failed units, repair the machines, and restart their agents"), // a tenant can cause it
+	AgentCordoned:    warning(`run "uncordon NAME" for those that are to take new work again`),
+	NameDrained:      notice(`run "uncordon NAME" for those that are to take work again`),
+	EnrollmentHeld:   warning(`see "enrollment list", and approve or deny them`),
+
+	SetUnavailable:  failure(`run "explain" for each, and "logs" for its units`),
+	SetNotReady:     warning(`run "rollout status" for each`),
+	CrashLoop:       warning(`read the output of the failed run with "logs --previous", and correct the spec or what it depends on`),
+	StartFailing:    warning("correct the spec, or provide what the error names; the start is retried"),
+	NeedsWithheld:   warning("upgrade the members, and then their agents, or deploy a release that does not declare these needs"),
+	ObjectUnhealthy: warning(`run "explain" for each, and correct what its condition names`),
+
+	DataStranded: failure(`start or uncordon their machines, or run "data give-up" to let a unit start empty, ` +
+		"without its data on that machine"),
+	DataDrained: warning(`run "uncordon" for their machines`),
+	DataDelayed: warning(`run "explain" for each`), // giving up would abandon data that is intact
+	DataUnowned: warning(`see "data list"; "data adopt" what you need, and "data remove" the rest`),
+
+	AgentUnreported: warning("start those agents, or delete the objects of those that are permanently gone: " +
+		"units then start without the data that only they have"),
+	RunHeld:   warning("apply the templates that have changed since the backup, or their sets go back to the old ones"),
+	StartHeld: warning(`if that lasts, run "explain" for each`),
+
+	ReconcileFailing: warning("remove the cause of the error; a change of the object retries it at once"),
+	ReconcileHung: warning("restore what the controller waits for, or restart the member that runs the controllers; " +
+		"a Timeout in the controller's Config limits the wait"),
+	InformerFailing: failure("remove the cause of the error, such as a missing CRD or a server that does not respond; " +
+		"the informer retries"),
+}
+
+// Causes returns the names of all causes, sorted.
+func Causes() []string { return slices.Sorted(maps.Keys(causes)) }
+
+// SeverityOf returns the severity of a cause.
+func SeverityOf(name string) adminapi.Severity { return causes[name].severity }
+
+// finding is what a judge returns. Its Since is zero unless the judge knows it.
+type finding struct {
+	adminapi.Problem
+	subject  string        // tells apart the findings of one cause and object
+	patience time.Duration // how long it must last to be a problem
+}
+
+// maxText bounds the texts that agents, tenants and errors contribute to.
+const maxText = 600
+
+func found(name string, object adminapi.ProblemObject, message string) finding {
+	c := causes[name]
+	return finding{Problem: adminapi.Problem{Cause: name, Severity: c.severity, Object: object, Message: shorten(message), Remedy: c.remedy}}
+}
+
+// listed sets how a summary lists the finding.
+func (f finding) listed(heading, entry string) finding {
+	f.Heading, f.Entry = heading, shorten(entry)
+	return f
+}
+
+func (f finding) about(subject string) finding {
+	f.subject = subject
+	return f
+}
+
+func (f finding) after(patience time.Duration) finding {
+	f.patience = patience
+	return f
+}
+
+func shorten(text string) string {
+	if len(text) <= maxText {
+		return text
+	}
+	return strings.ToValidUTF8(text[:maxText], "") + "..."
+}
+
+// ObjectOf returns the reference to an object.
+func ObjectOf(k *kind.Kind, namespace, name string) adminapi.ProblemObject {
+	return adminapi.ProblemObject{Resource: k.String(), Kind: k.Name, Namespace: namespace, Name: name}
+}
+
+func refer(k *kind.Kind, obj kind.Instance) adminapi.ProblemObject {
+	return ObjectOf(k, obj.GetNamespace(), obj.GetName())
+}
+
+// describe returns a text such as "job default/build", as the command line names objects.
+func describe(o adminapi.ProblemObject) string {
+	o.Kind = strings.ToLower(o.Kind)
+	return o.String()
+}
+
+func timestamp(t time.Time) string { return t.UTC().Format(time.RFC3339) }

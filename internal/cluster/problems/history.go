@@ -1,0 +1,88 @@
+package problems
+
+import (
+	"bytes"
+	"cmp"
+	"compress/gzip"
+	"context"
+	"encoding/json"
+	"errors"
+	"slices"
+	"time"
+
+	"github.com/keelson-dev/keelson/internal/adminapi"
+	"github.com/keelson-dev/keelson/store"
+)
+
+// historyKey holds a history, as compressed JSON. Events alone would expire before the morning.
+const historyKey = "/keelson/problems"
+
+// The bounds of a history. The last two keep a flapping problem and a lost fleet from displacing the others.
+const (
+	historyTime  = 72 * time.Hour
+	maxHistory   = 100
+	maxPerCause  = 20
+	maxPerObject = 3
+)
+
+// history is what outlasts a leader.
+type history struct {
+	Current []entry `json:"current,omitempty"`
+	Ended   []entry `json:"ended,omitempty"`
+}
+
+// trim sorts entries, the latest end first, and drops those beyond the bounds.
+func trim(entries []entry, now time.Time) []entry {
+	slices.SortStableFunc(entries, func(a, b entry) int { return cmp.Or(b.Ended.Compare(a.Ended), compare(a.Problem, b.Problem)) })
+	var kept []entry
+	byCause, byKey := map[string]int{}, map[key]int{}
+	for _, e := range entries {
+		isOld := !e.Ended.IsZero() && now.Sub(e.Ended) > historyTime
+		hasRoom := len(kept) < maxHistory && byCause[e.Cause] < maxPerCause && byKey[e.key()] < maxPerObject
+		if hasRoom && !isOld {
+			kept = append(kept, e)
+			byCause[e.Cause]++
+			byKey[e.key()]++
+		}
+	}
+	return kept
+}
+
+func problemsOf(entries []entry) (all []adminapi.Problem) {
+	for _, e := range entries {
+		all = append(all, e.Problem)
+	}
+	return all
+}
+
+// Recent returns the ended problems in a member's own copy of the store. It needs no quorum.
+func Recent(s *store.Store) []adminapi.Problem { return problemsOf(trim(load(s).Ended, time.Now())) }
+
+// load returns an empty history if none can be read: the current problems do not depend on it.
+func load(s *store.Store) (h history) {
+	view, err := s.SerializableView()
+	if err != nil {
+		return history{}
+	}
+	stored, _ := view.Get([]byte(historyKey))
+	r, err := gzip.NewReader(bytes.NewReader(stored.Value))
+	if err != nil || json.NewDecoder(r).Decode(&h) != nil {
+		return history{}
+	}
+	return h
+}
+
+// save may use the store's reserve, since a full disk is among the things to remember.
+func save(ctx context.Context, s *store.Store, h history) error {
+	var value bytes.Buffer
+	w, err := gzip.NewWriterLevel(&value, gzip.BestSpeed)
+	if err != nil {
+		return err
+	}
+	if err := errors.Join(json.NewEncoder(w).Encode(h), w.Close()); err != nil {
+		return err
+	}
+	put := &store.PutRequest{Key: []byte(historyKey), Value: value.Bytes()}
+	_, err = s.Txn(ctx, store.Txn{Then: []store.Op{{Put: put}}, UseReserve: true})
+	return err
+}

@@ -1,0 +1,224 @@
+package problems
+
+import (
+	"cmp"
+	"maps"
+	"math"
+	"slices"
+	"time"
+
+	"k8s.io/apimachinery/pkg/types"
+
+	"github.com/keelson-dev/keelson/internal/adminapi"
+)
+
+// never is the patience of a finding that is no problem, but keeps its object under observation.
+const never time.Duration = math.MaxInt64
+
+// resumeTime is how long after a change of leader a finding continues the previous leader's problem. A reconcile needs that long to hang.
+const resumeTime = 75 * time.Second
+
+// key identifies a problem.
+type key struct {
+	cause   string
+	object  adminapi.ProblemObject
+	subject string
+}
+
+func (f *finding) key() key { return key{cause: f.Cause, object: f.Object, subject: f.subject} }
+
+// entry is a finding that a ledger has, or had.
+type entry struct {
+	adminapi.Problem
+	Subject string `json:"subject,omitempty"`
+
+	// These are for its events.
+	APIVersion string    `json:"apiVersion,omitempty"`
+	UID        types.UID `json:"uid,omitempty"`
+
+	patience time.Duration
+	begun    bool // it is a problem
+}
+
+func (e *entry) key() key { return key{cause: e.Cause, object: e.Object, subject: e.Subject} }
+
+// ledger turns findings into problems that begin and end. It does no I/O, and is not safe for concurrent use.
+//
+// Each entry of scopes is either begun or in pending. Notices are only current: they have neither a history nor changes.
+type ledger struct {
+	scopes  map[ref]map[key]*entry // by the object that was judged; the zero ref has the findings of Facts
+	pending map[*entry]bool
+	counts  map[string]int     // of the current problems, by cause
+	sorted  []adminapi.Problem // the current problems; nil after a change
+
+	ended     []entry       // the latest first
+	inherited map[key]entry // current under the previous leader, and not yet found again; Ended is the change of leader
+
+	changes []entry // beginnings and ends, for the caller to take
+	unsaved bool
+}
+
+func newLedger(h history, now time.Time) *ledger {
+	l := &ledger{
+		scopes: map[ref]map[key]*entry{}, pending: map[*entry]bool{}, counts: map[string]int{},
+		ended: h.Ended, inherited: map[key]entry{},
+	}
+	for _, e := range h.Current {
+		e.Ended = now
+		l.inherited[e.key()] = e
+	}
+	return l
+}
+
+// judgement is the findings about one object, or about the Facts.
+type judgement struct {
+	scope      ref
+	findings   []finding
+	apiVersion string
+	uid        types.UID
+}
+
+// record replaces the findings of a scope. Of several with one key, the first counts.
+func (l *ledger) record(j *judgement, now time.Time) {
+	before := l.scopes[j.scope]
+	if len(before)+len(j.findings) == 0 {
+		return
+	}
+	after := map[key]*entry{}
+	for _, f := range j.findings {
+		k := f.key()
+		if after[k] != nil {
+			continue
+		}
+		e := before[k]
+		if e != nil && (e.patience == never) == (f.patience == never) {
+			delete(before, k)
+		} else {
+			e = &entry{Subject: f.subject, APIVersion: j.apiVersion, UID: j.uid}
+			e.Since = cmp.Or(f.Since, now)
+			l.pending[e] = true
+		}
+		if f.Since = e.Since; e.begun && e.Problem != f.Problem {
+			l.sorted = nil
+		}
+		e.Problem, e.patience, after[k] = f.Problem, f.patience, e
+	}
+	for _, e := range before {
+		l.end(e, now)
+	}
+	if l.scopes[j.scope] = after; len(after) == 0 {
+		delete(l.scopes, j.scope)
+	}
+}
+
+// advance begins the problems that have lasted, and ends the inherited ones that were not found again.
+func (l *ledger) advance(now time.Time) {
+	for e := range l.pending {
+		earlier, resumes := l.inherited[e.key()]
+		switch {
+		case e.patience == never:
+			delete(l.pending, e)
+		case resumes:
+			delete(l.inherited, e.key())
+			e.Since = earlier.Since
+			l.begin(e)
+		case e.patience == 0 || now.Sub(e.Since) >= e.patience:
+			l.begin(e)
+			l.note(*e)
+		}
+	}
+	for k, e := range l.inherited {
+		if now.Sub(e.Ended) >= resumeTime {
+			delete(l.inherited, k)
+			l.note(e)
+		}
+	}
+	if len(l.changes) > 0 {
+		l.ended = trim(l.ended, now)
+	}
+}
+
+func (l *ledger) begin(e *entry) {
+	delete(l.pending, e)
+	e.begun, l.sorted = true, nil
+	l.counts[e.Cause]++
+}
+
+func (l *ledger) end(e *entry, now time.Time) {
+	delete(l.pending, e)
+	if e.begun {
+		e.Ended, l.sorted = now, nil
+		l.counts[e.Cause]--
+		l.note(*e)
+	}
+}
+
+// note records a beginning or an end.
+func (l *ledger) note(e entry) {
+	if e.Severity == adminapi.Notice {
+		return
+	}
+	l.changes, l.unsaved = append(l.changes, e), true
+	if !e.Ended.IsZero() {
+		l.ended = append(l.ended, e)
+	}
+}
+
+// recordOutage adds the lost quorum of a member afterwards, unless the history has it or a later one.
+func (l *ledger) recordOutage(member string, o Outage) {
+	e := entry{Problem: lostQuorum(member, true).Problem}
+	e.Since = o.Since
+	if slices.ContainsFunc(l.ended, func(other entry) bool { return other.key() == e.key() && !other.Since.Before(o.Since) }) {
+		return
+	}
+	l.note(e)
+	e.Ended = o.Ended
+	l.note(e)
+}
+
+// current returns the problems in the order of a list. The caller must not change them.
+func (l *ledger) current() []adminapi.Problem {
+	if l.sorted == nil {
+		l.sorted = []adminapi.Problem{}
+		for _, e := range l.begun() {
+			l.sorted = append(l.sorted, e.Problem)
+		}
+		slices.SortFunc(l.sorted, compare)
+	}
+	return l.sorted
+}
+
+func (l *ledger) begun() (all []entry) {
+	for _, entries := range l.scopes {
+		for _, e := range entries {
+			if e.begun {
+				all = append(all, *e)
+			}
+		}
+	}
+	return all
+}
+
+// recent returns the problems that have ended, as far as this leader knows.
+func (l *ledger) recent(now time.Time) []adminapi.Problem {
+	return problemsOf(trim(slices.AppendSeq(slices.Clone(l.ended), maps.Values(l.inherited)), now))
+}
+
+// history returns what the next leader is to know.
+func (l *ledger) history(now time.Time) history {
+	current := slices.DeleteFunc(l.begun(), func(e entry) bool { return e.Severity == adminapi.Notice })
+	for _, e := range l.inherited {
+		e.Ended = time.Time{}
+		current = append(current, e)
+	}
+	return history{Current: trim(current, now), Ended: slices.Clone(l.ended)}
+}
+
+// compare orders a list.
+func compare(a, b adminapi.Problem) int {
+	rank := func(s adminapi.Severity) int {
+		return slices.Index([]adminapi.Severity{adminapi.Failure, adminapi.Warning, adminapi.Notice}, s)
+	}
+	return cmp.Or(rank(a.Severity)-rank(b.Severity), cmp.Compare(a.Cause, b.Cause), cmp.Compare(a.Object.Resource, b.Object.Resource),
+		cmp.Compare(a.Object.Namespace, b.Object.Namespace), cmp.Compare(a.Object.Name, b.Object.Name), cmp.Compare(a.Message, b.Message))
+}

@@ -1,0 +1,90 @@
+package problems
+
+import (
+	"encoding/json"
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	"k8s.io/apimachinery/pkg/api/meta"
+
+	"github.com/keelson-dev/keelson/agent"
+	"github.com/keelson-dev/keelson/internal/adminapi"
+	"github.com/keelson-dev/keelson/internal/agentapi"
+	"github.com/keelson-dev/keelson/internal/unit/unitstate"
+	"github.com/keelson-dev/keelson/internal/unit/unitstatus"
+)
+
+// anySet is a set of any kind.
+type anySet = agent.Set[json.RawMessage]
+
+// judgeSet calls units only for a set whose status shows something wrong.
+func judgeSet(object adminapi.ProblemObject, set *anySet, units func() []*agent.UnitStatus, now time.Time) (all []finding) {
+	conditions := set.Status.Conditions
+	if set.Spec.Completions != nil && !meta.IsStatusConditionTrue(conditions, agentapi.ReplicaFailure) {
+		return nil // whatever an array's result, that is no problem of the cluster
+	}
+	if servesNothing(set) {
+		down := found(SetUnavailable, object, "it has no available unit").listed("sets that have no available unit", describe(object))
+		wakes := func(s *agent.UnitStatus) bool { return unitstatus.JustWoken(s, now) }
+		if statuses := units(); !allRest(statuses, now) {
+			all = append(all, down.after(patienceWith(statuses, now)))
+		} else if slices.ContainsFunc(statuses, wakes) { // time alone ends that
+			all = append(all, down.after(never))
+		}
+	}
+	ready := meta.FindStatusCondition(conditions, agentapi.Ready)
+	if !meta.IsStatusConditionFalse(conditions, agentapi.Ready) || ready.ObservedGeneration != set.Generation || isUnderWay(ready.Reason) {
+		return all
+	}
+	unready := found(SetNotReady, object, strings.TrimSuffix(fmt.Sprintf("it is not ready: %s: %s", ready.Reason, ready.Message), ": "))
+	if ready.Reason == agentapi.UnitsUnavailable {
+		unready.patience = patienceWith(units(), now)
+	}
+	return append(all, unready.listed("sets that are not ready", fmt.Sprintf("%s (%s)", describe(object), ready.Reason)))
+}
+
+// isUnderWay reports whether the reason of a condition means that its object is only changing.
+func isUnderWay(reason string) bool {
+	return slices.Contains([]string{agentapi.RollingOut, agentapi.Scaling, agentapi.WaitingForBusy, agentapi.Paused}, reason)
+}
+
+// servesNothing reports whether a set wants units, and has none that is available or could wake. A new set has until its progress
+// deadline.
+func servesNothing(set *anySet) bool {
+	s := &set.Status
+	wantsUnits := set.Spec.Completions == nil && set.DeletionTimestamp == nil && s.DesiredReplicas > 0
+	isNew := s.StableRevision == 0 && !meta.IsStatusConditionTrue(s.Conditions, agentapi.Stalled)
+	return wantsUnits && !isNew && s.AvailableReplicas+s.SleepingReplicas == 0
+}
+
+// allRest reports whether a set's units are all suspended, asleep, waking or served by a stand-in, which its status does not tell.
+func allRest(units []*agent.UnitStatus, now time.Time) bool {
+	units = slices.DeleteFunc(slices.Clone(units), (*agent.UnitStatus).Ended)
+	return len(units) > 0 && !slices.ContainsFunc(units, func(s *agent.UnitStatus) bool { return !restsOrWakes(s, now) })
+}
+
+func restsOrWakes(s *agent.UnitStatus, now time.Time) bool {
+	if unitstatus.Is(s, unitstate.Suspended|unitstate.Asleep) || unitstatus.HasStandIn(s) {
+		return true
+	}
+	return !s.AgentLost && (unitstatus.JustWoken(s, now) || unitstatus.Is(s, unitstate.StoppingToSleep))
+}
+
+// patienceWith returns how long a set may lack available units. Claims, restarts and replacements cause that for a moment, so it is a
+// problem at once only if a unit shows a fault.
+func patienceWith(units []*agent.UnitStatus, now time.Time) time.Duration {
+	if slices.ContainsFunc(units, func(s *agent.UnitStatus) bool { return showsFault(s, now) }) {
+		return 0
+	}
+	return settleTime
+}
+
+func showsFault(s *agent.UnitStatus, now time.Time) bool {
+	hasNoPlace := s.Reason == unitstatus.ReasonUnschedulable || unitstatus.Stranded(s)
+	isLost := s.AgentLost || s.Reason == unitstate.ReasonLost
+	wakesSlowly := unitstatus.JustWoken(s, now.Add(-settleTime)) && !unitstatus.JustWoken(s, now)
+	fails := wakesSlowly || (unitstatus.Failure(s) != "" && !s.Ended())
+	return !s.Available() && (hasNoPlace || isLost || fails)
+}

@@ -1,0 +1,288 @@
+package problems
+
+import (
+	"cmp"
+	"encoding/json"
+	"slices"
+	"time"
+
+	coordinationv1 "k8s.io/api/coordination/v1"
+	corev1 "k8s.io/api/core/v1"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	"k8s.io/apimachinery/pkg/types"
+
+	"github.com/keelson-dev/keelson/agent"
+	"github.com/keelson-dev/keelson/apiserver/kind"
+	"github.com/keelson-dev/keelson/controller"
+	"github.com/keelson-dev/keelson/internal/agentapi"
+)
+
+// Kinds are those whose objects are judged.
+type Kinds struct {
+	Machines []*kind.Kind // of agents, and nodes
+	Units    []agent.Units[kind.Instance]
+	Others   []*kind.Kind // pods, and kinds that are judged by their conditions
+}
+
+// The indexes of sources.
+const (
+	byOwner = "problems-by-owner" // the UID of a unit's controller, or of a record's set
+	byAgent = "problems-by-agent"
+)
+
+// table has the current objects of a source. An Informer is one.
+type table interface {
+	Get(namespace, name string) (kind.Instance, bool)
+	ByIndex(index, value string) []kind.Instance
+}
+
+// source is a selection of objects, and their judge.
+type source struct {
+	kind      *kind.Kind
+	selection controller.InformerConfig
+	indexes   map[string]func(kind.Instance) []string
+	judge     func(obj kind.Instance, now time.Time) []finding
+
+	// affected returns the objects of other sources whose findings a change may alter. old or obj is nil for a creation or a deletion.
+	affected func(old, obj kind.Instance) []ref
+
+	// volatile means that findings also depend on the time or on other objects, so an object that has any is judged at each round.
+	volatile bool
+
+	table     table
+	available func() bool // whether table is complete
+}
+
+// ref is an object of a source.
+type ref struct {
+	source *source
+	key    controller.Key
+}
+
+func (s *source) get(namespace, name string) (kind.Instance, bool) {
+	if s == nil {
+		return nil, false
+	}
+	return s.table.Get(namespace, name)
+}
+
+func (s *source) refs(index, value string) (all []ref) {
+	for _, obj := range s.table.ByIndex(index, value) {
+		all = append(all, ref{source: s, key: controller.KeyOf(obj)})
+	}
+	return all
+}
+
+// sources connects the judges with the objects that they need. The caller sets table and available of each in all.
+type sources struct {
+	all      []*source
+	machines []*source
+	units    map[string]*unitSources // by resource
+	records  *source                 // of lasting data; nil without units
+	drains   *source                 // nil without machines
+}
+
+// unitSources are those of one kind of units.
+type unitSources struct {
+	units, sets *source // sets may be nil
+	status      func(unit any) *agent.UnitStatus
+}
+
+func newSources(kinds Kinds) *sources {
+	s := &sources{units: map[string]*unitSources{}}
+	for _, k := range kinds.Machines {
+		s.addMachines(k)
+	}
+	if len(kinds.Machines) > 0 {
+		s.drains = s.add(&source{kind: kind.Lease.Kind(), selection: leasesWith(agentapi.EvacuateLabel), judge: s.judgeDrain})
+	}
+	for _, declared := range kinds.Units {
+		s.addUnits(declared)
+	}
+	if len(s.units) > 0 {
+		s.addRecords()
+	}
+	for _, k := range kinds.Others {
+		s.add(&source{kind: k, volatile: k.Is(kind.Pod.Kind()), judge: func(obj kind.Instance, now time.Time) []finding {
+			if pod, isPod := obj.(*corev1.Pod); isPod {
+				return judgePod(refer(k, obj), pod, now)
+			}
+			if obj.GetDeletionTimestamp() != nil {
+				return nil
+			}
+			return judgeConditions(refer(k, obj), conditionsOf(obj))
+		}})
+	}
+	return s
+}
+
+func (s *sources) add(added *source) *source {
+	s.all = append(s.all, added)
+	return added
+}
+
+func leasesWith(label string) controller.InformerConfig {
+	return controller.InformerConfig{Namespace: agentapi.LeaseNamespace, LabelSelector: label + "=true"}
+}
+
+func (s *sources) addMachines(k *kind.Kind) {
+	machines := s.add(&source{kind: k})
+	s.machines = append(s.machines, machines)
+	machines.judge = func(obj kind.Instance, now time.Time) []finding {
+		return judgeMachine(k, obj, func() []string { return s.dataOwnersOn(obj.GetName()) }, now)
+	}
+	machines.affected = func(old, obj kind.Instance) []ref {
+		if old != nil && obj != nil {
+			return nil
+		}
+		id := agentapi.ID{Resource: k.String(), Name: cmp.Or(obj, old).GetName()}
+		return []ref{{source: s.drains, key: controller.Key{Namespace: agentapi.LeaseNamespace, Name: id.DrainLease()}}}
+	}
+}
+
+func (s *sources) judgeDrain(record kind.Instance, _ time.Time) []finding {
+	for _, machines := range s.machines {
+		name, matches := agentapi.NameOfDrainLease(record.GetName(), machines.kind.String())
+		if _, exists := machines.get("", name); matches && !exists && machines.available() {
+			return []finding{drainedName(machines.kind, name)}
+		}
+	}
+	return nil
+}
+
+func (s *sources) addUnits(declared agent.Units[kind.Instance]) {
+	k := declared.Kind.Kind()
+	status, err := agentapi.LocateStatus[agent.UnitStatus](k.GoType())
+	if err != nil || s.units[k.String()] != nil { // a control plane rejects the first, and several pools can run one kind
+		return
+	}
+	u := &unitSources{status: status, units: s.add(&source{kind: k, volatile: true})}
+	s.units[k.String()] = u
+	u.units.judge = func(unit kind.Instance, now time.Time) []finding { return judgeUnit(refer(k, unit), status(unit), now) }
+	u.units.affected = func(old, unit kind.Instance) (all []ref) {
+		for _, version := range []kind.Instance{old, unit} {
+			if version == nil {
+				continue
+			}
+			if owner := metav1.GetControllerOfNoCopy(version); owner != nil && u.sets != nil && owner.Kind == declared.Sets.Name {
+				all = append(all, ref{source: u.sets, key: controller.Key{Namespace: version.GetNamespace(), Name: owner.Name}})
+			}
+			if status(version).Data() != nil {
+				key := controller.Key{Namespace: agentapi.LeaseNamespace, Name: u.dataOwner(version).Lease()}
+				all = append(all, ref{source: s.records, key: key})
+			}
+		}
+		return all
+	}
+	if declared.Sets == nil {
+		return
+	}
+	u.units.indexes = map[string]func(kind.Instance) []string{byOwner: func(unit kind.Instance) []string {
+		if owner := metav1.GetControllerOfNoCopy(unit); owner != nil {
+			return []string{string(owner.UID)}
+		}
+		return nil
+	}}
+	u.sets = s.add(&source{kind: declared.Sets, volatile: true, judge: u.judgeSet})
+	u.sets.affected = func(old, set kind.Instance) []ref {
+		if old != nil && set != nil && old.GetGeneration() == set.GetGeneration() && old.GetUID() == set.GetUID() {
+			return nil
+		}
+		return s.records.refs(byOwner, string(cmp.Or(old, set).GetUID()))
+	}
+}
+
+func (u *unitSources) dataOwner(unit kind.Instance) agentapi.DataOwner {
+	set := types.UID(unit.GetAnnotations()[agentapi.MemberAnnotation])
+	if data := u.status(unit).Data(); data != nil {
+		set = data.Set
+	}
+	return agentapi.DataOwnerOf(u.units.kind.String(), unit, set)
+}
+
+func (u *unitSources) judgeSet(obj kind.Instance, now time.Time) []finding {
+	units := func() (all []*agent.UnitStatus) {
+		for _, unit := range u.units.table.ByIndex(byOwner, string(obj.GetUID())) {
+			all = append(all, u.status(unit))
+		}
+		return all
+	}
+	return judgeSet(refer(u.sets.kind, obj), asSet(obj), units, now)
+}
+
+// asSet relies on the control plane, which accepts only kinds of sets that convert.
+func asSet(obj kind.Instance) *anySet {
+	set := &anySet{}
+	if data, err := json.Marshal(obj); err == nil {
+		_ = json.Unmarshal(data, set)
+	}
+	return set
+}
+
+func recordOf(obj kind.Instance) *agentapi.DataRecord {
+	lease, _ := obj.(*coordinationv1.Lease)
+	return cmp.Or(agentapi.DataRecordOf(lease), &agentapi.DataRecord{})
+}
+
+func agentsOf(record kind.Instance) (names []string) {
+	for _, c := range recordOf(record).Copies {
+		names = append(names, c.Agent)
+	}
+	slices.Sort(names)
+	return slices.Compact(names)
+}
+
+func (s *sources) addRecords() {
+	s.records = s.add(&source{kind: kind.Lease.Kind(), selection: leasesWith(agentapi.DataLabel), judge: s.judgeRecord})
+	s.records.indexes = map[string]func(kind.Instance) []string{
+		byAgent: agentsOf,
+		byOwner: func(record kind.Instance) []string {
+			if set := recordOf(record).Set(); set.UID != "" {
+				return []string{string(set.UID)}
+			}
+			return nil
+		},
+	}
+	s.records.affected = func(old, record kind.Instance) (all []ref) {
+		for _, name := range slices.Concat(agentsOf(old), agentsOf(record)) {
+			for _, machines := range s.machines {
+				all = append(all, ref{source: machines, key: controller.Key{Name: name}})
+			}
+		}
+		return all
+	}
+}
+
+// judgeRecord calls no data unowned unless it knows all units and sets.
+func (s *sources) judgeRecord(obj kind.Instance, _ time.Time) []finding {
+	record := recordOf(obj)
+	owner, u := record.Owner, s.units[record.Owner.Resource]
+	if u == nil || !u.units.available() || (u.sets != nil && !u.sets.available()) {
+		return nil
+	}
+	o := &dataOwnership{record: record, object: ObjectOf(u.units.kind, owner.Namespace, owner.Name)}
+	o.perAgent = record.PerAgent != nil || record.Claimed
+	if unit, exists := u.units.get(owner.Namespace, owner.Name); exists && u.dataOwner(unit) == owner {
+		o.holders.HasUnit, o.status = true, *cmp.Or(u.status(unit).Data(), &agent.DataStatus{})
+	}
+	if obj, exists := u.sets.get(owner.Namespace, record.Set().Name); exists && obj.GetUID() == record.Set().UID {
+		spec := asSet(obj).Spec
+		o.holders.HasSet, o.holders.Replicas = true, int(*cmp.Or(spec.Replicas, new(int32(1))))
+		o.perAgent = o.perAgent || spec.PerAgent
+	}
+	return judgeData(o)
+}
+
+// dataOwnersOn describes the owners of the lasting data on an agent's machine.
+func (s *sources) dataOwnersOn(agentName string) (owners []string) {
+	if s.records == nil {
+		return nil
+	}
+	for _, obj := range s.records.table.ByIndex(byAgent, agentName) {
+		if record := recordOf(obj); keepsDataOn(record, agentName) {
+			owners = append(owners, record.Owner.Describe()+" on "+agentName)
+		}
+	}
+	slices.Sort(owners)
+	return owners
+}

@@ -1,0 +1,104 @@
+package problems
+
+import (
+	"fmt"
+	"time"
+
+	corev1 "k8s.io/api/core/v1"
+
+	"github.com/keelson-dev/keelson/agent"
+	"github.com/keelson-dev/keelson/internal/adminapi"
+	"github.com/keelson-dev/keelson/internal/unit/unitstate"
+	"github.com/keelson-dev/keelson/internal/unit/unitstatus"
+)
+
+const (
+	// healthyRun is how long a run must last to end a crash loop. A set counts a unit as ready again after the same time.
+	healthyRun = time.Minute
+
+	// startPatience outlasts the first retries of a start, and a registry or a mount that is briefly unavailable.
+	startPatience = 20 * time.Second
+)
+
+// judgeUnit ignores units that have ended: a failed job is a result, and a set reports the units that it keeps replacing.
+func judgeUnit(object adminapi.ProblemObject, s *agent.UnitStatus, now time.Time) []finding {
+	if s.AgentLost || !unitstatus.Is(s, unitstate.Active) {
+		return nil
+	}
+	if unitstatus.Is(s, unitstate.HeldBack) {
+		held := found(StartHeld, object, "the restore keeps it from starting: "+s.Message)
+		return []finding{held.listed("units that the restore keeps from starting", fmt.Sprintf("%s (%s)", describe(object), s.Message))}
+	}
+	if why := whyNotStarting(s); why != "" {
+		return []finding{startFailing(object, why)}
+	}
+	hasRecovered := s.Phase == agent.Running && s.StartedAt != nil && now.Sub(s.StartedAt.Time) >= healthyRun
+	if s.Policy.Restart == "" || hasRecovered || !unitstatus.FailsRepeatedly(s) {
+		return nil
+	}
+	return []finding{crashLoop(object, unitstatus.DescribeStop(s.LastStop()))}
+}
+
+// whyNotStarting returns the error that keeps a bound unit, or its latest spec, from starting, or "".
+func whyNotStarting(s *agent.UnitStatus) string {
+	prevents := func(reason string) bool {
+		return reason == unitstate.ReasonPrepareFailed || reason == unitstate.ReasonStartError || reason == unitstate.ReasonNoFreePort
+	}
+	stop := s.LastStop()
+	switch {
+	case prevents(s.Reason):
+		return fmt.Sprintf("%s on %s: %s", s.Reason, s.Agent, s.Message)
+	case stop == nil || !prevents(stop.Reason) || stop.Agent != s.Agent:
+		return ""
+	case s.Phase == agent.Bound && !unitstatus.Extended(s).Prepared: // its agent is trying again
+		return fmt.Sprintf("%s on %s: %s", stop.Reason, s.Agent, stop.Message)
+	}
+	return ""
+}
+
+func judgePod(object adminapi.ProblemObject, pod *corev1.Pod, now time.Time) []finding {
+	if pod.DeletionTimestamp != nil || pod.Status.Phase == corev1.PodSucceeded || pod.Status.Phase == corev1.PodFailed {
+		return nil
+	}
+	for _, statuses := range [][]corev1.ContainerStatus{pod.Status.InitContainerStatuses, pod.Status.ContainerStatuses} {
+		for i := range statuses {
+			c := &statuses[i]
+			if w := c.State.Waiting; w != nil && preventsStart(w.Reason) {
+				return []finding{startFailing(object, fmt.Sprintf("container %s: %s: %s", c.Name, w.Reason, w.Message))}
+			}
+			if last := repeatedFailure(c, now); last != nil {
+				return []finding{crashLoop(object, fmt.Sprintf("container %s: %s with exit code %d", c.Name, last.Reason, last.ExitCode))}
+			}
+		}
+	}
+	return nil
+}
+
+// preventsStart reports whether a container waits because of an error, other than that of its last run.
+func preventsStart(reason string) bool {
+	return reason != "" && reason != "ContainerCreating" && reason != "PodInitializing" && reason != "CrashLoopBackOff"
+}
+
+// repeatedFailure returns the last run of a container in a crash loop, or nil.
+func repeatedFailure(c *corev1.ContainerStatus, now time.Time) *corev1.ContainerStateTerminated {
+	last := c.LastTerminationState.Terminated
+	if last == nil || c.RestartCount < 2 || last.FinishedAt.Sub(last.StartedAt.Time) > unitstatus.LoopInterval {
+		return nil
+	}
+	hasRecovered := c.State.Running != nil && now.Sub(c.State.Running.StartedAt.Time) >= healthyRun
+	hasCompleted := c.State.Terminated != nil && c.State.Terminated.ExitCode == 0
+	if hasRecovered || hasCompleted || (last.ExitCode == 0 && c.State.Waiting == nil) {
+		return nil
+	}
+	return last
+}
+
+func crashLoop(object adminapi.ProblemObject, lastFailure string) finding {
+	f := found(CrashLoop, object, "it keeps failing; the last failure: "+lastFailure)
+	return f.listed("units in a crash loop", fmt.Sprintf("%s (%s)", describe(object), lastFailure))
+}
+
+func startFailing(object adminapi.ProblemObject, why string) finding {
+	f := found(StartFailing, object, "it cannot start: "+why).after(startPatience)
+	return f.listed("units that cannot start", fmt.Sprintf("%s (%s)", describe(object), why))
+}
