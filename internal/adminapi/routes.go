@@ -98,6 +98,7 @@ type Explanation struct {
 	Controllers []string   `json:"controllers"`
 	Placement   *Placement `json:"placement,omitempty"`   // nil unless the object waits for the scheduler
 	LastFailure string     `json:"lastFailure,omitempty"` // of a unit
+	Problems    []Problem  `json:"problems,omitempty"`    // the current ones, and then those that have ended
 
 	// Attempts has the parts of each line of Controllers. Earlier releases omit it.
 	Attempts []Attempt `json:"attempts,omitempty"`
