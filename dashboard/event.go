@@ -10,6 +10,8 @@ import (
 	corev1 "k8s.io/api/core/v1"
 	"k8s.io/apimachinery/pkg/fields"
 	"k8s.io/apimachinery/pkg/types"
+
+	"github.com/keelson-dev/keelson/internal/adminapi"
 )
 
 const maxEvents = 200
@@ -81,3 +83,6 @@ func (v *viewer) eventsOf(ctx context.Context, p *page, o *objectPage) ([]event,
 func (v *viewer) eventLink(p *page, e *event) string {
 	return p.ObjectLink(v.resources.byKind(e.Object.APIVersion, e.Object.Kind), e.Object.Namespace, e.Object.Name)
 }
+
+// announcesProblem reports whether an event repeats the list of problems.
+func (e event) announcesProblem() bool { return e.Reason == adminapi.ProblemBegan }

@@ -17,6 +17,7 @@ import (
 	"github.com/keelson-dev/keelson/controller/controllertest/agenttest"
 	"github.com/keelson-dev/keelson/controlplane"
 	"github.com/keelson-dev/keelson/dashboard"
+	"github.com/keelson-dev/keelson/internal/adminapi"
 )
 
 type taskSpec struct {
@@ -121,8 +122,9 @@ func TestOverviewOfAgents(t *testing.T) {
 		fleet.Advance(2 * time.Minute)
 		overview = ann.text("?")
 		require.Contains(t, overview, "gpu requested 75% 3 of 4")
-		require.Contains(t, overview, "Worker b Lost")
-		require.Regexp(t, `Task \w+ default AgentLost`, overview)
+		require.Contains(t, overview, "Overview 1 failure Needs attention MachineNotReady Worker b")
+		require.NotContains(t, overview, adminapi.ProblemBegan)
+		require.Regexp(t, `Task \w+ default AgentLost`, ann.text("?view=search&q=is:unhealthy"))
 		require.Contains(t, overview, "1 of 2 ready")
 
 		_, err := client.For(fleet.Client(), workers).Mutate(t.Context(), "", "a", func(w *worker) error {
@@ -170,13 +172,13 @@ func TestApplicationsTitleLinksAndHealth(t *testing.T) {
 		require.Contains(t, (&tab{t: t, ui: ui}).source("?", http.StatusUnauthorized), "Log in · Render &lt;farm&gt;")
 		ann := logIn(t, ui, "admin-token")
 		require.Contains(t, ann.source("?", http.StatusOK), `href="https://example.com/runbook"`)
-		require.Contains(t, ann.text("?"), "Worker a Hot a is at 90 °C.")
+		require.Contains(t, ann.text("?"), "Hot Worker a a is at 90 °C.")
 		require.Contains(t, ann.text("?"), "health check failed: oops")
 		require.Equal(t, "good Rendering", ann.badge("?kind=tasks.example.com&object=default/one"))
 
 		agents["a"].Cut()
 		fleet.Advance(2 * time.Minute)
-		require.Equal(t, "bad Lost", ann.badge("?kind=workers.example.com&object=a"))
+		require.Equal(t, "bad Not ready", ann.badge("?kind=workers.example.com&object=a"))
 	})
 }
 

@@ -159,6 +159,7 @@ func (v *viewer) overview(ctx context.Context, p *page) (*overview, error) {
 	o.Empty = p.Namespace != "" && !slices.ContainsFunc(o.Counts, func(c kindCount) bool { return c.Resource.Namespaced && c.Total > 0 })
 	warnings, err := v.events(ctx, p, p.Namespace, fields.Set{"type": corev1.EventTypeWarning})
 	if o.check("Events", err) {
+		warnings = slices.DeleteFunc(warnings, event.announcesProblem)
 		o.Warnings = warnings[:min(len(warnings), overviewRows)]
 	}
 	return o, nil
@@ -247,6 +248,14 @@ func (v *viewer) addSingleMember(ctx context.Context, o *overview) {
 		m.Health = health{bad, "NotReady", strings.Join(checks, "\n")}
 	default:
 		defer body.Close()
+	}
+	for _, found := range v.problems.Current {
+		if found.Object.Resource == membersResource {
+			m.Health = m.Health.worse(healthOf(found))
+		}
+	}
+	if !v.problems.known && m.Health.Tone == good {
+		m.Health.Tone = neutral
 	}
 	o.Members = append(o.Members, m)
 }

@@ -56,7 +56,10 @@ func TestStuckDeployment(t *testing.T) {
 		pod, deployment := "?kind=pods&object=default/"+name, "?kind=deployments.apps&object=default/web"
 
 		overview := ann.text("?")
-		for _, want := range []string{"Pods 1 1 unhealthy", "CPU 25% 0.50 of 2 cores", "Memory 75% 3.0 of 4.0 GiB", "Control plane API server Ready", "Pod " + name + " default Pending 0/1 nodes", "FailedScheduling"} {
+		for _, want := range []string{
+			"Pods 1 0 healthy", "CPU 25% 0.50 of 2 cores", "Memory 75% 3.0 of 4.0 GiB", "Control plane API server Ready",
+			"Pod " + name + " FailedScheduling",
+		} {
 			require.Contains(t, overview, want)
 		}
 		require.Contains(t, ann.text("?kind=nodes&object=small"), "CPU 0.500 cores Memory 3072.0 MiB")
@@ -72,6 +75,9 @@ func TestStuckDeployment(t *testing.T) {
 
 		f.apply(`{apiVersion: apps/v1, kind: Deployment, metadata: {name: web, namespace: default}, spec: {replicas: 3}}`, client.ManagedBy("scaler"))
 		require.Regexp(t, `Updated by scaler [^A-Z]* spec.replicas 1 3 .*Created by`, ann.text(deployment+"&tab=History"))
+
+		time.Sleep(12 * time.Minute)
+		require.Contains(t, ann.text("?"), "ObjectUnhealthy Deployment web default for ")
 
 		require.Contains(t, ann.text("?kind=namespaces&object=default&tab=History"), "Created")
 
@@ -101,7 +107,7 @@ func TestEveryKind(t *testing.T) {
 {apiVersion: example.com/v1, kind: Oddity, metadata: {name: b, namespace: default}, status: fine, type: {}, involvedObject: 3}`)
 		time.Sleep(5 * time.Second)
 		ann := logIn(t, f.ui, "admin-token")
-		require.Contains(t, ann.text("?"), "Oddity a default Jammed")
+		require.Contains(t, ann.text("?view=search&q=is:unhealthy"), "Oddity a default Jammed")
 		require.Equal(t, []string{"a", "b"}, ann.names("?kind=oddities.example.com"))
 		_, all, _ := strings.Cut(ann.source("?view=kinds", http.StatusOK), "<main")
 		lists := links(all, `<a href="([^"]*)"`)
@@ -165,7 +171,7 @@ func TestOwnKindsOnly(t *testing.T) {
 		synctest.Wait()
 
 		ann := logIn(t, http.StripPrefix("/ui", dashboard.New(cp)), "admin-token")
-		require.Regexp(t, `Machines 1 VMs 1 1 unhealthy Needs attention VM big default Pending`, ann.text("?"))
+		require.Regexp(t, `Machines 1 VMs 1 0 healthy .*VM big FailedScheduling`, ann.text("?"))
 		require.NotContains(t, ann.source("?", http.StatusOK), "Pods")
 		vm := "?kind=vms.vms.example.com&object=default/big"
 		require.Contains(t, ann.text(vm), "Machine Verdict m1 Insufficient cpu")

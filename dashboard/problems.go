@@ -72,7 +72,7 @@ func (l *problems) mark(r *resource, t *table) *table {
 		if at, ok := slices.BinarySearchFunc(t.rows, &row{namespace: p.Object.Namespace, name: p.Object.Name}, compareNames); ok {
 			changed := *marked.rows[at]
 			changed.problems = append(changed.problems, p)
-			changed.health = changed.health.worse(health{Tone: severityTone(p.Severity), State: p.Cause, Message: p.Message})
+			changed.health = changed.health.worse(healthOf(p))
 			marked.rows[at] = &changed
 		}
 	}
@@ -84,6 +84,10 @@ func (l *problems) mark(r *resource, t *table) *table {
 		}
 	}
 	return &marked
+}
+
+func healthOf(p adminapi.Problem) health {
+	return health{Tone: severityTone(p.Severity), State: p.Cause, Message: p.Message}
 }
 
 func severityTone(s adminapi.Severity) tone {
@@ -115,7 +119,7 @@ func (p problem) Tone() tone {
 func (p problem) When() string {
 	began := p.Since.UTC().Format("Jan 2 15:04:05 MST")
 	switch {
-	case p.Since.IsZero(): // the application's checks have no memory
+	case p.Since.IsZero(), p.Severity == adminapi.Notice: // the application's checks have no memory, and advice has no beginning
 		return ""
 	case p.Ended.IsZero():
 		return fmt.Sprintf("for %s, since %s", age(p.Since), began)

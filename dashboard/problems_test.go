@@ -107,7 +107,7 @@ func TestNothingIsGreenWithoutTheList(t *testing.T) {
 			require.Regexp(t, `^Overview Health unknown The list of problems is unavailable.*`+why, ann.text("?"))
 			require.Equal(t, "neutral Running", ann.badge("?kind=tasks.example.com&object=default/one"))
 			for _, query := range []string{"?", "?kind=tasks.example.com", "?view=search&q=one"} {
-				require.NotRegexp(t, `(badge|dot) good"[^>]*>(</span><a|\w)`, ann.source(query, http.StatusOK), query)
+				require.NotRegexp(t, `badge good"|dot good" title`, ann.source(query, http.StatusOK), query)
 			}
 		}
 	})

@@ -111,7 +111,7 @@ func (v *viewer) summary(ctx context.Context, p *page, o *objectPage, t *table) 
 	}
 	if o.Health.Tone != good {
 		events, _ := v.eventsOf(ctx, p, o) // the Events tab reports the error
-		events = slices.DeleteFunc(events, func(e event) bool { return e.Type != corev1.EventTypeWarning })
+		events = slices.DeleteFunc(events, func(e event) bool { return e.Type != corev1.EventTypeWarning || e.announcesProblem() })
 		s.Warnings = events[:min(len(events), 3)]
 	}
 	s.Why, s.Blockers = v.why(ctx, p, o), v.blockers(ctx, p, o)

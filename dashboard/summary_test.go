@@ -118,7 +118,7 @@ func TestBlockedRolloutAndItsService(t *testing.T) {
 		require.Equal(t, "good Ready", ann.badge(deployment))
 		require.Equal(t, []string{"typo"}, ann.names("?kind=services&q=is:unhealthy"))
 		require.Equal(t, "warning No endpoints", ann.badge("?kind=services&object=default/typo"))
-		require.Contains(t, ann.text("?"), "Service typo default No endpoints")
+		require.Contains(t, ann.text("?view=search&q=is:unhealthy"), "Service typo default No endpoints")
 		require.Contains(t, ann.text("?kind=nodes&object=small"), "Requested capacity cpu 1.5 of 2 memory 0 of 4.0 GiB")
 		first := "?kind=pods&object=default/" + ann.names("?kind=pods")[0]
 		require.Regexp(t, `Bound to small \d+s ago`, ann.text(first+"&tab=History"))
@@ -166,7 +166,7 @@ func TestCrashingPod(t *testing.T) {
 		}))
 		ann := logIn(t, f.ui, "admin-token")
 		const pod = "?kind=pods&object=default/p"
-		require.Contains(t, ann.text("?"), "Pod p default Init:CrashLoopBackOff Exit code 3.")
+		require.Regexp(t, `CrashLoop Pod p default .*exit code 3`, ann.text("?"))
 		require.Contains(t, ann.text(pod), "CrashLoopBackOff Exit code 3. log of migrate, previous=true")
 		require.NotContains(t, ann.text(pod), "back-off")
 		require.NotContains(t, ann.text(pod), "nothing left to do")
@@ -192,7 +192,7 @@ func TestStuckAndMistypedNamespaces(t *testing.T) {
 		time.Sleep(10 * time.Second)
 		const holder = "ConfigMap holder old Terminating Waiting for the finalizer example.com/cleanup."
 		require.Contains(t, ann.text("?kind=namespaces&object=old"), "Waiting for these objects to be deleted "+holder)
-		require.Contains(t, ann.text("?"), holder)
+		require.Contains(t, ann.text("?view=search&q=is:unhealthy"), holder)
 		require.Contains(t, ann.text("?kind=configmaps&object=old/holder"), "Keys a, c")
 		require.Regexp(t, `Deletion requested \d+s ago.* Created .* data : a : b`, ann.text("?kind=configmaps&object=old/holder&tab=History"))
 	})

@@ -31,7 +31,9 @@ func TestDashboard(t *testing.T) {
 	require.NoError(t, err)
 	browser := &http.Client{Jar: jar}
 	defer browser.CloseIdleConnections()
-	for query, want := range map[string]string{"?kind=namespaces": "kube-system", "?kind=namespaces&object=default&tab=History": "Created"} {
+	for query, want := range map[string]string{
+		"?": "NoBackups", "?kind=namespaces": "kube-system", "?kind=namespaces&object=default&tab=History": "Created",
+	} {
 		response, err := browser.PostForm(address+query, url.Values{"token": {string(token)}})
 		require.NoError(t, err)
 		page, err := io.ReadAll(response.Body)

@@ -16,6 +16,9 @@ const (
 // ObjectUnhealthy is the cause of a problem that an object's conditions report.
 const ObjectUnhealthy = "ObjectUnhealthy"
 
+// ProblemBegan is the reason of the event that records the beginning of a problem.
+const ProblemBegan = "ProblemBegan"
+
 // ProblemList is what is wrong with a cluster, as far as the caller may see it. A caller sees the problems of the objects that it may
 // get, and the others if it may get StatusPath. The list may be ten seconds old. With the parameter refresh, which takes that permission,
 // it is current and omits nothing.

@@ -12,7 +12,7 @@ import (
 const (
 	StatusPath       = "/keelson/v1/status"        // GET: Status
 	ExplainPath      = "/keelson/v1/explain"       // GET with the parameters resource, namespace and name: Explanation
-	ProblemsPath     = "/keelson/v1/problems"      // GET, for one object with the parameters of ExplainPath: ProblemList
+	ProblemsPath     = "/keelson/v1/problems"      // GET, for one resource or object with the parameters of ExplainPath: ProblemList
 	CapacityPath     = "/keelson/v1/capacity"      // GET with the parameters resource, any number of name, and perhaps total: Capacity
 	ChartsPath       = "/keelson/v1/charts"        // GET, for one namespace with the parameter namespace: Charts
 	CAPath           = "/keelson/v1/ca"            // GET, or POST a controlplane.CARotation: controlplane.CAStatus
@@ -103,7 +103,7 @@ type Explanation struct {
 	// Attempts has the parts of each line of Controllers. Earlier releases omit it.
 	Attempts []Attempt `json:"attempts,omitempty"`
 
-	// Elsewhere is set instead if another member runs the controllers, and has the URLs of the others.
+	// Elsewhere is set instead if another member runs the controllers and cannot be asked. It has the URLs of the others.
 	Elsewhere []string `json:"elsewhere,omitempty"`
 }
 

@@ -35,6 +35,7 @@ type adminRoute struct {
 	serve func(w http.ResponseWriter, r *http.Request, user authn.User) (any, error)
 
 	authorizes bool // serve does, so that the route is not only for cluster administrators
+	inProcess  bool // it needs no credentials, so HandlerFor also serves it in a control plane that does not listen
 }
 
 // adminRoute returns the zero value if there is no route at a path.
@@ -43,13 +44,13 @@ func (c *Core) adminRoute(path string) adminRoute {
 	case adminapi.StatusPath:
 		return adminRoute{methods: "GET", serve: c.serveStatus, authorizes: true}
 	case adminapi.ProblemsPath:
-		return adminRoute{methods: "GET", serve: c.serveProblems, authorizes: true}
+		return adminRoute{methods: "GET", serve: c.serveProblems, authorizes: true, inProcess: true}
 	case adminapi.ExplainPath:
-		return adminRoute{methods: "GET", serve: c.serveExplanation, authorizes: true}
+		return adminRoute{methods: "GET", serve: c.serveExplanation, authorizes: true, inProcess: true}
 	case adminapi.CapacityPath:
-		return adminRoute{methods: "GET", serve: c.serveCapacity, authorizes: true}
+		return adminRoute{methods: "GET", serve: c.serveCapacity, authorizes: true, inProcess: true}
 	case adminapi.ChartsPath:
-		return adminRoute{methods: "GET", serve: c.serveCharts, authorizes: true}
+		return adminRoute{methods: "GET", serve: c.serveCharts, authorizes: true, inProcess: true}
 	case adminapi.JoinTokensPath:
 		return adminRoute{methods: "POST", serve: c.serveJoinToken, authorizes: true}
 	case adminapi.CAPath:
@@ -107,11 +108,10 @@ func (c *Core) serveAdmin(w http.ResponseWriter, r *http.Request, user authn.Use
 	if user.Name == authn.UserAnonymous {
 		return apierrors.NewUnauthorized("Unauthorized")
 	}
-	// HandlerFor also serves a control plane without credentials.
-	if _, err := c.credentials(ctx); err != nil && (r.URL.Path != adminapi.ProblemsPath || !errors.Is(err, errNoAddress)) {
+	route := c.adminRoute(r.URL.Path)
+	if _, err := c.credentials(ctx); err != nil && (!route.inProcess || !errors.Is(err, errNoAddress)) {
 		return apierrors.NewServiceUnavailable(err.Error())
 	}
-	route := c.adminRoute(r.URL.Path)
 	var err error
 	if !route.authorizes {
 		err = c.requireAdministrator(r, user)

@@ -1,6 +1,8 @@
 package cluster
 
 import (
+	"context"
+	"fmt"
 	"maps"
 	"net/http"
 	"slices"
@@ -9,37 +11,60 @@ import (
 	"github.com/keelson-dev/keelson/apiserver/kind"
 	"github.com/keelson-dev/keelson/internal/adminapi"
 	"github.com/keelson-dev/keelson/internal/cluster/agents/fleet"
+	"github.com/keelson-dev/keelson/internal/cluster/clusterpki"
 	"github.com/keelson-dev/keelson/scheduler"
 )
 
+// capacityQuery selects machines. Members of different releases exchange it.
+type capacityQuery struct {
+	Resource string   `json:"resource"`
+	Names    []string `json:"names,omitempty"`
+	Total    bool     `json:"total,omitempty"`
+}
+
 // serveCapacity reports what is requested of the machines that the user may read. Other kinds of objects have no capacity.
 func (c *Core) serveCapacity(_ http.ResponseWriter, r *http.Request, user authn.User) (any, error) {
-	ctx, query := r.Context(), r.URL.Query()
+	ctx, values := r.Context(), r.URL.Query()
+	q := capacityQuery{Resource: values.Get("resource"), Names: values["name"], Total: values.Has("total")}
+	if len(q.Names) > maxNamedChecks {
+		return nil, fmt.Errorf("%w: the request names %d machines: want at most %d", clusterpki.ErrInvalid, len(q.Names), maxNamedChecks)
+	}
+	k, s := c.machines(q.Resource)
+	if s == nil {
+		return adminapi.Capacity{}, nil
+	}
+	if !c.allows(ctx, attributes(user, "list", k, "", "")) {
+		q.Total = false
+		q.Names = slices.DeleteFunc(q.Names, func(name string) bool { return !c.allows(ctx, attributes(user, "get", k, "", name)) })
+	}
+	return fromLeader(ctx, c, capacityPath, q, c.capacity)
+}
+
+func (c *Core) capacity(ctx context.Context, q capacityQuery) (adminapi.Capacity, error) {
 	capacity := adminapi.Capacity{Machines: map[string][]adminapi.Share{}}
-	t := c.term.Load()
-	k, s := c.machines(t, query.Get("resource"))
+	_, s := c.machines(q.Resource)
 	if s == nil {
 		return capacity, nil
 	}
 	if err := s.Ready(ctx); err != nil {
-		return nil, err
+		return capacity, err
 	}
-	snapshot, mayList := s.Snapshot(), c.allows(ctx, attributes(user, "list", k, "", ""))
-	for _, name := range query["name"] {
-		if target, ok := snapshot.Target(name); ok && (mayList || c.allows(ctx, attributes(user, "get", k, "", name))) {
+	snapshot := s.Snapshot()
+	for _, name := range q.Names {
+		if target, ok := snapshot.Target(name); ok {
 			capacity.Machines[name] = sharesOf(target)
 		}
 	}
-	if mayList && query.Has("total") {
-		capacity.Total = sharesOf(slices.DeleteFunc(slices.Clone(snapshot.Targets), func(t *scheduler.Target) bool {
-			return !fleet.Open(t.Object) || t.Node.Spec.Unschedulable
-		})...)
+	if q.Total {
+		isClosed := func(t *scheduler.Target) bool { return !fleet.Open(t.Object) || t.Node.Spec.Unschedulable }
+		capacity.Total = sharesOf(slices.DeleteFunc(slices.Clone(snapshot.Targets), isClosed)...)
 	}
 	return capacity, nil
 }
 
 // machines returns the kind with a resource name, and the scheduler that places units on its objects, or nil.
-func (c *Core) machines(t *Term, resource string) (*kind.Kind, *scheduler.Scheduler) {
+func (c *Core) machines(resource string) (*kind.Kind, *scheduler.Scheduler) {
+	t := c.term.Load()
 	for _, a := range c.cfg.Agents {
 		if s := t.pools[resource]; s != nil && a.Kind.String() == resource {
 			return a.Kind, s

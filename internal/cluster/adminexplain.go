@@ -14,21 +14,27 @@ import (
 	"github.com/keelson-dev/keelson/apiserver/authz"
 	"github.com/keelson-dev/keelson/apiserver/client"
 	"github.com/keelson-dev/keelson/apiserver/kind"
-	"github.com/keelson-dev/keelson/controller"
 	"github.com/keelson-dev/keelson/internal/adminapi"
 	"github.com/keelson-dev/keelson/internal/cluster/clusterpki"
 	"github.com/keelson-dev/keelson/internal/cluster/problems"
 	"github.com/keelson-dev/keelson/scheduler"
 )
 
+// explainQuery names an object, and what a user may see of its placement. Members of different releases exchange it.
+type explainQuery struct {
+	Object     adminapi.ProblemObject `json:"object"`
+	Others     bool                   `json:"others,omitempty"`  // the names of other units, which can be in any namespace
+	Targets    bool                   `json:"targets,omitempty"` // the verdicts
+	MaxTargets int                    `json:"maxTargets,omitempty"`
+}
+
 // serveExplanation reports what the controllers and the scheduler think of an object. It takes the verb explain, and leaves out
 // what concerns objects that the user cannot read.
 func (c *Core) serveExplanation(_ http.ResponseWriter, r *http.Request, user authn.User) (any, error) {
 	ctx, query := r.Context(), r.URL.Query()
 	resource, namespace, name := query.Get("resource"), query.Get("namespace"), query.Get("name")
-	served := c.Server.Kinds().Resources()
-	at := slices.IndexFunc(served, func(k *kind.Kind) bool { return k.String() == resource })
-	if at < 0 || name == "" || resource == "secrets" { // a controller's error could quote a value
+	k := c.storedKind(resource)
+	if k == nil || name == "" || resource == "secrets" { // a controller's error could quote a value
 		return nil, fmt.Errorf("%w: resource is %q and name is %q: want a served resource other than secrets, such as jobs.example.com, "+
 			"and the name of one of its objects", clusterpki.ErrInvalid, resource, name)
 	}
@@ -36,7 +42,6 @@ func (c *Core) serveExplanation(_ http.ResponseWriter, r *http.Request, user aut
 	if err != nil {
 		return nil, fmt.Errorf("%w: targets is %q: want the most verdicts to return", clusterpki.ErrInvalid, query.Get("targets"))
 	}
-	k := served[at].Stored()
 	if !k.Namespaced {
 		namespace = ""
 	}
@@ -48,29 +53,66 @@ func (c *Core) serveExplanation(_ http.ResponseWriter, r *http.Request, user aut
 	if err != nil {
 		return nil, err
 	}
-	if !c.leads(c.term.Load()) {
-		return c.explainElsewhere(ctx)
+	q := explainQuery{Object: problems.ObjectOf(k, namespace, name), MaxTargets: int(limit)}
+	if targets := c.targetsOf(k, obj); targets != nil {
+		q.Others = c.allows(ctx, attributes(user, "list", k, "", ""))
+		q.Targets = c.allows(ctx, attributes(user, "list", targets, "", ""))
+	}
+	whole, err := fromLeader(ctx, c, explainPath, q, c.explanation)
+	if err != nil && !c.leads(c.term.Load()) {
+		return c.explainElsewhere(ctx) // the client may reach the leader itself, also one of an earlier release
+	} else if err != nil {
+		return nil, err
+	}
+	list, err := c.listProblems(ctx, problems.Query{Object: q.Object})
+	if err != nil {
+		return nil, err
+	}
+	e := adminapi.Explanation{Controllers: []string{}, Placement: whole.Placement, LastFailure: c.agents.LastFailure(k, obj)}
+	e.Problems = append(list.Current, list.Ended...)
+	for i, a := range whole.Attempts {
+		if c.mayRead(ctx, user, a, q.Object) {
+			e.Controllers, e.Attempts = append(e.Controllers, whole.Controllers[i]), append(e.Attempts, a)
+		}
+	}
+	return e, nil
+}
+
+// storedKind returns the storage version of a served resource, or nil.
+func (c *Core) storedKind(resource string) *kind.Kind {
+	for _, k := range c.Server.Kinds().Resources() {
+		if k.String() == resource {
+			return k.Stored()
+		}
+	}
+	return nil
+}
+
+// explanation returns the placement of an object, and the attempts for it and all of its dependents.
+func (c *Core) explanation(ctx context.Context, q explainQuery) (e adminapi.Explanation, _ error) {
+	k := c.storedKind(q.Object.Resource)
+	if k == nil {
+		return e, fmt.Errorf("%w: %s is not served", clusterpki.ErrInvalid, q.Object.Resource)
+	}
+	obj, err := client.For(c.As("apiserver"), kind.Untyped(k)).Get(ctx, q.Object.Namespace, q.Object.Name)
+	if err != nil {
+		return e, err
 	}
 	attempts, err := c.ExplainObject(ctx, obj)
 	if err != nil {
-		return nil, err
+		return e, err
 	}
-	e := adminapi.Explanation{Controllers: []string{}, Placement: c.placement(ctx, user, k, obj, int(limit))}
-	e.LastFailure = c.agents.LastFailure(k, obj)
-	list, err := c.listProblems(ctx, problems.Query{Object: problems.ObjectOf(k, namespace, name)})
-	if err != nil {
-		return nil, err
-	}
-	e.Problems = append(list.Current, list.Ended...)
+	e.Placement = c.placement(ctx, k, obj, q)
 	for _, a := range attempts {
-		superseded := e.Placement != nil && (a.Controller == "scheduler" || a.Message == "" && a.Err == "" && a.Running.IsZero())
-		if !superseded && c.mayRead(ctx, user, a, k, obj) {
-			e.Controllers = append(e.Controllers, a.String())
-			e.Attempts = append(e.Attempts, adminapi.Attempt{
-				Controller: a.Controller, Kind: a.Kind, Namespace: a.Object.Namespace, Name: a.Object.Name, Began: a.Began,
-				Message: a.Message, Error: a.Err, Failures: a.Failures, Pending: !a.Running.IsZero() || !a.Queued.IsZero(),
-			})
+		isQuiet := a.Message == "" && a.Err == "" && a.Running.IsZero()
+		if e.Placement != nil && (a.Controller == "scheduler" || isQuiet) {
+			continue
 		}
+		e.Controllers = append(e.Controllers, a.String())
+		e.Attempts = append(e.Attempts, adminapi.Attempt{
+			Controller: a.Controller, Kind: a.Kind, Namespace: a.Object.Namespace, Name: a.Object.Name, Began: a.Began,
+			Message: a.Message, Error: a.Err, Failures: a.Failures, Pending: !a.Running.IsZero() || !a.Queued.IsZero(),
+		})
 	}
 	return e, nil
 }
@@ -85,12 +127,12 @@ func (c *Core) allows(ctx context.Context, a authz.Attributes) bool {
 }
 
 // mayRead reports whether a user who can read obj may see an attempt. That names no API group, so every kind of its name counts.
-func (c *Core) mayRead(ctx context.Context, user authn.User, a controller.Attempt, k *kind.Kind, obj kind.Instance) bool {
-	if a.Kind == k.Name && a.Object == controller.KeyOf(obj) {
+func (c *Core) mayRead(ctx context.Context, user authn.User, a adminapi.Attempt, obj adminapi.ProblemObject) bool {
+	if a.Kind == obj.Kind && a.Namespace == obj.Namespace && a.Name == obj.Name {
 		return true
 	}
 	return a.Kind != "Secret" && !slices.ContainsFunc(c.Server.Kinds().Resources(), func(other *kind.Kind) bool {
-		return other.Name == a.Kind && !c.allows(ctx, attributes(user, "get", other, a.Object.Namespace, a.Object.Name))
+		return other.Name == a.Kind && !c.allows(ctx, attributes(user, "get", other, a.Namespace, a.Name))
 	})
 }
 
@@ -109,8 +151,8 @@ func (c *Core) explainElsewhere(ctx context.Context) (adminapi.Explanation, erro
 	return adminapi.Explanation{Elsewhere: servers}, err
 }
 
-// placement returns nil unless obj is a unit that waits for a scheduler. It has at most limit verdicts.
-func (c *Core) placement(ctx context.Context, user authn.User, k *kind.Kind, obj kind.Instance, limit int) *adminapi.Placement {
+// placement returns nil unless obj is a unit that waits for a scheduler.
+func (c *Core) placement(ctx context.Context, k *kind.Kind, obj kind.Instance, q explainQuery) *adminapi.Placement {
 	targets := c.targetsOf(k, obj)
 	if targets == nil {
 		return nil
@@ -126,15 +168,14 @@ func (c *Core) placement(ctx context.Context, user authn.User, k *kind.Kind, obj
 		return nil
 	}
 	p := &adminapi.Placement{Message: cmp.Or(e.Message, "it fits, and is waiting to be bound"), Position: e.Position}
-	seesOthers := c.allows(ctx, attributes(user, "list", k, "", "")) // which can be in any namespace
-	if seesOthers {
+	if q.Others {
 		p.ReservedFor = e.ReservedFor
 	}
 	s, err := c.schedulerOf(ctx, c.agents.PoolOf(obj))
-	if err != nil || !c.allows(ctx, attributes(user, "list", targets, "", "")) {
+	if err != nil || !q.Targets {
 		return p
 	}
-	p.TargetResource, p.OmittedTargets = targets.String(), max(0, len(e.Targets)-limit)
+	p.TargetResource, p.OmittedTargets = targets.String(), max(0, len(e.Targets)-q.MaxTargets)
 	if p.OmittedTargets > 0 {
 		slices.SortStableFunc(e.Targets, func(a, b scheduler.TargetVerdict) int { return len(a.Reasons) - len(b.Reasons) })
 	}
@@ -147,7 +188,7 @@ func (c *Core) placement(ctx context.Context, user authn.User, k *kind.Kind, obj
 		if machine, ok := snapshot.Target(t.Target); ok && !t.Fits {
 			target.Shortages = shortages(e.Requests, machine)
 		}
-		if seesOthers {
+		if q.Others {
 			target.Victims = t.Victims
 		}
 		p.Targets = append(p.Targets, target)

@@ -22,9 +22,9 @@ const maxNamedChecks = 500
 func (c *Core) serveProblems(_ http.ResponseWriter, r *http.Request, user authn.User) (any, error) {
 	ctx, values := audit.With(r.Context(), nil), r.URL.Query() // no single decision describes the request
 	object := adminapi.ProblemObject{Resource: values.Get("resource"), Namespace: values.Get("namespace"), Name: values.Get("name")}
-	if object != (adminapi.ProblemObject{}) && (object.Resource == "" || object.Name == "") {
-		return nil, fmt.Errorf("%w: resource is %q and name is %q: want both, or neither and no namespace", clusterpki.ErrInvalid,
-			object.Resource, object.Name)
+	if object != (adminapi.ProblemObject{}) && object.Resource == "" {
+		return nil, fmt.Errorf("%w: namespace is %q and name is %q: want a resource with them", clusterpki.ErrInvalid,
+			object.Namespace, object.Name)
 	}
 	v := &viewer{core: c, user: user, decisions: map[adminapi.ProblemObject]bool{}}
 	v.seesCluster = c.allows(ctx, authz.Attributes{User: user, Verb: "get", Path: adminapi.StatusPath})
@@ -32,7 +32,7 @@ func (c *Core) serveProblems(_ http.ResponseWriter, r *http.Request, user authn.
 		message := fmt.Sprintf("user %q may not use the parameter refresh: that takes the verb get on %s", user.Name, adminapi.StatusPath)
 		return nil, refusal(http.StatusForbidden, "Forbidden", message)
 	}
-	if object.Name != "" && !v.sees(ctx, object) { // a count would tell about an object that the user cannot read
+	if object.Resource != "" && !v.sees(ctx, object) { // a count would tell about an object that the user cannot read
 		return problems.Query{}.Select(nil, nil), nil
 	}
 	list, err := c.listProblems(ctx, problems.Query{Object: object, Refresh: values.Has("refresh")})
@@ -76,5 +76,9 @@ func (v *viewer) mayGet(ctx context.Context, o adminapi.ProblemObject) bool {
 	a := authz.Attributes{User: v.user, Verb: "get", Version: "*", Namespace: o.Namespace, Name: o.Name}
 	a.Resource, a.Group, _ = strings.Cut(o.Resource, ".")
 	v.decisions[o] = v.core.allows(ctx, a)
+	if !v.decisions[o] && o.Name == "" { // a list has whole objects too
+		a.Verb = "list"
+		v.decisions[o] = v.core.allows(ctx, a)
+	}
 	return v.decisions[o]
 }

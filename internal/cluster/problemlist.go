@@ -6,13 +6,9 @@ import (
 	"errors"
 	"fmt"
 	"net/http"
-	"net/url"
 	"time"
 
-	"github.com/keelson-dev/keelson/apiserver/client"
-	"github.com/keelson-dev/keelson/apiserver/kind"
 	"github.com/keelson-dev/keelson/internal/adminapi"
-	"github.com/keelson-dev/keelson/internal/cluster/agents/fleet"
 	"github.com/keelson-dev/keelson/internal/cluster/problems"
 	"github.com/keelson-dev/keelson/internal/rungroup"
 )
@@ -21,6 +17,10 @@ import (
 const (
 	listPath   = "/problems" // with a problems.Query in the parameter query: adminapi.ProblemList
 	reportPath = "/report"   // problems.Report
+
+	explainPath  = "/explain"  // with an explainQuery: adminapi.Explanation
+	capacityPath = "/capacity" // with a capacityQuery: adminapi.Capacity
+	chartsPath   = "/charts"   // with a chartsQuery: adminapi.Charts
 )
 
 const (
@@ -99,17 +99,7 @@ func (c *Core) keptProblems(ctx context.Context, q problems.Query) (adminapi.Pro
 	if !errors.Is(err, problems.ErrNotKept) {
 		return list, err
 	}
-	lease, err := client.For(c.As("apiserver"), kind.Lease).Get(ctx, "kube-system", LeaderLease, client.Cached())
-	if err != nil || fleet.Holder(lease) == "" || fleet.Holder(lease) == c.Store.Name() {
-		return list, errors.New("no member has begun to run them")
-	}
-	query, err := json.Marshal(q)
-	if err != nil {
-		return list, err
-	}
-	ctx, cancel := context.WithTimeout(ctx, listTimeout)
-	defer cancel()
-	err = c.askMember(ctx, fleet.Holder(lease), listPath+"?"+url.Values{"query": {string(query)}}.Encode(), &list)
+	err = c.askLeader(ctx, listPath, q, &list)
 	return list, err
 }
 
@@ -148,6 +138,12 @@ func (c *Core) serveMember(w http.ResponseWriter, r *http.Request) {
 		if err = json.Unmarshal([]byte(r.URL.Query().Get("query")), &q); err == nil {
 			response, err = c.term.Load().problems.List(r.Context(), q)
 		}
+	case explainPath:
+		response, err = answer(c, r, c.explanation)
+	case capacityPath:
+		response, err = answer(c, r, c.capacity)
+	case chartsPath:
+		response, err = answer(c, r, c.charts)
 	default:
 		w.WriteHeader(http.StatusNotFound)
 		return

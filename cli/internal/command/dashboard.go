@@ -18,6 +18,7 @@ import (
 	"github.com/keelson-dev/keelson/apiserver/authn"
 	"github.com/keelson-dev/keelson/apiserver/authz"
 	"github.com/keelson-dev/keelson/dashboard"
+	"github.com/keelson-dev/keelson/internal/adminapi"
 )
 
 const dashboardUser = "keelson:dashboard"
@@ -39,7 +40,8 @@ func (s *server) addDashboardUser() string {
 	*cfg.Authorizers = append(*cfg.Authorizers, authz.Func(func(_ context.Context, a authz.Attributes) (authz.Decision, error) {
 		reads := slices.Contains([]string{"get", "list", "watch", "explain"}, a.Verb) && a.Resource != "" &&
 			slices.Contains([]string{"", "log", "history"}, a.Subresource) // a GET of exec or proxy is not a read
-		return authz.Decision{Allowed: a.User.Name == dashboardUser && reads}, nil
+		seesCluster := a.Verb == "get" && a.Path == adminapi.StatusPath // for the problems that concern no object
+		return authz.Decision{Allowed: a.User.Name == dashboardUser && (reads || seesCluster)}, nil
 	}))
 	return token
 }

@@ -1,6 +1,7 @@
 package agents
 
 import (
+	"slices"
 	"time"
 
 	"github.com/keelson-dev/keelson/apiserver/kind"
@@ -22,15 +23,14 @@ func unitCharts() []adminapi.Chart {
 	}
 }
 
-// Charts adds up the kinds of units that visible accepts, in one namespace or in all. It has no items if there are none, or if this
-// member does not run the controllers.
-func (p *Pools) Charts(namespace string, visible func(*kind.Kind) bool) adminapi.Charts {
+// Charts adds up the units of some resources, in one namespace or in all. It has no items unless this member runs the controllers.
+func (p *Pools) Charts(resources []string, namespace string) adminapi.Charts {
 	all := adminapi.Charts{Now: time.Now()}
 	all.Step.Duration = lasthour.Step
 	for _, pool := range p.all {
 		r := pool.running.Load()
 		for _, u := range pool.kinds {
-			if r == nil || u.declared == nil || !visible(u.Units) {
+			if r == nil || u.declared == nil || !slices.Contains(resources, u.Units.String()) {
 				continue
 			}
 			if all.Items == nil {

@@ -9,6 +9,7 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
 	"github.com/keelson-dev/keelson/apiserver/kind"
+	"github.com/keelson-dev/keelson/internal/adminapi"
 	"github.com/keelson-dev/keelson/internal/collection/shortlist"
 )
 
@@ -106,7 +107,7 @@ func (e *entry) fields() []zap.Field {
 func (a *announcer) announceBeginning(e *entry) {
 	a.log.Warn("a problem has begun", append(e.fields(), zap.String("remedy", e.Remedy))...)
 	about, text := a.target(e)
-	a.event(about, corev1.EventTypeWarning, "ProblemBegan", "%s since %s: %s", e.Cause, timestamp(e.Since), text)
+	a.event(about, corev1.EventTypeWarning, adminapi.ProblemBegan, "%s since %s: %s", e.Cause, timestamp(e.Since), text)
 }
 
 func (a *announcer) announceEnd(e *entry) {

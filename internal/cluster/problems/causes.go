@@ -47,7 +47,7 @@ const (
 	CrashLoop       = "CrashLoop"
 	StartFailing    = "StartFailing"
 	NeedsWithheld   = "NeedsWithheld"
-	ObjectUnhealthy = "ObjectUnhealthy"
+	ObjectUnhealthy = adminapi.ObjectUnhealthy
 
 	DataStranded = "DataStranded"
 	DataDrained  = "DataDrained"

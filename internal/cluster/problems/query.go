@@ -6,6 +6,8 @@ import "github.com/keelson-dev/keelson/internal/adminapi"
 const maxListed = 100
 
 // Query selects problems. Members of different releases exchange it.
+//
+// An Object without a name selects all problems of its resource, in its namespace if it has one, and omits nothing.
 type Query struct {
 	Object  adminapi.ProblemObject `json:"object,omitzero"`   // only its problems, whatever Kind is; zero means all
 	Refresh bool                   `json:"refresh,omitempty"` // judge now, and omit nothing
@@ -20,7 +22,7 @@ func (q Query) Select(current, ended []adminapi.Problem) adminapi.ProblemList {
 			continue
 		}
 		g := group{cause: p.Cause, resource: p.Object.Resource, namespace: p.Object.Namespace}
-		if listed[g]++; listed[g] <= maxListed || q.Refresh {
+		if listed[g]++; listed[g] <= maxListed || q.Refresh || q.Object != cluster {
 			list.Current = append(list.Current, p)
 		} else {
 			list.Omitted.Add(p.Severity)
@@ -36,5 +38,11 @@ func (q Query) Select(current, ended []adminapi.Problem) adminapi.ProblemList {
 
 func (q Query) matches(o adminapi.ProblemObject) bool {
 	o.Kind = q.Object.Kind
+	if q.Object.Name == "" {
+		o.Name = ""
+		if q.Object.Namespace == "" {
+			o.Namespace = ""
+		}
+	}
 	return q.Object == cluster || o == q.Object
 }
