@@ -17,6 +17,7 @@ import (
 type chart struct {
 	Title       string
 	Steps, Top  int
+	Per         string // the time that a value covers, if it counts events
 	Layers      []layer
 	Gap         int    // the number of steps at the beginning that have no data
 	Begins      string // how long ago the data begins, if there is a gap
@@ -56,6 +57,9 @@ func newChart(from adminapi.Chart, all *adminapi.Charts) chart {
 		levels = append(levels, level)
 	}
 	c.Top = max(1, slices.Max(levels[len(levels)-1]))
+	if from.Counter {
+		c.Per = duration.HumanDuration(step)
+	}
 	var descriptions []string
 	for i, s := range from.Series {
 		below, above := levels[i], levels[i+1]
@@ -67,13 +71,13 @@ func newChart(from adminapi.Chart, all *adminapi.Charts) chart {
 				peak, peakAt = now, at
 			}
 		}
-		if peak == 0 && len(from.Series) > 1 && i > 0 {
+		if peak == 0 && i > 0 {
 			continue
 		}
-		if from.Counter {
-			now = sum
-		}
 		l := layer{Class: seriesClass(s.Name), Label: formatCount(now) + " " + s.Name}
+		if from.Counter {
+			l.Label = formatCount(sum) + " " + s.Name + " in total"
+		}
 		description := l.Label
 		if peak > 0 {
 			l.Path = c.outline(below, above)

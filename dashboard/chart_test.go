@@ -31,11 +31,11 @@ func TestCharts(t *testing.T) {
 		fleet.Advance(20 * time.Minute)
 		require.Equal(t, []string{
 			"Units by state in the last hour: 3 ready, with a peak of 3 now; 0 waiting, with a peak of 1 21m ago",
-			"Failed runs in the last hour: 1 failed, with a peak of 1 20m ago",
+			"Failed runs in the last hour: 1 failed in total, with a peak of 1 20m ago",
 			"Queue in the last hour: 0 queued, with a peak of 1 21m ago",
 		}, ann.charts("?"))
 		require.Contains(t, ann.text("?"), "Incomplete: only the last 30m")
-		require.Contains(t, ann.source("?", http.StatusOK), `<rect class="gap" width="29"`)
+		require.Contains(t, ann.source("?", http.StatusOK), `<rect class="known" x="29"`)
 
 		agents["a"].Cut()
 		agents["b"].Cut()
@@ -43,7 +43,7 @@ func TestCharts(t *testing.T) {
 		require.NotContains(t, ann.text("?"), "Incomplete:")
 		require.Equal(t, []string{
 			"Units by state in the last hour: 0 ready, with a peak of 3 41m ago; 3 agent lost, with a peak of 3 now",
-			"Failed runs in the last hour: 0 failed",
+			"Failed runs in the last hour: 0 failed in total",
 			"Queue in the last hour: 0 queued",
 		}, ann.charts("?"))
 
@@ -65,7 +65,7 @@ func TestTenantsSeeOnlyTheirOwnFigures(t *testing.T) {
 		require.Contains(t, ann.text("?"), "3 ready 1 waiting")
 		require.Equal(t, []string{
 			"Units by state in the last hour: 1 ready, with a peak of 1 now",
-			"Failed runs in the last hour: 1 failed, with a peak of 1 2m ago",
+			"Failed runs in the last hour: 1 failed in total, with a peak of 1 2m ago",
 			"Queue in the last hour: 0 queued",
 		}, bob.charts("?ns=bobs"))
 		require.Equal(t, bob.charts("?ns=bobs"), ann.charts("?ns=bobs"))

@@ -18,7 +18,7 @@ type Config struct {
 	// Links are shown at the end of the sidebar.
 	Links []Link
 
-	// Health replaces the dashboard's own judgement of some kinds. Create the elements with [HealthOf].
+	// Health replaces the judgement of some kinds by their columns and conditions. Create the elements with [HealthOf].
 	Health []HealthCheck
 
 	// User replaces the dashboard's login with the application's. It returns the user who has made a request, or false if there is none.
@@ -54,7 +54,7 @@ type HealthCheck struct {
 }
 
 // HealthOf returns a check that judges a kind with a function, which must be quick and safe for concurrent use. The dashboard still
-// reports a deletion, a status that is older than the spec, and a lost agent.
+// reports a deletion, a status that is older than the spec, a lost agent, and problems such as a controller that keeps failing.
 func HealthOf[T kind.Instance](k kind.Type[T], check func(T) Health) HealthCheck {
 	if check == nil {
 		return HealthCheck{kind: k.Kind()}

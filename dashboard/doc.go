@@ -2,8 +2,9 @@
 //
 //	mux.Handle("/ui/", dashboard.New(cluster))
 //
-// It shows what is unhealthy, a live table of any kind, and for each object its YAML, events, logs, owners and history, with
-// the reasons that the controllers and the scheduler give for its state. See docs/dashboard.md.
+// It shows the cluster's problems, charts of the last hour, a live table of any kind, and for each object its YAML, events, logs, owners
+// and history, with the reasons that the controllers and the scheduler give for its state. It reads all of that through the API, so
+// every member shows the same. See docs/dashboard.md.
 //
 // # Access
 //
@@ -22,7 +23,8 @@
 //
 // # Health
 //
-// An object is unhealthy if one of these applies:
+// The overview's verdict comes from the control plane's list of problems, and from Config.Health. An object with a problem is never
+// green, and none is while the list cannot be read. These also make an object amber or red, without changing the verdict:
 //
 //   - A condition reports it, such as Ready=False, Synced=False, Degraded=True, or False with an error as its reason.
 //   - A column named Status, State, Phase, Ready or Healthy reports it. A unit is judged by its status, whatever its columns.

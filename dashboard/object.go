@@ -60,7 +60,7 @@ func (v *viewer) fillObject(ctx context.Context, p *page) (err error) {
 	if v.problems.known {
 		own, p.Unknown = v.problemsOf(ctx, url.Values{"resource": {r.Name()}, "namespace": {o.Namespace}, "name": {o.Name}})
 	}
-	o.Problems, o.Ended = v.describeAll(p, own.Current), v.describeAll(p, own.Ended)
+	o.Problems, o.Ended = describeOwn(own.Current), describeOwn(own.Ended)
 	row, rowErr := v.readTable(ctx, path+tableQuery(r), r.check)
 	if rowErr == nil && len(row.rows) == 1 {
 		if r.Name() == "services" && r.check == nil {

@@ -135,6 +135,15 @@ func (v *viewer) describeAll(p *page, reported []adminapi.Problem) (all []proble
 	return all
 }
 
+// describeOwn is for a place that names the object already.
+func describeOwn(reported []adminapi.Problem) (all []problem) {
+	for _, found := range reported {
+		found.Object = adminapi.ProblemObject{}
+		all = append(all, problem{Problem: found})
+	}
+	return all
+}
+
 // problemCard is the overview's part of the problems.
 type problemCard struct {
 	Verdict  health   // empty if nothing is wrong

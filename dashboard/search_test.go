@@ -40,7 +40,7 @@ func TestSearch(t *testing.T) {
 		require.Contains(t, ann.source("?kind=configmaps&q=is:broken", http.StatusBadRequest), "want is:healthy or is:unhealthy")
 
 		all := ann.text("?view=search&q=web")
-		for _, want := range []string{"ConfigMap web-old default", "Secret web-key default", "Deployments 1 0 healthy", "Pod web-"} {
+		for _, want := range []string{"ConfigMap web-old default", "Secret web-key default", "Deployment web default", "Pod web-"} {
 			require.Contains(t, all, want)
 		}
 		require.Contains(t, ann.text("?view=search&q=swordfish"), "Nothing matches")
@@ -86,6 +86,6 @@ func TestServiceAccountSeesItsNamespace(t *testing.T) {
  roleRef: {apiGroup: rbac.authorization.k8s.io, kind: ClusterRole, name: view},
  subjects: [{kind: ServiceAccount, name: viewer, namespace: default}]}`)
 		time.Sleep(5 * time.Second)
-		require.Contains(t, logIn(t, f.ui, token).text("?"), "Deployment web default")
+		require.Contains(t, logIn(t, f.ui, token).text("?"), "Deployments 1 0 healthy")
 	})
 }
