@@ -1,0 +1,127 @@
+package outages
+
+import (
+	"context"
+	"sync/atomic"
+
+	corev1 "k8s.io/api/core/v1"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+
+	"github.com/keelson-dev/keelson/apiserver/client"
+	"github.com/keelson-dev/keelson/apiserver/kind"
+	"github.com/keelson-dev/keelson/controller"
+	"github.com/keelson-dev/keelson/controller/controllertest/agenttest"
+	"github.com/keelson-dev/keelson/controlplane"
+)
+
+type widgetStatus struct {
+	Conditions []metav1.Condition `json:"conditions,omitempty"`
+}
+
+type widget = kind.Object[struct{}, widgetStatus]
+
+var widgets = kind.Must(kind.Define[struct{}, widgetStatus]("example.com/v1", "Widget"))
+
+// widgetConfig has the controller billing.
+func widgetConfig(reconcile func(context.Context, controller.Key) error) controlplane.Config {
+	add := func(m *controller.Manager) error {
+		r := func(ctx context.Context, key controller.Key) (controller.Result, error) {
+			return controller.Result{}, reconcile(ctx, key)
+		}
+		_, err := controller.New(m, "billing", controller.ReconcilerFunc(r), controller.Config{}, controller.For(widgets))
+		return err
+	}
+	return controlplane.Config{Kinds: []*kind.Kind{widgets.Kind()}, Controllers: []func(*controller.Manager) error{add}}
+}
+
+// failWhile returns a reconcile that fails while a flag is set, and sets it.
+func failWhile(broken *atomic.Bool) func(context.Context, controller.Key) error {
+	broken.Store(true)
+	return func(context.Context, controller.Key) error {
+		if broken.Load() {
+			return errInjected
+		}
+		return nil
+	}
+}
+
+// touchWidget creates or changes a widget.
+func (s *scene) touchWidget(namespace, name string) {
+	_, err := client.For(s.client(), widgets).CreateOrUpdate(s.t.Context(), namespace, name, func(w *widget) error {
+		w.Annotations = map[string]string{"after": w.ResourceVersion}
+		return nil
+	})
+	s.must(err)
+}
+
+func degradeObject(s *scene) func() {
+	s.fleet = agenttest.New(s.t, controlplane.Config{Kinds: []*kind.Kind{widgets.Kind()}})
+	s.touchWidget("default", "w")
+	setReady := func(status metav1.ConditionStatus) {
+		_, err := client.For(s.client(), widgets).MutateStatus(s.t.Context(), "default", "w", func(w *widget) error {
+			w.Status.Conditions = []metav1.Condition{{Type: "Ready", Status: status, Reason: "Database", LastTransitionTime: metav1.Now()}}
+			return nil
+		})
+		s.must(err)
+	}
+	setReady(metav1.ConditionFalse)
+	return func() { setReady(metav1.ConditionTrue) }
+}
+
+func failReconciles(s *scene) func() {
+	var broken atomic.Bool
+	s.startSite(widgetConfig(failWhile(&broken)))
+	s.touchWidget("default", "w")
+	return func() {
+		broken.Store(false)
+		s.touchWidget("default", "w")
+	}
+}
+
+func hangReconciles(s *scene) func() {
+	repaired := make(chan struct{})
+	s.fleet = agenttest.New(s.t, widgetConfig(func(ctx context.Context, _ controller.Key) error {
+		select {
+		case <-repaired:
+		case <-ctx.Done():
+		}
+		return nil
+	}))
+	s.touchWidget("default", "w")
+	return func() { close(repaired) }
+}
+
+// faultyClient fails all requests until it is repaired.
+type faultyClient struct {
+	client.Client
+	repaired *atomic.Bool
+}
+
+func (c faultyClient) Do(ctx context.Context, req *client.Request) (*client.Response, error) {
+	if !c.repaired.Load() {
+		return nil, errInjected
+	}
+	return c.Client.Do(ctx, req)
+}
+
+func (c faultyClient) Watch(ctx context.Context, req *client.Request) (client.Watcher, error) {
+	if !c.repaired.Load() {
+		return nil, errInjected
+	}
+	return c.Client.Watch(ctx, req)
+}
+
+// failInformer lets an informer fail from the start, so that its controller never runs.
+func failInformer(s *scene) func() {
+	var repaired atomic.Bool
+	add := func(m *controller.Manager) error {
+		source := controller.NewInformer(faultyClient{Client: m.Client(), repaired: &repaired}, kind.ConfigMap, controller.InformerConfig{})
+		m.AddStandby(source)
+		r := func(context.Context, controller.Key) (controller.Result, error) { return controller.Result{}, nil }
+		keys := func(*corev1.ConfigMap) []controller.Key { return nil }
+		_, err := controller.New(m, "billing", controller.ReconcilerFunc(r), controller.Config{}, controller.From(source, keys))
+		return err
+	}
+	s.startSite(controlplane.Config{Controllers: []func(*controller.Manager) error{add}})
+	return func() { repaired.Store(true) }
+}
