@@ -55,8 +55,16 @@ func (m *Manager) Troubles() []Trouble {
 	m.mu.Lock()
 	controllers := slices.Clone(m.controllers)
 	m.mu.Unlock()
+	informers := m.known()
+	for _, c := range controllers {
+		for _, i := range c.watched { // From also takes an informer that the application runs
+			if !slices.Contains(informers, i) {
+				informers = append(informers, i)
+			}
+		}
+	}
 	var all []Trouble
-	for _, i := range m.known() {
+	for _, i := range informers {
 		if t, ok := i.trouble(); ok {
 			all = append(all, t)
 		}

@@ -9,6 +9,11 @@ groups:
     for: 30s
     labels: {severity: critical}
     annotations: {summary: 'No member that is scraped runs the controllers, so no alert about agents, units or sets can fire.'}
+  - alert: KeelsonProblem # every failure and warning of the command status
+    expr: |
+      label_replace(max without (instance, severity) (keelson_problems{severity="failure"}) > 0, "severity", "critical", "", "")
+      or max without (instance) (keelson_problems{severity="warning"}) > 0
+    annotations: {summary: 'The cluster has {{ $value }} problems with the cause {{ $labels.cause }}. The command status says what to do.'}
   - alert: KeelsonNoQuorum
     expr: max without (instance) (keelson_store_has_leader) == 0
     for: 15s

@@ -9,6 +9,7 @@ import (
 	"github.com/keelson-dev/keelson/apiserver/authn"
 	"github.com/keelson-dev/keelson/apiserver/client"
 	"github.com/keelson-dev/keelson/internal/conn/duplex"
+	"github.com/keelson-dev/keelson/internal/conn/wellknown"
 	"github.com/keelson-dev/keelson/internal/private"
 )
 
@@ -29,7 +30,8 @@ func (h *Handler) available(w *response, r *http.Request, segments []string) err
 		return nil
 	}
 	p, resource := parseResource(segments)
-	if !resource && r.URL.Path != client.TransactionPath && routeOf(r) == nil {
+	needsQuorum := routeOf(r) != nil && r.URL.Path != wellknown.ProblemsPath
+	if !resource && r.URL.Path != client.TransactionPath && !needsQuorum {
 		return nil
 	}
 	d := h.served.Load().delegate(schema.GroupVersion{Group: p.group, Version: p.version})

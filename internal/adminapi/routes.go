@@ -6,13 +6,14 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
 	"github.com/keelson-dev/keelson/internal/agentapi"
+	"github.com/keelson-dev/keelson/internal/conn/wellknown"
 )
 
 // The routes, with what they take and return.
 const (
 	StatusPath       = "/keelson/v1/status"        // GET: Status
 	ExplainPath      = "/keelson/v1/explain"       // GET with the parameters resource, namespace and name: Explanation
-	ProblemsPath     = "/keelson/v1/problems"      // GET, for one object with the parameters of ExplainPath: ProblemList
+	ProblemsPath     = wellknown.ProblemsPath      // GET, for one object with the parameters of ExplainPath: ProblemList
 	CAPath           = "/keelson/v1/ca"            // GET, or POST a controlplane.CARotation: controlplane.CAStatus
 	RevokePath       = "/keelson/v1/revoke"        // POST a Revocation: a metav1.Status, whose message is a warning
 	KubeconfigPath   = "/keelson/v1/kubeconfig"    // POST a KubeconfigRequest: Credentials

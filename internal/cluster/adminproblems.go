@@ -13,6 +13,7 @@ import (
 	"github.com/keelson-dev/keelson/internal/adminapi"
 	"github.com/keelson-dev/keelson/internal/cluster/clusterpki"
 	"github.com/keelson-dev/keelson/internal/cluster/problems"
+	"github.com/keelson-dev/keelson/internal/private"
 )
 
 // maxNamedChecks bounds the authorizations of single objects in one request. Further problems count as hidden.
@@ -25,6 +26,10 @@ func (c *Core) serveProblems(_ http.ResponseWriter, r *http.Request, user authn.
 	if object != (adminapi.ProblemObject{}) && (object.Resource == "" || object.Name == "") {
 		return nil, fmt.Errorf("%w: resource is %q and name is %q: want both, or neither and no namespace", clusterpki.ErrInvalid,
 			object.Resource, object.Name)
+	}
+	if private.Of(c.Server).Quorum().Err() != nil { // it may have missed revocations, so it tells no more than any response would
+		lost := problems.WithoutQuorum(problems.Facts{}, c.outages.since(), c.outages.hasLasted())
+		return problems.Query{Object: object}.Select(lost, nil), nil
 	}
 	v := &viewer{core: c, user: user, decisions: map[adminapi.ProblemObject]bool{}}
 	v.seesCluster = c.allows(ctx, authz.Attributes{User: user, Verb: "get", Path: adminapi.StatusPath})

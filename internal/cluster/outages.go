@@ -9,6 +9,7 @@ import (
 	"go.uber.org/zap"
 
 	"github.com/keelson-dev/keelson/internal/cluster/problems"
+	"github.com/keelson-dev/keelson/internal/private"
 	"github.com/keelson-dev/keelson/internal/rungroup"
 )
 
@@ -37,7 +38,7 @@ func (c *Core) watchQuorum(ctx context.Context) error {
 	log := c.log.Named("problems").With(zap.String("cause", problems.NoQuorum))
 	for logged := false; rungroup.Sleep(ctx, outageInterval); {
 		began := c.outages.since()
-		c.outages.observe(c.Store.HasLeader(), time.Now())
+		c.outages.observe(c.hasQuorum(), time.Now())
 		switch lasts := c.outages.hasLasted(); {
 		case lasts && !logged:
 			log.Warn("a problem has begun", zap.String("problem", "this member has no quorum"), zap.Time("since", began))
@@ -48,6 +49,11 @@ func (c *Core) watchQuorum(ctx context.Context) error {
 		}
 	}
 	return nil
+}
+
+// hasQuorum is also false for a member that hears the leader, but cannot catch up.
+func (c *Core) hasQuorum() bool {
+	return c.Store.HasLeader() && private.Of(c.Server).Quorum().Err() == nil
 }
 
 func (o *outages) observe(hasQuorum bool, now time.Time) {

@@ -64,7 +64,7 @@ func (c *Core) Problems(ctx context.Context) (current, ended []Problem, _ error)
 func (c *Core) listProblems(ctx context.Context, q problems.Query) (adminapi.ProblemList, error) {
 	var err error
 	for deadline := time.Now().Add(handoverTime); ; {
-		if c.Store.HasLeader() {
+		if c.hasQuorum() {
 			var list adminapi.ProblemList
 			if list, err = c.keptProblems(ctx, q); err == nil {
 				return list, nil
@@ -77,7 +77,7 @@ func (c *Core) listProblems(ctx context.Context, q problems.Query) (adminapi.Pro
 	facts := c.ownFacts(ctx)
 	var current []adminapi.Problem
 	switch {
-	case !c.Store.HasLeader() || !problems.HasQuorum(facts.Members):
+	case !c.hasQuorum() || !problems.HasQuorum(facts.Members):
 		current = problems.WithoutQuorum(facts, c.outages.since(), c.outages.hasLasted())
 	case errors.Is(err, errNoList):
 		current = c.survey(ctx, facts)

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"k8s.io/apimachinery/pkg/api/meta"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
 	"github.com/keelson-dev/keelson/agent"
 	"github.com/keelson-dev/keelson/internal/adminapi"
@@ -25,17 +26,23 @@ func judgeSet(object adminapi.ProblemObject, set *anySet, units func() []*agent.
 	if set.Spec.Completions != nil && !meta.IsStatusConditionTrue(conditions, agentapi.ReplicaFailure) {
 		return nil // whatever an array's result, that is no problem of the cluster
 	}
+	ready := meta.FindStatusCondition(conditions, agentapi.Ready)
+	isUnready := ready != nil && ready.Status == metav1.ConditionFalse && ready.ObservedGeneration == set.Generation
 	if servesNothing(set) {
 		down := found(SetUnavailable, object, "it has no available unit").listed("sets that have no available unit", describe(object))
 		wakes := func(s *agent.UnitStatus) bool { return unitstatus.JustWoken(s, now) }
-		if statuses := units(); !allRest(statuses, now) {
+		switch statuses := units(); {
+		case allRest(statuses, now):
+			if slices.ContainsFunc(statuses, wakes) { // time alone ends that
+				all = append(all, down.after(never))
+			}
+		case isUnready && !isUnderWay(ready.Reason) && ready.Reason != agentapi.UnitsUnavailable: // the set knows of a fault
+			all = append(all, down)
+		default:
 			all = append(all, down.after(patienceWith(statuses, now)))
-		} else if slices.ContainsFunc(statuses, wakes) { // time alone ends that
-			all = append(all, down.after(never))
 		}
 	}
-	ready := meta.FindStatusCondition(conditions, agentapi.Ready)
-	if !meta.IsStatusConditionFalse(conditions, agentapi.Ready) || ready.ObservedGeneration != set.Generation || isUnderWay(ready.Reason) {
+	if !isUnready || isUnderWay(ready.Reason) {
 		return all
 	}
 	unready := found(SetNotReady, object, strings.TrimSuffix(fmt.Sprintf("it is not ready: %s: %s", ready.Reason, ready.Message), ": "))

@@ -11,6 +11,9 @@ const (
 
 	// NoQuorumCause is the type of the cause in the 503 of a member that would need a quorum for a request.
 	NoQuorumCause = "NoQuorum"
+
+	// ProblemsPath is the one route that is also served without a quorum, since that is among the problems that it reports.
+	ProblemsPath = "/keelson/v1/problems"
 )
 
 // The prefixes of an agent's user name, and of the two groups in its certificates.

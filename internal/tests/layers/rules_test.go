@@ -219,7 +219,7 @@ var rules = []rule{
 		"internal/kubernetes/jsonpath", "internal/collection/shortlist", "internal/unit/restart", "internal/cluster/problems",
 	}, "a command line for orchestrators without pods"},
 	{"cli/clustercli", []string{"", "cli/...", "agent", "apiserver/builtin", "dashboard", "kubelet/...", "proxy/...", "runtime/..."}, "it adds what needs the kubelet, which cli must not link"},
-	{"internal/adminapi", []string{"internal/agentapi"}, "control planes and their command line both import these types"},
+	{"internal/adminapi", []string{"internal/agentapi", "internal/conn/wellknown"}, "control planes and their command line both import these types"},
 	{"store/internal/fault", nil, "kinds of errors stand below all that have them"},
 	{"store/internal/wal", []string{"store/internal/fault", "store/internal/filesystem"}, "a log store knows nothing of what is stored, and the store brings it"},
 	{"store/wal", []string{"store", "store/internal/wal"}, "the face of the log store that the store brings, in the store's terms"},

@@ -25,19 +25,19 @@ var faults = []struct {
 	run    func(*platform)
 	alerts string // all that fire
 }{
-	{"a lost machine", loseMachine, "AgentLost DataStranded SetDown GatewayErrors GatewaySlow"},
+	{"a lost machine", loseMachine, "AgentLost DataStranded SetDown GatewayErrors GatewaySlow Problem"},
 	{"routine", runRoutine, ""},
-	{"a machine is off for 55 s", silenceMachine, "AgentLost DataStranded GatewayErrors GatewayUnserved"},
+	{"a machine is off for 55 s", silenceMachine, "AgentLost DataStranded GatewayErrors GatewayUnserved Problem"},
 	{"an agent is killed", killAgent, "AgentCrashed"},
-	{"the leader exits", stopLeader, "MemberUnreachable"},
-	{"the leader freezes", freezeLeader, "MemberUnreachable"},
-	{"the leader is partitioned", isolateLeader, "MemberUnreachable"},
+	{"the leader exits", stopLeader, "MemberUnreachable Problem"},
+	{"the leader freezes", freezeLeader, "MemberUnreachable Problem"},
+	{"the leader is partitioned", isolateLeader, "MemberUnreachable Problem"},
 	{"no quorum for 63 s", loseQuorum, "NoQuorum NoControllers"},
-	{"a follower has a full disk", fillFollower, "StoreFull"},
-	{"an agent has a full disk", fillAgent, "AgentUnhealthy"},
-	{"a restore while a machine is off", restoreWithoutMachine, "RestoreWaits AgentLost"},
-	{"a broken template", breakTemplate, "UnitsFailing SetDegraded SetStalled PoolEmpty"},
-	{"a forgotten drain", drainMachine, "DataDrained SetDown SetDegraded UnitsWaiting"},
+	{"a follower has a full disk", fillFollower, "StoreFull Problem"},
+	{"an agent has a full disk", fillAgent, "AgentUnhealthy Problem"},
+	{"a restore while a machine is off", restoreWithoutMachine, "RestoreWaits AgentLost Problem"},
+	{"a broken template", breakTemplate, "UnitsFailing SetDegraded SetStalled PoolEmpty Problem"},
+	{"a forgotten drain", drainMachine, "DataDrained SetDown SetDegraded UnitsWaiting Problem"},
 }
 
 // TestAlerts scrapes members during real faults, and has promtool evaluate the rules on the result. Without -promtool it runs only the

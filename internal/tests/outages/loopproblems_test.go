@@ -115,10 +115,10 @@ func (c faultyClient) Watch(ctx context.Context, req *client.Request) (client.Wa
 func failInformer(s *scene) func() {
 	var repaired atomic.Bool
 	add := func(m *controller.Manager) error {
-		source := controller.NewInformer(faultyClient{Client: m.Client(), repaired: &repaired}, kind.ConfigMap, controller.InformerConfig{})
+		source := controller.NewInformer(faultyClient{Client: m.Client(), repaired: &repaired}, kind.Secret, controller.InformerConfig{})
 		m.AddStandby(source)
 		r := func(context.Context, controller.Key) (controller.Result, error) { return controller.Result{}, nil }
-		keys := func(*corev1.ConfigMap) []controller.Key { return nil }
+		keys := func(*corev1.Secret) []controller.Key { return nil }
 		_, err := controller.New(m, "billing", controller.ReconcilerFunc(r), controller.Config{}, controller.From(source, keys))
 		return err
 	}

@@ -79,7 +79,7 @@ func slowDownMember(s *scene) func() {
 	s.member = leader
 	others[0].Stop()
 	for i := range 400 {
-		s.createConfigMap(fmt.Sprint("map-", i), 2000)
+		s.createSecret(fmt.Sprint("secret-", i), 2000)
 	}
 	s.site.Throttle(100 * time.Microsecond)
 	s.site.Start(others[0])
@@ -149,13 +149,14 @@ func fillDiskOf(s *scene, cfg controlplane.Config) func() {
 func fillDisk(s *scene) func() { return fillDiskOf(s, controlplane.Config{}) }
 
 func nearlyFillDisk(s *scene) func() {
-	return fillDiskOf(s, controlplane.Config{Store: func(cfg *store.Config) { cfg.MinFreeBytes = -1 }})
+	return fillDiskOf(s, controlplane.Config{Store: func(cfg *store.Config) { cfg.MinFreeBytes = 1 }})
 }
 
-func (s *scene) createConfigMap(name string, size int) {
-	m := kind.ConfigMap.New()
-	m.Namespace, m.Name, m.Data = "default", name, map[string]string{"k": strings.Repeat("v", size)}
-	_, err := client.For(s.client(), kind.ConfigMap).Create(s.t.Context(), m)
+func (s *scene) createSecret(name string, size int) {
+	m := kind.Secret.New()
+	m.Namespace, m.Name, m.Data = "default", name, map[string][]byte{"k": make([]byte, size)}
+	_, _ = rand.Read(m.Data["k"]) // never fails
+	_, err := client.For(s.client(), kind.Secret).Create(s.t.Context(), m)
 	s.must(err)
 }
 
@@ -163,11 +164,11 @@ func fillQuota(s *scene) func() {
 	s.fleet = agenttest.New(s.t, controlplane.Config{StorageQuota: 4 << 20})
 	created := 0
 	for ; s.plane().Health() == nil; created++ {
-		s.createConfigMap(fmt.Sprint("map-", created), 50_000)
+		s.createSecret(fmt.Sprint("secret-", created), 50_000)
 	}
 	return func() {
 		for i := range created {
-			s.must(client.For(s.client(), kind.ConfigMap).Delete(s.t.Context(), "default", fmt.Sprint("map-", i)))
+			s.must(client.For(s.client(), kind.Secret).Delete(s.t.Context(), "default", fmt.Sprint("secret-", i)))
 		}
 	}
 }
@@ -180,7 +181,7 @@ func rejectManifest(s *scene) func() {
 		}
 		return nil
 	}}
-	const manifest = "{apiVersion: v1, kind: ConfigMap, metadata: {namespace: default, name: seed}}"
+	const manifest = "{apiVersion: v1, kind: Secret, metadata: {namespace: default, name: seed}}"
 	s.startSite(controlplane.Config{Admission: []admission.Plugin{reject}, Manifest: manifest})
 	return func() { repaired.Store(true) }
 }
@@ -192,14 +193,14 @@ func (s *scene) rotateCA(first controlplane.CARotation, further ...string) {
 	}
 }
 
-// ageCA supplies a CA for 100 minutes.
-func ageCA(age time.Duration) func(*scene) func() {
+// ageCA supplies a CA that has some of its 100 days left.
+func ageCA(days int) func(*scene) func() {
 	return func(s *scene) func() {
 		s.fleet = agenttest.New(s.t, controlplane.Config{})
 		key, err := ecdsa.GenerateKey(elliptic.P256(), rand.Reader)
 		s.must(err)
 		template := &x509.Certificate{
-			Subject: pkix.Name{CommonName: "ours"}, NotBefore: time.Now(), NotAfter: time.Now().Add(100 * time.Minute),
+			Subject: pkix.Name{CommonName: "ours"}, NotBefore: time.Now().AddDate(0, 0, days-100), NotAfter: time.Now().AddDate(0, 0, days),
 			IsCA: true, BasicConstraintsValid: true, KeyUsage: x509.KeyUsageCertSign,
 		}
 		cert, err := x509.CreateCertificate(rand.Reader, template, template, key.Public(), key)
@@ -211,7 +212,6 @@ func ageCA(age time.Duration) func(*scene) func() {
 		}
 		trust := controlplane.CARotation{Step: "trust", Certificate: encode("CERTIFICATE", cert), Key: encode("PRIVATE KEY", keyBytes)}
 		s.rotateCA(trust, "issue", "retire")
-		time.Sleep(age)
 		return func() { s.rotateCA(controlplane.CARotation{Step: "trust"}, "issue", "retire") }
 	}
 }

@@ -1,0 +1,156 @@
+package problems
+
+import (
+	"context"
+	"fmt"
+	"sync/atomic"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/stretchr/testify/require"
+	"go.uber.org/zap"
+	"go.uber.org/zap/zaptest/observer"
+
+	"github.com/keelson-dev/keelson/apiserver"
+	"github.com/keelson-dev/keelson/apiserver/authn"
+	"github.com/keelson-dev/keelson/apiserver/client"
+	"github.com/keelson-dev/keelson/apiserver/kind"
+	"github.com/keelson-dev/keelson/controller"
+	"github.com/keelson-dev/keelson/internal/adminapi"
+	"github.com/keelson-dev/keelson/internal/agentapi"
+	"github.com/keelson-dev/keelson/internal/rungroup"
+	"github.com/keelson-dev/keelson/store"
+)
+
+type host = kind.Object[struct{}, struct{}]
+
+var hosts = kind.Must(kind.Define[struct{}, struct{}]("example.com/v1", "Host")).ClusterScoped()
+
+// TestALargeFleetCostsNothingAtRest has a third of its agents offline, since problems that last must not cost anything either.
+func TestALargeFleetCostsNothingAtRest(t *testing.T) {
+	const total, offline = 15_000, 5_000
+	synctest.Test(t, func(t *testing.T) {
+		ctx := t.Context()
+		st, err := store.Open(ctx, store.Config{})
+		require.NoError(t, err)
+		defer st.Close()
+		server, err := apiserver.New(st, apiserver.Config{Kinds: []*kind.Kind{hosts.Kind(), kind.Lease.Kind(), kind.Event.Kind()}})
+		require.NoError(t, err)
+		running := rungroup.New(ctx)
+		defer func() { require.NoError(t, running.Stop()) }()
+		running.Go("server", server.Run)
+		require.NoError(t, server.Ready(ctx))
+		c := server.Client(authn.System("admin"))
+		for i := range total {
+			h := hosts.New()
+			h.Name, h.Labels = fmt.Sprint("host-", i), map[string]string{agentapi.ReadyLabel: fmt.Sprint(i >= offline)}
+			_, err := client.For(c, hosts).Create(ctx, h)
+			require.NoError(t, err)
+		}
+
+		m, err := controller.NewManager(c, controller.ManagerConfig{})
+		require.NoError(t, err)
+		core, logs := observer.New(zap.InfoLevel)
+		lease := kind.Lease.New()
+		lease.Namespace, lease.Name = "kube-system", "keelson"
+		kinds := Kinds{Machines: []*kind.Kind{hosts.Kind()}}
+		k, err := NewKeeper(m, Config{
+			Kinds: kinds, Facts: func(context.Context) Facts { return Facts{} }, Store: st, Cluster: lease, Logger: zap.New(core),
+		})
+		require.NoError(t, err)
+		var judged atomic.Int64
+		for s := range k.informers {
+			judge := s.judge
+			s.judge = func(obj kind.Instance, now time.Time) []finding {
+				judged.Add(1)
+				return judge(obj, now)
+			}
+		}
+		running.Go("manager", m.Run)
+		time.Sleep(2 * time.Minute)
+
+		list, err := k.List(ctx, Query{})
+		require.NoError(t, err)
+		require.Len(t, list.Current, maxListed)
+		require.Equal(t, adminapi.ProblemCount{Failures: offline}, list.Count())
+		require.Len(t, Survey(ctx, c, kinds, Facts{}), offline)
+		require.Equal(t, announceBurst+1, logs.Len())
+		require.EqualValues(t, offline-announceBurst, logs.All()[announceBurst].ContextMap()["begun"])
+		require.LessOrEqual(t, st.Position().Revision, int64(total+announceBurst+5))
+
+		judged.Store(0)
+		revision := st.Position().Revision
+		time.Sleep(30 * time.Minute)
+		require.Zero(t, judged.Load())
+		require.Equal(t, revision, st.Position().Revision)
+
+		_, err = client.For(c, hosts).Mutate(ctx, "", "host-7", func(h *host) error {
+			h.Labels[agentapi.ReadyLabel] = "true"
+			return nil
+		})
+		require.NoError(t, err)
+		list, err = k.List(ctx, Query{Refresh: true})
+		require.NoError(t, err)
+		require.Len(t, list.Current, offline-1)
+		require.Len(t, list.Ended, 1)
+		require.EqualValues(t, 1, judged.Load())
+	})
+}
+
+func TestAFlappingProblemDisplacesNoOtherAndFloodsNothing(t *testing.T) {
+	core, logs := observer.New(zap.InfoLevel)
+	events, now := 0, time.Now()
+	a := announcer{
+		log: zap.New(core), event: func(kind.Instance, string, string, string, ...any) { events++ },
+		budgets: map[string]*budget{}, paid: map[key]bool{},
+	}
+	l := newLedger(history{}, now)
+	round := func(findings ...finding) {
+		now = now.Add(roundInterval)
+		l.record(&judgement{findings: findings}, now)
+		l.advance(now)
+		a.announce(l.changes, now)
+		l.changes = nil
+	}
+	object := func(name string) adminapi.ProblemObject { return ObjectOf(hosts.Kind(), "", name) }
+	round(found(MachineNotReady, object("once"), ""), found(DiskFull, cluster, ""))
+	const minutes = 600
+	for range minutes * time.Minute / (2 * roundInterval) {
+		round(found(MachineNotReady, object("flapping"), ""))
+		round()
+	}
+	require.LessOrEqual(t, events, 2*announceBurst+3*minutes+5)
+	require.Equal(t, events, logs.Len())
+	require.Empty(t, a.paid)
+	require.Len(t, l.recent(now), maxPerObject+2)
+
+	var fleet []finding
+	for i := range 1000 {
+		fleet = append(fleet, found(MachineNotReady, object(fmt.Sprint(i)), ""))
+	}
+	round(fleet...)
+	require.Len(t, l.history(now).Current, maxPerCause)
+	round()
+	require.Len(t, l.recent(now), maxPerCause+1)
+	require.Empty(t, l.recent(now.Add(historyTime+time.Second)))
+}
+
+func TestAnInheritedProblemEndsUnlessItIsFoundAgain(t *testing.T) {
+	start := time.Now()
+	stays, goes := found(DiskFull, cluster, ""), found(StorageFull, cluster, "")
+	first := newLedger(history{}, start)
+	first.record(&judgement{findings: []finding{stays, goes}}, start)
+	first.advance(start)
+
+	change := start.Add(time.Hour)
+	second := newLedger(first.history(change), change)
+	second.record(&judgement{findings: []finding{stays.after(settleTime)}}, change)
+	second.advance(change)
+	require.Empty(t, second.changes)
+	require.Equal(t, start, second.current()[0].Since)
+	second.advance(change.Add(resumeTime))
+	goes.Since, goes.Ended = start, change
+	require.Equal(t, []adminapi.Problem{goes.Problem}, problemsOf(second.changes))
+	require.Equal(t, []adminapi.Problem{goes.Problem}, second.recent(change))
+}
