@@ -10,6 +10,7 @@ import (
 
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
+	"github.com/keelson-dev/keelson/apiserver/client"
 	"github.com/keelson-dev/keelson/apiserver/kind"
 	"github.com/keelson-dev/keelson/controller"
 	"github.com/keelson-dev/keelson/internal/adminapi"
@@ -37,13 +38,30 @@ func (c *Core) newKeeper(m *controller.Manager) (*problems.Keeper, error) {
 		}
 		return facts
 	}
-	lease := &metav1.PartialObjectMetadata{
-		TypeMeta:   metav1.TypeMeta{APIVersion: kind.Lease.Kind().APIVersion(), Kind: kind.Lease.Kind().Name},
-		ObjectMeta: metav1.ObjectMeta{Namespace: "kube-system", Name: LeaderLease},
-	}
 	return problems.NewKeeper(m, problems.Config{
-		Kinds: c.judgedKinds(), Facts: gather, Store: c.Store, Cluster: lease, Logger: c.log.Named("problems"), Metrics: c.Metrics,
+		Kinds: c.judgedKinds(), Facts: gather, Store: c.Store, Target: c.eventTarget, Logger: c.log.Named("problems"), Metrics: c.Metrics,
 	})
+}
+
+// eventTarget returns a problem's object, or a reference to it if it is gone. The cluster and its members have the leader Lease instead,
+// which keeps their events out of the namespace default.
+func (c *Core) eventTarget(o adminapi.ProblemObject) kind.Instance {
+	k, served := kind.Lease.Kind(), c.Server.Kinds().Resources()
+	at := slices.IndexFunc(served, func(each *kind.Kind) bool { return each.String() == o.Resource })
+	if at < 0 || o.Resource == problems.MemberResource {
+		o.Namespace, o.Name = "kube-system", LeaderLease
+	} else {
+		k = served[at].Stored()
+	}
+	target := &metav1.PartialObjectMetadata{
+		TypeMeta: metav1.TypeMeta{APIVersion: k.APIVersion(), Kind: k.Name}, ObjectMeta: metav1.ObjectMeta{Namespace: o.Namespace, Name: o.Name},
+	}
+	ctx, cancel := context.WithTimeout(context.Background(), factTimeout)
+	defer cancel()
+	if obj, err := client.For(c.As("apiserver"), kind.Untyped(k)).Get(ctx, o.Namespace, o.Name, client.Cached()); err == nil {
+		target.UID = obj.GetUID()
+	}
+	return target
 }
 
 // judgedKinds returns the kinds whose objects can have problems.

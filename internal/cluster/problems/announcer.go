@@ -6,9 +6,9 @@ import (
 
 	"go.uber.org/zap"
 	corev1 "k8s.io/api/core/v1"
-	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
 	"github.com/keelson-dev/keelson/apiserver/kind"
+	"github.com/keelson-dev/keelson/internal/adminapi"
 	"github.com/keelson-dev/keelson/internal/collection/shortlist"
 )
 
@@ -22,9 +22,9 @@ const (
 
 // announcer logs the beginnings and ends of problems, and records them as events.
 type announcer struct {
-	log     *zap.Logger
-	event   func(obj kind.Instance, eventType, reason, message string, args ...any)
-	cluster kind.Instance // gets the events of problems that have no object, and the summaries
+	log    *zap.Logger
+	event  func(obj kind.Instance, eventType, reason, message string, args ...any)
+	target func(adminapi.ProblemObject) kind.Instance
 
 	budgets map[string]*budget // by cause
 	paid    map[key]bool       // the problems whose end is to be announced
@@ -96,6 +96,14 @@ func (e *entry) name() string {
 	return e.Object.String()
 }
 
+// text names a member, which has no events of its own.
+func (e *entry) text() string {
+	if e.Object.Resource == MemberResource {
+		return fmt.Sprintf("%s: %s", e.Object, e.Message)
+	}
+	return e.Message
+}
+
 func (e *entry) fields() []zap.Field {
 	return []zap.Field{
 		zap.String("cause", e.Cause), zap.String("severity", string(e.Severity)), zap.Stringer("object", e.Object),
@@ -105,30 +113,13 @@ func (e *entry) fields() []zap.Field {
 
 func (a *announcer) announceBeginning(e *entry) {
 	a.log.Warn("a problem has begun", append(e.fields(), zap.String("remedy", e.Remedy))...)
-	about, text := a.target(e)
-	a.event(about, corev1.EventTypeWarning, "ProblemBegan", "%s since %s: %s", e.Cause, timestamp(e.Since), text)
+	a.event(a.target(e.Object), corev1.EventTypeWarning, "ProblemBegan", "%s since %s: %s", e.Cause, timestamp(e.Since), e.text())
 }
 
 func (a *announcer) announceEnd(e *entry) {
 	lasted := e.Ended.Sub(e.Since).Round(time.Second)
 	a.log.Info("a problem has ended", append(e.fields(), zap.Stringer("lasted", lasted))...)
-	about, text := a.target(e)
-	a.event(about, corev1.EventTypeNormal, "ProblemEnded", "%s after %s: %s", e.Cause, lasted, text)
-}
-
-// target returns the object and the text of an event.
-func (a *announcer) target(e *entry) (kind.Instance, string) {
-	switch o := e.Object; {
-	case o == cluster:
-		return a.cluster, e.Message
-	case o.Resource == MemberResource:
-		return a.cluster, fmt.Sprintf("%s: %s", o, e.Message)
-	default:
-		return &metav1.PartialObjectMetadata{
-			TypeMeta:   metav1.TypeMeta{APIVersion: e.APIVersion, Kind: o.Kind},
-			ObjectMeta: metav1.ObjectMeta{Namespace: o.Namespace, Name: o.Name, UID: e.UID},
-		}, e.Message
-	}
+	a.event(a.target(e.Object), corev1.EventTypeNormal, "ProblemEnded", "%s after %s: %s", e.Cause, lasted, e.text())
 }
 
 func (a *announcer) summarize(name string, b *budget) {
@@ -136,6 +127,6 @@ func (a *announcer) summarize(name string, b *budget) {
 		zap.Int("begun", b.began.count), zap.Strings("firstBegun", b.began.names),
 		zap.Int("ended", b.ended.count), zap.Strings("firstEnded", b.ended.names))
 	names := shortlist.Join(append(b.began.names, b.ended.names...), 5)
-	a.event(a.cluster, corev1.EventTypeWarning, "FurtherProblems", "%s: %d have begun and %d have ended, among them %s",
+	a.event(a.target(cluster), corev1.EventTypeWarning, "FurtherProblems", "%s: %d have begun and %d have ended, among them %s",
 		name, b.began.count, b.ended.count, names)
 }

@@ -38,9 +38,11 @@ type Config struct {
 	Kinds   Kinds
 	Facts   func(context.Context) Facts // must return within a few seconds
 	Store   *store.Store
-	Cluster kind.Instance // gets the events of problems that have no object
 	Logger  *zap.Logger
 	Metrics prometheus.Registerer
+
+	// Target returns the object that gets the events about a problem's object, or about the zero value. It must not wait for a quorum.
+	Target func(adminapi.ProblemObject) kind.Instance
 }
 
 // Keeper keeps the list of problems for one leadership term. It is safe for concurrent use.
@@ -71,7 +73,7 @@ func NewKeeper(m *controller.Manager, cfg Config) (*Keeper, error) {
 		started: make(chan struct{}), stopped: make(chan struct{}), watched: map[ref]bool{}, changed: map[ref]bool{},
 	}
 	k.announcer = announcer{
-		log: cfg.Logger, event: m.Recorder("problems").Event, cluster: cfg.Cluster, budgets: map[string]*budget{}, paid: map[key]bool{},
+		log: cfg.Logger, event: m.Recorder("problems").Event, target: cfg.Target, budgets: map[string]*budget{}, paid: map[key]bool{},
 	}
 	k.awaited = newSources(cfg.Kinds).all
 	err := m.Optionally(func() (err error) {
@@ -159,21 +161,21 @@ func (k *Keeper) catchUp(ctx context.Context) {
 // round judges the objects that have changed. A whole one also judges the Facts, and the objects that it keeps under observation.
 func (k *Keeper) round(ctx context.Context, whole bool) {
 	var facts Facts
-	var judgements []judgement
+	findings := map[ref][]finding{}
 	if whole {
 		facts = k.cfg.Facts(ctx)
 		if ctx.Err() != nil || !HasQuorum(facts.Members) { // the facts are incomplete, and each member reports a lost quorum itself
 			return
 		}
-		judgements = append(judgements, judgement{findings: judgeFacts(&facts, time.Now())})
+		findings[ref{}] = judgeFacts(&facts, time.Now())
 	}
 	now := time.Now()
 	for r := range k.takeDue(whole) {
-		judgements = append(judgements, k.judge(r, now))
+		findings[r] = k.judge(r, now)
 	}
 	k.mu.Lock()
-	for i := range judgements {
-		k.ledger.record(&judgements[i], now)
+	for scope, each := range findings {
+		k.ledger.record(scope, each, now)
 	}
 	for _, r := range facts.Reports {
 		for _, outage := range r.Outages {
@@ -208,18 +210,15 @@ func (k *Keeper) takeDue(whole bool) map[ref]bool {
 	return due
 }
 
-func (k *Keeper) judge(r ref, now time.Time) judgement {
-	j := judgement{scope: r}
+func (k *Keeper) judge(r ref, now time.Time) (findings []finding) {
 	if obj, exists := r.source.get(r.key.Namespace, r.key.Name); exists {
-		j.findings = r.source.judge(obj, now)
-		if len(j.findings) > 0 && j.findings[0].Object == refer(r.source.kind, obj) {
-			j.apiVersion, j.uid = r.source.kind.APIVersion(), obj.GetUID()
-		}
+		findings = r.source.judge(obj, now)
 	}
-	if delete(k.watched, r); r.source.volatile && len(j.findings) > 0 {
+	delete(k.watched, r)
+	if r.source.volatile && len(findings) > 0 {
 		k.watched[r] = true
 	}
-	return j
+	return findings
 }
 
 func (k *Keeper) saveHistory(ctx context.Context) {

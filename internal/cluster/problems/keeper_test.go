@@ -56,7 +56,8 @@ func TestALargeFleetCostsNothingAtRest(t *testing.T) {
 		lease.Namespace, lease.Name = "kube-system", "keelson"
 		kinds := Kinds{Machines: []*kind.Kind{hosts.Kind()}}
 		k, err := NewKeeper(m, Config{
-			Kinds: kinds, Facts: func(context.Context) Facts { return Facts{} }, Store: st, Cluster: lease, Logger: zap.New(core),
+			Kinds: kinds, Facts: func(context.Context) Facts { return Facts{} }, Store: st, Logger: zap.New(core),
+			Target: func(adminapi.ProblemObject) kind.Instance { return lease },
 		})
 		require.NoError(t, err)
 		var judged atomic.Int64
@@ -103,12 +104,12 @@ func TestAFlappingProblemDisplacesNoOtherAndFloodsNothing(t *testing.T) {
 	events, now := 0, time.Now()
 	a := announcer{
 		log: zap.New(core), event: func(kind.Instance, string, string, string, ...any) { events++ },
-		budgets: map[string]*budget{}, paid: map[key]bool{},
+		target: func(adminapi.ProblemObject) kind.Instance { return nil }, budgets: map[string]*budget{}, paid: map[key]bool{},
 	}
 	l := newLedger(history{}, now)
 	round := func(findings ...finding) {
 		now = now.Add(roundInterval)
-		l.record(&judgement{findings: findings}, now)
+		l.record(ref{}, findings, now)
 		l.advance(now)
 		a.announce(l.changes, now)
 		l.changes = nil
@@ -140,12 +141,12 @@ func TestAnInheritedProblemEndsUnlessItIsFoundAgain(t *testing.T) {
 	start := time.Now()
 	stays, goes := found(DiskFull, cluster, ""), found(StorageFull, cluster, "")
 	first := newLedger(history{}, start)
-	first.record(&judgement{findings: []finding{stays, goes}}, start)
+	first.record(ref{}, []finding{stays, goes}, start)
 	first.advance(start)
 
 	change := start.Add(time.Hour)
 	second := newLedger(first.history(change), change)
-	second.record(&judgement{findings: []finding{stays.after(settleTime)}}, change)
+	second.record(ref{}, []finding{stays.after(settleTime)}, change)
 	second.advance(change)
 	require.Empty(t, second.changes)
 	require.Equal(t, start, second.current()[0].Since)

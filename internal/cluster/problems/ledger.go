@@ -7,8 +7,6 @@ import (
 	"slices"
 	"time"
 
-	"k8s.io/apimachinery/pkg/types"
-
 	"github.com/keelson-dev/keelson/internal/adminapi"
 )
 
@@ -31,10 +29,6 @@ func (f *finding) key() key { return key{cause: f.Cause, object: f.Object, subje
 type entry struct {
 	adminapi.Problem
 	Subject string `json:"subject,omitempty"`
-
-	// These are for its events.
-	APIVersion string    `json:"apiVersion,omitempty"`
-	UID        types.UID `json:"uid,omitempty"`
 
 	patience time.Duration
 	begun    bool // it is a problem
@@ -70,22 +64,14 @@ func newLedger(h history, now time.Time) *ledger {
 	return l
 }
 
-// judgement is the findings about one object, or about the Facts.
-type judgement struct {
-	scope      ref
-	findings   []finding
-	apiVersion string
-	uid        types.UID
-}
-
 // record replaces the findings of a scope. Of several with one key, the first counts.
-func (l *ledger) record(j *judgement, now time.Time) {
-	before := l.scopes[j.scope]
-	if len(before)+len(j.findings) == 0 {
+func (l *ledger) record(scope ref, findings []finding, now time.Time) {
+	before := l.scopes[scope]
+	if len(before)+len(findings) == 0 {
 		return
 	}
 	after := map[key]*entry{}
-	for _, f := range j.findings {
+	for _, f := range findings {
 		k := f.key()
 		if after[k] != nil {
 			continue
@@ -94,7 +80,7 @@ func (l *ledger) record(j *judgement, now time.Time) {
 		if e != nil && (e.patience == never) == (f.patience == never) {
 			delete(before, k)
 		} else {
-			e = &entry{Subject: f.subject, APIVersion: j.apiVersion, UID: j.uid}
+			e = &entry{Subject: f.subject}
 			e.Since = cmp.Or(f.Since, now)
 			l.pending[e] = true
 		}
@@ -106,8 +92,8 @@ func (l *ledger) record(j *judgement, now time.Time) {
 	for _, e := range before {
 		l.end(e, now)
 	}
-	if l.scopes[j.scope] = after; len(after) == 0 {
-		delete(l.scopes, j.scope)
+	if l.scopes[scope] = after; len(after) == 0 {
+		delete(l.scopes, scope)
 	}
 }
 

@@ -54,18 +54,19 @@ func (s *scene) touchWidget(namespace, name string) {
 	s.must(err)
 }
 
+func (s *scene) setReady(status metav1.ConditionStatus) {
+	_, err := client.For(s.client(), widgets).MutateStatus(s.t.Context(), "default", "w", func(w *widget) error {
+		w.Status.Conditions = []metav1.Condition{{Type: "Ready", Status: status, Reason: "Database", LastTransitionTime: metav1.Now()}}
+		return nil
+	})
+	s.must(err)
+}
+
 func degradeObject(s *scene) func() {
 	s.fleet = agenttest.New(s.t, controlplane.Config{Kinds: []*kind.Kind{widgets.Kind()}})
 	s.touchWidget("default", "w")
-	setReady := func(status metav1.ConditionStatus) {
-		_, err := client.For(s.client(), widgets).MutateStatus(s.t.Context(), "default", "w", func(w *widget) error {
-			w.Status.Conditions = []metav1.Condition{{Type: "Ready", Status: status, Reason: "Database", LastTransitionTime: metav1.Now()}}
-			return nil
-		})
-		s.must(err)
-	}
-	setReady(metav1.ConditionFalse)
-	return func() { setReady(metav1.ConditionTrue) }
+	s.setReady(metav1.ConditionFalse)
+	return func() { s.setReady(metav1.ConditionTrue) }
 }
 
 func failReconciles(s *scene) func() {
@@ -115,10 +116,10 @@ func (c faultyClient) Watch(ctx context.Context, req *client.Request) (client.Wa
 func failInformer(s *scene) func() {
 	var repaired atomic.Bool
 	add := func(m *controller.Manager) error {
-		source := controller.NewInformer(faultyClient{Client: m.Client(), repaired: &repaired}, kind.Secret, controller.InformerConfig{})
+		source := controller.NewInformer(faultyClient{Client: m.Client(), repaired: &repaired}, kind.Namespace, controller.InformerConfig{})
 		m.AddStandby(source)
 		r := func(context.Context, controller.Key) (controller.Result, error) { return controller.Result{}, nil }
-		keys := func(*corev1.Secret) []controller.Key { return nil }
+		keys := func(*corev1.Namespace) []controller.Key { return nil }
 		_, err := controller.New(m, "billing", controller.ReconcilerFunc(r), controller.Config{}, controller.From(source, keys))
 		return err
 	}

@@ -11,6 +11,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"net"
 	"strings"
 	"sync/atomic"
 	"time"
@@ -72,18 +73,42 @@ func loseMember(s *scene) func() {
 	return func() { s.must(s.plane().RemoveMember(s.t.Context(), "y")) }
 }
 
-// slowDownMember leaves a member that has missed a lot with a slow link.
-func slowDownMember(s *scene) func() {
-	leader, others := s.startSite(controlplane.Config{})
-	s.moveRaftLeader(leader)
-	s.member = leader
-	others[0].Stop()
-	for i := range 400 {
-		s.createSecret(fmt.Sprint("secret-", i), 2000)
+// slowListener reads each connection at 10 kB/s while slow is set.
+type slowListener struct {
+	net.Listener
+	slow *atomic.Bool
+}
+
+type slowConn struct {
+	net.Conn
+	slow *atomic.Bool
+}
+
+func (l slowListener) Accept() (net.Conn, error) {
+	conn, err := l.Listener.Accept()
+	return slowConn{Conn: conn, slow: l.slow}, err
+}
+
+func (c slowConn) Read(p []byte) (int, error) {
+	if !c.slow.Load() {
+		return c.Conn.Read(p)
 	}
-	s.site.Throttle(100 * time.Microsecond)
-	s.site.Start(others[0])
-	return func() { s.site.Throttle(0) }
+	n, err := c.Conn.Read(p[:min(len(p), 1000)])
+	time.Sleep(time.Duration(n) * 100 * time.Microsecond)
+	return n, err
+}
+
+func slowDownMember(s *scene) func() {
+	slow := map[string]*atomic.Bool{"x": {}, "y": {}, "z": {}}
+	leader, others := s.startSite(controlplane.Config{Store: func(cfg *store.Config) {
+		cfg.Listener = slowListener{Listener: cfg.Listener, slow: slow[cfg.Name]}
+	}})
+	s.moveRaftLeader(leader)
+	slow[others[1].Name].Store(true)
+	for i := range 300 {
+		s.createFiller(fmt.Sprint("filler-", i), 5000)
+	}
+	return func() { slow[others[1].Name].Store(false) }
 }
 
 // join starts a member that has a data directory, and joins by token unless it is the first.
@@ -152,11 +177,14 @@ func nearlyFillDisk(s *scene) func() {
 	return fillDiskOf(s, controlplane.Config{Store: func(cfg *store.Config) { cfg.MinFreeBytes = 1 }})
 }
 
-func (s *scene) createSecret(name string, size int) {
-	m := kind.Secret.New()
-	m.Namespace, m.Name, m.Data = "default", name, map[string][]byte{"k": make([]byte, size)}
-	_, _ = rand.Read(m.Data["k"]) // never fails
-	_, err := client.For(s.client(), kind.Secret).Create(s.t.Context(), m)
+func (s *scene) createFiller(name string, size int) {
+	var text strings.Builder // which members cannot compress
+	for text.Len() < size {
+		text.WriteString(rand.Text())
+	}
+	m := kind.Lease.New()
+	m.Namespace, m.Name, m.Annotations = "default", name, map[string]string{"k": text.String()}
+	_, err := client.For(s.client(), kind.Lease).Create(s.t.Context(), m)
 	s.must(err)
 }
 
@@ -164,11 +192,11 @@ func fillQuota(s *scene) func() {
 	s.fleet = agenttest.New(s.t, controlplane.Config{StorageQuota: 4 << 20})
 	created := 0
 	for ; s.plane().Health() == nil; created++ {
-		s.createSecret(fmt.Sprint("secret-", created), 50_000)
+		s.createFiller(fmt.Sprint("filler-", created), 50_000)
 	}
 	return func() {
 		for i := range created {
-			s.must(client.For(s.client(), kind.Secret).Delete(s.t.Context(), "default", fmt.Sprint("secret-", i)))
+			s.must(client.For(s.client(), kind.Lease).Delete(s.t.Context(), "default", fmt.Sprint("filler-", i)))
 		}
 	}
 }
@@ -181,7 +209,7 @@ func rejectManifest(s *scene) func() {
 		}
 		return nil
 	}}
-	const manifest = "{apiVersion: v1, kind: Secret, metadata: {namespace: default, name: seed}}"
+	const manifest = "{apiVersion: coordination.k8s.io/v1, kind: Lease, metadata: {namespace: default, name: seed}}"
 	s.startSite(controlplane.Config{Admission: []admission.Plugin{reject}, Manifest: manifest})
 	return func() { repaired.Store(true) }
 }

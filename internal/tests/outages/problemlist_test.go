@@ -1,7 +1,9 @@
 package outages
 
 import (
+	"context"
 	"fmt"
+	"net"
 	"net/http"
 	"net/http/httptest"
 	"strings"
@@ -12,6 +14,7 @@ import (
 	"github.com/stretchr/testify/require"
 	"go.uber.org/zap"
 	"go.uber.org/zap/zaptest/observer"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
 	"github.com/keelson-dev/keelson/agent"
 	"github.com/keelson-dev/keelson/apiserver/authn"
@@ -23,6 +26,7 @@ import (
 	"github.com/keelson-dev/keelson/internal/agentapi"
 	"github.com/keelson-dev/keelson/internal/cluster/problems"
 	"github.com/keelson-dev/keelson/internal/tests/testenv"
+	"github.com/keelson-dev/keelson/store"
 )
 
 func (s *scene) eventReasons() (reasons []string) {
@@ -30,6 +34,7 @@ func (s *scene) eventReasons() (reasons []string) {
 	s.must(err)
 	for _, e := range page.Items {
 		if e.Source.Component == "problems" {
+			require.NotEmpty(s.t, e.InvolvedObject.UID, "kubectl describe selects by it")
 			reasons = append(reasons, e.Reason+" "+e.InvolvedObject.Name)
 		}
 	}
@@ -198,5 +203,35 @@ func TestAControlPlaneThatDoesNotListenServesItsProblems(t *testing.T) {
 		(&Site{network: newNetwork(), t: s.t}).background(cp.Run)
 		s.touchWidget("default", "w")
 		s.awaitProblem(problems.ReconcileFailing)
+	})
+}
+
+// Members without an HTTPS API cannot ask each other, so a follower does what it does when the leader runs an earlier release.
+func TestAFollowerJudgesByItselfIfTheLeaderHasNoList(t *testing.T) {
+	inScene(t, func(s *scene) {
+		site := &Site{network: newNetwork(), t: s.t}
+		peers := []store.Peer{{Name: "x", Addr: "x"}, {Name: "y", Addr: "y"}}
+		var members []*Member
+		for _, peer := range peers {
+			m := &Member{}
+			dial := func(ctx context.Context, address string) (net.Conn, error) { return site.dial(ctx, peer.Name, address) }
+			cfg := controlplane.Config{Kinds: []*kind.Kind{widgets.Kind()}, Member: &controlplane.MemberConfig{
+				Name: peer.Name, Peers: peers, Listener: site.listen(peer.Name, peer.Name), Disk: &m.disk, Dial: dial,
+			}}
+			var err error
+			m.ControlPlane, err = controlplane.New(cfg)
+			s.must(err)
+			site.background(m.Run)
+			members = append(members, m)
+		}
+		s.member = members[0]
+		s.touchWidget("default", "w")
+		s.setReady(metav1.ConditionFalse)
+		time.Sleep(time.Minute)
+		for _, s.member = range members {
+			list := s.list()
+			require.Equal(s.t, adminapi.ProblemCount{Warnings: 1}, list.Count())
+			require.Equal(s.t, problems.ObjectUnhealthy, list.Current[0].Cause)
+		}
 	})
 }
