@@ -13,6 +13,8 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/keelson-dev/keelson/agent"
+	"github.com/keelson-dev/keelson/apiserver/authn"
+	"github.com/keelson-dev/keelson/apiserver/authz"
 	"github.com/keelson-dev/keelson/controlplane"
 	"github.com/keelson-dev/keelson/dashboard"
 	"github.com/keelson-dev/keelson/internal/conn/memnet"
@@ -36,6 +38,10 @@ func startTrio(t *testing.T) *trio {
 		join.Address = fmt.Sprintf("192.0.2.%d:6443", i)
 		cfg.DataDir, cfg.Listener, cfg.Join = t.TempDir(), memnet.Listen(join.Address), join
 		listeners.Store(join.Address, cfg.Listener)
+		cfg.Tokens["carol-token"] = authn.User{Name: "carol"}
+		cfg.Authorizers = []authz.Authorizer{authz.Func(func(_ context.Context, a authz.Attributes) (authz.Decision, error) {
+			return authz.Decision{Allowed: a.User.Name == "carol" && i == 3}, nil // as for the user of the flag --dashboard
+		})}
 		member, err := controlplane.New(cfg)
 		require.NoError(t, err)
 		c.members, c.stops = append(c.members, member), append(c.stops, run(t, member))
@@ -122,6 +128,7 @@ func TestEveryMemberShowsTheSame(t *testing.T) {
 			for _, want := range wants {
 				require.Contains(t, text, want, query)
 			}
+			require.Equal(t, text, samePage(t, c.members[2:], "carol-token", query), "only the third member authorizes carol")
 		}
 		require.Contains(t, samePage(t, c.members, "bob-token", "?ns=default"), "Units by state")
 		tenants := samePage(t, c.members, "bob-token", task+"two")
@@ -133,6 +140,7 @@ func TestEveryMemberShowsTheSame(t *testing.T) {
 		c.stops[0]()
 		time.Sleep(5*time.Minute + 500*time.Millisecond)
 		overview := samePage(t, c.members[1:], "admin-token", "?")
+		require.Contains(t, overview, "MemberUnhealthy Member member-1")
 		require.Contains(t, overview, "gpu requested 75% 3 of 4")
 		require.Regexp(t, `Units by state .*1 ready .*1 waiting 1 asleep or suspended .*Incomplete: only the last [45]m`, overview)
 	})

@@ -50,7 +50,8 @@ func TestMembersAndLossOfQuorum(t *testing.T) {
 
 		stop()
 		time.Sleep(30 * time.Second)
-		require.Regexp(t, `The API server is unavailable .* second Voter \S+ NotReady it does not respond`, ann.text("?"))
+		require.Regexp(t, `^Overview 1 failure The API server is unavailable .* NoQuorum .* second Voter \S+ NotReady it does not respond`,
+			ann.text("?"))
 		require.Contains(t, ann.source("?kind=pods", http.StatusServiceUnavailable), "The API server is unavailable")
 		require.NotContains(t, account.send(get("?")).Body.String(), "Log in")
 

@@ -124,7 +124,8 @@ func (p problem) When() string {
 	case p.Ended.IsZero():
 		return fmt.Sprintf("for %s, since %s", age(p.Since), began)
 	}
-	return fmt.Sprintf("ended %s ago, lasted %s from %s", age(p.Ended), duration.HumanDuration(max(time.Second, p.Ended.Sub(p.Since))), began)
+	lasted := duration.HumanDuration(max(time.Second, p.Ended.Sub(p.Since)))
+	return fmt.Sprintf("ended %s ago, lasted %s from %s", age(p.Ended), lasted, began)
 }
 
 func (v *viewer) describeAll(p *page, reported []adminapi.Problem) (all []problem) {

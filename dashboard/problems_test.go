@@ -56,24 +56,26 @@ func TestAFailingControllerIsNeverGreen(t *testing.T) {
 		createTask(t, fleet.Client(), "default", "one", 1)
 		fleet.Advance(time.Minute)
 		const task, table = "?kind=tasks.example.com&object=default/one", "?kind=tasks.example.com"
-		const problem = `ReconcileFailing Task one default for \d+s, since Jan 1 00:0\S+ UTC .*the <b>ledger</b> is closed What to do: \w+`
-		require.Regexp(t, `^Overview 1 warning Needs attention `+problem+`.* Tasks 1 1 with problems`, ann.text("?"))
+		const problem = `for \d+s, since Jan 1 00:0\S+ UTC .*the <b>ledger</b> is closed What to do: \w+`
+		require.Regexp(t, `^Overview 1 warning Needs attention ReconcileFailing Task one default `+problem+`.* Tasks 1 1 with problems`,
+			ann.text("?"))
 		require.Contains(t, links(ann.source("?", http.StatusOK), `class="name" href="([^"]*)"`)[0], "object=default%2Fone")
 		require.Equal(t, "warning ReconcileFailing", ann.badge(task))
-		require.Regexp(t, "Problems "+problem, ann.text(task))
+		require.Regexp(t, "Problems ReconcileFailing "+problem, ann.text(task))
 		require.Regexp(t, `1 with problems .* one default Running true a .* ReconcileFailing .*is closed`, ann.text(table))
 		require.NotContains(t, ann.source(table, http.StatusOK), ` good"`)
 		require.Equal(t, []string{"one"}, ann.names(table+"&q=has:problem"))
 		require.Contains(t, ann.text("?view=search&q=is:unhealthy"), "Task one default ReconcileFailing")
 		require.Contains(t, ann.text("?ns=bobs"), "Overview 1 warning Needs attention In other namespaces: 1 warning.")
-		require.Contains(t, bob.text("?ns=bobs"), "Overview 1 warning Needs attention Not shown, because you lack the permission: 1 warning.")
+		require.Contains(t, bob.text("?ns=bobs"),
+			"Overview 1 warning Needs attention Not shown, because you lack the permission: 1 warning.")
 		require.NotContains(t, bob.text("?ns=bobs"), "ledger")
 
 		broken.Store(false)
 		fleet.Advance(8 * time.Hour)
-		const ended = `Recently ended problems ReconcileFailing Task one default ended 7h59m ago, lasted \d+s from Jan 1 `
-		require.Regexp(t, `^Overview Healthy .*`+ended, ann.text("?"))
-		require.Regexp(t, ended, ann.text(task))
+		const ended = `ended 7h59m ago, lasted \d+s from Jan 1 `
+		require.Regexp(t, `^Overview Healthy .* Recently ended problems ReconcileFailing Task one default `+ended, ann.text("?"))
+		require.Regexp(t, "Recently ended problems ReconcileFailing "+ended, ann.text(task))
 		require.Equal(t, "good Running", ann.badge(task))
 		require.NotContains(t, bob.text("?ns=bobs"), "ledger")
 	})
@@ -89,7 +91,8 @@ func TestMoreProblemsThanTheListHas(t *testing.T) {
 		}
 		fleet.Advance(time.Minute)
 		ann := logIn(t, dashboard.New(fleet.ControlPlane()), "admin-token")
-		require.Regexp(t, `^Overview 101 warnings .* and 92 more Show all Not listed, .*: 1 warning. Tasks 101 101 with problems`, ann.text("?"))
+		require.Regexp(t, `^Overview 101 warnings .* and 92 more Show all Not listed, .*: 1 warning. Tasks 101 101 with problems`,
+			ann.text("?"))
 		require.Equal(t, 100, strings.Count(ann.text("?problems=all"), "ReconcileFailing Task"))
 		require.Empty(t, ann.names("?kind=tasks.example.com&q=is:healthy"))
 		require.Empty(t, ann.names("?kind=tasks.example.com&ns=default&q=is:healthy"))

@@ -1,4 +1,5 @@
 // Uses the dashboard in headless Chromium. TestBrowser passes the URL of its server. With $SCREENSHOTS, pictures go to that directory.
+// docs/dashboard.png is fleet-broken-wide.png.
 import assert from "node:assert/strict";
 import os from "node:os";
 import { chromium } from "playwright-core";
