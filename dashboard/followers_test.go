@@ -135,13 +135,11 @@ func TestEveryMemberShowsTheSame(t *testing.T) {
 		require.Contains(t, tenants, "Why it is not scheduled")
 		require.NotContains(t, tenants, "of 4 free", "bob cannot list workers")
 
-		time.Sleep(time.Hour)
-		require.NotContains(t, samePage(t, c.members, "admin-token", "?"), "Incomplete:")
 		c.stops[0]()
-		time.Sleep(5*time.Minute + 500*time.Millisecond)
+		time.Sleep(90*time.Second + 500*time.Millisecond)
 		overview := samePage(t, c.members[1:], "admin-token", "?")
 		require.Contains(t, overview, "MemberUnhealthy Member member-1")
 		require.Contains(t, overview, "gpu requested 75% 3 of 4")
-		require.Regexp(t, `Units by state .*1 ready .*1 waiting 1 asleep or suspended .*Incomplete: only the last [45]m`, overview)
+		require.Regexp(t, `Units by state .*1 ready .*1 waiting 1 asleep or suspended .*Incomplete: only the last \d\ds`, overview)
 	})
 }

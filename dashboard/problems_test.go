@@ -72,8 +72,8 @@ func TestAFailingControllerIsNeverGreen(t *testing.T) {
 		require.NotContains(t, bob.text("?ns=bobs"), "ledger")
 
 		broken.Store(false)
-		fleet.Advance(8 * time.Hour)
-		const ended = `ended 7h59m ago, lasted \d+s from Jan 1 `
+		fleet.Advance(20 * time.Minute)
+		const ended = `ended 19m ago, lasted \d+s from Jan 1 `
 		require.Regexp(t, `^Overview Healthy .* Recently ended problems ReconcileFailing Task one default `+ended, ann.text("?"))
 		require.Regexp(t, "Recently ended problems ReconcileFailing "+ended, ann.text(task))
 		require.Equal(t, "good Running", ann.badge(task))

@@ -44,7 +44,6 @@ type row struct {
 	checked         health             // the result of the application's check
 	problems        []adminapi.Problem // failures and warnings; nil in the cache
 
-	deleting    bool
 	draining    bool // it is an agent that takes no new units
 	waiting     bool // it is a unit without an agent
 	selects     bool // it is a Service that selects pods
@@ -223,7 +222,7 @@ func (t *table) newRow(w *wireRow) *row {
 	r := &row{
 		namespace: meta.Namespace, name: meta.Name, uid: meta.UID, created: parseTime(meta.CreationTimestamp),
 		cells: make([]string, len(t.columns)), allocatable: w.Object.Status.Allocatable, event: w.Object.event(),
-		deleting: meta.DeletionTimestamp != "", waiting: w.Object.Status.queued(), rollout: rolloutOf(&w.Object),
+		waiting: w.Object.Status.queued(), rollout: rolloutOf(&w.Object),
 		selects: len(w.Object.Spec.Selector) > 0 && w.Object.Spec.Type != string(corev1.ServiceTypeExternalName),
 		serves:  slices.ContainsFunc(w.Object.Endpoints, wireEndpoint.ready),
 	}
