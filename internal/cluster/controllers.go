@@ -20,11 +20,11 @@ import (
 	"github.com/keelson-dev/keelson/controller/clusterroleaggregation"
 	"github.com/keelson-dev/keelson/controller/garbage"
 	"github.com/keelson-dev/keelson/controller/namespace"
+	"github.com/keelson-dev/keelson/internal/adminapi/problems"
 	"github.com/keelson-dev/keelson/internal/certs/trust"
 	"github.com/keelson-dev/keelson/internal/cluster/agents/fleet"
 	"github.com/keelson-dev/keelson/internal/cluster/clusterpki"
 	"github.com/keelson-dev/keelson/internal/cluster/membership"
-	"github.com/keelson-dev/keelson/internal/cluster/problems"
 	"github.com/keelson-dev/keelson/internal/rungroup"
 	"github.com/keelson-dev/keelson/scheduler"
 )

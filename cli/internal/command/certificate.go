@@ -19,7 +19,7 @@ import (
 	"github.com/keelson-dev/keelson/apiserver/client/https"
 	"github.com/keelson-dev/keelson/controlplane"
 	"github.com/keelson-dev/keelson/internal/adminapi"
-	"github.com/keelson-dev/keelson/internal/cluster/problems"
+	"github.com/keelson-dev/keelson/internal/adminapi/problems"
 )
 
 func (p *Program) kubeconfigCommand() *cobra.Command {

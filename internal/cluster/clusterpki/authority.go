@@ -21,6 +21,8 @@ type authority struct {
 	hash  string // of the key
 	key   crypto.PrivateKey
 	chain []*x509.Certificate // the issuers of an intermediate CA, nearest first
+
+	selfSigned bool // checked once, since expiries are polled
 }
 
 // parseAuthority reads a CA from PEM. The certificates after the first are its chain, as far as each signs the one before.
@@ -38,7 +40,8 @@ func parseAuthority(certPEM, keyPEM []byte) (*authority, error) {
 	for n < len(certs) && pki.KeyHash(certs[n]) != pki.KeyHash(certs[n-1]) && certs[n-1].CheckSignatureFrom(certs[n]) == nil {
 		n++
 	}
-	return &authority{CA: ca, cert: certs[0], hash: ca.KeyHash(), key: pair.PrivateKey, chain: certs[1:n]}, nil
+	selfSigned := certs[0].CheckSignatureFrom(certs[0]) == nil
+	return &authority{CA: ca, cert: certs[0], hash: ca.KeyHash(), key: pair.PrivateKey, chain: certs[1:n], selfSigned: selfSigned}, nil
 }
 
 // fullPEM returns the CA's certificate and its chain.

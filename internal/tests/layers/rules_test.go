@@ -168,7 +168,7 @@ var rules = []rule{
 		"internal/stack", "internal/conn/streamlimit", "internal/conn/wellknown", "apiserver/authn", "internal/rungroup",
 	}, "it limits the clients of any HTTP server"},
 	{"internal/certs/trust", []string{"apiserver/authn"}, "agents import it, and must not link the store"},
-	{"internal/cluster/problems", []string{
+	{"internal/adminapi/problems", []string{
 		"agent", "apiserver/client", "apiserver/kind", "controller", "store", "internal/adminapi", "internal/agentapi",
 		"internal/collection/shortlist", "internal/rungroup", "internal/unit/unitstate", "internal/unit/unitstatus",
 	}, "it judges values, also in the command line"},
@@ -216,7 +216,7 @@ var rules = []rule{
 		"internal/unit/logstream", "internal/kubernetes/unknownfields",
 		"internal/conn/duplex", "internal/node/nodebootstrap", "internal/rungroup", "cli/internal/...", "agent", "controlplane",
 		"dashboard", "store", "apiserver/...", "controller", "scheduler", "internal/agentapi", "internal/adminapi", "internal/yamlfile",
-		"internal/kubernetes/jsonpath", "internal/collection/shortlist", "internal/unit/restart", "internal/cluster/problems",
+		"internal/kubernetes/jsonpath", "internal/collection/shortlist", "internal/unit/restart", "internal/adminapi/problems",
 	}, "a command line for orchestrators without pods"},
 	{"cli/clustercli", []string{"", "cli/...", "agent", "apiserver/builtin", "dashboard", "kubelet/...", "proxy/...", "runtime/..."}, "it adds what needs the kubelet, which cli must not link"},
 	{"internal/adminapi", []string{"internal/agentapi", "internal/conn/wellknown"}, "control planes and their command line both import these types"},
