@@ -54,7 +54,8 @@ func (c *Core) eventTarget(o adminapi.ProblemObject) kind.Instance {
 		k = served[at].Stored()
 	}
 	target := &metav1.PartialObjectMetadata{
-		TypeMeta: metav1.TypeMeta{APIVersion: k.APIVersion(), Kind: k.Name}, ObjectMeta: metav1.ObjectMeta{Namespace: o.Namespace, Name: o.Name},
+		TypeMeta:   metav1.TypeMeta{APIVersion: k.APIVersion(), Kind: k.Name},
+		ObjectMeta: metav1.ObjectMeta{Namespace: o.Namespace, Name: o.Name},
 	}
 	ctx, cancel := context.WithTimeout(context.Background(), factTimeout)
 	defer cancel()
@@ -110,7 +111,8 @@ func (c *Core) ownFacts(ctx context.Context) problems.Facts {
 
 func (c *Core) report(health []string) problems.Report {
 	r := problems.Report{
-		Member: c.memberName(), Health: health, Certificates: c.certificates(), Backups: c.backups.status.Load(), Outages: c.outages.recent(),
+		Member: c.memberName(), Health: health, Certificates: c.certificates(), Backups: c.backups.status.Load(),
+		Outages: c.outages.recent(),
 	}
 	if status, err := c.Store.Status(context.Background()); err == nil { // from memory
 		r.DiskFree, r.StoreBytes = max(status.DiskFree, 0), status.Bytes

@@ -51,7 +51,8 @@ func (c *Core) Problems(ctx context.Context) (current, ended []Problem, _ error)
 	convert := func(from []adminapi.Problem) (to []Problem) {
 		for _, p := range from {
 			to = append(to, Problem{
-				Cause: p.Cause, Severity: string(p.Severity), Resource: p.Object.Resource, Namespace: p.Object.Namespace, Name: p.Object.Name,
+				Cause: p.Cause, Severity: string(p.Severity),
+				Resource: p.Object.Resource, Namespace: p.Object.Namespace, Name: p.Object.Name,
 				Message: p.Message, Remedy: p.Remedy, Since: p.Since, Ended: p.Ended,
 			})
 		}

@@ -52,7 +52,9 @@ type Outage struct {
 
 // FactsOf returns what a member of any release reports as its status.
 func FactsOf(s *adminapi.Status) Facts {
-	f := Facts{Members: s.Members, CARotation: s.CARotation, Founders: s.Founders, UnreportedAgents: s.UnreportedAgents, HeldRuns: s.HeldRuns}
+	f := Facts{
+		Members: s.Members, CARotation: s.CARotation, Founders: s.Founders, UnreportedAgents: s.UnreportedAgents, HeldRuns: s.HeldRuns,
+	}
 	if s.Storage != nil { // otherwise it has only listed the members
 		f.Reports = []Report{{Member: s.Member, Health: s.Problems, Certificates: s.Certificates, Backups: s.Backups}}
 	}

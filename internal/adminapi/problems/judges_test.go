@@ -50,8 +50,10 @@ func TestSets(t *testing.T) {
 		"slow to wake": {
 			unit: agent.UnitStatus{Phase: agent.Running, QueuedAt: ago(61 * time.Second), Keelson: slept}, want: "SetUnavailable",
 		},
-		"stand-in":       {unit: agent.UnitStatus{Phase: agent.Bound, Reason: unitstate.ReasonStandIn}},
-		"lost stand-in":  {unit: agent.UnitStatus{Phase: agent.Bound, Reason: unitstate.ReasonStandIn, AgentLost: true}, want: "SetUnavailable"},
+		"stand-in": {unit: agent.UnitStatus{Phase: agent.Bound, Reason: unitstate.ReasonStandIn}},
+		"lost stand-in": {
+			unit: agent.UnitStatus{Phase: agent.Bound, Reason: unitstate.ReasonStandIn, AgentLost: true}, want: "SetUnavailable",
+		},
 		"falling asleep": {unit: agent.UnitStatus{Phase: agent.Running, Reason: unitstate.ReasonStoppingToSleep}},
 	} {
 		set := &anySet{}
@@ -73,7 +75,8 @@ func TestCrashLoops(t *testing.T) {
 	judge := func(restart agent.RestartPolicy, between, running time.Duration) string {
 		s := &agent.UnitStatus{Phase: agent.Running, StartedAt: ago(running), Policy: agent.Policy{Restart: restart}}
 		s.Keelson = &agent.ExtendedStatus{
-			LastStop: &agent.Stop{Reason: unitstate.ReasonError, At: *ago(running)}, EarlierFailure: &agent.Stop{At: *ago(running + between)},
+			LastStop:       &agent.Stop{Reason: unitstate.ReasonError, At: *ago(running)},
+			EarlierFailure: &agent.Stop{At: *ago(running + between)},
 		}
 		return verdict(judgeUnit(cluster, s, now))
 	}

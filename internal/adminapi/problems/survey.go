@@ -44,7 +44,8 @@ func WithoutQuorum(facts Facts, since time.Time, hasLasted bool) []adminapi.Prob
 
 // Unreachable returns the problem of a member that gets no list from the one that runs the controllers.
 func Unreachable(err error) adminapi.Problem {
-	f := found(ControllersUnreachable, cluster, "cannot reach the member that runs the controllers, so this list is incomplete: "+err.Error())
+	const message = "cannot reach the member that runs the controllers, so this list is incomplete: "
+	f := found(ControllersUnreachable, cluster, message+err.Error())
 	f.Since = time.Now()
 	return f.Problem
 }

@@ -54,7 +54,7 @@ func newCA(name string, lifetime time.Duration) (*authority, error) {
 // generated reports whether this package created the CA, and so may extend it.
 func (a *authority) generated() bool {
 	name := a.cert.Subject.CommonName
-	return (name == clusterCAName || name == frontProxyCAName || strings.HasPrefix(name, rotatedCAPrefix)) && a.cert.CheckSignatureFrom(a.cert) == nil
+	return (name == clusterCAName || name == frontProxyCAName || strings.HasPrefix(name, rotatedCAPrefix)) && a.selfSigned
 }
 
 // revalidate returns a, or a with a new certificate if this package created it and it is near its expiry or not valid yet.

@@ -168,10 +168,6 @@ var rules = []rule{
 		"internal/stack", "internal/conn/streamlimit", "internal/conn/wellknown", "apiserver/authn", "internal/rungroup",
 	}, "it limits the clients of any HTTP server"},
 	{"internal/certs/trust", []string{"apiserver/authn"}, "agents import it, and must not link the store"},
-	{"internal/adminapi/problems", []string{
-		"agent", "apiserver/client", "apiserver/kind", "controller", "store", "internal/adminapi", "internal/agentapi",
-		"internal/collection/shortlist", "internal/rungroup", "internal/unit/unitstate", "internal/unit/unitstatus",
-	}, "it judges values, also in the command line"},
 	{"internal/cluster/storagequota", []string{"store"}, "it decides the quota, which the API server enforces"},
 	{"internal/cluster/admissionchain", []string{"apiserver/authn", "apiserver/kind", "apiserver/admission"},
 		"it knows plugins by name, so that a program links only its own"},
@@ -219,7 +215,12 @@ var rules = []rule{
 		"internal/kubernetes/jsonpath", "internal/collection/shortlist", "internal/unit/restart", "internal/adminapi/problems",
 	}, "a command line for orchestrators without pods"},
 	{"cli/clustercli", []string{"", "cli/...", "agent", "apiserver/builtin", "dashboard", "kubelet/...", "proxy/...", "runtime/..."}, "it adds what needs the kubelet, which cli must not link"},
-	{"internal/adminapi", []string{"internal/agentapi", "internal/conn/wellknown"}, "control planes and their command line both import these types"},
+	{"internal/adminapi/problems", []string{
+		"agent", "apiserver/client", "apiserver/kind", "controller", "store", "internal/adminapi", "internal/agentapi",
+		"internal/collection/shortlist", "internal/rungroup", "internal/unit/unitstate", "internal/unit/unitstatus",
+	}, "it judges values, also in the command line"},
+	{"internal/adminapi", []string{"internal/agentapi", "internal/conn/wellknown"},
+		"control planes and their command line both import these types"},
 	{"store/internal/fault", nil, "kinds of errors stand below all that have them"},
 	{"store/internal/wal", []string{"store/internal/fault", "store/internal/filesystem"}, "a log store knows nothing of what is stored, and the store brings it"},
 	{"store/wal", []string{"store", "store/internal/wal"}, "the face of the log store that the store brings, in the store's terms"},
@@ -286,7 +287,7 @@ var rules = []rule{
 		"apiserver/internal/objectmeta", "internal/telemetry/profiling", "internal/release", "apiserver/internal/apimetrics",
 		"internal/collection/ttlcache", "apiserver/packed", "apiserver/audit", "apiserver/kind", "apiserver/client", "apiserver/authn",
 		"apiserver/authz", "apiserver/table", "apiserver/openapi", "apiserver/fieldmanager", "apiserver/flow", "apiserver/nodeproxy",
-		"apiserver/internal/footprint", "apiserver/internal/budget", "internal/host/memlimit",
+		"apiserver/internal/footprint", "apiserver/internal/budget", "internal/host/memlimit", "internal/conn/wellknown",
 	}, "HTTP over the client contract; it never sees the server"},
 	{"apiserver/builtin", []string{
 		"apiserver/kind", "apiserver/client", "apiserver/admission", "apiserver/authn", "apiserver/authz", "apiserver/expr",

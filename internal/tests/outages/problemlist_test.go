@@ -6,7 +6,6 @@ import (
 	"net"
 	"net/http"
 	"net/http/httptest"
-	"strings"
 	"sync/atomic"
 	"testing"
 	"time"
@@ -82,7 +81,7 @@ func TestAProblemCanBeFoundInTheMorning(t *testing.T) {
 		require.Len(s.t, current, 1)
 		require.Equal(s.t, "notice", current[0].Severity)
 		require.Len(s.t, ended, 1)
-		require.Equal(s.t, "widgets.example.com default w", strings.Join([]string{ended[0].Resource, ended[0].Namespace, ended[0].Name}, " "))
+		require.Equal(s.t, []string{"widgets.example.com", "default", "w"}, []string{ended[0].Resource, ended[0].Namespace, ended[0].Name})
 	})
 }
 
