@@ -81,7 +81,7 @@ type ExtendedStatus struct {
 	DrainPeriod *metav1.Duration `json:"drainPeriod,omitempty"`
 
 	// EarlierFailure is the last failure, once a stop of another sort has replaced it in LastStop. See [UnitStatus.LastFailure].
-	// If LastStop is the second failure in a row, this has only the time of the first.
+	// While LastStop is itself a failure, this has only the time of the one before.
 	EarlierFailure *Stop `json:"earlierFailure,omitempty"`
 
 	// ArchivedAttempts is the number of the last attempt that Units.ArchiveAttempt has taken.

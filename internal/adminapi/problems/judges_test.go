@@ -80,8 +80,8 @@ func TestCrashLoops(t *testing.T) {
 		}
 		return verdict(judgeUnit(cluster, s, now))
 	}
-	require.Equal(t, CrashLoop, judge(agent.Always, unitstatus.LoopInterval, healthyRun-time.Second))
-	require.Empty(t, judge(agent.Always, unitstatus.LoopInterval+time.Second, 0))
+	require.Equal(t, CrashLoop, judge(agent.Always, loopInterval, healthyRun-time.Second))
+	require.Empty(t, judge(agent.Always, loopInterval+time.Second, 0))
 	require.Empty(t, judge(agent.Always, time.Second, healthyRun))
 	require.Empty(t, judge("", time.Second, 0), "a job's retries are bounded")
 }

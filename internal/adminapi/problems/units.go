@@ -16,6 +16,9 @@ const (
 	// healthyRun is how long a run must last to end a crash loop. A set counts a unit as ready again after the same time.
 	healthyRun = time.Minute
 
+	// loopInterval is the longest time between two failures of a crash loop. It exceeds the longest back-off of a restart.
+	loopInterval = 10 * time.Minute
+
 	// startPatience outlasts the first retries of a start, and a registry or a mount that is briefly unavailable.
 	startPatience = 20 * time.Second
 )
@@ -34,6 +37,9 @@ func judgeUnit(object adminapi.ProblemObject, s *agent.UnitStatus, now time.Time
 	}
 	hasRecovered := s.Phase == agent.Running && s.StartedAt != nil && now.Sub(s.StartedAt.Time) >= healthyRun
 	if s.Policy.Restart == "" || hasRecovered || !unitstatus.FailsRepeatedly(s) {
+		return nil
+	}
+	if s.LastStop().At.Sub(s.Keelson.EarlierFailure.At.Time) > loopInterval {
 		return nil
 	}
 	return []finding{crashLoop(object, unitstatus.DescribeStop(s.LastStop()))}
@@ -82,7 +88,7 @@ func preventsStart(reason string) bool {
 // repeatedFailure returns the last run of a container in a crash loop, or nil.
 func repeatedFailure(c *corev1.ContainerStatus, now time.Time) *corev1.ContainerStateTerminated {
 	last := c.LastTerminationState.Terminated
-	if last == nil || c.RestartCount < 2 || last.FinishedAt.Sub(last.StartedAt.Time) > unitstatus.LoopInterval {
+	if last == nil || c.RestartCount < 2 || last.FinishedAt.Sub(last.StartedAt.Time) > loopInterval {
 		return nil
 	}
 	hasRecovered := c.State.Running != nil && now.Sub(c.State.Running.StartedAt.Time) >= healthyRun

@@ -49,14 +49,8 @@ func JustWoken(s *agent.UnitStatus, now time.Time) bool {
 	return woken && s.QueuedAt != nil && now.Sub(s.QueuedAt.Time) < wakeUpTime
 }
 
-// LoopInterval is the longest time between two failures of a crash loop.
-const LoopInterval = 10 * time.Minute
-
-// FailsRepeatedly reports whether a unit's last two stops were both failures, within LoopInterval.
+// FailsRepeatedly reports whether a unit's last stop was a failure, and not its first.
 func FailsRepeatedly(s *agent.UnitStatus) bool {
 	stop := s.LastStop()
-	if stop == nil || !unitstate.IsFailure(stop.Reason) || s.Keelson.EarlierFailure == nil {
-		return false
-	}
-	return stop.At.Sub(s.Keelson.EarlierFailure.At.Time) <= LoopInterval
+	return stop != nil && unitstate.IsFailure(stop.Reason) && s.Keelson.EarlierFailure != nil
 }

@@ -81,11 +81,14 @@ func extend(was, now *agent.UnitStatus, w Write) {
 		}
 	}
 	if stop != was.LastStop() {
-		now.Keelson.EarlierFailure = earlierFailure(was, now, stop)
+		now.Keelson.EarlierFailure = earlierFailure(was, stop)
 	}
 	now.Keelson.Cause = string(causeAfter(was, now))
 	applyNeeds(was, now, w)
 	ends, unbinds := now.Ended() && !was.Ended(), was.Agent != "" && now.Agent == ""
+	if ends && FailsRepeatedly(now) { // it is in no loop any more
+		now.Keelson.EarlierFailure = nil
+	}
 	for _, f := range statusFields {
 		if ends && f.untilEnded || unbinds && f.untilUnbound {
 			f.in(now).SetZero()
@@ -143,14 +146,12 @@ func lastStop(was, now *agent.UnitStatus, at time.Time) *agent.Stop {
 
 // earlierFailure returns ExtendedStatus.EarlierFailure after a new stop. A failure is stored only once, which keeps a failed unit within
 // what it has paid the storage quota for. Of one that another follows, only the time stays, for FailsRepeatedly.
-func earlierFailure(was, now *agent.UnitStatus, stop *agent.Stop) *agent.Stop {
-	switch last := was.LastStop(); {
-	case !unitstate.IsFailure(stop.Reason):
-		return was.LastFailure()
-	case last != nil && unitstate.IsFailure(last.Reason) && !now.Ended():
+func earlierFailure(was *agent.UnitStatus, stop *agent.Stop) *agent.Stop {
+	last := was.LastFailure()
+	if last != nil && unitstate.IsFailure(stop.Reason) {
 		return &agent.Stop{At: last.At}
 	}
-	return nil
+	return last
 }
 
 // newStop returns the reason, message and exit code of the stop that a write reveals, or nil.
