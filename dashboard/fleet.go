@@ -3,6 +3,7 @@ package dashboard
 import (
 	"cmp"
 	"context"
+	"net/url"
 	"slices"
 
 	"github.com/keelson-dev/keelson/internal/agentapi"
@@ -20,7 +21,7 @@ type pool struct {
 }
 
 type agentRow struct {
-	problem
+	item
 	Shares []share
 }
 
@@ -31,13 +32,13 @@ type queue struct {
 }
 
 type waitingUnit struct {
-	problem
+	item
 	Position int // 0 if unknown
 }
 
 // rolloutRow is a workload that is being rolled out, on the overview.
 type rolloutRow struct {
-	problem
+	item
 	*rollout
 }
 
@@ -47,17 +48,17 @@ func isAgent(r *row) bool {
 
 // addFleet adds the agents, the waiting units and the rollouts among the listed objects.
 func (v *viewer) addFleet(ctx context.Context, p *page, o *overview, listings []listing) {
-	var waiting []problem
+	var waiting []item
 	for _, l := range listings {
 		if !l.resource.Namespaced && slices.ContainsFunc(l.table.rows, isAgent) {
 			o.Pools = append(o.Pools, v.pool(ctx, p, l))
 		}
 		for _, r := range l.table.rows {
 			if r.waiting {
-				waiting = append(waiting, problem{Namespace: r.namespace, Name: r.name, Created: r.created, resource: l.resource})
+				waiting = append(waiting, item{Namespace: r.namespace, Name: r.name, Created: r.created, resource: l.resource})
 			}
 			if r.rollout != nil && len(o.Rollouts) < overviewRows {
-				o.Rollouts = append(o.Rollouts, rolloutRow{problemOf(p, l.resource, r), r.rollout})
+				o.Rollouts = append(o.Rollouts, rolloutRow{itemOf(p, l.resource, r), r.rollout})
 			}
 		}
 	}
@@ -68,34 +69,35 @@ func (v *viewer) addFleet(ctx context.Context, p *page, o *overview, listings []
 
 // pool sums up the agents, and keeps those that are least healthy.
 func (v *viewer) pool(ctx context.Context, p *page, l listing) pool {
-	out, targets, total := pool{Resource: l.resource, Total: len(l.table.rows)}, v.targets(ctx), newCapacity()
+	out := pool{Resource: l.resource, Total: len(l.table.rows)}
 	for _, r := range l.table.rows {
 		if slices.Contains(r.labels, agentapi.ReadyLabel+"=true") && !r.draining {
 			out.Ready++
-			if t := targets[r.uid]; t != nil {
-				total.add(t)
-			}
 		}
 	}
-	out.Shares = total.shares()
 	rows := slices.Clone(l.table.rows)
 	slices.SortStableFunc(rows, func(a, b *row) int { return cmp.Compare(b.health.Tone, a.health.Tone) })
-	for _, r := range rows[:min(len(rows), overviewRows)] {
-		out.Agents = append(out.Agents, agentRow{problemOf(p, l.resource, r), sharesOf(targets[r.uid])})
+	rows = rows[:min(len(rows), overviewRows)]
+	query := url.Values{"total": {"true"}}
+	for _, r := range rows {
+		query.Add("name", r.name)
+	}
+	capacity := v.capacity(ctx, l.resource, query)
+	out.Shares = sharesOf(capacity.Total)
+	for _, r := range rows {
+		out.Agents = append(out.Agents, agentRow{item: itemOf(p, l.resource, r), Shares: sharesOf(capacity.Machines[r.name])})
 	}
 	return out
 }
 
-func (v *viewer) queue(ctx context.Context, p *page, waiting []problem) *queue {
+func (v *viewer) queue(ctx context.Context, p *page, waiting []item) *queue {
 	q := &queue{Total: len(waiting)}
-	slices.SortStableFunc(waiting, func(a, b problem) int { return a.Created.Compare(b.Created) })
+	slices.SortStableFunc(waiting, func(a, b item) int { return a.Created.Compare(b.Created) })
 	for _, unit := range waiting[:min(len(waiting), queueRows)] {
-		row := waitingUnit{problem: unit}
+		row := waitingUnit{item: unit}
 		row.Kind, row.Link = unit.resource.Kind, p.ObjectLink(unit.resource, unit.Namespace, unit.Name)
-		if obj, err := v.explainable(ctx, unit.resource, unit.Namespace, unit.Name); err == nil && obj != nil {
-			if e, err := v.explainer.Explain(ctx, obj); err == nil {
-				row.Position, row.Health.Message = e.Position, e.Message
-			}
+		if e, err := v.explain(ctx, unit.resource, unit.Namespace, unit.Name, 0); err == nil && e.Placement != nil {
+			row.Position, row.Health.Message = e.Placement.Position, e.Placement.Message
 		}
 		q.Units = append(q.Units, row)
 	}

@@ -41,6 +41,7 @@ func TestMembersAndLossOfQuorum(t *testing.T) {
 		require.NoError(t, err)
 		dir := t.TempDir()
 		_, stop := member("127.0.0.2:6443", dir, controlplane.JoinConfig{Servers: []string{"https://127.0.0.1:6443"}, CAHash: hash, Token: token, Name: "second"})
+		time.Sleep(30 * time.Second)
 		f := &fixture{Cluster: a, t: t}
 		ui := dashboard.New(a)
 		ann, account := logIn(t, ui, "admin-token"), logIn(t, ui, f.accountToken("viewer"))
@@ -49,7 +50,8 @@ func TestMembersAndLossOfQuorum(t *testing.T) {
 
 		stop()
 		time.Sleep(30 * time.Second)
-		require.Regexp(t, `The API server is unavailable .* second Voter \S+ NotReady it does not respond`, ann.text("?"))
+		require.Regexp(t, `^Overview 1 failure The API server is unavailable .* NoQuorum .* second Voter \S+ NotReady it does not respond`,
+			ann.text("?"))
 		require.Contains(t, ann.source("?kind=pods", http.StatusServiceUnavailable), "The API server is unavailable")
 		require.NotContains(t, account.send(get("?")).Body.String(), "Log in")
 

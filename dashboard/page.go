@@ -27,6 +27,7 @@ type page struct {
 	Resource   *resource
 	Failure    *failure
 	Notice     string // on the login page
+	Unknown    error  // why the list of problems is unknown
 
 	Overview *overview
 	Kinds    []resourceGroup
@@ -72,7 +73,7 @@ func link(query url.Values, pairs []string) string {
 }
 
 func templateFuncs() template.FuncMap {
-	return template.FuncMap{"age": age, "count": formatCount, "tone": wordTone}
+	return template.FuncMap{"age": age, "count": formatCount, "tone": wordTone, "shortage": describeShortage}
 }
 
 // age formats the time since t as kubectl does.

@@ -86,6 +86,6 @@ func TestServiceAccountSeesItsNamespace(t *testing.T) {
  roleRef: {apiGroup: rbac.authorization.k8s.io, kind: ClusterRole, name: view},
  subjects: [{kind: ServiceAccount, name: viewer, namespace: default}]}`)
 		time.Sleep(5 * time.Second)
-		require.Contains(t, logIn(t, f.ui, token).text("?"), "Deployment web default")
+		require.Contains(t, logIn(t, f.ui, token).text("?"), "Deployments 1 0 healthy")
 	})
 }

@@ -9,6 +9,7 @@ import (
 	"fmt"
 	"io"
 	"net/http"
+	"net/url"
 	"slices"
 	"strings"
 	"sync"
@@ -26,12 +27,14 @@ const (
 
 	// probeTimeout limits the requests that every page makes, so that an unavailable API server is reported soon.
 	probeTimeout = 5 * time.Second
+
+	// reportTimeout lets a member give up on the one that runs the controllers, and report that.
+	reportTimeout = 12 * time.Second
 )
 
 // viewer reads from the API server with one person's permissions, for the time of one page.
 type viewer struct {
 	api        http.Handler
-	explainer  explainer // may be nil
 	tables     *tableCache
 	token      string // empty if api serves as the viewer
 	trusted    bool   // api serves as the viewer
@@ -41,13 +44,13 @@ type viewer struct {
 
 	administrator bool
 	resources     resources
+	problems      problems
 	allowed       resources // those that the viewer may be able to list in the page's namespace
 }
 
 func (h *handler) viewer(r *http.Request, token string) *viewer {
 	v := &viewer{api: h.api, tables: h.tables, token: token, identity: sha256.Sum256([]byte(token)), remoteAddr: r.RemoteAddr}
 	v.checks = h.cfg.Health
-	v.explainer, _ = h.api.(explainer)
 	return v
 }
 
@@ -85,6 +88,13 @@ func (v *viewer) whoAmI(ctx context.Context) (string, error) {
 
 func (v *viewer) get(ctx context.Context, path string, into any) error {
 	return v.getAs(ctx, path, mediaJSON, into)
+}
+
+// report reads a route of package adminapi, which the member that runs the controllers serves for all.
+func (v *viewer) report(ctx context.Context, path string, query url.Values, into any) error {
+	ctx, cancel := context.WithTimeout(ctx, reportTimeout)
+	defer cancel()
+	return v.get(ctx, path+"?"+query.Encode(), into)
 }
 
 func (v *viewer) getAs(ctx context.Context, path, accept string, into any) error {

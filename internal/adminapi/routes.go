@@ -6,12 +6,16 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
 	"github.com/keelson-dev/keelson/internal/agentapi"
+	"github.com/keelson-dev/keelson/internal/conn/wellknown"
 )
 
 // The routes, with what they take and return.
 const (
 	StatusPath       = "/keelson/v1/status"        // GET: Status
 	ExplainPath      = "/keelson/v1/explain"       // GET with the parameters resource, namespace and name: Explanation
+	ProblemsPath     = wellknown.ProblemsPath      // GET, for one resource or object with the parameters of ExplainPath: ProblemList
+	CapacityPath     = "/keelson/v1/capacity"      // GET with the parameters resource, any number of name, and perhaps total: Capacity
+	ChartsPath       = "/keelson/v1/charts"        // GET, for one namespace with the parameter namespace: Charts
 	CAPath           = "/keelson/v1/ca"            // GET, or POST a controlplane.CARotation: controlplane.CAStatus
 	RevokePath       = "/keelson/v1/revoke"        // POST a Revocation: a metav1.Status, whose message is a warning
 	KubeconfigPath   = "/keelson/v1/kubeconfig"    // POST a KubeconfigRequest: Credentials
@@ -95,9 +99,26 @@ type Explanation struct {
 	Controllers []string   `json:"controllers"`
 	Placement   *Placement `json:"placement,omitempty"`   // nil unless the object waits for the scheduler
 	LastFailure string     `json:"lastFailure,omitempty"` // of a unit
+	Problems    []Problem  `json:"problems,omitempty"`    // the current ones, and then those that have ended
 
-	// Elsewhere is set instead if another member runs the controllers, and has the URLs of the others.
+	// Attempts has the parts of each line of Controllers. Earlier releases omit it.
+	Attempts []Attempt `json:"attempts,omitempty"`
+
+	// Elsewhere is set instead if another member runs the controllers and cannot be asked. It has the URLs of the others.
 	Elsewhere []string `json:"elsewhere,omitempty"`
+}
+
+// Attempt has fields of controller.Attempt.
+type Attempt struct {
+	Controller string    `json:"controller"`
+	Kind       string    `json:"kind"`
+	Namespace  string    `json:"namespace,omitempty"`
+	Name       string    `json:"name"`
+	Began      time.Time `json:"began,omitzero"`
+	Message    string    `json:"message,omitempty"`
+	Error      string    `json:"error,omitempty"`
+	Failures   int       `json:"failures,omitempty"`
+	Pending    bool      `json:"pending,omitempty"` // a reconcile is queued or running
 }
 
 // Placement is the scheduler's view of a unit.
@@ -106,6 +127,10 @@ type Placement struct {
 	Position    int      `json:"position,omitempty"` // in the queue, from 1
 	ReservedFor []string `json:"reservedFor,omitempty"`
 	Targets     []Target `json:"targets,omitempty"`
+
+	// Earlier releases omit these. The parameter targets limits Targets to that many of the nearest misses.
+	TargetResource string `json:"targetResource,omitempty"`
+	OmittedTargets int    `json:"omittedTargets,omitempty"`
 }
 
 // Target is the verdict on one agent or node.
@@ -113,6 +138,11 @@ type Target struct {
 	Name    string   `json:"name"`
 	Fits    bool     `json:"fits"`
 	Reasons []string `json:"reasons,omitempty"`
+
+	// Earlier releases omit these.
+	Plugins   []string   `json:"plugins,omitempty"` // one for each reason
+	Shortages []Shortage `json:"shortages,omitempty"`
+	Victims   []string   `json:"victims,omitempty"` // the units that would have to be preempted
 }
 
 // Revocation names the user whose certificates are revoked.

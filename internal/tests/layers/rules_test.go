@@ -29,6 +29,7 @@ var rules = []rule{
 	{"internal/host/memlimit", nil, "it reads the limits of the process"},
 	{"apiserver/internal/apimetrics", []string{"internal/kubernetes/featuregates"}, "it is told what to count"},
 	{"internal/telemetry/tracing", nil, "it is told what to trace"},
+	{"internal/telemetry/lasthour", nil, "it is told what to count"},
 	{"internal/telemetry/profiling", nil, "its callers authorize"},
 	{"internal/node/kubeletauth", []string{
 		"apiserver/kind", "apiserver/client/...", "internal/certs/trust", "internal/collection/ttlcache",
@@ -164,16 +165,17 @@ var rules = []rule{
 	}, "a token depends only on a binding, its agent and the keys"},
 	{"internal/cluster/agents/enrollment", []string{
 		"agent", "apiserver/authn", "apiserver/client", "apiserver/kind", "controller/certificate", "internal/agentapi",
-		"internal/cluster/agents/fleet",
+		"internal/cluster/agents/fleet", "controller",
 	}, "it knows no units"},
 	{"internal/cluster/agents", []string{
-		"internal/cluster/agents/...",
+		"internal/cluster/agents/...", "internal/adminapi",
 		"internal/unit/unitquota", "internal/cluster/membership", "internal/unit/placement", "internal/unit/matching",
 		"internal/collection/ttlcache", "internal/conn/unitcall", "internal/conn/wellknown",
 		"internal/conn/shares", "apiserver/quota", "internal/conn/dialog", "internal/conn/membody", "internal/unit/unitset", "agent",
 		"store", "scheduler/plugins", "internal/rungroup", "internal/conn/duplex", "internal/conn/tunnel", "apiserver/kind",
 		"apiserver/client", "apiserver/authn", "apiserver/authz", "apiserver/admission", "controller", "controller/certificate",
 		"controller/clusterinfo", "scheduler", "internal/agentapi", "internal/unit/logstream", "internal/host/heapsize",
+		"internal/adminapi", "internal/telemetry/lasthour",
 	}, "agents are supported through the extension points that applications have"},
 	{"internal/conn/shares", []string{
 		"internal/stack", "internal/conn/streamlimit", "internal/conn/wellknown", "apiserver/authn", "internal/rungroup",
@@ -224,7 +226,7 @@ var rules = []rule{
 		"internal/unit/logstream", "internal/kubernetes/unknownfields", "app", "internal/assembly",
 		"internal/conn/duplex", "internal/node/nodebootstrap", "internal/rungroup", "cli/internal/...", "agent", "controlplane",
 		"dashboard", "store", "apiserver/...", "controller", "scheduler", "internal/agentapi", "internal/adminapi", "internal/yamlfile",
-		"internal/kubernetes/jsonpath", "internal/collection/shortlist", "internal/unit/restart",
+		"internal/kubernetes/jsonpath", "internal/collection/shortlist", "internal/unit/restart", "internal/adminapi/problems",
 	}, "a command line for orchestrators without pods"},
 	{"cli/internal/cmdline", []string{
 		"agent", "app", "apiserver/client", "internal/agentapi", "internal/node/nodebootstrap", "internal/collection/shortlist",
@@ -232,7 +234,12 @@ var rules = []rule{
 	}, "a small agent links it, and no control plane"},
 	{"cli/agentcli", []string{"agent", "app", "cli/internal/cmdline"}, "a small agent links no control plane"},
 	{"cli/clustercli", []string{"", "cli/...", "agent", "apiserver/builtin", "dashboard", "kubelet/...", "proxy/...", "runtime/..."}, "it adds what needs the kubelet, which cli must not link"},
-	{"internal/adminapi", []string{"internal/agentapi"}, "control planes and their command line both import these types"},
+	{"internal/adminapi/problems", []string{
+		"agent", "apiserver/client", "apiserver/kind", "controller", "store", "internal/adminapi", "internal/agentapi",
+		"internal/collection/shortlist", "internal/rungroup", "internal/unit/unitstate", "internal/unit/unitstatus",
+	}, "it judges values, also in the command line"},
+	{"internal/adminapi", []string{"internal/agentapi", "internal/conn/wellknown"},
+		"control planes and their command line both import these types"},
 	{"store/internal/fault", nil, "kinds of errors stand below all that have them"},
 	{"store/internal/wal", []string{"store/internal/fault", "store/internal/filesystem"}, "a log store knows nothing of what is stored, and the store brings it"},
 	{"store/wal", []string{"store", "store/internal/wal"}, "the face of the log store that the store brings, in the store's terms"},
@@ -304,6 +311,7 @@ var rules = []rule{
 		"internal/collection/ttlcache", "apiserver/packed", "apiserver/audit", "apiserver/kind", "apiserver/client", "apiserver/authn",
 		"apiserver/authz", "apiserver/table", "apiserver/openapi", "apiserver/fieldmanager", "apiserver/flow", "apiserver/nodeproxy",
 		"apiserver/internal/footprint", "apiserver/internal/budget", "internal/host/memlimit", "internal/conn/unitcall",
+		"internal/conn/wellknown",
 	}, "HTTP over the client contract; it never sees the server"},
 	{"apiserver/builtin", []string{
 		"apiserver/kind", "apiserver/client", "apiserver/admission", "apiserver/authn", "apiserver/authz", "apiserver/expr",
@@ -370,7 +378,7 @@ var rules = []rule{
 	},
 		"it joins units with dataplanes, so that neither links the other"},
 	{"dashboard", []string{
-		"agent", "internal/agentapi", "apiserver/kind", "apiserver/client", "apiserver/authn", "controller", "scheduler",
+		"agent", "internal/agentapi", "apiserver/kind", "apiserver/client", "apiserver/authn", "internal/adminapi",
 	}, "it reads through any API handler, as the viewer"},
 	{"gateway", []string{
 		"internal/conn/streamlimit", "internal/conn/streammemory", "internal/conn/urgent", "internal/conn/forwarding",

@@ -48,3 +48,9 @@ func JustWoken(s *agent.UnitStatus, now time.Time) bool {
 	woken := stop != nil && stop.Reason == unitstate.ReasonAsleep && Is(s, unitstate.InQueue|unitstate.Active)
 	return woken && s.QueuedAt != nil && now.Sub(s.QueuedAt.Time) < wakeUpTime
 }
+
+// FailsRepeatedly reports whether a unit's last stop was a failure, and not its first.
+func FailsRepeatedly(s *agent.UnitStatus) bool {
+	stop := s.LastStop()
+	return stop != nil && unitstate.IsFailure(stop.Reason) && s.Keelson.EarlierFailure != nil
+}

@@ -86,6 +86,9 @@ func extend(was, now *agent.UnitStatus, w Write) {
 	now.Keelson.Cause = string(causeAfter(was, now))
 	applyNeeds(was, now, w)
 	ends, unbinds := now.Ended() && !was.Ended(), was.Agent != "" && now.Agent == ""
+	if ends && FailsRepeatedly(now) { // it is in no loop any more
+		now.Keelson.EarlierFailure = nil
+	}
 	for _, f := range statusFields {
 		if ends && f.untilEnded || unbinds && f.untilUnbound {
 			f.in(now).SetZero()
@@ -142,12 +145,13 @@ func lastStop(was, now *agent.UnitStatus, at time.Time) *agent.Stop {
 }
 
 // earlierFailure returns ExtendedStatus.EarlierFailure after a new stop. A failure is stored only once, which keeps a failed unit within
-// what it has paid the storage quota for.
+// what it has paid the storage quota for. Of one that another follows, only the time stays, for FailsRepeatedly.
 func earlierFailure(was *agent.UnitStatus, stop *agent.Stop) *agent.Stop {
-	if unitstate.IsFailure(stop.Reason) {
-		return nil
+	last := was.LastFailure()
+	if last != nil && unitstate.IsFailure(stop.Reason) {
+		return &agent.Stop{At: last.At}
 	}
-	return was.LastFailure()
+	return last
 }
 
 // newStop returns the reason, message and exit code of the stop that a write reveals, or nil.

@@ -1,0 +1,89 @@
+package cluster
+
+import (
+	"context"
+	"fmt"
+	"net/http"
+	"slices"
+	"strings"
+
+	"github.com/keelson-dev/keelson/apiserver/audit"
+	"github.com/keelson-dev/keelson/apiserver/authn"
+	"github.com/keelson-dev/keelson/apiserver/authz"
+	"github.com/keelson-dev/keelson/internal/adminapi"
+	"github.com/keelson-dev/keelson/internal/adminapi/problems"
+	"github.com/keelson-dev/keelson/internal/cluster/clusterpki"
+	"github.com/keelson-dev/keelson/internal/private"
+)
+
+// maxNamedChecks bounds the authorizations of single objects in one request. Further problems count as hidden.
+const maxNamedChecks = 500
+
+// serveProblems serves every authenticated user.
+func (c *Core) serveProblems(_ http.ResponseWriter, r *http.Request, user authn.User) (any, error) {
+	ctx, values := audit.With(r.Context(), nil), r.URL.Query() // no single decision describes the request
+	object := adminapi.ProblemObject{Resource: values.Get("resource"), Namespace: values.Get("namespace"), Name: values.Get("name")}
+	if object != (adminapi.ProblemObject{}) && object.Resource == "" {
+		return nil, fmt.Errorf("%w: namespace is %q and name is %q: want a resource with them", clusterpki.ErrInvalid,
+			object.Namespace, object.Name)
+	}
+	if private.Of(c.Server).Quorum().Err() != nil { // it may have missed revocations, so it tells no more than any response would
+		lost := problems.WithoutQuorum(problems.Facts{}, c.outages.since(), c.outages.hasLasted())
+		return problems.Query{Object: object}.Select(lost, nil), nil
+	}
+	v := &viewer{core: c, user: user, decisions: map[adminapi.ProblemObject]bool{}}
+	v.seesCluster = c.allows(ctx, authz.Attributes{User: user, Verb: "get", Path: adminapi.StatusPath})
+	if values.Has("refresh") && !v.seesCluster {
+		message := fmt.Sprintf("user %q may not use the parameter refresh: that takes the verb get on %s", user.Name, adminapi.StatusPath)
+		return nil, refusal(http.StatusForbidden, "Forbidden", message)
+	}
+	if object.Resource != "" && !v.sees(ctx, object) { // a count would tell about an object that the user cannot read
+		return problems.Query{}.Select(nil, nil), nil
+	}
+	list, err := c.listProblems(ctx, problems.Query{Object: object, Refresh: values.Has("refresh")})
+	list.Current = slices.DeleteFunc(list.Current, func(p adminapi.Problem) bool {
+		qualifiesList := p.Cause == problems.NoQuorum || p.Cause == problems.ControllersUnreachable
+		if qualifiesList || v.sees(ctx, p.Object) {
+			return false
+		}
+		list.Hidden.Add(p.Severity)
+		return true
+	})
+	list.Ended = slices.DeleteFunc(list.Ended, func(p adminapi.Problem) bool { return !v.sees(ctx, p.Object) })
+	return list, err
+}
+
+// viewer decides which problems a user sees in one request.
+type viewer struct {
+	core        *Core
+	user        authn.User
+	seesCluster bool
+	decisions   map[adminapi.ProblemObject]bool // without a name for all objects of a resource in a namespace
+	named       int
+}
+
+func (v *viewer) sees(ctx context.Context, o adminapi.ProblemObject) bool {
+	if o.Resource == "" || o.Resource == problems.MemberResource {
+		return v.seesCluster
+	}
+	return v.mayGet(ctx, adminapi.ProblemObject{Resource: o.Resource, Namespace: o.Namespace}) || v.mayGet(ctx, o)
+}
+
+func (v *viewer) mayGet(ctx context.Context, o adminapi.ProblemObject) bool {
+	if allowed, decided := v.decisions[o]; decided {
+		return allowed
+	}
+	if o.Name != "" {
+		if v.named++; v.named > maxNamedChecks {
+			return false
+		}
+	}
+	a := authz.Attributes{User: v.user, Verb: "get", Version: "*", Namespace: o.Namespace, Name: o.Name}
+	a.Resource, a.Group, _ = strings.Cut(o.Resource, ".")
+	v.decisions[o] = v.core.allows(ctx, a)
+	if !v.decisions[o] && o.Name == "" { // a list has whole objects too
+		a.Verb = "list"
+		v.decisions[o] = v.core.allows(ctx, a)
+	}
+	return v.decisions[o]
+}
