@@ -3,6 +3,7 @@ package app_test
 import (
 	"context"
 	"errors"
+	"slices"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -104,7 +105,17 @@ func TestAnOwnerFollowsItsSetAndItsErrors(t *testing.T) {
 			require.Equal(t, step.reason != "RollingOut" && step.script != "broken", agent.RolledOut(set), "%+v", step)
 		}
 
-		failing, _ := after(0)
+		for script, isProblem := range map[string]bool{"wait": false, "terminal": true} {
+			setScript(t, fleet.Client(), script)
+			fleet.Advance(time.Minute)
+			current, _, err := fleet.ControlPlane().Problems(t.Context())
+			require.NoError(t, err)
+			aboutSite := func(p controlplane.Problem) bool { return p.Resource == "sites.example.com" }
+			require.Equal(t, isProblem, slices.ContainsFunc(current, aboutSite), "%s: %+v", script, current)
+		}
+
+		setScript(t, fleet.Client(), "error")
+		failing, _ := after(time.Second)
 		later, _ := after(time.Hour)
 		require.Equal(t, failing.ResourceVersion, later.ResourceVersion, "a retry with the same error must write nothing")
 	})

@@ -61,7 +61,7 @@ func (c *ProblemCount) Add(severity Severity) {
 
 // Problem is one thing that is wrong. Agents and tenants have written parts of its Message, so escape that before you show it.
 type Problem struct {
-	Cause    string        `json:"cause"` // one of the names in docs/problems.md, such as AgentNotReady
+	Cause    string        `json:"cause"` // one of the names in docs/problems.md, such as MachineNotReady
 	Severity Severity      `json:"severity"`
 	Object   ProblemObject `json:"object,omitzero"` // zero if the problem concerns the cluster
 	Message  string        `json:"message"`         // it does not repeat Object

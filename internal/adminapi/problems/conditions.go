@@ -16,7 +16,7 @@ import (
 type condition struct{ Type, Status, Reason, Message string }
 
 // restingReasons are those for which an object is rightly not ready.
-var restingReasons = strings.Fields(`Asleep Sleeping Suspended Stopped ScaledToZero Queued Pending Waiting
+var restingReasons = strings.Fields(`Asleep Sleeping Suspended Stopped ScaledToZero Queued Pending Waiting Progressing Running
 	Complete Completed Succeeded Finished Canceled Cancelled`)
 
 // judgeConditions follows the Kubernetes API conventions and kstatus. An object that has ended has a result, and no problem.
