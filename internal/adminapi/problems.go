@@ -21,7 +21,8 @@ const ProblemBegan = "ProblemBegan"
 
 // ProblemList is what is wrong with a cluster, as far as the caller may see it. A caller sees the problems of the objects that it may
 // get, and the others if it may get StatusPath. The list may be ten seconds old. With the parameter refresh, which takes that permission,
-// it is current and omits nothing. A member without a quorum may have missed revocations, so it reports only that.
+// it omits nothing, and is current unless that takes more than a few seconds. A member without a quorum may have missed revocations, so
+// it reports only that.
 type ProblemList struct {
 	Current []Problem `json:"current"` // failures first, then warnings, then notices
 	Ended   []Problem `json:"ended"`   // recent failures and warnings, the latest first

@@ -90,6 +90,7 @@ type Core struct {
 	backups  scheduledBackups
 	misdials misdials
 	outages  outages
+	surveyed lastSurvey
 
 	listener   net.Listener         // of the HTTPS API
 	budget     *shares.Budget       // of its clients

@@ -44,7 +44,7 @@ func (c *Core) watchQuorum(ctx context.Context) error {
 			log.Warn("a problem has begun", zap.String("problem", "this member has no quorum"), zap.Time("since", began))
 			logged = true
 		case !lasts && logged:
-			log.Info("a problem has ended", zap.Time("since", began), zap.Stringer("lasted", time.Since(began).Round(time.Second)))
+			log.Warn("a problem has ended", zap.Time("since", began), zap.Stringer("lasted", time.Since(began).Round(time.Second)))
 			logged = false
 		}
 	}

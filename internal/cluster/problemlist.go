@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"net/http"
+	"slices"
 	"time"
 
 	"github.com/keelson-dev/keelson/internal/adminapi"
@@ -75,17 +76,21 @@ func (c *Core) listProblems(ctx context.Context, q problems.Query) (adminapi.Pro
 			break
 		}
 	}
+	// A caller that leaves must not cut short what others will get.
+	current := c.surveyed.get(ctx, q.Refresh, func() []adminapi.Problem { return c.judgeAlone(context.WithoutCancel(ctx), err) })
+	return q.Select(slices.Clone(current), problems.Recent(c.Store)), ctx.Err()
+}
+
+// judgeAlone returns the problems that this member can see, after it has got no list for a reason.
+func (c *Core) judgeAlone(ctx context.Context, reason error) []adminapi.Problem {
 	facts := c.ownFacts(ctx)
-	var current []adminapi.Problem
 	switch {
 	case !c.hasQuorum() || !problems.HasQuorum(facts.Members):
-		current = problems.WithoutQuorum(facts, c.outages.since(), c.outages.hasLasted())
-	case errors.Is(err, errNoList):
-		current = c.survey(ctx, facts)
-	default:
-		current = append([]adminapi.Problem{problems.Unreachable(err)}, c.survey(ctx, facts)...)
+		return problems.WithoutQuorum(facts, c.outages.since(), c.outages.hasLasted())
+	case errors.Is(reason, errNoList):
+		return c.survey(ctx, facts)
 	}
-	return q.Select(current, problems.Recent(c.Store)), ctx.Err()
+	return append([]adminapi.Problem{problems.Unreachable(reason)}, c.survey(ctx, facts)...)
 }
 
 func (c *Core) survey(ctx context.Context, facts problems.Facts) []adminapi.Problem {

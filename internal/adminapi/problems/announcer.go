@@ -118,7 +118,8 @@ func (a *announcer) announceBeginning(e *entry) {
 
 func (a *announcer) announceEnd(e *entry) {
 	lasted := e.Ended.Sub(e.Since).Round(time.Second)
-	a.log.Info("a problem has ended", append(e.fields(), zap.Stringer("lasted", lasted))...)
+	// The end has the level of the beginning, or a log with the default level would show a problem that never ends.
+	a.log.Warn("a problem has ended", append(e.fields(), zap.Stringer("lasted", lasted))...)
 	a.event(a.target(e.Object), corev1.EventTypeNormal, "ProblemEnded", "%s after %s: %s", e.Cause, lasted, e.text())
 }
 

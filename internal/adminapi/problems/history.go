@@ -17,12 +17,14 @@ import (
 // historyKey holds a history, as compressed JSON. Events alone would expire before the morning.
 const historyKey = "/keelson/problems"
 
-// The bounds of a history. The last two keep a flapping problem and a lost fleet from displacing the others.
+// The bounds of a history. The problems in namespaces and the others each get all of them, so that no tenant displaces an outage. The last
+// three keep a lost fleet, a tenant and a flapping problem from displacing the others.
 const (
-	historyTime  = 72 * time.Hour
-	maxHistory   = 100
-	maxPerCause  = 20
-	maxPerObject = 3
+	historyTime     = 72 * time.Hour
+	maxHistory      = 100
+	maxPerCause     = 20
+	maxPerNamespace = 20
+	maxRepetitions  = 3
 )
 
 // history is what outlasts a leader.
@@ -35,17 +37,44 @@ type history struct {
 func trim(entries []entry, now time.Time) []entry {
 	slices.SortStableFunc(entries, func(a, b entry) int { return cmp.Or(b.Ended.Compare(a.Ended), compare(a.Problem, b.Problem)) })
 	var kept []entry
-	byCause, byKey := map[string]int{}, map[key]int{}
+	outside, inside := newShare(), newShare()
 	for _, e := range entries {
-		isOld := !e.Ended.IsZero() && now.Sub(e.Ended) > historyTime
-		hasRoom := len(kept) < maxHistory && byCause[e.Cause] < maxPerCause && byKey[e.key()] < maxPerObject
-		if hasRoom && !isOld {
+		s := inside
+		if e.Object.Namespace == "" {
+			s = outside
+		}
+		if isOld := !e.Ended.IsZero() && now.Sub(e.Ended) > historyTime; !isOld && s.take(&e) {
 			kept = append(kept, e)
-			byCause[e.Cause]++
-			byKey[e.key()]++
 		}
 	}
 	return kept
+}
+
+// share counts the entries that a history has of one sort.
+type share struct {
+	total                int
+	byCause, byNamespace map[string]int
+	byKey                map[key]int
+}
+
+func newShare() *share {
+	return &share{byCause: map[string]int{}, byNamespace: map[string]int{}, byKey: map[key]int{}}
+}
+
+// take reports whether an entry fits, and counts it if so.
+func (s *share) take(e *entry) bool {
+	namespace := e.Object.Namespace
+	isFull := s.total >= maxHistory || s.byCause[e.Cause] >= maxPerCause
+	if isFull || s.byKey[e.key()] >= maxRepetitions || s.byNamespace[namespace] >= maxPerNamespace {
+		return false
+	}
+	s.total++
+	s.byCause[e.Cause]++
+	s.byKey[e.key()]++
+	if namespace != "" {
+		s.byNamespace[namespace]++
+	}
+	return true
 }
 
 func problemsOf(entries []entry) (all []adminapi.Problem) {

@@ -86,6 +86,17 @@ func TestCrashLoops(t *testing.T) {
 	require.Empty(t, judge("", time.Second, 0), "a job's retries are bounded")
 }
 
+func TestAUnitThatKeepsExitingIsInALoop(t *testing.T) {
+	judge := func(restart agent.RestartPolicy, running time.Duration) string {
+		s := &agent.UnitStatus{Phase: agent.Running, StartedAt: ago(running), Policy: agent.Policy{Restart: restart}}
+		s.Keelson = &agent.ExtendedStatus{LastStop: &agent.Stop{Reason: unitstate.ReasonCompleted, At: *ago(running)}}
+		return verdict(judgeUnit(cluster, s, now))
+	}
+	require.Equal(t, "CrashLoop after 45s", judge(agent.Always, shortRun-time.Second))
+	require.Empty(t, judge(agent.Always, shortRun))
+	require.Empty(t, judge(agent.OnFailure, 0))
+}
+
 func TestPods(t *testing.T) {
 	waiting := func(reason string) corev1.ContainerState {
 		return corev1.ContainerState{Waiting: &corev1.ContainerStateWaiting{Reason: reason}}

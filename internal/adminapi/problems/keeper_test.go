@@ -3,6 +3,7 @@ package problems
 import (
 	"context"
 	"fmt"
+	"slices"
 	"sync/atomic"
 	"testing"
 	"testing/synctest"
@@ -124,7 +125,7 @@ func TestAFlappingProblemDisplacesNoOtherAndFloodsNothing(t *testing.T) {
 	require.LessOrEqual(t, events, 2*announceBurst+3*minutes+5)
 	require.Equal(t, events, logs.Len())
 	require.Empty(t, a.paid)
-	require.Len(t, l.recent(now), maxPerObject+2)
+	require.Len(t, l.recent(now), maxRepetitions+2)
 
 	var fleet []finding
 	for i := range 1000 {
@@ -154,4 +155,65 @@ func TestAnInheritedProblemEndsUnlessItIsFoundAgain(t *testing.T) {
 	goes.Since, goes.Ended = start, change
 	require.Equal(t, []adminapi.Problem{goes.Problem}, problemsOf(second.changes))
 	require.Equal(t, []adminapi.Problem{goes.Problem}, second.recent(change))
+}
+
+func TestARestartDoesNotCureAHungReconcile(t *testing.T) {
+	start := time.Now()
+	hung := found(ReconcileHung, ObjectOf(hosts.Kind(), "", "a"), "it hangs")
+	first := newLedger(history{}, start)
+	first.record(ref{}, []finding{hung}, start)
+	first.advance(start)
+
+	for _, recurs := range []bool{true, false} {
+		l := newLedger(first.history(start), start)
+		l.advance(start.Add(resumeTime - time.Second))
+		require.Len(t, l.current(), 1)
+		require.Zero(t, l.current()[0].Ended)
+		require.Equal(t, 1, l.counts[ReconcileHung])
+		require.Empty(t, l.recent(start))
+
+		current := 0
+		if recurs {
+			l.record(ref{}, []finding{hung}, start)
+			current = 1
+		}
+		l.advance(start.Add(resumeTime))
+		require.Len(t, l.current(), current)
+		require.Equal(t, current, l.counts[ReconcileHung])
+		require.Len(t, l.recent(start), 1-current)
+	}
+}
+
+func TestTenantsDisplaceNeitherAnOutageNorEachOther(t *testing.T) {
+	now := time.Now()
+	l, outage := newLedger(history{}, now), Outage{Since: now.Add(-time.Minute), Ended: now}
+	l.recordOutage("a", outage)
+	passes := func(findings ...finding) {
+		for _, each := range [][]finding{findings, nil} {
+			now = now.Add(roundInterval)
+			l.record(ref{}, each, now)
+			l.advance(now)
+		}
+	}
+	flood := func(namespace string) {
+		for _, cause := range []string{StartFailing, SetNotReady, SetUnavailable, ObjectUnhealthy, ReconcileFailing} {
+			for i := range maxPerCause {
+				passes(found(cause, adminapi.ProblemObject{Resource: "apps", Namespace: namespace, Name: fmt.Sprint(i)}, ""))
+			}
+		}
+	}
+	has := func(cause string) bool {
+		return slices.ContainsFunc(l.recent(now), func(p adminapi.Problem) bool { return p.Cause == cause })
+	}
+	passes(found(CrashLoop, adminapi.ProblemObject{Resource: "apps", Namespace: "quiet", Name: "a"}, ""))
+	flood("noisy")
+	require.True(t, has(CrashLoop))
+	for i := range 10 {
+		flood(fmt.Sprint("tenant-", i))
+	}
+	require.True(t, has(NoQuorum))
+
+	l.ended, l.changes = nil, nil
+	l.recordOutage("a", outage)
+	require.Empty(t, l.changes, "the member still reports the outage")
 }

@@ -2,7 +2,6 @@ package problems
 
 import (
 	"cmp"
-	"maps"
 	"math"
 	"slices"
 	"time"
@@ -36,6 +35,12 @@ type entry struct {
 
 func (e *entry) key() key { return key{cause: e.Cause, object: e.Object, subject: e.Subject} }
 
+// isSlowToRecur reports whether a new leader needs time to find a problem again, since its own loops must fail first. The problem stays
+// current meanwhile, or a restart would seem to have cured it.
+func (e *entry) isSlowToRecur() bool {
+	return e.Cause == ReconcileFailing || e.Cause == ReconcileHung || e.Cause == InformerFailing
+}
+
 // ledger turns findings into problems that begin and end. It does no I/O, and is not safe for concurrent use.
 //
 // Each entry of scopes is either begun or in pending. Notices are only current: they have neither a history nor changes.
@@ -45,8 +50,9 @@ type ledger struct {
 	counts  map[string]int     // of the current problems, by cause
 	sorted  []adminapi.Problem // the current problems; nil after a change
 
-	ended     []entry       // the latest first
-	inherited map[key]entry // current under the previous leader, and not yet found again; Ended is the change of leader
+	ended     []entry              // the latest first
+	inherited map[key]entry        // current under the previous leader, and not yet found again; Ended is the change of leader
+	outages   map[string]time.Time // the beginning of the last one that was recorded, by member
 
 	changes []entry // beginnings and ends, for the caller to take
 	unsaved bool
@@ -55,11 +61,14 @@ type ledger struct {
 func newLedger(h history, now time.Time) *ledger {
 	l := &ledger{
 		scopes: map[ref]map[key]*entry{}, pending: map[*entry]bool{}, counts: map[string]int{},
-		ended: h.Ended, inherited: map[key]entry{},
+		ended: h.Ended, inherited: map[key]entry{}, outages: map[string]time.Time{},
 	}
 	for _, e := range h.Current {
 		e.Ended = now
 		l.inherited[e.key()] = e
+		if e.isSlowToRecur() {
+			l.counts[e.Cause]++
+		}
 	}
 	return l
 }
@@ -105,7 +114,7 @@ func (l *ledger) advance(now time.Time) {
 		case e.patience == never:
 			delete(l.pending, e)
 		case resumes:
-			delete(l.inherited, e.key())
+			l.release(earlier)
 			e.Since = earlier.Since
 			l.begin(e)
 		case e.patience == 0 || now.Sub(e.Since) >= e.patience:
@@ -113,14 +122,23 @@ func (l *ledger) advance(now time.Time) {
 			l.note(*e)
 		}
 	}
-	for k, e := range l.inherited {
+	for _, e := range l.inherited {
 		if now.Sub(e.Ended) >= resumeTime {
-			delete(l.inherited, k)
+			l.release(e)
 			l.note(e)
 		}
 	}
 	if len(l.changes) > 0 {
 		l.ended = trim(l.ended, now)
+	}
+}
+
+// release forgets an inherited entry.
+func (l *ledger) release(e entry) {
+	delete(l.inherited, e.key())
+	if e.isSlowToRecur() {
+		l.counts[e.Cause]--
+		l.sorted = nil
 	}
 }
 
@@ -154,9 +172,11 @@ func (l *ledger) note(e entry) {
 func (l *ledger) recordOutage(member string, o Outage) {
 	e := entry{Problem: lostQuorum(member, true).Problem}
 	e.Since = o.Since
-	if slices.ContainsFunc(l.ended, func(other entry) bool { return other.key() == e.key() && !other.Since.Before(o.Since) }) {
+	covers := func(other entry) bool { return other.key() == e.key() && !other.Since.Before(o.Since) }
+	if !o.Since.After(l.outages[member]) || slices.ContainsFunc(l.ended, covers) {
 		return
 	}
+	l.outages[member] = o.Since
 	l.note(e)
 	e.Ended = o.Ended
 	l.note(e)
@@ -168,6 +188,12 @@ func (l *ledger) current() []adminapi.Problem {
 		l.sorted = []adminapi.Problem{}
 		for _, e := range l.begun() {
 			l.sorted = append(l.sorted, e.Problem)
+		}
+		for _, e := range l.inherited {
+			if e.isSlowToRecur() {
+				e.Ended, e.Message = time.Time{}, e.Message+" (not yet checked since the controllers have restarted)"
+				l.sorted = append(l.sorted, e.Problem)
+			}
 		}
 		slices.SortFunc(l.sorted, compare)
 	}
@@ -187,7 +213,13 @@ func (l *ledger) begun() (all []entry) {
 
 // recent returns the problems that have ended, as far as this leader knows.
 func (l *ledger) recent(now time.Time) []adminapi.Problem {
-	return problemsOf(trim(slices.AppendSeq(slices.Clone(l.ended), maps.Values(l.inherited)), now))
+	ended := slices.Clone(l.ended)
+	for _, e := range l.inherited {
+		if !e.isSlowToRecur() {
+			ended = append(ended, e)
+		}
+	}
+	return problemsOf(trim(ended, now))
 }
 
 // history returns what the next leader is to know.

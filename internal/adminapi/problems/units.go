@@ -19,6 +19,11 @@ const (
 	// loopInterval is the longest time between two failures of a crash loop. It exceeds the longest back-off of a restart.
 	loopInterval = 10 * time.Minute
 
+	// A unit that always restarts is in a loop too if its runs keep exiting without an error before shortRun. A finding that lasts for
+	// exitPatience spans more than one such run.
+	shortRun     = 30 * time.Second
+	exitPatience = 45 * time.Second
+
 	// startPatience outlasts the first retries of a start, and a registry or a mount that is briefly unavailable.
 	startPatience = 20 * time.Second
 )
@@ -35,14 +40,26 @@ func judgeUnit(object adminapi.ProblemObject, s *agent.UnitStatus, now time.Time
 	if why := whyNotStarting(s); why != "" {
 		return []finding{startFailing(object, why)}
 	}
-	hasRecovered := s.Phase == agent.Running && s.StartedAt != nil && now.Sub(s.StartedAt.Time) >= healthyRun
-	if s.Policy.Restart == "" || hasRecovered || !unitstatus.FailsRepeatedly(s) {
+	hasRun := func(d time.Duration) bool {
+		return s.Phase == agent.Running && s.StartedAt != nil && now.Sub(s.StartedAt.Time) >= d
+	}
+	if restartsAfterExit(s) && !hasRun(shortRun) {
+		return []finding{crashLoop(object, "it exits without an error, although it is meant to keep running").after(exitPatience)}
+	}
+	if s.Policy.Restart == "" || hasRun(healthyRun) || !unitstatus.FailsRepeatedly(s) {
 		return nil
 	}
 	if s.LastStop().At.Sub(s.Keelson.EarlierFailure.At.Time) > loopInterval {
 		return nil
 	}
 	return []finding{crashLoop(object, unitstatus.DescribeStop(s.LastStop()))}
+}
+
+// restartsAfterExit reports whether a unit's last run has returned by itself, and it is to run again on the same agent.
+func restartsAfterExit(s *agent.UnitStatus) bool {
+	stop := s.LastStop()
+	hasExited := stop != nil && stop.Reason == unitstate.ReasonCompleted && stop.Agent == s.Agent
+	return hasExited && s.Policy.Restart == agent.Always
 }
 
 // whyNotStarting returns the error that keeps a bound unit, or its latest spec, from starting, or "".

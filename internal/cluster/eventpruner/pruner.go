@@ -60,7 +60,7 @@ func (p *Pruner) list(ctx context.Context, now time.Time) (expired, old []record
 			return nil, nil, err
 		}
 		for _, e := range page.Items {
-			r := record{key: controller.KeyOf(e), version: e.ResourceVersion, changed: lastChange(e)}
+			r := record{key: controller.KeyOf(e), version: e.ResourceVersion, changed: lastChange(e, now)}
 			if age := now.Sub(r.changed); age > cmp.Or(p.TTL, defaultTTL) {
 				expired = append(expired, r)
 			} else if age > defaultTTL {
@@ -85,6 +85,7 @@ func (p *Pruner) prune(ctx context.Context) error {
 		p.Log.Info("deleting the oldest events before their EventTTL, since they exceed their share of the storage quota",
 			zap.Int("events", len(excess)), zap.Duration("age", now.Sub(excess[0].changed).Round(time.Second)))
 	}
+	var failure error // one event that cannot be deleted must not keep the others
 	for batch := range slices.Chunk(append(expired, excess...), batchSize) {
 		err := controller.SideBySide(len(batch), func(i int) error {
 			err := events.Delete(ctx, batch[i].key.Namespace, batch[i].key.Name, client.IfVersion(batch[i].version))
@@ -93,16 +94,16 @@ func (p *Pruner) prune(ctx context.Context) error {
 			}
 			return client.IgnoreNotFound(err)
 		})
-		if err != nil {
-			return err
+		if failure = cmp.Or(failure, err); ctx.Err() != nil {
+			break
 		}
 	}
-	return nil
+	return failure
 }
 
-// lastChange returns the latest time that an event has. Those from its reporter's clock can only postpone its deletion.
-func lastChange(e *corev1.Event) time.Time {
-	times := []time.Time{e.CreationTimestamp.Time, e.LastTimestamp.Time}
+// lastChange returns the latest time that an event has. Those from its reporter's clock do not count while they are in the future.
+func lastChange(e *corev1.Event, now time.Time) time.Time {
+	times := []time.Time{e.LastTimestamp.Time}
 	if e.Series != nil {
 		times = append(times, e.Series.LastObservedTime.Time)
 	}
@@ -111,7 +112,7 @@ func lastChange(e *corev1.Event) time.Time {
 			times = append(times, entry.Time.Time)
 		}
 	}
-	return slices.MaxFunc(times, time.Time.Compare)
+	return slices.MaxFunc(append(slices.DeleteFunc(times, now.Before), e.CreationTimestamp.Time), time.Time.Compare)
 }
 
 // beyond returns the oldest records that do not fit a positive limit, the latest of them first.
