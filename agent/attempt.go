@@ -77,6 +77,7 @@ type taskEnv struct {
 	data    *unitData
 	ports   *unitPorts
 	tokens  *unitTokens
+	idle    *idleGate
 	host    *proctree.Host
 	engine  agentapi.Engine
 }

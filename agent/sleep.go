@@ -18,6 +18,24 @@ var ErrAsleep = errors.New("the unit has fallen asleep")
 // Asleep reports whether the unit has stopped after Needs.SleepAfter, and waits for a connection.
 func (s UnitStatus) Asleep() bool { return s.Keelson != nil && s.Keelson.Asleep }
 
+// KeepAwake keeps the unit from falling asleep until release is called or the run is canceled or ends. Needs.SleepAfter counts from
+// then. Each call has its own release, which may be called more than once. It delays no other stop.
+//
+// It comes too late for a unit that has begun to fall asleep, whose context is canceled with [ErrAsleep]. So call it before the request
+// that starts the work has ended. For a container, call it in a function that wraps Runner.Run.
+func (t *Task[U]) KeepAwake() (release func()) {
+	idle := t.attempt.idle
+	if t.attempt.ctx.Err() != nil || !idle.enter() {
+		return func() {}
+	}
+	stop := context.AfterFunc(t.attempt.ctx, idle.leave)
+	return func() {
+		if stop() {
+			idle.leave()
+		}
+	}
+}
+
 func sleepAfter(s *UnitStatus) time.Duration {
 	if s.Keelson == nil || s.Keelson.SleepAfter == nil {
 		return 0
@@ -25,8 +43,8 @@ func sleepAfter(s *UnitStatus) time.Duration {
 	return s.Keelson.SleepAfter.Duration
 }
 
-// idleGate counts the connections and commands that keep a binding awake. It closes only while there is none, and then admits no more.
-// So each connection either keeps the unit awake, or is rejected before it has reached the unit.
+// idleGate counts the connections, commands and calls of Task.KeepAwake that keep a binding awake. It closes only while there is none, and
+// then admits no more. So each connection either keeps the unit awake, or is rejected before it has reached the unit.
 type idleGate struct {
 	mu     sync.Mutex
 	users  int

@@ -116,9 +116,9 @@ type Needs struct {
 	// SleepAfter stops a ready unit that has had neither a dialed connection nor an exec for that long: see [ErrAsleep]. The next dial or
 	// exec wakes it. It is at least a second, needs a TCP port, and may change at any time. 0 means never.
 	//
-	// An open connection keeps the unit awake, including one that a gateway keeps for reuse. An agent that cannot reach the control plane
-	// keeps its units awake, and one that restarts counts again. A change to 0 wakes the unit, but a suspended one starts only when it is
-	// resumed.
+	// An open connection keeps the unit awake, including one that a gateway keeps for reuse, and so does [Task.KeepAwake]. An agent that
+	// cannot reach the control plane keeps its units awake, and one that restarts counts again. A change to 0 wakes the unit, but a
+	// suspended one starts only when it is resumed.
 	//
 	// A sleeping unit frees its resources on the agent, but keeps counting in a ResourceQuota. In its set, it counts as ready for the
 	// conditions, and for MinAvailable in a rollout or drain. Sleep uses up neither Policy.MaxStarts nor a retry. A unit that wakes has the

@@ -83,6 +83,7 @@ func (s *supervisor) newWorker(ctx context.Context, unit kind.Instance) *worker 
 	mayStart := func(unit kind.Instance) bool { return w.preparation.isPrepared(unit) && !w.tenancy.forgotten(unit) }
 	w.starter = &starter{binding: b, env: env, saved: w.saved, mayStart: mayStart, inherited: !synced && status.is(unitstate.Started)}
 	w.sleeper = &sleeper{binding: b, idle: idleGate{since: time.Now()}}
+	env.idle = &w.sleeper.idle
 	return w
 }
 

@@ -65,6 +65,7 @@ type service struct {
 	beforeStart func(context.Context, *app) error
 	prepare     func(context.Context, *agent.Task[*app]) error // of the machines that are added later
 
+	latestTask         atomic.Pointer[agent.Task[*app]]
 	wakes, connections atomic.Int32
 	mu                 sync.Mutex
 	causes             []error
@@ -112,6 +113,7 @@ func (s *service) run(ctx context.Context, t *agent.Task[*app]) error {
 		defer s.mu.Unlock()
 		s.causes = append(s.causes, context.Cause(ctx))
 	}()
+	s.latestTask.Store(t)
 	if s.beforeStart != nil {
 		if err := s.beforeStart(ctx, t.Unit); err != nil {
 			return err
