@@ -29,6 +29,7 @@ type attempt struct {
 	conn     *conn           // nil unless the request is traced
 	header   http.Header     // what the application has set on the response; nil for nothing
 	upgrade  io.Closer       // the connection, if the unit has switched protocols
+	client   clientWriter
 	err      error
 }
 
@@ -63,10 +64,7 @@ func (g *Gateway) forward(a *attempt) error {
 	if h := a.response.Header(); len(h) > 0 {
 		a.header = h.Clone()
 	}
-	proxy := g.http1
-	if a.http2 {
-		proxy = g.http2
-	}
+	proxy := g.proxyFor(a.exchange)
 	a.trackBody()
 	r := a.request.WithContext(context.WithValue(ctx, attemptKey{}, a))
 	r.Body = nil // rewrite adds it, so that the proxy neither wraps nor closes it

@@ -2,7 +2,7 @@
 //
 // A [Gateway] is an http.Handler. For each request it calls the application's [Route], which decides who may, and names a unit or a set.
 // The connection goes through the control plane to the unit's agent, so it works behind NAT, wakes a unit that sleeps, and keeps it
-// awake. HTTP/1.1, HTTP/2, streaming in both directions and WebSocket work. See docs/gateway.md.
+// awake. HTTP/1.1, HTTP/2, streaming in both directions and WebSocket work, and so do [Target.Upgrades]. See docs/gateway.md.
 //
 // A Gateway stores nothing. Run any number of them, in a member's process or over HTTPS, and restart them at will. Its client needs the
 // verb create on the subresource keelson-dial, and for sets also get, list and watch on the units, and get on Config.Sets.

@@ -32,12 +32,25 @@ func (e *Error) Error() string { return fmt.Sprintf("%d: %s", e.Code, e.text()) 
 
 // ServeHTTP sends the response, for an application whose other handlers share the checks of its route.
 func (e *Error) ServeHTTP(w http.ResponseWriter, _ *http.Request) {
+	e.addHeaders(w.Header())
+	http.Error(w, e.text(), e.status())
+}
+
+type errorKey struct{}
+
+// ErrorOf returns the response that Config.ErrorHandler is to write, and nil for any other request. Its Code is valid, and its Header is
+// nil, since the response already has those headers. Its Message can quote the request, so escape it in HTML.
+func ErrorOf(r *http.Request) *Error {
+	e, _ := r.Context().Value(errorKey{}).(*Error)
+	return e
+}
+
+func (e *Error) addHeaders(h http.Header) {
 	for name, values := range e.Header {
 		for _, value := range values {
-			w.Header().Add(name, value)
+			h.Add(name, value)
 		}
 	}
-	http.Error(w, e.text(), e.status())
 }
 
 func (e *Error) status() int {
@@ -170,6 +183,7 @@ func (g *Gateway) reject(e *exchange, err error) {
 		response, err = errBroken, final(errBroken, err)
 	}
 	switch code := response.status(); {
+	case response == errStarting: // as a 503, each reload during a slow start would count toward an alert
 	case e.denied:
 		e.meter.respond(fromRoute, code)
 	case errors.Is(e.request.Context().Err(), context.Canceled):
@@ -181,5 +195,15 @@ func (g *Gateway) reject(e *exchange, err error) {
 		}
 	}
 	e.closeIfUnread(e.response.Header())
-	response.ServeHTTP(e.response, e.request)
+	switch {
+	case response == errStarting:
+		e.response.Header().Set("Cache-Control", "no-store") // it has the URL of the unit's own page
+		e.target.Starting.ServeHTTP(e.response, e.request)
+	case g.cfg.ErrorHandler != nil:
+		response.addHeaders(e.response.Header())
+		ctx := context.WithValue(e.request.Context(), errorKey{}, &Error{Code: response.status(), Message: response.text()})
+		g.cfg.ErrorHandler.ServeHTTP(e.response, e.request.WithContext(ctx))
+	default:
+		response.ServeHTTP(e.response, e.request)
+	}
 }

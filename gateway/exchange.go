@@ -50,6 +50,11 @@ func (g *Gateway) serveUnit(e *exchange) (err error) {
 		return err
 	}
 	defer g.requests.units.release(unit.GetUID())
+	if stage != ready && e.target.Starting != nil {
+		if err := g.wakeBriefly(e); err != nil {
+			return err
+		}
+	}
 	var stopWaiting func()
 	if stage != ready {
 		if stopWaiting, err = g.waiting.takeAll(e.target.tenant(), unit.GetUID()); err != nil {
@@ -114,24 +119,5 @@ func (e *exchange) unitName() string {
 func (e *exchange) closeIfUnread(response http.Header) {
 	if e.request.ProtoMajor == 1 && e.body != nil && !e.body.finished.Load() {
 		response.Set("Connection", "close")
-	}
-}
-
-// writer returns where the unit's response goes.
-func (e *exchange) writer() http.ResponseWriter {
-	if e.request.ProtoAtLeast(1, 1) {
-		return e.response
-	}
-	return finalOnly{e.response}
-}
-
-// finalOnly drops 1xx responses, which an HTTP/1.0 client must not get: see RFC 9110, section 15.2.
-type finalOnly struct{ http.ResponseWriter }
-
-func (w finalOnly) Unwrap() http.ResponseWriter { return w.ResponseWriter }
-
-func (w finalOnly) WriteHeader(code int) {
-	if code >= http.StatusOK {
-		w.ResponseWriter.WriteHeader(code)
 	}
 }

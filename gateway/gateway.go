@@ -5,8 +5,8 @@ import (
 	"errors"
 	"fmt"
 	"net/http"
-	"net/http/httputil"
 	"reflect"
+	"slices"
 	"sync/atomic"
 	"time"
 
@@ -34,7 +34,9 @@ type Gateway struct {
 	units  client.Typed[kind.Instance]
 	status func(unit any) *agent.UnitStatus
 
-	http1, http2      *httputil.ReverseProxy
+	proxies           syncmap.Map // see proxyFor
+	buffers           buffers
+	wakeUps           syncmap.Map // see wakeBriefly
 	requests, waiting *limit
 	views             *views
 	endpoints         *endpoints
@@ -66,7 +68,7 @@ type Target struct {
 	// Port is the name of one of the unit's TCP ports.
 	Port string
 
-	// HTTP2 speaks HTTP/2 without TLS to the unit, as gRPC needs. Otherwise, and for a WebSocket, it is HTTP/1.1.
+	// HTTP2 speaks HTTP/2 without TLS to the unit, as gRPC needs. Otherwise, and for an upgrade, it is HTTP/1.1.
 	HTTP2 bool
 
 	// Rewrite changes the path, query, Host or headers of the outgoing request, after credentials have been removed. It may be called
@@ -93,6 +95,19 @@ type Target struct {
 	// nothing else, and must not read the Body. It is not called for the gateway's own responses, and may be nil.
 	// A unit of a set that the gateway's Go type cannot hold has only its metadata and its agent.UnitStatus.
 	OnResponse func(unit kind.Instance, response *http.Response)
+
+	// Upgrades has the protocols other than WebSocket to which a connection may switch, such as "tcp" or "SPDY/3.1", in any case. A request
+	// for another one reaches the unit as an ordinary request. The route sees nothing of what follows the switch, so "h2c" is invalid.
+	Upgrades []string
+
+	// IdleTimeout replaces Config.IdleTimeout for the request's connection. It is at least 1 ms, and is rounded down to two significant
+	// digits. Requests share a connection only if they have the same time. 0 means that of the Config.
+	IdleTimeout time.Duration
+
+	// Starting responds in place of a unit that is asleep, starting or restarting, such as with a page that reloads itself. The unit is
+	// woken all the same, but the request waits for it only for a fraction of a second, and is not delivered later. Starting should send
+	// the status 503. The metrics do not count its responses. Nil waits for up to Config.WaitTimeout.
+	Starting http.Handler
 }
 
 func (t *Target) sameDestination(other *Target) bool {
@@ -135,6 +150,7 @@ type Config struct {
 
 	// IdleTimeout is how long an unused connection is kept. It keeps its unit awake meanwhile. It must be shorter than that of the
 	// unit's server, or a request can meet a connection that is being closed. 0 means 4 s, since many servers have 5 s.
+	// See also Target.IdleTimeout.
 	IdleTimeout time.Duration
 
 	// Logger gets the causes of failed requests, of which clients learn no details. An entry has the X-Request-Id of its response.
@@ -148,6 +164,10 @@ type Config struct {
 	// Metrics gets the metrics of docs/metrics.md, and keeps them after Close. Gateways to one kind that share it add up their counts.
 	// In a member's process, pass the result of ControlPlane.Metrics or Self.Metrics. Nil counts nothing.
 	Metrics prometheus.Registerer
+
+	// ErrorHandler writes the responses that come from no unit: the gateway's own, and each [Error] of the route. [ErrorOf] returns the
+	// status and the message. The response already has its headers, such as Retry-After or Location. Nil sends plain text.
+	ErrorHandler http.Handler
 }
 
 func (c *Config) complete() error {
@@ -211,7 +231,6 @@ func New(c client.Client, units *kind.Kind, route Route, cfg Config) (*Gateway, 
 	if g.metrics, err = registerMetrics(cfg.Metrics, units); err != nil {
 		return nil, err
 	}
-	g.http1, g.http2 = g.newProxy(false), g.newProxy(true)
 	return g, nil
 }
 
@@ -225,6 +244,7 @@ func (g *Gateway) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		broken := aborted && e.responded != 0 && r.Context().Err() == nil
 		if broken {
 			g.logFailure(e, e.responded, errors.New("the response broke off after it had begun"))
+			_ = http.NewResponseController(w).Flush() // without a byte of it, a client may repeat the request
 		}
 		e.meter.end(broken)
 	}()
@@ -239,12 +259,6 @@ func (g *Gateway) Close() error {
 	g.views.close()
 	g.closeIdleConnections()
 	return nil
-}
-
-func (g *Gateway) closeIdleConnections() {
-	for _, proxy := range []*httputil.ReverseProxy{g.http1, g.http2} {
-		proxy.Transport.(*http.Transport).CloseIdleConnections()
-	}
 }
 
 // serve returns an error only if the response has not begun.
@@ -282,7 +296,7 @@ func (g *Gateway) serve(e *exchange) error {
 		return err
 	}
 	defer g.requests.tenants.release(tenant)
-	e.http2 = e.target.HTTP2 && !upgrades(e.request.Header)
+	e.http2 = e.target.HTTP2 && e.target.upgradeOf(e.request.Header) == ""
 	e.deadline = time.Now().Add(g.cfg.WaitTimeout)
 	if e.target.Set != "" {
 		return g.serveSet(e)
@@ -315,6 +329,10 @@ func (g *Gateway) check(t *Target) error {
 		problem = "its Unit is not in its Namespace"
 	case t.Concurrency < 0 || t.Concurrency > 0 && t.Set == "":
 		problem = fmt.Sprintf("its Concurrency is %d, want 0, or a positive number with a Set", t.Concurrency)
+	case slices.ContainsFunc(t.Upgrades, isInvalidUpgrade):
+		problem = fmt.Sprintf("its Upgrades are %q, want one protocol in each, such as tcp or SPDY/3.1, and not h2c", t.Upgrades)
+	case t.IdleTimeout != 0 && t.IdleTimeout < time.Millisecond:
+		problem = fmt.Sprintf("its IdleTimeout is %s, want at least 1ms, or 0 for that of the Config", t.IdleTimeout)
 	case t.Port == "":
 		problem = "it needs a Port"
 	case len(validation.IsDNS1123Label(t.Port)) > 0: // it may come from the client

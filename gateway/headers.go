@@ -31,6 +31,18 @@ func isUntrusted(name string) bool {
 	return strings.HasPrefix(name, "Impersonate-") || strings.HasPrefix(name, "X-Remote-") || strings.HasPrefix(name, "X-Forwarded-")
 }
 
+// keepZeroLength passes on a Content-Length of 0, without which some servers respond with 411, and signatures of requests break. The
+// transport writes its own for three methods. For the others, it omits the header unless that has another spelling.
+func keepZeroLength(out *http.Request) {
+	switch out.Method {
+	case http.MethodPost, http.MethodPut, http.MethodPatch:
+	default:
+		if out.Body == nil && out.Header.Get("Content-Length") == "0" {
+			out.Header["content-length"] = []string{"0"} //nolint:staticcheck // see above
+		}
+	}
+}
+
 // removeElements removes the elements with a prefix from a header that is a list.
 func removeElements(h http.Header, name, separator, prefix string) {
 	if !slices.ContainsFunc(h[name], func(value string) bool { return strings.Contains(value, prefix) }) {

@@ -1,12 +1,12 @@
 package gateway
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"maps"
 	"net/http"
 	"net/http/httputil"
-	"strings"
 	"sync"
 	"time"
 
@@ -21,12 +21,44 @@ const (
 	maxHeaderBytes = 64 << 10  // of a response
 )
 
-func (g *Gateway) newProxy(http2 bool) *httputil.ReverseProxy {
+// proxyKey is what the requests that share a transport have in common.
+type proxyKey struct {
+	http2       bool
+	idleTimeout time.Duration
+}
+
+// proxyFor returns the proxy for a request. Only a transport can close an idle connection without a race, and it has one time for all.
+func (g *Gateway) proxyFor(e *exchange) *httputil.ReverseProxy {
+	key := proxyKey{http2: e.http2, idleTimeout: cmp.Or(roundDown(e.target.IdleTimeout), g.cfg.IdleTimeout)}
+	proxy, found := g.proxies.Load(key)
+	if !found {
+		proxy, _ = g.proxies.LoadOrStore(key, g.newProxy(key.http2, key.idleTimeout))
+	}
+	return proxy.(*httputil.ReverseProxy)
+}
+
+// roundDown keeps two significant digits. That limits the number of transports if tenants choose the time.
+func roundDown(d time.Duration) time.Duration {
+	unit := time.Nanosecond
+	for d/unit >= 100 {
+		unit *= 10
+	}
+	return d.Truncate(unit)
+}
+
+func (g *Gateway) closeIdleConnections() {
+	g.proxies.Range(func(_, proxy any) bool {
+		proxy.(*httputil.ReverseProxy).Transport.(*http.Transport).CloseIdleConnections()
+		return true
+	})
+}
+
+func (g *Gateway) newProxy(http2 bool, idleTimeout time.Duration) *httputil.ReverseProxy {
 	t := &http.Transport{
 		DialContext: g.dial, Protocols: new(http.Protocols), DisableCompression: true, MaxResponseHeaderBytes: maxHeaderBytes,
-		IdleConnTimeout: g.cfg.IdleTimeout, MaxIdleConns: g.cfg.MaxRequests,
+		IdleConnTimeout: idleTimeout, MaxIdleConns: g.cfg.MaxRequests,
 		MaxConnsPerHost: g.cfg.MaxRequestsPerUnit, MaxIdleConnsPerHost: g.cfg.MaxRequestsPerUnit,
-		ExpectContinueTimeout: time.Second,
+		ExpectContinueTimeout: time.Second - passDelay,
 	}
 	t.Protocols.SetHTTP1(!http2)
 	t.Protocols.SetUnencryptedHTTP2(http2)
@@ -36,7 +68,7 @@ func (g *Gateway) newProxy(http2 bool) *httputil.ReverseProxy {
 	}
 	log, _ := zap.NewStdLogAt(g.cfg.Logger, zap.DebugLevel) // fails only for an unknown level
 	return &httputil.ReverseProxy{
-		Transport: t, Rewrite: g.rewrite, BufferPool: &buffers{}, ErrorLog: log,
+		Transport: t, Rewrite: g.rewrite, BufferPool: &g.buffers, ErrorLog: log, FlushInterval: flushDelay,
 		ErrorHandler:   func(_ http.ResponseWriter, r *http.Request, err error) { attemptOf(r.Context()).fail(err) },
 		ModifyResponse: g.begin,
 	}
@@ -49,21 +81,30 @@ func (g *Gateway) rewrite(p *httputil.ProxyRequest) {
 	removeShadowedTrailers(out.Trailer, p.In.Header)
 	forwarding.SetXForwarded(p)
 	out.URL.RawQuery = p.In.URL.RawQuery // the proxy drops the parameters that net/url cannot parse
-	if !upgrades(out.Header) {
+	upgrade := a.target.upgradeOf(p.In.Header)
+	if upgrade != "" {
+		out.Header.Set("Connection", "Upgrade")
+		out.Header.Set("Upgrade", upgrade)
+	} else {
 		out.Header.Del("Upgrade")
 		out.Header.Del("Connection")
 	}
 	if a.body != nil {
-		a.setBody(out, g.http2.BufferPool)
+		a.setBody(out, &g.buffers)
 	}
 	if body := out.Body; a.target.Rewrite != nil {
 		applyRewrite(out, p.In.Header, a.target.Rewrite)
 		if out.Body != body && out.Body != nil { // the application has wrapped it
 			if out.GetBody = nil; a.http2 {
-				out.Body = interruptible(out.Body, g.http2.BufferPool)
+				out.Body = interruptible(out.Body, &g.buffers)
 			}
 		}
 	}
+	if upgrade != "" {
+		moveSocketHeaders(out.Header, out.Header)
+	}
+	keepZeroLength(out)
+	a.client.holdBody(out)
 	if err := forwarding.CheckRewritten(out.URL, p.In.URL); err != nil {
 		ctx, cancel := context.WithCancelCause(out.Context())
 		cancel(final(errRewritten, err)) // the transport returns this before it takes a connection
@@ -73,9 +114,6 @@ func (g *Gateway) rewrite(p *httputil.ProxyRequest) {
 	out.URL.User = nil // which would become an Authorization header
 	p.Out = a.traced(out)
 }
-
-// upgrades reports whether a request asks for a WebSocket. Other upgrades are ignored, since h2c would carry requests past the route.
-func upgrades(h http.Header) bool { return strings.EqualFold(h.Get("Upgrade"), "websocket") }
 
 // begin sees the unit's response before the client does.
 func (g *Gateway) begin(response *http.Response) error {
@@ -89,9 +127,7 @@ func (g *Gateway) begin(response *http.Response) error {
 		a.target.OnResponse(a.unit, response)
 	}
 	a.restoreHeader()
-	if h := a.response.Header(); len(h["Content-Type"]) == 0 {
-		h["Content-Type"] = nil // or net/http would guess one if the unit has sent none, and could turn an upload into HTML
-	}
+	a.client.prepare(response)
 	if response.ProtoMajor == 2 && isGRPC(response.Header) {
 		response.Body = &grpcBody{source: response.Body, response: response, allHeld: &g.heldBytes}
 	}

@@ -62,6 +62,9 @@ func (g *Gateway) serveSet(e *exchange) error {
 		c := s.choose(time.Now())
 		e.meter.assign(t, s.exists)
 		if c.unit == nil {
+			if e.showsStarting(c.err, s.began) {
+				return errStarting
+			}
 			if !isTransient(c.err) || !e.wait(c.err, c.changed) {
 				return c.err
 			}

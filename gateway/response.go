@@ -1,0 +1,124 @@
+package gateway
+
+import (
+	"bufio"
+	"io"
+	"net"
+	"net/http"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"time"
+)
+
+const (
+	// flushDelay is how long a part of a response with a Content-Length may wait for the rest. Any other is flushed at once.
+	flushDelay = 10 * time.Millisecond
+
+	// passDelay limits how long a body waits for a response that is being passed on. See holdBody.
+	passDelay = 100 * time.Millisecond
+)
+
+// clientWriter is where the proxy writes the response of one attempt. It corrects what a client would notice of the proxy.
+type clientWriter struct {
+	http.ResponseWriter
+	exchange *exchange
+
+	isEmpty  bool           // the response has neither a body nor trailers
+	switched *http.Response // nil unless the unit has switched protocols
+
+	// These are set if the client expects 100 Continue.
+	passed    func() // releases the request's body
+	continued atomic.Bool
+}
+
+// writer returns where the unit's response goes.
+func (a *attempt) writer() http.ResponseWriter {
+	a.client.ResponseWriter, a.client.exchange = a.response, a.exchange
+	return &a.client
+}
+
+func (w *clientWriter) Unwrap() http.ResponseWriter { return w.ResponseWriter }
+
+// prepare must see the unit's response before the proxy writes it.
+func (w *clientWriter) prepare(response *http.Response) {
+	h := w.Header()
+	for _, name := range [...]string{"Content-Type", "Date"} {
+		if len(h[name]) == 0 {
+			h[name] = nil // or net/http would add one if the unit has sent none, and could turn an upload into HTML
+		}
+	}
+	hasTrailers := len(response.Trailer) > 0
+	if r := w.exchange.request; hasTrailers && r.Proto == "HTTP/1.1" && r.Method != http.MethodHead {
+		response.Header.Del("Content-Length") // only chunks can be followed by trailers
+	}
+	w.isEmpty = response.ContentLength == 0 && !hasTrailers
+	if response.StatusCode == http.StatusSwitchingProtocols {
+		w.switched = response
+	}
+}
+
+func (w *clientWriter) WriteHeader(code int) {
+	isFinal := code >= http.StatusOK
+	switch {
+	case !isFinal && !w.exchange.request.ProtoAtLeast(1, 1): // RFC 9110, section 15.2
+	case code == http.StatusContinue && w.passed != nil && w.continued.Swap(true): // the server has sent its own
+	default:
+		w.ResponseWriter.WriteHeader(code)
+	}
+	if w.passed != nil && (isFinal || code == http.StatusContinue) {
+		w.passed()
+	}
+}
+
+// FlushError leaves an empty response in one HTTP/2 frame. A gRPC client accepts a status among the headers only in that form.
+func (w *clientWriter) FlushError() error {
+	if w.isEmpty {
+		return nil
+	}
+	return http.NewResponseController(w.ResponseWriter).Flush()
+}
+
+// Hijack is called before the proxy writes a 101 response.
+func (w *clientWriter) Hijack() (net.Conn, *bufio.ReadWriter, error) {
+	conn, buffered, err := http.NewResponseController(w.ResponseWriter).Hijack()
+	if err != nil {
+		return nil, nil, err
+	}
+	w.switched.Request = nil // or the response to a POST would get a Content-Length
+	moveSocketHeaders(w.Header(), w.switched.Header)
+	// The proxy reads only from conn, and would lose what the client has sent without waiting for the response.
+	unit, writable := w.switched.Body.(io.Writer)
+	if body := w.exchange.body; writable && (body == nil || body.finished.Load()) {
+		_, _ = io.CopyN(unit, buffered, int64(buffered.Reader.Buffered())) // the proxy notices a broken connection
+	}
+	return conn, buffered, nil
+}
+
+// holdBody leaves it to the unit whether a client that expects 100 Continue gets that. The server sends it at the first read of the body,
+// which the transport begins as soon as it has parsed any response, even a rejection that the proxy has yet to pass on.
+func (w *clientWriter) holdBody(out *http.Request) {
+	if out.Body == nil || !strings.EqualFold(w.exchange.request.Header.Get("Expect"), "100-continue") {
+		return
+	}
+	passed := make(chan struct{})
+	w.passed = sync.OnceFunc(func() { close(passed) })
+	wait := func() {
+		select {
+		case <-passed:
+		case <-time.After(passDelay): // the unit ignores Expect
+		}
+		w.continued.Store(true)
+	}
+	out.Body = &heldBody{ReadCloser: out.Body, wait: sync.OnceFunc(wait)}
+}
+
+type heldBody struct {
+	io.ReadCloser
+	wait func()
+}
+
+func (b *heldBody) Read(p []byte) (int, error) {
+	b.wait()
+	return b.ReadCloser.Read(p)
+}

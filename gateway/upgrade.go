@@ -1,0 +1,42 @@
+package gateway
+
+import (
+	"net/http"
+	"slices"
+	"strings"
+
+	"golang.org/x/net/http/httpguts"
+)
+
+// upgradeOf returns the first protocol that a request asks for and the target allows, or "".
+func (t *Target) upgradeOf(h http.Header) string {
+	if !httpguts.HeaderValuesContainsToken(h["Connection"], "Upgrade") {
+		return ""
+	}
+	for protocol := range strings.SplitSeq(strings.Join(h["Upgrade"], ","), ",") {
+		protocol = strings.TrimSpace(protocol)
+		matches := func(allowed string) bool { return strings.EqualFold(allowed, protocol) }
+		if matches("websocket") || slices.ContainsFunc(t.Upgrades, matches) {
+			return protocol
+		}
+	}
+	return ""
+}
+
+// isInvalidUpgrade reports whether a target must not allow a protocol. An upgrade to h2c would carry requests past the route.
+func isInvalidUpgrade(protocol string) bool {
+	name, version, hasVersion := strings.Cut(protocol, "/")
+	isToken := httpguts.ValidHeaderFieldName
+	return strings.EqualFold(name, "h2c") || !isToken(name) || (hasVersion && !isToken(version))
+}
+
+// moveSocketHeaders gives the headers of a WebSocket handshake the spelling of RFC 6455, which some servers and clients require, in place
+// of that of net/http. to may be from.
+func moveSocketHeaders(to, from http.Header) {
+	for name, values := range from {
+		if suffix, ok := strings.CutPrefix(name, "Sec-Websocket-"); ok {
+			delete(from, name)
+			to["Sec-WebSocket-"+suffix] = values
+		}
+	}
+}
