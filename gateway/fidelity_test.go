@@ -78,7 +78,10 @@ var comparisons = []comparison{
 	{name: "no content", request: getHead + "\n", respond: replyWith(204, "")},
 	{name: "redirect", request: getHead + "\n", respond: replyWith(302, "", "Location", "../a", "Set-Cookie", "b=1", "Set-Cookie", "a=2")},
 	{name: "compressed", request: getHead + "\n", respond: replyWith(200, "not really", "Content-Encoding", "gzip")},
-	{name: "no type and date", request: getHead + "\n", respond: replyBare},
+	{
+		name: "no type and date", request: getHead + "\n", respond: replyBare,
+		reason: "a proxy must add a missing date: see RFC 9110, section 6.6.1", differs: []string{"Date"},
+	},
 	{name: "stream", request: getHead + "\n", respond: replySlowly()},
 	{name: "events", request: getHead + "\n", respond: replySlowly("Content-Type", "text/event-stream")},
 	{name: "stream with a length", request: getHead + "\n", respond: replySlowly("Content-Length", "2")},

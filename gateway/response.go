@@ -42,11 +42,8 @@ func (w *clientWriter) Unwrap() http.ResponseWriter { return w.ResponseWriter }
 
 // prepare must see the unit's response before the proxy writes it.
 func (w *clientWriter) prepare(response *http.Response) {
-	h := w.Header()
-	for _, name := range [...]string{"Content-Type", "Date"} {
-		if len(h[name]) == 0 {
-			h[name] = nil // or net/http would add one if the unit has sent none, and could turn an upload into HTML
-		}
+	if h := w.Header(); len(h["Content-Type"]) == 0 {
+		h["Content-Type"] = nil // or net/http would guess one if the unit has sent none, and could turn an upload into HTML
 	}
 	hasTrailers := len(response.Trailer) > 0
 	if r := w.exchange.request; hasTrailers && r.Proto == "HTTP/1.1" && r.Method != http.MethodHead {

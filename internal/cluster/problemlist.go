@@ -83,6 +83,8 @@ func (c *Core) listProblems(ctx context.Context, q problems.Query) (adminapi.Pro
 
 // judgeAlone returns the problems that this member can see, after it has got no list for a reason.
 func (c *Core) judgeAlone(ctx context.Context, reason error) []adminapi.Problem {
+	ctx, cancel := context.WithTimeout(ctx, 3*listTimeout)
+	defer cancel()
 	facts := c.ownFacts(ctx)
 	switch {
 	case !c.hasQuorum() || !problems.HasQuorum(facts.Members):
