@@ -41,7 +41,6 @@ func TestMembersAndLossOfQuorum(t *testing.T) {
 		require.NoError(t, err)
 		dir := t.TempDir()
 		_, stop := member("127.0.0.2:6443", dir, controlplane.JoinConfig{Servers: []string{"https://127.0.0.1:6443"}, CAHash: hash, Token: token, Name: "second"})
-		time.Sleep(30 * time.Second)
 		f := &fixture{Cluster: a, t: t}
 		ui := dashboard.New(a)
 		ann, account := logIn(t, ui, "admin-token"), logIn(t, ui, f.accountToken("viewer"))

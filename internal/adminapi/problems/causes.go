@@ -145,6 +145,7 @@ type finding struct {
 	adminapi.Problem
 	subject  string        // tells apart the findings of one cause and object
 	patience time.Duration // how long it must last to be a problem
+	urgent   bool          // a caller that asks for a refresh is told without patience
 }
 
 // maxText bounds the texts that agents, tenants and errors contribute to.

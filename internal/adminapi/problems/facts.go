@@ -14,6 +14,9 @@ import (
 // ElectionTime is longer than the members need to replace a leader that has frozen.
 const ElectionTime = 6 * time.Second
 
+// restartTime is the patience with a voter. One failed probe may be of a member that restarts or is being removed; this takes two.
+const restartTime = 15 * time.Second
+
 // MemberResource is that of the problems of members.
 const MemberResource = "members.keelson.dev"
 
@@ -119,7 +122,11 @@ func judgeMembers(f *Facts) (all []finding) {
 		case strings.Contains(m.Problem, "catching up"): // as a busy follower is for a moment
 			all = append(all, found(MemberBehind, object, m.Problem).listed(describe(object), m.Problem).after(settleTime))
 		default:
-			unhealthy := found(MemberUnhealthy, object, m.Problem).listed(describe(object), m.Problem)
+			unhealthy := found(MemberUnhealthy, object, m.Problem).listed(describe(object), m.Problem).after(restartTime)
+			unhealthy.urgent = m.Voter // a script must not stop the next member while this one is down
+			if !m.Voter {
+				unhealthy.patience = settleTime // a member that joins is listed before it runs
+			}
 			unhealthy.Remedy += `; if it is permanently lost, run "member remove ` + m.Name + `"`
 			all = append(all, unhealthy)
 		}
@@ -198,7 +205,7 @@ func judgeHealth(member adminapi.ProblemObject, line string, members []adminapi.
 		full.Remedy = "delete objects, or raise QuotaBytes in the configuration of every member's store"
 		return full, true
 	case ofStore && at >= 0:
-		return found(MemberUnhealthy, member, detail), members[at].Healthy
+		return found(MemberUnhealthy, member, detail).after(restartTime), members[at].Healthy
 	}
 	return found(ComponentFailing, member, line).about(component), true
 }

@@ -111,20 +111,24 @@ func (k *Keeper) run(ctx context.Context) error {
 		_ = informer.Wait(syncing) // its trouble is a problem
 	}
 	cancel()
-	k.round(ctx, true)
+	k.round(ctx, wholeRound)
 	close(k.started)
 	ticker := time.NewTicker(roundInterval)
 	defer ticker.Stop()
-	for whole := false; ; k.saveHistory(ctx) {
+	for next := partialRound; ; k.saveHistory(ctx) {
 		select {
 		case <-ctx.Done():
 			return nil
 		case <-ticker.C:
-			k.round(ctx, whole)
-			whole = !whole
+			k.round(ctx, next)
+			if next == wholeRound {
+				next = partialRound
+			} else {
+				next = wholeRound
+			}
 		case done := <-k.refreshes:
 			k.catchUp(ctx)
-			k.round(ctx, true)
+			k.round(ctx, refreshRound)
 			close(done)
 		}
 	}
@@ -158,16 +162,29 @@ func (k *Keeper) catchUp(ctx context.Context) {
 	}
 }
 
-// round judges the objects that have changed. A whole one also judges the Facts, and the objects that it keeps under observation.
-func (k *Keeper) round(ctx context.Context, whole bool) {
+// extent is what a round does.
+type extent int
+
+const (
+	partialRound extent = iota // judges the objects that have changed
+	wholeRound                 // also judges the Facts, and the objects under observation
+	refreshRound               // also has no patience with urgent findings
+)
+
+func (k *Keeper) round(ctx context.Context, e extent) {
 	var facts Facts
-	findings := map[ref][]finding{}
+	findings, whole := map[ref][]finding{}, e != partialRound
 	if whole {
 		facts = k.cfg.Facts(ctx)
 		if ctx.Err() != nil || !HasQuorum(facts.Members) { // the facts are incomplete, and each member reports a lost quorum itself
 			return
 		}
 		findings[ref{}] = judgeFacts(&facts, time.Now())
+		for i, f := range findings[ref{}] {
+			if f.urgent && e == refreshRound {
+				findings[ref{}][i].patience = 0
+			}
+		}
 	}
 	now := time.Now()
 	for r := range k.takeDue(whole) {
