@@ -82,7 +82,7 @@ var causes = map[string]cause{
 		"wait a minute for another member to take over; if none does, check the members' logs and the network between them"),
 	MemberUnhealthy:  failure("check its log, disk and network"),
 	MemberBehind:     warning("wait for it; if that lasts, check its disk and network"),
-	MemberWouldFound: notice("add --join with another member's URL to their flags, and restart them"),
+	MemberWouldFound: notice("add --join with another member's URL to the member's flags, and restart it"),
 	EvenVoters:       notice(`add a member, with "token create member"`),
 	SecondCluster: failure(`if this was a member and has lost its data, stop it, run "member remove" at another member, and join with a ` +
 		"new --data-dir; after a restore, stop the former members"),
@@ -101,31 +101,31 @@ var causes = map[string]cause{
 	RetentionFailing: failure("allow the server to delete backups, or raise --backup-keep"),
 	RestoreUnsafe:    failure(`"backup list" shows each backup's cluster, and "backup save" takes a new one`),
 
-	MachineNotReady:  failure("check that they run and reach the API, or delete the objects of those that are permanently gone"),
-	AgentUnhealthy:   failure("free space on the disks of their data directories, or repair those or their container runtimes"),
-	AgentNotWatching: failure("let their lists and watches of units through: check authorizers, and proxies between them and the API"),
-	AgentClosed:      warning("read the logs of the failed units, repair the machines, and restart their agents"), // a tenant can cause it
-	AgentCordoned:    warning(`run "uncordon NAME" for those that are to take new work again`),
-	NameDrained:      notice(`run "uncordon NAME" for those that are to take work again`),
-	EnrollmentHeld:   warning(`see "enrollment list", and approve or deny them`),
+	MachineNotReady:  failure("check that the machine runs and can reach the API, or delete its object if it is permanently gone"),
+	AgentUnhealthy:   failure("free space on the disk of the agent's data directory, or repair that disk or the container runtime"),
+	AgentNotWatching: failure("let the agent list and watch units: check authorizers, and proxies between it and the API"),
+	AgentClosed:      warning("read the logs of the failed units, repair the machine, and restart its agent"), // a tenant can cause it
+	AgentCordoned:    warning(`run "uncordon NAME" if the machine is to take new work again`),
+	NameDrained:      notice(`run "uncordon NAME" if the machine is to take work again`),
+	EnrollmentHeld:   warning(`see "enrollment list", and approve or deny the enrollment`),
 
-	SetUnavailable:  failure(`run "explain" for each, and "logs" for its units`),
-	SetNotReady:     warning(`run "rollout status" for each`),
+	SetUnavailable:  failure(`run "explain" for the set, and "logs" for its units`),
+	SetNotReady:     warning(`run "rollout status" for the set`),
 	CrashLoop:       warning(`read the output of the failed run with "logs --previous", and correct the spec or what it depends on`),
 	StartFailing:    warning("correct the spec, or provide what the error names; the start is retried"),
-	NeedsWithheld:   warning("upgrade the members, and then their agents, or deploy a release that does not declare these needs"),
-	ObjectUnhealthy: warning(`run "explain" for each, and correct what its condition names`),
+	NeedsWithheld:   warning("upgrade the members, and then the unit's agent, or deploy a release that does not declare these needs"),
+	ObjectUnhealthy: warning(`run "explain" for the object, and correct what its condition names`),
 
-	DataStranded: failure(`start or uncordon their machines, or run "data give-up" to let a unit start empty, ` +
+	DataStranded: failure(`start or uncordon the machine that has the data, or run "data give-up" to let the unit start empty, ` +
 		"without its data on that machine"),
-	DataDrained: warning(`run "uncordon" for their machines`),
-	DataDelayed: warning(`run "explain" for each`), // giving up would abandon data that is intact
+	DataDrained: warning(`run "uncordon" for the drained machine`),
+	DataDelayed: warning(`run "explain" for the unit`), // giving up would abandon data that is intact
 	DataUnowned: warning(`see "data list"; "data adopt" what you need, and "data remove" the rest`),
 
-	AgentUnreported: warning("start those agents, or delete the objects of those that are permanently gone: " +
-		"units then start without the data that only they have"),
+	AgentUnreported: warning("start the agent, or delete its object if it is permanently gone: " +
+		"units then start without the data that only it has"),
 	RunHeld:   warning("apply the templates that have changed since the backup, or their sets go back to the old ones"),
-	StartHeld: warning(`if that lasts, run "explain" for each`),
+	StartHeld: warning(`if that lasts, run "explain" for the unit`),
 
 	ReconcileFailing: warning("remove the cause of the error; a change of the object retries it at once"),
 	ReconcileHung: warning("restore what the controller waits for, or restart the member that runs the controllers; " +
