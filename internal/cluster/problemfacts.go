@@ -67,9 +67,10 @@ func (c *Core) eventTarget(o adminapi.ProblemObject) kind.Instance {
 
 // judgedKinds returns the kinds whose objects can have problems.
 func (c *Core) judgedKinds() (kinds problems.Kinds) {
-	known := []*kind.Kind{c.cfg.Scheduler.Workload.Units} // units that wait or have failed are not ready, and rightly so
+	var known []*kind.Kind                                  // they have a judge
+	waiting := []*kind.Kind{c.cfg.Scheduler.Workload.Units} // units that wait or have failed are not ready, and rightly so
 	for _, pool := range c.cfg.Agents {
-		kinds.Machines, known = append(kinds.Machines, pool.Kind), append(known, pool.Kind, pool.Units)
+		kinds.Machines, known, waiting = append(kinds.Machines, pool.Kind), append(known, pool.Kind), append(waiting, pool.Units)
 		for _, units := range pool.Runs {
 			declared := units.Untyped()
 			kinds.Units, known = append(kinds.Units, declared), append(known, declared.Kind.Kind(), declared.Sets)
@@ -78,18 +79,29 @@ func (c *Core) judgedKinds() (kinds problems.Kinds) {
 	if c.Serves("nodes") {
 		kinds.Machines, known = append(kinds.Machines, kind.Node.Kind()), append(known, kind.Node.Kind())
 	}
-	for _, k := range []*kind.Kind{kind.Pod.Kind(), kind.Deployment.Kind()} {
+	for _, k := range []*kind.Kind{kind.Pod.Kind(), kind.Deployment.Kind(), kind.StatefulSet.Kind(), kind.DaemonSet.Kind()} {
 		if c.Serves(k.String()) {
 			kinds.Others, known = append(kinds.Others, k), append(known, k)
 		}
 	}
 	for _, k := range c.cfg.Kinds {
-		isKnown := slices.ContainsFunc(known, func(other *kind.Kind) bool { return other != nil && other.String() == k.String() })
-		if !isKnown && k.Hub == nil && problems.MayHaveConditions(k) {
-			kinds.Others = append(kinds.Others, k)
+		if !hasResource(known, k) && !hasResource(waiting, k) && k.Hub == nil && problems.MayHaveConditions(k) {
+			kinds.Others, known = append(kinds.Others, k), append(known, k)
 		}
 	}
+	known = append(known, kind.Event.Kind(), kind.Lease.Kind()) // they change all the time
+	kinds.Rest = slices.DeleteFunc(c.Kinds.Resources(), func(k *kind.Kind) bool { return hasResource(known, k) })
+	kinds.Custom = func() []*kind.Kind {
+		return slices.DeleteFunc(c.Server.Kinds().Resources(), func(k *kind.Kind) bool {
+			_, isFixed := c.Kinds.Find(k)
+			return isFixed
+		})
+	}
 	return kinds
+}
+
+func hasResource(kinds []*kind.Kind, k *kind.Kind) bool {
+	return slices.ContainsFunc(kinds, func(other *kind.Kind) bool { return other != nil && other.GroupResource() == k.GroupResource() })
 }
 
 // ownFacts returns what any member can tell. It probes the others.

@@ -48,6 +48,7 @@ const (
 	StartFailing    = "StartFailing"
 	NeedsWithheld   = "NeedsWithheld"
 	ObjectUnhealthy = adminapi.ObjectUnhealthy
+	DeletionStuck   = "DeletionStuck"
 
 	DataStranded = "DataStranded"
 	DataDrained  = "DataDrained"
@@ -65,6 +66,9 @@ const (
 
 // settleTime is the patience with a state that healthy objects pass through. With the Keeper's intervals, it stays within a minute.
 const settleTime = 40 * time.Second
+
+// stallTime is the patience with what may rightly take minutes: a new node, a large image, the cleanup of a cloud's resources.
+const stallTime = 5 * time.Minute
 
 // cause is what the problems of one cause have in common. A judge may replace the remedy with a more specific one.
 type cause struct {
@@ -115,6 +119,8 @@ var causes = map[string]cause{
 	StartFailing:    warning("correct the spec, or provide what the error names; the start is retried"),
 	NeedsWithheld:   warning("upgrade the members, and then the unit's agent, or deploy a release that does not declare these needs"),
 	ObjectUnhealthy: warning(`run "explain" for the object, and correct what its condition names`),
+	DeletionStuck: warning("start or repair the controller that is to remove the finalizer, " +
+		"or do its cleanup yourself and remove the finalizer from the object"),
 
 	DataStranded: failure(`start or uncordon the machine that has the data, or run "data give-up" to let the unit start empty, ` +
 		"without its data on that machine"),
@@ -146,6 +152,10 @@ type finding struct {
 	subject  string        // tells apart the findings of one cause and object
 	patience time.Duration // how long it must last to be a problem
 	urgent   bool          // a caller that asks for a refresh is told without patience
+	progress string        // a change of it restarts the patience
+
+	observed  bool // it depends on the time or on other objects, so its object is judged at each whole round
+	redundant bool // it adds nothing while its object has the problem ReconcileFailing
 }
 
 // maxText bounds the texts that agents, tenants and errors contribute to.

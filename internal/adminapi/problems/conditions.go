@@ -15,6 +15,9 @@ import (
 // condition has the fields that the condition types of all kinds share.
 type condition struct{ Type, Status, Reason, Message string }
 
+// reasonReconcileFailed is that of controller.Definition.WithReadyCondition after an error. An owner also takes it over from what it owns.
+const reasonReconcileFailed = "ReconcileFailed"
+
 // restingReasons are those for which an object is rightly not ready.
 var restingReasons = strings.Fields(`Asleep Sleeping Suspended Stopped ScaledToZero Queued Pending Waiting Progressing Running
 	Complete Completed Succeeded Finished Canceled Cancelled`)
@@ -42,6 +45,7 @@ func judgeConditions(object adminapi.ProblemObject, conditions []condition) []fi
 		}
 	}
 	f := found(ObjectUnhealthy, object, why).after(settleTime)
+	f.redundant = c.Reason == reasonReconcileFailed
 	return []finding{f.listed("objects that are unhealthy", fmt.Sprintf("%s (%s)", describe(object), why))}
 }
 

@@ -48,6 +48,7 @@ type Config struct {
 // Keeper keeps the list of problems for one leadership term. It is safe for concurrent use.
 type Keeper struct {
 	cfg       Config
+	sources   *sources
 	informers map[*source]*controller.Informer[kind.Instance]
 	refreshes chan chan struct{} // each is closed after a whole round
 
@@ -55,9 +56,11 @@ type Keeper struct {
 
 	// Only run uses these.
 	announcer announcer
-	watched   map[ref]bool // the objects of volatile sources that have findings
+	watched   map[ref]bool // the objects that are judged at each whole round
 	awaited   []*source    // that had not synced at the last round
 	saved     time.Time
+	custom    customKinds
+	failing   map[adminapi.ProblemObject]bool // the objects that have the problem ReconcileFailing
 
 	changeMu sync.Mutex
 	changed  map[ref]bool
@@ -75,7 +78,8 @@ func NewKeeper(m *controller.Manager, cfg Config) (*Keeper, error) {
 	k.announcer = announcer{
 		log: cfg.Logger, event: m.Recorder("problems").Event, target: cfg.Target, budgets: map[string]*budget{}, paid: map[key]bool{},
 	}
-	k.awaited = newSources(cfg.Kinds).all
+	k.sources, k.custom = newSources(cfg.Kinds), customKinds{client: m.Client(), followed: map[customKind]follower{}}
+	k.awaited = slices.Clone(k.sources.all)
 	err := m.Optionally(func() (err error) {
 		for _, s := range k.awaited {
 			informer := controller.SelectedInformer(m, kind.Untyped(s.kind), s.selection)
@@ -97,6 +101,7 @@ func NewKeeper(m *controller.Manager, cfg Config) (*Keeper, error) {
 
 func (k *Keeper) run(ctx context.Context) error {
 	defer close(k.stopped)
+	defer k.custom.running.Wait()
 	k.ledger = newLedger(load(k.cfg.Store), time.Now())
 	if metrics := k.cfg.Metrics; metrics != nil {
 		gauges := newCollector(k)
@@ -136,6 +141,9 @@ func (k *Keeper) run(ctx context.Context) error {
 
 // noteChange runs in an informer, for every change of every object.
 func (k *Keeper) noteChange(s *source, old, obj kind.Instance) {
+	if !s.concerns(old) && !s.concerns(obj) {
+		return
+	}
 	var affected []ref
 	if s.affected != nil {
 		affected = s.affected(old, obj)
@@ -172,6 +180,7 @@ const (
 )
 
 func (k *Keeper) round(ctx context.Context, e extent) {
+	k.followCustomKinds(ctx)
 	var facts Facts
 	findings, whole := map[ref][]finding{}, e != partialRound
 	if whole {
@@ -180,7 +189,11 @@ func (k *Keeper) round(ctx context.Context, e extent) {
 			return
 		}
 		findings[ref{}] = judgeFacts(&facts, time.Now())
+		k.failing = map[adminapi.ProblemObject]bool{}
 		for i, f := range findings[ref{}] {
+			if f.Cause == ReconcileFailing {
+				k.failing[f.Object] = true
+			}
 			if f.urgent && e == refreshRound {
 				findings[ref{}][i].patience = 0
 			}
@@ -221,7 +234,9 @@ func (k *Keeper) takeDue(whole bool) map[ref]bool {
 	}
 	for s, informer := range k.informers {
 		for _, obj := range informer.List() {
-			due[ref{source: s, key: controller.KeyOf(obj)}] = true
+			if s.concerns(obj) {
+				due[ref{source: s, key: controller.KeyOf(obj)}] = true
+			}
 		}
 	}
 	return due
@@ -232,10 +247,10 @@ func (k *Keeper) judge(r ref, now time.Time) (findings []finding) {
 		findings = r.source.judge(obj, now)
 	}
 	delete(k.watched, r)
-	if r.source.volatile && len(findings) > 0 {
+	if slices.ContainsFunc(findings, func(f finding) bool { return r.source.volatile || f.observed || f.redundant }) {
 		k.watched[r] = true
 	}
-	return findings
+	return slices.DeleteFunc(findings, func(f finding) bool { return f.redundant && k.failing[f.Object] })
 }
 
 func (k *Keeper) saveHistory(ctx context.Context) {

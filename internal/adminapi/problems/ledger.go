@@ -13,6 +13,9 @@ import (
 // never is the patience of a finding that is no problem, but keeps its object under observation.
 const never time.Duration = math.MaxInt64
 
+// postponed is the patience of a finding that does not become a problem now, but remains one if it is.
+const postponed = never - 1
+
 // resumeTime is how long after a change of leader a finding continues the previous leader's problem. A reconcile needs that long to hang.
 const resumeTime = 75 * time.Second
 
@@ -31,10 +34,16 @@ type entry struct {
 	Subject string `json:"subject,omitempty"`
 
 	patience time.Duration
+	progress string
 	begun    bool // it is a problem
 }
 
 func (e *entry) key() key { return key{cause: e.Cause, object: e.Object, subject: e.Subject} }
+
+// continuesAs reports whether a finding with the same key keeps the entry's beginning.
+func (e *entry) continuesAs(f *finding) bool {
+	return (e.patience == never) == (f.patience == never) && (e.begun || e.progress == f.progress)
+}
 
 // ledger turns findings into problems that begin and end. It does no I/O, and is not safe for concurrent use.
 //
@@ -77,7 +86,7 @@ func (l *ledger) record(scope ref, findings []finding, now time.Time) {
 			continue
 		}
 		e := before[k]
-		if e != nil && (e.patience == never) == (f.patience == never) {
+		if e != nil && e.continuesAs(&f) {
 			delete(before, k)
 		} else {
 			e = &entry{Subject: f.subject}
@@ -87,7 +96,7 @@ func (l *ledger) record(scope ref, findings []finding, now time.Time) {
 		if f.Since = e.Since; e.begun && e.Problem != f.Problem {
 			l.sorted = nil
 		}
-		e.Problem, e.patience, after[k] = f.Problem, f.patience, e
+		e.Problem, e.patience, e.progress, after[k] = f.Problem, f.patience, f.progress, e
 	}
 	for _, e := range before {
 		l.end(e, now)

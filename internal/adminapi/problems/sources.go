@@ -21,13 +21,25 @@ import (
 type Kinds struct {
 	Machines []*kind.Kind // of agents, and nodes
 	Units    []agent.Units[kind.Instance]
-	Others   []*kind.Kind // pods, and kinds that are judged by their conditions
+	Others   []*kind.Kind // pods, their workloads, and kinds that are judged by their conditions
+	Rest     []*kind.Kind // of which only deletions are judged
+
+	Custom func() []*kind.Kind // those of the current CRDs, which are judged like Others; may be nil
+}
+
+func (k *Kinds) custom() []*kind.Kind {
+	if k.Custom == nil {
+		return nil
+	}
+	return k.Custom()
 }
 
 // The indexes of sources.
 const (
 	byOwner = "problems-by-owner" // the UID of a unit's controller, or of a record's set
 	byAgent = "problems-by-agent"
+
+	byStopping = "problems-by-stopping" // the namespace of a pod or unit that stops with a long grace period, and ""
 )
 
 // table has the current objects of a source. An Informer is one.
@@ -49,6 +61,8 @@ type source struct {
 	// volatile means that findings also depend on the time or on other objects, so an object that has any is judged at each round.
 	volatile bool
 
+	onlyDeleted bool // no other object can have findings
+
 	table     table
 	available func() bool // whether table is complete
 }
@@ -64,6 +78,11 @@ func (s *source) get(namespace, name string) (kind.Instance, bool) {
 		return nil, false
 	}
 	return s.table.Get(namespace, name)
+}
+
+// concerns reports whether an object, which may be nil, needs to be judged.
+func (s *source) concerns(obj kind.Instance) bool {
+	return obj != nil && (!s.onlyDeleted || obj.GetDeletionTimestamp() != nil)
 }
 
 func (s *source) refs(index, value string) (all []ref) {
@@ -103,17 +122,38 @@ func newSources(kinds Kinds) *sources {
 		s.addRecords()
 	}
 	for _, k := range kinds.Others {
-		s.add(&source{kind: k, volatile: k.Is(kind.Pod.Kind()), judge: func(obj kind.Instance, now time.Time) []finding {
-			if pod, isPod := obj.(*corev1.Pod); isPod {
-				return judgePod(refer(k, obj), pod, now)
-			}
-			if obj.GetDeletionTimestamp() != nil {
-				return nil
-			}
-			return judgeConditions(refer(k, obj), conditionsOf(obj))
-		}})
+		s.add(s.other(k))
+	}
+	for _, k := range kinds.Rest {
+		s.add(&source{kind: k, onlyDeleted: true})
+	}
+	for _, each := range s.all {
+		if each.selection.LabelSelector == "" { // the others have records
+			s.withDeletions(each)
+		}
 	}
 	return s
+}
+
+// other returns the source for one of Kinds.Others.
+func (s *sources) other(k *kind.Kind) *source {
+	other := &source{kind: k, volatile: k.Is(kind.Pod.Kind())}
+	if other.volatile {
+		other.indexes = map[string]func(kind.Instance) []string{byStopping: stoppingKeys}
+	}
+	other.judge = func(obj kind.Instance, now time.Time) []finding {
+		if pod, isPod := obj.(*corev1.Pod); isPod {
+			return judgePod(refer(k, obj), pod, now)
+		}
+		if obj.GetDeletionTimestamp() != nil {
+			return nil
+		}
+		if findings := judgeConditions(refer(k, obj), conditionsOf(obj)); len(findings) > 0 {
+			return findings
+		}
+		return judgeWorkload(refer(k, obj), workloadOf(obj), func() []kind.Instance { return s.stoppingIn(obj.GetNamespace(), now) })
+	}
+	return other
 }
 
 func (s *sources) add(added *source) *source {
@@ -174,15 +214,16 @@ func (s *sources) addUnits(declared agent.Units[kind.Instance]) {
 		}
 		return all
 	}
+	u.units.indexes = map[string]func(kind.Instance) []string{byStopping: stoppingKeys}
 	if declared.Sets == nil {
 		return
 	}
-	u.units.indexes = map[string]func(kind.Instance) []string{byOwner: func(unit kind.Instance) []string {
+	u.units.indexes[byOwner] = func(unit kind.Instance) []string {
 		if owner := metav1.GetControllerOfNoCopy(unit); owner != nil {
 			return []string{string(owner.UID)}
 		}
 		return nil
-	}}
+	}
 	u.sets = s.add(&source{kind: declared.Sets, volatile: true, judge: u.judgeSet})
 	u.sets.affected = func(old, set kind.Instance) []ref {
 		if old != nil && set != nil && old.GetGeneration() == set.GetGeneration() && old.GetUID() == set.GetUID() {

@@ -14,8 +14,10 @@ import (
 )
 
 // Survey lists the objects from the server's caches, and judges them and the facts once. It skips the kinds that it cannot list. It
-// cannot tell how long most findings have lasted, so they count at once, as of now. The result is sorted.
+// cannot tell how long most findings have lasted, so they count at once, as of now, unless healthy objects have them for minutes. The
+// result is sorted.
 func Survey(ctx context.Context, c client.Client, kinds Kinds, facts Facts) []adminapi.Problem {
+	kinds.Others = slices.Concat(kinds.Others, kinds.custom())
 	all := newSources(kinds).all
 	listings := map[*source]*listing{}
 	for _, s := range all {
@@ -53,7 +55,10 @@ func Unreachable(err error) adminapi.Problem {
 func atOnce(findings []finding, now time.Time) (all []adminapi.Problem) {
 	seen := map[key]bool{}
 	for _, f := range findings {
-		isEarly := f.patience == never || (!f.Since.IsZero() && f.patience > 0 && now.Sub(f.Since) < f.patience)
+		isEarly := f.patience >= stallTime
+		if !f.Since.IsZero() {
+			isEarly = f.patience > 0 && now.Sub(f.Since) < f.patience
+		}
 		if isEarly || seen[f.key()] {
 			continue
 		}

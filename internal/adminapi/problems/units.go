@@ -77,7 +77,7 @@ func judgePod(object adminapi.ProblemObject, pod *corev1.Pod, now time.Time) []f
 			}
 		}
 	}
-	return nil
+	return judgeScheduling(object, pod)
 }
 
 // preventsStart reports whether a container waits because of an error, other than that of its last run.

@@ -3,7 +3,10 @@ package outages
 import (
 	"context"
 	"sync/atomic"
+	"testing"
+	"time"
 
+	"github.com/stretchr/testify/require"
 	corev1 "k8s.io/api/core/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
@@ -12,6 +15,7 @@ import (
 	"github.com/keelson-dev/keelson/controller"
 	"github.com/keelson-dev/keelson/controller/controllertest/agenttest"
 	"github.com/keelson-dev/keelson/controlplane"
+	"github.com/keelson-dev/keelson/internal/adminapi/problems"
 )
 
 type widgetStatus struct {
@@ -67,6 +71,57 @@ func degradeObject(s *scene) func() {
 	s.touchWidget("default", "w")
 	s.setReady(metav1.ConditionFalse)
 	return func() { s.setReady(metav1.ConditionTrue) }
+}
+
+func (s *scene) setFinalizers(finalizers ...string) {
+	_, err := client.For(s.client(), widgets).Mutate(s.t.Context(), "default", "w", func(w *widget) error {
+		w.Finalizers = finalizers
+		return nil
+	})
+	s.must(err)
+}
+
+func holdDeletion(s *scene) func() {
+	s.fleet = agenttest.New(s.t, controlplane.Config{Kinds: []*kind.Kind{widgets.Kind()}})
+	s.touchWidget("default", "w")
+	s.setFinalizers("example.com/hold")
+	s.must(client.For(s.client(), widgets).Delete(s.t.Context(), "default", "w"))
+	time.Sleep(5 * time.Minute)
+	require.Nil(s.t, find(s.list().Current, problems.DeletionStuck))
+	return func() { s.setFinalizers() }
+}
+
+func TestAFailingOwnerIsListedOnce(t *testing.T) {
+	inScene(t, func(s *scene) {
+		fail := func(context.Context, client.Client, *widget) (controller.Result, error) {
+			return controller.Result{}, errInjected
+		}
+		add := controller.Define(widgets, fail).WithReadyCondition().Register
+		s.fleet = agenttest.New(s.t, controlplane.Config{Kinds: widgets.Kinds(), Controllers: []func(*controller.Manager) error{add}})
+		s.touchWidget("default", "w")
+		for range 2 {
+			time.Sleep(3 * time.Minute)
+			list := s.list()
+			require.Equal(s.t, 1, list.Count().Warnings, describe(list.Current))
+			require.Equal(s.t, problems.ReconcileFailing, list.Current[0].Cause)
+			require.Empty(s.t, list.Ended)
+			s.fleet.RestartControlPlane()
+		}
+	})
+}
+
+// The condition is all that tells of a controller in another process.
+func TestAFailedReconcileOfAnotherProcessIsListed(t *testing.T) {
+	inScene(t, func(s *scene) {
+		s.fleet = agenttest.New(s.t, controlplane.Config{Kinds: widgets.Kinds()})
+		s.touchWidget("default", "w")
+		_, err := client.For(s.client(), widgets).MutateStatus(s.t.Context(), "default", "w", func(w *widget) error {
+			controller.SetCondition(&w.Status.Conditions, w, metav1.Condition{Type: "Ready", Status: "False", Reason: "ReconcileFailed"})
+			return nil
+		})
+		s.must(err)
+		s.awaitProblem(problems.ObjectUnhealthy)
+	})
 }
 
 func failReconciles(s *scene) func() {

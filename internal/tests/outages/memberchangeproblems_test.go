@@ -34,7 +34,10 @@ func TestOrderlyChangesOfMembersAreNoProblem(t *testing.T) {
 		time.Sleep(8 * time.Second)
 		s.site.Start(m)
 	}
-	remove := func(s *scene, m *Member) { s.must(s.plane().RemoveMember(s.t.Context(), m.Name)) }
+	remove := func(s *scene, m *Member) {
+		m.removed.Store(true)
+		s.must(s.plane().RemoveMember(s.t.Context(), m.Name))
+	}
 	for name, operation := range map[string]func(s *scene, leader, follower *Member){
 		"restart a follower": func(s *scene, _, follower *Member) { restart(s, follower) },
 		"restart the leader": func(s *scene, leader, _ *Member) { restart(s, leader) },

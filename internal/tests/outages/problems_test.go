@@ -67,6 +67,7 @@ var remedies = []struct {
 	{cause: problems.StartHeld, quote: "if that lasts", provoke: restoreOldTemplate},
 
 	{cause: problems.ObjectUnhealthy, quote: "correct what its condition names", provoke: degradeObject},
+	{cause: problems.DeletionStuck, quote: "remove the finalizer", provoke: holdDeletion},
 	{cause: problems.ReconcileFailing, quote: "a change of the object retries it", provoke: failReconciles},
 	{cause: problems.ReconcileHung, quote: "restore what the controller waits for", provoke: hangReconciles},
 	{cause: problems.InformerFailing, quote: "remove the cause of the error", provoke: failInformer},

@@ -38,6 +38,7 @@ type Member struct {
 	Stop          func()
 	disk          store.MemoryDisk
 	self          controlplane.Self
+	removed       atomic.Bool // it may stop with store.ErrNotMember
 }
 
 // NewSite starts three members with the same configuration. They stop with the test.
@@ -64,7 +65,12 @@ func (s *Site) Start(members ...*Member) {
 		}
 		cp, err := controlplane.New(cfg)
 		require.NoError(s.t, err)
-		m.ControlPlane, m.Stop = cp, s.background(cp.Run)
+		m.ControlPlane, m.Stop = cp, s.background(func(ctx context.Context) error {
+			if err := cp.Run(ctx); !m.removed.Load() || !errors.Is(err, store.ErrNotMember) {
+				return err
+			}
+			return nil
+		})
 	}
 	for _, m := range members {
 		require.NoError(s.t, m.Ready(s.t.Context()))
