@@ -69,7 +69,7 @@ func (c *Core) serveExplanation(_ http.ResponseWriter, r *http.Request, user aut
 		return nil, err
 	}
 	e := adminapi.Explanation{Controllers: []string{}, Placement: whole.Placement, LastFailure: c.agents.LastFailure(k, obj)}
-	e.Problems = append(list.Current, list.Ended...)
+	e.Problems = c.newViewer(user).redact(ctx, append(list.Current, list.Ended...))
 	for i, a := range whole.Attempts {
 		if c.mayRead(ctx, user, a, q.Object) {
 			e.Controllers, e.Attempts = append(e.Controllers, whole.Controllers[i]), append(e.Attempts, a)

@@ -10,8 +10,10 @@ import (
 	"github.com/keelson-dev/keelson/apiserver/audit"
 	"github.com/keelson-dev/keelson/apiserver/authn"
 	"github.com/keelson-dev/keelson/apiserver/authz"
+	"github.com/keelson-dev/keelson/apiserver/kind"
 	"github.com/keelson-dev/keelson/internal/adminapi"
 	"github.com/keelson-dev/keelson/internal/adminapi/problems"
+	"github.com/keelson-dev/keelson/internal/agentapi"
 	"github.com/keelson-dev/keelson/internal/cluster/clusterpki"
 	"github.com/keelson-dev/keelson/internal/private"
 )
@@ -31,7 +33,7 @@ func (c *Core) serveProblems(_ http.ResponseWriter, r *http.Request, user authn.
 		lost := problems.WithoutQuorum(problems.Facts{}, c.outages.since(), c.outages.hasLasted())
 		return problems.Query{Object: object}.Select(lost, nil), nil
 	}
-	v := &viewer{core: c, user: user, decisions: map[adminapi.ProblemObject]bool{}}
+	v := c.newViewer(user)
 	v.seesCluster = c.allows(ctx, authz.Attributes{User: user, Verb: "get", Path: adminapi.StatusPath})
 	if values.Has("refresh") && !v.seesCluster {
 		message := fmt.Sprintf("user %q may not use the parameter refresh: that takes the verb get on %s", user.Name, adminapi.StatusPath)
@@ -50,6 +52,7 @@ func (c *Core) serveProblems(_ http.ResponseWriter, r *http.Request, user authn.
 		return true
 	})
 	list.Ended = slices.DeleteFunc(list.Ended, func(p adminapi.Problem) bool { return !v.sees(ctx, p.Object) })
+	list.Current, list.Ended = v.redact(ctx, list.Current), v.redact(ctx, list.Ended)
 	return list, err
 }
 
@@ -62,11 +65,26 @@ type viewer struct {
 	named       int
 }
 
+func (c *Core) newViewer(user authn.User) *viewer {
+	return &viewer{core: c, user: user, decisions: map[adminapi.ProblemObject]bool{}}
+}
+
 func (v *viewer) sees(ctx context.Context, o adminapi.ProblemObject) bool {
 	if o.Resource == "" || o.Resource == problems.MemberResource {
 		return v.seesCluster
 	}
 	return v.mayGet(ctx, adminapi.ProblemObject{Resource: o.Resource, Namespace: o.Namespace}) || v.mayGet(ctx, o)
+}
+
+// redact removes what the problems of objects that the user sees tell about others.
+func (v *viewer) redact(ctx context.Context, all []adminapi.Problem) []adminapi.Problem {
+	dataRecords := adminapi.ProblemObject{Resource: kind.Lease.Kind().String(), Namespace: agentapi.LeaseNamespace}
+	for i, p := range all {
+		if redacted := problems.WithoutDataOwners(p); redacted != p && !v.mayGet(ctx, dataRecords) {
+			all[i] = redacted
+		}
+	}
+	return all
 }
 
 func (v *viewer) mayGet(ctx context.Context, o adminapi.ProblemObject) bool {

@@ -13,7 +13,10 @@ import (
 )
 
 // condition has the fields that the condition types of all kinds share.
-type condition struct{ Type, Status, Reason, Message string }
+type condition struct {
+	Type, Status, Reason, Message string
+	ObservedGeneration            int64 // 0 if it has none
+}
 
 // reasonReconcileFailed is that of controller.Definition.WithReadyCondition after an error. An owner also takes it over from what it owns.
 const reasonReconcileFailed = "ReconcileFailed"
@@ -24,6 +27,7 @@ var restingReasons = strings.Fields(`Asleep Sleeping Suspended Stopped ScaledToZ
 
 // judgeConditions follows the Kubernetes API conventions and kstatus. An object that has ended has a result, and no problem.
 func judgeConditions(object adminapi.ProblemObject, conditions []condition) []finding {
+	conditions = slices.DeleteFunc(slices.Clone(conditions), func(c condition) bool { return c.isRolledOut() || c.isLeftOver(conditions) })
 	isTrue := func(types ...string) int {
 		return slices.IndexFunc(conditions, func(c condition) bool { return c.Status == "True" && slices.Contains(types, c.Type) })
 	}
@@ -45,12 +49,26 @@ func judgeConditions(object adminapi.ProblemObject, conditions []condition) []fi
 		}
 	}
 	f := found(ObjectUnhealthy, object, why).after(settleTime)
+	if c.Status == "Unknown" { // some controllers report that during a rollout; a problem that has begun continues
+		f.patience = stallTime
+	}
 	f.redundant = c.Reason == reasonReconcileFailed
 	return []finding{f.listed("objects that are unhealthy", fmt.Sprintf("%s (%s)", describe(object), why))}
 }
 
+// isRolledOut reports whether c is the Progressing of a Deployment at rest, which stays true when that loses its pods.
+func (c condition) isRolledOut() bool {
+	return c.Type == "Progressing" && c.Reason == "NewReplicaSetAvailable"
+}
+
+// isLeftOver reports whether the controller has since reported on a later spec, without c.
+func (c condition) isLeftOver(all []condition) bool {
+	isLater := func(other condition) bool { return other.ObservedGeneration > c.ObservedGeneration }
+	return c.ObservedGeneration != 0 && slices.ContainsFunc(all, isLater)
+}
+
 func (c condition) isUnwell() bool {
-	if c.Status != "False" || isUnderWay(c.Reason) || slices.Contains(restingReasons, c.Reason) {
+	if c.Status == "True" || isUnderWay(c.Reason) || slices.Contains(restingReasons, c.Reason) {
 		return false
 	}
 	return slices.Contains([]string{"Ready", "Available", "Healthy", "Synced"}, c.Type) || c.Reason == "ProgressDeadlineExceeded"
@@ -67,7 +85,9 @@ func conditionsOf(obj kind.Instance) (all []condition) {
 				s, _ := fields[name].(string)
 				return s
 			}
-			all = append(all, condition{Type: text("type"), Status: text("status"), Reason: text("reason"), Message: text("message")})
+			c := condition{Type: text("type"), Status: text("status"), Reason: text("reason"), Message: text("message")}
+			c.ObservedGeneration, _ = fields["observedGeneration"].(int64)
+			all = append(all, c)
 		}
 		return all
 	}
@@ -82,7 +102,11 @@ func conditionsOf(obj kind.Instance) (all []condition) {
 			}
 			return ""
 		}
-		all = append(all, condition{Type: text("Type"), Status: text("Status"), Reason: text("Reason"), Message: text("Message")})
+		c := condition{Type: text("Type"), Status: text("Status"), Reason: text("Reason"), Message: text("Message")}
+		if v := fieldOf(items.Index(i), "ObservedGeneration"); v.CanInt() {
+			c.ObservedGeneration = v.Int()
+		}
+		all = append(all, c)
 	}
 	return all
 }

@@ -136,9 +136,14 @@ func TestConditions(t *testing.T) {
 		{conditions: []condition{unready, {Type: "Failed", Status: "True"}}},
 		{conditions: []condition{{Type: "Ready", Status: "False", Reason: "Asleep"}}},
 		{conditions: []condition{{Type: "Degraded", Status: "False"}}},
+		{conditions: []condition{unready, {Type: "Progressing", Status: "True", Reason: "ReplicaSetUpdated"}}},
+		{conditions: []condition{unready, {Type: "Progressing", Status: "True", Reason: "NewReplicaSetAvailable"}}, isBad: true},
+		{conditions: []condition{{Type: "Degraded", Status: "True", ObservedGeneration: 1}, {Type: "Ready", Status: "True", ObservedGeneration: 2}}},
+		{conditions: []condition{unready, {Type: "Synced", Status: "True", ObservedGeneration: 2}}, isBad: true},
 	} {
 		require.Equal(t, c.isBad, len(judgeConditions(cluster, c.conditions)) > 0, "%+v", c)
 	}
+	require.Equal(t, "ObjectUnhealthy after 5m0s", verdict(judgeConditions(cluster, []condition{{Type: "Ready", Status: "Unknown"}})))
 	typed := &appsv1.Deployment{}
 	typed.Status.Conditions = []appsv1.DeploymentCondition{{Type: "Ready", Status: "False"}}
 	status := map[string]any{"conditions": []any{map[string]any{"type": "Ready", "status": "False"}}}
@@ -160,6 +165,7 @@ func TestAMachineThatJoinsOrIsEphemeralHasTime(t *testing.T) {
 	require.Zero(t, lost.patience)
 	require.Equal(t, "hosts that are not ready: a (since 2029-12-31T23:30:00Z)", lost.Heading+": "+lost.Entry)
 	require.Contains(t, lost.Remedy, "; no other machine gets the lasting data of tasks default/db on a")
+	require.NotContains(t, WithoutDataOwners(lost.Problem).Remedy, "default/db")
 }
 
 func TestOnlyStrandedDataIsToBeGivenUp(t *testing.T) {

@@ -11,6 +11,7 @@ import (
 
 	"github.com/keelson-dev/keelson/agent"
 	"github.com/keelson-dev/keelson/apiserver/kind"
+	"github.com/keelson-dev/keelson/internal/adminapi"
 	"github.com/keelson-dev/keelson/internal/agentapi"
 	"github.com/keelson-dev/keelson/internal/collection/shortlist"
 )
@@ -65,9 +66,20 @@ func notReady(k *kind.Kind, obj kind.Instance, dataOwners []string, now time.Tim
 		f.Since, f.patience = created, settleTime
 	}
 	if len(dataOwners) > 0 {
-		f.Remedy += "; no other machine gets the lasting data of " + shortlist.Join(dataOwners, 5)
+		f.Remedy += dataAtStake + " of " + shortlist.Join(dataOwners, 5)
 	}
 	return f.listed(k.Plural+" that are not ready", entry)
+}
+
+// dataAtStake begins the last clause of the remedy for a machine with lasting data.
+const dataAtStake = "; no other machine gets the lasting data"
+
+// WithoutDataOwners removes the names of units from the problem of a machine, for a viewer who may not list the records of data.
+func WithoutDataOwners(p adminapi.Problem) adminapi.Problem {
+	if before, _, found := strings.Cut(p.Remedy, dataAtStake); found && p.Cause == MachineNotReady {
+		p.Remedy = before + dataAtStake + " on it"
+	}
+	return p
 }
 
 // drainedName is the finding for the record of a drain whose agent has no object.
