@@ -208,7 +208,7 @@ func hijacked(serve func(conn net.Conn, input io.Reader)) http.HandlerFunc {
 }
 
 var (
-	breakOff      = hijacked(func(conn net.Conn, _ io.Reader) { writeRaw(conn, "HTTP/1.1 200 OK\nContent-Length: 9\n\npart") })
+	breakOff      = hijacked(func(conn net.Conn, _ io.Reader) { writeRaw(conn, "HTTP/1.1 200 OK\nDate: now\nContent-Length: 9\n\npart") })
 	rejectAndKeep = hijacked(func(conn net.Conn, _ io.Reader) {
 		writeRaw(conn, "HTTP/1.1 417 No\nContent-Length: 2\n\nn"+pauseMark+"o")
 	})
