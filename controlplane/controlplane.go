@@ -75,7 +75,8 @@ func defaultPlugins() []scheduler.Plugin {
 // Run runs the control plane until ctx is canceled, and returns nil once everything has stopped. A ControlPlane runs once.
 //
 // It returns an error if a key or CA is missing, the API cannot listen, the store fails, this member is removed, or one of
-// Config.Controllers fails. Nothing stored through the API makes it fail.
+// Config.Controllers fails. It also does so instead of waiting for a reconcile that hangs: see controller.Trouble.
+// Nothing stored through the API makes it fail.
 func (c *ControlPlane) Run(ctx context.Context) (err error) {
 	core := coreOf(c)
 	if ctx, err = core.Begin(ctx); err != nil {

@@ -210,11 +210,11 @@ func hijacked(serve func(conn net.Conn, input io.Reader)) http.HandlerFunc {
 var (
 	breakOff      = hijacked(func(conn net.Conn, _ io.Reader) { writeRaw(conn, "HTTP/1.1 200 OK\nDate: now\nContent-Length: 9\n\npart") })
 	rejectAndKeep = hijacked(func(conn net.Conn, _ io.Reader) {
-		writeRaw(conn, "HTTP/1.1 417 No\nContent-Length: 2\n\nn"+pauseMark+"o")
+		writeRaw(conn, "HTTP/1.1 417 No\nDate: now\nContent-Length: 2\n\nn"+pauseMark+"o")
 	})
 	continueLate = hijacked(func(conn net.Conn, _ io.Reader) {
 		time.Sleep(stepTime / 2)
-		writeRaw(conn, "HTTP/1.1 100 Continue\n\n"+pauseMark+"HTTP/1.1 204 No Content\n\n")
+		writeRaw(conn, "HTTP/1.1 100 Continue\n\n"+pauseMark+"HTTP/1.1 204 No Content\nDate: now\n\n")
 	})
 )
 

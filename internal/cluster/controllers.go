@@ -212,7 +212,7 @@ func (c *Core) runTerms(ctx context.Context) error {
 	}
 	close(c.electing)
 	for {
-		err := c.term.Load().Manager.Run(ctx)
+		err := runManager(ctx, ctx.Done(), c.term.Load().Manager)
 		if !errors.Is(err, controller.ErrLeadershipLost) {
 			return err
 		}
@@ -228,11 +228,12 @@ func (c *Core) runTerms(ctx context.Context) error {
 
 // runAlone runs a term without an election, until ctx is canceled or the control plane becomes a member.
 func (c *Core) runAlone(ctx context.Context, t *Term) error {
+	stopping := ctx.Done()
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	var running sync.WaitGroup
 	var managerErr, schedulerErr error
-	running.Go(func() { defer cancel(); managerErr = t.Manager.Run(ctx) })
+	running.Go(func() { defer cancel(); managerErr = runManager(ctx, stopping, t.Manager) })
 	if t.Scheduler != nil {
 		running.Go(func() { defer cancel(); schedulerErr = t.Scheduler.Run(ctx) })
 	}

@@ -33,6 +33,7 @@ type Facts struct {
 
 	Enrollments []agent.HeldEnrollment
 	Troubles    []controller.Trouble
+	Leader      string                            // the member that has those; empty for a single control plane
 	Withheld    map[adminapi.ProblemObject]string // which needs a unit does without, and why
 }
 
@@ -77,7 +78,7 @@ func memberObject(name string) adminapi.ProblemObject {
 var cluster adminapi.ProblemObject
 
 func judgeFacts(f *Facts, now time.Time) []finding {
-	all := slices.Concat(judgeMembers(f), judgeBackups(f.Reports, now), judgeRestore(f), judgeTroubles(f.Troubles))
+	all := slices.Concat(judgeMembers(f), judgeBackups(f.Reports, now), judgeRestore(f), judgeTroubles(f.Troubles, f.Leader))
 	for _, r := range f.Reports {
 		all = append(all, judgeReport(&r, f.Members)...)
 	}
@@ -163,7 +164,8 @@ func judgeReport(r *Report, members []adminapi.Member) (all []finding) {
 		message := fmt.Sprintf("the certificate %s expires at %s", c.Name, timestamp(c.Expires))
 		all = append(all, found(CertificateDue, object, message).about(c.Name))
 	}
-	if r.DiskFree > 0 && r.DiskFree < max(lowDisk, 4*r.StoreBytes) {
+	isFull := slices.ContainsFunc(all, func(f finding) bool { return f.Cause == DiskFull })
+	if !isFull && r.DiskFree > 0 && r.DiskFree < max(lowDisk, 4*r.StoreBytes) {
 		all = append(all, found(DiskLow, member, fmt.Sprintf("its disk has only %d MiB free", r.DiskFree>>20)))
 	}
 	return all

@@ -1,6 +1,7 @@
 package problems
 
 import (
+	"errors"
 	"testing"
 	"time"
 
@@ -187,7 +188,7 @@ func TestTheDirectoryThatAnIdleUnitLeavesIsNoProblem(t *testing.T) {
 
 func TestTheErrorAboutASecretIsNotShown(t *testing.T) {
 	trouble := controller.Trouble{Controller: "c", Kind: kind.Secret.Kind(), Key: controller.Key{Name: "s"}, Err: ErrNotKept}
-	f := judgeTroubles([]controller.Trouble{trouble})[0]
+	f := judgeTroubles([]controller.Trouble{trouble}, "")[0]
 	require.NotContains(t, f.Message+f.Entry, ErrNotKept.Error())
 }
 
@@ -197,4 +198,14 @@ func TestBackupsAreOverdueAfterTwoIntervals(t *testing.T) {
 	}
 	require.Equal(t, BackupFailing, verdict(judgeBackups([]Report{report(2*time.Hour + time.Second), {}}, now)))
 	require.Empty(t, judgeBackups([]Report{report(3 * time.Hour), report(2 * time.Hour)}, now))
+}
+
+func TestInformersHaveTimeToRecoverFromAnOutage(t *testing.T) {
+	failing := controller.Trouble{Kind: hosts.Kind(), Since: now.Add(-time.Hour), Err: errors.New("no quorum")}
+	findings := judgeTroubles([]controller.Trouble{failing}, "a")
+	require.Equal(t, "InformerFailing after 8s", verdict(findings))
+	require.Zero(t, findings[0].Since, "its patience would be over")
+
+	hung := judgeTroubles([]controller.Trouble{{Controller: "apps", Hung: true}}, "member-1")
+	require.Contains(t, hung[0].Remedy, "restart the member that runs the controllers, member-1;")
 }

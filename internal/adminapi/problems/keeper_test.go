@@ -151,6 +151,9 @@ func TestAnInheritedProblemEndsUnlessItIsFoundAgain(t *testing.T) {
 	second.advance(change)
 	require.Empty(t, second.changes)
 	require.Equal(t, start, second.current()[0].Since)
+	third := newLedger(second.history(change), change.Add(time.Minute))
+	ended := slices.DeleteFunc(third.recent(change), func(p adminapi.Problem) bool { return p.Cause != goes.Cause })
+	require.Equal(t, change, ended[0].Ended, "a further change of leader must not prolong it")
 	second.advance(change.Add(resumeTime))
 	goes.Since, goes.Ended = start, change
 	require.Equal(t, []adminapi.Problem{goes.Problem}, problemsOf(second.changes))

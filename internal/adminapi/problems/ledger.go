@@ -2,6 +2,7 @@ package problems
 
 import (
 	"cmp"
+	"maps"
 	"math"
 	"slices"
 	"time"
@@ -59,6 +60,7 @@ type ledger struct {
 	counts  map[string]int     // of the current problems, by cause
 	sorted  []adminapi.Problem // the current problems; nil after a change
 
+	started   time.Time
 	ended     []entry              // the latest first
 	inherited map[key]entry        // current under the previous leader, and not yet found again; Ended is the change of leader
 	outages   map[string]time.Time // the beginning of the last one that was recorded, by member
@@ -70,10 +72,10 @@ type ledger struct {
 func newLedger(h history, now time.Time) *ledger {
 	l := &ledger{
 		scopes: map[ref]map[key]*entry{}, pending: map[*entry]bool{}, counts: map[string]int{},
-		ended: h.Ended, inherited: map[key]entry{}, outages: map[string]time.Time{},
+		started: now, ended: h.Ended, inherited: map[key]entry{}, outages: map[string]time.Time{},
 	}
 	for _, e := range h.Current {
-		e.Ended = now
+		e.Ended = cmp.Or(e.Ended, now) // an earlier change of leader may have set it
 		l.inherited[e.key()] = e
 		if e.isSlowToRecur() {
 			l.counts[e.Cause]++
@@ -132,7 +134,7 @@ func (l *ledger) advance(now time.Time) {
 		}
 	}
 	for _, e := range l.inherited {
-		if now.Sub(e.Ended) >= resumeTime {
+		if now.Sub(l.started) >= resumeTime {
 			l.release(e)
 			l.note(e)
 		}
@@ -234,10 +236,7 @@ func (l *ledger) recent(now time.Time) []adminapi.Problem {
 // history returns what the next leader is to know.
 func (l *ledger) history(now time.Time) history {
 	current := slices.DeleteFunc(l.begun(), func(e entry) bool { return e.Severity == adminapi.Notice })
-	for _, e := range l.inherited {
-		e.Ended = time.Time{}
-		current = append(current, e)
-	}
+	current = slices.AppendSeq(current, maps.Values(l.inherited))
 	return history{Current: trim(current, now), Ended: slices.Clone(l.ended)}
 }
 

@@ -2,19 +2,31 @@ package problems
 
 import (
 	"fmt"
+	"strings"
+	"time"
 
 	"github.com/keelson-dev/keelson/apiserver/kind"
 	"github.com/keelson-dev/keelson/controller"
 )
 
-// judgeTroubles needs no patience, since a controller.Trouble has lasted.
-func judgeTroubles(troubles []controller.Trouble) (all []finding) {
+// recoveryTime spans two whole rounds. When a quorum returns, every informer has been failing, and needs a moment to try again.
+const recoveryTime = 8 * time.Second
+
+// judgeTroubles judges the loops of a member. Most need no patience, since a controller.Trouble has lasted.
+func judgeTroubles(troubles []controller.Trouble, member string) (all []finding) {
 	for _, t := range troubles {
 		f := judgeInformer(&t)
 		if t.Controller != "" {
 			f = judgeReconcile(&t)
 		}
-		f.Since = t.Since
+		if f.Cause == InformerFailing && !t.Hung {
+			f.patience = recoveryTime
+		} else {
+			f.Since = t.Since
+		}
+		if f.Cause == ReconcileHung && member != "" {
+			f.Remedy = strings.Replace(f.Remedy, "runs the controllers", "runs the controllers, "+member, 1)
+		}
 		all = append(all, f)
 	}
 	return all
@@ -37,7 +49,8 @@ func judgeReconcile(t *controller.Trouble) finding {
 	}
 	subject := t.Controller + " " + name
 	if t.Hung {
-		message := fmt.Sprintf("the controller %s has been reconciling %s since %s", t.Controller, what, timestamp(t.Running))
+		message := fmt.Sprintf("the controller %s has been reconciling %s since %s, and its other objects may have to wait",
+			t.Controller, what, timestamp(t.Running))
 		return found(ReconcileHung, object, message).about(subject).listed("the controller "+t.Controller+" hangs on", name)
 	}
 	why := fmt.Sprint(t.Err)
