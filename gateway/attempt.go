@@ -4,7 +4,7 @@ import (
 	"context"
 	"io"
 	"net/http"
-	"net/http/httptrace"
+	"sync"
 	"sync/atomic"
 	"time"
 
@@ -14,6 +14,7 @@ import (
 // attempt passes an exchange on to one unit. The proxy's callbacks find it in the request's context.
 type attempt struct {
 	*exchange
+	delivery
 
 	// These hide the fields of the exchange, which change while a dial may still be reading them.
 	unit     kind.Instance
@@ -23,39 +24,45 @@ type attempt struct {
 	overtaken func(context.Context) bool // blocks during a dial, and reports whether to give that up; may be nil
 
 	endpoint *endpoint
-	left     bool            // it no longer counts among the endpoint's requests
-	wanted   context.Context // of its dial
-	over     atomic.Bool     // forward has returned
-	conn     *conn           // nil unless the request is traced
-	header   http.Header     // what the application has set on the response; nil for nothing
-	upgrade  io.Closer       // the connection, if the unit has switched protocols
+	left     bool        // it no longer counts among the endpoint's requests
+	over     atomic.Bool // forward has returned
+	header   http.Header // what the application has set on the response; nil for nothing
+	upgrade  io.Closer   // the connection, if the unit has switched protocols
 	err      error
+
+	// Use dialContext for these.
+	wanted  context.Context
+	abandon context.CancelFunc
+	dialing sync.Once
 }
 
 type attemptKey struct{}
 
 func attemptOf(ctx context.Context) *attempt { return ctx.Value(attemptKey{}).(*attempt) }
 
-// forward makes an attempt. It returns an error only if the response has not begun.
-func (g *Gateway) forward(a *attempt) error {
+// forward makes an attempt. That has an error only if the response has not begun.
+func (g *Gateway) forward(a *attempt) {
 	a.exchange.unit, a.deadline = a.unit, a.exchange.deadline
 	a.endpoint = g.endpoints.enter(g.endpointKey(a))
 	defer a.leaveEndpoint()
+	if a.repeated {
+		defer a.endpoint.retire()
+	}
 	a.member = a.endpoint.key.member
 	ctx := a.request.Context()
 	if a.target.Set != "" && !a.endpoint.guarded() {
 		ctx, cancel := context.WithDeadline(ctx, a.deadline)
 		defer cancel()
-		if err := g.checkUnclaimed(ctx, a.unit); err != nil {
-			return err
+		if a.err = g.checkUnclaimed(ctx, a.unit); a.err != nil {
+			return
 		}
 	}
-	// A request may be served by a connection that becomes free first. Its dial then continues, or the pool could never grow.
-	var abandon context.CancelFunc
-	a.wanted, abandon = context.WithCancel(context.WithoutCancel(ctx))
+	aborted := true // the proxy panics if it cannot copy a body
 	defer func() {
 		a.over.Store(true)
+		a.outcome = a.conclude(aborted)
 		if a.err != nil {
+			_, abandon := a.dialContext()
 			abandon()
 			a.stopping = a.endpoint.isRetired()
 		}
@@ -66,12 +73,14 @@ func (g *Gateway) forward(a *attempt) error {
 	proxy := g.http1
 	if a.http2 {
 		proxy = g.http2
+		ctx, a.stop = context.WithCancel(ctx)
+		defer a.stop()
 	}
 	a.trackBody()
 	r := a.request.WithContext(context.WithValue(ctx, attemptKey{}, a))
 	r.Body = nil // rewrite adds it, so that the proxy neither wraps nor closes it
 	proxy.ServeHTTP(a.writer(), r)
-	return a.err
+	aborted, a.err = false, a.cause()
 }
 
 func (g *Gateway) endpointKey(a *attempt) endpointKey {
@@ -79,24 +88,22 @@ func (g *Gateway) endpointKey(a *attempt) endpointKey {
 	if remote, ok := g.client.(interface{ Server() string }); ok {
 		key.member = remote.Server()
 	}
+	if a.repeated {
+		key.owner = a.exchange
+	}
 	return key
 }
 
-// traced returns the outgoing request, with a hook if the attempt has to know of its connection.
-func (a *attempt) traced(out *http.Request) *http.Request {
-	if a.connected == nil && !a.http2 && out.Header.Get("Upgrade") == "" {
-		return out
-	}
-	return out.WithContext(httptrace.WithClientTrace(out.Context(), &httptrace.ClientTrace{GotConn: a.gotConn}))
+// dialContext outlasts the request, which may be served by a connection that becomes free first. Its dial then continues, or the pool
+// could never grow.
+func (a *attempt) dialContext() (context.Context, context.CancelFunc) {
+	a.dialing.Do(func() { a.wanted, a.abandon = context.WithCancel(context.WithoutCancel(a.request.Context())) })
+	return a.wanted, a.abandon
 }
 
-func (a *attempt) gotConn(info httptrace.GotConnInfo) {
-	if a.connected != nil {
-		a.connected()
-	}
-	if a.conn, _ = info.Conn.(*conn); a.conn != nil {
-		a.conn.awaitSettings(a.request.Context(), a.deadline)
-	}
+func (a *attempt) noteResponse(response *http.Response) {
+	a.reply = response
+	a.meter.respond()
 }
 
 func (a *attempt) leaveEndpoint() {

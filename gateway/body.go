@@ -58,7 +58,7 @@ func (e *exchange) setBody(out *http.Request, buffers httputil.BufferPool) {
 	out.Body = e.newBody(out.Trailer, buffers)
 	out.GetBody = func() (io.ReadCloser, error) {
 		if e.body.begun.Load() {
-			return nil, errors.New("the unit has refused or dropped a request whose body was already being sent")
+			return nil, errBodySent
 		}
 		return e.newBody(out.Trailer, buffers), nil
 	}

@@ -2,11 +2,10 @@ package gateway
 
 import (
 	"context"
+	"errors"
 	"sync"
 	"sync/atomic"
 	"time"
-
-	"golang.org/x/net/http2"
 
 	"github.com/keelson-dev/keelson/internal/conn/duplex"
 )
@@ -16,6 +15,10 @@ type conn struct {
 	*duplex.Conn
 	endpoint *endpoint
 	http2    bool
+
+	written atomic.Int64 // bytes
+	cut     atomic.Bool  // it has broken between the gateway and the agent
+	frames  frameScanner
 
 	upgraded   atomic.Bool
 	negotiated atomic.Bool
@@ -30,11 +33,31 @@ func newConn(stream *duplex.Conn, e *endpoint, http2 bool) *conn {
 	return c
 }
 
+func (c *conn) Read(p []byte) (int, error) {
+	n, err := c.Conn.Read(p)
+	if c.http2 {
+		c.frames.scan(p[:n])
+	}
+	if errors.Is(err, duplex.ErrBroken) {
+		c.cut.Store(true)
+	}
+	return n, err
+}
+
+// failure returns the error for a request whose connection has ended before the response.
+func (c *conn) failure() error {
+	if c.cut.Load() {
+		return duplex.ErrBroken
+	}
+	return errDropped
+}
+
 func (c *conn) Write(p []byte) (int, error) {
 	if c.http2 && acknowledgesSettings(p) && !c.negotiated.Swap(true) {
 		close(c.settings)
 	}
 	n, err := c.Conn.Write(p)
+	c.written.Add(int64(n))
 	if err != nil && !c.http2 && !c.upgraded.Load() {
 		// The error must not overtake a response that the unit has sent before it closed, such as a 413. The transport closes the
 		// connection when it has read that, or has failed to.
@@ -68,9 +91,4 @@ func (c *conn) awaitSettings(ctx context.Context, deadline time.Time) {
 	case <-ctx.Done():
 	case <-time.After(time.Until(deadline)):
 	}
-}
-
-// acknowledgesSettings looks at the header of a frame: see RFC 9113, section 4.1.
-func acknowledgesSettings(p []byte) bool {
-	return len(p) > 4 && http2.FrameType(p[3]) == http2.FrameSettings && http2.Flags(p[4]).Has(http2.FlagSettingsAck)
 }

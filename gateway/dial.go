@@ -24,7 +24,8 @@ import (
 // dial opens a connection for the attempt in ctx, which it may outlast.
 func (g *Gateway) dial(ctx context.Context, _, _ string) (_ net.Conn, err error) {
 	a := attemptOf(ctx)
-	ctx, cancel := context.WithDeadline(a.wanted, a.deadline)
+	wanted, _ := a.dialContext()
+	ctx, cancel := context.WithDeadline(wanted, a.deadline)
 	defer cancel()
 	if a.overtaken != nil {
 		go func() {

@@ -14,6 +14,9 @@ type endpointKey struct {
 	port   string
 	forSet bool   // a set's request must not get a connection that the unit's claimant has opened
 	member string // leaves behind the connections through a member that the client has left
+
+	// owner is set for a request that is being repeated. It needs a new connection, since kept ones tend to break together.
+	owner *exchange
 }
 
 // endpoints groups the connections that the transports keep, which cannot close those to one unit by themselves.

@@ -162,7 +162,7 @@ func (g *Gateway) reject(e *exchange, err error) {
 	case errors.Is(err, duplex.ErrBroken):
 		response, err = errCut, final(errCut, err)
 	case e.passGRPCReset(err):
-		e.meter.respond(fromUnit, http.StatusOK)
+		e.meter.respond()
 		return
 	case e.stopping:
 		response, err = errStopped, final(errStopped, err)
@@ -171,11 +171,11 @@ func (g *Gateway) reject(e *exchange, err error) {
 	}
 	switch code := response.status(); {
 	case e.denied:
-		e.meter.respond(fromRoute, code)
+		e.respond(fromRoute, code)
 	case errors.Is(e.request.Context().Err(), context.Canceled):
-		e.meter.respond(fromGateway, statusAbandoned)
+		e.respond(fromGateway, statusAbandoned)
 	default:
-		e.meter.respond(fromGateway, code)
+		e.respond(fromGateway, code)
 		if code >= http.StatusInternalServerError || errors.As(err, new(*failure)) {
 			e.response.Header().Set(requestIDHeader, g.logFailure(e, code, err))
 		}

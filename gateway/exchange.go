@@ -28,14 +28,19 @@ type exchange struct {
 	unit     kind.Instance // of the latest attempt, or else Target.Unit
 	member   string        // that attempt has used it; empty in a member's process
 	stopping bool          // that attempt has failed after the agent had announced a stop
+	repeated bool          // a unit may have received it, and it is being sent once more
 
-	meter     meter
-	denied    bool // the route has returned an Error
-	responded int  // the status of the unit's response, or 0
+	reply *http.Response // of the unit, once it has begun
+	grpc  *grpcBody      // its body, if it is that of a gRPC call
 
-	deadline  time.Time // for getting a connection
-	pause     time.Duration
-	drainWait time.Duration // what was added to the deadline
+	meter   meter
+	denied  bool    // the route has returned an Error
+	outcome outcome // of the latest attempt, unless the gateway responds itself
+
+	waitTimeout time.Duration
+	deadline    time.Time // for getting a connection
+	pause       time.Duration
+	drainWait   time.Duration // what was added to the deadline
 }
 
 // serveUnit serves a request for Target.Unit. While that unit starts, the request waits in its dial.
@@ -59,7 +64,11 @@ func (g *Gateway) serveUnit(e *exchange) (err error) {
 	}
 	for {
 		previous := err
-		err = g.forward(&attempt{exchange: e, unit: unit, connected: stopWaiting})
+		a := &attempt{exchange: e, unit: unit, connected: stopWaiting}
+		g.forward(a)
+		if err = a.err; a.grantRepeat() {
+			continue
+		}
 		if previous != nil && errors.Is(err, errSlowDial) { // the deadline has only cut the last dial short
 			return previous
 		}
@@ -75,7 +84,11 @@ func (e *exchange) undelivered(err error) bool {
 		return false
 	}
 	_, rejected := errors.AsType[*Error](err) // before or by a dial; a broken connection gives another error
-	return rejected && (e.body == nil || !e.body.begun.Load()) && e.hasTime()
+	return rejected && e.canResend() && e.hasTime()
+}
+
+func (e *exchange) canResend() bool {
+	return e.request.Context().Err() == nil && (e.body == nil || !e.body.begun.Load())
 }
 
 func (e *exchange) hasTime() bool {

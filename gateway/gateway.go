@@ -220,18 +220,10 @@ func (g *Gateway) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	r = r.WithContext(urgent.Mark(r.Context())) // also for what the route reads
 	e := &exchange{response: w, request: r, meter: newMeter(g.metrics)}
 	defer e.stopReading()
-	aborted := true // the proxy panics if it cannot copy a body
-	defer func() {
-		broken := aborted && e.responded != 0 && r.Context().Err() == nil
-		if broken {
-			g.logFailure(e, e.responded, errors.New("the response broke off after it had begun"))
-		}
-		e.meter.end(broken)
-	}()
+	defer g.finish(e)
 	if err := g.serve(e); err != nil {
 		g.reject(e, err)
 	}
-	aborted = false
 }
 
 // Close closes the connections and watches that are not in use, which otherwise expire. Requests are not interrupted.
@@ -283,7 +275,7 @@ func (g *Gateway) serve(e *exchange) error {
 	}
 	defer g.requests.tenants.release(tenant)
 	e.http2 = e.target.HTTP2 && !upgrades(e.request.Header)
-	e.deadline = time.Now().Add(g.cfg.WaitTimeout)
+	e.waitTimeout, e.deadline = g.cfg.WaitTimeout, time.Now().Add(g.cfg.WaitTimeout)
 	if e.target.Set != "" {
 		return g.serveSet(e)
 	}

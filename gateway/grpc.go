@@ -6,6 +6,7 @@ import (
 	"errors"
 	"io"
 	"net/http"
+	"strconv"
 	"strings"
 	"sync/atomic"
 
@@ -19,6 +20,8 @@ const (
 	// bufferBytes share maxHeldBytes in one gateway. Any other passes as it arrives.
 	maxHeldMessage = 4<<20 + prefixBytes
 	maxHeldBytes   = 16 << 20
+
+	grpcStatusHeader = "Grpc-Status"
 )
 
 // isGRPC is false for gRPC-Web, which has its status in the body.
@@ -27,11 +30,26 @@ func isGRPC(h http.Header) bool {
 	return ok && !strings.HasPrefix(format, "-")
 }
 
-// setGRPCStatus sets the status that a direct client would derive from the failure of its stream. A handler can reset a stream only with
-// the code that means Internal.
+// httpStatusOf returns the HTTP status that google/rpc/code.proto gives for a gRPC status. A missing or invalid one means Unknown.
+func httpStatusOf(status string) int {
+	byStatus := [...]int{200, 499, 500, 400, 504, 404, 409, 403, 429, 400, 409, 400, 501, 500, 503, 500, 401}
+	if i, err := strconv.Atoi(status); err == nil && i >= 0 && i < len(byStatus) {
+		return byStatus[i]
+	}
+	return http.StatusInternalServerError
+}
+
 func setGRPCStatus(h http.Header, err error) {
+	status, message := grpcStatusOf(err)
+	h.Set(grpcStatusHeader, status)
+	h.Set("Grpc-Message", message)
+}
+
+// grpcStatusOf returns the status that a direct client would derive from the failure of its stream. A handler can reset a stream only with
+// the code that means Internal.
+func grpcStatusOf(err error) (status, message string) {
 	const canceled, permissionDenied, resourceExhausted, internal, unavailable = "1", "7", "8", "13", "14"
-	status, message := unavailable, "the connection to the unit has broken"
+	status, message = unavailable, "the connection to the unit has broken"
 	if reset, ok := errors.AsType[http2.StreamError](err); ok {
 		message = "the unit has reset the stream with " + reset.Code.String()
 		switch reset.Code {
@@ -46,13 +64,17 @@ func setGRPCStatus(h http.Header, err error) {
 			status = internal
 		}
 	}
-	h.Set("Grpc-Status", status)
-	h.Set("Grpc-Message", message)
+	return status, message
+}
+
+func (e *exchange) isGRPCReset(err error) bool {
+	_, reset := errors.AsType[http2.StreamError](err)
+	return reset && e.request.ProtoMajor == 2 && isGRPC(e.request.Header)
 }
 
 // passGRPCReset responds to a call that the unit has reset before its response began, and reports whether err is such a reset.
 func (e *exchange) passGRPCReset(err error) bool {
-	if e.request.ProtoMajor != 2 || !isGRPC(e.request.Header) || !errors.As(err, new(http2.StreamError)) {
+	if !e.isGRPCReset(err) {
 		return false
 	}
 	e.response.Header().Set("Content-Type", "application/grpc")

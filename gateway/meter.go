@@ -11,7 +11,7 @@ type meter struct {
 	account *account // has the request in flight
 	began   time.Time
 	exists  bool // its target does
-	counted bool
+	timed   bool
 }
 
 // newMeter counts a request as in flight until end is called. all may be nil.
@@ -39,30 +39,30 @@ func (m *meter) assign(t *Target, exists bool) {
 	m.account.inFlight++
 }
 
-// respond counts the response when it begins, since a stream may never end. Only the first call counts.
-func (m *meter) respond(source string, code int) {
-	if m.all == nil || m.counted {
+// respond counts the time until the response has begun. Only the first call counts.
+func (m *meter) respond() {
+	if m.all == nil || m.timed {
 		return
 	}
-	m.counted = true
-	seconds, at := time.Since(m.began).Seconds(), outcomeIndex(source, code)
+	m.timed = true
+	seconds := time.Since(m.began).Seconds()
 	bucket, _ := slices.BinarySearch(durationBounds[:], seconds)
 	m.all.mu.Lock()
 	defer m.all.mu.Unlock()
-	m.account.requests[at]++
 	m.account.buckets[bucket]++
 	m.account.seconds += seconds
 }
 
-func (m *meter) end(broken bool) {
+func (m *meter) end(o outcome) {
 	if m.all == nil {
 		return
 	}
-	now := time.Now()
+	now, at := time.Now(), classIndex(o)
 	m.all.mu.Lock()
 	defer m.all.mu.Unlock()
 	m.account.inFlight--
-	if broken {
+	m.account.requests[at]++
+	if o.broken {
 		m.account.broken++
 	}
 	if m.exists {

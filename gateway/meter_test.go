@@ -19,7 +19,7 @@ func BenchmarkMeter(b *testing.B) {
 		m := newMeter(all)
 		m.assign(target, false)
 		m.assign(target, true)
-		m.respond(fromUnit, http.StatusOK)
-		m.end(false)
+		m.respond()
+		m.end(outcome{source: fromUnit, code: http.StatusOK})
 	}
 }

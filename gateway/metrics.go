@@ -25,28 +25,19 @@ const (
 	accountLife = time.Hour
 
 	maxLabelBytes = 128
-
-	// statusAbandoned is what nginx logs for a request whose client has left before the response.
-	statusAbandoned = 499
 )
 
 // The upper bounds of the buckets, in seconds.
 var durationBounds = [...]float64{0.005, 0.025, 0.1, 0.25, 0.5, 1, 2.5, 5, 10, 30}
 
-// outcome is who has responded, and with what. Units and routes can use any code, so only its first digit is kept.
-type outcome struct {
+// class is who has responded, and with what. Units and routes can use any code, so only its first digit is kept.
+type class struct {
 	source string
 	code   int
 }
 
-const (
-	fromUnit    = "unit"
-	fromGateway = "gateway"
-	fromRoute   = "route"
-)
-
-// outcomes has all that are possible. Each has a series from the beginning, or increase() would miss the first failure.
-var outcomes = [...]outcome{
+// classes has all that are possible. Each has a series from the beginning, or increase() would miss the first failure.
+var classes = [...]class{
 	{fromUnit, 1}, {fromUnit, 2}, {fromUnit, 3}, {fromUnit, 4}, {fromUnit, 5},
 	{fromRoute, 3}, {fromRoute, 4}, {fromRoute, 5},
 	{fromGateway, http.StatusNotFound}, {fromGateway, http.StatusMethodNotAllowed}, {fromGateway, http.StatusTooManyRequests},
@@ -54,17 +45,18 @@ var outcomes = [...]outcome{
 	{fromGateway, http.StatusInternalServerError}, // also for a code that this list lacks
 }
 
-func outcomeIndex(source string, code int) int {
-	if source != fromGateway {
-		code = min(code/100, 5)
+func classIndex(o outcome) int {
+	c := class{source: o.source, code: o.code}
+	if c.source != fromGateway {
+		c.code = min(c.code/100, 5)
 	}
-	if at := slices.Index(outcomes[:], outcome{source, code}); at >= 0 {
+	if at := slices.Index(classes[:], c); at >= 0 {
 		return at
 	}
-	return len(outcomes) - 1
+	return len(classes) - 1
 }
 
-func (o outcome) codeLabel() string {
+func (o class) codeLabel() string {
 	if o.source == fromGateway {
 		return strconv.Itoa(o.code)
 	}
@@ -87,7 +79,7 @@ type accountKey struct{ namespace, set, tenant string }
 type account struct {
 	seenAt                    time.Time // when its target was last known to exist
 	inFlight, broken, wakeUps int64
-	requests                  [len(outcomes)]uint64
+	requests                  [len(classes)]uint64
 	buckets                   [len(durationBounds) + 1]uint64
 	seconds                   float64
 }
@@ -102,7 +94,7 @@ func registerMetrics(r prometheus.Registerer, units *kind.Kind) (*metrics, error
 		return prometheus.NewDesc(name, help, append(labels, "namespace", "set", "tenant"), resource)
 	}
 	m := &metrics{
-		requests: desc("keelson_gateway_requests_total", "Requests by who has responded. 499 means that the client left.", "source", "code"),
+		requests: desc("keelson_gateway_requests_total", "Ended requests by who has responded. 499 means that the client left.", "source", "code"),
 		duration: desc("keelson_gateway_request_duration_seconds", "Time until the response began, including the wait for a unit."),
 		inFlight: desc("keelson_gateway_requests_in_flight", "Open requests, including streams and those that wait."),
 		broken:   desc("keelson_gateway_broken_responses_total", "Responses that have broken off midway, except gRPC and WebSocket."),
@@ -175,7 +167,7 @@ func (m *metrics) Collect(out chan<- prometheus.Metric) {
 	out <- m.wakeUpDuration
 	for key, a := range m.snapshot() {
 		labels := []string{key.namespace, key.set, key.tenant}
-		for i, o := range outcomes {
+		for i, o := range classes {
 			if o.source != fromRoute || key == (accountKey{}) { // a route that rejects a request names no target
 				all := append([]string{o.source, o.codeLabel()}, labels...)
 				out <- prometheus.MustNewConstMetric(m.requests, prometheus.CounterValue, float64(a.requests[i]), all...)

@@ -27,6 +27,7 @@ func (g *Gateway) newProxy(http2 bool) *httputil.ReverseProxy {
 		IdleConnTimeout: g.cfg.IdleTimeout, MaxIdleConns: g.cfg.MaxRequests,
 		MaxConnsPerHost: g.cfg.MaxRequestsPerUnit, MaxIdleConnsPerHost: g.cfg.MaxRequestsPerUnit,
 		ExpectContinueTimeout: time.Second,
+		Proxy:                 beforeSend,
 	}
 	t.Protocols.SetHTTP1(!http2)
 	t.Protocols.SetUnencryptedHTTP2(http2)
@@ -83,8 +84,7 @@ func (g *Gateway) begin(response *http.Response) error {
 		return fmt.Errorf("its status is %d", response.StatusCode)
 	}
 	a := attemptOf(response.Request.Context())
-	a.responded = response.StatusCode
-	a.meter.respond(fromUnit, a.responded)
+	a.noteResponse(response)
 	if a.target.OnResponse != nil {
 		a.target.OnResponse(a.unit, response)
 	}
@@ -93,7 +93,8 @@ func (g *Gateway) begin(response *http.Response) error {
 		h["Content-Type"] = nil // or net/http would guess one if the unit has sent none, and could turn an upload into HTML
 	}
 	if response.ProtoMajor == 2 && isGRPC(response.Header) {
-		response.Body = &grpcBody{source: response.Body, response: response, allHeld: &g.heldBytes}
+		a.grpc = &grpcBody{source: response.Body, response: response, allHeld: &g.heldBytes}
+		response.Body = a.grpc
 	}
 	if response.StatusCode != http.StatusSwitchingProtocols {
 		a.closeIfUnread(response.Header)

@@ -69,6 +69,7 @@ type demand struct {
 	rechecks    bool                // see recheckOneIn
 	wakeTime    time.Duration       // a unit that takes longer to wake may never become ready
 	tried       map[types.UID]error // the attempts since the request last waited
+	previous    *replica            // it has dropped the request, which is being repeated
 }
 
 // replace takes over a listing. What has changed has happened after since.
@@ -157,7 +158,7 @@ func (rs *replicas) pick(d *demand, requests *limit, now time.Time) (best *repli
 			return math.MaxInt
 		}
 		taken := requests.units.taken(r.unit.GetUID())
-		if r.suspect() && !d.rechecks || now.Before(r.unstableUntil) {
+		if (r.suspect() && !d.rechecks) || r == d.previous || now.Before(r.unstableUntil) {
 			return math.MaxInt/2 + taken
 		}
 		return taken

@@ -5,7 +5,6 @@ import (
 	"context"
 	"errors"
 	"math/rand/v2"
-	"net/http"
 	"time"
 
 	"k8s.io/apimachinery/pkg/types"
@@ -68,7 +67,12 @@ func (g *Gateway) serveSet(e *exchange) error {
 			clear(s.tried)
 			continue
 		}
-		err := s.try(e, c)
+		a := s.try(e, c)
+		if a.grantRepeat() {
+			s.previous = c.replica
+			continue
+		}
+		err := a.err
 		if !e.undelivered(err) || errors.Is(err, errNoPort) || errors.Is(err, errMisconfigured) {
 			return err
 		}
@@ -157,7 +161,7 @@ func (s *search) stopWaiting() {
 	s.view.waiting--
 }
 
-func (s *search) try(e *exchange, c choice) error {
+func (s *search) try(e *exchange, c choice) *attempt {
 	defer s.gateway.requests.units.release(c.unit.GetUID())
 	s.stopWaiting()
 	s.attempts++
@@ -170,15 +174,15 @@ func (s *search) try(e *exchange, c choice) error {
 		}
 		return true
 	}}
-	err := s.gateway.forward(a)
-	_, rejected := errors.AsType[*Error](err) // see noteFailure
+	s.gateway.forward(a)
 	switch {
-	case err == nil && a.responded < http.StatusInternalServerError:
-		c.replica.badResponses.Store(0)
-	case err == nil, !rejected && e.request.Context().Err() == nil:
+	case !a.delivered(), a.outcome.abandoned():
+	case a.outcome.failed():
 		c.replica.badResponses.Add(1)
+	default:
+		c.replica.badResponses.Store(0)
 	}
-	return err
+	return a
 }
 
 // hasBetter reports whether a dial should be given up.

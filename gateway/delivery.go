@@ -1,0 +1,124 @@
+package gateway
+
+import (
+	"context"
+	"errors"
+	"net/http"
+	"net/http/httptrace"
+	"net/url"
+	"sync/atomic"
+	"time"
+
+	"golang.org/x/net/http2"
+
+	"github.com/keelson-dev/keelson/internal/conn/duplex"
+)
+
+// maxRefusals is how often an attempt is sent to a unit that declares over HTTP/2 that it has not processed it.
+const maxRefusals = 3
+
+var (
+	errDropped  = errors.New("the unit has closed the connection")
+	errBodySent = errors.New("the unit has refused or dropped a request whose body was already being sent")
+	errRefusing = final(errBroken, errors.New("it keeps refusing the request's stream"))
+)
+
+// delivery tells whether a unit may have received an attempt. The transports retry without a limit, so each of their retries has to pass
+// checkResend, and an attempt is delivered at most once.
+type delivery struct {
+	trace httptrace.ClientTrace
+
+	conn     *conn // the latest one; nil before the first
+	kept     bool  // it has carried an earlier request
+	offset   int64 // of the request in an HTTP/1 connection
+	streamed atomic.Bool
+	refusals int
+
+	stop context.CancelFunc // ends an HTTP/2 attempt
+	veto error              // the reason for that
+}
+
+// traced returns the outgoing request with the hooks that follow its delivery.
+func (a *attempt) traced(out *http.Request) *http.Request {
+	a.trace.GotConn = a.gotConn
+	if a.http2 {
+		a.trace.WroteHeaders = func() { a.streamed.Store(true) }
+	}
+	*out = *out.WithContext(httptrace.WithClientTrace(out.Context(), &a.trace))
+	return out
+}
+
+// beforeSend is the transports' Proxy function, which is their only hook that can reject a retry. It never returns a proxy.
+func beforeSend(out *http.Request) (*url.URL, error) {
+	return nil, attemptOf(out.Context()).checkResend()
+}
+
+func (a *attempt) gotConn(info httptrace.GotConnInfo) {
+	if a.http2 { // that transport also retries without beforeSend, but checks the context before it writes
+		if a.veto = a.checkResend(); a.veto != nil {
+			a.stop()
+			return
+		}
+	}
+	if a.connected != nil {
+		a.connected()
+	}
+	a.conn, a.kept = info.Conn.(*conn), info.Reused
+	a.offset = a.conn.written.Load()
+	a.conn.awaitSettings(a.request.Context(), a.deadline)
+}
+
+func (a *attempt) delivered() bool {
+	if a.http2 {
+		return a.streamed.Load()
+	}
+	return a.conn != nil && a.conn.written.Load() > a.offset
+}
+
+// checkResend returns why the transport must not send the request now, or nil.
+func (a *attempt) checkResend() error {
+	switch {
+	case !a.delivered():
+		return nil
+	case !a.http2:
+		return a.conn.failure()
+	case a.conn.frames.protocolError.Load():
+		return http2.StreamError{Code: http2.ErrCodeProtocol}
+	}
+	// The other causes of a retry are REFUSED_STREAM and GOAWAY, which guarantee that nothing was processed: see RFC 9113, section 8.7.
+	a.streamed.Store(false)
+	if a.refusals++; a.refusals >= maxRefusals {
+		return errRefusing
+	}
+	return nil
+}
+
+// cause returns why an attempt has failed, where the transport's error hides that.
+func (a *attempt) cause() error {
+	switch {
+	case a.veto != nil:
+		return a.veto
+	case errors.Is(a.err, errBodySent) && a.conn.frames.protocolError.Load():
+		return http2.StreamError{Code: http2.ErrCodeProtocol}
+	}
+	return a.err
+}
+
+// grantRepeat reports whether a request that has failed after its delivery is sent once more, and renews its deadline for that. A new
+// connection that the unit itself has dropped points to the request as the cause, which must not crash a second unit.
+func (a *attempt) grantRepeat() bool {
+	e := a.exchange
+	switch {
+	case a.err == nil, !a.delivered(), e.repeated, e.reply != nil, !e.canResend():
+		return false
+	case !isSafe(e.request.Method), !a.kept && !errors.Is(a.err, duplex.ErrBroken):
+		return false
+	}
+	e.repeated, e.deadline = true, time.Now().Add(e.waitTimeout)
+	return true
+}
+
+// isSafe is false for a POST with an Idempotency-Key, which only the unit can tell from any other: see RFC 9110, section 9.2.
+func isSafe(method string) bool {
+	return method == http.MethodGet || method == http.MethodHead || method == http.MethodOptions || method == http.MethodTrace
+}

@@ -1,0 +1,69 @@
+package gateway
+
+import (
+	"errors"
+	"io"
+	"net/http"
+)
+
+// statusAbandoned is what nginx logs for a request whose client has left before the response.
+const statusAbandoned = 499
+
+// The sources of a response.
+const (
+	fromUnit    = "unit"
+	fromGateway = "gateway"
+	fromRoute   = "route"
+)
+
+// outcome is how an exchange has ended. The metrics, the log and the choice of units all go by it.
+type outcome struct {
+	source string
+	code   int  // the HTTP status, or the one that corresponds to a gRPC call's status
+	broken bool // the response has broken off after it had begun, while its client was still there
+}
+
+func (o outcome) failed() bool { return o.code >= http.StatusInternalServerError || o.broken }
+
+func (o outcome) abandoned() bool { return o.source == fromGateway && o.code == statusAbandoned }
+
+// conclude returns the outcome of an attempt that is over. aborted means that the proxy could not copy the response's body.
+func (a *attempt) conclude(aborted bool) outcome {
+	clientLeft := a.request.Context().Err() != nil
+	switch {
+	case a.isGRPCReset(a.err):
+		status, _ := grpcStatusOf(a.err)
+		return outcome{source: fromUnit, code: httpStatusOf(status)}
+	case a.err != nil && clientLeft:
+		return outcome{source: fromGateway, code: statusAbandoned}
+	case a.err != nil, a.reply == nil:
+		return outcome{source: fromGateway, code: http.StatusBadGateway}
+	}
+	o := outcome{source: fromUnit, code: a.reply.StatusCode, broken: aborted && !clientLeft}
+	if o.code != http.StatusOK || !isGRPC(a.reply.Header) {
+		return o
+	}
+	if status := a.reply.Header.Get(grpcStatusHeader); status != "" {
+		o.code = httpStatusOf(status)
+	} else if !clientLeft { // which is how most streams end
+		o.code = httpStatusOf(a.reply.Trailer.Get(grpcStatusHeader))
+	}
+	return o
+}
+
+// respond notes a response that is not a unit's.
+func (e *exchange) respond(source string, code int) {
+	e.outcome = outcome{source: source, code: code}
+	e.meter.respond()
+}
+
+// finish counts an exchange, and logs a failure that has come too late for a response of the gateway.
+func (g *Gateway) finish(e *exchange) {
+	switch body := e.grpc; {
+	case e.outcome.broken:
+		g.logFailure(e, e.outcome.code, errors.New("the response broke off after it had begun"))
+	case e.outcome.failed() && body != nil && body.err != nil && !errors.Is(body.err, io.EOF):
+		g.logFailure(e, e.outcome.code, body.err)
+	}
+	e.meter.end(e.outcome)
+}
