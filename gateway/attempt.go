@@ -20,8 +20,8 @@ type attempt struct {
 	unit     kind.Instance
 	deadline time.Time
 
-	connected func()                     // is called when the request has a connection; may be nil
-	overtaken func(context.Context) bool // blocks during a dial, and reports whether to give that up; may be nil
+	connected func()     // is called when the request has a connection; may be nil
+	inSet     setAttempt // zero for Target.Unit
 
 	endpoint *endpoint
 	left     bool        // it no longer counts among the endpoint's requests
@@ -104,6 +104,9 @@ func (a *attempt) dialContext() (context.Context, context.CancelFunc) {
 func (a *attempt) noteResponse(response *http.Response) {
 	a.reply = response
 	a.meter.respond()
+	if a.inSet.search != nil {
+		a.inSet.answered()
+	}
 }
 
 func (a *attempt) leaveEndpoint() {

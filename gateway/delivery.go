@@ -44,6 +44,9 @@ func (a *attempt) traced(out *http.Request) *http.Request {
 	if a.http2 {
 		a.trace.WroteHeaders = func() { a.streamed.Store(true) }
 	}
+	if a.inSet.search != nil && a.body != nil {
+		a.trace.WroteRequest = func(httptrace.WroteRequestInfo) { a.inSet.sent() }
+	}
 	*out = *out.WithContext(httptrace.WithClientTrace(out.Context(), &a.trace))
 	return out
 }
@@ -66,6 +69,9 @@ func (a *attempt) gotConn(info httptrace.GotConnInfo) {
 	a.conn, a.kept = info.Conn.(*conn), info.Reused
 	a.offset = a.conn.written.Load()
 	a.conn.awaitSettings(a.request.Context(), a.deadline)
+	if a.inSet.search != nil && a.body == nil {
+		a.inSet.sent()
+	}
 }
 
 func (a *attempt) delivered() bool {

@@ -27,9 +27,9 @@ func (g *Gateway) dial(ctx context.Context, _, _ string) (_ net.Conn, err error)
 	wanted, _ := a.dialContext()
 	ctx, cancel := context.WithDeadline(wanted, a.deadline)
 	defer cancel()
-	if a.overtaken != nil {
+	if a.inSet.search != nil {
 		go func() {
-			if a.overtaken(ctx) {
+			if a.inSet.overtaken(ctx) {
 				cancel()
 			}
 		}()

@@ -115,11 +115,12 @@ func (e *exchange) wait(why error, changed <-chan struct{}) bool {
 	return e.hasTime()
 }
 
-func (e *exchange) unitName() string {
-	if e.unit == nil {
+// nameOf returns "" for nil.
+func nameOf(unit kind.Instance) string {
+	if unit == nil {
 		return ""
 	}
-	return path.Join(e.unit.GetNamespace(), e.unit.GetName())
+	return path.Join(unit.GetNamespace(), unit.GetName())
 }
 
 // closeIfUnread makes a response that overtakes an HTTP/1 request the last on its connection. In full duplex, net/http might otherwise take

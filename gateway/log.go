@@ -21,7 +21,7 @@ func (g *Gateway) logFailure(e *exchange, code int, cause error) (id string) {
 	if entry == nil {
 		return id
 	}
-	fields := []zap.Field{zap.String("requestID", id), zap.Int("code", code), zap.String("unit", e.unitName()), zap.Error(cause)}
+	fields := []zap.Field{zap.String("requestID", id), zap.Int("code", code), zap.String("unit", nameOf(e.unit)), zap.Error(cause)}
 	add := func(name, value string) {
 		if value != "" {
 			fields = append(fields, zap.String(name, truncate(value, maxLoggedBytes)))

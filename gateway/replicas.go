@@ -7,7 +7,6 @@ import (
 	"math"
 	"math/rand/v2"
 	"slices"
-	"sync/atomic"
 	"time"
 
 	"k8s.io/apimachinery/pkg/types"
@@ -26,13 +25,6 @@ const (
 	avoidSlowFor = 5 * time.Second
 )
 
-// A unit that fails its requests at once always looks idle, and would attract most of them. After suspectAfter failures in a row, others
-// are preferred to it until it succeeds. One request in recheckOneIn ignores that: unlike a timer, this suits any rate of requests.
-const (
-	suspectAfter = 5
-	recheckOneIn = 20
-)
-
 // placedWithin is how soon a woken unit has an agent, unless the fleet is full or the control plane is in trouble.
 const placedWithin = time.Second
 
@@ -40,6 +32,7 @@ const placedWithin = time.Second
 type replicas struct {
 	status     func(unit any) *agent.UnitStatus
 	all, ready []*replica // by name, so that all gateways wake and fill the same units
+	outliers   outliers
 }
 
 type replica struct {
@@ -53,7 +46,7 @@ type replica struct {
 	// Until then, it is likely to crash again under its requests. See relapseTime.
 	unstableUntil time.Time
 
-	badResponses atomic.Int64 // consecutive ones that were 5xx or did not arrive; needs no lock
+	health
 }
 
 type failedDial struct {
@@ -66,7 +59,6 @@ type demand struct {
 	port        string
 	concurrency int                 // above 0
 	fills       bool                // units are filled in order, so that the last ones fall asleep
-	rechecks    bool                // see recheckOneIn
 	wakeTime    time.Duration       // a unit that takes longer to wake may never become ready
 	tried       map[types.UID]error // the attempts since the request last waited
 	previous    *replica            // it has dropped the request, which is being repeated
@@ -116,7 +108,7 @@ func (rs *replicas) follow(unit kind.Instance, since time.Time) *replica {
 	}
 	if next == ready && r.stage != ready {
 		r.failed, r.lastFailure = nil, nil
-		r.badResponses.Store(0)
+		r.restart()
 		if d := relapseTime(unit, rs.status(unit)); d > 0 {
 			r.unstableUntil = since.Add(d)
 		}
@@ -151,6 +143,17 @@ func place(sorted []*replica, r *replica, belongs bool) []*replica {
 	return sorted
 }
 
+// pickTrial returns a suspect that is due for a trial and could take the request, or nil.
+func (rs *replicas) pickTrial(d *demand, requests *limit, now time.Time) *replica {
+	for _, r := range rs.outliers.suspects {
+		usable := r.stage == ready && r.failure(d, now) == nil && !now.Before(r.unstableUntil)
+		if usable && r.trialDue(rs.outliers.requests, now) && requests.units.taken(r.unit.GetUID()) < requests.units.limit {
+			return r
+		}
+	}
+	return nil
+}
+
 // pick returns the first ready unit that is below the concurrency, or else the least busy one, or nil.
 func (rs *replicas) pick(d *demand, requests *limit, now time.Time) (best *replica, hasCapacity bool) {
 	load := func(r *replica) int {
@@ -158,7 +161,7 @@ func (rs *replicas) pick(d *demand, requests *limit, now time.Time) (best *repli
 			return math.MaxInt
 		}
 		taken := requests.units.taken(r.unit.GetUID())
-		if (r.suspect() && !d.rechecks) || r == d.previous || now.Before(r.unstableUntil) {
+		if r.suspect() || r == d.previous || now.Before(r.unstableUntil) {
 			return math.MaxInt/2 + taken
 		}
 		return taken
@@ -188,10 +191,10 @@ func (rs *replicas) pick(d *demand, requests *limit, now time.Time) (best *repli
 // never become ready, whereas one that sleeps has been.
 func (rs *replicas) toWake(d *demand, requests int, now time.Time) []*replica {
 	missing := (requests + d.concurrency - 1) / d.concurrency
-	if slices.ContainsFunc(rs.ready, (*replica).suspect) {
+	if slices.ContainsFunc(rs.ready, (*replica).needsSubstitute) {
 		missing++ // only one, since the cause may be common to all units
 	}
-	var sleeping, stranded []*replica
+	var sleeping, suspects, stranded []*replica
 	for _, r := range rs.all {
 		switch {
 		case r.failure(d, now) != nil, d.tried[r.unit.GetUID()] != nil && r.stage == ready, now.Before(r.unstableUntil):
@@ -199,11 +202,13 @@ func (rs *replicas) toWake(d *demand, requests int, now time.Time) []*replica {
 			missing--
 		case r.stage == asleep && unitstatus.Stranded(rs.status(r.unit)): // once woken, it starts when its data is back
 			stranded = append(stranded, r)
+		case r.stage == asleep && r.suspect():
+			suspects = append(suspects, r)
 		case r.stage == asleep:
 			sleeping = append(sleeping, r)
 		}
 	}
-	sleeping = append(sleeping, stranded...)
+	sleeping = slices.Concat(sleeping, suspects, stranded)
 	return sleeping[:max(0, min(missing, len(sleeping)))]
 }
 
@@ -253,8 +258,6 @@ func (rs *replicas) hasOther(slow *replica, d *demand, now time.Time) bool {
 		return r != slow && (r.stage == ready || r.stage == asleep) && r.failure(d, now) == nil
 	})
 }
-
-func (r *replica) suspect() bool { return r.badResponses.Load() >= suspectAfter }
 
 func (r *replica) waking(d *demand, now time.Time) bool { return now.Sub(r.wokenAt) < d.wakeTime }
 

@@ -4,23 +4,17 @@ import (
 	"cmp"
 	"context"
 	"errors"
-	"math/rand/v2"
 	"time"
 
+	"go.uber.org/zap"
 	"k8s.io/apimachinery/pkg/types"
 	"k8s.io/apimachinery/pkg/util/validation"
 
 	"github.com/keelson-dev/keelson/apiserver/kind"
-	"github.com/keelson-dev/keelson/internal/rungroup"
 )
 
-const (
-	// maxAttempts is how many units a request tries without a pause.
-	maxAttempts = 8
-
-	// slowDial is how long a request's first dial may take if the set has another unit.
-	slowDial = 2 * time.Second
-)
+// maxAttempts is how many units a request tries without a pause.
+const maxAttempts = 8
 
 // search finds a unit of a set for one request. The request waits for the view, not for a unit, so it gets whichever is ready first.
 type search struct {
@@ -38,6 +32,7 @@ type search struct {
 type choice struct {
 	replica *replica
 	unit    kind.Instance
+	sample  *sample
 
 	err     error
 	changed <-chan struct{}
@@ -55,8 +50,8 @@ func (g *Gateway) serveSet(e *exchange) error {
 	s.demand = demand{
 		port: t.Port, concurrency: min(cmp.Or(t.Concurrency, g.cfg.MaxRequestsPerUnit), g.cfg.MaxRequestsPerUnit), fills: t.Concurrency > 0,
 		wakeTime: g.cfg.WaitTimeout / 3, // which leaves a request the time to wake two more
-		rechecks: rand.IntN(recheckOneIn) == 0,
 	}
+	s.review()
 	for {
 		c := s.choose(time.Now())
 		e.meter.assign(t, s.exists)
@@ -83,6 +78,25 @@ func (g *Gateway) serveSet(e *exchange) error {
 	}
 }
 
+// review counts the request for its set, and logs the units that are avoided from now on, or no longer.
+func (s *search) review() {
+	v, log := s.view, s.gateway.cfg.Logger
+	v.mu.Lock()
+	findings := v.replicas.outliers.arrive(v.replicas.ready, time.Now())
+	v.mu.Unlock()
+	for _, f := range findings {
+		fields := []zap.Field{
+			zap.String("unit", nameOf(f.unit)), zap.String("namespace", v.set.Namespace), zap.String("set", v.set.Name),
+			zap.String("agent", s.gateway.status(f.unit).Agent),
+		}
+		if f.symptom == "" {
+			log.Info("no longer avoiding a unit", fields...)
+		} else {
+			log.Warn("avoiding a unit", append(fields, zap.String("reason", string(f.symptom)))...)
+		}
+	}
+}
+
 // choose also wakes the units that the set's requests need.
 func (s *search) choose(now time.Time) choice {
 	g, v := s.gateway, s.view
@@ -92,6 +106,11 @@ func (s *search) choose(now time.Time) choice {
 	if v.refreshLocked(now, refreshAfter) && now.Sub(v.currentAt) > staleAfter {
 		return choice{err: errNotListed, changed: v.changed}
 	}
+	if s.attempts == 0 {
+		if r := v.replicas.pickTrial(&s.demand, g.requests, now); r != nil && g.requests.units.take(r.unit.GetUID()) == nil {
+			return s.assignLocked(r, true, now)
+		}
+	}
 	r, hasCapacity := v.replicas.pick(&s.demand, g.requests, now)
 	if !hasCapacity {
 		for _, sleeper := range v.replicas.toWake(&s.demand, v.requests, now) {
@@ -99,14 +118,13 @@ func (s *search) choose(now time.Time) choice {
 			go s.wake(sleeper, sleeper.unit)
 		}
 	}
-	// A request cannot be taken back from a unit, so a burst would stay with the first that is ready while the others wake in vain.
-	if r != nil && !hasCapacity && now.Sub(s.began) < s.wakeTime && v.replicas.growing(&s.demand, now) && s.startWaitingLocked() == nil {
+	if r != nil && !hasCapacity && s.waitsForSiblingLocked(r, now) && s.startWaitingLocked() == nil {
 		return choice{err: errSetStarting, changed: v.changed}
 	}
 	var full error
 	if r != nil {
 		if full = g.requests.units.take(r.unit.GetUID()); full == nil {
-			return choice{replica: r, unit: r.unit}
+			return s.assignLocked(r, false, now)
 		}
 	}
 	err := s.explainLocked(full, now)
@@ -114,6 +132,21 @@ func (s *search) choose(now time.Time) choice {
 		err = cmp.Or(s.startWaitingLocked(), err)
 	}
 	return choice{err: err, changed: v.changed}
+}
+
+// waitsForSiblingLocked reports whether a unit that wakes is worth waiting for, although r is ready. A request cannot be taken back from a
+// unit, so a burst would stay with the first that is ready while the others wake in vain.
+func (s *search) waitsForSiblingLocked(r *replica, now time.Time) bool {
+	if r.suspect() && !r.useless() && s.gateway.requests.units.taken(r.unit.GetUID()) < s.concurrency {
+		return false
+	}
+	return now.Sub(s.began) < s.wakeTime && s.view.replicas.growing(&s.demand, now)
+}
+
+func (s *search) assignLocked(r *replica, trial bool, now time.Time) choice {
+	c := choice{replica: r, unit: r.unit, sample: &sample{trial: trial}}
+	s.view.replicas.outliers.assign(&r.health, c.sample, now)
+	return c
 }
 
 // explainLocked returns why the view has no unit for the request. Only a recent view can tell that waiting is useless.
@@ -165,33 +198,11 @@ func (s *search) try(e *exchange, c choice) *attempt {
 	defer s.gateway.requests.units.release(c.unit.GetUID())
 	s.stopWaiting()
 	s.attempts++
-	first, began := s.attempts == 1, time.Now()
-	a := &attempt{exchange: e, unit: c.unit, overtaken: func(ctx context.Context) bool {
-		for !s.hasBetter(c.replica, first && time.Since(began) >= slowDial) { // only once, since all dials may be slow
-			if !rungroup.Sleep(ctx, slowDial/8) {
-				return false
-			}
-		}
-		return true
-	}}
+	a := &attempt{exchange: e, unit: c.unit}
+	a.inSet = setAttempt{search: s, replica: c.replica, sample: c.sample, began: time.Now(), mayBeSlow: s.attempts > 1}
+	defer a.inSet.ended(a)
 	s.gateway.forward(a)
-	switch {
-	case !a.delivered(), a.outcome.abandoned():
-	case a.outcome.failed():
-		c.replica.badResponses.Add(1)
-	default:
-		c.replica.badResponses.Store(0)
-	}
 	return a
-}
-
-// hasBetter reports whether a dial should be given up.
-func (s *search) hasBetter(r *replica, slow bool) bool {
-	v := s.view
-	v.mu.Lock()
-	defer v.mu.Unlock()
-	v.refreshLocked(time.Now(), refreshAfter)
-	return r.stage != ready || slow && v.replicas.hasOther(r, &s.demand, time.Now())
 }
 
 func (s *search) noteFailure(c choice, err error) {

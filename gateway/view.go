@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"reflect"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -44,6 +45,9 @@ const (
 
 	// viewLife is how long a view outlasts its last request. One without units gets only staleAfter, since clients can invent names.
 	viewLife = time.Minute
+
+	// troubledViewLife replaces that while there is evidence against a unit, which rare requests could otherwise never gather.
+	troubledViewLife = time.Hour
 
 	// successorWait is how long a set is expected to replace its last unit, if the gateway cannot read the set.
 	successorWait = 5 * time.Second
@@ -135,9 +139,13 @@ func (v *view) leave() {
 func (v *view) expire() {
 	v.mu.Lock()
 	defer v.mu.Unlock()
+	life := viewLife
+	if slices.ContainsFunc(v.replicas.all, (*replica).troubled) {
+		life = troubledViewLife
+	}
 	switch {
 	case v.ctx.Err() != nil:
-	case v.requests == 0 && (len(v.replicas.all) == 0 || time.Since(v.usedAt) >= viewLife):
+	case v.requests == 0 && (len(v.replicas.all) == 0 || time.Since(v.usedAt) >= life):
 		v.dropLocked()
 	default:
 		time.AfterFunc(staleAfter, v.expire)

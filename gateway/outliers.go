@@ -1,0 +1,268 @@
+package gateway
+
+import (
+	"math"
+	"net/http"
+	"slices"
+	"time"
+
+	"github.com/keelson-dev/keelson/apiserver/kind"
+)
+
+const (
+	// A response is slow after slowFactor times the usual time and slowMargin. A request is overdue after that, but not before minOverdue.
+	slowFactor = 3
+	slowMargin = 5 * time.Millisecond
+	minOverdue = time.Second
+
+	// abandonMargin is how much longer than usual a client must have waited for its leaving to count against a unit.
+	abandonMargin = 100 * time.Millisecond
+
+	// minTimed is how many responses give a unit a usual time.
+	minTimed = 4
+
+	// A unit is suspected at suspectExcess failures beyond the usual, and no longer below half of that.
+	suspectExcess = 4
+
+	// A suspicion is confirmed if a unit like its siblings would have failed its trials with at most maxChance. Their requests count only
+	// up to witnessSpan after the latest bad trial, since a burst of bad requests may have ended.
+	maxChance   = 5e-4
+	witnessSpan = 45
+)
+
+// outliers finds the units of a set that hang, fail or are slow, by comparison with the others. It does no I/O.
+//
+// Suspicion comes early and costs little: requests go to the siblings, except for trials. That is also the experiment that tells a sick
+// unit from bad requests, such as long polls or one client's errors, which follow to the siblings. If all units are suspects, they are
+// equals again. Only a unit that fails its trials while its siblings serve is named.
+type outliers struct {
+	requests int // for the set
+	reviewed int // that number at the latest review
+	tally    tally
+
+	// These are of a unit at the lower quartile of the ready ones.
+	usualTime     time.Duration
+	knowsTime     bool
+	usualFailures float64
+
+	suspects []*replica // of the ready units at the latest review
+
+	times  []time.Duration // buffers of measure
+	shares []float64
+}
+
+// tally counts a set's requests other than trials. One that hangs never becomes good.
+type tally struct{ sent, good int }
+
+// finding is a change for the log. An empty symptom means that the unit is no longer avoided.
+type finding struct {
+	unit    kind.Instance
+	symptom symptom
+}
+
+// arrive counts a request for the set, and reviews the ready units. With many units, it does so only at every few requests.
+func (o *outliers) arrive(ready []*replica, now time.Time) (findings []finding) {
+	o.requests++
+	if o.requests-o.reviewed <= len(ready)/8 {
+		return nil
+	}
+	o.reviewed = o.requests
+	o.measure(ready)
+	o.suspects = o.suspects[:0]
+	for _, r := range ready {
+		wasNamed := r.named
+		o.review(&r.health, now)
+		if r.suspect() {
+			o.suspects = append(o.suspects, r)
+		} else if wasNamed {
+			findings = append(findings, finding{unit: r.unit})
+		}
+	}
+	for _, r := range o.suspects {
+		switch {
+		case r.named:
+		case len(o.suspects) == len(ready): // trials prove nothing until a sibling serves
+			r.began, r.trials, r.badTrials = o.tally, 0, 0
+		case o.chance(&r.health) <= maxChance:
+			r.named = true
+			findings = append(findings, finding{unit: r.unit, symptom: r.symptom})
+		}
+	}
+	return findings
+}
+
+// measure updates what is usual. A unit without a sibling to compare with is compared with its own past.
+func (o *outliers) measure(ready []*replica) {
+	o.times, o.shares = o.times[:0], o.shares[:0]
+	steady := false
+	for _, r := range ready {
+		o.shares = append(o.shares, r.failureShare())
+		if r.timed >= minTimed {
+			o.times = append(o.times, r.usualTime())
+			steady = r.streak == 0
+		}
+	}
+	if len(o.times) > 1 || steady {
+		slices.Sort(o.times)
+		o.usualTime, o.knowsTime = o.times[(len(o.times)-1)/4], true
+	}
+	o.usualFailures = 0
+	if len(o.shares) > 1 {
+		slices.Sort(o.shares)
+		o.usualFailures = o.shares[(len(o.shares)-1)/4]
+	}
+}
+
+func (o *outliers) review(h *health, now time.Time) {
+	if s := h.watched; s != nil && o.knowsTime && now.Sub(s.sentAt) >= max(minOverdue, o.slowAfter()) {
+		o.noteDelay(h, s, overdueWeight)
+	}
+	if s := h.trial; s != nil && !s.answeredAt.IsZero() && !s.late && now.Sub(s.answeredAt) >= streamTrial {
+		h.trial = nil
+		h.passes++
+		h.trials++
+	}
+	excess := h.excessFailures(o.usualFailures)
+	var found symptom
+	switch {
+	case h.suspect() && h.recovered():
+		h.suspicion, h.streak, h.recoveredAt = suspicion{}, 0, h.issued
+		h.failures, h.results = 0, 0
+	case h.symptom == fails && excess < suspectExcess/2: // its siblings are no better
+		h.suspicion = suspicion{}
+	case h.suspect():
+	case h.silent && (h.streak >= suspectStreak || excess >= suspectExcess):
+		found = hangs
+	case h.streak >= suspectStreak:
+		found = isSlow
+	case excess >= suspectExcess:
+		found = fails
+	}
+	if found != "" {
+		h.suspicion = suspicion{symptom: found, began: o.tally, waitsSince: o.requests - 1, trialAt: now}
+		h.badAt = h.issued
+	}
+}
+
+// chance returns how likely a suspect's bad trials were if it is like its siblings.
+func (o *outliers) chance(h *health) float64 {
+	if h.badTrials < earlyTrials {
+		return 1
+	}
+	sent := o.tally.sent - h.began.sent
+	bad := max(0, sent-(o.tally.good-h.began.good))
+	sent = min(sent, h.sentAtBadTrial-h.began.sent+witnessSpan)
+	perTrial := float64(bad+1) / float64(sent+2) * float64(h.trials) / float64(h.badTrials)
+	if h.symptom == hangs { // it has also left the requests before the trials without a response
+		return math.Pow(perTrial, float64(h.badTrials+1))
+	}
+	return math.Pow(perTrial, float64(h.badTrials))
+}
+
+func (o *outliers) slowAfter() time.Duration { return slowFactor*o.usualTime + slowMargin }
+
+// assign begins a sample, whose trial is set. The caller then reports what happens to it, and finally calls ended.
+func (o *outliers) assign(h *health, s *sample, now time.Time) {
+	h.issued++
+	s.number = h.issued
+	if s.trial {
+		h.trial, h.trialAt = s, now
+	} else {
+		o.tally.sent++
+	}
+}
+
+// sent notes that the unit has the whole request. Neither the dial nor an upload counts as its time.
+func (o *outliers) sent(h *health, s *sample, now time.Time) {
+	if s.settled || !s.answeredAt.IsZero() {
+		return
+	}
+	s.sentAt = now
+	if h.watched == nil && s.number > h.lateAt {
+		h.watched = s
+	}
+}
+
+// answered notes that the response has begun. How long it then lasts does not matter.
+func (o *outliers) answered(h *health, s *sample, now time.Time) {
+	s.answeredAt, h.silent = now, false
+	if h.watched != h.trial {
+		h.watched = nil
+	}
+	if s.sentAt.IsZero() {
+		return
+	}
+	if o.knowsTime && now.Sub(s.sentAt) > o.slowAfter() {
+		o.noteDelay(h, s, 1)
+		return
+	}
+	h.streak, s.late = 0, false
+	if h.watched == s {
+		h.watched = nil
+	}
+}
+
+// ended takes the outcome of a sample. A request that the unit has not received, or that its client has soon left, is no evidence.
+func (o *outliers) ended(h *health, s *sample, result outcome, delivered bool, now time.Time) {
+	overdue := !s.sentAt.IsZero() && now.Sub(s.sentAt) >= o.usualTime+o.usualTime/4+abandonMargin
+	switch {
+	case !delivered, result.abandoned() && !overdue, s.number <= h.recoveredAt:
+	case result.abandoned():
+		o.noteDelay(h, s, overdueWeight)
+		h.noteResult(true)
+	case result.failed():
+		o.noteBad(h, s)
+		h.noteResult(true)
+	default:
+		h.noteResult(false)
+		if result.code < http.StatusBadRequest && !s.sentAt.IsZero() { // quick errors must not make the siblings look slow
+			h.noteTime(s.answeredAt.Sub(s.sentAt))
+		}
+		o.noteServed(h, s)
+	}
+	s.settled = true
+	if h.watched == s {
+		h.watched = nil
+	}
+	if h.trial == s {
+		h.trial = nil
+	}
+}
+
+func (o *outliers) noteServed(h *health, s *sample) {
+	if s.late {
+		return
+	}
+	if !s.trial {
+		o.tally.good++
+	}
+	if h.suspect() && s.number > h.badAt && (!s.trial || h.trial == s) {
+		h.passes++
+		h.trials++
+	}
+}
+
+func (o *outliers) noteDelay(h *health, s *sample, weight int) {
+	s.late = true
+	if s.number > max(h.lateAt, h.recoveredAt) {
+		h.streak += weight
+		h.silent = s.answeredAt.IsZero()
+		h.lateAt, h.watched = h.issued, nil
+	}
+	if h.watched == s {
+		h.watched = nil
+	}
+	o.noteBad(h, s)
+}
+
+func (o *outliers) noteBad(h *health, s *sample) {
+	if !h.suspect() || s.number <= h.badAt {
+		return
+	}
+	h.badAt, h.passes, h.waitsSince = h.issued, 0, o.requests
+	if s.trial {
+		h.trials++
+		h.badTrials++
+		h.sentAtBadTrial = o.tally.sent
+	}
+}

@@ -1,0 +1,61 @@
+package gateway
+
+import (
+	"context"
+	"time"
+
+	"github.com/keelson-dev/keelson/internal/rungroup"
+)
+
+// slowDial is how long a request's first dial may take if the set has another unit.
+const slowDial = 2 * time.Second
+
+// setAttempt connects an attempt with the view of its set. Its methods take the view's lock.
+type setAttempt struct {
+	search  *search
+	replica *replica
+	sample  *sample
+
+	began     time.Time
+	mayBeSlow bool // the request has given up a dial already, and all may be slow
+}
+
+// overtaken blocks during a dial, and reports whether to give that up.
+func (a *setAttempt) overtaken(ctx context.Context) bool {
+	for !a.hasBetter(time.Now()) {
+		if !rungroup.Sleep(ctx, slowDial/8) {
+			return false
+		}
+	}
+	return true
+}
+
+func (a *setAttempt) hasBetter(now time.Time) bool {
+	v := a.search.view
+	v.mu.Lock()
+	defer v.mu.Unlock()
+	v.refreshLocked(now, refreshAfter)
+	slow := !a.mayBeSlow && now.Sub(a.began) >= slowDial
+	return a.replica.stage != ready || (slow && v.replicas.hasOther(a.replica, &a.search.demand, now))
+}
+
+func (a *setAttempt) sent() {
+	v, now := a.search.view, time.Now()
+	v.mu.Lock()
+	defer v.mu.Unlock()
+	v.replicas.outliers.sent(&a.replica.health, a.sample, now)
+}
+
+func (a *setAttempt) answered() {
+	v, now := a.search.view, time.Now()
+	v.mu.Lock()
+	defer v.mu.Unlock()
+	v.replicas.outliers.answered(&a.replica.health, a.sample, now)
+}
+
+func (a *setAttempt) ended(whole *attempt) {
+	v, now := a.search.view, time.Now()
+	v.mu.Lock()
+	defer v.mu.Unlock()
+	v.replicas.outliers.ended(&a.replica.health, a.sample, whole.outcome, whole.delivered(), now)
+}
