@@ -1,8 +1,11 @@
 package gateway_test
 
 import (
+	"context"
 	"fmt"
+	"maps"
 	"net/http"
+	"slices"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -25,7 +28,7 @@ func TestABurstWaitsForTheUnitsThatItWakes(t *testing.T) {
 		units           int
 	}{
 		"they start":        {startsIn: 2 * time.Second, delay: 3 * time.Second, units: 3},
-		"they are slow":     {startsIn: 15 * time.Second, delay: 11 * time.Second, units: 1},
+		"they are slow":     {startsIn: 15 * time.Second, delay: 16 * time.Second, units: 3},
 		"the fleet is full": {resources: agent.Resources{"slot": 1}, delay: 2 * time.Second, units: 1},
 		"too many wait":     {startsIn: 2 * time.Second, cfg: gateway.Config{MaxWaiting: 1}, delay: 3 * time.Second, units: 2},
 	} {
@@ -198,5 +201,44 @@ func TestAReplicaWakesWhereItsDataIs(t *testing.T) {
 			name := strings.Fields(f.get("pool"))[1]
 			require.Equal(t, "a", s.status(name).Agent)
 		}
+	})
+}
+
+func TestABurstIsSharedAmongUnitsThatStartSlowly(t *testing.T) {
+	testenv.Long(t)
+	for _, startsIn := range []time.Duration{12 * time.Second, 25 * time.Second} {
+		inService(t, func(t *testing.T, s *service) {
+			s.handler = func(w http.ResponseWriter, _ *http.Request) {
+				time.Sleep(5 * time.Second)
+				fmt.Fprint(w, w.Header().Get("Unit"))
+			}
+			s.startSet(3, serving(5*time.Second))
+			s.Advance(10 * time.Second)
+			var starts atomic.Int64
+			s.beforeStart = func(context.Context, *app) error {
+				time.Sleep(startsIn + time.Duration(starts.Add(1))*300*time.Millisecond)
+				return nil
+			}
+			results, served := s.front(gateway.Config{}).getMany(6, "pool?concurrency=1"), map[string]int{}
+			for range 6 {
+				served[<-results]++
+			}
+			require.Equal(t, []int{2, 2, 2}, slices.Collect(maps.Values(served)), served)
+		})
+	}
+}
+
+func TestARequestDoesNotWaitTooLongForAUnitThatNeverStarts(t *testing.T) {
+	inService(t, func(t *testing.T, s *service) {
+		s.handler = func(http.ResponseWriter, *http.Request) { time.Sleep(40 * time.Second) }
+		s.startSet(2, serving(time.Second))
+		var starts atomic.Int64
+		s.beforeStart = func(ctx context.Context, _ *app) error {
+			if starts.Add(1) > 1 {
+				<-ctx.Done()
+			}
+			return ctx.Err()
+		}
+		requireAll(t, 2, s.front(gateway.Config{}).getMany(2, "pool?concurrency=1"), "200")
 	})
 }

@@ -42,5 +42,6 @@
 //     Config.WaitTimeout, the text says what was missing: a ready unit, its machine, the control plane or a quorum.
 //
 // A request for a unit whose data is on a drained, lost or replaced machine gets 503 at once, and the unit starts when its data is back. A
-// request does wait while the unit, its agent or the control plane restarts, and while the machine is full.
+// request does wait while the unit, its agent or the control plane restarts, and while the machine is full. But a gateway that has never
+// been able to list a set's units responds with 503 as soon as a listing fails, unless its own member is restarting.
 package gateway

@@ -139,3 +139,25 @@ func (s *service) sleepingBehindFreezable(startsIn time.Duration) (*front, *http
 	wrapped := struct{ client.Client }{remote}
 	return s.frontWith(wrapped, route, gateway.Config{}), remote, frozen
 }
+
+func TestRequestsOnKeptConnectionsLeaveAFrozenMember(t *testing.T) {
+	for _, target := range []string{"pool", "pool?h2", "web"} {
+		inService(t, func(t *testing.T, s *service) {
+			s.handler = func(http.ResponseWriter, *http.Request) { time.Sleep(time.Millisecond) }
+			s.startSet(1, serving(0))
+			s.start("web", serving(0))
+			c, frozen := s.freezable()
+			f := s.frontWith(c, s.route, gateway.Config{WaitTimeout: 3 * time.Second})
+			requireAll(t, 6, f.getMany(6, target), "200")
+			frozen.Store(true)
+			results := f.getMany(5, target)
+			posted := make(chan string, 1)
+			go func() { posted <- f.post(target, "") }()
+			s.Advance(8 * time.Second)
+			require.Len(t, results, 5, target)
+			requireAll(t, 5, results, "200")
+			require.Len(t, posted, 1, target)
+			require.Equal(t, "502 the connection to the unit's machine has broken", <-posted)
+		})
+	}
+}

@@ -81,7 +81,7 @@ type Target struct {
 
 	// Concurrency is how many of this gateway's requests a unit of the Set should have at once. Units are filled in order, and load beyond
 	// that wakes further ones, so a surplus falls asleep again. It is not a limit: while all ready units are full, a request waits for
-	// one that is waking, for up to a third of Config.WaitTimeout, and otherwise goes to the least busy one. 0 spreads requests over the
+	// one that is waking, for most of Config.WaitTimeout, and otherwise goes to the least busy one. 0 spreads requests over the
 	// ready units, and wakes another only at Config.MaxRequestsPerUnit.
 	Concurrency int
 

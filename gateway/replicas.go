@@ -33,12 +33,15 @@ type replicas struct {
 	status     func(unit any) *agent.UnitStatus
 	all, ready []*replica // by name, so that all gateways wake and fill the same units
 	outliers   outliers
+	arrivals   int // how often a unit has appeared, become ready or become reachable again
 }
 
 type replica struct {
 	unit    kind.Instance
 	stage   stage
 	wokenAt time.Time // zero unless it is waking, and the gateway has caused or seen the beginning of that
+
+	arrival int // what replicas.arrivals was at its latest arrival
 
 	failed      map[string]failedDial // by port
 	lastFailure error                 // at any port, since the unit last became ready
@@ -59,7 +62,8 @@ type demand struct {
 	port        string
 	concurrency int                 // above 0
 	fills       bool                // units are filled in order, so that the last ones fall asleep
-	wakeTime    time.Duration       // a unit that takes longer to wake may never become ready
+	wakeTime    time.Duration       // a unit that takes longer to wake may never become ready, so another is woken too
+	holdTime    time.Duration       // how long it waits for a unit that is starting, while the ready ones are full
 	tried       map[types.UID]error // the attempts since the request last waited
 	previous    *replica            // it has dropped the request, which is being repeated
 }
@@ -95,7 +99,8 @@ func (rs *replicas) follow(unit kind.Instance, since time.Time) *replica {
 	next := stageInSet(unit, rs.status(unit))
 	at, found := find(rs.all, unit)
 	if !found || rs.all[at].unit.GetUID() != unit.GetUID() {
-		return &replica{unit: unit, stage: next}
+		rs.arrivals++
+		return &replica{unit: unit, stage: next, arrival: rs.arrivals}
 	}
 	r := rs.all[at]
 	switch {
@@ -109,6 +114,8 @@ func (rs *replicas) follow(unit kind.Instance, since time.Time) *replica {
 	if next == ready && r.stage != ready {
 		r.failed, r.lastFailure = nil, nil
 		r.restart()
+		rs.arrivals++
+		r.arrival = rs.arrivals
 		if d := relapseTime(unit, rs.status(unit)); d > 0 {
 			r.unstableUntil = since.Add(d)
 		}
@@ -215,11 +222,10 @@ func (rs *replicas) toWake(d *demand, requests int, now time.Time) []*replica {
 // growing reports whether a woken unit is likely to be ready soon.
 func (rs *replicas) growing(d *demand, now time.Time) bool {
 	return slices.ContainsFunc(rs.all, func(r *replica) bool {
-		if !r.waking(d, now) {
-			return false
+		if r.stage == starting && rs.status(r.unit).Agent != "" {
+			return now.Sub(r.wokenAt) < d.holdTime
 		}
-		placed := r.stage == starting && rs.status(r.unit).Agent != ""
-		return placed || r.lastFailure == nil && now.Sub(r.wokenAt) < placedWithin
+		return r.waking(d, now) && r.lastFailure == nil && now.Sub(r.wokenAt) < placedWithin
 	})
 }
 
@@ -257,6 +263,19 @@ func (rs *replicas) hasOther(slow *replica, d *demand, now time.Time) bool {
 	return slices.ContainsFunc(rs.all, func(r *replica) bool {
 		return r != slow && (r.stage == ready || r.stage == asleep) && r.failure(d, now) == nil
 	})
+}
+
+// noteReached takes a unit's response. One whose dials had been slow is no news, or requests would go back and forth while all are.
+func (rs *replicas) noteReached(r *replica) {
+	if r.lastFailure != nil && !errors.Is(r.lastFailure, errSlowDial) {
+		rs.arrivals++
+		r.arrival, r.lastFailure = rs.arrivals, nil
+	}
+}
+
+// hasNewcomer reports whether a ready unit has arrived since arrivals had a value.
+func (rs *replicas) hasNewcomer(slow *replica, arrivals int) bool {
+	return slices.ContainsFunc(rs.ready, func(r *replica) bool { return r != slow && r.arrival > arrivals })
 }
 
 func (r *replica) waking(d *demand, now time.Time) bool { return now.Sub(r.wokenAt) < d.wakeTime }

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	"fmt"
 	"time"
 
 	"go.uber.org/zap"
@@ -24,15 +25,18 @@ type search struct {
 	tenant   string
 	began    time.Time
 	attempts int
+	slow     bool // it has given up a dial
+	listings int  // the view's failedListings when it began
 	waiting  bool // it counts against the limits on waiting requests
 	exists   bool // the view has shown that the set does
 }
 
 // choice is a unit to try, which counts the request already, or else the reason why there is none.
 type choice struct {
-	replica *replica
-	unit    kind.Instance
-	sample  *sample
+	replica  *replica
+	unit     kind.Instance
+	sample   *sample
+	arrivals int // see replicas
 
 	err     error
 	changed <-chan struct{}
@@ -49,7 +53,8 @@ func (g *Gateway) serveSet(e *exchange) error {
 	defer s.stopWaiting()
 	s.demand = demand{
 		port: t.Port, concurrency: min(cmp.Or(t.Concurrency, g.cfg.MaxRequestsPerUnit), g.cfg.MaxRequestsPerUnit), fills: t.Concurrency > 0,
-		wakeTime: g.cfg.WaitTimeout / 3, // which leaves a request the time to wake two more
+		wakeTime: g.cfg.WaitTimeout / 3,                                // which leaves a request the time to wake two more
+		holdTime: max(g.cfg.WaitTimeout/3, g.cfg.WaitTimeout-slowDial), // and the time for a dial
 	}
 	s.review()
 	for {
@@ -83,6 +88,7 @@ func (s *search) review() {
 	v, log := s.view, s.gateway.cfg.Logger
 	v.mu.Lock()
 	findings := v.replicas.outliers.arrive(v.replicas.ready, time.Now())
+	s.listings = v.failedListings
 	v.mu.Unlock()
 	for _, f := range findings {
 		fields := []zap.Field{
@@ -137,14 +143,19 @@ func (s *search) choose(now time.Time) choice {
 // waitsForSiblingLocked reports whether a unit that wakes is worth waiting for, although r is ready. A request cannot be taken back from a
 // unit, so a burst would stay with the first that is ready while the others wake in vain.
 func (s *search) waitsForSiblingLocked(r *replica, now time.Time) bool {
-	if r.suspect() && !r.useless() && s.gateway.requests.units.taken(r.unit.GetUID()) < s.concurrency {
+	limit := s.holdTime
+	switch {
+	case s.gateway.requests.units.taken(r.unit.GetUID()) >= s.concurrency:
+	case r.useless(): // the cause may be common to all units
+		limit = s.wakeTime
+	case r.suspect():
 		return false
 	}
-	return now.Sub(s.began) < s.wakeTime && s.view.replicas.growing(&s.demand, now)
+	return now.Sub(s.began) < limit && s.view.replicas.growing(&s.demand, now)
 }
 
 func (s *search) assignLocked(r *replica, trial bool, now time.Time) choice {
-	c := choice{replica: r, unit: r.unit, sample: &sample{trial: trial}}
+	c := choice{replica: r, unit: r.unit, sample: &sample{trial: trial}, arrivals: s.view.replicas.arrivals}
 	s.view.replicas.outliers.assign(&r.health, c.sample, now)
 	return c
 }
@@ -157,8 +168,11 @@ func (s *search) explainLocked(full error, now time.Time) error {
 	if len(v.replicas.all) > 0 {
 		err = v.replicas.outlook(&s.demand, full, now)
 	}
+	failedAgain := v.failedListings > s.listings || now.Sub(s.began) >= refreshAfter
 	switch {
 	case len(s.tried) > 0, full != nil:
+	case failedAgain && v.neverListedLocked():
+		return final(errNoAPI, fmt.Errorf("it has never listed a set: %w", v.err))
 	case v.err != nil:
 		return v.err
 	case pending && !isTransient(err):
@@ -199,7 +213,10 @@ func (s *search) try(e *exchange, c choice) *attempt {
 	s.stopWaiting()
 	s.attempts++
 	a := &attempt{exchange: e, unit: c.unit}
-	a.inSet = setAttempt{search: s, replica: c.replica, sample: c.sample, began: time.Now(), mayBeSlow: s.attempts > 1}
+	a.inSet = setAttempt{
+		search: s, replica: c.replica, sample: c.sample,
+		began: time.Now(), arrivals: c.arrivals, mayBeSlow: s.slow,
+	}
 	defer a.inSet.ended(a)
 	s.gateway.forward(a)
 	return a
@@ -210,6 +227,7 @@ func (s *search) noteFailure(c choice, err error) {
 		s.tried = map[types.UID]error{}
 	}
 	s.tried[c.unit.GetUID()] = err
+	s.slow = s.slow || errors.Is(err, errSlowDial)
 	s.view.mu.Lock()
 	defer s.view.mu.Unlock()
 	if c.replica.stage == ready {

@@ -1,12 +1,15 @@
 package gateway_test
 
 import (
+	"context"
 	"net/http"
 	"slices"
+	"sync/atomic"
 	"testing"
 	"time"
 
 	"github.com/stretchr/testify/require"
+	apierrors "k8s.io/apimachinery/pkg/api/errors"
 
 	"github.com/keelson-dev/keelson/agent"
 	"github.com/keelson-dev/keelson/apiserver/client"
@@ -127,4 +130,41 @@ func TestLimitsOfASet(t *testing.T) {
 			requireAll(t, 4, results, "200")
 		}
 	})
+}
+
+func TestARequestLeavesASilentMachineWhenASiblingIsBack(t *testing.T) {
+	inService(t, func(t *testing.T, s *service) {
+		other := s.addMachine("b")
+		spec := serving(0)
+		spec.Needs.Resources = agent.Resources{"slot": 1}
+		s.startSet(2, spec)
+		c := &refusingClient{Client: s.self.Client()}
+		page, err := s.apps().List(t.Context())
+		require.NoError(t, err)
+		sibling := page.Items[slices.IndexFunc(page.Items, func(a *app) bool { return a.Status.Agent == "a" })].Name
+		c.unit.Store(sibling)
+		other.Cut()
+		f := s.frontWith(c, s.route, gateway.Config{})
+		results := f.getMany(8, "pool")
+		s.Advance(3 * time.Second)
+		c.unit.Store("")
+		s.Advance(2 * time.Second)
+		require.Contains(t, f.get("pool"), "200 "+sibling)
+		s.Advance(2 * time.Second)
+		require.Len(t, results, 8)
+		requireAll(t, 8, results, "200 "+sibling)
+	})
+}
+
+// refusingClient fails the dials to one unit, as a member does until the unit's agent has connected.
+type refusingClient struct {
+	client.Client
+	unit atomic.Value
+}
+
+func (c *refusingClient) Do(ctx context.Context, r *client.Request) (*client.Response, error) {
+	if r.Call != nil && c.unit.Load() == r.Name {
+		return nil, apierrors.NewServiceUnavailable("no tunnel")
+	}
+	return c.Client.Do(ctx, r)
 }

@@ -7,7 +7,7 @@ import (
 	"github.com/keelson-dev/keelson/internal/rungroup"
 )
 
-// slowDial is how long a request's first dial may take if the set has another unit.
+// slowDial is how long a request's dial may take if the set has another unit.
 const slowDial = 2 * time.Second
 
 // setAttempt connects an attempt with the view of its set. Its methods take the view's lock.
@@ -17,7 +17,8 @@ type setAttempt struct {
 	sample  *sample
 
 	began     time.Time
-	mayBeSlow bool // the request has given up a dial already, and all may be slow
+	arrivals  int  // of the set's replicas at that time
+	mayBeSlow bool // the request has given up a dial already, so all may be slow
 }
 
 // overtaken blocks during a dial, and reports whether to give that up.
@@ -35,8 +36,15 @@ func (a *setAttempt) hasBetter(now time.Time) bool {
 	v.mu.Lock()
 	defer v.mu.Unlock()
 	v.refreshLocked(now, refreshAfter)
-	slow := !a.mayBeSlow && now.Sub(a.began) >= slowDial
-	return a.replica.stage != ready || (slow && v.replicas.hasOther(a.replica, &a.search.demand, now))
+	switch {
+	case a.replica.stage != ready:
+		return true
+	case now.Sub(a.began) < slowDial:
+		return false
+	case a.mayBeSlow:
+		return v.replicas.hasNewcomer(a.replica, a.arrivals)
+	}
+	return v.replicas.hasOther(a.replica, &a.search.demand, now)
 }
 
 func (a *setAttempt) sent() {
@@ -50,6 +58,7 @@ func (a *setAttempt) answered() {
 	v, now := a.search.view, time.Now()
 	v.mu.Lock()
 	defer v.mu.Unlock()
+	v.replicas.noteReached(a.replica)
 	v.replicas.outliers.answered(&a.replica.health, a.sample, now)
 }
 

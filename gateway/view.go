@@ -3,6 +3,7 @@ package gateway
 import (
 	"context"
 	"errors"
+	"net"
 	"reflect"
 	"slices"
 	"sync"
@@ -64,6 +65,7 @@ type views struct {
 	bySet   syncmap.Map   // *view by types.NamespacedName
 
 	failedAt atomic.Pointer[time.Time] // see failedWatchPause; nil for never
+	listed   atomic.Bool               // a listing of any set has ever succeeded
 }
 
 // view is what the gateway last knew of a set. Only requests start the goroutine that feeds it, which exits at its first failure. So a
@@ -88,7 +90,8 @@ type view struct {
 	currentAt         time.Time // when the view was last known to be current
 	occupiedAt        time.Time // when it last had a unit
 	err               error     // of the latest listing
-	vacancy           error     // the response while it has no unit
+	failedListings    int
+	vacancy           error // the response while it has no unit
 }
 
 // enter adds a request to the view of a set. The caller then calls leave.
@@ -224,9 +227,13 @@ func (v *view) list() (revision int64, occupied bool) {
 		})
 		return 0, false
 	case err != nil:
-		v.update(func() { v.err = transient(errNoAPI, err) })
+		v.update(func() {
+			v.err = transient(errNoAPI, err)
+			v.failedListings++
+		})
 		return 0, false
 	}
+	v.source.listed.Store(true)
 	v.update(func() {
 		v.replicas.replace(page.Items, v.currentAt)
 		v.currentAt, v.err, v.vacancy = time.Now(), nil, nil
@@ -296,6 +303,15 @@ func wantsUnits(set kind.Instance) bool {
 	}
 	desired, observed := status.FieldByName("DesiredReplicas"), status.FieldByName("ObservedGeneration")
 	return desired.CanInt() && observed.CanInt() && (desired.Int() > 0 || observed.Int() < set.GetGeneration())
+}
+
+// neverListedLocked reports whether the gateway has no sign that its control plane is only restarting. It does have one if it has ever
+// listed a set, or if that runs in its own process and has stopped, which gives neither a status nor a network error.
+func (v *view) neverListedLocked() bool {
+	if !isTransient(v.err) || v.source.listed.Load() {
+		return false
+	}
+	return errors.As(v.err, new(*apierrors.StatusError)) || errors.As(v.err, new(net.Error))
 }
 
 // vacancyLocked returns why the view has no unit.

@@ -183,3 +183,38 @@ func TestRequestsForTwoPortsPauseAfterAFailedWakeUp(t *testing.T) {
 		require.Contains(t, f.get("pool"), "200 ")
 	})
 }
+
+func TestAGatewayWithoutAnyViewRespondsAtOnce(t *testing.T) {
+	inService(t, func(t *testing.T, s *service) {
+		s.startSet(1, serving(0))
+		c := &observedClient{Client: s.self.Client()}
+		f := s.frontWith(c, s.route, gateway.Config{})
+		c.failure.Store(apierrors.NewServiceUnavailable("away"))
+		for range 3 {
+			results := f.getMany(2, "pool")
+			s.Advance(time.Second)
+			require.Len(t, results, 2)
+			requireAll(t, 2, results, "503 the gateway cannot reach the control plane")
+		}
+		c.failure.Store(nil)
+		require.Contains(t, f.get("pool"), "200")
+
+		s.Advance(2 * time.Minute) // from now on, a request waits while the control plane restarts, even if its set's view has expired
+		c.failure.Store(apierrors.NewServiceUnavailable("away"))
+		results := f.getMany(1, "pool")
+		s.Advance(10 * time.Second)
+		c.failure.Store(nil)
+		requireAll(t, 1, results, "200")
+	})
+}
+
+func TestAGatewayThatStartsWithoutAControlPlaneRespondsAtOnce(t *testing.T) {
+	inService(t, func(t *testing.T, s *service) {
+		f := s.frontWith(s.remote(gatewayAdmin), s.route, gateway.Config{})
+		s.StopControlPlane()
+		results := f.getMany(1, "pool")
+		s.Advance(time.Second)
+		require.Len(t, results, 1)
+		requireAll(t, 1, results, "503 the gateway cannot reach the control plane")
+	})
+}

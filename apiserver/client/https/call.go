@@ -94,13 +94,15 @@ func (c *Client) upgrade(ctx context.Context, u *url.URL, header http.Header, in
 }
 
 // roundTripUpgrade waits for the response to an upgrade, unless its server falls silent. If another server has overtaken the dial, overtaker
-// gets its address.
+// gets its address. The stream of an urgent request also ends if its server falls silent later.
 func (c *Client) roundTripUpgrade(req *http.Request, overtaker *atomic.Value) (*http.Response, error) {
 	waiting, stopWaiting := context.WithCancel(req.Context())
 	defer stopWaiting()
 	var outcome sync.Once // the response or the silence, whichever is first
 	var silence error
+	var used atomic.Pointer[dialed]
 	onDialed := func(d dialed) {
+		used.Store(&d)
 		if d.overtook {
 			overtaker.Store(d.address)
 		}
@@ -111,6 +113,9 @@ func (c *Client) roundTripUpgrade(req *http.Request, overtaker *atomic.Value) (*
 	resp, err := c.stream.Transport.RoundTrip(req.WithContext(context.WithValue(req.Context(), onDialedKey{}, onDialed)))
 	outcome.Do(func() {})
 	if silence == nil {
+		if d := used.Load(); d != nil && err == nil && resp.StatusCode == http.StatusSwitchingProtocols {
+			c.monitor(req.Context(), d.address, func(error) { _ = d.conn.Close() }) // its reader gets an error in any case
+		}
 		return resp, err
 	}
 	if err == nil {
