@@ -153,9 +153,6 @@ func (o *outliers) chance(h *health) float64 {
 	bad := max(0, sent-(o.tally.good-h.began.good))
 	sent = min(sent, h.sentAtBadTrial-h.began.sent+witnessSpan)
 	perTrial := float64(bad+1) / float64(sent+2) * float64(h.trials) / float64(h.badTrials)
-	if h.symptom == hangs { // it has also left the requests before the trials without a response
-		return math.Pow(perTrial, float64(h.badTrials+1))
-	}
 	return math.Pow(perTrial, float64(h.badTrials))
 }
 
