@@ -107,7 +107,8 @@ func serveFrames(reject func(framer *http2.Framer, stream uint32) bool) func(con
 		_ = hpack.NewEncoder(&ok).WriteField(hpack.HeaderField{Name: ":status", Value: "200"})
 		for frame, err := framer.ReadFrame(); err == nil; frame, err = framer.ReadFrame() {
 			if h := frame.Header(); h.Type == http2.FrameHeaders && !reject(framer, h.StreamID) {
-				_ = framer.WriteHeaders(http2.HeadersFrameParam{StreamID: h.StreamID, BlockFragment: ok.Bytes(), EndHeaders: true, EndStream: true})
+				response := http2.HeadersFrameParam{StreamID: h.StreamID, BlockFragment: ok.Bytes(), EndHeaders: true, EndStream: true}
+				_ = framer.WriteHeaders(response)
 			}
 		}
 	}

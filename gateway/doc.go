@@ -11,9 +11,9 @@
 // other set, or one that it may not watch, once a second while that has requests, and ten times as often while they wait. A request on a
 // kept connection needs no request to the API, unless the member or the agent is of release 2ca0ad0b.
 //
-// A connection belongs to one UID and port, and is never used for another. A request that no unit has received is tried again. Once a unit may
-// have received it, only a GET, HEAD, OPTIONS or TRACE is repeated, and only once: if a kept connection or the way to the unit's machine
-// broke before the response began.
+// A connection belongs to one UID and port, and is never used for another. A request that no unit has received is tried again. Once a
+// unit may have received it, only a GET, HEAD, OPTIONS or TRACE is repeated, and only once: if a kept connection or the way to the unit's
+// machine broke before the response began.
 //
 // The package does not terminate TLS, authenticate or limit rates. Serve it under a host name that neither the API nor the dashboard has.
 //

@@ -150,17 +150,11 @@ func (h *health) trialDue(requests int, now time.Time) bool {
 	return waited > lateGap || (waited > sparseGap && paused >= sparsePause)
 }
 
-// recovered reports whether a suspect has passed enough requests. One response refutes a hang that no trial has confirmed.
-func (h *health) recovered() bool {
-	return h.passes >= recoveryPasses || (h.symptom == hangs && !h.named && h.streak == 0)
-}
-
-// restart notes that the unit has become ready again. A confirmed symptom may be its template's, so it gets trials at once instead.
+// restart notes that the unit has become ready again. Its failures may be its template's, so a suspect only gets trials at once.
 func (h *health) restart() {
-	next := health{issued: h.issued, recoveredAt: h.issued, lateAt: h.issued}
-	if h.named {
-		next.suspicion, next.failures, next.results = h.suspicion, h.failures, h.results
-		next.trial, next.passes = nil, 1
+	h.recoveredAt, h.lateAt = h.issued, h.issued
+	h.streak, h.silent, h.watched = 0, false, nil
+	if h.suspect() {
+		h.trial, h.passes = nil, 1
 	}
-	*h = next
 }

@@ -94,7 +94,7 @@ func registerMetrics(r prometheus.Registerer, units *kind.Kind) (*metrics, error
 		return prometheus.NewDesc(name, help, append(labels, "namespace", "set", "tenant"), resource)
 	}
 	m := &metrics{
-		requests: desc("keelson_gateway_requests_total", "Ended requests by who has responded. 499 means that the client left.", "source", "code"),
+		requests: desc("keelson_gateway_requests_total", "Requests by who has responded. 499 means that the client left.", "source", "code"),
 		duration: desc("keelson_gateway_request_duration_seconds", "Time until the response began, including the wait for a unit."),
 		inFlight: desc("keelson_gateway_requests_in_flight", "Open requests, including streams and those that wait."),
 		broken:   desc("keelson_gateway_broken_responses_total", "Responses that have broken off midway, except gRPC and WebSocket."),

@@ -18,6 +18,9 @@ const (
 	// abandonMargin is how much longer than usual a client must have waited for its leaving to count against a unit.
 	abandonMargin = 100 * time.Millisecond
 
+	// What is usual is what the best of this many ready units achieves, since a bad template can have most of them.
+	bestOneIn = 8
+
 	// minTimed is how many responses give a unit a usual time.
 	minTimed = 4
 
@@ -40,7 +43,7 @@ type outliers struct {
 	reviewed int // that number at the latest review
 	tally    tally
 
-	// These are of a unit at the lower quartile of the ready ones.
+	// See bestOneIn.
 	usualTime     time.Duration
 	knowsTime     bool
 	usualFailures float64
@@ -104,12 +107,12 @@ func (o *outliers) measure(ready []*replica) {
 	}
 	if len(o.times) > 1 || steady {
 		slices.Sort(o.times)
-		o.usualTime, o.knowsTime = o.times[(len(o.times)-1)/4], true
+		o.usualTime, o.knowsTime = o.times[(len(o.times)-1)/bestOneIn], true
 	}
 	o.usualFailures = 0
 	if len(o.shares) > 1 {
 		slices.Sort(o.shares)
-		o.usualFailures = o.shares[(len(o.shares)-1)/4]
+		o.usualFailures = o.shares[(len(o.shares)-1)/bestOneIn]
 	}
 }
 
@@ -125,9 +128,11 @@ func (o *outliers) review(h *health, now time.Time) {
 	excess := h.excessFailures(o.usualFailures)
 	var found symptom
 	switch {
-	case h.suspect() && h.recovered():
+	case h.passes >= recoveryPasses:
 		h.suspicion, h.streak, h.recoveredAt = suspicion{}, 0, h.issued
 		h.failures, h.results = 0, 0
+	case h.symptom == hangs && !h.named && h.streak == 0: // one timely response refutes that, but not its failures
+		h.suspicion = suspicion{}
 	case h.symptom == fails && excess < suspectExcess/2: // its siblings are no better
 		h.suspicion = suspicion{}
 	case h.suspect():
@@ -201,13 +206,17 @@ func (o *outliers) answered(h *health, s *sample, now time.Time) {
 
 // ended takes the outcome of a sample. A request that the unit has not received, or that its client has soon left, is no evidence.
 func (o *outliers) ended(h *health, s *sample, result outcome, delivered bool, now time.Time) {
-	overdue := !s.sentAt.IsZero() && now.Sub(s.sentAt) >= o.usualTime+o.usualTime/4+abandonMargin
+	var waited time.Duration
+	if !s.sentAt.IsZero() {
+		waited = now.Sub(s.sentAt)
+	}
 	switch {
-	case !delivered, result.abandoned() && !overdue, s.number <= h.recoveredAt:
-	case result.abandoned():
+	case !delivered, s.number <= h.recoveredAt:
+	case result.abandoned() && waited >= o.usualTime+o.usualTime/4+abandonMargin:
 		o.noteDelay(h, s, overdueWeight)
 		h.noteResult(true)
-	case result.failed():
+	case result.abandoned() && (waited < minOverdue || len(o.shares) < 2):
+	case result.abandoned(), result.failed(): // if all units are too slow for their clients, that is usual until a better one appears
 		o.noteBad(h, s)
 		h.noteResult(true)
 	default:

@@ -188,3 +188,21 @@ func TestRequestsThatAreBadAtEveryUnitNameNone(t *testing.T) {
 		}
 	}
 }
+
+func TestTheFirstGoodUnitAmongSlowOnesGetsTheRequests(t *testing.T) {
+	const gap = 200 * time.Millisecond
+	r := rand.New(rand.NewPCG(1, 2))
+	slow := func(int) conduct {
+		return []conduct{{wait: 3 * time.Second}, {wait: 20 * time.Second}, {wait: 4 * time.Second, code: statusAbandoned}}[r.IntN(3)]
+	}
+	m := newModel(5, 0)
+	m.run(500, gap, slow)
+	m.ready[0] = &replica{unit: m.ready[0].unit}
+	got := m.run(100, gap, func(unit int) conduct {
+		if unit == 0 {
+			return conduct{wait: quick}
+		}
+		return slow(unit)
+	})
+	require.Greater(t, got[0], 80)
+}
