@@ -58,6 +58,8 @@ type request struct {
 	hadRoom   []*instance // when it began
 	receiver  atomic.Pointer[instance]
 
+	earlierReceiver atomic.Pointer[instance] // of a request that was repeated
+
 	ended  time.Time
 	code   int
 	err    error

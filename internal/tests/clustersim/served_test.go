@@ -49,8 +49,10 @@ func (s *service) couldServe(in *instance, q *request) bool {
 
 // leftToServedCheck reports whether a request has met a fault of health, or had no healthy unit. All others must succeed.
 func (s *service) leftToServedCheck(q *request) bool {
-	if in := q.receiver.Load(); in != nil && in.illDuring(q.began, q.ended) {
-		return true
+	for _, in := range []*instance{q.receiver.Load(), q.earlierReceiver.Load()} {
+		if in != nil && in.illDuring(q.began, q.ended) {
+			return true
+		}
 	}
 	return len(s.record.find(func(in *instance) bool { return s.couldServe(in, q) })) == 0
 }

@@ -300,7 +300,9 @@ func (h *serviceRecord) receive(id int, in *instance, port string) *request {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	q, v, claimedAt := h.requests[id], h.service.verdict, h.claimedAt[in.unit.UID]
-	if earlier := q.receiver.Swap(in); earlier != nil && q.method() == http.MethodPost {
+	earlier := q.receiver.Swap(in)
+	q.earlierReceiver.Store(earlier)
+	if earlier != nil && q.method() == http.MethodPost {
 		v.reportf(onceCheck, q.app, "%s reaches %s after %s", q, in, earlier)
 	}
 	switch {
