@@ -35,7 +35,6 @@ import (
 	"github.com/keelson-dev/keelson/controller/nodelifecycle"
 	"github.com/keelson-dev/keelson/controller/podautoscaler"
 	"github.com/keelson-dev/keelson/controlplane"
-	"github.com/keelson-dev/keelson/internal/assembly"
 	"github.com/keelson-dev/keelson/internal/cluster"
 	"github.com/keelson-dev/keelson/internal/cluster/agents"
 	"github.com/keelson-dev/keelson/internal/host/hostnet"
@@ -382,7 +381,7 @@ func (c *Config) core() cluster.Config {
 		Listen: c.Listen, Listener: c.Listener, MaxRequests: c.MaxRequests, MaxConnections: c.MaxConnections,
 		Hosts: c.Hosts, CertificateLifetime: c.CertificateLifetime,
 		Tokens: c.Tokens, Authenticators: c.Authenticators, Authorizers: c.Authorizers, Admission: c.Admission, Audit: c.Audit,
-		Parts: assembly.Collect(c.Parts),
+		Parts: c.Parts,
 		Kinds: c.Kinds, Manifest: c.Manifest, APIs: c.APIs, BuiltinControllers: c.BuiltinControllers, Controllers: c.Controllers,
 		Scheduler: c.Scheduler, Stages: c.Stages, Logger: c.Logger, Metrics: c.Metrics, TracerProvider: c.TracerProvider,
 	}

@@ -90,7 +90,7 @@ type Config struct {
 	// Dial is set.
 	PingInterval time.Duration
 
-	// Logger receives the agent's logs. Nil discards them.
+	// Logger receives the agent's logs. Nil discards them, except that the standard logger prints a lasting failure of a watch once.
 	Logger *zap.Logger
 
 	// TenantLabel is the label of units whose value is the tenant in the agent's metrics. For a unit without it, that is the namespace.

@@ -18,7 +18,6 @@ import (
 	"github.com/keelson-dev/keelson/apiserver/kind"
 	"github.com/keelson-dev/keelson/app"
 	"github.com/keelson-dev/keelson/controller"
-	"github.com/keelson-dev/keelson/internal/assembly"
 	"github.com/keelson-dev/keelson/internal/cluster"
 	"github.com/keelson-dev/keelson/internal/cluster/agents"
 	"github.com/keelson-dev/keelson/scheduler"
@@ -139,7 +138,8 @@ type Config struct {
 	// Agents lists the kinds whose objects stand for agents. It requires Listen or Listener.
 	Agents []Agents
 
-	// Logger receives the logs of all components. Nil discards them.
+	// Logger receives the logs of all components. Nil discards them, except that the standard logger prints a lasting failure or a hang of
+	// a controller once.
 	Logger *zap.Logger
 
 	// Metrics registers the metrics of the API server, store, controllers and scheduler while Run runs. It may be nil: a
@@ -219,7 +219,7 @@ func coreConfig(c *Config) cluster.Config {
 		Listen: c.Listen, Listener: c.Listener, MaxRequests: c.MaxRequests, MaxConnections: c.MaxConnections,
 		Hosts: c.Hosts, CertificateLifetime: c.CertificateLifetime,
 		Tokens: c.Tokens, Authenticators: c.Authenticators, Authorizers: c.Authorizers, Admission: c.Admission, Audit: c.Audit,
-		Parts: assembly.Collect(c.Parts),
+		Parts: c.Parts,
 		Kinds: c.Kinds, Manifest: c.Manifest, APIs: c.APIs, BuiltinControllers: c.BuiltinControllers, Controllers: c.Controllers,
 		Scheduler: c.Scheduler, Stages: c.Stages, Logger: c.Logger, Metrics: c.Metrics, TracerProvider: c.TracerProvider,
 	}

@@ -11,8 +11,9 @@
 // other set, or one that it may not watch, once a second while that has requests, and ten times as often while they wait. A request on a
 // kept connection needs no request to the API, unless the member or the agent is of release 2ca0ad0b.
 //
-// A connection belongs to one UID and port, and is never used for another. A request is repeated only if no unit has received it, or if
-// net/http counts it as idempotent and a kept connection broke before the response began.
+// A connection belongs to one UID and port, and is never used for another. A request that no unit has received is tried again. Once a
+// unit may have received it, only a GET, HEAD, OPTIONS or TRACE is repeated, and only once: if a kept connection or the way to the unit's
+// machine broke before the response began.
 //
 // The package does not terminate TLS, authenticate or limit rates. Serve it under a host name that neither the API nor the dashboard has.
 //
@@ -41,5 +42,6 @@
 //     Config.WaitTimeout, the text says what was missing: a ready unit, its machine, the control plane or a quorum.
 //
 // A request for a unit whose data is on a drained, lost or replaced machine gets 503 at once, and the unit starts when its data is back. A
-// request does wait while the unit, its agent or the control plane restarts, and while the machine is full.
+// request does wait while the unit, its agent or the control plane restarts, and while the machine is full. But a gateway that has never
+// been able to list a set's units responds with 503 as soon as a listing fails, unless its own member is restarting.
 package gateway

@@ -83,7 +83,7 @@ type Target struct {
 
 	// Concurrency is how many of this gateway's requests a unit of the Set should have at once. Units are filled in order, and load beyond
 	// that wakes further ones, so a surplus falls asleep again. It is not a limit: while all ready units are full, a request waits for
-	// one that is waking, for up to a third of Config.WaitTimeout, and otherwise goes to the least busy one. 0 spreads requests over the
+	// one that is waking, for most of Config.WaitTimeout, and otherwise goes to the least busy one. 0 spreads requests over the
 	// ready units, and wakes another only at Config.MaxRequestsPerUnit.
 	Concurrency int
 
@@ -239,19 +239,10 @@ func (g *Gateway) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	r = r.WithContext(urgent.Mark(r.Context())) // also for what the route reads
 	e := &exchange{response: w, request: r, meter: newMeter(g.metrics)}
 	defer e.stopReading()
-	aborted := true // the proxy panics if it cannot copy a body
-	defer func() {
-		broken := aborted && e.responded != 0 && r.Context().Err() == nil
-		if broken {
-			g.logFailure(e, e.responded, errors.New("the response broke off after it had begun"))
-			_ = http.NewResponseController(w).Flush() // without a byte of it, a client may repeat the request
-		}
-		e.meter.end(broken)
-	}()
+	defer g.finish(e)
 	if err := g.serve(e); err != nil {
 		g.reject(e, err)
 	}
-	aborted = false
 }
 
 // Close closes the connections and watches that are not in use, which otherwise expire. Requests are not interrupted.
@@ -297,7 +288,7 @@ func (g *Gateway) serve(e *exchange) error {
 	}
 	defer g.requests.tenants.release(tenant)
 	e.http2 = e.target.HTTP2 && e.target.upgradeOf(e.request.Header) == ""
-	e.deadline = time.Now().Add(g.cfg.WaitTimeout)
+	e.waitTimeout, e.deadline = g.cfg.WaitTimeout, time.Now().Add(g.cfg.WaitTimeout)
 	if e.target.Set != "" {
 		return g.serveSet(e)
 	}

@@ -59,6 +59,7 @@ func (g *Gateway) newProxy(http2 bool, idleTimeout time.Duration) *httputil.Reve
 		IdleConnTimeout: idleTimeout, MaxIdleConns: g.cfg.MaxRequests,
 		MaxConnsPerHost: g.cfg.MaxRequestsPerUnit, MaxIdleConnsPerHost: g.cfg.MaxRequestsPerUnit,
 		ExpectContinueTimeout: time.Second - passDelay,
+		Proxy:                 beforeSend,
 	}
 	t.Protocols.SetHTTP1(!http2)
 	t.Protocols.SetUnencryptedHTTP2(http2)
@@ -121,15 +122,15 @@ func (g *Gateway) begin(response *http.Response) error {
 		return fmt.Errorf("its status is %d", response.StatusCode)
 	}
 	a := attemptOf(response.Request.Context())
-	a.responded = response.StatusCode
-	a.meter.respond(fromUnit, a.responded)
+	a.noteResponse(response)
 	if a.target.OnResponse != nil {
 		a.target.OnResponse(a.unit, response)
 	}
 	a.restoreHeader()
 	a.client.prepare(response)
 	if response.ProtoMajor == 2 && isGRPC(response.Header) {
-		response.Body = &grpcBody{source: response.Body, response: response, allHeld: &g.heldBytes}
+		a.grpc = &grpcBody{source: response.Body, response: response, allHeld: &g.heldBytes}
+		response.Body = a.grpc
 	}
 	if response.StatusCode != http.StatusSwitchingProtocols {
 		a.closeIfUnread(response.Header)

@@ -7,7 +7,6 @@ import (
 	"math"
 	"math/rand/v2"
 	"slices"
-	"sync/atomic"
 	"time"
 
 	"k8s.io/apimachinery/pkg/types"
@@ -26,13 +25,6 @@ const (
 	avoidSlowFor = 5 * time.Second
 )
 
-// A unit that fails its requests at once always looks idle, and would attract most of them. After suspectAfter failures in a row, others
-// are preferred to it until it succeeds. One request in recheckOneIn ignores that: unlike a timer, this suits any rate of requests.
-const (
-	suspectAfter = 5
-	recheckOneIn = 20
-)
-
 // placedWithin is how soon a woken unit has an agent, unless the fleet is full or the control plane is in trouble.
 const placedWithin = time.Second
 
@@ -40,6 +32,8 @@ const placedWithin = time.Second
 type replicas struct {
 	status     func(unit any) *agent.UnitStatus
 	all, ready []*replica // by name, so that all gateways wake and fill the same units
+	outliers   outliers
+	arrivals   int // how often a unit has appeared, become ready or become reachable again
 }
 
 type replica struct {
@@ -47,13 +41,15 @@ type replica struct {
 	stage   stage
 	wokenAt time.Time // zero unless it is waking, and the gateway has caused or seen the beginning of that
 
+	arrival int // what replicas.arrivals was at its latest arrival
+
 	failed      map[string]failedDial // by port
 	lastFailure error                 // at any port, since the unit last became ready
 
 	// Until then, it is likely to crash again under its requests. See relapseTime.
 	unstableUntil time.Time
 
-	badResponses atomic.Int64 // consecutive ones that were 5xx or did not arrive; needs no lock
+	health
 }
 
 type failedDial struct {
@@ -66,9 +62,10 @@ type demand struct {
 	port        string
 	concurrency int                 // above 0
 	fills       bool                // units are filled in order, so that the last ones fall asleep
-	rechecks    bool                // see recheckOneIn
-	wakeTime    time.Duration       // a unit that takes longer to wake may never become ready
+	wakeTime    time.Duration       // a unit that takes longer to wake may never become ready, so another is woken too
+	holdTime    time.Duration       // how long it waits for a unit that is starting, while the ready ones are full
 	tried       map[types.UID]error // the attempts since the request last waited
+	previous    *replica            // it has dropped the request, which is being repeated
 }
 
 // replace takes over a listing. What has changed has happened after since.
@@ -102,7 +99,8 @@ func (rs *replicas) follow(unit kind.Instance, since time.Time) *replica {
 	next := stageInSet(unit, rs.status(unit))
 	at, found := find(rs.all, unit)
 	if !found || rs.all[at].unit.GetUID() != unit.GetUID() {
-		return &replica{unit: unit, stage: next}
+		rs.arrivals++
+		return &replica{unit: unit, stage: next, arrival: rs.arrivals}
 	}
 	r := rs.all[at]
 	switch {
@@ -115,7 +113,9 @@ func (rs *replicas) follow(unit kind.Instance, since time.Time) *replica {
 	}
 	if next == ready && r.stage != ready {
 		r.failed, r.lastFailure = nil, nil
-		r.badResponses.Store(0)
+		r.restart()
+		rs.arrivals++
+		r.arrival = rs.arrivals
 		if d := relapseTime(unit, rs.status(unit)); d > 0 {
 			r.unstableUntil = since.Add(d)
 		}
@@ -150,6 +150,17 @@ func place(sorted []*replica, r *replica, belongs bool) []*replica {
 	return sorted
 }
 
+// pickTrial returns a suspect that is due for a trial and could take the request, or nil.
+func (rs *replicas) pickTrial(d *demand, requests *limit, now time.Time) *replica {
+	for _, r := range rs.outliers.suspects {
+		usable := r.stage == ready && r.failure(d, now) == nil && !now.Before(r.unstableUntil)
+		if usable && r.trialDue(rs.outliers.requests, now) && requests.units.taken(r.unit.GetUID()) < requests.units.limit {
+			return r
+		}
+	}
+	return nil
+}
+
 // pick returns the first ready unit that is below the concurrency, or else the least busy one, or nil.
 func (rs *replicas) pick(d *demand, requests *limit, now time.Time) (best *replica, hasCapacity bool) {
 	load := func(r *replica) int {
@@ -157,7 +168,7 @@ func (rs *replicas) pick(d *demand, requests *limit, now time.Time) (best *repli
 			return math.MaxInt
 		}
 		taken := requests.units.taken(r.unit.GetUID())
-		if r.suspect() && !d.rechecks || now.Before(r.unstableUntil) {
+		if r.suspect() || r == d.previous || now.Before(r.unstableUntil) {
 			return math.MaxInt/2 + taken
 		}
 		return taken
@@ -187,10 +198,10 @@ func (rs *replicas) pick(d *demand, requests *limit, now time.Time) (best *repli
 // never become ready, whereas one that sleeps has been.
 func (rs *replicas) toWake(d *demand, requests int, now time.Time) []*replica {
 	missing := (requests + d.concurrency - 1) / d.concurrency
-	if slices.ContainsFunc(rs.ready, (*replica).suspect) {
+	if slices.ContainsFunc(rs.ready, (*replica).needsSubstitute) {
 		missing++ // only one, since the cause may be common to all units
 	}
-	var sleeping, stranded []*replica
+	var sleeping, suspects, stranded []*replica
 	for _, r := range rs.all {
 		switch {
 		case r.failure(d, now) != nil, d.tried[r.unit.GetUID()] != nil && r.stage == ready, now.Before(r.unstableUntil):
@@ -198,22 +209,23 @@ func (rs *replicas) toWake(d *demand, requests int, now time.Time) []*replica {
 			missing--
 		case r.stage == asleep && unitstatus.Stranded(rs.status(r.unit)): // once woken, it starts when its data is back
 			stranded = append(stranded, r)
+		case r.stage == asleep && r.suspect():
+			suspects = append(suspects, r)
 		case r.stage == asleep:
 			sleeping = append(sleeping, r)
 		}
 	}
-	sleeping = append(sleeping, stranded...)
+	sleeping = slices.Concat(sleeping, suspects, stranded)
 	return sleeping[:max(0, min(missing, len(sleeping)))]
 }
 
 // growing reports whether a woken unit is likely to be ready soon.
 func (rs *replicas) growing(d *demand, now time.Time) bool {
 	return slices.ContainsFunc(rs.all, func(r *replica) bool {
-		if !r.waking(d, now) {
-			return false
+		if r.stage == starting && rs.status(r.unit).Agent != "" {
+			return now.Sub(r.wokenAt) < d.holdTime
 		}
-		placed := r.stage == starting && rs.status(r.unit).Agent != ""
-		return placed || r.lastFailure == nil && now.Sub(r.wokenAt) < placedWithin
+		return r.waking(d, now) && r.lastFailure == nil && now.Sub(r.wokenAt) < placedWithin
 	})
 }
 
@@ -253,7 +265,18 @@ func (rs *replicas) hasOther(slow *replica, d *demand, now time.Time) bool {
 	})
 }
 
-func (r *replica) suspect() bool { return r.badResponses.Load() >= suspectAfter }
+// noteReached takes a unit's response. One whose dials had been slow is no news, or requests would go back and forth while all are.
+func (rs *replicas) noteReached(r *replica) {
+	if r.lastFailure != nil && !errors.Is(r.lastFailure, errSlowDial) {
+		rs.arrivals++
+		r.arrival, r.lastFailure = rs.arrivals, nil
+	}
+}
+
+// hasNewcomer reports whether a ready unit has arrived since arrivals had a value.
+func (rs *replicas) hasNewcomer(slow *replica, arrivals int) bool {
+	return slices.ContainsFunc(rs.ready, func(r *replica) bool { return r != slow && r.arrival > arrivals })
+}
 
 func (r *replica) waking(d *demand, now time.Time) bool { return now.Sub(r.wokenAt) < d.wakeTime }
 

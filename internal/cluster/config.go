@@ -20,8 +20,8 @@ import (
 	"github.com/keelson-dev/keelson/apiserver/authn"
 	"github.com/keelson-dev/keelson/apiserver/authz"
 	"github.com/keelson-dev/keelson/apiserver/kind"
+	"github.com/keelson-dev/keelson/app"
 	"github.com/keelson-dev/keelson/controller"
-	"github.com/keelson-dev/keelson/internal/assembly"
 	"github.com/keelson-dev/keelson/internal/cluster/agents"
 	"github.com/keelson-dev/keelson/internal/cluster/clusterpki"
 	"github.com/keelson-dev/keelson/internal/host/hostnet"
@@ -49,7 +49,7 @@ type Config struct {
 	Authenticators              []authn.Authenticator
 	Authorizers                 []authz.Authorizer
 	Audit                       *audit.Config
-	Parts                       *assembly.Plan // nil means none
+	Parts                       app.Parts
 	Kinds                       []*kind.Kind
 	Manifest                    string
 	APIs                        []string
@@ -79,10 +79,7 @@ type MemberConfig struct {
 func (c *Config) serves() bool { return c.Listen != "" || c.Listener != nil }
 
 func (c *Config) complete() error {
-	c.Logger, c.Parts = cmp.Or(c.Logger, zap.NewNop()), cmp.Or(c.Parts, &assembly.Plan{})
-	if err := c.addParts(); err != nil {
-		return err
-	}
+	c.Logger = cmp.Or(c.Logger, zap.NewNop())
 	for i, a := range c.Agents {
 		c.Agents[i] = a.WithEvacuation()
 	}

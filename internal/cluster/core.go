@@ -18,6 +18,7 @@ import (
 	"github.com/keelson-dev/keelson/apiserver/client"
 	"github.com/keelson-dev/keelson/apiserver/flow"
 	"github.com/keelson-dev/keelson/apiserver/kind"
+	"github.com/keelson-dev/keelson/internal/assembly"
 	"github.com/keelson-dev/keelson/internal/cluster/agents"
 	"github.com/keelson-dev/keelson/internal/cluster/agents/enrollment"
 	"github.com/keelson-dev/keelson/internal/cluster/backup"
@@ -113,6 +114,10 @@ type Builtins struct {
 
 // New checks a configuration and selects the kinds to serve. It starts nothing.
 func New(cfg Config, builtins Builtins) (_ *Core, err error) {
+	plan := assembly.Collect(cfg.Parts)
+	if err := cfg.addParts(plan); err != nil {
+		return nil, err
+	}
 	if err := cfg.complete(); err != nil {
 		return nil, err
 	}
@@ -133,7 +138,7 @@ func New(cfg Config, builtins Builtins) (_ *Core, err error) {
 	if c.manifest, err = systemobjects.ParseManifest(c.Kinds, cfg.Manifest); err != nil {
 		return nil, fmt.Errorf("keelson: Manifest: %w", err)
 	}
-	if err := c.completeParts(); err != nil {
+	if err := c.completeParts(plan); err != nil {
 		return nil, err
 	}
 	if cfg.Audit != nil {

@@ -18,8 +18,7 @@ import (
 const crdResource = "customresourcedefinitions.apiextensions.k8s.io"
 
 // addParts fills in the fields that Parts stands for, except the roles, which need the served kinds.
-func (c *Config) addParts() error {
-	plan := c.Parts
+func (c *Config) addParts(plan *assembly.Plan) error {
 	var mergeErr error
 	c.Agents, mergeErr = assembly.MergeAgents(plan, c.Agents, func(a *agents.Config) assembly.Pool {
 		return assembly.Pool{Kind: &a.Kind, Offer: &a.Offer, Runs: &a.Runs}
@@ -27,7 +26,7 @@ func (c *Config) addParts() error {
 	c.Kinds = plan.MergeKinds(c.Kinds)
 	c.Controllers = slices.Concat(c.Controllers, plan.Controllers)
 	c.Admission = slices.Concat(c.Admission, plan.Admission)
-	if err := errors.Join(plan.Err(), mergeErr, c.applyTags()); err != nil {
+	if err := errors.Join(plan.Err(), mergeErr, c.applyTags(plan)); err != nil {
 		return fmt.Errorf("keelson: %w", err)
 	}
 	return nil
@@ -46,8 +45,8 @@ func (c *Config) setsOf(k *kind.Kind) *kind.Kind {
 }
 
 // completeParts does what needs the served kinds, and reports all mistakes that remain.
-func (c *Core) completeParts() error {
-	if err := errors.Join(c.checkCRDs(), c.addRoles(), c.tryControllers()); err != nil {
+func (c *Core) completeParts(plan *assembly.Plan) error {
+	if err := errors.Join(c.checkCRDs(plan), c.addRoles(plan), c.tryControllers(plan)); err != nil {
 		return fmt.Errorf("keelson: Parts: %w", err)
 	}
 	return nil
@@ -61,9 +60,9 @@ func (c *Core) mayCome(k *kind.Kind) bool {
 }
 
 // checkCRDs rejects a kind that both a part and the manifest bring. The CRD would never be established.
-func (c *Core) checkCRDs() error {
+func (c *Core) checkCRDs(plan *assembly.Plan) error {
 	var errs []error
-	for _, k := range c.cfg.Parts.Kinds() {
+	for _, k := range plan.Kinds() {
 		if c.manifest.HasCRD(k) {
 			errs = append(errs, fmt.Errorf("%s also has a CRD in Manifest: remove that, or list the controller's Register in Controllers instead", k))
 		}
@@ -72,11 +71,11 @@ func (c *Core) checkCRDs() error {
 }
 
 // addRoles adds the parts' roles to the manifest.
-func (c *Core) addRoles() error {
+func (c *Core) addRoles(plan *assembly.Plan) error {
 	server := assembly.Server{Kinds: c.Kinds, MayCome: c.mayCome, SetsOf: c.cfg.setsOf, IsAgents: c.agents.Has}
 	var documents []string
 	var errs []error
-	for _, role := range c.cfg.Parts.Roles {
+	for _, role := range plan.Roles {
 		objects, err := role.Objects(server)
 		errs = append(errs, err)
 		for _, obj := range objects {
@@ -97,8 +96,8 @@ func (c *Core) addRoles() error {
 
 // tryControllers registers the parts' controllers with a manager that never runs. Otherwise their mistakes would show only once the store
 // is open, and a kind that nothing serves would only be logged.
-func (c *Core) tryControllers() error {
-	if len(c.cfg.Parts.Controllers) == 0 {
+func (c *Core) tryControllers(plan *assembly.Plan) error {
+	if len(plan.Controllers) == 0 {
 		return nil
 	}
 	m, err := controller.NewManager(c.Client(), controller.ManagerConfig{})
@@ -106,7 +105,7 @@ func (c *Core) tryControllers() error {
 		return err
 	}
 	var errs []error
-	for _, register := range c.cfg.Parts.Controllers {
+	for _, register := range plan.Controllers {
 		errs = append(errs, register(m))
 	}
 	for _, k := range private.Of(m).Watched() {

@@ -10,15 +10,16 @@ import (
 
 	"github.com/keelson-dev/keelson/apiserver/crd"
 	"github.com/keelson-dev/keelson/apiserver/kind"
+	"github.com/keelson-dev/keelson/internal/assembly"
 	"github.com/keelson-dev/keelson/internal/kubernetes/structtags"
 )
 
 // applyTags passes the kinds of Parts to crd.Tagged, if they have tags that it has not applied yet. Without tags a kind is served as it is,
 // which saves a validation on every write.
-func (c *Config) applyTags() error {
+func (c *Config) applyTags(plan *assembly.Plan) error {
 	var errs []error
 	for i, k := range c.Kinds {
-		if !c.Parts.Brings(k) || c.isSet(k) {
+		if !plan.Brings(k) || c.isSet(k) {
 			continue
 		}
 		if len(structtags.Ignored(k)) == 0 && !structtags.Mistaken(k) {

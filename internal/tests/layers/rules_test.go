@@ -184,7 +184,7 @@ var rules = []rule{
 	{"internal/cluster/storagequota", []string{"store"}, "it decides the quota, which the API server enforces"},
 	{"internal/cluster/admissionchain", []string{"apiserver/authn", "apiserver/kind", "apiserver/admission"},
 		"it knows plugins by name, so that a program links only its own"},
-	{"internal/cluster", []string{"agent", "store", "apiserver/...", "controller/...", "scheduler", "internal/..."},
+	{"internal/cluster", []string{"agent", "app", "store", "apiserver/...", "controller/...", "scheduler", "internal/..."},
 		"it never calls who calls it"},
 	{"internal/kubernetes", []string{"internal/cluster/admissionchain", "apiserver/..."},
 		"controllertest imports it, and must not link a whole cluster"},
