@@ -203,6 +203,7 @@ func TestTheServerReportsMistakes(t *testing.T) {
 	type misspelledSpec struct {
 		Size int `json:"size" minimun:"1"`
 	}
+	strictSites := sites.With(kind.Strategy{NeedsVersion: true})
 	second := siteController
 	second.Name = "second"
 	var undefined kind.Type[*task]
@@ -212,7 +213,7 @@ func TestTheServerReportsMistakes(t *testing.T) {
 		"Parts[0]: its kind is not defined":      {Parts: app.Parts{app.Units(undefined)}},
 		"Parts[0]: it is the zero value":         {Parts: app.Parts{app.RolePart{}}},
 		"has the wrong method Register":          {Parts: app.Parts{misregistered{}}},
-		"another definition of sites":            {Parts: app.Parts{sites, sites.With(kind.Strategy{NeedsVersion: true})}},
+		"another definition of sites":            {Parts: app.Parts{sites, strictSites}},
 		"kind Bad: ":                             {Parts: app.Parts{kind.Must(kind.Define[badSpec, struct{}]("example.com/v1", "Bad"))}},
 		"add .ClusterScoped()":                   {Parts: app.Parts{app.Agents(sites)}},
 		"Agents(hosts.example.com) is listed":    {Parts: app.Parts{hostsPart, hostsPart}},
@@ -246,7 +247,7 @@ func TestTheServerReportsMistakes(t *testing.T) {
 		"wraps an app.Parts":                     {Parts: app.Parts{struct{ app.Parts }{}}},
 		"it was registered":                      {Parts: app.Parts{hostsPart, unitsWithController{UnitsPart: tasksPart}}},
 		"did you mean minimum?":                  {Parts: app.Parts{kind.Must(kind.Define[misspelledSpec, struct{}]("example.com/v1", "Typo"))}},
-		"has Strategy.NeedsVersion":              {Parts: app.Parts{controller.Define(sites.With(kind.Strategy{NeedsVersion: true}), doNothing), sites}},
+		"has Strategy.NeedsVersion":              {Parts: app.Parts{controller.Define(strictSites, doNothing), sites}},
 		"leave it to one":                        {Parts: app.Parts{hostsPart, tasksPart, siteController, second}},
 		"reader is also in Manifest": {
 			Parts:    app.Parts{sites, reader},

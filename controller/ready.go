@@ -218,7 +218,8 @@ func (v verdict) setOn(obj kind.Instance) {
 	}
 	SetCondition(conditions, obj, ready)
 	if v.stalled {
-		SetCondition(conditions, obj, metav1.Condition{Type: conditionStalled, Status: metav1.ConditionTrue, Reason: v.reason, Message: v.message})
+		stalled := metav1.Condition{Type: conditionStalled, Status: metav1.ConditionTrue, Reason: v.reason, Message: v.message}
+		SetCondition(conditions, obj, stalled)
 	} else {
 		meta.RemoveStatusCondition(conditions, conditionStalled)
 	}

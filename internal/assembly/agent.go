@@ -61,7 +61,7 @@ func isObjectOf(k *kind.Kind, object kind.Instance) bool {
 	return stamp.Empty() || stamp == k.GroupVersionKind()
 }
 
-// addRunners adds the runners of the units that this agent's kind runs. Units may lack one only if the configuration has runners of its own.
+// addRunners adds the runners of the units that this agent's kind runs. Units may lack one only if cfg has runners of its own.
 func (p *Plan) addRunners(cfg *agent.Config) error {
 	var errs []error
 	hasOwn := len(cfg.Runners) > 0

@@ -64,7 +64,7 @@ func (c *Core) checkCRDs(plan *assembly.Plan) error {
 	var errs []error
 	for _, k := range plan.Kinds() {
 		if c.manifest.HasCRD(k) {
-			errs = append(errs, fmt.Errorf("%s also has a CRD in Manifest: remove that, or list the controller's Register in Controllers instead", k))
+			errs = append(errs, fmt.Errorf("%s also has a CRD in Manifest: remove that, or list the controller's Register in Controllers", k))
 		}
 	}
 	return errors.Join(errs...)

@@ -139,7 +139,9 @@ func TestConditions(t *testing.T) {
 		{conditions: []condition{{Type: "Degraded", Status: "False"}}},
 		{conditions: []condition{unready, {Type: "Progressing", Status: "True", Reason: "ReplicaSetUpdated"}}},
 		{conditions: []condition{unready, {Type: "Progressing", Status: "True", Reason: "NewReplicaSetAvailable"}}, isBad: true},
-		{conditions: []condition{{Type: "Degraded", Status: "True", ObservedGeneration: 1}, {Type: "Ready", Status: "True", ObservedGeneration: 2}}},
+		{conditions: []condition{
+			{Type: "Degraded", Status: "True", ObservedGeneration: 1}, {Type: "Ready", Status: "True", ObservedGeneration: 2},
+		}},
 		{conditions: []condition{unready, {Type: "Synced", Status: "True", ObservedGeneration: 2}}, isBad: true},
 	} {
 		require.Equal(t, c.isBad, len(judgeConditions(cluster, c.conditions)) > 0, "%+v", c)

@@ -47,7 +47,8 @@ func TestIgnored(t *testing.T) {
 	require.Empty(t, structtags.Ignored(kind.Must(crd.Tagged(plain.With(own))).Kind()))
 	require.Empty(t, structtags.Ignored(kind.Pod.Kind()))
 	require.Equal(t, []string{"spec.mode: default", "spec.ports.name: minLength"}, structtags.Ignored(tagged.With(own).Kind()))
-	require.Equal(t, []string{"status.size: printColumn"}, structtags.Ignored(tagged.With(kind.Strategy{Columns: []kind.Column{{Name: "A"}}}).Kind()))
+	ignored := structtags.Ignored(tagged.With(kind.Strategy{Columns: []kind.Column{{Name: "A"}}}).Kind())
+	require.Equal(t, []string{"status.size: printColumn"}, ignored)
 	require.Equal(t, []string{"spec.Depth: maximum"}, structtags.Ignored(version.Kind()))
 }
 

@@ -301,8 +301,11 @@ var rules = []rule{
 	{"apiserver/admission/review", []string{"apiserver/admission/internal/patching", "apiserver/kind", "apiserver/client", "apiserver/authn", "apiserver/authz", "apiserver/admission", "apiserver/expr"}, "requests as webhooks and policies see them"},
 	{"apiserver/admission/webhook", []string{"apiserver/internal/hookbody", "apiserver/internal/apimetrics", "apiserver/kind", "apiserver/client", "apiserver/admission", "apiserver/admission/review", "apiserver/hook"}, "a plugin like any other; imported only by who assembles a server"},
 	{"apiserver/admission/policy", []string{"internal/kubernetes/policyquirk", "apiserver/admission/internal/patching", "apiserver/kind", "apiserver/client", "apiserver/authn", "apiserver/authz", "apiserver/admission", "apiserver/admission/review", "apiserver/expr", "apiserver/fieldmanager", "apiserver/openapi"}, "a plugin like any other; imported only by who assembles a server"},
-	{"apiserver/crd", []string{"internal/kubernetes/structtags",
-		"apiserver/internal/hookbody", "internal/kubernetes/jsonpath", "apiserver/internal/jsonvalue", "apiserver/kind", "apiserver/client", "apiserver/expr", "apiserver/hook", "apiserver/internal/gonames", "apiserver/internal/protobuf", "apiserver/internal/footprint"}, "definitions become kinds; the server is told by who assembles it"},
+	{"apiserver/crd", []string{
+		"internal/kubernetes/structtags", "apiserver/internal/hookbody", "internal/kubernetes/jsonpath", "apiserver/internal/jsonvalue",
+		"apiserver/kind", "apiserver/client", "apiserver/expr", "apiserver/hook", "apiserver/internal/gonames",
+		"apiserver/internal/protobuf", "apiserver/internal/footprint",
+	}, "definitions become kinds; the server is told by who assembles it"},
 	{"apiserver/nodeproxy", []string{"internal/conn/forwarding", "internal/conn/linger", "internal/conn/duplex", "apiserver/kind", "apiserver/client", "apiserver/client/stream", "apiserver/authn", "internal/conn/spdyclient"}, "a way to node agents"},
 	{"apiserver/wire", []string{
 		"internal/conn/forwarding", "internal/stack", "apiserver/internal/mismatch", "internal/conn/dialog", "internal/conn/membody",
