@@ -223,7 +223,7 @@ func TestTheServerReportsMistakes(t *testing.T) {
 		"which is no kind of agents":             {Parts: app.Parts{hostsPart, tasksPart.WithAgents(builders)}},
 		"it has two runners":                     {Parts: app.Parts{hostsPart, tasksPart.WithRun(succeed).WithRun(serve)}},
 		"the function Run is nil":                {Parts: app.Parts{hostsPart, tasksPart.WithRun(nil)}},
-		"WithSettings: its Kind is builds":               {Parts: app.Parts{hostsPart, tasksPart.WithSettings(agent.Units[*task]{Kind: builds})}},
+		"WithSettings: its Kind is builds":       {Parts: app.Parts{hostsPart, tasksPart.WithSettings(agent.Units[*task]{Kind: builds})}},
 		"WithRunner: its Kind is builds":         {Parts: app.Parts{hostsPart, tasksPart.WithRunner(agent.Runner[*task]{Kind: builds})}},
 		"WithSets: want a kind":                  {Parts: app.Parts{hostsPart, tasksPart.WithSets(nil)}},
 		"Sets: ":                                 {Parts: app.Parts{hostsPart, tasksPart.WithSets(sites)}},

@@ -38,7 +38,7 @@ func keepZeroLength(out *http.Request) {
 	case http.MethodPost, http.MethodPut, http.MethodPatch:
 	default:
 		if out.Body == nil && out.Header.Get("Content-Length") == "0" {
-			out.Header["content-length"] = []string{"0"} //nolint:staticcheck // see above
+			out.Header["content-length"] = []string{"0"}
 		}
 	}
 }

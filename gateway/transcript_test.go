@@ -61,7 +61,7 @@ func (o *transcriber) noteBody(side *[]string, body io.Reader) {
 			steps[int(time.Since(o.began)/stepTime)] += string(buffer[:n])
 		}
 	}
-	o.note(side, "body %v, complete: %t", steps, err == io.EOF) //nolint:errorlint // io.Reader returns it unwrapped
+	o.note(side, "body %v, complete: %t", steps, err == io.EOF)
 }
 
 // observe returns a handler that records the head of a request, and also its body unless respond reads that.

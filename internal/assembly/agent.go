@@ -22,7 +22,7 @@ func (p *Plan) FillAgent(cfg *agent.Config, flags *flag.FlagSet) error {
 		cfg.Object = agents.Kind.New()
 	}
 	if reflect.TypeOf(cfg.Object) != agents.Kind.GoType() || reflect.ValueOf(cfg.Object).IsNil() {
-		return errors.Join(p.Err(), fmt.Errorf("Object: got %T, want a %s that is not nil", cfg.Object, agents.Kind.GoType()))
+		return errors.Join(p.Err(), fmt.Errorf("the agent's Object is a %T, want a %s that is not nil", cfg.Object, agents.Kind.GoType()))
 	}
 	if flags != nil && agents.Flags != nil {
 		agents.Flags(flags, cfg.Object)
@@ -39,14 +39,14 @@ func (p *Plan) agentsOf(cfg *agent.Config) (Agents, error) {
 		return Agents{Kind: cfg.Kind}, nil // the server's Config.Agents may have it
 	}
 	if len(p.Agents) == 0 {
-		return Agents{}, errors.New("Parts: there is no kind of agents: add app.Agents")
+		return Agents{}, errors.New("the parts have no kind of agents: add app.Agents")
 	}
 	if cfg.Object == nil || len(p.Agents) == 1 {
 		return p.Agents[0], nil
 	}
 	matching := slices.DeleteFunc(slices.Clone(p.Agents), func(a Agents) bool { return !isObjectOf(a.Kind, cfg.Object) })
 	if len(matching) != 1 {
-		return Agents{}, fmt.Errorf("Object: a %T fits %d of the kinds of agents: set Kind, or create it with the method New of its kind",
+		return Agents{}, fmt.Errorf("the agent's Object, a %T, fits %d kinds of agents: set Kind, or create it with its kind's New",
 			cfg.Object, len(matching))
 	}
 	return matching[0], nil

@@ -51,9 +51,9 @@ type dataOwners struct {
 }
 
 // dataDirectories returns the data of the application's kinds. It fails unless it knows about each whether it is owned.
-func (r *remote) dataDirectories(ctx context.Context, opts ...client.Option) ([]dataDirectory, error) {
+func (r *remote) dataDirectories(ctx context.Context) ([]dataDirectory, error) {
 	records := client.Labels(labels.SelectorFromSet(labels.Set{agentapi.DataLabel: "true"}))
-	page, err := client.For(r.client, kind.Lease).List(ctx, append(opts, client.InNamespace(agentapi.LeaseNamespace), records)...)
+	page, err := client.For(r.client, kind.Lease).List(ctx, client.InNamespace(agentapi.LeaseNamespace), records)
 	if err != nil {
 		return nil, err
 	}
@@ -66,7 +66,7 @@ func (r *remote) dataDirectories(ctx context.Context, opts ...client.Option) ([]
 				continue
 			}
 			if owners == nil {
-				if owners, err = r.dataOwners(ctx, declared, opts); err != nil {
+				if owners, err = r.dataOwners(ctx, declared); err != nil {
 					return nil, err
 				}
 			}
@@ -96,8 +96,8 @@ func directoriesOf(record *agentapi.DataRecord, lease *coordinationv1.Lease, own
 	return dirs
 }
 
-func (r *remote) dataOwners(ctx context.Context, declared agent.Units[kind.Instance], opts []client.Option) (*dataOwners, error) {
-	units, err := r.listUnits(ctx, declared, opts...)
+func (r *remote) dataOwners(ctx context.Context, declared agent.Units[kind.Instance]) (*dataOwners, error) {
+	units, err := r.listUnits(ctx, declared)
 	if err != nil {
 		return nil, err
 	}
@@ -111,7 +111,7 @@ func (r *remote) dataOwners(ctx context.Context, declared agent.Units[kind.Insta
 	if declared.Sets == nil {
 		return o, nil
 	}
-	sets, err := client.For(r.client, kind.Untyped(declared.Sets)).List(ctx, opts...)
+	sets, err := client.For(r.client, kind.Untyped(declared.Sets)).List(ctx)
 	for _, obj := range sets.Items {
 		set, err := asAnySet(obj)
 		if err != nil {
