@@ -38,6 +38,7 @@ type modelEvent struct {
 
 func newModel(units, concurrency int) *model {
 	m := &model{now: time.Unix(1, 0), inFlight: newLimit("", 1, 1, 10_000)}
+	m.intN = rand.New(rand.NewPCG(3, 4)).IntN // the rule is statistical, so any result has some chance
 	m.demand = demand{concurrency: cmp.Or(concurrency, 128), fills: concurrency > 0}
 	for i := range units {
 		unit := kind.Pod.New()

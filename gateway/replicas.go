@@ -5,7 +5,6 @@ import (
 	"errors"
 	"maps"
 	"math"
-	"math/rand/v2"
 	"slices"
 	"time"
 
@@ -33,7 +32,8 @@ type replicas struct {
 	status     func(unit any) *agent.UnitStatus
 	all, ready []*replica // by name, so that all gateways wake and fill the same units
 	outliers   outliers
-	arrivals   int // how often a unit has appeared, become ready or become reachable again
+	arrivals   int           // how often a unit has appeared, become ready or responded
+	intN       func(int) int // as rand.IntN
 }
 
 type replica struct {
@@ -175,8 +175,8 @@ func (rs *replicas) pick(d *demand, requests *limit, now time.Time) (best *repli
 	}
 	n, first := len(rs.ready), 0
 	if n > 1 && !d.fills { // the less busy of two also avoids a machine that has gone silent, long before that counts as lost
-		first = rand.IntN(n)
-		if other := (first + 1 + rand.IntN(n-1)) % n; load(rs.ready[other]) < load(rs.ready[first]) {
+		first = rs.intN(n)
+		if other := (first + 1 + rs.intN(n-1)) % n; load(rs.ready[other]) < load(rs.ready[first]) {
 			first = other
 		}
 	}
@@ -265,17 +265,18 @@ func (rs *replicas) hasOther(slow *replica, d *demand, now time.Time) bool {
 	})
 }
 
-// noteReached takes a unit's response. One whose dials had been slow is no news, or requests would go back and forth while all are.
+// noteReached takes a unit's response, which is an arrival for the requests that are dialing another. One whose dials had been slow is no
+// news, or requests would go back and forth while all are.
 func (rs *replicas) noteReached(r *replica) {
-	if r.lastFailure != nil && !errors.Is(r.lastFailure, errSlowDial) {
+	if !errors.Is(r.lastFailure, errSlowDial) {
 		rs.arrivals++
 		r.arrival, r.lastFailure = rs.arrivals, nil
 	}
 }
 
-// hasNewcomer reports whether a ready unit has arrived since arrivals had a value.
+// hasNewcomer reports whether a ready unit has arrived since arrivals had a value, and has failed no dial since then.
 func (rs *replicas) hasNewcomer(slow *replica, arrivals int) bool {
-	return slices.ContainsFunc(rs.ready, func(r *replica) bool { return r != slow && r.arrival > arrivals })
+	return slices.ContainsFunc(rs.ready, func(r *replica) bool { return r != slow && r.arrival > arrivals && r.lastFailure == nil })
 }
 
 func (r *replica) waking(d *demand, now time.Time) bool { return now.Sub(r.wokenAt) < d.wakeTime }

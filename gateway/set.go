@@ -26,6 +26,7 @@ type search struct {
 	began    time.Time
 	attempts int
 	slow     bool // it has given up a dial
+	arrivals int  // of the set's replicas when the latest attempt began, or the first that was slow
 	listings int  // the view's failedListings when it began
 	waiting  bool // it counts against the limits on waiting requests
 	exists   bool // the view has shown that the set does
@@ -33,10 +34,9 @@ type search struct {
 
 // choice is a unit to try, which counts the request already, or else the reason why there is none.
 type choice struct {
-	replica  *replica
-	unit     kind.Instance
-	sample   *sample
-	arrivals int // see replicas
+	replica *replica
+	unit    kind.Instance
+	sample  *sample
 
 	err     error
 	changed <-chan struct{}
@@ -158,7 +158,10 @@ func (s *search) waitsForSiblingLocked(r *replica, now time.Time) bool {
 }
 
 func (s *search) assignLocked(r *replica, trial bool, now time.Time) choice {
-	c := choice{replica: r, unit: r.unit, sample: &sample{trial: trial}, arrivals: s.view.replicas.arrivals}
+	if !s.slow {
+		s.arrivals = s.view.replicas.arrivals
+	}
+	c := choice{replica: r, unit: r.unit, sample: &sample{trial: trial}}
 	s.view.replicas.outliers.assign(&r.health, c.sample, now)
 	return c
 }
@@ -218,7 +221,7 @@ func (s *search) try(e *exchange, c choice) *attempt {
 	a := &attempt{exchange: e, unit: c.unit}
 	a.inSet = setAttempt{
 		search: s, replica: c.replica, sample: c.sample,
-		began: time.Now(), arrivals: c.arrivals, mayBeSlow: s.slow,
+		began: time.Now(), arrivals: s.arrivals, mayBeSlow: s.slow,
 	}
 	defer a.inSet.ended(a)
 	s.gateway.forward(a)

@@ -17,7 +17,7 @@ type setAttempt struct {
 	sample  *sample
 
 	began     time.Time
-	arrivals  int  // of the set's replicas at that time
+	arrivals  int  // see search
 	mayBeSlow bool // the request has given up a dial already, so all may be slow
 }
 

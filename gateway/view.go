@@ -3,6 +3,7 @@ package gateway
 import (
 	"context"
 	"errors"
+	"math/rand/v2"
 	"net"
 	"reflect"
 	"slices"
@@ -99,7 +100,7 @@ func (vs *views) enter(set types.NamespacedName) *view {
 	for {
 		found, ok := vs.bySet.Load(set)
 		if !ok {
-			v := &view{source: vs, set: set, replicas: replicas{status: vs.status}, changed: make(chan struct{})}
+			v := &view{source: vs, set: set, replicas: replicas{status: vs.status, intN: rand.IntN}, changed: make(chan struct{})}
 			ctx := undecodable.AllowWithStatus(context.Background(), vs.units, vs.status) // routing needs nothing else of a unit
 			v.ctx, v.cancel = context.WithCancel(urgent.Mark(ctx))
 			if found, ok = vs.bySet.LoadOrStore(set, v); !ok {

@@ -126,7 +126,7 @@ func TestEachExampleWithAgentsIsUpgraded(t *testing.T) {
 	for _, file := range sources {
 		source, err := os.ReadFile(file)
 		require.NoError(t, err)
-		if !strings.HasSuffix(file, "_test.go") && bytes.Contains(source, []byte("controlplane.Agents{")) {
+		if !strings.HasSuffix(file, "_test.go") && bytes.Contains(source, []byte("app.Agents(")) {
 			withAgents = append(withAgents, filepath.Base(filepath.Dir(file)))
 		}
 	}
