@@ -150,7 +150,7 @@ func TestARequestLeavesASilentMachineWhenASiblingIsBack(t *testing.T) {
 		c.unit.Store("")
 		s.Advance(2 * time.Second)
 		require.Contains(t, f.get("pool"), "200 "+sibling)
-		s.Advance(2 * time.Second)
+		s.Advance(5 * time.Second) // a request may just have begun another dial to the silent machine
 		require.Len(t, results, 8)
 		requireAll(t, 8, results, "200 "+sibling)
 	})
