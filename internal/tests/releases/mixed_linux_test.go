@@ -261,10 +261,23 @@ func (c *mixedCluster) requireSetSurvivesRewrite(before *api.TaskSet) {
 	for _, m := range c.members {
 		c.run(oldBuild, m, "rewrite", "taskset", before.Name, "--namespace", c.namespace, "--note", m.name)
 		after := await(c, api.TaskSets, before.Name, func(require.TestingT, *api.TaskSet) {})
+		want, got := before.Status, after.Status
+		if c.member(oldBuild) != nil { // it drops them, as agent.Revision says
+			want.History, got.History = withoutResults(want.History), withoutResults(got.History)
+		}
 		require.Equal(c.t, before.Spec, after.Spec, "through %s", m.name)
-		require.Equal(c.t, before.Status, after.Status, "through %s", m.name)
+		require.Equal(c.t, want, got, "through %s", m.name)
 		c.requireOnlyNoted(before.ObjectMeta, after.ObjectMeta, m.name)
 	}
+}
+
+func withoutResults[Spec any](history []agent.Revision[Spec]) []agent.Revision[Spec] {
+	history = slices.Clone(history)
+	for i := range history {
+		r := &history[i]
+		r.StartedAt, r.Result, r.Message, r.LastFailure, r.LastFailureAt = nil, "", "", "", nil
+	}
+	return history
 }
 
 func (c *mixedCluster) requireOnlyNoted(want, got metav1.ObjectMeta, note string) {
