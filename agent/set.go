@@ -203,8 +203,8 @@ type Revision[Spec any] struct {
 	// needs no proof.
 	Proven bool `json:"proven,omitempty"`
 
-	// StartedAt is when the rollout began. Release 3444bd18 and earlier ones record neither this nor the following fields, and drop them
-	// when they write the set.
+	// StartedAt is when the rollout began. Members of release 3444bd18 and earlier record neither this nor the following fields, and drop
+	// them when they write the set.
 	StartedAt *metav1.Time `json:"startedAt,omitempty"`
 
 	// Result is InProgress, Paused, Complete, Stalled if the rollout has exceeded its progress deadline, or Superseded if the template was

@@ -82,8 +82,15 @@ func TestResultsThatAnEarlierReleaseDropsCauseNoWrite(t *testing.T) {
 		f.create(setSpec{})
 		f.Advance(time.Minute)
 		s := f.storedSet()
+		recorded := s.Status.History[0]
 		s.Status.History[0].StartedAt, s.Status.History[0].Result = nil, ""
 		s, err := client.For(f.Client(), sets).UpdateStatus(t.Context(), s)
+		require.NoError(t, err)
+		require.Equal(t, recorded, s.Status.History[0], "a member keeps what an earlier client omits")
+
+		s = f.storedSet() // an earlier member does not, for which the message stands in
+		s.Status.History[0].StartedAt, s.Status.History[0].Result, s.Status.History[0].Message = nil, "", "dropped"
+		s, err = client.For(f.Client(), sets).UpdateStatus(t.Context(), s)
 		require.NoError(t, err)
 		f.Advance(time.Minute)
 		require.Equal(t, s.ResourceVersion, f.storedSet().ResourceVersion)

@@ -27,6 +27,7 @@ func (s *Sets) keepRecord(obj, old kind.Instance) {
 	if own := s.cfg.Kind.PrepareStatus; own != nil {
 		own(obj, old)
 	}
+	keepResults(obj, old)
 	written := fieldOf[*agent.ArrayStatus](obj, "Status", "Array")
 	if stored := *fieldOf[*agent.ArrayStatus](old, "Status", "Array"); *written == nil && stored != nil {
 		*written = new(*stored)

@@ -2,6 +2,7 @@ package unitset
 
 import (
 	"fmt"
+	"reflect"
 	"slices"
 	"strings"
 
@@ -9,6 +10,7 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
 	"github.com/keelson-dev/keelson/agent"
+	"github.com/keelson-dev/keelson/apiserver/kind"
 	"github.com/keelson-dev/keelson/internal/agentapi"
 )
 
@@ -40,6 +42,28 @@ func (p *plan) recordResults() {
 	}
 	for _, m := range slices.Concat(p.members, p.successors) {
 		p.recordFailure(m)
+	}
+}
+
+// keepResults restores the results that a client of an earlier release omits when it writes a status.
+func keepResults(obj, old kind.Instance) {
+	historyOf := func(set kind.Instance) reflect.Value {
+		return reflect.ValueOf(set).Elem().FieldByName("Status").FieldByName("History")
+	}
+	fields := []string{"StartedAt", "Result", "Message", "LastFailure", "LastFailureAt"}
+	hasResult := func(r reflect.Value) bool {
+		return slices.ContainsFunc(fields, func(name string) bool { return !r.FieldByName(name).IsZero() })
+	}
+	written, stored := historyOf(obj), historyOf(old)
+	for i := range min(written.Len(), stored.Len()) {
+		was := stored.Index(i)
+		if r := written.Index(i); hasResult(r) || !hasResult(was) || !r.FieldByName("Number").Equal(was.FieldByName("Number")) {
+			continue
+		}
+		written.Set(reflect.AppendSlice(reflect.Zero(written.Type()), written)) // the client may share the slice
+		for _, name := range fields {
+			written.Index(i).FieldByName(name).Set(was.FieldByName(name))
+		}
 	}
 }
 
