@@ -13,7 +13,7 @@ import (
 func (f *farm) storedSet() *set {
 	s, err := client.For(f.Client(), sets).Get(f.t.Context(), "default", "web")
 	require.NoError(f.t, err)
-	return s
+	return sets.Copy(s)
 }
 
 // results returns the results of the revisions by their versions.

@@ -79,7 +79,7 @@ func (e *ensemble) member(index int) *server {
 	e.t.Helper()
 	s, err := client.For(e.Client(), servers).Get(e.t.Context(), "default", "web-"+strconv.Itoa(index))
 	require.NoError(e.t, err)
-	return s
+	return servers.Copy(s)
 }
 
 func (e *ensemble) remove(indexes ...int) {
