@@ -68,16 +68,16 @@ func (p *Plan) addRunners(cfg *agent.Config) error {
 	for _, u := range p.Units {
 		switch {
 		case u.Agents == nil && len(p.Agents) > 1:
-			errs = append(errs, fmt.Errorf("Parts: %w", u.checkAgents(len(p.Agents), true)))
+			errs = append(errs, fmt.Errorf("parts: %w", u.checkAgents(len(p.Agents), true)))
 		case u.Agents != nil && !u.Agents.Is(cfg.Kind):
 		case u.Runner != nil:
 			cfg.Runners = append(slices.Clip(cfg.Runners), u.Runner)
 		case !hasOwn && u.Err == nil:
-			errs = append(errs, fmt.Errorf("Parts: Units(%s): an agent cannot run them: add WithRun or WithRunner", u.Kind))
+			errs = append(errs, fmt.Errorf("parts: Units(%s): an agent cannot run them: add WithRun or WithRunner", u.Kind))
 		}
 	}
 	if idle := len(cfg.Runners) == 0 && cfg.Handler == nil; idle && len(p.Units) > 0 && len(errs) == 0 {
-		return fmt.Errorf("Parts: Agents(%s) run none of the units: see WithAgents", cfg.Kind)
+		return fmt.Errorf("parts: Agents(%s) run none of the units: see WithAgents", cfg.Kind)
 	}
 	return errors.Join(errs...)
 }

@@ -153,7 +153,7 @@ func (p *Plan) checkReferred() {
 		have, want := reflect.ValueOf(chosen.Strategy), reflect.ValueOf(k.Strategy)
 		for i := range want.NumField() {
 			if have.Field(i).IsZero() && !want.Field(i).IsZero() {
-				p.errs = append(p.errs, fmt.Errorf("Parts: a controller's definition of %s has Strategy.%s, and that of another part has not: "+
+				p.errs = append(p.errs, fmt.Errorf("parts: a controller's definition of %s has Strategy.%s, and that of another part has not: "+
 					"use the same variable in both", k, want.Type().Field(i).Name))
 				break
 			}

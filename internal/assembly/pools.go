@@ -52,7 +52,7 @@ func MergeAgents[Config any](p *Plan, configured []Config, fields func(*Config) 
 		*runs = append(slices.Clip(*runs), u.Declared)
 	}
 	if len(errs) > 0 {
-		return merged, fmt.Errorf("Parts: %w", errors.Join(errs...))
+		return merged, fmt.Errorf("parts: %w", errors.Join(errs...))
 	}
 	return merged, nil
 }

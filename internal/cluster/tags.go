@@ -27,7 +27,7 @@ func (c *Config) applyTags(plan *assembly.Plan) error {
 		}
 		tagged, err := crd.Tagged(kind.Untyped(k))
 		if err != nil {
-			errs = append(errs, fmt.Errorf("Parts: %w", err))
+			errs = append(errs, fmt.Errorf("parts: %w", err))
 		}
 		c.Kinds[i] = tagged.Kind()
 	}

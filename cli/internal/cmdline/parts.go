@@ -24,7 +24,7 @@ func addPartFlags(to *pflag.FlagSet, flags *flag.FlagSet) error {
 	var errs []error
 	flags.VisitAll(func(f *flag.Flag) {
 		if to.Lookup(f.Name) != nil || f.Name == "help" {
-			errs = append(errs, fmt.Errorf("Parts: WithFlags: the command agent already has the flag --%s: choose another name", f.Name))
+			errs = append(errs, fmt.Errorf("parts: WithFlags: the command agent already has the flag --%s: choose another name", f.Name))
 			return
 		}
 		converted := pflag.PFlagFromGoFlag(f)
