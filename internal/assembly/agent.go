@@ -21,7 +21,7 @@ func (p *Plan) FillAgent(cfg *agent.Config, flags *flag.FlagSet) error {
 	if cfg.Object == nil {
 		cfg.Object = agents.Kind.New()
 	}
-	if reflect.TypeOf(cfg.Object) != agents.Kind.GoType() || reflect.ValueOf(cfg.Object).IsNil() {
+	if !hasTypeOf(agents.Kind, cfg.Object) {
 		return errors.Join(p.Err(), fmt.Errorf("the agent's Object is a %T, want a %s that is not nil", cfg.Object, agents.Kind.GoType()))
 	}
 	if flags != nil && agents.Flags != nil {
@@ -52,9 +52,14 @@ func (p *Plan) agentsOf(cfg *agent.Config) (Agents, error) {
 	return matching[0], nil
 }
 
+// hasTypeOf reports whether an object has the Go type of a kind, and is not nil.
+func hasTypeOf(k *kind.Kind, object kind.Instance) bool {
+	return reflect.TypeOf(object) == k.GoType() && !reflect.ValueOf(object).IsNil()
+}
+
 // isObjectOf tells kinds with the same Go type apart by the name that Kind.New has stamped on the object.
 func isObjectOf(k *kind.Kind, object kind.Instance) bool {
-	if reflect.TypeOf(object) != k.GoType() || reflect.ValueOf(object).IsNil() {
+	if !hasTypeOf(k, object) {
 		return false
 	}
 	stamp := object.GetObjectKind().GroupVersionKind()

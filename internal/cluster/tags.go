@@ -6,12 +6,11 @@ import (
 	"log"
 	"strings"
 
-	"go.uber.org/zap"
-
 	"github.com/keelson-dev/keelson/apiserver/crd"
 	"github.com/keelson-dev/keelson/apiserver/kind"
 	"github.com/keelson-dev/keelson/internal/assembly"
 	"github.com/keelson-dev/keelson/internal/kubernetes/structtags"
+	"github.com/keelson-dev/keelson/internal/workloop"
 )
 
 // applyTags passes the kinds of Parts to crd.Tagged, if they have tags that it has not applied yet. Without tags a kind is served as it is,
@@ -45,7 +44,7 @@ func (c *Core) warnOfIgnoredTags() {
 		text := fmt.Sprintf("struct tags of the kind %s (%s) have no effect (%s): "+
 			"list the kind in Parts, or pass it to crd.Tagged after any With",
 			k.Name, k.APIVersion(), strings.Join(ignored, ", "))
-		if c.log.Core().Enabled(zap.ErrorLevel) {
+		if !workloop.Silent(c.log) {
 			c.log.Warn(text)
 		} else {
 			log.Print("keelson: " + text)
