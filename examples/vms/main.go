@@ -62,8 +62,10 @@ var (
 
 func main() {
 	cfg := controlplane.Config{
-		Parts:     app.Parts{app.Agents(machines), vms},
-		Agents:    []controlplane.Agents{{Units: vms.Kind(), Field: "spec.machine", Subresources: []string{"log"}, Timeout: 20 * time.Second}},
+		Parts: app.Parts{app.Agents(machines), vms},
+		Agents: []controlplane.Agents{{
+			Units: vms.Kind(), Field: "spec.machine", Subresources: []string{"log"}, Timeout: 20 * time.Second,
+		}},
 		Scheduler: scheduler.Config{Workload: scheduler.Place(vms, machines, asPod, asNode, bind)},
 		Stages:    []scheduler.Plugin{sameRack{}},
 	}
