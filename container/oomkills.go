@@ -64,6 +64,7 @@ func (w *oomWatcher) report(kills int64) {
 	r := w.run
 	r.handle.AddOOMKills(kills)
 	if err := saveJSON(filepath.Join(r.dir, oomKillsFile), w.counter.Kills); err != nil {
-		r.Logger.Warn("cannot record the OOM kills; a restart of the agent may repeat their event", zap.String("unit", r.name), zap.Error(err))
+		r.Logger.Warn("cannot record the OOM kills; a restart of the agent may repeat their event",
+			zap.String("unit", r.name), zap.Error(err))
 	}
 }

@@ -15,7 +15,8 @@ type App struct {
 	// Name is the binary's, for help and errors. Empty means the name under which it was started.
 	Name string
 
-	// Parts fill in Agent, as app.Parts.FillAgent does. Only app.Agents and app.Units matter here, and the binary links what the others need.
+	// Parts fill in Agent, as app.Parts.FillAgent does. Only app.Agents and app.Units matter here, and the binary links what the
+	// others need.
 	Parts app.Parts
 
 	// Agent has further settings. Without Parts it needs a Kind and an Object. The object's name defaults to the host name. Its values are

@@ -135,7 +135,8 @@ func checkType(one part) error {
 	case wrapsList:
 		return fmt.Errorf("%T wraps an app.Parts: list that itself", one)
 	case hasRegister && !registers:
-		return fmt.Errorf("%T has the wrong method Register: want Register(*controller.Manager) error, and a pointer if its receiver is one", one)
+		return fmt.Errorf("%T has the wrong method Register: want Register(*controller.Manager) error, "+
+			"and a pointer if its receiver is one", one)
 	case hasAdmission && !admits:
 		return fmt.Errorf("%T has the wrong method Admission: want Admission() admission.Plugin, and a pointer if its receiver is one", one)
 	}
@@ -153,8 +154,8 @@ func (p *Plan) checkReferred() {
 		have, want := reflect.ValueOf(chosen.Strategy), reflect.ValueOf(k.Strategy)
 		for i := range want.NumField() {
 			if have.Field(i).IsZero() && !want.Field(i).IsZero() {
-				p.errs = append(p.errs, fmt.Errorf("parts: a controller's definition of %s has Strategy.%s, and that of another part has not: "+
-					"use the same variable in both", k, want.Type().Field(i).Name))
+				p.errs = append(p.errs, fmt.Errorf("parts: a controller's definition of %s has Strategy.%s, "+
+					"and that of another part has not: use the same variable in both", k, want.Type().Field(i).Name))
 				break
 			}
 		}

@@ -34,7 +34,8 @@ func MergeAgents[Config any](p *Plan, configured []Config, fields func(*Config) 
 		pool := fields(&merged[at])
 		*pool.Kind = a.Kind
 		if a.Offer != nil && *pool.Offer != nil {
-			errs = append(errs, fmt.Errorf("Agents(%s): WithOffer and Config.Agents[%d].Offer are both set: set only one of them", a.Kind, at))
+			errs = append(errs, fmt.Errorf("Agents(%s): WithOffer and Config.Agents[%d].Offer are both set: set only one of them",
+				a.Kind, at))
 		} else if a.Offer != nil {
 			*pool.Offer = a.Offer
 		}

@@ -118,7 +118,7 @@ func (c *Core) SelectScheduler(defaults func() []scheduler.Plugin) error {
 		kinds[fmt.Sprintf("More[%d].Units", i)] = more.Units
 	}
 	for field, k := range kinds {
-		if k == nil || k.IsDynamic() && c.Serves(crdResource) {
+		if k == nil || (k.IsDynamic() && c.Serves(crdResource)) {
 			continue
 		}
 		if _, ok := c.Kinds.Find(k); !ok {

@@ -64,7 +64,8 @@ func (c *Core) checkCRDs(plan *assembly.Plan) error {
 	var errs []error
 	for _, k := range plan.Kinds() {
 		if c.manifest.HasCRD(k) {
-			errs = append(errs, fmt.Errorf("%s also has a CRD in Manifest: remove that, or list the controller's Register in Controllers", k))
+			errs = append(errs, fmt.Errorf("%s also has a CRD in Manifest: remove that, "+
+				"or list the controller's Register in Controllers", k))
 		}
 	}
 	return errors.Join(errs...)
@@ -110,7 +111,8 @@ func (c *Core) tryControllers(plan *assembly.Plan) error {
 	}
 	for _, k := range private.Of(m).Watched() {
 		if _, served := c.Kinds.Find(k); !served && !c.mayCome(k) {
-			errs = append(errs, fmt.Errorf("a controller watches %s of %s, which is not served: %s", k.Name, k.APIVersion(), assembly.HowToServe))
+			errs = append(errs, fmt.Errorf("a controller watches %s of %s, which is not served: %s",
+				k.Name, k.APIVersion(), assembly.HowToServe))
 		}
 	}
 	return errors.Join(errs...)

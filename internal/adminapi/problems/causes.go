@@ -163,7 +163,8 @@ const maxText = 600
 
 func found(name string, object adminapi.ProblemObject, message string) finding {
 	c := causes[name]
-	return finding{Problem: adminapi.Problem{Cause: name, Severity: c.severity, Object: object, Message: shorten(message), Remedy: c.remedy}}
+	problem := adminapi.Problem{Cause: name, Severity: c.severity, Object: object, Message: shorten(message), Remedy: c.remedy}
+	return finding{Problem: problem}
 }
 
 // listed sets how a summary lists the finding.

@@ -27,7 +27,8 @@ func Parse(tag reflect.StructTag) (map[string]string, error) {
 		name, after, _ := strings.Cut(rest, ":")
 		quoted, err := strconv.QuotedPrefix(after)
 		if err != nil || quoted[0] != '"' || name == "" || strings.ContainsAny(name, " ,\"\t\n") {
-			return nil, fmt.Errorf(`malformed struct tag at %s: want name:"value" pairs separated by spaces, with backslashes doubled`, rest)
+			return nil, fmt.Errorf(`malformed struct tag at %s: want name:"value" pairs separated by spaces, with backslashes doubled`,
+				rest)
 		}
 		rest = after[len(quoted):]
 		if _, twice := tags[name]; twice {

@@ -58,8 +58,8 @@ type Config struct {
 	// Unrecorded is told why the record cannot be written. The tree works without one, but cannot be recovered. Nil means none.
 	Unrecorded func(error)
 
-	// OOMKilled is told how many further processes the kernel has killed for lack of memory. Those are counted only if the tree has a cgroup
-	// with the memory controller. It must not block. Nil means none.
+	// OOMKilled is told how many further processes the kernel has killed for lack of memory. Those are counted only if the tree has a
+	// cgroup with the memory controller. It must not block. Nil means none.
 	OOMKilled func(count int64)
 
 	// Abandon is closed when the tree is no longer to wait for such processes. Nil means never.
