@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"net/http"
 	"slices"
 	"time"
 
@@ -223,8 +224,14 @@ func (s *service) preempt() {
 // claimInUse claims units to which the gateways have connections for their set. Those may be closed.
 func (s *service) claimInUse() {
 	s.excused = func(q *request) bool {
-		in := q.receiver.Load()
-		return q.unit == nil && in != nil && isClaimed(s.record.latest(in.unit.UID))
+		if q.unit != nil {
+			return false
+		}
+		if in := q.receiver.Load(); in != nil {
+			return isClaimed(s.record.latest(in.unit.UID))
+		}
+		// It was on its way in such a connection. The gateway cannot tell that from a request that has arrived, so it repeats only a GET.
+		return q.method() == http.MethodPost && q.code == http.StatusBadGateway && s.record.claimedJustBefore(q.ended)
 	}
 	for range 2 {
 		s.claim(s.using, s.apps[0])

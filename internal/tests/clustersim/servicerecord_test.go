@@ -295,6 +295,18 @@ func (h *serviceRecord) silences() map[string]time.Time {
 // claimDelay is how long an agent may take to see a claim.
 const claimDelay = 500 * time.Millisecond
 
+// claimedJustBefore reports whether an agent may have seen a claim at that time.
+func (h *serviceRecord) claimedJustBefore(t time.Time) bool {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	for _, at := range h.claimedAt {
+		if !t.Before(at) && t.Sub(at) <= claimDelay {
+			return true
+		}
+	}
+	return false
+}
+
 // receive checks that a request has reached the right unit, and returns it.
 func (h *serviceRecord) receive(id int, in *instance, port string) *request {
 	h.mu.Lock()
