@@ -9,6 +9,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/prometheus/client_golang/prometheus"
 	"go.uber.org/zap"
 
 	"github.com/keelson-dev/keelson/apiserver/aggregation"
@@ -150,6 +151,9 @@ func (c *Cluster) Health() error {
 
 // Client is the administrator's client, in this process. Requests wait until the cluster is ready.
 func (c *Cluster) Client() client.Client { return c.core.Client() }
+
+// Metrics returns a registry for the application's own metrics, as controlplane.ControlPlane.Metrics does.
+func (c *Cluster) Metrics() prometheus.Registerer { return c.core.ApplicationMetrics }
 
 // ClientFor is a client that acts as a user.
 func (c *Cluster) ClientFor(user authn.User) client.Client {

@@ -8,8 +8,8 @@ import (
 	"github.com/keelson-dev/keelson/internal/assembly"
 )
 
-// Part is a piece of an application: the result of [Agents], [Units] or [Role], a controller.Definition, a cron.Schedules, a kind.Type that
-// is only stored, or further [Parts].
+// Part is a piece of an application: the result of [Agents], [Units] or [Role], a controller.Definition, a gateway.Definition, a
+// cron.Schedules, a kind.Type that is only stored, or further [Parts].
 //
 // A type of your own can be a part. If it has these methods, they are added to the server's Config.Controllers and Config.Admission:
 //

@@ -100,7 +100,9 @@ func (p UnitsPart[U]) failed(err error) UnitsPart[U] {
 }
 
 func (p UnitsPart[U]) held() UnitsPart[U] {
-	p.holder = assembly.Hold(assembly.Units{Kind: p.units.Kind.Kind(), Declared: p.units, Runner: p.runner, Agents: p.agents, Err: p.err})
+	p.holder = assembly.Hold(assembly.Units{
+		Kind: p.units.Kind.Kind(), Sets: p.units.Sets, Declared: p.units, Runner: p.runner, Agents: p.agents, Err: p.err,
+	})
 	return p
 }
 

@@ -12,6 +12,7 @@ import (
 	"github.com/keelson-dev/keelson/cli/internal/command"
 	"github.com/keelson-dev/keelson/controlplane"
 	"github.com/keelson-dev/keelson/dashboard"
+	"github.com/keelson-dev/keelson/gateway"
 )
 
 // App describes an application. The zero value is a control plane without kinds of its own.
@@ -32,6 +33,13 @@ type App struct {
 
 	// RunAgent runs the agent that has joined, for an application that runs more beside it. Nil means Agent.Run.
 	RunAgent func(ctx context.Context, a *agent.Agent) error
+
+	// Gateway has the settings of the parts' gateway.Define, and the defaults of its flags, which are written into it. The command gateway
+	// serves it, and so does server with --gateway. An empty Address means 127.0.0.1:8080. Nil means the zero value.
+	Gateway *gateway.ServerConfig
+
+	// GatewayInServer makes that address the default of the server's --gateway, so that every member serves the gateway.
+	GatewayInServer bool
 
 	// BackupStorages open the URLs of backup storages by their scheme, such as "s3". Directories need none.
 	BackupStorages map[string]func(ctx context.Context, url string) (controlplane.BackupStorage, error)
@@ -55,11 +63,12 @@ type App struct {
 
 // Commands are the commands of an application. Root has all the others.
 //
-// The PreRunE of Server and Agent is the application's. By then the flags, the environment and the config file are applied, and the
-// configuration has its Logger.
+// The PreRunE of Server, Agent and Gateway is the application's. By then the flags, the environment and the config file are applied, and
+// the configuration has its Logger.
 type Commands struct {
 	Root, Server *cobra.Command
 	Agent        *cobra.Command // nil without App.Agent or app.Agents
+	Gateway      *cobra.Command // nil without gateway.Define; Finalize adds it to Root
 }
 
 // New creates the commands, which can be executed once. Config.Parts, Config.Kinds and Config.Agents must be set by now.
@@ -74,7 +83,7 @@ func New(app App) Commands {
 		},
 
 		Kubeconfig: app.Kubeconfig, AlwaysPrintToken: app.AlwaysPrintToken, BackupStorages: app.BackupStorages, Dashboard: app.Dashboard,
-		Builtins: builtin.Essential,
+		Builtins: builtin.Essential, Gateway: app.Gateway, GatewayInServer: app.GatewayInServer,
 		Config: command.Config{
 			DataDir: &cfg.DataDir, Keys: &cfg.Keys, Backups: &cfg.Backups, Join: &cfg.Join, Store: &cfg.Store, StorageQuota: &cfg.StorageQuota,
 			Listen: &cfg.Listen, Listener: &cfg.Listener, Hosts: &cfg.Hosts, CertificateLifetime: &cfg.CertificateLifetime,

@@ -12,6 +12,7 @@ import (
 	"github.com/keelson-dev/keelson/cli/internal/cmdline"
 	"github.com/keelson-dev/keelson/cli/internal/command"
 	"github.com/keelson-dev/keelson/dashboard"
+	"github.com/keelson-dev/keelson/gateway"
 )
 
 // App describes an application. Its fields mean what they do in [cli.App].
@@ -25,6 +26,8 @@ type App struct {
 
 	Agent            *agent.Config
 	RunAgent         func(ctx context.Context, a *agent.Agent) error
+	Gateway          *gateway.ServerConfig
+	GatewayInServer  bool
 	BackupStorages   map[string]func(ctx context.Context, url string) (keelson.BackupStorage, error)
 	Dashboard        dashboard.Config
 	Kubeconfig       string
@@ -61,7 +64,7 @@ func (app App) program() *command.Program {
 		},
 
 		Kubeconfig: app.Kubeconfig, BackupStorages: app.BackupStorages, Dashboard: app.Dashboard, Pods: true,
-		AlwaysPrintToken: app.AlwaysPrintToken, Builtins: builtin.Kinds,
+		AlwaysPrintToken: app.AlwaysPrintToken, Builtins: builtin.Kinds, Gateway: app.Gateway, GatewayInServer: app.GatewayInServer,
 		Config: command.Config{
 			DataDir: &cfg.DataDir, Keys: &cfg.Keys, Backups: &cfg.Backups, Join: &cfg.Join, Store: &cfg.Store, StorageQuota: &cfg.StorageQuota,
 			Listen: &cfg.Listen, Listener: &cfg.Listener, Hosts: &cfg.Hosts, CertificateLifetime: &cfg.CertificateLifetime,

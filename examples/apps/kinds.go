@@ -2,12 +2,14 @@ package main
 
 import (
 	"cmp"
+	"strconv"
 	"time"
 
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
 	"github.com/keelson-dev/keelson/agent"
 	"github.com/keelson-dev/keelson/apiserver/kind"
+	"github.com/keelson-dev/keelson/container"
 )
 
 // AppSpec is what a user applies.
@@ -64,5 +66,15 @@ func needs(i *Instance) agent.Needs {
 		Ports:      []agent.Port{{Name: "http", Private: true}},
 		SleepAfter: time.Duration(cmp.Or(i.Spec.IdleSeconds, 60)) * time.Second,
 		Policy:     agent.Policy{Restart: agent.Always, GraceSeconds: 30},
+	}
+}
+
+func describe(i *Instance) container.Spec {
+	port := i.Status.Port("http")
+	return container.Spec{
+		Command: []string{"sh", "-ec", i.Spec.Script},
+		Env:     map[string]string{"PORT": strconv.Itoa(port)},
+		Dir:     ".",
+		Startup: container.Probe{Port: port},
 	}
 }

@@ -3,11 +3,11 @@ package main
 
 import (
 	"context"
-	"net"
-	"strconv"
+	"math/rand/v2"
+	"net/http"
+	"strings"
 
-	"github.com/spf13/cobra"
-	"go.uber.org/zap"
+	"k8s.io/apimachinery/pkg/util/intstr"
 
 	"github.com/keelson-dev/keelson/agent"
 	"github.com/keelson-dev/keelson/apiserver/client"
@@ -16,6 +16,7 @@ import (
 	"github.com/keelson-dev/keelson/container"
 	"github.com/keelson-dev/keelson/controller"
 	"github.com/keelson-dev/keelson/controlplane"
+	"github.com/keelson-dev/keelson/gateway"
 	"github.com/keelson-dev/keelson/runtime/process"
 )
 
@@ -23,37 +24,63 @@ var parts = app.Parts{
 	app.Agents(machines),
 	app.Units(instances).WithNeeds(needs).WithSets(tracks).WithRunner(container.Runner(&container.Host{}, instances, describe)),
 	controller.Define(apps, deploy).Owns(tracks).WithReadyCondition(),
-	app.Role("gateway").CanRead(apps).CanDial(instances).ForUsers("gateway"),
+	gateway.Define(instances, route).Reads(apps).ForUsers("gateway"),
 	app.Role("tenant").CanEdit(apps).CanReadLogs(instances),
-}
-
-func describe(i *Instance) container.Spec {
-	port := i.Status.Port("http")
-	return container.Spec{
-		Command: []string{"sh", "-ec", i.Spec.Script},
-		Env:     map[string]string{"PORT": strconv.Itoa(port)},
-		Dir:     ".",
-		Startup: container.Probe{Port: port},
-	}
 }
 
 func main() {
 	process.Main() // must come first: this binary also supervises the processes of instances
 	server := controlplane.Config{Parts: parts, DataDir: "apps-server"}
 	commands := cli.New(cli.App{Name: "apps", Config: &server, Agent: &agent.Config{DataDir: "apps-agent"}, Kubeconfig: "kubeconfig"})
-
-	command := &cobra.Command{Use: "gateway", Short: "Serve the apps"}
-	address := command.Flags().String("listen", "127.0.0.1:8080", "address at which to serve")
-	metrics := command.Flags().String("metrics-listen", "", "address at which to serve metrics")
-	commands.Root.AddCommand(commands.WithClient(command, func(ctx context.Context, c client.Client, _ string, _ []string) error {
-		if err := serveMetrics(*metrics); err != nil {
-			return err
-		}
-		listener, err := net.Listen("tcp", *address)
-		if err != nil {
-			return err
-		}
-		return serve(ctx, c, listener, zap.Must(zap.NewProduction()))
-	}))
 	cli.Main(commands.Root)
+}
+
+// The suffixes in the names of an app's sets.
+const (
+	stable = "-stable"
+	canary = "-canary"
+)
+
+// deploy keeps a set for each version of an app.
+func deploy(ctx context.Context, c client.Client, app *App) (controller.Result, error) {
+	var status AppStatus
+	scripts := map[string]string{stable: app.Spec.Script, canary: ""}
+	if app.Spec.Canary != nil {
+		scripts[canary] = app.Spec.Canary.Script
+	}
+	for suffix, script := range scripts {
+		track, err := client.For(c, tracks).CreateOrUpdate(ctx, app.Namespace, app.Name+suffix, func(t *Track) error {
+			t.Spec.Replicas = new(int32(0)) // unlike deleting the set, this lets requests finish
+			if script != "" {
+				t.Spec.Replicas = new(app.Spec.MaxInstances) // they sleep until requests wake them
+				t.Spec.Template.Spec = InstanceSpec{Script: script, IdleSeconds: app.Spec.IdleSeconds}
+			}
+			t.Spec.MaxUnavailable = new(intstr.FromInt32(0))
+			return controller.Own(app, t, apps.Kind())
+		})
+		if err != nil {
+			return controller.Result{}, err
+		}
+		status.Awake += track.Status.ReadyReplicas
+		if suffix == canary && agent.RolledOut(track) {
+			status.Canary = script
+		}
+	}
+	app.Status = status
+	return controller.Result{}, nil
+}
+
+// route serves each app at APP.NAMESPACE.DOMAIN. It reads from the gateway's cache, so it needs no request to the API.
+func route(r *http.Request, c client.Client) (gateway.Target, error) {
+	name, rest, _ := strings.Cut(strings.ToLower(r.Host), ".")
+	namespace, _, _ := strings.Cut(rest, ".")
+	app, err := client.For(c, apps).Get(r.Context(), namespace, name, client.Cached())
+	if err != nil {
+		return gateway.Target{}, err
+	}
+	set := name + stable
+	if trial := app.Spec.Canary; trial != nil && trial.Script == app.Status.Canary && rand.Int32N(100) < trial.Percent {
+		set = name + canary
+	}
+	return gateway.Target{Namespace: namespace, Set: set, Port: "http", Concurrency: int(app.Spec.Concurrency)}, nil
 }

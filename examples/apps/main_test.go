@@ -16,7 +16,6 @@ import (
 	"github.com/keelson-dev/keelson/agent"
 	"github.com/keelson-dev/keelson/apiserver/authn"
 	"github.com/keelson-dev/keelson/apiserver/client"
-	"github.com/keelson-dev/keelson/controller"
 	"github.com/keelson-dev/keelson/controller/controllertest/agenttest"
 	"github.com/keelson-dev/keelson/controlplane"
 	"github.com/keelson-dev/keelson/gateway"
@@ -68,12 +67,11 @@ func TestAnAppScalesAndChangesItsVersion(t *testing.T) {
 		_, err := client.Apply(t.Context(), fleet.Client(), fleet.ControlPlane().Kinds(),
 			[]byte(`{apiVersion: apps.example.com/v1, kind: App, metadata: {name: a}, spec: {script: a, maxInstances: 1, concurrency: 0}}`))
 		require.ErrorContains(t, err, "spec.concurrency")
-		asGateway := fleet.ControlPlane().ClientFor(authn.User{Name: "gateway"}) // whose role is a part
-		cache := controller.NewInformer(asGateway, apps, controller.InformerConfig{})
-		go func() { _ = cache.Run(t.Context()) }()
-		handler, err := gateway.New(fleet.Client(), instances.Kind(), routeTo(cache), gateway.Config{Sets: tracks.Kind()})
+		asGateway := fleet.ControlPlane().ClientFor(authn.User{Name: "gateway"}) // whose role comes with the gateway's part
+		handler, err := gateway.NewServer(asGateway, parts, gateway.ServerConfig{})
 		require.NoError(t, err)
-		defer handler.Close()
+		go func() { _ = handler.Run(t.Context()) }() // it has no address that could fail
+		require.NoError(t, handler.Ready(t.Context()))
 		apply := func(script string, canary *Canary) {
 			_, err := client.For(fleet.Client(), apps).CreateOrUpdate(t.Context(), "default", "shop", func(a *App) error {
 				a.Spec = AppSpec{Script: script, Canary: canary, MaxInstances: 4, Concurrency: 5, IdleSeconds: 10}
@@ -82,7 +80,8 @@ func TestAnAppScalesAndChangesItsVersion(t *testing.T) {
 			require.NoError(t, err)
 		}
 		awake := func() int {
-			app, _ := cache.Get("default", "shop")
+			app, err := client.For(fleet.Client(), apps).Get(t.Context(), "default", "shop")
+			require.NoError(t, err)
 			return int(app.Status.Awake)
 		}
 

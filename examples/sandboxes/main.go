@@ -5,11 +5,6 @@
 package main
 
 import (
-	"context"
-	"net"
-	"net/http"
-	"time"
-
 	"github.com/spf13/cobra"
 
 	"github.com/keelson-dev/keelson/agent"
@@ -24,33 +19,17 @@ import (
 var parts = app.Parts{
 	app.Agents(machines).WithOffer(offer).WithFlags(flags),
 	units.WithRunner(container.Runner(host, sandboxes, describe)),
+	gateway.Define(sandboxes, route).Handle("PUT /pools/{pool}/claims/{id}", claim).Handle("DELETE /sandboxes/{name}", remove),
 }
 
 func main() {
 	process.Main() // must come first: this binary also supervises the processes of sandboxes
 	server := controlplane.Config{Parts: parts, DataDir: "sandboxes-server"}
 	machine := agent.Config{DataDir: "sandboxes-agent", TenantLabel: tenantLabel} // the label is for the metrics of containers
-
-	var address, domain string
-	serveTenants := func(ctx context.Context, cp *controlplane.ControlPlane) error {
-		s := &service{client: cp.Client(), domain: domain}
-		handler, err := s.handler(gateway.Config{Logger: server.Logger, Metrics: cp.Metrics()})
-		if err != nil {
-			return err
-		}
-		listener, err := net.Listen("tcp", address)
-		if err != nil {
-			return err
-		}
-		web := &http.Server{Handler: handler, ReadHeaderTimeout: 10 * time.Second, IdleTimeout: time.Minute}
-		context.AfterFunc(ctx, func() { _ = web.Close() })
-		go func() { _ = web.Serve(listener) }() // it retries temporary errors, and returns when it is closed
-		return nil
-	}
-
-	commands := cli.New(cli.App{Name: "sandboxes", Config: &server, Started: serveTenants, Agent: &machine, Kubeconfig: "kubeconfig"})
-	commands.Server.Flags().StringVar(&address, "gateway", "127.0.0.1:8080", "address at which to serve tenants")
-	commands.Server.Flags().StringVar(&domain, "domain", "sandboxes.localhost:8080", "host at which tenants reach that address")
+	web := gateway.ServerConfig{Domain: "sandboxes.localhost:8080"}
+	commands := cli.New(cli.App{
+		Name: "sandboxes", Config: &server, Agent: &machine, Gateway: &web, GatewayInServer: true, Kubeconfig: "kubeconfig",
+	})
 	commands.Agent.Flags().StringVar(&host.Endpoint, "containerd", "", "run sandboxes in containers, with the containerd at this socket")
 	inviteCommand := &cobra.Command{Use: "invite TENANT", Short: "Print a new token for a tenant", Args: cobra.ExactArgs(1)}
 	commands.Root.AddCommand(commands.WithClient(inviteCommand, invite))

@@ -40,20 +40,21 @@ func TestSandboxesAreServedWithoutAQuorum(t *testing.T) {
 		m, runner := machines.New(), agent.Runner[*Sandbox]{Kind: sandboxes, Run: serveName, Probes: startupProbe}
 		m.Name, m.Status.Slots = "a", 1
 		site.AddAgent(agent.Config{Kind: machines.Kind(), Object: m, Runners: []agent.AnyRunner{runner}})
-		s := &service{client: site.Z.Client(), domain: "example.com"}
+		c := site.Z.Client()
 		for _, tenant := range []string{"alice", "bob"} {
 			secret := kind.Secret.New()
 			secret.Namespace, secret.Name, secret.Labels = namespace, secretOf(tenant), map[string]string{tenantLabel: tenant}
-			_, err := client.For(s.client, kind.Secret).Create(t.Context(), secret)
+			_, err := client.For(c, kind.Secret).Create(t.Context(), secret)
 			require.NoError(t, err)
 		}
 		pool := pools.New()
 		pool.Namespace, pool.Name, pool.Spec.Replicas = namespace, "warm", new(int32(1))
 		pool.Spec.Template.Spec = SandboxSpec{Script: "unused", IdleSeconds: 10}
-		_, err := client.For(s.client, pools).Create(t.Context(), pool)
+		_, err := client.For(c, pools).Create(t.Context(), pool)
 		require.NoError(t, err)
-		handler, err := s.handler(gateway.Config{})
+		handler, err := gateway.NewServer(c, parts, gateway.ServerConfig{Domain: "example.com"})
 		require.NoError(t, err)
+		go func() { _ = handler.Run(t.Context()) }() // it has no address that could fail
 		send := func(method, url, token string, code int) string {
 			t.Helper()
 			request, response, began := httptest.NewRequestWithContext(t.Context(), method, url, nil), httptest.NewRecorder(), time.Now()

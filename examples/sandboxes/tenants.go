@@ -6,7 +6,6 @@ import (
 	"crypto/sha256"
 	"fmt"
 	"net/http"
-	"time"
 
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
 
@@ -33,10 +32,10 @@ func invite(ctx context.Context, c client.Client, _ string, args []string) error
 }
 
 // tenantOf returns the sender of a request.
-func (s *service) tenantOf(r *http.Request) (string, error) {
+func tenantOf(r *http.Request, c client.Client) (string, error) {
 	token, _ := authn.BearerToken(r)
-	secret, err := client.For(s.client, kind.Secret).Get(r.Context(), namespace, secretOf(token), client.Cached())
-	if apierrors.IsNotFound(err) || err == nil && secret.Labels[tenantLabel] == "" {
+	secret, err := client.For(c, kind.Secret).Get(r.Context(), namespace, secretOf(token), client.Cached())
+	if apierrors.IsNotFound(err) || (err == nil && secret.Labels[tenantLabel] == "") {
 		return "", &gateway.Error{Code: http.StatusUnauthorized, Header: http.Header{"WWW-Authenticate": {"Bearer"}}}
 	}
 	if err != nil {
@@ -46,22 +45,11 @@ func (s *service) tenantOf(r *http.Request) (string, error) {
 }
 
 // owned returns a sandbox if it belongs to the sender of a request. To any other it does not exist.
-func (s *service) owned(r *http.Request, name string) (*Sandbox, error) {
-	tenant, err := s.tenantOf(r)
+func owned(r *http.Request, c client.Client, name string) (*Sandbox, error) {
+	tenant, err := tenantOf(r, c)
 	if err != nil {
 		return nil, err
 	}
-	all := client.For(s.client, sandboxes)
-	sandbox, err := all.Get(r.Context(), namespace, name, client.Cached())
-	if err != nil || sandbox.Labels[tenantLabel] != tenant { // this member may not have seen the claim yet
-		ctx, cancel := context.WithTimeout(r.Context(), 5*time.Second)
-		defer cancel()
-		if sandbox, err = all.Get(ctx, namespace, name); ctx.Err() != nil {
-			return nil, &gateway.Error{Code: http.StatusServiceUnavailable, Message: "no quorum of the control plane has responded"}
-		}
-	}
-	if apierrors.IsNotFound(err) || err == nil && sandbox.Labels[tenantLabel] != tenant {
-		return nil, &gateway.Error{Code: http.StatusNotFound}
-	}
-	return sandbox, err
+	isOwned := func(s *Sandbox) bool { return s.Labels[tenantLabel] == tenant }
+	return gateway.Find(r.Context(), client.For(c, sandboxes), namespace, name, isOwned)
 }

@@ -24,6 +24,7 @@ type Plan struct {
 	Controllers []func(*controller.Manager) error
 	Admission   []admission.Plugin
 	Roles       []Role
+	Gateway     *Gateway // may be nil
 
 	declared []*kind.Kind // each version once
 	referred []*kind.Kind // by controllers; served only if no other part declares them
@@ -40,6 +41,7 @@ type Agents struct {
 // Units is the content of an app.UnitsPart.
 type Units struct {
 	Kind     *kind.Kind
+	Sets     *kind.Kind // may be nil
 	Declared agent.AnyUnits
 	Runner   agent.AnyRunner // may be nil
 	Agents   *kind.Kind      // nil means the only kind of agents
@@ -51,7 +53,7 @@ type Holder struct{ content content }
 
 type content interface{ addTo(*Plan) error }
 
-// Hold wraps an [Agents], a [Units] or a [Role].
+// Hold wraps an [Agents], a [Units], a [Role] or a [Gateway].
 func Hold(c content) Holder { return Holder{content: c} }
 
 func (h Holder) heldContent() content { return h.content }
@@ -105,7 +107,7 @@ func (p *Plan) add(one part) error {
 	}
 	switch h, holds := one.(holder); {
 	case holds && h.heldContent() == nil:
-		return errors.New("it is the zero value: create it with app.Agents, app.Units or app.Role")
+		return errors.New("it is the zero value: create it with app.Agents, app.Units, app.Role or gateway.Define")
 	case holds:
 		return errors.Join(p.declare(kinds), h.heldContent().addTo(p))
 	case registers:

@@ -57,6 +57,9 @@ var (
 
 func (r Role) addTo(p *Plan) error {
 	if slices.ContainsFunc(p.Roles, func(other Role) bool { return other.Name == r.Name }) {
+		if p.Gateway != nil && r.Name == gatewayRole {
+			return fmt.Errorf("Role(%q) is also the role that gateway.Define brings: remove yours, or rename it", r.Name)
+		}
 		return fmt.Errorf("Role(%q) is listed twice", r.Name)
 	}
 	if err := r.check(); err != nil {

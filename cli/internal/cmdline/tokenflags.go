@@ -17,6 +17,9 @@ func SecretFlags(f *pflag.FlagSet, into *string, name, usage string) {
 	Alternatives(f, name, name+"-file")
 }
 
+// SecretOf returns the variable of a flag that SecretFlags has just defined.
+func SecretOf(f *pflag.FlagSet, name string) *string { return f.Lookup(name).Value.(*tokenValue).into }
+
 // tokenValue is a flag that never shows its value.
 type tokenValue struct {
 	into  *string

@@ -3,6 +3,7 @@ package command
 import (
 	"github.com/keelson-dev/keelson/agent"
 	"github.com/keelson-dev/keelson/controlplane"
+	"github.com/keelson-dev/keelson/gateway"
 	"github.com/keelson-dev/keelson/internal/assembly"
 )
 
@@ -19,6 +20,9 @@ func (p *Program) addParts() {
 	p.Config.Agents, p.Config.Kinds = &agents, new(plan.MergeKinds(*p.Config.Kinds))
 	if p.Agent == nil && len(plan.Agents) > 0 {
 		p.Agent = &agent.Config{}
+	}
+	if p.Gateway == nil && plan.Gateway != nil {
+		p.Gateway = &gateway.ServerConfig{}
 	}
 }
 

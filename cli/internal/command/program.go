@@ -6,17 +6,20 @@ import (
 	"net/http"
 	"time"
 
+	"github.com/prometheus/client_golang/prometheus"
 	"github.com/spf13/cobra"
 	"go.uber.org/zap"
 
 	"github.com/keelson-dev/keelson/apiserver/audit"
 	"github.com/keelson-dev/keelson/apiserver/authn"
 	"github.com/keelson-dev/keelson/apiserver/authz"
+	"github.com/keelson-dev/keelson/apiserver/client"
 	"github.com/keelson-dev/keelson/apiserver/client/https"
 	"github.com/keelson-dev/keelson/apiserver/kind"
 	"github.com/keelson-dev/keelson/cli/internal/cmdline"
 	"github.com/keelson-dev/keelson/controlplane"
 	"github.com/keelson-dev/keelson/dashboard"
+	"github.com/keelson-dev/keelson/gateway"
 	"github.com/keelson-dev/keelson/internal/conn/duplex"
 	"github.com/keelson-dev/keelson/scheduler"
 	"github.com/keelson-dev/keelson/store"
@@ -38,6 +41,9 @@ type Program struct {
 
 	BackupStorages map[string]func(ctx context.Context, url string) (controlplane.BackupStorage, error)
 	Dashboard      dashboard.Config
+
+	Gateway         *gateway.ServerConfig // after New, nil only if the application has no gateway
+	GatewayInServer bool
 
 	commands         Commands
 	configuredAgents *[]controlplane.Agents // what the server gets, whereas Config.Agents includes the parts
@@ -71,6 +77,8 @@ type Plane interface {
 	Run(context.Context) error
 	Ready(context.Context) error
 	URL() string
+	Client() client.Client
+	Metrics() prometheus.Registerer
 	Kubeconfig(context.Context) (https.Kubeconfig, error)
 	Servers(context.Context) ([]string, error)
 	CAHash(context.Context) (string, error)
@@ -79,7 +87,7 @@ type Plane interface {
 
 // Commands has the fields of cli.Commands.
 type Commands struct {
-	Root, Server, Agent *cobra.Command
+	Root, Server, Agent, Gateway *cobra.Command
 }
 
 // New creates a program's commands. A new command goes into the call of LaterCommands: applications may own its name.
@@ -113,6 +121,10 @@ func New(p *Program) Commands {
 	cmdline.AcceptCommonForms(root)
 	cmdline.Attach(root, p)
 	cmdline.LaterCommands(root, p.applyCommand(), p.getCommand(), p.deleteCommand(), p.waitCommand())
+	if p.Gateway != nil {
+		p.commands.Gateway = p.gatewayCommand()
+		cmdline.LaterCommands(root, p.commands.Gateway)
+	}
 	return p.commands
 }
 

@@ -36,6 +36,7 @@ type server struct {
 	passphrase            string
 	auditLog, auditPolicy string
 	holdVersion           int
+	gatewayAddress        string
 }
 
 func (p *Program) serverCommand() *cobra.Command {
@@ -83,6 +84,10 @@ func (s *server) run(ctx context.Context) (err error) {
 	if err != nil {
 		return err
 	}
+	runPlane, err := s.withGateway(plane)
+	if err != nil {
+		return err
+	}
 	if *s.Config.DataDir == "" {
 		fmt.Fprintf(s.cmd.ErrOrStderr(),
 			"Warning: the cluster is IN MEMORY, and is lost when the server stops; to keep it, set --data-dir or %s\n",
@@ -108,7 +113,7 @@ func (s *server) run(ctx context.Context) (err error) {
 	var runErr error
 	running.Go(func() {
 		defer cancel()
-		runErr = plane.Run(ctx)
+		runErr = runPlane(ctx)
 	})
 	if err = s.accompany(ctx, plane); ctx.Err() != nil {
 		err = nil // the stop interrupted it

@@ -38,6 +38,9 @@ func (s *server) defineFlags() {
 	})
 	s.defineMemberFlags(f)
 	s.defineBackupFlags(f)
+	if s.Gateway != nil {
+		cmdline.LaterFlags(s.cmd, s.defineGatewayFlags)
+	}
 	if len(*cfg.Agents) > 0 {
 		cmdline.LaterFlags(s.cmd, func(f *pflag.FlagSet) {
 			f.Var(agentsTimeout{pools: s.configuredAgents}, "timeout", "how long an agent may be silent before it is lost; 0 means 40s")

@@ -1,0 +1,138 @@
+package command
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"net"
+	"sync"
+
+	"github.com/spf13/cobra"
+	"github.com/spf13/pflag"
+
+	"github.com/keelson-dev/keelson/apiserver/client"
+	"github.com/keelson-dev/keelson/cli/internal/cmdline"
+	"github.com/keelson-dev/keelson/gateway"
+)
+
+const defaultGatewayAddress = "127.0.0.1:8080"
+
+func (p *Program) gatewayCommand() *cobra.Command {
+	cmd := &cobra.Command{
+		Use:   "gateway",
+		Short: "Serve the gateway in its own process",
+		Long: `Serve the gateway until SIGINT or SIGTERM, and then let its requests finish.
+It joins the cluster as an agent does, and a restart needs only the same --data-dir. Without that flag, it uses a kubeconfig.`,
+		Example: p.example(
+			`# "token create gateway" prints the flags to join with.`,
+			"$0 gateway --data-dir ./gateway --join https://10.0.0.1:6443 --ca-hash sha256:... --token-file ./token",
+			"",
+			"$0 gateway --data-dir ./gateway --listen :443 --redirect-listen :80 --tls-cert-file cert.pem --tls-key-file key.pem"),
+	}
+	p.commands.WithClient(cmd, func(ctx context.Context, c client.Client, _ string, _ []string) error {
+		return p.runGateway(ctx, cmd, c)
+	})
+	f := cmd.Flags()
+	f.Lookup("namespace").Deprecated, f.Lookup("namespace").Hidden = "it has no effect", true // applications' own commands had it
+	f.StringVar(&p.Gateway.Address, "listen", cmp.Or(p.Gateway.Address, defaultGatewayAddress), "`address` at which to serve clients")
+	defineGatewaySettings(f, "", p.Gateway)
+	p.Daemon(cmd, &p.Gateway.Logger, func() error { return checkAddress("listen", p.Gateway.Address) })
+	return cmd
+}
+
+// defineGatewaySettings defines the flags that the commands gateway and server share, and returns their names.
+func defineGatewaySettings(into *pflag.FlagSet, prefix string, cfg *gateway.ServerConfig) (names []string) {
+	f := pflag.NewFlagSet("", pflag.ContinueOnError)
+	f.StringVar(&cfg.Domain, "domain", cfg.Domain, "`host` at which clients reach the gateway, which then serves only it and its subdomains")
+	f.StringVar(&cfg.CertFile, prefix+"tls-cert-file", cfg.CertFile, "`file` with the certificate for HTTPS; it is reloaded when it changes")
+	f.StringVar(&cfg.KeyFile, prefix+"tls-key-file", cfg.KeyFile, "`file` with the key of that certificate")
+	f.StringVar(&cfg.RedirectAddress, prefix+"redirect-listen", cfg.RedirectAddress, "`address` at which to redirect HTTP to HTTPS")
+	f.StringVar(&cfg.MetricsAddress, prefix+"metrics-listen", cfg.MetricsAddress,
+		"`address` at which to serve /metrics, /readyz and /healthz, without TLS or authentication")
+	f.DurationVar(&cfg.StopDelay, prefix+"stop-delay", cfg.StopDelay,
+		"how long to accept connections after SIGTERM; 0 means 5s if /readyz was ever requested, and -1s none")
+	f.DurationVar(&cfg.StopTimeout, prefix+"stop-timeout", cfg.StopTimeout, "how long requests may then take to finish; 0 means 30s")
+	f.VisitAll(func(flag *pflag.Flag) { names = append(names, flag.Name) })
+	into.AddFlagSet(f)
+	return names
+}
+
+// runGateway serves the gateway in its own process.
+func (p *Program) runGateway(ctx context.Context, cmd *cobra.Command, c client.Client) error {
+	defer cmdline.SurviveHangups(p.Gateway.Logger)()
+	server, err := gateway.NewServer(c, p.Parts, announcingAddresses(*p.Gateway, cmd.ErrOrStderr()))
+	if err != nil {
+		return err
+	}
+	var notifying sync.WaitGroup
+	defer notifying.Wait()
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	notifying.Go(func() {
+		if server.Ready(ctx) == nil {
+			defer cmdline.NotifyReady(ctx, p.Gateway.Logger)()
+			<-ctx.Done()
+		}
+	})
+	return server.Run(ctx)
+}
+
+// announcingAddresses returns a configuration that prints each address that it opens, which may have had port 0.
+func announcingAddresses(cfg gateway.ServerConfig, out io.Writer) gateway.ServerConfig {
+	if cfg.Listen == nil {
+		cfg.Listen = func(ctx context.Context, address string) (net.Listener, error) {
+			listener, err := new(net.ListenConfig).Listen(ctx, "tcp", address)
+			if err == nil {
+				fmt.Fprintf(out, "the gateway listens at %s\n", listener.Addr())
+			}
+			return listener, err
+		}
+	}
+	return cfg
+}
+
+func (s *server) defineGatewayFlags(f *pflag.FlagSet) {
+	var address string
+	if s.GatewayInServer {
+		address = cmp.Or(s.Gateway.Address, defaultGatewayAddress)
+	}
+	f.StringVar(&s.gatewayAddress, "gateway", address, "`address` at which this member serves the gateway; empty means none")
+	for _, name := range defineGatewaySettings(f, "gateway-", s.Gateway) {
+		cmdline.Needs(f, name, "gateway")
+	}
+}
+
+// withGateway returns the function that runs the control plane, and the gateway if this member serves it. The control plane stops only
+// after the gateway, whose last requests go through it.
+func (s *server) withGateway(plane Plane) (run func(context.Context) error, _ error) {
+	if s.gatewayAddress == "" {
+		return plane.Run, nil
+	}
+	cfg := announcingAddresses(*s.Gateway, s.notes())
+	cfg.Address, cfg.Logger, cfg.Metrics = s.gatewayAddress, cmp.Or(cfg.Logger, *s.Config.Logger), cmp.Or(cfg.Metrics, plane.Metrics())
+	server, err := gateway.NewServer(plane.Client(), s.Parts, cfg)
+	if err != nil {
+		return nil, err
+	}
+	return func(ctx context.Context) error {
+		planeCtx, stopPlane := context.WithCancel(context.WithoutCancel(ctx))
+		defer stopPlane()
+		ctx, stopGateway := context.WithCancel(ctx)
+		var serving sync.WaitGroup
+		var gatewayErr error
+		serving.Go(func() {
+			if plane.Ready(ctx) == nil {
+				gatewayErr = server.Run(ctx)
+			} else {
+				<-ctx.Done() // Run reports why
+			}
+			stopPlane()
+		})
+		planeErr := plane.Run(planeCtx)
+		stopGateway()
+		serving.Wait()
+		return errors.Join(planeErr, gatewayErr)
+	}, nil
+}

@@ -1,0 +1,120 @@
+package gateway
+
+import (
+	"bytes"
+	"context"
+	"crypto/tls"
+	"crypto/x509"
+	"encoding/pem"
+	"errors"
+	"fmt"
+	"os"
+	"sync/atomic"
+	"time"
+
+	"go.uber.org/zap"
+
+	"github.com/keelson-dev/keelson/internal/rungroup"
+)
+
+// reloadInterval is the time between two reads of a certificate's files.
+const reloadInterval = time.Second
+
+// certificateFiles serves the last valid certificate that two files have held.
+type certificateFiles struct {
+	certFile, keyFile string
+	log               *zap.Logger
+
+	current atomic.Pointer[tls.Certificate]
+	loaded  pemPair // the source of current; it belongs to run
+}
+
+// pemPair is the result of reading the files. Comparing contents also finds a changed link, or a copy that has kept its time.
+type pemPair struct{ cert, key, readError string }
+
+func loadCertificate(certFile, keyFile string, log *zap.Logger) (*certificateFiles, error) {
+	f := &certificateFiles{certFile: certFile, keyFile: keyFile, log: log.With(zap.String("file", certFile))}
+	if err := f.load(f.read()); err != nil {
+		return nil, fmt.Errorf("gateway: the certificate %s with the key %s: %w", certFile, keyFile, err)
+	}
+	return f, nil
+}
+
+func (f *certificateFiles) get(*tls.ClientHelloInfo) (*tls.Certificate, error) {
+	return f.current.Load(), nil
+}
+
+// run loads the files when they have changed, and then stayed the same for an interval. That skips the moment between the replacement of
+// one file and the other, and a chain that is still being written.
+func (f *certificateFiles) run(ctx context.Context) {
+	var previous, rejected pemPair
+	var expired *tls.Certificate
+	for rungroup.Sleep(ctx, reloadInterval) {
+		pair := f.read()
+		if pair == f.loaded {
+			rejected = pemPair{}
+		} else if pair == previous {
+			if err := f.load(pair); err == nil {
+				f.log.Info("loaded a new TLS certificate", zap.Time("expires", f.current.Load().Leaf.NotAfter))
+			} else if pair != rejected {
+				rejected = pair
+				f.log.Error("cannot load the new TLS certificate, so the previous one stays in use", zap.Error(err))
+			}
+		}
+		previous = pair
+		if current := f.current.Load(); current != expired && time.Now().After(current.Leaf.NotAfter) {
+			expired = current
+			f.log.Error("the TLS certificate has expired: replace its files", zap.Time("expired", current.Leaf.NotAfter))
+		}
+	}
+}
+
+func (f *certificateFiles) read() pemPair {
+	cert, certErr := os.ReadFile(f.certFile)
+	key, keyErr := os.ReadFile(f.keyFile)
+	if err := errors.Join(certErr, keyErr); err != nil {
+		return pemPair{readError: err.Error()}
+	}
+	if len(cert) == 0 {
+		return pemPair{readError: "the certificate's file is empty"}
+	}
+	return pemPair{cert: string(cert), key: string(key)}
+}
+
+func (f *certificateFiles) load(pair pemPair) error {
+	if pair.readError != "" {
+		return errors.New(pair.readError)
+	}
+	if isTruncated([]byte(pair.cert)) {
+		return errors.New("the certificate's file has an incomplete PEM block")
+	}
+	cert, err := tls.X509KeyPair([]byte(pair.cert), []byte(pair.key))
+	if err != nil {
+		return err
+	}
+	if cert.Leaf, err = x509.ParseCertificate(cert.Certificate[0]); err != nil { // GODEBUG can make X509KeyPair omit it
+		return err
+	}
+	if current := f.current.Load(); current != nil && isValidNow(current.Leaf) && !isValidNow(cert.Leaf) {
+		return fmt.Errorf("it is valid only from %s to %s", cert.Leaf.NotBefore, cert.Leaf.NotAfter)
+	}
+	f.current.Store(&cert)
+	f.loaded = pair
+	return nil
+}
+
+// isTruncated finds a partial block, which X509KeyPair would silently leave out of the chain.
+func isTruncated(data []byte) bool {
+	for {
+		block, rest := pem.Decode(data)
+		if block == nil {
+			return bytes.HasPrefix(bytes.TrimSpace(rest), []byte("-")) || bytes.Contains(rest, []byte("-----BEGIN"))
+		}
+		data = rest
+	}
+}
+
+func isValidNow(cert *x509.Certificate) bool {
+	now := time.Now()
+	return !now.Before(cert.NotBefore) && !now.After(cert.NotAfter)
+}

@@ -1,0 +1,135 @@
+package gateway
+
+import (
+	"context"
+	"errors"
+	"log"
+	"net"
+	"net/http"
+	"strings"
+	"sync"
+	"time"
+
+	"go.uber.org/zap"
+	"go.uber.org/zap/zapcore"
+)
+
+const (
+	headerTimeout = 30 * time.Second // it includes the TLS handshake, during which a certificate may be ordered
+	idleTimeout   = 2 * time.Minute  // longer than the minute for which load balancers commonly keep a connection
+)
+
+// listener serves one address of a Server.
+type listener struct {
+	socket  net.Listener
+	server  *http.Server
+	handler http.Handler
+	log     *zap.Logger // sampled, since any client can cause its entries
+
+	mu       sync.Mutex
+	closed   bool // no handler starts any more
+	handlers sync.WaitGroup
+}
+
+type connKey struct{}
+
+func newListener(socket net.Listener, logger *zap.Logger) *listener {
+	sample := zap.WrapCore(func(core zapcore.Core) zapcore.Core { return zapcore.NewSamplerWithOptions(core, time.Minute, 10, 0) })
+	l := &listener{socket: socket, log: logger.WithOptions(sample)}
+	l.server = &http.Server{
+		ReadHeaderTimeout: headerTimeout,
+		IdleTimeout:       idleTimeout,
+		Protocols:         new(http.Protocols),
+		ErrorLog:          log.New(serverLog{log: l.log}, "", 0),
+		ConnContext: func(ctx context.Context, conn net.Conn) context.Context {
+			return context.WithValue(ctx, connKey{}, conn)
+		},
+	}
+	l.server.Protocols.SetHTTP1(true)
+	l.server.Protocols.SetHTTP2(true)
+	l.server.Protocols.SetUnencryptedHTTP2(true)
+	return l
+}
+
+// limitRequests is for an address that has neither uploads nor streams.
+func (l *listener) limitRequests() {
+	l.server.ReadTimeout, l.server.WriteTimeout = headerTimeout, time.Minute
+}
+
+// serve accepts connections until drain is called. When ctx is canceled, it closes all that remain, and waits for their handlers.
+func (l *listener) serve(ctx context.Context) error {
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	l.server.BaseContext = func(net.Listener) context.Context { return ctx }
+	l.server.Handler = http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		if !l.admit() {
+			panic(http.ErrAbortHandler)
+		}
+		defer l.handlers.Done()
+		if r.ProtoMajor == 1 && r.Header["Upgrade"] != nil { // http.Server forgets a connection that is hijacked
+			conn := r.Context().Value(connKey{}).(net.Conn)
+			defer context.AfterFunc(ctx, func() { _ = conn.Close() })()
+		}
+		l.handler.ServeHTTP(w, r)
+	})
+	var closing sync.WaitGroup
+	closing.Go(func() {
+		<-ctx.Done()
+		l.close()
+	})
+	err := l.accept()
+	if errors.Is(err, http.ErrServerClosed) {
+		err = nil
+	} else {
+		cancel()
+	}
+	closing.Wait()
+	return err
+}
+
+func (l *listener) accept() error {
+	defer l.socket.Close() // ServeTLS can fail before it owns the socket
+	if l.server.TLSConfig != nil {
+		return l.server.ServeTLS(l.socket, "", "")
+	}
+	return l.server.Serve(l.socket)
+}
+
+func (l *listener) admit() bool {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if !l.closed {
+		l.handlers.Add(1)
+	}
+	return !l.closed
+}
+
+// drain stops accepting connections, and waits for the requests on those that are not upgraded.
+func (l *listener) drain(timeout time.Duration) {
+	ctx, cancel := context.WithTimeout(context.Background(), timeout)
+	defer cancel()
+	if errors.Is(l.server.Shutdown(ctx), context.DeadlineExceeded) {
+		l.log.Warn("cutting off the requests that have not finished", zap.Duration("timeout", timeout))
+	}
+}
+
+func (l *listener) close() {
+	_ = l.server.Close() // its error is that of closing the socket
+	l.mu.Lock()
+	l.closed = true
+	l.mu.Unlock()
+	l.handlers.Wait()
+}
+
+// serverLog receives the messages of an http.Server.
+type serverLog struct{ log *zap.Logger }
+
+func (s serverLog) Write(line []byte) (int, error) {
+	message := strings.TrimSpace(string(line))
+	if strings.Contains(message, "panic") || strings.Contains(message, "Accept error") {
+		s.log.Error("the HTTP server has an error", zap.String("error", message))
+	} else { // such as the handshakes of port scanners
+		s.log.Debug("a client's connection has failed", zap.String("error", message))
+	}
+	return len(line), nil
+}

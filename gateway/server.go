@@ -1,0 +1,299 @@
+package gateway
+
+import (
+	"cmp"
+	"context"
+	"crypto/tls"
+	"errors"
+	"fmt"
+	"net/http"
+	"slices"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/prometheus/client_golang/prometheus"
+	"github.com/prometheus/client_golang/prometheus/promhttp"
+	"go.uber.org/zap"
+	apierrors "k8s.io/apimachinery/pkg/api/errors"
+	"k8s.io/apimachinery/pkg/runtime/schema"
+
+	"github.com/keelson-dev/keelson/apiserver/client"
+	"github.com/keelson-dev/keelson/apiserver/kind"
+	"github.com/keelson-dev/keelson/app"
+	"github.com/keelson-dev/keelson/controller"
+	"github.com/keelson-dev/keelson/internal/assembly"
+	"github.com/keelson-dev/keelson/internal/rungroup"
+)
+
+const (
+	// startGrace is how long after its creation a server lets requests wait for its caches, so that an ordinary start fails none.
+	startGrace = 2 * time.Second
+
+	contactTimeout   = 10 * time.Second
+	defaultStopDelay = 5 * time.Second
+)
+
+// Server runs the gateway of an application: its listeners, its certificate and the caches of its route. It is safe for concurrent use.
+//
+// A client has 30 s for the TLS handshake and for a request's headers, and an idle connection is closed after two minutes. Nothing limits
+// the time of a request's body or of a response.
+type Server struct {
+	cfg         ServerConfig
+	domain      domain
+	certificate *certificateFiles // may be nil
+	gateway     *Gateway
+	handler     http.Handler
+	informers   map[schema.GroupVersionKind]*controller.Informer[kind.Instance]
+	created     time.Time
+
+	// These are closed in this order, but a server can stop without having been synced or ready.
+	synced, ready, stopping chan struct{}
+
+	started atomic.Bool
+	probed  atomic.Bool // /readyz has been requested
+}
+
+// NewServer creates the server of the [Definition] in an application's parts. c is the client of a control plane in this process, or of
+// a remote one. NewServer reads the certificate's files, but opens no address and makes no request.
+func NewServer(c client.Client, parts app.Parts, cfg ServerConfig) (*Server, error) {
+	plan := assembly.Collect(parts)
+	if err := plan.Err(); err != nil {
+		return nil, fmt.Errorf("gateway: %w", err)
+	}
+	if plan.Gateway == nil {
+		return nil, errors.New("gateway: the parts have no gateway: add gateway.Define")
+	}
+	err := cfg.complete()
+	if err != nil {
+		return nil, err
+	}
+	cfg.Sets = cmp.Or(cfg.Sets, plan.SetsOf(plan.Gateway.Units))
+	s := &Server{cfg: cfg, created: time.Now(), synced: make(chan struct{}), ready: make(chan struct{}), stopping: make(chan struct{})}
+	if s.domain, err = parseDomain(cfg.Domain); err != nil {
+		return nil, err
+	}
+	if cfg.CertFile != "" {
+		if s.certificate, err = loadCertificate(cfg.CertFile, cfg.KeyFile, cfg.Logger); err != nil {
+			return nil, err
+		}
+	}
+	if err := s.assemble(c, plan.Gateway); err != nil {
+		return nil, err
+	}
+	return s, nil
+}
+
+// assemble creates the gateway, the informers, and the handler that combines the application's functions.
+func (s *Server) assemble(c client.Client, part *assembly.Gateway) (err error) {
+	own, ownClient := part.Handlers.(handlers), c
+	route := func(r *http.Request) (Target, error) { return own.route(r, ownClient) }
+	if s.gateway, err = New(c, part.Units, route, s.cfg.Config); err != nil {
+		return err
+	}
+	s.informers = map[schema.GroupVersionKind]*controller.Informer[kind.Instance]{}
+	for _, k := range part.Reads {
+		s.informers[k.GroupVersionKind()] = controller.NewInformer(c, kind.Untyped(k), controller.InformerConfig{Logger: s.cfg.Logger})
+	}
+	if len(s.informers) > 0 {
+		ownClient = &cachingClient{Client: c, informers: s.informers}
+	}
+	s.handler = s.gateway
+	if len(own.api) > 0 {
+		if s.handler, err = s.withAPI(own.api, ownClient); err != nil {
+			return err
+		}
+	}
+	for _, wrap := range slices.Backward(own.wrappers) {
+		s.handler = wrap(s.handler, ownClient)
+	}
+	return nil
+}
+
+// Run serves until ctx is canceled, and then stops in order: /readyz fails, after StopDelay the server accepts no more connections, and
+// requests have StopTimeout to finish. WebSockets and other upgraded connections delay nothing, and are closed last.
+//
+// It returns nil after that, or an error if an address cannot be served. It can be called once. Keep the client working until it returns.
+func (s *Server) Run(ctx context.Context) error {
+	if s.started.Swap(true) {
+		return errors.New("gateway: Run was called before")
+	}
+	defer s.gateway.Close()
+	markStopping := sync.OnceFunc(func() { close(s.stopping) })
+	defer markStopping()
+
+	// All of this outlasts ctx, since the last requests need it.
+	background := rungroup.New(context.WithoutCancel(ctx))
+	public, private, err := s.listen(ctx)
+	if err != nil {
+		return errors.Join(err, background.Stop())
+	}
+	for _, l := range slices.Concat(public, private) {
+		background.Go("gateway: serve "+l.socket.Addr().String(), l.serve)
+	}
+	for gvk, informer := range s.informers {
+		background.Go("gateway: watch "+gvk.Kind, informer.Run)
+	}
+	var tasks sync.WaitGroup
+	defer tasks.Wait()
+	tasks.Go(func() { s.becomeReady(background.Context()) })
+	if s.certificate != nil {
+		tasks.Go(func() { s.certificate.run(background.Context()) })
+	}
+
+	select {
+	case <-ctx.Done():
+	case <-background.Context().Done():
+	}
+	markStopping()
+	if s.cfg.StopDelay != 0 || s.probed.Load() {
+		rungroup.Sleep(background.Context(), cmp.Or(s.cfg.StopDelay, defaultStopDelay))
+	}
+	var draining sync.WaitGroup
+	for _, l := range public {
+		draining.Go(func() { l.drain(s.cfg.StopTimeout) })
+	}
+	draining.Wait()
+	return background.Stop()
+}
+
+// listen opens all addresses or none. The public ones are drained at a stop, while the private ones keep reporting.
+func (s *Server) listen(ctx context.Context) (public, private []*listener, err error) {
+	open := func(purpose, address string) *listener {
+		if address == "" || err != nil {
+			return nil
+		}
+		socket, listenErr := s.cfg.Listen(ctx, address)
+		if listenErr != nil {
+			err = fmt.Errorf("gateway: cannot serve %s at %q, want a free HOST:PORT of this machine: %w", purpose, address, listenErr)
+			return nil
+		}
+		return newListener(socket, s.cfg.Logger)
+	}
+	if l := open("clients", s.cfg.Address); l != nil {
+		l.handler, l.server.TLSConfig = s, s.tlsConfig(l.log)
+		public = append(public, l)
+	}
+	if l := open("the redirect", s.cfg.RedirectAddress); l != nil {
+		l.handler = s.redirect(public[0].socket.Addr())
+		if s.cfg.WrapRedirect != nil {
+			l.handler = s.cfg.WrapRedirect(l.handler)
+		}
+		l.limitRequests()
+		public = append(public, l)
+	}
+	if l := open("metrics", s.cfg.MetricsAddress); l != nil {
+		l.handler = s.monitoring()
+		l.limitRequests()
+		private = append(private, l)
+	}
+	if err != nil {
+		for _, l := range public {
+			_ = l.socket.Close() // it has served nothing
+		}
+	}
+	return public, private, err
+}
+
+// tlsConfig returns nil for a server without TLS.
+func (s *Server) tlsConfig(log *zap.Logger) *tls.Config {
+	cfg := s.cfg.TLS.Clone()
+	if s.certificate != nil {
+		cfg = cmp.Or(cfg, &tls.Config{})
+		cfg.GetCertificate = s.certificate.get
+	} else if cfg != nil && cfg.GetCertificate != nil {
+		get := cfg.GetCertificate
+		cfg.GetCertificate = func(hello *tls.ClientHelloInfo) (*tls.Certificate, error) {
+			cert, err := get(hello)
+			if err != nil {
+				log.Warn("cannot get a TLS certificate", zap.String("host", hello.ServerName), zap.Error(err))
+			}
+			return cert, err
+		}
+	}
+	return cfg
+}
+
+func (s *Server) monitoring() http.Handler {
+	routes := http.NewServeMux()
+	routes.Handle("GET /metrics", promhttp.HandlerFor(s.cfg.Metrics.(prometheus.Gatherer), promhttp.HandlerOpts{}))
+	routes.HandleFunc("GET /healthz", func(w http.ResponseWriter, _ *http.Request) { fmt.Fprintln(w, "ok") })
+	routes.HandleFunc("GET /readyz", func(w http.ResponseWriter, _ *http.Request) {
+		s.probed.Store(true)
+		switch {
+		case rungroup.IsClosed(s.stopping):
+			http.Error(w, "the gateway is stopping", http.StatusServiceUnavailable)
+		case !rungroup.IsClosed(s.ready):
+			http.Error(w, "the gateway has not yet read from the control plane", http.StatusServiceUnavailable)
+		default:
+			fmt.Fprintln(w, "ok")
+		}
+	})
+	return routes
+}
+
+// becomeReady waits for the caches, and for a first response of the control plane.
+func (s *Server) becomeReady(ctx context.Context) {
+	for _, informer := range s.informers {
+		if informer.Wait(ctx) != nil {
+			return
+		}
+	}
+	close(s.synced)
+	failures := rungroup.NewFailures(s.cfg.Logger)
+	rungroup.Retry(ctx, func() bool {
+		attempt, cancel := context.WithTimeout(ctx, contactTimeout)
+		defer cancel()
+		_, err := s.gateway.units.List(attempt, client.Cached(), func(r *client.Request) { r.List.Limit = 1 })
+		if err == nil || apierrors.IsForbidden(err) { // a gateway may have its permissions in only some namespaces
+			close(s.ready)
+			return true
+		}
+		if ctx.Err() == nil {
+			failures.Report("the gateway's first request to the control plane", err)
+		}
+		return false
+	})
+}
+
+// Ready waits until Run has opened the addresses, reached the control plane and filled the caches. It fails if the server stops first.
+// A server then stays ready until it stops, since it also serves while the control plane is away.
+func (s *Server) Ready(ctx context.Context) error {
+	select {
+	case <-s.ready:
+	case <-s.stopping:
+	case <-ctx.Done():
+		return ctx.Err()
+	}
+	if rungroup.IsClosed(s.stopping) {
+		return errors.New("gateway: the server has stopped")
+	}
+	return nil
+}
+
+// ServeHTTP serves a request as if it had come to Address. It needs Run, which does not wait for such requests when it stops.
+func (s *Server) ServeHTTP(w http.ResponseWriter, r *http.Request) {
+	if s.domain.name != "" {
+		subdomain, contained := s.domain.locate(r.Host)
+		if !contained {
+			s.reject(w, r, errOtherHost)
+			return
+		}
+		r = r.WithContext(context.WithValue(r.Context(), subdomainKey{}, subdomain))
+	}
+	if !rungroup.IsClosed(s.synced) && !s.awaitCaches() {
+		s.reject(w, r, errNoAPI) // an empty cache would turn every request into a 404
+		return
+	}
+	s.handler.ServeHTTP(w, r)
+}
+
+func (s *Server) awaitCaches() bool {
+	grace := time.NewTimer(time.Until(s.created.Add(startGrace)))
+	defer grace.Stop()
+	select {
+	case <-s.synced:
+	case <-grace.C:
+	}
+	return len(s.informers) == 0 || rungroup.IsClosed(s.synced)
+}

@@ -1,0 +1,95 @@
+package gateway
+
+import (
+	"cmp"
+	"context"
+	"crypto/tls"
+	"errors"
+	"fmt"
+	"net"
+	"net/http"
+	"time"
+
+	"github.com/prometheus/client_golang/prometheus"
+	"github.com/prometheus/client_golang/prometheus/collectors"
+	"go.uber.org/zap"
+)
+
+// ServerConfig has the settings of a Server. The zero value works.
+type ServerConfig struct {
+	// Config has the limits, the Logger and the like. Its Sets defaults to the kind that the parts declare for the units.
+	Config
+
+	// Address is the host:port at which clients are served: HTTPS with CertFile or TLS, and otherwise HTTP. Both have HTTP/1.1 and HTTP/2.
+	// Empty means none, for a Server that you use as an http.Handler.
+	Address string
+
+	// Domain is the host at which clients reach the server, such as apps.example.com, with a port unless that is the default. Requests for
+	// other hosts than it and its subdomains get 421, whatever their port. See also [Subdomain]. Empty allows all hosts.
+	Domain string
+
+	// CertFile and KeyFile have a certificate with its chain, and its key, in PEM. Set both or neither. They are loaded again within a few
+	// seconds of a change. If they are then unreadable, incomplete or no pair, or the certificate is outside its validity, the previous one
+	// stays in use and the Logger gets an error.
+	CertFile, KeyFile string
+
+	// TLS provides the certificates in place of those files, usually by its function GetCertificate. With the files, it has only further
+	// settings, such as ClientAuth. The server uses a copy. Nil means the defaults.
+	TLS *tls.Config
+
+	// RedirectAddress serves HTTP, and redirects each request to HTTPS with 308: to the port of Domain, or without a Domain to that of
+	// Address. Empty means none.
+	RedirectAddress string
+
+	// WrapRedirect wraps the handler of RedirectAddress, such as with the HTTPHandler of an autocert.Manager. It may be nil.
+	WrapRedirect func(redirect http.Handler) http.Handler
+
+	// MetricsAddress serves /metrics, /readyz and /healthz, without TLS or authentication. Keep it from tenants: the metrics name them all.
+	// Metrics must then be a prometheus.Gatherer, or nil for a new registry with the process's metrics. Empty means none.
+	MetricsAddress string
+
+	// StopDelay is how long a server that stops keeps accepting connections while /readyz fails, so that a load balancer notices first.
+	// 0 means 5 s if /readyz has ever been requested, and otherwise none. A negative value means none.
+	StopDelay time.Duration
+
+	// StopTimeout is how long requests may then take to finish, before they are cut off. 0 means 30 s.
+	StopTimeout time.Duration
+
+	// Listen opens each of the addresses, such as for socket activation, or to learn a port. Nil listens on TCP.
+	Listen func(ctx context.Context, address string) (net.Listener, error)
+}
+
+func (c *ServerConfig) complete() error {
+	hasFunction := c.TLS != nil && (c.TLS.GetCertificate != nil || len(c.TLS.Certificates) > 0)
+	switch {
+	case (c.CertFile == "") != (c.KeyFile == ""):
+		return errors.New("gateway: set both CertFile and KeyFile, or neither")
+	case c.CertFile != "" && hasFunction:
+		return errors.New("gateway: both CertFile and TLS provide a certificate: use one of them")
+	case c.CertFile == "" && c.TLS != nil && !hasFunction && c.TLS.GetConfigForClient == nil:
+		return errors.New("gateway: TLS has no certificate: set its GetCertificate, or CertFile and KeyFile")
+	case c.Address == "" && (c.CertFile != "" || c.TLS != nil):
+		return errors.New("gateway: Address: required with a certificate")
+	case c.RedirectAddress != "" && c.CertFile == "" && c.TLS == nil:
+		return errors.New("gateway: a redirect to HTTPS needs a certificate: set CertFile and KeyFile, or TLS")
+	case c.StopTimeout < 0:
+		return fmt.Errorf("gateway: StopTimeout: %s, want a positive duration, or 0 for 30s", c.StopTimeout)
+	}
+	c.StopTimeout, c.Logger = cmp.Or(c.StopTimeout, 30*time.Second), cmp.Or(c.Logger, zap.NewNop())
+	if c.Listen == nil {
+		c.Listen = func(ctx context.Context, address string) (net.Listener, error) {
+			return new(net.ListenConfig).Listen(ctx, "tcp", address)
+		}
+	}
+	if c.MetricsAddress == "" {
+		return nil
+	}
+	if c.Metrics == nil {
+		c.Metrics = prometheus.NewRegistry()
+		c.Metrics.MustRegister(collectors.NewGoCollector(), collectors.NewProcessCollector(collectors.ProcessCollectorOpts{}))
+	}
+	if _, ok := c.Metrics.(prometheus.Gatherer); !ok {
+		return fmt.Errorf("gateway: Metrics: a %T, want a prometheus.Gatherer for MetricsAddress, such as a Registry", c.Metrics)
+	}
+	return nil
+}
