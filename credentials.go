@@ -131,3 +131,8 @@ func (c *Cluster) HeldEnrollments(ctx context.Context) ([]agent.HeldEnrollment, 
 func (c *Cluster) DecideEnrollment(ctx context.Context, id string, d agent.Decision) error {
 	return c.core.DecideEnrollment(ctx, id, d)
 }
+
+// GatewayToken creates a bootstrap token with which gateways can join for the given time; see [controlplane.ControlPlane.GatewayToken].
+func (c *Cluster) GatewayToken(ctx context.Context, valid time.Duration) (string, error) {
+	return c.core.GatewayToken(ctx, valid)
+}

@@ -28,6 +28,14 @@ import (
 
 // handle serves a request to a kind.Handler.
 func (s *Server) handle(ctx context.Context, user authn.User, req *client.Request) (_ *client.Response, err error) {
+	if intercept := private.Of(s).Intercept; intercept != nil {
+		switch handled, err := intercept(ctx, user, req); {
+		case err != nil:
+			return nil, err
+		case handled:
+			return &client.Response{Body: http.NoBody}, nil
+		}
+	}
 	if s.cfg.Audit.InProcess(writes(req.Verb)) {
 		var record *audit.Record
 		ctx, record = s.record(ctx, user, req)

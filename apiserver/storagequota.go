@@ -12,6 +12,7 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
 	"github.com/keelson-dev/keelson/apiserver/authn"
+	"github.com/keelson-dev/keelson/apiserver/client"
 	"github.com/keelson-dev/keelson/apiserver/internal/objectmeta"
 	"github.com/keelson-dev/keelson/apiserver/kind"
 	"github.com/keelson-dev/keelson/internal/host/heapsize"
@@ -64,6 +65,10 @@ type privateServer = private.Fields[struct {
 
 	// StretchBookmarks returns the interval of the bookmarks in a user's long watches. It may be nil. Set it before Run.
 	StretchBookmarks func(user authn.User, usual time.Duration) time.Duration
+
+	// Intercept serves the Calls in this process that no kind has a handler for, and authorizes them itself. Their responses have no body.
+	// It may be nil. Set it before Run.
+	Intercept func(ctx context.Context, user authn.User, req *client.Request) (handled bool, _ error)
 
 	// OnDelete is called concurrently once a request has deleted an object, or begun its deletion. old is of the version k. It may be nil.
 	// Set it before Run.

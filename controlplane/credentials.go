@@ -45,3 +45,9 @@ func (c *ControlPlane) Servers(ctx context.Context) ([]string, error) { return c
 func (c *ControlPlane) AgentToken(ctx context.Context, k *kind.Kind, valid time.Duration) (string, error) {
 	return c.LimitedAgentToken(ctx, k, valid, agent.TokenLimits{})
 }
+
+// GatewayToken creates a bootstrap token with which gateways can join for the given time; see gateway.Join. No agent can join with it.
+// Its holder gets the permissions of the group keelson:gateways. It needs Config.Agents, and fails while a member runs an earlier release.
+func (c *ControlPlane) GatewayToken(ctx context.Context, valid time.Duration) (string, error) {
+	return coreOf(c).GatewayToken(ctx, valid)
+}

@@ -44,6 +44,8 @@ type Gateway struct {
 	heldBytes         atomic.Int64              // see grpcBody
 	reclaimedAt       atomic.Pointer[time.Time] // see reclaim
 
+	reporter *reporter
+
 	metrics *metrics    // may be nil
 	waking  syncmap.Map // the UIDs of the units whose wake-up a dial is timing
 }
@@ -228,6 +230,7 @@ func New(c client.Client, units *kind.Kind, route Route, cfg Config) (*Gateway, 
 		endpoints: &endpoints{current: map[endpointKey]*endpoint{}},
 	}
 	g.views = &views{client: c, units: units, sets: cfg.Sets, status: status, log: cfg.Logger, watches: make(chan struct{}, maxWatches)}
+	g.reporter = &reporter{client: c, log: cfg.Logger}
 	if g.metrics, err = registerMetrics(cfg.Metrics, units); err != nil {
 		return nil, err
 	}
@@ -248,6 +251,7 @@ func (g *Gateway) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 // Close closes the connections and watches that are not in use, which otherwise expire. Requests are not interrupted.
 func (g *Gateway) Close() error {
 	g.views.close()
+	g.reporter.close()
 	g.closeIdleConnections()
 	return nil
 }

@@ -67,4 +67,7 @@ func (g *Gateway) finish(e *exchange) {
 		g.logFailure(e, e.outcome.code, body.err)
 	}
 	e.meter.end(e.outcome)
+	if e.target.Set != "" {
+		g.reporter.schedule()
+	}
 }

@@ -172,10 +172,10 @@ type TokenRequest struct {
 	TTL metav1.Duration `json:"ttl"`
 }
 
-// JoinTokenRequest asks for a token for nodes or agents.
+// JoinTokenRequest asks for a token for nodes, agents or gateways.
 type JoinTokenRequest struct {
 	TokenRequest
-	Resource string `json:"resource"` // "nodes", or that of a kind of agents, such as runners.example.com
+	Resource string `json:"resource"` // "nodes", gatewayapi.Resource, or that of a kind of agents, such as runners.example.com
 
 	Limits agentapi.TokenLimits `json:"limits,omitzero"` // only for agents
 }

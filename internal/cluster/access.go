@@ -9,6 +9,7 @@ import (
 	"github.com/keelson-dev/keelson/apiserver/authz/guard"
 	"github.com/keelson-dev/keelson/apiserver/client"
 	"github.com/keelson-dev/keelson/internal/cluster/clusterpki"
+	"github.com/keelson-dev/keelson/internal/cluster/gateways"
 )
 
 // access is who may do what: the authorizers, and the admission plugins that check what an authorizer cannot see.
@@ -25,7 +26,7 @@ func (c *Core) newAccess(self client.Client) *access {
 		authorizers = append(authorizers, authz.NewNodes(self))
 	}
 	if agents {
-		authorizers = append(authorizers, c.agents)
+		authorizers = append(authorizers, c.agents, gateways.Authorizer{})
 	}
 	rbac := authz.NewRBAC(self)
 	a := &access{authorizer: authz.Union(append(authorizers, rbac)...)}

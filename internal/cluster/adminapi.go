@@ -20,6 +20,7 @@ import (
 	"github.com/keelson-dev/keelson/apiserver/wire"
 	"github.com/keelson-dev/keelson/internal/adminapi"
 	"github.com/keelson-dev/keelson/internal/agentapi"
+	"github.com/keelson-dev/keelson/internal/agentapi/gatewayapi"
 	"github.com/keelson-dev/keelson/internal/certs/trust"
 	"github.com/keelson-dev/keelson/internal/cluster/clusterpki"
 	"github.com/keelson-dev/keelson/internal/cluster/membership"
@@ -51,6 +52,8 @@ func (c *Core) adminRoute(path string) adminRoute {
 		return adminRoute{methods: "GET", serve: c.serveCapacity, authorizes: true, inProcess: true}
 	case adminapi.ChartsPath:
 		return adminRoute{methods: "GET", serve: c.serveCharts, authorizes: true, inProcess: true}
+	case gatewayapi.ReportPath:
+		return adminRoute{methods: "GET or POST", serve: c.serveGateway, authorizes: true, inProcess: true}
 	case adminapi.JoinTokensPath:
 		return adminRoute{methods: "POST", serve: c.serveJoinToken, authorizes: true}
 	case adminapi.CAPath:

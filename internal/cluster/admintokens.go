@@ -13,6 +13,7 @@ import (
 	"github.com/keelson-dev/keelson/apiserver/authn"
 	"github.com/keelson-dev/keelson/apiserver/authz"
 	"github.com/keelson-dev/keelson/internal/adminapi"
+	"github.com/keelson-dev/keelson/internal/agentapi/gatewayapi"
 	"github.com/keelson-dev/keelson/internal/cluster/clusterpki"
 	"github.com/keelson-dev/keelson/internal/cluster/membership"
 )
@@ -123,11 +124,15 @@ func (c *Core) joinToken(r *http.Request, user authn.User, request adminapi.Join
 	if c.nodeToken != nil {
 		known = append(known, "nodes")
 	}
-	if c.nodeToken == nil || request.Resource != "nodes" {
+	forGateways := request.Resource == gatewayapi.Resource
+	if !forGateways && (c.nodeToken == nil || request.Resource != "nodes") {
 		return "", fmt.Errorf("%w: resource is %q, but this cluster's machines are %q", clusterpki.ErrInvalid, request.Resource, known)
 	}
 	if !request.Limits.IsZero() {
 		return "", fmt.Errorf("%w: only a token for agents can have limits", clusterpki.ErrInvalid)
+	}
+	if forGateways {
+		return c.GatewayToken(r.Context(), request.TTL.Duration)
 	}
 	if err := c.requireAdministrator(r, user); err != nil { // the first such token also creates RBAC roles
 		return "", err

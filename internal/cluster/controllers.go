@@ -21,9 +21,11 @@ import (
 	"github.com/keelson-dev/keelson/controller/garbage"
 	"github.com/keelson-dev/keelson/controller/namespace"
 	"github.com/keelson-dev/keelson/internal/adminapi/problems"
+	"github.com/keelson-dev/keelson/internal/agentapi/gatewayapi"
 	"github.com/keelson-dev/keelson/internal/certs/trust"
 	"github.com/keelson-dev/keelson/internal/cluster/agents/fleet"
 	"github.com/keelson-dev/keelson/internal/cluster/clusterpki"
+	"github.com/keelson-dev/keelson/internal/cluster/gateways"
 	"github.com/keelson-dev/keelson/internal/cluster/membership"
 	"github.com/keelson-dev/keelson/internal/rungroup"
 	"github.com/keelson-dev/keelson/scheduler"
@@ -49,6 +51,7 @@ type Term struct {
 
 	pools    map[string]*scheduler.Scheduler // those of declared units, by the resource of their agents
 	problems *problems.Keeper
+	gateways *gateways.Monitor // nil without agents
 }
 
 // coreControllers are the built-in controllers that every kind of control plane has.
@@ -86,6 +89,7 @@ func (c *Core) addSigner(t *Term) error {
 	}
 	if len(c.cfg.Agents) > 0 {
 		cfg.Signers = c.agents.Enrollment.Signers()
+		cfg.Signers[gatewayapi.Signer] = gateways.Signer{}
 	}
 	return certificate.New(t.Manager, cfg)
 }
@@ -162,6 +166,9 @@ func (c *Core) NewTerm() error {
 	}
 	if err == nil {
 		t.pools, err = c.agents.NewSchedulers(c.As("kube-scheduler"), c.log.Named("scheduler"), c.cfg.TracerProvider)
+	}
+	if err == nil && len(c.cfg.Agents) > 0 {
+		t.gateways, err = c.newGatewayMonitor(m)
 	}
 	if err == nil {
 		t.problems, err = c.newKeeper(m)

@@ -22,6 +22,7 @@ const (
 	explainPath  = "/explain"  // with an explainQuery: adminapi.Explanation
 	capacityPath = "/capacity" // with a capacityQuery: adminapi.Capacity
 	chartsPath   = "/charts"   // with a chartsQuery: adminapi.Charts
+	gatewayPath  = "/gateway"  // with a gateways.Received
 )
 
 const (
@@ -152,6 +153,8 @@ func (c *Core) serveMember(w http.ResponseWriter, r *http.Request) {
 		response, err = answer(c, r, c.capacity)
 	case chartsPath:
 		response, err = answer(c, r, c.charts)
+	case gatewayPath:
+		response, err = answer(c, r, c.receiveReport)
 	default:
 		w.WriteHeader(http.StatusNotFound)
 		return

@@ -79,6 +79,7 @@ func (c *Core) NewServer(cfg apiserver.Config) (err error) {
 		for _, pool := range c.cfg.Agents {
 			private.Of(c.Server).MachineKinds = append(private.Of(c.Server).MachineKinds, pool.Kind)
 		}
+		private.Of(c.Server).Intercept = c.interceptReport
 		c.agents.AllowClaims(c.Server.Client)
 		c.agents.AllowTokens(c.AccountKeys, c.Credentials)
 	}

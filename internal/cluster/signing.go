@@ -16,6 +16,7 @@ import (
 	"github.com/keelson-dev/keelson/apiserver/client"
 	"github.com/keelson-dev/keelson/apiserver/kind"
 	"github.com/keelson-dev/keelson/controller"
+	"github.com/keelson-dev/keelson/internal/agentapi/gatewayapi"
 	"github.com/keelson-dev/keelson/internal/cluster/agents/enrollment"
 	"github.com/keelson-dev/keelson/internal/cluster/agents/fleet"
 	"github.com/keelson-dev/keelson/internal/cluster/clusterpki"
@@ -26,7 +27,7 @@ const (
 	servingNameLabel = "node-restriction.kubernetes.io/serving-name"
 
 	// A token's request for the name of a Ready node waits this long: the machine may have lost its certificate, and then its
-	// Node is about to become not ready.
+	// Node is about to become not ready. The same holds for a running gateway.
 	takeoverWait  = 2 * time.Minute
 	takeoverCheck = 5 * time.Second
 )
@@ -63,16 +64,30 @@ func (c *Core) restrictSigning(ctx context.Context, req *certificatesv1.Certific
 	if newer, err := c.tokenIsNewer(ctx, requester.Name, cr.RevokedAt(subject)); err != nil || !newer {
 		return subject + " was revoked: joining again takes a token that was created after that", 0, err
 	}
-	if spec.SignerName != certificatesv1.KubeAPIServerClientKubeletSignerName || !c.Serves("nodes") {
-		return "", 0, nil
-	}
-	switch other, err := client.For(c.As("apiserver"), kind.Node).Get(ctx, "", node); {
-	case err != nil || !controller.NodeReady(other):
-		return "", 0, client.IgnoreNotFound(err)
-	case time.Since(req.CreationTimestamp.Time) < takeoverWait:
+	denial, err = c.nameInUse(ctx, spec.SignerName, subject)
+	if denial != "" && time.Since(req.CreationTimestamp.Time) < takeoverWait {
 		return "", takeoverCheck, nil
 	}
-	return fmt.Sprintf("the cluster has a node %s, which is ready: choose another name, or stop that node", node), 0, nil
+	return denial, 0, err
+}
+
+// nameInUse returns why a token cannot have the certificate of a node or a gateway that is alive, or "".
+func (c *Core) nameInUse(ctx context.Context, signer, subject string) (denial string, _ error) {
+	switch {
+	case signer == gatewayapi.Signer:
+		r, err := c.gatewayRecord(ctx, strings.TrimPrefix(subject, gatewayapi.UserPrefix))
+		if r.State != gatewayapi.Running {
+			return "", err
+		}
+		return fmt.Sprintf("the cluster has a gateway %s, which is running: choose another name, or stop that gateway", r.Name), nil
+	case signer == certificatesv1.KubeAPIServerClientKubeletSignerName && c.Serves("nodes"):
+		node, err := client.For(c.As("apiserver"), kind.Node).Get(ctx, "", strings.TrimPrefix(subject, clusterpki.NodeUserPrefix))
+		if err != nil || !controller.NodeReady(node) {
+			return "", client.IgnoreNotFound(err)
+		}
+		return fmt.Sprintf("the cluster has a node %s, which is ready: choose another name, or stop that node", node.Name), nil
+	}
+	return "", nil
 }
 
 // tokenIsNewer reports whether a user is a bootstrap token that was created after a revision, or the revision is 0.

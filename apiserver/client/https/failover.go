@@ -12,6 +12,7 @@ import (
 
 	"github.com/keelson-dev/keelson/apiserver/client"
 	"github.com/keelson-dev/keelson/internal/conn/dialog"
+	"github.com/keelson-dev/keelson/internal/conn/urgent"
 	"github.com/keelson-dev/keelson/internal/private"
 	"github.com/keelson-dev/keelson/internal/telemetry/tracing"
 )
@@ -59,7 +60,7 @@ func (c *Client) send(ctx context.Context, m *message) (*http.Response, error) {
 			drain(resp.Body)
 		}
 		if silent || resp.StatusCode == http.StatusServiceUnavailable {
-			if !abandoned(ctx) {
+			if !abandoned(ctx) && !urgent.IsOptional(ctx) {
 				c.servers.leave(at, err)
 			}
 			unsent := errors.As(err, new(*dialError))

@@ -26,6 +26,7 @@ import (
 	"github.com/keelson-dev/keelson/cli/internal/cmdline"
 	"github.com/keelson-dev/keelson/internal/adminapi"
 	"github.com/keelson-dev/keelson/internal/agentapi"
+	"github.com/keelson-dev/keelson/internal/agentapi/gatewayapi"
 )
 
 const (
@@ -49,15 +50,26 @@ func (p *Program) joiners() (names []string) {
 	if p.Pods {
 		names = append(names, "node")
 	}
+	if p.admitsGateways() {
+		names = append(names, "gateway")
+	}
 	return append(names, "member")
 }
 
-// joinResource returns the resource of the nodes or agents that a word names.
+// admitsGateways reports whether the word gateway means one. It keeps its meaning in an application that has agents of that name.
+func (p *Program) admitsGateways() bool {
+	_, err := findKind(p.agentKinds(), "gateway")
+	return len(p.agentKinds()) > 0 && err != nil
+}
+
+// joinResource returns the resource of the nodes, agents or gateways that a word names.
 func (p *Program) joinResource(word string) (string, error) {
 	agents := p.agentKinds()
 	switch {
 	case word == "node" && p.Pods:
 		return "nodes", nil
+	case word == gatewayapi.Resource, word == "gateway" && p.admitsGateways():
+		return gatewayapi.Resource, nil
 	case word == "agent" && len(agents) == 1:
 		return agents[0].String(), nil
 	case word == "agent" && p.Agent != nil && p.Agent.Kind != nil:
@@ -92,13 +104,14 @@ A member is a further control plane, so its token gives access to everything.`,
 		if *ttl < time.Second {
 			return usagef("--ttl %s: want at least a second", *ttl)
 		}
-		if !limits.IsZero() && (args[0] == "member" || args[0] == "node" && p.Pods) {
+		resource, err := p.joinResource(args[0])
+		forAgents := args[0] != "member" && resource != "nodes" && resource != gatewayapi.Resource
+		if !limits.IsZero() && !forAgents {
 			return usagef("--name, --uses and --labels apply only to a token for agents")
 		}
 		validity := adminapi.TokenRequest{TTL: metav1.Duration{Duration: *ttl}}
 		path, request := adminapi.MemberTokensPath, any(validity)
 		if args[0] != "member" {
-			resource, err := p.joinResource(args[0])
 			if err != nil {
 				return err
 			}
@@ -109,6 +122,9 @@ A member is a further control plane, so its token gives access to everything.`,
 		}
 		var token adminapi.Token
 		if err := r.call(ctx, http.MethodPost, path, request, &token); err != nil {
+			if resource == gatewayapi.Resource && apierrors.IsBadRequest(err) {
+				return fmt.Errorf("gateways can join only members of this release that have agents: %w", err)
+			}
 			return err
 		}
 		if args[0] != "member" {
@@ -166,7 +182,7 @@ func (p *Program) tokenList() *cobra.Command {
 	})
 }
 
-// bootstrapTokens returns the valid tokens of agents and nodes.
+// bootstrapTokens returns the valid tokens of agents, nodes and gateways.
 func (r *remote) bootstrapTokens(ctx context.Context) ([]listedToken, error) {
 	ofType := client.Fields(fields.OneTermEqualSelector("type", string(corev1.SecretTypeBootstrapToken)))
 	secrets, err := client.For(r.client, kind.Secret).List(ctx, client.InNamespace(metav1.NamespaceSystem), ofType)
@@ -181,6 +197,9 @@ func (r *remote) bootstrapTokens(ctx context.Context) ([]listedToken, error) {
 			if t.Expires, err = time.Parse(time.RFC3339, text); err != nil || t.Expires.Before(time.Now()) {
 				continue
 			}
+		}
+		if string(s.Data["auth-extra-groups"]) == gatewayapi.TokenGroup {
+			t.For = "gateway"
 		}
 		if resource, ok := strings.CutPrefix(string(s.Data["auth-extra-groups"]), agentapi.TokenGroupPrefix); ok {
 			t.For = strings.ReplaceAll(strings.TrimSuffix(resource, agentapi.LimitedSuffix), ":", ".")

@@ -21,7 +21,7 @@ import (
 
 // Profile describes a certificate and how to request it.
 type Profile struct {
-	Holder     string // "node" or "agent", for messages and the names of requests
+	Holder     string // "node", "agent" or "gateway", for messages and the names of requests
 	CommonName string
 	Signer     string
 	DNSName    string // of a serving certificate; empty for a client certificate

@@ -26,7 +26,8 @@ const pendingFile = "pending.key"
 // Enroll is like Obtain for a client with a token or an expired certificate. The request inherits nothing from the current certificate.
 // Another call with the same token continues it, even after a restart: an operator sees one request, and a token counts one use.
 //
-// serving loses its certificate, which may be revoked, and gets the one that comes with the response, if any.
+// serving loses its certificate, which may be revoked, and gets the one that comes with the response, if any. It is c for a holder
+// without a serving certificate.
 func (c *Certificate) Enroll(ctx context.Context, cl client.Client, token string, serving *Certificate) error {
 	unlock, err := c.lock(ctx)
 	if err != nil {
@@ -55,6 +56,9 @@ func (c *Certificate) Enroll(ctx context.Context, cl client.Client, token string
 		return err
 	}
 	c.dropPendingKey()
+	if serving == c {
+		return nil
+	}
 	serving.Forget()
 	for _, cond := range status.Conditions {
 		if cond.Type == agentapi.ServingCondition {

@@ -20,6 +20,7 @@ import (
 	"github.com/keelson-dev/keelson/internal/agentapi"
 	"github.com/keelson-dev/keelson/internal/cluster/agents/enrollment"
 	"github.com/keelson-dev/keelson/internal/cluster/agents/fleet"
+	"github.com/keelson-dev/keelson/internal/cluster/gateways"
 )
 
 // Admission returns the plugin that keeps agents to their own objects. Like NodeRestriction, it also limits what RBAC
@@ -92,6 +93,9 @@ func (p *Pools) completeLease(r *admission.Request, lease *coordinationv1.Lease)
 
 // restrict returns why a write is denied, or "".
 func (p *Pools) restrict(ctx context.Context, r *admission.Request) (denial string, err error) {
+	if denial := gateways.Restrict(r); denial != "" {
+		return denial, nil
+	}
 	id, agent := agentapi.Parse(r.User.Name, r.User.Groups)
 	if csr, ok := r.Object.(*certificatesv1.CertificateSigningRequest); ok && (agent || enrollment.HasToken(&r.User)) {
 		if signer := csr.Spec.SignerName; signer != agentapi.ClientSigner && signer != agentapi.ServingSigner {

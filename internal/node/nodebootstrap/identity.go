@@ -64,7 +64,8 @@ type Identity struct {
 	announced        atomic.Pointer[announcement] // nil unless one is current
 	pace             atomic.Int64                 // an agentapi.Pace
 	members          atomic.Int64                 // how many control planes were last discovered
-	own, serving     *certrotation.Certificate
+	own, serving     *certrotation.Certificate    // the same if the joiner has no serving certificate
+	clients          []*https.Client              // Client, Anonymous and those of NewClient
 	clock            clusterClock
 	announcedServers atomic.Pointer[string] // the version that was last announced
 	bypassed         syncmap.Map            // its keys are the addresses that are dialed directly before HTTPS_PROXY is tried
@@ -102,13 +103,15 @@ func Open(ctx context.Context, cfg Config) (_ *Identity, err error) {
 	if id.own, err = certrotation.Open(id.dir, cfg.Joiner.Client, nil, cfg.Logger); err != nil {
 		return nil, err
 	}
-	if id.serving, err = certrotation.Open(id.dir, cfg.Joiner.Serving, id.own, cfg.Logger); err != nil {
+	if id.serving = id.own; cfg.Joiner.Serving.Signer != "" {
+		if id.serving, err = certrotation.Open(id.dir, cfg.Joiner.Serving, id.own, cfg.Logger); err != nil {
+			return nil, err
+		}
+	}
+	if id.Client, err = id.addClient(https.Config{Certificate: id.own.Certificate, Observe: id.registerMetrics(cfg.Metrics)}); err != nil {
 		return nil, err
 	}
-	if id.Client, err = id.connect(https.Config{Certificate: id.own.Certificate, Observe: id.registerMetrics(cfg.Metrics)}); err != nil {
-		return nil, err
-	}
-	if id.Anonymous, err = id.connect(https.Config{}); err != nil {
+	if id.Anonymous, err = id.addClient(https.Config{}); err != nil {
 		return nil, err
 	}
 	id.trust.Store(newTrust("", ""))
@@ -188,6 +191,20 @@ func (id *Identity) loadCA(ctx context.Context) error {
 	return id.saveTrust(fetched)
 }
 
+// NewClient returns a client like Client, with connections of its own. Call it before Run. Close closes it.
+func (id *Identity) NewClient() (*https.Client, error) {
+	return id.addClient(https.Config{Certificate: id.own.Certificate})
+}
+
+// addClient returns a client that follows the control planes.
+func (id *Identity) addClient(cfg https.Config) (*https.Client, error) {
+	c, err := id.connect(cfg)
+	if err == nil {
+		id.clients = append(id.clients, c)
+	}
+	return c, err
+}
+
 // connect returns a client for all known control planes.
 func (id *Identity) connect(cfg https.Config) (*https.Client, error) {
 	all := id.ordered(id.savedServers())
@@ -257,10 +274,8 @@ func (id *Identity) ServerTLS() *tls.Config {
 // Close closes the connections and the directory.
 func (id *Identity) Close() error {
 	var errs []error
-	for _, c := range []*https.Client{id.Client, id.Anonymous} {
-		if c != nil {
-			errs = append(errs, c.Close())
-		}
+	for _, c := range id.clients {
+		errs = append(errs, c.Close())
 	}
 	return errors.Join(append(errs, id.dir.Close())...)
 }

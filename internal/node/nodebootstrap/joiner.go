@@ -18,11 +18,11 @@ import (
 	"github.com/keelson-dev/keelson/internal/certs/certrotation"
 )
 
-// Joiner is a node or an agent.
+// Joiner is a node, an agent or a gateway.
 type Joiner struct {
 	Name            string
-	TokenSource     string // the method and the command that create its tokens, for errors
-	Client, Serving certrotation.Profile
+	TokenSource     string               // the method and the command that create its tokens, for errors
+	Client, Serving certrotation.Profile // Serving has no Signer if the joiner needs no such certificate
 
 	// DisableCompression is for a joiner that reads few objects. A compressed watch costs both ends more than it saves then.
 	DisableCompression bool

@@ -72,7 +72,9 @@ func (id *Identity) Run(ctx context.Context) error {
 	for id.awaitAcceptance(ctx) {
 		g := rungroup.New(ctx)
 		g.Go("client certificate", func(ctx context.Context) error { return id.own.Run(ctx, id.Client) })
-		g.Go("serving certificate", func(ctx context.Context) error { return id.serving.Run(ctx, id.Client) })
+		if id.serving != id.own {
+			g.Go("serving certificate", func(ctx context.Context) error { return id.serving.Run(ctx, id.Client) })
+		}
 		g.Go("control planes", id.followServers)
 		if id.cfg.Joiner.WatchesServers {
 			g.Go("changes of control planes", id.watchServers)
@@ -171,7 +173,7 @@ func (id *Identity) describeLoss() string {
 }
 
 func (id *Identity) canServe() bool {
-	return id.serving.Valid() && slices.Equal(id.serving.Groups(), id.own.Groups())
+	return id.serving == id.own || (id.serving.Valid() && slices.Equal(id.serving.Groups(), id.own.Groups()))
 }
 
 func (id *Identity) obtainServing(ctx context.Context) error {

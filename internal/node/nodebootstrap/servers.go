@@ -66,8 +66,10 @@ func (id *Identity) followServers(ctx context.Context) error {
 			all = all[:min(len(all), max(maxServers, len(live)))]
 			if !applied || !slices.Equal(all, known) {
 				ordered := slices.Concat(id.ordered(live), all[len(live):])
-				err = errors.Join(id.Client.SetServers(ordered...), id.Anonymous.SetServers(ordered...),
-					files.Replace(id.dir, serversFile, []byte(strings.Join(all, "\n")+"\n"), 0o600))
+				for _, c := range id.clients {
+					err = errors.Join(err, c.SetServers(ordered...))
+				}
+				err = errors.Join(err, files.Replace(id.dir, serversFile, []byte(strings.Join(all, "\n")+"\n"), 0o600))
 				known, applied = all, err == nil
 			}
 		}

@@ -167,8 +167,14 @@ var rules = []rule{
 		"agent", "apiserver/authn", "apiserver/client", "apiserver/kind", "controller/certificate", "internal/agentapi",
 		"internal/cluster/agents/fleet", "controller",
 	}, "it knows no units"},
+	{"internal/agentapi/gatewayapi", []string{"apiserver/client", "apiserver/kind", "internal/conn/wellknown"},
+		"gateways, control planes and their command line all import it"},
+	{"internal/cluster/gateways", []string{
+		"apiserver/admission", "apiserver/authn", "apiserver/authz", "apiserver/client", "apiserver/kind", "controller",
+		"internal/agentapi/gatewayapi", "internal/conn/wellknown", "internal/rungroup",
+	}, "it knows gateways by their certificates and reports"},
 	{"internal/cluster/agents", []string{
-		"internal/cluster/agents/...", "internal/adminapi",
+		"internal/cluster/agents/...", "internal/adminapi", "internal/cluster/gateways",
 		"internal/unit/unitquota", "internal/cluster/membership", "internal/unit/placement", "internal/unit/matching",
 		"internal/collection/ttlcache", "internal/conn/unitcall", "internal/conn/wellknown",
 		"internal/conn/shares", "apiserver/quota", "internal/conn/dialog", "internal/conn/membody", "internal/unit/unitset", "agent",
@@ -227,6 +233,7 @@ var rules = []rule{
 		"internal/conn/duplex", "internal/node/nodebootstrap", "internal/rungroup", "cli/internal/...", "agent", "controlplane",
 		"dashboard", "store", "apiserver/...", "controller", "scheduler", "internal/agentapi", "internal/adminapi", "internal/yamlfile",
 		"internal/kubernetes/jsonpath", "internal/collection/shortlist", "internal/unit/restart", "internal/adminapi/problems",
+		"internal/agentapi/gatewayapi",
 	}, "a command line for orchestrators without pods"},
 	{"cli/internal/cmdline", []string{
 		"agent", "app", "apiserver/client", "internal/agentapi", "internal/node/nodebootstrap", "internal/collection/shortlist",
@@ -387,6 +394,7 @@ var rules = []rule{
 		"internal/conn/streamlimit", "internal/conn/streammemory", "internal/conn/urgent", "internal/conn/forwarding",
 		"agent", "apiserver/kind", "apiserver/client", "internal/agentapi", "internal/conn/duplex", "internal/rungroup",
 		"internal/unit/unitstate", "internal/collection/syncmap",
+		"internal/agentapi/gatewayapi", "internal/certs/certrotation", "internal/node/nodebootstrap",
 	}, "it runs on any machine, over any client"},
 	{"logging", nil, "an adapter between two loggers"},
 	{"runtime", []string{

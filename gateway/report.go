@@ -1,0 +1,91 @@
+package gateway
+
+import (
+	"context"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"go.uber.org/zap"
+	apierrors "k8s.io/apimachinery/pkg/api/errors"
+
+	"github.com/keelson-dev/keelson/apiserver/client"
+	"github.com/keelson-dev/keelson/internal/agentapi/gatewayapi"
+	"github.com/keelson-dev/keelson/internal/conn/urgent"
+)
+
+// rejectedReportPause follows a report that the user may not send, or that a member of an earlier release does not know.
+const rejectedReportPause = time.Minute
+
+// reporter tells the control plane about a Gateway's requests. Only requests schedule a report, and no goroutine waits for it, so a
+// gateway that is never closed leaves nothing behind. No request waits for a report, and one that fails is dropped.
+type reporter struct {
+	client client.Client
+	log    *zap.Logger
+
+	scheduled atomic.Bool // a report is due
+
+	mu       sync.Mutex
+	cancel   func()    // stops the latest report; may be nil
+	resumeAt time.Time // see rejectedReportPause
+}
+
+// schedule follows each request for a set.
+func (r *reporter) schedule() {
+	if r.scheduled.Load() {
+		return
+	}
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if r.scheduled.Swap(true) {
+		return
+	}
+	ctx, cancel := context.WithCancel(urgent.MarkOptional(context.Background()))
+	timer := time.AfterFunc(gatewayapi.ReportInterval, func() {
+		defer cancel()
+		r.send(ctx)
+	})
+	r.cancel = func() {
+		cancel()
+		if timer.Stop() {
+			r.scheduled.Store(false)
+		}
+	}
+}
+
+// collect returns what has happened since the last report.
+func (r *reporter) collect() *gatewayapi.Report { return &gatewayapi.Report{} }
+
+func (r *reporter) send(ctx context.Context) {
+	r.mu.Lock()
+	paused := time.Now().Before(r.resumeAt)
+	r.scheduled.Store(false) // before collect, so that each request is in this report or schedules the next
+	r.mu.Unlock()
+	report := r.collect()
+	if paused {
+		return
+	}
+	ctx, cancel := context.WithTimeout(ctx, gatewayapi.ReportInterval)
+	defer cancel()
+	err := gatewayapi.Send(ctx, r.client, report)
+	if err != nil {
+		r.log.Debug("cannot report to the control plane", zap.Error(err))
+	}
+	if isRejected(err) {
+		r.mu.Lock()
+		defer r.mu.Unlock()
+		r.resumeAt = time.Now().Add(rejectedReportPause)
+	}
+}
+
+// close drops the report that is due. A later request schedules another.
+func (r *reporter) close() {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if r.cancel != nil {
+		r.cancel()
+	}
+}
+
+// isRejected reports whether a member takes no reports from this user, or none at all.
+func isRejected(err error) bool { return apierrors.IsForbidden(err) || apierrors.IsNotFound(err) }
