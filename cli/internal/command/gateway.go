@@ -17,7 +17,10 @@ import (
 	"github.com/keelson-dev/keelson/gateway"
 )
 
-const defaultGatewayAddress = "127.0.0.1:8080"
+const (
+	defaultGatewayAddress = "127.0.0.1:8080"
+	serverGatewayPrefix   = "gateway-" // of the server's flags
+)
 
 func (p *Program) gatewayCommand() *cobra.Command {
 	cmd := &cobra.Command{
@@ -38,7 +41,20 @@ It joins the cluster as an agent does, and a restart needs only the same --data-
 	f.Lookup("namespace").Deprecated, f.Lookup("namespace").Hidden = "it has no effect", true // applications' own commands had it
 	f.StringVar(&p.Gateway.Address, "listen", cmp.Or(p.Gateway.Address, defaultGatewayAddress), "`address` at which to serve clients")
 	defineGatewaySettings(f, "", p.Gateway)
-	p.Daemon(cmd, &p.Gateway.Logger, func() error { return checkAddress("listen", p.Gateway.Address) })
+	join := &gatewayJoin{Program: p, cmd: cmd}
+	join.defineFlags()
+	p.Daemon(cmd, &p.Gateway.Logger, func() error { return cmp.Or(p.checkGateway("listen", p.Gateway.Address, ""), join.complete()) })
+	applySettings, runWithKubeconfig := cmd.Args, cmd.RunE
+	cmd.Args = func(cmd *cobra.Command, args []string) error {
+		join.noteInherited()
+		return applySettings(cmd, args)
+	}
+	cmd.RunE = func(cmd *cobra.Command, args []string) error {
+		if join.joins {
+			return join.run(cmd.Context())
+		}
+		return runWithKubeconfig(cmd, args)
+	}
 	return cmd
 }
 
@@ -57,6 +73,25 @@ func defineGatewaySettings(into *pflag.FlagSet, prefix string, cfg *gateway.Serv
 	f.VisitAll(func(flag *pflag.Flag) { names = append(names, flag.Name) })
 	into.AddFlagSet(f)
 	return names
+}
+
+// checkGateway finds mistakes in the flags before a join uses up a token, or a member opens its data.
+func (p *Program) checkGateway(addressFlag, address, prefix string) error {
+	cfg := p.Gateway
+	if (cfg.CertFile == "") != (cfg.KeyFile == "") {
+		return fmt.Errorf("set both --%[1]stls-cert-file and --%[1]stls-key-file, or neither", prefix)
+	}
+	if cfg.Listen != nil { // the application decides what an address is
+		return nil
+	}
+	err := checkAddress(addressFlag, address)
+	if cfg.RedirectAddress != "" {
+		err = cmp.Or(err, checkAddress(prefix+"redirect-listen", cfg.RedirectAddress))
+	}
+	if cfg.MetricsAddress != "" {
+		err = cmp.Or(err, checkAddress(prefix+"metrics-listen", cfg.MetricsAddress))
+	}
+	return err
 }
 
 // runGateway serves the gateway in its own process.
@@ -99,7 +134,7 @@ func (s *server) defineGatewayFlags(f *pflag.FlagSet) {
 		address = cmp.Or(s.Gateway.Address, defaultGatewayAddress)
 	}
 	f.StringVar(&s.gatewayAddress, "gateway", address, "`address` at which this member serves the gateway; empty means none")
-	for _, name := range defineGatewaySettings(f, "gateway-", s.Gateway) {
+	for _, name := range defineGatewaySettings(f, serverGatewayPrefix, s.Gateway) {
 		cmdline.Needs(f, name, "gateway")
 	}
 }

@@ -106,6 +106,11 @@ func (s *server) complete() error {
 			return err
 		}
 	}
+	if s.gatewayAddress != "" {
+		if err := s.checkGateway("gateway", s.gatewayAddress, serverGatewayPrefix); err != nil {
+			return err
+		}
+	}
 	if s.restore != "" && len(cfg.Join.Servers) > 0 {
 		return errors.New("--restore starts a cluster, and --join enters one: restore one control plane, and let the others join it")
 	}

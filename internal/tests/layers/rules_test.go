@@ -229,7 +229,7 @@ var rules = []rule{
 	{"watch", nil, "the event log is the floor: the standard library is all it needs"},
 	{"store", []string{"watch", "store/internal/...", "internal/release"}, "people import the store alone"},
 	{"cli", []string{
-		"internal/unit/logstream", "internal/kubernetes/unknownfields", "app", "internal/assembly",
+		"internal/unit/logstream", "internal/kubernetes/unknownfields", "app", "internal/assembly", "gateway",
 		"internal/conn/duplex", "internal/node/nodebootstrap", "internal/rungroup", "cli/internal/...", "agent", "controlplane",
 		"dashboard", "store", "apiserver/...", "controller", "scheduler", "internal/agentapi", "internal/adminapi", "internal/yamlfile",
 		"internal/kubernetes/jsonpath", "internal/collection/shortlist", "internal/unit/restart", "internal/adminapi/problems",
@@ -240,7 +240,9 @@ var rules = []rule{
 		"internal/release",
 	}, "a small agent links it, and no control plane"},
 	{"cli/agentcli", []string{"agent", "app", "cli/internal/cmdline"}, "a small agent links no control plane"},
-	{"cli/clustercli", []string{"", "cli/...", "agent", "apiserver/builtin", "dashboard", "kubelet/...", "proxy/...", "runtime/..."}, "it adds what needs the kubelet, which cli must not link"},
+	{"cli/clustercli", []string{
+		"", "cli/...", "agent", "apiserver/builtin", "dashboard", "gateway", "kubelet/...", "proxy/...", "runtime/...",
+	}, "it adds what needs the kubelet, which cli must not link"},
 	{"internal/adminapi/problems", []string{
 		"agent", "apiserver/client", "apiserver/kind", "controller", "store", "internal/adminapi", "internal/agentapi",
 		"internal/collection/shortlist", "internal/rungroup", "internal/unit/unitstate", "internal/unit/unitstatus",
@@ -391,6 +393,7 @@ var rules = []rule{
 		"agent", "internal/agentapi", "apiserver/kind", "apiserver/client", "apiserver/authn", "internal/adminapi",
 	}, "it reads through any API handler, as the viewer"},
 	{"gateway", []string{
+		"app", "controller", "internal/assembly",
 		"internal/conn/streamlimit", "internal/conn/streammemory", "internal/conn/urgent", "internal/conn/forwarding",
 		"agent", "apiserver/kind", "apiserver/client", "internal/agentapi", "internal/conn/duplex", "internal/rungroup",
 		"internal/unit/unitstate", "internal/collection/syncmap",

@@ -25,8 +25,9 @@ func TestWhatProgramsLink(t *testing.T) {
 	for pkg, banned := range map[string][]string{
 		"controlplane":  append(ours("apiserver/admission/webhook", "apiserver/admission/policy"), pods...),
 		"cli":           pods,
-		"app":           slices.Concat(pods, database, server),
-		"cli/agentcli":  slices.Concat(pods, database, server),
+		"app":           slices.Concat(pods, database, server, ours("gateway")),
+		"cli/agentcli":  slices.Concat(pods, database, server, ours("gateway")),
+		"gateway":       slices.Concat(pods, database, server),
 		"examples/jobs": pods,
 		"examples/vms":  pods,
 		"reconcile":     append([]string{"k8s.io", "sigs.k8s.io"}, database...),

@@ -1,0 +1,165 @@
+package cli_test
+
+import (
+	"context"
+	"fmt"
+	"io"
+	"net/http"
+	"path/filepath"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/spf13/cobra"
+	"github.com/stretchr/testify/assert"
+	"github.com/stretchr/testify/require"
+
+	"github.com/keelson-dev/keelson/agent"
+	"github.com/keelson-dev/keelson/apiserver/client"
+	"github.com/keelson-dev/keelson/apiserver/kind"
+	"github.com/keelson-dev/keelson/app"
+	"github.com/keelson-dev/keelson/cli"
+	"github.com/keelson-dev/keelson/controlplane"
+	"github.com/keelson-dev/keelson/gateway"
+)
+
+// webFarm is an application with a gateway. Its tasks respond with the body of the request, once they have sent their headers.
+type webFarm struct{ t *testing.T }
+
+func (webFarm) app() cli.App {
+	needs := func(*task) agent.Needs { return agent.Needs{Ports: []agent.Port{{Name: "http", Private: true}}} }
+	serve := func(_ context.Context, t *agent.Task[*task]) error {
+		listener, err := t.Listen("http")
+		if err != nil {
+			return err
+		}
+		return http.Serve(listener, http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+			controls := http.NewResponseController(w)
+			if controls.EnableFullDuplex() == nil && controls.Flush() == nil {
+				_, _ = io.Copy(w, r.Body) // the test compares the response
+			}
+		}))
+	}
+	route := func(r *http.Request, c client.Client) (gateway.Target, error) {
+		unit, err := client.For(c, tasks).Get(r.Context(), "default", "web", client.Cached())
+		return gateway.Target{Unit: unit, Port: "http"}, err
+	}
+	return cli.App{Name: "farm", Config: &controlplane.Config{Parts: app.Parts{
+		app.Agents(boxes),
+		app.Units(tasks).WithNeeds(needs).WithRun(serve),
+		gateway.Define(tasks, route).Reads(tasks, kind.ConfigMap).ForUsers("gateway"),
+	}}}
+}
+
+func (f webFarm) run(format string, args ...any) *process {
+	return start(f.t, f.app(), "", strings.Fields(fmt.Sprintf(format, args...))...)
+}
+
+// startCluster starts a server, an agent and the task "web".
+func (f webFarm) startCluster(dir, flags string) (*process, user) {
+	server := f.run("server --listen 127.0.0.1:0 --data-dir %s %s", dir, flags)
+	admin := user{t: f.t, kubeconfig: server.await(f.t, `kubectl --kubeconfig (\S+) get`)}
+	f.run("agent --name a --data-dir %s %s", f.t.TempDir(), admin.do("token create agent"))
+	admin.apply(`{apiVersion: farm.example.com/v1, kind: Task, metadata: {name: web, namespace: default}}`)
+	return server, admin
+}
+
+// awaitServing returns the URL of a process's gateway once a task responds through it.
+func (f webFarm) awaitServing(p *process) string {
+	f.t.Helper()
+	url := "http://" + p.await(f.t, `the gateway listens at (\S+)`)
+	f.awaitStatus(url, http.StatusOK)
+	return url
+}
+
+func (f webFarm) awaitStatus(url string, code int) (body string) {
+	f.t.Helper()
+	require.EventuallyWithT(f.t, func(c *assert.CollectT) {
+		response, err := (&http.Client{Transport: &http.Transport{DisableKeepAlives: true}}).Get(url)
+		require.NoError(c, err)
+		defer response.Body.Close()
+		data, err := io.ReadAll(response.Body)
+		require.NoError(c, err)
+		require.Equal(c, code, response.StatusCode, "%s", data)
+		body = string(data)
+	}, patience, 20*time.Millisecond)
+	return body
+}
+
+// requireOrderlyStop stops a process during a request, which must finish after /readyz has begun to fail.
+func (f webFarm) requireOrderlyStop(p *process) {
+	f.t.Helper()
+	url, monitoring := f.awaitServing(p), "http://"+p.await(f.t, `(?s)listens at .* listens at (\S+)`)
+	f.awaitStatus(monitoring+"/readyz", http.StatusOK)
+	require.Contains(f.t, f.awaitStatus(monitoring+"/metrics", http.StatusOK), "keelson_gateway_requests_total")
+	body, upload := io.Pipe()
+	defer upload.Close()
+	transport := &http.Transport{Protocols: new(http.Protocols)}
+	transport.Protocols.SetUnencryptedHTTP2(true)
+	defer transport.CloseIdleConnections()
+	go func() { _, _ = io.WriteString(upload, "all ") }() // the test compares the response
+	response, err := (&http.Client{Transport: transport}).Post(url, "text/plain", body)
+	require.NoError(f.t, err)
+	defer response.Body.Close()
+	p.cancel()
+	f.awaitStatus(monitoring+"/readyz", http.StatusServiceUnavailable)
+	_, err = io.WriteString(upload, "of it")
+	require.NoError(f.t, err)
+	require.NoError(f.t, upload.Close())
+	echo, err := io.ReadAll(response.Body)
+	require.NoError(f.t, err)
+	require.Equal(f.t, "all of it", string(echo))
+	p.succeeds(f.t)
+}
+
+func TestGatewayInAMemberAndAsACommand(t *testing.T) {
+	f, serverDir := webFarm{t: t}, t.TempDir()
+	server, admin := f.startCluster(serverDir, "--gateway 127.0.0.1:0 --gateway-metrics-listen 127.0.0.1:0 --gateway-stop-delay -1s")
+
+	t.Log("it joins, and restarts with its data directory")
+	line := "gateway --listen 127.0.0.1:0 --name edge --data-dir " + t.TempDir()
+	f.requireOrderlyStop(f.run("%s --metrics-listen 127.0.0.1:0 --stop-delay -1s %s", line, admin.do("token create gateway")))
+	restarted := f.run("%s", line)
+	f.awaitServing(restarted)
+	restarted.stop().succeeds(t)
+
+	t.Log("it takes the kubeconfig of a user of the part, in an environment that is meant for other commands")
+	kubeconfig := filepath.Join(t.TempDir(), "kubeconfig")
+	admin.do("kubeconfig create gateway --file %s", kubeconfig)
+	t.Setenv("KEELSON_DATA_DIR", serverDir)
+	t.Setenv("KEELSON_TOKEN", "abcdef.0123456789abcdef")
+	for _, flags := range []string{"--kubeconfig " + kubeconfig + " -n default", ""} {
+		p := f.run("gateway --listen 127.0.0.1:0 %s", flags)
+		f.awaitServing(p)
+		p.stop().succeeds(t)
+	}
+
+	t.Log("a member stops after its gateway")
+	f.requireOrderlyStop(server)
+}
+
+func TestGatewayReportsMistakes(t *testing.T) {
+	f, dir := webFarm{t: t}, t.TempDir()
+	f.run("gateway --join https://127.0.0.1:1").fails(t, 2, "--join needs --data-dir")
+	f.run("gateway --data-dir %s", dir).fails(t, 2, "--join is required")
+	f.run("gateway --data-dir %s --kubeconfig k", dir).fails(t, 2, "choose one")
+	f.run("gateway --listen 8080").fails(t, 2, "want host:port")
+	f.run("gateway --data-dir %s --tls-cert-file c", dir).fails(t, 2, "--tls-key-file")
+	f.run("server --gateway-metrics-listen 127.0.0.1:0").fails(t, 2, "needs --gateway")
+	f.run("server --gateway 8080").fails(t, 2, "want host:port")
+	f.run("server --listen 127.0.0.1:0 --gateway 127.0.0.1:0 --gateway-tls-cert-file %[1]s/c --gateway-tls-key-file %[1]s/k", dir).
+		fails(t, 1, "no such file")
+	f.run("server --listen 127.0.0.1:0 --gateway 127.0.0.1:65536").fails(t, 1, "cannot serve clients")
+	run(t, "gateway").fails(t, 2, "gateway")
+	run(t, "server --gateway 127.0.0.1:0").fails(t, 2, "not defined: -gateway")
+}
+
+func TestGatewayGivesWayToTheApplication(t *testing.T) {
+	commands := cli.New(webFarm{t: t}.app())
+	commands.Root.AddCommand(&cobra.Command{Use: "gateway", Run: func(cmd *cobra.Command, _ []string) { cmd.Print("its own") }})
+	require.Equal(t, "its own", startTree(t, commands.Root, "", "gateway").succeeds(t))
+
+	commands = cli.New(webFarm{t: t}.app())
+	commands.Server.Flags().Bool("gateway", false, "its own")
+	require.Regexp(t, `--gateway +its own`, startTree(t, commands.Root, "", "server", "--help").succeeds(t))
+}

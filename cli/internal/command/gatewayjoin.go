@@ -1,0 +1,104 @@
+package command
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"os"
+	"path/filepath"
+	"strings"
+	"sync"
+
+	"github.com/spf13/cobra"
+
+	"github.com/keelson-dev/keelson/cli/internal/cmdline"
+	"github.com/keelson-dev/keelson/gateway"
+	"github.com/keelson-dev/keelson/internal/adminapi"
+)
+
+// gatewayJoin decides whether the command gateway joins or uses a kubeconfig, and runs one that joins.
+type gatewayJoin struct {
+	*Program
+	cmd   *cobra.Command
+	cfg   gateway.JoinConfig
+	token *string // of --token, which is a bearer token unless the gateway joins
+
+	// The variables of --data-dir and --token may be meant for a server or an agent that shares the environment.
+	inheritsDataDir, inheritsToken bool
+
+	joins bool
+}
+
+func (j *gatewayJoin) defineFlags() {
+	f := j.cmd.Flags()
+	j.token = cmdline.SecretOf(f, "token")
+	f.Lookup("token").Usage = "`token` to join with, which only the first start needs; without --data-dir, a bearer token"
+	f.StringSliceVar(&j.cfg.Servers, "join", nil, "`URLs` of control planes, separated by commas")
+	f.StringVar(&j.cfg.CAHash, "ca-hash", "", "`hash` of the cluster's CA")
+	f.StringVar(&j.cfg.DataDir, "data-dir", "", "`directory` for the certificate of a gateway that joins")
+	f.StringVar(&j.cfg.Name, "name", "", "this gateway's name, with --data-dir; empty means the host name")
+	for _, name := range []string{"join", "ca-hash", "name"} {
+		cmdline.Needs(f, name, "data-dir")
+	}
+	for _, name := range []string{"kubeconfig", "server", "certificate-authority"} {
+		cmdline.Alternatives(f, "data-dir", name)
+	}
+}
+
+// noteInherited must precede the application of the environment to the flags.
+func (j *gatewayJoin) noteInherited() {
+	f := j.cmd.Flags()
+	hasVariable := func(flag string) bool { return os.Getenv(j.Variable(flag)) != "" }
+	j.inheritsDataDir = hasVariable("data-dir") && !f.Changed("data-dir")
+	j.inheritsToken = (hasVariable("token") || hasVariable("token-file")) && !f.Changed("token") && !f.Changed("token-file")
+}
+
+func (j *gatewayJoin) complete() error {
+	_, lockErr := os.Stat(filepath.Join(j.cfg.DataDir, "gateway.lock")) // gateway.Join has used the directory
+	meantForServer := j.inheritsDataDir && len(j.cfg.Servers) == 0 && lockErr != nil
+	if j.joins = j.cfg.DataDir != "" && !meantForServer; !j.joins {
+		if j.inheritsToken {
+			*j.token = ""
+		}
+		return nil
+	}
+	j.cfg.Token = *j.token
+	if j.cfg.Name == "" {
+		host, err := os.Hostname()
+		if err != nil {
+			return fmt.Errorf("--name: %w", err)
+		}
+		j.cfg.Name = strings.ToLower(host)
+	}
+	return cmdline.CompleteJoin(j.pki(), &j.cfg.Servers, &j.cfg.CAHash)
+}
+
+// pki returns where gateway.Join keeps the certificates.
+func (j *gatewayJoin) pki() string { return filepath.Join(j.cfg.DataDir, "pki") }
+
+func (j *gatewayJoin) run(ctx context.Context) (err error) {
+	ctx, stop := cmdline.WithSignals(ctx)
+	defer stop()
+	j.cfg.Logger, j.cfg.Dial = j.Gateway.Logger, adminapi.DialOf(ctx)
+	ctx, joined := cmdline.WithJoinRetries(ctx)
+	id, err := gateway.Join(ctx, j.cfg)
+	if err != nil {
+		return err
+	}
+	defer func() { err = errors.Join(err, id.Close()) }()
+	defer cmdline.ReportJoin(j.cmd.ErrOrStderr(), j.cfg.Name, joined, func() { cmdline.SaveJoin(j.pki(), j.cfg.Servers, j.cfg.Logger) })()
+
+	// The identity reports until the last request has finished. If it is revoked, the gateway stops in order.
+	identityCtx, stopIdentity := context.WithCancel(context.WithoutCancel(ctx))
+	ctx, stopServing := context.WithCancel(ctx)
+	var running sync.WaitGroup
+	var identityErr error
+	running.Go(func() {
+		defer stopServing()
+		identityErr = id.Run(identityCtx)
+	})
+	err = j.runGateway(ctx, j.cmd, id.Client())
+	stopIdentity()
+	running.Wait()
+	return errors.Join(identityErr, err)
+}
