@@ -17,6 +17,7 @@
 //
 //   - controlplane.Config.Parts and keelson.Config.Parts make the server. With such a Config, package cli also has the command agent, and
 //     package agenttest runs the agents.
+//   - gateway.NewServer serves the gateway of gateway.Define, as package cli does.
 //   - agentcli.App.Parts makes a binary that is only an agent, and [Parts.FillAgent] an agent with a main of its own.
 //
 // Each of these reports the mistakes in the list before it starts anything.

@@ -118,7 +118,8 @@ func TestGatewayInAMemberAndAsACommand(t *testing.T) {
 
 	t.Log("it joins, and restarts with its data directory")
 	line := "gateway --listen 127.0.0.1:0 --name edge --data-dir " + t.TempDir()
-	f.requireOrderlyStop(f.run("%s --metrics-listen 127.0.0.1:0 --stop-delay -1s %s", line, admin.do("token create gateway")))
+	t.Setenv("KEELSON_TOKEN", admin.do("token create gateway"))
+	f.requireOrderlyStop(f.run("%s --metrics-listen 127.0.0.1:0 --stop-delay -1s", line))
 	restarted := f.run("%s", line)
 	f.awaitServing(restarted)
 	restarted.stop().succeeds(t)
@@ -126,10 +127,16 @@ func TestGatewayInAMemberAndAsACommand(t *testing.T) {
 	t.Log("it takes the kubeconfig of a user of the part, in an environment that is meant for other commands")
 	kubeconfig := filepath.Join(t.TempDir(), "kubeconfig")
 	admin.do("kubeconfig create gateway --file %s", kubeconfig)
+	agentsLine := admin.do("token create agent")
 	t.Setenv("KEELSON_DATA_DIR", serverDir)
-	t.Setenv("KEELSON_TOKEN", "abcdef.0123456789abcdef")
-	for _, flags := range []string{"--kubeconfig " + kubeconfig + " -n default", ""} {
-		p := f.run("gateway --listen 127.0.0.1:0 %s", flags)
+	for _, test := range []struct{ flags, token, kubeconfig string }{
+		{flags: "-n default --kubeconfig " + kubeconfig, token: agentsLine},
+		{token: "abcdef.0123456789abcdef"}, // the server's kubeconfig is in its data directory
+		{token: agentsLine, kubeconfig: kubeconfig},
+	} {
+		t.Setenv("KEELSON_TOKEN", test.token)
+		t.Setenv("KEELSON_KUBECONFIG", test.kubeconfig)
+		p := f.run("gateway --listen 127.0.0.1:0 %s", test.flags)
 		f.awaitServing(p)
 		p.stop().succeeds(t)
 	}

@@ -80,6 +80,7 @@ func startPebble(t *testing.T, httpPort, tlsPort uint16) (*acme.Client, *x509.Ce
 
 // TestACME runs the settings of ExampleServer_acme. The CA reaches only one of the two ports.
 func TestACME(t *testing.T) {
+	testenv.Long(t)
 	testenv.Need(t, "Pebble", "sh", "-c", "command -v pebble")
 	for _, challenge := range []string{"http-01", "tls-alpn-01"} {
 		t.Run(challenge, func(t *testing.T) {
@@ -115,7 +116,8 @@ func TestACME(t *testing.T) {
 				_, port, _ := net.SplitHostPort(address) // it is from the transport
 				return new(net.Dialer).DialContext(ctx, network, "127.0.0.1:"+port)
 			}
-			browser := &http.Client{Transport: &http.Transport{DialContext: dial, TLSClientConfig: &tls.Config{RootCAs: roots}, ForceAttemptHTTP2: true}}
+			transport := &http.Transport{DialContext: dial, TLSClientConfig: &tls.Config{RootCAs: roots}, ForceAttemptHTTP2: true}
+			browser := &http.Client{Transport: transport}
 			defer browser.CloseIdleConnections()
 			get := func(host string) string {
 				return summarize(browser.Get(fmt.Sprintf("http://%s:%d/cart", host, plain.Port())))

@@ -83,6 +83,7 @@ func cachedList(informer *controller.Informer[kind.Instance], req *client.Reques
 	} else {
 		response.Items = informer.InNamespace(req.Namespace)
 	}
-	response.Items = slices.DeleteFunc(response.Items, func(obj kind.Instance) bool { return !selector.Matches(labels.Set(obj.GetLabels())) })
+	excluded := func(obj kind.Instance) bool { return !selector.Matches(labels.Set(obj.GetLabels())) }
+	response.Items = slices.DeleteFunc(response.Items, excluded)
 	return response, nil
 }

@@ -1,6 +1,10 @@
 // Package gateway passes HTTP requests on to the ports of units, wherever those run.
 //
-// A [Gateway] is an http.Handler. For each request it calls the application's [Route], which decides who may, and names a unit or a set.
+// An application lists [Define] among its parts, and writes only the route. Package cli then serves the gateway, in a member or as a
+// command. [Server] does that without cli: it has the addresses, TLS, the caches of the route, readiness, metrics and an orderly stop.
+//
+// A [Gateway] is the http.Handler inside a Server, and [New] creates one for an HTTP server of your own. For each request it calls the
+// application's [Route], which decides who may, and names a unit or a set.
 // The connection goes through the control plane to the unit's agent, so it works behind NAT, wakes a unit that sleeps, and keeps it
 // awake. HTTP/1.1, HTTP/2, streaming in both directions and WebSocket work, and so do [Target.Upgrades]. See docs/gateway.md.
 //
@@ -15,7 +19,7 @@
 // unit may have received it, only a GET, HEAD, OPTIONS or TRACE is repeated, and only once: if a kept connection or the way to the unit's
 // machine broke before the response began.
 //
-// The package does not terminate TLS, authenticate or limit rates. Serve it under a host name that neither the API nor the dashboard has.
+// The package does not authenticate or limit rates. Serve it under a host name that neither the API nor the dashboard has.
 //
 // # Requests
 //

@@ -141,7 +141,8 @@ func TestAServerStopsInOrder(t *testing.T) {
 		cfg := gateway.ServerConfig{Address: ":80", MetricsAddress: ":9000"}
 		server := runServer(t, s.Client(), gateway.Define(apps, routeToWeb).Reads(apps), cfg)
 		require.Equal(t, "200 ok", server.get("web:9000/readyz"))
-		socket, _, err := websocket.Dial(t.Context(), "ws://web/", &websocket.DialOptions{HTTPClient: server.Client}) //nolint:bodyclose // it does
+		options := &websocket.DialOptions{HTTPClient: server.Client}
+		socket, _, err := websocket.Dial(t.Context(), "ws://web/", options) //nolint:bodyclose // the library does
 		require.NoError(t, err)
 		defer func() { _ = socket.CloseNow() }()
 		finishing := server.getMany(1, "web/?20s")
@@ -212,7 +213,8 @@ func TestARouteReadsFromCaches(t *testing.T) {
 		}
 		api, cfg := &switchedClient{Client: s.Client()}, gateway.ServerConfig{Address: ":80", MetricsAddress: ":9000", StopDelay: -1}
 		api.off.Store(true)
-		server, uncached := runServer(t, api, gateway.Define(apps, route).Reads(kind.ConfigMap), cfg), runServer(t, api, gateway.Define(apps, route), cfg)
+		server := runServer(t, api, gateway.Define(apps, route).Reads(kind.ConfigMap), cfg)
+		uncached := runServer(t, api, gateway.Define(apps, route), cfg)
 		require.Equal(t, "503 the gateway cannot reach the control plane", server.get("a"))
 		require.Contains(t, server.get("a:9000/readyz"), "503")
 		require.Contains(t, uncached.get("a:9000/readyz"), "503")
@@ -234,7 +236,8 @@ func TestADomainHasAnAPIAndSubdomains(t *testing.T) {
 			if r.URL.Path == "/set" {
 				return gateway.Target{Namespace: "default", Set: gateway.Subdomain(r), Port: "http"}, nil
 			}
-			unit, err := gateway.Find(r.Context(), client.For(c, apps), "default", gateway.Subdomain(r), func(*app) bool { return r.URL.Path == "/" })
+			accept := func(*app) bool { return r.URL.Path == "/" }
+			unit, err := gateway.Find(r.Context(), client.For(c, apps), "default", gateway.Subdomain(r), accept)
 			return gateway.Target{Unit: unit, Port: "http"}, err
 		}
 		fail := func(_ http.ResponseWriter, r *http.Request, c client.Client) error {

@@ -1,5 +1,5 @@
 // Sandboxes gives tenants sandboxes from warm pools on machines behind NAT. Each has a URL, sleeps while it is idle, and keeps its files.
-// See docs/gateway.md.
+// See README.md.
 //
 // Without --containerd, sandboxes are plain processes, which can read each other's files. For real tenants, also see docs/containers.md.
 package main

@@ -51,6 +51,13 @@ func (j *gatewayJoin) noteInherited() {
 	hasVariable := func(flag string) bool { return os.Getenv(j.Variable(flag)) != "" }
 	j.inheritsDataDir = hasVariable("data-dir") && !f.Changed("data-dir")
 	j.inheritsToken = (hasVariable("token") || hasVariable("token-file")) && !f.Changed("token") && !f.Changed("token-file")
+	if j.inheritsToken { // a variable is ignored unless its flag has what it needs
+		cmdline.Needs(f, "token", "data-dir")
+		cmdline.Needs(f, "token-file", "data-dir")
+	}
+	if j.inheritsDataDir && hasVariable("kubeconfig") {
+		cmdline.Needs(f, "data-dir", "join")
+	}
 }
 
 func (j *gatewayJoin) complete() error {

@@ -11,18 +11,18 @@ import (
 // kind of agents, which flags can change. The command server fills in the rest, and reports the mistakes.
 func (p *Program) addParts() {
 	p.configuredAgents = p.Config.Agents
+	plan := assembly.Collect(p.Parts)
+	if p.Gateway == nil && (plan.Gateway != nil || p.GatewayInServer) {
+		p.Gateway = &gateway.ServerConfig{}
+	}
 	if len(p.Parts) == 0 {
 		return
 	}
-	plan := assembly.Collect(p.Parts)
 	*p.configuredAgents = assembly.WithEntries(plan, *p.configuredAgents, poolOf)
 	agents, _ := assembly.MergeAgents(plan, *p.configuredAgents, poolOf)
 	p.Config.Agents, p.Config.Kinds = &agents, new(plan.MergeKinds(*p.Config.Kinds))
 	if p.Agent == nil && len(plan.Agents) > 0 {
 		p.Agent = &agent.Config{}
-	}
-	if p.Gateway == nil && plan.Gateway != nil {
-		p.Gateway = &gateway.ServerConfig{}
 	}
 }
 

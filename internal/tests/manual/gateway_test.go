@@ -1,27 +1,15 @@
 package manual_test
 
 import (
-	"context"
-	"crypto/tls"
 	"fmt"
-	"io"
-	"net"
 	"net/http"
 	"net/http/httptest"
 	"slices"
 	"strings"
 	"testing"
-	"time"
 
 	"github.com/stretchr/testify/require"
 )
-
-func serveTLS(ctx context.Context, listener net.Listener, certificate tls.Certificate, handler http.Handler) error {
-	server := &http.Server{Handler: handler, ReadHeaderTimeout: 10 * time.Second, IdleTimeout: time.Minute}
-	server.TLSConfig = &tls.Config{Certificates: []tls.Certificate{certificate}}
-	context.AfterFunc(ctx, func() { _ = server.Close() })
-	return server.ServeTLS(listener, "", "")
-}
 
 func requireLogin(admits func(session, host string) bool, next http.Handler) http.Handler {
 	const name = "__Host-session" // with this prefix, browsers let no other host set the cookie
@@ -41,26 +29,6 @@ func requireLogin(admits func(session, host string) bool, next http.Handler) htt
 		r.Header.Set("Cookie", strings.Join(cookies, ";")) // the unit must not see the session
 		next.ServeHTTP(w, r)
 	})
-}
-
-func TestServeTLS(t *testing.T) {
-	issuer := httptest.NewTLSServer(nil) // only for its certificate, and a client that trusts it
-	defer issuer.Close()
-	listener, err := net.Listen("tcp", "127.0.0.1:0")
-	require.NoError(t, err)
-	ctx, cancel := context.WithCancel(t.Context())
-	defer cancel()
-	served := make(chan error, 1)
-	go func() { served <- serveTLS(ctx, listener, issuer.TLS.Certificates[0], http.NotFoundHandler()) }()
-
-	response, err := issuer.Client().Get("https://" + listener.Addr().String())
-	require.NoError(t, err)
-	_, err = io.Copy(io.Discard, response.Body)
-	require.NoError(t, err)
-	require.NoError(t, response.Body.Close())
-	require.Equal(t, http.StatusNotFound, response.StatusCode)
-	cancel()
-	require.ErrorIs(t, <-served, http.ErrServerClosed)
 }
 
 func TestRequireLogin(t *testing.T) {
