@@ -97,7 +97,8 @@ func New(app App) Commands {
 // The client is closed when run returns. The namespace is never empty. If cmd.Args is nil, the command takes no arguments.
 //
 // Without --server, the client moves between the members that the kubeconfig names. If it names one, and the user is an administrator or
-// in the group keelson:gateways, the client also discovers the others.
+// in the group keelson:gateways, the client also discovers the others. Without --token and --certificate-authority, it follows the
+// changes of the kubeconfig, as https.FromKubeconfig does.
 func (c Commands) WithClient(
 	cmd *cobra.Command, run func(ctx context.Context, c client.Client, namespace string, args []string) error,
 ) *cobra.Command {

@@ -53,6 +53,14 @@ groups:
     labels: {severity: warning}
     annotations: {summary: '{{ $value }} agents take no new units because of their disk or runtime. The command status names them.'}
 
+- name: keelson-gateway-processes
+  interval: 15s
+  rules:
+  - alert: KeelsonGatewayDown # such a gateway may have no metrics of its own
+    expr: max without (instance, severity) (keelson_problems{cause=~"GatewayLost|GatewayExpired"}) > 0
+    labels: {severity: critical}
+    annotations: {summary: '{{ $value }} gateways are lost or have an expired certificate. The command status names them.'}
+
 - name: keelson-units
   interval: 15s
   rules:

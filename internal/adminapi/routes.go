@@ -43,6 +43,9 @@ type Status struct {
 	Backups      *Backups      `json:"backups,omitempty"`    // nil without scheduled backups
 	Problems     []string      `json:"problems"`             // what Health reports
 
+	// Gateways are those that have joined, and those that were seen with a kubeconfig. Earlier releases omit them.
+	Gateways []Gateway `json:"gateways,omitempty"`
+
 	// Founders are the members that would found a second cluster if they lost their data directory.
 	Founders []string `json:"founders,omitempty"`
 
@@ -66,6 +69,19 @@ type Member struct {
 	Problem    string `json:"problem,omitempty"`
 	Lag        int64  `json:"lag"`
 	SafeToStop bool   `json:"safeToStop"`
+}
+
+// Gateway is a gateway in a process of its own.
+type Gateway struct {
+	Name  string    `json:"name"` // with a kubeconfig, the same as User
+	User  string    `json:"user"`
+	State string    `json:"state,omitempty"` // Running, Stopped or Lost; empty with a kubeconfig
+	Since time.Time `json:"since,omitzero"`
+
+	// These describe its newest certificate, unless that is revoked or expired long ago.
+	Expires  time.Time `json:"expires,omitzero"`
+	Due      bool      `json:"due,omitempty"`      // it should have been replaced by now
+	Rejected bool      `json:"rejected,omitempty"` // the gateway has used it after it expired
 }
 
 // Storage is the memory that the cluster's data takes.

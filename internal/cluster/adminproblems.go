@@ -14,6 +14,7 @@ import (
 	"github.com/keelson-dev/keelson/internal/adminapi"
 	"github.com/keelson-dev/keelson/internal/adminapi/problems"
 	"github.com/keelson-dev/keelson/internal/agentapi"
+	"github.com/keelson-dev/keelson/internal/agentapi/gatewayapi"
 	"github.com/keelson-dev/keelson/internal/cluster/clusterpki"
 	"github.com/keelson-dev/keelson/internal/private"
 )
@@ -70,7 +71,7 @@ func (c *Core) newViewer(user authn.User) *viewer {
 }
 
 func (v *viewer) sees(ctx context.Context, o adminapi.ProblemObject) bool {
-	if o.Resource == "" || o.Resource == problems.MemberResource {
+	if o.Resource == "" || o.Resource == problems.MemberResource || o.Resource == gatewayapi.Resource {
 		return v.seesCluster
 	}
 	return v.mayGet(ctx, adminapi.ProblemObject{Resource: o.Resource, Namespace: o.Namespace}) || v.mayGet(ctx, o)

@@ -33,6 +33,7 @@ func (c *Core) serveStatus(_ http.ResponseWriter, r *http.Request, user authn.Us
 		Backups: c.backupStatus(r.Context()), Certificates: c.certificates(), UnreportedAgents: c.agents.Unreported(),
 	}
 	status.HeldRuns, status.HeldStarts = c.agents.RestoreHolds(r.Context())
+	status.Gateways = c.listGateways(r.Context())
 	status.Founders = membership.Founders(r.Context(), c.Store)
 	for _, m := range members {
 		status.Members = append(status.Members, adminapi.Member(m))

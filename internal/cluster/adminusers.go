@@ -3,6 +3,7 @@ package cluster
 import (
 	"context"
 	"fmt"
+	"strings"
 	"time"
 
 	"go.uber.org/zap"
@@ -10,6 +11,7 @@ import (
 
 	"github.com/keelson-dev/keelson/apiserver/client"
 	"github.com/keelson-dev/keelson/apiserver/kind"
+	"github.com/keelson-dev/keelson/internal/agentapi/gatewayapi"
 	"github.com/keelson-dev/keelson/internal/cluster/clusterpki"
 	"github.com/keelson-dev/keelson/store"
 )
@@ -39,10 +41,16 @@ func (c *Core) suspectMisspelling(ctx context.Context, user string) string {
 	if _, recorded, err := c.Store.Get(ctx, []byte(kubeconfigUsersPrefix+user)); recorded || err != nil {
 		return ""
 	}
+	if name, joined := strings.CutPrefix(user, gatewayapi.UserPrefix); joined {
+		if r, err := c.gatewayRecord(ctx, name); err == nil && r.State == "" {
+			return fmt.Sprintf("no gateway is named %q, so check the spelling", name)
+		}
+		return ""
+	}
 	k, name := c.objectOf(user)
 	if k == nil {
 		return fmt.Sprintf("there is no record of a kubeconfig for %q, so check the spelling; "+
-			"an agent's user is system:agent:RESOURCE:NAME, and a node's is system:node:NAME", user)
+			"an agent's user is system:agent:RESOURCE:NAME, a gateway's is system:gateway:NAME, and a node's is system:node:NAME", user)
 	}
 	if _, err := client.For(c.As("apiserver"), kind.Untyped(k)).Get(ctx, "", name); apierrors.IsNotFound(err) {
 		return fmt.Sprintf("no %s is named %q, so check the spelling", k.Name, name)

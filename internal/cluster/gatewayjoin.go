@@ -49,8 +49,8 @@ func (c *Core) checkGatewayToken(user authn.User) error {
 }
 
 // gatewayRecord returns a record without a State if the gateway has none.
-func (c *Core) gatewayRecord(ctx context.Context, name string, opts ...client.Option) (gatewayapi.Record, error) {
-	lease, err := client.For(c.As("apiserver"), kind.Lease).Get(ctx, gatewayapi.RecordNamespace, gatewayapi.LeaseName(name), opts...)
+func (c *Core) gatewayRecord(ctx context.Context, name string) (gatewayapi.Record, error) {
+	lease, err := client.For(c.As("apiserver"), kind.Lease).Get(ctx, gatewayapi.RecordNamespace, gatewayapi.LeaseName(name))
 	if err != nil {
 		return gatewayapi.Record{}, client.IgnoreNotFound(err)
 	}

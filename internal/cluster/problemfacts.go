@@ -112,6 +112,7 @@ func (c *Core) ownFacts(ctx context.Context) problems.Facts {
 	for _, m := range members {
 		facts.Members = append(facts.Members, adminapi.Member(m))
 	}
+	facts.Gateways = c.listGateways(ctx)
 	facts.Reports = []problems.Report{c.report(linesOf(c.Health()))}
 	if c.Credentials != nil {
 		facts.CARotation, _ = c.Credentials.Rotation()

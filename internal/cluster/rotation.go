@@ -54,8 +54,8 @@ func (c *Core) RotateCA(ctx context.Context, step CARotation) error {
 			if err != nil || len(waiting) == 0 || step.Force {
 				return err
 			}
-			return fmt.Errorf("%w: %d nodes or agents still depend on the old CA (%s): "+
-				"wait for them, start, upgrade or revoke them, or set Force (--force) to lock them out",
+			return fmt.Errorf("%w: %d nodes, agents or gateways still depend on the old CA (%s): "+
+				"wait for them, start, upgrade or revoke them, replace their kubeconfigs, or set Force (--force) to lock them out",
 				clusterpki.ErrNotNow, len(waiting), strings.Join(waiting[:min(len(waiting), 10)], ", "))
 		})
 	default:
@@ -97,7 +97,7 @@ func (c *Core) CAStatus(ctx context.Context) (status CAStatus, err error) {
 	return status, nil
 }
 
-// waitingForCA returns the nodes and agents that depend on the previous CA and have not left the cluster.
+// waitingForCA returns the nodes, agents and gateways that depend on the previous CA and have not left the cluster.
 func (c *Core) waitingForCA(ctx context.Context) (waiting []string, err error) {
 	var off []string // one that has been off since an earlier release is on no record
 	if c.Serves("nodes") {
@@ -127,7 +127,8 @@ func (c *Core) waitingForCA(ctx context.Context) (waiting []string, err error) {
 			return nil, err
 		}
 	}
-	return waiting, nil
+	gateways, err := c.gatewaysWaitingForCA(ctx)
+	return append(waiting, gateways...), err
 }
 
 // objectOf returns the kind and name of the object that stands for a node or agent, or nil if its kind is not served.

@@ -98,6 +98,9 @@ type privateConfig = private.Fields[struct {
 
 	// PingAfter replaces pingAfter. It is called with each request, and another result than before causes new connections.
 	PingAfter func() time.Duration
+
+	// Kubeconfig is the file from which the Config has its credentials and CAs, if the client is to follow their changes.
+	Kubeconfig string
 }]
 
 // Client is a client.Client, client.Streamer, client.Transactor, client.Historian and client.Explainer over HTTPS.
@@ -115,7 +118,8 @@ type Client struct {
 
 	monitors monitors
 
-	tokenFile *tokenFile // takes precedence over Config.Token; may be nil
+	tokenFile  *tokenFile      // takes precedence over Config.Token and kubeconfig; may be nil
+	kubeconfig *kubeconfigFile // may be nil
 
 	mu        sync.Mutex // guards what follows
 	http      *http.Client
@@ -183,6 +187,12 @@ func New(cfg Config) (*Client, error) {
 	}
 	c := &Client{cfg: cfg, base: base, hedging: make(chan struct{}, 1), monitors: monitors{byAddress: map[string]*monitor{}}}
 	c.servers.replace(all)
+	if path := private.Of(&cfg).Kubeconfig; path != "" {
+		if c.kubeconfig, err = openKubeconfig(path); err != nil {
+			return nil, err
+		}
+		c.kubeconfig.follow(&c.cfg, tlsConfig)
+	}
 	dial := func(secured *tls.Config) func(context.Context, string, string) (net.Conn, error) {
 		return func(ctx context.Context, _, address string) (net.Conn, error) { return c.dial(ctx, address, secured) }
 	}
@@ -213,6 +223,9 @@ func over(t http.RoundTripper) *http.Client {
 // connected gives what sends requests. When the certificate is another by now, that has new connections; the old ones end when nothing
 // is under way on them.
 func (c *Client) connected() (*http.Client, error) {
+	if c.kubeconfig != nil {
+		c.kubeconfig.refresh()
+	}
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if current := private.Of(&c.cfg).PingAfter; current != nil {
@@ -302,6 +315,10 @@ func readAnswer(req *client.Request, resp *http.Response) ([]byte, error) {
 func (c *Client) identify(h http.Header) {
 	h.Set("User-Agent", c.cfg.UserAgent)
 	token := c.cfg.Token
+	if c.kubeconfig != nil {
+		c.kubeconfig.refresh() // an upgrade does not call connected
+		token = c.kubeconfig.last.Load().Token
+	}
 	if c.tokenFile != nil {
 		token = c.tokenFile.token()
 	}

@@ -11,16 +11,21 @@ import (
 
 	authenticationv1 "k8s.io/api/authentication/v1"
 
+	"github.com/keelson-dev/keelson/internal/private"
 	"github.com/keelson-dev/keelson/internal/yamlfile"
 )
 
-// FromKubeconfig creates a client from a kubeconfig's current context, as LoadKubeconfig reads it. The client reads a tokenFile
-// again every minute.
+// FromKubeconfig creates a client from a kubeconfig's current context, as LoadKubeconfig reads it.
+//
+// When the file changes, the client uses its new client certificate, token and CAs within seconds. It stays with its context while the
+// file has that, and ignores a file that is invalid or for another cluster. It reads a tokenFile again every minute.
 func FromKubeconfig(path string) (*Client, error) {
-	cfg, tokenPath, err := loadKubeconfig(path)
+	loaded, err := loadKubeconfig(path, "")
 	if err != nil {
 		return nil, err
 	}
+	cfg := loaded.Config
+	private.Of(&cfg).Kubeconfig = path
 	if cfg.Insecure && len(cfg.CAData) > 0 {
 		return nil, fmt.Errorf("kubeconfig %s: want certificate-authority or insecure-skip-tls-verify, not both", path)
 	}
@@ -28,8 +33,8 @@ func FromKubeconfig(path string) (*Client, error) {
 	if err != nil {
 		return nil, fmt.Errorf("kubeconfig %s: %w", path, err)
 	}
-	if tokenPath != "" {
-		c.tokenFile = newTokenFile(tokenPath, cfg.Token)
+	if loaded.tokenPath != "" {
+		c.tokenFile = newTokenFile(loaded.tokenPath, cfg.Token)
 	}
 	return c, nil
 }
@@ -41,18 +46,26 @@ func FromKubeconfig(path string) (*Client, error) {
 // not use. The context's namespace has no effect, since each request names its own. Preferences, extensions and
 // min-connection-pool-size are for other tools, except for the extension that holds [Kubeconfig].Servers.
 func LoadKubeconfig(path string) (Config, error) {
-	cfg, _, err := loadKubeconfig(path)
-	return cfg, err
+	loaded, err := loadKubeconfig(path, "")
+	return loaded.Config, err
 }
 
-func loadKubeconfig(path string) (cfg Config, tokenPath string, err error) {
+// loadedKubeconfig is one context of a kubeconfig.
+type loadedKubeconfig struct {
+	Config
+	context         string
+	path, tokenPath string // absolute; either may be empty
+}
+
+// loadKubeconfig reads the preferred context if the file has it, and otherwise the current one.
+func loadKubeconfig(path, preferred string) (loadedKubeconfig, error) {
 	data, err := os.ReadFile(path)
 	if err != nil {
-		return Config{}, "", fmt.Errorf("kubeconfig: %w", err)
+		return loadedKubeconfig{}, fmt.Errorf("kubeconfig: %w", err)
 	}
 	dir, err := filepath.Abs(filepath.Dir(path))
 	if err != nil {
-		return Config{}, "", fmt.Errorf("kubeconfig %s: %w", path, err)
+		return loadedKubeconfig{}, fmt.Errorf("kubeconfig %s: %w", path, err)
 	}
 	locate := func(name string) string {
 		if name == "" || filepath.IsAbs(name) {
@@ -60,22 +73,23 @@ func loadKubeconfig(path string) (cfg Config, tokenPath string, err error) {
 		}
 		return filepath.Join(dir, name)
 	}
-	cfg, tokenPath, err = parseKubeconfig(data, func(name string) ([]byte, error) { return os.ReadFile(locate(name)) })
+	loaded, err := parseKubeconfig(data, preferred, func(name string) ([]byte, error) { return os.ReadFile(locate(name)) })
 	if err != nil {
-		return Config{}, "", fmt.Errorf("kubeconfig %s: %w", path, err)
+		return loadedKubeconfig{}, fmt.Errorf("kubeconfig %s: %w", path, err)
 	}
-	return cfg, locate(tokenPath), nil
+	loaded.path, loaded.tokenPath = locate(filepath.Base(path)), locate(loaded.tokenPath)
+	return loaded, nil
 }
 
 // ParseKubeconfig reads a kubeconfig that holds all that it names, as LoadKubeconfig does that of a file.
 func ParseKubeconfig(data []byte) (Config, error) {
-	cfg, _, err := parseKubeconfig(data, func(name string) ([]byte, error) {
+	loaded, err := parseKubeconfig(data, "", func(name string) ([]byte, error) {
 		return nil, fmt.Errorf("it names the file %s, and there are only these bytes", name)
 	})
 	if err != nil {
 		return Config{}, fmt.Errorf("kubeconfig: %w", err)
 	}
-	return cfg, nil
+	return loaded.Config, nil
 }
 
 // kubeconfigIndex is a kubeconfig whose entries are not decoded yet. Many tools write to one file, and an entry of another
@@ -94,33 +108,37 @@ type kubeconfigIndex struct {
 	} `json:"preferences"`
 }
 
-func parseKubeconfig(data []byte, read func(name string) ([]byte, error)) (cfg Config, tokenPath string, err error) {
+func parseKubeconfig(data []byte, preferred string, read func(name string) ([]byte, error)) (_ loadedKubeconfig, err error) {
+	var cfg Config
 	var f kubeconfigIndex
 	if err := yamlfile.UnmarshalWithLists(data, &f, "clusters", "contexts", "users"); err != nil {
-		return Config{}, "", err
+		return loadedKubeconfig{}, err
 	}
 	if cmp.Or(f.APIVersion, "v1") != "v1" || cmp.Or(f.Kind, "Config") != "Config" {
-		return Config{}, "", fmt.Errorf("apiVersion %q and kind %q: want v1 and Config", f.APIVersion, f.Kind)
+		return loadedKubeconfig{}, fmt.Errorf("apiVersion %q and kind %q: want v1 and Config", f.APIVersion, f.Kind)
+	}
+	if preferred != "" && decodeEntry(f.Contexts, "contexts", preferred, new(namedContext)) == nil {
+		f.CurrentContext = preferred
 	}
 	var ctx namedContext
 	if err := decodeEntry(f.Contexts, "contexts", f.CurrentContext, &ctx); err != nil {
-		return Config{}, "", fmt.Errorf("current-context %q: %w", f.CurrentContext, err)
+		return loadedKubeconfig{}, fmt.Errorf("current-context %q: %w", f.CurrentContext, err)
 	}
 	var c namedCluster
 	if err = decodeEntry(f.Clusters, "clusters", ctx.Context.Cluster, &c); err == nil {
 		err = c.Cluster.into(&cfg, read)
 	}
 	if err != nil {
-		return Config{}, "", fmt.Errorf("cluster %q: %w", ctx.Context.Cluster, err)
+		return loadedKubeconfig{}, fmt.Errorf("cluster %q: %w", ctx.Context.Cluster, err)
 	}
 	var u namedUser
 	if err = decodeEntry(f.Users, "users", ctx.Context.User, &u); err == nil {
 		err = u.User.into(&cfg, read)
 	}
 	if err != nil {
-		return Config{}, "", fmt.Errorf("user %q: %w", ctx.Context.User, err)
+		return loadedKubeconfig{}, fmt.Errorf("user %q: %w", ctx.Context.User, err)
 	}
-	return cfg, u.User.TokenFile, nil
+	return loadedKubeconfig{Config: cfg, context: f.CurrentContext, tokenPath: u.User.TokenFile}, nil
 }
 
 // decodeEntry decodes the one entry of a list that has a name.

@@ -80,6 +80,7 @@ func (p *Program) revokeCommand(parent string) *cobra.Command {
 		Short: "Revoke every certificate that a user, agent or node has now",
 		Long: `Revoke every certificate that a user, agent or node has now. Later ones work, and tokens are not affected.
 The server's own kubeconfig is for keelson-admin. A node is system:node:NAME, and an agent is system:agent:RESOURCE:NAME.
+A gateway that has joined is system:gateway:NAME.
 A name that the cluster does not know is revoked too, with a warning.`,
 		Example: p.example("$0 " + parent + " revoke alice"),
 		Args:    arguments(1, 1),
@@ -122,7 +123,7 @@ func (p *Program) rotateCA() *cobra.Command {
 		Long: `Replace the cluster's CA without downtime, in three steps:
 
   trust    trusts a second CA; cancel undoes it
-  issue    makes that CA issue all certificates; nodes and agents replace theirs
+  issue    makes that CA issue all certificates; nodes, agents and gateways replace theirs
   retire   deletes the old CA, whose kubeconfigs stop working, and revokes all member tokens`,
 		Example: p.example("$0 certificate rotate-ca trust", "$0 certificate rotate-ca issue", "$0 certificate rotate-ca retire"),
 		Args:    arguments(1, 1), ValidArgs: steps,
@@ -133,7 +134,7 @@ func (p *Program) rotateCA() *cobra.Command {
 	key := f.String("ca-key", "", "PEM `file` of that CA's key")
 	cmdline.Needs(f, "ca-cert", "ca-key")
 	cmdline.Needs(f, "ca-key", "ca-cert")
-	f.BoolVar(&step.Force, "force", false, "with retire, lock out the nodes and agents that still use the old CA")
+	f.BoolVar(&step.Force, "force", false, "with retire, lock out the nodes, agents and gateways that still use the old CA")
 	return p.quick(withOutput(withConfirmation(cmd)), func(ctx context.Context, r *remote, args []string) error {
 		switch step.Step = args[0]; {
 		case !slices.Contains(steps, step.Step):

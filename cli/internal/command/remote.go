@@ -21,6 +21,7 @@ import (
 	"github.com/keelson-dev/keelson/apiserver/client/https"
 	"github.com/keelson-dev/keelson/cli/internal/cmdline"
 	"github.com/keelson-dev/keelson/internal/adminapi"
+	"github.com/keelson-dev/keelson/internal/private"
 	"github.com/keelson-dev/keelson/internal/yamlfile"
 )
 
@@ -227,6 +228,9 @@ func (r *remote) connect(flags remoteFlags) (err error) {
 		if cfg.CAData, err = os.ReadFile(flags.caFile); err != nil {
 			return fmt.Errorf("--certificate-authority: %w", err)
 		}
+	}
+	if flags.token == "" && flags.caFile == "" {
+		private.Of(cfg).Kubeconfig = path
 	}
 	r.namespace = cmp.Or(flagValue(r.cmd, "namespace"), r.namespace, "default")
 	r.client = &warningClient{note: r.note}

@@ -1,9 +1,11 @@
 package command
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"io"
+	"maps"
 	"net/http"
 	"slices"
 	"strings"
@@ -18,6 +20,7 @@ import (
 	"github.com/keelson-dev/keelson/internal/adminapi"
 	"github.com/keelson-dev/keelson/internal/adminapi/problems"
 	"github.com/keelson-dev/keelson/internal/agentapi"
+	"github.com/keelson-dev/keelson/internal/agentapi/gatewayapi"
 	"github.com/keelson-dev/keelson/internal/collection/shortlist"
 	"github.com/keelson-dev/keelson/internal/rungroup"
 )
@@ -55,8 +58,8 @@ func (p *Program) statusCommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "status",
 		Short: "Show the cluster's health, and what to do about each problem",
-		Long: `Show the members, quorum, machines, storage, certificates and last backup, what to do about each problem,
-and the problems that have ended recently. The exit code is 1 if there is a problem other than a warning.`,
+		Long: `Show the members, quorum, machines, gateways, storage, certificates and last backup, what to do about each
+problem, and the problems that have ended recently. The exit code is 1 if there is a problem other than a warning.`,
 		Example: p.example("$0 status", "$0 status -o json"),
 	}
 	return p.quick(withOutput(cmd), func(ctx context.Context, r *remote, _ []string) error {
@@ -159,6 +162,7 @@ func (s *report) print(w io.Writer) {
 			fmt.Fprintf(w, "%s:\t%d of %d ready, %d draining%s\n", title, m.Total-len(m.NotReady), m.Total, len(m.Draining), m.counts())
 		}
 	}
+	s.printGateways(w)
 	if u := s.Storage; u != nil && u.QuotaBytes > 0 {
 		fmt.Fprintf(w, "Storage:\t%s of %s (%d%%)\n", formatBytes(u.UsedBytes), formatBytes(u.QuotaBytes), 100*u.UsedBytes/u.QuotaBytes)
 		if len(u.LimitedBy) > 0 {
@@ -167,8 +171,8 @@ func (s *report) print(w io.Writer) {
 	} else if u != nil {
 		fmt.Fprintf(w, "Storage:\t%s, without a quota\n", formatBytes(u.UsedBytes))
 	}
-	if len(s.Certificates) > 0 {
-		first := slices.MinFunc(s.Certificates, func(a, b adminapi.Certificate) int { return a.Expires.Compare(b.Expires) })
+	if all := s.allCertificates(); len(all) > 0 {
+		first := slices.MinFunc(all, func(a, b adminapi.Certificate) int { return a.Expires.Compare(b.Expires) })
 		fmt.Fprintf(w, "Certificates:\tthe first to expire is %s, %s\n", first.Name, relative(first.Expires))
 	}
 	if b := s.Backups; b != nil && b.Error == "" {
@@ -178,6 +182,30 @@ func (s *report) print(w io.Writer) {
 		}
 	}
 	s.printProblems(w)
+}
+
+// printGateways has a line for each state.
+func (s *report) printGateways(w io.Writer) {
+	const listed = 20
+	byState := map[string][]string{}
+	for _, g := range s.Gateways {
+		state := cmp.Or(strings.ToLower(g.State), "with a kubeconfig")
+		byState[state] = append(byState[state], printable(g.Name))
+	}
+	for _, state := range slices.Sorted(maps.Keys(byState)) {
+		fmt.Fprintf(w, "Gateways:\t%d %s: %s\n", len(byState[state]), state, shortlist.Join(byState[state], listed))
+	}
+}
+
+// allCertificates returns those of the control plane and of the gateways that have not stopped.
+func (s *report) allCertificates() []adminapi.Certificate {
+	all := slices.Clone(s.Certificates)
+	for _, g := range s.Gateways {
+		if !g.Expires.IsZero() && g.State != string(gatewayapi.Stopped) {
+			all = append(all, adminapi.Certificate{Name: "that of the gateway " + printable(g.Name), Expires: g.Expires})
+		}
+	}
+	return all
 }
 
 // nextRestore names the backup that a restore would use.

@@ -50,10 +50,11 @@ func (p *Program) joiners() (names []string) {
 	if p.Pods {
 		names = append(names, "node")
 	}
+	names = append(names, "member")
 	if p.admitsGateways() {
 		names = append(names, "gateway")
 	}
-	return append(names, "member")
+	return names
 }
 
 // admitsGateways reports whether the word gateway means one. It keeps its meaning in an application that has agents of that name.

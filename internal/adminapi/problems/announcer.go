@@ -9,6 +9,7 @@ import (
 
 	"github.com/keelson-dev/keelson/apiserver/kind"
 	"github.com/keelson-dev/keelson/internal/adminapi"
+	"github.com/keelson-dev/keelson/internal/agentapi/gatewayapi"
 	"github.com/keelson-dev/keelson/internal/collection/shortlist"
 )
 
@@ -96,9 +97,9 @@ func (e *entry) name() string {
 	return e.Object.String()
 }
 
-// text names a member, which has no events of its own.
+// text names a member or a gateway, which has no events of its own.
 func (e *entry) text() string {
-	if e.Object.Resource == MemberResource {
+	if e.Object.Resource == MemberResource || e.Object.Resource == gatewayapi.Resource {
 		return fmt.Sprintf("%s: %s", e.Object, e.Message)
 	}
 	return e.Message

@@ -42,6 +42,10 @@ const (
 	NameDrained      = "NameDrained"
 	EnrollmentHeld   = "EnrollmentHeld"
 
+	GatewayLost     = "GatewayLost"
+	GatewayExpiring = "GatewayExpiring"
+	GatewayExpired  = "GatewayExpired"
+
 	SetUnavailable  = "SetUnavailable"
 	SetNotReady     = "SetNotReady"
 	CrashLoop       = "CrashLoop"
@@ -112,6 +116,10 @@ var causes = map[string]cause{
 	AgentCordoned:    warning(`run "uncordon NAME" if the machine is to take new work again`),
 	NameDrained:      notice(`run "uncordon NAME" if the machine is to take work again`),
 	EnrollmentHeld:   warning(`see "enrollment list", and approve or deny the enrollment`),
+
+	GatewayLost:     failure("check that the gateway runs and can reach the API"),
+	GatewayExpiring: warning("see the gateway's log, and remove what keeps it from renewing its certificate"),
+	GatewayExpired:  failure(`restart the gateway with a token from "token create gateway"`),
 
 	SetUnavailable:  failure(`run "explain" for the set, and "logs" for its units`),
 	SetNotReady:     warning(`run "rollout status" for the set`),

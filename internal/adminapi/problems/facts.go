@@ -28,6 +28,7 @@ type Facts struct {
 	Members    []adminapi.Member
 	Reports    []Report // of the members that have responded
 	CARotation string
+	Gateways   []adminapi.Gateway
 
 	Founders, UnreportedAgents, HeldRuns []string // as in adminapi.Status
 
@@ -58,6 +59,7 @@ type Outage struct {
 func FactsOf(s *adminapi.Status) Facts {
 	f := Facts{
 		Members: s.Members, CARotation: s.CARotation, Founders: s.Founders, UnreportedAgents: s.UnreportedAgents, HeldRuns: s.HeldRuns,
+		Gateways: s.Gateways,
 	}
 	if s.Storage != nil { // otherwise it has only listed the members
 		f.Reports = []Report{{Member: s.Member, Health: s.Problems, Certificates: s.Certificates, Backups: s.Backups}}
@@ -79,6 +81,7 @@ var cluster adminapi.ProblemObject
 
 func judgeFacts(f *Facts, now time.Time) []finding {
 	all := slices.Concat(judgeMembers(f), judgeBackups(f.Reports, now), judgeRestore(f), judgeTroubles(f.Troubles, f.Leader))
+	all = append(all, judgeGateways(f.Gateways)...)
 	for _, r := range f.Reports {
 		all = append(all, judgeReport(&r, f.Members)...)
 	}

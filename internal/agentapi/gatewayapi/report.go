@@ -24,7 +24,7 @@ const (
 	ReportInterval = 5 * time.Second
 
 	// Timeout is how long a gateway that has joined can be silent before it is lost.
-	Timeout = 40 * time.Second
+	Timeout = 30 * time.Second
 
 	// MaxReportBytes limits an encoded Report, which members pass on in a URL.
 	MaxReportBytes = 256 << 10

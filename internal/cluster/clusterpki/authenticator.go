@@ -12,6 +12,7 @@ import (
 
 	"github.com/keelson-dev/keelson/apiserver/authn"
 	"github.com/keelson-dev/keelson/internal/agentapi"
+	"github.com/keelson-dev/keelson/internal/agentapi/gatewayapi"
 	"github.com/keelson-dev/keelson/internal/certs/trust"
 )
 
@@ -24,7 +25,7 @@ func (c *Credentials) Authenticator() authn.Authenticator {
 	return authn.Func(func(r *http.Request) (authn.User, bool, error) { return c.authenticate(r, "") })
 }
 
-// authenticate also records the certificates of nodes and agents; trusts is for holder.Trusts.
+// authenticate also records the certificates of nodes, agents and gateways; trusts is for holder.Trusts.
 func (c *Credentials) authenticate(r *http.Request, trusts string) (authn.User, bool, error) {
 	s := c.state.Load()
 	user, ok, err := s.verifier.Authenticate(r)
@@ -33,6 +34,9 @@ func (c *Credentials) authenticate(r *http.Request, trusts string) (authn.User, 
 	}
 	leaf := r.TLS.PeerCertificates[0]
 	if err != nil {
+		if isGateway(leaf) && c.OnlyExpired(leaf) {
+			c.holders.note(s, leaf, "")
+		}
 		if !isMachine(leaf) || !time.Now().Before(leaf.NotBefore) || s.verifyClient(leaf, leaf.NotBefore) != nil {
 			return user, false, err
 		}
@@ -52,16 +56,17 @@ func (c *Credentials) authenticate(r *http.Request, trusts string) (authn.User, 
 		user.Extra = maps.Clone(user.Extra)
 		user.Extra[trust.GenerationExtra] = []string{fmt.Sprint(revoked.generation)}
 	}
-	if isMachine(leaf) {
+	if isMachine(leaf) || isGateway(leaf) {
 		c.holders.note(s, leaf, trusts)
 	}
 	return user, true, nil
 }
 
-// isMachine reports whether a certificate is a node's or an agent's.
+// isMachine reports whether a certificate is that of a node, an agent or a gateway that has joined.
 func isMachine(leaf *x509.Certificate) bool {
 	_, agent := agentapi.Parse(leaf.Subject.CommonName, leaf.Subject.Organization)
-	return agent || leaf.Subject.CommonName != "" && slices.Equal(leaf.Subject.Organization, []string{authn.GroupNodes})
+	_, gateway := gatewayapi.NameOf(leaf.Subject.CommonName, leaf.Subject.Organization)
+	return agent || gateway || (leaf.Subject.CommonName != "" && slices.Equal(leaf.Subject.Organization, []string{authn.GroupNodes}))
 }
 
 func (s *state) verifyClient(leaf *x509.Certificate, at time.Time) error {

@@ -1,9 +1,11 @@
 package clusterpki
 
 import (
+	"cmp"
 	"context"
 	"crypto/x509"
 	"encoding/json"
+	"errors"
 	"maps"
 	"strings"
 	"sync"
@@ -17,24 +19,29 @@ import (
 // holdersPrefix is followed by the user name of a node or agent, and holds its holder.
 const holdersPrefix = "/keelson/holders/"
 
-// holder is the newest client certificate that a node or agent was seen with. It tells whom retiring a CA would lock
-// out, including machines that are off.
+// holder is the newest client certificate that a node, agent or gateway was seen with. It tells whom retiring a CA would
+// lock out, including machines that are off.
 type holder struct {
 	CA         string `json:"ca"`    // the issuer's hash
 	Until      int64  `json:"until"` // Unix time
 	Generation uint32 `json:"generation,omitempty"`
 	Trusts     string `json:"trusts,omitempty"` // its last report to ServeTrust; empty if it does not follow rotations
+
+	// Only gateways have these, in Unix time.
+	From     int64 `json:"from,omitempty"`     // a new kubeconfig may expire before the one that it replaces
+	Rejected int64 `json:"rejected,omitempty"` // about when it last used the certificate, if that had expired
 }
 
 // merge returns h updated by a sighting. Requests on old connections do not undo a renewal.
 func (h holder) merge(seen holder, issuing string) holder {
-	switch {
+	switch newer := cmp.Or(cmp.Compare(seen.From, h.From), cmp.Compare(seen.Until, h.Until)); {
 	case h.CA == "" || h.Generation != seen.Generation:
 		return seen
-	case h.CA == seen.CA:
-		h.Until = max(h.Until, seen.Until)
-	case h.CA != issuing:
-		h.CA, h.Until = seen.CA, seen.Until
+	case h.CA == seen.CA && newer == 0:
+		h.Rejected = max(h.Rejected, seen.Rejected)
+	case h.CA == seen.CA && newer < 0:
+	case h.CA == seen.CA || h.CA != issuing:
+		h.CA, h.From, h.Until, h.Rejected = seen.CA, seen.From, seen.Until, seen.Rejected
 	}
 	if seen.Trusts != "" {
 		h.Trusts = seen.Trusts
@@ -47,8 +54,8 @@ type holders struct {
 	wake chan struct{}
 
 	mu             sync.Mutex
-	known, unsaved map[string]holder
-	local          syncmap.Map // the users in this process, which always trust the CA of their own certificate
+	known, unsaved map[string]holder // by their keys in the store
+	local          syncmap.Map       // the users in this process, which always trust the CA of their own certificate
 }
 
 func (hs *holders) note(s *state, leaf *x509.Certificate, trusts string) {
@@ -57,14 +64,21 @@ func (hs *holders) note(s *state, leaf *x509.Certificate, trusts string) {
 		return
 	}
 	user := leaf.Subject.CommonName
-	if _, local := hs.local.Load(user); local {
+	if _, local := hs.local.Load(user); local || !isMachine(leaf) { // a kubeconfig has the CA of its certificate
 		trusts = issuer.hash
 	}
 	seen := holder{CA: issuer.hash, Until: leaf.NotAfter.Unix(), Generation: s.revoked[user].generation, Trusts: trusts}
+	key := holdersPrefix + user
+	if isGateway(leaf) {
+		key, seen.From = gatewaysPrefix+user, leaf.NotBefore.Unix()
+		if now := time.Now(); now.After(leaf.NotAfter) {
+			seen.Rejected = now.Truncate(rejectionInterval).Unix()
+		}
+	}
 	hs.mu.Lock()
 	defer hs.mu.Unlock()
-	if merged := hs.known[user].merge(seen, s.ca.hash); merged != hs.known[user] {
-		hs.known[user], hs.unsaved[user] = merged, hs.unsaved[user].merge(seen, s.ca.hash)
+	if merged := hs.known[key].merge(seen, s.ca.hash); merged != hs.known[key] {
+		hs.known[key], hs.unsaved[key] = merged, hs.unsaved[key].merge(seen, s.ca.hash)
 		rungroup.Notify(hs.wake)
 	}
 }
@@ -74,13 +88,13 @@ func (c *Credentials) saveHolders(ctx context.Context) error {
 	hs.mu.Lock()
 	unsaved := maps.Clone(hs.unsaved)
 	hs.mu.Unlock()
-	for user, seen := range unsaved {
-		if err := c.saveHolder(ctx, holdersPrefix+user, seen); err != nil {
+	for key, seen := range unsaved {
+		if err := c.saveHolder(ctx, key, seen); err != nil {
 			return err
 		}
 		hs.mu.Lock()
-		if hs.unsaved[user] == seen {
-			delete(hs.unsaved, user)
+		if hs.unsaved[key] == seen {
+			delete(hs.unsaved, key)
 		}
 		if len(hs.unsaved) == 0 {
 			hs.unsaved = map[string]holder{} // a map does not shrink, and cloning it costs its capacity
@@ -116,14 +130,17 @@ func parseHolder(kv store.KV) (h holder) {
 	return h
 }
 
-func (c *Credentials) storedHolders(ctx context.Context) ([]store.KV, error) {
-	res, err := c.cfg.Store.Range(ctx, store.RangeRequest{Key: []byte(holdersPrefix), End: store.PrefixEnd([]byte(holdersPrefix))})
-	return res.KVs, err
+func holdersAt(prefix string) store.RangeRequest {
+	return store.RangeRequest{Key: []byte(prefix), End: store.PrefixEnd([]byte(prefix))}
 }
 
 // Waiting returns the nodes and agents that Retire would lock out, by user name. Some may have left the cluster. Those of suspects
 // that were never seen or revoked count too.
-func (c *Credentials) Waiting(ctx context.Context, suspects []string) (users []string, err error) {
+func (c *Credentials) Waiting(ctx context.Context, suspects []string) ([]string, error) {
+	return c.waiting(ctx, holdersPrefix, suspects)
+}
+
+func (c *Credentials) waiting(ctx context.Context, prefix string, suspects []string) (users []string, err error) {
 	s := c.state.Load()
 	if s.rotation.Step != StepIssue {
 		return nil, nil
@@ -131,10 +148,10 @@ func (c *Credentials) Waiting(ctx context.Context, suspects []string) (users []s
 	if err := c.saveHolders(ctx); err != nil {
 		return nil, err
 	}
-	kvs, err := c.storedHolders(ctx)
-	seen := make(map[string]bool, len(kvs))
-	for _, kv := range kvs {
-		user, h := strings.TrimPrefix(string(kv.Key), holdersPrefix), parseHolder(kv)
+	stored, err := c.cfg.Store.Range(ctx, holdersAt(prefix))
+	seen := make(map[string]bool, len(stored.KVs))
+	for _, kv := range stored.KVs {
+		user, h := strings.TrimPrefix(string(kv.Key), prefix), parseHolder(kv)
 		seen[user] = true
 		valid := h.Until > time.Now().Unix() && h.Generation == s.revoked[user].generation && (h.CA == s.ca.hash || h.CA == s.other.hash)
 		verifies := h.Trusts == s.ca.hash || h.Trusts == "" && len(s.bridges) > 0
@@ -152,13 +169,17 @@ func (c *Credentials) Waiting(ctx context.Context, suspects []string) (users []s
 
 // pruneHolders forgets the holders of expired certificates.
 func (c *Credentials) pruneHolders(ctx context.Context) error {
-	now := time.Now().Unix()
+	now := time.Now()
 	c.holders.mu.Lock()
 	clear(c.holders.known) // so that a record comes back if a wrong clock deleted it
 	c.holders.mu.Unlock()
-	kvs, err := c.storedHolders(ctx)
-	for _, kv := range kvs {
-		if err == nil && parseHolder(kv).Until < now {
+	return errors.Join(c.prune(ctx, holdersPrefix, now), c.prune(ctx, gatewaysPrefix, now.Add(-gatewayRetention)))
+}
+
+func (c *Credentials) prune(ctx context.Context, prefix string, before time.Time) error {
+	stored, err := c.cfg.Store.Range(ctx, holdersAt(prefix))
+	for _, kv := range stored.KVs {
+		if h := parseHolder(kv); err == nil && max(h.Until, h.Rejected) < before.Unix() {
 			_, err = c.cfg.Store.Txn(ctx, store.Txn{
 				Compares: []store.Compare{{Key: kv.Key, Target: store.CompareMod, Number: kv.ModRevision}},
 				Then:     []store.Op{{Delete: &store.DeleteRequest{Key: kv.Key}}},

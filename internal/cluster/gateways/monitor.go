@@ -58,6 +58,12 @@ func NewMonitor(m *controller.Manager, cfg Config) (*Monitor, error) {
 	})
 }
 
+// Records returns the Leases of the gateways that have joined. They are shared and read-only.
+func (m *Monitor) Records(ctx context.Context) []*coordinationv1.Lease {
+	_ = m.records.Wait(ctx) // an informer's trouble is a problem of its own
+	return m.records.List()
+}
+
 // Receive takes a report. It writes nothing unless a gateway's state changes.
 func (m *Monitor) Receive(ctx context.Context, r Received) error {
 	if r.Joined == "" || r.Report.Presence.Process == "" {

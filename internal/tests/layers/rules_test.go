@@ -100,7 +100,7 @@ var rules = []rule{
 	{"internal/kubernetes/embeddednet", []string{"internal/rungroup"}, "it reserves addresses and knows no API objects"},
 	{"internal/cluster/clusterpki", []string{
 		"store", "apiserver/authn/...", "internal/agentapi", "internal/certs/certrotation", "internal/host/hostnet", "internal/rungroup",
-		"internal/certs/trust",
+		"internal/certs/trust", "internal/agentapi/gatewayapi", "internal/conn/wellknown",
 	}, "keys are needed before the API server starts"},
 	{"internal/node/nodebootstrap", []string{
 		"internal/agentapi", "internal/host/hostnet", "internal/conn/tunnel", "apiserver/kind", "apiserver/client/...",
@@ -244,6 +244,7 @@ var rules = []rule{
 	{"internal/adminapi/problems", []string{
 		"agent", "apiserver/client", "apiserver/kind", "controller", "store", "internal/adminapi", "internal/agentapi",
 		"internal/collection/shortlist", "internal/rungroup", "internal/unit/unitstate", "internal/unit/unitstatus",
+		"internal/agentapi/gatewayapi",
 	}, "it judges values, also in the command line"},
 	{"internal/adminapi", []string{"internal/agentapi", "internal/conn/wellknown"},
 		"control planes and their command line both import these types"},

@@ -36,6 +36,7 @@ var faults = []struct {
 	{"a follower has a full disk", fillFollower, "StoreFull Problem"},
 	{"an agent has a full disk", fillAgent, "AgentUnhealthy Problem"},
 	{"a restore while a machine is off", restoreWithoutMachine, "RestoreWaits AgentLost Problem"},
+	{"a gateway is cut off", silenceGateway, "GatewayDown Problem"},
 	{"a broken template", breakTemplate, "UnitsFailing SetDegraded SetStalled PoolEmpty Problem"},
 	{"a forgotten drain", drainMachine, "DataDrained SetDown SetDegraded UnitsWaiting Problem"},
 }
@@ -141,6 +142,14 @@ func silenceMachine(p *platform) {
 	p.sendTraffic(p.site.Z, 5*time.Second)
 	p.site.Freeze("a")
 	p.disrupt(55*time.Second, p.heal)
+}
+
+func silenceGateway(p *platform) {
+	p.startSite()
+	s := &scene{t: p.t, site: p.site, member: p.site.X}
+	s.runGateway(s.gatewayConfig("edge"))
+	p.site.Freeze("edge")
+	p.disrupt(time.Minute, p.heal)
 }
 
 func killAgent(p *platform) {

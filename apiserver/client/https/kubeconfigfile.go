@@ -1,0 +1,111 @@
+package https
+
+import (
+	"bytes"
+	"crypto/tls"
+	"crypto/x509"
+	"encoding/pem"
+	"errors"
+	"fmt"
+	"slices"
+	"sync/atomic"
+	"time"
+)
+
+const rereadKubeconfigAfter = 2 * time.Second
+
+// kubeconfigFile follows the credentials and the CAs in a kubeconfig. Requests make it read the file, so it needs no goroutine. It keeps
+// what it has while the file is missing, half written or for another cluster.
+type kubeconfigFile struct {
+	path   string
+	readAt atomic.Pointer[time.Time]
+	last   atomic.Pointer[credentials]
+}
+
+// credentials is one version of a kubeconfig.
+type credentials struct {
+	loadedKubeconfig
+	certificate *tls.Certificate // empty if there is none; the same pointer while it is unchanged, so that connections are kept
+	roots       *x509.CertPool   // nil means the system's
+}
+
+func openKubeconfig(path string) (*kubeconfigFile, error) {
+	loaded, err := loadKubeconfig(path, "")
+	if err != nil {
+		return nil, err
+	}
+	first, err := newCredentials(loaded)
+	if err != nil {
+		return nil, fmt.Errorf("kubeconfig %s: %w", path, err)
+	}
+	f := &kubeconfigFile{path: loaded.path}
+	f.readAt.Store(new(time.Now()))
+	f.last.Store(first)
+	return f, nil
+}
+
+func newCredentials(k loadedKubeconfig) (*credentials, error) {
+	c := &credentials{loadedKubeconfig: k, certificate: new(tls.Certificate)}
+	if len(k.CAData) > 0 {
+		c.roots = x509.NewCertPool()
+		if !c.roots.AppendCertsFromPEM(k.CAData) {
+			return nil, errors.New("certificate-authority: no certificate in PEM found")
+		}
+	}
+	if len(k.CertData)+len(k.KeyData) > 0 {
+		pair, err := tls.X509KeyPair(k.CertData, k.KeyData)
+		if err != nil {
+			return nil, fmt.Errorf("client-certificate and client-key: %w", err)
+		}
+		c.certificate = &pair
+	}
+	return c, nil
+}
+
+// refresh reads the file if that is due. It stays with its context while the file has it, whichever is the current one.
+func (f *kubeconfigFile) refresh() {
+	readAt := f.readAt.Load()
+	if time.Since(*readAt) < rereadKubeconfigAfter || !f.readAt.CompareAndSwap(readAt, new(time.Now())) {
+		return
+	}
+	last := f.last.Load()
+	loaded, err := loadKubeconfig(f.path, last.context)
+	if err != nil || !sameCluster(&last.Config, &loaded.Config) {
+		return
+	}
+	next, err := newCredentials(loaded)
+	if err != nil || (len(next.CertData) == 0 && next.Token == "") { // a file that is cut short may still be valid
+		return
+	}
+	if bytes.Equal(next.CertData, last.CertData) {
+		next.certificate = last.certificate
+	}
+	f.last.Store(next)
+}
+
+// sameCluster reports whether two kubeconfigs have a server or a CA in common.
+func sameCluster(a, b *Config) bool {
+	for _, server := range append([]string{a.Server}, a.Servers...) {
+		if server == b.Server || slices.Contains(b.Servers, server) {
+			return true
+		}
+	}
+	for ca, rest := pem.Decode(a.CAData); ca != nil; ca, rest = pem.Decode(rest) {
+		if bytes.Contains(b.CAData, pem.EncodeToMemory(ca)) {
+			return true
+		}
+	}
+	return false
+}
+
+// follow makes a client take its certificate and its CAs from the file.
+func (f *kubeconfigFile) follow(cfg *Config, secured *tls.Config) {
+	cfg.Certificate = func() (*tls.Certificate, error) { return f.last.Load().certificate, nil }
+	cfg.RootCAs = func() *x509.CertPool { return f.last.Load().roots }
+	secured.GetClientCertificate = func(request *tls.CertificateRequestInfo) (*tls.Certificate, error) {
+		if cert := f.last.Load().certificate; len(cert.Certificate) > 0 && request.SupportsCertificate(cert) == nil {
+			return cert, nil
+		}
+		return new(tls.Certificate), nil // as with tls.Config.Certificates
+	}
+}

@@ -1,0 +1,73 @@
+package https_test
+
+import (
+	"crypto/tls"
+	"net/http"
+	"os"
+	"path/filepath"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/keelson-dev/keelson/apiserver/authn/pki"
+	"github.com/keelson-dev/keelson/apiserver/client"
+	"github.com/keelson-dev/keelson/apiserver/client/https"
+	"github.com/keelson-dev/keelson/apiserver/kind"
+	"github.com/keelson-dev/keelson/internal/conn/memnet"
+	"github.com/keelson-dev/keelson/internal/private"
+)
+
+func TestAClientFollowsItsKubeconfig(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		ca, err := pki.NewCA("test", 0)
+		require.NoError(t, err)
+		foreign, err := pki.NewCA("foreign", 0)
+		require.NoError(t, err)
+		serving, err := ca.Renewed(pki.Request{Hosts: []string{"server"}})
+		require.NoError(t, err)
+		server := &http.Server{Handler: http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+			w.Header().Set("Content-Type", "application/json")
+			_, _ = w.Write([]byte(`{"apiVersion":"v1","kind":"ConfigMap","metadata":{"name":"` + r.TLS.PeerCertificates[0].Subject.CommonName + `"}}`))
+		})}
+		l := memnet.Listen("server")
+		secured := &tls.Config{GetCertificate: serving.ForServer, ClientAuth: tls.RequireAnyClientCert, NextProtos: []string{"h2"}}
+		go func() { _ = server.Serve(tls.NewListener(l, secured)) }()
+		defer server.Close()
+
+		kubeconfig := func(url, user string, issuer *pki.CA) []byte {
+			pair, err := issuer.Issue(pki.Request{CommonName: user})
+			require.NoError(t, err)
+			data, err := https.Kubeconfig{Server: url, CAData: issuer.CertPEM(), CertData: pair.CertPEM, KeyData: pair.KeyPEM}.Encode()
+			require.NoError(t, err)
+			return data
+		}
+		path := filepath.Join(t.TempDir(), "kubeconfig")
+		require.NoError(t, os.WriteFile(path, kubeconfig("https://server", "first", ca), 0o600))
+		cfg, err := https.LoadKubeconfig(path)
+		require.NoError(t, err)
+		cfg.Dial, cfg.JSON, private.Of(&cfg).Kubeconfig = l.DialContext, true, path
+		c, err := https.New(cfg)
+		require.NoError(t, err)
+		defer c.Close()
+
+		whole := kubeconfig("https://server", "cut", ca)
+		for _, step := range []struct {
+			what, user string
+			file       []byte
+		}{
+			{what: "an empty file", user: "first"},
+			{what: "a new certificate", user: "second", file: kubeconfig("https://server", "second", ca)},
+			{what: "a file that is cut short", user: "second", file: whole[:len(whole)-100]},
+			{what: "another cluster", user: "second", file: kubeconfig("https://other", "stranger", foreign)},
+			{what: "another member", user: "third", file: kubeconfig("https://member", "third", ca)},
+		} {
+			require.NoError(t, os.WriteFile(path, step.file, 0o600))
+			time.Sleep(3 * time.Second)
+			seen, err := client.For(c, kind.ConfigMap).Get(t.Context(), "default", "a")
+			require.NoError(t, err, step.what)
+			require.Equal(t, step.user, seen.Name, step.what)
+		}
+	})
+}
