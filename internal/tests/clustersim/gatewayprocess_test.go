@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"crypto/tls"
+	"errors"
 	"os"
 	"path/filepath"
 	"sync"
@@ -12,7 +13,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/keelson-dev/keelson/apiserver/client"
-	"github.com/keelson-dev/keelson/apiserver/client/https"
+	"github.com/keelson-dev/keelson/gateway"
 	"github.com/keelson-dev/keelson/internal/agentapi"
 )
 
@@ -43,7 +44,8 @@ func (s *service) drawInfrastructure() {
 	}
 }
 
-// startRemoteGateway installs the gateway that has its own process, if the seed has one, as the README of examples/apps describes.
+// startRemoteGateway installs the gateway that has its own process, if the seed has one. It joins, unless the seed can do with the
+// kubeconfig of a released one, which is neither renewed nor missed.
 func (s *service) startRemoteGateway() (stop func()) {
 	if !s.hasGateway {
 		return func() {}
@@ -51,9 +53,14 @@ func (s *service) startRemoteGateway() (stop func()) {
 	s.authorizeGateway(gatewayUser)
 	s.gatewayDir = s.newDir()
 	s.must("create a directory", os.Mkdir(s.gatewayDir, 0o700))
-	_, err := s.administer(s.ctx, "kubeconfig", "create", gatewayUser, "--group", agentapi.GatewayGroup, "--file", s.gatewayKubeconfig())
-	s.must("create a kubeconfig", err)
-	s.launchGateway()
+	if s.lifetime == 0 && !s.trigger.remoteGateway && s.seed%3 == 0 {
+		s.launchReleasedGateway()
+	} else {
+		var err error
+		s.gatewayToken, err = s.servers[0].running.Load().plane.GatewayToken(s.ctx, forever)
+		s.must("create a token", err)
+		s.launchGateway()
+	}
 	return func() {
 		for _, run := range s.gatewayRuns {
 			run.cancel()
@@ -61,42 +68,51 @@ func (s *service) startRemoteGateway() (stop func()) {
 	}
 }
 
-func (s *service) gatewayKubeconfig() string { return filepath.Join(s.gatewayDir, "kubeconfig") }
-
-// launchGateway runs the application's command gateway, which reaches the members over HTTPS.
+// launchGateway joins, and runs a gateway that reaches the members over HTTPS.
 func (s *service) launchGateway() {
-	path := s.gatewayKubeconfig()
-	expiry, err := kubeconfigExpiry(path)
+	p := s.newProcess("the remote gateway", gatewayHost)
+	id, err := gateway.Join(s.ctx, gateway.JoinConfig{
+		Name: gatewayUser, DataDir: s.gatewayDir, Servers: s.serverURLs(), CAHash: s.caHash,
+		Token: s.gatewayToken, Dial: p.sockets.dial, Logger: s.logger(p.name),
+	})
+	if !s.must("join as a gateway", err) {
+		return
+	}
+	path := filepath.Join(s.gatewayDir, "pki", "client.pem")
+	cert, err := tls.LoadX509KeyPair(path, path)
 	if !s.must("read the gateway's certificate", err) {
 		return
 	}
-	run := &gatewayRun{process: s.newProcess("the remote gateway", gatewayHost), expiry: expiry, acceptedAt: expiry, rejected: true}
+	run := &gatewayRun{process: p, expiry: cert.Leaf.NotAfter, acceptedAt: cert.Leaf.NotAfter, rejected: true}
 	s.gatewayRuns = append(s.gatewayRuns, run)
+	s.launch(p, func(ctx context.Context) error {
+		var running sync.WaitGroup
+		running.Go(func() { run.probeCredentials(ctx, id.Client()) })
+		running.Go(func() { s.serveGateway(ctx, p, id.Client()) })
+		err := id.Run(ctx)
+		p.cancel()
+		running.Wait()
+		return errors.Join(err, id.Close())
+	})
+}
+
+// launchReleasedGateway runs a command of the application with a kubeconfig.
+func (s *service) launchReleasedGateway() {
+	path := filepath.Join(s.gatewayDir, "kubeconfig")
+	_, err := s.administer(s.ctx, "kubeconfig", "create", gatewayUser, "--group", agentapi.GatewayGroup, "--file", path)
+	s.must("create a kubeconfig", err)
+	run := &gatewayRun{process: s.newProcess("the remote gateway", gatewayHost), expiry: time.Now().Add(forever)}
+	s.gatewayRuns = append(s.gatewayRuns, run)
+	commands := s.newCommands()
 	serve := func(ctx context.Context, c client.Client, _ string, _ []string) error {
-		var probing sync.WaitGroup
-		defer probing.Wait()
-		probing.Go(func() { run.probeCredentials(ctx, c) })
 		s.serveGateway(ctx, run.process, c)
 		return nil
 	}
-	commands := s.newCommands()
 	commands.Root.AddCommand(commands.WithClient(&cobra.Command{Use: "gateway"}, serve))
 	s.launch(run.process, func(ctx context.Context) error {
 		_, err := execute(ctx, commands, run.sockets.dial, "gateway", "--kubeconfig", path)
 		return err
 	})
-}
-
-func kubeconfigExpiry(path string) (time.Time, error) {
-	cfg, err := https.LoadKubeconfig(path)
-	if err != nil {
-		return time.Time{}, err
-	}
-	cert, err := tls.X509KeyPair(cfg.CertData, cfg.KeyData)
-	if err != nil {
-		return time.Time{}, err
-	}
-	return cert.Leaf.NotAfter, nil
 }
 
 // probeCredentials finds out whether the gateway's client works after its first certificate, however it may have renewed that.

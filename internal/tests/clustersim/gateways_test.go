@@ -15,6 +15,7 @@ import (
 	"github.com/keelson-dev/keelson/apiserver/client"
 	"github.com/keelson-dev/keelson/apiserver/kind"
 	"github.com/keelson-dev/keelson/gateway"
+	"github.com/keelson-dev/keelson/internal/agentapi"
 	"github.com/keelson-dev/keelson/internal/conn/duplex"
 	"github.com/keelson-dev/keelson/internal/conn/memnet"
 )
@@ -84,7 +85,7 @@ func (s *service) authorizeGateway(user string) {
 	}}
 	grant := &rbacv1.ClusterRoleBinding{
 		RoleRef:  rbacv1.RoleRef{APIGroup: rbacv1.GroupName, Kind: "ClusterRole", Name: user},
-		Subjects: []rbacv1.Subject{{APIGroup: rbacv1.GroupName, Kind: rbacv1.UserKind, Name: user}},
+		Subjects: []rbacv1.Subject{{APIGroup: rbacv1.GroupName, Kind: rbacv1.GroupKind, Name: agentapi.GatewayGroup}},
 	}
 	role.Name, grant.Name = user, user
 	_, err := client.For(s.client(), kind.ClusterRole).Create(s.ctx, role)

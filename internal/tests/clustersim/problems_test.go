@@ -53,11 +53,12 @@ type infrastructure struct {
 	samples     []statusSample // owned by sampleStatus until the clients have stopped
 
 	// Only the main goroutine uses these.
-	hasGateway  bool // in its own process
-	gatewayDir  string
-	gatewayRuns []*gatewayRun
-	breakdowns  []breakdown
-	calmFrom    time.Time // from which nothing is wrong; zero if that never was so
+	hasGateway   bool // in its own process
+	gatewayDir   string
+	gatewayToken string
+	gatewayRuns  []*gatewayRun
+	breakdowns   []breakdown
+	calmFrom     time.Time // from which nothing is wrong; zero if that never was so
 }
 
 // statusSample is what the operator was shown once.
@@ -169,8 +170,6 @@ func (s *service) unfounded(x statusSample) statusSample {
 	afterFault := !s.triggeredAt.IsZero() && !hasWord(plannedTriggers, s.trigger.name)
 	x.problems = slices.DeleteFunc(slices.Clone(x.problems), func(p shownProblem) bool {
 		switch {
-		case mentions(p.Message, gatewayUser): // its kubeconfig does expire
-			return s.hasGateway && s.lifetime > 0
 		case strings.HasPrefix(p.Message, unownedData): // it waits for an operator's order
 			return afterFault
 		case mentions(p.Message, "cordoned"): // that trigger leaves it so

@@ -255,6 +255,7 @@ func TestOnlyRequestsMakeAGatewayReport(t *testing.T) {
 		s.fleet.AddAgent(platformAgent("a"))
 		p := &platform{monitor: &monitor{t: t}, client: s.client()}
 		p.apply("web", func(*setSpec) {})
+		time.Sleep(10 * time.Second)
 		route := func(*http.Request) (gateway.Target, error) {
 			return gateway.Target{Namespace: "default", Set: "web", Port: "http"}, nil
 		}
