@@ -87,7 +87,7 @@ func (f webFarm) awaitStatus(url string, code int) (body string) {
 }
 
 // requireOrderlyStop stops a process during a request, which must finish after /readyz has begun to fail.
-func (f webFarm) requireOrderlyStop(p *process) {
+func (f webFarm) requireOrderlyStop(p *process, admin user) {
 	f.t.Helper()
 	url, monitoring := f.awaitServing(p), "http://"+p.await(f.t, `(?s)listens at .* listens at (\S+)`)
 	f.awaitStatus(monitoring+"/readyz", http.StatusOK)
@@ -103,6 +103,7 @@ func (f webFarm) requireOrderlyStop(p *process) {
 	defer response.Body.Close()
 	p.cancel()
 	f.awaitStatus(monitoring+"/readyz", http.StatusServiceUnavailable)
+	admin.do("token create agent") // the member works until the last request has finished
 	_, err = io.WriteString(upload, "of it")
 	require.NoError(f.t, err)
 	require.NoError(f.t, upload.Close())
@@ -119,7 +120,7 @@ func TestGatewayInAMemberAndAsACommand(t *testing.T) {
 	t.Log("it joins, and restarts with its data directory")
 	line := "gateway --listen 127.0.0.1:0 --name edge --data-dir " + t.TempDir()
 	t.Setenv("KEELSON_TOKEN", admin.do("token create gateway"))
-	f.requireOrderlyStop(f.run("%s --metrics-listen 127.0.0.1:0 --stop-delay -1s", line))
+	f.requireOrderlyStop(f.run("%s --metrics-listen 127.0.0.1:0 --stop-delay -1s", line), admin)
 	restarted := f.run("%s", line)
 	f.awaitServing(restarted)
 	restarted.stop().succeeds(t)
@@ -142,7 +143,7 @@ func TestGatewayInAMemberAndAsACommand(t *testing.T) {
 	}
 
 	t.Log("a member stops after its gateway")
-	f.requireOrderlyStop(server)
+	f.requireOrderlyStop(server, admin)
 }
 
 func TestGatewayReportsMistakes(t *testing.T) {
