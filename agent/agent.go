@@ -9,9 +9,7 @@ import (
 	"fmt"
 	"net"
 	"net/http"
-	"os"
 	"path/filepath"
-	"sync"
 	"sync/atomic"
 
 	"go.uber.org/zap"
@@ -25,7 +23,6 @@ import (
 	"github.com/keelson-dev/keelson/internal/agentapi"
 	"github.com/keelson-dev/keelson/internal/certs/certrotation"
 	"github.com/keelson-dev/keelson/internal/conn/undecodable"
-	"github.com/keelson-dev/keelson/internal/files"
 	"github.com/keelson-dev/keelson/internal/node/nodebootstrap"
 	"github.com/keelson-dev/keelson/internal/rungroup"
 	"github.com/keelson-dev/keelson/internal/unit/proctree"
@@ -107,9 +104,11 @@ func (a *Agent) join(ctx context.Context) (err error) {
 	if err := bootstrap.Validate(); err != nil {
 		return err
 	}
-	if err := a.lockDataDir(); err != nil {
+	unlock, err := nodebootstrap.LockDataDir(cfg.DataDir, "agent") // a second process would run every unit again
+	if err != nil {
 		return fmt.Errorf("DataDir: %w", err)
 	}
+	a.unlock = unlock
 	dir, err := filepath.Abs(filepath.Join(cfg.DataDir, "processes"))
 	if err != nil {
 		return fmt.Errorf("DataDir: %w", err)
@@ -141,23 +140,6 @@ func (a *Agent) join(ctx context.Context) (err error) {
 			return err
 		}
 	}
-	return nil
-}
-
-// lockDataDir keeps a second process from running as the same agent, and so from running every unit a second time.
-func (a *Agent) lockDataDir() error {
-	if err := files.MkdirAll(a.cfg.DataDir, 0o700); err != nil {
-		return err
-	}
-	f, err := os.OpenFile(filepath.Join(a.cfg.DataDir, "agent.lock"), os.O_RDWR|os.O_CREATE, 0o600)
-	if err != nil {
-		return err
-	}
-	unlock, err := files.Lock(f)
-	if err != nil {
-		return fmt.Errorf("%s is in use by a running agent: stop that one, or choose another directory", a.cfg.DataDir)
-	}
-	a.unlock = sync.OnceFunc(unlock)
 	return nil
 }
 

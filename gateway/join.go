@@ -9,9 +9,7 @@ import (
 	"errors"
 	"fmt"
 	"net"
-	"os"
 	"path/filepath"
-	"sync"
 	"sync/atomic"
 	"time"
 
@@ -22,7 +20,6 @@ import (
 	"github.com/keelson-dev/keelson/internal/agentapi"
 	"github.com/keelson-dev/keelson/internal/agentapi/gatewayapi"
 	"github.com/keelson-dev/keelson/internal/certs/certrotation"
-	"github.com/keelson-dev/keelson/internal/files"
 	"github.com/keelson-dev/keelson/internal/node/nodebootstrap"
 	"github.com/keelson-dev/keelson/internal/rungroup"
 )
@@ -96,31 +93,16 @@ func (id *Identity) join(ctx context.Context, cfg *JoinConfig) (err error) {
 	if err := bootstrap.Validate(); err != nil {
 		return err
 	}
-	if err := id.lock(cfg.DataDir); err != nil {
+	unlock, err := nodebootstrap.LockDataDir(cfg.DataDir, "gateway") // a second process would hide the loss of the first
+	if err != nil {
 		return fmt.Errorf("field DataDir: %w", err)
 	}
+	id.unlock = unlock
 	if id.bootstrap, err = nodebootstrap.Open(ctx, bootstrap); err != nil {
 		return err
 	}
 	id.client, err = id.bootstrap.NewClient()
 	return err
-}
-
-// lock keeps a second process from hiding the loss of the first.
-func (id *Identity) lock(dir string) error {
-	if err := files.MkdirAll(dir, 0o700); err != nil {
-		return err
-	}
-	f, err := os.OpenFile(filepath.Join(dir, "gateway.lock"), os.O_RDWR|os.O_CREATE, 0o600)
-	if err != nil {
-		return err
-	}
-	unlock, err := files.Lock(f)
-	if err != nil {
-		return fmt.Errorf("%s is in use by a running gateway: stop that one, or choose another directory", dir)
-	}
-	id.unlock = sync.OnceFunc(unlock)
-	return nil
 }
 
 func joiner(name string) nodebootstrap.Joiner {
