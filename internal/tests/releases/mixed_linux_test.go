@@ -80,6 +80,7 @@ var mixedCases = []struct {
 	{"clone", "2ca0ad0b", aCloneExits},
 	{"agent_upgrade", "81e41234", agentIsUpgradedAndRolledBack},
 	{"adoption", "2ca0ad0b", containersAreAdopted},
+	{"gateway_join", unreleased, gatewaysJoinOnlyNewMembers},
 }
 
 // TestMixedVersions runs members, agents and clients of a release together with those of the checkout.
