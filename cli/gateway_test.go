@@ -23,24 +23,29 @@ import (
 	"github.com/keelson-dev/keelson/gateway"
 )
 
-// webFarm is an application with a gateway. Its tasks respond with the body of the request, once they have sent their headers.
-type webFarm struct{ t *testing.T }
+// webFarm is an application with a gateway, whose tasks respond with 204.
+type webFarm struct {
+	t    *testing.T
+	held chan struct{} // the route sends when it gets a request for /held, and then waits to receive
+}
 
-func (webFarm) app() cli.App {
+func (f webFarm) app() cli.App {
 	needs := func(*task) agent.Needs { return agent.Needs{Ports: []agent.Port{{Name: "http", Private: true}}} }
 	serve := func(_ context.Context, t *agent.Task[*task]) error {
 		listener, err := t.Listen("http")
 		if err != nil {
 			return err
 		}
-		return http.Serve(listener, http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-			controls := http.NewResponseController(w)
-			if controls.EnableFullDuplex() == nil && controls.Flush() == nil {
-				_, _ = io.Copy(w, r.Body) // the test compares the response
-			}
+		return http.Serve(listener, http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
+			w.Header().Set("Connection", "close") // so that each request needs the member for a dial
+			w.WriteHeader(http.StatusNoContent)
 		}))
 	}
 	route := func(r *http.Request, c client.Client) (gateway.Target, error) {
+		if r.URL.Path == "/held" {
+			f.held <- struct{}{}
+			<-f.held
+		}
 		unit, err := client.For(c, tasks).Get(r.Context(), "default", "web", client.Cached())
 		return gateway.Target{Unit: unit, Port: "http"}, err
 	}
@@ -68,7 +73,7 @@ func (f webFarm) startCluster(dir, flags string) (*process, user) {
 func (f webFarm) awaitServing(p *process) string {
 	f.t.Helper()
 	url := "http://" + p.await(f.t, `the gateway listens at (\S+)`)
-	f.awaitStatus(url, http.StatusOK)
+	f.awaitStatus(url, http.StatusNoContent)
 	return url
 }
 
@@ -87,40 +92,39 @@ func (f webFarm) awaitStatus(url string, code int) (body string) {
 }
 
 // requireOrderlyStop stops a process during a request, which must finish after /readyz has begun to fail.
-func (f webFarm) requireOrderlyStop(p *process, admin user) {
+func (f webFarm) requireOrderlyStop(p *process) {
 	f.t.Helper()
 	url, monitoring := f.awaitServing(p), "http://"+p.await(f.t, `(?s)listens at .* listens at (\S+)`)
 	f.awaitStatus(monitoring+"/readyz", http.StatusOK)
 	require.Contains(f.t, f.awaitStatus(monitoring+"/metrics", http.StatusOK), "keelson_gateway_requests_total")
-	body, upload := io.Pipe()
-	defer upload.Close()
-	transport := &http.Transport{Protocols: new(http.Protocols)}
-	transport.Protocols.SetUnencryptedHTTP2(true)
-	defer transport.CloseIdleConnections()
-	go func() { _, _ = io.WriteString(upload, "all ") }() // the test compares the response
-	response, err := (&http.Client{Transport: transport}).Post(url, "text/plain", body)
-	require.NoError(f.t, err)
-	defer response.Body.Close()
+	result := make(chan string, 1)
+	go func() {
+		response, err := (&http.Client{Transport: &http.Transport{DisableKeepAlives: true}}).Get(url + "/held")
+		if err != nil {
+			result <- err.Error()
+			return
+		}
+		defer response.Body.Close()
+		result <- response.Status
+	}()
+	<-f.held
 	p.cancel()
 	f.awaitStatus(monitoring+"/readyz", http.StatusServiceUnavailable)
-	admin.do("token create agent") // the member works until the last request has finished
-	_, err = io.WriteString(upload, "of it")
-	require.NoError(f.t, err)
-	require.NoError(f.t, upload.Close())
-	echo, err := io.ReadAll(response.Body)
-	require.NoError(f.t, err)
-	require.Equal(f.t, "all of it", string(echo))
+	f.held <- struct{}{}
+	require.Equal(f.t, "204 No Content", <-result)
 	p.succeeds(f.t)
 }
 
 func TestGatewayInAMemberAndAsACommand(t *testing.T) {
-	f, serverDir := webFarm{t: t}, t.TempDir()
+	f, serverDir := webFarm{t: t, held: make(chan struct{})}, t.TempDir()
 	server, admin := f.startCluster(serverDir, "--gateway 127.0.0.1:0 --gateway-metrics-listen 127.0.0.1:0 --gateway-stop-delay -1s")
 
 	t.Log("it joins, and restarts with its data directory")
-	line := "gateway --listen 127.0.0.1:0 --name edge --data-dir " + t.TempDir()
+	line := "gateway --listen 127.0.0.1:0 --name edge"
+	t.Setenv("KEELSON_DATA_DIR", t.TempDir())
 	t.Setenv("KEELSON_TOKEN", admin.do("token create gateway"))
-	f.requireOrderlyStop(f.run("%s --metrics-listen 127.0.0.1:0 --stop-delay -1s", line), admin)
+	f.requireOrderlyStop(f.run("%s --metrics-listen 127.0.0.1:0 --stop-delay -1s", line))
+	t.Setenv("KEELSON_TOKEN", "")
 	restarted := f.run("%s", line)
 	f.awaitServing(restarted)
 	restarted.stop().succeeds(t)
@@ -143,7 +147,7 @@ func TestGatewayInAMemberAndAsACommand(t *testing.T) {
 	}
 
 	t.Log("a member stops after its gateway")
-	f.requireOrderlyStop(server, admin)
+	f.requireOrderlyStop(server)
 }
 
 func TestGatewayReportsMistakes(t *testing.T) {
