@@ -100,7 +100,7 @@ var rules = []rule{
 	{"internal/kubernetes/embeddednet", []string{"internal/rungroup"}, "it reserves addresses and knows no API objects"},
 	{"internal/cluster/clusterpki", []string{
 		"store", "apiserver/authn/...", "internal/agentapi", "internal/certs/certrotation", "internal/host/hostnet", "internal/rungroup",
-		"internal/certs/trust",
+		"internal/certs/trust", "internal/agentapi/gatewayapi", "internal/conn/wellknown",
 	}, "keys are needed before the API server starts"},
 	{"internal/node/nodebootstrap", []string{
 		"internal/agentapi", "internal/host/hostnet", "internal/conn/tunnel", "apiserver/kind", "apiserver/client/...",
@@ -167,8 +167,14 @@ var rules = []rule{
 		"agent", "apiserver/authn", "apiserver/client", "apiserver/kind", "controller/certificate", "internal/agentapi",
 		"internal/cluster/agents/fleet", "controller",
 	}, "it knows no units"},
+	{"internal/agentapi/gatewayapi", []string{"apiserver/client", "apiserver/kind", "internal/conn/wellknown"},
+		"gateways, control planes and their command line all import it"},
+	{"internal/cluster/gateways", []string{
+		"apiserver/admission", "apiserver/authn", "apiserver/authz", "apiserver/client", "apiserver/kind", "controller",
+		"internal/agentapi/gatewayapi", "internal/conn/wellknown", "internal/rungroup",
+	}, "it knows gateways by their certificates and reports"},
 	{"internal/cluster/agents", []string{
-		"internal/cluster/agents/...", "internal/adminapi",
+		"internal/cluster/agents/...", "internal/adminapi", "internal/cluster/gateways",
 		"internal/unit/unitquota", "internal/cluster/membership", "internal/unit/placement", "internal/unit/matching",
 		"internal/collection/ttlcache", "internal/conn/unitcall", "internal/conn/wellknown",
 		"internal/conn/shares", "apiserver/quota", "internal/conn/dialog", "internal/conn/membody", "internal/unit/unitset", "agent",
@@ -223,20 +229,24 @@ var rules = []rule{
 	{"watch", nil, "the event log is the floor: the standard library is all it needs"},
 	{"store", []string{"watch", "store/internal/...", "internal/release"}, "people import the store alone"},
 	{"cli", []string{
-		"internal/unit/logstream", "internal/kubernetes/unknownfields", "app", "internal/assembly",
+		"internal/unit/logstream", "internal/kubernetes/unknownfields", "app", "internal/assembly", "gateway",
 		"internal/conn/duplex", "internal/node/nodebootstrap", "internal/rungroup", "cli/internal/...", "agent", "controlplane",
 		"dashboard", "store", "apiserver/...", "controller", "scheduler", "internal/agentapi", "internal/adminapi", "internal/yamlfile",
 		"internal/kubernetes/jsonpath", "internal/collection/shortlist", "internal/unit/restart", "internal/adminapi/problems",
+		"internal/agentapi/gatewayapi",
 	}, "a command line for orchestrators without pods"},
 	{"cli/internal/cmdline", []string{
 		"agent", "app", "apiserver/client", "internal/agentapi", "internal/node/nodebootstrap", "internal/collection/shortlist",
 		"internal/release",
 	}, "a small agent links it, and no control plane"},
 	{"cli/agentcli", []string{"agent", "app", "cli/internal/cmdline"}, "a small agent links no control plane"},
-	{"cli/clustercli", []string{"", "cli/...", "agent", "apiserver/builtin", "dashboard", "kubelet/...", "proxy/...", "runtime/..."}, "it adds what needs the kubelet, which cli must not link"},
+	{"cli/clustercli", []string{
+		"", "cli/...", "agent", "apiserver/builtin", "dashboard", "gateway", "kubelet/...", "proxy/...", "runtime/...",
+	}, "it adds what needs the kubelet, which cli must not link"},
 	{"internal/adminapi/problems", []string{
 		"agent", "apiserver/client", "apiserver/kind", "controller", "store", "internal/adminapi", "internal/agentapi",
 		"internal/collection/shortlist", "internal/rungroup", "internal/unit/unitstate", "internal/unit/unitstatus",
+		"internal/agentapi/gatewayapi",
 	}, "it judges values, also in the command line"},
 	{"internal/adminapi", []string{"internal/agentapi", "internal/conn/wellknown"},
 		"control planes and their command line both import these types"},
@@ -384,9 +394,11 @@ var rules = []rule{
 		"agent", "internal/agentapi", "apiserver/kind", "apiserver/client", "apiserver/authn", "internal/adminapi",
 	}, "it reads through any API handler, as the viewer"},
 	{"gateway", []string{
+		"app", "controller", "internal/assembly",
 		"internal/conn/streamlimit", "internal/conn/streammemory", "internal/conn/urgent", "internal/conn/forwarding",
 		"agent", "apiserver/kind", "apiserver/client", "internal/agentapi", "internal/conn/duplex", "internal/rungroup",
 		"internal/unit/unitstate", "internal/collection/syncmap",
+		"internal/agentapi/gatewayapi", "internal/certs/certrotation", "internal/node/nodebootstrap",
 	}, "it runs on any machine, over any client"},
 	{"logging", nil, "an adapter between two loggers"},
 	{"runtime", []string{
