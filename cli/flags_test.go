@@ -60,6 +60,24 @@ func TestVariablesThatDoNotApplyAreIgnored(t *testing.T) {
 	require.Equal(t, "secret", configOf(t, "--backup-dir", "b").Backups.Passphrase)
 }
 
+// A server that ignored the line for a member would found a second cluster. The line for an agent may be meant for another command.
+func TestServerJoinsWithAMembersLineInAVariable(t *testing.T) {
+	const flags, token = "--join https://x --ca-hash sha256:1 --token ", "member.abcdefghijklmnopqrstuvwxyz"
+	for line, want := range map[string]controlplane.JoinConfig{
+		flags + token:                     {Servers: []string{"https://x"}, CAHash: "sha256:1", Token: token, Name: "two"},
+		flags + "abcdef.0123456789abcdef": {},
+		token:                             {},
+	} {
+		for variable, value := range map[string]string{"KEELSON_TOKEN": line, "KEELSON_TOKEN_FILE": write(t, line+"\n")} {
+			t.Run(variable, func(t *testing.T) {
+				t.Setenv(variable, value)
+				t.Setenv("KEELSON_NAME", "two")
+				require.Equal(t, want, configOf(t, "--data-dir", "d").Join, line)
+			})
+		}
+	}
+}
+
 func TestSingleDashes(t *testing.T) {
 	cfg := configOf(t, "-data-dir", "-listen", "-hosts=a,b", "--v", "-v=true", "-backup-dir", "b", "-backup-every", "1h", "-hold-version", "1")
 	require.Equal(t, "-listen", cfg.DataDir, "a value is no flag")

@@ -81,7 +81,7 @@ func (app *App) applySettings(cmd *cobra.Command) error {
 	// What a flag needs is set first. Chains are at most three long, as in --ca-hash, --join, --token-file and --data-dir.
 	for range 4 {
 		for _, s := range settings {
-			if s.flag.Changed || s.environment && checkNeeds(f, s.flag) != nil {
+			if s.flag.Changed || s.isForAnotherCommand(f) {
 				continue
 			}
 			if err := s.apply(f); err != nil {
@@ -121,6 +121,12 @@ func impliedSettings(f *pflag.FlagSet) (settings []setting) {
 		}
 	})
 	return settings
+}
+
+// isForAnotherCommand reports whether s is a variable whose flag needs another that is not set. The line of "token create member" brings
+// its own --join, and a server that ignored it would found a second cluster.
+func (s setting) isForAnotherCommand(f *pflag.FlagSet) bool {
+	return s.environment && checkNeeds(f, s.flag) != nil && !hasMemberLine(s.flag, s.source)
 }
 
 func (s setting) apply(f *pflag.FlagSet) error {

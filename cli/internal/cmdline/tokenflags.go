@@ -2,6 +2,7 @@ package cmdline
 
 import (
 	"errors"
+	"os"
 	"regexp"
 	"strings"
 
@@ -59,6 +60,22 @@ func (t *tokenFile) Set(path string) error {
 		return errors.New(`want a file with only one token, or with the line that "token create" prints`)
 	}
 	return err
+}
+
+// memberLine matches what "token create member" prints.
+var memberLine = regexp.MustCompile(`(?s)-join[\s=].*\bmember\.[a-z0-9]{26}\b`)
+
+// hasMemberLine reports whether the variable of --token has such a line, or that of --token-file names a file with one.
+func hasMemberLine(flag *pflag.Flag, variable string) bool {
+	if flag.Name != "token-file" {
+		return flag.Name == "token" && memberLine.MatchString(os.Getenv(variable))
+	}
+	path := PathVariable(variable)
+	if info, err := os.Stat(path); err != nil || !info.Mode().IsRegular() { // a pipe can be read only once
+		return false
+	}
+	var text string
+	return SecretFile(&text).Set(path) == nil && memberLine.MatchString(text)
 }
 
 // tokens matches join tokens and member tokens. The first group is no secret.
