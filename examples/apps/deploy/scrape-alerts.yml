@@ -11,4 +11,4 @@ groups:
     # The bucket is that of 30 days.
     expr: sum without (instance, le) (increase(apiserver_client_certificate_expiration_seconds_bucket{le="2.592e+06"}[1h])) > 0
     labels: {severity: warning}
-    annotations: {summary: 'A client certificate that is in use, such as that of Prometheus or of an administrator, expires within 30 days.'}
+    annotations: {summary: 'A client certificate in use, such as that of Prometheus or an administrator, expires within 30 days.'}

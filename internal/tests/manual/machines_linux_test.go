@@ -34,7 +34,8 @@ func (m machine) path(name string) string { return fmt.Sprintf("/proc/%d/root%s"
 func needMachines(t *testing.T) string {
 	testenv.Need(t, "root", "unshare", "--mount", "--pid", "--fork", "--cgroup", "true")
 	testenv.Need(t, "systemd", "/lib/systemd/systemd", "--version")
-	testenv.Need(t, "overlayfs", "grep", "-w", "overlay", "/proc/filesystems")
+	const overlay = `mount -t tmpfs none "$0" && cd "$0" && mkdir u w r && mount -t overlay -o lowerdir=/,upperdir=u,workdir=w none r`
+	testenv.Need(t, "overlayfs", "unshare", "--mount", "sh", "-c", overlay, t.TempDir())
 	testenv.Need(t, "cgroup v2", "findmnt", "--types", "cgroup2", "--options", "rw")
 	mount, err := exec.Command("findmnt", "--types", "cgroup2", "--options", "rw", "--first-only", "--noheadings", "-o", "TARGET").Output()
 	require.NoError(t, err)
@@ -59,8 +60,8 @@ func bootMachines(sh *shell, cgroups, self string, names ...string) map[string]m
 		ssh() { nsenter --all --target "${pids[$1]}" env -i PATH=/usr/local/bin:/usr/sbin:/usr/bin timeout 5m sh -c "${*:2}"; }`)
 	for name, m := range machines {
 		require.Eventually(t, func() bool {
+			program, _ := os.Readlink(fmt.Sprintf("/proc/%d/exe", m.pid)) // until that is systemd, the root may be the host's
 			_, err := os.Stat(m.path("/run/systemd/private"))
-			program, _ := os.Readlink(fmt.Sprintf("/proc/%d/exe", m.pid)) // until it is systemd, the path may be the host's
 			return err == nil && filepath.Base(program) == "systemd"
 		}, time.Minute, 20*time.Millisecond, "%s does not boot", name)
 		sh.run(fmt.Sprintf("pids[%s]=%d; ip link add %[1]s up master lan type veth peer name eth0 netns %[2]d", name, m.pid))
@@ -74,6 +75,7 @@ func boot(t *testing.T, cgroups, name string) int {
 	cgroup, err := os.MkdirTemp(cgroups, "keelson-test-")
 	require.NoError(t, err)
 	t.Cleanup(func() { removeCgroup(t, cgroup) })
+	require.NoError(t, os.Chmod(cgroup, 0o755)) // for services with a delegated cgroup
 	const enter = `echo 0 >"$0/cgroup.procs" && exec unshare --cgroup sh testdata/boot.sh "$@"`
 	cmd := exec.Command("sh", "-c", enter, cgroup, name, t.TempDir())
 	cmd.Stderr = t.Output()

@@ -17,7 +17,6 @@ import (
 	"strings"
 	"sync"
 	"testing"
-	"time"
 
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
@@ -70,12 +69,16 @@ func TestProduction(t *testing.T) {
 		s := newSite(t, cgroups)
 		s.follow(installation)
 		s.requireBackups()
+		s.requireDelegation()
 		users := newVisitors(s)
 		s.requireUnitLog(page, users)
 
 		s.run("./apps kubeconfig create admin --group system:masters --ttl 29d --file expiring.kubeconfig")
 		s.run("export KUBECONFIG=expiring.kubeconfig")
 		stop := users.keepVisiting()
+		for host, service := range services { // which must neither stop nor restart
+			s.run(fmt.Sprintf("ssh %s 'kill -HUP %s'", host, mainPID(service)))
+		}
 		s.follow(upgrade)
 		stop()
 		s.requireUpgraded()
@@ -98,17 +101,23 @@ var services = map[string]string{
 	"gateway-1": "apps-gateway", "gateway-2": "apps-gateway",
 }
 
+// mainPID returns shell code for the process ID of a service.
+func mainPID(service string) string {
+	return "$(systemctl show --value --property MainPID " + service + ")"
+}
+
 // newSite provides what the guide lists as needed.
 func newSite(t *testing.T, cgroups string) *site {
 	s := &site{shell: startShell(t)}
 	s.machines = bootMachines(s.shell, cgroups, "logs", append(slices.Sorted(maps.Keys(services)), "monitor")...)
 	t.Cleanup(s.showJournals)
 	s.run(`ln -s "$CHECKOUT/docs" "$CHECKOUT/examples" .
-		go() { command go -C "$CHECKOUT" "$1" "$2" "$PWD/$3" "${@:4}"; }
+		go() (umask 022 && command go -C "$CHECKOUT" "$1" "$2" "$PWD/$3" "${@:4}") # go build -o FILE PACKAGE
 		sleep() { :; } # the visitors notice at once that a gateway is back
 		export no_proxy='*'`)
 	s.run("ssh monitor 'id prometheus || useradd --system prometheus; mkdir -p /etc/prometheus'")
-	s.addService("monitor", "prometheus", "prometheus", "prometheus --config.file /etc/prometheus/prometheus.yml --storage.tsdb.path /tmp/data")
+	const prometheus = "prometheus --config.file /etc/prometheus/prometheus.yml --storage.tsdb.path /tmp/data"
+	s.addService("monitor", "prometheus", "prometheus", prometheus)
 	for _, host := range []string{"agent-1", "agent-2"} {
 		s.addService(host, "rsyslog", "root", "rsyslogd -n -iNONE -f /etc/rsyslog.d/apps.conf")
 	}
@@ -153,7 +162,7 @@ func (s *site) serveSyslog() {
 }
 
 func (s *site) showJournals() {
-	if !s.t.Failed() && os.Getenv("JOURNALS") == "" {
+	if !s.t.Failed() {
 		return
 	}
 	for name, m := range s.machines {
@@ -170,7 +179,7 @@ func (s *site) follow(text string) {
 	require.NotEmpty(s.t, blocks)
 	for _, b := range blocks {
 		output := s.output(b[1])
-		s.t.Logf("%s%s%s", b[1], output, time.Now())
+		s.t.Logf("%s%s", b[1], output)
 		require.NotContains(s.t, output, failed)
 	}
 }
@@ -204,11 +213,11 @@ func (s *site) instances(t require.TestingT, expression string) (hosts []string)
 func (s *site) requireMonitored() {
 	rules := readFile(s.t, "../../../docs/alerts.yml") + readFile(s.t, deployDir+"/scrape-alerts.yml")
 	s.await(func(t *assert.CollectT) {
-		s.run("./apps get machines") // the alert needs a request between two scrapes
 		require.ElementsMatch(t, slices.Collect(maps.Keys(services)), s.instances(t, "up == 1"))
 		require.Empty(t, s.instances(t, "up == 0"))
 		require.NotEmpty(t, s.instances(t, "keelson_agents"))
 		require.NotEmpty(t, s.instances(t, `keelson_gateway_requests_total{source="unit"}`))
+		s.run("./apps get machines") // the alert needs a request between two scrapes
 		require.NotEmpty(t, s.instances(t, `ALERTS{alertname="ClientCertificateExpiring", alertstate="firing"}`))
 
 		var data struct {
@@ -268,14 +277,21 @@ func (s *site) requireBackups() {
 	}
 }
 
+// requireDelegation creates a cgroup as the agent would, under the restrictions of its unit file.
+func (s *site) requireDelegation() {
+	const mkdir = "setpriv --reuid apps-agent mkdir /sys/fs/cgroup/system.slice/apps-agent.service/probe"
+	s.run(fmt.Sprintf("ssh agent-1 'nsenter --mount --target %s %s'", mainPID("apps-agent"), mkdir))
+}
+
 // requireUpgraded checks that each service runs the installed file as its own user, and has never crashed or been killed.
 func (s *site) requireUpgraded() {
 	for host, service := range services {
-		process := "/proc/$(systemctl show --value --property MainPID " + service + ")"
+		process := "/proc/" + mainPID(service)
 		require.Equal(s.t, "/usr/local/bin/apps\n", s.output(fmt.Sprintf("ssh %s 'readlink %s/exe'", host, process)), host)
 		require.Equal(s.t, service+"\n", s.output(fmt.Sprintf("ssh %s 'stat -c %%U %s'", host, process)), host)
 		journal := s.output("ssh " + host + " journalctl --identifier systemd")
 		require.Contains(s.t, journal, "Stopped "+service)
 		require.NotContains(s.t, journal, "Failed with result")
+		require.NotContains(s.t, journal, "Scheduled restart")
 	}
 }

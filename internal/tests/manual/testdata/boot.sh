@@ -34,7 +34,8 @@ unit() {
 }
 for target in sysinit basic network-online; do unit $target.target; done
 unit multi-user.target Requires=systemd-journald.service After=systemd-journald.service
-unit systemd-journald.socket '[Socket]' ListenStream=/run/systemd/journal/stdout ListenDatagram=/run/systemd/journal/socket PassCredentials=yes
+unit systemd-journald.socket '[Socket]' PassCredentials=yes \
+	ListenStream=/run/systemd/journal/stdout ListenDatagram=/run/systemd/journal/socket
 unit systemd-journald.service Requires=systemd-journald.socket After=systemd-journald.socket \
 	'[Service]' Type=notify ExecStart=/lib/systemd/systemd-journald StandardOutput=null FileDescriptorStoreMax=64
 
