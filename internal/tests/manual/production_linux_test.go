@@ -244,7 +244,9 @@ func (s *site) requireUnitLog(page string, users *visitors) {
 	const line = `"GET /?marker HTTP/1.1" 200`
 	s.await(func(t *assert.CollectT) {
 		require.NoError(t, users.visit(users.keeping, "/?marker")) // each time, or the unit could fall asleep
-		var list struct{ Items []metav1.PartialObjectMetadata }
+		var list struct {
+			Items []metav1.PartialObjectMetadata
+		}
 		require.NoError(t, json.Unmarshal([]byte(s.output("./apps get instances -o json")), &list))
 		var found []string
 		for _, unit := range list.Items {
