@@ -35,8 +35,10 @@ const (
 	// streamTrial is how long a trial that has its response must last to count as passed. A stream may never end.
 	streamTrial = time.Second
 
-	// recoveryPasses is how many requests in a row a suspect must serve. A good trial is followed by the next at once.
+	// recoveryPasses is how many requests in a row a suspect must serve, and minPasses is that among the worst of siblings. A good trial is
+	// followed by the next at once.
 	recoveryPasses = 20
+	minPasses      = 4
 )
 
 // sample is a request that a unit has got, as its health sees it.

@@ -97,15 +97,18 @@ func (o *outliers) arrive(ready []*replica, now time.Time) (findings []finding) 
 // measure updates what is usual. A unit without a sibling to compare with is compared with its own past.
 func (o *outliers) measure(ready []*replica) {
 	o.times, o.shares = o.times[:0], o.shares[:0]
-	steady := false
+	steady, outdated := false, false
 	for _, r := range ready {
 		o.shares = append(o.shares, r.failureShare())
-		if r.timed >= minTimed {
+		switch {
+		case o.failing(&r.health), r.suspect() && r.silent: // its times are from before that, and would make its siblings look slow forever
+			outdated = true
+		case r.timed >= minTimed:
 			o.times = append(o.times, r.usualTime())
 			steady = r.streak == 0
 		}
 	}
-	if len(o.times) > 1 || steady {
+	if len(o.times) > 1 || steady || (outdated && len(o.times) == 1) {
 		slices.Sort(o.times)
 		o.usualTime, o.knowsTime = o.times[(len(o.times)-1)/bestOneIn], true
 	}
@@ -128,7 +131,7 @@ func (o *outliers) review(h *health, now time.Time) {
 	excess := h.excessFailures(o.usualFailures)
 	var found symptom
 	switch {
-	case h.passes >= recoveryPasses:
+	case h.passes >= o.passesNeeded(h):
 		h.suspicion, h.streak, h.recoveredAt = suspicion{}, 0, h.issued
 		h.failures, h.results = 0, 0
 	case h.symptom == hangs && !h.named && h.streak == 0: // one timely response refutes that, but not its failures
@@ -163,6 +166,30 @@ func (o *outliers) chance(h *health) float64 {
 
 func (o *outliers) slowAfter() time.Duration { return slowFactor*o.usualTime + slowMargin }
 
+// hasty reports whether a client has left too soon for that to be a failure. Those of a quick set can have deadlines within abandonMargin.
+func (o *outliers) hasty(waited time.Duration) bool {
+	if o.knowsTime && waited >= 2*o.usualTime+slowMargin {
+		return false
+	}
+	return waited < minOverdue || len(o.shares) < 2
+}
+
+// failing reports whether a suspect fails more requests than its siblings, whatever its first symptom was.
+func (o *outliers) failing(h *health) bool {
+	return h.suspect() && h.excessFailures(o.usualFailures) >= suspectExcess/2
+}
+
+// passesNeeded returns how many requests in a row a suspect must serve. It need not do better than its siblings have since the suspicion
+// began, or one client's errors or a slow route would keep it out.
+func (o *outliers) passesNeeded(h *health) int {
+	sent := o.tally.sent - h.began.sent
+	bad := sent - (o.tally.good - h.began.good)
+	if bad <= 0 {
+		return recoveryPasses
+	}
+	return min(recoveryPasses, max(minPasses, sent/bad/2))
+}
+
 // assign begins a sample, whose trial is set. The caller then reports what happens to it, and finally calls ended.
 func (o *outliers) assign(h *health, s *sample, now time.Time) {
 	h.issued++
@@ -182,6 +209,14 @@ func (o *outliers) sent(h *health, s *sample, now time.Time) {
 	s.sentAt = now
 	if h.watched == nil && s.number > h.lateAt {
 		h.watched = s
+	}
+}
+
+// uploading undoes sent for a request whose body is still to come.
+func (o *outliers) uploading(h *health, s *sample) {
+	s.sentAt = time.Time{}
+	if h.watched == s {
+		h.watched = nil
 	}
 }
 
@@ -215,7 +250,7 @@ func (o *outliers) ended(h *health, s *sample, result outcome, delivered bool, n
 	case result.abandoned() && waited >= o.usualTime+o.usualTime/4+abandonMargin:
 		o.noteDelay(h, s, overdueWeight)
 		h.noteResult(true)
-	case result.abandoned() && (waited < minOverdue || len(o.shares) < 2):
+	case result.abandoned() && o.hasty(waited):
 	case result.abandoned(), result.failed(): // if all units are too slow for their clients, that is usual until a better one appears
 		o.noteBad(h, s)
 		h.noteResult(true)

@@ -163,13 +163,21 @@ func (rs *replicas) pickTrial(d *demand, requests *limit, now time.Time) *replic
 
 // pick returns the first ready unit that is below the concurrency, or else the least busy one, or nil.
 func (rs *replicas) pick(d *demand, requests *limit, now time.Time) (best *replica, hasCapacity bool) {
+	const rank = math.MaxInt / 8 // outweighs any number of requests
 	load := func(r *replica) int {
 		if r.failure(d, now) != nil { // it is the last resort, since its kept connections may still work
 			return math.MaxInt
 		}
 		taken := requests.units.taken(r.unit.GetUID())
-		if r.suspect() || r == d.previous || now.Before(r.unstableUntil) {
-			return math.MaxInt/2 + taken
+		switch {
+		case rs.outliers.failing(&r.health): // it looks idle, and would attract the requests of siblings that are only slow
+			return 4*rank + taken
+		case taken >= requests.units.limit: // a suspect is better than a 429
+			return 3*rank + taken
+		case r.suspect(), now.Before(r.unstableUntil):
+			return 2*rank + taken
+		case r == d.previous: // it may only have closed an idle connection
+			return rank + taken
 		}
 		return taken
 	}
