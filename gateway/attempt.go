@@ -101,8 +101,7 @@ func (a *attempt) dialContext() (context.Context, context.CancelFunc) {
 	return a.wanted, a.abandon
 }
 
-func (a *attempt) noteResponse(response *http.Response) {
-	a.reply = response
+func (a *attempt) noteResponse() {
 	a.meter.respond()
 	if a.inSet.search != nil {
 		a.inSet.answered()

@@ -68,11 +68,24 @@ func (a *attempt) gotConn(info httptrace.GotConnInfo) {
 	}
 	a.conn, a.kept = info.Conn.(*conn), info.Reused
 	a.offset = a.conn.written.Load()
-	a.conn.awaitSettings(a.request.Context(), a.deadline)
-	if a.inSet.search != nil && a.body == nil {
+	inSet := a.inSet.search != nil
+	timed := inSet && a.lacksSettings()
+	if timed {
 		a.inSet.sent()
 	}
+	a.conn.awaitSettings(a.request.Context(), a.deadline)
+	switch {
+	case !inSet, a.lacksSettings():
+	case a.body == nil:
+		a.inSet.sent()
+	case timed:
+		a.inSet.uploading()
+	}
 }
+
+// lacksSettings reports whether the unit has yet to speak on a new HTTP/2 connection. That wait counts as its time, since the kernel also
+// accepts connections for a process that is stopped or stuck.
+func (a *attempt) lacksSettings() bool { return a.http2 && a.conn != nil && !a.conn.negotiated.Load() }
 
 func (a *attempt) delivered() bool {
 	if a.http2 {

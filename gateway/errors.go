@@ -184,6 +184,7 @@ func (g *Gateway) reject(e *exchange, err error) {
 	}
 	switch code := response.status(); {
 	case response == errStarting: // as a 503, each reload during a slow start would count toward an alert
+		e.outcome = outcome{} // an earlier attempt may have set it
 	case e.denied:
 		e.respond(fromRoute, code)
 	case errors.Is(e.request.Context().Err(), context.Canceled):

@@ -72,6 +72,11 @@ func (e *exchange) isGRPCReset(err error) bool {
 	return reset && e.request.ProtoMajor == 2 && isGRPC(e.request.Header)
 }
 
+// isOpenCall reports whether the request is a gRPC call whose client has not closed its side.
+func (e *exchange) isOpenCall() bool {
+	return e.body != nil && !e.body.finished.Load() && isGRPC(e.request.Header)
+}
+
 // passGRPCReset responds to a call that the unit has reset before its response began, and reports whether err is such a reset.
 func (e *exchange) passGRPCReset(err error) bool {
 	if !e.isGRPCReset(err) {

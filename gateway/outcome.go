@@ -29,7 +29,7 @@ func (o outcome) abandoned() bool { return o.source == fromGateway && o.code == 
 
 // conclude returns the outcome of an attempt that is over. aborted means that the proxy could not copy the response's body.
 func (a *attempt) conclude(aborted bool) outcome {
-	clientLeft := a.request.Context().Err() != nil
+	clientLeft := a.request.Context().Err() != nil || a.client.gone
 	switch {
 	case a.isGRPCReset(a.err):
 		status, _ := grpcStatusOf(a.err)

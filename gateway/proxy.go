@@ -122,10 +122,11 @@ func (g *Gateway) begin(response *http.Response) error {
 		return fmt.Errorf("its status is %d", response.StatusCode)
 	}
 	a := attemptOf(response.Request.Context())
-	a.noteResponse(response)
+	a.noteResponse()
 	if a.target.OnResponse != nil {
 		a.target.OnResponse(a.unit, response)
 	}
+	a.reply = response // only now, or a panic in OnResponse would count as a broken response, whose status is sent
 	a.restoreHeader()
 	a.client.prepare(response)
 	if response.ProtoMajor == 2 && isGRPC(response.Header) {

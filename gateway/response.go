@@ -24,6 +24,7 @@ type clientWriter struct {
 	http.ResponseWriter
 	exchange *exchange
 
+	gone     bool           // a write has failed, which over HTTP/2 can precede the cancellation of the request
 	isEmpty  bool           // the response has neither a body nor trailers
 	switched *http.Response // nil unless the unit has switched protocols
 
@@ -66,6 +67,12 @@ func (w *clientWriter) WriteHeader(code int) {
 	if w.passed != nil && (isFinal || code == http.StatusContinue) {
 		w.passed()
 	}
+}
+
+func (w *clientWriter) Write(p []byte) (int, error) {
+	n, err := w.ResponseWriter.Write(p)
+	w.gone = err != nil
+	return n, err
 }
 
 // FlushError leaves an empty response in one HTTP/2 frame. A gRPC client accepts a status among the headers only in that form.

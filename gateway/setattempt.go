@@ -2,6 +2,7 @@ package gateway
 
 import (
 	"context"
+	"net/http"
 	"time"
 
 	"github.com/keelson-dev/keelson/internal/rungroup"
@@ -54,6 +55,13 @@ func (a *setAttempt) sent() {
 	v.replicas.outliers.sent(&a.replica.health, a.sample, now)
 }
 
+func (a *setAttempt) uploading() {
+	v := a.search.view
+	v.mu.Lock()
+	defer v.mu.Unlock()
+	v.replicas.outliers.uploading(&a.replica.health, a.sample)
+}
+
 func (a *setAttempt) answered() {
 	v, now := a.search.view, time.Now()
 	v.mu.Lock()
@@ -66,5 +74,9 @@ func (a *setAttempt) ended(whole *attempt) {
 	v, now := a.search.view, time.Now()
 	v.mu.Lock()
 	defer v.mu.Unlock()
-	v.replicas.outliers.ended(&a.replica.health, a.sample, whole.outcome, whole.delivered(), now)
+	result := whole.outcome
+	if result.abandoned() && whole.isOpenCall() && !v.replicas.outliers.hasty(now.Sub(a.began)) {
+		result.code = http.StatusGatewayTimeout // such a call is never overdue, since it could be an upload
+	}
+	v.replicas.outliers.ended(&a.replica.health, a.sample, result, whole.delivered() || whole.lacksSettings(), now)
 }
