@@ -1,6 +1,8 @@
 package clustersim_test
 
 import (
+	"context"
+	"errors"
 	"slices"
 	"time"
 )
@@ -49,10 +51,10 @@ func (s *service) couldServe(in *instance, q *request) bool {
 
 // leftToServedCheck reports whether a request has met a fault of health, or had no healthy unit. All others must succeed.
 func (s *service) leftToServedCheck(q *request) bool {
-	for _, in := range []*instance{q.receiver.Load(), q.earlierReceiver.Load()} {
-		if in != nil && in.illDuring(q.began, q.ended) {
-			return true
-		}
+	wasIll := func(in *instance) bool { return in != nil && in.illDuring(q.began, q.ended) }
+	onlyDelayed := q.err == nil || errors.Is(q.err, context.DeadlineExceeded) // an earlier receiver explains no other error
+	if wasIll(q.receiver.Load()) || (onlyDelayed && wasIll(q.earlierReceiver.Load())) {
+		return true
 	}
 	return len(s.record.find(func(in *instance) bool { return s.couldServe(in, q) })) == 0
 }
