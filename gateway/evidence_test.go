@@ -52,7 +52,8 @@ func TestAnHTTP2UnitThatSendsNoSettingsIsAvoided(t *testing.T) {
 					w.Header().Set("Unit", "any")
 					endCall(w, "0")
 				})}
-				_ = server.Serve(stoppable{Listener: listener, stopped: func() bool { return stopped.Load() && victim.Load() == &listener }})
+				isStopped := func() bool { return stopped.Load() && victim.Load() == &listener }
+				_ = server.Serve(stoppable{Listener: listener, stopped: isStopped})
 			}
 			s.startSet(3, serving(0))
 			core, logs := observer.New(zap.InfoLevel)
