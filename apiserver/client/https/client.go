@@ -187,7 +187,7 @@ func New(cfg Config) (*Client, error) {
 	}
 	c := &Client{cfg: cfg, base: base, hedging: make(chan struct{}, 1), monitors: monitors{byAddress: map[string]*monitor{}}}
 	c.servers.replace(all)
-	if path := private.Of(&cfg).Kubeconfig; path != "" {
+	if path := private.Of(&cfg).Kubeconfig; isRegularFile(path) {
 		if c.kubeconfig, err = openKubeconfig(path); err != nil {
 			return nil, err
 		}

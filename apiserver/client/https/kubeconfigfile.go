@@ -7,6 +7,7 @@ import (
 	"encoding/pem"
 	"errors"
 	"fmt"
+	"os"
 	"slices"
 	"sync/atomic"
 	"time"
@@ -27,6 +28,12 @@ type credentials struct {
 	loadedKubeconfig
 	certificate *tls.Certificate // empty if there is none; the same pointer while it is unchanged, so that connections are kept
 	roots       *x509.CertPool   // nil means the system's
+}
+
+// isRegularFile is false for "", and for a pipe, which can be read only once.
+func isRegularFile(path string) bool {
+	info, err := os.Stat(path)
+	return err == nil && info.Mode().IsRegular()
 }
 
 func openKubeconfig(path string) (*kubeconfigFile, error) {

@@ -2,9 +2,12 @@ package https_test
 
 import (
 	"crypto/tls"
+	"errors"
+	"fmt"
 	"net/http"
 	"os"
 	"path/filepath"
+	goruntime "runtime"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -29,7 +32,7 @@ func TestAClientFollowsItsKubeconfig(t *testing.T) {
 		require.NoError(t, err)
 		server := &http.Server{Handler: http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 			w.Header().Set("Content-Type", "application/json")
-			_, _ = w.Write([]byte(`{"apiVersion":"v1","kind":"ConfigMap","metadata":{"name":"` + r.TLS.PeerCertificates[0].Subject.CommonName + `"}}`))
+			fmt.Fprintf(w, `{"apiVersion":"v1","kind":"ConfigMap","metadata":{"name":%q}}`, r.TLS.PeerCertificates[0].Subject.CommonName)
 		})}
 		l := memnet.Listen("server")
 		secured := &tls.Config{GetCertificate: serving.ForServer, ClientAuth: tls.RequireAnyClientCert, NextProtos: []string{"h2"}}
@@ -70,4 +73,20 @@ func TestAClientFollowsItsKubeconfig(t *testing.T) {
 			require.Equal(t, step.user, seen.Name, step.what)
 		}
 	})
+}
+
+func TestAKubeconfigCanBeAPipe(t *testing.T) {
+	if goruntime.GOOS != "linux" {
+		t.Skip("it needs /dev/fd")
+	}
+	data, err := https.Kubeconfig{Server: "https://server"}.Encode()
+	require.NoError(t, err)
+	r, w, err := os.Pipe()
+	require.NoError(t, err)
+	defer r.Close()
+	_, err = w.Write(data)
+	require.NoError(t, errors.Join(err, w.Close()))
+	c, err := https.FromKubeconfig(fmt.Sprint("/dev/fd/", r.Fd()))
+	require.NoError(t, err)
+	require.NoError(t, c.Close())
 }

@@ -77,9 +77,10 @@ func (m *Monitor) notePresence(ctx context.Context, name string, p gatewayapi.Pr
 	delete(m.silent, name)
 	m.mu.Unlock()
 	next := gatewayapi.Record{Name: name, State: gatewayapi.Running, Since: time.Now()}
+	cached, _ := m.records.Get(gatewayapi.RecordNamespace, gatewayapi.LeaseName(name))
 	if p.Stopped {
 		next.State, next.Process = gatewayapi.Stopped, p.Process
-	} else if cached, _ := m.records.Get(gatewayapi.RecordNamespace, gatewayapi.LeaseName(name)); gatewayapi.RecordOf(cached).State == next.State {
+	} else if gatewayapi.RecordOf(cached).State == next.State {
 		return nil
 	}
 	lease, err := m.leases.Get(ctx, gatewayapi.RecordNamespace, gatewayapi.LeaseName(name))

@@ -41,7 +41,7 @@ func gatewaysJoinOnlyNewMembers(c *mixedCluster) {
 	result := make(chan error, 1)
 	go func() { result <- id.Run(ctx) }()
 	eventually(t, func(t *assert.CollectT) {
-		out, err := c.try(newBuild, current, "", "get", "leases", "--namespace", "kube-system", "--selector", gatewayapi.StateLabel+"=Running")
+		out, err := c.try(newBuild, current, "", "get", "leases", "-n", "kube-system", "--selector", gatewayapi.StateLabel+"=Running")
 		require.NoError(t, err)
 		require.Contains(t, out, "gateway."+c.namespace)
 	})
