@@ -96,6 +96,9 @@ func (w *clientWriter) Hijack() (net.Conn, *bufio.ReadWriter, error) {
 	if body := w.exchange.body; writable && (body == nil || body.finished.Load()) {
 		_, _ = io.CopyN(unit, buffered, int64(buffered.Reader.Buffered())) // the proxy notices a broken connection
 	}
+	if strings.EqualFold(w.switched.Header.Get("Upgrade"), "websocket") {
+		conn = socketConn{Conn: conn}
+	}
 	return conn, buffered, nil
 }
 

@@ -1,12 +1,18 @@
 package gateway
 
 import (
+	"errors"
+	"net"
 	"net/http"
 	"slices"
 	"strings"
+	"time"
 
 	"golang.org/x/net/http/httpguts"
 )
+
+// socketLinger is how long a client may take to close a WebSocket after its unit has. Closing it at once could discard the last messages.
+const socketLinger = 30 * time.Second
 
 // upgradeOf returns the first protocol that a request asks for and the target allows, or "".
 func (t *Target) upgradeOf(h http.Header) string {
@@ -39,4 +45,17 @@ func moveSocketHeaders(to, from http.Header) {
 			to["Sec-WebSocket-"+suffix] = values
 		}
 	}
+}
+
+// socketConn is the client's connection of a WebSocket. Other protocols can use a half-closed connection, but here a client that never
+// closes its side would only keep the unit awake.
+type socketConn struct{ net.Conn }
+
+// CloseWrite is called by the proxy when the unit has closed its side.
+func (c socketConn) CloseWrite() error {
+	half, ok := c.Conn.(interface{ CloseWrite() error })
+	if !ok {
+		return c.Close()
+	}
+	return errors.Join(half.CloseWrite(), c.SetReadDeadline(time.Now().Add(socketLinger)))
 }

@@ -107,3 +107,26 @@ func TestARouteSetsTheIdleTimeOfItsConnections(t *testing.T) {
 		})
 	}
 }
+
+func TestAWebSocketThatItsUnitHasClosedEndsWithoutItsClient(t *testing.T) {
+	inService(t, func(t *testing.T, s *service) {
+		s.handler = func(w http.ResponseWriter, r *http.Request) {
+			hijacked(func(conn net.Conn, _ io.Reader) {
+				writeRaw(conn, "HTTP/1.1 101 Switching Protocols\nConnection: Upgrade\nUpgrade: "+r.Header.Get("Upgrade")+"\n\nbye")
+			})(w, r)
+		}
+		f := s.frontFor(func(target *gateway.Target) { target.Upgrades = []string{"tcp"} }, gateway.Config{})
+		for protocol, sleeps := range map[string]bool{"websocket": true, "tcp": false} {
+			s.start(protocol, serving(10*time.Second))
+			conn, err := f.dial(t.Context(), "tcp", "")
+			require.NoError(t, err)
+			writeRaw(conn, "GET / HTTP/1.1\nHost: "+protocol+"\nConnection: Upgrade\nUpgrade: "+protocol+"\n\n")
+			output, err := io.ReadAll(conn)
+			require.NoError(t, err)
+			require.Contains(t, string(output), "bye")
+			s.Advance(time.Minute)
+			require.Equal(t, sleeps, s.status(protocol).Asleep(), protocol)
+			require.NoError(t, conn.Close())
+		}
+	})
+}
