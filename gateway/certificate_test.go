@@ -114,3 +114,25 @@ func TestAFailureToGetACertificateIsLogged(t *testing.T) {
 		require.Equal(t, map[string]any{"host": "web", "error": "rate limit"}, logs.All()[0].ContextMap())
 	})
 }
+
+func TestCertificateFilesAreFollowedThroughLinks(t *testing.T) {
+	inService(t, func(t *testing.T, s *service) {
+		dir := t.TempDir()
+		publish := func(name string) { // as the kubelet updates a Secret
+			version := t.TempDir()
+			newKeyPair(t, name, time.Hour).write(t, version)
+			require.NoError(t, os.Symlink(version, filepath.Join(dir, "next")))
+			require.NoError(t, os.Rename(filepath.Join(dir, "next"), filepath.Join(dir, "data")))
+		}
+		publish("first")
+		cfg := gateway.ServerConfig{Address: ":443", CertFile: filepath.Join(dir, "cert.pem"), KeyFile: filepath.Join(dir, "key.pem")}
+		require.NoError(t, os.Symlink("data/cert.pem", cfg.CertFile))
+		require.NoError(t, os.Symlink("data/key.pem", cfg.KeyFile))
+		server := runServer(t, s.Client(), gateway.Define(apps, routeToWeb), cfg)
+		for _, name := range []string{"second", "third"} {
+			publish(name)
+			s.Advance(3 * time.Second)
+			require.Equal(t, name, server.certificateName())
+		}
+	})
+}

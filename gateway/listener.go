@@ -8,6 +8,7 @@ import (
 	"net/http"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"go.uber.org/zap"
@@ -25,6 +26,8 @@ type listener struct {
 	server  *http.Server
 	handler http.Handler
 	log     *zap.Logger // sampled, since any client can cause its entries
+
+	stopping atomic.Bool // HTTP/1 clients are told to close their connections, since a request can be lost when drain closes one
 
 	mu       sync.Mutex
 	closed   bool // no handler starts any more
@@ -69,6 +72,8 @@ func (l *listener) serve(ctx context.Context) error {
 		if r.ProtoMajor == 1 && r.Header["Upgrade"] != nil { // http.Server forgets a connection that is hijacked
 			conn := r.Context().Value(connKey{}).(net.Conn)
 			defer context.AfterFunc(ctx, func() { _ = conn.Close() })()
+		} else if r.ProtoMajor == 1 && l.stopping.Load() {
+			w.Header().Set("Connection", "close")
 		}
 		l.handler.ServeHTTP(w, r)
 	})
@@ -106,11 +111,16 @@ func (l *listener) admit() bool {
 
 // drain stops accepting connections, and waits for the requests on those that are not upgraded.
 func (l *listener) drain(timeout time.Duration) {
-	ctx, cancel := context.WithTimeout(context.Background(), timeout)
-	defer cancel()
-	if errors.Is(l.server.Shutdown(ctx), context.DeadlineExceeded) {
-		l.log.Warn("cutting off the requests that have not finished", zap.Duration("timeout", timeout))
+	// Each Shutdown sends GOAWAY only on the HTTP/2 connections that have finished their handshake by then.
+	for deadline := time.Now().Add(timeout); time.Now().Before(deadline); {
+		ctx, cancel := context.WithTimeout(context.Background(), min(time.Second, time.Until(deadline)))
+		err := l.server.Shutdown(ctx)
+		cancel()
+		if !errors.Is(err, context.DeadlineExceeded) {
+			return
+		}
 	}
+	l.log.Warn("cutting off the requests that have not finished", zap.Duration("timeout", timeout))
 }
 
 func (l *listener) close() {

@@ -146,6 +146,9 @@ func (s *Server) Run(ctx context.Context) error {
 	case <-background.Context().Done():
 	}
 	markStopping()
+	for _, l := range public {
+		l.stopping.Store(true)
+	}
 	if s.cfg.StopDelay != 0 || s.probed.Load() {
 		rungroup.Sleep(background.Context(), cmp.Or(s.cfg.StopDelay, defaultStopDelay))
 	}
@@ -210,6 +213,31 @@ func (s *Server) tlsConfig(log *zap.Logger) *tls.Config {
 			}
 			return cert, err
 		}
+	}
+	if cfg != nil && cfg.GetConfigForClient != nil {
+		choose := cfg.GetConfigForClient
+		cfg.GetConfigForClient = func(hello *tls.ClientHelloInfo) (*tls.Config, error) {
+			chosen, err := choose(hello)
+			if err != nil {
+				log.Warn("cannot get the TLS settings for a client", zap.String("host", hello.ServerName), zap.Error(err))
+			}
+			return inherit(chosen, cfg), err
+		}
+	}
+	return cfg
+}
+
+// inherit completes a result of GetConfigForClient, which replaces all of the server's settings. It returns nil for nil.
+func inherit(chosen, server *tls.Config) *tls.Config {
+	if chosen == nil {
+		return nil
+	}
+	cfg := chosen.Clone()
+	if cfg.GetCertificate == nil && len(cfg.Certificates) == 0 {
+		cfg.GetCertificate, cfg.Certificates = server.GetCertificate, server.Certificates
+	}
+	if len(cfg.NextProtos) == 0 {
+		cfg.NextProtos = []string{"h2", "http/1.1"}
 	}
 	return cfg
 }

@@ -34,7 +34,8 @@ type ServerConfig struct {
 	CertFile, KeyFile string
 
 	// TLS provides the certificates in place of those files, usually by its function GetCertificate. With the files, it has only further
-	// settings, such as ClientAuth. The server uses a copy. Nil means the defaults.
+	// settings, such as ClientAuth. The server uses a copy. Nil means the defaults. A result of its GetConfigForClient that has no
+	// certificate gets the server's, and one without NextProtos gets HTTP/2 and HTTP/1.1.
 	TLS *tls.Config
 
 	// RedirectAddress serves HTTP, and redirects each request to HTTPS with 308: to the port of Domain, or without a Domain to that of
@@ -49,6 +50,7 @@ type ServerConfig struct {
 	MetricsAddress string
 
 	// StopDelay is how long a server that stops keeps accepting connections while /readyz fails, so that a load balancer notices first.
+	// HTTP/1 responses then close their connections.
 	// 0 means 5 s if /readyz has ever been requested, and otherwise none. A negative value means none.
 	StopDelay time.Duration
 
