@@ -31,6 +31,8 @@ type attempt struct {
 	client   clientWriter
 	err      error
 
+	rewritten *trackedBody // the request's body, if Target.Rewrite has wrapped it
+
 	// Use dialContext for these.
 	wanted  context.Context
 	abandon context.CancelFunc
@@ -61,6 +63,9 @@ func (g *Gateway) forward(a *attempt) {
 	aborted := true // the proxy panics if it cannot copy a body
 	defer func() {
 		a.over.Store(true)
+		if a.fault = a.clientFault(); a.fault != nil && a.err != nil {
+			a.err = a.fault
+		}
 		a.outcome = a.conclude(aborted)
 		if a.err != nil {
 			_, abandon := a.dialContext()

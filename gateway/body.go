@@ -12,16 +12,21 @@ import (
 	"time"
 )
 
-// trackedBody notes how far the body of a request has been read.
+// trackedBody notes how far the body of a request has been read, and why no further.
 type trackedBody struct {
 	io.ReadCloser
-	begun, finished atomic.Bool
-	reading         chan struct{} // has a value during a Read
+	begun, finished, closed atomic.Bool
+	failure                 atomic.Pointer[Error] // the response for a Read that has failed, other than by Close
+	reading                 chan struct{}         // has a value during a Read
+}
+
+func newTrackedBody(body io.ReadCloser) *trackedBody {
+	return &trackedBody{ReadCloser: body, reading: make(chan struct{}, 1)}
 }
 
 func (e *exchange) trackBody() {
 	if r := e.request; e.body == nil && r.ContentLength != 0 && r.Body != nil {
-		e.body = &trackedBody{ReadCloser: r.Body, reading: make(chan struct{}, 1)}
+		e.body = newTrackedBody(r.Body)
 		_ = http.NewResponseController(e.response).EnableFullDuplex() // a ResponseWriter without it is passed on as it is
 	}
 }
@@ -29,11 +34,27 @@ func (e *exchange) trackBody() {
 func (b *trackedBody) Read(p []byte) (int, error) {
 	b.reading <- struct{}{}
 	n, err := b.ReadCloser.Read(p)
-	<-b.reading
 	if errors.Is(err, io.EOF) {
 		b.finished.Store(true)
+	} else if err != nil && !b.closed.Load() {
+		b.failure.CompareAndSwap(nil, bodyError(err))
 	}
+	<-b.reading
 	return n, err
+}
+
+func (b *trackedBody) Close() error {
+	b.closed.Store(true)
+	return b.ReadCloser.Close()
+}
+
+// awaitRead waits for a Read that should be about to return.
+func (b *trackedBody) awaitRead() {
+	select {
+	case b.reading <- struct{}{}:
+		<-b.reading
+	case <-time.After(time.Second): // such as if the application has wrapped the body without its Close
+	}
 }
 
 // stopReading ends the reads of an HTTP/2 request's body. One that outlasts the handler can queue a WINDOW_UPDATE behind the end of the
@@ -43,11 +64,7 @@ func (e *exchange) stopReading() {
 		return
 	}
 	_ = e.body.Close()
-	select {
-	case e.body.reading <- struct{}{}:
-		<-e.body.reading
-	case <-time.After(time.Second): // the application has wrapped the body without its Close
-	}
+	e.body.awaitRead()
 }
 
 // setBody gives an outgoing request its body. The transport may start over as long as nothing has been read.

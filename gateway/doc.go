@@ -37,13 +37,16 @@
 // [Config] has the limits that these refer to, and its Logger gets the details.
 //
 //   - 400: the target, the method or the host is invalid, or the path or the query after Target.Rewrite, or the route
-//     chooses by a header that the unit would not get.
+//     chooses by a header that the unit would not get. Or the body, the header Upgrade or the header Trailer is malformed.
 //   - 404: the unit or its port does not exist, or the set, if Config.Sets has its kind.
+//   - 408, 413: the body has exceeded a read deadline or an http.MaxBytesReader of the application. The unit may have got its beginning.
 //   - 429: the unit or its tenant has too many requests in flight or waiting, or its machine or the control plane too many streams.
+//   - 431: the headers exceed the limit that a unit has announced over HTTP/2.
 //   - 500: the gateway's user lacks a permission, or the route has returned an invalid target.
 //   - 502: the unit does not listen, or the connection broke.
 //   - 503: the gateway has too many requests in flight or waiting, or the unit is suspended or not running. After
 //     Config.WaitTimeout, the text says what was missing: a ready unit, its machine, the control plane or a quorum.
+//   - 504: the deadline of the request's context has passed before the unit's response.
 //
 // A request for a unit whose data is on a drained, lost or replaced machine gets 503 at once, and the unit starts when its data is back. A
 // request does wait while the unit, its agent or the control plane restarts, and while the machine is full. But a gateway that has never

@@ -72,6 +72,7 @@ var (
 	errBroken        = &Error{Code: http.StatusBadGateway, Message: "the unit has not sent a valid response"}
 	errStopped       = &Error{Code: http.StatusBadGateway, Message: "the unit has stopped before it responded"}
 	errRefused       = &Error{Code: http.StatusBadGateway, Message: "the unit accepts no connection at its port"}
+	errTimedOut      = &Error{Code: http.StatusGatewayTimeout, Message: "the unit has not responded in time"}
 	errEnded         = &Error{Code: http.StatusServiceUnavailable, Message: "the unit has ended"}
 	errSuspended     = &Error{Code: http.StatusServiceUnavailable, Message: "the unit is suspended"}
 	errUnrouted      = temporary(http.StatusServiceUnavailable, "the gateway cannot look up the unit")
@@ -172,6 +173,8 @@ func (g *Gateway) reject(e *exchange, err error) {
 	response, ok := errors.AsType[*Error](err)
 	switch {
 	case ok:
+	case errors.Is(e.request.Context().Err(), context.DeadlineExceeded): // the application has set it
+		response, err = errTimedOut, final(errTimedOut, err)
 	case errors.Is(err, duplex.ErrBroken):
 		response, err = errCut, final(errCut, err)
 	case e.passGRPCReset(err):

@@ -28,6 +28,7 @@ type exchange struct {
 	unit     kind.Instance // of the latest attempt, or else Target.Unit
 	member   string        // that attempt has used it; empty in a member's process
 	stopping bool          // that attempt has failed after the agent had announced a stop
+	fault    *Error        // the request itself has ended that attempt; may be nil
 	repeated bool          // a unit may have received it, and it is being sent once more
 
 	reply *http.Response // of the unit, once it has begun
@@ -85,7 +86,7 @@ func (g *Gateway) serveUnit(e *exchange) (err error) {
 
 // undelivered reports whether a request may have another attempt after an error.
 func (e *exchange) undelivered(err error) bool {
-	if errors.Is(err, errRewritten) { // which is no fault of the unit
+	if e.fault != nil || errors.Is(err, errRewritten) { // which is no fault of the unit
 		return false
 	}
 	_, rejected := errors.AsType[*Error](err) // before or by a dial; a broken connection gives another error

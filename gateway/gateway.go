@@ -265,6 +265,9 @@ func (g *Gateway) serve(e *exchange) error {
 	if err != nil {
 		return &Error{Code: http.StatusBadRequest, Message: err.Error()}
 	}
+	if err := checkHeaders(checked); err != nil {
+		return err
+	}
 	e.request = withoutHiddenHeaders(checked)
 	if err := g.requests.total.take(struct{}{}); err != nil {
 		return err

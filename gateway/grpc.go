@@ -50,6 +50,9 @@ func setGRPCStatus(h http.Header, err error) {
 func grpcStatusOf(err error) (status, message string) {
 	const canceled, permissionDenied, resourceExhausted, internal, unavailable = "1", "7", "8", "13", "14"
 	status, message = unavailable, "the connection to the unit has broken"
+	if errors.As(err, new(*http.MaxBytesError)) {
+		return resourceExhausted, errLargeBody.Message
+	}
 	if reset, ok := errors.AsType[http2.StreamError](err); ok {
 		message = "the unit has reset the stream with " + reset.Code.String()
 		switch reset.Code {

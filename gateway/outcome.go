@@ -27,6 +27,9 @@ func (o outcome) failed() bool { return o.code >= http.StatusInternalServerError
 
 func (o outcome) abandoned() bool { return o.source == fromGateway && o.code == statusAbandoned }
 
+// rejected reports whether the request has failed by its own fault.
+func (o outcome) rejected() bool { return o.source == fromGateway && !o.failed() && !o.abandoned() }
+
 // conclude returns the outcome of an attempt that is over. aborted means that the proxy could not copy the response's body.
 func (a *attempt) conclude(aborted bool) outcome {
 	clientLeft := a.request.Context().Err() != nil || a.client.gone
@@ -36,16 +39,19 @@ func (a *attempt) conclude(aborted bool) outcome {
 		return outcome{source: fromUnit, code: httpStatusOf(status)}
 	case a.err != nil && clientLeft:
 		return outcome{source: fromGateway, code: statusAbandoned}
+	case a.err != nil && a.fault != nil:
+		return outcome{source: fromGateway, code: a.fault.Code}
 	case a.err != nil, a.reply == nil:
 		return outcome{source: fromGateway, code: http.StatusBadGateway}
 	}
-	o := outcome{source: fromUnit, code: a.reply.StatusCode, broken: aborted && !clientLeft}
+	endedByClient := clientLeft || a.fault != nil
+	o := outcome{source: fromUnit, code: a.reply.StatusCode, broken: aborted && !endedByClient}
 	if o.code != http.StatusOK || !isGRPC(a.reply.Header) {
 		return o
 	}
 	if status := a.reply.Header.Get(grpcStatusHeader); status != "" {
 		o.code = httpStatusOf(status)
-	} else if !clientLeft { // which is how most streams end
+	} else if !endedByClient { // which is how most streams end
 		o.code = httpStatusOf(a.reply.Trailer.Get(grpcStatusHeader))
 	}
 	return o

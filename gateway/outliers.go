@@ -246,7 +246,7 @@ func (o *outliers) ended(h *health, s *sample, result outcome, delivered bool, n
 		waited = now.Sub(s.sentAt)
 	}
 	switch {
-	case !delivered, s.number <= h.recoveredAt:
+	case !delivered, result.rejected(), s.number <= h.recoveredAt:
 	case result.abandoned() && waited >= o.usualTime+o.usualTime/4+abandonMargin:
 		o.noteDelay(h, s, overdueWeight)
 		h.noteResult(true)

@@ -96,7 +96,8 @@ func (g *Gateway) rewrite(p *httputil.ProxyRequest) {
 	if body := out.Body; a.target.Rewrite != nil {
 		applyRewrite(out, p.In.Header, a.target.Rewrite)
 		if out.Body != body && out.Body != nil { // the application has wrapped it
-			if out.GetBody = nil; a.http2 {
+			a.rewritten = newTrackedBody(out.Body)
+			if out.Body, out.GetBody = a.rewritten, nil; a.http2 {
 				out.Body = interruptible(out.Body, &g.buffers)
 			}
 		}
