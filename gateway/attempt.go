@@ -70,7 +70,10 @@ func (g *Gateway) forward(a *attempt) {
 		if a.err != nil {
 			_, abandon := a.dialContext()
 			abandon()
-			a.stopping = a.endpoint.isRetired()
+			a.stopping = a.endpoint.isDraining()
+			if a.metSilence() {
+				a.endpoint.retire()
+			}
 		}
 	}()
 	if h := a.response.Header(); len(h) > 0 {

@@ -17,6 +17,7 @@ type conn struct {
 	http2    bool
 
 	written atomic.Int64 // bytes
+	read    atomic.Int64 // bytes; only of HTTP/2
 	cut     atomic.Bool  // it has broken between the gateway and the agent
 	frames  frameScanner
 
@@ -37,6 +38,7 @@ func (c *conn) Read(p []byte) (int, error) {
 	n, err := c.Conn.Read(p)
 	if c.http2 {
 		c.frames.scan(p[:n])
+		c.read.Add(int64(n))
 	}
 	if errors.Is(err, duplex.ErrBroken) {
 		c.cut.Store(true)

@@ -31,6 +31,7 @@ type delivery struct {
 	conn     *conn // the latest one; nil before the first
 	kept     bool  // it has carried an earlier request
 	offset   int64 // of the request in an HTTP/1 connection
+	received int64 // the bytes that an HTTP/2 connection had read before the request
 	streamed atomic.Bool
 	refusals int
 
@@ -67,7 +68,7 @@ func (a *attempt) gotConn(info httptrace.GotConnInfo) {
 		a.connected()
 	}
 	a.conn, a.kept = info.Conn.(*conn), info.Reused
-	a.offset = a.conn.written.Load()
+	a.offset, a.received = a.conn.written.Load(), a.conn.read.Load()
 	inSet := a.inSet.search != nil
 	timed := inSet && a.lacksSettings()
 	if timed {
@@ -92,6 +93,12 @@ func (a *attempt) delivered() bool {
 		return a.streamed.Load()
 	}
 	return a.conn != nil && a.conn.written.Load() > a.offset
+}
+
+// metSilence reports whether the client has given up on a kept HTTP/2 connection in which the unit has sent nothing since the request. The
+// unit may have stopped reading only that connection. A ping would tell, but gRPC servers disconnect a client that sends several.
+func (a *attempt) metSilence() bool {
+	return a.http2 && a.kept && a.request.Context().Err() != nil && a.delivered() && a.conn.read.Load() == a.received
 }
 
 // checkResend returns why the transport must not send the request now, or nil.

@@ -44,9 +44,9 @@ func (g *Gateway) dial(ctx context.Context, _, _ string) (_ net.Conn, err error)
 			return nil, transient(errSlowDial, errors.New("another connection has served the request"))
 		}
 	}
-	stream, err := g.open(ctx, a.unit, &a.target, a.endpoint.retire)
+	stream, err := g.open(ctx, a.unit, &a.target, a.endpoint.drain)
 	if streamlimit.ScopeOf(err) == streamlimit.MemberMemory && g.reclaim(ctx) {
-		stream, err = g.open(ctx, a.unit, &a.target, a.endpoint.retire)
+		stream, err = g.open(ctx, a.unit, &a.target, a.endpoint.drain)
 	}
 	if err != nil {
 		return nil, err

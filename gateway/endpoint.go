@@ -38,6 +38,7 @@ type endpoint struct {
 	conns     map[*conn]bool // without the upgraded ones
 	unguarded map[*conn]bool // those of a set that the agent has not been seen to guard
 	retired   bool
+	draining  bool // it is retired because its unit is about to stop
 }
 
 // enter adds a request to an endpoint. The caller then calls leave.
@@ -56,13 +57,16 @@ func (es *endpoints) enter(key endpointKey) *endpoint {
 
 func (e *endpoint) leave() { e.update(func() { e.requests-- }) }
 
-// retire closes the connections as soon as no request can be using one. The agent of a draining unit waits for that.
+// retire closes the connections as soon as no request can be using one.
 func (e *endpoint) retire() { e.update(func() { e.retired = true }) }
 
-func (e *endpoint) isRetired() bool {
+// drain retires the endpoint of a unit that is about to stop. Its agent waits for the connections to close.
+func (e *endpoint) drain() { e.update(func() { e.retired, e.draining = true, true }) }
+
+func (e *endpoint) isDraining() bool {
 	e.all.mu.Lock()
 	defer e.all.mu.Unlock()
-	return e.retired
+	return e.draining
 }
 
 func (e *endpoint) add(c *conn) {
