@@ -87,8 +87,8 @@ func (g *Gateway) rewrite(p *httputil.ProxyRequest) {
 		out.Header.Set("Connection", "Upgrade")
 		out.Header.Set("Upgrade", upgrade)
 	} else {
-		out.Header.Del("Upgrade")
-		out.Header.Del("Connection")
+		delete(out.Header, "Upgrade")
+		delete(out.Header, "Connection")
 	}
 	if a.body != nil {
 		a.setBody(out, &g.buffers)

@@ -47,8 +47,7 @@ type Conn struct {
 	lifetime context.Context // of the stream; its cause is the error of calls
 	end      context.CancelCauseFunc
 
-	output  net.Conn // a pipe to the stream's input, which adds deadlines
-	writing chan struct{}
+	output net.Conn // a pipe to the stream's input, which adds deadlines
 
 	frames   chan []byte // closed after readErr is set
 	readErr  error
@@ -85,13 +84,13 @@ func Dial(ctx context.Context, name string, open OpenFunc) (*Conn, error) {
 // Dial returns a connection over the stream that open starts. ctx limits only the call. name is the connection's remote address.
 func (d Dialer) Dial(ctx context.Context, name string, open OpenFunc) (*Conn, error) {
 	c := &Conn{
-		address: addr(name), writing: make(chan struct{}, 1), frames: make(chan []byte, readAhead), reading: make(chan struct{}, 1),
+		address: addr(name), frames: make(chan []byte, readAhead), reading: make(chan struct{}, 1),
 		delivered: make(chan struct{}), closed: make(chan struct{}),
 	}
 	c.lifetime, c.end = context.WithCancelCause(context.WithoutCancel(ctx))
 	c.unguarded, c.guard = context.WithCancel(context.Background())
 	var input net.Conn
-	c.output, input = net.Pipe()
+	c.output, input = Pipe()
 	context.AfterFunc(c.lifetime, func() { _ = input.Close() })
 	detach := context.AfterFunc(ctx, func() { c.end(ctx.Err()) })
 	stream, err := open(c.lifetime, &framer{from: input, longLived: &c.longLived, done: c.lifetime.Done()})
@@ -166,7 +165,7 @@ func (c *Conn) receive(stream io.ReadCloser, d Dialer) {
 		case len(data) == 0:
 			c.readErr = io.EOF
 			close(c.frames)
-		default:
+		case !trySend(c.frames, data):
 			select {
 			case c.frames <- data:
 			case <-c.closed:
@@ -186,12 +185,14 @@ func (c *Conn) Read(p []byte) (int, error) {
 	if err := c.interruption(expired); err != nil {
 		return 0, err
 	}
-	select {
-	case c.reading <- struct{}{}:
-	case <-c.closed:
-		return 0, c.interruption(expired)
-	case <-expired:
-		return 0, c.interruption(expired)
+	if !trySend(c.reading, struct{}{}) {
+		select {
+		case c.reading <- struct{}{}:
+		case <-c.closed:
+			return 0, c.interruption(expired)
+		case <-expired:
+			return 0, c.interruption(expired)
+		}
 	}
 	defer func() { <-c.reading }()
 	if len(c.unread) == 0 && len(p) > 0 {
@@ -212,6 +213,16 @@ func (c *Conn) Read(p []byte) (int, error) {
 	return n, nil
 }
 
+// trySend is much cheaper than a select that may wait, which locks all its channels.
+func trySend[T any](c chan<- T, value T) bool {
+	select {
+	case c <- value:
+		return true
+	default:
+		return false
+	}
+}
+
 // interruption returns why a read must fail at once, or nil.
 func (c *Conn) interruption(expired <-chan struct{}) error {
 	switch {
@@ -225,8 +236,6 @@ func (c *Conn) interruption(expired <-chan struct{}) error {
 
 // Write implements net.Conn. The connection remains usable after a timeout.
 func (c *Conn) Write(p []byte) (int, error) {
-	c.writing <- struct{}{} // the pipe's own mutex would stop virtual time
-	defer func() { <-c.writing }()
 	n, err := 0, c.lifetime.Err()
 	if err == nil {
 		n, err = c.output.Write(p)
@@ -262,7 +271,6 @@ func (c *Conn) Close() error {
 	c.closing.Do(func() {
 		close(c.closed)
 		c.deadline.set(time.Time{})
-		_ = c.output.SetWriteDeadline(time.Time{}) // stops its timer
 		_ = c.output.Close()
 		go func() {
 			select {

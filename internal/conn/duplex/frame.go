@@ -56,10 +56,18 @@ func NewSender(w io.Writer) *Sender { return &Sender{to: w, writing: make(chan s
 
 // Send writes one frame of less than 64 KiB.
 func (s *Sender) Send(channel byte, data []byte) error {
+	frame := make([]byte, headLength+len(data))
+	copy(frame[headLength:], data)
+	return s.sendInPlace(channel, frame)
+}
+
+// sendInPlace is Send for data that follows headLength spare bytes.
+func (s *Sender) sendInPlace(channel byte, frame []byte) error {
+	frame[0] = channel
+	binary.BigEndian.PutUint16(frame[1:], uint16(len(frame)-headLength))
 	s.writing <- struct{}{}
 	defer func() { <-s.writing }()
-	head := binary.BigEndian.AppendUint16([]byte{channel}, uint16(len(data)))
-	_, err := s.to.Write(append(head, data...))
+	_, err := s.to.Write(frame)
 	return err
 }
 

@@ -81,11 +81,12 @@ func sendSignals(ctx context.Context, sender *Sender, draining <-chan struct{}) 
 
 // sendOutput sends what the unit writes, and then reports if its connection is reset.
 func sendOutput(ctx context.Context, sender *Sender, unit net.Conn, unwritable <-chan error) {
-	buffer := make([]byte, dialBuffer)
+	frame := make([]byte, headLength+dialBuffer)
 	var err error
 	for err == nil {
 		var n int
-		if n, err = unit.Read(buffer); n > 0 && sender.Send(Stdout, buffer[:n]) != nil {
+		n, err = unit.Read(frame[headLength:])
+		if n > 0 && sender.sendInPlace(Stdout, frame[:headLength+n]) != nil {
 			return
 		}
 	}

@@ -106,7 +106,7 @@ func (l *Listener) serveStream(w http.ResponseWriter, r *http.Request) {
 	if _, err := body.Peek(1); err != nil { // it has lost a race, and would be logged as a failed handshake
 		return
 	}
-	near, far := net.Pipe()
+	near, far := duplex.Pipe()
 	l.deliver(&trackedConn{near, &l.backlog})
 	relayStream(w, r, body, far)
 }

@@ -59,10 +59,10 @@ func serveStreams(ctx context.Context, conn *windowConn, handler http.HandlerFun
 func openStream(ctx context.Context, over windowClient, host, key string, header http.Header) (net.Conn, error) {
 	lifetime, cancel := context.WithCancel(context.Background())
 	detach := context.AfterFunc(ctx, cancel)
-	body, input := io.Pipe()
-	context.AfterFunc(lifetime, func() { _ = body.Close() }) // the transport does not see a cancellation while it reads
+	near, far := duplex.Pipe()                              // which adds deadlines
+	context.AfterFunc(lifetime, func() { _ = far.Close() }) // the transport does not see a cancellation while it reads
 	target := &url.URL{Scheme: "http", Host: host, Path: "/" + key}
-	req := &http.Request{Method: http.MethodPost, URL: target, Header: header, Body: body}
+	req := &http.Request{Method: http.MethodPost, URL: target, Header: header, Body: requestBody{far}}
 	resp, err := over.RoundTrip(req.WithContext(lifetime))
 	if err == nil && resp.StatusCode == http.StatusTooManyRequests {
 		message, _ := io.ReadAll(io.LimitReader(resp.Body, 4<<10)) // the status is enough
@@ -77,9 +77,21 @@ func openStream(ctx context.Context, over windowClient, host, key string, header
 		cancel()
 		return nil, err
 	}
-	near, far := net.Pipe() // which adds deadlines
-	go duplex.Relay(far, input, resp.Body)
+	go func() {
+		defer duplex.CloseOnCancel(lifetime, resp.Body)()
+		_, _ = io.Copy(far, resp.Body) // the protocol on top notices a stream that ends early
+		_ = far.Close()
+	}()
 	return &cancelConn{near, cancel}, nil
+}
+
+// requestBody is what the caller of openStream writes. That outlasts a receiver that has stopped reading, whose output may still be on its
+// way.
+type requestBody struct{ *duplex.PipeEnd }
+
+func (b requestBody) Close() error {
+	b.DiscardInput()
+	return nil
 }
 
 // ask sends a query, which opens no stream. It returns the status code of the response, or 0 without one.

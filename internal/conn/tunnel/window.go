@@ -19,6 +19,8 @@ const (
 type windowPool struct {
 	mu   sync.Mutex
 	free int64
+
+	batches sync.Pool // for the batchConns of the same connections
 }
 
 // exchange replaces a loan with one between least and most, where least does not exceed the old one. A stream leaves most of what is free

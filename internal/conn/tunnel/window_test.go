@@ -147,6 +147,25 @@ func TestStalledStreamsShareThePoolOfWindows(t *testing.T) {
 	})
 }
 
+func TestOutputOutlastsAMachineThatHasStoppedReading(t *testing.T) {
+	eachPath(t, func(t *testing.T, p *path) {
+		caller, err := p.entry.Dial(t.Context(), Route{})
+		require.NoError(t, err)
+		defer func() { _ = caller.Close() }()
+		go func() {
+			if conn, err := p.machine.Accept(); err == nil {
+				_, _ = io.WriteString(conn, "too large")
+				_ = conn.Close()
+			}
+		}()
+		_, err = caller.Write(make([]byte, 4*maxWindow))
+		require.NoError(t, err)
+		output, err := io.ReadAll(caller)
+		require.NoError(t, err)
+		require.Equal(t, "too large", string(output))
+	})
+}
+
 func TestARejectionNamesWhoseMemoryIsFull(t *testing.T) {
 	eachPath(t, func(t *testing.T, p *path) {
 		p.flood(t, new(atomic.Int64))

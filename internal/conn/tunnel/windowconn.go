@@ -29,10 +29,12 @@ type windowConn struct {
 }
 
 func (p *windowPool) client(conn net.Conn) *windowConn {
+	conn = newBatchConn(conn, &p.batches)
 	return &windowConn{Conn: conn, pool: p, sent: frameScanner{skip: prefaceLength}, windows: map[uint32]*window{}}
 }
 
 func (p *windowPool) server(conn net.Conn) *windowConn {
+	conn = newBatchConn(conn, &p.batches)
 	return &windowConn{Conn: conn, pool: p, server: true, received: frameScanner{skip: prefaceLength}, windows: map[uint32]*window{}}
 }
 
