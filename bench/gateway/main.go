@@ -21,7 +21,7 @@ import (
 const (
 	wakeRateAim    = 200
 	wakeLatencyAim = 20 * time.Millisecond
-	ratioAim       = 0.3
+	ratioAim       = 0.8
 
 	pace           = time.Second / 50
 	wakeCallers    = 64
@@ -137,7 +137,7 @@ func measureWakeUps(ctx context.Context, s *service, units int, r *results) erro
 		due := began.Add(time.Duration(i) * pace)
 		time.Sleep(time.Until(due))
 		callers.Go(func() {
-			errs[i] = s.get(ctx, s.gateway, name(i))
+			errs[i] = s.get(ctx, s.waker, name(i))
 			r.paced[i] = time.Since(due)
 		})
 	}
@@ -147,7 +147,7 @@ func measureWakeUps(ctx context.Context, s *service, units int, r *results) erro
 		return err
 	}
 	burst, err := measure.Each(ctx, wakeCallers, units, func(ctx context.Context, _, i int) error {
-		return s.get(ctx, s.gateway, name(i))
+		return s.get(ctx, s.waker, name(i))
 	})
 	r.samples[wakeUps] = []measure.Sample{burst}
 	return errors.Join(err, s.awaitSleep(ctx))

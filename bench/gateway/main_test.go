@@ -11,7 +11,7 @@ import (
 func TestRun(t *testing.T) {
 	var out strings.Builder
 	require.NoError(t, command(t.Context(), []string{"-units", "3", "-rounds", "1", "-duration", "10ms"}, &out))
-	require.Regexp(t, `(?s)95th percentile \| [\d.]+ m?s \| 20.0 ms m.*set, HTTP/2 POST \| \d.*\| ratio \| [\d.]+ \| 0.30 m`, out.String())
+	require.Regexp(t, `(?s)95th percentile \| [\d.]+ m?s \| 20.0 ms m.*set, HTTP/2 POST \| \d.*\| ratio \| [\d.]+ \| 0.80 m`, out.String())
 }
 
 func TestBadArguments(t *testing.T) {

@@ -67,11 +67,12 @@ func newServer(handler http.Handler) *http.Server {
 	return server
 }
 
-// service is a control plane with agents and a gateway.
+// service is a control plane with agents and gateways.
 type service struct {
 	apps                  client.Typed[*app]
 	sets                  client.Typed[*agent.Set[appSpec]]
-	gateway               string // its address
+	waker                 string // the address of a gateway that soon lets units fall asleep
+	gateway               string // that of one that keeps its connections between rounds, as the ReverseProxy does
 	callers, http2Callers http.Transport
 	stops                 []func() error
 }
@@ -105,13 +106,20 @@ func (s *service) start(ctx context.Context) error {
 		unit, err := s.apps.Get(r.Context(), "default", r.Host, client.Cached())
 		return gateway.Target{Unit: unit, Port: "http"}, err
 	}
-	g, err := gateway.New(cp.Client(), apps.Kind(), route, gateway.Config{IdleTimeout: time.Second})
-	if err != nil {
+	if s.waker, err = s.startGateway(cp, route, time.Second); err != nil {
 		return err
 	}
-	s.stops = append(s.stops, g.Close)
-	s.gateway, err = s.serve(g)
+	s.gateway, err = s.startGateway(cp, route, time.Hour)
 	return err
+}
+
+func (s *service) startGateway(cp *controlplane.ControlPlane, route gateway.Route, idleTimeout time.Duration) (address string, err error) {
+	g, err := gateway.New(cp.Client(), apps.Kind(), route, gateway.Config{IdleTimeout: idleTimeout})
+	if err != nil {
+		return "", err
+	}
+	s.stops = append(s.stops, g.Close)
+	return s.serve(g)
 }
 
 func (s *service) startAgent(ctx context.Context, cp *controlplane.ControlPlane, name, ports, dir string) (err error) {
