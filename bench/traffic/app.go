@@ -8,14 +8,18 @@ import (
 	"time"
 
 	"github.com/keelson-dev/keelson/agent"
+	"github.com/keelson-dev/keelson/apiserver/client"
 	"github.com/keelson-dev/keelson/apiserver/kind"
+	keelsonapp "github.com/keelson-dev/keelson/app"
+	"github.com/keelson-dev/keelson/gateway"
 )
 
 const namespace, setName = "default", "app"
 
 type (
 	appSpec struct {
-		Version int `json:"version"`
+		Version int   `json:"version"`
+		Fault   fault `json:"fault,omitempty"`
 	}
 	app = kind.Object[appSpec, agent.UnitStatus]
 )
@@ -24,22 +28,35 @@ var (
 	machines = kind.Must(kind.Define[struct{}, struct{}]("bench.keelson.dev/v1", "Machine")).ClusterScoped()
 	apps     = kind.Must(kind.Define[appSpec, agent.UnitStatus]("bench.keelson.dev/v1", "App"))
 	appSets  = kind.Must(agent.DefineSet[appSpec](apps.Kind(), "AppSet"))
+
+	parts = keelsonapp.Parts{
+		keelsonapp.Agents(machines), keelsonapp.Units(apps).WithNeeds(needs).WithSets(appSets), gateway.Define(apps, routeByHost),
+	}
 )
 
 func needs(*app) agent.Needs { return agent.Needs{Ports: []agent.Port{{Name: "http"}}} }
 
+func routeByHost(r *http.Request, _ client.Client) (gateway.Target, error) {
+	return gateway.Target{Namespace: namespace, Set: r.Host, Port: "http", HTTP2: r.ProtoMajor == 2}, nil
+}
+
 // placement identifies a unit on its agent.
 func placement(a *app) string { return a.Name + "@" + a.Status.Agent }
 
-func runApp(_ context.Context, t *agent.Task[*app]) error {
+func (c *Child) runApp(_ context.Context, t *agent.Task[*app]) error {
 	listener, err := t.Listen("http")
 	if err != nil {
 		return err
 	}
-	return http.Serve(listener, appHandler(placement(t.Unit)))
+	mux := appHandler(placement(t.Unit))
+	probed{injector: &c.injector, unit: t.Unit}.register(mux)
+	server := &http.Server{Handler: mux, Protocols: new(http.Protocols)}
+	server.Protocols.SetHTTP1(true)
+	server.Protocols.SetUnencryptedHTTP2(true)
+	return server.Serve(listener)
 }
 
-func appHandler(unit string) http.Handler {
+func appHandler(unit string) *http.ServeMux {
 	mux := http.NewServeMux()
 	mux.HandleFunc("/work/{duration}", serveWork)
 	mux.HandleFunc("/stream", func(w http.ResponseWriter, _ *http.Request) {

@@ -13,31 +13,31 @@ import (
 
 	"github.com/keelson-dev/keelson/agent"
 	"github.com/keelson-dev/keelson/apiserver/client/https"
-	"github.com/keelson-dev/keelson/apiserver/kind"
 	"github.com/keelson-dev/keelson/bench/internal/measure"
 	"github.com/keelson-dev/keelson/controlplane"
 	"github.com/keelson-dev/keelson/gateway"
 )
 
-// Child is what a member or an agent serves over net/rpc. Its process exits with its parent.
+// Child is what a member, an agent or a gateway serves over net/rpc. Its process exits with its parent.
 type Child struct {
-	plane *controlplane.ControlPlane
-	stop  func()
+	plane    *controlplane.ControlPlane
+	stop     func()
+	injector injector
 }
 
 // ChildConfig describes a Child.
 type ChildConfig struct {
 	Name, Dir     string
-	API, Gateway  string // where a member listens
+	API, Gateway  string // where a member or a gateway listens
 	Logs          bool
 	Timeout, Ping time.Duration // Agents.Timeout and agent.Config.PingInterval
 	Credentials                 // zero for the first member
 }
 
-// Credentials admit members, agents and the administrator.
+// Credentials admit members, agents, gateways and the administrator.
 type Credentials struct {
-	CAHash, MemberToken, AgentToken string
-	Admin                           https.Kubeconfig
+	CAHash, MemberToken, AgentToken, GatewayToken string
+	Admin                                         https.Kubeconfig
 }
 
 // none is the argument or result of a method that needs none.
@@ -52,10 +52,9 @@ func (c ChildConfig) logger() *zap.Logger {
 
 // StartMember starts a control plane and its gateway.
 func (c *Child) StartMember(cfg ChildConfig, _ *none) (err error) {
-	units := agent.Units[*app]{Kind: apps, Needs: needs, Sets: appSets.Kind()}
 	plane := controlplane.Config{
-		DataDir: cfg.Dir, Listen: cfg.API, Logger: cfg.logger(), Kinds: []*kind.Kind{machines.Kind(), apps.Kind(), appSets.Kind()},
-		Agents: []controlplane.Agents{{Kind: machines.Kind(), Runs: []agent.AnyUnits{units}, Timeout: cfg.Timeout}},
+		DataDir: cfg.Dir, Listen: cfg.API, Logger: cfg.logger(), Parts: parts,
+		Agents: []controlplane.Agents{{Kind: machines.Kind(), Timeout: cfg.Timeout}},
 	}
 	if cfg.MemberToken != "" {
 		plane.Join = controlplane.JoinConfig{Name: cfg.Name, Servers: []string{cfg.Admin.Server}, CAHash: cfg.CAHash, Token: cfg.MemberToken}
@@ -87,13 +86,32 @@ func (c *Child) StartAgent(cfg ChildConfig, _ *none) error {
 	machine.Name = cfg.Name
 	a, err := agent.Join(context.Background(), agent.Config{
 		Servers: []string{cfg.Admin.Server}, CAHash: cfg.CAHash, Token: cfg.AgentToken, DataDir: cfg.Dir, Logger: cfg.logger(),
-		Kind: machines.Kind(), Object: machine, Runners: []agent.AnyRunner{agent.Runner[*app]{Kind: apps, Run: runApp}},
+		Kind: machines.Kind(), Object: machine, Runners: []agent.AnyRunner{agent.Runner[*app]{Kind: apps, Run: c.runApp}},
 		PingInterval: cfg.Ping,
 	})
 	if err == nil {
 		c.run(cfg.Name, a.Run)
 	}
 	return err
+}
+
+// StartGateway joins and starts a gateway without a member.
+func (c *Child) StartGateway(cfg ChildConfig, _ *none) error {
+	ctx, logger := context.Background(), cfg.logger()
+	identity, err := gateway.Join(ctx, gateway.JoinConfig{
+		Name: cfg.Name, DataDir: cfg.Dir, Servers: []string{cfg.Admin.Server}, CAHash: cfg.CAHash, Token: cfg.GatewayToken, Logger: logger,
+	})
+	if err != nil {
+		return err
+	}
+	settings := gateway.ServerConfig{Address: cfg.Gateway, Config: gateway.Config{Logger: logger}}
+	server, err := gateway.NewServer(identity.Client(), parts, settings)
+	if err != nil {
+		return err
+	}
+	c.run(cfg.Name, identity.Run)
+	c.run(cfg.Name, server.Run)
+	return server.Ready(ctx)
 }
 
 func (c *Child) run(name string, run func(context.Context) error) {
@@ -111,7 +129,7 @@ func (c *Child) run(name string, run func(context.Context) error) {
 	}()
 }
 
-// Stop shuts down in order.
+// Stop shuts a member down in order.
 func (c *Child) Stop(none, *none) error { //nolint:unparam // net/rpc requires the error
 	c.stop()
 	return nil
@@ -120,11 +138,12 @@ func (c *Child) Stop(none, *none) error { //nolint:unparam // net/rpc requires t
 // Credentials creates credentials.
 func (c *Child) Credentials(_ none, out *Credentials) error {
 	ctx := context.Background()
-	var errs [4]error
+	var errs [5]error
 	out.CAHash, errs[0] = c.plane.CAHash(ctx)
 	out.MemberToken, errs[1] = c.plane.MemberToken(ctx, time.Hour)
 	out.AgentToken, errs[2] = c.plane.AgentToken(ctx, machines.Kind(), time.Hour)
-	out.Admin, errs[3] = c.plane.Kubeconfig(ctx)
+	out.GatewayToken, errs[3] = c.plane.GatewayToken(ctx, time.Hour)
+	out.Admin, errs[4] = c.plane.Kubeconfig(ctx)
 	return errors.Join(errs[:]...)
 }
 

@@ -1,18 +1,34 @@
-// Command traffic measures what the users of a set see during planned changes and faults of the control plane:
+// Command traffic measures what the users of a set see during planned changes, and faults of units and of the control plane:
 //
 //	go -C bench run ./traffic
 //	go -C bench run ./traffic -only rollout,freeze -logs
 //
-// It requires Linux, root, ip and nft, and takes about seven minutes. Progress and failures go to standard error, and a table to standard
-// output. The command fails if a request has failed, or a stream to a unit that kept running was cut.
+// It requires Linux, root, ip and nft, and takes about 15 minutes. Progress and failures go to standard error, and tables to standard
+// output. The command fails if a request has failed among healthy units, a POST was delivered twice, or a stream to a unit that kept
+// running was cut.
 //
 // Three members, each with a gateway, and three agents are processes with the default settings. Each agent is behind its own NAT router.
-// All are in new network namespaces, so the machine's network does not change. The set has six units, which call http.Serve and do nothing
-// to finish their requests when they stop.
+// All are in new network namespaces, so the machine's network does not change. Units use net/http's server, and do nothing to finish
+// their requests when they stop.
 //
-// Each gateway gets -rate requests a second, whether or not earlier ones have finished. They alternate between GET and POST, and take the
-// unit 0.3 s, or 2 s for every seventh. The unit closes its connection after every fifth, so gateways keep dialing. Users never repeat a
-// request. Each gateway also carries three upgraded connections, which echo a byte each second, and are opened again when cut.
+// # Faults of units
+//
+// Three further gateways join with a token, and run in their own processes. Each gets -rate requests a second, which take a healthy unit
+// 20 ms. They are GETs and POSTs, or else gRPC calls, and users give up after 5 s. Each scenario has a new set of three units, which stay
+// ready. Its figures are for the time of -outage that follows -grace. The agents note the ID of each POST that a unit gets.
+//
+//   - unit-hangs: one unit stops responding.
+//   - unit-fails-grpc: one unit fails every call with the status Internal.
+//   - unit-slow: one unit takes ten times as long.
+//   - rollout-fails, rollout-hangs: a new template responds with 500, or not at all. The grace is three times as long, and begins with the
+//     first failed request. The rollout counts as stopped if the set's condition Stalled is true at the end.
+//
+// # Changes, and faults of members
+//
+// The set has six units. Each member's gateway gets -rate requests a second, whether or not earlier ones have finished. They alternate
+// between GET and POST, and take the unit 0.3 s, or 2 s for every seventh. The unit closes its connection after every fifth, so gateways
+// keep dialing. Users never repeat a request. Each gateway also carries three upgraded connections, which echo a byte each second, and are
+// opened again when cut.
 // A delay is the time of a request beyond the unit's work, or that of an echo.
 //
 // Users leave a member before it stops or freezes, as if a load balancer knew in advance, and return when it is ready. So the figures are
@@ -27,8 +43,10 @@
 //   - quorum-freeze: the leader and a follower get SIGSTOP for that time.
 //   - drain: an agent with units is drained.
 //
+// # Idle agents
+//
 // With -idle, there are no users, and the set has one unit. After two minutes, the command counts the IP packets in each agent's
 // namespace, in both directions, and extrapolates to a day.
 //
-// To measure the release 2ca0ad0b, copy this directory into a checkout of it, and remove the line that sets PingInterval.
+// To measure the release 2ca0ad0b, use this directory as it is in 3444bd18, and remove the line that sets PingInterval.
 package main

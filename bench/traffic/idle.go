@@ -11,9 +11,6 @@ import (
 	"strings"
 	"time"
 
-	"k8s.io/apimachinery/pkg/types"
-
-	"github.com/keelson-dev/keelson/apiserver/client"
 	"github.com/keelson-dev/keelson/bench/internal/measure"
 	"github.com/keelson-dev/keelson/internal/rungroup"
 )
@@ -23,11 +20,7 @@ const idleWarmUp = 2 * time.Minute
 
 // measureIdle prints the traffic of the agents, of which one runs a unit with a port.
 func (s *site) measureIdle(ctx context.Context, out io.Writer) error {
-	_, err := client.For(s.admin, appSets).Patch(ctx, namespace, setName, types.MergePatchType, []byte(`{"spec": {"replicas": 1}}`))
-	if err != nil {
-		return err
-	}
-	units, err := s.awaitUnits(ctx, 1, anyUnit)
+	units, err := s.createSet(ctx, setName, 1)
 	if err != nil {
 		return err
 	}

@@ -10,6 +10,7 @@ import (
 	"os"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/stretchr/testify/require"
 
@@ -19,13 +20,17 @@ import (
 
 func TestMain(m *testing.M) { measure.TestMain(m, main) }
 
-// TestShortRun takes every scenario, and asserts no delay.
+// TestShortRun takes every scenario, and asserts no aim.
 func TestShortRun(t *testing.T) {
 	testenv.Need(t, "network namespaces, ip and nft", "unshare", "--net", "sh", "-c", "ip link add type veth && nft list tables")
 	dir := t.TempDir()
 	t.Setenv("TMPDIR", dir)
 	var out strings.Builder
-	require.NoError(t, command(t.Context(), []string{"-rate", "3", "-outage", "1s", "-settle", "2s"}, &out, t.Output()))
+	args := []string{"-rate", "3", "-outage", "1s", "-grace", "1s", "-settle", "2s"}
+	require.NoError(t, command(t.Context(), args, &out, t.Output()))
+	for _, f := range unitFaults() {
+		require.Regexp(t, `\| `+f.name+` \|.* (met|missed) \| 0 of [1-9]`, out.String())
+	}
 	for _, sc := range scenarios() {
 		require.Regexp(t, `\| `+sc.name+` \| 0 of [1-9]`, out.String())
 	}
@@ -65,9 +70,29 @@ func TestUsersNoticeFailures(t *testing.T) {
 	}
 }
 
+func TestProbesCountByTheirBeginning(t *testing.T) {
+	at := func(second int64) time.Time { return time.Unix(second, 0) }
+	p := prober{probes: []probe{
+		{began: at(1), took: time.Second, err: io.EOF},
+		{began: at(3), took: time.Second, err: io.EOF},
+		{began: at(4), took: 2 * time.Second},
+		{began: at(2), took: 5 * time.Second, err: io.EOF},
+		{began: at(5), took: time.Second},
+	}}
+	first, found := p.firstFailure(at(2))
+	require.True(t, found)
+	require.Equal(t, at(2), first)
+	sum := p.between(at(2), at(5))
+	require.Equal(t, period{requests: 3, failed: 2, median: 2 * time.Second, p95: 5 * time.Second, lastErr: io.EOF}, sum)
+	require.True(t, sum.failsAtMost(67))
+	require.False(t, sum.failsAtMost(66))
+	require.False(t, p.between(at(6), at(7)).failsAtMost(100))
+}
+
 func TestInvalidFlags(t *testing.T) {
 	for _, args := range [][]string{
 		{"-only", "rollout,x"}, {"-only", ""}, {"-rate", "0"}, {"-outage", "0"}, {"-settle", "-1s"}, {"-idle", "-1s"},
+		{"-grace", "0"},
 	} {
 		require.ErrorContains(t, command(t.Context(), args, io.Discard, io.Discard), args[0])
 	}

@@ -10,6 +10,7 @@ import (
 	"syscall"
 	"time"
 
+	"github.com/keelson-dev/keelson/agent"
 	"github.com/keelson-dev/keelson/apiserver/client"
 	"github.com/keelson-dev/keelson/apiserver/client/https"
 	"github.com/keelson-dev/keelson/bench/internal/measure"
@@ -28,10 +29,12 @@ type site struct {
 	dir             string
 	network         network
 	members, agents []*process
+	gateways        []*process // those in their own processes
+	credentials     Credentials
 	admin           *https.Client
 }
 
-// process is a member or an agent.
+// process is a member, an agent or a gateway.
 type process struct {
 	ChildConfig
 	netns   netns
@@ -67,25 +70,19 @@ func (s *site) start(ctx context.Context) (err error) {
 	if err := s.network.open(); err != nil {
 		return err
 	}
-	var credentials Credentials
-	config := func(role string, number int) ChildConfig {
-		name := fmt.Sprint(role, "-", number)
-		s.progress.Printf("starting %s", name)
-		return ChildConfig{Name: name, Dir: filepath.Join(s.dir, name), Logs: s.logs, Timeout: s.timeout, Ping: s.ping, Credentials: credentials}
-	}
 	for i := 1; i <= 3; i++ {
-		m := &process{ChildConfig: config("member", i), netns: s.network.internet, method: "StartMember"}
+		m := &process{ChildConfig: s.config("member", i), netns: s.network.internet, method: "StartMember"}
 		m.API, m.Gateway = fmt.Sprint(memberIP, ":", 6440+i), fmt.Sprint(memberIP, ":", 8080+i)
 		s.members = append(s.members, m)
 		if err := m.start(ctx); err != nil {
 			return err
 		}
-		if credentials, err = call[Credentials](ctx, m.running, "Credentials", none{}); err != nil {
+		if s.credentials, err = call[Credentials](ctx, m.running, "Credentials", none{}); err != nil {
 			return err
 		}
 	}
 	for i := 1; i <= 3; i++ {
-		a := &process{ChildConfig: config("agent", i), method: "StartAgent"}
+		a := &process{ChildConfig: s.config("agent", i), method: "StartAgent"}
 		s.agents = append(s.agents, a)
 		if a.netns, err = s.network.behindNAT(i); err != nil {
 			return err
@@ -94,27 +91,48 @@ func (s *site) start(ctx context.Context) (err error) {
 			return err
 		}
 	}
-	k := credentials.Admin
+	k := s.credentials.Admin
 	s.admin, err = https.New(https.Config{
 		Server: k.Server, ServerName: k.ServerName, CAData: k.CAData, CertData: k.CertData, KeyData: k.KeyData, Dial: s.network.internet.dial,
 	})
-	if err != nil {
-		return err
-	}
-	set := appSets.New()
-	set.Namespace, set.Name, set.Spec.Replicas = namespace, setName, new(int32(replicas))
-	if _, err := client.For(s.admin, appSets).Create(ctx, set); err != nil {
-		return err
-	}
-	_, err = s.awaitUnits(ctx, replicas, anyUnit)
 	return err
+}
+
+func (s *site) config(role string, number int) ChildConfig {
+	name := fmt.Sprint(role, "-", number)
+	s.progress.Printf("starting %s", name)
+	return ChildConfig{
+		Name: name, Dir: filepath.Join(s.dir, name), Logs: s.logs, Timeout: s.timeout, Ping: s.ping, Credentials: s.credentials,
+	}
+}
+
+func (s *site) startGateways(ctx context.Context) error {
+	for i := 1; i <= 3; i++ {
+		g := &process{ChildConfig: s.config("gateway", i), netns: s.network.internet, method: "StartGateway"}
+		g.Gateway = fmt.Sprint(memberIP, ":", 8090+i)
+		s.gateways = append(s.gateways, g)
+		if err := g.start(ctx); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// createSet returns the units of a new set, once they are available.
+func (s *site) createSet(ctx context.Context, name string, n int) ([]*app, error) {
+	set := appSets.New()
+	set.Namespace, set.Name, set.Spec.Replicas = namespace, name, new(int32(n))
+	if _, err := client.For(s.admin, appSets).Create(ctx, set); err != nil {
+		return nil, err
+	}
+	return s.awaitUnitsOf(ctx, name, n, anyUnit)
 }
 
 func (s *site) close() {
 	if s.admin != nil {
 		_ = s.admin.Close() // no request is in flight
 	}
-	for _, p := range slices.Concat(s.agents, s.members) {
+	for _, p := range slices.Concat(s.gateways, s.agents, s.members) {
 		p.kill()
 	}
 	s.network.close()
@@ -125,14 +143,18 @@ func (s *site) close() {
 
 func anyUnit(*app) bool { return true }
 
-// awaitUnits waits until there are exactly n units that have not ended, and all are available and wanted.
-func (s *site) awaitUnits(ctx context.Context, n int, wanted func(*app) bool) (units []*app, err error) {
+func (s *site) awaitUnits(ctx context.Context, n int, wanted func(*app) bool) ([]*app, error) {
+	return s.awaitUnitsOf(ctx, setName, n, wanted)
+}
+
+// awaitUnitsOf waits until a set has exactly n units that have not ended, and all are available and wanted.
+func (s *site) awaitUnitsOf(ctx context.Context, set string, n int, wanted func(*app) bool) (units []*app, err error) {
 	err = await(ctx, func(ctx context.Context) error {
 		page, err := client.For(s.admin, apps).List(ctx)
 		if err != nil {
 			return err
 		}
-		units = slices.DeleteFunc(page.Items, func(a *app) bool { return a.Status.Ended() })
+		units = slices.DeleteFunc(page.Items, func(a *app) bool { return a.Status.Ended() || a.Labels[agent.SetLabel] != set })
 		for _, a := range units {
 			if !a.Status.Available() || !wanted(a) {
 				return fmt.Errorf("%s of version %d is still %s %s", placement(a), a.Spec.Version, a.Status.Phase, a.Status.Message)

@@ -27,6 +27,7 @@ type dialFunc func(ctx context.Context, network, address string) (net.Conn, erro
 // users are the clients of one gateway. Each request has its own connection, because http.Transport repeats a GET that fails on a kept one.
 type users struct {
 	gateway string
+	host    string // of the requests; empty means gateway
 	dial    dialFunc
 	tally   *tally
 	leave   func() // lets the requests and echoes in flight finish
@@ -115,7 +116,7 @@ func (u *users) exchange(ctx context.Context, method, path, body string, h http.
 	if err != nil {
 		return err
 	}
-	request.Header = h
+	request.Header, request.Host = h, u.host
 	conn, err := u.dial(ctx, "tcp", u.gateway)
 	if err != nil {
 		return err
