@@ -92,6 +92,10 @@ type SetSpec[Spec any] struct {
 	// MaxSurge and MaxUnavailable then refer to the idle units.
 	Spare *Spare `json:"spare,omitempty"`
 
+	// MinAwake is how many units do not sleep, although they have Needs.SleepAfter. The set wakes them, and chooses others if they fail,
+	// are lost, claimed or replaced. It keeps at most as many awake as it has. It excludes Completions.
+	MinAwake int32 `json:"minAwake,omitempty"`
+
 	// Template describes the units. Changing it starts a rollout. It has at most 128 KiB.
 	Template Template[Spec] `json:"template"`
 

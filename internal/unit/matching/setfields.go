@@ -15,6 +15,7 @@ var setFields = [...]struct {
 	level            agentapi.Level
 }{
 	{"Completions", "completions", agentapi.UnitTermsLevel},
+	{"MinAwake", "minAwake", agentapi.RestartLevel},
 	{"Ordered", "ordered", agentapi.UnitTermsLevel},
 	{"Spare", "spare", agentapi.UnitTermsLevel},
 }
