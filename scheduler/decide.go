@@ -4,11 +4,14 @@ import (
 	"cmp"
 	"fmt"
 	"maps"
+	"math"
 	"reflect"
 	"slices"
 	"strings"
 
 	"github.com/cespare/xxhash/v2"
+
+	"github.com/keelson-dev/keelson/internal/unit/placement"
 )
 
 // Cycle is one attempt to place one unit. Stages use it to hand values to later stages.
@@ -188,13 +191,7 @@ func (s *profile) decide(c *Cycle) Decision {
 	for i, t := range feasible {
 		d.Scores[t.Name] = scores.total[i]
 	}
-	most := slices.Max(scores.total)
-	var best []*Target
-	for i, t := range feasible {
-		if scores.total[i] == most {
-			best = append(best, t)
-		}
-	}
+	best, most := scores.best(feasible)
 	d.Target = c.Snapshot.choose(c.Unit, best)
 	d.Scores[d.Target.Name] = most
 	return d
@@ -253,6 +250,23 @@ func (c *Cycle) Review(options map[string]Victims) (map[string]Victims, *Verdict
 type scores struct {
 	total    []int64
 	byPlugin map[string][]int64
+	ties     []int64 // nil without a placement.TieBreaker
+}
+
+// best returns the targets that are as good as each other and better than the rest, and their total.
+func (s *scores) best(feasible []*Target) (best []*Target, total int64) {
+	total = slices.Max(s.total)
+	tie := int64(math.MinInt64)
+	for i, t := range feasible {
+		switch {
+		case s.total[i] < total:
+		case s.ties == nil || s.ties[i] == tie:
+			best = append(best, t)
+		case s.ties[i] > tie:
+			best, tie = append(best[:0], t), s.ties[i]
+		}
+	}
+	return best, total
 }
 
 func (s *profile) score(c *Cycle, feasible []*Target) (scores, *Verdict) {
@@ -284,6 +298,12 @@ func (s *profile) score(c *Cycle, feasible []*Target) (scores, *Verdict) {
 			out.total[i] += weight * given[i]
 		}
 		out.byPlugin[p.name] = given
+		if breaker, ok := p.stage.(placement.TieBreaker[*Cycle, *Target]); ok {
+			out.ties = make([]int64, len(feasible))
+			for i, t := range feasible {
+				out.ties[i] = breaker.TieScore(c, t)
+			}
+		}
 	}
 	return out, nil
 }

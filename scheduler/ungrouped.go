@@ -104,17 +104,11 @@ func (m *mixedCycle) decide() Decision {
 	case len(feasible) == 1:
 		return Decision{Target: feasible[0]}
 	}
-	totals, v := m.score(feasible)
+	scores, v := m.score(feasible)
 	if v != nil {
 		return Decision{Failed: v}
 	}
-	most := slices.Max(totals)
-	best := feasible[:0:0]
-	for i, t := range feasible {
-		if totals[i] == most {
-			best = append(best, t)
-		}
-	}
+	best, most := scores.best(feasible)
 	t := chosen(best, m.each.Unit.seat())
 	return Decision{Target: t, Scores: map[string]int64{t.Name: most}}
 }
@@ -161,27 +155,31 @@ func (s *profile) accepted(c *Cycle, targets []*Target, fits func(*Target) *Verd
 }
 
 // score returns the total of each feasible target. Within a class, the Groupers' totals differ only by the rank.
-func (m *mixedCycle) score(feasible []*Target) ([]int64, *Verdict) {
+func (m *mixedCycle) score(feasible []*Target) (scores, *Verdict) {
 	representatives := m.regroup(feasible)
 	if v := m.groups.PreFilter(); v != nil { // what it has saved may refer to the former representatives
-		return nil, v
+		return scores{}, v
 	}
 	shared, v := m.grouped.score(m.groups, representatives)
 	if v != nil {
-		return nil, v
+		return scores{}, v
 	}
 	own, v := m.ungrouped.score(m.each, feasible)
 	if v != nil {
-		return nil, v
+		return scores{}, v
 	}
-	base := make([]int64, m.classes())
+	base, positions := make([]int64, m.classes()), make([]int, m.classes())
 	for i, t := range representatives {
 		base[m.classOf(t)] = shared.total[i] - m.shape.members[t.slot()].rank
+		positions[m.classOf(t)] = i
 	}
 	for i, t := range feasible {
 		own.total[i] += base[m.classOf(t)] + m.shape.members[t.slot()].rank
+		if shared.ties != nil {
+			own.ties = append(own.ties, shared.ties[positions[m.classOf(t)]])
+		}
 	}
-	return own.total, nil
+	return own, nil
 }
 
 // regroup splits each class into its feasible targets and the others, because a score may depend on how many are feasible. It replaces

@@ -59,3 +59,7 @@ type Reader struct {
 
 // Budgets is attached to a plugins.Preemption, and replaces its PodDisruptionBudgets. It returns how many evictions each budget allows.
 type Budgets func() map[types.UID]int32
+
+// TieBreaker is a scheduler.Score that also chooses among the targets with the highest total, even if its weight is 0. The highest
+// TieScore wins. Its Grouping.Target must tell apart the targets that differ in that. C and T are pointers to scheduler.Cycle and Target.
+type TieBreaker[C, T any] interface{ TieScore(C, T) int64 }
