@@ -15,7 +15,7 @@ type Stop struct {
 	Message  string `json:"message,omitempty"`
 	ExitCode int32  `json:"exitCode,omitempty"`
 
-	// Agent ran the unit, and Start is what UnitStatus.Starts was meanwhile.
+	// Agent ran the unit, and Start is what UnitStatus.Starts was meanwhile. Both are zero if its set has created it asleep.
 	Agent string `json:"agent,omitempty"`
 	Start int32  `json:"start,omitempty"`
 

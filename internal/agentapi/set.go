@@ -27,6 +27,12 @@ const (
 	// ProofAnnotation is on a unit that was created from an unproven template, and holds for how long it has to stay ready.
 	ProofAnnotation = "agent.keelson.dev/proof"
 
+	// AsleepAnnotation is on a unit that its set has created asleep, so that it first starts when it is woken.
+	AsleepAnnotation = "agent.keelson.dev/created-asleep"
+
+	// AwakeAnnotation is on a unit that its set keeps awake. See KeptAwake.
+	AwakeAnnotation = "agent.keelson.dev/kept-awake"
+
 	// PlannedAnnotation is on a unit with ports that its set is about to delete. See PlannedDeletion.
 	PlannedAnnotation = "agent.keelson.dev/planned-deletion"
 )
@@ -76,3 +82,6 @@ func ProofOf(unit metav1.Object) time.Duration {
 func PlannedDeletion(unit metav1.Object) bool {
 	return unit.GetDeletionTimestamp() != nil && unit.GetAnnotations()[PlannedAnnotation] != ""
 }
+
+// KeptAwake reports whether a unit of a set is to wake, and not to fall asleep.
+func KeptAwake(unit metav1.Object) bool { return unit.GetAnnotations()[AwakeAnnotation] != "" }

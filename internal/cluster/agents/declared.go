@@ -142,6 +142,7 @@ func (d *declared) strategy(k *kind.Kind) kind.Strategy {
 				own(unit, old)
 			}
 			if old == nil {
+				d.beginAsleep(unit)
 				unitstatus.Complete(nil, d.status(unit), d.write(unit, nil))
 				return
 			}
@@ -242,6 +243,7 @@ func (d *declared) needsWithoutData(unit kind.Instance) (needs agent.Needs, err 
 		d.pinToPredecessor(unit, &needs)
 		unitset.FollowArray(unit, &needs)
 		d.stayAwakeForProof(unit, &needs)
+		d.stayAwakeForSet(unit, &needs)
 	}
 	return needs, nil
 }

@@ -115,6 +115,7 @@ func (r *unitController) Reconcile(ctx context.Context, key controller.Key) (res
 		Needs: needs, NeedsUnknown: needsErr != nil, Created: unit.GetCreationTimestamp().Time, Deleted: unit.GetDeletionTimestamp() != nil,
 	}
 	c.OwesAttempt, c.Required = r.owesAttempt(unit), r.missingRecord(s, &declaredNeeds)
+	c.KeptAwake = r.keptAwake(unit)
 	if needs.Peers {
 		c.Group = r.groupOf(unit, &needs)
 	}

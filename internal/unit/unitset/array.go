@@ -46,6 +46,7 @@ type edit struct {
 	want    string // the new value of agentapi.ArrayAnnotation, or "" to keep it
 	release bool   // remove agentapi.RecordFinalizer
 	drop    string // the name of an annotation to remove, or ""
+	awake   bool   // set agentapi.AwakeAnnotation
 	restart bool   // set agentapi.RestartAnnotation
 }
 

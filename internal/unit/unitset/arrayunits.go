@@ -121,6 +121,9 @@ func (e edit) applyTo(unit kind.Instance) kind.Instance {
 	if e.restart {
 		annotate(unit, agentapi.RestartAnnotation, agentapi.RunID(e.status.Fence, e.status.Starts))
 	}
+	if e.awake {
+		annotate(unit, agentapi.AwakeAnnotation, "true")
+	}
 	if e.want != "" {
 		annotate(unit, agentapi.ArrayAnnotation, e.want)
 	}

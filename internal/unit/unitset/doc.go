@@ -8,6 +8,8 @@
 // An array has no rollouts, so decide leaves all of its plan to planArray. restart.go spends what a policy has left of the budget on
 // restarts in place.
 //
+// sleepers.go creates replicas asleep instead of starting them, and minawake.go chooses the units that do not sleep.
+//
 // spare.go works out the replicas of a set that keeps idle units, and refill.go replaces those of a large one between plans.
 //
 // Two things keep a decision from being outdated when it is carried out. A unit is deleted only in the version that was read, so one that

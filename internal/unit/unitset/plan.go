@@ -58,6 +58,7 @@ type creation struct {
 	replaces agentapi.Predecessor
 	failures int
 	proof    time.Duration
+	asleep   bool // see createAsleep; it then has no proof
 }
 
 // maxBatch limits the creations of one reconcile, so that a set that was scaled up by mistake can be scaled down again.
@@ -103,6 +104,7 @@ func decide(s *snapshot) *plan {
 	}
 	p.planRestarts(stored)
 	p.requestProofs()
+	p.keepAwake()
 	p.withdrawMarks()
 	p.report()
 	pruneOutages(p.status.UnavailableSince)

@@ -26,6 +26,8 @@ func (p *plan) planReplicas() {
 	p.target, p.tolerated = limits.Desired, limits.Unavailable
 	kept, outgoing = slices.DeleteFunc(kept, offline), slices.DeleteFunc(outgoing, offline)
 	slices.SortStableFunc(outgoing, byPreparation)
+	stage := p.chooseStage(limits, kept, outgoing)
+	limits, kept, outgoing, away = stage.limits, stage.kept, stage.outgoing, away+stage.aside
 
 	// An old unit counts even while it is unavailable, since it may recover. An updated one does not.
 	counts := func(m *member) bool { return !p.updated(m) || p.serves(m) }
@@ -40,6 +42,7 @@ func (p *plan) planReplicas() {
 	// A deleted unit takes up the surge until it has stopped, also on a lost agent: an Exclusive one runs until its grace period is over.
 	existing := count(p.members, func(m *member) bool { return m.active() || m.terminating() }) - away
 	p.addReplicas(limits, int32(len(kept)), existing, -spare)
+	p.createAsleep(&stage)
 	p.handOver(limits, kept, slices.DeleteFunc(outgoing, removed))
 }
 

@@ -105,7 +105,7 @@ func obstacleOf(s *status) string {
 	if c := meta.FindStatusCondition(s.Conditions, agentapi.Progressing); c != nil {
 		text = strings.TrimPrefix(c.Message, fmt.Sprintf("revision %d: ", s.Revision))
 	}
-	if c := meta.FindStatusCondition(s.Conditions, agentapi.ReplicaFailure); c != nil {
+	if c := meta.FindStatusCondition(s.Conditions, agentapi.ReplicaFailure); c != nil && !strings.HasSuffix(text, c.Message) {
 		text += "; " + c.Message
 	}
 	return strings.ToValidUTF8(text[:min(len(text), maxResultBytes)], "")

@@ -11,7 +11,7 @@ import (
 // connectTime lets a waiting connection reach a unit that has woken. It counts from a time that is rounded down to a second.
 const connectTime = 2 * time.Second
 
-// asleep reports whether a unit sleeps. A plan treats it as suspended, except that it has been ready and serves the next connection.
+// asleep reports whether a unit sleeps. A plan treats it as suspended, except that its template works and it serves the next connection.
 func (m *member) asleep() bool { return m.active() && unitstatus.Sleeps(m.status) }
 
 // onCall reports whether a unit sleeps, and could wake. The disruption budget counts it, or a unit in use could never be replaced while the

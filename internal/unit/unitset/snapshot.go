@@ -26,6 +26,8 @@ type snapshot struct {
 	sharesData   bool // see Sets.sharesData
 	atCountQuota bool // see reconciler.atCountQuota
 
+	createsAsleep bool // see observeSleep
+
 	// Only during a rollout.
 	health         map[string]health // of the agents that have or had its units
 	matchesNoAgent bool              // the template suits no agent, online or not
@@ -59,6 +61,7 @@ type member struct {
 	canceled, ganged         bool
 	pinned                   bool // it can run on one agent only, and so could its successor
 	spread                   bool
+	sleepy                   bool // it has Needs.SleepAfter
 	wasBusy                  bool // known only for a unit that has succeeded
 	departure                departure
 	cost                     int32
@@ -82,6 +85,7 @@ type member struct {
 	excused     bool    // see plan.excused
 	waking      bool    // see markWaking
 	settling    bool    // see markSettling
+	staysAwake  bool    // whatever SetSpec.MinAwake is
 	removed     bool
 	spared      bool // it would be removed, but is busy, waking, or needed for the disruption budget
 	lastIdle    bool // it would be removed, but all other units are busy
@@ -163,7 +167,7 @@ func (s *Sets) memberOf(unit kind.Instance) member {
 		busy: needs.Busy || err != nil, cost: needs.DeletionCost, wholeGang: needs.WholeGang, // the scheduler reports the error
 		suspended: needs.Suspended || unitstatus.Sleeps(s.unitStatus(unit)), spread: len(needs.Spread) > 0,
 		replaces: agentapi.PredecessorOf(unit.GetAnnotations()), canceled: needs.Canceled, ganged: needs.Gang != "",
-		gangSize: needs.GangSize, restartFrom: RestartDue(unit, s.unitStatus(unit), &needs),
+		gangSize: needs.GangSize, restartFrom: RestartDue(unit, s.unitStatus(unit), &needs), sleepy: needs.SleepAfter > 0,
 		proof: agentapi.ProofOf(unit), confirmed: agentapi.ProofOf(unit) > 0 && !unitstatus.Unproven(unit, s.unitStatus(unit)),
 	}
 }
@@ -207,6 +211,7 @@ func (r *reconciler) observe(obj kind.Instance, units []kind.Instance) (*snapsho
 	r.observeRollout(snap)
 	r.observeSites(snap)
 	r.observeDomains(snap)
+	r.observeSleep(snap)
 	if set.Spec.Ordered {
 		r.observeMembers(obj, snap)
 	}

@@ -277,6 +277,7 @@ func (p *plan) conclude(err error) {
 	} else {
 		p.noteFailure(err)
 	}
+	p.explainStall()
 	p.summarize()
 	p.recordResults()
 }

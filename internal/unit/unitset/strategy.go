@@ -113,6 +113,7 @@ func (s *Sets) validate(obj, old kind.Instance) field.ErrorList {
 	errs = append(errs, s.validateArray(now, old, path)...)
 	errs = append(errs, s.validateWholeGang(now, path)...)
 	errs = append(errs, validateSpare(now, old, path)...)
+	errs = append(errs, validateMinAwake(now, path.Child("minAwake"))...)
 	if n := now.Spec.Replicas; n != nil && *n > maxReplicas && (old == nil || *n > desiredOf(old)) { // a stored set may be larger
 		errs = append(errs, field.Invalid(path.Child("replicas"), *n, fmt.Sprintf("must be at most %d", maxReplicas)))
 	}
@@ -199,6 +200,7 @@ func (s *Sets) validateTemplate(set *set, path *field.Path) field.ErrorList {
 	own := []string{
 		agent.SetLabel, agentapi.RevisionLabel, agentapi.AgentAnnotation, agentapi.FailuresAnnotation, agentapi.ReplacesAnnotation,
 		agentapi.MemberAnnotation, agentapi.ClaimLabel, agentapi.ProofAnnotation, agentapi.PlannedAnnotation,
+		agentapi.AsleepAnnotation, agentapi.AwakeAnnotation,
 	}
 	for _, key := range own {
 		_, isLabel := metadata.Labels[key]

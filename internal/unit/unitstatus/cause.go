@@ -54,5 +54,8 @@ func DescribeStop(stop *agent.Stop) string {
 	if stop.ExitCode != 0 {
 		why += fmt.Sprintf(" with exit code %d", stop.ExitCode)
 	}
+	if stop.Agent == "" { // see BeginAsleep
+		return fmt.Sprintf("%s: %s: %s", stop.At.UTC().Format(time.RFC3339), why, stop.Message)
+	}
 	return fmt.Sprintf("%s on %s, start %d: %s: %s", stop.At.UTC().Format(time.RFC3339), stop.Agent, stop.Start, why, stop.Message)
 }

@@ -28,6 +28,7 @@ type Observe struct {
 	NeedsUnknown bool // the application's function has panicked
 	Created      time.Time
 	Deleted      bool
+	KeptAwake    bool   // by its set
 	OwesAttempt  bool   // its retry waits for Units.ArchiveAttempt
 	Group        string // see ExtendedStatus.Group
 	Required     string // ExtendedStatus.Required, if a member of an earlier release has left the unit without it

@@ -23,6 +23,16 @@ func ReadyAfterSleep(s *agent.UnitStatus) bool {
 	return s.AvailableAt != nil && JustWoken(s, s.AvailableAt.Time)
 }
 
+// BeginAsleep makes the status of a new unit that of one which has just fallen asleep, so that every release wakes it like any other. Its
+// last stop has no agent and no start.
+func BeginAsleep(s *agent.UnitStatus, now time.Time) {
+	const why = "the unit was created asleep"
+	setCause(s, unitstate.CauseAsleep, why)
+	changeExtended(s, func(e *agent.ExtendedStatus) {
+		e.Asleep, e.LastStop = true, &agent.Stop{Reason: unitstate.ReasonAsleep, Message: why, At: metav1.NewTime(now)}
+	})
+}
+
 // fallAsleep marks a unit that is being released, if its agent has stopped it for being idle.
 func fallAsleep(s *agent.UnitStatus) {
 	switch {
@@ -45,6 +55,8 @@ func reviewSleep(s *agent.UnitStatus, c *Observe, now time.Time) {
 		setCause(s, unitstate.CauseSuspended, "the unit was suspended")
 	case c.Needs.SleepAfter <= 0:
 		wake(s, "the unit may no longer sleep", now)
+	case c.KeptAwake:
+		wake(s, "its set keeps the unit awake", now)
 	}
 }
 

@@ -1,0 +1,146 @@
+package unitset
+
+import (
+	"slices"
+
+	"github.com/keelson-dev/keelson/internal/workload/rollout"
+)
+
+// A set of replicas that sleep starts as few units as it can. It replaces them in two stages:
+//
+//  1. While a unit that serves is outgoing, the sleepers keep their places, and the set proceeds as if it were that much smaller. So each
+//     unit that is awake gets a successor that starts, and the set does not go cold under load.
+//  2. Otherwise it creates its units asleep. That needs a unit of the same template that works, so it starts one first if there is none.
+//
+// So a sleeping unit always stands for a template that has worked, even if it has never started itself.
+// The units of other sets all start: a member or a unit on a certain agent proves nothing about the next, and spares are to be warm.
+
+// observeSleep tells a snapshot whether its set creates units asleep.
+func (r *reconciler) observeSleep(snap *snapshot) {
+	spec := &snap.set.Spec
+	if spec.Ordered || spec.PerAgent || spec.Completions != nil || spec.Spare != nil {
+		return
+	}
+	needs, _ := r.templateNeeds(snap.set) // the creation of a unit reports the error
+	// A unit may need its peers to become ready.
+	snap.createsAsleep = needs.SleepAfter > 0 && !needs.Suspended && !needs.Busy && !needs.Peers
+}
+
+// works reports whether a unit shows that further ones of a template may be created asleep.
+func (p *plan) works(r *revision) bool {
+	return slices.ContainsFunc(p.members, func(m *member) bool {
+		return m.hash == r.Hash && (m.asleep() || p.available(m) || (m.ready() && !m.unproven))
+	})
+}
+
+// stage is the part of a set of replicas that a plan replaces.
+type stage struct {
+	limits         rollout.Limits
+	kept, outgoing []*member
+	aside          int32 // units that keep their places meanwhile
+	awake          bool  // it is the first stage
+	vacant         int32 // places that are set aside, and have no unit
+}
+
+// chooseStage takes the units that are online, with their limits.
+func (p *plan) chooseStage(limits rollout.Limits, kept, outgoing []*member) stage {
+	s := stage{limits: limits, kept: kept, outgoing: outgoing}
+	if !p.createsAsleep {
+		return s
+	}
+	sleepers := filter(slices.Concat(outgoing, kept), (*member).asleep)
+	serves := func(m *member) bool { return !m.busy && (m.ready() || m.waking || m.settling) }
+	if s.awake = slices.ContainsFunc(outgoing, serves) && int32(len(sleepers)) < limits.Desired; s.awake {
+		p.setSleepersAside(&s, sleepers)
+	} else if slices.ContainsFunc(outgoing, (*member).asleep) {
+		p.limitLossOfSleepers(&s)
+	}
+	// The place that a sleeper has given up is for the current template, so the set does not refill it with the stable one.
+	remaining := int32(len(s.outgoing)) + count(s.kept, p.serves)
+	if len(sleepers) > 0 && !p.halted && remaining < s.limits.Desired {
+		s.limits.Unavailable = max(1, s.limits.Unavailable)
+	}
+	return s
+}
+
+// setSleepersAside reduces a stage to the units that are awake.
+func (p *plan) setSleepersAside(s *stage, sleepers []*member) {
+	all := s.limits
+	if p.works(p.current) || p.maySleep(p.fallback()) { // more places than a rollout frees are those of a set that has grown
+		s.vacant = max(0, all.Desired-int32(len(s.kept)+len(s.outgoing))-max(1, all.Unavailable))
+	}
+	s.aside = int32(len(sleepers))
+	if s.aside+s.vacant == 0 {
+		return
+	}
+	s.kept, s.outgoing = slices.DeleteFunc(s.kept, (*member).asleep), slices.DeleteFunc(s.outgoing, (*member).asleep)
+	s.limits = p.withoutOffline(all, s.aside+s.vacant)
+	s.limits.Unavailable = max(s.limits.Unavailable, min(1, all.Unavailable))
+
+	starting := slices.ContainsFunc(s.kept, func(m *member) bool { return !m.busy && !p.serves(m) })
+	full := int32(len(s.kept)+len(s.outgoing)) >= s.limits.Desired
+	if len(sleepers) == 0 || starting || !full || !slices.ContainsFunc(s.outgoing, p.outdated) || !p.needsPlace() {
+		return
+	}
+	// At a quota, a sleeper gives its place to the first successor. That is one more awake, so from then on an old unit can stop first.
+	if slices.ContainsFunc(s.kept, p.available) && p.status.AvailableReplicas > p.set.Spec.MinAwake {
+		s.limits.Unavailable = max(1, s.limits.Unavailable)
+		return
+	}
+	s.limits.Unavailable = 0
+	p.stopFirst(1, sleepers)
+}
+
+// limitLossOfSleepers lets old sleepers go before their successors exist only if these need their places.
+func (p *plan) limitLossOfSleepers(s *stage) {
+	switch {
+	case s.limits.Surge == 0:
+	case !p.needsPlace():
+		s.limits.Unavailable = min(s.limits.Unavailable, int32(len(s.outgoing))-count(s.outgoing, (*member).asleep))
+	case p.works(p.current):
+		s.limits.Unavailable = max(1, s.limits.Unavailable)
+	case p.budgeted() > 1:
+		s.limits.Unavailable = 1
+	}
+}
+
+// needsPlace reports whether the API rejects a successor, and the disruption budget lets a sleeper make room for it.
+func (p *plan) needsPlace() bool { return p.writesRejected() && p.spare > 0 }
+
+// maySleep reports whether a template works, and its units have Needs.SleepAfter.
+func (p *plan) maySleep(r *revision) bool {
+	return p.works(r) && slices.ContainsFunc(p.members, func(m *member) bool { return m.hash == r.Hash && m.sleepy && !m.claimed() })
+}
+
+// createAsleep decides which of the plan's creations do not start, and postpones those that will not have to.
+func (p *plan) createAsleep(s *stage) {
+	if !p.createsAsleep {
+		return
+	}
+	works, from := p.works(p.current), 0
+	if s.awake {
+		from = len(p.create)
+		if works {
+			p.add(s.vacant, p.current, "")
+		} else {
+			p.add(s.vacant, p.fallback(), "")
+		}
+	}
+	trials := count(s.kept, func(m *member) bool { return p.updated(m) && !m.busy && !m.suspended && !m.offline() })
+	fallbackSleeps, planned := p.maySleep(p.fallback()), p.create[from:]
+	p.create = p.create[:from]
+	for _, c := range planned {
+		switch {
+		case c.replaces.UID != "": // it is prepared beside a unit that runs
+		case c.revision.Hash != p.current.Hash:
+			c.asleep = fallbackSleeps && c.failures == 0
+		case works:
+			c.asleep = c.failures == 0 // or a set would pass for healthy whose units fail whenever they wake
+		case trials >= max(1, p.set.Spec.MinAwake):
+			continue
+		default:
+			trials++
+		}
+		p.create = append(p.create, c)
+	}
+}
