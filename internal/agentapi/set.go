@@ -27,7 +27,8 @@ const (
 	// ProofAnnotation is on a unit that was created from an unproven template, and holds for how long it has to stay ready.
 	ProofAnnotation = "agent.keelson.dev/proof"
 
-	// AsleepAnnotation is on a unit that its set has created asleep, so that it first starts when it is woken.
+	// AsleepAnnotation is on a unit that its set has created asleep, so that it first starts when it is woken. It names an agent on
+	// which the template has worked, and whose cordon therefore does not keep the unit from waking.
 	AsleepAnnotation = "agent.keelson.dev/created-asleep"
 
 	// AwakeAnnotation is on a unit that its set keeps awake. See KeptAwake.

@@ -55,6 +55,8 @@ func (p cordons) home(u *scheduler.Unit) (name string) {
 	switch s := d.status(u.Object); {
 	case d.view.PerAgent(u.Object): // the other units may depend on it
 		name = u.Object.GetAnnotations()[agentapi.AgentAnnotation]
+	case s.Starts == 0 && d.createdAsleep(u.Object):
+		name = u.Object.GetAnnotations()[agentapi.AsleepAnnotation]
 	case s.Data() != nil:
 		name = s.Data().Agent
 	case s.LastStop() != nil:

@@ -30,9 +30,13 @@ func (d *declared) stayAwakeForSet(unit kind.Instance, needs *agent.Needs) {
 	}
 }
 
+func (d *declared) createdAsleep(unit kind.Instance) bool {
+	return unit.GetAnnotations()[agentapi.AsleepAnnotation] != "" && d.view.InSet(unit)
+}
+
 // beginAsleep puts a new unit to sleep if its set asks for that. The unit controller wakes one whose needs do not allow it.
 func (d *declared) beginAsleep(unit kind.Instance) {
-	if unit.GetAnnotations()[agentapi.AsleepAnnotation] != "" && d.view.InSet(unit) {
+	if d.createdAsleep(unit) {
 		unitstatus.BeginAsleep(d.status(unit), time.Now())
 	}
 }

@@ -100,8 +100,10 @@ func TestRestartDoesNotCountSleepersThatCannotWake(t *testing.T) {
 		}
 		spec := withData(setSpec{Replicas: new(int32(2)), MinAvailable: amount("1")})
 		spec.Template.Spec.Needs.Ports, spec.Template.Spec.Needs.SleepAfter = []agent.Port{{Name: "web"}}, time.Minute
+		spec.MinAwake = 2
 		f.create(spec)
 		units := f.running()
+		f.change(func(s *setSpec) { s.MinAwake = 0 })
 		f.keepAwake(units[0])
 		f.Advance(3 * time.Minute)
 		require.True(t, f.reread(units[1]).Status.Asleep())

@@ -1,8 +1,10 @@
 package sets_test
 
 import (
+	"cmp"
 	"context"
 	"io"
+	"slices"
 	"testing"
 	"time"
 
@@ -28,12 +30,13 @@ func runListening(ctx context.Context, t *agent.Task[*server]) error {
 	return runServer(ctx, t)
 }
 
-// createSleepers creates the set with units that sleep, and returns them when they do.
+// createSleepers creates the set with units that sleep, and returns them when they do. Those that have never started are first.
 func (f *farm) createSleepers(spec setSpec) []*server {
 	spec.Template.Spec.Needs.Ports, spec.Template.Spec.Needs.SleepAfter = []agent.Port{{Name: "web"}}, 10*time.Second
 	f.submit(spec)
 	f.Advance(time.Minute)
 	all := f.servers()
+	slices.SortStableFunc(all, func(a, b *server) int { return cmp.Compare(a.Status.Starts, b.Status.Starts) })
 	for _, s := range all {
 		require.True(f.t, s.Status.Asleep(), s.Name)
 	}

@@ -58,7 +58,7 @@ type creation struct {
 	replaces agentapi.Predecessor
 	failures int
 	proof    time.Duration
-	asleep   bool // see createAsleep; it then has no proof
+	home     string // see agentapi.AsleepAnnotation; a unit that has one gets no proof
 }
 
 // maxBatch limits the creations of one reconcile, so that a set that was scaled up by mistake can be scaled down again.

@@ -159,8 +159,8 @@ func (s *Sets) newUnit(owner *set, c creation) (kind.Instance, error) {
 	if c.failures > 0 {
 		annotations[agentapi.FailuresAnnotation] = strconv.Itoa(c.failures)
 	}
-	if c.asleep {
-		annotations[agentapi.AsleepAnnotation] = "true"
+	if c.home != "" {
+		annotations[agentapi.AsleepAnnotation] = c.home
 	} else if c.proof > 0 {
 		annotations[agentapi.ProofAnnotation] = c.proof.String()
 	}

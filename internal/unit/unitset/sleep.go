@@ -1,6 +1,7 @@
 package unitset
 
 import (
+	"cmp"
 	"slices"
 	"time"
 
@@ -51,6 +52,14 @@ func byWakeUp(a, b *member) int {
 		return 0
 	}
 	return b.status.QueuedAt.Compare(a.status.QueuedAt.Time)
+}
+
+// byFirstStart sorts first the sleeper that has never started. One that has can also wake on an agent that lacks a need it has gained.
+func byFirstStart(a, b *member) int {
+	if !a.asleep() || !b.asleep() {
+		return 0
+	}
+	return cmp.Compare(min(1, a.status.Starts), min(1, b.status.Starts))
 }
 
 // blockedSleeper returns an old unit that has been woken and finds no agent while no unit serves, or nil. The units of an untried template

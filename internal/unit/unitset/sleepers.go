@@ -1,8 +1,11 @@
 package unitset
 
 import (
+	"cmp"
 	"slices"
+	"time"
 
+	"github.com/keelson-dev/keelson/internal/agentapi"
 	"github.com/keelson-dev/keelson/internal/workload/rollout"
 )
 
@@ -14,6 +17,10 @@ import (
 //
 // So a sleeping unit always stands for a template that has worked, even if it has never started itself.
 // The units of other sets all start: a member or a unit on a certain agent proves nothing about the next, and spares are to be warm.
+
+// quotaPoll is how often a rollout tries to fill a place that it has freed. A quota counts a deleted unit for a moment longer, and the
+// back-off of a set whose writes keep failing would take up to a minute for each unit.
+const quotaPoll = 500 * time.Millisecond
 
 // observeSleep tells a snapshot whether its set creates units asleep.
 func (r *reconciler) observeSleep(snap *snapshot) {
@@ -27,10 +34,21 @@ func (r *reconciler) observeSleep(snap *snapshot) {
 }
 
 // works reports whether a unit shows that further ones of a template may be created asleep.
-func (p *plan) works(r *revision) bool {
-	return slices.ContainsFunc(p.members, func(m *member) bool {
+func (p *plan) works(r *revision) bool { return len(p.witnesses(r)) > 0 }
+
+func (p *plan) witnesses(r *revision) []*member {
+	return filter(p.members, func(m *member) bool {
 		return m.hash == r.Hash && (m.asleep() || p.available(m) || (m.ready() && !m.unproven))
 	})
+}
+
+// home returns the agent on which a unit runs or last ran, or else that of its witness.
+func (m *member) home() string {
+	var last string
+	if stop := m.status.LastStop(); stop != nil {
+		last = stop.Agent
+	}
+	return cmp.Or(m.status.Agent, last, m.unit.GetAnnotations()[agentapi.AsleepAnnotation])
 }
 
 // stage is the part of a set of replicas that a plan replaces.
@@ -48,12 +66,16 @@ func (p *plan) chooseStage(limits rollout.Limits, kept, outgoing []*member) stag
 	if !p.createsAsleep {
 		return s
 	}
+	vacant := int32(len(kept)+len(outgoing)) < limits.Desired
 	sleepers := filter(slices.Concat(outgoing, kept), (*member).asleep)
 	serves := func(m *member) bool { return !m.busy && (m.ready() || m.waking || m.settling) }
 	if s.awake = slices.ContainsFunc(outgoing, serves) && int32(len(sleepers)) < limits.Desired; s.awake {
 		p.setSleepersAside(&s, sleepers)
 	} else if slices.ContainsFunc(outgoing, (*member).asleep) {
 		p.limitLossOfSleepers(&s)
+	}
+	if replacing := p.stable.Hash != p.current.Hash && !p.halted; replacing && vacant && p.writesRejected() {
+		p.wake(quotaPoll)
 	}
 	// The place that a sleeper has given up is for the current template, so the set does not refill it with the stable one.
 	remaining := int32(len(s.outgoing)) + count(s.kept, p.serves)
@@ -75,7 +97,7 @@ func (p *plan) setSleepersAside(s *stage, sleepers []*member) {
 	}
 	s.kept, s.outgoing = slices.DeleteFunc(s.kept, (*member).asleep), slices.DeleteFunc(s.outgoing, (*member).asleep)
 	s.limits = p.withoutOffline(all, s.aside+s.vacant)
-	s.limits.Unavailable = max(s.limits.Unavailable, min(1, all.Unavailable))
+	s.limits.Unavailable = min(max(1, s.limits.Unavailable), all.Unavailable)
 
 	starting := slices.ContainsFunc(s.kept, func(m *member) bool { return !m.busy && !p.serves(m) })
 	full := int32(len(s.kept)+len(s.outgoing)) >= s.limits.Desired
@@ -114,28 +136,32 @@ func (p *plan) maySleep(r *revision) bool {
 
 // createAsleep decides which of the plan's creations do not start, and postpones those that will not have to.
 func (p *plan) createAsleep(s *stage) {
-	if !p.createsAsleep {
+	if !p.createsAsleep || (len(p.create) == 0 && s.vacant == 0) {
 		return
 	}
-	works, from := p.works(p.current), 0
+	fallback, from := p.fallback(), 0
+	witnesses := map[string][]*member{p.current.Hash: p.witnesses(p.current)}
+	if p.maySleep(fallback) {
+		witnesses[fallback.Hash] = p.witnesses(fallback)
+	}
 	if s.awake {
 		from = len(p.create)
-		if works {
+		if p.works(p.current) && !p.halted {
 			p.add(s.vacant, p.current, "")
 		} else {
-			p.add(s.vacant, p.fallback(), "")
+			p.add(s.vacant, fallback, "")
 		}
 	}
 	trials := count(s.kept, func(m *member) bool { return p.updated(m) && !m.busy && !m.suspended && !m.offline() })
-	fallbackSleeps, planned := p.maySleep(p.fallback()), p.create[from:]
+	planned := p.create[from:]
 	p.create = p.create[:from]
-	for _, c := range planned {
-		switch {
+	for i, c := range planned {
+		switch known := witnesses[c.revision.Hash]; {
 		case c.replaces.UID != "": // it is prepared beside a unit that runs
+		case len(known) > 0 && c.failures > 0: // or a set would pass for healthy whose units fail whenever they wake
+		case len(known) > 0:
+			c.home = known[i%len(known)].home()
 		case c.revision.Hash != p.current.Hash:
-			c.asleep = fallbackSleeps && c.failures == 0
-		case works:
-			c.asleep = c.failures == 0 // or a set would pass for healthy whose units fail whenever they wake
 		case trials >= max(1, p.set.Spec.MinAwake):
 			continue
 		default:

@@ -143,6 +143,7 @@ func (s *snapshot) removalOrder(a, b *member) int {
 	return cmp.Or(
 		s.byLoss(a, b),
 		byWakeUp(a, b),
+		byFirstStart(a, b),
 		cmp.Compare(s.connections[a.unit.GetUID()], s.connections[b.unit.GetUID()]),
 		b.unit.GetCreationTimestamp().Compare(a.unit.GetCreationTimestamp().Time),
 		cmp.Compare(a.unit.GetName(), b.unit.GetName()),
