@@ -201,7 +201,7 @@ func (rs *replicas) toWake(d *demand, requests int, now time.Time) []*replica {
 	if slices.ContainsFunc(rs.ready, (*replica).needsSubstitute) {
 		missing++ // only one, since the cause may be common to all units
 	}
-	var sleeping, unstarted, suspects, stranded []*replica
+	var sleeping, suspects, stranded []*replica
 	for _, r := range rs.all {
 		switch {
 		case r.failure(d, now) != nil, d.tried[r.unit.GetUID()] != nil && r.stage == ready, now.Before(r.unstableUntil):
@@ -211,13 +211,11 @@ func (rs *replicas) toWake(d *demand, requests int, now time.Time) []*replica {
 			stranded = append(stranded, r)
 		case r.stage == asleep && r.suspect():
 			suspects = append(suspects, r)
-		case r.stage == asleep && rs.status(r.unit).Starts == 0: // it was created asleep, and is less sure to find an agent
-			unstarted = append(unstarted, r)
 		case r.stage == asleep:
 			sleeping = append(sleeping, r)
 		}
 	}
-	sleeping = slices.Concat(sleeping, unstarted, suspects, stranded)
+	sleeping = slices.Concat(sleeping, suspects, stranded)
 	return sleeping[:max(0, min(missing, len(sleeping)))]
 }
 

@@ -10,8 +10,8 @@ const (
 	// RestartAnnotation on a unit holds the RunID of a run that its agent is to restart. The next start makes it void.
 	RestartAnnotation = "agent.keelson.dev/restart"
 
-	// ProposedRestartAnnotation holds the RunID of a run that is to restart if its set can spare it. A leader of RestartLevel removes it,
-	// and sets RestartAnnotation if it accepts. If admission denies that, it replaces the value by the error.
+	// ProposedRestartAnnotation holds the RunID of a run that is to restart when its set can spare it. A leader of RestartLevel then
+	// replaces it by RestartAnnotation. If admission denies that, it replaces the value by the error.
 	ProposedRestartAnnotation = "agent.keelson.dev/proposed-restart"
 )
 

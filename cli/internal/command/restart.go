@@ -33,7 +33,8 @@ func (p *Program) restartCommands() []*cobra.Command {
 		Long: `Restart a unit or a set, and wait until it is ready again. Open requests finish first.
 A unit keeps its machine, files and claim, and restarts even if it is busy. It must have a start left.
 A set gets a rollout, which spares its busy units. If that would delete lasting data, its other units restart in place
-instead, one at a time, for as long as this command runs.`,
+instead, within its maxUnavailable and minAvailable. That continues if this command is interrupted, unless a member of
+the control plane runs an earlier release.`,
 		Example: p.example(examples...),
 		Args:    arguments(1, 2),
 	}

@@ -98,14 +98,15 @@ func TestTwoRestartsShareTheBudget(t *testing.T) {
 	})
 }
 
-func TestInterruptedRestartLeavesNothingPending(t *testing.T) {
+func TestSetCompletesAnInterruptedRestart(t *testing.T) {
 	inFarm(t, func(t *testing.T, f *farm) {
 		units, _ := f.spreadOut(withData(setSpec{}))
-		f.raceTwoRestarts(units)
-		f.Advance(time.Minute)
+		f.beginRestart(f.planRestart(f.Client()))
 		f.RestartControlPlane()
+		bounds := f.observe()
 		f.Advance(time.Minute)
-		require.Equal(t, []int32{1, 2, 1}, f.starts(units...))
+		require.Equal(t, []int32{2, 2, 2}, f.starts(units...))
+		require.Equal(t, 2, bounds().fewestAvailable)
 	})
 }
 
@@ -190,16 +191,16 @@ func TestSetAcceptsAsManyRestartsAsItCanSpare(t *testing.T) {
 				f.create(test.spec)
 				units := f.running()
 				f.setBusy(test.busy, units...)
+				bounds := f.observe()
 				for _, s := range units {
 					f.proposeRestart(s)
 				}
 				f.Advance(time.Minute)
-				var restarts int
+				require.Equal(t, 8-test.want, bounds().fewestAvailable)
 				for _, s := range f.servers() {
-					require.NotContains(t, s.Annotations, agentapi.ProposedRestartAnnotation)
-					restarts += int(s.Status.Starts) - 1
+					require.EqualValues(t, 1+min(1, test.want), s.Status.Starts)
+					require.Equal(t, test.want == 0 && !test.busy, s.Annotations[agentapi.ProposedRestartAnnotation] != "")
 				}
-				require.Equal(t, test.want, restarts)
 			})
 		})
 	}

@@ -23,7 +23,8 @@ import (
 const restartedAtAnnotation = "kubectl.kubernetes.io/restartedAt"
 
 // Set restarts the units of a set that are not busy. That is a rollout, unless one would delete lasting data. The units then restart in
-// place, one at a time, for as long as the caller takes steps. Each such restart is a proposal, which the set accepts within its budget.
+// place: all of them get a proposal, and the set restarts them within its budget, whether or not the caller takes further steps. While a
+// member of an earlier release would ignore proposals, each step restarts at most one unit instead, if the budget seems to allow it.
 type Set struct {
 	client   client.Client
 	declared agent.Units[kind.Instance]
@@ -34,6 +35,7 @@ type Set struct {
 	previous string // the template's restartedAtAnnotation
 	inPlace  bool
 	left     []*Unit
+	deferred bool // the set decides when they restart
 }
 
 // NewSet plans the restart of a set, and changes nothing.
@@ -100,6 +102,14 @@ func (s *Set) Step(ctx context.Context) (pending string, err error) {
 		_, err = client.For(s.client, kind.Untyped(s.declared.Sets)).Patch(ctx, s.key.Namespace, s.key.Name, types.MergePatchType, patch)
 		return "", err
 	}
+	if pending, err = s.stepInPlace(ctx); err == nil && s.deferred {
+		s.proposeAll(ctx)
+	}
+	return pending, err
+}
+
+// stepInPlace follows the first unit that has yet to restart.
+func (s *Set) stepInPlace(ctx context.Context) (pending string, err error) {
 	for ; len(s.left) > 0; s.left = s.left[1:] {
 		next := s.left[0]
 		if !next.requested {
@@ -111,13 +121,33 @@ func (s *Set) Step(ctx context.Context) (pending string, err error) {
 				return pending, err
 			}
 		}
-		if pending, err = next.Step(ctx); err != nil && !errors.Is(err, errDeleted) {
+		pending, err = next.Step(ctx)
+		s.deferred = s.deferred || next.deferred
+		switch {
+		case errors.Is(err, errDeleted):
+			if _, _, err := s.sets.Load(ctx, s.client, s.key); err != nil { // the set may be gone too
+				return "", err
+			}
+		case err != nil:
 			return "", fmt.Errorf("%s: %w", next.before.GetName(), err)
-		} else if pending != "" {
+		case pending != "":
 			return pending, nil
 		}
 	}
 	return "", nil
+}
+
+// proposeAll hands the remaining units to their set. It ignores errors, which each unit reports in its turn.
+func (s *Set) proposeAll(ctx context.Context) {
+	for _, u := range s.left {
+		if u.handedOver {
+			continue
+		}
+		u.deferred = true
+		if pending, err := u.Step(ctx); pending == "" && err == nil {
+			u.handedOver = true
+		}
+	}
 }
 
 // CheckRollout takes the annotations of the set's template after the last step, and fails if the restart was undone. The set then

@@ -25,6 +25,8 @@ type Unit struct {
 	run        string                   // the agentapi.RunID of the latest request
 	requested  bool                     // false again if the set has not accepted it
 	sparesBusy func(kind.Instance) bool // only in the restart of a set
+	deferred   bool                     // its set decides, so a proposal is enough
+	handedOver bool                     // it has its proposal, or needs none
 }
 
 // NewUnit returns the restart of the run that a version of a unit shows.
@@ -53,12 +55,13 @@ func (u *Unit) Step(ctx context.Context) (pending string, _ error) {
 	accepted := u.run != "" && unit.GetAnnotations()[agentapi.RestartAnnotation] == u.run
 	proposal := unit.GetAnnotations()[agentapi.ProposedRestartAnnotation]
 	denied := u.sparesBusy != nil && u.run != "" && proposal != "" && proposal != u.run
+	queued := u.deferred && u.run != "" && proposal == u.run
 	switch {
 	case unitstatus.Sleeps(s), restarted && (s.Available() || s.Phase == agent.Succeeded):
 		return "", nil
 	case !restarted && !accepted && denied:
 		return "", errors.New("the control plane may not request its restart, so restart it by name: " + proposal)
-	case !restarted && !accepted && !u.requested:
+	case !restarted && !accepted && !u.requested && !queued:
 		return u.request(ctx, unit)
 	case s.Ended():
 		return "", fmt.Errorf("it has ended as %s", strings.TrimSuffix(fmt.Sprint(s.Phase, ": ", s.Message), ": "))
@@ -80,13 +83,20 @@ func (u *Unit) request(ctx context.Context, unit kind.Instance) (pending string,
 		return "", errors.New("it cannot restart: " + why)
 	}
 	u.run = agentapi.RunID(s.Fence, s.Starts)
-	annotations := fmt.Sprintf("%q:%q", agentapi.RestartAnnotation, u.run)
-	if u.sparesBusy != nil { // the control plane then drops the request, unless a member is too old to decide
-		annotations += fmt.Sprintf(",%q:%q", agentapi.ProposedRestartAnnotation, u.run)
+	request := fmt.Sprintf("%q:%q", agentapi.RestartAnnotation, u.run)
+	proposal := fmt.Sprintf("%q:%q", agentapi.ProposedRestartAnnotation, u.run)
+	annotations := request
+	if u.deferred {
+		annotations = proposal
+	} else if u.sparesBusy != nil { // the control plane then drops the request, unless a member is too old to decide
+		annotations += "," + proposal
 	}
 	patch := fmt.Appendf(nil, `{"metadata":{"resourceVersion":%q,"annotations":{%s}}}`, unit.GetResourceVersion(), annotations)
-	_, err := client.For(u.client, kind.Untyped(u.kind)).Patch(ctx, unit.GetNamespace(), unit.GetName(), types.MergePatchType, patch)
-	if u.requested = err == nil; err != nil && !apierrors.IsConflict(err) {
+	stored, err := client.For(u.client, kind.Untyped(u.kind)).Patch(ctx, unit.GetNamespace(), unit.GetName(), types.MergePatchType, patch)
+	if u.requested = err == nil; u.requested {
+		u.deferred = u.sparesBusy != nil && stored.GetAnnotations()[agentapi.RestartAnnotation] != u.run
+		u.handedOver = u.deferred
+	} else if !apierrors.IsConflict(err) {
 		return "", err
 	}
 	return unit.GetName() + " to restart", nil

@@ -29,8 +29,8 @@ func RestartDue(unit kind.Instance, s *agent.UnitStatus, needs *agent.Needs) (fr
 	return from
 }
 
-// planRestarts requests the restarts that are due, with the budget that the rest of the plan has left. It declines the other proposals,
-// so that none takes effect long after its client has gone.
+// planRestarts requests the restarts that are due, with the budget that the rest of the plan has left. A proposal waits for that
+// budget, and is declined if its unit becomes busy or cannot restart.
 func (p *plan) planRestarts(stored *set) {
 	proposed := func(m *member) bool { return agentapi.RestartProposed(m.unit, m.status.Fence, m.status.Starts) }
 	if !slices.ContainsFunc(p.members, func(m *member) bool { return !m.restartFrom.IsZero() || proposed(m) }) {
@@ -46,7 +46,7 @@ func (p *plan) planRestarts(stored *set) {
 		if accepted && p.up(m) {
 			spare--
 		}
-		if accepted || proposed(m) {
+		if accepted || (proposed(m) && !due) {
 			p.edits = append(p.edits, edit{member: m, drop: agentapi.ProposedRestartAnnotation, restart: accepted})
 		}
 	}
@@ -67,7 +67,7 @@ func (p *plan) inRestart(m *member) bool {
 // only if it is set.
 func keptInRestart(set *set, desired int32) int32 {
 	unavailable := rollout.Resolve(desired, set.Spec.MaxSurge, set.Spec.MaxUnavailable).Unavailable
-	if set.Spec.Ordered || (set.Spec.MaxUnavailable == nil && unavailable == 0) {
+	if set.Spec.Ordered || (set.Spec.MaxUnavailable == nil && (unavailable == 0 || set.Spec.PerAgent)) {
 		unavailable = 1
 	}
 	return max(desired-unavailable, minAvailable(set.Spec.MinAvailable, desired, set.Spec.PerAgent))
