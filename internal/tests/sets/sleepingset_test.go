@@ -216,6 +216,20 @@ func TestABadTemplateReplacesNoSleeper(t *testing.T) {
 	}
 }
 
+func TestASleepingSetBacksOffFromAFailingTemplate(t *testing.T) {
+	inFarm(t, func(t *testing.T, f *farm) {
+		var starts startCounter
+		f.addHostThatRuns("a", 8, starts.run)
+		s := newSet(sleepingSpec(30, time.Minute))
+		s.Spec.Template.Spec.Version = "fails"
+		_, err := client.For(f.Client(), sets).Create(t.Context(), s)
+		require.NoError(t, err)
+		f.Advance(20 * time.Second)
+		require.Equal(t, 4, starts.of("fails"), "after 0, 2, 6 and 14 seconds")
+		require.Empty(t, f.sleepers())
+	})
+}
+
 func TestMinAwake(t *testing.T) {
 	inFarm(t, func(t *testing.T, f *farm) {
 		agents := map[string]*agenttest.Agent{}

@@ -86,7 +86,7 @@ func (p *plan) wakefulnessOf(m *member) wakefulness {
 		return sleepsForNow
 	case p.untried && p.updated(m):
 		return untested
-	case m.crashed():
+	case m.crashed(), m.status.Agent == "" && m.pinned && p.unplaceable(m):
 		return failsToServe
 	case m.status.Agent == "", m.settling, m.restarting: // no other unit would find an agent sooner
 		return aboutToServe

@@ -161,6 +161,7 @@ func (s *Sets) newUnit(owner *set, c creation) (kind.Instance, error) {
 	}
 	if c.home != "" {
 		annotations[agentapi.AsleepAnnotation] = c.home
+		unit.SetGenerateName(unit.GetGenerateName() + wakesLast)
 	} else if c.proof > 0 {
 		annotations[agentapi.ProofAnnotation] = c.proof.String()
 	}

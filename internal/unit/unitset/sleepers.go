@@ -18,6 +18,10 @@ import (
 // So a sleeping unit always stands for a template that has worked, even if it has never started itself.
 // The units of other sets all start: a member or a unit on a certain agent proves nothing about the next, and spares are to be warm.
 
+// wakesLast begins the generated part of the name of a unit that is created asleep. Gateways of every release wake and fill units in the
+// order of their names, and so prefer those that have started, which have their files and are surer to find an agent.
+const wakesLast = "zz"
+
 // quotaPoll is how often a rollout tries to fill a place that it has freed. A quota counts a deleted unit for a moment longer, and the
 // back-off of a set whose writes keep failing would take up to a minute for each unit.
 const quotaPoll = 500 * time.Millisecond
@@ -153,12 +157,15 @@ func (p *plan) createAsleep(s *stage) {
 		}
 	}
 	trials := count(s.kept, func(m *member) bool { return p.updated(m) && !m.busy && !m.suspended && !m.offline() })
+	trials += count(p.backingOff, func(m *member) bool { return p.updated(m) && !m.claimed() })
+	retried := p.retriedSinceFailure()
 	planned := p.create[from:]
 	p.create = p.create[:from]
 	for i, c := range planned {
 		switch known := witnesses[c.revision.Hash]; {
 		case c.replaces.UID != "": // it is prepared beside a unit that runs
-		case len(known) > 0 && c.failures > 0: // or a set would pass for healthy whose units fail whenever they wake
+		case len(known) > 0 && c.failures > 0 && !retried: // or a set would pass for healthy whose units fail whenever they wake
+			retried = true
 		case len(known) > 0:
 			c.home = known[i%len(known)].home()
 		case c.revision.Hash != p.current.Hash:
@@ -169,4 +176,12 @@ func (p *plan) createAsleep(s *stage) {
 		}
 		p.create = append(p.create, c)
 	}
+}
+
+// retriedSinceFailure reports whether a unit has been created to start since the latest one ended.
+func (p *plan) retriedSinceFailure() bool {
+	return len(p.ended) > 0 && slices.ContainsFunc(p.members, func(m *member) bool {
+		starts := m.unit.GetAnnotations()[agentapi.AsleepAnnotation] == ""
+		return m.active() && starts && m.unit.GetCreationTimestamp().After(p.ended[0].endedAt())
+	})
 }
