@@ -93,7 +93,7 @@ type SetSpec[Spec any] struct {
 	Spare *Spare `json:"spare,omitempty"`
 
 	// MinAwake is how many units do not sleep, although they have Needs.SleepAfter. The set wakes them, and chooses others if they fail,
-	// are lost, claimed or replaced. It keeps at most as many awake as it has. It excludes Completions.
+	// are lost, claimed or replaced. It may exceed the set's size, is at most 100,000, and excludes Completions.
 	MinAwake int32 `json:"minAwake,omitempty"`
 
 	// Template describes the units. Changing it starts a rollout. It has at most 128 KiB.

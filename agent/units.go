@@ -100,7 +100,7 @@ type Needs struct {
 	WholeGang bool
 
 	// Spread keeps the members of the unit's set or gang apart. It is checked when the unit is placed. It has at most four entries, of
-	// which earlier ones weigh more.
+	// which earlier ones weigh more. Without it, a replica prefers an agent that has no other unit of its set, among equally good ones.
 	Spread []Spread
 
 	// Peers lets the unit read the members of its set or gang with Task.Peers. A member of a gang then also gets an [Index].
