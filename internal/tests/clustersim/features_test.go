@@ -59,6 +59,7 @@ var features = []feature{
 	{"surge", 30, "unit ordered array gang no-surge", func(a *app) { a.setLimits(1, 0) }},
 	{"min-available", 20, "unit singleton array gang", func(a *app) { a.spec.MinAvailable = new(intstr.FromString("50%")) }},
 	{"min-ready", 25, "unit array", func(a *app) { a.spec.MinReadySeconds = 5 }},
+	{"min-awake", 40, "unit gang array no-ports", func(a *app) { a.spec.MinAwake = 2 }}, // it is drawn only with sleep
 }
 
 func namesOf(table []feature) (names []string) {
@@ -80,6 +81,9 @@ func compatible(names ...string) bool {
 // drawFeatures adds random features to names, other than the excluded ones.
 func drawFeatures(r *rand.Rand, names []string, excluded string) []string {
 	for _, f := range features {
+		if f.name == "min-awake" && !slices.Contains(names, "sleep") {
+			continue
+		}
 		more := append(slices.Clip(names), f.name)
 		if r.IntN(100) < f.percent && !slices.Contains(names, f.name) && !hasWord(excluded, f.name) && compatible(more...) {
 			names = more

@@ -204,6 +204,7 @@ func (s *service) operate() {
 	}
 	s.checkSpared()
 	if recovered {
+		s.checkAwake()
 		s.checkReachable()
 	}
 }

@@ -321,7 +321,7 @@ func (h *serviceRecord) receive(id int, in *instance, port string) *request {
 func (h *serviceRecord) goodUnits(a *app) (count int) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	serving, resting := map[types.UID]bool{}, map[types.UID]bool{}
+	serving, resting := map[types.UID]bool{}, h.createdAsleep(a)
 	for _, in := range h.instances {
 		switch uid := in.unit.UID; {
 		case in.app != a || in.flaw() != "" || !h.claimedAt[uid].IsZero():

@@ -24,6 +24,7 @@ const (
 	rightUnitCheck   check = "right-unit"  // a request reaches only its target, and one for a set no tenant's unit
 	onceCheck        check = "once"        // a POST reaches at most one unit
 	budgetCheck      check = "budget"      // enough good units serve or sleep
+	awakeCheck       check = "awake"       // without requests, as many units stay awake as minAwake asks for
 	machinesCheck    check = "machines"    // a template that harms machines reaches only the first ones
 	servedCheck      check = "served"      // while a healthy replica has room, nine of ten requests are served
 	haltCheck        check = "halt"        // once a flaw is evident, a rollout takes no good unit of the budget
