@@ -80,6 +80,8 @@ var mixedCases = []struct {
 	{"clone", "2ca0ad0b", aCloneExits},
 	{"agent_upgrade", "81e41234", agentIsUpgradedAndRolledBack},
 	{"adoption", "2ca0ad0b", containersAreAdopted},
+	{"min_awake", unreleased, minAwakeIsNeverIgnored},
+	{"created_asleep", "2ca0ad0b", gatewaysWakeUnitsThatNeverStarted},
 }
 
 // TestMixedVersions runs members, agents and clients of a release together with those of the checkout.

@@ -3,9 +3,11 @@ package releases_test
 import (
 	"time"
 
+	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
 	"github.com/keelson-dev/keelson/agent"
+	"github.com/keelson-dev/keelson/apiserver/client"
 	"github.com/keelson-dev/keelson/internal/tests/releases/testdata/app/api"
 )
 
@@ -38,4 +40,44 @@ func drainPeriodIsNeverIgnored(c *mixedCluster) {
 		require.Equal(c.t, time.Minute, running.Status.Keelson.DrainPeriod.Duration)
 		c.requireTaskSurvivesRewrite(running)
 	}
+}
+
+// minAwakeIsNeverIgnored has the old agent keep a unit awake, if it lets any sleep.
+func minAwakeIsNeverIgnored(c *mixedCluster) {
+	needs := agent.Needs{Agent: string(oldBuild), Ports: []agent.Port{{Name: "http"}}, SleepAfter: time.Second}
+	if c.release == "81e41234" {
+		needs.Agent = string(newBuild)
+	}
+	set := &api.TaskSet{}
+	set.Namespace, set.Name, set.Spec.MinAwake = c.namespace, "warm", 1
+	if c.memberLacksFeature() {
+		c.requireSetRejected(set, "minAwake")
+		return
+	}
+	set.Spec.Template.Spec = c.spec(api.Serve, needs)
+	create(c, api.TaskSets, set)
+	kept := c.awaitServers(set.Name, func(s agent.UnitStatus) bool { return s.Available() && s.Keelson.SleepAfter.Duration > time.Hour })
+	c.createTask("sleeps", api.Serve, needs)
+	await(c, api.Tasks, "sleeps", func(t require.TestingT, task *api.Task) { require.True(t, task.Status.Asleep()) })
+	require.Equal(c.t, kept[0].Status.Fence, c.awaitServers(set.Name, agent.UnitStatus.Available)[0].Status.Fence)
+}
+
+// gatewaysWakeUnitsThatNeverStarted uses the old agent. An old leader starts every unit that it creates.
+func gatewaysWakeUnitsThatNeverStarted(c *mixedCluster) {
+	if c.oldLacksFeature() {
+		return
+	}
+	name := "sleeps-" + string(oldBuild)
+	c.createServers(name, 2, agent.Needs{Agent: string(oldBuild), SleepAfter: time.Second})
+	c.eachRoute(func(caller build, through *member) {
+		for _, task := range c.awaitServers(name, agent.UnitStatus.Asleep) {
+			if task.Status.Starts > 0 {
+				eventually(c.t, func(t *assert.CollectT) {
+					err := client.For(c.client(), api.Tasks).Delete(c.t.Context(), c.namespace, task.Name)
+					require.NoError(t, client.IgnoreNotFound(err))
+				})
+			}
+		}
+		c.requireServedBy(caller, through, c.awaitServers(name, agent.UnitStatus.Asleep)[:1])
+	})
 }
