@@ -159,7 +159,10 @@ func (s *Sets) newUnit(owner *set, c creation) (kind.Instance, error) {
 	if c.failures > 0 {
 		annotations[agentapi.FailuresAnnotation] = strconv.Itoa(c.failures)
 	}
-	if c.proof > 0 {
+	if c.home != "" {
+		annotations[agentapi.AsleepAnnotation] = c.home
+		unit.SetGenerateName(unit.GetGenerateName() + wakesLast)
+	} else if c.proof > 0 {
 		annotations[agentapi.ProofAnnotation] = c.proof.String()
 	}
 	unit.SetAnnotations(annotations)

@@ -1,6 +1,7 @@
 package unitset
 
 import (
+	"cmp"
 	"slices"
 	"time"
 
@@ -11,7 +12,7 @@ import (
 // connectTime lets a waiting connection reach a unit that has woken. It counts from a time that is rounded down to a second.
 const connectTime = 2 * time.Second
 
-// asleep reports whether a unit sleeps. A plan treats it as suspended, except that it has been ready and serves the next connection.
+// asleep reports whether a unit sleeps. A plan treats it as suspended, except that its template works and it serves the next connection.
 func (m *member) asleep() bool { return m.active() && unitstatus.Sleeps(m.status) }
 
 // onCall reports whether a unit sleeps, and could wake. The disruption budget counts it, or a unit in use could never be replaced while the
@@ -51,6 +52,14 @@ func byWakeUp(a, b *member) int {
 		return 0
 	}
 	return b.status.QueuedAt.Compare(a.status.QueuedAt.Time)
+}
+
+// byFirstStart sorts first the sleeper that has never started. One that has can also wake on an agent that lacks a need it has gained.
+func byFirstStart(a, b *member) int {
+	if !a.asleep() || !b.asleep() {
+		return 0
+	}
+	return cmp.Compare(min(1, a.status.Starts), min(1, b.status.Starts))
 }
 
 // blockedSleeper returns an old unit that has been woken and finds no agent while no unit serves, or nil. The units of an untried template
