@@ -189,6 +189,7 @@ var rules = []rule{
 	{"internal/kubernetes", []string{"internal/cluster/admissionchain", "apiserver/..."},
 		"controllertest imports it, and must not link a whole cluster"},
 	{"internal/unit/proctree", []string{"internal/host/cgroupinfo", "internal/rungroup"}, "it knows processes, and nothing of the API"},
+	{"internal/unit/evidence", nil, "gateways, the controller of sets and the list of problems share it"},
 	{"internal/unit/mask", nil, "it filters any stream of bytes"},
 	{"internal/unit/logstream", nil, "agents, members and clients share these formats"},
 	{"agent/internal/unitlog", []string{

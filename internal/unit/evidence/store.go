@@ -1,0 +1,158 @@
+package evidence
+
+import (
+	"maps"
+	"sync"
+	"time"
+)
+
+const (
+	// Beyond these, reports about further sets and from further gateways are dropped. A set that has a rollout is always kept.
+	maxSets    = 20_000
+	maxSources = 10_000
+
+	// sourceLife is how long a report is recognized if it is sent again.
+	sourceLife = 5 * time.Minute
+)
+
+// Key identifies a set.
+type Key struct {
+	Kind            string // as in Report
+	Namespace, Name string
+}
+
+// Store has the evidence of the sets that have traffic or a rollout. The zero value is empty, and a nil Store stays so.
+type Store struct {
+	mu       sync.Mutex
+	sets     map[Key]*record
+	sources  map[source]received
+	handlers map[string]func(Key) // by kind
+	prunedAt time.Time
+}
+
+type record struct {
+	traffic    window
+	avoided    map[string]avoidance // by unit
+	reportedAt time.Time
+	trial      *trial // nil without a rollout
+}
+
+type source struct{ user, name string }
+
+type received struct {
+	sequence uint64
+	at       time.Time
+}
+
+// OnChange sets the function that is called when a report changes the Answer for a set of a kind. It must not block.
+func (s *Store) OnChange(kind string, changed func(Key)) {
+	if s == nil {
+		return
+	}
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if s.handlers == nil {
+		s.handlers = map[string]func(Key){}
+	}
+	s.handlers[kind] = changed
+}
+
+// Judge returns the verdict on a rollout. Only requests that begin after the first call for it count, so call it as soon as the rollout
+// begins, and Forget when it is over.
+func (s *Store) Judge(key Key, rollout Rollout, now time.Time) Verdict {
+	if s == nil {
+		return Verdict{}
+	}
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	r := s.recordLocked(key)
+	if r.trial == nil || r.trial.Rollout != rollout {
+		r.trial = &trial{Rollout: rollout, began: now}
+	}
+	return r.trial.judge(r.traffic, now)
+}
+
+// Forget drops the evidence of a set's rollout, if it has any.
+func (s *Store) Forget(key Key) {
+	if s == nil {
+		return
+	}
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if r := s.sets[key]; r != nil {
+		r.trial = nil
+	}
+}
+
+// Add takes a valid report, unless it has had it or a later one. The caller has removed the sets for which the user may not speak.
+func (s *Store) Add(user string, report *Report, now time.Time) {
+	if s == nil {
+		return
+	}
+	changed, handler := s.add(source{user: user, name: report.Source}, report, now)
+	for _, key := range changed {
+		handler(key)
+	}
+}
+
+func (s *Store) add(from source, report *Report, now time.Time) (changed []Key, handler func(Key)) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.pruneLocked(now)
+	last, known := s.sources[from]
+	if report.Sequence <= last.sequence || (!known && len(s.sources) >= maxSources) {
+		return nil, nil
+	}
+	if s.sources == nil {
+		s.sources = map[source]received{}
+	}
+	s.sources[from] = received{sequence: report.Sequence, at: now}
+	handler = s.handlers[report.Kind]
+	for i := range report.Sets {
+		set := &report.Sets[i]
+		key := Key{Kind: report.Kind, Namespace: set.Namespace, Name: set.Name}
+		if s.sets[key] == nil && len(s.sets) >= maxSets {
+			continue
+		}
+		if s.recordLocked(key).add(set, now) && handler != nil {
+			changed = append(changed, key)
+		}
+	}
+	return changed, handler
+}
+
+func (s *Store) recordLocked(key Key) *record {
+	if s.sets == nil {
+		s.sets = map[Key]*record{}
+	}
+	if s.sets[key] == nil {
+		s.sets[key] = &record{}
+	}
+	return s.sets[key]
+}
+
+func (s *Store) pruneLocked(now time.Time) {
+	if now.Sub(s.prunedAt) < recentTime {
+		return
+	}
+	s.prunedAt = now
+	maps.DeleteFunc(s.sources, func(_ source, r received) bool { return now.Sub(r.at) >= sourceLife })
+	maps.DeleteFunc(s.sets, func(_ Key, r *record) bool { return r.trial == nil && now.Sub(r.reportedAt) >= recentTime })
+}
+
+// add reports whether the answer for the set's rollout has changed.
+func (r *record) add(set *SetReport, now time.Time) bool {
+	r.reportedAt = now
+	for _, row := range set.Rows {
+		if row.Against == "" {
+			r.traffic.add(row.Counts, now)
+		}
+	}
+	r.noteAvoided(set.Avoided, now)
+	if r.trial == nil {
+		return false
+	}
+	before := r.trial.answer
+	r.trial.add(set.Rows, now)
+	return r.trial.judge(r.traffic, now).Answer != before
+}
