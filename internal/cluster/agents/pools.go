@@ -31,6 +31,7 @@ import (
 	"github.com/keelson-dev/keelson/internal/collection/syncmap"
 	"github.com/keelson-dev/keelson/internal/conn/dialog"
 	"github.com/keelson-dev/keelson/internal/conn/tunnel"
+	"github.com/keelson-dev/keelson/internal/unit/evidence"
 	"github.com/keelson-dev/keelson/scheduler"
 	"github.com/keelson-dev/keelson/store"
 )
@@ -58,6 +59,7 @@ type Config struct {
 type Pools struct {
 	fleet.Member
 	Enrollment enrollment.Registry
+	Evidence   evidence.Store // gets reports only while this member runs the controllers
 
 	all         []*pool
 	declared    []*declared

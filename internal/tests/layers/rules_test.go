@@ -168,7 +168,7 @@ var rules = []rule{
 		"internal/cluster/agents/fleet", "controller",
 	}, "it knows no units"},
 	{"internal/cluster/agents", []string{
-		"internal/cluster/agents/...", "internal/adminapi",
+		"internal/cluster/agents/...", "internal/adminapi", "internal/unit/evidence",
 		"internal/unit/unitquota", "internal/cluster/membership", "internal/unit/placement", "internal/unit/matching",
 		"internal/collection/ttlcache", "internal/conn/unitcall", "internal/conn/wellknown",
 		"internal/conn/shares", "apiserver/quota", "internal/conn/dialog", "internal/conn/membody", "internal/unit/unitset", "agent",

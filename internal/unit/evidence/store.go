@@ -45,6 +45,7 @@ type received struct {
 }
 
 // OnChange sets the function that is called when a report changes the Answer for a set of a kind. It must not block.
+// It also forgets the rollouts of that kind, which are those of an earlier term.
 func (s *Store) OnChange(kind string, changed func(Key)) {
 	if s == nil {
 		return
@@ -55,6 +56,11 @@ func (s *Store) OnChange(kind string, changed func(Key)) {
 		s.handlers = map[string]func(Key){}
 	}
 	s.handlers[kind] = changed
+	for key, r := range s.sets {
+		if key.Kind == kind {
+			r.trial = nil
+		}
+	}
 }
 
 // Judge returns the verdict on a rollout. Only requests that begin after the first call for it count, so call it as soon as the rollout
