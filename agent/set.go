@@ -161,6 +161,10 @@ type SetStatus[Spec any] struct {
 	// Applications read the counts and Conditions instead.
 	UnavailableSince map[string]metav1.Time `json:"unavailableSince,omitempty"`
 
+	// Casualties has the units whose agents have failed since they got the template that is being rolled out. Each takes up
+	// MaxUnavailable. It has at most 500 entries.
+	Casualties []Casualty `json:"casualties,omitempty"`
+
 	// Array is nil unless the set has Completions.
 	Array *ArrayStatus `json:"array,omitempty"`
 
@@ -171,8 +175,10 @@ type SetStatus[Spec any] struct {
 	//
 	//   - Available: at most MaxUnavailable units are unavailable.
 	//   - Updated: the latest rollout or change of Replicas is complete.
-	//   - Progressing: true with the reason RollingOut, WaitingForBusyUnits, WaitingForAgents, Scaling or RolloutComplete, unknown with
-	//     Paused, and false with ProgressDeadlineExceeded.
+	//   - Progressing: true with the reason RollingOut, WaitingForBusyUnits, WaitingForAgents, WaitingForDrain, Scaling or
+	//     RolloutComplete, unknown with Paused, and false with ProgressDeadlineExceeded. A worse template ends the deadline at once.
+	//   - TemplateAccepted: false with the reason Worse if the template of the rollout fails more requests than the stable one, and true
+	//     with Overruled after "rollout continue". Otherwise it is absent. Updated, Ready and Stalled repeat the reason Worse.
 	//   - ReplicaFailure: the API rejects the creation or deletion of a unit.
 	//   - Ready: Updated is true, no unit is failing, and at most MaxUnavailable online ones are unavailable.
 	//   - Reconciling and Stalled: Ready is not true, before and after the deadline. Flux and kstatus read these.
@@ -207,8 +213,9 @@ type Revision[Spec any] struct {
 	// them when they write the set.
 	StartedAt *metav1.Time `json:"startedAt,omitempty"`
 
-	// Result is InProgress, Paused, Complete, Stalled if the rollout has exceeded its progress deadline, or Superseded if the template was
-	// replaced before either. For the last two, Message says how far the rollout had come, and what it waited for.
+	// Result is InProgress, Paused, Complete, Stalled if the rollout has exceeded its progress deadline, Worse if it was stopped for its
+	// requests, or Superseded if the template was replaced before any of that. For the last three, Message says how far the rollout had
+	// come and what it waited for, or has the evidence.
 	Result  string `json:"result,omitempty"`
 	Message string `json:"message,omitempty"`
 
@@ -216,6 +223,20 @@ type Revision[Spec any] struct {
 	// They are kept if the template is used again.
 	LastFailure   string       `json:"lastFailure,omitempty"`
 	LastFailureAt *metav1.Time `json:"lastFailureAt,omitempty"`
+}
+
+// Casualty is a unit whose agent went offline or became unhealthy after it got a new template. It ends when that agent recovers or is
+// deleted, and when a user deletes the unit.
+type Casualty struct {
+	Agent string `json:"agent"`
+	Unit  string `json:"unit,omitempty"`
+
+	// Removed means that the set removes the unit, which would otherwise take its template to another agent. Pausing the set ends such a
+	// casualty too.
+	Removed bool `json:"removed,omitempty"`
+
+	// Ephemeral means that the agent's object was deleted by the control plane, which does not end the casualty.
+	Ephemeral bool `json:"ephemeral,omitempty"`
 }
 
 // Progress is how far a rollout has come.
@@ -226,8 +247,8 @@ type Progress struct {
 	// UnavailableReplicas is the fewest members of an ordered set that have been unavailable at once.
 	UnavailableReplicas int32 `json:"unavailableReplicas,omitempty"`
 
-	// FailedAgent names an agent that went offline or became unhealthy after it got the template, while that was not yet proven. The
-	// rollout waits until it recovers, and the deadline keeps running.
+	// FailedAgent names an agent in SetStatus.Casualties while those take up all of MaxUnavailable. The rollout waits meanwhile, and
+	// the deadline keeps running.
 	FailedAgent string `json:"failedAgent,omitempty"`
 
 	// Time is when the progress deadline began. It is nil while the rollout is paused or has nothing to do.

@@ -31,6 +31,22 @@ const (
 	PlannedAnnotation = "agent.keelson.dev/planned-deletion"
 )
 
+// The annotations of a set.
+const (
+	// JudgeRequestsAnnotation is "false" on a set whose rollouts are not judged by their requests.
+	JudgeRequestsAnnotation = "agent.keelson.dev/judge-requests"
+
+	// ContinueAnnotation holds the number of a revision whose rollout waits neither for requests, a drain nor the end of an outage.
+	ContinueAnnotation = "agent.keelson.dev/continue-revision"
+)
+
+// TemplateAccepted is the type of the condition that stores the verdict on a rollout. Worse is also a reason of Updated, Ready and Stalled.
+const (
+	TemplateAccepted = "TemplateAccepted"
+	Worse            = "Worse"
+	Overruled        = "Overruled"
+)
+
 // The types of a set's conditions.
 const (
 	Available      = "Available"
@@ -47,6 +63,7 @@ const (
 	RollingOut       = "RollingOut"
 	WaitingForBusy   = "WaitingForBusyUnits"
 	WaitingForAgents = "WaitingForAgents"
+	WaitingForDrain  = "WaitingForDrain"
 	RolloutComplete  = "RolloutComplete"
 	Scaling          = "Scaling"
 	Paused           = "Paused"

@@ -175,6 +175,8 @@ func interpretSet(obj *object, c check) (outdated, final string) {
 		final = arrayFailure(set).Error()
 	case meta.IsStatusConditionTrue(s.Conditions, agentapi.Complete):
 		final = "the array is complete"
+	case stalled != nil && stalled.Reason == agentapi.Worse:
+		final = "the rollout was stopped at " + stalled.Message
 	case stalled != nil && stalled.Reason == agentapi.DeadlineExceeded:
 		final = "the rollout has exceeded its progress deadline at " + stalled.Message
 	}

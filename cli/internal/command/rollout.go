@@ -10,6 +10,7 @@ import (
 	"maps"
 	"reflect"
 	"slices"
+	"strconv"
 	"strings"
 	"time"
 
@@ -47,6 +48,7 @@ func (p *Program) rolloutCommands() []*cobra.Command {
 		p.rolloutStatusCommand(), p.rolloutHistoryCommand(), p.rolloutUndoCommand(),
 		p.rolloutPauseCommand("pause", "Stop replacing the units of a set", true),
 		p.rolloutPauseCommand("resume", "Resume a rollout that is paused", false),
+		p.rolloutContinueCommand(),
 	}
 	return []*cobra.Command{group("rollout", "Follow, pause and undo the rollouts of sets", subcommands...)}
 }
@@ -107,7 +109,8 @@ func (p *Program) rolloutStatusCommand() *cobra.Command {
 		Use:   "status",
 		Short: "Wait until a rollout is complete",
 		Long: "Wait until a rollout is complete, apart from the units of offline agents. It fails if the rollout exceeds its progress " +
-			"deadline. For an array, wait until all indexes have succeeded. It fails if the array ends otherwise.",
+			"deadline, or its template fails more requests than the stable one. For an array, wait until all indexes have succeeded. " +
+			"It fails if the array ends otherwise.",
 	}
 	return p.setCommand(withTimeout(cmd, 0), "--timeout 10m", func(ctx context.Context, s namedSet) error {
 		var set *anySet
@@ -144,6 +147,8 @@ func rolloutAwaits(set *anySet) (string, error) {
 	switch {
 	case meta.IsStatusConditionTrue(conditions, agentapi.Updated) && !lacksUnits(set) && whyNotReady(set) != agentapi.UnitsFailing:
 		return "", nil
+	case whyNotReady(set) == agentapi.Worse:
+		return "", fmt.Errorf("the rollout was stopped at %s", printable(text))
 	case progressing.Reason == agentapi.DeadlineExceeded:
 		return "", fmt.Errorf("the rollout has exceeded its progress deadline, and was stopped at %s\n"+
 			`Run "rollout undo", change the template, or run "rollout pause" and "rollout resume" to try again`, printable(text))
@@ -195,7 +200,9 @@ func printHistory(w io.Writer, set *anySet) {
 		}
 		state, cause := cmp.Or(strings.Join(states, ","), "-"), cmp.Or(oneLine(r.Cause), "<none>")
 		fmt.Fprintf(w, "%d\t%s\t%s\t%s\t%s\t%s\n", r.Number, r.Hash, started, cmp.Or(r.Result, "<unknown>"), state, cause)
-		if r.Message != "" {
+		if r.Result == agentapi.Worse {
+			details = append(details, fmt.Sprintf("Revision %d was worse than the stable one: %s", r.Number, oneLine(r.Message)))
+		} else if r.Message != "" {
 			details = append(details, fmt.Sprintf("Revision %d was %s at: %s", r.Number, strings.ToLower(r.Result), oneLine(r.Message)))
 		}
 		if r.LastFailureAt != nil {
@@ -288,6 +295,56 @@ func (p *Program) rolloutPauseCommand(verb, short string, paused bool) *cobra.Co
 			return err
 		}
 		return s.done("%s is %sd", s, verb)
+	})
+}
+
+func (p *Program) rolloutContinueCommand() *cobra.Command {
+	cmd := &cobra.Command{
+		Use:   "continue",
+		Short: "Continue a rollout whatever its requests show",
+		Long: "Overrule the verdict on the current revision of a set. Its rollout no longer waits for requests, for a drain, or for an " +
+			"outage of an ordered set to end, and its progress deadline begins again. Its units still have to become available.",
+	}
+	return p.setCommand(withTimeout(cmd, requestTimeout), "", func(ctx context.Context, s namedSet) error {
+		set, err := s.get(ctx)
+		switch {
+		case err != nil:
+			return err
+		case set.Status.ObservedGeneration != set.Generation:
+			return fmt.Errorf(`%s: the controller has yet to read its latest change: run "rollout status", and try again`, s)
+		case set.Status.Progress == nil:
+			return fmt.Errorf("%s has no rollout to continue", s)
+		}
+		if err := s.overrule(ctx, set); err != nil {
+			return fmt.Errorf("%s: %w", s, err)
+		}
+		if set.Spec.Paused {
+			s.note(`%s is paused: its units change after "rollout resume"`, s)
+		}
+		return s.done("%s continues with revision %d", s, set.Status.Revision)
+	})
+}
+
+// overrule returns once the controller has taken note, so that a following "rollout status" does not see the earlier verdict.
+func (s namedSet) overrule(ctx context.Context, set *anySet) error {
+	annotations := map[string]string{agentapi.ContinueAnnotation: strconv.FormatInt(set.Status.Revision, 10)}
+	patch, err := json.Marshal(map[string]any{"metadata": map[string]any{"uid": set.UID, "annotations": annotations}})
+	if err != nil {
+		return err
+	}
+	if _, err = client.For(s.client, kind.Untyped(s.kind)).Patch(ctx, set.Namespace, set.Name, types.MergePatchType, patch); err != nil {
+		return err
+	}
+	return s.await(ctx, func() (string, error) {
+		switch now, err := s.get(ctx); {
+		case err != nil:
+			return "", err
+		case now.Status.Revision != set.Status.Revision:
+			return "", fmt.Errorf("revision %d has been replaced by revision %d", set.Status.Revision, now.Status.Revision)
+		case now.Status.Progress == nil || meta.IsStatusConditionTrue(now.Status.Conditions, agentapi.TemplateAccepted):
+			return "", nil
+		}
+		return "the controller to read the change, which a leader of release 3444bd18 or earlier ignores", nil
 	})
 }
 

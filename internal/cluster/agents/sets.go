@@ -69,7 +69,7 @@ func (d *declared) addSetController(m *controller.Manager, e *expiry) error {
 	if d.view.Sets == nil {
 		return nil
 	}
-	pool := unitset.Pool{CheckMembers: d.pools.checkMembers}
+	pool := unitset.Pool{CheckMembers: d.pools.checkMembers, Evidence: &d.pools.Evidence}
 	pool.StoresProofs = func() bool { return d.pools.checkLevel(agentapi.ServingLevel) == nil }
 	pool.Connections = d.countConnections
 	pool.Evict = func(ctx context.Context, unit kind.Instance) error {

@@ -43,8 +43,12 @@ func (s *Sets) Disrupt(ctx context.Context, c client.Client, unit kind.Instance,
 		return err
 	}
 	spec, desired := &snap.set.Spec, snap.set.Status.DesiredReplicas
-	available := snap.countPlaces(snap.available)
-	left := snap.countPlaces(func(m *member) bool { return m.unit.GetUID() != unit.GetUID() && snap.available(m) })
+	counts := snap.available
+	if slices.ContainsFunc(snap.members, func(m *member) bool { return m.unit.GetUID() == unit.GetUID() && snap.protectedInProof(m) }) {
+		counts = func(m *member) bool { return snap.available(m) || snap.protectedInProof(m) } // as in plan.spend
+	}
+	available := snap.countPlaces(counts)
+	left := snap.countPlaces(func(m *member) bool { return m.unit.GetUID() != unit.GetUID() && counts(m) })
 	switch minimum := minAvailable(spec.MinAvailable, desired, spec.PerAgent); {
 	case left == available:
 	case left < minimum:
@@ -63,11 +67,18 @@ func (s *Sets) survey(ctx context.Context, c client.Client, unit kind.Instance) 
 	}
 	snap := &snapshot{set: set, now: time.Now()}
 	for _, other := range units {
-		m := &member{unit: other, status: s.unitStatus(other), unproven: set.Status.Progress != nil && agentapi.ProofOf(other) > 0}
+		m := &member{
+			unit: other, status: s.unitStatus(other), hash: other.GetLabels()[agentapi.RevisionLabel],
+			proof: agentapi.ProofOf(other), confirmed: s.confirmed(other),
+		}
 		m.agent = cmp.Or(m.status.Agent, other.GetAnnotations()[agentapi.AgentAnnotation])          // it may be asleep
 		m.restarting = other.GetUID() != unit.GetUID() && unitstatus.AwaitsRestart(other, m.status) // an old agent may ignore the request
 		snap.members = append(snap.members, m)
 	}
+	if r := s.reconciler.Load(); r != nil && mayRollOut(set) { // a client need not be allowed to read agents, and only predicts
+		r.observeHealth(snap)
+	}
+	newPlan(snap).markUnproven()
 	return snap, nil
 }
 

@@ -21,6 +21,7 @@ import (
 	"github.com/keelson-dev/keelson/apiserver/kind"
 	"github.com/keelson-dev/keelson/controller"
 	"github.com/keelson-dev/keelson/internal/agentapi"
+	"github.com/keelson-dev/keelson/internal/unit/evidence"
 )
 
 // Pool connects the controller of the sets to the other controllers of their agents.
@@ -49,6 +50,9 @@ type Pool struct {
 
 	// StoresProofs reports whether every member keeps ExtendedStatus.Proven. Nil means false.
 	StoresProofs func() bool
+
+	// Evidence has what the gateways have reported. Nil means that time alone proves a template.
+	Evidence *evidence.Store
 }
 
 // Occupants are the units of one kind that must have left an evacuated agent before the idle units of sets with PerAgent do.
@@ -69,6 +73,8 @@ type reconciler struct {
 	sets, units, agents *controller.Informer[kind.Instance]
 	owned               controller.Owned[kind.Instance]
 	started             func() time.Time // the first reconcile, since a manager may wait long for its election
+
+	ephemerals ephemerals
 
 	paces     sync.Map // a pace by controller.Key
 	interests sync.Map // an *interest by controller.Key
@@ -101,6 +107,10 @@ func (s *Sets) AddController(m *controller.Manager, pool Pool) (err error) {
 	if err != nil {
 		return err
 	}
+	s.reconciler.Store(r)
+	pool.Evidence.OnChange(s.cfg.Units.GroupResource().String(), func(key evidence.Key) {
+		r.queue.Enqueue(controller.Key{Namespace: key.Namespace, Name: key.Name})
+	})
 	r.agents.OnChange(r.agentChanged)
 	r.units.OnChange(r.nameChanged)
 	for _, o := range pool.Occupants {
@@ -119,6 +129,7 @@ func (r *reconciler) Reconcile(ctx context.Context, key controller.Key) (control
 		r.paces.Delete(key)
 		r.retired.Delete(key)
 		r.refills.withdraw(key)
+		r.pool.Evidence.Forget(r.evidenceKey(key))
 		return controller.Result{}, nil
 	}
 	cached := r.owned.By(obj)
@@ -277,6 +288,8 @@ func (r *reconciler) writeStatus(ctx context.Context, obj kind.Instance, p *plan
 		r.recordEnd(obj, p)
 	case p.status.Revision != p.set.Status.Revision:
 		r.recorder.Event(obj, corev1.EventTypeNormal, "NewRevision", "The template has the revision %d", p.status.Revision)
+	case p.verdict == worse && p.ruling.worse == "":
+		r.recorder.Event(obj, corev1.EventTypeWarning, agentapi.Worse, "The rollout was stopped at %s", c.Message)
 	case c.Reason == agentapi.DeadlineExceeded && !p.exceeded():
 		r.recorder.Event(obj, corev1.EventTypeWarning, c.Reason, "The rollout was stopped at %s", c.Message)
 	}
@@ -293,7 +306,8 @@ func (p *plan) rolloutChanged() bool {
 	before, now := &p.set.Status, &p.status
 	was, is := meta.FindStatusCondition(before.Conditions, agentapi.Updated), meta.FindStatusCondition(now.Conditions, agentapi.Updated)
 	return was == nil || was.Reason != is.Reason || was.Status != is.Status ||
-		before.ObservedGeneration != now.ObservedGeneration || before.StableRevision != now.StableRevision
+		before.ObservedGeneration != now.ObservedGeneration || before.StableRevision != now.StableRevision ||
+		!slices.Equal(before.Casualties, now.Casualties)
 }
 
 func (p *plan) statusChanged() bool { return !equality.Semantic.DeepEqual(p.status, p.set.Status) }

@@ -48,7 +48,8 @@ func (p *plan) collectEnded() {
 		case left > 0:
 			p.backingOff = append(p.backingOff, m)
 			p.wake(left)
-		case m.casualty(): // it is the record of what has happened to its agent
+		case m.casualty(): // it would be found again after a pause has ended its record
+			p.retire(m)
 		case m.failed() && failures > 0:
 			failures--
 		case !p.unitsExpire:

@@ -57,6 +57,19 @@ func recordRevision(set *set) status {
 	return s
 }
 
+// stableOf returns the stable revision of a status that has a history, or the current one if none is stable.
+func stableOf(s *status) *revision {
+	if at := slices.IndexFunc(s.History, func(r revision) bool { return r.Number == s.StableRevision }); at >= 0 {
+		return &s.History[at]
+	}
+	return &s.History[len(s.History)-1]
+}
+
+// mayRollOut reports whether a set has a rollout, or a change of its spec that may begin one.
+func mayRollOut(set *set) bool {
+	return set.Spec.Completions == nil && (set.Status.Progress != nil || set.Status.ObservedGeneration != set.Generation)
+}
+
 // pruneHistory drops the oldest revisions beyond the limits, but neither the current nor the stable one.
 func pruneHistory(s *status, limit *int32) {
 	keep, size := 10, 0

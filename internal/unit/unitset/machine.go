@@ -29,12 +29,18 @@ type health int
 const (
 	healthy   health = iota
 	unhealthy        // it reports a problem of its machine
-	absent           // it is offline, is about to be, or does not exist
+	absent           // it is offline, or is about to be
+	vanished         // it was ephemeral, so its object went with it
+	deleted          // by an operator
 )
+
+func (h health) offline() bool { return h == absent || h == vanished }
 
 // healthOf reads an agent's object.
 func healthOf(obj kind.Instance) health {
 	switch reason := agentapi.DrainingReason(obj.GetAnnotations()[agentapi.DrainingReasonAnnotation]); {
+	case obj.GetDeletionTimestamp() != nil && !ephemeral(obj):
+		return deleted
 	case !agent.Ready(obj):
 		return absent
 	case !draining(obj):
@@ -67,6 +73,8 @@ func (s *Sets) hostOf(obj kind.Instance) host {
 		online: agent.Ready(obj) && err == nil, schedulable: !offer.Unschedulable && !draining(obj), departure: departureOf(obj, &offer),
 	}
 }
+
+func ephemeral(obj kind.Instance) bool { return obj.GetLabels()[agentapi.EphemeralLabel] == "true" }
 
 func draining(obj kind.Instance) bool { return obj.GetLabels()[agentapi.DrainingLabel] == "true" }
 

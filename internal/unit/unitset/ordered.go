@@ -20,8 +20,8 @@ const startPatience = 10 * time.Second
 //   - A member that has been initialized is created again whatever the state of the others. Only its first creation waits.
 //   - One member stops at a time, and an available one only while all members that the set keeps are up.
 //   - A template that has yet to prove itself replaces no further member while one is down on it, unless as many have been down since
-//     the rollout began, and that member is broken. So it neither spreads through members that are briefly unready, nor has to repair
-//     a quorum with one member.
+//     the rollout began, and that member for the whole progress deadline. So it neither spreads through a passing outage, nor has to
+//     repair a quorum with one member.
 type ordering struct {
 	*plan
 	wanted  []*member // by index, up to the first that is not initialized; nil if it has no unit
@@ -35,6 +35,7 @@ func (p *plan) planOrdered() {
 	o.arrange()
 	o.countDown()
 	o.fill()
+	o.awaitOutage()
 	if at := slices.IndexFunc(p.members, (*member).stopping); at >= 0 {
 		o.waitFor("%s is stopping", p.members[at].name())
 		return
@@ -155,7 +156,27 @@ func (o *ordering) mayTry(name string, trials int32) bool {
 	if trials == 0 || o.status.Progress == nil || o.status.StableRevision == 0 || o.trusts(o.current.Hash) {
 		return true
 	}
-	return o.broken(name) && trials < o.status.Progress.UnavailableReplicas
+	return trials < o.status.Progress.UnavailableReplicas && o.mayRepair(name)
+}
+
+// mayRepair reports whether the outage of a member is a reason to give it a template on which another is down. An undo need not wait.
+func (o *ordering) mayRepair(name string) bool {
+	return o.inOutage(name) && (o.ruling.overruled || o.current.Proven || o.lasted(name, deadlineOf(o.set)))
+}
+
+// awaitOutage records that the rollout waits only for mayRepair, which does not use up its own deadline.
+func (o *ordering) awaitOutage() {
+	if o.halted || o.status.Progress == nil || o.trials >= o.status.Progress.UnavailableReplicas {
+		return
+	}
+	for index, m := range o.wanted {
+		name := memberName(o.set, index)
+		if _, down := o.status.UnavailableSince[name]; down && !o.isTrial(m) && !o.up(m) && !o.mayTry(name, o.trials) {
+			o.awaitsEnd = true
+			o.waitFor(`%s is down too, and gets this template once that has lasted %s, or you run "rollout continue"`, name, deadlineOf(o.set))
+			return
+		}
+	}
 }
 
 // revisionFor returns the template of a member that is created while others are down on the current one.
@@ -226,9 +247,10 @@ func (o *ordering) replaceEnded(m *member) {
 	}
 }
 
-// withdraw stops a member that would take a harmful template to another agent, and reports whether it has.
+// withdraw stops a member that would take a harmful template to another agent, or that holds up a drain. It reports whether it has.
 func (o *ordering) withdraw() bool {
-	harmful := filter(o.casualties, o.spreadsHarm)
+	inWay := o.inWayOfDrain()
+	harmful := filter(o.members, func(m *member) bool { return o.spreadsHarm(m) || (inWay(m) && !m.heldByData() && !m.offline()) })
 	return len(o.stopFirst(1, harmful)) < len(harmful)
 }
 
@@ -238,6 +260,7 @@ func (o *ordering) shrink() bool {
 		return false
 	}
 	m := o.surplus[0]
+	m.retained = false
 	if m.busy {
 		o.waitFor("%s stays while it is busy", m.name())
 	}
@@ -251,7 +274,8 @@ func (o *ordering) allUp(next *member) bool {
 		return false
 	}
 	if at := slices.IndexFunc(o.wanted, func(m *member) bool { return m != next && m.offline() }); at >= 0 {
-		o.waitFor("%s stays while the agent of %s is offline", next.name(), memberName(o.set, at))
+		o.waitFor("%s stays while the agent of %s is offline: bring it back, or delete it or give up that member's data",
+			next.name(), memberName(o.set, at))
 		o.awaitsAgent = o.awaitsAgent || !o.updated(next)
 		return false
 	}

@@ -221,7 +221,9 @@ func (m *orderedModel) checkCreations(p *plan) {
 func (m *orderedModel) checkStop(p *plan, index int) {
 	u, desired := m.units[index], int(*m.set.Spec.Replicas)
 	m.check(!u.busy, "db-%d is busy", index)
-	rolled := index < desired && u.departure == stays
+	drains := slices.ContainsFunc(m.units[:], func(other *modelUnit) bool { return other.serves() && other.departure != stays })
+	yields := drains && u.hash == p.current.Hash && !u.serves()
+	rolled := index < desired && u.departure == stays && !yields
 	m.check(!rolled || u.hash != p.current.Hash && !m.set.Spec.Paused && !u.status.AgentLost, "db-%d is replaced without a cause", index)
 	var trials int32
 	for i, other := range m.units {

@@ -14,7 +14,7 @@ import (
 // a set with PerAgent, or a member of an ordered set.
 
 const (
-	// shortOutage is how long a place may be down without being broken. It covers an election after the loss of an agent.
+	// shortOutage is how long a place may be down without being broken. An ordered set waits longer: see mayRepair.
 	shortOutage = time.Minute
 
 	// maxOutages limits the size of the status. Further places do not count as broken.
@@ -51,7 +51,15 @@ func (p *plan) untilBroken(since metav1.Time) time.Duration {
 
 // broken reports whether the stored outage of a place is no longer a short one.
 func (p *plan) broken(place string) bool {
-	return p.inOutage(place) && p.untilBroken(p.set.Status.UnavailableSince[place]) == 0
+	return p.lasted(place, min(shortOutage, deadlineOf(p.set)/2))
+}
+
+// lasted reports whether a place has a stored outage of some length.
+func (p *plan) lasted(place string, length time.Duration) bool {
+	since, found := p.set.Status.UnavailableSince[place]
+	left := since.Add(length).Sub(p.now)
+	p.wake(left)
+	return found && left <= 0
 }
 
 // pruneOutages keeps the longest outages.

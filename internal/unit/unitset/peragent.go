@@ -14,10 +14,7 @@ import (
 // planPerAgent plans a set that has one unit on each matching agent. It leaves alone the agents on which no new unit would start.
 func (p *plan) planPerAgent() {
 	desired := int(p.status.DesiredReplicas)
-	surge, maxUnavailable := rollout.Share(p.set.Spec.MaxSurge, desired), p.set.Spec.MaxUnavailable
-	if surge > 0 && p.sharesData {
-		surge, maxUnavailable = 0, p.set.Spec.MaxSurge
-	}
+	surge, maxUnavailable := p.perAgentLimits(desired)
 	unavailable := rollout.Share(maxUnavailable, desired)
 	if surge == 0 {
 		unavailable = max(unavailable, 1)
@@ -27,10 +24,6 @@ func (p *plan) planPerAgent() {
 	byAgent := map[string][]*member{}
 	for _, m := range p.members {
 		byAgent[m.agent] = append(byAgent[m.agent], m)
-	}
-	harmed := map[string]bool{}
-	for _, m := range p.casualties {
-		harmed[m.agent] = true
 	}
 	keepOld := p.set.Spec.Paused || p.untried // such a template may exclude agents by mistake
 	var places []place
@@ -43,19 +36,13 @@ func (p *plan) planPerAgent() {
 			p.scope = append(p.scope, members...)
 		case !host.matches && host.online || host.evacuated:
 			p.vacate(host, members, keepOld)
-		case harmed[host.name]:
-			places = append(places, place{name: host.name, harmed: true})
 		case host.matches && p.broken(host.name):
 			p.noteOutage(host.name)
 		}
 	}
 	for _, m := range p.members {
-		switch {
-		case byAgent[m.agent] == nil: // its agent exists
-		case m.active() && (!m.busy || m.status.Agent == ""):
+		if gone := byAgent[m.agent] != nil; gone && m.active() && (!m.busy || m.status.Agent == "") {
 			p.discard(m)
-		case m.casualty() && m.status.Ended():
-			p.retire(m)
 		}
 	}
 	chooseCanary(places)
@@ -64,8 +51,18 @@ func (p *plan) planPerAgent() {
 	}
 	p.target, p.tolerated = int32(len(places)), int32(unavailable)
 	if !p.halted {
-		p.rollOver(places, surge, rollout.Share(maxUnavailable, desired-int(p.status.OfflineReplicas)))
+		online := rollout.Share(maxUnavailable, desired-int(p.status.OfflineReplicas))
+		p.rollOver(places, surge, min(online, unavailable-int(p.toleratedCasualties())))
 	}
+}
+
+// perAgentLimits returns the surge, and the field that limits the unavailable units.
+func (p *plan) perAgentLimits(desired int) (surge int, maxUnavailable *intstr.IntOrString) {
+	surge = rollout.Share(p.set.Spec.MaxSurge, desired)
+	if surge > 0 && p.sharesData {
+		return 0, p.set.Spec.MaxSurge
+	}
+	return surge, p.set.Spec.MaxUnavailable
 }
 
 func (s *Sets) reviewSurge(obj, old kind.Instance) []string {
@@ -88,12 +85,14 @@ func (p *plan) rollOver(places []place, surge, unavailable int) {
 	var slots []rollout.Slot
 	for _, pl := range places {
 		slots = append(slots, rollout.Slot{
-			Old: p.state(pl.old), New: p.state(pl.new), Pinned: pl.held || pl.old != nil && pl.old.busy,
+			Old: p.state(pl.old), New: p.state(pl.new), Pinned: pl.held || (pl.old != nil && (pl.old.busy || pl.old.retained)),
 			Wanted: surge > 0 || !pl.broken, // which keeps a broken place from taking up maxUnavailable
 		})
 		// A place that has lost its old unit to an untried template keeps its part of the surge, or each short outage would cost another.
-		lost := p.untried && !p.trusts(p.current.Hash) && pl.old == nil && !pl.broken && !pl.held
-		if pl.harmed || lost || pl.new != nil && (pl.terminating || pl.old != nil && !pl.old.busy) {
+		// So does one whose unit has failed since its proof.
+		doubted := p.untried || (p.status.Progress != nil && !p.inOutage(pl.name) && p.state(pl.new) != rollout.Available)
+		lost := doubted && !p.trusts(p.current.Hash) && pl.old == nil && !pl.broken && !pl.held
+		if lost || pl.new != nil && (pl.terminating || pl.old != nil && !pl.old.busy) {
 			room--
 		}
 	}
@@ -148,7 +147,6 @@ type place struct {
 	old, new    *member
 	terminating bool // it has a deleted unit that may still be running
 
-	harmed bool // it has a casualty, and gets no other unit
 	broken bool // it has been down for long, and not because of the current template
 	held   bool // it is down but may recover, so it does not get an untried template
 }
@@ -214,7 +212,7 @@ func chooseCanary(places []place) {
 // fill gives an agent a unit if it has none.
 func (p *plan) fill(pl place) {
 	switch {
-	case pl.old != nil || pl.new != nil || pl.terminating || pl.harmed:
+	case pl.old != nil || pl.new != nil || pl.terminating:
 	case p.halted || pl.held:
 		p.add(1, p.fallback(), pl.name)
 	default:

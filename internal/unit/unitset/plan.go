@@ -24,15 +24,20 @@ type plan struct {
 	again   time.Duration // until something changes without an event; 0 means never
 
 	current, stable *revision // stable is current unless the rollout of that has yet to succeed
-	halted          bool      // the rollout is paused, has exceeded its deadline, or waits for Progress.FailedAgent
+	halted          bool      // the rollout is paused, has exceeded its deadline, yields, or is stopped by its verdict
 	untried         bool      // the rollout has yet to succeed, and no updated unit is available; but see createdSuspended
 	ended           []*member // the latest first
 	backingOff      []*member // ended units that are not replaced yet
 	successors      []*member // units that wait for a predecessor in service; they are not among members
-	casualties      []*member // see blame
 	limitsDrains    bool      // the user has set maxUnavailable
 	spare           int32     // how many available units the disruption budget lets go
 	proving         int32     // how many units that stay are protectedInProof
+
+	// judgeTemplate sets these. Once the ruling is that the template is worse, current is stable, so the policies plan as for an undo.
+	ruling  ruling
+	verdict verdict
+	yields  bool // see holdsUpDrain
+	resumes bool // an operator has removed what held the rollout, so its deadline begins again
 
 	degraded string // see shortfall
 
@@ -47,6 +52,7 @@ type plan struct {
 	awaited     string // what the next step waits for
 	obstacle    string // why a unit cannot be created
 	awaitsAgent bool   // the rollout cannot proceed until an offline agent returns
+	awaitsEnd   bool   // or until an outage ends, or has lasted the progress deadline
 	shrinking   bool   // units beyond the set's size have yet to go
 }
 
@@ -68,12 +74,7 @@ func decide(s *snapshot) *plan {
 		return planArray(s)
 	}
 	stored := s.set // some policies replace it with one that has other limits
-	p := &plan{snapshot: s, status: recordRevision(s.set), limitsDrains: s.set.Spec.MaxUnavailable != nil}
-	p.current = new(p.status.History[len(p.status.History)-1])
-	p.stable = p.current
-	if at := slices.IndexFunc(p.status.History, func(r revision) bool { return r.Number == p.status.StableRevision }); at >= 0 {
-		p.stable = new(p.status.History[at])
-	}
+	p := newPlan(s)
 	p.status.UnavailableSince = nil // see noteOutage
 	p.judgeTemplate()
 	p.markWaking()
@@ -83,6 +84,7 @@ func decide(s *snapshot) *plan {
 	p.pairSuccessors()
 	p.sizeBySpare()
 	p.count()
+	p.retainUnits()
 	p.spare = p.budgeted() - minAvailable(s.set.Spec.MinAvailable, p.status.DesiredReplicas, s.set.Spec.PerAgent)
 	p.proving = count(p.members, p.protectedInProof)
 	switch {
@@ -110,9 +112,19 @@ func decide(s *snapshot) *plan {
 	return p
 }
 
+// newPlan returns a plan that has the revisions of a set, and has decided nothing.
+func newPlan(s *snapshot) *plan {
+	p := &plan{snapshot: s, status: recordRevision(s.set), limitsDrains: s.set.Spec.MaxUnavailable != nil}
+	p.current, p.stable = new(p.status.History[len(p.status.History)-1]), new(*stableOf(&p.status))
+	if p.status.Progress != nil {
+		p.status.Progress = new(*p.status.Progress)
+	}
+	return p
+}
+
 // exceeded reports whether an earlier reconcile has stopped the current rollout.
 func (p *plan) exceeded() bool {
-	return reasonOf(&p.set.Status) == agentapi.DeadlineExceeded && p.status.Revision == p.set.Status.Revision
+	return reasonOf(&p.set.Status) == agentapi.DeadlineExceeded && p.status.Revision == p.set.Status.Revision && !p.resumes
 }
 
 func (p *plan) updated(m *member) bool { return m.hash == p.current.Hash }
@@ -145,12 +157,12 @@ func (p *plan) resting(m *member) bool {
 func (p *plan) serves(m *member) bool { return p.available(m) || p.resting(m) }
 
 // fallback returns the revision of the units that keep a set at its size while its rollout does not. The stable one is not brought back
-// once all its units are gone, unless the set is paused or the current one has harmed an agent.
+// once all its units are gone, unless the set is paused or the verdict has stopped the current one.
 func (p *plan) fallback() *revision {
 	left := func(m *member) bool { // an ended unit counts until it has been replaced, but not for as long as it is kept
 		return m.hash == p.stable.Hash && !m.deleted && (m.active() || remaining(m.status.EndedAt, m.backoff()+time.Minute, p.now) > 0)
 	}
-	if p.set.Spec.Paused || p.failedAgent() != "" || slices.ContainsFunc(p.members, left) {
+	if p.set.Spec.Paused || p.verdict == awaitsAgents || p.verdict == worse || slices.ContainsFunc(p.members, left) {
 		return p.stable
 	}
 	return p.current
@@ -182,7 +194,7 @@ func (p *plan) addLike(n int32, c creation) {
 	}
 }
 
-// stop deletes a unit and returns true, unless it is busy or waking, or the disruption budget needs it.
+// stop deletes a unit and returns true, unless it is busy, retained or waking, or the disruption budget needs it.
 func (p *plan) stop(m *member) bool {
 	if !p.spend(m) {
 		return false
@@ -194,7 +206,7 @@ func (p *plan) stop(m *member) bool {
 // spend charges the stop of a unit to the disruption budget, or returns false if the unit must stay.
 func (p *plan) spend(m *member) bool {
 	returns := m.waking || m.settling || (m.departure >= leaves && p.inRestart(m))
-	if m.busy || returns || (p.available(m) && p.spare <= 0) || (p.protectedInProof(m) && p.spare+p.proving <= 0) {
+	if m.busy || m.retained || returns || (p.available(m) && p.spare <= 0) || (p.protectedInProof(m) && p.spare+p.proving <= 0) {
 		m.spared = true
 		return false
 	}

@@ -40,7 +40,7 @@ func (p *plan) summarize() {
 	ready, abnormal := metav1.ConditionFalse, agentapi.Reconciling
 	reason, message := updated.Reason, updated.Message
 	switch {
-	case reason == agentapi.DeadlineExceeded, reason == agentapi.IndexesFailed, reason == agentapi.Canceled:
+	case reason == agentapi.DeadlineExceeded, reason == agentapi.Worse, reason == agentapi.IndexesFailed, reason == agentapi.Canceled:
 		abnormal = agentapi.Stalled
 	case failure != nil && reason != agentapi.Complete:
 		reason, message = failure.Reason, failure.Message

@@ -39,6 +39,10 @@ func (p *plan) whyRemoved(m *member) string {
 		return "its array no longer needs it"
 	case m.departure != stays:
 		return "its agent is being drained"
+	case m.casualty():
+		return "its agent has failed since it got a new template"
+	case !p.updated(m) && p.verdict == worse:
+		return "its set returns to the stable template"
 	case !p.updated(m):
 		return "its template is outdated"
 	case p.set.Spec.PerAgent:

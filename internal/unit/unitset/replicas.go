@@ -22,7 +22,11 @@ func (p *plan) planReplicas() {
 	kept = takeFirst(p.surplus(kept, limits), kept, p.stopSurplus)
 
 	away := count(kept, offline) + count(outgoing, offline)
+	allowed := limits.Unavailable - p.toleratedCasualties()
 	limits = p.withoutOffline(limits, away)
+	if p.toleratedCasualties() > 0 {
+		limits.Unavailable = max(0, min(limits.Unavailable, allowed))
+	}
 	p.target, p.tolerated = limits.Desired, limits.Unavailable
 	kept, outgoing = slices.DeleteFunc(kept, offline), slices.DeleteFunc(outgoing, offline)
 	slices.SortStableFunc(outgoing, byPreparation)
@@ -43,10 +47,15 @@ func (p *plan) planReplicas() {
 	p.handOver(limits, kept, slices.DeleteFunc(outgoing, removed))
 }
 
-// offlineUnits returns the test for the units that wait for a lost agent and keep their places. A casualty does not, and counts as a
-// successor that is unavailable. So do all updated units, if they would leave no place for one that is still available.
+// offlineUnits returns the test for the units that wait for a lost agent and keep their places. A casualty that halts the rollout
+// does not, and counts as a successor that is unavailable. So do all updated units, if they would leave no place for an available one.
 func (p *plan) offlineUnits() func(*member) bool {
-	lost := func(m *member) bool { return m.status.AgentLost && !m.casualty() }
+	lost := func(m *member) bool {
+		if m.casualty() {
+			return p.verdict != awaitsAgents && (m.status.AgentLost || (m.ready() && m.status.Agent == m.failedAgent))
+		}
+		return m.status.AgentLost
+	}
 	active := filter(p.members, (*member).active)
 	if count(active, lost) < p.status.DesiredReplicas || !slices.ContainsFunc(active, p.idle) {
 		return lost
@@ -80,13 +89,9 @@ func (p *plan) planWithoutSurge() {
 // divide returns the units that stay, and those that a rollout or a drain replaces. It stops those that a drain need not wait for, and
 // those that are in the way.
 func (p *plan) divide() (kept, outgoing []*member) {
-	// A drain needs the surge that a halted rollout has spent on units that are not available.
-	reclaim := p.halted && p.fallback().Hash != p.current.Hash &&
-		slices.ContainsFunc(p.members, func(m *member) bool { return m.departure >= leaves && p.idle(m) })
-	sleeper := p.blockedSleeper()
+	inWay, sleeper := p.inWayOfDrain(), p.blockedSleeper()
 	for _, m := range filter(p.members, (*member).active) {
-		dispensable := m.departure >= leaves && !p.available(m) || reclaim && p.updated(m) && !p.serves(m) ||
-			p.spreadsHarm(m) || p.mayBlock(m, sleeper)
+		dispensable := (m.departure >= leaves && !p.available(m)) || inWay(m) || p.spreadsHarm(m) || p.mayBlock(m, sleeper)
 		switch {
 		case dispensable && p.stop(m):
 		case m.departure != stays || p.outdated(m):
@@ -126,7 +131,7 @@ func (p *plan) withoutOffline(all rollout.Limits, offline int32) rollout.Limits 
 
 // stopSurplus is stop for a unit that needs no successor. It spares no waking or settling one, or one that serves would go instead.
 func (p *plan) stopSurplus(m *member) bool {
-	m.waking, m.settling = false, false
+	m.waking, m.settling, m.retained = false, false, false
 	return p.stop(m)
 }
 

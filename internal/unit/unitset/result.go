@@ -1,7 +1,6 @@
 package unitset
 
 import (
-	"fmt"
 	"reflect"
 	"slices"
 	"strings"
@@ -20,6 +19,7 @@ const (
 	resultPaused     = "Paused"
 	resultComplete   = "Complete"
 	resultStalled    = "Stalled"
+	resultWorse      = "Worse"
 	resultSuperseded = "Superseded"
 )
 
@@ -37,7 +37,7 @@ func (p *plan) recordResults() {
 		current.StartedAt = new(metav1.NewTime(p.now).Rfc3339Copy())
 	}
 	current.Result, current.Message = resultOf(s), ""
-	if current.Result == resultStalled {
+	if current.Result == resultStalled || current.Result == resultWorse {
 		current.Message = obstacleOf(s)
 	}
 	for _, m := range slices.Concat(p.members, p.successors) {
@@ -45,10 +45,13 @@ func (p *plan) recordResults() {
 	}
 }
 
-// keepResults restores the results that a client of an earlier release omits when it writes a status.
+// keepResults restores the results and the casualties that a client of an earlier release omits when it writes a status.
 func keepResults(obj, old kind.Instance) {
 	historyOf := func(set kind.Instance) reflect.Value {
 		return reflect.ValueOf(set).Elem().FieldByName("Status").FieldByName("History")
+	}
+	casualtiesOf := func(set kind.Instance) *[]agent.Casualty {
+		return fieldOf[[]agent.Casualty](set, "Status", "Casualties")
 	}
 	fields := []string{"StartedAt", "Result", "Message", "LastFailure", "LastFailureAt"}
 	hasResult := func(r reflect.Value) bool {
@@ -60,6 +63,7 @@ func keepResults(obj, old kind.Instance) {
 		if r := written.Index(i); hasResult(r) || !hasResult(was) || !r.FieldByName("Number").Equal(was.FieldByName("Number")) {
 			continue
 		}
+		*casualtiesOf(obj) = *casualtiesOf(old)
 		written.Set(reflect.AppendSlice(reflect.Zero(written.Type()), written)) // the client may share the slice
 		for _, name := range fields {
 			written.Index(i).FieldByName(name).Set(was.FieldByName(name))
@@ -75,7 +79,7 @@ func supersede(s *status) {
 		return
 	}
 	current.Message = obstacleOf(s)
-	if current.Result != resultStalled {
+	if current.Result != resultStalled && current.Result != resultWorse {
 		current.Result = resultSuperseded
 	}
 }
@@ -91,6 +95,8 @@ func resultOf(s *status) string {
 		return resultComplete
 	case succeeded && !replacing && s.UpdatedReplicas+s.OfflineReplicas >= s.Replicas:
 		return resultComplete
+	case isWorse(s.Conditions):
+		return resultWorse
 	case reason == agentapi.DeadlineExceeded:
 		return resultStalled
 	case reason == agentapi.Paused:
@@ -99,11 +105,20 @@ func resultOf(s *status) string {
 	return resultInProgress
 }
 
-// obstacleOf returns how far the current rollout has come, and what it waits for.
+func isWorse(conditions []metav1.Condition) bool {
+	c := meta.FindStatusCondition(conditions, agentapi.Updated)
+	return c != nil && c.Reason == agentapi.Worse
+}
+
+// obstacleOf returns how far the current rollout has come and what it waits for, or the evidence against its template.
 func obstacleOf(s *status) string {
-	var text string
+	reason, text := storedVerdict(s)
+	if reason == agentapi.Worse {
+		return text
+	}
+	text = ""
 	if c := meta.FindStatusCondition(s.Conditions, agentapi.Progressing); c != nil {
-		text = strings.TrimPrefix(c.Message, fmt.Sprintf("revision %d: ", s.Revision))
+		text = strings.TrimPrefix(c.Message, revisionPrefix(s))
 	}
 	if c := meta.FindStatusCondition(s.Conditions, agentapi.ReplicaFailure); c != nil {
 		text += "; " + c.Message

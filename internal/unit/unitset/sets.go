@@ -10,6 +10,7 @@ import (
 	"path"
 	"reflect"
 	"strconv"
+	"sync/atomic"
 
 	"k8s.io/apimachinery/pkg/labels"
 
@@ -42,7 +43,8 @@ type Config struct {
 type Sets struct {
 	cfg        Config
 	unitStatus func(unit any) *agent.UnitStatus
-	locks      [64]chan struct{} // by a hash of the set's key
+	locks      [64]chan struct{}          // by a hash of the set's key
+	reconciler atomic.Pointer[reconciler] // nil in a client
 }
 
 // New checks that the kinds belong together.

@@ -11,6 +11,7 @@ import (
 	"github.com/keelson-dev/keelson/agent"
 	"github.com/keelson-dev/keelson/apiserver/kind"
 	"github.com/keelson-dev/keelson/internal/agentapi"
+	"github.com/keelson-dev/keelson/internal/unit/evidence"
 	"github.com/keelson-dev/keelson/internal/unit/unitstate"
 	"github.com/keelson-dev/keelson/internal/unit/unitstatus"
 )
@@ -28,7 +29,8 @@ type snapshot struct {
 
 	// Only during a rollout.
 	health         map[string]health // of the agents that have or had its units
-	matchesNoAgent bool              // the template suits no agent, online or not
+	requests       evidence.Verdict
+	matchesNoAgent bool // the template suits no agent, online or not
 
 	mixedVersions bool // a member of the control plane would start a successor beside its predecessor
 
@@ -79,6 +81,7 @@ type member struct {
 	successor   *member // that waits for it
 	unproven    bool    // it is available only after a proof
 	failedAgent string  // see blame
+	retained    bool    // see retainUnits
 	excused     bool    // see plan.excused
 	waking      bool    // see markWaking
 	settling    bool    // see markSettling
@@ -114,23 +117,6 @@ func (m *member) terminating() bool { return m.deleted && unitstatus.Holds(m.sta
 
 func (m *member) ready() bool { return !m.deleted && !m.restarting && m.status.Available() }
 
-// untilAvailable returns how long a ready unit has yet to stay ready.
-func (s *snapshot) untilAvailable(m *member) time.Duration {
-	wait := seconds(s.set.Spec.MinReadySeconds)
-	if m.unproven && m.extended().Sleeps == 0 {
-		wait = proofPeriod(s.set)
-	}
-	if wait == 0 || unitstatus.ReadyAfterSleep(m.status) {
-		return 0
-	}
-	// A stored time is rounded down to a second.
-	return remaining(cmp.Or(m.status.AvailableAt, m.status.StartedAt), wait+time.Second, s.now)
-}
-
-func (s *snapshot) available(m *member) bool {
-	return m.ready() && s.untilAvailable(m) == 0 && !s.awaitsAgentOf(m)
-}
-
 // idle reports whether a unit could be given work.
 func (s *snapshot) idle(m *member) bool { return s.available(m) && !m.busy }
 
@@ -164,8 +150,12 @@ func (s *Sets) memberOf(unit kind.Instance) member {
 		suspended: needs.Suspended || unitstatus.Sleeps(s.unitStatus(unit)), spread: len(needs.Spread) > 0,
 		replaces: agentapi.PredecessorOf(unit.GetAnnotations()), canceled: needs.Canceled, ganged: needs.Gang != "",
 		gangSize: needs.GangSize, restartFrom: RestartDue(unit, s.unitStatus(unit), &needs),
-		proof: agentapi.ProofOf(unit), confirmed: agentapi.ProofOf(unit) > 0 && !unitstatus.Unproven(unit, s.unitStatus(unit)),
+		proof: agentapi.ProofOf(unit), confirmed: s.confirmed(unit),
 	}
+}
+
+func (s *Sets) confirmed(unit kind.Instance) bool {
+	return agentapi.ProofOf(unit) > 0 && !unitstatus.Unproven(unit, s.unitStatus(unit))
 }
 
 // recall is memberOf with what the controller has seen of the unit earlier.
@@ -204,48 +194,59 @@ func (r *reconciler) observe(obj kind.Instance, units []kind.Instance) (*snapsho
 		}
 		snap.members[i] = m
 	}
-	r.observeRollout(snap)
-	r.observeSites(snap)
+	goal := goalOf(set)
+	snap.requests = r.observeRequests(set, snap.now)
+	r.observeRollout(snap, goal)
+	r.observeSites(snap, goal)
 	r.observeDomains(snap)
 	if set.Spec.Ordered {
 		r.observeMembers(obj, snap)
 	}
 	if set.Spec.PerAgent {
 		snap.sharesData = r.sharesData(obj)
-		snap.machines, err = r.machines(set, snap.members)
+		snap.machines, err = r.machines(goal, snap.members)
 	}
 	return snap, err
 }
 
-// observeRollout adds what decides whether a new template may replace units.
-func (r *reconciler) observeRollout(snap *snapshot) {
-	set := snap.set
-	if set.Spec.Completions != nil {
+// observeRollout adds what decides whether the template of goal may replace units.
+func (r *reconciler) observeRollout(snap *snapshot, goal *set) {
+	rolling := mayRollOut(goal)
+	if goal.Spec.Completions != nil || (!rolling && goal.Status.DesiredReplicas != 1) {
 		return
 	}
-	rolling := set.Status.Progress != nil || set.Status.ObservedGeneration != set.Generation
-	if !rolling && set.Status.DesiredReplicas != 1 {
-		return
-	}
-	needs, err := r.templateNeeds(set) // the creation of a unit reports the error
+	needs, err := r.templateNeeds(goal) // the creation of a unit reports the error
 	if snap.exclusive = needs.Policy.OnLost == agent.Exclusive; !rolling {
 		return
 	}
 	snap.matchesNoAgent = err == nil && len(snap.members) > 0 && !r.anySuits(r.agents.List(), &needs)
+	r.observeHealth(snap)
+}
+
+// observeHealth adds what the agents of a set's units and casualties show.
+func (r *reconciler) observeHealth(snap *snapshot) {
 	snap.health = map[string]health{"": healthy}
 	stored, confirms := r.pool.StoresProofs != nil && r.pool.StoresProofs(), map[string]bool{}
 	observe := func(name string) {
 		if _, known := snap.health[name]; known {
 			return
 		}
-		snap.health[name] = absent
+		snap.health[name] = deleted
 		if obj, exists := r.agents.Get("", name); exists {
 			snap.health[name] = healthOf(obj)
 			confirms[name] = stored && agentapi.HasFeature(obj.GetAnnotations(), agentapi.ProofFeature)
+		} else if r.ephemerals.has(name) {
+			snap.health[name] = vanished
 		}
 	}
-	if set.Status.Progress != nil {
-		observe(set.Status.Progress.FailedAgent)
+	for _, c := range snap.set.Status.Casualties {
+		observe(c.Agent)
+		if c.Ephemeral && snap.health[c.Agent] == deleted {
+			snap.health[c.Agent] = vanished
+		}
+	}
+	if progress := snap.set.Status.Progress; progress != nil {
+		observe(progress.FailedAgent)
 	}
 	for _, m := range snap.members {
 		observe(m.status.Agent)

@@ -45,7 +45,7 @@ func (p *plan) count() {
 		}
 	}
 	s.Replicas, s.BusyReplicas = int32(len(active)+len(p.successors)), count(active, func(m *member) bool { return m.busy })
-	s.UpdatedReplicas, s.ReadyReplicas, s.AvailableReplicas = number(p.updated), number((*member).ready), number(p.available)
+	s.UpdatedReplicas, s.ReadyReplicas, s.AvailableReplicas = number(p.matchesSpec), number((*member).ready), number(p.available)
 	s.SleepingReplicas = number((*member).onCall)
 	for _, m := range filter(online, (*member).ready) {
 		p.wake(p.untilAvailable(m))
@@ -72,11 +72,17 @@ func (p *plan) report() {
 		p.setCondition(agentapi.Available, metav1.ConditionFalse, "MinimumReplicasUnavailable", message)
 	}
 
+	if p.verdict == worse {
+		p.reportWorse()
+		return
+	}
 	t := p.tally()
 	reason, progressing, updated := agentapi.RollingOut, metav1.ConditionTrue, metav1.ConditionFalse
 	switch {
 	case t.complete:
 		reason, updated = agentapi.RolloutComplete, metav1.ConditionTrue
+	case p.yields:
+		reason = agentapi.WaitingForDrain
 	case t.unreachable:
 		reason = agentapi.WaitingForAgents
 	case t.waiting:
@@ -93,12 +99,19 @@ func (p *plan) report() {
 		reason, progressing = agentapi.DeadlineExceeded, metav1.ConditionFalse
 	}
 	p.degraded = p.shortfall(&t)
-	message = fmt.Sprintf("revision %d: %s", s.Revision, p.describe(&t))
+	message = revisionPrefix(s) + p.describe(&t)
 	if updated == metav1.ConditionTrue && t.available+t.resting < p.target {
 		message = fmt.Sprintf("revision %d, which was complete: %s", s.Revision, p.describe(&t))
 	}
 	p.setCondition(agentapi.Progressing, progressing, reason, message)
 	p.setCondition(agentapi.Updated, updated, reason, message)
+}
+
+// reportWorse gives Progressing the only reason that halts a leader of an earlier release, and fails its command "rollout status".
+func (p *plan) reportWorse() {
+	message := revisionPrefix(&p.status) + p.describeWorse()
+	p.setCondition(agentapi.Progressing, metav1.ConditionFalse, agentapi.DeadlineExceeded, message)
+	p.setCondition(agentapi.Updated, metav1.ConditionFalse, agentapi.Worse, message)
 }
 
 // reasonWithoutOldUnits returns the reason for a set that has only units of its stable template, but too few or too many.
@@ -121,7 +134,7 @@ type tally struct {
 	failed                       []*member // units that wait to be replaced or restarted
 
 	complete    bool
-	harmed      bool // an agent has failed during a proof
+	harmed      bool // casualties take up the budget
 	unreachable bool // no agent could try the template
 	waiting     bool // nothing is left to do until an old unit is no longer busy
 }
@@ -149,7 +162,7 @@ func (p *plan) tally() (t tally) {
 			t.idle++
 		}
 	}
-	t.harmed = len(p.casualties) > 0 || p.failedAgent() != ""
+	t.harmed = p.verdict == awaitsAgents
 	settled := t.idle == 0 && !t.harmed && len(p.create) == 0 && !slices.ContainsFunc(p.remove, (*member).active)
 	done := settled && t.busy+t.lastIdle == 0 && t.available+t.resting+p.excused >= p.target && !p.unmatched() && !p.shrinking
 	t.unreachable = done && p.untried && (p.set.Spec.PerAgent || p.status.DesiredReplicas > 0) || p.awaitsAgent && !t.harmed
@@ -174,7 +187,8 @@ func (p *plan) trackProgress(t *tally) (overdue bool) {
 	everywhere := t.waiting || t.available+t.resting+t.busy+p.excused >= p.target || p.provenInUse()
 	proven := t.available+p.sleeping() > 0 && t.idle == 0 && !t.harmed && everywhere
 	if proven || !p.set.Spec.PerAgent && s.DesiredReplicas == 0 && s.Replicas == 0 {
-		s.Progress, s.StableRevision = nil, s.Revision
+		s.Progress, s.Casualties, s.StableRevision = nil, nil, s.Revision
+		meta.RemoveStatusCondition(&s.Conditions, agentapi.TemplateAccepted)
 		return false
 	}
 	switch {
@@ -183,10 +197,10 @@ func (p *plan) trackProgress(t *tally) (overdue bool) {
 		return false
 	case p.exceeded():
 		return true
-	case t.complete || t.waiting || t.unreachable:
+	case t.complete || t.waiting || t.unreachable || p.awaitsEnd:
 		s.Progress.Time = nil
 		return false
-	case s.Progress.Time == nil || t.available+t.resting > s.Progress.AvailableReplicas || s.Progress.Time.Sub(p.now) > maxSkew:
+	case s.Progress.Time == nil || p.drainEnded() || t.available+t.resting > s.Progress.AvailableReplicas || s.Progress.Time.Sub(p.now) > maxSkew:
 		s.Progress.AvailableReplicas = max(s.Progress.AvailableReplicas, t.available+t.resting)
 		s.Progress.Time = new(metav1.NewTime(p.now).Rfc3339Copy())
 	}
@@ -245,7 +259,7 @@ func (p *plan) describe(t *tally) string {
 	} else if at := slices.IndexFunc(p.ended, func(m *member) bool { return m.failed() && p.updated(m) }); at >= 0 && s.Progress != nil {
 		text += "; " + p.ended[at].describeFailure() // a halted rollout starts no further unit, and still tells why
 	}
-	return text + p.describeWait() + p.describeProof() + p.describeSpare() + describePreparation(p.successors)
+	return text + p.describeWait() + cmp.Or(p.describeVerdict(), p.describeProof()) + p.describeSpare() + describePreparation(p.successors)
 }
 
 // describeWait names a unit that finds no agent, is to restart, or whose wake-up postpones its removal, or returns "".

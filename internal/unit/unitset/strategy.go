@@ -88,12 +88,16 @@ func Columns() []kind.Column {
 		count("Available", "AvailableReplicas"),
 		count("Busy", "BusyReplicas"),
 		{Name: "Rollout", Cell: func(obj kind.Instance, _ time.Time) any {
-			c := meta.FindStatusCondition(*fieldOf[[]metav1.Condition](obj, "Status", "Conditions"), agentapi.Progressing)
+			conditions := *fieldOf[[]metav1.Condition](obj, "Status", "Conditions")
+			c := meta.FindStatusCondition(conditions, agentapi.Progressing)
 			if c == nil || c.ObservedGeneration != obj.GetGeneration() {
 				return "Pending"
 			}
 			if isArray(obj) {
 				return describeArray(obj, c.Reason)
+			}
+			if isWorse(conditions) {
+				return agentapi.Worse
 			}
 			if n := countOf(obj, "SleepingReplicas"); n > 0 {
 				return fmt.Sprintf("%s (%d asleep)", c.Reason, n)
@@ -113,6 +117,7 @@ func (s *Sets) validate(obj, old kind.Instance) field.ErrorList {
 	errs = append(errs, s.validateArray(now, old, path)...)
 	errs = append(errs, s.validateWholeGang(now, path)...)
 	errs = append(errs, validateSpare(now, old, path)...)
+	errs = append(errs, validateRuling(obj, old)...)
 	if n := now.Spec.Replicas; n != nil && *n > maxReplicas && (old == nil || *n > desiredOf(old)) { // a stored set may be larger
 		errs = append(errs, field.Invalid(path.Child("replicas"), *n, fmt.Sprintf("must be at most %d", maxReplicas)))
 	}

@@ -148,8 +148,8 @@ func describePreparation(successors []*member) string {
 	return ""
 }
 
-// observeSites tells the units of a snapshot whether their agents could prepare a unit of the current template.
-func (r *reconciler) observeSites(snap *snapshot) {
+// observeSites tells the units of a snapshot whether their agents could prepare a unit of the template of goal.
+func (r *reconciler) observeSites(snap *snapshot, goal *set) {
 	feature := agentapi.PrepareFeature(r.cfg.Units.String())
 	var needs *agent.Needs
 	sites := map[string]machine{}
@@ -163,7 +163,7 @@ func (r *reconciler) observeSites(snap *snapshot) {
 			continue
 		}
 		if needs == nil {
-			template, err := r.templateNeeds(snap.set)
+			template, err := r.templateNeeds(goal)
 			if err != nil || template.Suspended || template.Gang != "" { // the scheduler would not place such a unit, or not by itself
 				return
 			}

@@ -60,7 +60,7 @@ func (r *reconciler) setChanged(old, now kind.Instance) bool {
 func (r *reconciler) interestOf(obj kind.Instance) *interest {
 	i := &interest{}
 	if set, err := decode(obj); err == nil { // the reconcile reports both errors
-		i.needs, _ = r.templateNeeds(set)
+		i.needs, _ = r.templateNeeds(goalOf(set))
 		i.anyAgent = set.Status.DesiredReplicas == 0 && set.Status.Progress != nil && set.Status.StableRevision != 0
 	}
 	return i
@@ -135,6 +135,7 @@ func (r *reconciler) setPace(key controller.Key, next pace) {
 
 // agentChanged queues only the sets whose plans a change of an agent can affect.
 func (r *reconciler) agentChanged(old, now kind.Instance) {
+	r.ephemerals.note(old, now)
 	before, after := r.hostOf(old), r.hostOf(now)
 	if reflect.DeepEqual(before, after) {
 		return

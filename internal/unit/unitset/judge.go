@@ -1,0 +1,269 @@
+package unitset
+
+import (
+	"fmt"
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+
+	"k8s.io/apimachinery/pkg/api/meta"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	"k8s.io/apimachinery/pkg/util/validation/field"
+
+	"github.com/keelson-dev/keelson/apiserver/kind"
+	"github.com/keelson-dev/keelson/controller"
+	"github.com/keelson-dev/keelson/internal/agentapi"
+	"github.com/keelson-dev/keelson/internal/unit/evidence"
+)
+
+// verdict is how the template of a rollout compares with the stable one. It is asGood, worse, or not yet known for one of three reasons.
+type verdict int
+
+const (
+	asGood verdict = iota
+
+	// awaitsProof means that no updated unit serves. The limits of the rollout bound what the template can cost.
+	awaitsProof
+
+	// awaitsRequests means that requests will tell. No further old unit that serves is replaced meanwhile.
+	awaitsRequests
+
+	// awaitsAgents means that casualties take up the whole budget. The rollout is halted, and the set keeps its size with stable units.
+	awaitsAgents
+
+	// worse means that the template fails more requests. Its units give way to stable ones.
+	worse
+)
+
+// facts is all that judge goes by.
+type facts struct {
+	ruling   ruling
+	requests evidence.Answer
+	unheard  bool // the leader is so new that reports about the rollout may have yet to reach it
+
+	trusted bool // see plan.trusts
+	untried bool // see plan.untried
+
+	casualties, budget int32
+}
+
+// judge is asked at each plan of a rollout, so a template that has passed its proof can still be stopped.
+func judge(f facts) verdict {
+	byRequests := !f.ruling.overruled && !f.ruling.optedOut
+	switch {
+	case byRequests && (f.ruling.worse != "" || f.requests == evidence.Worse):
+		return worse
+	case f.casualties > 0 && f.casualties >= f.budget:
+		return awaitsAgents
+	case byRequests && !f.trusted && (f.requests == evidence.NotYetKnown || f.unheard):
+		return awaitsRequests
+	case f.untried:
+		return awaitsProof
+	}
+	return asGood
+}
+
+// ruling is what a set has stored about its current rollout. That is a condition and annotations, which members and clients of earlier
+// releases keep, unlike a field. Such a member also keeps the condition when it begins another rollout, so the message has the revision.
+type ruling struct {
+	worse               string // the evidence, if the template was found to be worse
+	overruled, optedOut bool
+}
+
+func revisionPrefix(s *status) string { return fmt.Sprintf("revision %d: ", s.Revision) }
+
+// rulingOf reads a set whose latest status, with its current template, is s.
+func rulingOf(set *set, s *status) ruling {
+	if s.Progress == nil {
+		return ruling{}
+	}
+	r := ruling{
+		overruled: set.Annotations[agentapi.ContinueAnnotation] == strconv.FormatInt(s.Revision, 10),
+		optedOut:  set.Annotations[agentapi.JudgeRequestsAnnotation] == "false",
+	}
+	switch reason, text := storedVerdict(s); {
+	case reason == agentapi.Overruled:
+		r.overruled = true
+	case reason == agentapi.Worse && !r.overruled && !r.optedOut:
+		r.worse = text
+	}
+	return r
+}
+
+// storedVerdict returns the reason and the evidence of the condition TemplateAccepted, if that is about the current revision.
+func storedVerdict(s *status) (reason, text string) {
+	c := meta.FindStatusCondition(s.Conditions, agentapi.TemplateAccepted)
+	if c == nil || !strings.HasPrefix(c.Message, revisionPrefix(s)) {
+		return "", ""
+	}
+	return c.Reason, strings.TrimPrefix(c.Message, revisionPrefix(s))
+}
+
+// goalOf returns a set with the template that its units are to get, which is the stable one if its own is worse.
+func goalOf(stored *set) *set {
+	if !meta.IsStatusConditionFalse(stored.Status.Conditions, agentapi.TemplateAccepted) {
+		return stored
+	}
+	s := recordRevision(stored)
+	if rulingOf(stored, &s).worse == "" {
+		return stored
+	}
+	goal := *stored
+	goal.Spec.Template = stableOf(&s).Template
+	return &goal
+}
+
+// judgeTemplate collects the facts, and tells the policies what follows from the verdict.
+func (p *plan) judgeTemplate() {
+	p.rememberProven()
+	if !p.hasPassed() && p.provenByWork() {
+		p.status.Progress.AvailableReplicas = 1
+	}
+	p.markUnproven()
+	p.findCasualties()
+	p.untried = p.status.Progress != nil && !slices.ContainsFunc(p.members, p.provesTemplate) && !p.createdSuspended()
+	p.ruling = rulingOf(p.set, &p.status)
+	p.verdict = judge(facts{
+		ruling: p.ruling, requests: p.requests.Answer, unheard: p.unheard(), trusted: p.trusts(p.current.Hash), untried: p.untried,
+		casualties: int32(len(p.status.Casualties)), budget: p.casualtyBudget(),
+	})
+	p.storeVerdict()
+	p.halted = p.set.Spec.Paused || p.exceeded() || p.verdict == awaitsAgents || p.verdict == worse
+	switch {
+	case p.ruling.worse != "": // no unit goes back before the verdict is stored
+		p.current, p.halted, p.untried = p.stable, false, false
+	case !p.halted:
+		p.yields = p.holdsUpDrain()
+		p.halted = p.yields
+	}
+}
+
+// matchesSpec is updated for the status, in which a worse template is still the current one.
+func (p *plan) matchesSpec(m *member) bool {
+	if p.ruling.worse == "" {
+		return p.updated(m)
+	}
+	return m.hash == p.status.History[len(p.status.History)-1].Hash
+}
+
+// unheard reports whether a rollout began under another leader, whose evidence is lost, and no report can have replaced that yet.
+func (p *plan) unheard() bool {
+	if p.status.Progress == nil || p.stable.Hash == p.current.Hash || !p.began().Before(p.started.Truncate(time.Second)) {
+		return false
+	}
+	left := evidence.ReportLag - p.now.Sub(p.started)
+	p.wake(left)
+	return left > 0
+}
+
+// storeVerdict maintains the condition TemplateAccepted, and Progress.FailedAgent, which also halts a leader of an earlier release.
+func (p *plan) storeVerdict() {
+	s := &p.status
+	stored, _ := storedVerdict(s)
+	switch {
+	case p.ruling.overruled:
+		p.resumes = p.resumes || stored != agentapi.Overruled
+		p.setCondition(agentapi.TemplateAccepted, metav1.ConditionTrue, agentapi.Overruled, revisionPrefix(s)+"it was told to continue")
+	case p.verdict != worse:
+		p.resumes = p.resumes || stored == agentapi.Worse
+		meta.RemoveStatusCondition(&s.Conditions, agentapi.TemplateAccepted)
+	case stored != agentapi.Worse:
+		p.setCondition(agentapi.TemplateAccepted, metav1.ConditionFalse, agentapi.Worse, revisionPrefix(s)+p.requests.Text)
+		s.History[len(s.History)-1].Proven = false
+	}
+	if s.Progress == nil {
+		return
+	}
+	s.Progress.FailedAgent = ""
+	if p.verdict == awaitsAgents && !p.set.Spec.Paused {
+		s.Progress.FailedAgent = s.Casualties[0].Agent
+	}
+	if p.resumes {
+		s.Progress.Time = nil
+	}
+}
+
+// retainUnits marks the units that the verdict keeps from being replaced. The set can still shrink, so it marks no more than it wants,
+// beginning with those that would be missed most.
+func (p *plan) retainUnits() {
+	var retains func(*member) bool
+	switch takesRequests := func(m *member) bool { return p.updated(m) && (m.ready() || m.asleep()) }; {
+	case p.ruling.worse != "":
+		retains = (*member).heldByData
+	case p.verdict == awaitsRequests && !p.halted && slices.ContainsFunc(p.members, takesRequests): // the first may need an old one's place
+		retains = p.up
+		p.wake(p.requests.Recheck)
+	default:
+		return
+	}
+	left := p.status.DesiredReplicas
+	for _, m := range slices.Backward(p.members) {
+		if left > 0 && m.active() && !p.updated(m) && m.departure < leaves && retains(m) {
+			m.retained = true
+			left--
+		}
+	}
+}
+
+// describeVerdict returns what holds the rollout, and the way out, or "". It has no number that changes with each report while the
+// rollout is under way, since each would be a write.
+func (p *plan) describeVerdict() string {
+	const overrule = `"rollout continue"`
+	retained := slices.ContainsFunc(p.members, func(m *member) bool { return m.retained })
+	switch {
+	case p.yields:
+		return "; it makes no progress, so a drain goes first, unless you run " + overrule
+	case p.verdict == awaitsRequests && p.exceeded() && p.requests.Text != "":
+		return fmt.Sprintf("; %s: to proceed without that evidence, run %s", p.requests.Text, overrule)
+	case p.verdict == awaitsRequests && retained && !p.untried:
+		return "; the old units stay until requests show that this template is as good, or you run " + overrule
+	}
+	return p.describeCasualties()
+}
+
+// describeWorse returns the message of a rollout whose template is worse.
+func (p *plan) describeWorse() string {
+	_, text := storedVerdict(&p.status)
+	text = fmt.Sprintf("%s, so it is worse than revision %d", text, p.stable.Number)
+	left := filter(p.members, func(m *member) bool { return m.active() && p.matchesSpec(m) })
+	if n := count(left, func(m *member) bool { return m.busy || m.heldByData() }); n > 0 {
+		text += fmt.Sprintf("; %d of its units stay because they are busy or have lasting data", n)
+	}
+	return text + `; change the template, run "rollout undo", or overrule this with "rollout continue"`
+}
+
+// observeRequests returns what the gateways have reported about a set's rollout.
+func (r *reconciler) observeRequests(set *set, now time.Time) evidence.Verdict {
+	key := r.evidenceKey(controller.Key{Namespace: set.Namespace, Name: set.Name})
+	if mayRollOut(set) {
+		s := recordRevision(set)
+		current, stable := &s.History[len(s.History)-1], stableOf(&s)
+		if s.Progress != nil && current.Hash != stable.Hash && rulingOf(set, &s) == (ruling{}) {
+			id := fmt.Sprint(set.UID, "/", s.Revision)
+			return r.pool.Evidence.Judge(key, evidence.Rollout{ID: id, Updated: current.Hash, Stable: stable.Hash}, now)
+		}
+	}
+	r.pool.Evidence.Forget(key)
+	return evidence.Verdict{}
+}
+
+func (r *reconciler) evidenceKey(key controller.Key) evidence.Key {
+	return evidence.Key{Kind: r.cfg.Units.GroupResource().String(), Namespace: key.Namespace, Name: key.Name}
+}
+
+// validateRuling checks the annotations that rulingOf reads, if a write changes them. old may be nil.
+func validateRuling(obj, old kind.Instance) (errs field.ErrorList) {
+	check := func(key, problem string, valid func(string) bool) {
+		value, found := obj.GetAnnotations()[key]
+		if found && !valid(value) && (old == nil || old.GetAnnotations()[key] != value) {
+			errs = append(errs, field.Invalid(field.NewPath("metadata", "annotations").Key(key), value, problem))
+		}
+	}
+	check(agentapi.JudgeRequestsAnnotation, `must be "true" or "false"`, func(v string) bool { return v == "true" || v == "false" })
+	check(agentapi.ContinueAnnotation, `must be the number of a revision, such as "3"`, func(v string) bool {
+		n, _ := strconv.ParseInt(v, 10, 64)
+		return n > 0 && strconv.FormatInt(n, 10) == v
+	})
+	return errs
+}
