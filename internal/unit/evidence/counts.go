@@ -1,8 +1,8 @@
 package evidence
 
 import (
-	"hash/crc32"
 	"math/bits"
+	"net/netip"
 )
 
 // clientGroups is how many groups the clients are hashed into, which bounds a report and keeps addresses out of it.
@@ -11,8 +11,23 @@ const clientGroups = 64
 // Client is the group of a client. It is the same at every gateway.
 type Client uint8
 
-// ClientAt returns the group of an address.
-func ClientAt(address []byte) Client { return Client(crc32.ChecksumIEEE(address) % clientGroups) }
+// ClientAt returns the group of an http.Request's RemoteAddr, which may lack the port. An IPv6 client can have a whole /64.
+func ClientAt(remote string) Client {
+	withPort, err := netip.ParseAddrPort(remote)
+	address := withPort.Addr()
+	if err != nil {
+		address, _ = netip.ParseAddr(remote) // all that have no address are one client
+	}
+	bytes := address.As16()
+	if !address.Unmap().Is4() {
+		clear(bytes[8:])
+	}
+	var hash uint
+	for _, b := range bytes {
+		hash = hash*31 + uint(b)
+	}
+	return Client(hash % clientGroups)
+}
 
 // Result is what has become of a request that a unit has received.
 type Result int

@@ -35,7 +35,7 @@ type SetReport struct {
 
 // Row has the requests for the units of one template.
 type Row struct {
-	// Template is the value of the units' revision label.
+	// Template is the value of the units' revision label. It is empty for failures that are no template's, such as a lost machine's.
 	Template string `json:"template"`
 
 	// Against is empty in the row that has all of them. Otherwise, the row repeats those that could as well have gone to that template.

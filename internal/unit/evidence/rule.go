@@ -40,10 +40,11 @@ const (
 	worseOdds       = 500
 	recentWorseOdds = 50_000
 
-	// A new template that has served nothing is waited for once the stable one has served enoughServed requests, until it has served none
-	// for quietTime.
-	enoughServed = 3
-	quietTime    = 2 * time.Minute
+	// A set that has just served busyPace requests has more that are yet to be reported.
+	busyPace = 3
+
+	// The traffic has stopped once the stable template has served nothing for maxQuiet, or for less if it never had much.
+	maxQuiet = 2 * time.Minute
 
 	// A rollout waits for a sample of what the set gets in about a second and a half, up to fullSample, for at most sampleTime. A template
 	// that fails one request in five fails two of those 99 times in 100.
@@ -106,8 +107,9 @@ func (f *facts) awaitsSample() bool {
 
 // awaitsService reports whether a template that has served nothing has to. If it has only failed, a pause in the traffic is no excuse.
 func (f *facts) awaitsService(many bool) bool {
-	stableServes := f.all.stable.Served >= enoughServed && (f.sinceStableServed < quietTime || f.drawn.doubtful(many))
-	return stableServes || f.pace >= enoughServed
+	served := time.Duration(min(f.all.stable.Served, 100))
+	stopped := f.sinceStableServed >= min(served*served*ReportLag, maxQuiet)
+	return f.pace >= busyPace || !stopped || (served > 0 && f.drawn.doubtful(many))
 }
 
 // worse reports whether the new template fails a clearly larger share. Among many clients, the others must bear out the worst one.
