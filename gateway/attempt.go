@@ -105,7 +105,7 @@ func (a *attempt) noteResponse(response *http.Response) {
 	a.reply = response
 	a.meter.respond()
 	if a.inSet.search != nil {
-		a.inSet.answered()
+		a.inSet.answered(response.StatusCode)
 	}
 }
 

@@ -2,6 +2,7 @@ package gateway
 
 import (
 	"cmp"
+	"crypto/rand"
 	"errors"
 	"fmt"
 	"net/http"
@@ -230,7 +231,7 @@ func New(c client.Client, units *kind.Kind, route Route, cfg Config) (*Gateway, 
 		endpoints: &endpoints{current: map[endpointKey]*endpoint{}},
 	}
 	g.views = &views{client: c, units: units, sets: cfg.Sets, status: status, log: cfg.Logger, watches: make(chan struct{}, maxWatches)}
-	g.reporter = &reporter{client: c, log: cfg.Logger}
+	g.reporter = &reporter{client: c, log: cfg.Logger, views: g.views, source: rand.Text()}
 	if g.metrics, err = registerMetrics(cfg.Metrics, units); err != nil {
 		return nil, err
 	}

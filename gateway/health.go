@@ -48,6 +48,8 @@ type sample struct {
 	answeredAt time.Time
 	late       bool // its response was slow, or is overdue
 	settled    bool // it has its result
+
+	counting
 }
 
 // health is what a gateway has seen of one unit. It does no I/O. The zero value has no evidence.
@@ -78,8 +80,9 @@ type suspicion struct {
 
 	trial             *sample // the latest, until it has passed or failed; may be nil
 	trialAt           time.Time
-	waitsSince        int // the set's number of requests at the latest bad result
-	passes            int // in a row
+	badSeenAt         time.Time // of the latest trial that has gone badly, unless the unit has restarted
+	waitsSince        int       // the set's number of requests at the latest bad result
+	passes            int       // in a row
 	trials, badTrials int
 	sentAtBadTrial    int // of the set's tally
 }
@@ -155,6 +158,6 @@ func (h *health) restart() {
 	h.recoveredAt, h.lateAt = h.issued, h.issued
 	h.streak, h.silent, h.watched = 0, false, nil
 	if h.suspect() {
-		h.trial, h.passes = nil, 1
+		h.trial, h.passes, h.badSeenAt = nil, 1, time.Time{}
 	}
 }

@@ -242,6 +242,9 @@ func (o *outliers) noteServed(h *health, s *sample) {
 	if !s.trial {
 		o.tally.good++
 	}
+	if s.onCredit { // a pass would begin a series of trials, whose failures no credit limits
+		return
+	}
 	if h.suspect() && s.number > h.badAt && (!s.trial || h.trial == s) {
 		h.passes++
 		h.trials++
@@ -269,6 +272,7 @@ func (o *outliers) noteBad(h *health, s *sample) {
 	if s.trial {
 		h.trials++
 		h.badTrials++
+		h.badSeenAt = h.trialAt
 		h.sentAtBadTrial = o.tally.sent
 	}
 }

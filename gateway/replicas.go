@@ -32,6 +32,7 @@ type replicas struct {
 	status     func(unit any) *agent.UnitStatus
 	all, ready []*replica // by name, so that all gateways wake and fill the same units
 	outliers   outliers
+	templates  templates
 	arrivals   int           // how often a unit has appeared, become ready or responded
 	intN       func(int) int // as rand.IntN
 }
@@ -50,6 +51,11 @@ type replica struct {
 	unstableUntil time.Time
 
 	health
+
+	template *template // as of the latest templates.group
+
+	unconfirmed unreported // see search.confirm
+	confirming  bool
 }
 
 type failedDial struct {
@@ -77,7 +83,7 @@ func (rs *replicas) replace(units []kind.Instance, since time.Time) {
 		}
 	}
 	slices.SortFunc(all, func(a, b *replica) int { return cmp.Compare(a.unit.GetName(), b.unit.GetName()) })
-	rs.all = all
+	rs.all, rs.templates.stale = all, true
 	rs.ready = slices.DeleteFunc(slices.Clone(all), func(r *replica) bool { return r.stage != ready })
 }
 
@@ -92,6 +98,7 @@ func (rs *replicas) apply(event client.Event, now time.Time) {
 	}
 	rs.all = place(rs.all, r, r.stage != ended)
 	rs.ready = place(rs.ready, r, r.stage == ready)
+	rs.templates.stale = true
 }
 
 // follow updates and returns the replica of a unit, which is new if the unit is.
@@ -163,6 +170,10 @@ func (rs *replicas) pickTrial(d *demand, requests *limit, now time.Time) *replic
 
 // pick returns the first ready unit that is below the concurrency, or else the least busy one, or nil.
 func (rs *replicas) pick(d *demand, requests *limit, now time.Time) (best *replica, hasCapacity bool) {
+	return rs.pickAmong(rs.ready, d, requests, now)
+}
+
+func (rs *replicas) pickAmong(units []*replica, d *demand, requests *limit, now time.Time) (best *replica, hasCapacity bool) {
 	load := func(r *replica) int {
 		if r.failure(d, now) != nil { // it is the last resort, since its kept connections may still work
 			return math.MaxInt
@@ -173,16 +184,16 @@ func (rs *replicas) pick(d *demand, requests *limit, now time.Time) (best *repli
 		}
 		return taken
 	}
-	n, first := len(rs.ready), 0
+	n, first := len(units), 0
 	if n > 1 && !d.fills { // the less busy of two also avoids a machine that has gone silent, long before that counts as lost
 		first = rs.intN(n)
-		if other := (first + 1 + rs.intN(n-1)) % n; load(rs.ready[other]) < load(rs.ready[first]) {
+		if other := (first + 1 + rs.intN(n-1)) % n; load(units[other]) < load(units[first]) {
 			first = other
 		}
 	}
 	least := 0
 	for i := range n {
-		r := rs.ready[(first+i)%n]
+		r := units[(first+i)%n]
 		switch current := load(r); {
 		case d.tried[r.unit.GetUID()] != nil:
 		case current < d.concurrency:

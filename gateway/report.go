@@ -2,6 +2,7 @@ package gateway
 
 import (
 	"context"
+	"encoding/json"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -12,6 +13,7 @@ import (
 	"github.com/keelson-dev/keelson/apiserver/client"
 	"github.com/keelson-dev/keelson/internal/agentapi/gatewayapi"
 	"github.com/keelson-dev/keelson/internal/conn/urgent"
+	"github.com/keelson-dev/keelson/internal/unit/evidence"
 )
 
 // rejectedReportPause follows a report that the user may not send, or that a member of an earlier release does not know.
@@ -22,15 +24,20 @@ const rejectedReportPause = time.Minute
 type reporter struct {
 	client client.Client
 	log    *zap.Logger
+	views  *views
+
+	source   string // see evidence.Report
+	sequence atomic.Uint64
 
 	scheduled atomic.Bool // a report is due
+	rejected  atomic.Bool // the latest one was, so comparing templates would serve no purpose
 
 	mu       sync.Mutex
 	cancel   func()    // stops the latest report; may be nil
 	resumeAt time.Time // see rejectedReportPause
 }
 
-// schedule follows each request for a set.
+// schedule precedes and follows each request for a set.
 func (r *reporter) schedule() {
 	if r.scheduled.Load() {
 		return
@@ -53,28 +60,53 @@ func (r *reporter) schedule() {
 	}
 }
 
-// collect returns what has happened since the last report.
-func (r *reporter) collect() *gatewayapi.Report { return &gatewayapi.Report{} }
+// collect returns what has happened since the last report, in as many reports as that takes.
+func (r *reporter) collect() (reports []*evidence.Report) {
+	const maxBytes = gatewayapi.MaxReportBytes - 1<<10
+	size := maxBytes
+	r.views.bySet.Range(func(_, found any) bool {
+		set, more := found.(*view).collect(time.Now())
+		if more {
+			r.schedule()
+		}
+		if len(set.Rows)+len(set.Avoided) == 0 {
+			return true
+		}
+		encoded, _ := json.Marshal(set) // never fails
+		if size += len(encoded) + 1; size > maxBytes {
+			size = len(encoded)
+			reports = append(reports, &evidence.Report{Source: r.source, Sequence: r.sequence.Add(1), Kind: r.views.units.String()})
+		}
+		last := reports[len(reports)-1]
+		last.Sets = append(last.Sets, set)
+		return true
+	})
+	return reports
+}
 
 func (r *reporter) send(ctx context.Context) {
 	r.mu.Lock()
 	paused := time.Now().Before(r.resumeAt)
 	r.scheduled.Store(false) // before collect, so that each request is in this report or schedules the next
 	r.mu.Unlock()
-	report := r.collect()
+	reports := r.collect()
 	if paused {
 		return
 	}
 	ctx, cancel := context.WithTimeout(ctx, gatewayapi.ReportInterval)
 	defer cancel()
-	err := gatewayapi.Send(ctx, r.client, report)
-	if err != nil {
-		r.log.Debug("cannot report to the control plane", zap.Error(err))
-	}
-	if isRejected(err) {
-		r.mu.Lock()
-		defer r.mu.Unlock()
-		r.resumeAt = time.Now().Add(rejectedReportPause)
+	for _, report := range reports {
+		err := gatewayapi.Send(ctx, r.client, &gatewayapi.Report{Requests: report})
+		r.rejected.Store(isRejected(err))
+		if isRejected(err) {
+			r.mu.Lock()
+			r.resumeAt = time.Now().Add(rejectedReportPause)
+			r.mu.Unlock()
+		}
+		if err != nil {
+			r.log.Debug("cannot report to the control plane", zap.Error(err))
+			return
+		}
 	}
 }
 

@@ -12,6 +12,7 @@ import (
 	"k8s.io/apimachinery/pkg/util/validation"
 
 	"github.com/keelson-dev/keelson/apiserver/kind"
+	"github.com/keelson-dev/keelson/internal/unit/evidence"
 )
 
 // maxAttempts is how many units a request tries without a pause.
@@ -23,6 +24,8 @@ type search struct {
 	gateway  *Gateway
 	view     *view
 	tenant   string
+	client   evidence.Client
+	received bool // by a unit
 	began    time.Time
 	attempts int
 	slow     bool // it has given up a dial
@@ -56,10 +59,20 @@ func (g *Gateway) serveSet(e *exchange) error {
 		wakeTime: g.cfg.WaitTimeout / 3,                                // which leaves a request the time to wake two more
 		holdTime: max(g.cfg.WaitTimeout/3, g.cfg.WaitTimeout-slowDial), // and the time for a dial
 	}
+	s.client = evidence.ClientAt(e.request.RemoteAddr)
+	g.reporter.schedule() // also for a request that never ends
 	s.review()
+	err := s.serve(e)
+	if err != nil && !s.received && e.request.Context().Err() == nil {
+		s.countRejection(err)
+	}
+	return err
+}
+
+func (s *search) serve(e *exchange) error {
 	for {
 		c := s.choose(time.Now())
-		e.meter.assign(t, s.exists)
+		e.meter.assign(&e.target, s.exists)
 		if c.unit == nil {
 			if e.showsStarting(c.err, s.began) {
 				return errStarting
@@ -71,6 +84,7 @@ func (g *Gateway) serveSet(e *exchange) error {
 			continue
 		}
 		a := s.try(e, c)
+		s.received = s.received || a.delivered()
 		if a.grantRepeat() {
 			s.previous = c.replica
 			continue
@@ -115,16 +129,23 @@ func (s *search) choose(now time.Time) choice {
 	if v.refreshLocked(now, refreshAfter) && now.Sub(v.currentAt) > staleAfter {
 		return choice{err: errNotListed, changed: v.changed}
 	}
+	templates := &v.replicas.templates
+	templates.group(&v.replicas)
+	compares := templates.mixed && !g.reporter.rejected.Load()
+	if compares {
+		if sleeper := templates.toWake(&v.replicas, &s.demand, now); sleeper != nil {
+			s.wakeLocked(sleeper, now)
+		}
+	}
 	if s.attempts == 0 {
 		if r := v.replicas.pickTrial(&s.demand, g.requests, now); r != nil && g.requests.units.take(r.unit.GetUID()) == nil {
-			return s.assignLocked(r, true, now)
+			return s.assignLocked(r, &sample{trial: true}, now)
 		}
 	}
 	r, hasCapacity := v.replicas.pick(&s.demand, g.requests, now)
 	if !hasCapacity {
 		for _, sleeper := range v.replicas.toWake(&s.demand, v.requests, now) {
-			sleeper.wokenAt = now
-			go s.wake(sleeper, sleeper.unit)
+			s.wakeLocked(sleeper, now)
 		}
 	}
 	if r != nil && !hasCapacity && s.waitsForSiblingLocked(r, now) && s.startWaitingLocked() == nil {
@@ -132,8 +153,12 @@ func (s *search) choose(now time.Time) choice {
 	}
 	var full error
 	if r != nil {
+		next := &sample{}
+		if compares && s.attempts == 0 { // a request that has failed before is no fair sample
+			r = templates.draw(&v.replicas, r, &s.demand, g.requests, next, now)
+		}
 		if full = g.requests.units.take(r.unit.GetUID()); full == nil {
-			return s.assignLocked(r, false, now)
+			return s.assignLocked(r, next, now)
 		}
 	}
 	err := s.explainLocked(full, now)
@@ -157,13 +182,14 @@ func (s *search) waitsForSiblingLocked(r *replica, now time.Time) bool {
 	return now.Sub(s.began) < limit && s.view.replicas.growing(&s.demand, now)
 }
 
-func (s *search) assignLocked(r *replica, trial bool, now time.Time) choice {
+func (s *search) assignLocked(r *replica, next *sample, now time.Time) choice {
 	if !s.slow {
 		s.arrivals = s.view.replicas.arrivals
 	}
-	c := choice{replica: r, unit: r.unit, sample: &sample{trial: trial}}
-	s.view.replicas.outliers.assign(&r.health, c.sample, now)
-	return c
+	next.search, next.replica = s, r
+	s.view.replicas.outliers.assign(&r.health, next, now)
+	s.view.results.begin(next)
+	return choice{replica: r, unit: r.unit, sample: next}
 }
 
 // explainLocked returns why the view has no unit for the request. Only a recent view can tell that waiting is useless.
@@ -241,15 +267,17 @@ func (s *search) noteFailure(c choice, err error) {
 	}
 }
 
+func (s *search) wakeLocked(r *replica, now time.Time) {
+	r.wokenAt = now
+	go s.wake(r, r.unit)
+}
+
 // wake dials a unit, which is the only way to wake it that the gateway's user is sure to have. The unit keeps waking without the dial.
 func (s *search) wake(r *replica, unit kind.Instance) {
 	v := s.view
 	ctx, cancel := context.WithTimeout(v.ctx, s.gateway.cfg.WaitTimeout)
 	defer cancel()
-	conn, err := s.gateway.open(ctx, unit, &Target{Namespace: v.set.Namespace, Set: v.set.Name, Port: s.port, Tenant: s.tenant}, nil)
-	if err == nil {
-		_ = conn.Close() // never fails
-	}
+	err := s.touch(ctx, unit)
 	v.update(func() {
 		if err != nil && ctx.Err() == nil && r.stage == asleep {
 			r.fail(err, s.port, time.Now())
@@ -258,4 +286,14 @@ func (s *search) wake(r *replica, unit kind.Instance) {
 			v.refreshLocked(time.Now(), 0)
 		}
 	})
+}
+
+// touch dials a unit without sending anything.
+func (s *search) touch(ctx context.Context, unit kind.Instance) error {
+	set := s.view.set
+	conn, err := s.gateway.open(ctx, unit, &Target{Namespace: set.Namespace, Set: set.Name, Port: s.port, Tenant: s.tenant}, nil)
+	if err == nil {
+		_ = conn.Close() // never fails
+	}
+	return err
 }

@@ -2,6 +2,7 @@ package gateway
 
 import (
 	"context"
+	"net/http"
 	"time"
 
 	"github.com/keelson-dev/keelson/internal/rungroup"
@@ -54,11 +55,12 @@ func (a *setAttempt) sent() {
 	v.replicas.outliers.sent(&a.replica.health, a.sample, now)
 }
 
-func (a *setAttempt) answered() {
+func (a *setAttempt) answered(code int) {
 	v, now := a.search.view, time.Now()
 	v.mu.Lock()
 	defer v.mu.Unlock()
 	v.replicas.noteReached(a.replica)
+	a.sample.answeredBadly = code >= http.StatusInternalServerError
 	v.replicas.outliers.answered(&a.replica.health, a.sample, now)
 }
 
@@ -67,4 +69,6 @@ func (a *setAttempt) ended(whole *attempt) {
 	v.mu.Lock()
 	defer v.mu.Unlock()
 	v.replicas.outliers.ended(&a.replica.health, a.sample, whole.outcome, whole.delivered(), now)
+	v.countLocked(whole, now)
+	a.search.confirmLocked(a.replica)
 }

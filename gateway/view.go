@@ -81,6 +81,7 @@ type view struct {
 
 	mu                sync.Mutex
 	replicas          replicas
+	results           results
 	requests, waiting int
 	usedAt            time.Time
 	closing           bool          // it is dropped with its last request

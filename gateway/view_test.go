@@ -18,6 +18,7 @@ import (
 	"github.com/keelson-dev/keelson/apiserver/client"
 	"github.com/keelson-dev/keelson/gateway"
 	"github.com/keelson-dev/keelson/internal/agentapi"
+	"github.com/keelson-dev/keelson/internal/agentapi/gatewayapi"
 )
 
 // observedClient counts a gateway's requests, and can fail them.
@@ -32,7 +33,9 @@ type observedClient struct {
 }
 
 func (c *observedClient) Do(ctx context.Context, r *client.Request) (*client.Response, error) {
-	c.requests.Add(1)
+	if !gatewayapi.IsReport(r) { // no request waits for one
+		c.requests.Add(1)
+	}
 	if err := c.failure.Load(); err != nil {
 		return nil, err
 	}

@@ -10,6 +10,7 @@ import (
 
 	"github.com/keelson-dev/keelson/apiserver/client"
 	"github.com/keelson-dev/keelson/apiserver/kind"
+	"github.com/keelson-dev/keelson/internal/unit/evidence"
 )
 
 const (
@@ -32,7 +33,8 @@ const (
 
 // Report is what a gateway tells the member that runs the controllers. It is not stored, and may be lost.
 type Report struct {
-	Presence Presence `json:"presence,omitzero"` // only from a gateway that has joined
+	Presence Presence         `json:"presence,omitzero"` // only from a gateway that has joined
+	Requests *evidence.Report `json:"requests,omitempty"`
 }
 
 // Presence is the state of a gateway's process.

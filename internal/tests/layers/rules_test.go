@@ -167,7 +167,7 @@ var rules = []rule{
 		"agent", "apiserver/authn", "apiserver/client", "apiserver/kind", "controller/certificate", "internal/agentapi",
 		"internal/cluster/agents/fleet", "controller",
 	}, "it knows no units"},
-	{"internal/agentapi/gatewayapi", []string{"apiserver/client", "apiserver/kind", "internal/conn/wellknown"},
+	{"internal/agentapi/gatewayapi", []string{"apiserver/client", "apiserver/kind", "internal/conn/wellknown", "internal/unit/evidence"},
 		"gateways, control planes and their command line all import it"},
 	{"internal/cluster/gateways", []string{
 		"apiserver/admission", "apiserver/authn", "apiserver/authz", "apiserver/client", "apiserver/kind", "controller",
@@ -245,6 +245,7 @@ var rules = []rule{
 	{"internal/adminapi/problems", []string{
 		"agent", "apiserver/client", "apiserver/kind", "controller", "store", "internal/adminapi", "internal/agentapi",
 		"internal/collection/shortlist", "internal/rungroup", "internal/unit/unitstate", "internal/unit/unitstatus",
+		"internal/unit/evidence",
 	}, "it judges values, also in the command line"},
 	{"internal/adminapi", []string{"internal/agentapi", "internal/conn/wellknown"},
 		"control planes and their command line both import these types"},
@@ -395,7 +396,7 @@ var rules = []rule{
 		"internal/conn/streamlimit", "internal/conn/streammemory", "internal/conn/urgent", "internal/conn/forwarding",
 		"agent", "apiserver/kind", "apiserver/client", "internal/agentapi", "internal/conn/duplex", "internal/rungroup",
 		"internal/unit/unitstate", "internal/collection/syncmap",
-		"internal/agentapi/gatewayapi", "internal/certs/certrotation", "internal/node/nodebootstrap",
+		"internal/agentapi/gatewayapi", "internal/certs/certrotation", "internal/node/nodebootstrap", "internal/unit/evidence",
 	}, "it runs on any machine, over any client"},
 	{"logging", nil, "an adapter between two loggers"},
 	{"runtime", []string{

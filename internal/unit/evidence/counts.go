@@ -1,6 +1,7 @@
 package evidence
 
 import (
+	"fmt"
 	"math/bits"
 	"net/netip"
 )
@@ -90,6 +91,18 @@ func (c Counts) Bad() int64 { return c.Failed + c.Hung }
 
 // Total returns the number of requests.
 func (c Counts) Total() int64 { return c.Served + c.Bad() }
+
+// Lately describes recent counts.
+func (c Counts) Lately() string {
+	return fmt.Sprintf("%d of %d requests failed in the last minute%s", c.Bad(), c.Total(), c.hungSuffix())
+}
+
+func (c Counts) hungSuffix() string {
+	if c.Hung == 0 {
+		return ""
+	}
+	return fmt.Sprintf(" (%d got no response in time)", c.Hung)
+}
 
 // worstClient returns the client with the most bad requests.
 func (c Counts) worstClient() (worst Client) {

@@ -17,6 +17,10 @@ const (
 	Worse
 )
 
+func (a Answer) String() string {
+	return [...]string{NoEvidence: "not judged by requests", NotYetKnown: "not yet proven", AsGood: "as good", Worse: "worse"}[a]
+}
+
 // Verdict is the judgment of a rollout by its requests.
 type Verdict struct {
 	Answer Answer
@@ -57,10 +61,7 @@ type comparison struct{ updated, stable Counts }
 
 func (c comparison) String() string {
 	text := fmt.Sprintf("%d of %d requests failed, against %d of %d", c.updated.Bad(), c.updated.Total(), c.stable.Bad(), c.stable.Total())
-	if c.updated.Hung > 0 {
-		text += fmt.Sprintf(" (%d got no response in time)", c.updated.Hung)
-	}
-	return text
+	return text + c.updated.hungSuffix()
 }
 
 // facts is all that the rule goes by.

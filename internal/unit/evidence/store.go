@@ -1,6 +1,7 @@
 package evidence
 
 import (
+	"fmt"
 	"maps"
 	"sync"
 	"time"
@@ -75,7 +76,9 @@ func (s *Store) Judge(key Key, rollout Rollout, now time.Time) Verdict {
 	if r.trial == nil || r.trial.Rollout != rollout {
 		r.trial = &trial{Rollout: rollout, began: now}
 	}
-	return r.trial.judge(r.traffic, now)
+	v := r.trial.judge(r.traffic, now)
+	r.trial.answer = v.Answer
+	return v
 }
 
 // Forget drops the evidence of a set's rollout, if it has any.
@@ -88,6 +91,28 @@ func (s *Store) Forget(key Key) {
 	if r := s.sets[key]; r != nil {
 		r.trial = nil
 	}
+}
+
+// Describe returns a line about the recent requests for a set, and one about its rollout. It omits those without evidence.
+func (s *Store) Describe(key Key, now time.Time) (lines []string) {
+	if s == nil {
+		return nil
+	}
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	r := s.sets[key]
+	if r == nil {
+		return nil
+	}
+	if recent := r.traffic.last(recentTime, now).sum(); recent.Total() > 0 {
+		lines = append(lines, recent.Lately())
+	}
+	if r.trial != nil {
+		if v := r.trial.judge(r.traffic, now); v.Text != "" {
+			lines = append(lines, fmt.Sprintf("the new template is %s: %s", v.Answer, v.Text))
+		}
+	}
+	return lines
 }
 
 // Add takes a valid report, unless it has had it or a later one. The caller has removed the sets for which the user may not speak.
@@ -160,5 +185,6 @@ func (r *record) add(set *SetReport, now time.Time) bool {
 	}
 	before := r.trial.answer
 	r.trial.add(set.Rows, now)
-	return r.trial.judge(r.traffic, now).Answer != before
+	r.trial.answer = r.trial.judge(r.traffic, now).Answer
+	return r.trial.answer != before
 }

@@ -19,7 +19,7 @@ type trial struct {
 	Rollout
 	began           time.Time
 	updated, stable arm
-	answer          Answer // the latest
+	answer          Answer // the latest that the controller has been given, or told of
 }
 
 // arm has the requests for one template of a trial.
@@ -82,6 +82,5 @@ func (t *trial) judge(traffic window, now time.Time) Verdict {
 	if v.Answer == NotYetKnown {
 		v.Recheck = time.Second
 	}
-	t.answer = v.Answer
 	return v
 }

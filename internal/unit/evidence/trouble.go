@@ -13,6 +13,9 @@ const (
 	failingShare = 0.05
 	leastSlices  = 3
 
+	// It has recovered early if none has failed for leastSlices, although missingBad would have at the recent rate.
+	missingBad = 8
+
 	// avoidedLife is how long a unit counts as avoided after the latest report that says so.
 	avoidedLife = 20 * time.Second
 )
@@ -44,7 +47,7 @@ func (s *Store) Troubles(now time.Time) map[Key]Trouble {
 	for key, r := range s.sets {
 		recent := r.traffic.last(recentTime, now)
 		r.noteAvoided(nil, now)
-		t := Trouble{Failing: failing(recent)}
+		t := Trouble{Failing: failing(recent) && !recovered(recent)}
 		for _, unit := range slices.Sorted(maps.Keys(r.avoided)) {
 			t.Avoided = append(t.Avoided, Avoided{Unit: unit, Reason: r.avoided[unit].reason})
 		}
@@ -74,6 +77,16 @@ func failing(recent window) bool {
 	}
 	bad := sum.Bad() - skipped
 	return bad >= leastBad && float64(bad) >= failingShare*float64(sum.Total()-skipped)
+}
+
+// recovered reports whether so many requests have just been served that the earlier failures must be over.
+func recovered(recent window) bool {
+	from := len(recent)
+	for from > 0 && recent[from-1].Bad() == 0 {
+		from--
+	}
+	all, clean := recent.sum(), recent[from:]
+	return len(clean) >= leastSlices && float64(clean.sum().Served)*float64(all.Bad()) >= missingBad*float64(all.Total())
 }
 
 func (r *record) noteAvoided(units []Avoided, now time.Time) {

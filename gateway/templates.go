@@ -1,0 +1,182 @@
+package gateway
+
+import (
+	"slices"
+	"time"
+
+	"github.com/keelson-dev/keelson/internal/agentapi"
+	"github.com/keelson-dev/keelson/internal/unit/unitstatus"
+)
+
+const (
+	// Without a Concurrency, a unit is drawn only while it has at most twice the requests of the usual choice and spreadSlack. The first
+	// unit of a large set would otherwise get half of its load.
+	spreadSlack = 4
+
+	// A template whose units are all suspects is still drawn, or the evidence against it would end where it begins. But it may fail only
+	// firstCredit of those requests, in the first graceTime, and then one for each creditEvery requests of the set. After maxSpent
+	// failures the control plane knows enough, and only the trials remain.
+	firstCredit = 12
+	graceTime   = 20 * time.Second
+	laterCredit = 2
+	creditEvery = 25
+	maxSpent    = 200
+
+	// maxUnserved is after how many failures a new template that has served nothing is left to sleep.
+	maxUnserved = 16
+)
+
+// template has the units of a set that share a revision label. A set has several during a rollout. A gateway does not know which is stable.
+type template struct {
+	hash            string
+	ready, sleeping []*replica
+	units           int       // at any stage
+	provingSince    time.Time // when its latest unit with a proof was created; zero if it has none
+
+	served, failed int // ever, at this gateway
+	unreported
+}
+
+// templates divides the requests of a set among its templates, so that their results can be compared. It does no I/O.
+type templates struct {
+	all     []*template
+	stale   bool      // a unit has changed since they were grouped
+	mixed   bool      // several have units
+	failing *template // has failed a request since another was last woken; may be nil
+
+	credit, spent int // in units of 1/creditEvery, and of requests
+	graceUntil    time.Time
+
+	candidates []*replica // a buffer of draw
+}
+
+// group follows the changes of the units.
+func (ts *templates) group(rs *replicas) {
+	if !ts.stale {
+		return
+	}
+	for _, t := range ts.all {
+		t.ready, t.sleeping, t.units, t.provingSince = nil, nil, 0, time.Time{}
+	}
+	for _, r := range rs.all {
+		t := ts.named(r.unit.GetLabels()[agentapi.RevisionLabel])
+		r.template = t
+		t.units++
+		if r.stage == ready {
+			t.ready = append(t.ready, r)
+		} else if r.stage == asleep && !unitstatus.Stranded(rs.status(r.unit)) {
+			t.sleeping = append(t.sleeping, r)
+		}
+		if created := r.unit.GetCreationTimestamp().Time; agentapi.ProofOf(r.unit) > 0 && created.After(t.provingSince) {
+			t.provingSince = created
+		}
+	}
+	ts.stale = false
+	ts.mixed = slices.ContainsFunc(ts.all, func(t *template) bool { return t.units > 0 && t.units < len(rs.all) })
+}
+
+// prune forgets the templates that have neither units nor requests. Their results have just been reported.
+func (ts *templates) prune(open []*sample) {
+	ts.all = slices.DeleteFunc(ts.all, func(t *template) bool {
+		return t.units == 0 && !slices.ContainsFunc(open, func(s *sample) bool { return s.replica.template == t })
+	})
+}
+
+func (ts *templates) named(hash string) *template {
+	if at := slices.IndexFunc(ts.all, func(t *template) bool { return t.hash == hash }); at >= 0 {
+		return ts.all[at]
+	}
+	t := &template{hash: hash}
+	ts.all = append(ts.all, t)
+	ts.credit, ts.spent, ts.graceUntil = firstCredit*creditEvery, 0, time.Time{}
+	return t
+}
+
+// draw returns a unit of a random template in place of the usual choice, and notes in s which other template had the same chance. What it
+// draws among depends only on earlier requests, so avoiding a unit favors neither.
+func (ts *templates) draw(rs *replicas, usual *replica, d *demand, requests *limit, s *sample, now time.Time) *replica {
+	ts.earn(now)
+	ts.candidates = append(ts.candidates[:0], usual)
+	usualLoad := requests.units.taken(usual.unit.GetUID())
+	for _, t := range ts.all {
+		if t == usual.template {
+			continue
+		}
+		r, _ := rs.pickAmong(t.ready, d, requests, now)
+		if r == nil || r.failure(d, now) != nil || now.Before(r.unstableUntil) {
+			continue
+		}
+		load := requests.units.taken(r.unit.GetUID())
+		fits := load < d.concurrency || load <= usualLoad
+		if risky(r, usual, d) {
+			fits = (fits || r.symptom == hangs) && ts.credit >= creditEvery && ts.spent < maxSpent
+		} else if !d.fills {
+			fits = fits && load <= 2*usualLoad+spreadSlack
+		}
+		if fits && load < requests.units.limit {
+			ts.candidates = append(ts.candidates, r)
+		}
+	}
+	n := len(ts.candidates)
+	if n == 1 {
+		return usual
+	}
+	at := rs.intN(n)
+	r := ts.candidates[at]
+	s.against, s.onCredit = ts.candidates[(at+1+rs.intN(n-1))%n].template, risky(r, usual, d)
+	if s.onCredit {
+		ts.spend(now)
+	}
+	return r
+}
+
+// risky reports whether a request is less likely to be served by r than by the usual choice. Without a Concurrency, a unit that has fallen
+// silent gets too few requests to become a suspect.
+func risky(r, usual *replica, d *demand) bool {
+	doubted := func(r *replica) bool { return r.suspect() || (r.silent && !d.fills) }
+	return doubted(r) && !doubted(usual)
+}
+
+func (ts *templates) earn(now time.Time) {
+	most := firstCredit
+	if !ts.graceUntil.IsZero() && now.After(ts.graceUntil) {
+		most = laterCredit
+	}
+	ts.credit = min(ts.credit+1, most*creditEvery)
+}
+
+// spend takes the credit in advance, since a request that hangs shows that late.
+func (ts *templates) spend(now time.Time) {
+	if ts.graceUntil.IsZero() {
+		ts.graceUntil = now.Add(graceTime)
+	}
+	ts.credit -= creditEvery
+	ts.spent++
+}
+
+func (ts *templates) refund() {
+	ts.credit += creditEvery
+	ts.spent--
+}
+
+// toWake returns a sleeping unit without which the templates cannot be compared, or nil. That is one of any other template once a template
+// has failed a request, and one of a new template that has yet to serve.
+func (ts *templates) toWake(rs *replicas, d *demand, now time.Time) *replica {
+	newest := slices.MaxFunc(ts.all, func(a, b *template) int { return a.provingSince.Compare(b.provingSince) })
+	for _, t := range ts.all {
+		untested := t == newest && !t.provingSince.IsZero() && t.served == 0
+		if len(rs.ready) == 0 { // the request itself would go to it
+			untested = untested && t.failed == 0
+		}
+		needed := (ts.failing != nil && ts.failing != t) || (untested && t.failed < maxUnserved)
+		if len(t.ready) > 0 || !needed {
+			continue
+		}
+		waking := slices.ContainsFunc(rs.all, func(r *replica) bool { return r.template == t && r.waking(d, now) })
+		if at := slices.IndexFunc(t.sleeping, func(r *replica) bool { return r.failure(d, now) == nil }); at >= 0 && !waking {
+			return t.sleeping[at]
+		}
+	}
+	ts.failing = nil
+	return nil
+}

@@ -1,0 +1,196 @@
+package gateway_test
+
+import (
+	"context"
+	"encoding/json"
+	"io"
+	"math/rand/v2"
+	"net/http"
+	"sync"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/require"
+	apierrors "k8s.io/apimachinery/pkg/api/errors"
+	"k8s.io/apimachinery/pkg/util/intstr"
+
+	"github.com/keelson-dev/keelson/agent"
+	"github.com/keelson-dev/keelson/apiserver/client"
+	"github.com/keelson-dev/keelson/controller/controllertest/agenttest"
+	"github.com/keelson-dev/keelson/gateway"
+	"github.com/keelson-dev/keelson/internal/agentapi/gatewayapi"
+	"github.com/keelson-dev/keelson/internal/tests/testenv"
+	"github.com/keelson-dev/keelson/internal/unit/evidence"
+)
+
+// canary is a rollout of the set pool that stays at its first unit. It takes the gateway's reports in place of the control plane.
+type canary struct {
+	client.Client
+	s       *service
+	front   *front
+	store   evidence.Store
+	rollout evidence.Rollout
+
+	rejects         atomic.Bool
+	updated, stable atomic.Int32 // the requests that they have received
+}
+
+// startCanary returns once the new unit is ready. It runs on the machine b, and serves with updated.
+func (s *service) startCanary(spec appSpec, updated http.HandlerFunc) (*canary, *agenttest.Agent) {
+	c := &canary{Client: s.self.Client(), s: s}
+	s.handler = func(w http.ResponseWriter, r *http.Request) {
+		if unit, err := s.apps().Get(r.Context(), "default", w.Header().Get("Unit"), client.Cached()); err == nil && unit.Spec.StopsIn > 0 {
+			c.updated.Add(1)
+			updated(w, r)
+			return
+		}
+		c.stable.Add(1)
+		time.Sleep(usualTime)
+		endCall(w, "0")
+	}
+	s.startSet(4, spec)
+	b := s.addMachine("b")
+	sets := client.For(s.Client(), appSets)
+	_, err := sets.Mutate(s.t.Context(), "default", "pool", func(set *agent.Set[appSpec]) error {
+		set.Spec.Template.Spec.StopsIn, set.Spec.Template.Spec.Needs.Agent, set.Spec.MinReadySeconds = time.Millisecond, "b", 500
+		set.Spec.MaxUnavailable = new(intstr.FromInt32(0))
+		return nil
+	})
+	require.NoError(s.t, err)
+	s.Advance(spec.Needs.SleepAfter + 3*time.Second)
+	set, err := sets.Get(s.t.Context(), "default", "pool")
+	require.NoError(s.t, err)
+	c.rollout = evidence.Rollout{Stable: set.Status.History[0].Hash, Updated: set.Status.History[1].Hash}
+	require.Equal(s.t, evidence.NoEvidence, c.verdict().Answer)
+	c.front = s.frontWith(c, s.route, gateway.Config{})
+	return c, b
+}
+
+func (c *canary) Do(ctx context.Context, req *client.Request) (*client.Response, error) {
+	if !gatewayapi.IsReport(req) {
+		return c.Client.Do(ctx, req)
+	}
+	if c.rejects.Load() {
+		return nil, apierrors.NewNotFound(req.Kind.GroupResource(), req.Name)
+	}
+	var report gatewayapi.Report
+	require.NoError(c.s.t, json.Unmarshal(req.Call.Body, &report))
+	require.NoError(c.s.t, report.Requests.Validate())
+	c.store.Add("gateway", report.Requests, time.Now())
+	return &client.Response{}, nil
+}
+
+func (c *canary) verdict() evidence.Verdict {
+	return c.store.Judge(evidence.Key{Kind: apps.Kind().String(), Namespace: "default", Name: "pool"}, c.rollout, time.Now())
+}
+
+func (c *canary) requireAnswer(want evidence.Answer) {
+	c.s.t.Helper()
+	v := c.verdict()
+	require.Equal(c.s.t, want, v.Answer, "%s: %s", v.Answer, v.Text)
+}
+
+func serveCall(w http.ResponseWriter, _ *http.Request) {
+	time.Sleep(usualTime)
+	endCall(w, "0")
+}
+
+func unavailableCall(w http.ResponseWriter, _ *http.Request) { endCall(w, "14") }
+
+func hangCall(_ http.ResponseWriter, r *http.Request) {
+	_, _ = io.Copy(io.Discard, r.Body)
+	<-r.Context().Done()
+}
+
+func TestEachTemplateGetsHalfOfTheRequests(t *testing.T) {
+	inService(t, func(t *testing.T, s *service) {
+		c, _ := s.startCanary(serving(0), serveCall)
+		c.front.load("pool?concurrency=10", 20*time.Second)
+		require.InDelta(t, 100, c.updated.Load(), 45)
+		c.requireAnswer(evidence.AsGood)
+
+		c.rejects.Store(true) // as a released member does, so units are filled in order
+		c.front.load("pool?concurrency=10", 6*time.Second)
+		c.updated.Store(0)
+		c.front.load("pool?concurrency=10", 3*time.Second)
+		require.Contains(t, []int32{0, 30}, c.updated.Load())
+	})
+}
+
+func TestABadTemplateIsFoundWorseAndThenAvoided(t *testing.T) {
+	testenv.Long(t)
+	for name, misbehave := range map[string]http.HandlerFunc{
+		"fails":  unavailableCall,
+		"hangs":  hangCall,
+		"aborts": func(http.ResponseWriter, *http.Request) { panic(http.ErrAbortHandler) },
+		"fails half": func(w http.ResponseWriter, r *http.Request) {
+			if rand.IntN(2) == 0 {
+				unavailableCall(w, r)
+			} else {
+				serveCall(w, r)
+			}
+		},
+	} {
+		for target, sleepAfter := range map[string]time.Duration{"pool?h2": 0, "pool?concurrency=10": 18 * time.Second} {
+			t.Run(name+" "+target, func(t *testing.T) {
+				inService(t, func(t *testing.T, s *service) {
+					c, _ := s.startCanary(serving(sleepAfter), misbehave)
+					c.front.load(target, 30*time.Second)
+					c.requireAnswer(evidence.Worse)
+					served, _ := c.front.load(target, 10*time.Second)
+					require.LessOrEqual(t, served[""], 10, "of 100")
+				})
+			})
+		}
+	}
+}
+
+func TestRequestsThatNeverEndCountAsHung(t *testing.T) {
+	testenv.Long(t)
+	inService(t, func(t *testing.T, s *service) {
+		c, _ := s.startCanary(serving(0), hangCall)
+		var calls sync.WaitGroup
+		defer calls.Wait()
+		for range 100 {
+			calls.Go(func() { c.front.call("pool", time.Minute) })
+			time.Sleep(100 * time.Millisecond)
+		}
+		c.requireAnswer(evidence.NotYetKnown)
+		time.Sleep(25 * time.Second)
+		c.requireAnswer(evidence.Worse)
+		require.Contains(t, c.verdict().Text, "got no response in time")
+	})
+}
+
+func TestStreamsCountAsServed(t *testing.T) {
+	inService(t, func(t *testing.T, s *service) {
+		c, _ := s.startCanary(serving(0), func(w http.ResponseWriter, r *http.Request) {
+			_ = http.NewResponseController(w).Flush()
+			hangCall(w, r)
+		})
+		var calls sync.WaitGroup
+		defer calls.Wait()
+		for range 40 {
+			calls.Go(func() { c.front.call("pool?h2&concurrency=100", 20*time.Second) })
+		}
+		time.Sleep(15 * time.Second)
+		c.requireAnswer(evidence.AsGood)
+	})
+}
+
+func TestASilentMachineDoesNotCountAgainstItsTemplate(t *testing.T) {
+	testenv.Long(t)
+	inService(t, func(t *testing.T, s *service) {
+		c, machine := s.startCanary(serving(0), func(w http.ResponseWriter, _ *http.Request) {
+			time.Sleep(4 * time.Second)
+			endCall(w, "0")
+		})
+		time.AfterFunc(3*time.Second, machine.Cut)
+		served, _ := c.front.load("pool?h2&concurrency=100", 5*time.Second)
+		require.Positive(t, served[""])
+		c.front.load("pool?h2&concurrency=100", 30*time.Second)
+		require.NotContains(t, c.verdict().Text, "failed")
+		machine.Heal()
+	})
+}
