@@ -22,6 +22,7 @@ const (
 type why struct {
 	Attempts  []attempt
 	Placement *placement
+	Requests  []string
 	Note      string // why there is no report
 }
 
@@ -67,6 +68,7 @@ func (v *viewer) why(ctx context.Context, p *page, o *objectPage) (w why) {
 	case e.Placement != nil:
 		w.Placement = v.placement(p, e.Placement)
 	}
+	w.Requests = e.Requests
 	for _, a := range e.Attempts {
 		if hasNews := a.Error != "" || a.Message != "" || a.Pending; hasNews && len(w.Attempts) < maxAttempts {
 			w.Attempts = append(w.Attempts, v.attempt(ctx, p, o, a))

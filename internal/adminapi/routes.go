@@ -101,6 +101,9 @@ type Explanation struct {
 	LastFailure string     `json:"lastFailure,omitempty"` // of a unit
 	Problems    []Problem  `json:"problems,omitempty"`    // the current ones, and then those that have ended
 
+	// Requests has what gateways have reported about a set: a line about the last minute, and one about its rollout.
+	Requests []string `json:"requests,omitempty"`
+
 	// Attempts has the parts of each line of Controllers. Earlier releases omit it.
 	Attempts []Attempt `json:"attempts,omitempty"`
 

@@ -69,6 +69,7 @@ func (c *Core) serveExplanation(_ http.ResponseWriter, r *http.Request, user aut
 		return nil, err
 	}
 	e := adminapi.Explanation{Controllers: []string{}, Placement: whole.Placement, LastFailure: c.agents.LastFailure(k, obj)}
+	e.Requests = whole.Requests
 	e.Problems = c.newViewer(user).redact(ctx, append(list.Current, list.Ended...))
 	for i, a := range whole.Attempts {
 		if c.mayRead(ctx, user, a, q.Object) {
@@ -103,6 +104,7 @@ func (c *Core) explanation(ctx context.Context, q explainQuery) (e adminapi.Expl
 		return e, err
 	}
 	e.Placement = c.placement(ctx, k, obj, q)
+	e.Requests = c.explainRequests(q.Object)
 	for _, a := range attempts {
 		isQuiet := a.Message == "" && a.Err == "" && a.Running.IsZero()
 		if e.Placement != nil && (a.Controller == "scheduler" || isQuiet) {

@@ -76,6 +76,9 @@ func (c *Core) acceptReport(ctx context.Context, user authn.User, body []byte) e
 	}
 	ctx, cancel := context.WithTimeout(ctx, forwardTimeout)
 	defer cancel()
+	if err := c.admitRequests(ctx, user, received.Report.Requests); err != nil {
+		return apierrors.NewBadRequest("the report: " + err.Error())
+	}
 	_, err := fromLeader(ctx, c, gatewayPath, received, c.receiveReport)
 	switch {
 	case errors.Is(err, errNoList):
@@ -91,6 +94,9 @@ func (c *Core) receiveReport(ctx context.Context, r gateways.Received) (struct{}
 	monitor := c.term.Load().gateways
 	if monitor == nil {
 		return struct{}{}, errors.New("this control plane has no Agents")
+	}
+	if r.Report.Requests != nil {
+		c.agents.Evidence.Add(r.User, r.Report.Requests, time.Now())
 	}
 	return struct{}{}, monitor.Receive(ctx, r)
 }

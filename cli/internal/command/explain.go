@@ -82,6 +82,9 @@ func printExplanation(w io.Writer, e *adminapi.Explanation) {
 	if e.LastFailure != "" {
 		fmt.Fprintf(w, "Last failure: %s\nFor its output, use logs --previous.\n", printable(e.LastFailure))
 	}
+	for _, line := range e.Requests {
+		fmt.Fprintln(w, "Requests:", printable(line))
+	}
 	for _, line := range e.Controllers {
 		fmt.Fprintln(w, printable(line))
 	}

@@ -44,6 +44,8 @@ const (
 
 	SetUnavailable  = "SetUnavailable"
 	SetNotReady     = "SetNotReady"
+	RequestsFailing = "RequestsFailing"
+	UnitAvoided     = "UnitAvoided"
 	CrashLoop       = "CrashLoop"
 	StartFailing    = "StartFailing"
 	NeedsWithheld   = "NeedsWithheld"
@@ -115,6 +117,8 @@ var causes = map[string]cause{
 
 	SetUnavailable:  failure(`run "explain" for the set, and "logs" for its units`),
 	SetNotReady:     warning(`run "rollout status" for the set`),
+	RequestsFailing: warning(`read "logs" of the set's units, and repair what they depend on; if a rollout has caused it, run "rollout undo"`),
+	UnitAvoided:     warning(`read "logs" of the unit, and delete it: its set creates another`),
 	CrashLoop:       warning(`read the output of the failed run with "logs --previous", and correct the spec or what it depends on`),
 	StartFailing:    warning("correct the spec, or provide what the error names; the start is retried"),
 	NeedsWithheld:   warning("upgrade the members, and then the unit's agent, or deploy a release that does not declare these needs"),

@@ -9,6 +9,7 @@ import (
 	"github.com/keelson-dev/keelson/agent"
 	"github.com/keelson-dev/keelson/controller"
 	"github.com/keelson-dev/keelson/internal/adminapi"
+	"github.com/keelson-dev/keelson/internal/unit/evidence"
 )
 
 // ElectionTime is longer than the members need to replace a leader that has frozen.
@@ -33,8 +34,9 @@ type Facts struct {
 
 	Enrollments []agent.HeldEnrollment
 	Troubles    []controller.Trouble
-	Leader      string                            // the member that has those; empty for a single control plane
-	Withheld    map[adminapi.ProblemObject]string // which needs a unit does without, and why
+	Leader      string                                      // the member that has those; empty for a single control plane
+	Withheld    map[adminapi.ProblemObject]string           // which needs a unit does without, and why
+	Requests    map[adminapi.ProblemObject]evidence.Trouble // by set
 }
 
 // Report is what only a member itself knows. Members of different releases exchange it.
@@ -97,6 +99,9 @@ func judgeFacts(f *Facts, now time.Time) []finding {
 	for unit, why := range f.Withheld {
 		entry := fmt.Sprintf("%s (%s)", describe(unit), why)
 		all = append(all, found(NeedsWithheld, unit, why).listed("units on outdated agents", entry))
+	}
+	for set, trouble := range f.Requests {
+		all = append(all, judgeRequests(set, trouble)...)
 	}
 	return all
 }

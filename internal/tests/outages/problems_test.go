@@ -55,6 +55,8 @@ var remedies = []struct {
 	{cause: problems.EnrollmentHeld, quote: "approve", provoke: holdEnrollment},
 	{cause: problems.SetUnavailable, quote: `"logs" for its units`, provoke: breakServingSet},
 	{cause: problems.SetNotReady, quote: `"rollout status"`, provoke: breakServingSet},
+	{cause: problems.RequestsFailing, quote: "repair what they depend on", provoke: failRequests},
+	{cause: problems.UnitAvoided, quote: "delete it", provoke: hangReplica},
 	{cause: problems.CrashLoop, quote: "correct the spec or what it depends on", provoke: crashUnit},
 	{cause: problems.StartFailing, quote: "provide what the error names", provoke: failPreparation},
 	{cause: problems.NeedsWithheld, quote: "and then the unit's agent", provoke: outdateAgent},

@@ -1,0 +1,169 @@
+package outages
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"net/http"
+	"net/http/httptest"
+	"sync"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/require"
+	apierrors "k8s.io/apimachinery/pkg/api/errors"
+
+	"github.com/keelson-dev/keelson/agent"
+	"github.com/keelson-dev/keelson/apiserver/authn"
+	"github.com/keelson-dev/keelson/apiserver/authz"
+	"github.com/keelson-dev/keelson/apiserver/client"
+	"github.com/keelson-dev/keelson/controller/controllertest/agenttest"
+	"github.com/keelson-dev/keelson/gateway"
+	"github.com/keelson-dev/keelson/internal/adminapi"
+	"github.com/keelson-dev/keelson/internal/adminapi/problems"
+	"github.com/keelson-dev/keelson/internal/agentapi/gatewayapi"
+	"github.com/keelson-dev/keelson/internal/conn/duplex"
+	"github.com/keelson-dev/keelson/internal/rungroup"
+	"github.com/keelson-dev/keelson/internal/tests/testenv"
+	"github.com/keelson-dev/keelson/internal/unit/evidence"
+)
+
+// webHandler serves a request at a unit.
+type webHandler func(unit string, w http.ResponseWriter, r *http.Request)
+
+// serveWeb starts the set web. Ten clients send it five requests a second, and each waits for as long as patience returns.
+func (s *scene) serveWeb(handle webHandler, patience func(request int) time.Duration) {
+	cfg := platformAgent("a")
+	cfg.Runners = []agent.AnyRunner{agent.Runner[*app]{Kind: apps, Run: func(_ context.Context, t *agent.Task[*app]) error {
+		l, err := t.Listen("http")
+		if err != nil {
+			return err
+		}
+		server := &http.Server{Handler: http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) { handle(t.Unit.Name, w, r) })}
+		return errors.Join(server.Serve(l), server.Close())
+	}}}
+	s.startFleet(cfg)
+	s.applySet(func(spec *setSpec) {
+		spec.Replicas, spec.Template.Spec.Ports = new(int32(3)), []agent.Port{{Name: "http"}}
+	})
+	time.Sleep(5 * time.Second)
+	g, err := gateway.New(s.client(), apps.Kind(), func(*http.Request) (gateway.Target, error) {
+		return gateway.Target{Namespace: "default", Set: "web", Port: "http"}, nil
+	}, gateway.Config{})
+	s.must(err)
+	var clients sync.WaitGroup
+	clients.Go(func() {
+		for n := 0; rungroup.Sleep(s.t.Context(), 200*time.Millisecond); n++ {
+			clients.Go(func() {
+				ctx, cancel := context.WithTimeout(s.t.Context(), patience(n))
+				defer cancel()
+				r := httptest.NewRequestWithContext(ctx, http.MethodGet, fmt.Sprint("/?n=", n%10), nil)
+				r.RemoteAddr = fmt.Sprintf("192.0.2.%d:1", n%10)
+				g.ServeHTTP(httptest.NewRecorder(), r)
+			})
+		}
+	})
+	s.t.Cleanup(func() {
+		clients.Wait()
+		s.must(g.Close())
+	})
+}
+
+func impatient(int) time.Duration { return 3 * time.Second }
+
+func failRequests(s *scene) func() {
+	var repaired atomic.Bool
+	s.serveWeb(func(_ string, w http.ResponseWriter, _ *http.Request) {
+		if !repaired.Load() {
+			w.WriteHeader(http.StatusInternalServerError)
+		}
+	}, impatient)
+	return func() { repaired.Store(true) }
+}
+
+func hangReplica(s *scene) func() {
+	var victim atomic.Value
+	s.serveWeb(func(unit string, _ http.ResponseWriter, r *http.Request) {
+		if victim.CompareAndSwap(nil, unit); victim.Load() == unit {
+			<-r.Context().Done()
+		}
+	}, impatient)
+	return func() {
+		name := victim.Load().(string)
+		require.Equal(s.t, "gateways avoid its unit "+name+": it does not respond", s.awaitProblem(problems.UnitAvoided).Message)
+		s.must(client.For(s.client(), apps).Delete(s.t.Context(), "default", name))
+	}
+}
+
+func (s *scene) explainRequests(namespace string) []string {
+	var e adminapi.Explanation
+	s.get(authn.System("admin"), adminapi.ExplainPath+"?resource="+appSets.Kind().String()+"&name=web&namespace="+namespace, &e)
+	return e.Requests
+}
+
+func TestTheProblemOfASetThatHangsEndsWithTheSet(t *testing.T) {
+	testenv.Long(t)
+	inScene(t, func(s *scene) {
+		s.serveWeb(func(_ string, _ http.ResponseWriter, r *http.Request) { <-r.Context().Done() }, impatient)
+		p := s.awaitProblem(problems.RequestsFailing)
+		require.Regexp(s.t, `^\d+ of \d+ requests failed in the last minute \(\d+ got no response in time\)$`, p.Message)
+		require.Equal(s.t, problems.ObjectOf(appSets.Kind(), "default", "web"), p.Object)
+		s.must(client.For(s.client(), appSets).Delete(s.t.Context(), "default", "web"))
+		s.await(15*time.Second, func(l adminapi.ProblemList) bool { return find(l.Current, problems.RequestsFailing) == nil })
+	})
+}
+
+func TestOrdinaryRequestsAreNoProblem(t *testing.T) {
+	testenv.Long(t)
+	for name, handle := range map[string]webHandler{
+		"long polls that clients leave": func(_ string, _ http.ResponseWriter, r *http.Request) { rungroup.Sleep(r.Context(), 8*time.Second) },
+		"client errors":                 func(_ string, w http.ResponseWriter, _ *http.Request) { w.WriteHeader(http.StatusNotFound) },
+		"one client provokes errors": func(_ string, w http.ResponseWriter, r *http.Request) {
+			if r.URL.Query().Get("n") == "0" {
+				w.WriteHeader(http.StatusInternalServerError)
+			}
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			inScene(t, func(s *scene) {
+				s.serveWeb(handle, func(n int) time.Duration { return time.Duration(6+n%3*4) * time.Second })
+				time.Sleep(time.Minute)
+				list := s.list()
+				require.True(s.t, list.Healthy(), describe(list.Current))
+				require.Empty(s.t, list.Ended)
+				require.Len(s.t, s.explainRequests("default"), 1)
+			})
+		})
+	}
+}
+
+func TestAReportCountsOnceAndOnlyWhereItsUserMayDial(t *testing.T) {
+	inScene(t, func(s *scene) {
+		cfg := platformConfig()
+		cfg.Authorizers = []authz.Authorizer{authz.Func(func(_ context.Context, a authz.Attributes) (authz.Decision, error) {
+			return authz.Decision{Allowed: a.Subresource == duplex.DialSubresource && a.Namespace == "default"}, nil
+		})}
+		s.fleet = agenttest.New(s.t, cfg)
+		report := &evidence.Report{Source: "one", Sequence: 1, Kind: apps.Kind().String()}
+		for _, namespace := range []string{"default", "kube-public"} {
+			_, err := client.For(s.client(), appSets).CreateOrUpdate(s.t.Context(), namespace, "web", func(*agent.Set[agent.Needs]) error {
+				return nil
+			})
+			s.must(err)
+			rows := []evidence.Row{{Template: "a", Counts: evidence.Counts{Served: 7}}}
+			report.Sets = append(report.Sets, evidence.SetReport{Namespace: namespace, Name: "web", Rows: rows})
+		}
+		send := func(user authn.User) error {
+			return gatewayapi.Send(s.t.Context(), s.plane().ClientFor(user), &gatewayapi.Report{Requests: report})
+		}
+		require.True(s.t, apierrors.IsForbidden(send(plainUser)))
+		require.Empty(s.t, s.explainRequests("default"))
+		s.must(send(gatewayUser))
+		s.must(send(gatewayUser))
+		require.Equal(s.t, []string{"0 of 7 requests failed in the last minute"}, s.explainRequests("default"))
+		require.Empty(s.t, s.explainRequests("kube-public"))
+		report.Sets[0].Rows[0].Failed = -1
+		require.ErrorContains(s.t, send(gatewayUser), `the set "web": the counts of the template "a" are out of range`)
+	})
+}
