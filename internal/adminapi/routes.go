@@ -43,6 +43,9 @@ type Status struct {
 	Backups      *Backups      `json:"backups,omitempty"`    // nil without scheduled backups
 	Problems     []string      `json:"problems"`             // what Health reports
 
+	// Gateways are those that have joined, and those that were seen with a kubeconfig. Earlier releases omit them.
+	Gateways []Gateway `json:"gateways,omitempty"`
+
 	// Founders are the members that would found a second cluster if they lost their data directory.
 	Founders []string `json:"founders,omitempty"`
 
@@ -66,6 +69,19 @@ type Member struct {
 	Problem    string `json:"problem,omitempty"`
 	Lag        int64  `json:"lag"`
 	SafeToStop bool   `json:"safeToStop"`
+}
+
+// Gateway is a gateway in a process of its own.
+type Gateway struct {
+	Name  string    `json:"name"` // with a kubeconfig, the same as User
+	User  string    `json:"user"`
+	State string    `json:"state,omitempty"` // Running, Stopped or Lost; empty with a kubeconfig
+	Since time.Time `json:"since,omitzero"`
+
+	// These describe its newest certificate, unless that is revoked or expired long ago.
+	Expires  time.Time `json:"expires,omitzero"`
+	Due      bool      `json:"due,omitempty"`      // it should have been replaced by now
+	Rejected bool      `json:"rejected,omitempty"` // the gateway has used it after it expired
 }
 
 // Storage is the memory that the cluster's data takes.
@@ -100,6 +116,9 @@ type Explanation struct {
 	Placement   *Placement `json:"placement,omitempty"`   // nil unless the object waits for the scheduler
 	LastFailure string     `json:"lastFailure,omitempty"` // of a unit
 	Problems    []Problem  `json:"problems,omitempty"`    // the current ones, and then those that have ended
+
+	// Requests has what gateways have reported about a set: a line about the last minute, and one about its rollout.
+	Requests []string `json:"requests,omitempty"`
 
 	// Attempts has the parts of each line of Controllers. Earlier releases omit it.
 	Attempts []Attempt `json:"attempts,omitempty"`
@@ -172,10 +191,10 @@ type TokenRequest struct {
 	TTL metav1.Duration `json:"ttl"`
 }
 
-// JoinTokenRequest asks for a token for nodes or agents.
+// JoinTokenRequest asks for a token for nodes, agents or gateways.
 type JoinTokenRequest struct {
 	TokenRequest
-	Resource string `json:"resource"` // "nodes", or that of a kind of agents, such as runners.example.com
+	Resource string `json:"resource"` // "nodes", gatewayapi.Resource, or that of a kind of agents, such as runners.example.com
 
 	Limits agentapi.TokenLimits `json:"limits,omitzero"` // only for agents
 }

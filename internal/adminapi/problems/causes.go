@@ -42,8 +42,14 @@ const (
 	NameDrained      = "NameDrained"
 	EnrollmentHeld   = "EnrollmentHeld"
 
+	GatewayLost     = "GatewayLost"
+	GatewayExpiring = "GatewayExpiring"
+	GatewayExpired  = "GatewayExpired"
+
 	SetUnavailable  = "SetUnavailable"
 	SetNotReady     = "SetNotReady"
+	RequestsFailing = "RequestsFailing"
+	UnitAvoided     = "UnitAvoided"
 	CrashLoop       = "CrashLoop"
 	StartFailing    = "StartFailing"
 	NeedsWithheld   = "NeedsWithheld"
@@ -113,8 +119,14 @@ var causes = map[string]cause{
 	NameDrained:      notice(`run "uncordon NAME" if the machine is to take work again`),
 	EnrollmentHeld:   warning(`see "enrollment list", and approve or deny the enrollment`),
 
+	GatewayLost:     failure("check that the gateway runs and can reach the API"),
+	GatewayExpiring: warning("see the gateway's log, and remove what keeps it from renewing its certificate"),
+	GatewayExpired:  failure(`restart the gateway with a token from "token create gateway"`),
+
 	SetUnavailable:  failure(`run "explain" for the set, and "logs" for its units`),
 	SetNotReady:     warning(`run "rollout status" for the set`),
+	RequestsFailing: warning(`read "logs" of the set's units, and repair what they depend on; if a rollout has caused it, run "rollout undo"`),
+	UnitAvoided:     warning(`read "logs" of the unit, and delete it: its set creates another`),
 	CrashLoop:       warning(`read the output of the failed run with "logs --previous", and correct the spec or what it depends on`),
 	StartFailing:    warning("correct the spec, or provide what the error names; the start is retried"),
 	NeedsWithheld:   warning("upgrade the members, and then the unit's agent, or deploy a release that does not declare these needs"),

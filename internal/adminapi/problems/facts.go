@@ -9,6 +9,7 @@ import (
 	"github.com/keelson-dev/keelson/agent"
 	"github.com/keelson-dev/keelson/controller"
 	"github.com/keelson-dev/keelson/internal/adminapi"
+	"github.com/keelson-dev/keelson/internal/unit/evidence"
 )
 
 // ElectionTime is longer than the members need to replace a leader that has frozen.
@@ -28,13 +29,15 @@ type Facts struct {
 	Members    []adminapi.Member
 	Reports    []Report // of the members that have responded
 	CARotation string
+	Gateways   []adminapi.Gateway
 
 	Founders, UnreportedAgents, HeldRuns []string // as in adminapi.Status
 
 	Enrollments []agent.HeldEnrollment
 	Troubles    []controller.Trouble
-	Leader      string                            // the member that has those; empty for a single control plane
-	Withheld    map[adminapi.ProblemObject]string // which needs a unit does without, and why
+	Leader      string                                      // the member that has those; empty for a single control plane
+	Withheld    map[adminapi.ProblemObject]string           // which needs a unit does without, and why
+	Requests    map[adminapi.ProblemObject]evidence.Trouble // by set
 }
 
 // Report is what only a member itself knows. Members of different releases exchange it.
@@ -58,6 +61,7 @@ type Outage struct {
 func FactsOf(s *adminapi.Status) Facts {
 	f := Facts{
 		Members: s.Members, CARotation: s.CARotation, Founders: s.Founders, UnreportedAgents: s.UnreportedAgents, HeldRuns: s.HeldRuns,
+		Gateways: s.Gateways,
 	}
 	if s.Storage != nil { // otherwise it has only listed the members
 		f.Reports = []Report{{Member: s.Member, Health: s.Problems, Certificates: s.Certificates, Backups: s.Backups}}
@@ -79,6 +83,7 @@ var cluster adminapi.ProblemObject
 
 func judgeFacts(f *Facts, now time.Time) []finding {
 	all := slices.Concat(judgeMembers(f), judgeBackups(f.Reports, now), judgeRestore(f), judgeTroubles(f.Troubles, f.Leader))
+	all = append(all, judgeGateways(f.Gateways)...)
 	for _, r := range f.Reports {
 		all = append(all, judgeReport(&r, f.Members)...)
 	}
@@ -97,6 +102,9 @@ func judgeFacts(f *Facts, now time.Time) []finding {
 	for unit, why := range f.Withheld {
 		entry := fmt.Sprintf("%s (%s)", describe(unit), why)
 		all = append(all, found(NeedsWithheld, unit, why).listed("units on outdated agents", entry))
+	}
+	for set, trouble := range f.Requests {
+		all = append(all, judgeRequests(set, trouble)...)
 	}
 	return all
 }

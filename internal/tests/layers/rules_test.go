@@ -100,7 +100,7 @@ var rules = []rule{
 	{"internal/kubernetes/embeddednet", []string{"internal/rungroup"}, "it reserves addresses and knows no API objects"},
 	{"internal/cluster/clusterpki", []string{
 		"store", "apiserver/authn/...", "internal/agentapi", "internal/certs/certrotation", "internal/host/hostnet", "internal/rungroup",
-		"internal/certs/trust",
+		"internal/certs/trust", "internal/agentapi/gatewayapi", "internal/conn/wellknown",
 	}, "keys are needed before the API server starts"},
 	{"internal/node/nodebootstrap", []string{
 		"internal/agentapi", "internal/host/hostnet", "internal/conn/tunnel", "apiserver/kind", "apiserver/client/...",
@@ -167,8 +167,14 @@ var rules = []rule{
 		"agent", "apiserver/authn", "apiserver/client", "apiserver/kind", "controller/certificate", "internal/agentapi",
 		"internal/cluster/agents/fleet", "controller",
 	}, "it knows no units"},
+	{"internal/agentapi/gatewayapi", []string{"apiserver/client", "apiserver/kind", "internal/conn/wellknown", "internal/unit/evidence"},
+		"gateways, control planes and their command line all import it"},
+	{"internal/cluster/gateways", []string{
+		"apiserver/admission", "apiserver/authn", "apiserver/authz", "apiserver/client", "apiserver/kind", "controller",
+		"internal/agentapi/gatewayapi", "internal/conn/wellknown", "internal/rungroup",
+	}, "it knows gateways by their certificates and reports"},
 	{"internal/cluster/agents", []string{
-		"internal/cluster/agents/...", "internal/adminapi", "internal/unit/evidence",
+		"internal/cluster/agents/...", "internal/adminapi", "internal/cluster/gateways", "internal/unit/evidence",
 		"internal/unit/unitquota", "internal/cluster/membership", "internal/unit/placement", "internal/unit/matching",
 		"internal/collection/ttlcache", "internal/conn/unitcall", "internal/conn/wellknown",
 		"internal/conn/shares", "apiserver/quota", "internal/conn/dialog", "internal/conn/membody", "internal/unit/unitset", "agent",
@@ -228,6 +234,7 @@ var rules = []rule{
 		"internal/conn/duplex", "internal/node/nodebootstrap", "internal/rungroup", "cli/internal/...", "agent", "controlplane",
 		"dashboard", "store", "apiserver/...", "controller", "scheduler", "internal/agentapi", "internal/adminapi", "internal/yamlfile",
 		"internal/kubernetes/jsonpath", "internal/collection/shortlist", "internal/unit/restart", "internal/adminapi/problems",
+		"internal/agentapi/gatewayapi",
 	}, "a command line for orchestrators without pods"},
 	{"cli/internal/cmdline", []string{
 		"agent", "app", "apiserver/client", "internal/agentapi", "internal/node/nodebootstrap", "internal/collection/shortlist",
@@ -238,6 +245,7 @@ var rules = []rule{
 	{"internal/adminapi/problems", []string{
 		"agent", "apiserver/client", "apiserver/kind", "controller", "store", "internal/adminapi", "internal/agentapi",
 		"internal/collection/shortlist", "internal/rungroup", "internal/unit/unitstate", "internal/unit/unitstatus",
+		"internal/agentapi/gatewayapi", "internal/unit/evidence",
 	}, "it judges values, also in the command line"},
 	{"internal/adminapi", []string{"internal/agentapi", "internal/conn/wellknown"},
 		"control planes and their command line both import these types"},
@@ -388,6 +396,7 @@ var rules = []rule{
 		"internal/conn/streamlimit", "internal/conn/streammemory", "internal/conn/urgent", "internal/conn/forwarding",
 		"agent", "apiserver/kind", "apiserver/client", "internal/agentapi", "internal/conn/duplex", "internal/rungroup",
 		"internal/unit/unitstate", "internal/collection/syncmap",
+		"internal/agentapi/gatewayapi", "internal/certs/certrotation", "internal/node/nodebootstrap", "internal/unit/evidence",
 	}, "it runs on any machine, over any client"},
 	{"logging", nil, "an adapter between two loggers"},
 	{"runtime", []string{

@@ -1,8 +1,9 @@
 package evidence
 
 import (
-	"hash/crc32"
+	"fmt"
 	"math/bits"
+	"net/netip"
 )
 
 // clientGroups is how many groups the clients are hashed into, which bounds a report and keeps addresses out of it.
@@ -11,8 +12,23 @@ const clientGroups = 64
 // Client is the group of a client. It is the same at every gateway.
 type Client uint8
 
-// ClientAt returns the group of an address.
-func ClientAt(address []byte) Client { return Client(crc32.ChecksumIEEE(address) % clientGroups) }
+// ClientAt returns the group of an http.Request's RemoteAddr, which may lack the port. An IPv6 client can have a whole /64.
+func ClientAt(remote string) Client {
+	withPort, err := netip.ParseAddrPort(remote)
+	address := withPort.Addr()
+	if err != nil {
+		address, _ = netip.ParseAddr(remote) // all that have no address are one client
+	}
+	bytes := address.As16()
+	if !address.Unmap().Is4() {
+		clear(bytes[8:])
+	}
+	var hash uint
+	for _, b := range bytes {
+		hash = hash*31 + uint(b)
+	}
+	return Client(hash % clientGroups)
+}
 
 // Result is what has become of a request that a unit has received.
 type Result int
@@ -75,6 +91,18 @@ func (c Counts) Bad() int64 { return c.Failed + c.Hung }
 
 // Total returns the number of requests.
 func (c Counts) Total() int64 { return c.Served + c.Bad() }
+
+// Lately describes recent counts.
+func (c Counts) Lately() string {
+	return fmt.Sprintf("%d of %d requests failed in the last minute%s", c.Bad(), c.Total(), c.hungSuffix())
+}
+
+func (c Counts) hungSuffix() string {
+	if c.Hung == 0 {
+		return ""
+	}
+	return fmt.Sprintf(" (%d got no response in time)", c.Hung)
+}
 
 // worstClient returns the client with the most bad requests.
 func (c Counts) worstClient() (worst Client) {
