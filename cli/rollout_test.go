@@ -7,8 +7,12 @@ import (
 	"time"
 
 	"github.com/stretchr/testify/require"
+	"k8s.io/apimachinery/pkg/api/meta"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
 	"github.com/keelson-dev/keelson/agent"
+	"github.com/keelson-dev/keelson/apiserver/client"
+	"github.com/keelson-dev/keelson/apiserver/client/https"
 	"github.com/keelson-dev/keelson/apiserver/kind"
 	"github.com/keelson-dev/keelson/cli"
 )
@@ -94,6 +98,36 @@ func TestGetAndUndoWithATemplateThatMatchesNoAgent(t *testing.T) {
 	require.Equal(t, 1, strings.Count(output, "Warning: the template matches no box"), output)
 	require.Contains(t, output, "not the stable one: to return to that, add --to-revision 1")
 	require.Equal(t, "pool/p has the template of revision 1\n", undo("--to-revision 1"))
+}
+
+func TestRolloutContinueOverrulesAVerdict(t *testing.T) {
+	t.Parallel()
+	s := start(t, withPools(), "", "server", "--listen", "127.0.0.1:0", "--data-dir", t.TempDir())
+	admin := user{t, s.await(t, `kubectl --kubeconfig (\S+) get boxes\n`)}
+	rollout := func(verb string) *process { return start(t, withPools(), "", "rollout", verb, "p", "--kubeconfig", admin.kubeconfig) }
+	apply := func(replicas int) {
+		const pool = `{apiVersion: farm.example.com/v1, kind: Pool, metadata: {name: p}, spec: {replicas: %d, template: {spec: {cpus: %d}}}}`
+		admin.pipe(fmt.Sprintf(pool, replicas, replicas+1), "apply").succeeds(t)
+	}
+	apply(0)
+	require.Contains(t, rollout("continue").succeeds(t), "it has no rollout under way")
+	apply(1)
+	admin.until("get pool/p -o yaml", "revision: 2")
+
+	const evidence = "41 of 44 requests failed, against 0 of 130"
+	c, err := https.FromKubeconfig(admin.kubeconfig)
+	require.NoError(t, err)
+	_, err = client.For(c, pools).MutateStatus(t.Context(), "default", "p", func(p *agent.Set[taskSpec]) error {
+		verdict := metav1.Condition{Type: "TemplateAccepted", Status: "False", Reason: "Worse", Message: "revision 2: " + evidence}
+		meta.SetStatusCondition(&p.Status.Conditions, verdict)
+		return nil
+	})
+	require.NoError(t, err)
+	rollout("status").fails(t, 1, "the rollout was stopped at revision 2: "+evidence)
+	require.Contains(t, rollout("history").succeeds(t), "Revision 2 was worse than the stable one: "+evidence)
+	require.Contains(t, admin.do("get pools"), " Worse ")
+	require.Equal(t, "pool/p continues with revision 2\n", rollout("continue").succeeds(t))
+	require.Contains(t, admin.do("get pools"), " RollingOut ")
 }
 
 func TestGetShowsThatASetSleeps(t *testing.T) {

@@ -306,14 +306,18 @@ func (p *Program) rolloutContinueCommand() *cobra.Command {
 			"outage of an ordered set to end, and its progress deadline begins again. Its units still have to become available.",
 	}
 	return p.setCommand(withTimeout(cmd, requestTimeout), "", func(ctx context.Context, s namedSet) error {
-		set, err := s.get(ctx)
-		switch {
-		case err != nil:
-			return err
-		case set.Status.ObservedGeneration != set.Generation:
-			return fmt.Errorf(`%s: the controller has yet to read its latest change: run "rollout status", and try again`, s)
-		case set.Status.Progress == nil:
-			return fmt.Errorf("%s has no rollout to continue", s)
+		var set *anySet
+		err := s.await(ctx, func() (_ string, err error) {
+			if set, err = s.get(ctx); err != nil || set.Status.ObservedGeneration == set.Generation {
+				return "", err
+			}
+			return "the controller to read the change", nil
+		})
+		if err != nil {
+			return fmt.Errorf("%s: %w", s, err)
+		}
+		if set.Status.Progress == nil {
+			return s.done("%s needs no change: it has no rollout under way", s)
 		}
 		if err := s.overrule(ctx, set); err != nil {
 			return fmt.Errorf("%s: %w", s, err)

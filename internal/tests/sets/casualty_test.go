@@ -101,18 +101,20 @@ func TestHarmAfterTheProofHaltsARollout(t *testing.T) {
 	}
 }
 
-func TestCrashAfterTheProofTakesUpTheSurge(t *testing.T) {
+func TestFailureAfterTheProofTakesUpTheSurge(t *testing.T) {
 	inFarm(t, func(t *testing.T, f *farm) {
-		newDevices(f, 4, 2, false)
+		for i := range 4 {
+			f.addHostThatRuns(fmt.Sprint("d", i), 2, func(ctx context.Context, task *agent.Task[*server]) error {
+				if hostAndVersion(task.Unit) == "d0/2" {
+					unready := func() { _ = task.UpdateStatus(ctx, func(s *server) { s.Status.Ready = false }) } // fails only if the unit is stopped
+					defer time.AfterFunc(8*time.Second, unready).Stop()
+				}
+				return runUntilCrash(ctx, task)
+			})
+		}
 		f.create(setSpec{PerAgent: true, MaxSurge: amount("1"), MinReadySeconds: 5})
 		f.roll("2")
-		f.Advance(8 * time.Second)
-		for _, s := range f.servers() {
-			if hostAndVersion(s) == "d0/2" {
-				require.NoError(t, f.mark(s, func(s *serverStatus) { s.Ready = false }))
-			}
-		}
-		f.Advance(20 * time.Second)
+		f.Advance(30 * time.Second)
 		require.Equal(t, 2, f.serving("1"))
 	})
 }

@@ -1,0 +1,222 @@
+package sets_test
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"net/http"
+	"net/http/httptest"
+	"sync"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/require"
+	"k8s.io/apimachinery/pkg/api/meta"
+
+	"github.com/keelson-dev/keelson/agent"
+	"github.com/keelson-dev/keelson/apiserver/client"
+	"github.com/keelson-dev/keelson/gateway"
+	"github.com/keelson-dev/keelson/internal/agentapi"
+	"github.com/keelson-dev/keelson/internal/rungroup"
+	"github.com/keelson-dev/keelson/internal/tests/testenv"
+)
+
+// site is a farm whose set gets four requests a second through a gateway. The version "500" fails them, and so does "late" once broken.
+type site struct {
+	*farm
+	broken atomic.Bool
+	failed atomic.Int32
+	stop   func() // ends the requests
+}
+
+func newSite(f *farm, spec setSpec, needs agent.Needs) *site {
+	s := &site{farm: f}
+	runners := []agent.AnyRunner{agent.Runner[*server]{Kind: servers, Run: s.serve}}
+	for _, name := range []string{"a", "b", "c"} {
+		h := hosts.New()
+		h.Name, h.Spec.Offer.Resources = name, agent.Resources{"slots": 4}
+		f.AddAgent(agent.Config{Kind: hosts.Kind(), Object: h, Runners: runners})
+	}
+	needs.Ports = []agent.Port{{Name: "http"}}
+	f.createWithNeeds(spec, needs)
+	s.startClients()
+	f.Advance(6 * time.Second)
+	return s
+}
+
+func (s *site) serve(ctx context.Context, task *agent.Task[*server]) error {
+	l, err := task.Listen("http")
+	if err != nil {
+		return err
+	}
+	v := version(task.Unit)
+	web := &http.Server{Handler: http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
+		if v == "500" || (v == "late" && s.broken.Load()) {
+			w.WriteHeader(http.StatusInternalServerError)
+		}
+	})}
+	_ = task.UpdateStatus(ctx, func(s *server) { s.Status.Ready = true }) // fails only if the unit is stopped
+	return errors.Join(web.Serve(l), web.Close())
+}
+
+func (s *site) startClients() {
+	g, err := gateway.New(s.Client(), servers.Kind(), func(*http.Request) (gateway.Target, error) {
+		return gateway.Target{Namespace: "default", Set: "web", Port: "http"}, nil
+	}, gateway.Config{})
+	require.NoError(s.t, err)
+	ctx, cancel := context.WithCancel(s.t.Context())
+	var clients sync.WaitGroup
+	clients.Go(func() {
+		for n := 0; rungroup.Sleep(ctx, 250*time.Millisecond); n++ {
+			r, w := httptest.NewRequestWithContext(ctx, http.MethodGet, "/", nil), httptest.NewRecorder()
+			r.RemoteAddr = fmt.Sprintf("192.0.2.%d:1", n%10)
+			if g.ServeHTTP(w, r); w.Code != http.StatusOK {
+				s.failed.Add(1)
+			}
+		}
+	})
+	s.stop = sync.OnceFunc(func() {
+		cancel()
+		clients.Wait()
+		require.NoError(s.t, g.Close())
+	})
+	s.t.Cleanup(s.stop)
+}
+
+func (s *site) requireWorse() {
+	s.t.Helper()
+	now := s.set()
+	stalled := meta.FindStatusCondition(now.Status.Conditions, "Stalled")
+	require.NotNil(s.t, stalled, message(now, "Progressing"))
+	require.Equal(s.t, "Worse", stalled.Reason)
+	require.Regexp(s.t, `^revision 2: \d+ of \d+ requests failed, against 0 of \d+, .* "rollout continue"$`, stalled.Message)
+	require.EqualValues(s.t, 1, now.Status.StableRevision)
+	require.Equal(s.t, "Worse", now.Status.History[1].Result)
+	require.Equal(s.t, "ProgressDeadlineExceeded", meta.FindStatusCondition(now.Status.Conditions, "Progressing").Reason)
+}
+
+func TestAWorseTemplateGivesWayToTheStableOne(t *testing.T) {
+	testenv.Long(t)
+	all := kindsOfSets()
+	all["no surge"] = setSpec{Replicas: new(int32(3)), MaxSurge: amount("0")}
+	all["a proof shorter than a report"] = setSpec{Replicas: new(int32(3)), MinReadySeconds: 1}
+	for name, spec := range all {
+		t.Run(name, func(t *testing.T) {
+			inFarm(t, func(t *testing.T, f *farm) {
+				s := newSite(f, spec, agent.Needs{})
+				bounds := f.observe()
+				f.roll("500")
+				f.Advance(25 * time.Second)
+				s.failed.Store(0)
+				f.Advance(5 * time.Second)
+				s.requireWorse()
+				require.Zero(t, s.failed.Load())
+				require.Equal(t, map[string]int{"1": 3}, f.tally(version))
+				require.GreaterOrEqual(t, bounds().fewestAvailable, 2)
+				require.Equal(t, "500", f.set().Spec.Template.Spec.Version)
+				require.Zero(t, f.set().Status.UpdatedReplicas)
+			})
+		})
+	}
+}
+
+func TestAVerdictLastsUntilItIsOverruled(t *testing.T) {
+	inFarm(t, func(t *testing.T, f *farm) {
+		s := newSite(f, setSpec{Replicas: new(int32(2))}, agent.Needs{})
+		f.roll("500")
+		f.Advance(25 * time.Second)
+		written := f.set().ResourceVersion
+		f.Advance(6 * time.Second)
+		require.Equal(t, written, f.set().ResourceVersion, "reports cause no write")
+		s.stop()
+
+		_, err := client.For(f.Client(), sets).MutateStatus(t.Context(), "default", "web", func(s *set) error {
+			for i, r := range s.Status.History { // as a client of an earlier release does
+				s.Status.History[i] = agent.Revision[serverSpec]{Number: r.Number, Hash: r.Hash, Template: r.Template}
+			}
+			return nil
+		})
+		require.NoError(t, err)
+		f.RestartControlPlane()
+		for _, paused := range []bool{true, false} {
+			f.change(func(s *setSpec) { s.Paused, s.Replicas = paused, new(int32(3)) })
+			f.Advance(5 * time.Second)
+		}
+		s.requireWorse()
+		require.Equal(t, map[string]int{"1": 3}, f.tally(version))
+
+		require.ErrorContains(t, f.annotate(agentapi.ContinueAnnotation, "yes"), "must be the number of a revision")
+		require.NoError(t, f.annotate(agentapi.ContinueAnnotation, "2"))
+		done := f.await("RolloutComplete")
+		require.Equal(t, map[string]string{"1": "Complete", "500": "Complete"}, f.results())
+		require.Nil(t, meta.FindStatusCondition(done.Status.Conditions, agentapi.TemplateAccepted))
+	})
+}
+
+func TestATemplateThatFailsRequestsAfterItsProofGoesBack(t *testing.T) {
+	testenv.Long(t)
+	inFarm(t, func(t *testing.T, f *farm) {
+		s := newSite(f, setSpec{Replicas: new(int32(4)), MinReadySeconds: 8}, agent.Needs{})
+		f.roll("late")
+		f.Advance(12 * time.Second)
+		var busy *server
+		for _, unit := range f.servers() {
+			if version(unit) == "late" {
+				busy = unit
+			}
+		}
+		f.setBusy(true, busy)
+		s.broken.Store(true)
+		f.Advance(50 * time.Second)
+		s.requireWorse()
+		require.Equal(t, map[string]int{"1": 4, "late": 1}, f.tally(version))
+		f.undisturbed(busy)
+
+		f.setBusy(false, busy)
+		f.roll("2")
+		f.await("RolloutComplete")
+		require.Equal(t, map[string]string{"1": "Complete", "late": "Worse", "2": "Complete"}, f.results())
+	})
+}
+
+func TestAUnitWithLastingDataIsNotStoppedToGoBack(t *testing.T) {
+	testenv.Long(t)
+	for name, spec := range map[string]setSpec{"ordered": orderedSpec(3), "perAgent": {PerAgent: true}} {
+		t.Run(name, func(t *testing.T) {
+			inFarm(t, func(t *testing.T, f *farm) {
+				s := newSite(f, spec, agent.Needs{Data: agent.Data{Keep: true}})
+				f.roll("500")
+				f.Advance(30 * time.Second)
+				s.requireWorse()
+				require.Contains(t, message(f.set(), "Stalled"), "1 of its units stay")
+				require.Equal(t, map[string]int{"1": 2, "500": 1}, f.tally(version))
+				for _, unit := range f.servers() {
+					if version(unit) == "500" {
+						require.NoError(t, client.For(f.Client(), servers).Delete(t.Context(), unit.Namespace, unit.Name))
+					}
+				}
+				f.Advance(5 * time.Second)
+				require.Equal(t, map[string]int{"1": 3}, f.tally(version))
+			})
+		})
+	}
+}
+
+func TestRolloutsThatRequestsDoNotDelay(t *testing.T) {
+	testenv.Long(t)
+	for name, c := range map[string]struct{ version, judged string }{
+		"good": {version: "2", judged: "true"}, "opted out": {version: "500", judged: "false"},
+	} {
+		t.Run(name, func(t *testing.T) {
+			inFarm(t, func(t *testing.T, f *farm) {
+				newSite(f, setSpec{Replicas: new(int32(3))}, agent.Needs{})
+				require.ErrorContains(t, f.annotate(agentapi.JudgeRequestsAnnotation, "no"), `must be "true" or "false"`)
+				require.NoError(t, f.annotate(agentapi.JudgeRequestsAnnotation, c.judged))
+				f.roll(c.version)
+				f.Advance(13 * time.Second)
+				require.EqualValues(t, 2, f.set().Status.StableRevision, message(f.set(), "Progressing"))
+			})
+		})
+	}
+}
