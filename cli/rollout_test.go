@@ -104,7 +104,9 @@ func TestRolloutContinueOverrulesAVerdict(t *testing.T) {
 	t.Parallel()
 	s := start(t, withPools(), "", "server", "--listen", "127.0.0.1:0", "--data-dir", t.TempDir())
 	admin := user{t, s.await(t, `kubectl --kubeconfig (\S+) get boxes\n`)}
-	rollout := func(verb string) *process { return start(t, withPools(), "", "rollout", verb, "p", "--kubeconfig", admin.kubeconfig) }
+	rollout := func(verb string) *process {
+		return start(t, withPools(), "", "rollout", verb, "p", "--kubeconfig", admin.kubeconfig)
+	}
 	apply := func(replicas int) {
 		const pool = `{apiVersion: farm.example.com/v1, kind: Pool, metadata: {name: p}, spec: {replicas: %d, template: {spec: {cpus: %d}}}}`
 		admin.pipe(fmt.Sprintf(pool, replicas, replicas+1), "apply").succeeds(t)

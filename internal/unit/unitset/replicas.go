@@ -22,14 +22,12 @@ func (p *plan) planReplicas() {
 	kept = takeFirst(p.surplus(kept, limits), kept, p.stopSurplus)
 
 	away := count(kept, offline) + count(outgoing, offline)
-	allowed := limits.Unavailable - p.toleratedCasualties()
 	limits = p.withoutOffline(limits, away)
-	if p.toleratedCasualties() > 0 {
-		limits.Unavailable = max(0, min(limits.Unavailable, allowed))
-	}
 	p.target, p.tolerated = limits.Desired, limits.Unavailable
 	kept, outgoing = slices.DeleteFunc(kept, offline), slices.DeleteFunc(outgoing, offline)
 	slices.SortStableFunc(outgoing, byPreparation)
+	stage := p.chooseStage(limits, kept, outgoing)
+	limits, kept, outgoing, away = stage.limits, stage.kept, stage.outgoing, away+stage.aside
 
 	// An old unit counts even while it is unavailable, since it may recover. An updated one does not.
 	counts := func(m *member) bool { return !p.updated(m) || p.serves(m) }
@@ -44,6 +42,7 @@ func (p *plan) planReplicas() {
 	// A deleted unit takes up the surge until it has stopped, also on a lost agent: an Exclusive one runs until its grace period is over.
 	existing := count(p.members, func(m *member) bool { return m.active() || m.terminating() }) - away
 	p.addReplicas(limits, int32(len(kept)), existing, -spare)
+	p.createAsleep(&stage)
 	p.handOver(limits, kept, slices.DeleteFunc(outgoing, removed))
 }
 
@@ -125,6 +124,9 @@ func (p *plan) withoutOffline(all rollout.Limits, offline int32) rollout.Limits 
 	online.Surge = all.Surge
 	if all.Surge > 0 && all.Unavailable < all.Desired {
 		online.Unavailable = min(online.Unavailable, max(0, online.Desired-1))
+	}
+	if n := p.toleratedCasualties(); n > 0 {
+		online.Unavailable = min(online.Unavailable, max(0, p.casualtyBudget()-n))
 	}
 	return online
 }

@@ -120,7 +120,7 @@ func obstacleOf(s *status) string {
 	if c := meta.FindStatusCondition(s.Conditions, agentapi.Progressing); c != nil {
 		text = strings.TrimPrefix(c.Message, revisionPrefix(s))
 	}
-	if c := meta.FindStatusCondition(s.Conditions, agentapi.ReplicaFailure); c != nil {
+	if c := meta.FindStatusCondition(s.Conditions, agentapi.ReplicaFailure); c != nil && !strings.HasSuffix(text, c.Message) {
 		text += "; " + c.Message
 	}
 	return strings.ToValidUTF8(text[:min(len(text), maxResultBytes)], "")

@@ -291,6 +291,7 @@ func (p *plan) conclude(err error) {
 	} else {
 		p.noteFailure(err)
 	}
+	p.explainStall()
 	p.summarize()
 	p.recordResults()
 }
