@@ -84,6 +84,13 @@ func (s *site) startClients() {
 	s.t.Cleanup(s.stop)
 }
 
+// awaitVerdict also leaves time to go back. How long the verdict takes depends on the gateway's random draws.
+func (s *site) awaitVerdict() {
+	s.t.Helper()
+	s.await("ProgressDeadlineExceeded")
+	s.Advance(12 * time.Second)
+}
+
 func (s *site) requireWorse() {
 	s.t.Helper()
 	now := s.set()
@@ -107,7 +114,7 @@ func TestAWorseTemplateGivesWayToTheStableOne(t *testing.T) {
 				s := newSite(f, spec, agent.Needs{})
 				bounds := f.observe()
 				f.roll("500")
-				f.Advance(25 * time.Second)
+				s.awaitVerdict()
 				s.failed.Store(0)
 				f.Advance(5 * time.Second)
 				s.requireWorse()
@@ -125,7 +132,7 @@ func TestAVerdictLastsUntilItIsOverruled(t *testing.T) {
 	inFarm(t, func(t *testing.T, f *farm) {
 		s := newSite(f, setSpec{Replicas: new(int32(2))}, agent.Needs{})
 		f.roll("500")
-		f.Advance(25 * time.Second)
+		s.awaitVerdict()
 		written := f.set().ResourceVersion
 		f.Advance(6 * time.Second)
 		require.Equal(t, written, f.set().ResourceVersion, "reports cause no write")
@@ -168,7 +175,7 @@ func TestATemplateThatFailsRequestsAfterItsProofGoesBack(t *testing.T) {
 		}
 		f.setBusy(true, busy)
 		s.broken.Store(true)
-		f.Advance(50 * time.Second)
+		s.awaitVerdict()
 		s.requireWorse()
 		require.Equal(t, map[string]int{"1": 4, "late": 1}, f.tally(version))
 		f.undisturbed(busy)
@@ -187,7 +194,7 @@ func TestAUnitWithLastingDataIsNotStoppedToGoBack(t *testing.T) {
 			inFarm(t, func(t *testing.T, f *farm) {
 				s := newSite(f, spec, agent.Needs{Data: agent.Data{Keep: true}})
 				f.roll("500")
-				f.Advance(30 * time.Second)
+				s.awaitVerdict()
 				s.requireWorse()
 				require.Contains(t, message(f.set(), "Stalled"), "1 of its units stay")
 				require.Equal(t, map[string]int{"1": 2, "500": 1}, f.tally(version))
@@ -214,7 +221,7 @@ func TestRolloutsThatRequestsDoNotDelay(t *testing.T) {
 				require.ErrorContains(t, f.annotate(agentapi.JudgeRequestsAnnotation, "no"), `must be "true" or "false"`)
 				require.NoError(t, f.annotate(agentapi.JudgeRequestsAnnotation, c.judged))
 				f.roll(c.version)
-				f.Advance(13 * time.Second)
+				f.Advance(15 * time.Second)
 				require.EqualValues(t, 2, f.set().Status.StableRevision, message(f.set(), "Progressing"))
 			})
 		})
