@@ -39,10 +39,10 @@ type results struct {
 
 // counting is the part of a sample that concerns results.
 type counting struct {
-	search   *search
-	replica  *replica
-	against  *template // see templates.draw; nil if it was not drawn
-	onCredit bool
+	search                *search
+	replica               *replica
+	against               *template // see templates.draw; nil if it was not drawn
+	onCredit, fromSavings bool      // see credit
 
 	position      int  // in results.open, from 1; 0 once it is counted
 	answeredBadly bool // with a status from 500
@@ -105,7 +105,7 @@ func (v *view) countLocked(a *attempt, now time.Time) {
 	stopsAsPlanned := a.stopping || s.replica.stage == draining || s.replica.unit.GetDeletionTimestamp() != nil
 	switch {
 	case !a.delivered(), o.abandoned() && !v.waitedLongLocked(s, now):
-		v.refundLocked(s)
+		s.refund()
 	case o.source == fromUnit && !o.broken && o.failed():
 		v.noteLocked(s, &s.replica.template.unreported, evidence.Failed)
 	case !o.failed() && !o.abandoned():
@@ -128,14 +128,14 @@ func (v *view) waitedLongLocked(s *sample, now time.Time) bool {
 	return !s.sentAt.IsZero() && now.Sub(s.sentAt) >= patience
 }
 
-func (v *view) refundLocked(s *sample) {
+func (s *sample) refund() {
 	if s.onCredit && !s.late {
-		v.replicas.templates.refund()
+		s.replica.template.credit.refund(s.fromSavings)
 	}
 }
 
 func (v *view) noteServedLocked(s *sample, now time.Time) {
-	v.refundLocked(s)
+	s.refund()
 	v.noteLocked(s, &s.replica.template.unreported, evidence.Served)
 	if !s.sentAt.IsZero() {
 		v.results.longPolls.note(s.answeredAt.Sub(s.sentAt), v.replicas.templates.mixed, now)
@@ -149,6 +149,7 @@ func (v *view) noteLocked(s *sample, rows *unreported, result evidence.Result) {
 		t.served++
 	} else {
 		t.failed++
+		t.credit.beginGrace(s.search.began)
 		v.replicas.templates.failing = t
 	}
 }

@@ -13,15 +13,6 @@ const (
 	// unit of a large set would otherwise get half of its load.
 	spreadSlack = 4
 
-	// A template whose units are all suspects is still drawn, or the evidence against it would end where it begins. But it may fail only
-	// firstCredit of those requests, in the first graceTime, and then one for each creditEvery requests of the set. After maxSpent
-	// failures the control plane knows enough, and only the trials remain.
-	firstCredit = 12
-	graceTime   = 20 * time.Second
-	laterCredit = 2
-	creditEvery = 25
-	maxSpent    = 200
-
 	// maxUnserved is after how many failures a new template that has served nothing is left to sleep.
 	maxUnserved = 16
 )
@@ -34,6 +25,7 @@ type template struct {
 	provingSince    time.Time // when its latest unit with a proof was created; zero if it has none
 
 	served, failed int // ever, at this gateway
+	credit         credit
 	unreported
 }
 
@@ -43,9 +35,6 @@ type templates struct {
 	stale   bool      // a unit has changed since they were grouped
 	mixed   bool      // several have units
 	failing *template // has failed a request since another was last woken; may be nil
-
-	credit, spent int // in units of 1/creditEvery, and of requests
-	graceUntil    time.Time
 
 	candidates []*replica // a buffer of draw
 }
@@ -88,20 +77,19 @@ func (ts *templates) named(hash string) *template {
 	}
 	t := &template{hash: hash}
 	ts.all = append(ts.all, t)
-	ts.credit, ts.spent, ts.graceUntil = firstCredit*creditEvery, 0, time.Time{}
 	return t
 }
 
 // draw returns a unit of a random template in place of the usual choice, and notes in s which other template had the same chance. What it
 // draws among depends only on earlier requests, so avoiding a unit favors neither.
 func (ts *templates) draw(rs *replicas, usual *replica, d *demand, requests *limit, s *sample, now time.Time) *replica {
-	ts.earn(now)
 	ts.candidates = append(ts.candidates[:0], usual)
 	usualLoad := requests.units.taken(usual.unit.GetUID())
 	for _, t := range ts.all {
 		if t == usual.template {
 			continue
 		}
+		t.credit.earn()
 		r, _ := rs.pickAmong(t.ready, d, requests, now)
 		if r == nil || r.failure(d, now) != nil || now.Before(r.unstableUntil) {
 			continue
@@ -109,7 +97,7 @@ func (ts *templates) draw(rs *replicas, usual *replica, d *demand, requests *lim
 		load := requests.units.taken(r.unit.GetUID())
 		fits := load < d.concurrency || load <= usualLoad
 		if risky(r, usual, d) {
-			fits = (fits || r.symptom == hangs) && ts.credit >= creditEvery && ts.spent < maxSpent
+			fits = (fits || r.symptom == hangs) && t.credit.affords(now)
 		} else if !d.fills {
 			fits = fits && load <= 2*usualLoad+spreadSlack
 		}
@@ -125,7 +113,7 @@ func (ts *templates) draw(rs *replicas, usual *replica, d *demand, requests *lim
 	r := ts.candidates[at]
 	s.against, s.onCredit = ts.candidates[(at+1+rs.intN(n-1))%n].template, risky(r, usual, d)
 	if s.onCredit {
-		ts.spend(now)
+		s.fromSavings = r.template.credit.spend(now)
 	}
 	return r
 }
@@ -133,30 +121,8 @@ func (ts *templates) draw(rs *replicas, usual *replica, d *demand, requests *lim
 // risky reports whether a request is less likely to be served by r than by the usual choice. Without a Concurrency, a unit that has fallen
 // silent gets too few requests to become a suspect.
 func risky(r, usual *replica, d *demand) bool {
-	doubted := func(r *replica) bool { return r.suspect() || (r.silent && !d.fills) }
-	return doubted(r) && !doubted(usual)
-}
-
-func (ts *templates) earn(now time.Time) {
-	most := firstCredit
-	if !ts.graceUntil.IsZero() && now.After(ts.graceUntil) {
-		most = laterCredit
-	}
-	ts.credit = min(ts.credit+1, most*creditEvery)
-}
-
-// spend takes the credit in advance, since a request that hangs shows that late.
-func (ts *templates) spend(now time.Time) {
-	if ts.graceUntil.IsZero() {
-		ts.graceUntil = now.Add(graceTime)
-	}
-	ts.credit -= creditEvery
-	ts.spent++
-}
-
-func (ts *templates) refund() {
-	ts.credit += creditEvery
-	ts.spent--
+	doubted := r.suspect() || (r.silent && !d.fills)
+	return doubted && r != usual && !usual.suspect()
 }
 
 // toWake returns a sleeping unit without which the templates cannot be compared, or nil. That is one of any other template once a template
