@@ -27,8 +27,30 @@ const (
 	// ProofAnnotation is on a unit that was created from an unproven template, and holds for how long it has to stay ready.
 	ProofAnnotation = "agent.keelson.dev/proof"
 
+	// AsleepAnnotation is on a unit that its set has created asleep, so that it first starts when it is woken.
+	AsleepAnnotation = "agent.keelson.dev/created-asleep"
+
+	// AwakeAnnotation is on a unit that its set keeps awake. See KeptAwake.
+	AwakeAnnotation = "agent.keelson.dev/kept-awake"
+
 	// PlannedAnnotation is on a unit with ports that its set is about to delete. See PlannedDeletion.
 	PlannedAnnotation = "agent.keelson.dev/planned-deletion"
+)
+
+// The annotations of a set.
+const (
+	// JudgeRequestsAnnotation is "false" on a set whose rollouts are not judged by their requests.
+	JudgeRequestsAnnotation = "agent.keelson.dev/judge-requests"
+
+	// ContinueAnnotation holds the number of a revision whose rollout waits neither for requests, a drain nor the end of an outage.
+	ContinueAnnotation = "agent.keelson.dev/continue-revision"
+)
+
+// TemplateAccepted is the type of the condition that stores the verdict on a rollout. Worse is also a reason of Updated, Ready and Stalled.
+const (
+	TemplateAccepted = "TemplateAccepted"
+	Worse            = "Worse"
+	Overruled        = "Overruled"
 )
 
 // The types of a set's conditions.
@@ -47,6 +69,7 @@ const (
 	RollingOut       = "RollingOut"
 	WaitingForBusy   = "WaitingForBusyUnits"
 	WaitingForAgents = "WaitingForAgents"
+	WaitingForDrain  = "WaitingForDrain"
 	RolloutComplete  = "RolloutComplete"
 	Scaling          = "Scaling"
 	Paused           = "Paused"
@@ -76,3 +99,6 @@ func ProofOf(unit metav1.Object) time.Duration {
 func PlannedDeletion(unit metav1.Object) bool {
 	return unit.GetDeletionTimestamp() != nil && unit.GetAnnotations()[PlannedAnnotation] != ""
 }
+
+// KeptAwake reports whether a unit of a set is to wake, and not to fall asleep.
+func KeptAwake(unit metav1.Object) bool { return unit.GetAnnotations()[AwakeAnnotation] != "" }
