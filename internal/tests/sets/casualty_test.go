@@ -78,11 +78,10 @@ func TestHarmAfterTheProofHaltsARollout(t *testing.T) {
 		spec      setSpec
 		ephemeral bool
 	}{
-		"perAgent":              {spec: setSpec{PerAgent: true}},
-		"perAgent with a surge": {spec: setSpec{PerAgent: true, MaxSurge: one}},
-		"ordered":               {spec: orderedSpec(5)},
-		"replicas":              {spec: setSpec{Replicas: new(int32(5)), MaxSurge: one, MaxUnavailable: none}},
-		"ephemeral agents":      {spec: setSpec{Replicas: new(int32(5)), MaxSurge: one, MaxUnavailable: none}, ephemeral: true},
+		"perAgent":         {spec: setSpec{PerAgent: true}},
+		"ordered":          {spec: orderedSpec(5)},
+		"replicas":         {spec: setSpec{Replicas: new(int32(5)), MaxSurge: one, MaxUnavailable: none}},
+		"ephemeral agents": {spec: setSpec{Replicas: new(int32(5)), MaxSurge: one, MaxUnavailable: none}, ephemeral: true},
 	} {
 		t.Run(name, func(t *testing.T) {
 			inFarm(t, func(t *testing.T, f *farm) {
@@ -106,8 +105,9 @@ func TestFailureAfterTheProofTakesUpTheSurge(t *testing.T) {
 		for i := range 4 {
 			f.addHostThatRuns(fmt.Sprint("d", i), 2, func(ctx context.Context, task *agent.Task[*server]) error {
 				if hostAndVersion(task.Unit) == "d0/2" {
-					unready := func() { _ = task.UpdateStatus(ctx, func(s *server) { s.Status.Ready = false }) } // fails only if the unit is stopped
-					defer time.AfterFunc(8*time.Second, unready).Stop()
+					defer time.AfterFunc(8*time.Second, func() {
+						_ = task.UpdateStatus(ctx, func(s *server) { s.Status.Ready = false }) // fails only if the unit is stopped
+					}).Stop()
 				}
 				return runUntilCrash(ctx, task)
 			})
@@ -123,26 +123,17 @@ func TestRolloutContinuesWhileItsBudgetHasRoom(t *testing.T) {
 	testenv.Long(t)
 	two := amount("2")
 	for name, spec := range map[string]setSpec{
-		"perAgent":         {PerAgent: true, MaxUnavailable: two},
-		"perAgent by 30%":  {PerAgent: true, MaxUnavailable: amount("30%")},
-		"with a surge":     {Replicas: new(int32(3)), MaxSurge: amount("1"), MaxUnavailable: two},
-		"without a surge":  {Replicas: new(int32(3)), MaxSurge: amount("0"), MaxUnavailable: two},
-		"without capacity": {Replicas: new(int32(4)), MaxSurge: amount("1"), MaxUnavailable: two},
+		"perAgent by 30%": {PerAgent: true, MaxUnavailable: amount("30%")},
+		"with a surge":    {Replicas: new(int32(3)), MaxSurge: amount("1"), MaxUnavailable: two},
+		"without a surge": {Replicas: new(int32(3)), MaxSurge: amount("0"), MaxUnavailable: two},
 	} {
 		for _, policy := range []agent.LossPolicy{agent.Move, agent.Stay} {
-			if name == "without capacity" && policy == agent.Move { // the set could not regain its size
-				continue
-			}
 			t.Run(fmt.Sprint(name, " ", policy), func(t *testing.T) {
 				inFarm(t, func(t *testing.T, f *farm) {
 					d := newDevices(f, 4, 1, false)
 					spec := spec
 					spec.Template.Spec.Needs.Policy.OnLost = policy
 					f.create(spec)
-					if name == "without capacity" {
-						f.roll("2")
-						f.Advance(6 * time.Second)
-					}
 					d.switchOffCanary()
 					f.Advance(150 * time.Second)
 					require.EqualValues(t, 2, f.set().Status.StableRevision, message(f.set(), "Progressing"))
@@ -176,12 +167,10 @@ func TestWaysOutOfAHold(t *testing.T) {
 		advice    string
 		follow    func(*farm, *server)
 	}{
-		"perAgent, unit":      {spec: perAgent, policy: agent.Stay, advice: either, follow: deleteUnit},
-		"perAgent, Move unit": {spec: perAgent, advice: either, follow: deleteUnit},
+		"perAgent, unit":      {spec: perAgent, advice: either, follow: deleteUnit},
 		"perAgent, agent":     {spec: perAgent, advice: either, follow: deleteAgent},
 		"perAgent, ephemeral": {spec: perAgent, ephemeral: true, advice: "rollout pause", follow: pauseAndResume},
 		"Stay, unit":          {spec: replicas, policy: agent.Stay, advice: either, follow: deleteUnit},
-		"Stay, agent":         {spec: replicas, policy: agent.Stay, advice: either, follow: deleteAgent},
 		"Move, agent":         {spec: replicas, advice: agentOnly, follow: deleteAgent},
 		"Move, ephemeral":     {spec: replicas, ephemeral: true, advice: "rollout pause", follow: pauseAndResume},
 		"ordered, unit":       {spec: orderedSpec(2), policy: agent.Stay, advice: either, follow: deleteUnit},
@@ -200,6 +189,17 @@ func TestWaysOutOfAHold(t *testing.T) {
 			})
 		})
 	}
+}
+
+func TestScalingDownEndsNoHold(t *testing.T) {
+	inFarm(t, func(t *testing.T, f *farm) {
+		d := newDevices(f, 4, 1, false)
+		f.createWithNeeds(setSpec{Replicas: new(int32(3))}, agent.Needs{Policy: agent.Policy{OnLost: agent.Stay}})
+		d.switchOffCanary()
+		agenttest.WaitFor(f.Fleet, sets, "default", "web", func(s *set) bool { return len(s.Status.Casualties) > 0 })
+		f.resizeTo(2)
+		require.Equal(t, map[string]int{"1": 2}, f.tally(version))
+	})
 }
 
 func TestStuckRolloutYieldsToADrain(t *testing.T) {

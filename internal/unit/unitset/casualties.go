@@ -106,8 +106,8 @@ func (p *plan) blame(m *member) string {
 	movable, inProof := !p.set.Spec.PerAgent, p.inProof(m)
 	if stop := m.status.LastStop(); stop != nil && stop.Start > 0 && stop.Agent != m.status.Agent && p.health[stop.Agent].offline() {
 		lost := stop.Reason == unitstate.ReasonLost || stop.Reason == unitstate.ReasonAgentGone
-		stopped := inProof && !(movable && (stop.Reason == unitstate.ReasonAgentLeft || p.hasPassed()))
-		if lost || stopped {
+		replaced := movable && (stop.Reason == unitstate.ReasonAgentLeft || p.hasPassed())
+		if lost || (inProof && !replaced) {
 			return stop.Agent
 		}
 	}
@@ -160,6 +160,15 @@ func (p *plan) moves(m *member) bool {
 func (p *plan) spreadsHarm(m *member) bool {
 	recorded := func(c agent.Casualty) bool { return c.Unit == m.name() && c.Removed }
 	return m.casualty() && m.active() && (p.halted || !p.available(m)) && slices.ContainsFunc(p.set.Status.Casualties, recorded)
+}
+
+// recordRemovedCasualties keeps the set's own removals, as in scaling down, from passing for an operator's.
+func (p *plan) recordRemovedCasualties() {
+	for _, m := range filter(p.remove, (*member).casualty) {
+		if at := slices.IndexFunc(p.status.Casualties, func(c agent.Casualty) bool { return c.Unit == m.name() }); at >= 0 {
+			p.status.Casualties[at].Removed = true
+		}
+	}
 }
 
 // describeCasualties names a casualty, and the way out if they halt the rollout. It returns "" if there is none.

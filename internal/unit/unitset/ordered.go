@@ -173,7 +173,8 @@ func (o *ordering) awaitOutage() {
 		name := memberName(o.set, index)
 		if _, down := o.status.UnavailableSince[name]; down && !o.isTrial(m) && !o.up(m) && !o.mayTry(name, o.trials) {
 			o.awaitsEnd = true
-			o.waitFor(`%s is down too, and gets this template once that has lasted %s, or you run "rollout continue"`, name, deadlineOf(o.set))
+			const format = `%s is down too, and gets this template once that has lasted %s, or you run "rollout continue"`
+			o.waitFor(format, name, deadlineOf(o.set))
 			return
 		}
 	}

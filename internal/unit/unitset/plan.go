@@ -108,6 +108,7 @@ func decide(s *snapshot) *plan {
 	p.requestProofs()
 	p.keepAwake()
 	p.withdrawMarks()
+	p.recordRemovedCasualties()
 	p.report()
 	pruneOutages(p.status.UnavailableSince)
 	pruneHistory(&p.status, s.set.Spec.RevisionHistoryLimit)

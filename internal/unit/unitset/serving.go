@@ -45,7 +45,7 @@ func (s *snapshot) awaitsAgentOf(m *member) bool {
 	case m.confirmed:
 		return health == unhealthy
 	default:
-		return health != healthy && m.departure == stays || s.expectsConfirmation(m)
+		return (health != healthy && m.departure == stays) || s.expectsConfirmation(m)
 	}
 }
 
@@ -71,7 +71,7 @@ func (p *plan) markUnproven() {
 // trusts reports whether the units of a template need no proof.
 func (p *plan) trusts(hash string) bool {
 	return slices.ContainsFunc(p.status.History, func(r revision) bool {
-		return r.Hash == hash && (r.Number == 1 || r.Number == p.status.StableRevision || r.Proven && !p.set.Spec.Ordered)
+		return r.Hash == hash && (r.Number == 1 || r.Number == p.status.StableRevision || (r.Proven && !p.set.Spec.Ordered))
 	})
 }
 
@@ -83,7 +83,7 @@ func (p *plan) rememberProven() {
 	}
 	at := slices.IndexFunc(p.status.History, func(r revision) bool { return r.Hash == p.stable.Hash })
 	p.status.History[at].Proven = slices.ContainsFunc(p.members, func(m *member) bool {
-		return m.hash == p.stable.Hash && (m.asleep() || m.ready() && remaining(m.status.AvailableAt, proofPeriod(p.set), p.now) == 0)
+		return m.hash == p.stable.Hash && (m.asleep() || (m.ready() && remaining(m.status.AvailableAt, proofPeriod(p.set), p.now) == 0))
 	})
 }
 
@@ -102,7 +102,8 @@ func (p *plan) createdSuspended() bool {
 		return false
 	}
 	active := filter(p.members, (*member).active)
-	return slices.ContainsFunc(active, p.updated) && !slices.ContainsFunc(active, func(m *member) bool { return !m.suspended || m.asleep() })
+	mayRun := func(m *member) bool { return !m.suspended || m.asleep() }
+	return slices.ContainsFunc(active, p.updated) && !slices.ContainsFunc(active, mayRun)
 }
 
 // everyUnitWaits reports whether the proof applies to all units of a rollout, and not only to the first.
@@ -130,8 +131,9 @@ func (p *plan) raisesDoubt(m *member) bool {
 	if m.status.Ended() {
 		return m.failed() && remaining(m.status.EndedAt, healthyRun, p.now) > 0
 	}
-	return m.casualty() || m.stoppedByFailure() && remaining(&m.status.LastStop().At, healthyRun, p.now) > 0 ||
-		m.ready() && p.untilAvailable(m) == 0 && p.awaitsAgentOf(m)
+	justFailed := m.stoppedByFailure() && remaining(&m.status.LastStop().At, healthyRun, p.now) > 0
+	unconfirmed := m.ready() && p.untilAvailable(m) == 0 && p.awaitsAgentOf(m)
+	return m.casualty() || justFailed || unconfirmed
 }
 
 // requestProofs tells the units that the plan creates how long their proof takes, if they need one.

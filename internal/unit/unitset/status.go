@@ -200,7 +200,7 @@ func (p *plan) trackProgress(t *tally) (overdue bool) {
 	case t.complete || t.waiting || t.unreachable || p.awaitsEnd:
 		s.Progress.Time = nil
 		return false
-	case s.Progress.Time == nil || p.drainEnded() || t.available+t.resting > s.Progress.AvailableReplicas || s.Progress.Time.Sub(p.now) > maxSkew:
+	case s.Progress.Time == nil, p.drainEnded(), t.available+t.resting > s.Progress.AvailableReplicas, s.Progress.Time.Sub(p.now) > maxSkew:
 		s.Progress.AvailableReplicas = max(s.Progress.AvailableReplicas, t.available+t.resting)
 		s.Progress.Time = new(metav1.NewTime(p.now).Rfc3339Copy())
 	}
