@@ -102,7 +102,6 @@ func (v *view) countLocked(a *attempt, now time.Time) {
 	if !v.results.close(s) {
 		return
 	}
-	stopsAsPlanned := a.stopping || s.replica.stage == draining || s.replica.unit.GetDeletionTimestamp() != nil
 	switch {
 	case !a.delivered(), o.abandoned() && !v.waitedLongLocked(s, now):
 		s.refund()
@@ -110,7 +109,7 @@ func (v *view) countLocked(a *attempt, now time.Time) {
 		v.noteLocked(s, &s.replica.template.unreported, evidence.Failed)
 	case !o.failed() && !o.abandoned():
 		v.noteServedLocked(s, now)
-	case stopsAsPlanned:
+	case s.replica.stopsAsPlanned():
 	case o.failed():
 		v.noteLocked(s, v.unansweredLocked(s.replica), evidence.Failed)
 	case v.results.longPolls.explain(now.Sub(s.sentAt), now):
@@ -118,6 +117,11 @@ func (v *view) countLocked(a *attempt, now time.Time) {
 	default:
 		v.noteLocked(s, v.unansweredLocked(s.replica), evidence.Hung)
 	}
+}
+
+// stopsAsPlanned goes by the view, since an agent announces a crash on its connections as it does a drain.
+func (r *replica) stopsAsPlanned() bool {
+	return r.stage == draining || r.unit.GetDeletionTimestamp() != nil
 }
 
 func (v *view) waitedLongLocked(s *sample, now time.Time) bool {
@@ -207,7 +211,7 @@ func (s *search) confirm(r *replica) {
 			ctx, cancel := context.WithTimeout(v.ctx, slowDial)
 			err := s.touch(ctx, unit)
 			cancel()
-			reached = err == nil || errors.Is(err, errRefused) || errors.Is(err, errUnreachable)
+			reached = agentResponded(err)
 		}
 		v.mu.Lock()
 		v.settleLocked(r, rows, reached)
@@ -217,11 +221,15 @@ func (s *search) confirm(r *replica) {
 	}
 }
 
+func agentResponded(dialErr error) bool {
+	return dialErr == nil || errors.Is(dialErr, errRefused) || errors.Is(dialErr, errUnreachable)
+}
+
 func (v *view) settleLocked(r *replica, rows unreported, reached bool) {
 	status := v.source.status(r.unit)
 	crashed := r.stage == failing || (status.Ended() && !status.AgentLost && status.Reason != unitstate.ReasonLost)
 	for _, each := range rows {
-		if reached || crashed {
+		if crashed || (reached && !r.stopsAsPlanned()) {
 			r.template.row(each.against, each.oldest).Add(each.Counts)
 		} else if each.against == "" {
 			v.results.unblamed.row("", each.oldest).Add(each.Counts)

@@ -63,7 +63,7 @@ func (g *Gateway) serveSet(e *exchange) error {
 	g.reporter.schedule() // also for a request that never ends
 	s.review()
 	err := s.serve(e)
-	if err != nil && !s.received && e.request.Context().Err() == nil {
+	if !s.received && !errors.Is(err, errStarting) && e.request.Context().Err() == nil {
 		s.countRejection(err)
 	}
 	return err

@@ -37,7 +37,7 @@ type canary struct {
 }
 
 // startCanary returns once the new unit is ready. It runs on the machine b, and serves with updated.
-func (s *service) startCanary(spec appSpec, updated http.HandlerFunc) (*canary, *agenttest.Agent) {
+func (s *service) startCanary(spec appSpec, updated http.HandlerFunc, changes ...func(*appSpec)) (*canary, *agenttest.Agent) {
 	c := &canary{Client: s.self.Client(), s: s}
 	s.handler = func(w http.ResponseWriter, r *http.Request) {
 		if unit, err := s.apps().Get(r.Context(), "default", w.Header().Get("Unit"), client.Cached()); err == nil && unit.Spec.StopsIn > 0 {
@@ -54,6 +54,9 @@ func (s *service) startCanary(spec appSpec, updated http.HandlerFunc) (*canary, 
 	sets := client.For(s.Client(), appSets)
 	_, err := sets.Mutate(s.t.Context(), "default", "pool", func(set *agent.Set[appSpec]) error {
 		set.Spec.Template.Spec.StopsIn, set.Spec.Template.Spec.Needs.Agent, set.Spec.MinReadySeconds = time.Millisecond, "b", 500
+		for _, change := range changes {
+			change(&set.Spec.Template.Spec)
+		}
 		set.Spec.MaxUnavailable = new(intstr.FromInt32(0))
 		return nil
 	})
@@ -160,6 +163,19 @@ func TestRequestsThatNeverEndCountAsHung(t *testing.T) {
 		time.Sleep(25 * time.Second)
 		c.requireAnswer(evidence.Worse)
 		require.Contains(t, c.verdict().Text, "got no response in time")
+	})
+}
+
+func TestRequestsThatMeetACrashCount(t *testing.T) {
+	inService(t, func(t *testing.T, s *service) {
+		c, _ := s.startCanary(serving(0), hangCall, func(spec *appSpec) { spec.FailsIn = 4 * time.Second })
+		var calls sync.WaitGroup
+		for range 80 {
+			calls.Go(func() { c.front.call("pool?concurrency=100", time.Minute) })
+		}
+		calls.Wait()
+		s.Advance(10 * time.Second)
+		c.requireAnswer(evidence.Worse)
 	})
 }
 
