@@ -44,6 +44,12 @@ const (
 	worseOdds       = 500
 	recentWorseOdds = 50_000
 
+	// Once gateways avoid a template, few of its requests are drawn. The others may be biased, so they count only if the drawn ones lean the
+	// same way: by leaningOdds to be worse at starkOdds, and by any doubt to hold a rollout at lastingOdds, however old they are.
+	leaningOdds = 8
+	starkOdds   = 5000
+	lastingOdds = 200
+
 	// A set that has just served busyPace requests has more that are yet to be reported.
 	busyPace = 3
 
@@ -83,6 +89,10 @@ func judge(f *facts) (Answer, string) {
 		return Worse, f.drawn.String()
 	case f.recentDrawn.worse(recentWorseOdds, many):
 		return Worse, f.recentDrawn.String()
+	case f.drawn.worse(leaningOdds, many) && f.all.shares(many).stark(starkOdds):
+		return Worse, f.all.String()
+	case f.drawn.doubtful(false) && f.all.shares(many).stark(lastingOdds):
+		return NotYetKnown, f.all.String()
 	case f.recentDrawn.doubtful(many):
 		return NotYetKnown, f.recentDrawn.String()
 	case f.recentAll.doubtful(many): // the stable units may be asleep or full
@@ -144,14 +154,24 @@ func (s shares) differ() bool {
 	return s.bad/max(1, s.total) > s.stableBad/max(1, s.stableTotal)+margin
 }
 
-// exceed reports whether the division of the failures is likelier by some odds if the new template is worse. That is a sequential
-// probability ratio test, with a mixture of how much worse it may be.
+// exceed reports whether drawn requests show a worse template by some odds. A failure falls to an equal template half of the time, or more
+// often if requests for the stable one are missing.
 func (s shares) exceed(odds float64) bool {
-	if !s.differ() || s.stableTotal == 0 {
-		return false
-	}
-	// A failure falls to an equal template half of the time, or more often if requests for the stable one are missing.
-	equal := max(0.5, s.total/(s.total+s.stableTotal))
+	return s.differ() && s.stableTotal > 0 && s.odds(max(0.5, s.part())) >= odds
+}
+
+// stark is exceed for requests that were divided in any way. It also takes clearly more failures, since an outage that fails both templates
+// is a larger share of the one with fewer requests.
+func (s shares) stark(odds float64) bool {
+	return s.differ() && s.stableTotal > 0 && s.bad-s.stableBad > 2*math.Sqrt(s.bad+s.stableBad) && s.odds(s.part()) >= odds
+}
+
+// part returns the new template's part of the requests.
+func (s shares) part() float64 { return s.total / (s.total + s.stableTotal) }
+
+// odds returns how much likelier the division of the failures is if the new template is worse, than if each falls to it with the chance
+// equal. That is a sequential probability ratio test, with a mixture of how much worse it may be.
+func (s shares) odds(equal float64) float64 {
 	ratio := 0.0
 	for _, h := range [...]struct{ risk, weight float64 }{
 		{risk: 1.2, weight: 0.1}, {risk: 2, weight: 0.15}, {risk: 5, weight: 0.25}, {risk: 1000, weight: 0.5},
@@ -159,5 +179,5 @@ func (s shares) exceed(odds float64) bool {
 		worse := h.risk * equal / (h.risk*equal + 1 - equal)
 		ratio += h.weight * math.Exp(s.bad*math.Log(worse/equal)+s.stableBad*math.Log((1-worse)/(1-equal)))
 	}
-	return ratio >= odds
+	return ratio
 }

@@ -56,6 +56,13 @@ func drawn(updated, stable Counts) SetReport {
 	return r
 }
 
+// partlyDrawn is a report from gateways that avoid the new template.
+func partlyDrawn(failures int) SetReport {
+	r := drawn(counts(failures, 10), counts(0, 10))
+	r.Rows[0].Counts, r.Rows[1].Counts = counts(12, 24), counts(0, 100)
+	return r
+}
+
 func TestVerdicts(t *testing.T) {
 	for name, c := range map[string]struct {
 		report     SetReport
@@ -68,6 +75,8 @@ func TestVerdicts(t *testing.T) {
 		"both fail":             {report: drawn(counts(50, 50), counts(50, 50)), now: NoEvidence, later: NoEvidence},
 		"the new one is better": {report: drawn(counts(0, 50), counts(50, 50)), now: AsGood, later: AsGood},
 		"nothing was drawn":     {report: undrawn(counts(50, 100), counts(0, 100)), now: NotYetKnown, later: AsGood},
+		"few were drawn":        {report: partlyDrawn(5), now: Worse, later: Worse},
+		"fewer were drawn":      {report: partlyDrawn(2), now: NotYetKnown, later: NotYetKnown},
 		"only the old serves":   {report: undrawn(Counts{}, counts(0, 100)), now: NotYetKnown, later: NoEvidence},
 		"a small sample":        {report: drawn(counts(0, 5), counts(0, 200)), now: NotYetKnown, later: AsGood},
 	} {
