@@ -117,8 +117,8 @@ func TestTheProblemOfASetThatHangsEndsWithTheSet(t *testing.T) {
 func TestOrdinaryRequestsAreNoProblem(t *testing.T) {
 	testenv.Long(t)
 	for name, handle := range map[string]webHandler{
-		"long polls that clients leave": func(_ string, _ http.ResponseWriter, r *http.Request) { rungroup.Sleep(r.Context(), 8*time.Second) },
-		"client errors":                 func(_ string, w http.ResponseWriter, _ *http.Request) { w.WriteHeader(http.StatusNotFound) },
+		"abandoned long polls": func(_ string, _ http.ResponseWriter, r *http.Request) { rungroup.Sleep(r.Context(), 8*time.Second) },
+		"client errors":        func(_ string, w http.ResponseWriter, _ *http.Request) { w.WriteHeader(http.StatusNotFound) },
 		"one client provokes errors": func(_ string, w http.ResponseWriter, r *http.Request) {
 			if r.URL.Query().Get("n") == "0" {
 				w.WriteHeader(http.StatusInternalServerError)

@@ -44,8 +44,8 @@ const (
 	worseOdds       = 500
 	recentWorseOdds = 50_000
 
-	// Once gateways avoid a template, few of its requests are drawn. The others may be biased, so they count only if the drawn ones lean the
-	// same way: by leaningOdds to be worse at starkOdds, and by any doubt to hold a rollout at lastingOdds, however old they are.
+	// Once gateways avoid a template, few of its requests are drawn. The others may be biased, so they count only if the drawn ones lean
+	// the same way: by leaningOdds to be worse at starkOdds, and by any doubt to hold a rollout at lastingOdds, however old they are.
 	leaningOdds = 8
 	starkOdds   = 5000
 	lastingOdds = 200
