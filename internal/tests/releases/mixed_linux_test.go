@@ -82,6 +82,7 @@ var mixedCases = []struct {
 	{"adoption", "2ca0ad0b", containersAreAdopted},
 	{"min_awake", unreleased, minAwakeIsNeverIgnored},
 	{"created_asleep", "2ca0ad0b", gatewaysWakeUnitsThatNeverStarted},
+	{"gateway_join", unreleased, gatewaysJoinOnlyNewMembers},
 }
 
 // TestMixedVersions runs members, agents and clients of a release together with those of the checkout.
