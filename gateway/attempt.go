@@ -109,10 +109,10 @@ func (a *attempt) dialContext() (context.Context, context.CancelFunc) {
 	return a.wanted, a.abandon
 }
 
-func (a *attempt) noteResponse() {
+func (a *attempt) noteResponse(code int) {
 	a.meter.respond()
 	if a.inSet.search != nil {
-		a.inSet.answered()
+		a.inSet.answered(code)
 	}
 }
 

@@ -95,6 +95,9 @@ func (a *attempt) delivered() bool {
 	return a.conn != nil && a.conn.written.Load() > a.offset
 }
 
+// reachedUnit reports whether the attempt's result is up to the unit.
+func (a *attempt) reachedUnit() bool { return a.delivered() || a.lacksSettings() }
+
 // metSilence reports whether the client has given up on a kept HTTP/2 connection in which the unit has sent nothing since the request. The
 // unit may have stopped reading only that connection. A ping would tell, but gRPC servers disconnect a client that sends several.
 func (a *attempt) metSilence() bool {

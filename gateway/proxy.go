@@ -123,7 +123,7 @@ func (g *Gateway) begin(response *http.Response) error {
 		return fmt.Errorf("its status is %d", response.StatusCode)
 	}
 	a := attemptOf(response.Request.Context())
-	a.noteResponse()
+	a.noteResponse(response.StatusCode)
 	if a.target.OnResponse != nil {
 		a.target.OnResponse(a.unit, response)
 	}

@@ -62,11 +62,12 @@ func (a *setAttempt) uploading() {
 	v.replicas.outliers.uploading(&a.replica.health, a.sample)
 }
 
-func (a *setAttempt) answered() {
+func (a *setAttempt) answered(code int) {
 	v, now := a.search.view, time.Now()
 	v.mu.Lock()
 	defer v.mu.Unlock()
 	v.replicas.noteReached(a.replica)
+	a.sample.answeredBadly = code >= http.StatusInternalServerError
 	v.replicas.outliers.answered(&a.replica.health, a.sample, now)
 }
 
@@ -78,5 +79,7 @@ func (a *setAttempt) ended(whole *attempt) {
 	if result.abandoned() && whole.isOpenCall() && !v.replicas.outliers.hasty(now.Sub(a.began)) {
 		result.code = http.StatusGatewayTimeout // such a call is never overdue, since it could be an upload
 	}
-	v.replicas.outliers.ended(&a.replica.health, a.sample, result, whole.delivered() || whole.lacksSettings(), now)
+	v.replicas.outliers.ended(&a.replica.health, a.sample, result, whole.reachedUnit(), now)
+	v.countLocked(whole, now)
+	a.search.confirmLocked(a.replica)
 }

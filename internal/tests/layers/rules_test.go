@@ -167,14 +167,14 @@ var rules = []rule{
 		"agent", "apiserver/authn", "apiserver/client", "apiserver/kind", "controller/certificate", "internal/agentapi",
 		"internal/cluster/agents/fleet", "controller",
 	}, "it knows no units"},
-	{"internal/agentapi/gatewayapi", []string{"apiserver/client", "apiserver/kind", "internal/conn/wellknown"},
+	{"internal/agentapi/gatewayapi", []string{"apiserver/client", "apiserver/kind", "internal/conn/wellknown", "internal/unit/evidence"},
 		"gateways, control planes and their command line all import it"},
 	{"internal/cluster/gateways", []string{
 		"apiserver/admission", "apiserver/authn", "apiserver/authz", "apiserver/client", "apiserver/kind", "controller",
 		"internal/agentapi/gatewayapi", "internal/conn/wellknown", "internal/rungroup",
 	}, "it knows gateways by their certificates and reports"},
 	{"internal/cluster/agents", []string{
-		"internal/cluster/agents/...", "internal/adminapi", "internal/cluster/gateways",
+		"internal/cluster/agents/...", "internal/adminapi", "internal/cluster/gateways", "internal/unit/evidence",
 		"internal/unit/unitquota", "internal/cluster/membership", "internal/unit/placement", "internal/unit/matching",
 		"internal/collection/ttlcache", "internal/conn/unitcall", "internal/conn/wellknown",
 		"internal/conn/shares", "apiserver/quota", "internal/conn/dialog", "internal/conn/membody", "internal/unit/unitset", "agent",
@@ -195,6 +195,7 @@ var rules = []rule{
 	{"internal/kubernetes", []string{"internal/cluster/admissionchain", "apiserver/..."},
 		"controllertest imports it, and must not link a whole cluster"},
 	{"internal/unit/proctree", []string{"internal/host/cgroupinfo", "internal/rungroup"}, "it knows processes, and nothing of the API"},
+	{"internal/unit/evidence", nil, "gateways, the controller of sets and the list of problems share it"},
 	{"internal/unit/mask", nil, "it filters any stream of bytes"},
 	{"internal/unit/logstream", nil, "agents, members and clients share these formats"},
 	{"agent/internal/unitlog", []string{
@@ -246,7 +247,7 @@ var rules = []rule{
 	{"internal/adminapi/problems", []string{
 		"agent", "apiserver/client", "apiserver/kind", "controller", "store", "internal/adminapi", "internal/agentapi",
 		"internal/collection/shortlist", "internal/rungroup", "internal/unit/unitstate", "internal/unit/unitstatus",
-		"internal/agentapi/gatewayapi",
+		"internal/agentapi/gatewayapi", "internal/unit/evidence",
 	}, "it judges values, also in the command line"},
 	{"internal/adminapi", []string{"internal/agentapi", "internal/conn/wellknown"},
 		"control planes and their command line both import these types"},
@@ -398,7 +399,7 @@ var rules = []rule{
 		"internal/conn/streamlimit", "internal/conn/streammemory", "internal/conn/urgent", "internal/conn/forwarding",
 		"agent", "apiserver/kind", "apiserver/client", "internal/agentapi", "internal/conn/duplex", "internal/rungroup",
 		"internal/unit/unitstate", "internal/collection/syncmap",
-		"internal/agentapi/gatewayapi", "internal/certs/certrotation", "internal/node/nodebootstrap",
+		"internal/agentapi/gatewayapi", "internal/certs/certrotation", "internal/node/nodebootstrap", "internal/unit/evidence",
 	}, "it runs on any machine, over any client"},
 	{"logging", nil, "an adapter between two loggers"},
 	{"runtime", []string{

@@ -26,13 +26,13 @@ const wakesLast = "zz"
 // back-off of a set whose writes keep failing would take up to a minute for each unit.
 const quotaPoll = 500 * time.Millisecond
 
-// observeSleep tells a snapshot whether its set creates units asleep.
-func (r *reconciler) observeSleep(snap *snapshot) {
+// observeSleep tells a snapshot whether its set creates the units of goal asleep.
+func (r *reconciler) observeSleep(snap *snapshot, goal *set) {
 	spec := &snap.set.Spec
 	if spec.Ordered || spec.PerAgent || spec.Completions != nil || spec.Spare != nil {
 		return
 	}
-	needs, _ := r.templateNeeds(snap.set) // the creation of a unit reports the error
+	needs, _ := r.templateNeeds(goal) // the creation of a unit reports the error
 	// A unit may need its peers to become ready.
 	snap.createsAsleep = needs.SleepAfter > 0 && !needs.Suspended && !needs.Busy && !needs.Peers
 }
