@@ -8,6 +8,7 @@ import (
 	"errors"
 	"fmt"
 	"os"
+	"reflect"
 	"slices"
 	"sync/atomic"
 	"time"
@@ -78,6 +79,9 @@ func (f *kubeconfigFile) refresh() {
 	last := f.last.Load()
 	loaded, err := loadKubeconfig(f.path, last.context)
 	if err != nil || !sameCluster(&last.Config, &loaded.Config) {
+		return
+	}
+	if !reflect.DeepEqual(loaded.Impersonate, last.Impersonate) { // the client would use the new credentials as another user than is meant
 		return
 	}
 	next, err := newCredentials(loaded)

@@ -1,6 +1,7 @@
 package https_test
 
 import (
+	"bytes"
 	"crypto/tls"
 	"errors"
 	"fmt"
@@ -56,6 +57,7 @@ func TestAClientFollowsItsKubeconfig(t *testing.T) {
 		defer c.Close()
 
 		whole := kubeconfig("https://server", "cut", ca)
+		limited := bytes.Replace(kubeconfig("https://server", "admin", ca), []byte("  user:\n"), []byte("  user:\n    as: guest\n"), 1)
 		for _, step := range []struct {
 			what, user string
 			file       []byte
@@ -64,6 +66,7 @@ func TestAClientFollowsItsKubeconfig(t *testing.T) {
 			{what: "a new certificate", user: "second", file: kubeconfig("https://server", "second", ca)},
 			{what: "a file that is cut short", user: "second", file: whole[:len(whole)-100]},
 			{what: "another cluster", user: "second", file: kubeconfig("https://other", "stranger", foreign)},
+			{what: "credentials that are meant for an impersonation", user: "second", file: limited},
 			{what: "another member", user: "third", file: kubeconfig("https://member", "third", ca)},
 		} {
 			require.NoError(t, os.WriteFile(path, step.file, 0o600))

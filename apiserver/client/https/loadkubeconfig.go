@@ -18,7 +18,8 @@ import (
 // FromKubeconfig creates a client from a kubeconfig's current context, as LoadKubeconfig reads it.
 //
 // When the file changes, the client uses its new client certificate, token and CAs within seconds. It stays with its context while the
-// file has that, and ignores a file that is invalid or for another cluster. It reads a tokenFile again every minute.
+// file has that, and ignores a file that is invalid, is for another cluster or changes the impersonation. It reads a tokenFile again
+// every minute.
 func FromKubeconfig(path string) (*Client, error) {
 	loaded, err := loadKubeconfig(path, "")
 	if err != nil {
