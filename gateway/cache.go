@@ -13,9 +13,10 @@ import (
 	"github.com/keelson-dev/keelson/apiserver/client"
 	"github.com/keelson-dev/keelson/apiserver/kind"
 	"github.com/keelson-dev/keelson/controller"
+	"github.com/keelson-dev/keelson/internal/rungroup"
 )
 
-// quorumTimeout limits the read with which Find confirms a miss.
+// quorumTimeout limits the wait for a read that needs a quorum.
 const quorumTimeout = 5 * time.Second
 
 // Find returns an object that accept allows, such as a unit that belongs to the sender of a request. Any other gets the same [*Error]
@@ -43,45 +44,88 @@ func Find[T kind.Instance](ctx context.Context, objects client.Typed[T], namespa
 	return none, err
 }
 
-// cachingClient serves the reads that allow it from the informers of Definition.Reads.
+// cache has the objects of one kind of Definition.Reads.
+type cache struct {
+	*controller.Informer[kind.Instance]
+	kind *kind.Kind
+}
+
+// cachingClient serves the reads that allow it from the caches that are filled.
 type cachingClient struct {
 	client.Client
-	informers map[schema.GroupVersionKind]*controller.Informer[kind.Instance]
+	caches []cache
 }
 
 func (c *cachingClient) Do(ctx context.Context, req *client.Request) (*client.Response, error) {
 	if req == nil || req.Kind == nil || req.Subresource != "" || req.List.ResourceVersion != "0" {
 		return c.Client.Do(ctx, req)
 	}
-	informer := c.informers[req.Kind.GroupVersionKind()]
+	at := slices.IndexFunc(c.caches, func(cached cache) bool { return cached.holds(req.Kind) })
 	switch {
-	case informer == nil || informer.Revision() == 0:
+	case at < 0:
 	case req.Verb == client.Get:
-		return cachedObject(informer, req)
+		return c.caches[at].get(req)
 	case req.Verb == client.List && req.List.FieldSelector == "" && req.List.Limit == 0:
-		return cachedList(informer, req)
+		return c.caches[at].list(req)
 	}
 	return c.Client.Do(ctx, req)
 }
 
-func cachedObject(informer *controller.Informer[kind.Instance], req *client.Request) (*client.Response, error) {
-	obj, found := informer.Get(req.Namespace, req.Name)
+func (c *cachingClient) Transact(ctx context.Context, reqs ...*client.Request) ([]*client.Response, error) {
+	return client.Transact(ctx, c.Client, reqs...)
+}
+
+func (c *cachingClient) Explain(ctx context.Context, req *client.Request) (*client.Explanation, error) {
+	return client.Explain(ctx, c.Client, req)
+}
+
+func (c *cachingClient) History(ctx context.Context, req *client.Request) ([]client.Version, error) {
+	if historian, ok := c.Client.(client.Historian); ok {
+		return historian.History(ctx, req)
+	}
+	return nil, client.ErrNotHere
+}
+
+// await returns once each kind can be read, or ctx is canceled. No informer starts without a quorum, so a member's cache will do then.
+func (c *cachingClient) await(ctx context.Context) {
+	filling, cancel := context.WithTimeout(ctx, quorumTimeout)
+	defer cancel()
+	for _, cached := range c.caches {
+		_ = cached.Wait(filling) // an informer logs its own errors
+		rungroup.Retry(ctx, func() bool { return cached.holds(cached.kind) || probe(ctx, c.Client, cached.kind) == nil })
+	}
+}
+
+// probe reads a kind from a member's cache.
+func probe(ctx context.Context, c client.Client, k *kind.Kind) error {
+	ctx, cancel := context.WithTimeout(ctx, contactTimeout)
+	defer cancel()
+	_, err := client.For(c, kind.Untyped(k)).List(ctx, client.Cached(), client.Limit(1))
+	return err
+}
+
+func (c cache) holds(k *kind.Kind) bool {
+	return c.kind.GoType() == k.GoType() && c.kind.GroupVersionKind() == k.GroupVersionKind() && c.Revision() != 0
+}
+
+func (c cache) get(req *client.Request) (*client.Response, error) {
+	obj, found := c.Get(req.Namespace, req.Name)
 	if !found {
 		return nil, apierrors.NewNotFound(schema.GroupResource{Group: req.Kind.Group, Resource: req.Kind.Plural}, req.Name)
 	}
 	return &client.Response{Object: obj}, nil
 }
 
-func cachedList(informer *controller.Informer[kind.Instance], req *client.Request) (*client.Response, error) {
+func (c cache) list(req *client.Request) (*client.Response, error) {
 	selector, err := labels.Parse(req.List.LabelSelector)
 	if err != nil {
 		return nil, apierrors.NewBadRequest(err.Error())
 	}
-	response := &client.Response{Revision: informer.Revision()}
+	response := &client.Response{Revision: c.Revision()}
 	if req.Namespace == "" {
-		response.Items = informer.List()
+		response.Items = c.List()
 	} else {
-		response.Items = informer.InNamespace(req.Namespace)
+		response.Items = c.InNamespace(req.Namespace)
 	}
 	excluded := func(obj kind.Instance) bool { return !selector.Matches(labels.Set(obj.GetLabels())) }
 	response.Items = slices.DeleteFunc(response.Items, excluded)

@@ -47,7 +47,8 @@ func Define(units kind.AnyType, route func(r *http.Request, c client.Client) (Ta
 // Reads keeps all objects of these kinds in the gateway's memory. Its client serves a get or a list with client.Cached from there, also
 // while the API is away, unless the list has a field selector or a limit. Other reads go to the API.
 //
-// Until the gateway has listed these kinds, it is not ready, and responds with 503.
+// Until the gateway can read these kinds, it is not ready, and responds with 503. If it starts while there is no quorum, a member serves
+// those reads until there is one.
 func (d Definition) Reads(kinds ...kind.AnyType) Definition {
 	for _, t := range kinds {
 		if t == nil || t.Kind() == nil {

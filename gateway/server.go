@@ -16,7 +16,6 @@ import (
 	"github.com/prometheus/client_golang/prometheus/promhttp"
 	"go.uber.org/zap"
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
-	"k8s.io/apimachinery/pkg/runtime/schema"
 
 	"github.com/keelson-dev/keelson/apiserver/client"
 	"github.com/keelson-dev/keelson/apiserver/kind"
@@ -44,7 +43,8 @@ type Server struct {
 	certificate *certificateFiles // may be nil
 	gateway     *Gateway
 	handler     http.Handler
-	informers   map[schema.GroupVersionKind]*controller.Informer[kind.Instance]
+	reads       cachingClient
+	units       *kind.Kind
 	created     time.Time
 
 	// These are closed in this order, but a server can stop without having been synced or ready.
@@ -91,12 +91,13 @@ func (s *Server) assemble(c client.Client, part *assembly.Gateway) (err error) {
 	if s.gateway, err = New(c, part.Units, route, s.cfg.Config); err != nil {
 		return err
 	}
-	s.informers = map[schema.GroupVersionKind]*controller.Informer[kind.Instance]{}
+	s.reads.Client, s.units = c, part.Units
 	for _, k := range part.Reads {
-		s.informers[k.GroupVersionKind()] = controller.NewInformer(c, kind.Untyped(k), controller.InformerConfig{Logger: s.cfg.Logger})
+		informer := controller.NewInformer(c, kind.Untyped(k), controller.InformerConfig{Logger: s.cfg.Logger})
+		s.reads.caches = append(s.reads.caches, cache{Informer: informer, kind: k})
 	}
-	if len(s.informers) > 0 {
-		ownClient = &cachingClient{Client: c, informers: s.informers}
+	if len(s.reads.caches) > 0 {
+		ownClient = &s.reads
 	}
 	s.handler = s.gateway
 	if len(own.api) > 0 {
@@ -131,8 +132,8 @@ func (s *Server) Run(ctx context.Context) error {
 	for _, l := range slices.Concat(public, private) {
 		background.Go("gateway: serve "+l.socket.Addr().String(), l.serve)
 	}
-	for gvk, informer := range s.informers {
-		background.Go("gateway: watch "+gvk.Kind, informer.Run)
+	for _, cached := range s.reads.caches {
+		background.Go("gateway: watch "+cached.kind.Name, cached.Run)
 	}
 	var tasks sync.WaitGroup
 	defer tasks.Wait()
@@ -234,17 +235,13 @@ func (s *Server) monitoring() http.Handler {
 
 // becomeReady waits for the caches, and for a first response of the control plane.
 func (s *Server) becomeReady(ctx context.Context) {
-	for _, informer := range s.informers {
-		if informer.Wait(ctx) != nil {
-			return
-		}
+	if s.reads.await(ctx); ctx.Err() != nil {
+		return
 	}
 	close(s.synced)
 	failures := rungroup.NewFailures(s.cfg.Logger)
 	rungroup.Retry(ctx, func() bool {
-		attempt, cancel := context.WithTimeout(ctx, contactTimeout)
-		defer cancel()
-		_, err := s.gateway.units.List(attempt, client.Cached(), func(r *client.Request) { r.List.Limit = 1 })
+		err := probe(ctx, s.reads.Client, s.units)
 		if err == nil || apierrors.IsForbidden(err) { // a gateway may have its permissions in only some namespaces
 			close(s.ready)
 			return true
@@ -256,8 +253,8 @@ func (s *Server) becomeReady(ctx context.Context) {
 	})
 }
 
-// Ready waits until Run has opened the addresses, reached the control plane and filled the caches. It fails if the server stops first.
-// A server then stays ready until it stops, since it also serves while the control plane is away.
+// Ready waits until Run has opened the addresses, reached the control plane and can read the kinds of Reads. It fails if the server stops
+// first. A server then stays ready until it stops, since it also serves while the control plane is away.
 func (s *Server) Ready(ctx context.Context) error {
 	select {
 	case <-s.ready:
@@ -282,7 +279,7 @@ func (s *Server) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		r = r.WithContext(context.WithValue(r.Context(), subdomainKey{}, subdomain))
 	}
 	if !rungroup.IsClosed(s.synced) && !s.awaitCaches() {
-		s.reject(w, r, errNoAPI) // an empty cache would turn every request into a 404
+		s.reject(w, r, errNoAPI) // the route would wait for the API
 		return
 	}
 	s.handler.ServeHTTP(w, r)
@@ -295,5 +292,5 @@ func (s *Server) awaitCaches() bool {
 	case <-s.synced:
 	case <-grace.C:
 	}
-	return len(s.informers) == 0 || rungroup.IsClosed(s.synced)
+	return len(s.reads.caches) == 0 || rungroup.IsClosed(s.synced)
 }
