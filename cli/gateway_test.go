@@ -128,6 +128,8 @@ func TestGatewayInAMemberAndAsACommand(t *testing.T) {
 	restarted := f.run("%s", line)
 	f.awaitServing(restarted)
 	restarted.stop().succeeds(t)
+	f.run("gateway --listen 127.0.0.1:65536 --name edge").fails(t, 1, "cannot serve clients")
+	admin.until("status", "1 lost: edge")
 
 	t.Log("it takes the kubeconfig of a user of the part, in an environment that is meant for other commands")
 	kubeconfig := filepath.Join(t.TempDir(), "kubeconfig")
@@ -162,6 +164,9 @@ func TestGatewayReportsMistakes(t *testing.T) {
 	f.run("server --listen 127.0.0.1:0 --gateway 127.0.0.1:0 --gateway-tls-cert-file %[1]s/c --gateway-tls-key-file %[1]s/k", dir).
 		fails(t, 1, "no such file")
 	f.run("server --listen 127.0.0.1:0 --gateway 127.0.0.1:65536").fails(t, 1, "cannot serve clients")
+	t.Setenv("KEELSON_DATA_DIR", t.TempDir())
+	f.run("gateway --name edge").fails(t, 2, "--join is required")
+	f.run("gateway --ca-hash sha256:0").fails(t, 2, "--join is required")
 	run(t, "gateway").fails(t, 2, "gateway")
 	run(t, "server --gateway 127.0.0.1:0").fails(t, 2, "not defined: -gateway")
 }

@@ -45,7 +45,7 @@ func TestAnOperatorManagesAGateway(t *testing.T) {
 		revoke.succeeds(t)
 		require.Equal(t, warns, strings.Contains(revoke.stderr.String(), "no gateway is named"))
 	}
-	s.do("delete lease gateway.edge -n kube-system")
+	s.do("delete leases -n kube-system -l gateway.keelson.dev/state=Stopped")
 	require.NotContains(t, s.do("status"), "edge")
 }
 

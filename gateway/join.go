@@ -9,7 +9,6 @@ import (
 	"errors"
 	"fmt"
 	"net"
-	"path/filepath"
 	"sync/atomic"
 	"time"
 
@@ -47,7 +46,7 @@ type JoinConfig struct {
 	// Name is a DNS subdomain that no other running gateway has. It is required.
 	Name string
 
-	// DataDir holds the certificate, and is created. It is required, and one process can use it at a time.
+	// DataDir holds the certificate, and is created. It is required, and one gateway can use it at a time.
 	DataDir string
 
 	// Servers are the URLs of one or more members, such as https://10.0.0.1:6443. The gateway discovers the others.
@@ -87,7 +86,7 @@ func (id *Identity) join(ctx context.Context, cfg *JoinConfig) (err error) {
 		return errors.New("field DataDir: empty, want a directory for the gateway's certificate")
 	}
 	bootstrap := nodebootstrap.Config{
-		Dir: filepath.Join(cfg.DataDir, "pki"), Joiner: joiner(cfg.Name),
+		Dir: gatewayapi.CertificateDir(cfg.DataDir), Joiner: joiner(cfg.Name),
 		Servers: cfg.Servers, CAHash: cfg.CAHash, Token: cfg.Token, Dial: cfg.Dial, Logger: id.log,
 	}
 	if err := bootstrap.Validate(); err != nil {
@@ -130,6 +129,8 @@ func (id *Identity) Client() client.Client { return id.client }
 // Run renews the certificate, follows a rotation of the CA, and reports that the gateway is alive. It outlasts any outage of the control
 // plane. When ctx is canceled, it tries for two seconds to report an orderly stop, and returns nil: cancel it after the last request.
 // Otherwise it returns [ErrRevoked]. An Identity runs once.
+//
+// If an error stops the gateway, make it the cause of ctx, with context.WithCancelCause. The gateway then counts as lost.
 func (id *Identity) Run(ctx context.Context) error {
 	if id.ran.Swap(true) {
 		return errors.New("gateway: Run was called before; call Join again")
@@ -169,11 +170,12 @@ func (id *Identity) reportRunning(ctx context.Context) error {
 }
 
 func (id *Identity) reportStop(ctx context.Context) {
+	stop := gatewayapi.Presence{Process: id.process, Stopped: true, Failed: !errors.Is(context.Cause(ctx), ctx.Err())}
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), stopTimeout)
 	defer cancel()
 	var err error
 	rungroup.Retry(ctx, func() bool {
-		err = id.report(ctx, gatewayapi.Presence{Process: id.process, Stopped: true})
+		err = id.report(ctx, stop)
 		return err == nil || isRejected(err)
 	})
 	if err != nil {

@@ -80,8 +80,8 @@ func (c *Core) acceptReport(ctx context.Context, user authn.User, body []byte) e
 	switch {
 	case errors.Is(err, errNoList):
 		return refusal(http.StatusNotFound, metav1.StatusReasonNotFound, "the member that runs the controllers takes no reports: upgrade it")
-	case err != nil: // not 503, since this member works
-		return refusal(http.StatusBadGateway, metav1.StatusReasonInternalError, "cannot pass the report to the controllers: "+err.Error())
+	case err != nil: // a gateway that has joined then reports to another member, which may have a link to the controllers
+		return apierrors.NewServiceUnavailable("cannot pass the report to the controllers: " + err.Error())
 	}
 	return nil
 }

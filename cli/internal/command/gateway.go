@@ -50,6 +50,7 @@ It joins the cluster as an agent does, and a restart needs only the same --data-
 		return applySettings(cmd, args)
 	}
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
+		defer cmdline.SurviveHangups(p.Gateway.Logger)()
 		if join.joins {
 			return join.run(cmd.Context())
 		}
@@ -96,7 +97,6 @@ func (p *Program) checkGateway(addressFlag, address, prefix string) error {
 
 // runGateway serves the gateway in its own process.
 func (p *Program) runGateway(ctx context.Context, cmd *cobra.Command, c client.Client) error {
-	defer cmdline.SurviveHangups(p.Gateway.Logger)()
 	server, err := gateway.NewServer(c, p.Parts, announcingAddresses(*p.Gateway, cmd.ErrOrStderr()))
 	if err != nil {
 		return err

@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"os"
-	"path/filepath"
 	"strings"
 	"sync"
 
@@ -14,6 +13,7 @@ import (
 	"github.com/keelson-dev/keelson/cli/internal/cmdline"
 	"github.com/keelson-dev/keelson/gateway"
 	"github.com/keelson-dev/keelson/internal/adminapi"
+	"github.com/keelson-dev/keelson/internal/agentapi/gatewayapi"
 )
 
 // gatewayJoin decides whether the command gateway joins or uses a kubeconfig, and runs one that joins.
@@ -49,7 +49,7 @@ func (j *gatewayJoin) defineFlags() {
 func (j *gatewayJoin) noteInherited() {
 	f := j.cmd.Flags()
 	hasVariable := func(flag string) bool { return os.Getenv(j.Variable(flag)) != "" }
-	j.inheritsDataDir = hasVariable("data-dir") && !f.Changed("data-dir")
+	j.inheritsDataDir = hasVariable("data-dir") && !f.Changed("data-dir") && !f.Changed("name") && !f.Changed("ca-hash")
 	j.inheritsToken = (hasVariable("token") || hasVariable("token-file")) && !f.Changed("token") && !f.Changed("token-file")
 	if j.inheritsToken { // a variable is ignored unless its flag has what it needs
 		cmdline.Needs(f, "token", "data-dir")
@@ -61,8 +61,8 @@ func (j *gatewayJoin) noteInherited() {
 }
 
 func (j *gatewayJoin) complete() error {
-	_, lockErr := os.Stat(filepath.Join(j.cfg.DataDir, "gateway.lock")) // gateway.Join has used the directory
-	meantForServer := j.inheritsDataDir && len(j.cfg.Servers) == 0 && lockErr != nil
+	_, neverJoined := os.Stat(j.pki())
+	meantForServer := j.inheritsDataDir && len(j.cfg.Servers) == 0 && neverJoined != nil
 	if j.joins = j.cfg.DataDir != "" && !meantForServer; !j.joins {
 		if j.inheritsToken {
 			*j.token = ""
@@ -80,8 +80,7 @@ func (j *gatewayJoin) complete() error {
 	return cmdline.CompleteJoin(j.pki(), &j.cfg.Servers, &j.cfg.CAHash)
 }
 
-// pki returns where gateway.Join keeps the certificates.
-func (j *gatewayJoin) pki() string { return filepath.Join(j.cfg.DataDir, "pki") }
+func (j *gatewayJoin) pki() string { return gatewayapi.CertificateDir(j.cfg.DataDir) }
 
 func (j *gatewayJoin) run(ctx context.Context) (err error) {
 	ctx, stop := cmdline.WithSignals(ctx)
@@ -96,7 +95,7 @@ func (j *gatewayJoin) run(ctx context.Context) (err error) {
 	defer cmdline.ReportJoin(j.cmd.ErrOrStderr(), j.cfg.Name, joined, func() { cmdline.SaveJoin(j.pki(), j.cfg.Servers, j.cfg.Logger) })()
 
 	// The identity reports until the last request has finished. If it is revoked, the gateway stops in order.
-	identityCtx, stopIdentity := context.WithCancel(context.WithoutCancel(ctx))
+	identityCtx, stopIdentity := context.WithCancelCause(context.WithoutCancel(ctx))
 	ctx, stopServing := context.WithCancel(ctx)
 	var running sync.WaitGroup
 	var identityErr error
@@ -105,7 +104,7 @@ func (j *gatewayJoin) run(ctx context.Context) (err error) {
 		identityErr = id.Run(identityCtx)
 	})
 	err = j.runGateway(ctx, j.cmd, id.Client())
-	stopIdentity()
+	stopIdentity(err)
 	running.Wait()
 	return errors.Join(identityErr, err)
 }

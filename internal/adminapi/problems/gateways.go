@@ -7,21 +7,19 @@ import (
 	"github.com/keelson-dev/keelson/internal/agentapi/gatewayapi"
 )
 
-// judgeGateways finds at most one problem for each gateway. One that has stopped in order has none.
+// judgeGateways finds at most one problem for each gateway. One that has stopped in order has none, unless it cannot start again.
 func judgeGateways(gateways []adminapi.Gateway) (all []finding) {
 	for _, g := range gateways {
 		object := adminapi.ProblemObject{Resource: gatewayapi.Resource, Kind: "Gateway", Name: g.Name}
 		var f finding
 		switch state := gatewayapi.State(g.State); {
-		case state == gatewayapi.Stopped:
-			continue
 		case g.Rejected:
 			f = found(GatewayExpired, object, "its certificate expired at "+timestamp(g.Expires)+", so it reaches no unit")
 			f.Since = g.Expires
 		case state == gatewayapi.Lost:
 			f = found(GatewayLost, object, "it has stopped reporting").listed("gateways that have stopped reporting", g.Name)
 			f.Since = g.Since
-		case g.Due:
+		case g.Due && state != gatewayapi.Stopped:
 			f = found(GatewayExpiring, object, "its certificate is valid only until "+timestamp(g.Expires))
 		default:
 			continue

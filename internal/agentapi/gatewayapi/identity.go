@@ -2,6 +2,7 @@ package gatewayapi
 
 import (
 	"fmt"
+	"path/filepath"
 	"slices"
 	"strings"
 
@@ -20,6 +21,9 @@ const (
 	// Signer is the signer name of gateways' certificates.
 	Signer = "gateway.keelson.dev/client"
 )
+
+// CertificateDir returns where a gateway keeps its certificates. A member or an agent with the same data directory has its own in pki.
+func CertificateDir(dataDir string) string { return filepath.Join(dataDir, "gateway-pki") }
 
 // NameOf returns the name of the gateway that a user is, if it is one that has joined.
 func NameOf(user string, groups []string) (name string, ok bool) {

@@ -25,7 +25,7 @@ type State string
 const (
 	Running State = "Running"
 	Stopped State = "Stopped" // it has reported an orderly stop
-	Lost    State = "Lost"    // it has been silent for Timeout
+	Lost    State = "Lost"    // it has been silent for Timeout, or has failed
 )
 
 // Record is the content of a gateway's Lease. Only the control plane writes it, and only when the state changes.
@@ -33,7 +33,7 @@ type Record struct {
 	Name    string
 	State   State
 	Since   time.Time
-	Process string // the Presence.Process that has stopped; empty in the other states
+	Process string // the Presence.Process that has reported its stop, if any
 }
 
 // LeaseName returns the name of a gateway's record.

@@ -39,6 +39,7 @@ type Report struct {
 type Presence struct {
 	Process string `json:"process"` // random, and new at each start
 	Stopped bool   `json:"stopped,omitempty"`
+	Failed  bool   `json:"failed,omitempty"` // with Stopped: an error has stopped it
 }
 
 // route is the kind in ReportPath.

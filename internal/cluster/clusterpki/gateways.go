@@ -45,7 +45,9 @@ func (c *Credentials) GatewayCertificates(ctx context.Context) (all []GatewayCer
 			continue
 		}
 		e := expiryOf(user, &x509.Certificate{NotBefore: time.Unix(h.From, 0), NotAfter: time.Unix(h.Until, 0)})
-		all = append(all, GatewayCertificate{User: user, Expires: e.at.UTC(), Due: time.Until(e.at) <= e.notice, Rejected: h.Rejected != 0})
+		left := time.Until(e.at)
+		rejected := h.Rejected != 0 && left < 0 // a member whose clock was ahead may have rejected a valid one
+		all = append(all, GatewayCertificate{User: user, Expires: e.at.UTC(), Due: left <= e.notice, Rejected: rejected})
 	}
 	return all, err
 }

@@ -78,9 +78,12 @@ func (m *Monitor) notePresence(ctx context.Context, name string, p gatewayapi.Pr
 	m.mu.Unlock()
 	next := gatewayapi.Record{Name: name, State: gatewayapi.Running, Since: time.Now()}
 	cached, _ := m.records.Get(gatewayapi.RecordNamespace, gatewayapi.LeaseName(name))
-	if p.Stopped {
+	switch {
+	case p.Failed:
+		next.State, next.Process = gatewayapi.Lost, p.Process
+	case p.Stopped:
 		next.State, next.Process = gatewayapi.Stopped, p.Process
-	} else if gatewayapi.RecordOf(cached).State == next.State {
+	case gatewayapi.RecordOf(cached).State == next.State:
 		return nil
 	}
 	lease, err := m.leases.Get(ctx, gatewayapi.RecordNamespace, gatewayapi.LeaseName(name))

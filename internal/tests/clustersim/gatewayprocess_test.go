@@ -15,6 +15,7 @@ import (
 	"github.com/keelson-dev/keelson/apiserver/client"
 	"github.com/keelson-dev/keelson/gateway"
 	"github.com/keelson-dev/keelson/internal/agentapi"
+	"github.com/keelson-dev/keelson/internal/agentapi/gatewayapi"
 )
 
 const (
@@ -78,7 +79,7 @@ func (s *service) launchGateway() {
 	if !s.must("join as a gateway", err) {
 		return
 	}
-	path := filepath.Join(s.gatewayDir, "pki", "client.pem")
+	path := filepath.Join(gatewayapi.CertificateDir(s.gatewayDir), "client.pem")
 	cert, err := tls.LoadX509KeyPair(path, path)
 	if !s.must("read the gateway's certificate", err) {
 		return
