@@ -40,6 +40,11 @@ func TestTextIsEscaped(t *testing.T) {
 				printExplanation(w, &adminapi.Explanation{Controllers: []string{withControls}})
 			})
 		},
+		"Requests: %s\\nnext\nall is well\n": func(r *remote) error {
+			return printResult(r.cmd, nil, func(w io.Writer) {
+				printExplanation(w, &adminapi.Explanation{Requests: []string{withControls}, Controllers: []string{"all is well"}})
+			})
+		},
 		"waiting for %s\\nnext\ndone\n": func(r *remote) error {
 			r.note("waiting for %s", withControls)
 			return r.done("done")
