@@ -127,7 +127,7 @@ var rules = []rule{
 	}, "it is a client of the API, and predicts the budget of a set as its controller calculates it"},
 	{"internal/unit/unitset", []string{
 		"internal/unit/matching", "agent", "apiserver/kind", "apiserver/client", "controller", "internal/agentapi",
-		"internal/workload/rollout",
+		"internal/workload/rollout", "internal/unit/evidence",
 		"internal/workload/indexes",
 	},
 		"a controller like any other, which links none of those for pods"},

@@ -75,8 +75,9 @@ func (s *Sets) survey(ctx context.Context, c client.Client, unit kind.Instance) 
 		m.restarting = other.GetUID() != unit.GetUID() && unitstatus.AwaitsRestart(other, m.status) // an old agent may ignore the request
 		snap.members = append(snap.members, m)
 	}
-	if r := s.reconciler.Load(); r != nil && mayRollOut(set) { // a client need not be allowed to read agents, and only predicts
-		r.observeHealth(snap)
+	// A client only predicts, and need not be allowed to read agents.
+	if observeHealth, ok := s.observer.Load().(func(*snapshot)); ok && mayRollOut(set) {
+		observeHealth(snap)
 	}
 	newPlan(snap).markUnproven()
 	return snap, nil

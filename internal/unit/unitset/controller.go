@@ -107,7 +107,7 @@ func (s *Sets) AddController(m *controller.Manager, pool Pool) (err error) {
 	if err != nil {
 		return err
 	}
-	s.reconciler.Store(r)
+	s.observer.Store(r.observeHealth)
 	pool.Evidence.OnChange(s.cfg.Units.GroupResource().String(), func(key evidence.Key) {
 		r.queue.Enqueue(controller.Key{Namespace: key.Namespace, Name: key.Name})
 	})

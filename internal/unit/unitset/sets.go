@@ -43,8 +43,8 @@ type Config struct {
 type Sets struct {
 	cfg        Config
 	unitStatus func(unit any) *agent.UnitStatus
-	locks      [64]chan struct{}          // by a hash of the set's key
-	reconciler atomic.Pointer[reconciler] // nil in a client
+	locks      [64]chan struct{} // by a hash of the set's key
+	observer   atomic.Value      // reconciler.observeHealth; empty in a client
 }
 
 // New checks that the kinds belong together.

@@ -200,6 +200,11 @@ func (r *reconciler) observe(obj kind.Instance, units []kind.Instance) (*snapsho
 		snap.members[i] = m
 	}
 	goal := goalOf(set)
+	// The health of agents is read after this. One that fails in between would otherwise have neither a place nor a casualty.
+	if set.Spec.PerAgent {
+		snap.sharesData = r.sharesData(obj)
+		snap.machines, err = r.machines(goal, snap.members)
+	}
 	snap.requests = r.observeRequests(set, snap.now)
 	r.observeRollout(snap, goal)
 	r.observeSites(snap, goal)
@@ -207,10 +212,6 @@ func (r *reconciler) observe(obj kind.Instance, units []kind.Instance) (*snapsho
 	r.observeSleep(snap, goal)
 	if set.Spec.Ordered {
 		r.observeMembers(obj, snap)
-	}
-	if set.Spec.PerAgent {
-		snap.sharesData = r.sharesData(obj)
-		snap.machines, err = r.machines(goal, snap.members)
 	}
 	return snap, err
 }
