@@ -45,13 +45,13 @@ type Injection struct {
 }
 
 // Inject applies an Injection in an agent.
-func (c *Child) Inject(i Injection, _ *none) error { //nolint:unparam // net/rpc requires the error
+func (c *Child) Inject(i Injection, _ *none) error {
 	c.injector.faults.Store(i.Unit, i.Fault)
 	return nil
 }
 
 // TakePosts returns the IDs of the POSTs that an agent's units have got since the last call.
-func (c *Child) TakePosts(_ none, ids *[]string) error { //nolint:unparam // net/rpc requires the error
+func (c *Child) TakePosts(_ none, ids *[]string) error {
 	c.injector.mu.Lock()
 	defer c.injector.mu.Unlock()
 	*ids, c.injector.posts = c.injector.posts, nil
