@@ -4,9 +4,12 @@ import (
 	"context"
 	"fmt"
 	"io"
+	"net"
 	"net/http"
+	"os"
 	"path/filepath"
 	"strings"
+	"sync"
 	"testing"
 	"time"
 
@@ -94,7 +97,7 @@ func (f webFarm) awaitStatus(url string, code int) (body string) {
 // requireOrderlyStop stops a process during a request, which must finish after /readyz has begun to fail.
 func (f webFarm) requireOrderlyStop(p *process) {
 	f.t.Helper()
-	url, monitoring := f.awaitServing(p), "http://"+p.await(f.t, `(?s)listens at .* listens at (\S+)`)
+	url, monitoring := f.awaitServing(p), "http://"+p.await(f.t, `listens at (\S+) for metrics`)
 	f.awaitStatus(monitoring+"/readyz", http.StatusOK)
 	require.Contains(f.t, f.awaitStatus(monitoring+"/metrics", http.StatusOK), "keelson_gateway_requests_total")
 	result := make(chan string, 1)
@@ -122,10 +125,22 @@ func TestGatewayInAMemberAndAsACommand(t *testing.T) {
 	t.Log("it joins, and restarts with its data directory")
 	line := "gateway --listen 127.0.0.1:0 --name edge"
 	t.Setenv("KEELSON_DATA_DIR", t.TempDir())
-	t.Setenv("KEELSON_TOKEN", admin.do("token create gateway"))
+	token := admin.do("token create gateway")
+	for flags, message := range map[string]string{
+		"--listen 127.0.0.1:65536":                              `--listen "127.0.0.1:65536"`,
+		"--listen 127.0.0.1:0 --metrics-listen 127.0.0.1:65536": "--metrics-listen",
+		"--tls-cert-file absent --tls-key-file absent":          "no such file",
+		"--domain https://a":                                    "want a host",
+	} {
+		failed := f.run("gateway --name failed %s %s", token, flags)
+		failed.fails(t, 1, message)
+		require.NotContains(t, failed.stderr.String(), "has joined")
+	}
+	t.Setenv("KEELSON_TOKEN", token)
+	require.NotContains(t, admin.do("get leases -n kube-system"), "gateway.failed")
 	f.requireOrderlyStop(f.run("%s --metrics-listen 127.0.0.1:0 --stop-delay -1s", line))
 	t.Setenv("KEELSON_TOKEN", "")
-	restarted := f.run("%s", line)
+	restarted := f.run("gateway --listen 127.0.0.1:0")
 	f.awaitServing(restarted)
 	restarted.stop().succeeds(t)
 	f.run("gateway --listen 127.0.0.1:65536 --name edge").fails(t, 1, "cannot serve clients")
@@ -159,6 +174,9 @@ func TestGatewayReportsMistakes(t *testing.T) {
 	f.run("gateway --data-dir %s --kubeconfig k", dir).fails(t, 2, "choose one")
 	f.run("gateway --listen 8080").fails(t, 2, "want host:port")
 	f.run("gateway --data-dir %s --tls-cert-file c", dir).fails(t, 2, "--tls-key-file")
+	f.run("gateway --redirect-listen 127.0.0.1:0").fails(t, 2, "needs --tls-cert-file")
+	f.run("gateway --stop-timeout -1s").fails(t, 2, "--stop-timeout -1s")
+	f.run("server --gateway 127.0.0.1:0 --gateway-redirect-listen 127.0.0.1:0").fails(t, 2, "needs --gateway-tls-cert-file")
 	f.run("server --gateway-metrics-listen 127.0.0.1:0").fails(t, 2, "needs --gateway")
 	f.run("server --gateway 8080").fails(t, 2, "want host:port")
 	f.run("server --listen 127.0.0.1:0 --gateway 127.0.0.1:0 --gateway-tls-cert-file %[1]s/c --gateway-tls-key-file %[1]s/k", dir).
@@ -178,5 +196,37 @@ func TestGatewayGivesWayToTheApplication(t *testing.T) {
 
 	commands = cli.New(webFarm{t: t}.app())
 	commands.Server.Flags().Bool("gateway", false, "its own")
-	require.Regexp(t, `--gateway +its own`, startTree(t, commands.Root, "", "server", "--help").succeeds(t))
+	help := startTree(t, commands.Root, "", "server", "--help").succeeds(t)
+	require.Regexp(t, `--gateway +its own`, help)
+	require.NotRegexp(t, `--gateway-|--domain`, help)
+}
+
+func TestAMemberNotifiesSystemdAfterItsGatewayListens(t *testing.T) {
+	dir, err := os.MkdirTemp("", "n") // the path of a socket is short
+	require.NoError(t, err)
+	defer os.RemoveAll(dir)
+	systemd, err := net.ListenPacket("unixgram", filepath.Join(dir, "s"))
+	require.NoError(t, err)
+	defer systemd.Close()
+	t.Setenv("NOTIFY_SOCKET", systemd.LocalAddr().String())
+	receive := func(timeout time.Duration) string {
+		require.NoError(t, systemd.SetDeadline(time.Now().Add(timeout)))
+		message := make([]byte, 64)
+		n, _, _ := systemd.ReadFrom(message) // a timeout leaves it empty
+		return string(message[:max(n, 0)])
+	}
+	listening := make(chan struct{})
+	release := sync.OnceFunc(func() { close(listening) })
+	farm := webFarm{t: t}.app()
+	farm.Gateway = &gateway.ServerConfig{Listen: func(ctx context.Context, address string) (net.Listener, error) {
+		<-listening
+		return new(net.ListenConfig).Listen(ctx, "tcp", address)
+	}}
+	server := start(t, farm, "", "server", "--listen", "127.0.0.1:0", "--gateway", "127.0.0.1:0", "--data-dir", t.TempDir())
+	defer release()
+	server.await(t, `kubectl --kubeconfig (\S+) get`)
+	require.Empty(t, receive(100*time.Millisecond))
+	release()
+	require.Equal(t, "READY=1", receive(patience))
+	server.stop().succeeds(t)
 }

@@ -60,6 +60,10 @@ groups:
     expr: max without (instance, severity) (keelson_problems{cause=~"GatewayLost|GatewayExpired"}) > 0
     labels: {severity: critical}
     annotations: {summary: '{{ $value }} gateways are lost or have an expired certificate. The command status names them.'}
+  - alert: KeelsonGatewayCertificateExpiring # lower the threshold if your certificates are renewed later than that
+    expr: keelson_gateway_certificate_expiration_timestamp_seconds - time() < 7 * 86400
+    labels: {severity: warning}
+    annotations: {summary: 'The HTTPS certificate of {{ $labels.instance }} has less than a week left. Replace {{ $labels.file }}.'}
 
 - name: keelson-units
   interval: 15s

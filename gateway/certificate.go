@@ -9,9 +9,11 @@ import (
 	"errors"
 	"fmt"
 	"os"
+	"strings"
 	"sync/atomic"
 	"time"
 
+	"github.com/prometheus/client_golang/prometheus"
 	"go.uber.org/zap"
 
 	"github.com/keelson-dev/keelson/internal/rungroup"
@@ -23,6 +25,7 @@ const reloadInterval = time.Second
 // certificateFiles serves the last valid certificate that two files have held.
 type certificateFiles struct {
 	certFile, keyFile string
+	domain            domain
 	log               *zap.Logger
 
 	current atomic.Pointer[tls.Certificate]
@@ -32,8 +35,8 @@ type certificateFiles struct {
 // pemPair is the result of reading the files. Comparing contents also finds a changed link, or a copy that has kept its time.
 type pemPair struct{ cert, key, readError string }
 
-func loadCertificate(certFile, keyFile string, log *zap.Logger) (*certificateFiles, error) {
-	f := &certificateFiles{certFile: certFile, keyFile: keyFile, log: log.With(zap.String("file", certFile))}
+func loadCertificate(certFile, keyFile string, d domain, log *zap.Logger) (*certificateFiles, error) {
+	f := &certificateFiles{certFile: certFile, keyFile: keyFile, domain: d, log: log.With(zap.String("file", certFile))}
 	if err := f.load(f.read()); err != nil {
 		return nil, fmt.Errorf("gateway: the certificate %s with the key %s: %w", certFile, keyFile, err)
 	}
@@ -42,6 +45,22 @@ func loadCertificate(certFile, keyFile string, log *zap.Logger) (*certificateFil
 
 func (f *certificateFiles) get(*tls.ClientHelloInfo) (*tls.Certificate, error) {
 	return f.current.Load(), nil
+}
+
+// register adds the metric of the expiry, unless another server already reports the same file.
+func (f *certificateFiles) register(r prometheus.Registerer) (unregister func(), _ error) {
+	expiry := prometheus.NewGaugeFunc(prometheus.GaugeOpts{
+		Name:        "keelson_gateway_certificate_expiration_timestamp_seconds",
+		Help:        "Time at which the HTTPS certificate in use expires.",
+		ConstLabels: prometheus.Labels{"file": strings.ToValidUTF8(f.certFile, "?")},
+	}, func() float64 { return float64(f.current.Load().Leaf.NotAfter.Unix()) })
+	switch err := r.Register(expiry); {
+	case errors.As(err, new(prometheus.AlreadyRegisteredError)):
+		return func() {}, nil
+	case err != nil:
+		return nil, fmt.Errorf("gateway: Metrics: %w", err)
+	}
+	return func() { r.Unregister(expiry) }, nil
 }
 
 // run loads the files when they have changed, and then stayed the same for an interval. That skips the moment between the replacement of
@@ -97,6 +116,10 @@ func (f *certificateFiles) load(pair pemPair) error {
 	}
 	if current := f.current.Load(); current != nil && isValidNow(current.Leaf) && !isValidNow(cert.Leaf) {
 		return fmt.Errorf("it is valid only from %s to %s", cert.Leaf.NotBefore, cert.Leaf.NotAfter)
+	}
+	if !f.domain.isCoveredBy(cert.Leaf) {
+		f.log.Warn("the TLS certificate covers neither the domain nor a subdomain, so clients will reject it",
+			zap.String("domain", f.domain.name), zap.Strings("names", cert.Leaf.DNSNames))
 	}
 	f.current.Store(&cert)
 	f.loaded = pair

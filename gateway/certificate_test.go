@@ -9,6 +9,7 @@ import (
 	"crypto/x509/pkix"
 	"encoding/pem"
 	"errors"
+	"fmt"
 	"net"
 	"os"
 	"path/filepath"
@@ -25,11 +26,11 @@ import (
 // keyPair is a certificate and its key in PEM.
 type keyPair struct{ cert, key string }
 
-func newKeyPair(t *testing.T, name string, validity time.Duration) keyPair {
+func newKeyPair(t *testing.T, name string, validity time.Duration, hosts ...string) keyPair {
 	key, err := ecdsa.GenerateKey(elliptic.P256(), rand.Reader)
 	require.NoError(t, err)
 	template := &x509.Certificate{
-		Subject: pkix.Name{CommonName: name}, IPAddresses: []net.IP{net.IPv4(127, 0, 0, 1)},
+		Subject: pkix.Name{CommonName: name}, IPAddresses: []net.IP{net.IPv4(127, 0, 0, 1)}, DNSNames: hosts,
 		NotBefore: time.Now().Add(-time.Hour), NotAfter: time.Now().Add(validity),
 	}
 	cert, err := x509.CreateCertificate(rand.Reader, template, template, key.Public(), key)
@@ -98,6 +99,34 @@ func TestCertificateFilesAreReloaded(t *testing.T) {
 
 		s.Advance(2 * time.Minute)
 		require.Equal(t, 1, logs.FilterMessageSnippet("has expired").Len())
+	})
+}
+
+func TestTheCertificateInUseIsMonitored(t *testing.T) {
+	inService(t, func(t *testing.T, s *service) {
+		core, logs := observer.New(zap.WarnLevel)
+		cfg := gateway.ServerConfig{Address: ":443", MetricsAddress: ":9000", Domain: "apps.example.com:444"}
+		cfg.Logger = zap.New(core)
+		dir := t.TempDir()
+		cfg.CertFile, cfg.KeyFile = newKeyPair(t, "expired", -time.Minute).write(t, dir)
+		server := runServer(t, s.Client(), gateway.Define(apps, routeToWeb), cfg)
+		require.Equal(t, 1, logs.FilterMessageSnippet("covers neither").Len())
+		requireExpiry := func(at time.Time) {
+			series := fmt.Sprintf("keelson_gateway_certificate_expiration_timestamp_seconds{file=%q} %g", cfg.CertFile, float64(at.Unix()))
+			require.Contains(t, server.get("web:9000/metrics"), series)
+		}
+		requireExpiry(time.Now().Add(-time.Minute))
+		for host, warnings := range map[string]int{
+			"apps.example.com": 0, "*.example.com": 0, "*.apps.example.com": 0, "a.b.Apps.example.com": 0,
+			"example.com": 1, "myapps.example.com": 1, "*.example.org": 1,
+		} {
+			logs.TakeAll()
+			expiry := time.Now().Add(time.Hour)
+			newKeyPair(t, host, time.Hour, "other.test", host).write(t, dir)
+			s.Advance(5 * time.Second)
+			require.Equal(t, warnings, logs.FilterMessageSnippet("covers neither").Len(), host)
+			requireExpiry(expiry)
+		}
 	})
 }
 

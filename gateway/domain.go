@@ -1,12 +1,13 @@
 package gateway
 
 import (
-	"context"
+	"crypto/x509"
 	"errors"
 	"fmt"
 	"net"
 	"net/http"
 	"net/url"
+	"slices"
 	"strconv"
 	"strings"
 
@@ -51,6 +52,14 @@ func (d domain) locate(host string) (subdomain string, contained bool) {
 	return subdomain, contained && subdomain != ""
 }
 
+// isCoveredBy reports whether a certificate is valid for the domain, or for any of its subdomains.
+func (d domain) isCoveredBy(cert *x509.Certificate) bool {
+	return d.name == "" || cert.VerifyHostname(d.name) == nil || slices.ContainsFunc(cert.DNSNames, func(name string) bool {
+		_, contained := d.locate(name)
+		return contained
+	})
+}
+
 type subdomainKey struct{}
 
 // Subdomain returns what precedes ServerConfig.Domain in the host of a request to a [Server], in lower case: "a.b" for a.b.example.com.
@@ -85,7 +94,7 @@ func (s *Server) withAPI(endpoints []apiHandler, c client.Client) (_ http.Handle
 				r.URL.Scheme = "https"
 			}
 			if err := e.handle(w, r, c); err != nil {
-				s.reject(w, r, s.apiError(r, err))
+				s.apiError(r, err).send(w, r, s.cfg.ErrorHandler)
 			}
 		})
 	}
@@ -112,20 +121,9 @@ func (s *Server) apiError(r *http.Request, err error) *Error {
 		}
 	}
 	if r.Context().Err() == nil {
-		s.cfg.Logger.Warn("an endpoint of the application has failed", zap.String("pattern", r.Pattern), zap.Error(err))
+		s.cfg.Logger.Warn("an endpoint of the application has failed", zap.String("pattern", r.Pattern), zap.Error(explainDenial(err)))
 	}
 	return temporary(http.StatusServiceUnavailable, "")
-}
-
-// reject sends a response that the server has decided on, in the form of the gateway's own.
-func (s *Server) reject(w http.ResponseWriter, r *http.Request, response *Error) {
-	if s.cfg.ErrorHandler == nil {
-		response.ServeHTTP(w, r)
-		return
-	}
-	response.addHeaders(w.Header())
-	ctx := context.WithValue(r.Context(), errorKey{}, &Error{Code: response.status(), Message: response.text()})
-	s.cfg.ErrorHandler.ServeHTTP(w, r.WithContext(ctx))
 }
 
 // redirect returns the handler of ServerConfig.RedirectAddress. secure is where the server listens for HTTPS.
@@ -136,7 +134,7 @@ func (s *Server) redirect(secure net.Addr) http.Handler {
 	}
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if _, contained := s.domain.locate(r.Host); !contained || hostName(r.Host) == "" {
-			s.reject(w, r, errOtherHost)
+			errOtherHost.send(w, r, s.cfg.ErrorHandler)
 			return
 		}
 		host := net.JoinHostPort(hostName(r.Host), port) // which also puts an IPv6 address in brackets

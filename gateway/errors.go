@@ -45,6 +45,17 @@ func ErrorOf(r *http.Request) *Error {
 	return e
 }
 
+// send writes the response with a Config.ErrorHandler, which may be nil.
+func (e *Error) send(w http.ResponseWriter, r *http.Request, handler http.Handler) {
+	if handler == nil {
+		e.ServeHTTP(w, r)
+		return
+	}
+	e.addHeaders(w.Header())
+	ctx := context.WithValue(r.Context(), errorKey{}, &Error{Code: e.status(), Message: e.text()})
+	handler.ServeHTTP(w, r.WithContext(ctx))
+}
+
 func (e *Error) addHeaders(h http.Header) {
 	for name, values := range e.Header {
 		for _, value := range values {
@@ -93,7 +104,7 @@ var (
 // What a request for a set waits for.
 var (
 	errNotListed   = transient(errNoAPI, errors.New("it has not listed the set's units"))
-	errNoSuccessor = transient(errEmptySet, errors.New("it has yet to create one"))
+	errNoSuccessor = transient(errEmptySet, errors.New("its units have yet to be created, or keep failing: see the set's status"))
 	errSetStarting = transient(errSlowSet, errors.New("its units are starting, failing or waiting for a machine"))
 	errSetDraining = transient(errDraining, errors.New("the set has no successor that is ready"))
 )
@@ -165,8 +176,19 @@ func routeError(err error) error {
 		return err
 	case apierrors.IsNotFound(err):
 		return errNoUnit
+	case apierrors.IsForbidden(err) || apierrors.IsUnauthorized(err):
+		return final(errMisconfigured, explainDenial(err))
 	}
 	return final(errUnrouted, err)
+}
+
+// explainDenial adds the remedy to an error of the application's code, if that may lack a permission.
+func explainDenial(err error) error {
+	if !apierrors.IsForbidden(err) {
+		return err
+	}
+	return fmt.Errorf("%w; if the gateway lacks a permission, add the kind to Reads of gateway.Define, "+
+		"or give the group %s an app.Role, and restart the members", err, agentapi.GatewayGroup)
 }
 
 func (g *Gateway) reject(e *exchange, err error) {
@@ -199,15 +221,10 @@ func (g *Gateway) reject(e *exchange, err error) {
 		}
 	}
 	e.closeIfUnread(e.response.Header())
-	switch {
-	case response == errStarting:
+	if response == errStarting {
 		e.response.Header().Set("Cache-Control", "no-store") // it has the URL of the unit's own page
 		e.target.Starting.ServeHTTP(e.response, e.request)
-	case g.cfg.ErrorHandler != nil:
-		response.addHeaders(e.response.Header())
-		ctx := context.WithValue(e.request.Context(), errorKey{}, &Error{Code: response.status(), Message: response.text()})
-		g.cfg.ErrorHandler.ServeHTTP(e.response, e.request.WithContext(ctx))
-	default:
-		response.ServeHTTP(e.response, e.request)
+		return
 	}
+	response.send(e.response, e.request, g.cfg.ErrorHandler)
 }

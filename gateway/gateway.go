@@ -57,7 +57,8 @@ type Gateway struct {
 // The request has the target that the unit gets. It is called twice for one with headers that the unit will not get: see
 // "Requests" in the package's documentation.
 //
-// An [*Error] becomes the response. The API's NotFound becomes 404, and any other error is logged and becomes 503.
+// An [*Error] becomes the response. The API's NotFound becomes 404. Any other error is logged, and becomes 500 if it is the API's
+// Forbidden or Unauthorized, and otherwise 503.
 type Route func(r *http.Request) (Target, error)
 
 // Target is where a request goes. It needs a Port, and either a Unit or a Set.

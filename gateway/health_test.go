@@ -125,7 +125,7 @@ func TestASetServesWithASickReplica(t *testing.T) {
 			sick.Store("")
 			served, _ = f.load(target, 25*time.Second)
 			require.Greater(t, served[victim], 20)
-			require.Equal(t, 1, logs.FilterMessage("no longer avoiding a unit").Len())
+			require.Equal(t, 1, logs.FilterMessage("no longer avoiding a unit").FilterLevelExact(zap.WarnLevel).Len())
 		})
 	}
 }

@@ -23,8 +23,13 @@ import (
 	"github.com/keelson-dev/keelson/internal/rungroup"
 )
 
-// stopTimeout is how long a gateway that stops tries to report that.
-const stopTimeout = 2 * time.Second
+const (
+	// stopTimeout is how long a gateway that stops tries to report that.
+	stopTimeout = 2 * time.Second
+
+	// nameTimeout is how long a gateway waits for its name. A predecessor that has crashed counts as running until it is lost.
+	nameTimeout = 2 * time.Minute
+)
 
 // ErrRevoked is returned by [Identity.Run] when the control plane will never accept the gateway's certificate again.
 var ErrRevoked = errors.New("the gateway's certificate is revoked or its CA is retired: join again with a new token")
@@ -69,7 +74,7 @@ type JoinConfig struct {
 // a token nor a reachable control plane. Only Join replaces a revoked certificate, with JoinConfig.Token.
 //
 // A first Join fails if no server responds, or if a member runs a release in which gateways cannot join. While another gateway runs
-// under the name, it waits for up to two minutes, since that one may have just crashed.
+// under the name, it logs that and waits for up to two minutes, since that one may have just crashed.
 func Join(ctx context.Context, cfg JoinConfig) (*Identity, error) {
 	id := &Identity{log: cmp.Or(cfg.Logger, zap.NewNop()), process: rand.Text(), unlock: func() {}}
 	if err := id.join(ctx, &cfg); err != nil {
@@ -86,7 +91,7 @@ func (id *Identity) join(ctx context.Context, cfg *JoinConfig) (err error) {
 		return errors.New("field DataDir: empty, want a directory for the gateway's certificate")
 	}
 	bootstrap := nodebootstrap.Config{
-		Dir: gatewayapi.CertificateDir(cfg.DataDir), Joiner: joiner(cfg.Name),
+		Dir: gatewayapi.CertificateDir(cfg.DataDir), Joiner: joiner(cfg.Name, id.log),
 		Servers: cfg.Servers, CAHash: cfg.CAHash, Token: cfg.Token, Dial: cfg.Dial, Logger: id.log,
 	}
 	if err := bootstrap.Validate(); err != nil {
@@ -104,7 +109,7 @@ func (id *Identity) join(ctx context.Context, cfg *JoinConfig) (err error) {
 	return err
 }
 
-func joiner(name string) nodebootstrap.Joiner {
+func joiner(name string, log *zap.Logger) nodebootstrap.Joiner {
 	return nodebootstrap.Joiner{
 		Name: name, TokenSource: `GatewayToken or "token create gateway"`,
 		Client: certrotation.Profile{
@@ -112,7 +117,7 @@ func joiner(name string) nodebootstrap.Joiner {
 			Groups: func(crypto.PublicKey, *x509.Certificate) []string { return []string{agentapi.GatewayGroup} },
 		},
 		Check: func(ctx context.Context, c client.Client, _ bool) error {
-			err := gatewayapi.CheckToken(ctx, c)
+			err := awaitName(ctx, c, name, log)
 			if isRejected(err) {
 				return errors.New("the control plane runs an earlier release, which gateways cannot join: " +
 					"upgrade all members, or give the gateway a kubeconfig")
@@ -121,6 +126,22 @@ func joiner(name string) nodebootstrap.Joiner {
 		},
 		Admit: func(context.Context, client.Client) error { return nil }, // a gateway has no object
 	}
+}
+
+// awaitName checks the token, and waits while the name is in use. The signer would wait too, but could not tell the gateway why.
+func awaitName(ctx context.Context, c client.Client, name string, log *zap.Logger) error {
+	inUse := gatewayapi.CheckToken(ctx, c, name)
+	if !apierrors.IsAlreadyExists(inUse) {
+		return inUse
+	}
+	log.Warn("the gateway's name is in use; waiting, in case the other gateway has just crashed",
+		zap.Duration("timeout", nameTimeout), zap.Error(inUse))
+	for deadline := time.Now().Add(nameTimeout); time.Now().Before(deadline) && rungroup.Sleep(ctx, gatewayapi.ReportInterval); {
+		if err := gatewayapi.CheckToken(ctx, c, name); !apierrors.IsAlreadyExists(err) && ctx.Err() == nil {
+			return err
+		}
+	}
+	return errors.Join(inUse, ctx.Err())
 }
 
 // Client returns the client for [New] and for the route. It follows the members, the renewals and the CA.

@@ -18,6 +18,7 @@ import (
 const (
 	headerTimeout = 30 * time.Second // it includes the TLS handshake, during which a certificate may be ordered
 	idleTimeout   = 2 * time.Minute  // longer than the minute for which load balancers commonly keep a connection
+	cancelTimeout = time.Second      // for handlers to return once their requests are canceled
 )
 
 // listener serves one address of a Server.
@@ -59,7 +60,8 @@ func (l *listener) limitRequests() {
 	l.server.ReadTimeout, l.server.WriteTimeout = headerTimeout, time.Minute
 }
 
-// serve accepts connections until drain is called. When ctx is canceled, it closes all that remain, and waits for their handlers.
+// serve accepts connections until drain is called. When ctx is canceled, it closes all that remain, and briefly waits for their
+// handlers.
 func (l *listener) serve(ctx context.Context) error {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
@@ -128,7 +130,16 @@ func (l *listener) close() {
 	l.mu.Lock()
 	l.closed = true
 	l.mu.Unlock()
-	l.handlers.Wait()
+	returned := make(chan struct{})
+	go func() {
+		l.handlers.Wait()
+		close(returned)
+	}()
+	select {
+	case <-returned:
+	case <-time.After(cancelTimeout):
+		l.log.Warn("stopping although a handler is still running: it ignores the cancellation of its request's context")
+	}
 }
 
 // serverLog receives the messages of an http.Server.

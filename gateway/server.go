@@ -12,10 +12,7 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/prometheus/client_golang/prometheus"
-	"github.com/prometheus/client_golang/prometheus/promhttp"
 	"go.uber.org/zap"
-	apierrors "k8s.io/apimachinery/pkg/api/errors"
 
 	"github.com/keelson-dev/keelson/apiserver/client"
 	"github.com/keelson-dev/keelson/apiserver/kind"
@@ -42,7 +39,8 @@ type Server struct {
 	domain      domain
 	certificate *certificateFiles // may be nil
 	gateway     *Gateway
-	handler     http.Handler
+	handler     func() http.Handler // calls the functions of Wrap the first time
+	failures    *rungroup.Failures
 	reads       cachingClient
 	units       *kind.Kind
 	created     time.Time
@@ -55,7 +53,7 @@ type Server struct {
 }
 
 // NewServer creates the server of the [Definition] in an application's parts. c is the client of a control plane in this process, or of
-// a remote one. NewServer reads the certificate's files, but opens no address and makes no request.
+// a remote one. NewServer reads the certificate's files, but opens no address, makes no request and calls no function of the parts.
 func NewServer(c client.Client, parts app.Parts, cfg ServerConfig) (*Server, error) {
 	plan := assembly.Collect(parts)
 	if err := plan.Err(); err != nil {
@@ -70,11 +68,12 @@ func NewServer(c client.Client, parts app.Parts, cfg ServerConfig) (*Server, err
 	}
 	cfg.Sets = cmp.Or(cfg.Sets, plan.SetsOf(plan.Gateway.Units))
 	s := &Server{cfg: cfg, created: time.Now(), synced: make(chan struct{}), ready: make(chan struct{}), stopping: make(chan struct{})}
+	s.failures = rungroup.NewFailures(cfg.Logger)
 	if s.domain, err = parseDomain(cfg.Domain); err != nil {
 		return nil, err
 	}
 	if cfg.CertFile != "" {
-		if s.certificate, err = loadCertificate(cfg.CertFile, cfg.KeyFile, cfg.Logger); err != nil {
+		if s.certificate, err = loadCertificate(cfg.CertFile, cfg.KeyFile, s.domain, cfg.Logger); err != nil {
 			return nil, err
 		}
 	}
@@ -99,20 +98,24 @@ func (s *Server) assemble(c client.Client, part *assembly.Gateway) (err error) {
 	if len(s.reads.caches) > 0 {
 		ownClient = &s.reads
 	}
-	s.handler = s.gateway
+	var handler http.Handler = s.gateway
 	if len(own.api) > 0 {
-		if s.handler, err = s.withAPI(own.api, ownClient); err != nil {
+		if handler, err = s.withAPI(own.api, ownClient); err != nil {
 			return err
 		}
 	}
-	for _, wrap := range slices.Backward(own.wrappers) {
-		s.handler = wrap(s.handler, ownClient)
-	}
+	s.handler = sync.OnceValue(func() http.Handler {
+		for _, wrap := range slices.Backward(own.wrappers) {
+			handler = wrap(handler, ownClient)
+		}
+		return handler
+	})
 	return nil
 }
 
 // Run serves until ctx is canceled, and then stops in order: /readyz fails, after StopDelay the server accepts no more connections, and
-// requests have StopTimeout to finish. WebSockets and other upgraded connections delay nothing, and are closed last.
+// requests have StopTimeout to finish. WebSockets and other upgraded connections delay nothing, and are closed last. A handler that
+// ignores the cancellation of its request gets one more second, and is then left running.
 //
 // It returns nil after that, or an error if an address cannot be served. It can be called once. Keep the client working until it returns.
 func (s *Server) Run(ctx context.Context) error {
@@ -122,6 +125,14 @@ func (s *Server) Run(ctx context.Context) error {
 	defer s.gateway.Close()
 	markStopping := sync.OnceFunc(func() { close(s.stopping) })
 	defer markStopping()
+	s.handler()
+	if s.certificate != nil && s.cfg.Metrics != nil {
+		unregister, err := s.certificate.register(s.cfg.Metrics)
+		if err != nil {
+			return err
+		}
+		defer unregister()
+	}
 
 	// All of this outlasts ctx, since the last requests need it.
 	background := rungroup.New(context.WithoutCancel(ctx))
@@ -138,6 +149,7 @@ func (s *Server) Run(ctx context.Context) error {
 	var tasks sync.WaitGroup
 	defer tasks.Wait()
 	tasks.Go(func() { s.becomeReady(background.Context()) })
+	tasks.Go(func() { s.monitorCredentials(background.Context()) })
 	if s.certificate != nil {
 		tasks.Go(func() { s.certificate.run(background.Context()) })
 	}
@@ -243,74 +255,21 @@ func inherit(chosen, server *tls.Config) *tls.Config {
 	return cfg
 }
 
-func (s *Server) monitoring() http.Handler {
-	routes := http.NewServeMux()
-	routes.Handle("GET /metrics", promhttp.HandlerFor(s.cfg.Metrics.(prometheus.Gatherer), promhttp.HandlerOpts{}))
-	routes.HandleFunc("GET /healthz", func(w http.ResponseWriter, _ *http.Request) { fmt.Fprintln(w, "ok") })
-	routes.HandleFunc("GET /readyz", func(w http.ResponseWriter, _ *http.Request) {
-		s.probed.Store(true)
-		switch {
-		case rungroup.IsClosed(s.stopping):
-			http.Error(w, "the gateway is stopping", http.StatusServiceUnavailable)
-		case !rungroup.IsClosed(s.ready):
-			http.Error(w, "the gateway has not yet read from the control plane", http.StatusServiceUnavailable)
-		default:
-			fmt.Fprintln(w, "ok")
-		}
-	})
-	return routes
-}
-
-// becomeReady waits for the caches, and for a first response of the control plane.
-func (s *Server) becomeReady(ctx context.Context) {
-	if s.reads.await(ctx); ctx.Err() != nil {
-		return
-	}
-	close(s.synced)
-	failures := rungroup.NewFailures(s.cfg.Logger)
-	rungroup.Retry(ctx, func() bool {
-		err := probe(ctx, s.reads.Client, s.units)
-		if err == nil || apierrors.IsForbidden(err) { // a gateway may have its permissions in only some namespaces
-			close(s.ready)
-			return true
-		}
-		if ctx.Err() == nil {
-			failures.Report("the gateway's first request to the control plane", err)
-		}
-		return false
-	})
-}
-
-// Ready waits until Run has opened the addresses, reached the control plane and can read the kinds of Reads. It fails if the server stops
-// first. A server then stays ready until it stops, since it also serves while the control plane is away.
-func (s *Server) Ready(ctx context.Context) error {
-	select {
-	case <-s.ready:
-	case <-s.stopping:
-	case <-ctx.Done():
-		return ctx.Err()
-	}
-	if rungroup.IsClosed(s.stopping) {
-		return errors.New("gateway: the server has stopped")
-	}
-	return nil
-}
-
 // ServeHTTP serves a request as if it had come to Address. It needs Run, which does not wait for such requests when it stops.
 func (s *Server) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	if s.domain.name != "" {
 		subdomain, contained := s.domain.locate(r.Host)
 		if !contained {
-			s.reject(w, r, errOtherHost)
+			errOtherHost.send(w, r, s.cfg.ErrorHandler)
 			return
 		}
 		r = r.WithContext(context.WithValue(r.Context(), subdomainKey{}, subdomain))
 	}
 	if !rungroup.IsClosed(s.synced) && !s.awaitCaches() {
-		s.reject(w, r, errNoAPI) // the route would wait for the API
+		errNoAPI.send(w, r, s.cfg.ErrorHandler) // the route would wait for the API
 		return
 	}
-	s.handler.ServeHTTP(w, r)
+	s.handler().ServeHTTP(w, r)
 }
 
 func (s *Server) awaitCaches() bool {

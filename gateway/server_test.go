@@ -17,8 +17,11 @@ import (
 	"github.com/coder/websocket"
 	"github.com/prometheus/client_golang/prometheus"
 	"github.com/stretchr/testify/require"
+	"go.uber.org/zap"
+	"go.uber.org/zap/zaptest/observer"
 
 	"github.com/keelson-dev/keelson/agent"
+	"github.com/keelson-dev/keelson/apiserver/authn"
 	"github.com/keelson-dev/keelson/apiserver/client"
 	"github.com/keelson-dev/keelson/apiserver/kind"
 	keelsonapp "github.com/keelson-dev/keelson/app"
@@ -176,6 +179,34 @@ func TestAServerStopsInOrder(t *testing.T) {
 		require.True(t, server.isStopped())
 		require.Equal(t, "200 done", <-finishing)
 		require.NotContains(t, <-endless, "200")
+	})
+}
+
+func TestAHandlerCannotDelayAStop(t *testing.T) {
+	inService(t, func(t *testing.T, s *service) {
+		release := make(chan struct{})
+		defer close(release)
+		ignoreContext := func(http.Handler, client.Client) http.Handler {
+			return http.HandlerFunc(func(http.ResponseWriter, *http.Request) { <-release })
+		}
+		server := runServer(t, s.Client(), gateway.Define(apps, routeToWeb).Wrap(ignoreContext), gateway.ServerConfig{Address: ":80"})
+		response := server.getMany(1, "web")
+		server.cancel()
+		time.Sleep(32 * time.Second)
+		require.True(t, server.isStopped())
+		require.NotContains(t, <-response, "200")
+	})
+}
+
+func TestARouteWithoutPermissionGets500(t *testing.T) {
+	inService(t, func(t *testing.T, s *service) {
+		core, logs := observer.New(zap.WarnLevel)
+		cfg := gateway.ServerConfig{Address: ":80", Config: gateway.Config{Logger: zap.New(core)}}
+		server := runServer(t, s.ControlPlane().ClientFor(authn.User{Name: "gateway"}), gateway.Define(apps, routeToWeb), cfg)
+		response, err := server.Get("http://web/") //nolint:bodyclose // summarize does
+		require.Equal(t, "500 the gateway is misconfigured: see its log", summarize(response, err))
+		require.Empty(t, response.Header.Get("Retry-After"))
+		require.Regexp(t, "forbidden.* Reads .* app.Role", logs.All()[0].ContextMap()["error"])
 	})
 }
 

@@ -30,7 +30,8 @@ type ServerConfig struct {
 
 	// CertFile and KeyFile have a certificate with its chain, and its key, in PEM. Set both or neither. They are loaded again within a few
 	// seconds of a change. If they are then unreadable, incomplete or no pair, or the certificate is outside its validity, the previous one
-	// stays in use and the Logger gets an error.
+	// stays in use and the Logger gets an error. It gets a warning for a certificate that covers neither Domain nor a subdomain. Metrics
+	// gets the time at which the certificate expires.
 	CertFile, KeyFile string
 
 	// TLS provides the certificates in place of those files, usually by its function GetCertificate. With the files, it has only further
@@ -57,7 +58,8 @@ type ServerConfig struct {
 	// StopTimeout is how long requests may then take to finish, before they are cut off. 0 means 30 s.
 	StopTimeout time.Duration
 
-	// Listen opens each of the addresses, such as for socket activation, or to learn a port. Nil listens on TCP.
+	// Listen opens each of the addresses, such as for socket activation, or to learn a port. It gets those that are set in the order
+	// Address, RedirectAddress, MetricsAddress. Nil listens on TCP.
 	Listen func(ctx context.Context, address string) (net.Listener, error)
 }
 

@@ -113,7 +113,7 @@ func (s *search) review() {
 			zap.String("agent", s.gateway.status(f.unit).Agent),
 		}
 		if f.symptom == "" {
-			log.Info("no longer avoiding a unit", fields...)
+			log.Warn("no longer avoiding a unit", fields...)
 		} else {
 			log.Warn("avoiding a unit", append(fields, zap.String("reason", string(f.symptom)))...)
 		}

@@ -38,14 +38,18 @@ func (c *Core) GatewayToken(ctx context.Context, valid time.Duration) (string, e
 }
 
 // checkGatewayToken tells a gateway why it cannot join. It avoids 403 and 404, by which the gateway recognizes an earlier release.
-func (c *Core) checkGatewayToken(user authn.User) error {
+func (c *Core) checkGatewayToken(ctx context.Context, user authn.User, name string) error {
 	if !user.In(gatewayapi.TokenGroup) {
 		return apierrors.NewBadRequest(`the token is not for gateways: create one with "token create gateway"`)
 	}
 	if err := c.checkGatewaySupport(); err != nil {
 		return refusal(http.StatusConflict, metav1.StatusReasonConflict, err.Error()+": upgrade all members before a gateway joins")
 	}
-	return nil
+	denial, err := c.nameInUse(ctx, gatewayapi.Signer, gatewayapi.UserPrefix+name)
+	if denial != "" {
+		return refusal(http.StatusConflict, metav1.StatusReasonAlreadyExists, denial)
+	}
+	return err
 }
 
 // gatewayRecord returns a record without a State if the gateway has none.

@@ -41,7 +41,7 @@ func (c *Core) checkGatewaySupport() error {
 // serveGateway serves gatewayapi.ReportPath.
 func (c *Core) serveGateway(w http.ResponseWriter, r *http.Request, user authn.User) (any, error) {
 	if r.Method == http.MethodGet {
-		return success(), c.checkGatewayToken(user)
+		return success(), c.checkGatewayToken(r.Context(), user, r.URL.Query().Get(gatewayapi.NameParameter))
 	}
 	body, err := io.ReadAll(http.MaxBytesReader(w, r.Body, gatewayapi.MaxReportBytes))
 	if err != nil {

@@ -55,7 +55,8 @@ func (c *Core) RotateCA(ctx context.Context, step CARotation) error {
 				return err
 			}
 			return fmt.Errorf("%w: %d nodes, agents or gateways still depend on the old CA (%s): "+
-				"wait for them, start, upgrade or revoke them, replace their kubeconfigs, or set Force (--force) to lock them out",
+				"wait for them, start, upgrade or revoke them, replace their kubeconfigs, or set Force (--force) to lock them out; "+
+				`for a gateway that has joined and is permanently gone, run "delete lease gateway.NAME -n kube-system"`,
 				clusterpki.ErrNotNow, len(waiting), strings.Join(waiting[:min(len(waiting), 10)], ", "))
 		})
 	default:

@@ -105,14 +105,20 @@ func takesArguments(cmd *cobra.Command) bool {
 func addFreeFlags(cmd *cobra.Command, define func(*pflag.FlagSet)) {
 	defined := pflag.NewFlagSet("", pflag.ContinueOnError)
 	define(defined)
-	owned := append(persistentFlags(cmd), cmd.Flags())
 	defined.VisitAll(func(flag *pflag.Flag) {
-		if !slices.ContainsFunc(owned, func(f *pflag.FlagSet) bool { return f.Lookup(flag.Name) != nil }) {
+		if !HasFlag(cmd, flag.Name) {
 			wrapFlag(cmd, flag, true)
-			addFlag(cmd, flag, owned)
+			addFlag(cmd, flag, allFlags(cmd))
 		}
 	})
 }
+
+// HasFlag reports whether a command has or inherits a flag. In the function of [LaterFlags], it finds those of the application.
+func HasFlag(cmd *cobra.Command, name string) bool {
+	return slices.ContainsFunc(allFlags(cmd), func(f *pflag.FlagSet) bool { return f.Lookup(name) != nil })
+}
+
+func allFlags(cmd *cobra.Command) []*pflag.FlagSet { return append(persistentFlags(cmd), cmd.Flags()) }
 
 // addFreeCommand keeps the names of the subcommand's flags, which hide inherited ones. No existing invocation runs that subcommand.
 func addFreeCommand(parent, sub *cobra.Command) {

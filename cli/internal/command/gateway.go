@@ -7,19 +7,25 @@ import (
 	"fmt"
 	"io"
 	"net"
+	"slices"
 	"sync"
+	"time"
 
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
 
 	"github.com/keelson-dev/keelson/apiserver/client"
 	"github.com/keelson-dev/keelson/cli/internal/cmdline"
+	"github.com/keelson-dev/keelson/controlplane"
 	"github.com/keelson-dev/keelson/gateway"
 )
 
 const (
 	defaultGatewayAddress = "127.0.0.1:8080"
 	serverGatewayPrefix   = "gateway-" // of the server's flags
+
+	// gatewayPatience limits a member's wait for its gateway. One that cannot fill its caches must not make systemd stop the member.
+	gatewayPatience = 10 * time.Second
 )
 
 func (p *Program) gatewayCommand() *cobra.Command {
@@ -82,6 +88,12 @@ func (p *Program) checkGateway(addressFlag, address, prefix string) error {
 	if (cfg.CertFile == "") != (cfg.KeyFile == "") {
 		return fmt.Errorf("set both --%[1]stls-cert-file and --%[1]stls-key-file, or neither", prefix)
 	}
+	if cfg.RedirectAddress != "" && cfg.CertFile == "" && cfg.TLS == nil {
+		return fmt.Errorf("--%[1]sredirect-listen redirects to HTTPS, so it needs --%[1]stls-cert-file and --%[1]stls-key-file", prefix)
+	}
+	if cfg.StopTimeout < 0 {
+		return fmt.Errorf("--%sstop-timeout %s: want a positive duration, or 0 for 30s", prefix, cfg.StopTimeout)
+	}
 	if cfg.Listen != nil { // the application decides what an address is
 		return nil
 	}
@@ -93,6 +105,35 @@ func (p *Program) checkGateway(addressFlag, address, prefix string) error {
 		err = cmp.Or(err, checkAddress(prefix+"metrics-listen", cfg.MetricsAddress))
 	}
 	return err
+}
+
+// tryGateway finds the mistakes that would end runGateway at once: in the parts, the settings, the certificate's files and the addresses.
+func (p *Program) tryGateway(ctx context.Context) error {
+	cfg := *p.Gateway
+	cfg.Logger = nil // the real server logs the same
+	if _, err := gateway.NewServer(new(controlplane.Self).Client(), p.Parts, cfg); err != nil || cfg.Listen != nil {
+		return err
+	}
+	for _, a := range gatewayAddresses(&cfg) {
+		listener, err := new(net.ListenConfig).Listen(ctx, "tcp", a.address)
+		if err != nil {
+			return fmt.Errorf("--%s %q: want a free host:port of this machine: %w", a.flag, a.address, err)
+		}
+		defer listener.Close() // after the loop, so that two flags cannot have one address
+	}
+	return nil
+}
+
+// gatewayAddress is an address of a gateway, with its flag in the command gateway and the end of the line that announces it.
+type gatewayAddress struct{ address, flag, purpose string }
+
+// gatewayAddresses returns those that are set, in the order in which a server opens them.
+func gatewayAddresses(cfg *gateway.ServerConfig) []gatewayAddress {
+	return slices.DeleteFunc([]gatewayAddress{
+		{address: cfg.Address, flag: "listen"},
+		{address: cfg.RedirectAddress, flag: "redirect-listen", purpose: " for the redirect to HTTPS"},
+		{address: cfg.MetricsAddress, flag: "metrics-listen", purpose: " for metrics and health checks"},
+	}, func(a gatewayAddress) bool { return a.address == "" })
 }
 
 // runGateway serves the gateway in its own process.
@@ -117,11 +158,13 @@ func (p *Program) runGateway(ctx context.Context, cmd *cobra.Command, c client.C
 // announcingAddresses returns a configuration that prints each address that it opens, which may have had port 0.
 func announcingAddresses(cfg gateway.ServerConfig, out io.Writer) gateway.ServerConfig {
 	if cfg.Listen == nil {
+		remaining := gatewayAddresses(&cfg)
 		cfg.Listen = func(ctx context.Context, address string) (net.Listener, error) {
 			listener, err := new(net.ListenConfig).Listen(ctx, "tcp", address)
 			if err == nil {
-				fmt.Fprintf(out, "the gateway listens at %s\n", listener.Addr())
+				fmt.Fprintf(out, "the gateway listens at %s%s\n", listener.Addr(), remaining[0].purpose)
 			}
+			remaining = remaining[1:]
 			return listener, err
 		}
 	}
@@ -129,13 +172,19 @@ func announcingAddresses(cfg gateway.ServerConfig, out io.Writer) gateway.Server
 }
 
 func (s *server) defineGatewayFlags(f *pflag.FlagSet) {
+	taken := cmdline.HasFlag(s.cmd, "gateway")
+	if taken && !s.GatewayInServer {
+		return // nothing could turn the gateway on, so its other flags would have no effect
+	}
 	var address string
 	if s.GatewayInServer {
 		address = cmp.Or(s.Gateway.Address, defaultGatewayAddress)
 	}
 	f.StringVar(&s.gatewayAddress, "gateway", address, "`address` at which this member serves the gateway; empty means none")
 	for _, name := range defineGatewaySettings(f, serverGatewayPrefix, s.Gateway) {
-		cmdline.Needs(f, name, "gateway")
+		if !taken {
+			cmdline.Needs(f, name, "gateway")
+		}
 	}
 }
 
@@ -145,12 +194,13 @@ func (s *server) withGateway(plane Plane) (run func(context.Context) error, _ er
 	if s.gatewayAddress == "" {
 		return plane.Run, nil
 	}
-	cfg := announcingAddresses(*s.Gateway, s.notes())
+	cfg := *s.Gateway
 	cfg.Address, cfg.Logger, cfg.Metrics = s.gatewayAddress, cmp.Or(cfg.Logger, *s.Config.Logger), cmp.Or(cfg.Metrics, plane.Metrics())
-	server, err := gateway.NewServer(plane.Client(), s.Parts, cfg)
+	server, err := gateway.NewServer(plane.Client(), s.Parts, announcingAddresses(cfg, s.notes()))
 	if err != nil {
 		return nil, err
 	}
+	s.gatewayServer = server
 	return func(ctx context.Context) error {
 		planeCtx, stopPlane := context.WithCancel(context.WithoutCancel(ctx))
 		defer stopPlane()
@@ -170,4 +220,15 @@ func (s *server) withGateway(plane Plane) (run func(context.Context) error, _ er
 		serving.Wait()
 		return errors.Join(planeErr, gatewayErr)
 	}, nil
+}
+
+// awaitGateway waits until the member's gateway, if it has one, is ready. It returns false if that has stopped instead.
+func (s *server) awaitGateway(ctx context.Context) bool {
+	if s.gatewayServer == nil {
+		return true
+	}
+	ctx, cancel := context.WithTimeout(ctx, gatewayPatience)
+	defer cancel()
+	err := s.gatewayServer.Ready(ctx)
+	return err == nil || errors.Is(err, context.DeadlineExceeded)
 }

@@ -1,6 +1,7 @@
 package command
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -36,7 +37,7 @@ func (j *gatewayJoin) defineFlags() {
 	f.StringSliceVar(&j.cfg.Servers, "join", nil, "`URLs` of control planes, separated by commas")
 	f.StringVar(&j.cfg.CAHash, "ca-hash", "", "`hash` of the cluster's CA")
 	f.StringVar(&j.cfg.DataDir, "data-dir", "", "`directory` for the certificate of a gateway that joins")
-	f.StringVar(&j.cfg.Name, "name", "", "this gateway's name, with --data-dir; empty means the host name")
+	f.StringVar(&j.cfg.Name, "name", "", "this gateway's name, with --data-dir; empty means the one it has joined with, or the host name")
 	for _, name := range []string{"join", "ca-hash", "name"} {
 		cmdline.Needs(f, name, "data-dir")
 	}
@@ -70,6 +71,7 @@ func (j *gatewayJoin) complete() error {
 		return nil
 	}
 	j.cfg.Token = *j.token
+	j.cfg.Name = cmp.Or(j.cfg.Name, gatewayapi.SavedName(j.cfg.DataDir))
 	if j.cfg.Name == "" {
 		host, err := os.Hostname()
 		if err != nil {
@@ -85,6 +87,12 @@ func (j *gatewayJoin) pki() string { return gatewayapi.CertificateDir(j.cfg.Data
 func (j *gatewayJoin) run(ctx context.Context) (err error) {
 	ctx, stop := cmdline.WithSignals(ctx)
 	defer stop()
+	// A first start that fails must leave no record. A restart that fails reports that in its record, so that the loss is noticed.
+	if gatewayapi.SavedName(j.cfg.DataDir) == "" {
+		if err := j.tryGateway(ctx); err != nil {
+			return err
+		}
+	}
 	j.cfg.Logger, j.cfg.Dial = j.Gateway.Logger, adminapi.DialOf(ctx)
 	ctx, joined := cmdline.WithJoinRetries(ctx)
 	id, err := gateway.Join(ctx, j.cfg)

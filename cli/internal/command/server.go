@@ -22,6 +22,7 @@ import (
 	"github.com/keelson-dev/keelson/apiserver/audit"
 	"github.com/keelson-dev/keelson/cli/internal/cmdline"
 	"github.com/keelson-dev/keelson/controlplane"
+	"github.com/keelson-dev/keelson/gateway"
 	"github.com/keelson-dev/keelson/internal/files"
 	"github.com/keelson-dev/keelson/internal/rungroup"
 )
@@ -37,6 +38,8 @@ type server struct {
 	auditLog, auditPolicy string
 	holdVersion           int
 	gatewayAddress        string
+
+	gatewayServer *gateway.Server // nil unless this member serves the gateway
 }
 
 func (p *Program) serverCommand() *cobra.Command {
@@ -165,6 +168,10 @@ func (s *server) accompany(ctx context.Context, plane Plane) error {
 	}
 	if err := s.announce(ctx, plane, file); err != nil {
 		return err
+	}
+	if !s.awaitGateway(ctx) {
+		<-ctx.Done() // Run reports why
+		return nil
 	}
 	defer cmdline.NotifyReady(ctx, log)()
 	for rungroup.Sleep(ctx, 2*time.Second) {

@@ -1,6 +1,7 @@
 package gatewayapi
 
 import (
+	"crypto/tls"
 	"fmt"
 	"path/filepath"
 	"slices"
@@ -24,6 +25,16 @@ const (
 
 // CertificateDir returns where a gateway keeps its certificates. A member or an agent with the same data directory has its own in pki.
 func CertificateDir(dataDir string) string { return filepath.Join(dataDir, "gateway-pki") }
+
+// SavedName returns the name in the certificate of a data directory, or "" if it has none that can be read.
+func SavedName(dataDir string) string {
+	file := filepath.Join(CertificateDir(dataDir), "client.pem") // package certrotation writes it
+	cert, err := tls.LoadX509KeyPair(file, file)
+	if err != nil || cert.Leaf == nil {
+		return ""
+	}
+	return strings.TrimPrefix(cert.Leaf.Subject.CommonName, UserPrefix)
+}
 
 // NameOf returns the name of the gateway that a user is, if it is one that has joined.
 func NameOf(user string, groups []string) (name string, ok bool) {

@@ -4,6 +4,7 @@ import (
 	"context"
 	"encoding/json"
 	"fmt"
+	"net/url"
 	"time"
 
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
@@ -20,6 +21,9 @@ const (
 	// ReportPath takes a POST with a Report. A GET tells the holder of a token whether a gateway can join with it. The path has the form of
 	// a subresource, so that any client.Client can reach it. A member of release 3444bd18 responds with 403 or 404.
 	ReportPath = "/apis/keelson.dev/v1/gateways/self/report"
+
+	// NameParameter has the name under which the sender of such a GET wants to join.
+	NameParameter = "gateway"
 
 	// ReportInterval is the time between a gateway's reports.
 	ReportInterval = 5 * time.Second
@@ -58,14 +62,16 @@ func Send(ctx context.Context, c client.Client, report *Report) error {
 	if err != nil {
 		return fmt.Errorf("encode the report: %w", err)
 	}
-	return call(ctx, c, client.Create, body)
+	return call(ctx, c, client.Create, &kind.Call{Body: body})
 }
 
-// CheckToken returns nil if a gateway can join with the token of c.
-func CheckToken(ctx context.Context, c client.Client) error { return call(ctx, c, client.Get, nil) }
+// CheckToken returns nil if a gateway can join with the token of c. It returns AlreadyExists while another runs under the name.
+func CheckToken(ctx context.Context, c client.Client, name string) error {
+	return call(ctx, c, client.Get, &kind.Call{Query: url.Values{NameParameter: {name}}})
+}
 
-func call(ctx context.Context, c client.Client, verb client.Verb, body []byte) error {
-	response, err := c.Do(ctx, &client.Request{Verb: verb, Kind: route, Name: "self", Subresource: "report", Call: &kind.Call{Body: body}})
+func call(ctx context.Context, c client.Client, verb client.Verb, arguments *kind.Call) error {
+	response, err := c.Do(ctx, &client.Request{Verb: verb, Kind: route, Name: "self", Subresource: "report", Call: arguments})
 	if err != nil || response.Body == nil {
 		return err
 	}

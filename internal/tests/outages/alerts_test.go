@@ -37,6 +37,7 @@ var faults = []struct {
 	{"an agent has a full disk", fillAgent, "AgentUnhealthy Problem"},
 	{"a restore while a machine is off", restoreWithoutMachine, "RestoreWaits AgentLost Problem"},
 	{"a gateway is cut off", silenceGateway, "GatewayDown Problem"},
+	{"an HTTPS certificate expires", expireHTTPS, "GatewayCertificateExpiring"},
 	{"a broken template", breakTemplate, "UnitsFailing SetDegraded SetStalled PoolEmpty Problem"},
 	{"a forgotten drain", drainMachine, "DataDrained SetDown SetDegraded UnitsWaiting Problem"},
 }
@@ -87,6 +88,7 @@ func loseMachine(p *platform) {
 	p.startSite()
 	require.Equal(t, []float64{0, 0, 0}, p.values("keelson_unit_stops_total", `cause="Completed"`))
 	p.addQuietSets()
+	p.serveHTTPS(p.site.Z, time.Now().AddDate(1, 0, 0))
 	p.sendTraffic(p.site.Z, time.Hour)
 	require.Equal(t, []float64{0, 0, 3}, p.values("keelson_unit_stops_total", `cause="Completed"`))
 	require.Equal(t, []float64{0, 0, 1}, p.values("keelson_unit_stops_total", `cause="Asleep"`))
@@ -150,6 +152,12 @@ func silenceGateway(p *platform) {
 	s.runGateway(s.gatewayConfig("edge"))
 	p.site.Freeze("edge")
 	p.disrupt(time.Minute, p.heal)
+}
+
+func expireHTTPS(p *platform) {
+	p.startSite()
+	p.serveHTTPS(p.site.Z, time.Unix(0, 0).AddDate(0, 0, 6)) // the clock of promtool starts at 0
+	p.watch(time.Minute)
 }
 
 func killAgent(p *platform) {

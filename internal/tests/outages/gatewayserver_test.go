@@ -1,0 +1,133 @@
+package outages
+
+import (
+	"context"
+	"crypto/ed25519"
+	"crypto/rand"
+	"crypto/x509"
+	"encoding/pem"
+	"fmt"
+	"io"
+	"net"
+	"net/http"
+	"os"
+	"path/filepath"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/require"
+	"go.uber.org/zap"
+	"go.uber.org/zap/zaptest/observer"
+
+	"github.com/keelson-dev/keelson/apiserver/client"
+	keelsonapp "github.com/keelson-dev/keelson/app"
+	"github.com/keelson-dev/keelson/controller/controllertest/agenttest"
+	"github.com/keelson-dev/keelson/gateway"
+	"github.com/keelson-dev/keelson/internal/conn/memnet"
+)
+
+// runGatewayServer runs a server on a network of its own until the test ends.
+func runGatewayServer(t *testing.T, c client.Client, cfg gateway.ServerConfig) *memnet.Network {
+	network := new(memnet.Network)
+	cfg.Listen = func(_ context.Context, address string) (net.Listener, error) { return network.Listen(address) }
+	cfg.StopDelay = -1
+	route := func(*http.Request, client.Client) (gateway.Target, error) { return gateway.Target{}, errInjected }
+	server, err := gateway.NewServer(c, keelsonapp.Parts{gateway.Define(apps, route)}, cfg)
+	require.NoError(t, err)
+	stopped := make(chan error, 1)
+	go func() { stopped <- server.Run(t.Context()) }()
+	t.Cleanup(func() { require.NoError(t, <-stopped) })
+	return network
+}
+
+// readinessOf runs a gateway. The function returns the response of its /readyz half a minute later.
+func (s *scene) readinessOf(c client.Client) func() string {
+	network := runGatewayServer(s.t, c, gateway.ServerConfig{MetricsAddress: "127.0.0.1:9000"})
+	balancer := &http.Client{Transport: &http.Transport{DialContext: network.Dial, DisableKeepAlives: true}}
+	return func() string {
+		time.Sleep(30 * time.Second)
+		response, err := balancer.Get("http://127.0.0.1:9000/readyz")
+		s.must(err)
+		defer response.Body.Close()
+		body, err := io.ReadAll(response.Body)
+		s.must(err)
+		return fmt.Sprint(response.StatusCode, " ", string(body))
+	}
+}
+
+const rejectedCredentials = "503 the control plane rejects the gateway's credentials"
+
+func TestAGatewayIsNotReadyWithAnExpiredKubeconfig(t *testing.T) {
+	inScene(t, func(s *scene) {
+		t := s.t
+		s.startSingle(0)
+		c, renew := s.kubeconfigGateway(shortLifetime)
+		readiness := s.readinessOf(c)
+		require.Equal(t, "200 ok\n", readiness())
+		s.fleet.StopControlPlane()
+		require.Equal(t, "200 ok\n", readiness())
+		s.fleet.RestartControlPlane()
+		time.Sleep(shortLifetime)
+		require.Contains(t, readiness(), rejectedCredentials)
+		require.Contains(t, s.readinessOf(c)(), rejectedCredentials, "after a restart")
+		s.fleet.StopControlPlane()
+		require.Contains(t, readiness(), rejectedCredentials)
+		s.fleet.RestartControlPlane()
+		renew()
+		require.Equal(t, "200 ok\n", readiness())
+	})
+}
+
+func TestAGatewayIsNotReadyWithAnExpiredCertificate(t *testing.T) {
+	inScene(t, func(s *scene) {
+		var denied atomic.Bool
+		denied.Store(true)
+		s.fleet = agenttest.New(s.t, denyRenewals(&denied))
+		cfg := s.gatewayConfig("edge")
+		s.must(s.runGateway(cfg).stop())
+		cfg.Token = ""
+		readiness := s.readinessOf(s.runGateway(cfg).Client)
+		require.Equal(s.t, "200 ok\n", readiness())
+		time.Sleep(shortLifetime)
+		require.Contains(s.t, readiness(), rejectedCredentials)
+	})
+}
+
+func TestAGatewayReportsThatItsNameIsInUse(t *testing.T) {
+	inScene(t, func(s *scene) {
+		t := s.t
+		s.startSingle(0)
+		first := s.runGateway(s.gatewayConfig("edge"))
+		core, logs := observer.New(zap.WarnLevel)
+		cfg := s.gatewayConfig("edge")
+		cfg.Logger = zap.New(core)
+		ctx, cancel := context.WithTimeout(t.Context(), time.Second)
+		defer cancel()
+		_, err := gateway.Join(ctx, cfg)
+		require.ErrorContains(t, err, "choose another name, or stop that gateway")
+		require.NotContains(t, err.Error(), "approve")
+		require.Equal(t, 1, logs.FilterMessageSnippet("name is in use").Len())
+
+		time.AfterFunc(time.Minute, func() { _ = first.stop() }) // the join below fails unless it stops
+		require.NoError(t, readMembers(t.Context(), s.runGateway(cfg)))
+		require.Zero(t, logs.FilterMessageSnippet("approval").Len())
+	})
+}
+
+// serveHTTPS runs a gateway in a member, with a certificate that expires at a given time.
+func (p *platform) serveHTTPS(m *Member, expiry time.Time) {
+	public, private, err := ed25519.GenerateKey(rand.Reader)
+	require.NoError(p.t, err)
+	template := &x509.Certificate{NotAfter: expiry}
+	cert, err := x509.CreateCertificate(rand.Reader, template, template, public, private)
+	require.NoError(p.t, err)
+	key, err := x509.MarshalPKCS8PrivateKey(private)
+	require.NoError(p.t, err)
+	data := pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: cert})
+	data = append(data, pem.EncodeToMemory(&pem.Block{Type: "PRIVATE KEY", Bytes: key})...)
+	file := filepath.Join(p.t.TempDir(), "tls.pem")
+	require.NoError(p.t, os.WriteFile(file, data, 0o600))
+	cfg := gateway.ServerConfig{Address: "127.0.0.1:443", CertFile: file, KeyFile: file, Config: gateway.Config{Metrics: m.Metrics()}}
+	runGatewayServer(p.t, m.Client(), cfg)
+}
