@@ -4,11 +4,14 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"net/http"
 	"os"
 	"sync"
 	"time"
 
+	"github.com/keelson-dev/keelson/agent"
 	"github.com/keelson-dev/keelson/apiserver/client"
+	"github.com/keelson-dev/keelson/apiserver/kind"
 	keelsonapp "github.com/keelson-dev/keelson/app"
 	"github.com/keelson-dev/keelson/controlplane"
 	"github.com/keelson-dev/keelson/gateway"
@@ -16,7 +19,13 @@ import (
 
 // This gateway joins with a token, and reads units with its own certificate. The control plane would usually be in another process.
 func ExampleJoin() {
-	parts := keelsonapp.Parts{keelsonapp.Agents(machines), keelsonapp.Units(apps), gateway.Define(apps, routeToWeb)}
+	machines := kind.Must(kind.Define[struct{}, struct{}]("example.com/v1", "Machine")).ClusterScoped()
+	apps := kind.Must(kind.Define[struct{}, agent.UnitStatus]("example.com/v1", "App"))
+	route := func(r *http.Request, c client.Client) (gateway.Target, error) {
+		unit, err := client.For(c, apps).Get(r.Context(), "default", gateway.Subdomain(r), client.Cached())
+		return gateway.Target{Unit: unit, Port: "http"}, err
+	}
+	parts := keelsonapp.Parts{keelsonapp.Agents(machines), keelsonapp.Units(apps), gateway.Define(apps, route)}
 	cp, err := controlplane.New(controlplane.Config{Listen: "127.0.0.1:0", Parts: parts})
 	if err != nil {
 		fmt.Println(err)

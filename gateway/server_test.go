@@ -210,6 +210,22 @@ func TestARouteWithoutPermissionGets500(t *testing.T) {
 	})
 }
 
+func TestTheLogAllowsForUnitsThatKeepFailing(t *testing.T) {
+	inService(t, func(t *testing.T, s *service) {
+		s.beforeStart = func(context.Context, *app) error { return errors.New("crash") }
+		s.startSet(1, serving(0))
+		core, logs := observer.New(zap.WarnLevel)
+		f := s.front(gateway.Config{Sets: appSets.Kind(), Logger: zap.New(core)})
+		for range 3 {
+			require.Contains(t, f.get("pool"), "503")
+		}
+		require.Len(t, logs.All(), 3)
+		for _, entry := range logs.All() {
+			require.Contains(t, entry.ContextMap()["error"], "failing")
+		}
+	})
+}
+
 // switchedClient fails all new requests while it is off.
 type switchedClient struct {
 	client.Client
