@@ -160,3 +160,21 @@ func TestCountQuotaIsNoticedAfterAnotherRejection(t *testing.T) {
 		cfg.Admission, cfg.APIs = []admission.Plugin{reject}, []string{"resourcequotas"}
 	})
 }
+
+func TestBackOffGrowsAtACountQuota(t *testing.T) {
+	for name, spec := range map[string]setSpec{"replicas": {}, "perAgent": {PerAgent: true}} {
+		t.Run(name, func(t *testing.T) {
+			inFarm(t, func(t *testing.T, f *farm) {
+				var starts atomic.Int32
+				f.addHostThatRuns("a", 1, func(context.Context, *agent.Task[*server]) error {
+					starts.Add(1)
+					return errors.New("crashed")
+				})
+				f.limit("count/servers.example.com", "1")
+				f.submit(spec)
+				f.Advance(25 * time.Second)
+				require.EqualValues(t, 4, starts.Load(), "after about 0, 2, 6 and 14 seconds")
+			}, withQuotas)
+		})
+	}
+}

@@ -83,8 +83,8 @@ type reconciler struct {
 	// unit succeeds in that minute and is no longer busy, it gets one back-off that it does not deserve.
 	wasBusy sync.Map
 
-	// retired has, by controller.Key, the ended units of an ordered set, which must go before their successors can count their failures.
-	// A restart at that moment only resets a back-off.
+	// retired has, by controller.Key, the ended units that must go before their successors can count their failures, as in an ordered
+	// set or at a count quota. A restart at that moment only resets a back-off.
 	retired sync.Map
 }
 
@@ -170,7 +170,7 @@ func (r *reconciler) plan(ctx context.Context, obj kind.Instance, units []kind.I
 func (r *reconciler) carryOut(ctx context.Context, obj kind.Instance, p *plan) (controller.Result, error) {
 	key := controller.KeyOf(obj)
 	r.setPace(key, p.pace())
-	r.rememberRetired(key, p)
+	r.retired.Store(key, p.stillRetired())
 	for _, m := range p.expire {
 		r.pool.Expire(m.unit)
 	}

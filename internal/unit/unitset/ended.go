@@ -71,6 +71,26 @@ func (p *plan) retire(m *member) {
 	}
 }
 
+// stillRetired returns the next plan's snapshot.retired. Outside an ordered set, only the latest of each template and agent matters.
+func (p *plan) stillRetired() []*member {
+	if p.set.Spec.Ordered {
+		return p.retiredMembers()
+	}
+	all := p.retired
+	if p.atCountQuota {
+		all = slices.Concat(p.ended, all)
+	}
+	seen := map[[2]string]bool{}
+	return filter(all, func(m *member) bool {
+		key := [2]string{m.hash, m.agent}
+		if seen[key] || m.untilReplaced(p.now) > 0 || remaining(m.status.EndedAt, failureMemory, p.now) == 0 {
+			return false
+		}
+		seen[key] = true
+		return true
+	})
+}
+
 // atCountQuota reports whether a set's writes fail, and a ResourceQuota allows no further unit in its namespace.
 func (r *reconciler) atCountQuota(ctx context.Context, set *set) bool {
 	return meta.FindStatusCondition(set.Status.Conditions, agentapi.ReplicaFailure) != nil &&

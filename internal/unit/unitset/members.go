@@ -80,21 +80,14 @@ func (r *reconciler) observeMembers(obj kind.Instance, snap *snapshot) {
 				unit.GetName(), r.cfg.Units.Name, unitstatus.DeletionCost(unit, r.unitStatus(unit)))
 		}
 	}
-	if stored, ok := r.retired.Load(controller.KeyOf(obj)); ok {
-		snap.retired = filter(stored.([]*member), func(m *member) bool { return controller.OwnedBy(m.unit, obj) })
-	}
 }
 
-// rememberRetired keeps the ended units of an ordered set until their members have units again.
-func (r *reconciler) rememberRetired(key controller.Key, p *plan) {
-	if !p.set.Spec.Ordered {
-		return
-	}
-	retired := slices.Concat(p.ended, filter(p.retired, func(old *member) bool {
+// retiredMembers returns the ended units of an ordered set whose members have yet to get units again.
+func (p *plan) retiredMembers() []*member {
+	return slices.Concat(p.ended, filter(p.retired, func(old *member) bool {
 		replaced := slices.ContainsFunc(p.members, func(m *member) bool { return m.name() == old.name() && !m.deleted })
 		return !replaced && p.indexOf(old) < int(p.status.DesiredReplicas)
 	}))
-	r.retired.Store(key, retired)
 }
 
 // nameChanged queues the ordered set whose member has the name of a unit that appears or goes, whatever owns that unit.

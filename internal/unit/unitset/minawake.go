@@ -29,7 +29,7 @@ const (
 func (p *plan) keepAwake() {
 	chosen := p.chooseAwake()
 	for _, m := range filter(p.members, func(m *member) bool { return m.active() && !m.removed }) {
-		switch wanted := (chosen[m] || m.staysAwake) && m.sleepy; {
+		switch wanted := chosen[m] && m.sleepy; {
 		case wanted && !m.keptAwake():
 			p.edits = append(p.edits, edit{member: m, awake: true})
 		case !wanted && m.keptAwake():

@@ -181,7 +181,7 @@ func (p *plan) addLike(n int32, c creation) {
 		return
 	}
 	var latest time.Time
-	for _, m := range p.ended {
+	for _, m := range slices.Concat(p.ended, p.retired) {
 		at := m.status.EndedAt
 		if at == nil || m.hash != c.revision.Hash || m.agent != c.agent || c.replaces.UID != "" && m.replaces != c.replaces {
 			continue

@@ -10,6 +10,7 @@ import (
 
 	"github.com/keelson-dev/keelson/agent"
 	"github.com/keelson-dev/keelson/apiserver/kind"
+	"github.com/keelson-dev/keelson/controller"
 	"github.com/keelson-dev/keelson/internal/agentapi"
 	"github.com/keelson-dev/keelson/internal/unit/evidence"
 	"github.com/keelson-dev/keelson/internal/unit/unitstate"
@@ -40,8 +41,7 @@ type snapshot struct {
 
 	connections map[types.UID]int // see reconciler.countConnections
 
-	// Only with Ordered.
-	taken   map[int]string // why a member's name is not free, by index
+	taken   map[int]string // why a member's name is not free, by index; only with Ordered
 	retired []*member      // see reconciler.retired
 
 	now     time.Time
@@ -88,7 +88,6 @@ type member struct {
 	excused     bool    // see plan.excused
 	waking      bool    // see markWaking
 	settling    bool    // see markSettling
-	staysAwake  bool    // whatever SetSpec.MinAwake is
 	removed     bool
 	spared      bool // it would be removed, but is busy, waking, or needed for the disruption budget
 	lastIdle    bool // it would be removed, but all other units are busy
@@ -198,6 +197,9 @@ func (r *reconciler) observe(obj kind.Instance, units []kind.Instance) (*snapsho
 			m.departure = d
 		}
 		snap.members[i] = m
+	}
+	if stored, ok := r.retired.Load(controller.KeyOf(obj)); ok {
+		snap.retired = filter(stored.([]*member), func(m *member) bool { return controller.OwnedBy(m.unit, obj) })
 	}
 	goal := goalOf(set)
 	snap.requests = r.observeRequests(set, snap.now)
