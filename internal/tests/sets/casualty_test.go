@@ -191,6 +191,18 @@ func TestWaysOutOfAHold(t *testing.T) {
 	}
 }
 
+func TestAStallSaysThatAnAgentsReturnIsNotEnough(t *testing.T) {
+	testenv.Long(t)
+	inFarm(t, func(t *testing.T, f *farm) {
+		d := newDevices(f, 2, 1, false)
+		f.create(setSpec{PerAgent: true, ProgressDeadlineSeconds: 70})
+		d.switchOffCanary()
+		f.await("ProgressDeadlineExceeded")
+		f.Advance(time.Second)
+		require.Contains(t, message(f.set(), "Stalled"), `bring that agent back and run "rollout pause" and "rollout resume"`)
+	})
+}
+
 func TestScalingDownEndsNoHold(t *testing.T) {
 	inFarm(t, func(t *testing.T, f *farm) {
 		d := newDevices(f, 4, 1, false)

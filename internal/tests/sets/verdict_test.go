@@ -98,6 +98,7 @@ func (s *site) requireWorse() {
 	require.NotNil(s.t, stalled, message(now, "Progressing"))
 	require.Equal(s.t, "Worse", stalled.Reason)
 	require.Regexp(s.t, `^revision 2: \d+ of \d+ requests failed, against 0 of \d+, .* "rollout continue"$`, stalled.Message)
+	require.Contains(s.t, stalled.Message, `"rollout undo --to-revision 1"`)
 	require.EqualValues(s.t, 1, now.Status.StableRevision)
 	require.Equal(s.t, "Worse", now.Status.History[1].Result)
 	require.Equal(s.t, "ProgressDeadlineExceeded", meta.FindStatusCondition(now.Status.Conditions, "Progressing").Reason)
@@ -226,4 +227,38 @@ func TestRolloutsThatRequestsDoNotDelay(t *testing.T) {
 			})
 		})
 	}
+}
+
+func TestTheLastStableUnitsAwaitTheVerdict(t *testing.T) {
+	testenv.Long(t)
+	for name, occupy := range map[string]func(*farm, *server){
+		"busy":    func(f *farm, s *server) { f.setBusy(true, s) },
+		"drained": func(f *farm, s *server) { f.changeOffer(hostOf(s), func(o *agent.Offer) { o.Evacuate = true }) },
+	} {
+		t.Run(name, func(t *testing.T) {
+			inFarm(t, func(t *testing.T, f *farm) {
+				s := newSite(f, setSpec{MinReadySeconds: 1}, agent.Needs{})
+				old := f.servers()[0]
+				f.roll("500")
+				f.Advance(time.Second)
+				occupy(f, old)
+				s.awaitVerdict()
+				s.requireWorse()
+				require.Equal(t, map[string]int{"1": 1}, f.tally(version))
+			})
+		})
+	}
+}
+
+func TestAVerdictDoesNotKeepAPastRejection(t *testing.T) {
+	testenv.Long(t)
+	inFarm(t, func(t *testing.T, f *farm) {
+		f.limit("count/servers.example.com", "4")
+		s := newSite(f, setSpec{Replicas: new(int32(4))}, agent.Needs{})
+		f.roll("500")
+		s.awaitVerdict()
+		f.Advance(30 * time.Second)
+		s.requireWorse()
+		require.Equal(t, map[string]int{"1": 4}, f.tally(version))
+	}, withQuotas)
 }

@@ -185,13 +185,18 @@ func (p *plan) describeCasualties() string {
 	if len(all) > 1 {
 		text += fmt.Sprintf(", and %d more units were lost like that", len(all)-1)
 	}
+	const pauseAndResume = `run "rollout pause" and "rollout resume"`
+	recovery := ": bring that agent back"
+	if p.exceeded() { // its return does not resume the rollout
+		recovery += " and " + pauseAndResume
+	}
 	switch {
 	case p.verdict != awaitsAgents:
 		return text + ", which maxUnavailable tolerates"
 	case c.Ephemeral:
-		return text + `: to continue without it, run "rollout pause" and "rollout resume"`
+		return text + ": to continue without it, " + pauseAndResume
 	case c.Removed:
-		return text + ": bring that agent back, or delete it to continue without it"
+		return text + recovery + ", or delete it to continue without it"
 	}
-	return text + ": bring that agent back, or delete it or that unit to continue without it"
+	return text + recovery + ", or delete it or that unit to continue without it"
 }

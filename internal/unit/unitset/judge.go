@@ -198,25 +198,30 @@ func (p *plan) retainUnits() {
 		return
 	}
 	left := p.status.DesiredReplicas
+	drainWaits := !p.set.Spec.PerAgent && p.drainsToStable() // until the rollout yields
 	for _, m := range slices.Backward(p.members) {
-		if left > 0 && m.active() && !p.updated(m) && m.departure < leaves && retains(m) {
+		mayStay := m.departure < leaves || (drainWaits && p.idle(m))
+		if left > 0 && m.active() && !p.updated(m) && mayStay && retains(m) {
 			m.retained = true
 			left--
 		}
 	}
 }
 
+func (p *plan) retainsUnits() bool {
+	return slices.ContainsFunc(p.members, func(m *member) bool { return m.retained })
+}
+
 // describeVerdict returns what holds the rollout, and the way out, or "". It has no number that changes with each report while the
 // rollout is under way, since each would be a write.
 func (p *plan) describeVerdict() string {
 	const overrule = `"rollout continue"`
-	retained := slices.ContainsFunc(p.members, func(m *member) bool { return m.retained })
 	switch {
 	case p.yields:
 		return "; it makes no progress, so a drain goes first, unless you run " + overrule
 	case p.verdict == awaitsRequests && p.exceeded() && p.requests.Text != "":
 		return fmt.Sprintf("; %s: to proceed without that evidence, run %s", p.requests.Text, overrule)
-	case p.verdict == awaitsRequests && retained && !p.untried:
+	case p.verdict == awaitsRequests && p.retainsUnits() && !p.untried:
 		return "; the old units stay until requests show that this template is as good, or you run " + overrule
 	}
 	return p.describeCasualties()
@@ -230,7 +235,8 @@ func (p *plan) describeWorse() string {
 	if n := count(left, func(m *member) bool { return m.busy || m.heldByData() }); n > 0 {
 		text += fmt.Sprintf("; %d of its units stay because they are busy or have lasting data", n)
 	}
-	return text + `; change the template, run "rollout undo", or overrule this with "rollout continue"`
+	const advice = `; change the template, run "rollout undo --to-revision %d", or overrule this with "rollout continue"`
+	return text + fmt.Sprintf(advice, p.stable.Number)
 }
 
 // observeRequests returns what the gateways have reported about a set's rollout.

@@ -185,7 +185,7 @@ func (p *plan) trackProgress(t *tally) (overdue bool) {
 	}
 	// A template has proven itself when it serves wherever it can. A set that is scaled to zero has no use for an earlier one.
 	everywhere := t.waiting || t.available+t.resting+t.busy+p.excused >= p.target || p.provenInUse()
-	proven := t.available+p.sleeping() > 0 && t.idle == 0 && !t.harmed && everywhere
+	proven := t.available+p.sleeping() > 0 && t.idle == 0 && !t.harmed && !p.retainsUnits() && everywhere
 	if proven || !p.set.Spec.PerAgent && s.DesiredReplicas == 0 && s.Replicas == 0 {
 		s.Progress, s.Casualties, s.StableRevision = nil, nil, s.Revision
 		meta.RemoveStatusCondition(&s.Conditions, agentapi.TemplateAccepted)
