@@ -73,7 +73,8 @@ func (u *unreported) row(against string, began time.Time) *row {
 // take appends the rows to those of a report.
 func (u *unreported) take(rows []evidence.Row, hash string, now time.Time) []evidence.Row {
 	for _, r := range *u {
-		rows = append(rows, evidence.Row{Template: hash, Against: r.against, Age: now.Sub(r.oldest), Counts: r.Counts})
+		age := max(0, now.Sub(r.oldest)) // a request can begin and end while collect waits for the lock
+		rows = append(rows, evidence.Row{Template: hash, Against: r.against, Age: age, Counts: r.Counts})
 	}
 	*u = nil
 	return rows
