@@ -130,6 +130,14 @@ func TestRolloutContinueOverrulesAVerdict(t *testing.T) {
 	require.Contains(t, admin.do("get pools"), " Worse ")
 	require.Equal(t, "pool/p continues with revision 2\n", rollout("continue").succeeds(t))
 	require.Contains(t, admin.do("get pools"), " RollingOut ")
+
+	_, err = client.For(c, pools).MutateStatus(t.Context(), "default", "p", func(p *agent.Set[taskSpec]) error {
+		meta.FindStatusCondition(p.Status.Conditions, "Progressing").Reason = "ProgressDeadlineExceeded"
+		return nil
+	})
+	require.NoError(t, err)
+	admin.until("get pool/p -o yaml", "type: Stalled")
+	rollout("continue").fails(t, 1, `run "rollout pause" and "rollout resume"`)
 }
 
 func TestGetShowsThatASetSleeps(t *testing.T) {

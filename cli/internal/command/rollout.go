@@ -319,8 +319,15 @@ func (p *Program) rolloutContinueCommand() *cobra.Command {
 		if set.Status.Progress == nil {
 			return s.done("%s needs no change: it has no rollout under way", s)
 		}
+		if meta.IsStatusConditionTrue(set.Status.Conditions, agentapi.TemplateAccepted) && whyNotReady(set) == agentapi.DeadlineExceeded {
+			return fmt.Errorf(`%s has exceeded its progress deadline since it was told to continue: `+
+				`run "rollout pause" and "rollout resume" to try again`, s)
+		}
 		if err := s.overrule(ctx, set); err != nil {
 			return fmt.Errorf("%s: %w", s, err)
+		}
+		if failed := set.Status.Progress.FailedAgent; failed != "" {
+			s.note(`it still waits for the agent %s, which has failed since it got this template: see "explain"`, printable(failed))
 		}
 		if set.Spec.Paused {
 			s.note(`%s is paused: its units change after "rollout resume"`, s)
