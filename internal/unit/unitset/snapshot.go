@@ -202,6 +202,11 @@ func (r *reconciler) observe(obj kind.Instance, units []kind.Instance) (*snapsho
 		snap.retired = filter(stored.([]*member), func(m *member) bool { return controller.OwnedBy(m.unit, obj) })
 	}
 	goal := goalOf(set)
+	// The health of agents is read after this. One that fails in between would otherwise have neither a place nor a casualty.
+	if set.Spec.PerAgent {
+		snap.sharesData = r.sharesData(obj)
+		snap.machines, err = r.machines(goal, snap.members)
+	}
 	snap.requests = r.observeRequests(set, snap.now)
 	r.observeRollout(snap, goal)
 	r.observeSites(snap, goal)
@@ -209,10 +214,6 @@ func (r *reconciler) observe(obj kind.Instance, units []kind.Instance) (*snapsho
 	r.observeSleep(snap, goal)
 	if set.Spec.Ordered {
 		r.observeMembers(obj, snap)
-	}
-	if set.Spec.PerAgent {
-		snap.sharesData = r.sharesData(obj)
-		snap.machines, err = r.machines(goal, snap.members)
 	}
 	return snap, err
 }
