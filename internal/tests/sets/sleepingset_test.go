@@ -324,3 +324,18 @@ func TestMinAwakeIsValidated(t *testing.T) {
 		}
 	})
 }
+
+func TestMinAwakeHoldsIfUnitsCouldSleepAfterTheirProof(t *testing.T) {
+	inFarm(t, func(t *testing.T, f *farm) {
+		f.addHostThatRuns("a", 8, runListening)
+		spec := sleepingSpec(4, time.Second)
+		spec.MinAwake, spec.MaxUnavailable = 2, amount("0")
+		f.create(spec)
+		f.Advance(5 * time.Second)
+		bounds := f.observe()
+		f.roll("2")
+		f.Advance(40 * time.Second)
+		require.Equal(t, 2, bounds().fewestAvailable)
+		f.requireStates(map[string]int{"2 ready": 2, "2 asleep": 2})
+	})
+}

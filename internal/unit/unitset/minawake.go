@@ -68,6 +68,12 @@ func (p *plan) chooseAwake() map[*member]bool {
 	for _, m := range candidates[:min(int(wanted), len(candidates))] {
 		chosen[m] = true
 	}
+	// A successor could otherwise fall asleep just before it is available, and its predecessor would go all the same.
+	if slices.ContainsFunc(candidates, func(m *member) bool { return chosen[m] && rank[m] == servesForNow }) {
+		for _, m := range candidates {
+			chosen[m] = chosen[m] || rank[m] == servesOnTrial
+		}
+	}
 	return chosen
 }
 
