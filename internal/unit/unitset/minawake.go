@@ -29,7 +29,7 @@ const (
 func (p *plan) keepAwake() {
 	chosen := p.chooseAwake()
 	for _, m := range filter(p.members, func(m *member) bool { return m.active() && !m.removed }) {
-		switch wanted := (chosen[m] || m.staysAwake) && m.sleepy; {
+		switch wanted := chosen[m] && m.sleepy; {
 		case wanted && !m.keptAwake():
 			p.edits = append(p.edits, edit{member: m, awake: true})
 		case !wanted && m.keptAwake():
@@ -67,6 +67,12 @@ func (p *plan) chooseAwake() map[*member]bool {
 	chosen := map[*member]bool{}
 	for _, m := range candidates[:min(int(wanted), len(candidates))] {
 		chosen[m] = true
+	}
+	// A successor could otherwise fall asleep just before it is available, and its predecessor would go all the same.
+	if slices.ContainsFunc(candidates, func(m *member) bool { return chosen[m] && rank[m] == servesForNow }) {
+		for _, m := range candidates {
+			chosen[m] = chosen[m] || rank[m] == servesOnTrial
+		}
 	}
 	return chosen
 }
