@@ -191,7 +191,7 @@ type SetStatus[Spec any] struct {
 	// left, Failing and Canceling while its units stop, and then Complete, IndexesFailed or Canceled.
 	Conditions []metav1.Condition `json:"conditions,omitempty"`
 
-	// Revision is the number of the current template. StableRevision is the latest whose rollout has succeeded, or 0.
+	// Revision is the number of the current template. StableRevision is the latest that has succeeded or that the set went back to, or 0.
 	Revision       int64 `json:"revision,omitempty"`
 	StableRevision int64 `json:"stableRevision,omitempty"`
 

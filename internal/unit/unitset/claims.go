@@ -14,8 +14,13 @@ import (
 // claimed reports whether a unit has been claimed. Its spec is then no longer the template's, so its troubles say nothing about that.
 func (m *member) claimed() bool { return m.unit.GetLabels()[agentapi.ClaimLabel] != "" }
 
-// CurrentRevision returns the hash of the latest template in a set's status, or "".
+// CurrentRevision returns the hash of the latest template in a set's status, or "". If that is worse, it returns the stable one's.
 func CurrentRevision(obj kind.Instance) string {
+	if isWorse(*fieldOf[[]metav1.Condition](obj, "Status", "Conditions")) {
+		if set, err := decode(obj); err == nil && len(set.Status.History) > 0 {
+			return stableOf(&set.Status).Hash
+		}
+	}
 	history := reflect.ValueOf(obj).Elem().FieldByName("Status").FieldByName("History")
 	if history.Len() == 0 {
 		return ""

@@ -65,13 +65,27 @@ func stableOf(s *status) *revision {
 	return &s.History[len(s.History)-1]
 }
 
+// baselineOf returns the revision with whose requests those of the current one are compared. That is the stable one. A set that has none,
+// for example because one of its units has never found an agent, may serve all the same: it takes the oldest that still has a unit.
+func baselineOf(s *status, members []*member) *revision {
+	inUse := func(r revision) bool {
+		return slices.ContainsFunc(members, func(m *member) bool { return m.hash == r.Hash && m.active() })
+	}
+	if s.StableRevision == 0 {
+		if at := slices.IndexFunc(s.History, inUse); at >= 0 {
+			return &s.History[at]
+		}
+	}
+	return stableOf(s)
+}
+
 // mayRollOut reports whether a set has a rollout, or a change of its spec that may begin one.
 func mayRollOut(set *set) bool {
 	return set.Spec.Completions == nil && (set.Status.Progress != nil || set.Status.ObservedGeneration != set.Generation)
 }
 
-// pruneHistory drops the oldest revisions beyond the limits, but neither the current nor the stable one.
-func pruneHistory(s *status, limit *int32) {
+// pruneHistory drops the oldest revisions beyond the limits, but neither the current nor that with the number baseline.
+func pruneHistory(s *status, limit *int32, baseline int64) {
 	keep, size := 10, 0
 	if limit != nil {
 		keep = int(*limit)
@@ -79,7 +93,7 @@ func pruneHistory(s *status, limit *int32) {
 	for i := len(s.History) - 2; i >= 0; i-- {
 		keep--
 		size += sizeOf(&s.History[i])
-		if (keep < 0 || size > maxHistoryBytes) && s.History[i].Number != s.StableRevision {
+		if (keep < 0 || size > maxHistoryBytes) && s.History[i].Number != baseline {
 			s.History = slices.Delete(s.History, i, i+1)
 		}
 	}

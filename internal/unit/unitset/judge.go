@@ -149,7 +149,8 @@ func (p *plan) matchesSpec(m *member) bool {
 
 // unheard reports whether a rollout began under another leader, whose evidence is lost, and no report can have replaced that yet.
 func (p *plan) unheard() bool {
-	if p.status.Progress == nil || p.stable.Hash == p.current.Hash || !p.began().Before(p.started.Truncate(time.Second)) {
+	compared := p.status.Progress != nil && baselineOf(&p.status, p.members).Hash != p.current.Hash
+	if !compared || !p.began().Before(p.started.Truncate(time.Second)) {
 		return false
 	}
 	left := evidence.ReportLag - p.now.Sub(p.started)
@@ -171,6 +172,8 @@ func (p *plan) storeVerdict() {
 	case stored != agentapi.Worse:
 		p.setCondition(agentapi.TemplateAccepted, metav1.ConditionFalse, agentapi.Worse, revisionPrefix(s)+p.requests.Text)
 		s.History[len(s.History)-1].Proven = false
+		p.stable = new(*baselineOf(s, p.members)) // if the set had none, this one has now proven better
+		s.StableRevision = p.stable.Number
 	}
 	if s.Progress == nil {
 		return
@@ -227,18 +230,22 @@ func (p *plan) describeWorse() string {
 	_, text := storedVerdict(&p.status)
 	text = fmt.Sprintf("%s, so it is worse than revision %d", text, p.stable.Number)
 	left := filter(p.members, func(m *member) bool { return m.active() && p.matchesSpec(m) })
-	if n := count(left, func(m *member) bool { return m.busy || m.heldByData() }); n > 0 {
+	held := func(m *member) bool { return m.busy || m.heldByData() }
+	if n := count(left, held); n > 0 {
 		text += fmt.Sprintf("; %d of its units stay because they are busy or have lasting data", n)
+	}
+	if n := count(left, func(m *member) bool { return !held(m) && !m.removed && p.available(m) }); n > 0 {
+		text += fmt.Sprintf("; %d of its units stay until stable ones are available", n)
 	}
 	return text + `; change the template, run "rollout undo", or overrule this with "rollout continue"`
 }
 
 // observeRequests returns what the gateways have reported about a set's rollout.
-func (r *reconciler) observeRequests(set *set, now time.Time) evidence.Verdict {
+func (r *reconciler) observeRequests(set *set, members []*member, now time.Time) evidence.Verdict {
 	key := r.evidenceKey(controller.Key{Namespace: set.Namespace, Name: set.Name})
 	if mayRollOut(set) {
 		s := recordRevision(set)
-		current, stable := &s.History[len(s.History)-1], stableOf(&s)
+		current, stable := &s.History[len(s.History)-1], baselineOf(&s, members)
 		if s.Progress != nil && current.Hash != stable.Hash && rulingOf(set, &s) == (ruling{}) {
 			id := fmt.Sprint(set.UID, "/", s.Revision)
 			return r.pool.Evidence.Judge(key, evidence.Rollout{ID: id, Updated: current.Hash, Stable: stable.Hash}, now)

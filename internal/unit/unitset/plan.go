@@ -111,7 +111,7 @@ func decide(s *snapshot) *plan {
 	p.recordRemovedCasualties()
 	p.report()
 	pruneOutages(p.status.UnavailableSince)
-	pruneHistory(&p.status, s.set.Spec.RevisionHistoryLimit)
+	pruneHistory(&p.status, s.set.Spec.RevisionHistoryLimit, baselineOf(&p.status, p.members).Number)
 	return p
 }
 

@@ -11,13 +11,13 @@ import (
 const rejectionPrefix = "; the API has rejected a write: "
 
 // explainStall adds the error of the set's writes, such as an exceeded quota, to the messages of a rollout that has exceeded its
-// deadline. Such a rollout attempts no further write, and so loses the condition ReplicaFailure.
+// deadline. Such a rollout attempts no further write, and so loses the condition ReplicaFailure. A set that goes back keeps writing.
 func (p *plan) explainStall() {
 	if reasonOf(&p.status) != agentapi.DeadlineExceeded {
 		return
 	}
 	var rejection string
-	if c := meta.FindStatusCondition(p.set.Status.Conditions, agentapi.Progressing); p.exceeded() {
+	if c := meta.FindStatusCondition(p.set.Status.Conditions, agentapi.Progressing); p.exceeded() && p.verdict != worse {
 		_, rejection, _ = strings.Cut(c.Message, rejectionPrefix)
 	}
 	if c := meta.FindStatusCondition(p.status.Conditions, agentapi.ReplicaFailure); c != nil && c.Reason == "FailedWrite" {

@@ -200,10 +200,10 @@ func (r *reconciler) observe(obj kind.Instance, units []kind.Instance) (*snapsho
 		snap.members[i] = m
 	}
 	goal := goalOf(set)
-	snap.requests = r.observeRequests(set, snap.now)
+	snap.requests = r.observeRequests(set, snap.members, snap.now)
 	r.observeRollout(snap, goal)
 	r.observeSites(snap, goal)
-	r.observeDomains(snap)
+	r.observeDomains(snap, goal)
 	r.observeSleep(snap, goal)
 	if set.Spec.Ordered {
 		r.observeMembers(obj, snap)

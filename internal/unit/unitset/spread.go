@@ -8,13 +8,13 @@ import (
 )
 
 // observeDomains tells the snapshot of a set that is spread where its agents are.
-func (r *reconciler) observeDomains(snap *snapshot) {
+func (r *reconciler) observeDomains(snap *snapshot, goal *set) {
 	spec := &snap.set.Spec
 	indexed := spec.Ordered || spec.Completions != nil
 	if indexed || spec.PerAgent || !slices.ContainsFunc(snap.members, func(m *member) bool { return m.spread }) {
 		return
 	}
-	needs, _ := r.templateNeeds(snap.set) // the creation of a unit reports the error
+	needs, _ := r.templateNeeds(goal) // the creation of a unit reports the error
 	agentLabels := map[string]labels.Set{}
 	for _, m := range snap.members {
 		if obj, exists := r.agents.Get("", m.status.Agent); exists && agentLabels[m.status.Agent] == nil {
