@@ -207,10 +207,10 @@ func (r *reconciler) observe(obj kind.Instance, units []kind.Instance) (*snapsho
 		snap.sharesData = r.sharesData(obj)
 		snap.machines, err = r.machines(goal, snap.members)
 	}
-	snap.requests = r.observeRequests(set, snap.now)
+	snap.requests = r.observeRequests(set, snap.members, snap.now)
 	r.observeRollout(snap, goal)
 	r.observeSites(snap, goal)
-	r.observeDomains(snap)
+	r.observeDomains(snap, goal)
 	r.observeSleep(snap, goal)
 	if set.Spec.Ordered {
 		r.observeMembers(obj, snap)
