@@ -96,7 +96,7 @@ func TestGetAndUndoWithATemplateThatMatchesNoAgent(t *testing.T) {
 	output := undo("")
 	require.Contains(t, output, "has the template of revision 2")
 	require.Equal(t, 1, strings.Count(output, "Warning: the template matches no box"), output)
-	require.Contains(t, output, "not the stable one: to return to that, add --to-revision 1")
+	require.Contains(t, output, "to return to the stable one instead, add --to-revision 1")
 	require.Equal(t, "pool/p has the template of revision 1\n", undo("--to-revision 1"))
 }
 
@@ -138,6 +138,41 @@ func TestRolloutContinueOverrulesAVerdict(t *testing.T) {
 	require.NoError(t, err)
 	admin.until("get pool/p -o yaml", "type: Stalled")
 	rollout("continue").fails(t, 1, `run "rollout pause" and "rollout resume"`)
+}
+
+func TestRolloutUndoReturnsToAWorseTemplateOnlyByItsNumber(t *testing.T) {
+	t.Parallel()
+	s := start(t, withPools(), "", "server", "--listen", "127.0.0.1:0", "--data-dir", t.TempDir())
+	admin := user{t, s.await(t, `kubectl --kubeconfig (\S+) get boxes\n`)}
+	undo := func(flags ...string) *process {
+		return start(t, withPools(), "", append([]string{"rollout", "undo", "p", "--kubeconfig", admin.kubeconfig}, flags...)...)
+	}
+	apply := func(replicas, revision int) {
+		const pool = `{apiVersion: farm.example.com/v1, kind: Pool, metadata: {name: p}, spec: {replicas: %d, template: {spec: {cpus: %d}}}}`
+		admin.pipe(fmt.Sprintf(pool, replicas, revision), "apply").succeeds(t)
+		admin.until("get pool/p -o yaml", fmt.Sprint("revision: ", revision))
+	}
+	apply(0, 1)
+	apply(0, 2)
+	admin.until("get pool/p -o yaml", "stableRevision: 2")
+	back := undo()
+	require.Equal(t, "pool/p has the template of revision 1\n", back.succeeds(t))
+	require.NotContains(t, back.stderr.String(), "--to-revision", "the stable revision is the one that is being undone")
+	admin.until("get pool/p -o yaml", "stableRevision: 3")
+
+	apply(1, 4)
+	c, err := https.FromKubeconfig(admin.kubeconfig)
+	require.NoError(t, err)
+	_, err = client.For(c, pools).MutateStatus(t.Context(), "default", "p", func(p *agent.Set[taskSpec]) error {
+		verdict := metav1.Condition{Type: "TemplateAccepted", Status: "False", Reason: "Worse", Message: "revision 4: 9 of 9 requests failed"}
+		meta.SetStatusCondition(&p.Status.Conditions, verdict)
+		return nil
+	})
+	require.NoError(t, err)
+	admin.until("get pool/p -o yaml", "result: Worse")
+	apply(1, 5)
+	undo().fails(t, 1, "the previous revision, 4, was stopped as worse")
+	require.Equal(t, "pool/p has the template of revision 4\n", undo("--to-revision", "4").succeeds(t))
 }
 
 func TestGetShowsThatASetSleeps(t *testing.T) {

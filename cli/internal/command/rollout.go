@@ -227,11 +227,17 @@ func (p *Program) rolloutUndoCommand() *cobra.Command {
 		if err != nil {
 			return fmt.Errorf("%s: %w", s, err)
 		}
+		if *number == 0 && target.Result == agentapi.Worse {
+			return fmt.Errorf(`%s: the previous revision, %d, was stopped as worse: choose one from "rollout history" with --to-revision`,
+				s, target.Number)
+		}
 		if err := s.replace(ctx, set, "template", target.Template, recordTemplate(set, target.Template)...); err != nil {
 			return err
 		}
-		if stable := set.Status.StableRevision; *number == 0 && stable != 0 && stable != target.Number {
-			s.note("revision %d is the previous one, not the stable one: to return to that, add --to-revision %d", target.Number, stable)
+		stable := set.Status.StableRevision
+		skipsStable := stable != 0 && stable != target.Number && stable != set.Status.Revision
+		if *number == 0 && skipsStable {
+			s.note("revision %d is the previous one; to return to the stable one instead, add --to-revision %d", target.Number, stable)
 		}
 		if owner := metav1.GetControllerOf(set); owner != nil {
 			s.note("its owner %s %s may restore the template, so change that too", owner.Kind, owner.Name)
@@ -355,7 +361,7 @@ func (s namedSet) overrule(ctx context.Context, set *anySet) error {
 		case now.Status.Progress == nil || meta.IsStatusConditionTrue(now.Status.Conditions, agentapi.TemplateAccepted):
 			return "", nil
 		}
-		return "the controller to read the change, which a leader of release 3444bd18 or earlier ignores", nil
+		return "the controller to read the change (all members must be newer than release 3444bd18)", nil
 	})
 }
 

@@ -225,7 +225,7 @@ func (p *plan) describeVerdict() string {
 	case p.verdict == awaitsRequests && p.exceeded() && p.requests.Text != "":
 		return fmt.Sprintf("; %s: to proceed without that evidence, run %s", p.requests.Text, overrule)
 	case p.verdict == awaitsRequests && p.retainsUnits() && !p.untried:
-		return "; the old units stay until requests show that this template is as good, or you run " + overrule
+		return `; the old units stay until requests show that this template is as good: see "explain" before you run ` + overrule
 	}
 	return p.describeCasualties()
 }
