@@ -13,6 +13,9 @@ const (
 	// unit of a large set would otherwise get half of its load.
 	spreadSlack = 4
 
+	// evenSample is how many requests each of two templates must have had before only some are drawn between them.
+	evenSample = 200
+
 	// maxUnserved is after how many failures a new template that has served nothing is left to sleep.
 	maxUnserved = 16
 )
@@ -98,8 +101,8 @@ func (ts *templates) draw(rs *replicas, usual *replica, d *demand, requests *lim
 		fits := load < d.concurrency || load <= usualLoad
 		if risky(r, usual, d) {
 			fits = (fits || r.symptom == hangs) && t.credit.affords(now)
-		} else if !d.fills {
-			fits = fits && load <= 2*usualLoad+spreadSlack
+		} else {
+			fits = fits && (d.fills || load <= 2*usualLoad+spreadSlack) && sampled(rs, t, usual.template)
 		}
 		if fits && load < requests.units.limit {
 			ts.candidates = append(ts.candidates, r)
@@ -116,6 +119,15 @@ func (ts *templates) draw(rs *replicas, usual *replica, d *demand, requests *lim
 		s.fromSavings = r.template.credit.spend(now)
 	}
 	return r
+}
+
+// sampled reports whether to draw a request between two templates, of which a has a ready unit. After evenSample, the chance is the smaller
+// one's share of their ready units. That keeps a canary's share small, and still finds late harm.
+func sampled(rs *replicas, a, b *template) bool {
+	if min(a.served+a.failed, b.served+b.failed) < evenSample {
+		return true
+	}
+	return rs.intN(len(a.ready)+len(b.ready)) < min(len(a.ready), len(b.ready))
 }
 
 // risky reports whether a request is less likely to be served by r than by the usual choice. Without a Concurrency, a unit that has fallen

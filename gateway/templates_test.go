@@ -106,7 +106,7 @@ func hangCall(_ http.ResponseWriter, r *http.Request) {
 	<-r.Context().Done()
 }
 
-func TestEachTemplateGetsHalfOfTheRequests(t *testing.T) {
+func TestEachTemplateGetsHalfOfTheFirstRequests(t *testing.T) {
 	inService(t, func(t *testing.T, s *service) {
 		c, _ := s.startCanary(serving(0), serveCall)
 		c.front.load("pool?concurrency=10", 20*time.Second)
@@ -119,6 +119,37 @@ func TestEachTemplateGetsHalfOfTheRequests(t *testing.T) {
 		c.front.load("pool?concurrency=10", 3*time.Second)
 		require.Contains(t, []int32{0, 30}, c.updated.Load())
 	})
+}
+
+func TestAfterTheSampleACanaryGetsItsShareAndIsStillJudged(t *testing.T) {
+	testenv.Long(t)
+	for _, target := range []string{"pool?h2", "pool?concurrency=10"} {
+		t.Run(target, func(t *testing.T) {
+			inService(t, func(t *testing.T, s *service) {
+				var broken atomic.Bool
+				c, _ := s.startCanary(serving(0), func(w http.ResponseWriter, r *http.Request) {
+					if broken.Load() {
+						unavailableCall(w, r)
+					} else {
+						serveCall(w, r)
+					}
+				})
+				c.front.load(target, 50*time.Second)
+				c.updated.Store(0)
+				c.front.load(target, 60*time.Second)
+				const evenShare = 300 // one unit of five gets about 156, or 60 or 540 if they are filled in order
+				require.Positive(t, c.updated.Load())
+				require.Greater(t, max(c.updated.Load()-evenShare, evenShare-c.updated.Load()), int32(75))
+				c.requireAnswer(evidence.AsGood)
+
+				broken.Store(true)
+				for i := 0; i < 30 && c.verdict().Answer != evidence.Worse; i++ {
+					c.front.load(target, 5*time.Second)
+				}
+				c.requireAnswer(evidence.Worse)
+			})
+		})
+	}
 }
 
 func TestABadTemplateIsFoundWorseAndThenAvoided(t *testing.T) {
