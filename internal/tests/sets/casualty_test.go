@@ -2,6 +2,7 @@ package sets_test
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"maps"
 	"slices"
@@ -25,12 +26,15 @@ type devices struct {
 	*farm
 	agents map[string]*agenttest.Agent
 
+	// cutting is held during a Cut, which calls synctest.Wait. Only one goroutine may, and it would wait for one that is blocked on a mutex.
+	cutting chan struct{}
+
 	mu  sync.Mutex
 	cut map[string]bool
 }
 
 func newDevices(f *farm, n int, slots int64, ephemeral bool) *devices {
-	d := &devices{farm: f, agents: map[string]*agenttest.Agent{}, cut: map[string]bool{}}
+	d := &devices{farm: f, agents: map[string]*agenttest.Agent{}, cutting: make(chan struct{}, 1), cut: map[string]bool{}}
 	runners := []agent.AnyRunner{agent.Runner[*server]{Kind: servers, Run: d.run}}
 	for i := range n {
 		h := hosts.New()
@@ -43,6 +47,7 @@ func newDevices(f *farm, n int, slots int64, ephemeral bool) *devices {
 func (d *devices) run(ctx context.Context, task *agent.Task[*server]) error {
 	if text, cuts := strings.CutPrefix(version(task.Unit), "cuts "); cuts {
 		delay, _ := time.ParseDuration(text)
+		delay += time.Nanosecond // Advance calls synctest.Wait too
 		defer time.AfterFunc(delay, func() { d.switchOff(hostOf(task.Unit)) }).Stop()
 	}
 	return runUntilCrash(ctx, task)
@@ -52,7 +57,9 @@ func (d *devices) switchOff(name string) {
 	d.mu.Lock()
 	d.cut[name] = true
 	d.mu.Unlock()
+	d.cutting <- struct{}{}
 	d.agents[name].Cut()
+	<-d.cutting
 }
 
 func (d *devices) lost() []string {
@@ -69,6 +76,18 @@ func (d *devices) switchOffCanary() *server {
 	canary := running[slices.IndexFunc(running, func(s *server) bool { return version(s) == "2" })]
 	d.switchOff(hostOf(canary))
 	return canary
+}
+
+func TestDevicesCanBeSwitchedOffTogether(t *testing.T) {
+	inFarm(t, func(t *testing.T, f *farm) {
+		d := newDevices(f, 2, 1, false)
+		var cuts sync.WaitGroup
+		for name := range d.agents {
+			cuts.Go(func() { d.switchOff(name) })
+		}
+		cuts.Wait()
+		require.Equal(t, []string{"d0", "d1"}, d.lost())
+	})
 }
 
 func TestHarmAfterTheProofHaltsARollout(t *testing.T) {
@@ -238,6 +257,49 @@ func TestStuckRolloutYieldsToADrain(t *testing.T) {
 			})
 		}
 	}
+}
+
+func TestTheDeadlineOfARolloutThatYields(t *testing.T) {
+	testenv.Long(t)
+	hang := func(ctx context.Context, _ *agent.Task[*server]) error {
+		<-ctx.Done()
+		return nil
+	}
+	fail := func(context.Context, *agent.Task[*server]) error { return errors.New("broken") }
+	for name, c := range map[string]struct {
+		stable func(context.Context, *agent.Task[*server]) error // on the host that takes over
+		result string
+	}{
+		"a long drain":         {stable: startSlowly, result: "Complete"},
+		"the stable one hangs": {stable: hang, result: "Stalled"},
+		"the stable one fails": {stable: fail, result: "Stalled"},
+	} {
+		t.Run(name, func(t *testing.T) {
+			inFarm(t, func(t *testing.T, f *farm) {
+				f.addHost("a", 3)
+				f.create(setSpec{Replicas: new(int32(3)), MaxSurge: amount("1"), MaxUnavailable: amount("0"), ProgressDeadlineSeconds: 50})
+				f.addHostThatRuns("b", 4, func(ctx context.Context, task *agent.Task[*server]) error {
+					if version(task.Unit) == "1" {
+						return c.stable(ctx, task)
+					}
+					return startSlowly(ctx, task)
+				})
+				f.roll("2")
+				f.evacuateA()
+				f.await("WaitingForDrain")
+				ended := agenttest.WaitFor(f.Fleet, sets, "default", "web", func(s *set) bool {
+					return s.Status.History[1].Result != "InProgress"
+				})
+				require.Equal(t, c.result, ended.Status.History[1].Result, message(ended, "Progressing"))
+			})
+		})
+	}
+}
+
+// startSlowly takes so long that a rollout yields to a drain.
+func startSlowly(ctx context.Context, task *agent.Task[*server]) error {
+	rungroup.Sleep(ctx, 22*time.Second)
+	return runServer(ctx, task)
 }
 
 // quorum is an ordered set of three members, which are not ready during an outage. Two that have the version "fix" end that.

@@ -16,6 +16,7 @@ import (
 
 	"github.com/keelson-dev/keelson/agent"
 	"github.com/keelson-dev/keelson/apiserver/client"
+	"github.com/keelson-dev/keelson/controller/controllertest/agenttest"
 	"github.com/keelson-dev/keelson/gateway"
 	"github.com/keelson-dev/keelson/internal/agentapi"
 	"github.com/keelson-dev/keelson/internal/rungroup"
@@ -25,18 +26,20 @@ import (
 // site is a farm whose set gets four requests a second through a gateway. The version "500" fails them, and so does "late" once broken.
 type site struct {
 	*farm
+	agents map[string]*agenttest.Agent
+	flaky  atomic.Bool // every version fails one request in three
 	broken atomic.Bool
 	failed atomic.Int32
 	stop   func() // ends the requests
 }
 
 func newSite(f *farm, spec setSpec, needs agent.Needs) *site {
-	s := &site{farm: f}
+	s := &site{farm: f, agents: map[string]*agenttest.Agent{}}
 	runners := []agent.AnyRunner{agent.Runner[*server]{Kind: servers, Run: s.serve}}
 	for _, name := range []string{"a", "b", "c"} {
 		h := hosts.New()
 		h.Name, h.Spec.Offer.Resources = name, agent.Resources{"slots": 4}
-		f.AddAgent(agent.Config{Kind: hosts.Kind(), Object: h, Runners: runners})
+		s.agents[name] = f.AddAgent(agent.Config{Kind: hosts.Kind(), Object: h, Runners: runners})
 	}
 	needs.Ports = []agent.Port{{Name: "http"}}
 	f.createWithNeeds(spec, needs)
@@ -51,8 +54,9 @@ func (s *site) serve(ctx context.Context, task *agent.Task[*server]) error {
 		return err
 	}
 	v := version(task.Unit)
+	var requests atomic.Int32
 	web := &http.Server{Handler: http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
-		if v == "500" || (v == "late" && s.broken.Load()) {
+		if v == "500" || (v == "late" && s.broken.Load()) || (s.flaky.Load() && requests.Add(1)%3 == 0) {
 			w.WriteHeader(http.StatusInternalServerError)
 		}
 	})}
@@ -261,4 +265,50 @@ func TestAVerdictDoesNotKeepAPastRejection(t *testing.T) {
 		s.requireWorse()
 		require.Equal(t, map[string]int{"1": 4}, f.tally(version))
 	}, withQuotas)
+}
+
+func TestARolloutWithoutStableUnitsAwaitsNoComparison(t *testing.T) {
+	testenv.Long(t)
+	inFarm(t, func(t *testing.T, f *farm) {
+		s := newSite(f, setSpec{MinReadySeconds: 15}, agent.Needs{})
+		s.flaky.Store(true)
+		stable := f.servers()[0]
+		f.roll("2")
+		f.Advance(time.Second)
+		require.NoError(t, client.For(f.Client(), servers).Delete(t.Context(), stable.Namespace, stable.Name))
+		f.Advance(5 * time.Second)
+		require.Equal(t, map[string]int{"2": 1}, f.tally(version))
+		f.roll("3")
+		f.Advance(40 * time.Second)
+		require.EqualValues(t, 3, f.set().Status.StableRevision, message(f.set(), "Progressing"))
+	})
+}
+
+func TestAVerdictSaysWhatBlocksGoingBack(t *testing.T) {
+	testenv.Long(t)
+	for member, want := range map[string]string{
+		"web-0": "web-2 stays while the agent of web-0 is offline",
+		"web-2": "1 of its units stay on offline agents",
+	} {
+		t.Run(member, func(t *testing.T) {
+			inFarm(t, func(t *testing.T, f *farm) {
+				s := newSite(f, orderedSpec(3), agent.Needs{Policy: agent.Policy{OnLost: agent.Stay}})
+				f.roll("500")
+				canary := agenttest.WaitFor(f.Fleet, servers, "default", "web-2", func(s *server) bool {
+					return version(s) == "500" && s.Status.Ready
+				})
+				f.setBusy(true, canary)
+				s.awaitVerdict()
+				s.stop()
+				unit, err := client.For(f.Client(), servers).Get(t.Context(), "default", member)
+				require.NoError(t, err)
+				s.agents[hostOf(unit)].Cut()
+				agenttest.WaitFor(f.Fleet, servers, "default", member, func(s *server) bool { return s.Status.AgentLost })
+				f.setBusy(false, canary)
+				f.Advance(5 * time.Second)
+				s.requireWorse()
+				require.Contains(t, message(f.set(), "Stalled"), want)
+			})
+		})
+	}
 }

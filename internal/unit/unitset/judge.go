@@ -41,6 +41,7 @@ type facts struct {
 	ruling   ruling
 	requests evidence.Answer
 	unheard  bool // the leader is so new that reports about the rollout may have yet to reach it
+	alone    bool // no stable unit takes requests, so there is nothing to compare with
 
 	trusted bool // see plan.trusts
 	untried bool // see plan.untried
@@ -56,7 +57,7 @@ func judge(f facts) verdict {
 		return worse
 	case f.casualties > 0 && f.casualties >= f.budget:
 		return awaitsAgents
-	case byRequests && !f.trusted && (f.requests == evidence.NotYetKnown || f.unheard):
+	case byRequests && !f.trusted && !f.alone && (f.requests == evidence.NotYetKnown || f.unheard):
 		return awaitsRequests
 	case f.untried:
 		return awaitsProof
@@ -126,7 +127,7 @@ func (p *plan) judgeTemplate() {
 	p.ruling = rulingOf(p.set, &p.status)
 	p.verdict = judge(facts{
 		ruling: p.ruling, requests: p.requests.Answer, unheard: p.unheard(), trusted: p.trusts(p.current.Hash), untried: p.untried,
-		casualties: int32(len(p.status.Casualties)), budget: p.casualtyBudget(),
+		casualties: int32(len(p.status.Casualties)), budget: p.casualtyBudget(), alone: !slices.ContainsFunc(p.members, p.isBaseline),
 	})
 	p.storeVerdict()
 	p.halted = p.set.Spec.Paused || p.exceeded() || p.verdict == awaitsAgents || p.verdict == worse
@@ -137,6 +138,11 @@ func (p *plan) judgeTemplate() {
 		p.yields = p.holdsUpDrain()
 		p.halted = p.yields
 	}
+}
+
+// isBaseline reports whether gateways can compare the current template with a unit.
+func (p *plan) isBaseline(m *member) bool {
+	return m.hash == p.stable.Hash && m.active() && (p.up(m) || takesRequests(m.status, p.now))
 }
 
 // matchesSpec is updated for the status, in which a worse template is still the current one.
@@ -234,6 +240,12 @@ func (p *plan) describeWorse() string {
 	left := filter(p.members, func(m *member) bool { return m.active() && p.matchesSpec(m) })
 	if n := count(left, func(m *member) bool { return m.busy || m.heldByData() }); n > 0 {
 		text += fmt.Sprintf("; %d of its units stay because they are busy or have lasting data", n)
+	}
+	if n := count(left, func(m *member) bool { return m.status.AgentLost }); n > 0 {
+		text += fmt.Sprintf("; %d of its units stay on offline agents", n)
+	}
+	if t := p.tally(); !t.complete {
+		text += p.describeObstacles(&t)
 	}
 	const advice = `; change the template, run "rollout undo --to-revision %d", or overrule this with "rollout continue"`
 	return text + fmt.Sprintf(advice, p.stable.Number)

@@ -19,6 +19,7 @@ func TestJudge(t *testing.T) {
 		"in its proof":            {facts: facts{untried: true, requests: evidence.AsGood}, want: awaitsProof},
 		"traffic":                 {facts: facts{requests: evidence.NotYetKnown}, want: awaitsRequests},
 		"a new leader":            {facts: facts{unheard: true}, want: awaitsRequests},
+		"no stable unit":          {facts: facts{requests: evidence.NotYetKnown, unheard: true, alone: true}, want: asGood},
 		"a proven template":       {facts: facts{requests: evidence.NotYetKnown, trusted: true}, want: asGood},
 		"a proven one that fails": {facts: facts{requests: evidence.Worse, trusted: true}, want: worse},
 		"a stored verdict":        {facts: facts{ruling: found, requests: evidence.AsGood}, want: worse},

@@ -197,10 +197,11 @@ func (p *plan) trackProgress(t *tally) (overdue bool) {
 		return false
 	case p.exceeded():
 		return true
-	case t.complete || t.waiting || t.unreachable || p.awaitsEnd:
+	case t.complete || t.waiting || t.unreachable || p.awaitsEnd || p.awaitsDrain():
 		s.Progress.Time = nil
 		return false
-	case s.Progress.Time == nil, p.drainEnded(), t.available+t.resting > s.Progress.AvailableReplicas, s.Progress.Time.Sub(p.now) > maxSkew:
+	case s.Progress.Time == nil, p.drainAdvanced(), t.available+t.resting > s.Progress.AvailableReplicas,
+		s.Progress.Time.Sub(p.now) > maxSkew:
 		s.Progress.AvailableReplicas = max(s.Progress.AvailableReplicas, t.available+t.resting)
 		s.Progress.Time = new(metav1.NewTime(p.now).Rfc3339Copy())
 	}
@@ -230,7 +231,6 @@ func (p *plan) describe(t *tally) string {
 	}
 	note(t.starting-count(t.failed, (*member).crashed), "not available yet")
 	failing, prepared := filter(p.successors, (*member).crashed), count(p.successors, (*member).prepared)
-	failed := slices.Concat(t.failed, failing)
 	note(int32(len(p.successors)-len(failing))-prepared, "being prepared")
 	note(prepared, "prepared")
 	note(t.retried, "just started after repeated failures")
@@ -238,13 +238,21 @@ func (p *plan) describe(t *tally) string {
 	note(claimed, "claimed and not available")
 	note(t.resting-claimed-p.sleeping(), "suspended")
 	note(p.sleeping(), "asleep")
-	note(int32(len(failed)), "failed")
+	note(int32(len(t.failed)+len(failing)), "failed")
 	note(t.idle+t.lastIdle, "old")
 	note(t.busy, "old and busy")
 	note(s.OfflineReplicas, "on offline agents")
 	if p.set.Spec.PerAgent {
 		note(s.DesiredReplicas-s.OfflineReplicas-p.target, "on agents that take no new units")
 	}
+	return text + p.describeObstacles(t) + cmp.Or(p.describeVerdict(), p.describeProof()) + p.describeSpare() +
+		describePreparation(p.successors)
+}
+
+// describeObstacles returns what keeps the set from replacing its old units, or "".
+func (p *plan) describeObstacles(t *tally) (text string) {
+	s := &p.status
+	failed := slices.Concat(t.failed, filter(p.successors, (*member).crashed))
 	if p.set.Spec.PerAgent && s.DesiredReplicas == 0 || p.matchesNoAgent && t.idle > 0 {
 		text += "; the template matches no agent"
 	}
@@ -259,7 +267,7 @@ func (p *plan) describe(t *tally) string {
 	} else if at := slices.IndexFunc(p.ended, func(m *member) bool { return m.failed() && p.updated(m) }); at >= 0 && s.Progress != nil {
 		text += "; " + p.ended[at].describeFailure() // a halted rollout starts no further unit, and still tells why
 	}
-	return text + p.describeWait() + cmp.Or(p.describeVerdict(), p.describeProof()) + p.describeSpare() + describePreparation(p.successors)
+	return text + p.describeWait()
 }
 
 // describeWait names a unit that finds no agent, is to restart, or whose wake-up postpones its removal, or returns "".

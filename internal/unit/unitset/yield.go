@@ -2,12 +2,13 @@ package unitset
 
 import (
 	"slices"
+	"time"
 
 	"github.com/keelson-dev/keelson/internal/agentapi"
 )
 
 // A drain and a rollout share one surge. A rollout that is stuck yields: it is halted until the drain is over, which then replaces its
-// units with stable ones. Its deadline keeps running, in case those are no better, and begins again afterwards.
+// units with stable ones. Its deadline runs only while those are no better, and begins again afterwards.
 
 // holdsUpDrain reports whether a rollout has to yield.
 func (p *plan) holdsUpDrain() bool {
@@ -34,7 +35,20 @@ func (p *plan) yielded() bool {
 	return reasonOf(&p.set.Status) == agentapi.WaitingForDrain && p.status.Revision == p.set.Status.Revision
 }
 
-func (p *plan) drainEnded() bool { return p.yielded() && !p.yields }
+// awaitsDrain reports whether a rollout yields, and no stable unit is starting or failing.
+func (p *plan) awaitsDrain() bool {
+	return p.yields && !slices.ContainsFunc(p.members, func(m *member) bool {
+		starting := m.active() && m.online() && m.status.Agent != "" && m.departure == stays && !p.serves(m)
+		failing := m.failed() && remaining(m.status.EndedAt, m.backoff()+time.Minute, p.now) > 0 // until its replacement has started
+		return m.hash == p.stable.Hash && (starting || failing)
+	})
+}
+
+// drainAdvanced reports whether the drain to which a rollout has yielded is over, or has got a further unit since Progress.Time.
+func (p *plan) drainAdvanced() bool {
+	arrived := func(m *member) bool { return p.available(m) && p.status.Progress.Time.Before(m.status.AvailableAt) }
+	return p.yielded() && (!p.yields || slices.ContainsFunc(p.members, arrived))
+}
 
 // inWayOfDrain returns the test for the units on which a halted rollout has spent what a drain needs.
 func (p *plan) inWayOfDrain() func(*member) bool {
