@@ -35,9 +35,9 @@ func (p *plan) yielded() bool {
 	return reasonOf(&p.set.Status) == agentapi.WaitingForDrain && p.status.Revision == p.set.Status.Revision
 }
 
-// awaitsDrain reports whether a rollout yields, and no stable unit is starting or failing.
+// awaitsDrain reports whether a rollout has yielded before its deadline, and no stable unit is starting or failing.
 func (p *plan) awaitsDrain() bool {
-	return p.yields && !slices.ContainsFunc(p.members, func(m *member) bool {
+	return p.yields && p.yielded() && !slices.ContainsFunc(p.members, func(m *member) bool {
 		starting := m.active() && m.online() && m.status.Agent != "" && m.departure == stays && !p.serves(m)
 		failing := m.failed() && remaining(m.status.EndedAt, m.backoff()+time.Minute, p.now) > 0 // until its replacement has started
 		return m.hash == p.stable.Hash && (starting || failing)
