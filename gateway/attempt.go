@@ -31,6 +31,8 @@ type attempt struct {
 	client   clientWriter
 	err      error
 
+	rewritten *trackedBody // the request's body, if Target.Rewrite has wrapped it
+
 	// Use dialContext for these.
 	wanted  context.Context
 	abandon context.CancelFunc
@@ -61,11 +63,17 @@ func (g *Gateway) forward(a *attempt) {
 	aborted := true // the proxy panics if it cannot copy a body
 	defer func() {
 		a.over.Store(true)
+		if a.fault = a.clientFault(); a.fault != nil && a.err != nil {
+			a.err = a.fault
+		}
 		a.outcome = a.conclude(aborted)
 		if a.err != nil {
 			_, abandon := a.dialContext()
 			abandon()
-			a.stopping = a.endpoint.isRetired()
+			a.stopping = a.endpoint.isDraining()
+			if a.metSilence() {
+				a.endpoint.retire()
+			}
 		}
 	}()
 	if h := a.response.Header(); len(h) > 0 {
@@ -101,11 +109,10 @@ func (a *attempt) dialContext() (context.Context, context.CancelFunc) {
 	return a.wanted, a.abandon
 }
 
-func (a *attempt) noteResponse(response *http.Response) {
-	a.reply = response
+func (a *attempt) noteResponse(code int) {
 	a.meter.respond()
 	if a.inSet.search != nil {
-		a.inSet.answered(response.StatusCode)
+		a.inSet.answered(code)
 	}
 }
 

@@ -50,6 +50,9 @@ func setGRPCStatus(h http.Header, err error) {
 func grpcStatusOf(err error) (status, message string) {
 	const canceled, permissionDenied, resourceExhausted, internal, unavailable = "1", "7", "8", "13", "14"
 	status, message = unavailable, "the connection to the unit has broken"
+	if errors.As(err, new(*http.MaxBytesError)) {
+		return resourceExhausted, errLargeBody.Message
+	}
 	if reset, ok := errors.AsType[http2.StreamError](err); ok {
 		message = "the unit has reset the stream with " + reset.Code.String()
 		switch reset.Code {
@@ -70,6 +73,11 @@ func grpcStatusOf(err error) (status, message string) {
 func (e *exchange) isGRPCReset(err error) bool {
 	_, reset := errors.AsType[http2.StreamError](err)
 	return reset && e.request.ProtoMajor == 2 && isGRPC(e.request.Header)
+}
+
+// isOpenCall reports whether the request is a gRPC call whose client has not closed its side.
+func (e *exchange) isOpenCall() bool {
+	return e.body != nil && !e.body.finished.Load() && isGRPC(e.request.Header)
 }
 
 // passGRPCReset responds to a call that the unit has reset before its response began, and reports whether err is such a reset.

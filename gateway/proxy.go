@@ -87,8 +87,8 @@ func (g *Gateway) rewrite(p *httputil.ProxyRequest) {
 		out.Header.Set("Connection", "Upgrade")
 		out.Header.Set("Upgrade", upgrade)
 	} else {
-		out.Header.Del("Upgrade")
-		out.Header.Del("Connection")
+		delete(out.Header, "Upgrade")
+		delete(out.Header, "Connection")
 	}
 	if a.body != nil {
 		a.setBody(out, &g.buffers)
@@ -96,7 +96,8 @@ func (g *Gateway) rewrite(p *httputil.ProxyRequest) {
 	if body := out.Body; a.target.Rewrite != nil {
 		applyRewrite(out, p.In.Header, a.target.Rewrite)
 		if out.Body != body && out.Body != nil { // the application has wrapped it
-			if out.GetBody = nil; a.http2 {
+			a.rewritten = newTrackedBody(out.Body)
+			if out.Body, out.GetBody = a.rewritten, nil; a.http2 {
 				out.Body = interruptible(out.Body, &g.buffers)
 			}
 		}
@@ -122,10 +123,11 @@ func (g *Gateway) begin(response *http.Response) error {
 		return fmt.Errorf("its status is %d", response.StatusCode)
 	}
 	a := attemptOf(response.Request.Context())
-	a.noteResponse(response)
+	a.noteResponse(response.StatusCode)
 	if a.target.OnResponse != nil {
 		a.target.OnResponse(a.unit, response)
 	}
+	a.reply = response // only now, or a panic in OnResponse would count as a broken response, whose status is sent
 	a.restoreHeader()
 	a.client.prepare(response)
 	if response.ProtoMajor == 2 && isGRPC(response.Header) {

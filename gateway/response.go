@@ -24,6 +24,7 @@ type clientWriter struct {
 	http.ResponseWriter
 	exchange *exchange
 
+	gone     bool           // a write has failed, which over HTTP/2 can precede the cancellation of the request
 	isEmpty  bool           // the response has neither a body nor trailers
 	switched *http.Response // nil unless the unit has switched protocols
 
@@ -68,6 +69,12 @@ func (w *clientWriter) WriteHeader(code int) {
 	}
 }
 
+func (w *clientWriter) Write(p []byte) (int, error) {
+	n, err := w.ResponseWriter.Write(p)
+	w.gone = err != nil
+	return n, err
+}
+
 // FlushError leaves an empty response in one HTTP/2 frame. A gRPC client accepts a status among the headers only in that form.
 func (w *clientWriter) FlushError() error {
 	if w.isEmpty {
@@ -88,6 +95,9 @@ func (w *clientWriter) Hijack() (net.Conn, *bufio.ReadWriter, error) {
 	unit, writable := w.switched.Body.(io.Writer)
 	if body := w.exchange.body; writable && (body == nil || body.finished.Load()) {
 		_, _ = io.CopyN(unit, buffered, int64(buffered.Reader.Buffered())) // the proxy notices a broken connection
+	}
+	if strings.EqualFold(w.switched.Header.Get("Upgrade"), "websocket") {
+		conn = socketConn{Conn: conn}
 	}
 	return conn, buffered, nil
 }

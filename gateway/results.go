@@ -96,14 +96,15 @@ func (rs *results) close(s *sample) bool {
 	return true
 }
 
-// countLocked takes an attempt that is over. A request that the unit has not received, or that its client has soon left, is no evidence.
+// countLocked takes an attempt that is over. A request is no evidence if it has not reached the unit, if it is invalid, or if its client
+// has soon left.
 func (v *view) countLocked(a *attempt, now time.Time) {
 	s, o := a.inSet.sample, a.outcome
 	if !v.results.close(s) {
 		return
 	}
 	switch {
-	case !a.delivered(), o.abandoned() && !v.waitedLongLocked(s, now):
+	case !a.reachedUnit(), o.rejected(), o.abandoned() && !v.waitedLongLocked(s, now):
 		s.refund()
 	case o.source == fromUnit && !o.broken && o.failed():
 		v.noteLocked(s, &s.replica.template.unreported, evidence.Failed)
