@@ -83,6 +83,7 @@ var mixedCases = []struct {
 	{"min_awake", unreleased, minAwakeIsNeverIgnored},
 	{"created_asleep", "2ca0ad0b", gatewaysWakeUnitsThatNeverStarted},
 	{"gateway_join", unreleased, gatewaysJoinOnlyNewMembers},
+	{"verdict", unreleased, rolloutsAreNoLessSafe},
 }
 
 // TestMixedVersions runs members, agents and clients of a release together with those of the checkout.

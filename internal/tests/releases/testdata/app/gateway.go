@@ -29,6 +29,9 @@ func serve(t *agent.Task[*api.Task]) error {
 	}
 	return http.Serve(listener, http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		body, _ := io.ReadAll(r.Body) // the response shows a failure
+		if t.Unit.Spec.Result == api.ServeErrors {
+			w.WriteHeader(http.StatusInternalServerError)
+		}
 		fmt.Fprintf(w, "%s %s on %s\n", body, t.Unit.Name, build)
 	}))
 }

@@ -76,7 +76,7 @@ func run(ctx context.Context, t *agent.Task[*api.Task]) error {
 		return nil
 	case api.Fail:
 		return errors.New("failed as specified")
-	case api.Serve:
+	case api.Serve, api.ServeErrors:
 		return serve(t)
 	}
 	<-ctx.Done()

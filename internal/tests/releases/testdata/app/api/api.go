@@ -11,7 +11,7 @@ type TaskSpec struct {
 	// Version is printed at each start.
 	Version string `json:"version,omitempty"`
 
-	// Result is how the task ends: Succeed or Fail. With Serve or none, it runs until it is stopped.
+	// Result is how the task ends: Succeed or Fail. With any other, it runs until it is stopped.
 	Result string `json:"result,omitempty"`
 
 	// Needs is an agent.Needs as JSON. A build ignores the fields that its release lacks, like an application that does not set them yet.
@@ -23,6 +23,8 @@ const (
 	Succeed = "Succeed"
 	Fail    = "Fail"
 	Serve   = "Serve" // HTTP, at the port "http"
+
+	ServeErrors = "ServeErrors" // like Serve, with the status 500
 )
 
 // TaskStatus is the state of a unit.
