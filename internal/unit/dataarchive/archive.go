@@ -1,0 +1,37 @@
+package dataarchive
+
+import "errors"
+
+// ErrTruncated is in the error for a stream that ends early.
+var ErrTruncated = errors.New("the archive is truncated")
+
+// Source is a directory to write.
+type Source struct {
+	Dir string
+
+	// New means that no unit has finished initializing the data.
+	New bool
+
+	// Skipped gets the name of each socket. It may be nil.
+	Skipped func(name string)
+}
+
+// Target is where to extract a stream.
+type Target struct {
+	// Dir exists and is empty. After an error, the caller removes it.
+	Dir string
+
+	// Fits returns an error unless the disk can take that many further bytes. It may be nil.
+	Fits func(bytes int64) error
+}
+
+// Summary describes a stream that was extracted.
+type Summary struct {
+	Entries int64
+
+	// Verified means that it is an export with the right count and digest, and not an ordinary tar file.
+	Verified bool
+
+	// New is Source.New.
+	New bool
+}
