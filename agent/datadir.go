@@ -30,6 +30,8 @@ const (
 
 	dataClaimedFile = "claimed"   // a claimed unit of a perAgent set has used it
 	dataHeirFile    = "heir.json" // replaces dataOwnerFile once the directory has its name
+
+	dataImportedFile = "imported" // so that it is not removed for being empty
 )
 
 // unitData is the lasting data of a binding.
@@ -41,6 +43,8 @@ type unitData struct {
 	recorded  bool        // the control plane has it; the worker's goroutine owns this field
 	declined  bool        // a transfer has left the earlier directory, which has yet to be reported; the worker's too
 	isNew     atomic.Bool // see Task.NewData
+
+	heldBy atomic.Pointer[dataHold] // set while the worker waits for it
 }
 
 // locate finds the data of a unit, which never changes within a binding.

@@ -34,6 +34,7 @@ type dataStore struct {
 
 	naming     chan struct{} // see lockNames
 	maybeEmpty syncmap.Map   // the directories that reportEmpty has yet to look at
+	holds      syncmap.Map   // a *dataHold by the name of a directory
 }
 
 func (a *Agent) addDataStore() (err error) {
@@ -62,6 +63,7 @@ func (d *dataStore) reportDue(ack *agentapi.Acknowledgment) bool {
 
 func (d *dataStore) run(ctx context.Context) error {
 	failures := rungroup.NewFailures(d.agent.cfg.Logger)
+	failures.Report("remove interrupted imports of lasting data", d.removeStaged())
 	for await(ctx, d.wake) {
 		ack := d.ack.Load()
 		if d.reportDue(ack) {
@@ -81,6 +83,7 @@ func (d *dataStore) report(ctx context.Context, ack *agentapi.Acknowledgment) er
 	defer d.lockNames()()
 	found, err := d.scan()
 	var names []string
+	var copies []agentapi.DataDirectory
 	if ack.Restored != 0 && len(found) < agentapi.MaxReportedData {
 		names = make([]string, len(found))
 		for i, dir := range found {
@@ -93,8 +96,13 @@ func (d *dataStore) report(ctx context.Context, ack *agentapi.Acknowledgment) er
 		if more = n < len(found); !more {
 			request.Complete, request.Names = true, names
 		}
-		_, err = d.call(ctx, request)
+		var response agentapi.DataResponse
+		response, err = d.call(ctx, request)
+		copies = append(copies, response.Copies...)
 		found = found[n:]
+	}
+	if err == nil {
+		err = d.importCopies(ctx, copies)
 	}
 	if err == nil {
 		d.reported.Store(ack)
@@ -180,7 +188,13 @@ func (d *dataStore) removeOrdered(ctx context.Context) error {
 		if ctx.Err() != nil || d.inUse(dir) {
 			continue
 		}
-		if err := d.remove(dir); err != nil {
+		h := d.hold(dir.Name())
+		if h == nil {
+			continue
+		}
+		err := d.remove(dir)
+		h.release()
+		if err != nil {
 			errs = append(errs, err)
 			continue
 		}
@@ -195,6 +209,11 @@ func (d *dataStore) removeOrdered(ctx context.Context) error {
 
 // inUse reports whether a unit may still be using a directory.
 func (d *dataStore) inUse(dir agentapi.DataDirectory) bool {
+	return d.mayHaveLeftovers(dir) || d.hasWorker(dir)
+}
+
+// mayHaveLeftovers reports whether something that has no worker may be using a directory.
+func (d *dataStore) mayHaveLeftovers(dir agentapi.DataDirectory) bool {
 	a := d.agent
 	if s := a.engine.sweep.Load(); !s.done || len(s.remaining) > 0 {
 		return true
@@ -203,7 +222,7 @@ func (d *dataStore) inUse(dir agentapi.DataDirectory) bool {
 	if s == nil {
 		return false
 	}
-	return !s.synced.isSet() || d.hasWorker(dir) ||
+	return !s.synced.isSet() ||
 		slices.ContainsFunc(a.leftovers, func(l *leftover) bool { return l.unit.Name == ownerName(s.kind, dir) && !l.closed.isSet() })
 }
 

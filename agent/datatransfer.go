@@ -1,6 +1,7 @@
 package agent
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
@@ -21,7 +22,7 @@ func (d *unitData) transfer(t *agentapi.DataTransfer) error {
 	for _, from := range t.From {
 		d.store.awaitEarlierUsers(d, from)
 	}
-	defer d.store.lockNames()()
+	defer d.lockUnheld(t.From)()
 	if d.wanted.Err() != nil {
 		return interruptionOf(context.Cause(d.wanted))
 	}
@@ -39,6 +40,23 @@ func (d *unitData) transfer(t *agentapi.DataTransfer) error {
 		return d.dir.disk.Write(func() error { return d.store.rename(from, d.directory) })
 	}
 	return fs.ErrNotExist
+}
+
+// lockUnheld calls lockNames once none of the directories is held, or the unit is no longer wanted.
+func (d *unitData) lockUnheld(dirs []agentapi.DataDirectory) (unlock func()) {
+	for {
+		unlock = d.store.lockNames()
+		var h *dataHold
+		for _, dir := range dirs {
+			h = cmp.Or(h, d.store.holdOn(dir.Name()))
+		}
+		if h == nil || d.wanted.Err() != nil {
+			return unlock
+		}
+		unlock()
+		d.reportHold(nil)
+		d.awaitHold(h)
+	}
 }
 
 // noteClaim keeps a tenant's data from the next unit of a perAgent set, even if a restore makes the control plane forget the claim.

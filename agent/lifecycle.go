@@ -38,6 +38,7 @@ func (w *worker) steps(s *start) []step {
 		{admits, w.admission.requireWorkDir},       // after other runs have freed their space
 		{w.record != nil, w.removeRecord},          // before the claim, or a crash would give the new run the old result
 		{!s.repeated, w.preparation.chooseVersion}, // decides whether anything is prepared
+		{true, w.data.awaitRelease},                // an export has the directory to itself
 		{true, w.data.open},                        // Runner.Prepare gets the directory
 		{true, w.ports.assign},                     // and the addresses
 		{true, w.tokens.await},                     // and the tokens

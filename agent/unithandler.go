@@ -21,6 +21,10 @@ import (
 func (a *Agent) serveUnits(w http.ResponseWriter, r *http.Request) {
 	subresource, _, _ := strings.Cut(strings.TrimPrefix(r.URL.Path, "/"), "/")
 	call := CallOf(r)
+	if subresource == agentapi.ArchiveSubresource && call.Resource == a.id.Resource {
+		a.data.serveArchive(w, r)
+		return
+	}
 	s := a.supervisorOf(call.Resource)
 	if s != nil && subresource == duplex.DialSubresource {
 		s.serveDial(w, r)

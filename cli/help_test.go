@@ -165,6 +165,8 @@ func (s *helpSite) groups() []exampleGroup {
 			s.do("wait task/db-1 --for=jsonpath={.status.starts}=3 --timeout=-1s")
 			givenUp()
 		}},
+		{"data export", nil},
+		{"data import", nil},
 		{"cordon", nil},
 		{"drain", func() { s.do("delete pool/web task/db-1") }},
 		{"uncordon", nil},

@@ -104,7 +104,10 @@ func (c *DataCopy) On(agent, machine string) bool {
 }
 
 // Lease returns the name of the Lease that holds the owner's DataRecord.
-func (o DataOwner) Lease() string { return dataLeasePrefix + o.ID() }
+func (o DataOwner) Lease() string { return DataLeaseOf(o.ID()) }
+
+// DataLeaseOf is DataOwner.Lease for the ID of an owner.
+func DataLeaseOf(ownerID string) string { return dataLeasePrefix + ownerID }
 
 // IsDataLease reports whether a Lease with a name could hold a DataRecord.
 func IsDataLease(name string) bool {

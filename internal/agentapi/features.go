@@ -48,6 +48,9 @@ const (
 
 	// DataTransferFeature means that it follows DataResponse.Transfer.
 	DataTransferFeature = "data-transfer"
+
+	// DataArchiveFeature means that it serves ArchiveSubresource.
+	DataArchiveFeature = "data-archive"
 )
 
 // Features returns those that every agent of this release has.
@@ -58,6 +61,7 @@ func Features() []string {
 		DrainFeature,
 		TokensFeature,
 		DataTransferFeature,
+		DataArchiveFeature,
 	}
 }
 

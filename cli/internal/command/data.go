@@ -33,8 +33,8 @@ func (p *Program) dataCommands() []*cobra.Command {
 	if len(p.declaredKinds()) == 0 {
 		return nil
 	}
-	const short = "List, adopt, give up and remove the lasting data of units"
-	return []*cobra.Command{group("data", short, p.dataList(), p.dataAdopt(), p.dataGiveUp(), p.dataRemove())}
+	const short = "List, export, import, adopt, give up and remove the lasting data of units"
+	return []*cobra.Command{group("data", short, p.dataList(), p.dataExport(), p.dataImport(), p.dataAdopt(), p.dataGiveUp(), p.dataRemove())}
 }
 
 func (p *Program) dataList() *cobra.Command {

@@ -153,6 +153,7 @@ func (p *Pools) add(cfg Config, kinds []*kind.Kind) error {
 	handlers[agentapi.MetricsSubresource] = kind.Handler{Get: added.serveMetrics, ContentType: agentapi.MetricsContentType}
 	if len(cfg.Runs) > 0 {
 		handlers[agentapi.DataSubresource] = kind.Handler{Post: added.records.Serve}
+		handlers[agentapi.ArchiveSubresource] = kind.Handler{Post: added.serveArchive, Upgrade: added.serveArchive}
 		handlers[agentapi.RunsSubresource] = kind.Handler{Post: added.restores.Serve}
 	}
 	if err := addHandlers(kinds, at, handlers); err != nil {

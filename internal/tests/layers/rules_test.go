@@ -195,6 +195,11 @@ var rules = []rule{
 	{"internal/kubernetes", []string{"internal/cluster/admissionchain", "apiserver/..."},
 		"controllertest imports it, and must not link a whole cluster"},
 	{"internal/unit/proctree", []string{"internal/host/cgroupinfo", "internal/rungroup"}, "it knows processes, and nothing of the API"},
+	{"internal/unit/dataarchive", nil, "it knows files, and nothing of the API"},
+	{"internal/unit/datacopy", []string{
+		"agent", "apiserver/kind", "apiserver/client", "internal/agentapi", "internal/conn/duplex", "internal/rungroup",
+		"internal/unit/restart",
+	}, "it is a client of the API"},
 	{"internal/unit/mask", nil, "it filters any stream of bytes"},
 	{"internal/unit/logstream", nil, "agents, members and clients share these formats"},
 	{"agent/internal/unitlog", []string{
@@ -203,7 +208,7 @@ var rules = []rule{
 	{"agent/internal/inputs", []string{"apiserver/kind", "apiserver/client", "controller", "internal/agentapi", "internal/rungroup"},
 		"what a unit reads does not depend on how it is run"},
 	{"agent", []string{
-		"internal/unit/logstream", "internal/unit/mask",
+		"internal/unit/logstream", "internal/unit/mask", "internal/unit/dataarchive",
 		"internal/release", "internal/conn/streammemory", "internal/conn/tunnel", "agent/internal/...", "internal/unit/proctree",
 		"internal/conn/dialog", "controller", "internal/conn/duplex", "apiserver/kind", "apiserver/client", "internal/agentapi",
 		"internal/certs/certrotation", "internal/certs/trust", "internal/host/hostnet", "internal/node/nodebootstrap", "internal/rungroup",
@@ -233,6 +238,7 @@ var rules = []rule{
 		"internal/conn/duplex", "internal/node/nodebootstrap", "internal/rungroup", "cli/internal/...", "agent", "controlplane",
 		"dashboard", "store", "apiserver/...", "controller", "scheduler", "internal/agentapi", "internal/adminapi", "internal/yamlfile",
 		"internal/kubernetes/jsonpath", "internal/collection/shortlist", "internal/unit/restart", "internal/adminapi/problems",
+		"internal/unit/datacopy",
 		"internal/agentapi/gatewayapi",
 	}, "a command line for orchestrators without pods"},
 	{"cli/internal/cmdline", []string{

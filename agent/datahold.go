@@ -1,0 +1,104 @@
+package agent
+
+import (
+	"context"
+	"path/filepath"
+	"slices"
+	"time"
+
+	"github.com/keelson-dev/keelson/apiserver/kind"
+	"github.com/keelson-dev/keelson/internal/agentapi"
+	"github.com/keelson-dev/keelson/internal/rungroup"
+	"github.com/keelson-dev/keelson/internal/unit/unitstate"
+)
+
+// dataHold keeps a directory from being opened, renamed or removed, and from other holds. It is only in memory, so nothing that was
+// interrupted keeps a unit from running.
+type dataHold struct {
+	store    *dataStore
+	names    []string // that the directory may have
+	released *latch
+}
+
+// hold returns nil if one of the names is held already. A unit may still be using the directory: see isUnused.
+func (d *dataStore) hold(names ...string) *dataHold {
+	defer d.lockNames()() // a transfer either has renamed it, or sees the hold
+	if slices.ContainsFunc(names, func(name string) bool { return d.holdOn(name) != nil }) {
+		return nil
+	}
+	h := &dataHold{store: d, names: names, released: newLatch()}
+	for _, name := range names {
+		d.holds.Store(name, h)
+	}
+	return h
+}
+
+func (d *dataStore) holdOn(name string) *dataHold {
+	value, _ := d.holds.Load(name)
+	h, _ := value.(*dataHold)
+	return h
+}
+
+func (h *dataHold) release() {
+	for _, name := range h.names {
+		h.store.holds.Delete(name)
+	}
+	h.released.set()
+}
+
+// isUnused reports whether every worker of the directory has finished or waits for the hold. That then lasts until the release.
+func (h *dataHold) isUnused(dir agentapi.DataDirectory) bool {
+	if h.store.mayHaveLeftovers(dir) {
+		return false
+	}
+	uses := func(w *worker) bool {
+		return !w.finished.isSet() && w.data.heldBy.Load() != h && slices.Contains(h.names, filepath.Base(w.data.root))
+	}
+	s := h.store.agent.supervisorOf(dir.Owner.Resource)
+	return s == nil || s.find(uses) == nil
+}
+
+// awaitUnused reports false if ctx is canceled first.
+func (h *dataHold) awaitUnused(ctx context.Context, dir agentapi.DataDirectory) bool {
+	for !h.isUnused(dir) {
+		if !rungroup.Sleep(ctx, 50*time.Millisecond) {
+			return false
+		}
+	}
+	return true
+}
+
+// awaitRelease is the step that holds back a start while the unit's directory is held.
+func (d *unitData) awaitRelease(s *start) error {
+	for d.root != "" && d.wanted.Err() == nil {
+		h := d.store.holdOn(d.directory.Name())
+		if h == nil {
+			return nil
+		}
+		d.reportHold(s.previous)
+		d.awaitHold(h)
+	}
+	return nil // open returns the cause
+}
+
+func (d *unitData) awaitHold(h *dataHold) {
+	d.heldBy.Store(h)
+	defer d.heldBy.Store(nil)
+	await(d.wanted, h.released.done)
+}
+
+// reportHold shows that the unit does not run, and why. previous is how its last run has ended, or nil.
+func (d *unitData) reportHold(previous *outcome) {
+	ctx, cancel := context.WithTimeout(d.wanted, minPatience)
+	defer cancel()
+	_, _ = d.write(ctx, always, func(unit kind.Instance, s *UnitStatus) error { // the start replaces it
+		if cause := stopRequest(unit, s); cause != nil {
+			return cause
+		}
+		if s.is(unitstate.Started) {
+			noteUnreportedStop(s, previous)
+		}
+		s.Phase, s.Ready, s.Session, s.Reason, s.Message = Bound, false, "", "", "it starts when the export of its data has ended"
+		return nil
+	})
+}

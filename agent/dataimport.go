@@ -1,0 +1,144 @@
+package agent
+
+import (
+	"context"
+	"crypto/rand"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io"
+	"io/fs"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+
+	"go.uber.org/zap"
+	"k8s.io/apimachinery/pkg/types"
+
+	"github.com/keelson-dev/keelson/internal/agentapi"
+	"github.com/keelson-dev/keelson/internal/files"
+	"github.com/keelson-dev/keelson/internal/unit/dataarchive"
+)
+
+// stagingPrefix begins the name of a directory that is being imported. The ID of the agent's process follows. No release reports such a
+// directory, since the name is not that in its dataOwnerFile.
+const stagingPrefix = "importing."
+
+// unownedLike returns a new directory that is listed under the name of an owner, and belongs to no unit or set.
+func unownedLike(owner agentapi.DataOwner) agentapi.DataDirectory {
+	owner.UID, owner.Member = types.UID("imported-"+rand.Text()), false
+	return agentapi.DataDirectory{Owner: owner, Generation: 1}
+}
+
+// importArchive creates an unowned directory, which is complete and durable before it has its name.
+func (d *dataStore) importArchive(ctx context.Context, archive io.Reader, owner agentapi.DataOwner) (agentapi.ArchiveResult, error) {
+	dir := unownedLike(owner)
+	if !dir.Valid() || d.agent.supervisorOf(owner.Resource) == nil {
+		return agentapi.ArchiveResult{}, fmt.Errorf("the agent cannot run %s: choose one that has a Runner for that kind", owner.Describe())
+	}
+	staged := stagingPrefix + d.agent.process + "." + dir.Name()
+	summary, err := d.stage(ctx, archive, filepath.Join(d.root, staged), dir)
+	if err == nil {
+		err = d.publishImport(staged, dir)
+	}
+	if err != nil {
+		return agentapi.ArchiveResult{}, errors.Join(err, files.RemoveAll(filepath.Join(d.root, staged)), d.remove(dir))
+	}
+	defer d.lockNames()()
+	if _, err := d.call(ctx, agentapi.DataRequest{Found: []agentapi.DataDirectory{dir}}); err != nil {
+		d.reported.Store(nil) // the next heartbeat repeats it, and the client waits for that
+	}
+	return agentapi.ArchiveResult{Imported: dir, Verified: summary.Verified}, nil
+}
+
+func (d *dataStore) stage(ctx context.Context, archive io.Reader, path string, dir agentapi.DataDirectory) (dataarchive.Summary, error) {
+	target := dataarchive.Target{Dir: filepath.Join(path, dataFilesDir), Fits: d.fits}
+	if err := errors.Join(dataarchive.Supported(), d.fits(0)); err != nil {
+		return dataarchive.Summary{}, err
+	}
+	if err := files.MkdirAll(target.Dir, 0o700); err != nil {
+		return dataarchive.Summary{}, err
+	}
+	summary, err := dataarchive.Extract(ctx, archive, target)
+	if err != nil {
+		return summary, err
+	}
+	owner, _ := json.Marshal(dir) // cannot fail
+	entries := map[string][]byte{dataOwnerFile: owner, dataImportedFile: nil}
+	if summary.New {
+		entries[dataNewFile] = nil
+	}
+	for name, content := range entries {
+		if err := files.ReplacePath(filepath.Join(path, name), content, 0o600); err != nil {
+			return summary, err
+		}
+	}
+	if err := dataarchive.Sync(path); err != nil {
+		return summary, err
+	}
+	return summary, ctx.Err() // a client that has left would not learn the ID
+}
+
+// fits returns an error if more bytes would leave the disk too full for new units.
+func (d *dataStore) fits(bytes int64) error {
+	s := d.agent.disk.measure(d.root)
+	free := s.freeBytes
+	s.freeBytes -= min(free, uint64(bytes))
+	problem := s.shortage(d.agent.cfg.MinFreeBytes)
+	if problem == "" && s.bytes > 0 && free < uint64(bytes) {
+		problem = "its disk is full"
+	}
+	if problem != "" {
+		return fmt.Errorf("the archive does not fit on the machine: with %d more bytes, %s", bytes, problem)
+	}
+	return nil
+}
+
+func (d *dataStore) publishImport(staged string, dir agentapi.DataDirectory) error {
+	root, err := os.OpenRoot(d.root)
+	if err != nil {
+		return err
+	}
+	defer func() { _ = root.Close() }()
+	if err := root.Rename(staged, dir.Name()); err != nil {
+		return err
+	}
+	return files.SyncDir(root, ".")
+}
+
+// removeStaged removes the imports that an earlier process has left unfinished.
+func (d *dataStore) removeStaged() error {
+	entries, err := os.ReadDir(d.root)
+	if errors.Is(err, fs.ErrNotExist) {
+		return nil
+	}
+	for _, e := range entries {
+		if rest, ok := strings.CutPrefix(e.Name(), stagingPrefix); ok && !strings.HasPrefix(rest, d.agent.process+".") {
+			err = errors.Join(err, files.RemoveAll(filepath.Join(d.root, e.Name())))
+		}
+	}
+	return err
+}
+
+// importCopies makes unowned data of the directories that were copied from other machines. The caller has called lockNames.
+func (d *dataStore) importCopies(ctx context.Context, copies []agentapi.DataDirectory) error {
+	var renamed []agentapi.DataDirectory
+	for _, from := range copies {
+		if d.hasWorker(from) || d.holdOn(from.Name()) != nil {
+			continue
+		}
+		to := unownedLike(from.Owner)
+		if err := d.rename(from, to); err != nil {
+			return err
+		}
+		d.agent.cfg.Logger.Info("found a copy of lasting data", zap.String("of", from.Name()), zap.String("id", to.Name()))
+		renamed = append(renamed, to)
+	}
+	for batch := range slices.Chunk(renamed, agentapi.MaxDataBatch) {
+		if _, err := d.call(ctx, agentapi.DataRequest{Found: batch}); err != nil {
+			return err
+		}
+	}
+	return nil
+}

@@ -1,0 +1,92 @@
+package controlplane
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+
+	"github.com/keelson-dev/keelson/apiserver/client"
+	"github.com/keelson-dev/keelson/apiserver/kind"
+	"github.com/keelson-dev/keelson/internal/unit/datacopy"
+)
+
+// DataExport selects the lasting data for [Agents.ExportData], either by its unit or by its ID.
+type DataExport struct {
+	// Kind, Namespace and Name identify the unit. Kind is that of one of Agents.Runs.
+	Kind            *kind.Kind
+	Namespace, Name string
+
+	// ID is that of any directory that "data list" shows.
+	ID string
+
+	// Stop stops a running unit for the export, once its set can spare it. That is a restart in place, which uses up a start. The unit
+	// starts again when the export ends, also if the caller is killed. Without Stop, a running unit is an error.
+	Stop bool
+
+	// Progress may be nil.
+	Progress func(DataProgress)
+}
+
+// DataImport tells [Agents.ImportData] where to put an archive.
+type DataImport struct {
+	// Agent is the name of the machine.
+	Agent string
+
+	// Kind, Namespace and Name identify the unit that "data adopt" gives the data to by default. It need not exist, and is not changed.
+	Kind            *kind.Kind
+	Namespace, Name string
+
+	// Progress may be nil.
+	Progress func(DataProgress)
+}
+
+// DataProgress is the state of an export or import. It is reported often, by one goroutine at a time, and the transfer waits meanwhile.
+type DataProgress struct {
+	// Bytes is how much of the archive has been transferred.
+	Bytes int64
+
+	// Note is empty, or a line for the user: what the call waits for, a socket that was skipped, or that an archive has no digest.
+	Note string
+}
+
+// ExportData writes lasting data as a tar file, and keeps its unit from starting meanwhile. After an error, discard what was written.
+// The client must be a cluster-admin. See docs/data.md.
+func (a Agents) ExportData(ctx context.Context, c client.Client, to io.Writer, export DataExport) (err error) {
+	pool, id := datacopy.Pool{Client: c, Agents: a.Kind, Runs: a.Runs}, export.ID
+	switch {
+	case (id == "") == (export.Name == ""):
+		err = errors.New("want either an ID or the Name of a unit")
+	case id == "":
+		id, err = pool.IDOf(ctx, datacopy.Unit{Kind: export.Kind, Namespace: export.Namespace, Name: export.Name})
+	}
+	if err == nil {
+		err = pool.Export(ctx, to, id, export.Stop, reportTo(export.Progress))
+	}
+	if err != nil {
+		return fmt.Errorf("export data: %w", err)
+	}
+	return nil
+}
+
+// ImportData creates unowned data from an export or an ordinary tar file, which may be compressed with gzip, and returns its ID. After an
+// error, a read of from may still be under way, and the machine keeps nothing unless the archive had arrived in full. The client must be
+// a cluster-admin. See docs/data.md.
+func (a Agents) ImportData(ctx context.Context, c client.Client, from io.Reader, target DataImport) (id string, err error) {
+	pool := datacopy.Pool{Client: c, Agents: a.Kind, Runs: a.Runs}
+	unit := datacopy.Unit{Kind: target.Kind, Namespace: target.Namespace, Name: target.Name}
+	if target.Agent == "" {
+		return "", errors.New("import data: want the name of an Agent")
+	}
+	if id, err = pool.Import(ctx, from, target.Agent, unit, reportTo(target.Progress)); err != nil {
+		return id, fmt.Errorf("import data: %w", err)
+	}
+	return id, nil
+}
+
+func reportTo(progress func(DataProgress)) func(datacopy.Progress) {
+	if progress == nil {
+		return nil
+	}
+	return func(p datacopy.Progress) { progress(DataProgress(p)) }
+}

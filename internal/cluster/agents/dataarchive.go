@@ -1,0 +1,56 @@
+package agents
+
+import (
+	"context"
+	"fmt"
+	"io"
+	"net/http"
+	"slices"
+
+	apierrors "k8s.io/apimachinery/pkg/api/errors"
+
+	"github.com/keelson-dev/keelson/apiserver/authn"
+	"github.com/keelson-dev/keelson/apiserver/client"
+	"github.com/keelson-dev/keelson/apiserver/kind"
+	"github.com/keelson-dev/keelson/internal/agentapi"
+	"github.com/keelson-dev/keelson/internal/cluster/agents/fleet"
+)
+
+// serveArchive serves agentapi.ArchiveSubresource. The request travels like one for a unit that is bound to the agent.
+func (p *pool) serveArchive(ctx context.Context, call kind.Call) (io.ReadCloser, error) {
+	name := call.Object.GetName()
+	if err := p.requireDataAdmin(ctx, &call); err != nil {
+		return nil, err
+	}
+	if call.Input == nil {
+		return nil, apierrors.NewBadRequest(agentapi.ArchiveSubresource + ` needs a stream: use "data export" or "data import"`)
+	}
+	if err := p.pools.checkLevel(agentapi.RestartLevel); err != nil {
+		return nil, apierrors.NewBadRequest(fmt.Sprintf("data cannot be exported or imported, because %v: upgrade or remove that member", err))
+	}
+	lease, err := p.pools.Leases().Get(ctx, agentapi.LeaseNamespace, p.view.LeaseName(name))
+	if client.IgnoreNotFound(err) != nil {
+		return nil, err
+	}
+	if err == nil && fleet.Live(lease) && !slices.Contains(agentapi.StateOf(lease).Features, agentapi.DataArchiveFeature) {
+		const text = "%s %s runs an earlier release, which cannot export or import data: upgrade that agent first"
+		return nil, apierrors.NewBadRequest(fmt.Sprintf(text, p.Kind.Name, name))
+	}
+	own := &unitKind{pool: p, Units: p.Kind, binding: func(kind.Instance) *string { return &name }}
+	return own.forward(ctx, http.MethodPost, agentapi.ArchiveSubresource, &call)
+}
+
+// requireDataAdmin fails unless the caller may write a record of data, which is how data is removed. A role with every subresource of the
+// agents must not read the files of all tenants.
+func (p *pool) requireDataAdmin(ctx context.Context, call *kind.Call) error {
+	user := fleet.UserOf(call.User.Username, call.User.UID, call.User.Groups, call.User.Extra)
+	if user.In(authn.GroupMasters) {
+		return nil
+	}
+	_, err := client.For(p.pools.clientFor(user), kind.Lease).Create(ctx, new(agentapi.DataRecord).InLease(nil), client.DryRun())
+	if apierrors.IsForbidden(err) {
+		why := fmt.Errorf("only a cluster-admin may export or import data, as for removing it: %w", err)
+		return apierrors.NewForbidden(p.Kind.GroupResource(), call.Object.GetName(), why)
+	}
+	return err
+}

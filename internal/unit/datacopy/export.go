@@ -1,0 +1,199 @@
+package datacopy
+
+import (
+	"context"
+	"fmt"
+	"io"
+	"strconv"
+	"strings"
+	"sync"
+
+	apierrors "k8s.io/apimachinery/pkg/api/errors"
+
+	"github.com/keelson-dev/keelson/agent"
+	"github.com/keelson-dev/keelson/apiserver/client"
+	"github.com/keelson-dev/keelson/apiserver/kind"
+	"github.com/keelson-dev/keelson/internal/agentapi"
+	"github.com/keelson-dev/keelson/internal/conn/duplex"
+	"github.com/keelson-dev/keelson/internal/rungroup"
+	"github.com/keelson-dev/keelson/internal/unit/restart"
+	"github.com/keelson-dev/keelson/internal/unit/unitstate"
+	"github.com/keelson-dev/keelson/internal/unit/unitstatus"
+)
+
+// Unit names a unit, which need not exist.
+type Unit struct {
+	Kind            *kind.Kind
+	Namespace, Name string
+}
+
+// IDOf returns the ID of the directory that a unit has, or has just adopted.
+func (p Pool) IDOf(ctx context.Context, named Unit) (string, error) {
+	if _, err := p.ownerNamed(named); err != nil {
+		return "", err
+	}
+	unit, s, err := p.read(ctx, named)
+	if err != nil {
+		return "", err
+	}
+	if data := s.Data(); data != nil {
+		owner := agentapi.DataOwnerOf(named.Kind.String(), unit, data.Set)
+		lease, err := client.For(p.Client, kind.Lease).Get(ctx, agentapi.LeaseNamespace, owner.Lease())
+		if client.IgnoreNotFound(err) != nil {
+			return "", err
+		}
+		if record := agentapi.DataRecordOf(lease); record != nil && record.Current() != nil {
+			return agentapi.DataDirectory{Owner: owner, Generation: record.Current().Generation}.Name(), nil
+		}
+	}
+	return "", fmt.Errorf("%s/%s has no lasting data", named.Kind.Singular, named.Name)
+}
+
+func (p Pool) read(ctx context.Context, named Unit) (kind.Instance, *agent.UnitStatus, error) {
+	statusOf, err := agentapi.LocateStatus[agent.UnitStatus](named.Kind.GoType())
+	if err != nil {
+		return nil, nil, err
+	}
+	unit, err := client.For(p.Client, kind.Untyped(named.Kind)).Get(ctx, named.Namespace, named.Name)
+	if err != nil {
+		return nil, nil, err
+	}
+	return unit, statusOf(unit), nil
+}
+
+// IsID reports whether a text has the form of a directory's ID.
+func IsID(text string) bool {
+	owner, generation, _ := strings.Cut(text, "-")
+	_, err := strconv.ParseUint(generation, 10, 63)
+	return err == nil && agentapi.IsDataLease(agentapi.DataLeaseOf(owner))
+}
+
+// Find returns the directory with an ID, and where it is.
+func Find(ctx context.Context, c client.Client, id string) (dir agentapi.DataDirectory, _ *agentapi.DataCopy, _ error) {
+	unknown := fmt.Errorf(`no directory has the ID %q: see "data list"`, id)
+	if !IsID(id) {
+		return dir, nil, unknown
+	}
+	owner, generation, _ := strings.Cut(id, "-")
+	lease, err := client.For(c, kind.Lease).Get(ctx, agentapi.LeaseNamespace, agentapi.DataLeaseOf(owner))
+	if client.IgnoreNotFound(err) != nil {
+		return dir, nil, err
+	}
+	dir.Generation, _ = strconv.ParseInt(generation, 10, 64) // IsID has checked it
+	record := agentapi.DataRecordOf(lease)
+	if record == nil || record.Find(dir.Generation) == nil {
+		return dir, nil, unknown
+	}
+	dir.Owner = record.Owner
+	return dir, record.Find(dir.Generation), nil
+}
+
+// Export writes the directory with an ID. With stop, it stops a running unit meanwhile. report may be nil.
+func (p Pool) Export(ctx context.Context, to io.Writer, id string, stop bool, report func(Progress)) error {
+	dir, place, err := Find(ctx, p.Client, id)
+	if err != nil {
+		return err
+	}
+	declared, err := p.declared(dir.Owner.Resource)
+	if err != nil {
+		return err
+	}
+	if place.Remove {
+		return fmt.Errorf("%s is being removed", id)
+	}
+	request := agentapi.ArchiveRequest{Export: []string{dir.Name()}, AwaitStop: stop}
+	for _, earlier := range place.EarlierNames() {
+		request.Export = append(request.Export, earlier.Name())
+	}
+	var stopping sync.WaitGroup
+	defer stopping.Wait()
+	ctx, fail := context.WithCancelCause(ctx)
+	defer fail(nil)
+	s, err := p.open(ctx, fail, place.Agent, request)
+	if err != nil {
+		return err
+	}
+	progress := newReporter(report)
+	running, stopped := context.WithCancel(ctx)
+	defer stopped()
+	_, err = s.receive(ctx, func(channel byte, data []byte) error {
+		switch channel {
+		case agentapi.AwaitsStopFrame:
+			stopping.Go(func() {
+				if err := (&stopper{Pool: p, units: declared, dir: dir}).run(running, progress); running.Err() == nil {
+					fail(fmt.Errorf("cannot stop %s: %w", dir.Owner.Describe(), err))
+				}
+			})
+		case duplex.Stderr:
+			progress.add(0, fmt.Sprintf("skipped the socket %q", data))
+		case duplex.Stdout:
+			stopped()
+			if _, err := to.Write(data); err != nil {
+				return err
+			}
+			progress.add(len(data), "")
+		}
+		return nil
+	})
+	return err
+}
+
+// stopper has each run restarted that uses a directory. The agent holds back the start that follows.
+type stopper struct {
+	Pool
+	units agent.Units[kind.Instance]
+	dir   agentapi.DataDirectory
+
+	runID string                                // of the run that step restarts
+	step  func(context.Context) (string, error) // nil once it has nothing left to do
+}
+
+// run returns only an error, or that of ctx.
+func (s *stopper) run(ctx context.Context, progress *reporter) error {
+	var last string
+	var failed bool
+	for {
+		pending, err := s.advance(ctx)
+		switch {
+		case apierrors.IsServiceUnavailable(err):
+			pending = "the control plane: " + err.Error()
+		case err != nil && failed: // the first error may only mean that the run has just ended
+			return err
+		}
+		if failed = err != nil; pending != "" && pending != last {
+			last = pending
+			progress.add(0, "waiting for "+pending)
+		}
+		if !rungroup.Sleep(ctx, pollInterval) {
+			return ctx.Err()
+		}
+	}
+}
+
+// advance returns what the export waits for.
+func (s *stopper) advance(ctx context.Context) (pending string, _ error) {
+	owner := s.dir.Owner
+	pending = owner.Name + " to stop"
+	unit, status, err := s.read(ctx, Unit{Kind: s.units.Kind.Kind(), Namespace: owner.Namespace, Name: owner.Name})
+	if err != nil {
+		return pending, client.IgnoreNotFound(err)
+	}
+	data := status.Data()
+	uses := data != nil && data.Generation == s.dir.Generation && agentapi.DataOwnerOf(owner.Resource, unit, data.Set) == owner
+	if !uses || !unitstatus.Is(status, unitstate.Started) || unit.GetDeletionTimestamp() != nil {
+		return pending, nil
+	}
+	if id := agentapi.RunID(status.Fence, status.Starts); id != s.runID || s.step == nil {
+		if s.step, err = restart.WithinBudget(s.Client, s.units, unit); err != nil {
+			return "", err
+		}
+		s.runID = id
+	}
+	awaited, err := s.step(ctx)
+	if awaited == "" {
+		s.step = nil
+	} else if awaited != owner.Name+" to restart" {
+		pending = awaited
+	}
+	return pending, err
+}
