@@ -156,3 +156,36 @@ func (c *mixedCluster) awaitData(name string, startedBy build) *api.Task {
 	})
 	return c.awaitTask(name, agent.Running, startedBy)
 }
+
+// dataArchivesStopNothingInVain shows that an export fails before it stops a unit, unless the agent and every member support it.
+func dataArchivesStopNothingInVain(c *mixedCluster) {
+	if c.memberLacksFeature() && c.release != "3444bd18" { // an earlier one may reject the unit itself
+		return
+	}
+	for _, b := range []build{newBuild, oldBuild} {
+		name, file := string(b), filepath.Join(c.t.TempDir(), "data.tar")
+		supported := !c.memberLacksFeature() && (b == newBuild || !c.oldLacksFeature())
+		if !supported && c.release == "81e41234" { // its agent keeps no data
+			continue
+		}
+		c.createTask(name, "", agent.Needs{Agent: name, Data: agent.Data{Keep: true}})
+		before := c.awaitData(name, b)
+		export := []string{"data", "export", "task/" + name, file, "--stop", "--namespace", c.namespace}
+		if supported {
+			c.run(newBuild, c.members[0], export...)
+			require.FileExists(c.t, file)
+			continue
+		}
+		for _, m := range c.members {
+			eventually(c.t, func(t *assert.CollectT) {
+				_, err := c.try(newBuild, m, "", export...)
+				require.ErrorContains(t, err, "upgrade")
+				_, err = c.try(newBuild, m, "", "data", "import", "task/"+name, "-", "--agent", name, "--namespace", c.namespace)
+				require.ErrorContains(t, err, "upgrade")
+			})
+		}
+		after := c.awaitData(name, b)
+		require.Equal(c.t, before.Status.Starts, after.Status.Starts)
+		require.Empty(c.t, after.Annotations[agentapi.RestartAnnotation])
+	}
+}

@@ -81,6 +81,7 @@ var mixedCases = []struct {
 	{"agent_upgrade", "81e41234", agentIsUpgradedAndRolledBack},
 	{"adoption", "2ca0ad0b", containersAreAdopted},
 	{"gateway_join", unreleased, gatewaysJoinOnlyNewMembers},
+	{"data_archive", unreleased, dataArchivesStopNothingInVain},
 }
 
 // TestMixedVersions runs members, agents and clients of a release together with those of the checkout.
