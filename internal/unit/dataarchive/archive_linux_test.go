@@ -20,6 +20,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/keelson-dev/keelson/internal/files"
+	"github.com/keelson-dev/keelson/internal/tests/testenv"
 )
 
 // newDir returns an empty directory that is alone in its parent.
@@ -172,9 +173,7 @@ func TestHolesCostNothing(t *testing.T) {
 }
 
 func TestAFileWithTooManyHolesKeepsThem(t *testing.T) {
-	if os.Getenv("KEELSON_LONG_TESTS") == "" {
-		t.Skip("set KEELSON_LONG_TESTS=1")
-	}
+	testenv.Long(t)
 	dir := newDir(t)
 	var offsets []int64
 	for i := range int64(maxExtents + 1) {

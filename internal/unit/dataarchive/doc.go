@@ -2,7 +2,7 @@
 //
 // The stream is a tar file in the pax format, with holes in GNU tar's sparse format 0.1. Its first and its last entry are the directory
 // itself. A pax comment in the first marks the stream as an export. One in the last has the number of the entries before it, and the
-// SHA-256 of their bytes. Other readers ignore both comments.
+// CRC-32C of their bytes. Other readers ignore both comments.
 //
 // Numeric owners, modes, times of modification and access, symbolic and hard links, named pipes, holes and extended attributes other than
 // the machine's own labels are reproduced. Sockets are skipped. Anything else is an error, and so is every call on other systems than Linux

@@ -8,7 +8,6 @@ import (
 	"bytes"
 	"compress/gzip"
 	"context"
-	"crypto/sha256"
 	"errors"
 	"fmt"
 	"hash"
@@ -131,7 +130,7 @@ func newInput(from io.Reader) (*input, error) {
 	if errors.Is(err, io.EOF) || errors.Is(err, io.ErrUnexpectedEOF) {
 		err = fmt.Errorf("%w: it is empty, or ends before its first entry", ErrTruncated)
 	}
-	return &input{buffered: buffered, digest: sha256.New()}, err
+	return &input{buffered: buffered, digest: newDigest()}, err
 }
 
 func (in *input) Read(p []byte) (int, error) {

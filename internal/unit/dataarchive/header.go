@@ -6,6 +6,8 @@ import (
 	"archive/tar"
 	"bytes"
 	"fmt"
+	"hash"
+	"hash/crc32"
 	"maps"
 	"slices"
 	"strconv"
@@ -32,8 +34,12 @@ const (
 	attributePrefix = "SCHILY.xattr."
 )
 
+// newDigest returns a digest that finds corruption. A cryptographic one would not stop an editor, who can replace it, and would take more
+// CPU time than all the rest on a processor without instructions for it.
+func newDigest() hash.Hash { return crc32.New(crc32.MakeTable(crc32.Castagnoli)) }
+
 func endComment(entries int64, digest []byte) string {
-	return fmt.Sprintf("%sentries=%d sha256=%x", endPrefix, entries, digest)
+	return fmt.Sprintf("%sentries=%d crc32c=%x", endPrefix, entries, digest)
 }
 
 // padding returns the number of zeros that follow content of a size.

@@ -6,7 +6,6 @@ import (
 	"archive/tar"
 	"bufio"
 	"context"
-	"crypto/sha256"
 	"errors"
 	"fmt"
 	"io"
@@ -28,7 +27,7 @@ func Write(ctx context.Context, to io.Writer, source Source) error {
 	if err != nil {
 		return fmt.Errorf("open %s: %w", source.Dir, err)
 	}
-	digest := sha256.New()
+	digest := newDigest()
 	w := &writer{
 		source: source, out: bufio.NewWriterSize(io.MultiWriter(digest, to), bufferSize),
 		buffer: make([]byte, bufferSize), links: map[inode]*linkedFile{},
