@@ -84,6 +84,7 @@ var mixedCases = []struct {
 	{"created_asleep", "2ca0ad0b", gatewaysWakeUnitsThatNeverStarted},
 	{"gateway_join", unreleased, gatewaysJoinOnlyNewMembers},
 	{"verdict", unreleased, rolloutsAreNoLessSafe},
+	{"data_archive", unreleased, dataArchivesStopNothingInVain},
 }
 
 // TestMixedVersions runs members, agents and clients of a release together with those of the checkout.
