@@ -136,16 +136,12 @@ func (d *dataStore) export(ctx context.Context, s *archiveStream, request *agent
 	if err != nil {
 		return err
 	}
-	if !h.isUnused(dir) {
-		limited, cancel := context.WithTimeout(ctx, stopPatience)
-		defer cancel()
-		if request.AwaitStop {
-			limited = ctx
-			_ = s.Send(agentapi.AwaitsStopFrame, nil) // if it fails, ctx is canceled
-		}
-		if !h.awaitUnused(limited, dir) {
-			return errors.New("its unit is running, or may be: suspend that first, or let the export stop it meanwhile with --stop")
-		}
+	var requestStop func()
+	if request.AwaitStop {
+		requestStop = func() { _ = s.Send(agentapi.AwaitsStopFrame, nil) } // if it fails, ctx is canceled
+	}
+	if err := h.awaitUnused(ctx, dir, requestStop); err != nil {
+		return err
 	}
 	root := filepath.Join(d.root, dir.Name())
 	_, err = os.Lstat(filepath.Join(root, dataNewFile))

@@ -2,6 +2,7 @@ package agent
 
 import (
 	"context"
+	"errors"
 	"path/filepath"
 	"slices"
 	"time"
@@ -20,7 +21,7 @@ type dataHold struct {
 	released *latch
 }
 
-// hold returns nil if one of the names is held already. A unit may still be using the directory: see isUnused.
+// hold returns nil if one of the names is held already. A unit may still be using the directory: see checkUnused.
 func (d *dataStore) hold(names ...string) *dataHold {
 	defer d.lockNames()() // a transfer either has renamed it, or sees the hold
 	if slices.ContainsFunc(names, func(name string) bool { return d.holdOn(name) != nil }) {
@@ -46,26 +47,50 @@ func (h *dataHold) release() {
 	h.released.set()
 }
 
-// isUnused reports whether every worker of the directory has finished or waits for the hold. That then lasts until the release.
-func (h *dataHold) isUnused(dir agentapi.DataDirectory) bool {
+var errUnitRunning = errors.New("its unit is running, or may be: suspend that first, or let the export stop it meanwhile with --stop")
+
+// checkUnused returns nil if every worker of the directory has finished or waits for the hold. That then lasts until the release. Of its
+// errors, a stop of the unit resolves only errUnitRunning.
+func (h *dataHold) checkUnused(dir agentapi.DataDirectory) error {
 	if h.store.mayHaveLeftovers(dir) {
-		return false
-	}
-	uses := func(w *worker) bool {
-		return !w.finished.isSet() && w.data.heldBy.Load() != h && slices.Contains(h.names, filepath.Base(w.data.root))
+		return errors.New("a process or container that was left by an earlier run of the agent may be using it: " +
+			"try again if the agent has just started, or see its log")
 	}
 	s := h.store.agent.supervisorOf(dir.Owner.Resource)
-	return s == nil || s.find(uses) == nil
-}
-
-// awaitUnused reports false if ctx is canceled first.
-func (h *dataHold) awaitUnused(ctx context.Context, dir agentapi.DataDirectory) bool {
-	for !h.isUnused(dir) {
-		if !rungroup.Sleep(ctx, 50*time.Millisecond) {
-			return false
+	if s == nil {
+		return nil
+	}
+	for _, w := range *s.workers.Load() {
+		if !slices.Contains(h.names, filepath.Base(w.data.root)) {
+			continue
+		}
+		idle := w.finished.isSet() || w.data.heldBy.Load() == h
+		if w.lifetime.Err() != nil { // the worker then finishes although its container keeps running, so this is read last
+			return errors.New("the agent is stopping: try again when it has restarted")
+		}
+		if !idle {
+			return errUnitRunning
 		}
 	}
-	return true
+	return nil
+}
+
+// awaitUnused waits briefly for checkUnused. If requestStop is not nil, it calls that once for a running unit, and waits until that stops.
+func (h *dataHold) awaitUnused(ctx context.Context, dir agentapi.DataDirectory, requestStop func()) error {
+	for began, requested := time.Now(), false; ; {
+		err := h.checkUnused(dir)
+		awaitsStop := requestStop != nil && errors.Is(err, errUnitRunning)
+		if err == nil || (!awaitsStop && time.Since(began) >= stopPatience) {
+			return err
+		}
+		if awaitsStop && !requested {
+			requested = true
+			requestStop()
+		}
+		if !rungroup.Sleep(ctx, 50*time.Millisecond) {
+			return context.Cause(ctx)
+		}
+	}
 }
 
 // awaitRelease is the step that holds back a start while the unit's directory is held.
