@@ -197,7 +197,7 @@ func TestNoPartOfAnArchiveIsTakenForTheWhole(t *testing.T) {
 		_, _, err := extract(t, stream[:len(stream)-1])
 		require.ErrorIs(t, err, ErrTruncated)
 	}
-	for length := blockSize; length < len(exported)-3*blockSize; length += blockSize { // as a crash can leave a file
+	for length := 0; length < len(exported)-3*blockSize; length += blockSize { // as a crash can leave a file
 		_, _, err := extract(t, append(bytes.Clone(exported[:length]), make([]byte, len(exported))...))
 		require.Error(t, err, "%d bytes", length)
 	}

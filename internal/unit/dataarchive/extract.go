@@ -48,14 +48,16 @@ type extraction struct {
 
 func (e *extraction) run(ctx context.Context) error {
 	for ctx.Err() == nil {
-		if atEnd, err := e.in.atEnd(); err != nil {
+		switch atEnd, err := e.in.atEnd(); {
+		case err != nil:
 			return err
-		} else if atEnd && e.isExport && !e.Verified {
+		case atEnd && e.isExport && !e.Verified:
 			return fmt.Errorf("%w: it is an export, but lacks the count and the digest at the end", ErrTruncated)
-		} else if atEnd {
+		case atEnd && e.Entries == 0: // a crash can fill any file with zeros
+			return errors.New("the archive has no entries, so it is empty or corrupt")
+		case atEnd:
 			return e.in.requireZeros(ctx)
-		}
-		if e.Verified {
+		case e.Verified:
 			return errors.New("the archive has entries after the end of the export")
 		}
 		if err := e.next(ctx); err != nil {
