@@ -7,6 +7,7 @@ import (
 	"strconv"
 	"strings"
 	"sync"
+	"time"
 
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
 
@@ -20,6 +21,9 @@ import (
 	"github.com/keelson-dev/keelson/internal/unit/unitstate"
 	"github.com/keelson-dev/keelson/internal/unit/unitstatus"
 )
+
+// withdrawTimeout limits how long a canceled export takes to return.
+const withdrawTimeout = 5 * time.Second
 
 // Unit names a unit, which need not exist.
 type Unit struct {
@@ -120,7 +124,9 @@ func (p Pool) Export(ctx context.Context, to io.Writer, id string, stop bool, re
 		switch channel {
 		case agentapi.AwaitsStopFrame:
 			stopping.Go(func() {
-				if err := (&stopper{Pool: p, units: declared, dir: dir}).run(running, progress); running.Err() == nil {
+				unit := &stopper{Pool: p, units: declared, dir: dir}
+				defer unit.withdraw(ctx, progress)
+				if err := unit.run(running, progress); running.Err() == nil {
 					fail(fmt.Errorf("cannot stop %s: %w", dir.Owner.Describe(), err))
 				}
 			})
@@ -144,8 +150,21 @@ type stopper struct {
 	units agent.Units[kind.Instance]
 	dir   agentapi.DataDirectory
 
-	runID string                                // of the run that step restarts
-	step  func(context.Context) (string, error) // nil once it has nothing left to do
+	runID string            // of the run that plan restarts
+	plan  *restart.Budgeted // nil once it has nothing left to do
+}
+
+// withdraw keeps the unit from restarting later, for an export that has ended.
+func (s *stopper) withdraw(ctx context.Context, progress *reporter) {
+	if s.plan == nil {
+		return
+	}
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), withdrawTimeout)
+	defer cancel()
+	if err := s.plan.Withdraw(ctx); err != nil {
+		const text = "%s may still restart once, unless you remove its annotation %s: %v"
+		progress.add(0, fmt.Sprintf(text, s.dir.Owner.Name, agentapi.ProposedRestartAnnotation, err))
+	}
 }
 
 // run returns only an error, or that of ctx.
@@ -183,15 +202,15 @@ func (s *stopper) advance(ctx context.Context) (pending string, _ error) {
 	if !uses || !unitstatus.Is(status, unitstate.Started) || unit.GetDeletionTimestamp() != nil {
 		return pending, nil
 	}
-	if id := agentapi.RunID(status.Fence, status.Starts); id != s.runID || s.step == nil {
-		if s.step, err = restart.WithinBudget(s.Client, s.units, unit); err != nil {
+	if id := agentapi.RunID(status.Fence, status.Starts); id != s.runID || s.plan == nil {
+		if s.plan, err = restart.NewBudgeted(s.Client, s.units, unit); err != nil {
 			return "", err
 		}
 		s.runID = id
 	}
-	awaited, err := s.step(ctx)
+	awaited, err := s.plan.Step(ctx)
 	if awaited == "" {
-		s.step = nil
+		s.plan = nil
 	} else if awaited != owner.Name+" to restart" {
 		pending = awaited
 	}

@@ -113,9 +113,12 @@ func (s *Set) stepInPlace(ctx context.Context) (pending string, err error) {
 	for ; len(s.left) > 0; s.left = s.left[1:] {
 		next := s.left[0]
 		if !next.requested {
-			if pending, err = s.sets.AwaitedForRestart(ctx, s.client, next.before); err != nil {
+			switch pending, err = s.sets.AwaitedForRestart(ctx, s.client, next.before); {
+			case errors.Is(err, unitset.ErrSparesNone):
+				return "", fmt.Errorf("a rollout would delete its units' data, and %w: change those, or restart the units by name", err)
+			case err != nil:
 				return "", err
-			} else if pending != "" {
+			case pending != "":
 				_, units, err := s.sets.Load(ctx, s.client, s.key)
 				s.preferUnready(units)
 				return pending, err

@@ -27,6 +27,7 @@ type Unit struct {
 	sparesBusy func(kind.Instance) bool // only in the restart of a set
 	deferred   bool                     // its set decides, so a proposal is enough
 	handedOver bool                     // it has its proposal, or needs none
+	proposed   bool                     // it may have written a proposal that no other client had made
 }
 
 // NewUnit returns the restart of the run that a version of a unit shows.
@@ -93,6 +94,9 @@ func (u *Unit) request(ctx context.Context, unit kind.Instance) (pending string,
 	}
 	patch := fmt.Appendf(nil, `{"metadata":{"resourceVersion":%q,"annotations":{%s}}}`, unit.GetResourceVersion(), annotations)
 	stored, err := client.For(u.client, kind.Untyped(u.kind)).Patch(ctx, unit.GetNamespace(), unit.GetName(), types.MergePatchType, patch)
+	if u.sparesBusy != nil && !apierrors.IsConflict(err) && unit.GetAnnotations()[agentapi.ProposedRestartAnnotation] != u.run {
+		u.proposed = true
+	}
 	if u.requested = err == nil; u.requested {
 		u.deferred = u.sparesBusy != nil && stored.GetAnnotations()[agentapi.RestartAnnotation] != u.run
 		u.handedOver = u.deferred

@@ -73,6 +73,9 @@ func keptInRestart(set *set, desired int32) int32 {
 	return max(desired-unavailable, minAvailable(set.Spec.MinAvailable, desired, set.Spec.PerAgent))
 }
 
+// ErrSparesNone means that a set's budget allows no restart even while all its units are available.
+var ErrSparesNone = errors.New("its maxUnavailable or minAvailable lets none restart in place")
+
 // AwaitedForRestart returns what a unit's set has to wait for before it can spare the unit, or "". It takes no lock, so it only predicts.
 func (s *Sets) AwaitedForRestart(ctx context.Context, c client.Client, unit kind.Instance) (string, error) {
 	snap, err := s.survey(ctx, c, unit)
@@ -86,8 +89,7 @@ func (s *Sets) AwaitedForRestart(ctx context.Context, c client.Client, unit kind
 	case !serves || others >= least:
 		return "", nil
 	case least >= desired:
-		return "", errors.New("a rollout would delete its units' data, and its maxUnavailable or minAvailable lets none restart " +
-			"in place: change those, or restart the units by name")
+		return "", ErrSparesNone
 	default:
 		return fmt.Sprintf("%d units other than %s to be available, not %d", least, unit.GetName(), others), nil
 	}
