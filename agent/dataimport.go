@@ -10,10 +10,8 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
-	"slices"
 	"strings"
 
-	"go.uber.org/zap"
 	"k8s.io/apimachinery/pkg/types"
 
 	"github.com/keelson-dev/keelson/internal/agentapi"
@@ -119,26 +117,4 @@ func (d *dataStore) removeStaged() error {
 		}
 	}
 	return err
-}
-
-// importCopies makes unowned data of the directories that were copied from other machines. The caller has called lockNames.
-func (d *dataStore) importCopies(ctx context.Context, copies []agentapi.DataDirectory) error {
-	var renamed []agentapi.DataDirectory
-	for _, from := range copies {
-		if d.hasWorker(from) || d.holdOn(from.Name()) != nil {
-			continue
-		}
-		to := unownedLike(from.Owner)
-		if err := d.rename(from, to); err != nil {
-			return err
-		}
-		d.agent.cfg.Logger.Info("found a copy of lasting data", zap.String("of", from.Name()), zap.String("id", to.Name()))
-		renamed = append(renamed, to)
-	}
-	for batch := range slices.Chunk(renamed, agentapi.MaxDataBatch) {
-		if _, err := d.call(ctx, agentapi.DataRequest{Found: batch}); err != nil {
-			return err
-		}
-	}
-	return nil
 }

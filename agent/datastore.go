@@ -83,7 +83,6 @@ func (d *dataStore) report(ctx context.Context, ack *agentapi.Acknowledgment) er
 	defer d.lockNames()()
 	found, err := d.scan()
 	var names []string
-	var copies []agentapi.DataDirectory
 	if ack.Restored != 0 && len(found) < agentapi.MaxReportedData {
 		names = make([]string, len(found))
 		for i, dir := range found {
@@ -96,13 +95,8 @@ func (d *dataStore) report(ctx context.Context, ack *agentapi.Acknowledgment) er
 		if more = n < len(found); !more {
 			request.Complete, request.Names = true, names
 		}
-		var response agentapi.DataResponse
-		response, err = d.call(ctx, request)
-		copies = append(copies, response.Copies...)
+		_, err = d.call(ctx, request)
 		found = found[n:]
-	}
-	if err == nil {
-		err = d.importCopies(ctx, copies)
 	}
 	if err == nil {
 		d.reported.Store(ack)

@@ -14,6 +14,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
 
@@ -138,7 +139,7 @@ func TestExportedDataIsAdoptedOnAnotherMachine(t *testing.T) {
 	require.Equal(t, "b", s.status("db").Agent)
 }
 
-func TestACopyByHandIsAdopted(t *testing.T) {
+func TestAnAgentRemovesOnlyInterruptedImports(t *testing.T) {
 	t.Parallel()
 	s := newArchiveSite(t)
 	id := s.startUnit()
@@ -146,13 +147,9 @@ func TestACopyByHandIsAdopted(t *testing.T) {
 	interrupted := filepath.Join(s.dirs["b"], "data", "importing.EARLIER."+id)
 	require.NoError(t, os.MkdirAll(filepath.Join(interrupted, "files"), 0o700))
 	s.startAgent("b")
-	s.until("data list", "Unowned")
-	require.NoDirExists(t, interrupted)
-	list := s.do("data list")
-	require.Regexp(t, id+" +a +tasks default/db +Owned", list)
-	s.data("", "adopt %s --yes", regexp.MustCompile(`(\S+) +b +tasks default/db +Unowned`).FindStringSubmatch(list)[1]).succeeds(t)
-	s.until("logs db", `start 2 reads "hello"`)
-	require.Equal(t, "b", s.status("db").Agent)
+	require.EventuallyWithT(t, func(t *assert.CollectT) { assert.NoDirExists(t, interrupted) }, time.Minute, 10*time.Millisecond)
+	require.Regexp(t, id+" +a +tasks default/db +Owned", s.do("data list"))
+	require.DirExists(t, filepath.Join(s.dirs["b"], "data", id), "it may be the other machine's own, on a shared disk")
 }
 
 func TestAFailedImportLeavesNothing(t *testing.T) {

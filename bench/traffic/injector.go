@@ -45,7 +45,7 @@ type Injection struct {
 }
 
 // Inject applies an Injection in an agent.
-func (c *Child) Inject(i Injection, _ *none) error {
+func (c *Child) Inject(i Injection, _ *none) error { //nolint:unparam // net/rpc requires the error
 	c.injector.faults.Store(i.Unit, i.Fault)
 	return nil
 }

@@ -115,10 +115,6 @@ type DataResponse struct {
 	// Transfer means that the absent directory still has an earlier name. The agent renames it, and opens it again.
 	Transfer *DataTransfer `json:"transfer,omitempty"`
 
-	// Copies has the found directories that are recorded on another machine, so they were copied by hand. The agent gives them new names,
-	// and reports those.
-	Copies []DataDirectory `json:"copies,omitempty"`
-
 	// Remove has the only orders on which an agent removes lasting data.
 	Remove []DataDirectory `json:"remove,omitempty"`
 }

@@ -56,7 +56,7 @@ func (p *Records) Serve(ctx context.Context, call kind.Call) (io.ReadCloser, err
 	case request.Open != nil:
 		response, err = r.open(ctx, &request)
 	case len(request.Found) > 0 || request.Complete:
-		err = r.found(ctx, &request, &response)
+		err = r.found(ctx, &request)
 	case len(request.Removed) > 0:
 		err = r.removed(ctx, request.Removed)
 	case len(request.Empty) > 0:
@@ -184,7 +184,7 @@ func (r *dataReporter) userOf(ctx context.Context, dir agentapi.DataDirectory) (
 }
 
 // found records the directories that a machine has. A report makes one current only after a restore, which may have lost its record.
-func (r *dataReporter) found(ctx context.Context, request *agentapi.DataRequest, response *agentapi.DataResponse) error {
+func (r *dataReporter) found(ctx context.Context, request *agentapi.DataRequest) error {
 	e, err := r.readDataEpoch(ctx)
 	if err != nil {
 		return err
@@ -196,8 +196,8 @@ func (r *dataReporter) found(ctx context.Context, request *agentapi.DataRequest,
 		limit = maxGeneration
 	}
 	renamed := r.newNames(r.dataByAgent())
-	for _, name := range request.Found {
-		dir := cmp.Or(renamed[name], name)
+	for _, dir := range request.Found {
+		dir = cmp.Or(renamed[dir], dir)
 		if !dir.Valid() || r.keepers[dir.Owner.Resource] == nil || dir.Generation > limit {
 			continue
 		}
@@ -210,9 +210,6 @@ func (r *dataReporter) found(ctx context.Context, request *agentapi.DataRequest,
 		adopts := awaited && e.precedes(dir.Generation) && !displacesLater
 		if known := record.Find(dir.Generation); known != nil {
 			err = r.confirm(ctx, known)
-			if known.Machine != "" && known.Machine != r.machine {
-				response.Copies = append(response.Copies, name)
-			}
 		} else if room > 0 || adopts && dir.Owner.Member && room > -agentapi.MaxReportedData {
 			room--
 			record.Put(agentapi.DataCopy{Generation: dir.Generation, Agent: r.id.Name, Machine: r.machine, Stray: !adopts})
