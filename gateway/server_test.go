@@ -122,7 +122,7 @@ func TestAServerCutsOffNoLongPollOrUpload(t *testing.T) {
 						time.Sleep(3 * time.Minute)
 					}
 				}()
-				response, err := server.Post(test.scheme+"://web:8000/?3m", "text/plain", body) //nolint:bodyclose // summarize does
+				response, err := server.Post(test.scheme+"://web:8000/?3m", "text/plain", body)
 				require.Equal(t, "200 done..", summarize(response, err))
 				require.Equal(t, test.proto, response.Proto)
 
@@ -203,7 +203,7 @@ func TestARouteWithoutPermissionGets500(t *testing.T) {
 		core, logs := observer.New(zap.WarnLevel)
 		cfg := gateway.ServerConfig{Address: ":80", Config: gateway.Config{Logger: zap.New(core)}}
 		server := runServer(t, s.ControlPlane().ClientFor(authn.User{Name: "gateway"}), gateway.Define(apps, routeToWeb), cfg)
-		response, err := server.Get("http://web/") //nolint:bodyclose // summarize does
+		response, err := server.Get("http://web/")
 		require.Equal(t, "500 the gateway is misconfigured: see its log", summarize(response, err))
 		require.Empty(t, response.Header.Get("Retry-After"))
 		require.Regexp(t, "forbidden.* Reads .* app.Role", logs.All()[0].ContextMap()["error"])

@@ -63,7 +63,7 @@ func openStream(ctx context.Context, over windowClient, host, key string, header
 	context.AfterFunc(lifetime, func() { _ = far.Close() }) // the transport does not see a cancellation while it reads
 	target := &url.URL{Scheme: "http", Host: host, Path: "/" + key}
 	req := &http.Request{Method: http.MethodPost, URL: target, Header: header, Body: requestBody{far}}
-	resp, err := over.RoundTrip(req.WithContext(lifetime))
+	resp, err := over.RoundTrip(req.WithContext(lifetime)) //nolint:bodyclose // CloseOnCancel does
 	if err == nil && resp.StatusCode == http.StatusTooManyRequests {
 		message, _ := io.ReadAll(io.LimitReader(resp.Body, 4<<10)) // the status is enough
 		_ = resp.Body.Close()

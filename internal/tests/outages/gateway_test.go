@@ -47,8 +47,8 @@ func (s *scene) gatewayStates() map[string]string {
 	return states
 }
 
-func (s *scene) recordVersion(name string) string {
-	lease, err := client.For(s.client(), kind.Lease).Get(s.t.Context(), "kube-system", "gateway."+name)
+func (s *scene) edgeRecordVersion() string {
+	lease, err := client.For(s.client(), kind.Lease).Get(s.t.Context(), "kube-system", "gateway.edge")
 	s.must(err)
 	return lease.ResourceVersion
 }
@@ -72,11 +72,11 @@ func TestAGatewayRenewsAndLeavesInOrder(t *testing.T) {
 		s.startSingle(shortLifetime)
 		cfg := s.gatewayConfig("edge")
 		g := s.runGateway(cfg)
-		version := s.recordVersion("edge")
+		version := s.edgeRecordVersion()
 		time.Sleep(2 * shortLifetime)
 		require.NoError(t, readMembers(t.Context(), g))
 		require.Equal(t, map[string]string{"edge": "Running"}, s.gatewayStates())
-		require.Equal(t, version, s.recordVersion("edge"), "a report writes nothing")
+		require.Equal(t, version, s.edgeRecordVersion(), "a report writes nothing")
 		_, err := gateway.Join(t.Context(), cfg)
 		require.ErrorContains(t, err, "in use by a running gateway")
 
@@ -212,7 +212,7 @@ func TestAGatewayIsNotLostWithAMember(t *testing.T) {
 	inScene(t, func(s *scene) {
 		leader, others := s.startSite(platformConfig())
 		s.runGateway(s.gatewayConfig("edge"))
-		version := s.recordVersion("edge")
+		version := s.edgeRecordVersion()
 		for _, fault := range []func(){
 			func() { s.site.Freeze(others[0].Name) },
 			func() { s.site.Isolate(others[1].Name) },
@@ -223,7 +223,7 @@ func TestAGatewayIsNotLostWithAMember(t *testing.T) {
 			time.Sleep(2 * gatewayapi.Timeout)
 			s.heal()
 			time.Sleep(2 * gatewayapi.Timeout)
-			require.Equal(s.t, version, s.recordVersion("edge"))
+			require.Equal(s.t, version, s.edgeRecordVersion())
 		}
 	})
 }

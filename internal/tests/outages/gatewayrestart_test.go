@@ -26,11 +26,11 @@ func TestAGatewayLeavesAMemberThatCannotPassItsReportsOn(t *testing.T) {
 		leader, others := s.startSite(platformConfig())
 		s.moveRaftLeader(others[1])
 		s.runGateway(s.gatewayConfig("edge"))
-		version := s.recordVersion("edge")
+		version := s.edgeRecordVersion()
 		s.site.Silence(func(a, b string) bool { return a == leader.Name && b == others[0].Name })
 		time.Sleep(2 * gatewayapi.Timeout)
 		s.heal()
-		require.Equal(s.t, version, s.recordVersion("edge"))
+		require.Equal(s.t, version, s.edgeRecordVersion())
 	})
 }
 
