@@ -53,7 +53,11 @@ func testWatch(t *testing.T, _ *member.Cluster, client *clientv3.Client) {
 	require.Equal(t, "DELETE w/a= was 2, PUT w/b=3", next(t, all))
 	require.Equal(t, "DELETE w/a=", next(t, deletes))
 	history := client.Watch(ctx, "w/a", clientv3.WithRev(put.Header.Revision))
-	require.Equal(t, "PUT w/a=1, PUT w/a=2, DELETE w/a=", next(t, history))
+	replayed := next(t, history)
+	for !strings.Contains(replayed, "DELETE") { // only a transaction is guaranteed to come in one response
+		replayed += ", " + next(t, history)
+	}
+	require.Equal(t, "PUT w/a=1, PUT w/a=2, DELETE w/a=", replayed)
 	future := client.Watch(ctx, "w/f", clientv3.WithRev(put.Header.Revision+4))
 	_, err = client.Put(ctx, "w/f", "early")
 	require.NoError(t, err)
