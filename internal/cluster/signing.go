@@ -4,15 +4,12 @@ import (
 	"context"
 	"crypto/x509"
 	"fmt"
-	"net"
 	"slices"
 	"strings"
 	"time"
 
-	"go.uber.org/zap"
 	certificatesv1 "k8s.io/api/certificates/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
-	"k8s.io/apimachinery/pkg/util/validation"
 
 	"github.com/keelson-dev/keelson/apiserver/authn"
 	"github.com/keelson-dev/keelson/apiserver/client"
@@ -25,12 +22,6 @@ import (
 )
 
 const (
-	// servingNameLabel on a Node, which its kubelet cannot set, vouches that the node's name is no other server's.
-	servingNameLabel = "node-restriction.kubernetes.io/serving-name"
-	// servingAddressLabel likewise vouches for the IP address in its value, with dashes for colons. The addresses in a Node's status
-	// cannot be trusted, since its kubelet reports them.
-	servingAddressLabel = "node-restriction.kubernetes.io/serving-address"
-
 	// A token's request for the name of a Ready node waits this long: the machine may have lost its certificate, and then its
 	// Node is about to become not ready. The same holds for a running gateway.
 	takeoverWait  = 2 * time.Minute
@@ -72,6 +63,11 @@ func (c *Core) restrictSigning(ctx context.Context, req *certificatesv1.Certific
 	if newer, err := c.tokenIsNewer(ctx, requester.Name, cr.RevokedAt(subject)); err != nil || !newer {
 		return subject + " was revoked: joining again takes a token that was created after that", 0, err
 	}
+	if spec.SignerName == certificatesv1.KubeAPIServerClientKubeletSignerName {
+		if denial, err := c.guardControlPlaneAddress(ctx, node); denial != "" || err != nil {
+			return denial, 0, err
+		}
+	}
 	denial, err = c.nameInUse(ctx, spec.SignerName, subject)
 	if denial != "" && time.Since(req.CreationTimestamp.Time) < takeoverWait {
 		return "", takeoverCheck, nil
@@ -106,51 +102,4 @@ func (c *Core) tokenIsNewer(ctx context.Context, user string, revision int64) (b
 	}
 	token, _, err := c.Store.Get(ctx, []byte("/registry/secrets/"+metav1.NamespaceSystem+"/bootstrap-token-"+id))
 	return token.CreateRevision > revision, err // an edit does not make it new
-}
-
-// ownAddresses returns the IP addresses that an administrator has allowed in a node's serving certificate.
-func (c *Core) ownAddresses(ctx context.Context, name string) ([]net.IP, error) {
-	if len(validation.IsDNS1123Subdomain(name)) > 0 {
-		return nil, nil
-	}
-	node, err := client.For(c.As("apiserver"), kind.Node).Get(ctx, "", name)
-	if err != nil {
-		return nil, client.IgnoreNotFound(err)
-	}
-	value, found := node.Labels[servingAddressLabel]
-	if !found {
-		return nil, nil
-	}
-	ip := net.ParseIP(strings.ReplaceAll(value, "-", ":"))
-	if ip == nil {
-		c.log.Warn("a node's certificate has no address, because its label is not an IP address such as 10.0.0.5 or fd00--5",
-			zap.String("node", name), zap.String(servingAddressLabel, value))
-		return nil, nil
-	}
-	return []net.IP{ip}, nil
-}
-
-// ownsName reports whether a node's name may be in its serving certificate. A token's holder chooses that name, and pods
-// trust the CA, so it must not be another server's. The control plane verifies kubelets by their subject; only scrapers need
-// the name.
-func (c *Core) ownsName(ctx context.Context, name string) (bool, error) {
-	if len(validation.IsDNS1123Subdomain(name)) > 0 { // no Node has it, but TLS may match it with another name
-		return false, nil
-	}
-	self := c.As("apiserver")
-	node, err := client.For(self, kind.Node).Get(ctx, "", name)
-	if client.IgnoreNotFound(err) != nil {
-		return false, err
-	}
-	switch labels := strings.Split(name, "."); {
-	case err == nil && node.Labels[servingNameLabel] == "true":
-		return true, nil
-	case len(labels) > 1: // a node that an earlier release gave its name keeps it, unless cluster DNS may have that name
-		return err == nil && node.CreationTimestamp.Time.Before(c.Credentials.NamesRestrictedSince()) &&
-			!slices.Contains(labels[1:], "svc") && !slices.Contains(labels[1:], "pod"), nil
-	case !c.Serves("services"):
-		return true, nil
-	}
-	services, err := self.Do(ctx, &client.Request{Verb: client.List, Kind: kind.Service.Kind(), List: metav1.ListOptions{FieldSelector: "metadata.name=" + name}})
-	return err == nil && len(services.Items) == 0, err
 }

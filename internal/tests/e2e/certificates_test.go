@@ -371,6 +371,11 @@ func TestNodeNamesThatMayBeOtherServers(t *testing.T) {
 	})
 }
 
+func (s *site) labelAddress(node, value string) {
+	applyManifest(s.t, s.Cluster, fmt.Sprintf(
+		"{apiVersion: v1, kind: Node, metadata: {name: %s, labels: {node-restriction.kubernetes.io/serving-address: %q}}}", node, value))
+}
+
 func TestNodeCertificateHasOnlyTheAddressOfItsLabel(t *testing.T) {
 	inSite(t, 0, func(t *testing.T, s *site) {
 		token, _ := s.tokens()
@@ -380,19 +385,38 @@ func TestNodeCertificateHasOnlyTheAddressOfItsLabel(t *testing.T) {
 			require.NoError(t, node.Close())
 			return fmt.Sprint(firstCertificate(t, fileText(t, s.nodeDir, "nodes/"+name+"/pki/server.pem")).IPAddresses)
 		}
-		label := func(name, value string) {
-			applyManifest(t, s.Cluster, fmt.Sprintf(
-				"{apiVersion: v1, kind: Node, metadata: {name: %s, labels: {node-restriction.kubernetes.io/serving-address: %q}}}", name, value))
-		}
-		label("six", "fd00--5")
+		s.labelAddress("six", "fd00--5")
 		require.Equal(t, "[fd00::5]", addresses("six"))
-		label("wrong", "true")
+		s.labelAddress("wrong", "true")
 		require.Equal(t, "[]", addresses("wrong"))
 
 		require.Equal(t, "[]", addresses("late"))
-		label("late", "192.0.2.9")
+		s.labelAddress("late", "192.0.2.9")
 		require.NoError(t, os.Remove(filepath.Join(s.nodeDir, "nodes/late/pki/server.pem")))
 		require.Equal(t, "[192.0.2.9]", addresses("late"))
+	})
+}
+
+func TestTokenCannotTakeAControlPlanesAddress(t *testing.T) {
+	inSite(t, 0, func(t *testing.T, s *site) {
+		token, _ := s.tokens()
+		for name, address := range map[string]string{"api": "192.0.2.1", "mapped": "0--ffff-c000-201", "service": "10.96.0.1"} {
+			s.labelAddress(name, address)
+			_, err := keelson.Join(t.Context(), s.nodeConfig(name, token))
+			require.ErrorContains(t, err, "an address of a control plane or a Service: remove the label", name)
+		}
+
+		// A node that has joined before can share the control plane's machine.
+		join := func() {
+			node, err := keelson.Join(t.Context(), s.nodeConfig("local", token))
+			require.NoError(t, err)
+			require.NoError(t, node.Close())
+		}
+		join()
+		s.labelAddress("local", "192.0.2.1")
+		require.NoError(t, os.Remove(filepath.Join(s.nodeDir, "nodes/local/pki/server.pem")))
+		join()
+		require.Equal(t, "[192.0.2.1]", fmt.Sprint(firstCertificate(t, fileText(t, s.nodeDir, "nodes/local/pki/server.pem")).IPAddresses))
 	})
 }
 
