@@ -17,6 +17,7 @@ test:
 # Lint, of the code that is new since the first release. Needs golangci-lint 2 and shellcheck.
 lint:
 	.ci/shellcheck
+	go run ./.ci/conditions
 	for module in $(MODULES); do (cd $$module && golangci-lint run --new-from-rev=35b1a8a --timeout 30m ./...) || exit; done
 
 # Rewrite .ci/exported-names.
