@@ -99,7 +99,7 @@ func (c *Cluster) schedulesPods() bool {
 
 // selectScheduler turns the scheduler on, if it has something to schedule.
 func (c *Cluster) selectScheduler() error {
-	if w := c.cfg.Scheduler.Workload; c.cfg.Without&Scheduler != 0 || w.Units == nil && w.Targets == nil && !c.core.Serves("pods") {
+	if w := c.cfg.Scheduler.Workload; c.cfg.Without&Scheduler != 0 || (w.Units == nil && w.Targets == nil && !c.core.Serves("pods")) {
 		return nil
 	}
 	return c.core.SelectScheduler(c.schedulerPlugins)

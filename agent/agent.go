@@ -225,7 +225,7 @@ func (a *Agent) Run(ctx context.Context) error {
 	if why := stop.abandoned.Load(); stop.err == nil && why != nil { // a report could give its unit to another agent at once
 		stop.err = *why
 	}
-	if stop.err != nil || !h.registered && !stop.is(leaving) {
+	if stop.err != nil || (!h.registered && !stop.is(leaving)) {
 		return errors.Join(stop.err, g.Stop())
 	}
 	if stop.err = h.reportStop(ctx); stop.err != nil {

@@ -249,7 +249,7 @@ func (b *binding) retry(ctx context.Context, again func(error) bool, request fun
 		one, cancel := context.WithTimeout(ctx, writeTimeout)
 		err := request(one)
 		cancel()
-		if errors.Is(err, errVanished) || apierrors.IsForbidden(err) && b.isUnbound(ctx) {
+		if errors.Is(err, errVanished) || (apierrors.IsForbidden(err) && b.isUnbound(ctx)) {
 			if err = b.awaitBinding(ctx); err != nil {
 				return err
 			}

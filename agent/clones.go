@@ -138,7 +138,7 @@ func (a *Agent) loadMachineID() string {
 	path := filepath.Join(a.cfg.DataDir, machineFile)
 	data, err := os.ReadFile(path)
 	id := strings.TrimSpace(string(data))
-	if errors.Is(err, fs.ErrNotExist) || err == nil && id == "" {
+	if errors.Is(err, fs.ErrNotExist) || (err == nil && id == "") {
 		id = rand.Text()
 		err = files.ReplacePath(path, []byte(id+"\n"), 0o600)
 	}

@@ -26,7 +26,7 @@ func FuzzExecInput(f *testing.F) {
 		want, complete := "", false
 		for r := bytes.NewReader(stream); !complete; {
 			channel, data, err := duplex.ReadFrame(r)
-			if err != nil || channel == duplex.Resize && json.Unmarshal(data, &client.TerminalSize{}) != nil {
+			if err != nil || (channel == duplex.Resize && json.Unmarshal(data, &client.TerminalSize{}) != nil) {
 				break
 			}
 			if channel == duplex.Stdin {

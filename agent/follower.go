@@ -106,7 +106,7 @@ func (f follower) restartObstacle(a *attempt, unit kind.Instance, since time.Tim
 	defer cancel()
 	_, err := unitsOf(f.binding).UpdateStatus(ctx, unit, client.DryRun())
 	invalid := apierrors.IsInvalid(err) || apierrors.IsBadRequest(err) // by the application's own validation
-	if awaitsData(err) || err != nil && !invalid && !late {
+	if awaitsData(err) || (err != nil && !invalid && !late) {
 		return err
 	}
 	return nil

@@ -49,7 +49,7 @@ func (r generationReporter) followed(a *attempt, unit kind.Instance) int64 {
 		r.status(started).Policy.Restart = Always
 	}
 	aware := a.runner.restarts != nil || a.readsChanges.Load()
-	if r.kind.SameSpec(started, unit) || aware && !r.replaces(started, unit) {
+	if r.kind.SameSpec(started, unit) || (aware && !r.replaces(started, unit)) {
 		return unit.GetGeneration()
 	}
 	return 0

@@ -152,8 +152,8 @@ func (h *heartbeat) send(ctx context.Context) error {
 	state := h.state()
 	changed := state.Reason != h.reported.Reason || state.Problem != h.reported.Problem
 	// Retries must not add to an overload.
-	fallBack := err != nil && (!unreachable(err) || apierrors.IsInternalError(err) && time.Since(h.written) >= h.interval)
-	if !first && (changed || fallBack || ack.RenewLease || err == nil && h.awaited != nil) {
+	fallBack := err != nil && (!unreachable(err) || (apierrors.IsInternalError(err) && time.Since(h.written) >= h.interval))
+	if !first && (changed || fallBack || ack.RenewLease || (err == nil && h.awaited != nil)) {
 		leaseErr = h.renewLease(ctx)
 	}
 	if err == nil || !unreachable(err) {

@@ -182,7 +182,7 @@ func (w *worker) oversee(a *attempt) outcome {
 	case err != nil:
 		return returned(err)
 	}
-	a.ready.Store(a.readyAtStart(&probes) || a.adopted && a.record.Load().Ready)
+	a.ready.Store(a.readyAtStart(&probes) || (a.adopted && a.record.Load().Ready))
 	a.noteReady(a.ready.Load())
 	if w.policy.OnLost == Exclusive && !a.adopted && w.link.session.Load().remaining(w.status(a.unit).Session) <= 0 {
 		return interrupted(errSessionExpired)

@@ -44,7 +44,7 @@ func (l *link) client() client.Client { return l.identity.Client }
 
 // disconnected is like unreachable, and also holds while the agent waits for a new certificate.
 func (l *link) disconnected(err error) bool {
-	return unreachable(err) || apierrors.IsUnauthorized(err) && !l.identity.Rejected(context.Background())
+	return unreachable(err) || (apierrors.IsUnauthorized(err) && !l.identity.Rejected(context.Background()))
 }
 
 // confirmLease waits for a renewal of the Lease that begins after the call. In a clone that fails, which cancels the units' contexts.

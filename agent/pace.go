@@ -54,7 +54,7 @@ func newPacer(identity *nodebootstrap.Identity) *pacer {
 // follow takes the timeout of an acknowledgment. It reports whether the heartbeats must move to a new connection, with other pings.
 func (p *pacer) follow(timeout time.Duration) (reconnect bool) {
 	was, now := p.identity.Pace(), agentapi.Pace(timeout)
-	if now == was || !now.Slow() && !was.Slow() || now > was && time.Since(p.changed) < steadyPace {
+	if now == was || (!now.Slow() && !was.Slow()) || (now > was && time.Since(p.changed) < steadyPace) {
 		return false
 	}
 	ping := p.identity.PingAfter()

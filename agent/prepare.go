@@ -48,7 +48,7 @@ func (p *preparation) isPrepared(unit kind.Instance) bool {
 		return false
 	}
 	prepared := p.version()
-	return p.env.runner.prepare == nil || prepared != nil && p.kind.SameSpec(prepared, unit)
+	return p.env.runner.prepare == nil || (prepared != nil && p.kind.SameSpec(prepared, unit))
 }
 
 // load finds the version of a Stay unit that an earlier process has prepared.
@@ -74,7 +74,7 @@ func (p *preparation) save() {
 func (p *preparation) chooseVersion(s *start) error {
 	switch prepared, unit := p.version(), p.unit(); {
 	case prepared == nil || p.status(unit).StartedAt == nil || p.kind.SameSpec(prepared, unit):
-	case !s.first && (s.previous == nil || s.previous.Restart == "" || s.previous.Restart == containerLost && !p.saved.stays()):
+	case !s.first && (s.previous == nil || s.previous.Restart == "" || (s.previous.Restart == containerLost && !p.saved.stays())):
 	case p.mustRestart(prepared, unit): // so it runs until the latest is prepared too
 		s.version = prepared
 	default: // nothing would replace it, so it starts only without a control plane
@@ -98,7 +98,7 @@ func (p *preparation) replaces(started, unit kind.Instance) (restart bool) {
 	if undecodable.Is(started) || undecodable.Is(unit) {
 		return false
 	}
-	if p.env.runner.restarts == nil && p.policy.Restart != Always || p.kind.SameSpec(unit, started) {
+	if (p.env.runner.restarts == nil && p.policy.Restart != Always) || p.kind.SameSpec(unit, started) {
 		return false
 	}
 	if p.env.runner.restarts == nil {

@@ -54,7 +54,7 @@ func (h *heartbeat) writeLease(ctx context.Context, lease *coordinationv1.Lease,
 	if lease.ResourceVersion == "" {
 		write, request = leases.Create, leases.CreateRequest(lease)
 	}
-	if h.registered && !h.overwritten || !h.cfg.Kind.Status {
+	if (h.registered && !h.overwritten) || !h.cfg.Kind.Status {
 		return write(ctx, lease)
 	}
 	status, err := h.prepareStatus(ctx, stored)

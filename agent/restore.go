@@ -109,7 +109,7 @@ func (b *binding) reportHeldBack(v agentapi.StartVerdict, previous *outcome) {
 		reason = unitstate.ReasonStandIn
 	}
 	s := b.status(b.unit())
-	published := len(v.Addresses) == 0 || s.Keelson != nil && maps.Equal(s.Keelson.Addresses, v.Addresses)
+	published := len(v.Addresses) == 0 || (s.Keelson != nil && maps.Equal(s.Keelson.Addresses, v.Addresses))
 	if s.is(unitstate.Bound) && s.Reason == reason && s.Message == message && published {
 		return
 	}

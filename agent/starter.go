@@ -44,7 +44,7 @@ func (r *starter) begin(s *start) error {
 // stale copy would make claim take the previous start for its own.
 func (r *starter) claimStart(a *attempt, first, restart bool, known *UnitStatus) (kind.Instance, error) {
 	claim := r.claim(a, false)
-	stays := r.saved.stays() && (restart || known.StartedAt != nil && !a.data.mayBeOutdated())
+	stays := r.saved.stays() && (restart || (known.StartedAt != nil && !a.data.mayBeOutdated()))
 	serves := r.policy.OnLost != Exclusive && r.policy.Restart == Always && restart
 	if r.policy.MaxStarts == 0 && (stays || serves) {
 		ctx, cancel := context.WithTimeout(r.wanted, minPatience)

@@ -17,7 +17,7 @@ const maxPlainKey = (1024 - len(`""`)) / len(`\u0000`)
 // plainJSON decodes a JSON object that a YAML parser and the patch libraries read in the same way. It returns nil for any other
 // document: one with duplicate or long keys, floating-point numbers, nulls within lists, or unusual characters or spacing.
 func plainJSON(data []byte) map[string]any {
-	if slices.ContainsFunc(data, func(c byte) bool { return c > '~' || c < ' ' && c != '\n' }) {
+	if slices.ContainsFunc(data, func(c byte) bool { return c > '~' || (c < ' ' && c != '\n') }) {
 		return nil
 	}
 	for _, unusual := range []string{`\/`, `\ud`, `\uD`, " :", "\n:"} {

@@ -48,7 +48,7 @@ func (c *cutConn) Write(p []byte) (int, error) {
 	if c.first {
 		c.first, c.raft = false, p[0] == 'R'
 	}
-	c.lost = c.lost || c.members.cut != nil && c.members.cut(c.from, c.to, c.raft)
+	c.lost = c.lost || (c.members.cut != nil && c.members.cut(c.from, c.to, c.raft))
 	lost := c.lost
 	c.members.mu.Unlock()
 	if lost {

@@ -55,7 +55,7 @@ func (c *call) usesReserve(old *entry, obj kind.Instance, growth int64) bool {
 	if c.essential(old, obj) {
 		return true
 	}
-	return old != nil && growth <= 0 && (c.kind.Is(kind.Lease.Kind()) && old.charged() <= leaseBytes || releases(old.obj, obj))
+	return old != nil && growth <= 0 && ((c.kind.Is(kind.Lease.Kind()) && old.charged() <= leaseBytes) || releases(old.obj, obj))
 }
 
 // essential reports whether the cluster needs a write to stay alive or to free space. Deleting is the way out, and a deletion takes more
@@ -173,6 +173,6 @@ func releases(old, obj kind.Instance) bool {
 	}
 	return slices.ContainsFunc(old.GetOwnerReferences(), func(had metav1.OwnerReference) bool {
 		stillBlocks, kept := blocking[string(had.UID)]
-		return !kept || blocks(had) && !stillBlocks
+		return !kept || (blocks(had) && !stillBlocks)
 	})
 }

@@ -49,7 +49,7 @@ func (c *cache) unreadAt(key string) *entry {
 
 // noteUnread takes over what a revision has changed in unread. The caller holds mu.
 func (c *cache) noteUnread(puts, gone []*entry) {
-	concerned := func(e *entry) bool { return c.unread[e.key] != nil || e.obj == nil && e.rev != 0 }
+	concerned := func(e *entry) bool { return c.unread[e.key] != nil || (e.obj == nil && e.rev != 0) }
 	if !slices.ContainsFunc(puts, concerned) && !slices.ContainsFunc(gone, concerned) {
 		return
 	}

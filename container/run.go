@@ -288,7 +288,7 @@ func (r *run) diedWithSandbox(ctx context.Context, ended *runtimeapi.ContainerSt
 		return false
 	}
 	pod, err := r.rt.PodSandboxStatus(ctx, r.sandboxID, false)
-	return status.Code(err) == codes.NotFound || err == nil && pod.Status.GetState() != runtimeapi.PodSandboxState_SANDBOX_READY
+	return status.Code(err) == codes.NotFound || (err == nil && pod.Status.GetState() != runtimeapi.PodSandboxState_SANDBOX_READY)
 }
 
 func startError(err error) error {

@@ -134,7 +134,7 @@ func (r *run) writeSecret(s *Secret, v values) error {
 // followSecrets updates the files of Secrets, and restarts the unit for those that ask for it, until ctx is canceled.
 func (r *run) followSecrets(ctx context.Context) {
 	followed := slices.DeleteFunc(slices.Clone(r.Secrets), func(s Secret) bool {
-		return s.Path == "" && !s.Restarts || r.state.Digests[s.key()] == "" // the latter is new in this version of the application
+		return (s.Path == "" && !s.Restarts) || r.state.Digests[s.key()] == "" // the latter is new in this version of the application
 	})
 	if len(followed) == 0 {
 		return

@@ -49,7 +49,7 @@ func (s *Spec) validate() error {
 		check(isVariable(name, value), "the environment variable %q needs a name without =, and UTF-8 without a zero byte", name)
 	}
 	l := s.Limits
-	check(l.MilliCPU == 0 || l.MilliCPU >= minMilliCPU && l.MilliCPU <= maxMilliCPU,
+	check(l.MilliCPU == 0 || (l.MilliCPU >= minMilliCPU && l.MilliCPU <= maxMilliCPU),
 		"the CPU limit is %d thousandths, want %d to %d, or 0 for none", l.MilliCPU, minMilliCPU, maxMilliCPU)
 	check(l.MemoryBytes >= 0 && l.Processes >= 0, "the limits are %d bytes and %d processes, want positive numbers, or 0 for none",
 		l.MemoryBytes, l.Processes)
@@ -90,7 +90,7 @@ func (s *Spec) validate() error {
 		checkPath(m.Path)
 		check(!m.Data || m.HostPath == "", "the mount at %s has both Data and HostPath", m.Path)
 		check(m.Dir == "" || filepath.IsLocal(m.Dir), "the mount of %q leaves the unit's directory", m.Dir)
-		check(m.HostPath == "" || m.Dir == "" && filepath.IsAbs(m.HostPath), "the mount at %s needs Dir or an absolute HostPath", m.Path)
+		check(m.HostPath == "" || (m.Dir == "" && filepath.IsAbs(m.HostPath)), "the mount at %s needs Dir or an absolute HostPath", m.Path)
 	}
 	for _, secret := range s.Secrets {
 		check(secret.Name != "", "a Secret of the container has no name")
@@ -112,7 +112,7 @@ func (p *Probe) validate(name string) error {
 	switch {
 	case len(p.Command) > 0 && (p.Port != 0 || p.Path != ""):
 		return fmt.Errorf("the %s probe has a command and a port or path, want only one check", name)
-	case p.Port < 0 || p.Port > math.MaxUint16 || p.Port == 0 && p.Path != "":
+	case p.Port < 0 || p.Port > math.MaxUint16 || (p.Port == 0 && p.Path != ""):
 		return fmt.Errorf("the %s probe has the port %d, want 1 to 65535", name, p.Port)
 	case p.Path != "" && p.Path[0] != '/':
 		return fmt.Errorf("the %s probe has the path %q, want one that begins with /", name, p.Path)
@@ -136,7 +136,7 @@ func tooLittleMemory(bytes int64) string {
 
 // suspicion returns a suffix for the message of a failed start, whose own text is obscure if runc has run into a limit.
 func (l Limits) suspicion() string {
-	if l.MemoryBytes > 0 && l.MemoryBytes < 6<<20 || l.Processes > 0 && l.Processes < 10 {
+	if (l.MemoryBytes > 0 && l.MemoryBytes < 6<<20) || (l.Processes > 0 && l.Processes < 10) {
 		return " (a runtime can need limits of 6Mi and 10 processes to start a container)"
 	}
 	return ""
@@ -169,7 +169,7 @@ func (e *engine) check(ctx context.Context, s *Spec, policy agent.Policy) error 
 	}
 	processes := e.runsProcesses()
 	uid, gid, _ := parseUser(s.User)
-	otherUser := uid != nil && uid.Value != int64(os.Geteuid()) || gid != nil && gid.Value != int64(os.Getegid())
+	otherUser := (uid != nil && uid.Value != int64(os.Geteuid())) || (gid != nil && gid.Value != int64(os.Getegid()))
 	stopsWithAgent := e.can.Tethers && !s.Outlives
 	switch {
 	case s.Image == "" && e.can.Images:

@@ -68,7 +68,7 @@ func (v *viewer) history(ctx context.Context, r *resource, path string) (version
 		switch {
 		case item.Object == nil:
 			out.Action = "Deleted"
-		case before == nil && (len(versions) > 0 || len(item.Writers) > 0 && len(history.Items) <= maxVersions):
+		case before == nil && (len(versions) > 0 || (len(item.Writers) > 0 && len(history.Items) <= maxVersions)):
 			out.Action = "Created"
 		case before == nil:
 			out.Action = "Oldest known version"

@@ -217,7 +217,7 @@ func (o *overview) count(l listing) {
 		return
 	}
 	// An application's few kinds are shown even when empty; the many of installed operators are not.
-	if name != membersResource && name != "namespaces" && (c.Total > 0 || name == "pods" || name == "nodes" || l.resource.custom() && len(o.Counts) < 4) {
+	if name != membersResource && name != "namespaces" && (c.Total > 0 || name == "pods" || name == "nodes" || (l.resource.custom() && len(o.Counts) < 4)) {
 		o.Counts = append(o.Counts, c)
 	}
 }

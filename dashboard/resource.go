@@ -51,7 +51,7 @@ func (r *resource) builtin() bool { return !r.custom() }
 // stored reports whether the objects are stored and lasting. Events and Leases are too numerous and change too often for pages that
 // read every kind.
 func (r *resource) stored() bool {
-	return r.watchable && (r.custom() || r.Plural != "events" && r.Plural != "leases") && r.Name() != membersResource
+	return r.watchable && (r.custom() || (r.Plural != "events" && r.Plural != "leases")) && r.Name() != membersResource
 }
 
 func (r *resource) has(subresource string) bool { return slices.Contains(r.subresources, subresource) }

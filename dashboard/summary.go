@@ -144,7 +144,7 @@ func (s *summary) dropRepetitions(problems []problem) {
 	}
 	explained := worstOf(s.Containers).Health.Message != ""
 	s.Why.Attempts = slices.DeleteFunc(s.Why.Attempts, func(a attempt) bool {
-		return a.Controller == "kubelet" && explained || repeats(a.Message)
+		return (a.Controller == "kubelet" && explained) || repeats(a.Message)
 	})
 	for i := range s.Conditions {
 		if c := &s.Conditions[i]; repeats(c.Message) {
@@ -152,7 +152,7 @@ func (s *summary) dropRepetitions(problems []problem) {
 		}
 	}
 	crashed := slices.ContainsFunc(s.Containers, func(c container) bool { return c.Crashed })
-	s.Warnings = slices.DeleteFunc(s.Warnings, func(e event) bool { return e.Reason == "BackOff" && crashed || repeats(e.Message) })
+	s.Warnings = slices.DeleteFunc(s.Warnings, func(e event) bool { return (e.Reason == "BackOff" && crashed) || repeats(e.Message) })
 	if repeats(s.Note) {
 		s.Note = ""
 	}

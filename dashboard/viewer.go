@@ -64,7 +64,7 @@ func (h *handler) viewerAs(r *http.Request, user authn.User) *viewer {
 
 // whoAmI returns the viewer's user name. An anonymous user is unauthorized, whatever the API server allows it.
 func (v *viewer) whoAmI(ctx context.Context) (string, error) {
-	if v.token == "" && !v.trusted || strings.ContainsFunc(v.token, func(c rune) bool { return c < ' ' || c > '~' }) {
+	if (v.token == "" && !v.trusted) || strings.ContainsFunc(v.token, func(c rune) bool { return c < ' ' || c > '~' }) {
 		return "", apierrors.NewUnauthorized("not a bearer token")
 	}
 	ctx, cancel := context.WithTimeout(ctx, probeTimeout)

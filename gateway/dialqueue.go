@@ -30,7 +30,7 @@ func (q *dialQueue) enter(ctx context.Context) bool {
 	if q.active == 0 {
 		q.progress = time.Now()
 	}
-	if q.active < freeDials || len(q.waiting) == 0 && time.Since(q.progress) < stalledAfter {
+	if q.active < freeDials || (len(q.waiting) == 0 && time.Since(q.progress) < stalledAfter) {
 		q.active++
 		q.mu.Unlock()
 		return true

@@ -327,7 +327,7 @@ func (g *Gateway) check(t *Target) error {
 		problem = fmt.Sprintf("its Unit is a %s, not a %s", t.Unit.GetObjectKind().GroupVersionKind().GroupKind(), g.kind.Name)
 	case t.Unit != nil && t.Namespace != "" && t.Namespace != t.Unit.GetNamespace():
 		problem = "its Unit is not in its Namespace"
-	case t.Concurrency < 0 || t.Concurrency > 0 && t.Set == "":
+	case t.Concurrency < 0 || (t.Concurrency > 0 && t.Set == ""):
 		problem = fmt.Sprintf("its Concurrency is %d, want 0, or a positive number with a Set", t.Concurrency)
 	case slices.ContainsFunc(t.Upgrades, isInvalidUpgrade):
 		problem = fmt.Sprintf("its Upgrades are %q, want one protocol in each, such as tcp or SPDY/3.1, and not h2c", t.Upgrades)

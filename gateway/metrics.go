@@ -138,7 +138,7 @@ func (m *metrics) accountLocked(key accountKey, exists bool, now time.Time) *acc
 		a = &account{}
 		m.accounts[accountKey{strings.Clone(key.namespace), strings.Clone(key.set), strings.Clone(key.tenant)}] = a
 	}
-	if a == nil || !exists && now.Sub(a.seenAt) > accountLife {
+	if a == nil || (!exists && now.Sub(a.seenAt) > accountLife) {
 		return m.other
 	}
 	if exists {

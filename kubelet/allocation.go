@@ -77,11 +77,11 @@ func sameResources(a, b *corev1.Pod) bool {
 		return len(x) == len(y) && (len(x) == 0 || equality.Semantic.DeepEqual(x, y))
 	}
 	same := func(x, y *corev1.ResourceRequirements) bool {
-		return x == y || x != nil && y != nil && list(x.Requests, y.Requests) && list(x.Limits, y.Limits)
+		return x == y || (x != nil && y != nil && list(x.Requests, y.Requests) && list(x.Limits, y.Limits))
 	}
 	containers := func(x, y corev1.Container) bool { return same(&x.Resources, &y.Resources) }
-	return a == b || same(a.Spec.Resources, b.Spec.Resources) &&
-		slices.EqualFunc(a.Spec.Containers, b.Spec.Containers, containers) && slices.EqualFunc(a.Spec.InitContainers, b.Spec.InitContainers, containers)
+	return a == b || (same(a.Spec.Resources, b.Spec.Resources) &&
+		slices.EqualFunc(a.Spec.Containers, b.Spec.Containers, containers) && slices.EqualFunc(a.Spec.InitContainers, b.Spec.InitContainers, containers))
 }
 
 // grows reports whether a resize requests more of anything.
@@ -100,7 +100,7 @@ func (k *Kubelet) occupants() (workers []*worker, pods []*corev1.Pod) {
 	for _, w := range k.all() {
 		w.mu.Lock()
 		out := w.gone || w.failed != nil || podstate.Terminal(&w.pod.Status) ||
-			podstate.IsStatic(w.pod) && w.latest != nil && podstate.Terminal(w.latest)
+			(podstate.IsStatic(w.pod) && w.latest != nil && podstate.Terminal(w.latest))
 		w.mu.Unlock()
 		if !out {
 			workers, pods = append(workers, w), append(pods, w.allocation.Load().granted)

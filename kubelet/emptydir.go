@@ -124,7 +124,7 @@ func (v *volumes) inMemory(pod *corev1.Pod, dir string, f *features) error {
 func (v *volumes) groupOf(pod *corev1.Pod, f *features) int {
 	sc := pod.Spec.SecurityContext
 	switch {
-	case sc == nil || sc.FSGroup == nil || os.Geteuid() != 0 && !f.containers: // processes of the agent's user can do what it can
+	case sc == nil || sc.FSGroup == nil || (os.Geteuid() != 0 && !f.containers): // processes of the agent's user can do what it can
 		return -1
 	case os.Geteuid() != 0:
 		v.warn(pod, corev1.EventTypeWarning, "FSGroupIgnored", "Volumes don't belong to group %d: the node agent doesn't run as root", *sc.FSGroup)

@@ -205,7 +205,7 @@ func (k *Kubelet) contentsOf(ctx context.Context, s *shortage) diskContents {
 func (w *worker) occupies() bool {
 	_, seen, _ := w.snapshot()
 	live := slices.ContainsFunc(seen.containers, func(c podstate.Container) bool { return c.Live() })
-	return live || len(seen.containers) > 0 && !w.ending.Load() && !w.rests()
+	return live || (len(seen.containers) > 0 && !w.ending.Load() && !w.rests())
 }
 
 // candidates are the pods whose eviction may help, with what they use of what is short.
@@ -362,7 +362,7 @@ func (w *worker) reclaimed() {
 func (w *worker) release() bool {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	if w.released || w.pod.Status.Phase != corev1.PodSucceeded && w.pod.Status.Phase != corev1.PodFailed {
+	if w.released || (w.pod.Status.Phase != corev1.PodSucceeded && w.pod.Status.Phase != corev1.PodFailed) {
 		return false
 	}
 	w.released = true

@@ -90,7 +90,7 @@ func containerdDriver(config string) string {
 		} `json:"containerd"`
 		SystemdCgroup bool `json:"systemdCgroup"`
 	}
-	if json.Unmarshal([]byte(config), &c) != nil || c.Containerd.DefaultRuntimeName == "" && !c.SystemdCgroup {
+	if json.Unmarshal([]byte(config), &c) != nil || (c.Containerd.DefaultRuntimeName == "" && !c.SystemdCgroup) {
 		return ""
 	}
 	if c.SystemdCgroup || c.Containerd.Runtimes[c.Containerd.DefaultRuntimeName].Options.SystemdCgroup {

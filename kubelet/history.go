@@ -145,7 +145,7 @@ func noteInterruptions(d *podstate.Desired, containers []podstate.Container) {
 
 // remember brings the pod's record up to date. A failed write is repeated after the next observation.
 func (w *worker) remember(d *podstate.Desired) {
-	if d.Gone || d.Over() && !d.Shutdown || d.Pod.DeletionTimestamp != nil {
+	if d.Gone || (d.Over() && !d.Shutdown) || d.Pod.DeletionTimestamp != nil {
 		return // no kubelet will start this pod again
 	}
 	key := recordKey(d.Pod, w.observed.Containers)

@@ -211,7 +211,7 @@ func (k *Kubelet) serveMetrics(w http.ResponseWriter, r *http.Request) {
 			pods++
 			mounted += len(pod.Spec.Volumes) // a sandbox is created when they are all there
 		}
-		if o.Current() != nil || pod.Status.Phase != corev1.PodSucceeded && pod.Status.Phase != corev1.PodFailed {
+		if o.Current() != nil || (pod.Status.Phase != corev1.PodSucceeded && pod.Status.Phase != corev1.PodFailed) {
 			wanted += len(pod.Spec.Volumes)
 		}
 		for i := range seen.containers {

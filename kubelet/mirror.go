@@ -26,7 +26,7 @@ func isMirror(pod *corev1.Pod) bool {
 
 // represents reports whether an object in the API takes the status of a pod that the kubelet runs.
 func represents(object, pod *corev1.Pod) bool {
-	return object.UID == pod.UID || podstate.IsStatic(pod) && object.Annotations[corev1.MirrorPodAnnotationKey] == string(pod.UID)
+	return object.UID == pod.UID || (podstate.IsStatic(pod) && object.Annotations[corev1.MirrorPodAnnotationKey] == string(pod.UID))
 }
 
 // syncMirrors keeps one mirror pod for each static pod, and no other, until ctx ends.

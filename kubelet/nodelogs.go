@@ -33,7 +33,7 @@ type regularFiles struct{ root *os.Root }
 
 // Open implements fs.FS.
 func (f regularFiles) Open(name string) (fs.File, error) {
-	if info, err := f.root.Stat(name); err != nil || !info.IsDir() && !info.Mode().IsRegular() {
+	if info, err := f.root.Stat(name); err != nil || (!info.IsDir() && !info.Mode().IsRegular()) {
 		return nil, fs.ErrNotExist
 	}
 	return f.root.FS().Open(name)

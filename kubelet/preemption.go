@@ -44,7 +44,7 @@ func victimsFor(pod *corev1.Pod, others []*corev1.Pod, allocatable corev1.Resour
 	stay := []*corev1.Pod{pod}
 	var candidates, victims []*corev1.Pod
 	for _, p := range others {
-		if !essential(p) || !podstate.IsStatic(p) && priorityOf(p) < priorityOf(pod) {
+		if !essential(p) || (!podstate.IsStatic(p) && priorityOf(p) < priorityOf(pod)) {
 			candidates = append(candidates, p)
 		} else {
 			stay = append(stay, p)

@@ -15,7 +15,7 @@ import (
 
 // publish computes the status and hands it to the writer if it is new.
 func (w *worker) publish(d *podstate.Desired, now time.Time) {
-	if d.Gone || d.Pod.ResourceVersion == "" && !podstate.IsStatic(d.Pod) {
+	if d.Gone || (d.Pod.ResourceVersion == "" && !podstate.IsStatic(d.Pod)) {
 		return // the API doesn't want to hear about it
 	}
 	previous := w.status

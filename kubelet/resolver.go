@@ -91,7 +91,7 @@ func dnsOf(pod *corev1.Pod, machine *runtimeapi.DNSConfig, cluster []netip.Addr,
 	switch {
 	case policy == corev1.DNSNone:
 		out = &runtimeapi.DNSConfig{}
-	case len(cluster) > 0 && (policy == corev1.DNSClusterFirst && !pod.Spec.HostNetwork || policy == corev1.DNSClusterFirstWithHostNet):
+	case len(cluster) > 0 && ((policy == corev1.DNSClusterFirst && !pod.Spec.HostNetwork) || policy == corev1.DNSClusterFirstWithHostNet):
 		out.Servers = nil
 		for _, a := range cluster {
 			out.Servers = append(out.Servers, a.String())

@@ -117,7 +117,7 @@ func (k *Kubelet) awaitShutdown(ctx context.Context, group []*worker, limit time
 	for {
 		mounted := k.csi.Pods()
 		group = slices.DeleteFunc(group, func(w *worker) bool {
-			return k.worker(w.uid) != w || w.finished() && !slices.Contains(mounted, w.uid)
+			return k.worker(w.uid) != w || (w.finished() && !slices.Contains(mounted, w.uid))
 		})
 		if len(group) == 0 {
 			return

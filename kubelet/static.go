@@ -62,7 +62,7 @@ func (k *Kubelet) syncStaticPods(ctx context.Context, reported []string) []strin
 	for _, w := range k.all() {
 		w.mu.Lock()
 		// After a canceled shutdown it starts again.
-		remove := podstate.IsStatic(w.pod) && !w.gone && (!wanted[w.uid] || !w.shutdownBy.IsZero() && !k.shuttingDown.Load())
+		remove := podstate.IsStatic(w.pod) && !w.gone && (!wanted[w.uid] || (!w.shutdownBy.IsZero() && !k.shuttingDown.Load()))
 		w.mu.Unlock()
 		if remove {
 			w.update(nil, nil)

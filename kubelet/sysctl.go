@@ -80,7 +80,7 @@ func forbiddenSysctl(pod *corev1.Pod, allowed []string, kernel string) *podstate
 		name := sysctlName(s.Name)
 		ns := sysctlNamespace(name)
 		switch {
-		case ns == "" || !safeSysctl(name, kernel) && !allowedSysctl(name, allowed):
+		case ns == "" || (!safeSysctl(name, kernel) && !allowedSysctl(name, allowed)):
 			return &podstate.Failure{Reason: "SysctlForbidden", Message: fmt.Sprintf("forbidden sysctl: %q not allowlisted", name)}
 		case shared[ns]:
 			return &podstate.Failure{
@@ -94,7 +94,7 @@ func forbiddenSysctl(pod *corev1.Pod, allowed []string, kernel string) *podstate
 func allowedSysctl(name string, patterns []string) bool {
 	return slices.ContainsFunc(patterns, func(pattern string) bool {
 		begin, more := strings.CutSuffix(sysctlName(pattern), "*")
-		return begin == name || more && strings.HasPrefix(name, begin)
+		return begin == name || (more && strings.HasPrefix(name, begin))
 	})
 }
 

@@ -36,7 +36,7 @@ func TestOnlyReadinessIsProbedWhileAPodTerminates(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				var draining atomic.Bool
 				n := newNode(t, runtimetest.New(runtimetest.Config{Behave: ignoreTerm, Exec: func(_ context.Context, p runtimetest.Process) ([]byte, []byte, error) {
-					if draining.Load() || p.Command[0] != "ready" && p.Command[0] != "live" {
+					if draining.Load() || (p.Command[0] != "ready" && p.Command[0] != "live") {
 						return nil, nil, errors.New("exit 1")
 					}
 					return nil, nil, nil

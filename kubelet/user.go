@@ -18,7 +18,7 @@ type imageUser struct {
 // userOf asks the runtime about a container's image, if the container's spec leaves open what that decides.
 func (k *Kubelet) userOf(ctx context.Context, pod *corev1.Pod, spec *corev1.Container) (imageUser, error) {
 	sc := securityOf(pod, spec)
-	if sc.RunAsUser != nil || sc.RunAsGroup == nil && !optional(sc.RunAsNonRoot) {
+	if sc.RunAsUser != nil || (sc.RunAsGroup == nil && !optional(sc.RunAsNonRoot)) {
 		return imageUser{}, nil
 	}
 	ctx, cancel := context.WithTimeout(ctx, k.config.queryTimeout())

@@ -70,10 +70,10 @@ func (m *metrics) sliceChanged(before, after *discoveryv1.EndpointSlice) {
 	}
 	text := after.Annotations[corev1.EndpointsLastChangeTriggerTime]
 	at, err := time.Parse(time.RFC3339Nano, text)
-	if err != nil || before != nil && before.Annotations[corev1.EndpointsLastChangeTriggerTime] == text {
+	if err != nil || (before != nil && before.Annotations[corev1.EndpointsLastChangeTriggerTime] == text) {
 		at = time.Now()
 	}
-	if at.Before(m.created) || before == nil && after.CreationTimestamp.Add(time.Second).Before(m.created) {
+	if at.Before(m.created) || (before == nil && after.CreationTimestamp.Add(time.Second).Before(m.created)) {
 		return // it is older than the proxy
 	}
 	m.mu.Lock()

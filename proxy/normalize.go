@@ -63,7 +63,7 @@ func canonicalRules(rules []Rule) []Rule {
 // isCanonical reports whether the addresses of a list ascend, and none is IPv4-mapped. Such a list need not be copied.
 func isCanonical[T any](list []T, addr func(T) netip.AddrPort) bool {
 	for i, item := range list {
-		if a := addr(item); a.Addr().Is4In6() || i > 0 && addr(list[i-1]).Compare(a) >= 0 {
+		if a := addr(item); a.Addr().Is4In6() || (i > 0 && addr(list[i-1]).Compare(a) >= 0) {
 			return false
 		}
 	}
@@ -140,10 +140,10 @@ func (r *Rule) conflicts(o Rule) bool {
 		return false
 	}
 	internal, external := len(r.ClusterIPs) > 0 && len(o.ClusterIPs) > 0, r.hasExternal() && o.hasExternal()
-	return internal && !slices.Equal(r.Internal, o.Internal) ||
-		external && (!slices.Equal(r.External, o.External) || r.ExternalLocal != o.ExternalLocal) ||
-		(internal || external) && r.Affinity != o.Affinity ||
-		len(r.Guarded) > 0 && len(o.Guarded) > 0 && !slices.Equal(r.Sources, o.Sources)
+	return (internal && !slices.Equal(r.Internal, o.Internal)) ||
+		(external && (!slices.Equal(r.External, o.External) || r.ExternalLocal != o.ExternalLocal)) ||
+		((internal || external) && r.Affinity != o.Affinity) ||
+		(len(r.Guarded) > 0 && len(o.Guarded) > 0 && !slices.Equal(r.Sources, o.Sources))
 }
 
 // validate returns a mistake that makes a whole canonical rule unusable.

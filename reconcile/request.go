@@ -40,7 +40,7 @@ const (
 
 // latest merges causes. A resync does not hide the change for which a key is already waiting.
 func latest(old, next Cause) Cause {
-	if next == "" || next == causeResynced && old != "" {
+	if next == "" || (next == causeResynced && old != "") {
 		return old
 	}
 	return next

@@ -102,7 +102,7 @@ func checkParameter(name string, values []string) error {
 			return fmt.Errorf("%q, want path or virtual", value)
 		}
 	case "endpoint":
-		if u, err := url.Parse(value); err != nil || u.Host == "" || u.User != nil || u.Scheme != "http" && u.Scheme != "https" {
+		if u, err := url.Parse(value); err != nil || u.Host == "" || u.User != nil || (u.Scheme != "http" && u.Scheme != "https") {
 			return errors.New("want a URL without credentials, such as https://storage.example.com:9000")
 		}
 	default:

@@ -294,7 +294,7 @@ func (s *Scheduler) appendShape(shape []byte, e *entry, u *Unit, rejectedBy []st
 			shape = appendString(append(shape, 2), g.Unit)
 		}
 		// The flag stays set, or a backlog would move between two cohorts, unit by unit, whenever the reason changes.
-		e.byPeers = e.byPeers || rejected && (g.ScoreOnly || g.Siblings || g.Peers != nil)
+		e.byPeers = e.byPeers || (rejected && (g.ScoreOnly || g.Siblings || g.Peers != nil))
 	}
 	if len(s.profile(u).holders) > 0 {
 		shape = appendString(shape, u.key.Namespace)

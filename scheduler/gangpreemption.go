@@ -151,7 +151,7 @@ func (p *gangPlanner) plan(ctx context.Context, in *domain, given []*victim) *pr
 		if plan.rooms[i] = p.roomFor(ctx, m, in); plan.rooms[i] != "" {
 			fit++
 		}
-		if fit+len(p.members)-i-1 < p.need || p.onlyNeeded && fit == p.need {
+		if fit+len(p.members)-i-1 < p.need || (p.onlyNeeded && fit == p.need) {
 			break
 		}
 	}
@@ -220,7 +220,7 @@ func (p *gangPlanner) preempt(ctx context.Context, m *gangUnit) string {
 	if n.Refused != "" {
 		room = p.s.cache.claimOf(m.u.key) // others are leaving for it already
 	}
-	p.current.fixed = p.current.fixed || room != "" && len(chosen.Units) == 0
+	p.current.fixed = p.current.fixed || (room != "" && len(chosen.Units) == 0)
 	p.current.harm.Violations += chosen.Violations
 	for _, u := range chosen.Units {
 		if !p.leaving[u.key] {

@@ -30,7 +30,7 @@ func (s *Scheduler) inform(plugins []Plugin) error {
 	pods := slices.ContainsFunc(s.kinds, (*unitKind).isPods)
 	for _, p := range plugins {
 		i, ok := p.(Informed)
-		if !ok || !pods && podsonly.Is(p) {
+		if !ok || (!pods && podsonly.Is(p)) {
 			continue
 		}
 		if s.others == nil {

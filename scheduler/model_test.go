@@ -62,7 +62,7 @@ func (m *model) step() {
 func (m *model) change() {
 	var builds []*build
 	for _, b := range m.listBuilds() {
-		if b.Spec.Runner != "" || b.Spec.Gang == "" && m.random.IntN(10) == 0 {
+		if b.Spec.Runner != "" || (b.Spec.Gang == "" && m.random.IntN(10) == 0) {
 			builds = append(builds, b)
 		}
 	}
@@ -125,7 +125,7 @@ func (m *model) check(before []*build) {
 			if !ran[other.Name] {
 				m.contested++
 			}
-			return ran[other.Name] || other.Spec.Priority > b.Spec.Priority || other.Spec.Priority == b.Spec.Priority && other.Name < b.Name
+			return ran[other.Name] || other.Spec.Priority > b.Spec.Priority || (other.Spec.Priority == b.Spec.Priority && other.Name < b.Name)
 		}
 		require.False(m.t, waited[b.Name] && fits(b, entitled), "%s was overtaken: %+v", b.Name, b.Spec)
 	}

@@ -40,7 +40,7 @@ func (g *groups) pinned(c *cache) *Target {
 		if a.objects && !grouping.ScoreOnly && (grouping.Target != nil || len(grouping.Counts) > 0) {
 			return nil
 		}
-		enforced = enforced || a.name == nodeAffinityPlugin && a.filter != nil
+		enforced = enforced || (a.name == nodeAffinityPlugin && a.filter != nil)
 	}
 	if !enforced {
 		return nil

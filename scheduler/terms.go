@@ -92,7 +92,7 @@ func (t *AffinityTerm) MatchesUnit(u *Unit) bool {
 }
 
 func (t *AffinityTerm) matches(pod *corev1.Pod, in *namespace) bool {
-	return (slices.Contains(t.namespaces, pod.Namespace) || t.labelled != nil && t.labelled.Matches(in.get())) && t.selector.Matches(labels.Set(pod.Labels))
+	return (slices.Contains(t.namespaces, pod.Namespace) || (t.labelled != nil && t.labelled.Matches(in.get()))) && t.selector.Matches(labels.Set(pod.Labels))
 }
 
 // namespace has the present labels of a namespace, for all units there.

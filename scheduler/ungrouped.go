@@ -70,7 +70,7 @@ func (s *Scheduler) decideMixed(p *profile, u *Unit) (*Cycle, Decision) {
 	m.shape, m.overlay = p.groups.shape, p.groups.overlay
 	m.each.begin, m.each.filters = []named[PreFilter]{{stage: m}}, []named[Filter]{{stage: m}}
 	d := m.decide()
-	if m.askedOthers || d.Target == nil && d.Failed == nil {
+	if m.askedOthers || (d.Target == nil && d.Failed == nil) {
 		return nil, Decision{}
 	}
 	c.Snapshot, c.begin, c.filters, c.reviews = whole, p.preFilters, p.filters, p.reviewers

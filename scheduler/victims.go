@@ -86,7 +86,7 @@ func (x *victimIndex) mayEvict(preemptor, u *Unit) bool {
 	}
 	if x != nil && u.gang != (gang{}) {
 		g := x.gangOf(u)
-		if !g.known || g.busy || g.whole != nil && g.whole.harm.Priority >= preemptor.Priority() {
+		if !g.known || g.busy || (g.whole != nil && g.whole.harm.Priority >= preemptor.Priority()) {
 			return false
 		}
 	}

@@ -97,7 +97,7 @@ func (m *member) discover() {
 		wait := monitorIdle
 		if lost || !listed {
 			met, unique := m.search()
-			listed = listed || unique && m.announce(met)
+			listed = listed || (unique && m.announce(met))
 			m.relist(met)
 			if wait = pause; !listed || !m.hasLeader() {
 				wait = min(wait, maxSearchPause)
@@ -266,7 +266,7 @@ func (m *member) meet(name string, theirs *introduction, reached string) (twin *
 	d.mu.Unlock()
 	// Of two histories, the one that has a leader has the quorum.
 	if theirs.cluster != 0 && theirs.cluster == m.knownCluster() && !theirs.stopped && m.failure() == nil &&
-		(theirs.leads && theirs.term >= m.currentTerm() || theirs.led && !m.hasLeader()) {
+		((theirs.leads && theirs.term >= m.currentTerm()) || (theirs.led && !m.hasLeader())) {
 		if index := m.committed().fork(theirs.committed); index != 0 {
 			_ = m.stopAtFork(index) // returns why the member has stopped
 		}

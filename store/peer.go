@@ -35,14 +35,14 @@ func (c Config) validateMember() error {
 			return fmt.Errorf("%w: Peers has %q at %q; names and addresses must be there and differ", ErrConfig, p.Name, p.Addr)
 		}
 		names[p.Name], addrs[p.Addr] = true, true
-		if p.Name == c.Name && c.Listener == nil || p.Name != c.Name && c.Dial == nil {
+		if (p.Name == c.Name && c.Listener == nil) || (p.Name != c.Name && c.Dial == nil) {
 			if _, _, err := net.SplitHostPort(p.Addr); err != nil {
 				return fmt.Errorf("%w: Peers has %q at %q, want HOST:PORT: %w", ErrConfig, p.Name, p.Addr, err)
 			}
 		}
 	}
 	for i, addr := range c.Hints {
-		if _, _, err := net.SplitHostPort(addr); addr == "" || err != nil && c.Dial == nil {
+		if _, _, err := net.SplitHostPort(addr); addr == "" || (err != nil && c.Dial == nil) {
 			return fmt.Errorf("%w: Hints[%d] is %q, want HOST:PORT", ErrConfig, i, addr)
 		}
 	}

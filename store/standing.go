@@ -64,7 +64,7 @@ func (m *member) respond(asker string) []byte {
 	servers := m.configuration().Servers
 	for _, server := range servers {
 		s.members = append(s.members, string(server.ID))
-		s.voter = s.voter || string(server.ID) == asker && server.Suffrage == raft.Voter
+		s.voter = s.voter || (string(server.ID) == asker && server.Suffrage == raft.Voter)
 	}
 	switch {
 	case s.voter:

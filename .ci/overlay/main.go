@@ -48,7 +48,7 @@ func run(out string) error {
 		switch {
 		case err != nil || !entry.IsDir():
 			return err
-		case dir != "." && strings.HasPrefix(entry.Name(), ".") || entry.Name() == "testdata":
+		case (dir != "." && strings.HasPrefix(entry.Name(), ".")) || entry.Name() == "testdata":
 			return filepath.SkipDir
 		}
 		found, err := changesIn(dir)

@@ -69,7 +69,7 @@ func parseList(text string, conditions []string) ([]entry, error) {
 		fields := strings.Fields(line)
 		switch {
 		case len(fields) == 0 || strings.HasPrefix(fields[0], "#"):
-		case len(fields) < 4 || fields[0] != "always" && !strings.HasPrefix(fields[0], "no-"):
+		case len(fields) < 4 || (fields[0] != "always" && !strings.HasPrefix(fields[0], "no-")):
 			return nil, fmt.Errorf("line %d is %q: want always or no-FEATURE, a package, a test and a reason", i+1, line)
 		case fields[0] == "always" || slices.Contains(conditions, fields[0]):
 			entries = append(entries, entry{glob(fields[1]), glob(fields[2])})
@@ -95,7 +95,7 @@ func neverRun(outcomes string) ([]skip, error) {
 	passed := map[[2]string]bool{}
 	for line := range strings.Lines(outcomes) {
 		fields := strings.Fields(line)
-		if len(fields) < 3 || fields[0] != "pass" && fields[0] != "skip" {
+		if len(fields) < 3 || (fields[0] != "pass" && fields[0] != "skip") {
 			return nil, fmt.Errorf("unexpected line %q: want pass or skip, a package and a test", line)
 		}
 		pkg := strings.TrimPrefix(fields[1], module+"/")

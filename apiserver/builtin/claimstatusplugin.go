@@ -77,7 +77,7 @@ func authorizeClaimStatus(ctx context.Context, r *admission.Request, now, old *r
 	}
 	for _, driver := range changedDrivers(now.Devices, old.Devices) {
 		why := denial(ctx, r, verbs[0], resourcev1.SubresourceDriver, r.Namespace, driver)
-		if why == "" || len(verbs) > 1 && denial(ctx, r, verbs[1], resourcev1.SubresourceDriver, r.Namespace, driver) == "" {
+		if why == "" || (len(verbs) > 1 && denial(ctx, r, verbs[1], resourcev1.SubresourceDriver, r.Namespace, driver) == "") {
 			continue
 		}
 		errs = append(errs, field.Forbidden(field.NewPath("status", "devices"),

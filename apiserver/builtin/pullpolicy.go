@@ -14,7 +14,7 @@ func pullPolicy(image string) corev1.PullPolicy {
 	name, digest, pinned := strings.Cut(image, "@")
 	name, latest := strings.CutSuffix(name, ":latest")
 	tagged := strings.LastIndexByte(name, ':') > strings.LastIndexByte(name, '/')
-	if tagged || pinned && (!latest || !imageDigest().MatchString(digest)) || imageID().MatchString(image) || !repositoryName(name) {
+	if tagged || (pinned && (!latest || !imageDigest().MatchString(digest))) || imageID().MatchString(image) || !repositoryName(name) {
 		return corev1.PullIfNotPresent
 	}
 	return corev1.PullAlways
@@ -37,7 +37,7 @@ func repositoryName(name string) bool {
 	const maxPath = 255
 	host, path, ok := strings.Cut(name, "/")
 	switch {
-	case !ok || host != "localhost" && !strings.ContainsAny(host, ".:") && strings.ToLower(host) == host:
+	case !ok || (host != "localhost" && !strings.ContainsAny(host, ".:") && strings.ToLower(host) == host):
 		host, path = "docker.io", name
 	case !registryHost().MatchString(host):
 		host, path = "", name

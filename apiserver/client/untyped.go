@@ -43,7 +43,7 @@ func (u untyped) one(ctx context.Context, req *Request) (kind.Instance, error) {
 }
 
 func (u untyped) checked(verb Verb, answer kind.Instance) (kind.Instance, error) {
-	if answer == nil || u.zero != nil && reflect.TypeOf(answer) != reflect.TypeOf(u.zero) {
+	if answer == nil || (u.zero != nil && reflect.TypeOf(answer) != reflect.TypeOf(u.zero)) {
 		return nil, fmt.Errorf("%s %s: the answer is a %T, want a %T", verb, u.kind, answer, u.zero)
 	}
 	return answer, nil

@@ -65,7 +65,7 @@ func jsonField(t reflect.Type, name string) (reflect.StructField, bool) {
 			if found, ok := jsonField(inner, name); ok {
 				return found, true
 			}
-		case f.IsExported() && tagged != "-" && (tagged == name && name != "" || tagged == "" && f.Name == name):
+		case f.IsExported() && tagged != "-" && ((tagged == name && name != "") || (tagged == "" && f.Name == name)):
 			return f, true
 		}
 	}

@@ -22,7 +22,7 @@ func applyDefaults(v any, n *node) {
 		for _, name := range n.defaulted {
 			c := n.properties[name]
 			each, ok := v[name]
-			if !ok && c.hasDef || replaces(c, each) {
+			if (!ok && c.hasDef) || replaces(c, each) {
 				each = copyValue(c.def)
 				v[name] = each
 			}
@@ -102,7 +102,7 @@ func pruneDefaults(n *node, whole, preserve bool) {
 	pruneDefaults(n.items, false, preserve || n.preserve)
 	pruneDefaults(n.additional, false, false)
 	for name, c := range n.properties {
-		if !isMeta(name) || !whole && !n.embedded {
+		if !isMeta(name) || (!whole && !n.embedded) {
 			pruneDefaults(c, false, false)
 		}
 	}

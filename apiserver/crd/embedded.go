@@ -134,7 +134,7 @@ func validateEmbedded(n *node, base *field.Path, v, old any) (errs field.ErrorLi
 	}
 	stored := map[string]bool{}
 	for _, e := range validateEmbedded(n, base, old, nil) {
-		stored[e.Error()] = e.Type != field.ErrorTypeRequired && e.BadValue != "" || strings.Contains(e.Field, ".metadata.")
+		stored[e.Error()] = (e.Type != field.ErrorTypeRequired && e.BadValue != "") || strings.Contains(e.Field, ".metadata.")
 	}
 	return slices.DeleteFunc(errs, func(e *field.Error) bool { return stored[e.Error()] })
 }

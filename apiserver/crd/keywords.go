@@ -70,14 +70,14 @@ func (k *keywords) clearlyValid(v any) bool {
 	if k.combine {
 		return false
 	}
-	is := func(typ string) bool { return !p.XIntOrString && (p.Type == typ || p.Type == "" && k.format == "") }
+	is := func(typ string) bool { return !p.XIntOrString && (p.Type == typ || (p.Type == "" && k.format == "")) }
 	switch t := v.(type) {
 	case nil:
 		return p.Nullable && len(k.enum) == 0
 	case string:
 		return (is("string") || p.XIntOrString) && k.inEnum(v) && k.validString(t)
 	case int64:
-		return (is("integer") || p.XIntOrString && k.format == "") && k.inEnum(v) && k.validInteger(t)
+		return (is("integer") || (p.XIntOrString && k.format == "")) && k.inEnum(v) && k.validInteger(t)
 	case bool:
 		return is("boolean") && k.inEnum(v)
 	case []any:
@@ -114,8 +114,8 @@ func (k *keywords) validInteger(n int64) bool {
 	small := func(f float64) bool { return f == math.Trunc(f) && f >= math.MinInt32 && f <= math.MaxInt32 }
 	f := float64(n)
 	return p.MultipleOf == nil && (small(f) || k.format != "int32") &&
-		(p.Minimum == nil || small(*p.Minimum) && (f > *p.Minimum || f == *p.Minimum && !p.ExclusiveMinimum)) &&
-		(p.Maximum == nil || small(*p.Maximum) && (f < *p.Maximum || f == *p.Maximum && !p.ExclusiveMaximum))
+		(p.Minimum == nil || (small(*p.Minimum) && (f > *p.Minimum || (f == *p.Minimum && !p.ExclusiveMinimum)))) &&
+		(p.Maximum == nil || (small(*p.Maximum) && (f < *p.Maximum || (f == *p.Maximum && !p.ExclusiveMaximum))))
 }
 
 func between(n int, least, most *int64) bool {

@@ -69,7 +69,7 @@ func (t *tagged) validateSent(document map[string]any, subresource string) field
 	errs := t.lacking(document, subresource)
 	sent := maps.Clone(document)
 	maps.DeleteFunc(sent, func(name string, _ any) bool {
-		return isMeta(name) || t.status && (name == "status") != (subresource == "status")
+		return isMeta(name) || (t.status && (name == "status") != (subresource == "status"))
 	})
 	obj := reflect.New(t.goType.Elem()).Interface().(kind.Instance)
 	data, err := json.Marshal(sent)

@@ -26,7 +26,7 @@ func required(p *JSONSchemaProps) func(document map[string]any, subresource stri
 
 // needsItems reports whether a list or a map must not be empty.
 func needsItems(p *JSONSchemaProps) bool {
-	return p.MinItems != nil && *p.MinItems > 0 || p.MinProperties != nil && *p.MinProperties > 0
+	return (p.MinItems != nil && *p.MinItems > 0) || (p.MinProperties != nil && *p.MinProperties > 0)
 }
 
 // fillNulls replaces null with an empty value in the required lists and maps that need items. Go encodes a nil one as null, which
@@ -64,7 +64,7 @@ func absent(p *JSONSchemaProps, at *field.Path, v any) (errs field.ErrorList) {
 		for _, name := range p.Required {
 			c := p.Properties[name]
 			// A zero time is null in JSON. Validation rejects it, unless it was stored before.
-			if value, ok := v[name]; !ok || value == nil && !c.Nullable && c.Format != "date-time" {
+			if value, ok := v[name]; !ok || (value == nil && !c.Nullable && c.Format != "date-time") {
 				errs = append(errs, field.Required(at.Child(name), ""))
 			}
 		}

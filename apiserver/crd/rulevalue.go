@@ -129,7 +129,7 @@ func (o celObject) Find(key ref.Val) (ref.Val, bool) {
 func (o celObject) field(name string) (ref.Val, bool) {
 	v, ok := o.fields[name]
 	c := o.node.child(name)
-	if !ok || c == nil || v == nil && o.node.properties != nil {
+	if !ok || c == nil || (v == nil && o.node.properties != nil) {
 		return nil, false
 	}
 	return celValue(c, v), true

@@ -96,7 +96,7 @@ func emptyJSON(t reflect.Type) []byte {
 // exportStruct makes a CRD treat an absent struct as the Go type does, which has its zero value then. That value
 // becomes the default if it is valid. Otherwise exportStruct reports that the field is required.
 func (b *schemaBuilder) exportStruct(p *JSONSchemaProps, f *structField) (required bool) {
-	if f.Type.Kind() != reflect.Struct || p.Type != "object" || p.Default != nil || f.upstream() || f.omitZero && b.defaults[f.Type] == nil {
+	if f.Type.Kind() != reflect.Struct || p.Type != "object" || p.Default != nil || f.upstream() || (f.omitZero && b.defaults[f.Type] == nil) {
 		return false
 	}
 	if f.path == ".spec" && !f.omitZero && len(p.Required) > 0 { // see kind.Kind.Lacking

@@ -47,7 +47,7 @@ type structField struct {
 
 // omitted reports whether the field's zero value is left out of JSON.
 func (f *structField) omitted() bool {
-	return f.omitZero || f.omitEmpty && f.Type.Kind() != reflect.Struct
+	return f.omitZero || (f.omitEmpty && f.Type.Kind() != reflect.Struct)
 }
 
 // upstream reports whether Kubernetes declares the field, so that the application cannot change its tags.
@@ -88,8 +88,8 @@ func (b *schemaBuilder) field(into *JSONSchemaProps, f *structField, prefix stri
 	name, rest, _ := strings.Cut(f.Tag.Get("json"), ",")
 	options, inner := strings.Split(rest, ","), indirect(f.Type)
 	embedded := f.Anonymous && inner.Kind() == reflect.Struct
-	hidden := f.Tag.Get("json") == "-" || !f.IsExported() && !embedded
-	if inline := embedded && name == ""; hidden || inline || prefix == "." && isMeta(name) {
+	hidden := f.Tag.Get("json") == "-" || (!f.IsExported() && !embedded)
+	if inline := embedded && name == ""; hidden || inline || (prefix == "." && isMeta(name)) {
 		if len(tags) > 0 {
 			return fmt.Errorf("%s: tag %s: the field is not a property of the schema", f.Name, sortedKeys(tags)[0])
 		}

@@ -32,7 +32,7 @@ func applyTags(p *JSONSchemaProps, f *structField, tags map[string]string) error
 	for _, name := range sortedKeys(tags) {
 		var err error
 		fits := types[name] == nil || slices.Contains(types[name], p.Type) ||
-			p.XIntOrString && name != "selectable" && name != "scale" && (types[name][0] == "string" || types[name][0] == "integer")
+			(p.XIntOrString && name != "selectable" && name != "scale" && (types[name][0] == "string" || types[name][0] == "integer"))
 		if fits {
 			err = applyTag(p, name, tags[name])
 		} else {
@@ -120,7 +120,7 @@ func applyTag(p *JSONSchemaProps, name, text string) (err error) {
 
 // tagValue reads a value in a tag: a string as it is, anything else as JSON.
 func tagValue(p *JSONSchemaProps, text string) (JSON, error) {
-	if _, err := strconv.ParseInt(text, 10, 64); p.Type == "string" || p.XIntOrString && err != nil {
+	if _, err := strconv.ParseInt(text, 10, 64); p.Type == "string" || (p.XIntOrString && err != nil) {
 		raw, err := json.Marshal(text)
 		return JSON{Raw: raw}, err
 	}
@@ -139,7 +139,7 @@ func tagValue(p *JSONSchemaProps, text string) (JSON, error) {
 	case map[string]any:
 		fits = []string{"object"}
 	}
-	if err != nil || v == nil || p.Type != "" && !slices.Contains(fits, p.Type) {
+	if err != nil || v == nil || (p.Type != "" && !slices.Contains(fits, p.Type)) {
 		return out, fmt.Errorf("%q is not a JSON %s", text, cmp.Or(p.Type, "value"))
 	}
 	return out, nil
@@ -214,7 +214,7 @@ func (b *schemaBuilder) addVersionTags(p *JSONSchemaProps, f *structField, tags 
 
 func (b *schemaBuilder) addColumn(p *JSONSchemaProps, f *structField, text string) error {
 	name, option, _ := strings.Cut(text, ",")
-	if name == "" || option != "" && option != "wide" {
+	if name == "" || (option != "" && option != "wide") {
 		return fmt.Errorf(`got %q, want a heading such as "Size" or "Size,wide"`, text)
 	}
 	c := PrinterColumn{Name: name, Type: "string", Description: p.Description, JSONPath: f.path}

@@ -146,7 +146,7 @@ func (p *planner) selection(s ast.SelectExpr) step {
 		switch v, present := object[name]; {
 		case !test:
 			return typed(kind, v)
-		case !present || v == nil && isObject:
+		case !present || (v == nil && isObject):
 			return false
 		case typed(kind, v) != nil:
 			return true

@@ -61,7 +61,7 @@ func (g *general) update(live, obj kind.Instance, manager string) error {
 // ownersBefore returns the owners that an update starts from. A write to the main resource may replace or clear those of live.
 func (g *general) ownersBefore(live, obj kind.Instance) *ownership {
 	if sent := obj.GetManagedFields(); g.subresource == "" && sent != nil {
-		if len(sent) == 0 || len(sent) == 1 && reflect.ValueOf(sent[0]).IsZero() {
+		if len(sent) == 0 || (len(sent) == 1 && reflect.ValueOf(sent[0]).IsZero()) {
 			return newOwnership()
 		}
 		if owners, err := decodeOwnership(sent); err == nil {

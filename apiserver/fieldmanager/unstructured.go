@@ -60,7 +60,7 @@ func (c *comparison) json(l *layout, element string, old, now any) *tree {
 	if len(oldList)+len(list) > 0 {
 		c.jsonItems(l, out, oldList, list)
 	}
-	out.member, out.gone, c.gone = added || leaf && !removed, removed, c.gone || removed
+	out.member, out.gone, c.gone = added || (leaf && !removed), removed, c.gone || removed
 	if !out.member && !out.gone && len(out.below) == 0 {
 		return nil
 	}

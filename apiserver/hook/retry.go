@@ -22,7 +22,7 @@ type busyError struct {
 // withRetryAfter wraps the error of a response in a busyError if its status is 429 or 5xx and its Retry-After is a number of seconds.
 func withRetryAfter(err error, resp *http.Response) error {
 	seconds, invalid := strconv.ParseInt(resp.Header.Get("Retry-After"), 10, 32)
-	if invalid != nil || resp.StatusCode != http.StatusTooManyRequests && resp.StatusCode < http.StatusInternalServerError {
+	if invalid != nil || (resp.StatusCode != http.StatusTooManyRequests && resp.StatusCode < http.StatusInternalServerError) {
 		return err
 	}
 	return &busyError{err, time.Duration(seconds) * time.Second}

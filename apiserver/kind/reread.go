@@ -239,7 +239,7 @@ func fixQuantity(v reflect.Value) bool {
 	noted := read
 	_ = noted.String()
 	decimal := func(q *resource.Quantity) bool { return !reflect.ValueOf(q).Elem().FieldByName("d").Field(0).IsNil() } // beyond int64
-	if noted == *q || decimal(&read) && decimal(q) {
+	if noted == *q || (decimal(&read) && decimal(q)) {
 		return false
 	}
 	*q = read

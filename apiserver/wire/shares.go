@@ -24,7 +24,7 @@ const (
 // admit charges a request to its sender, or to the user whom an administrator impersonates. Health checks, and public requests without
 // credentials, are charged to their connection.
 func (h *Handler) admit(w *response, r *http.Request, sender, user authn.User) error {
-	if w.claim == nil || !w.known && (!w.authenticated || w.segments[0] != "api") {
+	if w.claim == nil || (!w.known && (!w.authenticated || w.segments[0] != "api")) {
 		return nil
 	}
 	if sender.In(authn.GroupMasters) {
@@ -44,7 +44,7 @@ func (h *Handler) kindOfRequest(r *http.Request, segments []string, sender authn
 	if !ok {
 		return shares.Request
 	}
-	if p.watch || p.name == "" && r.URL.RawQuery != "" && verbOf(r.Method, r.URL.Query(), true) == "watch" {
+	if p.watch || (p.name == "" && r.URL.RawQuery != "" && verbOf(r.Method, r.URL.Query(), true) == "watch") {
 		return shares.Watch
 	}
 	if p.subresource == duplex.DialSubresource && shares.IsGateway(sender) {
@@ -87,7 +87,7 @@ func reserve(w http.ResponseWriter, r *http.Request) error {
 
 // reserveFor is reserve for an object. One that is known to be small does not wait, so that a client's heartbeats get past its lists.
 func reserveFor(w http.ResponseWriter, r *http.Request, obj kind.Instance) error {
-	if sized, ok := obj.(interface{ Size() int }); claimOf(w) == nil || ok && sized.Size() <= buffered {
+	if sized, ok := obj.(interface{ Size() int }); claimOf(w) == nil || (ok && sized.Size() <= buffered) {
 		return nil
 	}
 	return reserve(w, r)

@@ -40,7 +40,7 @@ func (h *Handler) isStreamSocket(r *http.Request, segments []string) bool {
 		return false
 	}
 	p, ok := parseResource(segments)
-	if !ok || p.subresource != "exec" && p.subresource != duplex.DialSubresource {
+	if !ok || (p.subresource != "exec" && p.subresource != duplex.DialSubresource) {
 		return false
 	}
 	k, ok := h.served.Load().kinds.ByResource(schema.GroupVersionResource{Group: p.group, Version: p.version, Resource: p.resource})
@@ -192,7 +192,7 @@ func (s *streamSocket) send(ctx context.Context, output io.Reader, delivered fun
 			delivered()
 			continue
 		}
-		outputEnded = outputEnded || s.isDial && channel == duplex.Stdout && len(data) == 0
+		outputEnded = outputEnded || (s.isDial && channel == duplex.Stdout && len(data) == 0)
 		err = s.conn.Write(ctx, websocket.MessageBinary, append([]byte{channel}, data...))
 		if channel == duplex.Exit {
 			return err

@@ -116,7 +116,7 @@ func parse(args []string, progress io.Writer) (*plan, error) {
 		return nil, errors.New("fleet: -hold, -timeout and -patience: want positive durations")
 	case p.traffic < 0 || p.traffic > p.hold:
 		return nil, fmt.Errorf("fleet: -traffic %s: want an interval up to -hold, or 0", p.traffic)
-	case p.ramp < 0 || p.ramp > 0 && p.traffic == 0:
+	case p.ramp < 0 || (p.ramp > 0 && p.traffic == 0):
 		return nil, fmt.Errorf("fleet: -ramp %s: want a positive duration together with -traffic, or 0", p.ramp)
 	}
 	return p, nil

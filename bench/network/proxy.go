@@ -136,7 +136,7 @@ func (s *server) awaitIdle(ctx context.Context) (time.Duration, error) {
 	for before := time.Duration(0); ; time.Sleep(100 * time.Millisecond) {
 		busy := s.hasChild()
 		now, err := s.cpu()
-		if err = errors.Join(err, ctx.Err()); err != nil || !busy && now-before < time.Millisecond {
+		if err = errors.Join(err, ctx.Err()); err != nil || (!busy && now-before < time.Millisecond) {
 			return now, err
 		}
 		before = now

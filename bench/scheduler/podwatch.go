@@ -84,7 +84,7 @@ func (w *podWatch) revision() (int64, error) {
 
 // reopen goes on from where a watch was that its server has ended, as servers do with a slow one.
 func (w *podWatch) reopen(ctx context.Context, ended error) error {
-	if ctx.Err() != nil || !errors.Is(ended, io.EOF) && !errors.Is(ended, io.ErrUnexpectedEOF) {
+	if ctx.Err() != nil || (!errors.Is(ended, io.EOF) && !errors.Is(ended, io.ErrUnexpectedEOF)) {
 		return errors.Join(ended, ctx.Err())
 	}
 	if len(w.last) > 0 {

@@ -115,7 +115,7 @@ func parse(args []string, progress io.Writer) (*plan, error) {
 	if p.rate <= 0 || min(p.outage, p.grace, p.settle) <= 0 || flags.NArg() > 0 {
 		return nil, errors.New("traffic: want -rate, -outage, -grace and -settle above 0, and no arguments")
 	}
-	if p.idle < 0 || p.idle > 0 && *only != strings.Join(names, ",") {
+	if p.idle < 0 || (p.idle > 0 && *only != strings.Join(names, ",")) {
 		return nil, errors.New("traffic: want -idle above 0, and not with -only")
 	}
 	chosen := strings.Split(*only, ",")

@@ -81,7 +81,7 @@ func (m valueMaker) object(s jsonObject) jsonObject {
 	out := jsonObject{}
 	required, _ := s["required"].([]any)
 	for _, name := range sortedNames(subschemas(s)) {
-		if slices.Contains(required, any(name)) && !chance(m.r, m.odd) || chance(m.r, 80) {
+		if (slices.Contains(required, any(name)) && !chance(m.r, m.odd)) || chance(m.r, 80) {
 			out[name] = m.value(subschemas(s)[name].(jsonObject))
 		}
 	}

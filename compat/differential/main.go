@@ -78,7 +78,7 @@ func run(ctx context.Context, o options) (differences int, err error) {
 		return 0, errors.New("-findings is required")
 	case !o.replay && (o.reference == "" || o.etcd == ""):
 		return 0, errors.New("-kube-apiserver and -etcd are required without -replay")
-	case o.record && !o.replay || o.open && !o.record:
+	case (o.record && !o.replay) || (o.open && !o.record):
 		return 0, errors.New("-open requires -record, which requires -replay")
 	case o.workers < 1 || o.restart < 1:
 		return 0, errors.New("-workers and -restart must be positive")

@@ -45,7 +45,7 @@ func Diff(steps Sequence, want, got Answer) (found []Finding, diverged bool) {
 		if f.Reason == "" && !lenient(want, got) {
 			f.Reason = intendedReason(steps, want, *f)
 		}
-		diverged = diverged || stored && want.Succeeded() && !strings.HasPrefix(f.Signature, "warning")
+		diverged = diverged || (stored && want.Succeeded() && !strings.HasPrefix(f.Signature, "warning"))
 	}
 	return found, diverged
 }

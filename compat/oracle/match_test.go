@@ -13,7 +13,7 @@ func TestMatchesAreWellFormed(t *testing.T) {
 		require.NotEmpty(t, i.matches, i.reason)
 		for _, m := range i.matches {
 			require.NotEmpty(t, m.signature, i.reason)
-			require.True(t, m.sent != "" || m.via == "" && !m.earlier && m.tie == anyField, "these fields need a trigger: %s", i.reason)
+			require.True(t, m.sent != "" || (m.via == "" && !m.earlier && m.tie == anyField), "these fields need a trigger: %s", i.reason)
 			for _, pattern := range []string{m.method, m.resource, m.url, m.signature, m.field, m.detail, m.answer, m.sent, m.via} {
 				_, err := regexp.Compile(pattern)
 				require.NoError(t, err, i.reason)

@@ -49,7 +49,7 @@ func maskChosen(v any) any {
 	return mask("", v, func(key string, v any) any {
 		switch v := v.(type) {
 		case string:
-			if key == "resourceVersion" && v != "" && v != "0" && strings.Trim(v, "0123456789") == "" || (key == "continue" || key == "token") && len(v) > 20 {
+			if (key == "resourceVersion" && v != "" && v != "0" && strings.Trim(v, "0123456789") == "") || ((key == "continue" || key == "token") && len(v) > 20) {
 				return strings.ToUpper(key)
 			}
 			v = maskText(key, v)
@@ -112,7 +112,7 @@ func mask(key string, v any, leaf func(key string, v any) any) any {
 			out[i] = mask(key, x, leaf)
 		}
 		// kube-apiserver returns these in the order of a Go map.
-		if key == "resourceRules" || key == "nonResourceRules" || key == "causes" && strings.Contains(text(out), `"FieldManagerConflict"`) {
+		if key == "resourceRules" || key == "nonResourceRules" || (key == "causes" && strings.Contains(text(out), `"FieldManagerConflict"`)) {
 			slices.SortFunc(out, func(a, b any) int { return strings.Compare(text(a), text(b)) })
 		}
 		return out

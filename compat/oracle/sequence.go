@@ -72,7 +72,7 @@ func (s Sequence) Run(ctx context.Context, server Server, id uint32) ([]Answer, 
 		if out[i], err = r.send(ctx, step); err != nil {
 			return nil, err
 		}
-		failed = failed || step.Required && !out[i].Succeeded()
+		failed = failed || (step.Required && !out[i].Succeeded())
 	}
 	return out, nil
 }
@@ -149,7 +149,7 @@ func (r *run) send(ctx context.Context, step Step) (Answer, error) {
 		if err != nil {
 			return Answer{Status: noResponse}, ctx.Err()
 		}
-		if step.Until == "" || step.Until == fmt.Sprint(a.Status) || len(step.Until) > 3 && bytes.Contains(a.json, []byte(step.Until)) || time.Now().After(end) {
+		if step.Until == "" || step.Until == fmt.Sprint(a.Status) || (len(step.Until) > 3 && bytes.Contains(a.json, []byte(step.Until))) || time.Now().After(end) {
 			break
 		}
 		time.Sleep(pause)

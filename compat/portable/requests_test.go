@@ -125,7 +125,7 @@ func (g generator) section(name, required string, nulls, bad bool) string {
 			members = append(members, fmt.Sprintf("%q: %s", field, pick(g, v.bad...)))
 		case n < 6 && nulls && field != required && v.good != nil && !strings.ContainsAny(v.good[0], "[{"): // a CRD stores a null list
 			members = append(members, fmt.Sprintf("%q: null", field))
-		case v.good != nil && (n < 35 || name == "status" && n < 70 || field == required && n < 97):
+		case v.good != nil && (n < 35 || (name == "status" && n < 70) || (field == required && n < 97)):
 			members = append(members, fmt.Sprintf("%q: %s", field, pick(g, v.good...)))
 		}
 	}
@@ -269,5 +269,5 @@ func TestBothFormsRespondAlike(t *testing.T) {
 
 // sameOutcome allows a request that is both invalid and, say, about a missing object to be rejected for either reason.
 func sameOutcome(a, b int) bool {
-	return a == b || min(a, b) >= http.StatusBadRequest && max(a, b) == http.StatusUnprocessableEntity
+	return a == b || (min(a, b) >= http.StatusBadRequest && max(a, b) == http.StatusUnprocessableEntity)
 }

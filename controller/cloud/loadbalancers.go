@@ -37,7 +37,7 @@ func newLoadBalancers(m *controller.Manager, p LoadBalancers, cfg *Config) error
 	_, err := controller.New(m, "cloudloadbalancers", r,
 		controller.Config{Workers: cfg.Workers, BaseDelay: 5 * time.Second, MaxDelay: 5 * time.Minute, Timeout: cfg.Timeout},
 		controller.For(kind.Service, controller.Where(func(old, now *corev1.Service) bool {
-			return old != nil && concerned(old) || now != nil && concerned(now)
+			return (old != nil && concerned(old)) || (now != nil && concerned(now))
 		})),
 		controller.Watches(kind.Node, r.all, controller.Where(func(old, now *corev1.Node) bool {
 			return old == nil || now == nil || old.Spec.ProviderID != now.Spec.ProviderID || r.serves(old) != r.serves(now)

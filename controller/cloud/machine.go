@@ -26,7 +26,7 @@ func gone(n *corev1.Node, now elapsed.Instant) bool {
 	if controller.NodeReady(n) && taint(n, Leaving) == nil {
 		return false
 	}
-	return n.Spec.ProviderID != "" || taint(n, Uninitialized) != nil && now.Since(n.CreationTimestamp.Time) >= news
+	return n.Spec.ProviderID != "" || (taint(n, Uninitialized) != nil && now.Since(n.CreationTimestamp.Time) >= news)
 }
 
 // describe changes a node to what its machine is, but for its addresses.
@@ -40,9 +40,9 @@ func describe(n *corev1.Node, m *Instance) {
 	}
 	fresh := taint(n, Uninitialized) != nil || n.Spec.ProviderID == ""
 	has := taint(n, Shutdown) != nil
-	if fresh || has && !off {
+	if fresh || (has && !off) {
 		n.Spec.Taints = slices.DeleteFunc(slices.Clone(n.Spec.Taints), func(t corev1.Taint) bool {
-			return t.Key == Uninitialized || t.Key == Shutdown && !off
+			return t.Key == Uninitialized || (t.Key == Shutdown && !off)
 		})
 	}
 	if off && !has {

@@ -76,7 +76,7 @@ func moving(pods []*corev1.Pod, budgets []budget) (move []*corev1.Pod, why strin
 // bound reports whether a pod is its node's: that of a DaemonSet, or of a file of the agent. It goes with the node.
 func bound(p *corev1.Pod) bool {
 	ref := controller.OwnerOf(p)
-	return p.Annotations[mirrorOfFile] != "" || ref != nil && ref.Kind == "DaemonSet"
+	return p.Annotations[mirrorOfFile] != "" || (ref != nil && ref.Kind == "DaemonSet")
 }
 
 func mustStay(p *corev1.Pod, budgets []budget) string {
@@ -94,7 +94,7 @@ func mustStay(p *corev1.Pod, budgets []budget) string {
 	}
 	lost := strings.Split(p.Annotations[safeVolumes], ",")
 	for _, v := range p.Spec.Volumes {
-		local := v.HostPath != nil || v.EmptyDir != nil && v.EmptyDir.Medium != corev1.StorageMediumMemory
+		local := v.HostPath != nil || (v.EmptyDir != nil && v.EmptyDir.Medium != corev1.StorageMediumMemory)
 		if local && !slices.Contains(lost, v.Name) {
 			return "keeps data on the node, in volume " + v.Name
 		}
@@ -189,7 +189,7 @@ func leave(idle []*candidate, draining map[string]int, idleFor time.Duration, no
 	}
 	var out []*candidate
 	for _, c := range idle {
-		if c.since.IsZero() || now.Sub(c.since) < idleFor || c.group.Size-going[c.group.Name] <= c.group.Min || len(c.move) > 0 && busy {
+		if c.since.IsZero() || now.Sub(c.since) < idleFor || c.group.Size-going[c.group.Name] <= c.group.Min || (len(c.move) > 0 && busy) {
 			continue
 		}
 		busy = busy || len(c.move) > 0
@@ -211,7 +211,7 @@ func drain(n *corev1.Node, pods []*corev1.Pod, within time.Duration, now elapsed
 	var out drainStep
 	out.empty = true
 	for _, p := range pods {
-		if controller.PodEnded(p) || bound(p) || p.DeletionTimestamp != nil && !controller.NodeReady(n) {
+		if controller.PodEnded(p) || bound(p) || (p.DeletionTimestamp != nil && !controller.NodeReady(n)) {
 			continue
 		}
 		out.empty = false

@@ -84,7 +84,7 @@ func (r *nodeGroups) look(groups []NodeGroup, now elapsed.Instant) *view {
 		for _, id := range g.Instances {
 			n := byID[id]
 			wasUnused, known := r.unused[id]
-			unused[id] = n == nil && (wasUnused || !known && r.unused != nil)
+			unused[id] = n == nil && (wasUnused || (!known && r.unused != nil))
 			if n == nil {
 				waitFor(o, machine{group: g.Name, id: id}, 1)
 				continue

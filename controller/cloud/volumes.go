@@ -22,7 +22,7 @@ type blockedBy struct{ providerID, volume string }
 // keepVolumes removes from the view every machine whose removal could destroy a volume, and reports why.
 func (r *nodeGroups) keepVolumes(v *view, now time.Time) {
 	volumes := slices.DeleteFunc(r.volumes.List(), func(pv *corev1.PersistentVolume) bool {
-		return !hasData(pv) || pv.Spec.NodeAffinity == nil && localNode(pv) == ""
+		return !hasData(pv) || (pv.Spec.NodeAffinity == nil && localNode(pv) == "")
 	})
 	blocked := map[blockedBy]time.Time{}
 	report := func(about kind.Instance, by blockedBy, message string) {

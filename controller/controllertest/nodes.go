@@ -73,7 +73,7 @@ func (n *Nodes) add(m *controller.Manager, c client.Client) error {
 		return err
 	}
 	n.podsController, err = controller.New(m, "node-agent", controller.ReconcilerFunc(n.reconcilePod), controller.Config{Workers: workers}, controller.For(kind.Pod))
-	if err != nil || n.agent.Heartbeat == 0 && !n.agent.NoLeases {
+	if err != nil || (n.agent.Heartbeat == 0 && !n.agent.NoLeases) {
 		return err
 	}
 	n.nodes = controller.InformerFor(m, kind.Node)
@@ -128,7 +128,7 @@ func (n *Nodes) reconcilePod(ctx context.Context, key controller.Key) (controlle
 	if !ok || p.Spec.NodeName == "" || n.isDown(p.Spec.NodeName) {
 		return controller.Result{}, nil
 	}
-	if p.DeletionTimestamp == nil && controller.PodEnded(p) || p.DeletionTimestamp != nil && p.DeletionGracePeriodSeconds != nil && *p.DeletionGracePeriodSeconds == 0 {
+	if (p.DeletionTimestamp == nil && controller.PodEnded(p)) || (p.DeletionTimestamp != nil && p.DeletionGracePeriodSeconds != nil && *p.DeletionGracePeriodSeconds == 0) {
 		return controller.Result{}, nil // it has ended, or finalizers hold it
 	}
 	if p.DeletionTimestamp != nil && n.agent.Gone != nil && !n.agent.Gone(p) {

@@ -75,7 +75,7 @@ func (w *watched) list(ctx context.Context, owner types.UID, namespace string) (
 // unlistable tells a list that fails because of its kind from one that failed because the server is busy or unreachable, and is worth a retry.
 func unlistable(err error) bool {
 	var status apierrors.APIStatus
-	return errors.Is(err, context.DeadlineExceeded) || errors.As(err, &status) && !apierrors.IsTooManyRequests(err)
+	return errors.Is(err, context.DeadlineExceeded) || (errors.As(err, &status) && !apierrors.IsTooManyRequests(err))
 }
 
 // reaches waits until the view's handlers have seen a revision. A view that failed to reach an earlier one is not waited for until it has.

@@ -34,7 +34,7 @@ func (p *planning) try() {
 	}
 	busy := make(map[int]bool)
 	for _, pod := range p.pods {
-		if active(pod) || tracked(pod) && pod.Status.Phase == corev1.PodSucceeded {
+		if active(pod) || (tracked(pod) && pod.Status.Phase == corev1.PodSucceeded) {
 			busy[indexOf(pod, p.completions)] = true
 		}
 	}
@@ -48,10 +48,10 @@ func (p *planning) try() {
 		v := judge(p.job, pod)
 		before := p.tries.last[i]
 		switch {
-		case v.failIndex || v.counts && number(pod, batchv1.JobIndexFailureCountAnnotation) >= int(*p.job.Spec.BackoffLimitPerIndex):
+		case v.failIndex || (v.counts && number(pod, batchv1.JobIndexFailureCountAnnotation) >= int(*p.job.Spec.BackoffLimitPerIndex)):
 			exhausted[i] = true
 			delete(p.tries.last, i)
-		case before == nil || failures(before) < failures(pod) || failures(before) == failures(pod) && endedAt(before).Before(endedAt(pod)):
+		case before == nil || failures(before) < failures(pod) || (failures(before) == failures(pod) && endedAt(before).Before(endedAt(pod))):
 			p.tries.last[i] = pod
 		}
 	}
@@ -113,7 +113,7 @@ func succeeds(policy *batchv1.SuccessPolicy, completed indexes.Set, completions 
 				all += last - first + 1
 			}
 		}
-		if all > 0 && have == all || rule.SucceededCount != nil && have >= int(*rule.SucceededCount) {
+		if (all > 0 && have == all) || (rule.SucceededCount != nil && have >= int(*rule.SucceededCount)) {
 			return fmt.Sprintf("Matched rules at index %d", i)
 		}
 	}

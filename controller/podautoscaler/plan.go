@@ -89,7 +89,7 @@ func disabled(a *autoscalingv2.HorizontalPodAutoscaler, current int32) bool {
 		return false
 	}
 	c := find(a.Status.Conditions, autoscalingv2.ScaledToZero)
-	return c == nil || c.Status != corev1.ConditionTrue || least(a) == 0 && !outside(a)
+	return c == nil || c.Status != corev1.ConditionTrue || (least(a) == 0 && !outside(a))
 }
 
 // measures says whether a decision needs the metrics. A target beyond its bounds is first brought back into them.

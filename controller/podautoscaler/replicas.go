@@ -93,7 +93,7 @@ func (l load) fit(current int32, g groups, t tolerance) (proposal, error) {
 		return proposal{}, err
 	}
 	n := ceil(again * float64(len(l.used)))
-	if t.covers(again) || (ratio < 1) != (again < 1) || again < 1 && n > current || again > 1 && n < current {
+	if t.covers(again) || (ratio < 1) != (again < 1) || (again < 1 && n > current) || (again > 1 && n < current) {
 		return stay, nil
 	}
 	return proposal{n, average, percent}, nil
@@ -129,7 +129,7 @@ func (c *Config) sortPods(pods []*corev1.Pod, measured map[string]sample, proces
 // starting says whether what a pod uses of processors says nothing yet.
 func (c *Config) starting(p *corev1.Pod, m sample, now time.Time) bool {
 	since, ready := controller.PodReady(p)
-	if p.Status.StartTime == nil || since.IsZero() && !ready {
+	if p.Status.StartTime == nil || (since.IsZero() && !ready) {
 		return true
 	}
 	began := p.Status.StartTime.Time

@@ -89,7 +89,7 @@ func next(claim *resourcev1.ResourceClaim, gone map[types.UID]bool) steps {
 	after := claim.DeepCopy()
 	release(after, gone)
 	s := steps{users: len(after.Status.ReservedFor)}
-	s.status = s.users < len(claim.Status.ReservedFor) || after.Status.Allocation == nil && claim.Status.Allocation != nil
+	s.status = s.users < len(claim.Status.ReservedFor) || (after.Status.Allocation == nil && claim.Status.Allocation != nil)
 	s.finalizer = s.users == 0 && slices.Contains(claim.Finalizers, resourcev1.Finalizer) && (s.status || claim.DeletionTimestamp != nil)
 	return s
 }
@@ -111,7 +111,7 @@ func (r *releaser) remove(ctx context.Context, claim *resourcev1.ResourceClaim, 
 		return nil
 	}
 	pod, ok := r.pods.Get(claim.Namespace, owner.Name)
-	if !ok || pod.UID == owner.UID && !done(pod) { // when it is gone, the claim goes as what it owned
+	if !ok || (pod.UID == owner.UID && !done(pod)) { // when it is gone, the claim goes as what it owned
 		return nil
 	}
 	err := r.client.Delete(ctx, claim.Namespace, claim.Name, client.IfUID(claim.UID))

@@ -98,5 +98,5 @@ func claimsOnNode(p *corev1.Pod) []string {
 
 // done pods need no devices any more: they have ended, or were deleted before they got a node.
 func done(p *corev1.Pod) bool {
-	return controller.PodEnded(p) || p.DeletionTimestamp != nil && p.Spec.NodeName == ""
+	return controller.PodEnded(p) || (p.DeletionTimestamp != nil && p.Spec.NodeName == "")
 }

@@ -20,7 +20,7 @@ func (r *reconciler) setClaimOwners(ctx context.Context, set *appsv1.StatefulSet
 	for _, c := range claims(set, pod.Name) {
 		// A PVC that is missing from the cache may exist, and must have its owner before a surplus pod is deleted.
 		cached, ok := r.claims.Get(c.Namespace, c.Name)
-		if !ok && !scaledDown(set, pod) || ok && equality.Semantic.DeepEqual(cached.OwnerReferences, claimOwners(cached, set, pod)) {
+		if (!ok && !scaledDown(set, pod)) || (ok && equality.Semantic.DeepEqual(cached.OwnerReferences, claimOwners(cached, set, pod))) {
 			continue
 		}
 		written, err := client.For(r.client, kind.PersistentVolumeClaim).Mutate(ctx, c.Namespace, c.Name, func(now *corev1.PersistentVolumeClaim) error {
@@ -52,7 +52,7 @@ func claimOwners(pvc *corev1.PersistentVolumeClaim, set *appsv1.StatefulSet, pod
 			return pvc.OwnerReferences
 		default:
 			others = append(others, ref)
-			controlled = controlled || ref.Controller != nil && *ref.Controller
+			controlled = controlled || (ref.Controller != nil && *ref.Controller)
 		}
 	}
 	var owner metav1.OwnerReference

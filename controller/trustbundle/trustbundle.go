@@ -50,7 +50,7 @@ func add(m *controller.Manager, authority func() []byte, resync time.Duration) e
 	}
 	r := &reconciler{client: m.Client(), authority: authority, resync: resync, there: controller.InformerFor(m, kind.ClusterTrustBundle)}
 	c, err := controller.New(m, "trustbundle", r, controller.Config{}, controller.For(kind.ClusterTrustBundle, controller.Where(func(old, now *certificatesv1.ClusterTrustBundle) bool {
-		return old != nil && old.Spec.SignerName == Signer || now != nil && now.Spec.SignerName == Signer
+		return (old != nil && old.Spec.SignerName == Signer) || (now != nil && now.Spec.SignerName == Signer)
 	})))
 	if err == nil {
 		c.Enqueue(controller.KeyOf(r.wanted())) // it may not be there

@@ -49,7 +49,7 @@ func (d *driver) attach(ctx context.Context, key controller.Key) (controller.Res
 		return controller.Result{}, nil
 	}
 	going := a.DeletionTimestamp != nil
-	if going && !slices.Contains(a.Finalizers, d.attachFinalizer()) || !going && a.Status.Attached {
+	if (going && !slices.Contains(a.Finalizers, d.attachFinalizer())) || (!going && a.Status.Attached) {
 		return controller.Result{}, nil
 	}
 	var err error

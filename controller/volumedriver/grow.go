@@ -21,7 +21,7 @@ const infeasibleRetry = 10 * time.Minute
 // the next.
 func sizeChanged(old, now *corev1.PersistentVolumeClaim) bool {
 	return now != nil && (old == nil || old.UID != now.UID || old.Status.Phase != now.Status.Phase || old.Spec.Resources.Requests.Storage().Cmp(*now.Spec.Resources.Requests.Storage()) != 0 ||
-		old.Status.AllocatedResourceStatuses[corev1.ResourceStorage] != "" && now.Status.AllocatedResourceStatuses[corev1.ResourceStorage] == "")
+		(old.Status.AllocatedResourceStatuses[corev1.ResourceStorage] != "" && now.Status.AllocatedResourceStatuses[corev1.ResourceStorage] == ""))
 }
 
 // nextSize is the size that a claim's volume is to get now; zero if there is nothing to do, or it is the turn of the node's agent. What was begun is

@@ -239,7 +239,7 @@ func (d *driver) sourceOf(c *corev1.PersistentVolumeClaim, can map[ability]bool)
 	if from == nil && c.Spec.DataSourceRef == nil {
 		return nil, nil
 	}
-	if from == nil || from.Kind != "PersistentVolumeClaim" || from.APIGroup != nil && *from.APIGroup != "" {
+	if from == nil || from.Kind != "PersistentVolumeClaim" || (from.APIGroup != nil && *from.APIGroup != "") {
 		return nil, errors.New("its data source is not supported: want a PersistentVolumeClaim in the same namespace")
 	}
 	if !can[csi.ControllerServiceCapability_RPC_CLONE_VOLUME] {
@@ -289,7 +289,7 @@ func (d *driver) remove(ctx context.Context, key controller.Key) (controller.Res
 			return controller.Result{}, err
 		}
 	}
-	if v.Annotations[controller.ProvisionedBy] != d.cfg.Name || v.DeletionTimestamp != nil && !slices.Contains(v.Finalizers, volumeFinalizer) {
+	if v.Annotations[controller.ProvisionedBy] != d.cfg.Name || (v.DeletionTimestamp != nil && !slices.Contains(v.Finalizers, volumeFinalizer)) {
 		return controller.Result{}, nil
 	}
 	return controller.Result{}, controller.EndVolume(ctx, d.volumeClient, d.claimClient, v, volumeFinalizer, func(ctx context.Context) error {

@@ -133,7 +133,7 @@ func (d *driver) register(m *controller.Manager) error {
 		return []controller.Key{{Name: controller.AttachedVolume(a)}}
 	}, controller.Where(func(_, now *storagev1.VolumeAttachment) bool { return now == nil })))
 	add("attacher", d.attach, controller.For(kind.VolumeAttachment, controller.Where(func(old, now *storagev1.VolumeAttachment) bool {
-		return now != nil && (old == nil || old.DeletionTimestamp == nil && now.DeletionTimestamp != nil)
+		return now != nil && (old == nil || (old.DeletionTimestamp == nil && now.DeletionTimestamp != nil))
 	})), controller.Watches(kind.CSINode, d.attachmentsOf))
 	// The volume's informer may be later than the claim's.
 	bound := controller.Watches(kind.PersistentVolume, claimOf, controller.Where(func(old, now *corev1.PersistentVolume) bool {

@@ -90,7 +90,7 @@ func printInvitation(ctx context.Context, cluster *keelson.Cluster, dataDir, has
 func underSystemd() bool {
 	info, err := os.Stdout.Stat()
 	isSocket := err == nil && info.Mode()&os.ModeSocket != 0
-	return os.Getenv("NOTIFY_SOCKET") != "" || os.Getenv("JOURNAL_STREAM") != "" && isSocket
+	return os.Getenv("NOTIFY_SOCKET") != "" || (os.Getenv("JOURNAL_STREAM") != "" && isSocket)
 }
 
 // writeJoinFlags brings the file up to date. Its token gives full control of the cluster, so it is not printed. The token is kept,

@@ -105,7 +105,7 @@ func (o *options) check(given func(flag string) bool) error {
 func (o *options) complete(f *pflag.FlagSet) error {
 	cfg, given := &o.cfg, f.Changed
 	_, err := os.Stat(filepath.Join(cfg.DataDir, "member.json"))
-	member := given("join") || cfg.DataDir != "" && err == nil // so that a restart needs no flags for it
+	member := given("join") || (cfg.DataDir != "" && err == nil) // so that a restart needs no flags for it
 	o.machines, o.healthzGiven = o.machines || member, given("healthz")
 	o.preferStandard = !given("standard-layout") && cfg.DataDir != "" // a temporary cluster leaves nothing behind
 	if !given("pod-cidr") {

@@ -19,5 +19,5 @@ const (
 // ShowsDraining reports whether people see an agent as draining. One that is only unhealthy has DrainingLabel too, but keeps its units.
 func ShowsDraining(obj metav1.Object) bool {
 	unhealthy := obj.GetAnnotations()[DrainingReasonAnnotation] == string(Unhealthy)
-	return obj.GetLabels()[EvacuateLabel] == "true" || obj.GetLabels()[DrainingLabel] == "true" && !unhealthy
+	return obj.GetLabels()[EvacuateLabel] == "true" || (obj.GetLabels()[DrainingLabel] == "true" && !unhealthy)
 }

@@ -99,7 +99,7 @@ func InstanceOf(key crypto.PublicKey) string {
 
 // ValidateAddress reports whether a control plane may connect to an agent at an address.
 func ValidateAddress(address string) error {
-	if at, err := netip.ParseAddrPort(address); err != nil || !at.Addr().IsGlobalUnicast() && !at.Addr().IsLoopback() {
+	if at, err := netip.ParseAddrPort(address); err != nil || (!at.Addr().IsGlobalUnicast() && !at.Addr().IsLoopback()) {
 		return fmt.Errorf("the agent's address is %q, want a unicast IP address that is not link-local, and a port", address)
 	}
 	return nil

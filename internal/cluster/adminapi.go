@@ -124,7 +124,7 @@ func (c *Core) serveAdmin(w http.ResponseWriter, r *http.Request, user authn.Use
 	var response any
 	switch {
 	case err != nil:
-	case r.URL.Query().Has("dryRun") || r.Header.Get("Impersonate-User") != "" && !route.authorizes:
+	case r.URL.Query().Has("dryRun") || (r.Header.Get("Impersonate-User") != "" && !route.authorizes):
 		return apierrors.NewBadRequest(r.URL.Path + " supports neither impersonation nor dry runs")
 	case !slices.Contains(strings.Fields(strings.ReplaceAll(route.methods, ",", "")), r.Method):
 		return wrongMethod(r, route.methods)
@@ -245,7 +245,7 @@ func chooseLeader(members []membership.Member, name string) (membership.Member, 
 	for _, m := range members {
 		names = append(names, m.Name)
 		switch able := m.Voter && m.Healthy; {
-		case able && (m.Name == name || name == "" && !m.Leader):
+		case able && (m.Name == name || (name == "" && !m.Leader)):
 			return m, nil
 		case m.Name == name:
 			return m, fmt.Errorf("%w: %s cannot lead: %s", clusterpki.ErrNotNow, name, cmp.Or(m.Problem, "it is a learner"))

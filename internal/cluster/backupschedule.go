@@ -115,7 +115,7 @@ func (c *Core) runBackups(ctx context.Context) error {
 // takesBackups reports whether this member does. A Dir may be on each member's own machine. A Storage is shared, so one upload is enough.
 func (c *Core) takesBackups() bool {
 	status, err := c.Store.Status(context.Background()) // from memory
-	return c.cfg.Backups.Dir != "" || err == nil && status.Leader
+	return c.cfg.Backups.Dir != "" || (err == nil && status.Leader)
 }
 
 func (c *Core) accessChanged() int64 {

@@ -145,7 +145,7 @@ func (c *Core) requestJoin(ctx context.Context) (err error) {
 		return fmt.Errorf("Join: %w", err)
 	}
 	c.Failures.Report(joinComponent, nil)
-	if err != nil || state.CA != "" && state.CA != resp.CA {
+	if err != nil || (state.CA != "" && state.CA != resp.CA) {
 		c.log.Info("resuming an earlier join", zap.NamedError("newRequest", err))
 		return nil
 	}

@@ -21,7 +21,7 @@ const (
 
 // markIfNew keeps the others from counting on this member until agents and nodes know it. Call it before the member can become a voter.
 func (c *Core) markIfNew(ctx context.Context) {
-	joining := c.member != nil && c.member.Joining || c.cfg.Member != nil && c.cfg.Member.Join
+	joining := (c.member != nil && c.member.Joining) || (c.cfg.Member != nil && c.cfg.Member.Join)
 	if !joining || c.Tunnels == nil {
 		return
 	}

@@ -73,7 +73,7 @@ func onlyUnitsRequest(name corev1.ResourceName) bool {
 }
 
 func hasScopes(q *corev1.ResourceQuota) bool {
-	return len(q.Spec.Scopes) > 0 || q.Spec.ScopeSelector != nil && len(q.Spec.ScopeSelector.MatchExpressions) > 0
+	return len(q.Spec.Scopes) > 0 || (q.Spec.ScopeSelector != nil && len(q.Spec.ScopeSelector.MatchExpressions) > 0)
 }
 
 // extendQuotas makes the plugin ResourceQuota, if it is among plugins, charge units and review the quotas themselves.

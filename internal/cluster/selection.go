@@ -119,7 +119,7 @@ func (c *Core) SelectControllers(own []Controller) error {
 		var names []string
 		for _, b := range available {
 			names = append(names, b.Name)
-			if name == b.Name || name == "*" && (without || c.Serves(b.For...)) {
+			if name == b.Name || (name == "*" && (without || c.Serves(b.For...))) {
 				selected[b.Name] = !without
 			}
 		}
@@ -178,7 +178,7 @@ func (c *Core) RequireControllers(feature string, names ...string) error {
 // cannot delete them, and they would reappear in the next namespace of that name.
 func (c *Core) protectUnserved() admission.Plugin {
 	return admission.Plugin{Name: "UnservedObjectProtection", Validate: func(ctx context.Context, r *admission.Request) error {
-		if !r.Kind.Is(kind.Namespace.Kind()) || r.Verb != client.Delete && r.Subresource != "finalize" {
+		if !r.Kind.Is(kind.Namespace.Kind()) || (r.Verb != client.Delete && r.Subresource != "finalize") {
 			return nil
 		}
 		prefixes, err := c.Server.Unserved(ctx, r.Name)

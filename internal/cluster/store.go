@@ -99,7 +99,7 @@ func (c *Core) storeConfig() (store.Config, error) {
 	own.Peers, cfg.ClientURLs = slices.Clone(cfg.Peers), nil
 	c.cfg.Store(&cfg)
 	cfg.ClientURLs = slices.Concat(cfg.ClientURLs, own.ClientURLs)
-	if cfg.Dir != own.Dir || cfg.Restore != nil && (own.Dir != "" || own.Name != "") || (cfg.Keys == nil) != (own.Keys == nil) ||
+	if cfg.Dir != own.Dir || (cfg.Restore != nil && (own.Dir != "" || own.Name != "")) || (cfg.Keys == nil) != (own.Keys == nil) ||
 		cfg.Name != own.Name || cfg.Join != own.Join || !slices.Equal(cfg.Peers, own.Peers) {
 		return cfg, errors.New("Config.Store changes Dir, Restore, Keys, Name, Join or Peers: use DataDir, the function Restore, Keys, Join or Member")
 	}

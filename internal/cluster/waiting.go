@@ -142,7 +142,7 @@ func (a *waitingAPI) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 
 func (a *waitingAPI) offers(path string) bool {
 	depth := strings.Count(strings.TrimSuffix(path, "/"), "/")
-	discovery := below(path, "/api") && depth <= 2 || below(path, "/apis") && depth <= 3
+	discovery := (below(path, "/api") && depth <= 2) || (below(path, "/apis") && depth <= 3)
 	return discovery || path == "/metrics" || path == "/version" || below(path, a.members)
 }
 

@@ -108,7 +108,7 @@ func (w *Watcher) Scan(ctx context.Context) error {
 		delete(w.sockets, name)
 		again := false // under another socket, as during an update
 		for _, other := range w.sockets {
-			again = again || other.kind == s.kind && other.plugin == s.plugin
+			again = again || (other.kind == s.kind && other.plugin == s.plugin)
 		}
 		if s.plugin != "" && !again {
 			w.handlers[s.kind].Leave(s.plugin)

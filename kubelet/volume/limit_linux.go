@@ -195,7 +195,7 @@ func projectOf(root *os.Root, f *os.File, dir string) (uint32, error) {
 	if err != nil {
 		return 0, err
 	}
-	if theirs.project != 0 || own.project != 0 && (own.project < firstProject || own.project > lastProject) {
+	if theirs.project != 0 || (own.project != 0 && (own.project < firstProject || own.project > lastProject)) {
 		return 0, errNoQuota
 	}
 	return own.project, nil

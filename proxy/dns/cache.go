@@ -91,7 +91,7 @@ func (c *cache) clear() {
 
 // lifetime returns for how many seconds a response may be cached. A negative response needs a SOA record (RFC 2308, section 5).
 func lifetime(resp *dns.Msg) uint32 {
-	if resp.Truncated || resp.Rcode != dns.RcodeSuccess && resp.Rcode != dns.RcodeNameError {
+	if resp.Truncated || (resp.Rcode != dns.RcodeSuccess && resp.Rcode != dns.RcodeNameError) {
 		return 0
 	}
 	ttl, bounded := uint32(maxCacheTTL), resp.Rcode == dns.RcodeSuccess && len(resp.Answer) > 0

@@ -178,7 +178,7 @@ func respondsTo(resp, query *dns.Msg) bool {
 		return false
 	}
 	if len(resp.Question) == 0 { // some servers do not repeat it in an error
-		return resp.Truncated || resp.Rcode != dns.RcodeSuccess && resp.Rcode != dns.RcodeNameError
+		return resp.Truncated || (resp.Rcode != dns.RcodeSuccess && resp.Rcode != dns.RcodeNameError)
 	}
 	got, want := resp.Question[0], query.Question[0]
 	return got.Qtype == want.Qtype && got.Qclass == want.Qclass && strings.EqualFold(got.Name, want.Name)

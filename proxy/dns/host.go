@@ -27,7 +27,7 @@ func hostUpstreams(file, addr string) []string {
 	var out []string
 	for _, server := range conf.Servers {
 		at := net.JoinHostPort(server, conf.Port)
-		if other, err := netip.ParseAddrPort(at); err == nil && other.Port() == self.Port() && (other.Addr() == self.Addr() || self.Addr().IsUnspecified() && isOwn(other.Addr())) {
+		if other, err := netip.ParseAddrPort(at); err == nil && other.Port() == self.Port() && (other.Addr() == self.Addr() || (self.Addr().IsUnspecified() && isOwn(other.Addr()))) {
 			continue
 		}
 		out = append(out, at)

@@ -137,7 +137,7 @@ func (e *Enforcer) enforce(ctx context.Context, v *view, changes <-chan struct{}
 		state := v.snapshot(local)
 		var err error
 		rules := render(state)
-		if time.Since(writtenAt) >= resync || !reflect.DeepEqual(rules, written) || len(waiting) > 0 && e.linksChanged() {
+		if time.Since(writtenAt) >= resync || !reflect.DeepEqual(rules, written) || (len(waiting) > 0 && e.linksChanged()) {
 			bounded, cancel := context.WithTimeout(ctx, resync)
 			err = e.apply(bounded, rules)
 			cancel()

@@ -141,7 +141,7 @@ func (p probe) check(allowed bool) error {
 			}
 		}
 	})
-	if arrived := err == nil || errors.Is(err, syscall.ECONNREFUSED); arrived != allowed || !arrived && !os.IsTimeout(err) {
+	if arrived := err == nil || errors.Is(err, syscall.ECONNREFUSED); arrived != allowed || (!arrived && !os.IsTimeout(err)) {
 		return fmt.Errorf("%s to %s/%s: allowed should be %t, and the result is: %w", p.from.addresses, p.to, p.protocol, allowed, cmp.Or(err, errors.New("a reply")))
 	}
 	return nil

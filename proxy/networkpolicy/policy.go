@@ -56,14 +56,14 @@ func peerSelector(peer networkingv1.NetworkPolicyPeer, namespace string, namespa
 	pods, podErr := metav1.LabelSelectorAsSelector(cmp.Or(peer.PodSelector, &metav1.LabelSelector{}))
 	spaces, spaceErr := metav1.LabelSelectorAsSelector(peer.NamespaceSelector)
 	return func(pod *corev1.Pod) bool {
-		if peer.PodSelector == nil && peer.NamespaceSelector == nil || podErr != nil || spaceErr != nil || !pods.Matches(labels.Set(pod.Labels)) {
+		if (peer.PodSelector == nil && peer.NamespaceSelector == nil) || podErr != nil || spaceErr != nil || !pods.Matches(labels.Set(pod.Labels)) {
 			return false
 		}
 		if peer.NamespaceSelector == nil {
 			return pod.Namespace == namespace
 		}
 		set, known := namespaces[pod.Namespace]
-		return spaces.Empty() || known && spaces.Matches(set)
+		return spaces.Empty() || (known && spaces.Matches(set))
 	}
 }
 

@@ -46,7 +46,7 @@ func errNotEnforced(config *runtimeapi.ContainerConfig, cause error) error {
 
 // checkResize rejects new limits that would have to be enforced.
 func (r *Runtime) checkResize(c *containerState, resources *runtimeapi.LinuxContainerResources) error {
-	if resources == nil || !r.config.EnforceLimits && c.Cgroup == nil {
+	if resources == nil || (!r.config.EnforceLimits && c.Cgroup == nil) {
 		return nil
 	}
 	wanted, err := cgroup.LimitsOf(resources)

@@ -67,7 +67,7 @@ func (r *Runtime) cutTethers(ctx context.Context) error {
 	defer cancel()
 	for _, s := range sandboxes {
 		state, _ := s.snapshot()
-		for alive(state.Supervisor) || alive(state.Shared) && locked(s.dir) {
+		for alive(state.Supervisor) || (alive(state.Shared) && locked(s.dir)) {
 			if !rungroup.Sleep(ctx, pollTime) {
 				return fmt.Errorf("process: wait for the containers of sandbox %s to be killed: %w", s.id, ctx.Err())
 			}

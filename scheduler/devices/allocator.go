@@ -133,7 +133,7 @@ func (a *Allocator) look(w *wish, e *resourcev1.ExactDeviceRequest, node *corev1
 			switch {
 			case !tolerated(d.taints, w.tolerations):
 				tainted++
-			case !w.admin && (a.Used.devices[d.id] || a.Used.has(d.id) && !deref(d.AllowMultipleAllocations)):
+			case !w.admin && (a.Used.devices[d.id] || (a.Used.has(d.id) && !deref(d.AllowMultipleAllocations))):
 				taken++
 			default:
 				w.devices = append(w.devices, d)

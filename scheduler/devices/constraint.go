@@ -34,7 +34,7 @@ func (c *constraint) add(d *stocked) bool {
 	if !c.distinct && len(c.so) > 0 {
 		has = common(has, c.so[len(c.so)-1])
 	}
-	if len(has) == 0 || c.distinct && slices.ContainsFunc(c.so, func(other []string) bool { return len(common(has, other)) > 0 }) {
+	if len(has) == 0 || (c.distinct && slices.ContainsFunc(c.so, func(other []string) bool { return len(common(has, other)) > 0 })) {
 		return false
 	}
 	c.so = append(c.so, has)

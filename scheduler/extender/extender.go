@@ -92,7 +92,7 @@ type Extender struct {
 // server, which need not be running yet.
 func New(cfg Config) (*Extender, error) {
 	u, err := url.Parse(cfg.URLPrefix)
-	if err != nil || u.Host == "" || u.Scheme != "http" && u.Scheme != "https" {
+	if err != nil || u.Host == "" || (u.Scheme != "http" && u.Scheme != "https") {
 		return nil, fmt.Errorf("extender: URLPrefix: %q: want a URL such as https://host:8888/scheduler", cfg.URLPrefix)
 	}
 	switch {
@@ -133,7 +133,7 @@ func (t *TLSConfig) read() (*tls.Config, error) {
 		return nil, err
 	}
 	key, err := pem(t.KeyData, t.KeyFile)
-	if err != nil || cert == nil && key == nil {
+	if err != nil || (cert == nil && key == nil) {
 		return out, err
 	}
 	pair, err := tls.X509KeyPair(cert, key)
@@ -173,7 +173,7 @@ func (e *Extender) Answers() (out []corev1.ResourceName) {
 // Group implements scheduler.Grouper. It disables grouping for units that the extender filters or prioritizes, because
 // the scheduler cannot know what the results depend on.
 func (e *Extender) Group(u *scheduler.Unit) (scheduler.Grouping, bool) {
-	return scheduler.Grouping{}, !e.concerns(u) || e.cfg.FilterVerb == "" && e.cfg.PrioritizeVerb == ""
+	return scheduler.Grouping{}, !e.concerns(u) || (e.cfg.FilterVerb == "" && e.cfg.PrioritizeVerb == "")
 }
 
 // concerns says whether the extender is asked about a unit.

@@ -79,8 +79,8 @@ func claimHelps(old, now *resourcev1.ResourceClaim) bool {
 	case now == nil:
 		return old.Status.Allocation != nil
 	}
-	return len(now.Status.ReservedFor) < len(old.Status.ReservedFor) || old.Status.Allocation != nil && now.Status.Allocation == nil ||
-		old.Status.Allocation == nil && now.Status.Allocation != nil && controller.OwnerOf(now) == nil
+	return len(now.Status.ReservedFor) < len(old.Status.ReservedFor) || (old.Status.Allocation != nil && now.Status.Allocation == nil) ||
+		(old.Status.Allocation == nil && now.Status.Allocation != nil && controller.OwnerOf(now) == nil)
 }
 
 // Requeue implements scheduler.Requeuer.

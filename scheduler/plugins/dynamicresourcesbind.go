@@ -193,7 +193,7 @@ func (p *DynamicResources) PostFilter(ctx context.Context, c *scheduler.Cycle, _
 	}
 	unused := func(claim *resourcev1.ResourceClaim) bool {
 		n := len(claim.Status.ReservedFor)
-		return n == 0 || n == 1 && controller.ReservedForPod(claim, c.Unit.Pod)
+		return n == 0 || (n == 1 && controller.ReservedForPod(claim, c.Unit.Pod))
 	}
 	for _, claim := range s.allocated {
 		if !s.distant[claim.UID] || !unused(claim) {

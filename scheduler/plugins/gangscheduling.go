@@ -96,7 +96,7 @@ func (p *GangScheduling) GangDecided(ctx context.Context, name string, v *schedu
 // changes says whether a condition is news. A group that was scheduled once stays so.
 func changes(g *schedulingv1beta1.PodGroup, now metav1.Condition) bool {
 	before := meta.FindStatusCondition(g.Status.Conditions, now.Type)
-	return before == nil || before.Status != metav1.ConditionTrue && (before.Status != now.Status || before.Reason != now.Reason || before.Message != now.Message)
+	return before == nil || (before.Status != metav1.ConditionTrue && (before.Status != now.Status || before.Reason != now.Reason || before.Message != now.Message))
 }
 
 // Requeue implements scheduler.Requeuer. A pending pod is retried when another pod of its group arrives.

@@ -137,7 +137,7 @@ func ineligible(c *scheduler.Cycle, nominated *scheduler.Verdict) string {
 		return "not eligible due to preemptionPolicy=Never."
 	}
 	t, ok := c.Snapshot.Target(c.Nominated)
-	if !ok || nominated != nil && nominated.Code == scheduler.Unresolvable {
+	if !ok || (nominated != nil && nominated.Code == scheduler.Unresolvable) {
 		return "" // the room there is of no use
 	}
 	for _, u := range t.Units {
@@ -339,7 +339,7 @@ func (r *room) leave(c *scheduler.Cycle, victims []*victim, resourcesMatter bool
 		for _, u := range v.here {
 			back = back.With(u)
 		}
-		if resourcesMatter && (Resources{}).Filter(c, back) == nil || c.Fits(back) == nil {
+		if (resourcesMatter && (Resources{}).Filter(c, back) == nil) || c.Fits(back) == nil {
 			rest = back
 		} else {
 			leave = append(leave, v)

@@ -188,7 +188,7 @@ func choose(s *volumeState, node *corev1.Node) (choice, *scheduler.Verdict) {
 				continue
 			}
 		}
-		if selected != "" && selected != node.Name || c.class.Provisioner == "kubernetes.io/no-provisioner" || !controller.ClassReaches(c.class, node) ||
+		if (selected != "" && selected != node.Name) || c.class.Provisioner == "kubernetes.io/no-provisioner" || !controller.ClassReaches(c.class, node) ||
 			controller.VolumeReservedFor(c.PersistentVolumeClaim, free) != nil { // which this node does not reach
 			return nil, scheduler.RejectForGood("node(s) didn't find available persistent volumes to bind")
 		}
@@ -263,7 +263,7 @@ func (p *VolumeBinding) PreBind(ctx context.Context, c *scheduler.Cycle, t *sche
 	p.release(chosen) // they say it themselves now
 	for i, claim := range s.waiting {
 		settled := func(now *corev1.PersistentVolumeClaim, exists bool) bool {
-			return !exists || now.UID != claim.UID || now.Status.Phase == corev1.ClaimBound || chosen[i] == nil && now.Annotations[controller.SelectedNode] != t.Name
+			return !exists || now.UID != claim.UID || now.Status.Phase == corev1.ClaimBound || (chosen[i] == nil && now.Annotations[controller.SelectedNode] != t.Name)
 		}
 		soon, cancel := context.WithTimeout(ctx, quietFor)
 		now, err := p.claims.WaitFor(soon, claim.Namespace, claim.Name, settled)

@@ -169,7 +169,7 @@ func (s *source) list(ctx context.Context) (kind.Instance, int64, error) {
 // a Secret from a unit, so a new denial counts only if it is repeated after another request has succeeded.
 func (s *source) get(ctx context.Context) (kind.Instance, error) {
 	obj, err := objectsOf(s).Get(ctx, s.key.namespace, s.key.name)
-	if !apierrors.IsForbidden(err) || s.latest != nil && apierrors.IsForbidden(s.latest.err) {
+	if !apierrors.IsForbidden(err) || (s.latest != nil && apierrors.IsForbidden(s.latest.err)) {
 		return obj, err
 	}
 	c := s.cache

@@ -41,7 +41,7 @@ func (p *plugin) authorizeParams(ctx context.Context, r *admission.Request) erro
 // authorizeKind requires permission to get all objects of a policy's paramKind, unless the stored policy has the same one.
 func authorizeKind(ctx context.Context, r *admission.Request) error {
 	params, old := paramKindOf(r.Object), paramKindOf(r.Old)
-	if params == nil || old != nil && *old == *params {
+	if params == nil || (old != nil && *old == *params) {
 		return nil
 	}
 	a := paramAccess(r, params)

@@ -99,7 +99,7 @@ func (m *Metrics) ServeAll(w http.ResponseWriter, r *http.Request) {
 		if g.Stage == "GA" {
 			g.Stage = ""
 		}
-		features.WithLabelValues(g.Name, g.Stage).Set(number(on || !given && g.Default))
+		features.WithLabelValues(g.Name, g.Stage).Set(number(on || (!given && g.Default)))
 	}
 	seats := gauge("apiserver_flowcontrol_nominal_limit_seats", "Nominal number of seats of a priority level.", "priority_level")
 	if m.cfg.Seats != nil {

@@ -155,7 +155,7 @@ func (p *pool) dispatch() {
 			return false
 		}
 		if !c.take(w.bytes) {
-			blocked = blocked || !p.lends && c.withinShare(w.bytes)
+			blocked = blocked || (!p.lends && c.withinShare(w.bytes))
 			return false
 		}
 		p.round = max(p.round, w.round)

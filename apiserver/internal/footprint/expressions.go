@@ -28,7 +28,7 @@ const (
 // that costs most if the sum exceeds limit, unless old, which may be nil, has cost as much.
 func Expressions(obj, old any, limit int64) (int64, *field.Error) {
 	now := expressionsOf(obj)
-	if now.cost <= limit || old != nil && now.cost <= expressionsOf(old).cost {
+	if now.cost <= limit || (old != nil && now.cost <= expressionsOf(old).cost) {
 		return min(now.cost, limit), nil
 	}
 	return 0, field.Forbidden(now.largestAt, fmt.Sprintf(
@@ -142,7 +142,7 @@ func (l *celLexer) scan(text string) {
 			if len(l.nesting) == 0 {
 				l.macros, l.openMaps = 0, 0
 			}
-		case !isWord(c) && c != '.' && c != ',' && c != ':' && (c != '=' || previous != "=") || token == "in":
+		case (!isWord(c) && c != '.' && c != ',' && c != ':' && (c != '=' || previous != "=")) || token == "in":
 			l.operators++
 		}
 		if l.mostMacros = max(l.mostMacros, l.macros); l.macros > 0 {
@@ -157,7 +157,7 @@ func (l *celLexer) open(bracket byte, previous, rest string) {
 	if len(l.nesting) > 0 {
 		depth = l.nesting[len(l.nesting)-1]
 	}
-	if bracket != '(' || previous != "" && isWord(previous[0]) { // Other parentheses only group.
+	if bracket != '(' || (previous != "" && isWord(previous[0])) { // Other parentheses only group.
 		l.operators++
 		depth++
 	}
@@ -169,7 +169,7 @@ func (l *celLexer) open(bracket byte, previous, rest string) {
 		l.macros++
 		l.operators += expansion
 	}
-	if bracket != '{' || previous != "" && previous != "in" && isWord(previous[0]) { // A name starts an object, whose type is fixed.
+	if bracket != '{' || (previous != "" && previous != "in" && isWord(previous[0])) { // A name starts an object, whose type is fixed.
 		return
 	}
 	key, rest := cutToken(rest)

@@ -156,7 +156,7 @@ func fieldKeyCost(quoted []byte) int64 {
 
 // isMetadata decodes only a key with the one escape that can stand for a letter. Many keys of managed fields have others.
 func isMetadata(quoted []byte) bool {
-	return string(quoted) == `"metadata"` || len(quoted) < 64 && bytes.Contains(quoted, []byte(`\u`)) && unquote(quoted) == "metadata"
+	return string(quoted) == `"metadata"` || (len(quoted) < 64 && bytes.Contains(quoted, []byte(`\u`)) && unquote(quoted) == "metadata")
 }
 
 // entry counts the nth entry of a Go map.

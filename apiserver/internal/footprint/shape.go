@@ -151,7 +151,7 @@ func (t *Types) addNames(s *shape, typ reflect.Type, built map[reflect.Type]*sha
 			continue
 		}
 		name = cmp.Or(name, f.Name)
-		if _, hidden := s.named[name]; !f.IsExported() || name == "-" || hidden && level > 0 {
+		if _, hidden := s.named[name]; !f.IsExported() || name == "-" || (hidden && level > 0) {
 			continue
 		}
 		of := t.build(f.Type, built)

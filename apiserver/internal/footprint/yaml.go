@@ -172,7 +172,7 @@ func (l *yamlLexer) collection(column int, block bool) bool {
 }
 
 func isWord(c byte) bool {
-	return c >= '0' && c <= '9' || c >= 'a' && c <= 'z' || c >= 'A' && c <= 'Z' || c == '_'
+	return (c >= '0' && c <= '9') || (c >= 'a' && c <= 'z') || (c >= 'A' && c <= 'Z') || c == '_'
 }
 
 func (l *yamlLexer) flowIndicator(c byte) bool {
@@ -208,7 +208,7 @@ func (l *yamlLexer) node() {
 func (l *yamlLexer) quotedScalar(quote byte) {
 	for l.at++; l.at < len(l.data); l.advance() {
 		switch c := l.peek(0); {
-		case l.at+1 < len(l.data) && (quote == '"' && c == '\\' || quote == '\'' && c == quote && l.peek(1) == quote):
+		case l.at+1 < len(l.data) && ((quote == '"' && c == '\\') || (quote == '\'' && c == quote && l.peek(1) == quote)):
 			l.at++
 		case c == quote:
 			l.at++
@@ -222,7 +222,7 @@ func (l *yamlLexer) plainScalar() {
 	block := len(l.flows) == 0
 	for l.at++; ; {
 		for c := l.peek(0); !isBlank(c); c = l.peek(0) {
-			if c == ':' && isBlank(l.peek(1)) || !block && strings.IndexByte(",?[]{}", c) >= 0 {
+			if (c == ':' && isBlank(l.peek(1))) || (!block && strings.IndexByte(",?[]{}", c) >= 0) {
 				return
 			}
 			l.at++
@@ -230,7 +230,7 @@ func (l *yamlLexer) plainScalar() {
 		for l.at < len(l.data) && isBlank(l.peek(0)) {
 			l.advance()
 		}
-		if l.at == len(l.data) || l.peek(0) == '#' || l.atMarker() || block && l.at-l.line <= l.indent() {
+		if l.at == len(l.data) || l.peek(0) == '#' || l.atMarker() || (block && l.at-l.line <= l.indent()) {
 			return
 		}
 	}

@@ -117,7 +117,7 @@ func (t table) finder(of reflect.Type) *Finder {
 	for more := true; more; {
 		more = false
 		for _, f := range b.made {
-			if !f.leads && (f.elem != nil && f.elem.leads || slices.ContainsFunc(f.fields, leads)) {
+			if !f.leads && ((f.elem != nil && f.elem.leads) || slices.ContainsFunc(f.fields, leads)) {
 				f.leads, more = true, true
 			}
 		}
@@ -152,7 +152,7 @@ func (b *builder) fields(t reflect.Type, model string) (fields []field) {
 		f := t.Field(i)
 		name, _, _ := strings.Cut(f.Tag.Get("json"), ",")
 		switch below, declared := properties[name]; {
-		case name == "-" || !f.IsExported() && !f.Anonymous:
+		case name == "-" || (!f.IsExported() && !f.Anonymous):
 		case name == "" && f.Anonymous:
 			fields = append(fields, field{index: i, below: b.finder(f.Type, model)})
 		case declared || properties == nil:

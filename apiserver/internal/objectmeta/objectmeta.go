@@ -144,7 +144,7 @@ func SetManagedFields(obj metav1.Object, entries []metav1.ManagedFieldsEntry) {
 		if e.FieldsV1 != nil {
 			fields = jsonvalue.DecodeObject(e.FieldsV1.GetRawBytes())
 		}
-		if fields == nil || e.Time != nil && e.Time.IsZero() {
+		if fields == nil || (e.Time != nil && e.Time.IsZero()) {
 			obj.SetManagedFields(entries)
 			return
 		}

@@ -101,7 +101,7 @@ func normalize(root *cobra.Command, args []string) []string {
 		}
 		flag, short := cmd.Flag(name), shorthand(cmd, name[:1])
 		switch {
-		case flag != nil || short == nil && len(name) > 1:
+		case flag != nil || (short == nil && len(name) > 1):
 			args[i] = "--" + rest
 		case len(name) == 1:
 			args[i], flag = "-"+rest, short

@@ -108,7 +108,7 @@ func isSetting(flag *pflag.Flag) bool {
 // IsUnset reports whether a variable has no value, as after NAME= in a file with CRLF.
 func IsUnset(flag *pflag.Flag, value string) bool {
 	_, isExistingPath, _ := resolvePath(value)
-	return value == "" || isLenient(flag) && trim(value) == "" && !isExistingPath
+	return value == "" || (isLenient(flag) && trim(value) == "" && !isExistingPath)
 }
 
 // impliedSettings returns the values that came with another flag's, for the flags that are not set.

@@ -83,7 +83,7 @@ func keepUnknownFields(req *client.Request) { private.Of(req).Original = new(unk
 func (r *remote) waitingFor(ctx context.Context, pool controlplane.Agents, agentName string) ([]declaredUnit, error) {
 	waiting, err := r.unfinishedUnits(ctx, pool, "")
 	return slices.DeleteFunc(waiting, func(u declaredUnit) bool {
-		return u.needs().Agent != agentName && u.dataAgent() != agentName || u.perAgent()
+		return (u.needs().Agent != agentName && u.dataAgent() != agentName) || u.perAgent()
 	}), err
 }
 
@@ -139,7 +139,7 @@ func (u declaredUnit) needs() (needs agent.Needs) {
 	if u.declared.Needs != nil {
 		needs = u.declared.Needs(u.object)
 	}
-	needs.Busy = needs.Busy || u.declared.Sets != nil && u.object.GetLabels()[agent.ClaimLabel] != ""
+	needs.Busy = needs.Busy || (u.declared.Sets != nil && u.object.GetLabels()[agent.ClaimLabel] != "")
 	return needs
 }
 

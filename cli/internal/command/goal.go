@@ -168,7 +168,7 @@ func pathCheck(text string) (check, error) {
 	path, err := parsePath(inner)
 	return check{path: inner, want: want, differs: func(obj *object) string {
 		switch found := path.Find(obj.Object); {
-		case len(found) == 0 || len(found) == 1 && found[0] == nil:
+		case len(found) == 0 || (len(found) == 1 && found[0] == nil):
 			return inner + " is not set"
 		case !hasValue:
 			return ""

@@ -123,7 +123,7 @@ func (i unitInterpreter) interpret(obj *object, c check) (outdated, final string
 		}
 	}
 	// The control plane knows these without the agent, and whatever the spec is.
-	known := strings.Contains(c.path, "agentLost") || !i.ownConditions && (asked("Ended") || asked(agentapi.Ready)) && !c.wantsService()
+	known := strings.Contains(c.path, "agentLost") || (!i.ownConditions && (asked("Ended") || asked(agentapi.Ready)) && !c.wantsService())
 	switch generation := unitstatus.RunGeneration(s); {
 	case obj.GetDeletionTimestamp() != nil && c.wantsService():
 		return "it will not be ready again", "it is being deleted"
@@ -151,7 +151,7 @@ var firstStatusField = regexp.MustCompile(`^\W*(?:status\W+)?(\w+)`)
 // applicationWrites reports whether a check may be about the application's part of the status, which can change after the unit's end.
 func (i unitInterpreter) applicationWrites(c check) bool {
 	field := firstStatusField.FindStringSubmatch(c.path)
-	if c.condition != "" || field != nil && field[1] == "conditions" {
+	if c.condition != "" || (field != nil && field[1] == "conditions") {
 		return i.ownConditions
 	}
 	return field == nil || !hasJSONField(reflect.TypeFor[agent.UnitStatus](), field[1])
@@ -182,7 +182,7 @@ func interpretSet(obj *object, c check) (outdated, final string) {
 	}
 	// The counts and the condition Available include old units. Busy and offline ones may stay for long, and hold up no rollout.
 	old := s.Replicas - s.UpdatedReplicas - s.OfflineReplicas - s.BusyReplicas
-	rolling := s.Progress != nil || old > 0 && whyNotReady(set) == agentapi.RollingOut
+	rolling := s.Progress != nil || (old > 0 && whyNotReady(set) == agentapi.RollingOut)
 	if c.wantsService() && s.Revision > 1 && rolling && !meta.IsStatusConditionTrue(s.Conditions, agentapi.Updated) {
 		outdated = fmt.Sprintf("revision %d has yet to be rolled out", s.Revision)
 	}

@@ -74,7 +74,7 @@ and continues until it is interrupted.`,
 // target returns the query for the units that the arguments and the selector name.
 func (l *logRequest) target(ctx context.Context, r *remote, kinds []*kind.Kind, args []string) (q query, _ error) {
 	selector, err := labels.Parse(l.selector)
-	if err != nil || l.selector != "" && selector.Empty() {
+	if err != nil || (l.selector != "" && selector.Empty()) {
 		return q, usagef("--selector %q: want labels, such as app=web,tier!=db", l.selector)
 	}
 	k := kinds[0]

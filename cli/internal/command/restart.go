@@ -107,7 +107,7 @@ func (s namedSet) restart(ctx context.Context) (result string, _ error) {
 		if err := plan.CheckRollout(set.Spec.Template.Metadata.Annotations); err != nil {
 			return "", err
 		}
-		if whyNotReady(set) == agentapi.WaitingForBusy && set.Status.Progress == nil || allBusy(set) {
+		if (whyNotReady(set) == agentapi.WaitingForBusy && set.Status.Progress == nil) || allBusy(set) {
 			result = "has restarted, and replaces its busy units when they are idle"
 			return "", nil
 		}

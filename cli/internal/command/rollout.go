@@ -278,7 +278,7 @@ func recordTemplate(set *anySet, template any) []map[string]any {
 func undoTarget(set *anySet, number int64) (*agent.Revision[json.RawMessage], error) {
 	var kept []int64
 	for _, r := range slices.Backward(set.Status.History) {
-		if r.Number == number || number == 0 && !reflect.DeepEqual(r.Template, set.Spec.Template) {
+		if r.Number == number || (number == 0 && !reflect.DeepEqual(r.Template, set.Spec.Template)) {
 			return &r, nil
 		}
 		kept = slices.Insert(kept, 0, r.Number)

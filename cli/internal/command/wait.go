@@ -133,7 +133,7 @@ func (r *remote) awaitGoal(ctx context.Context, t *target, g goal) error {
 	var state *object
 	isDecided := func() bool {
 		t.observe(state)
-		return g.unmet(t) == "" || state == nil && !g.created || g.missedBy(state) != nil
+		return g.unmet(t) == "" || (state == nil && !g.created) || g.missedBy(state) != nil
 	}
 	err := r.follow(ctx, t.query, func(changes result) bool {
 		for _, change := range changes.Rows {

@@ -181,7 +181,7 @@ func (c *Cloud) SetShutdown(node string, off bool) {
 func (c *Cloud) Instance(ctx context.Context, node *corev1.Node) (out *cloud.Instance, err error) {
 	err = c.do(ctx, "Instance", func() error {
 		for name, m := range c.machines {
-			if node.Spec.ProviderID == m.ProviderID || node.Spec.ProviderID == "" && node.Name == name {
+			if node.Spec.ProviderID == m.ProviderID || (node.Spec.ProviderID == "" && node.Name == name) {
 				i := m.Instance
 				out = &i
 				return nil

@@ -184,7 +184,7 @@ func (f *admissionFlags) chain(library []admission.Plugin, self client.Client, a
 			add("ClusterTrustBundleAttest", restrict(p, kind.ClusterTrustBundle.Kind(), ""))
 			chain = append(chain, restrict(p, kind.PodCertificateRequest.Kind(), "status"))
 		default:
-			if f.on[p.Name] || !slices.Contains(defaultPlugins, p.Name) && !slices.Contains(optionalPlugins, p.Name) {
+			if f.on[p.Name] || (!slices.Contains(defaultPlugins, p.Name) && !slices.Contains(optionalPlugins, p.Name)) {
 				chain = append(chain, p)
 			}
 		}

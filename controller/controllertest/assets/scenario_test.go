@@ -93,7 +93,7 @@ func serve(t *testing.T, flags ...string) *server {
 	t.Cleanup(func() { require.NoError(t, <-exited) })
 	s := &server{url: "https://127.0.0.1:" + port, client: httpClient(t)}
 	require.Eventually(t, func() bool {
-		return len(exited) > 0 || s.try(t.Context(), step{Do: "GET /readyz"}, nil) == nil && s.try(t.Context(), step{Do: "GET /api/v1/namespaces/default"}, nil) == nil
+		return len(exited) > 0 || (s.try(t.Context(), step{Do: "GET /readyz"}, nil) == nil && s.try(t.Context(), step{Do: "GET /api/v1/namespaces/default"}, nil) == nil)
 	}, 2*time.Minute, 20*time.Millisecond)
 	require.Empty(t, exited, "the server exited")
 	return s
@@ -142,7 +142,7 @@ func (s *server) check(t *testing.T, steps ...step) {
 func (s *server) checkWith(t *testing.T, st step, header http.Header) {
 	t.Helper()
 	err := s.try(t.Context(), st, header)
-	if strings.HasPrefix(st.Do, "GET") || *reference != "" && (strings.Contains(st.Do, "dryRun") || strings.HasSuffix(st.Do, "reviews")) {
+	if strings.HasPrefix(st.Do, "GET") || (*reference != "" && (strings.Contains(st.Do, "dryRun") || strings.HasSuffix(st.Do, "reviews"))) {
 		tick := time.NewTicker(100 * time.Millisecond)
 		defer tick.Stop()
 		for limit := time.Now().Add(15 * time.Second); err != nil && time.Now().Before(limit); {

@@ -191,7 +191,7 @@ func (f *servingFlags) tlsConfig() (*tls.Config, error) {
 	suites := append(tls.CipherSuites(), tls.InsecureCipherSuites()...)
 	for _, name := range *f.ciphers {
 		i := slices.IndexFunc(suites, func(s *tls.CipherSuite) bool {
-			return s.Name == name || strings.HasSuffix(name, "POLY1305") && s.Name == name+"_SHA256"
+			return s.Name == name || (strings.HasSuffix(name, "POLY1305") && s.Name == name+"_SHA256")
 		})
 		if i < 0 {
 			return nil, fmt.Errorf("--tls-cipher-suites: %q, want a name such as %s", name, suites[0].Name)

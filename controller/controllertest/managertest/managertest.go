@@ -226,7 +226,7 @@ func withDefaultGates(adjust func(*apiserver.Config)) func(*apiserver.Config) {
 		}
 		hidden := cfg.Hidden
 		cfg.Kinds = gated.Defaults(cfg.Kinds)
-		cfg.Hidden = func(r schema.GroupVersionResource) bool { return gated.Unserved(r) || hidden != nil && hidden(r) }
+		cfg.Hidden = func(r schema.GroupVersionResource) bool { return gated.Unserved(r) || (hidden != nil && hidden(r)) }
 	}
 }
 

@@ -128,7 +128,7 @@ func dropDescriptions(tree any) {
 		}
 		_, schema := v["type"].(string)
 		for key, value := range v {
-			if !schema || key != "default" && key != "enum" { // these hold data
+			if !schema || (key != "default" && key != "enum") { // these hold data
 				dropDescriptions(value)
 			}
 		}

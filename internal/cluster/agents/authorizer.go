@@ -36,7 +36,7 @@ func (p *Pools) Authorize(ctx context.Context, a authz.Attributes) (authz.Decisi
 	id, ok := agentapi.Parse(a.User.Name, a.User.Groups)
 	pool := p.of(id.Resource)
 	if !ok || pool == nil {
-		allowed := requestsCertificate && enrollment.HasToken(&a.User) || readsMembers && a.User.In(agentapi.GatewayGroup)
+		allowed := (requestsCertificate && enrollment.HasToken(&a.User)) || (readsMembers && a.User.In(agentapi.GatewayGroup))
 		return authz.Decision{Allowed: allowed}, nil
 	}
 	ownLease := a.Namespace == agentapi.LeaseNamespace && a.Name == id.Lease()

@@ -30,7 +30,7 @@ func (l *DeletionLog) Record(ctx context.Context, user authn.User, k *kind.Kind,
 	units, concerned := l.classify(k)
 	name, reason := origin.Of(ctx)
 	mayOwnUnits := name == "" && !k.Protobuf() // a client has deleted an object of the application
-	if !concerned && !mayOwnUnits || !l.log.Core().Enabled(zap.InfoLevel) {
+	if (!concerned && !mayOwnUnits) || !l.log.Core().Enabled(zap.InfoLevel) {
 		return
 	}
 	level := zap.InfoLevel

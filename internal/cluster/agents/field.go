@@ -45,7 +45,7 @@ func jsonField(t reflect.Type, name string) []int {
 			if at := jsonField(f.Type, name); at != nil && embedded == nil {
 				embedded = append([]int{i}, at...)
 			}
-		case f.IsExported() && name != "" && (tag == name || tag == "" && f.Name == name):
+		case f.IsExported() && name != "" && (tag == name || (tag == "" && f.Name == name)):
 			return []int{i}
 		}
 	}

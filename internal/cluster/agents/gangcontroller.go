@@ -217,7 +217,7 @@ func assignIndexes(members []gangMember) map[int]gangMember {
 			lacking = append(lacking, m)
 		}
 	}
-	if len(lacking) == 0 || !underWay && count < lacking[0].needs.GangSize {
+	if len(lacking) == 0 || (!underWay && count < lacking[0].needs.GangSize) {
 		return nil
 	}
 	slices.SortFunc(lacking, func(a, b gangMember) int { // worker-9 comes before worker-10

@@ -202,7 +202,7 @@ func adoptsExclusive(was, now *agent.UnitStatus) bool {
 
 // mustLeave reports whether a unit's needs make the control plane take it off an agent.
 func mustLeave(needs *agent.Needs, agentName string) bool {
-	return needs.Canceled || needs.Suspended || needs.Agent != "" && needs.Agent != agentName
+	return needs.Canceled || needs.Suspended || (needs.Agent != "" && needs.Agent != agentName)
 }
 
 // checkNeeds rejects invalid needs, and changes that a bound unit cannot follow. old may be nil.

@@ -65,7 +65,7 @@ func (p *pool) addLifecycle(m *controller.Manager) (err error) {
 			}
 			return nil
 		}, func(old, now kind.Instance) bool {
-			return old == nil || now == nil || u.agentOf(old) != u.agentOf(now) || u.ended(old) && !u.ended(now)
+			return old == nil || now == nil || u.agentOf(old) != u.agentOf(now) || (u.ended(old) && !u.ended(now))
 		}))
 	}
 	m.Add(r)

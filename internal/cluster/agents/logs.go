@@ -37,7 +37,7 @@ func (d *declared) serveLog(ctx context.Context, call kind.Call) (io.ReadCloser,
 	if s.Agent != "" && apierrors.IsBadRequest(err) {
 		err = apierrors.NewBadRequest(fmt.Sprintf("%v: it runs an earlier release, which has no timestamps and cannot resume a log", err))
 	}
-	if err == nil || apierrors.IsTooManyRequests(err) || !s.Ended() && !betweenBindings(s) {
+	if err == nil || apierrors.IsTooManyRequests(err) || (!s.Ended() && !betweenBindings(s)) {
 		return log, err
 	}
 	switch saved, savedErr := d.lastLog(ctx, call.Object); {
@@ -60,7 +60,7 @@ func betweenBindings(s *agent.UnitStatus) bool {
 // lastLog returns the saved log of a unit's last binding, or nil.
 func (d *declared) lastLog(ctx context.Context, unit kind.Instance) (*savedLog, error) {
 	log, err := d.loadLog(ctx, endSlot, unit)
-	if s := d.status(unit); log != nil && (log.fence == s.Fence || betweenBindings(s) && cmp.Or(log.Start, s.Starts) == s.Starts) {
+	if s := d.status(unit); log != nil && (log.fence == s.Fence || (betweenBindings(s) && cmp.Or(log.Start, s.Starts) == s.Starts)) {
 		return log, nil
 	}
 	return nil, err

@@ -52,15 +52,15 @@ func (d *declared) patienceOf(call *kind.Call) patience {
 // waits reports whether a request waits until a unit is ready, rather than being served or rejected at once.
 func (d *declared) waits(p patience, unit kind.Instance) bool {
 	s := d.status(unit)
-	if !d.becomesReady(unit) || drains(unit, s) && !p.stop {
+	if !d.becomesReady(unit) || (drains(unit, s) && !p.stop) {
 		return false
 	}
 	needs, _ := d.needs(unit) // the scheduler reports a panic
 	sleeps := needs.SleepAfter > 0 || s.Asleep() || unitstatus.CauseOf(s) == unitstate.CauseWaking
 	if unitstatus.MayRun(s) && !drains(unit, s) {
-		return p.start && (p.refused || s.Phase != agent.Running) || p.unready && sleeps
+		return (p.start && (p.refused || s.Phase != agent.Running)) || (p.unready && sleeps)
 	}
-	return p.start || sleeps || p.restart && s.Starts > 0
+	return p.start || sleeps || (p.restart && s.Starts > 0)
 }
 
 // whenReady calls open for a version of a unit that is worth it, after waking the unit if necessary.

@@ -124,7 +124,7 @@ func (*preemption) Requeue(u *scheduler.Unit, e scheduler.Event) bool {
 		return e.Kind == scheduler.OtherChanged
 	}
 	was, now := private.Of(e.Was), private.Of(e.Unit)
-	exposed := was.Busy || *e.Unit.Pod.Spec.Priority < *e.Was.Pod.Spec.Priority || was.Budget != "" && now.Budget == ""
+	exposed := was.Busy || *e.Unit.Pod.Spec.Priority < *e.Was.Pod.Spec.Priority || (was.Budget != "" && now.Budget == "")
 	return exposed && !now.Busy && *e.Unit.Pod.Spec.Priority < *u.Pod.Spec.Priority
 }
 

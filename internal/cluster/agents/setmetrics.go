@@ -40,7 +40,7 @@ func (g setGauges) add(resource string, sets []unitset.Health) {
 	g.omitted.WithLabelValues(resource).Set(float64(omitted))
 	if omitted > 0 {
 		severity := func(h unitset.Health) int32 {
-			return 2*oneIf(h.Down) + oneIf(h.Stalled || h.Missing > 0 || h.IsPool && h.Spare == 0)
+			return 2*oneIf(h.Down) + oneIf(h.Stalled || h.Missing > 0 || (h.IsPool && h.Spare == 0))
 		}
 		slices.SortStableFunc(sets, func(a, b unitset.Health) int { return cmp.Compare(severity(b), severity(a)) })
 	}

@@ -65,7 +65,7 @@ func (inv *inventory) surplus(keep int) []Stored {
 	}
 	newestFinal := last(slices.DeleteFunc(inv.own(), func(b Stored) bool { return !inv.isFinal(b) }))
 	return inv.where(func(b Stored) bool {
-		return b.Cluster == inv.cluster() && b.Time.Before(oldestKept.Time) || inv.isFinal(b) && b.Time.Before(newestFinal.Time)
+		return (b.Cluster == inv.cluster() && b.Time.Before(oldestKept.Time)) || (inv.isFinal(b) && b.Time.Before(newestFinal.Time))
 	})
 }
 

@@ -97,7 +97,7 @@ func (s *Schedule) verify(ctx context.Context, b Stored) {
 	s.mu.Lock()
 	previous := s.verification
 	s.mu.Unlock()
-	if b.Name == "" || b == previous.backup && !errors.As(previous.err, new(transferError)) {
+	if b.Name == "" || (b == previous.backup && !errors.As(previous.err, new(transferError))) {
 		return
 	}
 	err := download(ctx, s.Storage, b.Name, func(ctx context.Context, r io.Reader) error { return checkIntegrity(ctx, r, s.Passphrase) })

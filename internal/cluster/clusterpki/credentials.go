@@ -97,7 +97,7 @@ func Open(ctx context.Context, cfg Config) (*Credentials, error) {
 		if err = c.loadCAs(ctx, local); err == nil {
 			err = c.Refresh(ctx)
 		}
-		if !cfg.Member || ctx.Err() != nil || !errors.Is(err, store.ErrNotLeader) && !errors.Is(err, store.ErrUnknownOutcome) && !errors.Is(err, store.ErrQuota) {
+		if !cfg.Member || ctx.Err() != nil || (!errors.Is(err, store.ErrNotLeader) && !errors.Is(err, store.ErrUnknownOutcome) && !errors.Is(err, store.ErrQuota)) {
 			return true
 		}
 		cfg.Logger.Warn("cannot agree on a CA with the other members yet", zap.Error(err))

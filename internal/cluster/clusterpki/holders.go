@@ -154,7 +154,7 @@ func (c *Credentials) waiting(ctx context.Context, prefix string, suspects []str
 		user, h := strings.TrimPrefix(string(kv.Key), prefix), parseHolder(kv)
 		seen[user] = true
 		valid := h.Until > time.Now().Unix() && h.Generation == s.revoked[user].generation && (h.CA == s.ca.hash || h.CA == s.other.hash)
-		verifies := h.Trusts == s.ca.hash || h.Trusts == "" && len(s.bridges) > 0
+		verifies := h.Trusts == s.ca.hash || (h.Trusts == "" && len(s.bridges) > 0)
 		if valid && (h.CA != s.ca.hash || !verifies) {
 			users = append(users, user)
 		}

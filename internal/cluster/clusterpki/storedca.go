@@ -50,7 +50,7 @@ func (s storedCA) agree(ctx context.Context, own *authority, replace func(stored
 	}
 	for {
 		stored, revision, err := s.load(ctx)
-		if err != nil || stored != nil && (sameCA(stored, own) || !replace(stored)) {
+		if err != nil || (stored != nil && (sameCA(stored, own) || !replace(stored))) {
 			return stored, err
 		}
 		res, err := s.store.Txn(ctx, store.Txn{

@@ -60,7 +60,7 @@ func (a *authority) generated() bool {
 // revalidate returns a, or a with a new certificate if this package created it and it is near its expiry or not valid yet.
 // Earlier releases created such CAs under a wrong clock.
 func (a *authority) revalidate(lifetime time.Duration) (*authority, error) {
-	if !time.Now().Before(a.cert.NotBefore) && plausibleNow().Add(renewLifetimes*lifetime).Before(a.cert.NotAfter) || !a.generated() {
+	if (!time.Now().Before(a.cert.NotBefore) && plausibleNow().Add(renewLifetimes*lifetime).Before(a.cert.NotAfter)) || !a.generated() {
 		return a, nil
 	}
 	return a.extend(lifetime)

@@ -108,7 +108,7 @@ func (a *api) Do(ctx context.Context, req *client.Request) (*client.Response, er
 		return &client.Response{Object: items[0]}, nil
 	}
 	switch p := req.Delete.Preconditions; {
-	case p != nil && (p.UID != nil && *p.UID != items[0].GetUID() || p.ResourceVersion != nil && *p.ResourceVersion != items[0].GetResourceVersion()):
+	case p != nil && ((p.UID != nil && *p.UID != items[0].GetUID()) || (p.ResourceVersion != nil && *p.ResourceVersion != items[0].GetResourceVersion())):
 		err = Refusal("the precondition does not hold")
 	case req.DryRun:
 		err = Check(ctx, a.store, req.Name, true)
@@ -143,7 +143,7 @@ func (a *api) list(ctx context.Context, req *client.Request) (items []kind.Insta
 	at := a.store.Position()
 	items = []kind.Instance{}
 	for _, m := range members {
-		if req.Name != "" && req.Name != m.Name || !byField.Matches(fields.Set{metav1.ObjectNameField: m.Name}) || !byLabel.Matches(labels.Set{}) {
+		if (req.Name != "" && req.Name != m.Name) || !byField.Matches(fields.Set{metav1.ObjectNameField: m.Name}) || !byLabel.Matches(labels.Set{}) {
 			continue
 		}
 		obj := &Object{Status: m, ObjectMeta: metav1.ObjectMeta{

@@ -28,5 +28,5 @@ func (l Liveness) Gone(identity string) bool {
 	}
 	m := status.Members[i]
 	leaderIsFast := slices.ContainsFunc(status.Members, func(m store.MemberStatus) bool { return m.Leader && m.SlowDisk == 0 })
-	return m.Silence >= silenceLimit || m.Failure != "" || m.SlowDisk > 0 && leaderIsFast
+	return m.Silence >= silenceLimit || m.Failure != "" || (m.SlowDisk > 0 && leaderIsFast)
 }

@@ -124,7 +124,7 @@ func checkQuorum(all []Member, name string, removed bool) error {
 	voters, healthy := 0, 0
 	var problems []string
 	for _, m := range all {
-		if !m.Voter || m.Name == name && removed {
+		if !m.Voter || (m.Name == name && removed) {
 			continue
 		}
 		switch voters++; {

@@ -54,7 +54,7 @@ func Load(dir string) (*State, error) {
 	if err == nil {
 		err = json.Unmarshal(data, s)
 	}
-	if err == nil && (s.Name == "" || s.CA == "" && !s.Joining) {
+	if err == nil && (s.Name == "" || (s.CA == "" && !s.Joining)) {
 		err = errors.New("the name or the CA is missing")
 	}
 	if err != nil {

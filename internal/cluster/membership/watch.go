@@ -67,7 +67,7 @@ func (w *watcher) poll(ctx context.Context, unknown client.EventType) (int64, er
 
 func (w *watcher) Next(ctx context.Context) (client.Event, error) {
 	for len(w.events) == 0 {
-		if !w.until.IsZero() && time.Now().After(w.until) || !rungroup.Sleep(ctx, watchInterval) {
+		if (!w.until.IsZero() && time.Now().After(w.until)) || !rungroup.Sleep(ctx, watchInterval) {
 			return client.Event{}, io.EOF
 		}
 		if _, err := w.poll(ctx, client.Added); err != nil {

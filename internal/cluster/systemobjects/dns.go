@@ -50,10 +50,10 @@ func dnsSliceName(apiSlice string) string { return dnsName + strings.TrimPrefix(
 func (r *Reconciler) ensureDNS(ctx context.Context) error {
 	at := r.dnsEndpoint()
 	svc, found, err := get(ctx, r.client, kind.Service, metav1.NamespaceSystem, dnsName)
-	if err != nil || !found && !at.IsValid() {
+	if err != nil || (!found && !at.IsValid()) {
 		return err
 	}
-	ours := !found || svc.Labels[labelManagedBy] == dnsManager && len(svc.Spec.Selector) == 0
+	ours := !found || (svc.Labels[labelManagedBy] == dnsManager && len(svc.Spec.Selector) == 0)
 	if !found {
 		if err := r.createDNSService(ctx); err != nil {
 			return err

@@ -125,7 +125,7 @@ func (c *Claim) check() {
 	switch {
 	case ended && writing && c.conn != nil: // an HTTP/2 stream cannot be reset while its connection is not read
 		_ = c.conn.Close()
-	case !ended && (stalled || slow && b.memoryIsShort()):
+	case !ended && (stalled || (slow && b.memoryIsShort())):
 		b.mu.Lock()
 		c.ended = true
 		b.mu.Unlock()
@@ -166,7 +166,7 @@ func (c *Claim) releaseResponse(caughtUp bool) {
 func (b *Budget) mayRespond(name string) bool {
 	p := b.responses
 	used := p.usedBy(name)
-	return used == 0 || used+responseCost <= p.share && p.used+responseCost <= p.limit
+	return used == 0 || (used+responseCost <= p.share && p.used+responseCost <= p.limit)
 }
 
 func (b *Budget) wake(name string) {

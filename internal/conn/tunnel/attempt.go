@@ -134,7 +134,7 @@ func (l *lookup) advance() {
 	if i < 0 {
 		i = slices.IndexFunc(l.untried, func(address string) bool { return r.server(address).member == "" })
 	}
-	if len(l.untried) == 0 || i < 0 && l.pending > 0 {
+	if len(l.untried) == 0 || (i < 0 && l.pending > 0) {
 		return
 	}
 	address := l.untried[max(0, i)]

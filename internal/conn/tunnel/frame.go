@@ -25,7 +25,7 @@ type frame struct {
 }
 
 func (f frame) endsStream() bool {
-	return f.kind == frameReset || (f.kind == frameData || f.kind == frameHeaders) && f.flags&flagEndStream != 0
+	return f.kind == frameReset || ((f.kind == frameData || f.kind == frameHeaders) && f.flags&flagEndStream != 0)
 }
 
 // frameScanner finds the frames in one direction of a connection. It leaves their validation to net/http.

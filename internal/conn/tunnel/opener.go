@@ -140,7 +140,7 @@ func (r *openerRun) follow(n notice) {
 	switch {
 	case n.Member != "":
 		r.openTo(n.Member)
-	case n.Any && (n.Again || len(r.epoch.open) == 0 && !r.hasSole):
+	case n.Any && (n.Again || (len(r.epoch.open) == 0 && !r.hasSole)):
 		r.openAny()
 	case n.Isolated:
 		r.notePulse()

@@ -49,7 +49,7 @@ func (tb *table) reserve(t *tunnel) *rejection {
 		return &rejection{http.StatusConflict, "this member already has a tunnel of the agent"}
 	}
 	for _, older := range others {
-		if older.streams == 0 || older.offer.sole() && t.offer.sole() {
+		if older.streams == 0 || (older.offer.sole() && t.offer.sole()) {
 			tb.closeLocked(older)
 		}
 	}

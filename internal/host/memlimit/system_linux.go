@@ -43,7 +43,7 @@ func groupDirs(mounts, group string, v2 bool) []string {
 			continue
 		}
 		mount, super := strings.Fields(before), strings.Fields(after)
-		if len(mount) < 5 || len(super) == 0 || strings.HasPrefix(after, "2 ") != v2 || !v2 && !hasMemory(super[len(super)-1]) {
+		if len(mount) < 5 || len(super) == 0 || strings.HasPrefix(after, "2 ") != v2 || (!v2 && !hasMemory(super[len(super)-1])) {
 			continue
 		}
 		// A container without a cgroup namespace sees its full path, but only its own part of the hierarchy is mounted.

@@ -43,7 +43,7 @@ func walk(t reflect.Type, parent string, visited map[reflect.Type]bool, visit fu
 		walk(t.Elem(), parent, visited, visit)
 	case reflect.Struct:
 		for f := range t.Fields() {
-			if f.Tag.Get("json") == "-" || !f.IsExported() && !f.Anonymous {
+			if f.Tag.Get("json") == "-" || (!f.IsExported() && !f.Anonymous) {
 				continue
 			}
 			path := parent

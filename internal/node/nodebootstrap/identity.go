@@ -118,7 +118,7 @@ func Open(ctx context.Context, cfg Config) (_ *Identity, err error) {
 	if saved := id.savedTrust(); saved.knows(cfg.CAHash) {
 		id.trust.Store(saved)
 	}
-	if _, missing := id.own.Certificate(); id.trusts() || missing == nil && Joined(cfg.Dir) {
+	if _, missing := id.own.Certificate(); id.trusts() || (missing == nil && Joined(cfg.Dir)) {
 		err = id.resume(ctx)
 	} else {
 		err = id.join(ctx, id.authenticate)

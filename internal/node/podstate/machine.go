@@ -112,7 +112,7 @@ func wait(until time.Time) Action { return Action{Verb: ActWait, Until: until} }
 
 // Earliest is the earlier of two times, where zero means never.
 func Earliest(a, b time.Time) time.Time {
-	if a.IsZero() || !b.IsZero() && b.Before(a) {
+	if a.IsZero() || (!b.IsZero() && b.Before(a)) {
 		return b
 	}
 	return a
@@ -277,7 +277,7 @@ func (m *Machine) attempt(d *Desired, o *Observed, name string) uint32 {
 		return c.Attempt + 1
 	}
 	next := o.Attempts[name]
-	if st := StatusOf(&d.Pod.Status, name); st != nil && (st.ContainerID != "" && st.State.Waiting == nil || st.LastTerminationState.Terminated != nil) {
+	if st := StatusOf(&d.Pod.Status, name); st != nil && ((st.ContainerID != "" && st.State.Waiting == nil) || st.LastTerminationState.Terminated != nil) {
 		next = max(next, uint32(st.RestartCount)+1)
 	}
 	return next
@@ -291,7 +291,7 @@ func garbage(o *Observed, s *Sandbox) []string {
 	for i := range slices.Backward(o.Containers) {
 		c := &o.Containers[i]
 		seen[c.Name]++
-		if seen[c.Name] > 2 && !c.Live() || c.State == StateCreated && c.Sandbox != s.ID {
+		if (seen[c.Name] > 2 && !c.Live()) || (c.State == StateCreated && c.Sandbox != s.ID) {
 			out = append(out, c.ID)
 		}
 	}

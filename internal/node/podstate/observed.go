@@ -174,7 +174,7 @@ func (o *Observed) initialized(pod *corev1.Pod) bool {
 	s := o.Current()
 	for i := range pod.Spec.Containers {
 		name := pod.Spec.Containers[i].Name
-		if s != nil && o.in(s, name) != nil || s == nil && o.Latest(name) != nil {
+		if (s != nil && o.in(s, name) != nil) || (s == nil && o.Latest(name) != nil) {
 			return true
 		}
 	}

@@ -51,7 +51,7 @@ func crashBugs() []bug {
 		reconcile: func(o *op) {
 			o.ensureLabeledVolumes()
 			for _, member := range listLive(o, volumes) {
-				if member.Spec.State == "" || o.fixed && member.Spec.State == "Starting" {
+				if member.Spec.State == "" || (o.fixed && member.Spec.State == "Starting") {
 					member = update(o, volumes, member, func(v *Volume) { v.Spec.State = "Starting" })
 					o.putBucket(member.Name, "started")
 					update(o, volumes, member, func(v *Volume) { v.Spec.State = "Started" })

@@ -136,7 +136,7 @@ func staleBugs() []bug {
 		sources: sources(owns(kind.StatefulSet)), steps: []step{set("create", DatabaseSpec{Replicas: 2})},
 		reconcile: func(o *op) {
 			ensure(o, kind.StatefulSet, o.name, statefulSet(o.db.Spec.Replicas))
-			if s, ok := cached(o, kind.StatefulSet, o.name); ok || !o.fixed && o.db.Status.Phase == "Created" {
+			if s, ok := cached(o, kind.StatefulSet, o.name); ok || (!o.fixed && o.db.Status.Phase == "Created") {
 				replicas := int(*s.Spec.Replicas)
 				o.status(func(status *DatabaseStatus) { status.Replicas = replicas })
 			}

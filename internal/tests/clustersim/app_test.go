@@ -215,7 +215,7 @@ func (a *app) settled(ctx context.Context, c client.Client) error {
 	}
 	for _, u := range units {
 		runs := u.Status.Available() && (inSet(u) || u.Status.StartedGeneration == u.Generation)
-		if u.DeletionTimestamp != nil || !runs && !u.Status.Asleep() {
+		if u.DeletionTimestamp != nil || (!runs && !u.Status.Asleep()) {
 			return fmt.Errorf("%s is %s: %s", u.Name, summarize(u), u.Status.Message)
 		}
 	}

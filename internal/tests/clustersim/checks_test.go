@@ -216,7 +216,7 @@ func (s *simulation) workloadsConverged(ctx context.Context) error {
 		_, isReady := controller.PodReady(pod)
 		running := pod.Status.Phase == corev1.PodRunning && isReady
 		finished := pod.Status.Phase == corev1.PodSucceeded || pod.Status.Phase == corev1.PodFailed
-		if pod.DeletionTimestamp != nil || len(pod.Finalizers) > 0 || !running && !finished {
+		if pod.DeletionTimestamp != nil || len(pod.Finalizers) > 0 || (!running && !finished) {
 			p.addf("%s", describePod(pod))
 		}
 		if running && pod.Labels["tier"] == "web" {

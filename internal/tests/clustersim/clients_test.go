@@ -212,7 +212,7 @@ func (s *service) metCrash(q *request) bool {
 // hadRunningUnit reports whether a unit that could take a request has been ready from a second before since until the response.
 func (s *service) hadRunningUnit(q *request, since time.Time) bool {
 	return len(s.record.find(func(in *instance) bool {
-		matches := q.unit == nil && !isClaimed(s.record.latest(in.unit.UID)) || q.unit != nil && q.unit.UID == in.unit.UID
+		matches := (q.unit == nil && !isClaimed(s.record.latest(in.unit.UID))) || (q.unit != nil && q.unit.UID == in.unit.UID)
 		return in.app == q.app && matches && since.Sub(in.readyAt) > time.Second && !in.stoppedBy(q.ended.Add(time.Second))
 	})) > 0
 }

@@ -124,7 +124,7 @@ func (f *fleet) helpUnits(ctx context.Context) error {
 			u = kindOf(u).Copy(u)
 			u.Spec.Needs.Suspended = false
 			_, _ = client.For(f.client(), kindOf(u)).Update(ctx, u) // it is repeated
-		case (needs.Data.GiveUpAfter == 0 || isMember(u) && noMember) && f.data.isGone(u):
+		case (needs.Data.GiveUpAfter == 0 || (isMember(u) && noMember)) && f.data.isGone(u):
 			_ = f.giveUp(ctx, f.client(), u) // likewise
 		}
 	}

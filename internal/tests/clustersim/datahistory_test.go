@@ -121,7 +121,7 @@ func (h *dataHistory) use(r *unitRun, t *agent.Task[*unit]) (release func()) {
 	if r.ctx.Err() == nil {
 		h.locked(func() { d.offered = true })
 		err := t.UpdateStatus(r.ctx, func(u *unit) { u.Status.Ready = true })
-		h.locked(func() { d.initialized = d.initialized || err == nil && !r.process.crashed.Load() })
+		h.locked(func() { d.initialized = d.initialized || (err == nil && !r.process.crashed.Load()) })
 	}
 	return func() {
 		if isMember(r.unit) && r.unit.Spec.Needs.Policy.OnLost != agent.Exclusive {
@@ -241,7 +241,7 @@ func (h *dataHistory) checkCurrent(d *directory, r *unitRun) {
 	if later == nil {
 		return
 	}
-	d.continued = d.continued || r.offline && later.unrecorded
+	d.continued = d.continued || (r.offline && later.unrecorded)
 	silent := h.agents[later.machine].absent > 0
 	if d.continued && later.unrecorded && silent && !r.offline && r.unit.Spec.Needs.Policy.OnLost != agent.Exclusive {
 		return // it continues a run while the machine with the later data is silent

@@ -60,7 +60,7 @@ func (h *dataHistory) measure() {
 		runs := !a.crashed.Load() && !a.exited()
 		cut := slices.ContainsFunc(memberHosts, func(host string) bool { return !f.net.passes(m.host, host) || !f.net.passes(host, m.host) })
 		// A member also hears an agent that does not get the response.
-		heard = heard || runs && slices.ContainsFunc(memberHosts, func(host string) bool { return f.net.passes(m.host, host) })
+		heard = heard || (runs && slices.ContainsFunc(memberHosts, func(host string) bool { return f.net.passes(m.host, host) }))
 		if !runs || a.ctx.Err() != nil || cut || h.hasLostName(a.agentProcess) {
 			a.absent = reconnectBound
 		}
@@ -74,7 +74,7 @@ func (h *dataHistory) measure() {
 			d.lostFor = 0
 		}
 		d.lost = d.lost || d.lostFor >= giveUpAfter
-		d.forgotten = d.forgotten || absent && d.unrecorded && h.unsettled > 0
+		d.forgotten = d.forgotten || (absent && d.unrecorded && h.unsettled > 0)
 	}
 	h.unsettled -= lossInterval
 	for _, a := range h.agents {

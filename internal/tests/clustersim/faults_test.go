@@ -50,7 +50,7 @@ const rounds = 3
 
 func (s *simulation) injectFaults() {
 	possible := slices.DeleteFunc(slices.Clone(faults), func(f fault) bool {
-		return f.members > len(s.planes()) || f.members > 0 && s.planes()[0].disk == nil
+		return f.members > len(s.planes()) || (f.members > 0 && s.planes()[0].disk == nil)
 	})
 	inject := func(f fault) {
 		s.workload.hurry()
@@ -188,7 +188,7 @@ func (s *simulation) partitionOneWay() {
 	host, incoming := pick(s.rand, s.hosts()...), s.rand.IntN(2) == 0
 	s.notef("%s loses packets (incoming: %t)", host, incoming)
 	for _, r := range s.allRoutes() {
-		if incoming && r.to == host || !incoming && r.from == host {
+		if (incoming && r.to == host) || (!incoming && r.from == host) {
 			s.net.block(r)
 		}
 	}

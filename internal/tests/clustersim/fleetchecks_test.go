@@ -176,7 +176,7 @@ func placesNeeded(u *unit, all []*unit) (needed int64, complete bool) {
 		case other.Spec.Needs.Gang != u.Spec.Needs.Gang:
 		case queued(other):
 			waiting++
-		case phase == agent.Bound || phase == agent.Running || other.Status.Ended() && other.Status.Agent != "":
+		case phase == agent.Bound || phase == agent.Running || (other.Status.Ended() && other.Status.Agent != ""):
 			needed--
 		}
 	}
@@ -191,7 +191,7 @@ func (f *fleet) reserved(ctx context.Context, u *unit, all []*unit, free map[str
 	}
 	free = maps.Clone(free)
 	for _, other := range all {
-		together := other == u || u.Spec.Needs.Gang != "" && other.Spec.Needs.Gang == u.Spec.Needs.Gang
+		together := other == u || (u.Spec.Needs.Gang != "" && other.Spec.Needs.Gang == u.Spec.Needs.Gang)
 		if together || !queued(other) || other.Spec.Needs.Priority < u.Spec.Needs.Priority {
 			continue
 		}

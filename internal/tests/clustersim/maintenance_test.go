@@ -55,7 +55,7 @@ func (s *service) restartUnits() {
 	for _, a := range s.apps {
 		for i, in := range s.record.serving(a) {
 			u := s.record.latest(in.unit.UID)
-			if i > 0 && !isClaimed(u) || in.stopped.Load() != nil {
+			if (i > 0 && !isClaimed(u)) || in.stopped.Load() != nil {
 				continue
 			}
 			s.verdict.tellf(a, "restart %s", u.Name)

@@ -206,7 +206,7 @@ func (s *sockets) dial(ctx context.Context, _, addr string) (net.Conn, error) {
 	}
 	for ctx.Err() == nil {
 		n.mu.Lock()
-		if s.killed || !n.off[host] && !out.in(n.blocked) && !back.in(n.blocked) && !out.in(n.firewalls) {
+		if s.killed || (!n.off[host] && !out.in(n.blocked) && !back.in(n.blocked) && !out.in(n.firewalls)) {
 			defer n.mu.Unlock()
 			return s.connect(n.listeners[addr])
 		}

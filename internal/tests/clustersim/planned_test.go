@@ -170,7 +170,7 @@ func (s *service) drainOne() {
 			units, err := a.units(ctx, s.client())
 			for _, u := range units {
 				data := u.Status.Data()
-				stays := isClaimed(u) || data != nil && data.Pinned || a.has("per-agent") // which waits for all others
+				stays := isClaimed(u) || (data != nil && data.Pinned) || a.has("per-agent") // which waits for all others
 				if u.Status.Agent == name && !stays {
 					err = errors.Join(err, fmt.Errorf("%s is %s", u.Name, summarize(u)))
 				}

@@ -15,7 +15,7 @@ func (s *simulation) advanceRotation(ctx context.Context, begin bool) (ended boo
 		return false, errors.New("the control plane is down")
 	}
 	status, err := proc.cluster.CAStatus(ctx)
-	if err != nil || status.Step == "" && !begin {
+	if err != nil || (status.Step == "" && !begin) {
 		return err == nil, err
 	}
 	step := map[string]string{"": "trust", "trust": "issue", "issue": "retire"}[status.Step]

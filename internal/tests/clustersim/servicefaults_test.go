@@ -47,7 +47,9 @@ func (s *service) losePower() { s.switchOff(s.busyMachine()) }
 // switchOff takes a machine's power for a span. Until its agent is lost, requests for a set may go there.
 func (s *service) switchOff(m *machine) {
 	lostAt := time.Now().Add(s.timeout + 2*time.Second)
-	s.excused = func(q *request) bool { return !s.hadRunningUnit(q, q.began) || q.unit == nil && q.began.Before(lostAt) }
+	s.excused = func(q *request) bool {
+		return !s.hadRunningUnit(q, q.began) || (q.unit == nil && q.began.Before(lostAt))
+	}
 	s.cutPower(m)
 	s.wait(s.span())
 	s.repair()
@@ -200,9 +202,9 @@ func (s *service) restoreAfterRollout() {
 	reconnected := time.Now().Add(-s.timeout)
 	s.maxDelay = 8 * time.Second // a request that waits out the agents' timeout has not been served
 	s.excused = func(q *request) bool {
-		mayLackUnits := q.app.has("exclusive") || q.app.has("sleep") || silent && (q.unit != nil || !q.app.has("per-agent"))
+		mayLackUnits := q.app.has("exclusive") || q.app.has("sleep") || (silent && (q.unit != nil || !q.app.has("per-agent")))
 		mayHaveMoved := q.app.has("data") && !q.app.has("ordered") && !q.app.has("per-agent") // a run stands in only on its own machine
-		return q.began.Before(reconnected) || mayLackUnits || mayHaveMoved && q.began.Before(reconnected.Add(s.timeout))
+		return q.began.Before(reconnected) || mayLackUnits || (mayHaveMoved && q.began.Before(reconnected.Add(s.timeout)))
 	}
 	if silent {
 		s.history.setFaulty(true)

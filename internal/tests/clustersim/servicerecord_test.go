@@ -245,7 +245,7 @@ func (h *serviceRecord) stop(in *instance, cause error) {
 	if a.has("before-stop") && orderly && age > time.Second && !in.warned.Load() {
 		v.reportf(hooksCheck, a, "%s is stopped without BeforeStop", in)
 	}
-	if in.stoppedWith(agent.ErrTimedOut) && age < a.needs().Timeout-time.Second || in.stoppedWith(agent.ErrUnhealthy) {
+	if (in.stoppedWith(agent.ErrTimedOut) && age < a.needs().Timeout-time.Second) || in.stoppedWith(agent.ErrUnhealthy) {
 		v.reportf(undisturbedCheck, a, "%s is stopped after %v: %v", in, age, cause)
 	}
 }
@@ -318,7 +318,7 @@ func (h *serviceRecord) receive(id int, in *instance, port string) *request {
 		v.reportf(onceCheck, q.app, "%s reaches %s after %s", q, in, earlier)
 	}
 	switch {
-	case in.app != q.app || port != q.port || q.unit != nil && q.unit.UID != in.unit.UID:
+	case in.app != q.app || port != q.port || (q.unit != nil && q.unit.UID != in.unit.UID):
 		v.reportf(rightUnitCheck, q.app, "%s reaches the port %s of %s", q, port, in)
 	case q.unit == nil && (in.private.Load() || isClaimed(h.stored[in.unit.UID])) && q.began.Sub(claimedAt) > claimDelay:
 		v.reportf(rightUnitCheck, q.app, "%s reaches %s, which is a tenant's", q, in)

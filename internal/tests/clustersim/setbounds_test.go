@@ -76,7 +76,7 @@ func (b *setBounds) observe(u *unit, gone bool) {
 		b.sim.failf("%s was stopped while it was busy", describe(u))
 	}
 	switch available := b.count(b.failed); {
-	case !serves(old) || serves(u) && !gone:
+	case !serves(old) || (serves(u) && !gone):
 	case !deleted && !preempted:
 		b.failed[u.UID] = time.Now()
 	case deleted && readyForLessThan(time.Duration(b.sim.limits.minReadySeconds)*time.Second, old, u):
@@ -106,7 +106,7 @@ func (b *setBounds) noteWaits() {
 func (b *setBounds) checkSurge(changed *unit) {
 	var existing int32
 	for _, u := range b.units {
-		if holdsAgent(u) || u.DeletionTimestamp == nil && !u.Status.Ended() {
+		if holdsAgent(u) || (u.DeletionTimestamp == nil && !u.Status.Ended()) {
 			existing++
 		}
 	}

@@ -161,7 +161,7 @@ func (h *unitHistory) observe(old, u *unit, deleted bool) {
 			earlier, later = later, earlier
 		}
 		was, is := earlier.Status, later.Status
-		if is.Starts < was.Starts || was.Ended() && (is.Phase != was.Phase || is.Agent != was.Agent || is.Starts != was.Starts) {
+		if is.Starts < was.Starts || (was.Ended() && (is.Phase != was.Phase || is.Agent != was.Agent || is.Starts != was.Starts)) {
 			h.sim.failf("a unit went backwards, from %s to %s", describe(earlier), describe(later))
 		}
 	}
@@ -269,7 +269,7 @@ func (h *unitHistory) end(r *unitRun, err error) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	cause, restart := context.Cause(r.ctx), r.unit.Status.Policy.Restart
-	r.ended, r.final = true, cause == nil && !r.warned.Load() && (restart == "" || restart == agent.OnFailure && err == nil)
+	r.ended, r.final = true, cause == nil && !r.warned.Load() && (restart == "" || (restart == agent.OnFailure && err == nil))
 	r.unsaved = r.process.machine.fullSince.Load() != nil
 	h.sim.notef("%s has run %s: error: %v, interruption: %v", r.process.name, r.unit.Name, err, cause)
 	if cause != nil {
@@ -330,7 +330,7 @@ func (h *unitHistory) checkEarlierRuns(r *unitRun) {
 	}
 	if r.offline {
 		h.sim.count(offlineStart, 1)
-		if policy.MaxStarts > 0 || policy.OnLost == agent.Exclusive || policy.OnLost == agent.Move && policy.Restart != agent.Always {
+		if policy.MaxStarts > 0 || policy.OnLost == agent.Exclusive || (policy.OnLost == agent.Move && policy.Restart != agent.Always) {
 			h.sim.failf("%s starts without the control plane, which its policy does not allow", describe(u))
 		}
 	}

@@ -105,7 +105,7 @@ func (f *fleet) runUnit(ctx context.Context, p *agentProcess, t *agent.Task[*uni
 	if spec.Seconds > 0 {
 		f.pace(ctx, time.Duration(spec.Seconds)*time.Second)
 	}
-	if spec.Seconds == 0 || f.calm.Load() && policy.Restart != "" {
+	if spec.Seconds == 0 || (f.calm.Load() && policy.Restart != "") {
 		<-ctx.Done()
 	}
 	if ctx.Err() != nil && spec.Lingers {

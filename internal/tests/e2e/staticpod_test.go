@@ -35,7 +35,7 @@ spec:
 		if err != nil {
 			return false
 		}
-		if _, ready := controller.PodReady(p); !ready || mirror != nil && p.UID == mirror.UID {
+		if _, ready := controller.PodReady(p); !ready || (mirror != nil && p.UID == mirror.UID) {
 			return false
 		}
 		mirror = p

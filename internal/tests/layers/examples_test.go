@@ -29,7 +29,7 @@ func TestExamplesCompileForUsers(t *testing.T) {
 		if err != nil || !d.IsDir() {
 			return err
 		}
-		if d.Name() == "internal" || d.Name() == "testdata" || dir != "." && strings.HasPrefix(d.Name(), ".") {
+		if d.Name() == "internal" || d.Name() == "testdata" || (dir != "." && strings.HasPrefix(d.Name(), ".")) {
 			return fs.SkipDir
 		}
 		for _, problem := range exampleProblems(t, root, dir) {

@@ -137,7 +137,7 @@ func directName(n ast.Node) string {
 		}
 	case *ast.CallExpr:
 		f, ok := n.Fun.(*ast.SelectorExpr)
-		if ok && (f.Sel.Name == "Create" && len(n.Args) == 1 || f.Sel.Name == "OpenFile" && len(n.Args) == 3 && mayCreate(n.Args[1])) {
+		if ok && ((f.Sel.Name == "Create" && len(n.Args) == 1) || (f.Sel.Name == "OpenFile" && len(n.Args) == 3 && mayCreate(n.Args[1]))) {
 			return f.Sel.Name
 		}
 	}

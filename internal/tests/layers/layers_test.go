@@ -123,7 +123,7 @@ func checkTheirs(t *testing.T, imp imported) {
 		if !strings.HasPrefix(imp.path, m) {
 			continue
 		}
-		if !slices.ContainsFunc(homes, func(h string) bool { return imp.pkg == h || h != "" && under(imp.pkg, h) }) && !strings.HasPrefix(imp.pkg, "examples") {
+		if !slices.ContainsFunc(homes, func(h string) bool { return imp.pkg == h || (h != "" && under(imp.pkg, h)) }) && !strings.HasPrefix(imp.pkg, "examples") {
 			t.Errorf("%q imports %q: heavy dependencies live in %q only, so that other packages stay light", imp.pkg, imp.path, homes)
 		}
 	}
@@ -133,7 +133,7 @@ func checkTheirs(t *testing.T, imp imported) {
 func ruleFor(pkg string) (rule, bool) {
 	best, found := rule{}, false
 	for _, r := range rules {
-		if (r.pkg == pkg || r.pkg != "" && under(pkg, r.pkg)) && (!found || len(r.pkg) > len(best.pkg)) {
+		if (r.pkg == pkg || (r.pkg != "" && under(pkg, r.pkg))) && (!found || len(r.pkg) > len(best.pkg)) {
 			best, found = r, true
 		}
 	}
@@ -146,7 +146,7 @@ func (r rule) allows(target string) bool {
 			return under(target, base)
 		}
 		return target == m
-	}) || r.pkg != "" && target == r.pkg
+	}) || (r.pkg != "" && target == r.pkg)
 }
 
 func under(p, base string) bool { return p == base || strings.HasPrefix(p, base+"/") }

@@ -128,7 +128,7 @@ func (n *network) await(ctx context.Context, a, b string) bool {
 		n.mu.Lock()
 		silent, changed := n.silent, n.changed
 		n.mu.Unlock()
-		if silent == nil || !silent(a, b) && !silent(b, a) {
+		if silent == nil || (!silent(a, b) && !silent(b, a)) {
 			return true
 		}
 		select {

@@ -97,7 +97,7 @@ func (c *mixedCluster) newMemberLeads() (leads bool) {
 		require.NoError(t, err)
 		require.NotNil(t, lease.Spec.HolderIdentity)
 		for _, m := range c.members {
-			leads = leads || m.name == *lease.Spec.HolderIdentity && m.build == newBuild
+			leads = leads || (m.name == *lease.Spec.HolderIdentity && m.build == newBuild)
 		}
 	})
 	return leads

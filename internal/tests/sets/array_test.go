@@ -160,7 +160,7 @@ func TestArrayRetriesAndToleratesFailures(t *testing.T) {
 	inFarm(t, func(t *testing.T, f *farm) {
 		b := newBatch(f)
 		b.behave = func(index, run int) (time.Duration, error) {
-			if index == 1 || index == 2 && run == 1 {
+			if index == 1 || (index == 2 && run == 1) {
 				return time.Second, errors.New("broken")
 			}
 			return time.Second, nil

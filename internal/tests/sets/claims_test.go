@@ -119,7 +119,7 @@ func TestClaimIsTheCallersOwnWrite(t *testing.T) {
 	}, func(cfg *controlplane.Config) {
 		cfg.Authorizers = []authz.Authorizer{authz.Func(func(_ context.Context, a authz.Attributes) (authz.Decision, error) {
 			tenant := a.User.Name == "alice" || a.User.Name == "bob" || a.User.Name == "unwelcome"
-			return authz.Decision{Allowed: tenant || a.User.Name == "no-patch" && a.Verb == "create"}, nil
+			return authz.Decision{Allowed: tenant || (a.User.Name == "no-patch" && a.Verb == "create")}, nil
 		})}
 		cfg.Admission = []admission.Plugin{{Name: "Tenants", Validate: func(_ context.Context, r *admission.Request) error {
 			if r.User.Name == "unwelcome" {

@@ -89,7 +89,7 @@ func environ(pid int) ([]byte, bool) {
 		if s == nil || s.number(memory) == 0 {
 			return nil, false
 		}
-		if err != nil || s.number(code) != 0 && s.number(first) == s.number(last) {
+		if err != nil || (s.number(code) != 0 && s.number(first) == s.number(last)) {
 			break
 		}
 		sleep(time.Millisecond) // the environment is empty during execve

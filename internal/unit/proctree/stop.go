@@ -179,7 +179,7 @@ func (t *Tree) signal(st stopping) (r round) {
 	overdue := !time.Now().Before(r.next)
 	// So may a process group, which the kernel signals atomically. Its number is taken while it has a member.
 	if c := st.command; c != nil && !st.kept && !s.replaced(c.identity) {
-		if r.done && s.incomplete || overdue && len(c.group(s, members)) > 0 {
+		if (r.done && s.incomplete) || (overdue && len(c.group(s, members)) > 0) {
 			c.signalGroup(syscall.SIGKILL)
 		}
 	}
@@ -200,7 +200,7 @@ func (t *Tree) terminate(processes []process, members map[int]process) {
 	processes = slices.DeleteFunc(slices.Clone(processes), func(p process) bool {
 		_, hasParent := members[p.parent]
 		m := t.members[p.identity]
-		return m.terminated || m.cleanup && hasParent
+		return m.terminated || (m.cleanup && hasParent)
 	})
 	for _, p := range processes { // first, because the kernel hangs up a stopped process group when its parent exits
 		p.resume()

@@ -171,5 +171,5 @@ func (s *Set) ownsData(unit kind.Instance) bool {
 
 func (s *Set) busy(unit kind.Instance) (busy bool) {
 	defer func() { busy = recover() != nil || busy }() // as for the set's controller
-	return unit.GetLabels()[agent.ClaimLabel] != "" || s.declared.Needs != nil && s.declared.Needs(unit).Busy
+	return unit.GetLabels()[agent.ClaimLabel] != "" || (s.declared.Needs != nil && s.declared.Needs(unit).Busy)
 }

@@ -126,7 +126,7 @@ func (a *array) reason() string {
 	spec := &a.set.Spec
 	succeeded, failed := a.next.succeeded.Len(), a.next.failed.Len()
 	idle := !slices.ContainsFunc(a.pending, func(m *member) bool { return !m.status.Ended() && !a.withdrawn(m) })
-	failing := a.was == agentapi.Failing || a.was != agentapi.Canceling && failed > int(spec.MaxFailedIndexes)
+	failing := a.was == agentapi.Failing || (a.was != agentapi.Canceling && failed > int(spec.MaxFailedIndexes))
 	switch {
 	case hasEnded(a.was):
 		return a.was
@@ -159,7 +159,7 @@ func (a *array) settle(reason string) {
 	kept := a.keepSuccesses()
 	for _, m := range a.indexed {
 		index := a.index(m)
-		switch over := a.stored.has(index) && m.status.Ended() || a.withdrawn(m); {
+		switch over := (a.stored.has(index) && m.status.Ended()) || a.withdrawn(m); {
 		case !over && m.active():
 			a.direct(m, reason)
 		case !over:

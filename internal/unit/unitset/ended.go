@@ -132,7 +132,7 @@ func (m *member) failed() bool {
 	if agentapi.InArray(m.unit.GetAnnotations()) {
 		return m.is(unitstate.Failed)
 	}
-	return m.is(unitstate.Failed) || m.is(unitstate.Succeeded) && m.endedEarly() && !m.busy && !m.wasBusy
+	return m.is(unitstate.Failed) || (m.is(unitstate.Succeeded) && m.endedEarly() && !m.busy && !m.wasBusy)
 }
 
 // crashed reports whether a unit waits after a failure: for its agent to restart it or to prepare it again, or for its retry.

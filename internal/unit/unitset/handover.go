@@ -65,8 +65,8 @@ func (p *plan) handOver(limits rollout.Limits, kept, outgoing []*member) {
 
 func (h *handover) examineSuccessors(kept []*member) {
 	h.rejected = len(h.create) > 0 && h.writesRejected()
-	freesCapacity := func(m *member) bool { return m.departure == stays && (m.terminating() || m.removed && m.active()) }
-	h.underWay = len(h.create) > 0 && !h.rejected || slices.ContainsFunc(h.scope, freesCapacity)
+	freesCapacity := func(m *member) bool { return m.departure == stays && (m.terminating() || (m.removed && m.active())) }
+	h.underWay = (len(h.create) > 0 && !h.rejected) || slices.ContainsFunc(h.scope, freesCapacity)
 	var ailing int32
 	for _, m := range kept {
 		switch {
@@ -84,7 +84,7 @@ func (h *handover) examineSuccessors(kept []*member) {
 
 // stopCrashLoops stops a few old units that keep crashing, if no successor can start: they may hold its capacity or its quota.
 func (h *handover) stopCrashLoops(outgoing []*member) {
-	if h.underWay || !h.unplaced && !h.rejected {
+	if h.underWay || (!h.unplaced && !h.rejected) {
 		return
 	}
 	const minStarts = 3
@@ -135,7 +135,7 @@ func (h *handover) allows(m *member) bool {
 		return true
 	case drained && h.rejected: // the unit may hold the quota that its successor needs
 		return h.serving > h.limits.Desired-max(1, h.limits.Unavailable)
-	case h.limits.Surge == 0 || blocked && (!drained || h.suspect): // the unit has to make room for its successor
+	case h.limits.Surge == 0 || (blocked && (!drained || h.suspect)): // the unit has to make room for its successor
 		return h.serving > h.limits.Desired-h.limits.Unavailable
 	}
 	return false

@@ -123,7 +123,7 @@ func (s *Sets) reviewData(obj, old kind.Instance) []string {
 	if err != nil || now.Spec.Ordered || now.Spec.PerAgent || now.Spec.Spare != nil || now.Spec.Completions != nil {
 		return nil
 	}
-	if keepsTemplate(now, old) || !s.TemplateNeeds(obj).Data.Keep && !s.TemplateNeeds(cmp.Or(old, obj)).Data.Keep {
+	if keepsTemplate(now, old) || (!s.TemplateNeeds(obj).Data.Keep && !s.TemplateNeeds(cmp.Or(old, obj)).Data.Keep) {
 		return nil
 	}
 	return []string{"rollouts and scaling down remove the lasting data of this set's unclaimed units: a set with spec.ordered keeps it"}

@@ -51,7 +51,7 @@ func (m *member) name() string { return m.unit.GetName() }
 
 // stopping reports whether a unit is about to go. One that a finalizer keeps may never do so.
 func (m *member) stopping() bool {
-	return m.terminating() || m.deleted && len(m.unit.GetFinalizers()) == 0
+	return m.terminating() || (m.deleted && len(m.unit.GetFinalizers()) == 0)
 }
 
 // offline reports whether a member waits for a lost agent, or for its data. m may be nil.
@@ -265,7 +265,7 @@ func (o *ordering) shrink() bool {
 	if m.busy {
 		o.waitFor("%s stays while it is busy", m.name())
 	}
-	return (!m.ready() && !o.up(m) || o.allUp(m)) && o.stop(m)
+	return ((!m.ready() && !o.up(m)) || o.allUp(m)) && o.stop(m)
 }
 
 // allUp reports whether all members that the set keeps, apart from next, are up. Otherwise it records that next waits for them.
@@ -306,10 +306,10 @@ func (o *ordering) repair() bool {
 		return !m.ready() && !o.up(m) && !o.lacksAgents(m) && (m.leaving() || o.mayTry(m.name(), o.trials))
 	})
 	hopeless := func(m *member) bool {
-		return m.leaving() || m.unproven || o.status.StableRevision != 0 && o.broken(m.name())
+		return m.leaving() || m.unproven || (o.status.StableRevision != 0 && o.broken(m.name()))
 	}
 	broken = slices.Concat(filter(broken, hopeless), filter(broken, func(m *member) bool { return !hopeless(m) }))
-	if len(broken) == 0 || len(o.create) > 0 && !o.writesRejected() {
+	if len(broken) == 0 || (len(o.create) > 0 && !o.writesRejected()) {
 		return false
 	}
 	for _, m := range filter(o.wanted, o.isTrial) {

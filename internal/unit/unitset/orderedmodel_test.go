@@ -224,7 +224,7 @@ func (m *orderedModel) checkStop(p *plan, index int) {
 	drains := slices.ContainsFunc(m.units[:], func(other *modelUnit) bool { return other.serves() && other.departure != stays })
 	yields := drains && u.hash == p.current.Hash && !u.serves()
 	rolled := index < desired && u.departure == stays && !yields
-	m.check(!rolled || u.hash != p.current.Hash && !m.set.Spec.Paused && !u.status.AgentLost, "db-%d is replaced without a cause", index)
+	m.check(!rolled || (u.hash != p.current.Hash && !m.set.Spec.Paused && !u.status.AgentLost), "db-%d is replaced without a cause", index)
 	var trials int32
 	for i, other := range m.units {
 		m.check(!u.serves() || i >= desired || other.serves(), "db-%d stops while db-%d is unavailable", index, i)
@@ -234,7 +234,7 @@ func (m *orderedModel) checkStop(p *plan, index int) {
 		m.check(!other.terminating(), "db-%d stops while db-%d does", index, i)
 		m.check(index < desired || i < index || !other.active(), "db-%d is removed before db-%d", index, i)
 		if rolled && u.serves() && i < desired && other.hash != p.current.Hash {
-			inOrder := u.cost < other.cost || u.cost == other.cost && (index > i || other.busy)
+			inOrder := u.cost < other.cost || (u.cost == other.cost && (index > i || other.busy))
 			m.check(inOrder, "db-%d is replaced before db-%d", index, i)
 		}
 		if i < desired && other.hash == p.current.Hash && !other.serves() {

@@ -29,7 +29,7 @@ func (p *plan) inOutage(place string) bool {
 
 // isDown reports whether a place is down if it has a unit, which may be nil. The starts of a crash loop do not end an outage.
 func (p *plan) isDown(place string, m *member) bool {
-	return !p.up(m) || p.inOutage(place) && p.onTrial(m)
+	return !p.up(m) || (p.inOutage(place) && p.onTrial(m))
 }
 
 // noteOutage begins or continues the outage of a place. Those that a plan does not note are over.

@@ -34,7 +34,7 @@ func (p *plan) planPerAgent() {
 		case host.open:
 			places = append(places, p.placeOf(host.name, members))
 			p.scope = append(p.scope, members...)
-		case !host.matches && host.online || host.evacuated:
+		case (!host.matches && host.online) || host.evacuated:
 			p.vacate(host, members, keepOld)
 		case host.matches && p.broken(host.name):
 			p.noteOutage(host.name)
@@ -87,7 +87,7 @@ func (p *plan) rollOver(places []place, surge, unavailable int) {
 		// So does one whose unit has failed since its proof.
 		doubted := p.untried || (p.status.Progress != nil && !p.inOutage(pl.name) && p.state(pl.new) != rollout.Available)
 		lost := doubted && !p.trusts(p.current.Hash) && pl.old == nil && !pl.broken && !pl.held
-		if lost || pl.new != nil && (pl.terminating || pl.old != nil && !pl.old.busy) {
+		if lost || (pl.new != nil && (pl.terminating || (pl.old != nil && !pl.old.busy))) {
 			room--
 		}
 	}
@@ -118,7 +118,7 @@ func (p *plan) vacate(host machine, members []*member, keepOld bool) {
 			p.evictIfSpare(m)
 		case host.evacuated || p.updated(m):
 			p.stop(m)
-		case keepOld || !m.busy && !p.stop(m):
+		case keepOld || (!m.busy && !p.stop(m)):
 			p.scope = append(p.scope, m)
 		}
 	}
@@ -172,12 +172,12 @@ func (p *plan) placeOf(name string, members []*member) place {
 
 // failedEarlier reports whether the outage of an agent's units is not the doing of a rollout.
 func (p *plan) failedEarlier(name string, members []*member) bool {
-	if p.broken(name) || p.inOutage(name) && !p.untried {
+	if p.broken(name) || (p.inOutage(name) && !p.untried) {
 		return true
 	}
-	rolled := func(m *member) bool { return m.terminating() || p.updated(m) && p.status.Progress != nil }
+	rolled := func(m *member) bool { return m.terminating() || (p.updated(m) && p.status.Progress != nil) }
 	return !slices.ContainsFunc(members, rolled) && slices.ContainsFunc(members, func(m *member) bool {
-		return !m.deleted && !m.unproven && (m.active() || p.inOutage(name) || m.failed() && m.untilReplaced(p.now) > 0)
+		return !m.deleted && !m.unproven && (m.active() || p.inOutage(name) || (m.failed() && m.untilReplaced(p.now) > 0))
 	})
 }
 
@@ -186,7 +186,7 @@ func (p *plan) excuse(updated []*member) {
 	tried := slices.ContainsFunc(updated, func(m *member) bool {
 		left := p.untilBroken(m.unit.GetCreationTimestamp())
 		p.wake(left)
-		return m.failed() || m.stoppedByFailure() || m.earlierFailures() > 0 || left == 0 && !m.ready()
+		return m.failed() || m.stoppedByFailure() || m.earlierFailures() > 0 || (left == 0 && !m.ready())
 	})
 	if !tried {
 		return

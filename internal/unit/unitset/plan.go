@@ -150,7 +150,7 @@ func (p *plan) lacksAgents(m *member) bool {
 // one that suspends all its units would take over.
 func (p *plan) resting(m *member) bool {
 	switch {
-	case !m.suspended && !m.claimed() || !m.active() || p.available(m):
+	case (!m.suspended && !m.claimed()) || !m.active() || p.available(m):
 		return false
 	case p.updated(m):
 		return !p.untried
@@ -185,7 +185,7 @@ func (p *plan) addLike(n int32, c creation) {
 	var latest time.Time
 	for _, m := range slices.Concat(p.ended, p.retired) {
 		at := m.status.EndedAt
-		if at == nil || m.hash != c.revision.Hash || m.agent != c.agent || c.replaces.UID != "" && m.replaces != c.replaces {
+		if at == nil || m.hash != c.revision.Hash || m.agent != c.agent || (c.replaces.UID != "" && m.replaces != c.replaces) {
 			continue
 		}
 		if m.untilReplaced(p.now) > 0 {

@@ -82,7 +82,7 @@ func templateType(k *kind.Kind) reflect.Type {
 			return nil
 		}
 		f, ok := t.FieldByName(name)
-		if !ok || name == "Template" && t.PkgPath() != reflect.TypeFor[template]().PkgPath() {
+		if !ok || (name == "Template" && t.PkgPath() != reflect.TypeFor[template]().PkgPath()) {
 			return nil
 		}
 		t = f.Type

@@ -198,7 +198,7 @@ func (r *reconciler) observe(obj kind.Instance, units []kind.Instance) (*snapsho
 			d = r.departureFrom(m.status.Agent)
 			departures[m.status.Agent] = d
 		}
-		if d == evacuates && !m.pinned || d != evacuates && m.status.Policy.OnLost != agent.Stay && !m.heldByData() {
+		if (d == evacuates && !m.pinned) || (d != evacuates && m.status.Policy.OnLost != agent.Stay && !m.heldByData()) {
 			m.departure = d
 		}
 		snap.members[i] = m

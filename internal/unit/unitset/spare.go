@@ -163,7 +163,7 @@ func validateSpare(set *set, old kind.Instance, path *field.Path) (errs field.Er
 		errs = append(errs, field.Invalid(path.Child(name), value, problem))
 	}
 	switch n, _ := parseAmount(&spare.Units); {
-	case n < 1 || spare.Units.Type == intstr.String && n > 99:
+	case n < 1 || (spare.Units.Type == intstr.String && n > 99):
 		invalid("units", spare.Units.String(), `must be a number above 0, or a percentage from "1%" to "99%"`)
 	case spare.Units.Type == intstr.Int && spare.Max > 0 && n > int(spare.Max):
 		invalid("units", n, "must be at most spare.max")

@@ -168,7 +168,7 @@ func (p *plan) tally() (t tally) {
 	t.harmed = p.verdict == awaitsAgents || silent
 	settled := t.idle == 0 && !t.harmed && len(p.create) == 0 && !slices.ContainsFunc(p.remove, (*member).active)
 	done := settled && t.busy+t.lastIdle == 0 && t.available+t.resting+p.excused >= p.target && !p.unmatched() && !p.shrinking
-	t.unreachable = done && p.untried && (p.set.Spec.PerAgent || p.status.DesiredReplicas > 0) || p.awaitsAgent && !t.harmed
+	t.unreachable = (done && p.untried && (p.set.Spec.PerAgent || p.status.DesiredReplicas > 0)) || (p.awaitsAgent && !t.harmed)
 	t.unreachable = t.unreachable || (silent && t.idle+t.starting == 0 && p.verdict.leavesBudget())
 	unproven := p.verdict == awaitsRequests && p.target > 0
 	t.complete = done && !t.unreachable && !unproven
@@ -276,7 +276,7 @@ func (p *plan) describe(t *tally) string {
 func (p *plan) describeObstacles(t *tally) (text string) {
 	s := &p.status
 	failed := slices.Concat(t.failed, filter(p.successors, (*member).crashed))
-	if p.set.Spec.PerAgent && s.DesiredReplicas == 0 || p.matchesNoAgent && t.idle > 0 {
+	if (p.set.Spec.PerAgent && s.DesiredReplicas == 0) || (p.matchesNoAgent && t.idle > 0) {
 		text += "; the template matches no agent"
 	}
 	if p.spare <= 0 && p.set.Spec.MinAvailable != nil && t.idle > 0 {

@@ -166,7 +166,7 @@ func validateNumbers(set *set, path *field.Path) (errs field.ErrorList) {
 	}
 	amount("minAvailable", spec.MinAvailable)
 	switch surge, unavailable := amount("maxSurge", spec.MaxSurge), amount("maxUnavailable", spec.MaxUnavailable); {
-	case unavailable == 0 && (surge == 0 || surge == unset && spec.PerAgent):
+	case unavailable == 0 && (surge == 0 || (surge == unset && spec.PerAgent)):
 		errs = append(errs, field.Invalid(path.Child("maxUnavailable"), 0, "may be 0 only if maxSurge is above 0"))
 	case spec.PerAgent && surge > 0 && unavailable > 0:
 		errs = append(errs, field.Invalid(path.Child("maxSurge"), spec.MaxSurge.String(), "with perAgent, must be 0 if maxUnavailable is above 0"))

@@ -96,7 +96,7 @@ func (p *plan) replace(m *member) bool {
 // awaitsPreparation reports whether a unit keeps running for now, because its successor is being prepared or could be.
 func (p *plan) awaitsPreparation(m *member) bool {
 	switch next := m.successor; {
-	case !p.canPrepareBeside(m) || next == nil && p.mixedVersions:
+	case !p.canPrepareBeside(m) || (next == nil && p.mixedVersions):
 		return false
 	case !m.site.online: // a broken link or a restart of its agent must not be what stops it
 		return true

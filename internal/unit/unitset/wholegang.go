@@ -16,7 +16,7 @@ func (p *plan) isWholeGang() bool {
 func (p *plan) planWholeGang() {
 	p.planWithoutSurge()
 	p.dissolveRemnant()
-	if slices.ContainsFunc(p.members, func(m *member) bool { return m.terminating() || m.removed && m.active() }) {
+	if slices.ContainsFunc(p.members, func(m *member) bool { return m.terminating() || (m.removed && m.active()) }) {
 		p.create = nil // the end of that unit would fail them
 	}
 }

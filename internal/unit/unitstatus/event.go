@@ -208,5 +208,5 @@ func evacuate(s *agent.UnitStatus) {
 
 // Equal reports whether two statuses are the same when they are stored.
 func Equal(a, b *agent.UnitStatus) bool {
-	return *a == *b || a.Phase == b.Phase && equality.Semantic.DeepEqual(*a, *b)
+	return *a == *b || (a.Phase == b.Phase && equality.Semantic.DeepEqual(*a, *b))
 }

@@ -110,7 +110,7 @@ func (f *statusField) equal(a, b *agent.UnitStatus) bool {
 	case reflect.Bool, reflect.String, reflect.Int32, reflect.Int64:
 		return x.Equal(y)
 	default: // the last comparison would grow the stack of each report
-		return x.IsZero() && y.IsZero() || reflect.DeepEqual(x.Interface(), y.Interface()) ||
+		return (x.IsZero() && y.IsZero()) || reflect.DeepEqual(x.Interface(), y.Interface()) ||
 			equality.Semantic.DeepEqual(x.Interface(), y.Interface())
 	}
 }

@@ -54,7 +54,7 @@ func (c *Observe) apply(s *agent.UnitStatus, now time.Time) {
 			evict(s, unitstate.ReasonLost, cmp.Or(c.Why, "the session of "+s.Agent+" has expired"))
 			s.Phase = agent.Stopped
 		}
-		if s.Phase == agent.Stopped || s.Phase == agent.Bound && Exhausted(s) {
+		if s.Phase == agent.Stopped || (s.Phase == agent.Bound && Exhausted(s)) {
 			release(s, c, now)
 		}
 	case c.Needs.Canceled || c.Deleted:
@@ -169,5 +169,5 @@ func release(s *agent.UnitStatus, c *Observe, now time.Time) {
 
 // RestartsAlone reports whether a member's agent has started it again by itself, or is about to, as after a restart of that agent.
 func RestartsAlone(s *agent.UnitStatus) bool {
-	return s.Phase == agent.Bound && s.StartedAt != nil || s.Starts > Extended(s).GangStarts+1
+	return (s.Phase == agent.Bound && s.StartedAt != nil) || s.Starts > Extended(s).GangStarts+1
 }

@@ -90,7 +90,7 @@ func extend(was, now *agent.UnitStatus, w Write) {
 		now.Keelson.EarlierFailure = nil
 	}
 	for _, f := range statusFields {
-		if ends && f.untilEnded || unbinds && f.untilUnbound {
+		if (ends && f.untilEnded) || (unbinds && f.untilUnbound) {
 			f.in(now).SetZero()
 		}
 	}

@@ -48,7 +48,7 @@ func TestZonesOfABareMachine(t *testing.T) {
 		}
 	}
 	out, err := child.CombinedOutput()
-	if exit := new(exec.ExitError); err != nil && !errors.As(err, &exit) || strings.Contains(string(out), "--- SKIP") {
+	if exit := new(exec.ExitError); (err != nil && !errors.As(err, &exit)) || strings.Contains(string(out), "--- SKIP") {
 		t.Skipf("this machine does not let a test change its root directory: %v %s", err, out)
 	}
 	require.NoError(t, err, "%s", out)

@@ -67,7 +67,7 @@ func addFirst(slots []Slot, surge int) []Step {
 	for i, s := range slots {
 		switch {
 		case s.Old == Absent || s.Pinned:
-		case s.New == Available || s.New == Unavailable && s.Old == Unavailable:
+		case s.New == Available || (s.New == Unavailable && s.Old == Unavailable):
 			steps[i] = RemoveOld
 		case s.New != Absent || !s.Wanted:
 		case s.Old == Unavailable:

@@ -78,7 +78,7 @@ func (s *Storage) CreateVolume(ctx context.Context, r *csi.CreateVolumeRequest) 
 		old := s.volumes[v.spec.VolumeId]
 		s.mu.Unlock()
 		if old != nil {
-			if has := old.spec.CapacityBytes; has < r.CapacityRange.GetRequiredBytes() || r.CapacityRange.GetLimitBytes() > 0 && has > r.CapacityRange.LimitBytes || old.block != v.block {
+			if has := old.spec.CapacityBytes; has < r.CapacityRange.GetRequiredBytes() || (r.CapacityRange.GetLimitBytes() > 0 && has > r.CapacityRange.LimitBytes) || old.block != v.block {
 				return nil, status.Errorf(codes.AlreadyExists, "there is a volume %q, with %d bytes, that is not as this one shall be", r.Name, has)
 			}
 			return &csi.CreateVolumeResponse{Volume: old.spec}, nil
@@ -113,7 +113,7 @@ func checkCapabilities(all []*csi.VolumeCapability) error {
 		return missing("volume_capabilities")
 	}
 	for _, c := range all {
-		if c.GetBlock() == nil && c.GetMount() == nil || c.GetAccessMode() == nil {
+		if (c.GetBlock() == nil && c.GetMount() == nil) || c.GetAccessMode() == nil {
 			return status.Errorf(codes.InvalidArgument, "a volume capability has an access type and an access mode")
 		}
 	}

@@ -26,7 +26,7 @@ func (n *Node) mount(data, at string, readOnly bool) error {
 		if err != nil {
 			return err
 		}
-		if err = bind(data, at, readOnly); err == nil || !errors.Is(err, fs.ErrPermission) && !errors.Is(err, errors.ErrUnsupported) {
+		if err = bind(data, at, readOnly); err == nil || (!errors.Is(err, fs.ErrPermission) && !errors.Is(err, errors.ErrUnsupported)) {
 			return err
 		}
 		if !there {

@@ -36,7 +36,7 @@ func (h *Harm) Add(other *Harm) {
 	if other.Units == 0 {
 		return
 	}
-	if h.Units == 0 || other.Priority > h.Priority || other.Priority == h.Priority && compareLoss(other, h) > 0 {
+	if h.Units == 0 || other.Priority > h.Priority || (other.Priority == h.Priority && compareLoss(other, h) > 0) {
 		h.Priority, h.Cost, h.Started = other.Priority, other.Cost, other.Started
 	}
 	h.Violations += other.Violations

@@ -121,7 +121,7 @@ func (x *exchange) fail(v any) {
 	c.mu.Lock()
 	x.reset(codeInternal)
 	c.mu.Unlock()
-	if err, is := v.(error); v == nil || is && errors.Is(err, http.ErrAbortHandler) {
+	if err, is := v.(error); v == nil || (is && errors.Is(err, http.ErrAbortHandler)) {
 		return
 	}
 	logf := log.Printf

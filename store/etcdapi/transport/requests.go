@@ -157,7 +157,7 @@ func (r *requestReader) request(ctx context.Context, v *visitor) (*http.Request,
 		}
 		at, uri = &url.URL{Host: r.authority}, r.authority
 	} else {
-		if r.path == "" || r.path[0] != '/' && r.path != "*" || r.scheme != "https" && r.scheme != "http" {
+		if r.path == "" || (r.path[0] != '/' && r.path != "*") || (r.scheme != "https" && r.scheme != "http") {
 			return nil, nil
 		}
 		var err error
@@ -189,13 +189,13 @@ func (r *requestReader) request(ctx context.Context, v *visitor) (*http.Request,
 func hostOf(authority string, h http.Header) (host string, ok bool) {
 	host = authority
 	if said := h["Host"]; len(said) > 0 {
-		if len(said) > 1 || host != "" && host != said[0] {
+		if len(said) > 1 || (host != "" && host != said[0]) {
 			return "", false
 		}
 		host = said[0]
 		delete(h, "Host")
 	}
-	return host, host == "" || httpguts.ValidHostHeader(host) && !strings.Contains(host, "@")
+	return host, host == "" || (httpguts.ValidHostHeader(host) && !strings.Contains(host, "@"))
 }
 
 // checkConnection refuses headers that are about a connection, which HTTP/2 has no place for: RFC 9113, 8.2.2.
@@ -205,7 +205,7 @@ func checkConnection(h http.Header) *refusal {
 			return &refusal{http.StatusBadRequest, "a request of HTTP/2 has no header " + name}
 		}
 	}
-	if te := h["Te"]; len(te) > 0 && (len(te) > 1 || te[0] != "trailers" && te[0] != "") {
+	if te := h["Te"]; len(te) > 0 && (len(te) > 1 || (te[0] != "trailers" && te[0] != "")) {
 		return &refusal{http.StatusBadRequest, "the header TE of a request of HTTP/2 is trailers, or not there"}
 	}
 	return nil

@@ -53,7 +53,7 @@ var errNotFound = errors.New("not found")
 // Open opens or makes the file. Errors are fault.ErrLocked while another holds it, and fault.ErrCorrupt.
 func Open(dir string) (*Log, error) {
 	path := filepath.Join(dir, File)
-	if info, err := os.Stat(path); errors.Is(err, fs.ErrNotExist) || err == nil && info.Size() == 0 {
+	if info, err := os.Stat(path); errors.Is(err, fs.ErrNotExist) || (err == nil && info.Size() == 0) {
 		if err := makeFile(dir); err != nil {
 			return nil, err
 		}

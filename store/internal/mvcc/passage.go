@@ -44,7 +44,7 @@ func (nd *node) pass(w *passage) bool {
 		return false
 	}
 	for i := nd.child(w.from); i < nd.n; i++ {
-		if w.to != "" && nd.inner.keys[i] >= w.to || !nd.inner.kids[i].pass(w) {
+		if (w.to != "" && nd.inner.keys[i] >= w.to) || !nd.inner.kids[i].pass(w) {
 			return false
 		}
 	}

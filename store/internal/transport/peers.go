@@ -184,7 +184,7 @@ func (p *Peers) serve(raw *handshake) {
 		p.refused(raw.RemoteAddr(), err)
 		return
 	}
-	if kind == helloQuery || kind == helloRaft && p.held() {
+	if kind == helloQuery || (kind == helloRaft && p.held()) {
 		p.disown(raw)
 		return
 	}

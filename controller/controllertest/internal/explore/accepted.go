@@ -210,7 +210,7 @@ const (
 
 func (s *search) standingOf(e evidence) standing {
 	switch {
-	case s.accepted.updating || s.accepted.exists && len(s.accepted.lacking(e)) == 0:
+	case s.accepted.updating || (s.accepted.exists && len(s.accepted.lacking(e)) == 0):
 		return excused
 	case s.accepted.path == "" && (e.isNewer() || s.following):
 		return advisory

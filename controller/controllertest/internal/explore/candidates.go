@@ -77,7 +77,7 @@ func (r *Run) duringStep(i int, s *step) []fault {
 		return nil
 	}
 	out := []fault{{late, i, i, ""}}
-	for last := i; last == i || last < i+maxSpan && r.overlaps(i, last); last++ {
+	for last := i; last == i || (last < i+maxSpan && r.overlaps(i, last)); last++ {
 		out = append(out, fault{down, i, last, ""}, fault{missed, i, last, ""})
 		if last > i+1 {
 			continue

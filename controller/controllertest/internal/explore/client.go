@@ -34,7 +34,7 @@ type gated struct {
 
 // background reports whether objects of a kind are written all the time, and say nothing about the result.
 func background(k *kind.Kind) bool {
-	return k.Name == "Event" && (k.Group == "" || k.Group == "events.k8s.io") || k.Is(kind.Lease.Kind())
+	return (k.Name == "Event" && (k.Group == "" || k.Group == "events.k8s.io")) || k.Is(kind.Lease.Kind())
 }
 
 // wroteBackground notes what the process has said in an Event or a Lease.
@@ -151,7 +151,7 @@ func (c *gated) staleList(ctx context.Context, req *client.Request) (*client.Res
 	var revision int64
 	if r.hold != nil && !background(req.Kind) {
 		revision = r.hold.revision
-		r.fresh = r.fresh || revision != 0 && req.List.ResourceVersion == ""
+		r.fresh = r.fresh || (revision != 0 && req.List.ResourceVersion == "")
 	}
 	r.mu.Unlock()
 	if err := c.process.await(ctx, req.Kind.Name+req.Namespace+req.List.LabelSelector+req.List.FieldSelector, w); err != nil || revision == 0 {

@@ -85,7 +85,7 @@ func (c comparison) refusal() (reason string, refused bool) {
 // webhook or the controller derives from other fields stay, so the inputs are then not the same.
 func (c comparison) inputDiffers(name string, got, want *group) bool {
 	return slices.ContainsFunc(differing(got.fields, want.fields), func(path string) bool {
-		return isSpec(path) && (c.mayDefault(name) || !c.after.hasWritten(name, path) && !c.fresh.hasWritten(name, path))
+		return isSpec(path) && (c.mayDefault(name) || (!c.after.hasWritten(name, path) && !c.fresh.hasWritten(name, path)))
 	})
 }
 
@@ -98,7 +98,7 @@ func (c comparison) mayDefault(name string) bool {
 		if r.nameOf(w.id) != name || w.old == nil || w.new == nil {
 			return false
 		}
-		return w.actor == byProcess && w.subresource == "status" || w.actor == byTest && slices.ContainsFunc(r.changedFields(w), isSpec)
+		return (w.actor == byProcess && w.subresource == "status") || (w.actor == byTest && slices.ContainsFunc(r.changedFields(w), isSpec))
 	})
 }
 
@@ -125,7 +125,7 @@ func shrinks(from, to *group) bool {
 	return from.creator == byProcess && slices.ContainsFunc(differing(from.fields, to.fields), func(path string) bool {
 		a, errA := resource.ParseQuantity(from.fields[path])
 		b, errB := resource.ParseQuantity(to.fields[path])
-		return isStorage(path) && (errA == nil && errB == nil && b.Cmp(a) < 0 || strings.Contains(from.fields[path], ","))
+		return isStorage(path) && ((errA == nil && errB == nil && b.Cmp(a) < 0) || strings.Contains(from.fields[path], ","))
 	})
 }
 
@@ -196,7 +196,7 @@ func (c comparison) explains(g *group, path, old, want string, fresh state) bool
 		return want == "" && !unchanged // the change itself has added it
 	case within(path, "status"):
 		accumulates := old != "" && strings.Contains(path, "[]") && strings.Contains(got, old) && strings.Contains(got, want)
-		return !unchanged && !accumulates || historyWords.MatchString(path)
+		return (!unchanged && !accumulates) || historyWords.MatchString(path)
 	case g.creator == byTest && within(path, "metadata.finalizers"):
 		return len(got) > len(want) // there may still be something to clean up
 	case isMetadata(path) && !unchanged && got != "": // a record of the change, such as a revision

@@ -78,7 +78,7 @@ func (r *Run) advance() bool {
 	defer r.mu.Unlock()
 	s, w := r.nextEvent(), r.nextWaiter()
 	switch {
-	case w != nil && (s == nil || r.hold != nil && r.hold.class == late):
+	case w != nil && (s == nil || (r.hold != nil && r.hold.class == late)):
 		r.waiters = slices.DeleteFunc(r.waiters, func(other *waiter) bool { return other == w })
 		close(w.open)
 	case s != nil:
@@ -92,7 +92,7 @@ func (r *Run) advance() bool {
 func (r *Run) nextWaiter() (next *waiter) {
 	now := time.Now()
 	for _, w := range r.waiters {
-		if !w.notBefore.After(now) && (next == nil || w.reply && !next.reply || w.reply == next.reply && w.before(next)) {
+		if !w.notBefore.After(now) && (next == nil || (w.reply && !next.reply) || (w.reply == next.reply && w.before(next))) {
 			next = w
 		}
 	}
@@ -165,7 +165,7 @@ func (r *Run) impose(f fault) {
 
 func (r *Run) holds(s *stream) bool {
 	h := r.hold
-	return h != nil && (h.class == stale || (h.class == lag || h.class == missed) && (h.target == "" || h.target == s.kind))
+	return h != nil && (h.class == stale || ((h.class == lag || h.class == missed) && (h.target == "" || h.target == s.kind)))
 }
 
 // liftAfter ends the current hold after d, unless it has ended by then.

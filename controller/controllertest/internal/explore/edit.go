@@ -27,7 +27,7 @@ type edit struct {
 }
 
 // isOwn reports whether the edit changes or removes a value of the sample, or sets one of the user's.
-func (e *edit) isOwn() bool { return e.After == nil && e.Old != nil || e.Origin == vary.Given }
+func (e *edit) isOwn() bool { return (e.After == nil && e.Old != nil) || e.Origin == vary.Given }
 
 // isLearned reports whether the value of the edit, or of one that it is combined with, comes from the code.
 func (e *edit) isLearned() bool { return strings.Contains(e.id, learnedMark) }

@@ -109,7 +109,7 @@ func (s *inputSearch) judgeCreation(e *edit, r *Run) bool {
 		return r.stage(0).failures(func(err error) bool {
 			incomplete := strings.Contains(err.Error(), "Required value") || e.New == nil
 			_, isSwitch := e.New.(bool)
-			return e.Origin == vary.Given || isRejection(err) && !incomplete && (e.Origin == vary.Colliding || isSwitch)
+			return e.Origin == vary.Given || (isRejection(err) && !incomplete && (e.Origin == vary.Colliding || isSwitch))
 		})
 	}
 	if refusal == "" && len(e.from.quick.rest().failing) == 0 && len(check(r)) > 0 {

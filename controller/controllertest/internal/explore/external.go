@@ -96,7 +96,7 @@ func (r *Run) readExternals() string {
 	defer r.mu.Unlock()
 	s, i := r.now()
 	who := byProcess
-	if r.acting && time.Now().Equal(s.began) || r.outside == nil {
+	if (r.acting && time.Now().Equal(s.began)) || r.outside == nil {
 		who = byTest
 	}
 	change := func(verb client.Verb, o *object) {

@@ -70,7 +70,7 @@ func (f fault) races() bool {
 
 // atRest reports whether the fault happens after its step has come to rest.
 func (f fault) atRest() bool {
-	return slices.Contains([]string{restart, stale, failover, upgrade}, f.class) || f.tampers() && !f.races()
+	return slices.Contains([]string{restart, stale, failover, upgrade}, f.class) || (f.tampers() && !f.races())
 }
 
 // tampers reports whether the fault changes objects.

@@ -64,7 +64,7 @@ func (s *faultSearch) continueSingles(enough func() bool) {
 		}
 		s.Singles++
 		s.done++
-		if !r.inconclusive && len(r.fired) > 0 || len(r.problems) > 0 {
+		if (!r.inconclusive && len(r.fired) > 0) || len(r.problems) > 0 {
 			s.judged = append(s.judged, f.class)
 		}
 		if s.judge(r) {
@@ -128,8 +128,8 @@ func (s *faultSearch) collectPairs(r *Run) {
 	}
 	for _, f := range r.candidates() {
 		same := f.step == first.step
-		if !s.wants(f.class) || f.surrounds() || f.step < first.step || f.reorders() && first.reorders() ||
-			same && (earlier[f.target] || first.atRest() && (s.usual[f] || !f.atRequest())) {
+		if !s.wants(f.class) || f.surrounds() || f.step < first.step || (f.reorders() && first.reorders()) ||
+			(same && (earlier[f.target] || (first.atRest() && (s.usual[f] || !f.atRequest())))) {
 			continue
 		}
 		p := pair{seeded.Number(s.cfg.Seed, first.String()+f.String()) >> 8, [2]fault{first, f}}
@@ -167,7 +167,7 @@ func (s *faultSearch) judge(r *Run) bool {
 		return true
 	}
 	// An accepted finding must not keep pairs from being tried. What the file contains must not matter either: see accepted.
-	s.failed = s.failed || s.accepted.path == "" && !slices.ContainsFunc(r.plan.faults, fault.races)
+	s.failed = s.failed || (s.accepted.path == "" && !slices.ContainsFunc(r.plan.faults, fault.races))
 	for i := 0; len(r.plan.faults) > 1 && i < len(r.plan.faults) && s.cfg.Replay == ""; i++ {
 		if fewer := s.try(slices.Delete(slices.Clone(r.plan.faults), i, i+1)...); len(fewer.problems) > 0 {
 			r, i = fewer, -1

@@ -25,7 +25,7 @@ func (r *Run) foreignChanges(i int) []fault {
 			out = append(out, fault{foreignLabel, i, i, name})
 		}
 		if i+1 < len(r.steps) && slices.ContainsFunc(r.steps[i+1].writes, func(w *write) bool {
-			return w.uid == uid && w.subresource == "" && (w.actor == byProcess || w.actor == byTest && w.verb == client.Delete)
+			return w.uid == uid && w.subresource == "" && (w.actor == byProcess || (w.actor == byTest && w.verb == client.Delete))
 		}) {
 			out = append(out, fault{foreignFinalizer, i, i, name})
 		}

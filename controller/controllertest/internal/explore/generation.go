@@ -39,7 +39,7 @@ func (r *Run) outdatedGenerations() []problem {
 	reported := map[string]bool{} // by UID
 	for i, s := range r.steps {
 		for _, w := range s.writes {
-			reported[w.uid] = reported[w.uid] || w.actor == byProcess && w.subresource == "status" && !w.kind.Protobuf()
+			reported[w.uid] = reported[w.uid] || (w.actor == byProcess && w.subresource == "status" && !w.kind.Protobuf())
 		}
 		for _, o := range s.rest.objects {
 			if !reported[o.uid] || o.terminating() || len(s.rest.failing) > 0 ||
@@ -64,7 +64,7 @@ func (r *Run) outdatedGenerations() []problem {
 // isPaused reports whether an object asks its controller to leave it alone, or has finished its work.
 func (r *Run) isPaused(o *object) bool {
 	for path, value := range r.plainFields(o) {
-		if !within(path, "status") && value != "false" && pauseWords.MatchString(words(path)) || value == "Unmanaged" {
+		if (!within(path, "status") && value != "false" && pauseWords.MatchString(words(path))) || value == "Unmanaged" {
 			return true
 		}
 	}

@@ -165,7 +165,7 @@ func (s *inputSearch) hostsPods(o *sample) bool {
 }
 
 func (s *inputSearch) selects(class, id string) bool {
-	return s.wants(class) && s.inShard(id) || s.cfg.Replay != ""
+	return (s.wants(class) && s.inShard(id)) || s.cfg.Replay != ""
 }
 
 // inTurns returns the first item of each list, then the second ones, and so on.

@@ -112,7 +112,7 @@ func (r *Run) follows(p problem, got, want state) bool {
 			unfinished := mine == "" && got.values(kind, p.aspect) < want.values(kind, p.aspect)
 			return !unfinished && !isAllocated(mine+theirs) && (!isHealth(p.aspect) || theirs == "") && !within(p.aspect, "spec.replicas")
 		}
-		return got.count(kind) == want.count(kind) || kind == "Job" && got.count(kind) > want.count(kind)
+		return got.count(kind) == want.count(kind) || (kind == "Job" && got.count(kind) > want.count(kind))
 	}
 	return false
 }
@@ -136,12 +136,12 @@ func (r *Run) keyName(key string) string {
 // timestamp behind, and a state that the controller never saw leaves none.
 func (r *Run) harmless(path, got, want string) bool {
 	switch {
-	case got != "" && want != "" || path == "metadata.deletionTimestamp":
+	case (got != "" && want != "") || path == "metadata.deletionTimestamp":
 		return false
 	case got+want == "False":
 		return strings.Contains(path, "onditions[")
 	}
-	return got == anyTime || want == outdated || want == anyTime && r.skipped
+	return got == anyTime || want == outdated || (want == anyTime && r.skipped)
 }
 
 func show(fields map[string]string, path string) string {

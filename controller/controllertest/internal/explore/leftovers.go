@@ -22,7 +22,7 @@ func (r *Run) failures() []problem {
 	var out []problem
 	for i, s := range r.steps {
 		for key, err := range s.rest.failing {
-			if i == len(r.steps)-1 || isRejection(err) || r.script != nil && i == r.script.created {
+			if i == len(r.steps)-1 || isRejection(err) || (r.script != nil && i == r.script.created) {
 				out = append(out, found(checkErrors, r.keyName(key), "keeps failing after step %d: %v", i, err))
 			}
 		}
@@ -87,7 +87,7 @@ func (r *Run) mayStay(o *object, end *snapshot) bool {
 	}
 	hasData := slices.ContainsFunc(end.objects, func(other *object) bool { return other.kind == claimKind })
 	isShared := !r.derived(o.name) && !r.derived(strings.Join(slices.Collect(maps.Values(o.api.GetLabels())), " "))
-	return slices.Contains(retainedKinds(), o.kind) || o.kind == "Secret" && hasData || isShared && o.namespace == ""
+	return slices.Contains(retainedKinds(), o.kind) || (o.kind == "Secret" && hasData) || (isShared && o.namespace == "")
 }
 
 // createdTooLate finds objects that the process has created for an owner whose last finalizer it had removed before, or has
@@ -134,7 +134,7 @@ func (r *Run) isSolitary(w *write) bool {
 // object which the test wrote in the step of the creation: one that o is named after, or any if none of their kinds is left.
 func (r *Run) orphanedBy(o *object, end *snapshot) string {
 	b := r.births[o.uid]
-	if b == nil || b.actor != byProcess || b.step == 0 || o.terminating() || o.api != nil && len(o.api.GetOwnerReferences()) > 0 {
+	if b == nil || b.actor != byProcess || b.step == 0 || o.terminating() || (o.api != nil && len(o.api.GetOwnerReferences()) > 0) {
 		return ""
 	}
 	cause, left := "", false

@@ -117,7 +117,7 @@ func (r *Run) ignored(name, aspect string) bool {
 		if !glob(i.object, name) && !glob(i.object+" *", name) {
 			continue
 		}
-		if len(i.aspects) == 0 || aspect != "" && slices.ContainsFunc(i.aspects, func(a string) bool { return within(aspect, a) }) {
+		if len(i.aspects) == 0 || (aspect != "" && slices.ContainsFunc(i.aspects, func(a string) bool { return within(aspect, a) })) {
 			return true
 		}
 	}

@@ -19,7 +19,7 @@ type noOp struct {
 // left out, because correct controllers send them without comparing first. The caller holds mu.
 func (r *Run) noteUnchanged(name string, req *client.Request) {
 	isPatch := req.Verb == client.Patch && req.PatchType != types.ApplyPatchType && !isEmptyPatch(req.PatchData)
-	if req.Verb != client.Update && !isPatch || req.Subresource != "" || req.DryRun {
+	if (req.Verb != client.Update && !isPatch) || req.Subresource != "" || req.DryRun {
 		return
 	}
 	s, _ := r.now()
@@ -74,7 +74,7 @@ func (s *search) recheck(r *Run) {
 func (r *Run) provokeUpdates() {
 	r.mu.Lock()
 	s, _ := r.now()
-	suspicious := r.mode == recheck && len(s.noOps) > 0 || r.mode == retry && len(s.rejections) > 0
+	suspicious := (r.mode == recheck && len(s.noOps) > 0) || (r.mode == retry && len(s.rejections) > 0)
 	if suspicious {
 		r.crash()
 	}

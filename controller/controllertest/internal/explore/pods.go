@@ -106,7 +106,7 @@ func (r *Run) holdPod(req *admission.Request) {
 		return
 	}
 	uid := string(req.Old.GetUID())
-	if r.unready == newPods && isReady(req.Old) || !r.isServer(uid) {
+	if (r.unready == newPods && isReady(req.Old)) || !r.isServer(uid) {
 		return
 	}
 	if _, ok := r.held[uid]; !ok {
@@ -153,7 +153,7 @@ func (r *Run) failPods(s *snapshot) bool {
 // failIfLasting waits, and ends the run if check still finds problems when they have had time to heal. It holds mu while it calls check.
 func (r *Run) failIfLasting(check func(*snapshot) []problem) {
 	var problems []problem
-	for waited := 0; waited == 0 || len(problems) > 0 && waited < graceLimit; waited += unreadyLimit {
+	for waited := 0; waited == 0 || (len(problems) > 0 && waited < graceLimit); waited += unreadyLimit {
 		r.sleep(unreadyLimit * r.cfg.Quiet)
 		r.drain()
 		now := r.snapshot()

@@ -79,7 +79,7 @@ func (f *Finding) follows(other *Finding) bool {
 	case len(f.Faults) == 0 || len(other.Faults) == 0:
 		return false
 	}
-	return f.request != "" && f.request == other.request && f.Check == other.Check ||
+	return (f.request != "" && f.request == other.request && f.Check == other.Check) ||
 		slices.ContainsFunc(other.shown, func(p problem) bool { return p.check == f.Check && p.subject() == f.shown[0].subject() })
 }
 

@@ -61,7 +61,7 @@ func (r *Run) swallowed() []problem {
 func (r *Run) madeUpFor(s *step, w rejection) bool {
 	later := s.requests[slices.Index(s.requests, w.request)+1:]
 	if slices.ContainsFunc(later, func(q *request) bool {
-		return strings.HasPrefix(q.address, w.name+"#") || q.changed && strings.HasPrefix(q.address, "delete "+r.nameOf(w.id)+"#")
+		return strings.HasPrefix(q.address, w.name+"#") || (q.changed && strings.HasPrefix(q.address, "delete "+r.nameOf(w.id)+"#"))
 	}) {
 		return true
 	}
@@ -138,7 +138,7 @@ func (s *search) checkRejections(r *Run) {
 	suspicious := false
 	for i, step := range r.steps {
 		for _, w := range step.rejections {
-			if i == 0 || apierrors.IsConflict(w.err) && r.madeUpFor(step, w) || r.ignored(r.nameOf(w.id), checkRejected) {
+			if i == 0 || (apierrors.IsConflict(w.err) && r.madeUpFor(step, w)) || r.ignored(r.nameOf(w.id), checkRejected) {
 				continue
 			}
 			key := fmt.Sprint(w.request.verb, " ", w.kind, " ", apierrors.ReasonForError(w.err))

@@ -20,7 +20,7 @@ func (s *search) measure(e evidence, f *Finding) (reliable bool) {
 	reliable = !s.accepted.exists || s.fails() || s.prove(e, f)
 	end := s.budget.share(replayShare)
 	affordable := func() bool { return s.cfg.Budget <= 0 || time.Now().Add(e.run.took).Before(end) }
-	for f.Replays < s.cfg.Replays && !s.interrupted() && (affordable() || f.mayBeChance() && f.Replays < 2) {
+	for f.Replays < s.cfg.Replays && !s.interrupted() && (affordable() || (f.mayBeChance() && f.Replays < 2)) {
 		again, ok := s.repeat(e, s.budget.end)
 		if !ok {
 			break

@@ -82,7 +82,7 @@ func (p *Process) serve(ctx context.Context, name string, req *client.Request, d
 	r.mu.Unlock()
 	err := do()
 	r.mu.Lock()
-	q.changed = r.changes > changes || req == nil && len(r.externals) == 0 && q.occurrence <= 2*maxRepeats
+	q.changed = r.changes > changes || (req == nil && len(r.externals) == 0 && q.occurrence <= 2*maxRepeats)
 	if r.changes > changes && req != nil {
 		q.write = r.latest
 	}
@@ -108,7 +108,7 @@ func (p *Process) serve(ctx context.Context, name string, req *client.Request, d
 			return err
 		}
 		r.mu.Lock()
-		q.changed = q.changed || req == nil && r.changes > changes // the driver has read the external state by now
+		q.changed = q.changed || (req == nil && r.changes > changes) // the driver has read the external state by now
 		r.mu.Unlock()
 	}
 	if f.class == lostReply {

@@ -61,7 +61,7 @@ func (r *Run) needlessRollouts() []problem {
 		all := rollouts(s.writes)
 		for j, w := range all {
 			earlier := slices.DeleteFunc(slices.Clone(all[:j]), func(e *write) bool { return e.uid != w.uid })
-			written := len(earlier) > 0 || r.births[w.uid] != nil && r.births[w.uid].step == i
+			written := len(earlier) > 0 || (r.births[w.uid] != nil && r.births[w.uid].step == i)
 			switch {
 			case r.script == nil && (len(s.actions) > 1 || !written): // the step itself may ask for it
 			case unorderedTemplate(w.old) == unorderedTemplate(w.new):
@@ -108,7 +108,7 @@ func (r *Run) extraRollouts(i int) []problem {
 		return out
 	}
 	// The annotation of a conflict may be copied to the pods, and a controller may see the writes of one step one at a time.
-	if r.hasFired(conflict, stale) || r.hasFired(lag, missed, late) && len(r.steps[i].actions) > 1 {
+	if r.hasFired(conflict, stale) || (r.hasFired(lag, missed, late) && len(r.steps[i].actions) > 1) {
 		return nil
 	}
 	if i > 0 && r.steps[i-1].rest == nil { // a rollout may stand in for a deletion and a creation that the controller has not seen
@@ -130,7 +130,7 @@ func (r *Run) extraRollouts(i int) []problem {
 // rolloutsForLabel finds the rollouts that another client has caused by labeling a Secret or ConfigMap after step i. The caller holds mu.
 func (r *Run) rolloutsForLabel(i int) []problem {
 	f := r.fired[0]
-	if kind := kindIn(f.target); f.step != i || kind != "Secret" && kind != "ConfigMap" {
+	if kind := kindIn(f.target); f.step != i || (kind != "Secret" && kind != "ConfigMap") {
 		return nil
 	}
 	var out []problem

@@ -156,7 +156,7 @@ func (s *search) explore() {
 		s.hasCoverage = testing.Coverage() > s.coverage.Start
 		inputs = newInputSearch(s, ref)
 		usual, longer := s.budget.portion(inputShare), s.budget.portion(ownShare)
-		inputs.explore(func() bool { return usual() && len(inputs.untried()) == 0 || longer() })
+		inputs.explore(func() bool { return (usual() && len(inputs.untried()) == 0) || longer() })
 		faults.ref = inputs.faultReference()
 		inputs.follow(min(followShare, marginShare*float64(s.budget.runs)/float64(max(s.budget.runs-s.budget.spent, 1))))
 	}
@@ -198,7 +198,7 @@ func (s *search) replay() {
 	ref := s.prepare(plan{seed: p.seed}, nil)
 	occurs := true
 	switch {
-	case ref == nil || p.experiment == "" && len(p.edits) == 0:
+	case ref == nil || (p.experiment == "" && len(p.edits) == 0):
 	case ref.script == nil:
 		ref, occurs = nil, false
 	case p.experiment != "":
@@ -296,7 +296,7 @@ func (s *search) stalledRun(t trial, stalled *stall) *Run {
 		r.overdue.Store(true)
 		const text = "the run %s made no progress when the time ran out: replay it to see whether it hangs"
 		s.doubts = append(s.doubts, fmt.Sprintf(text, t.plan))
-	case stalled.socket || stalled.mutex && !usual:
+	case stalled.socket || (stalled.mutex && !usual):
 		r.inconclusive = true
 		s.doubts = append(s.doubts, fmt.Sprintf("the run %s was given up, because it waits for a mutex or a real connection", t.plan))
 	default:

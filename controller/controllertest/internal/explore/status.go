@@ -47,7 +47,7 @@ func (s status) text(key string) string {
 // ready returns the condition Ready, or else Available, or else a zero value.
 func (s status) ready() (out condition) {
 	for _, c := range s.conditions() {
-		if c.typ == "Ready" || c.typ == "Available" && out.typ == "" {
+		if c.typ == "Ready" || (c.typ == "Available" && out.typ == "") {
 			out = c
 		}
 	}
@@ -87,7 +87,7 @@ func (c condition) reportsTrouble() bool {
 func (s status) complaints(lenient bool) map[string]string {
 	out := map[string]string{}
 	for _, c := range s.conditions() {
-		if c.reportsTrouble() || lenient && c.status == "True" && !successWords.MatchString(c.typ) {
+		if c.reportsTrouble() || (lenient && c.status == "True" && !successWords.MatchString(c.typ)) {
 			out[strings.TrimSpace(c.typ+"="+c.status+" "+c.reason)] = c.message
 		}
 	}
@@ -96,7 +96,7 @@ func (s status) complaints(lenient bool) map[string]string {
 		if _, isObject := value.(map[string]any); isObject || slices.Contains([]string{"", "0", "false", "[]"}, text) {
 			continue
 		}
-		if troubleWords.MatchString(key) || messageFields.MatchString(key) && troubleWords.MatchString(text) {
+		if troubleWords.MatchString(key) || (messageFields.MatchString(key) && troubleWords.MatchString(text)) {
 			out["status."+key] = text
 		}
 	}

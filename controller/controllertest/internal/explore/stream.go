@@ -52,7 +52,7 @@ func (s *stream) read(listing, background bool) {
 				step.events[s.kind] = true
 			}
 			s.queue = append(s.queue, arrival{event, err})
-			if s.released == len(s.queue)-1 && (listing || !r.holds(s) && (!change || r.ungated)) {
+			if s.released == len(s.queue)-1 && (listing || (!r.holds(s) && (!change || r.ungated))) {
 				s.release()
 			} else {
 				rungroup.Notify(r.wake)

@@ -115,7 +115,7 @@ func excerpt(lines []string, problems []problem) []string {
 	for i, line := range lines {
 		_, message, _ := strings.Cut(strings.TrimRight(line, "."), ": ")
 		relevant := slices.ContainsFunc(problems, func(p problem) bool {
-			return p.object != "" && strings.Contains(line, p.object) || message != "" && strings.Contains(p.text, message)
+			return (p.object != "" && strings.Contains(line, p.object)) || (message != "" && strings.Contains(p.text, message))
 		})
 		rank[line] = min(i, len(lines)-1-i)
 		if !relevant {

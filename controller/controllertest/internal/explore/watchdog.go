@@ -63,7 +63,7 @@ func (r *Run) supervise(t *testing.T, scenario func(testing.TB), end time.Time) 
 			blocked = 0
 		}
 		s.overdue = idle >= briefLimit && idle < limit && r.overdue.Load() && passed(end)
-		if blocked == 2 || idle >= limit || idle >= briefLimit && s.socket || s.overdue {
+		if blocked == 2 || idle >= limit || (idle >= briefLimit && s.socket) || s.overdue {
 			return &s
 		}
 	}

@@ -64,12 +64,12 @@ func scalarSelectors() rule {
 		// An error in an enclosing field, such as a list with too many items, ends validation before the expression.
 		// A duplicate does not, and neither does a change to the spec of a template.
 		above := func(e *field.Error) bool {
-			if e.Type == field.ErrorTypeDuplicate || e.Field == "spec" && strings.HasPrefix(path, "spec.spec.") {
+			if e.Type == field.ErrorTypeDuplicate || (e.Field == "spec" && strings.HasPrefix(path, "spec.spec.")) {
 				return false
 			}
 			return strings.HasPrefix(path, e.Field+".") || strings.HasPrefix(path, e.Field+"[")
 		}
-		if len(s.Expression) > resourcev1.CELSelectorExpressionMaxLength || slices.ContainsFunc(errs, above) && !slices.ContainsFunc(errs, own) {
+		if len(s.Expression) > resourcev1.CELSelectorExpressionMaxLength || (slices.ContainsFunc(errs, above) && !slices.ContainsFunc(errs, own)) {
 			return errs
 		}
 		c, err := compiler()
@@ -89,7 +89,7 @@ func dependsOnFractions(e *field.Error) bool {
 		return e.Type == field.ErrorTypeDuplicate
 	}
 	return strings.HasSuffix(e.Field, ".requestPolicy.validRange.step") || strings.HasSuffix(e.Detail, "as a milli value") ||
-		strings.Contains(e.Field, ".requestPolicy.validRange.") && strings.HasPrefix(e.Detail, "must ")
+		(strings.Contains(e.Field, ".requestPolicy.validRange.") && strings.HasPrefix(e.Detail, "must "))
 }
 
 // wholeCapacities checks the request policies of a shared device with their values rounded up to integers.

@@ -38,7 +38,7 @@ func enabled() map[string][]rule {
 		"EmptyDirVolumeMode": {
 			keep(func(v, sent *corev1.EmptyDirVolumeSource) { v.Mode = sent.Mode }),
 			check(func(v *corev1.EmptyDirVolumeSource, at *field.Path) field.ErrorList {
-				if v.Mode == nil || *v.Mode >= 0 && *v.Mode <= 0o1777 {
+				if v.Mode == nil || (*v.Mode >= 0 && *v.Mode <= 0o1777) {
 					return nil
 				}
 				return field.ErrorList{field.Invalid(at.Child("mode"), *v.Mode, "must be a number between 0 and 01777 (octal), both inclusive")}

@@ -86,7 +86,7 @@ func supported(on map[string]bool) error {
 		if parent := offWith[g.Name]; parent != "" {
 			canDisable = !on[parent]
 		}
-		if v := on[g.Name]; v != g.Default && !slices.Contains(accepted, g.Name) && (v && !canEnable || !v && !canDisable) {
+		if v := on[g.Name]; v != g.Default && !slices.Contains(accepted, g.Name) && ((v && !canEnable) || (!v && !canDisable)) {
 			rejected = append(rejected, fmt.Sprintf("%s=%t", g.Name, v))
 		}
 	}

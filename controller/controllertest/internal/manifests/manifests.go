@@ -110,7 +110,7 @@ func Read(file string, kinds []string) ([]*unstructured.Unstructured, error) {
 		return nil, err
 	}
 	unwanted := func(obj *unstructured.Unstructured) bool {
-		return len(obj.Object) == 0 || len(kinds) > 0 && !slices.Contains(kinds, obj.GetKind())
+		return len(obj.Object) == 0 || (len(kinds) > 0 && !slices.Contains(kinds, obj.GetKind()))
 	}
 	var out []*unstructured.Unstructured
 	for _, d := range documents {

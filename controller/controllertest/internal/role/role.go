@@ -176,7 +176,7 @@ func (r *Role) Use(p Permission) bool {
 	request := &authz.Attributes{Verb: p.Verb, Group: p.Group, Resource: p.Resource, Subresource: p.Subresource, Name: p.Name}
 	allowed := false
 	for _, g := range r.grants {
-		inScope := g.Namespace == "" || g.Namespace == p.Namespace || g.Namespace == anyNamespace && p.Namespace != ""
+		inScope := g.Namespace == "" || g.Namespace == p.Namespace || (g.Namespace == anyNamespace && p.Namespace != "")
 		rule := &rbacv1.PolicyRule{
 			Verbs: []string{g.Verb}, APIGroups: []string{g.Group}, ResourceNames: strings.Fields(g.Name),
 			Resources: []string{strings.TrimSuffix(g.Resource+"/"+g.Subresource, "/")},

@@ -122,7 +122,7 @@ func (d *Detector) add(what string, r *admission.Request, few, most int) (endles
 	}
 	c.writes++
 	c.writers[writer(r)]++
-	c.endless = c.writes >= most || c.writes >= few && 4*c.writes >= 3*d.writes
+	c.endless = c.writes >= most || (c.writes >= few && 4*c.writes >= 3*d.writes)
 	if !c.endless {
 		return nil, false
 	}

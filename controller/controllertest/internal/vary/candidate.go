@@ -110,7 +110,7 @@ func (g *generator) minimal(f field, variant int, except string) (candidate, boo
 	for _, name := range keys(f.Properties) {
 		// References and list items need a name, although schemas often declare it optional.
 		needed := name == "name" && (len(f.Properties) == 1 || f.isItem() || referencePart.MatchString(f.words+".name"))
-		if name == except || !needed && !slices.Contains(f.Required, name) {
+		if name == except || (!needed && !slices.Contains(f.Required, name)) {
 			continue
 		}
 		candidates := g.candidates(g.part(f, name), nil)

@@ -125,7 +125,7 @@ func (g *generator) value(f field) any { return get(g.from(f), f.steps...) }
 // try adds an edit for the first candidate that is accepted. It returns nil if there is none.
 func (g *generator) try(f field, candidates ...candidate) *Edit {
 	for _, c := range first(candidates, maxCandidates) {
-		if c.value != nil && !g.schema.fits(f.node, c.value) || !g.respectsGiven(f, c.value) {
+		if (c.value != nil && !g.schema.fits(f.node, c.value)) || !g.respectsGiven(f, c.value) {
 			continue
 		}
 		if e, err := g.add(f, c); err == nil {

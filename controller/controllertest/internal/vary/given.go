@@ -100,7 +100,7 @@ func (g *generator) respectsGiven(f field, v any) bool {
 	for _, user := range g.given {
 		before, after := collect(g.from(f), user.steps), collect(to, user.steps)
 		invented := func(v any) bool { return !contains(before, v) && !contains(user.values, v) }
-		if len(user.values) == 0 && !reflect.DeepEqual(before, after) || slices.ContainsFunc(after, invented) {
+		if (len(user.values) == 0 && !reflect.DeepEqual(before, after)) || slices.ContainsFunc(after, invented) {
 			return false
 		}
 	}

@@ -119,7 +119,7 @@ func (g *generator) planChanges(f field) {
 		}
 	default:
 		g.later(f, round, change)
-		if r := g.rule(f); len(f.Enum) > 0 || r != nil && r.Enum {
+		if r := g.rule(f); len(f.Enum) > 0 || (r != nil && r.Enum) {
 			for _, c := range first(g.candidates(f, old), maxEnum) {
 				g.later(f, round+secondRound, func() { g.try(f, c) })
 			}

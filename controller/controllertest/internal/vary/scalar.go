@@ -39,7 +39,7 @@ func (g *generator) scalars(f field, old any) []candidate {
 		return g.encodedTexts(f, text)
 	case refers:
 		return offer(Guessed, freeForm(f.node, "")...)
-	case isText || f.Type == "string" || f.Format == "quantity" && model == nil:
+	case isText || f.Type == "string" || (f.Format == "quantity" && model == nil):
 		return g.withinLimit(f, g.texts(f, text))
 	case f.Type == "" && !f.IntOrString && model == nil:
 		return nil

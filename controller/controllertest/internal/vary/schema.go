@@ -122,7 +122,7 @@ func (s *Schema) split(n *node, value any, rest string) ([]string, bool) {
 	var found []string
 	for end := 2; rest[0] == '.' && end <= len(rest); end++ {
 		key, tail := rest[1:end], rest[end:]
-		if tail != "" && tail[0] != '.' && tail[0] != '[' || strings.Contains(key, item) || found != nil && get(value, key) == nil {
+		if (tail != "" && tail[0] != '.' && tail[0] != '[') || strings.Contains(key, item) || (found != nil && get(value, key) == nil) {
 			continue
 		}
 		if steps, ok := s.split(s.child(n, key), get(value, key), tail); ok {
@@ -168,13 +168,13 @@ func (s *Schema) resolve(n *node) *node {
 	if out.Properties != nil {
 		out.Type = "object"
 	}
-	out.IntOrString = out.IntOrString || out.Format == "int-or-string" || out.Format == "quantity" && out.Type == ""
+	out.IntOrString = out.IntOrString || out.Format == "int-or-string" || (out.Format == "quantity" && out.Type == "")
 	return &out
 }
 
 // fits reports whether n allows v. It saves calls of Config.Accept, and catches unknown fields, which a server would prune silently.
 func (s *Schema) fits(n *node, v any) bool {
-	if n == nil || len(n.Enum) > 0 && !contains(n.Enum, v) {
+	if n == nil || (len(n.Enum) > 0 && !contains(n.Enum, v)) {
 		return false
 	}
 	is := func(name string) bool { return n.Type == name || n.Type == "" }
@@ -203,8 +203,8 @@ func (s *Schema) fits(n *node, v any) bool {
 }
 
 func (n *node) inRange(v float64) bool {
-	low := n.Minimum != nil && (v < *n.Minimum || v == *n.Minimum && n.ExclusiveMinimum)
-	high := n.Maximum != nil && (v > *n.Maximum || v == *n.Maximum && n.ExclusiveMaximum)
+	low := n.Minimum != nil && (v < *n.Minimum || (v == *n.Minimum && n.ExclusiveMinimum))
+	high := n.Maximum != nil && (v > *n.Maximum || (v == *n.Maximum && n.ExclusiveMaximum))
 	return !low && !high && (n.MultipleOf == 0 || math.Abs(math.Remainder(v, n.MultipleOf)) < 1e-9)
 }
 

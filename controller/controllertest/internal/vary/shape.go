@@ -54,7 +54,7 @@ func (t *table) sameShape(f field, s string) []string {
 		}
 	}
 	switch m := image.FindStringSubmatch(s); {
-	case m != nil && (imageName.MatchString(f.words) || strings.Contains(s, "/") && strings.Contains(m[1], ":")):
+	case m != nil && (imageName.MatchString(f.words) || (strings.Contains(s, "/") && strings.Contains(m[1], ":"))):
 		return surround("registry.invalid/", "/"+m[1], "alpha", "bravo")
 	case s == "100%":
 		return []string{"99%"}

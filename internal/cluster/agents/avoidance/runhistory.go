@@ -137,7 +137,7 @@ func (h *runHistory) fail(r *run) {
 		return
 	}
 	// An agent that has been closed stays under suspicion while the others happen to have failures too.
-	if verdict := h.review(r.agent, r.ended); verdict == suspected || verdict == blameless && s.closures > 0 {
+	if verdict := h.review(r.agent, r.ended); verdict == suspected || (verdict == blameless && s.closures > 0) {
 		h.barred[r.agent] = agentapi.Closure{Until: r.ended.Add(pause)}
 	}
 }

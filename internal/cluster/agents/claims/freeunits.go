@@ -216,7 +216,7 @@ func (f *freeUnits) enqueue(w *waiter, avoided func(string) bool) bool {
 		w.woken <- u
 		return true
 	}
-	if s := f.sets[w.set]; f.waiting >= maxWaiters || s != nil && len(s.waiters) >= maxWaitersPerSet {
+	if s := f.sets[w.set]; f.waiting >= maxWaiters || (s != nil && len(s.waiters) >= maxWaitersPerSet) {
 		return false
 	}
 	if w.ticket == 0 {

@@ -67,7 +67,7 @@ func (r *claimRequest) parsePatch(patch []byte, units *kind.Kind) error {
 		return errors.New("a claim cannot change the status: change the spec, labels or annotations")
 	}
 	var version string
-	if err := decodeStrictly(fields["apiVersion"], &version); err != nil || version != "" && version != units.APIVersion() {
+	if err := decodeStrictly(fields["apiVersion"], &version); err != nil || (version != "" && version != units.APIVersion()) {
 		return fmt.Errorf("apiVersion is %.100s, want the storage version %s", fields["apiVersion"], units.APIVersion())
 	}
 	if err := decodeStrictly(fields["metadata"], &metadata); err != nil {

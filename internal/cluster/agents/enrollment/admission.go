@@ -88,7 +88,7 @@ func (c *candidate) claim(decided labels.Set) (writes []*client.Request) {
 		lease.Spec, lease.Annotations = spec, nil
 		writes = append(writes, leases.UpdateRequest(lease))
 	}
-	if c.replaces() || c.object != nil && len(decided) > 0 {
+	if c.replaces() || (c.object != nil && len(decided) > 0) {
 		obj := c.pool.Kind.Copy(c.object)
 		if c.returning {
 			obj.SetLabels(labels.Merge(obj.GetLabels(), decided))

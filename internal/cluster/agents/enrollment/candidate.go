@@ -149,7 +149,7 @@ func (c *candidate) useToken(ctx context.Context) error {
 
 func tokenHasEnded(secret *corev1.Secret) bool {
 	expires, err := time.Parse(time.RFC3339, string(secret.Data["expiration"]))
-	return secret.DeletionTimestamp != nil || err == nil && !time.Now().Before(expires)
+	return secret.DeletionTimestamp != nil || (err == nil && !time.Now().Before(expires))
 }
 
 // checkName denies the name of a live agent.

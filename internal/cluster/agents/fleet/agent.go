@@ -23,7 +23,7 @@ func Holder(l *coordinationv1.Lease) string {
 func Live(l *coordinationv1.Lease) bool { return l != nil && l.Spec.RenewTime != nil }
 
 // Held reports whether a Lease is claimed or live.
-func Held(l *coordinationv1.Lease) bool { return Live(l) || l != nil && l.Spec.AcquireTime != nil }
+func Held(l *coordinationv1.Lease) bool { return Live(l) || (l != nil && l.Spec.AcquireTime != nil) }
 
 // MachineOf returns the machine ID in a Lease, or "".
 func MachineOf(l *coordinationv1.Lease) string { return l.Annotations[agentapi.MachineAnnotation] }

@@ -24,7 +24,7 @@ func (r *dataController) collect(ctx context.Context, record *dataRecord, hasUni
 		return err
 	}
 	// The owner existed before the record was read, so a consistent read that does not find it proves its deletion.
-	if record.PerAgent != nil && !hasSet || record.Set().UID == "" && record.Existed {
+	if (record.PerAgent != nil && !hasSet) || (record.Set().UID == "" && record.Existed) {
 		if unit, err := r.unitOf(ctx, record.Owner); unit != nil || err != nil {
 			return err
 		}
@@ -37,7 +37,7 @@ func (r *dataController) collect(ctx context.Context, record *dataRecord, hasUni
 	}
 	record.dropUnreported(hasSet)
 	mayReturn := hasSet && record.PerAgent == nil // the record must then tell what the member has given up
-	if mayReturn || len(record.Copies) > 0 && (hasSet || !r.exceedsListing(record)) {
+	if mayReturn || (len(record.Copies) > 0 && (hasSet || !r.exceedsListing(record))) {
 		return r.records.writeData(ctx, record)
 	}
 	return r.Leases().Delete(ctx, record.lease.Namespace, record.lease.Name, client.IfVersion(record.lease.ResourceVersion))
@@ -47,8 +47,8 @@ func (r *dataController) collect(ctx context.Context, record *dataRecord, hasUni
 func (r *dataController) dropUnreachable(record *dataRecord, hasUnit bool) {
 	record.Drop(func(c agentapi.DataCopy) bool {
 		lease, exists := r.env.Leases.Get(agentapi.LeaseNamespace, r.LeaseName(c.Agent))
-		gone := !exists || fleet.Live(lease) && !c.On(c.Agent, fleet.MachineOf(lease))
-		return gone && (c.Remove || c.Stray || record.Set().Ephemeral && !hasUnit)
+		gone := !exists || (fleet.Live(lease) && !c.On(c.Agent, fleet.MachineOf(lease)))
+		return gone && (c.Remove || c.Stray || (record.Set().Ephemeral && !hasUnit))
 	})
 }
 
@@ -72,7 +72,7 @@ func (d *Keeper) findSet(ctx context.Context, record *dataRecord) (bool, error) 
 // unitOf returns the unit of an owner, or nil.
 func (d *Keeper) unitOf(ctx context.Context, owner agentapi.DataOwner) (kind.Instance, error) {
 	unit, err := client.For(d.Client, kind.Untyped(d.Units)).Get(ctx, owner.Namespace, owner.Name)
-	if err != nil || d.dataOwner(unit) != owner && unit.GetUID() != owner.UID {
+	if err != nil || (d.dataOwner(unit) != owner && unit.GetUID() != owner.UID) {
 		return nil, client.IgnoreNotFound(err)
 	}
 	return unit, nil

@@ -54,7 +54,7 @@ func (d *Keeper) AddTo(m *controller.Manager, units *controller.Informer[kind.In
 		}, changesMachine),
 	}
 	if d.Sets != nil {
-		deleted := func(old, now kind.Instance) bool { return now == nil || old != nil && old.GetUID() != now.GetUID() }
+		deleted := func(old, now kind.Instance) bool { return now == nil || (old != nil && old.GetUID() != now.GetUID()) }
 		sources = append(sources, controller.From(controller.InformerFor(m, kind.Untyped(d.Sets.Kind())), r.keysOfSet, deleted))
 	}
 	_, err := controller.New(m, "unitdata-"+d.Units.String(), r, controller.Config{Workers: 4, MaxDelay: d.Timeout / 4}, sources...)
@@ -204,7 +204,7 @@ func (r *dataController) follow(ctx context.Context, unit kind.Instance, needs *
 	if access.reason == agentapi.MachineReplaced {
 		access.why += "; " + agentapi.ReturnAdvice
 	}
-	again = access.recheck || access.lost && needs.Data.GiveUpAfter > 0
+	again = access.recheck || (access.lost && needs.Data.GiveUpAfter > 0)
 	if current == nil && !unitstatus.Holds(s) && pins {
 		if access, err = r.accessToNewData(ctx, unit, record); err != nil {
 			return "", false, err

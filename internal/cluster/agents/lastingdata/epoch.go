@@ -108,7 +108,7 @@ func (p *Records) PrecedesRestore(ctx context.Context, s *agent.UnitStatus) (boo
 	if e.Revision == 0 {
 		return false, apierrors.NewTooManyRequests("the control plane has just been restored", 1)
 	}
-	return s.Fence != 0 && e.precedes(s.Fence) || s.Data() != nil && e.precedes(s.Data().Generation), nil
+	return (s.Fence != 0 && e.precedes(s.Fence)) || (s.Data() != nil && e.precedes(s.Data().Generation)), nil
 }
 
 func (p *Records) noteDataReport(ctx context.Context, name string) error {
@@ -140,7 +140,7 @@ func (p *Records) advanceDataEpoch(ctx context.Context, env fleet.Env, heard boo
 		e.Revision, e.At = p.Store.Position().Revision, time.Now()
 	case e.Settled || heard:
 		unheard, err := p.unheardAgents(ctx, env.Agents.List(), &e)
-		if err != nil || e.Settled && slices.Equal(unheard, e.Unheard) {
+		if err != nil || (e.Settled && slices.Equal(unheard, e.Unheard)) {
 			return err
 		}
 		if !e.Settled && len(unheard) > 0 {
@@ -172,7 +172,7 @@ func (p *Records) unheardAgents(ctx context.Context, agents []kind.Instance, e *
 		_, awaited := slices.BinarySearch(e.Unheard, name)
 		mayHaveData := agentapi.HasFeature(obj.GetAnnotations(), agentapi.DataFeature) && !fleet.Ephemeral(obj) &&
 			obj.GetAnnotations()[agentapi.RunsAnnotation] != ""
-		if !reported[name] && (awaited || !e.Settled && mayHaveData) {
+		if !reported[name] && (awaited || (!e.Settled && mayHaveData)) {
 			names = append(names, name)
 		}
 	}

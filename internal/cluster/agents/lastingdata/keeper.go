@@ -79,7 +79,7 @@ func (d *Keeper) Pin(unit kind.Instance, needs *agent.Needs) {
 // Awaited reports whether an unbound unit is kept from the scheduler.
 func Awaited(s *agent.UnitStatus, needs *agent.Needs) bool {
 	data := s.Data()
-	return data == nil && needs.Data.Keep || data != nil && data.Unavailable != ""
+	return (data == nil && needs.Data.Keep) || (data != nil && data.Unavailable != "")
 }
 
 // AwaitsUncordon reports whether a per-agent unit waits on a drained agent with its data. As with a suspension, that wait does not count.

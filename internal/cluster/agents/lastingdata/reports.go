@@ -126,7 +126,7 @@ func (r *dataReporter) open(ctx context.Context, request *agentapi.DataRequest) 
 			response.Transfer, err = r.inherit(ctx, d, unit, record)
 		}
 	}
-	if err != nil || response.Transfer != nil || absent && known == nil {
+	if err != nil || response.Transfer != nil || (absent && known == nil) {
 		return response, err
 	}
 	record.Put(opened)
@@ -228,7 +228,7 @@ func (r *dataReporter) found(ctx context.Context, request *agentapi.DataRequest)
 			if err = r.confirm(ctx, known); known == current && known.On(r.id.Name, r.machine) {
 				known.MovedTo = 0
 			}
-		} else if room > 0 || adopts && dir.Owner.Member && room > -agentapi.MaxReportedData {
+		} else if room > 0 || (adopts && dir.Owner.Member && room > -agentapi.MaxReportedData) {
 			room--
 			record.Put(agentapi.DataCopy{Generation: dir.Generation, Agent: r.id.Name, Machine: r.machine, Stray: !adopts})
 		}
@@ -302,7 +302,7 @@ func (r *dataReporter) confirm(ctx context.Context, c *agentapi.DataCopy) error 
 			return nil
 		}
 		before, err := r.Leases().Get(ctx, agentapi.LeaseNamespace, r.LeaseName(c.Agent))
-		if client.IgnoreNotFound(err) != nil || fleet.Live(before) && !agentapi.Stopped(before) && fleet.MachineOf(before) == r.machine {
+		if client.IgnoreNotFound(err) != nil || (fleet.Live(before) && !agentapi.Stopped(before) && fleet.MachineOf(before) == r.machine) {
 			return err
 		}
 	}

@@ -81,7 +81,7 @@ func (p *Records) inUseKey(agentName string) []byte {
 // NoteInUse records the first report of an agent's dataInUse.
 func (p *Records) NoteInUse(ctx context.Context, r *Restore, agentName string, directories []string) error {
 	e := &r.epoch
-	if len(directories) == 0 || e.Settled && len(e.Unheard) == 0 || len(p.inUse(e, agentName)) > 0 {
+	if len(directories) == 0 || (e.Settled && len(e.Unheard) == 0) || len(p.inUse(e, agentName)) > 0 {
 		return nil
 	}
 	value, _ := json.Marshal(dataInUse{e.Cluster, directories}) // cannot fail

@@ -128,7 +128,7 @@ func (r *Monitor) listen(ctx context.Context, witness []byte) []byte {
 		for i, at := range rand.Perm(len(sessions.KVs)) {
 			kv := sessions.KVs[at]
 			lease, err := s.TimeToLive(ctx, kv.Lease)
-			if i == samples || err != nil && !errors.Is(err, store.ErrLeaseNotFound) {
+			if i == samples || (err != nil && !errors.Is(err, store.ErrLeaseNotFound)) {
 				return nil
 			}
 			// An agent with Exclusive units may still have an earlier, longer timeout.

@@ -61,7 +61,7 @@ func (r *Monitor) Reconcile(ctx context.Context, key controller.Key) (controller
 // expire ends the Lease of an agent that has left, or has neither a session nor time left.
 func (r *Monitor) expire(ctx context.Context, obj kind.Instance, lease *coordinationv1.Lease, left time.Duration) (bool, error) {
 	hasLeft := agentapi.StateOf(lease).Left
-	if !fleet.Held(lease) || left > 0 && !hasLeft {
+	if !fleet.Held(lease) || (left > 0 && !hasLeft) {
 		return false, nil
 	}
 	if !hasLeft {

@@ -88,7 +88,7 @@ func (r *review) successorOf(ctx context.Context, h *run) (*unit, error) {
 // to reach would exceed later ones.
 func (r *review) mayAdopt(h *run, next *unit) bool {
 	fence := h.status.Fence
-	placed := next.pinnedTo(r.id.Name) || r.bound[next.binding()] != nil && r.restore.Follows(next.status.Fence)
+	placed := next.pinnedTo(r.id.Name) || (r.bound[next.binding()] != nil && r.restore.Follows(next.status.Fence))
 	return placed && next.GetUID() == h.GetUID() && next.claim() == h.claim() && maps.Equal(next.needs.Resources, h.needs.Resources) &&
 		fence > 0 && fence <= r.Store.Position().Revision && r.restore.Follows(fence)
 }
@@ -112,7 +112,7 @@ func (r *review) judgeSurplus(ctx context.Context, h *run) (_ agentapi.RunVerdic
 	switch {
 	case h.set != nil && h.needs.Data.Keep && !r.restore.Settled():
 		return agentapi.RunAwaited, nil
-	case h.report.Unneeded < r.Timeout || h.set != nil && !r.restore.Settled():
+	case h.report.Unneeded < r.Timeout || (h.set != nil && !r.restore.Settled()):
 		return "", nil
 	case !h.ordered():
 		return agentapi.RunReleased, nil

@@ -177,7 +177,7 @@ func (r *review) awaitsRollout(ctx context.Context, u *unit, replaced *run) (why
 		return "", err
 	}
 	current, halted, err := unitset.CurrentTemplate(set)
-	if err != nil || u.template() == current || halted && (replaced == nil || replaced.template() != current) {
+	if err != nil || u.template() == current || (halted && (replaced == nil || replaced.template() != current)) {
 		return "", err
 	}
 	return "the control plane was restored, and the unit has an earlier template: it waits until its set's rollout replaces it", nil

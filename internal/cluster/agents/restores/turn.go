@@ -126,7 +126,7 @@ func (r *review) isOverOnAgent(ctx context.Context, t *turn, k *unitKind, set ki
 		return true, nil
 	}
 	host, err := client.For(r.Client, kind.Untyped(r.Kind)).Get(ctx, "", t.Agent, client.Cached())
-	return apierrors.IsNotFound(err) || err == nil && !agent.Ready(host), client.IgnoreNotFound(err)
+	return apierrors.IsNotFound(err) || (err == nil && !agent.Ready(host)), client.IgnoreNotFound(err)
 }
 
 // isBack reports whether a unit has started in a turn, and has been available for long enough.

@@ -109,7 +109,7 @@ func (u *unit) inSetOf(other *unit) bool { return u.setUID() != "" && u.setUID()
 
 // replaces reports whether two units of a machine have the same name, or the same place in a perAgent set. Only those can share data.
 func (u *unit) replaces(other *unit) bool {
-	return u.kind == other.kind && u.name() == other.name() || u.inSetOf(other) && u.kind.PerAgent(u.Instance)
+	return (u.kind == other.kind && u.name() == other.name()) || (u.inSetOf(other) && u.kind.PerAgent(u.Instance))
 }
 
 func (u *unit) holding() matching.Holding {

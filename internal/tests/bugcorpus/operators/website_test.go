@@ -105,7 +105,7 @@ func syncWebsite(o *op, w *Website) error {
 		return err
 	}
 	updated := d.Status.ObservedGeneration == d.Generation && d.Status.UpdatedReplicas == d.Status.Replicas
-	o.ready = updated && d.Status.ReadyReplicas == *d.Spec.Replicas || o.has(readyWithoutPods)
+	o.ready = (updated && d.Status.ReadyReplicas == *d.Spec.Replicas) || o.has(readyWithoutPods)
 	return nil
 }
 

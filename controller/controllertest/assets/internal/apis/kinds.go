@@ -113,7 +113,7 @@ func validateStorageVersionStatus(v, _ *internalv1alpha1.StorageVersion) (errs f
 		encodings = append(encodings, s.EncodingVersion)
 	}
 	encodings = slices.Compact(encodings)
-	if common := v.Status.CommonEncodingVersion; (common != nil) != (len(encodings) == 1) || common != nil && *common != encodings[0] {
+	if common := v.Status.CommonEncodingVersion; (common != nil) != (len(encodings) == 1) || (common != nil && *common != encodings[0]) {
 		errs = append(errs, field.Invalid(at.Child("commonEncodingVersion"), common, "must be the encoding version of all servers, or unset if they disagree"))
 	}
 	return errs

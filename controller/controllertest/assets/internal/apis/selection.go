@@ -95,5 +95,5 @@ func (s *Selection) Serves(r schema.GroupVersionResource) bool {
 		on = value
 	}
 	gate := gateOf[r.Resource]
-	return !builtIn || on && (gate == "" || s.gates[gate])
+	return !builtIn || (on && (gate == "" || s.gates[gate]))
 }

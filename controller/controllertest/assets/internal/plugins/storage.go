@@ -78,7 +78,7 @@ func IPAddresses(c client.Client) admission.Plugin {
 			}
 			svc, err := client.For(c, kind.Service).Get(ctx, r.Namespace, r.Name) // a finalizer may keep a deleted Service
 			for _, ip := range before {
-				if apierrors.IsNotFound(err) || err == nil && !slices.Contains(clusterIPs(svc), ip) {
+				if apierrors.IsNotFound(err) || (err == nil && !slices.Contains(clusterIPs(svc), ip)) {
 					_ = addresses.Delete(ctx, "", ip.String())
 				}
 			}

@@ -122,5 +122,5 @@ func covers(wide, t corev1.Toleration) bool {
 	case wide.Effect == corev1.TaintEffectNoExecute && wide.TolerationSeconds != nil && (t.TolerationSeconds == nil || *t.TolerationSeconds > *wide.TolerationSeconds):
 		return false
 	}
-	return exists || t.Operator == corev1.TolerationOpEqual && t.Value == wide.Value
+	return exists || (t.Operator == corev1.TolerationOpEqual && t.Value == wide.Value)
 }
