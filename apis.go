@@ -99,7 +99,9 @@ func (c *Cluster) schedulesPods() bool {
 
 // selectScheduler turns the scheduler on, if it has something to schedule.
 func (c *Cluster) selectScheduler() error {
-	if w := c.cfg.Scheduler.Workload; c.cfg.Without&Scheduler != 0 || (w.Units == nil && w.Targets == nil && !c.core.Serves("pods")) {
+	w := c.cfg.Scheduler.Workload
+	noWorkload := func() bool { return w.Units == nil && w.Targets == nil && !c.core.Serves("pods") }
+	if c.cfg.Without&Scheduler != 0 || noWorkload() {
 		return nil
 	}
 	return c.core.SelectScheduler(c.schedulerPlugins)

@@ -52,7 +52,8 @@ func (a *attempt) runContext() (_ context.Context, finish func()) {
 // mayHandOver reports whether an attempt that has to stop may keep running for Runner.BeforeStop.
 func (a *attempt) mayHandOver() bool {
 	cause := context.Cause(a.ctx)
-	if a.detached() || agentapi.Crashed(a.ctx) != nil || errors.Is(cause, ErrCloned) || errors.Is(cause, ErrSessionExpired) {
+	mustStopNow := a.detached() || agentapi.Crashed(a.ctx) != nil || errors.Is(cause, ErrCloned) || errors.Is(cause, ErrSessionExpired)
+	if mustStopNow {
 		return false
 	}
 	if a.binding.policy.OnLost == Exclusive { // its session may have expired besides, as while no agent ran

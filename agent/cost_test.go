@@ -28,7 +28,9 @@ func (m *requestMeter) install(cfg *controlplane.Config) {
 	cfg.Audit = &audit.Config{Writer: audit.Func(func(line []byte) error {
 		var e audit.Event
 		err := json.Unmarshal(line, &e)
-		if ref := e.ObjectRef; ref != nil && ref.Resource == "jobs" && e.Verb != "watch" && e.Verb != "list" {
+		ref := e.ObjectRef
+		forJobs := ref != nil && ref.Resource == "jobs"
+		if forJobs && e.Verb != "watch" && e.Verb != "list" {
 			m.mu.Lock()
 			defer m.mu.Unlock()
 			m.requests = append(m.requests, strings.TrimSpace(e.Verb+" "+ref.Subresource))

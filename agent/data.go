@@ -80,7 +80,8 @@ func GiveUpData[U kind.Instance](ctx context.Context, c client.Client, units kin
 		return fmt.Errorf("agent: GiveUpData: %s: %w", units.Kind(), err)
 	}
 	data := status(unit).Data()
-	if data == nil || (!data.Created && !data.awaitsFirst()) || status(unit).Ended() {
+	noData := data == nil || (!data.Created && !data.awaitsFirst())
+	if noData || status(unit).Ended() {
 		return fmt.Errorf("agent: GiveUpData: %s has no lasting data, or has ended", unit.GetName())
 	}
 	request := labels.Set{agentapi.GiveUpDataAnnotation: strconv.FormatInt(data.Generation, 10)}

@@ -193,7 +193,8 @@ func awaitsData(err error) bool { return apierrors.HasStatusCause(err, agentapi.
 // noteReady ends Task.NewData. It precedes the report of readiness, so that data which clients may have used is never new again.
 func (a *attempt) noteReady(ready bool) {
 	d := a.data
-	if !ready || d.root == "" || (!a.newData && !a.adopted) {
+	initialized := ready && d.root != "" && (a.newData || a.adopted)
+	if !initialized {
 		return
 	}
 	d.isNew.Store(false)

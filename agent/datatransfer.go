@@ -119,7 +119,8 @@ func (d *dataStore) identify(name string) (agentapi.DataDirectory, bool) {
 	for _, path := range []string{owner, heir} {
 		var dir agentapi.DataDirectory
 		text, err := os.ReadFile(path)
-		if err != nil || json.Unmarshal(text, &dir) != nil || !dir.Valid() || dir.Name() != name {
+		valid := err == nil && json.Unmarshal(text, &dir) == nil && dir.Valid()
+		if !valid || dir.Name() != name {
 			continue
 		}
 		if path == heir {

@@ -44,6 +44,9 @@ func (f follower) follow(a *attempt) (err error) {
 	differs := func(seen kind.Instance) bool {
 		return seen != a.before && (outdated(seen) || restartDue(seen) || f.status(seen).is(unitstate.Bound))
 	}
+	readinessDiffers := func(seen kind.Instance, ready bool) bool {
+		return seen != a.before && f.status(seen).is(unitstate.Started) && f.status(seen).Ready != ready
+	}
 	shownReady, cluster := f.status(a.unit).Ready, f.confirmedIn.Load()
 	for err == nil {
 		_, changed := f.watchUnit()
@@ -70,7 +73,7 @@ func (f follower) follow(a *attempt) (err error) {
 		if s := f.status(f.unit()); err == nil && f.startedByOther(s) && s.Starts >= f.status(a.unit).Starts {
 			err = f.contest(a.ctx, a.ready.Load)
 		}
-		if seen := f.unit(); err == nil && seen != a.before && f.status(seen).is(unitstate.Started) && f.status(seen).Ready != shownReady {
+		if seen := f.unit(); err == nil && readinessDiffers(seen, shownReady) {
 			shownReady = !shownReady
 			err = f.restoreReadiness(a, shownReady)
 		}
@@ -106,7 +109,8 @@ func (f follower) restartObstacle(a *attempt, unit kind.Instance, since time.Tim
 	defer cancel()
 	_, err := unitsOf(f.binding).UpdateStatus(ctx, unit, client.DryRun())
 	invalid := apierrors.IsInvalid(err) || apierrors.IsBadRequest(err) // by the application's own validation
-	if awaitsData(err) || (err != nil && !invalid && !late) {
+	mayBeStopping := err != nil && !invalid && !late
+	if awaitsData(err) || mayBeStopping {
 		return err
 	}
 	return nil

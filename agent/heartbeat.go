@@ -153,7 +153,8 @@ func (h *heartbeat) send(ctx context.Context) error {
 	changed := state.Reason != h.reported.Reason || state.Problem != h.reported.Problem
 	// Retries must not add to an overload.
 	fallBack := err != nil && (!unreachable(err) || (apierrors.IsInternalError(err) && time.Since(h.written) >= h.interval))
-	if !first && (changed || fallBack || ack.RenewLease || (err == nil && h.awaited != nil)) {
+	leaseDue := !first && (changed || fallBack || ack.RenewLease || (err == nil && h.awaited != nil))
+	if leaseDue {
 		leaseErr = h.renewLease(ctx)
 	}
 	if err == nil || !unreachable(err) {

@@ -34,7 +34,8 @@ type standing struct {
 // holdRun notes that the binding has vanished. It returns nil unless a run continues, which an Exclusive one never does.
 func (b *binding) holdRun() *hold {
 	a := b.running.Load()
-	if a == nil || a.wanted.Err() != nil || b.wanted.Err() != nil || b.policy.OnLost == Exclusive {
+	running := a != nil && a.wanted.Err() == nil && b.wanted.Err() == nil
+	if !running || b.policy.OnLost == Exclusive {
 		return nil
 	}
 	for {

@@ -80,7 +80,8 @@ func (s *logSaver) isEmpty() bool {
 
 // read returns what is to be saved, or nil.
 func (s *logSaver) read(onlyRun bool) *logstream.Excerpt {
-	if s.limit < 0 || s.link.shutdown.is(yielding) || s.unbound.isSet() || s.unit().GetDeletionTimestamp() != nil {
+	nothingToSave := s.limit < 0 || s.link.shutdown.is(yielding) || s.unbound.isSet() || s.unit().GetDeletionTimestamp() != nil
+	if nothingToSave {
 		return nil
 	}
 	tail, err := s.output.Tail(s.limit, onlyRun)

@@ -27,7 +27,8 @@ type responseLoss struct {
 func (l *responseLoss) plugin() admission.Plugin {
 	return admission.Plugin{Name: "lose", Mutate: func(_ context.Context, r *admission.Request) error {
 		j, ok := r.Object.(*job)
-		if ok && j.Status.Phase == l.phase && strings.HasPrefix(r.User.Name, "system:agent:") && l.pending.Swap(false) {
+		agentWritesPhase := ok && j.Status.Phase == l.phase && strings.HasPrefix(r.User.Name, "system:agent:")
+		if agentWritesPhase && l.pending.Swap(false) {
 			l.active.Store(true)
 		}
 		return nil

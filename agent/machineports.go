@@ -57,8 +57,9 @@ func newMachinePorts(cfg *Config) (*machinePorts, error) {
 	first, errFirst := strconv.ParseUint(from, 10, 16)
 	last, errLast := strconv.ParseUint(to, 10, 16)
 	ip, errIP := netip.ParseAddr(cfg.AdvertiseIP)
+	validRange := errFirst == nil && errLast == nil && first != 0 && first <= last
 	switch {
-	case errFirst != nil || errLast != nil || first == 0 || first > last:
+	case !validRange:
 		return nil, fmt.Errorf("PortRange: %q, want the first and the last of numbers from 1 to 65535, such as %s",
 			cfg.PortRange, defaultPortRange)
 	case cfg.AdvertiseIP != "" && (errIP != nil || !agentapi.IsUnitIP(ip)):

@@ -54,7 +54,8 @@ func newPacer(identity *nodebootstrap.Identity) *pacer {
 // follow takes the timeout of an acknowledgment. It reports whether the heartbeats must move to a new connection, with other pings.
 func (p *pacer) follow(timeout time.Duration) (reconnect bool) {
 	was, now := p.identity.Pace(), agentapi.Pace(timeout)
-	if now == was || (!now.Slow() && !was.Slow()) || (now > was && time.Since(p.changed) < steadyPace) {
+	keepPace := now == was || (!now.Slow() && !was.Slow()) || (now > was && time.Since(p.changed) < steadyPace)
+	if keepPace {
 		return false
 	}
 	ping := p.identity.PingAfter()

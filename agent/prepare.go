@@ -74,7 +74,7 @@ func (p *preparation) save() {
 func (p *preparation) chooseVersion(s *start) error {
 	switch prepared, unit := p.version(), p.unit(); {
 	case prepared == nil || p.status(unit).StartedAt == nil || p.kind.SameSpec(prepared, unit):
-	case !s.first && (s.previous == nil || s.previous.Restart == "" || (s.previous.Restart == containerLost && !p.saved.stays())):
+	case !s.first && !p.mayRestartPrepared(s.previous):
 	case p.mustRestart(prepared, unit): // so it runs until the latest is prepared too
 		s.version = prepared
 	default: // nothing would replace it, so it starts only without a control plane
@@ -85,6 +85,11 @@ func (p *preparation) chooseVersion(s *start) error {
 		}
 	}
 	return nil
+}
+
+// mayRestartPrepared reports whether the previous run has asked for a restart that may use the prepared version.
+func (p *preparation) mayRestartPrepared(previous *outcome) bool {
+	return previous != nil && previous.Restart != "" && (previous.Restart != containerLost || p.saved.stays())
 }
 
 // mustRestart reports whether a version of the unit has a spec that replaces the one with which it was started. A unit on its last

@@ -52,11 +52,12 @@ func (p *Probes) complete() error {
 		*Probe
 		failures int
 	}{{"startup", &p.Startup, 30}, {"readiness", &p.Readiness, 3}, {"liveness", &p.Liveness, 3}} {
+		hasSettings := one.Period != 0 || one.Timeout != 0 || one.Failures != 0
 		switch {
 		case one.Period < 0 || one.Timeout < 0 || one.Failures < 0:
 			return fmt.Errorf("the %s probe has the period %s, the timeout %s and %d failures: want positive values, or 0 for a default",
 				one.name, one.Period, one.Timeout, one.Failures)
-		case one.Check == nil && (one.Period != 0 || one.Timeout != 0 || one.Failures != 0):
+		case one.Check == nil && hasSettings:
 			return fmt.Errorf("the %s probe has settings, but nothing to check", one.name)
 		}
 		one.Period, one.Timeout = cmp.Or(one.Period, 10*time.Second), cmp.Or(one.Timeout, 5*time.Second)

@@ -190,12 +190,13 @@ func checkAddress(a *attempt, name string) bool {
 		return false
 	}
 	outer := netip.AddrPortFrom(e.outer, e.number)
+	onNetwork := !e.sandbox.IP.IsValid() && !e.outer.IsLoopback()
 	switch open := slices.Contains(taken, outer); {
 	case !e.outer.IsValid():
 	case !e.private && !open:
 		a.binding.warn("PortUnreachable", fmt.Sprintf("The unit listens at %s, so only dials reach its port %s: "+
 			"let it listen at %s, or make the port private", taken[0], name, outer))
-	case e.private && open && !e.sandbox.IP.IsValid() && !e.outer.IsLoopback():
+	case e.private && open && onNetwork:
 		a.binding.warn("PortExposed", fmt.Sprintf("The private port %s is open to the network at %s: "+
 			"let the unit listen only at its address in the status", name, outer))
 	}

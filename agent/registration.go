@@ -20,7 +20,8 @@ func (h *heartbeat) checkObject(ctx context.Context) (kind.Instance, error) {
 	objects := client.For(h.Client(), kind.Untyped(h.cfg.Kind))
 	stored, err := objects.Get(ctx, "", h.id.Name)
 	missing := apierrors.IsNotFound(err)
-	if missing && h.registered && h.cfg.Ephemeral && h.mayHaveBeenLost() {
+	deleted := missing && h.registered
+	if deleted && h.cfg.Ephemeral && h.mayHaveBeenLost() {
 		h.cfg.Logger.Warn("the ephemeral agent was lost and its object deleted; registering again")
 		h.registered = false
 	}

@@ -110,7 +110,8 @@ func (b *binding) reportHeldBack(v agentapi.StartVerdict, previous *outcome) {
 	}
 	s := b.status(b.unit())
 	published := len(v.Addresses) == 0 || (s.Keelson != nil && maps.Equal(s.Keelson.Addresses, v.Addresses))
-	if s.is(unitstate.Bound) && s.Reason == reason && s.Message == message && published {
+	reported := s.is(unitstate.Bound) && s.Reason == reason && s.Message == message
+	if reported && published {
 		return
 	}
 	_, _ = b.write(b.wanted, b.link.disconnected, func(unit kind.Instance, s *UnitStatus) error { // the start replaces it

@@ -22,7 +22,8 @@ type blindAgents struct{ atomic.Bool }
 
 func (b *blindAgents) Authorize(ctx context.Context, a authz.Attributes) (authz.Decision, error) {
 	_, byAgent := agentapi.Parse(a.User.Name, a.User.Groups)
-	if b.Load() && byAgent && a.Resource == "jobs" && a.Verb == "watch" {
+	watchesJobs := a.Resource == "jobs" && a.Verb == "watch"
+	if b.Load() && byAgent && watchesJobs {
 		<-ctx.Done()
 	}
 	return authz.Decision{}, nil
@@ -50,7 +51,9 @@ func (f *farm) restoreUnseenWrites(blind *blindAgents, proceed chan struct{}, wr
 func TestWritesThatTheInformerMissedAreRepeatedAfterARestore(t *testing.T) {
 	testenv.Long(t)
 	addPredecessor := admission.Plugin{Name: "Predecessor", Mutate: func(_ context.Context, r *admission.Request) error {
-		if j, ok := r.Object.(*job); ok && j.Spec.Fails && j.Status.Agent != "" && r.Old.(*job).Status.Agent == "" {
+		j, ok := r.Object.(*job)
+		bindsFailingJob := ok && j.Spec.Fails && j.Status.Agent != "" && r.Old.(*job).Status.Agent == ""
+		if bindsFailingJob {
 			j.Status.Keelson = &agent.ExtendedStatus{Predecessor: "other"}
 		}
 		return nil

@@ -107,11 +107,12 @@ func (r *starter) claim(a *attempt, running bool) statusChange {
 		}
 		// A run from before this process most likely ended with a crash, so it is contested only if the unit would otherwise fail.
 		other := r.startedByOther(s)
-		if other && !running && (!r.inherited || exhausted(s)) {
+		contested := other && !running && (!r.inherited || exhausted(s))
+		if contested {
 			return errContested
 		}
-		// Otherwise an earlier write succeeded, and its response was lost.
-		if number == 0 || s.Starts != number || !s.is(unitstate.Started) || other {
+		recorded := number != 0 && s.Starts == number && s.is(unitstate.Started) && !other // by a write whose response was lost
+		if !recorded {
 			if exhausted(s) {
 				return errExhausted
 			}

@@ -96,7 +96,8 @@ func (s *supervisor) connect() error {
 			rungroup.Notify(s.edit)
 			return
 		}
-		if old != nil && s.status(old).Ended() && (now == nil || s.bindingOf(now) != s.bindingOf(old)) {
+		endedAndUnbound := old != nil && s.status(old).Ended() && (now == nil || s.bindingOf(now) != s.bindingOf(old))
+		if endedAndUnbound {
 			s.obsolete.Store(s.bindingOf(old), true)
 		}
 		rungroup.Notify(s.wake)
@@ -228,7 +229,8 @@ func (s *supervisor) sync(ctx context.Context, bound map[string]kind.Instance) {
 	var added []*worker
 	for binding, unit := range bound {
 		w := workers[binding]
-		if w != nil && w.finished.isSet() && s.status(unit).Ended() && s.synced.isSet() {
+		ended := w != nil && w.finished.isSet() && s.status(unit).Ended()
+		if ended && s.synced.isSet() {
 			w.dir.Remove(workDir)
 			delete(workers, binding)
 			continue

@@ -38,7 +38,8 @@ func (a *Agent) serveUnits(w http.ResponseWriter, r *http.Request) {
 		s.serveConnections(w)
 		return
 	}
-	if s == nil || (subresource != "log" && (subresource != "exec" || s.exec == nil || (!isExec(r) && a.cfg.Handler != nil))) {
+	byRunner := s != nil && (subresource == "log" || (subresource == "exec" && s.exec != nil && (isExec(r) || a.cfg.Handler == nil)))
+	if !byRunner {
 		if a.cfg.Handler == nil {
 			http.Error(w, fmt.Sprintf("the agent does not serve %s: see Runner.Exec and Config.Handler", subresource), http.StatusNotFound)
 			return

@@ -198,7 +198,8 @@ func (s *Server) warnUnhandled(kinds *kind.Set) {
 		for _, name := range k.Subresources {
 			_, handled := k.Handlers[name]
 			_, part := k.Parts[name]
-			if !handled && !part && (name != subStatus || !k.Status) && (name != subScale || k.Scale == nil) {
+			served := handled || part || (name == subStatus && k.Status) || (name == subScale && k.Scale != nil)
+			if !served {
 				s.log.Warn("subresource has no handler and responds with 404: add it to kind.Strategy.Handlers", zap.Stringer("kind", k), zap.String("subresource", name))
 			}
 		}

@@ -118,7 +118,8 @@ func (c *call) bounded(old *entry, obj kind.Instance, growth int64) bool {
 // prepaid reports whether an object has paid for a write in advance. stored is in the storage version.
 func (c *call) prepaid(old *entry, stored kind.Instance) bool {
 	k := c.cache.kind
-	if k.Prepaid == nil || old == nil || c.req.Subresource != subStatus || !isTrusted(c.user) {
+	mayBePrepaid := k.Prepaid != nil && old != nil && c.req.Subresource == subStatus
+	if !mayBePrepaid || !isTrusted(c.user) {
 		return false
 	}
 	if old.stored != nil {

@@ -26,7 +26,8 @@ func (s *Server) Unserved(ctx context.Context, namespace string) ([]string, erro
 		prefix, ok := strings.CutSuffix(key[:strings.LastIndexByte(key, '/')], "/"+namespace)
 		resource, below := strings.CutPrefix(prefix, registry)
 		groupOnly := strings.Contains(resource, ".") && !strings.Contains(resource, "/") // then namespace is a cluster-scoped resource
-		if ok && below && !groupOnly && served.find(key) == nil && !slices.Contains(prefixes, prefix+"/") {
+		inNamespace := ok && below && !groupOnly
+		if inNamespace && served.find(key) == nil && !slices.Contains(prefixes, prefix+"/") {
 			prefixes = append(prefixes, prefix+"/")
 		}
 	}

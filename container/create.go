@@ -202,7 +202,9 @@ func (l Limits) resources() *runtimeapi.LinuxContainerResources {
 func (r *run) securityContext() *runtimeapi.LinuxContainerSecurityContext {
 	security := &runtimeapi.LinuxContainerSecurityContext{}
 	security.RunAsUser, security.RunAsGroup, _ = parseUser(r.User) // it is valid
-	if uid := security.RunAsUser; !r.can.Images && uid != nil && security.RunAsGroup == nil && uid.Value != int64(os.Geteuid()) {
+	uid := security.RunAsUser
+	lacksGroup := !r.can.Images && uid != nil && security.RunAsGroup == nil
+	if lacksGroup && uid.Value != int64(os.Geteuid()) {
 		if _, err := user.LookupId(strconv.FormatInt(uid.Value, 10)); err != nil { // a process would be in the machine's group 0
 			security.RunAsGroup = uid
 		}

@@ -109,10 +109,11 @@ func (s *Spec) validate() error {
 }
 
 func (p *Probe) validate(name string) error {
+	invalidPort := p.Port < 0 || p.Port > math.MaxUint16 || (p.Port == 0 && p.Path != "")
 	switch {
 	case len(p.Command) > 0 && (p.Port != 0 || p.Path != ""):
 		return fmt.Errorf("the %s probe has a command and a port or path, want only one check", name)
-	case p.Port < 0 || p.Port > math.MaxUint16 || (p.Port == 0 && p.Path != ""):
+	case invalidPort:
 		return fmt.Errorf("the %s probe has the port %d, want 1 to 65535", name, p.Port)
 	case p.Path != "" && p.Path[0] != '/':
 		return fmt.Errorf("the %s probe has the path %q, want one that begins with /", name, p.Path)
@@ -136,7 +137,8 @@ func tooLittleMemory(bytes int64) string {
 
 // suspicion returns a suffix for the message of a failed start, whose own text is obscure if runc has run into a limit.
 func (l Limits) suspicion() string {
-	if (l.MemoryBytes > 0 && l.MemoryBytes < 6<<20) || (l.Processes > 0 && l.Processes < 10) {
+	tight := (l.MemoryBytes > 0 && l.MemoryBytes < 6<<20) || (l.Processes > 0 && l.Processes < 10)
+	if tight {
 		return " (a runtime can need limits of 6Mi and 10 processes to start a container)"
 	}
 	return ""
@@ -171,6 +173,7 @@ func (e *engine) check(ctx context.Context, s *Spec, policy agent.Policy) error 
 	uid, gid, _ := parseUser(s.User)
 	otherUser := (uid != nil && uid.Value != int64(os.Geteuid())) || (gid != nil && gid.Value != int64(os.Getegid()))
 	stopsWithAgent := e.can.Tethers && !s.Outlives
+	belowMinMemory := s.Limits.MemoryBytes > 0 && s.Limits.MemoryBytes < minMemoryBytes
 	switch {
 	case s.Image == "" && e.can.Images:
 		return errors.New("the container has no image, which this runtime requires")
@@ -182,7 +185,7 @@ func (e *engine) check(ctx context.Context, s *Spec, policy agent.Policy) error 
 		return errors.New("a container cannot report its readiness itself: replace Policy.ReportsReady with a Readiness probe")
 	case s.Limits != Limits{} && !e.can.EnforcesLimits:
 		return errors.New("the container has limits, which this runtime does not enforce")
-	case (processes || e.can.Images) && s.Limits.MemoryBytes > 0 && s.Limits.MemoryBytes < minMemoryBytes:
+	case (processes || e.can.Images) && belowMinMemory:
 		return errors.New("the memory limit is " + tooLittleMemory(s.Limits.MemoryBytes))
 	case processes && s.SharedMemoryBytes > 0 && s.SharedMemoryBytes > sandbox.MachineSharedMemory():
 		return fmt.Errorf("the container needs %d bytes in %s, but processes share the machine's, which has %d",

@@ -170,8 +170,9 @@ func VolumeFor(c *corev1.PersistentVolumeClaim, volumes []*corev1.PersistentVolu
 	}
 	var best *corev1.PersistentVolume
 	for _, v := range volumes {
-		if v.Spec.ClaimRef == nil && v.Status.Phase == corev1.VolumeAvailable && VolumeObjection(v, c) == nil && selector.Matches(labels.Set(v.Labels)) &&
-			(node == nil || VolumeReaches(v, node)) && (best == nil || fitsBetter(v, best)) {
+		suitable := v.Spec.ClaimRef == nil && v.Status.Phase == corev1.VolumeAvailable && VolumeObjection(v, c) == nil &&
+			selector.Matches(labels.Set(v.Labels)) && (node == nil || VolumeReaches(v, node))
+		if suitable && (best == nil || fitsBetter(v, best)) {
 			best = v
 		}
 	}
@@ -187,7 +188,8 @@ func fitsBetter(a, b *corev1.PersistentVolume) bool {
 // mode.
 func VolumeReservedFor(c *corev1.PersistentVolumeClaim, volumes []*corev1.PersistentVolume) *corev1.PersistentVolume {
 	for _, v := range volumes {
-		if VolumeIsFor(v, c) && v.DeletionTimestamp == nil && SameVolumeMode(v, c) && v.Spec.Capacity.Storage().Cmp(*c.Spec.Resources.Requests.Storage()) >= 0 {
+		reserved := VolumeIsFor(v, c) && v.DeletionTimestamp == nil
+		if reserved && SameVolumeMode(v, c) && v.Spec.Capacity.Storage().Cmp(*c.Spec.Resources.Requests.Storage()) >= 0 {
 			return v
 		}
 	}

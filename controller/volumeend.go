@@ -48,7 +48,8 @@ func EndVolume(ctx context.Context, volumes client.Typed[*corev1.PersistentVolum
 		if client.IgnoreNotFound(err) != nil {
 			return err
 		}
-		if err == nil && VolumeIsFor(now, c) && (c.Spec.VolumeName == "" || c.Spec.VolumeName == now.Name) {
+		claimed := err == nil && VolumeIsFor(now, c) && (c.Spec.VolumeName == "" || c.Spec.VolumeName == now.Name)
+		if claimed {
 			if _, bound := c.Annotations[BindCompleted]; bound || now.DeletionTimestamp == nil {
 				return nil // the binder says so soon; it gives nobody a volume that is being deleted
 			}

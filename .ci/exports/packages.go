@@ -197,7 +197,8 @@ func typeName(e ast.Expr) (qualifier, name string) {
 func importedDir(file *ast.File, name string) string {
 	for _, spec := range file.Imports {
 		dir, ours := strings.CutPrefix(strings.Trim(spec.Path.Value, `"`), module+"/")
-		if ours && ((spec.Name == nil && path.Base(dir) == name) || (spec.Name != nil && spec.Name.Name == name)) {
+		named := (spec.Name == nil && path.Base(dir) == name) || (spec.Name != nil && spec.Name.Name == name)
+		if ours && named {
 			return dir
 		}
 	}

@@ -157,7 +157,8 @@ func excerpt(lines []string) string {
 func reason(lines []string) string {
 	for _, l := range slices.Backward(lines) {
 		l = strings.TrimSpace(l)
-		if l != "" && l != "PASS" && !strings.HasPrefix(l, "---") && !strings.HasPrefix(l, "===") {
+		fromTest := l != "" && l != "PASS" && !strings.HasPrefix(l, "---") && !strings.HasPrefix(l, "===")
+		if fromTest {
 			return l
 		}
 	}

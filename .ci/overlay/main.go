@@ -84,13 +84,17 @@ func changesIn(dir string) (map[string]string, error) {
 		case there && !here:
 			name := "overlay_" + strings.ReplaceAll(filepath.Base(path), "_"+system, "")
 			changes[filepath.Join(dir, name)] = constraint.ReplaceAllString(text, "")
-		case here && !there && (!strings.HasSuffix(path, "_test.go") || !strings.HasPrefix(path, "examples")):
+		case here && !there && !isTestOfExample(path):
 			changes[path] = ""
 		case text != string(content):
 			changes[path] = text
 		}
 	}
 	return changes, nil
+}
+
+func isTestOfExample(path string) bool {
+	return strings.HasSuffix(path, "_test.go") && strings.HasPrefix(path, "examples")
 }
 
 // withGOOS replaces runtime.GOOS in a file, and keeps the import in use.

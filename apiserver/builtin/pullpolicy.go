@@ -14,7 +14,8 @@ func pullPolicy(image string) corev1.PullPolicy {
 	name, digest, pinned := strings.Cut(image, "@")
 	name, latest := strings.CutSuffix(name, ":latest")
 	tagged := strings.LastIndexByte(name, ':') > strings.LastIndexByte(name, '/')
-	if tagged || (pinned && (!latest || !imageDigest().MatchString(digest))) || imageID().MatchString(image) || !repositoryName(name) {
+	fixed := tagged || (pinned && (!latest || !imageDigest().MatchString(digest))) || imageID().MatchString(image)
+	if fixed || !repositoryName(name) {
 		return corev1.PullIfNotPresent
 	}
 	return corev1.PullAlways
@@ -36,8 +37,9 @@ func lazyRegexp(pattern string) func() *regexp.Regexp {
 func repositoryName(name string) bool {
 	const maxPath = 255
 	host, path, ok := strings.Cut(name, "/")
+	onDockerHub := !ok || (host != "localhost" && !strings.ContainsAny(host, ".:") && strings.ToLower(host) == host)
 	switch {
-	case !ok || (host != "localhost" && !strings.ContainsAny(host, ".:") && strings.ToLower(host) == host):
+	case onDockerHub:
 		host, path = "docker.io", name
 	case !registryHost().MatchString(host):
 		host, path = "", name

@@ -20,7 +20,8 @@ import (
 func feasibleResizes(c client.Client) admission.Plugin {
 	return admission.Plugin{Name: "PodResizeValidator", Validate: func(ctx context.Context, r *admission.Request) error {
 		p, ok := r.Object.(*corev1.Pod)
-		if !ok || r.Subresource != "resize" || r.Old == nil || p.Spec.NodeName == "" || p.Generation == r.Old.GetGeneration() {
+		resize := ok && r.Subresource == "resize" && r.Old != nil
+		if !resize || p.Spec.NodeName == "" || p.Generation == r.Old.GetGeneration() {
 			return nil
 		}
 		node, err := client.For(c, kind.Node).Get(ctx, "", p.Spec.NodeName)

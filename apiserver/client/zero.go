@@ -60,12 +60,13 @@ func jsonField(t reflect.Type, name string) (reflect.StructField, bool) {
 		if inner.Kind() == reflect.Pointer {
 			inner = inner.Elem()
 		}
+		named := (tagged == name && name != "") || (tagged == "" && f.Name == name)
 		switch {
 		case f.Anonymous && tagged == "" && inner.Kind() == reflect.Struct:
 			if found, ok := jsonField(inner, name); ok {
 				return found, true
 			}
-		case f.IsExported() && tagged != "-" && ((tagged == name && name != "") || (tagged == "" && f.Name == name)):
+		case f.IsExported() && tagged != "-" && named:
 			return f, true
 		}
 	}

@@ -55,7 +55,8 @@ func defaultsCost(v any, n *node) (cost int64) {
 		return 0
 	}
 	within := func(v any, c *node) bool {
-		if v == nil && c != nil && c.hasDef && !c.nullable {
+		defaulted := v == nil && c != nil && c.hasDef && !c.nullable
+		if defaulted {
 			cost += c.defCost
 		} else {
 			cost += defaultsCost(v, c)

@@ -91,8 +91,9 @@ func exportVersion(k *kind.Kind) (*DefinitionVersion, error) {
 	have, plain, portable := reflect.ValueOf(k.Strategy), reflect.ValueOf(t.strategy()), reflect.ValueOf(t.portableStrategy())
 	for i := range have.NumField() {
 		name, v := have.Type().Field(i).Name, have.Field(i)
-		if v.IsZero() || name == "Status" || name == "Deprecation" ||
-			sameFuncs(v.Interface(), plain.Field(i).Interface()) || sameFuncs(v.Interface(), portable.Field(i).Interface()) {
+		exportable := v.IsZero() || name == "Status" || name == "Deprecation" ||
+			sameFuncs(v.Interface(), plain.Field(i).Interface()) || sameFuncs(v.Interface(), portable.Field(i).Interface())
+		if exportable {
 			continue
 		}
 		problems = append(problems, "Strategy."+name)

@@ -10,7 +10,9 @@ import (
 func validateListTypes(n *node, v, old any) field.ErrorList {
 	var errs field.ErrorList
 	walk(n, newTrail(), v, func(n *node) bool { return n.hasSets }, func(n *node, at trail, v any) {
-		if list, ok := v.([]any); ok && len(errs) < maxValueErrors && (n.listType == listSet || n.listType == listMap) {
+		list, ok := v.([]any)
+		checkUnique := ok && len(errs) < maxValueErrors && (n.listType == listSet || n.listType == listMap)
+		if checkUnique {
 			errs = append(errs, duplicates(n, at, list)...)
 		}
 	})

@@ -64,7 +64,9 @@ func absent(p *JSONSchemaProps, at *field.Path, v any) (errs field.ErrorList) {
 		for _, name := range p.Required {
 			c := p.Properties[name]
 			// A zero time is null in JSON. Validation rejects it, unless it was stored before.
-			if value, ok := v[name]; !ok || (value == nil && !c.Nullable && c.Format != "date-time") {
+			value, ok := v[name]
+			missing := !ok || (value == nil && !c.Nullable && c.Format != "date-time")
+			if missing {
 				errs = append(errs, field.Required(at.Child(name), ""))
 			}
 		}

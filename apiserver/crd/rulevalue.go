@@ -129,7 +129,8 @@ func (o celObject) Find(key ref.Val) (ref.Val, bool) {
 func (o celObject) field(name string) (ref.Val, bool) {
 	v, ok := o.fields[name]
 	c := o.node.child(name)
-	if !ok || c == nil || (v == nil && o.node.properties != nil) {
+	unset := !ok || c == nil || (v == nil && o.node.properties != nil)
+	if unset {
 		return nil, false
 	}
 	return celValue(c, v), true

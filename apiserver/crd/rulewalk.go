@@ -118,7 +118,8 @@ func (w *ruleWalk) level(t *ruleTree, at trail, v, old any, around correlation) 
 	for i := range t.rules {
 		r := &t.rules[i]
 		optional := r.OptionalOldSelf != nil && *r.OptionalOldSelf
-		if w.budget < 0 || strings.TrimSpace(r.Rule) == "" || (r.transition && old == nil && !optional) {
+		lacksOldSelf := r.transition && old == nil && !optional
+		if w.budget < 0 || strings.TrimSpace(r.Rule) == "" || lacksOldSelf {
 			continue
 		}
 		if r.err != nil {

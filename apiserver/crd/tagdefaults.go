@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"reflect"
+	"slices"
 )
 
 // defaulter applies default tags to Go values. For each struct type it has the fields, by index, that have a default
@@ -21,7 +22,8 @@ func (d defaulter) add(f *structField, value []byte) {
 // descend records a field if its type contains defaults.
 func (d defaulter) descend(f *structField) {
 	t := f.Type
-	for specialSchema(t) == nil && (t.Kind() == reflect.Pointer || t.Kind() == reflect.Slice || t.Kind() == reflect.Array || t.Kind() == reflect.Map) {
+	hasElem := []reflect.Kind{reflect.Pointer, reflect.Slice, reflect.Array, reflect.Map}
+	for specialSchema(t) == nil && slices.Contains(hasElem, t.Kind()) {
 		t = t.Elem()
 	}
 	if d[t] != nil {
@@ -68,11 +70,12 @@ func (b *schemaBuilder) addDefault(p *JSONSchemaProps, f *structField) error {
 	}
 	p.Nullable = false
 	b.defaults.add(f, p.Default.Raw)
+	encodesEmpty := f.omitZero || !f.omitEmpty
 	switch kind := f.Type.Kind(); {
 	case kind == reflect.Pointer, kind == reflect.Interface, decoded.Elem().IsZero():
 	case kind == reflect.Bool:
 		return errors.New("tag default: the field could never be false: make it a *bool")
-	case b.export == nil, (kind == reflect.Slice || kind == reflect.Map) && (f.omitZero || !f.omitEmpty):
+	case b.export == nil, (kind == reflect.Slice || kind == reflect.Map) && encodesEmpty:
 	case !f.omitted() || b.export(p, emptyJSON(f.Type)):
 		return fmt.Errorf("tag default: a CRD keeps an explicit %s, which the Go type cannot tell from an absent field: "+
 			"make the field a pointer, or add omitzero and a tag that excludes that value", emptyJSON(f.Type))
@@ -96,7 +99,8 @@ func emptyJSON(t reflect.Type) []byte {
 // exportStruct makes a CRD treat an absent struct as the Go type does, which has its zero value then. That value
 // becomes the default if it is valid. Otherwise exportStruct reports that the field is required.
 func (b *schemaBuilder) exportStruct(p *JSONSchemaProps, f *structField) (required bool) {
-	if f.Type.Kind() != reflect.Struct || p.Type != "object" || p.Default != nil || f.upstream() || (f.omitZero && b.defaults[f.Type] == nil) {
+	plainStruct := f.Type.Kind() == reflect.Struct && p.Type == "object" && p.Default == nil && !f.upstream()
+	if !plainStruct || (f.omitZero && b.defaults[f.Type] == nil) {
 		return false
 	}
 	if f.path == ".spec" && !f.omitZero && len(p.Required) > 0 { // see kind.Kind.Lacking

@@ -89,7 +89,9 @@ func (b *schemaBuilder) field(into *JSONSchemaProps, f *structField, prefix stri
 	options, inner := strings.Split(rest, ","), indirect(f.Type)
 	embedded := f.Anonymous && inner.Kind() == reflect.Struct
 	hidden := f.Tag.Get("json") == "-" || (!f.IsExported() && !embedded)
-	if inline := embedded && name == ""; hidden || inline || (prefix == "." && isMeta(name)) {
+	inline := embedded && name == ""
+	notProperty := hidden || inline || (prefix == "." && isMeta(name))
+	if notProperty {
 		if len(tags) > 0 {
 			return fmt.Errorf("%s: tag %s: the field is not a property of the schema", f.Name, sortedKeys(tags)[0])
 		}
@@ -124,7 +126,8 @@ func (b *schemaBuilder) field(into *JSONSchemaProps, f *structField, prefix stri
 	if !required && b.export != nil {
 		required = b.exportStruct(p, f)
 	}
-	if required && b.export != nil && needsItems(p) && !strings.HasPrefix(f.path, ".status.") { // see fillNulls
+	requiredInCRD := required && b.export != nil
+	if requiredInCRD && needsItems(p) && !strings.HasPrefix(f.path, ".status.") { // see fillNulls
 		p.Nullable = false
 	}
 	if required {

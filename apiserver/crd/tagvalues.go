@@ -139,7 +139,8 @@ func tagValue(p *JSONSchemaProps, text string) (JSON, error) {
 	case map[string]any:
 		fits = []string{"object"}
 	}
-	if err != nil || v == nil || (p.Type != "" && !slices.Contains(fits, p.Type)) {
+	valid := err == nil && v != nil && (p.Type == "" || slices.Contains(fits, p.Type))
+	if !valid {
 		return out, fmt.Errorf("%q is not a JSON %s", text, cmp.Or(p.Type, "value"))
 	}
 	return out, nil

@@ -96,7 +96,8 @@ func (m *Manager) quickUpdate(k *kind.Kind, subresource string, live, obj kind.I
 	if sent := rawEntries(obj); subresource == "" && sent != nil && !jsonvalue.Equal(sent, rawEntries(live)) {
 		return false
 	}
-	if (live != nil && len(w.entries) == 0) || now == nil || !w.types.layout.fits(now) {
+	untracked := live != nil && len(w.entries) == 0
+	if untracked || now == nil || !w.types.layout.fits(now) {
 		return false
 	}
 	changed := w.ownable(w.json(w.types.layout, "", w.live, now))
@@ -140,8 +141,10 @@ func (m *Manager) quickApply(k *kind.Kind, subresource string, live kind.Instanc
 	defer w.done()
 	l, config := w.types.layout, &unstructured.Unstructured{Object: configuration}
 	isNew := len(w.live) == len([]string{"apiVersion", "kind"})
-	if (len(w.entries) == 0 && !isNew) || config.GroupVersionKind() != k.GroupVersionKind() || rawEntries(config) != nil ||
-		!l.fits(configuration) || l.hasNull(configuration) {
+	untracked := len(w.entries) == 0 && !isNew
+	needsGeneralPath := untracked || config.GroupVersionKind() != k.GroupVersionKind() || rawEntries(config) != nil ||
+		!l.fits(configuration) || l.hasNull(configuration)
+	if needsGeneralPath {
 		return nil
 	}
 	merged, _ := w.merged(l, w.live, configuration).(map[string]any)

@@ -51,7 +51,8 @@ func (c *comparison) json(l *layout, element string, old, now any) *tree {
 	if leaf && sameValue(old, now) {
 		return nil
 	}
-	if !leaf && !added && !removed && reflect.TypeOf(old) != reflect.TypeOf(now) {
+	changesType := !leaf && !added && !removed && reflect.TypeOf(old) != reflect.TypeOf(now)
+	if changesType {
 		c.strange = true
 		return nil
 	}

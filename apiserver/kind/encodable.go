@@ -37,7 +37,8 @@ func encodable(t reflect.Type, path string, within []reflect.Type) error {
 		var problems []error
 		for i := range t.NumField() {
 			f := t.Field(i)
-			if f.Tag.Get("json") != "-" && (f.IsExported() || (f.Anonymous && f.Type.Kind() == reflect.Struct)) {
+			encoded := f.Tag.Get("json") != "-" && (f.IsExported() || (f.Anonymous && f.Type.Kind() == reflect.Struct))
+			if encoded {
 				problems = append(problems, encodable(f.Type, strings.TrimPrefix(path+"."+f.Name, "."), within))
 			}
 		}

@@ -59,7 +59,7 @@ func (k *Kind) checkHandlers() (problems []string) {
 		switch h, msgs := k.Handlers[name], validation.IsDNS1035Label(name); {
 		case len(msgs) > 0:
 			problems = append(problems, fmt.Sprintf("%q is not a valid subresource name: %s", name, msgs[0]))
-		case part || name == "status" || name == "scale" || name == "history":
+		case part || slices.Contains([]string{"status", "scale", "history"}, name):
 			problems = append(problems, fmt.Sprintf("the server serves the subresource %q itself: choose another name", name))
 		case h.Get == nil && h.Post == nil:
 			problems = append(problems, fmt.Sprintf("%q needs a Get or a Post function", name))

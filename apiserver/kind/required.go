@@ -25,7 +25,8 @@ func (k *Kind) allLacking(sent []byte, subresource string) field.ErrorList {
 	if kjson.UnmarshalCaseSensitivePreserveInts(sent, &document) != nil {
 		return nil // it can't be read as an object either
 	}
-	if document != nil && document["spec"] == nil && subresource == "" && k.alwaysHasSpec() {
+	lacksSpec := document != nil && document["spec"] == nil
+	if lacksSpec && subresource == "" && k.alwaysHasSpec() {
 		document["spec"] = map[string]any{}
 	}
 	errs := k.Required(document, subresource)

@@ -69,7 +69,8 @@ func wholeNumbers(v any) {
 
 func whole(v any) (int64, bool) {
 	f, ok := v.(float64)
-	if !ok || f != math.Trunc(f) || f < math.MinInt64 || f >= math.MaxInt64 {
+	fitsInt64 := ok && f == math.Trunc(f) && f >= math.MinInt64 && f < math.MaxInt64
+	if !fitsInt64 {
 		return 0, false
 	}
 	return int64(f), true

@@ -45,11 +45,13 @@ func (k *Kind) roundTrip(obj Instance) (Instance, error) {
 func rereadEntries(entries []metav1.ManagedFieldsEntry) ([]metav1.ManagedFieldsEntry, bool) {
 	out := slices.Clone(entries)
 	for i, e := range entries {
-		if e.Time.IsZero() || e.Time.Unix() < 0 || e.Time.Year() >= 9999 || e.FieldsV1 == nil {
+		unusualTime := e.Time.IsZero() || e.Time.Unix() < 0 || e.Time.Year() >= 9999
+		if unusualTime || e.FieldsV1 == nil {
 			return nil, false
 		}
 		set := e.FieldsV1.GetRawBytes()
-		if len(set) == 0 || set[0] != '{' || !verbatim(set) || !verbatim(e.Manager) {
+		isObject := len(set) > 0 && set[0] == '{'
+		if !isObject || !verbatim(set) || !verbatim(e.Manager) {
 			return nil, false
 		}
 		out[i].Time = new(metav1.NewTime(time.Unix(e.Time.Unix(), 0)))
@@ -60,7 +62,9 @@ func rereadEntries(entries []metav1.ManagedFieldsEntry) ([]metav1.ManagedFieldsE
 // verbatim reports whether text has no byte that the JSON encoder might drop or replace.
 func verbatim[T string | []byte](text T) bool {
 	for i := range len(text) {
-		if c := text[i]; c <= ' ' || c > '~' || c == '<' || c == '>' || c == '&' {
+		c := text[i]
+		mayChange := c <= ' ' || c > '~' || c == '<' || c == '>' || c == '&'
+		if mayChange {
 			return false
 		}
 	}

@@ -42,8 +42,8 @@ func (p *resourcePath) wanted(method string, q url.Values, user authn.User) auth
 	}
 	a.Fields = byField.Requirements()
 	name, ok := byField.RequiresExactMatch("metadata.name")
-	if ok && a.Verb != "deletecollection" && len(content.IsPathSegmentName(name)) == 0 &&
-		labelErr == nil && metav1.Convert_url_Values_To_v1_ListOptions(&q, &metav1.ListOptions{}, nil) == nil {
+	selectsName := ok && a.Verb != "deletecollection" && len(content.IsPathSegmentName(name)) == 0
+	if selectsName && labelErr == nil && metav1.Convert_url_Values_To_v1_ListOptions(&q, &metav1.ListOptions{}, nil) == nil {
 		a.Name = name
 	}
 	return a

@@ -42,7 +42,9 @@ func (h *Handler) impersonate(w *response, r *http.Request, segments []string, s
 	modes := []string{unconstrained}
 	on, set := h.cfg.FeatureGates["ConstrainedImpersonation"]
 	// A transaction, a fence and an explanation need more permissions than the request's attributes show.
-	if (on || !set) && r.URL.Path != client.TransactionPath && r.Header.Get(client.FenceHeader) == "" && !r.URL.Query().Has("explain") {
+	mayConstrain := (on || !set) &&
+		r.URL.Path != client.TransactionPath && r.Header.Get(client.FenceHeader) == "" && !r.URL.Query().Has("explain")
+	if mayConstrain {
 		modes = append(constrainedModes(sender, user), unconstrained)
 	}
 	request := requested(r, segments, sender)

@@ -131,7 +131,8 @@ func (h *Handler) labelsOf(r *http.Request, segments []string) apimetrics.Reques
 		labels.Group, labels.Version, labels.Resource = strings.Clone(p.group), "v1", strings.Clone(p.resource)
 	}
 	var query url.Values
-	if r.URL.RawQuery != "" && ((r.Method == http.MethodGet && p.name == "") || strings.Contains(r.URL.RawQuery, "dryRun")) {
+	queryMatters := r.URL.RawQuery != "" && ((r.Method == http.MethodGet && p.name == "") || strings.Contains(r.URL.RawQuery, "dryRun"))
+	if queryMatters {
 		query = r.URL.Query()
 	}
 	switch watch, _ := strconv.ParseBool(query.Get("watch")); {

@@ -24,7 +24,8 @@ const (
 // admit charges a request to its sender, or to the user whom an administrator impersonates. Health checks, and public requests without
 // credentials, are charged to their connection.
 func (h *Handler) admit(w *response, r *http.Request, sender, user authn.User) error {
-	if w.claim == nil || (!w.known && (!w.authenticated || w.segments[0] != "api")) {
+	exempt := w.claim == nil || (!w.known && (!w.authenticated || w.segments[0] != "api"))
+	if exempt {
 		return nil
 	}
 	if sender.In(authn.GroupMasters) {
@@ -44,7 +45,8 @@ func (h *Handler) kindOfRequest(r *http.Request, segments []string, sender authn
 	if !ok {
 		return shares.Request
 	}
-	if p.watch || (p.name == "" && r.URL.RawQuery != "" && verbOf(r.Method, r.URL.Query(), true) == "watch") {
+	isWatch := p.watch || (p.name == "" && r.URL.RawQuery != "" && verbOf(r.Method, r.URL.Query(), true) == "watch")
+	if isWatch {
 		return shares.Watch
 	}
 	if p.subresource == duplex.DialSubresource && shares.IsGateway(sender) {

@@ -14,7 +14,9 @@ import (
 // metav1.ObjectMeta. It returns nil if the object has to be encoded.
 func storedJSON(k *kind.Kind, obj kind.Instance, of *client.Forms) []byte {
 	stored, checked := of.Stored()
-	if _, custom := obj.(json.Marshaler); custom || k.Protobuf() || stored == nil || !checked || obj.GetUID() == "" {
+	_, custom := obj.(json.Marshaler)
+	mustEncode := custom || k.Protobuf() || stored == nil || !checked || obj.GetUID() == ""
+	if mustEncode {
 		return nil
 	}
 	version := `,"resourceVersion":"` + obj.GetResourceVersion() + `"`

@@ -157,10 +157,11 @@ func (s *streamSocket) receive(ctx context.Context) error {
 		if err != nil {
 			return err
 		}
-		switch _, err := io.ReadFull(message, buffer[:1]); {
+		_, err = io.ReadFull(message, buffer[:1])
+		switch hasChannel := err == nil && kind == websocket.MessageBinary; {
 		case err != nil && err != io.EOF:
 			return err
-		case err == nil && kind == websocket.MessageBinary && buffer[0] == duplex.Stdin:
+		case hasChannel && buffer[0] == duplex.Stdin:
 			n, err := io.CopyBuffer(ignoreErrors{s.frames.Writer(duplex.Stdin)}, message, buffer)
 			if err != nil {
 				return io.ErrUnexpectedEOF // even a normal close leaves this message incomplete
@@ -169,7 +170,7 @@ func (s *streamSocket) receive(ctx context.Context) error {
 				_ = s.frames.Send(duplex.Stdin, nil)
 			}
 			continue
-		case err == nil && kind == websocket.MessageBinary && buffer[0] == duplex.Resize && !s.isDial:
+		case hasChannel && buffer[0] == duplex.Resize && !s.isDial:
 			if size, err := io.ReadAll(io.LimitReader(message, maxResize)); err == nil && len(size) < maxResize {
 				_ = s.frames.Send(duplex.Resize, size)
 				continue

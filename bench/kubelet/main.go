@@ -48,10 +48,12 @@ func command(ctx context.Context, args []string, out, progress io.Writer) (err e
 	if err := flags.Parse(args); err != nil {
 		return err
 	}
+	inRange := o.pods >= 1 && o.pods <= 110 && o.rounds >= 1 && o.idle > 0
+	fromScript := o.node != "" && o.runtime != "" && o.runtimePID != 0 && o.address != ""
 	switch {
-	case o.pods < 1 || o.pods > 110 || o.rounds < 1 || o.idle <= 0:
+	case !inRange:
 		return errors.New("bench: want -pods from 1 to 110, and -rounds and -idle above 0")
-	case o.node == "" || o.runtime == "" || o.runtimePID == 0 || o.address == "":
+	case !fromScript:
 		return errors.New("bench: start this benchmark with bench/kubelet/run, as root")
 	}
 	if o.kubelet, err = programs.Find(*kubernetes, "kubelet"); err != nil {

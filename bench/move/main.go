@@ -36,7 +36,8 @@ func command(ctx context.Context, args []string, out io.Writer) (err error) {
 	if err := flags.Parse(args); err != nil {
 		return err
 	}
-	if o.large < 0 || o.files < 0 || o.rounds < 1 || flags.NArg() > 0 {
+	inRange := o.large >= 0 && o.files >= 0 && o.rounds >= 1
+	if !inRange || flags.NArg() > 0 {
 		return errors.New("bench: want -large and -files of at least 0, -rounds above 0, and no arguments")
 	}
 	load, s := measure.LoadAverage(), &site{options: o}

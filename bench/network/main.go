@@ -54,10 +54,11 @@ func command(ctx context.Context, args []string, out io.Writer) (err error) {
 	if err := flags.Parse(args); err != nil {
 		return err
 	}
+	inRange := o.services >= 1 && o.services <= 60000 && o.rounds >= 1 && o.changes >= 1 && o.changes <= o.services
 	switch {
 	case o.kubeProxy == "" && o.coreDNS == "":
 		return errors.New("network: want -kube-proxy or -coredns; go -C bench doc ./network shows how to build them")
-	case o.services < 1 || o.services > 60000 || o.rounds < 1 || o.changes < 1 || o.changes > o.services:
+	case !inRange:
 		return fmt.Errorf("network: -services %d -rounds %d -changes %d: want at least 1 of each, at most 60000 Services, and no more changes than Services", o.services, o.rounds, o.changes)
 	}
 	if err := prepareNamespace(ctx); err != nil {

@@ -40,7 +40,8 @@ func command(ctx context.Context, args []string, out, progress io.Writer) (err e
 	if err := flags.Parse(args); err != nil {
 		return err
 	}
-	if r.nodes < 1 || r.pods < 1 || *rounds < 1 || r.pods > r.nodes*podsOfNode {
+	inRange := r.nodes >= 1 && r.pods >= 1 && *rounds >= 1 && r.pods <= r.nodes*podsOfNode
+	if !inRange {
 		return fmt.Errorf("nodes: -nodes %d -pods %d -rounds %d: want at least 1 of each, and at most %d pods a node", r.nodes, r.pods, *rounds, podsOfNode)
 	}
 	kinds, version := []string{controlplane.Keelson}, "left out"

@@ -44,7 +44,8 @@ func command(ctx context.Context, args []string, out io.Writer) error {
 	if err := flags.Parse(args); err != nil {
 		return err
 	}
-	if o.starts < 1 || o.starts > 100 || o.rounds < 1 || flags.NArg() > 0 {
+	inRange := o.starts >= 1 && o.starts <= 100 && o.rounds >= 1
+	if !inRange || flags.NArg() > 0 {
 		return errors.New("bench: want -starts from 1 to 100, -rounds above 0, and no arguments")
 	}
 	load := measure.LoadAverage()

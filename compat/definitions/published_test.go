@@ -60,7 +60,8 @@ func manifests(t *testing.T, dir string) []manifest {
 				data, err = yaml.YAMLToJSON(templated.ReplaceAll(part, nil))
 			}
 			var object struct{ APIVersion, Kind string }
-			if err != nil || json.Unmarshal(data, &object) != nil || object.Kind == "" || seen[string(data)] {
+			isObject := err == nil && json.Unmarshal(data, &object) == nil && object.Kind != ""
+			if !isObject || seen[string(data)] {
 				continue
 			}
 			seen[string(data)] = true
@@ -81,7 +82,8 @@ func TestPublished(t *testing.T) {
 	defined, definitions, samples := map[string]*v1.CustomResourceDefinition{}, 0, 0
 	for _, m := range all {
 		var d v1.CustomResourceDefinition
-		if m.kind != "CustomResourceDefinition" || m.apiVersion != "apiextensions.k8s.io/v1" || json.Unmarshal(m.data, &d) != nil || defined[d.Name] != nil {
+		isCRD := m.kind == "CustomResourceDefinition" && m.apiVersion == "apiextensions.k8s.io/v1"
+		if !isCRD || json.Unmarshal(m.data, &d) != nil || defined[d.Name] != nil {
 			continue
 		}
 		definitions++

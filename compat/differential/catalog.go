@@ -191,7 +191,11 @@ func (c *catalog) addSample(r *resource, s oracle.Sample, valid bool) {
 		path := oracle.SplitPath(e.Path)
 		if valid {
 			c.harvest(r.schema, object, path)
-		} else if key := r.schema.keyAt(path); key != "" && !e.Remove && path[0] != "metadata" && !shared.MatchString(compact(e.Value)) {
+			continue
+		}
+		key := r.schema.keyAt(path)
+		setsField := key != "" && !e.Remove && path[0] != "metadata"
+		if setsField && !shared.MatchString(compact(e.Value)) {
 			c.invalid[key] = append(c.invalid[key], e.Value)
 		}
 	}
@@ -224,9 +228,12 @@ func (c *catalog) harvest(s *schema, v any, path []any) {
 		if len(path) > 0 && path[0] != step {
 			return
 		}
-		if key := s.key(step); key != "" && child != nil && !strings.HasPrefix(key, "ObjectMeta.") && step != "metadata" {
+		key := s.key(step)
+		inMetadata := strings.HasPrefix(key, "ObjectMeta.") || step == "metadata"
+		if key != "" && child != nil && !inMetadata {
 			text := compact(child)
-			if !c.harvested[key+text] && len(text) < 1500 && !shared.MatchString(text) && !recent.MatchString(text) {
+			worthKeeping := !c.harvested[key+text] && len(text) < 1500 && !shared.MatchString(text) && !recent.MatchString(text)
+			if worthKeeping {
 				c.harvested[key+text] = true
 				c.valid[key] = append(c.valid[key], child)
 			}

@@ -18,7 +18,9 @@ func (c *catalog) collection(r *rand.Rand) oracle.Sequence {
 	b.create(false)
 	selector := "fieldSelector=metadata.name%3D" + nameOf(b.object)
 	first := b.steps[0]
-	if first.Method == http.MethodPost && nameOf(b.object) == "${id}" && b.resource.inert == nil && b.resource.Name != "services" {
+	canCreateMore := first.Method == http.MethodPost && nameOf(b.object) == "${id}" &&
+		b.resource.inert == nil && b.resource.Name != "services"
+	if canCreateMore {
 		label := oracle.Edit{Path: "metadata.labels.sequence", Value: "${id}"}
 		b.object = oracle.Apply(b.object, label)
 		first.Body = b.object

@@ -62,7 +62,8 @@ func (b *customBuilder) withSchema(version, schema jsonObject) jsonObject {
 	spec := subschemas(subschemas(schema)["spec"].(jsonObject))
 	for _, name := range sortedNames(spec) {
 		typ := spec[name].(jsonObject)["type"]
-		if name != "1 z" && (typ == "string" || typ == "integer" || typ == "boolean") {
+		canSelect := name != "1 z" && (typ == "string" || typ == "integer" || typ == "boolean")
+		if canSelect {
 			selectable = append(selectable, jsonObject{"jsonPath": ".spec." + name})
 		}
 		if name != "1 z" && chance(b.r, 60) {

@@ -89,13 +89,17 @@ func (m valueMaker) object(s jsonObject) jsonObject {
 		for range 1 + m.r.IntN(2) {
 			out[pick(m.r, "k1", "k2", "a.b")] = m.value(values)
 		}
-	} else if (s[xPreserve] == true || s["additionalProperties"] == true) && m.odd > 0 && chance(m.r, 50) {
+	} else if allowsUnknownFields(s) && m.odd > 0 && chance(m.r, 50) {
 		out[pick(m.r, "k1", "k2")] = m.untyped()
 	}
 	if s[xEmbedded] == true {
 		maps.Copy(out, m.embeddedMeta())
 	}
 	return out
+}
+
+func allowsUnknownFields(s jsonObject) bool {
+	return s[xPreserve] == true || s["additionalProperties"] == true
 }
 
 func (m valueMaker) embeddedMeta() jsonObject {

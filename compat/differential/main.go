@@ -73,12 +73,13 @@ func exitStatus(w io.Writer, o options, differences int, err error) int {
 
 // run returns the number of differences that the oracle does not list.
 func run(ctx context.Context, o options) (differences int, err error) {
+	lacksPrerequisite := (o.record && !o.replay) || (o.open && !o.record)
 	switch {
 	case o.findings == "":
 		return 0, errors.New("-findings is required")
 	case !o.replay && (o.reference == "" || o.etcd == ""):
 		return 0, errors.New("-kube-apiserver and -etcd are required without -replay")
-	case (o.record && !o.replay) || (o.open && !o.record):
+	case lacksPrerequisite:
 		return 0, errors.New("-open requires -record, which requires -replay")
 	case o.workers < 1 || o.restart < 1:
 		return 0, errors.New("-workers and -restart must be positive")

@@ -90,7 +90,8 @@ func (m *mutator) value(s *schema, depth int) any {
 	case len(s.fields) > 0:
 		out := map[string]any{}
 		for _, name := range s.fields {
-			if (slices.Contains(s.Required, name) && depth > -4) || (depth > 0 && m.r.IntN(len(s.fields)+1) < 2) {
+			included := (slices.Contains(s.Required, name) && depth > -4) || (depth > 0 && m.r.IntN(len(s.fields)+1) < 2)
+			if included {
 				out[name] = m.value(s.Properties[name], depth-1)
 			}
 		}

@@ -40,7 +40,9 @@ func (m *mutator) mergeDiff(s *schema, before, after any) any {
 			continue
 		}
 		out[name] = m.mergeDiff(s.child(name), old[name], now[name])
-		if list, ok := old[name].([]any); ok && s != nil && len(list) > 0 && chance(m.r, 10) {
+		list, ok := old[name].([]any)
+		hadItems := ok && len(list) > 0
+		if hadItems && s != nil && chance(m.r, 10) {
 			directive := pick(m.r, "$deleteFromPrimitiveList/", "$setElementOrder/")
 			if out[directive+name] = list; directive == "$deleteFromPrimitiveList/" {
 				delete(out, name) // The patch library would apply the two in random order.

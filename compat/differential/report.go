@@ -227,7 +227,8 @@ func describe(step oracle.Step) (resource, verb string) {
 		return "discovery", "get"
 	}
 	version, rest := strings.Join(parts[1:prefix], "/"), parts[prefix:]
-	if len(rest) > 2 && rest[0] == "namespaces" && rest[2] != "status" && rest[2] != "finalize" {
+	namespaced := len(rest) > 2 && rest[0] == "namespaces" && rest[2] != "status" && rest[2] != "finalize"
+	if namespaced {
 		rest = rest[2:]
 	}
 	if resource = version + "/" + rest[0]; strings.Contains(resource, "${id}") {

@@ -122,7 +122,8 @@ func search(ctx context.Context, o options, dir string) (int, error) {
 		}
 		group, running := errgroup.WithContext(ctx)
 		group.SetLimit(o.workers)
-		for seed := first; seed < min(end, first+o.restart) && err == nil && running.Err() == nil && !expired(); seed++ {
+		stopped := func() bool { return err != nil || running.Err() != nil || expired() }
+		for seed := first; seed < min(end, first+o.restart) && !stopped(); seed++ {
 			group.Go(func() error {
 				if err := try(running, o, p, rep, sequences, seed); err != nil {
 					return fmt.Errorf("seed %d: %w", seed, err)

@@ -173,8 +173,8 @@ var meantVariations = []struct {
 // meant gives the entry of differences that a difference between two answers belongs to, or -1.
 func meant(d difference, want, got Answer) int {
 	for i, m := range differences {
-		if whole(m.request, d.request) && whole(m.at, d.at) && got.Status == cmp.Or(m.status, want.Status) && !lenient(want, got) &&
-			m.values.cover(text(d.want), text(d.got)) {
+		applies := whole(m.request, d.request) && whole(m.at, d.at) && got.Status == cmp.Or(m.status, want.Status)
+		if applies && !lenient(want, got) && m.values.cover(text(d.want), text(d.got)) {
 			return i
 		}
 	}

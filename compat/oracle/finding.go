@@ -100,14 +100,14 @@ func statusFindings(want, got Answer) []Finding {
 }
 
 func answerFindings(want, got Answer) []Finding {
-	if g := causesOf(got); len(g) == 1 && g[0].field == "patch" && len(causesOf(want)) > 0 && causesOf(want)[0].field != "patch" {
+	if g := causesOf(got); aloneBlamesPatch(g, want) {
 		signature := "JSON patch does not apply"
 		if strings.HasPrefix(g[0].message, "Invalid value") {
 			signature = "patched object does not decode"
 		}
 		return []Finding{{Signature: signature, Detail: fmt.Sprintf("kube-apiserver %s, Keelson %s", stringAt(want.Body, "message"), g[0])}}
 	}
-	if w := causesOf(want); len(w) == 1 && w[0].field == "patch" && len(causesOf(got)) > 0 && causesOf(got)[0].field != "patch" {
+	if w := causesOf(want); aloneBlamesPatch(w, got) {
 		return []Finding{{Signature: "patched object decodes", Detail: fmt.Sprintf("kube-apiserver %s, Keelson %s", w[0], stringAt(got.Body, "message"))}}
 	}
 	if message := stringAt(got.Body, "message"); strings.HasPrefix(message, "patch ") && strings.Contains(message, ": apiVersion ") {
@@ -189,6 +189,11 @@ func answerFindings(want, got Answer) []Finding {
 		out = append(out, Finding{Signature: signature, Detail: detail, Reason: reason, field: strings.TrimPrefix(d.at, ".body.")})
 	}
 	return out
+}
+
+// aloneBlamesPatch reports whether the only one of causes is the patch itself, while the first cause in other is not.
+func aloneBlamesPatch(causes []cause, other Answer) bool {
+	return len(causes) == 1 && causes[0].field == "patch" && len(causesOf(other)) > 0 && causesOf(other)[0].field != "patch"
 }
 
 func envelope(a Answer) map[string]any {

@@ -49,7 +49,9 @@ func maskChosen(v any) any {
 	return mask("", v, func(key string, v any) any {
 		switch v := v.(type) {
 		case string:
-			if (key == "resourceVersion" && v != "" && v != "0" && strings.Trim(v, "0123456789") == "") || ((key == "continue" || key == "token") && len(v) > 20) {
+			isRevision := key == "resourceVersion" && v != "" && v != "0" && strings.Trim(v, "0123456789") == ""
+			isToken := (key == "continue" || key == "token") && len(v) > 20
+			if isRevision || isToken {
 				return strings.ToUpper(key)
 			}
 			v = maskText(key, v)
@@ -72,7 +74,8 @@ func maskChosen(v any) any {
 			}
 			return v
 		case float64:
-			if (key == "nodePort" || key == "healthCheckNodePort") && v >= 30086 && v <= 32767 {
+			isNodePort := key == "nodePort" || key == "healthCheckNodePort"
+			if isNodePort && v >= 30086 && v <= 32767 {
 				return "NODEPORT"
 			}
 		}
@@ -112,7 +115,9 @@ func mask(key string, v any, leaf func(key string, v any) any) any {
 			out[i] = mask(key, x, leaf)
 		}
 		// kube-apiserver returns these in the order of a Go map.
-		if key == "resourceRules" || key == "nonResourceRules" || (key == "causes" && strings.Contains(text(out), `"FieldManagerConflict"`)) {
+		unordered := key == "resourceRules" || key == "nonResourceRules" ||
+			(key == "causes" && strings.Contains(text(out), `"FieldManagerConflict"`))
+		if unordered {
 			slices.SortFunc(out, func(a, b any) int { return strings.Compare(text(a), text(b)) })
 		}
 		return out

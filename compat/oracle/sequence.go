@@ -149,7 +149,9 @@ func (r *run) send(ctx context.Context, step Step) (Answer, error) {
 		if err != nil {
 			return Answer{Status: noResponse}, ctx.Err()
 		}
-		if step.Until == "" || step.Until == fmt.Sprint(a.Status) || (len(step.Until) > 3 && bytes.Contains(a.json, []byte(step.Until))) || time.Now().After(end) {
+		reached := step.Until == "" || step.Until == fmt.Sprint(a.Status) ||
+			(len(step.Until) > 3 && bytes.Contains(a.json, []byte(step.Until)))
+		if reached || time.Now().After(end) {
 			break
 		}
 		time.Sleep(pause)

@@ -120,12 +120,17 @@ func (g generator) section(name, required string, nulls, bad bool) string {
 	var members []string
 	for _, field := range slices.Sorted(maps.Keys(g.fields[name])) {
 		v := g.fields[name][field]
-		switch n := g.IntN(100); {
+		mayBeNull := func() bool {
+			return nulls && field != required && v.good != nil && !strings.ContainsAny(v.good[0], "[{")
+		}
+		n := g.IntN(100)
+		present := n < 35 || (name == "status" && n < 70) || (field == required && n < 97)
+		switch {
 		case n < 3 && bad:
 			members = append(members, fmt.Sprintf("%q: %s", field, pick(g, v.bad...)))
-		case n < 6 && nulls && field != required && v.good != nil && !strings.ContainsAny(v.good[0], "[{"): // a CRD stores a null list
+		case n < 6 && mayBeNull(): // a CRD stores a null list
 			members = append(members, fmt.Sprintf("%q: null", field))
-		case v.good != nil && (n < 35 || (name == "status" && n < 70) || (field == required && n < 97)):
+		case v.good != nil && present:
 			members = append(members, fmt.Sprintf("%q: %s", field, pick(g, v.good...)))
 		}
 	}

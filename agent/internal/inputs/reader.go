@@ -134,11 +134,13 @@ func (r *Reader) read(ctx context.Context, key inputKey, generation int64) (kind
 	}
 	sub := r.subscribe(key)
 	s := sub.source
-	if s.watching && sub.confirmed != nil && *sub.confirmed == generation && sub.value.err == nil {
+	upToDate := s.watching && sub.confirmed != nil && *sub.confirmed == generation
+	if upToDate && sub.value.err == nil {
 		return sub.value.object, nil
 	}
 	request := s.request()
-	for s.answered < request && (!s.offline || sub.value == nil) && ctx.Err() == nil && !r.released {
+	awaitsFetch := func() bool { return s.answered < request && (!s.offline || sub.value == nil) }
+	for awaitsFetch() && ctx.Err() == nil && !r.released {
 		progress := s.progress
 		r.cache.mu.Unlock()
 		select {

@@ -42,7 +42,8 @@ func (x *timeIndex) load(entries []os.DirEntry, start, end int64) {
 			size = marksBefore(f, end) * markBytes
 			_ = f.Close()
 		}
-		if size > 0 && start < end && segment >= start/segmentBytes && os.Truncate(x.path(segment), size) == nil {
+		needed := size > 0 && start < end && segment >= start/segmentBytes
+		if needed && os.Truncate(x.path(segment), size) == nil {
 			x.sizes[segment] = size
 		} else {
 			x.discard(segment)

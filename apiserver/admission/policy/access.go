@@ -19,7 +19,8 @@ import (
 
 // authorizeParams rejects a policy or a binding whose author may not read the parameters that it refers to.
 func (p *plugin) authorizeParams(ctx context.Context, r *admission.Request) error {
-	if r.Kind.Group != registration.GroupName || r.Subresource != "" || r.Authorizer == nil || slices.Contains(r.User.Groups, authn.GroupMasters) {
+	policyOrBinding := r.Kind.Group == registration.GroupName && r.Subresource == ""
+	if !policyOrBinding || r.Authorizer == nil || slices.Contains(r.User.Groups, authn.GroupMasters) {
 		return nil
 	}
 	var err error

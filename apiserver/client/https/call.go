@@ -24,8 +24,9 @@ import (
 // call sends a request to a kind.Handler, and returns the response body unread.
 func (c *Client) call(ctx context.Context, req *client.Request) (*client.Response, error) {
 	m := &message{method: http.MethodGet, url: c.url(req), header: http.Header{"Accept": {mediaJSON + ", */*"}}, detached: true}
+	getOrCreate := req.Verb == client.Get || req.Verb == client.Create
 	switch {
-	case req.Name == "" || req.Subresource == "" || (req.Verb != client.Get && req.Verb != client.Create):
+	case req.Name == "" || req.Subresource == "" || !getOrCreate:
 		return nil, fmt.Errorf("https: %s %s: a request with a Call must be a get or a create, with a name and a subresource", req.Verb, req.Kind)
 	case req.Call.Input != nil && (req.Verb != client.Create || len(req.Call.Body) > 0):
 		return nil, fmt.Errorf("https: %s %s: a Call with an Input must be a create without a Body", req.Verb, req.Kind)

@@ -68,8 +68,9 @@ func (c *Client) send(ctx context.Context, m *message) (*http.Response, error) {
 				err = fmt.Errorf("%s: %w", c.servers.responder(at.url.Host), err)
 			}
 			failures = append(failures, err)
+			tryNext := ctx.Err() == nil && len(failures) < of && (unsent || m.repeatable())
 			switch {
-			case ctx.Err() == nil && len(failures) < of && (unsent || m.repeatable()):
+			case tryNext:
 				continue
 			case len(failures) == 1 || !silent:
 				return nil, err
@@ -77,7 +78,8 @@ func (c *Client) send(ctx context.Context, m *message) (*http.Response, error) {
 			return nil, errors.Join(failures...)
 		}
 		wait := retryAfter(resp)
-		if resp.StatusCode != http.StatusTooManyRequests || m.method != http.MethodGet || wait == 0 || throttled == maxRetries {
+		retriable := resp.StatusCode == http.StatusTooManyRequests && m.method == http.MethodGet && wait != 0
+		if !retriable || throttled == maxRetries {
 			return nil, err
 		}
 		throttled++

@@ -47,7 +47,8 @@ type stay struct {
 // parseServer checks a URL, which field has. first is the one that it may differ from in its host alone; nil means that it is the first.
 func parseServer(field, text string, first *url.URL) (*url.URL, error) {
 	u, err := url.Parse(strings.TrimSuffix(text, "/"))
-	if err != nil || u.Host == "" || (u.Scheme != "https" && u.Scheme != "http") {
+	valid := err == nil && u.Host != "" && (u.Scheme == "https" || u.Scheme == "http")
+	if !valid {
 		return nil, fmt.Errorf("https: %s: %q: want a URL such as https://127.0.0.1:6443", field, text)
 	}
 	if first != nil && (u.Scheme != first.Scheme || u.Path != first.Path) {

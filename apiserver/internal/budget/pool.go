@@ -58,7 +58,8 @@ func (c *claim) request(n int64) *waiter {
 		c.account = p.accounts[c.user]
 		c.account.claims++
 	}
-	if (len(p.queue) == 0 || c.isSmall(n) || p.borrower == c) && c.take(n) {
+	skipsQueue := len(p.queue) == 0 || c.isSmall(n) || p.borrower == c
+	if skipsQueue && c.take(n) {
 		return nil
 	}
 	w := &waiter{claim: c, bytes: n, done: make(chan struct{})}

@@ -142,7 +142,7 @@ func (l *celLexer) scan(text string) {
 			if len(l.nesting) == 0 {
 				l.macros, l.openMaps = 0, 0
 			}
-		case (!isWord(c) && c != '.' && c != ',' && c != ':' && (c != '=' || previous != "=")) || token == "in":
+		case startsOperator(c, previous) || token == "in":
 			l.operators++
 		}
 		if l.mostMacros = max(l.mostMacros, l.macros); l.macros > 0 {
@@ -150,6 +150,11 @@ func (l *celLexer) scan(text string) {
 		}
 		previous = token
 	}
+}
+
+// startsOperator reports whether a token that starts with c, and follows the token previous, starts an operator.
+func startsOperator(c byte, previous string) bool {
+	return !isWord(c) && c != '.' && c != ',' && c != ':' && (c != '=' || previous != "=")
 }
 
 func (l *celLexer) open(bracket byte, previous, rest string) {
@@ -169,7 +174,8 @@ func (l *celLexer) open(bracket byte, previous, rest string) {
 		l.macros++
 		l.operators += expansion
 	}
-	if bracket != '{' || (previous != "" && previous != "in" && isWord(previous[0])) { // A name starts an object, whose type is fixed.
+	opensMap := bracket == '{' && (previous == "" || previous == "in" || !isWord(previous[0]))
+	if !opensMap { // A name starts an object, whose type is fixed.
 		return
 	}
 	key, rest := cutToken(rest)
@@ -190,7 +196,8 @@ func cutToken(text string) (token, rest string) {
 		end++
 	}
 	if prefix := strings.ToLower(text[:min(end, 3)]); end < len(text) && (text[end] == '"' || text[end] == '\'') {
-		if prefix == "" || prefix == "b" || prefix == "r" || prefix == "br" {
+		startsLiteral := prefix == "" || prefix == "b" || prefix == "r" || prefix == "br"
+		if startsLiteral {
 			end = literalEnd(text, end, strings.HasSuffix(prefix, "r"))
 		}
 	}

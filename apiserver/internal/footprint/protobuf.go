@@ -178,7 +178,8 @@ func (s *scan) message(data []byte, of *shape, depth int) {
 // repeated counts the nth field of a list.
 func (s *scan) repeated(f wireField, item *shape, nth, depth int) {
 	of, allocated := item.target()
-	if f.typ == protowire.BytesType && of != nil && (of.form == formScalar || of.form == formFloat) {
+	packed := f.typ == protowire.BytesType && of != nil && (of.form == formScalar || of.form == formFloat)
+	if packed {
 		for _, b := range f.content { // It is packed, and this bit ends a number.
 			if b < 0x80 {
 				s.item(item, true)

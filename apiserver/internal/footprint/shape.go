@@ -146,12 +146,15 @@ func (t *Types) addNames(s *shape, typ reflect.Type, built map[reflect.Type]*sha
 		if inner.Kind() == reflect.Pointer {
 			inner = inner.Elem()
 		}
-		if f.Anonymous && name == "" && inner.Kind() == reflect.Struct && level < maxLevels {
+		inline := f.Anonymous && name == "" && inner.Kind() == reflect.Struct
+		if inline && level < maxLevels {
 			t.addNames(s, inner, built, level+1)
 			continue
 		}
 		name = cmp.Or(name, f.Name)
-		if _, hidden := s.named[name]; !f.IsExported() || name == "-" || (hidden && level > 0) {
+		_, taken := s.named[name]
+		hidden := taken && level > 0
+		if !f.IsExported() || name == "-" || hidden {
 			continue
 		}
 		of := t.build(f.Type, built)

@@ -122,7 +122,8 @@ func CheckQuantity(text []byte) error {
 // escapes is how many bytes longer text is after encoding/json has escaped it, at most.
 func escapes(text []byte) (extra int64) {
 	for _, c := range text {
-		if c <= '>' && ((c < ' ' && c != '\n' && c != '\t' && c != '\r') || c == '<' || c == '>' || c == '&') {
+		escaped := c <= '>' && ((c < ' ' && c != '\n' && c != '\t' && c != '\r') || c == '<' || c == '>' || c == '&')
+		if escaped {
 			extra += int64(len(`\u0000`)) - 1
 		}
 	}

@@ -165,7 +165,9 @@ func (l *yamlLexer) collection(column int, block bool) bool {
 	}
 	l.at++
 	l.Nodes++ // The value may be empty. If a scalar follows on the same line, it is that value.
-	if next := bytes.TrimLeft(l.data[l.at:], " "); l.data[l.at-1] == ':' && len(next) > 0 && (next[0] == '"' || isWord(next[0])) {
+	next := bytes.TrimLeft(l.data[l.at:], " ")
+	scalarFollows := l.data[l.at-1] == ':' && len(next) > 0 && (next[0] == '"' || isWord(next[0]))
+	if scalarFollows {
 		l.Nodes--
 	}
 	return true
@@ -207,8 +209,10 @@ func (l *yamlLexer) node() {
 
 func (l *yamlLexer) quotedScalar(quote byte) {
 	for l.at++; l.at < len(l.data); l.advance() {
-		switch c := l.peek(0); {
-		case l.at+1 < len(l.data) && ((quote == '"' && c == '\\') || (quote == '\'' && c == quote && l.peek(1) == quote)):
+		c := l.peek(0)
+		escape := l.at+1 < len(l.data) && ((quote == '"' && c == '\\') || (quote == '\'' && c == quote && l.peek(1) == quote))
+		switch {
+		case escape:
 			l.at++
 		case c == quote:
 			l.at++
@@ -222,7 +226,8 @@ func (l *yamlLexer) plainScalar() {
 	block := len(l.flows) == 0
 	for l.at++; ; {
 		for c := l.peek(0); !isBlank(c); c = l.peek(0) {
-			if (c == ':' && isBlank(l.peek(1))) || (!block && strings.IndexByte(",?[]{}", c) >= 0) {
+			indicator := (c == ':' && isBlank(l.peek(1))) || (!block && strings.IndexByte(",?[]{}", c) >= 0)
+			if indicator {
 				return
 			}
 			l.at++
@@ -230,7 +235,8 @@ func (l *yamlLexer) plainScalar() {
 		for l.at < len(l.data) && isBlank(l.peek(0)) {
 			l.advance()
 		}
-		if l.at == len(l.data) || l.peek(0) == '#' || l.atMarker() || (block && l.at-l.line <= l.indent()) {
+		scalarEnds := l.at == len(l.data) || l.peek(0) == '#' || l.atMarker() || (block && l.at-l.line <= l.indent())
+		if scalarEnds {
 			return
 		}
 	}

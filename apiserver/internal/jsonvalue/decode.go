@@ -29,12 +29,14 @@ type decoder struct {
 // next skips white space and returns the following byte, or 0 at the end.
 func (d *decoder) next() byte {
 	for ; d.at < len(d.data); d.at++ {
-		if c := d.data[d.at]; c != ' ' && c != '\n' && c != '\t' && c != '\r' {
+		if c := d.data[d.at]; !isSpace(c) {
 			return c
 		}
 	}
 	return 0
 }
+
+func isSpace(c byte) bool { return c == ' ' || c == '\n' || c == '\t' || c == '\r' }
 
 // take consumes the next byte if it is c.
 func (d *decoder) take(c byte) bool {
@@ -57,11 +59,13 @@ func (d *decoder) value(depth int) (any, bool) {
 		return d.string()
 	}
 	start := d.at
-	for d.at < len(d.data) && d.data[d.at] > ' ' && d.data[d.at] != ',' && d.data[d.at] != '}' && d.data[d.at] != ']' {
+	for d.at < len(d.data) && !endsLiteral(d.data[d.at]) {
 		d.at++
 	}
 	return literal(d.data[start:d.at])
 }
+
+func endsLiteral(c byte) bool { return c <= ' ' || c == ',' || c == '}' || c == ']' }
 
 func literal(text []byte) (any, bool) {
 	switch string(text) {

@@ -109,7 +109,7 @@ func (e *encoder) string(s string) error {
 		case c == '"' || c == '\\':
 			e.out = append(append(e.out, s[copied:i]...), '\\')
 			copied = i
-		case c < ' ' || c > '~' || c == '<' || c == '>' || c == '&':
+		case mayNeedEscape(c):
 			e.out = e.out[:start]
 			return e.other(s)
 		}
@@ -117,3 +117,5 @@ func (e *encoder) string(s string) error {
 	e.out = append(append(e.out, s[copied:]...), '"')
 	return nil
 }
+
+func mayNeedEscape(c byte) bool { return c < ' ' || c > '~' || c == '<' || c == '>' || c == '&' }

@@ -117,7 +117,8 @@ func (t table) finder(of reflect.Type) *Finder {
 	for more := true; more; {
 		more = false
 		for _, f := range b.made {
-			if !f.leads && ((f.elem != nil && f.elem.leads) || slices.ContainsFunc(f.fields, leads)) {
+			newlyLeads := !f.leads && ((f.elem != nil && f.elem.leads) || slices.ContainsFunc(f.fields, leads))
+			if newlyLeads {
 				f.leads, more = true, true
 			}
 		}

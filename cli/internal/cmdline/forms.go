@@ -33,7 +33,8 @@ func wrapFlags(cmd *cobra.Command, own bool) {
 }
 
 func wrapFlag(cmd *cobra.Command, flag *pflag.Flag, own bool) {
-	if flag.Name == additionsFlag || isLenient(flag) || (!own && !strings.HasPrefix(fmt.Sprintf("%T", flag.Value), "*pflag.")) {
+	keepAsIs := flag.Name == additionsFlag || isLenient(flag) || (!own && !strings.HasPrefix(fmt.Sprintf("%T", flag.Value), "*pflag."))
+	if keepAsIs {
 		return
 	}
 	value := &lenientValue{Value: flag.Value, form: formOf(cmd, flag, own)}

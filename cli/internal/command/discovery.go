@@ -48,7 +48,8 @@ func (r *remote) discover(ctx context.Context) (all resources, _ error) {
 func (r *remote) checkCluster(served resources) error {
 	own := slices.DeleteFunc(slices.Clone(*r.Config.Kinds), func(k *kind.Kind) bool { return k == nil })
 	isOwn := func(res apiResource) bool { return slices.ContainsFunc(own, res.Is) }
-	if len(own) == 0 || flagValue(r.cmd, "kubeconfig") != "" || flagValue(r.cmd, "server") != "" || slices.ContainsFunc(served, isOwn) {
+	named := func() bool { return flagValue(r.cmd, "kubeconfig") != "" || flagValue(r.cmd, "server") != "" }
+	if len(own) == 0 || named() || slices.ContainsFunc(served, isOwn) {
 		return nil
 	}
 	return fmt.Errorf("%s does not serve %s, so it is probably another cluster; it is from the first of %s: pass --kubeconfig",

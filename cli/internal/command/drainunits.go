@@ -57,7 +57,8 @@ func (r *remote) remainingUnits(ctx context.Context, pool controlplane.Agents, a
 	// The other units may depend on those that run on each agent, such as a log shipper.
 	othersLeft := slices.ContainsFunc(units, func(u declaredUnit) bool { return !u.perAgent() })
 	for _, u := range units {
-		if force && (!u.perAgent() || !othersLeft) && (u.status.Phase == agent.Bound || u.status.Phase == agent.Running) {
+		mayStop := force && (!u.perAgent() || !othersLeft)
+		if mayStop && (u.status.Phase == agent.Bound || u.status.Phase == agent.Running) {
 			u.status.Phase = agent.Stopping
 			if _, err := client.For(r.client, u.declared.Kind).UpdateStatus(ctx, u.object, keepUnknownFields); ignoreStale(err) != nil {
 				return nil, err

@@ -92,8 +92,9 @@ func (g *getter) printAll(ctx context.Context, queries []query) error {
 		return errors.Join(failed, err)
 	}
 	single := len(queries) == 1 && queries[0].name != ""
+	quietIfEmpty := failed != nil || single || g.ignoreNotFound
 	switch {
-	case len(sections) == 0 && (failed != nil || single || g.ignoreNotFound):
+	case len(sections) == 0 && quietIfEmpty:
 		return failed
 	case len(sections) == 0 && g.printer.format.isTable():
 		g.noteNoResources(queries)

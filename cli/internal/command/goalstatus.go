@@ -183,7 +183,8 @@ func interpretSet(obj *object, c check) (outdated, final string) {
 	// The counts and the condition Available include old units. Busy and offline ones may stay for long, and hold up no rollout.
 	old := s.Replicas - s.UpdatedReplicas - s.OfflineReplicas - s.BusyReplicas
 	rolling := s.Progress != nil || (old > 0 && whyNotReady(set) == agentapi.RollingOut)
-	if c.wantsService() && s.Revision > 1 && rolling && !meta.IsStatusConditionTrue(s.Conditions, agentapi.Updated) {
+	awaitsRollout := c.wantsService() && s.Revision > 1 && rolling
+	if awaitsRollout && !meta.IsStatusConditionTrue(s.Conditions, agentapi.Updated) {
 		outdated = fmt.Sprintf("revision %d has yet to be rolled out", s.Revision)
 	}
 	return outdated, final

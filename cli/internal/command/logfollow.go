@@ -65,7 +65,9 @@ func (l *logRequest) followAll(ctx context.Context, r *remote, q query) error {
 			}
 			log.versions <- unit
 			// A unit that is still on its agent may only have lost a label, and keeps its cursor for its return.
-			if s := unitStatusOf(unit.Object); unit.deleted && (s.Ended() || s.Agent == "" || unit.Object.GetDeletionTimestamp() != nil) {
+			s := unitStatusOf(unit.Object)
+			gone := unit.deleted && (s.Ended() || s.Agent == "" || unit.Object.GetDeletionTimestamp() != nil)
+			if gone {
 				close(log.versions)
 				delete(logs, uid)
 			}

@@ -30,7 +30,8 @@ func (l *logRequest) printAll(ctx context.Context, r *remote, q query) error {
 	var tried, failed int
 	for _, unit := range units.Rows {
 		name, s := unit.Object.GetName(), unitStatusOf(unit.Object)
-		if (l.Previous && s.LastFailure() == nil) || (!l.Previous && !hasLog(&s)) {
+		noLog := (l.Previous && s.LastFailure() == nil) || (!l.Previous && !hasLog(&s))
+		if noLog {
 			continue
 		}
 		tried++

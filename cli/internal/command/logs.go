@@ -55,12 +55,13 @@ and continues until it is interrupted.`,
 	})
 	return p.remoteCommand(p.completeObjects(withNamespace(cmd), kinds), func(ctx context.Context, r *remote, args []string) error {
 		q, err := l.target(ctx, r, kinds, args)
+		needsRunner := l.Previous || l.Timestamps || q.name == ""
 		switch k := q.resource.Kind; {
 		case err != nil:
 			return err
 		case l.Previous && l.Follow:
 			return usagef("--previous and --follow are both set, but a run that has failed has no further output")
-		case !p.runsUnitsOf(k) && (l.Previous || l.Timestamps || q.name == ""):
+		case !p.runsUnitsOf(k) && needsRunner:
 			return usagef("the application itself serves the logs of %s, so --previous, --timestamps and --selector do not apply", k.Plural)
 		case q.name != "":
 			return l.printOne(ctx, r, k, q.name, cmd.OutOrStdout())

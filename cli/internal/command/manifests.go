@@ -126,7 +126,8 @@ func (fs *fileFlags) readPath(ctx context.Context, path string) (all []manifest,
 		if strings.HasPrefix(entry.Name(), ".") { // such as macOS's ._a.yaml, an editor's .#a.yaml, or .github
 			continue
 		}
-		if (entry.IsDir() && fs.recursive) || (!entry.IsDir() && isManifestName(entry.Name())) {
+		included := (entry.IsDir() && fs.recursive) || (!entry.IsDir() && isManifestName(entry.Name()))
+		if included {
 			manifests, err := fs.readPath(ctx, filepath.Join(path, entry.Name()))
 			all, failed = append(all, manifests...), errors.Join(failed, err)
 		}

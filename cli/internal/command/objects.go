@@ -50,7 +50,8 @@ func findKind(kinds []*kind.Kind, word string) (*kind.Kind, error) {
 	var known []string
 	for _, k := range kinds {
 		names := append([]string{k.Plural, singular(k), strings.ToLower(k.Name)}, k.ShortNames...)
-		if slices.Contains(names, resource) && (!qualified || group == k.Group || group == k.Version+"."+k.Group) {
+		groupMatches := !qualified || group == k.Group || group == k.Version+"."+k.Group
+		if slices.Contains(names, resource) && groupMatches {
 			return k, nil
 		}
 		known = append(known, singular(k))

@@ -198,7 +198,8 @@ func (p *Program) findKubeconfig() (string, error) {
 
 func (r *remote) connect(flags remoteFlags) (err error) {
 	path := flags.kubeconfig
-	if path == "" && (flags.server == "" || flags.token == "" || flags.caFile == "") {
+	flagsSuffice := flags.server != "" && flags.token != "" && flags.caFile != ""
+	if path == "" && !flagsSuffice {
 		if path, err = r.findKubeconfig(); err != nil {
 			return err
 		}

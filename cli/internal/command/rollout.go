@@ -164,7 +164,8 @@ func rolloutAwaits(set *anySet) (string, error) {
 // leader of release 81e41234 does not maintain the condition Ready, and completes a rollout that has reached no unit.
 func lacksUnits(set *anySet) bool {
 	s := &set.Status
-	if s.Progress != nil && s.UpdatedReplicas == 0 && (set.Spec.PerAgent || s.DesiredReplicas > 0) {
+	reachedNoUnit := s.Progress != nil && s.UpdatedReplicas == 0 && (set.Spec.PerAgent || s.DesiredReplicas > 0)
+	if reachedNoUnit {
 		return true
 	}
 	return meta.IsStatusConditionFalse(s.Conditions, agentapi.Ready) && s.AvailableReplicas < s.DesiredReplicas-s.OfflineReplicas

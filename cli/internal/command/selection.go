@@ -40,7 +40,8 @@ func (s *selection) defineAll(cmd *cobra.Command) {
 func (s *selection) queries(ctx context.Context, r *remote, args []string) ([]query, error) {
 	hasSelector := strings.Trim(s.labels+s.fields, ", \t\r\n") != "" // a blank one, as from an unset variable, would select everything
 	if len(s.files.paths) > 0 {
-		if len(args) > 0 || hasSelector || s.allNamespaces || s.all {
+		otherSelection := len(args) > 0 || hasSelector || s.allNamespaces || s.all
+		if otherSelection {
 			return nil, usagef("--filename cannot be combined with arguments, selectors, --all or --all-namespaces")
 		}
 		return s.files.queries(ctx, r)
@@ -52,12 +53,13 @@ func (s *selection) queries(ctx context.Context, r *remote, args []string) ([]qu
 	if err != nil {
 		return nil, err
 	}
+	selectsAll := s.all || s.impliesAll
 	switch hasNames := references[0].name != ""; {
 	case hasNames && (hasSelector || s.all):
 		return nil, usagef("names cannot be combined with selectors or --all")
 	case hasSelector && s.all:
 		return nil, usagef("--all cannot be combined with selectors")
-	case !hasNames && !hasSelector && !s.all && !s.impliesAll:
+	case !hasNames && !hasSelector && !selectsAll:
 		return nil, usagef("want a name after %q, a --selector or --all", args[0])
 	}
 	served, err := r.discover(ctx)

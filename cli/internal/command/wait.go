@@ -68,7 +68,8 @@ func (w *waiter) run(ctx context.Context, r *remote, args []string) error {
 
 	queries, invalid := w.queries(ctx, r, args)
 	targets, failed := w.targets(ctx, queries, g)
-	for g.created && len(targets) == 0 && invalid == nil && failed == nil && rungroup.Sleep(waiting, time.Second) {
+	awaitsCreation := func() bool { return g.created && len(targets) == 0 && invalid == nil && failed == nil }
+	for awaitsCreation() && rungroup.Sleep(waiting, time.Second) {
 		targets, failed = w.targets(ctx, queries, g)
 	}
 	if failed = errors.Join(invalid, failed); failed == nil && len(targets) == 0 && !g.deleted {
@@ -92,7 +93,8 @@ func (w *waiter) run(ctx context.Context, r *remote, args []string) error {
 func (w *waiter) targets(ctx context.Context, queries []query, g goal) (targets []target, _ error) {
 	err := forEach(ctx, queries, func(q query) error {
 		found, err := w.fetch(ctx, q)
-		if apierrors.IsNotFound(err) && q.name != "" && (g.created || g.deleted) {
+		mayBeAbsent := q.name != "" && (g.created || g.deleted)
+		if apierrors.IsNotFound(err) && mayBeAbsent {
 			targets = append(targets, target{query: q})
 			return nil
 		}

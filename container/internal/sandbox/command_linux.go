@@ -29,7 +29,8 @@ type process struct {
 func (i Info) Kill(ctx context.Context, c Command) {
 	namespace := pidNamespace(i.PID)
 	first, ok := readProcess(i.PID)
-	if !ok || namespace == "" || namespace == pidNamespace(os.Getpid()) || !strings.Contains(readProc(i.PID, "cgroup"), c.ContainerID) {
+	isolated := ok && namespace != "" && namespace != pidNamespace(os.Getpid())
+	if !isolated || !strings.Contains(readProc(i.PID, "cgroup"), c.ContainerID) {
 		return // the number may be from another PID namespace or machine
 	}
 	for pause := time.Duration(0); rungroup.Sleep(ctx, pause); pause += 50 * time.Millisecond {
