@@ -8,8 +8,8 @@ import (
 	"github.com/keelson-dev/keelson/internal/node/nodebootstrap"
 )
 
-// access keeps the agent's units within reach of the members, also while some are silent or none has a quorum. It learns of that from the
-// heartbeats. It is safe for concurrent use.
+// access keeps the agent's units reachable from the members, even while some members do not respond or none has a quorum. It learns their
+// state from the heartbeats. It is safe for concurrent use.
 type access struct {
 	identity *nodebootstrap.Identity
 	tunnels  *tunnel.Opener
@@ -42,7 +42,7 @@ func (a *access) reportServing() bool {
 	return a.reported.Load()
 }
 
-// noteHeartbeat takes the outcome of a heartbeat, agentapi.Acknowledgment.Pulses, and their least interval.
+// noteHeartbeat records the result of a heartbeat: its error, agentapi.Acknowledgment.Pulses, and the minimum interval between pulses.
 func (a *access) noteHeartbeat(pulses int, interval time.Duration, err error) {
 	switch {
 	case err == nil:

@@ -15,7 +15,7 @@ import (
 	"github.com/keelson-dev/keelson/internal/unit/unitstate"
 )
 
-// admission has the steps that wait until the machine has room for a binding.
+// admission implements the steps that wait until the machine has capacity for a binding.
 type admission struct {
 	*binding
 	supervisors []*supervisor
@@ -30,10 +30,10 @@ func (a admission) awaitAnnouncement(*start) error {
 	return nil
 }
 
-// awaitPredecessors waits for the units that are still stopping here although the control plane has given their resources away. One
-// that outlives its grace period holds back only its own next binding.
+// awaitPredecessors waits for the units that are still stopping here although the control plane has reassigned their resources. A unit that
+// outlives its grace period delays only its own next binding.
 func (a admission) awaitPredecessors(*start) error {
-	ranHere := a.dir.has(unitFile) // so it has waited already, and must be able to start offline
+	ranHere := a.dir.has(unitFile) // if so, it has already waited, and must be able to start offline
 	for _, s := range a.supervisors {
 		// Each kind has its own watch, which can be behind the one that has reported this unit.
 		if s.kind != a.kind && !ranHere {
@@ -63,7 +63,7 @@ func (a admission) awaitSuperseded() {
 	}
 }
 
-// requireWorkDir returns the unit to the queue if the disk cannot take it. The machine's fault must not fail one unit after the other.
+// requireWorkDir requeues the unit if the disk cannot take it. A fault of the machine must not fail one unit after another.
 func (a admission) requireWorkDir(*start) error {
 	if err := a.createWorkDir(); err != nil {
 		a.log.Warn("returning the unit to the queue", zap.Error(err))
@@ -73,7 +73,7 @@ func (a admission) requireWorkDir(*start) error {
 	return nil
 }
 
-// createWorkDir returns an error if the disk cannot take the unit. One that has started here before needs only its directory.
+// createWorkDir returns an error if the disk cannot take the unit. A unit that has started here before needs only its directory.
 func (a admission) createWorkDir() error {
 	create := func() error { return files.MkdirAll(a.dir.join(workDir), 0o700) }
 	if a.status(a.unit()).StartedAt != nil && create() == nil {

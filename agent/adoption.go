@@ -22,7 +22,7 @@ type runRecord struct {
 	Unit  json.RawMessage `json:"unit"` // as it was started
 	Began time.Time       `json:"began"`
 
-	// Of an Exclusive unit.
+	// These fields are for an Exclusive unit.
 	Sessions       []string      `json:"sessions,omitempty"`
 	SessionTimeout time.Duration `json:"sessionTimeout,omitempty"`
 
@@ -102,10 +102,10 @@ func (a *attempt) updateRecord(change func(*runRecord)) {
 	}
 }
 
-// detached reports whether the attempt is over for this process, but not for the unit.
+// detached reports whether the attempt is over for this process, while the unit keeps running.
 func (a *attempt) detached() bool { return a.ctx.Err() != nil && a.outlasts(context.Cause(a.ctx)) }
 
-// outlasts reports whether a stop with a cause leaves the run's container running.
+// outlasts reports whether a stop with the given cause leaves the run's container running.
 func (a *attempt) outlasts(cause error) bool {
 	if a.runner.backend == nil {
 		return false
@@ -113,7 +113,7 @@ func (a *attempt) outlasts(cause error) bool {
 	return (isAgentRestart(cause) && a.record.Load() != nil) || agentapi.Crashed(a.ctx) != nil
 }
 
-// isAgentRestart reports whether a cause is a stop of the agent after which it continues its units.
+// isAgentRestart reports whether a cause is a stop of the agent after which the agent resumes its units.
 func isAgentRestart(cause error) bool {
 	return errors.Is(cause, errAgentStopped) && !errors.Is(cause, ErrRevoked) && !errors.Is(cause, ErrCloned)
 }

@@ -28,16 +28,16 @@ import (
 	"github.com/keelson-dev/keelson/internal/unit/proctree"
 )
 
-// ErrRemoved is returned by [Agent.Run] when the agent's object was deleted, or another agent has taken its name. Its units
-// are no longer its own. After a deletion, a new Join with the same DataDir registers it again. An ephemeral agent that
-// was only lost does that by itself.
+// ErrRemoved is returned by [Agent.Run] when the agent's object was deleted, or another agent has taken its name. The agent no longer owns
+// its units. After a deletion, a new Join with the same DataDir registers it again. An ephemeral agent that was only lost registers again
+// automatically.
 var ErrRemoved = errors.New("the agent was removed from the control plane")
 
 // ErrRevoked is returned by [Agent.Run] when the control plane responds that it will never accept the agent's certificate again,
 // because it was revoked or its CA was retired. An agent that cannot verify the control plane keeps retrying instead.
 var ErrRevoked = errors.New("the agent's certificate is revoked or its CA is retired: join again with a new token")
 
-// Ready reports whether the agent of an object sends heartbeats, by the label agent.keelson.dev/ready.
+// Ready reports whether the agent that an object represents sends heartbeats, according to the label agent.keelson.dev/ready.
 func Ready(obj kind.Instance) bool { return obj.GetLabels()[agentapi.ReadyLabel] == "true" }
 
 // Agent is a joined agent. Create it with Join, Run it, and Close it.
@@ -73,7 +73,8 @@ type Agent struct {
 // and needs no token, reachable control plane or correct clock. If they have expired, Run starts the Stay units and keeps
 // trying to replace them. Only Join replaces a revoked certificate, with Config.Token.
 //
-// A first Join fails if no server responds at all. The command agent of package cli waits for one, and for a name that is in use.
+// A first Join fails if no server responds at all. The agent command of package cli instead waits for a server, and for a name that is in
+// use to become free.
 func Join(ctx context.Context, cfg Config) (*Agent, error) {
 	a := &Agent{cfg: cfg, listener: cfg.Listener, unlock: func() {}}
 	a.link = link{kind: cfg.Kind, announced: newLatch(), drainReported: newLatch(), stateChanged: make(chan struct{}, 1)}
@@ -176,9 +177,9 @@ func (a *Agent) joiner() nodebootstrap.Joiner {
 func (a *Agent) Client() client.Client { return a.identity.Client }
 
 // Run registers the agent's object, sends heartbeats, renews the certificates, runs its units and serves Config.Handler.
-// It outlasts any outage of the control plane. It returns nil when ctx is canceled, [ErrRemoved], [ErrRevoked], [ErrCloned], or why
-// Config.Object is invalid. It first stops its units and waits for them. Before it returns nil, it tries for a few seconds to
-// report that. An Agent runs once.
+// It keeps running through any outage of the control plane. It returns nil when ctx is canceled, [ErrRemoved], [ErrRevoked], [ErrCloned],
+// or an error that explains why Config.Object is invalid. It first stops its units and waits for them. Before it returns nil, it tries for
+// a few seconds to report that. An Agent runs once.
 //
 // Run begins by stopping the processes that the units of a crashed agent have left. It returns an error, and reports no stop, if a unit's
 // process still survives SIGKILL at the end.
@@ -194,7 +195,7 @@ func (a *Agent) Run(ctx context.Context) error {
 	rungroup.Notify(a.metrics.turn)
 	a.ports.open(ctx, &a.cfg)
 	h := a.newHeartbeat()
-	g := rungroup.New(context.WithoutCancel(ctx)) // units need all of it while they stop
+	g := rungroup.New(context.WithoutCancel(ctx)) // units need all of these goroutines while they stop
 	g.Go("identity", a.identity.Run)
 	g.Go("events", a.events.Run)
 	g.Go("disk", a.disk.run)
@@ -231,7 +232,7 @@ func (a *Agent) Run(ctx context.Context) error {
 	if stop.err = h.reportStop(ctx); stop.err != nil {
 		a.cfg.Logger.Info("cannot report that the agent stops; it may get new units until its timeout", zap.Error(stop.err))
 	}
-	return g.Stop() // which waits for slow readers of logs
+	return g.Stop() // waits for slow log readers
 }
 
 // Close closes the agent's connections and its listener. Call it after Run has returned.

@@ -60,7 +60,7 @@ func TestNothingIsScheduledOnALostAgent(t *testing.T) {
 		require.NoError(t, a.stop())
 		pass(time.Minute)
 		f.stop()
-		f.start() // which must not take the old Lease for a heartbeat
+		f.start() // it must not mistake the old Lease for a heartbeat
 		f.addVM("web", "")
 		require.Empty(t, f.vm("web").Spec.Machine)
 		require.Contains(t, strings.Join(f.events(), "\n"), "web: 0/1 machines are available: 1 machine(s) were not ready.")

@@ -18,15 +18,15 @@ import (
 // arbiterInterval is how often the control plane is asked again.
 const arbiterInterval = time.Second
 
-// arbiter asks the control plane about held runs, starts at a restoreGate and forgotten claims, and carries out its decisions. All go
-// into one request, since they compete for the machine.
+// arbiter asks the control plane about held runs, starts that wait at a restoreGate, and forgotten claims, and carries out its decisions.
+// All of them go into one request, since they compete for the machine.
 type arbiter struct {
 	link    *link
 	workers iter.Seq[*worker]
 	log     *zap.Logger
 }
 
-// inquiry is one request, and whom it concerns.
+// inquiry is one request, and the bindings that it concerns.
 type inquiry struct {
 	agentapi.RunsRequest
 	held      []*worker
@@ -36,7 +36,7 @@ type inquiry struct {
 
 func (r arbiter) run(ctx context.Context) error {
 	failures := rungroup.NewFailures(r.log)
-	var reportedTo uint64 // the restored cluster which knows that nothing is held
+	var reportedTo uint64 // the restored cluster that has been told that no run is held
 	var again <-chan time.Time
 	for {
 		select {
@@ -131,7 +131,7 @@ func (r arbiter) ask(ctx context.Context, q *inquiry) (response agentapi.RunsRes
 	return response, nil
 }
 
-// withoutHolding stands for the response of a control plane that denies the request, as release 2ca0ad0b does.
+// withoutHolding substitutes for the response of a control plane that denies the request, as release 2ca0ad0b does.
 func (q *inquiry) withoutHolding() agentapi.RunsResponse {
 	response := agentapi.RunsResponse{Runs: map[string]agentapi.RunVerdict{}, Starts: map[string]agentapi.StartVerdict{}}
 	for _, w := range q.held {
@@ -143,7 +143,7 @@ func (q *inquiry) withoutHolding() agentapi.RunsResponse {
 	return response
 }
 
-// carryOut stops runs first, so that the starts see whom they must wait for.
+// carryOut stops runs first, so that the starts see which runs they must wait for.
 func (q *inquiry) carryOut(response agentapi.RunsResponse) {
 	for _, w := range q.held {
 		switch response.Runs[w.id] {

@@ -33,14 +33,14 @@ type attempt struct {
 	id       string
 	unit     kind.Instance
 	before   kind.Instance // the worker's version of the unit before the start was claimed
-	previous *outcome      // of the run before, or nil
+	previous *outcome      // of the previous run, or nil
 	cluster  uint64        // link.restored at that time
 	offline  bool          // it starts without the control plane's consent
 	adopted  bool          // an earlier process has started it
 	newData  bool          // see Task.NewData
-	reported chan struct{} // closed when the control plane knows that it has started, or never will
+	reported chan struct{} // closed when the control plane knows about the start, or never will
 
-	// A request to stop cancels wanted. ctx follows at once, or after the drainer if the unit has ports.
+	// A request to stop cancels wanted. ctx is canceled immediately, or after the drain if the unit has ports.
 	wanted         context.Context
 	requestStop    context.CancelCauseFunc
 	connections    connections
@@ -52,9 +52,9 @@ type attempt struct {
 	calling atomic.Bool // that function has not returned
 	started *latch      // a Backend sets it later than the call
 
-	ready    atomic.Bool            // what the unit or its probes have last reported
+	ready    atomic.Bool            // the readiness that the unit or its probes last reported
 	activity atomic.Pointer[string] // of Runner.Prepare
-	changed  chan struct{}          // one of these two has
+	changed  chan struct{}          // signals a change of ready or activity
 
 	processes *proctree.Tree
 	sockets   openSockets
@@ -62,13 +62,13 @@ type attempt struct {
 	graceEnd  atomic.Pointer[time.Time]  // set if Runner.BeforeStop uses a part of the grace period
 
 	// Only a Backend sets these.
-	record    atomic.Pointer[runRecord] // is replaced, and never changed
-	recording chan struct{}             // has a value meanwhile
+	record    atomic.Pointer[runRecord] // replaced, never modified
+	recording chan struct{}             // holds a value while record is updated
 	usage     atomic.Pointer[Usage]
 	cleanup   atomic.Pointer[func()]
 }
 
-// taskEnv is what the attempts of a binding offer to a Task and a Backend.
+// taskEnv is the environment that the attempts of a binding provide to a Task and a Backend.
 type taskEnv struct {
 	binding *binding
 	runner  *runner
@@ -106,7 +106,7 @@ func (a *attempt) end() {
 	a.requestStop(nil)
 }
 
-// skipDrain carries out a request to stop, if there is one, while the application's function does not run.
+// skipDrain carries out a pending request to stop while the application's function is not running.
 func (a *attempt) skipDrain() {
 	if a.wanted.Err() != nil {
 		a.cancel(context.Cause(a.wanted))

@@ -24,10 +24,10 @@ type engine struct {
 	problem atomic.Value // a string
 }
 
-// sweep is what the engine has last found of the runs that an earlier process has left, apart from those that are recorded.
+// sweep is the result of the engine's last search for unrecorded runs that an earlier process has left behind.
 type sweep struct {
-	done      bool     // false until it has looked
-	remaining []string // the IDs of those that it could not stop
+	done      bool     // false until the first search
+	remaining []string // the IDs of the runs that it could not stop
 	outdated  *latch
 }
 
@@ -35,7 +35,7 @@ func (e *engine) setSwept(remaining []string) {
 	e.sweep.Swap(&sweep{done: true, remaining: remaining, outdated: newLatch()}).outdated.set()
 }
 
-// awaitSwept waits until no run is left whose ID has a prefix, and reports false if done is closed first.
+// awaitSwept waits until no leftover run has an ID with the given prefix. It reports false if done is closed first.
 func (e *engine) awaitSwept(prefix string, done <-chan struct{}) bool {
 	for {
 		s := e.sweep.Load()

@@ -16,8 +16,8 @@ import (
 // beforeStopFailed is the reason of the event about an error of Runner.BeforeStop.
 const beforeStopFailed = "BeforeStopFailed"
 
-// runContext returns the context of Runner.Run, which follows that of the attempt once Runner.BeforeStop has had its turn. The unit's
-// processes are stopped at the same moment. Call finish when Run has returned.
+// runContext returns the context of Runner.Run. It is canceled after the attempt's context, once Runner.BeforeStop has had its turn. The
+// unit's processes are stopped at the same moment. Call finish when Run has returned.
 func (a *attempt) runContext() (_ context.Context, finish func()) {
 	if a.runner.beforeStop == nil {
 		release := context.AfterFunc(a.ctx, a.processes.Stop)
@@ -56,7 +56,7 @@ func (a *attempt) mayHandOver() bool {
 	if mustStopNow {
 		return false
 	}
-	if a.binding.policy.OnLost == Exclusive { // its session may have expired besides, as while no agent ran
+	if a.binding.policy.OnLost == Exclusive { // its session may also have expired, for example while no agent was running
 		unit, _ := a.newestUnit()
 		if a.binding.link.session.Load().remaining(a.binding.status(unit).Session) <= 0 {
 			return false

@@ -22,7 +22,7 @@ import (
 )
 
 // binding is one placement of a unit on this agent, as its steps and watchers see it: the unit's versions, whether it is still wanted, its
-// directory, and the writes of its status. It knows no feature, and is safe for concurrent use.
+// directory, and its status writes. It is independent of any feature, and is safe for concurrent use.
 type binding struct {
 	unitKind
 	standing
@@ -32,7 +32,7 @@ type binding struct {
 	policy    Policy // as it was bound; see savedUnit.stays
 	dir       stateDir
 	log       *zap.Logger
-	onWritten func(kind.Instance) // gets the result of each write
+	onWritten func(kind.Instance) // receives the result of each write
 
 	listed        <-chan struct{} // closed once the informer has listed the units; until then, the unit may be a saved copy
 	unknownFields *atomic.Bool    // see supervisor
@@ -46,16 +46,17 @@ type binding struct {
 	oomKills atomic.Int64 // of all its runs under this process
 
 	latest  atomic.Pointer[kind.Instance] // only the supervisor's goroutine sets it
-	decoded atomic.Pointer[kind.Instance] // the last value of latest that was no placeholder, or nil
-	updated atomic.Pointer[latch]         // is set and replaced after each change of latest
+	decoded atomic.Pointer[kind.Instance] // the last value of latest that was not a placeholder, or nil
+	updated atomic.Pointer[latch]         // set and replaced after each change of latest
 	written atomic.Pointer[kind.Instance] // the response to a recent write, or nil
 
 	// Only the worker's goroutine sets these.
-	started  atomic.Bool             // it has started the unit, or is claiming a start
+	started  atomic.Bool             // the worker has started the unit, or is claiming a start
 	running  atomic.Pointer[attempt] // nil between attempts
-	finished *latch                  // it has returned
+	finished *latch                  // the worker has returned
 
-	// sessions are those under which the worker has claimed an Exclusive unit. Under any other, a different process may be running it.
+	// sessions holds the sessions under which the worker has claimed an Exclusive unit. Under any other session, a different process may be
+	// running the unit.
 	sessions syncmap.Map
 }
 
@@ -82,12 +83,12 @@ func (k unitKind) bindingOf(unit kind.Instance) string {
 	return agentapi.BindingID(unit.GetUID(), k.status(unit).Fence)
 }
 
-// name names the unit for people.
+// name returns the unit's name for use in messages.
 func (b *binding) name() string { return b.kind.Singular + " " + b.key.String() }
 
 func (b *binding) unit() kind.Instance { return *b.latest.Load() }
 
-// decodedUnit returns the latest version of the unit that is no placeholder, or nil.
+// decodedUnit returns the latest version of the unit that is not a placeholder, or nil.
 func (b *binding) decodedUnit() kind.Instance {
 	if unit := b.decoded.Load(); unit != nil {
 		return *unit
@@ -124,7 +125,7 @@ func (b *binding) superseded() bool {
 // warn records an event about the unit.
 func (b *binding) warn(reason, message string) { b.link.warn(b.kind, b.unit(), reason, message) }
 
-// unitsOf is no method, or each importer of this package would compile client.Typed again.
+// unitsOf is not a method, because each importer of this package would then compile client.Typed again.
 func unitsOf(b *binding) client.Typed[kind.Instance] {
 	return client.For(b.link.client(), kind.Untyped(b.kind))
 }
@@ -162,8 +163,8 @@ func (b *binding) write(ctx context.Context, again func(error) bool, change stat
 	return written, err
 }
 
-// writeUnread tries once to change the status without reading the unit first. It fails with a conflict if the agent's copy is stale, so no
-// error of it is final. It also fails if that copy may lack stored fields, which only write keeps.
+// writeUnread tries once to change the status without reading the unit first. It fails with a conflict if the agent's copy is stale, so
+// none of its errors is final. It also fails if that copy may lack stored fields, which only write preserves.
 func (b *binding) writeUnread(ctx context.Context, change statusChange) (kind.Instance, error) {
 	unit := b.unit()
 	if own := b.written.Load(); own != nil && revisionOf(*own) > revisionOf(unit) { // a short run ends before the watch shows its start
@@ -175,7 +176,7 @@ func (b *binding) writeUnread(ctx context.Context, change statusChange) (kind.In
 	if err := undecodable.Reason(b.kind, unit); err != nil {
 		return nil, err
 	}
-	if !b.hasAllFields() { // after the unit was loaded, whose decoding may have shown that
+	if !b.hasAllFields() { // checked after loading the unit, since decoding it may have revealed unknown fields
 		return nil, errors.New("the agent's copy of the unit may lack stored fields")
 	}
 	unit = b.kind.Copy(unit)
@@ -207,7 +208,7 @@ func (b *binding) noteWritten(unit kind.Instance, cluster uint64) {
 func (b *binding) reportNotReady(ctx context.Context) {
 	_, _ = b.write(ctx, unreachable, func(_ kind.Instance, s *UnitStatus) error { // the outcome replaces it
 		s.Ready = false
-		if cause := context.Cause(b.wanted); s.is(unitstate.Started) && errors.Is(cause, ErrAsleep) { // or its set would take it for broken
+		if cause := context.Cause(b.wanted); s.is(unitstate.Started) && errors.Is(cause, ErrAsleep) { // or its set would see it as broken
 			s.Reason, s.Message = unitstate.ReasonStoppingToSleep, cause.Error()
 		}
 		return nil
@@ -242,7 +243,7 @@ func (b *binding) ownSessions() (ids []string) {
 	return ids
 }
 
-// retry repeats a request while again accepts its error.
+// retry repeats a request for as long as again returns true for its error.
 func (b *binding) retry(ctx context.Context, again func(error) bool, request func(context.Context) error) error {
 	warned := false
 	for delay := 50 * time.Millisecond; ; delay = min(2*delay, retryDelay) {

@@ -68,7 +68,7 @@ func stopRequest(unit kind.Instance, s *UnitStatus) error {
 		cause = unitstate.CauseEvicted
 	}
 	why := interrupt(string(cause), cmp.Or(s.Message, "the unit was asked to stop"))
-	why.reason = cmp.Or(s.Reason, unitstate.ReasonEvicted) // a client can give any, so it means nothing
+	why.reason = cmp.Or(s.Reason, unitstate.ReasonEvicted) // a client can set any reason, so it decides nothing
 	why.meaning.Planned = why.meaning.Planned && s.is(unitstate.Stopping)
 	return classified{why, class}
 }

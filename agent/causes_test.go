@@ -16,7 +16,7 @@ import (
 	"github.com/keelson-dev/keelson/internal/tests/testenv"
 )
 
-// recordCauses returns a runner whose units run until they are stopped, and a function that checks why the one that has stopped did.
+// recordCauses returns a runner whose units run until they are stopped, and a function that checks the cause of a stop.
 func recordCauses(t *testing.T) (agent.Runner[*job], func(want error, prefix string)) {
 	causes := make(chan error, 10)
 	runner := agent.Runner[*job]{Kind: jobs, Run: func(ctx context.Context, _ *task) error {
@@ -38,7 +38,7 @@ func recordCauses(t *testing.T) (agent.Runner[*job], func(want error, prefix str
 	}
 }
 
-// delayStopRequests makes the agent see a new spec long before what the control plane concludes from it.
+// delayStopRequests makes the agent see a new spec long before the control plane's reaction to it.
 func delayStopRequests(cfg *controlplane.Config) {
 	cfg.Admission = []admission.Plugin{{Name: "Slow", Validate: func(_ context.Context, r *admission.Request) error {
 		if j, ok := r.Object.(*job); ok && j.Status.Phase == agent.Stopping {

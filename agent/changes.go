@@ -46,7 +46,7 @@ func (t *Task[U]) Changes(ctx context.Context) iter.Seq[U] {
 // that it skips placeholders.
 func (a *attempt) newestUnit() (kind.Instance, <-chan struct{}) {
 	unit, updated := a.binding.watchUnit()
-	restored := a.before != nil && revisionOf(unit) < revisionOf(a.before) // only a restore takes the watch itself back
+	restored := a.before != nil && revisionOf(unit) < revisionOf(a.before) // only a restore moves the watch itself backward
 	if revisionOf(unit) < revisionOf(a.unit) && !restored {
 		unit = a.unit
 	}
@@ -78,8 +78,8 @@ func (a *attempt) awaitChange(ctx context.Context, seen kind.Instance, inputChan
 }
 
 // Secret returns a copy of a Secret of the unit's Needs, and masks its values in Log as [Task.Mask] does. The error is NotFound if the
-// Secret does not exist, and Forbidden unless this unit, or another of its namespace on this agent, needs it. Of values that were
-// replaced, those that the run has read first stay masked, and the latest 1,000 within 1 MiB.
+// Secret does not exist, and Forbidden unless this unit, or another of its namespace on this agent, needs it. After values are replaced,
+// the first ones that the run has read stay masked, as do the latest 1,000 within 1 MiB.
 //
 // If the control plane does not respond within two seconds, or ctx is canceled, Secret returns the last result that the agent has for
 // this unit. Without one, it retries until ctx is canceled. Results survive a restart of the agent only with Runner.OfflineSecrets.
@@ -115,7 +115,7 @@ func (a *attempt) readSecret(ctx context.Context, name string) (kind.Instance, e
 	return a.inputs.Secret(ctx, name, a.binding.unit().GetGeneration())
 }
 
-// Agent returns a copy of the agent's own object, which has the type of Config.Object. It outlasts an outage as [Task.Secret] does.
+// Agent returns a copy of the agent's own object, which has the type of Config.Object. During an outage it behaves like [Task.Secret].
 // A Stay unit that has read the object also has it when it starts offline, although possibly with an earlier status.
 // It returns an error while that type cannot hold the object.
 func (t *Task[U]) Agent(ctx context.Context) (kind.Instance, error) {
@@ -127,8 +127,8 @@ func (t *Task[U]) Agent(ctx context.Context) (kind.Instance, error) {
 }
 
 // Peers returns copies of the members of the unit's set or gang, this unit included, ordered by [Index] and then by name. Those are the
-// units of its kind that have Needs.Peers, also if they wait, are being deleted or have ended. After the first call, any change of
-// another member continues [Task.Changes].
+// units of its kind that have Needs.Peers, even if they are waiting, are being deleted or have ended. After the first call, any change of
+// another member causes an iteration of [Task.Changes].
 //
 // While the control plane is unreachable, Peers returns the last result, which a Stay unit also has after a restart of its agent.
 // Without one, it waits until ctx is canceled. Another member that the Go type cannot hold has only its metadata and its UnitStatus.

@@ -26,13 +26,13 @@ const ClaimLabel = agentapi.ClaimLabel
 // suspended.
 var ErrNoFreeUnit = errors.New("no free unit")
 
-// ClaimRequest specifies what [Claim] takes a unit from.
+// ClaimRequest specifies the set from which [Claim] takes a unit.
 type ClaimRequest struct {
 	// Namespace and Set name the set.
 	Namespace, Set string
 
-	// ID makes the claim repeatable: the same user gets the same unit again, unchanged, until that has ended or is deleted. It has at
-	// most 256 bytes. Empty means that each call claims another unit.
+	// ID makes the claim idempotent: the same user gets the same unit again, unchanged, until the unit has ended or is deleted. It is at
+	// most 256 bytes long. Empty means that each call claims another unit.
 	ID string
 
 	// Wait is how long to wait for a unit if none is free, at most 50 seconds. 0 means not at all.
@@ -40,8 +40,8 @@ type ClaimRequest struct {
 }
 
 // Claim takes a ready unit of a set that is not busy, changes it and returns it, in one request. The unit stays in its set, and counts
-// as busy until it is deleted. Only Kind and Sets of units are used. Without such a unit, the error matches [ErrNoFreeUnit].
-// See docs/claims.md.
+// as busy until it is deleted. Only the fields Kind and Sets of the argument units are used. Without such a unit, the error matches
+// [ErrNoFreeUnit]. See docs/claims.md.
 //
 // change is called once, with an empty unit. The labels, annotations and fields of the spec that it sets are merged into the claimed
 // unit, so only a pointer field can be set to zero. Nil means no change. The caller needs the verb create on the set's subresource
@@ -79,7 +79,7 @@ func Claim[U kind.Instance](ctx context.Context, c client.Client, units Units[U]
 	return claimed, nil
 }
 
-// patchOf returns what change does to an empty unit, as a JSON merge patch.
+// patchOf returns the effect of change on an empty unit, as a JSON merge patch.
 func patchOf[U kind.Instance](t kind.Type[U], change func(U)) ([]byte, error) {
 	unit := t.New()
 	before, err := documentOf(unit)
@@ -94,7 +94,7 @@ func patchOf[U kind.Instance](t kind.Type[U], change func(U)) ([]byte, error) {
 		return nil, err
 	}
 	dropEqual(after, before)
-	after["apiVersion"] = t.Kind().APIVersion() // the server rejects another version than its own
+	after["apiVersion"] = t.Kind().APIVersion() // the server rejects any version other than its own
 	return json.Marshal(after)
 }
 
@@ -109,7 +109,7 @@ func documentOf(unit kind.Instance) (document map[string]any, err error) {
 	return document, err
 }
 
-// dropEqual removes from a JSON object what base has too, and its nulls, which would remove a field.
+// dropEqual removes from a JSON object the fields that are equal in base, and its nulls, which would remove a field.
 func dropEqual(object, base map[string]any) {
 	for key, value := range object {
 		if value == nil || reflect.DeepEqual(value, base[key]) {

@@ -22,9 +22,9 @@ import (
 	"github.com/keelson-dev/keelson/internal/unit/unitstate"
 )
 
-// Copies of one DataDir find each other in their Lease. The control plane asks an agent to write its Lease again when that has changed, so
-// the earlier process overwrites the later one within a heartbeat interval, and the later one sees that within another. A process that
-// finds another's start in a unit's status checks the Lease at once.
+// Copies of one DataDir detect each other through their Lease. The control plane asks an agent to write its Lease again when the Lease has
+// changed, so the earlier process overwrites the later one's write within a heartbeat interval, and the later process notices within
+// another. A process that finds another's start in a unit's status checks the Lease immediately.
 
 // ErrCloned is returned by [Agent.Run] when a process that started earlier runs with a copy of its DataDir, as on a cloned machine. The
 // units stay with that process.
@@ -63,7 +63,7 @@ func (h *heartbeat) markAsClone() {
 	}
 }
 
-// reportClone warns of a later process, once this one has taken back its Lease and the status of its object.
+// reportClone warns about a later process, once this process has reclaimed its Lease and the status of its object.
 func (h *heartbeat) reportClone(stored kind.Instance) {
 	h.overwritten = false
 	h.cfg.Logger.Warn("another machine has started this agent with a copy of its data directory; that copy exits")
@@ -75,8 +75,8 @@ func inUse(lease *coordinationv1.Lease) bool {
 	return lease.Spec.RenewTime != nil && !agentapi.Stopped(lease)
 }
 
-// checkKnownClone returns ErrCloned if the last run did, and the other copy still runs. So a service manager that restarts a clone does
-// not start units a second time. A known clone waits for the control plane, or until ctx is canceled.
+// checkKnownClone returns ErrCloned if the last run did, and the other copy is still running. This keeps a service manager that restarts a
+// clone from starting units a second time. A known clone waits for the control plane, or until ctx is canceled.
 func (a *Agent) checkKnownClone(ctx context.Context) error {
 	path := filepath.Join(a.cfg.DataDir, clonedFile)
 	if _, err := os.Stat(path); err != nil {
@@ -113,8 +113,8 @@ func (b *binding) startedByOther(s *UnitStatus) bool {
 	return s.Keelson != nil && s.Keelson.Process != "" && s.Keelson.Process != b.link.process
 }
 
-// contest puts this process into the status of a unit that another has started. If that one is still running, it does the same, and the
-// later of the two finds that it is a clone. ready is whether this process serves the unit.
+// contest records this process in the status of a unit that another process has started. If the other is still running, it does the same,
+// and the later of the two finds that it is a clone. ready reports whether this process serves the unit.
 func (b *binding) contest(ctx context.Context, ready func() bool) error {
 	b.link.confirmLease(ctx)
 	_, err := b.write(ctx, always, func(_ kind.Instance, s *UnitStatus) error {
@@ -129,11 +129,11 @@ func (b *binding) contest(ctx context.Context, ready func() bool) error {
 	return err
 }
 
-// machineFile in DataDir has the machine's ID. It is outside pki, so that the machine keeps its bindings when it enrolls again.
+// machineFile in DataDir holds the machine's ID. It is outside pki, so that the machine keeps its bindings when it enrolls again.
 const machineFile = "machine-id"
 
-// loadMachineID returns the machine's ID, and creates it the first time. A disk fault must not keep units from starting, so the result is
-// then empty, and the control plane goes by the certificate.
+// loadMachineID returns the machine's ID, and creates it on the first call. A disk fault must not keep units from starting, so in that case
+// the result is empty, and the control plane relies on the certificate.
 func (a *Agent) loadMachineID() string {
 	path := filepath.Join(a.cfg.DataDir, machineFile)
 	data, err := os.ReadFile(path)

@@ -17,7 +17,7 @@ import (
 //   - When the process exits, the rest of its process group is stopped. When ctx is canceled, its session and its descendants are.
 //     RunCommand waits for them.
 //   - All others, such as daemons, are stopped when Runner.Run returns or its context is canceled. The unit has stopped when
-//     they have gone.
+//     they have exited.
 //   - A command whose ctx outlives that of Runner.Run gets no SIGTERM meanwhile, but is killed at the end of the unit's grace period.
 //   - If the agent's process dies, Linux kills the process, and the rest lose their output. The next Agent.Run with the same DataDir
 //     stops them, without a grace period if the unit is Exclusive.
@@ -26,15 +26,15 @@ import (
 // with _KEELSON_UNIT_. Where the agent cannot create a cgroup, a daemon that drops both can escape.
 //
 // A daemon also hides that variable by changing its user or setting its title, and macOS hides it for Apple's own binaries, such as
-// /bin/sh. With a cgroup, a daemon escapes only if it also moves itself to another one. A process that survives SIGKILL holds back its
-// unit, and is named in the event ProcessSurvived.
+// /bin/sh. With a cgroup, a daemon escapes only if it also moves itself to another one. A process that survives SIGKILL blocks its unit,
+// and is named in the event ProcessSurvived.
 //
 // On Windows, the process gets a job object, which no descendant can leave, and a process group, which Ctrl-C does not reach. All
 // descendants count as daemons, and all are killed if the agent's process dies. CTRL_BREAK_EVENT takes the place of SIGTERM. Processes
 // that share no console with the agent, as under a service, cannot receive it and are killed at once. Nor does it reach a descendant that
 // has a process group of its own.
 //
-// With Needs.Tokens, the process finds TokenDir at $KEELSON_TOKEN_DIR. For another user than the agent's, that works only on Linux, through
+// With Needs.Tokens, the process finds TokenDir at $KEELSON_TOKEN_DIR. For a user other than the agent's, that works only on Linux, through
 // a file descriptor after cmd.ExtraFiles, which must stay open.
 //
 // RunCommand returns after all of the process's output has been written, however slow cmd.Stdout and cmd.Stderr are. It does not wait for

@@ -31,7 +31,8 @@ type Config struct {
 	Token string
 
 	// DataDir holds the agent's certificates, in the subdirectory pki. It is created with mode 0700. The file agent.lock in it
-	// is locked from Join until Run returns or Close is called. It also has the machine's ID, so it must not be part of a machine image.
+	// is locked from Join until Run returns or Close is called. The directory also holds the machine's ID, so it must not be part of a
+	// machine image.
 	DataDir string
 
 	// Kind is the cluster-scoped kind of the agent's own object.
@@ -58,7 +59,7 @@ type Config struct {
 	// of the largest ones. 0 means 1 GiB, or twice the largest Runner.MaxLogBytes if that is more.
 	MaxTotalLogBytes int64
 
-	// PortRange has the numbers for the ports of units, such as 20000-29999, which is the default. Agents that share a machine need
+	// PortRange is the range of port numbers for units, such as 20000-29999, which is the default. Agents that share a machine need
 	// separate ranges. Numbers in the kernel's ephemeral range are used last.
 	PortRange string
 
@@ -93,7 +94,8 @@ type Config struct {
 	// Logger receives the agent's logs. Nil discards them, except that the standard logger prints a lasting failure of a watch once.
 	Logger *zap.Logger
 
-	// TenantLabel is the label of units whose value is the tenant in the agent's metrics. For a unit without it, that is the namespace.
+	// TenantLabel is the unit label whose value names the tenant in the agent's metrics. For a unit without it, the tenant is the
+	// namespace.
 	TenantLabel string
 }
 

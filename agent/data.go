@@ -19,18 +19,18 @@ import (
 // While a member of an ordered set is replaced, and while a pinned unit waits for its machine, its resources there are kept from units of
 // the same or a lower priority. A suspended or sleeping unit frees them. An ephemeral agent gets no member with data.
 //
-// The pin is to the machine's ID, so it follows Config.DataDir to a new name, once its subdirectory pki is removed. A machine that is
-// offline when its data is to be removed does that when it returns. A directory that has vanished is not created again.
+// The unit is pinned to the machine's ID, so it follows Config.DataDir to a new name, once its subdirectory pki is removed. A machine that
+// is offline when its data is to be removed removes it when it returns. A directory that has vanished is not created again.
 type Data struct {
 	// Keep gives the unit Task.DataDir. The API rejects a change of it. It cannot be removed from the template of an ordered set, not even
 	// by undoing a rollout.
 	Keep bool
 
-	// GiveUpAfter is how long the unit waits for a lost machine before it starts elsewhere with new data. It counts only while other
-	// agents are heard. 0 means that it waits for [GiveUpData].
+	// GiveUpAfter is how long the unit waits for a lost machine before it starts elsewhere with new data. The time counts only while other
+	// agents send heartbeats. 0 means that it waits for [GiveUpData].
 	//
-	// A suspended or sleeping unit keeps its data until it is to run again. An ordered set gives up only while another member is available,
-	// and not again until the last member that gave up is available. So a set of one never does.
+	// A suspended or sleeping unit keeps its data until it is due to run again. An ordered set gives up data only while another member is
+	// available, and not again until the last member that gave up is available. A set of one member therefore never gives up.
 	GiveUpAfter time.Duration
 }
 
@@ -40,10 +40,10 @@ type DataStatus struct {
 	// set on an ephemeral agent or from an earlier release.
 	Set types.UID `json:"set,omitempty"`
 
-	// Generation identifies the directory, and is greater each time that the owner gets a new one. It is 0 while there is none.
+	// Generation identifies the directory, and increases each time the owner gets a new one. It is 0 while there is none.
 	Generation int64 `json:"generation,omitempty"`
 
-	// Agent is the name of the machine that has the directory, or is about to create it. Created means that it has.
+	// Agent is the name of the machine that has the directory, or is about to create it. Created means that the machine has created it.
 	Agent   string `json:"agent,omitempty"`
 	Created bool   `json:"created,omitempty"`
 

@@ -30,7 +30,7 @@ const (
 	// maxExportStall is how long a client that reads nothing can keep a unit from running.
 	maxExportStall = 5 * time.Minute
 
-	// stopPatience is how long an export waits for a unit that may be stopping already.
+	// stopPatience is how long an export waits for a unit that may already be stopping.
 	stopPatience = 2 * time.Second
 
 	filesInterval = 100 * time.Millisecond
@@ -105,7 +105,7 @@ func (s *archiveStream) receive(conn io.Reader, archive *io.PipeWriter) {
 		case len(data) == 0:
 			_ = archive.Close()
 		default:
-			_, _ = archive.Write(data) // fails once the import has
+			_, _ = archive.Write(data) // fails once the import has failed
 		}
 	}
 }
@@ -130,7 +130,7 @@ func (s *archiveStream) noteSkipped(name string) {
 	_ = s.Send(duplex.Stderr, []byte(name)) // if it fails, so does the next write
 }
 
-// noteFiles sends the number of entries at most once in each filesInterval, unless it is the last one.
+// noteFiles sends the number of entries at most once per filesInterval, but always sends the final number.
 func (s *archiveStream) noteFiles(entries int64, last bool) {
 	if now := time.Now(); last || now.Sub(s.counted) >= filesInterval {
 		s.counted = now
@@ -141,7 +141,7 @@ func (s *archiveStream) noteFiles(entries int64, last bool) {
 
 var errDataHeld = errors.New("the directory is being exported, moved or removed: try again when that has ended")
 
-// checkArchive returns the errors of a request that are known before its unit stops, and agentapi.ArchiveResult.Bytes.
+// checkArchive returns agentapi.ArchiveResult.Bytes, and the errors in a request that can be detected before its unit stops.
 func (d *dataStore) checkArchive(ctx context.Context, request *agentapi.ArchiveRequest) (bytes int64, _ error) {
 	if request.Import != nil {
 		return 0, d.checkImport(agentapi.DataDirectory{Owner: *request.Import, Generation: 1}, max(request.Bytes, 0))

@@ -41,8 +41,8 @@ type unitData struct {
 	store     *dataStore
 	directory agentapi.DataDirectory
 	root      string      // empty if the unit has no data
-	recorded  bool        // the control plane has it; the worker's goroutine owns this field
-	declined  bool        // a transfer has left the earlier directory, which has yet to be reported; the worker's too
+	recorded  bool        // the control plane has recorded it; owned by the worker's goroutine
+	declined  bool        // a transfer has left the earlier directory, which has yet to be reported; also owned by the worker
 	isNew     atomic.Bool // see Task.NewData
 
 	heldBy atomic.Pointer[dataHold] // set while the worker waits for it
@@ -66,8 +66,8 @@ func (d *unitData) path() string {
 	return filepath.Join(d.root, dataFilesDir)
 }
 
-// open precedes each preparation and start. It returns nil once the directory exists, the control plane has recorded it, and nothing
-// else uses it.
+// open is called before each preparation and start. It returns nil once the directory exists, the control plane has recorded it, and
+// nothing else uses it.
 func (d *unitData) open(*start) error {
 	if d.root == "" {
 		return nil
@@ -106,7 +106,7 @@ func (d *unitData) open(*start) error {
 	return nil
 }
 
-// close follows the end of the worker.
+// close is called after the worker has finished.
 func (d *unitData) close() {
 	if d.root != "" {
 		d.store.maybeEmpty.Store(d.directory, true)
@@ -127,7 +127,7 @@ func isEmptyDir(path string) (bool, error) {
 	return errors.Is(err, io.EOF), nil
 }
 
-// obtain takes the absent directory from its earlier owner, or creates it unless it has existed before.
+// obtain takes over the missing directory from its previous owner, or creates it unless it has existed before.
 func (d *unitData) obtain() error {
 	response, err := d.reportOpen(agentapi.DataRequest{Absent: true, Transfers: true})
 	if err == nil && response.Transfer != nil {
@@ -183,14 +183,14 @@ func interruptionOf(cause error) error {
 	return interrupt(unitstate.ReasonInterrupted, cause.Error())
 }
 
-// mayBeOutdated reports whether a binding that has started before is not one that this machine has kept. A restore has then brought
-// it back, and only the control plane can tell whether its data was given up since.
+// mayBeOutdated reports whether a binding has started before, but this machine has not kept it. In that case a restore has brought it back,
+// and only the control plane can tell whether its data was given up since.
 func (d *unitData) mayBeOutdated() bool { return d.root != "" && !d.dir.has(unitFile) }
 
 // awaitsData reports whether a start was denied because a restored control plane does not know yet where the latest data is.
 func awaitsData(err error) bool { return apierrors.HasStatusCause(err, agentapi.DataUnavailableCause) }
 
-// noteReady ends Task.NewData. It precedes the report of readiness, so that data which clients may have used is never new again.
+// noteReady clears Task.NewData. It is called before readiness is reported, so that data which clients may have used is never new again.
 func (a *attempt) noteReady(ready bool) {
 	d := a.data
 	initialized := ready && d.root != "" && (a.newData || a.adopted)

@@ -80,7 +80,7 @@ func TestACanceledDrainLeavesUnitsWhereTheyWere(t *testing.T) {
 		f.dataHost("a")
 		f.submit("j", keeping(agent.Move, 0))
 		f.dataHost("b")
-		f.markDrained(`"true"`) // on which the unit could not start again
+		f.markDrained(`"true"`) // the unit could not start there again
 		ctx, cancel := context.WithCancel(t.Context())
 		defer cancel()
 		_, err := f.drainData(ctx, "", func(_ string, p controlplane.DataMoveProgress) {

@@ -118,7 +118,7 @@ func TestRestoreKeepsTheDataOfAUnitThatWasClaimedSince(t *testing.T) {
 
 		f.deleteWithData(page.Items[0].Name)
 		pass(timeout)
-		f.scaleCrew(0) // which deletes a unit from after the restore
+		f.scaleCrew(0) // deletes a unit that was created after the restore
 		pass(timeout)
 		require.Len(t, f.dataDirs(a), 1)
 		require.Equal(t, page.Items[1].Name, f.dataRecords()[0].Owner.Name)

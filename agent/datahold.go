@@ -13,11 +13,11 @@ import (
 	"github.com/keelson-dev/keelson/internal/unit/unitstate"
 )
 
-// dataHold keeps a directory from being opened, renamed or removed, and from other holds. It is only in memory, so nothing that was
-// interrupted keeps a unit from running.
+// dataHold keeps a directory from being opened, renamed, removed or held again. It exists only in memory, so an interrupted operation
+// cannot keep a unit from running.
 type dataHold struct {
 	store    *dataStore
-	names    []string // that the directory may have
+	names    []string // the names that the directory may have
 	released *latch
 	moves    bool // a worker that waits for the hold could start offline after it, so each must finish
 }
@@ -54,8 +54,8 @@ var (
 		"try again if the agent has just started, or see its log")
 )
 
-// checkUnused returns nil if every worker of the directory has finished or waits for the hold. That then lasts until the release. Of its
-// errors, a stop of the unit resolves only errUnitRunning.
+// checkUnused returns nil if every worker of the directory has finished or waits for the hold. That stays true until the hold is released.
+// The only error that stopping the unit resolves is errUnitRunning.
 func (h *dataHold) checkUnused(dir agentapi.DataDirectory) error {
 	if h.store.mayHaveLeftovers(dir) {
 		return errLeftovers
@@ -79,7 +79,8 @@ func (h *dataHold) checkUnused(dir agentapi.DataDirectory) error {
 	return nil
 }
 
-// awaitUnused waits briefly for checkUnused. If requestStop is not nil, it calls that once for a running unit, and waits until that stops.
+// awaitUnused waits briefly for checkUnused to succeed. If requestStop is not nil, it is called once for a running unit, and awaitUnused
+// waits until that unit stops.
 func (h *dataHold) awaitUnused(ctx context.Context, dir agentapi.DataDirectory, requestStop func()) error {
 	for began, requested := time.Now(), false; ; {
 		err := h.checkUnused(dir)
@@ -116,7 +117,7 @@ func (d *unitData) awaitHold(h *dataHold) {
 	await(d.wanted, h.released.done)
 }
 
-// reportHold shows that the unit does not run, and why. previous is how its last run has ended, or nil.
+// reportHold reports that the unit is not running, and why. previous is the outcome of its last run, or nil.
 func (d *unitData) reportHold(previous *outcome) {
 	ctx, cancel := context.WithTimeout(d.wanted, minPatience)
 	defer cancel()

@@ -19,8 +19,8 @@ import (
 	"github.com/keelson-dev/keelson/internal/unit/dataarchive"
 )
 
-// stagingPrefix begins the name of a directory that is being imported. The ID of the agent's process follows. No release reports such a
-// directory, since the name is not that in its dataOwnerFile.
+// stagingPrefix is the name prefix of a directory that is being imported. The ID of the agent's process follows. No release reports such a
+// directory, since its name differs from the name in its dataOwnerFile.
 const stagingPrefix = "importing."
 
 // unownedLike returns a new directory that is listed under the name of an owner, and belongs to no unit or set.
@@ -36,14 +36,14 @@ func (d *dataStore) checkImport(dir agentapi.DataDirectory, bytes int64) error {
 	return errors.Join(dataarchive.Supported(), d.fits(bytes))
 }
 
-// importMoved creates the target's directory of a move.
+// importMoved creates the directory on the target of a move.
 func (d *dataStore) importMoved(ctx context.Context, s *archiveStream, dir agentapi.DataDirectory) (agentapi.ArchiveResult, error) {
 	h := d.hold(dir.Name())
 	if h == nil {
 		return agentapi.ArchiveResult{}, errDataHeld
 	}
 	defer h.release()
-	if _, err := os.Lstat(filepath.Join(d.root, dir.Name())); err == nil { // which a failed import would remove
+	if _, err := os.Lstat(filepath.Join(d.root, dir.Name())); err == nil { // a failed import would remove it
 		return agentapi.ArchiveResult{}, fmt.Errorf("%s exists already: try again", dir.Name())
 	}
 	if err := s.Send(agentapi.AcceptedFrame, nil); err != nil {

@@ -38,7 +38,7 @@ func (f *farm) moveTo(name, to string) error {
 	return errOf(f.move(f.t.Context(), moveOf(name, to, "", nil)))
 }
 
-// dataEntries returns all that machines have below DataDir/data, whatever its name and content.
+// dataEntries returns all entries below DataDir/data on the machines, whatever their name and content.
 func (f *farm) dataEntries(hosts ...*host) (all []string) {
 	for _, h := range hosts {
 		entries, err := filepath.Glob(filepath.Join(h.cfg.DataDir, "data", "*"))

@@ -25,8 +25,8 @@ type moveScene struct {
 	cancel func() // the caller's context
 }
 
-// atEachStep runs a move for each step, with a fault there. The fault returns what follows the move's end. Only the most delicate step is
-// a short test.
+// atEachStep runs one move per step, and injects a fault at that step. The fault returns a function to call after the move. Only the most
+// delicate step is a short test.
 func atEachStep(t *testing.T, fault func(*moveScene) (then func())) {
 	for _, step := range []string{
 		datacopy.StepPlacing, datacopy.StepStopping, datacopy.StepCopying, datacopy.StepSurrendering, datacopy.StepCommitting,

@@ -93,7 +93,7 @@ func TestReportsOfDataDoNotMoveAPin(t *testing.T) {
 		require.True(t, apierrors.IsBadRequest(report(agentapi.DataRequest{Found: tooMany})))
 		pass(timeout)
 		f.expect("db-0@a new")
-		record.Current().SeenOn = "b" // which is only a hint
+		record.Current().SeenOn = "b" // only a hint
 		require.Equal(t, record.Current(), f.dataRecords()[0].Current())
 		require.True(t, f.dataRecords()[0].Find(later.Generation).Stray)
 	})

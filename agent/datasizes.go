@@ -26,7 +26,7 @@ const (
 	// sizeInterval is the time between two passes that no request has asked for.
 	sizeInterval = 15 * time.Minute
 
-	// sizeRestFactor times the duration of a pass must go by before a directory is measured again, however often sizes are requested.
+	// sizeRestFactor times the duration of a pass must elapse before a directory is measured again, however often sizes are requested.
 	sizeRestFactor = 9
 
 	// sizePatience is how long a request waits for a pass, before it gets the earlier sizes.
@@ -114,7 +114,7 @@ func (s *dataSizes) list() (map[string]measuredData, error) {
 			found[name] = data
 			continue
 		}
-		var dir agentapi.DataDirectory // not by identify, which may write
+		var dir agentapi.DataDirectory // not through identify, which may write
 		text, err := os.ReadFile(filepath.Join(s.root, name, dataOwnerFile))
 		if err == nil && json.Unmarshal(text, &dir) == nil && dir.Name() == name {
 			found[name] = measuredData{owner: dir.Owner}
@@ -151,7 +151,7 @@ func (s *dataSizes) snapshot() map[string]measuredData {
 	return maps.Clone(s.known)
 }
 
-// current asks for a pass, and returns what is known after that or after sizePatience.
+// current requests a pass, and returns the sizes that are known after the pass or after sizePatience.
 func (s *dataSizes) current(ctx context.Context) map[string]measuredData {
 	ctx, cancel := context.WithTimeout(ctx, sizePatience)
 	defer cancel()

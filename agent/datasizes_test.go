@@ -41,7 +41,7 @@ func runSizes(t *testing.T, root string) *dataSizes {
 func TestRequestsDoNotKeepTheAgentMeasuring(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		root := t.TempDir()
-		large := addMeasurable(t, root, "large", 1001) // which takes a pause
+		large := addMeasurable(t, root, "large", 1001) // enough for the meter to pause
 		s := runSizes(t, root)
 		first := *s.current(t.Context())[large].size.Bytes
 		require.NoError(t, os.WriteFile(filepath.Join(root, large, dataFilesDir, "0"), []byte(strings.Repeat("x", 8192)), 0o600))

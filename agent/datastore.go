@@ -22,15 +22,15 @@ import (
 	"github.com/keelson-dev/keelson/internal/rungroup"
 )
 
-// dataStore reports the machine's lasting data once in each session, and removes what the control plane orders it to. Nothing else
-// removes any. An agent without data sends no request, except after a restore.
+// dataStore reports the machine's lasting data once per session, and removes data when the control plane orders it to. Nothing else removes
+// data. An agent without data sends no request, except after a restore.
 type dataStore struct {
 	agent *Agent
 	root  string
 	wake  chan struct{}
-	ack   atomic.Pointer[agentapi.Acknowledgment] // the latest that has asked for something
+	ack   atomic.Pointer[agentapi.Acknowledgment] // the latest acknowledgment that has requested something
 
-	reported atomic.Pointer[agentapi.Acknowledgment] // the one after which the last report was sent
+	reported atomic.Pointer[agentapi.Acknowledgment] // the acknowledgment after which the last report was sent
 
 	naming     chan struct{} // see lockNames
 	maybeEmpty syncmap.Map   // the directories that reportEmpty has yet to look at
@@ -43,7 +43,7 @@ func (a *Agent) addDataStore() (err error) {
 	return err
 }
 
-// acknowledged follows each heartbeat, which thus also paces the retries.
+// acknowledged is called after each heartbeat, so heartbeats also pace the retries.
 func (d *dataStore) acknowledged(ack agentapi.Acknowledgment) {
 	due := ack.RemoveData || d.reportDue(&ack)
 	for range d.maybeEmpty.Range {
@@ -148,7 +148,7 @@ func (d *dataStore) reportEmpty(ctx context.Context) error {
 		dir := key.(agentapi.DataDirectory)
 		d.maybeEmpty.Delete(dir)
 		switch {
-		case !d.isEmpty(dir) || d.hasWorker(dir): // which adds it again when it ends
+		case !d.isEmpty(dir) || d.hasWorker(dir): // the worker adds it again when it finishes
 		case len(empty) == agentapi.MaxDataBatch || d.inUse(dir):
 			defer d.maybeEmpty.Store(dir, true) // after the iteration
 		default:
@@ -167,7 +167,7 @@ func (d *dataStore) reportEmpty(ctx context.Context) error {
 	return err
 }
 
-// isEmpty reports whether a directory exists, and has only what the agent has created.
+// isEmpty reports whether a directory exists and contains only the entries that the agent has created.
 func (d *dataStore) isEmpty(dir agentapi.DataDirectory) bool {
 	path := filepath.Join(d.root, dir.Name())
 	entries, err := os.ReadDir(path)
@@ -180,7 +180,7 @@ func (d *dataStore) isEmpty(dir agentapi.DataDirectory) bool {
 	})
 }
 
-// removeOrdered carries out the orders whose directories are not in use. The others are repeated.
+// removeOrdered carries out the removal orders whose directories are not in use. The other orders are repeated.
 func (d *dataStore) removeOrdered(ctx context.Context) error {
 	response, err := d.call(ctx, agentapi.DataRequest{})
 	if err != nil {
@@ -240,8 +240,8 @@ func ownerName(k *kind.Kind, dir agentapi.DataDirectory) string {
 	return k.Singular + " " + controller.Key{Namespace: dir.Owner.Namespace, Name: dir.Owner.Name}.String()
 }
 
-// awaitEarlierUsers waits for the other units that have a directory, however long they take. One that was deleted by force may still be
-// stopping, and the processes or containers of one may have outlived a crash of the agent.
+// awaitEarlierUsers waits for the other units that use a directory, however long they take. A force-deleted unit may still be stopping, and
+// a unit's processes or containers may have outlived a crash of the agent.
 func (d *dataStore) awaitEarlierUsers(own *unitData, dir agentapi.DataDirectory) {
 	s := d.agent.supervisorOf(own.kind.String())
 	for _, other := range *s.workers.Load() {
@@ -255,7 +255,7 @@ func (d *dataStore) awaitEarlierUsers(own *unitData, dir agentapi.DataDirectory)
 		}
 	}
 	if s.backend != nil && !own.recorded {
-		d.agent.engine.awaitSwept("", own.wanted.Done()) // the ID of a run does not tell its member
+		d.agent.engine.awaitSwept("", own.wanted.Done()) // the ID of a run does not identify its member
 	}
 }
 
@@ -267,7 +267,8 @@ func (d *dataStore) remove(dir agentapi.DataDirectory) error {
 	return files.RemoveAll(path)
 }
 
-// retireData renames the files of a directory, so that a crash during their removal leaves no part that a unit would take for the whole.
+// retireData renames the files of a directory, so that a crash during their removal leaves no partial data that a unit would consider
+// complete.
 func retireData(path string) error {
 	content, err := filesIn(path)
 	if err != nil {

@@ -17,8 +17,8 @@ import (
 	"github.com/keelson-dev/keelson/internal/files"
 )
 
-// surrenderedPrefix begins the name of dataFilesDir in a directory that has moved to another machine, so that no release starts a unit on
-// it. The generation on the target follows. A new name needs no space on a full disk.
+// surrenderedPrefix is the prefix of the new name of dataFilesDir in a directory that has moved to another machine, so that no release
+// starts a unit on it. The generation on the target follows. Renaming needs no space on a full disk.
 const surrenderedPrefix = "surrendered-"
 
 // dataFiles is the subdirectory that has a unit's files.
@@ -67,14 +67,14 @@ func (f dataFiles) rename(name string) error {
 // an earlier one that a restore has brought back.
 func (f dataFiles) mayBecome(generation int64) bool { return f.surrenderedTo < generation }
 
-// noteOffer precedes the export of a move. A failure does not end that, so that data can leave a full disk.
+// noteOffer is called before the export of a move. A failure does not abort the export, so that data can leave a full disk.
 func (d *dataStore) noteOffer(f dataFiles, to int64) {
 	if err := files.ReplacePath(filepath.Join(f.root, dataOfferedFile), strconv.AppendInt(nil, to, 10), 0o600); err != nil {
 		d.agent.cfg.Logger.Warn("cannot record that lasting data is being moved", zap.Error(err))
 	}
 }
 
-// record reports the existing directory to the control plane, unless that knows all about it.
+// record reports the existing directory to the control plane, unless the control plane is up to date about it.
 func (d *unitData) record() error {
 	text, _ := os.ReadFile(filepath.Join(d.root, dataOfferedFile)) // most have none
 	offered, _ := strconv.ParseInt(string(text), 10, 64)
@@ -90,8 +90,8 @@ func (d *unitData) record() error {
 	return removeDurably(d.root, dataOfferedFile) // a member of an earlier release has ignored it, and it would prevent offline starts
 }
 
-// surrender follows the export of a move, which still holds the directory. Its workers have finished, and so have forgotten their saved
-// units.
+// surrender is called after the export of a move, while the directory is still held. Its workers have finished, and so have forgotten their
+// saved units.
 func (s *archiveStream) surrender(ctx context.Context, f dataFiles, to int64) error {
 	if err := s.Send(agentapi.ExportedFrame, nil); err != nil {
 		return err

@@ -16,7 +16,7 @@ import (
 	"github.com/keelson-dev/keelson/internal/files"
 )
 
-// transfer gives the unit the directory of an earlier owner, once nothing uses that. It returns fs.ErrNotExist if that has vanished.
+// transfer gives the unit the directory of a previous owner, once nothing uses it. It returns fs.ErrNotExist if the directory has vanished.
 func (d *unitData) transfer(t *agentapi.DataTransfer) error {
 	d.recorded = false
 	for _, from := range t.From {
@@ -100,7 +100,7 @@ func (d *dataStore) rename(from, to agentapi.DataDirectory) error {
 	if err := removeDurably(filepath.Join(d.root, from.Name()), dataClaimedFile); err != nil {
 		return err
 	}
-	for _, left := range []string{dataOwnerFile, dataNewFile, ""} { // of an interrupted creation
+	for _, left := range []string{dataOwnerFile, dataNewFile, ""} { // left by an interrupted creation
 		_ = root.Remove(filepath.Join(to.Name(), left)) // Rename fails if anything remains
 	}
 	if err := files.RenameIn(root, from.Name(), to.Name()); err != nil {
@@ -113,7 +113,8 @@ func (d *dataStore) rename(from, to agentapi.DataDirectory) error {
 	return nil
 }
 
-// identify returns the directory with a name, and completes its renaming. It reports false if that is not the agent's, as lost+found is.
+// identify returns the directory with the given name, and completes an interrupted rename. It reports false for a directory that is not the
+// agent's, such as lost+found.
 func (d *dataStore) identify(name string) (agentapi.DataDirectory, bool) {
 	owner, heir := filepath.Join(d.root, name, dataOwnerFile), filepath.Join(d.root, name, dataHeirFile)
 	for _, path := range []string{owner, heir} {

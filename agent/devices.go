@@ -7,14 +7,14 @@ import (
 	"go.uber.org/zap"
 )
 
-// devicesFile in DataDir has the UID of the last unit that has used each device, for the case that its processes survive the agent.
+// devicesFile in DataDir holds the UID of the last unit that has used each device, in case its processes survive the agent.
 const devicesFile = "devices.json"
 
-// deviceUsers is who uses the machine's devices. The control plane gives a device away once it has released the unit that had it, which
-// may still be running here. A worker takes all of its devices at once or none, so that workers cannot deadlock.
+// deviceUsers tracks the users of the machine's devices. The control plane reassigns a device once it has released the unit that had it,
+// although that unit may still be running here. A worker takes all of its devices at once or none, so that workers cannot deadlock.
 type deviceUsers struct {
 	dir    stateDir
-	locked chan struct{}          // has a value while users and devicesFile are in use
+	locked chan struct{}          // holds a value while users and devicesFile are in use
 	users  map[string]*deviceUser // by resource and ID; nil until devicesFile has been read
 }
 

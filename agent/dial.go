@@ -42,7 +42,8 @@ func (s *supervisor) serveDial(out http.ResponseWriter, r *http.Request) {
 	w.dials.serve(out, r)
 }
 
-// standInFor returns the held run that serves the set of a waiting binding, or nil. Its own dials refuse the set if it is a tenant's.
+// standInFor returns the held run that serves the set of a waiting binding, or nil. If the run belongs to a tenant, its own dials reject
+// connections for the set.
 func (s *supervisor) standInFor(w *worker) *worker {
 	if id := w.gate.standIn.Load(); id != nil {
 		return (*s.workers.Load())[*id]
@@ -73,7 +74,7 @@ func newDials(b *binding) dials {
 	return dials{b, unclaimed, claim}
 }
 
-// noteVersion must get each version of the unit before the application does.
+// noteVersion must receive each version of the unit before the application does.
 func (d dials) noteVersion(unit kind.Instance) {
 	if unit.GetLabels()[ClaimLabel] != "" {
 		d.claim()
@@ -91,7 +92,7 @@ func (d dials) serve(out http.ResponseWriter, r *http.Request) {
 	conn, server, err := d.connect(ctx, query.Get("port"))
 	if err == nil {
 		defer server.LongLived()
-		defer func() { _ = conn.Close() }() // unless Serve has
+		defer func() { _ = conn.Close() }() // unless Serve has closed it
 	}
 	switch {
 	case forSet && d.unclaimed.Err() != nil: // last, since the run that has accepted the connection may be the claimant's

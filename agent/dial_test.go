@@ -28,7 +28,7 @@ import (
 func (f *farm) dialWeb() net.Conn {
 	f.t.Helper()
 	ctx, cancel := context.WithCancel(f.t.Context())
-	defer cancel() // which must not affect the connection
+	defer cancel() // must not affect the connection
 	conn, err := f.jobs().Dial(ctx, "default", "j", "web")
 	require.NoError(f.t, err)
 	return conn
@@ -104,7 +104,7 @@ func TestDialErrors(t *testing.T) {
 		require.True(t, apierrors.IsConflict(dial("web")))
 		require.EqualError(t, dial("web"), "cannot dial Job j: the unit is Waiting, and can be dialed only while it is Running")
 
-		h := f.host("a") // whose units do not listen
+		h := f.host("a") // its units do not listen
 		require.ErrorIs(t, dial("web"), syscall.ECONNREFUSED)
 		began := time.Now()
 		require.ErrorContains(t, dial("web"), "the unit accepts no connection at its port web")
@@ -150,7 +150,7 @@ func TestDialThroughTheAgentsListener(t *testing.T) {
 		f.host("a", withRunner(servingWeb(shout)), func(cfg *agent.Config) { cfg.Handler, cfg.Listener = http.NotFoundHandler(), listener })
 		f.submit("j", withPorts(agent.Policy{}))
 		conn := f.dialWeb()
-		f.setCut(true, "a") // which would break a tunnel
+		f.setCut(true, "a") // this would break a tunnel
 		requireShouts(t, conn, "direct")
 		require.EqualValues(t, 1, direct.Load())
 	}, func(cfg *controlplane.Config) {
@@ -166,7 +166,7 @@ func TestDialReachesNoOtherProcessOnLoopback(t *testing.T) {
 		other, err := f.unitNetwork.Listen("127.0.0.1:7000")
 		require.NoError(t, err)
 		f.host("a", func(cfg *agent.Config) { cfg.PortRange, cfg.AdvertiseIP = "7000-7000", "198.18.7.7" })
-		f.submit("j", jobSpec{Needs: agent.Needs{Ports: []agent.Port{{Name: "web"}}}}) // which never listens
+		f.submit("j", jobSpec{Needs: agent.Needs{Ports: []agent.Port{{Name: "web"}}}}) // it never listens
 		_, err = f.jobs().Dial(t.Context(), "default", "j", "web")
 		require.Error(t, err)
 		require.Equal(t, "NoFreePort", f.job("j").Status.Reason)

@@ -28,8 +28,8 @@ const (
 	probeBytes           = 64 << 10 // more than a file system stores with its metadata
 )
 
-// disk decides whether the file system of the units can take new ones. It writes only after another write has failed. That failure alone
-// decides nothing, because one unit can cause it, for example by removing its directory.
+// disk decides whether the units' file system can take new units. It probes with a write only after another write has failed. That failure
+// alone is inconclusive, because a single unit can cause it, for example by removing its directory.
 type disk struct {
 	agent         *Agent
 	simulatedFull func() bool
@@ -42,7 +42,7 @@ type disk struct {
 	reasonsRead atomic.Bool // see agentapi.Acknowledgment.Reasons
 }
 
-// openDisk prepares the checks of the disk and what is kept on it, before the first heartbeat.
+// openDisk sets up the disk checks and the state that is kept on the disk, before the first heartbeat.
 func (a *Agent) openDisk(ctx context.Context) {
 	a.disk = &disk{agent: a, simulatedFull: agentapi.FullDisk(ctx), checking: make(chan struct{}, 1), wake: make(chan struct{}, 1)}
 	limit := int64(defaultTotalLogBytes)
@@ -95,8 +95,8 @@ func (d *disk) setReasonsRead(read bool) {
 	}
 }
 
-// minFree returns Config.MinFreeBytes. Its default waits for a control plane that leaves an unhealthy agent its units, since the sets of
-// an earlier release delete them. Until then, only a full disk counts.
+// minFree returns Config.MinFreeBytes. The default applies only once the control plane is known to let an unhealthy agent keep its units,
+// since the sets of an earlier release delete them. Until then, only a full disk counts.
 func (d *disk) minFree() int64 {
 	if d.agent.cfg.MinFreeBytes == 0 && !d.reasonsRead.Load() {
 		return 1
@@ -149,7 +149,7 @@ func (d *disk) measure(dir string) space {
 	}
 }
 
-// probeDisk finds what measure cannot, such as I/O errors, exceeded quotas and wrong permissions.
+// probeDisk detects problems that measure cannot, such as I/O errors, exceeded quotas and wrong permissions.
 func probeDisk(root string) (problem string) {
 	dir := filepath.Join(root, "probe")
 	err := files.MkdirAll(dir, 0o700)
@@ -172,7 +172,7 @@ type space struct {
 	readOnly           bool
 }
 
-// shortage returns what the file system lacks, or "". minFree is Config.MinFreeBytes.
+// shortage describes the resource that the file system is short of, or returns "". minFree is Config.MinFreeBytes.
 func (s space) shortage(minFree int64) string {
 	minFree = cmp.Or(minFree, int64(min(defaultMinFreeBytes, s.bytes/2)))
 	switch {

@@ -18,11 +18,11 @@ var errReplaced = fmt.Errorf("%w: another agent has joined under its name; "+
 // Otherwise it would keep running units that belong to that machine.
 type displacement struct {
 	mu          sync.Mutex
-	deniedSince time.Time // as a copy, each time
+	deniedSince time.Time // start of the consecutive denials as a copy
 	cause       error
 }
 
-// observe takes the result of an attempt to replace the certificate.
+// observe records the result of an attempt to replace the certificate.
 func (d *displacement) observe(result error) {
 	d.mu.Lock()
 	defer d.mu.Unlock()

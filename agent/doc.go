@@ -1,10 +1,11 @@
 // Package agent runs the objects of your own kinds on machines. Such an object is a unit: a job, a server or a VM. A control plane queues
-// units and binds them to agents, which run a Go function for each. The example is a whole program, as is docs/getting-started.md.
+// units and binds them to agents, which run a Go function for each. The example is a complete program, as is docs/getting-started.md.
 //
 // # Declare units
 //
-//   - Package app declares a kind of units, as [Units] and a [Runner], and a kind of agents. [Offer] is what each agent provides.
-//   - [Needs] is what a unit asks for: [Resources], a [Policy] for restarts and lost agents, a [Retry], a [Port], lasting [Data] or sleep.
+//   - Package app declares a kind of units, as [Units] and a [Runner], and a kind of agents. [Offer] describes what each agent provides.
+//   - [Needs] holds a unit's requirements: [Resources], a [Policy] for restarts and lost agents, a [Retry], a [Port], lasting [Data] or
+//     sleep.
 //   - [DefineSet] adds a kind of [Set], for replicas and rollouts, a unit on each agent, ordered members, arrays or [Spare] units.
 //
 // # Run them
@@ -28,7 +29,7 @@
 // one, whose certificates then stop working. Deleting an agent's object does not revoke its certificates: to shut an agent out,
 // pass its user to ControlPlane.Revoke. Its Run then returns [ErrRevoked].
 //
-// To restrict who joins and as what, see [Enrollment], [TokenLimits] and [ReservedLabelPrefix].
+// To restrict which machines join and with which labels, see [Enrollment], [TokenLimits] and [ReservedLabelPrefix].
 //
 // # Permissions
 //
@@ -43,11 +44,11 @@
 // An agent sends four heartbeats per timeout, and the control plane keeps the label agent.keelson.dev/ready on its object ([Ready]).
 // When the timeout passes, each unit follows its [LossPolicy].
 //
-// A restart of the control plane or a change of its leader begins every timeout again. If all agents are silent, Move units stay until some
+// A restart of the control plane or a change of its leader restarts every timeout. If all agents are silent, Move units stay until some
 // agent has been ready for a timeout, and those of ephemeral agents for five further timeouts at most. An agent that returns stops the
 // units that were canceled or deleted meanwhile before it starts new ones.
 //
-// An agent whose Run is canceled gets no new units. Its present ones stay until the timeout has passed since its last heartbeat, so
+// An agent whose Run is canceled gets no new units. Its current units stay until the timeout has passed since its last heartbeat, so
 // it has at least three quarters of the timeout to restart.
 //
 // After a restore, an agent that joined later than the backup finds no object. Its Run returns [ErrRemoved], and a restart registers it.

@@ -14,8 +14,8 @@ import (
 	"github.com/keelson-dev/keelson/internal/unit/unitstate"
 )
 
-// exitDelay is how long a drain outlasts its last connection. That may have ended because the unit has exited, which the agent learns a
-// little later. A stop in between would discard the result, and a finished job would run again.
+// exitDelay is how long a drain continues after its last connection closes. The connection may have closed because the unit has exited,
+// which the agent learns a little later. A stop in between would discard the result, and a finished job would run again.
 const exitDelay = 400 * time.Millisecond // more than package container takes to poll a runtime and to collect the output
 
 // isPlanned reports whether a stop lets the unit's connections finish first. For the agent's own stop, see also shutdown.abrupt.
@@ -47,8 +47,8 @@ func (d drainer) watch(a *attempt) {
 	a.cancel(cause)
 }
 
-// drain waits until the connections have ended, their time is up, or a stop follows that is not planned. It returns the cause that
-// applies by then: a unit that was to restart or to outlive the agent may have been evicted.
+// drain waits until the connections have closed, their time is up, or an unplanned stop follows. It returns the cause that applies by then:
+// a unit that was to restart or to outlive the agent may have been evicted.
 func (d drainer) drain(a *attempt) error {
 	unbound := d.unbound
 	if errors.Is(context.Cause(d.wanted), errReleased) { // it has been serving without a binding
@@ -127,7 +127,7 @@ func (d drainer) retractEarlier(a *attempt) {
 // wanted, and the drainer counts after that has changed. So each dial is either awaited or refused.
 type connections struct {
 	open  atomic.Int64
-	ended chan struct{} // has a value after the count has fallen to 0
+	ended chan struct{} // holds a value after the count has fallen to 0
 }
 
 // add counts a connection until the first call of release.

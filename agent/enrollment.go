@@ -7,8 +7,9 @@ import (
 	"github.com/keelson-dev/keelson/internal/agentapi"
 )
 
-// ReservedLabelPrefix begins the labels that an agent cannot give itself. Only its token, an approval or an administrator sets them, and
-// a machine that takes over its name does not inherit them. Use them in Needs.Selector to keep a unit and its Secrets on trusted machines.
+// ReservedLabelPrefix is the prefix of the labels that an agent cannot give itself. Only its token, an approval or an administrator sets
+// them, and a machine that takes over its name does not inherit them. Use them in Needs.Selector to keep a unit and its Secrets on trusted
+// machines.
 const ReservedLabelPrefix = agentapi.ReservedPrefix
 
 // Enrollment is a machine's request to become an agent, as controlplane.Agents.Enroll sees it.
@@ -64,7 +65,7 @@ type HeldEnrollment struct {
 	Since     time.Time `json:"since"`
 }
 
-// TokenLimits says who can join with a token, and as what.
+// TokenLimits specifies which machines can join with a token, and with which labels.
 type TokenLimits struct {
 	// Name is the only name under which a machine can join. Empty means any.
 	Name string `json:"name,omitempty"`

@@ -38,8 +38,8 @@ type Exec struct {
 	Caller  authenticationv1.UserInfo
 	Request *http.Request // for its path, which names the unit, and for CallOf
 
-	sizes    chan client.TerminalSize // holds the latest that was not read
-	lifetime context.Context          // of a process; it also ends with the unit, when the client may still be reading
+	sizes    chan client.TerminalSize // holds the latest unread size
+	lifetime context.Context          // of a process; also canceled with the unit, when the client may still be reading
 
 	processes *proctree.Tree
 }
@@ -48,7 +48,8 @@ type Exec struct {
 // GET and POST requests, which have no Upgrade header.
 //
 // The context of run is canceled when the client disconnects or the agent stops. If run returns nil, the exit code is 0. An error with
-// a method ExitCode() int, such as an *exec.ExitError, gives the exit code if that is positive. Of any other, the client gets the text.
+// a method ExitCode() int, such as an *exec.ExitError, gives the exit code if that is positive. For any other error, the client gets the
+// text.
 func ExecHandler(run func(ctx context.Context, e *Exec) error) http.Handler {
 	host := proctree.NewHost("")
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
@@ -70,7 +71,7 @@ func ExecHandler(run func(ctx context.Context, e *Exec) error) http.Handler {
 	})
 }
 
-// isExec tells the requests of client.Typed.Exec from plain ones to the same subresource.
+// isExec distinguishes the requests of client.Typed.Exec from plain requests to the same subresource.
 func isExec(r *http.Request) bool { return duplex.Requested(r) }
 
 // NextSize waits until the client reports the size of its terminal, and returns the latest. It fails only when ctx is canceled.
@@ -87,7 +88,7 @@ func (e *Exec) NextSize(ctx context.Context) (client.TerminalSize, error) {
 // the client to close stdin, nor for background processes. The Stdin, Stdout and Stderr of cmd must be nil.
 //
 // Under Runner.Exec, the processes belong to the unit, like those of [Task.RunCommand]. They get SIGTERM and the grace period when the
-// client disconnects or the unit stops, and those in the background keep running until the latter. Under [ExecHandler], the command's
+// client disconnects or the unit stops, and those in the background keep running until the unit stops. Under [ExecHandler], the command's
 // session and descendants are killed at once when the client disconnects or the agent stops.
 func (e *Exec) Run(cmd *exec.Cmd) error {
 	if e.TTY {

@@ -22,7 +22,7 @@ type ExtendedStatus struct {
 	// Process identifies the agent's process that runs the unit. It is random, and empty while the unit does not run.
 	Process string `json:"process,omitempty"`
 
-	// Usage is what the latest run that has ended has used, if its runner measures that.
+	// Usage is the resource usage of the latest finished run, if its runner measures it.
 	Usage *Usage `json:"usage,omitempty"`
 
 	// NoOutput means that the unit has succeeded with an empty log, which is therefore not saved.
@@ -70,8 +70,8 @@ type ExtendedStatus struct {
 
 	// The remaining fields are protocol, and are exported only to be encoded.
 
-	// Cause is why the control plane has stopped the unit or keeps it waiting. It decides what follows, whatever UnitStatus.Reason says,
-	// and stays until the unit is placed again. No client can set it.
+	// Cause is why the control plane has stopped the unit or keeps it waiting. It determines what happens next, regardless of
+	// UnitStatus.Reason, and stays until the unit is placed again. No client can set it.
 	Cause string `json:"cause,omitempty"`
 
 	// Proven is set by the agent once a unit with which a set tries a new template has stayed ready for SetSpec.MinReadySeconds.
@@ -80,8 +80,8 @@ type ExtendedStatus struct {
 	// DrainPeriod is Needs.DrainPeriod while the unit is bound. Nil means the grace period, and 0 no delay.
 	DrainPeriod *metav1.Duration `json:"drainPeriod,omitempty"`
 
-	// EarlierFailure is the last failure, once a stop of another sort has replaced it in LastStop. See [UnitStatus.LastFailure].
-	// While LastStop is itself a failure, this has only the time of the one before.
+	// EarlierFailure is the last failure, once a stop that is not a failure has replaced it in LastStop. See [UnitStatus.LastFailure].
+	// While LastStop is itself a failure, this holds only the time of the previous failure.
 	EarlierFailure *Stop `json:"earlierFailure,omitempty"`
 
 	// ArchivedAttempts is the number of the last attempt that Units.ArchiveAttempt has taken.
@@ -98,7 +98,7 @@ type ExtendedStatus struct {
 	Required string `json:"required,omitempty"`
 }
 
-// Usage is what one run of a unit has used. A field is 0 if the runtime has not measured it.
+// Usage is the resource usage of one run of a unit. A field is 0 if the runtime has not measured it.
 type Usage struct {
 	CPU             metav1.Duration `json:"cpu"` // the CPU time of all its processes, rounded to milliseconds
 	PeakMemoryBytes int64           `json:"peakMemoryBytes,omitempty"`
@@ -114,7 +114,7 @@ func (s UnitStatus) Devices(resource string) []string {
 
 func (s *UnitStatus) hasNoOutput() bool { return s.Keelson != nil && s.Keelson.NoOutput }
 
-// extended returns Keelson for a change, and creates it if it is nil.
+// extended returns the field Keelson for modification, and creates it if it is nil.
 func (s *UnitStatus) extended() *ExtendedStatus {
 	if s.Keelson == nil {
 		s.Keelson = &ExtendedStatus{}

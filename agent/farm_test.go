@@ -27,7 +27,7 @@ import (
 type (
 	jobSpec struct {
 		Needs   agent.Needs `json:"needs"`
-		Seconds int         `json:"seconds,omitempty"` // for which it runs; 0 means until it is stopped
+		Seconds int         `json:"seconds,omitempty"` // how long it runs; 0 means until it is stopped
 		Lingers int         `json:"lingers,omitempty"` // the seconds that it takes to stop
 		Fails   bool        `json:"fails,omitempty"`
 	}
@@ -136,7 +136,7 @@ func (f *farm) boot(cfg agent.Config) *host {
 	return h
 }
 
-// crash stops an agent that can tell nobody, and leaves it cut off.
+// crash stops an agent without letting it report that, and leaves it cut off.
 func (f *farm) crash(h *host) {
 	f.setCut(true, h.cfg.Object.GetName())
 	require.NoError(f.t, h.stop())

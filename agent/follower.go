@@ -23,9 +23,9 @@ type follower struct {
 
 func (f follower) watch(a *attempt) { a.requestStop(f.follow(a)) }
 
-// follow keeps a running attempt and the control plane in agreement, and returns why the attempt must stop. A restore can take the
-// unit back to an earlier spec, phase or readiness, which the informer does not tell from a late event, so a read confirms a difference.
-// It also follows each restore, of which the informer may show nothing: see noteRestored.
+// follow keeps a running attempt and the control plane in agreement, and returns why the attempt must stop. A restore can revert the unit
+// to an earlier spec, phase or readiness. The informer cannot distinguish that from a late event, so a read confirms each difference. A
+// read also follows each restore, since the informer may not show it at all: see noteRestored.
 func (f follower) follow(a *attempt) (err error) {
 	if a.offline {
 		_, err = f.write(a.ctx, always, f.claim(a, true))
@@ -116,7 +116,7 @@ func (f follower) restartObstacle(a *attempt, unit kind.Instance, since time.Tim
 	return nil
 }
 
-// restoreReadiness reports the readiness again if the unit's status has changed to another. A unit reports it only when it changes.
+// restoreReadiness reports the readiness again if the unit's status shows a different value. A unit reports it only when it changes.
 func (f follower) restoreReadiness(a *attempt, shown bool) error {
 	if shown == a.ready.Load() {
 		return nil

@@ -16,7 +16,7 @@ const generationDelay = time.Second
 // a change has the new spec, or has yet to restart for it. It writes nothing for a unit whose spec does not change.
 type generationReporter struct{ *preparation }
 
-// watch reports each generation once, and again after a restore. It does not go by the status, because a member of release 2ca0ad0b drops
+// watch reports each generation once, and again after a restore. It does not rely on the status, because a member of release 2ca0ad0b drops
 // the field.
 func (r generationReporter) watch(a *attempt) {
 	var reported int64
@@ -44,7 +44,7 @@ func (r generationReporter) followed(a *attempt, unit kind.Instance) int64 {
 	if unit.GetGeneration() <= started.GetGeneration() || undecodable.Is(started) || undecodable.Is(unit) {
 		return 0
 	}
-	if a.runner.backend != nil { // it compares the containers only for this policy, but under none does a container follow a change
+	if a.runner.backend != nil { // containers are compared only for this policy, but follow a change under no policy
 		started = r.kind.Copy(started)
 		r.status(started).Policy.Restart = Always
 	}

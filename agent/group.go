@@ -27,7 +27,7 @@ type Spread struct {
 	// comes from the agent's object or from Offer.Labels. Without Max, the agents that lack it count as one more value.
 	Label string
 
-	// Max is the most members that may share a value. Further ones wait, and an agent that lacks the label gets none. 0 means no limit.
-	// In both cases, the value with the fewest members is preferred.
+	// Max is the maximum number of members that may share a value. Further members wait, and an agent that lacks the label gets none. 0
+	// means no limit. In both cases, the value with the fewest members is preferred.
 	Max int
 }

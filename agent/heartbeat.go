@@ -37,13 +37,13 @@ type heartbeat struct {
 	written    time.Time      // when the Lease was last written
 	renewed    int64          // see agentapi.Heartbeat
 	interval   time.Duration  // a quarter of the timeout
-	took       time.Duration  // the last heartbeat, even if it failed
+	took       time.Duration  // the duration of the last heartbeat, even if it failed
 	confirmed  *session       // as of the last heartbeat that fully succeeded
 	spread     time.Duration  // the last agentapi.Acknowledgment.BackoffSeconds
 
 	writer      int64  // this process's agentapi.Writer.Number; 0 until it has written the Lease
 	overwritten bool   // a later process has written the Lease, and so the object's status
-	awaited     *latch // was link.leaseWanted, and is set by the next write of the Lease
+	awaited     *latch // taken from link.leaseWanted; set by the next write of the Lease
 }
 
 func (a *Agent) newHeartbeat() *heartbeat {
@@ -173,7 +173,8 @@ func (h *heartbeat) send(ctx context.Context) error {
 	return leaseErr
 }
 
-// updateIdentity passes on what an acknowledgment says about polling and reconnecting. It is empty if the control plane offers no session.
+// updateIdentity passes on an acknowledgment's settings for polling and reconnecting. The acknowledgment is empty if the control plane
+// offers no session.
 func (h *heartbeat) updateIdentity(ack *agentapi.Acknowledgment) {
 	timeout := time.Duration(ack.TimeoutSeconds) * time.Second
 	h.identity.Announce(ack.CAs, ack.Servers)
@@ -215,7 +216,7 @@ func (h *heartbeat) renewSession(ctx context.Context) (ack agentapi.Acknowledgme
 }
 
 func (h *heartbeat) renewLease(ctx context.Context) error {
-	ctx = undecodable.Allow(ctx, h.cfg.Kind) // of its own object, the agent needs only the metadata
+	ctx = undecodable.Allow(ctx, h.cfg.Kind) // the agent needs only the metadata of its own object
 	lease, err := client.For(h.Client(), kind.Lease).Get(ctx, agentapi.LeaseNamespace, h.id.Lease())
 	switch {
 	case apierrors.IsNotFound(err):
@@ -279,7 +280,8 @@ func (h *heartbeat) state() agentapi.State {
 	return state
 }
 
-// reportStop makes the agent not ready at once, so that it gets no new units. Unless it leaves, its present ones stay for the timeout.
+// reportStop marks the agent as not ready immediately, so that it gets no new units. Unless it leaves, its current units stay for the
+// timeout.
 func (h *heartbeat) reportStop(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), stopTimeout)
 	defer cancel()

@@ -80,7 +80,7 @@ func TestAnIdleAgentHasOneConnectionAndSendsNoRequests(t *testing.T) {
 			pass(76 * time.Second)
 			require.EqualValues(t, 1, open.Load())
 		}
-		pass(time.Hour) // by which the dialog has been replaced
+		pass(time.Hour) // by then the dialog has been replaced
 		f.expect("+j@a")
 	}, func(cfg *controlplane.Config) { cfg.Authorizers = []authz.Authorizer{count} })
 }
@@ -173,7 +173,7 @@ func TestALargeFleetWaitsLongerForSlowHeartbeats(t *testing.T) {
 			return dialogs.Load()
 		}
 		require.NotZero(t, repetitions())
-		joinFleet(t, f.fleet, 250) // whose agents wait for 5.5 s instead of 5 s
+		joinFleet(t, f.fleet, 250) // these agents wait for 5.5 s instead of 5 s
 		require.Zero(t, repetitions())
 		f.submit("j", exclusive())
 		require.NotZero(t, repetitions())
@@ -199,7 +199,7 @@ func TestALargeFleetKeepsTimeToTryAnotherMember(t *testing.T) {
 			return slowConn{conn, &delay}
 		})(&cfg)
 		s.run(cfg)
-		joinFleet(t, s.fleet, 250) // whose agents would wait for 5.5 s if there were only one member
+		joinFleet(t, s.fleet, 250) // these agents would wait for 5.5 s if there were only one member
 		pass(3 * time.Second)
 		before := s.machine("slow").ResourceVersion
 
@@ -229,7 +229,7 @@ func TestASlowlyReturningFleetLosesOnlyItsAbsentAgents(t *testing.T) {
 		require.Equal(t, size, ready())
 
 		f.setCut(true, names...)
-		for _, name := range names[1:] { // which takes longer than the timeout
+		for _, name := range names[1:] { // this takes longer than the timeout
 			f.setCut(false, name)
 			pass(14 * time.Millisecond)
 		}

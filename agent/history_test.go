@@ -25,7 +25,7 @@ import (
 	"github.com/keelson-dev/keelson/store"
 )
 
-// counting is returning for units that first print the number of their run.
+// counting is like returning, but its units first print the number of their run.
 func counting(results <-chan error) agent.Runner[*job] {
 	var runs atomic.Int32
 	return agent.Runner[*job]{

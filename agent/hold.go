@@ -25,7 +25,7 @@ type hold struct {
 	needed  time.Time // see agentapi.HeldRun.Unneeded; the arbiter's goroutine owns it
 }
 
-// standing is whether the control plane has a binding.
+// standing tracks whether the control plane has a binding.
 type standing struct {
 	confirmedIn atomic.Uint64        // link.restored before the latest write that succeeded
 	held        atomic.Pointer[hold] // stays set if the run is stopped
@@ -47,7 +47,7 @@ func (b *binding) holdRun() *hold {
 	}
 }
 
-// awaitBinding follows a write that has not found the binding. It returns nil if that is back.
+// awaitBinding is called after a write that did not find the binding. It returns nil if the binding is back.
 func (b *binding) awaitBinding(ctx context.Context) error {
 	h := b.holdRun()
 	if h == nil {

@@ -15,7 +15,8 @@ type Stop struct {
 	Message  string `json:"message,omitempty"`
 	ExitCode int32  `json:"exitCode,omitempty"`
 
-	// Agent ran the unit, and Start is what UnitStatus.Starts was meanwhile. Both are zero if its set has created it asleep.
+	// Agent is the agent that ran the unit, and Start is the value of UnitStatus.Starts during that run. Both are zero if the unit's set
+	// created it asleep.
 	Agent string `json:"agent,omitempty"`
 	Start int32  `json:"start,omitempty"`
 
@@ -40,7 +41,7 @@ func (s UnitStatus) LastFailure() *Stop {
 	return s.Keelson.EarlierFailure
 }
 
-// noteUnreportedStop adds to the claim of a start why the previous run ended, unless the status has that already. The control plane
+// noteUnreportedStop records in the claim of a start why the previous run ended, unless the status already has it. The control plane
 // derives every other stop from the phases.
 func noteUnreportedStop(s *UnitStatus, o *outcome) {
 	switch {

@@ -11,9 +11,9 @@ import (
 	"github.com/keelson-dev/keelson/internal/conn/undecodable"
 )
 
-// start is what the steps before a run pass on.
+// start is the state that the steps before a run share.
 type start struct {
-	first    bool          // of this worker
+	first    bool          // the first start of this worker
 	repeated bool          // the unit has changed during the steps, or was contested, so they have begun again
 	previous *outcome      // of the last run, or nil
 	version  kind.Instance // a prepared version that starts instead of the latest, or nil
@@ -51,14 +51,14 @@ func (w *worker) steps(s *start) []step {
 	}
 }
 
-// watcher accompanies a run, and may cancel it or request its stop. It returns when the attempt's context is canceled, or before.
+// watcher runs alongside a run, and may cancel it or request its stop. It returns when the attempt's context is canceled, or before.
 type watcher struct {
 	applies bool
 	watch   func(*attempt)
 }
 
-// watchers lists what accompanies a run. Each has a goroutine, so that one which waits for the control plane delays no other. Their order
-// therefore means nothing, and the first to cancel the attempt decides its outcome.
+// watchers lists the watchers of a run. Each has its own goroutine, so that one which waits for the control plane delays no other. Their
+// order is therefore irrelevant, and the first to cancel the attempt decides its outcome.
 func (w *worker) watchers(a *attempt, probes prober) []watcher {
 	probed := w.runner.probes != nil || w.runner.backend != nil
 	return []watcher{
@@ -167,7 +167,7 @@ func (w *worker) runAttempt(a *attempt) outcome {
 	return result
 }
 
-// oversee calls the application's function beside the watchers.
+// oversee calls the application's function while the watchers run.
 func (w *worker) oversee(a *attempt) outcome {
 	a.begin(w.wanted, a.hasPorts())
 	var watching sync.WaitGroup

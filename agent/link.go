@@ -15,7 +15,8 @@ import (
 	"github.com/keelson-dev/keelson/internal/rungroup"
 )
 
-// link is the agent's standing with the control plane, which is all that a binding sees of the agent. Join sets the plain fields.
+// link is the state of the agent's relationship with the control plane. It is all that a binding sees of the agent. Join sets the plain
+// fields.
 type link struct {
 	kind     *kind.Kind  // Config.Kind
 	id       agentapi.ID // without the instance, which can change
@@ -25,14 +26,14 @@ type link struct {
 	shutdown shutdown
 	oomKills atomic.Int64 // of all units, including those that have gone
 
-	// Only the goroutine of the heartbeats sets these.
+	// Only the heartbeat goroutine sets these.
 	session       atomic.Pointer[session] // nil until a heartbeat is acknowledged
 	restored      atomic.Uint64           // the last agentapi.Acknowledgment.Restored
 	announced     *latch                  // this process has written its Lease
-	drainReported *latch                  // the Lease says that the agent gives its units away
+	drainReported *latch                  // the Lease reports that the agent gives up its units
 	tokenTerms    agentapi.Acknowledgment // see noteTokenTerms, which alone uses it
 
-	// Any goroutine passes these to the heartbeats.
+	// Any goroutine may set these for the heartbeat goroutine.
 	exclusive    atomic.Int64          // how many Exclusive units are running
 	leaseWanted  atomic.Pointer[latch] // see confirmLease
 	stateChanged chan struct{}         // asks for a heartbeat
@@ -42,12 +43,13 @@ type link struct {
 
 func (l *link) client() client.Client { return l.identity.Client }
 
-// disconnected is like unreachable, and also holds while the agent waits for a new certificate.
+// disconnected is like unreachable, but is also true while the agent waits for a new certificate.
 func (l *link) disconnected(err error) bool {
 	return unreachable(err) || (apierrors.IsUnauthorized(err) && !l.identity.Rejected(context.Background()))
 }
 
-// confirmLease waits for a renewal of the Lease that begins after the call. In a clone that fails, which cancels the units' contexts.
+// confirmLease waits for a renewal of the Lease that begins after the call. In a clone, the renewal fails, which cancels the units'
+// contexts.
 func (l *link) confirmLease(ctx context.Context) {
 	var renewed *latch
 	for renewed == nil {

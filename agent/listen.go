@@ -61,7 +61,7 @@ func (a *attempt) bind(port Port) (io.Closer, error) {
 
 func (a *attempt) hasPorts() bool { return len(portsOf(a.binding.status(a.unit))) > 0 }
 
-// find returns a port of the attempt, and where on the machine it is.
+// find returns a port of the attempt, and its location on the machine.
 func (a *attempt) find(name string, udp bool) (Port, portHost, uint16, error) {
 	s := a.binding.status(a.unit)
 	i := slices.IndexFunc(portsOf(s), func(p Port) bool { return p.Name == name && p.UDP == udp })
@@ -83,10 +83,10 @@ func (a *attempt) find(name string, udp bool) (Port, portHost, uint16, error) {
 	return port, a.ports.machine.hostAt(address.Addr()), address.Port(), nil
 }
 
-// openSockets has the sockets of an attempt. They are closed at its end, as those of a process are when it exits.
+// openSockets holds the sockets of an attempt. They are closed when it ends, as a process's sockets are when it exits.
 type openSockets struct {
 	since time.Time   // when Runner.Run was called
-	ports syncmap.Map // the names of those that it has bound
+	ports syncmap.Map // the names of the ports that the attempt has bound
 
 	mu     sync.Mutex
 	all    map[io.Closer]bool

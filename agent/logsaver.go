@@ -78,7 +78,7 @@ func (s *logSaver) isEmpty() bool {
 	return s.limit >= 0 && s.sent == nil && err == nil && len(tail.Text) == 0 && tail.Offset == 0
 }
 
-// read returns what is to be saved, or nil.
+// read returns the excerpt to save, or nil.
 func (s *logSaver) read(onlyRun bool) *logstream.Excerpt {
 	nothingToSave := s.limit < 0 || s.link.shutdown.is(yielding) || s.unbound.isSet() || s.unit().GetDeletionTimestamp() != nil
 	if nothingToSave {
@@ -92,7 +92,8 @@ func (s *logSaver) read(onlyRun bool) *logstream.Excerpt {
 	return tail
 }
 
-// sendIndexed lacks the parameter omitted, so that a member of release 2ca0ad0b rejects it, and does not take the index for output.
+// sendIndexed leaves out the parameter "omitted", so that a member of release 2ca0ad0b rejects the request instead of treating the index as
+// output.
 func (s *logSaver) sendIndexed(ctx context.Context, tail *logstream.Excerpt, restarts bool) error {
 	index := tail.Encode()
 	query := url.Values{"offset": {strconv.FormatInt(tail.Offset, 10)}, "indexBytes": {strconv.Itoa(len(index))}}

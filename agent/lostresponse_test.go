@@ -77,7 +77,7 @@ func TestLostResponseNeitherRepeatsNorLosesAJob(t *testing.T) {
 	for name, c := range map[string]struct {
 		phase         agent.Phase
 		output        string
-		earlierMember bool // which drops NoOutput
+		earlierMember bool // such a member drops NoOutput
 	}{
 		"start":                                 {phase: agent.Running, output: "ok\n"},
 		"outcome":                               {phase: agent.Succeeded, output: "ok\n"},

@@ -29,7 +29,7 @@ const (
 	hostLifetime = time.Minute
 )
 
-// machinePorts is where the machine's units can have ports.
+// machinePorts describes the addresses and port numbers that are available to the machine's units.
 type machinePorts struct {
 	first, last uint16
 	ip          netip.Addr // Config.AdvertiseIP, if that is set
@@ -38,10 +38,10 @@ type machinePorts struct {
 	// These are set by open.
 	network                       agentapi.Network
 	firstEphemeral, lastEphemeral int
-	loopbacks                     func() []netip.Addr // at which servers listen by default; the first is for private ports
+	loopbacks                     func() []netip.Addr // where servers listen by default; the first is for private ports
 	warnEphemeral                 func()
 
-	picking chan struct{} // has a value while a worker picks numbers
+	picking chan struct{} // holds a value while a worker picks numbers
 	cached  atomic.Pointer[portHost]
 }
 
@@ -70,7 +70,7 @@ func newMachinePorts(cfg *Config) (*machinePorts, error) {
 	return &machinePorts{first: uint16(first), last: uint16(last), ip: ip.Unmap(), picking: make(chan struct{}, 1)}, nil
 }
 
-// open precedes the units. ctx is that of Agent.Run.
+// open is called before any unit starts. ctx is the context of Agent.Run.
 func (p *machinePorts) open(ctx context.Context, cfg *Config) {
 	p.server = cfg.Servers[0]
 	p.warnEphemeral = sync.OnceFunc(func() {
@@ -95,7 +95,7 @@ func (p *machinePorts) isEphemeral(number uint16) bool {
 	return int(number) >= p.firstEphemeral && int(number) <= p.lastEphemeral
 }
 
-// host returns the machine's IP address. Without a route to the control plane, it returns that of an earlier address, which may be empty,
+// host returns the machine's IP address. Without a route to the control plane, it returns the IP of an earlier address, which may be empty,
 // or else the loopback address.
 func (p *machinePorts) host(ctx context.Context, earlier string) portHost {
 	cached := p.cached.Load()

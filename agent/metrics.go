@@ -26,7 +26,7 @@ func (a *Agent) MetricsHandler() http.Handler { return &a.metrics }
 // exporter measures only when it is scraped, and keeps nothing. The sizes of lasting data come from dataSizes.
 type exporter struct {
 	agent *Agent
-	turn  chan struct{} // has a value once the agent runs, except during a measurement
+	turn  chan struct{} // holds a value once the agent runs, except during a measurement
 }
 
 func (e *exporter) ServeHTTP(w http.ResponseWriter, r *http.Request) {

@@ -54,8 +54,8 @@ type outcome struct {
 
 	FollowedGeneration int64 `json:"followedGeneration,omitempty"`
 
-	// Restart is why the agent starts the unit again whatever its policy is, or empty. Reason cannot tell, since a request to stop
-	// may have any.
+	// Restart is why the agent starts the unit again regardless of its policy, or empty. Reason cannot express this, since a request to
+	// stop may have any reason.
 	Restart restartCause `json:"restart,omitempty"`
 
 	unreported  bool // the unit may keep running, so nothing is saved or reported
@@ -67,7 +67,7 @@ type restartCause string
 const (
 	newSpec       restartCause = "NewSpec"
 	unitAsked     restartCause = "UnitAsked"     // with Task.Restart or agentapi.RestartAnnotation
-	containerLost restartCause = "ContainerLost" // it has gone without a result
+	containerLost restartCause = "ContainerLost" // the container has disappeared without a result
 )
 
 // returned is the outcome of a function that has returned by itself.
@@ -117,7 +117,7 @@ func interrupted(cause error) outcome {
 // apply writes the outcome into a unit's status.
 func (o *outcome) apply(unit kind.Instance, s *UnitStatus) error {
 	s.Ready, s.Session = false, ""
-	if o.FollowedGeneration != 0 && o.FollowedGeneration <= unit.GetGeneration() { // a restore can lower that
+	if o.FollowedGeneration != 0 && o.FollowedGeneration <= unit.GetGeneration() { // a restore can lower the generation
 		s.extended().FollowedGeneration = o.FollowedGeneration
 	}
 	if o.Usage != nil {

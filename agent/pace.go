@@ -22,7 +22,7 @@ const (
 )
 
 // pacer adapts the agent's periodic work to its timeout, which it learns only from a heartbeat. It is the client of the agent's own
-// watches. Only the goroutine of the heartbeats may call follow.
+// watches. Only the heartbeat goroutine may call follow.
 type pacer struct {
 	client.Client
 	identity *nodebootstrap.Identity
@@ -30,7 +30,7 @@ type pacer struct {
 	changed  time.Time
 	usual    atomic.Int64 // the argument of StretchWatch
 
-	reconnected atomic.Pointer[latch] // is set and replaced after each outage
+	reconnected atomic.Pointer[latch] // set and replaced after each outage
 }
 
 // pacePeriod is canceled when the pace changes.
@@ -51,7 +51,8 @@ func newPacer(identity *nodebootstrap.Identity) *pacer {
 	return p
 }
 
-// follow takes the timeout of an acknowledgment. It reports whether the heartbeats must move to a new connection, with other pings.
+// follow adopts the timeout of an acknowledgment. It reports whether the heartbeats must move to a new connection with a different ping
+// interval.
 func (p *pacer) follow(timeout time.Duration) (reconnect bool) {
 	was, now := p.identity.Pace(), agentapi.Pace(timeout)
 	keepPace := now == was || (!now.Slow() && !was.Slow()) || (now > was && time.Since(p.changed) < steadyPace)
@@ -76,13 +77,13 @@ func (p *pacer) StretchWatch(usual time.Duration) time.Duration {
 // NextReconnect is called by informers, which end their backoff when the channel is closed.
 func (p *pacer) NextReconnect() <-chan struct{} { return p.reconnected.Load().done }
 
-// noteReconnect follows the first heartbeat that succeeds after a failure. The watches of a fleet are spread over the same time as its
-// connections, which grows with its size.
+// noteReconnect is called after the first heartbeat that succeeds after a failure. The watches of a fleet are spread over the same period
+// as its connections, which grows with its size.
 func (p *pacer) noteReconnect(spread time.Duration) {
 	time.AfterFunc(rand.N(max(spread, 0)+1), func() { p.reconnected.Swap(newLatch()).set() })
 }
 
-// Watch opens a watch that ends in order when the pace changes, so that its caller renews it. The caller must cancel ctx afterwards.
+// Watch opens a watch that ends cleanly when the pace changes, so that its caller renews it. The caller must cancel ctx afterwards.
 func (p *pacer) Watch(ctx context.Context, req *client.Request) (client.Watcher, error) {
 	period := p.period.Load()
 	ctx, cancel := context.WithCancelCause(ctx)

@@ -14,7 +14,8 @@ import (
 // lateOutput is how long output is awaited after an exit, such as from a tee in the background.
 const lateOutput = 200 * time.Millisecond
 
-// copyUntil copies from a pipe or a terminal until it ends, or until shortly after exited is canceled and then what is in its buffer.
+// copyUntil copies from a pipe or a terminal until EOF, or until shortly after exited is canceled. In that case it also copies the data
+// that is still buffered.
 func copyUntil(exited context.Context, to lossyWriter, from *os.File) {
 	limited := make(chan struct{})
 	stop := context.AfterFunc(exited, func() {

@@ -12,8 +12,8 @@ func copyUntil(exited context.Context, to lossyWriter, from *os.File) {
 	_ = copyOutput(exited, to, from) // only a writer can fail
 }
 
-// interruptRead cancels the pipe's read until that has returned, since it may not have begun yet. Pipes have no deadlines, and closing
-// this one would fail the writes of a daemon.
+// interruptRead keeps canceling the pipe's read until the read has returned, since it may not have begun yet. Pipes have no deadlines, and
+// closing this one would fail the writes of a daemon.
 func interruptRead(pipe *os.File, returned <-chan struct{}) {
 	raw, err := pipe.SyscallConn()
 	for err == nil {

@@ -17,7 +17,7 @@ import (
 	"github.com/keelson-dev/keelson/internal/unit/unitstate"
 )
 
-// portPatience is how long a unit waits for a free number on its machine. It may be placed there again.
+// portPatience is how long a unit waits for a free port number on its machine. It may be placed on that machine again.
 const portPatience = 30 * time.Second
 
 // Port is a named port of a unit.
@@ -72,7 +72,7 @@ func publicAddress(s *UnitStatus) string {
 	return ""
 }
 
-// unitPorts is the ports of a binding. It is safe for concurrent use.
+// unitPorts manages the ports of a binding. It is safe for concurrent use.
 type unitPorts struct {
 	*binding
 	machine  *machinePorts
@@ -81,8 +81,8 @@ type unitPorts struct {
 	assigned atomic.Pointer[assignment] // nil until a start of a unit that has ports
 }
 
-// assignment is the addresses of a binding. It is never changed. Nothing stores it: the unit's status has it, and so have the copies of
-// the unit with which a later process starts it offline or adopts it.
+// assignment holds the addresses of a binding. It is immutable, and is not stored separately: it is in the unit's status, and in the copies
+// of the unit from which a later process starts it offline or adopts it.
 type assignment struct {
 	host    portHost
 	numbers map[string]uint16
@@ -174,8 +174,8 @@ func (a *Agent) portsInUse(own *unitPorts) map[uint16]bool {
 	return used
 }
 
-// free returns a number that neither a unit nor another process has, or 0. It begins at random, so that a client with an outdated address
-// is unlikely to reach another unit.
+// free returns a port number that neither a unit nor another process uses, or 0. The search starts at a random number, so that a client
+// with an outdated address is unlikely to reach another unit.
 func (p *machinePorts) free(host portHost, port Port, used map[uint16]bool) uint16 {
 	size := int(p.last-p.first) + 1
 	start := rand.IntN(size)
@@ -209,7 +209,7 @@ func (u *unitPorts) report(s *UnitStatus) error {
 	return nil
 }
 
-// withAddresses returns a version of the unit with the addresses that this worker has picked, if it has. It may be the argument.
+// withAddresses returns a version of the unit with the addresses that this worker has picked, if any. It may return its argument.
 func (u *unitPorts) withAddresses(unit kind.Instance) kind.Instance {
 	if u.assigned.Load() != nil {
 		unit = u.kind.Copy(unit)

@@ -60,7 +60,7 @@ func (p *preparation) load() {
 	}
 }
 
-// save follows each change of the prepared version or of the policy.
+// save is called after each change of the prepared version or of the policy.
 func (p *preparation) save() {
 	p.saved.locked(func() {
 		if prepared := p.version(); prepared != nil {
@@ -69,8 +69,8 @@ func (p *preparation) save() {
 	})
 }
 
-// chooseVersion lets a prepared version start instead of the latest, so that a machine which reboots does not stay without its
-// application. After a run, that is only for a unit that has asked for the restart, or a Stay unit whose container was lost.
+// chooseVersion lets a prepared version start instead of the latest, so that a machine which reboots is not left without its application.
+// After a run, this applies only to a unit that has asked for the restart, or a Stay unit whose container was lost.
 func (p *preparation) chooseVersion(s *start) error {
 	switch prepared, unit := p.version(), p.unit(); {
 	case prepared == nil || p.status(unit).StartedAt == nil || p.kind.SameSpec(prepared, unit):
@@ -139,7 +139,7 @@ func (p *preparation) prepareLatest(s *start) error {
 
 // announceRetry replaces the reason PrepareFailed, since the control plane cannot tell a repeated failure from the previous one otherwise.
 func (p *preparation) announceRetry(unit kind.Instance) {
-	if s := p.status(unit); s.is(unitstate.Active) && s.Reason == unitstate.ReasonPrepareFailed { // a request to stop may have any
+	if s := p.status(unit); s.is(unitstate.Active) && s.Reason == unitstate.ReasonPrepareFailed { // a request to stop may have any reason
 		ctx, cancel := context.WithTimeout(p.wanted, minPatience)
 		defer cancel()
 		p.reportReason(ctx, unitstate.ReasonPreparing, preparingMessage)
@@ -164,7 +164,7 @@ func (p *preparation) prepareVersion(ctx context.Context, unit kind.Instance) er
 	defer context.AfterFunc(a.ctx, a.processes.Stop)()
 	err := <-a.callAsync(a.ctx, "Runner.Prepare", a.runner.prepare)
 	stop()
-	if err == nil { // or a run would be stopped for a spec that cannot start
+	if err == nil { // otherwise a run would be stopped for a spec that cannot start
 		_, err = a.probesOf(unit)
 	}
 	switch {
@@ -229,7 +229,7 @@ func (p *preparation) watch(a *attempt) {
 	}
 }
 
-// awaitWatch gives the watch a moment to show what a write has found.
+// awaitWatch gives the watch a moment to catch up with the version that a write has found.
 func (p *preparation) awaitWatch() {
 	ctx, cancel := context.WithTimeout(p.wanted, retryDelay)
 	defer cancel()

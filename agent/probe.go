@@ -20,10 +20,10 @@ const firstProbeDelay = 20 * time.Millisecond
 
 // Probes are the health checks of one run. The agent performs them even while it is offline.
 type Probes struct {
-	// Startup holds back readiness and the other probes until it has succeeded once. If it does not, the run fails.
+	// Startup delays readiness and the other probes until it has succeeded once. If it never does, the run fails.
 	Startup Probe
 
-	// Readiness sets UnitStatus.Ready, whatever Policy.ReportsReady is. One success makes the unit ready.
+	// Readiness sets UnitStatus.Ready, regardless of Policy.ReportsReady. One success makes the unit ready.
 	Readiness Probe
 
 	// Liveness stops a run that hangs. It then fails with the reason Unhealthy, and its policy decides what follows.
@@ -32,7 +32,7 @@ type Probes struct {
 
 // Probe is one health check.
 type Probe struct {
-	// Check returns nil if the unit is well. It must return when ctx is canceled. Nil means that there is no such probe.
+	// Check returns nil if the unit is healthy. It must return when ctx is canceled. Nil means that there is no such probe.
 	Check func(ctx context.Context) error
 
 	// Period is the pause between checks. Startup and Readiness are checked more often until their first success. 0 means 10 s.
@@ -41,7 +41,7 @@ type Probe struct {
 	// Timeout limits one check. 0 means 5 s.
 	Timeout time.Duration
 
-	// Failures is how many checks in a row must fail. Startup has that many periods. 0 means 3, and 30 for Startup.
+	// Failures is how many consecutive checks must fail. For Startup, it is the number of periods allowed. 0 means 3, and 30 for Startup.
 	Failures int
 }
 

@@ -149,7 +149,7 @@ func TestProbesWorkOffline(t *testing.T) {
 		f.probedHost(agent.Probes{Readiness: readiness.probe(), Liveness: liveness.probe()})
 		f.submit("j", withPolicy(staysAlways))
 		f.setCut(true, "a")
-		readiness.well.Store(true) // which cannot be reported, and must not hold back the other probe
+		readiness.well.Store(true) // this cannot be reported, and must not delay the other probe
 		liveness.well.Store(false)
 		pass(3 * time.Second)
 		f.expect("+v0", "-unhealthy")
@@ -272,7 +272,7 @@ func TestPrepareRunsBesideThePreviousSpec(t *testing.T) {
 		pass(5 * time.Second)
 		f.requireReason(agent.Running, "Preparing", "")
 		require.True(t, f.job("j").Status.Ready)
-		f.setVersion(2) // which cancels the preparation of 1
+		f.setVersion(2) // cancels the preparation of version 1
 		pass(10 * time.Second)
 		f.expect("prepared v2", "-changed", "+v2")
 		f.requireReason(agent.Running, "", "")

@@ -24,7 +24,7 @@ var (
 	errUnstopped = fmt.Errorf("agent: the container runtime has not stopped a unit: %w", agentapi.ErrAbandoned)
 )
 
-// leftover is the processes that a unit had under an earlier run of the agent.
+// leftover tracks the processes that a unit had under an earlier run of the agent.
 type leftover struct {
 	unit      proctree.Unit
 	survivors atomic.Pointer[string] // set before overdue
@@ -33,8 +33,8 @@ type leftover struct {
 	err       error                  // set before closed
 }
 
-// stopLeftovers stops the processes of an earlier run. It returns when each has gone or has survived SIGKILL. For the latter, the agent
-// keeps waiting in the background until it stops its units, and wait returns then.
+// stopLeftovers stops the processes of an earlier run. It returns when each has exited or has survived SIGKILL. The agent keeps waiting for
+// survivors in the background until it stops its units, at which point wait returns.
 func (a *Agent) stopLeftovers() (wait func()) {
 	trees := a.processes.Recover(func(unit proctree.Unit) proctree.Config {
 		l := &leftover{unit: unit, overdue: newLatch(), closed: newLatch()}
@@ -64,7 +64,7 @@ func (a *Agent) stopLeftovers() (wait func()) {
 	return closing.Wait
 }
 
-// earlierRuns is what an earlier process of the agent may have left of a unit.
+// earlierRuns tracks the runs of a unit that an earlier process of the agent may have left behind.
 type earlierRuns struct {
 	*binding
 	leftovers  []*leftover
@@ -108,7 +108,7 @@ func (a *attempt) trackProcesses() (stop func()) {
 			b.log.Warn("cannot record the unit's processes; if the agent crashes, its next start will not stop them", zap.Error(err))
 		},
 	}
-	if b.policy.OnLost != Exclusive { // whose time may have run out while the agent was down
+	if b.policy.OnLost != Exclusive { // an Exclusive unit's time may have run out while the agent was down
 		cfg.GraceAfterCrash = cfg.Grace
 	}
 	a.processes = a.host.NewTree(cfg)

@@ -10,9 +10,9 @@ import (
 // prover is the watcher of a unit whose template has yet to prove itself to its set.
 type prover struct{ *binding }
 
-// watch sets ExtendedStatus.Proven once the run has been ready for long enough. The control plane could tell the time by itself, but
-// only a write shows that the machine still works and reaches it. A member of release 2ca0ad0b drops the field, and so can a restore, so
-// the proof is repeated whenever it is missing.
+// watch sets ExtendedStatus.Proven once the run has been ready for long enough. The control plane could measure the time itself, but only a
+// write shows that the machine still works and can reach it. A member of release 2ca0ad0b drops the field, and so can a restore, so the
+// proof is repeated whenever it is missing.
 func (p prover) watch(a *attempt) {
 	due := func(unit kind.Instance) bool {
 		s := p.status(unit)

@@ -10,8 +10,8 @@ import (
 )
 
 const (
-	// quorumPatience is how long the requests of a member without a quorum wait for a heartbeat. If that is acknowledged later, the member
-	// learns of it at agentapi.QuorumPath.
+	// quorumPatience is how long the requests of a member without a quorum wait for a heartbeat. If the heartbeat is acknowledged later,
+	// the member learns of it at agentapi.QuorumPath.
 	quorumPatience = 2 * time.Second
 
 	// quorumMemory is how long an acknowledgment counts, so that such requests cannot cause a flood of heartbeats.

@@ -16,7 +16,7 @@ import (
 	"github.com/keelson-dev/keelson/internal/rungroup"
 )
 
-// The pause before a check of where a unit listens doubles until it does.
+// The pause between checks of where a unit listens doubles until the unit is listening.
 const (
 	firstAddressCheck = 2 * time.Second
 	lastAddressCheck  = time.Hour
@@ -97,7 +97,7 @@ func (e endpoint) dial(ctx context.Context) (conn net.Conn, first error) {
 		if e.sandbox.Isolated || address.Addr() != e.outer {
 			err = e.inside(connect)
 		} else {
-			err = connect() // which needs no privileges
+			err = connect() // this needs no privileges
 		}
 		if err == nil {
 			return conn, nil
@@ -127,8 +127,8 @@ func (e endpoint) listening() (taken []netip.AddrPort) {
 	return taken
 }
 
-// unused reports whether Linux lists no listener with the number. Unlike listening, it does not bind the number for a moment, in which a
-// server that is still starting would fail to.
+// unused reports whether Linux lists no listener on the port. Unlike listening, it does not bind the port even briefly, which could make a
+// server that is still starting fail to bind it.
 func (e endpoint) unused() (unused bool) {
 	if _, onMachine := e.machine.network.(sockets); !onMachine {
 		return false
@@ -166,7 +166,7 @@ func hasListener(table string, number uint16) (bool, error) {
 	return false, lines.Err()
 }
 
-// checkAddresses warns once of each port at which a ready unit listens elsewhere than its status says.
+// checkAddresses warns once about each port on which a ready unit listens at an address other than the one in its status.
 func checkAddresses(a *attempt) {
 	ports := slices.DeleteFunc(slices.Clone(portsOf(a.binding.status(a.unit))), func(p Port) bool { return p.UDP })
 	for pause := firstAddressCheck; len(ports) > 0 && rungroup.Sleep(a.ctx, pause); pause = min(2*pause, lastAddressCheck) {

@@ -15,7 +15,7 @@ import (
 	"github.com/keelson-dev/keelson/internal/agentapi"
 )
 
-// checkObject returns the agent's object. It creates that the first time, and afterwards notices its deletion.
+// checkObject returns the agent's object. The first call creates the object, and later calls detect its deletion.
 func (h *heartbeat) checkObject(ctx context.Context) (kind.Instance, error) {
 	objects := client.For(h.Client(), kind.Untyped(h.cfg.Kind))
 	stored, err := objects.Get(ctx, "", h.id.Name)

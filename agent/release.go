@@ -6,5 +6,5 @@ import (
 	"github.com/keelson-dev/keelson/internal/release"
 )
 
-// releaseName spares each heartbeat from parsing the build information.
+// releaseName is cached so that heartbeats need not parse the build information.
 var releaseName = sync.OnceValue(release.Name)

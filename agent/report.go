@@ -30,8 +30,8 @@ func (r reporter) reportOutcome(stopping context.Context, result *outcome) bool 
 			rungroup.Sleep(ctx, minPatience)
 		}
 	})
-	// ExtendedStatus.NoOutput can stand for the saved log only after a success. After any other outcome the unit may lose its binding, and
-	// then the agent could no longer save the log if the control plane ignores that field.
+	// ExtendedStatus.NoOutput can substitute for the saved log only after a success. After any other outcome the unit may lose its binding,
+	// and then the agent could no longer save the log if the control plane ignores that field.
 	change, silent := result.apply, result.Phase == Succeeded && r.logs.isEmpty()
 	if silent {
 		change = result.applyWithoutOutput

@@ -16,22 +16,22 @@ import (
 	"github.com/keelson-dev/keelson/internal/unit/unitstate"
 )
 
-// restoreGate has the steps that keep a binding from taking anything from a held run, until the control plane releases that. It also
-// corrects the status of a unit that only the backup shows as running. Without either, it sends no request.
+// restoreGate implements the steps that keep a binding from taking anything from a held run, until the control plane releases that run. It
+// also corrects the status of a unit that only the backup shows as running. In all other cases, it sends no request.
 type restoreGate struct {
 	admission
 	revived  bool // see agentapi.WaitingStart
 	hasData  bool
 	admitted atomic.Bool              // it has passed both steps
 	question atomic.Pointer[question] // for the arbiter; nil unless it waits
-	standIn  atomic.Pointer[string]   // see agentapi.StartVerdict; nil unless it has had one in this wait
+	standIn  atomic.Pointer[string]   // see agentapi.StartVerdict; nil unless this wait has had a stand-in
 }
 
 // question is one wait at a restoreGate.
 type question struct {
 	prepares bool
 	since    time.Time
-	verdicts chan agentapi.StartVerdict // has room for the latest
+	verdicts chan agentapi.StartVerdict // buffers the latest verdict
 	granted  bool                       // the arbiter's goroutine owns it
 }
 
@@ -41,7 +41,7 @@ func newRestoreGate(a admission, s *UnitStatus) *restoreGate {
 	return g
 }
 
-// awaitPreparation lets a unit without data be prepared beside the run that it replaces.
+// awaitPreparation lets a unit without data be prepared while the run that it replaces continues.
 func (g *restoreGate) awaitPreparation(*start) error { return g.await(!g.hasData) }
 func (g *restoreGate) awaitRun(*start) error         { return g.await(false) }
 
@@ -94,14 +94,14 @@ func (g *restoreGate) ask(prepares bool) error {
 	}
 }
 
-// reportDenial shows in the status if a restore is why a request for a start has failed. previous may be nil.
+// reportDenial reports in the status that a request to start has failed because of a restore, if it has. previous may be nil.
 func (b *binding) reportDenial(err error, previous *outcome) {
 	if cause, ok := apierrors.StatusCause(err, agentapi.RestoredCause); ok {
 		b.reportHeldBack(agentapi.StartVerdict{Wait: cause.Message}, previous)
 	}
 }
 
-// reportHeldBack shows that a unit does not run, and why. previous is how its last run has ended, if that is known.
+// reportHeldBack reports that a unit is not running, and why. previous is the outcome of its last run, if known.
 func (b *binding) reportHeldBack(v agentapi.StartVerdict, previous *outcome) {
 	message := cmp.Or(v.Wait, "the control plane was restored, and the unit starts again")
 	reason := unitstate.ReasonRestored

@@ -76,7 +76,7 @@ func TestRetriesBackOffAndEndAtTheirLimit(t *testing.T) {
 func TestRetryPrefersAnotherAgentAfterARestart(t *testing.T) {
 	testenv.Long(t)
 	inFarm(t, func(t *testing.T, f *farm) {
-		f.host("a", func(cfg *agent.Config) { cfg.Object.(*machine).Status.GPUs = 100 }) // which the other scores prefer
+		f.host("a", func(cfg *agent.Config) { cfg.Object.(*machine).Status.GPUs = 100 }) // the other scores prefer this agent
 		f.submit("j", withRetry(agent.Retry{Limit: 1, Backoff: time.Hour}))
 		f.host("b")
 		f.stop()

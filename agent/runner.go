@@ -27,8 +27,8 @@ type Runner[U kind.Instance] struct {
 	// Nil leaves such requests to Config.Handler.
 	Exec func(ctx context.Context, t *Task[U], e *Exec) error
 
-	// Prepare does what must precede Run, such as a download into Task.Dir. It is called for each binding and each new spec, while the
-	// previous run, or the unit that a set replaces with this one, keeps running. An error fails a unit that is not running, with the
+	// Prepare does the work that must precede Run, such as a download into Task.Dir. It is called for each binding and each new spec, while
+	// the previous run, or the unit that a set replaces with this one, keeps running. An error fails a unit that is not running, with the
 	// reason PrepareFailed. It uses up no start, and may be repeated after a restart of the agent. Nil means none.
 	//
 	// The unit has the reason Preparing meanwhile. A successor that waits for the unit that it replaces counts against quotas.
@@ -59,8 +59,8 @@ type Runner[U kind.Instance] struct {
 	MaxLogBytes int64
 
 	// SavedLogBytes is how much of the end of that output is copied to the control plane when a run fails, and when a unit ends or leaves
-	// the agent. The latest copy of each sort takes memory there, compressed, until the unit is deleted. 0 means 64 KiB, a negative value
-	// none, and the limit is 1 MiB.
+	// the agent. The latest copy for each of these two cases takes memory there, compressed, until the unit is deleted. 0 means 64 KiB, a
+	// negative value none, and the limit is 1 MiB.
 	SavedLogBytes int64
 
 	privateRunner

@@ -9,14 +9,14 @@ import (
 	"github.com/keelson-dev/keelson/internal/conn/undecodable"
 )
 
-// savedUnit keeps what a Stay unit needs to start offline. unitFile has the newest version that the agent has decoded, from the unit's
-// first start until it must no longer start. It is safe for concurrent use.
+// savedUnit keeps the state that a Stay unit needs to start offline. unitFile holds the newest version that the agent has decoded, from the
+// unit's first start until it must no longer start. It is safe for concurrent use.
 type savedUnit struct {
 	*binding
 	inputs        *inputs.Reader
 	claimedToStay atomic.Bool
 
-	saving    chan struct{} // has a value while the files and the following fields are in use
+	saving    chan struct{} // holds a value while the files and the following fields are in use
 	newest    kind.Instance
 	cluster   uint64        // link.restored when newest was seen; revisions are in order only within a cluster
 	onDisk    kind.Instance // nil before the worker's first start
@@ -35,7 +35,7 @@ func (s *savedUnit) locked(use func()) {
 	}
 }
 
-// begin begins to keep a copy of a unit that is about to start.
+// begin starts keeping a copy of a unit that is about to start.
 func (s *savedUnit) begin(unit kind.Instance) {
 	s.noteVersion(unit)
 	s.locked(s.writeNewest)
@@ -61,7 +61,7 @@ func (s *savedUnit) followClaim(unit kind.Instance, savePrepared func()) {
 	}
 }
 
-// noteVersion brings the copy up to date. The watch can be behind the agent's own writes, so the order of the calls means nothing.
+// noteVersion brings the copy up to date. The watch can lag behind the agent's own writes, so calls may arrive in any order.
 func (s *savedUnit) noteVersion(unit kind.Instance) {
 	if undecodable.Is(unit) {
 		return
@@ -85,7 +85,7 @@ func (s *savedUnit) writeNewest() {
 	}
 }
 
-// offlineUnit returns the version with which the unit starts while the control plane cannot be asked.
+// offlineUnit returns the version with which the unit starts while the control plane is unreachable.
 func (s *savedUnit) offlineUnit() kind.Instance {
 	unit := s.decodedUnit()
 	s.locked(func() { unit = cmp.Or(s.newest, unit) })

@@ -50,7 +50,7 @@ type server struct {
 	handler http.Handler
 	quorum  *quorumCheck
 	active  atomic.Int64
-	limit   int64 // of active; tunnels have the same, but do not see direct connections
+	limit   int64 // of active; tunnels have the same limit, but do not count direct connections
 }
 
 func (s *server) ServeHTTP(w http.ResponseWriter, r *http.Request) {
@@ -72,7 +72,7 @@ func (s *server) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	}
 	s.handler.ServeHTTP(w, r)
 	if r.Context().Err() != nil {
-		panic(http.ErrAbortHandler) // the client must not take an interrupted response for a complete one
+		panic(http.ErrAbortHandler) // the client must not mistake an interrupted response for a complete one
 	}
 }
 

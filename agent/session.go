@@ -19,7 +19,7 @@ type session struct {
 }
 
 // remaining returns how long units that were started under the session id may keep running. s may be nil. A tenth of the timeout is
-// kept back for clocks that run at different rates, and for stopping late.
+// reserved for clock drift and for late stops.
 func (s *session) remaining(id string) time.Duration {
 	if s == nil || s.id != id {
 		return 0
@@ -47,8 +47,8 @@ func (g sessionGuard) watch(a *attempt) {
 	a.cancel(errSessionExpired)
 }
 
-// adoptSession moves an adopted Exclusive unit to this process's session, and returns that. It returns "" if the earlier session must
-// have expired. Such a unit has only one start, so nothing depends on stopping it in time.
+// adoptSession moves an adopted Exclusive unit to this process's session, and returns the session. It returns "" if the earlier session
+// must have expired. Such a unit has only one start, so nothing depends on stopping it in time.
 func (g sessionGuard) adoptSession(a *attempt) (id string) {
 	ctx, cancel := context.WithTimeout(a.ctx, a.record.Load().SessionTimeout)
 	defer cancel()

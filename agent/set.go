@@ -66,7 +66,7 @@ type SetSpec[Spec any] struct {
 	// Ordered gives the units the names NAME-0, NAME-1 and so on, and creates and replaces one at a time. It cannot be changed,
 	// and excludes PerAgent, MaxSurge and MaxUnavailable. See docs/ordered-sets.md.
 	//
-	// Its units cannot form a gang, and preemption takes only one of them at a time. A rollout passes over a busy member, but not to one
+	// Its units cannot form a gang, and preemption takes only one of them at a time. A rollout skips a busy member, but not in favor of one
 	// with a higher Needs.DeletionCost. In scaling down, a busy member holds up those below it. A drain proceeds while the set is paused.
 	// With Units.ExpireAfter, a member that has ended is replaced only once Units.Archive has succeeded.
 	Ordered bool `json:"ordered,omitempty"`
@@ -100,9 +100,9 @@ type SetSpec[Spec any] struct {
 	Template Template[Spec] `json:"template"`
 
 	// MaxSurge is how many extra units may exist during a rollout or a drain. MaxUnavailable is how many units may be unavailable
-	// if their successors cannot start first. Nil means 25%, but a drain whose successors find no agent keeps only to a MaxUnavailable
-	// that is set. A single Exclusive replica has no surge by default, unless MaxUnavailable or MinAvailable requires one.
-	// With PerAgent, only one of them may be above zero, and the default is one unavailable unit.
+	// if their successors cannot start first. Nil means 25%, but a drain whose successors find no agent observes only an explicitly set
+	// MaxUnavailable. A single Exclusive replica has no surge by default, unless MaxUnavailable or MinAvailable requires one. With
+	// PerAgent, only one of them may be above zero, and the default is one unavailable unit.
 	//
 	// A percentage in MaxSurge is rounded up. One in MaxUnavailable refers to the units that are online, and is rounded down, or with
 	// PerAgent up.
@@ -122,14 +122,14 @@ type SetSpec[Spec any] struct {
 	Paused bool `json:"paused,omitempty"`
 
 	// ProgressDeadlineSeconds stops a rollout in which no further unit becomes available for that long. 0 means 600. The time does not
-	// count while the set is paused or waits only for busy units or offline agents, and begins again when the control plane restarts.
+	// count while the set is paused or waits only for busy units or offline agents, and starts over when the control plane restarts.
 	ProgressDeadlineSeconds int32 `json:"progressDeadlineSeconds,omitempty"`
 
 	// RevisionHistoryLimit is how many earlier templates are kept, within 384 KiB. Nil means 10.
 	RevisionHistoryLimit *int32 `json:"revisionHistoryLimit,omitempty"`
 }
 
-// Template is what a set creates its units from.
+// Template describes the units that a set creates.
 type Template[Spec any] struct {
 	Metadata TemplateMetadata `json:"metadata,omitzero"`
 	Spec     Spec             `json:"spec"`
@@ -146,13 +146,13 @@ type TemplateMetadata struct {
 type SetStatus[Spec any] struct {
 	ObservedGeneration int64 `json:"observedGeneration,omitempty"` // -1 until the controller has seen the set
 
-	DesiredReplicas   int32 `json:"desiredReplicas"` // SetSpec.Replicas, or what PerAgent or Spare amounts to
+	DesiredReplicas   int32 `json:"desiredReplicas"` // SetSpec.Replicas, or the number that results from PerAgent or Spare
 	Replicas          int32 `json:"replicas"`
-	UpdatedReplicas   int32 `json:"updatedReplicas"` // those that have the current template and are not offline
+	UpdatedReplicas   int32 `json:"updatedReplicas"` // units that have the current template and are not offline
 	ReadyReplicas     int32 `json:"readyReplicas"`
 	AvailableReplicas int32 `json:"availableReplicas"`
 	BusyReplicas      int32 `json:"busyReplicas"`
-	OfflineReplicas   int32 `json:"offlineReplicas"` // those that wait for a lost agent
+	OfflineReplicas   int32 `json:"offlineReplicas"` // units that wait for a lost agent
 
 	// SleepingReplicas is how many units are asleep, and wait for a connection.
 	SleepingReplicas int32 `json:"sleepingReplicas,omitempty"`
@@ -172,7 +172,7 @@ type SetStatus[Spec any] struct {
 	// Array is nil unless the set has Completions.
 	Array *ArrayStatus `json:"array,omitempty"`
 
-	// SurplusSince is since when a set with Spare has had more idle units than it needs, or nil.
+	// SurplusSince is the time since which a set with Spare has had more idle units than it needs, or nil.
 	SurplusSince *metav1.Time `json:"surplusSince,omitempty"`
 
 	// Conditions has these types:
@@ -192,7 +192,8 @@ type SetStatus[Spec any] struct {
 	// left, Failing and Canceling while its units stop, and then Complete, IndexesFailed or Canceled.
 	Conditions []metav1.Condition `json:"conditions,omitempty"`
 
-	// Revision is the number of the current template. StableRevision is the latest that has succeeded or that the set went back to, or 0.
+	// Revision is the number of the current template. StableRevision is the latest revision that has succeeded or that the set was rolled
+	// back to, or 0.
 	Revision       int64 `json:"revision,omitempty"`
 	StableRevision int64 `json:"stableRevision,omitempty"`
 
@@ -218,9 +219,9 @@ type Revision[Spec any] struct {
 	// them when they write the set.
 	StartedAt *metav1.Time `json:"startedAt,omitempty"`
 
-	// Result is InProgress, Paused, Complete, Stalled if the rollout has exceeded its progress deadline, Worse if it was stopped for its
-	// requests, Overruled if it has completed all the same, or Superseded if the template was replaced before any of that. For the last
-	// four, Message says how far the rollout had come and what it waited for, or has the evidence.
+	// Result is InProgress, Paused, Complete, Stalled if the rollout has exceeded its progress deadline, Worse if it was stopped because of
+	// failed requests, Overruled if it has completed despite them, or Superseded if the template was replaced before any of that. For the
+	// last four, Message describes how far the rollout had come and what it waited for, or gives the evidence.
 	Result  string `json:"result,omitempty"`
 	Message string `json:"message,omitempty"`
 
@@ -246,10 +247,10 @@ type Casualty struct {
 
 // Progress is how far a rollout has come.
 type Progress struct {
-	// AvailableReplicas is the most updated units that have been available or suspended at once.
+	// AvailableReplicas is the highest number of updated units that have been available or suspended at once.
 	AvailableReplicas int32 `json:"availableReplicas"`
 
-	// UnavailableReplicas is the fewest members of an ordered set that have been unavailable at once.
+	// UnavailableReplicas is the lowest number of members of an ordered set that have been unavailable at once.
 	UnavailableReplicas int32 `json:"unavailableReplicas,omitempty"`
 
 	// FailedAgent names an agent in SetStatus.Casualties while those take up all of MaxUnavailable. The rollout waits meanwhile, and

@@ -14,7 +14,7 @@ import (
 	"github.com/keelson-dev/keelson/internal/rungroup"
 )
 
-// shutdown is how the agent is stopping. Its mode and its stage only rise, and any goroutine may raise them.
+// shutdown is the state of the agent's shutdown. Its mode and its stage only increase, and any goroutine may raise them.
 type shutdown struct {
 	mode      atomic.Int32 // a stopMode
 	stages    [returnedFromRun + 1]*latch
@@ -23,12 +23,12 @@ type shutdown struct {
 	err       error                 // why the stop was not reported; Run owns it until it has returned
 }
 
-// stopMode is what becomes of the units. A later mode overrides an earlier one.
+// stopMode determines what happens to the units. A later mode overrides an earlier one.
 type stopMode int32
 
 const (
 	restarting stopMode = iota // the agent keeps them, and those that outlive it keep running
-	vacating                   // likewise, but first it waits for them to end, which those of sets do only if they are given away
+	vacating                   // likewise, but it first waits for them to end; units of sets end only if they are reassigned
 	shutOut                    // it keeps them, but none keeps running, since its certificate is revoked
 	leaving                    // it gives them up, or was removed
 	yielding                   // they belong to another copy of the agent, so nothing is reported
@@ -69,7 +69,7 @@ func (s *shutdown) advance(stage stopStage) {
 	}
 }
 
-// cause returns why the units stop. It keeps the mode of that moment for them.
+// cause returns why the units stop, according to the mode at the time of the call.
 func (s *shutdown) cause() error {
 	return [...]error{
 		restarting: errAgentStopped, vacating: errAgentStopped, shutOut: classified{errAgentStopped, ErrRevoked},
@@ -151,8 +151,8 @@ func (a *Agent) drainingState() (s agentapi.State) {
 	return s
 }
 
-// runUnits runs the units until ctx is canceled and the drain is over, the agent leaves, or it fails, which cancels alive. It waits
-// until they have stopped.
+// runUnits runs the units until ctx is canceled and the drain is over, the agent leaves, or the agent fails, which cancels alive. It waits
+// until the units have stopped.
 func (a *Agent) runUnits(ctx, alive context.Context) {
 	units, stop := context.WithCancelCause(context.WithoutCancel(ctx))
 	last, stopLast := context.WithCancelCause(context.WithoutCancel(ctx))

@@ -29,7 +29,7 @@ type site struct {
 	planes  []*controlplane.ControlPlane
 	stops   []func() error
 	backend atomic.Int32 // the member that the balancer prefers
-	epoch   atomic.Int32 // connections of agents that were opened in an earlier one drop their data
+	epoch   atomic.Int32 // agent connections that were opened in an earlier epoch drop their data
 }
 
 func privateAddress(i int) string { return fmt.Sprintf("192.0.2.%d:6443", i+1) }

@@ -21,7 +21,7 @@ func (s UnitStatus) Asleep() bool { return s.Keelson != nil && s.Keelson.Asleep 
 // KeepAwake keeps the unit from falling asleep until release is called or the run is canceled or ends. Needs.SleepAfter counts from
 // then. Each call has its own release, which may be called more than once. It delays no other stop.
 //
-// It comes too late for a unit that has begun to fall asleep, whose context is canceled with [ErrAsleep]. So call it before the request
+// It has no effect on a unit that has begun to fall asleep, whose context is canceled with [ErrAsleep]. So call it before the request
 // that starts the work has ended. For a container, call it in a function that wraps Runner.Run.
 func (t *Task[U]) KeepAwake() (release func()) {
 	idle := t.attempt.idle
@@ -129,7 +129,8 @@ func (s *sleeper) watch(a *attempt) {
 }
 
 // afterBackOff stops a unit that was woken and keeps failing, once it is idle. A dial that still waits wakes it again, which resets its
-// back-off, so that takes at least the longest one. A unit that has never slept stays awake, since sleep would make it pass for working.
+// back-off, so this waits for at least the longest back-off. A unit that has never slept stays awake, since sleep would make it look
+// healthy.
 func (s *sleeper) afterBackOff() {
 	status := s.status(s.unit())
 	limit := sleepAfter(status)
@@ -142,7 +143,7 @@ func (s *sleeper) afterBackOff() {
 	}
 }
 
-// mayStop reports whether a consistent read confirms the unit's state, and so shows that the control plane is there to wake it.
+// mayStop reports whether a consistent read confirms the unit's state, which also shows that the control plane is available to wake it.
 func (s *sleeper) mayStop(ctx context.Context, limit time.Duration, expected func(UnitStatus) bool) bool {
 	agentapi.WaitWhileFrozen(ctx)
 	ctx, cancel := context.WithTimeout(ctx, minPatience)

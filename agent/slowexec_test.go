@@ -13,7 +13,7 @@ import (
 	"github.com/keelson-dev/keelson/controlplane"
 )
 
-// pausingWriter takes nothing for 35 s, and again when all but the end of the output has arrived.
+// pausingWriter blocks for 35 s, and again when all but the end of the output has arrived.
 type pausingWriter struct{ taken, nextPause int }
 
 func (w *pausingWriter) Write(p []byte) (int, error) {

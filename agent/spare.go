@@ -2,7 +2,7 @@ package agent
 
 import "k8s.io/apimachinery/pkg/util/intstr"
 
-// Spare sizes a set by its use. See docs/claims.md.
+// Spare sizes a set by its usage. See docs/claims.md.
 //
 // Such a set cannot be scaled. To remove Spare, set SetSpec.Replicas to a number other than 1 in the same write.
 type Spare struct {

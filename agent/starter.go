@@ -40,8 +40,8 @@ func (r *starter) begin(s *start) error {
 	return nil
 }
 
-// claimStart returns the unit as the start has left it. Only the first start of a binding is tried without a read: for a later one, a
-// stale copy would make claim take the previous start for its own.
+// claimStart returns the unit as it is after the start. Only the first start of a binding is tried without a read: for a later start, a
+// stale copy would make claim mistake the previous start for its own.
 func (r *starter) claimStart(a *attempt, first, restart bool, known *UnitStatus) (kind.Instance, error) {
 	claim := r.claim(a, false)
 	stays := r.saved.stays() && (restart || (known.StartedAt != nil && !a.data.mayBeOutdated()))

@@ -17,8 +17,8 @@ import (
 // statusManager owns the fields of Config.Object's status. The agent's other writes have the manager keelson-agent.
 const statusManager = "keelson-agent-registration"
 
-// prepareStatus returns the request that applies the status of Config.Object. What an earlier start reported and this one does not is
-// removed, by a separate write if the request cannot do that.
+// prepareStatus returns the request that applies the status of Config.Object. Fields that an earlier start reported and this one does not
+// are removed, by a separate write if the request cannot do that.
 func (a *Agent) prepareStatus(ctx context.Context, stored kind.Instance) (*client.Request, error) {
 	var object struct {
 		Status map[string]any `json:"status"`

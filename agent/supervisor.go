@@ -28,20 +28,20 @@ const byEnded = "ended"
 type supervisor struct {
 	*runner
 	agent    *Agent
-	root     string                             // has a directory for each binding
+	root     string                             // contains a directory for each binding
 	workers  atomic.Pointer[map[string]*worker] // by binding; only supervise replaces the map, and never changes it
 	units    *controller.Informer[kind.Instance]
 	health   *watchHealth
 	obsolete syncmap.Map // its keys are the bindings of ended units that were deleted
 	wake     chan struct{}
 	edited   syncmap.Map   // its keys are the controller.Keys of units that have changed and keep running
-	edit     chan struct{} // is wake for those
+	edit     chan struct{} // like wake, for the edited units
 	synced   *latch        // the workers have been compared with the control plane's units
 	group    sync.WaitGroup
 
 	unknownFields atomic.Bool // a unit has had a field that the runner's Go type lacks, as during an upgrade
 
-	lastToStop context.Context // is to per-agent units what the context of supervise is to the others
+	lastToStop context.Context // like the context of supervise, but for per-agent units
 }
 
 func (a *Agent) addSupervisors() error {
@@ -181,8 +181,8 @@ func (s *supervisor) followDrains() {
 	}
 }
 
-// updateEdited gives the edited units to their workers, which saves a claim or a report a pass over all units. It reports false if that
-// pass is needed. Any other change takes one, since a worker that starts must see which others have been superseded.
+// updateEdited passes the edited units to their workers, so that a claim or a report needs no pass over all units. It reports false if such
+// a pass is needed. Any other change needs one, since a worker that starts must see which others have been superseded.
 func (s *supervisor) updateEdited() bool {
 	done := true
 	for key := range s.edited.Range {

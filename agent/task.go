@@ -24,7 +24,7 @@ type Task[U kind.Instance] struct {
 	// that starts offline gets the latest version that the agent has seen.
 	Unit U
 
-	// Log takes the unit's output. Writes never fail, and never wait for a reader.
+	// Log receives the unit's output. Writes never fail, and never wait for a reader.
 	Log io.Writer
 
 	// Dir is a scratch directory. It survives restarts, and is removed when the unit ends or is evicted.
@@ -33,8 +33,8 @@ type Task[U kind.Instance] struct {
 	// DataDir is the directory of Needs.Data, or empty without one.
 	DataDir string
 
-	// NewData means that DataDir must be initialized: it is empty, or the unit has never been ready with it. It may then hold what an
-	// interrupted attempt has left.
+	// NewData means that DataDir must be initialized: it is empty, or the unit has never been ready with it. It may then contain the
+	// leftovers of an interrupted attempt.
 	NewData bool
 
 	// Client acts as the agent, which may read the Secrets that the unit declares. [Task.ClientFor] acts as the unit.
@@ -61,12 +61,12 @@ func newTask[U kind.Instance](a *attempt, unit kind.Instance) *Task[U] {
 	}
 }
 
-// UpdateStatus changes the application's own fields in the unit's status, and UnitStatus.Ready. change gets the current unit, and may
+// UpdateStatus changes the application's own fields in the unit's status, and UnitStatus.Ready. change receives the current unit, and may
 // be called repeatedly. While the control plane is unreachable, UpdateStatus retries until ctx is canceled. The fields stay until the
-// application changes them, also when the unit moves. It returns an error while the Go type cannot hold the current unit.
+// application changes them, even when the unit moves. It returns an error while the Go type cannot hold the current unit.
 func (t *Task[U]) UpdateStatus(ctx context.Context, change func(U)) error {
 	a, b := t.attempt, t.attempt.binding
-	if !await(ctx, a.reported) { // or that report would undo this one
+	if !await(ctx, a.reported) { // otherwise that report would undo this one
 		return ctx.Err()
 	}
 	_, err := b.write(ctx, b.link.disconnected, func(unit kind.Instance, s *UnitStatus) error {
@@ -95,10 +95,9 @@ func (t *Task[U]) UpdateStatus(ctx context.Context, change func(U)) error {
 	return nil
 }
 
-// Restart cancels the context of Runner.Run with ErrSpecChanged, and has the unit started again on this agent, whatever its
-// Policy.Restart is. Call it for a change that the unit cannot follow, such as of a Secret. why becomes the message of its last stop.
-// Open connections get Needs.DrainPeriod first. The start counts against Policy.MaxStarts. A call by Runner.Prepare fails the
-// preparation.
+// Restart cancels the context of Runner.Run with ErrSpecChanged, and has the unit started again on this agent, regardless of its
+// Policy.Restart. Call it for a change that the unit cannot follow, such as of a Secret. why becomes the message of its last stop. Open
+// connections get Needs.DrainPeriod first. The start counts against Policy.MaxStarts. A call by Runner.Prepare fails the preparation.
 func (t *Task[U]) Restart(why string) {
 	t.attempt.askedToRestart.Store(true)
 	t.attempt.requestStop(classified{interrupt(unitstate.ReasonSpecChanged, shorten(why)), ErrSpecChanged})

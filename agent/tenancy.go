@@ -11,7 +11,7 @@ import (
 	"github.com/keelson-dev/keelson/internal/rungroup"
 )
 
-// tenantFile has the UID of a claimed unit. It is with the unit's lasting data, or else in the directory of its binding.
+// tenantFile holds the UID of a claimed unit. It is kept with the unit's lasting data, or else in the directory of its binding.
 const tenantFile = "tenant.json"
 
 // tenancy remembers that a unit was claimed, which a restore can make the control plane forget. Such a unit has a tenant's memory or
@@ -35,10 +35,10 @@ func newTenancy(b *binding, unit kind.Instance, data *unitData) *tenancy {
 func inSet(unit kind.Instance) bool     { return unit.GetLabels()[SetLabel] != "" }
 func isClaimed(unit kind.Instance) bool { return unit.GetLabels()[ClaimLabel] != "" }
 
-// forgotten reports whether a version of the unit lacks its claim. No write can remove one, so it is restored, or just stale.
+// forgotten reports whether a version of the unit lacks its claim. No write can remove a claim, so such a version is restored or stale.
 func (t *tenancy) forgotten(unit kind.Instance) bool { return t.claimed.Load() && !isClaimed(unit) }
 
-// awaitClaim is the step. It waits until the unit is deleted, unless the watch was only behind.
+// awaitClaim is the tenancy's step. It waits until the unit is deleted, unless the watch was only lagging.
 func (t *tenancy) awaitClaim(*start) error {
 	if !t.forgotten(t.unit()) {
 		return nil

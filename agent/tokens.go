@@ -31,7 +31,7 @@ const (
 	tokensDir  = "tokens"      // Task.TokenDir
 	tokensFile = "tokens.json" // see savedTokens
 
-	tokenPatience = 2 * time.Second // for which a start waits for newer tokens than the saved ones
+	tokenPatience = 2 * time.Second // how long a start waits for newer tokens than the saved ones
 	maxTokenDelay = 10 * time.Second
 )
 
@@ -51,13 +51,13 @@ func (t *Task[U]) Token(audience string) (string, error) {
 type unitTokens struct {
 	*binding
 	output  *unitlog.Log
-	current atomic.Pointer[savedTokens] // is replaced, and never changed
-	failure atomic.Pointer[error]       // has the result of the last renewal; nil before the first
+	current atomic.Pointer[savedTokens] // replaced, never modified
+	failure atomic.Pointer[error]       // the result of the last renewal; nil before the first
 
 	outdated chan struct{} // asks for a renewal
-	renewed  chan struct{} // has a value after each one, also if it has failed
+	renewed  chan struct{} // holds a value after each renewal, even a failed one
 	recheck  chan struct{} // asks whether the endpoint has changed
-	written  apiEndpoint   // that in the files; only keepCurrent uses it
+	written  apiEndpoint   // the endpoint in the files; only keepCurrent uses it
 	cancel   context.CancelFunc
 	running  sync.WaitGroup
 }
@@ -151,7 +151,7 @@ func (t *unitTokens) use(tokens *savedTokens) {
 }
 
 func (t *unitTokens) keepCurrent(ctx context.Context) {
-	_ = t.writeFiles() // for a start with saved tokens, which does not await the renewal; that reports a failure
+	_ = t.writeFiles() // for a start with saved tokens, which does not await the renewal; the renewal reports a failure
 	for failures := 0; ; {
 		err := cmp.Or(t.renew(ctx), t.writeFiles())
 		t.failure.Store(&err)
@@ -170,8 +170,8 @@ func (t *unitTokens) keepCurrent(ctx context.Context) {
 	}
 }
 
-// awaitOutdated follows the endpoint, which takes no request, until a renewal is due or a write has to be retried. It returns false when
-// ctx is canceled.
+// awaitOutdated keeps the endpoint current, which needs no request, until a renewal is due or a write has to be retried. It returns false
+// when ctx is canceled.
 func (t *unitTokens) awaitOutdated(ctx context.Context) bool {
 	for {
 		select {
@@ -211,7 +211,8 @@ func (t *unitTokens) renew(ctx context.Context) error {
 	return nil
 }
 
-// writeFiles writes those that differ. Any user can read them through a mount, but only the agent can enter the binding's directory.
+// writeFiles writes the files that have changed. Any user can read them through a mount, but only the agent can enter the binding's
+// directory.
 func (t *unitTokens) writeFiles() error {
 	tokens, dir := t.current.Load(), t.dir.sub(tokensDir)
 	if len(tokens.Tokens) == 0 {
@@ -231,7 +232,7 @@ func (t *unitTokens) writeFiles() error {
 	return replaceFiles(dir, changed)
 }
 
-// changedFiles returns those of some contents, by file name, that a directory does not have.
+// changedFiles returns those of the given contents, keyed by file name, that differ from the files in a directory.
 func changedFiles(dir stateDir, contents map[string]string) map[string]string {
 	changed := maps.Clone(contents)
 	maps.DeleteFunc(changed, func(name, want string) bool {
@@ -262,7 +263,8 @@ func (t *unitTokens) close() {
 	}
 }
 
-// noteTokenTerms follows each heartbeat, and renews all tokens if they may no longer be valid. A new enrollment opens a new session.
+// noteTokenTerms is called after each heartbeat, and renews all tokens if they may no longer be valid. A new enrollment opens a new
+// session.
 func (a *Agent) noteTokenTerms(ack agentapi.Acknowledgment) {
 	terms := agentapi.Acknowledgment{Session: ack.Session, Restored: ack.Restored, TokenKey: ack.TokenKey}
 	if a.tokenTerms == terms {

@@ -7,8 +7,8 @@ import (
 	"slices"
 )
 
-// shareDir returns the path at which a command finds a directory below DataDir. Another user cannot enter that, and so inherits the open
-// directory. The caller calls release after the command.
+// shareDir returns the path at which a command finds a directory below DataDir. Another user cannot enter DataDir, so the command inherits
+// the open directory instead. The caller calls release after the command.
 func shareDir(cmd *exec.Cmd, dir string) (path string, release func(), err error) {
 	if attr := cmd.SysProcAttr; attr == nil || attr.Credential == nil || int(attr.Credential.Uid) == os.Geteuid() {
 		return dir, func() {}, nil

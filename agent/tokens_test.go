@@ -37,7 +37,7 @@ type tokenSite struct {
 	a        *agenttest.Agent
 	latest   atomic.Pointer[task]
 	requests atomic.Int32 // for tokens
-	denied   atomic.Bool  // they are
+	denied   atomic.Bool  // those requests are denied
 }
 
 func withTokens(t *testing.T, needs agent.Needs, test func(*testing.T, *tokenSite)) {

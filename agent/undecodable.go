@@ -17,7 +17,7 @@ import (
 // That suffices to keep its binding, to stop it and to report on it. A placeholder is never prepared, so it neither starts nor restarts a
 // unit, and it is not saved.
 
-// errUndecodable begins each message about such a unit.
+// errUndecodable is the prefix of each message about such a unit.
 var errUndecodable = errors.New("the agent cannot decode the unit")
 
 // allowPlaceholders returns a context whose requests return placeholders for units that cannot be decoded.
@@ -50,7 +50,8 @@ func (r decodeReporter) watch(a *attempt) {
 	}
 }
 
-// reportUntil reports until a version of the unit matches, or ctx is canceled. It goes by the status, which other reports can replace.
+// reportUntil reports until a version of the unit matches, or ctx is canceled. It compares with the status, which other reports can
+// replace.
 func (r decodeReporter) reportUntil(ctx context.Context, done func(kind.Instance) bool) {
 	var reported string // the status may have a shortened copy
 	for ctx.Err() == nil {
@@ -93,8 +94,9 @@ func showsDecodeError(s *UnitStatus) bool {
 	return s.Reason == unitstate.ReasonPrepareFailed && strings.HasPrefix(s.Message, errUndecodable.Error())
 }
 
-// awaitDecoded holds back the adoption of a run of which the agent can decode no version, and returns the version to adopt it with. That is
-// a placeholder only if the unit must stop. An Exclusive one must at once, since nothing would stop it when its session expires.
+// awaitDecoded delays the adoption of a run for which the agent can decode no version, and returns the version to adopt it with. The result
+// is a placeholder only if the unit must stop. An Exclusive unit must stop immediately, since nothing would stop it when its session
+// expires.
 func (r decodeReporter) awaitDecoded() kind.Instance {
 	if unit := r.unit(); undecodable.Is(unit) && r.policy.OnLost == Exclusive {
 		r.stop(interrupt(unitstate.ReasonInterrupted, shorten(r.decodeError(unit).Error())))

@@ -122,7 +122,7 @@ func TestAnUndecodableUnitFailsAlone(t *testing.T) {
 		pass(time.Second)
 		f.requireGone("seconds")
 		require.NoError(t, a.stop())
-		f.boot(a.cfg) // whose first list has them
+		f.boot(a.cfg) // its first list includes them
 		require.NoError(t, f.jobs().Delete(t.Context(), "default", "j"))
 		pass(2 * time.Minute)
 		f.expect("+j:1", "-j", "+j:1", "-j")
@@ -188,7 +188,7 @@ func TestARunningUnitOutlastsAnUndecodableSpec(t *testing.T) {
 	})
 }
 
-// both runs two functions side by side.
+// both runs two functions concurrently.
 func both(first, second func(context.Context, *narrowTask) error) func(context.Context, *narrowTask) error {
 	return func(ctx context.Context, t *narrowTask) error {
 		result := make(chan error)
@@ -326,7 +326,7 @@ func TestAUnitThatHasRunWaitsUntilItCanBeDecoded(t *testing.T) {
 				f.crash(a)
 				f.expect("+j@a", "-j@a")
 
-				f.narrow()(&a.cfg) // which cannot read the saved unit either
+				f.narrow()(&a.cfg) // it cannot read the saved unit either
 				f.boot(a.cfg)
 				f.setCut(false, "a")
 				pass(3 * time.Minute)

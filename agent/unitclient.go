@@ -10,7 +10,7 @@ import (
 	"github.com/keelson-dev/keelson/internal/rungroup"
 )
 
-// The files in Task.TokenDir that lead a process to the API. No audience has an underscore.
+// The files in Task.TokenDir that tell a process how to reach the API. No audience contains an underscore.
 const (
 	addressFile = "_address"
 	caFile      = "_ca.crt"
@@ -48,21 +48,21 @@ func (c *unitClient) Watch(context.Context, *client.Request) (client.Watcher, er
 	return nil, errOnlyCalls
 }
 
-// apiEndpoint is how the processes of units reach the API.
+// apiEndpoint describes how the processes of units reach the API.
 type apiEndpoint struct{ address, cas string }
 
 func (l *link) currentEndpoint() apiEndpoint {
 	return apiEndpoint{address: l.identity.Address(), cas: l.identity.Bundle()}
 }
 
-// checkEndpoints follows each heartbeat, which is how the agent finds a control plane that works.
+// checkEndpoints is called after each heartbeat, because heartbeats are how the agent finds a working control plane.
 func (a *Agent) checkEndpoints() {
 	for w := range a.workers {
 		rungroup.Notify(w.tokens.recheck)
 	}
 }
 
-// endpointFiles returns the content of the files that lead to the API, by name.
+// endpointFiles returns the contents of the files that describe the API endpoint, by name.
 func (b *binding) endpointFiles(e apiEndpoint) map[string]string {
 	parent := path.Join("/apis", b.kind.Group, b.kind.Version)
 	if b.kind.Namespaced {

@@ -89,7 +89,7 @@ func (s *supervisor) serveLog(out http.ResponseWriter, r *http.Request, unit kin
 	}
 	w := &logstream.Writer{Options: options, To: out, UID: unit.GetUID(), Fence: s.status(unit).Fence}
 	if log.CopyTo(r.Context(), w, http.NewResponseController(out).Flush) != nil {
-		panic(http.ErrAbortHandler) // so that the client does not take what it got for the whole log
+		panic(http.ErrAbortHandler) // so that the client does not mistake a part for the whole log
 	}
 }
 

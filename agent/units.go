@@ -27,8 +27,8 @@ type Units[U kind.Instance] struct {
 	// ExpireAfter is how long an ended unit is kept before it is deleted. 0 means that it is kept.
 	ExpireAfter time.Duration
 
-	// Archive is called before a unit expires, with what remains of its log, and has ten minutes. The unit stays until it returns nil, so
-	// it can be called more than once, and on any member. It is not called for a unit that a client deletes. Nil means none.
+	// Archive is called before a unit expires, with the remainder of its log, and may take ten minutes. The unit stays until it returns
+	// nil, so it can be called more than once, and on any member. It is not called for a unit that a client deletes. Nil means none.
 	//
 	// For a unit of an array that has succeeded, it is called at once, even if the array keeps the unit.
 	Archive func(ctx context.Context, unit U, log io.Reader) error
@@ -63,7 +63,7 @@ func (u Units[U]) Untyped() Units[kind.Instance] {
 	return out
 }
 
-// Needs is what a unit asks of the control plane. The zero value runs on any agent without taints.
+// Needs holds a unit's requirements for the control plane. The zero value runs on any agent without taints.
 type Needs struct {
 	// Resources are held on the unit's agent. The API rejects a change of them, or of Policy, while the unit is bound, so they must
 	// not depend on its UnitStatus. Only a [Claim] may turn Move into Stay.
@@ -76,8 +76,8 @@ type Needs struct {
 	Priority int32
 	Preempts bool
 
-	// Selector has labels that the agent must have, Agent is the name that it must have, and Tolerates are taints that it may have.
-	// They are checked when the unit is placed, and another Agent also evicts it.
+	// Selector lists labels that the agent must have, Agent is the name that it must have, and Tolerates lists taints that it may have.
+	// They are checked when the unit is placed. Changing Agent to another name also evicts the unit.
 	Selector  map[string]string
 	Agent     string
 	Tolerates []string
@@ -99,14 +99,14 @@ type Needs struct {
 	// A set of such units stops all of them before it rolls out a template. It cannot have MaxSurge, MaxUnavailable, Spare or PerAgent.
 	WholeGang bool
 
-	// Spread keeps the members of the unit's set or gang apart. It is checked when the unit is placed. It has at most four entries, of
-	// which earlier ones weigh more. Without it, a replica prefers an agent that has no other unit of its set, among equally good ones.
+	// Spread keeps the members of the unit's set or gang apart. It is checked when the unit is placed. It has at most four entries, and
+	// earlier entries have more weight. Without it, a replica prefers an agent that has no other unit of its set, among equally good ones.
 	Spread []Spread
 
 	// Peers lets the unit read the members of its set or gang with Task.Peers. A member of a gang then also gets an [Index].
 	Peers bool
 
-	// Data gives the unit a directory that lasts, and pins it to the machine that has it.
+	// Data gives the unit a lasting directory, and pins the unit to the machine that has it.
 	Data Data
 
 	// Ports are where the unit can be reached, at most 32. Its machine picks the numbers: see [UnitStatus.Address] and [Task.Listen]. The
@@ -117,7 +117,7 @@ type Needs struct {
 	// exec wakes it. It is at least a second, needs a TCP port, and may change at any time. 0 means never.
 	//
 	// An open connection keeps the unit awake, including one that a gateway keeps for reuse, and so does [Task.KeepAwake]. An agent that
-	// cannot reach the control plane keeps its units awake, and one that restarts counts again. A change to 0 wakes the unit, but a
+	// cannot reach the control plane keeps its units awake, and one that restarts resets the idle time. A change to 0 wakes the unit, but a
 	// suspended one starts only when it is resumed.
 	//
 	// A sleeping unit frees its resources on the agent, but keeps counting in a ResourceQuota. In its set, it counts as ready for the
@@ -138,7 +138,7 @@ type Needs struct {
 
 	// DeletionCost orders units that are otherwise equal when some must stop. The lowest cost goes first.
 	//
-	// A set removes its unavailable units first, then goes by the cost, then takes those that are least spread, then those with the
+	// A set removes its unavailable units first, then those with the lowest cost, then those that are least spread, then those with the
 	// fewest connections, and then the newest. Preemption takes the lowest priority first, then the lowest cost, and then the latest start.
 	DeletionCost int32
 
@@ -182,12 +182,13 @@ type Retry struct {
 // between 0 and 2^50, and the name "pods" is reserved.
 type Resources map[string]int64
 
-// Offer is what an agent provides to the units of all its kinds.
+// Offer describes what an agent provides to the units of all its kinds.
 type Offer struct {
-	// Resources is the agent's capacity. It has none of a resource that is not listed. If it shrinks, the present units stay.
+	// Resources is the agent's capacity. A resource that is not listed has a capacity of zero. If the capacity shrinks, the current units
+	// stay.
 	Resources Resources
 
-	// Devices has the IDs of devices by the name of a resource, such as {"gpu": {"0", "1"}}. The capacity of that resource is their
+	// Devices lists the IDs of devices by resource name, such as {"gpu": {"0", "1"}}. The capacity of that resource is their
 	// number. A unit that requests it learns which it holds from UnitStatus.Devices. Removing an ID withdraws that device.
 	//
 	// A unit whose device is still in use, as after a crash, waits with the event DeviceInUse. An agent can offer 1,024 IDs, each of up to
@@ -201,12 +202,12 @@ type Offer struct {
 	// Taints keep away the units that do not tolerate them.
 	Taints []string
 
-	// Unschedulable keeps new units away, such as from an agent that is unhealthy. Evacuate also evicts the present ones,
-	// each when it is not busy and the budget of its set allows it.
+	// Unschedulable keeps new units off the agent, for example because it is unhealthy. Evacuate also evicts the current units, each once
+	// it is not busy and the budget of its set allows it.
 	Unschedulable, Evacuate bool
 }
 
-// Offers adapts a function of the agents' own type for controlplane.Agents.Offer. It has the same duties as Units.Needs.
+// Offers adapts a function of the agents' own type for controlplane.Agents.Offer. The function must follow the same rules as Units.Needs.
 func Offers[A kind.Instance](offer func(A) Offer) func(kind.Instance) Offer {
 	return func(obj kind.Instance) Offer { return offer(obj.(A)) }
 }

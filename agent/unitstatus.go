@@ -12,7 +12,7 @@ import (
 // in that status with the tag `json:",inline"`. The only change that other clients may make is to set Phase to Stopping,
 // which evicts the unit.
 type UnitStatus struct {
-	// Phase is where the unit is in its life. It is also a field selector.
+	// Phase is where the unit is in its life cycle. It is also a field selector.
 	Phase Phase `json:"phase,omitempty"`
 
 	// Agent is the name of the agent that the unit is bound to. An ended unit keeps it. It is also a field selector.
@@ -33,10 +33,10 @@ type UnitStatus struct {
 	Reason  string `json:"reason,omitempty"`
 	Message string `json:"message,omitempty"`
 
-	// ExitCode is that of the latest run, if its error has a method ExitCode, as exec.ExitError does.
+	// ExitCode is the exit code of the latest run, if its error has a method ExitCode, as exec.ExitError does.
 	ExitCode int32 `json:"exitCode,omitempty"`
 
-	// Starts counts the starts on all agents. Those of an agent that is offline may count as one.
+	// Starts counts the starts on all agents. Several starts on an offline agent may count as one.
 	Starts int32 `json:"starts,omitempty"`
 
 	// StartedGeneration is the metadata.generation with which the unit was last started.
@@ -50,7 +50,7 @@ type UnitStatus struct {
 	// AvailableAt is when the control plane last saw the unit become available. It is nil while the unit is not.
 	AvailableAt *metav1.Time `json:"availableAt,omitempty"`
 
-	// Policy is what the application declared when the unit was bound.
+	// Policy is the policy that the application declared when the unit was bound.
 	Policy Policy `json:"policy,omitempty,omitzero"`
 
 	// Session is the agent's session under which an Exclusive unit may be running.
@@ -68,7 +68,7 @@ func (s UnitStatus) Ended() bool {
 // Available reports whether the unit is running and ready, on an agent that is not lost.
 func (s UnitStatus) Available() bool { return s.Phase == Running && s.Ready && !s.AgentLost }
 
-// facts returns what decides the state of a unit that has an agent. It does not tell all waiting states apart.
+// facts returns the facts that determine the state of a unit that has an agent. It does not distinguish all waiting states.
 func (s *UnitStatus) facts() unitstate.Facts {
 	f := unitstate.Facts{Phase: string(s.Phase), Reason: s.Reason, Ready: s.Ready, HasStarted: s.StartedAt != nil}
 	if s.Keelson != nil {
@@ -77,10 +77,10 @@ func (s *UnitStatus) facts() unitstate.Facts {
 	return f
 }
 
-// is reports whether a unit is in one of some states.
+// is reports whether a unit is in one of the given states.
 func (s *UnitStatus) is(states unitstate.State) bool { return new(s.facts()).State().In(states) }
 
-// Phase is where a unit is in its life. It holds its agent's resources from Bound to Stopped.
+// Phase is where a unit is in its life cycle. A unit holds its agent's resources from Bound to Stopped.
 type Phase string
 
 // The phases of a unit.
@@ -97,7 +97,7 @@ const (
 
 // Policy specifies how a unit is run. The zero value is a job that runs until it ends, and starts over if it is interrupted.
 type Policy struct {
-	// OnLost is what happens when the unit's agent is lost. Empty means Move.
+	// OnLost specifies what happens when the unit's agent is lost. Empty means Move.
 	OnLost LossPolicy `json:"onLost,omitempty"`
 
 	// Restart specifies whether the agent runs the unit again when its function returns. Empty means that the unit ends.
@@ -123,7 +123,7 @@ func (p Policy) GracePeriod() time.Duration {
 	return time.Duration(p.GraceSeconds) * time.Second
 }
 
-// LossPolicy is what happens to a unit whose agent is lost.
+// LossPolicy specifies what happens to a unit whose agent is lost.
 type LossPolicy string
 
 const (

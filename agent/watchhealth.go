@@ -43,14 +43,14 @@ type watchHealth struct {
 	problem    string         // once set, it stays the same until a watch is steady, since each change is written to the store
 }
 
-// begin precedes the informer's first request, which may never return.
+// begin is called before the informer's first request, which may never return.
 func (h *watchHealth) begin() {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	h.since = time.Now()
 }
 
-// end precedes the informer's stop, after which the heartbeats continue for as long as the units take to stop.
+// end is called before the informer stops. The heartbeats then continue for as long as the units take to stop.
 func (h *watchHealth) end() {
 	h.mu.Lock()
 	defer h.mu.Unlock()
@@ -160,8 +160,8 @@ func (h *watchHealth) isUndeclared(ctx context.Context) bool {
 	return ok && !review.Status.Allowed && !review.Status.Denied && review.Status.EvaluationError == ""
 }
 
-// excuse restarts the patience after a heartbeat has failed, since an outage of the control plane is no problem of the agent. It keeps a
-// problem that the control plane knows already.
+// excuse restarts the watchPatience period after a heartbeat has failed, since an outage of the control plane is not the agent's fault. It
+// keeps a problem that the control plane already knows about.
 func (h *watchHealth) excuse(reported string) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
@@ -173,7 +173,7 @@ func (h *watchHealth) excuse(reported string) {
 	}
 }
 
-// isDue reports whether the patience has run out, and there is no problem yet. The caller holds the mutex.
+// isDue reports whether watchPatience has elapsed, and there is no problem yet. The caller holds the mutex.
 func (h *watchHealth) isDue() bool {
 	overdue := !h.ended && !h.since.IsZero() && time.Since(h.since) >= watchPatience
 	return overdue && !h.undeclared && h.problem == ""

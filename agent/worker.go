@@ -186,7 +186,7 @@ func (w *worker) execute() outcome {
 			return result
 		case result.Restart == newSpec:
 			continue
-		case result.Restart == unitAsked: // which it may do at each start
+		case result.Restart == unitAsked: // the unit may ask at each start
 			rungroup.Sleep(w.wanted, minRestartDelay-time.Since(began))
 			continue
 		case !w.repeats(&result) || exhausted(w.status(unit)):
@@ -205,7 +205,7 @@ func (w *worker) execute() outcome {
 
 // repeats reports whether this agent starts the unit again after an outcome, if it has a start left.
 func (w *worker) repeats(o *outcome) bool {
-	if o.undecodable && w.status(w.unit()).Starts > 0 { // to end it would discard what it has done so far
+	if o.undecodable && w.status(w.unit()).Starts > 0 { // ending it would discard its progress so far
 		return true
 	}
 	return (o.Phase == Failed && w.policy.Restart != "") || (o.Phase == Succeeded && w.policy.Restart == Always) || o.Restart == containerLost

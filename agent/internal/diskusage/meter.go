@@ -31,14 +31,14 @@ var (
 // Meter paces its work across directories that it measures in a row. The zero value works. It is not safe for concurrent use.
 type Meter struct {
 	entries int       // in the current batch
-	began   time.Time // of that
+	began   time.Time // when the current batch began
 }
 
 // Usage is the result of a measurement.
 type Usage struct {
 	Bytes int64
 
-	// Skipped counts the files and directories that Bytes lacks. Cause is why the first was skipped, and has no name of a file.
+	// Skipped counts the files and directories that Bytes omits. Cause is why the first was skipped, and contains no file name.
 	Skipped int
 	Cause   error
 }
@@ -60,7 +60,7 @@ func (m *Meter) Measure(ctx context.Context, path string) (Usage, error) {
 	return w.Usage, context.Cause(ctx)
 }
 
-// pace precedes each entry. It reports false once ctx is canceled.
+// pace is called before each entry. It reports false once ctx is canceled.
 func (m *Meter) pace(ctx context.Context) bool {
 	if m.entries == batchSize {
 		m.entries = 0

@@ -15,7 +15,7 @@ import (
 	"github.com/keelson-dev/keelson/internal/rungroup"
 )
 
-// peersFile is in the directory of a Stay unit's binding, and has what Task.Peers has last returned.
+// peersFile is in the directory of a Stay unit's binding, and holds the last result of Task.Peers.
 const peersFile = "peers.json"
 
 // groupView follows the members of one set or gang, for all Readers that have read them.
@@ -103,7 +103,8 @@ func (c *Cache) startView(ctx context.Context, key groupKey) *groupView {
 	return view
 }
 
-// wakeReaders continues Task.Changes after a change of a member. A unit's own status does not, so that it can write that in the loop.
+// wakeReaders wakes the loops of Task.Changes after a member has changed. A change of a unit's own status does not wake it, so that the
+// unit can write its status in the loop.
 func (c *Cache) wakeReaders(view *groupView, changed string) {
 	c.mu.Lock()
 	defer c.mu.Unlock()

@@ -16,7 +16,7 @@ import (
 	"github.com/keelson-dev/keelson/controller"
 )
 
-// maintainedPrefix begins the annotations that the control plane maintains on an agent's object.
+// maintainedPrefix is the prefix of the annotations that the control plane maintains on an agent's object.
 const maintainedPrefix = "agent.keelson.dev/"
 
 // ErrClosed is the result of a read whose Reader is closed.
@@ -35,7 +35,8 @@ type Cache struct {
 	groups  map[groupKey]*groupView
 }
 
-// NewCache returns the cache of the agent with a kind and a name. disconnected reports whether an error is no decision of the API.
+// NewCache returns the cache of the agent with the given kind and name. disconnected reports whether an error is something other than a
+// decision of the API.
 func NewCache(c client.Client, k *kind.Kind, name string, disconnected func(error) bool, log *zap.Logger) *Cache {
 	return &Cache{
 		client: c, own: inputKey{kind: k, name: name}, disconnected: disconnected, log: log,
@@ -59,7 +60,7 @@ type Unit struct {
 	AllowPlaceholders func(context.Context) context.Context
 }
 
-// Reader is what one binding has read.
+// Reader reads objects for one binding, and remembers them.
 type Reader struct {
 	cache   *Cache
 	unit    Unit
@@ -69,11 +70,11 @@ type Reader struct {
 
 	subscriptions map[inputKey]*subscription
 	group         *groupView    // nil until the unit uses Peers
-	changed       chan struct{} // is closed and replaced after each change; nil until the unit uses Follow
+	changed       chan struct{} // closed and replaced after each change; nil until the unit uses Follow
 	released      bool
 
-	saving    chan struct{}   // has a value while the files and the following fields are in use
-	peers     []kind.Instance // what peersFile has
+	saving    chan struct{}   // holds a value while the files and the following fields are in use
+	peers     []kind.Instance // the content of peersFile
 	forgotten bool
 }
 
@@ -217,7 +218,7 @@ func (r *Reader) Close() {
 	r.subscriptions, r.released = nil, true
 }
 
-// wake continues the loops of Task.Changes. The caller holds the mutex.
+// wake wakes the loops of Task.Changes. The caller holds the mutex.
 func (r *Reader) wake() {
 	if r.changed != nil {
 		close(r.changed)
@@ -244,7 +245,7 @@ func (k inputKey) same(a, b *inputValue) bool {
 	return SameSpecAndLabels(k.kind, a.object, b.object) && maps.Equal(k.annotations(a.object), k.annotations(b.object))
 }
 
-// annotations returns those of an object whose changes count.
+// annotations returns the annotations of an object whose changes are significant.
 func (k inputKey) annotations(obj kind.Instance) map[string]string {
 	annotations := maps.Clone(obj.GetAnnotations())
 	maps.DeleteFunc(annotations, func(name, _ string) bool { return !k.isSecret() && strings.HasPrefix(name, maintainedPrefix) })

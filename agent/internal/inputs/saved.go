@@ -14,13 +14,14 @@ import (
 	"github.com/keelson-dev/keelson/apiserver/kind"
 )
 
-// What a Stay unit has read is in the directory of its binding, until the unit must no longer start. Each file has a savedInput.
+// The objects that a Stay unit has read are kept in the directory of its binding, until the unit must no longer start. Each file holds a
+// savedInput.
 const (
 	agentFile  = "agent.json"
 	secretsDir = "secrets"
 )
 
-// Dir is the directory of a binding, whose files have JSON. Names are relative to it.
+// Dir is the directory of a binding, whose files contain JSON. Names are relative to it.
 type Dir interface {
 	List(name string) []string
 	Load(name string, into any) bool
@@ -74,7 +75,7 @@ func (sub *subscription) save(value *inputValue) {
 		if value.err == nil {
 			saved.Object = value.object
 		} else {
-			r.unit.Dir.Remove(key.file()) // which also works on a full disk
+			r.unit.Dir.Remove(key.file()) // this also works on a full disk
 		}
 		if client.IgnoreNotFound(value.err) != nil || !r.write(key.file(), saved) {
 			sub.saved = nil

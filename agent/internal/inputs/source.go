@@ -48,7 +48,7 @@ type source struct {
 	failure       error         // of the last fetch
 	started       int           // the number of the last fetch
 	answered      int           // the number of the last fetch that has published a value
-	progress      chan struct{} // is closed and replaced when answered or offline changes
+	progress      chan struct{} // closed and replaced when answered or offline changes
 }
 
 // request asks for a fetch that starts after the call, and returns its number. The caller holds the mutex.
@@ -199,7 +199,7 @@ func (s *source) watch(ctx context.Context, revision int64) {
 			case !open:
 				return
 			case e.Type == client.Bookmark:
-				s.publish(s.latest) // which repeats a write to the disk that has failed
+				s.publish(s.latest) // retries a failed write to the disk
 			case e.Revision <= revision: // a fetch has overtaken the watch
 			case e.Type == client.Deleted:
 				s.publish(&inputValue{err: s.key.notFound()})

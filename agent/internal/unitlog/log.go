@@ -18,7 +18,7 @@ const (
 	// of a segment, log.N.K has the rest.
 	segmentBytes = 4 << 20
 
-	// lostNotice stands for output that could not be written. Until the notice itself can be, the empty file lostFile exists.
+	// lostNotice replaces output that could not be written. Until the notice itself can be written, the empty file lostFile exists.
 	lostNotice = "\n[output was lost here: the agent could not write to its disk]\n"
 	lostFile   = "log.lost"
 
@@ -42,8 +42,8 @@ type Log struct {
 	closed     bool
 	written    time.Time
 	failing    bool  // output was lost at the end
-	inherited  int64 // end, as an earlier process has left it
-	repeated   int64 // so many of the next bytes are stored already; see Replay
+	inherited  int64 // the value of end that an earlier process left
+	repeated   int64 // how many of the next bytes are already stored; see Replay
 	masker     mask.Masker
 	release    *time.Timer // flushes masker; nil unless that holds output back
 }
@@ -221,7 +221,7 @@ func (l *Log) wakeReaders() {
 	}
 }
 
-// Close ends the log for those who follow it. It can still be read.
+// Close ends the log for the readers that follow it. It can still be read.
 func (l *Log) Close() {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -232,7 +232,8 @@ func (l *Log) Close() {
 	l.wakeReaders()
 }
 
-// Extent returns the offsets of what is kept, and a channel that is closed when they change. That is nil once the log is closed.
+// Extent returns the offsets of the retained output, and a channel that is closed when they change. The channel is nil once the log is
+// closed.
 func (l *Log) Extent() (start, end int64, grown <-chan struct{}) {
 	l.mu.Lock()
 	defer l.mu.Unlock()

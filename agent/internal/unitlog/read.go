@@ -12,7 +12,7 @@ import (
 	"github.com/keelson-dev/keelson/internal/unit/logstream"
 )
 
-// CopyTo writes the log to w, and calls flush before it waits for more. A line stands for any part that is no longer kept.
+// CopyTo writes the log to w, and calls flush before it waits for more. It writes a notice line for any part that is no longer kept.
 func (l *Log) CopyTo(ctx context.Context, w *logstream.Writer, flush func() error) error {
 	start, end, grown := l.Extent()
 	at, err := w.Begin(0, end)

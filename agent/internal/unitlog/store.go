@@ -108,7 +108,7 @@ func (l *Log) usage() logUsage {
 	return logUsage{l, l.end - l.start, l.written, l.closed}
 }
 
-// size returns what the log counts for in Store.used.
+// size returns the log's contribution to Store.used.
 func (l *Log) size() int64 {
 	l.mu.Lock()
 	defer l.mu.Unlock()
