@@ -18,8 +18,8 @@ import (
 	"github.com/keelson-dev/keelson/apiserver/packed"
 )
 
-// charge waits for the memory that the next step of a request needs. A step that is repeated after a conflict is charged once: paid is
-// what it has been charged so far.
+// charge waits for the memory that the next step of a request needs. A step that is repeated after a conflict is charged once: paid is the
+// amount that it has been charged so far.
 func charge(ctx context.Context, paid *int64, cost int64) error {
 	more := cost - *paid
 	*paid = max(*paid, cost)
@@ -61,7 +61,7 @@ func (s *Server) admitPatch(ctx context.Context, req *client.Request) error {
 	return budget.From(ctx).Charge(ctx, size.Cost())
 }
 
-// charges are what the steps of a call have been charged.
+// charges holds the amounts that the steps of a call have been charged.
 type charges struct{ stored, patching, decoding, preparing int64 }
 
 // chargeStored charges a write for the object that it changes, which may cost far more than the request's body.

@@ -227,7 +227,7 @@ func TestSmallPatchesCannotGrowAnObjectWithoutBound(t *testing.T) {
 	p.Spec.Containers = []corev1.Container{{Name: "c", Args: make([]string, 60_000)}}
 	_, err := client.For(c, pods).Create(t.Context(), p)
 	require.NoError(t, err)
-	more := `{"metadata":{"labels":{` + listOf(30_000, `"#":""`) + `}}}` // which is merged without decoding the spec
+	more := `{"metadata":{"labels":{` + listOf(30_000, `"#":""`) + `}}}` // merged without decoding the spec
 	_, err = client.For(c, pods).Patch(t.Context(), "default", "a", types.MergePatchType, []byte(more))
 	require.True(t, apierrors.IsRequestEntityTooLargeError(err), "%.300v", err)
 }

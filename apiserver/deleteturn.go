@@ -42,7 +42,7 @@ func (t *deleteTurn) next() *deleteTurn {
 	return &deleteTurn{deleteProgress: t.deleteProgress, previous: t, passed: make(chan struct{}), done: make(chan struct{})}
 }
 
-// run runs the delete of one object. An object that is already gone is no error.
+// run runs the delete of one object. An object that is already gone is not an error.
 func (t *deleteTurn) run(ctx context.Context, c *call) {
 	_, err := c.deleteInTurn(ctx, t)
 	<-t.previous.passed // The delete may have ended before its turn.

@@ -16,7 +16,7 @@ import (
 // emptyValuesDiffer reports whether the call imitates that. A client in this process need not send what the wire would carry.
 func (c *call) emptyValuesDiffer() bool { return c.server.cfg.EmptyValuesDiffer && c.req.WantForms }
 
-// sameGeneration reports whether an update leaves alone what metadata.generation counts.
+// sameGeneration reports whether an update leaves unchanged all fields that metadata.generation tracks.
 func (c *call) sameGeneration(obj, old kind.Instance) bool {
 	if !c.emptyValuesDiffer() {
 		return c.kind.SameSpec(obj, old)
@@ -45,7 +45,7 @@ func (c *call) mayTakeLists(obj kind.Instance) bool {
 
 // differsOnceRead reports whether an object is encoded differently once it has been decoded, so that kube-apiserver never finds it
 // equal to its cached one. Examples are empty labels in an applied custom resource or in a resource embedded in it, and null data in
-// a Secret. The update is then written even if the store has the same bytes. In another version than the stored one, conversion drops
+// a Secret. The update is then written even if the store has the same bytes. In a version other than the stored one, conversion drops
 // such values, but the manager's time is still renewed, which is a change once a second.
 func (c *call) differsOnceRead(obj kind.Instance) bool {
 	k := c.kind

@@ -27,7 +27,7 @@ import (
 	"github.com/keelson-dev/keelson/internal/tests/testenv"
 )
 
-// gaugeSpec and gaugeStatus have one field of the type that is tried.
+// gaugeSpec and gaugeStatus have one field of the type under test.
 type gaugeSpec[T any] struct {
 	V    T      `json:"v"`
 	Note string `json:"note,omitempty"`
@@ -62,7 +62,7 @@ func (d *digest) UnmarshalText(text []byte) error {
 	return err
 }
 
-// hidden has everything in a map that nobody else can see.
+// hidden keeps all of its state in an unexported map.
 type hidden struct{ all map[string]bool }
 
 func (n hidden) MarshalJSON() ([]byte, error) { return json.Marshal(n.all) }
@@ -82,7 +82,7 @@ type embeds struct {
 	At time.Time `json:"at"`
 }
 
-// TestFieldTypes takes own kinds with fields of all sorts through everything that writes and reads objects.
+// TestFieldTypes passes application kinds with fields of many types through every path that writes and reads objects.
 func TestFieldTypes(t *testing.T) {
 	testenv.Long(t)
 	tryField[bool](t, "bool", `true`, `false`)
@@ -183,7 +183,7 @@ func writeField[T any](t *testing.T, c client.Typed[*kind.Object[gaugeSpec[T], g
 	manifest := func(v string) []byte {
 		return fmt.Appendf(nil, `{"apiVersion":"lab.example.com/v1","kind":"Gauge","metadata":{"name":%q},"spec":{"v":%s}}`, name, v)
 	}
-	for _, manager := range []string{"one", "one", "other"} { // who all want what is there
+	for _, manager := range []string{"one", "one", "other"} { // all of them apply the existing value
 		_, err = c.Patch(ctx, "default", name, types.ApplyYAMLPatchType, manifest(second), client.ManagedBy(manager))
 		require.NoError(t, err, manager)
 		obj.Spec.V = value(second)

@@ -90,7 +90,7 @@ func (c *call) handle(ctx context.Context) (*client.Response, error) {
 			return nil, err
 		}
 	}
-	// The handler does not get ctx itself: its own requests would be taken for this one in the audit log.
+	// The handler does not get ctx itself: the audit log would mistake the handler's own requests for this one.
 	own, cancel := context.WithCancelCause(budget.WithCaller(context.Background(), budget.CallerOf(ctx)))
 	if f, ok := client.FenceOf(ctx); ok {
 		own = client.WithFence(own, f)
@@ -140,7 +140,7 @@ func (c *call) subject(ctx context.Context, h kind.Handler) (e *entry, err error
 	return e, err
 }
 
-// invoke calls a handler, and gives a caller in this process the errors that one on the network gets.
+// invoke calls a handler, and gives an in-process caller the same errors that a caller on the network gets.
 func (c *call) invoke(ctx context.Context, serve func(context.Context, kind.Call) (io.ReadCloser, error), call kind.Call) (body io.ReadCloser, err error) {
 	defer func() {
 		if v := recover(); v != nil {
@@ -162,7 +162,7 @@ func (c *call) invoke(ctx context.Context, serve func(context.Context, kind.Call
 	return nil, apierrors.NewInternalError(fmt.Errorf("%s/%s: %w", c.kind, c.req.Subresource, err))
 }
 
-// handlerBody is a handler's response. Closing it cancels the handler's context, and the reverse.
+// handlerBody is a handler's response. Closing it cancels the handler's context, and vice versa.
 type handlerBody struct {
 	ctx    context.Context
 	cancel context.CancelCauseFunc

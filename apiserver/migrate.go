@@ -55,7 +55,7 @@ type Unmigrated struct {
 func (s *Server) Migrate(ctx context.Context, k *kind.Kind, report ...func(Migration)) (Migration, error) {
 	for {
 		m, err := s.migrate(ctx, k, report)
-		if !errors.Is(err, errRetired) { // its definition has changed
+		if !errors.Is(err, errRetired) { // its CRD has changed
 			return m, err
 		}
 	}
@@ -100,7 +100,7 @@ func (s *Server) migrate(ctx context.Context, k *kind.Kind, report []func(Migrat
 	return m, m.err(served)
 }
 
-// err names what has failed.
+// err returns an error that names the objects that have failed.
 func (m *Migration) err(k *kind.Kind) error {
 	if len(m.Failed) == 0 {
 		return nil
@@ -116,7 +116,7 @@ func (m *Migration) err(k *kind.Kind) error {
 	return fmt.Errorf("%d of %d %s stay as they are stored%s: %w", len(m.Failed), m.Objects, k, text, errors.Join(why...))
 }
 
-// outdated are the keys of what is stored in a former version, or could not be read; all is how many objects there are.
+// outdated returns the keys of the objects that are stored in an older version or could not be read. all is the total number of objects.
 func (c *cache) outdated() (keys []string, all int) {
 	v := c.view()
 	v.ascend(c.prefix, "", func(e *entry) bool {
@@ -132,7 +132,7 @@ func (c *cache) outdated() (keys []string, all int) {
 	return keys, v.tree.Len() + len(v.unread)
 }
 
-// migrate stores some objects in today's version, side by side so that they share the store's disk syncs.
+// migrate stores some objects in the current version, concurrently so that they share the store's disk syncs.
 func (c *cache) migrate(ctx context.Context, keys []string) ([]failure, error) {
 	var unread []*entry
 	for _, key := range keys {
@@ -160,7 +160,7 @@ func (c *cache) migrate(ctx context.Context, keys []string) ([]failure, error) {
 	return failed, err
 }
 
-// reviveAll is revive for who does not stop at the first object that can't be converted.
+// reviveAll is like revive, but does not stop at the first object that can't be converted.
 func (c *cache) reviveAll(ctx context.Context, unread []*entry) (failed []failure) {
 	for len(unread) > 0 && ctx.Err() == nil {
 		some := c.revive(ctx, unread)
@@ -174,7 +174,8 @@ func (c *cache) reviveAll(ctx context.Context, unread []*entry) (failed []failur
 	return failed
 }
 
-// rewrite stores an object in today's version, unless it is or has gone. It answers a failure that is the object's own.
+// rewrite stores an object in the current version, unless it already is or has been deleted. It returns any failure that is specific to the
+// object.
 func (c *cache) rewrite(ctx context.Context, key string) (*failure, error) {
 	s := c.server
 	for {
@@ -209,7 +210,7 @@ func (c *cache) rewrite(ctx context.Context, key string) (*failure, error) {
 			return nil, nil
 		}
 		s.feed.forget(key, w)
-		if err != nil && !apierrors.IsTimeout(err) { // else it may have happened: the next attempt finds out
+		if err != nil && !apierrors.IsTimeout(err) { // after a timeout it may have succeeded: the next attempt finds out
 			return nil, err
 		}
 	}

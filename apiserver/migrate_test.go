@@ -21,7 +21,7 @@ import (
 
 const allFleets = "/registry/games.example.com/fleets/default/"
 
-// storedFleets are the versions in which fleets are stored, by name.
+// storedFleets returns the versions in which fleets are stored, by name.
 func storedFleets(t *testing.T, s *apiserver.Server) map[string]string {
 	t.Helper()
 	res, err := s.Store().Range(t.Context(), store.RangeRequest{Key: []byte(allFleets), End: store.PrefixEnd([]byte(allFleets))})
@@ -41,7 +41,7 @@ func storedFleets(t *testing.T, s *apiserver.Server) map[string]string {
 	return out
 }
 
-// TestMigrate moves objects that are being deleted, that nobody could write today, and that can't be read.
+// TestMigrate migrates objects that are being deleted, that are no longer valid, and that can't be read.
 func TestMigrate(t *testing.T) {
 	s, c := start(t, twoVersions)
 	ctx := t.Context()
@@ -120,7 +120,7 @@ func mustRevision(t *testing.T, s *apiserver.Server) int64 {
 	return revision
 }
 
-// TestMigrateIsInterrupted ends a migration after some objects, while others write them too, and has another server go on.
+// TestMigrateIsInterrupted interrupts a migration while other clients write the objects too, and has another server resume it.
 func TestMigrateIsInterrupted(t *testing.T) {
 	const objects, writes = 1200, 400
 	s, c := start(t, twoVersions)
@@ -206,7 +206,7 @@ func BenchmarkMigrate(b *testing.B) {
 	b.ReportMetric(first.Seconds(), "s/first")
 }
 
-// TestKindChangesUnderAWrite has a definition change while an object of its kind is being written. What was meant for the kind as it was is not stored.
+// TestKindChangesUnderAWrite changes a CRD while an object of its kind is being written. An object meant for the earlier CRD is not stored.
 func TestKindChangesUnderAWrite(t *testing.T) {
 	var c client.Client
 	asked := 0

@@ -20,8 +20,8 @@ const (
 	quorumTimeout = 5 * time.Second
 )
 
-// period is a context that is replaced some time after it was canceled. Its cause is the status that clients get in between. The zero
-// value never ends. One goroutine begins and ends it, and any may read it.
+// period is a context that is replaced some time after it is canceled. Its cause is the status that clients get in between. The zero value
+// never ends. One goroutine begins and ends it, and any goroutine may read it.
 type period struct {
 	ctx atomic.Pointer[context.Context]
 	end context.CancelCauseFunc

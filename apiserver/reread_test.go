@@ -35,7 +35,7 @@ type (
 	}
 )
 
-// TestReadAsStored: who wrote an object reads the same as a server that has it from the store.
+// TestReadAsStored checks that the writer of an object reads the same object as a server that loads it from the store.
 func TestReadAsStored(t *testing.T) {
 	voyages := kind.Must(kind.Define[voyageSpec, voyageStatus]("ships.example.com/v1", "Voyage"))
 	things, err := kind.Dynamic(kind.Kind{Group: "ships.example.com", Version: "v1", Name: "Thing", Namespaced: true})

@@ -27,7 +27,7 @@ const (
 	unlimitedReserve
 )
 
-// maxJoinBytes limits each write that uses joinReserve, because it takes only a token.
+// maxJoinBytes limits each write that uses joinReserve, because such a write requires only a token.
 const maxJoinBytes = 64 << 10
 
 // reserveFor returns the reserve of a write that makes an object larger. old is nil for a create, and obj is in the storage version.
@@ -85,8 +85,8 @@ func (c *call) deletes() bool {
 	return c.req.Verb == client.Delete || c.req.Verb == client.DeleteCollection || c.req.Subresource == subEviction
 }
 
-// bounded reports whether something other than the quota limits what an essential write adds. Any other may be a controller's copy of a
-// tenant's data, or one of any number: each Service can select each pod, and each workload can report why it has none.
+// bounded reports whether something other than the quota limits what an essential write adds. An unbounded write may be a controller's copy
+// of a tenant's data, or one of arbitrarily many: each Service can select each pod, and each workload can report why it has none.
 func (c *call) bounded(old *entry, obj kind.Instance, growth int64) bool {
 	k := c.cache.kind
 	switch {
@@ -94,7 +94,7 @@ func (c *call) bounded(old *entry, obj kind.Instance, growth int64) bool {
 		return true
 	case old == nil:
 		return false
-	case growth <= finalizerBytes && (obj.GetDeletionTimestamp() != nil || releases(old.obj, obj)): // a note on the way out
+	case growth <= finalizerBytes && (obj.GetDeletionTimestamp() != nil || releases(old.obj, obj)): // a small write during deletion
 		return true
 	case k.Prepaid != nil:
 		return c.prepaid(old, obj)
@@ -107,7 +107,7 @@ func (c *call) bounded(old *entry, obj kind.Instance, growth int64) bool {
 	case *corev1.PersistentVolumeClaim:
 		return true
 	}
-	// Pods cannot go until these have recorded it.
+	// Pods cannot be removed until these kinds have recorded it.
 	if slices.ContainsFunc([]*kind.Kind{kind.Job.Kind(), kind.PodDisruptionBudget.Kind(), kind.ResourceClaim.Kind()}, k.Is) {
 		return true
 	}
@@ -157,7 +157,7 @@ func isTrusted(user authn.User) bool {
 	return agent
 }
 
-// isAdministrator tells administrators from the components of the control plane, which are in the same group.
+// isAdministrator distinguishes administrators from the components of the control plane, which are in the same group.
 func isAdministrator(user authn.User) bool {
 	return user.In(authn.GroupMasters) && (user.Name == "system:admin" || !strings.HasPrefix(user.Name, "system:"))
 }

@@ -1,7 +1,7 @@
 package apiserver
 
 // retained bounds the replaced and deleted objects that all kinds together keep for watches and for paginated lists. The kind that keeps
-// the most gives way first, so a busy kind does not cost a quiet one its history. Only the feed uses it.
+// the most is trimmed first, so a busy kind does not cost a quiet one its history. Only the feed uses it.
 type retained struct {
 	limit int64
 	added int64 // since the last trim

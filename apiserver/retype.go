@@ -15,16 +15,16 @@ import (
 	"github.com/keelson-dev/keelson/internal/private"
 )
 
-// A program may know a kind by another Go type than the server: by its own struct where a definition brought the kind, or as a map where the program
-// that serves it has a struct. Over the network both are JSON, and so they are for a caller in the process.
+// An application may use a different Go type for a kind than the server does: its own struct for a kind that a CRD defines, or a map where
+// the serving application has a struct. Over the network both are JSON, so objects are converted through JSON for an in-process caller too.
 
-// foreign reports whether the caller's Go type is not the server's. A kind that only names a resource has none.
+// foreign reports whether the caller's Go type differs from the server's. A kind that only names a resource has no Go type.
 func (c *call) foreign() bool {
 	asked := c.req.Kind
 	return asked != c.kind && asked.New != nil && asked.GoType() != c.kind.GoType()
 }
 
-// adopt gives the request's object the server's Go type.
+// adopt converts the request's object to the server's Go type.
 func (c *call) adopt(ctx context.Context) error {
 	if !c.foreign() {
 		return nil
@@ -52,7 +52,7 @@ func (c *call) adopt(ctx context.Context) error {
 	return nil
 }
 
-// readOriginal reads the original of an update if that is missing, and the user may get it.
+// readOriginal reads the original object of an update if the request lacks it, and the user may get it.
 func (c *call) readOriginal(ctx context.Context) error {
 	original := private.Of(&c.req).Original
 	if original == nil || c.req.Verb != client.Update || original.Describes(c.req.Object) {
@@ -74,7 +74,7 @@ func (c *call) sentJSON() ([]byte, error) {
 	return c.req.Kind.EncodeJSON(kind.Shallow(c.req.Object))
 }
 
-// answer gives objects the caller's Go type.
+// answer converts the objects of a response to the caller's Go type.
 func (c *call) answer(resp *client.Response) error {
 	if !c.foreign() {
 		return nil
@@ -102,7 +102,7 @@ func (c *call) answerAll(objects []kind.Instance) ([]kind.Instance, error) {
 	return out, nil
 }
 
-// answerOne leaves what a subresource answers, such as a Scale, as it is.
+// answerOne converts one object. It leaves the response of a subresource, such as a Scale, unchanged.
 func (c *call) answerOne(obj kind.Instance) (kind.Instance, error) {
 	if obj == nil || !c.foreign() || reflect.TypeOf(obj) != c.kind.GoType() {
 		return obj, nil

@@ -100,7 +100,7 @@ func startBudgeted(t *testing.T, protocol string, cfg shares.Config) *budgeted {
 	return b
 }
 
-// client returns one with connections of its own. With HTTP/2, the server can send a stream window bytes that are not read.
+// client returns a client with its own connections. With HTTP/2, the server can send window unread bytes on each stream.
 func (b *budgeted) client(window int) *http.Client {
 	return &http.Client{Transport: &http.Transport{
 		DialContext:     func(ctx context.Context, _, _ string) (net.Conn, error) { return b.network.Dial(ctx) },
@@ -198,12 +198,12 @@ func TestWatchesAreShared(t *testing.T) {
 		require.EqualValues(t, 2, b.metric("hits_total", "watches"))
 		require.Equal(t, 1, b.logs.Len(), "the log is rate-limited")
 
-		for i := range 4 { // whoever comes later displaces those who have much more
+		for i := range 4 { // later users displace those that have many more
 			more, _ := b.fill(c, named(fmt.Sprint("user", i)))
 			require.NotEmpty(t, more)
 			require.LessOrEqual(t, b.metric("usage_ratio", "watches"), 1.0)
 		}
-		_, _ = io.Copy(io.Discard, watches[len(watches)-1]) // which returns because the watch was displaced
+		_, _ = io.Copy(io.Discard, watches[len(watches)-1]) // returns because the watch was displaced
 		for _, user := range []string{"admin", "system:node:a", "system:agent:machines.example.com:a"} {
 			own, _ := b.fill(b.client(0), named(user))
 			require.GreaterOrEqual(t, len(own), len(watches), user)

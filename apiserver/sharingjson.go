@@ -55,7 +55,7 @@ func (s *sharing) shareJSON(u *unstructured.Unstructured) {
 type jsonWalk struct {
 	*sharing
 	depth      int  // in maps
-	unhashable bool // it has met a Go type that JSON does not decode to, and shares nothing further
+	unhashable bool // it has found a Go type that JSON does not decode to, and shares nothing further
 }
 
 func (w *jsonWalk) value(value any) jsonPart {

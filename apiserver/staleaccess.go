@@ -20,7 +20,7 @@ import (
 const defaultStaleLimit = 40 * time.Second
 
 // staleLimits specify how long a member without a quorum serves cached reads and open streams over HTTP. It authorizes them by its last
-// state, which lacks any later revocation. A negative duration means not at all.
+// state, which lacks any later revocation. A negative duration means that it does not serve them.
 type staleLimits struct {
 	Users    time.Duration // 0 means defaultStaleLimit
 	Gateways time.Duration // 0 means no limit

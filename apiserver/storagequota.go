@@ -20,8 +20,8 @@ import (
 	"github.com/keelson-dev/keelson/store"
 )
 
-// What the storage quota charges in addition to encoded and decoded sizes. Leases and finalizers pay in advance, so that an election or
-// the removal of a finalizer never makes an object larger, even though it may add a field manager.
+// The overheads that the storage quota charges in addition to encoded and decoded sizes. Leases and finalizers pay in advance, so that an
+// election or the removal of a finalizer never makes an object larger, even though it may add a field manager.
 const (
 	keyBytes       = 384  // for the store's version, index and event of any key
 	objectBytes    = 1024 // for those, the cache's entry, indexes and event, and the controllers' records
@@ -37,11 +37,11 @@ type storageQuota struct {
 	pending atomic.Int64 // the growth of writes that were admitted and have not reached the caches
 	warned  atomic.Bool
 
-	others map[string]int64 // the sizes of keys that no cache has; the feed's own
+	others map[string]int64 // the sizes of keys that no cache has; owned by the feed
 }
 
 type privateServer = private.Fields[struct {
-	// QuotaSource names what has set the storage quota, such as "the member b", in the message of a 507. Nil or empty names nothing.
+	// QuotaSource names the source of the storage quota, such as "the member b", for the message of a 507. Nil or empty omits it.
 	QuotaSource atomic.Pointer[string]
 
 	// Quorum returns a context that is canceled when the quorum is lost, or already is. Its cause is a 503 status.
@@ -86,7 +86,7 @@ func (s *Server) SetStorageQuota(bytes int64) {
 // form. It is valid once the server is ready.
 func (s *Server) StorageUsed() int64 { return s.quota.used.Load() }
 
-// warnOfQuota logs when 80% of the quota are used, and again only after the use has been below 70%.
+// warnOfQuota logs when 80% of the quota is used, and again only after usage has fallen below 70%.
 func (s *Server) warnOfQuota() {
 	q := &s.quota
 	switch used, limit := q.used.Load(), q.limit.Load(); {
@@ -144,8 +144,8 @@ func isOverQuota(err error) bool {
 	return ok && failure.ErrStatus.Code == http.StatusInsufficientStorage
 }
 
-// dropUpdaters removes the managed fields of updates, and reports whether there were any. That leaves a terminating object space for what
-// its operator writes in order to finish. Those of applies stay, because an apply removes only a finalizer that it manages.
+// dropUpdaters removes the managed fields of updates, and reports whether there were any. That leaves a terminating object space for the
+// writes that its operator needs to finish. The managed fields of applies stay, because an apply removes only a finalizer that it manages.
 func dropUpdaters(obj kind.Instance) bool {
 	entries := objectmeta.ManagedFields(obj)
 	var applied []metav1.ManagedFieldsEntry

@@ -36,7 +36,7 @@ type strategy struct {
 	terminate     func(obj kind.Instance)                                     // marks a deleted object, in place of a grace period
 }
 
-// strategyOf goes by a kind's identity, so the rules also hold for a kind that is served without package builtin.
+// strategyOf looks at a kind's identity, so the rules also hold for a kind that is served without package builtin.
 func strategyOf(k *kind.Kind) (s strategy) {
 	switch {
 	case k.Is(kind.Node.Kind()): // A kubelet registers its Node with a status.

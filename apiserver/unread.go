@@ -19,20 +19,20 @@ import (
 	"github.com/keelson-dev/keelson/store"
 )
 
-// verbIgnoreReadErrors is what an authorizer is asked for beside delete, as upstream, by who deletes what can't be read.
+// verbIgnoreReadErrors is the verb that a user needs in addition to delete, as upstream, to delete an object that can't be read.
 const verbIgnoreReadErrors client.Verb = "unsafe-delete-ignore-read-errors"
 
 var ignoreReadError = field.NewPath("ignoreStoreReadErrorWithClusterBreakingPotential")
 
-// failure is why a value of the store can't be read.
+// failure records why a value in the store can't be read.
 type failure struct {
 	key string
 	rev int64
 	err error
 }
 
-// awaited reports whether an object could not be read because a webhook, which may be back soon, has to convert it. A function of Go would
-// fail again.
+// awaited reports whether an object could not be read because it must be converted by a webhook, which may be back soon. A Go conversion
+// would just fail again.
 func (c *cache) awaited(err error) bool {
 	return errors.Is(err, kind.ErrUnconverted) && c.kind.IsDynamic()
 }
@@ -47,7 +47,7 @@ func (c *cache) unreadAt(key string) *entry {
 	return c.unread[key]
 }
 
-// noteUnread takes over what a revision has changed in unread. The caller holds mu.
+// noteUnread applies the changes of a revision to unread. The caller holds mu.
 func (c *cache) noteUnread(puts, gone []*entry) {
 	concerned := func(e *entry) bool { return c.unread[e.key] != nil || (e.obj == nil && e.rev != 0) }
 	if !slices.ContainsFunc(puts, concerned) && !slices.ContainsFunc(gone, concerned) {
@@ -68,9 +68,9 @@ func (c *cache) noteUnread(puts, gone []*entry) {
 	c.unread = unread
 }
 
-// revive reads again what could not be read. It is worth it where a webhook converts: it was not asked before. The objects come into the
-// cache without an event: while they are missing, nobody begins a list or a watch that they belong to, and older watches have ended with the
-// former version.
+// revive retries the objects that could not be read. That is worthwhile for webhook conversion, since the webhook was not called before.
+// The objects enter the cache without an event: while they are missing, no list or watch that would include them can begin, and older
+// watches have ended with the former version.
 func (c *cache) revive(ctx context.Context, unread []*entry) []failure {
 	var failed []failure
 	var read []*entry
@@ -92,7 +92,7 @@ func (c *cache) revive(ctx context.Context, unread []*entry) []failure {
 	defer c.mu.Unlock()
 	left := maps.Clone(c.unread)
 	for _, e := range read {
-		if was := left[e.key]; was != nil && was.rev == e.rev { // else it was written meanwhile, or somebody else has revived it
+		if was := left[e.key]; was != nil && was.rev == e.rev { // else it was written meanwhile, or another goroutine has revived it
 			delete(left, e.key)
 			c.grow(e.size - was.charged())
 			c.tree.ReplaceOrInsert(e)
@@ -105,7 +105,7 @@ func (c *cache) revive(ctx context.Context, unread []*entry) []failure {
 	return failed
 }
 
-// missing says why the cache does not have the named object, which may be readable by now.
+// missing returns why the cache does not have the named object, which may be readable by now.
 func (c *call) missing(ctx context.Context) (*entry, error) {
 	key := c.cache.key(c.req.Namespace, c.req.Name)
 	if was := c.cache.unreadAt(key); was != nil {
@@ -122,8 +122,8 @@ func (c *call) missing(ctx context.Context) (*entry, error) {
 	return nil, notFound(c.kind, c.req.Name)
 }
 
-// unconverted is an object whose conversion fails, for who asks in the version that it is stored in: they can see what is wrong with it, and mend
-// it. It is nil in other versions.
+// unconverted returns an object whose conversion fails to a caller that asks for its stored version, so that the caller can inspect and
+// repair it. It returns nil for other versions.
 func (c *call) unconverted(was *entry, failed error) *entry {
 	if !errors.Is(failed, kind.ErrUnconverted) || c.kind.Hub == nil {
 		return nil
@@ -164,7 +164,7 @@ func (c *call) claimsHeldBy(ctx context.Context, key string) (names []string, _ 
 	return names, nil
 }
 
-// whole is a view for a list, which fails when an object that may belong to it can't be read.
+// whole returns a view for a list. It fails if an object that may belong to the list can't be read.
 func (c *call) whole(ctx context.Context, sel *selector) (view, error) {
 	v, failed := c.revived(ctx, sel)
 	if len(failed) > 0 {
@@ -173,8 +173,8 @@ func (c *call) whole(ctx context.Context, sel *selector) (view, error) {
 	return v, nil
 }
 
-// readable is a view for watches, which go on without objects that are damaged: one of them would stop every controller. One that only waits for its
-// conversion is no such, and watchers would not hear of it later.
+// readable returns a view for watches, which skip corrupt objects: otherwise one such object would stop every controller. An object that
+// only waits for its conversion is not skipped, because watchers would not learn of it later.
 func (c *call) readable(ctx context.Context, sel *selector) (view, error) {
 	v, failed := c.revived(ctx, sel)
 	if n := len(failed); n > 0 && c.cache.awaited(failed[n-1].err) {
@@ -183,7 +183,7 @@ func (c *call) readable(ctx context.Context, sel *selector) (view, error) {
 	return v, nil
 }
 
-// revived is a view of the cache after what could not be read, and may belong to the call's collection, was tried again.
+// revived returns a view of the cache after retrying the unreadable objects that may belong to the call's collection.
 func (c *call) revived(ctx context.Context, sel *selector) (view, []failure) {
 	v := c.cache.view()
 	if len(v.unread) == 0 {
@@ -204,7 +204,7 @@ func (c *call) revived(ctx context.Context, sel *selector) (view, []failure) {
 	return c.cache.view(), failed
 }
 
-// unreadable is the answer to a request for one object that can't be read.
+// unreadable returns the error for a request for one object that can't be read.
 func (c *call) unreadable(ctx context.Context, f failure) error {
 	if ctx.Err() != nil {
 		return ctx.Err()
@@ -215,7 +215,7 @@ func (c *call) unreadable(ctx context.Context, f failure) error {
 	return apierrors.NewInternalError(f)
 }
 
-// unreadableList is the answer to a request for a collection with such objects. Code, reason and causes are upstream's.
+// unreadableList returns the error for a request for a collection with such objects. Its code, reason and causes match upstream's.
 func (c *call) unreadableList(ctx context.Context, failed []failure) error {
 	if ctx.Err() != nil {
 		return ctx.Err()
@@ -234,7 +234,7 @@ func (c *call) unreadableList(ctx context.Context, failed []failure) error {
 	return err
 }
 
-// deleteUnread deletes an object that can't be read, and so has no finalizers, preconditions or admission that could be asked.
+// deleteUnread deletes an object that can't be read, so finalizers, preconditions and admission cannot apply.
 func (c *call) deleteUnread(ctx context.Context) (*client.Response, error) {
 	if c.server.authorizer != nil {
 		d, err := c.server.authorizer.Authorize(ctx, c.attributes(verbIgnoreReadErrors))
@@ -283,8 +283,8 @@ type decodeErrorSource interface {
 	DecodeError(namespace, name string) error
 }
 
-// DecodeError returns why an object that the watcher leaves out, or has reported as deleted, cannot be read. It is nil for any other name.
-// Informers call it, so that controllers do not take such an object for deleted.
+// DecodeError returns why an object that the watcher omits, or has reported as deleted, cannot be read. It returns nil for any other name.
+// Informers call it, so that controllers do not treat such an object as deleted.
 func (w *watcher) DecodeError(namespace, name string) error {
 	c := w.call.cache
 	e := c.unreadAt(c.key(namespace, name))

@@ -20,7 +20,7 @@ import (
 
 const badFleet = "/registry/games.example.com/fleets/default/bad"
 
-// TestUnreadable damages an object under a running server, and has another one find it so.
+// TestUnreadable corrupts an object under a running server, and has another server load it in that state.
 func TestUnreadable(t *testing.T) {
 	s, c := start(t)
 	ctx := t.Context()
@@ -108,7 +108,7 @@ func TestMisplaced(t *testing.T) {
 	require.ErrorContains(t, err, "do not fit its key")
 }
 
-// TestUnreadableBuiltin has a damaged Service give back what it claims, to who may delete it.
+// TestUnreadableBuiltin checks that deleting a corrupt Service, by a user who may do so, releases its claims.
 func TestUnreadableBuiltin(t *testing.T) {
 	may := false
 	s, c := start(t, func(cfg *apiserver.Config) {

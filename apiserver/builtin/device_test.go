@@ -39,7 +39,7 @@ func TestDeviceAdmins(t *testing.T) {
 	}
 }
 
-// TestTaintsOfSlices have the time at which they were added, also when the driver does not repeat it.
+// TestTaintsOfSlices checks that taints keep the time at which they were added, even if the driver does not repeat it.
 func TestTaintsOfSlices(t *testing.T) {
 	k := builtinKind(t, kind.ResourceSlice.Kind())
 	slice := func(taints ...resourcev1.DeviceTaint) *resourcev1.ResourceSlice {

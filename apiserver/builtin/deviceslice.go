@@ -98,7 +98,7 @@ func resourceSlices() behaviour[*resourcev1.ResourceSlice] {
 	}
 }
 
-// prepareSlice notes since when devices have their taints.
+// prepareSlice records when the devices' taints were added.
 func prepareSlice(s, old *resourcev1.ResourceSlice) {
 	now := metav1.Now().Rfc3339Copy()
 	for i := range s.Spec.Devices {
@@ -110,7 +110,7 @@ func prepareSlice(s, old *resourcev1.ResourceSlice) {
 	}
 }
 
-// taintedSince is when a device got a taint that it had before; nil if it had not.
+// taintedSince returns when a device got a taint that it already had, or nil if the taint is new.
 func taintedSince(s *resourcev1.ResourceSlice, device string, taint *resourcev1.DeviceTaint) *metav1.Time {
 	for _, t := range deref(deviceNamed(s, device)).Taints {
 		if t.Key == taint.Key && t.Value == taint.Value && t.Effect == taint.Effect {
@@ -217,7 +217,7 @@ func validateDevice(d, old *resourcev1.Device, at *field.Path) field.ErrorList {
 		validateBindingConditions(d.BindingConditions, d.BindingFailureConditions, at))
 }
 
-// validateDeviceShape has the checks that kube-apiserver makes even if there are too many devices or taints.
+// validateDeviceShape performs the checks that kube-apiserver makes even if there are too many devices or taints.
 func validateDeviceShape(d *resourcev1.Device, at *field.Path) (errs field.ErrorList) {
 	for name, a := range sorted(d.Attributes) {
 		errs = append(errs, validateOneValue(&a, at.Child("attributes").Key(string(name)))...)
@@ -403,7 +403,7 @@ func validateDeviceNodes(d *resourcev1.Device, perDevice bool, at *field.Path) (
 	return errs
 }
 
-// validateSliceNodes wants one way of saying from which nodes the devices can be used.
+// validateSliceNodes requires exactly one way of specifying the nodes from which the devices can be used.
 func validateSliceNodes(s *resourcev1.ResourceSliceSpec, at *field.Path) field.ErrorList {
 	const one = "exactly one of `nodeName`, `nodeSelector`, `allNodes`, `perDeviceNodeSelection` is required"
 	var errs field.ErrorList

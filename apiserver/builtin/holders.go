@@ -10,11 +10,11 @@ import (
 	"github.com/keelson-dev/keelson/apiserver/kind"
 )
 
-// holders knows which Service has which cluster IP and node port, by the names of serviceClaims. In the server's process it takes over what has
-// changed; another client lists all Services each time.
+// holders tracks which Service has which cluster IP and node port, by the names of serviceClaims. In the server's process it is updated
+// incrementally; with any other client it lists all Services each time.
 type holders struct {
 	client client.Client
-	mirror *client.Mirror // nil: the client is elsewhere
+	mirror *client.Mirror // nil if the client is remote
 	by     map[string]types.NamespacedName
 	claims map[types.NamespacedName][]string
 }
@@ -55,7 +55,7 @@ func (h *holders) apply(e client.Event) {
 	}
 }
 
-// others reports whether another Service than svc holds a claim. The caller calls done, soon, when it has asked for all that it wants to know.
+// others reports whether a Service other than svc holds a claim. The caller must call done promptly after its last query.
 func (h *holders) others(ctx context.Context, svc *corev1.Service) (held func(claim string) bool, done func(), err error) {
 	in := h
 	done = func() {}

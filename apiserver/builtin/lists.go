@@ -27,7 +27,8 @@ func setOf[T any, K comparable](list []T, limit int, at *field.Path, validate fu
 	return append(errs, duplicates(list, at, key, show)...)
 }
 
-// shown is what the error about a duplicate quotes. kube-apiserver's generated validation quotes the item, its older rules the key.
+// shown is the value that the error about a duplicate quotes. kube-apiserver's generated validation quotes the item, and its older rules
+// quote the key.
 type shown bool
 
 const (

@@ -111,7 +111,7 @@ func workloads() behaviour[*schedulingv1beta1.Workload] {
 	}
 }
 
-// groupRules are what a PodGroup and its template in a Workload have in common.
+// groupRules are the fields that a PodGroup and its template in a Workload have in common.
 type groupRules struct {
 	policy      schedulingv1beta1.PodGroupSchedulingPolicy
 	constraints *schedulingv1beta1.PodGroupSchedulingConstraints
@@ -160,7 +160,7 @@ func (r *groupRules) validate(at *field.Path) field.ErrorList {
 	return errs
 }
 
-// unchanged holds an update to what may change: minCount.
+// unchanged rejects an update that changes anything but minCount.
 func (r *groupRules) unchanged(old *groupRules, at *field.Path) field.ErrorList {
 	policy := at.Child("schedulingPolicy")
 	errs := immutable(r.policy.Basic, old.policy.Basic, policy.Child("basic"))

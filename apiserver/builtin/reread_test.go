@@ -17,7 +17,7 @@ import (
 	"github.com/keelson-dev/keelson/apiserver/kind"
 )
 
-// TestReread fills objects of all kinds at random: Reread makes them what storing and reading them does.
+// TestReread fills objects of all kinds at random, and checks that Reread has the same effect as storing and reading them.
 func TestReread(t *testing.T) {
 	for seed := range int64(20) {
 		fill := randfill.NewWithSeed(seed).NilChance(0.4).NumElements(0, 2).MaxDepth(14).Funcs(
@@ -41,7 +41,7 @@ func TestReread(t *testing.T) {
 			require.NoError(t, err, k)
 			got, err := k.Reread(obj)
 			require.NoError(t, err, k)
-			if k.StoreJSON { // as every read does, and so Reread where it reads
+			if k.StoreJSON { // every read does this, and so does Reread when it decodes
 				k.Default(want)
 			}
 			kind.Settle(want)

@@ -17,7 +17,7 @@ const (
 		"spec: {validations: [{expression: 'true'}], matchConstraints: {resourceRules: [{operations: [CREATE], apiGroups: [''], apiVersions: [v1], resources: [pods]}]}}\n"
 )
 
-// edgeRules are the limits of rules that the other tables test in their middle.
+// edgeRules tests the boundaries of rules for which the other tables test typical values.
 func edgeRules() []rules {
 	affinity := func(a, b string) string {
 		return "nodeAffinity: {required: {nodeSelectorTerms: [{matchExpressions: [{key: " + a + ", operator: Exists}, {key: " + b + ", operator: Exists}]}]}}"

@@ -57,7 +57,7 @@ func (u untyped) exec(ctx context.Context, namespace, name string, command []str
 	defer func() { _ = output.Close() }()
 	sender := duplex.NewSender(frames)
 	go func() {
-		if err := sendStdin(sender, streams.Stdin); err != nil { // the command must not take part of its input for all of it
+		if err := sendStdin(sender, streams.Stdin); err != nil { // the command must not mistake partial input for all of it
 			cancel(fmt.Errorf("exec: read stdin: %w", err))
 		}
 	}()

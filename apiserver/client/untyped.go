@@ -109,12 +109,11 @@ func (u untyped) mutate(ctx context.Context, sub, namespace, name string, change
 	}
 }
 
-// mutateTries bounds how often a conflict is tried again: an endless one is for the caller to know.
+// mutateTries bounds the retries after a conflict, so that the caller learns of an endless conflict.
 const mutateTries = 64
 
-// pause lets the first conflicts be tried again at once, because another writer has just got through, and then waits longer
-// after each try, up to a fifth of a second, and a random part of that, so that writers who met do not meet again. It
-// reports whether ctx goes on.
+// pause retries the first conflicts immediately, because another writer has just succeeded. After that it waits longer after each try, up
+// to a fifth of a second, with jitter so that writers that have collided do not collide again. It reports whether ctx is still active.
 func pause(ctx context.Context, tries int) bool {
 	const atOnce = 8
 	if tries <= atOnce {

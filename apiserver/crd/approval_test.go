@@ -7,7 +7,7 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 )
 
-// TestApproval has the annotation of community groups in each of its states: what the condition says, and who may write it.
+// TestApproval covers each state of the approval annotation of community groups: the resulting condition, and who may write it.
 func TestApproval(t *testing.T) {
 	const (
 		see     = ", see https://github.com/kubernetes/enhancements/pull/1111"
@@ -25,7 +25,7 @@ func TestApproval(t *testing.T) {
 	for name, tc := range map[string]struct {
 		group, annotation       string
 		status, reason, message string
-		refused                 string // for a new definition
+		refused                 string // for a new CRD
 	}{
 		"approved":         {"games.k8s.io", url, "True", "ApprovedAnnotation", "approved in " + url, ""},
 		"other domain":     {"kubernetes.io", url, "True", "ApprovedAnnotation", "approved in " + url, ""},

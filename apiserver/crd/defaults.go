@@ -50,7 +50,7 @@ func applyDefaults(v any, n *node) {
 // defaultsCost returns what applyDefaults would add to the cost of a value. It stops counting just above footprint.MaxCost, because
 // defaults within the items of defaults grow exponentially.
 func defaultsCost(v any, n *node) (cost int64) {
-	const lookup = 8 // stands for the time that it takes to find a field absent
+	const lookup = 8 // accounts for the time that it takes to find that a field is absent
 	if n == nil || !n.hasDefaults {
 		return 0
 	}

@@ -32,7 +32,7 @@ func duplicates(n *node, at trail, list []any) (errs field.ErrorList) {
 	if len(list) < 2 {
 		return nil
 	}
-	type encoded string // which differs from a string item with the same text
+	type encoded string // distinct from a string item with the same text
 	times := make(map[any]int, len(list))
 	for i, each := range list {
 		shown, id := each, each

@@ -23,7 +23,7 @@ import (
 //   - Server-side apply cannot leave a required field absent.
 //   - A version does not inherit defaults, columns or selectable fields from the storage version.
 //
-// What remains different is that the Go type normalizes what it stores: it drops nulls and valid zero values of
+// The remaining difference is that the Go type normalizes what it stores: it drops nulls and valid zero values of
 // omitempty fields, and writes the duration 60s as 1m0s. It also rejects a value that it cannot decode in a part of the request
 // that is ignored, such as the spec in a write to the status.
 func Portable[T kind.Instance](t kind.Type[T]) (kind.Type[T], error) {

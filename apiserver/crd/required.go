@@ -9,7 +9,7 @@ import (
 // required is a kind's Strategy.Required, from its schema.
 func required(p *JSONSchemaProps) func(document map[string]any, subresource string) field.ErrorList {
 	return func(document map[string]any, subresource string) (errs field.ErrorList) {
-		if subresource == "status" { // which is all that it writes, and nothing else does
+		if subresource == "status" { // this subresource writes only the status, and nothing else writes it
 			part := p.Properties["status"]
 			return absent(&part, field.NewPath("status"), document["status"])
 		}
@@ -57,7 +57,7 @@ func fillNulls(p *JSONSchemaProps, v any) {
 	}
 }
 
-// absent reports the required fields that are not in a value. Null is as good as nothing where it is no value.
+// absent reports the required fields that a value lacks. Null counts as absent where it is not a valid value.
 func absent(p *JSONSchemaProps, at *field.Path, v any) (errs field.ErrorList) {
 	switch v := v.(type) {
 	case map[string]any:

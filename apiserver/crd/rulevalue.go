@@ -23,7 +23,7 @@ func celValue(n *node, v any) ref.Val {
 		}
 		return types.NewErr("invalid data, got null for schema with nullable=false")
 	}
-	if n.intOrString { // whatever its type says
+	if n.intOrString { // regardless of its declared type
 		switch t := v.(type) {
 		case string:
 			return types.String(t)

@@ -27,7 +27,7 @@ type ruleWalk struct {
 	warnings []string
 }
 
-// correlation is the closest value around the current one, or that one itself, whose previous value is known.
+// correlation is the current value, or the closest enclosing one, whose previous value is known.
 type correlation struct {
 	node   *node // nil if there is none
 	v, old any

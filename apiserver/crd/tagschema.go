@@ -36,7 +36,7 @@ type schemaBuilder struct {
 	export func(p *JSONSchemaProps, value []byte) bool
 }
 
-// structField is a field of a struct as JSON has it.
+// structField is a field of a struct as it appears in JSON.
 type structField struct {
 	reflect.StructField
 	owner     reflect.Type

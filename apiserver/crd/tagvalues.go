@@ -146,7 +146,7 @@ func tagValue(p *JSONSchemaProps, text string) (JSON, error) {
 	return out, nil
 }
 
-// applyListType settles how a list is merged: by its tags, by the patch tags of Kubernetes, or by type for conditions.
+// applyListType determines how a list is merged: by its tags, by the patch tags of Kubernetes, or by type for conditions.
 func applyListType(p *JSONSchemaProps, f *structField) error {
 	if p.Type != "array" {
 		return nil

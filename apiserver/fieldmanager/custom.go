@@ -13,7 +13,7 @@ import (
 )
 
 // customWrite is one write to a custom resource on the fast path, which has the same outcome as structured-merge-diff. It covers
-// objects whose managed fields are all of the request's version, and applies that remove nothing and conflict with nobody.
+// objects whose managed fields are all of the request's version, and applies that remove nothing and conflict with no other manager.
 type customWrite struct {
 	comparison
 	types   *types

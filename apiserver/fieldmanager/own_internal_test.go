@@ -12,7 +12,7 @@ import (
 	"github.com/keelson-dev/keelson/apiserver/kind"
 )
 
-// word is another text when it is written.
+// word is encoded as a different text.
 type word string
 
 func (w word) MarshalText() ([]byte, error) { return []byte("the " + w), nil }
@@ -45,7 +45,7 @@ func newProbe() (kind.Type[*kind.Object[probeSpec, probeStatus]], *kind.Object[p
 	return probes, p
 }
 
-// TestOwnTypes: the writer of a field manages it, whatever its type is.
+// TestOwnTypes checks that the writer of a field manages it, whatever its type.
 func TestOwnTypes(t *testing.T) {
 	probes, live := newProbe()
 	m := New(func() []*kind.Kind { return []*kind.Kind{probes.Kind()} })
@@ -71,7 +71,7 @@ func TestOwnTypes(t *testing.T) {
 	}
 }
 
-// TestLargeNumbersAreNotRounded: what server-side apply can't carry is refused.
+// TestLargeNumbersAreNotRounded checks that numbers that server-side apply can't represent are rejected.
 func TestLargeNumbersAreNotRounded(t *testing.T) {
 	probes, live := newProbe()
 	m := New(func() []*kind.Kind { return []*kind.Kind{probes.Kind()} })

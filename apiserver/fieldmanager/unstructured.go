@@ -10,7 +10,7 @@ import (
 	"github.com/keelson-dev/keelson/apiserver/internal/jsonvalue"
 )
 
-// missing stands for a field that is not there, as opposed to one that is null.
+// missing represents an absent field, as opposed to a null one.
 type missing struct{}
 
 func fieldOf(object map[string]any, name string) any {

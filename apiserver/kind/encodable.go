@@ -10,8 +10,8 @@ import (
 	"strings"
 )
 
-// encodable finds fields that JSON cannot write or read back. The error names each and says what would be right. within are the types around
-// it: a type that contains itself is looked at once.
+// encodable finds fields that JSON cannot write or read back. The error names each field and suggests a fix. within holds the enclosing
+// types, so that a recursive type is checked only once.
 func encodable(t reflect.Type, path string, within []reflect.Type) error {
 	if slices.Contains(within, t) || strings.HasPrefix(t.PkgPath(), "k8s.io/") || encodesItself(t) {
 		return nil

@@ -22,7 +22,7 @@ type Handler struct {
 	// Get serves GET, which needs the verb get on the subresource. The response may last as long as the client reads.
 	Get func(ctx context.Context, call Call) (io.ReadCloser, error)
 
-	// Post serves POST, which needs the verb create on the subresource. Over HTTPS it has one minute, like other writes.
+	// Post serves POST, which needs the verb create on the subresource. Over HTTPS it times out after one minute, like other writes.
 	Post func(ctx context.Context, call Call) (io.ReadCloser, error)
 
 	ContentType string // of responses; empty means text/plain
@@ -44,15 +44,15 @@ type Call struct {
 	Query  url.Values
 	Body   []byte // of a POST; at most 3 MiB over HTTPS
 
-	// Input is what the client sends while it reads the response. It is nil except for Handler.Upgrade.
+	// Input is the data that the client sends while it reads the response. It is nil except for Handler.Upgrade.
 	Input io.Reader
 
 	// Unit is a copy of the unit that has called with its token for Handler.Audience, in the Go type and version of Agents.Runs. Its
-	// binding was current once the request, with its Body, had arrived. It is nil for any other caller, whatever User is.
+	// binding was current once the request, with its Body, had arrived. It is nil for any other caller, regardless of User.
 	Unit Instance
 }
 
-// checkHandlers returns what is wrong with the kind's handlers.
+// checkHandlers returns the problems with the kind's handlers.
 func (k *Kind) checkHandlers() (problems []string) {
 	for _, name := range slices.Sorted(maps.Keys(k.Handlers)) {
 		_, part := k.Parts[name]

@@ -99,7 +99,7 @@ func copyTime(dst, src reflect.Value) bool {
 	return at.Unix() >= 0 && at.Year() < 9999
 }
 
-// pointer leaves what is encoded as null to the decoder, which does not set the pointer then.
+// pointer leaves values that are encoded as null to the decoder, which does not set the pointer for them.
 func (c jsonCopiers) pointer(elem reflect.Type) jsonCopier {
 	if slices.Contains([]reflect.Kind{reflect.Pointer, reflect.Interface, reflect.Slice, reflect.Map}, elem.Kind()) {
 		return needsEncoder

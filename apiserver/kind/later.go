@@ -8,7 +8,7 @@ import (
 )
 
 // WithoutLaterFields returns obj as a server of Kubernetes 1.37 would decode it. If the application is built with a later k8s.io/api,
-// and obj sets a field that only that has, the result is a copy without such fields. Otherwise it is obj itself.
+// and obj sets a field that only that version has, the result is a copy without such fields. Otherwise it is obj itself.
 func (k *Kind) WithoutLaterFields(obj Instance) Instance {
 	later := k.laterFields()
 	if later == nil || reflect.TypeOf(obj) != k.goType || later.Find(obj) == nil {

@@ -36,7 +36,7 @@ func (s *Set) DecodeManifest(manifest []byte) ([]Decoded, error) {
 }
 
 // DecodePartial is DecodeManifest for documents that may omit required fields, such as changes to existing objects.
-// sources[i] is the document of objects[i] in JSON. Unlike the Go value, it tells an absent field from a zero value.
+// sources[i] is the document of objects[i] in JSON. Unlike the Go value, it distinguishes an absent field from a zero value.
 func (s *Set) DecodePartial(manifest []byte) (objects []Decoded, sources [][]byte, err error) {
 	d := decoding{set: s, partial: true}
 	if err := d.read(manifest); err != nil {
@@ -69,11 +69,11 @@ func (d *decoding) read(manifest []byte) error {
 	return nil
 }
 
-// object is one of a manifest, in JSON.
+// object is one object of a manifest, in JSON.
 type object struct {
 	metav1.TypeMeta
 	data []byte
-	item int // its place in a list, from 0; -1: it is a document of its own
+	item int // its index in a list, or -1 if it is a document of its own
 }
 
 // objectsOf returns the objects of a document: one, none, or the items of a list.
@@ -108,7 +108,7 @@ func objectsOf(d *yamlfile.Document) ([]object, error) {
 		if err := kjson.UnmarshalCaseSensitivePreserveInts(item, &o.TypeMeta); err != nil {
 			return nil, fmt.Errorf("items[%d]: %w", i, err)
 		}
-		if o.Kind == "" && of != "" { // those of a list of one kind, as the API answers it
+		if o.Kind == "" && of != "" { // the items of a list of one kind, as the API returns it
 			o.Kind, o.APIVersion = of, head.APIVersion
 		}
 		if o.Kind == "" || o.APIVersion == "" {
@@ -119,7 +119,7 @@ func objectsOf(d *yamlfile.Document) ([]object, error) {
 	return out, nil
 }
 
-// decoding turns a manifest's objects into Go's.
+// decoding converts a manifest's objects to Go values.
 type decoding struct {
 	set     *Set
 	defined map[schema.GroupVersionKind]*Kind // by the manifest itself
@@ -128,7 +128,7 @@ type decoding struct {
 	sources [][]byte // of out
 }
 
-// define notes the kinds of a CustomResourceDefinition. The server says what is wrong with one.
+// define records the kinds of a CustomResourceDefinition. Validating it is left to the server.
 func (d *decoding) define(o object) {
 	if o.Kind != "CustomResourceDefinition" {
 		return
@@ -185,7 +185,7 @@ func (d *decoding) add(o object) error {
 	return nil
 }
 
-// similar is a hint to the kind that is meant when only the case of letters, or the version, is another.
+// similar returns a hint at the intended kind if only the letter case or the version differs.
 func (s *Set) similar(gvk schema.GroupVersionKind) string {
 	for _, k := range s.kinds {
 		if strings.EqualFold(k.Name, gvk.Kind) && strings.EqualFold(k.Group, gvk.Group) {

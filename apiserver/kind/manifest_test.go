@@ -36,7 +36,7 @@ func inUTF16(text string, order binary.AppendByteOrder) string {
 	return string(out)
 }
 
-// TestManifestsHoweverTheyWereSaved: each has the same two objects.
+// TestManifestsHoweverTheyWereSaved checks that each encoding of a manifest yields the same two objects.
 func TestManifestsHoweverTheyWereSaved(t *testing.T) {
 	set, err := kind.NewSet(kind.ConfigMap.Kind())
 	require.NoError(t, err)
@@ -97,7 +97,7 @@ func TestManifestErrorsNameTheLine(t *testing.T) {
 	}
 }
 
-// TestManifestDefinesItsKinds reads an object before the definition that it needs, as files are in any order.
+// TestManifestDefinesItsKinds reads an object before the CRD that it needs, since files may come in any order.
 func TestManifestDefinesItsKinds(t *testing.T) {
 	set, err := kind.NewSet(kind.Must(kind.Dynamic(kind.Kind{Group: "apiextensions.k8s.io", Version: "v1", Name: "CustomResourceDefinition", Plural: "customresourcedefinitions"})).Kind())
 	require.NoError(t, err)

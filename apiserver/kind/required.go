@@ -57,7 +57,7 @@ func (k *Kind) alwaysHasSpec() bool {
 	return ok
 }
 
-// fill puts into a document what is other after than before, where the document says nothing.
+// fill copies the values that differ between before and after into a document, where the document lacks them.
 func fill(document, before, after any) {
 	switch d := document.(type) {
 	case map[string]any:

@@ -29,7 +29,7 @@ func (k *Kind) Reread(obj Instance) (Instance, error) {
 		if obj, err = k.rereadJSON(obj); err != nil {
 			return nil, err
 		}
-		if k.Default != nil { // which may fill fields that are not stored, as on every read
+		if k.Default != nil { // as on every read, defaults may fill fields that are not stored
 			k.Default(obj)
 		}
 	}
@@ -45,7 +45,7 @@ func (k *Kind) DropEmpty(obj Instance) {
 	}
 }
 
-// wholeNumbers makes floating point numbers without a fraction the integers as which they are read back.
+// wholeNumbers converts floating-point numbers without a fraction to the integers that they are read back as.
 func wholeNumbers(v any) {
 	switch t := v.(type) {
 	case map[string]any:
@@ -76,11 +76,11 @@ func whole(v any) (int64, bool) {
 	return int64(f), true
 }
 
-// A fixer makes a value what it is after it was protobuf, and reports whether it was something else. What is in order is not written to:
-// objects share parts.
+// A fixer changes a value as a round trip through protobuf would, and reports whether it changed. It does not write to values that need no
+// change, because objects share parts.
 type fixer func(reflect.Value) bool
 
-// fixers makes the fixers of Go types, nil for those without anything to fix.
+// fixers builds the fixers of Go types. A type that needs no fixing has a nil fixer.
 type fixers map[reflect.Type]*fixer
 
 func (f fixers) of(t reflect.Type) fixer {
@@ -88,7 +88,7 @@ func (f fixers) of(t reflect.Type) fixer {
 		if known == nil {
 			return nil
 		}
-		return func(v reflect.Value) bool { return *known != nil && (*known)(v) } // it may be in the making: types contain themselves
+		return func(v reflect.Value) bool { return *known != nil && (*known)(v) } // a recursive type's fixer may not be built yet
 	}
 	made := new(fixer)
 	f[t] = made
@@ -115,11 +115,11 @@ func (f fixers) make(t reflect.Type) fixer {
 			return func(v reflect.Value) bool { return !v.IsNil() && below(v.Elem()) }
 		}
 	case reflect.Slice:
-		if t.Elem().Kind() != reflect.Uint8 { // of which empty ones are kept
+		if t.Elem().Kind() != reflect.Uint8 { // empty byte slices are kept
 			return fixList(f.of(t.Elem()))
 		}
 	case reflect.Map:
-		if t.Elem().Kind() == reflect.Slice { // of texts or bytes
+		if t.Elem().Kind() == reflect.Slice { // of strings or bytes
 			return fixMap(fixMissing)
 		}
 		return fixMap(f.of(t.Elem()))
@@ -154,7 +154,7 @@ func (f fixers) fields(t reflect.Type) fixer {
 	}
 }
 
-// dropEmpty makes a list or map without elements nil.
+// dropEmpty sets an empty list or map to nil.
 func dropEmpty(v reflect.Value) bool {
 	if v.IsNil() || v.Len() > 0 {
 		return false
@@ -204,7 +204,7 @@ func fixMap(below fixer) fixer {
 	}
 }
 
-// fixMissing makes a list that is a value of a map empty, where there is none.
+// fixMissing replaces a nil list that is a map value with an empty list.
 func fixMissing(v reflect.Value) bool {
 	if !v.IsNil() {
 		return false
@@ -229,10 +229,10 @@ func fixTime(precision time.Duration) fixer {
 	}
 }
 
-// fixQuantity makes a computed quantity the one that its text is read as.
+// fixQuantity replaces a computed quantity with the result of parsing its text.
 func fixQuantity(v reflect.Value) bool {
 	q := v.Addr().Interface().(*resource.Quantity)
-	written := *q // which notes its text, and is nobody else's
+	written := *q // a private copy, since formatting caches the text
 	read, err := resource.ParseQuantity(written.String())
 	if err != nil || read == *q {
 		return false

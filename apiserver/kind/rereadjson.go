@@ -40,8 +40,8 @@ func (k *Kind) roundTrip(obj Instance) (Instance, error) {
 	return k.DecodeJSON(data, false)
 }
 
-// rereadEntries returns the entries as they would be decoded from JSON, or false if that takes a decoder. They share the immutable
-// field sets.
+// rereadEntries returns the entries as they would be decoded from JSON, or false if that requires a decoder. They share the immutable field
+// sets.
 func rereadEntries(entries []metav1.ManagedFieldsEntry) ([]metav1.ManagedFieldsEntry, bool) {
 	out := slices.Clone(entries)
 	for i, e := range entries {

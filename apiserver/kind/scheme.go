@@ -37,8 +37,8 @@ func copiesItself(obj Instance) bool {
 	return ok && reflect.TypeOf(o.DeepCopyObject()) == reflect.TypeOf(obj)
 }
 
-// AddToScheme registers T and [List] of T in a scheme, for client-go and controller-runtime. Types made by [Define]
-// need nothing else. Other types need a DeepCopyObject method.
+// AddToScheme registers T and [List] of T in a scheme, for client-go and controller-runtime. Types created by [Define] need nothing else.
+// Other types need a DeepCopyObject method.
 func (t Type[T]) AddToScheme(s *runtime.Scheme) error { return t.kind.addToScheme(s, &List[T]{}) }
 
 func (k *Kind) addToScheme(s *runtime.Scheme, list runtime.Object) error {

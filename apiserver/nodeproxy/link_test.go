@@ -63,7 +63,7 @@ func (l *link) Close() error {
 type linkServer struct {
 	conns    chan net.Conn
 	closed   chan struct{}
-	handlers atomic.Int32 // that are running
+	handlers atomic.Int32 // how many are running
 }
 
 func serveLinks(t *testing.T, handler http.HandlerFunc) *linkServer {

@@ -27,7 +27,7 @@ const (
 	protocolBase64 = "base64.binary.k8s.io"
 )
 
-// maxRefusal bounds what is read of a kubelet's error message.
+// maxRefusal limits how much of a kubelet's error message is read.
 const maxRefusal = 50000
 
 // errNoLog is the error for the log of a pod that is not scheduled. Over HTTP, that log is empty.
@@ -46,7 +46,7 @@ func (p *Proxy) Logs(ctx context.Context, namespace, pod string, opts corev1.Pod
 	return resp.Body, nil
 }
 
-// serveLog answers with a log as plain text, or over a WebSocket. No header passes between the client and the kubelet.
+// serveLog responds with a log as plain text, or over a WebSocket. No header passes between the client and the kubelet.
 func (p *Proxy) serveLog(w http.ResponseWriter, r *http.Request, namespace, pod string) error {
 	ctx, cancel := context.WithCancel(r.Context())
 	defer cancel()
@@ -67,7 +67,7 @@ func (p *Proxy) serveLog(w http.ResponseWriter, r *http.Request, namespace, pod 
 		w.WriteHeader(http.StatusOK)
 		_ = http.NewResponseController(w).Flush()
 		if _, err := io.Copy(flushWriter{w}, resp.Body); err != nil && ctx.Value(http.ServerContextKey) != nil {
-			panic(http.ErrAbortHandler) // so that the client does not take a part of the log for all of it
+			panic(http.ErrAbortHandler) // so that the client does not mistake a part of the log for all of it
 		}
 		return nil
 	}
@@ -112,12 +112,12 @@ func (p *Proxy) openLog(ctx context.Context, namespace, pod string, q url.Values
 	return resp, nil
 }
 
-// logError is the status that kube-apiserver makes of a kubelet's error.
+// logError returns the status that kube-apiserver derives from a kubelet's error.
 func logError(resp *http.Response, pod string) error {
 	text, _ := io.ReadAll(io.LimitReader(resp.Body, maxRefusal))
 	switch resp.StatusCode {
 	case http.StatusBadRequest:
-		return apierrors.NewBadRequest(strings.TrimSpace(string(text))) // Keelson's kubelets end the line, which kubectl does too
+		return apierrors.NewBadRequest(strings.TrimSpace(string(text))) // Keelson's kubelets add a newline, and so does kubectl
 	case http.StatusInternalServerError:
 		return apierrors.NewInternalError(errors.New(string(text)))
 	}

@@ -22,7 +22,7 @@ import (
 	kruntime "github.com/keelson-dev/keelson/runtime"
 )
 
-// pace is a client's output device. It takes nothing at first, and then so many bytes in a second.
+// pace is a client's output device. It accepts nothing at first, and then a given number of bytes per second.
 type pace struct {
 	pause time.Duration
 	rate  int
@@ -48,7 +48,7 @@ func atEachPace(t *testing.T, name string, test func(t *testing.T, reader *pace)
 	}
 }
 
-// producer is a kubelet on which every command, log and port has so many bytes of output.
+// producer is a kubelet on which every command, log and port has the given number of bytes of output.
 func producer(size int, webSockets bool) http.HandlerFunc {
 	write := func(_ context.Context, out io.Writer) error {
 		_, err := io.Copy(out, io.LimitReader(strings.NewReader(strings.Repeat("x", size)), int64(size)))

@@ -31,10 +31,10 @@ const (
 	channelClose byte = 255
 )
 
-// drainTime is how long a command may go on with the input of a client that has closed its WebSocket in order.
+// drainTime is how long a command may keep processing the input of a client that has closed its WebSocket cleanly.
 const drainTime = time.Minute
 
-// translate serves exec or attach to a WebSocket client over a SPDY connection to the kubelet. The error is as that of ServeHTTP.
+// translate serves exec or attach to a WebSocket client over a SPDY connection to the kubelet. It returns errors as ServeHTTP does.
 func (p *Proxy) translate(w http.ResponseWriter, r *http.Request, t target) error {
 	ctx, cancel := context.WithCancel(r.Context())
 	defer cancel()

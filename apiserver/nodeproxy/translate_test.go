@@ -20,7 +20,7 @@ import (
 	kruntime "github.com/keelson-dev/keelson/runtime"
 )
 
-// spdyOnly is a kubelet that refuses WebSockets, and runs one command.
+// spdyOnly is a kubelet that rejects WebSockets, and runs one command.
 func spdyOnly(run func(context.Context, kruntime.Streams) error) http.HandlerFunc {
 	return func(w http.ResponseWriter, r *http.Request) {
 		o, err := streaming.ParseOptions(r)

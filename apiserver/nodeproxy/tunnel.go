@@ -10,14 +10,15 @@ import (
 	"github.com/keelson-dev/keelson/internal/conn/linger"
 )
 
-// A client that forwards ports speaks SPDY, inside a WebSocket where it can. Not all agents know the latter, Kubernetes' own among them.
-// Source: KEP-4006, Transition from SPDY to WebSockets.
+// A client that forwards ports speaks SPDY, inside a WebSocket if possible. Not all node agents support the WebSocket form; the Kubernetes
+// kubelet does not. Source: KEP-4006, Transition from SPDY to WebSockets.
 const (
 	protocolPorts  = "portforward.k8s.io"
 	protocolTunnel = "SPDY/3.1+" + protocolPorts
 )
 
-// tunnel speaks SPDY to the agent and carries it to the client in the messages of a WebSocket, until either goes. The error is as that of ServeHTTP.
+// tunnel speaks SPDY to the agent and relays it to the client in WebSocket messages, until either side disconnects. It returns errors as
+// ServeHTTP does.
 func (p *Proxy) tunnel(w http.ResponseWriter, r *http.Request, t target) error {
 	resp, err := p.openSPDY(r.Context(), t, protocolPorts)
 	if err != nil {

@@ -18,7 +18,8 @@ import (
 	"github.com/keelson-dev/keelson/apiserver/nodeproxy"
 )
 
-// TestPortForwardInAWebSocket has an agent as Kubernetes' own, which forwards ports by SPDY alone. It answers in capitals, not in SPDY: the proxy only carries it.
+// TestPortForwardInAWebSocket uses an agent that, like the Kubernetes kubelet, forwards ports only over SPDY. It responds with uppercase
+// text instead of real SPDY, since the proxy only relays the bytes.
 func TestPortForwardInAWebSocket(t *testing.T) {
 	agent := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if r.Header.Get("Upgrade") != "SPDY/3.1" || r.Header.Get("X-Stream-Protocol-Version") != "portforward.k8s.io" || r.Header.Get("Authorization") != "" {

@@ -58,15 +58,15 @@ func upgradeError(resp *http.Response) error {
 	case resp.StatusCode == http.StatusSwitchingProtocols:
 		return nil
 	case resp.StatusCode >= http.StatusBadRequest:
-		return stream.StatusError(resp) // kubelets answer in plain text, which clients of the API would not show
+		return stream.StatusError(resp) // kubelets respond in plain text, which API clients would not show
 	}
 	return failure(fmt.Errorf("invalid upgrade response: status code %d", resp.StatusCode))
 }
 
-// errRedirect refuses a kubelet's redirect, which could send a client and its credentials anywhere.
+// errRedirect rejects a kubelet's redirect, which could send a client and its credentials anywhere.
 var errRedirect = errors.New("redirects forbidden")
 
-// failure is the status that kube-apiserver makes of an error that has none.
+// failure returns the status that kube-apiserver derives from an error without a status.
 func failure(err error) error {
 	return &apierrors.StatusError{ErrStatus: metav1.Status{Status: metav1.StatusFailure, Code: http.StatusInternalServerError, Message: err.Error()}}
 }

@@ -21,7 +21,7 @@ import (
 	"github.com/keelson-dev/keelson/apiserver/nodeproxy"
 )
 
-// proxyTo starts a kubelet whose node declares features, and a server that answers /SUBRESOURCE for a pod on it.
+// proxyTo starts a kubelet whose node declares features, and a server that serves /SUBRESOURCE for a pod on it.
 func proxyTo(t *testing.T, kubelet http.HandlerFunc, features ...string) (*nodeproxy.Proxy, *httptest.Server) {
 	back := httptest.NewServer(kubelet)
 	t.Cleanup(back.Close)

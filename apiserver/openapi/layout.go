@@ -20,10 +20,10 @@ const deleteOptions = "io.k8s.apimachinery.pkg.apis.meta.v1.DeleteOptions"
 type layout struct {
 	kinds []*kind.Kind
 
-	typed  []*kind.Kind // the kinds that are no custom resources
+	typed  []*kind.Kind // the kinds that are not custom resources
 	base   *part        // of typed, with all definitions that custom resources refer to
 	custom map[*kind.Kind]*part
-	rest   *part // what depends on all kinds: DeleteOptions, and the discovery paths that base lacks
+	rest   *part // the parts that depend on all kinds: DeleteOptions, and the discovery paths that base lacks
 
 	merged *mergedPart // shared with all following layouts
 }

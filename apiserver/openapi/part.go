@@ -90,7 +90,7 @@ func (c content) json(first bool) (out [len(sections)][]byte, err error) {
 		}
 		switch {
 		case string(data) == "null", string(data) == "{}":
-		case first, sections[i].name == "parameters": // which only one part has
+		case first, sections[i].name == "parameters": // only one part has them
 			out[i] = data[1 : len(data)-1]
 		default:
 			data[0] = ','

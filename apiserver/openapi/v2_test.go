@@ -46,8 +46,8 @@ func with(t testing.TB, kinds *kind.Set, more ...*kind.Kind) *kind.Set {
 	return out
 }
 
-// requireWhole checks that both forms of a v2 document are single gzip members that say the same, without duplicate keys or
-// dangling references, and returns the document.
+// requireWhole checks that both forms of a v2 document are single gzip members with the same content, without duplicate keys or dangling
+// references, and returns the document.
 func requireWhole(t *testing.T, doc *openapi.Document) *spec.Swagger {
 	t.Helper()
 	inflate := func(f openapi.Form) []byte {

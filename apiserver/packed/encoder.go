@@ -25,7 +25,7 @@ var dictionaryIndex = sync.OnceValue(func() *index {
 	return x
 })
 
-// index finds where a text may have some bytes.
+// index finds candidate positions of a byte sequence in a text.
 type index struct {
 	text      []byte
 	positions [1 << dictionaryBits]uint16
@@ -62,7 +62,7 @@ func (e *encoder) encode(data []byte) []byte {
 			source, from, length, offset = dict.text, known, n, at+len(dict.text)-known
 		}
 		if length < minMatch {
-			at += 1 + (at-done)>>5 // faster through what does not compress
+			at += 1 + (at-done)>>5 // skip faster through incompressible data
 			continue
 		}
 		for at > done && from > 0 && source[from-1] == data[at-1] {

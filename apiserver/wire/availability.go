@@ -23,7 +23,7 @@ type privateHandler = private.Fields[struct {
 	VerifyUnit unitcall.Verifier
 }]
 
-// available rejects a request for objects while Config.Unavailable says so. It closes the connection, so that a client behind a
+// available rejects a request for objects while Config.Unavailable returns an error. It closes the connection, so that a client behind a
 // load balancer reaches another server with its next request.
 func (h *Handler) available(w *response, r *http.Request, segments []string) error {
 	if h.cfg.Unavailable == nil {
@@ -44,7 +44,7 @@ func (h *Handler) available(w *response, r *http.Request, segments []string) err
 	}
 	q := r.URL.Query()
 	cached := r.Method == http.MethodGet && q.Get("resourceVersion") == "0" && !q.Has("watch")
-	dial := p.subresource == duplex.DialSubresource && duplex.Requested(r) // the server decides, since a gateway's needs no quorum
+	dial := p.subresource == duplex.DialSubresource && duplex.Requested(r) // the server decides, since a gateway's dial needs no quorum
 	if resource && (cached || dial) {
 		w.stale = true
 		return nil

@@ -20,7 +20,7 @@ const (
 	yamlOutputFactor = 3
 )
 
-// indentable reports whether JSON may be indented for people.
+// indentable reports whether JSON may be pretty-printed.
 func indentable(data []byte) bool {
 	var sizes footprint.Types
 	return len(data) < 2<<10 || sizes.JSON(data, nil).Indentation <= maxIndentation

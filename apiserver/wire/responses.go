@@ -7,8 +7,8 @@ import (
 	"github.com/keelson-dev/keelson/apiserver/kind"
 )
 
-// responses has the places of the JSON that the last writes have returned. Watches send it at about the same time, and most objects are
-// not read again soon, so it is dropped after a few more writes.
+// responses tracks the JSON that the latest writes have returned. Watches send it at about the same time, and most objects are not read
+// again soon, so it is dropped after a few more writes.
 type responses struct {
 	count  atomic.Uint64
 	places [recentForms]atomic.Pointer[keptResponse]

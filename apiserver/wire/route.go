@@ -14,7 +14,7 @@ type Route func(w http.ResponseWriter, r *http.Request, user authn.User) error
 type routeKey struct{}
 
 // WithRoute returns a request that a Handler authenticates and audits like any other, and then passes to route. It is rejected while
-// Config.Unavailable says so, unless it asks for the list of problems.
+// Config.Unavailable returns an error, unless it asks for the list of problems.
 func WithRoute(r *http.Request, route Route) *http.Request {
 	return r.WithContext(context.WithValue(r.Context(), routeKey{}, route))
 }

@@ -14,10 +14,10 @@ import (
 )
 
 const (
-	// listMemory is what a list may come to hold between two writes: its next objects, encoded and compressed.
+	// listMemory is the memory that a list may hold between two writes: its next objects, encoded and compressed.
 	listMemory = 1 << 20
 
-	// pointerSize is what a watch holds for each of its initial events.
+	// pointerSize is the memory that a watch holds for each of its initial events.
 	pointerSize = 8
 )
 
@@ -39,7 +39,7 @@ func (h *Handler) admit(w *response, r *http.Request, sender, user authn.User) e
 	return w.overLimit(err)
 }
 
-// kindOfRequest tells streams from other requests.
+// kindOfRequest distinguishes streams from other requests.
 func (h *Handler) kindOfRequest(r *http.Request, segments []string, sender authn.User) shares.Kind {
 	p, ok := parseResource(segments)
 	if !ok {
@@ -87,7 +87,7 @@ func reserve(w http.ResponseWriter, r *http.Request) error {
 	return claimOf(w).Reserve(r.Context())
 }
 
-// reserveFor is reserve for an object. One that is known to be small does not wait, so that a client's heartbeats get past its lists.
+// reserveFor is reserve for an object. An object that is known to be small does not wait, so that a client's heartbeats bypass its lists.
 func reserveFor(w http.ResponseWriter, r *http.Request, obj kind.Instance) error {
 	if sized, ok := obj.(interface{ Size() int }); claimOf(w) == nil || (ok && sized.Size() <= buffered) {
 		return nil

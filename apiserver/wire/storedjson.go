@@ -10,8 +10,8 @@ import (
 	"github.com/keelson-dev/keelson/apiserver/packed"
 )
 
-// storedJSON returns the stored JSON of an object of a Go type with its resourceVersion put in, which follows the UID in
-// metav1.ObjectMeta. It returns nil if the object has to be encoded.
+// storedJSON returns the stored JSON of an object of a Go type, with its resourceVersion inserted after the UID as in metav1.ObjectMeta. It
+// returns nil if the object has to be encoded.
 func storedJSON(k *kind.Kind, obj kind.Instance, of *client.Forms) []byte {
 	stored, checked := of.Stored()
 	_, custom := obj.(json.Marshaler)

@@ -22,8 +22,8 @@ type unitCall struct {
 	kind *kind.Kind // of the handler
 }
 
-// identifyUnit returns nil unless a request has a unit's token and goes to a handler with an Audience. No authenticator knows such a
-// token, so it opens nothing else. It takes precedence over other credentials, or an agent's certificate could hide an invalid one.
+// identifyUnit returns nil unless a request has a unit's token and goes to a handler with an Audience. No authenticator accepts such a
+// token, so it grants no other access. It takes precedence over other credentials, or an agent's certificate could hide an invalid token.
 func (h *Handler) identifyUnit(r *http.Request, segments []string) (*unitCall, error) {
 	verify := private.Of(h).VerifyUnit
 	p, ok := parseResource(segments)

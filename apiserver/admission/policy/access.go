@@ -53,7 +53,8 @@ func authorizeKind(ctx context.Context, r *admission.Request) error {
 	return fmt.Errorf(`user %s must have "get" permission on all objects of the referenced paramKind (kind=%s, apiVersion=%s)`, describe(r.User), params.Kind, params.APIVersion)
 }
 
-// authorizeRef requires permission to read what a binding selects. If the kind is not known yet, that is any resource.
+// authorizeRef requires permission to read the parameters that a binding selects. If their kind is not known yet, it requires that for all
+// resources.
 func (p *plugin) authorizeRef(ctx context.Context, r *admission.Request, policies *kind.Kind, policy string, ref *registration.ParamRef) error {
 	if ref == nil {
 		return nil

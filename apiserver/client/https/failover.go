@@ -34,8 +34,8 @@ type message struct {
 // repeatable reports whether the request may be sent again although a server may have received it.
 func (m *message) repeatable() bool { return m.method == http.MethodGet || m.dialog != nil }
 
-// send sends a request and returns a response that is no error. A server that fails is left for the next one. The request goes there too if
-// it is a read or was never sent. Reads are also sent again after 429.
+// send sends a request and returns a successful response. If a server fails, the client moves to the next one, and resends the request
+// there if it is a read or was never sent. Reads are also resent after 429.
 func (c *Client) send(ctx context.Context, m *message) (*http.Response, error) {
 	var failures []error // one for each server that was tried
 	for throttled := 0; ; {
@@ -157,7 +157,7 @@ func (c *Client) sendTo(ctx context.Context, sender *http.Client, at *stay, m *m
 type responseBody struct {
 	io.ReadCloser
 	ctx     context.Context // the request's
-	servers *servers        // nil: a broken body is no reason to leave
+	servers *servers        // nil if a broken body is no reason to leave the server
 	at      *stay
 	release func()
 }

@@ -13,8 +13,8 @@ var errConnected = errors.New("another connection is open by now")
 // handshakes lets the dials to one HTTP/2 server take turns. The transport dials for each request that finds no connection, and keeps
 // only one of the results, so a fleet that reconnects would cost its server several handshakes for each machine.
 type handshakes struct {
-	turn   chan struct{} // has a token during a handshake
-	opened atomic.Int64  // counts the HTTP/2 connections; 0 if the last one was not
+	turn   chan struct{} // holds a token during a handshake
+	opened atomic.Int64  // counts the HTTP/2 connections; 0 if the last connection was not HTTP/2
 }
 
 func (c *Client) handshakesWith(address string) *handshakes {

@@ -17,11 +17,11 @@ type dialed struct {
 	overtook bool // another server was dialed first
 }
 
-// onDialedKey leads to a func(dialed) in the context of an upgrade. It is called if the client has several servers.
+// onDialedKey is the key of a func(dialed) in the context of an upgrade. The function is called if the client has several servers.
 type onDialedKey struct{}
 
 // dialHedged is dialAny, except that another server may overtake a slow one. The overtaken dial continues, because only its outcome
-// tells a frozen server, which the client leaves, from a busy one.
+// distinguishes a frozen server, which the client leaves, from a busy one.
 func (c *Client) dialHedged(ctx context.Context, secured *tls.Config) (net.Conn, error) {
 	others := c.servers.alternatives(c.servers.reachable())
 	if len(others) == 0 {

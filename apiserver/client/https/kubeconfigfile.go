@@ -16,8 +16,8 @@ import (
 
 const rereadKubeconfigAfter = 2 * time.Second
 
-// kubeconfigFile follows the credentials and the CAs in a kubeconfig. Requests make it read the file, so it needs no goroutine. It keeps
-// what it has while the file is missing, half written or for another cluster.
+// kubeconfigFile follows the credentials and the CAs in a kubeconfig. Requests trigger the reads of the file, so it needs no goroutine. It
+// keeps its current values while the file is missing, partly written or for another cluster.
 type kubeconfigFile struct {
 	path   string
 	readAt atomic.Pointer[time.Time]
@@ -70,7 +70,7 @@ func newCredentials(k loadedKubeconfig) (*credentials, error) {
 	return c, nil
 }
 
-// refresh reads the file if that is due. It stays with its context while the file has it, whichever is the current one.
+// refresh reads the file if a read is due. It keeps using its kubeconfig context while the file has it, even if current-context changes.
 func (f *kubeconfigFile) refresh() {
 	readAt := f.readAt.Load()
 	if time.Since(*readAt) < rereadKubeconfigAfter || !f.readAt.CompareAndSwap(readAt, new(time.Now())) {
@@ -81,7 +81,7 @@ func (f *kubeconfigFile) refresh() {
 	if err != nil || !sameCluster(&last.Config, &loaded.Config) {
 		return
 	}
-	if !reflect.DeepEqual(loaded.Impersonate, last.Impersonate) { // the client would use the new credentials as another user than is meant
+	if !reflect.DeepEqual(loaded.Impersonate, last.Impersonate) { // the client would use the new credentials as the wrong user
 		return
 	}
 	next, err := newCredentials(loaded)

@@ -17,8 +17,8 @@ import (
 
 // FromKubeconfig creates a client from a kubeconfig's current context, as LoadKubeconfig reads it.
 //
-// When the file changes, the client uses its new client certificate, token and CAs within seconds. It stays with its context while the
-// file has that, and ignores a file that is invalid, is for another cluster or changes the impersonation. It reads a tokenFile again
+// When the file changes, the client uses its new client certificate, token and CAs within seconds. It keeps using the same context while
+// the file has it, and ignores a file that is invalid, is for another cluster or changes the impersonation. It reads a tokenFile again
 // every minute.
 func FromKubeconfig(path string) (*Client, error) {
 	loaded, err := loadKubeconfig(path, "")
@@ -40,7 +40,7 @@ func FromKubeconfig(path string) (*Client, error) {
 	return c, nil
 }
 
-// LoadKubeconfig reads a kubeconfig's current context as a Config, for callers who change something in it. The files that it names
+// LoadKubeconfig reads a kubeconfig's current context as a Config, for callers that want to modify it. The files that it names
 // are read once, relative to it.
 //
 // It rejects unknown fields, proxy-url, exec, auth-provider, username and password, except in entries that the current context does
@@ -82,7 +82,7 @@ func loadKubeconfig(path, preferred string) (loadedKubeconfig, error) {
 	return loaded, nil
 }
 
-// ParseKubeconfig reads a kubeconfig that holds all that it names, as LoadKubeconfig does that of a file.
+// ParseKubeconfig is like LoadKubeconfig, but parses a self-contained kubeconfig that refers to no files.
 func ParseKubeconfig(data []byte) (Config, error) {
 	loaded, err := parseKubeconfig(data, "", func(name string) ([]byte, error) {
 		return nil, fmt.Errorf("it names the file %s, and there are only these bytes", name)

@@ -19,9 +19,9 @@ func originalOf(req *client.Request) *unknownfields.Original {
 	return nil
 }
 
-// readOriginal reads the original of an update as JSON if it is missing. It also does if that came as protobuf, from a later Kubernetes
-// release, with fields that the Go type lacks. If the object has changed meanwhile, the update still has the earlier resourceVersion, and
-// is a conflict.
+// readOriginal reads the original of an update as JSON if it is missing. It also does so if the original came as protobuf from a later
+// Kubernetes release, with fields that the Go type lacks. If the object has changed meanwhile, the update still has the earlier
+// resourceVersion, and fails with a conflict.
 func (c *Client) readOriginal(ctx context.Context, req *client.Request) error {
 	original := private.Of(req).Original
 	if original == nil || req.Verb != client.Update || req.Object == nil {

@@ -17,21 +17,21 @@ import (
 	"github.com/keelson-dev/keelson/internal/collection/syncmap"
 )
 
-// How long a server may take to accept a connection: the only one, and one that has others beside it.
+// How long a server may take to accept a connection, if it is the only server and if there are others.
 const (
 	dialTimeout = 30 * time.Second
 	nextTimeout = 5 * time.Second
 )
 
-// avoidFor is how long upgrades pass over a server to which a connection has failed.
+// avoidFor is how long upgrades skip a server to which a connection has failed.
 const avoidFor = 30 * time.Second
 
-// servers are the control planes of one cluster. All connections go to one of them, as long as it answers.
+// servers are the control planes of one cluster. All connections go to one of them, for as long as it responds.
 type servers struct {
 	mu   sync.Mutex
 	urls []*url.URL // at least one
-	at   int        // the one to connect to
-	stay *stay      // at that one
+	at   int        // the index of the server to connect to
+	stay *stay      // the stay at that server
 
 	failedAt syncmap.Map // by address: the time of the latest connection, if that has failed
 	detours  syncmap.Map // by IP address and port: where Config.Dial last connected instead, such as to a load balancer
@@ -44,7 +44,8 @@ type stay struct {
 	end context.CancelCauseFunc
 }
 
-// parseServer checks a URL, which field has. first is the one that it may differ from in its host alone; nil means that it is the first.
+// parseServer validates the URL in the named field. It may differ from first only in its host; a nil first means that this is the first
+// URL.
 func parseServer(field, text string, first *url.URL) (*url.URL, error) {
 	u, err := url.Parse(strings.TrimSuffix(text, "/"))
 	valid := err == nil && u.Host != "" && (u.Scheme == "https" || u.Scheme == "http")
@@ -73,7 +74,7 @@ func (s *servers) leave(failed *stay, cause error) {
 	}
 }
 
-// prefer sends to a live server what would have gone to a silent one.
+// prefer redirects the requests for an unresponsive server to a live one.
 func (s *servers) prefer(live, silent string, cause error) {
 	s.failedAt.Delete(live)
 	s.failedAt.Store(silent, time.Now())
@@ -110,7 +111,7 @@ func (s *servers) responder(address string) string {
 	return address
 }
 
-// distinct leaves out what is named twice, so that nobody is asked again who has just failed.
+// distinct removes duplicates, so that a server that has just failed is not tried again.
 func distinct(urls []*url.URL) []*url.URL {
 	var out []*url.URL
 	for _, u := range urls {
@@ -176,7 +177,7 @@ func addressOf(server *url.URL) string {
 	return net.JoinHostPort(server.Hostname(), map[string]string{"http": "80", "https": "443"}[server.Scheme])
 }
 
-// dialAny connects to the current server, or to the next one that accepts. Once waiting is done, it tries no further one.
+// dialAny connects to the current server, or to the next one that accepts. Once waiting is done, it tries no further server.
 func (c *Client) dialAny(ctx, waiting context.Context, secured *tls.Config) (dialed, error) {
 	var errs []error
 	for {

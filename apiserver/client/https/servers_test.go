@@ -20,11 +20,11 @@ import (
 	"github.com/keelson-dev/keelson/internal/conn/memnet"
 )
 
-// plane is one of several control planes, which says its name in what it answers.
+// plane is one of several control planes. Its responses contain its name.
 type plane struct {
 	stop func()
-	busy chan struct{} // closed: it answers 503
-	hung chan struct{} // closed: it does not answer
+	busy chan struct{} // once closed, it responds with 503
+	hung chan struct{} // once closed, it does not respond
 }
 
 // planes starts control planes whose certificates are for their own names.
@@ -128,7 +128,7 @@ func TestNextServerIsTaken(t *testing.T) {
 	}
 }
 
-// TestServerThatHangsIsLeft gives up on a server with the request's time, and asks the next one from then on.
+// TestServerThatHangsIsLeft checks that the client gives up on a server when a request times out, and uses the next one from then on.
 func TestServerThatHangsIsLeft(t *testing.T) {
 	cfg, all := planes(t, "a", "b")
 	c := connect(t, cfg)

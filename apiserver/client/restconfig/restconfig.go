@@ -21,8 +21,8 @@ type Server interface {
 }
 
 // For returns a configuration whose requests reach s through memory, as user; authn.System("name") is an administrator.
-// The requests are authorized and audited like any others, and are not rate limited by the client. When ctx ends, so do
-// all connections.
+// The requests are authorized and audited like any others, and are not rate limited by the client. When ctx is canceled, all connections
+// are closed.
 //
 // Package remotecommand and port forwarding of client-go do not work with it, because they ignore Config.Dial. Use
 // client.Streamer instead.

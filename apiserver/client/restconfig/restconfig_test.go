@@ -36,7 +36,7 @@ type note = kind.Object[noteSpec, struct{}]
 
 var notes = kind.Must(kind.Define[noteSpec, struct{}]("example.com/v1", "Note")).ClusterScoped()
 
-// start runs a server that only administrators may use. The token "admin" is one's.
+// start runs a server that only administrators may use. The token "admin" belongs to an administrator.
 func start(t *testing.T) *apiserver.Server {
 	st, err := store.Open(t.Context(), store.Config{})
 	require.NoError(t, err)

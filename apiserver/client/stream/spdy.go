@@ -13,7 +13,7 @@ import (
 	"github.com/keelson-dev/keelson/internal/conn/spdyclient"
 )
 
-// execSPDY is Exec over SPDY. The method is that of a WebSocket, so that whoever may have one may have the other.
+// execSPDY is Exec over SPDY. It uses the same HTTP method as a WebSocket, so that both protocols need the same permission.
 func execSPDY(ctx context.Context, hc *http.Client, u *url.URL, header http.Header, streams client.Streams) error {
 	req, err := http.NewRequestWithContext(ctx, http.MethodGet, u.String(), nil)
 	if err != nil {

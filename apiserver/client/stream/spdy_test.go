@@ -21,8 +21,8 @@ import (
 	kruntime "github.com/keelson-dev/keelson/runtime"
 )
 
-// kubelet is a server as Kubernetes' own node agents: it refuses v5 over WebSockets without a word, and speaks SPDY. It runs cat, which ends with exit code
-// 3 if there is a Stderr, and says whether it has a terminal.
+// kubelet behaves like the Kubernetes kubelet's server: it rejects v5 over WebSockets without explanation, and speaks SPDY. It runs cat,
+// which exits with code 3 if there is a Stderr, and reports whether it has a terminal.
 func kubelet(t *testing.T) func(corev1.PodExecOptions, client.Streams) error {
 	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		switch {
@@ -88,7 +88,7 @@ func TestNodesOfKubernetes(t *testing.T) {
 	require.True(t, apierrors.IsNotFound(err), "%v", err)
 }
 
-// TestForbidden is what a caller hears who may not execute anything, whatever the protocol.
+// TestForbidden checks the error for a caller that may not exec, with each protocol.
 func TestForbidden(t *testing.T) {
 	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) { http.Error(w, "who are you", http.StatusForbidden) }))
 	defer server.Close()

@@ -21,7 +21,7 @@ import (
 	"github.com/keelson-dev/keelson/internal/collection/ttlcache"
 )
 
-// What is remembered of compiled expressions.
+// Limits of the cache of compiled expressions.
 const (
 	remembered     = 1000
 	rememberedTo   = time.Hour
@@ -149,7 +149,7 @@ func Of(driver string, d *resourcev1.Device) Value {
 	}}
 }
 
-// attributeValue is the one value that is set.
+// attributeValue returns the one value that is set.
 func attributeValue(a *resourcev1.DeviceAttribute) (any, error) {
 	switch {
 	case a.IntValue != nil:

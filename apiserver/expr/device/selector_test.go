@@ -59,7 +59,7 @@ func TestSelectors(t *testing.T) {
 		{`device.driver ==`, "compilation failed"},
 	} {
 		t.Run(tt.text, func(t *testing.T) {
-			for range 2 { // the second time it is remembered
+			for range 2 { // the second time it is cached
 				s, err := c.Compile(tt.text)
 				ok := false
 				if err == nil {

@@ -35,7 +35,7 @@ func New(bytes int64) *Budget {
 	}
 }
 
-// User is whose share a request counts against.
+// User identifies the share that a request counts against.
 type User struct {
 	Name       string
 	Privileged bool
@@ -47,7 +47,7 @@ type Hold struct {
 
 	// These are guarded by budget.mu.
 	body, work claim
-	charged    int64 // all that Charge was asked for
+	charged    int64 // the total passed to Charge
 	limit      int64 // of charged; 0 means none
 }
 
@@ -107,7 +107,7 @@ func (h *Hold) Limit(n int64) {
 	h.limit = h.charged + n
 }
 
-// wait returns when w is granted, which it has been if it is nil.
+// wait returns when w is granted. A nil w is already granted.
 func (h *Hold) wait(ctx context.Context, w *waiter, patience time.Duration) error {
 	if w == nil {
 		return nil
@@ -143,7 +143,7 @@ func (h *Hold) Large() (large, overdrawn bool) {
 	return overdrawn || h.body.held > smallBody || h.work.held > smallWork, overdrawn
 }
 
-// Close gives everything back. Later charges are granted without being counted.
+// Close releases all of the hold's memory. Later charges are granted without being counted.
 func (h *Hold) Close() {
 	if h == nil {
 		return

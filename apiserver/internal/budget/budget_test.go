@@ -14,7 +14,7 @@ import (
 
 const mib = 1 << 20
 
-// fill receives bodies of a size for a user until one is turned away, and returns how many were not.
+// fill receives bodies of a size for a user until one is rejected, and returns how many were accepted.
 func fill(t *testing.T, b *Budget, u User, size int64) (granted int) {
 	for b.Open(u).Receive(t.Context(), size, time.Second) == nil {
 		granted++

@@ -1,6 +1,6 @@
 // Package budget bounds the memory that the requests in flight on one API server take together.
 //
-// A request opens a [Hold], adds to it before each step that allocates, and closes it when it has been answered. Half of a [Budget] is for
+// A request opens a [Hold], adds to it before each step that allocates, and closes it once the response is sent. Half of a [Budget] is for
 // bodies and half for processing them. A request that has its body never waits for more of the first half, so slow uploads do not hold up
 // processing, and the two cannot deadlock.
 //

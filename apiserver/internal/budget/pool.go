@@ -28,7 +28,7 @@ type account struct {
 	round   int64 // of the user's latest waiter
 }
 
-// claim is what one request has in one pool.
+// claim is the memory that one request holds in one pool.
 type claim struct {
 	pool    *pool
 	user    User
@@ -42,7 +42,7 @@ type waiter struct {
 	bytes   int64
 	round   int64
 	granted bool
-	done    chan struct{} // closed when it is granted or turned away
+	done    chan struct{} // closed when it is granted or rejected
 }
 
 // request takes n bytes, or returns a waiter for them.
@@ -88,7 +88,7 @@ func (w *waiter) precedes(other *waiter) bool {
 
 func (c *claim) isSmall(n int64) bool { return c.held+n <= c.pool.small }
 
-// withinShare reports whether the user may have n more bytes. A user's small requests get by that user's large ones.
+// withinShare reports whether the user may have n more bytes. A user's small requests bypass that user's large ones.
 func (c *claim) withinShare(n int64) bool {
 	share := c.pool.size / 4
 	if c.isSmall(n) {

@@ -205,7 +205,7 @@ func cutToken(text string) (token, rest string) {
 	return text[:end], text[end:]
 }
 
-// literalEnd returns the end of the string literal whose quote is at start. One that is not terminated takes the rest of the text.
+// literalEnd returns the end of the string literal whose quote is at start. An unterminated literal takes the rest of the text.
 func literalEnd(text string, start int, raw bool) int {
 	quote := text[start : start+1]
 	if triple := strings.Repeat(quote, 3); strings.HasPrefix(text[start:], triple) {

@@ -30,7 +30,7 @@ type scan struct {
 // container is an object or a list that is open.
 type container struct {
 	shape      *shape // nil if it is decoded into a map[string]any or a []any
-	next       member // what the next value is decoded into
+	next       member // the target of the next value
 	start      int
 	depth      int
 	length     int
@@ -112,7 +112,7 @@ func (s *scan) key(in *container, quoted []byte) {
 	switch {
 	case in.shape == nil:
 		in.next = member{}
-		if isMetadata(quoted) { // That of a custom resource, and of those embedded in it, is also decoded into its Go type.
+		if isMetadata(quoted) { // A custom resource's metadata, and that of embedded resources, is also decoded into its Go type.
 			in.next.shape = s.types.shapeOf(reflect.TypeFor[*metav1.ObjectMeta]())
 		}
 		s.work += fieldKeyCost(quoted)
@@ -182,7 +182,7 @@ func (s *scan) entry(of *shape, nth int, validated bool) {
 	}
 }
 
-// entryKey counts the key of an entry. One with a prefix or unusual characters may have an error for each of its parts.
+// entryKey counts the key of an entry. A key with a prefix or unusual characters may have an error for each of its parts.
 func (s *scan) entryKey(key []byte, validated bool) {
 	s.Bytes += int64(len(key))
 	if validated && slices.ContainsFunc(key, func(c byte) bool { return !isWord(c) && c != '-' && c != '.' }) {

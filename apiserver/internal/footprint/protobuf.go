@@ -203,7 +203,7 @@ func (s *scan) mapEntry(data []byte, of *shape, nth, depth int) {
 	for values := 0; len(data) > 0; {
 		switch f := s.next(&data); {
 		case f.number != 1 && f.number != 2, f.number == 2 && number:
-		case f.typ != protowire.BytesType: // Generated decoders would take it for a length all the same.
+		case f.typ != protowire.BytesType: // Generated decoders would treat it as a length anyway.
 			s.rejected = errMalformed
 		case f.number == 1:
 			s.entryKey(f.content, true)

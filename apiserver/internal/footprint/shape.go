@@ -40,7 +40,7 @@ const (
 	formIntOrString
 )
 
-// shape is what the scans need to know about a Go type. It is immutable once Types has it. A nil shape is an unstructured value.
+// shape describes a Go type for the scans. It is immutable once Types has it. A nil shape is an unstructured value.
 type shape struct {
 	form      form
 	size      int64             // of a value, without what it points to
@@ -76,7 +76,7 @@ func (t *Types) shapeOf(typ reflect.Type) *shape {
 	return s
 }
 
-// build adds the shapes that are new to built, where a type that contains itself finds its own.
+// build adds new shapes to built, where a recursive type finds its own shape.
 func (t *Types) build(typ reflect.Type, built map[reflect.Type]*shape) *shape {
 	if known, ok := t.shapes.Load(typ); ok {
 		return known.(*shape)
@@ -185,7 +185,7 @@ func (t *Types) addNumbers(s *shape, typ reflect.Type, built map[reflect.Type]*s
 	}
 }
 
-// field finds a struct's field by a key as JSON has it, with its quotes. Like encoding/json, it falls back to ignoring case.
+// field finds a struct's field by a JSON key, including its quotes. Like encoding/json, it falls back to ignoring case.
 func (s *shape) field(quoted []byte) (member, bool) {
 	const longestKey = 1024
 	if f, ok := s.named[string(quoted[1:len(quoted)-1])]; ok || len(quoted) > longestKey {

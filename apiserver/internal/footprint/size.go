@@ -46,7 +46,7 @@ type Size struct {
 	Bytes int64
 	// Depth is how deeply objects and lists are nested.
 	Depth int
-	// Indentation is how many spaces the values get in YAML, or in JSON for people.
+	// Indentation is how many spaces the values get in YAML, or in indented JSON.
 	Indentation int64
 	// Longest is the length of the longest list.
 	Longest int
@@ -119,7 +119,7 @@ func CheckQuantity(text []byte) error {
 	return nil
 }
 
-// escapes is how many bytes longer text is after encoding/json has escaped it, at most.
+// escapes returns the maximum number of bytes by which encoding/json's escaping lengthens text.
 func escapes(text []byte) (extra int64) {
 	for _, c := range text {
 		escaped := c <= '>' && ((c < ' ' && c != '\n' && c != '\t' && c != '\r') || c == '<' || c == '>' || c == '&')

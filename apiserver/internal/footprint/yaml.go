@@ -11,7 +11,7 @@ const perNode = 300
 // Stream describes a YAML stream. It may overstate, but never understates.
 type Stream struct {
 	Nodes   int  // without those that aliases repeat
-	Aliases bool // it has one
+	Aliases bool // it has an alias
 	Markers bool // it has a document marker after the first node
 
 	length int
@@ -53,7 +53,7 @@ func hasPlainLines(data []byte) bool {
 	return bytes.Count(data, []byte("\r")) == bytes.Count(data, []byte("\r\n"))
 }
 
-// yamlLexer tracks as much of the parser's state as decides where a scalar ends.
+// yamlLexer tracks the part of the parser's state that determines where a scalar ends.
 type yamlLexer struct {
 	Stream
 

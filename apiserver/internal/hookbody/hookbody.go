@@ -12,7 +12,7 @@ import (
 // maxYAML bounds a body that is not JSON, because parsing YAML takes far more memory than its text.
 const maxYAML = 3 << 20
 
-// Decode decodes JSON, or YAML if body does not start with a brace. The Content-Type plays no part. Field names are case-sensitive.
+// Decode decodes JSON, or YAML if body does not start with a brace. It ignores the Content-Type. Field names are case-sensitive.
 func Decode(body []byte, into any) error {
 	switch {
 	case len(body) == 0:

@@ -31,7 +31,7 @@ func FuzzCodec(f *testing.F) {
 			require.Nil(t, got)
 			return
 		}
-		if len(data) < 400 { // which cannot be nested too deeply
+		if len(data) < 400 { // such data cannot be nested too deeply
 			require.Equal(t, want, got)
 		}
 		text, err := json.Marshal(want)

@@ -102,8 +102,8 @@ type builder struct {
 	made  map[typeAt]*Finder
 }
 
-// typeAt is a Go type with the model that describes it where it stands, if that is known. A later release may rename or move a type,
-// so the model of a field counts for more than the name of its Go type.
+// typeAt is a Go type with the model that describes it at its position, if that is known. A later release may rename or move a type, so the
+// model of a field takes precedence over the name of its Go type.
 type typeAt struct {
 	goType reflect.Type
 	model  string

@@ -6,7 +6,7 @@ import (
 	"strings"
 )
 
-// served is made from the schemas of package openapi, which take a hundred times longer to read, by
+// served is generated from the schemas of package openapi, which take a hundred times longer to read, by
 //
 //	go test ./apiserver/internal/laterfields -run TestTable -args -write
 //

@@ -17,7 +17,7 @@ import (
 // maxQuoted is how many bytes of a value, a path or an error are shown.
 const maxQuoted = 256
 
-// requirement describes what would be right in place of raw, which failed with err.
+// requirement describes a valid replacement for raw, which failed with err.
 func (m member) requirement(raw []byte, err error) string {
 	want := expectation(indirect(m.typ), err)
 	switch {
@@ -80,7 +80,7 @@ func ownExpectation(err error) string {
 	if !ok || wrong.Type == nil {
 		return shorten(err.Error())
 	}
-	want := "must be a string" // which the decoder requires for UnmarshalText
+	want := "must be a string" // the decoder requires a string for UnmarshalText
 	if t := indirect(wrong.Type); !decodesItself(t) {
 		want = expectation(t, err)
 	}

@@ -26,7 +26,7 @@ func (e *Error) Unwrap() error { return e.cause }
 
 // Locate returns an *Error for a document that could not be decoded into t. It returns cause if no field is at fault.
 func Locate(cause error, document []byte, t reflect.Type) error {
-	if !json.Valid(document) { // which also bounds the depth
+	if !json.Valid(document) { // this also bounds the depth
 		return cause
 	}
 	s := search{document: document, decoder: json.NewDecoder(bytes.NewReader(document)), fields: map[reflect.Type]map[string]member{}}

@@ -4,6 +4,6 @@
 //	codec := protobuf.New[APIService]()
 //	data, err := codec.Marshal(service)
 //
-// Fields of types that have methods of their own for it, such as metav1.ObjectMeta, are left to them. A Codec is immutable and safe for
-// concurrent use. Making one takes longer than using it.
+// Fields whose types have their own protobuf methods, such as metav1.ObjectMeta, use those methods. A Codec is immutable and safe for
+// concurrent use. Creating one takes longer than using it.
 package protobuf

@@ -38,7 +38,7 @@ type generated interface {
 	Unmarshal([]byte) error
 }
 
-// same sends a value there and back, and compares with what the generated code makes of it.
+// same round-trips a value, and compares the result with that of the generated code.
 func same[T any](t *testing.T, ours *T, theirs, into generated) {
 	t.Helper()
 	codec := protobuf.New[T]()
