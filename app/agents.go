@@ -22,8 +22,8 @@ func Agents[A kind.Instance](t kind.Type[A]) AgentsPart[A] {
 	return AgentsPart[A]{agents: assembly.Agents{Kind: t.Kind()}}.held()
 }
 
-// WithOffer sets the function that returns what an agent provides. It has the same duties as agent.Units.Needs. The default is no
-// resources.
+// WithOffer sets the function that returns what an agent provides. The function must follow the same rules as agent.Units.Needs. The
+// default is no resources.
 func (p AgentsPart[A]) WithOffer(offer func(A) agent.Offer) AgentsPart[A] {
 	p.agents.Offer = nil
 	if offer != nil {
@@ -32,10 +32,10 @@ func (p AgentsPart[A]) WithOffer(offer func(A) agent.Offer) AgentsPart[A] {
 	return p.held()
 }
 
-// WithFlags sets the function that defines flags of the command agent for the fields of the machine's own object. The status is reported
+// WithFlags sets the function that defines flags of the agent command for the fields of the machine's own object. The status is reported
 // at every start, and the labels and the spec only when the machine first registers.
 //
-// The flags' defaults replace what the object has. A test calls define for each agent, so it should bind nothing else. Add other flags
+// The flags' defaults replace the object's values. A test calls define for each agent, so it should bind nothing else. Add other flags
 // to the command itself: see cli.Commands.
 func (p AgentsPart[A]) WithFlags(define func(f *flag.FlagSet, object A)) AgentsPart[A] {
 	p.agents.Flags = nil

@@ -1,4 +1,4 @@
-// Package app declares an application as one list of parts, which makes its server, its agent and its tests.
+// Package app declares an application as one list of parts, which builds its server, its agent and its tests.
 //
 //	var parts = app.Parts{
 //		app.Agents(workers).WithOffer(offer),
@@ -15,12 +15,12 @@
 //
 // Parts only fill in the Config structs, whose other fields hold all further settings:
 //
-//   - controlplane.Config.Parts and keelson.Config.Parts make the server. With such a Config, package cli also has the command agent, and
+//   - controlplane.Config.Parts and keelson.Config.Parts build the server. With such a Config, package cli also has the agent command, and
 //     package agenttest runs the agents.
 //   - gateway.NewServer serves the gateway of gateway.Define, as package cli does.
-//   - agentcli.App.Parts makes a binary that is only an agent, and [Parts.FillAgent] an agent with a main of its own.
+//   - agentcli.App.Parts builds a binary that is only an agent, and [Parts.FillAgent] an agent with its own main function.
 //
-// Each of these reports the mistakes in the list before it starts anything.
+// Each of these reports errors in the list before it starts anything.
 //
 // # Ownership
 //

@@ -16,7 +16,7 @@ import (
 	"github.com/keelson-dev/keelson/controlplane"
 )
 
-// This is the whole main of an orchestrator, whose binary has the commands server, agent, apply, get, logs and more.
+// This is the complete main function of an orchestrator, whose binary has the commands server, agent, apply, get, logs and more.
 func Example() {
 	type JobSpec struct {
 		Script string `json:"script" minLength:"1"`

@@ -196,7 +196,7 @@ func TestAnOwnerIsNotReadyBetweenItsSteps(t *testing.T) {
 		o.report("first", "Ready")
 		require.False(t, o.everTrue("Ready"))
 
-		service := kind.Service.New() // which has conditions, but never Ready
+		service := kind.Service.New() // it has conditions, but never Ready
 		service.Namespace, service.Name, service.Spec.ClusterIP = "default", "shop", "None"
 		require.NoError(t, controller.Own(controllertest.Get(o.ControlPlane, sites, "default", "shop"), service, sites.Kind()))
 		_, err := client.For(o.Client, kind.Service).Create(t.Context(), service)

@@ -32,12 +32,12 @@ func (p Parts) Kinds() []*kind.Kind { return assembly.Collect(p).Kinds() }
 // FillAgent completes the configuration of an agent, for an application that calls agent.Join itself. It sets Kind and Object unless they
 // are set, adds the runners, and defines the flags of [AgentsPart.WithFlags] in flags. Nil defines none, and leaves Object as it is.
 //
-// Of several kinds of agents, it takes that of Kind or Object, or else the first.
+// If there are several kinds of agents, it uses the kind of Kind or Object, or else the first.
 func (p Parts) FillAgent(cfg *agent.Config, flags *flag.FlagSet) error {
 	return assembly.Collect(p).FillAgent(cfg, flags)
 }
 
-// holder gives package assembly the contents of a part, and keeps them out of this package's API.
+// holder gives package assembly access to the contents of a part, and keeps them out of this package's API.
 type holder = assembly.Holder
 
 // kindOf returns nil for a nil interface too.

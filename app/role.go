@@ -13,8 +13,8 @@ type RolePart struct {
 	role assembly.Role
 }
 
-// Role declares a ClusterRole, whose rules follow from kinds. A RoleBinding gives it to a tenant in one namespace, and [RolePart.ForUsers]
-// and the like give it in all.
+// Role declares a ClusterRole, whose rules are derived from kinds. A RoleBinding grants it to a tenant in one namespace, and
+// [RolePart.ForUsers] and similar methods grant it in all namespaces.
 //
 // The server applies it as a part of Config.Manifest, so a permission that a release of the application removes is revoked.
 func Role(name string) RolePart { return RolePart{role: assembly.Role{Name: name}}.held() }
@@ -33,7 +33,7 @@ func (p RolePart) CanReadLogs(units ...kind.AnyType) RolePart { return p.grant(a
 // CanExec permits reading units and their sets, and running commands in the units.
 func (p RolePart) CanExec(units ...kind.AnyType) RolePart { return p.grant(assembly.Exec, units) }
 
-// CanDial permits reading units and their sets, and connecting to the units' ports, as a gateway and the command port-forward do.
+// CanDial permits reading units and their sets, and connecting to the units' ports, as a gateway and the port-forward command do.
 func (p RolePart) CanDial(units ...kind.AnyType) RolePart { return p.grant(assembly.Dial, units) }
 
 // CanAccess permits any verbs, such as explain, on a kind or on one of its subresources, such as status or that of a kind.Handler.
@@ -42,7 +42,7 @@ func (p RolePart) CanAccess(t kind.AnyType, subresource string, verbs ...string)
 	return p.grant(assembly.Access{Method: "CanAccess", Subresource: subresource, Verbs: slices.Clone(verbs)}, []kind.AnyType{t})
 }
 
-// ForUsers gives the role to users in all namespaces, by a ClusterRoleBinding with the role's name.
+// ForUsers grants the role to users in all namespaces, through a ClusterRoleBinding with the role's name.
 func (p RolePart) ForUsers(names ...string) RolePart {
 	p.role.Users = slices.Concat(p.role.Users, names)
 	return p.held()
@@ -66,7 +66,7 @@ func (p RolePart) AggregateTo(role string) RolePart {
 	return p.held()
 }
 
-// Kinds implements Part. A role brings none: it names kinds that are served anyway.
+// Kinds implements Part. A role adds no kinds: it refers to kinds that are served anyway.
 func (p RolePart) Kinds() []*kind.Kind { return nil }
 
 func (p RolePart) grant(access assembly.Access, kinds []kind.AnyType) RolePart {

@@ -106,7 +106,8 @@ func (p UnitsPart[U]) held() UnitsPart[U] {
 	return p
 }
 
-// checkKind rejects a struct that names another kind than its part. Two kinds can have one Go type, so the compiler cannot.
+// checkKind rejects a struct that names a different kind than its part. Two kinds can have the same Go type, so the compiler cannot check
+// this.
 func checkKind(got, want *kind.Kind) error {
 	if got == nil || want == nil || got.Is(want) {
 		return nil

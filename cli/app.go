@@ -15,27 +15,28 @@ import (
 	"github.com/keelson-dev/keelson/gateway"
 )
 
-// App describes an application. The zero value is a control plane without kinds of its own.
+// App describes an application. The zero value is a control plane without custom kinds.
 type App struct {
-	// Name is the binary's, for help and errors. Empty means the name under which it was started.
+	// Name is the name of the binary, for help and errors. Empty means the name under which it was started.
 	Name string
 
-	// Config is the control plane's. Its values are the defaults of the server's flags, which are written into it, so an application
+	// Config configures the control plane. Its values are the defaults of the server's flags, which are written into it, so an application
 	// can bind its own flags to it too. If it has a Logger, there are no flags for logging. Nil means the zero value.
 	Config *controlplane.Config
 
 	// Started is called once the control plane is ready. ctx is canceled when it stops, and an error stops it. Nil means none.
 	Started func(ctx context.Context, cp *controlplane.ControlPlane) error
 
-	// Agent is to the command agent what Config is to server. Config.Parts fills it in, as app.Parts.FillAgent does; otherwise it needs a
-	// Kind and an Object. The object's name defaults to the host name. Nil means no such command, unless the parts have app.Agents.
+	// Agent configures the agent command, as Config does the server command. Config.Parts fills it in, as app.Parts.FillAgent does;
+	// otherwise it needs a Kind and an Object. The object's name defaults to the host name. Nil means no agent command, unless the parts
+	// have app.Agents.
 	Agent *agent.Config
 
-	// RunAgent runs the agent that has joined, for an application that runs more beside it. Nil means Agent.Run.
+	// RunAgent runs the agent after it has joined, for an application that runs other work alongside it. Nil means Agent.Run.
 	RunAgent func(ctx context.Context, a *agent.Agent) error
 
-	// Gateway has the settings of the parts' gateway.Define, and the defaults of its flags, which are written into it. The command gateway
-	// serves it, and so does server with --gateway. An empty Address means 127.0.0.1:8080. Nil means the zero value.
+	// Gateway holds the settings of the parts' gateway.Define, and the defaults of its flags, which are written into it. The gateway
+	// command serves it, and so does the server command with --gateway. An empty Address means 127.0.0.1:8080. Nil means the zero value.
 	Gateway *gateway.ServerConfig
 
 	// GatewayInServer makes that address the default of the server's --gateway, so that every member serves the gateway.
@@ -51,7 +52,7 @@ type App struct {
 	// KUBECONFIG is not set. Empty means the file kubeconfig in the data directory.
 	Kubeconfig string
 
-	// EnvPrefix begins the names of the environment variables that set flags, as in KEELSON_DATA_DIR. Empty means KEELSON.
+	// EnvPrefix is the prefix of the environment variables that set flags, as in KEELSON_DATA_DIR. Empty means KEELSON.
 	EnvPrefix string
 
 	// JSONLogs makes JSON the default of --log-format.
@@ -61,17 +62,17 @@ type App struct {
 	AlwaysPrintToken bool
 }
 
-// Commands are the commands of an application. Root has all the others.
+// Commands are the commands of an application. Root contains all the others.
 //
-// The PreRunE of Server, Agent and Gateway is the application's. By then the flags, the environment and the config file are applied, and
-// the configuration has its Logger.
+// The application may set the PreRunE of Server, Agent and Gateway. When it runs, the flags, the environment and the config file have been
+// applied, and the configuration has its Logger.
 type Commands struct {
 	Root, Server *cobra.Command
 	Agent        *cobra.Command // nil without App.Agent or app.Agents
 	Gateway      *cobra.Command // nil without gateway.Define; Finalize adds it to Root
 }
 
-// New creates the commands, which can be executed once. Config.Parts, Config.Kinds and Config.Agents must be set by now.
+// New creates the commands, which can be executed once. Config.Parts, Config.Kinds and Config.Agents must be set before the call.
 func New(app App) Commands {
 	cfg := app.Config
 	if cfg == nil {
@@ -114,9 +115,9 @@ func (c Commands) WithClient(
 	return command.Commands(c).WithClient(cmd, run)
 }
 
-// Finalize adds the commands and flags that give way to the application's own: apply, get, delete and wait, and all that later releases
-// bring. Each is added only if its name is still free, and a flag loses its shorthand if that is taken. A Root whose Args the
-// application has replaced, other than by cobra.NoArgs, gets no commands: their names may be its arguments.
+// Finalize adds the commands and flags that yield to the application's own: apply, get, delete and wait, and all that later releases add.
+// Each is added only if its name is still free, and a flag loses its shorthand if that is taken. A Root whose Args the application has
+// replaced, other than by cobra.NoArgs, gets no commands: their names may be its arguments.
 //
 // Main calls it. An application that calls cobra's Execute itself calls Finalize first, with the root of its complete tree.
 func Finalize(root *cobra.Command) { cmdline.Finalize(root) }
@@ -124,6 +125,6 @@ func Finalize(root *cobra.Command) { cmdline.Finalize(root) }
 // Main calls [Finalize], executes a command with the process's arguments, and exits: with 2 after an error that precedes a command's RunE,
 // such as a wrong flag, with the remote command's code after exec, and with 1 after any other error. Long flags may have one dash.
 //
-// SIGINT and SIGTERM cancel the command's context. A second signal, at least a second later, ends the process. The command agent first
-// stops its units then, and exits at the third.
+// SIGINT and SIGTERM cancel the command's context. A second signal, at least a second later, exits the process. The agent command instead
+// stops its units at the second signal, and exits at the third.
 func Main(root *cobra.Command) { cmdline.Main(root) }

@@ -91,7 +91,7 @@ func TestDrainNamesTheDataThatHasNoUnit(t *testing.T) {
 	admin.until("logs db-0", "three\n")
 	admin.run("data remove %s --yes", strings.Fields(admin.do("data list"))[5]).fails(t, 1, "scale down or delete its set")
 
-	admin.patch(tasks.Kind(), "db-0", `{"metadata":{"finalizers":["example.com/hold"]}}`) // which delays the member's next unit
+	admin.patch(tasks.Kind(), "db-0", `{"metadata":{"finalizers":["example.com/hold"]}}`) // this delays the member's next unit
 	admin.do("delete task db-0 --wait=false")
 	admin.until("get task db-0", "Canceled")
 	drain := start(t, withPools(), "", "drain", "a", "--kubeconfig", admin.kubeconfig)

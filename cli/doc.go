@@ -11,6 +11,6 @@
 // The commands are those of github.com/spf13/cobra. Add flags, aliases and commands of your own to them, or mount them in another tree
 // and call [Finalize]. [Commands.WithClient] connects a command of your own to the cluster.
 //
-// This package links no kubelet. Package clustercli is its counterpart for a keelson.Config, and adds the command node.
+// This package links no kubelet. Package clustercli is its counterpart for a keelson.Config, and adds the node command.
 // Package agentcli is for a binary that is only an agent, and links no control plane.
 package cli

@@ -27,7 +27,7 @@ func ExampleApp() {
 	// Output: shop cluster server /var/lib/shop
 }
 
-// A command of the application's uses the API with the caller's credentials.
+// An application's own command uses the API with the caller's credentials.
 func ExampleCommands_WithClient() {
 	commands := cli.New(cli.App{Name: "shop"})
 	price := &cobra.Command{Use: "price ITEM", Short: "Print the price of an item", Args: cobra.ExactArgs(1)}

@@ -21,13 +21,13 @@ import (
 	"github.com/keelson-dev/keelson/internal/tests/testenv"
 )
 
-// helpSite is a cluster with what the examples in the help refer to.
+// helpSite is a cluster with the objects that the examples in the help refer to.
 type helpSite struct {
 	t      *testing.T
-	values map[string]string // what stands for an argument, such as an ID, an address or a path outside the test's directory
+	values map[string]string // the substitute for an argument, such as an ID, an address or a path outside the test's directory
 }
 
-// exampleGroup is the examples that begin with some words, and what they need first.
+// exampleGroup holds the examples that begin with the same words, and their prerequisites.
 type exampleGroup struct {
 	words   string
 	prepare func()
@@ -244,7 +244,7 @@ func (s *helpSite) await(line, pattern string) string {
 	return found[len(found)-1]
 }
 
-// runExample runs the first command of a line, and confirms its questions. One that runs until it is stopped has to get going.
+// runExample runs the first command of a line, and confirms its prompts. A command that runs until it is stopped only has to start.
 func (s *helpSite) runExample(line string) {
 	t, stdin := s.t, "y\n"
 	line, _, _ = strings.Cut(line, " && ")

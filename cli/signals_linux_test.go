@@ -22,13 +22,13 @@ import (
 	"github.com/keelson-dev/keelson/internal/unit/proctree/proctreetest"
 )
 
-// These make TestSignals run the command agent, with a script for its tasks.
+// These make TestSignals run the agent command, with a script for its tasks.
 const (
 	argsVariable   = "CLI_TEST_ARGS"
 	scriptVariable = "CLI_TEST_SCRIPT"
 )
 
-// signaled is the command agent in a process of its own, which runs one task with a grace period of an hour.
+// signaled is the agent command in its own process, which runs one task with a grace period of an hour.
 type signaled struct {
 	*exec.Cmd
 	stderr  buffer

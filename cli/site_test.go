@@ -27,7 +27,7 @@ import (
 	"github.com/keelson-dev/keelson/controlplane"
 )
 
-// patience bounds every wait; it is never what a test waits for.
+// patience bounds every wait. A passing test never waits that long.
 const patience = 2 * time.Minute
 
 type (

@@ -10,13 +10,13 @@ import (
 	"github.com/keelson-dev/keelson/cli/internal/cmdline"
 )
 
-// App describes an agent's binary. Its fields mean what they do in cli.App.
+// App describes an agent's binary. Its fields have the same meaning as in cli.App.
 type App struct {
-	// Name is the binary's, for help and errors. Empty means the name under which it was started.
+	// Name is the name of the binary, for help and errors. Empty means the name under which it was started.
 	Name string
 
-	// Parts fill in Agent, as app.Parts.FillAgent does. Only app.Agents and app.Units matter here, and the binary links what the
-	// others need.
+	// Parts fill in Agent, as app.Parts.FillAgent does. Only app.Agents and app.Units matter here, but the binary also links the
+	// dependencies of any other parts.
 	Parts app.Parts
 
 	// Agent has further settings. Without Parts it needs a Kind and an Object. The object's name defaults to the host name. Its values are
@@ -24,28 +24,28 @@ type App struct {
 	// are no flags for logging. Nil means the zero value.
 	Agent *agent.Config
 
-	// RunAgent runs the agent that has joined, for an application that runs more beside it. Nil means Agent.Run.
+	// RunAgent runs the agent after it has joined, for an application that runs other work alongside it. Nil means Agent.Run.
 	RunAgent func(ctx context.Context, a *agent.Agent) error
 
-	// EnvPrefix begins the names of the environment variables that set flags, as in KEELSON_DATA_DIR. Empty means KEELSON.
+	// EnvPrefix is the prefix of the environment variables that set flags, as in KEELSON_DATA_DIR. Empty means KEELSON.
 	EnvPrefix string
 
 	// JSONLogs makes JSON the default of --log-format.
 	JSONLogs bool
 }
 
-// Commands are the commands of an agent's binary. Root has the others.
+// Commands are the commands of an agent's binary. Root contains the others.
 //
-// The PreRunE of Agent is the application's. By then the flags, the environment and the config file are applied, and the configuration
-// has its Logger.
+// The application may set the PreRunE of Agent. When it runs, the flags, the environment and the config file have been applied, and the
+// configuration has its Logger.
 type Commands struct {
 	Root, Agent *cobra.Command
 }
 
-// Run is the whole main of an agent's binary that needs no further settings. It does not return.
+// Run is the complete main function of an agent's binary that needs no further settings. It does not return.
 func Run(parts ...app.Part) { Main(New(App{Parts: parts}).Root) }
 
-// New creates the commands, which can be executed once. Parts and Agent.Runners must be set by now.
+// New creates the commands, which can be executed once. Parts and Agent.Runners must be set before the call.
 func New(app App) Commands {
 	shared := cmdline.App(app)
 	if shared.Agent == nil {
@@ -58,7 +58,7 @@ func New(app App) Commands {
 	return commands
 }
 
-// Finalize adds the commands and flags that give way to the application's own, such as version and --metrics-listen.
+// Finalize adds the commands and flags that yield to the application's own, such as version and --metrics-listen.
 //
 // Main calls it. An application that calls cobra's Execute itself calls Finalize first, with the root of its complete tree.
 func Finalize(root *cobra.Command) { cmdline.Finalize(root) }
@@ -66,6 +66,6 @@ func Finalize(root *cobra.Command) { cmdline.Finalize(root) }
 // Main calls [Finalize], executes a command with the process's arguments, and exits: with 2 after an error that precedes a command's RunE,
 // such as a wrong flag, and with 1 after any other error. Long flags may have one dash.
 //
-// SIGINT and SIGTERM cancel the command's context. At a second signal, at least a second later, the command agent stops its units, and
+// SIGINT and SIGTERM cancel the command's context. At a second signal, at least a second later, the agent command stops its units, and
 // at the third it exits.
 func Main(root *cobra.Command) { cmdline.Main(root) }

@@ -15,13 +15,13 @@ import (
 	"github.com/keelson-dev/keelson/gateway"
 )
 
-// App describes an application. Its fields mean what they do in [cli.App].
+// App describes an application. Its fields have the same meaning as in [cli.App].
 type App struct {
 	Name    string
 	Config  *keelson.Config
 	Started func(ctx context.Context, cluster *keelson.Cluster) error
 
-	// Node has the defaults of the command node, whose flags are written into it. Nil means no such command.
+	// Node holds the defaults of the node command, whose flags are written into it. Nil means no node command.
 	Node *keelson.JoinConfig
 
 	Agent            *agent.Config
@@ -36,7 +36,7 @@ type App struct {
 	AlwaysPrintToken bool
 }
 
-// Commands are [cli.Commands] and node.
+// Commands extends [cli.Commands] with the node command.
 type Commands struct {
 	cli.Commands
 	Node *cobra.Command // nil without App.Node
@@ -81,7 +81,7 @@ func (app App) program() *command.Program {
 	return p
 }
 
-// NewNode returns the command node alone, as the root of a binary for machines that run no control plane.
+// NewNode returns only the node command, as the root command of a binary for machines that run no control plane.
 func NewNode(cfg *keelson.JoinConfig) *cobra.Command {
 	return (&node{cfg: cfg}).command(&cmdline.App{})
 }

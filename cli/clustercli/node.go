@@ -22,10 +22,10 @@ import (
 	"github.com/keelson-dev/keelson/runtime/cri"
 )
 
-// defaultDataDir is what an empty keelson.JoinConfig.DataDir means.
+// defaultDataDir is the default of keelson.JoinConfig.DataDir.
 const defaultDataDir = "/var/lib/keelson"
 
-// node is the command node: its configuration, and the flags that are no field of that.
+// node is the node command: its configuration, and the flags that are not fields of the configuration.
 type node struct {
 	cfg *keelson.JoinConfig
 
@@ -177,7 +177,7 @@ func (n *node) addNetwork(healthzGiven bool) (err error) {
 	return err
 }
 
-// healthzAddress returns the address of --healthz. The default gives way to a program that has the port already, such as kube-proxy.
+// healthzAddress returns the address of --healthz. The default yields to a process that already uses the port, such as kube-proxy.
 func healthzAddress(at netip.AddrPort, given bool, log *zap.Logger) netip.AddrPort {
 	if given {
 		return at

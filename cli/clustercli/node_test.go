@@ -31,7 +31,7 @@ func TestMain(m *testing.M) {
 
 var joinFlags = "--join=https://127.0.0.1:1 --ca-hash=sha256:" + strings.Repeat("0", 64) + " --name=n "
 
-// parse applies the flags of the command node, and runs nothing.
+// parse applies the flags of the node command, and runs nothing.
 func parse(args []string) (*node, error) {
 	n := &node{cfg: &keelson.JoinConfig{}}
 	cmd := n.command(&cmdline.App{})
@@ -41,7 +41,7 @@ func parse(args []string) (*node, error) {
 	return n, cmd.ValidateArgs(cmd.Flags().Args())
 }
 
-// TestNode has the program join a cluster and run a process there.
+// TestNode makes the binary join a cluster and run a process there.
 func TestNode(t *testing.T) {
 	cluster, err := keelson.New(keelson.Config{Listen: "127.0.0.1:0"})
 	require.NoError(t, err)

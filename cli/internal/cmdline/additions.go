@@ -113,7 +113,7 @@ func addFreeFlags(cmd *cobra.Command, define func(*pflag.FlagSet)) {
 	})
 }
 
-// HasFlag reports whether a command has or inherits a flag. In the function of [LaterFlags], it finds those of the application.
+// HasFlag reports whether a command has or inherits a flag. Within the function passed to [LaterFlags], it finds the application's flags.
 func HasFlag(cmd *cobra.Command, name string) bool {
 	return slices.ContainsFunc(allFlags(cmd), func(f *pflag.FlagSet) bool { return f.Lookup(name) != nil })
 }

@@ -15,8 +15,8 @@ import (
 	"github.com/keelson-dev/keelson/agent"
 )
 
-// AgentCommand returns the command agent of every binary. The Config's values are by now the defaults of its flags, and its Runners decide
-// which flags there are. The rest is read when the command runs.
+// AgentCommand returns the agent command of every binary. The Config's current values become the defaults of its flags, and its Runners
+// decide which flags exist. The rest is read when the command runs.
 func (app *App) AgentCommand() *cobra.Command {
 	cfg := app.Agent
 	partFlags, partsErr := app.fillAgent()

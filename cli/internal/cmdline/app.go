@@ -35,7 +35,7 @@ func (app *App) NewRoot(short string) *cobra.Command {
 func Group(use, short string, subcommands ...*cobra.Command) *cobra.Command {
 	cmd := &cobra.Command{Use: use, Short: short, SuggestionsMinimumDistance: 2}
 	cmd.Args = wantCommand
-	cmd.Run = func(*cobra.Command, []string) {} // without it, cobra succeeds whatever the arguments are
+	cmd.Run = func(*cobra.Command, []string) {} // without it, cobra succeeds with any arguments
 	cmd.AddCommand(subcommands...)
 	return cmd
 }

@@ -80,7 +80,7 @@ func (l *logFlags) logger(cmd *cobra.Command) *zap.Logger {
 	}, zap.AddCaller())
 }
 
-// deletionLevel shows deletions at the default level too, since one asks for them only afterwards.
+// deletionLevel logs deletions at the default level too, since they are only looked for after the fact.
 func (l *logFlags) deletionLevel() zapcore.Level {
 	if l.level == zap.WarnLevel {
 		return zap.InfoLevel

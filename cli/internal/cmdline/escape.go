@@ -20,7 +20,7 @@ func Printable(text string) string { return escapeExcept(text, "") }
 // PrintableLines is Printable for text that has a layout of its own.
 func PrintableLines(text string) string { return escapeExcept(text, "\n\t") }
 
-// PrintableLine formats a message, which has several lines only if its format has.
+// PrintableLine formats a message, which has several lines only if its format does.
 func PrintableLine(format string, args ...any) string {
 	if strings.Contains(format, "\n") {
 		return PrintableLines(fmt.Sprintf(format, args...))
@@ -56,7 +56,7 @@ func EscapeError(err error) error {
 
 func (e escapedError) Unwrap() error { return e.error }
 
-// Error indents the further lines of a server's message, which may be a diff, so that they cannot pass for the command's own.
+// Error indents the continuation lines of a server's message, which may be a diff, so that they cannot be mistaken for the command's own.
 func (e escapedError) Error() string {
 	text := e.error.Error()
 	if status, ok := errors.AsType[*apierrors.StatusError](e.error); ok {
@@ -65,7 +65,7 @@ func (e escapedError) Error() string {
 	return PrintableLines(text)
 }
 
-// EscapedJSON escapes what package json leaves as it is, such as C1 controls and bidirectional overrides. The values stay the same.
+// EscapedJSON escapes the characters that package json does not, such as C1 controls and bidirectional overrides. The values stay the same.
 // Each write must be a whole document, as those of a json.Encoder are.
 type EscapedJSON struct{ Out io.Writer }
 

@@ -56,7 +56,7 @@ func wrapFlag(cmd *cobra.Command, flag *pflag.Flag, own bool) {
 
 // form is how a flag's value may be typed.
 type form struct {
-	rewrite func(string) (string, error) // to what the flag's own parser takes
+	rewrite func(string) (string, error) // converts it to the form that the flag's own parser takes
 	want    string                       // replaces that parser's errors, unless it is empty
 }
 

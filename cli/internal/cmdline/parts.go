@@ -8,8 +8,8 @@ import (
 	"github.com/spf13/pflag"
 )
 
-// fillAgent completes the agent's configuration from the application's parts. It returns their flags, and their mistakes for the command
-// to report when it runs.
+// fillAgent completes the agent's configuration from the application's parts. It returns their flags, and their errors for the command to
+// report when it runs.
 func (app *App) fillAgent() (*flag.FlagSet, error) {
 	flags := flag.NewFlagSet("agent", flag.ContinueOnError)
 	if len(app.Parts) == 0 {
@@ -18,8 +18,8 @@ func (app *App) fillAgent() (*flag.FlagSet, error) {
 	return flags, app.Parts.FillAgent(app.Agent, flags)
 }
 
-// addPartFlags adds the flags of the application's parts. Those that came after the first release give way to them, as to any of the
-// application's.
+// addPartFlags adds the flags of the application's parts. Flags that were added after the first release yield to them, as they do to any of
+// the application's flags.
 func addPartFlags(to *pflag.FlagSet, flags *flag.FlagSet) error {
 	var errs []error
 	flags.VisitAll(func(f *flag.Flag) {

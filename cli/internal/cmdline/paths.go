@@ -31,8 +31,8 @@ func PathVariable(name string) string {
 	return path
 }
 
-// resolvePath trims and expands a path or a file URL, and trims any other URL. A path that exists as it is typed stays as it is, since
-// earlier releases took every path literally: a directory named ~ may hold a cluster, which must not give way to an empty one.
+// resolvePath trims and expands a path or a file URL, and trims any other URL. A path that exists as typed is left unchanged, since earlier
+// releases took every path literally: a directory named ~ may hold a cluster, which must not be replaced by an empty one.
 func resolvePath(text string) (path string, literal bool, err error) {
 	if rest, ok := strings.CutPrefix(text, "file://"); ok {
 		path, literal, err = resolvePath(rest)

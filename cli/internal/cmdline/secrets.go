@@ -8,7 +8,7 @@ import (
 	"github.com/spf13/pflag"
 )
 
-// secretName matches the names of flags that take a credential, the application's too.
+// secretName matches the names of flags that take a credential, including the application's.
 var secretName = regexp.MustCompile(`(^|-)(token|passphrase|password|secret|key)$`)
 
 // unsetSecrets removes the variables that may hold credentials from the environment, so that no child process inherits them. That

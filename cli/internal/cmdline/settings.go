@@ -78,7 +78,7 @@ func (app *App) applySettings(cmd *cobra.Command) error {
 		})
 		settings = append(settings, fromFile...)
 	}
-	// What a flag needs is set first. Chains are at most three long, as in --ca-hash, --join, --token-file and --data-dir.
+	// A flag's prerequisites are set first. Chains are at most three long, as in --ca-hash, --join, --token-file and --data-dir.
 	for range 4 {
 		for _, s := range settings {
 			if s.flag.Changed || s.isForAnotherCommand(f) {
@@ -170,7 +170,7 @@ func checkNeeds(f *pflag.FlagSet, flag *pflag.Flag) error {
 	return Usagef("--%s needs --%s", flag.Name, strings.Join(oneOf, " or --"))
 }
 
-// readSettings reads a config file. It takes each value as it is written, so that 010 and no stay what they are.
+// readSettings reads a config file. It takes each value literally, so that values such as 010 and no are not reinterpreted.
 func readSettings(f *pflag.FlagSet, path string) ([]setting, error) {
 	data, err := os.ReadFile(path)
 	if err != nil {
@@ -204,7 +204,7 @@ func readSettings(f *pflag.FlagSet, path string) ([]setting, error) {
 	return settings, nil
 }
 
-// flagValues returns a value in the config file as the command line would have it.
+// flagValues returns a value from the config file as it would be written on the command line.
 func flagValues(flag *pflag.Flag, node *yaml.Node) ([]string, error) {
 	if node.Kind == yaml.ScalarNode && node.Tag != "!!null" {
 		return []string{node.Value}, nil

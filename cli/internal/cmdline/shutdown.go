@@ -20,7 +20,7 @@ const (
 	// repeatWindow is how long a signal counts as a copy of the previous one. Wrappers such as timeout(1) send each twice.
 	repeatWindow = time.Second
 
-	// reportTime is what an agent may need after the last grace period, to give up on processes and to report its units.
+	// reportTime is the time that an agent may need after the last grace period, to give up on processes and to report its units.
 	reportTime = 30 * time.Second
 )
 
@@ -100,7 +100,7 @@ func (s *shutdown) handle(first <-chan struct{}, signals <-chan os.Signal, done 
 			default:
 				last = time.Now()
 				s.hurry()
-				go s.announce() // which a terminal can block
+				go s.announce() // a terminal can block this
 			}
 		}
 	}

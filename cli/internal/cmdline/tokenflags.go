@@ -28,7 +28,7 @@ type tokenValue struct {
 	name  string
 }
 
-// printedFlags matches the flags of joinFlagsLine, also after they were spread over the lines of a script.
+// printedFlags matches the flags of joinFlagsLine, even if they are spread over the lines of a script.
 var printedFlags = regexp.MustCompile(`(?:^|\s)--?(join|ca-hash|token)[\s=]+(\S+)`)
 
 // joinLine matches an argument that consists of several such flags.
@@ -84,10 +84,10 @@ func hasMemberLine(flag *pflag.Flag, variable string) bool {
 	return SecretFile(&text).Set(path) == nil && memberLine.MatchString(text)
 }
 
-// tokens matches join tokens and member tokens. The first group is no secret.
+// tokens matches join tokens and member tokens. The first group is not secret.
 var tokens = regexp.MustCompile(`\b([a-z0-9]{6}\.)(?:[a-z0-9]{16}|[a-z0-9]{26})\b`)
 
-// redactTokens is for an error that quotes a value which a token may have got into by mistake.
+// redactTokens redacts an error that quotes a value which may accidentally contain a token.
 func redactTokens(err error) error {
 	if text := tokens.ReplaceAllString(err.Error(), "${1}***"); text != err.Error() {
 		return errors.New(text)

@@ -10,7 +10,7 @@ import (
 	"github.com/spf13/pflag"
 )
 
-// warnOfMistypedVariables reports the variables with the program's prefix that set no flag, but resemble one that does. They are no
+// warnOfMistypedVariables reports the variables with the application's prefix that set no flag, but resemble one that does. They are not an
 // error, since the application may read variables of its own.
 func (app *App) warnOfMistypedVariables(cmd *cobra.Command) {
 	known := []string{app.Variable("backup-passphrase")}

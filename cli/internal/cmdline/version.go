@@ -12,7 +12,7 @@ import (
 	"github.com/keelson-dev/keelson/internal/release"
 )
 
-// addVersion gives a root the command version and the flag --version, unless the application has a command of that name or takes arguments.
+// addVersion gives a root the version command and the --version flag, unless the application has a command of that name or takes arguments.
 func addVersion(root *cobra.Command) {
 	if takesArguments(root) {
 		return
@@ -25,11 +25,11 @@ func addVersion(root *cobra.Command) {
 		return
 	}
 	root.Version = fmt.Sprintf("%s (Keelson release %s, %s, %s)", build.Version, build.Release, build.Go, build.Platform)
-	root.Flags().Bool("version", false, "print the version in one line") // cobra's own would take -v
+	root.Flags().Bool("version", false, "print the version in one line") // cobra's own flag would take -v
 	annotate(root.Flags().Lookup("version"), cobra.FlagSetByCobraAnnotation, []string{"true"})
 }
 
-// hasVersionFlag includes subcommands, since their flags may stand before their names.
+// hasVersionFlag includes subcommands, since their flags may precede their names.
 func hasVersionFlag(root *cobra.Command) (found bool) {
 	has := func(f *pflag.FlagSet) bool { return f.Lookup("version") != nil }
 	walk(root, func(cmd *cobra.Command) {

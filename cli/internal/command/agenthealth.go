@@ -9,7 +9,7 @@ import (
 	"github.com/keelson-dev/keelson/internal/agentapi"
 )
 
-// agentHealth is what the control plane has found out about the agents of one kind, by their names.
+// agentHealth is the control plane's view of the health of the agents of one kind, by name.
 type agentHealth struct {
 	OfflineSince map[string]time.Time                   `json:"offlineSince,omitempty"`
 	Unhealthy    map[string]string                      `json:"unhealthy,omitempty"`

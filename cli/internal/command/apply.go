@@ -111,7 +111,7 @@ func (a *applier) apply(ctx context.Context, m manifest) error {
 	return a.done("%s %s%s", q, outcome, a.dryRun.suffix())
 }
 
-// withoutDocument reduces an error about decoding to its reason. What precedes that quotes the object, which may be a Secret.
+// withoutDocument reduces a decoding error to its reason. The preceding text quotes the object, which may be a Secret.
 func withoutDocument(err error) error {
 	if _, fields, ok := strings.Cut(err.Error(), "strict decoding error: "); ok {
 		return errors.New(fields)

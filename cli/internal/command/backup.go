@@ -142,7 +142,7 @@ func (p *Program) backupList() *cobra.Command {
 			defer cancel()
 		}
 		if _, err := os.Stat(args[0]); err != nil && !strings.Contains(args[0], "://") {
-			return err // a storage takes a missing directory for an empty one
+			return err // a storage treats a missing directory as an empty one
 		}
 		storage, err := p.openStorage(ctx, args[0])
 		if err == nil {

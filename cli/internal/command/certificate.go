@@ -114,7 +114,7 @@ func (p *Program) certificateList() *cobra.Command {
 	})
 }
 
-// caAdvice says what follows the step that a rotation has reached.
+// caAdvice describes what follows the step that a rotation has reached.
 func (p *Program) rotateCA() *cobra.Command {
 	steps := []string{"trust", "issue", "retire", "cancel", "status"}
 	cmd := &cobra.Command{

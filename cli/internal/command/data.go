@@ -170,7 +170,7 @@ func retryIfStale(change func() error) error {
 	}
 }
 
-// machineIsGone reports whether the control plane drops an order to remove a directory, since no agent would get it.
+// machineIsGone reports whether the control plane drops an order to remove a directory, because no agent would receive it.
 func (r *remote) machineIsGone(ctx context.Context, d dataDirectory) (bool, error) {
 	for _, pool := range *r.Config.Agents {
 		if d.isIn(pool) {
@@ -196,7 +196,7 @@ func (r *remote) unusedData(ctx context.Context, id string) (dataDirectory, erro
 	return dataDirectory{}, fmt.Errorf("%s belongs to %s: %s", id, dirs[at].describeOwner(), dirs[at].removalAdvice())
 }
 
-// removalAdvice tells how to take a directory from its unit.
+// removalAdvice explains how to take a directory from its unit.
 func (d dataDirectory) removalAdvice() string {
 	remedy := "delete that, which removes the data"
 	switch {

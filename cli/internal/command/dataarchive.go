@@ -134,7 +134,7 @@ func (p *Program) poolRunning(resource string) (controlplane.Agents, error) {
 	return controlplane.Agents{}, fmt.Errorf("this binary declares no %s with lasting data", resource)
 }
 
-// dataProgress returns a function that prints notes, and at times how much was transferred. source may be nil.
+// dataProgress returns a function that prints notes, and periodically how much was transferred. source may be nil.
 func (r *remote) dataProgress(activity string, source io.Reader) func(controlplane.DataProgress) {
 	count := progress(r.cmd, activity, source)
 	return func(p controlplane.DataProgress) {

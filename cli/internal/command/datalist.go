@@ -51,7 +51,7 @@ type dataOwners struct {
 	standalone map[agentapi.DataOwner]bool
 }
 
-// dataDirectories returns the data of the application's kinds. It fails unless it knows about each whether it is owned.
+// dataDirectories returns the data of the application's kinds. It fails unless it can determine for each directory whether it is owned.
 func (r *remote) dataDirectories(ctx context.Context) ([]dataDirectory, error) {
 	records := client.Labels(labels.SelectorFromSet(labels.Set{agentapi.DataLabel: "true"}))
 	page, err := client.For(r.client, kind.Lease).List(ctx, client.InNamespace(agentapi.LeaseNamespace), records)
@@ -124,7 +124,7 @@ func (r *remote) dataOwners(ctx context.Context, declared agent.Units[kind.Insta
 	return o, err
 }
 
-// dataOf returns the data in a unit's status, or what that will first show.
+// dataOf returns the data in a unit's status, or the data that the status will first show.
 func dataOf(unit kind.Instance, s *agent.UnitStatus) *agent.DataStatus {
 	return cmp.Or(s.Data(), &agent.DataStatus{Set: types.UID(unit.GetAnnotations()[agentapi.MemberAnnotation])})
 }

@@ -46,7 +46,7 @@ If the move fails or you interrupt it, the unit starts again where it was. "drai
 	})
 }
 
-// movePrinter prints the steps of one move that a user waits for, and at times how much was copied.
+// movePrinter prints the steps of one move that a user waits for, and periodically how much was copied.
 type movePrinter struct {
 	*remote
 	subject string

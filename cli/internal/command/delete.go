@@ -15,7 +15,7 @@ import (
 	"github.com/keelson-dev/keelson/cli/internal/cmdline"
 )
 
-// deleter is the command delete.
+// deleter is the delete command.
 type deleter struct {
 	*remote
 	selection
@@ -93,7 +93,7 @@ func (d *deleter) run(ctx context.Context, r *remote, args []string) error {
 	return errors.Join(failed, forEach(ctx, d.terminating, func(t target) error { return d.awaitDeletion(ctx, t) }))
 }
 
-// delete takes a precondition for an object from a list: another one, which the selectors do not match, may have its name by now.
+// delete uses a precondition for an object from a list: another object, which the selectors do not match, may have its name by now.
 func (d *deleter) delete(ctx context.Context, q query, listed *metav1.Preconditions) error {
 	req := q.request(client.Delete)
 	req.Delete, req.DryRun = d.options(), d.dryRun.enabled()
@@ -125,7 +125,7 @@ func (d *deleter) delete(ctx context.Context, q query, listed *metav1.Preconditi
 }
 
 func (d *deleter) options() metav1.DeleteOptions {
-	if d.unreadable { // the server takes no other option with it
+	if d.unreadable { // the server accepts no other option with it
 		return metav1.DeleteOptions{IgnoreStoreReadErrorWithClusterBreakingPotential: new(true)}
 	}
 	policy := map[string]metav1.DeletionPropagation{
@@ -138,7 +138,7 @@ func (d *deleter) options() metav1.DeleteOptions {
 	case d.force:
 		options.GracePeriodSeconds = new(int64(0))
 	case d.gracePeriod >= 0:
-		options.GracePeriodSeconds = new(max(d.gracePeriod, 1)) // as in kubectl, 0 takes --force
+		options.GracePeriodSeconds = new(max(d.gracePeriod, 1)) // as in kubectl, 0 requires --force
 	}
 	return options
 }

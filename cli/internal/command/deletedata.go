@@ -14,7 +14,7 @@ import (
 	"github.com/keelson-dev/keelson/internal/unit/unitstatus"
 )
 
-// dataLossDelay is the time to interrupt a deletion that destroys lasting data.
+// dataLossDelay is how long the user has to interrupt a deletion that destroys lasting data.
 const dataLossDelay = 10 * time.Second
 
 // announceDataLoss lets the user at a terminal cancel a deletion that destroys lasting data. It waits instead of asking, because a script

@@ -74,8 +74,8 @@ func resourcesOf(group string, version discoveryv2.APIVersionDiscovery) (all res
 	return all
 }
 
-// named returns the resource that a word names, or those of a category such as all. As in kubectl, a full name wins over a short one,
-// a whole group over the beginning of one, and then the server's order decides, in which built-in groups come first.
+// named returns the resource that a word names, or the resources of a category such as all. As in kubectl, a full name wins over a short
+// one, a whole group over a group prefix, and then the server's order decides, in which built-in groups come first.
 func (all resources) named(word string) (resources, error) {
 	name, group, qualified := strings.Cut(strings.ToLower(word), ".")
 	inGroup := func(r apiResource) bool { return !qualified || group == r.Group || group == r.Version+"."+r.Group }

@@ -54,7 +54,7 @@ func (d dataDirectory) movesInDrain() bool {
 	return inUse && !d.perAgent && !agentapi.DataRecordOf(d.lease).Idle
 }
 
-// notePinnedData names the way out before a drain waits for units with data.
+// notePinnedData tells the user how to proceed before a drain waits for units with data.
 func (r *remote) notePinnedData(ctx context.Context, pool controlplane.Agents, agentName string) {
 	dirs, _ := r.dataOn(ctx, pool, agentName) // noteRemainingData reports the error
 	var owners []string

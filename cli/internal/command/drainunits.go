@@ -24,7 +24,7 @@ type declaredUnit struct {
 	status   *agent.UnitStatus // in object
 }
 
-// noteMissingSuccessors warns of the units of an agent that no other can take.
+// noteMissingSuccessors warns about the units of an agent that no other agent can take.
 func (r *remote) noteMissingSuccessors(ctx context.Context, pool controlplane.Agents, agentName string, force bool) {
 	if len(pool.Runs) == 0 {
 		return

@@ -32,7 +32,7 @@ The command gets standard input, and a terminal if you are at one.`,
 	var command []string
 	cmd.Args = func(cmd *cobra.Command, args []string) error {
 		command = args[min(1, len(args)):]
-		// As for kubectl, flags may also stand between the name and "--".
+		// As in kubectl, flags may also appear between the name and "--".
 		if dash := slices.Index(command, "--"); dash >= 0 && strings.HasPrefix(command[0], "-") {
 			if err := f.Parse(command[:dash]); err != nil {
 				return err

@@ -17,7 +17,7 @@ import (
 	"github.com/keelson-dev/keelson/internal/adminapi"
 )
 
-// mostTargets is how many verdicts the text has.
+// mostTargets is the maximum number of verdicts in the text output.
 const mostTargets = 20
 
 func (p *Program) explainCommand() *cobra.Command {

@@ -65,7 +65,7 @@ It joins the cluster as an agent does, and a restart needs only the same --data-
 	return cmd
 }
 
-// defineGatewaySettings defines the flags that the commands gateway and server share, and returns their names.
+// defineGatewaySettings defines the flags that the gateway and server commands share, and returns their names.
 func defineGatewaySettings(into *pflag.FlagSet, prefix string, cfg *gateway.ServerConfig) (names []string) {
 	f := pflag.NewFlagSet("", pflag.ContinueOnError)
 	f.StringVar(&cfg.Domain, "domain", cfg.Domain, "`host` at which clients reach the gateway, which then serves only it and its subdomains")
@@ -82,7 +82,7 @@ func defineGatewaySettings(into *pflag.FlagSet, prefix string, cfg *gateway.Serv
 	return names
 }
 
-// checkGateway finds mistakes in the flags before a join uses up a token, or a member opens its data.
+// checkGateway finds errors in the flags before a join uses up a token, or a member opens its data.
 func (p *Program) checkGateway(addressFlag, address, prefix string) error {
 	cfg := p.Gateway
 	if (cfg.CertFile == "") != (cfg.KeyFile == "") {
@@ -107,7 +107,8 @@ func (p *Program) checkGateway(addressFlag, address, prefix string) error {
 	return err
 }
 
-// tryGateway finds the mistakes that would end runGateway at once: in the parts, the settings, the certificate's files and the addresses.
+// tryGateway finds the errors that would make runGateway fail immediately: in the parts, the settings, the certificate's files and the
+// addresses.
 func (p *Program) tryGateway(ctx context.Context) error {
 	cfg := *p.Gateway
 	cfg.Logger = nil // the real server logs the same
@@ -124,10 +125,10 @@ func (p *Program) tryGateway(ctx context.Context) error {
 	return nil
 }
 
-// gatewayAddress is an address of a gateway, with its flag in the command gateway and the end of the line that announces it.
+// gatewayAddress is an address of a gateway, with its flag in the gateway command and the end of the line that announces it.
 type gatewayAddress struct{ address, flag, purpose string }
 
-// gatewayAddresses returns those that are set, in the order in which a server opens them.
+// gatewayAddresses returns the addresses that are set, in the order in which a server opens them.
 func gatewayAddresses(cfg *gateway.ServerConfig) []gatewayAddress {
 	return slices.DeleteFunc([]gatewayAddress{
 		{address: cfg.Address, flag: "listen"},

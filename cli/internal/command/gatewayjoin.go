@@ -17,7 +17,7 @@ import (
 	"github.com/keelson-dev/keelson/internal/agentapi/gatewayapi"
 )
 
-// gatewayJoin decides whether the command gateway joins or uses a kubeconfig, and runs one that joins.
+// gatewayJoin decides whether the gateway command joins or uses a kubeconfig, and runs a gateway that joins.
 type gatewayJoin struct {
 	*Program
 	cmd   *cobra.Command
@@ -46,13 +46,13 @@ func (j *gatewayJoin) defineFlags() {
 	}
 }
 
-// noteInherited must precede the application of the environment to the flags.
+// noteInherited must be called before the environment is applied to the flags.
 func (j *gatewayJoin) noteInherited() {
 	f := j.cmd.Flags()
 	hasVariable := func(flag string) bool { return os.Getenv(j.Variable(flag)) != "" }
 	j.inheritsDataDir = hasVariable("data-dir") && !f.Changed("data-dir") && !f.Changed("name") && !f.Changed("ca-hash")
 	j.inheritsToken = (hasVariable("token") || hasVariable("token-file")) && !f.Changed("token") && !f.Changed("token-file")
-	if j.inheritsToken { // a variable is ignored unless its flag has what it needs
+	if j.inheritsToken { // a variable is ignored unless its flag's prerequisites are set
 		cmdline.Needs(f, "token", "data-dir")
 		cmdline.Needs(f, "token-file", "data-dir")
 	}
@@ -102,7 +102,7 @@ func (j *gatewayJoin) run(ctx context.Context) (err error) {
 	defer func() { err = errors.Join(err, id.Close()) }()
 	defer cmdline.ReportJoin(j.cmd.ErrOrStderr(), j.cfg.Name, joined, func() { cmdline.SaveJoin(j.pki(), j.cfg.Servers, j.cfg.Logger) })()
 
-	// The identity reports until the last request has finished. If it is revoked, the gateway stops in order.
+	// The identity reports until the last request has finished. If it is revoked, the gateway stops gracefully.
 	identityCtx, stopIdentity := context.WithCancelCause(context.WithoutCancel(ctx))
 	ctx, stopServing := context.WithCancel(ctx)
 	var running sync.WaitGroup

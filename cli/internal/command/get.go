@@ -13,7 +13,7 @@ import (
 	"github.com/keelson-dev/keelson/cli/internal/cmdline"
 )
 
-// getter is the command get.
+// getter is the get command.
 type getter struct {
 	*remote
 	selection
@@ -130,7 +130,7 @@ func (g *getter) printChanges(ctx context.Context, q query) error {
 	return cmp.Or(printErr, err)
 }
 
-// section is objects of one resource.
+// section holds objects of one resource.
 type section struct {
 	resource apiResource
 	result

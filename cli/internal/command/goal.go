@@ -14,7 +14,7 @@ const goalForms = "create, delete, condition=TYPE[=STATUS] or jsonpath='{PATH}'[
 // outsideStatus matches the paths that cannot reach an object's status.
 var outsideStatus = regexp.MustCompile(`^\$?(\.|\[['"])(metadata|spec|kind|apiVersion)\b`)
 
-// goal is what wait's --for asks of an object.
+// goal is the state that wait's --for requires of an object.
 type goal struct {
 	created, deleted bool
 	checks           []check
@@ -58,7 +58,7 @@ func parseGoal(conditions []string) (g goal, _ error) {
 	return g, nil
 }
 
-// unmet returns what keeps a target from the goal, or "".
+// unmet returns why a target has not met the goal, or "".
 func (g goal) unmet(t *target) string {
 	switch {
 	case g.deleted && (t.last == nil || t.last.GetUID() != t.uid):
@@ -89,7 +89,7 @@ func (g goal) missedBy(obj *object) error {
 	return nil
 }
 
-// evaluate returns what keeps an object from passing a check, and why that cannot change. Either may be empty.
+// evaluate returns why an object does not pass a check, and why that cannot change. Either may be empty.
 func (g goal) evaluate(c check, obj *object) (difference, final string) {
 	if g.interpret == nil || outsideStatus.MatchString(c.path) {
 		return c.differs(obj), ""

@@ -19,8 +19,8 @@ import (
 	"github.com/keelson-dev/keelson/internal/unit/unitstatus"
 )
 
-// interpreter reads the status of an object for a check, and may add what follows from it. It returns why the status must not pass the
-// check whatever it says, and why it will not change. Either may be empty.
+// interpreter reads the status of an object for a check, and may add derived values to it. It returns why the status must not pass the
+// check regardless of its content, and why it will not change. Either may be empty.
 type interpreter func(obj *object, c check) (outdated, final string)
 
 // interpreterOf returns nil unless a kind is one of units, sets or agents, or is the application's and has conditions.
@@ -77,7 +77,7 @@ func interpretAgent(obj *object, _ check) (outdated, final string) {
 	return "", ""
 }
 
-// interpretStalled gives up on an object whose controller has, by the convention of kstatus.
+// interpretStalled gives up on an object whose controller has given up, by the convention of kstatus.
 func interpretStalled(obj *object, c check) (outdated, final string) {
 	var status struct {
 		Conditions []metav1.Condition `json:"conditions"`
@@ -122,7 +122,7 @@ func (i unitInterpreter) interpret(obj *object, c check) (outdated, final string
 			return "", "a unit never gets that condition"
 		}
 	}
-	// The control plane knows these without the agent, and whatever the spec is.
+	// The control plane knows these without the agent, and regardless of the spec.
 	known := strings.Contains(c.path, "agentLost") || (!i.ownConditions && (asked("Ended") || asked(agentapi.Ready)) && !c.wantsService())
 	switch generation := unitstatus.RunGeneration(s); {
 	case obj.GetDeletionTimestamp() != nil && c.wantsService():

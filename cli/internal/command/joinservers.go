@@ -7,8 +7,8 @@ import (
 	"slices"
 )
 
-// joinServers returns the URLs at which an agent or node joins. The one that this command uses comes first if it is no member's own,
-// since it is then a load balancer's or a DNS name, and the members may be out of the machine's reach.
+// joinServers returns the URLs at which an agent or node joins. The URL that this command uses comes first if it is not a member's own,
+// since it is then a load balancer's or a DNS name, and the machine may be unable to reach the members.
 func (r *remote) joinServers(members []string) []string {
 	used, err := url.Parse(r.config.Server)
 	switch {

@@ -26,7 +26,7 @@ const (
 type logFollower struct {
 	*remote
 	query   query
-	streams chan struct{} // has a value for each that is open
+	streams chan struct{} // holds a value for each open stream
 	crowded sync.Once
 	fail    context.CancelCauseFunc
 	output  sync.Mutex
@@ -34,14 +34,14 @@ type logFollower struct {
 
 // followedLog is the log of one unit. Its goroutine owns all fields but versions.
 type followedLog struct {
-	versions chan row // has the latest that the goroutine has not seen
+	versions chan row // holds the latest version that the goroutine has not seen
 	options  logstream.Options
 	lines    linePrefixer
 }
 
 // followAll follows until ctx is canceled.
 func (l *logRequest) followAll(ctx context.Context, r *remote, q query) error {
-	if _, err := r.list(ctx, q); err != nil { // follow would wait for a server that is not there
+	if _, err := r.list(ctx, q); err != nil { // follow would wait for an unreachable server
 		return err
 	}
 	var group sync.WaitGroup

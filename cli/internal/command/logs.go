@@ -19,7 +19,7 @@ import (
 	"github.com/keelson-dev/keelson/internal/unit/logstream"
 )
 
-// logRequest is the flags of the command logs.
+// logRequest holds the flags of the logs command.
 type logRequest struct {
 	logstream.Options
 	tailLines int

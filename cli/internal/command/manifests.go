@@ -42,7 +42,7 @@ type manifest struct {
 	document *yamlfile.Document
 }
 
-// locate adds the object's place to an error, which may be nil.
+// locate adds the object's location to an error, which may be nil.
 func (m manifest) locate(err error) error {
 	if err == nil {
 		return nil
@@ -207,8 +207,8 @@ func decodeDocument(document *yamlfile.Document) (objects []*object, failed erro
 	return objects, failed
 }
 
-// prepareObject removes the fields that the server sets, and checks those that the commands read: the accessors of an object take a
-// wrong type for an absent field.
+// prepareObject removes the fields that the server sets, and checks those that the commands read: an object's accessors treat a field of
+// the wrong type as absent.
 func prepareObject(obj *object) error {
 	if obj.GetAPIVersion() == "" || obj.GetKind() == "" {
 		return errors.New("want an object with apiVersion and kind")

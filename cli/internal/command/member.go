@@ -143,7 +143,7 @@ func (p *Program) memberRemove() *cobra.Command {
 			return err
 		}
 		path := membersPath + "/" + url.PathEscape(args[0])
-		// A dry run is unavailable until agents and nodes know another member. The removal would wait for that without saying so.
+		// A dry run is unavailable until agents and nodes know another member. The removal would wait for that silently.
 		dryRun := func() (string, error) { return "", r.call(ctx, http.MethodDelete, path+"?dryRun=All", nil, nil) }
 		if err := r.await(ctx, dryRun); err != nil {
 			return err

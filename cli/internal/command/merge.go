@@ -68,7 +68,7 @@ func encodeStringData(secret *object) {
 	}
 }
 
-// removeNulls makes null mean in a new object what it means in a patch. In a map of strings, the server would store "".
+// removeNulls gives null the same meaning in a new object as in a patch. In a map of strings, the server would store "".
 func removeNulls(value any) {
 	switch value := value.(type) {
 	case map[string]any:

@@ -8,7 +8,7 @@ import (
 )
 
 // addParts lets the commands see the kinds and agents of the application's parts. The control plane's Config only gets an entry for each
-// kind of agents, which flags can change. The command server fills in the rest, and reports the mistakes.
+// kind of agents, which flags can change. The server command fills in the rest, and reports any errors.
 func (p *Program) addParts() {
 	p.configuredAgents = p.Config.Agents
 	plan := assembly.Collect(p.Parts)

@@ -163,7 +163,7 @@ func (f *portForwarder) forward(ctx context.Context, local *net.TCPConn, port st
 		unit.MarkLongLived()
 		// A write fails only after the stream has ended, and what has arrived can then still be read.
 		if _, err := io.Copy(unit, local); err != nil {
-			unit.Reset() // it must not take part of its input for all of it
+			unit.Reset() // the unit must not mistake partial input for all of it
 		}
 		_ = unit.CloseWrite() // never fails
 	})

@@ -181,7 +181,7 @@ func (r *remote) follow(ctx context.Context, q query, handle func(result) (done 
 	}
 }
 
-// watch returns nil only if handle is done.
+// watch returns nil only if handle reports that it is done.
 func (r *remote) watch(ctx context.Context, q query, revision string, handle func(result) (done bool)) error {
 	body, err := r.openAs(ctx, q.accept(), http.MethodGet, q.listPath(url.Values{"watch": {"true"}, "resourceVersion": {revision}}), nil)
 	if err != nil {

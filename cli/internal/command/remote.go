@@ -40,7 +40,7 @@ type remote struct {
 	timer   *time.Timer // cancels the run; nil without a timeout
 }
 
-// remoteFlags say how to reach the cluster.
+// remoteFlags specify how to reach the cluster.
 type remoteFlags struct {
 	kubeconfig, server, token, caFile string
 }
@@ -126,7 +126,7 @@ func (c Commands) WithClient(cmd *cobra.Command, run ClientFunc) *cobra.Command 
 	})
 }
 
-// confirm is the function confirm. --timeout begins again when the user has answered.
+// confirm wraps the function confirm. --timeout restarts when the user has answered.
 func (r *remote) confirm(ctx context.Context, consequence string) error {
 	if r.timer != nil && r.timer.Stop() {
 		defer r.timer.Reset(r.timeout)
@@ -189,7 +189,7 @@ func (p *Program) findKubeconfig() (string, error) {
 		candidates = append(candidates, filepath.Join(home, ".kube", "config"))
 	}
 	for _, path := range candidates {
-		if _, err := os.Stat(path); !errors.Is(err, os.ErrNotExist) { // one that is unreadable must not give way to another cluster's
+		if _, err := os.Stat(path); !errors.Is(err, os.ErrNotExist) { // an unreadable kubeconfig must not fall back to another cluster's
 			return path, nil
 		}
 	}

@@ -123,7 +123,7 @@ func (r *remote) setHeaders(h http.Header) {
 	}
 }
 
-// transport returns one for a single request.
+// transport returns a transport for a single request.
 func (r *remote) transport() (*http.Transport, error) {
 	cfg := &tls.Config{ServerName: r.config.ServerName, InsecureSkipVerify: r.config.Insecure}
 	if len(r.config.CAData) > 0 {
@@ -174,7 +174,7 @@ func poll(ctx context.Context, done func() (bool, error)) error {
 	}
 }
 
-// await polls until pending returns "". It prints what is pending whenever that changes, and outlasts a loss of quorum.
+// await polls until pending returns "". It prints the pending state whenever that changes, and keeps polling through a loss of quorum.
 func (r *remote) await(ctx context.Context, pending func() (string, error)) error {
 	var last string
 	err := poll(ctx, func() (bool, error) {

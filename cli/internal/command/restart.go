@@ -73,8 +73,8 @@ func (r *remote) restartUnit(ctx context.Context, k *kind.Kind, name string) (re
 	return "has restarted", r.await(ctx, func() (string, error) { return plan.Step(ctx) })
 }
 
-// checkRestartFeature makes up for a member of release 2ca0ad0b, which accepts a request that the agent ignores. The user may lack the
-// permission for that.
+// checkRestartFeature compensates for a member of release 2ca0ad0b, which accepts a request that the agent ignores. The user may lack the
+// permission for this check.
 func (r *remote) checkRestartFeature(ctx context.Context, units *kind.Kind, agentName string) error {
 	for _, pool := range *r.Config.Agents {
 		if agentName == "" || !slices.ContainsFunc(pool.Runs, func(u agent.AnyUnits) bool { return u.Untyped().Kind.Kind().Is(units) }) {

@@ -345,7 +345,7 @@ func (p *Program) rolloutContinueCommand() *cobra.Command {
 	})
 }
 
-// overrule returns once the controller has taken note, so that a following "rollout status" does not see the earlier verdict.
+// overrule returns once the controller has observed the request, so that a following "rollout status" does not see the earlier verdict.
 func (s namedSet) overrule(ctx context.Context, set *anySet) error {
 	annotations := map[string]string{agentapi.ContinueAnnotation: strconv.FormatInt(set.Status.Revision, 10)}
 	patch, err := json.Marshal(map[string]any{"metadata": map[string]any{"uid": set.UID, "annotations": annotations}})

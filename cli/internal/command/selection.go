@@ -13,7 +13,7 @@ import (
 	"github.com/keelson-dev/keelson/cli/internal/cmdline"
 )
 
-// selection is the flags with which get, delete and wait select objects.
+// selection holds the flags with which get, delete and wait select objects.
 type selection struct {
 	labels, fields     string
 	all, allNamespaces bool

@@ -27,7 +27,7 @@ import (
 	"github.com/keelson-dev/keelson/internal/rungroup"
 )
 
-// server is the command server, with the flags that are no field of the Config.
+// server is the server command, with the flags that are not fields of the Config.
 type server struct {
 	*Program
 	cmd *cobra.Command
@@ -189,8 +189,8 @@ func (s *server) kubeconfigPath() string {
 	return filepath.Join(*s.Config.DataDir, "kubeconfig")
 }
 
-// notes returns where the server says how to use it. Without pods, standard output has only the lines with join flags, which scripts
-// read by position.
+// notes returns the stream to which the server prints usage hints. Without pods, standard output has only the lines with join flags, which
+// scripts read by position.
 func (s *server) notes() io.Writer {
 	if s.Pods {
 		return s.cmd.OutOrStdout()

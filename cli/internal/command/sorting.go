@@ -34,7 +34,7 @@ func (o *sortOrder) Set(value string) (err error) {
 	return err
 }
 
-// sort orders the rows of each section. Those without the field come first, but a field that none has is probably misspelled.
+// sort orders the rows of each section. Rows without the field come first, but a field that no row has is probably misspelled.
 func (o *sortOrder) sort(sections []section) error {
 	if o.path == nil || len(sections) == 0 {
 		return nil

@@ -25,7 +25,7 @@ import (
 	"github.com/keelson-dev/keelson/internal/rungroup"
 )
 
-// report is the result of the command status.
+// report is the result of the status command.
 type report struct {
 	adminapi.Status
 	Quorum   bool       `json:"quorum"`
@@ -49,7 +49,7 @@ type machines struct {
 	Total        int      `json:"total"`
 	NotReady     []string `json:"notReady,omitempty"`
 	Draining     []string `json:"draining,omitempty"`
-	DrainedNames []string `json:"drainedNames,omitempty"` // that have no object
+	DrainedNames []string `json:"drainedNames,omitempty"` // those that have no object
 	Error        string   `json:"error,omitempty"`        // why they cannot be listed
 	agentHealth
 }
@@ -81,7 +81,7 @@ problem, and the problems that have ended recently. The exit code is 1 if there 
 	})
 }
 
-// settledReport is report, but waits out an election. That looks like a lost quorum, whose remedy discards data.
+// settledReport is like report, but waits out an election. An election looks like a lost quorum, whose remedy discards data.
 func (r *remote) settledReport(ctx context.Context) (*report, error) {
 	s, err := r.report(ctx)
 	if err != nil || s.Quorum {

@@ -30,8 +30,8 @@ type problem struct {
 	since time.Time // of the first; zero if it is unknown
 }
 
-// problemList returns the cluster's list. A member of an earlier release has none, and one without a quorum may not serve it, so the same
-// judges then run here.
+// problemList returns the cluster's list of problems. A member of an earlier release has none, and one without a quorum may not serve it,
+// so the same checks then run here.
 func (r *remote) problemList(ctx context.Context, s *report) (list adminapi.ProblemList, _ error) {
 	err := r.call(ctx, http.MethodGet, adminapi.ProblemsPath+"?refresh", nil, &list)
 	facts, all := problems.FactsOf(&s.Status), problems.Query{Refresh: true}

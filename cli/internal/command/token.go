@@ -38,7 +38,7 @@ func (p *Program) tokenCommand() *cobra.Command {
 	return group("token", "Create, list and revoke the tokens with which machines join", p.tokenCreate(), p.tokenList(), p.tokenRevoke())
 }
 
-// joiners returns what can join, as "token create" takes it.
+// joiners returns the kinds of machines that can join, as "token create" names them.
 func (p *Program) joiners() (names []string) {
 	if len(*p.Config.Agents) == 1 {
 		names = append(names, "agent")
@@ -57,7 +57,8 @@ func (p *Program) joiners() (names []string) {
 	return names
 }
 
-// admitsGateways reports whether the word gateway means one. It keeps its meaning in an application that has agents of that name.
+// admitsGateways reports whether the word gateway refers to a gateway. In an application that has agents of that name, it still refers to
+// those.
 func (p *Program) admitsGateways() bool {
 	_, err := findKind(p.agentKinds(), "gateway")
 	return len(p.agentKinds()) > 0 && err != nil
@@ -246,7 +247,7 @@ func (p *Program) tokenRevoke() *cobra.Command {
 	})
 }
 
-// tokenID returns the ID of a whole token, so that its secret gets into no URL or log. It leaves an ID as it is.
+// tokenID returns the ID of a full token, so that its secret appears in no URL or log. It returns an ID unchanged.
 func tokenID(text string) string {
 	id, _, whole := strings.Cut(text, ".")
 	if whole && id == "member" && len(text) > len("abcdef.0123456789abcdef") {

@@ -15,7 +15,7 @@ import (
 	"github.com/keelson-dev/keelson/internal/rungroup"
 )
 
-// waiter is the command wait.
+// waiter is the wait command.
 type waiter struct {
 	*remote
 	selection
