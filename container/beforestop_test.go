@@ -57,7 +57,7 @@ func TestBeforeStopWithAContainerThatOutlivesTheAgent(t *testing.T) {
 		s.kill()
 		require.Zero(t, calls.Load())
 
-		s.cancel("job") // which the next agent learns before it has adopted the container
+		s.cancel("job") // the next agent learns this before it has adopted the container
 		s.start("")
 		s.await("job", agent.UnitStatus.Ended)
 		require.EqualValues(t, 1, calls.Load())

@@ -26,8 +26,8 @@ const unitPath = "/unit"
 
 const sharedMemoryPath = "/dev/shm"
 
-// create creates the container without starting it. If it is to outlive the agent, that is recorded in between: an earlier record would
-// not tell a container that never existed from one that has run and is lost.
+// create creates the container without starting it. If it is to outlive the agent, that is recorded between its creation and its start: an
+// earlier record could not distinguish a container that never existed from one that has run and is lost.
 func (r *run) create(ctx context.Context) error {
 	r.state = &state{}
 	err := r.check(ctx, &r.Spec, r.policy)
@@ -108,7 +108,7 @@ func (r *run) sandboxConfig(ctx context.Context, attempt uint32) (*runtimeapi.Po
 		Annotations: map[string]string{kruntime.MeterAnnotation: "true", confinement.UnitAnnotation: "true"},
 		Linux:       &runtimeapi.LinuxPodSandboxConfig{SecurityContext: &runtimeapi.LinuxSandboxSecurityContext{NamespaceOptions: options}},
 	}
-	if r.policy.OnLost != agent.Exclusive { // whose time may have run out while the agent was down
+	if r.policy.OnLost != agent.Exclusive { // an Exclusive unit's time may have run out while the agent was down
 		config.Annotations[graceAnnotation] = strconv.FormatInt(int64(r.policy.GracePeriod()/time.Second), 10)
 	}
 	if !r.Outlives {
@@ -117,7 +117,7 @@ func (r *run) sandboxConfig(ctx context.Context, attempt uint32) (*runtimeapi.Po
 	return config, r.chooseNetwork(ctx, config)
 }
 
-// completeContainer provides or verifies what a runtime may have ignored, before the container starts.
+// completeContainer provides or verifies the settings that a runtime may have ignored, before the container starts.
 func (r *run) completeContainer(ctx context.Context) error {
 	resize := r.SharedMemoryBytes > 0 && !r.runsProcesses() && !r.simulated(ctx)
 	if r.StopSignal == "" && !resize {
@@ -149,7 +149,7 @@ func stopSignals() map[string]runtimeapi.Signal {
 	}
 }
 
-// containerConfig returns all but the image and the namespaces. It creates the files that the container needs.
+// containerConfig returns the configuration without the image and the namespaces. It creates the files that the container needs.
 func (r *run) containerConfig(ctx context.Context) (*runtimeapi.ContainerConfig, error) {
 	config := &runtimeapi.ContainerConfig{
 		Metadata: &runtimeapi.ContainerMetadata{Name: "unit"}, Labels: r.labels(r.handle.ID()), LogPath: liveLog,

@@ -87,7 +87,7 @@ func (r *run) dataSource(name string, user *runtimeapi.LinuxContainerSecurityCon
 	switch {
 	case uid != nil && os.Geteuid() == 0: // servers such as PostgreSQL reject a directory that is not their own
 		return dir, os.Lchown(dir, int(uid.Value), int(gid))
-	case r.can.Images: // its user is not known, and only the agent can reach the parent
+	case r.can.Images: // its user is unknown, and only the agent can reach the parent
 		if entries, err := os.ReadDir(dir); err == nil && len(entries) == 0 { // otherwise the container has chosen the mode
 			_ = os.Chmod(dir, 0o777) // it fails if the container has made the directory its own
 		}

@@ -10,7 +10,7 @@
 //		cli.Run(app.Agents(workers), app.Units(jobs).WithRunner(runner))
 //	}
 //
-// docs/containers.md is the guide, and says which runtimes isolate tenants.
+// docs/containers.md is the guide, and explains which runtimes isolate tenants.
 //
 // # Life of a container
 //
@@ -21,7 +21,8 @@
 // if the runtime cannot start it, with OOMKilled if it exceeds its memory, and otherwise with Error and its exit code. A container that
 // is lost without a result, as in a reboot, is started again; its last stop has the reason ContainerLost.
 //
-// While the runtime is down, the agent takes no new units, and its present ones wait. A unit has stopped only when the runtime says so.
+// While the runtime is down, the agent takes no new units, and its current units wait. A unit has stopped only when the runtime confirms
+// it.
 //
 // The state is in the subdirectory containers of the agent's DataDir. It includes the Secrets of running containers, unencrypted.
 package container

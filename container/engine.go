@@ -43,7 +43,7 @@ type engine struct {
 	host Host
 
 	connected chan struct{} // closed when the fields after the next are set
-	opened    chan struct{} // closed after the first sweep, from when new containers may start
+	opened    chan struct{} // closed after the first sweep, after which new containers may start
 
 	owner  string
 	rt     kruntime.Runtime
@@ -55,13 +55,14 @@ type engine struct {
 
 	copiers *shares.Slots // for a batch of output, so that one namespace cannot take all CPUs
 
-	// prepared has a preparedImage by unit.workDir until the next start, which would otherwise ask the registry about the tag latest again.
+	// prepared holds a preparedImage by unit.workDir until the next start, which would otherwise ask the registry about the tag latest
+	// again.
 	prepared sync.Map
 }
 
 type preparedImage struct{ name, ref string }
 
-// Run implements agentapi.Engine. It outlasts any outage of the runtime.
+// Run implements agentapi.Engine. It keeps running through any outage of the runtime.
 func (e *engine) Run(ctx context.Context) error {
 	failures := rungroup.NewFailures(e.Logger)
 	report := func(err error) {

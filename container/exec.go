@@ -80,13 +80,13 @@ func (r *run) execSync(ctx context.Context, args []string) (stdout, stderr []byt
 	return r.rt.ExecSync(running, r.containerID, args, timeout+commandStartTime)
 }
 
-// commands has the probes and clients' commands that are running in a container.
+// commands tracks the probes and clients' commands that are running in a container.
 type commands struct {
 	mu    sync.Mutex
 	began map[*time.Time]bool
 }
 
-// begin adds one. alone reports whether all others have started long before it.
+// begin adds a command. alone reports whether all others have started long before it.
 func (c *commands) begin() (alone func() bool, end func()) {
 	own := new(time.Now())
 	c.mu.Lock()

@@ -34,7 +34,7 @@ func newExits() *exits {
 	return &exits{waiters: map[string]chan struct{}{}, added: make(chan struct{}, 1)}
 }
 
-// watch returns a channel that gets a value while a container is not running. It can also get one without a reason.
+// watch returns a channel that receives a value while a container is not running. It can also receive spurious values.
 func (x *exits) watch(containerID string) (changed <-chan struct{}, stop func()) {
 	c := make(chan struct{}, 1)
 	x.mu.Lock()

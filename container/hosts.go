@@ -18,7 +18,7 @@ import (
 
 const hostsPath = "/etc/hosts"
 
-// addHosts mounts a hosts file, unless the machine's will do or the Spec has its own. hostname is empty in the machine's network.
+// addHosts mounts a hosts file, unless the machine's is sufficient or the Spec has its own. hostname is empty in the machine's network.
 func (r *run) addHosts(config *runtimeapi.ContainerConfig, hostname string) error {
 	entries := map[string]string{}
 	if hostname != "" && hostname != "localhost" && r.state.Address != "" {
@@ -40,7 +40,7 @@ func (r *run) addHosts(config *runtimeapi.ContainerConfig, hostname string) erro
 		return err
 	}
 	config.Mounts = append(config.Mounts, &runtimeapi.Mount{HostPath: file, ContainerPath: hostsPath})
-	return os.Chmod(file, 0o644) // whatever the umask
+	return os.Chmod(file, 0o644) // regardless of the umask
 }
 
 // mountsOver reports whether a mount or Secret is at a path, or at its parent.

@@ -23,7 +23,7 @@ func (r *run) addMounts(config *runtimeapi.ContainerConfig) error {
 	if r.Spec.Dir == "" && r.Image == "" {
 		config.WorkingDir = "."
 	}
-	at := r.workDir // where the container finds that
+	at := r.workDir // where the container finds it
 	if relative := config.WorkingDir; relative != "" && !path.IsAbs(relative) {
 		if _, err := r.unitDir(relative); err != nil {
 			return err

@@ -16,7 +16,7 @@ import (
 
 const machineDNS = "etc/resolv.conf"
 
-// requiresOwn reports whether the machine's network will not do.
+// requiresOwn reports whether the container cannot use the machine's network.
 func (n Network) requiresOwn() bool { return n == OwnNetwork || n == IsolatedNetwork }
 
 // chooseNetwork gives a sandbox a network of its own, if it should and can have one.

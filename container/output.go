@@ -32,7 +32,8 @@ const (
 	// reopenDelay is how long a runtime may still write to the old file after it has opened the new one.
 	reopenDelay = time.Second
 
-	// Of a backlog above maxBacklog, only the last half of that is copied. A flood could otherwise fill the disk, and delay a stop.
+	// If the backlog exceeds maxBacklog, only the last maxBacklog/2 bytes are copied. A flood could otherwise fill the disk, and delay a
+	// stop.
 	maxBacklog = 64 << 20
 
 	// A run that is being stopped copies for finishTimeout after its container has exited. Then lastBacklog replaces maxBacklog.
@@ -43,8 +44,8 @@ const (
 	maxHeldBytes = 1 << 20 // of an unfinished line
 )
 
-// checkpoint relates a place in the runtime's log to one in the unit's. A later process copies again from there, and the unit's log drops
-// what it has already. So a checkpoint can be of any age, and no output is lost or repeated.
+// checkpoint relates a position in the runtime's log to one in the unit's. A later process copies again from there, and the unit's log
+// drops the output that it already has. So a checkpoint can be of any age, and no output is lost or repeated.
 type checkpoint struct {
 	File     int   `json:"file"` // counts the rotations
 	Offset   int64 `json:"offset"`
@@ -153,7 +154,7 @@ func (o *output) flush() {
 	clear(o.held)
 }
 
-// pause stops copying for a run that is detached. Later writes to the unit's log must not be taken for the container's.
+// pause stops copying for a run that is detached. Later writes to the unit's log must not be mistaken for the container's.
 func (o *output) pause() {
 	o.stop()
 	if o.isSettled() {

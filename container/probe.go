@@ -16,7 +16,7 @@ import (
 )
 
 const (
-	maxProbeOutput  = 512      // how much of a failed command's output its error has
+	maxProbeOutput  = 512      // how much of a failed command's output its error includes
 	maxMaskedOutput = 64 << 10 // with more, the error has only the size
 )
 

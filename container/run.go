@@ -41,7 +41,7 @@ type run struct {
 	output                 *output
 	collected              bool // the container has exited; only the run's goroutine reads this
 
-	namespaceFile sandbox.Network // of its own network, if the runtime reveals it
+	namespaceFile sandbox.Network // of its own network, if the runtime reports it
 	subnets       []netip.Prefix  // of the machine, when the firewall was last applied; keepIsolated takes it over
 	guard         sandbox.Guard   // likewise
 	commands      commands
@@ -93,7 +93,7 @@ func (e *engine) run(ctx context.Context, u *unit) error {
 	return cmp.Or(r.stop(context.WithoutCancel(ctx)), context.Cause(ctx)) // a caller that wraps Runner.Run may have canceled it
 }
 
-// giveUp returns the result of a run that the agent's stop has interrupted. exists is whether it may have a container.
+// giveUp returns the result of a run that the agent's stop has interrupted. exists reports whether it may have a container.
 func (r *run) giveUp(exists bool, cause error) error {
 	if !exists || r.handle.Detached() {
 		return cause
@@ -190,8 +190,8 @@ func (r *run) wait(ctx context.Context) (*runtimeapi.ContainerStatus, error) {
 	return nil, ctx.Err()
 }
 
-// start tries to start the container. A failure is final only if it repeats, because a runtime rejects a start while that of a crashed
-// agent is under way. One that the container causes usually leaves it exited instead.
+// start tries to start the container. A failure is final only if it repeats, because a runtime rejects a start while a crashed agent's
+// start is under way. A failure that the container causes usually leaves it exited instead.
 func (r *run) start(ctx context.Context, failures *int) error {
 	const maxFailures = 5
 	one, cancel := context.WithTimeout(context.WithoutCancel(ctx), callTimeout) // a canceled start would destroy the container
@@ -281,7 +281,7 @@ func (r *run) finish(ctx context.Context, ended *runtimeapi.ContainerStatus, err
 	return exit
 }
 
-// diedWithSandbox reports whether a container was killed or forgotten together with its sandbox, so that its exit code is no result.
+// diedWithSandbox reports whether a container was killed or forgotten together with its sandbox, so that its exit code is not a result.
 func (r *run) diedWithSandbox(ctx context.Context, ended *runtimeapi.ContainerStatus) bool {
 	const sigkill, sigterm, unknown = 137, 143, 255
 	if !slices.Contains([]int32{sigkill, sigterm, unknown, -1}, ended.ExitCode) {
@@ -308,5 +308,5 @@ func (e *exitError) Error() string {
 	return strings.TrimSuffix(fmt.Sprintf("exit status %d: %s", e.code, e.detail), ": ")
 }
 
-// ExitCode is found by package agent.
+// ExitCode returns the exit code. Package agent looks for this method.
 func (e *exitError) ExitCode() int { return e.code }

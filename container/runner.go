@@ -23,11 +23,11 @@ import (
 	"github.com/keelson-dev/keelson/runtime/process"
 )
 
-// Host says which runtime runs an agent's containers. All runners of an agent share one. It is read when the agent joins, so flags can
-// set it. The zero value runs processes with runtime/process, which needs process.Main as the first call in main.
+// Host specifies which runtime runs an agent's containers. All runners of an agent share one Host. It is read when the agent joins, so
+// flags can set it. The zero value runs processes with runtime/process, which needs process.Main as the first call in main.
 type Host struct {
-	// Endpoint is the socket of a CRI runtime, such as /run/containerd/containerd.sock. No kubelet may use the same runtime, since that
-	// would remove the containers.
+	// Endpoint is the socket of a CRI runtime, such as /run/containerd/containerd.sock. No kubelet may use the same runtime, since it would
+	// remove the containers.
 	//
 	// containerd before 1.6.22 can drop the end of a container's output.
 	Endpoint string
@@ -36,7 +36,7 @@ type Host struct {
 	// again after an error, and closes the runtime when it stops.
 	Open func(ctx context.Context, dir string) (kruntime.Runtime, error)
 
-	// PullTimeout limits the pull of one image, without the wait for other pulls. 0 means 30 minutes.
+	// PullTimeout limits the pull of one image, excluding the wait for other pulls. 0 means 30 minutes.
 	PullTimeout time.Duration
 }
 
@@ -78,8 +78,8 @@ func Runner[U kind.Instance](host *Host, units kind.Type[U], describe func(U) Sp
 	return r
 }
 
-// Adopted reports whether ctx is that of a call of Runner.Run for a container that an earlier agent has created. A wrapper of Run must then
-// skip what it does before a start, since the container may be using its files.
+// Adopted reports whether ctx belongs to a call of Runner.Run for a container that an earlier agent has created. A wrapper of Run must then
+// skip its usual work before a start, since the container may be using its files.
 func Adopted(ctx context.Context) bool {
 	handle := agentapi.RunOf(ctx)
 	return handle != nil && handle.Adopted()

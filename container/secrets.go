@@ -22,7 +22,7 @@ import (
 	"github.com/keelson-dev/keelson/kubelet/volume"
 )
 
-// values are what a container gets of a Secret, by the name of the file or variable.
+// values holds the values of a Secret that a container gets, by the name of the file or variable.
 type values map[string][]byte
 
 func (v values) digest() string { return digestOf(map[string][]byte(v)) }

@@ -65,7 +65,7 @@ type machine interface {
 	kill()
 	stop()
 
-	// sandboxes counts those of the agent, in any state.
+	// sandboxes counts the agent's sandboxes, in any state.
 	sandboxes() int
 }
 

@@ -4,19 +4,19 @@ import (
 	"time"
 )
 
-// Spec describes the container of a unit. What the runtime cannot provide fails the unit, and is never ignored.
+// Spec describes the container of a unit. A setting that the runtime cannot provide fails the unit, and is never ignored.
 type Spec struct {
 	// Image is required by runtimes that have images, and must be empty for processes.
 	//
-	// It is pulled if it is missing, or has the tag latest or none. The agent removes the images that it has pulled when they have been
+	// It is pulled if it is missing, or has the tag latest or no tag. The agent removes the images that it has pulled when they have been
 	// unused for a day, or sooner if their disk is over 85% full.
 	Image string
 
-	// PullSecret names a Secret of the type kubernetes.io/dockerconfigjson in the unit's Needs.Secrets. An image that was pulled with one
-	// is not given to another namespace. Empty means none.
+	// PullSecret names a Secret of the type kubernetes.io/dockerconfigjson in the unit's Needs.Secrets. An image that was pulled with such
+	// a Secret is not shared with other namespaces. Empty means none.
 	PullSecret string
 
-	// PullAlways asks the registry for each binding and each new spec, even if the image is present.
+	// PullAlways contacts the registry for each binding and each new spec, even if the image is present.
 	PullAlways bool
 
 	// Command replaces the image's entrypoint and its arguments, and Args only the arguments. No shell or variable is involved.
@@ -48,7 +48,8 @@ type Spec struct {
 	Limits  Limits
 	Network Network
 
-	// Egress lists what a container in an IsolatedNetwork may also connect to, as in "10.1.0.0/16", "10.0.0.7" or "10.0.0.7:443".
+	// Egress lists additional destinations that a container in an IsolatedNetwork may connect to, as in "10.1.0.0/16", "10.0.0.7" or
+	// "10.0.0.7:443".
 	Egress []string
 
 	// Hosts maps further names in /etc/hosts to IP addresses. The file also has the container's own name, and the machine's entries
@@ -93,18 +94,18 @@ type Secret struct {
 
 // Mount gives a container a directory of its unit, or a path of the machine.
 type Mount struct {
-	// Path is where the container finds it.
+	// Path is the mount point in the container.
 	Path string
 
 	// Dir is a directory in the unit's Task.Dir, which is created and is writable for any user. Empty means all of Task.Dir.
 	Dir string
 
-	// Data takes Dir from Task.DataDir instead, and gives it to Spec.User. Path may then be relative to Task.Dir, which also works for a
-	// process without a mount namespace. The container gets KEELSON_NEW_DATA=true while Task.NewData is set. After a change of Spec.User,
+	// Data takes Dir from Task.DataDir instead, and makes Spec.User its owner. Path may then be relative to Task.Dir, which also works for
+	// a process without a mount namespace. The container gets KEELSON_NEW_DATA=true while Task.NewData is set. After a change of Spec.User,
 	// the application must change the owner of the files in it.
 	Data bool
 
-	// HostPath is an absolute path on the machine, instead of Dir. Never take it from a tenant.
+	// HostPath is an absolute path on the machine, instead of Dir. Never accept it from a tenant.
 	HostPath string
 
 	// ReadOnly keeps the container from writing there.
@@ -146,8 +147,8 @@ type Probe struct {
 	// runtime, that needs containerd with runc and an agent that is root; otherwise only its first process is killed.
 	Command []string
 
-	// Port, instead, must accept a TCP connection wherever a dial would reach it. With Path, an HTTP GET must return 200 to 399; a
-	// redirect is not followed.
+	// Port is an alternative to Command, and must accept a TCP connection wherever a dial would reach it. With Path, an HTTP GET must
+	// return 200 to 399; a redirect is not followed.
 	//
 	// In the machine's network, the container does not start while another process has that port, which would answer for it.
 	Port int

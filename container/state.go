@@ -15,7 +15,7 @@ import (
 
 const stateFile = "state.json"
 
-// state is what a later process needs to adopt a run. It is saved only for a container that outlives the agent.
+// state holds the information that a later process needs to adopt a run. It is saved only for a container that outlives the agent.
 type state struct {
 	Address string            `json:"address,omitempty"` // empty in the machine's network
 	Masks   [][]byte          `json:"masks,omitempty"`   // the values of Secrets that the container was started with

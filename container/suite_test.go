@@ -98,7 +98,7 @@ func testProbes(t *testing.T, s *site) {
 	healthy, hung, slow := s.script("sleep 1000"), s.script("sleep 1000"), s.script("sleep 1000")
 	healthy.Container.Startup, healthy.Container.Readiness, healthy.Container.Liveness = probe("true"), probe("true"), probe("true")
 	hung.Container.Liveness, slow.Container.Startup = probe("echo stuck; false"), probe("false")
-	slow.Container.Startup.Period = time.Nanosecond // which is below the minimum
+	slow.Container.Startup.Period = time.Nanosecond // below the minimum
 	s.submit("healthy", healthy)
 	s.submit("hung", hung)
 	s.submit("slow", slow)
@@ -201,7 +201,7 @@ func testRestarts(t *testing.T, s *site) {
 
 func requireTicks(t *testing.T, log string) {
 	t.Helper()
-	lines := strings.Split(strings.ReplaceAll(log, "Terminated\n", ""), "\n") // which some shells print
+	lines := strings.Split(strings.ReplaceAll(log, "Terminated\n", ""), "\n") // some shells print this
 	require.Equal(t, []string{"stopped", ""}, lines[len(lines)-2:])
 	for i, line := range lines[:len(lines)-2] {
 		require.Equal(t, fmt.Sprint("tick ", i+1), line)
@@ -280,7 +280,7 @@ func testKilledWhileStopping(t *testing.T, s *site) {
 			s.cancel(name)
 			s.awaitDeath()
 			s.start("")
-			// One that has exited with 0 before the agent learns of the request again has succeeded.
+			// A unit that has exited with 0 before the agent learns of the request again has succeeded.
 			status := s.await(name, agent.UnitStatus.Ended)
 			require.Contains(t, []agent.Phase{agent.Canceled, agent.Succeeded}, status.Phase, step)
 			require.EqualValues(t, 1, status.Starts)

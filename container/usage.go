@@ -42,8 +42,8 @@ func (e *engine) Measure(ctx context.Context) (map[string]agentapi.Measurement, 
 	return byRun, nil
 }
 
-// raiseCPU returns the greatest CPU time that was measured. A sum over processes falls when an orphan exits, and rate() would take that
-// for a restart and count all of the rest again.
+// raiseCPU returns the highest CPU time that was measured. A sum over processes falls when an orphan exits, and rate() would treat that as
+// a restart and count all of the rest again.
 func (r *run) raiseCPU(nanoseconds uint64) time.Duration {
 	for {
 		known := r.cpu.Load()

@@ -30,10 +30,10 @@ const (
 	maxMilliCPU = 1 << 24
 )
 
-// minMemoryBytes is about what the kernel needs to execute a small process.
+// minMemoryBytes is about the memory that the kernel needs to execute a small process.
 const minMemoryBytes = 1 << 20
 
-// validate reports what is wrong with a Spec on any runtime.
+// validate returns the errors in a Spec that apply on any runtime.
 func (s *Spec) validate() error {
 	var problems []error
 	check := func(ok bool, format string, args ...any) {
@@ -164,7 +164,7 @@ func parseUser(user string) (uid, gid *runtimeapi.Int64Value, err error) {
 	return ids[0], ids[1], nil
 }
 
-// check reports what the runtime cannot do for a unit.
+// check returns an error if the runtime cannot provide something that a unit needs.
 func (e *engine) check(ctx context.Context, s *Spec, policy agent.Policy) error {
 	if err := s.validate(); err != nil {
 		return err

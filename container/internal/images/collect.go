@@ -35,8 +35,8 @@ func (s *Store) Run(ctx context.Context) {
 	}
 	defer s.inventory.save(0)
 	for rungroup.Sleep(ctx, collectInterval) {
-		// Pruning comes first, so that a record outlasts its image by an interval: a pull that has just listed the image would take it for
-		// a public one.
+		// Pruning comes first, so that a record outlasts its image by an interval: a pull that has just listed the image would otherwise
+		// treat it as public.
 		if err := errors.Join(s.pruneAccess(ctx), s.collect(ctx)); err != nil && ctx.Err() == nil {
 			s.logger.Warn("image garbage collection failed", zap.Error(err))
 		}

@@ -21,7 +21,7 @@ import (
 // savePrecision is how far a time of last use may advance before it is written. After a crash, an image may be removed that much early.
 const savePrecision = time.Hour
 
-// inventory knows which images this agent has added to the machine, when they were last used, and which are held.
+// inventory tracks which images this agent has added to the machine, when they were last used, and which are held.
 //
 // An image is never held and being removed at the same time. One goroutine removes images.
 type inventory struct {
@@ -36,7 +36,7 @@ type inventory struct {
 	holds    map[string]int       // by ID, of any image
 	removing string               // the ID of the image that is being removed, if any
 	removed  chan struct{}        // closed when that removal ends
-	removals int                  // that have ended
+	removals int                  // how many have finished
 }
 
 // inventoryRecord is the format of the file.
@@ -134,7 +134,7 @@ func (v *inventory) empty() bool {
 	return len(v.lastUsed) == 0
 }
 
-// observe takes in the runtime's state as of a time: inUse has an entry for each present image. It returns the images of this agent that
+// observe records the runtime's state as of a time: inUse has an entry for each present image. It returns the images of this agent that
 // have been unused for minAge, least recently used first.
 func (v *inventory) observe(inUse map[string]bool, asOf time.Time, minAge time.Duration) []string {
 	v.mu.Lock()

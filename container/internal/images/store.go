@@ -35,7 +35,7 @@ const (
 	firstBackoff = time.Second // doubles with each attempt
 )
 
-// Store is the images of one agent. It is safe for concurrent use.
+// Store manages the images of one agent. It is safe for concurrent use.
 type Store struct {
 	rt           kruntime.Runtime
 	logger       *zap.Logger
@@ -97,9 +97,10 @@ type Request struct {
 	Namespace string         // of the unit
 	Secret    *corev1.Secret // with credentials; may be nil
 	Always    bool           // pull it even if it is present, and fail if the pull fails
-	Pulling   func()         // is called before a pull, at most once and by the goroutine of Ensure; may be nil
+	Pulling   func()         // called before a pull, at most once and by the goroutine of Ensure; may be nil
 
-	// Waiting is called by that goroutine if the pull must wait for others, and its result when the pull begins. It may be nil.
+	// Waiting is called by that goroutine if the pull must wait for others. The function that it returns is called when the pull begins. It
+	// may be nil.
 	Waiting func() (resume func())
 }
 
@@ -188,7 +189,7 @@ func (s *Store) holdIfAllowed(ctx context.Context, r Request) (string, error) {
 	return image.GetId(), nil
 }
 
-// allows reports whether the namespace may use a present image. The records go by repository, so the image's own names are looked up.
+// allows reports whether the namespace may use a present image. The records are kept by repository, so the image's own names are looked up.
 func (s *Store) allows(ctx context.Context, r Request, image *runtimeapi.Image) (bool, error) {
 	names := slices.Concat(image.GetRepoTags(), image.GetRepoDigests())
 	if len(names) == 0 {
@@ -259,7 +260,7 @@ func isLatest(name string) bool {
 	return !tagged || tag == "latest"
 }
 
-// isID reports whether name is an image ID, which a pull would take for an image of Docker Hub.
+// isID reports whether name is an image ID, which a pull would mistake for an image on Docker Hub.
 func isID(name string) bool {
 	sum, err := hex.DecodeString(strings.TrimPrefix(name, "sha256:"))
 	return err == nil && len(sum) == sha256.Size

@@ -63,8 +63,8 @@ func (c Command) find(all []process, first process) int {
 	return 0
 }
 
-// killSession kills children before their parents, which then reap them. Orphans would go to the container's first process, and few
-// servers expect that: they keep the zombies, or take them for crashed workers. The last rounds spare nothing.
+// killSession kills children before their parents, which then reap them. Orphans would go to the container's first process, and few servers
+// expect that: they keep the zombies, or mistake them for crashed workers. The last rounds spare nothing.
 func killSession(namespace string, session int) {
 	for round := 1; round <= killRounds+2; round++ {
 		var members []int

@@ -116,7 +116,7 @@ delete chain ` + inGuardTable + ` %[1]s
 
 func guardChain(mac string) string { return "sandbox-" + strings.ReplaceAll(mac, ":", "") }
 
-// macAddresses returns those of the caller's Ethernet interfaces.
+// macAddresses returns the MAC addresses of the caller's Ethernet interfaces.
 func macAddresses() ([]string, error) {
 	const ethernetLength = 6
 	interfaces, err := net.Interfaces()

@@ -110,7 +110,7 @@ func TestIsolationKeepsTransparentProxies(t *testing.T) {
 
 func TestGuardKeepsAnOlderInboundConnection(t *testing.T) {
 	onMachine(t, func(m *machine) {
-		m.run(thisMachine, "nft flush ruleset") // which turns connection tracking off
+		m.run(thisMachine, "nft flush ruleset") // this turns connection tracking off
 		m.apply()
 		var listener net.Listener
 		m.in(m.isolated, func() (err error) {

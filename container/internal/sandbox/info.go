@@ -5,7 +5,7 @@ import (
 	"strings"
 )
 
-// Info is what a runtime reveals about a sandbox or container. Whatever it does not is zero.
+// Info holds the details that a runtime reports about a sandbox or container. Fields that it does not report are zero.
 type Info struct {
 	PID          int // of the first process, on the machine
 	Network      Network

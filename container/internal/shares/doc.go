@@ -1,2 +1,2 @@
-// Package shares divides one sort of an agent's work among namespaces, so that none can hold up another.
+// Package shares divides one type of an agent's work among namespaces, so that no namespace can block another.
 package shares

@@ -8,7 +8,7 @@ import (
 // Slots limits concurrent work. Each namespace has one slot of its own, and competes for the common ones in the order of arrival. It is
 // safe for concurrent use.
 type Slots struct {
-	common chan struct{} // holds a token for each that is taken
+	common chan struct{} // holds a token for each slot that is taken
 
 	mu  sync.Mutex
 	own map[string]*ownSlot // of the namespaces that hold or await any slot
@@ -19,7 +19,7 @@ type ownSlot struct {
 	users int
 }
 
-// New returns Slots with a number of common ones.
+// New returns Slots with the given number of common slots.
 func New(common int) *Slots {
 	return &Slots{common: make(chan struct{}, common), own: map[string]*ownSlot{}}
 }
@@ -28,7 +28,7 @@ func New(common int) *Slots {
 func (s *Slots) Acquire(ctx context.Context, namespace string) (release func(), err error) {
 	slot := s.addUsers(namespace, 1)
 	select {
-	case slot <- struct{}{}: // which leaves the common ones to others
+	case slot <- struct{}{}: // this leaves the common slots to others
 	default:
 		select {
 		case slot <- struct{}{}:
