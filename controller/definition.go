@@ -21,7 +21,7 @@ type Definition[T kind.Instance] struct {
 	// Name identifies the controller in logs, metrics and events, and must be unique in a manager. Empty means the kind's plural.
 	Name string
 
-	// Config sets the number of workers, the backoff and the like.
+	// Config sets the number of workers, the backoff and similar options.
 	Config Config
 
 	// Finalizer, such as example.com/storage, is added to each object before its first reconcile. When the object is deleted,
@@ -52,7 +52,7 @@ func Define[T kind.Instance](t kind.Type[T], reconcile func(ctx context.Context,
 	return Definition[T]{kind: t, reconcile: reconcile, sources: sources}
 }
 
-// Owns returns a copy of the controller that also reconciles an object when one that it owns, of these kinds, changes. [Own] makes it
+// Owns returns a copy of the controller that also reconciles an object when an object of these kinds that it owns changes. Use [Own] to set
 // the owner. To filter the changes, pass the source [Owns] to Define instead.
 func (d Definition[T]) Owns(kinds ...kind.AnyType) Definition[T] {
 	d.sources = slices.Clip(d.sources)
@@ -69,12 +69,12 @@ func (d Definition[T]) Owns(kinds ...kind.AnyType) Definition[T] {
 // WithReadyCondition returns a copy of the controller that keeps the conditions Ready and Stalled, in the field Status.Conditions of the
 // type []metav1.Condition. After each call of reconcile, Ready is false:
 //
-//   - with the reason ReconcileFailed and the error's text, if it has failed other than by a conflict, or Deleting if Cleanup has;
+//   - with the reason ReconcileFailed and the error's text, if it has failed other than by a conflict, or Deleting if Cleanup has failed;
 //   - with the reason Progressing, if it has returned a Result.Message;
 //   - with the reason and message of an owned object that is not ready, such as a set during a rollout, or that is being deleted.
 //
 // Otherwise Ready is true. Stalled is added after a [Terminal] error, and while an owned object has it. Only one controller of a kind may
-// keep these conditions. All who can read the object can read the error, so keep secrets out of it.
+// keep these conditions. Anyone who can read the object can read the error, so keep secrets out of it.
 //
 // An owned object counts if its kind is passed to Owns, is not built in, and has such a field too; units have none. It is ready once its
 // Ready is true for its current spec. For a kind whose conditions never include Ready, use [Watches] instead of Owns.

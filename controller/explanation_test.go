@@ -76,7 +76,7 @@ waits ns/owned at NOW, as ConfigMap ns/owned added: it is not ready`, "NOW", beg
 	})
 }
 
-// A failure that lasts is told once a minute at most, whatever its text, and one that the reconciler told itself is not.
+// A lasting failure is reported at most once a minute, whatever its text, and not at all if the reconciler has reported it itself.
 func TestEventsOfLastingFailures(t *testing.T) {
 	for name, want := range map[string]struct {
 		err    func(n int) error

@@ -12,14 +12,14 @@ import (
 	"github.com/keelson-dev/keelson/apiserver/kind"
 )
 
-// Finalize manages a finalizer of obj, which it does not modify. Call it before creating what cleanup deletes:
+// Finalize manages a finalizer of obj, which it does not modify. Call it before creating the resources that cleanup deletes:
 //
 //	if deleted, err := controller.Finalize(ctx, buckets, b, "example.com/storage", deleteStorage); deleted || err != nil {
 //		return controller.Result{}, err
 //	}
 //
 // If obj is not being deleted, Finalize adds the finalizer. Otherwise it calls cleanup, removes the finalizer if cleanup
-// succeeds, and reports true; so it does if obj is gone. cleanup must be idempotent, because it runs again after a crash or
+// succeeds, and reports true. It also reports true if obj is gone. cleanup must be idempotent, because it runs again after a crash or
 // an error. Finalize reads the stored object, so even with a stale cache cleanup never runs for an object that is gone, and false
 // means that the finalizer is in place. The error is a conflict if obj has changed meanwhile.
 // Finalize needs the verbs get and patch.

@@ -31,7 +31,7 @@ func (i *informer) wait(ctx context.Context) error {
 }
 
 func (i *informer) waitRevision(ctx context.Context, revision int64) error {
-	_ = i.cache.pull() // in the server's process that is all
+	_ = i.cache.pull() // in the server's process, nothing more is needed
 	done := i.cache.reach(revision)
 	defer i.cache.dropReach(done)
 	for {
@@ -58,7 +58,7 @@ func (i *informer) waitTold(ctx context.Context, revision int64) error {
 	return i.barrier(ctx)
 }
 
-// requestProgress asks the present stream, if it can tell, how far it is; the channel closes when there is another.
+// requestProgress asks the current stream for its progress, if it supports that. The channel is closed when the stream is replaced.
 func (i *informer) requestProgress() <-chan struct{} {
 	i.mu.Lock()
 	w, switched := i.watcher, i.switched
@@ -88,7 +88,7 @@ func (i *informer) waitFor(ctx context.Context, key Key, cond func(kind.Instance
 	}
 }
 
-// catchUp waits until the view shows everything that the server had at the call, and handlers have been told.
+// catchUp waits until the view shows everything that the server had at the time of the call, and handlers have been notified.
 func (i *informer) catchUp(ctx context.Context) error {
 	if err := i.wait(ctx); err != nil {
 		return err
@@ -131,8 +131,8 @@ func (i *informer) catchUp(ctx context.Context) error {
 	}
 }
 
-// catchUpWith is for a server that does not tell its progress: the view has caught up with a list when it has seen
-// the newest object in it, and the deletion of each that is not in it.
+// catchUpWith is for a server that does not report its progress. The view has caught up with a list once it has seen the newest object in
+// the list, and the deletion of each object that the list lacks.
 func (i *informer) catchUpWith(ctx context.Context, listed map[Key]struct{}, newest, at int64) error {
 	if err := i.waitRevision(ctx, newest); err != nil {
 		return err
@@ -156,7 +156,8 @@ func (i *informer) catchUpWith(ctx context.Context, listed map[Key]struct{}, new
 	return i.barrier(ctx)
 }
 
-// barrier waits until handlers have been told of all that the view shows: the goroutine that calls them has come round.
+// barrier waits until handlers have been notified of everything that the view shows, that is, until the goroutine that calls them has
+// completed an iteration.
 func (i *informer) barrier(ctx context.Context) error {
 	done := make(chan struct{})
 	i.mu.Lock()

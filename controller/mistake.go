@@ -16,8 +16,8 @@ import (
 	"github.com/keelson-dev/keelson/internal/workloop"
 )
 
-// reportMistake logs an error in how the program uses this package, where no error can be returned. Without a logger it
-// uses the standard one: the program would otherwise do nothing, and not say why.
+// reportMistake logs a misuse of this package where no error can be returned. Without a logger it uses the standard one: the application
+// would otherwise do nothing, with no explanation.
 func reportMistake(logger *zap.Logger, format string, args ...any) {
 	if text := fmt.Sprintf(format, args...); !workloop.Silent(logger) {
 		logger.Warn(text)
@@ -27,7 +27,7 @@ func reportMistake(logger *zap.Logger, format string, args ...any) {
 }
 
 // isBuiltinReconciler reports whether r is one of this module's built-in reconcilers. Many return their delay together with any error, and
-// mean the back-off to replace it. An application could do nothing about a warning for them.
+// intend the back-off to replace it. An application could do nothing about a warning for them.
 func isBuiltinReconciler(r Reconciler) bool {
 	t := reflect.TypeOf(r)
 	if t.Kind() == reflect.Pointer {
@@ -55,8 +55,8 @@ func (i *informer) unknownIndex(name string) {
 // maxIndexComparisons bounds the cost of an index that several controllers add.
 const maxIndexComparisons = 100
 
-// compareIndex reports if a function that was given for an existing index yields other values than the index has.
-// Functions cannot be compared, so it compares their results for the first objects.
+// compareIndex reports a mistake if a function that was given for an existing index yields different values than the index has. Functions
+// cannot be compared, so it compares their results for the first objects.
 func (i *informer) compareIndex(name string, first, second func(kind.Instance) []string) {
 	left := maxIndexComparisons
 	i.onChange(func(_, obj kind.Instance) {

@@ -30,7 +30,7 @@ const (
 type readiness struct {
 	client  client.Client
 	owned   []*informer // of the owned kinds that count
-	sources []Source    // report what the controller's own predicates might hide
+	sources []Source    // report changes that the controller's own predicates might hide
 }
 
 // verdict is why an object is not ready. The zero value means that it is.
@@ -43,7 +43,7 @@ func newReadiness(m *Manager, k *kind.Kind, sources []Source) (*readiness, error
 	if conditionsOf(k.New()) == nil {
 		return nil, fmt.Errorf("WithReadyCondition: the status of %s needs the field Conditions []metav1.Condition", k.Name)
 	}
-	if !m.reserveReady(k) { // two would overwrite and wake each other without end
+	if !m.reserveReady(k) { // two controllers would overwrite and wake each other endlessly
 		return nil, fmt.Errorf("WithReadyCondition: another controller keeps the condition Ready of %s: leave it to one", k.Name)
 	}
 	r := &readiness{client: m.Client()}
@@ -124,8 +124,8 @@ func setFailure(ctx context.Context, obj kind.Instance, err error) {
 	v.setOn(obj)
 }
 
-// restoreConditions undoes what reconcile has done to Ready and Stalled, as by assigning a new status. Otherwise each call would give them
-// a new transition time.
+// restoreConditions undoes reconcile's changes to Ready and Stalled, such as from assigning a new status. Otherwise each call would give
+// them a new transition time.
 func restoreConditions(obj kind.Instance, before []metav1.Condition) {
 	conditions := conditionsOf(obj)
 	for _, c := range before {

@@ -90,8 +90,8 @@ func (s *statusWrites) observe(obj kind.Instance) bool {
 // maxStatusAttempts bounds the writes of one reconcile to an object whose spec or metadata keeps changing.
 const maxStatusAttempts = 5
 
-// replaceStatus writes the status of obj if the stored status is still that of read, and returns the new revision, or 0 if the
-// object is gone. Changes to the rest of the object are no conflict, since the status may record something that has already been done.
+// replaceStatus writes the status of obj if the stored status is still that of read, and returns the new revision, or 0 if the object is
+// gone. Changes to the rest of the object are not a conflict, since the status may record something that has already been done.
 func replaceStatus(ctx context.Context, objects client.Typed[kind.Instance], read, obj kind.Instance,
 	opts ...client.Option,
 ) (int64, error) {

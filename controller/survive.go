@@ -10,15 +10,15 @@ import (
 	"github.com/keelson-dev/keelson/apiserver/kind"
 )
 
-// survive calls a function that is somebody else's with an object, and reports its panic: it would end the process, and with it a control plane that runs
-// there.
+// survive calls a user-supplied function with an object, and reports its panic. The panic would otherwise crash the process, including any
+// control plane that runs in it.
 func (i *informer) survive(what string, obj kind.Instance, f func()) {
 	defer func() {
 		p := recover()
 		if p == nil {
 			return
 		}
-		if !i.logger.Core().Enabled(zapcore.ErrorLevel) { // a panic that nobody sees is worse than one that ends the process
+		if !i.logger.Core().Enabled(zapcore.ErrorLevel) { // an unnoticed panic is worse than a crash
 			log.Printf("keelson: %s of %s panicked over %s: %v\n%s", what, i.kind, display(KeyOf(obj)), p, debug.Stack())
 			return
 		}

@@ -10,7 +10,7 @@ import (
 	"github.com/keelson-dev/keelson/internal/workloop"
 )
 
-// Trouble describes a key whose reconciles fail or hang, or an informer whose requests do.
+// Trouble describes a key whose reconciles fail or hang, or an informer whose requests fail or hang.
 //
 // A key fails if its last error was [Terminal], or if it has failed without a success for 10 seconds. Conflicts count only if
 // they recur for that long. A reconcile hangs once it has run for 45 seconds, and for 5 seconds beyond Config.Timeout. Set a
@@ -49,8 +49,8 @@ func (c *Controller) Troubles() []Trouble {
 	return all
 }
 
-// Troubles returns those of the manager's informers and controllers, oldest first. An informer is not listed because the server
-// lacks its kind if the manager can work without it: see [Manager.Optionally] and ManagerConfig.EmptyIfUnserved.
+// Troubles returns the troubles of the manager's informers and controllers, oldest first. An informer whose kind the server lacks is not
+// listed if the manager can work without it: see [Manager.Optionally] and ManagerConfig.EmptyIfUnserved.
 func (m *Manager) Troubles() []Trouble {
 	m.mu.Lock()
 	controllers := slices.Clone(m.controllers)

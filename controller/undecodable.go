@@ -101,7 +101,7 @@ func (i *informer) tellUndecodable(key Key) {
 	}
 }
 
-// decodeErrorSource is implemented by the watchers of a server in this process, which leave out what the server itself cannot decode.
+// decodeErrorSource is implemented by the watchers of an in-process server, which omit the objects that the server itself cannot decode.
 type decodeErrorSource interface {
 	DecodeError(namespace, name string) error
 }
@@ -123,8 +123,8 @@ func (i *informer) decodeError(key Key) error {
 	return local.DecodeError(key.Namespace, key.Name)
 }
 
-// reportUndecodable records an event about an object of the controller's kind that cannot be decoded. Once it can or is deleted, a
-// reconcile that was held back is due at once.
+// reportUndecodable records an event about an object of the controller's kind that cannot be decoded. Once the object can be decoded or is
+// deleted, a reconcile that was held back is due immediately.
 func (c *Controller) reportUndecodable(key Key) {
 	if obj := c.objects.cache.placeholder(key); obj != nil {
 		const format = "The controller leaves the object alone until it is corrected or the controller is upgraded: %v"
@@ -136,8 +136,8 @@ func (c *Controller) reportUndecodable(key Key) {
 	}
 }
 
-// checkDecoded returns an error if the reconciler would take an object that cannot be decoded for deleted, or act on an outdated version
-// of it. That concerns the key's object, and those of its owners and dependents that the controller watches.
+// checkDecoded returns an error if the reconciler would treat an object that cannot be decoded as deleted, or act on an outdated version of
+// it. That applies to the key's object, and to those of its owners and dependents that the controller watches.
 func (c *Controller) checkDecoded(key Key) error {
 	if c.objects == nil {
 		return nil

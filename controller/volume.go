@@ -165,7 +165,7 @@ func VolumeFor(c *corev1.PersistentVolumeClaim, volumes []*corev1.PersistentVolu
 	if c.Spec.Selector != nil {
 		var err error
 		if selector, err = metav1.LabelSelectorAsSelector(c.Spec.Selector); err != nil {
-			return nil // the server lets none through
+			return nil // the server rejects invalid selectors
 		}
 	}
 	var best *corev1.PersistentVolume

@@ -24,12 +24,12 @@ func VolumeEnds(v *corev1.PersistentVolume) (ends, data bool) {
 	case v.DeletionTimestamp != nil:
 		return true, deleted
 	}
-	released := v.Status.Phase == corev1.VolumeReleased && v.Spec.ClaimRef != nil // without, somebody is giving it free
+	released := v.Status.Phase == corev1.VolumeReleased && v.Spec.ClaimRef != nil // otherwise a client is making it available
 	return released && deleted, released && deleted
 }
 
-// EndVolume reclaims a volume that is no longer claimed, if [VolumeEnds] says so. It deletes the PersistentVolume,
-// calls remove if the data is to be deleted too, and then removes the provisioner's finalizer. The object is deleted
+// EndVolume reclaims a volume that is no longer claimed, if [VolumeEnds] reports that it should be deleted. It deletes the
+// PersistentVolume, calls remove if the data is to be deleted too, and then removes the provisioner's finalizer. The object is deleted
 // first, on the condition that it has not changed since the decision, so that no claim can bind to a volume whose data
 // is about to be deleted.
 func EndVolume(ctx context.Context, volumes client.Typed[*corev1.PersistentVolume], claims client.Typed[*corev1.PersistentVolumeClaim], v *corev1.PersistentVolume,
@@ -43,7 +43,7 @@ func EndVolume(ctx context.Context, volumes client.Typed[*corev1.PersistentVolum
 		return client.IgnoreNotFound(err)
 	}
 	ends, data := VolumeEnds(now)
-	if ref := now.Spec.ClaimRef; ends && ref != nil { // what its phase says may be about the claim before
+	if ref := now.Spec.ClaimRef; ends && ref != nil { // its phase may refer to the previous claim
 		c, err := claims.Get(ctx, ref.Namespace, ref.Name)
 		if client.IgnoreNotFound(err) != nil {
 			return err
@@ -51,7 +51,7 @@ func EndVolume(ctx context.Context, volumes client.Typed[*corev1.PersistentVolum
 		claimed := err == nil && VolumeIsFor(now, c) && (c.Spec.VolumeName == "" || c.Spec.VolumeName == now.Name)
 		if claimed {
 			if _, bound := c.Annotations[BindCompleted]; bound || now.DeletionTimestamp == nil {
-				return nil // the binder says so soon; it gives nobody a volume that is being deleted
+				return nil // the binder will soon bind it; it never binds a volume that is being deleted
 			}
 		}
 	}

@@ -18,7 +18,7 @@ import (
 	"github.com/keelson-dev/keelson/apiserver/client"
 )
 
-// notes is an authority, and a client that keeps what is written: a server takes no new request to the signer.
+// notes is a CA, and a client that records writes, because a server rejects new requests for this signer.
 type notes struct {
 	usage    x509.KeyUsage
 	extended []x509.ExtKeyUsage

@@ -13,7 +13,8 @@ import (
 	"github.com/keelson-dev/keelson/controller/internal/elapsed"
 )
 
-// keepPodRequests is how long PodCertificateRequests are kept: a node agent reads the answer within seconds. Source: kube-controller-manager.
+// keepPodRequests is how long PodCertificateRequests are kept: a node agent reads the result within seconds. Source:
+// kube-controller-manager.
 const keepPodRequests = 15 * time.Minute
 
 // NewPodRequests registers a controller that deletes PodCertificateRequests 15 minutes after their creation. It does
