@@ -18,7 +18,7 @@ const (
 	mergeType   = "application/merge-patch+json"
 	openAPIType = "application/com.github.proto-openapi.spec.v2@v1.0+protobuf" // as kubectl asks
 
-	// How many times less CPU time than kube-apiserver the rows should take.
+	// The target ratios of kube-apiserver's CPU time to Keelson's for the rows.
 	routeTarget   = 10
 	openAPITarget = 3
 )
@@ -28,7 +28,7 @@ type customClient struct {
 	*contender
 	conn *http.Transport
 	sent int // requests about routes; it makes each one differ from the others
-	crds int // that newWideCRD has made
+	crds int // how many newWideCRD has created
 }
 
 // customResources measures the rows about HTTPRoutes and /openapi/v2, on servers that hold nothing else.

@@ -10,7 +10,7 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// disk is what a write can't be durable without: one block over an old one, past the page cache, and done when the disk has it.
+// disk measures the minimum cost of a durable write: overwriting one block, bypassing the page cache, and waiting until the disk has it.
 type disk struct {
 	mu    sync.Mutex
 	file  *os.File
@@ -29,14 +29,14 @@ func openDisk(dir string) (*disk, error) {
 		return nil, err
 	}
 	f, err := os.OpenFile(name, os.O_WRONLY|unix.O_DSYNC|unix.O_DIRECT, 0)
-	if errors.Is(err, unix.EINVAL) { // a file system without it
+	if errors.Is(err, unix.EINVAL) { // the file system does not support it
 		f, err = os.OpenFile(name, os.O_WRONLY|unix.O_DSYNC, 0)
 	}
 	if err != nil {
 		return nil, err
 	}
 	room := make([]byte, 2*blockSize)
-	from := -uintptr(unsafe.Pointer(unsafe.SliceData(room))) % blockSize // O_DIRECT wants whole blocks in memory too
+	from := -uintptr(unsafe.Pointer(unsafe.SliceData(room))) % blockSize // O_DIRECT also requires block alignment in memory
 	return &disk{file: f, block: room[from : from+blockSize]}, nil
 }
 

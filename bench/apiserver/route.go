@@ -6,7 +6,7 @@ import (
 )
 
 const (
-	// routeCRDSource says where the file for -route-crd is published.
+	// routeCRDSource is where the file for -route-crd is published.
 	routeCRDSource = "config/crd/standard/gateway.networking.k8s.io_httproutes.yaml of github.com/kubernetes-sigs/gateway-api v1.4.1"
 
 	routesPath = "/apis/gateway.networking.k8s.io/v1/namespaces/default/httproutes"
@@ -23,7 +23,7 @@ const (
 "conditions":[{"type":"Accepted","status":"True","reason":"Accepted","message":"pass %d","lastTransitionTime":"2026-01-01T00:00:00Z"}]}]}}`
 )
 
-// newRoute returns an HTTPRoute with four rules, in JSON. Each revision has other backends.
+// newRoute returns an HTTPRoute with four rules, in JSON. Each revision has different backends.
 func newRoute(name string, revision int) string {
 	rules := make([]string, 4)
 	for i := range rules {

@@ -128,7 +128,7 @@ func (c *cluster) churnPod(ctx context.Context, number int, starting *sync.Map) 
 
 // list reads and decodes all pages.
 func (c *cluster) list(ctx context.Context, name, namespace string) {
-	_ = c.timed(name, func() error { // which keeps the error
+	_ = c.timed(name, func() error { // timed records the error
 		for token := ""; ; {
 			page, err := client.For(c.admin, kind.Pod).List(ctx, client.InNamespace(namespace), client.Limit(pageSize), client.Continue(token))
 			if token = page.Continue; err != nil || token == "" {
@@ -140,7 +140,8 @@ func (c *cluster) list(ctx context.Context, name, namespace string) {
 
 func errorOf[T any](_ T, err error) error { return err }
 
-// reportLatencies reports the 99th percentiles. That of writes is of the slowest kind, which the many renewals of Leases would hide.
+// reportLatencies reports the 99th percentiles. For writes, it reports the slowest kind, which the many Lease renewals would otherwise
+// hide.
 func (c *cluster) reportLatencies(l *latencies) error {
 	l.mu.Lock()
 	defer l.mu.Unlock()

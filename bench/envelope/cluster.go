@@ -25,7 +25,7 @@ import (
 )
 
 const (
-	callers  = 8   // that register nodes
+	callers  = 8   // goroutines that register nodes
 	window   = 600 // how many pods may be requested and not started
 	patience = 5 * time.Minute
 )

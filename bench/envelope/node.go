@@ -89,7 +89,7 @@ func follow[T kind.Instance](ctx context.Context, c *cluster, api client.Client,
 	}
 	rungroup.Retry(ctx, func() bool {
 		if err := watch(); !errors.Is(err, io.EOF) {
-			_ = c.timed("watch "+selector, func() error { return err }) // which keeps the error
+			_ = c.timed("watch "+selector, func() error { return err }) // timed records the error
 		}
 		return false
 	})

@@ -41,7 +41,7 @@ func newTemplate(app string) corev1.PodTemplateSpec {
 	}
 }
 
-// newDeployment returns the Deployment of the pods from the number first.
+// newDeployment returns the Deployment whose pods are numbered from first.
 func newDeployment(first, replicas int) *appsv1.Deployment {
 	name := fmt.Sprintf("app-%d", first/podsPerDeployment)
 	template := newTemplate(name)

@@ -92,7 +92,7 @@ func (g games) Reconcile(ctx context.Context, req ctrl.Request) (ctrl.Result, er
 		return ctrl.Result{}, client.IgnoreNotFound(g.Update(ctx, game))
 	}
 	if controllerutil.AddFinalizer(game, finalizer) {
-		return ctrl.Result{}, g.Update(ctx, game) // whose event comes back here
+		return ctrl.Result{}, g.Update(ctx, game) // the update triggers another reconcile
 	}
 	_, err := controllerutil.CreateOrUpdate(ctx, g, table, func() error {
 		table.Data = map[string]string{"seats": strconv.Itoa(int(game.Spec.Players))}

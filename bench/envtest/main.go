@@ -79,7 +79,7 @@ func command(ctx context.Context, args []string, out io.Writer) (err error) {
 // contender is a control plane for the suite.
 type contender struct {
 	name   string
-	assets string // the folder with its programs; empty: in virtual time
+	assets string // the directory with its binaries; empty means virtual time
 	rounds []Figures
 }
 

@@ -17,7 +17,7 @@ func TestMain(m *testing.M) {
 	os.Exit(m.Run())
 }
 
-// TestTinyRun has everything measured once that needs nothing of others, and says nothing about how much it was.
+// TestTinyRun runs each measurement that needs no external binaries once, and asserts nothing about the results.
 func TestTinyRun(t *testing.T) {
 	var out strings.Builder
 	require.NoError(t, command(t.Context(), []string{"-tiny", "-kube", "none"}, &out))

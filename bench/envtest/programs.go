@@ -13,12 +13,12 @@ import (
 	"github.com/keelson-dev/keelson/bench/internal/programs"
 )
 
-// assetsVariable names the folder in which envtest looks for its programs.
+// assetsVariable names the directory in which envtest looks for its binaries.
 const assetsVariable = "KUBEBUILDER_ASSETS"
 
 const kubeName = "kube-apiserver"
 
-// install gives a contender Kubernetes' API server, from a folder or where it is found, with etcd, and returns its version.
+// install gives a contender kube-apiserver, from a directory or wherever it is found, together with etcd, and returns its version.
 func (c *contender) install(ctx context.Context, folder string) (version string, err error) {
 	program, err := programs.Find(cmp.Or(folder, os.Getenv(assetsVariable)), kubeName)
 	if err != nil {

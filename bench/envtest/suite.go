@@ -29,7 +29,7 @@ import (
 	"github.com/keelson-dev/keelson/controller/controllertest/managertest"
 )
 
-// orderVariable has the Order of a process that is to run the suite.
+// orderVariable holds the Order of a process that is to run the suite.
 const orderVariable = "KEELSON_BENCH_SUITE"
 
 // Order specifies the run that a child process performs.
@@ -51,9 +51,9 @@ type Figures struct {
 //go:embed definition.yaml
 var definition []byte
 
-// runSuite is what a process with an Order does: it is a test binary with one test. It does not return.
+// runSuite is the main function of a process with an Order: it acts as a test binary with one test. It does not return.
 func runSuite(order string) {
-	os.Args = os.Args[:1] // which testing.Main reads
+	os.Args = os.Args[:1] // testing.Main reads them
 	testing.Main(func(string, string) (bool, error) { return true, nil }, []testing.InternalTest{{Name: "Suite", F: func(t *testing.T) {
 		var o Order
 		require.NoError(t, json.Unmarshal([]byte(order), &o))
@@ -74,7 +74,7 @@ func (f *Figures) onPrograms(t *testing.T, o Order) {
 	began := clock(t)
 	env := &envtest.Environment{
 		CRDDirectoryPaths: []string{o.Dir}, ErrorIfCRDPathMissing: true, UseExistingCluster: new(false),
-		ControlPlaneStartTimeout: 5 * time.Minute, // a busy machine needs more than the 20 s that are usual
+		ControlPlaneStartTimeout: 5 * time.Minute, // a busy machine needs more than the usual 20 s
 	}
 	config, err := env.Start()
 	defer func() { require.NoError(t, env.Stop()) }()
@@ -150,21 +150,21 @@ func eventually(t *testing.T, done func() (bool, error)) {
 	require.NoError(t, wait.PollUntilContextTimeout(t.Context(), 10*time.Millisecond, time.Minute, true, func(context.Context) (bool, error) { return done() }))
 }
 
-// clock is the time that has really passed, in a bubble too.
+// clock reads the real monotonic clock, even in a bubble.
 func clock(t *testing.T) time.Duration {
 	var ts unix.Timespec
 	require.NoError(t, unix.ClockGettime(unix.CLOCK_MONOTONIC, &ts))
 	return time.Duration(ts.Nano())
 }
 
-// children are the processes that this one has started.
+// children returns the processes that this one has started.
 func children(t *testing.T) (pids []int) {
 	files, err := filepath.Glob("/proc/[0-9]*/status")
 	require.NoError(t, err)
 	for _, file := range files {
 		status, err := os.ReadFile(file)
 		if err != nil {
-			continue // it has ended
+			continue // it has exited
 		}
 		if strings.Contains(string(status), fmt.Sprintf("\nPPid:\t%d\n", os.Getpid())) {
 			pid, err := strconv.Atoi(filepath.Base(filepath.Dir(file)))

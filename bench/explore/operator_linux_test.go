@@ -24,7 +24,7 @@ import (
 	"github.com/keelson-dev/keelson/controller/controllertest/managertest"
 )
 
-// StackSpec has as many pod templates as make its CRD a megabyte large.
+// StackSpec has enough pod templates to make its CRD a megabyte in size.
 type StackSpec struct {
 	Image        string                      `json:"image"`
 	Replicas     int32                       `json:"replicas"`

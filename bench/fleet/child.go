@@ -13,7 +13,7 @@ import (
 	"github.com/keelson-dev/keelson/bench/internal/measure"
 )
 
-// Child is what a child process serves over net/rpc. A process uses one of the roles, and runs until it is killed or its parent exits.
+// Child is the net/rpc service of a child process. A process uses one of the roles, and runs until it is killed or its parent exits.
 type Child struct {
 	measure.Profiles
 	Member
@@ -21,7 +21,7 @@ type Child struct {
 	Storage
 }
 
-// Memory is what the Go runtime reports about a process.
+// Memory holds the Go runtime's memory statistics for a process.
 type Memory struct {
 	Allocated    int64 // bytes, since the start
 	Heap, Stacks int64 // bytes in use
@@ -80,5 +80,5 @@ type none = struct{}
 // kill stops a child as a crash would. It must be called once.
 func kill(p *measure.Process) {
 	_ = syscall.Kill(p.PID(), syscall.SIGKILL) // it may have exited
-	_ = p.Stop()                               // which reports the signal
+	_ = p.Stop()                               // it only reports the signal
 }

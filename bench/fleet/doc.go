@@ -28,9 +28,9 @@
 //
 // # Sets
 //
-// With -sets 1000, 50 real agents join a new control plane. Further joins and changes of labels are measured without sets, and beside
-// 1,000 sets of two units. Another control plane gets sets of 200 and 2,000 units. In each, 200 units are made busy, canceled and deleted,
-// at 50 a second. The last two figures include the unit's replacement.
+// With -sets 1000, 50 real agents join a new control plane. Further joins and changes of labels are measured without sets, and with 1,000
+// sets of two units. Another control plane gets sets of 200 and 2,000 units. In each, 200 units are made busy, canceled and deleted, at 50
+// a second. The last two figures include the unit's replacement.
 //
 // # Busy agents
 //

@@ -56,7 +56,8 @@ func (g *Generator) Configure(cfg GeneratorConfig, _ *none) error { //nolint:unp
 	return nil
 }
 
-// SpareCPU makes the process collect less garbage, since it shares its CPUs with the control plane. That takes the memory of a member.
+// SpareCPU makes the process collect garbage less often, since it shares its CPUs with the control plane. That takes as much memory as a
+// member.
 func (g *Generator) SpareCPU(none, *none) error { //nolint:unparam // net/rpc requires the error
 	debug.SetGCPercent(200)
 	runtime.GC()

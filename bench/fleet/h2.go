@@ -35,7 +35,7 @@ type h2Conn struct {
 	err     error // permanent
 }
 
-// h2Stream is what has arrived of a response.
+// h2Stream holds the received part of a response.
 type h2Stream struct {
 	id     uint32
 	status string

@@ -31,7 +31,7 @@ type meter struct {
 	generators []*measure.Process // their costs are not counted
 }
 
-// cost is what all members have used.
+// cost is the resource usage of all members.
 type cost struct {
 	elapsed, cpu time.Duration
 	allocated    int64
@@ -108,7 +108,7 @@ type footprint struct {
 	Memory
 }
 
-// footprint returns that of the member with the most resident memory.
+// footprint returns the footprint of the member with the most resident memory.
 func (m *meter) footprint(ctx context.Context) (largest footprint, err error) {
 	for _, p := range m.processes {
 		usage, usageErr := measure.Of(p.PID())

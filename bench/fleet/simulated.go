@@ -133,7 +133,7 @@ func (s *simulated) dial(ctx context.Context, address string) error {
 		return err
 	}
 	conn, done := tls.Client(plain, s.tls), make(chan error)
-	go func() { done <- conn.HandshakeContext(ctx) }() // which keeps the agent's own stack small
+	go func() { done <- conn.HandshakeContext(ctx) }() // this keeps the agent's own stack small
 	if err := <-done; err != nil {
 		_ = plain.Close()
 		return err

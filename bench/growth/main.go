@@ -72,7 +72,7 @@ func command(ctx context.Context, args []string, out io.Writer) error {
 	return nil
 }
 
-// ask has a process of its own measure one subject.
+// ask measures one subject in a separate process.
 func ask(ctx context.Context, order Order) (figures Figures, err error) {
 	p, err := measure.Start()
 	if err != nil {

@@ -12,7 +12,7 @@ import (
 
 func TestMain(m *testing.M) { measure.TestMain(m, main) }
 
-// TestTinyRun has everything measured once, and says nothing about how much it was.
+// TestTinyRun runs each measurement once, and asserts nothing about the results.
 func TestTinyRun(t *testing.T) {
 	var out strings.Builder
 	profiles := t.TempDir()

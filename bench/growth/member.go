@@ -24,7 +24,7 @@ import (
 // Member is a child process that runs a cluster.
 type Member struct{}
 
-// perNode is how many objects there are for each node in the end: with two pods each, about as many as Kubernetes is made for.
+// perNode is the final number of objects per node. With two pods each, that is about as many as Kubernetes is designed for.
 const perNode = 50
 
 // Measure starts a cluster, fills it with objects and stores the cost per object in figures.
@@ -82,7 +82,7 @@ func (o Order) profile(name string) string {
 	return filepath.Join(o.Profile, o.Subject+"-"+name+".pprof")
 }
 
-// filling gives a cluster its objects.
+// filling fills a cluster with objects.
 type filling struct {
 	subject
 	client client.Client
@@ -90,7 +90,7 @@ type filling struct {
 	made   int
 }
 
-// to makes objects until there are n, all as they should be.
+// to creates objects until there are n, all in their desired state.
 func (f *filling) to(ctx context.Context, n int) error {
 	for ; f.made < n; f.made++ {
 		if err := f.create(ctx, f.client, f.made); err != nil {
@@ -100,14 +100,14 @@ func (f *filling) to(ctx context.Context, n int) error {
 	return f.done.wait(ctx, n)
 }
 
-// measured is the processor time of an object while they become n.
+// measured returns the CPU time per object while their number grows to n.
 func (f *filling) measured(ctx context.Context, n int, profile string) (time.Duration, error) {
 	if profile != "" {
 		file, err := os.Create(profile)
 		if err != nil {
 			return 0, err
 		}
-		defer func() { _ = file.Close() }() // the profile says itself whether it is whole
+		defer func() { _ = file.Close() }() // a reader detects an incomplete profile
 		if err := pprof.StartCPUProfile(file); err != nil {
 			return 0, err
 		}

@@ -18,13 +18,13 @@ import (
 	"github.com/keelson-dev/keelson/controller"
 )
 
-// subject is a kind of object of which there are many.
+// subject is a kind of object that is created in large numbers.
 type subject struct {
 	name    string
 	pods    bool // it needs nodes
 	prepare func(ctx context.Context, c client.Client) error
 	create  func(ctx context.Context, c client.Client, i int) error
-	done    func(ctx context.Context, c client.Client) *counter // counts those that are as they should be
+	done    func(ctx context.Context, c client.Client) *counter // counts the objects in their desired state
 }
 
 func names() (all []string) {
@@ -64,7 +64,7 @@ func subjects() []subject {
 			if err != nil {
 				return err
 			}
-			// Until its use is counted, a quota refuses pods.
+			// A quota rejects pods until its usage has been counted.
 			counted := counting(kind.ResourceQuota, func(q *corev1.ResourceQuota) bool { return len(q.Status.Hard) > 0 })
 			return counted(ctx, c).wait(ctx, 1)
 		}, create: making(kind.Pod, func(i int) *corev1.Pod {
@@ -93,10 +93,10 @@ func making[T kind.Instance](t kind.Type[T], object func(i int) T) func(context.
 	}
 }
 
-// counter says how many objects are as they should be.
+// counter counts the objects that are in their desired state.
 type counter struct{ n atomic.Int64 }
 
-// counting follows a kind for as long as ctx lasts. Each change costs the same, however many objects there are.
+// counting watches a kind until ctx is canceled. Each change costs the same, however many objects there are.
 func counting[T kind.Instance](t kind.Type[T], done func(T) bool) func(context.Context, client.Client) *counter {
 	return func(ctx context.Context, c client.Client) *counter {
 		out := &counter{}
@@ -109,7 +109,7 @@ func counting[T kind.Instance](t kind.Type[T], done func(T) bool) func(context.C
 			seen[controller.KeyOf(now)] = true
 			out.n.Add(1)
 		})
-		go func() { _ = all.Run(ctx) }() // it ends with ctx, and survives everything else
+		go func() { _ = all.Run(ctx) }() // it returns only when ctx is canceled
 		return out
 	}
 }

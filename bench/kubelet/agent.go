@@ -12,10 +12,10 @@ import (
 
 const nodeName = "node"
 
-// agent is a program that runs a node's pods.
+// agent is a binary that runs a node's pods.
 type agent struct {
 	name string
-	// command prepares dir, and returns the program and its arguments.
+	// command prepares dir, and returns the binary and its arguments.
 	command func(ctx context.Context, o options, cluster *keelson.Cluster, dir string) ([]string, error)
 }
 

@@ -17,7 +17,7 @@ import (
 )
 
 type options struct {
-	kubelet, node    string // the two agents' programs
+	kubelet, node    string // the two agents' binaries
 	runtime, address string
 	runtimePID       int
 	pods, rounds     int

@@ -30,7 +30,7 @@ type result struct {
 
 // measureAgent starts a cluster with one node that the agent runs, measures it, and removes it.
 func measureAgent(ctx context.Context, o options, a agent) (r result, err error) {
-	dir, err := os.MkdirTemp("/var/lib", "bench") // which goes with the mount namespace, whatever is mounted in it
+	dir, err := os.MkdirTemp("/var/lib", "bench") // it disappears with the mount namespace, whatever is mounted in it
 	if err != nil {
 		return r, err
 	}
@@ -68,7 +68,7 @@ func measureAgent(ctx context.Context, o options, a agent) (r result, err error)
 		return r, fmt.Errorf("wait for the node: %w", err)
 	}
 	pods := client.For(cluster.Client(), kind.Pod)
-	for range 2 { // the first pod also makes the bridge and fills caches
+	for range 2 { // the first pod also creates the bridge and fills caches
 		if r.one, err = startPods(ctx, pods, 1); err != nil {
 			return r, err
 		}

@@ -23,7 +23,7 @@ var (
 
 func needs(*home) agent.Needs { return agent.Needs{Data: agent.Data{Keep: true}} }
 
-// Child is what the member or an agent serves over net/rpc. Its process exits with its parent.
+// Child is the net/rpc service of the member or an agent. Its process exits with its parent.
 type Child struct{ measure.Profiles }
 
 // Credentials admit agents and the administrator.

@@ -8,6 +8,6 @@
 // The two take turns, and each begins after a sync, with the files in the page cache. Each copy is compared with the original by the number
 // and the sizes of its files. The ratio is the median of those of the rounds, and above 1, the move is faster.
 //
-// Memory is resident, and the peak is the greatest during any move. To see that it does not depend on the data, change -large and -files.
+// Memory is resident, and the peak is the maximum during any move. To see that it does not depend on the data, change -large and -files.
 // The temporary directory needs three times the space of the data.
 package main

@@ -12,7 +12,7 @@ import (
 	"github.com/keelson-dev/keelson/bench/internal/measure"
 )
 
-// aim is the least speed of a move, as a share of tar's.
+// aim is the minimum speed of a move, as a fraction of tar's.
 const aim = 0.5
 
 type options struct {

@@ -130,7 +130,7 @@ func serveUpstream(conn *net.UDPConn) {
 	}
 }
 
-// ask sends queries for a while, at least one from each client, and fails at a missing or wrong answer.
+// ask sends queries for a while, at least one from each client, and fails on a missing or wrong answer.
 func (s *server) ask(ctx context.Context, side int, d time.Duration, next question) (sample measure.Sample, err error) {
 	var conns [dnsClients]net.Conn
 	var bufs [dnsClients][512]byte

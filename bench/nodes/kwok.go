@@ -11,7 +11,7 @@ import (
 const (
 	kwokVersion = "v0.8.0"
 
-	// stagesSource says where the directory for -stages is published.
+	// stagesSource is where the directory for -stages is published.
 	stagesSource = "the directory kustomize/stage of github.com/kubernetes-sigs/kwok " + kwokVersion
 )
 

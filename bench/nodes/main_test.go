@@ -14,7 +14,7 @@ import (
 
 func TestMain(m *testing.M) { measure.TestMain(m, main) }
 
-// TestTinyRun has a small cluster measured once, without kwok, and says nothing about how fast it was.
+// TestTinyRun measures a small cluster once, without kwok, and asserts nothing about its speed.
 func TestTinyRun(t *testing.T) {
 	var out strings.Builder
 	require.NoError(t, command(t.Context(), []string{"-nodes", "3", "-pods", "120", "-rounds", "1", "-kubernetes", "none"}, &out, io.Discard))

@@ -24,7 +24,7 @@ const (
 	podsOfNode       = 110
 	podsOfDeployment = 100
 	renewal          = 10 * time.Second // of a node's Lease, as kubelets and kwok do it
-	callers          = 16               // that create objects
+	callers          = 16               // goroutines that create objects
 	patience         = 10 * time.Minute
 )
 
@@ -32,7 +32,7 @@ const (
 type run struct {
 	nodes, pods int
 
-	server, controllers, scheduler, kwok string // programs; empty leaves them out
+	server, controllers, scheduler, kwok string // binaries; empty leaves them out
 	stages                               []string
 
 	dir         string
@@ -41,13 +41,13 @@ type run struct {
 	credentials *controlplane.Credentials
 }
 
-// figures are those of one cluster.
+// figures holds the measurements of one cluster.
 type figures struct {
 	nodes, pods time.Duration // from the creation of the first until all are ready
 	used        measure.Usage
 }
 
-// cluster makes a cluster, fills it and ends it.
+// cluster creates a cluster, fills it and stops it.
 func (r *run) cluster(ctx context.Context, kind string) (f figures, err error) {
 	dir := filepath.Join(r.dir, kind)
 	p, err := controlplane.Start(ctx, controlplane.Order{Kind: kind, Dir: dir}, r.server, r.credentials)
@@ -97,7 +97,7 @@ func (r *run) cluster(ctx context.Context, kind string) (f figures, err error) {
 	return f, err
 }
 
-// components starts what makes a cluster of kube-apiserver.
+// components starts the components that turn kube-apiserver into a cluster.
 func (r *run) components(p *controlplane.Plane) error {
 	admin, err := p.Controllers(r.controllers, r.scheduler)
 	if err != nil {
@@ -116,7 +116,7 @@ func (r *run) components(p *controlplane.Plane) error {
 	return nil
 }
 
-// said is what Kubernetes' programs said last.
+// said returns the latest output of the Kubernetes binaries.
 func said(p *controlplane.Plane) string {
 	var text string
 	for _, program := range p.Programs {
@@ -125,7 +125,7 @@ func said(p *controlplane.Plane) string {
 	return text
 }
 
-// fill creates n objects and waits until all is ready.
+// fill creates n objects and waits until all are ready.
 func fill(ctx context.Context, n int, create func(ctx context.Context, caller, i int) error, ready func(context.Context) (bool, error)) (time.Duration, error) {
 	begin := time.Now()
 	if _, err := measure.Each(ctx, callers, n, create); err != nil {
@@ -135,7 +135,7 @@ func fill(ctx context.Context, n int, create func(ctx context.Context, caller, i
 	return end.Sub(begin), err
 }
 
-// until asks again and again, and returns when the answer was yes.
+// until polls until the condition is true.
 func until(ctx context.Context, ready func(context.Context) (bool, error)) (time.Time, error) {
 	ctx, cancel := context.WithTimeout(ctx, patience)
 	defer cancel()
@@ -188,7 +188,7 @@ func node(i int) *corev1.Node {
 	}
 }
 
-// deployment is the ith, of which the last may have fewer pods.
+// deployment returns the ith Deployment. The last one may have fewer pods.
 func (r *run) deployment(i int) *appsv1.Deployment {
 	name := fmt.Sprintf("app-%03d", i)
 	labels := map[string]string{"app": name}

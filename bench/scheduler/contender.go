@@ -16,14 +16,14 @@ import (
 	"github.com/keelson-dev/keelson/bench/internal/measure"
 )
 
-// contender is a cluster whose scheduler is started and ended.
+// contender is a cluster whose scheduler is started and stopped.
 type contender struct {
 	*controlplane.Plane
 	client    *kubernetes.Clientset
 	scheduler string // kube-scheduler's binary
 }
 
-// startScheduler starts the cluster's scheduler. stop ends it, and may be called once.
+// startScheduler starts the cluster's scheduler. stop stops it, and may be called only once.
 func (c *contender) startScheduler() (stop func() error, err error) {
 	if c.Kind == controlplane.Keelson {
 		schedule := func(start bool) error { return c.Own[0].RPC.Call("Member.Schedule", start, &struct{}{}) }
@@ -54,8 +54,8 @@ func (c *contender) now() (moment, error) {
 	return moment{time.Now(), used.CPU}, err
 }
 
-// schedule has the scheduler place n pods that wait, and measures from the first that is bound to the last; if others have to leave for them, from the
-// first that does. then is called before the scheduler ends.
+// schedule makes the scheduler place n pending pods, and measures the time from the first binding to the last. If they preempt other pods,
+// the time starts with the first eviction. then is called before the scheduler stops.
 func (c *contender) schedule(ctx context.Context, n int, preempts bool, then func() error) (s measure.Sample, err error) {
 	ctx, cancel := context.WithTimeout(ctx, 10*time.Minute)
 	defer cancel()
@@ -95,7 +95,7 @@ func (c *contender) schedule(ctx context.Context, n int, preempts bool, then fun
 	if err != nil {
 		return s, err
 	}
-	early := bound // pods that were bound until then; the watch tells of them later
+	early := bound // pods that were bound by then; the watch reports them later
 	for ; bound < n; bound++ {
 		if err := bindings.bound(ctx); err != nil {
 			return s, fmt.Errorf("bench: %d of %d pods are bound: %w%s", bound, n, err, c.said())
@@ -119,7 +119,7 @@ func (c *contender) schedule(ctx context.Context, n int, preempts bool, then fun
 	return measure.Sample{Ops: n - early, Elapsed: end.at.Sub(begin.at), CPU: end.cpu - begin.cpu}, then()
 }
 
-// revision is that of the newest change.
+// revision returns the revision of the newest change.
 func (c *contender) revision(ctx context.Context) (int64, error) {
 	list, err := c.client.CoreV1().Pods(namespace).List(ctx, metav1.ListOptions{Limit: 1})
 	if err != nil {
@@ -128,7 +128,7 @@ func (c *contender) revision(ctx context.Context) (int64, error) {
 	return client.ParseRevision(list.ResourceVersion)
 }
 
-// said is what kube-scheduler said last.
+// said returns kube-scheduler's latest output.
 func (c *contender) said() string {
 	if c.Kind == controlplane.Keelson || len(c.Programs) < 2 {
 		return ""

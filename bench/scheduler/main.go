@@ -71,7 +71,8 @@ func command(ctx context.Context, args []string, out, progress io.Writer) (err e
 	defer func() { err = errors.Join(err, os.RemoveAll(r.dir)) }()
 	load := measure.LoadAverage()
 	err = r.all(ctx)
+	// Partial results are reported after an error too.
 	_, _ = fmt.Fprintf(out, "kube-scheduler: %s; machine: %s; load average %s when the run began, %s when it ended after %v\n\n%s",
-		version, measure.Processor(), load, measure.LoadAverage(), time.Since(r.began).Round(time.Second), r.report()) // what was measured until an error is worth telling
+		version, measure.Processor(), load, measure.LoadAverage(), time.Since(r.began).Round(time.Second), r.report())
 	return err
 }

@@ -14,7 +14,7 @@ import (
 
 func TestMain(m *testing.M) { measure.TestMain(m, main) }
 
-// TestTinyRun has every row measured once, beside Kubernetes' programs where PATH has them, and says nothing about how fast anything was.
+// TestTinyRun measures every row once, also with the Kubernetes binaries if they are in PATH, and asserts nothing about speed.
 func TestTinyRun(t *testing.T) {
 	kubernetes, kube := "", `[1-9][0-9.]*[kM]?`
 	if _, err := programs.Find("", "kube-scheduler"); err != nil {

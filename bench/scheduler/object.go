@@ -16,13 +16,14 @@ import (
 )
 
 const (
-	namespace     = "bench" // of the pods that wait
-	heldNamespace = "held"  // of those that are on nodes from the beginning
+	namespace     = "bench" // of the pending pods
+	heldNamespace = "held"  // of the pods that are bound from the start
 	important     = "important"
-	callers       = 64 // that create and delete objects
+	callers       = 64 // goroutines that create and delete objects
 )
 
-// prepare makes what pods need to be admitted: namespaces with the default service account, which a controller would make, and a priority.
+// prepare creates the objects that pods need to be admitted: namespaces with the default service account, which a controller would create,
+// and a priority class.
 func prepare(ctx context.Context, c kubernetes.Interface) error {
 	for _, name := range []string{namespace, heldNamespace} {
 		if _, err := c.CoreV1().Namespaces().Create(ctx, &corev1.Namespace{ObjectMeta: metav1.ObjectMeta{Name: name}}, metav1.CreateOptions{}); err != nil {
@@ -40,7 +41,7 @@ func prepare(ctx context.Context, c kubernetes.Interface) error {
 
 func nodeName(i int) string { return fmt.Sprintf("node-%05d", i) }
 
-// createNodes does for n nodes what their agents and the controller that watches these would do.
+// createNodes creates n nodes as their agents and the node controller would.
 func createNodes(ctx context.Context, c kubernetes.Interface, n int) error {
 	_, err := measure.Each(ctx, callers, n, func(ctx context.Context, _, i int) error {
 		node, err := c.CoreV1().Nodes().Create(ctx, newNode(i), metav1.CreateOptions{})
@@ -90,7 +91,7 @@ func newNode(i int) *corev1.Node {
 	return node
 }
 
-// wholeNode is the processors of a node: what pods request that preempt, and those that are preempted.
+// wholeNode is the CPUs of a node. Both preempting and preempted pods request all of them.
 const wholeNode = "32"
 
 func newPod(in, name, app, cpu string) *corev1.Pod {
@@ -107,13 +108,13 @@ func newPod(in, name, app, cpu string) *corev1.Pod {
 	}
 }
 
-// preempting makes a pod that has no room without another's leaving.
+// preempting changes a pod so that it fits only if it preempts another.
 func preempting(p *corev1.Pod) {
 	p.Spec.PriorityClassName = important
 	p.Spec.Containers[0].Resources.Requests[corev1.ResourceCPU] = resource.MustParse(wholeNode)
 }
 
-// waiting is the ith pod of a round.
+// waiting returns the ith pod of a round.
 func (r *row) waiting(round, i int) *corev1.Pod {
 	app := 0
 	if r.app > 0 {
@@ -137,12 +138,12 @@ func createPods(ctx context.Context, c kubernetes.Interface, n int, pod func(i i
 	return err
 }
 
-// hold creates n pods that are on nodes already, each with so many processors.
+// hold creates n pods that are already bound, each with the given CPU request.
 func hold(ctx context.Context, c kubernetes.Interface, nodes, n int, cpu string) error {
 	return createPods(ctx, c, n, func(i int) *corev1.Pod {
 		p := newPod(heldNamespace, podName(0, i), fmt.Sprintf("held-%d", i/100), cpu)
 		p.Spec.NodeName = nodeName(i % nodes)
-		p.Spec.TerminationGracePeriodSeconds = new(int64(0)) // there is no agent to end it
+		p.Spec.TerminationGracePeriodSeconds = new(int64(0)) // there is no agent to terminate it
 		return p
 	})
 }

@@ -11,28 +11,28 @@ import (
 	"github.com/keelson-dev/keelson/bench/internal/measure"
 )
 
-// plan is what a run measures.
+// plan specifies what a run measures.
 type plan struct {
 	rounds int
-	rows   []*row // those with as many nodes follow each other
+	rows   []*row // rows with the same number of nodes are adjacent
 	held   int    // pods while memory is measured, with the last row's nodes; 0 leaves that out
 }
 
-// row is one line of the table: pods that wait, by what decides where they go.
+// row is one line of the table: pending pods with one type of placement constraint.
 type row struct {
 	name, title string
 	nodes, pods int
-	app         int // so many pods are of one app; 0: all
+	app         int // the number of pods per app; 0 means all
 	preempts    bool
 	shape       func(*corev1.Pod)
-	target      float64 // times kube-scheduler's rate; 0: as fast as with the usual number of nodes
+	target      float64 // as a multiple of kube-scheduler's rate; 0 means as fast as with the usual number of nodes
 
 	samples [2][]measure.Sample // by side
 }
 
 const memoryName = "memory"
 
-// newPlan has the usual number of nodes in the middle.
+// newPlan returns a plan with the usual number of nodes in the middle.
 func newPlan(few, usual, many, pods int) plan {
 	return plan{rounds: 3, rows: []*row{
 		{name: "few", title: "plain", nodes: few, pods: pods},
@@ -61,7 +61,7 @@ func fullPlan() plan { return newPlan(500, 5000, 15000, 5000) }
 
 func quickPlan() plan {
 	p := newPlan(500, 5000, 15000, 1000)
-	p.rows, p.held = p.rows[:len(p.rows)-1], 0 // to create so many nodes takes longer than all other rows
+	p.rows, p.held = p.rows[:len(p.rows)-1], 0 // creating that many nodes takes longer than all other rows
 	return p
 }
 
@@ -89,7 +89,7 @@ func (p *plan) names() []string {
 	return all
 }
 
-// restrict leaves out what was not asked for; an empty string asks for everything.
+// restrict removes the rows that were not requested. An empty string requests all.
 func (p *plan) restrict(only string) error {
 	if only == "" {
 		return nil

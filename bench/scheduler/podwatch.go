@@ -15,7 +15,8 @@ import (
 	"github.com/keelson-dev/keelson/bench/internal/controlplane"
 )
 
-// podWatch is a watch of the pods of a namespace that have a node. It decodes next to nothing, so that it takes little from the servers beside it.
+// podWatch watches the bound pods of a namespace. It decodes almost nothing, so that it takes little CPU from the servers on the same
+// machine.
 type podWatch struct {
 	client      rest.Interface
 	namespace   string
@@ -24,7 +25,7 @@ type podWatch struct {
 	last, spare []byte // frames
 }
 
-// watchPods opens a watch of what happens from now on.
+// watchPods opens a watch that starts at the current revision.
 func watchPods(ctx context.Context, c kubernetes.Interface, in string) (*podWatch, error) {
 	list, err := c.CoreV1().Pods(in).List(ctx, metav1.ListOptions{Limit: 1})
 	if err != nil {
@@ -51,7 +52,7 @@ func (w *podWatch) bound(ctx context.Context) error {
 	}
 }
 
-// next returns what has happened to a pod.
+// next returns the next pod event.
 func (w *podWatch) next(ctx context.Context) (watch.EventType, error) {
 	for {
 		frame, err := controlplane.ReadFrame(w.body, w.spare)
@@ -73,7 +74,7 @@ func (w *podWatch) next(ctx context.Context) (watch.EventType, error) {
 	}
 }
 
-// revision is that of the last event.
+// revision returns the revision of the last event.
 func (w *podWatch) revision() (int64, error) {
 	pod, err := controlplane.EventPod(w.last)
 	if err != nil {
@@ -82,7 +83,7 @@ func (w *podWatch) revision() (int64, error) {
 	return client.ParseRevision(pod.ResourceVersion)
 }
 
-// reopen goes on from where a watch was that its server has ended, as servers do with a slow one.
+// reopen resumes a watch that its server has closed, as servers do with slow watchers.
 func (w *podWatch) reopen(ctx context.Context, ended error) error {
 	if ctx.Err() != nil || (!errors.Is(ended, io.EOF) && !errors.Is(ended, io.ErrUnexpectedEOF)) {
 		return errors.Join(ended, ctx.Err())

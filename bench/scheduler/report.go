@@ -30,13 +30,14 @@ func (r *row) figure(side int, figure func(measure.Sample) float64, print func(f
 	return print(measure.OfSamples(r.samples[side], figure))
 }
 
-// What Keelson's rate is to be with few and many nodes, to that with the usual number, and its memory to kube-scheduler's side.
+// The targets for Keelson's rate with few and many nodes, relative to its rate with the usual number, and for its memory, relative to
+// kube-scheduler's side.
 const (
 	steady       = 0.7
 	memoryTarget = 0.5
 )
 
-// report is the tables, in Markdown.
+// report returns the tables, in Markdown.
 func (r *run) report() string {
 	var b strings.Builder
 	var usual *row

@@ -17,7 +17,7 @@ import (
 	"github.com/keelson-dev/keelson/bench/internal/measure"
 )
 
-// The sides of a comparison: where their samples are in a row.
+// The sides of a comparison, as indexes into a row's samples.
 const (
 	keelsonSide = iota
 	kubeSide
@@ -55,7 +55,7 @@ func (r *run) all(ctx context.Context) (err error) {
 	return nil
 }
 
-// cluster measures rows on clusters with as many nodes.
+// cluster measures the rows that have the same number of nodes.
 func (r *run) cluster(ctx context.Context, rows []*row, last bool) (err error) {
 	var all []*contender
 	defer func() {
@@ -113,7 +113,7 @@ func (r *run) start(ctx context.Context, kind string) (*contender, error) {
 	return &contender{Plane: p, client: client, scheduler: r.scheduler}, nil
 }
 
-// measure has the clusters take turns.
+// measure measures the clusters in turn.
 func (r *run) measure(ctx context.Context, all []*contender, line *row) error {
 	if line.preempts {
 		for _, c := range all {

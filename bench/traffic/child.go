@@ -18,7 +18,7 @@ import (
 	"github.com/keelson-dev/keelson/gateway"
 )
 
-// Child is what a member, an agent or a gateway serves over net/rpc. Its process exits with its parent.
+// Child is the net/rpc service of a member, an agent or a gateway. Its process exits with its parent.
 type Child struct {
 	plane    *controlplane.ControlPlane
 	stop     func()
@@ -129,7 +129,7 @@ func (c *Child) run(name string, run func(context.Context) error) {
 	}()
 }
 
-// Stop shuts a member down in order.
+// Stop shuts a member down gracefully.
 func (c *Child) Stop(none, *none) error { //nolint:unparam // net/rpc requires the error
 	c.stop()
 	return nil

@@ -30,7 +30,7 @@ const (
 	slowFactor = 10
 )
 
-// injector has the faults of an agent's units, and notes the POSTs that they get. It is safe for concurrent use.
+// injector holds the faults of an agent's units, and records the POSTs that they receive. It is safe for concurrent use.
 type injector struct {
 	faults sync.Map // by the unit's name
 
@@ -50,7 +50,7 @@ func (c *Child) Inject(i Injection, _ *none) error { //nolint:unparam // net/rpc
 	return nil
 }
 
-// TakePosts returns the IDs of the POSTs that an agent's units have got since the last call.
+// TakePosts returns the IDs of the POSTs that an agent's units have received since the last call.
 func (c *Child) TakePosts(_ none, ids *[]string) error {
 	c.injector.mu.Lock()
 	defer c.injector.mu.Unlock()

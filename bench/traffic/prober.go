@@ -19,7 +19,7 @@ import (
 	"github.com/keelson-dev/keelson/internal/rungroup"
 )
 
-// probeTimeout is when a user gives up.
+// probeTimeout is how long a user waits before giving up.
 const probeTimeout = 5 * time.Second
 
 // probe is a request that has ended.
@@ -94,7 +94,7 @@ func (p *prober) add(ended probe) {
 	p.probes = append(p.probes, ended)
 }
 
-// firstFailure returns when the first request began that has failed, of those since a time.
+// firstFailure returns the start of the first failed request since the given time.
 func (p *prober) firstFailure(since time.Time) (first time.Time, found bool) {
 	p.mu.Lock()
 	defer p.mu.Unlock()

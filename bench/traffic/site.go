@@ -58,7 +58,7 @@ func (p *process) signal(s syscall.Signal) error { return syscall.Kill(p.running
 func (p *process) kill() {
 	if p.running != nil {
 		_ = p.signal(syscall.SIGKILL) // it may have exited
-		_ = p.running.Stop()          // which reports the signal
+		_ = p.running.Stop()          // it only reports the signal
 		p.running = nil
 	}
 }

@@ -59,7 +59,7 @@ func (t *tally) snapshot() result {
 	return t.result
 }
 
-// excusing counts the streams to units that were stopped on purpose apart from the others.
+// excusing counts the streams to deliberately stopped units separately from the others.
 func (r result) excusing(stopped []string) result {
 	others := slices.DeleteFunc(slices.Clone(r.cut), func(unit string) bool { return slices.Contains(stopped, unit) })
 	r.cut, r.endedWithUnit = others, len(r.cut)-len(others)

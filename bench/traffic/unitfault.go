@@ -52,11 +52,11 @@ func unitFaults() []unitFault {
 // faultResult is what users saw of a unitFault.
 type faultResult struct {
 	before, early, late period // without the fault, during the grace, and after that
-	stopped             bool   // the rollout was
+	stopped             bool   // the rollout was stopped
 	posts, repeated     int    // how many have reached a unit, and how many did so more than once
 }
 
-// measureFaults adds a table to out. A missed aim is no error.
+// measureFaults adds a table to out. A missed aim is not an error.
 func (s *site) measureFaults(ctx context.Context, out *strings.Builder) (failures error) {
 	if err := s.startGateways(ctx); err != nil {
 		return fmt.Errorf("traffic: start: %w", err)
@@ -150,7 +150,7 @@ func (s *site) beginFault(ctx context.Context, f unitFault, victim *app, p *prob
 	return onset, err
 }
 
-// countPosts also counts a POST as repeated if different units have got it.
+// countPosts also counts a POST as repeated if different units have received it.
 func (s *site) countPosts(ctx context.Context) (posts, repeated int, _ error) {
 	deliveries := map[string]int{}
 	for _, a := range s.agents {

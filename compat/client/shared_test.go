@@ -12,7 +12,7 @@ import (
 	ours "github.com/keelson-dev/keelson/store/concurrency"
 )
 
-// testShared has a program that embeds the store and one with etcd's client share a lock and an election.
+// testShared has an application that embeds the store share a lock and an election with one that uses etcd's client.
 func testShared(t *testing.T, c *member.Cluster, client *clientv3.Client) {
 	ctx := t.Context()
 	embedded, err := ours.NewSession(ctx, c.Stores[0], ours.SessionConfig{})

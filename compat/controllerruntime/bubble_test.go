@@ -28,7 +28,7 @@ import (
 	"github.com/keelson-dev/keelson/runtime/runtimetest"
 )
 
-// games has a Deployment for each Game, and ends a Game that is an hour old.
+// games keeps a Deployment for each Game, and deletes a Game that is an hour old.
 type games struct{ client.Client }
 
 func (g games) Reconcile(ctx context.Context, req ctrl.Request) (ctrl.Result, error) {
@@ -67,7 +67,7 @@ func addGames(manager ctrl.Manager) error {
 	)
 }
 
-// TestHour is the manual's.
+// TestHour is the test from the manual.
 func TestHour(t *testing.T) {
 	duel := newGame("duel")
 	synctest.Test(t, func(t *testing.T) { // the hour takes no time
@@ -88,8 +88,8 @@ func TestHour(t *testing.T) {
 	})
 }
 
-// TestBubble runs a manager in virtual time: definitions and webhooks from the files of a project, a node that runs the pods, and an hour in which
-// the game ends and takes all that it owned with it.
+// TestBubble runs a manager in virtual time, with CRDs and webhooks from a project's files and a node that runs the pods. Within an hour,
+// the game is deleted together with all objects that it owns.
 func TestBubble(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		cp := managertest.New(t, managertest.Config{

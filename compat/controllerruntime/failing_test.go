@@ -23,7 +23,7 @@ import (
 	"github.com/keelson-dev/keelson/controller/controllertest/managertest"
 )
 
-// failing catches what a ControlPlane reports, in place of a test that is expected to fail.
+// failing captures the failures that a ControlPlane reports, in place of a test that is expected to fail.
 type failing struct {
 	testing.TB
 	message string
@@ -36,13 +36,13 @@ func (f *failing) Fatalf(format string, args ...any) {
 
 func (f *failing) Errorf(format string, args ...any) { f.message = fmt.Sprintf(format, args...) }
 
-// fails calls what has to fail the test.
+// fails calls a function that must fail the test.
 func (f *failing) fails(t *testing.T, call func()) {
 	defer func() { require.Equal(t, any(f), recover(), "it has to fail") }()
 	call()
 }
 
-// TestIdleFailsWhenAReconcilerWakesItself has reconcilers that write something new into what they watch each time.
+// TestIdleFailsWhenAReconcilerWakesItself uses reconcilers that write a new value to the objects that they watch on every call.
 func TestIdleFailsWhenAReconcilerWakesItself(t *testing.T) {
 	n := 0
 	for name, c := range map[string]struct {

@@ -30,7 +30,7 @@ import (
 	"github.com/keelson-dev/keelson/runtime/runtimetest"
 )
 
-// start runs a manager with what add adds, and returns a client of the test's own.
+// start runs a manager that add sets up, and returns a separate client for the test.
 func start(t *testing.T, cluster keelson.Config, add func(ctrl.Manager) error) (*managertest.ControlPlane, client.Client) {
 	t.Helper()
 	cp := managertest.New(t, managertest.Config{Manifests: []string{"testdata/crds"}, Cluster: cluster})
@@ -47,7 +47,7 @@ func start(t *testing.T, cluster keelson.Config, add func(ctrl.Manager) error) (
 	return cp, own
 }
 
-// TestFaults has a manager's requests go wrong in each way, and its controller come to the same end.
+// TestFaults makes a manager's requests fail in each way, and checks that its controller reaches the same state.
 func TestFaults(t *testing.T) {
 	create := controllertest.Fault{Verb: apiclient.Create, Kind: kind.Deployment.Kind()}
 	for name, change := range map[string]func(*controllertest.Fault){
@@ -74,7 +74,7 @@ func TestFaults(t *testing.T) {
 	}
 }
 
-// TestWatchesEnd has a manager's informers find all that happened when their watches end in whatever way.
+// TestWatchesEnd checks that a manager's informers see every change, however their watches end.
 func TestWatchesEnd(t *testing.T) {
 	for name, end := range map[string]error{
 		"in order": io.EOF, "too far behind": controllertest.Expired(), "broken": controllertest.ErrLostReply,
@@ -93,7 +93,7 @@ func TestWatchesEnd(t *testing.T) {
 	}
 }
 
-// scorer makes a ConfigMap for each Game of which its reader knows none, by a generated name, and notes that name in the Game.
+// scorer creates a ConfigMap with a generated name for each Game for which its reader finds none, and records that name in the Game.
 type scorer struct {
 	client.Client
 	reader client.Reader
@@ -111,7 +111,8 @@ func (s scorer) Reconcile(ctx context.Context, req ctrl.Request) (ctrl.Result, e
 	return ctrl.Result{}, s.Patch(ctx, newGame(req.Name), client.RawPatch("application/merge-patch+json", fmt.Appendf(nil, `{"metadata":{"annotations":{"scores":%q}}}`, scores.Name)))
 }
 
-// TestLateInformers finds the controller that trusts its cache: it makes more objects before it sees the first. One that asks the API server does not.
+// TestLateInformers catches a controller that trusts a stale cache: it creates more objects before it sees the first. A controller that
+// asks the API server does not.
 func TestLateInformers(t *testing.T) {
 	for name, c := range map[string]struct {
 		reader func(ctrl.Manager) client.Reader
@@ -124,7 +125,7 @@ func TestLateInformers(t *testing.T) {
 			cp, own := start(t, keelson.Config{}, func(m ctrl.Manager) error {
 				return ctrl.NewControllerManagedBy(m).For(newGame("")).Complete(scorer{m.GetClient(), c.reader(m)})
 			})
-			cp.Idle() // its informers have begun
+			cp.Idle() // its informers have started
 			cp.Faults.SetLag(5 * time.Second)
 			require.NoError(t, own.Create(t.Context(), newGame("duel")))
 			cp.Idle()
@@ -137,7 +138,7 @@ func TestLateInformers(t *testing.T) {
 
 var rewrite = flag.Bool("rewrite", false, "write the transcripts in testdata instead of comparing with them")
 
-// TestTranscript has who wrote what in a whole cluster, from the test's first write on.
+// TestTranscript checks which client wrote what in a whole cluster, from the test's first write on.
 func TestTranscript(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		transcript := controllertest.NewTranscript()

@@ -69,7 +69,7 @@ spec:
   volumes: [{name: data, persistentVolumeClaim: {claimName: restored}}]
 `
 
-// sidecar runs a program of the CSI project with the service account and the rights that the project gives it.
+// sidecar runs a binary of the CSI project with the service account and the permissions that the project gives it.
 const sidecar = `
 apiVersion: v1
 kind: Pod
@@ -77,8 +77,8 @@ metadata: {name: %[1]s}
 spec: {serviceAccountName: %[2]s, containers: [{name: c, image: "registry.k8s.io/sig-storage/%[1]s", args: [%[3]s]}]}
 `
 
-// TestSidecars goes from a claim to a snapshot of it, a larger copy, and back to nothing. All that is done for the driver is done by the CSI project's programs
-// as pods, with the project's own manifests. The package comment says how to run it.
+// TestSidecars creates a claim, a snapshot of it and a larger copy, and then deletes them all. The CSI project's sidecars do all the work
+// for the driver, as pods with the project's own manifests. The package comment explains how to run it.
 func TestSidecars(t *testing.T) {
 	snapshot, err := os.ReadFile("testdata/snapshot.yaml")
 	require.NoError(t, err)
@@ -163,7 +163,7 @@ func TestSidecars(t *testing.T) {
 	require.Empty(t, storage.Torn())
 }
 
-// sidecars are a cluster with a driver and the programs that go with it.
+// sidecars is a cluster with a driver and its sidecars.
 type sidecars struct {
 	*testing.T
 	*cluster.Cluster

@@ -27,7 +27,7 @@ func structuralOf(t *testing.T, props string) *schema.Structural {
 	return s
 }
 
-// estimate is what upstream's compiler says of a schema's rule.
+// estimate returns the result of upstream's compiler for a schema's rule.
 func estimate(t *testing.T, props string) cel.CompilationResult {
 	t.Helper()
 	s := structuralOf(t, props)
@@ -37,7 +37,7 @@ func estimate(t *testing.T, props string) cel.CompilationResult {
 	return results[0]
 }
 
-// definition is one whose version has some schema.
+// definition returns a CRD whose version has the given schema.
 func definition(t *testing.T, props string) []byte {
 	t.Helper()
 	data, err := yaml.YAMLToJSON([]byte(`
@@ -53,7 +53,7 @@ spec:
 	return data
 }
 
-// mapOf is a schema with a map of another in its spec, with so many entries at most; without a bound when that is 0.
+// mapOf returns a schema whose spec has a map of another schema, with at most the given number of entries. 0 means no bound.
 func mapOf(props string, entries uint64) string {
 	bound := ""
 	if entries > 0 {
@@ -62,8 +62,8 @@ func mapOf(props string, entries uint64) string {
 	return fmt.Sprintf("{type: object, properties: {spec: {type: object, %sadditionalProperties: %s}}}", bound, props)
 }
 
-// TestCost compares what rules may cost. A server tells that with six digits when it is just above the limit, so the rule is put into a map that is large
-// enough for that.
+// TestCost compares the estimated costs of rules. A server reports the cost with six digits when it is just above the limit, so the rule is
+// put into a map that is large enough for that.
 func TestCost(t *testing.T) {
 	s := start(t)
 	for _, group := range costs {
@@ -71,7 +71,7 @@ func TestCost(t *testing.T) {
 			t.Run(rule, func(t *testing.T) {
 				props := withRule(group.schema, rule)
 				cost := estimate(t, props)
-				most := limit / max(cost.MaxCost, 1) // entries that the rule may be about
+				most := limit / max(cost.MaxCost, 1) // how many entries the rule may apply to
 				for _, entries := range []uint64{0, 1, most, most + 1} {
 					data := definition(t, mapOf(props, entries))
 					require.Equal(t, upstream(t, data), s.create(t, path+"?dryRun=All", data), "upstream estimates %d, in a map of %d", cost.MaxCost, entries)
@@ -86,7 +86,7 @@ func withRule(props, rule string) string {
 	return strings.TrimSuffix(props, "}") + fmt.Sprintf(", x-kubernetes-validations: [{rule: %q}]}", rule)
 }
 
-// limit is what a rule may cost.
+// limit is the maximum cost of a rule.
 const limit = 10_000_000
 
 var costs = []struct {

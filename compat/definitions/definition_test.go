@@ -8,7 +8,7 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-// TestDefinitions compares what is said of whole schemas: how costs multiply and add up, of messages, and of values of before.
+// TestDefinitions compares the validation of whole schemas: how costs multiply and add up, messages, and old values.
 func TestDefinitions(t *testing.T) {
 	s := start(t)
 	costly := "x-kubernetes-validations: [{rule: 'self.all(x, x.contains(self[0]))'}]"

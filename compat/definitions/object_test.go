@@ -17,7 +17,7 @@ import (
 	"k8s.io/apimachinery/pkg/runtime/schema"
 )
 
-// upstreamObject gives what kube-apiserver makes of a new object, and what it finds wrong with it.
+// upstreamObject returns a new object as kube-apiserver would store it, and its validation errors.
 func upstreamObject(t *testing.T, d *v1.CustomResourceDefinition, v v1.CustomResourceDefinitionVersion, object map[string]any) (map[string]any, []string) {
 	t.Helper()
 	var props apiextensions.JSONSchemaProps

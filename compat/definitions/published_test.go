@@ -38,8 +38,8 @@ var (
 	entry     = regexp.MustCompile(`\[([a-zA-Z][^\[\]]*)\]`) // of a map, in the path of a field
 )
 
-// manifests reads the objects in a project's files, with an x or nothing where Helm fills something in. What is no object then is left out, and so is what was
-// there before.
+// manifests reads the objects in a project's files, replacing Helm templates with an x or with nothing. It skips documents that are then
+// not objects, and duplicates.
 func manifests(t *testing.T, dir string) []manifest {
 	var found []manifest
 	seen := map[string]bool{}
@@ -72,7 +72,7 @@ func manifests(t *testing.T, dir string) []manifest {
 	return found
 }
 
-// TestPublished compares what upstream and Keelson say of the definitions that projects publish, and of the objects beside them.
+// TestPublished compares how upstream and Keelson validate the CRDs that projects publish, and the objects that come with them.
 func TestPublished(t *testing.T) {
 	if *published == "" {
 		t.Skip("no -published DIR, such as a checkout of a project that has CRDs")
@@ -91,7 +91,7 @@ func TestPublished(t *testing.T) {
 		if got := s.create(t, path+"?dryRun=All", m.data); !slices.Equal(want, got) {
 			t.Errorf("%s: %s\nupstream: %s\nKeelson:  %s", m.file, d.Name, strings.Join(want, "\n"), strings.Join(got, "\n"))
 		} else if want == nil {
-			d.Spec.Conversion = nil // a webhook would be asked for the samples
+			d.Spec.Conversion = nil // the samples would need the webhook
 			data, err := json.Marshal(d)
 			require.NoError(t, err)
 			require.Empty(t, s.create(t, path, data), d.Name)
@@ -115,7 +115,7 @@ func TestPublished(t *testing.T) {
 	t.Logf("%d definitions, %d sample objects", definitions, samples)
 }
 
-// compare creates an object for a try, and compares what comes of it.
+// compare creates an object as a dry run, and compares the results.
 func (s server) compare(t *testing.T, m manifest, d *v1.CustomResourceDefinition, v v1.CustomResourceDefinitionVersion) {
 	var object map[string]any
 	require.NoError(t, utiljson.Unmarshal(m.data, &object)) // whole numbers are int64
@@ -137,10 +137,10 @@ func (s server) compare(t *testing.T, m manifest, d *v1.CustomResourceDefinition
 	want, wrong := upstreamObject(t, d, v, object)
 	got, message := s.post(t, in+"/"+d.Spec.Names.Plural+"?dryRun=All", data)
 	delete(got, "metadata")
-	for i := range message { // Keelson says labels[a] where upstream says labels.a
+	for i := range message { // Keelson writes labels[a] where upstream writes labels.a
 		message[i] = entry.ReplaceAllString(message[i], ".$1")
 	}
-	for i, w := range wrong { // some of what upstream finds has no place; Keelson names it
+	for i, w := range wrong { // some of upstream's errors have no field path; Keelson's do
 		wrong[i] = entry.ReplaceAllString(w, ".$1")
 		if text, ok := strings.CutPrefix(w, "<nil>"); ok {
 			if j := slices.IndexFunc(message, func(m string) bool { return strings.HasSuffix(m, text) }); j >= 0 {
@@ -162,7 +162,7 @@ func (s server) compare(t *testing.T, m manifest, d *v1.CustomResourceDefinition
 	}
 }
 
-// established waits until objects of a definition are served.
+// established waits until the objects of a CRD are served.
 func (s server) established(t *testing.T, name string) {
 	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 	defer cancel()

@@ -11,7 +11,7 @@ import (
 	"github.com/keelson-dev/keelson/apiserver/expr"
 )
 
-// TestSpent compares what rules give, and what they have cost when they did: an object is refused for that too.
+// TestSpent compares the results of rules and their runtime cost, since an object is also rejected for its cost.
 func TestSpent(t *testing.T) {
 	env, err := expr.NewEnv()
 	require.NoError(t, err)

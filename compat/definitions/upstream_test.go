@@ -31,7 +31,7 @@ var scheme = func() *runtime.Scheme {
 	return s
 }()
 
-// upstream gives what kube-apiserver finds wrong with a new definition, in JSON.
+// upstream returns kube-apiserver's validation errors for a new CRD, which is given in JSON.
 func upstream(t *testing.T, data []byte) []string {
 	t.Helper()
 	given, want := &v1.CustomResourceDefinition{}, &apiextensions.CustomResourceDefinition{}
@@ -47,7 +47,7 @@ func upstream(t *testing.T, data []byte) []string {
 	return causes(apierrors.NewInvalid(apiextensions.Kind("CustomResourceDefinition"), want.Name, errs).ErrStatus)
 }
 
-// causes are those of an answer, in order.
+// causes returns the causes of a response, in order.
 func causes(s metav1.Status) []string {
 	if s.Details == nil {
 		return []string{s.Message}
@@ -76,14 +76,14 @@ func start(t *testing.T) server {
 	return server{client, config.Host}
 }
 
-// create sends an object in JSON, and gives what is wrong with it.
+// create sends an object in JSON, and returns its validation errors.
 func (s server) create(t *testing.T, path string, data []byte) []string {
 	t.Helper()
 	_, wrong := s.post(t, path, data)
 	return wrong
 }
 
-// post sends an object in JSON, and gives what it has become or what is wrong with it.
+// post sends an object in JSON, and returns the resulting object or its validation errors.
 func (s server) post(t *testing.T, path string, data []byte) (map[string]any, []string) {
 	t.Helper()
 	req, err := http.NewRequestWithContext(t.Context(), http.MethodPost, s.base+path, bytes.NewReader(data))

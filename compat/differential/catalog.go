@@ -21,7 +21,7 @@ import (
 //go:embed objects.txt
 var objects string
 
-// catalog is what the generators know about the built-in API. It is read-only once loaded.
+// catalog holds the generators' knowledge of the built-in API. It is read-only once loaded.
 type catalog struct {
 	resources []*resource
 	kinds     map[string]*schema // by apiVersion and kind, such as "apps/v1 Deployment"

@@ -100,7 +100,7 @@ func (b *customBuilder) versionList() []any {
 	shared := func(name string) bool {
 		return !slices.ContainsFunc(b.versions, func(v jsonObject) bool { return !reflect.DeepEqual(v[name], b.versions[0][name]) })
 	}
-	if shared("schema") != shared("selectableFields") && chance(b.r, 95) { // which is invalid
+	if shared("schema") != shared("selectableFields") && chance(b.r, 95) { // this is invalid
 		delete(out[0].(jsonObject), "selectableFields")
 	}
 	return out

@@ -14,7 +14,7 @@ import (
 // olderRelease is the release of the reference that laterChanges apply to.
 const olderRelease = "1.34"
 
-// laterChanges are what Kubernetes has changed since olderRelease. Each names the fields or messages that changed, so that any other
+// laterChanges lists the changes in Kubernetes since olderRelease. Each names the fields or messages that changed, so that any other
 // difference in the same response is still reported. The patterns match the whole resource and the start of the signature.
 var laterChanges = []struct{ change, resource, signature string }{
 	{"Errors in owner references have an index, and a missing field is Required.", ".*",

@@ -11,7 +11,7 @@ import (
 
 const fixedTime = oracle.FixedYear + "02-03T04:05:06Z"
 
-// metadataValue returns a value for the fields of ObjectMeta that need more than their schema says.
+// metadataValue returns a value for the fields of ObjectMeta that have more constraints than their schema specifies.
 func (m *mutator) metadataValue(field string) (any, bool) {
 	switch field {
 	case "ObjectMeta.generateName":

@@ -59,7 +59,7 @@ type scriptedResponse struct {
 	Body   string // replaces the usual body; may contain $type, $uid and $patch
 }
 
-// TestAdmission compares what webhooks and policies cause in the envtest binary and in kube-apiserver.
+// TestAdmission compares the effects of webhooks and policies in the envtest binary and in kube-apiserver.
 func TestAdmission(t *testing.T) {
 	want := map[string]any{}
 	if *peer != "" {

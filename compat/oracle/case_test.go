@@ -17,7 +17,7 @@ const falsePasses = "falsepasses.jsonl"
 
 var recordCases = flag.String("record-cases", "", "replace the answers in this file of testdata/cases with those of -kube-apiserver")
 
-// recordAnswers has kube-apiserver answer the cases of a file.
+// recordAnswers records kube-apiserver's responses to the cases of a file.
 func recordAnswers(t *testing.T, file string) {
 	require.NotEmpty(t, *peer, "-record-cases needs -kube-apiserver")
 	cases, err := ReadCases(file)

@@ -34,7 +34,7 @@ const (
 	undocumented = `,\{` + description + `,"in":"query","name":"(shardSelector|ignoreStoreReadError\w+)","schema":\{[^}]*\}\}`
 )
 
-// differences are those that are meant. None of them excuses accepting a request that kube-apiserver rejects.
+// differences lists the intended differences. None of them excuses accepting a request that kube-apiserver rejects.
 var differences = []struct {
 	request, at string // regular expressions for the whole name of the request and the whole place in its answer; no request means all
 	status      int    // of Keelson's answer; 0 means the same as kube-apiserver's
@@ -132,7 +132,7 @@ var differences = []struct {
 			"away."},
 }
 
-// meantVariations are the differences that are meant between answers to variations.
+// meantVariations lists the intended differences between answers to variations.
 var meantVariations = []struct {
 	name   string // a regular expression for the whole name
 	values values // the lines that the other answer lacks
@@ -170,7 +170,7 @@ var meantVariations = []struct {
 		reason: "The field that is missing is named; kube-apiserver names the other one of the two."},
 }
 
-// meant gives the entry of differences that a difference between two answers belongs to, or -1.
+// meant returns the index of the entry of differences that a difference between two answers belongs to, or -1.
 func meant(d difference, want, got Answer) int {
 	for i, m := range differences {
 		applies := whole(m.request, d.request) && whole(m.at, d.at) && got.Status == cmp.Or(m.status, want.Status)
@@ -181,7 +181,7 @@ func meant(d difference, want, got Answer) int {
 	return -1
 }
 
-// meantVariation gives the entry of meantVariations that covers all differences between two short answers, or -1.
+// meantVariation returns the index of the entry of meantVariations that covers all differences between two short answers, or -1.
 func meantVariation(name, want, got string) int {
 	w, g := strings.Split(want, "\n"), strings.Split(got, "\n")
 	rejection := regexp.MustCompile(`^[45]\d\d\b`).MatchString

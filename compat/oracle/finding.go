@@ -15,7 +15,7 @@ type Finding struct {
 	Signature string
 	// Detail shows both sides.
 	Detail string
-	// Reason says why the difference is intended. It is empty for all others.
+	// Reason explains why the difference is intended. It is empty for all others.
 	Reason string
 
 	field string // the path of the field that differs or that a cause names; empty if there is no single one

@@ -14,7 +14,7 @@ var (
 	ages         = regexp.MustCompile(`^(\d+[dhms])+$`)
 	certificates = regexp.MustCompile(`X509SHA256=[0-9a-f]{64}`)
 	generated    = regexp.MustCompile(`Bad_[a-z0-9]{5}`)
-	programs     = regexp.MustCompile(`^kube-apiserver-v[\d.]+$`) // as it calls itself when its file is called so
+	programs     = regexp.MustCompile(`^kube-apiserver-v[\d.]+$`) // its name for itself when its file has that name
 	last         = regexp.MustCompile(`(version: \d+, current: |in record \(|ResourceVersion in the precondition \(|ResourceVersion in (?:precondition|object meta): |\bresourceVersion\W+)\d+`)
 	times        = regexp.MustCompile(`\d{4}-\d\d-\d\dT\d\d:\d\d:\d\d(\.\d+)?Z`)
 	suffixes     = regexp.MustCompile(`(-gen-)[a-z0-9]{5}`)
@@ -22,7 +22,8 @@ var (
 	nodePorts    = regexp.MustCompile(`\b3(0[1-9]|[12]\d)\d\d\b|\b300(8[6-9]|9\d)\b`) // the part of the range that is allocated first
 )
 
-// settle replaces what differs between two runs of the same server: versions, identities, times, ages in tables, given addresses and ports.
+// settle replaces the values that differ between two runs of the same server: versions, identities, times, ages in tables, and allocated
+// addresses and ports.
 func settle(key string, v any) any {
 	return mask(key, v, func(key string, v any) any {
 		switch v := v.(type) {

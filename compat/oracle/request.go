@@ -13,10 +13,10 @@ import (
 	"k8s.io/apimachinery/pkg/runtime/serializer/protobuf"
 )
 
-// request is one of testdata/requests.txt: a line "### name", one with method and path, headers, an empty line, and the body,
-// which is YAML that is sent as JSON unless Content-Type is given. Some headers are not sent: Until has the request repeated until
-// that is the answer's status, and "Encode: protobuf" has the body sent in that form. In the path and the body ${name: a.b} stands for the
-// field a.b of the answer to the request called name. The method COMPACT is for the server's store: it forgets all old versions.
+// request is an entry of testdata/requests.txt: a line "### name", a line with the method and path, headers, an empty line, and the body.
+// The body is YAML, and is sent as JSON unless Content-Type is given. Some headers are not sent: Until repeats the request until the answer
+// has that status, and "Encode: protobuf" sends the body in that form. In the path and the body, ${name: a.b} stands for the field a.b of
+// the answer to the request called name. The method COMPACT makes the server's store discard all old versions.
 type request struct {
 	name, method, path string
 	header             http.Header
@@ -24,11 +24,11 @@ type request struct {
 	body               []byte
 }
 
-// Answer is what came back, without what differs from time to time.
+// Answer is a response, without the values that vary between runs.
 type Answer struct {
 	Status   int               `json:"status"`
 	Type     string            `json:"type"`
-	Headers  map[string]string `json:"headers,omitempty"` // those of told
+	Headers  map[string]string `json:"headers,omitempty"` // those listed in told
 	Warnings []string          `json:"warnings,omitempty"`
 	Body     any               `json:"body,omitempty"`
 
@@ -42,7 +42,7 @@ type Answer struct {
 // told are the headers that clients may act upon.
 var told = []string{"Allow", "Cache-Control", "Content-Encoding", "Etag", "Location", "Retry-After", "Www-Authenticate"}
 
-// patience is how long an answer is waited for.
+// patience is how long to wait for an answer.
 const patience = 20 * time.Second
 
 // parseRequests parses a file in the format that request describes.

@@ -27,7 +27,7 @@ type Server struct {
 	Base   string // the URL, without a path
 }
 
-// Process is a running program.
+// Process is a running binary.
 type Process struct {
 	Server
 	cmd  *exec.Cmd
@@ -124,7 +124,7 @@ func start(ctx context.Context, s Server, program, dir string, args []string, re
 	if err != nil {
 		return nil, err
 	}
-	defer func() { _ = log.Close() }() // the program has its own descriptor
+	defer func() { _ = log.Close() }() // the process has its own descriptor
 	p := &Process{Server: s, cmd: exec.CommandContext(context.WithoutCancel(ctx), program, args...), log: log.Name(), done: make(chan struct{})}
 	p.cmd.Stdout, p.cmd.Stderr = log, log
 	if err := p.cmd.Start(); err != nil {
@@ -147,7 +147,7 @@ func start(ctx context.Context, s Server, program, dir string, args []string, re
 	return p, nil
 }
 
-// Exited reports whether the program has ended.
+// Exited reports whether the process has exited.
 func (p *Process) Exited() bool {
 	select {
 	case <-p.done:
@@ -157,7 +157,7 @@ func (p *Process) Exited() bool {
 	}
 }
 
-// Log returns the end of the program's output.
+// Log returns the end of the process's output.
 func (p *Process) Log() string {
 	data, err := os.ReadFile(p.log)
 	if err != nil {
@@ -166,7 +166,7 @@ func (p *Process) Log() string {
 	return string(data[max(0, len(data)-16<<10):])
 }
 
-// Close kills the program and returns the CPU time that it used.
+// Close kills the process and returns the CPU time that it used.
 func (p *Process) Close() time.Duration {
 	p.Client.CloseIdleConnections()
 	_ = p.cmd.Process.Kill() // it may have exited

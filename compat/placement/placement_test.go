@@ -84,7 +84,7 @@ func BenchmarkNodeMatches(b *testing.B) {
 	}
 }
 
-// Numbers in another form than the canonical one match nothing in Kubernetes.
+// Numbers that are not in canonical form match nothing in Kubernetes.
 func TestToleratesComparesCanonicalNumbers(t *testing.T) {
 	above := &corev1.Toleration{Key: "a", Operator: corev1.TolerationOpGt, Value: "4"}
 	for value, want := range map[string]bool{"5": true, "4": false, "05": false, "x": false} {

@@ -107,7 +107,7 @@ func fieldValues() map[string]map[string]values {
 // request is one HTTP request. $version in its body stands for the object's current resourceVersion.
 type request struct{ method, path, media, body string }
 
-// generator makes requests, most of which are valid.
+// generator generates requests, most of which are valid.
 type generator struct {
 	*rand.Rand
 	fields map[string]map[string]values
@@ -183,7 +183,7 @@ func newSide(t *testing.T, cfg *rest.Config) *side {
 	return &side{client: c, base: cfg.Host + "/apis/data.example.com/v1/namespaces/default/backups"}
 }
 
-// send returns the status code, the response without what differs between any two servers, and the message of an error.
+// send returns the status code, the response without the values that differ between any two servers, and the message of an error.
 func (s *side) send(t *testing.T, r request) (code int, response any, message string) {
 	body := strings.ReplaceAll(r.body, "$version", s.version)
 	req, err := http.NewRequestWithContext(t.Context(), r.method, s.base+r.path, strings.NewReader(body))

@@ -57,7 +57,7 @@ func testPrefixes(t *testing.T, s *server) {
 	}
 }
 
-// testMistakes checks that no mistake looks like an empty storage, in which FirstStart would start a new cluster.
+// testMistakes checks that no configuration error looks like an empty storage, in which FirstStart would start a new cluster.
 func testMistakes(t *testing.T, s *server) {
 	_, err := open(t, "mistyped/prod", s.endpoint).List(t.Context())
 	require.ErrorContains(t, err, "NoSuchBucket")

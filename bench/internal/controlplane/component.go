@@ -13,7 +13,7 @@ import (
 	"github.com/keelson-dev/keelson/apiserver/authn/pki"
 )
 
-// Kubeconfig writes a user's file into the plane's directory, and returns where it is.
+// Kubeconfig writes a user's kubeconfig into the plane's directory, and returns its path.
 func (p *Plane) Kubeconfig(user pki.Request) (string, error) {
 	user.Client = true
 	pair, err := p.Credentials.CA.Issue(user)
@@ -29,7 +29,7 @@ func (p *Plane) Kubeconfig(user pki.Request) (string, error) {
 	}, file)
 }
 
-// Component starts kube-scheduler or kube-controller-manager beside kube-apiserver, with the kubeconfig of its user, and further arguments.
+// Component starts kube-scheduler or kube-controller-manager next to kube-apiserver, with its user's kubeconfig and further arguments.
 func (p *Plane) Component(binary, kubeconfig string, args ...string) (*Program, error) {
 	addr, err := FreeAddr()
 	if err != nil {
@@ -63,7 +63,7 @@ func (p *Plane) Controllers(manager, scheduler string) (kubeconfig string, err e
 	return kubeconfig, err
 }
 
-// Scheduler is Component for kube-scheduler. It may make as many requests as it likes, and looks for no leader.
+// Scheduler is Component for kube-scheduler, without a client rate limit or leader election.
 func (p *Plane) Scheduler(binary, kubeconfig string) (*Program, error) {
 	file := filepath.Join(p.Dir, "scheduler.yaml")
 	configuration := fmt.Appendf(nil, `apiVersion: kubescheduler.config.k8s.io/v1

@@ -9,13 +9,13 @@ import (
 	"github.com/keelson-dev/keelson/apiserver/authn/pki"
 )
 
-// Credentials are what all servers and the client of a run use.
+// Credentials are shared by all servers and the client of a run.
 type Credentials struct {
 	CA            *pki.CA
 	Server, Admin *pki.Pair
 }
 
-// NewCredentials makes an authority, a certificate for servers on loopback, and one for a client that may do everything.
+// NewCredentials creates a CA, a certificate for servers on loopback, and a client certificate with all permissions.
 func NewCredentials() (c *Credentials, err error) {
 	c = &Credentials{}
 	if c.CA, err = pki.NewCA("bench", 0); err != nil {
@@ -28,7 +28,7 @@ func NewCredentials() (c *Credentials, err error) {
 	return c, err
 }
 
-// TLS is what the client asks servers with.
+// TLS returns the client's TLS configuration.
 func (c *Credentials) TLS() (*tls.Config, error) {
 	pair, err := c.Admin.TLS()
 	if err != nil {
@@ -37,7 +37,7 @@ func (c *Credentials) TLS() (*tls.Config, error) {
 	return &tls.Config{MinVersion: tls.VersionTLS12, RootCAs: c.CA.Pool(), Certificates: []tls.Certificate{pair}}, nil
 }
 
-// REST is what client-go asks a server with: in protobuf, and as fast as it can.
+// REST returns the client-go configuration for a server, with protobuf and no rate limit.
 func (c *Credentials) REST(url string) *rest.Config {
 	return &rest.Config{
 		Host:            url,

@@ -1,3 +1,3 @@
-// Package controlplane starts what commands of bench compare: Keelson, and kube-apiserver with etcd, each in processes of its
-// own, with certificates of one authority. It says what these processes use.
+// Package controlplane starts the control planes that the commands of bench compare: Keelson, and kube-apiserver with etcd. Each runs in
+// its own processes, with certificates from the same CA. The package reports the resource usage of these processes.
 package controlplane

@@ -10,7 +10,7 @@ import (
 	"github.com/keelson-dev/keelson/bench/internal/etcd"
 )
 
-// etcdMember is where kube-apiserver stores.
+// etcdMember is kube-apiserver's store.
 type etcdMember struct{ member *embed.Etcd }
 
 func openEtcd(ctx context.Context, o Order) (io.Closer, error) {

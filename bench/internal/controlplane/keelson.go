@@ -33,13 +33,13 @@ func openKeelson(ctx context.Context, o Order, controllers []func(*controller.Ma
 	return c, nil
 }
 
-// Close ends the cluster.
+// Close stops the cluster.
 func (c *Cluster) Close() error {
 	c.end()
 	return <-c.ended
 }
 
-// giveAuthority has Keelson find an authority where it would keep its own.
+// giveAuthority writes a CA to the place where Keelson would keep its own.
 func giveAuthority(ca *pki.CA, dir string) error {
 	if err := os.MkdirAll(dir, 0o700); err != nil {
 		return err

@@ -8,7 +8,7 @@ import (
 
 // startKube executes kube-apiserver, with its files in dir.
 func startKube(binary, dir, addr, etcdAddr string, c *Credentials) (*Program, error) {
-	keys, err := c.CA.KeyPEM() // the service accounts' tokens are not used; they need a key
+	keys, err := c.CA.KeyPEM() // service account tokens are not used, but require a key
 	if err != nil {
 		return nil, err
 	}

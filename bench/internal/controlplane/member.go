@@ -17,37 +17,37 @@ import (
 
 // Order tells a process what to run.
 type Order struct {
-	Kind string // Keelson, etcd, or what the command's own Member knows
+	Kind string // Keelson, etcd, or a kind that the command's own Member supports
 	Dir  string
 	Addr string // host:port to listen on
-	// Without are parts that Keelson leaves out.
+	// Without lists the parts that Keelson leaves out.
 	Without keelson.Part
-	// FastHTTP2 is that field of keelson.Config.
+	// FastHTTP2 sets the field of the same name in keelson.Config.
 	FastHTTP2 bool
-	// Of servers that are the command's own.
+	// These are for the command's own servers.
 	CA       []byte
 	Identity pki.Pair
 }
 
-// Member is a server process as the client's process sees it, by net/rpc over standard input and output. Commands embed it in a Member of
-// their own, which is what they give to measure.Serve.
+// Member is a server process as the client's process sees it, through net/rpc over standard input and output. Commands embed it in a Member
+// of their own, which they pass to measure.Serve.
 type Member struct {
 	measure.Profiles
 	Server io.Closer // nil before Open
-	// Controllers are the command's own, beside Keelson's.
+	// Controllers are the command's own controllers, in addition to Keelson's.
 	Controllers []func(*controller.Manager) error
 }
 
-// Serve is the main function of a process that measure.Start has made: it answers for a command's Member until the client's process is
-// done with it, and closes it.
+// Serve is the main function of a process that measure.Start has started. It serves a command's Member until the client's process is done
+// with it, and then closes it.
 func Serve(member io.Closer) error {
 	return errors.Join(measure.Serve(member, os.Stdin, os.Stdout), member.Close())
 }
 
-// Memory is what the garbage collector says, in bytes: what is live and the goroutines' stacks, and what was ever allocated.
+// Memory holds the garbage collector's statistics, in bytes: the live heap, the goroutines' stacks, and the total allocated.
 type Memory struct{ Live, Stacks, Allocated uint64 }
 
-// Open starts the server, and returns when it serves.
+// Open starts the server, and returns once it is serving.
 func (m *Member) Open(o Order, _ *struct{}) (err error) {
 	ctx, cancel := context.WithTimeout(context.Background(), time.Minute)
 	defer cancel()
@@ -62,10 +62,10 @@ func (m *Member) Open(o Order, _ *struct{}) (err error) {
 	return err
 }
 
-// Memory tells how much is live and how much was ever allocated, after a garbage collection if collect.
+// Memory reports the live and the total allocated memory, after a garbage collection if collect is set.
 func (m *Member) Memory(collect bool, stats *Memory) error {
 	if collect {
-		runtime.GC() // and no more than that: Kubernetes' programs can't be asked to give memory back to the system
+		runtime.GC() // nothing more: the Kubernetes binaries can't be asked to return memory to the system
 	}
 	var s runtime.MemStats
 	runtime.ReadMemStats(&s)

@@ -22,15 +22,15 @@ const (
 // Plane is one control plane with all its processes.
 type Plane struct {
 	Kind, URL   string
-	Dir         string // of its files
+	Dir         string // holds its files
 	Credentials *Credentials
-	Own         []*measure.Process // processes of this program; Keelson's, or the command's own server's, is the first
-	Programs    []*Program         // Kubernetes' own: kube-apiserver, and what the command adds
-	Started     time.Duration      // from the execution to the first 200 of /readyz
+	Own         []*measure.Process // processes of this binary; the first is Keelson, or the command's own server
+	Programs    []*Program         // Kubernetes binaries: kube-apiserver, and any that the command adds
+	Started     time.Duration      // from the exec to the first 200 from /readyz
 }
 
-// Start starts a control plane with its files below o.Dir, and waits until it is ready. o.Kind, o.Dir and o.Without are all that is needed
-// of o; binary is kube-apiserver's.
+// Start starts a control plane with its files below o.Dir, and waits until it is ready. Only o.Kind, o.Dir and o.Without need to be set.
+// binary is the path of kube-apiserver.
 func Start(ctx context.Context, o Order, binary string, credentials *Credentials) (p *Plane, err error) {
 	if err := os.MkdirAll(o.Dir, 0o700); err != nil {
 		return nil, err
@@ -46,7 +46,7 @@ func Start(ctx context.Context, o Order, binary string, credentials *Credentials
 		return p, err
 	}
 	p.URL = "https://" + o.Addr
-	ctx, cancel := context.WithCancel(ctx) // when there is nothing to wait for any more
+	ctx, cancel := context.WithCancel(ctx) // canceled when there is nothing left to wait for
 	defer cancel()
 	var begin time.Time
 	opened := make(chan error, 1)
@@ -115,10 +115,10 @@ func (p *Plane) open(o Order) error {
 	return nil
 }
 
-// readyWithin is how long a server may take to start on a machine that others use too.
+// readyWithin is how long a server may take to start on a shared machine.
 const readyWithin = time.Minute
 
-// awaitReady asks for /readyz, each time over a new connection, until it says 200.
+// awaitReady polls /readyz, each time over a new connection, until it returns 200.
 func (p *Plane) awaitReady(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, readyWithin)
 	defer cancel()
@@ -134,7 +134,7 @@ func (p *Plane) awaitReady(ctx context.Context) error {
 		}
 		res, err := transport.RoundTrip(req)
 		if err == nil {
-			_ = res.Body.Close() // its status is all that is asked for
+			_ = res.Body.Close() // only the status is needed
 			if res.StatusCode == http.StatusOK {
 				return nil
 			}
@@ -151,7 +151,7 @@ func (p *Plane) awaitReady(ctx context.Context) error {
 	}
 }
 
-// Stop ends all processes.
+// Stop stops all processes.
 func (p *Plane) Stop() error {
 	var err error
 	for _, program := range p.Programs {
@@ -174,7 +174,7 @@ func (p *Plane) pids() []int {
 	return all
 }
 
-// Used returns what all processes have used.
+// Used returns the resource usage of all processes.
 func (p *Plane) Used() (measure.Usage, error) {
 	var all measure.Usage
 	for _, pid := range p.pids() {
@@ -190,7 +190,7 @@ func (p *Plane) Used() (measure.Usage, error) {
 	return all, nil
 }
 
-// Spent measures the processor time of the processes while f runs.
+// Spent measures the CPU time of the processes while f runs.
 func (p *Plane) Spent(f func() (measure.Sample, error)) (measure.Sample, error) {
 	before, err := p.Used()
 	if err != nil {
@@ -205,7 +205,7 @@ func (p *Plane) Spent(f func() (measure.Sample, error)) (measure.Sample, error) 
 	return s, err
 }
 
-// Peak measures how much the resident memory of the processes grows at most while f runs.
+// Peak measures the maximum growth of the processes' resident memory while f runs.
 func (p *Plane) Peak(f func() (measure.Sample, error)) (s measure.Sample, grown int64, err error) {
 	for _, pid := range p.pids() {
 		if err := measure.ResetPeak(pid); err != nil {
@@ -223,8 +223,8 @@ func (p *Plane) Peak(f func() (measure.Sample, error)) (s measure.Sample, grown 
 	return s, max(0, after.Peak-before.Resident), err
 }
 
-// Memory tells what all processes have in memory after two garbage collections in each, the second for what the first has
-// emptied, and how much of it is live.
+// Memory returns the memory of all processes, and how much of it is live. It first runs two garbage collections in each, the second to free
+// what the first has released.
 func (p *Plane) Memory(ctx context.Context) (measure.Usage, Memory, error) {
 	if u, live, err := p.collected(ctx); err != nil {
 		return u, live, err
@@ -255,7 +255,7 @@ func (p *Plane) collected(ctx context.Context) (u measure.Usage, live Memory, er
 	return u, live, err
 }
 
-// Profile has Keelson, or the command's own server, write a profile; an empty name ends it.
+// Profile makes Keelson, or the command's own server, write a profile. An empty name stops it.
 func (p *Plane) Profile(file string) error {
 	if p.Kind == Kube {
 		return nil
@@ -263,7 +263,7 @@ func (p *Plane) Profile(file string) error {
 	return p.Own[0].RPC.Call("Member.Profile", file, &struct{}{})
 }
 
-// Heap has Keelson write a profile of its memory.
+// Heap makes Keelson write a heap profile.
 func (p *Plane) Heap(file string) error {
 	if p.Kind != Keelson {
 		return nil

@@ -16,16 +16,16 @@ import (
 	"github.com/keelson-dev/keelson/internal/tests/testport"
 )
 
-// Program is a process of Kubernetes' own.
+// Program is a running Kubernetes binary.
 type Program struct {
 	URL    string        // where it serves profiles
-	Exited chan struct{} // closed when it has ended
+	Exited chan struct{} // closed when it has exited
 
 	cmd *exec.Cmd
 	log string
 }
 
-// Execute starts a program that serves at an address. What it says goes to the file log.
+// Execute starts a binary that serves at an address. Its output goes to the file log.
 func Execute(binary, log, addr string, args ...string) (*Program, error) {
 	file, err := os.Create(log)
 	if err != nil {
@@ -37,7 +37,7 @@ func Execute(binary, log, addr string, args ...string) (*Program, error) {
 		return nil, err
 	}
 	go func() {
-		_ = p.cmd.Wait() // says how it was killed
+		_ = p.cmd.Wait() // only reports how it was killed
 		close(p.Exited)
 	}()
 	return p, nil
@@ -46,7 +46,7 @@ func Execute(binary, log, addr string, args ...string) (*Program, error) {
 // PID returns the process ID.
 func (p *Program) PID() int { return p.cmd.Process.Pid }
 
-// Stop kills the program, whose files are thrown away, and waits for its end.
+// Stop kills the process, whose files are discarded, and waits for it to exit.
 func (p *Program) Stop() error {
 	err := p.cmd.Process.Kill()
 	if errors.Is(err, os.ErrProcessDone) {
@@ -56,7 +56,7 @@ func (p *Program) Stop() error {
 	return err
 }
 
-// Said is the end of what the program said.
+// Said returns the end of the process's output.
 func (p *Program) Said() string {
 	text, err := os.ReadFile(p.log)
 	if err != nil {
@@ -66,8 +66,8 @@ func (p *Program) Said() string {
 	return string(bytes.Join(lines[max(0, len(lines)-20):], []byte("\n")))
 }
 
-// memory has the program collect its garbage, and returns what is live. Source: runtime/pprof's heap profile, which
-// Kubernetes' programs serve to who may see it.
+// memory makes the process run a garbage collection, and returns its live memory. Source: runtime/pprof's heap profile, which the
+// Kubernetes binaries serve to authorized users.
 func (p *Program) memory(ctx context.Context, c *Credentials) (m Memory, err error) {
 	config, err := c.TLS()
 	if err != nil {

@@ -11,7 +11,7 @@ import (
 	"k8s.io/apimachinery/pkg/runtime"
 )
 
-// ReadFrame reads the next event of a watch in protobuf, a metav1.WatchEvent, into a buffer that it may make larger.
+// ReadFrame reads the next event of a protobuf watch, a metav1.WatchEvent, into a buffer that it may grow.
 func ReadFrame(body io.Reader, buffer []byte) ([]byte, error) {
 	var header [4]byte
 	if _, err := io.ReadFull(body, header[:]); err != nil {

@@ -8,9 +8,9 @@ import (
 	"go.uber.org/zap"
 )
 
-// Start starts a member, and returns when it serves. The configuration gets a larger quota, and no log.
+// Start starts a member, and returns once it is serving. It raises the configuration's quota, and disables logging.
 func Start(ctx context.Context, cfg *embed.Config) (*embed.Etcd, error) {
-	cfg.QuotaBackendBytes = 8 << 30 // with the default of 2 GiB a long run ends in no space
+	cfg.QuotaBackendBytes = 8 << 30 // with the default of 2 GiB, a long run runs out of space
 	cfg.ZapLoggerBuilder = embed.NewZapLoggerBuilder(zap.NewNop())
 	member, err := embed.StartEtcd(cfg)
 	if err != nil {

@@ -7,7 +7,7 @@ import (
 	"os/signal"
 )
 
-// Main is the main function of a program of bench: it does what the command does or, in a process that Start has made, what a server does.
+// Main is the main function of a bench binary. It runs the command or, in a process that Start has started, the server.
 func Main(command func(ctx context.Context, args []string) error, server func() error) {
 	if isMember() {
 		exit("bench: member: ", server())
@@ -25,7 +25,7 @@ func exit(about string, err error) {
 	}
 }
 
-// TestMain is that of such a program, whose tests start servers, too.
+// TestMain is the TestMain of such a binary, whose tests also start servers.
 func TestMain(tests interface{ Run() int }, main func()) {
 	if isMember() {
 		main()

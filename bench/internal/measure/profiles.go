@@ -6,10 +6,10 @@ import (
 	"runtime/pprof"
 )
 
-// Profiles has a server process write profiles. Members embed it, for the client's process to call.
+// Profiles makes a server process write profiles. Members embed it, for the client's process to call.
 type Profiles struct{ processor *os.File }
 
-// Profile starts to write a processor profile to a file, or with an empty name ends that.
+// Profile starts writing a CPU profile to a file. An empty name stops it.
 func (p *Profiles) Profile(file string, _ *struct{}) (err error) {
 	if file == "" {
 		pprof.StopCPUProfile()
@@ -21,7 +21,7 @@ func (p *Profiles) Profile(file string, _ *struct{}) (err error) {
 	return pprof.StartCPUProfile(p.processor)
 }
 
-// Heap writes a profile of the memory to a file.
+// Heap writes a heap profile to a file.
 func (p *Profiles) Heap(file string, _ *struct{}) error {
 	f, err := os.Create(file)
 	if err != nil {

@@ -1,4 +1,4 @@
-// Package programs finds Kubernetes' own programs.
+// Package programs finds the Kubernetes binaries.
 package programs
 
 import (
@@ -9,7 +9,7 @@ import (
 	"strings"
 )
 
-// Find returns the whole path of one of them: in a folder, or in PATH if that is empty.
+// Find returns the full path of a Kubernetes binary in a directory, or in PATH if the directory is empty.
 func Find(folder, name string) (string, error) {
 	if folder != "" {
 		name = filepath.Join(folder, name)
@@ -21,7 +21,7 @@ func Find(folder, name string) (string, error) {
 	return filepath.Abs(path)
 }
 
-// Version asks one of them.
+// Version returns the version that a Kubernetes binary reports.
 func Version(ctx context.Context, program string) (string, error) {
 	out, err := exec.CommandContext(ctx, program, "--version").Output()
 	if err != nil {
