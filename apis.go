@@ -15,7 +15,7 @@ import (
 	"github.com/keelson-dev/keelson/scheduler/plugins"
 )
 
-// Resources with long names, as Config.APIs has them.
+// Resources with long names, as they are written in Config.APIs.
 const (
 	apiServices         = "apiservices.apiregistration.k8s.io"
 	certificateRequests = "certificatesigningrequests.certificates.k8s.io"
@@ -49,7 +49,7 @@ func (c *Config) builtins() cluster.Builtins {
 	return b
 }
 
-// checkAPIs reports what cannot work with the selected kinds and controllers.
+// checkAPIs returns an error if the selected kinds and controllers cannot work together.
 func (c *Cluster) checkAPIs() error {
 	errs := []error{c.cfg.checkServers(c.core.Kinds)}
 	require := func(applies bool, feature string, resources ...string) {
@@ -87,7 +87,7 @@ func (c *Cluster) checkAPIs() error {
 	return errors.Join(errs...)
 }
 
-// checkKubelets reports what a feature that runs kubelets lacks.
+// checkKubelets returns an error if a prerequisite of a feature that runs kubelets is missing.
 func (c *Cluster) checkKubelets(feature string, more ...string) error {
 	return c.core.Require(feature, append([]string{"pods", "nodes", "services", "configmaps", "secrets"}, more...)...)
 }
@@ -107,7 +107,7 @@ func (c *Cluster) selectScheduler() error {
 	return c.core.SelectScheduler(c.schedulerPlugins)
 }
 
-// schedulerPlugins returns the default plugins. A plugin for pods is left out with the resources that it is about.
+// schedulerPlugins returns the default plugins. A plugin for pods is omitted if the resources that it handles are not served.
 func (c *Cluster) schedulerPlugins() []scheduler.Plugin {
 	return slices.DeleteFunc(plugins.Default(), func(p scheduler.Plugin) bool {
 		if preemption, ok := p.(*plugins.Preemption); ok && !c.core.Serves(disruptionBudgets) {
@@ -118,7 +118,7 @@ func (c *Cluster) schedulerPlugins() []scheduler.Plugin {
 	})
 }
 
-// pluginAPIs returns the resources that a default scheduler plugin is about, and the others that it watches.
+// pluginAPIs returns the resources that a default scheduler plugin handles, and the other resources that it watches.
 func pluginAPIs(p scheduler.Plugin) (own, needs []string) {
 	switch p.(type) {
 	case *plugins.VolumeRestrictions, *plugins.VolumeZone:

@@ -143,7 +143,7 @@ func (c *Cluster) volumeControllers() []cluster.Controller {
 	}
 }
 
-// configuredControllers are those that a field of Config turns on.
+// configuredControllers returns the controllers that a field of Config turns on.
 func (c *Cluster) configuredControllers() []cluster.Controller {
 	var all []cluster.Controller
 	if cfg := c.cfg.NodeIPAM; len(cfg.Ranges) > 0 {
@@ -170,8 +170,8 @@ func (c *Cluster) configuredControllers() []cluster.Controller {
 	return all
 }
 
-// addCloud registers the controllers of Config.Cloud. What fits a machine that does not exist yet is asked of the term's own
-// scheduler, if it places pods on nodes.
+// addCloud registers the controllers of Config.Cloud. If the term's own scheduler places pods on nodes, they ask it which pods would fit a
+// machine that does not exist yet.
 func (c *Cluster) addCloud(t *cluster.Term) error {
 	cfg := c.cfg.Cloud
 	if cfg.Scheduler == nil && t.Plugins != nil && c.cfg.Scheduler.Workload.Units == nil {
@@ -203,7 +203,7 @@ func (c *Cluster) addRootCA(m *controller.Manager) error {
 	return fixture.New(m, kind.ConfigMap, rootCAMap, fill)
 }
 
-// republishCA updates the objects that a field selector selects whenever the CAs change. No watch tells their controller of that.
+// republishCA updates the objects that match a field selector whenever the CAs change. No watch notifies their controller of that change.
 func republishCA[T kind.Instance](c *Cluster, m *controller.Manager, t kind.Type[T], selector fields.Selector, fill func(T)) {
 	cr, objects := c.core.Credentials, client.For(m.Client(), t)
 	update := func(ctx context.Context) error {

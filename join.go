@@ -59,7 +59,7 @@ type JoinConfig struct {
 	Dataplane proxy.Dataplane
 
 	// ProxyHealthzAddress is where the Service proxy, if there is one, serves /healthz and /livez. Cloud load balancers expect
-	// 0.0.0.0:10256. The zero value means nowhere.
+	// 0.0.0.0:10256. The zero value disables these endpoints.
 	ProxyHealthzAddress netip.AddrPort
 
 	// Dial opens connections to control planes. Nil means TCP, through HTTPS_PROXY if that is set. With Dial and Listener in
@@ -136,7 +136,7 @@ func joinedNodes(dataDir string) []string {
 //
 // Join waits until the cluster has issued the node's certificates, which are renewed while the node
 // runs. A later Join with the same DataDir loads them and needs neither the token nor a reachable cluster. The node
-// replaces expired certificates with a valid Token, and revoked ones only in Join. When a control plane fails or loses quorum, the node
+// replaces expired certificates if Token is valid, but revoked ones only in Join. When a control plane fails or loses quorum, the node
 // switches to another. Logs, exec and port-forward reach it through a tunnel that it opens, so it can be behind NAT.
 func Join(ctx context.Context, cfg JoinConfig) (*Node, error) {
 	if err := cfg.complete(); err != nil {
@@ -196,7 +196,7 @@ func join(ctx context.Context, cfg *JoinConfig) (_ *Node, err error) {
 			return nil, err
 		}
 		n.runtime = n.own
-		if !kcfg.APIServer.IsValid() { // its pods are processes of this machine, and a Service is no way without a dataplane
+		if !kcfg.APIServer.IsValid() { // its pods are processes on this machine, and cannot reach a Service without a dataplane
 			kcfg.APIServer = addressOf(cfg.Servers[0])
 		}
 	}
@@ -236,7 +236,7 @@ func (n *Node) serveJoined(ctx context.Context, kcfg *kubelet.Config) error {
 	return nil
 }
 
-// addressOf is a server's address if the URL has one, and no name.
+// addressOf returns a server's address if the URL has an IP address rather than a host name.
 func addressOf(server string) netip.AddrPort {
 	u, err := url.Parse(server)
 	if err != nil {

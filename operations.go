@@ -22,7 +22,7 @@ func (c *Cluster) MemberToken(ctx context.Context, valid time.Duration) (string,
 	return c.core.MemberToken(ctx, valid)
 }
 
-// MemberTokenExpiry returns when a token of MemberToken expires, or the zero time if it is unknown, revoked or has expired.
+// MemberTokenExpiry returns when a token from MemberToken expires, or the zero time if it is unknown, revoked or has expired.
 func (c *Cluster) MemberTokenExpiry(ctx context.Context, token string) (time.Time, error) {
 	return c.core.MemberTokenExpiry(ctx, token)
 }
@@ -32,7 +32,7 @@ func (c *Cluster) RevokeMemberTokens(ctx context.Context) error {
 	return c.core.RevokeMemberTokens(ctx)
 }
 
-// Problems returns what is wrong now, and what has ended recently; see [controlplane.ControlPlane.Problems].
+// Problems returns the current problems and the recently resolved ones; see [controlplane.ControlPlane.Problems].
 func (c *Cluster) Problems(ctx context.Context) (current, ended []controlplane.Problem, _ error) {
 	now, before, err := c.core.Problems(ctx)
 	for _, p := range now {
@@ -64,7 +64,7 @@ func (c *Cluster) RemoveMember(ctx context.Context, name string) error {
 	return c.core.RemoveMember(ctx, name)
 }
 
-// The types of backups are those of package controlplane.
+// The backup types are aliases of those in package controlplane.
 type (
 	BackupOptions  = controlplane.BackupOptions
 	BackupInfo     = controlplane.BackupInfo
@@ -94,7 +94,7 @@ func Restore(ctx context.Context, r io.Reader, dataDir string, keys store.Keyrin
 	return controlplane.Restore(ctx, r, dataDir, keys, options)
 }
 
-// Recover makes a new cluster from the DataDir of a surviving member, or from a copy of a DataDir; see [controlplane.Recover].
+// Recover creates a new cluster from the DataDir of a surviving member, or from a copy of a DataDir; see [controlplane.Recover].
 func Recover(ctx context.Context, dataDir string, keys store.Keyring) (BackupInfo, error) {
 	return controlplane.Recover(ctx, dataDir, keys)
 }

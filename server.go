@@ -51,7 +51,7 @@ func (c *Cluster) newServer() error {
 	return c.core.NewServer(cfg)
 }
 
-// admissionPlugins returns the built-in plugins. A plugin is left out with the kind that it reads or the controller that it relies on.
+// admissionPlugins returns the built-in plugins. A plugin is omitted if the kind that it reads or the controller that it relies on is.
 func (c *Cluster) admissionPlugins(self client.Client) []admission.Plugin {
 	accounts := c.cfg.Without&ServiceAccounts == 0 && c.core.Serves("serviceaccounts")
 	plugins := kubernetes.Admission{
@@ -67,7 +67,7 @@ func (c *Cluster) admissionPlugins(self client.Client) []admission.Plugin {
 	return append(plugins, c.warnUnenforced())
 }
 
-// apiComponents returns what runs for as long as the API server does, by name.
+// apiComponents returns the components that run for as long as the API server does, by name.
 func (c *Cluster) apiComponents() (_ map[string]func(context.Context) error, err error) {
 	all := map[string]func(context.Context) error{}
 	if c.custom != nil {
@@ -95,12 +95,12 @@ func (c *Cluster) apiComponents() (_ map[string]func(context.Context) error, err
 	return all, nil
 }
 
-// needsRegistrations is false for a test's cluster in which nothing looks at FlowSchemas and APIServices.
+// needsRegistrations reports false for a test cluster in which nothing reads FlowSchemas or APIServices.
 func (c *Cluster) needsRegistrations() bool {
 	return c.core.Transient == nil || c.core.Transient.Registrations
 }
 
-// objectsConfig adds what pods and nodes need to the built-in objects.
+// objectsConfig extends the configuration of the built-in objects for pods and nodes.
 func (c *Cluster) objectsConfig() systemobjects.Config {
 	cfg := c.core.ObjectsConfig()
 	cfg.DNS = c.cfg.DNS
@@ -123,7 +123,7 @@ func (c *Cluster) objectsConfig() systemobjects.Config {
 		}
 	}
 	if port := cfg.API.Endpoint.Port(); c.cfg.EmbeddedNetwork && port >= 1024 {
-		cfg.API.ServicePort = int32(port) // which the proxy can listen on without privileges
+		cfg.API.ServicePort = int32(port) // the proxy can listen on this port without privileges
 	}
 	return cfg
 }
@@ -135,7 +135,7 @@ func (c *Cluster) configureHTTP(server *http.Server) error {
 	return transport.Attach(server)
 }
 
-// nodesConfig says how node agents are reached, and what runs on their nodes.
+// nodesConfig specifies how node agents are reached, and what runs on their nodes.
 func (c *Cluster) nodesConfig() nodeproxy.Config {
 	cfg := nodeproxy.Config{Loopback: c.loopback(), Logger: c.log.Named("nodes")}
 	switch {
@@ -182,12 +182,12 @@ func (c *Cluster) dialWithoutSocket(ctx context.Context, node *corev1.Node) (net
 	return secured, nil
 }
 
-// serviceAddress is where the control plane reaches a Service, such as one with a webhook.
+// serviceAddress returns the address at which the control plane reaches a Service, such as that of a webhook.
 func (c *Cluster) serviceAddress(ctx context.Context, namespace, name string, port int32) (string, error) {
 	return nodeproxy.ServiceAddress(ctx, c.core.As("apiserver"), namespace, name, port)
 }
 
-// loopback are the addresses that the embedded network gives to pods.
+// loopback holds the addresses that the embedded network assigns to pods.
 func (c *Cluster) loopback() netip.Prefix {
 	switch {
 	case c.network != nil:
@@ -198,7 +198,7 @@ func (c *Cluster) loopback() netip.Prefix {
 	return netip.Prefix{}
 }
 
-// checkPolicies says in the status of policies what is wrong with their expressions.
+// checkPolicies reports problems with the expressions of policies in their status.
 func (c *Cluster) checkPolicies(ctx context.Context) error {
 	checker, err := policy.NewChecker(c.core.As("validatingadmissionpolicy-status-controller"), c.core.Server.Kinds, c.log.Named("policies"))
 	if err != nil {
@@ -207,7 +207,7 @@ func (c *Cluster) checkPolicies(ctx context.Context) error {
 	return checker.Run(ctx)
 }
 
-// newAggregation makes what lets other API servers serve beside this one, with that of resource usage among them.
+// newAggregation creates the aggregation layer for extension API servers, including the server for resource usage.
 func (c *Cluster) newAggregation() (*aggregation.Controller, error) {
 	certificate := c.core.Credentials.FrontProxy.ForClient
 	if p := c.cfg.FrontProxy; p != nil {
@@ -235,7 +235,7 @@ func (c *Cluster) newAggregation() (*aggregation.Controller, error) {
 	return aggregation.New(c.core.As("aggregator"), cfg)
 }
 
-// newUsage makes what measures nodes and pods, for clients and for the autoscaler.
+// newUsage creates the source of node and pod metrics, for clients and for the autoscaler.
 func (c *Cluster) newUsage() (*usage.Server, error) {
 	cl := c.core.As("metrics")
 	nodes, err := nodeproxy.New(cl, c.nodesConfig())

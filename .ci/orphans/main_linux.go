@@ -42,7 +42,7 @@ func run(command []string, timeout time.Duration) error {
 		return err
 	}
 	quit := make(chan os.Signal, 1)
-	signal.Notify(quit, unix.SIGQUIT) // with which go test asks a hanging program for its stacks
+	signal.Notify(quit, unix.SIGQUIT) // go test sends it to get the stacks of a hanging program
 	defer signal.Stop(quit)
 	exited := make(chan error)
 	go reap(cmd.Process.Pid, exited)

@@ -83,7 +83,7 @@ type report struct {
 	excerpts strings.Builder
 }
 
-// event is one of go test -json (go doc test2json), or of its build output.
+// event is an event of go test -json (go doc test2json), or of its build output.
 type event struct {
 	Action, Package, Test, Output string
 	Elapsed                       float64 // in seconds
@@ -141,7 +141,7 @@ func (r *report) add(e event) {
 	}
 }
 
-// excerpt returns the last messages of a test. Of a dump of goroutines it keeps only the top of the first stack.
+// excerpt returns the last messages of a test. It cuts a goroutine dump down to the top of the first stack.
 func excerpt(lines []string) string {
 	const maxLines, stackLines = 40, 14
 	lines = slices.DeleteFunc(slices.Clone(lines), func(l string) bool {
@@ -153,7 +153,7 @@ func excerpt(lines []string) string {
 	return strings.Join(lines[max(0, len(lines)-maxLines):], "")
 }
 
-// reason is the last thing that a test wrote before it said that it was skipped.
+// reason returns the last line that a test wrote before it was reported as skipped.
 func reason(lines []string) string {
 	for _, l := range slices.Backward(lines) {
 		l = strings.TrimSpace(l)
