@@ -16,8 +16,8 @@ import (
 // beforeStopFailed is the reason of the event about an error of Runner.BeforeStop.
 const beforeStopFailed = "BeforeStopFailed"
 
-// runContext returns the context of Runner.Run, which follows that of the attempt once Runner.BeforeStop has had its turn. The unit's
-// processes are stopped at the same moment. Call finish when Run has returned.
+// runContext returns the context of Runner.Run. It is canceled after the attempt's context, once Runner.BeforeStop has had its turn. The
+// unit's processes are stopped at the same moment. Call finish when Run has returned.
 func (a *attempt) runContext() (_ context.Context, finish func()) {
 	if a.runner.beforeStop == nil {
 		release := context.AfterFunc(a.ctx, a.processes.Stop)
@@ -52,10 +52,11 @@ func (a *attempt) runContext() (_ context.Context, finish func()) {
 // mayHandOver reports whether an attempt that has to stop may keep running for Runner.BeforeStop.
 func (a *attempt) mayHandOver() bool {
 	cause := context.Cause(a.ctx)
-	if a.detached() || agentapi.Crashed(a.ctx) != nil || errors.Is(cause, ErrCloned) || errors.Is(cause, ErrSessionExpired) {
+	mustStopNow := a.detached() || agentapi.Crashed(a.ctx) != nil || errors.Is(cause, ErrCloned) || errors.Is(cause, ErrSessionExpired)
+	if mustStopNow {
 		return false
 	}
-	if a.binding.policy.OnLost == Exclusive { // its session may have expired besides, as while no agent ran
+	if a.binding.policy.OnLost == Exclusive { // its session may also have expired, for example while no agent was running
 		unit, _ := a.newestUnit()
 		if a.binding.link.session.Load().remaining(a.binding.status(unit).Session) <= 0 {
 			return false

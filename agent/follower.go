@@ -23,9 +23,9 @@ type follower struct {
 
 func (f follower) watch(a *attempt) { a.requestStop(f.follow(a)) }
 
-// follow keeps a running attempt and the control plane in agreement, and returns why the attempt must stop. A restore can take the
-// unit back to an earlier spec, phase or readiness, which the informer does not tell from a late event, so a read confirms a difference.
-// It also follows each restore, of which the informer may show nothing: see noteRestored.
+// follow keeps a running attempt and the control plane in agreement, and returns why the attempt must stop. A restore can revert the unit
+// to an earlier spec, phase or readiness. The informer cannot distinguish that from a late event, so a read confirms each difference. A
+// read also follows each restore, since the informer may not show it at all: see noteRestored.
 func (f follower) follow(a *attempt) (err error) {
 	if a.offline {
 		_, err = f.write(a.ctx, always, f.claim(a, true))
@@ -43,6 +43,9 @@ func (f follower) follow(a *attempt) (err error) {
 	}
 	differs := func(seen kind.Instance) bool {
 		return seen != a.before && (outdated(seen) || restartDue(seen) || f.status(seen).is(unitstate.Bound))
+	}
+	readinessDiffers := func(seen kind.Instance, ready bool) bool {
+		return seen != a.before && f.status(seen).is(unitstate.Started) && f.status(seen).Ready != ready
 	}
 	shownReady, cluster := f.status(a.unit).Ready, f.confirmedIn.Load()
 	for err == nil {
@@ -70,7 +73,7 @@ func (f follower) follow(a *attempt) (err error) {
 		if s := f.status(f.unit()); err == nil && f.startedByOther(s) && s.Starts >= f.status(a.unit).Starts {
 			err = f.contest(a.ctx, a.ready.Load)
 		}
-		if seen := f.unit(); err == nil && seen != a.before && f.status(seen).is(unitstate.Started) && f.status(seen).Ready != shownReady {
+		if seen := f.unit(); err == nil && readinessDiffers(seen, shownReady) {
 			shownReady = !shownReady
 			err = f.restoreReadiness(a, shownReady)
 		}
@@ -106,13 +109,14 @@ func (f follower) restartObstacle(a *attempt, unit kind.Instance, since time.Tim
 	defer cancel()
 	_, err := unitsOf(f.binding).UpdateStatus(ctx, unit, client.DryRun())
 	invalid := apierrors.IsInvalid(err) || apierrors.IsBadRequest(err) // by the application's own validation
-	if awaitsData(err) || err != nil && !invalid && !late {
+	mayBeStopping := err != nil && !invalid && !late
+	if awaitsData(err) || mayBeStopping {
 		return err
 	}
 	return nil
 }
 
-// restoreReadiness reports the readiness again if the unit's status has changed to another. A unit reports it only when it changes.
+// restoreReadiness reports the readiness again if the unit's status shows a different value. A unit reports it only when it changes.
 func (f follower) restoreReadiness(a *attempt, shown bool) error {
 	if shown == a.ready.Load() {
 		return nil

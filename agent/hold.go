@@ -25,7 +25,7 @@ type hold struct {
 	needed  time.Time // see agentapi.HeldRun.Unneeded; the arbiter's goroutine owns it
 }
 
-// standing is whether the control plane has a binding.
+// standing tracks whether the control plane has a binding.
 type standing struct {
 	confirmedIn atomic.Uint64        // link.restored before the latest write that succeeded
 	held        atomic.Pointer[hold] // stays set if the run is stopped
@@ -34,7 +34,8 @@ type standing struct {
 // holdRun notes that the binding has vanished. It returns nil unless a run continues, which an Exclusive one never does.
 func (b *binding) holdRun() *hold {
 	a := b.running.Load()
-	if a == nil || a.wanted.Err() != nil || b.wanted.Err() != nil || b.policy.OnLost == Exclusive {
+	running := a != nil && a.wanted.Err() == nil && b.wanted.Err() == nil
+	if !running || b.policy.OnLost == Exclusive {
 		return nil
 	}
 	for {
@@ -46,7 +47,7 @@ func (b *binding) holdRun() *hold {
 	}
 }
 
-// awaitBinding follows a write that has not found the binding. It returns nil if that is back.
+// awaitBinding is called after a write that did not find the binding. It returns nil if the binding is back.
 func (b *binding) awaitBinding(ctx context.Context) error {
 	h := b.holdRun()
 	if h == nil {

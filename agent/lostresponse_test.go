@@ -27,7 +27,8 @@ type responseLoss struct {
 func (l *responseLoss) plugin() admission.Plugin {
 	return admission.Plugin{Name: "lose", Mutate: func(_ context.Context, r *admission.Request) error {
 		j, ok := r.Object.(*job)
-		if ok && j.Status.Phase == l.phase && strings.HasPrefix(r.User.Name, "system:agent:") && l.pending.Swap(false) {
+		agentWritesPhase := ok && j.Status.Phase == l.phase && strings.HasPrefix(r.User.Name, "system:agent:")
+		if agentWritesPhase && l.pending.Swap(false) {
 			l.active.Store(true)
 		}
 		return nil
@@ -76,7 +77,7 @@ func TestLostResponseNeitherRepeatsNorLosesAJob(t *testing.T) {
 	for name, c := range map[string]struct {
 		phase         agent.Phase
 		output        string
-		earlierMember bool // which drops NoOutput
+		earlierMember bool // such a member drops NoOutput
 	}{
 		"start":                                 {phase: agent.Running, output: "ok\n"},
 		"outcome":                               {phase: agent.Succeeded, output: "ok\n"},

@@ -15,12 +15,13 @@ import (
 	"github.com/keelson-dev/keelson/internal/agentapi"
 )
 
-// checkObject returns the agent's object. It creates that the first time, and afterwards notices its deletion.
+// checkObject returns the agent's object. The first call creates the object, and later calls detect its deletion.
 func (h *heartbeat) checkObject(ctx context.Context) (kind.Instance, error) {
 	objects := client.For(h.Client(), kind.Untyped(h.cfg.Kind))
 	stored, err := objects.Get(ctx, "", h.id.Name)
 	missing := apierrors.IsNotFound(err)
-	if missing && h.registered && h.cfg.Ephemeral && h.mayHaveBeenLost() {
+	deleted := missing && h.registered
+	if deleted && h.cfg.Ephemeral && h.mayHaveBeenLost() {
 		h.cfg.Logger.Warn("the ephemeral agent was lost and its object deleted; registering again")
 		h.registered = false
 	}
@@ -54,7 +55,7 @@ func (h *heartbeat) writeLease(ctx context.Context, lease *coordinationv1.Lease,
 	if lease.ResourceVersion == "" {
 		write, request = leases.Create, leases.CreateRequest(lease)
 	}
-	if h.registered && !h.overwritten || !h.cfg.Kind.Status {
+	if (h.registered && !h.overwritten) || !h.cfg.Kind.Status {
 		return write(ctx, lease)
 	}
 	status, err := h.prepareStatus(ctx, stored)

@@ -40,11 +40,11 @@ func (r *starter) begin(s *start) error {
 	return nil
 }
 
-// claimStart returns the unit as the start has left it. Only the first start of a binding is tried without a read: for a later one, a
-// stale copy would make claim take the previous start for its own.
+// claimStart returns the unit as it is after the start. Only the first start of a binding is tried without a read: for a later start, a
+// stale copy would make claim mistake the previous start for its own.
 func (r *starter) claimStart(a *attempt, first, restart bool, known *UnitStatus) (kind.Instance, error) {
 	claim := r.claim(a, false)
-	stays := r.saved.stays() && (restart || known.StartedAt != nil && !a.data.mayBeOutdated())
+	stays := r.saved.stays() && (restart || (known.StartedAt != nil && !a.data.mayBeOutdated()))
 	serves := r.policy.OnLost != Exclusive && r.policy.Restart == Always && restart
 	if r.policy.MaxStarts == 0 && (stays || serves) {
 		ctx, cancel := context.WithTimeout(r.wanted, minPatience)
@@ -107,11 +107,12 @@ func (r *starter) claim(a *attempt, running bool) statusChange {
 		}
 		// A run from before this process most likely ended with a crash, so it is contested only if the unit would otherwise fail.
 		other := r.startedByOther(s)
-		if other && !running && (!r.inherited || exhausted(s)) {
+		contested := other && !running && (!r.inherited || exhausted(s))
+		if contested {
 			return errContested
 		}
-		// Otherwise an earlier write succeeded, and its response was lost.
-		if number == 0 || s.Starts != number || !s.is(unitstate.Started) || other {
+		recorded := number != 0 && s.Starts == number && s.is(unitstate.Started) && !other // by a write whose response was lost
+		if !recorded {
 			if exhausted(s) {
 				return errExhausted
 			}

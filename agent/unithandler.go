@@ -38,7 +38,8 @@ func (a *Agent) serveUnits(w http.ResponseWriter, r *http.Request) {
 		s.serveConnections(w)
 		return
 	}
-	if s == nil || subresource != "log" && (subresource != "exec" || s.exec == nil || !isExec(r) && a.cfg.Handler != nil) {
+	byRunner := s != nil && (subresource == "log" || (subresource == "exec" && s.exec != nil && (isExec(r) || a.cfg.Handler == nil)))
+	if !byRunner {
 		if a.cfg.Handler == nil {
 			http.Error(w, fmt.Sprintf("the agent does not serve %s: see Runner.Exec and Config.Handler", subresource), http.StatusNotFound)
 			return
@@ -88,7 +89,7 @@ func (s *supervisor) serveLog(out http.ResponseWriter, r *http.Request, unit kin
 	}
 	w := &logstream.Writer{Options: options, To: out, UID: unit.GetUID(), Fence: s.status(unit).Fence}
 	if log.CopyTo(r.Context(), w, http.NewResponseController(out).Flush) != nil {
-		panic(http.ErrAbortHandler) // so that the client does not take what it got for the whole log
+		panic(http.ErrAbortHandler) // so that the client does not mistake a part for the whole log
 	}
 }
 

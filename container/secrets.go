@@ -22,7 +22,7 @@ import (
 	"github.com/keelson-dev/keelson/kubelet/volume"
 )
 
-// values are what a container gets of a Secret, by the name of the file or variable.
+// values holds the values of a Secret that a container gets, by the name of the file or variable.
 type values map[string][]byte
 
 func (v values) digest() string { return digestOf(map[string][]byte(v)) }
@@ -134,7 +134,7 @@ func (r *run) writeSecret(s *Secret, v values) error {
 // followSecrets updates the files of Secrets, and restarts the unit for those that ask for it, until ctx is canceled.
 func (r *run) followSecrets(ctx context.Context) {
 	followed := slices.DeleteFunc(slices.Clone(r.Secrets), func(s Secret) bool {
-		return s.Path == "" && !s.Restarts || r.state.Digests[s.key()] == "" // the latter is new in this version of the application
+		return (s.Path == "" && !s.Restarts) || r.state.Digests[s.key()] == "" // the latter is new in this version of the application
 	})
 	if len(followed) == 0 {
 		return

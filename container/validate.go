@@ -30,10 +30,10 @@ const (
 	maxMilliCPU = 1 << 24
 )
 
-// minMemoryBytes is about what the kernel needs to execute a small process.
+// minMemoryBytes is about the memory that the kernel needs to execute a small process.
 const minMemoryBytes = 1 << 20
 
-// validate reports what is wrong with a Spec on any runtime.
+// validate returns the errors in a Spec that apply on any runtime.
 func (s *Spec) validate() error {
 	var problems []error
 	check := func(ok bool, format string, args ...any) {
@@ -49,7 +49,7 @@ func (s *Spec) validate() error {
 		check(isVariable(name, value), "the environment variable %q needs a name without =, and UTF-8 without a zero byte", name)
 	}
 	l := s.Limits
-	check(l.MilliCPU == 0 || l.MilliCPU >= minMilliCPU && l.MilliCPU <= maxMilliCPU,
+	check(l.MilliCPU == 0 || (l.MilliCPU >= minMilliCPU && l.MilliCPU <= maxMilliCPU),
 		"the CPU limit is %d thousandths, want %d to %d, or 0 for none", l.MilliCPU, minMilliCPU, maxMilliCPU)
 	check(l.MemoryBytes >= 0 && l.Processes >= 0, "the limits are %d bytes and %d processes, want positive numbers, or 0 for none",
 		l.MemoryBytes, l.Processes)
@@ -90,7 +90,7 @@ func (s *Spec) validate() error {
 		checkPath(m.Path)
 		check(!m.Data || m.HostPath == "", "the mount at %s has both Data and HostPath", m.Path)
 		check(m.Dir == "" || filepath.IsLocal(m.Dir), "the mount of %q leaves the unit's directory", m.Dir)
-		check(m.HostPath == "" || m.Dir == "" && filepath.IsAbs(m.HostPath), "the mount at %s needs Dir or an absolute HostPath", m.Path)
+		check(m.HostPath == "" || (m.Dir == "" && filepath.IsAbs(m.HostPath)), "the mount at %s needs Dir or an absolute HostPath", m.Path)
 	}
 	for _, secret := range s.Secrets {
 		check(secret.Name != "", "a Secret of the container has no name")
@@ -109,10 +109,11 @@ func (s *Spec) validate() error {
 }
 
 func (p *Probe) validate(name string) error {
+	invalidPort := p.Port < 0 || p.Port > math.MaxUint16 || (p.Port == 0 && p.Path != "")
 	switch {
 	case len(p.Command) > 0 && (p.Port != 0 || p.Path != ""):
 		return fmt.Errorf("the %s probe has a command and a port or path, want only one check", name)
-	case p.Port < 0 || p.Port > math.MaxUint16 || p.Port == 0 && p.Path != "":
+	case invalidPort:
 		return fmt.Errorf("the %s probe has the port %d, want 1 to 65535", name, p.Port)
 	case p.Path != "" && p.Path[0] != '/':
 		return fmt.Errorf("the %s probe has the path %q, want one that begins with /", name, p.Path)
@@ -136,7 +137,8 @@ func tooLittleMemory(bytes int64) string {
 
 // suspicion returns a suffix for the message of a failed start, whose own text is obscure if runc has run into a limit.
 func (l Limits) suspicion() string {
-	if l.MemoryBytes > 0 && l.MemoryBytes < 6<<20 || l.Processes > 0 && l.Processes < 10 {
+	tight := (l.MemoryBytes > 0 && l.MemoryBytes < 6<<20) || (l.Processes > 0 && l.Processes < 10)
+	if tight {
 		return " (a runtime can need limits of 6Mi and 10 processes to start a container)"
 	}
 	return ""
@@ -162,15 +164,16 @@ func parseUser(user string) (uid, gid *runtimeapi.Int64Value, err error) {
 	return ids[0], ids[1], nil
 }
 
-// check reports what the runtime cannot do for a unit.
+// check returns an error if the runtime cannot provide something that a unit needs.
 func (e *engine) check(ctx context.Context, s *Spec, policy agent.Policy) error {
 	if err := s.validate(); err != nil {
 		return err
 	}
 	processes := e.runsProcesses()
 	uid, gid, _ := parseUser(s.User)
-	otherUser := uid != nil && uid.Value != int64(os.Geteuid()) || gid != nil && gid.Value != int64(os.Getegid())
+	otherUser := (uid != nil && uid.Value != int64(os.Geteuid())) || (gid != nil && gid.Value != int64(os.Getegid()))
 	stopsWithAgent := e.can.Tethers && !s.Outlives
+	belowMinMemory := s.Limits.MemoryBytes > 0 && s.Limits.MemoryBytes < minMemoryBytes
 	switch {
 	case s.Image == "" && e.can.Images:
 		return errors.New("the container has no image, which this runtime requires")
@@ -182,7 +185,7 @@ func (e *engine) check(ctx context.Context, s *Spec, policy agent.Policy) error 
 		return errors.New("a container cannot report its readiness itself: replace Policy.ReportsReady with a Readiness probe")
 	case s.Limits != Limits{} && !e.can.EnforcesLimits:
 		return errors.New("the container has limits, which this runtime does not enforce")
-	case (processes || e.can.Images) && s.Limits.MemoryBytes > 0 && s.Limits.MemoryBytes < minMemoryBytes:
+	case (processes || e.can.Images) && belowMinMemory:
 		return errors.New("the memory limit is " + tooLittleMemory(s.Limits.MemoryBytes))
 	case processes && s.SharedMemoryBytes > 0 && s.SharedMemoryBytes > sandbox.MachineSharedMemory():
 		return fmt.Errorf("the container needs %d bytes in %s, but processes share the machine's, which has %d",

@@ -22,7 +22,7 @@ func applyDefaults(v any, n *node) {
 		for _, name := range n.defaulted {
 			c := n.properties[name]
 			each, ok := v[name]
-			if !ok && c.hasDef || replaces(c, each) {
+			if (!ok && c.hasDef) || replaces(c, each) {
 				each = copyValue(c.def)
 				v[name] = each
 			}
@@ -50,12 +50,13 @@ func applyDefaults(v any, n *node) {
 // defaultsCost returns what applyDefaults would add to the cost of a value. It stops counting just above footprint.MaxCost, because
 // defaults within the items of defaults grow exponentially.
 func defaultsCost(v any, n *node) (cost int64) {
-	const lookup = 8 // stands for the time that it takes to find a field absent
+	const lookup = 8 // accounts for the time that it takes to find that a field is absent
 	if n == nil || !n.hasDefaults {
 		return 0
 	}
 	within := func(v any, c *node) bool {
-		if v == nil && c != nil && c.hasDef && !c.nullable {
+		defaulted := v == nil && c != nil && c.hasDef && !c.nullable
+		if defaulted {
 			cost += c.defCost
 		} else {
 			cost += defaultsCost(v, c)
@@ -102,7 +103,7 @@ func pruneDefaults(n *node, whole, preserve bool) {
 	pruneDefaults(n.items, false, preserve || n.preserve)
 	pruneDefaults(n.additional, false, false)
 	for name, c := range n.properties {
-		if !isMeta(name) || !whole && !n.embedded {
+		if !isMeta(name) || (!whole && !n.embedded) {
 			pruneDefaults(c, false, false)
 		}
 	}

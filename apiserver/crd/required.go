@@ -9,7 +9,7 @@ import (
 // required is a kind's Strategy.Required, from its schema.
 func required(p *JSONSchemaProps) func(document map[string]any, subresource string) field.ErrorList {
 	return func(document map[string]any, subresource string) (errs field.ErrorList) {
-		if subresource == "status" { // which is all that it writes, and nothing else does
+		if subresource == "status" { // this subresource writes only the status, and nothing else writes it
 			part := p.Properties["status"]
 			return absent(&part, field.NewPath("status"), document["status"])
 		}
@@ -26,7 +26,7 @@ func required(p *JSONSchemaProps) func(document map[string]any, subresource stri
 
 // needsItems reports whether a list or a map must not be empty.
 func needsItems(p *JSONSchemaProps) bool {
-	return p.MinItems != nil && *p.MinItems > 0 || p.MinProperties != nil && *p.MinProperties > 0
+	return (p.MinItems != nil && *p.MinItems > 0) || (p.MinProperties != nil && *p.MinProperties > 0)
 }
 
 // fillNulls replaces null with an empty value in the required lists and maps that need items. Go encodes a nil one as null, which
@@ -57,14 +57,16 @@ func fillNulls(p *JSONSchemaProps, v any) {
 	}
 }
 
-// absent reports the required fields that are not in a value. Null is as good as nothing where it is no value.
+// absent reports the required fields that a value lacks. Null counts as absent where it is not a valid value.
 func absent(p *JSONSchemaProps, at *field.Path, v any) (errs field.ErrorList) {
 	switch v := v.(type) {
 	case map[string]any:
 		for _, name := range p.Required {
 			c := p.Properties[name]
 			// A zero time is null in JSON. Validation rejects it, unless it was stored before.
-			if value, ok := v[name]; !ok || value == nil && !c.Nullable && c.Format != "date-time" {
+			value, ok := v[name]
+			missing := !ok || (value == nil && !c.Nullable && c.Format != "date-time")
+			if missing {
 				errs = append(errs, field.Required(at.Child(name), ""))
 			}
 		}

@@ -23,7 +23,7 @@ func celValue(n *node, v any) ref.Val {
 		}
 		return types.NewErr("invalid data, got null for schema with nullable=false")
 	}
-	if n.intOrString { // whatever its type says
+	if n.intOrString { // regardless of its declared type
 		switch t := v.(type) {
 		case string:
 			return types.String(t)
@@ -129,7 +129,8 @@ func (o celObject) Find(key ref.Val) (ref.Val, bool) {
 func (o celObject) field(name string) (ref.Val, bool) {
 	v, ok := o.fields[name]
 	c := o.node.child(name)
-	if !ok || c == nil || v == nil && o.node.properties != nil {
+	unset := !ok || c == nil || (v == nil && o.node.properties != nil)
+	if unset {
 		return nil, false
 	}
 	return celValue(c, v), true

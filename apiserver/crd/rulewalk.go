@@ -27,7 +27,7 @@ type ruleWalk struct {
 	warnings []string
 }
 
-// correlation is the closest value around the current one, or that one itself, whose previous value is known.
+// correlation is the current value, or the closest enclosing one, whose previous value is known.
 type correlation struct {
 	node   *node // nil if there is none
 	v, old any
@@ -118,7 +118,8 @@ func (w *ruleWalk) level(t *ruleTree, at trail, v, old any, around correlation) 
 	for i := range t.rules {
 		r := &t.rules[i]
 		optional := r.OptionalOldSelf != nil && *r.OptionalOldSelf
-		if w.budget < 0 || strings.TrimSpace(r.Rule) == "" || r.transition && old == nil && !optional {
+		lacksOldSelf := r.transition && old == nil && !optional
+		if w.budget < 0 || strings.TrimSpace(r.Rule) == "" || lacksOldSelf {
 			continue
 		}
 		if r.err != nil {

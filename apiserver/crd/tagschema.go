@@ -36,7 +36,7 @@ type schemaBuilder struct {
 	export func(p *JSONSchemaProps, value []byte) bool
 }
 
-// structField is a field of a struct as JSON has it.
+// structField is a field of a struct as it appears in JSON.
 type structField struct {
 	reflect.StructField
 	owner     reflect.Type
@@ -47,7 +47,7 @@ type structField struct {
 
 // omitted reports whether the field's zero value is left out of JSON.
 func (f *structField) omitted() bool {
-	return f.omitZero || f.omitEmpty && f.Type.Kind() != reflect.Struct
+	return f.omitZero || (f.omitEmpty && f.Type.Kind() != reflect.Struct)
 }
 
 // upstream reports whether Kubernetes declares the field, so that the application cannot change its tags.
@@ -88,8 +88,10 @@ func (b *schemaBuilder) field(into *JSONSchemaProps, f *structField, prefix stri
 	name, rest, _ := strings.Cut(f.Tag.Get("json"), ",")
 	options, inner := strings.Split(rest, ","), indirect(f.Type)
 	embedded := f.Anonymous && inner.Kind() == reflect.Struct
-	hidden := f.Tag.Get("json") == "-" || !f.IsExported() && !embedded
-	if inline := embedded && name == ""; hidden || inline || prefix == "." && isMeta(name) {
+	hidden := f.Tag.Get("json") == "-" || (!f.IsExported() && !embedded)
+	inline := embedded && name == ""
+	notProperty := hidden || inline || (prefix == "." && isMeta(name))
+	if notProperty {
 		if len(tags) > 0 {
 			return fmt.Errorf("%s: tag %s: the field is not a property of the schema", f.Name, sortedKeys(tags)[0])
 		}
@@ -124,7 +126,8 @@ func (b *schemaBuilder) field(into *JSONSchemaProps, f *structField, prefix stri
 	if !required && b.export != nil {
 		required = b.exportStruct(p, f)
 	}
-	if required && b.export != nil && needsItems(p) && !strings.HasPrefix(f.path, ".status.") { // see fillNulls
+	requiredInCRD := required && b.export != nil
+	if requiredInCRD && needsItems(p) && !strings.HasPrefix(f.path, ".status.") { // see fillNulls
 		p.Nullable = false
 	}
 	if required {

@@ -10,7 +10,7 @@ import (
 	"github.com/keelson-dev/keelson/apiserver/internal/jsonvalue"
 )
 
-// missing stands for a field that is not there, as opposed to one that is null.
+// missing represents an absent field, as opposed to a null one.
 type missing struct{}
 
 func fieldOf(object map[string]any, name string) any {
@@ -51,7 +51,8 @@ func (c *comparison) json(l *layout, element string, old, now any) *tree {
 	if leaf && sameValue(old, now) {
 		return nil
 	}
-	if !leaf && !added && !removed && reflect.TypeOf(old) != reflect.TypeOf(now) {
+	changesType := !leaf && !added && !removed && reflect.TypeOf(old) != reflect.TypeOf(now)
+	if changesType {
 		c.strange = true
 		return nil
 	}
@@ -60,7 +61,7 @@ func (c *comparison) json(l *layout, element string, old, now any) *tree {
 	if len(oldList)+len(list) > 0 {
 		c.jsonItems(l, out, oldList, list)
 	}
-	out.member, out.gone, c.gone = added || leaf && !removed, removed, c.gone || removed
+	out.member, out.gone, c.gone = added || (leaf && !removed), removed, c.gone || removed
 	if !out.member && !out.gone && len(out.below) == 0 {
 		return nil
 	}

@@ -25,7 +25,8 @@ func (k *Kind) allLacking(sent []byte, subresource string) field.ErrorList {
 	if kjson.UnmarshalCaseSensitivePreserveInts(sent, &document) != nil {
 		return nil // it can't be read as an object either
 	}
-	if document != nil && document["spec"] == nil && subresource == "" && k.alwaysHasSpec() {
+	lacksSpec := document != nil && document["spec"] == nil
+	if lacksSpec && subresource == "" && k.alwaysHasSpec() {
 		document["spec"] = map[string]any{}
 	}
 	errs := k.Required(document, subresource)
@@ -56,7 +57,7 @@ func (k *Kind) alwaysHasSpec() bool {
 	return ok
 }
 
-// fill puts into a document what is other after than before, where the document says nothing.
+// fill copies the values that differ between before and after into a document, where the document lacks them.
 func fill(document, before, after any) {
 	switch d := document.(type) {
 	case map[string]any:

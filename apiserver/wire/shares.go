@@ -14,17 +14,18 @@ import (
 )
 
 const (
-	// listMemory is what a list may come to hold between two writes: its next objects, encoded and compressed.
+	// listMemory is the memory that a list may hold between two writes: its next objects, encoded and compressed.
 	listMemory = 1 << 20
 
-	// pointerSize is what a watch holds for each of its initial events.
+	// pointerSize is the memory that a watch holds for each of its initial events.
 	pointerSize = 8
 )
 
 // admit charges a request to its sender, or to the user whom an administrator impersonates. Health checks, and public requests without
 // credentials, are charged to their connection.
 func (h *Handler) admit(w *response, r *http.Request, sender, user authn.User) error {
-	if w.claim == nil || !w.known && (!w.authenticated || w.segments[0] != "api") {
+	exempt := w.claim == nil || (!w.known && (!w.authenticated || w.segments[0] != "api"))
+	if exempt {
 		return nil
 	}
 	if sender.In(authn.GroupMasters) {
@@ -38,13 +39,14 @@ func (h *Handler) admit(w *response, r *http.Request, sender, user authn.User) e
 	return w.overLimit(err)
 }
 
-// kindOfRequest tells streams from other requests.
+// kindOfRequest distinguishes streams from other requests.
 func (h *Handler) kindOfRequest(r *http.Request, segments []string, sender authn.User) shares.Kind {
 	p, ok := parseResource(segments)
 	if !ok {
 		return shares.Request
 	}
-	if p.watch || p.name == "" && r.URL.RawQuery != "" && verbOf(r.Method, r.URL.Query(), true) == "watch" {
+	isWatch := p.watch || (p.name == "" && r.URL.RawQuery != "" && verbOf(r.Method, r.URL.Query(), true) == "watch")
+	if isWatch {
 		return shares.Watch
 	}
 	if p.subresource == duplex.DialSubresource && shares.IsGateway(sender) {
@@ -85,9 +87,9 @@ func reserve(w http.ResponseWriter, r *http.Request) error {
 	return claimOf(w).Reserve(r.Context())
 }
 
-// reserveFor is reserve for an object. One that is known to be small does not wait, so that a client's heartbeats get past its lists.
+// reserveFor is reserve for an object. An object that is known to be small does not wait, so that a client's heartbeats bypass its lists.
 func reserveFor(w http.ResponseWriter, r *http.Request, obj kind.Instance) error {
-	if sized, ok := obj.(interface{ Size() int }); claimOf(w) == nil || ok && sized.Size() <= buffered {
+	if sized, ok := obj.(interface{ Size() int }); claimOf(w) == nil || (ok && sized.Size() <= buffered) {
 		return nil
 	}
 	return reserve(w, r)

@@ -10,11 +10,13 @@ import (
 	"github.com/keelson-dev/keelson/apiserver/packed"
 )
 
-// storedJSON returns the stored JSON of an object of a Go type with its resourceVersion put in, which follows the UID in
-// metav1.ObjectMeta. It returns nil if the object has to be encoded.
+// storedJSON returns the stored JSON of an object of a Go type, with its resourceVersion inserted after the UID as in metav1.ObjectMeta. It
+// returns nil if the object has to be encoded.
 func storedJSON(k *kind.Kind, obj kind.Instance, of *client.Forms) []byte {
 	stored, checked := of.Stored()
-	if _, custom := obj.(json.Marshaler); custom || k.Protobuf() || stored == nil || !checked || obj.GetUID() == "" {
+	_, custom := obj.(json.Marshaler)
+	mustEncode := custom || k.Protobuf() || stored == nil || !checked || obj.GetUID() == ""
+	if mustEncode {
 		return nil
 	}
 	version := `,"resourceVersion":"` + obj.GetResourceVersion() + `"`

@@ -62,7 +62,8 @@ func (b *customBuilder) withSchema(version, schema jsonObject) jsonObject {
 	spec := subschemas(subschemas(schema)["spec"].(jsonObject))
 	for _, name := range sortedNames(spec) {
 		typ := spec[name].(jsonObject)["type"]
-		if name != "1 z" && (typ == "string" || typ == "integer" || typ == "boolean") {
+		canSelect := name != "1 z" && (typ == "string" || typ == "integer" || typ == "boolean")
+		if canSelect {
 			selectable = append(selectable, jsonObject{"jsonPath": ".spec." + name})
 		}
 		if name != "1 z" && chance(b.r, 60) {
@@ -99,7 +100,7 @@ func (b *customBuilder) versionList() []any {
 	shared := func(name string) bool {
 		return !slices.ContainsFunc(b.versions, func(v jsonObject) bool { return !reflect.DeepEqual(v[name], b.versions[0][name]) })
 	}
-	if shared("schema") != shared("selectableFields") && chance(b.r, 95) { // which is invalid
+	if shared("schema") != shared("selectableFields") && chance(b.r, 95) { // this is invalid
 		delete(out[0].(jsonObject), "selectableFields")
 	}
 	return out

@@ -14,7 +14,7 @@ var (
 	ages         = regexp.MustCompile(`^(\d+[dhms])+$`)
 	certificates = regexp.MustCompile(`X509SHA256=[0-9a-f]{64}`)
 	generated    = regexp.MustCompile(`Bad_[a-z0-9]{5}`)
-	programs     = regexp.MustCompile(`^kube-apiserver-v[\d.]+$`) // as it calls itself when its file is called so
+	programs     = regexp.MustCompile(`^kube-apiserver-v[\d.]+$`) // its name for itself when its file has that name
 	last         = regexp.MustCompile(`(version: \d+, current: |in record \(|ResourceVersion in the precondition \(|ResourceVersion in (?:precondition|object meta): |\bresourceVersion\W+)\d+`)
 	times        = regexp.MustCompile(`\d{4}-\d\d-\d\dT\d\d:\d\d:\d\d(\.\d+)?Z`)
 	suffixes     = regexp.MustCompile(`(-gen-)[a-z0-9]{5}`)
@@ -22,7 +22,8 @@ var (
 	nodePorts    = regexp.MustCompile(`\b3(0[1-9]|[12]\d)\d\d\b|\b300(8[6-9]|9\d)\b`) // the part of the range that is allocated first
 )
 
-// settle replaces what differs between two runs of the same server: versions, identities, times, ages in tables, given addresses and ports.
+// settle replaces the values that differ between two runs of the same server: versions, identities, times, ages in tables, and allocated
+// addresses and ports.
 func settle(key string, v any) any {
 	return mask(key, v, func(key string, v any) any {
 		switch v := v.(type) {
@@ -49,7 +50,9 @@ func maskChosen(v any) any {
 	return mask("", v, func(key string, v any) any {
 		switch v := v.(type) {
 		case string:
-			if key == "resourceVersion" && v != "" && v != "0" && strings.Trim(v, "0123456789") == "" || (key == "continue" || key == "token") && len(v) > 20 {
+			isRevision := key == "resourceVersion" && v != "" && v != "0" && strings.Trim(v, "0123456789") == ""
+			isToken := (key == "continue" || key == "token") && len(v) > 20
+			if isRevision || isToken {
 				return strings.ToUpper(key)
 			}
 			v = maskText(key, v)
@@ -72,7 +75,8 @@ func maskChosen(v any) any {
 			}
 			return v
 		case float64:
-			if (key == "nodePort" || key == "healthCheckNodePort") && v >= 30086 && v <= 32767 {
+			isNodePort := key == "nodePort" || key == "healthCheckNodePort"
+			if isNodePort && v >= 30086 && v <= 32767 {
 				return "NODEPORT"
 			}
 		}
@@ -112,7 +116,9 @@ func mask(key string, v any, leaf func(key string, v any) any) any {
 			out[i] = mask(key, x, leaf)
 		}
 		// kube-apiserver returns these in the order of a Go map.
-		if key == "resourceRules" || key == "nonResourceRules" || key == "causes" && strings.Contains(text(out), `"FieldManagerConflict"`) {
+		unordered := key == "resourceRules" || key == "nonResourceRules" ||
+			(key == "causes" && strings.Contains(text(out), `"FieldManagerConflict"`))
+		if unordered {
 			slices.SortFunc(out, func(a, b any) int { return strings.Compare(text(a), text(b)) })
 		}
 		return out

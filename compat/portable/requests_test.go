@@ -107,7 +107,7 @@ func fieldValues() map[string]map[string]values {
 // request is one HTTP request. $version in its body stands for the object's current resourceVersion.
 type request struct{ method, path, media, body string }
 
-// generator makes requests, most of which are valid.
+// generator generates requests, most of which are valid.
 type generator struct {
 	*rand.Rand
 	fields map[string]map[string]values
@@ -120,12 +120,17 @@ func (g generator) section(name, required string, nulls, bad bool) string {
 	var members []string
 	for _, field := range slices.Sorted(maps.Keys(g.fields[name])) {
 		v := g.fields[name][field]
-		switch n := g.IntN(100); {
+		mayBeNull := func() bool {
+			return nulls && field != required && v.good != nil && !strings.ContainsAny(v.good[0], "[{")
+		}
+		n := g.IntN(100)
+		present := n < 35 || (name == "status" && n < 70) || (field == required && n < 97)
+		switch {
 		case n < 3 && bad:
 			members = append(members, fmt.Sprintf("%q: %s", field, pick(g, v.bad...)))
-		case n < 6 && nulls && field != required && v.good != nil && !strings.ContainsAny(v.good[0], "[{"): // a CRD stores a null list
+		case n < 6 && mayBeNull(): // a CRD stores a null list
 			members = append(members, fmt.Sprintf("%q: null", field))
-		case v.good != nil && (n < 35 || name == "status" && n < 70 || field == required && n < 97):
+		case v.good != nil && present:
 			members = append(members, fmt.Sprintf("%q: %s", field, pick(g, v.good...)))
 		}
 	}
@@ -178,7 +183,7 @@ func newSide(t *testing.T, cfg *rest.Config) *side {
 	return &side{client: c, base: cfg.Host + "/apis/data.example.com/v1/namespaces/default/backups"}
 }
 
-// send returns the status code, the response without what differs between any two servers, and the message of an error.
+// send returns the status code, the response without the values that differ between any two servers, and the message of an error.
 func (s *side) send(t *testing.T, r request) (code int, response any, message string) {
 	body := strings.ReplaceAll(r.body, "$version", s.version)
 	req, err := http.NewRequestWithContext(t.Context(), r.method, s.base+r.path, strings.NewReader(body))
@@ -269,5 +274,5 @@ func TestBothFormsRespondAlike(t *testing.T) {
 
 // sameOutcome allows a request that is both invalid and, say, about a missing object to be rejected for either reason.
 func sameOutcome(a, b int) bool {
-	return a == b || min(a, b) >= http.StatusBadRequest && max(a, b) == http.StatusUnprocessableEntity
+	return a == b || (min(a, b) >= http.StatusBadRequest && max(a, b) == http.StatusUnprocessableEntity)
 }

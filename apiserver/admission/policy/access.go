@@ -19,7 +19,8 @@ import (
 
 // authorizeParams rejects a policy or a binding whose author may not read the parameters that it refers to.
 func (p *plugin) authorizeParams(ctx context.Context, r *admission.Request) error {
-	if r.Kind.Group != registration.GroupName || r.Subresource != "" || r.Authorizer == nil || slices.Contains(r.User.Groups, authn.GroupMasters) {
+	policyOrBinding := r.Kind.Group == registration.GroupName && r.Subresource == ""
+	if !policyOrBinding || r.Authorizer == nil || slices.Contains(r.User.Groups, authn.GroupMasters) {
 		return nil
 	}
 	var err error
@@ -41,7 +42,7 @@ func (p *plugin) authorizeParams(ctx context.Context, r *admission.Request) erro
 // authorizeKind requires permission to get all objects of a policy's paramKind, unless the stored policy has the same one.
 func authorizeKind(ctx context.Context, r *admission.Request) error {
 	params, old := paramKindOf(r.Object), paramKindOf(r.Old)
-	if params == nil || old != nil && *old == *params {
+	if params == nil || (old != nil && *old == *params) {
 		return nil
 	}
 	a := paramAccess(r, params)
@@ -52,7 +53,8 @@ func authorizeKind(ctx context.Context, r *admission.Request) error {
 	return fmt.Errorf(`user %s must have "get" permission on all objects of the referenced paramKind (kind=%s, apiVersion=%s)`, describe(r.User), params.Kind, params.APIVersion)
 }
 
-// authorizeRef requires permission to read what a binding selects. If the kind is not known yet, that is any resource.
+// authorizeRef requires permission to read the parameters that a binding selects. If their kind is not known yet, it requires that for all
+// resources.
 func (p *plugin) authorizeRef(ctx context.Context, r *admission.Request, policies *kind.Kind, policy string, ref *registration.ParamRef) error {
 	if ref == nil {
 		return nil

@@ -28,7 +28,7 @@ const (
 // that costs most if the sum exceeds limit, unless old, which may be nil, has cost as much.
 func Expressions(obj, old any, limit int64) (int64, *field.Error) {
 	now := expressionsOf(obj)
-	if now.cost <= limit || old != nil && now.cost <= expressionsOf(old).cost {
+	if now.cost <= limit || (old != nil && now.cost <= expressionsOf(old).cost) {
 		return min(now.cost, limit), nil
 	}
 	return 0, field.Forbidden(now.largestAt, fmt.Sprintf(
@@ -142,7 +142,7 @@ func (l *celLexer) scan(text string) {
 			if len(l.nesting) == 0 {
 				l.macros, l.openMaps = 0, 0
 			}
-		case !isWord(c) && c != '.' && c != ',' && c != ':' && (c != '=' || previous != "=") || token == "in":
+		case startsOperator(c, previous) || token == "in":
 			l.operators++
 		}
 		if l.mostMacros = max(l.mostMacros, l.macros); l.macros > 0 {
@@ -152,12 +152,17 @@ func (l *celLexer) scan(text string) {
 	}
 }
 
+// startsOperator reports whether a token that starts with c, and follows the token previous, starts an operator.
+func startsOperator(c byte, previous string) bool {
+	return !isWord(c) && c != '.' && c != ',' && c != ':' && (c != '=' || previous != "=")
+}
+
 func (l *celLexer) open(bracket byte, previous, rest string) {
 	var depth int64
 	if len(l.nesting) > 0 {
 		depth = l.nesting[len(l.nesting)-1]
 	}
-	if bracket != '(' || previous != "" && isWord(previous[0]) { // Other parentheses only group.
+	if bracket != '(' || (previous != "" && isWord(previous[0])) { // Other parentheses only group.
 		l.operators++
 		depth++
 	}
@@ -169,7 +174,8 @@ func (l *celLexer) open(bracket byte, previous, rest string) {
 		l.macros++
 		l.operators += expansion
 	}
-	if bracket != '{' || previous != "" && previous != "in" && isWord(previous[0]) { // A name starts an object, whose type is fixed.
+	opensMap := bracket == '{' && (previous == "" || previous == "in" || !isWord(previous[0]))
+	if !opensMap { // A name starts an object, whose type is fixed.
 		return
 	}
 	key, rest := cutToken(rest)
@@ -190,7 +196,8 @@ func cutToken(text string) (token, rest string) {
 		end++
 	}
 	if prefix := strings.ToLower(text[:min(end, 3)]); end < len(text) && (text[end] == '"' || text[end] == '\'') {
-		if prefix == "" || prefix == "b" || prefix == "r" || prefix == "br" {
+		startsLiteral := prefix == "" || prefix == "b" || prefix == "r" || prefix == "br"
+		if startsLiteral {
 			end = literalEnd(text, end, strings.HasSuffix(prefix, "r"))
 		}
 	}
@@ -198,7 +205,7 @@ func cutToken(text string) (token, rest string) {
 	return text[:end], text[end:]
 }
 
-// literalEnd returns the end of the string literal whose quote is at start. One that is not terminated takes the rest of the text.
+// literalEnd returns the end of the string literal whose quote is at start. An unterminated literal takes the rest of the text.
 func literalEnd(text string, start int, raw bool) int {
 	quote := text[start : start+1]
 	if triple := strings.Repeat(quote, 3); strings.HasPrefix(text[start:], triple) {

@@ -178,7 +178,8 @@ func (s *scan) message(data []byte, of *shape, depth int) {
 // repeated counts the nth field of a list.
 func (s *scan) repeated(f wireField, item *shape, nth, depth int) {
 	of, allocated := item.target()
-	if f.typ == protowire.BytesType && of != nil && (of.form == formScalar || of.form == formFloat) {
+	packed := f.typ == protowire.BytesType && of != nil && (of.form == formScalar || of.form == formFloat)
+	if packed {
 		for _, b := range f.content { // It is packed, and this bit ends a number.
 			if b < 0x80 {
 				s.item(item, true)
@@ -202,7 +203,7 @@ func (s *scan) mapEntry(data []byte, of *shape, nth, depth int) {
 	for values := 0; len(data) > 0; {
 		switch f := s.next(&data); {
 		case f.number != 1 && f.number != 2, f.number == 2 && number:
-		case f.typ != protowire.BytesType: // Generated decoders would take it for a length all the same.
+		case f.typ != protowire.BytesType: // Generated decoders would treat it as a length anyway.
 			s.rejected = errMalformed
 		case f.number == 1:
 			s.entryKey(f.content, true)

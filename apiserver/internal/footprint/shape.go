@@ -40,7 +40,7 @@ const (
 	formIntOrString
 )
 
-// shape is what the scans need to know about a Go type. It is immutable once Types has it. A nil shape is an unstructured value.
+// shape describes a Go type for the scans. It is immutable once Types has it. A nil shape is an unstructured value.
 type shape struct {
 	form      form
 	size      int64             // of a value, without what it points to
@@ -76,7 +76,7 @@ func (t *Types) shapeOf(typ reflect.Type) *shape {
 	return s
 }
 
-// build adds the shapes that are new to built, where a type that contains itself finds its own.
+// build adds new shapes to built, where a recursive type finds its own shape.
 func (t *Types) build(typ reflect.Type, built map[reflect.Type]*shape) *shape {
 	if known, ok := t.shapes.Load(typ); ok {
 		return known.(*shape)
@@ -146,12 +146,15 @@ func (t *Types) addNames(s *shape, typ reflect.Type, built map[reflect.Type]*sha
 		if inner.Kind() == reflect.Pointer {
 			inner = inner.Elem()
 		}
-		if f.Anonymous && name == "" && inner.Kind() == reflect.Struct && level < maxLevels {
+		inline := f.Anonymous && name == "" && inner.Kind() == reflect.Struct
+		if inline && level < maxLevels {
 			t.addNames(s, inner, built, level+1)
 			continue
 		}
 		name = cmp.Or(name, f.Name)
-		if _, hidden := s.named[name]; !f.IsExported() || name == "-" || hidden && level > 0 {
+		_, taken := s.named[name]
+		hidden := taken && level > 0
+		if !f.IsExported() || name == "-" || hidden {
 			continue
 		}
 		of := t.build(f.Type, built)
@@ -182,7 +185,7 @@ func (t *Types) addNumbers(s *shape, typ reflect.Type, built map[reflect.Type]*s
 	}
 }
 
-// field finds a struct's field by a key as JSON has it, with its quotes. Like encoding/json, it falls back to ignoring case.
+// field finds a struct's field by a JSON key, including its quotes. Like encoding/json, it falls back to ignoring case.
 func (s *shape) field(quoted []byte) (member, bool) {
 	const longestKey = 1024
 	if f, ok := s.named[string(quoted[1:len(quoted)-1])]; ok || len(quoted) > longestKey {

@@ -102,8 +102,8 @@ type builder struct {
 	made  map[typeAt]*Finder
 }
 
-// typeAt is a Go type with the model that describes it where it stands, if that is known. A later release may rename or move a type,
-// so the model of a field counts for more than the name of its Go type.
+// typeAt is a Go type with the model that describes it at its position, if that is known. A later release may rename or move a type, so the
+// model of a field takes precedence over the name of its Go type.
 type typeAt struct {
 	goType reflect.Type
 	model  string
@@ -117,7 +117,8 @@ func (t table) finder(of reflect.Type) *Finder {
 	for more := true; more; {
 		more = false
 		for _, f := range b.made {
-			if !f.leads && (f.elem != nil && f.elem.leads || slices.ContainsFunc(f.fields, leads)) {
+			newlyLeads := !f.leads && ((f.elem != nil && f.elem.leads) || slices.ContainsFunc(f.fields, leads))
+			if newlyLeads {
 				f.leads, more = true, true
 			}
 		}
@@ -152,7 +153,7 @@ func (b *builder) fields(t reflect.Type, model string) (fields []field) {
 		f := t.Field(i)
 		name, _, _ := strings.Cut(f.Tag.Get("json"), ",")
 		switch below, declared := properties[name]; {
-		case name == "-" || !f.IsExported() && !f.Anonymous:
+		case name == "-" || (!f.IsExported() && !f.Anonymous):
 		case name == "" && f.Anonymous:
 			fields = append(fields, field{index: i, below: b.finder(f.Type, model)})
 		case declared || properties == nil:

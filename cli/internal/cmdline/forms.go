@@ -33,7 +33,8 @@ func wrapFlags(cmd *cobra.Command, own bool) {
 }
 
 func wrapFlag(cmd *cobra.Command, flag *pflag.Flag, own bool) {
-	if flag.Name == additionsFlag || isLenient(flag) || !own && !strings.HasPrefix(fmt.Sprintf("%T", flag.Value), "*pflag.") {
+	keepAsIs := flag.Name == additionsFlag || isLenient(flag) || (!own && !strings.HasPrefix(fmt.Sprintf("%T", flag.Value), "*pflag."))
+	if keepAsIs {
 		return
 	}
 	value := &lenientValue{Value: flag.Value, form: formOf(cmd, flag, own)}
@@ -55,7 +56,7 @@ func wrapFlag(cmd *cobra.Command, flag *pflag.Flag, own bool) {
 
 // form is how a flag's value may be typed.
 type form struct {
-	rewrite func(string) (string, error) // to what the flag's own parser takes
+	rewrite func(string) (string, error) // converts it to the form that the flag's own parser takes
 	want    string                       // replaces that parser's errors, unless it is empty
 }
 

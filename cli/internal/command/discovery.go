@@ -48,7 +48,8 @@ func (r *remote) discover(ctx context.Context) (all resources, _ error) {
 func (r *remote) checkCluster(served resources) error {
 	own := slices.DeleteFunc(slices.Clone(*r.Config.Kinds), func(k *kind.Kind) bool { return k == nil })
 	isOwn := func(res apiResource) bool { return slices.ContainsFunc(own, res.Is) }
-	if len(own) == 0 || flagValue(r.cmd, "kubeconfig") != "" || flagValue(r.cmd, "server") != "" || slices.ContainsFunc(served, isOwn) {
+	named := func() bool { return flagValue(r.cmd, "kubeconfig") != "" || flagValue(r.cmd, "server") != "" }
+	if len(own) == 0 || named() || slices.ContainsFunc(served, isOwn) {
 		return nil
 	}
 	return fmt.Errorf("%s does not serve %s, so it is probably another cluster; it is from the first of %s: pass --kubeconfig",
@@ -73,8 +74,8 @@ func resourcesOf(group string, version discoveryv2.APIVersionDiscovery) (all res
 	return all
 }
 
-// named returns the resource that a word names, or those of a category such as all. As in kubectl, a full name wins over a short one,
-// a whole group over the beginning of one, and then the server's order decides, in which built-in groups come first.
+// named returns the resource that a word names, or the resources of a category such as all. As in kubectl, a full name wins over a short
+// one, a whole group over a group prefix, and then the server's order decides, in which built-in groups come first.
 func (all resources) named(word string) (resources, error) {
 	name, group, qualified := strings.Cut(strings.ToLower(word), ".")
 	inGroup := func(r apiResource) bool { return !qualified || group == r.Group || group == r.Version+"."+r.Group }

@@ -24,7 +24,7 @@ type declaredUnit struct {
 	status   *agent.UnitStatus // in object
 }
 
-// noteMissingSuccessors warns of the units of an agent that no other can take.
+// noteMissingSuccessors warns about the units of an agent that no other agent can take.
 func (r *remote) noteMissingSuccessors(ctx context.Context, pool controlplane.Agents, agentName string, force bool) {
 	if len(pool.Runs) == 0 {
 		return
@@ -57,7 +57,8 @@ func (r *remote) remainingUnits(ctx context.Context, pool controlplane.Agents, a
 	// The other units may depend on those that run on each agent, such as a log shipper.
 	othersLeft := slices.ContainsFunc(units, func(u declaredUnit) bool { return !u.perAgent() })
 	for _, u := range units {
-		if force && (!u.perAgent() || !othersLeft) && (u.status.Phase == agent.Bound || u.status.Phase == agent.Running) {
+		mayStop := force && (!u.perAgent() || !othersLeft)
+		if mayStop && (u.status.Phase == agent.Bound || u.status.Phase == agent.Running) {
 			u.status.Phase = agent.Stopping
 			if _, err := client.For(r.client, u.declared.Kind).UpdateStatus(ctx, u.object, keepUnknownFields); ignoreStale(err) != nil {
 				return nil, err
@@ -83,7 +84,7 @@ func keepUnknownFields(req *client.Request) { private.Of(req).Original = new(unk
 func (r *remote) waitingFor(ctx context.Context, pool controlplane.Agents, agentName string) ([]declaredUnit, error) {
 	waiting, err := r.unfinishedUnits(ctx, pool, "")
 	return slices.DeleteFunc(waiting, func(u declaredUnit) bool {
-		return u.needs().Agent != agentName && u.dataAgent() != agentName || u.perAgent()
+		return (u.needs().Agent != agentName && u.dataAgent() != agentName) || u.perAgent()
 	}), err
 }
 
@@ -139,7 +140,7 @@ func (u declaredUnit) needs() (needs agent.Needs) {
 	if u.declared.Needs != nil {
 		needs = u.declared.Needs(u.object)
 	}
-	needs.Busy = needs.Busy || u.declared.Sets != nil && u.object.GetLabels()[agent.ClaimLabel] != ""
+	needs.Busy = needs.Busy || (u.declared.Sets != nil && u.object.GetLabels()[agent.ClaimLabel] != "")
 	return needs
 }
 

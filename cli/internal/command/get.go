@@ -13,7 +13,7 @@ import (
 	"github.com/keelson-dev/keelson/cli/internal/cmdline"
 )
 
-// getter is the command get.
+// getter is the get command.
 type getter struct {
 	*remote
 	selection
@@ -92,8 +92,9 @@ func (g *getter) printAll(ctx context.Context, queries []query) error {
 		return errors.Join(failed, err)
 	}
 	single := len(queries) == 1 && queries[0].name != ""
+	quietIfEmpty := failed != nil || single || g.ignoreNotFound
 	switch {
-	case len(sections) == 0 && (failed != nil || single || g.ignoreNotFound):
+	case len(sections) == 0 && quietIfEmpty:
 		return failed
 	case len(sections) == 0 && g.printer.format.isTable():
 		g.noteNoResources(queries)
@@ -129,7 +130,7 @@ func (g *getter) printChanges(ctx context.Context, q query) error {
 	return cmp.Or(printErr, err)
 }
 
-// section is objects of one resource.
+// section holds objects of one resource.
 type section struct {
 	resource apiResource
 	result

@@ -19,8 +19,8 @@ import (
 	"github.com/keelson-dev/keelson/internal/unit/unitstatus"
 )
 
-// interpreter reads the status of an object for a check, and may add what follows from it. It returns why the status must not pass the
-// check whatever it says, and why it will not change. Either may be empty.
+// interpreter reads the status of an object for a check, and may add derived values to it. It returns why the status must not pass the
+// check regardless of its content, and why it will not change. Either may be empty.
 type interpreter func(obj *object, c check) (outdated, final string)
 
 // interpreterOf returns nil unless a kind is one of units, sets or agents, or is the application's and has conditions.
@@ -77,7 +77,7 @@ func interpretAgent(obj *object, _ check) (outdated, final string) {
 	return "", ""
 }
 
-// interpretStalled gives up on an object whose controller has, by the convention of kstatus.
+// interpretStalled gives up on an object whose controller has given up, by the convention of kstatus.
 func interpretStalled(obj *object, c check) (outdated, final string) {
 	var status struct {
 		Conditions []metav1.Condition `json:"conditions"`
@@ -122,8 +122,8 @@ func (i unitInterpreter) interpret(obj *object, c check) (outdated, final string
 			return "", "a unit never gets that condition"
 		}
 	}
-	// The control plane knows these without the agent, and whatever the spec is.
-	known := strings.Contains(c.path, "agentLost") || !i.ownConditions && (asked("Ended") || asked(agentapi.Ready)) && !c.wantsService()
+	// The control plane knows these without the agent, and regardless of the spec.
+	known := strings.Contains(c.path, "agentLost") || (!i.ownConditions && (asked("Ended") || asked(agentapi.Ready)) && !c.wantsService())
 	switch generation := unitstatus.RunGeneration(s); {
 	case obj.GetDeletionTimestamp() != nil && c.wantsService():
 		return "it will not be ready again", "it is being deleted"
@@ -151,7 +151,7 @@ var firstStatusField = regexp.MustCompile(`^\W*(?:status\W+)?(\w+)`)
 // applicationWrites reports whether a check may be about the application's part of the status, which can change after the unit's end.
 func (i unitInterpreter) applicationWrites(c check) bool {
 	field := firstStatusField.FindStringSubmatch(c.path)
-	if c.condition != "" || field != nil && field[1] == "conditions" {
+	if c.condition != "" || (field != nil && field[1] == "conditions") {
 		return i.ownConditions
 	}
 	return field == nil || !hasJSONField(reflect.TypeFor[agent.UnitStatus](), field[1])
@@ -182,8 +182,9 @@ func interpretSet(obj *object, c check) (outdated, final string) {
 	}
 	// The counts and the condition Available include old units. Busy and offline ones may stay for long, and hold up no rollout.
 	old := s.Replicas - s.UpdatedReplicas - s.OfflineReplicas - s.BusyReplicas
-	rolling := s.Progress != nil || old > 0 && whyNotReady(set) == agentapi.RollingOut
-	if c.wantsService() && s.Revision > 1 && rolling && !meta.IsStatusConditionTrue(s.Conditions, agentapi.Updated) {
+	rolling := s.Progress != nil || (old > 0 && whyNotReady(set) == agentapi.RollingOut)
+	awaitsRollout := c.wantsService() && s.Revision > 1 && rolling
+	if awaitsRollout && !meta.IsStatusConditionTrue(s.Conditions, agentapi.Updated) {
 		outdated = fmt.Sprintf("revision %d has yet to be rolled out", s.Revision)
 	}
 	return outdated, final

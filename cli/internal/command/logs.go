@@ -19,7 +19,7 @@ import (
 	"github.com/keelson-dev/keelson/internal/unit/logstream"
 )
 
-// logRequest is the flags of the command logs.
+// logRequest holds the flags of the logs command.
 type logRequest struct {
 	logstream.Options
 	tailLines int
@@ -55,12 +55,13 @@ and continues until it is interrupted.`,
 	})
 	return p.remoteCommand(p.completeObjects(withNamespace(cmd), kinds), func(ctx context.Context, r *remote, args []string) error {
 		q, err := l.target(ctx, r, kinds, args)
+		needsRunner := l.Previous || l.Timestamps || q.name == ""
 		switch k := q.resource.Kind; {
 		case err != nil:
 			return err
 		case l.Previous && l.Follow:
 			return usagef("--previous and --follow are both set, but a run that has failed has no further output")
-		case !p.runsUnitsOf(k) && (l.Previous || l.Timestamps || q.name == ""):
+		case !p.runsUnitsOf(k) && needsRunner:
 			return usagef("the application itself serves the logs of %s, so --previous, --timestamps and --selector do not apply", k.Plural)
 		case q.name != "":
 			return l.printOne(ctx, r, k, q.name, cmd.OutOrStdout())
@@ -74,7 +75,7 @@ and continues until it is interrupted.`,
 // target returns the query for the units that the arguments and the selector name.
 func (l *logRequest) target(ctx context.Context, r *remote, kinds []*kind.Kind, args []string) (q query, _ error) {
 	selector, err := labels.Parse(l.selector)
-	if err != nil || l.selector != "" && selector.Empty() {
+	if err != nil || (l.selector != "" && selector.Empty()) {
 		return q, usagef("--selector %q: want labels, such as app=web,tier!=db", l.selector)
 	}
 	k := kinds[0]

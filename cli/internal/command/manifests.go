@@ -42,7 +42,7 @@ type manifest struct {
 	document *yamlfile.Document
 }
 
-// locate adds the object's place to an error, which may be nil.
+// locate adds the object's location to an error, which may be nil.
 func (m manifest) locate(err error) error {
 	if err == nil {
 		return nil
@@ -126,7 +126,8 @@ func (fs *fileFlags) readPath(ctx context.Context, path string) (all []manifest,
 		if strings.HasPrefix(entry.Name(), ".") { // such as macOS's ._a.yaml, an editor's .#a.yaml, or .github
 			continue
 		}
-		if entry.IsDir() && fs.recursive || !entry.IsDir() && isManifestName(entry.Name()) {
+		included := (entry.IsDir() && fs.recursive) || (!entry.IsDir() && isManifestName(entry.Name()))
+		if included {
 			manifests, err := fs.readPath(ctx, filepath.Join(path, entry.Name()))
 			all, failed = append(all, manifests...), errors.Join(failed, err)
 		}
@@ -206,8 +207,8 @@ func decodeDocument(document *yamlfile.Document) (objects []*object, failed erro
 	return objects, failed
 }
 
-// prepareObject removes the fields that the server sets, and checks those that the commands read: the accessors of an object take a
-// wrong type for an absent field.
+// prepareObject removes the fields that the server sets, and checks those that the commands read: an object's accessors treat a field of
+// the wrong type as absent.
 func prepareObject(obj *object) error {
 	if obj.GetAPIVersion() == "" || obj.GetKind() == "" {
 		return errors.New("want an object with apiVersion and kind")

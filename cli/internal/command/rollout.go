@@ -164,7 +164,8 @@ func rolloutAwaits(set *anySet) (string, error) {
 // leader of release 81e41234 does not maintain the condition Ready, and completes a rollout that has reached no unit.
 func lacksUnits(set *anySet) bool {
 	s := &set.Status
-	if s.Progress != nil && s.UpdatedReplicas == 0 && (set.Spec.PerAgent || s.DesiredReplicas > 0) {
+	reachedNoUnit := s.Progress != nil && s.UpdatedReplicas == 0 && (set.Spec.PerAgent || s.DesiredReplicas > 0)
+	if reachedNoUnit {
 		return true
 	}
 	return meta.IsStatusConditionFalse(s.Conditions, agentapi.Ready) && s.AvailableReplicas < s.DesiredReplicas-s.OfflineReplicas
@@ -278,7 +279,7 @@ func recordTemplate(set *anySet, template any) []map[string]any {
 func undoTarget(set *anySet, number int64) (*agent.Revision[json.RawMessage], error) {
 	var kept []int64
 	for _, r := range slices.Backward(set.Status.History) {
-		if r.Number == number || number == 0 && !reflect.DeepEqual(r.Template, set.Spec.Template) {
+		if r.Number == number || (number == 0 && !reflect.DeepEqual(r.Template, set.Spec.Template)) {
 			return &r, nil
 		}
 		kept = slices.Insert(kept, 0, r.Number)
@@ -344,7 +345,7 @@ func (p *Program) rolloutContinueCommand() *cobra.Command {
 	})
 }
 
-// overrule returns once the controller has taken note, so that a following "rollout status" does not see the earlier verdict.
+// overrule returns once the controller has observed the request, so that a following "rollout status" does not see the earlier verdict.
 func (s namedSet) overrule(ctx context.Context, set *anySet) error {
 	annotations := map[string]string{agentapi.ContinueAnnotation: strconv.FormatInt(set.Status.Revision, 10)}
 	patch, err := json.Marshal(map[string]any{"metadata": map[string]any{"uid": set.UID, "annotations": annotations}})

@@ -29,7 +29,8 @@ type process struct {
 func (i Info) Kill(ctx context.Context, c Command) {
 	namespace := pidNamespace(i.PID)
 	first, ok := readProcess(i.PID)
-	if !ok || namespace == "" || namespace == pidNamespace(os.Getpid()) || !strings.Contains(readProc(i.PID, "cgroup"), c.ContainerID) {
+	isolated := ok && namespace != "" && namespace != pidNamespace(os.Getpid())
+	if !isolated || !strings.Contains(readProc(i.PID, "cgroup"), c.ContainerID) {
 		return // the number may be from another PID namespace or machine
 	}
 	for pause := time.Duration(0); rungroup.Sleep(ctx, pause); pause += 50 * time.Millisecond {
@@ -62,8 +63,8 @@ func (c Command) find(all []process, first process) int {
 	return 0
 }
 
-// killSession kills children before their parents, which then reap them. Orphans would go to the container's first process, and few
-// servers expect that: they keep the zombies, or take them for crashed workers. The last rounds spare nothing.
+// killSession kills children before their parents, which then reap them. Orphans would go to the container's first process, and few servers
+// expect that: they keep the zombies, or mistake them for crashed workers. The last rounds spare nothing.
 func killSession(namespace string, session int) {
 	for round := 1; round <= killRounds+2; round++ {
 		var members []int
