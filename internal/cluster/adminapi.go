@@ -244,8 +244,10 @@ func chooseLeader(members []membership.Member, name string) (membership.Member, 
 	var names []string
 	for _, m := range members {
 		names = append(names, m.Name)
-		switch able := m.Voter && m.Healthy; {
-		case able && (m.Name == name || (name == "" && !m.Leader)):
+		able := m.Voter && m.Healthy
+		wanted := m.Name == name || (name == "" && !m.Leader)
+		switch {
+		case able && wanted:
 			return m, nil
 		case m.Name == name:
 			return m, fmt.Errorf("%w: %s cannot lead: %s", clusterpki.ErrNotNow, name, cmp.Or(m.Problem, "it is a learner"))

@@ -60,13 +60,18 @@ func (c *Config) checkJoin() error {
 	if err := hostnet.CheckAddress(j.Address); err != nil {
 		return fmt.Errorf("Address: %w", err)
 	}
-	if host, port, err := net.SplitHostPort(j.Address); err == nil && (host == "" || port == "0" || net.ParseIP(host).IsUnspecified()) {
+	if isWildcardAddress(j.Address) {
 		return fmt.Errorf("Address: %q, want a host and a port that other machines can connect to", j.Address)
 	}
 	if err := membership.CheckName(j.Name); err != nil && j.Name != "" {
 		return fmt.Errorf("Name: %w", err)
 	}
 	return nil
+}
+
+func isWildcardAddress(address string) bool {
+	host, port, err := net.SplitHostPort(address)
+	return err == nil && (host == "" || port == "0" || net.ParseIP(host).IsUnspecified())
 }
 
 // checkGrowth returns an error if this control plane cannot be a member of a cluster that is joined by token.
@@ -135,7 +140,8 @@ func (c *Core) requestJoin(ctx context.Context) (err error) {
 	var resp membership.Response
 	rungroup.Retry(ctx, func() bool {
 		resp, err = client.Join(ctx, membership.Request{Name: state.Name, Address: state.Address})
-		if err == nil || state.CA != "" || ctx.Err() != nil || errors.As(err, new(membership.Refusal)) {
+		accepted := err == nil || state.CA != ""
+		if accepted || ctx.Err() != nil || errors.As(err, new(membership.Refusal)) {
 			return true
 		}
 		c.Failures.Report(joinComponent, err)

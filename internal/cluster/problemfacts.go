@@ -88,7 +88,8 @@ func (c *Core) judgedKinds() (kinds problems.Kinds) {
 		}
 	}
 	for _, k := range c.cfg.Kinds {
-		if !hasResource(known, k) && !hasResource(waiting, k) && k.Hub == nil && problems.MayHaveConditions(k) {
+		listed := hasResource(known, k) || hasResource(waiting, k)
+		if !listed && k.Hub == nil && problems.MayHaveConditions(k) {
 			kinds.Others, known = append(kinds.Others, k), append(known, k)
 		}
 	}

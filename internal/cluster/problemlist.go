@@ -73,7 +73,8 @@ func (c *Core) listProblems(ctx context.Context, q problems.Query) (adminapi.Pro
 				return list, nil
 			}
 		}
-		if errors.Is(err, errNoList) || c.outages.hasLasted() || time.Now().After(deadline) || !rungroup.Sleep(ctx, 50*time.Millisecond) {
+		givesUp := errors.Is(err, errNoList) || c.outages.hasLasted() || time.Now().After(deadline)
+		if givesUp || !rungroup.Sleep(ctx, 50*time.Millisecond) {
 			break
 		}
 	}

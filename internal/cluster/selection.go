@@ -75,7 +75,8 @@ func (c *Config) selectKinds(available []*kind.Kind) ([]*kind.Kind, error) {
 			if name != "*" && name != resource && name != cmp.Or(k.Group, "core") {
 				continue
 			}
-			if why := required[resource]; without && why != "" && name != "*" && name != "core" {
+			isWildcard := name == "*" || name == "core"
+			if why := required[resource]; without && why != "" && !isWildcard {
 				return nil, fmt.Errorf("keelson: APIs[%d]: %q, but %s needs %s", i, entry, why, resource)
 			}
 			found, selected[resource] = true, !without
@@ -119,7 +120,8 @@ func (c *Core) SelectControllers(own []Controller) error {
 		var names []string
 		for _, b := range available {
 			names = append(names, b.Name)
-			if name == b.Name || (name == "*" && (without || c.Serves(b.For...))) {
+			matches := name == b.Name || (name == "*" && (without || c.Serves(b.For...)))
+			if matches {
 				selected[b.Name] = !without
 			}
 		}

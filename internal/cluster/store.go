@@ -89,7 +89,9 @@ func (c *Core) storeConfig() (store.Config, error) {
 	if len(c.cfg.Agents) > 0 {
 		cfg.ClientURLs = []string{membership.LevelURL()}
 	}
-	if j := &c.cfg.Join; c.cfg.Member == nil && c.cfg.DataDir != "" && !j.joins() && j.Name == "" { // see loadMembership
+	j := &c.cfg.Join
+	isFounder := c.cfg.Member == nil && c.cfg.DataDir != "" && !j.joins() && j.Name == ""
+	if isFounder { // see loadMembership
 		cfg.ClientURLs = append(cfg.ClientURLs, membership.FounderURL)
 	}
 	if c.cfg.Store == nil {
@@ -99,11 +101,16 @@ func (c *Core) storeConfig() (store.Config, error) {
 	own.Peers, cfg.ClientURLs = slices.Clone(cfg.Peers), nil
 	c.cfg.Store(&cfg)
 	cfg.ClientURLs = slices.Concat(cfg.ClientURLs, own.ClientURLs)
-	if cfg.Dir != own.Dir || (cfg.Restore != nil && (own.Dir != "" || own.Name != "")) || (cfg.Keys == nil) != (own.Keys == nil) ||
-		cfg.Name != own.Name || cfg.Join != own.Join || !slices.Equal(cfg.Peers, own.Peers) {
+	if changesManagedFields(&cfg, &own) {
 		return cfg, errors.New("Config.Store changes Dir, Restore, Keys, Name, Join or Peers: use DataDir, the function Restore, Keys, Join or Member")
 	}
 	return cfg, nil
+}
+
+// changesManagedFields reports whether cfg differs from own in a field that Config.Store must not set.
+func changesManagedFields(cfg, own *store.Config) bool {
+	return cfg.Dir != own.Dir || (cfg.Restore != nil && (own.Dir != "" || own.Name != "")) || (cfg.Keys == nil) != (own.Keys == nil) ||
+		cfg.Name != own.Name || cfg.Join != own.Join || !slices.Equal(cfg.Peers, own.Peers)
 }
 
 func (c *Core) openStore(ctx context.Context) (*store.Store, error) {

@@ -31,7 +31,8 @@ func (p *Pools) Admission() admission.Plugin {
 		if denial == "" && err == nil {
 			denial, err = p.guardDeclared(ctx, r)
 		}
-		if denial == "" && err == nil && r.Namespace == agentapi.LeaseNamespace && r.Kind.Is(kind.Lease.Kind()) {
+		allowed := denial == "" && err == nil
+		if allowed && r.Namespace == agentapi.LeaseNamespace && r.Kind.Is(kind.Lease.Kind()) {
 			denial, err = p.guardLease(ctx, r)
 		}
 		if denial != "" {

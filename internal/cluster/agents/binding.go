@@ -23,7 +23,8 @@ func (d *declared) bind(ctx context.Context, c client.Client, unit kind.Instance
 	// The scheduler goes by the agent's labels, which follow its Lease unless something rejects their update.
 	lease, err := d.pools.Leases().Get(ctx, agentapi.LeaseNamespace, d.view.LeaseName(target), client.Cached())
 	state := d.states.of(lease)
-	if err != nil || !fleet.Live(lease) || state.Stopped || state.Draining {
+	unavailable := err != nil || !fleet.Live(lease) || state.Stopped || state.Draining
+	if unavailable {
 		return fmt.Errorf("%s %s no longer takes units", d.Kind.Name, target)
 	}
 	keepsData := needs.Data.Keep

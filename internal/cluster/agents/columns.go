@@ -12,7 +12,8 @@ import (
 // addColumns gives the versions of the kind kinds[at] the built-in columns, unless their own replace them.
 func addColumns(kinds []*kind.Kind, at int, builtIn []kind.Column) {
 	for i, k := range kinds {
-		if i != at && (k == nil || !k.Is(kinds[at]) || k.Columns == nil) { // a version without columns inherits them
+		overrides := k != nil && k.Is(kinds[at]) && k.Columns != nil
+		if i != at && !overrides { // a version without columns inherits them
 			continue
 		}
 		own := slices.DeleteFunc(slices.Clone(k.Columns), func(c kind.Column) bool { return c.Name == "Name" || c.Name == "Age" })

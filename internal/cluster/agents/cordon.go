@@ -14,7 +14,7 @@ import (
 
 // admitCordon maintains agentapi.CordonedSinceAnnotation, and rejects a cordon that a member would ignore.
 func (p *Pools) admitCordon(r *admission.Request) error {
-	if r.Object == nil || r.Subresource != "" || r.Kind.Namespaced || !p.Has(r.Kind) {
+	if r.Object == nil || !p.targetsAgent(r) {
 		return nil
 	}
 	var since string
@@ -31,6 +31,11 @@ func (p *Pools) admitCordon(r *admission.Request) error {
 	}
 	r.Object.SetAnnotations(fleet.With(r.Object.GetAnnotations(), agentapi.CordonedSinceAnnotation, since))
 	return nil
+}
+
+// targetsAgent reports whether a request is for an agent's object, and not for a subresource.
+func (p *Pools) targetsAgent(r *admission.Request) bool {
+	return r.Subresource == "" && !r.Kind.Namespaced && p.Has(r.Kind)
 }
 
 // noteCordon records whether an agent that the scheduler reads is cordoned.

@@ -37,7 +37,8 @@ func (r *lifecycle) trackFailures(m *controller.Manager) error {
 
 // shouldMove reports whether a unit keeps failing, may move, and has an agent to go to on which its family has not failed.
 func (r *unitController) shouldMove(unit kind.Instance, needs *agent.Needs) bool {
-	if needs.Busy || needs.Gang != "" || needs.Agent != "" || !r.failures.KeepsFailing(unit, r.status(unit)) {
+	immovable := needs.Busy || needs.Gang != "" || needs.Agent != ""
+	if immovable || !r.failures.KeepsFailing(unit, r.status(unit)) {
 		return false
 	}
 	avoided, barred := r.failures.Avoided(unit), r.failures.Barred(unit.GetNamespace())
@@ -58,7 +59,8 @@ func (r *unitController) shouldMove(unit kind.Instance, needs *agent.Needs) bool
 // hasRoom reports whether an agent would take a unit now, unless a plugin of the application objects.
 func (r *unitController) hasRoom(obj kind.Instance, needs *agent.Needs) bool {
 	offer, err := r.validOffer(obj)
-	if err != nil || !fleet.Open(obj) || offer.Unschedulable || offer.Evacuate {
+	unavailable := err != nil || !fleet.Open(obj) || offer.Unschedulable || offer.Evacuate
+	if unavailable {
 		return false
 	}
 	if candidate := matching.Read(obj, &offer, r.Units); !candidate.Suits(needs) {

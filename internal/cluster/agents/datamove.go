@@ -54,7 +54,8 @@ func (m *moveTargets) Choose(ctx context.Context, units *kind.Kind, unit kind.In
 	var bestRank []int64
 	for _, verdict := range e.Targets {
 		t, exists := snapshot.Target(verdict.Target)
-		if !exists || t.Name == from || (named != "" && t.Name != named) {
+		excluded := !exists || t.Name == from || (named != "" && t.Name != named)
+		if excluded {
 			continue
 		}
 		why := m.whyNot(t, verdict.Reasons, &needs, dormant(s, &needs))

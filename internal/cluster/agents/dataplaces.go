@@ -96,13 +96,18 @@ func (p *dataPlaces) follow(d *declared, unit kind.Instance) {
 		switch {
 		case needs.Suspended || s.Asleep():
 			return nil
-		case !member && (s.Agent != "" || s.Ended() || (had == nil && unitstatus.DataObstacle(s) == "")):
+		case !member && !awaitsPlace(s, had):
 			return nil
 		case had != nil && had.agent == place.agent && !unitstatus.Holds(s): // a new template gets no more than the unit has left
 			place.resources = had.resources
 		}
 		return place
 	})
+}
+
+// awaitsPlace reports whether an unbound unit that has not ended has a place to keep, or waits for its data.
+func awaitsPlace(s *agent.UnitStatus, had *dataPlace) bool {
+	return s.Agent == "" && !s.Ended() && (had != nil || unitstatus.DataObstacle(s) != "")
 }
 
 // release frees the place of a unit that is gone or no longer pinned, or that of a member after placeGrace.

@@ -66,6 +66,7 @@ func (p *pool) declare(units agent.Units[kind.Instance], kinds []*kind.Kind) err
 	}
 	k := kinds[at]
 	ownGrace := func(version *kind.Kind) bool { return version != nil && version.Is(k) && version.GracePeriod != nil }
+	expires := units.ExpireAfter != 0 || units.Archive != nil || units.ArchiveAttempt != nil
 	switch {
 	case p.pools.declaredAs(k) != nil || p.pools.workloadOf(k) != nil:
 		return fmt.Errorf("Kind: %s is placed elsewhere already: list each kind once, and not in Config.Scheduler", k)
@@ -73,7 +74,7 @@ func (p *pool) declare(units agent.Units[kind.Instance], kinds []*kind.Kind) err
 		return fmt.Errorf("Kind: %s needs a status subresource: set kind.Strategy.Status", k)
 	case slices.ContainsFunc(kinds, ownGrace):
 		return fmt.Errorf("Kind: %s has a kind.Strategy.GracePeriod: use agent.Policy.GraceSeconds instead", k)
-	case units.ExpireAfter < time.Second && (units.ExpireAfter != 0 || units.Archive != nil || units.ArchiveAttempt != nil):
+	case units.ExpireAfter < time.Second && expires:
 		return fmt.Errorf("ExpireAfter: %s, want at least a second, or 0 and no Archive or ArchiveAttempt to keep ended units", units.ExpireAfter)
 	}
 	d := &declared{declaration: units}
@@ -217,7 +218,9 @@ func ageColumn() kind.Column {
 // gracePeriod keeps a deleted unit until it has stopped. A client can skip that, but not for an Exclusive unit that may be running.
 func (d *declared) gracePeriod(unit kind.Instance, requested *int64) int64 {
 	s := d.status(unit)
-	if (!unitstatus.Holds(s) && !d.awaitedByGang(unit)) || (requested != nil && *requested == 0 && s.Session == "") {
+	mustStop := unitstatus.Holds(s) || d.awaitedByGang(unit)
+	forced := requested != nil && *requested == 0
+	if !mustStop || (forced && s.Session == "") {
 		return 0
 	}
 	return int64(s.Policy.GracePeriod() / time.Second)

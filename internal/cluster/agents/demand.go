@@ -176,7 +176,7 @@ func (s *survey) addUnit(d *declared, unit kind.Instance) {
 	}
 	switch a := s.agents[status.Agent]; {
 	case err != nil || pod.DeletionTimestamp != nil: // it never runs, or is about to free its resources
-	case unitstatus.Holds(status) && status.Agent == s.drained && !d.view.PerAgent(unit) && (s.forced || !needs.Busy):
+	case s.evicts(d, unit, status, &needs):
 		s.evacuees = append(s.evacuees, evacuee{kind: d.Units, unit: unit, item: item})
 		if needs.Agent == "" && (!unitstatus.Exhausted(status) || d.view.ReplacedBySet(unit)) {
 			s.packing.Waiting = append(s.packing.Waiting, item)
@@ -195,4 +195,9 @@ func (s *survey) addUnit(d *declared, unit kind.Instance) {
 	default:
 		s.packing.Waiting = append(s.packing.Waiting, item)
 	}
+}
+
+// evicts reports whether the surveyed drain would evict a unit.
+func (s *survey) evicts(d *declared, unit kind.Instance, status *agent.UnitStatus, needs *agent.Needs) bool {
+	return unitstatus.Holds(status) && status.Agent == s.drained && !d.view.PerAgent(unit) && (s.forced || !needs.Busy)
 }

@@ -27,7 +27,7 @@ func (c Config) WithEvacuation() Config {
 
 // inheritDrain labels a new agent's object as drained if its name is.
 func (p *Pools) inheritDrain(ctx context.Context, r *admission.Request) error {
-	if r.Verb != client.Create || r.Subresource != "" || r.Kind.Namespaced || r.Object == nil || !p.Has(r.Kind) {
+	if r.Verb != client.Create || r.Object == nil || !p.targetsAgent(r) {
 		return nil
 	}
 	id := agentapi.ID{Resource: r.Kind.String(), Name: r.Object.GetName()}

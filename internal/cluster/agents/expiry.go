@@ -96,7 +96,8 @@ func (r *expiry) Reconcile(ctx context.Context, key controller.Key) (controller.
 		return controller.Result{}, r.deleteSavedLogs(ctx, key)
 	}
 	s, keep := r.status(unit), r.declaration.ExpireAfter
-	if keep == 0 || !s.Ended() || s.EndedAt == nil || unit.GetDeletionTimestamp() != nil || r.owesAttempt(unit) {
+	expires := keep != 0 && s.Ended() && s.EndedAt != nil
+	if !expires || unit.GetDeletionTimestamp() != nil || r.owesAttempt(unit) {
 		return controller.Result{}, nil
 	}
 	if r.recorded.has(unit) && !unitset.Archived(unit) {
@@ -179,8 +180,8 @@ func (d *declared) wholeLog(ctx context.Context, unit kind.Instance) (io.ReadClo
 		if client.IgnoreNotFound(leaseErr) != nil {
 			return nil, leaseErr
 		}
-		if leaseErr == nil && fleet.Live(lease) && slices.Contains(agentapi.StateOf(lease).Runs, d.Units.String()) &&
-			!apierrors.IsNotFound(err) {
+		agentMayHaveLog := leaseErr == nil && fleet.Live(lease) && slices.Contains(agentapi.StateOf(lease).Runs, d.Units.String())
+		if agentMayHaveLog && !apierrors.IsNotFound(err) {
 			return nil, err
 		}
 	}

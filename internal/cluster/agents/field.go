@@ -40,12 +40,13 @@ func jsonField(t reflect.Type, name string) []int {
 	for i := range t.NumField() {
 		f := t.Field(i)
 		tag, _, _ := strings.Cut(f.Tag.Get("json"), ",")
+		named := tag == name || (tag == "" && f.Name == name)
 		switch {
 		case f.Anonymous && tag == "" && f.Type.Kind() == reflect.Struct:
 			if at := jsonField(f.Type, name); at != nil && embedded == nil {
 				embedded = append([]int{i}, at...)
 			}
-		case f.IsExported() && name != "" && (tag == name || (tag == "" && f.Name == name)):
+		case f.IsExported() && name != "" && named:
 			return []int{i}
 		}
 	}

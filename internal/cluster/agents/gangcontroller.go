@@ -58,7 +58,8 @@ func (r *lifecycle) addGangController(m *controller.Manager) error {
 		}
 		sources = append(sources, controller.From(c.units, func(unit kind.Instance) []controller.Key {
 			needs, _ := c.needs(unit)
-			if needs.Gang != "" && (needs.Peers || needs.WholeGang || unitstatus.Extended(c.status(unit)).GangFence != 0) {
+			coordinated := needs.Gang != "" && (needs.Peers || needs.WholeGang || unitstatus.Extended(c.status(unit)).GangFence != 0)
+			if coordinated {
 				return []controller.Key{{Namespace: unit.GetNamespace(), Name: needs.Gang}}
 			}
 			return nil

@@ -143,7 +143,7 @@ func (d *declared) guardReport(ctx context.Context, id agentapi.ID, unit kind.In
 		return "an agent may not change the fields that the control plane maintains, such as " + changes.Beyond(unitstate.Agent), nil
 	case !unitneeds.ValidAddresses(now):
 		return "status.keelson.addresses may have only an IP address and a number for each of the unit's ports", nil
-	case !unitstatus.MayRun(now) && now.Session != "", unitstatus.MayRun(now) && !starts && !adopts && now.Session != was.Session:
+	case invalidSession(was, now, starts || adopts):
 		return "status.session must be set when the unit starts, and cleared when it has stopped", nil
 	case !starts && !adopts:
 		return "", nil
@@ -151,6 +151,11 @@ func (d *declared) guardReport(ctx context.Context, id agentapi.ID, unit kind.In
 		return "the unit may not start until its predecessor has stopped", nil
 	}
 	return d.guardRun(ctx, id, unit, was, adopts)
+}
+
+// invalidSession reports whether an agent's report keeps the session of a stopped unit, or changes it without beginning a run.
+func invalidSession(was, now *agent.UnitStatus, beginsRun bool) bool {
+	return (!unitstatus.MayRun(now) && now.Session != "") || (unitstatus.MayRun(now) && !beginsRun && now.Session != was.Session)
 }
 
 // guardRun checks a report that starts or adopts a run.
@@ -225,7 +230,7 @@ func (d *declared) checkNeeds(ctx context.Context, r *admission.Request, unit, o
 		case (errBefore != nil || d.validate(&before) != nil) && reflect.DeepEqual(needs, before): // so that it can lose its finalizers
 			return nil
 		case err != nil:
-		case bound && (!maps.Equal(needs.Resources, before.Resources) || (needs.Policy != before.Policy && !d.turnsToStay(unit, old))):
+		case bound && (!maps.Equal(needs.Resources, before.Resources) || d.changesPolicy(unit, old, &needs, &before)):
 			err = replace("its resources and policy cannot change while it is bound to %s: %s", s.Agent, unbind)
 		case needs.Data.Keep != before.Data.Keep && errBefore == nil:
 			err = replace("whether it keeps data cannot change: replace it")
@@ -233,7 +238,7 @@ func (d *declared) checkNeeds(ctx context.Context, r *admission.Request, unit, o
 			err = replace("its ports cannot change while it is bound to %s: %s", s.Agent, unbind)
 		case bound && !unitneeds.SameAudiences(needs.Tokens, before.Tokens):
 			err = replace("the audiences of its tokens cannot change while it is bound to %s: %s", s.Agent, unbind)
-		case unitstatus.OnLastStart(s) && mustLeave(&needs, s.Agent) && !needs.Canceled && !mustLeave(&before, s.Agent):
+		case unitstatus.OnLastStart(s) && forcesLeaving(&needs, &before, s.Agent):
 			err = replace("it has no start left, so it would fail if it left %s: let it finish, or cancel or delete it", s.Agent)
 		case !d.Units.SameSpec(unit, old):
 			r.Warnings = append(r.Warnings, deferredChanges(old, s, &before, &needs)...)
@@ -244,6 +249,16 @@ func (d *declared) checkNeeds(ctx context.Context, r *admission.Request, unit, o
 		return apierrors.NewInvalid(d.Units.GroupVersionKind().GroupKind(), unit.GetName(), field.ErrorList{problem})
 	}
 	return nil
+}
+
+// changesPolicy reports whether a write changes a unit's policy, other than from Move to Stay for a claim.
+func (d *declared) changesPolicy(unit, old kind.Instance, needs, before *agent.Needs) bool {
+	return needs.Policy != before.Policy && !d.turnsToStay(unit, old)
+}
+
+// forcesLeaving reports whether a change of needs makes a unit leave its agent without canceling it.
+func forcesLeaving(needs, before *agent.Needs, agentName string) bool {
+	return mustLeave(needs, agentName) && !needs.Canceled && !mustLeave(before, agentName)
 }
 
 // deferredChanges returns warnings about the parts of a changed spec that do not apply at once.

@@ -28,10 +28,15 @@ func (d *declared) predecessor(unit kind.Instance, needs *agent.Needs) (none age
 	switch s := d.status(unit); {
 	case unitstatus.Holds(s) && unitstatus.HasPredecessor(s):
 		return agentapi.Predecessor{Agent: s.Agent, UID: s.Keelson.Predecessor}
-	case s.Agent == "" && s.Starts == 0 && needs.Gang == "" && d.view.InSet(unit):
+	case awaitsFirstStart(s) && needs.Gang == "" && d.view.InSet(unit):
 		return agentapi.PredecessorOf(unit.GetAnnotations())
 	}
 	return none
+}
+
+// awaitsFirstStart reports whether a unit is unbound and has never started.
+func awaitsFirstStart(s *agent.UnitStatus) bool {
+	return s.Agent == "" && s.Starts == 0
 }
 
 // pinToPredecessor keeps a successor from being placed or moved elsewhere, and from preempting units while its predecessor still runs.
@@ -75,8 +80,8 @@ func (d *declared) addHandovers(m *controller.Manager) error {
 		if old == nil || !unitstatus.Holds(d.status(old)) {
 			return
 		}
-		if now != nil && unitstatus.Holds(d.status(now)) && d.status(now).Fence == d.status(old).Fence &&
-			d.view.SetUID(now) == d.view.SetUID(old) {
+		sameBinding := now != nil && unitstatus.Holds(d.status(now)) && d.status(now).Fence == d.status(old).Fence
+		if sameBinding && d.view.SetUID(now) == d.view.SetUID(old) {
 			return
 		}
 		for _, unit := range r.units.ByIndex(d.byAgent(), d.agentOf(old)) {

@@ -42,7 +42,8 @@ func (d *declared) extendInVersion(version *kind.Kind) *kind.Kind {
 
 // recordStop records an event if a change of a unit calls for one.
 func (r *unitController) recordStop(old, unit kind.Instance) {
-	if old == nil || unit == nil || unit.GetDeletionTimestamp() != nil || !stopNeedsEvent(r.status(old), r.status(unit)) {
+	updated := old != nil && unit != nil
+	if !updated || unit.GetDeletionTimestamp() != nil || !stopNeedsEvent(r.status(old), r.status(unit)) {
 		return
 	}
 	stop := r.status(unit).LastStop()

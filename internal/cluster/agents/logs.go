@@ -37,7 +37,8 @@ func (d *declared) serveLog(ctx context.Context, call kind.Call) (io.ReadCloser,
 	if s.Agent != "" && apierrors.IsBadRequest(err) {
 		err = apierrors.NewBadRequest(fmt.Sprintf("%v: it runs an earlier release, which has no timestamps and cannot resume a log", err))
 	}
-	if err == nil || apierrors.IsTooManyRequests(err) || (!s.Ended() && !betweenBindings(s)) {
+	agentResponseStands := err == nil || apierrors.IsTooManyRequests(err) || (!s.Ended() && !betweenBindings(s))
+	if agentResponseStands {
 		return log, err
 	}
 	switch saved, savedErr := d.lastLog(ctx, call.Object); {
@@ -60,7 +61,9 @@ func betweenBindings(s *agent.UnitStatus) bool {
 // lastLog returns the saved log of a unit's last binding, or nil.
 func (d *declared) lastLog(ctx context.Context, unit kind.Instance) (*savedLog, error) {
 	log, err := d.loadLog(ctx, endSlot, unit)
-	if s := d.status(unit); log != nil && (log.fence == s.Fence || (betweenBindings(s) && cmp.Or(log.Start, s.Starts) == s.Starts)) {
+	s := d.status(unit)
+	isCurrent := log != nil && (log.fence == s.Fence || (betweenBindings(s) && cmp.Or(log.Start, s.Starts) == s.Starts))
+	if isCurrent {
 		return log, nil
 	}
 	return nil, err

@@ -128,12 +128,17 @@ func offeredResources(r *lifecycle) map[string]bool {
 
 // countLoss follows the Leases on every member. An agent can be lost and back between two scrapes.
 func (r *lifecycle) countLoss(old, now *coordinationv1.Lease) {
-	if r.running.Load() != r || now == nil || !fleet.Live(old) || fleet.Held(now) || agentapi.StateOf(now).Left {
+	if r.running.Load() != r || !isLoss(old, now) {
 		return
 	}
 	if _, own := agentapi.NameOfLease(now.Name, r.resource); own {
 		r.pools.metrics.losses.WithLabelValues(r.resource).Inc()
 	}
+}
+
+// isLoss reports whether a change of a Lease shows that its agent was lost.
+func isLoss(old, now *coordinationv1.Lease) bool {
+	return now != nil && fleet.Live(old) && !fleet.Held(now) && !agentapi.StateOf(now).Left
 }
 
 func (m *metrics) collectAgents(r *lifecycle, out chan<- prometheus.Metric) {

@@ -76,14 +76,16 @@ func (d *declared) whenReady(ctx context.Context, unit kind.Instance, p patience
 		}
 		output, err := open(unit)
 		again := false
-		switch s := d.status(unit); {
+		s := d.status(unit)
+		awaitsReadiness := p.start && !p.refused && !s.Ready
+		switch {
 		case err == nil, s.Phase != agent.Running, s.AgentLost, unit.GetDeletionTimestamp() != nil:
 		case apierrors.HasStatusCause(err, agentapi.ClaimedCause):
 		case apierrors.HasStatusCause(err, agentapi.DrainingCause):
 			again = p.stop
 		case apierrors.IsServiceUnavailable(err): // the unit may have outlived its agent
 			again = p.stop && d.agentState(ctx, s.Agent).Stopped
-		case p.start && !p.refused && !s.Ready && (apierrors.IsConflict(err) || apierrors.ReasonForError(err) == duplex.ReasonRefused):
+		case awaitsReadiness && (apierrors.IsConflict(err) || apierrors.ReasonForError(err) == duplex.ReasonRefused):
 			again, p.refused = true, true
 		case apierrors.IsConflict(err): // its agent has most likely stopped it, and is about to report that
 			reportDue = cmp.Or(reportDue, time.Now().Add(maxReportDelay))

@@ -47,7 +47,8 @@ func (p *Pools) ChargeUnits(plugin admission.Plugin) admission.Plugin {
 	charge := plugin.Validate
 	plugin.Validate = func(ctx context.Context, r *admission.Request) error {
 		d := p.declaredAs(r.Kind)
-		if d == nil || (r.Verb != client.Create && r.Verb != client.Update) || ctx.Value(fleet.OwnWrite{}) != nil {
+		writes := r.Verb == client.Create || r.Verb == client.Update
+		if d == nil || !writes || ctx.Value(fleet.OwnWrite{}) != nil {
 			return charge(ctx, r)
 		}
 		old, unit, err := d.change(ctx, r)

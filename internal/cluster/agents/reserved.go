@@ -33,7 +33,8 @@ func (p *Pools) conferLabels(r *admission.Request) {
 // noteLabeled records whose the first reserved labels on an existing object are. An earlier release may have registered it, or have given
 // its name to another machine.
 func (p *Pools) noteLabeled(ctx context.Context, r *admission.Request) error {
-	if r.Old == nil || r.Object == nil || r.Subresource != "" || r.Kind.Namespaced {
+	isUpdate := r.Old != nil && r.Object != nil
+	if !isUpdate || r.Subresource != "" || r.Kind.Namespaced {
 		return nil
 	}
 	first := len(agentapi.Reserved(r.Object.GetLabels())) > 0 && len(agentapi.Reserved(r.Old.GetLabels())) == 0

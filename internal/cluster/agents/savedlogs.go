@@ -99,7 +99,9 @@ func (d *declared) hasRetryLeft(unit kind.Instance) bool {
 func excerptOf(call *kind.Call) (logstream.Excerpt, error) {
 	offset, offsetErr := strconv.ParseUint(cmp.Or(call.Query.Get("offset"), call.Query.Get("omitted")), 10, 62)
 	split, splitErr := strconv.ParseUint(cmp.Or(call.Query.Get("indexBytes"), "0"), 10, 16)
-	if size := len(call.Body) - int(split); offsetErr != nil || splitErr != nil || size < 0 || size > agentapi.MaxSavedLogBytes {
+	size := len(call.Body) - int(split)
+	malformed := offsetErr != nil || splitErr != nil || size < 0
+	if malformed || size > agentapi.MaxSavedLogBytes {
 		return logstream.Excerpt{}, fmt.Errorf("want the parameters offset and indexBytes, and at most %d bytes", agentapi.MaxSavedLogBytes)
 	}
 	index, err := logstream.DecodeIndex(call.Body[:split])

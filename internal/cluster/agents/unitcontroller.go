@@ -149,7 +149,7 @@ func (r *unitController) Reconcile(ctx context.Context, key controller.Key) (res
 	if result.Message == "" && queued(&next) && lacksIndex(unit, &needs) {
 		result.Message = awaitedIndex(&needs)
 	}
-	if result.Message == "" && next.Phase == agent.Waiting && len(unit.GetOwnerReferences()) > 0 && unit.GetLabels()[agent.SetLabel] == "" {
+	if result.Message == "" && next.Phase == agent.Waiting && hasOwnerOtherThanSet(unit) {
 		// The explanation of an owner does not ask the scheduler, and only a set summarizes its units.
 		result.Message = strings.TrimSuffix("it is waiting to be placed: "+cmp.Or(whyGated(unit, &next, &needs), next.Message), ": ")
 	}
@@ -182,6 +182,10 @@ func (r *unitController) Reconcile(ctx context.Context, key controller.Key) (res
 		err = units.Delete(ctx, key.Namespace, key.Name, client.GracePeriod(0), client.IfUID(unit.GetUID()))
 	}
 	return result, client.IgnoreNotFound(err)
+}
+
+func hasOwnerOtherThanSet(unit kind.Instance) bool {
+	return len(unit.GetOwnerReferences()) > 0 && unit.GetLabels()[agent.SetLabel] == ""
 }
 
 // awaited returns what a unit waits for on its agent, or why it has failed. The scheduler explains those that have no agent.

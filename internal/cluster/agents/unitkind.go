@@ -68,7 +68,8 @@ func (u *unitKind) register(kinds []*kind.Kind, at int, handlers map[string]kind
 	}
 	u.aliases = map[string][]string{}
 	for i, k := range kinds {
-		if i != at && (k == nil || !k.Is(u.Units) || k.Fields == nil) { // a version without fields inherits them
+		overrides := k != nil && k.Is(u.Units) && k.Fields != nil
+		if i != at && !overrides { // a version without fields inherits them
 			continue
 		}
 		fields := map[string]func(kind.Instance) string{}
@@ -125,7 +126,8 @@ func (u *unitKind) selectsAgent(version, field string) bool {
 // addHandlers adds subresources to the storage version kinds[at], and to the other versions that would not inherit them.
 func addHandlers(kinds []*kind.Kind, at int, added map[string]kind.Handler) error {
 	for i, k := range kinds {
-		if i != at && (k == nil || !k.Is(kinds[at]) || k.Handlers == nil) {
+		overrides := k != nil && k.Is(kinds[at]) && k.Handlers != nil
+		if i != at && !overrides {
 			continue
 		}
 		handlers := map[string]kind.Handler{}

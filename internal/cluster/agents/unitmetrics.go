@@ -57,7 +57,9 @@ func (g unitGauges) add(c *unitController, units []kind.Instance, offered map[st
 		if failing := g.failing.WithLabelValues(resource, namespace); isFailing(s) {
 			failing.Inc()
 		}
-		if data := s.Data(); data != nil && data.Reason != "" && !c.data.AwaitsUncordon(unit) && !unitstatus.Moving(s) {
+		data := s.Data()
+		unavailable := data != nil && data.Reason != ""
+		if unavailable && !c.data.AwaitsUncordon(unit) && !unitstatus.Moving(s) {
 			g.stranded.WithLabelValues(resource, namespace, data.Reason).Inc()
 		}
 		if !unitstatus.Holds(s) {

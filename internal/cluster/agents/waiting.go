@@ -71,7 +71,8 @@ func (p *Pools) ReportObstacles(m *controller.Manager, schedulers map[string]*sc
 }
 
 func (r *obstacleReporter) noteBinding(old, unit kind.Instance) {
-	if old != nil && unit != nil && r.agentOf(old) == "" && r.agentOf(unit) != "" {
+	updated := old != nil && unit != nil
+	if updated && r.agentOf(old) == "" && r.agentOf(unit) != "" {
 		r.placed.Put(r.needsKey(unit), struct{}{}, time.Now().Add(time.Minute))
 	}
 }
@@ -127,7 +128,8 @@ func (r *obstacleReporter) report(ctx context.Context, unit kind.Instance) error
 	}
 	s, event := r.status(unit), unitstatus.Obstruct{Why: obstacle}
 	next, err := unitstatus.Apply(*s, time.Now(), event)
-	if err != nil || next == *s || (obstacle != "" && !r.mayReport(unit.GetNamespace())) {
+	nothingToSend := err != nil || next == *s
+	if nothingToSend || (obstacle != "" && !r.mayReport(unit.GetNamespace())) {
 		return err
 	}
 	return r.view.Send(ctx, r.client, unit, event)

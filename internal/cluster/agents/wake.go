@@ -82,7 +82,8 @@ func (d *declared) refreshed(ctx context.Context, unit kind.Instance) kind.Insta
 // becomesReady reports whether a unit is on its way to being ready, or would be if it were woken.
 func (d *declared) becomesReady(unit kind.Instance) bool {
 	s := d.status(unit)
-	if s.Available() || s.Ended() || s.AgentLost || unit.GetDeletionTimestamp() != nil {
+	gone := s.Ended() || s.AgentLost || unit.GetDeletionTimestamp() != nil
+	if s.Available() || gone {
 		return false
 	}
 	if unitstatus.Stranded(s) && !s.Asleep() { // a sleeping one is woken first, so that it starts when its data is back or given up

@@ -13,7 +13,7 @@ import (
 
 // reviewWithdrawal warns if a write of an agent's object seems to take away what the machine's certificate still gives it.
 func (p *Pools) reviewWithdrawal(ctx context.Context, r *admission.Request) {
-	if r.Old == nil || r.Subresource != "" || r.Kind.Namespaced || !p.Has(r.Kind) || ctx.Value(fleet.OwnWrite{}) != nil {
+	if r.Old == nil || !p.targetsAgent(r) || ctx.Value(fleet.OwnWrite{}) != nil {
 		return
 	}
 	id := agentapi.ID{Resource: r.Kind.String(), Name: r.Old.GetName()}

@@ -97,7 +97,7 @@ func Open(ctx context.Context, cfg Config) (*Credentials, error) {
 		if err = c.loadCAs(ctx, local); err == nil {
 			err = c.Refresh(ctx)
 		}
-		if !cfg.Member || ctx.Err() != nil || (!errors.Is(err, store.ErrNotLeader) && !errors.Is(err, store.ErrUnknownOutcome) && !errors.Is(err, store.ErrQuota)) {
+		if !cfg.Member || ctx.Err() != nil || !isRetriable(err) {
 			return true
 		}
 		cfg.Logger.Warn("cannot agree on a CA with the other members yet", zap.Error(err))
@@ -132,6 +132,10 @@ func Open(ctx context.Context, cfg Config) (*Credentials, error) {
 	return c, err
 }
 
+func isRetriable(err error) bool {
+	return errors.Is(err, store.ErrNotLeader) || errors.Is(err, store.ErrUnknownOutcome) || errors.Is(err, store.ErrQuota)
+}
+
 func (c *Credentials) loadCAs(ctx context.Context, local *caFiles) error {
 	// The front proxy CA is stored after the cluster CA, so read it first: if it exists, the cluster has had a CA.
 	front, _, err := caIn(c.cfg.Store, "front").load(ctx)
@@ -156,6 +160,7 @@ func (c *Credentials) loadCAs(ctx context.Context, local *caFiles) error {
 		c.opened.since = time.Now().Truncate(time.Second)
 	}
 	ca := stored
+	hadCA := local.dir != nil && (local.issued || front != nil)
 	switch {
 	case stored != nil && c.cfg.Member:
 	case local.belongsTo(stored, other) && local.holdsOther(stored):
@@ -166,7 +171,7 @@ func (c *Credentials) loadCAs(ctx context.Context, local *caFiles) error {
 		}
 	case stored != nil && local.holdsOther(stored):
 		return local.lost("the store has a different CA than the file that is left")
-	case stored == nil && local.dir != nil && (local.issued || front != nil):
+	case stored == nil && hadCA:
 		return local.lost("the store has no copy of the CA that this cluster used")
 	}
 	if c.opened.ca, err = c.usable(ca, clusterCAName); err != nil {

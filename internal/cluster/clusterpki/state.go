@@ -141,7 +141,8 @@ func (c *Credentials) parseState(kvs []store.KV, unsaved bool) (s *state, err er
 	}
 	choose := func(name string, own *authority) (*authority, error) {
 		stored, err := parseAuthority(values[prefix+name+".crt"], values[prefix+name+".key"])
-		if unsaved && (err != nil || !c.cfg.Member || own.covers(stored)) {
+		prefersOwn := unsaved && (err != nil || !c.cfg.Member || own.covers(stored))
+		if prefersOwn {
 			return own, nil
 		}
 		return stored, err

@@ -50,7 +50,8 @@ func (s storedCA) agree(ctx context.Context, own *authority, replace func(stored
 	}
 	for {
 		stored, revision, err := s.load(ctx)
-		if err != nil || (stored != nil && (sameCA(stored, own) || !replace(stored))) {
+		keepsStored := err == nil && stored != nil && (sameCA(stored, own) || !replace(stored))
+		if err != nil || keepsStored {
 			return stored, err
 		}
 		res, err := s.store.Txn(ctx, store.Txn{

@@ -108,7 +108,7 @@ func (a *api) Do(ctx context.Context, req *client.Request) (*client.Response, er
 		return &client.Response{Object: items[0]}, nil
 	}
 	switch p := req.Delete.Preconditions; {
-	case p != nil && ((p.UID != nil && *p.UID != items[0].GetUID()) || (p.ResourceVersion != nil && *p.ResourceVersion != items[0].GetResourceVersion())):
+	case p != nil && violates(items[0], p):
 		err = Refusal("the precondition does not hold")
 	case req.DryRun:
 		err = Check(ctx, a.store, req.Name, true)
@@ -124,6 +124,10 @@ func (a *api) Do(ctx context.Context, req *client.Request) (*client.Response, er
 		return nil, apierrors.NewConflict(a.kind.GroupResource(), req.Name, err)
 	}
 	return nil, apierrors.NewServiceUnavailable(err.Error())
+}
+
+func violates(obj kind.Instance, p *metav1.Preconditions) bool {
+	return (p.UID != nil && *p.UID != obj.GetUID()) || (p.ResourceVersion != nil && *p.ResourceVersion != obj.GetResourceVersion())
 }
 
 // list returns the members that a request selects.
@@ -143,7 +147,8 @@ func (a *api) list(ctx context.Context, req *client.Request) (items []kind.Insta
 	at := a.store.Position()
 	items = []kind.Instance{}
 	for _, m := range members {
-		if (req.Name != "" && req.Name != m.Name) || !byField.Matches(fields.Set{metav1.ObjectNameField: m.Name}) || !byLabel.Matches(labels.Set{}) {
+		otherName := req.Name != "" && req.Name != m.Name
+		if otherName || !byField.Matches(fields.Set{metav1.ObjectNameField: m.Name}) || !byLabel.Matches(labels.Set{}) {
 			continue
 		}
 		obj := &Object{Status: m, ObjectMeta: metav1.ObjectMeta{

@@ -64,7 +64,8 @@ func newcomers(ctx context.Context, s *store.Store) (names []string) {
 func checkDiscovery(all []Member, name string, newcomers []string) error {
 	var known []string
 	for _, m := range all {
-		if m.Voter && (m.Healthy || m.Problem == slowDisk || m.Problem == catchingUp) && !slices.Contains(newcomers, m.Name) {
+		serving := m.Healthy || m.Problem == slowDisk || m.Problem == catchingUp
+		if m.Voter && serving && !slices.Contains(newcomers, m.Name) {
 			known = append(known, m.Name)
 		}
 	}

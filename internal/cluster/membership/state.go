@@ -54,7 +54,8 @@ func Load(dir string) (*State, error) {
 	if err == nil {
 		err = json.Unmarshal(data, s)
 	}
-	if err == nil && (s.Name == "" || (s.CA == "" && !s.Joining)) {
+	incomplete := s.Name == "" || (s.CA == "" && !s.Joining)
+	if err == nil && incomplete {
 		err = errors.New("the name or the CA is missing")
 	}
 	if err != nil {

@@ -91,7 +91,8 @@ func smallestMemory(offers []Offer) int64 {
 // accepted, so that a cluster over its quota can replace a member. So is any if no voter has published an offer.
 func checkJoiner(joiner Offer, voters []Offer, used int64) error {
 	smallest := smallestMemory(voters)
-	if len(voters) == 0 || joiner.Bytes != 0 || used <= defaultQuota(joiner.Memory) || joiner.Memory >= smallest-smallest/10 {
+	largeEnough := used <= defaultQuota(joiner.Memory) || joiner.Memory >= smallest-smallest/10
+	if len(voters) == 0 || joiner.Bytes != 0 || largeEnough {
 		return nil
 	}
 	// An offer has Go's soft limit, which the command line sets to seven eighths of the memory that the operator provides.

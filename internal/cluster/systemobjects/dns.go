@@ -29,7 +29,8 @@ const (
 // dnsEndpoint returns where the kube-dns Service reaches this control plane's DNS server. It is invalid if it cannot.
 func (r *Reconciler) dnsEndpoint() netip.AddrPort {
 	at, err := netip.ParseAddrPort(r.cfg.DNS)
-	if err != nil || at.Port() == 0 || r.cfg.API == nil || !r.cfg.API.Endpoint.IsValid() {
+	listens := err == nil && at.Port() != 0
+	if !listens || r.cfg.API == nil || !r.cfg.API.Endpoint.IsValid() {
 		return netip.AddrPort{}
 	}
 	ip, services := at.Addr().Unmap(), r.cfg.ServiceCIDRs.Primary.Addr()
@@ -63,7 +64,8 @@ func (r *Reconciler) ensureDNS(ctx context.Context) error {
 		at = netip.AddrPort{}
 	}
 	left, err := r.ensureDNSSlices(ctx, at)
-	if err == nil && ours && found && left == 0 {
+	unused := ours && found && left == 0
+	if err == nil && unused {
 		err = client.IgnoreNotFound(client.For(r.client, kind.Service).Delete(ctx, svc.Namespace, svc.Name, client.IfUID(svc.UID)))
 	}
 	return err

@@ -112,7 +112,8 @@ func (p *parsedKubeconfig) parse(text string) (*https.Config, error) {
 // isGone reports whether a URL has an IP address at which no control plane is known.
 func (r *Reconciler) isGone(ctx context.Context, server string) (bool, error) {
 	u, err := url.Parse(server)
-	if err != nil || server == r.cfg.API.URL || net.ParseIP(u.Hostname()) == nil || slices.Contains(r.cfg.API.Hosts, u.Hostname()) {
+	isIP := err == nil && net.ParseIP(u.Hostname()) != nil
+	if !isIP || server == r.cfg.API.URL || slices.Contains(r.cfg.API.Hosts, u.Hostname()) {
 		return false, nil
 	}
 	servers, err := nodebootstrap.Servers(ctx, r.client)

@@ -125,7 +125,9 @@ func (r *Reconciler) ensureService(ctx context.Context) error {
 		return r.replaceService(ctx, old)
 	}
 	_, err = services.Mutate(ctx, want.Namespace, want.Name, func(s *corev1.Service) error {
-		if p, w := s.Spec.Ports, want.Spec.Ports[0]; len(p) != 1 || p[0].Name != w.Name || p[0].Protocol != w.Protocol || p[0].Port != w.Port {
+		p, w := s.Spec.Ports, want.Spec.Ports[0]
+		intact := len(p) == 1 && p[0].Name == w.Name && p[0].Protocol == w.Protocol && p[0].Port == w.Port
+		if !intact {
 			s.Spec.Ports = []corev1.ServicePort{w}
 		}
 		if !r.targetPortSet { // only at the start: control planes may differ in their ports, and proxies use those of the endpoints

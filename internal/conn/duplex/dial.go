@@ -126,7 +126,8 @@ func (f *framer) Read(p []byte) (n int, err error) {
 		}
 		n, err = f.from.Read(p[headLength:min(len(p), headLength+math.MaxUint16)])
 	}
-	if f.ended || isClosed(f.done) || (err != nil && err != io.EOF) {
+	failed := err != nil && err != io.EOF
+	if f.ended || isClosed(f.done) || failed {
 		<-f.done
 		return 0, io.EOF
 	}

@@ -19,7 +19,7 @@ import (
 func Check(r *http.Request) (*http.Request, error) {
 	absolute := r.RequestURI != "" && r.RequestURI[0] != '/'
 	switch {
-	case r.URL.Opaque != "", absolute && (r.URL.Scheme == "" || r.URL.Host == "" || r.ProtoMajor > 1):
+	case r.URL.Opaque != "", absolute && !validAbsoluteForm(r):
 		return nil, fmt.Errorf("invalid request target %.256q: want a path that begins with a slash", r.RequestURI)
 	case strings.ContainsAny(r.RequestURI, delimiters):
 		return nil, fmt.Errorf("invalid request target %.256q: want spaces and # percent-encoded", r.RequestURI)
@@ -43,6 +43,10 @@ func Check(r *http.Request) (*http.Request, error) {
 		checked.RequestURI = originForm(r.RequestURI)
 	}
 	return &checked, nil
+}
+
+func validAbsoluteForm(r *http.Request) bool {
+	return r.URL.Scheme != "" && r.URL.Host != "" && r.ProtoMajor <= 1
 }
 
 // originForm removes the scheme and the authority from a target in absolute form.

@@ -96,7 +96,8 @@ func (p *pool) victim(wanted int64) *charge {
 	var found *charge
 	for _, a := range p.largest[:min(3, len(p.largest))] {
 		newest := a.charges.Back().Value.(*charge)
-		if newest.holder != nil && a.used > 2*wanted && (found == nil || a.used > found.account.used) {
+		evictable := newest.holder != nil && a.used > 2*wanted
+		if evictable && (found == nil || a.used > found.account.used) {
 			found = newest
 		}
 	}

@@ -122,10 +122,11 @@ func (c *Claim) check() {
 	ended, writing := c.ended, c.writing
 	b.mu.Unlock()
 
+	mustEvict := !ended && (stalled || (slow && b.memoryIsShort()))
 	switch {
 	case ended && writing && c.conn != nil: // an HTTP/2 stream cannot be reset while its connection is not read
 		_ = c.conn.Close()
-	case !ended && (stalled || (slow && b.memoryIsShort())):
+	case mustEvict:
 		b.mu.Lock()
 		c.ended = true
 		b.mu.Unlock()

@@ -140,7 +140,7 @@ func (r *openerRun) follow(n notice) {
 	switch {
 	case n.Member != "":
 		r.openTo(n.Member)
-	case n.Any && (n.Again || (len(r.epoch.open) == 0 && !r.hasSole)):
+	case n.Any && (n.Again || r.lacksTunnel()):
 		r.openAny()
 	case n.Isolated:
 		r.notePulse()
@@ -149,6 +149,10 @@ func (r *openerRun) follow(n notice) {
 		r.notePulse()
 		r.endOutage(n.Pulse)
 	}
+}
+
+func (r *openerRun) lacksTunnel() bool {
+	return len(r.epoch.open) == 0 && !r.hasSole
 }
 
 func (r *openerRun) pulseInterval() time.Duration { return max(r.wanted, pulseInterval(r.fleet)) }

@@ -43,7 +43,8 @@ func groupDirs(mounts, group string, v2 bool) []string {
 			continue
 		}
 		mount, super := strings.Fields(before), strings.Fields(after)
-		if len(mount) < 5 || len(super) == 0 || strings.HasPrefix(after, "2 ") != v2 || (!v2 && !hasMemory(super[len(super)-1])) {
+		malformed := len(mount) < 5 || len(super) == 0
+		if malformed || !isMemoryHierarchy(after, super[len(super)-1], v2) {
 			continue
 		}
 		// A container without a cgroup namespace sees its full path, but only its own part of the hierarchy is mounted.
@@ -58,6 +59,11 @@ func groupDirs(mounts, group string, v2 bool) []string {
 		dirs = append(dirs, point)
 	}
 	return dirs
+}
+
+// isMemoryHierarchy reports whether a mount has the wanted cgroup version and, for cgroup v1, the memory controller.
+func isMemoryHierarchy(version, options string, v2 bool) bool {
+	return strings.HasPrefix(version, "2 ") == v2 && (v2 || hasMemory(options))
 }
 
 func groupLimit(root fs.FS, dir string, v2 bool) int64 {

@@ -115,7 +115,8 @@ func (s slice) items(values []any) (out []any, ok bool) {
 		if ok && from == to { // an empty range ends the search
 			break
 		}
-		if !ok || from < 0 || from > to || to > len(list) || s.stride < 1 {
+		outOfRange := from < 0 || from > to || to > len(list)
+		if !ok || outOfRange || s.stride < 1 {
 			return nil, false
 		}
 		for chunk := range slices.Chunk(list[from:to], s.stride) {

@@ -12,7 +12,8 @@ import (
 func CheckExtends(c *networkingv1.ServiceCIDR, primary netip.Prefix) error {
 	for _, text := range c.Spec.CIDRs {
 		p, err := netip.ParsePrefix(text)
-		if err == nil && primary.Addr().IsLoopback() && p.Addr().Is4() && (!p.Addr().IsLoopback() || p.Bits() < 8) {
+		outsideLoopback := p.Addr().Is4() && (!p.Addr().IsLoopback() || p.Bits() < 8)
+		if err == nil && primary.Addr().IsLoopback() && outsideLoopback {
 			return fmt.Errorf("no cluster IPs are allocated from %s: the cluster's Service CIDR %s is on loopback, so use a CIDR in 127.0.0.0/8", p, primary)
 		}
 	}

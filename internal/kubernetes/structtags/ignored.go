@@ -18,7 +18,8 @@ const names = `minimum maximum minLength maxLength pattern format enum minItems 
 // Ignored returns the tags of a kind that have no effect, such as "spec.size: minimum". The kind is as the application has defined it.
 func Ignored(k *kind.Kind) (ignored []string) {
 	visited := map[reflect.Type]bool{}
-	if k.Hub != nil && k.Schema == nil && k.Validate == nil && k.Stored().Schema != nil {
+	inherits := k.Hub != nil && k.Schema == nil && k.Validate == nil
+	if inherits && k.Stored().Schema != nil {
 		// The version inherits the behavior of the storage version, which covers the structs that they share.
 		walk(k.Stored().GoType(), "", visited, func(string, reflect.StructTag) {})
 	}

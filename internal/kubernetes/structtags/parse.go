@@ -26,7 +26,8 @@ func Parse(tag reflect.StructTag) (map[string]string, error) {
 	for rest := strings.TrimLeft(string(tag), " "); rest != ""; rest = strings.TrimLeft(rest, " ") {
 		name, after, _ := strings.Cut(rest, ":")
 		quoted, err := strconv.QuotedPrefix(after)
-		if err != nil || quoted[0] != '"' || name == "" || strings.ContainsAny(name, " ,\"\t\n") {
+		invalidName := name == "" || strings.ContainsAny(name, " ,\"\t\n")
+		if err != nil || quoted[0] != '"' || invalidName {
 			return nil, fmt.Errorf(`malformed struct tag at %s: want name:"value" pairs separated by spaces, with backslashes doubled`,
 				rest)
 		}

@@ -107,10 +107,11 @@ func fieldNamed(t reflect.Type, name string) reflect.StructField {
 			tagged, _, _ := strings.Cut(f.Tag.Get("json"), ",")
 			inner := indirect(f.Type)
 			inline := f.Anonymous && tagged == "" && inner.Kind() == reflect.Struct
+			encoded := f.IsExported() || f.Anonymous
 			switch {
 			case inline && !slices.Contains(structs, inner):
 				structs = append(structs, inner)
-			case !inline && (f.IsExported() || f.Anonymous) && cmp.Or(tagged, f.Name) == name:
+			case !inline && encoded && cmp.Or(tagged, f.Name) == name:
 				return f
 			}
 		}

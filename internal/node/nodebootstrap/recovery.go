@@ -22,7 +22,8 @@ const resumeTimeout = 10 * time.Second
 // resume opens a directory that has joined before. It makes one attempt to get what is missing, and fails only because of what a
 // control plane responds.
 func (id *Identity) resume(ctx context.Context) error {
-	if id.trusts() && id.cfg.Token == "" && id.own.Valid() && id.canServe() {
+	complete := id.trusts() && id.cfg.Token == "" && id.own.Valid() && id.canServe()
+	if complete {
 		return nil
 	}
 	probing, cancel := context.WithTimeout(ctx, probeTimeout)

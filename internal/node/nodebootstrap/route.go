@@ -39,10 +39,14 @@ func (c *checkedConn) Write(p []byte) (int, error) {
 
 func (c *checkedConn) Read(p []byte) (int, error) {
 	n, err := c.Conn.Read(p)
-	if n > 0 && !c.decided.Swap(true) && p[0] != tlsHandshake && p[0] != tlsAlert {
+	if n > 0 && !c.decided.Swap(true) && !beginsTLS(p[0]) {
 		c.failed()
 	}
 	return n, err
+}
+
+func beginsTLS(first byte) bool {
+	return first == tlsHandshake || first == tlsAlert
 }
 
 func (c *checkedConn) Close() error {

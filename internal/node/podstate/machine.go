@@ -277,10 +277,14 @@ func (m *Machine) attempt(d *Desired, o *Observed, name string) uint32 {
 		return c.Attempt + 1
 	}
 	next := o.Attempts[name]
-	if st := StatusOf(&d.Pod.Status, name); st != nil && ((st.ContainerID != "" && st.State.Waiting == nil) || st.LastTerminationState.Terminated != nil) {
+	if st := StatusOf(&d.Pod.Status, name); st != nil && hasStarted(st) {
 		next = max(next, uint32(st.RestartCount)+1)
 	}
 	return next
+}
+
+func hasStarted(st *corev1.ContainerStatus) bool {
+	return (st.ContainerID != "" && st.State.Waiting == nil) || st.LastTerminationState.Terminated != nil
 }
 
 // garbage is ended containers that nobody asks about: older than the last two of their name, which are kept for
@@ -291,7 +295,8 @@ func garbage(o *Observed, s *Sandbox) []string {
 	for i := range slices.Backward(o.Containers) {
 		c := &o.Containers[i]
 		seen[c.Name]++
-		if (seen[c.Name] > 2 && !c.Live()) || (c.State == StateCreated && c.Sandbox != s.ID) {
+		neverStarts := c.State == StateCreated && c.Sandbox != s.ID
+		if (seen[c.Name] > 2 && !c.Live()) || neverStarts {
 			out = append(out, c.ID)
 		}
 	}
@@ -352,7 +357,8 @@ func (m *Machine) terminate(d *Desired, o *Observed, now time.Time) Action {
 		return Action{Verb: ActReport}
 	}
 	// Once the object is gone, its volumes may be deleted and its devices reallocated. Other leftovers need not keep it.
-	if !o.Cleaned && (!o.Unheld || d.Gone || o.Deleted) {
+	deletesFirst := o.Unheld && !d.Gone && !o.Deleted
+	if !o.Cleaned && !deletesFirst {
 		return gated(o, StepClean, now, Action{Verb: ActClean})
 	}
 	if !d.Gone && !o.Deleted {

@@ -174,7 +174,8 @@ func (o *Observed) initialized(pod *corev1.Pod) bool {
 	s := o.Current()
 	for i := range pod.Spec.Containers {
 		name := pod.Spec.Containers[i].Name
-		if (s != nil && o.in(s, name) != nil) || (s == nil && o.Latest(name) != nil) {
+		created := (s != nil && o.in(s, name) != nil) || (s == nil && o.Latest(name) != nil)
+		if created {
 			return true
 		}
 	}
@@ -226,7 +227,8 @@ func (o *Observed) completed(pod *corev1.Pod) (corev1.PodPhase, bool) {
 	for i := range pod.Spec.InitContainers {
 		spec := &pod.Spec.InitContainers[i]
 		c := o.Latest(spec.Name)
-		if c != nil && !Sidecar(spec) && c.State == StateExited && c.ExitCode != 0 && !RestartsContainer(pod, spec, c.ExitCode) {
+		failed := c != nil && !Sidecar(spec) && c.State == StateExited && c.ExitCode != 0
+		if failed && !RestartsContainer(pod, spec, c.ExitCode) {
 			return corev1.PodFailed, true
 		}
 	}

@@ -50,7 +50,9 @@ func (o *Observed) BeginReplacements(stops []Stop) {
 func (o *Observed) CancelReplacements(d *Desired) {
 	for i := range o.Containers {
 		c := &o.Containers[i]
-		if _, failed := o.Retries[c.Name]; failed || c.Live() || d.Terminating() || d.Over() {
+		_, failed := o.Retries[c.Name]
+		canceled := failed || c.Live() || d.Terminating() || d.Over()
+		if canceled {
 			c.Replaced = false
 		}
 	}

@@ -197,7 +197,9 @@ func (c *cluster) check() {
 			return err
 		}
 		for _, d := range page.Items {
-			if s := d.Status; s.ObservedGeneration != d.Generation || s.Replicas != 1 || s.UpdatedReplicas != 1 || s.AvailableReplicas != 1 {
+			s := d.Status
+			rolledOut := s.ObservedGeneration == d.Generation && s.Replicas == 1 && s.UpdatedReplicas == 1 && s.AvailableReplicas == 1
+			if !rolledOut {
 				return fmt.Errorf("%s has status %+v", d.Name, s)
 			}
 		}

@@ -62,7 +62,8 @@ func (s *service) judgeBadRollout(a *app, bad program, began time.Time) {
 // earliest ignores zero times, and those that have yet to come.
 func earliest(times ...time.Time) (first time.Time) {
 	for _, t := range times {
-		if !t.IsZero() && t.Before(time.Now()) && (first.IsZero() || t.Before(first)) {
+		past := !t.IsZero() && t.Before(time.Now())
+		if past && (first.IsZero() || t.Before(first)) {
 			first = t
 		}
 	}
@@ -153,7 +154,8 @@ func (r *badRollout) checkReplacements(known time.Time) {
 	for _, d := range r.record.replacementsOf(r.app) {
 		trusted := known.IsZero() || d.at.Before(known)
 		_, silent := r.record.silentSince(d.unit.Status.Agent)
-		if d.unit.Spec.Version != 0 || d.at.Before(r.began) || silent || (trusted && r.app.has("sleep")) {
+		exempt := d.unit.Spec.Version != 0 || d.at.Before(r.began) || silent || (trusted && r.app.has("sleep"))
+		if exempt {
 			continue
 		}
 		left := 0
@@ -224,13 +226,16 @@ func (h *serviceRecord) trackLife(old, u *unit) {
 	}
 	if life.until.IsZero() && (h.deleted[u.UID] || u.Status.Ended()) {
 		life.until = time.Now()
-		if h.deleted[u.UID] && old != nil && !isClaimed(old) && (serves(old) || old.Status.Asleep()) {
+		wasUsable := old != nil && !isClaimed(old) && (serves(old) || old.Status.Asleep())
+		if h.deleted[u.UID] && wasUsable {
 			h.replacements = append(h.replacements, replacement{at: life.until, unit: old})
 		}
 	}
 	h.lifetimes[u.UID] = life
 	lost := u.Status.AgentLost || u.Status.Reason == "AgentLost"
-	if lost && old != nil && old.Status.Agent != "" && u.Spec.Program.Flaw != "" && h.lostAt[old.Status.Agent].IsZero() {
+	wasBound := old != nil && old.Status.Agent != ""
+	flawedUnitLost := lost && wasBound && u.Spec.Program.Flaw != ""
+	if flawedUnitLost && h.lostAt[old.Status.Agent].IsZero() {
 		h.lostAt[old.Status.Agent] = time.Now()
 	}
 }

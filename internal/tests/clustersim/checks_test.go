@@ -189,19 +189,22 @@ func (s *simulation) workloadsConverged(ctx context.Context) error {
 	var p problems
 	for _, d := range list(ctx, s, &p, kind.Deployment) {
 		want, got := *d.Spec.Replicas, d.Status
-		if d.DeletionTimestamp != nil || got.ObservedGeneration != d.Generation || got.Replicas != want || got.UpdatedReplicas != want || got.AvailableReplicas != want {
+		rolledOut := got.Replicas == want && got.UpdatedReplicas == want && got.AvailableReplicas == want
+		if d.DeletionTimestamp != nil || got.ObservedGeneration != d.Generation || !rolledOut {
 			p.addf("Deployment %s (finalizers %v) wants %d replicas: %+v", d.Name, d.Finalizers, want, got)
 		}
 	}
 	for _, set := range list(ctx, s, &p, kind.StatefulSet) {
 		want, got := *set.Spec.Replicas, set.Status
-		if set.DeletionTimestamp != nil || got.ObservedGeneration != set.Generation || got.Replicas != want || got.UpdatedReplicas != want || got.ReadyReplicas != want {
+		rolledOut := got.Replicas == want && got.UpdatedReplicas == want && got.ReadyReplicas == want
+		if set.DeletionTimestamp != nil || got.ObservedGeneration != set.Generation || !rolledOut {
 			p.addf("StatefulSet %s (finalizers %v) wants %d replicas: %+v", set.Name, set.Finalizers, want, got)
 		}
 	}
 	for _, set := range list(ctx, s, &p, kind.DaemonSet) {
 		want, got := int32(len(s.nodes)), set.Status
-		if set.DeletionTimestamp != nil || got.ObservedGeneration != set.Generation || got.UpdatedNumberScheduled != want || got.NumberAvailable != want {
+		rolledOut := got.UpdatedNumberScheduled == want && got.NumberAvailable == want
+		if set.DeletionTimestamp != nil || got.ObservedGeneration != set.Generation || !rolledOut {
 			p.addf("DaemonSet %s (finalizers %v) wants %d pods: %+v", set.Name, set.Finalizers, want, got)
 		}
 	}
@@ -216,7 +219,8 @@ func (s *simulation) workloadsConverged(ctx context.Context) error {
 		_, isReady := controller.PodReady(pod)
 		running := pod.Status.Phase == corev1.PodRunning && isReady
 		finished := pod.Status.Phase == corev1.PodSucceeded || pod.Status.Phase == corev1.PodFailed
-		if pod.DeletionTimestamp != nil || len(pod.Finalizers) > 0 || (!running && !finished) {
+		settled := running || finished
+		if pod.DeletionTimestamp != nil || len(pod.Finalizers) > 0 || !settled {
 			p.addf("%s", describePod(pod))
 		}
 		if running && pod.Labels["tier"] == "web" {

@@ -97,7 +97,8 @@ func (s *service) startClient(ctx context.Context, t target) {
 				sleep(ctx, 5*time.Second+upTo(r, 8*time.Second))
 			}
 			open := s.entrances.open()
-			if s.quiet.Load() || len(open) == 0 || (s.traffic.thin() && r.IntN(thinning) > 0) {
+			skip := s.quiet.Load() || len(open) == 0 || (s.traffic.thin() && r.IntN(thinning) > 0)
+			if skip {
 				continue
 			}
 			q := &request{target: t, through: pick(r, open...), port: pick(r, ports...).Name, body: pick(r, "", " posted")}
@@ -189,7 +190,7 @@ func (s *service) judgeRequests() {
 			if s.maxDelay > 0 && q.delay() > s.maxDelay+q.app.wakePatience() {
 				report(delayCheck)
 			}
-		case !q.stream && q.through.remote() && in != nil && !in.stoppedBy(q.ended.Add(appGrace/2)):
+		case !q.stream && q.through.remote() && outlasts(in, q):
 			report(inFlightCheck)
 		case !q.stream || in == nil:
 			report(requestCheck)
@@ -198,6 +199,11 @@ func (s *service) judgeRequests() {
 		}
 		s.count(requestJudged, 1)
 	}
+}
+
+// outlasts reports whether an instance kept serving after a request had ended. in may be nil.
+func outlasts(in *instance, q *request) bool {
+	return in != nil && !in.stoppedBy(q.ended.Add(appGrace/2))
 }
 
 // metCrash reports whether a request may have been on its way to a program, or in it, when that crashed.

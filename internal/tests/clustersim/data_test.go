@@ -119,12 +119,14 @@ func (f *fleet) helpUnits(ctx context.Context) error {
 			continue
 		}
 		err = errors.Join(err, fmt.Errorf("%s is not available: %s; its data is %+v", describe(u), u.Status.Message, u.Status.Data()))
-		switch needs := u.Spec.Needs; {
+		needs := u.Spec.Needs
+		needsOperator := needs.Data.GiveUpAfter == 0 || (isMember(u) && noMember)
+		switch {
 		case needs.Suspended:
 			u = kindOf(u).Copy(u)
 			u.Spec.Needs.Suspended = false
 			_, _ = client.For(f.client(), kindOf(u)).Update(ctx, u) // it is repeated
-		case (needs.Data.GiveUpAfter == 0 || (isMember(u) && noMember)) && f.data.isGone(u):
+		case needsOperator && f.data.isGone(u):
 			_ = f.giveUp(ctx, f.client(), u) // likewise
 		}
 	}

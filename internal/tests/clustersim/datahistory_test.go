@@ -157,7 +157,8 @@ func (h *dataHistory) begin(r *unitRun, t *agent.Task[*unit]) *directory {
 	d := h.dirs[at]
 	f.notef("%s uses %s, new: %t", r.unit.Name, d, t.NewData)
 	found := readStarts(t.DataDir)
-	if d.revoked && found == 0 && r.unit.Status.Starts == 1 && d.first.era != r.era {
+	recreated := d.revoked && found == 0 && r.unit.Status.Starts == 1 && d.first.era != r.era
+	if recreated {
 		// A backup from before the first start has brought back a deleted unit, whose binding gives its new directory the same ID.
 		f.notef("%s was removed by an order, and is created again", d)
 		d.first, d.starts, d.offered, d.initialized = r, 0, false, false
@@ -213,7 +214,8 @@ func (h *dataHistory) checkEmptyStart(next *directory) {
 	f.count(memberEmptied, 1)
 	for _, d := range h.dirs {
 		kept := isMember(d.first.unit) && max(agent.Index(d.first.unit), agent.Index(next.first.unit)) < h.leastSize
-		if kept && d.owner != next.owner && d.afterLoss && !d.offered && d.inUse() && h.successor(d) == nil && d.first.era == next.first.era {
+		otherRecovers := kept && d.owner != next.owner && d.afterLoss && !d.offered && d.inUse()
+		if otherRecovers && h.successor(d) == nil && d.first.era == next.first.era {
 			f.failf("%s: %s, while %s is not ready", twoStartEmpty, next, d)
 		}
 	}
@@ -228,7 +230,8 @@ func (h *dataHistory) isForgotten(d *directory) bool {
 // successor returns a later directory of the same owner of which the control plane must know, or nil.
 func (h *dataHistory) successor(d *directory) *directory {
 	for _, other := range h.dirs {
-		if other.owner == d.owner && other.generation > d.generation && !h.isForgotten(other) && !other.revoked {
+		later := other.owner == d.owner && other.generation > d.generation
+		if later && !h.isForgotten(other) && !other.revoked {
 			return other
 		}
 	}
@@ -243,7 +246,8 @@ func (h *dataHistory) checkCurrent(d *directory, r *unitRun) {
 	}
 	d.continued = d.continued || (r.offline && later.unrecorded)
 	silent := h.agents[later.machine].absent > 0
-	if d.continued && later.unrecorded && silent && !r.offline && r.unit.Spec.Needs.Policy.OnLost != agent.Exclusive {
+	continues := d.continued && later.unrecorded && silent
+	if continues && !r.offline && r.unit.Spec.Needs.Policy.OnLost != agent.Exclusive {
 		return // it continues a run while the machine with the later data is silent
 	}
 	unaware := h.fleet.history.faultySince(time.Now().Add(-offlineDelay)) && (r.offline || revisionOf(r.unit) < revisionOf(later.first.unit))

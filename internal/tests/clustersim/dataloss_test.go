@@ -61,7 +61,8 @@ func (h *dataHistory) measure() {
 		cut := slices.ContainsFunc(memberHosts, func(host string) bool { return !f.net.passes(m.host, host) || !f.net.passes(host, m.host) })
 		// A member also hears an agent that does not get the response.
 		heard = heard || (runs && slices.ContainsFunc(memberHosts, func(host string) bool { return f.net.passes(m.host, host) }))
-		if !runs || a.ctx.Err() != nil || cut || h.hasLostName(a.agentProcess) {
+		unreachable := !runs || a.ctx.Err() != nil || cut
+		if unreachable || h.hasLostName(a.agentProcess) {
 			a.absent = reconnectBound
 		}
 	}
@@ -85,7 +86,8 @@ func (h *dataHistory) measure() {
 // hasLostName reports whether a later machine has joined under the name of a process, which may run for a while before it learns of that.
 func (h *dataHistory) hasLostName(p *agentProcess) bool {
 	for _, other := range h.agents {
-		if other.agent == p.agent && other.began.After(p.began) && other.joined.Load() && !other.exited() {
+		laterNamesake := other.agent == p.agent && other.began.After(p.began)
+		if laterNamesake && other.joined.Load() && !other.exited() {
 			return true
 		}
 	}

@@ -188,7 +188,8 @@ func (s *simulation) partitionOneWay() {
 	host, incoming := pick(s.rand, s.hosts()...), s.rand.IntN(2) == 0
 	s.notef("%s loses packets (incoming: %t)", host, incoming)
 	for _, r := range s.allRoutes() {
-		if (incoming && r.to == host) || (!incoming && r.from == host) {
+		dropped := (incoming && r.to == host) || (!incoming && r.from == host)
+		if dropped {
 			s.net.block(r)
 		}
 	}

@@ -85,7 +85,8 @@ func drawFeatures(r *rand.Rand, names []string, excluded string) []string {
 			continue
 		}
 		more := append(slices.Clip(names), f.name)
-		if r.IntN(100) < f.percent && !slices.Contains(names, f.name) && !hasWord(excluded, f.name) && compatible(more...) {
+		drawn := r.IntN(100) < f.percent && !slices.Contains(names, f.name) && !hasWord(excluded, f.name)
+		if drawn && compatible(more...) {
 			names = more
 		}
 	}

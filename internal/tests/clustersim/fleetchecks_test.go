@@ -172,11 +172,12 @@ func placesNeeded(u *unit, all []*unit) (needed int64, complete bool) {
 	needed = int64(u.Spec.Needs.GangSize)
 	var waiting int64
 	for _, other := range all {
+		endedOnAgent := other.Status.Ended() && other.Status.Agent != ""
 		switch phase := other.Status.Phase; {
 		case other.Spec.Needs.Gang != u.Spec.Needs.Gang:
 		case queued(other):
 			waiting++
-		case phase == agent.Bound || phase == agent.Running || (other.Status.Ended() && other.Status.Agent != ""):
+		case phase == agent.Bound || phase == agent.Running || endedOnAgent:
 			needed--
 		}
 	}

@@ -54,7 +54,8 @@ func entryPoint(stack string) string {
 	var names []string
 	for _, line := range slices.Backward(strings.Split(stack, "\n")[1:]) {
 		end := strings.LastIndex(line, "(")
-		if end < 0 || strings.HasPrefix(line, "\t") || strings.HasPrefix(line, "created by ") || strings.HasPrefix(line, "sync.") {
+		isCall := end >= 0 && !strings.HasPrefix(line, "\t") && !strings.HasPrefix(line, "created by ")
+		if !isCall || strings.HasPrefix(line, "sync.") {
 			continue
 		}
 		if names = append(names, strings.TrimPrefix(line[:end], "github.com/keelson-dev/")); len(names) == 2 {

@@ -60,11 +60,13 @@ func (h *groupHistory) observe(u *unit) {
 		return
 	}
 	key := inEra[int]{eraOf(u), agent.Index(u)}
-	switch first := h.succeeded[key]; {
+	first := h.succeeded[key]
+	repeats := first != nil && first.UID != u.UID && revisionOf(u) > revisionOf(first)
+	switch {
 	case first == nil && u.Status.Phase == agent.Succeeded:
 		h.succeeded[key] = u
 		h.sim.count(indexSucceeded, 1)
-	case first != nil && first.UID != u.UID && revisionOf(u) > revisionOf(first) && u.DeletionTimestamp == nil:
+	case repeats && u.DeletionTimestamp == nil:
 		h.sim.failf("%s, or is about to: %s follows %s", succeededTwice, describe(u), describe(first))
 	}
 }
@@ -102,7 +104,7 @@ func (h *groupHistory) begin(r *unitRun) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	for _, other := range h.gang {
-		if other.unit.UID == r.unit.UID || other.ctx.Err() != nil || other.process.crashed.Load() || other.frozen() {
+		if other.unit.UID == r.unit.UID || !other.makesProgress() {
 			continue
 		}
 		if was := h.partners[other]; was != nil && was.unit.Status.Fence != r.unit.Status.Fence {
@@ -114,4 +116,8 @@ func (h *groupHistory) begin(r *unitRun) {
 		h.sim.count(gangRestarted, 1)
 	}
 	h.gang = append(h.gang, r)
+}
+
+func (r *unitRun) makesProgress() bool {
+	return r.ctx.Err() == nil && !r.process.crashed.Load() && !r.frozen()
 }

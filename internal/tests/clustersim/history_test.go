@@ -70,7 +70,8 @@ func (s *simulation) checkPodVersion(pod *corev1.Pod) {
 		s.pods.versions[pod.UID] = map[int64]podVersion{}
 	}
 	for at, other := range s.pods.versions[pod.UID] {
-		if (at <= revision && !other.leadsTo(seen)) || (at >= revision && !seen.leadsTo(other)) {
+		regressed := (at <= revision && !other.leadsTo(seen)) || (at >= revision && !seen.leadsTo(other))
+		if regressed {
 			s.failf("pod %s went backwards: %+v at revision %d, %+v at revision %d", pod.Name, other, at, seen, revision)
 		}
 	}

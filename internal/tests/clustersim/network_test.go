@@ -118,7 +118,8 @@ func (n *network) peerOf(host string) string {
 	defer n.mu.Unlock()
 	var newest *conn
 	for c := range n.conns {
-		if c.client && c.from == host && !c.lost && (newest == nil || c.opened.After(newest.opened)) {
+		outgoing := c.client && c.from == host && !c.lost
+		if outgoing && (newest == nil || c.opened.After(newest.opened)) {
 			newest = c
 		}
 	}
@@ -206,7 +207,8 @@ func (s *sockets) dial(ctx context.Context, _, addr string) (net.Conn, error) {
 	}
 	for ctx.Err() == nil {
 		n.mu.Lock()
-		if s.killed || (!n.off[host] && !out.in(n.blocked) && !back.in(n.blocked) && !out.in(n.firewalls)) {
+		reachable := !n.off[host] && !out.in(n.blocked) && !back.in(n.blocked) && !out.in(n.firewalls)
+		if s.killed || reachable {
 			defer n.mu.Unlock()
 			return s.connect(n.listeners[addr])
 		}

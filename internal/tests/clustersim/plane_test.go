@@ -58,7 +58,8 @@ func (p *process) run(main func(context.Context) error) {
 	defer close(p.done)
 	defer p.cancel()
 	p.err = main(p.ctx)
-	if !p.crashed.Load() && !p.mayEnd.Load() && (p.err != nil || p.ctx.Err() == nil) {
+	mustRun := !p.crashed.Load() && !p.mayEnd.Load()
+	if mustRun && (p.err != nil || p.ctx.Err() == nil) {
 		p.sim.failf("%s exited: %v", p.name, p.err)
 	}
 	p.sockets.kill(false)

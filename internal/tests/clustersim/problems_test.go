@@ -249,7 +249,7 @@ func (s *service) clientsFail(a *app, x *statusSample) bool {
 func (s *service) failuresFrom(a *app, from time.Time) (failed, all int) {
 	for _, q := range s.record.requests {
 		inWindow := !q.ended.Before(from) && q.ended.Sub(from) < failureWindow
-		if q.app != a || !inWindow || q.provokes != "" || q.through.closedBy(q.ended) {
+		if q.app != a || !inWindow || q.expectedToFail() {
 			continue
 		}
 		all++
@@ -258,6 +258,10 @@ func (s *service) failuresFrom(a *app, from time.Time) (failed, all int) {
 		}
 	}
 	return failed, all
+}
+
+func (q *request) expectedToFail() bool {
+	return q.provokes != "" || q.through.closedBy(q.ended)
 }
 
 // names reports whether a problem mentions one of some names.

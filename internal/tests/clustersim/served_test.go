@@ -96,7 +96,7 @@ func (s *service) checkServed(a *app) {
 	var window []*request // the one that ends here, and whose failures exceed a tenth by the most
 	failed := 0
 	for _, q := range s.record.requests {
-		if q.app != a || q.unit != nil || q.provokes != "" || q.through.closedBy(q.ended) {
+		if q.app != a || q.unit != nil || q.expectedToFail() {
 			continue
 		}
 		learns := q.err != nil && d.needs(q)

@@ -194,7 +194,8 @@ func (h *serviceRecord) begin(in *instance) {
 		if in.dataDir != "" && in.dataDir == other.dataDir {
 			v.reportf(ownDataCheck, a, "%s starts while %s has its directory open", in, other)
 		}
-		if other.app == a && a.has("singleton") && a.has("exclusive") && !a.has("surge") && !other.frozen() {
+		runsAlone := a.has("singleton") && a.has("exclusive") && !a.has("surge")
+		if other.app == a && runsAlone && !other.frozen() {
 			v.reportf(singletonCheck, a, "%s starts while %s runs", in, other)
 		}
 	}
@@ -242,7 +243,8 @@ func (h *serviceRecord) stop(in *instance, cause error) {
 		return
 	}
 	orderly := in.stoppedWith(agent.ErrDeleted, agent.ErrEvicted, agent.ErrSpecChanged, agent.ErrAsleep, agent.ErrAgentStopped)
-	if a.has("before-stop") && orderly && age > time.Second && !in.warned.Load() {
+	mustWarn := a.has("before-stop") && orderly && age > time.Second
+	if mustWarn && !in.warned.Load() {
 		v.reportf(hooksCheck, a, "%s is stopped without BeforeStop", in)
 	}
 	if (in.stoppedWith(agent.ErrTimedOut) && age < a.needs().Timeout-time.Second) || in.stoppedWith(agent.ErrUnhealthy) {
@@ -317,16 +319,23 @@ func (h *serviceRecord) receive(id int, in *instance, port string) *request {
 	if earlier != nil && q.method() == http.MethodPost {
 		v.reportf(onceCheck, q.app, "%s reaches %s after %s", q, in, earlier)
 	}
+	wrongUnit := q.unit != nil && q.unit.UID != in.unit.UID
+	forTenant := q.unit != nil && isClaimed(q.unit)
 	switch {
-	case in.app != q.app || port != q.port || (q.unit != nil && q.unit.UID != in.unit.UID):
+	case in.app != q.app || port != q.port || wrongUnit:
 		v.reportf(rightUnitCheck, q.app, "%s reaches the port %s of %s", q, port, in)
-	case q.unit == nil && (in.private.Load() || isClaimed(h.stored[in.unit.UID])) && q.began.Sub(claimedAt) > claimDelay:
+	case q.unit == nil && h.belongsToTenant(in) && q.began.Sub(claimedAt) > claimDelay:
 		v.reportf(rightUnitCheck, q.app, "%s reaches %s, which is a tenant's", q, in)
-	case q.unit != nil && isClaimed(q.unit) && !in.private.Swap(true) && in.dataDir != "":
+	case forTenant && !in.private.Swap(true) && in.dataDir != "":
 		h.written[string(in.unit.UID)] = true
 		h.service.must("write a tenant's data", os.WriteFile(filepath.Join(in.dataDir, "tenant"), nil, 0o600))
 	}
 	return q
+}
+
+// belongsToTenant is called with the mutex held.
+func (h *serviceRecord) belongsToTenant(in *instance) bool {
+	return in.private.Load() || isClaimed(h.stored[in.unit.UID])
 }
 
 // goodUnits counts the unclaimed units of a good template that serve, sleep or wake.

@@ -87,7 +87,8 @@ func (f *fleet) rolloutIsComplete(ctx context.Context) error {
 	}
 	all, err := listUnits(ctx, f.client())
 	for _, u := range all {
-		if inSet(u) && !u.Status.Ended() && (u.Spec.Version != set.Spec.Template.Spec.Version || !u.Status.Available()) {
+		active := inSet(u) && !u.Status.Ended()
+		if active && (u.Spec.Version != set.Spec.Template.Spec.Version || !u.Status.Available()) {
 			err = errors.Join(err, fmt.Errorf("%s is outdated or not available", describe(u)))
 		}
 	}

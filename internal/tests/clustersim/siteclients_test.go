@@ -119,7 +119,8 @@ func (w *writer) next() *client.Request {
 	existing := slices.DeleteFunc(slices.Sorted(maps.Keys(w.ledger)), func(name string) bool {
 		return w.ledger[name] != mustExist || !strings.HasPrefix(name, prefix)
 	})
-	if (len(existing) > 0 && w.rand.IntN(3) == 0) || (prefix == podPrefix && len(existing) >= maxPods) {
+	tooManyPods := prefix == podPrefix && len(existing) >= maxPods
+	if (len(existing) > 0 && w.rand.IntN(3) == 0) || tooManyPods {
 		req.Verb, req.Name, req.Delete.GracePeriodSeconds = client.Delete, pick(w.rand, existing...), new(int64)
 		return req
 	}

@@ -15,7 +15,8 @@ import (
 func (h *serviceRecord) createdAsleep(a *app) map[types.UID]bool {
 	found := map[types.UID]bool{}
 	for uid, u := range h.stored {
-		if u.Annotations[agentapi.AsleepAnnotation] == "" || h.deleted[uid] || u.Status.Ended() || isClaimed(u) {
+		gone := h.deleted[uid] || u.Status.Ended()
+		if u.Annotations[agentapi.AsleepAnnotation] == "" || gone || isClaimed(u) {
 			continue
 		}
 		if u.Spec.Program.App == a.name && u.Spec.Program.Flaw == "" {

@@ -173,7 +173,8 @@ func (x *transfers) isInMode(u *unit, mode string) error {
 	s, h := u.Status, x.homes.get(homeName(u))
 	isRunning := s.Available() && h.runs() && h.writes > 0 && h.run.unit.UID == u.UID && h.run.unit.Status.Fence == s.Fence
 	isResting := s.Agent == "" && !h.runs() && s.Data() != nil && s.Data().Created && s.Data().Unavailable == ""
-	if (mode == running && isRunning) || (mode != running && isResting && s.Asleep() == (mode == asleep)) {
+	inMode := (mode == running && isRunning) || (mode != running && isResting && s.Asleep() == (mode == asleep))
+	if inMode {
 		return nil
 	}
 	return fmt.Errorf("%s is not %s: %s; its data is %+v", describe(u), mode, s.Message, s.Data())

@@ -161,7 +161,8 @@ func (h *unitHistory) observe(old, u *unit, deleted bool) {
 			earlier, later = later, earlier
 		}
 		was, is := earlier.Status, later.Status
-		if is.Starts < was.Starts || (was.Ended() && (is.Phase != was.Phase || is.Agent != was.Agent || is.Starts != was.Starts)) {
+		changed := is.Phase != was.Phase || is.Agent != was.Agent || is.Starts != was.Starts
+		if is.Starts < was.Starts || (was.Ended() && changed) {
 			h.sim.failf("a unit went backwards, from %s to %s", describe(earlier), describe(later))
 		}
 	}
@@ -190,7 +191,8 @@ func (h *unitHistory) checkLastFailure(old, u *unit) {
 func (h *unitHistory) checkRelease(u *unit, deleted bool) {
 	for _, r := range h.runs {
 		later := r.unit.UID == u.UID && eraOf(r.unit) == eraOf(u) && revisionOf(r.unit) < revisionOf(u)
-		if later && r.excludes() && (deleted || u.Status.Session == "") {
+		released := deleted || u.Status.Session == ""
+		if later && r.excludes() && released {
 			h.sim.failf("%s: %s still runs, but the store has released it: %s", notExclusive, describe(r.unit), describe(u))
 		}
 	}
@@ -220,7 +222,8 @@ func (h *unitHistory) checkBindings() {
 		var onAgent, limited int64
 		for otherKey, other := range h.bindings {
 			restored := h.bindings[bindingKey{key.era - 1, key.uid, key.fence}] != nil
-			if otherKey.uid == key.uid && other.first < b.first && otherKey.fence > key.fence && !restored {
+			earlierBinding := otherKey.uid == key.uid && other.first < b.first
+			if earlierBinding && otherKey.fence > key.fence && !restored {
 				h.sim.failf("the fence does not rise from %s to %s", describe(other.unit), describe(b.unit))
 			}
 			if otherKey.era != key.era || b.first < other.first || b.first > other.last {
@@ -321,7 +324,8 @@ func (h *unitHistory) checkEarlierRuns(r *unitRun) {
 			continue
 		}
 		starts++
-		if other.final && !moved && sameBinding && (!other.unsaved || other.process == r.process) {
+		knownToHaveEnded := other.final && (!other.unsaved || other.process == r.process)
+		if knownToHaveEnded && !moved && sameBinding {
 			h.sim.failf("%s starts again on the machine on which it has ended", describe(u))
 		}
 	}
@@ -330,7 +334,9 @@ func (h *unitHistory) checkEarlierRuns(r *unitRun) {
 	}
 	if r.offline {
 		h.sim.count(offlineStart, 1)
-		if policy.MaxStarts > 0 || policy.OnLost == agent.Exclusive || (policy.OnLost == agent.Move && policy.Restart != agent.Always) {
+		needsControlPlane := policy.MaxStarts > 0 || policy.OnLost == agent.Exclusive ||
+			(policy.OnLost == agent.Move && policy.Restart != agent.Always)
+		if needsControlPlane {
 			h.sim.failf("%s starts without the control plane, which its policy does not allow", describe(u))
 		}
 	}

@@ -29,7 +29,8 @@ func TestExamplesCompileForUsers(t *testing.T) {
 		if err != nil || !d.IsDir() {
 			return err
 		}
-		if d.Name() == "internal" || d.Name() == "testdata" || (dir != "." && strings.HasPrefix(d.Name(), ".")) {
+		hidden := dir != "." && strings.HasPrefix(d.Name(), ".")
+		if d.Name() == "internal" || d.Name() == "testdata" || hidden {
 			return fs.SkipDir
 		}
 		for _, problem := range exampleProblems(t, root, dir) {
@@ -122,8 +123,9 @@ func unavailable(program *ast.File, pkg string, tests []*ast.File) []string {
 		external := strings.HasSuffix(file.Name.Name, "_test")
 		for name := range declarations(file) {
 			receiver, method, isMethod := strings.Cut(name, ".")
+			omittedMethod := isMethod && shown[receiver] && !shown[name]
 			switch {
-			case external && isMethod && shown[receiver] && !shown[name]:
+			case external && omittedMethod:
 				missing[name] = true
 			case !external && isMethod && ast.IsExported(receiver):
 				added["."+method] = true

@@ -42,7 +42,7 @@ func TestFilesAreWrittenAndRemovedSafely(t *testing.T) {
 		if err != nil || file == root {
 			return err
 		}
-		if d.IsDir() && (strings.HasPrefix(d.Name(), ".") || d.Name() == "testdata" || nestedModule(file)) {
+		if d.IsDir() && outsideModule(file, d) {
 			return filepath.SkipDir
 		}
 		if !strings.HasSuffix(file, ".go") || strings.HasSuffix(file, "_test.go") {
@@ -74,6 +74,11 @@ func TestFilesAreWrittenAndRemovedSafely(t *testing.T) {
 			}
 		}
 	}
+}
+
+// outsideModule reports whether a directory holds no packages of this module.
+func outsideModule(file string, d fs.DirEntry) bool {
+	return strings.HasPrefix(d.Name(), ".") || d.Name() == "testdata" || nestedModule(file)
 }
 
 func TestDirectCallsAreFound(t *testing.T) {
@@ -137,11 +142,15 @@ func directName(n ast.Node) string {
 		}
 	case *ast.CallExpr:
 		f, ok := n.Fun.(*ast.SelectorExpr)
-		if ok && ((f.Sel.Name == "Create" && len(n.Args) == 1) || (f.Sel.Name == "OpenFile" && len(n.Args) == 3 && mayCreate(n.Args[1]))) {
+		if ok && createsFile(f.Sel.Name, n.Args) {
 			return f.Sel.Name
 		}
 	}
 	return ""
+}
+
+func createsFile(function string, args []ast.Expr) bool {
+	return (function == "Create" && len(args) == 1) || (function == "OpenFile" && len(args) == 3 && mayCreate(args[1]))
 }
 
 // mayCreate reports whether the flags of OpenFile may create, empty or extend a file.

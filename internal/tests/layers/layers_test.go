@@ -133,7 +133,8 @@ func checkTheirs(t *testing.T, imp imported) {
 func ruleFor(pkg string) (rule, bool) {
 	best, found := rule{}, false
 	for _, r := range rules {
-		if (r.pkg == pkg || (r.pkg != "" && under(pkg, r.pkg))) && (!found || len(r.pkg) > len(best.pkg)) {
+		covers := r.pkg == pkg || (r.pkg != "" && under(pkg, r.pkg))
+		if covers && (!found || len(r.pkg) > len(best.pkg)) {
 			best, found = r, true
 		}
 	}
@@ -173,7 +174,7 @@ func imports(t *testing.T, root string) []imported {
 			return err
 		}
 		if d.IsDir() {
-			if rel != "." && (strings.HasPrefix(d.Name(), ".") || d.Name() == "testdata" || nestedModule(file)) {
+			if rel != "." && outsideModule(file, d) {
 				return filepath.SkipDir
 			}
 			return nil

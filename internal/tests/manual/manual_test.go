@@ -71,10 +71,11 @@ func unindented(text string) string {
 // anchor is the name that GitHub gives to a heading.
 func anchor(heading string) string {
 	return strings.Map(func(r rune) rune {
+		alphanumeric := (r >= 'a' && r <= 'z') || (r >= '0' && r <= '9')
 		switch {
 		case r == ' ':
 			return '-'
-		case r == '-' || r == '_' || (r >= 'a' && r <= 'z') || (r >= '0' && r <= '9'):
+		case r == '-' || r == '_' || alphanumeric:
 			return r
 		}
 		return -1

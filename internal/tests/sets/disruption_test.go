@@ -77,7 +77,9 @@ func TestUnitBecomesBusyAfterTheDecision(t *testing.T) {
 			var armed atomic.Pointer[farm]
 			race := admission.Plugin{Name: "race", Validate: func(_ context.Context, r *admission.Request) error {
 				old, isServer := r.Old.(*server)
-				if now, _ := r.Object.(*server); isServer && (r.Verb == client.Delete || (now != nil && now.Status.Phase == agent.Stopping)) {
+				now, _ := r.Object.(*server)
+				stops := r.Verb == client.Delete || (now != nil && now.Status.Phase == agent.Stopping)
+				if isServer && stops {
 					if f := armed.Swap(nil); f != nil {
 						assert.NoError(t, f.mark(old, func(s *serverStatus) { s.Busy = true }))
 					}

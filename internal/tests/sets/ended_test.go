@@ -136,7 +136,8 @@ func TestCrashesLeaveATrace(t *testing.T) {
 func TestCountQuotaIsNoticedAfterAnotherRejection(t *testing.T) {
 	var rejection atomic.Pointer[string]
 	reject := admission.Plugin{Name: "reject", Validate: func(_ context.Context, r *admission.Request) error {
-		if why := rejection.Load(); why != nil && r.Verb == client.Create && r.Kind.Is(servers.Kind()) && r.Subresource == "" {
+		createsServer := r.Verb == client.Create && r.Kind.Is(servers.Kind()) && r.Subresource == ""
+		if why := rejection.Load(); why != nil && createsServer {
 			return admission.Forbidden(r, *why)
 		}
 		return nil

@@ -129,7 +129,8 @@ func TestReplacementWithoutRoomForTheSurge(t *testing.T) {
 			var limited atomic.Pointer[farm]
 			quota := admission.Plugin{Name: "quota", Validate: func(_ context.Context, r *admission.Request) error {
 				f := limited.Load()
-				if f != nil && r.Verb == client.Create && r.Kind.Is(servers.Kind()) && r.Subresource == "" && len(f.servers()) >= 4 {
+				createsServer := r.Verb == client.Create && r.Kind.Is(servers.Kind()) && r.Subresource == ""
+				if f != nil && createsServer && len(f.servers()) >= 4 {
 					return errors.New("exceeded quota")
 				}
 				return nil

@@ -412,7 +412,8 @@ func TestRolloutStopsFirstIfAPluginObjects(t *testing.T) {
 func TestRolloutStopsFirstAtAQuota(t *testing.T) {
 	var limited atomic.Pointer[farm]
 	quota := admission.Plugin{Name: "quota", Validate: func(_ context.Context, r *admission.Request) error {
-		if f := limited.Load(); f != nil && r.Verb == client.Create && r.Kind.Is(servers.Kind()) && len(f.servers()) >= 2 {
+		createsServer := r.Verb == client.Create && r.Kind.Is(servers.Kind())
+		if f := limited.Load(); f != nil && createsServer && len(f.servers()) >= 2 {
 			return errors.New("exceeded quota")
 		}
 		return nil

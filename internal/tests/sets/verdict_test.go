@@ -69,7 +69,8 @@ func (s *site) serve(ctx context.Context, task *agent.Task[*server]) error {
 		if v == "mute" {
 			<-r.Context().Done()
 		}
-		if v == "500" || (v == "late" && s.broken.Load()) || (s.flaky.Load() && requests.Add(1)%3 == 0) {
+		broken := v == "500" || (v == "late" && s.broken.Load())
+		if broken || (s.flaky.Load() && requests.Add(1)%3 == 0) {
 			w.WriteHeader(http.StatusInternalServerError)
 		}
 	})}

@@ -206,7 +206,9 @@ func (t *transaction) transfer(ctx context.Context, d *directory, heir agentapi.
 		return "", err
 	}
 	from, record := t.recordOf(d.Owner, d.lease), t.recordOf(heir, cmp.Or(page.Items...))
-	if c := from.Find(d.Generation); c == nil || c.Remove || c.Missing || c.Unreported {
+	c := from.Find(d.Generation)
+	gone := c == nil || c.Remove || c.Missing || c.Unreported
+	if gone {
 		return "", errors.New("it is being removed, or has vanished")
 	}
 	if had := record.Current(); had != nil {

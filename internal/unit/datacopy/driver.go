@@ -323,7 +323,8 @@ func (d *driver) cancel(ctx context.Context, why error) *agentapi.DataRecord {
 
 // ignoreTransient returns nil for the error of a request that may succeed if it is repeated.
 func ignoreTransient(err error) error {
-	if errors.As(err, new(moveEnded)) || apierrors.IsForbidden(err) || apierrors.IsInvalid(err) || apierrors.IsBadRequest(err) {
+	permanent := errors.As(err, new(moveEnded)) || apierrors.IsForbidden(err) || apierrors.IsInvalid(err) || apierrors.IsBadRequest(err)
+	if permanent {
 		return err
 	}
 	return nil

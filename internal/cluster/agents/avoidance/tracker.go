@@ -132,7 +132,7 @@ func (d runs) trackStop(unit kind.Instance, next *agent.UnitStatus) bool {
 	switch {
 	case next.Phase == agent.Succeeded:
 		h.succeed(r, familyOf(unit))
-	case suggestsBrokenAgent(next) && (next.Phase == agent.Failed || next.Phase == agent.Bound || unitstatus.AwaitsRetry(next)):
+	case suggestsBrokenAgent(next) && failedOrRetries(next):
 		if !next.Ended() || metav1.GetControllerOfNoCopy(unit) != nil {
 			h.avoid(familyOf(unit), r.agent, r.ended)
 		}
@@ -143,6 +143,10 @@ func (d runs) trackStop(unit kind.Instance, next *agent.UnitStatus) bool {
 		}
 	}
 	return h.barred[r.agent] != before
+}
+
+func failedOrRetries(s *agent.UnitStatus) bool {
+	return s.Phase == agent.Failed || s.Phase == agent.Bound || unitstatus.AwaitsRetry(s)
 }
 
 // familyOf returns a key that a unit shares with its predecessors and successors.

@@ -33,7 +33,8 @@ func (s *Server) claimName(namespace, label string) string {
 // heldClaim returns the claimName of the claim whose retry gets a unit, or "". unit may be nil.
 func (s *Server) heldClaim(unit kind.Instance) string {
 	label := Label(unit)
-	if label == "" || unit.GetLabels()[agent.SetLabel] == "" || unit.GetDeletionTimestamp() != nil || s.Status(unit).Ended() {
+	claimedFromSet := label != "" && unit.GetLabels()[agent.SetLabel] != ""
+	if !claimedFromSet || unit.GetDeletionTimestamp() != nil || s.Status(unit).Ended() {
 		return ""
 	}
 	return s.claimName(unit.GetNamespace(), label)
@@ -54,7 +55,8 @@ func (s *Server) WithClaimNames(k *kind.Kind) *kind.Kind {
 
 // TurnsToStay reports whether a write claims a bound unit, and changes nothing in its policy but Move to Stay. old may be nil.
 func (s *Server) TurnsToStay(unit, old kind.Instance) bool {
-	if old == nil || Label(unit) == "" || Label(old) != "" || !unitstatus.Holds(s.Status(old)) {
+	becomesClaimed := old != nil && Label(unit) != "" && Label(old) == ""
+	if !becomesClaimed || !unitstatus.Holds(s.Status(old)) {
 		return false
 	}
 	needs, _ := s.Needs(unit) // guard reports a panic

@@ -98,7 +98,8 @@ func (s *Server) positionOf(unit kind.Instance) (_ position, free bool) {
 	status := s.Status(unit)
 	asleep := status.Asleep()
 	usable := asleep || (status.Available() && !unitstatus.AwaitsRestart(unit, status))
-	if !usable || Label(unit) != "" || unit.GetDeletionTimestamp() != nil || !s.ReplacedBySet(unit) {
+	claimable := usable && Label(unit) == "" && unit.GetDeletionTimestamp() == nil
+	if !claimable || !s.ReplacedBySet(unit) {
 		return position{}, false
 	}
 	needs, err := s.Needs(unit)

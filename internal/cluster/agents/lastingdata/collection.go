@@ -24,7 +24,8 @@ func (r *dataController) collect(ctx context.Context, record *dataRecord, hasUni
 		return err
 	}
 	// The owner existed before the record was read, so a consistent read that does not find it proves its deletion.
-	if (record.PerAgent != nil && !hasSet) || (record.Set().UID == "" && record.Existed) {
+	mayBeOrphaned := (record.PerAgent != nil && !hasSet) || (record.Set().UID == "" && record.Existed)
+	if mayBeOrphaned {
 		if unit, err := r.unitOf(ctx, record.Owner); unit != nil || err != nil {
 			return err
 		}
@@ -37,7 +38,8 @@ func (r *dataController) collect(ctx context.Context, record *dataRecord, hasUni
 	}
 	record.dropUnreported(hasSet)
 	mayReturn := hasSet && record.PerAgent == nil // the record must then tell what the member has given up
-	if mayReturn || (len(record.Copies) > 0 && (hasSet || !r.exceedsListing(record))) {
+	mustKeep := mayReturn || (len(record.Copies) > 0 && (hasSet || !r.exceedsListing(record)))
+	if mustKeep {
 		return r.records.writeData(ctx, record)
 	}
 	return r.Leases().Delete(ctx, record.lease.Namespace, record.lease.Name, client.IfVersion(record.lease.ResourceVersion))

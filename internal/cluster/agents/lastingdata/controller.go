@@ -135,7 +135,8 @@ func (r *dataController) Reconcile(ctx context.Context, key controller.Key) (res
 			return result, client.IgnoreNotFound(err)
 		}
 	}
-	if !exists || r.Status(unit).Ended() || unit.GetDeletionTimestamp() != nil || r.keyIfData(unit) == nil {
+	gone := !exists || r.Status(unit).Ended() || unit.GetDeletionTimestamp() != nil
+	if gone || r.keyIfData(unit) == nil {
 		r.losses.Delete(key)
 		return result, nil
 	}
@@ -166,7 +167,8 @@ func (r *dataController) follow(ctx context.Context, unit kind.Instance, needs *
 	pins := r.dataPins(unit, needs)
 	record.Existed, record.Idle = true, !pins
 	current := record.Current()
-	if current != nil && s.Available() && s.Data() != nil && s.Data().Generation == current.Generation {
+	servesCurrent := current != nil && s.Available() && s.Data() != nil && s.Data().Generation == current.Generation
+	if servesCurrent {
 		record.Recovering = false
 		record.removeMoved()
 	}
@@ -210,7 +212,7 @@ func (r *dataController) follow(ctx context.Context, unit kind.Instance, needs *
 			return "", false, err
 		}
 		again = access.why != ""
-	} else if access.why == "" && s.Data() != nil && s.Data().Generation > 0 && !s.Available() {
+	} else if access.why == "" && hasGeneration(s.Data()) && !s.Available() {
 		e, err := r.records.readDataEpoch(ctx)
 		if err != nil {
 			return "", false, err
@@ -237,6 +239,10 @@ func (r *dataController) follow(ctx context.Context, unit kind.Instance, needs *
 		err = nil
 	}
 	return access.why, again, err
+}
+
+func hasGeneration(data *agent.DataStatus) bool {
+	return data != nil && data.Generation > 0
 }
 
 // followRecord returns the event for a unit that has not ended. A binding keeps its directory, so a unit is stopped to get another.

@@ -172,7 +172,8 @@ func (p *Records) unheardAgents(ctx context.Context, agents []kind.Instance, e *
 		_, awaited := slices.BinarySearch(e.Unheard, name)
 		mayHaveData := agentapi.HasFeature(obj.GetAnnotations(), agentapi.DataFeature) && !fleet.Ephemeral(obj) &&
 			obj.GetAnnotations()[agentapi.RunsAnnotation] != ""
-		if !reported[name] && (awaited || (!e.Settled && mayHaveData)) {
+		mustReport := awaited || (!e.Settled && mayHaveData)
+		if !reported[name] && mustReport {
 			names = append(names, name)
 		}
 	}

@@ -94,7 +94,8 @@ func (r *dataController) whySetNeedsData(ctx context.Context, unit kind.Instance
 		}
 		s := r.Status(other)
 		host, exists := r.env.Agents.Get("", s.Agent)
-		if s.Available() && theirs.Current() != nil && other.GetDeletionTimestamp() == nil && exists && agent.Ready(host) {
+		servesData := s.Available() && theirs.Current() != nil && other.GetDeletionTimestamp() == nil
+		if servesData && exists && agent.Ready(host) {
 			why = ""
 		}
 	}

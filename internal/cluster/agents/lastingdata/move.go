@@ -166,12 +166,13 @@ const restoredDuringMove = "the control plane was restored"
 // obstacle returns why a move must be canceled, or "".
 func (m *mover) obstacle(e *dataEpoch, unit kind.Instance, record *dataRecord) string {
 	move, source := record.Move, record.MoveSource()
+	deleted := unit == nil || unit.GetDeletionTimestamp() != nil
 	switch {
 	case e.Revision != 0 && e.precedes(move.ID):
 		return restoredDuringMove
 	case m.sinceRenewal(record) >= agentapi.MoveTimeout:
 		return fmt.Sprintf("it was not renewed for %s", agentapi.MoveTimeout)
-	case !record.Owner.Member && record.Existed && (unit == nil || unit.GetDeletionTimestamp() != nil):
+	case !record.Owner.Member && record.Existed && deleted:
 		return "the unit was deleted"
 	case source == nil:
 		return "the data was given up, replaced or removed"

@@ -131,7 +131,8 @@ func (d *Keeper) keptBySet(ctx context.Context, unit kind.Instance, agentName, m
 	page, err := d.Leases().List(ctx, client.InNamespace(agentapi.LeaseNamespace), client.Labels(labels.NewSelector().Add(*here)))
 	for _, lease := range page.Items {
 		r := agentapi.DataRecordOf(lease)
-		if r == nil || r.Owner == own || r.Owner.Resource != own.Resource || r.Owner.Namespace != own.Namespace || r.Set().UID != set {
+		isOther := r != nil && r.Owner != own && r.Owner.Resource == own.Resource && r.Owner.Namespace == own.Namespace
+		if !isOther || r.Set().UID != set {
 			continue
 		}
 		if c := r.Current(); c != nil && (c.Machine == machine || c.On(agentName, machine)) {

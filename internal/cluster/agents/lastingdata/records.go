@@ -83,7 +83,9 @@ func (r *dataRecord) recover(data *agent.DataStatus) {
 	if data == nil || !data.Created || data.Generation <= r.GivenUp {
 		return
 	}
-	if c := r.Find(data.Generation); r.Current() == nil && (c == nil || (c.Stray && !c.Remove)) {
+	c := r.Find(data.Generation)
+	unrecorded := c == nil || (c.Stray && !c.Remove)
+	if r.Current() == nil && unrecorded {
 		r.Put(agentapi.DataCopy{Generation: data.Generation, Agent: data.Agent})
 	}
 }

@@ -11,6 +11,7 @@ import (
 	"slices"
 	"sync"
 
+	coordinationv1 "k8s.io/api/coordination/v1"
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
 
 	"github.com/keelson-dev/keelson/apiserver/client"
@@ -47,7 +48,8 @@ func (p *Records) Serve(ctx context.Context, call kind.Call) (io.ReadCloser, err
 	if err != nil {
 		return nil, err
 	}
-	if fleet.Holder(lease) != id.Instance || !fleet.Live(lease) || fleet.MachineOf(lease) == "" || len(fleet.MachineOf(lease)) > 64 {
+	registered := fleet.Holder(lease) == id.Instance && fleet.Live(lease)
+	if !registered || fleet.MachineOf(lease) == "" || len(fleet.MachineOf(lease)) > 64 {
 		return nil, p.tooEarly(id, "the agent has not registered its machine's ID")
 	}
 	r := &dataReporter{Records: p, id: id, machine: fleet.MachineOf(lease)}
@@ -106,7 +108,8 @@ func (r *dataReporter) open(ctx context.Context, request *agentapi.DataRequest) 
 		return response, fleet.HeldBack(apierrors.NewConflict(r.Kind.GroupResource(), r.id.Name, errors.New(why)), why)
 	}
 	offered := agentapi.DataDirectory{Owner: dir.Owner, Generation: request.Offered}
-	if known != nil && !known.Remove && offered.Generation > dir.Generation && r.mayExist(offered) {
+	kept := known != nil && !known.Remove
+	if kept && offered.Generation > dir.Generation && r.mayExist(offered) {
 		return response, r.outrank(ctx, record, dir.Generation, offered.Generation)
 	}
 	record.Existed, record.Idle = true, !data.Pinned
@@ -114,6 +117,7 @@ func (r *dataReporter) open(ctx context.Context, request *agentapi.DataRequest) 
 		return response, err
 	}
 	opened := agentapi.DataCopy{Generation: dir.Generation, Agent: r.id.Name, Machine: r.machine, Missing: absent}
+	mayInherit := absent && request.Transfers && record.PerAgent != nil
 	switch transferred := known != nil && known.Transfer != nil; {
 	case transferred && !absent:
 		err = r.forgetNames(ctx, record, known.EarlierNames())
@@ -121,12 +125,13 @@ func (r *dataReporter) open(ctx context.Context, request *agentapi.DataRequest) 
 		response.Transfer = known.Transfer
 	case transferred: // the directory may still return under an earlier name
 		opened.Transfer = known.Transfer
-	case absent && request.Transfers && record.PerAgent != nil && d.PerAgent(unit):
+	case mayInherit && d.PerAgent(unit):
 		if err = r.requireReport(ctx, &e); err == nil {
 			response.Transfer, err = r.inherit(ctx, d, unit, record)
 		}
 	}
-	if err != nil || response.Transfer != nil || (absent && known == nil) {
+	nothingToRecord := response.Transfer != nil || (absent && known == nil)
+	if err != nil || nothingToRecord {
 		return response, err
 	}
 	record.Put(opened)
@@ -228,7 +233,7 @@ func (r *dataReporter) found(ctx context.Context, request *agentapi.DataRequest)
 			if err = r.confirm(ctx, known); known == current && known.On(r.id.Name, r.machine) {
 				known.MovedTo = 0
 			}
-		} else if room > 0 || (adopts && dir.Owner.Member && room > -agentapi.MaxReportedData) {
+		} else if room > 0 || mayExceedLimit(adopts, dir.Owner, room) {
 			room--
 			record.Put(agentapi.DataCopy{Generation: dir.Generation, Agent: r.id.Name, Machine: r.machine, Stray: !adopts})
 		}
@@ -247,6 +252,11 @@ func (r *dataReporter) found(ctx context.Context, request *agentapi.DataRequest)
 		return err
 	}
 	return r.noteDataReport(ctx, r.id.Name)
+}
+
+// mayExceedLimit reports whether a directory is recorded although its report has no room left.
+func mayExceedLimit(adopts bool, owner agentapi.DataOwner, room int) bool {
+	return adopts && owner.Member && room > -agentapi.MaxReportedData
 }
 
 // mayExist reports whether a directory in a report can be one of this pool.
@@ -302,12 +312,17 @@ func (r *dataReporter) confirm(ctx context.Context, c *agentapi.DataCopy) error 
 			return nil
 		}
 		before, err := r.Leases().Get(ctx, agentapi.LeaseNamespace, r.LeaseName(c.Agent))
-		if client.IgnoreNotFound(err) != nil || (fleet.Live(before) && !agentapi.Stopped(before) && fleet.MachineOf(before) == r.machine) {
+		if client.IgnoreNotFound(err) != nil || runsOn(before, r.machine) {
 			return err
 		}
 	}
 	c.Agent, c.Machine, c.Missing, c.Unreported = r.id.Name, r.machine, false, false
 	return nil
+}
+
+// runsOn reports whether the agent that holds a Lease is running on a machine.
+func runsOn(lease *coordinationv1.Lease, machine string) bool {
+	return fleet.Live(lease) && !agentapi.Stopped(lease) && fleet.MachineOf(lease) == machine
 }
 
 // empty orders the removal of the empty directories that nothing owns, such as that of a unit which was deleted before it could open it.

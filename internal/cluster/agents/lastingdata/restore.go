@@ -61,10 +61,15 @@ func (d *Keeper) holdsBack(e *dataEpoch, unit kind.Instance, known bool) string 
 		return ""
 	case !e.Settled:
 		return e.awaitingTimeout(d.Timeout)
-	case len(e.Unheard) > 0 && (!known || d.dataMayHaveMoved(unit)) && !d.wasInUse(e, unit):
+	case len(e.Unheard) > 0 && d.mayBeOutdated(e, unit, known):
 		return awaitingAgents(e.Unheard)
 	}
 	return ""
+}
+
+// mayBeOutdated reports whether an agent that has not reported since the restore could have later data of a unit.
+func (d *Keeper) mayBeOutdated(e *dataEpoch, unit kind.Instance, known bool) bool {
+	return (!known || d.dataMayHaveMoved(unit)) && !d.wasInUse(e, unit)
 }
 
 // dataInUse has the directories on which a machine ran units when it learned of a restore. They wait for no silent agent. One of them is
@@ -81,7 +86,8 @@ func (p *Records) inUseKey(agentName string) []byte {
 // NoteInUse records the first report of an agent's dataInUse.
 func (p *Records) NoteInUse(ctx context.Context, r *Restore, agentName string, directories []string) error {
 	e := &r.epoch
-	if len(directories) == 0 || (e.Settled && len(e.Unheard) == 0) || len(p.inUse(e, agentName)) > 0 {
+	allHeard := e.Settled && len(e.Unheard) == 0
+	if len(directories) == 0 || allHeard || len(p.inUse(e, agentName)) > 0 {
 		return nil
 	}
 	value, _ := json.Marshal(dataInUse{e.Cluster, directories}) // cannot fail

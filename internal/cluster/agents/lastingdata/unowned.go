@@ -42,7 +42,8 @@ func (d *Keeper) orphansOf(ctx context.Context, e *dataEpoch, unit kind.Instance
 		r := agentapi.DataRecordOf(lease)
 		for _, c := range r.Copies {
 			isOwn := r.Owner == own && !c.Stray
-			if !isOwn && orphanedBy(e, r, c) && (!d.PerAgent(unit) || c.Agent == site) {
+			isOrphan := !isOwn && orphanedBy(e, r, c)
+			if isOrphan && (!d.PerAgent(unit) || c.Agent == site) {
 				dir := agentapi.DataDirectory{Owner: r.Owner, Generation: c.Generation}
 				orphans = append(orphans, orphan{DataDirectory: dir, agent: c.Agent})
 			}

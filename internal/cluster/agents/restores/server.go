@@ -159,7 +159,8 @@ func (r *review) listBound(ctx context.Context) error {
 // discard deletes an idle unit whose claim the backup lacks, so that its set replaces it. Its data stays, as that of any idle unit from
 // before a restore does. u may be nil.
 func (r *review) discard(ctx context.Context, u *unit) error {
-	if u == nil || u.claim() != "" || u.needs.Busy || u.setUID() == "" || u.GetDeletionTimestamp() != nil {
+	idle := u != nil && u.claim() == "" && !u.needs.Busy
+	if !idle || u.setUID() == "" || u.GetDeletionTimestamp() != nil {
 		return nil
 	}
 	if data := u.status.Data(); !r.restore.Follows(u.status.Fence) && (data == nil || !r.restore.Follows(data.Generation)) {

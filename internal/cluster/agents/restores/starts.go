@@ -45,7 +45,8 @@ func standIn(u *unit, runs []*run) string {
 		return ""
 	}
 	for _, h := range runs {
-		if h.kept() && u.inSetOf(h.unit) && h.claim() == "" && h.status.Ready {
+		canServe := h.kept() && u.inSetOf(h.unit) && h.claim() == "" && h.status.Ready
+		if canServe {
 			return h.binding()
 		}
 	}
@@ -105,8 +106,9 @@ const (
 )
 
 func (h *run) cost(u *unit) int {
+	replaceable := h.set != nil && !h.ordered() && h.claim() == ""
 	switch {
-	case h.set == nil || h.ordered() || h.claim() != "" || h.verdict == agentapi.RunAwaited:
+	case !replaceable || h.verdict == agentapi.RunAwaited:
 		return protected
 	case u.inSetOf(h.unit):
 		return sameSet
@@ -145,7 +147,8 @@ func (r *review) whyWait(ctx context.Context, u *unit, w agentapi.WaitingStart, 
 	if !u.ordered() {
 		return "", nil
 	}
-	if replaced == nil && w.Revived && r.restore.Follows(u.status.Fence) && !r.restore.Settled() {
+	revivedAfterRestore := replaced == nil && w.Revived && r.restore.Follows(u.status.Fence)
+	if revivedAfterRestore && !r.restore.Settled() {
 		return r.restore.WhyUnsettled(r.Timeout), nil
 	}
 	elsewhere := r.holderOf(ctx, u.name(), r.id.Name)
@@ -177,7 +180,8 @@ func (r *review) awaitsRollout(ctx context.Context, u *unit, replaced *run) (why
 		return "", err
 	}
 	current, halted, err := unitset.CurrentTemplate(set)
-	if err != nil || u.template() == current || (halted && (replaced == nil || replaced.template() != current)) {
+	skipsRollout := halted && (replaced == nil || replaced.template() != current)
+	if err != nil || u.template() == current || skipsRollout {
 		return "", err
 	}
 	return "the control plane was restored, and the unit has an earlier template: it waits until its set's rollout replaces it", nil
@@ -196,7 +200,8 @@ func (r *review) yields(ctx context.Context, h *run, u *unit, waited time.Durati
 		return unitstatus.DataObstacle(h.successor.status) == "" && !h.ordered(), nil
 	}
 	why, err := r.holdsBack(ctx, h.successor)
-	if why == "" && err == nil && h.successor.ordered() && !u.inSetOf(h.unit) {
+	mayStart := why == "" && err == nil
+	if mayStart && h.successor.ordered() && !u.inSetOf(h.unit) {
 		why, err = r.takeTurn(ctx, h.successor)
 	}
 	return why == "" && err == nil, err
