@@ -12,7 +12,7 @@ import (
 	"github.com/keelson-dev/keelson/internal/cluster/gateways"
 )
 
-// access is who may do what: the authorizers, and the admission plugins that check what an authorizer cannot see.
+// access holds the authorizers, and the admission plugins that check what an authorizer cannot see.
 type access struct {
 	authorizer authz.Authorizer
 	guards     []admission.Plugin

@@ -35,11 +35,11 @@ type adminRoute struct {
 	// serve returns the body of the response, or nil if it has written the response itself.
 	serve func(w http.ResponseWriter, r *http.Request, user authn.User) (any, error)
 
-	authorizes bool // serve does, so that the route is not only for cluster administrators
-	inProcess  bool // it needs no credentials, so HandlerFor also serves it in a control plane that does not listen
+	authorizes bool // serve authorizes the request itself, so the route is not only for cluster administrators
+	inProcess  bool // the route needs no credentials, so HandlerFor also serves it in a control plane that does not listen
 }
 
-// adminRoute returns the zero value if there is no route at a path.
+// adminRoute returns the route at a path, or the zero value if there is none.
 func (c *Core) adminRoute(path string) adminRoute {
 	switch path {
 	case adminapi.StatusPath:
@@ -84,7 +84,7 @@ func (c *Core) adminRoute(path string) adminRoute {
 	return adminRoute{}
 }
 
-// withCertificates adds to the API the trusted CAs, revocation and the routes of package adminapi.
+// withCertificates adds the trusted CAs, revocation and the routes of package adminapi to the API.
 func (c *Core) withCertificates(api http.Handler) http.Handler {
 	cr := c.Credentials
 	api = cr.EndRevoked(api)
@@ -148,13 +148,13 @@ func (c *Core) serveAdmin(w http.ResponseWriter, r *http.Request, user authn.Use
 	return apierrors.NewServiceUnavailable(err.Error())
 }
 
-// requireAdministrator denies all but cluster administrators. Whoever supplies a CA, holds a member token or reads a backup can become
-// any user, so a right to the route's path is not enough.
+// requireAdministrator denies all but cluster administrators. A user who supplies a CA, holds a member token or reads a backup can become
+// any user, so permission for the route's path is not enough.
 func (c *Core) requireAdministrator(r *http.Request, user authn.User) error {
 	return c.require(r, authz.Attributes{User: user, Verb: "*", Group: "*", Version: "*", Resource: "*"}, "the role cluster-admin")
 }
 
-// require authorizes a request, and audits the decision. permission describes a.
+// require authorizes a request, and audits the decision. permission is a description of the attributes a.
 func (c *Core) require(r *http.Request, a authz.Attributes, permission string) error {
 	d, err := c.Server.Authorize(r.Context(), a)
 	audit.Decided(r.Context(), d, err)
@@ -239,7 +239,7 @@ func (c *Core) serveLeader(w http.ResponseWriter, r *http.Request, user authn.Us
 	return adminapi.Leader{Name: next.Name}, nil
 }
 
-// chooseLeader returns the member with a name if it can lead, or for "" any follower that can.
+// chooseLeader returns the named member if it can lead or, if name is empty, any follower that can.
 func chooseLeader(members []membership.Member, name string) (membership.Member, error) {
 	var names []string
 	for _, m := range members {

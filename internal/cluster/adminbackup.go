@@ -25,7 +25,7 @@ func (c *Core) serveBackup(w http.ResponseWriter, r *http.Request, user authn.Us
 	err := c.Backup(r.Context(), body, backup.Options{Passphrase: request.Passphrase})
 	if err != nil && body.begun {
 		c.log.Warn("the download of a backup has failed", zap.Error(err))
-		panic(http.ErrAbortHandler) // the client must not take part of a backup for all of it
+		panic(http.ErrAbortHandler) // the client must not mistake a partial backup for a complete one
 	}
 	return nil, err
 }

@@ -95,7 +95,7 @@ func sharesOf(targets ...*scheduler.Target) (all []adminapi.Share) {
 	return all
 }
 
-// shortages returns the resources of which a target has too little for a unit.
+// shortages returns the resources that are insufficient on a target for a unit.
 func shortages(requests scheduler.Resources, t *scheduler.Target) (all []adminapi.Shortage) {
 	wanted, offered, requested, free := amounts{}, amounts{}, amounts{}, amounts{}
 	wanted.add(requests)

@@ -30,7 +30,7 @@ func (c *Core) serveCharts(_ http.ResponseWriter, r *http.Request, user authn.Us
 		return adminapi.Charts{}, nil
 	}
 	charts, err := fromLeader(r.Context(), c, chartsPath, q, c.charts)
-	if errors.Is(err, errNoList) { // an earlier release keeps none
+	if errors.Is(err, errNoList) { // an earlier release keeps no charts
 		return adminapi.Charts{}, nil
 	}
 	return charts, err

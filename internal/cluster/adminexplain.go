@@ -28,8 +28,8 @@ type explainQuery struct {
 	MaxTargets int                    `json:"maxTargets,omitempty"`
 }
 
-// serveExplanation reports what the controllers and the scheduler think of an object. It takes the verb explain, and leaves out
-// what concerns objects that the user cannot read.
+// serveExplanation reports the controllers' and the scheduler's view of an object. It requires the verb explain, and omits information
+// about objects that the user cannot read.
 func (c *Core) serveExplanation(_ http.ResponseWriter, r *http.Request, user authn.User) (any, error) {
 	ctx, query := r.Context(), r.URL.Query()
 	resource, namespace, name := query.Get("resource"), query.Get("namespace"), query.Get("name")
@@ -60,7 +60,7 @@ func (c *Core) serveExplanation(_ http.ResponseWriter, r *http.Request, user aut
 	}
 	whole, err := fromLeader(ctx, c, explainPath, q, c.explanation)
 	if err != nil && !c.leads(c.term.Load()) {
-		return c.explainElsewhere(ctx) // the client may reach the leader itself, also one of an earlier release
+		return c.explainElsewhere(ctx) // the client may reach the leader itself, even one of an earlier release
 	} else if err != nil {
 		return nil, err
 	}
@@ -128,7 +128,7 @@ func (c *Core) allows(ctx context.Context, a authz.Attributes) bool {
 	return err == nil && d.Allowed
 }
 
-// mayRead reports whether a user who can read obj may see an attempt. That names no API group, so every kind of its name counts.
+// mayRead reports whether a user who can read obj may see an attempt. An attempt names no API group, so every kind with its name counts.
 func (c *Core) mayRead(ctx context.Context, user authn.User, a adminapi.Attempt, obj adminapi.ProblemObject) bool {
 	if a.Kind == obj.Kind && a.Namespace == obj.Namespace && a.Name == obj.Name {
 		return true

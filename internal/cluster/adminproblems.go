@@ -30,7 +30,7 @@ func (c *Core) serveProblems(_ http.ResponseWriter, r *http.Request, user authn.
 		return nil, fmt.Errorf("%w: namespace is %q and name is %q: want a resource with them", clusterpki.ErrInvalid,
 			object.Namespace, object.Name)
 	}
-	if private.Of(c.Server).Quorum().Err() != nil { // it may have missed revocations, so it tells no more than any response would
+	if private.Of(c.Server).Quorum().Err() != nil { // it may have missed revocations, so reveal no more than any other response
 		lost := problems.WithoutQuorum(problems.Facts{}, c.outages.since(), c.outages.hasLasted())
 		return problems.Query{Object: object}.Select(lost, nil), nil
 	}
@@ -40,7 +40,7 @@ func (c *Core) serveProblems(_ http.ResponseWriter, r *http.Request, user authn.
 		message := fmt.Sprintf("user %q may not use the parameter refresh: that takes the verb get on %s", user.Name, adminapi.StatusPath)
 		return nil, refusal(http.StatusForbidden, "Forbidden", message)
 	}
-	if object.Resource != "" && !v.sees(ctx, object) { // a count would tell about an object that the user cannot read
+	if object.Resource != "" && !v.sees(ctx, object) { // a count would reveal information about an object that the user cannot read
 		return problems.Query{}.Select(nil, nil), nil
 	}
 	list, err := c.listProblems(ctx, problems.Query{Object: object, Refresh: values.Has("refresh")})
@@ -62,7 +62,7 @@ type viewer struct {
 	core        *Core
 	user        authn.User
 	seesCluster bool
-	decisions   map[adminapi.ProblemObject]bool // without a name for all objects of a resource in a namespace
+	decisions   map[adminapi.ProblemObject]bool // a key without a name stands for all objects of a resource in a namespace
 	named       int
 }
 
@@ -77,7 +77,7 @@ func (v *viewer) sees(ctx context.Context, o adminapi.ProblemObject) bool {
 	return v.mayGet(ctx, adminapi.ProblemObject{Resource: o.Resource, Namespace: o.Namespace}) || v.mayGet(ctx, o)
 }
 
-// redact removes what the problems of objects that the user sees tell about others.
+// redact removes information about other objects from the problems that the user sees.
 func (v *viewer) redact(ctx context.Context, all []adminapi.Problem) []adminapi.Problem {
 	dataRecords := adminapi.ProblemObject{Resource: kind.Lease.Kind().String(), Namespace: agentapi.LeaseNamespace}
 	for i, p := range all {
@@ -100,7 +100,7 @@ func (v *viewer) mayGet(ctx context.Context, o adminapi.ProblemObject) bool {
 	a := authz.Attributes{User: v.user, Verb: "get", Version: "*", Namespace: o.Namespace, Name: o.Name}
 	a.Resource, a.Group, _ = strings.Cut(o.Resource, ".")
 	v.decisions[o] = v.core.allows(ctx, a)
-	if !v.decisions[o] && o.Name == "" { // a list has whole objects too
+	if !v.decisions[o] && o.Name == "" { // a list returns whole objects too
 		a.Verb = "list"
 		v.decisions[o] = v.core.allows(ctx, a)
 	}

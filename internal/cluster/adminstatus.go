@@ -16,7 +16,7 @@ import (
 	"github.com/keelson-dev/keelson/store"
 )
 
-// listPatience is how long a status waits for the storage of backups.
+// listPatience is how long a status request waits for the backup storage.
 const listPatience = 5 * time.Second
 
 func (c *Core) serveStatus(_ http.ResponseWriter, r *http.Request, user authn.User) (any, error) {
@@ -67,7 +67,7 @@ func (c *Core) backupStatus(ctx context.Context) *adminapi.Backups {
 	}
 	inspecting, cancel := context.WithTimeout(ctx, listPatience)
 	defer cancel()
-	state, err := schedule.Inspect(inspecting) // which also brings Health up to date
+	state, err := schedule.Inspect(inspecting) // this also updates Health
 	if err != nil {
 		state = backup.State{Failure: err}
 	}

@@ -79,7 +79,7 @@ func checkTTL(request adminapi.TokenRequest) error {
 	return nil
 }
 
-// AdmitNodes lets administrators get tokens for nodes, from newToken. Call it before ServeAPI.
+// AdmitNodes lets administrators get node tokens, which newToken creates. Call it before ServeAPI.
 func (c *Core) AdmitNodes(newToken func(ctx context.Context, valid time.Duration) (string, error)) {
 	c.nodeToken = newToken
 }

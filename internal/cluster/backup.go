@@ -30,7 +30,7 @@ type BackupSchedule struct {
 // ErrNoBackupStorage is returned by the methods that need Config.Backups.
 var ErrNoBackupStorage = errors.New("keelson: this control plane has no storage for backups: set Dir or Storage in Config.Backups")
 
-// storage returns where backups go, or nil if there is no schedule.
+// storage returns the backup storage, or nil if there is no schedule.
 func (s BackupSchedule) storage() backup.Storage {
 	if s.Dir != "" {
 		return backup.Dir(s.Dir)

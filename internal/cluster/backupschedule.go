@@ -24,13 +24,13 @@ type scheduledBackups struct {
 	schedule *backup.Schedule // set with the store; nil without a storage
 	newest   atomic.Int64     // the Unix time of this cluster's newest backup
 
-	status atomic.Pointer[adminapi.Backups] // at the last look at the storage; nil without one
+	status atomic.Pointer[adminapi.Backups] // as of the last inspection of the storage; nil without one
 }
 
 // backupComponents are the lines of Health that a member publishes to the others.
 var backupComponents = []string{adminapi.BackupProblem, adminapi.RetentionProblem, adminapi.RestoreProblem}
 
-// openBackups follows the opening of the store. It fails if the data directory is older than the backups of RestoreIfEmpty.
+// openBackups is called after the store is opened. It fails if the data directory is older than the backups of RestoreIfEmpty.
 func (c *Core) openBackups(ctx context.Context) error {
 	cfg := c.cfg.Backups
 	if cfg.storage() == nil {
@@ -112,7 +112,8 @@ func (c *Core) runBackups(ctx context.Context) error {
 	return nil
 }
 
-// takesBackups reports whether this member does. A Dir may be on each member's own machine. A Storage is shared, so one upload is enough.
+// takesBackups reports whether this member takes the scheduled backups. A Dir may be on each member's own machine. A Storage is shared, so
+// one upload is enough.
 func (c *Core) takesBackups() bool {
 	status, err := c.Store.Status(context.Background()) // from memory
 	return c.cfg.Backups.Dir != "" || (err == nil && status.Leader)

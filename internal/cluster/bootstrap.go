@@ -14,7 +14,7 @@ import (
 // reads the cluster during such a write must not wait for it to be ready.
 type bootstrapping struct{}
 
-// withdrawWait bounds how long a member that stops takes to leave the kubernetes Service.
+// withdrawWait bounds how long a stopping member takes to leave the kubernetes Service.
 const withdrawWait = 2 * time.Second
 
 // ObjectsConfig returns the configuration of the built-in objects, which the caller may adjust.

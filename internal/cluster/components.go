@@ -19,8 +19,8 @@ import (
 // schedulerCheckTimeout is how long a check waits for a scheduler that is starting. It is well below a probe's default timeout.
 const schedulerCheckTimeout = 100 * time.Millisecond
 
-// componentChecks returns the checks that kubectl get componentstatuses shows under the names of Kubernetes' components. They are
-// advisory, because the API works without those.
+// componentChecks returns the checks that kubectl get componentstatuses shows under the names of Kubernetes' components. They are advisory,
+// because the API works without those components.
 func (c *Core) componentChecks() []wire.Check {
 	checks := []wire.Check{{Name: "controller-manager", Run: c.checkControllers, Advisory: true, ReadyOnly: true}}
 	if c.plugins != nil || len(c.cfg.Agents) > 0 {

@@ -38,18 +38,19 @@ const LeaderLease = "keelson"
 type Controller struct {
 	Name  string
 	For   []string // by default it runs if all of these are served
-	Needs []string // what else must be served then
+	Needs []string // the other resources that it then requires
 	Add   func(*Term) error
 }
 
-// Term is what one control plane at a time runs. Each leadership term has a new one, since managers and schedulers run once.
+// Term holds the components that only one control plane at a time runs. Each leadership term has a new Term, since managers and schedulers
+// run only once.
 type Term struct {
 	Manager   *controller.Manager
 	Scheduler *scheduler.Scheduler // nil if there is none; set after the controllers were added
 	Plugins   []scheduler.Plugin   // the scheduler's
 	Elected   bool                 // it runs only while it holds LeaderLease
 
-	pools    map[string]*scheduler.Scheduler // those of declared units, by the resource of their agents
+	pools    map[string]*scheduler.Scheduler // the schedulers of declared units, by the resource of their agents
 	problems *problems.Keeper
 	gateways *gateways.Monitor // nil without agents
 }
@@ -112,8 +113,8 @@ func (c *Core) schedulerPlugins() []scheduler.Plugin {
 	return slices.Concat(c.agents.SchedulerPlugins(c.cfg.Scheduler.Workload.Targets), c.plugins(), c.cfg.Stages)
 }
 
-// SelectScheduler turns the scheduler on. Each term gets new default plugins from defaults. It reports what the scheduler would
-// reject, and its kinds that are not served. Those without a Go type may come later, from a CRD.
+// SelectScheduler turns the scheduler on. Each term gets new default plugins from defaults. It reports settings that the scheduler would
+// reject, and any of its kinds that are not served. Kinds without a Go type may come later, from a CRD.
 func (c *Core) SelectScheduler(defaults func() []scheduler.Plugin) error {
 	c.plugins = defaults
 	w := c.cfg.Scheduler.Workload
@@ -190,8 +191,8 @@ func (c *Core) NewTerm() error {
 	return err
 }
 
-// StartControllers runs the controllers, the scheduler and the scheduled backups. They keep running while later steps are undone, so
-// that the last reports of nodes are handled. So does what the caller adds to the group.
+// StartControllers runs the controllers, the scheduler and the scheduled backups. They keep running while later steps are undone, so that
+// the last reports of nodes are handled. So does anything that the caller adds to the group.
 func (c *Core) StartControllers(ctx context.Context) *rungroup.Group {
 	g := c.newGroup(ctx)
 	g.Go("controllers", c.runTerms)
@@ -223,7 +224,7 @@ func (c *Core) runTerms(ctx context.Context) error {
 		if !errors.Is(err, controller.ErrLeadershipLost) {
 			return err
 		}
-		if ctx.Err() != nil { // a member that stops has no use for its term
+		if ctx.Err() != nil { // a stopping member does not need its term
 			return nil
 		}
 		c.log.Info("lost the leader Lease; rejoining the election")

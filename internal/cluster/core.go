@@ -40,7 +40,8 @@ var (
 	ErrStopped    = errors.New("keelson: the cluster has stopped")
 )
 
-// Core is what every control plane has: a store, an API server, their controllers and a scheduler. No field changes once it is ready.
+// Core holds the components of every control plane: a store, an API server, their controllers and a scheduler. No field changes once it is
+// ready.
 type Core struct {
 	// Set by New and SelectControllers.
 	Kinds       *kind.Set       // the selected built-in kinds and the application's
@@ -67,12 +68,12 @@ type Core struct {
 	standalone  error
 	manifest    systemobjects.Manifest
 	narrowed    bool                      // some built-in kinds are not served
-	builtin     []Controller              // those that run
-	plugins     func() []scheduler.Plugin // the scheduler's default ones; nil if there is no scheduler
+	builtin     []Controller              // the built-in controllers that run
+	plugins     func() []scheduler.Plugin // the scheduler's default plugins; nil if there is no scheduler
 	agents      *agents.Pools
 	enrollments *enrollment.Enrollments
-	audit       *audit.Log          // nil: none
-	gatherer    prometheus.Gatherer // what /metrics serves of the other components; nil without an HTTPS API
+	audit       *audit.Log          // nil without an audit log
+	gatherer    prometheus.Gatherer // the other components' metrics for /metrics; nil without an HTTPS API
 	delegates   delegates
 	log         *zap.Logger
 	offer       storagequota.Offer // this member's part in the storage quota
@@ -84,7 +85,7 @@ type Core struct {
 	opened  chan struct{}        // closed when Store is set
 	ready   chan struct{}        // closed when all fields are set and the API is served
 	stopped chan struct{}        // closed when Run has returned
-	failure error                // what Run returned; set before stopped is closed
+	failure error                // the result of Run; set before stopped is closed
 	term    atomic.Pointer[Term] // set before ready is closed
 
 	quota atomic.Pointer[storagequota.Keeper] // set once the caches are filled
@@ -95,8 +96,8 @@ type Core struct {
 	surveyed lastSurvey
 
 	listener   net.Listener         // of the HTTPS API
-	budget     *shares.Budget       // of its clients
-	splitter   *membership.Splitter // shares it with the store; nil if no control plane can join by token
+	budget     *shares.Budget       // of the listener's clients
+	splitter   *membership.Splitter // shares the listener with the store; nil if no control plane can join by token
 	member     *membership.State    // nil unless membership is by token; guarded by changing once ready is closed
 	changing   chan struct{}        // has a value while the members are being changed
 	promotable atomic.Bool          // the start can no longer fail
@@ -106,7 +107,7 @@ type Core struct {
 	nodeToken func(context.Context, time.Duration) (string, error) // see AdmitNodes
 }
 
-// Builtins describes what a public package offers.
+// Builtins describes the built-in kinds and abilities of a public package.
 type Builtins struct {
 	Kinds      []*kind.Kind // from which Config.APIs selects
 	Partial    bool         // Keelson has further built-in kinds

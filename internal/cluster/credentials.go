@@ -92,7 +92,7 @@ func (c *Core) Servers(ctx context.Context) ([]string, error) {
 
 // loopbackPeers returns the URLs of the other members, if this one listens on loopback and members share the API's port.
 func (c *Core) loopbackPeers(ctx context.Context) (urls []string) {
-	status, _ := c.Store.Status(ctx) // without it, this member's URL has to do
+	status, _ := c.Store.Status(ctx) // on failure, this member's URL suffices
 	own, shared := c.Listener.Addr().String(), false
 	for _, m := range status.Members {
 		at, err := netip.ParseAddrPort(m.Addr)

@@ -46,7 +46,7 @@ func (c *Core) listGateways(ctx context.Context) (all []adminapi.Gateway) {
 	return all
 }
 
-// gatewayLeases includes the records of gateways. The leader asks regularly, and so does not go through the Leases of all agents.
+// gatewayLeases includes the records of gateways. The leader calls it regularly, so it does not scan the Leases of all agents.
 func (c *Core) gatewayLeases(ctx context.Context) []*coordinationv1.Lease {
 	if t := c.term.Load(); t != nil && c.leads(t) {
 		return t.gateways.Records(ctx)

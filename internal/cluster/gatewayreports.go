@@ -83,7 +83,7 @@ func (c *Core) acceptReport(ctx context.Context, user authn.User, body []byte) e
 	switch {
 	case errors.Is(err, errNoList):
 		return refusal(http.StatusNotFound, metav1.StatusReasonNotFound, "the member that runs the controllers takes no reports: upgrade it")
-	case err != nil: // a gateway that has joined then reports to another member, which may have a link to the controllers
+	case err != nil: // a gateway that has joined then reports to another member, which may have a connection to the controllers
 		return apierrors.NewServiceUnavailable("cannot pass the report to the controllers: " + err.Error())
 	}
 	return nil

@@ -59,8 +59,8 @@ func (c *Core) checkStarted(context.Context) error {
 	return nil
 }
 
-// aggregatorCheck returns a check that passes once the aggregation controller, which does the work of all of upstream's,
-// has registered the core group.
+// aggregatorCheck returns a check that passes once the aggregation controller, which does the work of all of upstream's aggregation
+// controllers, has registered the core group.
 func (c *Core) aggregatorCheck() func(context.Context) error {
 	var passed atomic.Bool
 	return func(ctx context.Context) error {
@@ -94,7 +94,7 @@ func (l *logCheck) run(context.Context) error {
 	case !l.pending && since > time.Minute:
 		l.began, l.pending = time.Now(), true
 		go func() {
-			_ = l.log.Sync() // terminals and pipes return an error, but they return
+			_ = l.log.Sync() // terminals and pipes return an error, but do not block
 			l.mu.Lock()
 			defer l.mu.Unlock()
 			l.pending = false

@@ -14,7 +14,7 @@ const hungStopInterval = 5 * time.Second
 
 // runManager runs a term's manager until ctx is canceled. Once the control plane is stopping, it gives up on a reconcile that hangs and
 // ignores its context: the member would otherwise keep the leader Lease without running any controller, and never exit. The manager's
-// goroutines stay behind then, and can no longer write.
+// goroutines are then left running, and can no longer write.
 func runManager(ctx context.Context, stopping <-chan struct{}, m *controller.Manager) error {
 	result := make(chan error, 1)
 	go func() { result <- m.Run(ctx) }()

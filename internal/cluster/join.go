@@ -39,7 +39,7 @@ func (j *JoinConfig) isSet() bool {
 	return j.joins() || j.Name != "" || j.Address != "" || j.Dial != nil
 }
 
-// checkJoin finds the mistakes that do not depend on what DataDir holds.
+// checkJoin reports the configuration errors that do not depend on the contents of DataDir.
 func (c *Config) checkJoin() error {
 	j := &c.Join
 	switch {
@@ -133,7 +133,8 @@ func (c *Core) loadMembership(ctx context.Context) error {
 	return nil
 }
 
-// requestJoin asks until the cluster accepts or refuses. A control plane that was accepted earlier asks once, in case it has moved since.
+// requestJoin retries until the cluster accepts or rejects the request. A control plane that was accepted earlier asks once, in case it has
+// moved since.
 func (c *Core) requestJoin(ctx context.Context) (err error) {
 	j, state := &c.cfg.Join, c.member
 	client := membership.Client{Servers: j.Servers, CAHash: j.CAHash, Token: j.Token, Dial: j.Dial}
@@ -176,7 +177,7 @@ func (c *Core) locate(ctx context.Context, state *membership.State, others []str
 	if !ok || !at.IP.IsUnspecified() {
 		return
 	}
-	if previous.IsValid() { // without a route to the others, the route to where this member was
+	if previous.IsValid() { // without a route to the others, use the route to the previous address
 		others = append(slices.Clone(others), "https://"+previous.String())
 	}
 	var source netip.Addr
@@ -211,7 +212,7 @@ func (c *Core) configureMember(cfg *store.Config) (err error) {
 	cfg.Name, cfg.Join, cfg.Promotable = state.Name, state.Joining, c.promotable.Load
 	cfg.Peers = append([]store.Peer{{Name: state.Name, Addr: state.Address}}, state.Peers...)
 	for _, server := range c.cfg.Join.Servers {
-		if u, err := url.Parse(server); err == nil { // checkJoin has seen to that
+		if u, err := url.Parse(server); err == nil { // checkJoin has validated the URL
 			cfg.Hints = append(cfg.Hints, net.JoinHostPort(u.Hostname(), cmp.Or(u.Port(), "443")))
 		}
 	}
@@ -232,7 +233,7 @@ func (c *Core) SetServiceCIDRs(ctx context.Context, own systemobjects.ServiceCID
 	return nil
 }
 
-// finishJoin accepts a vote, now that nothing is left that could make the start fail, and waits for it.
+// finishJoin allows promotion to a voter, now that the start can no longer fail, and waits for it.
 func (c *Core) finishJoin(ctx context.Context) error {
 	c.promotable.Store(true)
 	if c.member == nil || !c.member.Joining {

@@ -20,13 +20,13 @@ import (
 	"github.com/keelson-dev/keelson/store"
 )
 
-// Each member has its own encryption key, so a rotation is a request in the store. A member that is off follows it when it is back.
+// Each member has its own encryption key, so a rotation is a request in the store. A member that is down handles it when it returns.
 const (
 	keyRequestKey = "/keelson/key-rotation/request"  // its value names the rotation, and the keys that it creates
 	keyResultKeys = "/keelson/key-rotation/results/" // followed by a member's name; the value is a keyResult
 )
 
-// keyResult is what a member has done about a rotation.
+// keyResult is the outcome of a rotation on one member.
 type keyResult struct {
 	Rotation string `json:"rotation"`
 	Key      string `json:"key,omitempty"`
@@ -74,7 +74,7 @@ func (c *Core) keyRotationOf(ctx context.Context, member string) (request store.
 		return request, result, err
 	}
 	kv, _, err := c.Store.Get(ctx, []byte(keyResultKeys+member))
-	_ = json.Unmarshal(kv.Value, &result) // one that cannot be read counts as none
+	_ = json.Unmarshal(kv.Value, &result) // an unreadable result counts as none
 	return request, result, err
 }
 

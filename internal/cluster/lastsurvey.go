@@ -8,10 +8,10 @@ import (
 	"github.com/keelson-dev/keelson/internal/adminapi"
 )
 
-// surveyAge is as old as adminapi.ProblemList allows a list to be.
+// surveyAge is the maximum age of a list that adminapi.ProblemList allows.
 const surveyAge = 10 * time.Second
 
-// lastSurvey shares what a member has judged by itself among its requests. A survey reads every object, and any user may ask for the list.
+// lastSurvey shares the result of a member's own survey among its requests. A survey reads every object, and any user may ask for the list.
 // The zero value is ready for concurrent use.
 type lastSurvey struct {
 	once sync.Once
@@ -21,7 +21,7 @@ type lastSurvey struct {
 	current []adminapi.Problem
 }
 
-// get returns the last result if it is recent enough, and else that of survey. The caller must not change it.
+// get returns the last result if it is recent enough, and otherwise calls survey. The caller must not change it.
 func (s *lastSurvey) get(ctx context.Context, refresh bool, survey func() []adminapi.Problem) []adminapi.Problem {
 	s.once.Do(func() { s.turn = make(chan struct{}, 1) })
 	select {

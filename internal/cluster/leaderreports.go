@@ -12,8 +12,8 @@ import (
 	"github.com/keelson-dev/keelson/internal/cluster/agents/fleet"
 )
 
-// fromLeader calls report if this member runs the controllers, and else asks the one that does, where serveMember passes path to
-// answer. The caller authorizes, since members can have different authorizers.
+// fromLeader calls report if this member runs the controllers. Otherwise it asks the member that does, whose serveMember routes path to
+// answer. The caller authorizes the request, since members can have different authorizers.
 func fromLeader[Q, R any](ctx context.Context, c *Core, path string, q Q, report func(context.Context, Q) (R, error)) (R, error) {
 	if c.leads(c.term.Load()) {
 		return report(ctx, q)

@@ -10,7 +10,7 @@ import (
 	"github.com/keelson-dev/keelson/store"
 )
 
-// joinPatience is how long a learner waits for the cluster before Health says so.
+// joinPatience is how long a learner waits for the cluster before Health reports it.
 const joinPatience = 15 * time.Second
 
 // catchUp waits until a joining member has the cluster's data.
@@ -42,7 +42,7 @@ func (c *Core) catchUp(ctx context.Context) error {
 	}
 }
 
-// renewJoin asks for this learner's place again, in case it has expired while the leader could not reach it.
+// renewJoin repeats this learner's join request, in case its membership expired while the leader could not reach it.
 func (c *Core) renewJoin(ctx context.Context) error {
 	j := &c.cfg.Join
 	if len(j.Servers) == 0 || j.CAHash == "" || j.Token == "" {
@@ -68,7 +68,7 @@ func (c *Core) expireLearners(ctx context.Context) error {
 	return nil
 }
 
-// impairments returns what is wrong with members that run.
+// impairments returns the problems of running members.
 func impairments(members []store.MemberStatus) (err error) {
 	for _, m := range members {
 		if problem := membership.Impairment(members, m); problem != "" {

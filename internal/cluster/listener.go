@@ -19,10 +19,11 @@ import (
 	"github.com/keelson-dev/keelson/internal/rungroup"
 )
 
-// minSharedMemory is the least memory limit that the shares of clients follow from. With less, one operator could not start its informers.
+// minSharedMemory is the lowest memory limit from which the shares of clients are derived. With less, one operator could not start its
+// informers.
 const minSharedMemory = 256 << 20
 
-// vanishedAfter is how long a client may acknowledge no packet. It lets exec outlast a short loss of the network.
+// vanishedAfter is how long a client may leave packets unacknowledged. It lets exec survive a short network outage.
 const vanishedAfter = time.Minute
 
 func (c *Core) newBudget() *shares.Budget {

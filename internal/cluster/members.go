@@ -122,7 +122,7 @@ func (c *Core) admit(ctx context.Context, req membership.Request) (resp membersh
 	return resp, err
 }
 
-// found turns a single control plane into the first member, before the one at an address is added. Each step can be repeated.
+// found turns a single control plane into the first member, before the member at the given address is added. Each step can be repeated.
 func (c *Core) found(ctx context.Context, joiner string) (err error) {
 	if c.member == nil {
 		state := &membership.State{Name: store.FirstMember}

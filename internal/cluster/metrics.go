@@ -44,7 +44,7 @@ func (c *Core) setUpMetrics() {
 	}
 }
 
-// extraMetrics returns what /metrics serves in addition to the API server's own metrics.
+// extraMetrics returns the metrics that /metrics serves in addition to the API server's own metrics.
 func (c *Core) extraMetrics() prometheus.Gatherer {
 	if c.gatherer == nil {
 		return c.ApplicationMetrics

@@ -20,10 +20,10 @@ const (
 	misdialLogInterval = 30 * time.Second
 )
 
-// misdials notices that the members of another cluster expect one of theirs at this address, as they do when their first member has
-// lost its disk and founded a new cluster. They cannot be authenticated, so this is only reported, and does not affect /readyz.
+// misdials detects that the members of another cluster expect a peer at this address, as they do when their first member has lost its disk
+// and founded a new cluster. They cannot be authenticated, so this is only reported, and does not affect /readyz.
 type misdials struct {
-	latest atomic.Pointer[misdial] // that was logged
+	latest atomic.Pointer[misdial] // the last one that was logged
 }
 
 type misdial struct {
@@ -31,7 +31,7 @@ type misdial struct {
 	err  error
 }
 
-// watch makes a server report its connections from other stores. Those of a member's own cluster never reach its API.
+// watch makes a server report its connections from other stores. Connections from a member's own cluster never reach its API.
 func (m *misdials) watch(server *http.Server, log *zap.Logger) {
 	server.ConnState = func(conn net.Conn, state http.ConnState) {
 		if state != http.StateClosed || !membership.WasPeer(conn) {

@@ -19,7 +19,8 @@ const (
 	announceDelay = time.Second // until acknowledgments of heartbeats have the new version of the Endpoints
 )
 
-// markIfNew keeps the others from counting on this member until agents and nodes know it. Call it before the member can become a voter.
+// markIfNew keeps the other members from relying on this member until agents and nodes know it. Call it before the member can become a
+// voter.
 func (c *Core) markIfNew(ctx context.Context) {
 	joining := (c.member != nil && c.member.Joining) || (c.cfg.Member != nil && c.cfg.Member.Join)
 	if !joining || c.Tunnels == nil {
@@ -54,8 +55,8 @@ func (c *Core) machinesDiscoverMembers(ctx context.Context) bool {
 	})
 }
 
-// announceNewcomers makes this member's agents send a heartbeat when a member has joined, of which the acknowledgment tells them.
-// Nodes watch the Endpoints.
+// announceNewcomers makes this member's agents send a heartbeat when a member has joined, so that the acknowledgment announces it. Nodes
+// watch the Endpoints.
 func (c *Core) announceNewcomers(ctx context.Context) {
 	if c.Tunnels == nil {
 		return

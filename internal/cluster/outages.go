@@ -16,15 +16,16 @@ import (
 const (
 	outageInterval = 2 * time.Second // between checks of the quorum
 
-	// outageMemory is how long a member reports an outage that has ended. It is ample for the election of one that keeps the list.
+	// outageMemory is how long a member reports an outage that has ended. It is ample for the election of a member that keeps the problem
+	// list.
 	outageMemory = 10 * time.Minute
 )
 
-// outages notes when this member has no quorum. Nothing can be stored then, so the member that runs the controllers collects them
+// outages records when this member has no quorum. Nothing can be stored then, so the member that runs the controllers collects the outages
 // afterwards. It is safe for concurrent use.
 type outages struct {
 	mu    sync.Mutex
-	began time.Time // of the current one, which may be an election; zero with a quorum
+	began time.Time // of the current outage, which may be an election; zero with a quorum
 	ended []problems.Outage
 }
 

@@ -44,7 +44,7 @@ func (c *Config) setsOf(k *kind.Kind) *kind.Kind {
 	return nil
 }
 
-// completeParts does what needs the served kinds, and reports all mistakes that remain.
+// completeParts performs the steps that need the served kinds, and reports all remaining errors.
 func (c *Core) completeParts(plan *assembly.Plan) error {
 	if err := errors.Join(c.checkCRDs(plan), c.addRoles(plan), c.tryControllers(plan)); err != nil {
 		return fmt.Errorf("keelson: Parts: %w", err)
@@ -52,14 +52,14 @@ func (c *Core) completeParts(plan *assembly.Plan) error {
 	return nil
 }
 
-// mayCome reports whether a CRD may bring a kind that is not served. In an API group that is served already, that would rather be a kind
-// that the application has forgotten to list, so its CRD must be in the manifest.
+// mayCome reports whether a CRD may later provide a kind that is not served. In an API group that is already served, the application has
+// more likely forgotten to list the kind, so its CRD must be in the manifest.
 func (c *Core) mayCome(k *kind.Kind) bool {
 	groupIsServed := slices.ContainsFunc(c.Kinds.All(), func(served *kind.Kind) bool { return served.Group == k.Group })
 	return c.Serves(crdResource) && (!groupIsServed || c.manifest.HasCRD(k))
 }
 
-// checkCRDs rejects a kind that both a part and the manifest bring. The CRD would never be established.
+// checkCRDs rejects a kind that both a part and the manifest provide. The CRD would never be established.
 func (c *Core) checkCRDs(plan *assembly.Plan) error {
 	var errs []error
 	for _, k := range plan.Kinds() {
@@ -95,7 +95,7 @@ func (c *Core) addRoles(plan *assembly.Plan) error {
 	return err
 }
 
-// tryControllers registers the parts' controllers with a manager that never runs. Otherwise their mistakes would show only once the store
+// tryControllers registers the parts' controllers with a manager that never runs. Otherwise their errors would appear only once the store
 // is open, and a kind that nothing serves would only be logged.
 func (c *Core) tryControllers(plan *assembly.Plan) error {
 	if len(plan.Controllers) == 0 {

@@ -18,7 +18,7 @@ import (
 	"github.com/keelson-dev/keelson/internal/cluster/membership"
 )
 
-// factTimeout bounds each request by which facts are gathered.
+// factTimeout bounds each request that gathers facts.
 const factTimeout = time.Second
 
 // newKeeper adds the keeper of the list of problems to a term's manager.
@@ -70,8 +70,8 @@ func (c *Core) eventTarget(o adminapi.ProblemObject) kind.Instance {
 
 // judgedKinds returns the kinds whose objects can have problems.
 func (c *Core) judgedKinds() (kinds problems.Kinds) {
-	var known []*kind.Kind                                  // they have a judge
-	waiting := []*kind.Kind{c.cfg.Scheduler.Workload.Units} // units that wait or have failed are not ready, and rightly so
+	var known []*kind.Kind                                  // kinds whose problems are already evaluated
+	waiting := []*kind.Kind{c.cfg.Scheduler.Workload.Units} // units that are waiting or have failed are expected not to be ready
 	for _, pool := range c.cfg.Agents {
 		kinds.Machines, known, waiting = append(kinds.Machines, pool.Kind), append(known, pool.Kind), append(waiting, pool.Units)
 		for _, units := range pool.Runs {
@@ -108,7 +108,7 @@ func hasResource(kinds []*kind.Kind, k *kind.Kind) bool {
 	return slices.ContainsFunc(kinds, func(other *kind.Kind) bool { return other != nil && other.GroupResource() == k.GroupResource() })
 }
 
-// ownFacts returns what any member can tell. It probes the others.
+// ownFacts returns the facts that any member can gather. It probes the other members.
 func (c *Core) ownFacts(ctx context.Context) problems.Facts {
 	facts := problems.Facts{Founders: membership.Founders(ctx, c.Store), UnreportedAgents: c.agents.Unreported()}
 	members, _ := membership.List(ctx, c.Store) // Health reports a store that has stopped
@@ -163,7 +163,7 @@ func (c *Core) reportsOfOthers(ctx context.Context, members []adminapi.Member) [
 	var asking sync.WaitGroup
 	for i, m := range members {
 		if m.Name != c.memberName() {
-			asking.Go(func() { _ = c.askMember(ctx, m.Name, reportPath, &reports[i]) }) // its probe tells why
+			asking.Go(func() { _ = c.askMember(ctx, m.Name, reportPath, &reports[i]) }) // the member's probe reports the cause
 		}
 	}
 	asking.Wait()

@@ -14,7 +14,7 @@ import (
 	"github.com/keelson-dev/keelson/internal/rungroup"
 )
 
-// The paths that members serve to each other. One of an earlier release responds with 404.
+// The paths that members serve to each other. A member of an earlier release responds with 404.
 const (
 	listPath   = "/problems" // with a problems.Query in the parameter query: adminapi.ProblemList
 	reportPath = "/report"   // problems.Report
@@ -29,11 +29,11 @@ const (
 	// handoverTime is how long a request waits for a member to begin running the controllers.
 	handoverTime = 3 * time.Second
 
-	// listTimeout outlasts a refresh of the list.
+	// listTimeout is longer than a refresh of the list.
 	listTimeout = 5 * time.Second
 )
 
-// errNoList means that another member has nothing to ask for.
+// errNoList means that another member does not have the requested list.
 var errNoList = errors.New("it keeps no list of problems")
 
 // Problem has the fields of controlplane.Problem.
@@ -63,7 +63,7 @@ func (c *Core) Problems(ctx context.Context) (current, ended []Problem, _ error)
 	return convert(list.Current), convert(list.Ended), err
 }
 
-// listProblems returns the list of the member that runs the controllers. Without one, this member judges what it can see.
+// listProblems returns the list of the member that runs the controllers. Without one, this member evaluates the state that it can see.
 func (c *Core) listProblems(ctx context.Context, q problems.Query) (adminapi.ProblemList, error) {
 	var err error
 	for deadline := time.Now().Add(handoverTime); ; {
@@ -78,12 +78,12 @@ func (c *Core) listProblems(ctx context.Context, q problems.Query) (adminapi.Pro
 			break
 		}
 	}
-	// A caller that leaves must not cut short what others will get.
+	// A caller that is canceled must not interrupt a survey whose result other callers share.
 	current := c.surveyed.get(ctx, q.Refresh, func() []adminapi.Problem { return c.judgeAlone(context.WithoutCancel(ctx), err) })
 	return q.Select(slices.Clone(current), problems.Recent(c.Store)), ctx.Err()
 }
 
-// judgeAlone returns the problems that this member can see, after it has got no list for a reason.
+// judgeAlone returns the problems that this member can see, when the list is unavailable for the given reason.
 func (c *Core) judgeAlone(ctx context.Context, reason error) []adminapi.Problem {
 	ctx, cancel := context.WithTimeout(ctx, 3*listTimeout)
 	defer cancel()
@@ -113,9 +113,9 @@ func (c *Core) keptProblems(ctx context.Context, q problems.Query) (adminapi.Pro
 	return list, err
 }
 
-// askMember decodes another member's response.
+// askMember sends a request to another member and decodes the response.
 func (c *Core) askMember(ctx context.Context, name, target string, into any) error {
-	if c.Tunnels == nil { // members without an HTTPS API accept no requests of each other
+	if c.Tunnels == nil { // members without an HTTPS API accept no requests from each other
 		return errNoList
 	}
 	resp, err := c.Tunnels.AskMember(ctx, name, target)

@@ -13,7 +13,7 @@ import (
 	"github.com/keelson-dev/keelson/internal/rungroup"
 )
 
-// minStorageQuota is about what the built-in objects take. Less is probably a mistake in the unit.
+// minStorageQuota is about the space that the built-in objects take. Less is probably a mistake in the unit.
 const minStorageQuota = 1 << 20
 
 // startQuota sets the storage quota, once the API server is ready, and keeps it current.
@@ -62,7 +62,7 @@ func (c *Core) membersWithoutQuotas() []string {
 	return slices.DeleteFunc(c.otherMembers(), func(name string) bool { return storagequota.OfferOf(c.Store, name).ResourceQuotas })
 }
 
-// quotaFits is for data that is written past the API server on behalf of tenants.
+// quotaFits is for data that is written on behalf of tenants without going through the API server.
 func (c *Core) quotaFits(bytes int64) bool {
 	keeper := c.quota.Load()
 	return keeper == nil || keeper.Fits(bytes)

@@ -15,7 +15,7 @@ import (
 	"github.com/keelson-dev/keelson/store"
 )
 
-// recoveringFile is in a data directory from the first change of a recovery to its last. A control plane does not start meanwhile.
+// recoveringFile exists in a data directory from the first change of a recovery to its last. A control plane does not start meanwhile.
 const recoveringFile = "recovering"
 
 // Recover turns the data directory of a stopped control plane into that of a new cluster with no other member. The control plane keeps

@@ -65,7 +65,7 @@ func (c *Core) admitRequests(ctx context.Context, user authn.User, report *evide
 	return nil
 }
 
-// requestTroubles returns the sets that have trouble with their requests, and still exist.
+// requestTroubles returns the sets that have request problems, and still exist.
 func (c *Core) requestTroubles(ctx context.Context) map[adminapi.ProblemObject]evidence.Trouble {
 	ctx, cancel := context.WithTimeout(ctx, factTimeout)
 	defer cancel()

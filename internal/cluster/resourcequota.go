@@ -29,7 +29,8 @@ func (c *Core) QuotaController() Controller {
 	}}
 }
 
-// allowUnitResources lets the ResourceQuotas among kinds limit requests.NAME for any name. Kubernetes wants a domain in all but its own.
+// allowUnitResources lets the ResourceQuotas among kinds limit requests.NAME for any name. Kubernetes requires a domain in all names but
+// its own.
 func allowUnitResources(kinds []*kind.Kind) {
 	if i := slices.IndexFunc(kinds, kind.ResourceQuota.Kind().Is); i >= 0 {
 		k := kinds[i]
@@ -93,8 +94,8 @@ func (c *Core) extendQuotas(plugins []admission.Plugin) {
 	}
 }
 
-// reviewQuota reports the new limits of a quota that nothing counts towards, or that another member would not enforce. It only warns of
-// those that earlier releases accept.
+// reviewQuota reports the new limits of a quota that nothing counts towards, or that another member would not enforce. It only warns about
+// limits that earlier releases accept.
 func (c *Core) reviewQuota(r *admission.Request, q *corev1.ResourceQuota) error {
 	var stored corev1.ResourceList
 	if old, ok := r.Old.(*corev1.ResourceQuota); ok {
@@ -123,7 +124,7 @@ func (c *Core) reviewQuota(r *admission.Request, q *corev1.ResourceQuota) error 
 
 // countsObjects reports whether objects other than pods and units may count towards a limit.
 func (c *Core) countsObjects(q *corev1.ResourceQuota, name corev1.ResourceName) bool {
-	if c.Serves("services") || c.Serves("persistentvolumeclaims") { // which have further names
+	if c.Serves("services") || c.Serves("persistentvolumeclaims") { // these have additional resource names
 		return true
 	}
 	return !hasScopes(q) && slices.ContainsFunc(c.Server.Kinds().Resources(), func(k *kind.Kind) bool {

@@ -100,7 +100,7 @@ func (c *Core) CAStatus(ctx context.Context) (status CAStatus, err error) {
 
 // waitingForCA returns the nodes, agents and gateways that depend on the previous CA and have not left the cluster.
 func (c *Core) waitingForCA(ctx context.Context) (waiting []string, err error) {
-	var off []string // one that has been off since an earlier release is on no record
+	var off []string // a machine that has been down since an earlier release has no record
 	if c.Serves("nodes") {
 		nodes, err := client.For(c.As("apiserver"), kind.Node).List(ctx)
 		if err != nil {
@@ -132,7 +132,7 @@ func (c *Core) waitingForCA(ctx context.Context) (waiting []string, err error) {
 	return append(waiting, gateways...), err
 }
 
-// objectOf returns the kind and name of the object that stands for a node or agent, or nil if its kind is not served.
+// objectOf returns the kind and name of the object that represents a node or agent, or nil if its kind is not served.
 func (c *Core) objectOf(user string) (*kind.Kind, string) {
 	if name, ok := strings.CutPrefix(user, clusterpki.NodeUserPrefix); ok && c.Serves("nodes") {
 		return kind.Node.Kind(), name

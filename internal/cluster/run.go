@@ -39,7 +39,7 @@ func (c *Core) End(ctx context.Context, err *error) {
 	close(c.stopped)
 }
 
-// endedBy is nil when an error only says that ctx has ended.
+// endedBy returns nil if an error only reports that ctx is done.
 func endedBy(ctx context.Context, err error) error {
 	if ctx.Err() != nil {
 		return nil
@@ -55,7 +55,7 @@ func (c *Core) newGroup(ctx context.Context) *rungroup.Group {
 	return g
 }
 
-// BecomeReady lets requests of this process through. No later step may fail, because a joining member becomes a voter here.
+// BecomeReady starts to admit requests from this process. No later step may fail, because a joining member becomes a voter here.
 func (c *Core) BecomeReady(ctx context.Context) error {
 	c.markIfNew(ctx)
 	if err := c.finishJoin(ctx); err != nil {

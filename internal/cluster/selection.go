@@ -27,7 +27,7 @@ func (c *Core) collectKinds(builtins Builtins) error {
 		if k == nil {
 			return fmt.Errorf("keelson: Kinds[%d] is nil", i)
 		}
-		if slices.ContainsFunc(builtins.Kinds, k.Is) && !slices.ContainsFunc(selected, k.Is) { // built-in components would take it for theirs
+		if slices.ContainsFunc(builtins.Kinds, k.Is) && !slices.ContainsFunc(selected, k.Is) { // built-in components would mistake it for theirs
 			return fmt.Errorf("keelson: Kinds[%d]: %s is built in: add it to APIs instead", i, k)
 		}
 	}
@@ -44,7 +44,7 @@ func (c *Core) collectKinds(builtins Builtins) error {
 	return nil
 }
 
-// requiredAPIs returns the built-in resources that are served whatever Config.APIs says, each with the reason.
+// requiredAPIs returns the built-in resources that are served regardless of Config.APIs, each with the reason.
 func (c *Config) requiredAPIs() map[string]string {
 	required := map[string]string{}
 	add := func(why string, resources ...string) {
@@ -91,7 +91,7 @@ func (c *Config) selectKinds(available []*kind.Kind) ([]*kind.Kind, error) {
 	return slices.DeleteFunc(slices.Clone(available), func(k *kind.Kind) bool { return !selected[k.String()] && required[k.String()] == "" }), nil
 }
 
-// suggestAPIs returns the resource that a name probably means, or else the choices.
+// suggestAPIs returns the resource that a name probably means, or else the valid names.
 func suggestAPIs(available []*kind.Kind, name string) string {
 	var all []string
 	for _, k := range available {
@@ -149,7 +149,7 @@ func (c *Core) CheckControllers() error {
 	return errors.Join(errs...)
 }
 
-// missingAPIs returns those of some resources that are not served.
+// missingAPIs returns the given resources that are not served.
 func (c *Core) missingAPIs(resources ...string) []string {
 	served := c.Kinds.All()
 	return slices.DeleteFunc(slices.Clone(resources), func(name string) bool {
@@ -157,7 +157,7 @@ func (c *Core) missingAPIs(resources ...string) []string {
 	})
 }
 
-// Serves reports whether all of some resources are served.
+// Serves reports whether all of the given resources are served.
 func (c *Core) Serves(resources ...string) bool { return len(c.missingAPIs(resources...)) == 0 }
 
 // Require returns an error that names the resources that a feature needs and that are not served.

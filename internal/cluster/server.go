@@ -185,7 +185,7 @@ func (c *Core) HandlerFor(user authn.User) http.Handler {
 	})
 }
 
-// fromNetwork reports whether a request has arrived on a socket. Clients in this process have no share to keep to.
+// fromNetwork reports whether a request has arrived on a socket. Clients in this process are not limited to a share.
 func fromNetwork(r *http.Request) bool {
 	switch r.Context().Value(http.LocalAddrContextKey).(type) {
 	case *net.TCPAddr, *net.UnixAddr:

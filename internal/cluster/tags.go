@@ -34,7 +34,7 @@ func (c *Config) applyTags(plan *assembly.Plan) error {
 }
 
 // warnOfIgnoredTags logs the application's kinds whose struct tags have no effect. Without a logger it uses the standard one, because
-// invalid objects would otherwise be accepted without any sign.
+// invalid objects would otherwise be accepted silently.
 func (c *Core) warnOfIgnoredTags() {
 	for _, k := range c.cfg.Kinds {
 		ignored := structtags.Ignored(k)

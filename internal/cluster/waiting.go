@@ -24,7 +24,7 @@ import (
 )
 
 const (
-	// quorumPatience is how long a member that starts waits for quorum before it serves a waitingAPI.
+	// quorumPatience is how long a starting member waits for quorum before it serves a waitingAPI.
 	quorumPatience = 500 * time.Millisecond
 	// waitingDrain is how long the requests of a waitingAPI may delay the start.
 	waitingDrain = 100 * time.Millisecond
@@ -92,13 +92,13 @@ func (c *Core) serveWaiting(ctx context.Context, g *rungroup.Group) error {
 	return nil
 }
 
-// waitingAPI is the API of a member that has had no quorum since it started. Its store may be far behind what it has acknowledged, so
-// it serves no objects, and knows neither RBAC nor ServiceAccounts. Anybody gets /livez; administrators also get /version, /metrics,
+// waitingAPI is the API of a member that has had no quorum since it started. Its store may be far behind what it has acknowledged, so it
+// serves no objects, and knows neither RBAC nor ServiceAccounts. Any client gets /livez; administrators also get /version, /metrics,
 // discovery and the members. Everything else gets 503.
 type waitingAPI struct {
 	front       *wire.Handler
-	users       authn.Authenticator // nil if nobody can be identified
-	members     string              // their path
+	users       authn.Authenticator // nil if no user can be authenticated
+	members     string              // the path of the members resource
 	unavailable *apierrors.StatusError
 }
 
@@ -112,7 +112,7 @@ func (c *Core) newWaitingAPI(certificates authn.Authenticator) (*waitingAPI, err
 	a.unavailable = apierrors.NewServiceUnavailable(fmt.Sprintf(
 		"member %q has no quorum, and is waiting for it to start: retry, or use another control plane; %s", c.Store.Name(), quorumAdvice))
 	a.unavailable.ErrStatus.Details = &metav1.StatusDetails{RetryAfterSeconds: 1}
-	if certificates != nil && c.cfg.APIServer == nil { // which may replace the authenticator and the authorizer
+	if certificates != nil && c.cfg.APIServer == nil { // Config.APIServer may replace the authenticator and the authorizer
 		a.users = authn.Union(append([]authn.Authenticator{certificates, authn.Tokens(c.cfg.Tokens)}, c.cfg.Authenticators...)...)
 	}
 	a.front, err = wire.New(wire.Config{
@@ -146,7 +146,7 @@ func (a *waitingAPI) offers(path string) bool {
 	return discovery || path == "/metrics" || path == "/version" || below(path, a.members)
 }
 
-// canDecide reports whether a request can be served or rejected without the store. A 401 or 403 would be wrong for the others.
+// canDecide reports whether a request can be served or rejected without the store. A 401 or 403 would be wrong for other requests.
 func (a *waitingAPI) canDecide(r *http.Request) bool {
 	if a.users == nil {
 		return false

@@ -6,7 +6,7 @@ import (
 	"github.com/keelson-dev/keelson/apiserver/admission"
 )
 
-// application stands for the application's plugins in order.
+// application is the placeholder for the application's plugins in the list order.
 const application = "(Config.Admission)"
 
 // order lists every built-in plugin. All mutating steps run in this order, and then all validating ones. The order also decides
@@ -52,8 +52,8 @@ var order = []string{
 	"ResourceQuota",
 }
 
-// New returns a chain of built-in plugins, given in any order, and the application's, which keep theirs. A plugin that the table
-// lacks goes first; a test rules that out.
+// New returns a chain of built-in plugins, given in any order, and the application's, which keep their order. A plugin that the table lacks
+// goes first; a test rules that out.
 func New(builtin, own []admission.Plugin) []admission.Plugin {
 	chain := slices.Clone(builtin)
 	slices.SortStableFunc(chain, func(a, b admission.Plugin) int { return position(a.Name) - position(b.Name) })

@@ -23,7 +23,7 @@ import (
 	"github.com/keelson-dev/keelson/internal/cluster/gateways"
 )
 
-// Admission returns the plugin that keeps agents to their own objects. Like NodeRestriction, it also limits what RBAC
+// Admission returns the plugin that restricts agents to their own objects. Like NodeRestriction, it also limits the permissions that RBAC
 // grants them on these kinds.
 func (p *Pools) Admission() admission.Plugin {
 	return admission.Plugin{Name: "AgentRestriction", Mutate: p.mutate, Validate: func(ctx context.Context, r *admission.Request) error {
@@ -43,7 +43,7 @@ func (p *Pools) Admission() admission.Plugin {
 	}}
 }
 
-// guardDeclared checks what any user writes to declared units and to their agents' objects.
+// guardDeclared checks all users' writes to declared units and to their agents' objects.
 func (p *Pools) guardDeclared(ctx context.Context, r *admission.Request) (denial string, err error) {
 	for _, d := range p.declared {
 		switch {
@@ -58,7 +58,7 @@ func (p *Pools) guardDeclared(ctx context.Context, r *admission.Request) (denial
 	return "", nil
 }
 
-// mutate completes what is written to agents' objects and Leases.
+// mutate completes the writes of agents' objects and Leases.
 func (p *Pools) mutate(ctx context.Context, r *admission.Request) error {
 	if lease, ok := r.Object.(*coordinationv1.Lease); ok && r.Namespace == agentapi.LeaseNamespace {
 		p.completeLease(r, lease)
@@ -135,7 +135,7 @@ func restrictLease(r *admission.Request, id agentapi.ID) string {
 	if !ok {
 		return ""
 	}
-	if len(lease.Finalizers) > 0 { // which would keep its name taken after its object is deleted
+	if len(lease.Finalizers) > 0 { // finalizers would keep the name taken after the agent's object is deleted
 		return "an agent's Lease may not have finalizers"
 	}
 	if text, ok := lease.Annotations[agentapi.AddressAnnotation]; ok {
@@ -200,8 +200,8 @@ func storedAs(ctx context.Context, stored, version *kind.Kind, obj kind.Instance
 	return obj, nil
 }
 
-// restrictMetadata keeps an agent from changing what selects or owns an object. The status subresource would otherwise
-// let it change all metadata.
+// restrictMetadata keeps an agent from changing the metadata that selects or owns an object. The status subresource would otherwise let it
+// change all metadata.
 func restrictMetadata(r *admission.Request) string {
 	now, old := r.Object, r.Old
 	switch {
@@ -241,7 +241,7 @@ func (p *pool) restrictEvent(ctx context.Context, r *admission.Request, id agent
 		if want := cmp.Or(about.Namespace, corev1.NamespaceDefault); r.Namespace != want {
 			return fmt.Sprintf("an agent's event about %s must be in the namespace %s", about.Name, want), nil
 		}
-		if len(event.Finalizers)+len(event.OwnerReferences) > 0 { // which could block the deletion of a namespace or an owner
+		if len(event.Finalizers)+len(event.OwnerReferences) > 0 { // these could block the deletion of a namespace or an owner
 			return "an agent's events may not have finalizers or owner references", nil
 		}
 	}

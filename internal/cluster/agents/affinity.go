@@ -5,7 +5,7 @@ import (
 	"github.com/keelson-dev/keelson/scheduler/plugins"
 )
 
-// affinity is plugins.NodeAffinity with a verdict of its own for a unit that its data pins, whose user has specified no affinity.
+// affinity is plugins.NodeAffinity with its own verdict for a unit that is pinned by its data, whose user has specified no affinity.
 type affinity struct {
 	plugins.NodeAffinity
 	pool *pool

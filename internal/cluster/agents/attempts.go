@@ -12,8 +12,8 @@ import (
 	"github.com/keelson-dev/keelson/internal/unit/unitstatus"
 )
 
-// attemptArchiver calls Units.ArchiveAttempt. A unit is neither retried nor expires before that, so the unit and its saved log are the only
-// record that is needed, and no backlog can grow. It is a controller of its own, so that a slow Units.Archive delays no retry.
+// attemptArchiver calls Units.ArchiveAttempt. A unit is neither retried nor expires before the call, so the unit and its saved log are the
+// only record that is needed, and no backlog can grow. It is a separate controller, so that a slow Units.Archive delays no retry.
 type attemptArchiver struct {
 	*declared
 	client client.Client
@@ -29,12 +29,13 @@ func (d *declared) addAttemptArchiver(m *controller.Manager) error {
 	return err
 }
 
-// owesAttempt reports whether the application has yet to get a failed attempt of a unit.
+// owesAttempt reports whether a failed attempt of a unit has yet to be passed to the application.
 func (d *declared) owesAttempt(unit kind.Instance) bool {
 	return d.declaration.ArchiveAttempt != nil && unit.GetDeletionTimestamp() == nil && unitstatus.UnarchivedAttempt(d.status(unit)) > 0
 }
 
-// Reconcile implements controller.Reconciler. It uses no cache, and outlasts conflicts, since either would repeat the call.
+// Reconcile implements controller.Reconciler. It uses no cache, and retries on conflicts, since a stale cache or a conflict would repeat
+// the call.
 func (r attemptArchiver) Reconcile(ctx context.Context, key controller.Key) (none controller.Result, _ error) {
 	units := client.For(r.client, kind.Untyped(r.Units))
 	unit, err := units.Get(ctx, key.Namespace, key.Name)

@@ -21,8 +21,8 @@ import (
 	"github.com/keelson-dev/keelson/internal/conn/unitcall"
 )
 
-// Authorize implements authz.Authorizer. It allows what agents and their tokens need, and denies everything to an agent
-// whose name was taken over. Admission checks the content of writes. It also allows the call for which a unit's token was verified.
+// Authorize implements authz.Authorizer. It allows the requests that agents and their tokens need, and denies everything to an agent whose
+// name was taken over. Admission checks the content of writes. It also allows the call for which a unit's token was verified.
 func (p *Pools) Authorize(ctx context.Context, a authz.Attributes) (authz.Decision, error) {
 	if a.Subresource != "" && unitcall.Unit(ctx, &a) != nil {
 		return authz.Decision{Allowed: true, Reason: "the unit has a token for the handler's audience"}, nil
@@ -40,7 +40,7 @@ func (p *Pools) Authorize(ctx context.Context, a authz.Attributes) (authz.Decisi
 		return authz.Decision{Allowed: allowed}, nil
 	}
 	ownLease := a.Namespace == agentapi.LeaseNamespace && a.Name == id.Lease()
-	if ownLease && r.is(kind.Lease.Kind(), "", "get") { // from which a replaced agent learns that it is
+	if ownLease && r.is(kind.Lease.Kind(), "", "get") { // this is how an agent learns that it was replaced
 		return authz.Decision{Allowed: true}, nil
 	}
 	if current, err := p.holdsName(ctx, id); err != nil {
@@ -89,8 +89,8 @@ func (u *unitKind) authorize(ctx context.Context, r *request, agent string) (aut
 	return authz.Decision{}, nil
 }
 
-// authorizeSecret allows an agent the Secrets that its units need. The API server asks again before it sends a change to a watch, so the
-// units are read consistently: a value that is written after the last unit has ended must not pass.
+// authorizeSecret allows an agent to read the Secrets that its units need. The API server asks again before it sends a change to a watch,
+// so the units are read consistently: a value that is written after the last unit has ended must not pass.
 func (p *pool) authorizeSecret(ctx context.Context, namespace, name string, id agentapi.ID) (authz.Decision, error) {
 	if len(p.Runs) == 0 || namespace == "" {
 		return authz.Decision{}, nil
@@ -120,7 +120,7 @@ func (p *pool) authorizeSecret(ctx context.Context, namespace, name string, id a
 	return decide(false, "an agent may get only the Secrets in the Needs of its units"), nil
 }
 
-// Rules implements authz.RuleLister. What an agent may do depends on objects, so its list is incomplete.
+// Rules implements authz.RuleLister. An agent's permissions depend on objects, so its list is incomplete.
 func (p *Pools) Rules(_ context.Context, user authn.User, _ string) (authz.Rules, error) {
 	_, agent := agentapi.Parse(user.Name, user.Groups)
 	return authz.Rules{Incomplete: agent || enrollment.HasToken(&user)}, nil

@@ -20,7 +20,7 @@ func (d *declared) bind(ctx context.Context, c client.Client, unit kind.Instance
 	if err != nil {
 		return err
 	}
-	// The scheduler goes by the agent's labels, which follow its Lease unless something rejects their update.
+	// The scheduler uses the agent's labels, which follow its Lease unless something rejects their update.
 	lease, err := d.pools.Leases().Get(ctx, agentapi.LeaseNamespace, d.view.LeaseName(target), client.Cached())
 	state := d.states.of(lease)
 	unavailable := err != nil || !fleet.Live(lease) || state.Stopped || state.Draining
@@ -56,7 +56,7 @@ func (d *declared) bind(ctx context.Context, c client.Client, unit kind.Instance
 	return nil
 }
 
-// waited returns for how long a waiting unit has been in the queue.
+// waited returns how long a waiting unit has been in the queue.
 func (d *declared) waited(unit kind.Instance) time.Duration {
 	return max(0, time.Since(cmp.Or(d.status(unit).QueuedAt, new(unit.GetCreationTimestamp())).Time))
 }

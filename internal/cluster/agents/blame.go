@@ -14,7 +14,7 @@ import (
 // maxSuspects bounds how often blame calls the application's function for the keys of one map.
 const maxSuspects = 64
 
-// blame returns the part of a unit that caused its needs to be rejected. The application derives them from the whole object, so it
+// blame returns the part of a unit that caused its needs to be rejected. The application derives them from the whole object, so blame
 // undoes the changes of labels and annotations to see which one matters. old may be nil.
 func (d *declared) blame(unit, old kind.Instance) *field.Path {
 	before := old
@@ -57,7 +57,7 @@ func (d *declared) faultOf(unit kind.Instance) string {
 	return fmt.Sprint(needs.Resources, needs.Policy)
 }
 
-// blameKey returns the path of the one key whose earlier state cures a fault, or else that of the map.
+// blameKey returns the path of the one key whose earlier state removes a fault, or else that of the map.
 func blameKey(at *field.Path, was, now map[string]string, cures func(map[string]string) bool) *field.Path {
 	keys := slices.AppendSeq(slices.Collect(maps.Keys(now)), maps.Keys(was))
 	slices.Sort(keys)

@@ -47,7 +47,7 @@ func (p *Pools) Charts(resources []string, namespace string) adminapi.Charts {
 	return all
 }
 
-// addValues adds what a recorder has for the resource and namespace of key to each series of a chart.
+// addValues adds a recorder's values for the resource and namespace of key to each series of a chart.
 func addValues(chart adminapi.Chart, history *lasthour.Recorder, key lasthour.Key, now time.Time) {
 	read := history.Gauge
 	if chart.Counter {
@@ -100,7 +100,7 @@ func (r *unitController) gaugesOf(unit kind.Instance) [2]string {
 		return [2]string{}
 	case state.In(unitstate.Suspended | unitstate.Asleep):
 		return [2]string{adminapi.IdleSeries}
-	case state.In(unitstate.Queued | unitstate.Waking): // the others wait for something else than the scheduler
+	case state.In(unitstate.Queued | unitstate.Waking): // other units do not wait for the scheduler
 		return [2]string{adminapi.WaitingSeries, adminapi.QueuedSeries}
 	case state.In(unitstate.Waiting):
 		return [2]string{adminapi.WaitingSeries}

@@ -9,7 +9,7 @@ import (
 	"github.com/keelson-dev/keelson/apiserver/kind"
 )
 
-// addColumns gives the versions of the kind kinds[at] the built-in columns, unless their own replace them.
+// addColumns gives the versions of the kind kinds[at] the built-in columns, unless their own columns replace them.
 func addColumns(kinds []*kind.Kind, at int, builtIn []kind.Column) {
 	for i, k := range kinds {
 		overrides := k != nil && k.Is(kinds[at]) && k.Columns != nil

@@ -17,7 +17,7 @@ import (
 	"github.com/keelson-dev/keelson/internal/unit/unitstatus"
 )
 
-// drains reports whether a unit's status shows a planned stop that it or a successor follows.
+// drains reports whether a unit's status shows a planned stop after which the unit or a successor runs.
 func drains(unit kind.Instance, s *agent.UnitStatus) bool {
 	if unit.GetDeletionTimestamp() != nil {
 		return agentapi.PlannedDeletion(unit) && unitstatus.MayRun(s)
@@ -26,7 +26,7 @@ func drains(unit kind.Instance, s *agent.UnitStatus) bool {
 	return (evicted || unitstatus.Is(s, unitstate.Draining)) && !s.AgentLost
 }
 
-// agentState returns what an agent has last reported according to the cache, or the zero value.
+// agentState returns an agent's last reported state according to the cache, or the zero value.
 func (d *declared) agentState(ctx context.Context, name string) agentapi.State {
 	lease, err := d.pools.Leases().Get(ctx, agentapi.LeaseNamespace, d.view.LeaseName(name), client.Cached())
 	if err != nil {
@@ -45,6 +45,6 @@ func (d *declared) countConnections(ctx context.Context, unit kind.Instance) (co
 		return nil
 	}
 	defer func() { _ = body.Close() }()
-	_ = json.NewDecoder(io.LimitReader(body, 1<<20)).Decode(&counts) // without them, the set goes by age
+	_ = json.NewDecoder(io.LimitReader(body, 1<<20)).Decode(&counts) // without the counts, the set chooses by age
 	return counts
 }

@@ -47,8 +47,8 @@ func (p *pool) noteCordon(obj kind.Instance) {
 	}
 }
 
-// cordons is the scheduler plugin that keeps a cordoned agent to the units that belong there. Those lose their binding whenever they
-// sleep, are retried or are replaced by their set, and must be able to return.
+// cordons is the scheduler plugin that restricts a cordoned agent to the units that belong there. Such units lose their binding whenever
+// they sleep, are retried or are replaced by their set, and must be able to return.
 type cordons struct{ pool *pool }
 
 // Name implements scheduler.Plugin.

@@ -35,7 +35,7 @@ func (r *lifecycle) trackFailures(m *controller.Manager) error {
 	return nil
 }
 
-// shouldMove reports whether a unit keeps failing, may move, and has an agent to go to on which its family has not failed.
+// shouldMove reports whether a unit keeps failing, may move, and has a destination agent on which its family has not failed.
 func (r *unitController) shouldMove(unit kind.Instance, needs *agent.Needs) bool {
 	immovable := needs.Busy || needs.Gang != "" || needs.Agent != ""
 	if immovable || !r.failures.KeepsFailing(unit, r.status(unit)) {

@@ -18,7 +18,7 @@ import (
 	"github.com/keelson-dev/keelson/internal/unit/datacopy"
 )
 
-// serveArchive serves agentapi.ArchiveSubresource. The request travels like one for a unit that is bound to the agent.
+// serveArchive serves agentapi.ArchiveSubresource. The request is routed like a request for a unit that is bound to the agent.
 func (p *pool) serveArchive(ctx context.Context, call kind.Call) (io.ReadCloser, error) {
 	name := call.Object.GetName()
 	if err := p.requireDataAdmin(ctx, &call); err != nil {

@@ -24,7 +24,7 @@ type moveTargets struct {
 	places    *dataPlaces
 }
 
-// Choose implements lastingdata.MoveTargets. It asks the scheduler about the unit as if that had no data yet.
+// Choose implements lastingdata.MoveTargets. It asks the scheduler about the unit as if it had no data yet.
 func (m *moveTargets) Choose(ctx context.Context, units *kind.Kind, unit kind.Instance, from string, move *agentapi.DataMove,
 ) (string, string, error) {
 	named := move.Agent
@@ -87,7 +87,7 @@ func dormant(s *agent.UnitStatus, needs *agent.Needs) bool {
 	return s.Ended() || s.Asleep() || needs.Suspended
 }
 
-// whyNot returns why a target cannot take a unit with its data, or "". A dormant unit only has to fit once others have left.
+// whyNot returns why a target cannot take a unit with its data, or "". A dormant unit only has to fit once other units have left.
 func (m *moveTargets) whyNot(t *scheduler.Target, verdicts []scheduler.Verdict, needs *agent.Needs, dormant bool) string {
 	offer, _ := m.pool.offer(t.Object) // the scheduler reports a panic
 	mayWait := dormant && matching.Fits(&offer, needs.Resources, nil)

@@ -20,10 +20,10 @@ import (
 const placeGrace = 15 * time.Second
 
 // dataPlaces is the scheduler plugin that keeps the place of a unit with data while it is briefly away from its agent, as during a rollout
-// or after an outage of that agent. It can run nowhere else, so any unit that took the place could keep it out forever.
+// or after an outage of that agent. The unit can run nowhere else, so any unit that took the place could keep it out forever.
 //
-// The plugin's informers may lag behind the scheduler's. So a member has its place from its binding on, and the place counts only while
-// the target lacks that member. Other units with data are many, and get a place only when their agent is unavailable.
+// The plugin's informers may lag behind the scheduler's. So a member has its place from its binding on, and the place counts only while the
+// target lacks that member. Other units with data are many, and get a place only when their agent is unavailable.
 type dataPlaces struct {
 	pool    *pool
 	changed []func() // of the plugins that read the places
@@ -32,7 +32,7 @@ type dataPlaces struct {
 	byOwner map[placeOwner]*dataPlace
 	byAgent map[string]map[placeOwner]*dataPlace
 	expiry  map[placeOwner]*time.Timer
-	version int64 // counts the changes of places, since the scheduler remembers what it has found out about a target
+	version int64 // counts the changes of places, since the scheduler caches its results for a target
 }
 
 // placeOwner identifies a unit, and those that replace it under its name.
@@ -40,7 +40,7 @@ type placeOwner struct {
 	kind *kind.Kind
 	key  controller.Key
 
-	// moving distinguishes its place on the target of a move from that on the source, which it keeps too.
+	// moving distinguishes the unit's place on the target of a move from its place on the source, which it also keeps.
 	moving bool
 }
 
@@ -172,7 +172,7 @@ func (p *dataPlaces) returning(u *scheduler.Unit) bool {
 	return p.byOwner[placeOwnerOf(u)] != nil && pinned(p.pool.declaredOf(u).status(u.Object))
 }
 
-// vacant returns the places on a target whose owners are not there, as far as they concern a unit.
+// vacant returns the places on a target that concern a unit and whose owners are absent.
 func (p *dataPlaces) vacant(t *scheduler.Target, u *scheduler.Unit) (places []*dataPlace) {
 	p.mu.RLock()
 	defer p.mu.RUnlock()
@@ -188,7 +188,7 @@ func (p *dataPlaces) vacant(t *scheduler.Target, u *scheduler.Unit) (places []*d
 	return places
 }
 
-// view is equal for units for which vacant returns the same.
+// view returns the same value for units for which vacant returns the same places.
 func (p *dataPlaces) view(u *scheduler.Unit) string {
 	p.mu.RLock()
 	defer p.mu.RUnlock()
@@ -197,7 +197,7 @@ func (p *dataPlaces) view(u *scheduler.Unit) string {
 	}
 	view := strconv.FormatInt(p.version, 10)
 	owner, moving := placeOwnerOf(u), placeOwner{kind: u.Kind(), key: u.Key(), moving: true}
-	if p.byOwner[owner] != nil || p.byOwner[moving] != nil { // it has given up its data, or that has moved
+	if p.byOwner[owner] != nil || p.byOwner[moving] != nil { // the unit has given up its data, or the data has moved
 		view += "/" + owner.key.String()
 	}
 	return view

@@ -35,8 +35,8 @@ func (dataSpread) AppendTieScores(scores []int64, c *scheduler.Cycle, t *schedul
 	return append(scores, plugins.Resources{}.Score(c, t))
 }
 
-// pinnedScores are highest for the agent of which the units with data would take the smallest share if all were awake, and then for the
-// one with the fewest of them. Only the resources that the new unit requests count.
+// pinnedScores returns scores that are highest for the agent on which the units with data would take the smallest share if all were awake,
+// and then for the agent with the fewest such units. Only the resources that the new unit requests count.
 func pinnedScores(t *scheduler.Target, requests agent.Resources) []int64 {
 	pinned := pinnedDemand(t)
 	var share float64
@@ -53,7 +53,7 @@ func pinnedDemand(t *scheduler.Target) placement.Demand {
 	sum := private.Of(t).Absent.Clone()
 	for _, u := range t.Units {
 		own := private.Of(u)
-		if isReturning := own.Fence == 0 && own.Data.Target == t.Name; own.Data.Keep && !isReturning { // that still counts as absent
+		if isReturning := own.Fence == 0 && own.Data.Target == t.Name; own.Data.Keep && !isReturning { // a returning unit still counts as absent
 			sum.Add(own.Data.Resources, 1)
 		}
 	}

@@ -26,7 +26,7 @@ import (
 	"github.com/keelson-dev/keelson/internal/unit/unitstatus"
 )
 
-// declared is a kind of Config.Runs, whose whole life the control plane manages.
+// declared is a kind of Config.Runs, whose whole life cycle the control plane manages.
 type declared struct {
 	*unitKind
 	declaration agent.Units[kind.Instance]
@@ -135,7 +135,8 @@ func (p *Pools) declaredAs(k *kind.Kind) *declared {
 	return nil
 }
 
-// strategy returns what the kind k gains. Where another version replaces a Prepare function, the unit controller makes up for it.
+// strategy returns the additions to the strategy of the kind k. Where another version replaces a Prepare function, the unit controller
+// compensates.
 func (d *declared) strategy(k *kind.Kind) kind.Strategy {
 	then := func(own func(unit, old kind.Instance)) func(unit, old kind.Instance) {
 		return func(unit, old kind.Instance) {
@@ -193,7 +194,7 @@ func (p *pool) agentColumns() []kind.Column {
 			offer, _ := p.offer(obj)
 			return agentapi.ShowsDraining(obj) || offer.Unschedulable || offer.Evacuate
 		}},
-		{Name: "Closed", Cell: func(obj kind.Instance, _ time.Time) any { // what else keeps new units away
+		{Name: "Closed", Cell: func(obj kind.Instance, _ time.Time) any { // other reasons for which the agent gets no new units
 			var why []string
 			if agentapi.Cordoned(obj) {
 				why = append(why, "Cordoned")

@@ -13,19 +13,19 @@ import (
 	"github.com/keelson-dev/keelson/internal/telemetry/origin"
 )
 
-// DeletionLog records who deletes units, and the sets, agents and namespaces that take units with them. Events would cost a write each,
-// and expire within an hour or with their namespace.
+// DeletionLog records which user deletes units, or the sets, agents and namespaces whose deletion removes units. Events would cost a write
+// each, and expire within an hour or with their namespace.
 type DeletionLog struct {
 	pools *Pools
 	log   *zap.Logger
 }
 
-// NewDeletionLog returns one that writes to a child of a logger.
+// NewDeletionLog returns a DeletionLog that writes to a child of a logger.
 func (p *Pools) NewDeletionLog(log *zap.Logger) *DeletionLog {
 	return &DeletionLog{pools: p, log: log.Named(origin.DeletionLogger)}
 }
 
-// Record takes the deletion of an object of any kind and version.
+// Record records the deletion of an object of any kind and version.
 func (l *DeletionLog) Record(ctx context.Context, user authn.User, k *kind.Kind, old kind.Instance) {
 	units, concerned := l.classify(k)
 	name, reason := origin.Of(ctx)
@@ -52,7 +52,7 @@ func (l *DeletionLog) Record(ctx context.Context, user authn.User, k *kind.Kind,
 	)
 }
 
-// classify reports whether a kind's deletions are recorded, and returns it if it is one of units.
+// classify reports whether a kind's deletions are recorded, and returns the kind if it is a kind of units.
 func (l *DeletionLog) classify(k *kind.Kind) (*unitKind, bool) {
 	for _, p := range l.pools.all {
 		if units := p.kindOf(k.Is); units != nil {

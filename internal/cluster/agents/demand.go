@@ -165,7 +165,7 @@ func (s *survey) addAgent(p *pool, obj kind.Instance) {
 
 func (s *survey) addUnit(d *declared, unit kind.Instance) {
 	status := d.status(unit)
-	needs, _ := d.needs(unit) // readUnit has the error too
+	needs, _ := d.needs(unit) // readUnit returns the same error
 	pod, placed, err := d.readUnit(unit)
 	item := &matching.Item{Kind: d.Units, Needs: needs, Gang: placed.Gang, Group: placed.Group}
 	if a := s.agents[d.occupiedAgent(unit)]; a != nil {
@@ -189,7 +189,7 @@ func (s *survey) addUnit(d *declared, unit kind.Instance) {
 	case pod.Status.Phase != "" || len(pod.Spec.SchedulingGates) > 0 || unitstatus.Extended(status).Asleep:
 	case needs.Agent != "":
 		s.packing.Placed[item.Gang]++
-		if a := s.agents[needs.Agent]; a != nil { // as a unit of a set with perAgent on an agent that has just joined
+		if a := s.agents[needs.Agent]; a != nil { // for example, a unit of a perAgent set on an agent that has just joined
 			a.bin.Hold(item, &a.offer, nil)
 		}
 	default:

@@ -51,7 +51,7 @@ func (d *declared) grantDevices(ctx context.Context, c client.Client, unit kind.
 		return err
 	}
 	defer unlock()
-	unconfirmed := grants.settle(ctx, c, unit) // first, so that the next read shows the outcome of all that are settled
+	unconfirmed := grants.settle(ctx, c, unit) // first, so that the next read shows the outcome of all settled grants
 	others, err := d.readHoldings(ctx, agentName, unit)
 	if err != nil {
 		return err
@@ -69,10 +69,11 @@ func (d *declared) grantDevices(ctx context.Context, c client.Client, unit kind.
 	return err
 }
 
-// readOffer returns an agent's offer. It fails if that no longer has a resource of a unit, which would otherwise start without its devices.
+// readOffer returns an agent's offer. It fails if the offer no longer has a resource of a unit, which would otherwise start without its
+// devices.
 func (p *pool) readOffer(ctx context.Context, agentName string, needs *agent.Needs, options ...client.Option) (agent.Offer, error) {
 	obj, err := client.For(p.pools.Client, kind.Untyped(p.Kind)).Get(ctx, "", agentName, options...)
-	if err != nil { // not wrapped, because a caller would take NotFound for the unit's
+	if err != nil { // not wrapped, because a caller would take NotFound to refer to the unit
 		return agent.Offer{}, fmt.Errorf("cannot read %s %s: %s", p.Kind.Name, agentName, err.Error())
 	}
 	offer, err := p.validOffer(obj)
@@ -96,7 +97,7 @@ func (p *pool) pluginAnswersFor(name string) bool {
 	})
 }
 
-// checkDeviceSupport goes by the agent's Lease, which its annotations can lag behind.
+// checkDeviceSupport uses the agent's Lease, since its annotations can lag behind.
 func (p *pool) checkDeviceSupport(ctx context.Context, agentName string) error {
 	if err := p.pools.checkMembers(); err != nil {
 		return fmt.Errorf("%w: %w", errNoDevices, err)
@@ -108,7 +109,7 @@ func (p *pool) checkDeviceSupport(ctx context.Context, agentName string) error {
 	return nil
 }
 
-// readHoldings returns what the units of all kinds hold of an agent, except for one unit, by a consistent read.
+// readHoldings returns the resources that units of all kinds, except one unit, hold on an agent. It reads consistently.
 func (p *pool) readHoldings(ctx context.Context, agentName string, except kind.Instance) ([]matching.Holding, error) {
 	var all []matching.Holding
 	for _, k := range p.kinds {
@@ -138,7 +139,7 @@ func pickDevices(offer *agent.Offer, request agent.Resources, others []matching.
 		if amount <= 0 {
 			continue
 		}
-		if !matching.Fits(offer, agent.Resources{name: amount}, others) { // which also counts the units that hold no IDs
+		if !matching.Fits(offer, agent.Resources{name: amount}, others) { // this also counts the units that hold no IDs
 			return nil, fmt.Errorf("%w: fewer than %d of %q are free", errNoDevices, amount, name)
 		}
 		free := slices.DeleteFunc(slices.Clone(offered), func(id string) bool {
@@ -152,7 +153,7 @@ func pickDevices(offer *agent.Offer, request agent.Resources, others []matching.
 // devicesOf returns the devices in a status, by resource.
 func devicesOf(s *agent.UnitStatus) map[string][]string { return unitstatus.Extended(s).Devices }
 
-// validOffer returns an agent's offer, or why no unit can be placed by it.
+// validOffer returns an agent's offer, or the reason why it cannot be used to place units.
 func (p *pool) validOffer(obj kind.Instance) (agent.Offer, error) {
 	offer, err := p.offer(obj)
 	if err != nil {
@@ -181,7 +182,7 @@ func validateOffer(offer *agent.Offer) error {
 	return unitneeds.ValidateResources("offers", offer.Resources)
 }
 
-// validateDeviceIDs keeps IDs fit for a list in an environment variable, such as CUDA_VISIBLE_DEVICES.
+// validateDeviceIDs checks that IDs are suitable for a list in an environment variable, such as CUDA_VISIBLE_DEVICES.
 func validateDeviceIDs(name string, ids []string) error {
 	unfit := func(r rune) bool { return r == ',' || r == utf8.RuneError || !unicode.IsPrint(r) }
 	seen := make(map[string]bool, len(ids))

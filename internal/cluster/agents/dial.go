@@ -61,7 +61,7 @@ func (d *declared) dialRunning(ctx context.Context, call kind.Call) (io.ReadClos
 	return stream, err
 }
 
-// reachesStandIn reports whether a held run takes a dial. Only a set's dial may reach another unit than the one that it names.
+// reachesStandIn reports whether a held run serves a dial. Only a set's dial may reach a unit other than the one that it names.
 func (d *declared) reachesStandIn(call *kind.Call) bool {
 	return call.Query.Has(agentapi.DialSetParameter) && unitstatus.HasStandIn(d.status(call.Object))
 }
@@ -95,7 +95,7 @@ func (d *declared) checkDial(call *kind.Call) error {
 	if name := call.Query.Get("port"); !slices.Contains(names, name) {
 		return apierrors.NewBadRequest(fmt.Sprintf("%s %s has no TCP port %q: it has %q", d.Units.Name, unit.GetName(), name, names))
 	}
-	// This is last, so that port-forward can check all else without a connection.
+	// This is last, so that port-forward can check everything else without a connection.
 	if fence := call.Query.Get("fence"); fence != "" && fence != strconv.FormatInt(s.Fence, 10) {
 		return d.dialConflict(unit, fmt.Sprintf("the unit's fence is %d, not %s", s.Fence, fence))
 	}
@@ -114,7 +114,7 @@ func (d *declared) dialRefusal(unit kind.Instance, cause metav1.CauseType, why s
 	return conflict
 }
 
-// dialUnavailable reports that a unit is out of reach. Its code is not 503, after which a client leaves this member and ends its watches.
+// dialUnavailable reports that a unit is unreachable. Its code is not 503, after which a client leaves this member and ends its watches.
 func dialUnavailable(message string) error {
 	failure := apierrors.NewServiceUnavailable(message)
 	failure.ErrStatus.Code = http.StatusBadGateway

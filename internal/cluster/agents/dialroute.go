@@ -55,7 +55,7 @@ func mayBeOutdated(err error) bool {
 	return !refused && (apierrors.IsConflict(err) || apierrors.IsBadRequest(err) || apierrors.IsServiceUnavailable(err))
 }
 
-// dialWithoutQuorum waits for nothing, and takes no failure for final: the unit may have changed.
+// dialWithoutQuorum does not wait, and treats no failure as final: the unit may have changed.
 func (d *declared) dialWithoutQuorum(ctx context.Context, call kind.Call) (io.ReadCloser, error) {
 	if err := d.checkDial(&call); err != nil {
 		return nil, d.pools.noQuorum("by its last state: " + err.Error())
@@ -84,7 +84,8 @@ func (d *declared) whyNotStale(ctx context.Context, call *kind.Call, outage time
 	return d.whyMaybeMoved(d.refreshed(ctx, call.Object)) // a claim may have changed the policy since the dial
 }
 
-// whyMaybeMoved returns why a unit may be running beside its replacement after Agents.Timeout without a quorum, or "" if it cannot.
+// whyMaybeMoved returns why a unit may be running at the same time as its replacement after Agents.Timeout without a quorum, or "" if it
+// cannot.
 func (d *declared) whyMaybeMoved(unit kind.Instance) string {
 	if s := d.status(unit); s.Policy.OnLost == agent.Stay || s.Policy.OnLost == agent.Exclusive || pinned(s) {
 		return ""

@@ -23,7 +23,8 @@ import (
 )
 
 const (
-	// An agent has sizesTimeout to respond, of which it may spend a second on measuring. All of a pool together have allSizesTimeout.
+	// An agent has sizesTimeout to respond, of which it may spend a second on measuring. All agents of a pool together have
+	// allSizesTimeout.
 	sizesTimeout    = 3 * time.Second
 	allSizesTimeout = 10 * time.Second
 	maxSizeRequests = 64
@@ -32,7 +33,7 @@ const (
 )
 
 // Directories returns the visible directories of lasting data on an agent of a resource, or on all if agentName is empty. It asks the
-// agents for the sizes, which are unknown for one that does not respond in time.
+// agents for the sizes, which are unknown for an agent that does not respond in time.
 func (p *Pools) Directories(ctx context.Context, user authn.User, resource, agentName string,
 	visible func(units *kind.Kind, namespace string) bool,
 ) ([]adminapi.Directory, error) {
@@ -93,7 +94,7 @@ func (p *pool) askForSizes(ctx context.Context, user authn.User, name string) (r
 	return r
 }
 
-// readSizes sends a request that travels like one for a unit that is bound to the agent.
+// readSizes sends a request that is routed like a request for a unit that is bound to the agent.
 func (p *pool) readSizes(ctx context.Context, user authn.User, name string) (sizes map[string]agentapi.DataSize, _ error) {
 	call := &kind.Call{Object: p.Kind.New(), User: authenticationv1.UserInfo{Username: user.Name, Groups: user.Groups}}
 	call.Object.SetName(name)

@@ -1,5 +1,5 @@
-// Package agents is the control plane's side of package agent. It authorizes agents, guards what is written to units, places units, runs
-// their controllers, and forwards their subresources. It also assembles these parts, each of which owns its state:
+// Package agents is the control plane's side of package agent. It authorizes agents, guards writes to units, places units, runs their
+// controllers, and forwards their subresources. It also assembles these parts, each of which owns its state:
 //
 //   - enrollment admits machines and signs their certificates.
 //   - liveness has sessions, and decides which agents are lost.

@@ -29,8 +29,8 @@ type epoch struct {
 	Cluster uint64        `json:"cluster"`
 	Timeout time.Duration `json:"timeout"` // the longest that this cluster has had, since sessions keep theirs
 
-	// Set while a restored cluster is open for some namespaces only. Members of earlier releases go by Cluster, and wait for all.
-	Restored uint64   `json:"restored,omitempty"` // that cluster
+	// Set while a restored cluster is open for some namespaces only. Members of earlier releases use Cluster, and wait for all namespaces.
+	Restored uint64   `json:"restored,omitempty"` // the ID of the restored cluster
 	Waiting  []string `json:"waiting,omitempty"`  // the namespaces with longer grace periods; sorted, and never added to
 }
 
@@ -67,7 +67,7 @@ func (p *Pools) RestoreHolds(ctx context.Context) (runs, starts []string) {
 	bound := client.Fields(fields.OneTermEqualSelector(agentapi.PhaseField, string(agent.Bound)))
 	for _, d := range p.declared {
 		page, err := client.For(p.Client, kind.Untyped(d.Units)).List(ctx, bound, client.Cached())
-		if err != nil { // the control plane's health says why
+		if err != nil { // the control plane's health reports the cause
 			continue
 		}
 		for _, unit := range page.Items {
@@ -157,7 +157,7 @@ func (r *lifecycle) awaitNamespaces(ctx context.Context, e epoch, expired time.T
 	}
 }
 
-// evictExclusive ends the bindings of Exclusive units. Those from a backup have fences that later ones may have exceeded.
+// evictExclusive ends the bindings of Exclusive units. Bindings from a backup have fences that later bindings may have exceeded.
 func (r *lifecycle) evictExclusive(ctx context.Context, e *epoch) error {
 	cluster := r.pools.Store.Position().ClusterID
 	for _, c := range r.unitControllers {

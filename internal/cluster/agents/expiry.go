@@ -23,8 +23,8 @@ import (
 	"github.com/keelson-dev/keelson/internal/unit/unitset"
 )
 
-// expiry archives and deletes ended units, and deletes the saved logs of deleted ones. It is a controller of its own, so that a slow
-// Archive delays no running unit.
+// expiry archives and deletes ended units, and deletes the saved logs of deleted ones. It is a separate controller, so that a slow Archive
+// delays no running unit.
 type expiry struct {
 	*declared
 	client    client.Client
@@ -39,7 +39,7 @@ type expiry struct {
 // unitMarks is a set of units. It has their UIDs by controller.Key.
 type unitMarks struct{ syncmap.Map }
 
-// add reports whether the unit is new.
+// add marks a unit, and reports whether it was not marked before.
 func (m *unitMarks) add(unit kind.Instance) bool {
 	previous, _ := m.Swap(controller.KeyOf(unit), unit.GetUID())
 	return previous != unit.GetUID()
@@ -124,7 +124,7 @@ func (r *expiry) Reconcile(ctx context.Context, key controller.Key) (controller.
 	return controller.Result{}, client.IgnoreNotFound(err)
 }
 
-// archiveOnce calls Units.Archive, unless that has taken the unit.
+// archiveOnce calls Units.Archive, unless the unit is already archived.
 func (r *expiry) archiveOnce(ctx context.Context, unit kind.Instance) error {
 	if r.declaration.Archive == nil || r.archived.has(unit) || unitset.Archived(unit) {
 		return nil
@@ -136,7 +136,7 @@ func (r *expiry) archiveOnce(ctx context.Context, unit kind.Instance) error {
 	return err
 }
 
-// archiveAndKeep archives a unit before its time, and records that in the unit.
+// archiveAndKeep archives a unit before it expires, and records that in the unit.
 func (r *expiry) archiveAndKeep(ctx context.Context, unit kind.Instance) error {
 	if err := r.archiveOnce(ctx, unit); err != nil {
 		return err
@@ -168,7 +168,7 @@ func (d *declared) archive(ctx context.Context, name string, function archiveFun
 	return nil
 }
 
-// wholeLog returns a unit's log from its agent. It settles for the saved part only if the agent is lost or does not have the log.
+// wholeLog returns a unit's log from its agent. It falls back to the saved part only if the agent is lost or does not have the log.
 func (d *declared) wholeLog(ctx context.Context, unit kind.Instance) (io.ReadCloser, error) {
 	if name := d.agentOf(unit); name != "" {
 		user := authn.System("kube-controller-manager")

@@ -81,7 +81,7 @@ func (d *declared) checkUnitFeatures(ctx context.Context, user *authn.User, now 
 	case unitneeds.FeatureSet(now) == 0:
 		return nil
 	case old != nil:
-		before, _ = d.needs(old) // after a panic, it counts as new
+		before, _ = d.needs(old) // after a panic, the unit counts as new
 	case d.createdBySet(user, unit):
 		return nil // the unit waits, with a message
 	}
@@ -102,7 +102,8 @@ func (d *declared) checkUnitFeatures(ctx context.Context, user *authn.User, now 
 	return nil
 }
 
-// outdatedAgent returns why an agent with a state would ignore a feature that now needs and before does not, or "". before may be nil.
+// outdatedAgent returns why an agent with the given state would ignore a feature that is in now but not in before, or "". before may be
+// nil.
 func outdatedAgent(name string, state agentapi.State, now, before *agent.Needs) string {
 	if lack := unitneeds.Lacks(state.Features, now, before); lack != "" {
 		return name + " runs an earlier release, which " + lack
@@ -110,7 +111,7 @@ func outdatedAgent(name string, state agentapi.State, now, before *agent.Needs) 
 	return ""
 }
 
-// ignoredTerm returns why a bound unit cannot stay with an agent that has a state, or "".
+// ignoredTerm returns why a bound unit cannot stay with an agent that has the given state, or "".
 func ignoredTerm(s *agent.UnitStatus, needs *agent.Needs, state agentapi.State) string {
 	if len(devicesOf(s)) > 0 && !slices.Contains(state.Features, agentapi.DevicesFeature) {
 		return s.Agent + " runs an earlier release, which does not tell a unit its devices"
@@ -118,8 +119,8 @@ func ignoredTerm(s *agent.UnitStatus, needs *agent.Needs, state agentapi.State) 
 	return outdatedAgent(s.Agent, state, needs, nil)
 }
 
-// outdatedStart returns why the agent that reports a start would ignore the unit's needs, or "". One that was rolled back starts its
-// units before the unit controller can take them away. Release 81e41234 has no features, and is known by the lack of a process.
+// outdatedStart returns why the agent that reports a start would ignore the unit's needs, or "". An agent that was rolled back starts its
+// units before the unit controller can take them away. Release 81e41234 has no features, and is recognized by the lack of a process.
 func (d *declared) outdatedStart(ctx context.Context, s *agent.UnitStatus, needs *agent.Needs) string {
 	if unitstatus.Extended(s).Process == "" {
 		return ignoredTerm(s, needs, agentapi.State{})
@@ -134,7 +135,7 @@ func (d *declared) outdatedStart(ctx context.Context, s *agent.UnitStatus, needs
 	return outdatedAgent(s.Agent, agentapi.StateOf(lease), needs, nil)
 }
 
-// checkBinding fails if a member, or an agent with a state, would ignore a part of a new binding.
+// checkBinding fails if a member, or an agent with the given state, would ignore a part of a new binding.
 func (d *declared) checkBinding(b *unitstatus.Bind, state agentapi.State) error {
 	if err := checkFeatures(b.Needs, nil, d.pools.checkLevel); err != nil {
 		return err
@@ -161,8 +162,8 @@ func (p *pool) declaredOf(u *scheduler.Unit) *declared {
 	return p.kindOf(u.Kind().Is).declared
 }
 
-// featureFilter keeps a unit off the agents that would ignore its needs, and off all while a member would. The API rejects such a unit,
-// unless it is written through that member. Likewise, it keeps units from named devices whose IDs an agent or a member would drop.
+// featureFilter keeps a unit off the agents that would ignore its needs, and off all agents while a member would. The API rejects such a
+// unit, unless it is written through that member. Likewise, it keeps units from named devices whose IDs an agent or a member would drop.
 type featureFilter struct {
 	pool       *pool
 	checkLevel func(agentapi.Level) error
@@ -216,7 +217,7 @@ func (f *featureFilter) needs(u *scheduler.Unit) *agent.Needs {
 	return &needs
 }
 
-// watchMembers is checkLevel, and has Run report the end of the error that it returns.
+// watchMembers is like checkLevel, and makes Run report when the returned error no longer applies.
 func (f *featureFilter) watchMembers(level agentapi.Level) error {
 	err := f.checkLevel(level)
 	if err != nil {
@@ -244,7 +245,7 @@ func (f *featureFilter) lastRun(u *scheduler.Unit) *unitneeds.LastRun {
 func (f *featureFilter) checkTarget(u *scheduler.Unit, t *scheduler.Target) *scheduler.Verdict {
 	d, annotations := f.pool.declaredOf(u), t.Object.GetAnnotations()
 	s := d.status(u.Object)
-	if s.Starts == 0 && strings.HasPrefix(annotations[agentapi.FeaturesAnnotation], f.current) { // which spares most a call of Needs
+	if s.Starts == 0 && strings.HasPrefix(annotations[agentapi.FeaturesAnnotation], f.current) { // this avoids a call of Needs for most units
 		return nil
 	}
 	needs, reported := f.needs(u), agentapi.FeaturesOf(annotations)

@@ -96,7 +96,7 @@ type forwarding struct {
 	kind                *unitKind
 	method, subresource string
 	call                *kind.Call
-	gateway             bool // it is a gateway's dial
+	gateway             bool // the request is a gateway's dial
 	stale               bool // this member has no quorum
 	to                  endpoint
 }
@@ -106,7 +106,7 @@ type endpoint struct {
 	pool      *pool
 	id        agentapi.ID
 	address   string // may be empty
-	hasOpener bool   // it has agentapi.TunnelsFeature
+	hasOpener bool   // the agent has agentapi.TunnelsFeature
 }
 
 // findAgent sets f.to. It needs the store only if the cache has no ready agent.
@@ -202,8 +202,8 @@ func (f *forwarding) send(ctx context.Context) (io.ReadCloser, error) {
 	}}
 }
 
-// transport returns a transport for one request, which accepts no other server than the agent. An address is only what
-// an agent has claimed. pooled is tunnel.Route.Pooled.
+// transport returns a transport for one request, which accepts no server other than the agent. An address is only what an agent has
+// claimed. pooled is tunnel.Route.Pooled.
 func (e endpoint) transport(pooled bool) *http.Transport {
 	p, want, address := e.pool, e.id, e.address
 	cfg := p.pools.tls.Clone()

@@ -19,7 +19,7 @@ import (
 	"github.com/keelson-dev/keelson/internal/unit/unitstatus"
 )
 
-// byWholeGang is the name of the index of units by gang that, unlike byGang, has the ended ones.
+// byWholeGang is the name of the index of units by gang that, unlike byGang, includes ended units.
 const byWholeGang = "agents.wholegang"
 
 // gangController numbers the members of gangs, and fails or restarts them together. Its keys are namespaces and gangs.
@@ -153,7 +153,7 @@ func (m *gangMember) gangFence() int64 {
 	return unitstatus.Extended(m.status).GangFence
 }
 
-// failsGang reports whether a member has ended the rest of its gang. One that was only ended by another has not.
+// failsGang reports whether a member has caused the rest of its gang to end. A member that was only ended by another has not.
 func (m *gangMember) failsGang() bool {
 	s := m.status
 	return m.needs.WholeGang && unitstatus.Is(s, unitstate.Failed|unitstate.Canceled) && !m.failsWithGang() && s.EndedAt != nil
@@ -168,7 +168,7 @@ func (m *gangMember) endedAfter(other *gangMember) bool {
 	return cmp.Or(m.status.EndedAt.Compare(other.status.EndedAt.Time), cmp.Compare(revisionOf(m.unit), revisionOf(other.unit))) > 0
 }
 
-// precedes reports whether a member existed when another one ended. Those that are created later are a new gang under the same name.
+// precedes reports whether a member existed when another one ended. Members that are created later are a new gang under the same name.
 func (m *gangMember) precedes(ended *gangMember) bool {
 	created, at := m.unit.GetCreationTimestamp().Unix(), ended.status.EndedAt.Unix()
 	if created != at { // times are stored in whole seconds
@@ -201,9 +201,9 @@ func lacksIndex(unit kind.Instance, needs *agent.Needs) bool {
 	return needs.Peers && needs.Gang != "" && agent.Index(unit) < 0
 }
 
-// assignIndexes returns the members that lack an index, by their new one. They get the lowest free indexes in the order of their names,
-// once the gang is complete. A member that has failed or was canceled leaves its index to its replacement. One that has succeeded keeps
-// it while a member with an index is unfinished.
+// assignIndexes returns the members that lack an index, keyed by their new index. They get the lowest free indexes in the order of their
+// names, once the gang is complete. A member that has failed or was canceled leaves its index to its replacement. A member that has
+// succeeded keeps it while a member with an index is unfinished.
 func assignIndexes(members []gangMember) map[int]gangMember {
 	underWay := slices.ContainsFunc(members, func(m gangMember) bool { return !m.status.Ended() && agent.Index(m.unit) >= 0 })
 	var lacking []gangMember
@@ -234,7 +234,7 @@ func assignIndexes(members []gangMember) map[int]gangMember {
 	return assigned
 }
 
-// label gives the members their indexes. It reads them again, since a cache that lacks an earlier label would lead to a second use of it.
+// label gives the members their indexes. It reads them again, since a cache that lacks an earlier label would lead to a duplicate index.
 func (r gangController) label(ctx context.Context, key controller.Key) error {
 	var members []gangMember
 	for _, c := range r.unitControllers {

@@ -46,7 +46,7 @@ func (r *lifecycle) gangIsUnfinished(namespace, gang string) bool {
 	})
 }
 
-// checkGangSize reports a member that disagrees with a unit about the size of their gang. The scheduler takes them for two gangs.
+// checkGangSize reports a member that disagrees with a unit about the size of their gang. The scheduler treats them as two gangs.
 func (r *lifecycle) checkGangSize(unit kind.Instance, needs *agent.Needs) {
 	for _, c := range r.unitControllers {
 		members := c.units.ByIndex(byGang, unit.GetNamespace()+"/"+needs.Gang)

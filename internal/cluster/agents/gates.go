@@ -80,7 +80,7 @@ func (p *Pools) ExplainGate(unit kind.Instance, e *scheduler.Explanation) {
 		return
 	}
 	*e = scheduler.Explanation{Unit: e.Unit, Message: why, Requests: e.Requests, Targets: e.Targets}
-	if unitstatus.DataObstacle(s) != "" { // the scheduler knows machines only by name, so one that lacks the data may seem to fit
+	if unitstatus.DataObstacle(s) != "" { // the scheduler knows machines only by name, so a machine that lacks the data may seem to fit
 		e.Targets = nil
 	}
 }

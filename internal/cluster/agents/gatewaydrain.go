@@ -28,8 +28,8 @@ type gatewayConns struct {
 	stopping atomic.Bool // set under mu
 }
 
-// DrainGateways precedes the member's stop. It sends gateways to other members, and waits until their requests in flight have finished,
-// or ctx is canceled. As in the planned stop of a unit, upgraded connections delay nothing.
+// DrainGateways is called before the member stops. It sends gateways to other members, and waits until their requests in flight have
+// finished, or ctx is canceled. As in the planned stop of a unit, upgraded connections delay nothing.
 func (p *Pools) DrainGateways(ctx context.Context) {
 	g := &p.gateways
 	g.mu.Lock()
@@ -37,7 +37,7 @@ func (p *Pools) DrainGateways(ctx context.Context) {
 	all := slices.Collect(maps.Keys(g.all))
 	g.mu.Unlock()
 	for _, c := range all {
-		_ = c.conn.SetReadDeadline(time.Unix(1, 0)) // interrupts gatewayConn.Read; it fails only if that does
+		_ = c.conn.SetReadDeadline(time.Unix(1, 0)) // interrupts gatewayConn.Read; it fails only if Read does
 	}
 	for _, c := range all {
 		select {
@@ -47,9 +47,9 @@ func (p *Pools) DrainGateways(ctx context.Context) {
 	}
 }
 
-// acceptDial is the handler of dials. It adds to routeDial that those of a gateway can be drained.
+// acceptDial is the handler of dials. It wraps routeDial so that a gateway's dials can be drained.
 func (d *declared) acceptDial(ctx context.Context, call kind.Call) (_ io.ReadCloser, err error) {
-	if call.Input == nil || call.Query.Get(agentapi.DialRepeatsParameter) != "true" { // other clients ignore the frame Draining
+	if call.Input == nil || call.Query.Get(agentapi.DialRepeatsParameter) != "true" { // other clients ignore the Draining frame
 		return d.routeDial(ctx, call)
 	}
 	if g := &d.pools.gateways; !g.stopping.Load() {
@@ -87,7 +87,7 @@ func (g *gatewayConns) add(ctx context.Context, c *gatewayConn) bool {
 	return true
 }
 
-// gatewayConn passes on an agent's frames, and inserts the frame Draining when the member stops. It needs no buffer or goroutine.
+// gatewayConn passes on an agent's frames, and inserts a Draining frame when the member stops. It needs no buffer or goroutine.
 type gatewayConn struct {
 	io.ReadCloser
 	conn     net.Conn // to the agent, below ReadCloser
@@ -95,7 +95,7 @@ type gatewayConn struct {
 	done     <-chan struct{} // closed when a stop need not wait for it
 
 	cursor frameCursor
-	notice []byte // what is left to insert
+	notice []byte // the bytes that remain to be inserted
 }
 
 func (c *gatewayConn) Read(p []byte) (int, error) {
@@ -116,7 +116,7 @@ func (c *gatewayConn) Read(p []byte) (int, error) {
 	}
 }
 
-// gatewayInput passes on a gateway's frames, and reports the frame LongLived.
+// gatewayInput passes on a gateway's frames, and reports a LongLived frame.
 type gatewayInput struct {
 	io.Reader
 	cursor    frameCursor
@@ -134,13 +134,13 @@ func (in *gatewayInput) Read(p []byte) (int, error) {
 // frameCursor is a position in a stream of the frames of package duplex.
 type frameCursor struct {
 	head    [3]byte
-	inHead  int // bytes of it that have passed
-	payload int // bytes of it that have not
+	inHead  int // bytes of the header that have passed
+	payload int // bytes of the payload that have yet to pass
 }
 
 func (c *frameCursor) between() bool { return c.inHead == 0 && c.payload == 0 }
 
-// advance moves past some bytes, and reports whether they complete a frame LongLived.
+// advance moves past some bytes, and reports whether they complete a LongLived frame.
 func (c *frameCursor) advance(p []byte) (longLived bool) {
 	for len(p) > 0 {
 		skipped := min(c.payload, len(p))

@@ -17,7 +17,8 @@ const (
 	maxExclusiveGrace = time.Hour
 )
 
-// checkGrace rejects a grace period above the ceiling, unless the stored object was at least as far above it. before is zero for a new one.
+// checkGrace rejects a grace period above the ceiling, unless the stored object was at least as far above it. before is zero for a new
+// object.
 func checkGrace(now, before agent.Policy) error {
 	ceiling, whose := maxGrace, ""
 	if now.OnLost == agent.Exclusive {
@@ -34,7 +35,7 @@ func checkGrace(now, before agent.Policy) error {
 func (d *declared) checkUnitGrace(user *authn.User, policy agent.Policy, unit, old kind.Instance) error {
 	var before agent.Needs
 	if old != nil {
-		before, _ = d.needs(old) // after a panic, it counts as new
+		before, _ = d.needs(old) // after a panic, the unit counts as new
 	} else if d.createdBySet(user, unit) {
 		return nil // a set that an earlier release stored keeps replacing its units
 	}

@@ -19,12 +19,12 @@ import (
 
 // deviceGrants keeps two units from getting one device. The zero value is ready for use.
 //
-// The statuses of units are the only record of who holds a device. A grant reads them consistently and then writes one, under a lock of
-// its agent. That leaves the writes that arrive after a later grant has read:
+// The statuses of units are the only record of which unit holds a device. A grant reads them consistently and then writes one, under a lock
+// of its agent. That leaves the writes that arrive after a later grant has read:
 //
-//   - Those of an earlier leader fail, because they are fenced by its Lease.
-//   - Those of an earlier process have either reached the store before this one started, or are lost.
-//   - Those of this process that have failed without a definite outcome are remembered here, until they can no longer succeed.
+//   - Writes of an earlier leader fail, because they are fenced by its Lease.
+//   - Writes of an earlier process have either reached the store before this one started, or are lost.
+//   - Writes of this process that have failed without a definite outcome are remembered here, until they can no longer succeed.
 type deviceGrants struct {
 	offered atomic.Bool // the scheduler has seen an offer with devices
 
@@ -34,7 +34,7 @@ type deviceGrants struct {
 
 // agentGrants is the state of one agent.
 type agentGrants struct {
-	users       int           // hold or await the lock; guarded by deviceGrants.mu
+	users       int           // goroutines that hold or await the lock; guarded by deviceGrants.mu
 	locked      chan struct{} // has a value while unconfirmed is in use
 	unconfirmed []grant
 }
@@ -84,7 +84,7 @@ func (g *deviceGrants) leave(agentName string, a *agentGrants) {
 	}
 }
 
-// settle revokes the unconfirmed grants that could succeed in addition to a new one for a unit. It returns the devices of those that
+// settle revokes the unconfirmed grants that could succeed in addition to a new one for a unit. It returns the devices of the grants that
 // it could not revoke.
 func (a *agentGrants) settle(ctx context.Context, c client.Client, unit kind.Instance) (reserved []matching.Holding) {
 	a.unconfirmed = slices.DeleteFunc(a.unconfirmed, func(g grant) bool {

@@ -187,8 +187,8 @@ func (d *declared) guardRun(ctx context.Context, id agentapi.ID, unit kind.Insta
 	return "", fleet.HeldBack(apierrors.NewForbidden(d.Units.GroupResource(), unit.GetName(), errors.New(why)), why)
 }
 
-// guardGang evicts a member of a whole gang instead of letting it start alone. After a crash of its agent, that attempt is the only sign
-// that its run has ended.
+// guardGang evicts a member of a whole gang instead of letting it start alone. After a crash of its agent, that attempt is the only
+// indication that its run has ended.
 func (d *declared) guardGang(ctx context.Context, unit, old kind.Instance) (string, error) {
 	now := d.status(unit)
 	if now.Starts == d.status(old).Starts || !unitstatus.RestartsAlone(now) || !d.gangMember(unit).needs.WholeGang {
@@ -197,8 +197,8 @@ func (d *declared) guardGang(ctx context.Context, unit, old kind.Instance) (stri
 	return "the unit starts again only with its whole gang", d.view.Send(ctx, d.pools.Client, old, unitstatus.RestartGang{})
 }
 
-// adoptsExclusive reports whether a new process of an agent takes over a run, and moves it to its own session. That is no start, so it is
-// also allowed for a unit that is about to stop.
+// adoptsExclusive reports whether a new process of an agent takes over a run, and moves it to its own session. That is not a start, so it
+// is also allowed for a unit that is about to stop.
 func adoptsExclusive(was, now *agent.UnitStatus) bool {
 	continues := unitstatus.MayRun(was) && now.Phase == was.Phase && now.Starts == was.Starts
 	newProcess := unitstatus.Extended(now).Process != unitstatus.Extended(was).Process

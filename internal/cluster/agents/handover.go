@@ -23,7 +23,8 @@ import (
 //  3. The agent prepares the successor, and the set stops the predecessor.
 //  4. The handovers controller clears Predecessor when that unit holds no resources, and the agent starts the successor.
 
-// predecessor returns the unit beside which a unit is bound, or asks to be. Once it is bound, the annotation no longer matters.
+// predecessor returns the unit that a unit replaces on the agent to which it is bound, or asks to be bound. Once the unit is bound, the
+// annotation no longer matters.
 func (d *declared) predecessor(unit kind.Instance, needs *agent.Needs) (none agentapi.Predecessor) {
 	switch s := d.status(unit); {
 	case unitstatus.Holds(s) && unitstatus.HasPredecessor(s):
@@ -56,8 +57,8 @@ func successorRequest(t *scheduler.Target, u *scheduler.Unit, name string) int64
 	return 0
 }
 
-// handovers is the controller that lets successors start. A successor and its predecessor are in one informer, which therefore never
-// shows the binding of the first before that of the second.
+// handovers is the controller that lets successors start. A successor and its predecessor are in one informer, which therefore never shows
+// the binding of the successor before that of the predecessor.
 type handovers struct {
 	*declared
 	client client.Client
@@ -103,7 +104,7 @@ func (r *handovers) Reconcile(ctx context.Context, key controller.Key) (controll
 	switch old := r.findPredecessor(r.status(unit)); {
 	case old == nil:
 		err = r.grantDevices(ctx, r.client, unit, r.agentOf(unit), unitstatus.TakeOver{})
-		if errors.Is(err, errNoDevices) { // one was withdrawn
+		if errors.Is(err, errNoDevices) { // a device was withdrawn
 			err = r.cancel(ctx, unit, err.Error())
 		}
 	case r.view.SetUID(unit) == "" || r.view.SetUID(unit) != r.view.SetUID(old): // nothing would stop the predecessor

@@ -14,7 +14,7 @@ import (
 	"github.com/keelson-dev/keelson/internal/unit/unitstatus"
 )
 
-// repeatInterval is how often a unit that keeps stopping in the same way gets an event. The recorder limits the others.
+// repeatInterval is how often a unit that keeps stopping in the same way gets an event. The recorder limits the other events.
 const repeatInterval = 10 * time.Minute
 
 // extendInVersion adds unitstatus.Complete to another version of the kind whose PrepareStatus replaces that of the storage version.

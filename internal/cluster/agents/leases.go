@@ -13,7 +13,7 @@ import (
 )
 
 // guardLease returns why a write of a Lease in agentapi.LeaseNamespace is denied, or "". Any controller that elects a leader may have the
-// permission to write those, so the ones that hold data records, drains and the states of agents need a further one.
+// permission to write Leases, so those that hold data records, drains and the states of agents need an additional permission.
 func (p *Pools) guardLease(ctx context.Context, r *admission.Request) (denial string, err error) {
 	lease, _ := r.Object.(*coordinationv1.Lease)
 	old, _ := r.Old.(*coordinationv1.Lease)

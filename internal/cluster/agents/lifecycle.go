@@ -72,7 +72,7 @@ func (p *pool) addLifecycle(m *controller.Manager) (err error) {
 	return errors.Join(r.trackFailures(m), p.records.Index(r.Leases), r.monitor.AddTo(m, sources...), r.addGangController(m))
 }
 
-// Run does what follows a restore, and provides the metrics and charts, while this member leads.
+// Run performs the steps that follow a restore, and provides the metrics and charts, while this member leads.
 func (r *lifecycle) Run(ctx context.Context) error {
 	r.history.Start(time.Now())
 	r.running.Store(r)
@@ -102,7 +102,7 @@ func (r *lifecycle) SessionExpired(agentName string) {
 	}
 }
 
-// Unfinished returns an agent's Config.Units that have not ended. The others keep their binding, as the record of where they ran.
+// Unfinished returns an agent's Config.Units that have not ended. Ended units keep their binding, as the record of where they ran.
 func (r *lifecycle) Unfinished(name string) []kind.Instance {
 	if r.units == nil {
 		return nil

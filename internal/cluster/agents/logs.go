@@ -69,7 +69,7 @@ func (d *declared) lastLog(ctx context.Context, unit kind.Instance) (*savedLog, 
 	return nil, err
 }
 
-// serveFailedRun serves the saved output of a unit's last failure. It never passes off an earlier one for that.
+// serveFailedRun serves the saved output of a unit's last failure. It never serves the output of an earlier failure in its place.
 func (d *declared) serveFailedRun(ctx context.Context, unit kind.Instance, options logstream.Options) (io.ReadCloser, error) {
 	failure, name := d.status(unit).LastFailure(), d.Units.Name+" "+unit.GetName()
 	if failure == nil {

@@ -100,7 +100,7 @@ func (m *metrics) Collect(out chan<- prometheus.Metric) {
 	}
 }
 
-// createCounters gives every member all series, since increase() misses the event with which one begins.
+// createCounters creates all series on every member, since increase() misses the first event of a series.
 func (m *metrics) createCounters() {
 	for _, p := range m.pools.all {
 		m.losses.WithLabelValues(p.resource)
@@ -181,7 +181,7 @@ func (m *metrics) collectUnits(c *unitController, units []kind.Instance, out cha
 		phase := cmp.Or(c.status(unit).Phase, agent.Waiting)
 		if phase == agent.Waiting {
 			if needs, _ := c.needs(unit); needs.Suspended || c.data.AwaitsUncordon(unit) {
-				phase = "Suspended" // so that it asks no autoscaler for agents
+				phase = "Suspended" // so that no autoscaler adds agents for it
 			} else if c.status(unit).Asleep() {
 				phase = unitstate.ReasonAsleep // likewise
 			} else if unitstatus.AwaitsRetry(c.status(unit)) {
@@ -201,7 +201,7 @@ func (m *metrics) collectUnits(c *unitController, units []kind.Instance, out cha
 	out <- prometheus.MustNewConstMetric(m.longest, prometheus.GaugeValue, longest.Seconds(), c.Units.String())
 }
 
-// serveMetrics serves agentapi.MetricsSubresource. The request travels like one for a unit that is bound to the agent.
+// serveMetrics serves agentapi.MetricsSubresource. The request is routed like a request for a unit that is bound to the agent.
 func (p *pool) serveMetrics(ctx context.Context, call kind.Call) (io.ReadCloser, error) {
 	name := call.Object.GetName()
 	lease, err := p.pools.Leases().Get(ctx, agentapi.LeaseNamespace, p.view.LeaseName(name))

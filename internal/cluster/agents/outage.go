@@ -20,7 +20,7 @@ import (
 const (
 	outageInterval = time.Second // between checks of the open streams, while there is no quorum
 
-	// rejoinTimeout is how long a member may take to find a quorum that an agent has found. After an outage, either can be first.
+	// rejoinTimeout is how long a member may take to find a quorum that an agent has found. After an outage, either can find it first.
 	rejoinTimeout = 5 * time.Second
 )
 
@@ -101,7 +101,7 @@ func (p *Pools) superviseOutage(ctx, lost context.Context) {
 	}
 }
 
-// watchAgent ends the streams to an agent whenever that has a quorum and this member has none.
+// watchAgent ends the streams to an agent whenever the agent has a quorum and this member has none.
 func (p *Pools) watchAgent(ctx context.Context, to endpoint) {
 	for ; ctx.Err() == nil; rungroup.Sleep(ctx, outageInterval) {
 		if !to.awaitQuorum(ctx) || p.rejoins(ctx) || ctx.Err() != nil {

@@ -18,7 +18,7 @@ import (
 )
 
 const (
-	// A request that meets a unit as it stops is repeated after a pause that doubles.
+	// A request that reaches a unit while it is stopping is repeated after a pause that doubles.
 	minStopPause = 10 * time.Millisecond
 	maxStopPause = 500 * time.Millisecond
 
@@ -26,12 +26,12 @@ const (
 	maxReportDelay = 5 * time.Second
 )
 
-// patience is what a request for a unit waits for. Each waits for a unit that wakes.
+// patience selects the states of a unit that a request waits out. Every request waits for a waking unit.
 type patience struct {
 	unready bool // a unit that may sleep, and runs without being ready
 	restart bool // any unit that has run before, and will again
 	start   bool // any unit that will be ready, unless it runs and accepts the connection
-	refused bool // with start: the unit has not accepted it
+	refused bool // with start: the unit has not accepted the connection
 	stop    bool // a unit that drains, or whose agent restarts; a client that repeats its dial waits for these itself
 }
 
@@ -63,7 +63,7 @@ func (d *declared) waits(p patience, unit kind.Instance) bool {
 	return p.start || sleeps || (p.restart && s.Starts > 0)
 }
 
-// whenReady calls open for a version of a unit that is worth it, after waking the unit if necessary.
+// whenReady calls open for a version of a unit that may accept the request, after waking the unit if necessary.
 func (d *declared) whenReady(ctx context.Context, unit kind.Instance, p patience, open func(kind.Instance) (io.ReadCloser, error),
 ) (io.ReadCloser, error) {
 	deadline, reportDue := time.Now().Add(maxWakeWait), time.Time{}

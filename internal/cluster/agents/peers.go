@@ -27,7 +27,7 @@ func (d *declared) groupOf(unit kind.Instance, needs *agent.Needs) string {
 	return "unit-" + string(unit.GetUID())
 }
 
-// awaitsGroup returns what a unit that has no agent lacks before it may be placed with its group, or "".
+// awaitsGroup returns what an unbound unit still needs before it may be placed with its group, or "".
 func awaitsGroup(unit kind.Instance, s *agent.UnitStatus, needs *agent.Needs) string {
 	switch {
 	case s.Agent != "":

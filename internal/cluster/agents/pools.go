@@ -68,7 +68,7 @@ type Pools struct {
 
 	workload scheduler.Workload
 	tls      *tls.Config
-	fits     func(bytes int64) bool // reports whether the storage quota has room
+	fits     func(bytes int64) bool // reports whether the storage quota has space left
 	tunnels  *tunnel.Hub
 	quorum   func() context.Context // see SetQuorum
 	streams  openStreams
@@ -82,7 +82,7 @@ type Pools struct {
 
 // Credentials are the control plane's certificates.
 type Credentials interface {
-	KubeletClientTLS() *tls.Config // for calling agents, too
+	KubeletClientTLS() *tls.Config // also for calling agents
 	TrustDigest() string
 	enrollment.Credentials
 }
@@ -101,12 +101,12 @@ type pool struct {
 	devices  deviceGrants
 	states   states
 	cordoned syncmap.Map               // the names of the agents that the scheduler has last read as cordoned
-	dialogs  atomic.Int64              // that are open on this member
+	dialogs  atomic.Int64              // the number that are open on this member
 	running  atomic.Pointer[lifecycle] // nil unless this member runs the controllers
 }
 
-// New checks the configuration. It also returns the application's kinds, with a field selector and subresources added to
-// those of units. workload is the scheduler's, and tells which of its units have ended.
+// New checks the configuration. It also returns the application's kinds, with a field selector and subresources added to those of units.
+// workload is the scheduler's, and determines which of its units have ended.
 func New(configs []Config, kinds []*kind.Kind, workload scheduler.Workload) (*Pools, []*kind.Kind, error) {
 	p, kinds := &Pools{workload: workload}, slices.Clone(kinds)
 	p.metrics = newMetrics(p)
@@ -186,13 +186,14 @@ func find(kinds []*kind.Kind, k *kind.Kind) (int, error) {
 	return i, nil
 }
 
-// Connect gives the pools a client that may do anything. Call it before the API server runs.
+// Connect gives the pools a client with full permissions. Call it before the API server runs.
 func (p *Pools) Connect(s *store.Store, self client.Client, tunnels *tunnel.Hub, credentials Credentials, fits func(bytes int64) bool) {
 	p.Store, p.Client, p.tunnels, p.fits = s, self, tunnels, fits
 	p.credentials, p.Enrollment.Credentials, p.tls = credentials, credentials, credentials.KubeletClientTLS()
 }
 
-// SetQuorum follows Connect. quorum returns a context that is canceled when this member loses its quorum, or already is.
+// SetQuorum must be called after Connect. quorum returns a context that is canceled when this member loses its quorum, or has already lost
+// it.
 func (p *Pools) SetQuorum(quorum func() context.Context) { p.quorum = quorum }
 
 // Has reports whether k is a kind of agents.

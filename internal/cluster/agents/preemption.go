@@ -61,7 +61,7 @@ func (p *preemption) Inform(m *controller.Manager, changed func()) {
 	}
 }
 
-// disruptions returns how many available units a set, which may be nil, lets go.
+// disruptions returns how many available units a set allows to be disrupted. The set may be nil.
 func disruptions(set kind.Instance) int32 {
 	if set != nil {
 		if allowed, limited := unitset.Disruptions(set); limited {
@@ -92,7 +92,7 @@ func (p *preemption) Preempt(c *scheduler.Cycle, rejected map[string]*scheduler.
 	if n.Target != "" && n.Options[n.Target].Violations == 0 {
 		return n
 	}
-	if n.Target != "" { // it is the best option, so all exceed a budget
+	if n.Target != "" { // this is the best option, so every option exceeds a budget
 		for name := range n.Options {
 			n.Rejected[name] = scheduler.RejectForGood("Preemption would exceed the minAvailable of a set")
 		}

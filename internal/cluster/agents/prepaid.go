@@ -10,16 +10,16 @@ import (
 	"github.com/keelson-dev/keelson/internal/unit/unitstatus"
 )
 
-// A queue of units has to be worked off at a full storage quota, however long it is. So a unit pays in advance for its agent.UnitStatus.
+// A queue of units must be processed even at a full storage quota, however long it is. So a unit pays in advance for its agent.UnitStatus.
 // At a full quota it loses the managed fields of updates and gets only short messages, which keeps it within that amount.
 const (
 	waitingUnitBytes = 1024
 	boundUnitBytes   = 768
 
-	ownStatusBytes = 256 // what the application's own fields of a unit's status can always take, such as for an address
+	ownStatusBytes = 256 // the size that the application's own status fields can always use, such as for an address
 )
 
-// prepaid implements kind.Strategy.Prepaid: a unit pays for the remaining steps of its life.
+// prepaid implements kind.Strategy.Prepaid: a unit pays for the remaining steps of its life cycle.
 func (d *declared) prepaid(unit, old kind.Instance) (bytes int64, covered bool) {
 	s := d.status(unit)
 	if old != nil && !onlyExplainsWait(d.status(old), s) {
@@ -34,7 +34,7 @@ func (d *declared) prepaid(unit, old kind.Instance) (bytes int64, covered bool) 
 	return boundUnitBytes, covered
 }
 
-// onlyExplainsWait reports whether a write leaves a unit waiting, and is none of the steps before its retry, which add no text.
+// onlyExplainsWait reports whether a write leaves a unit waiting, and is not one of the steps before its retry, which add no text.
 func onlyExplainsWait(was, now *agent.UnitStatus) bool {
 	waits := func(s *agent.UnitStatus) bool { return s.Phase != "" && unitstatus.Is(s, unitstate.Waiting) } // the first phase is a step
 	retries := now.Reason == unitstatus.ReasonRetrying && now.Message == was.Message

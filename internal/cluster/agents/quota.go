@@ -28,8 +28,8 @@ func (p *Pools) Requests(k *kind.Kind) func(kind.Instance) corev1.ResourceList {
 	return nil
 }
 
-// requests returns what a unit counts for in a ResourceQuota. Like a pod, it counts while it waits. So no step of its life can raise
-// the usage, and be rejected.
+// requests returns a unit's usage in a ResourceQuota. Like a pod, it counts while it waits. So no step of its life cycle can raise the
+// usage, and be rejected.
 func (d *declared) requests(unit kind.Instance) corev1.ResourceList {
 	s := d.status(unit)
 	if s.Ended() {

@@ -30,8 +30,8 @@ func (p *Pools) conferLabels(r *admission.Request) {
 	}
 }
 
-// noteLabeled records whose the first reserved labels on an existing object are. An earlier release may have registered it, or have given
-// its name to another machine.
+// noteLabeled records which machine the first reserved labels on an existing object belong to. An earlier release may have registered the
+// object, or given its name to another machine.
 func (p *Pools) noteLabeled(ctx context.Context, r *admission.Request) error {
 	isUpdate := r.Old != nil && r.Object != nil
 	if !isUpdate || r.Subresource != "" || r.Kind.Namespaced {
@@ -84,7 +84,7 @@ func (p *pool) offeredReserved(ctx context.Context, version *kind.Kind, obj kind
 		return nil
 	}
 	offered := agentapi.Reserved(p.Offer(obj).Labels)
-	maps.DeleteFunc(offered, func(key, _ string) bool { return labels.Set(obj.GetLabels()).Has(key) }) // the object's take precedence
+	maps.DeleteFunc(offered, func(key, _ string) bool { return labels.Set(obj.GetLabels()).Has(key) }) // the object's labels take precedence
 	return offered
 }
 
@@ -104,7 +104,7 @@ func (p *pool) hasReserved(ctx context.Context, name string, selector map[string
 	return err == nil && enrollment.MatchesReserved(selector, obj.GetLabels()), client.IgnoreNotFound(err)
 }
 
-// evictReserved ends the bindings that a successor lacks the reserved labels for, even if it claims to be the same machine.
+// evictReserved ends the bindings for which a successor lacks the reserved labels, even if it claims to be the same machine.
 func (p *pool) evictReserved(ctx context.Context, successor agentapi.ID) error {
 	for _, u := range p.kinds {
 		d := u.declared

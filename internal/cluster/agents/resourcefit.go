@@ -46,7 +46,7 @@ func (f resourceFit) Filter(c *scheduler.Cycle, t *scheduler.Target) *scheduler.
 	return f.Resources.Filter(c, t)
 }
 
-// Score implements scheduler.Score. It leaves a unit with data to dataSpread, whose grouping sets those apart.
+// Score implements scheduler.Score. It leaves a unit with data to dataSpread, whose grouping separates such units.
 func (f resourceFit) Score(c *scheduler.Cycle, t *scheduler.Target) int64 {
 	if private.Of(c.Unit).Data.Keep {
 		return 0

@@ -25,10 +25,11 @@ const (
 	minSilence  = 10 * time.Second // a dialog may be silent for this long, or for one timeout
 	versionsTTL = time.Second
 
-	// retriesPerSecond is about how often all of a member's agents together are to retry a member that cannot serve them.
+	// retriesPerSecond is about how often all of a member's agents together should retry a member that cannot serve them.
 	retriesPerSecond = 250
 
-	// A member with so many agents holds heartbeats until the next multiple of the interval, so that they share a round trip to the others.
+	// A member with this many agents holds heartbeats until the next multiple of the interval, so that they share a round trip to the
+	// others.
 	batchAgents   = 200
 	batchInterval = 50 * time.Millisecond
 )
@@ -37,13 +38,13 @@ const (
 type responder struct {
 	*pool
 	id       agentapi.ID
-	ownLease string // its name
+	ownLease string // the name of the agent's Lease
 
 	// The Lease as it was last read, and its renewTime if it belonged to this agent and was live; otherwise 0.
 	read    *coordinationv1.Lease
 	renewed int64
 
-	// The session that it last acknowledged, which is therefore the agent's own.
+	// The session that was last acknowledged, which is therefore the agent's own.
 	session string
 	lease   int64
 
@@ -87,7 +88,7 @@ func (p *pool) serveHeartbeats(_ context.Context, call kind.Call) (io.ReadCloser
 	return server, nil
 }
 
-// respond is acknowledge in JSON. Most messages and responses are the same as the last.
+// respond is like acknowledge, with messages in JSON. Most messages and responses are the same as the last.
 func (r *responder) respond(ctx context.Context, message []byte) ([]byte, error) {
 	if r.message == "" || r.message != string(message) {
 		r.message, r.beat = string(message), agentapi.Heartbeat{}

@@ -34,8 +34,8 @@ func (d *declared) guardRestart(ctx context.Context, unit, old kind.Instance) (d
 	return ""
 }
 
-// deferRestart leaves it to a unit's set whether a run restarts, if a write both requests and proposes that. A client cannot tell
-// whether the leader knows proposals, so it sends both, and the request stays while any member is old.
+// deferRestart lets a unit's set decide whether a run restarts, if a write both requests and proposes a restart. A client cannot tell
+// whether the leader supports proposals, so it sends both, and the request stays while any member runs an earlier release.
 func (d *declared) deferRestart(unit, old kind.Instance) {
 	id := unit.GetAnnotations()[agentapi.RestartAnnotation]
 	both := id == unit.GetAnnotations()[agentapi.ProposedRestartAnnotation] && id != old.GetAnnotations()[agentapi.RestartAnnotation]

@@ -5,8 +5,8 @@ import (
 	"github.com/keelson-dev/keelson/scheduler"
 )
 
-// retryScore prefers any agent to the one on which a retried unit has last failed. Unlike package avoidance it goes by the status, so it
-// holds after a failover and a back-off of any length, and for any failure.
+// retryScore prefers any agent to the one on which a retried unit has last failed. Unlike package avoidance it uses the status, so it holds
+// after a failover and a back-off of any length, and for any failure.
 type retryScore struct{ pool *pool }
 
 // Name implements scheduler.Plugin.

@@ -52,7 +52,7 @@ func (d *declared) logKey(slot logSlot, key controller.Key) []byte {
 	return []byte(d.logPrefix(slot) + key.Namespace + "/" + key.Name)
 }
 
-// saveLog takes the end of a unit's log from its agent, in one write.
+// saveLog stores the end of a unit's log, which its agent sends, in one write.
 func (d *declared) saveLog(ctx context.Context, call kind.Call) (io.ReadCloser, error) {
 	unit, s := call.Object, d.status(call.Object)
 	id, _ := agentapi.Parse(call.User.Username, call.User.Groups)
@@ -91,7 +91,7 @@ func (d *declared) saveLog(ctx context.Context, call kind.Call) (io.ReadCloser, 
 }
 
 func (d *declared) hasRetryLeft(unit kind.Instance) bool {
-	needs, _ := d.needs(unit) // after a panic, it is not retried
+	needs, _ := d.needs(unit) // after a panic, the unit is not retried
 	return unitstatus.Extended(d.status(unit)).Retries < needs.Retry.Limit
 }
 
@@ -152,7 +152,7 @@ func (l *savedLog) open(o logstream.Options) (io.ReadCloser, error) {
 		return nil, apierrors.NewBadRequest("the log was saved without times, as by an earlier release: read it without timestamps")
 	}
 	var body bytes.Buffer
-	if o.After == nil || o.After.Fence <= l.fence { // otherwise the client has read a later one
+	if o.After == nil || o.After.Fence <= l.fence { // otherwise the client has read a later log
 		_ = l.CopyTo(&logstream.Writer{Options: o, To: &body, UID: l.uid, Fence: l.fence}) // a buffer does not fail
 	}
 	return io.NopCloser(&body), nil

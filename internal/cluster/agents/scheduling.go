@@ -93,7 +93,7 @@ func (f readyFilter) Filter(c *scheduler.Cycle, t *scheduler.Target) *scheduler.
 		return scheduler.RejectForGood("node(s) were cordoned")
 	case !f.declared:
 		return nil
-	case t.Node.Spec.Unschedulable: // which no toleration overrides
+	case t.Node.Spec.Unschedulable: // no toleration overrides this
 		return scheduler.RejectForGood("node(s) were unschedulable")
 	case !matching.Runs(t.Object, c.Unit.Kind()):
 		return scheduler.RejectForGood("node(s) did not run %s", c.Unit.Kind().Plural)

@@ -100,7 +100,7 @@ func (d *declared) addSetController(m *controller.Manager, e *expiry) error {
 	return errors.Join(d.view.Sets.AddController(m, pool), d.addHandovers(m))
 }
 
-// occupiedAgent returns the agent whose resources a unit holds, unless the unit is one of those that leave it last.
+// occupiedAgent returns the agent whose resources a unit holds, unless the unit is among the last to leave that agent.
 func (d *declared) occupiedAgent(unit kind.Instance) string {
 	if !unitstatus.Holds(d.status(unit)) {
 		return ""

@@ -45,7 +45,7 @@ func (s siblingScore) appliesTo(u *scheduler.Unit) bool {
 	return own.Group == "" && own.Gang == "" && view.ReplacedBySet(u.Object) && !view.PerAgent(u.Object)
 }
 
-// generationOf is equal for the units of a set that will run together once a rollout is over.
+// generationOf returns the same value for the units of a set that will run together after a rollout.
 func generationOf(u *scheduler.Unit) string {
 	if _, member := u.Pod.Labels[agent.IndexLabel]; member {
 		return ""
@@ -102,7 +102,7 @@ func (siblingScore) AppendTieScores(scores []int64, c *scheduler.Cycle, t *sched
 	return append(scores, -crowding(t, c.Unit))
 }
 
-// Group implements scheduler.Grouper. All sets share what the scheduler knows about the targets that have none of their units.
+// Group implements scheduler.Grouper. All sets share the scheduler's cached results for the targets that have none of their units.
 func (s siblingScore) Group(u *scheduler.Unit) (scheduler.Grouping, bool) {
 	if !s.appliesTo(u) {
 		return scheduler.Grouping{ScoreOnly: true}, true

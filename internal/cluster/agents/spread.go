@@ -14,7 +14,7 @@ import (
 	"github.com/keelson-dev/keelson/scheduler"
 )
 
-// spreadOf returns placement.Unit.Group and Spread.
+// spreadOf returns the values for placement.Unit.Group and Spread.
 func (d *declared) spreadOf(unit kind.Instance, needs *agent.Needs) (group string, rules []placement.Spread) {
 	if len(needs.Spread) == 0 {
 		return "", nil

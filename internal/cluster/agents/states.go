@@ -9,7 +9,7 @@ import (
 	"github.com/keelson-dev/keelson/internal/agentapi"
 )
 
-// states has what was last decoded from Leases, since each step of a unit asks for its agent's state.
+// states caches the states last decoded from Leases, since each step of a unit needs its agent's state.
 type states [256]atomic.Pointer[leaseState]
 
 type leaseState struct {

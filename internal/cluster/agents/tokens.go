@@ -21,7 +21,7 @@ import (
 	"github.com/keelson-dev/keelson/internal/conn/wellknown"
 )
 
-// AllowTokens provides what the tokens of units depend on. It follows SetQuorum.
+// AllowTokens provides the dependencies of unit tokens. Call it after SetQuorum.
 func (p *Pools) AllowTokens(keys unittoken.Keys, revocations unittoken.Revocations) {
 	p.tokens = &unittoken.Authority{Member: &p.Member, Keys: keys, Revocations: revocations, Quorum: p.quorum}
 	for _, d := range p.declared {

@@ -104,7 +104,7 @@ func (r *unitController) Reconcile(ctx context.Context, key controller.Key) (res
 		return result, nil
 	}
 	s := r.status(unit)
-	needs, needsErr := r.needs(unit) // which the scheduler reports
+	needs, needsErr := r.needs(unit) // the scheduler reports the error
 	declaredNeeds := needs
 	lease, _ := r.lifecycle.Leases.Get(agentapi.LeaseNamespace, r.view.LeaseName(s.Agent))
 	var withheld []unitneeds.Feature
@@ -188,7 +188,7 @@ func hasOwnerOtherThanSet(unit kind.Instance) bool {
 	return len(unit.GetOwnerReferences()) > 0 && unit.GetLabels()[agent.SetLabel] == ""
 }
 
-// awaited returns what a unit waits for on its agent, or why it has failed. The scheduler explains those that have no agent.
+// awaited returns what a unit waits for on its agent, or why it has failed. The scheduler explains units that have no agent.
 func awaited(s *agent.UnitStatus, evacuated, perAgent bool, needs *agent.Needs) string {
 	switch {
 	case s.Phase == agent.Failed:
@@ -221,7 +221,7 @@ func awaited(s *agent.UnitStatus, evacuated, perAgent bool, needs *agent.Needs) 
 	return ""
 }
 
-// examine adds what concerns a bound unit's agent and session to c, and returns when that may change without an event.
+// examine adds the state of a bound unit's agent and session to c, and returns when that state may change without an event.
 func (r *unitController) examine(ctx context.Context, key controller.Key, s *agent.UnitStatus, lease *coordinationv1.Lease,
 	c *unitstatus.Observe,
 ) (controller.Result, error) {

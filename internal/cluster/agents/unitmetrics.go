@@ -74,7 +74,7 @@ func (g unitGauges) add(c *unitController, units []kind.Instance, offered map[st
 	}
 }
 
-// isFailing also looks at the present reason, because a preparation that keeps failing in the same way is recorded only once.
+// isFailing also looks at the current reason, because a preparation that keeps failing in the same way is recorded only once.
 func isFailing(s *agent.UnitStatus) bool {
 	stop := s.LastStop()
 	recent := stop != nil && unitstate.IsFailure(stop.Reason) && time.Since(stop.At.Time) < failingFor
@@ -96,12 +96,12 @@ func (m *metrics) countStop(d *declared, old, unit kind.Instance) {
 	}
 }
 
-// stopCause returns the label cause, or "" if a change shows no new stop.
+// stopCause returns the value of the cause label, or "" if a change shows no new stop.
 func stopCause(was, now *agent.UnitStatus) string {
 	before, stop := was.LastStop(), now.LastStop()
 	isNew := stop != nil && (before == nil || before.Start != stop.Start || unitstatus.FailsToPrepare(was, now))
 	switch {
-	case now.Phase == agent.Succeeded && !was.Ended(): // which keeps the stop before
+	case now.Phase == agent.Succeeded && !was.Ended(): // a success keeps the previous stop
 		return unitstate.ReasonCompleted
 	case !isNew:
 		return ""

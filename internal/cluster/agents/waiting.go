@@ -23,7 +23,7 @@ import (
 )
 
 const (
-	// A waiting unit is first checked after minCheckDelay, when the scheduler has had its chance, and then ever less often.
+	// A waiting unit is first checked after minCheckDelay, when the scheduler has had its chance, and then at growing intervals.
 	minCheckDelay = 3 * time.Second
 	maxCheckDelay = time.Minute
 
@@ -33,8 +33,8 @@ const (
 	maxRecentNeeds = 1024
 )
 
-// obstacleReporter writes into the status of waiting units what keeps them from being placed. A unit that only waits for its turn
-// costs no write. The controller has one worker, which owns checks, reports and minute.
+// obstacleReporter records in the status of waiting units why they cannot be placed. A unit that only waits for its turn costs no write.
+// The controller has one worker, which owns checks, reports and minute.
 type obstacleReporter struct {
 	*declared
 	client    client.Client

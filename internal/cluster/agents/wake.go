@@ -29,7 +29,7 @@ const (
 
 const wakeRetryDelay = 250 * time.Millisecond
 
-// wakers has the dials that wait for units to become ready. Those for one unit take turns, so that one at a time writes and watches, and
+// wakers has the dials that wait for units to become ready. Dials for one unit take turns, so that one at a time writes and watches, and
 // the others find the result. Among members, the unit's resourceVersion lets one write succeed. Only that write is state: a dial that is
 // repeated on another member just waits there.
 type wakers struct {
@@ -136,7 +136,7 @@ type follower struct {
 func (f *follower) follow(ctx context.Context) error {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
-	if f.unit = f.refreshed(ctx, f.unit); !f.becomesReady(f.unit) { // as a rule, the previous turn has done the work
+	if f.unit = f.refreshed(ctx, f.unit); !f.becomesReady(f.unit) { // usually, the previous turn has done the work
 		return nil
 	}
 	view, err := client.Open(ctx, f.pools.Client, &client.Request{

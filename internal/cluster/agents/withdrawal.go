@@ -11,7 +11,7 @@ import (
 	"github.com/keelson-dev/keelson/internal/cluster/agents/fleet"
 )
 
-// reviewWithdrawal warns if a write of an agent's object seems to take away what the machine's certificate still gives it.
+// reviewWithdrawal warns if a write of an agent's object seems to withdraw access that the machine's certificate still grants.
 func (p *Pools) reviewWithdrawal(ctx context.Context, r *admission.Request) {
 	if r.Old == nil || !p.targetsAgent(r) || ctx.Value(fleet.OwnWrite{}) != nil {
 		return

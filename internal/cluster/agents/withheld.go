@@ -30,7 +30,8 @@ const (
 	withheldRecheck = time.Minute
 )
 
-// withhold removes from needs what a unit does without on an agent that reports some features, and returns that. See unitneeds.LastRun.
+// withhold removes from needs the features that a unit runs without on an agent with the given features, and returns them. See
+// unitneeds.LastRun.
 func (d *declared) withhold(s *agent.UnitStatus, needs *agent.Needs, agentName string, reported func() []string) []unitneeds.Feature {
 	run := unitneeds.LastRunOf(s)
 	if run.Agent != agentName {
@@ -65,7 +66,7 @@ func (d *declared) withholdInWrite(before func() (agent.Needs, error)) func(was,
 	return func(was, now *agent.UnitStatus, needs *agent.Needs) string {
 		run := unitneeds.LastRunOf(was)
 		if run.MayWithhold(needs) {
-			earlier, _ := before() // after a panic, all count as new
+			earlier, _ := before() // after a panic, all needs count as new
 			run.Require(needs, &earlier)
 		}
 		if run.Unknown() {
@@ -90,8 +91,8 @@ func (d *declared) missingRecord(s *agent.UnitStatus, needs *agent.Needs) string
 }
 
 // applyBeforeStart gives a unit the features that its agent has gained, when that agent reports a start without them. It then returns a
-// conflict, after which the agent reads the unit again. The unit controller cannot do this: it may be later, and after a crash of the agent
-// the status shows a run, whose ports must not change.
+// conflict, after which the agent reads the unit again. The unit controller cannot do this: it may run too late, and after a crash of the
+// agent the status shows a run, whose ports must not change.
 func (d *declared) applyBeforeStart(ctx context.Context, unit, old kind.Instance) error {
 	was := d.status(old)
 	if d.status(unit).Starts == was.Starts || !unitstatus.Is(was, unitstate.Active) {
@@ -120,7 +121,7 @@ func (d *declared) applyBeforeStart(ctx context.Context, unit, old kind.Instance
 	return apierrors.NewConflict(d.Units.GroupResource(), unit.GetName(), errors.New("it has new needs: read it again"))
 }
 
-// explainUnapplied returns why a unit with a status lacks some of its needs, or "". kept is what remains of them without the withheld ones.
+// explainUnapplied returns why a unit with a status lacks some of its needs, or "". kept holds the needs that are not withheld.
 func (d *declared) explainUnapplied(s *agent.UnitStatus, kept *agent.Needs, withheld []unitneeds.Feature) string {
 	if !unitstatus.Is(s, unitstate.Active) {
 		return ""
@@ -171,7 +172,8 @@ func (r *unitController) noteWithheld(key controller.Key, s *agent.UnitStatus, w
 	r.withheld.Store(key, r.explainUnapplied(s, nil, withheld))
 }
 
-// Withheld returns which needs the units on outdated agents do without, and why. Only the member that runs the controllers knows any.
+// Withheld returns which needs are withheld from the units on outdated agents, and why. Only the member that runs the controllers knows
+// any.
 func (p *Pools) Withheld() map[adminapi.ProblemObject]string {
 	all := map[adminapi.ProblemObject]string{}
 	for _, each := range p.all {

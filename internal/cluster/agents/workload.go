@@ -30,7 +30,7 @@ func (p *pool) schedulerConfig() scheduler.Config {
 	return scheduler.Config{Workload: w, ReserveAfter: p.ReserveAfter}
 }
 
-// readUnit returns a unit as a pod, and what a pod has no field for.
+// readUnit returns a unit as a pod, and the properties for which a pod has no field.
 func (d *declared) readUnit(unit kind.Instance) (*corev1.Pod, placement.Unit, error) {
 	s := d.status(unit)
 	needs, err := d.needs(unit)
@@ -75,12 +75,12 @@ func podOf(unit kind.Instance, s *agent.UnitStatus, needs *agent.Needs) *corev1.
 		pod.Spec.Affinity = &corev1.Affinity{NodeAffinity: &corev1.NodeAffinity{RequiredDuringSchedulingIgnoredDuringExecution: required}}
 	}
 	for _, taint := range needs.Tolerates {
-		if taint != "" { // which would tolerate all
+		if taint != "" { // an empty key would tolerate all taints
 			pod.Spec.Tolerations = append(pod.Spec.Tolerations, corev1.Toleration{Key: taint, Operator: corev1.TolerationOpExists})
 		}
 	}
 	switch {
-	case s.Ended() && s.Phase != agent.Succeeded && needs.WholeGang: // the next gang with its name needs all members of its own
+	case s.Ended() && s.Phase != agent.Succeeded && needs.WholeGang: // the next gang with its name needs a full set of its own members
 		pod.Status.Phase = corev1.PodFailed
 	case s.Ended() && s.Agent != "": // no controller replaces a failed member of a gang, so it counts as done
 		pod.Status.Phase = corev1.PodSucceeded
@@ -96,7 +96,7 @@ func podOf(unit kind.Instance, s *agent.UnitStatus, needs *agent.Needs) *corev1.
 	return pod
 }
 
-// readAgent returns an agent as a node, and what a node has no field for.
+// readAgent returns an agent as a node, and the properties for which a node has no field.
 func (p *pool) readAgent(obj kind.Instance) (*corev1.Node, placement.Target, error) {
 	offer, err := p.validOffer(obj)
 	if err != nil {

@@ -13,8 +13,8 @@ import (
 // accessPrefix is followed by the name of a member, or by nothing if only the leader takes backups. The value is an accessRecord.
 const accessPrefix = "/keelson/backups/access/"
 
-// accessRecord tells which backups have the latest revocation or rotation, since restoring another would let the old credentials in again.
-// It is written before the upload, so only the storage shows whether that has succeeded.
+// accessRecord records which backups contain the latest revocation or rotation, since restoring another would make the old credentials
+// valid again. It is written before the upload, so only the storage shows whether the upload has succeeded.
 type accessRecord struct {
 	Revision int64    `json:"revision"`         // from Schedule.AccessChanged
 	Since    string   `json:"since"`            // the name of the first backup that has it
@@ -50,7 +50,7 @@ func (s *Schedule) lacksAccessChange(inv *inventory) bool {
 	return revision != 0 && (revision != inv.access.Revision || last(inv.own()).Name < inv.access.Since)
 }
 
-// takeExtra takes a backup that does not count towards Keep, or a series of revocations would push out the backups of days.
+// takeExtra takes a backup that does not count towards Keep, or a series of revocations would displace several days of backups.
 func (s *Schedule) takeExtra(ctx context.Context, inv *inventory) {
 	if s.Restores && len(inv.rivals()) > 0 { // old data must not become the newest backup; State.Restore reports the rival
 		return
@@ -64,7 +64,7 @@ func (s *Schedule) takeExtra(ctx context.Context, inv *inventory) {
 		return
 	}
 	inv.finals = append(inv.finals, b.Name)
-	_, _ = s.put(ctx, inv, b) // which records a failure
+	_, _ = s.put(ctx, inv, b) // put records a failure
 }
 
 // noteAccess completes and stores the record for a backup that is about to begin.

@@ -14,7 +14,7 @@ import (
 	"github.com/keelson-dev/keelson/internal/files"
 )
 
-// abandonedAfter is the age at which a temporary file is taken to be left by a crash, and not to be another member's.
+// abandonedAfter is the age at which a temporary file is assumed to be left by a crash, and not in use by another member.
 const abandonedAfter = 24 * time.Hour
 
 // Dir is a Storage in the directory with this path. The first Put creates it.

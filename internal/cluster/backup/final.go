@@ -17,8 +17,8 @@ const finalsKey = "/keelson/backups/finals"
 // finalCheckTimeout leaves most of a stop's time for the upload.
 const finalCheckTimeout = 5 * time.Second
 
-// SaveFinal takes the backup of a control plane that stops, and deletes the previous such backup. Unless force is set, it fails if
-// a successor has begun to use the storage: older data would become the newest backup, and make the successor's next restore fail.
+// SaveFinal takes the backup of a stopping control plane, and deletes the previous such backup. Unless force is set, it fails if a
+// successor has begun to use the storage: older data would become the newest backup, and make the successor's next restore fail.
 func (s *Schedule) SaveFinal(ctx context.Context, force bool) error {
 	inv, err := s.inventory(ctx)
 	if err != nil {
@@ -27,7 +27,7 @@ func (s *Schedule) SaveFinal(ctx context.Context, force bool) error {
 	if !force {
 		checking, cancel := context.WithTimeout(ctx, finalCheckTimeout)
 		defer cancel()
-		if b, _ := s.successor(checking, inv); b.Name != "" { // in doubt, the data is saved
+		if b, _ := s.successor(checking, inv); b.Name != "" { // if in doubt, the data is saved
 			return fmt.Errorf("a cluster that was restored from this one has already stored %s", b.Name)
 		}
 	}

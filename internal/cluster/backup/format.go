@@ -29,13 +29,13 @@ const (
 	progressStep = 1 << 20
 )
 
-// Options are the fields of controlplane.BackupOptions.
+// Options has the fields of controlplane.BackupOptions.
 type Options struct {
 	Passphrase string
 	Progress   func(bytes int64)
 }
 
-// Info is the fields of controlplane.BackupInfo.
+// Info has the fields of controlplane.BackupInfo.
 type Info struct {
 	Time      time.Time
 	Revision  int64
@@ -72,7 +72,7 @@ func Write(ctx context.Context, s *store.Store, w io.Writer, o Options) error {
 	if err != nil {
 		return err
 	}
-	// After an error nothing is closed, so that what was written cannot pass for a whole backup.
+	// After an error nothing is closed, so that the partial output cannot be mistaken for a complete backup.
 	for _, step := range []func() error{
 		func() error {
 			h := header{formatName, formatVersion, time.Now().UTC(), ClusterName(s.Position().ClusterID)}
@@ -100,7 +100,7 @@ func readIntoMemory(ctx context.Context, r io.Reader, o Options, finish func(s *
 	}, finish)
 }
 
-// checkIntegrity checks the passphrase, the header and the checksums of what Write has written. Unlike Verify, it needs little memory.
+// checkIntegrity checks the passphrase, the header and the checksums of the output of Write. Unlike Verify, it needs little memory.
 func checkIntegrity(ctx context.Context, r io.Reader, passphrase string) error {
 	file := &source{ctx: ctx, r: r}
 	var h header
@@ -213,7 +213,7 @@ func damaged(err error) error {
 	return fmt.Errorf("the backup is truncated or damaged, so use another copy: %w", err)
 }
 
-// source is a reader that ends with a context and remembers its first error.
+// source is a reader that stops when a context is canceled, and remembers its first error.
 type source struct {
 	ctx context.Context
 	r   io.Reader

@@ -15,7 +15,7 @@ type inventory struct {
 	access  accessRecord
 }
 
-// inventory needs no quorum.
+// inventory lists the storage. It needs no quorum.
 func (s *Schedule) inventory(ctx context.Context) (*inventory, error) {
 	all, err := List(ctx, s.Storage)
 	if err != nil {
@@ -45,7 +45,7 @@ func (inv *inventory) own() []Stored {
 	return inv.where(func(b Stored) bool { return b.Cluster == inv.cluster() && !b.Time.After(time.Now()) })
 }
 
-// regular returns the own backups that were taken neither at a stop nor by takeExtra.
+// regular returns this cluster's backups that were taken neither at a stop nor by takeExtra.
 func (inv *inventory) regular() []Stored { return slices.DeleteFunc(inv.own(), inv.isFinal) }
 
 func (inv *inventory) isFinal(b Stored) bool { return slices.Contains(inv.finals, b.Name) }
@@ -56,8 +56,8 @@ func (inv *inventory) rivals() []Stored {
 	return inv.where(func(b Stored) bool { return !slices.Contains(inv.lineage, b.Cluster) && !b.Time.Before(newest.Time) })
 }
 
-// surplus returns the own backups that have keep newer regular ones, and the final backups that a later one has replaced. Final ones
-// do not count, or a few restarts would push out the backups of days.
+// surplus returns this cluster's backups that are older than the newest keep regular ones, and the final backups that a later one has
+// replaced. Final ones do not count, or a few restarts would displace several days of backups.
 func (inv *inventory) surplus(keep int) []Stored {
 	var oldestKept Stored
 	if regular := inv.regular(); len(regular) >= keep {
@@ -73,7 +73,7 @@ func named(name string) func(Stored) bool {
 	return func(b Stored) bool { return b.Name == name }
 }
 
-// last returns the zero value for an empty list.
+// last returns the last element, or the zero value for an empty list.
 func last[T any](list []T) (item T) {
 	if len(list) > 0 {
 		item = list[len(list)-1]

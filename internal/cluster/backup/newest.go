@@ -57,8 +57,8 @@ func RestoreNewest(ctx context.Context, storage Storage, dir string, keys store.
 
 // newest chooses the backup to restore from the result of List.
 //
-// Each restore creates a cluster with a new ID, so the backups of one control plane are runs of IDs that follow each other. If the
-// last run is interrupted by another ID, two clusters use the storage at once, and the newest backup may be a stranger's.
+// Each restore creates a cluster with a new ID, so the backups of one control plane are runs of IDs that follow each other. If the last run
+// is interrupted by another ID, two clusters use the storage at once, and the newest backup may be another cluster's.
 func newest(all []Stored, now time.Time) (Stored, error) {
 	if len(all) == 0 {
 		return Stored{}, ErrNoBackup
@@ -77,7 +77,7 @@ func newest(all []Stored, now time.Time) (Stored, error) {
 	return last, nil
 }
 
-// discardInterrupted removes what a crash during a restore has left, so that it can be repeated without an operator.
+// discardInterrupted removes the files left by a crash during a restore, so that the restore can be repeated without an operator.
 func discardInterrupted(ctx context.Context, dir string) error {
 	staging := filepath.Join(dir, RestoringDir)
 	if _, err := os.Lstat(staging); err != nil {

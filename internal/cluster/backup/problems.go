@@ -24,7 +24,7 @@ const (
 	publishTimeout = 2 * time.Second
 )
 
-// published is what a member tells the others: only the one that uploads sees uploads fail, and a directory may be its own.
+// published is a member's report to the others: only the member that uploads sees uploads fail, and a directory may be local to it.
 type published struct {
 	Time     time.Time         `json:"time"`
 	Problems map[string]string `json:"problems"` // by component

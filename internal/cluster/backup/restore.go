@@ -20,14 +20,14 @@ import (
 const (
 	StoreDir = "store"
 	KeysFile = "keys"
-	// InitializedFile tells a store that was lost from one that is yet to be created.
+	// InitializedFile distinguishes a store that was lost from one that is yet to be created.
 	InitializedFile = "initialized"
 	// RestoringDir holds a restore until it is complete. A control plane must not start while it exists and StoreDir does not.
 	RestoringDir = "restoring"
 )
 
-// Restore fills a data directory from a backup. The store is encrypted with keys or, if that is nil, with a new key file. After an error,
-// the directory is as it was.
+// Restore fills a data directory from a backup. The store is encrypted with keys or, if keys is nil, with a new key file. After an error,
+// the directory is unchanged.
 func Restore(ctx context.Context, r io.Reader, dir string, keys store.Keyring, o Options) (Info, error) {
 	return restore(ctx, r, dir, keys, o, func(s *store.Store, cluster string) error {
 		_, err := extendLineage(ctx, s, cluster)
@@ -35,7 +35,7 @@ func Restore(ctx context.Context, r io.Reader, dir string, keys store.Keyring, o
 	})
 }
 
-// restore is Restore with the finish of read.
+// restore is like Restore, and passes finish to read.
 func restore(
 	ctx context.Context, r io.Reader, dir string, keys store.Keyring, o Options, finish func(s *store.Store, cluster string) error,
 ) (_ Info, err error) {

@@ -16,8 +16,8 @@ import (
 // pollEvery is the longest wait before the storage and the clock are read again, and so the pause after a failure.
 const pollEvery = time.Minute
 
-// Schedule keeps backups of one cluster in a storage, as keelson-TIME-CLUSTER.backup. Its retention leaves those of other clusters, so
-// a cluster that was started empty by mistake does not push out the backups of the one that was lost. It is safe for concurrent use.
+// Schedule keeps backups of one cluster in a storage, as keelson-TIME-CLUSTER.backup. Its retention leaves the backups of other clusters,
+// so a cluster that was started empty by mistake does not displace the backups of the one that was lost. It is safe for concurrent use.
 type Schedule struct {
 	Store      *store.Store
 	Storage    Storage
@@ -32,14 +32,14 @@ type Schedule struct {
 	Write       func(context.Context, io.Writer) error
 	Responsible func() bool                  // whether this member takes, verifies and deletes backups
 	Saved       func(Stored)                 // after each backup
-	Report      func(context.Context, State) // after each look at the storage
+	Report      func(context.Context, State) // after each inspection of the storage
 
 	mu                             sync.Mutex
 	upload, deletion, verification attempt
 }
 
-// Run writes a backup whenever the newest is older than Every or lacks a revocation or CA rotation, until ctx ends.
-// So restarts neither delay backups nor add any.
+// Run writes a backup whenever the newest is older than Every or lacks a revocation or CA rotation, until ctx is canceled. So restarts
+// neither delay backups nor add any.
 func (s *Schedule) Run(ctx context.Context) {
 	for {
 		wait := min(s.Every, pollEvery)
@@ -54,7 +54,7 @@ func (s *Schedule) Run(ctx context.Context) {
 	}
 }
 
-// step does what is due, and returns the time until the next backup.
+// step performs the work that is due, and returns the time until the next backup.
 func (s *Schedule) step(ctx context.Context, inv *inventory) time.Duration {
 	untilDue := func() time.Duration { return time.Until(last(inv.regular()).Time.Add(s.Every)) }
 	saved := false

@@ -10,19 +10,19 @@ import (
 	"time"
 )
 
-// State is what a member knows about a storage. If the storage cannot be listed, it has only Failure.
+// State is a member's view of a storage. If the storage cannot be listed, it has only Failure.
 type State struct {
 	All     []Stored // of all clusters, the oldest first
 	Lineage []string // the clusters that this one was restored from, and then its own name
 	Newest  Stored   // of this cluster; zero if there is none
 
 	Failure   error // why backups are not being stored
-	Retention error // why there are more than Keep
+	Retention error // why there are more backups than Keep
 	Restore   error // why a restore of the newest would fail, or would not bring this cluster back
 }
 
-// attempt is the result of this member's latest operation of one sort. It counts for as long as the storage shows that it matters, so
-// a problem neither ends with a look that had nothing to do, nor outlasts a repair by another member or the operator.
+// attempt is the result of this member's latest operation of one type. It counts for as long as the storage shows that it matters, so a
+// problem neither ends with an inspection that had nothing to do, nor outlasts a repair by another member or the operator.
 type attempt struct {
 	backup Stored // that was read or deleted; for an upload, the newest before it
 	err    error

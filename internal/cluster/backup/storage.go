@@ -41,7 +41,7 @@ const (
 
 var namePattern = regexp.MustCompile(`^` + namePrefix + `(\d{8}T\d{6}Z)-([0-9a-f]{16})\.backup$`)
 
-// ClusterName is how a store's cluster ID appears in the names of its backups.
+// ClusterName returns a store's cluster ID as it appears in the names of its backups.
 func ClusterName(id uint64) string { return fmt.Sprintf("%016x", id) }
 
 // List returns the backups of all clusters in a storage, the oldest first. It skips other files.
@@ -70,7 +70,7 @@ func byName(a, b Stored) int { return cmp.Compare(a.Name, b.Name) }
 
 // nextName describes a backup of cluster that begins now. existing is the result of List.
 func nextName(ctx context.Context, cluster string, existing []Stored) (Stored, error) {
-	// A name has whole seconds, and the names alone must tell which backup is the newest.
+	// A name has whole seconds, and the names alone must show which backup is the newest.
 	for _, b := range existing {
 		if ahead := time.Until(b.Time.Add(time.Second)); ahead > 0 && ahead <= clockSkew+time.Second && !rungroup.Sleep(ctx, ahead) {
 			return Stored{}, ctx.Err()
@@ -81,7 +81,7 @@ func nextName(ctx context.Context, cluster string, existing []Stored) (Stored, e
 	return b, nil
 }
 
-// save stores what write produces as b, which is from nextName.
+// save stores the output of write as b, which is from nextName.
 func save(ctx context.Context, storage Storage, b Stored, write func(context.Context, io.Writer) error) (Stored, error) {
 	transfer := newTransfer(ctx)
 	defer transfer.stop()

@@ -11,7 +11,7 @@ import (
 	"github.com/keelson-dev/keelson/store"
 )
 
-// reachTimeout is how long a storage that does not respond delays a start.
+// reachTimeout is how long an unresponsive storage can delay a start.
 const reachTimeout = 15 * time.Second
 
 // Successor returns a backup of a cluster that was restored from this one, directly or not, unless this cluster has a newer backup.

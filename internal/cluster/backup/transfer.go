@@ -33,7 +33,7 @@ func (t *transfer) stop() {
 	t.cancel(nil)
 }
 
-// explain replaces the error of a transfer that stalled, which only says that it was canceled.
+// explain replaces the error of a transfer that stalled, which only reports that it was canceled.
 func (t *transfer) explain(err error) error {
 	if errors.Is(context.Cause(t.ctx), errStalled) {
 		return errStalled

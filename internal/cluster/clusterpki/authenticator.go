@@ -18,9 +18,8 @@ import (
 
 func isCertificateID(id string) bool { return strings.HasPrefix(id, trust.CertificateIDPrefix) }
 
-// Authenticator authenticates client certificates of the trusted CAs that are not revoked. It also accepts a node's or
-// agent's certificate that is not valid yet: one whose certificate was signed while this clock was ahead has no other way
-// to ask for a new one.
+// Authenticator authenticates client certificates of the trusted CAs that are not revoked. It also accepts a node's or agent's certificate
+// that is not valid yet: a machine whose certificate was signed while this clock was ahead has no other way to ask for a new one.
 func (c *Credentials) Authenticator() authn.Authenticator {
 	return authn.Func(func(r *http.Request) (authn.User, bool, error) { return c.authenticate(r, "") })
 }

@@ -47,7 +47,7 @@ func parseAuthority(certPEM, keyPEM []byte) (*authority, error) {
 // fullPEM returns the CA's certificate and its chain.
 func (a *authority) fullPEM() []byte { return append(a.CertPEM(), encode(a.chain...)...) }
 
-// intermediates returns what a server sends after its own certificate, for clients that trust only the root.
+// intermediates returns the certificates that a server sends after its own certificate, for clients that trust only the root.
 func (a *authority) intermediates() []*x509.Certificate {
 	return slices.DeleteFunc(append([]*x509.Certificate{a.cert}, a.chain...), selfSigned)
 }

@@ -18,9 +18,9 @@ import (
 	"github.com/keelson-dev/keelson/internal/files"
 )
 
-// caFiles is what the directory pki holds of the cluster CA.
+// caFiles holds the files of the cluster CA in the directory pki.
 type caFiles struct {
-	dir       *os.Root // nil: the cluster keeps no files
+	dir       *os.Root // nil if the cluster keeps no files
 	cert, key []byte
 	ca        *authority // nil if the files are missing or unusable
 	problem   error      // why ca is nil
@@ -75,7 +75,7 @@ func isPrivateKey(data []byte) bool {
 	return false
 }
 
-// belongsTo reports whether each readable file is from one of two CAs, as a rotation that was interrupted leaves them.
+// belongsTo reports whether each readable file is from one of two CAs, as after an interrupted rotation.
 func (f *caFiles) belongsTo(a, b *authority) bool {
 	cert, key := caFiles{cert: f.cert}, caFiles{key: f.key}
 	return b != nil && (!cert.holdsOther(a) || !cert.holdsOther(b)) && (!key.holdsOther(a) || !key.holdsOther(b))

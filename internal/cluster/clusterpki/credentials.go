@@ -40,7 +40,7 @@ type Config struct {
 	Member    bool          // other control planes share Store at the start
 	Hosts     []string      // the names and addresses of the serving certificate
 	Lifetime  time.Duration // of certificates; 0 means DefaultLifetime
-	MemberTLS *tls.Config   // has a certificate of the user's, whose expiry is reported; may be nil
+	MemberTLS *tls.Config   // has a user-supplied certificate, whose expiry is reported; may be nil
 	Metrics   prometheus.Registerer
 	Logger    *zap.Logger
 	Failures  *rungroup.Failures
@@ -60,11 +60,11 @@ type Credentials struct {
 	requests      requests
 	holders       holders
 
-	opened struct { // what Open chose
+	opened struct { // the CAs that Open chose
 		ca, front *authority
 		since     time.Time
 	}
-	persisted atomic.Int64 // a revision at which the store had that; 0: not yet
+	persisted atomic.Int64 // a revision at which the store had those CAs; 0 if not yet
 
 	saving chan struct{} // held while files are written; it guards saved
 	saved  *authority    // the CA in the files
@@ -125,7 +125,7 @@ func Open(ctx context.Context, cfg Config) (*Credentials, error) {
 		return nil, err
 	}
 	if dir != nil {
-		pair, _ := pki.LoadPair(dir, "admin") // Admin replaces one that cannot be read
+		pair, _ := pki.LoadPair(dir, "admin") // Admin replaces an unreadable certificate
 		c.admin.Store(pair)
 	}
 	_, err = c.Admin()
@@ -306,7 +306,7 @@ func (c *Credentials) saveAdmin(pair *pki.Pair) error {
 	return errors.Join(pair.Save(dir, "admin"), dir.Close())
 }
 
-// Issue returns a new client certificate for a user. valid 0 means Config.Lifetime.
+// Issue returns a new client certificate for a user. If valid is 0, it uses Config.Lifetime.
 func (c *Credentials) Issue(valid time.Duration, user string, groups ...string) (*pki.Pair, error) {
 	s := c.state.Load()
 	return s.issuing(s.ca, user).Issue(pki.Request{CommonName: user, Organizations: groups, Client: true, Validity: cmp.Or(valid, c.cfg.Lifetime)})

@@ -55,7 +55,7 @@ func (c *Credentials) expiries() (all []expiry) {
 	return all
 }
 
-// Expiries calls visit for each certificate of the control plane. due means that it is within its notice.
+// Expiries calls visit for each certificate of the control plane. due means that it is within its notice period.
 func (c *Credentials) Expiries(visit func(name string, at time.Time, due bool)) {
 	for _, e := range c.expiries() {
 		visit(e.name, e.at, e.notice > 0 && time.Until(e.at) <= e.notice)
@@ -82,7 +82,7 @@ func presented(cfg *tls.Config) (certs []*x509.Certificate) {
 	return certs
 }
 
-// checkExpiry logs daily what is within its notice, and returns an error for what is within the last third of that.
+// checkExpiry logs the certificates that are within their notice period daily, and returns an error for those in its last third.
 func (c *Credentials) checkExpiry(warned map[string]time.Time) error {
 	var errs []error
 	for _, e := range c.expiries() {

@@ -15,10 +15,10 @@ import (
 const gatewaysPrefix = "/keelson/gateway-holders/"
 
 const (
-	// gatewayRetention is how long a gateway is remembered after its certificate has expired, or was last rejected for that.
+	// gatewayRetention is how long a gateway is remembered after its certificate has expired, or was last rejected as expired.
 	gatewayRetention = time.Hour
 
-	// rejectionInterval is the least time between writes for a gateway that keeps using an expired certificate.
+	// rejectionInterval is the minimum time between writes for a gateway that keeps using an expired certificate.
 	rejectionInterval = 10 * time.Minute
 )
 
@@ -34,7 +34,7 @@ func isGateway(leaf *x509.Certificate) bool {
 	return slices.Contains(leaf.Subject.Organization, wellknown.GatewayGroup)
 }
 
-// GatewayCertificates returns those that are not revoked, sorted by user. It needs no quorum.
+// GatewayCertificates returns the gateway certificates that are not revoked, sorted by user. It needs no quorum.
 func (c *Credentials) GatewayCertificates(ctx context.Context) (all []GatewayCertificate, _ error) {
 	s, stored := c.state.Load(), holdersAt(gatewaysPrefix)
 	stored.Serializable = true

@@ -19,8 +19,8 @@ import (
 // holdersPrefix is followed by the user name of a node or agent, and holds its holder.
 const holdersPrefix = "/keelson/holders/"
 
-// holder is the newest client certificate that a node, agent or gateway was seen with. It tells whom retiring a CA would
-// lock out, including machines that are off.
+// holder is the newest client certificate that a node, agent or gateway was seen with. It shows which machines would be locked out by
+// retiring a CA, including those that are down.
 type holder struct {
 	CA         string `json:"ca"`    // the issuer's hash
 	Until      int64  `json:"until"` // Unix time
@@ -126,7 +126,7 @@ func (c *Credentials) saveHolder(ctx context.Context, key string, seen holder) e
 }
 
 func parseHolder(kv store.KV) (h holder) {
-	_ = json.Unmarshal(kv.Value, &h) // the next sighting replaces what is missing or corrupt
+	_ = json.Unmarshal(kv.Value, &h) // the next sighting replaces a missing or corrupt record
 	return h
 }
 
@@ -134,8 +134,8 @@ func holdersAt(prefix string) store.RangeRequest {
 	return store.RangeRequest{Key: []byte(prefix), End: store.PrefixEnd([]byte(prefix))}
 }
 
-// Waiting returns the nodes and agents that Retire would lock out, by user name. Some may have left the cluster. Those of suspects
-// that were never seen or revoked count too.
+// Waiting returns the nodes and agents that Retire would lock out, by user name. Some may have left the cluster. Users in suspects that
+// were never seen or revoked count too.
 func (c *Credentials) Waiting(ctx context.Context, suspects []string) ([]string, error) {
 	return c.waiting(ctx, holdersPrefix, suspects)
 }

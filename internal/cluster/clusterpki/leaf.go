@@ -21,7 +21,7 @@ type Leaf struct {
 
 type issued struct {
 	cert  *tls.Certificate
-	state *state // the last for which cert was right
+	state *state // the last state for which cert was correct
 	under []byte // the CA and chain
 }
 

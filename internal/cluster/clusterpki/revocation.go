@@ -20,8 +20,8 @@ import (
 	"github.com/keelson-dev/keelson/store"
 )
 
-// revocation says that a user's certificates are valid only if their serial number begins with generation. Unlike a time,
-// that does not depend on clocks, and it covers certificates of which there is no record.
+// revocation specifies that a user's certificates are valid only if their serial number begins with generation. Unlike a time, that does
+// not depend on clocks, and it covers certificates of which there is no record.
 type revocation struct {
 	generation uint32
 	revision   int64
@@ -42,7 +42,7 @@ func (s *state) rejects(sent []*x509.Certificate) bool {
 	return s.isRevoked(sent[0]) || s.issuerOf(sent...) == nil
 }
 
-// issuing returns a for certificates of a user.
+// issuing returns the CA a, set up to issue certificates for a user.
 func (s *state) issuing(a *authority, user string) *pki.CA {
 	return a.WithSerialPrefix(s.revoked[user].generation)
 }
@@ -95,7 +95,7 @@ type request struct {
 	ending  sync.WaitGroup // the writer must not be used after the handler has returned
 }
 
-// farewellTimeout is how long the client of a canceled request has to take the rest of the response.
+// farewellTimeout is how long the client of a canceled request has to read the rest of the response.
 const farewellTimeout = time.Second
 
 // EndRevoked returns a handler that cancels requests when their certificate is revoked or its CA is retired. It exempts none, since the
@@ -122,8 +122,8 @@ func (c *Credentials) EndRevoked(next http.Handler) http.Handler {
 	})
 }
 
-// cancelRejected ends the requests whose certificate old accepts and s does not. Any other that s rejects was ended before, or is
-// another authenticator's.
+// cancelRejected ends the requests whose certificate old accepts and s does not. Any other request that s rejects was canceled before, or
+// belongs to another authenticator.
 func (rs *requests) cancelRejected(old, s *state) {
 	var rejected []*request
 	rs.mu.Lock()

@@ -31,7 +31,7 @@ var (
 
 // rotationRecord is the stored state of the current rotation, and what remains of earlier ones.
 type rotationRecord struct {
-	For       string   `json:"for"` // the hash of the issuing CA; replacing that by hand voids the record
+	For       string   `json:"for"` // the hash of the issuing CA; replacing that CA manually voids the record
 	Step      string   `json:"step,omitempty"`
 	OtherCert []byte   `json:"otherCert,omitempty"`
 	OtherKey  []byte   `json:"otherKey,omitempty"`
@@ -142,7 +142,7 @@ func (c *Credentials) Retire(ctx context.Context, tokens store.DeleteRequest, ch
 		if r.Step != StepIssue {
 			return nil, s.wrongStep()
 		}
-		// Files of the previous CA would count as a replacement by hand at the next start.
+		// Files of the previous CA would count as a manual replacement at the next start.
 		if err := errors.Join(check(), c.saveFiles()); err != nil {
 			return nil, err
 		}

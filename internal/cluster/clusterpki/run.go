@@ -12,8 +12,8 @@ import (
 
 const filesComponent = "certificate files"
 
-// Run follows what other members change, renews the CAs, keeps the files current and reports expiry. It returns nil when
-// ctx is canceled; failures go to Config.Failures.
+// Run follows the changes of other members, renews the CAs, keeps the files current and reports expiry. It returns nil when ctx is
+// canceled; failures go to Config.Failures.
 func (c *Credentials) Run(ctx context.Context) error {
 	if m := c.cfg.Metrics; m != nil {
 		collector := newExpiryCollector(c)
@@ -107,7 +107,7 @@ func (c *Credentials) renewCAs(ctx context.Context) error {
 	}
 }
 
-// saveFiles brings the directory pki up to date. It leaves CA files alone that were replaced by hand for the next start.
+// saveFiles brings the directory pki up to date. It does not overwrite CA files that were replaced manually for the next start.
 func (c *Credentials) saveFiles() error {
 	c.SaveTrust()
 	if _, err := c.Admin(); err != nil || c.cfg.Dir == "" {

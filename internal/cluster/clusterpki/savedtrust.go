@@ -21,8 +21,8 @@ import (
 // trustFile is the name of a savedTrust in Config.Dir.
 const trustFile = "trust.json"
 
-// savedTrust is what a member needs to verify clients when it starts without quorum. Its store then has only its last snapshot, which
-// may lack the CAs and any revocation. It holds no secret.
+// savedTrust holds the data that a member needs to verify clients when it starts without quorum. Its store then has only its last snapshot,
+// which may lack the CAs and any revocation. It holds no secret.
 type savedTrust struct {
 	Anchors string            `json:"anchors"`
 	Bridges string            `json:"bridges,omitempty"`
@@ -83,7 +83,7 @@ func OpenSaved(cfg Config) (*tls.Config, authn.Authenticator, error) {
 	}), nil
 }
 
-// readSaved returns zero values for what is missing or unreadable. Open reports or repairs that once there is quorum.
+// readSaved returns zero values for missing or unreadable data. Open reports or repairs it once there is quorum.
 func readSaved(path string) (ca *authority, saved savedTrust) {
 	dir, err := os.OpenRoot(path)
 	if err != nil {

@@ -25,7 +25,7 @@ const (
 	restrictedKey = prefix + "names-since" // since when kubelets' serving names are restricted
 )
 
-// state is what the store holds below prefix at one revision. It is immutable.
+// state is the content of the store below prefix at one revision. It is immutable.
 type state struct {
 	ca, front *authority
 	other     *authority // the next CA after StepTrust, the previous one after StepIssue, or nil
@@ -88,7 +88,7 @@ func (c *Credentials) CatchUp(ctx context.Context) {
 	if c.cfg.Store.Name() != "" && c.cfg.Store.HasLeader() {
 		ctx, cancel := context.WithTimeout(ctx, time.Second)
 		defer cancel()
-		_ = c.Refresh(ctx) // the state that is known will do
+		_ = c.Refresh(ctx) // the known state suffices
 	}
 }
 
@@ -116,7 +116,7 @@ func (c *Credentials) refresh(ctx context.Context, serializable bool) error {
 		}
 		s.revision, s.fingerprint = res.Revision, fingerprint
 		if old != nil && bytes.Equal(old.anchorsPEM(), s.anchorsPEM()) {
-			s.verifier = old.verifier // it remembers what it has verified
+			s.verifier = old.verifier // it caches its results
 		}
 		if c.state.CompareAndSwap(old, s) {
 			if old != nil {
@@ -167,7 +167,8 @@ func (c *Credentials) parseState(kvs []store.KV, unsaved bool) (s *state, err er
 	return s, nil
 }
 
-// change applies the writes that plan returns for the current state, unless the CAs have changed meanwhile; then it asks again.
+// change applies the writes that plan returns for the current state, unless the CAs have changed meanwhile; in that case it calls plan
+// again.
 func (c *Credentials) change(ctx context.Context, plan func(*state) ([]store.Op, error)) error {
 	if err := c.Persist(ctx); err != nil {
 		return err

@@ -8,7 +8,7 @@ import (
 	"github.com/keelson-dev/keelson/store"
 )
 
-// storedCA is the place of a CA in the store.
+// storedCA is the location of a CA in the store.
 type storedCA struct {
 	store     *store.Store
 	cert, key []byte
@@ -41,8 +41,8 @@ func (s storedCA) load(ctx context.Context) (*authority, int64, error) {
 	return ca, certs[0].ModRevision, nil
 }
 
-// agree stores own if the store has no CA, or if replace accepts the one that it has. It returns the CA that is stored
-// afterwards, and writes nothing if that is the one that it found.
+// agree stores own if the store has no CA, or if replace accepts the stored CA. It returns the CA that is stored afterwards, and writes
+// nothing if that is the CA that it found.
 func (s storedCA) agree(ctx context.Context, own *authority, replace func(stored *authority) bool) (*authority, error) {
 	writes, err := s.writes(own)
 	if err != nil {

@@ -50,7 +50,7 @@ func createKeyFile(path string) (created bool, err error) {
 	}
 	text := keyFileHeader + newKeyLine(time.Now().UTC().Format("2006-01-02"))
 	if err = files.CreatePath(path, []byte(text), 0o600); errors.Is(err, fs.ErrExist) {
-		return false, nil // another process was first
+		return false, nil // another process created it first
 	}
 	return err == nil, err
 }

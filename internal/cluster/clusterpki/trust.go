@@ -19,8 +19,8 @@ const trustPath = "/api/v1/namespaces/" + metav1.NamespacePublic + "/configmaps/
 
 const quorumTimeout = 2 * time.Second
 
-// ServeTrust serves the ConfigMap trust.MapName to anyone, and reports whether that was the request. It responds with 401
-// only to a certificate that will never work again.
+// ServeTrust serves the ConfigMap trust.MapName to any client, and reports whether the request was for it. It responds with 401 only to a
+// certificate that will never work again.
 func (c *Credentials) ServeTrust(w http.ResponseWriter, r *http.Request) bool {
 	trusts, ok := strings.CutPrefix(r.URL.Path, trustPath)
 	if !ok || r.Method != http.MethodGet {
@@ -51,7 +51,7 @@ func (c *Credentials) ServeTrust(w http.ResponseWriter, r *http.Request) bool {
 	return true
 }
 
-// TrustDigest returns the trust.Digest of what ServeTrust serves.
+// TrustDigest returns the trust.Digest of the ConfigMap that ServeTrust serves.
 func (c *Credentials) TrustDigest() string {
 	s := c.state.Load()
 	return trust.Digest(string(s.anchorsPEM()), strings.Join(s.rotation.Former, "\n"))

@@ -71,8 +71,8 @@ func (a *authority) covers(b *authority) bool {
 	return a.hash == b.hash && !a.cert.NotBefore.After(b.cert.NotBefore) && !a.cert.NotAfter.Before(b.cert.NotAfter)
 }
 
-// extend signs a CA's certificate again with a longer validity. The key and subject do not change, so neither does the
-// CA hash, and each of the two certificates verifies what was issued under the other.
+// extend signs a CA's certificate again with a longer validity. The key and subject do not change, so neither does the CA hash, and each of
+// the two certificates verifies the certificates issued under the other.
 func (a *authority) extend(lifetime time.Duration) (*authority, error) {
 	cert := *a.cert
 	cert.SerialNumber = nil // CreateCertificate chooses a new one

@@ -82,8 +82,8 @@ type interfaces struct {
 	trace.TracerProvider
 }
 
-// describe prints a value without its type, since a public struct and its internal twin differ only in that. Pointers within it,
-// and functions, are printed as addresses.
+// describe prints a value without its type, since a public struct and its internal twin differ only in their types. Pointers within it, and
+// functions, are printed as addresses.
 func describe(v reflect.Value) string {
 	if v.Kind() == reflect.Slice {
 		return fmt.Sprintf("%d: %+v", v.Len(), v.Interface())

@@ -33,7 +33,7 @@ type Pruner struct {
 	Log    *zap.Logger
 }
 
-// record is what a Pruner needs of an event.
+// record holds the fields of an event that a Pruner needs.
 type record struct {
 	key     controller.Key
 	version string
@@ -85,7 +85,7 @@ func (p *Pruner) prune(ctx context.Context) error {
 		p.Log.Info("deleting the oldest events before their EventTTL, since they exceed their share of the storage quota",
 			zap.Int("events", len(excess)), zap.Duration("age", now.Sub(excess[0].changed).Round(time.Second)))
 	}
-	var failure error // one event that cannot be deleted must not keep the others
+	var failure error // an event that cannot be deleted must not block the others
 	for batch := range slices.Chunk(append(expired, excess...), batchSize) {
 		err := controller.SideBySide(len(batch), func(i int) error {
 			err := events.Delete(ctx, batch[i].key.Namespace, batch[i].key.Name, client.IfVersion(batch[i].version))
@@ -101,7 +101,7 @@ func (p *Pruner) prune(ctx context.Context) error {
 	return failure
 }
 
-// lastChange returns the latest time that an event has. Those from its reporter's clock do not count while they are in the future.
+// lastChange returns the latest time that an event has. Times from its reporter's clock do not count while they are in the future.
 func lastChange(e *corev1.Event, now time.Time) time.Time {
 	times := []time.Time{e.LastTimestamp.Time}
 	if e.Series != nil {

@@ -36,7 +36,7 @@ func (Authorizer) Rules(_ context.Context, user authn.User, _ string) (authz.Rul
 	return authz.Rules{Incomplete: needsCertificate(user)}, nil
 }
 
-// Restrict returns why admission denies a write, or "". It keeps gateways and their tokens to their own signer.
+// Restrict returns why admission denies a write, or "". It restricts gateways and their tokens to their own signer.
 func Restrict(r *admission.Request) string {
 	csr, ok := r.Object.(*certificatesv1.CertificateSigningRequest)
 	if ok && needsCertificate(r.User) && csr.Spec.SignerName != gatewayapi.Signer {

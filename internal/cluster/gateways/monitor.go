@@ -23,7 +23,7 @@ type Received struct {
 	Report gatewayapi.Report `json:"report"`
 }
 
-// Config is what a Monitor needs.
+// Config configures a Monitor.
 type Config struct {
 	Client client.Client
 	Logger *zap.Logger
@@ -47,7 +47,7 @@ type Monitor struct {
 	silent map[string]time.Duration // by the name of a running gateway
 }
 
-// NewMonitor adds a Monitor to a manager. It runs while that leads.
+// NewMonitor adds a Monitor to a manager. It runs while the manager leads.
 func NewMonitor(m *controller.Manager, cfg Config) (*Monitor, error) {
 	monitor := &Monitor{cfg: cfg, leases: client.For(cfg.Client, kind.Lease), silent: map[string]time.Duration{}}
 	return monitor, m.Optionally(func() error {
@@ -60,11 +60,11 @@ func NewMonitor(m *controller.Manager, cfg Config) (*Monitor, error) {
 
 // Records returns the Leases of the gateways that have joined. They are shared and read-only.
 func (m *Monitor) Records(ctx context.Context) []*coordinationv1.Lease {
-	_ = m.records.Wait(ctx) // an informer's trouble is a problem of its own
+	_ = m.records.Wait(ctx) // an informer's failure is reported as a separate problem
 	return m.records.List()
 }
 
-// Receive takes a report. It writes nothing unless a gateway's state changes.
+// Receive handles a report. It writes nothing unless a gateway's state changes.
 func (m *Monitor) Receive(ctx context.Context, r Received) error {
 	if r.Joined == "" || r.Report.Presence.Process == "" {
 		return nil

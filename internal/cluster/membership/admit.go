@@ -24,14 +24,14 @@ const (
 	maxMessage   = 64 << 10
 )
 
-// Refusal is an error that trying again does not fix.
+// Refusal is an error that a retry does not fix.
 type Refusal string
 
 func (r Refusal) Error() string { return string(r) }
 
 func refusef(format string, args ...any) error { return Refusal(fmt.Sprintf(format, args...)) }
 
-// Request asks for a place in the cluster. It can be repeated.
+// Request is a request to join the cluster. It can be repeated.
 type Request struct {
 	Name    string `json:"name"`
 	Address string `json:"address"`
@@ -57,7 +57,7 @@ func (h *Handler) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	case r.URL.Path != Path:
 		h.Next.ServeHTTP(w, r)
 	case r.Method == http.MethodGet:
-		_, _ = w.Write(h.CA()) // the client tries again
+		_, _ = w.Write(h.CA()) // the client retries
 	case r.Method == http.MethodPost:
 		h.join(w, r)
 	default:
@@ -94,7 +94,7 @@ func (h *Handler) join(w http.ResponseWriter, r *http.Request) {
 		return
 	}
 	log.Info("added a control plane as a learner")
-	_ = json.NewEncoder(w).Encode(resp) // the client tries again
+	_ = json.NewEncoder(w).Encode(resp) // the client retries
 }
 
 // CheckName returns an error unless a control plane can join under a name.
@@ -113,13 +113,13 @@ func usedKey(s *store.Store, name string) []byte {
 	return fmt.Appendf(nil, "/keelson/members/names/%x/%s", s.Position().ClusterID, name)
 }
 
-// ReserveName keeps other control planes from ever joining under the store's name: Raft relies on a voter's memory.
+// ReserveName keeps other control planes from ever joining under the store's name: Raft relies on a voter remembering its state.
 func ReserveName(ctx context.Context, s *store.Store) error {
 	_, err := s.Txn(ctx, store.Txn{Then: []store.Op{{Put: &store.PutRequest{Key: usedKey(s, s.Name())}}}, UseReserve: true})
 	return err
 }
 
-// Add adds a learner. It takes the place of one that an abandoned join has left with the same name or address.
+// Add adds a learner. It replaces any learner that an abandoned join has left with the same name or address.
 func Add(ctx context.Context, s *store.Store, req Request) (Response, error) {
 	ca, found, err := s.Get(ctx, []byte(caKey))
 	if err != nil {
@@ -151,7 +151,7 @@ func Add(ctx context.Context, s *store.Store, req Request) (Response, error) {
 	}
 	for _, learner := range abandoned { // the leader checks each change again
 		if err := s.RemoveAbandonedLearner(ctx, learner); err != nil {
-			return Response{}, err // if its join has just resumed, the next request is refused above
+			return Response{}, err // if its join has just resumed, the next request is rejected above
 		}
 	}
 	err = s.AddMember(ctx, store.Peer{Name: req.Name, Addr: req.Address})

@@ -74,7 +74,7 @@ func Delegate(s *store.Store, remove func(ctx context.Context, name string) erro
 		Resources: []metav1.APIResource{{Name: a.kind.Plural, SingularName: a.kind.Singular, Kind: a.kind.Name, Verbs: a.kind.Verbs}},
 		Serve: func(w http.ResponseWriter, r *http.Request, user authn.User) error {
 			r = r.Clone(r.Context())
-			authn.SetRemote(r.Header, user) // which drops the credentials
+			authn.SetRemote(r.Header, user) // this drops the credentials
 			handler.ServeHTTP(w, r)
 			return nil
 		},

@@ -13,9 +13,10 @@ import (
 )
 
 const (
-	// LearnerExpiry is how long a learner may fail to respond before it is removed. One that responds stays, however far behind it is.
+	// LearnerExpiry is how long a learner may fail to respond before it is removed. A learner that responds stays, however far behind it
+	// is.
 	LearnerExpiry = 5 * time.Minute
-	// fullExpiry takes its place while the cluster has as many members as it can have, because a join may be waiting.
+	// fullExpiry replaces LearnerExpiry while the cluster has its maximum number of members, because a join may be waiting.
 	fullExpiry = 30 * time.Second
 
 	expiryInterval = 5 * time.Second
@@ -44,7 +45,7 @@ func ExpireLearners(ctx context.Context, s *store.Store, log *zap.Logger) {
 	}
 }
 
-// expiredLearner returns the learner that has been silent for longest, if that is too long. Only the leader's status has silences.
+// expiredLearner returns the learner that has been silent for longest, if that is too long. Only the leader's status reports silence.
 func expiredLearner(members []store.MemberStatus) (learner store.MemberStatus, found bool) {
 	for _, m := range members {
 		if !m.Voter && m.Silence > learner.Silence {

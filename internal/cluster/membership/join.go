@@ -27,7 +27,7 @@ type Client struct {
 	Dial          DialFunc
 }
 
-// Join tries each server once. The error is a Refusal if trying again is of no use.
+// Join tries each server once. The error is a Refusal if a retry is pointless.
 func (c Client) Join(ctx context.Context, req Request) (Response, error) {
 	var errs []error
 	for _, server := range c.Servers {
@@ -74,7 +74,7 @@ func (c Client) joinAt(ctx context.Context, url string, req Request) (resp Respo
 	return resp, err
 }
 
-// isAPIServer keeps the token from other holders of a serving certificate of the cluster CA.
+// isAPIServer keeps the token from being sent to other holders of a serving certificate of the cluster CA.
 func isAPIServer(state tls.ConnectionState) error {
 	if name := state.PeerCertificates[0].Subject.CommonName; name != trust.APIServerUser {
 		return fmt.Errorf("the server's certificate is for %q, want %q", name, trust.APIServerUser)
@@ -100,7 +100,7 @@ func (c Client) send(req *http.Request, config *tls.Config) ([]byte, error) {
 	return nil, Refusal(text)
 }
 
-// pinned returns a pool with only that certificate of a bundle whose key has the hash.
+// pinned returns a pool with only the certificate in a bundle whose key has the hash.
 func pinned(bundle []byte, hash string) (*x509.CertPool, error) {
 	var found []string
 	for block, rest := pem.Decode(bundle); block != nil; block, rest = pem.Decode(rest) {

@@ -10,12 +10,12 @@ import (
 	"github.com/keelson-dev/keelson/store"
 )
 
-// levelPrefix begins the entry of store.Config.ClientURLs that has a member's level. That list is the one thing that members of every
-// release replicate about themselves, and replace at each start. So the level of a member is known while it is down, and goes when the
-// member is rolled back. Package etcdapi does not list the entry.
+// levelPrefix begins the entry of store.Config.ClientURLs that has a member's level. That list is the only data that members of every
+// release replicate about themselves, and replace at each start. So the level of a member is known while it is down, and disappears when
+// the member is rolled back. Package etcdapi does not list the entry.
 const levelPrefix = "keelson://level/"
 
-// LevelURL returns what a member of this release adds to store.Config.ClientURLs.
+// LevelURL returns the entry that a member of this release adds to store.Config.ClientURLs.
 func LevelURL() string { return levelPrefix + strconv.Itoa(int(agentapi.CurrentLevel)) }
 
 // CheckLevel returns an error that names a member below a level, or nil. It reads only memory, and lags about a second behind a start.

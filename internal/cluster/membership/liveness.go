@@ -12,11 +12,11 @@ import (
 // a pause of three seconds.
 const silenceLimit = 4 * time.Second
 
-// Liveness is a controller.Liveness for identities that are member names. It uses what the store's leader knows anyway, so it costs no
-// writes, and only that member ever takes a Lease early.
+// Liveness is a controller.Liveness for identities that are member names. It uses information that the store's leader already has, so it
+// costs no writes, and only that member ever takes a Lease early.
 type Liveness struct{ Store *store.Store }
 
-// Gone reports whether a member has failed, is silent or is no member any more, or has a slow disk while the leader has not.
+// Gone reports whether a member has failed, is silent or is no longer a member, or has a slow disk while the leader does not.
 func (l Liveness) Gone(identity string) bool {
 	status, err := l.Store.Status(context.Background()) // from memory
 	if err != nil || !status.Leader {

@@ -20,7 +20,7 @@ const slowDisk = "its disk is slow"
 
 const catchingUp = "it is catching up"
 
-// ErrNotFound means that no member has a name.
+// ErrNotFound means that no member has the given name.
 var ErrNotFound = errors.New("no such member")
 
 // Member has the fields of controlplane.Member, and is the status of the API's Member objects.
@@ -84,8 +84,8 @@ func summarize(probed []store.MemberStatus) []Member {
 	return all
 }
 
-// Impairment returns why a member that runs cannot serve well, or "". If only one follower cannot connect to the leader, it is the
-// follower that cannot serve; a single broken link between two followers impairs neither.
+// Impairment returns why a running member cannot serve well, or "". If only one follower cannot connect to the leader, it is the follower
+// that cannot serve; a single broken link between two followers impairs neither.
 func Impairment(all []store.MemberStatus, m store.MemberStatus) string {
 	var leader store.MemberStatus
 	if i := slices.IndexFunc(all, func(m store.MemberStatus) bool { return m.Leader }); i >= 0 {
@@ -156,7 +156,7 @@ func checkQuorum(all []Member, name string, removed bool) error {
 func Check(ctx context.Context, s *store.Store, name string, removed bool) error {
 	waiting, cancel := context.WithTimeout(ctx, quorumWait)
 	defer cancel()
-	_, _ = s.Revision(waiting) // List reports what is wrong
+	_, _ = s.Revision(waiting) // List reports the problem
 	all, err := List(ctx, s)
 	if err != nil {
 		return err

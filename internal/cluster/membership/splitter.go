@@ -17,7 +17,7 @@ const (
 	// peerMark is the first byte of a connection between stores. Neither TLS nor HTTP begins with it.
 	peerMark = 0xcb
 
-	// firstByteTimeout and maxPending bound the connections that nobody has accepted yet. The oldest gives way to a new one.
+	// firstByteTimeout and maxPending bound the connections that have not been accepted yet. A new connection evicts the oldest.
 	firstByteTimeout = 10 * time.Second
 	maxPending       = 1024
 )
@@ -82,7 +82,7 @@ func (s *Splitter) Peers() net.Listener {
 	return s.peers
 }
 
-// Close closes the listener and the connections that nobody has accepted.
+// Close closes the listener and the connections that have not been accepted.
 func (s *Splitter) Close() error {
 	err := errors.Join(s.api.Close(), s.peers.Close(), s.closeListener())
 	s.loops.Wait()
@@ -210,7 +210,7 @@ type replayConn struct {
 	unread []byte
 }
 
-// NetConn gives access to the options of the socket.
+// NetConn gives access to the socket options.
 func (c *replayConn) NetConn() net.Conn { return c.Conn }
 
 func (c *replayConn) Read(p []byte) (int, error) {

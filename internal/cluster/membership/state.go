@@ -29,7 +29,7 @@ const File = "member.json"
 
 const caKey = "/keelson/members/ca"
 
-// State is what a member needs before its store is open.
+// State holds the data that a member needs before its store is open.
 type State struct {
 	Name    string `json:"name"`
 	Address string `json:"address"`
@@ -97,8 +97,8 @@ func (s *State) Recover(dir string) error {
 	return (&State{Name: s.Name, Address: s.Address, Fixed: s.Fixed, CA: ca}).Save(dir)
 }
 
-// StoreCA stores this member's peer CA for those that join, and reserves its name, unless that has been done. After a restore or
-// recovery, the store has the CA of the old cluster.
+// StoreCA stores this member's peer CA for joining members, and reserves its name, unless that has been done. After a restore or recovery,
+// the store has the CA of the old cluster.
 func (s *State) StoreCA(ctx context.Context, st *store.Store) error {
 	stored, _, err := st.Get(ctx, []byte(caKey))
 	if err != nil || string(stored.Value) == s.CA {

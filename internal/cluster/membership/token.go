@@ -24,7 +24,7 @@ type Token struct {
 	Secret  string    `json:"token,omitempty"` // only from NewToken
 }
 
-// parseToken reads a stored token. One whose expiry cannot be read has expired.
+// parseToken reads a stored token. A token whose expiry cannot be read has expired.
 func parseToken(kv store.KV) Token {
 	hash := strings.TrimPrefix(string(kv.Key), tokenKeys)
 	expires, _ := time.Parse(time.RFC3339Nano, string(kv.Value))

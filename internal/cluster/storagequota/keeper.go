@@ -40,9 +40,9 @@ type Keeper struct {
 	own    Offer
 	log    *zap.Logger
 
-	existing int64 // the data at the start
+	existing int64 // the size of the data at the start
 	quota    atomic.Int64
-	voters   []Offer // this member's first; Run's own once that is called
+	voters   []Offer // this member's offer first; owned by Run once it is called
 
 	limiters atomic.Pointer[[]string] // see LimitedBy
 }
@@ -78,7 +78,7 @@ func (k *Keeper) Run(ctx context.Context) error {
 	}
 }
 
-// apply sets the server's quota from this member's copy of the store, and returns what the member has to write.
+// apply sets the server's quota from this member's copy of the store, and returns the writes that the member has to make.
 func (k *Keeper) apply() (store.Txn, error) {
 	view, err := k.store.SerializableView()
 	if err != nil {
@@ -136,7 +136,7 @@ func (k *Keeper) set(quota int64, voters []Offer) {
 	}
 }
 
-// OfferOf returns what a member has published, as far as this one can tell, or the zero value.
+// OfferOf returns the offer that a member has published, as far as this member knows, or the zero value.
 func OfferOf(s *store.Store, member string) (offer Offer) {
 	if view, err := s.SerializableView(); err == nil {
 		kv, _ := view.Get([]byte(offerPrefix + member))
@@ -171,7 +171,7 @@ func (k *Keeper) CheckJoin() error {
 	return checkJoiner(k.own, k.voters[1:], k.existing)
 }
 
-// Fits reports whether the quota has room for so many more bytes.
+// Fits reports whether the quota has room for the given number of additional bytes.
 func (k *Keeper) Fits(bytes int64) bool {
 	quota := k.quota.Load()
 	return quota == 0 || k.server.StorageUsed()+bytes <= quota
@@ -194,7 +194,7 @@ func (k *Keeper) source() string {
 	}
 }
 
-// Health returns an error when 80% of the quota are used.
+// Health returns an error when 80% of the quota is used.
 func (k *Keeper) Health() error {
 	used, quota := k.server.StorageUsed(), k.quota.Load()
 	if quota == 0 || used < quota/10*8 {

@@ -6,14 +6,14 @@ import (
 	"slices"
 )
 
-// fixedMemory is set aside for what does not grow with the data: code, built-in kinds and a burst of history.
+// fixedMemory is set aside for memory that does not grow with the data: code, built-in kinds and a burst of history.
 const fixedMemory = 128 << 20
 
 // defaultQuota returns the quota for a memory limit. With histories and caches of encoded objects, the data then takes less than half of
 // the limit, which leaves room for requests, watches and garbage.
 func defaultQuota(memory int64) int64 { return max(memory/8, (memory-fixedMemory)/4) }
 
-// Offer is what a member publishes.
+// Offer is the record that a member publishes.
 type Offer struct {
 	Memory int64 `json:"memory"`          // its memory limit
 	Bytes  int64 `json:"bytes,omitempty"` // the configured quota; 0 means the default, and a negative value no limit
@@ -59,7 +59,7 @@ func limiters(names []string, offers []Offer, f floor) (least []string) {
 	return least
 }
 
-// on returns the floor on a machine. It shrinks with the memory, as after a restore to a smaller one.
+// on returns the floor for a machine. It shrinks with the memory, as after a restore to a smaller machine.
 func (f floor) on(memory int64) int64 {
 	if memory >= f.Memory {
 		return f.Bytes
@@ -69,7 +69,7 @@ func (f floor) on(memory int64) int64 {
 
 // next returns the floor as a member should leave it. memory is the smallest voter's limit.
 func (f floor) next(member string, used, memory int64) floor {
-	needed := used + used/3 // which is below the warning at 80%
+	needed := used + used/3 // this stays below the warning at 80%
 	if i := slices.Index(f.Awaited, member); i >= 0 {
 		f = floor{Bytes: max(f.on(memory), needed), Memory: memory, Awaited: slices.Delete(slices.Clone(f.Awaited), i, i+1)}
 	}
@@ -87,8 +87,8 @@ func smallestMemory(offers []Offer) int64 {
 	return least
 }
 
-// checkJoiner returns an error if a control plane is too small for the data. One that is about as large as the smallest voter is always
-// accepted, so that a cluster over its quota can replace a member. So is any if no voter has published an offer.
+// checkJoiner returns an error if a control plane is too small for the data. A control plane that is about as large as the smallest voter
+// is always accepted, so that a cluster over its quota can replace a member. So is any control plane if no voter has published an offer.
 func checkJoiner(joiner Offer, voters []Offer, used int64) error {
 	smallest := smallestMemory(voters)
 	largeEnough := used <= defaultQuota(joiner.Memory) || joiner.Memory >= smallest-smallest/10

@@ -112,7 +112,7 @@ func (a *applier) tryApply(ctx context.Context, o manifestObject) error {
 
 var errBeingDeleted = errors.New("it is being deleted, and will be created again once it is gone")
 
-// send makes the server-side apply.
+// send performs the server-side apply.
 func (a *applier) send(ctx context.Context, o manifestObject) error {
 	stored, err := a.objects(o.kind).Patch(ctx, o.namespace, o.name, types.ApplyYAMLPatchType, o.patch,
 		client.ManagedBy(manifestManager), client.Force())

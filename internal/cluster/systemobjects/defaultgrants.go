@@ -24,7 +24,7 @@ func defaultOf(o manifestObject) kind.Instance {
 }
 
 // restoreDefaults resets the grants and labels of a default role or binding that were declared, and that o omits. It removes them from
-// declared, so that the apply leaves them, and returns the object as it is then.
+// declared, so that the apply leaves them, and returns the resulting object.
 func (a *applier) restoreDefaults(ctx context.Context, o manifestObject, live kind.Instance, declared fieldSet) (kind.Instance, error) {
 	model := defaultOf(o)
 	if model == nil || !sameRole(model, live) || o.object.GetAnnotations()[rbacv1.AutoUpdateAnnotationKey] == "false" {

@@ -53,7 +53,7 @@ func (r *Reconciler) ensureStorageClass(ctx context.Context) error {
 	})
 }
 
-// authenticationMap is the ConfigMap in kube-system from which aggregated API servers learn whom to trust.
+// authenticationMap is the ConfigMap in kube-system from which aggregated API servers learn which clients to trust.
 const authenticationMap = "extension-apiserver-authentication"
 
 func (r *Reconciler) ensureAuthenticationMap(ctx context.Context) error {

@@ -18,7 +18,7 @@ import (
 )
 
 const (
-	// dnsName is the Service in kube-system that leads to the DNS servers of all control planes.
+	// dnsName is the Service in kube-system that routes to the DNS servers of all control planes.
 	dnsName = "kube-dns"
 
 	// dnsManager is the value of the managed-by labels on that Service and its EndpointSlices.
@@ -107,7 +107,7 @@ func (r *Reconciler) ensureDNSSlices(ctx context.Context, at netip.AddrPort) (le
 	var errs []error
 	for _, s := range page.Items {
 		switch {
-		case s.Name == own && at.IsValid() && s.AddressType == family: // which is immutable
+		case s.Name == own && at.IsValid() && s.AddressType == family: // the address type is immutable
 		case s.Name != own && slices.ContainsFunc(planes, func(p *discoveryv1.EndpointSlice) bool { return dnsSliceName(p.Name) == s.Name }):
 			left++
 		default:

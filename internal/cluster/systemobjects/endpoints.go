@@ -87,7 +87,7 @@ func (r *Reconciler) ensureOwnSlice(ctx context.Context) error {
 	})
 }
 
-// deleteSlice deletes a slice, also if a finalizer was added to it.
+// deleteSlice deletes a slice, even if a finalizer was added to it.
 func (r *Reconciler) deleteSlice(ctx context.Context, name string) error {
 	all := client.For(r.client, kind.EndpointSlice)
 	_, err := all.Mutate(ctx, metav1.NamespaceDefault, name, func(s *discoveryv1.EndpointSlice) error {
@@ -110,7 +110,7 @@ func (r *Reconciler) listSlices(ctx context.Context) ([]*discoveryv1.EndpointSli
 }
 
 func (r *Reconciler) pruneSlices(ctx context.Context) error {
-	all, err := r.listSlices(ctx) // before the members, so that a new member's slice is never taken for a stale one
+	all, err := r.listSlices(ctx) // before the members, so that a new member's slice is never mistaken for a stale one
 	if err != nil {
 		r.silentSince = nil
 		return err
@@ -157,8 +157,8 @@ func (r *Reconciler) liveSlices(ctx context.Context) (map[string]bool, error) {
 	return live, nil
 }
 
-// mirrorSlices makes the Service's Endpoints object, which nodes and older clients read, list what the slices list. The
-// slices are read after the Endpoints, so of two concurrent writers the one with stale slices gets a conflict.
+// mirrorSlices makes the Service's Endpoints object, which nodes and older clients read, match the slices. The slices are read after the
+// Endpoints, so of two concurrent writers the one with stale slices gets a conflict.
 func (r *Reconciler) mirrorSlices(ctx context.Context) error {
 	errNothing := errors.New("no endpoints")
 	err := upsert(ctx, r.client, kind.Endpoints, metav1.NamespaceDefault, serviceName, func(e *corev1.Endpoints) error {

@@ -18,8 +18,8 @@ const builtinManager = "kube-apiserver"
 
 func isRBAC(k *kind.Kind) bool { return k.Group == rbacv1.GroupName }
 
-// grantsOf returns the fields by which a role or a binding grants permissions, as far as they are set. The rules of an aggregated role are
-// left out, since a controller derives them.
+// grantsOf returns the fields by which a role or a binding grants permissions, if they are set. The rules of an aggregated role are left
+// out, since a controller derives them.
 func grantsOf(obj kind.Instance) map[string]any {
 	grants := map[string]any{}
 	add := func(field string, value any, set bool) {
@@ -64,7 +64,7 @@ func endsAggregation(want, live kind.Instance, declared fieldSet) bool {
 }
 
 // leftoverGrants returns the grants in an object that release 3444bd18 may have failed to remove, because they had another owner. It kept
-// no record of them. They are taken to be those that were written before the manifest last changed the object.
+// no record of them. They are assumed to be those that were written before the manifest last changed the object.
 func (a *applier) leftoverGrants(ctx context.Context, live kind.Instance, owners []owner) (fieldSet, error) {
 	selected, err := a.aggregationLabels(ctx, live)
 	if err != nil {

@@ -54,7 +54,7 @@ func (r *Reconciler) NewToken(ctx context.Context, group string, valid time.Dura
 	return id + "." + secret, nil
 }
 
-// ensureJoinObjects creates those that are missing and leaves the others alone: an administrator may have changed them.
+// ensureJoinObjects creates the missing objects and leaves the others alone: an administrator may have changed them.
 func (r *Reconciler) ensureJoinObjects(ctx context.Context) error {
 	objects, err := r.cfg.Kinds.DecodeManifest(fmt.Appendf(nil, joinObjects, joinersGroup, trust.APIServerUser, kubeletDNS(r.cfg.DNS, hostnet.IP())))
 	if err != nil {
@@ -118,7 +118,7 @@ func (r *Reconciler) isGone(ctx context.Context, server string) (bool, error) {
 	}
 	servers, err := nodebootstrap.Servers(ctx, r.client)
 	if r.cfg.Store.Name() != "" && !slices.Contains(servers, r.cfg.API.URL) {
-		return false, err // this member is no better
+		return false, err // this member would be no better
 	}
 	return !slices.Contains(servers, server), err
 }
@@ -145,7 +145,7 @@ func kubeletDNS(at string, machine netip.Addr) string {
 
 // randomText returns n random letters and digits.
 func randomText(n int) string {
-	const letters = "abcdefghijklmnopqrstuvwxyz234567" // 32, so that each is as likely
+	const letters = "abcdefghijklmnopqrstuvwxyz234567" // 32, so that all are equally likely
 	out := make([]byte, n)
 	_, _ = rand.Read(out) // never fails
 	for i := range out {

@@ -3,10 +3,9 @@ package systemobjects
 // joinersGroup is the group of bootstrap tokens, as in kubeadm.
 const joinersGroup = "system:bootstrappers:kubeadm:default-node-token"
 
-// joinObjects lets token holders request a node certificate, nodes renew theirs and read what a proxy needs, and anyone
-// read the cluster's CA. kubeadm join also reads two ConfigMaps, and its kubelets ask whether the API server may call
-// them. The names are kubeadm's where it has the same objects. The arguments are joinersGroup, the API
-// server's user name, and the result of kubeletDNS.
+// joinObjects lets token holders request a node certificate, nodes renew theirs and read the objects that a proxy needs, and any client
+// read the cluster's CA. kubeadm join also reads two ConfigMaps, and its kubelets ask whether the API server may call them. The names are
+// kubeadm's where it has the same objects. The arguments are joinersGroup, the API server's user name, and the result of kubeletDNS.
 const joinObjects = `
 apiVersion: rbac.authorization.k8s.io/v1
 kind: ClusterRoleBinding

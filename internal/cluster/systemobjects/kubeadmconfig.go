@@ -15,7 +15,7 @@ import (
 
 const clusterConfiguration = "ClusterConfiguration" // both the kind and the key of the ConfigMap
 
-// ensureKubeadmConfig maintains the ConfigMap that kubeadm join reads. Add-ons such as Calico take it to mean that kubeadm has made the
+// ensureKubeadmConfig maintains the ConfigMap that kubeadm join reads. Add-ons such as Calico take it to mean that kubeadm has created the
 // cluster, and look for its CIDRs there.
 func (r *Reconciler) ensureKubeadmConfig(ctx context.Context) error {
 	return upsert(ctx, r.client, kind.ConfigMap, metav1.NamespaceSystem, "kubeadm-config", r.setKubeadmConfig)

@@ -46,12 +46,12 @@ func (o manifestObject) String() string {
 	return o.kind.String() + " " + path.Join(o.namespace, o.name)
 }
 
-// ParseManifest checks what can be checked without an API server.
+// ParseManifest parses a manifest, and performs the checks that are possible without an API server.
 func ParseManifest(kinds *kind.Set, text string) (Manifest, error) {
 	if !strings.Contains(text, "\n") && slices.Contains([]string{".yaml", ".yml", ".json"}, path.Ext(text)) {
 		return nil, fmt.Errorf("%q is a file name: want the file's contents, as from go:embed", text)
 	}
-	if _, err := kinds.DecodeManifest([]byte(text)); err != nil { // which also checks for required fields
+	if _, err := kinds.DecodeManifest([]byte(text)); err != nil { // this also checks for required fields
 		return nil, err
 	}
 	decoded, sources, err := kinds.DecodePartial([]byte(text))
@@ -112,8 +112,8 @@ func newManifestObject(kinds *kind.Set, d kind.Decoded, source []byte) (o manife
 	return o, err
 }
 
-// patchFor returns a document as the body of a server-side apply. It leaves out what the server sets, which generated and exported
-// documents contain. The server ignores the status of a custom resource if its CRD says so.
+// patchFor returns a document as the body of a server-side apply. It omits the fields that the server sets, which generated and exported
+// documents contain. The server ignores the status of a custom resource if its CRD specifies that.
 func patchFor(d kind.Decoded, source []byte, namespace string) ([]byte, error) {
 	var patch map[string]any
 	if err := json.Unmarshal(source, &patch); err != nil {
@@ -158,7 +158,7 @@ func patchFor(d kind.Decoded, source []byte, namespace string) ([]byte, error) {
 	return json.Marshal(patch)
 }
 
-// applyOrder puts first what other objects need, and last what would reject them until controllers or pods run.
+// applyOrder sorts first the objects that others need, and last those that would reject others until controllers or pods run.
 func applyOrder(k *kind.Kind) int {
 	switch {
 	case k.Is(kind.Namespace.Kind()), k.Group == "apiextensions.k8s.io":

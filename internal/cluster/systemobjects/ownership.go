@@ -27,7 +27,7 @@ func (o manifestObject) declarationKey() string {
 	return declarationsPrefix + path.Join(o.kind.String(), o.namespace, o.name)
 }
 
-// declared returns the fields that an earlier manifest has declared in an object. They are empty if the object has not been in one.
+// declared returns the fields that an earlier manifest has declared in an object. They are empty if the object has not been in a manifest.
 func (a *applier) declared(ctx context.Context, o manifestObject, live kind.Instance) (declaration, error) {
 	d := declaration{UID: live.GetUID(), APIVersion: o.kind.APIVersion(), Fields: fieldSet{}}
 	owners, err := ownersOf(live)

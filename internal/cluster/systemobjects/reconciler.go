@@ -42,7 +42,7 @@ type Config struct {
 	DNS          string // the address of the cluster's DNS server, if it has one
 
 	StorageClass bool // create the default StorageClass at the start
-	JoinObjects  bool // create at the start what joining nodes need
+	JoinObjects  bool // create the objects that joining nodes need at the start
 
 	Manifest Manifest // applied after the built-in objects
 
@@ -59,7 +59,7 @@ type API struct {
 
 	CA, FrontProxyCA func() []byte // the current ones, in PEM
 
-	// Authentication replaces the data that aggregated API servers read. Nil means data made from the CAs.
+	// Authentication replaces the data that aggregated API servers read. Nil means data derived from the CAs.
 	Authentication *map[string]string
 
 	// StoreCAs writes the CAs to the store, which a full disk may reject like any other write.
@@ -90,7 +90,7 @@ type Reconciler struct {
 type task struct {
 	name      string
 	reconcile func(context.Context) error
-	resync    time.Duration // 0: until it succeeds once
+	resync    time.Duration // 0 means until it succeeds once
 	tried     chan struct{} // closed after the first attempt
 	first     error         // the result of that attempt
 }
@@ -124,7 +124,7 @@ func (r *Reconciler) Run(ctx context.Context) error {
 	defer running.Wait()
 	start := func(t *task) { running.Go(func() { r.run(ctx, t) }) }
 
-	// A new cluster has nothing stored that could hold up a write, and is of no use without these objects.
+	// A new cluster has nothing stored that could hold up a write, and is unusable without these objects.
 	_, err := client.For(r.client, kind.Namespace).Get(ctx, "", metav1.NamespaceSystem)
 	isNew := apierrors.IsNotFound(err)
 	waiting := ctx

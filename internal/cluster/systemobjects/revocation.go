@@ -32,7 +32,7 @@ func (m Manifest) grants() (names []string) {
 	return names
 }
 
-// announce tells the other members which roles and bindings this one needs. It precedes their creation. A single control plane
+// announce tells the other members which roles and bindings this one needs. It is called before they are created. A single control plane
 // announces them too, even if there are none, since a durable store can become a member while it runs.
 func (a *applier) announce(ctx context.Context) error {
 	if status, err := a.store.Status(ctx); err != nil || (status.Name == "" && !status.Durable) {
@@ -41,8 +41,8 @@ func (a *applier) announce(ctx context.Context) error {
 	return a.save(ctx, membersPrefix+cmp.Or(a.store.Name(), store.FirstMember), a.manifest.grants())
 }
 
-// newRevocationTask returns a task that repeats revokeRemoved for as long as that waits for another member. It begins after the
-// first attempt to apply the manifest, however long that takes, so that a renamed binding leaves no gap.
+// newRevocationTask returns a task that repeats revokeRemoved for as long as it waits for another member. It begins after the first attempt
+// to apply the manifest, however long that takes, so that a renamed binding leaves no gap.
 func (a *applier) newRevocationTask(apply *task) *task {
 	t := &task{name: revocationTask, resync: otherResync, tried: make(chan struct{})}
 	t.reconcile = func(ctx context.Context) error {
@@ -116,7 +116,7 @@ func (a *applier) everApplied(ctx context.Context, k *kind.Kind) ([]kind.Instanc
 	}), err
 }
 
-// membersThatNeed returns the other members whose manifest has an object, or is unknown, as that of release 3444bd18 is.
+// membersThatNeed returns the other members whose manifest has an object, or is unknown, as with release 3444bd18.
 func (a *applier) membersThatNeed(ctx context.Context, o manifestObject) (names []string, _ error) {
 	self := a.store.Name()
 	if self == "" {

@@ -171,7 +171,7 @@ func (r *Reconciler) moveService(ctx context.Context) error {
 // replaceService deletes and creates the Service, because a cluster IP is immutable.
 func (r *Reconciler) replaceService(ctx context.Context, old *corev1.Service) error {
 	services := client.For(r.client, kind.Service)
-	// Keep the old one if admission would reject its successor.
+	// Keep the old Service if admission would reject its successor.
 	if _, err := services.Create(ctx, r.newService(), client.DryRun()); err != nil && !apierrors.IsAlreadyExists(err) {
 		return err
 	}

@@ -2,7 +2,7 @@ package systemobjects
 
 import "context"
 
-// Needs says which default objects a cluster that lasts for one run of a test must have.
+// Needs specifies which default objects a cluster that lasts for one run of a test must have.
 type Needs struct {
 	Roles         bool // of RBAC
 	Registrations bool // FlowSchemas, priority levels, and the APIServices of its own groups
@@ -16,13 +16,13 @@ func Transient(ctx context.Context, needs Needs) context.Context {
 	return context.WithValue(ctx, transientKey{}, &needs)
 }
 
-// TransientNeeds returns what was passed to Transient, or nil for an ordinary cluster.
+// TransientNeeds returns the Needs that were passed to Transient, or nil for an ordinary cluster.
 func TransientNeeds(ctx context.Context) *Needs {
 	needs, _ := ctx.Value(transientKey{}).(*Needs)
 	return needs
 }
 
-// needed returns the tasks as far as the cluster of ctx needs them.
+// needed returns the tasks that the cluster of ctx needs.
 func needed(ctx context.Context, tasks []*task) []*task {
 	cluster := TransientNeeds(ctx)
 	if cluster == nil {

@@ -10,7 +10,7 @@ import (
 	"github.com/keelson-dev/keelson/apiserver/kind"
 )
 
-// This file covers what kubectl's client-side apply accepts in a workload, and server-side apply does not.
+// This file handles workloads that kubectl's client-side apply accepts and server-side apply does not.
 
 // displacedDefaults returns live's settings of a rolling update if want has a strategy that forbids them. As defaults they have no owner, so
 // server-side apply would keep them.

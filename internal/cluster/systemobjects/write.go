@@ -31,7 +31,7 @@ func create(ctx context.Context, c client.Client, k *kind.Kind, obj kind.Instanc
 	return nil
 }
 
-// upsert creates an object as set makes it, or applies set to the stored one. It writes nothing if set changes nothing.
+// upsert creates an object that set fills in, or applies set to the stored object. It writes nothing if set changes nothing.
 func upsert[T kind.Instance](ctx context.Context, c client.Client, t kind.Type[T], namespace, name string, set func(T) error) error {
 	_, found, err := get(ctx, c, t, namespace, name)
 	if err == nil && !found {

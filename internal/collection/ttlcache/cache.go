@@ -6,10 +6,10 @@ import (
 	"time"
 )
 
-// Key is the hash of what was asked about: questions may be secrets, or long.
+// Key is the hash of a query, since queries may be secret or long.
 type Key = [sha256.Size]byte
 
-// Cache keeps answers. Make one with New. It is safe for concurrent use.
+// Cache stores results until they expire. Create it with New. It is safe for concurrent use.
 type Cache[T any] struct {
 	most int
 
@@ -22,12 +22,12 @@ type answer[T any] struct {
 	until time.Time
 }
 
-// New makes a cache for a number of answers.
+// New creates a cache that holds the given number of results.
 func New[T any](most int) *Cache[T] {
 	return &Cache[T]{most: most, known: map[Key]answer[T]{}}
 }
 
-// Get is what is known now. It is shared with all who ask.
+// Get returns the unexpired result for a key. All callers share the result.
 func (c *Cache[T]) Get(key Key) (value T, ok bool) {
 	c.mu.RLock()
 	a, ok := c.known[key]
@@ -38,7 +38,7 @@ func (c *Cache[T]) Get(key Key) (value T, ok bool) {
 	return a.value, true
 }
 
-// Put keeps an answer until a time.
+// Put stores a result until the given time.
 func (c *Cache[T]) Put(key Key, value T, until time.Time) {
 	c.mu.Lock()
 	defer c.mu.Unlock()

@@ -7,7 +7,7 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// minRetries is how many retransmissions or probes in a row must be unanswered. A live peer may not have been asked for minutes.
+// minRetries is how many retransmissions or probes in a row must be unanswered. A live peer may not have been probed for minutes.
 const minRetries = 3
 
 // Watch returns a listener whose TCP connections are closed when their peer has acknowledged nothing for a timeout, or a quarter longer.
@@ -40,14 +40,14 @@ func (c *conn) check() {
 	switch info := c.info(); {
 	case info == nil:
 	case max(info.Retransmits, info.Probes) >= minRetries && time.Duration(info.Last_ack_recv)*time.Millisecond >= c.timeout:
-		_ = c.SetLinger(0) // which frees the unsent data
+		_ = c.SetLinger(0) // this frees the unsent data
 		_ = c.TCPConn.Close()
 	default:
 		c.timer.Reset(c.timeout / 4)
 	}
 }
 
-// info returns nil if the connection is closed, or the kernel does not tell.
+// info returns nil if the connection is closed, or the kernel does not report it.
 func (c *conn) info() (info *unix.TCPInfo) {
 	raw, err := c.SyscallConn()
 	if err != nil {

@@ -82,7 +82,7 @@ func (c *Client) open(ctx context.Context, first []byte) {
 	}()
 }
 
-// receive sends the request, and passes on what the server sends. It returns why the dialog has ended.
+// receive sends the request, and passes on the server's lines. It returns why the dialog has ended.
 func (c *Client) receive(ctx context.Context, d *conversation) error {
 	body, err := c.Post(ctx, &d.input)
 	if err != nil {
@@ -110,7 +110,8 @@ func (c *Client) receive(ctx context.Context, d *conversation) error {
 	return cmp.Or(context.Cause(ctx), lines.Err(), errEnded)
 }
 
-// await returns the next response. Without one it ends the dialog, so that a late response is never taken for that to a later message.
+// await returns the next response. Without one it ends the dialog, so that a late response is never mistaken for the response to a later
+// message.
 func (c *Client) await(ctx context.Context) ([]byte, error) {
 	d := c.current
 	select {

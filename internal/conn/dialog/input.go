@@ -12,7 +12,7 @@ type Input struct {
 	later chan []byte // only after the first response, and so only to the attempt that has succeeded
 }
 
-// Read fails. It exists so that an Input can be a kind.Call's.
+// Read fails. It exists so that an Input can be the input of a kind.Call.
 func (*Input) Read([]byte) (int, error) { return 0, errors.New("a dialog needs an HTTP connection") }
 
 // Body returns the body for one attempt at the request. It fails once ctx is canceled, which a transport does not notice while it reads.

@@ -18,7 +18,7 @@ const MediaType = "application/vnd.keelson.dialog"
 const (
 	noticePrefix = "!"
 	maxLine      = 4 << 10
-	closeTimeout = time.Second // for the client to take the rest of a dialog that has ended
+	closeTimeout = time.Second // for the client to read the rest of a dialog that has ended
 )
 
 // ErrNoMessage means that a request did not begin with a message.
@@ -29,10 +29,10 @@ type Server struct {
 	// Respond returns the response to a message. It must not be empty, or contain a newline.
 	Respond func(ctx context.Context, message []byte) ([]byte, error)
 
-	// Opened is called after the first response, and its result when the dialog has ended.
+	// Opened is called after the first response, and the function that it returns is called when the dialog has ended.
 	Opened func() (ended func())
 
-	// Timeout ends the dialog when no message has arrived for so long.
+	// Timeout ends the dialog when no message has arrived for this long.
 	Timeout time.Duration
 
 	// Once ends the dialog after its first response, without calling Opened.
@@ -103,7 +103,7 @@ func interruptOnCancel(ctx context.Context, w http.ResponseWriter) <-chan struct
 	return interrupted
 }
 
-// Signal sends a signal in the background, unless one is being sent. It may be called once Opened has been.
+// Signal sends a signal in the background, unless one is being sent. It may be called once Opened has been called.
 func (s *Server) Signal() { s.post("") }
 
 // Notify is Signal for a notice, which must not contain a newline. Different notices may arrive in any order.
@@ -124,7 +124,7 @@ func (s *Server) post(line string) {
 	}()
 }
 
-// End makes Serve return. It may be called once Opened has been.
+// End makes Serve return. It may be called once Opened has been called.
 func (s *Server) End() { s.cancel() }
 
 // write is send for concurrent callers.

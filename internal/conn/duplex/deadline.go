@@ -5,12 +5,12 @@ import (
 	"time"
 )
 
-// deadline is that of a net.Conn: a change also applies to the calls that are waiting. The zero value means none.
+// deadline behaves like the deadline of a net.Conn: a change also applies to the calls that are waiting. The zero value means none.
 type deadline struct {
 	mu      sync.Mutex
 	passed  chan struct{} // is replaced only once it is closed
 	timer   *time.Timer
-	version int // tells a timer that was stopped too late
+	version int // identifies a timer that was stopped too late
 }
 
 // expired returns a channel that is closed when the deadline has passed.

@@ -38,7 +38,7 @@ const (
 	maxSilence = 3 * keepAlive
 )
 
-// ErrBroken is in the errors of a Conn that has failed between the client and the agent, and not at the unit.
+// ErrBroken is wrapped by the errors of a Conn that has failed between the client and the agent, and not at the unit.
 var ErrBroken = errors.New("the stream to the unit's agent broke")
 
 // Conn is the client's end of a dial.
@@ -55,9 +55,9 @@ type Conn struct {
 	unread   []byte
 	deadline deadline
 
-	unguarded context.Context // ends when the frame Guarded arrives
+	unguarded context.Context // canceled when the Guarded frame arrives
 	guard     context.CancelFunc
-	longLived atomic.Bool // that frame is yet to be sent
+	longLived atomic.Bool // the LongLived frame has yet to be sent
 
 	delivered chan struct{} // closed when the agent has confirmed the half-close
 	closed    chan struct{}
@@ -66,7 +66,7 @@ type Conn struct {
 
 // Dialer has the options of the client's end of a dial. The zero value works.
 type Dialer struct {
-	// Draining is called for the frame of that name, possibly before Dial has returned. It must not block, and may be nil.
+	// Draining is called when a Draining frame arrives, possibly before Dial has returned. It must not block, and may be nil.
 	Draining func()
 
 	// DetectSilence breaks a connection on which the agent's KeepAlive frames no longer arrive, as when the member between them is frozen.
@@ -108,7 +108,7 @@ func (d Dialer) Dial(ctx context.Context, name string, open OpenFunc) (*Conn, er
 	return c, nil
 }
 
-// framer turns the bytes from a pipe into Stdin frames. It ends only with the stream, since the end of the input would close that.
+// framer turns the bytes from a pipe into Stdin frames. It ends only with the stream, since the end of the input would close the stream.
 type framer struct {
 	from      io.Reader
 	longLived *atomic.Bool
@@ -252,13 +252,13 @@ func (c *Conn) Write(p []byte) (int, error) {
 	return n, c.fail("write", net.ErrClosed)
 }
 
-// Guarded reports whether the frame of that name has arrived. It precedes all of the unit's bytes.
+// Guarded reports whether the Guarded frame has arrived. It precedes all of the unit's bytes.
 func (c *Conn) Guarded() bool { return c.unguarded.Err() != nil }
 
 // AfterGuarded calls f once the connection is Guarded, as context.AfterFunc does.
 func (c *Conn) AfterGuarded(f func()) (stop func() bool) { return context.AfterFunc(c.unguarded, f) }
 
-// MarkLongLived sends the frame LongLived. It blocks as Write does, and has no effect after CloseWrite.
+// MarkLongLived sends the LongLived frame. It blocks as Write does, and has no effect after CloseWrite.
 func (c *Conn) MarkLongLived() {
 	c.longLived.Store(true)
 	_, _ = c.Write(nil) // wakes the framer; a connection that has failed delays no stop
@@ -267,7 +267,7 @@ func (c *Conn) MarkLongLived() {
 // CloseWrite lets the unit read to the end.
 func (c *Conn) CloseWrite() error { return c.output.Close() }
 
-// Close returns at once. What was written is still delivered, unless the process exits or the unit does not read it for closeTimeout.
+// Close returns at once. Data that was written is still delivered, unless the process exits or the unit does not read it for closeTimeout.
 func (c *Conn) Close() error {
 	c.closing.Do(func() {
 		close(c.closed)
@@ -285,7 +285,7 @@ func (c *Conn) Close() error {
 	return nil
 }
 
-// Reset ends the stream at once. The unit reads an error, unless it has had the half-close.
+// Reset ends the stream at once. The unit reads an error, unless it has received the half-close.
 func (c *Conn) Reset() { c.end(net.ErrClosed) }
 
 // LocalAddr implements net.Conn.

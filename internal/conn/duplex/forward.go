@@ -7,7 +7,7 @@ import (
 	"sync"
 )
 
-// Forward joins a client's stream with a connection to a server, until the server ends that or ctx is canceled. It closes both. The end of
+// Forward joins a client's stream with a connection to a server, until the server closes it or ctx is canceled. It closes both. The end of
 // the stream is passed on as a half-close. There is no error: a reset is one of the ways in which servers and clients end a connection.
 func Forward(ctx context.Context, stream io.ReadWriteCloser, server net.Conn) {
 	closeBoth := func() {
@@ -17,7 +17,7 @@ func Forward(ctx context.Context, stream io.ReadWriteCloser, server net.Conn) {
 	defer context.AfterFunc(ctx, closeBoth)()
 	var sending sync.WaitGroup
 	sending.Go(func() {
-		_, err := io.Copy(discardOnError{server}, stream) // what the server sent before it stopped reading may still be on its way
+		_, err := io.Copy(discardOnError{server}, stream) // data that the server sent before it stopped reading may still be in flight
 		if half, ok := server.(interface{ CloseWrite() error }); ok && err == nil {
 			_ = half.CloseWrite()
 			return

@@ -26,7 +26,7 @@ const (
 	LongLived                  // from the client: a planned stop need not wait for this connection
 )
 
-// Result is how a command has ended.
+// Result describes how a command exited.
 type Result struct {
 	Code  int    `json:"code"`
 	Error string `json:"error,omitempty"` // why there is no code

@@ -11,8 +11,8 @@ import (
 // PipeEnd is one end of a Pipe. It is safe for concurrent use.
 type PipeEnd struct{ in, out *flow }
 
-// Pipe is like net.Pipe: it has no buffer, and a Write returns once Reads have taken all of it. It is several times cheaper, since a Write
-// fills the buffer of a waiting Read itself, and does not wait for that to return.
+// Pipe is like net.Pipe: it has no buffer, and a Write returns once Reads have consumed all of its data. It is several times cheaper, since
+// a Write fills the buffer of a waiting Read itself, and does not wait for that Read to return.
 func Pipe() (*PipeEnd, *PipeEnd) {
 	there, back := newFlow(), newFlow()
 	return &PipeEnd{in: back, out: there}, &PipeEnd{in: there, out: back}

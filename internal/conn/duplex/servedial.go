@@ -21,13 +21,13 @@ const (
 
 // DialServer has the options of the agent's end of one dial. The zero value works.
 type DialServer struct {
-	// Guarded sends the frame of that name. The caller must then cancel the request when the unit is claimed.
+	// Guarded sends the Guarded frame. The caller must then cancel the request when the unit is claimed.
 	Guarded bool
 
-	// Draining is closed to send the frame of that name. It may be nil.
+	// Draining is closed to send the Draining frame. It may be nil.
 	Draining <-chan struct{}
 
-	// LongLived is called for the first frame of that name, on the goroutine of Serve. It may be nil.
+	// LongLived is called for the first LongLived frame, on the goroutine of Serve. It may be nil.
 	LongLived func()
 }
 
@@ -58,11 +58,11 @@ func (s DialServer) Serve(w http.ResponseWriter, r *http.Request, unit net.Conn)
 	if s.receiveInput(stream, sender, unit, unwritable) {
 		_ = unit.Close()
 	} else {
-		reset(unit) // the unit must not take part of its input for all of it
+		reset(unit) // the unit must not mistake partial input for complete input
 	}
 }
 
-// sendSignals sends the frames KeepAlive and Draining, until that fails or ctx is canceled.
+// sendSignals sends KeepAlive and Draining frames, until that fails or ctx is canceled.
 func sendSignals(ctx context.Context, sender *Sender, draining <-chan struct{}) {
 	for ticks := time.Tick(keepAlive); ; {
 		channel := KeepAlive
@@ -79,7 +79,7 @@ func sendSignals(ctx context.Context, sender *Sender, draining <-chan struct{}) 
 	}
 }
 
-// sendOutput sends what the unit writes, and then reports if its connection is reset.
+// sendOutput sends the unit's output, and then reports if its connection is reset.
 func sendOutput(ctx context.Context, sender *Sender, unit net.Conn, unwritable <-chan error) {
 	frame := make([]byte, headLength+dialBuffer)
 	var err error

@@ -40,13 +40,13 @@ func Accept(w http.ResponseWriter) (net.Conn, error) {
 	response.WriteString("\r\n")
 	_, _ = response.WriteTo(conn) // if it fails, so does the first use of conn
 	resumed := Resume(conn, buffered.Reader)
-	// The buffers are ours now, but the server refers to them until the handler returns, which for a tunnel is when it closes.
+	// The connection owns the buffers now, but the server refers to them until the handler returns, which for a tunnel is when it closes.
 	*buffered.Reader = *bufio.NewReaderSize(conn, 1)
 	*buffered.Writer = *bufio.NewWriterSize(conn, 1)
 	return resumed, nil
 }
 
-// Resume returns conn with the bytes put back that r has read ahead from it.
+// Resume returns conn, with the bytes that r has read ahead from it put back in front.
 func Resume(conn net.Conn, r *bufio.Reader) net.Conn {
 	ahead, _ := r.Peek(r.Buffered()) // never fails
 	return &resumedConn{conn, io.MultiReader(bytes.NewReader(bytes.Clone(ahead)), conn)}
@@ -59,8 +59,8 @@ type resumedConn struct {
 
 func (c *resumedConn) Read(p []byte) (int, error) { return c.reader.Read(p) }
 
-// Open sends input over the connection of a 101 response, and returns what the server sends. The connection is closed with the
-// result, at the end of input, and when ctx is canceled. Any other response is closed, and is an error.
+// Open sends input over the connection of a 101 response, and returns the server's output. The connection is closed with the result, at the
+// end of input, and when ctx is canceled. Any other response is closed, and is an error.
 func Open(ctx context.Context, resp *http.Response, input io.Reader) (io.ReadCloser, error) {
 	conn, ok := resp.Body.(io.ReadWriteCloser)
 	if !ok || resp.StatusCode != http.StatusSwitchingProtocols {
@@ -97,7 +97,7 @@ func Relay(caller io.ReadWriteCloser, input io.WriteCloser, output io.ReadCloser
 	_, _ = io.Copy(caller, output) // the protocol on top notices a stream that ends early
 }
 
-// Send copies until from ends. It outlasts a receiver that has stopped reading, whose output may still be on its way.
+// Send copies until from ends. It continues after the receiver has stopped reading, since the receiver's output may still be on its way.
 func Send(to io.Writer, from io.Reader) {
 	if _, err := io.Copy(to, from); err != nil {
 		_, _ = io.Copy(io.Discard, from)

@@ -9,8 +9,8 @@ import (
 	"golang.org/x/net/http/httpguts"
 )
 
-// Hyphenated returns the name for which a CGI-style server may take a header, given its canonical name. Such a server turns names into
-// those of variables, in which any character other than a letter or a digit can become an underscore.
+// Hyphenated returns the name that a CGI-style server may confuse with a header, given its canonical name. Such a server turns header names
+// into variable names, in which any character other than a letter or a digit can become an underscore.
 func Hyphenated(name string) string {
 	var replaced []byte
 	for i := range len(name) {

@@ -36,7 +36,8 @@ func isAlphanumeric(c byte) bool {
 	return ('a' <= c && c <= 'z') || ('A' <= c && c <= 'Z') || ('0' <= c && c <= '9')
 }
 
-// encodes reports whether rawPath is an encoding of path that may stand in a request line. Trimming /a from /a%2Fb leaves one that may not.
+// encodes reports whether rawPath is an encoding of path that may appear in a request line. Trimming /a from /a%2Fb leaves one that may
+// not.
 func encodes(rawPath, path string) bool {
 	decoded, err := url.PathUnescape(rawPath)
 	return err == nil && decoded == path && strings.HasPrefix(rawPath, "/")

@@ -14,8 +14,8 @@ import (
 // Check returns the request to route and forward, or an error for a response with status 400. The result is r itself, or a shallow copy
 // whose target is in origin form and whose URL.EscapedPath keeps the client's encoding.
 //
-// It accepts the origin form, and in HTTP/1 the absolute form with a host (RFC 9112, section 3.2, and RFC 9113, section 8.3.1). It goes
-// by RequestURI for that, since an outer handler may have changed the URL. So the path is empty or relative if such a handler left it so.
+// It accepts the origin form, and in HTTP/1 the absolute form with a host (RFC 9112, section 3.2, and RFC 9113, section 8.3.1). It uses
+// RequestURI for that, since an outer handler may have changed the URL. So the path is empty or relative if such a handler left it so.
 func Check(r *http.Request) (*http.Request, error) {
 	absolute := r.RequestURI != "" && r.RequestURI[0] != '/'
 	switch {
@@ -101,8 +101,8 @@ func checkURL(u *url.URL) error {
 	return nil
 }
 
-// hasDotSegment reports whether any common server would find "." or ".." in a decoded path. Some decode %2F before they resolve those,
-// some take a backslash for a slash, and servlet containers first drop what follows a semicolon in a segment.
+// hasDotSegment reports whether any common server would find "." or ".." in a decoded path. Some decode %2F before they resolve those, some
+// treat a backslash as a slash, and servlet containers first drop what follows a semicolon in a segment.
 func hasDotSegment(path string) bool {
 	start := 0
 	for i := 0; i <= len(path); i++ {

@@ -18,7 +18,7 @@ const (
 	// Patience is how long a client may be silent after the server has written everything.
 	Patience = 10 * time.Minute
 
-	// cancelGrace is how long a connection outlasts its request's context, for a close frame.
+	// cancelGrace is how long a connection outlives its request's context, for a close frame.
 	cancelGrace = time.Second
 )
 
@@ -146,7 +146,7 @@ func closeWrite(c io.Closer) error {
 	return errors.ErrUnsupported
 }
 
-// Close interrupts reads and writes, and returns at once. What was written before is still delivered. It never fails.
+// Close interrupts reads and writes, and returns at once. Data written before is still delivered. It never fails.
 func (c *conn) Close() error {
 	c.closing.Do(func() {
 		_ = c.SetDeadline(time.Unix(1, 0))

@@ -6,7 +6,7 @@ import (
 	"net/http/httputil"
 )
 
-// Proxy is proxy.ServeHTTP, except that the client of an upgraded connection gets all that the backend has sent before it closed.
+// Proxy is proxy.ServeHTTP, except that the client of an upgraded connection gets all data that the backend has sent before it closed.
 func Proxy(proxy *httputil.ReverseProxy, w http.ResponseWriter, r *http.Request) {
 	if r.Header.Get("Upgrade") == "" {
 		proxy.ServeHTTP(w, r)

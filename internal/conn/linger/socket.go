@@ -12,7 +12,7 @@ import (
 	"github.com/coder/websocket"
 )
 
-// The first bytes of control frames, and the most that one may carry. Source: RFC 6455, section 5.5.
+// The first bytes of control frames, and their maximum payload. Source: RFC 6455, section 5.5.
 const (
 	frameClose = 0x88
 	framePong  = 0x8a
@@ -31,7 +31,7 @@ type Socket struct {
 
 	turn      chan struct{} // has a value while a frame is written; Close keeps it
 	sincePong int           // bytes; guarded by turn
-	pings     chan []byte   // the latest one without a response
+	pings     chan []byte   // the latest ping without a response
 	ponging   sync.WaitGroup
 }
 
@@ -80,13 +80,13 @@ func controlFrame(first byte, payload []byte) []byte {
 	return append([]byte{first, byte(len(payload))}, payload...)
 }
 
-// Reader returns the next message. One that is cut off ends with an error, and has only bytes that the client has sent.
+// Reader returns the next message. A message that is cut off ends with an error, and has only bytes that the client has sent.
 func (s *Socket) Reader(ctx context.Context) (websocket.MessageType, io.Reader, error) {
 	kind, message, err := s.Conn.Reader(ctx)
 	return kind, unmasked{message}, err
 }
 
-// withoutEOF hides the end of a connection, which package websocket would take for the end of a message.
+// withoutEOF hides the end of a connection, which package websocket would mistake for the end of a message.
 type withoutEOF struct{ from io.Reader }
 
 func (r withoutEOF) Read(p []byte) (int, error) {
@@ -150,7 +150,7 @@ func (s *Socket) Close(code websocket.StatusCode, reason string, readerDone <-ch
 	s.CloseNow()
 }
 
-// CloseNow drops the connection, with what the client has not read. It does nothing after Close.
+// CloseNow drops the connection, and any data that the client has not read. It does nothing after Close.
 func (s *Socket) CloseNow() {
 	s.conn.release()
 	s.conn.finish()

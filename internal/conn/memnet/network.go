@@ -20,7 +20,7 @@ type Network struct {
 	ephemeral uint32
 }
 
-// socket is a bound address, and what has arrived there.
+// socket is a bound address, with its received connections or datagrams.
 type socket[T any] struct {
 	address netip.AddrPort
 	arrived chan T
@@ -28,7 +28,7 @@ type socket[T any] struct {
 	close   func()
 }
 
-// bind adds a socket to a table of the network. Port 0 stands for a new one.
+// bind adds a socket to a table of the network. Port 0 selects a new port.
 func bind[T any](n *Network, table *map[netip.AddrPort]*socket[T], address string) (*socket[T], error) {
 	at, err := netip.ParseAddrPort(address)
 	if err != nil {
@@ -74,7 +74,7 @@ func deliver[T any](n *Network, table *map[netip.AddrPort]*socket[T], to netip.A
 	return true
 }
 
-// Listen listens for TCP. Unlike a Listener's, accepted connections outlast it.
+// Listen listens for TCP. Unlike those of a Listener, accepted connections outlive the listener.
 func (n *Network) Listen(address string) (net.Listener, error) {
 	s, err := bind(n, &n.listeners, address)
 	if err != nil {
@@ -83,7 +83,7 @@ func (n *Network) Listen(address string) (net.Listener, error) {
 	return tcpListener{s}, nil
 }
 
-// Dial is like that of a net.Dialer, for TCP and UDP.
+// Dial is like net.Dialer's method, for TCP and UDP.
 func (n *Network) Dial(ctx context.Context, network, address string) (net.Conn, error) {
 	const clientIP = "192.0.2.254"
 	to, err := netip.ParseAddrPort(address)

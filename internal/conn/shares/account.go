@@ -23,15 +23,14 @@ const (
 	Administrator
 )
 
-// Account is who is charged for a request.
+// Account is the party that is charged for a request.
 type Account struct {
 	Name  string // as messages show it
 	Class Class
 }
 
-// AccountOf returns the account of a user. The ServiceAccounts of a namespace have one together, because a tenant can create any number of them.
-// So do its units.
-// Those of kube-system, which belong to the cluster's own components, have one each.
+// AccountOf returns the account of a user. The ServiceAccounts of a namespace share one account, because a tenant can create any number of
+// them. So do its units. Those of kube-system, which belong to the cluster's own components, have one each.
 func AccountOf(user authn.User) Account {
 	a := Account{Name: `user "` + user.Name + `"`}
 	rest, serviceAccount := strings.CutPrefix(user.Name, "system:serviceaccount:")

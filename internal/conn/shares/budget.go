@@ -13,7 +13,7 @@ import (
 	"go.uber.org/zap"
 )
 
-// What the server holds for a client, in bytes of heap and stack.
+// The memory that the server holds for a client, in bytes of heap and stack.
 const (
 	requestCost    = 28 << 10  // a request or a quiet watch, without its headers and body
 	connectionCost = 48 << 10  // with TLS
@@ -24,7 +24,7 @@ const (
 	streamWindow = 128 << 10 // of a request's body that HTTP/2 buffers before the handler reads it
 )
 
-// logInterval is the least time between two log entries about one pool.
+// logInterval is the minimum time between two log entries about one pool.
 const logInterval = 10 * time.Second
 
 // Config holds the limits of a Budget.
@@ -32,11 +32,11 @@ type Config struct {
 	Memory      int64 // the memory limit of the process, in bytes
 	Connections int   // how many the server may have
 
-	LiveHeap func() int64 // nil: as the Go runtime reports it
-	Logger   *zap.Logger  // nil: none
+	LiveHeap func() int64 // nil means the value that the Go runtime reports
+	Logger   *zap.Logger  // nil means no logging
 }
 
-// Budget is what the clients of one server may hold. It is a prometheus.Collector.
+// Budget limits the resources that the clients of one server may hold. It is a prometheus.Collector.
 type Budget struct {
 	cfg   Config
 	hits  *prometheus.CounterVec
@@ -83,7 +83,7 @@ func New(cfg Config) *Budget {
 	return b
 }
 
-// Serve makes server, which must be configured otherwise, keep to the budget. It returns the listener to serve, which takes over inner.
+// Serve makes server, which must be configured otherwise, observe the budget. It returns the listener to serve, which takes over inner.
 func (b *Budget) Serve(server *http.Server, inner net.Listener) net.Listener {
 	l := NewListener(inner, b.cfg.Connections)
 	idle := b.cfg.Memory / 128 * 3
@@ -109,7 +109,7 @@ func (b *Budget) Serve(server *http.Server, inner net.Listener) net.Listener {
 	return l
 }
 
-// evict ends what pool.take has displaced. The caller does not hold mu.
+// evict ends the holders that pool.take has displaced. The caller does not hold mu.
 func (b *Budget) evict(all []eviction) {
 	for _, e := range all {
 		b.report(e.pool, e.account)

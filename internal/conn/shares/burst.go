@@ -6,13 +6,13 @@ const (
 	// burstTime is half of the time that Go's clients allow for a TLS handshake.
 	burstTime = 5 * time.Second
 
-	// burstGap is how long no connection must have waited for the next one that does to begin a new burst.
+	// burstGap is how long no connection must have waited before the next waiting connection begins a new burst.
 	burstGap = time.Second
 )
 
-// burst tells many connections at once from a flood by how long they keep the listener full. A client that dials for each of hundreds
-// of requests needs seconds for its handshakes, and cannot tell whether a request on a closed connection was applied. So for burstTime,
-// further connections wait in the kernel. A flood gets that patience only once.
+// burst distinguishes many simultaneous connections from a flood by how long they keep the listener full. A client that dials for each of
+// hundreds of requests needs seconds for its handshakes, and cannot tell whether a request on a closed connection was applied. So for
+// burstTime, further connections wait in the kernel. A flood gets that delay only once.
 type burst struct {
 	ends    time.Time
 	waiting bool      // a connection waits for one that is young

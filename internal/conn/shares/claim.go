@@ -9,7 +9,7 @@ import (
 	"github.com/keelson-dev/keelson/internal/stack"
 )
 
-// Kind is how long a request lasts, and what it needs meanwhile.
+// Kind describes how long a request lasts, and which resources it needs meanwhile.
 type Kind int
 
 const (
@@ -28,19 +28,19 @@ const (
 // flushTimeout is how long a client may take to read the last bytes of a response.
 const flushTimeout = time.Minute
 
-// Claim is what one request holds of a Budget.
+// Claim is the part of a Budget that one request holds.
 type Claim struct {
 	budget *Budget
-	conn   *conn // nil on a listener of the application's
+	conn   *conn // nil on a listener that the application provides
 	cost   int64
 	window int64 // the part of cost that buffers the body
 	http2  bool
 
-	// The request's own.
+	// Owned by the request's goroutine.
 	taken, admitted bool
 	probing         bool // it has a token in its listener's probes
 	account         Account
-	exempt          bool // it is an administrator's request, and no stream
+	exempt          bool // it is an administrator's request, and not a stream
 
 	// Guarded by budget.mu.
 	memory, more, relay charge
@@ -58,7 +58,7 @@ type claimKey struct{}
 // Handler gives each request a Claim, and releases it when the response has been sent.
 func (b *Budget) Handler(next http.Handler) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		stack.Grow() // which costs less here than in the API server, with more frames to move
+		stack.Grow() // this costs less here than in the API server, where more frames would move
 		ctx, cancel := context.WithCancel(r.Context())
 		c := &Claim{budget: b, cost: costOf(r) + windowOf(r), window: windowOf(r), http2: r.ProtoMajor == 2, writer: w, cancel: cancel}
 		c.conn, _ = ctx.Value(connKey{}).(*conn)
@@ -72,7 +72,7 @@ func (b *Budget) Handler(next http.Handler) http.Handler {
 	})
 }
 
-// costOf estimates what a request holds before its body is read. Selectors in the query grow when they are parsed.
+// costOf estimates the memory that a request holds before its body is read. Selectors in the query grow when they are parsed.
 func costOf(r *http.Request) int64 {
 	cost := requestCost + 2*len(r.URL.Path) + 16*len(r.URL.RawQuery)
 	for name, values := range r.Header {
@@ -104,7 +104,7 @@ func Take(ctx context.Context) *Claim {
 	return c
 }
 
-// Admit charges the request to an account. The error says which limit was reached and what to do about it. From now on the request's
+// Admit charges the request to an account. The error reports which limit was reached and what to do about it. From now on the request's
 // context is canceled if it has to give way to another account.
 func (c *Claim) Admit(a Account, kind Kind) error {
 	if c == nil {
@@ -132,8 +132,8 @@ func (c *Claim) Admit(a Account, kind Kind) error {
 	return nil
 }
 
-// HoldForProbe protects the connection of a health check from eviction, although no account pays for it. Anyone can send one, so it does
-// nothing while maxProbes others are protected.
+// HoldForProbe protects the connection of a health check from eviction, although no account pays for it. Any client can send one, so it
+// does nothing while maxProbes others are protected.
 func (c *Claim) HoldForProbe() {
 	if c == nil || c.conn == nil || c.admitted {
 		return
@@ -157,7 +157,7 @@ func (c *Claim) charge(kind Kind, evicted *[]eviction) *pool {
 	}
 	memory, cost, connections := b.streams, c.cost, b.connections.share
 	switch {
-	case kind == Request: // a user whose watches have all that they may can still write
+	case kind == Request: // a user whose watches are at their limit can still write
 		memory, connections = b.requests, connections+b.connections.limit/8
 	case kind == GatewayDial:
 		memory = b.gatewayDials
@@ -223,9 +223,9 @@ func (c *Claim) Grow(bytes int64) (shrink func(), err error) {
 	}, nil
 }
 
-// flush waits until an HTTP/2 client has taken the response. The server would wait after the handler has returned, where no account pays for
-// it. If too many rejections are unread, it resets the stream instead. The connection pays for a request that is alone on it, so that a health
-// check is always answered.
+// flush waits until an HTTP/2 client has read the response. The server would wait after the handler has returned, where no account pays for
+// it. If too many rejections are unread, it resets the stream instead. The connection pays for a request that is alone on it, so that a
+// health check is always answered.
 func (c *Claim) flush(r *http.Request, alone bool) {
 	if b := c.budget; !c.admitted && (!alone || c.cost > 2*requestCost) {
 		var evicted []eviction
@@ -243,7 +243,7 @@ func (c *Claim) flush(r *http.Request, alone bool) {
 	_ = http.NewResponseController(c.writer).Flush() // a client that is gone needs no response
 }
 
-// evict ends the request, also if it is waiting for its client.
+// evict ends the request, even if it is waiting for its client.
 func (c *Claim) evict() {
 	c.ending.Lock()
 	defer c.ending.Unlock()

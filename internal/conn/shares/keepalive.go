@@ -6,7 +6,7 @@ import (
 	"time"
 )
 
-// DelayKeepAlives sets how long the connection of a request may be silent before TCP probes it. It does nothing unless that is a TCP
+// DelayKeepAlives sets how long the connection of a request may be silent before TCP probes it. It does nothing unless it is a TCP
 // connection from Budget.Serve.
 func DelayKeepAlives(ctx context.Context, idle time.Duration) {
 	c, _ := ctx.Value(connKey{}).(*conn)

@@ -18,8 +18,8 @@ const (
 	// waits in the kernel instead of displacing each other. A silent one has a twentieth of that.
 	handshakeGrace = time.Second
 
-	// An idle connection that has received largeRequest bytes reads on only if few others do, and waits up to largeWait for that. Headers
-	// take many times their size in memory before anything is known about their sender.
+	// An idle connection that has received largeRequest bytes continues to read only if few others do, and waits up to largeWait for that.
+	// Headers take many times their size in memory before anything is known about their sender.
 	largeRequest = 16 << 10
 	largeWait    = 10 * time.Second
 
@@ -34,7 +34,7 @@ type Listener struct {
 	most       int
 	grace      time.Duration
 	writerCost int64
-	large      chan struct{}      // has a token for each idle connection that reads a large request; nil: no limit
+	large      chan struct{}      // has a token for each idle connection that reads a large request; nil means no limit
 	evicted    func(owner string) // may be nil
 
 	probes  chan struct{} // has a token for each health check that holds its connection
@@ -51,7 +51,7 @@ type Listener struct {
 	burst burst // guarded by mu; unused without a grace
 }
 
-// NewListener bounds inner, which it takes over, to most connections; at least one.
+// NewListener limits inner to most connections, but at least one. It takes ownership of inner.
 func NewListener(inner net.Listener, most int) *Listener {
 	return &Listener{
 		Listener: inner, most: max(1, most), idle: newPool("idle", math.MaxInt64), pacer: newPacer(),
@@ -97,7 +97,7 @@ func (l *Listener) Accept() (net.Conn, error) {
 	}
 }
 
-// admit takes a connection in, or returns the one to close for it, if any, and how long that one is still safe.
+// admit admits a connection, or returns the connection to close in its favor, if any, and how long that one is still safe from eviction.
 func (l *Listener) admit(c *conn) (victim *conn, owner string, wait time.Duration, ok bool) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -252,7 +252,7 @@ func (c *conn) end(held bool) {
 	}
 }
 
-// leaveIdle returns what the connection has as an idle one. The caller holds listener.mu.
+// leaveIdle releases the resources that the connection holds while idle. The caller holds listener.mu.
 func (c *conn) leaveIdle() {
 	c.idle.release()
 	if c.large {
@@ -312,7 +312,7 @@ func (c *conn) waitForTurn() error {
 	return nil
 }
 
-// CloseWrite ends the direction to the client only.
+// CloseWrite closes only the direction to the client.
 func (c *conn) CloseWrite() error {
 	if half, ok := c.Conn.(interface{ CloseWrite() error }); ok {
 		return half.CloseWrite()

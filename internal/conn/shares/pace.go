@@ -8,11 +8,11 @@ import (
 const (
 	pacedReads     = 4  // of a new connection: its TLS handshake, and its first request
 	readsPerTurn   = 8  // before all other goroutines have had their turn
-	acceptsPerRead = 64 // Accept waits like one read for so many connections
+	acceptsPerRead = 64 // Accept waits like one read for this many connections
 )
 
-// pacer holds new connections back while the process is short of CPU, and costs little otherwise. If thousands of handshakes ran at
-// once, they would delay heartbeats and Raft by seconds, time out together, and begin again. A slow client holds nothing of it.
+// pacer holds new connections back while the process is short of CPU, and costs little otherwise. If thousands of handshakes ran at once,
+// they would delay heartbeats and Raft by seconds, time out together, and begin again. A slow client does not hold up the pacer.
 type pacer struct {
 	yielding chan struct{}
 	accepts  atomic.Int64

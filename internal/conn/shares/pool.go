@@ -5,7 +5,7 @@ import (
 	"container/list"
 )
 
-// pool is an amount of something, and who has how much of it. Its owner's mutex guards it.
+// pool is an amount of a resource, and the usage of each account. Its owner's mutex guards it.
 //
 // used is the sum of the accounts, and an account's used is the sum of its charges. An account exists only while it has a charge.
 type pool struct {
@@ -25,9 +25,9 @@ type account struct {
 	index   int       // in pool.largest
 }
 
-// charge is what one request or connection has of a pool. Its zero value has nothing.
+// charge is the part of a pool that one request or connection holds. Its zero value holds nothing.
 type charge struct {
-	holder holder // nil: it is never evicted
+	holder holder // nil if it is never evicted
 
 	pool    *pool
 	account *account
@@ -48,7 +48,7 @@ func newPool(name string, limit int64) *pool {
 	return &pool{name: name, limit: limit, share: limit - limit/4, accounts: map[string]*account{}}
 }
 
-// usedBy returns how much an account has.
+// usedBy returns an account's usage.
 func (p *pool) usedBy(name string) int64 {
 	if a := p.accounts[name]; a != nil {
 		return a.used
@@ -78,7 +78,7 @@ func (p *pool) take(c *charge, a Account, amount, share int64, evicted *[]evicti
 	return true
 }
 
-// add charges an account, whatever the limits.
+// add charges an account, regardless of the limits.
 func (p *pool) add(c *charge, name string, amount int64) {
 	a := p.accounts[name]
 	if a == nil {
@@ -90,7 +90,7 @@ func (p *pool) add(c *charge, name string, amount int64) {
 	c.resize(amount)
 }
 
-// victim returns the charge that gives way to an account that wants to have so much in all, or nil.
+// victim returns the charge to evict for an account that wants the given total, or nil.
 func (p *pool) victim(wanted int64) *charge {
 	// An account that is never evicted may be the largest. The next largest is then one of its two children in the heap.
 	var found *charge

@@ -10,7 +10,7 @@ const (
 	// checkInterval is how often a response that is behind is checked.
 	checkInterval = 500 * time.Millisecond
 
-	// slowAfter is how long a response may have waited for its client, in all, when memory is short.
+	// slowAfter is how long a response may have waited for its client, in total, when memory is short.
 	slowAfter = 2 * time.Second
 
 	// stalledAfter is how long one write may take while other responses of its account wait.
@@ -67,7 +67,7 @@ func (c *Claim) Reserve(ctx context.Context) error {
 	return ctx.Err()
 }
 
-// Writing reports that the response holds so many bytes and waits for its client, until Written.
+// Writing reports that the response holds the given number of bytes and waits for its client, until Written.
 func (c *Claim) Writing(bytes int) {
 	if c == nil || !c.admitted || c.exempt {
 		return
@@ -84,7 +84,7 @@ func (c *Claim) Writing(bytes int) {
 	b.wake(c.account.Name)
 }
 
-// Written ends what Writing began. The bytes remain charged.
+// Written ends the wait that Writing began. The bytes remain charged.
 func (c *Claim) Written() {
 	if c == nil || !c.admitted || c.exempt {
 		return
@@ -94,7 +94,7 @@ func (c *Claim) Written() {
 	c.unblock()
 }
 
-// Release returns what Reserve and Writing have charged. caughtUp means that there is nothing more to send for now.
+// Release frees the memory that Reserve and Writing have charged. caughtUp means that there is nothing more to send for now.
 func (c *Claim) Release(caughtUp bool) {
 	if c == nil || !c.admitted || c.exempt {
 		return
@@ -104,7 +104,7 @@ func (c *Claim) Release(caughtUp bool) {
 	c.releaseResponse(caughtUp)
 }
 
-// check ends a response whose client is too slow for what the server can spare.
+// check ends a response whose client is too slow for the memory that the server can spare.
 func (c *Claim) check() {
 	b := c.budget
 	b.mu.Lock()
@@ -163,7 +163,7 @@ func (c *Claim) releaseResponse(caughtUp bool) {
 	}
 }
 
-// mayRespond is true for an account without a response, so one that waits is always woken by a release of its own.
+// mayRespond is true for an account without a response, so a waiting account is always woken by one of its own releases.
 func (b *Budget) mayRespond(name string) bool {
 	p := b.responses
 	used := p.usedBy(name)

@@ -6,19 +6,21 @@ import (
 	"net/http"
 )
 
-// protocolCommand has a stream for each end of a command, and one for its outcome. All servers know it since Kubernetes 1.4.
+// protocolCommand has a stream for each standard stream of a command, and one for its outcome. All servers have supported it since
+// Kubernetes 1.4.
 const protocolCommand = "v4.channel.k8s.io"
 
-// Ends are those of a command. Nil ones are not connected, and the request must ask for the same.
+// Ends are the standard streams of a command. Nil streams are not connected, and the request must ask for the same streams.
 type Ends struct {
 	Stdin  io.Reader
 	Stdout io.Writer
-	Stderr io.Writer // not connected with a terminal
+	Stderr io.Writer // not connected if there is a terminal
 	TTY    bool
-	Sizes  io.Reader // of the terminal, each an object of JSON with Width and Height; nil means that they never change
+	Sizes  io.Reader // terminal sizes, as JSON objects with Width and Height; nil means that the size never changes
 }
 
-// Command joins a command's ends with the server's until it has ended and its output has been written. The answer is its outcome: a metav1.Status in JSON.
+// Command connects a command's streams to the server's until the command has exited and its output has been written. It returns the
+// command's outcome: a metav1.Status in JSON.
 func Command(hc *http.Client, req *http.Request, e Ends) ([]byte, error) {
 	var outcome text
 	streams := []Stream{{Type: "error", To: &outcome}}
@@ -39,14 +41,14 @@ func Command(hc *http.Client, req *http.Request, e Ends) ([]byte, error) {
 	case errors.Is(err, ErrOutput):
 		return nil, err
 	case len(outcome) > 0:
-		return outcome, nil // however the connection ended: servers say it after all output
+		return outcome, nil // however the connection ended: servers send the outcome after all output
 	case err == nil:
 		err = errors.New("the server closed the connection before the command exited")
 	}
 	return nil, err
 }
 
-// text is the beginning of what is written to it.
+// text keeps the beginning of the data that is written to it.
 type text []byte
 
 const maxText = 64 << 10

@@ -16,7 +16,7 @@ import (
 const (
 	headerProtocol = "X-Stream-Protocol-Version"
 
-	chunk      = 32 << 10 // of what is sent, in one frame
+	chunk      = 32 << 10 // the maximum data sent in one frame
 	maxRefusal = 64 << 10
 
 	// Servers send no headers, and short control frames.
@@ -25,10 +25,10 @@ const (
 	maxHeaders = 100
 )
 
-// ErrOutput says that a stream's To took no more.
+// ErrOutput means that writing to a stream's To failed.
 var ErrOutput = errors.New("write output")
 
-// RefusedError is the answer of a server that made no connection. Its body can be read, and needs no closing.
+// RefusedError is the response of a server that did not upgrade the connection. Its body can be read, and need not be closed.
 type RefusedError struct {
 	Response *http.Response
 	text     []byte
@@ -38,16 +38,17 @@ func (e *RefusedError) Error() string {
 	return fmt.Sprintf("the server returned %s: %s", e.Response.Status, bytes.TrimSpace(e.text))
 }
 
-// Stream is one of a connection's.
+// Stream is one stream of a connection.
 type Stream struct {
-	Type   string      // error, stdin, data and the like: what the server knows it by
-	Header http.Header // what else the server must know; nil means nothing
-	From   io.Reader   // what is sent; its end is the stream's. Nil means nothing, and no end.
-	To     io.Writer   // what gets the server's half; nil means that it isn't waited for
-	Ended  func()      // called when the server has ended its half; nil means nothing
+	Type   string      // identifies the stream to the server: error, stdin, data and so on
+	Header http.Header // additional headers for the server; may be nil
+	From   io.Reader   // the data to send; its EOF closes the stream. Nil sends nothing and leaves it open.
+	To     io.Writer   // receives the server's half; nil means that Join does not wait for it
+	Ended  func()      // called when the server has closed its half; may be nil
 }
 
-// Join asks for a connection with a protocol, opens streams on it, and copies until the server has ended all that have a To, or the connection.
+// Join requests a connection with a protocol, opens streams on it, and copies data until the server has closed all streams that have a To,
+// or the connection.
 func Join(hc *http.Client, req *http.Request, protocol string, streams ...Stream) error {
 	conn, err := upgrade(hc, req, protocol)
 	if err != nil {
@@ -78,7 +79,7 @@ func upgrade(hc *http.Client, req *http.Request, protocol string) (io.ReadWriteC
 	req.Header.Set("Upgrade", "SPDY/3.1")
 	req.Header.Set(headerProtocol, protocol)
 	endless := *hc
-	endless.Timeout = 0 // which would be the connection's
+	endless.Timeout = 0 // the timeout would apply to the whole connection
 	resp, err := endless.Do(req)
 	if err != nil {
 		return nil, err
@@ -97,20 +98,20 @@ func upgrade(hc *http.Client, req *http.Request, protocol string) (io.ReadWriteC
 	return conn, nil
 }
 
-// joint is a connection and what its streams are joined with. receive reads it, and send alone writes to it.
+// joint is a connection with the readers and writers of its streams. receive reads it, and only send writes to it.
 type joint struct {
 	framer  *spdy.Framer
 	out     *bufio.Writer
 	streams []*stream
 	frames  chan spdy.Frame
-	pings   chan spdy.Frame // answers; a server asks again when it has the last one
+	pings   chan spdy.Frame // replies to pings; a server pings again only after the last reply
 	done    chan struct{}
 }
 
 type stream struct {
 	Stream
 	id       spdy.StreamId
-	accepted chan struct{} // servers drop what comes before they have answered
+	accepted chan struct{} // servers drop data that arrives before they have replied
 	answered bool
 	ended    bool
 }
@@ -131,7 +132,7 @@ func (j *joint) open(streams []Stream) error {
 	return j.out.Flush()
 }
 
-// read makes frames of a stream's From.
+// read splits the data from a stream's From into frames.
 func (j *joint) read(s *stream) {
 	select {
 	case <-s.accepted:
@@ -165,12 +166,12 @@ func (j *joint) send() {
 			return
 		}
 		if j.framer.WriteFrame(frame) != nil || j.out.Flush() != nil {
-			return // what the server said before is still read
+			return // the server's earlier output is still read
 		}
 	}
 }
 
-// find gives the stream of a frame, or nil.
+// find returns the stream of a frame, or nil.
 func (j *joint) find(id spdy.StreamId) *stream {
 	if i := int(id / 2); id%2 == 1 && i < len(j.streams) && !j.streams[i].ended {
 		return j.streams[i]

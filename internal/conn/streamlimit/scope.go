@@ -26,7 +26,7 @@ func (s Scope) Exceeded(message string) error {
 	return err
 }
 
-// ScopeOf returns the Scope of an error, also after that has passed through the API.
+// ScopeOf returns the Scope of an error, even after the error has passed through the API.
 func ScopeOf(err error) Scope {
 	cause, _ := apierrors.StatusCause(err, scopeCause)
 	return Scope(cause.Message)

@@ -2,16 +2,16 @@ package streammemory
 
 import "github.com/keelson-dev/keelson/internal/host/memlimit"
 
-// The most that a stalled stream holds in bytes of heap and stack, without a larger window. See the gateway's TestStalledStreams.
+// The maximum memory that a stalled stream holds in bytes of heap and stack, without a larger window. See the gateway's TestStalledStreams.
 const (
 	MemberCost  = 512 << 10 // with its client's HTTPS connection, or with a gateway in the same process
 	MachineCost = 384 << 10
 )
 
-// minMemory is the least memory limit that the others follow from.
+// minMemory is the lowest memory limit from which the other limits are derived.
 const minMemory = 256 << 20
 
-// Limits are those of one process.
+// Limits holds the limits of one process.
 type Limits struct {
 	Member, Machine int   // how many streams it may have in that role
 	Windows         int64 // in bytes

@@ -19,11 +19,11 @@ const (
 	maxLag = 3 * time.Second
 )
 
-// server is what an Opener knows about one URL. All needs for a tunnel there share their attempts, since each costs both ends a TLS
-// handshake, and the needs multiply just when those are slow.
+// server is an Opener's state for one URL. All requests for a tunnel there share their attempts, since each costs both ends a TLS
+// handshake, and the requests multiply just when handshakes are slow.
 type server struct {
-	member  string // that has responded last
-	pending int    // attempts
+	member  string // the member that responded last
+	pending int    // the number of pending attempts
 	newest  *attempt
 }
 
@@ -33,7 +33,7 @@ type attempt struct {
 	waiters []func(error)
 	ended   bool
 	err     error
-	expires time.Time // until then, its outcome also applies to further needs
+	expires time.Time // until then, its outcome also applies to further requests
 }
 
 func (r *openerRun) server(address string) *server {
@@ -118,8 +118,8 @@ func (r *openerRun) connect(o offer, address string) (_ net.Conn, member string,
 	return upgrade(ctx, conn, o.url(u))
 }
 
-// lookup tries servers until one leads to a member, which cannot know the address at which an agent reaches it. If none does, the member
-// keeps relaying. A tunnel to another member stays as a spare, since its handshake is paid for.
+// lookup tries servers until one leads to the given member, since a member cannot know the address at which an agent reaches it. If none
+// does, the member keeps relaying. A tunnel to another member stays as a spare, since its handshake is paid for.
 type lookup struct {
 	run     *openerRun
 	member  string
@@ -127,7 +127,7 @@ type lookup struct {
 	pending int
 }
 
-// advance tries the most likely server. One that has led to another member waits until all earlier attempts have ended.
+// advance tries the most likely server. A server that has led to another member waits until all earlier attempts have ended.
 func (l *lookup) advance() {
 	r := l.run
 	i := slices.IndexFunc(l.untried, func(address string) bool { return r.server(address).member == l.member })

@@ -12,7 +12,7 @@ const (
 	// batchBytes is how much output may wait before a Write blocks.
 	batchBytes = 16 << 10
 
-	// flushTimeout is how long Close waits for output that the connection does not take.
+	// flushTimeout is how long Close waits for output that the connection does not accept.
 	flushTimeout = 250 * time.Millisecond
 )
 
@@ -27,7 +27,7 @@ type batchConn struct {
 	mu      sync.Mutex
 	taken   sync.Cond     // is broadcast when waiting is emptied, or err is set
 	waiting *bytes.Buffer // nil if there is no output for the next batch
-	flushed chan struct{} // is closed when flush returns; nil unless that runs
+	flushed chan struct{} // closed when flush returns; nil unless flush is running
 	err     error
 }
 
@@ -68,7 +68,7 @@ func (c *batchConn) flush() {
 		}
 		if _, err := batch.WriteTo(c.Conn); err != nil {
 			c.fail(err)
-			_ = c.Conn.Close() // which the reader notices
+			_ = c.Conn.Close() // the reader notices this
 		}
 		batch.Reset()
 		c.buffers.Put(batch)
@@ -88,7 +88,7 @@ func (c *batchConn) take() (batch *bytes.Buffer) {
 	return batch
 }
 
-// fail rejects further writes. It returns a channel that is closed when the earlier ones are over, or nil if they are.
+// fail rejects further writes. It returns a channel that is closed when earlier writes have finished, or nil if they are.
 func (c *batchConn) fail(err error) <-chan struct{} {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -99,7 +99,7 @@ func (c *batchConn) fail(err error) <-chan struct{} {
 	return c.flushed
 }
 
-// Close first writes what is waiting, such as the last response of a machine that stops.
+// Close first writes the pending output, such as the last response of a machine that stops.
 func (c *batchConn) Close() error {
 	if flushed := c.fail(net.ErrClosed); flushed != nil {
 		select {

@@ -51,7 +51,7 @@ type Hub struct {
 	intake       hostnet.Intake // for dials
 	pulsed       atomic.Int64   // the last notice.Pulse
 
-	mu          sync.Mutex             // before that of tunnels
+	mu          sync.Mutex             // locked before the mutex of tunnels
 	invitations map[string]*invitation // by key
 	standbys    map[string]*standby    // by key
 }

@@ -91,7 +91,7 @@ func (h *Hub) endInvitation(key string) {
 	}
 }
 
-// forgetInvitations removes those of agents that have had no streams for long.
+// forgetInvitations removes the invitations of agents that have had no streams for a long time.
 func (h *Hub) forgetInvitations() {
 	h.mu.Lock()
 	defer h.mu.Unlock()

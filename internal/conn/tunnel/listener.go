@@ -103,7 +103,7 @@ func (l *Listener) serveStream(w http.ResponseWriter, r *http.Request) {
 		return
 	}
 	body := bufio.NewReader(r.Body)
-	if _, err := body.Peek(1); err != nil { // it has lost a race, and would be logged as a failed handshake
+	if _, err := body.Peek(1); err != nil { // the stream has lost a race, and would be logged as a failed handshake
 		return
 	}
 	near, far := duplex.Pipe()

@@ -22,7 +22,7 @@ const (
 // offer describes a tunnel that a machine opens. The zero value is a sole tunnel.
 type offer struct {
 	epoch  string // changes when the agent doubts its tunnels; a member accepts only one for each
-	member string // the one that has asked for it, so that it is a spare at any other; may be empty
+	member string // the member that asked for it, so it is a spare at any other; may be empty
 	spare  bool   // no member has asked for it
 }
 

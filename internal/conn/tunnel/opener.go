@@ -62,10 +62,10 @@ func (o *Opener) StandbyWorks(pulsed int, interval time.Duration) {
 	})
 }
 
-// StandbyFailed reports that no member has.
+// StandbyFailed reports that no member has responded over the Standby.
 func (o *Opener) StandbyFailed() { o.post((*openerRun).loseStandby) }
 
-// post drops an event if Run is behind or not running. All are repeated.
+// post drops an event if Run is behind or not running. All events are repeated.
 func (o *Opener) post(event func(*openerRun)) {
 	select {
 	case o.events <- event:
@@ -109,12 +109,12 @@ type openerRun struct {
 	epoch   *epoch
 	servers map[string]*server   // by URL
 	invited map[string]time.Time // by member: when it last asked for a tunnel
-	hasSole bool                 // or is opening it
+	hasSole bool                 // a sole tunnel is open or being opened
 	asked   time.Time            // when the last attempt of openAny began; zero after a tunnel has ended
 
 	fleet  int         // the last notice.Pulse
 	budget spareBudget // across outages
-	outage time.Time   // since when the Standby does not work; zero if it does
+	outage time.Time   // since when the Standby has not worked; zero if it works
 	timer  *time.Timer // for the next attempts during an outage, and otherwise for a missing pulse
 
 	lost     bool          // the Standby has failed or been silent during this outage
@@ -241,7 +241,7 @@ func (r *openerRun) serveRequest(w http.ResponseWriter, req *http.Request) {
 	r.listener.serveStream(w, req)
 }
 
-// do runs a function on the goroutine of Run, unless that is ending.
+// do runs a function on the goroutine of Run, unless Run is stopping.
 func (r *openerRun) do(f func()) {
 	if r.ctx.Err() != nil {
 		return

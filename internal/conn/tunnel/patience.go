@@ -7,8 +7,8 @@ import (
 
 const maxPatience = 4 * time.Second // less than searchDuration, so that a dial still gets to try other paths
 
-// patience tells slowness from silence by the delays of recent responses, like the retransmission timeout of TCP. A peer that falls silent
-// adds none, so it is noticed as early as before. One goroutine may observe while others read.
+// patience distinguishes slowness from silence by the delays of recent responses, like the retransmission timeout of TCP. A peer that falls
+// silent adds no samples, so it is noticed as early as before. One goroutine may observe while others read.
 type patience struct{ nanoseconds atomic.Int64 }
 
 func (p *patience) observe(delay time.Duration) {

@@ -39,8 +39,8 @@ func (p *pending) awaitSilence(ctx context.Context) {
 	}
 }
 
-// beginRelay reports whether to ask a member, and the caller then calls endRelay. An earlier stream may be stuck in a tunnel that the
-// member has replaced since, so it only causes a pause.
+// beginRelay reports whether to ask a member, in which case the caller must call endRelay. An earlier stream may be stuck in a tunnel that
+// the member has replaced since, so it only causes a pause.
 func (p *pending) beginRelay(member string) bool {
 	p.mu.Lock()
 	defer p.mu.Unlock()

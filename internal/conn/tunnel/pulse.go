@@ -21,7 +21,7 @@ func pulseInterval(agents int) time.Duration {
 // Pulsed returns the argument of Opener.StandbyWorks for an agent that wants pulses.
 func (h *Hub) Pulsed() int { return max(1, int(h.pulsed.Load())) }
 
-// sendPulses keeps telling the agents that want it that their Standby works. Heartbeats would reveal a silent member ten times later.
+// sendPulses regularly tells the agents that want pulses that their Standby works. Heartbeats would reveal a silent member ten times later.
 func (h *Hub) sendPulses(ctx context.Context) {
 	for agents := 0; rungroup.Sleep(ctx, pulseInterval(agents)); {
 		all := slices.DeleteFunc(h.allStandbys(), func(s *standby) bool {
@@ -37,7 +37,7 @@ func (h *Hub) sendPulses(ctx context.Context) {
 		pulse, now := notice{Pulse: agents, Isolated: isolated}.String(), time.Now()
 		for _, s := range all {
 			switch _, interval := s.Wants(); {
-			case isolated: // neither this nor its end waits
+			case isolated: // neither the isolation nor its end is delayed
 				s.due = now
 			case s.due.Sub(now) >= pulseInterval(agents): // the next round is early enough
 				continue

@@ -41,7 +41,8 @@ func (h *Hub) dialMember(_ context.Context, _, address string) (net.Conn, error)
 	return h.windows.client(conn), nil
 }
 
-// askOthers sends a query to all other members, and counts their responses by status code. One that does not know it responds with 404.
+// askOthers sends a query to all other members, and counts their responses by status code. A member that does not know the query responds
+// with 404.
 func (h *Hub) askOthers(ctx context.Context, query url.Values) map[int]int {
 	others, codes := h.members.Others(), make(chan int)
 	for _, name := range others {

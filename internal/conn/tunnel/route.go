@@ -35,8 +35,8 @@ type Route struct {
 	ExpectTunnel bool // keep searching after Direct has failed, in case the machine is reconnecting
 	HasOpener    bool // the machine can open a tunnel to this member, in addition to others
 
-	// Pooled means that the client keeps the connection for later requests. So that those do not hang, it is closed within seconds if a
-	// member that relays it is silent.
+	// Pooled means that the client keeps the connection for later requests. So that those requests do not hang, it is closed within seconds
+	// if a member that relays it is silent.
 	Pooled bool
 }
 
@@ -91,7 +91,7 @@ func (h *Hub) race(ctx context.Context, route Route, search hostnet.Attempt) (ne
 		}
 		return first(ctx)
 	}}
-	for delay := searchInterval; delay <= searchDuration; delay += searchInterval { // side by side, since a silent member stalls each
+	for delay := searchInterval; delay <= searchDuration; delay += searchInterval { // concurrently, since a silent member stalls each
 		attempts = append(attempts, hostnet.After(delay, search))
 	}
 	conn, err := hostnet.Race(0, attempts...)(ctx)
@@ -130,7 +130,7 @@ func (h *Hub) search(route Route, stream ticket, reject func(error)) hostnet.Att
 		var others []hostnet.Attempt
 		for _, name := range members {
 			others = append(others, func(ctx context.Context) (net.Conn, error) {
-				sent.awaitSilence(ctx) // also because a relayed stream would depend on another member for all its life
+				sent.awaitSilence(ctx) // also because a relayed stream would depend on another member for its whole lifetime
 				if ctx.Err() != nil || !sent.beginRelay(name) {
 					return nil, errNoTunnel
 				}

@@ -6,7 +6,8 @@ import (
 )
 
 const (
-	// The pause between attempts to open spare tunnels grows with the outage. That for a server that has rejected one grows further.
+	// The pause between attempts to open spare tunnels grows with the outage. The pause for a server that has rejected an attempt grows
+	// further.
 	minSparePause    = time.Second
 	maxSparePause    = 8 * time.Second
 	maxRejectedPause = 5 * time.Minute
@@ -14,7 +15,7 @@ const (
 	// sparesPerSecond is how many attempts the agents of one member sustain together.
 	sparesPerSecond = 25
 
-	// spareBurst lets an agent get past a silent member behind a load balancer. unreachableBurst gets it past a silent majority.
+	// spareBurst lets an agent get past a silent member behind a load balancer. unreachableBurst gets it past a silent quorum.
 	spareBurst       = 4
 	unreachableBurst = 12
 

@@ -59,7 +59,7 @@ func serveStreams(ctx context.Context, conn *windowConn, handler http.HandlerFun
 func openStream(ctx context.Context, over windowClient, host, key string, header http.Header) (net.Conn, error) {
 	lifetime, cancel := context.WithCancel(context.Background())
 	detach := context.AfterFunc(ctx, cancel)
-	near, far := duplex.Pipe()                              // which adds deadlines
+	near, far := duplex.Pipe()                              // the pipe adds deadlines
 	context.AfterFunc(lifetime, func() { _ = far.Close() }) // the transport does not see a cancellation while it reads
 	target := &url.URL{Scheme: "http", Host: host, Path: "/" + key}
 	req := &http.Request{Method: http.MethodPost, URL: target, Header: header, Body: requestBody{far}}
@@ -85,8 +85,8 @@ func openStream(ctx context.Context, over windowClient, host, key string, header
 	return &cancelConn{near, cancel}, nil
 }
 
-// requestBody is what the caller of openStream writes. That outlasts a receiver that has stopped reading, whose output may still be on its
-// way.
+// requestBody holds the data that the caller of openStream writes. The caller's writes continue after the receiver has stopped reading,
+// since the receiver's output may still be on its way.
 type requestBody struct{ *duplex.PipeEnd }
 
 func (b requestBody) Close() error {

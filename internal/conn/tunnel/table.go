@@ -12,8 +12,8 @@ import (
 )
 
 const (
-	idleTimeout   = time.Minute // a tunnel that was opened on demand stays for so long without a stream
-	lateAfter     = time.Second // a fast tunnel that is silent for so long after a new stream may be replaced
+	idleTimeout   = time.Minute // a tunnel that was opened on demand stays for this long without a stream
+	lateAfter     = time.Second // a fast tunnel that is silent for this long after a new stream may be replaced
 	maxPerMachine = 4           // the newest tunnel, and earlier ones that still have streams
 )
 
@@ -40,7 +40,7 @@ type tunnel struct {
 	used    time.Time // when it was opened, or a stream last ended
 }
 
-// reserve adds a tunnel that is not open yet, unless it returns why not.
+// reserve adds a tunnel that is not open yet, or returns why it cannot.
 func (tb *table) reserve(t *tunnel) *rejection {
 	tb.mu.Lock()
 	defer tb.mu.Unlock()
@@ -169,7 +169,7 @@ func (t *tunnel) late() bool {
 // await notes that a response is due.
 func (t *tunnel) await() { t.awaited.CompareAndSwap(nil, new(time.Now())) }
 
-// heardConn is the connection of a tunnel, which it tells whenever data arrives.
+// heardConn is the connection of a tunnel, which it notifies whenever data arrives.
 type heardConn struct {
 	net.Conn
 	tunnel *tunnel

@@ -12,8 +12,9 @@ import (
 	"time"
 )
 
-// windowConn gives each stream of an HTTP/2 connection a window of its own size, which net/http cannot. That is configured with maxWindow,
-// and windowConn lowers what its SETTINGS and WINDOW_UPDATE frames announce. The peer sees ordinary HTTP/2, so it may be of any release.
+// windowConn gives each stream of an HTTP/2 connection a window of its own size, which net/http cannot do. net/http is configured with
+// maxWindow, and windowConn lowers the values that its SETTINGS and WINDOW_UPDATE frames announce. The peer sees ordinary HTTP/2, so it may
+// be of any release.
 //
 // A server's window ends with its stream, since the handler then drops the input. A client's lasts until its request is canceled, since a
 // response stays in memory after its stream has ended.
@@ -24,7 +25,7 @@ type windowConn struct {
 	sent, received frameScanner // net/http has one write and one read at a time
 	newest         uint32       // the stream that a client has opened last; it belongs to the writer
 
-	mu      sync.Mutex         // before that of pool
+	mu      sync.Mutex         // locked before the mutex of pool
 	windows map[uint32]*window // by stream; nil once a server has closed the connection
 }
 

@@ -72,7 +72,7 @@ func AllowWithStatus[S any](ctx context.Context, k *kind.Kind, status func(obj a
 }
 
 // NoteUnknownFields returns a context whose requests set seen before they return a JSON object with a field that its Go type lacks. They
-// miss those within a type that has its own UnmarshalJSON.
+// miss unknown fields within a type that has its own UnmarshalJSON.
 func NoteUnknownFields(ctx context.Context, seen *atomic.Bool) context.Context {
 	return context.WithValue(ctx, unknownKey{}, seen)
 }
@@ -105,13 +105,13 @@ func (p Policy) Decode(k *kind.Kind, data []byte) (kind.Instance, error) {
 	if message, ok := kind.Message(data); ok {
 		return p.FromProtobuf(k, message, cause)
 	}
-	if _, located := k.DecodeJSON(data, false); located != nil && json.Valid(data) { // which names the fields
+	if _, located := k.DecodeJSON(data, false); located != nil && json.Valid(data) { // this error names the fields
 		cause = located
 	}
 	return p.FromJSON(k, data, cause)
 }
 
-// FromJSON returns the placeholder for a document that has failed to decode with cause, or an error if there is to be none.
+// FromJSON returns the placeholder for a document that has failed to decode with cause, or an error if the policy allows none.
 func (p Policy) FromJSON(k *kind.Kind, data []byte, cause error) (kind.Instance, error) {
 	var document struct {
 		Metadata metav1.ObjectMeta `json:"metadata"`

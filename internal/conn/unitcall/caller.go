@@ -14,11 +14,11 @@ type Caller struct {
 	User authn.User
 }
 
-// Verifier returns the caller whose token for an audience it is given, or nil if the token does not claim to be that of a unit.
-// A rejection wraps authn.ErrInvalid.
+// Verifier verifies a token for an audience and returns its caller, or nil if the token does not claim to be a unit token. A rejection
+// wraps authn.ErrInvalid.
 type Verifier func(ctx context.Context, token, audience string) (*Caller, error)
 
-// target is what a token was verified for.
+// target is the call for which a token was verified.
 type target struct{ user, group, version, resource, subresource, namespace, name string }
 
 func targetOf(a *authz.Attributes) target {

@@ -13,7 +13,7 @@ const (
 	// NoQuorumCause is the type of the cause in the 503 of a member that would need a quorum for a request.
 	NoQuorumCause = "NoQuorum"
 
-	// ProblemsPath is the one route that is also served without a quorum, since that is among the problems that it reports.
+	// ProblemsPath is the one route that is also served without a quorum, since the loss of quorum is among the problems that it reports.
 	ProblemsPath = "/keelson/v1/problems"
 )
 
@@ -27,7 +27,7 @@ const (
 // Agent has the fields of agentapi.ID.
 type Agent struct{ Resource, Name, Instance string }
 
-// ParseAgent returns the agent that a user is, if it is one.
+// ParseAgent returns the agent that a user identifies, if the user is an agent.
 func ParseAgent(user string, groups []string) (id Agent, ok bool) {
 	rest, ok := strings.CutPrefix(user, AgentUserPrefix)
 	if !ok {
@@ -52,7 +52,7 @@ func UnitUser(resource, namespace, name string) string {
 	return unitUserPrefix + resource + ":" + path.Join(namespace, name)
 }
 
-// UnitNamespace returns the namespace of the unit that a user is, if it is one and has one.
+// UnitNamespace returns the namespace of the unit that a user identifies, if the user is a namespaced unit.
 func UnitNamespace(user string) (namespace string, ok bool) {
 	rest, ok := strings.CutPrefix(user, unitUserPrefix)
 	if !ok {

@@ -24,7 +24,7 @@ type closureController struct {
 	failures *Tracker
 }
 
-// AddTo registers the tracker's controller. It returns the function that takes each change of a declared unit.
+// AddTo registers the tracker's controller. It returns the function to call for each change of a declared unit.
 func (t *Tracker) AddTo(m *controller.Manager, p *fleet.Pool, env fleet.Env) (func(d *fleet.Declared, old, unit kind.Instance), error) {
 	r := closureController{p, env, t}
 	t.reset()
@@ -79,7 +79,7 @@ func (r closureController) Reconcile(ctx context.Context, key controller.Key) (c
 
 func closuresText(obj kind.Instance) string { return obj.GetAnnotations()[agentapi.ClosedAnnotation] }
 
-// trackAgent records a change of an agent's object. One that goes offline may come back repaired, so its streaks end.
+// trackAgent records a change of an agent's object. An agent that goes offline may come back repaired, so its streaks end.
 func (t *Tracker) trackAgent(old, obj kind.Instance, adopt bool) {
 	switch ready := obj != nil && agent.Ready(obj); {
 	case ready && adopt:

@@ -10,7 +10,7 @@ import (
 )
 
 // The two plugins of this file depend on a history that changes while the targets do not. So they read it once in a cycle, and have no
-// opinion when the scheduler asks them outside of one, to fill its caches. Units without failures all have the same, empty grouping.
+// opinion when the scheduler asks them outside a cycle, to fill its caches. Units without failures all have the same, empty grouping.
 
 // Plugins returns the filter and the score for the scheduler.
 func (t *Tracker) Plugins() (filter, score scheduler.Plugin) { return closedFilter{t}, failureScore{t} }
@@ -56,8 +56,8 @@ func (closedFilter) Filter(c *scheduler.Cycle, t *scheduler.Target) *scheduler.V
 	return scheduler.RejectForGood("node(s) kept failing the units of this namespace")
 }
 
-// hasAlternative reports whether the unit would fit an agent that is not barred, once that is empty. A target that stands for a group
-// may hide one. If nothing else fits then, the scheduler asks again with all targets.
+// hasAlternative reports whether the unit would fit an agent that is not barred, once that agent is empty. A target that stands for a group
+// may hide such an agent. If nothing else fits then, the scheduler asks again with all targets.
 func hasAlternative(c *scheduler.Cycle, barred Counts) bool {
 	for i, t := range c.Snapshot.Targets {
 		if barred[t.Name] == 0 && (c.Snapshot.Times(i) > 1 || c.Fits(t.Keep(func(*scheduler.Unit) bool { return false })) == nil) {
@@ -114,7 +114,7 @@ func (f failureScore) Group(u *scheduler.Unit) (scheduler.Grouping, bool) {
 	return g, true
 }
 
-// Grouping sets each of the agents apart from all others.
+// Grouping puts each of the agents in a group of its own.
 func (c Counts) Grouping() scheduler.Grouping {
 	if c == nil {
 		return scheduler.Grouping{}

@@ -20,13 +20,13 @@ const (
 	failureMemory = 2 * maxClosure
 	healthyRun    = time.Minute // a unit that has run for this long is not in a crash loop
 
-	// MaxAvoided limits the agents that a unit avoids. If units fail on more, the cause is hardly a machine.
+	// MaxAvoided limits the agents that a unit avoids. If units fail on more, the cause is unlikely to be a machine.
 	MaxAvoided  = 16
 	maxCompared = 1024 // running units
 )
 
-// runHistory is how the units of one namespace have recently done on each agent. Namespaces share nothing, so that no tenant can affect
-// the placement of another's units. It is not safe for concurrent use.
+// runHistory records the recent results of one namespace's units on each agent. Namespaces share nothing, so that no tenant can affect the
+// placement of another's units. It is not safe for concurrent use.
 type runHistory struct {
 	running map[string]map[types.UID]*run // by agent
 	results []*run                        // the latest that have succeeded or failed
@@ -142,7 +142,7 @@ func (h *runHistory) fail(r *run) {
 	}
 }
 
-// hasRecovered reports whether a unit works that an agent has started during its streak.
+// hasRecovered reports whether a unit that an agent started during its streak works.
 func (h *runHistory) hasRecovered(agentName string, now time.Time) bool {
 	s := h.streaks[agentName]
 	for _, r := range h.running[agentName] {
@@ -212,7 +212,7 @@ func (h *runHistory) endStreak(agentName string) {
 	delete(h.barred, agentName)
 }
 
-// prune forgets what is old, and reports whether nothing is left.
+// prune drops old entries, and reports whether nothing is left.
 func (h *runHistory) prune(now time.Time) (empty bool) {
 	old := func(t time.Time) bool { return now.Sub(t) > failureMemory }
 	for name, s := range h.streaks {

@@ -8,17 +8,17 @@ import (
 const (
 	minStreak       = 3    // failures in a row before an agent is suspected
 	minVariedStreak = 5    // the same for units whose templates have not run elsewhere
-	maxChance       = 1e-4 // that a good agent has such a streak, at the rate at which units fail elsewhere
+	maxChance       = 1e-4 // the probability that a good agent has such a streak, at the rate at which units fail elsewhere
 	maxSamples      = 64   // of templates in a streak, and of results in a namespace
 
-	// startSkew is how far apart the starts of units are reported that were placed together.
+	// startSkew is the maximum time between the reported starts of units that were placed together.
 	startSkew = 250 * time.Millisecond
 )
 
 // run is one start of a unit. Its times are those at which this member saw the changes.
 type run struct {
 	agent     string
-	template  uint64 // equal for units that do the same
+	template  uint64 // equal for units that do the same work
 	placement uint64 // equal for units that match the same agents
 
 	began, ended      time.Time // ended is zero while it runs
@@ -59,12 +59,12 @@ func (s *streak) works(r *run, now time.Time) bool {
 // predates reports whether a run began before the streak, and so perhaps before its cause.
 func (s *streak) predates(r *run) bool { return r.began.Before(s.first.Add(-startSkew)) }
 
-// blame is how sure it is that the agent causes a streak.
+// blame is the confidence that the agent causes a streak.
 type blame int
 
 const (
 	blameless blame = iota
-	suspected       // the runs elsewhere are too young or too old to tell
+	suspected       // the runs elsewhere are too recent or too old to decide
 	proven
 )
 
@@ -93,7 +93,7 @@ func (s *streak) judge(others []*run, now time.Time) blame {
 // comparison counts runs on other agents.
 type comparison struct {
 	worked, failed, undecided int
-	current                   bool // one has worked at the time of the streak
+	current                   bool // one of them worked at the time of the streak
 }
 
 func (c *comparison) add(r *run, works, current bool) {

@@ -51,7 +51,7 @@ func (t *Tracker) lock(namespace string) *runHistory {
 
 func (t *Tracker) unlock() { t.mu.Unlock() }
 
-// reset prepares for new informers, which do not report the changes since the previous ones stopped.
+// reset prepares for new informers, which do not report the changes since the previous informers stopped.
 func (t *Tracker) reset() {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -136,7 +136,7 @@ func (d runs) trackStop(unit kind.Instance, next *agent.UnitStatus) bool {
 		if !next.Ended() || metav1.GetControllerOfNoCopy(unit) != nil {
 			h.avoid(familyOf(unit), r.agent, r.ended)
 		}
-		// Neither one unit's endless restarts nor the end of a long run say whether new units would work.
+		// Neither one unit's endless restarts nor the end of a long run show whether new units would work.
 		looping := next.Phase == agent.Bound && h.countCrash(unit.GetUID(), next.Fence, r) > minVariedStreak
 		if !looping && r.ended.Sub(r.began) < maxClosure {
 			h.fail(r)
@@ -183,7 +183,7 @@ func (t *Tracker) Barred(namespace string) (barred Counts) {
 	return barred
 }
 
-// Avoided returns the agents that a unit should get only if no other has room.
+// Avoided returns the agents that a unit should get only if no other has capacity.
 func (t *Tracker) Avoided(unit kind.Instance) (avoided Counts) {
 	h := t.lock(unit.GetNamespace())
 	defer t.unlock()
@@ -198,7 +198,7 @@ func (t *Tracker) Avoided(unit kind.Instance) (avoided Counts) {
 	return avoided
 }
 
-// Counts has a positive number for each of some agents. It is usually nil.
+// Counts maps agents to positive numbers. It is usually nil.
 type Counts map[string]int
 
 func (c Counts) add(agentName string, n int) Counts {

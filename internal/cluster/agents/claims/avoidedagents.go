@@ -11,7 +11,7 @@ import (
 	"github.com/keelson-dev/keelson/internal/cluster/agents/fleet"
 )
 
-// avoidedAgents tells the agents whose units are claimed last. An agent is examined only when one of its units is about to be claimed.
+// avoidedAgents identifies the agents whose units are claimed last. An agent is examined only when one of its units is about to be claimed.
 type avoidedAgents struct {
 	*fleet.Pool
 	untilLate func(ctx context.Context, agentName string) time.Duration
@@ -27,7 +27,7 @@ type agentHealth struct {
 	until   time.Time
 }
 
-// avoided reports what is known without examining an agent.
+// avoided reports whether an agent is known to be avoided, without examining it.
 func (a *avoidedAgents) avoided(name string) bool {
 	h, _ := a.recall(name)
 	return h.avoided
@@ -42,7 +42,7 @@ func (a *avoidedAgents) recall(name string) (agentHealth, bool) {
 	return agentHealth{}, false
 }
 
-// discover examines an agent that is not avoided yet, and reports whether it is from now on. name may be empty.
+// discover examines an agent that is not avoided yet, and reports whether it is avoided from now on. name may be empty.
 func (a *avoidedAgents) discover(ctx context.Context, name string) bool {
 	h, known := a.recall(name)
 	if name == "" || h.avoided {

@@ -17,7 +17,7 @@ import (
 	"github.com/keelson-dev/keelson/internal/unit/unitstatus"
 )
 
-// Label returns "" for nil, and for a unit that is not claimed.
+// Label returns a unit's claim label, or "" if the unit is nil or not claimed.
 func Label(unit kind.Instance) string {
 	if unit == nil {
 		return ""
@@ -66,7 +66,7 @@ func (s *Server) TurnsToStay(unit, old kind.Instance) bool {
 	return moves && needs.Policy == policy
 }
 
-// Guard returns why a write of a unit is denied for what it does to a claim, or "". old may be nil.
+// Guard returns why a write of a unit is denied because of its effect on a claim, or "". old may be nil.
 func (s *Server) Guard(ctx context.Context, r *admission.Request, unit, old kind.Instance) string {
 	was, now, claiming := Label(old), Label(unit), agentapi.ClaimOf(ctx)
 	switch {
@@ -78,7 +78,7 @@ func (s *Server) Guard(ctx context.Context, r *admission.Request, unit, old kind
 		return denial + unitstatus.DeletionCost(old, s.Status(old))
 	case now == was:
 		return ""
-	case claiming == "" && !r.User.In(authn.GroupMasters): // who may import a unit that was claimed
+	case claiming == "" && !r.User.In(authn.GroupMasters): // administrators may import a unit that was claimed
 		return fmt.Sprintf("only the subresource %s of a set adds the label %s", agentapi.ClaimSubresource, agentapi.ClaimLabel)
 	case !s.TurnsToStay(unit, old):
 		return ""

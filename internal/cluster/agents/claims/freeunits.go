@@ -17,8 +17,8 @@ const (
 	maxWaiters       = 10_000
 )
 
-// freeUnits is one member's view of the units of a kind that can be claimed, and of the claims that wait for one. No operation passes
-// over a set's units. It only keeps this member's claims from picking the same unit: the store decides which claim gets it.
+// freeUnits is one member's view of the units of a kind that can be claimed, and of the claims that wait for one. No operation iterates
+// over a set's units. The view only keeps this member's claims from picking the same unit: the store decides which claim gets it.
 //
 // A unit in all is either reserved or on a shelf. A set that has waiters has no shelves.
 type freeUnits struct {
@@ -39,7 +39,7 @@ type freeUnit struct {
 	at    int    // in shelf.units
 }
 
-// position is what decides how soon a unit is claimed.
+// position holds the properties that decide how soon a unit is claimed.
 type position struct {
 	set types.UID
 	class
@@ -52,13 +52,13 @@ type class struct {
 	unproven bool
 }
 
-// stock is what one set has.
+// stock holds the free units and the waiters of one set.
 type stock struct {
 	racks   map[class]*rack
 	waiters []*waiter // ordered by ticket
 }
 
-// rack has the units of one class, so that those of an agent can be passed over together.
+// rack has the units of one class, so that those of an agent can be skipped together.
 type rack struct {
 	shelves []*shelf
 	byAgent map[string]*shelf
@@ -75,7 +75,7 @@ type shelf struct {
 type waiter struct {
 	set      types.UID
 	claim    string // its claimName
-	revision string // that it prefers
+	revision string // the revision that it prefers
 	ticket   int64  // its place in the order of arrival, which it keeps if another member takes its unit
 
 	// woken gets one value for each time that the claim is queued: a reserved unit, or nil if a retry of the claim has got one.
@@ -111,7 +111,7 @@ func (f *freeUnits) remove(uid types.UID) {
 	delete(f.all, uid)
 }
 
-// moveClaim records that a unit holds the claim now instead of was. Either may be empty.
+// moveClaim records that a unit holds the claim named now, in place of the one named was. Either may be empty.
 func (f *freeUnits) moveClaim(unitName, was, now string) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -134,7 +134,7 @@ func (f *freeUnits) holder(claim string) string {
 	return f.holders[claim]
 }
 
-// take reserves the best unit for a claim, or returns nil. It first returns held to its shelf, unless that is nil. avoided must not block.
+// take reserves the best unit for a claim, or returns nil. It first returns held to its shelf, unless held is nil. avoided must not block.
 func (f *freeUnits) take(w *waiter, held *freeUnit, avoided func(agentName string) bool) *freeUnit {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -144,8 +144,8 @@ func (f *freeUnits) take(w *waiter, held *freeUnit, avoided func(agentName strin
 	return f.pick(w, avoided)
 }
 
-// pick prefers a unit whose agent is not avoided, then one that is not in its proof, then one that is awake, then an updated one.
-// Among equals it picks at random, so that members rarely pick the same.
+// pick prefers a unit whose agent is not avoided, then one that is not in its proof, then one that is awake, then an updated one. Among
+// equals it picks at random, so that members rarely pick the same unit.
 func (f *freeUnits) pick(w *waiter, avoided func(string) bool) *freeUnit {
 	const outdated, asleep, unproven, onAvoidedAgent = 1, 2, 4, 8
 	s := f.sets[w.set]
@@ -203,7 +203,7 @@ func (f *freeUnits) release(u *freeUnit) {
 	}
 }
 
-// enqueue has w.woken get a value, and returns true, unless too many claims wait.
+// enqueue queues a claim, so that w.woken will get a value. It returns false if too many claims are waiting.
 func (f *freeUnits) enqueue(w *waiter, avoided func(string) bool) bool {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -254,7 +254,7 @@ func (f *freeUnits) wake(w *waiter, u *freeUnit) {
 	}
 	f.waiting--
 	f.dropIfEmpty(w.set)
-	w.woken <- u // it has room
+	w.woken <- u // the channel has buffer space
 }
 
 // offer gives a unit to the first waiter, or shelves it.

@@ -45,7 +45,7 @@ func parseClaim(call *kind.Call, units *kind.Kind) (_ *claimRequest, err error) 
 	if len(sent.ID) > maxClaimID {
 		return nil, fmt.Errorf("id has %d bytes, want at most %d", len(sent.ID), maxClaimID)
 	}
-	// The label differs between users, so that none gets the unit of another by guessing an ID.
+	// The label differs between users, so that no user gets another's unit by guessing an ID.
 	sum := sha256.Sum256(fmt.Appendf(nil, "%q %q %q", call.Object.GetUID(), call.User.Username, cmp.Or(sent.ID, rand.Text())))
 	r := &claimRequest{label: fmt.Sprintf("%x", sum[:20])}
 	if r.wait, err = time.ParseDuration(cmp.Or(sent.Wait, "0")); err != nil || r.wait < 0 || r.wait > agentapi.MaxClaimWait {
@@ -97,7 +97,7 @@ func (r *claimRequest) parsePatch(patch []byte, units *kind.Kind) error {
 func continuation(object any) []byte {
 	var out bytes.Buffer
 	encoder := json.NewEncoder(&out)
-	encoder.SetEscapeHTML(false) // which can make text six times as long
+	encoder.SetEscapeHTML(false) // escaping can make text six times as long
 	_ = encoder.Encode(object)   // its parts were decoded from JSON
 	out.Bytes()[0] = ','
 	return bytes.TrimSpace(out.Bytes())
@@ -116,7 +116,7 @@ func decodeStrictly(data []byte, into any) error {
 	return decoder.Decode(into)
 }
 
-// patchFor returns the merge patch that claims a unit, unless that has changed.
+// patchFor returns the merge patch that claims a unit, unless the unit has changed.
 func (r *claimRequest) patchFor(unit kind.Instance) []byte {
 	return fmt.Appendf(nil, `{"metadata":{"resourceVersion":%q%s%s`, unit.GetResourceVersion(), r.metadata, r.fields)
 }

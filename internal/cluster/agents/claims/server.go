@@ -48,7 +48,7 @@ type Server struct {
 	units   *controller.Informer[kind.Instance] // of all sets
 }
 
-// Config is what a Server needs of the other parts. All fields are required.
+// Config holds the dependencies of a Server. All fields are required.
 type Config struct {
 	ClientFor       func(authn.User) client.Client
 	CheckMembers    func() error // fails while a member does not support claims
@@ -177,7 +177,8 @@ func (c *pendingClaim) carryOut(ctx context.Context) (unit kind.Instance, err er
 	return unit, err
 }
 
-// confirm returns the unit of a repeated claim, or nil if that no longer holds it. An empty patch has the caller authorized again.
+// confirm returns the unit of a repeated claim, or nil if the unit no longer holds it. An empty patch causes the caller to be authorized
+// again.
 func (c *pendingClaim) confirm(ctx context.Context, name string) (kind.Instance, error) {
 	unit, err := c.patch(ctx, name, []byte("{}"))
 	if err == nil && c.heldClaim(unit) == c.claim {
@@ -254,7 +255,7 @@ func (c *pendingClaim) refreshSet(ctx context.Context) error {
 	return c.checkSet()
 }
 
-// checkSet returns an error if waiting for a unit is of no use.
+// checkSet returns an error if waiting for a unit is pointless.
 func (c *pendingClaim) checkSet() error {
 	if why := c.Sets.WhyNeverFree(c.owner); why != "" {
 		return c.noFreeUnit(apierrors.NewBadRequest(why))
@@ -270,7 +271,7 @@ func (c *pendingClaim) timedOut() error {
 	return c.noFreeUnit(apierrors.NewTooManyRequests(problem, 1))
 }
 
-// noFreeUnit adds the set's name to an error, and the cause by which clients know it.
+// noFreeUnit adds the set's name to an error, and the cause by which clients recognize it.
 func (c *pendingClaim) noFreeUnit(err *apierrors.StatusError) error {
 	s := &err.ErrStatus
 	if s.Details == nil {
@@ -281,7 +282,7 @@ func (c *pendingClaim) noFreeUnit(err *apierrors.StatusError) error {
 	return err
 }
 
-// write claims a reserved unit. It returns neither a unit nor an error if another write was first.
+// write claims a reserved unit. It returns neither a unit nor an error if another write came first.
 func (c *pendingClaim) write(ctx context.Context, u *freeUnit) (kind.Instance, error) {
 	before := c.free.current(u)
 	if before == nil {

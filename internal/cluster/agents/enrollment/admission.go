@@ -22,12 +22,13 @@ import (
 )
 
 // admit approves a candidate's request, counts the use of its token, gives it the name and replaces the reserved labels, in one
-// transaction. That fails with a conflict if any of them has changed since it was read, so of concurrent claims one wins.
+// transaction. The transaction fails with a conflict if any of them has changed since it was read, so only one of several concurrent claims
+// wins.
 func (e *Enrollments) admit(ctx context.Context, c *candidate, d agent.Decision, approval string) error {
 	if !c.returning {
 		c.id = c.id.Confer(labels.Merge(c.id.Conferred(), d.Labels))
 	}
-	// Anyone can repeat another's request, with a token that has other labels.
+	// Any client can repeat another's request, with a token that has other labels.
 	if fleet.Held(c.lease) && fleet.Holder(c.lease) != c.id.Instance {
 		return c.nameTaken()
 	}
@@ -43,7 +44,7 @@ func (e *Enrollments) admit(ctx context.Context, c *candidate, d agent.Decision,
 		req = withCondition(req, certificatesv1.CertificateApproved, approval, withReason("the machine may enroll", d.Reason))
 	}
 	req = withCondition(req, agentapi.ServingCondition, "Issued", string(serving))
-	// The reason has the instance, and the message repeats it for release 2ca0ad0b. An annotation would be the requester's to set.
+	// The reason has the instance, and the message repeats it for release 2ca0ad0b. The requester could set an annotation.
 	writes := append(c.claim(d.Labels), conditionsUpdate(withCondition(req, agentapi.EnrolledCondition, c.id.Instance, c.id.Instance)))
 	if c.replaces() { // first, since nothing would repeat it after the transaction
 		if err := c.pool.EvictReserved(ctx, c.id); err != nil {

@@ -57,7 +57,7 @@ func (e *Enrollments) examine(ctx context.Context, req *csr) (*candidate, error)
 	return c, c.checkName(ctx, e.Credentials)
 }
 
-// identify finds out who asks, and who has the name.
+// identify determines the requester and the current holder of the name.
 func (e *Enrollments) identify(ctx context.Context, req *csr, opts ...client.Option) (*candidate, error) {
 	block, _ := pem.Decode(req.Spec.Request)
 	if block == nil {
@@ -159,7 +159,7 @@ func (c *candidate) checkName(ctx context.Context, credentials Credentials) (err
 	case !fleet.Held(c.lease):
 	case !c.returning: // a claim with its own key is from an earlier attempt
 		taken = fleet.Live(c.lease) || !c.nameBelongsTo(c.id)
-	case fleet.Live(c.lease): // its Lease outlasts its certificate; but if the agent has renewed that, this is a copy of an old key
+	case fleet.Live(c.lease): // its Lease outlasts its certificate; but if the agent has renewed its certificate, this is a copy of an old key
 		taken, err = credentials.HasValidCertificate(ctx, c.id.User())
 	}
 	if taken {

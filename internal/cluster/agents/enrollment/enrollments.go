@@ -29,7 +29,7 @@ const (
 	heldInterval  = 30 * time.Second // a held request is decided again after one to two of these
 	maxReason     = 1024             // in bytes
 
-	// A slow call of Config.Enroll suspends those for held requests, for a multiple of its duration. One worker signs all certificates,
+	// A slow call of Config.Enroll suspends the calls for held requests, for a multiple of its duration. One worker signs all certificates,
 	// and renewals must not queue behind a thousand timeouts.
 	slowEnroll  = 20 * time.Millisecond
 	slowBackoff = 4
@@ -63,7 +63,7 @@ func displaced(d agentapi.Displacement, format string, args ...any) error {
 	return fmt.Errorf("%w%w", denyf(format, args...), &d) // d has no text of its own
 }
 
-// IsEnrollment reports whether a request is one for Enrollments.
+// IsEnrollment reports whether a request is handled by Enrollments.
 func IsEnrollment(req *csr) bool {
 	return req.Spec.SignerName == agentapi.ClientSigner && HasToken(&authn.User{Groups: req.Spec.Groups})
 }
@@ -80,7 +80,7 @@ func (e *Enrollments) Restrict(ctx context.Context, req *csr, parsed *x509.Certi
 		parsed.Subject.Organization = asked.Groups()
 		err = e.checkRevocation(ctx, req, asked)
 	} else {
-		delay, err = wait.Jitter(heldInterval, 1), e.decide(ctx, req) // the event of a write continues sooner
+		delay, err = wait.Jitter(heldInterval, 1), e.decide(ctx, req) // a write triggers an earlier reconcile
 	}
 	if denied, ok := errors.AsType[deniedError](err); ok {
 		e.Log.Info("denied an enrollment", zap.String("user", asked.User()), zap.String("request", req.Name), zap.Error(denied))

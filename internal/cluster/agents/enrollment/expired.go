@@ -56,7 +56,7 @@ func requestsCertificate(r *http.Request) bool {
 }
 
 // provenInstance returns the instance that the requester has proved to be, under the name that it asks for, or "". It checks the
-// certificate again, since that may have been revoked while the request was held.
+// certificate again, since it may have been revoked while the request was held.
 func (p *Registry) provenInstance(req *csr, asked agentapi.ID) string {
 	der, _ := base64.StdEncoding.DecodeString(strings.Join(req.Spec.Extra[proofExtra], "")) // if that fails, so does parsing
 	leaf, err := x509.ParseCertificate(der)

@@ -22,8 +22,8 @@ import (
 )
 
 const (
-	// These many requests can be held in all, for one token, and for one expired certificate. The certificate controller deletes each
-	// after a day, and a machine that still waits then asks again.
+	// The maximum numbers of held requests: in total, for one token, and for one expired certificate. The certificate controller deletes
+	// each after a day, and a machine that still waits then asks again.
 	maxHeld        = 1000
 	maxHeldToken   = 250
 	maxHeldExpired = 4
@@ -70,7 +70,7 @@ func (e *Enrollments) hold(ctx context.Context, c *candidate, reason string) err
 			zap.String("reason", reason))
 	case before.Message == reason:
 		return nil
-	case time.Since(before.LastUpdateTime.Time) < heldInterval: // a write has it decided again, and the reason may differ each time
+	case time.Since(before.LastUpdateTime.Time) < heldInterval: // a write triggers another decision, and the reason may differ each time
 		return nil
 	}
 	_, err := e.Client.Do(ctx, conditionsUpdate(withCondition(c.request, agentapi.HeldCondition, "AwaitingApproval", reason)))
@@ -123,7 +123,7 @@ func (e *Enrollments) Held(ctx context.Context) ([]agent.HeldEnrollment, error) 
 	return list, nil
 }
 
-// Resolve carries out an operator's decision about a held enrollment. One that cannot be admitted stays as it is.
+// Resolve carries out an operator's decision about a held enrollment. An enrollment that cannot be admitted is left unchanged.
 func (e *Enrollments) Resolve(ctx context.Context, id string, d agent.Decision) (err error) {
 	if err := validateDecision(d, agent.Admit, agent.Deny); err != nil {
 		return apierrors.NewBadRequest(err.Error())

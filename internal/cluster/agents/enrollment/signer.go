@@ -43,7 +43,7 @@ func (s signer) Check(req *x509.CertificateRequest, usages []certificatesv1.KeyU
 	return id.Validate()
 }
 
-// Review implements certificate.Signer. An agent gets certificates for itself. Enrollments decides about its first one.
+// Review implements certificate.Signer. An agent gets certificates for itself. Enrollments decides on its first certificate.
 func (s signer) Review(_ context.Context, spec *certificatesv1.CertificateSigningRequestSpec, req *x509.CertificateRequest,
 ) (denial string, _ error) {
 	id, _ := agentapi.Parse(req.Subject.CommonName, req.Subject.Organization)

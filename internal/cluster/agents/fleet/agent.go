@@ -11,7 +11,7 @@ import (
 	"github.com/keelson-dev/keelson/internal/agentapi"
 )
 
-// Holder returns the instance that has a Lease, or "".
+// Holder returns the instance that holds a Lease, or "".
 func Holder(l *coordinationv1.Lease) string {
 	if l.Spec.HolderIdentity == nil {
 		return ""
@@ -36,7 +36,7 @@ func Draining(obj kind.Instance) bool {
 	return obj.GetLabels()[agentapi.DrainingLabel] == "true" || Evacuated(obj)
 }
 
-// Open reports whether an agent takes new work, unless its offer says otherwise.
+// Open reports whether an agent takes new work, unless its offer specifies otherwise.
 func Open(obj kind.Instance) bool {
 	return agent.Ready(obj) && !Draining(obj) && !agentapi.Cordoned(obj)
 }
@@ -44,7 +44,7 @@ func Open(obj kind.Instance) bool {
 // Evacuated reports whether an administrator drains an agent.
 func Evacuated(obj kind.Instance) bool { return obj.GetLabels()[agentapi.EvacuateLabel] == "true" }
 
-// With returns a copy of m in which a key has a value, or is absent if that is empty.
+// With returns a copy of m in which a key has a value, or is absent if the value is empty.
 func With(m map[string]string, key, value string) map[string]string {
 	if value != "" {
 		return labels.Merge(m, labels.Set{key: value})

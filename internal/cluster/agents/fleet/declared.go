@@ -17,7 +17,7 @@ import (
 	"github.com/keelson-dev/keelson/internal/unit/unitstatus"
 )
 
-// Declared is a kind of units whose whole life the control plane manages.
+// Declared is a kind of units whose whole life cycle the control plane manages.
 type Declared struct {
 	*Pool
 	Units  *kind.Kind
@@ -25,7 +25,8 @@ type Declared struct {
 	Needs  func(unit kind.Instance) (agent.Needs, error) // fails if the application's function panics
 	Sets   *unitset.Sets                                 // nil if it has none
 
-	// Withhold removes from the needs of a bound unit what it does without on its agent, and returns that. See unitneeds.LastRun.
+	// Withhold removes from the needs of a bound unit the features that it runs without on its agent, and returns them. See
+	// unitneeds.LastRun.
 	Withhold func(s *agent.UnitStatus, needs *agent.Needs) []unitneeds.Feature
 }
 
@@ -63,7 +64,7 @@ func (d *Declared) Holders(ctx context.Context, namespace, agentName string) ([]
 // OwnWrite marks the context of the writes that need no guard. The application's controllers act as the same user.
 type OwnWrite struct{}
 
-// Advance applies events to a unit, and writes its status if they change that. It fails if the unit has changed meanwhile.
+// Advance applies events to a unit, and writes its status if they change it. It fails if the unit has changed meanwhile.
 func (d *Declared) Advance(ctx context.Context, c client.Client, unit kind.Instance, events ...unitstatus.Event) (agent.UnitStatus, error) {
 	s := d.Status(unit)
 	next, err := unitstatus.Apply(*s, time.Now(), events...)
@@ -74,7 +75,7 @@ func (d *Declared) Advance(ctx context.Context, c client.Client, unit kind.Insta
 	return next, err
 }
 
-// SendRequest returns the write that Send would make, for a transaction. The context of that must have OwnWrite.
+// SendRequest returns the write that Send would make, for a transaction. The transaction's context must have OwnWrite.
 func (d *Declared) SendRequest(c client.Client, unit kind.Instance, events ...unitstatus.Event) (*client.Request, error) {
 	next, err := unitstatus.Apply(*d.Status(unit), time.Now(), events...)
 	if err != nil {
@@ -96,7 +97,7 @@ func (d *Declared) Send(ctx context.Context, c client.Client, unit kind.Instance
 	return err
 }
 
-// Evict requests the end of a unit's binding, unless it has a later one. check can object to the current unit.
+// Evict requests the end of a unit's binding, unless it has a later binding. check can reject the current unit.
 func (d *Declared) Evict(ctx context.Context, c client.Client, victim kind.Instance, reason, message string,
 	check func(kind.Instance) error,
 ) error {

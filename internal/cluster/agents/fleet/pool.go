@@ -22,10 +22,10 @@ import (
 // KeyPrefix begins the keys of agents in the store.
 const KeyPrefix = "/keelson/agents/"
 
-// Member is what all pools use of the control plane. Its fields are set before the API server runs.
+// Member holds the parts of the control plane that all pools use. Its fields are set before the API server runs.
 type Member struct {
 	Store  *store.Store
-	Client client.Client // may do anything
+	Client client.Client // has full permissions
 }
 
 // Leases returns the client of Leases.
@@ -47,7 +47,7 @@ func (m *Member) RestoredCluster() uint64 {
 	return 0
 }
 
-// HeldBack adds to the denial of a start that a restore is the cause. The agent shows why in the unit's status.
+// HeldBack marks the denial of a start as caused by a restore. The agent shows the reason in the unit's status.
 func HeldBack(denial *apierrors.StatusError, why string) error {
 	details := denial.ErrStatus.Details
 	details.Causes = append(details.Causes, metav1.StatusCause{Type: agentapi.RestoredCause, Message: why})
@@ -68,7 +68,7 @@ func (p *Pool) LeaseName(name string) string {
 	return agentapi.ID{Resource: p.Resource, Name: name}.Lease()
 }
 
-// Env is what the controllers of a pool share. A member has a new one for each controller.Manager.
+// Env holds the state that the controllers of a pool share. A member has a new one for each controller.Manager.
 type Env struct {
 	Client   client.Client // writes only while this member leads
 	Log      *zap.Logger
@@ -96,7 +96,7 @@ func Catch(function string, err *error) {
 	}
 }
 
-// UserOf returns a user from the form that the API has in reviews, certificate requests and calls.
+// UserOf converts a user from the form that the API uses in reviews, certificate requests and calls.
 func UserOf[V ~[]string](name, uid string, groups []string, extra map[string]V) authn.User {
 	user := authn.User{Name: name, UID: uid, Groups: groups}
 	if len(extra) > 0 {

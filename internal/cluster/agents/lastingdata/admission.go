@@ -38,7 +38,7 @@ func (p *Records) GuardRecord(lease, old *coordinationv1.Lease) string {
 	return ""
 }
 
-// DeletionWarnings tells what becomes of the data of a set that is being deleted.
+// DeletionWarnings describes what happens to the data of a set that is being deleted.
 func (d *Keeper) DeletionWarnings(set kind.Instance, options *metav1.DeleteOptions) []string {
 	command := d.adoptCommand(set, func(r *agentapi.DataRecord) bool { return r.Set().UID == set.GetUID() })
 	switch ordered := unitset.IsOrdered(set); {
@@ -84,7 +84,7 @@ func orphans(set kind.Instance, options *metav1.DeleteOptions) bool {
 	return slices.Contains(set.GetFinalizers(), metav1.FinalizerOrphanDependents)
 }
 
-// CreationWarnings tells about the data that earlier sets or units with the name of a new one have left.
+// CreationWarnings describes the data that earlier sets or units with the name of a new object have left.
 func (d *Keeper) CreationWarnings(ctx context.Context, obj kind.Instance, isSet bool) []string {
 	command := d.adoptCommand(obj, func(r *agentapi.DataRecord) bool {
 		if isSet {

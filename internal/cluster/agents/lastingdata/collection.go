@@ -11,7 +11,7 @@ import (
 	"github.com/keelson-dev/keelson/internal/unit/unitset"
 )
 
-// collect orders the removal of data whose owner was deleted, and deletes a record that says nothing. hasUnit is from the cache.
+// collect orders the removal of data whose owner was deleted, and deletes an empty record. hasUnit is from the cache.
 func (r *dataController) collect(ctx context.Context, record *dataRecord, hasUnit bool) error {
 	// A machine that returns reports its directories, which are then listed again.
 	r.dropUnreachable(record, hasUnit)
@@ -37,7 +37,7 @@ func (r *dataController) collect(ctx context.Context, record *dataRecord, hasUni
 		record.Existed = false // so that a leader of release 2ca0ad0b keeps it
 	}
 	record.dropUnreported(hasSet)
-	mayReturn := hasSet && record.PerAgent == nil // the record must then tell what the member has given up
+	mayReturn := hasSet && record.PerAgent == nil // the record must then show what the member has given up
 	mustKeep := mayReturn || (len(record.Copies) > 0 && (hasSet || !r.exceedsListing(record)))
 	if mustKeep {
 		return r.records.writeData(ctx, record)
@@ -54,8 +54,8 @@ func (r *dataController) dropUnreachable(record *dataRecord, hasUnit bool) {
 	})
 }
 
-// findSet reports whether a record has a set that exists. It also sets DataRecord.PerAgent, which a report cannot tell, and which release
-// 2ca0ad0b drops.
+// findSet reports whether a record has a set that exists. It also sets DataRecord.PerAgent, which a report cannot determine, and which
+// release 2ca0ad0b drops.
 func (d *Keeper) findSet(ctx context.Context, record *dataRecord) (bool, error) {
 	want := record.Set()
 	if d.Sets == nil || want.Name == "" {
@@ -96,7 +96,7 @@ func (r *dataController) orderRemoval(ctx context.Context, record *dataRecord) e
 }
 
 // exceedsListing reports whether a member's record is dropped once its set is gone. A tenant could otherwise multiply records by deleting
-// sets. The data stays, and its agent reports it again when there is room.
+// sets. The data stays, and its agent reports it again when the listing has space.
 func (r *dataController) exceedsListing(record *dataRecord) bool {
 	return record.Owner.Member && !slices.ContainsFunc(record.Copies, func(c agentapi.DataCopy) bool {
 		return c.Remove || len(r.records.indexedData(r.records.dataByAgent(), c.Agent)) <= agentapi.MaxReportedData

@@ -71,7 +71,7 @@ func (r *dataController) evacuates(obj kind.Instance) bool {
 	return offer.Evacuate || fleet.Evacuated(obj)
 }
 
-// changesMachine omits the renewals of agents' Leases.
+// changesMachine ignores the renewals of agents' Leases.
 func changesMachine(old, now kind.Instance) bool {
 	before, _ := old.(*coordinationv1.Lease)
 	after, _ := now.(*coordinationv1.Lease)
@@ -177,7 +177,7 @@ func (r *dataController) follow(ctx context.Context, unit kind.Instance, needs *
 		return "", false, err
 	}
 	if current != nil && r.PerAgent(unit) && !unitstatus.Holds(s) {
-		access = r.drainedAccess(current) // the machine may be off for maintenance, so the time to give up does not count
+		access = r.drainedAccess(current) // the machine may be off for maintenance, so the give-up timer does not run
 	}
 	if current != nil && pins && access.why == "" {
 		if access, err = r.access(ctx, current, needs, unitstatus.Holds(s)); err != nil {
@@ -235,7 +235,7 @@ func (r *dataController) follow(ctx context.Context, unit kind.Instance, needs *
 		}
 	}
 	err = r.Send(ctx, r.env.Client, unit, events...)
-	if apierrors.IsConflict(err) { // the unit's next event continues
+	if apierrors.IsConflict(err) { // the unit's next event triggers another reconcile
 		err = nil
 	}
 	return access.why, again, err
@@ -275,7 +275,7 @@ func (r *dataController) followRecord(unit kind.Instance, record *dataRecord, pi
 type dataAccess struct {
 	why     string
 	reason  string // see agent.DataStatus.Reason
-	lost    bool   // the time to give up counts
+	lost    bool   // the time until the data is given up is running
 	recheck bool   // the agent may be found to be lost without an event
 }
 

@@ -24,8 +24,8 @@ import (
 // dataEpoch records what a restored cluster has learned about lasting data. Its records lack the directories that were created after the
 // backup, so they count only once the agents have reported.
 //
-// Any data may have been given up after the backup, and only the machine with its successor knows. No time makes that machine's silence
-// safe, so the wait for an agent ends only with its report or with the deletion of its object. See dataInUse for the exception.
+// Any data may have been given up after the backup, and only the machine with its successor knows. No timeout makes it safe to ignore that
+// machine, so the wait for an agent ends only with its report or with the deletion of its object. See dataInUse for the exception.
 type dataEpoch struct {
 	Cluster uint64 `json:"cluster"`
 
@@ -33,15 +33,15 @@ type dataEpoch struct {
 	Revision int64     `json:"revision"`
 	At       time.Time `json:"at"`
 
-	// Settled means that agents have been heard for a whole timeout. Unheard then has those of the backup that have yet to report.
+	// Settled means that agents have been heard for a whole timeout. Unheard then has the agents in the backup that have yet to report.
 	Settled bool     `json:"settled,omitempty"`
 	Unheard []string `json:"unheard,omitempty"`
 
 	newest int64 // the store's revision after the epoch was read
 }
 
-// precedes reports whether a generation may be from before the restore. One that the store has yet to reach is from a cluster that an
-// earlier restore has given higher revisions: see store.RestoreBump.
+// precedes reports whether a generation may be from before the restore. A generation that the store has yet to reach is from a cluster that
+// an earlier restore has given higher revisions: see store.RestoreBump.
 func (e *dataEpoch) precedes(generation int64) bool {
 	return e.Cluster != 0 && (e.Revision == 0 || generation <= e.Revision || generation > e.newest)
 }
@@ -89,7 +89,7 @@ func (p *Records) readDataEpoch(ctx context.Context) (e dataEpoch, _ error) {
 // Unreported returns the agents whose reports a restored cluster still waits for. It needs no quorum.
 func (p *Records) Unreported() []string {
 	view, err := p.Store.SerializableView()
-	if err != nil { // the control plane's health says why
+	if err != nil { // the control plane's health reports the cause
 		return nil
 	}
 	var e dataEpoch
@@ -182,7 +182,7 @@ func (p *Records) unheardAgents(ctx context.Context, agents []kind.Instance, e *
 }
 
 // mayHaveOtherData returns why a unit must not get new data yet. After a restore, a machine may have data that the unit's record lacks,
-// also if the unit is new: an earlier one with its name may have been created after the backup.
+// even if the unit is new: an earlier unit with its name may have been created after the backup.
 func (d *Keeper) mayHaveOtherData(ctx context.Context, unit kind.Instance, record *dataRecord) (dataAccess, error) {
 	e, err := d.records.readDataEpoch(ctx)
 	if err != nil || (record.Current() == nil && mayStartEmpty(unit)) {
@@ -191,7 +191,7 @@ func (d *Keeper) mayHaveOtherData(ctx context.Context, unit kind.Instance, recor
 	if !e.Settled {
 		return dataAccess{why: e.awaitingTimeout(d.Timeout)}, nil
 	}
-	abandoned := record.Current() // this cluster gives it up, or has, and so does without its machine
+	abandoned := record.Current() // this cluster gives it up, or already has, and so does not need its machine
 	if abandoned == nil && record.GivenUpIn == e.Cluster {
 		abandoned = record.Find(record.GivenUp)
 	}

@@ -49,7 +49,7 @@ func GuardMember(user *authn.User, unit, old kind.Instance) string {
 	if old != nil {
 		was = old.GetAnnotations()[agentapi.MemberAnnotation]
 	}
-	if unit.GetAnnotations()[agentapi.MemberAnnotation] == was || user.In(authn.GroupMasters) { // as the controller of sets is
+	if unit.GetAnnotations()[agentapi.MemberAnnotation] == was || user.In(authn.GroupMasters) { // the set controller is in this group
 		return ""
 	}
 	return "only an ordered set writes the annotation " + agentapi.MemberAnnotation + ": keep it in an update, and omit it from a copy"
@@ -69,7 +69,7 @@ func (d *Keeper) dataPins(unit kind.Instance, needs *agent.Needs) bool {
 	return !pooled || needs.Busy || unit.GetLabels()[agentapi.ClaimLabel] != ""
 }
 
-// Pin makes a unit need the agent that has its data. If it needs another, the data controller keeps it waiting.
+// Pin makes a unit need the agent that has its data. If it needs another agent, the data controller keeps it waiting.
 func (d *Keeper) Pin(unit kind.Instance, needs *agent.Needs) {
 	if data := d.Status(unit).Data(); data != nil && d.dataPins(unit, needs) {
 		needs.Agent = cmp.Or(needs.Agent, data.Agent)
@@ -91,7 +91,7 @@ func (d *Keeper) AwaitsUncordon(unit kind.Instance) bool {
 // NeedsLastingAgent reports whether a unit is a member with data, which no ephemeral agent gets.
 func NeedsLastingAgent(s *agent.UnitStatus) bool { return s.Data() != nil && s.Data().Set != "" }
 
-// InOrderedSet reports whether a unit has data that the next one with its name gets.
+// InOrderedSet reports whether a unit has data that the next unit with its name gets.
 func InOrderedSet(unit kind.Instance, s *agent.UnitStatus) bool {
 	return NeedsLastingAgent(s) && unit.GetAnnotations()[agentapi.MemberAnnotation] != ""
 }

@@ -50,7 +50,7 @@ func (r *dataController) countLoss(key controller.Key, record *dataRecord, lost 
 	return record.LostFor >= limit
 }
 
-// giveUpIfSafe gives up data whose time is over, or returns why it does not.
+// giveUpIfSafe gives up data whose timeout has expired, or returns why that is not safe.
 func (r *dataController) giveUpIfSafe(ctx context.Context, unit kind.Instance, needs *agent.Needs, record *dataRecord) (string, error) {
 	switch {
 	case needs.Suspended || unitstatus.Extended(r.Status(unit)).Asleep:

@@ -23,23 +23,23 @@ import (
 // moveRecheck is how often a move is checked for its timeout, and for the budget of its set.
 const moveRecheck = time.Second
 
-// MoveTargets is the scheduler's part of a move.
+// MoveTargets is the scheduler's role in a move.
 type MoveTargets interface {
 	// Choose returns the agent for the data that is on from, or why there is none. unit is nil if the owner has none.
 	Choose(ctx context.Context, units *kind.Kind, unit kind.Instance, from string, move *agentapi.DataMove) (target, why string, err error)
 
-	// Reserve keeps the room of a unit on a target. A nil unit frees it.
+	// Reserve reserves capacity for a unit on a target. A nil unit frees it.
 	Reserve(units *kind.Kind, key controller.Key, unit kind.Instance, target string)
 }
 
-// SetMoveTargets precedes the start of each controller.Manager.
+// SetMoveTargets must be called before each controller.Manager starts.
 func (p *Records) SetMoveTargets(targets MoveTargets) { p.targets.Store(&targets) }
 
 // mover is the leader's part of moves: see agentapi.DataMove. Wherever it takes a unit, nil means that the owner has none.
 type mover struct {
 	*Keeper
 	env      fleet.Env
-	placing  chan struct{} // has a value from the choice of a target until its room is kept
+	placing  chan struct{} // has a value from the choice of a target until its capacity is reserved
 	renewals syncmap.Map   // a renewal by agentapi.DataOwner
 }
 
@@ -84,7 +84,7 @@ func (m *mover) reconcile(ctx context.Context, key controller.Key, named kind.In
 	return moving, nil
 }
 
-// arrives reports whether a unit needs room on the target of its move. That lasts until its binding, since the scheduler may learn
+// arrives reports whether a unit needs capacity on the target of its move. That lasts until its binding, since the scheduler may learn
 // later than this controller that the unit is pinned there.
 func (m *mover) arrives(unit kind.Instance, record *dataRecord) bool {
 	if unit == nil || m.Status(unit).Ended() || m.Status(unit).Data() == nil {
@@ -147,8 +147,8 @@ func (m *mover) cancel(ctx context.Context, record *dataRecord, why string) erro
 	return m.records.writeData(ctx, record)
 }
 
-// endRestored ends a move that a backup has. It may have been completed since, which only the agents' reports tell. A cache that lacks one
-// of those makes the write conflict.
+// endRestored ends a move that a backup has. It may have been completed since, which only the agents' reports show. A cache that lacks one
+// of those reports makes the write conflict.
 func (m *mover) endRestored(ctx context.Context, e *dataEpoch, record *dataRecord) error {
 	if record.MoveSource() != nil && (!e.Settled || len(e.Unheard) > 0) {
 		return nil
@@ -269,8 +269,8 @@ func (m *mover) stopWithinBudget(ctx context.Context, unit kind.Instance, record
 	return m.records.writeData(ctx, record)
 }
 
-// otherMovingMember returns the name of a member of the same ordered set that is stopped for a move, or "". The budget does not count one
-// that sleeps or is suspended.
+// otherMovingMember returns the name of a member of the same ordered set that is stopped for a move, or "". The budget does not count a
+// member that sleeps or is suspended.
 func (m *mover) otherMovingMember(ctx context.Context, unit kind.Instance, record *dataRecord) (string, error) {
 	if !record.Owner.Member {
 		return "", nil
@@ -284,7 +284,7 @@ func (m *mover) otherMovingMember(ctx context.Context, unit kind.Instance, recor
 	return "", client.IgnoreNotFound(err)
 }
 
-// stop writes the record and the unit together, so that whatever spends the budget next sees the stop, and no binding comes between.
+// stop writes the record and the unit together, so that the next user of the budget sees the stop, and no binding comes between.
 func (m *mover) stop(ctx context.Context, unit kind.Instance, record *dataRecord) error {
 	move := record.Move
 	move.Step, move.Note, move.To = agentapi.MoveStopped, "", max(m.Store.Position().Revision, record.GivenUp+1)
@@ -332,7 +332,8 @@ func (d *Keeper) moveAccess(ctx context.Context, record *dataRecord) (dataAccess
 	return dataAccess{}, nil
 }
 
-// followSurrender makes the directory current to which the current one was surrendered, in whichever order their machines have reported.
+// followSurrender switches to the directory to which the current one was surrendered, regardless of the order in which their machines have
+// reported.
 func (r *dataRecord) followSurrender() {
 	for current := r.Current(); current != nil && current.MovedTo > current.Generation; current = r.Current() {
 		next := r.Find(current.MovedTo)
@@ -344,7 +345,7 @@ func (r *dataRecord) followSurrender() {
 	}
 }
 
-// removeMoved orders the removal of what moves have left behind. The unit must be available on its current directory.
+// removeMoved orders the removal of the directories that moves have left behind. The unit must be available on its current directory.
 func (r *dataRecord) removeMoved() {
 	current := r.Current().Generation
 	for i, c := range r.Copies {

@@ -46,7 +46,7 @@ func (d *Keeper) GuardPerAgent(user *authn.User, unit, old kind.Instance) string
 		owner := controller.OwnerOf(unit)
 		return owner.Name + "/" + string(owner.UID) + "/" + unit.GetAnnotations()[agentapi.AgentAnnotation]
 	}
-	if now := site(unit); now == "" || now == site(old) || user.In(authn.GroupMasters) { // as the controller of sets is
+	if now := site(unit); now == "" || now == site(old) || user.In(authn.GroupMasters) { // the set controller is in this group
 		return ""
 	}
 	if needs, _ := d.Needs(unit); !needs.Data.Keep {
@@ -59,10 +59,10 @@ func (d *Keeper) GuardPerAgent(user *authn.User, unit, old kind.Instance) string
 // setOfNewData returns agent.DataStatus.Set for a perAgent unit that has no directory yet.
 func (d *Keeper) setOfNewData(ctx context.Context, unit kind.Instance, agentName string, lease *coordinationv1.Lease) (types.UID, error) {
 	host, err := client.For(d.Client, kind.Untyped(d.Kind)).Get(ctx, "", agentName, client.Cached())
-	if err != nil || !transfers(lease) || fleet.Ephemeral(host) { // which gets no member
+	if err != nil || !transfers(lease) || fleet.Ephemeral(host) { // an ephemeral agent gets no member
 		return "", err
 	}
-	if d.records.checkMembers() != nil { // what the set owns already stays its own during a rollback
+	if d.records.checkMembers() != nil { // data that the set already owns remains its own during a rollback
 		if kept, err := d.keptBySet(ctx, unit, agentName, fleet.MachineOf(lease)); len(kept) == 0 {
 			return "", err
 		}
@@ -70,8 +70,8 @@ func (d *Keeper) setOfNewData(ctx context.Context, unit kind.Instance, agentName
 	return controller.OwnerOf(unit).UID, nil
 }
 
-// noteOwner notes in the record of a perAgent unit whether its set keeps the data. That includes the directories of release 2ca0ad0b,
-// once the members and the agent are upgraded. Until then, pending is true.
+// noteOwner marks in the record of a perAgent unit whether its set keeps the data. That includes the directories of release 2ca0ad0b, once
+// the members and the agent are upgraded. Until then, pending is true.
 func (d *Keeper) noteOwner(ctx context.Context, unit kind.Instance, record *dataRecord) (pending bool, _ error) {
 	switch {
 	case !d.PerAgent(unit):
@@ -100,7 +100,7 @@ func (d *Keeper) noteOwner(ctx context.Context, unit kind.Instance, record *data
 }
 
 // BeforeDeletion brings the record of a perAgent unit up to date. The controller may not have seen an upgrade or a claim yet, and
-// afterwards nothing tells whose the data is.
+// afterwards nothing shows which owner the data belongs to.
 func (d *Keeper) BeforeDeletion(ctx context.Context, unit kind.Instance) error {
 	if d.Status(unit).Data() == nil || !d.PerAgent(unit) {
 		return nil
@@ -160,7 +160,7 @@ func (r *dataReporter) inherit(ctx context.Context, d *Keeper, unit kind.Instanc
 		hadLater := slices.ContainsFunc(record.Copies, func(c agentapi.DataCopy) bool {
 			return c.Generation > generation && c.On(r.id.Name, r.machine)
 		})
-		if transfer != nil || hadLater || other.Claimed { // no later unit may take it for the latest
+		if transfer != nil || hadLater || other.Claimed { // no later unit may mistake it for the latest
 			other.GiveUp()
 		} else {
 			other.Current().Agent = r.id.Name

@@ -18,7 +18,7 @@ import (
 	"github.com/keelson-dev/keelson/internal/cluster/agents/fleet"
 )
 
-// Records are those of one pool.
+// Records holds the data records of one pool.
 type Records struct {
 	*fleet.Pool
 	keepers map[string]*Keeper                                         // by the resource of their units
@@ -53,7 +53,7 @@ func (p *Records) readData(ctx context.Context, owner agentapi.DataOwner, opts .
 	return &dataRecord{*stored, lease}, nil
 }
 
-// writeData stores a record that has changed. It fails if another write came between.
+// writeData stores a record that has changed. It fails if another write came first.
 func (p *Records) writeData(ctx context.Context, r *dataRecord) (err error) {
 	var written *coordinationv1.Lease
 	switch {
@@ -115,7 +115,7 @@ func (p *Records) removalsByAgent() string { return "removals." + p.Resource }
 func (p *Records) dataByName() string      { return "names." + p.Resource }
 func (d *Keeper) dataByUnit() string       { return "owners." + d.Units.String() }
 
-// ownerKey identifies the set of a record, or else its unit, and whatever is created again under that name.
+// ownerKey identifies the set of a record, or else its unit, and any object that is re-created under that name.
 func ownerKey(units, namespace, name string) string { return units + "/" + namespace + "/" + name }
 
 func ownerKeys(l *coordinationv1.Lease) []string {

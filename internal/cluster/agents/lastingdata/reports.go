@@ -39,7 +39,7 @@ func (p *Records) Serve(ctx context.Context, call kind.Call) (io.ReadCloser, err
 		return nil, apierrors.NewForbidden(p.Kind.GroupResource(), name, errors.New("only its own agent may report its data"))
 	}
 	var request agentapi.DataRequest
-	short := bytes.Count(call.Body, []byte(",")) <= 64*agentapi.MaxDataBatch // an empty item takes far more memory than text
+	short := bytes.Count(call.Body, []byte(",")) <= 64*agentapi.MaxDataBatch // an empty item takes far more memory than its text
 	decoded := short && json.Unmarshal(call.Body, &request) == nil
 	if !decoded || max(len(request.Found), len(request.Removed), len(request.Empty), len(request.Surrendered)) > agentapi.MaxDataBatch {
 		return nil, apierrors.NewBadRequest(fmt.Sprintf("want a report of at most %d directories in JSON", agentapi.MaxDataBatch))
@@ -75,7 +75,7 @@ func (p *Records) Serve(ctx context.Context, call kind.Call) (io.ReadCloser, err
 	return membody.New(body), err
 }
 
-// tooEarly is the error of a request that the agent is to repeat. After a 503, it would leave this member and end its watches.
+// tooEarly is the error of a request that the agent should retry. After a 503, it would leave this member and end its watches.
 func (p *Records) tooEarly(id agentapi.ID, why string) error {
 	return apierrors.NewConflict(p.Kind.GroupResource(), id.Name, errors.New(why))
 }
@@ -138,8 +138,8 @@ func (r *dataReporter) open(ctx context.Context, request *agentapi.DataRequest) 
 	return agentapi.DataResponse{Missing: absent}, r.writeData(ctx, record)
 }
 
-// outrank does what the cancellation of a lost move would have done: it raises the generation of the source above that of the target.
-// Otherwise a later restore would adopt the target's copy, although the unit has continued on the source. It always returns an error.
+// outrank has the effect of the lost cancellation of a move: it raises the generation of the source above that of the target. Otherwise a
+// later restore would adopt the target's copy, although the unit has continued on the source. It always returns an error.
 func (r *dataReporter) outrank(ctx context.Context, record *dataRecord, source, target int64) error {
 	record.Take(&record.DataRecord, source, target+1)
 	record.GivenUp = target
@@ -254,7 +254,7 @@ func (r *dataReporter) found(ctx context.Context, request *agentapi.DataRequest)
 	return r.noteDataReport(ctx, r.id.Name)
 }
 
-// mayExceedLimit reports whether a directory is recorded although its report has no room left.
+// mayExceedLimit reports whether a directory is recorded although the machine has reached its limit.
 func mayExceedLimit(adopts bool, owner agentapi.DataOwner, room int) bool {
 	return adopts && owner.Member && room > -agentapi.MaxReportedData
 }
@@ -268,7 +268,7 @@ func (r *dataReporter) mayExist(dir agentapi.DataDirectory) bool {
 	return dir.Valid() && r.keepers[dir.Owner.Resource] != nil && dir.Generation <= limit
 }
 
-// surrendered records what a restore may have lost of a move: that its source must not be used, and has yet to be removed.
+// surrendered records the outcome of a move, which a restore may have lost: that its source must not be used, and has yet to be removed.
 func (r *dataReporter) surrendered(ctx context.Context, dirs []agentapi.SurrenderedData) error {
 	room := agentapi.MaxReportedData - len(r.indexedData(r.dataByAgent(), r.id.Name))
 	renamed := r.newNames(r.dataByAgent())
@@ -367,7 +367,7 @@ func (d *Keeper) mayOpen(unit kind.Instance, generation int64) bool {
 	return s.Data() != nil && s.Data().Generation == generation && (s.Data().Created || unitstatus.Holds(s))
 }
 
-// orders returns the directories that this machine is to remove. An order is never withdrawn, so the cache may be behind.
+// orders returns the directories that this machine must remove. An order is never withdrawn, so the cache may be behind.
 func (r *dataReporter) orders() (dirs []agentapi.DataDirectory) {
 	for _, lease := range r.indexedData(r.removalsByAgent(), r.id.Name) {
 		record := agentapi.DataRecordOf(lease)

@@ -12,7 +12,7 @@ import (
 	"github.com/keelson-dev/keelson/store"
 )
 
-// Restore is what a cluster knows about its latest restore at one moment.
+// Restore is a cluster's knowledge of its latest restore at one moment.
 type Restore struct{ epoch dataEpoch }
 
 // ReadRestore reads nothing in a cluster that was never restored.
@@ -21,7 +21,7 @@ func (p *Records) ReadRestore(ctx context.Context) (*Restore, error) {
 	return &Restore{e}, err
 }
 
-// Cluster is 0 if there was no restore.
+// Cluster returns 0 if there was no restore.
 func (r *Restore) Cluster() uint64 { return r.epoch.Cluster }
 
 // Follows reports whether a revision, such as a fence, may be from before the restore.
@@ -30,7 +30,7 @@ func (r *Restore) Follows(revision int64) bool { return r.epoch.precedes(revisio
 // Settled reports whether agents have been heard for a whole timeout.
 func (r *Restore) Settled() bool { return r.epoch.Settled }
 
-// WhyUnsettled describes the wait until then.
+// WhyUnsettled describes the wait until the restore is settled.
 func (r *Restore) WhyUnsettled(timeout time.Duration) string { return r.epoch.awaitingTimeout(timeout) }
 
 // Awaits reports whether an agent may have yet to learn of the restore.
@@ -54,7 +54,7 @@ func (d *Keeper) HoldsBack(ctx context.Context, r *Restore, unit kind.Instance) 
 	return record.supersedes(data), nil
 }
 
-// holdsBack returns why a unit must not start with the directory in its status yet, or "". known means that its record has that.
+// holdsBack returns why a unit must not start with the directory in its status yet, or "". known means that its record has the directory.
 func (d *Keeper) holdsBack(e *dataEpoch, unit kind.Instance, known bool) string {
 	switch {
 	case !e.precedes(d.Status(unit).Data().Generation):

@@ -17,7 +17,8 @@ import (
 )
 
 // A restore forgets the owners that were created after the backup. If one is created again, it has another UID, and would start empty
-// beside the data of its name. Only an operator knows whether that data is still wanted, so the unit waits until it is adopted or given up.
+// although data with its name exists. Only an operator knows whether that data is still wanted, so the unit waits until it is adopted or
+// given up.
 
 // orphan is a directory whose owner a restore has lost.
 type orphan struct {
@@ -76,7 +77,7 @@ func (d *Keeper) namesakes(ctx context.Context, unit kind.Instance, revision int
 	if err != nil {
 		return records, client.IgnoreNotFound(err)
 	}
-	if kept, err := d.keptBySet(ctx, unit, site, fleet.MachineOf(lease)); len(kept) > 0 || err != nil { // the unit inherits that
+	if kept, err := d.keptBySet(ctx, unit, site, fleet.MachineOf(lease)); len(kept) > 0 || err != nil { // the unit inherits that directory
 		return nil, err
 	}
 	return records, nil
@@ -102,7 +103,7 @@ func (d *Keeper) describeOrphans(unit kind.Instance, orphans []orphan) string {
 		"run %q to use that, or %q to start empty", d.Kind.Name, latest.agent, "data adopt "+latest.Name(), giveUp)
 }
 
-// mayStartEmpty reports whether a unit has the order to do so, although it has had no directory to give up.
+// mayStartEmpty reports whether a unit has been ordered to start empty, although it has had no directory to give up.
 func mayStartEmpty(unit kind.Instance) bool {
 	return unit.GetAnnotations()[agentapi.GiveUpDataAnnotation] == string(unit.GetUID())
 }
@@ -115,7 +116,7 @@ func (d *Keeper) accessToNewData(ctx context.Context, unit kind.Instance, record
 	return d.mayHaveOtherData(ctx, unit, record)
 }
 
-// withAdvice adds the ways out for a unit whose own directory is gone. An orphan may be what has replaced that since the backup.
+// withAdvice adds the remedies for a unit whose own directory is gone. An orphan may have replaced that directory since the backup.
 func (d *Keeper) withAdvice(ctx context.Context, unit kind.Instance, record *dataRecord, a dataAccess) (dataAccess, error) {
 	other, err := d.mayHaveOtherData(ctx, unit, record)
 	a.recheck = a.recheck || other.why != ""

@@ -15,7 +15,7 @@ import (
 	"github.com/keelson-dev/keelson/internal/cluster/agents/fleet"
 )
 
-// drains is the controller that makes a drain outlast the agent's object. While the object exists, its label decides, and the name's
+// drains is the controller that makes a drain outlive the agent's object. While the object exists, its label decides, and the name's
 // agentapi.ID.DrainLease follows it. A new object gets the label from that Lease.
 type drains struct{ *Monitor }
 

@@ -15,7 +15,7 @@ import (
 // maxProblemBytes limits the text that an agent can have copied to its object.
 const maxProblemBytes = 512
 
-// annotationsFor returns the annotations that an agent's object is to have. obj must still have its previous labels.
+// annotationsFor returns the annotations that an agent's object should have. obj must still have its previous labels.
 func annotationsFor(obj kind.Instance, state agentapi.State, ready bool, now time.Time) map[string]string {
 	if !ready || !state.Draining {
 		state.Reason, state.Problem = "", ""

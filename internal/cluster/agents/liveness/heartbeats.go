@@ -9,15 +9,15 @@ import (
 	"github.com/keelson-dev/keelson/internal/cluster/agents/fleet"
 )
 
-// heartbeats records when this process saw each agent's Lease change. The times in a Lease come from other clocks, and
-// are only compared for being different.
+// heartbeats records when this process saw each agent's Lease change. The times in a Lease come from other clocks, and are only compared
+// for equality.
 type heartbeats struct {
 	timeout time.Duration
 
 	mu    sync.Mutex
 	seen  map[string]observation
 	last  time.Time // of the latest heartbeat of any agent
-	since time.Time // from when heartbeats have arrived without a gap
+	since time.Time // the start of the current period without a gap in heartbeats
 }
 
 type observation struct {
@@ -36,7 +36,7 @@ func timesOf(lease *coordinationv1.Lease) (times leaseTimes) {
 	return times
 }
 
-// unchanged is observe without the note.
+// unchanged is like observe, but records nothing.
 func (h *heartbeats) unchanged(name string, lease *coordinationv1.Lease, now time.Time) time.Duration {
 	h.mu.Lock()
 	defer h.mu.Unlock()
@@ -46,7 +46,7 @@ func (h *heartbeats) unchanged(name string, lease *coordinationv1.Lease, now tim
 	return 0
 }
 
-// observe notes the state of an agent's Lease, which may be nil, and returns for how long that has not changed.
+// observe records the state of an agent's Lease, which may be nil, and returns how long it has been unchanged.
 func (h *heartbeats) observe(name string, lease *coordinationv1.Lease, now time.Time) time.Duration {
 	times := timesOf(lease)
 	h.mu.Lock()

@@ -27,7 +27,7 @@ type Monitor struct {
 	heartbeats heartbeats
 }
 
-// Units is what a Monitor knows of units. Declared ones have a controller of their own, and only need SessionExpired.
+// Units is a Monitor's view of units. Declared units have a separate controller, and only need SessionExpired.
 type Units interface {
 	Unfinished(agentName string) []kind.Instance
 	Unbind(ctx context.Context, agentName, why string) error
@@ -71,7 +71,7 @@ func (r *Monitor) Run(ctx context.Context) error {
 	}
 }
 
-// watchSessions has an agent and its units reconciled when one of its sessions expires.
+// watchSessions triggers a reconcile of an agent and its units when one of its sessions expires.
 func (r *Monitor) watchSessions(ctx context.Context) error {
 	prefix := []byte(r.sessionPrefix())
 	w, err := r.Store.Watch(ctx, store.WatchRequest{Key: prefix, End: store.PrefixEnd(prefix), NoPut: true})
@@ -97,7 +97,7 @@ func (r *Monitor) watchSessions(ctx context.Context) error {
 }
 
 // announce keeps monitorKey alive by a lease, which it returns for the next call. If it fails, agents only write more. The key expires
-// early enough for agents to renew their Leases before a controller of an earlier release misses that.
+// early enough for agents to renew their Leases before a controller of an earlier release misses the renewals.
 func (r *Monitor) announce(ctx context.Context, lease int64) int64 {
 	s := r.Store
 	if kv, _, err := s.Get(ctx, r.monitorKey()); err != nil {

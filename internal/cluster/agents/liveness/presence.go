@@ -36,7 +36,7 @@ func (r *Monitor) Reconcile(ctx context.Context, key controller.Key) (controller
 		return r.reconcileMissing(ctx, key.Name, lease, left)
 	}
 	if expired, err := r.expire(ctx, obj, lease, left); expired || err != nil {
-		return controller.Result{}, err // the Lease's event continues
+		return controller.Result{}, err // the Lease's event triggers another reconcile
 	}
 	if err := r.publish(ctx, obj, lease); err != nil {
 		return controller.Result{}, client.IgnoreNotFound(err)
@@ -81,8 +81,8 @@ func (r *Monitor) expire(ctx context.Context, obj kind.Instance, lease *coordina
 	return err == nil, err
 }
 
-// collect deletes an ephemeral agent's object together with its Lease, which fails if the agent has returned. A later agent of
-// the same name therefore never finds a Lease that says it has left.
+// collect deletes an ephemeral agent's object together with its Lease, which fails if the agent has returned. A later agent of the same
+// name therefore never finds a Lease that shows it as having left.
 func (r *Monitor) collect(ctx context.Context, obj kind.Instance, lease *coordinationv1.Lease) error {
 	if err := r.recordDrain(ctx, obj); err != nil {
 		return err

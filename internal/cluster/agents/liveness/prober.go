@@ -32,7 +32,7 @@ type Prober struct {
 	probes map[string]*probe // by agent; until the sign of life is no longer valid
 }
 
-// Ping makes a request to an agent, and reports whether that has responded.
+// Ping makes a request to an agent, and reports whether it has responded.
 type Ping func(context.Context) bool
 
 type probe struct {
@@ -48,7 +48,7 @@ func NewProber(s *Sessions) *Prober {
 	return &Prober{timeout: s.Timeout, untilLate: s.UntilLate, begun: make(chan *probe), probes: map[string]*probe{}}
 }
 
-// Probe returns when each of some agents has given a recent sign of life, or is silent. It calls changed when a silence ends.
+// Probe returns when each of the given agents has given a recent sign of life, or is silent. It calls changed when a silence ends.
 func (p *Prober) Probe(ctx context.Context, pings map[string]Ping, changed func(agent string)) {
 	var all []*probe
 	for name, ping := range pings {

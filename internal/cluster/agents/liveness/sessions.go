@@ -15,11 +15,11 @@ import (
 // maxSessions limits the sessions of one agent. Each start opens one, which expires a timeout after that process has stopped.
 const maxSessions = 64
 
-// Sessions are those of one pool.
+// Sessions holds the sessions of one pool.
 //
 // A session is a lease of the store, with one key whose value is the agent's instance. The store's leader therefore both acknowledges
-// heartbeats and declares their end, and only opening and expiry are writes. The session's ID includes the cluster's, so that none
-// is renewed after a restore.
+// heartbeats and declares their end, and only opening and expiry are writes. The session's ID includes the cluster's, so that none is
+// renewed after a restore.
 type Sessions struct {
 	*fleet.Pool
 	surge *surge
@@ -35,7 +35,7 @@ func (p *Sessions) ID(lease int64) string {
 
 func (p *Sessions) sessionPrefix() string { return fleet.KeyPrefix + "sessions/" + p.Resource + "/" }
 
-// sessionKey returns the key of a session. With an empty ID, it is the prefix of all that the agent has.
+// sessionKey returns the key of a session. With an empty ID, it is the prefix of all of the agent's session keys.
 func (p *Sessions) sessionKey(agentName, id string) []byte {
 	return []byte(p.sessionPrefix() + agentName + "/" + id)
 }
@@ -43,8 +43,8 @@ func (p *Sessions) sessionKey(agentName, id string) []byte {
 // monitorKey exists while the controllers run on a member that knows sessions. An earlier release only watches Leases.
 func (p *Sessions) monitorKey() []byte { return []byte(fleet.KeyPrefix + "monitors/" + p.Resource) }
 
-// findSession returns a session whose key has a prefix, and that belongs to an instance unless that is empty. That there is none
-// is confirmed by a consistent read.
+// findSession returns a session whose key has a prefix, and that belongs to an instance unless the instance is empty. A consistent read
+// confirms that there is none.
 func (p *Sessions) findSession(ctx context.Context, prefix []byte, instance string) (session store.KV, found bool, err error) {
 	for _, local := range []bool{true, false} {
 		all, err := p.Store.Range(ctx, store.RangeRequest{Key: prefix, End: store.PrefixEnd(prefix), Serializable: local})
@@ -106,7 +106,7 @@ func (p *Sessions) IsMonitored(ctx context.Context) bool {
 // UntilLate returns the time until an agent has missed a heartbeat, unless it sends one. One is due every quarter of the timeout.
 func (p *Sessions) UntilLate(ctx context.Context, name string) (left time.Duration) {
 	s, prefix := p.Store, p.sessionKey(name, "")
-	sessions, _ := s.Range(ctx, store.RangeRequest{Key: prefix, End: store.PrefixEnd(prefix), Serializable: true}) // then it is not heard
+	sessions, _ := s.Range(ctx, store.RangeRequest{Key: prefix, End: store.PrefixEnd(prefix), Serializable: true}) // on failure, the agent counts as not heard
 	for _, kv := range sessions.KVs {
 		if lease, err := s.TimeToLive(ctx, kv.Lease); err == nil {
 			left = max(left, lease.TTL/3-(lease.TTL-lease.Remaining))

@@ -14,7 +14,7 @@ import (
 )
 
 const (
-	surgeAgents    = 100 // that return late to one member within a quarter of the timeout
+	surgeAgents    = 100 // agents that return late to one member within a quarter of the timeout
 	maxExtensions  = 24  // in a row, so that an endless surge does not hide losses; they last for 7 to 10 timeouts
 	renewalWorkers = 4096
 )
@@ -69,7 +69,7 @@ func (p *Sessions) Run(ctx context.Context, log *zap.Logger) {
 // surgeKey exists until no member has seen a surge for two timeouts. Its version counts the extensions.
 func (p *Sessions) surgeKey() []byte { return []byte(fleet.KeyPrefix + "surges/" + p.Resource) }
 
-// recordSurge reports whether this member is to extend the sessions. All members together do so about four times in a timeout.
+// recordSurge reports whether this member should extend the sessions. All members together do so about four times in a timeout.
 func (p *Sessions) recordSurge(ctx context.Context) bool {
 	s := p.Store
 	kv, found, err := s.Get(ctx, p.surgeKey())

@@ -1,8 +1,8 @@
-// Package restores reconciles what machines run with a restored backup.
+// Package restores reconciles the runs on machines with a restored backup.
 //
-// An agent keeps a run whose binding has vanished, and asks the Server about it. Meanwhile it also asks before each first start. The
-// Server adopts the run, keeps it, or releases it together with the start that needs its name, data or resources. Any member responds,
-// from consistent reads. It stores only what each agent holds, and whose turn it is in each set.
+// An agent keeps a run whose binding has vanished, and asks the Server about it. Meanwhile it also asks before each first start. The Server
+// adopts the run, keeps it, or releases it together with the start that needs its name, data or resources. Any member responds, from
+// consistent reads. It stores only the runs that each agent holds, and whose turn it is in each set.
 //
 // Machines know more than the backup, but choose nothing: a request changes only units that are bound or pinned to its sender, and delays
 // the start of others for a limited time. Exclusive units are never held.

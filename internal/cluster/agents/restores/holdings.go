@@ -17,7 +17,7 @@ import (
 	"github.com/keelson-dev/keelson/store"
 )
 
-// holdings is stored for each agent that has held runs.
+// holdings is the record that is stored for each agent that has held runs.
 type holdings struct {
 	Cluster uint64            `json:"cluster"`
 	Runs    map[string]string `json:"runs"` // why each is kept, by unit.name

@@ -15,20 +15,20 @@ import (
 	"github.com/keelson-dev/keelson/internal/unit/unitstatus"
 )
 
-// run is a held run, and what a review has found out about it.
+// run is a held run, with the findings of a review.
 type run struct {
 	*unit
 	report    agentapi.HeldRun
-	set       kind.Instance // nil if it has none in the store
+	set       kind.Instance // nil if the store has no set for the run
 	successor *unit         // the stored unit that replaces it, or nil
 	verdict   agentapi.RunVerdict
-	why       string // it is kept
+	why       string // the reason why the run is kept
 }
 
 // kept reports whether the run continues without a binding.
 func (h *run) kept() bool { return h.verdict == "" || h.verdict == agentapi.RunAwaited }
 
-// judgeRun decides about a run, apart from what the starts on its machine need.
+// judgeRun decides on a run, without regard to the needs of the starts on its machine.
 func (r *review) judgeRun(ctx context.Context, h *run) (_ agentapi.RunVerdict, err error) {
 	switch {
 	case r.bound[h.binding()] != nil:
@@ -93,7 +93,7 @@ func (r *review) mayAdopt(h *run, next *unit) bool {
 		fence > 0 && fence <= r.Store.Position().Revision && r.restore.Follows(fence)
 }
 
-// adopt reports whether it has given a run its binding back. If only the write fails, the stored binding does not start in this review.
+// adopt reports whether it has restored a run's binding. If only the write fails, the stored binding does not start in this review.
 func (r *review) adopt(ctx context.Context, h *run, next *unit) bool {
 	event := unitstatus.Adopt{Run: h.status}
 	if _, err := unitstatus.Apply(*next.status, time.Now(), event); err != nil || r.bound[next.binding()] == nil || !r.mayAdopt(h, next) {
@@ -106,7 +106,7 @@ func (r *review) adopt(ctx context.Context, h *run, next *unit) bool {
 	return next.kind.Send(ctx, r.Client, next.Instance, event) == nil
 }
 
-// judgeSurplus keeps a run that no unit replaces for one timeout. That begins when the other units of its set may start.
+// judgeSurplus keeps a run that no unit replaces for one timeout. The timeout begins when the other units of its set may start.
 func (r *review) judgeSurplus(ctx context.Context, h *run) (_ agentapi.RunVerdict, err error) {
 	h.why = "it stops after the agents' timeout"
 	switch {
@@ -123,7 +123,7 @@ func (r *review) judgeSurplus(ctx context.Context, h *run) (_ agentapi.RunVerdic
 	return agentapi.RunReleased, nil
 }
 
-// judgeReplaced releases a run whose successor starts on another machine. judgeStart does that for one on this machine.
+// judgeReplaced releases a run whose successor starts on another machine. judgeStart does that for a successor on this machine.
 func (r *review) judgeReplaced(ctx context.Context, h *run) (agentapi.RunVerdict, error) {
 	next, s := h.successor, h.successor.status
 	h.why = cmp.Or(s.Message, "its replacement has yet to start")

@@ -56,14 +56,14 @@ func (s *Server) Serve(ctx context.Context, call kind.Call) (io.ReadCloser, erro
 	}
 	r.offer, _ = s.Offer(call.Object) // the scheduler reports a panic
 	if err := r.decide(ctx); err != nil {
-		// The agent repeats this. It takes a denial for that of an earlier release, and leaves the member after a 503.
+		// The agent retries this error. It treats a denial as the response of an earlier release, and leaves the member after a 503.
 		return nil, apierrors.NewConflict(s.Kind.GroupResource(), id.Name, err)
 	}
 	body, err := json.Marshal(r.response)
 	return membody.New(body), err
 }
 
-// review is the work on one request.
+// review holds the state of one request.
 type review struct {
 	*Server
 	id       agentapi.ID
@@ -156,8 +156,8 @@ func (r *review) listBound(ctx context.Context) error {
 	return nil
 }
 
-// discard deletes an idle unit whose claim the backup lacks, so that its set replaces it. Its data stays, as that of any idle unit from
-// before a restore does. u may be nil.
+// discard deletes an idle unit whose claim the backup lacks, so that its set replaces it. Its data stays, like that of any idle unit from
+// before a restore. u may be nil.
 func (r *review) discard(ctx context.Context, u *unit) error {
 	idle := u != nil && u.claim() == "" && !u.needs.Busy
 	if !idle || u.setUID() == "" || u.GetDeletionTimestamp() != nil {

@@ -98,10 +98,10 @@ func (r *review) obstacles(u *unit) (obstacles []*run) {
 	return obstacles
 }
 
-// What it costs to stop a run for a unit that does not replace it.
+// The cost of stopping a run for a unit that does not replace it.
 const (
-	sameSet   = iota // the unit does its work
-	otherSet         // other units may start to do its work
+	sameSet   = iota // the unit takes over the run's work
+	otherSet         // other units may start to take over its work
 	protected        // it has its timeout, or waits for its successor
 )
 
@@ -188,7 +188,7 @@ func (r *review) awaitsRollout(ctx context.Context, u *unit, replaced *run) (why
 }
 
 // yields reports whether a run stops for a unit that does not replace it. Units that have swapped machines or devices since the backup
-// would wait for each other forever, so after two timeouts it suffices that the run's own successor lacks nothing but room.
+// would wait for each other forever, so after two timeouts it suffices that the run's own successor lacks nothing but capacity.
 func (r *review) yields(ctx context.Context, h *run, u *unit, waited time.Duration) (bool, error) {
 	if h.cost(u) != protected {
 		return true, nil
@@ -196,7 +196,7 @@ func (r *review) yields(ctx context.Context, h *run, u *unit, waited time.Durati
 	if waited < 2*r.Timeout || h.verdict != agentapi.RunAwaited || h.successor == nil {
 		return false, nil
 	}
-	if !h.successor.active() { // the scheduler has given its room to this unit
+	if !h.successor.active() { // the scheduler has given its capacity to this unit
 		return unitstatus.DataObstacle(h.successor.status) == "" && !h.ordered(), nil
 	}
 	why, err := r.holdsBack(ctx, h.successor)

@@ -31,14 +31,14 @@ type turn struct {
 	Index   int       `json:"index"`
 	Since   time.Time `json:"since"`
 
-	// These tell a new start from the one that the backup shows.
+	// These distinguish a new start from the one that the backup shows.
 	Fence  int64 `json:"fence"`
 	Starts int32 `json:"starts"`
 
 	version int64 // of its key
 }
 
-// steadyTime is how long a member, or a unit with data, must have been available at least before the next one stops.
+// steadyTime is the minimum time that a member, or a unit with data, must have been available before the next one stops.
 const steadyTime = 10 * time.Second
 
 func turnKey(member *unit) []byte {
@@ -55,7 +55,7 @@ func (r *review) readTurn(ctx context.Context, key []byte) (t turn, _ error) {
 	return t, err
 }
 
-// takeTurn returns why it is not a unit's turn, or "". The unit is of an ordered or a perAgent set.
+// takeTurn returns why it is not a unit's turn, or "". The unit belongs to an ordered or a perAgent set.
 func (r *review) takeTurn(ctx context.Context, u *unit) (why string, _ error) {
 	set, err := u.readSet(ctx)
 	if set == nil {

@@ -80,7 +80,7 @@ func (u *unit) unwanted() bool {
 }
 
 func (u *unit) revision() int64 {
-	revision, _ := strconv.ParseInt(u.GetResourceVersion(), 10, 64) // without one, it is the oldest
+	revision, _ := strconv.ParseInt(u.GetResourceVersion(), 10, 64) // without a revision, it counts as the oldest
 	return revision
 }
 

@@ -20,7 +20,7 @@ import (
 	"github.com/keelson-dev/keelson/internal/unit/unitstatus"
 )
 
-// confirmTimeout limits the wait for a quorum that is to confirm a rejection.
+// confirmTimeout limits the wait for a quorum that is needed to confirm a rejection.
 const confirmTimeout = 5 * time.Second
 
 // Authority issues and verifies tokens on one member. It is safe for concurrent use once its fields are set.
@@ -40,7 +40,7 @@ type Keys interface {
 	Known(context.Context) ([]serviceaccount.Key, error)
 }
 
-// Revocations are those of agents' certificates.
+// Revocations holds the revocations of agents' certificates.
 type Revocations interface {
 	RevokedAt(user string) int64
 	Revoked(authn.User) bool
@@ -54,7 +54,7 @@ func (a *Authority) KeyVersion(ctx context.Context) string {
 	return ""
 }
 
-// Issue returns the tokens of a binding, if that is the unit's current one and the user is its agent.
+// Issue returns the tokens of a binding, if it is the unit's current binding and the user is its agent.
 func (a *Authority) Issue(ctx context.Context, d *fleet.Declared, unit kind.Instance, binding string, user authn.User,
 ) (*agentapi.UnitTokens, error) {
 	id, _ := agentapi.Parse(user.Name, user.Groups)
@@ -62,7 +62,7 @@ func (a *Authority) Issue(ctx context.Context, d *fleet.Declared, unit kind.Inst
 		Issuer: issuer, Binding: binding, Resource: d.Units.String(), Namespace: unit.GetNamespace(), Name: unit.GetName(),
 		Revision: a.Store.Position().Revision, Instance: id.Instance, RevokedAt: a.Revocations.RevokedAt(user.Name),
 	}
-	// Revoked follows RevokedAt, or a request that is under way could get tokens that outlast its revocation.
+	// Revoked is called after RevokedAt, or a request in flight could get tokens that outlive its revocation.
 	if id.Resource != d.Resource || id.Name != d.Status(unit).Agent || a.Revocations.Revoked(user) {
 		return nil, invalid("only the unit's agent may get its tokens")
 	}
@@ -140,7 +140,8 @@ func (a *Authority) unitOf(ctx context.Context, c *claims, opts ...client.Option
 
 var errUnbound = invalid("the unit's binding has ended")
 
-// checkBinding fails unless the binding in the claims lasts, which includes its grace period, and still belongs to their agent.
+// checkBinding fails unless the binding in the claims is still in effect, which includes its grace period, and still belongs to their
+// agent.
 func (a *Authority) checkBinding(ctx context.Context, d *fleet.Declared, unit kind.Instance, c *claims, opts ...client.Option) error {
 	s := d.Status(unit)
 	if agentapi.BindingID(unit.GetUID(), s.Fence) != c.Binding || !unitstatus.Is(s, unitstate.OnAgent) {

@@ -17,7 +17,7 @@ import (
 
 const (
 	issuer        = "keelson.dev/unit" // not an HTTPS URL, so no issuer of service account or OIDC tokens can have this name
-	algorithm     = jose.ES256         // that of serviceaccount.GenerateKey
+	algorithm     = jose.ES256         // the algorithm of serviceaccount.GenerateKey
 	maxTokenBytes = 8 << 10
 )
 
@@ -42,7 +42,7 @@ func invalid(format string, args ...any) error {
 	return fmt.Errorf("%w: %s", authn.ErrInvalid, fmt.Sprintf(format, args...))
 }
 
-// Claimed reports whether a token claims to be that of a unit. It verifies nothing.
+// Claimed reports whether a token claims to be a unit token. It verifies nothing.
 func Claimed(token string) bool {
 	claimed, ok := authn.ClaimedIssuer(token)
 	return ok && claimed == issuer

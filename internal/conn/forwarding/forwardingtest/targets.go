@@ -5,11 +5,11 @@ import (
 	"net/http"
 )
 
-// Case is a request to a proxy, and what must become of it.
+// Case is a request to a proxy, and its expected outcome.
 type Case struct {
 	Request
 
-	// Status is that of the response.
+	// Status is the status of the response.
 	Status string
 
 	// Forwarded is the target that the backend gets. It is empty if the proxy must reject the request.
