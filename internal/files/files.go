@@ -18,16 +18,16 @@ import (
 const (
 	// A temporary file is named ".NAME.RANDOM.new".
 	tempSuffix    = ".new"
-	tempNameLen   = 200 // of NAME at most, so that the whole fits in a directory entry
+	tempNameLen   = 200 // the maximum length of NAME, so that the whole name fits in a directory entry
 	tempRandomLen = 12
 
 	// abandonedAfter is the age at which a temporary file no longer belongs to a concurrent writer.
 	abandonedAfter = time.Hour
 )
 
-// Replace atomically and durably writes the file name in dir, with exactly the given mode whatever the umask. A reader, or a
-// program that starts after a crash or power cut, finds the whole old content or the whole new content; once Replace has
-// returned nil, it finds the new. Of concurrent writers the last one wins.
+// Replace atomically and durably writes the file name in dir, with exactly the given mode regardless of the umask. A reader, or a process
+// that starts after a crash or power cut, finds the whole old content or the whole new content; once Replace has returned nil, it finds the
+// new. Among concurrent writers, the last one wins.
 //
 // A crash can leave a temporary file whose name ends in ".new" beside the file. A later Replace removes it.
 func Replace(dir *os.Root, name string, data []byte, mode fs.FileMode) error {
@@ -47,7 +47,7 @@ func ReplacePath(path string, data []byte, mode fs.FileMode) error {
 	return Replace(dir, filepath.Base(path), data, mode)
 }
 
-// ReplacePathFrom is [ReplacePath] for content that fill writes. If fill fails, the file stays as it was.
+// ReplacePathFrom is [ReplacePath] for content that fill writes. If fill fails, the file is unchanged.
 func ReplacePathFrom(path string, mode fs.FileMode, fill func(io.Writer) error) error {
 	dir, err := os.OpenRoot(filepath.Dir(path))
 	if err == nil {
@@ -92,7 +92,7 @@ func CreatePath(path string, data []byte, mode fs.FileMode) error {
 	return nil
 }
 
-// OpenFile is [os.OpenFile] for a file that is written in place, except that a mode such as 0o600 also has its effect on Windows. The flags
+// OpenFile is [os.OpenFile] for a file that is written in place, except that a mode such as 0o600 also takes effect on Windows. The flags
 // must not include os.O_EXCL.
 func OpenFile(path string, flag int, mode fs.FileMode) (*os.File, error) {
 	if flag&os.O_CREATE != 0 {
@@ -103,7 +103,7 @@ func OpenFile(path string, flag int, mode fs.FileMode) (*os.File, error) {
 	return os.OpenFile(path, flag, mode)
 }
 
-// write writes a temporary file and has publish give it its name.
+// write writes a temporary file and calls publish to give it its name.
 func write(dir *os.Root, name string, fill func(io.Writer) error, mode fs.FileMode, publish func(temp, name string) error) error {
 	parent, base := filepath.Dir(name), filepath.Base(name)
 	prefix := "." + strings.ToValidUTF8(base[:min(len(base), tempNameLen)], "") + "."
@@ -112,7 +112,7 @@ func write(dir *os.Root, name string, fill func(io.Writer) error, mode fs.FileMo
 	if err != nil {
 		return err
 	}
-	// The file system's clock dates the leftovers, so it also has to say what time it is now.
+	// The file system's clock dates the leftovers, so the current time must come from it too.
 	if info, err := f.Stat(); err == nil {
 		removeAbandoned(dir, parent, prefix, info.ModTime())
 	}
@@ -149,7 +149,7 @@ func removeAbandoned(dir *os.Root, parent, prefix string, now time.Time) {
 // SyncDir makes the mode and the entries of the directory name in dir durable, removed entries included.
 func SyncDir(dir *os.Root, name string) error { return syncDir(dir.Open, name) }
 
-// syncDir makes the entries of a directory durable, where the system offers a way.
+// syncDir makes the entries of a directory durable, if the system supports that.
 func syncDir(open func(string) (*os.File, error), name string) error {
 	if runtime.GOOS == "windows" {
 		return nil // a directory opened for reading cannot be flushed

@@ -9,8 +9,8 @@ import (
 	"slices"
 )
 
-// MkdirAll is [os.MkdirAll], except that the directories it creates have exactly the given mode whatever the umask, and survive a power
-// cut once it has returned.
+// MkdirAll is [os.MkdirAll], except that the directories it creates have exactly the given mode regardless of the umask, and survive a
+// power cut once it has returned.
 func MkdirAll(path string, mode fs.FileMode) error { return mkdirAll(machine{}, path, mode, true) }
 
 // MkdirAllIn is [MkdirAll] for the directory name in dir.

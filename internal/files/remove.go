@@ -14,9 +14,9 @@ import (
 // ErrMountPoint is wrapped by the error for a mount point that [RemoveAll] left in place.
 var ErrMountPoint = errors.New("it is a mount point: unmount it first")
 
-// RemoveAll removes path and everything in it, read-only directories included. It is no error if path does not exist.
+// RemoveAll removes path and everything in it, read-only directories included. It is not an error if path does not exist.
 //
-// It follows no symbolic link and never enters a mount point, be it path itself or a bind mount of the same file system. It
+// It follows no symbolic link and never enters a mount point, whether that is path itself or a bind mount of the same file system. It
 // removes everything else and returns an error that names the mount point and wraps [ErrMountPoint].
 func RemoveAll(path string) error {
 	if path == "" {
@@ -57,7 +57,7 @@ func splitForRemoval(path string) (parent, name string, err error) {
 }
 
 // maxRemovalDepth bounds the open directories and the length of paths. A tenant can nest directories without limit, which would otherwise
-// use up the file descriptors, and memory by the square of the depth.
+// use up the file descriptors, and take memory quadratic in the depth.
 const maxRemovalDepth = 64
 
 // removal is the state of one call of RemoveAll.
@@ -69,9 +69,8 @@ type removal struct {
 
 // remove removes the entry name of dir; path is its full path, for errors.
 //
-// The kernel refuses to remove a mount point with EBUSY before it checks whether the directory is empty. So a directory is
-// entered only after the answer "not empty". This needs no mount table, which may be stale or absent, and no device numbers,
-// which bind mounts share.
+// The kernel refuses to remove a mount point with EBUSY before it checks whether the directory is empty. So a directory is entered only
+// after the error "not empty". This needs no mount table, which may be stale or absent, and no device numbers, which bind mounts share.
 func (r *removal) remove(dir *os.Root, name, path string) error {
 	if err := dir.Remove(name); !errors.Is(err, fs.ErrExist) {
 		return removalError(path, err)

@@ -27,7 +27,7 @@ func createNew(dir *os.Root, name string, mode fs.FileMode) (*os.File, error) {
 	return createPrivate(dir, name, windows.FILE_NON_DIRECTORY_FILE)
 }
 
-// precreateFile creates a missing file if it is to be private, which package os cannot do.
+// precreateFile creates a missing file if it must be private, which package os cannot do.
 func precreateFile(path string, mode fs.FileMode) error {
 	if _, err := os.Stat(path); !isPrivate(mode) || !errors.Is(err, fs.ErrNotExist) {
 		return nil
@@ -86,7 +86,7 @@ func createPrivate(t tree, path string, kind uint32) (*os.File, error) {
 }
 
 // ownerOnly returns an access list that inherits nothing. It admits this process's user, and SYSTEM and the administrators, who are the
-// equivalent of root. What is created in a directory inherits the list.
+// equivalent of root. Entries created in a directory inherit the list.
 func ownerOnly(directory bool) (*windows.SECURITY_DESCRIPTOR, error) {
 	user, err := windows.GetCurrentProcessToken().GetTokenUser()
 	if err != nil {

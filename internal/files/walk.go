@@ -11,7 +11,7 @@ func Walk(dir *os.Root, name string, visit fs.WalkDirFunc) error {
 	return fs.WalkDir(anyNames{dir}, name, visit)
 }
 
-// anyNames is a file system that leaves it to the kernel which names are valid.
+// anyNames is a file system that lets the kernel decide which names are valid.
 type anyNames struct{ dir *os.Root }
 
 func (a anyNames) Open(name string) (fs.File, error) { return a.dir.Open(name) }

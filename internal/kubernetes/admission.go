@@ -54,8 +54,8 @@ func (a Admission) Plugins(self client.Client) []admission.Plugin {
 	return slices.DeleteFunc(plugins, func(p admission.Plugin) bool { return off[p.Name] })
 }
 
-// AllocateLast postpones a plugin that allocates for Services, so that reinvoked webhooks and policies do not see what it allocates.
-// The plugins of package builtin do not postpone themselves, because an application's own chain may have plugins that rely on them.
+// AllocateLast postpones a plugin that allocates for Services, so that reinvoked webhooks and policies do not see its allocations. The
+// plugins of package builtin do not postpone themselves, because an application's own chain may have plugins that rely on them.
 func AllocateLast(p admission.Plugin) admission.Plugin {
 	allocate := p.Mutate
 	p.Mutate = func(ctx context.Context, r *admission.Request) error {

@@ -1,2 +1,2 @@
-// Package kubernetes holds what the root package adds to a control plane, and what package controllertest shares with it.
+// Package kubernetes holds the parts that the root package adds to a control plane, and that package controllertest shares with it.
 package kubernetes

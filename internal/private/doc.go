@@ -11,5 +11,6 @@
 //
 // Any package then writes private.Of(&cfg).ObserveDate. The fields are copied and compared with the struct, like any others.
 //
-// Use it only for wiring that no application needs. What a built-in plugin, driver or controller can do, an application's must be able to.
+// Use it only for wiring that no application needs. An application's plugin, driver or controller must be able to do everything that a
+// built-in one can.
 package private

@@ -1,2 +1,2 @@
-// Package release identifies the release of Keelson in the running program, from the build information that the Go toolchain records.
+// Package release identifies the release of Keelson in the running binary, from the build information that the Go toolchain records.
 package release

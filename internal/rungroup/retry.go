@@ -96,7 +96,7 @@ func (f *Failures) Err() error {
 	return errors.Join(errs...)
 }
 
-// componentError names its component on each line, and has each line once: a component may fail alike for many objects.
+// componentError names its component on each line, and omits duplicate lines: a component may fail in the same way for many objects.
 type componentError struct {
 	component string
 	err       error

@@ -1,13 +1,14 @@
 package stack
 
-// frame is what takes a goroutine's stack to 16 KiB: enough for most requests, and the most that the runtime has at hand without a lock.
+// frame is the frame size that grows a goroutine's stack to 16 KiB: enough for most requests, and the most that the runtime can allocate
+// without a lock.
 const frame = 12 << 10
 
-// Grow gives the goroutine of a request its stack at once, while there is hardly anything on it. Otherwise it doubles several times in the
-// depths of the request, and is copied each time, which took a fifth of the time of an update.
+// Grow grows the stack of a request's goroutine up front, while it is almost empty. Otherwise the stack doubles several times deep inside
+// the request, and is copied each time, which took a fifth of the time of an update.
 func Grow() { grow(false) }
 
-// grow works by the size of its frame: there is no call in which the array is used.
+// grow works through the size of its frame: no call uses the array.
 //
 //go:noinline
 func grow(never bool) (sum byte) {

@@ -9,7 +9,7 @@ import (
 	"github.com/keelson-dev/keelson/internal/rungroup"
 )
 
-// pending has the streams of one dial that await a response. Further streams on the same paths would add to the load that delays those.
+// pending has the streams of one dial that await a response. Further streams on the same paths would add to the load that delays them.
 type pending struct {
 	own atomic.Pointer[tunnel]
 

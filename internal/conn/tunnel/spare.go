@@ -15,7 +15,7 @@ const (
 	// sparesPerSecond is how many attempts the agents of one member sustain together.
 	sparesPerSecond = 25
 
-	// spareBurst lets an agent get past a silent member behind a load balancer. unreachableBurst gets it past a silent quorum.
+	// spareBurst lets an agent get past a silent member behind a load balancer. unreachableBurst gets it past a silent majority.
 	spareBurst       = 4
 	unreachableBurst = 12
 

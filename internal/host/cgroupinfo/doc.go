@@ -1,3 +1,3 @@
-// Package cgroupinfo reads from a container's cgroups what the CRI does not report. It supports cgroup v1 and v2, and only reads.
+// Package cgroupinfo reads the data that the CRI does not report from a container's cgroups. It supports cgroup v1 and v2, and only reads.
 // The kubelet and the containers of units both use it.
 package cgroupinfo

@@ -26,7 +26,7 @@ type OOMCounter struct {
 	ID    string
 	Info  func(context.Context) (map[string]string, error) // of the container's verbose status, which can be expensive
 
-	// Kills never decreases. Set it to what was reported before a restart.
+	// Kills never decreases. Set it to the value reported before a restart.
 	Kills int64
 
 	file      string // has the count, unless the runtime does
@@ -73,7 +73,7 @@ func (c *OOMCounter) read(ctx context.Context) int64 {
 	if c.uncounted {
 		return 0
 	}
-	data, _ := fs.ReadFile(c.Files, c.file) // it goes with the container
+	data, _ := fs.ReadFile(c.Files, c.file) // the file disappears with the container
 	return ParseOOMKills(data)
 }
 

@@ -115,7 +115,7 @@ func array(length, itemSize int) int64 {
 	return rounded(length * itemSize)
 }
 
-// table returns the size of a map without what its entries refer to. A map doubles when it is 7/8 full.
+// table returns the size of a map without the memory that its entries refer to. A map doubles when it is 7/8 full.
 func table(length, slotSize int) int64 {
 	if length == 0 {
 		return 0

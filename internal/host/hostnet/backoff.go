@@ -30,7 +30,7 @@ type pause struct {
 	until     time.Time
 }
 
-// Succeeded records that a server has responded, and sets the longest pause. Pauses stay at an eighth of that for the time urgent.
+// Succeeded records that a server has responded, and sets the longest pause. Pauses stay at an eighth of it for the duration urgent.
 func (b *Backoff) Succeeded(limit, urgent time.Duration) {
 	b.mu.Lock()
 	defer b.mu.Unlock()

@@ -6,7 +6,7 @@ import (
 	"time"
 )
 
-// intakeTimeout is less than clients wait, so that the connections that are admitted under an overload are still wanted.
+// intakeTimeout is shorter than clients' timeouts, so that the connections that are admitted under an overload are still wanted.
 const intakeTimeout = 4 * time.Second
 
 // Intake admits new connections no faster than the process gets through its other work. Go has no priorities, so thousands of concurrent

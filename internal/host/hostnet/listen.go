@@ -8,7 +8,7 @@ import (
 	"syscall"
 )
 
-// ExplainListen adds to an error from listening on a TCP address which setting of the machine is in the way, if it can tell.
+// ExplainListen adds the machine setting that causes it, if that is known, to an error from listening on a TCP address.
 func ExplainListen(err error) error {
 	var op *net.OpError
 	if !errors.As(err, &op) || runtime.GOOS != "linux" {

@@ -5,7 +5,7 @@ import (
 	"runtime/metrics"
 )
 
-// assumedMemory stands for the machine's memory where that cannot be read.
+// assumedMemory is used for the machine's memory if that cannot be read.
 const assumedMemory = 2 << 30
 
 // Bytes returns the smallest of Go's soft memory limit (GOMEMLIMIT), the limit of the process's cgroup or Windows job, and the machine's

@@ -67,7 +67,7 @@ func isMemoryHierarchy(version, options string, v2 bool) bool {
 }
 
 func groupLimit(root fs.FS, dir string, v2 bool) int64 {
-	if v2 { // above memory.high the kernel throttles the process until it is of no use
+	if v2 { // above memory.high the kernel throttles the process until it is unusable
 		return smallest(number(read(root, dir+"/memory.max")), number(read(root, dir+"/memory.high")))
 	}
 	// The hierarchical limit includes the ancestors that a container cannot see.

@@ -29,7 +29,7 @@ type Store struct {
 	root *os.Root
 	dir  string
 
-	lock        chan struct{}   // holds a token while the directory or what follows is in use
+	lock        chan struct{}   // holds a token while the directory or the fields below are in use
 	pulling     map[string]int  // pulls in progress, by the file of their intent
 	interrupted map[string]bool // intents that also cover a pull without an outcome, which may have stored another version of the tag
 	begun       int             // pulls with an intent so far
@@ -46,7 +46,7 @@ func NewSecret(uid, username, password string) Secret {
 	return Secret{UID: uid, Hash: hash(username + "\x00" + password)}
 }
 
-// record says who may use an image, by repository.
+// record specifies which pods may use an image, by repository.
 type record map[string]access
 
 type access struct {
@@ -146,8 +146,8 @@ func (p *Pull) Succeeded(ctx context.Context, image *runtimeapi.Image, secret *S
 	return p.settle(ctx, image, func(r record) error { return p.store.grant(image.GetId(), r, imageref.Repository(p.name), secret) })
 }
 
-// Failed records that the runtime has given up the pull. The image is what it has under the name now, or nil. One that is loaded onto the node
-// afterwards is available to all pods.
+// Failed records that the runtime has given up the pull. The image is the one that the runtime now has under the name, or nil. An image
+// that is loaded onto the node afterwards is available to all pods.
 func (p *Pull) Failed(ctx context.Context, image *runtimeapi.Image) error {
 	return p.settle(ctx, image, func(r record) error {
 		if r != nil {
@@ -184,7 +184,7 @@ func (p *Pull) settle(ctx context.Context, image *runtimeapi.Image, restricted f
 	return nil
 }
 
-// Close ends the pull. Without a call of Succeeded or Failed its intent stays until Prune, since the runtime may store the image all the same.
+// Close ends the pull. Without a call of Succeeded or Failed its intent stays until Prune, since the runtime may store the image anyway.
 func (p *Pull) Close() {
 	if p.file == "" {
 		return
@@ -200,8 +200,8 @@ func (p *Pull) Close() {
 	}
 }
 
-// Prune removes the records of images that are gone, and replaces the intents of interrupted pulls with records that allow nobody. It does nothing while a
-// pull with a secret is in progress.
+// Prune removes the records of images that are gone, and replaces the intents of interrupted pulls with records that allow no pod. It does
+// nothing while a pull with a secret is in progress.
 func (s *Store) Prune(ctx context.Context, list Lister) error {
 	if err := s.acquire(ctx); err != nil {
 		return err

@@ -17,10 +17,10 @@ import (
 
 // Credential is an entry of a pull secret, or of a credential provider's response.
 type Credential struct {
-	Place string // host, which may have a port and globs, and the beginning of a path
+	Place string // a host, which may have a port and globs, and a path prefix
 	Auth  *runtimeapi.AuthConfig
 
-	Secret *pullrecord.Secret // nil: the credential is the node's
+	Secret *pullrecord.Secret // nil if the credential is the node's
 }
 
 // Parse reads a pull secret of either type.
@@ -40,7 +40,7 @@ func Parse(s *corev1.Secret) ([]Credential, error) {
 		return nil, fmt.Errorf("its type is %q: want %s or %s", s.Type, corev1.SecretTypeDockerConfigJson, corev1.SecretTypeDockercfg)
 	}
 	if err != nil {
-		return nil, fmt.Errorf("%s holds no such JSON", key) // the parser's words could be the password's
+		return nil, fmt.Errorf("%s holds no such JSON", key) // the parser's error could quote the password
 	}
 	var out []Credential
 	for name, e := range all.Auths {
@@ -61,7 +61,7 @@ func Parse(s *corev1.Secret) ([]Credential, error) {
 	return out, nil
 }
 
-// Place is a secret's name of a registry without what says nothing: a scheme, and a version of the registry's API.
+// Place returns a secret's registry name without the insignificant parts: a scheme, and a version of the registry's API.
 func Place(name string) string {
 	_, rest, ok := strings.Cut(name, "://")
 	if !ok {
@@ -74,8 +74,8 @@ func Place(name string) string {
 	return strings.TrimSuffix(host+"/"+dir, "/")
 }
 
-// Match gives the credentials for an image, those of a longer path first. Images of Docker Hub also go by the name that it has in
-// secrets, if nothing else fits.
+// Match returns the credentials for an image, those with a longer path first. If nothing else matches, images of Docker Hub also match the
+// name that Docker Hub has in secrets.
 func Match(all []Credential, image string) []Credential {
 	all = slices.Clone(all)
 	slices.SortStableFunc(all, func(a, b Credential) int { return cmp.Compare(b.Place, a.Place) })

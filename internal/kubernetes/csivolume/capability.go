@@ -5,7 +5,7 @@ import (
 	corev1 "k8s.io/api/core/v1"
 )
 
-// Capability is a volume as the specification describes it, for one access mode.
+// Capability returns a volume's CSI capability for one access mode.
 func Capability(mode csi.VolumeCapability_AccessMode_Mode, block bool, fsType string, options []string) *csi.VolumeCapability {
 	out := &csi.VolumeCapability{AccessMode: &csi.VolumeCapability_AccessMode{Mode: mode}}
 	if block {
@@ -16,7 +16,7 @@ func Capability(mode csi.VolumeCapability_AccessMode_Mode, block bool, fsType st
 	return out
 }
 
-// AccessMode translates one of Kubernetes'. Only drivers that count the writers of a node can tell one pod from several.
+// AccessMode translates a Kubernetes access mode. Only drivers that count the writers on a node can distinguish one pod from several.
 func AccessMode(m corev1.PersistentVolumeAccessMode, counts bool) csi.VolumeCapability_AccessMode_Mode {
 	switch {
 	case m == corev1.ReadWriteMany:

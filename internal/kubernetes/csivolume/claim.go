@@ -10,7 +10,7 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 )
 
-// IsInfeasible reports whether the same call will fail again, however often it is made.
+// IsInfeasible reports whether the same call will fail again, however often it is retried.
 func IsInfeasible(err error) bool {
 	switch status.Code(err) {
 	case codes.InvalidArgument, codes.OutOfRange, codes.NotFound:
@@ -19,7 +19,7 @@ func IsInfeasible(err error) bool {
 	return false
 }
 
-// Grown writes that a claim has a new size.
+// Grown records a claim's new size.
 func Grown(s *corev1.PersistentVolumeClaimStatus, size resource.Quantity) {
 	EndGrowth(s)
 	delete(s.AllocatedResourceStatuses, corev1.ResourceStorage)
@@ -29,13 +29,13 @@ func Grown(s *corev1.PersistentVolumeClaimStatus, size resource.Quantity) {
 	s.Capacity[corev1.ResourceStorage] = size
 }
 
-// EndGrowth drops what a claim says of a growth under way.
+// EndGrowth removes the status of an expansion in progress from a claim.
 func EndGrowth(s *corev1.PersistentVolumeClaimStatus) {
 	DropConditions(s, corev1.PersistentVolumeClaimResizing, corev1.PersistentVolumeClaimFileSystemResizePending, corev1.PersistentVolumeClaimControllerResizeError,
 		corev1.PersistentVolumeClaimNodeResizeError)
 }
 
-// SetGrowth writes how far a claim's growth is.
+// SetGrowth records the progress of a claim's expansion.
 func SetGrowth(s *corev1.PersistentVolumeClaimStatus, state corev1.ClaimResourceStatus) {
 	if s.AllocatedResourceStatuses == nil {
 		s.AllocatedResourceStatuses = map[corev1.ResourceName]corev1.ClaimResourceStatus{}
@@ -43,7 +43,7 @@ func SetGrowth(s *corev1.PersistentVolumeClaimStatus, state corev1.ClaimResource
 	s.AllocatedResourceStatuses[corev1.ResourceStorage] = state
 }
 
-// SetCondition makes one true, and keeps the time at which it became so.
+// SetCondition sets a condition to true, and keeps the time at which it became true.
 func SetCondition(s *corev1.PersistentVolumeClaimStatus, t corev1.PersistentVolumeClaimConditionType, message string) {
 	i := slices.IndexFunc(s.Conditions, func(c corev1.PersistentVolumeClaimCondition) bool { return c.Type == t })
 	if i < 0 {
@@ -53,7 +53,7 @@ func SetCondition(s *corev1.PersistentVolumeClaimStatus, t corev1.PersistentVolu
 	s.Conditions[i].Status, s.Conditions[i].Message = corev1.ConditionTrue, message
 }
 
-// DropConditions removes those of the given types.
+// DropConditions removes the conditions of the given types.
 func DropConditions(s *corev1.PersistentVolumeClaimStatus, types ...corev1.PersistentVolumeClaimConditionType) {
 	s.Conditions = slices.DeleteFunc(s.Conditions, func(c corev1.PersistentVolumeClaimCondition) bool { return slices.Contains(types, c.Type) })
 }

@@ -1,3 +1,3 @@
-// Package csivolume says what volumes are to drivers of the Container Storage Interface, and what claims say of their growth. The cluster's half of a driver
-// and the node's agent both do, and have to agree.
+// Package csivolume describes volumes to drivers of the Container Storage Interface, and records the expansion of volumes in their claims.
+// The cluster's side of a driver and the kubelet both do this, and must agree.
 package csivolume

@@ -9,7 +9,7 @@ import (
 // Path is a parsed JSONPath.
 type Path []step
 
-// step maps values to values in them. False means that it does not fit one of them, and then the whole path finds nothing.
+// step maps values to the values within them. It returns false if it does not apply to one of them, and then the whole path finds nothing.
 type step func(values []any) ([]any, bool)
 
 // Find returns the values that the path leads to.
@@ -18,7 +18,8 @@ func (p Path) Find(v any) []any {
 	return found
 }
 
-// Lookup is Find that also reports whether the path fits the value. It does not with an index beyond a list, but does with an absent field.
+// Lookup is like Find, and also reports whether the path applies to the value. An index beyond a list does not apply, but an absent field
+// does.
 func (p Path) Lookup(v any) (found []any, fits bool) { return p.from([]any{v}) }
 
 func (p Path) from(values []any) (_ []any, ok bool) {
@@ -30,7 +31,7 @@ func (p Path) from(values []any) (_ []any, ok bool) {
 	return values, true
 }
 
-// everyValue makes a step of a function that appends what it finds in one value.
+// everyValue creates a step from a function that appends its results for one value.
 func everyValue(add func(out []any, v any) []any) step {
 	return func(values []any) (out []any, ok bool) {
 		for _, v := range values {

@@ -38,8 +38,8 @@ func (p *pairing) incomplete() bool {
 	return slices.Contains(p.origins, noOrigin) && slices.Contains(p.taken, false)
 }
 
-// pairUnchanged pairs equal items. Several may be equal but for their unknown fields: the unchanged start and end of the list
-// go first, as in a diff, and the rest keep their order.
+// pairUnchanged pairs equal items. Several may be equal except for their unknown fields: the unchanged start and end of the list go first,
+// as in a diff, and the rest keep their order.
 func (p *pairing) pairUnchanged() {
 	start, beforeEnd, afterEnd := 0, len(p.before), len(p.after)
 	for start < min(beforeEnd, afterEnd) && bytes.Equal(p.before[start], p.after[start]) {

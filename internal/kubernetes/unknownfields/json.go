@@ -5,8 +5,8 @@ import (
 	"encoding/json"
 )
 
-// The functions of this file take apart JSON that a decoder has accepted or an encoder has produced. They neither copy nor decode
-// values, so numbers are never rounded, and unchanged values cost only a scan. A nil value stands for an absent one.
+// The functions of this file split JSON that a decoder has accepted or an encoder has produced. They neither copy nor decode values, so
+// numbers are never rounded, and unchanged values cost only a scan. A nil value represents an absent one.
 
 func isObject(value []byte) bool { return len(value) > 0 && value[0] == '{' }
 
@@ -110,7 +110,7 @@ func joinItems(items [][]byte) []byte {
 	return append(out, ']')
 }
 
-// within reports whether whole has everything that part has.
+// within reports whether whole contains everything in part.
 func within(part, whole []byte) bool {
 	if !isObject(part) || !isObject(whole) {
 		return bytes.Equal(part, whole)

@@ -5,8 +5,8 @@ import (
 	"reflect"
 )
 
-// merge applies the change from before to after to stored. before is what the Go type has made of stored. It and after come from one
-// encoder, so equal values have equal bytes. Any of the three, and the result, may be nil for an absent value.
+// merge applies the change from before to after to stored. before is stored after a round trip through the Go type. It and after come from
+// one encoder, so equal values have equal bytes. Any of the three, and the result, may be nil for an absent value.
 func (p place) merge(stored, before, after []byte) []byte {
 	switch {
 	case bytes.Equal(before, after):
@@ -52,7 +52,7 @@ func (p place) mergeOmitted(stored, before, after []byte) []byte {
 func (p place) mergeObjects(stored, before, after []byte) []byte {
 	storedMembers, members := membersOf(stored), membersOf(after)
 	remaining, known := byName(storedMembers), byName(membersOf(before))
-	// A map has no unknown keys. One that only stored has is another spelling, such as 01 for 1.
+	// A map has no unknown keys. A key that only stored has is another spelling, such as 01 for 1.
 	isMap := p.kind() == reflect.Map
 	for i, m := range members {
 		if value := remaining[m.name]; value != nil || !isMap {
@@ -69,7 +69,7 @@ func (p place) mergeObjects(stored, before, after []byte) []byte {
 	return joinMembers(members)
 }
 
-// mergeMember merges a member of the object at p. Most are unchanged, and need no look at the Go type.
+// mergeMember merges a member of the object at p. Most are unchanged, so the Go type is not consulted.
 func (p place) mergeMember(name string, stored, before, after []byte) []byte {
 	if bytes.Equal(before, after) {
 		return stored

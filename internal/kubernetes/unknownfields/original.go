@@ -7,7 +7,7 @@ import (
 	"github.com/keelson-dev/keelson/apiserver/kind"
 )
 
-// Original is an object as a get has read it. The zero value is empty. It is not safe for concurrent use.
+// Original is an object as it was read by a get. The zero value is empty. It is not safe for concurrent use.
 type Original struct {
 	data   []byte        // JSON, or a protobuf envelope
 	object kind.Instance // decoded from data
@@ -54,7 +54,7 @@ func (o *Original) Merge(k *kind.Kind, obj kind.Instance) ([]byte, error) {
 	if err != nil {
 		return nil, err
 	}
-	after, err := k.EncodeJSON(kind.Shallow(obj)) // which sets apiVersion and kind
+	after, err := k.EncodeJSON(kind.Shallow(obj)) // this sets apiVersion and kind
 	if err != nil {
 		return nil, err
 	}

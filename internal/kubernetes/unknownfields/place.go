@@ -70,7 +70,7 @@ func (p place) hasJSONMethods() bool {
 	return pointer.Implements(reflect.TypeFor[json.Marshaler]()) || pointer.Implements(reflect.TypeFor[json.Unmarshaler]())
 }
 
-// decodesAlike reports whether two values mean the same to the Go type. It ignores the order of members, which a type may retain.
+// decodesAlike reports whether two values are equivalent for the Go type. It ignores the order of members, which a type may retain.
 func (p place) decodesAlike(a, b []byte) bool {
 	var trees [2]any
 	for i, data := range [][]byte{a, b} {

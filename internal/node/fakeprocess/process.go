@@ -7,26 +7,26 @@ import (
 	"github.com/keelson-dev/keelson/internal/private"
 )
 
-// Process is what a behavior is chosen by.
+// Process holds the properties by which a behavior is chosen.
 type Process struct {
 	Pod       string // namespace/name
-	Container string // name in the pod
+	Container string // the container's name in the pod
 	Attempt   uint32 // restarts so far
 	Image     string
-	Command   []string // command and args in one
+	Command   []string // command and args, concatenated
 	Env       map[string]string
 	Address   netip.Addr
 }
 
-// Behavior is what a container's main process does. The zero value runs until it is stopped, and ends on SIGTERM.
+// Behavior describes a container's main process. The zero value runs until it is stopped, and exits on SIGTERM.
 type Behavior struct {
-	// Exits says that the process ends by itself: after After, with Code.
+	// Exits specifies that the process exits by itself with Code, once it has run for After.
 	Exits bool
 	After time.Duration
 	Code  int32
 
-	// StopTime is how long it takes to end after SIGTERM, if less than the grace; TermCode is its code then, where zero
-	// means zero. IgnoreTerm waits for the kill.
+	// StopTime is how long the process takes to exit after SIGTERM, if that is less than the grace period. TermCode is its exit code then,
+	// and zero means zero. With IgnoreTerm, it runs until it is killed.
 	StopTime   time.Duration
 	TermCode   int32
 	IgnoreTerm bool
@@ -37,14 +37,14 @@ type Behavior struct {
 	// Stdout and Stderr are written to the log at the start.
 	Stdout, Stderr string
 
-	// OOMKilled makes a process that Exits do so with the reason OOMKilled, and with the code 137 if Code is zero.
+	// OOMKilled makes a process that has Exits set exit with the reason OOMKilled, and with the code 137 if Code is zero.
 	OOMKilled bool
 
-	// CPU and PeakMemoryBytes are what ContainerUsage returns once the process has started.
+	// CPU and PeakMemoryBytes are the values that ContainerUsage returns once the process has started.
 	CPU             time.Duration
 	PeakMemoryBytes int64
 
-	// LastWords are written at the start to the file that the node agent mounts for the container's termination message.
+	// LastWords are written at the start to the file that the kubelet mounts for the container's termination message.
 	LastWords string
 
 	privateBehavior

@@ -13,14 +13,14 @@ import (
 	"github.com/keelson-dev/keelson/internal/certs/trust"
 )
 
-// Direct is how to reach the API server without the node's credentials. A TokenReview does not consult an application's
+// Direct specifies how to reach the API server without the node's credentials. A TokenReview does not consult an application's
 // authenticators that need the whole request, such as an authn.Func, so their tokens are presented to the API server itself.
 type Direct struct {
 	URL  func() string                                                        // nil, or an empty URL, means that there is no such way
 	Dial func(ctx context.Context, network, address string) (net.Conn, error) // nil means TCP
 }
 
-// identify returns the user that the API server takes the holder of token for.
+// identify returns the user as which the API server authenticates the holder of token.
 func (d Direct) identify(ctx context.Context, roots func() *x509.CertPool, token string) (*authenticationv1.UserInfo, error) {
 	if d.URL == nil || d.URL() == "" {
 		return nil, errUnauthorized

@@ -26,7 +26,7 @@ const (
 	// reviewTimeout bounds the reviews of one request. It leaves half of Prometheus' default timeout for the scrape.
 	reviewTimeout = 5 * time.Second
 
-	// outageGrace is how long a decision stands in for the API server: the default of the kubelet's cacheAuthorizedTTL.
+	// outageGrace is how long a decision is reused while the API server is unavailable: the default of the kubelet's cacheAuthorizedTTL.
 	outageGrace = 5 * time.Minute
 
 	maxDecisions = 1024

@@ -11,11 +11,11 @@ import (
 // may lose that report.
 const maxSkippedPolls = 20
 
-// announcement has the current versions of what an Identity polls.
+// announcement has the current versions of the data that an Identity polls.
 type announcement struct{ cas, servers string }
 
-// Announce passes on the versions in an agentapi.Acknowledgment. While they match what the Identity has, it skips most polls.
-// A new version of the control planes is fetched at once.
+// Announce passes on the versions in an agentapi.Acknowledgment. While they match the Identity's versions, it skips most polls. A new
+// version of the control planes is fetched at once.
 func (id *Identity) Announce(cas, servers string) {
 	if before := id.announcedServers.Swap(&servers); before != nil && *before != servers && servers != "" {
 		rungroup.Notify(id.pollServers)
@@ -43,7 +43,7 @@ func (id *Identity) awaitPoll(ctx context.Context, interval time.Duration, now <
 	return true
 }
 
-// longestPause returns for how long polls may be skipped. Those that are more frequent than usual, as during a rotation, are urgent.
+// longestPause returns how long polls may be skipped. Polls that are more frequent than usual, as during a rotation, are urgent.
 func (id *Identity) longestPause(interval time.Duration) time.Duration {
 	if interval < trustInterval {
 		return maxSkippedPolls * interval

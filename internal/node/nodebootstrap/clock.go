@@ -48,8 +48,8 @@ func (c *clusterClock) now() time.Time {
 	return local
 }
 
-// verifyServer verifies a control plane's serving certificate. Until one has responded, all that this machine knows for certain about
-// the time is that its own certificate was issued.
+// verifyServer verifies a control plane's serving certificate. Until a control plane has responded, all that this machine knows for certain
+// about the time is that its own certificate was issued.
 func (id *Identity) verifyServer(conn tls.ConnectionState) error {
 	var reached time.Time
 	if id.clock.last.Load() != nil {
@@ -82,8 +82,8 @@ func (id *Identity) verify(sent []*x509.Certificate, opts x509.VerifyOptions) er
 	return nil
 }
 
-// verificationTime returns the time at which to verify a control plane's chain. It has expired only if both the local clock and the
-// time that the cluster is known to have reached say so. It is never too early, since the CA has signed it already.
+// verificationTime returns the time at which to verify a control plane's chain. It has expired only if both the local clock and the time
+// that the cluster is known to have reached show that. It is never rejected as not yet valid, since the CA has signed it already.
 func verificationTime(sent []*x509.Certificate, local, reached time.Time) time.Time {
 	at := local
 	if reached.Before(at) {
@@ -97,8 +97,8 @@ func verificationTime(sent []*x509.Certificate, local, reached time.Time) time.T
 	return at
 }
 
-// undatedPool returns a pool of CAs that are valid at any time. A machine pins a CA's key, and the control plane extends the
-// certificate for that key, also while the machine is offline.
+// undatedPool returns a pool of CAs that are valid at any time. A machine pins a CA's key, and the control plane extends the certificate
+// for that key, even while the machine is offline.
 func undatedPool(anchors []*x509.Certificate) *x509.CertPool {
 	pool := x509.NewCertPool()
 	for _, anchor := range anchors {

@@ -34,7 +34,7 @@ const (
 	serversFile = "servers"    // the URLs of the control planes last seen, one per line
 )
 
-// Config describes who joins, and the cluster. The other fields mean what they do in keelson.JoinConfig.
+// Config describes the joiner and the cluster. The other fields have the same meaning as in keelson.JoinConfig.
 type Config struct {
 	Dir     string // holds the certificates; it is created
 	Joiner  Joiner
@@ -71,7 +71,7 @@ type Identity struct {
 	bypassed         syncmap.Map            // its keys are the addresses that are dialed directly before HTTPS_PROXY is tried
 	reached          syncmap.Map            // by the address of a control plane: the one that Dial has last connected to for it
 
-	joined                 chan<- string // from WithRetries; nil without
+	joined                 chan<- string // from WithRetries; otherwise nil
 	accepted               bool          // a control plane has accepted the client certificate; only Open and then Run use it
 	pollTrust, pollServers chan struct{} // each ends the wait for the next poll
 }
@@ -82,8 +82,8 @@ func Joined(dir string) bool {
 	return err == nil
 }
 
-// Open loads the node's certificates, and asks the cluster for what is missing. If the directory has joined before and no
-// control plane responds, it leaves that to Run.
+// Open loads the node's certificates, and requests missing ones from the cluster. If the directory has joined before and no control plane
+// responds, it leaves that to Run.
 func Open(ctx context.Context, cfg Config) (_ *Identity, err error) {
 	id := &Identity{cfg: cfg, pollTrust: make(chan struct{}, 1), pollServers: make(chan struct{}, 1)}
 	id.clock.local, id.clock.log = agentapi.WallClock(ctx), cfg.Logger

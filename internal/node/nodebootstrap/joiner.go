@@ -27,7 +27,7 @@ type Joiner struct {
 	// DisableCompression is for a joiner that reads few objects. A compressed watch costs both ends more than it saves then.
 	DisableCompression bool
 
-	// WorksOffline is for a joiner that has work on its disk. It restarts even if a control plane denies it a new certificate.
+	// WorksOffline is for a joiner that has work stored on its disk. It restarts even if a control plane denies it a new certificate.
 	WorksOffline bool
 
 	// OnReenroll gets the result of each attempt to replace a client certificate that is missing or has expired. It may be nil.

@@ -28,8 +28,8 @@ var nameInUse = regexp.MustCompile(`belongs to a live agent|has a node \S+, whic
 
 type retriesKey struct{}
 
-// WithRetries returns a context with which Open also waits for a server that has never responded, and for a name that is in use.
-// joined receives the URL of a control plane once that has accepted the machine's certificate, during Open or Run.
+// WithRetries returns a context with which Open also waits for a server that has never responded, and for a name that is in use. joined
+// receives the URL of a control plane once it has accepted the machine's certificate, during Open or Run.
 func WithRetries(ctx context.Context) (_ context.Context, joined <-chan string) {
 	c := make(chan string, 1)
 	return context.WithValue(ctx, retriesKey{}, c), c

@@ -10,13 +10,13 @@ import (
 // SetPace passes on an agent's timeout. If that changes PingAfter, later requests use new connections.
 func (id *Identity) SetPace(p agentapi.Pace) { id.pace.Store(int64(p)) }
 
-// Pace returns what SetPace has set.
+// Pace returns the value that SetPace has set.
 func (id *Identity) Pace() agentapi.Pace { return agentapi.Pace(id.pace.Load()) }
 
 // PingAfter returns how long a new connection to the API may be silent before it is pinged.
 func (id *Identity) PingAfter() time.Duration { return id.Pace().Ping(id.cfg.PingInterval) }
 
-// dialer returns one whose TCP keep-alives are due only after a ping. By default, that is after the 15 s of package net.
+// dialer returns a dialer whose TCP keep-alives are due only after a ping. By default, that is after the 15 s of package net.
 func (id *Identity) dialer() *net.Dialer {
 	return &net.Dialer{KeepAliveConfig: net.KeepAliveConfig{Enable: true, Idle: id.PingAfter() + 3*time.Second}}
 }

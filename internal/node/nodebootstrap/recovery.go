@@ -19,8 +19,8 @@ import (
 // resumeTimeout is how long the work on the disk waits for certificates from a control plane that responds.
 const resumeTimeout = 10 * time.Second
 
-// resume opens a directory that has joined before. It makes one attempt to get what is missing, and fails only because of what a
-// control plane responds.
+// resume opens a directory that has joined before. It makes one attempt to get missing certificates, and fails only because of a control
+// plane's response.
 func (id *Identity) resume(ctx context.Context) error {
 	complete := id.trusts() && id.cfg.Token == "" && id.own.Valid() && id.canServe()
 	if complete {
@@ -45,7 +45,7 @@ func (id *Identity) resume(ctx context.Context) error {
 	return err
 }
 
-// enrollOnce is bootstrap, except that a repetition keeps the certificate that it has obtained.
+// enrollOnce is bootstrap, except that a repeated call keeps the certificate that it has obtained.
 func (id *Identity) enrollOnce(ctx context.Context) error {
 	if id.own.Valid() {
 		return id.admit(ctx)
@@ -68,7 +68,8 @@ func (id *Identity) resumeOnline(ctx context.Context) error {
 }
 
 // Run renews the certificates and follows the CAs and the control planes until ctx is canceled. Whenever the client certificate has
-// expired, it first gets a new one. No renewal outlives the old one, since it would wait forever for a response that it may not read.
+// expired, it first gets a new one. No renewal outlives the old certificate, since it would wait forever for a response that it may not
+// read.
 func (id *Identity) Run(ctx context.Context) error {
 	for id.awaitAcceptance(ctx) {
 		g := rungroup.New(ctx)
@@ -98,7 +99,7 @@ func (id *Identity) awaitAcceptance(ctx context.Context) bool {
 		err := id.explain(id.probe(probing))
 		cancel()
 		step := "connecting to the cluster"
-		if reachable != (err == nil) { // a long outage must not slow down what follows it
+		if reachable != (err == nil) { // a long outage must not slow down the later retries
 			began, reachable = time.Now(), err == nil
 		}
 		if reachable { // and the certificate is not revoked
@@ -135,7 +136,7 @@ func (id *Identity) probe(ctx context.Context) (err error) {
 	return err
 }
 
-// replaceCertificates replaces those that are missing or have expired. A probe must just have succeeded.
+// replaceCertificates replaces the certificates that are missing or have expired. A probe must just have succeeded.
 func (id *Identity) replaceCertificates(ctx context.Context) error {
 	if !id.own.Valid() {
 		err := id.reenroll(ctx)
@@ -156,7 +157,7 @@ func (id *Identity) replaceCertificates(ctx context.Context) error {
 // reenroll replaces a client certificate that is missing or has expired.
 func (id *Identity) reenroll(ctx context.Context) error {
 	if _, missing := id.own.Certificate(); missing == nil && id.cfg.Joiner.Client.Signer == agentapi.ClientSigner {
-		// The expired certificate proves that this is the same agent. An earlier release ignores it, and goes by the token.
+		// The expired certificate proves that this is the same agent. An earlier release ignores it, and uses the token.
 		return id.enroll(ctx, https.Config{Token: id.cfg.Token, Certificate: id.own.Certificate})
 	}
 	if id.cfg.Token == "" {

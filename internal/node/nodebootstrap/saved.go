@@ -26,7 +26,7 @@ func SaveServers(dir string, servers []string) error {
 	return files.Replace(root, configuredFile, []byte(text), 0o600)
 }
 
-// Saved returns the Config.Servers and Config.CAHash with which a directory can restart. What cannot be read is empty.
+// Saved returns the Config.Servers and Config.CAHash with which a directory can restart. A value that cannot be read is empty.
 func Saved(dir string) (servers []string, caHash string) {
 	root, err := os.OpenRoot(dir)
 	if err != nil {

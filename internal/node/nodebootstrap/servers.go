@@ -28,7 +28,7 @@ func Servers(ctx context.Context, c client.Client) ([]string, error) {
 	return urls, err
 }
 
-// fetchServers also returns the version, as in agentapi.Acknowledgment.
+// fetchServers is like Servers, and also returns the version, as in agentapi.Acknowledgment.
 func fetchServers(ctx context.Context, c client.Client) (urls []string, version string, err error) {
 	e, err := client.For(c, kind.Endpoints).Get(ctx, metav1.NamespaceDefault, "kubernetes")
 	if err != nil {
@@ -54,8 +54,8 @@ func serversOf(e *corev1.Endpoints) []string {
 // maxServers bounds how many control planes a node remembers.
 const maxServers = 16
 
-// followServers tells the client about the control planes and saves them for the next start. Those that have left the
-// Service stay at the end of the list: one that was only down may be all that is left later.
+// followServers tells the client about the control planes and saves them for the next start. Control planes that have left the Service stay
+// at the end of the list: one that was only down may be the only one left later.
 func (id *Identity) followServers(ctx context.Context) error {
 	known, applied := id.savedServers(), false
 	for {
@@ -96,8 +96,7 @@ func (id *Identity) CanFailOver() bool {
 	return len(id.cfg.Servers) > 1 || id.members.Load() > 1
 }
 
-// savedServers returns the control planes that an earlier run saw. The list is only a cache: what cannot be read is
-// left out.
+// savedServers returns the control planes that an earlier run saw. The list is only a cache: unreadable entries are omitted.
 func (id *Identity) savedServers() []string {
 	saved, _ := id.dir.ReadFile(serversFile)
 	return slices.DeleteFunc(strings.Fields(string(saved)), func(url string) bool {

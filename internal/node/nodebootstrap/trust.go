@@ -26,7 +26,7 @@ const (
 	trustInterval    = 30 * time.Second // between requests for the cluster's CAs
 	rotationInterval = 5 * time.Second  // the same during a rotation
 	syncTimeout      = time.Minute
-	probeTimeout     = 3 * time.Second // a start waits this long to hear whether its certificate still works
+	probeTimeout     = 3 * time.Second // a start waits this long to learn whether its certificate still works
 )
 
 // trustedCAs is the CAs that a node trusts. It is immutable.
@@ -75,7 +75,7 @@ func (id *Identity) Bundle() string { return id.trust.Load().bundle }
 // trusts reports whether the cluster's CAs are known.
 func (id *Identity) trusts() bool { return len(id.trust.Load().anchors) > 0 }
 
-// savedTrust returns what the files hold, which has no anchors if they are missing or corrupt.
+// savedTrust returns the saved CAs. The result has no anchors if the files are missing or corrupt.
 func (id *Identity) savedTrust() *trustedCAs {
 	bundle, _ := id.dir.ReadFile(caFile)
 	former, _ := id.dir.ReadFile(formerFile)
@@ -116,7 +116,7 @@ func (id *Identity) discoverCA(ctx context.Context) error {
 	return err
 }
 
-// discoverTrust verifies the cluster by one CA, and then trusts all that it names.
+// discoverTrust verifies the cluster by one CA, and then trusts all CAs that the cluster names.
 func (id *Identity) discoverTrust(ctx context.Context) error {
 	if err := id.discoverCA(ctx); err != nil {
 		return err
@@ -142,11 +142,11 @@ func (id *Identity) completeTrust(ctx context.Context, c client.Client) error {
 	return nil
 }
 
-// Rejected reports whether a control plane says that the client certificate is revoked or from a retired CA.
+// Rejected reports whether a control plane reports that the client certificate is revoked or from a retired CA.
 func (id *Identity) Rejected(ctx context.Context) bool {
 	var err error
 	c := id.Client
-	if id.Expired() { // which can last, so it must not cost a connection each time
+	if id.Expired() { // expiry can last long, so it must not cost a connection each time
 		rungroup.Notify(id.pollTrust)
 	} else {
 		if c, err = id.connect(https.Config{Certificate: id.own.Certificate}); err != nil {
@@ -222,7 +222,7 @@ func (id *Identity) syncTrust(ctx context.Context) error {
 			renewed = true
 		}
 	}
-	if renewed || id.servingCA() != reported { // the control plane waits to hear of it
+	if renewed || id.servingCA() != reported { // the control plane waits for this report
 		_, err = id.fetchTrust(ctx, id.Client, id.servingCA())
 	}
 	return err

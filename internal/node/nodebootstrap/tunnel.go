@@ -19,7 +19,7 @@ import (
 )
 
 const (
-	readerTimeout = 10 * time.Second // for slow clients to read what a stopping machine has left to send
+	readerTimeout = 10 * time.Second // for slow clients to read the remaining output of a stopping machine
 
 	// The delay between attempts doubles from minTunnelDelay to maxTunnelDelay. Each machine waits between half and all of it.
 	minTunnelDelay = 250 * time.Millisecond
@@ -33,8 +33,8 @@ func (id *Identity) Serve(ctx context.Context, l net.Listener, handler http.Hand
 	return rungroup.Serve(ctx, server, tls.NewListener(l, id.ServerTLS()), time.Second)
 }
 
-// ServeTunnel is like Serve, through the tunnels of opener. If that is nil, it keeps one tunnel open.
-// When ctx is canceled, it first lets slow clients catch up, since a log may be gone with its machine.
+// ServeTunnel is like Serve, through the tunnels of opener. If opener is nil, it keeps one tunnel open. When ctx is canceled, it first lets
+// slow clients catch up, since a log may be gone with its machine.
 func (id *Identity) ServeTunnel(ctx context.Context, handler http.Handler, opener *tunnel.Opener) error {
 	var wg sync.WaitGroup
 	defer wg.Wait()
@@ -87,7 +87,7 @@ func (id *Identity) keepTunnel(ctx context.Context, listener *tunnel.Listener) {
 	}
 }
 
-// NewOpener returns what opens an agent's tunnels. serving is tunnel.Agent.Serving.
+// NewOpener returns the Opener of an agent's tunnels. serving is tunnel.Agent.Serving.
 func (id *Identity) NewOpener(serving func() bool) *tunnel.Opener {
 	failures := rungroup.NewFailures(id.cfg.Logger)
 	return tunnel.NewOpener(tunnel.Agent{

@@ -7,19 +7,19 @@ import (
 	"k8s.io/apimachinery/pkg/types"
 )
 
-// Desired is what is wanted of a pod: the API's object and what this agent decided about it.
+// Desired is the desired state of a pod: the API object and the kubelet's decisions about it.
 type Desired struct {
-	Pod      *corev1.Pod // read-only; for a pod known from the runtime alone, what its labels tell
-	Gone     bool        // the API has no such pod (any more)
-	Halt     bool        // the agent stops all pods (StopPods); the API still wants it
+	Pod      *corev1.Pod // read-only; for a pod known only from the runtime, derived from its labels
+	Gone     bool        // the pod is not, or no longer, in the API
+	Halt     bool        // the kubelet is stopping all pods (StopPods), but the pod is still in the API
 	Deadline time.Time   // when a terminating pod's containers are killed; zero while it isn't terminating
 	Started  time.Time   // the pod's start on the monotonic clock; zero if unknown
-	Failed   *Failure    // this agent refused or gave up the pod
-	Evicted  *Eviction   // it was given up for its resources
-	Shutdown bool        // it failed because the machine shuts down, and ends by deadline
-	Released bool        // the disk that it holds is needed once it has ended
+	Failed   *Failure    // the kubelet rejected or gave up the pod
+	Evicted  *Eviction   // the pod was evicted for its resources
+	Shutdown bool        // it failed because the machine is shutting down, and stops by Deadline
+	Released bool        // its disk space is needed once it has ended
 
-	ResizePending *Failure                           // why pod has other resources than the API's object
+	ResizePending *Failure                           // why Pod's resources differ from the API object's
 	Devices       map[string][]corev1.ResourceStatus // of device plugins, by container
 }
 
@@ -31,7 +31,7 @@ func (d *Desired) Terminating() bool {
 	return d.Gone || d.Halt || d.Pod.DeletionTimestamp != nil
 }
 
-// activeUntil is when the pod's activeDeadlineSeconds are over; zero means never.
+// activeUntil returns when the pod's activeDeadlineSeconds expire, or zero for never.
 func (d *Desired) activeUntil() time.Time {
 	limit, start := d.Pod.Spec.ActiveDeadlineSeconds, d.Started
 	if start.IsZero() && d.Pod.Status.StartTime != nil {
@@ -43,12 +43,12 @@ func (d *Desired) activeUntil() time.Time {
 	return start.Add(time.Duration(*limit) * time.Second)
 }
 
-// Over tells whether the pod was found to have ended for good earlier.
+// Over reports whether the pod was earlier found to have ended permanently.
 func (d *Desired) Over() bool {
 	return d.Failed != nil || d.Pod.Status.Phase == corev1.PodSucceeded || d.Pod.Status.Phase == corev1.PodFailed
 }
 
-// restarts tells whether a container that ended with code is to be started again.
+// restarts reports whether a container that exited with code must be restarted.
 func restarts(policy corev1.RestartPolicy, code int32) bool {
 	switch policy {
 	case corev1.RestartPolicyNever:
@@ -60,15 +60,15 @@ func restarts(policy corev1.RestartPolicy, code int32) bool {
 	}
 }
 
-// Eviction is how a pod is terminated that the kubelet has given up for its resources.
+// Eviction describes how to terminate a pod that the kubelet has evicted for its resources.
 type Eviction struct {
-	Grace      time.Duration // at most
+	Grace      time.Duration // the maximum grace period
 	Disruption bool          // the pod is not at fault, and gets the condition DisruptionTarget
 	Release    bool          // its disk space is needed
-	Preemptor  types.UID     // the pod that it makes way for, if any
+	Preemptor  types.UID     // the pod that preempts it, if any
 }
 
-// Overdue is the failure of a pod that has run for longer than it may; nil: it may go on.
+// Overdue returns the failure of a pod that has exceeded its deadline, or nil if it may keep running.
 func Overdue(d *Desired, now time.Time) *Failure {
 	if until := d.activeUntil(); until.IsZero() || d.Over() || now.Before(until) {
 		return nil
@@ -76,8 +76,8 @@ func Overdue(d *Desired, now time.Time) *Failure {
 	return &Failure{"DeadlineExceeded", "Pod was active on the node longer than the specified deadline"}
 }
 
-// Killing is when a terminating pod's containers are killed, and the grace in seconds that this comes from: what was decided before, unless the
-// grace has become shorter.
+// Killing returns when a terminating pod's containers are killed, and the grace period in seconds from which that time derives. An earlier
+// decision stands, unless the grace period has become shorter.
 func Killing(d *Desired, deadline time.Time, graceFor int64, now time.Time) (time.Time, int64) {
 	if !d.Terminating() {
 		return time.Time{}, 0 // a restore can undo a deletion
@@ -87,7 +87,7 @@ func Killing(d *Desired, deadline time.Time, graceFor int64, now time.Time) (tim
 		seconds = *g
 	}
 	if d.Gone && !IsStatic(d.Pod) {
-		seconds = min(seconds, forcedGrace) // nobody waits for it any more
+		seconds = min(seconds, forcedGrace) // no client waits for it any more
 	}
 	seconds = max(seconds, 1)
 	at := now.Add(time.Duration(seconds) * time.Second)
@@ -103,6 +103,6 @@ func Killing(d *Desired, deadline time.Time, graceFor int64, now time.Time) (tim
 	return deadline, graceFor
 }
 
-// forcedGrace is the most that a pod gets whose object has gone before its containers, such as by a forced deletion, in
-// seconds. Kubernetes promises such pods "a small grace period" (Pod Lifecycle, forced Pod termination).
+// forcedGrace is the longest grace period, in seconds, of a pod whose object is gone before its containers, as after a forced deletion.
+// Kubernetes promises such pods "a small grace period" (Pod Lifecycle, forced Pod termination).
 const forcedGrace = 2

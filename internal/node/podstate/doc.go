@@ -1,4 +1,4 @@
-// Package podstate holds the kubelet's decisions about one pod. From what is [Desired] and what is [Observed], [Machine.Next] returns the
+// Package podstate holds the kubelet's decisions about one pod. From the [Desired] and the [Observed] state, [Machine.Next] returns the
 // next [Action], and [StatusInput.Status] the pod's status. Both are pure functions of their arguments.
 //
 // The kubelet carries out the actions with a container runtime. A [HollowPod] simulates them, for simulated nodes that link neither the

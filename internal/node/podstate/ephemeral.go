@@ -7,7 +7,7 @@ import (
 	corev1 "k8s.io/api/core/v1"
 )
 
-// SpecOf is an ephemeral container as any other: their fields are the same.
+// SpecOf converts an ephemeral container to an ordinary one, which has the same fields.
 func SpecOf(e *corev1.EphemeralContainer) *corev1.Container {
 	return (*corev1.Container)(&e.EphemeralContainerCommon)
 }
@@ -17,8 +17,8 @@ func IsEphemeral(pod *corev1.Pod, name string) bool {
 	return slices.ContainsFunc(pod.Spec.EphemeralContainers, func(e corev1.EphemeralContainer) bool { return e.Name == name })
 }
 
-// ephemeral starts the containers that were added to a running pod. Each is started once, whatever comes of it, and nobody waits for it. It is
-// false when there is nothing to do now, with the wait.
+// ephemeral starts the containers that were added to a running pod. Each is started once, whatever the outcome, and nothing waits for it.
+// If there is nothing to do now, it returns a wait action and false.
 func (m *Machine) ephemeral(d *Desired, o *Observed, s *Sandbox, now time.Time) (Action, bool) {
 	var until time.Time
 	for i := range d.Pod.Spec.EphemeralContainers {
@@ -35,7 +35,7 @@ func (m *Machine) ephemeral(d *Desired, o *Observed, s *Sandbox, now time.Time) 
 			if e.TargetContainerName != "" {
 				target := o.in(s, e.TargetContainerName)
 				if target == nil || target.State != StateRunning {
-					continue // it starts with it
+					continue // it starts together with its target
 				}
 				a.Target = target.ID
 			}
@@ -49,7 +49,7 @@ func (m *Machine) ephemeral(d *Desired, o *Observed, s *Sandbox, now time.Time) 
 	return wait(until), false
 }
 
-// ephemeral are the statuses of containers that were added to the pod. They are never ready, and do not wait for a restart.
+// ephemeral returns the statuses of the containers that were added to the pod. They are never ready, and do not wait for a restart.
 func (in *StatusInput) ephemeral(now time.Time) []corev1.ContainerStatus {
 	var out []corev1.ContainerStatus
 	for i := range in.Desired.Pod.Spec.EphemeralContainers {

@@ -31,8 +31,8 @@ type HollowPod struct {
 	cfg       HollowConfig
 	machine   Machine
 	observed  Observed
-	processes map[string]*hollowProcess // by container id, those that live
-	starting  *hollowStart              // one at a time, as in an agent
+	processes map[string]*hollowProcess // the live processes, by container ID
+	starting  *hollowStart              // one at a time, as in the kubelet
 	failed    *Failure
 	deadline  time.Time
 	graceFor  int64
@@ -51,9 +51,9 @@ type HollowConfig struct {
 
 type hollowProcess struct {
 	HollowProcess
-	ends time.Time // zero: not by itself
-	code int32     // then
-	told time.Time // to end
+	ends time.Time // when it exits; zero if it does not exit by itself
+	code int32     // its exit code
+	told time.Time // when it was told to stop
 }
 
 type hollowStart struct {
@@ -101,7 +101,7 @@ func (h *HollowPod) Live(pod *corev1.Pod, ready bool, now time.Time) HollowStep 
 			}
 		}
 		if !next.IsZero() && !next.After(now) {
-			continue // it has ended as soon as it was started
+			continue // it exited as soon as it was started
 		}
 		if h.starting != nil {
 			step.Again = Earliest(next, h.starting.until)
@@ -145,7 +145,7 @@ func (h *HollowPod) WriteStatus(into *corev1.PodStatus) {
 	}
 }
 
-// pass has happen what has happened by now, and says when the next process ends.
+// pass applies the events that are due by now, and returns when the next process exits.
 func (h *HollowPod) pass(d *Desired, now time.Time) (next time.Time) {
 	for i := range h.observed.Containers {
 		c := &h.observed.Containers[i]
@@ -173,7 +173,7 @@ func (h *HollowPod) pass(d *Desired, now time.Time) (next time.Time) {
 	return next
 }
 
-// started is the end of a start, and says when the process ends by itself.
+// started completes a start, and returns when the process exits by itself.
 func (h *HollowPod) started(s *hollowStart) time.Time {
 	name := s.action.Container.Name
 	if s.action.Delay > 0 {
@@ -210,7 +210,7 @@ func (h *HollowPod) newID() string {
 	return strconv.Itoa(h.ids)
 }
 
-// perform does a step as a runtime without trouble would. It is false when the step takes time.
+// perform carries out a step as a healthy runtime would. It returns false if the step takes time.
 func (h *HollowPod) perform(d *Desired, a Action, now time.Time) bool {
 	o := &h.observed
 	switch a.Verb {
@@ -255,7 +255,7 @@ func (h *HollowPod) perform(d *Desired, a Action, now time.Time) bool {
 	return true
 }
 
-// stop tells processes to end, and is true when all of them have.
+// stop tells processes to exit, and reports whether all of them have.
 func (h *HollowPod) stop(stops []Stop, now time.Time) bool {
 	all := true
 	for _, s := range stops {

@@ -8,7 +8,7 @@ import (
 	corev1 "k8s.io/api/core/v1"
 )
 
-// Verb is what an action does.
+// Verb is the type of an action.
 type Verb int
 
 const (
@@ -17,13 +17,13 @@ const (
 	ActRunSandbox                // create a sandbox
 	ActStart                     // pull, create and start a container
 	ActResize                    // change the resources of a running container
-	ActStop                      // end containers
+	ActStop                      // stop containers
 	ActStopSandbox               // stop sandboxes
-	ActRemove                    // remove ended containers
+	ActRemove                    // remove exited containers
 	ActRemoveSandbox             // remove a stopped sandbox without containers
-	ActReport                    // write the last status before the pod goes
+	ActReport                    // write the last status before the pod is deleted
 	ActClean                     // remove everything the pod has on the node
-	ActFree                      // the same, for a pod that has ended and that the API still has
+	ActFree                      // the same, for a pod that has ended and is still in the API
 	ActTearDown                  // remove the volumes and the cgroup of a pod that has ended
 	ActDelete                    // tell the API that the pod is gone
 	ActDone                      // nothing is left: forget the pod
@@ -32,24 +32,24 @@ const (
 // Action is the one next step for a pod.
 type Action struct {
 	Verb      Verb
-	Until     time.Time         // ActWait: look again then; zero means no such time
+	Until     time.Time         // ActWait: when to check again; zero means never
 	Attempt   uint32            // ActRunSandbox, ActStart
 	Sandbox   string            // ActStart
-	Container *corev1.Container // ActStart, ActResize; ActRemove: the one whose end makes all of them start anew, if any
-	Target    string            // ActStart: the container whose processes this one is to see; empty: none
+	Container *corev1.Container // ActStart, ActResize; ActRemove: the container whose exit restarts all, if any
+	Target    string            // ActStart: the container whose processes this one sees; may be empty
 	Init      bool              // ActStart: it is an init container
 	Stops     []Stop            // ActStop
 	IDs       []string          // ActStopSandbox, ActRemove, ActRemoveSandbox, ActResize
-	Delay     time.Duration     // with container: its restart delay from now on
+	Delay     time.Duration     // with Container: its restart delay from now on
 }
 
-// Stop is one container to end.
+// Stop is one container to stop.
 type Stop struct {
 	Container Container
 	Grace     time.Duration // from SIGTERM (or the preStop hook) to SIGKILL
 	Reason    string        // for the event
 	Message   string
-	Replace   bool            // it is to be started again, whatever its exit code
+	Replace   bool            // it must be restarted, whatever its exit code
 	PodEnds   bool            // all containers of the pod are being stopped
 	HookDone  <-chan struct{} // closed when the preStop hook has returned; nil if it has not been started
 }
@@ -99,7 +99,7 @@ func (m *Machine) Next(d *Desired, o *Observed, now time.Time) Action {
 	return a
 }
 
-// gated is a, or waiting when the step failed a moment ago.
+// gated returns a, or a wait action if the step has failed recently.
 func gated(o *Observed, step string, now time.Time, a Action) Action {
 	if r := o.Retries[step]; r.Until.After(now) {
 		return wait(Earliest(r.Until, a.Until))
@@ -110,7 +110,7 @@ func gated(o *Observed, step string, now time.Time, a Action) Action {
 
 func wait(until time.Time) Action { return Action{Verb: ActWait, Until: until} }
 
-// Earliest is the earlier of two times, where zero means never.
+// Earliest returns the earlier of two times, where zero means never.
 func Earliest(a, b time.Time) time.Time {
 	if a.IsZero() || (!b.IsZero() && b.Before(a)) {
 		return b
@@ -118,7 +118,7 @@ func Earliest(a, b time.Time) time.Time {
 	return a
 }
 
-// sandbox makes the pod a sandbox: the old ones are stopped first, and the volumes are there before it.
+// sandbox creates a sandbox for the pod. It first stops the old sandboxes and prepares the volumes.
 func (m *Machine) sandbox(o *Observed, now time.Time) Action {
 	var attempt uint32
 	for _, s := range o.Sandboxes {
@@ -133,8 +133,8 @@ func (m *Machine) sandbox(o *Observed, now time.Time) Action {
 	return gated(o, StepSandbox, now, Action{Verb: ActRunSandbox, Attempt: attempt})
 }
 
-// strays are processes that should not be: containers of another sandbox than the current one, older instances of
-// a container that has a newer one, and containers whose state the runtime cannot determine.
+// strays returns the containers that should not run: those of a sandbox other than the current one, older instances of a container that has
+// a newer one, and containers whose state the runtime cannot determine.
 func (m *Machine) strays(d *Desired, o *Observed) []Stop {
 	s := o.Current()
 	var out []Stop
@@ -165,7 +165,7 @@ func Grace(pod *corev1.Pod) time.Duration {
 	return 30 * time.Second
 }
 
-// containers looks after the containers in the sandbox. When there is nothing to do now, it is false with the wait.
+// containers returns the next action for the containers in the sandbox. If there is nothing to do now, it returns a wait action and false.
 func (m *Machine) containers(d *Desired, o *Observed, s *Sandbox, now time.Time) (Action, bool) {
 	until := d.activeUntil()
 	a, ok := m.ephemeral(d, o, s, now)
@@ -201,12 +201,13 @@ func (m *Machine) containers(d *Desired, o *Observed, s *Sandbox, now time.Time)
 	return wait(until), false
 }
 
-// one looks after one container: the step and true, or the wait, false, and whether what follows it may go on.
+// one returns the next action for one container and true. Otherwise it returns a wait action, false, and whether the containers after it
+// may proceed.
 func (m *Machine) one(d *Desired, o *Observed, s *Sandbox, spec *corev1.Container, init bool, now time.Time) (a Action, ok, passed bool) {
 	c := o.in(s, spec.Name)
-	again := init // a new sandbox begins with the init containers again
+	again := init // a new sandbox runs the init containers again
 	if c == nil && !again {
-		c = o.Latest(spec.Name) // ended in an earlier sandbox
+		c = o.Latest(spec.Name) // it exited in an earlier sandbox
 	}
 	start := Action{Verb: ActStart, Sandbox: s.ID, Container: spec, Init: init, Attempt: m.attempt(d, o, spec.Name)}
 	switch {
@@ -214,7 +215,7 @@ func (m *Machine) one(d *Desired, o *Observed, s *Sandbox, spec *corev1.Containe
 		a = gated(o, spec.Name, now, start)
 		return a, a.Verb != ActWait, false
 	case c.State == StateCreated:
-		// Whoever created it did not live to start it, or could not: its environment may be old, so it is made anew.
+		// The kubelet that created it exited before starting it, or failed to. Its environment may be outdated, so it is re-created.
 		a = gated(o, spec.Name, now, Action{Verb: ActRemove, IDs: []string{c.ID}})
 		return a, a.Verb != ActWait, false
 	case c.Live():
@@ -243,7 +244,7 @@ func (m *Machine) one(d *Desired, o *Observed, s *Sandbox, spec *corev1.Containe
 	return a, a.Verb != ActWait, false
 }
 
-// delay is how long a container that ended waits for its restart. The first restart is at once.
+// delay returns how long an exited container waits for its restart. The first restart is immediate.
 func (m *Machine) delay(o *Observed, c *Container) time.Duration {
 	if !c.Started.IsZero() && c.Finished.Sub(c.Started) >= m.Reset {
 		return 0
@@ -251,7 +252,7 @@ func (m *Machine) delay(o *Observed, c *Container) time.Duration {
 	return o.Crashes[c.Name].Delay
 }
 
-// unfit tells why a running container has to be ended, if it has.
+// unfit reports whether a running container must be stopped, and why.
 func (m *Machine) unfit(d *Desired, c *Container, spec *corev1.Container, h Health) (Stop, bool) {
 	st := Stop{Container: *c, Grace: Grace(d.Pod), Reason: "Killing"}
 	switch {
@@ -271,7 +272,7 @@ func (m *Machine) unfit(d *Desired, c *Container, spec *corev1.Container, h Heal
 	return st, true
 }
 
-// attempt is the number of the next instance of a container; the API's count serves when the runtime forgot.
+// attempt returns the number of a container's next instance. It uses the API's count if the runtime has forgotten the container.
 func (m *Machine) attempt(d *Desired, o *Observed, name string) uint32 {
 	if c := o.Latest(name); c != nil {
 		return c.Attempt + 1
@@ -287,8 +288,8 @@ func hasStarted(st *corev1.ContainerStatus) bool {
 	return (st.ContainerID != "" && st.State.Waiting == nil) || st.LastTerminationState.Terminated != nil
 }
 
-// garbage is ended containers that nobody asks about: older than the last two of their name, which are kept for
-// "logs --previous".
+// garbage returns the exited containers that are no longer needed: those older than the last two with their name, which are kept for "logs
+// --previous".
 func garbage(o *Observed, s *Sandbox) []string {
 	seen := map[string]int{}
 	var out []string
@@ -303,7 +304,7 @@ func garbage(o *Observed, s *Sandbox) []string {
 	return out
 }
 
-// emptied is stopped sandboxes that hold no container any more.
+// emptied returns the stopped sandboxes that no longer hold a container.
 func emptied(o *Observed, s *Sandbox) []string {
 	var out []string
 	for _, old := range o.Sandboxes {
@@ -315,8 +316,8 @@ func emptied(o *Observed, s *Sandbox) []string {
 	return out
 }
 
-// finish brings a pod to rest that has ended for good: what still runs (sidecars, or everything when the pod was given
-// up) is stopped, then the sandbox, and then its volumes and cgroup are removed. Containers stay for their logs until the pod is deleted.
+// finish winds down a pod that has ended permanently. It stops the containers that still run (sidecars, or all if the pod was given up) and
+// then the sandbox, and then removes the volumes and the cgroup. Containers stay for their logs until the pod is deleted.
 func (m *Machine) finish(d *Desired, o *Observed, now time.Time) Action {
 	limit := Grace(d.Pod)
 	if d.Evicted != nil {
@@ -334,15 +335,15 @@ func (m *Machine) finish(d *Desired, o *Observed, now time.Time) Action {
 	if d.Released && !o.Freed {
 		return gated(o, StepClean, now, Action{Verb: ActFree})
 	}
-	// A pod that a shutdown has failed starts again after the reboot unless the API has heard of that, and needs its volumes then.
+	// A pod that a shutdown has failed starts again after the reboot unless the API has recorded the failure, and needs its volumes then.
 	if !o.TornDown && (!d.Shutdown || Terminal(&d.Pod.Status)) {
 		return gated(o, StepTearDown, now, Action{Verb: ActTearDown})
 	}
 	return wait(time.Time{})
 }
 
-// terminate ends a pod: containers within what is left of the grace, sandboxes, the last status, everything on the node,
-// and at last the API's object.
+// terminate stops the containers within the remaining grace period, stops the sandboxes, reports the last status, removes everything on the
+// node, and finally deletes the API object.
 func (m *Machine) terminate(d *Desired, o *Observed, now time.Time) Action {
 	if stops := m.remaining(d, o, max(d.Deadline.Sub(now), 0)); len(stops) > 0 {
 		return gated(o, StepStop, now, Action{Verb: ActStop, Stops: stops})
@@ -351,7 +352,7 @@ func (m *Machine) terminate(d *Desired, o *Observed, now time.Time) Action {
 		return gated(o, StepStop, now, Action{Verb: ActStopSandbox, IDs: ids})
 	}
 	if !d.Gone && d.Pod.DeletionTimestamp == nil {
-		return wait(time.Time{}) // halted: the API's pod stays, and starts again with the next agent
+		return wait(time.Time{}) // halted: the API's pod stays, and starts again with the next kubelet
 	}
 	if !d.Gone && !o.Reported {
 		return Action{Verb: ActReport}
@@ -370,8 +371,8 @@ func (m *Machine) terminate(d *Desired, o *Observed, now time.Time) Action {
 	return wait(time.Time{})
 }
 
-// remaining is what to stop now: first the containers together, then the sidecars from the last to the first, and
-// then whatever else runs under the pod's name. Once the grace period is over, the order no longer holds.
+// remaining returns the containers to stop now: first the regular containers together, then the sidecars from last to first, and then
+// anything else that runs under the pod's name. Once the grace period is over, the order no longer holds.
 func (m *Machine) remaining(d *Desired, o *Observed, grace time.Duration) []Stop {
 	stopOf := func(c *Container) Stop {
 		return Stop{Container: *c, Grace: grace, Reason: "Killing", Message: "Stopping container " + c.Name, PodEnds: true}
@@ -404,7 +405,7 @@ func (m *Machine) remaining(d *Desired, o *Observed, grace time.Duration) []Stop
 	return nil
 }
 
-// Standing is the sandboxes that are not stopped.
+// Standing returns the sandboxes that are not stopped.
 func Standing(o *Observed) []string {
 	var out []string
 	for _, s := range o.Sandboxes {
@@ -415,7 +416,7 @@ func Standing(o *Observed) []string {
 	return out
 }
 
-// StatusOf finds a container's status in a pod's.
+// StatusOf finds a container's status in a pod's status.
 func StatusOf(st *corev1.PodStatus, name string) *corev1.ContainerStatus {
 	for _, list := range [][]corev1.ContainerStatus{st.ContainerStatuses, st.InitContainerStatuses, st.EphemeralContainerStatuses} {
 		for i := range list {

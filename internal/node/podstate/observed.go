@@ -8,22 +8,22 @@ import (
 	corev1 "k8s.io/api/core/v1"
 )
 
-// Observed is what is known about a pod on this node.
+// Observed is the known state of a pod on this node.
 type Observed struct {
 	Sandboxes  []Sandbox   // oldest first
 	Containers []Container // of all sandboxes, by attempt; includes those that the runtime has forgotten
 
-	// What the worker remembers beside the runtime.
+	// The state that the worker keeps in addition to the runtime's.
 	Health   map[string]Health // by container id
-	Sizes    map[string]string // by container id: ResourcesHash of what it was given since it started
+	Sizes    map[string]string // by container ID: ResourcesHash of the resources applied since it started
 	Crashes  map[string]Crash  // by container name
-	Attempts map[string]uint32 // by container name: the number of the next instance, when all were removed to start anew
+	Attempts map[string]uint32 // by container name: the next instance's number, after all were removed for a restart
 	Retries  map[string]Retry  // by container name, or one of the steps below
-	Volumes  bool              // prepared at least once since the agent started
+	Volumes  bool              // prepared at least once since the kubelet started
 	Stale    bool              // volumes have to be rendered again
 	Reported bool              // the last status was written, or could not be
 	TornDown bool              // the volumes and the cgroup of the ended pod are removed
-	Freed    bool              // the disk that the ended pod held was given back
+	Freed    bool              // the ended pod's disk space was released
 	Unheld   bool              // cleaning was tried, and no driver has a volume or a device of the pod any more
 	Cleaned  bool              // nothing of the pod is left on the node
 	Deleted  bool              // the API was told to forget the pod
@@ -65,30 +65,30 @@ type Container struct {
 	ID, Sandbox, Name string
 	Attempt           uint32
 	State             ContainerState
-	Hash              string // of what the container was created from; empty when unknown
-	Size              string // ResourcesHash of that; empty when unknown
+	Hash              string // of the spec from which the container was created; empty if unknown
+	Size              string // ResourcesHash of that spec; empty if unknown
 	Image, ImageID    string
 	Created           time.Time
 	Started, Finished time.Time
-	Exited            time.Time // finished on the monotonic clock; zero if unknown
+	Exited            time.Time // Finished on the monotonic clock; zero if unknown
 	ExitCode          int32
 	Reason, Message   string
-	Heard             bool // message has what the container has left
+	Heard             bool // Message holds the container's termination message
 	LogPath           string
 	Lost              bool // the runtime no longer has it
 	Interrupted       bool // StopPods terminated it
 	Replaced          bool // the kubelet stopped it in order to start another instance
 }
 
-// Live tells whether a process of the container may exist.
+// Live reports whether a process of the container may exist.
 func (c *Container) Live() bool { return c.State == StateRunning || c.State == StateUnknown }
 
-// restartAt is when a container that exited has waited for delay.
+// restartAt returns when an exited container has waited for delay.
 func (c *Container) restartAt(delay time.Duration) time.Time {
 	return cmp.Or(c.Exited, c.Finished).Add(delay)
 }
 
-// Health is what probes found about one container.
+// Health holds the probe results of one container.
 type Health struct {
 	Started  bool   // no startup probe, or it succeeded
 	Ready    bool   // no readiness probe, or it succeeded last
@@ -100,14 +100,14 @@ type Health struct {
 // Crash remembers a container's restarts.
 type Crash struct{ Delay time.Duration }
 
-// Retry says that a step failed, and when it may be tried again.
+// Retry records that a step failed, and when it may be retried.
 type Retry struct {
 	Until           time.Time
 	Delay           time.Duration
 	Reason, Message string
 }
 
-// Current is the sandbox that the pod's containers belong into: the newest, if it is ready.
+// Current returns the sandbox that the pod's containers belong in: the newest, if it is ready.
 func (o *Observed) Current() *Sandbox {
 	if n := len(o.Sandboxes); n > 0 && o.Sandboxes[n-1].Ready {
 		return &o.Sandboxes[n-1]
@@ -115,7 +115,7 @@ func (o *Observed) Current() *Sandbox {
 	return nil
 }
 
-// Host is the pod's address, for hooks.
+// Host returns the pod's address, for hooks.
 func (o *Observed) Host() string {
 	if n := len(o.Sandboxes); n > 0 && len(o.Sandboxes[n-1].IPs) > 0 {
 		return o.Sandboxes[n-1].IPs[0]
@@ -123,7 +123,7 @@ func (o *Observed) Host() string {
 	return ""
 }
 
-// Latest is the newest instance of a container in any sandbox.
+// Latest returns the newest instance of a container in any sandbox.
 func (o *Observed) Latest(name string) *Container {
 	for i := range slices.Backward(o.Containers) {
 		if o.Containers[i].Name == name {
@@ -133,7 +133,7 @@ func (o *Observed) Latest(name string) *Container {
 	return nil
 }
 
-// in is the newest instance of a container in one sandbox.
+// in returns the newest instance of a container in one sandbox.
 func (o *Observed) in(s *Sandbox, name string) *Container {
 	if s == nil {
 		return nil
@@ -146,7 +146,7 @@ func (o *Observed) in(s *Sandbox, name string) *Container {
 	return nil
 }
 
-// Before is the instance that preceded c.
+// Before returns the instance that preceded c.
 func (o *Observed) Before(c *Container) *Container {
 	found := false
 	for i := range slices.Backward(o.Containers) {
@@ -161,7 +161,7 @@ func (o *Observed) Before(c *Container) *Container {
 	return nil
 }
 
-// HealthOf gives a container's health; without a verdict of its probes it is healthy when it has none.
+// HealthOf returns a container's health. Without a probe result, a container is healthy if it has no probes.
 func (o *Observed) HealthOf(c *Container, spec *corev1.Container) Health {
 	if h, ok := o.Health[c.ID]; ok {
 		return h
@@ -169,7 +169,7 @@ func (o *Observed) HealthOf(c *Container, spec *corev1.Container) Health {
 	return Health{Started: spec.StartupProbe == nil, Ready: spec.StartupProbe == nil && spec.ReadinessProbe == nil}
 }
 
-// initialized tells whether the init containers of the current sandbox have done their work.
+// initialized reports whether the init containers of the current sandbox have completed.
 func (o *Observed) initialized(pod *corev1.Pod) bool {
 	s := o.Current()
 	for i := range pod.Spec.Containers {
@@ -182,7 +182,7 @@ func (o *Observed) initialized(pod *corev1.Pod) bool {
 	return s != nil && len(o.unprepared(pod)) == 0
 }
 
-// unprepared names the init containers that have not done their work in the current sandbox.
+// unprepared returns the names of the init containers that have not completed in the current sandbox.
 func (o *Observed) unprepared(pod *corev1.Pod) []string {
 	s := o.Current()
 	var out []string
@@ -245,7 +245,7 @@ func (o *Observed) completed(pod *corev1.Pod) (corev1.PodPhase, bool) {
 	return phase, len(pod.Spec.Containers) > 0
 }
 
-// How a container is reported that disappeared from the runtime while it ran, as in Kubernetes.
+// The status of a container that disappeared from the runtime while it ran, as in Kubernetes.
 const (
 	ExitLost   = 137
 	ReasonLost = "ContainerStatusUnknown"

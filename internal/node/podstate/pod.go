@@ -7,7 +7,7 @@ import (
 	corev1 "k8s.io/api/core/v1"
 )
 
-// Sidecar tells whether an init container keeps running beside the containers (KEP-753).
+// Sidecar reports whether an init container keeps running alongside the containers (KEP-753).
 func Sidecar(c *corev1.Container) bool {
 	return c.RestartPolicy != nil && *c.RestartPolicy == corev1.ContainerRestartPolicyAlways
 }
@@ -29,14 +29,14 @@ func ContainerNamed(pod *corev1.Pod, name string) *corev1.Container {
 	return nil
 }
 
-// HashOf stands for what a container is created from and may change while the pod lives: its image.
+// HashOf returns a hash of the part of a container's spec that may change during the pod's lifetime: its image.
 func HashOf(c *corev1.Container) string {
 	h := fnv.New32a()
 	_, _ = h.Write([]byte(c.Name + "\x00" + c.Image))
 	return strconv.FormatUint(uint64(h.Sum32()), 16)
 }
 
-// Terminal tells whether a pod has ended for good.
+// Terminal reports whether a pod has ended permanently.
 func Terminal(st *corev1.PodStatus) bool {
 	return st.Phase == corev1.PodSucceeded || st.Phase == corev1.PodFailed
 }

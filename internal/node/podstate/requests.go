@@ -6,15 +6,15 @@ import (
 	corev1 "k8s.io/api/core/v1"
 )
 
-// Requests is what a pod asks for, with what its runtime needs for itself.
+// Requests returns a pod's resource requests, including the overhead of its runtime.
 func Requests(pod *corev1.Pod) corev1.ResourceList {
 	sum := SumOf(pod, func(r *corev1.ResourceRequirements) corev1.ResourceList { return r.Requests })
 	AddTo(sum, pod.Spec.Overhead)
 	return sum
 }
 
-// SumOf adds up the requests or the limits of a pod: its containers and sidecars together, or an init container and the sidecars that were started
-// before it if that is more. What is said of the pod as a whole goes before both.
+// SumOf adds up the requests or the limits of a pod: its containers and sidecars together, or an init container and the sidecars that were
+// started before it if that is more. Pod-level resources take precedence over both.
 func SumOf(pod *corev1.Pod, list func(*corev1.ResourceRequirements) corev1.ResourceList) corev1.ResourceList {
 	sum, most := corev1.ResourceList{}, corev1.ResourceList{}
 	for i := range pod.Spec.InitContainers {

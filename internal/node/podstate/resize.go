@@ -12,7 +12,8 @@ import (
 // ReasonResize is the reason of a resize that failed.
 const ReasonResize = "ResizeError"
 
-// ResourcesHash stands for the processors and the memory of a container and, if its pod has some for all, those: they may change while it runs.
+// ResourcesHash returns a hash of the CPU and memory of a container, and of the pod-level resources if there are any. These may change
+// while it runs.
 func ResourcesHash(pod *corev1.Pod, c *corev1.Container) string {
 	lists := []corev1.ResourceList{c.Resources.Requests, c.Resources.Limits}
 	if r := pod.Spec.Resources; r != nil {
@@ -28,7 +29,7 @@ func ResourcesHash(pod *corev1.Pod, c *corev1.Container) string {
 	return strconv.FormatUint(uint64(h.Sum32()), 16)
 }
 
-// sized is what a running container has, as ResourcesHash says it; empty when nobody knows.
+// sized returns the ResourcesHash of a running container's current resources, or "" if they are unknown.
 func (o *Observed) sized(c *Container) string {
 	if hash, ok := o.Sizes[c.ID]; ok {
 		return hash
@@ -36,14 +37,14 @@ func (o *Observed) sized(c *Container) string {
 	return c.Size
 }
 
-// outdated reports whether a container has other resources than its spec asks for.
+// outdated reports whether a container has resources that differ from its spec.
 func (o *Observed) outdated(pod *corev1.Pod, spec *corev1.Container, c *Container) bool {
 	had := o.sized(c)
 	return had != "" && had != ResourcesHash(pod, spec)
 }
 
-// resizing reports whether a running container is still to be resized. Clients take an up-to-date observedGeneration
-// without the condition PodResizeInProgress for a finished resize.
+// resizing reports whether a running container is still to be resized. Clients treat an up-to-date observedGeneration without the condition
+// PodResizeInProgress as a finished resize.
 func (o *Observed) resizing(pod *corev1.Pod) bool {
 	for _, specs := range [][]corev1.Container{pod.Spec.InitContainers, pod.Spec.Containers} {
 		for i := range specs {
@@ -55,8 +56,8 @@ func (o *Observed) resizing(pod *corev1.Pod) bool {
 	return false
 }
 
-// resize is the step that gives a running container what its pod's spec says now, if it has something else. A change that its resize policy
-// does not allow in place restarts it.
+// resize returns the action that applies the resources in the pod's spec to a running container, if they differ. A change that its resize
+// policy does not allow in place restarts it.
 func (m *Machine) resize(d *Desired, o *Observed, c *Container, spec *corev1.Container, now time.Time) (Action, bool) {
 	if c.State != StateRunning || !o.outdated(d.Pod, spec, c) {
 		return Action{}, false
@@ -110,11 +111,12 @@ func (in *StatusInput) resizeStatus(st *corev1.PodStatus, now time.Time) {
 	}
 }
 
-// resources sets those of a container's status: what it has, which is what the spec says once that is in force, and what the node has set aside for it.
+// resources sets the resources in a container's status: the actual ones, which match the spec once it is applied, and those that the node
+// has allocated.
 func (in *StatusInput) resources(st *corev1.ContainerStatus, spec *corev1.Container, c *Container, previous *corev1.ContainerStatus) {
 	st.AllocatedResourcesStatus = in.Desired.Devices[spec.Name]
 	if len(spec.Resources.Requests)+len(spec.Resources.Limits) == 0 && in.Desired.Pod.Spec.Resources == nil {
-		return // where there are some for all, the API server asks whether the node can change them
+		return // with pod-level resources, the API server asks whether the node can change them
 	}
 	st.AllocatedResources = spec.Resources.Requests
 	if !in.Observed.outdated(in.Desired.Pod, spec, c) {

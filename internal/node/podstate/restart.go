@@ -7,7 +7,7 @@ import (
 	corev1 "k8s.io/api/core/v1"
 )
 
-// ruleFor is the first of a container's restart rules that an exit code meets (KEP-5307); nil: none.
+// ruleFor returns the first of a container's restart rules that matches an exit code (KEP-5307), or nil.
 func ruleFor(spec *corev1.Container, code int32) *corev1.ContainerRestartRule {
 	for i := range spec.RestartPolicyRules {
 		r := &spec.RestartPolicyRules[i]
@@ -18,7 +18,8 @@ func ruleFor(spec *corev1.Container, code int32) *corev1.ContainerRestartRule {
 	return nil
 }
 
-// RestartsContainer tells whether a container that ended with code is to be started again: its own rules and policy go before the pod's.
+// RestartsContainer reports whether a container that exited with code must be restarted. Its own rules and policy take precedence over the
+// pod's.
 func RestartsContainer(pod *corev1.Pod, spec *corev1.Container, code int32) bool {
 	return ruleFor(spec, code) != nil || restarts(restartPolicyOf(pod, spec), code)
 }
@@ -64,8 +65,8 @@ func RunsOnce(pod *corev1.Pod) bool {
 		!slices.ContainsFunc(pod.Spec.Containers, func(c corev1.Container) bool { return RestartsContainer(pod, &c, ExitLost) })
 }
 
-// restartsAll is a container whose end makes all containers of the pod start anew, from the first init container; nil: there is none. What did
-// so before was removed.
+// restartsAll returns a container whose exit restarts all containers of the pod, from the first init container, or nil. Containers that
+// caused an earlier restart have been removed.
 func (o *Observed) restartsAll(pod *corev1.Pod) *Container {
 	for _, list := range [][]corev1.Container{pod.Spec.InitContainers, pod.Spec.Containers} {
 		for i := range list {
@@ -84,8 +85,8 @@ func (o *Observed) restartsAll(pod *corev1.Pod) *Container {
 	return nil
 }
 
-// restartAll ends what still runs and removes all containers, so that they are made again in the same sandbox. The one that is the reason goes
-// last: if the agent ends meanwhile, the next one finds it.
+// restartAll stops the containers that still run and removes all containers, so that they are re-created in the same sandbox. The container
+// that caused the restart is removed last: if the kubelet exits meanwhile, the next one finds it.
 func (m *Machine) restartAll(d *Desired, o *Observed, c *Container, now time.Time) Action {
 	if stops := m.remaining(d, o, Grace(d.Pod)); len(stops) > 0 {
 		return gated(o, StepStop, now, Action{Verb: ActStop, Stops: stops})
@@ -105,7 +106,7 @@ func (m *Machine) restartAll(d *Desired, o *Observed, c *Container, now time.Tim
 	})
 }
 
-// How restarts of containers are delayed unless kubelet.Config says otherwise.
+// The delays of container restarts, unless kubelet.Config specifies others.
 const (
 	RestartDelay      = 10 * time.Second
 	RestartDelayMax   = 5 * time.Minute

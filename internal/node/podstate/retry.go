@@ -6,7 +6,7 @@ import (
 	"time"
 )
 
-// StepError is why a step failed, in the words that a container's waiting state and an event use.
+// StepError is why a step failed, in the form that a container's waiting state and an event use.
 type StepError struct {
 	Reason string
 	Err    error
@@ -16,7 +16,7 @@ func (e *StepError) Error() string { return e.Reason + ": " + e.Err.Error() }
 
 func (e *StepError) Unwrap() error { return e.Err }
 
-// Reasons of waiting containers, as upstream's.
+// The reasons of waiting containers, as in upstream.
 const (
 	ReasonConfig      = "CreateContainerConfigError"
 	ReasonCreate      = "CreateContainerError"
@@ -31,7 +31,8 @@ const (
 // ErrNetworkNotReady is the error of a sandbox that waits for the runtime's network.
 var ErrNetworkNotReady = errors.New("network is not ready")
 
-// Retry is when a step that failed is tried again, and what is said of it until then. last is the same of the failure before, if there was one.
+// Retry returns when a failed step is retried, and what is reported until then. last is the result for the previous failure, if there was
+// one.
 func (m *Machine) Retry(last Retry, name, eventReason string, err error, now time.Time) Retry {
 	r := Retry{Message: err.Error(), Reason: eventReason}
 	base, limit := time.Second, time.Minute

@@ -35,7 +35,7 @@ type Source struct {
 	manifests  map[string]*manifest // by path
 }
 
-// manifest is what a file held when it was last read.
+// manifest is the content of a file when it was last read.
 type manifest struct {
 	data []byte
 	err  error         // of decoding data

@@ -2,7 +2,7 @@ package origin
 
 import "context"
 
-// DeletionLogger is the name of the logger that records who has deleted a unit.
+// DeletionLogger is the name of the logger that records which user deleted a unit.
 const DeletionLogger = "deletions"
 
 type (
@@ -20,7 +20,7 @@ func WithReason(ctx context.Context, reason string) context.Context {
 	return context.WithValue(ctx, reasonKey{}, reason)
 }
 
-// Of returns what was added to a context. Either may be empty.
+// Of returns the controller and the reason in a context. Either may be empty.
 func Of(ctx context.Context) (controller, reason string) {
 	controller, _ = ctx.Value(controllerKey{}).(string)
 	reason, _ = ctx.Value(reasonKey{}).(string)

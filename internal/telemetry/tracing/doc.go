@@ -1,3 +1,3 @@
-// Package tracing is what Keelson's components share of the OpenTelemetry API. They never use the global TracerProvider or
+// Package tracing holds the helpers for the OpenTelemetry API that Keelson's components share. They never use the global TracerProvider or
 // propagator, and a nil Tracer costs them one comparison.
 package tracing

@@ -19,7 +19,7 @@ func Tracer(provider trace.TracerProvider, pkg string) trace.Tracer {
 	return provider.Tracer("github.com/keelson-dev/keelson/" + pkg)
 }
 
-// Child starts a span below the one in ctx. It returns a nil span if tracer is nil or that one is not recording.
+// Child starts a span below the one in ctx. It returns a nil span if tracer is nil or the parent is not recording.
 func Child(ctx context.Context, tracer trace.Tracer, name string) (context.Context, trace.Span) {
 	if tracer == nil || !trace.SpanFromContext(ctx).IsRecording() {
 		return ctx, nil
@@ -38,7 +38,7 @@ func End(span trace.Span, err error) {
 	span.End()
 }
 
-// Text replaces invalid UTF-8, of which one byte makes the OTLP exporter drop a whole batch of spans.
+// Text replaces invalid UTF-8, since a single invalid byte makes the OTLP exporter drop a whole batch of spans.
 func Text(s string) string { return strings.ToValidUTF8(s, "\uFFFD") }
 
 // String returns an attribute whose value may be any bytes.

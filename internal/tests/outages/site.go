@@ -28,7 +28,7 @@ type Site struct {
 	t       *testing.T
 	cfg     controlplane.Config
 
-	AgentsFull atomic.Bool // their disks are
+	AgentsFull atomic.Bool // the agents' disks are full
 }
 
 // Member is one control plane of a Site.

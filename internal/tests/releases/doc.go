@@ -1,3 +1,3 @@
-// Package releases tests Keelson with other releases. With those of Kubernetes, it is a client of their servers and is built with their
-// modules. With an earlier one of its own, it forms a cluster.
+// Package releases tests Keelson with other releases. With Kubernetes releases, Keelson is a client of their servers and is built with
+// their modules. With an earlier Keelson release, it forms a cluster.
 package releases

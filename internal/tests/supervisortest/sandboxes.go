@@ -19,7 +19,7 @@ func RemoveSandboxes(t testing.TB, root string) int {
 	if _, err := os.Stat(root); errors.Is(err, fs.ErrNotExist) {
 		return 0
 	}
-	ctx := context.WithoutCancel(t.Context()) // which is canceled before cleanups
+	ctx := context.WithoutCancel(t.Context()) // t.Context is canceled before cleanups run
 	rt, err := process.New(process.Config{Root: root, EnforceLimits: true})
 	require.NoError(t, err)
 	sandboxes, err := rt.ListPodSandbox(ctx, nil)

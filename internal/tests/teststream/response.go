@@ -10,7 +10,7 @@ import (
 	"github.com/keelson-dev/keelson/internal/conn/memnet"
 )
 
-// Response returns a writer whose hijacked connection has the given input, and discards its output. The handler must close that.
+// Response returns a writer whose hijacked connection has the given input, and discards its output. The handler must close the connection.
 func Response(input []byte) http.ResponseWriter { return upgradable{httptest.NewRecorder(), input} }
 
 type upgradable struct {

@@ -2,7 +2,7 @@ package dataarchive
 
 import "errors"
 
-// ErrTruncated is in the error for a stream that ends early.
+// ErrTruncated is wrapped by the error for a stream that ends early.
 var ErrTruncated = errors.New("the archive is truncated")
 
 // Source is a directory to write.
@@ -12,10 +12,10 @@ type Source struct {
 	// New means that no unit has finished initializing the data.
 	New bool
 
-	// Skipped gets the name of each socket. It may be nil.
+	// Skipped is called with the name of each socket. It may be nil.
 	Skipped func(name string)
 
-	// Progress gets the number of entries so far, after each. It may be nil.
+	// Progress is called after each entry with the number of entries so far. It may be nil.
 	Progress func(entries int64)
 }
 
@@ -24,7 +24,7 @@ type Target struct {
 	// Dir exists and is empty. After an error, the caller removes it.
 	Dir string
 
-	// Fits returns an error unless the disk can take that many further bytes. It may be nil.
+	// Fits returns an error unless the disk has space for that many more bytes. It may be nil.
 	Fits func(bytes int64) error
 }
 

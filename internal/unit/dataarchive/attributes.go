@@ -54,7 +54,7 @@ func (e namedEntry) set(name string, value []byte) error {
 // readAttributes returns the extended attributes of an entry as pax records. It overwrites buffer.
 func readAttributes(from attributeStore, buffer []byte) (map[string]string, error) {
 	records := map[string]string{}
-	n, err := from.list(nil) // most have none, and the kernel would allocate as much as the buffer takes
+	n, err := from.list(nil) // most have none, and the kernel would allocate the buffer's full size
 	if err == nil && n > 0 {
 		n, err = from.list(buffer)
 	}

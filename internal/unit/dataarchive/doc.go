@@ -4,9 +4,9 @@
 // itself. A pax comment in the first marks the stream as an export. One in the last has the number of the entries before it, and the
 // CRC-32C of their bytes. Other readers ignore both comments.
 //
-// Numeric owners, modes, times of modification and access, symbolic and hard links, named pipes, holes and extended attributes other than
-// the machine's own labels are reproduced. Sockets are skipped. Anything else is an error, and so is every call on other systems than Linux
-// and macOS.
+// Numeric owners, modes, modification and access times, symbolic and hard links, named pipes, holes and extended attributes other than the
+// machine's own labels are reproduced. Sockets are skipped. Anything else is an error, and so is every call on systems other than Linux and
+// macOS.
 //
 // Memory does not grow with the size or the number of files, except that Write remembers a file with hard links until it has seen them all.
 // Nothing else may use the directory during a call.

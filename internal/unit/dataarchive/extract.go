@@ -15,11 +15,11 @@ import (
 	"strings"
 )
 
-// Extract fills a directory from a stream, which may be compressed with gzip, and reads that to its end. It does not sync.
+// Extract fills a directory from a stream, which may be compressed with gzip, and reads the stream to its end. It does not sync.
 //
-// It also takes an ordinary tar file, provided that this has the two empty blocks that end one. An export is known by its first entry, so
-// no part of one passes for such a file. Nothing is created outside the directory or through a symbolic link. The targets of symbolic
-// links are kept as they are.
+// It also accepts an ordinary tar file, provided that it ends with the two empty blocks. An export is recognized by its first entry, so a
+// partial export is never mistaken for such a file. Nothing is created outside the directory or through a symbolic link. The targets of
+// symbolic links are kept as they are.
 func Extract(ctx context.Context, from io.Reader, target Target) (Summary, error) {
 	in, err := newInput(from)
 	if err != nil {
@@ -67,7 +67,7 @@ func (e *extraction) run(ctx context.Context) error {
 	return context.Cause(ctx)
 }
 
-// next extracts one entry. Each has its own tar.Reader, so that content can be read past that, which would turn holes into zeros.
+// next extracts one entry. Each has its own tar.Reader, so that content can be read directly: a tar.Reader would turn holes into zeros.
 func (e *extraction) next(ctx context.Context) error {
 	offset, digest := e.in.offset, e.in.digest.Sum(nil)
 	content := tar.NewReader(e.in)
@@ -145,7 +145,7 @@ func (in *input) Read(p []byte) (int, error) {
 	return n, err
 }
 
-// atEnd reports whether the two empty blocks follow. archive/tar does not tell them from a stream that ends between two entries.
+// atEnd reports whether the two empty blocks follow. archive/tar does not distinguish them from a stream that ends between two entries.
 func (in *input) atEnd() (bool, error) {
 	blocks, err := in.buffered.Peek(2 * blockSize)
 	if errors.Is(err, io.EOF) && !isZero(blocks) { // the header's error is more precise

@@ -34,7 +34,7 @@ const (
 )
 
 // newDigest returns a digest that finds corruption. A cryptographic one would not stop an editor, who can replace it, and would take more
-// CPU time than all the rest on a processor without instructions for it.
+// CPU time than all the rest on a CPU without instructions for it.
 func newDigest() hash.Hash { return crc32.New(crc32.MakeTable(crc32.Castagnoli)) }
 
 func endComment(entries int64, digest []byte) string {
@@ -44,7 +44,7 @@ func endComment(entries int64, digest []byte) string {
 // padding returns the number of zeros that follow content of a size.
 func padding(size int64) int64 { return -size & (blockSize - 1) }
 
-// appendHeader adds the blocks that precede the content of an entry. extents is nil unless that has holes, which archive/tar cannot
+// appendHeader adds the blocks that precede the content of an entry. extents is nil unless the entry has holes, which archive/tar cannot
 // write.
 func appendHeader(blocks []byte, h *tar.Header, extents []extent) ([]byte, error) {
 	records := make([]byte, 0, blockSize)
@@ -55,7 +55,7 @@ func appendHeader(blocks []byte, h *tar.Header, extents []extent) ([]byte, error
 		add("GNU.sparse.numblocks", strconv.Itoa(len(extents))) // GNU tar needs it before the map
 		add("GNU.sparse.name", h.Name)
 		add(sparseMapKey, formatExtents(extents))
-		plain.Name, plain.Size = "./GNUSparseFile.0/data", storedSize(extents) // for a reader that knows no holes
+		plain.Name, plain.Size = "./GNUSparseFile.0/data", storedSize(extents) // for a reader that does not support holes
 	}
 	for _, text := range [][2]string{{"path", plain.Name}, {"linkpath", plain.Linkname}} {
 		if len(text[1]) > 100 {

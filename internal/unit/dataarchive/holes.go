@@ -15,7 +15,7 @@ import (
 )
 
 const (
-	// maxExtents keeps the map of a file well below maxRecords. Beyond it, the smallest holes travel as zeros, and are found again by
+	// maxExtents keeps the map of a file well below maxRecords. Beyond it, the smallest holes are sent as zeros, and are found again by
 	// writeAroundZeros.
 	maxExtents = 16 << 10
 
@@ -23,7 +23,7 @@ const (
 	holeSize = 4096
 )
 
-// extent is a part of a file that is no hole.
+// extent is a part of a file that is not a hole.
 type extent struct{ offset, length int64 }
 
 func (e extent) end() int64 { return e.offset + e.length }

@@ -20,8 +20,8 @@ import (
 // Supported returns an error unless this system can write and extract streams.
 func Supported() error { return nil }
 
-// Sync makes everything below a directory durable. That must have been opened before the first write: Linux does not report an earlier
-// error of the disk if another sync has seen it.
+// Sync makes everything below a directory durable. The directory must have been opened before the first write: Linux does not report an
+// earlier error of the disk if another sync has seen it.
 func Sync(dir *os.File) error {
 	if err := syncFileSystem(int(dir.Fd())); err != nil {
 		return fmt.Errorf("sync %s: %w", dir.Name(), err)
@@ -61,8 +61,8 @@ func headerOf(stat *unix.Stat_t) *tar.Header {
 	}
 }
 
-// setMetadata gives an entry of a directory all that a header has besides the content. The order matters: a new owner clears
-// capabilities and the setuid bit, and a mode can forbid setting attributes.
+// setMetadata applies a header's metadata to an entry of a directory. The order matters: a new owner clears capabilities and the setuid
+// bit, and a mode can forbid setting attributes.
 func setMetadata(dir int, name string, attributes attributeStore, h *tar.Header) error {
 	if min(h.Uid, h.Gid) < 0 || int64(max(h.Uid, h.Gid)) >= math.MaxUint32 {
 		return fmt.Errorf("its owner %d:%d is invalid", h.Uid, h.Gid)

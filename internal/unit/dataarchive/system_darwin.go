@@ -6,7 +6,7 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// machineLabel is the extended attribute that the system gives to each file by itself.
+// machineLabel is the extended attribute that the system adds to each file automatically.
 const machineLabel = "com.apple.provenance"
 
 func makePipe(int, string) error { return errors.New("an agent on macOS cannot create a named pipe") }

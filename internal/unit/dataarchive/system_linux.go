@@ -7,7 +7,7 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// machineLabel is the extended attribute that the system gives to each file by itself.
+// machineLabel is the extended attribute that the system adds to each file automatically.
 const machineLabel = "security.selinux"
 
 func makePipe(dir int, name string) error { return unix.Mkfifoat(dir, name, 0o600) }
@@ -30,7 +30,7 @@ func nameEntry(dir int, name, _ string) namedEntry {
 	return namedEntry(fmt.Sprintf("/proc/self/fd/%d/%s", dir, name))
 }
 
-// startWriteback lets the disk work while the rest arrives, instead of only during Sync. That reports any error.
+// startWriteback lets the disk work while the rest arrives, instead of only during Sync. Sync reports any error.
 func startWriteback(fd int, e extent) {
 	_ = unix.SyncFileRange(fd, e.offset, e.length, unix.SYNC_FILE_RANGE_WRITE)
 }

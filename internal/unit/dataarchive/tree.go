@@ -22,7 +22,7 @@ const (
 	// spaceInterval is how much is written between two calls of Target.Fits.
 	spaceInterval = 4 << 20
 
-	// entryCost is what an entry counts toward spaceInterval, so that inodes are checked too.
+	// entryCost is how much an entry counts toward spaceInterval, so that inodes are checked too.
 	entryCost = 32 << 10
 
 	// writebackSize is a multiple of bufferSize. After each such part of a file, the disk is told to write it.
@@ -31,13 +31,13 @@ const (
 
 // tree is the directory that is being filled. It opens one name at a time and follows no link, so no entry leads outside.
 //
-// The directories that lead to the latest entry are open, and writable. Each gets its metadata when it is left. One that is entered again
-// has that read back, so entries can come in any order, and none is remembered.
+// The directories that lead to the latest entry are open, and writable. Each gets its metadata when it is left. If a directory is entered
+// again, its metadata is read back, so entries can come in any order, and none is remembered.
 type tree struct {
 	target Target
 	open   []openDirectory // the parent of Target.Dir, Target.Dir, and those below it
 	buffer []byte
-	room   int64 // what may be written before the next call of Target.Fits
+	room   int64 // the bytes that may be written before the next call of Target.Fits
 }
 
 type openDirectory struct {
@@ -85,7 +85,7 @@ func splitName(name string) ([]string, error) {
 	return names, nil
 }
 
-// add creates an entry. content is its reader, and stream is what that reads from.
+// add creates an entry. content is its reader, and stream is the source of that reader.
 func (t *tree) add(ctx context.Context, h *tar.Header, content, stream io.Reader) error {
 	names, err := splitName(h.Name)
 	if err != nil {
@@ -123,7 +123,7 @@ func (t *tree) add(ctx context.Context, h *tar.Header, content, stream io.Reader
 	return setMetadata(dir, name, nameEntry(dir, name, filepath.Join(t.target.Dir, h.Name)), h)
 }
 
-// reserve fails unless the disk can take more bytes.
+// reserve fails unless the disk has space for more bytes.
 func (t *tree) reserve(bytes int64) error {
 	if t.room -= bytes; t.room >= 0 || t.target.Fits == nil {
 		return nil
@@ -132,7 +132,8 @@ func (t *tree) reserve(bytes int64) error {
 	return t.target.Fits(bytes)
 }
 
-// create calls a function that creates an entry of the current directory. As with tar, that replaces an earlier one but a directory.
+// create calls a function that creates an entry of the current directory. As with tar, the entry replaces an earlier one, unless that is a
+// directory.
 func (t *tree) create(name string, create func() error) error {
 	if err := create(); !errors.Is(err, unix.EEXIST) {
 		return err
@@ -143,7 +144,7 @@ func (t *tree) create(name string, create func() error) error {
 	return create()
 }
 
-// moveTo makes a directory the current one, and creates what is missing.
+// moveTo makes a directory the current one, and creates missing directories.
 func (t *tree) moveTo(names []string) error {
 	common := 0
 	for common < min(len(names), len(t.open)-2) && t.open[common+2].name == names[common] {

@@ -92,7 +92,7 @@ func (w *writer) writeTree(ctx context.Context, parent int, name, path string) e
 	}
 }
 
-// writeEntry writes one entry. If that is a directory, it returns it open.
+// writeEntry writes one entry. If it is a directory, it returns it open.
 func (w *writer) writeEntry(ctx context.Context, parent int, name, path string) (*os.File, error) {
 	if ctx.Err() != nil {
 		return nil, context.Cause(ctx)
@@ -158,7 +158,7 @@ func (w *writer) writeDirectory(parent int, name string, h *tar.Header) (*os.Fil
 	if err != nil {
 		return nil, err
 	}
-	if name != "." && isMountPoint(fd) { // a copy would turn what is shared into files of its own
+	if name != "." && isMountPoint(fd) { // a copy would turn shared files into separate ones
 		_ = unix.Close(fd)
 		return nil, files.ErrMountPoint
 	}
@@ -221,7 +221,7 @@ func (w *writer) writeExtent(ctx context.Context, fd int, e extent) error {
 				return err
 			}
 		}
-		space := w.out.AvailableBuffer() // which saves a copy
+		space := w.out.AvailableBuffer() // this saves a copy
 		space = space[:min(int64(cap(space)), e.end()-at)]
 		n, err := unix.Pread(fd, space, at)
 		switch {

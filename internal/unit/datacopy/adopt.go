@@ -73,7 +73,7 @@ func (a Adoption) Run(ctx context.Context) ([]Gift, error) {
 	return nil, err
 }
 
-// commit gives the directories to the heirs of gifts, and sets their new IDs. It repeats that while the control plane writes the records.
+// commit gives the directories to the heirs of gifts, and sets their new IDs. It retries while the control plane writes the records.
 func (a Adoption) commit(ctx context.Context, ids []string, gifts []Gift) error {
 	for {
 		t, err := a.plan(ctx, ids)
@@ -161,7 +161,7 @@ func (a Adoption) giftOf(ctx context.Context, d *directory) (gift Gift, err erro
 	return gift, err
 }
 
-// requireUnused fails if a unit has the directory, and tells how to free that and keep its files.
+// requireUnused fails if a unit has the directory, and explains how to free it and keep its files.
 func (h holders) requireUnused(d *directory) error {
 	if state := d.record.StateOf(*d.place, h.DataHolders); state != agentapi.DataOwned && state != agentapi.DataMissing {
 		return nil
@@ -187,7 +187,7 @@ func (p Pool) requireTransfers(ctx context.Context, agentName, machine string) e
 	return err
 }
 
-// add changes no record for a copy that was made by hand, since that has yet to be imported.
+// add changes no record for a copy that was made by hand, since the copy has yet to be imported.
 func (t *transaction) add(ctx context.Context, d *directory, gift Gift) (err error) {
 	if slices.ContainsFunc(t.gifts, func(other Gift) bool { return other.Heir == gift.Heir }) {
 		return fmt.Errorf("%s would get two directories: name only one", gift.Heir.Describe())
@@ -201,7 +201,7 @@ func (t *transaction) add(ctx context.Context, d *directory, gift Gift) (err err
 
 func (t *transaction) transfer(ctx context.Context, d *directory, heir agentapi.DataOwner) (newID string, _ error) {
 	named := client.Fields(fields.OneTermEqualSelector("metadata.name", heir.Lease()))
-	page, err := client.For(t.client, kind.Lease).List(ctx, client.InNamespace(agentapi.LeaseNamespace), named) // which has a revision
+	page, err := client.For(t.client, kind.Lease).List(ctx, client.InNamespace(agentapi.LeaseNamespace), named) // a list has a revision
 	if err != nil {
 		return "", err
 	}

@@ -38,7 +38,7 @@ func (p Pool) ServeMove(ctx context.Context, request agentapi.MoveRequest, input
 			result.Error = fmt.Sprintf("%.*s", maxNote, err)
 		}
 		c.send(duplex.Exit, result)
-		<-ctx.Done() // closing first could discard what the caller has yet to read
+		<-ctx.Done() // closing first could discard output that the caller has yet to read
 	}()
 	return moveOutput{PipeReader: output, fail: fail}
 }
@@ -55,7 +55,8 @@ func (o moveOutput) Close() error {
 	return o.PipeReader.Close()
 }
 
-// caller is the driver's view of the client that has asked for a move. One that stalls cancels the move, so that the unit starts again.
+// caller is the driver's view of the client that has asked for a move. A client that stalls cancels the move, so that the unit starts
+// again.
 type caller struct {
 	out       *duplex.Sender
 	fail      context.CancelCauseFunc

@@ -20,7 +20,7 @@ import (
 // anySet is a set of any kind of units.
 type anySet = agent.Set[json.RawMessage]
 
-// directory is what an ID names, as it was read.
+// directory is the directory that an ID names, as it was read.
 type directory struct {
 	agentapi.DataDirectory
 	lease  *coordinationv1.Lease
@@ -55,7 +55,7 @@ type holders struct {
 	agentapi.DataHolders
 	unit    kind.Instance // nil unless HasUnit
 	status  *agent.UnitStatus
-	ordered bool // the data outlasts the deletion of its unit and its set
+	ordered bool // the data outlives the deletion of its unit and its set
 }
 
 func (p Pool) holdersOf(ctx context.Context, record *agentapi.DataRecord) (h holders, _ error) {
@@ -84,7 +84,7 @@ func (p Pool) holdersOf(ctx context.Context, record *agentapi.DataRecord) (h hol
 	return h, nil
 }
 
-// ownerOf returns the owner of a unit's data, also before the unit's status shows that.
+// ownerOf returns the owner of a unit's data, even before the unit's status shows it.
 func ownerOf(resource string, unit kind.Instance, s *agent.UnitStatus) agentapi.DataOwner {
 	set := types.UID(unit.GetAnnotations()[agentapi.MemberAnnotation])
 	if data := s.Data(); data != nil {

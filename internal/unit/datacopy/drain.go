@@ -134,7 +134,7 @@ func (d *drainer) run(ctx context.Context) error {
 	return *d.halt.Load()
 }
 
-// drainWork is what is left to move.
+// drainWork is the data that remains to be moved.
 type drainWork struct {
 	queues   [][]agentapi.DataOwner // each has the members of one ordered set, or one other owner
 	starting []agentapi.DataOwner   // their units or directories are about to be created
@@ -204,7 +204,7 @@ func (d *drainer) startingUnits(ctx context.Context) (owners []agentapi.DataOwne
 	return owners, nil
 }
 
-// records returns those of the pool's units.
+// records returns the records of the pool's units.
 func (p Pool) records(ctx context.Context) (records []*agentapi.DataRecord, _ error) {
 	labeled := client.Labels(labels.SelectorFromSet(labels.Set{agentapi.DataLabel: "true"}))
 	page, err := client.For(p.Client, kind.Lease).List(ctx, client.InNamespace(agentapi.LeaseNamespace), labeled)

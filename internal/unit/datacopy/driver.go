@@ -37,7 +37,7 @@ type driver struct {
 	request agentapi.MoveRequest
 	units   *kind.Kind
 	caller  *caller
-	id      int64 // of the agentapi.DataMove, once that may be stored
+	id      int64 // of the agentapi.DataMove, once it may be stored
 }
 
 // run leaves the data on the source after an error, unless it also returns where the data has moved.
@@ -79,7 +79,7 @@ func (d *driver) begin(ctx context.Context) (record *agentapi.DataRecord, err er
 	leases := client.For(d.Client, kind.Lease)
 	named := client.Fields(fields.OneTermEqualSelector("metadata.name", d.request.Owner.Lease()))
 	err = poll(ctx, func() (bool, error) {
-		page, err := leases.List(ctx, client.InNamespace(agentapi.LeaseNamespace), named) // which has a revision
+		page, err := leases.List(ctx, client.InNamespace(agentapi.LeaseNamespace), named) // a list has a revision
 		if err != nil {
 			return false, err
 		}
@@ -265,7 +265,7 @@ type moveEnded string
 
 func (e moveEnded) Error() string { return string(e) }
 
-// readMove fails unless the move is under way. It also returns the record of one that has ended.
+// readMove fails unless the move is under way. It also returns the record of a move that has ended.
 func (d *driver) readMove(ctx context.Context) (*agentapi.DataRecord, *coordinationv1.Lease, error) {
 	lease, err := client.For(d.Client, kind.Lease).Get(ctx, agentapi.LeaseNamespace, d.request.Owner.Lease())
 	if client.IgnoreNotFound(err) != nil {
@@ -283,7 +283,7 @@ func (d *driver) readMove(ctx context.Context) (*agentapi.DataRecord, *coordinat
 	}
 }
 
-// change writes the record of a move that is under way. It outlasts the election of another leader.
+// change writes the record of a move that is under way. It survives a leader election.
 func (d *driver) change(ctx context.Context, edit func(*agentapi.DataRecord)) (record *agentapi.DataRecord, err error) {
 	ctx, cancel := context.WithTimeout(ctx, agentapi.MoveTimeout)
 	defer cancel()
@@ -294,7 +294,7 @@ func (d *driver) change(ctx context.Context, edit func(*agentapi.DataRecord)) (r
 	return record, cmp.Or(err, stopped)
 }
 
-// write is like readMove, and returns the record only if that is stored.
+// write is like readMove, and returns the record only if it is stored.
 func (d *driver) write(ctx context.Context, edit func(*agentapi.DataRecord)) (*agentapi.DataRecord, error) {
 	for {
 		record, lease, err := d.readMove(ctx)

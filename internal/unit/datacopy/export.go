@@ -143,7 +143,7 @@ func (p Pool) Export(ctx context.Context, to io.Writer, id string, stop bool, re
 	return err
 }
 
-// stopper has each run restarted that uses a directory. The agent holds back the start that follows.
+// stopper restarts each run that uses a directory. The agent holds back the start that follows.
 type stopper struct {
 	Pool
 	units agent.Units[kind.Instance]
@@ -166,7 +166,7 @@ func (s *stopper) withdraw(ctx context.Context, progress *reporter) {
 	}
 }
 
-// run returns only an error, or that of ctx.
+// run always returns an error, which may be that of ctx.
 func (s *stopper) run(ctx context.Context, progress *reporter) error {
 	var last string
 	var failed bool
@@ -188,7 +188,7 @@ func (s *stopper) run(ctx context.Context, progress *reporter) error {
 	}
 }
 
-// advance returns what the export waits for.
+// advance returns a description of what the export waits for.
 func (s *stopper) advance(ctx context.Context) (pending string, _ error) {
 	owner := s.dir.Owner
 	pending = owner.Name + " to stop"

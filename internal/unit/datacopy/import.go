@@ -79,7 +79,7 @@ func (s *stream) send(archive io.Reader, progress *reporter) {
 			}
 			progress.add(n, "")
 		}
-		if err == io.EOF { // a wrapped one is no end
+		if err == io.EOF { // a wrapped io.EOF is not the end
 			_ = s.Send(duplex.Stdin, nil) // likewise
 			return
 		} else if err != nil {

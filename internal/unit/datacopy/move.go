@@ -17,17 +17,17 @@ import (
 const (
 	StepPlacing      = "Placing"      // the leader chooses the target, and both agents are checked
 	StepStopping     = "Stopping"     // the unit stops as soon as its set can spare it
-	StepCopying      = "Copying"      // the files travel
-	StepSurrendering = "Surrendering" // the target has them all
+	StepCopying      = "Copying"      // the files are being transferred
+	StepSurrendering = "Surrendering" // the target has all files
 	StepCommitting   = "Committing"   // the source has surrendered its directory
 	StepStarting     = "Starting"     // the data has moved
 )
 
 var (
-	// ErrImmovable is in the error for data that no target would help to move.
+	// ErrImmovable is wrapped by the error for data that cannot move to any target.
 	ErrImmovable = errors.New("the data cannot move")
 
-	// ErrNotReady is in the error for data that has moved, if its unit was available and has not become so again.
+	// ErrNotReady is wrapped by the error for data that has moved, if its unit was available and has not become so again.
 	ErrNotReady = errors.New("the data has moved, but its unit is not available")
 )
 
@@ -38,13 +38,13 @@ type Move struct {
 	From, To string
 }
 
-// MoveProgress and Moved have the fields of their namesakes in package controlplane.
+// MoveProgress and Moved have the fields of the types of the same names in package controlplane.
 type (
 	MoveProgress = agentapi.MoveProgress
 	Moved        = agentapi.Moved
 )
 
-// Move has a member move data, and waits for the result. report may be nil. The move waits for it whenever the step changes.
+// Move asks a member to move data, and waits for the result. report may be nil. The move waits for report whenever the step changes.
 func (p Pool) Move(ctx context.Context, m Move, report func(MoveProgress)) (Moved, error) {
 	request, now, err := p.moveRequest(ctx, m)
 	if err != nil {
@@ -97,7 +97,7 @@ func uncertain(err error, target string) error {
 	return fmt.Errorf(`%w; the data may have moved to %s: see "data list"`, err, target)
 }
 
-// moveRequest also returns where the data is now.
+// moveRequest returns the request for a move, and where the data is now.
 func (p Pool) moveRequest(ctx context.Context, m Move) (request agentapi.MoveRequest, now Moved, err error) {
 	id := m.ID
 	if (id == "") == (m.Unit.Name == "") {

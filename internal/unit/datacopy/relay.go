@@ -98,7 +98,7 @@ func (d *driver) relay(ctx context.Context, target *stream, channel byte, data [
 	case agentapi.AwaitsStopFrame:
 		d.caller.note("waiting for the unit to stop")
 	case agentapi.FilesFrame:
-		files, _ := strconv.ParseInt(string(data), 10, 64) // it is only shown
+		files, _ := strconv.ParseInt(string(data), 10, 64) // the count is only displayed
 		d.caller.update(func(p *MoveProgress) { p.Files = files })
 	case duplex.Stderr:
 		d.caller.note(fmt.Sprintf("skipped the socket %q", data))

@@ -17,7 +17,7 @@ func ClientAt(remote string) Client {
 	withPort, err := netip.ParseAddrPort(remote)
 	address := withPort.Addr()
 	if err != nil {
-		address, _ = netip.ParseAddr(remote) // all that have no address are one client
+		address, _ = netip.ParseAddr(remote) // all requests without an address count as one client
 	}
 	bytes := address.As16()
 	if !address.Unmap().Is4() {
@@ -30,13 +30,13 @@ func ClientAt(remote string) Client {
 	return Client(hash % clientGroups)
 }
 
-// Result is what has become of a request that a unit has received.
+// Result is the outcome of a request that a unit has received.
 type Result int
 
 // The results of a request.
 const (
 	Served Result = iota
-	Failed        // with a status from 500, or a connection that broke
+	Failed        // with a status of 500 or above, or a broken connection
 	Hung          // without a response for a long time, whether or not its client has given up
 )
 
@@ -114,5 +114,5 @@ func (c Counts) worstClient() (worst Client) {
 	return worst
 }
 
-// several reports whether there are so many clients that one of them must not decide. Behind a proxy, all have one address.
+// several reports whether there are so many clients that no single one must decide. Behind a proxy, all have one address.
 func several(clients uint64) bool { return bits.OnesCount64(clients) >= 3 }

@@ -5,7 +5,7 @@ import (
 	"time"
 )
 
-// The limits of a SetReport. A gateway leaves out what exceeds them.
+// The limits of a SetReport. A gateway omits anything beyond them.
 const (
 	MaxRows    = 32
 	MaxAvoided = 8
@@ -33,12 +33,13 @@ type SetReport struct {
 	Avoided   []Avoided `json:"avoided,omitempty"`
 }
 
-// Row has the requests for the units of one template. One without any means that the template has requests, and has yet to serve one.
+// Row has the requests for the units of one template. A row without requests means that the template has requests, and has yet to serve
+// one.
 type Row struct {
-	// Template is the value of the units' revision label. It is empty for failures that are no template's, such as a lost machine's.
+	// Template is the value of the units' revision label. It is empty for failures that no template has caused, such as a lost machine's.
 	Template string `json:"template"`
 
-	// Against is empty in the row that has all of them. Otherwise, the row repeats those that could as well have gone to that template.
+	// Against is empty in the row that has all requests. Otherwise, the row repeats those that could equally have gone to that template.
 	Against string `json:"against,omitempty"`
 
 	// Age is how long before the report the oldest of the requests began. Gateways and members need no common clock.

@@ -9,10 +9,10 @@ import (
 // Answer is how the new template of a rollout compares with the stable one.
 type Answer int
 
-// The answers. Each can follow each other, so a caller that acts on Worse has to remember it.
+// The answers. Any can follow any other, so a caller that acts on Worse has to remember it.
 const (
 	NoEvidence  Answer = iota // there are too few requests to wait for, so time alone proves the template
-	NotYetKnown               // requests will tell, so no further good unit should go
+	NotYetKnown               // requests will decide, so no further good unit should be replaced
 	AsGood
 	Worse
 )
@@ -61,7 +61,7 @@ const (
 	// excused. While a dependency fails both, a bad template looks like a good one.
 	maxOutage = 2 * time.Minute
 
-	// It is no chance if the stable template has served manyServed requests, and the new one has got none.
+	// It is no coincidence if the stable template has served manyServed requests, and the new one has got none.
 	manyServed = 32
 
 	// A rollout waits for a sample of what the set gets in about a second and a half, up to fullSample, for at most sampleTime. A template
@@ -81,7 +81,7 @@ func (c comparison) String() string {
 	return text + c.updated.hungSuffix()
 }
 
-// facts is all that the rule goes by.
+// facts holds all inputs of the rule.
 type facts struct {
 	all, drawn             comparison // since the rollout began
 	recentAll, recentDrawn comparison
@@ -145,7 +145,8 @@ func (f *facts) awaitsSample() bool {
 	return f.all.updated.Total() < min(fullSample, f.pace/fraction) && f.sinceFirstServed < sampleTime
 }
 
-// awaitsService reports whether a template that has served nothing has to. If it has only failed, a pause in the traffic is no excuse.
+// awaitsService reports whether a template that has served nothing must serve a request. If it has only failed, a pause in the traffic is
+// no excuse.
 func (f *facts) awaitsService(many bool) bool {
 	served := time.Duration(min(f.all.stable.Served, 100))
 	expected := f.continues || f.sinceStableServed < min(served*served*ReportLag, maxOutage)
@@ -156,7 +157,7 @@ func (f *facts) awaitsService(many bool) bool {
 // hasFailed reports whether the new template has failed a request. One that still hangs is only among the drawn ones.
 func (f *facts) hasFailed() bool { return f.all.updated.Bad()+f.drawn.updated.Bad() > 0 }
 
-// worse reports whether the new template fails a clearly larger share. Among many clients, the others must bear out the worst one.
+// worse reports whether the new template fails a clearly larger share. Among many clients, the others must confirm the worst one.
 func (c comparison) worse(odds float64, many bool) bool {
 	return (c.shares(false).exceed(odds) && c.doubtful(many)) || (many && c.shares(true).exceed(odds))
 }
@@ -193,8 +194,8 @@ func (s shares) exceed(odds float64) bool {
 	return s.differ() && s.stableTotal > 0 && s.odds(max(0.5, s.part())) >= odds
 }
 
-// stark is exceed for requests that were divided in any way. It also takes clearly more failures, since an outage that fails both templates
-// is a larger share of the one with fewer requests.
+// stark is exceed for requests that were divided in any way. It also requires clearly more failures, since an outage that fails both
+// templates is a larger share of the one with fewer requests.
 func (s shares) stark(odds float64) bool {
 	return s.differ() && s.stableTotal > 0 && s.bad-s.stableBad > 2*math.Sqrt(s.bad+s.stableBad) && s.odds(s.part()) >= odds
 }

@@ -22,7 +22,7 @@ type Key struct {
 	Namespace, Name string
 }
 
-// Store has the evidence of the sets that have traffic or a rollout. The zero value is empty, and a nil Store stays so.
+// Store has the evidence of the sets that have traffic or a rollout. The zero value is empty, and a nil Store stays empty.
 type Store struct {
 	mu       sync.Mutex
 	sets     map[Key]*record
@@ -85,8 +85,8 @@ func (s *Store) Judge(key Key, rollout Rollout, now time.Time) Verdict {
 	return r.trial.verdict
 }
 
-// Resume precedes Judge for a rollout whose stored verdict is Unserved. If that comes from another member or an earlier process, the
-// requests behind it are lost, so the set is taken to have the sparsest traffic.
+// Resume precedes Judge for a rollout whose stored verdict is Unserved. If the verdict comes from another member or an earlier process, the
+// requests behind it are lost, so the set is assumed to have the sparsest traffic.
 func (s *Store) Resume(key Key, now time.Time) {
 	if s == nil {
 		return
@@ -132,7 +132,8 @@ func (s *Store) Describe(key Key, now time.Time) (lines []string) {
 	return lines
 }
 
-// Add takes a valid report, unless it has had it or a later one. The caller has removed the sets for which the user may not speak.
+// Add adds a valid report, unless the store has received it or a later one. The caller has removed the sets on which the user may not
+// report.
 func (s *Store) Add(user string, report *Report, now time.Time) {
 	if s == nil {
 		return

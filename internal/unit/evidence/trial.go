@@ -7,7 +7,7 @@ import (
 
 // Rollout identifies a rollout of a set. Its evidence begins again whenever a field changes.
 type Rollout struct {
-	// ID tells it from others between the same templates, for example by the set's UID and the number of the revision.
+	// ID distinguishes it from others between the same templates, for example by the set's UID and the number of the revision.
 	ID string
 
 	// Updated and Stable are the values of the units' revision label.
@@ -55,7 +55,7 @@ func (t *trial) add(rows []Row, now time.Time) {
 	}
 }
 
-// noteSigns takes what a row shows besides its counts, whenever its requests began.
+// noteSigns records the signs in a row other than its counts, regardless of when its requests began.
 func (t *trial) noteSigns(r Row, now time.Time) {
 	switch {
 	case r.Against != "":
@@ -77,7 +77,7 @@ func (a *arm) addAll(c Counts, now time.Time) {
 	a.recentAll.add(c, now)
 }
 
-// judge takes what is known of the requests for the whole set.
+// judge returns the verdict, given what is known about the requests for the whole set.
 func (t *trial) judge(traffic window, served rhythm, now time.Time) Verdict {
 	recent := func(w window) Counts { return w.last(recentTime, now).sum() }
 	u, s := &t.updated, &t.stable

@@ -16,11 +16,11 @@ const (
 	// It has recovered early if none has failed for leastSlices, although missingBad would have at the recent rate.
 	missingBad = 8
 
-	// avoidedLife is how long a unit counts as avoided after the latest report that says so.
+	// avoidedLife is how long a unit counts as avoided after the latest report that marks it so.
 	avoidedLife = 20 * time.Second
 )
 
-// Trouble is what is wrong with the requests for a set.
+// Trouble describes the problems with the requests for a set.
 type Trouble struct {
 	// Failing means that too many of the Recent requests, which are those of the last minute, have failed or hung.
 	Failing bool

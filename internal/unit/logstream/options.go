@@ -8,7 +8,7 @@ import (
 	"strings"
 )
 
-// Options are the parameters of a declared unit's log subresource. Every release rejects those that it does not know.
+// Options are the parameters of a declared unit's log subresource. Every release rejects parameters that it does not know.
 type Options struct {
 	Follow     bool
 	TailBytes  int64 // -1 means all
