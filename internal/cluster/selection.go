@@ -27,7 +27,8 @@ func (c *Core) collectKinds(builtins Builtins) error {
 		if k == nil {
 			return fmt.Errorf("keelson: Kinds[%d] is nil", i)
 		}
-		if slices.ContainsFunc(builtins.Kinds, k.Is) && !slices.ContainsFunc(selected, k.Is) { // built-in components would mistake it for theirs
+		// Built-in components would mistake it for theirs.
+		if slices.ContainsFunc(builtins.Kinds, k.Is) && !slices.ContainsFunc(selected, k.Is) {
 			return fmt.Errorf("keelson: Kinds[%d]: %s is built in: add it to APIs instead", i, k)
 		}
 	}

@@ -52,7 +52,7 @@ func closeCreated(f *os.File, err error) error {
 	if err == nil {
 		return f.Close()
 	}
-	if errors.Is(err, fs.ErrExist) { // a concurrent caller was first
+	if errors.Is(err, fs.ErrExist) { // a concurrent caller created it first
 		return nil
 	}
 	return err

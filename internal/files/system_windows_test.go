@@ -39,7 +39,7 @@ func TestOperationsOutlastAReader(t *testing.T) {
 	}
 }
 
-// othersWithAccess returns who the access list of a file admits, besides this user, SYSTEM and the administrators.
+// othersWithAccess returns the accounts that a file's access list admits, other than this user, SYSTEM and the administrators.
 func othersWithAccess(t *testing.T, path string) (others []string) {
 	user, err := windows.GetCurrentProcessToken().GetTokenUser()
 	require.NoError(t, err)

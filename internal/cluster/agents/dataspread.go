@@ -53,7 +53,8 @@ func pinnedDemand(t *scheduler.Target) placement.Demand {
 	sum := private.Of(t).Absent.Clone()
 	for _, u := range t.Units {
 		own := private.Of(u)
-		if isReturning := own.Fence == 0 && own.Data.Target == t.Name; own.Data.Keep && !isReturning { // a returning unit still counts as absent
+		// A returning unit still counts as absent.
+		if isReturning := own.Fence == 0 && own.Data.Target == t.Name; own.Data.Keep && !isReturning {
 			sum.Add(own.Data.Resources, 1)
 		}
 	}

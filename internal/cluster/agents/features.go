@@ -245,7 +245,8 @@ func (f *featureFilter) lastRun(u *scheduler.Unit) *unitneeds.LastRun {
 func (f *featureFilter) checkTarget(u *scheduler.Unit, t *scheduler.Target) *scheduler.Verdict {
 	d, annotations := f.pool.declaredOf(u), t.Object.GetAnnotations()
 	s := d.status(u.Object)
-	if s.Starts == 0 && strings.HasPrefix(annotations[agentapi.FeaturesAnnotation], f.current) { // this avoids a call of Needs for most units
+	// This avoids a call of Needs for most units.
+	if s.Starts == 0 && strings.HasPrefix(annotations[agentapi.FeaturesAnnotation], f.current) {
 		return nil
 	}
 	needs, reported := f.needs(u), agentapi.FeaturesOf(annotations)

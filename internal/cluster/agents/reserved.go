@@ -84,7 +84,8 @@ func (p *pool) offeredReserved(ctx context.Context, version *kind.Kind, obj kind
 		return nil
 	}
 	offered := agentapi.Reserved(p.Offer(obj).Labels)
-	maps.DeleteFunc(offered, func(key, _ string) bool { return labels.Set(obj.GetLabels()).Has(key) }) // the object's labels take precedence
+	// The object's labels take precedence.
+	maps.DeleteFunc(offered, func(key, _ string) bool { return labels.Set(obj.GetLabels()).Has(key) })
 	return offered
 }
 

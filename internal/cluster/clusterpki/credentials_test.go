@@ -50,7 +50,7 @@ func TestExpiryOfAMemberCertificate(t *testing.T) {
 	})
 }
 
-// TestRevocationReachesPendingRequests checks what a CertificateSigningRequest remembers of its requester.
+// TestRevocationReachesPendingRequests checks what a CertificateSigningRequest records about its requester.
 func TestRevocationReachesPendingRequests(t *testing.T) {
 	c := openInMemory(t, Config{Logger: zap.NewNop()})
 	for range 2 { // the first certificate has no generation, like those of earlier releases

@@ -20,7 +20,7 @@ func parse(target string) (*http.Request, error) {
 	return http.ReadRequest(bufio.NewReader(strings.NewReader("GET " + target + " HTTP/1.1\r\nHost: web\r\n\r\n")))
 }
 
-// deliver returns what a server reads of a request with that URL.
+// deliver returns a request with that URL as a server reads it.
 func deliver(t *testing.T, u *url.URL) *http.Request {
 	var wire bytes.Buffer
 	require.NoError(t, (&http.Request{URL: u, Host: "web"}).Write(&wire))

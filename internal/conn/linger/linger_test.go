@@ -80,7 +80,7 @@ func TestWhatEndsLingering(t *testing.T) {
 	}
 }
 
-// slowConn reads a KiB in a second.
+// slowConn reads 1 KiB per second.
 type slowConn struct{ net.Conn }
 
 func (s slowConn) Read(p []byte) (int, error) {

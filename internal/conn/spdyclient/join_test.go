@@ -24,7 +24,7 @@ import (
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 
-// endless is input without an end.
+// endless is an input that never ends.
 type endless struct{}
 
 func (endless) Read(p []byte) (int, error) { return len(p), nil }
@@ -49,7 +49,7 @@ func TestCommandThatEndsBeforeItsInput(t *testing.T) {
 }
 
 func TestCancelledWhileNothingIsRead(t *testing.T) {
-	for _, taken := range []int{0, 1} { // writes: that which opens the streams, and input
+	for _, taken := range []int{0, 1} { // writes: the one that opens the streams, and input
 		server, closed := &played{protocol: "v4.channel.k8s.io"}, make(chan struct{})
 		ctx, cancel := context.WithCancel(t.Context())
 		server.Reader = io.MultiReader(bytes.NewReader(said(t, reply(1), reply(3))), readerFunc(func([]byte) (int, error) { <-closed; return 0, net.ErrClosed }))
@@ -88,11 +88,11 @@ func request(ctx context.Context) *http.Request {
 	return r
 }
 
-// played is a server that says what was written down before.
+// played is a server that replays recorded output.
 type played struct {
 	io.Reader
 	protocol string
-	write    func([]byte) (int, error) // nil: all is taken
+	write    func([]byte) (int, error) // nil accepts all writes
 	close    func()
 }
 
@@ -114,7 +114,7 @@ func (p *played) Close() error {
 	return nil
 }
 
-// said are frames in bytes.
+// said encodes frames as bytes.
 func said(t testing.TB, frames ...spdy.Frame) []byte {
 	var out bytes.Buffer
 	framer, err := spdy.NewFramer(&out, nil)
@@ -164,7 +164,7 @@ func TestWhatServersSay(t *testing.T) {
 	require.ErrorContains(t, err, fmt.Sprintf("the server speaks %q, want %q", "v9", "v8"))
 }
 
-// FuzzServer has any bytes come: whatever they are, the command ends with them.
+// FuzzServer feeds arbitrary bytes from the server: whatever they are, the command ends when they do.
 func FuzzServer(f *testing.F) {
 	f.Add(said(f, reply(1), data(1, "{}", 1)))
 	f.Add(said(f, &spdy.SettingsFrame{}, &spdy.RstStreamFrame{StreamId: 1, Status: spdy.Cancel}, data(7, "", 1)))

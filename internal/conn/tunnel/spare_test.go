@@ -12,7 +12,7 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-// silentServers runs an Opener whose three servers never respond. attempts returns those since its last call, by host.
+// silentServers runs an Opener whose three servers never respond. attempts returns the attempts since its last call, by host.
 func silentServers(t *testing.T, direct bool) (_ *Opener, attempts func() map[string]int) {
 	var mu sync.Mutex
 	counts := map[string]int{}

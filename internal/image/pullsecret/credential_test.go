@@ -10,7 +10,7 @@ import (
 func TestCredentials(t *testing.T) {
 	for _, tc := range []struct {
 		image string
-		names []string // of registries in the secret; each is its user's name, too
+		names []string // the registries in the secret; each is also its user name
 		want  []string
 	}{
 		{"reg.example.org/app:1", []string{"reg.example.org", "other.example.org"}, []string{"reg.example.org"}},

@@ -26,7 +26,7 @@ func simulatedPod(name, cpu string) *corev1.Pod {
 	}}}}
 }
 
-// confused is a stage of an application that panics.
+// confused is an application's scheduler plugin that panics.
 type confused struct{}
 
 func (confused) Name() string                                  { return "Confused" }

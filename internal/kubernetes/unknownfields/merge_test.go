@@ -256,7 +256,7 @@ func FuzzMergeOfAnyDocument(f *testing.F) {
 		if _, err := things.Kind().DecodeJSON([]byte(stored), true); err != nil && !onlyUnknownFields(err) {
 			return
 		}
-		want.Raw = nil // which retains the order of its members
+		want.Raw = nil // it retains the order of its members
 		got, err := things.Kind().DecodeJSON(changed(t, stored, func(s *spec) { *s = want }), false)
 		require.NoError(t, err)
 		wantJSON, err := json.Marshal(&want)

@@ -19,7 +19,7 @@ import (
 	"github.com/keelson-dev/keelson/internal/node/kubeletauth"
 )
 
-// reviewer takes every token for a user of that name, who has the one permission "verb:subresource" that the name spells.
+// reviewer authenticates every token as a user of that name, who has only the permission "verb:subresource" that the name specifies.
 type reviewer struct {
 	client.Client
 	down, revoked bool

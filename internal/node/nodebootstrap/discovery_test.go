@@ -10,7 +10,7 @@ import (
 	"github.com/keelson-dev/keelson/apiserver/authn/pki"
 )
 
-// TestNoOtherAuthorityIsTrusted has somebody in between add an authority of his own to the cluster's.
+// TestNoOtherAuthorityIsTrusted simulates a man in the middle that adds its own CA to the cluster's.
 func TestNoOtherAuthorityIsTrusted(t *testing.T) {
 	cluster, err := pki.NewCA("keelson", 0)
 	require.NoError(t, err)

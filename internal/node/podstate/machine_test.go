@@ -21,7 +21,7 @@ func testMachine() *Machine {
 	return &Machine{Base: 10 * time.Second, Limit: 5 * time.Minute, Reset: 10 * time.Minute, Hash: HashOf}
 }
 
-// testPod has one init container, one sidecar and two containers, unless change says otherwise.
+// testPod returns a pod with one init container, one sidecar and two containers, unless change modifies it.
 func testPod(change func(*corev1.Pod)) *corev1.Pod {
 	always := corev1.ContainerRestartPolicyAlways
 	seconds := int64(30)
@@ -55,7 +55,7 @@ func ended(name string, attempt uint32, code int32) Container {
 	return c
 }
 
-// brief is an action in a few words.
+// brief summarizes an action in a few words.
 func brief(a Action) string {
 	name := map[Verb]string{
 		ActWait: "wait", ActVolumes: "volumes", ActRunSandbox: "sandbox", ActStart: "start", ActStop: "stop", ActStopSandbox: "stopSandbox",
@@ -88,7 +88,7 @@ func debugged(target string) func(*corev1.Pod) {
 	}
 }
 
-// resized gives the first container a processor that it did not have.
+// resized gives the first container a CPU that it did not have.
 func resized(policy corev1.ResourceResizeRestartPolicy) func(*corev1.Pod) {
 	return func(p *corev1.Pod) {
 		c := &p.Spec.Containers[0]
@@ -97,7 +97,7 @@ func resized(policy corev1.ResourceResizeRestartPolicy) func(*corev1.Pod) {
 	}
 }
 
-// sized are containers that know that they were created without resources.
+// sized marks containers as known to have been created without resources.
 func sized(in []Container) []Container {
 	out := slices.Clone(in)
 	for i := range out {
@@ -258,7 +258,7 @@ func TestNext(t *testing.T) {
 	}
 }
 
-// world is a naive runtime and API for one pod: it does what next says, sometimes wrongly, and ends processes at random.
+// world is a naive runtime and API for one pod: it performs the actions of Next, sometimes wrongly, and stops processes at random.
 type world struct {
 	t     *testing.T
 	rng   *rand.Rand
@@ -282,7 +282,7 @@ func (w *world) check() {
 	}
 }
 
-// do performs an action; with some luck it fails before or after it was done.
+// do performs an action, which may randomly fail before or after it takes effect.
 func (w *world) do(a Action) {
 	w.trace = append(w.trace, w.now.Sub(epoch).String()+" "+brief(a))
 	w.now = w.now.Add(time.Duration(w.rng.IntN(300)) * time.Millisecond)
@@ -372,7 +372,7 @@ func (w *world) do(a Action) {
 	}
 }
 
-// disturb lets something happen by itself.
+// disturb causes a spontaneous event.
 func (w *world) disturb() {
 	switch w.rng.IntN(12) {
 	case 0, 1, 2:
@@ -392,7 +392,7 @@ func (w *world) disturb() {
 				w.o.Health[c.ID] = Health{Failed: true}
 			}
 		}
-	case 5: // the agent restarts: what only it knew is lost
+	case 5: // the kubelet restarts, and loses its in-memory state
 		w.o.Health, w.o.Crashes, w.o.Retries = map[string]Health{}, map[string]Crash{}, map[string]Retry{}
 		w.o.Volumes, w.o.Stale = len(w.o.Sandboxes) > 0, true
 	case 6:
@@ -400,8 +400,8 @@ func (w *world) disturb() {
 	}
 }
 
-// TestRandomWalk drives next through random lives: at no time are there two live containers of a name or two sandboxes,
-// and a deleted pod is gone at its grace and 2 s.
+// TestRandomWalk drives Next through random life cycles. There are never two live containers with one name or two sandboxes, and a deleted
+// pod is gone within its grace period plus 2 s.
 func TestRandomWalk(t *testing.T) {
 	testenv.Long(t)
 	stops, starts := 0, 0

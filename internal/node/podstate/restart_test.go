@@ -9,7 +9,7 @@ import (
 	"sigs.k8s.io/yaml"
 )
 
-// TestRestartRules has the container a of a pod end, with rules of its own. The other one runs.
+// TestRestartRules lets the container a of a pod exit, with its own restart rules. The other container keeps running.
 func TestRestartRules(t *testing.T) {
 	const (
 		retriable = `restartPolicy: Never, restartPolicyRules: [{action: Restart, exitCodes: {operator: In, values: [42]}}]`
@@ -42,7 +42,7 @@ func TestRestartRules(t *testing.T) {
 		require.Equal(t, tc.want, brief(got), "%s %s %d", tc.container, tc.policy, tc.code)
 	}
 
-	// The others have ended, and neither that nor their own policy ends the pod.
+	// The other containers have exited, and neither that nor their own policy ends the pod.
 	pod := podWith(t, "restartPolicy: Never\ninitContainers: [{name: i}]\ncontainers: [{name: a, "+all+"}, {name: b}]")
 	o := emptyObserved()
 	o.Sandboxes, o.Containers = oneSandbox, []Container{ended("i", 0, 0), ended("a", 0, 42), ended("b", 0, 143)}

@@ -19,7 +19,7 @@ func statusFor(pod *corev1.Pod, o *Observed, change func(*Desired)) corev1.PodSt
 	return in.Status(epoch)
 }
 
-// states is a status in short: phase, ready, and each container's state.
+// states summarizes a status: the phase, readiness, and each container's state.
 func states(st corev1.PodStatus) string {
 	out := string(st.Phase)
 	if conditionTrue(&st, corev1.PodReady) {
@@ -118,7 +118,7 @@ func TestInitialized(t *testing.T) {
 	for name, tc := range map[string]struct {
 		pod  func(*corev1.Pod)
 		o    Observed
-		want string // the message; empty: the condition is true
+		want string // the message; empty if the condition is true
 	}{
 		"no init containers, nothing there yet": {pod: func(p *corev1.Pod) { p.Spec.InitContainers = nil }},
 		"nothing there yet":                     {want: "containers with incomplete status: [init side]"},

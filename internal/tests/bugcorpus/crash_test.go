@@ -15,7 +15,7 @@ func crashBugs() []bug {
 	createAndDelete := []step{set("create", DatabaseSpec{Replicas: 1}), deleteIt()}
 	reconfigure := []step{set("create", DatabaseSpec{Replicas: 1, Config: "old"}), set("configure", DatabaseSpec{Replicas: 1, Config: "new"})}
 	return []bug{{
-		// Only an outdated StatefulSet tells that volumes must grow, and it is deleted first.
+		// Only an outdated StatefulSet shows that volumes must grow, and it is deleted first.
 		name: "rabbitmq intermediate-state-1", report: "https://github.com/rabbitmq/cluster-operator/issues/782",
 		sources: sources(owns(kind.StatefulSet), owns(volumes)), steps: resize(),
 		reconcile: func(o *op) {
@@ -59,7 +59,7 @@ func crashBugs() []bug {
 			}
 		},
 	}, {
-		// After the finalizer is removed the reconcile goes on, and creates what the garbage collector has just deleted.
+		// After the finalizer is removed the reconcile continues, and creates objects that the garbage collector has just deleted.
 		name: "zookeeper indirect-1", report: "https://github.com/pravega/zookeeper-operator/issues/410",
 		sources: sources(owns(kind.ConfigMap)), steps: recreate(DatabaseSpec{Config: "c"}),
 		reconcile: func(o *op) {

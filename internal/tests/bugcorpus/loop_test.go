@@ -8,7 +8,7 @@ import (
 	"github.com/keelson-dev/keelson/apiserver/kind"
 )
 
-// loopBugs never come to rest.
+// loopBugs never converge.
 func loopBugs() []bug {
 	createOne := []step{set("create", DatabaseSpec{})}
 	// label sets one label of the ConfigMap. With the bug it drops all others.
@@ -28,7 +28,7 @@ func loopBugs() []bug {
 			})
 		}
 	}
-	// replicas has the two controllers want different sizes of one StatefulSet.
+	// replicas makes the two controllers want different sizes of one StatefulSet.
 	replicas := func(n int) func(*op) {
 		return func(o *op) {
 			want := n

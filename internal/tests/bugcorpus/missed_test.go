@@ -26,7 +26,7 @@ func missedBugs() []bug {
 			}
 		},
 	}, {
-		// Scaling down is refused, so the result depends on whether the peak was seen.
+		// Scaling down is rejected, so the result depends on whether the peak was seen.
 		name: "rabbitmq unobserved-state-1", report: "https://github.com/rabbitmq/cluster-operator/issues/758",
 		sources: sources(owns(kind.StatefulSet)),
 		steps:   []step{set("create", DatabaseSpec{Replicas: 1}), set("scale up", DatabaseSpec{Replicas: 3}), set("scale down", DatabaseSpec{Replicas: 2})},
@@ -57,7 +57,7 @@ func missedBugs() []bug {
 			}
 		},
 	}, {
-		// Work that is done is remembered by name, so a successor of the same name is taken for done.
+		// Work that is done is remembered by name, so a successor of the same name is assumed to be done.
 		name: "namesake taken for done", steps: recreate(DatabaseSpec{}),
 		reconcile: func(o *op) {
 			key := o.name

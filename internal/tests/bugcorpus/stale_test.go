@@ -61,7 +61,7 @@ func staleBugs() []bug {
 			o.removeFinalizer()
 		},
 	}, {
-		// A resize replaces the StatefulSet. An old view of it has the replacement deleted too.
+		// A resize replaces the StatefulSet. A stale view of it causes the replacement to be deleted too.
 		name: "rabbitmq stale-state-2", report: "https://github.com/rabbitmq/cluster-operator/issues/653",
 		sources: sources(owns(kind.StatefulSet)), steps: resize(),
 		reconcile: func(o *op) {
@@ -75,7 +75,7 @@ func staleBugs() []bug {
 			}
 		},
 	}, {
-		// The cleanup deletes cached volumes without a UID precondition, and so their namesakes.
+		// The cleanup deletes cached volumes without a UID precondition, and so also new volumes with the same names.
 		name: "cassandra stale-state-1", report: "https://github.com/k8ssandra/cass-operator/issues/118",
 		sources: sources(labeledVolumes()), steps: recreate(DatabaseSpec{Replicas: 1}),
 		reconcile: func(o *op) {
@@ -94,13 +94,13 @@ func staleBugs() []bug {
 			}
 			for _, v := range listLive(o, volumes) {
 				if mine(v) {
-					return // its event comes
+					return // its event triggers another reconcile
 				}
 			}
 			o.removeFinalizer()
 		},
 	}, {
-		// Turning TLS off deletes the certificate, also when it has been turned on again since.
+		// Turning TLS off deletes the certificate, even when it has been turned on again since.
 		name: "feature turned off and on", report: "https://github.com/yugabyte/yugabyte-operator/issues/35",
 		sources: sources(owns(kind.Secret)),
 		steps:   []step{set("create", DatabaseSpec{TLS: true}), set("turn TLS off", DatabaseSpec{}), set("turn TLS on", DatabaseSpec{TLS: true})},
@@ -131,7 +131,7 @@ func staleBugs() []bug {
 			}
 		},
 	}, {
-		// The status says that an object exists, so the cache is assumed to have it.
+		// The status reports that an object exists, so the cache is assumed to have it.
 		name: "nil object from the cache", report: "https://jira.percona.com/browse/K8SPSMDB-434",
 		sources: sources(owns(kind.StatefulSet)), steps: []step{set("create", DatabaseSpec{Replicas: 2})},
 		reconcile: func(o *op) {
@@ -184,6 +184,6 @@ func (o *op) createSizedSet() {
 }
 
 func storageOf(s *appsv1.StatefulSet) int {
-	size, _ := strconv.Atoi(s.Annotations["storage"]) // zero has it replaced
+	size, _ := strconv.Atoi(s.Annotations["storage"]) // zero causes it to be replaced
 	return size
 }

@@ -184,7 +184,7 @@ func (c *cluster) check() {
 		errs := []error{errRoll, errCron}
 		for _, name := range []string{"deadline", "ttl"} {
 			_, err := client.For(api, kind.Job).Mutate(ctx, "default", name, func(j *batchv1.Job) error {
-				j.Annotations = mark // has the controller look at the clock
+				j.Annotations = mark // makes the controller check the clock
 				return nil
 			})
 			errs = append(errs, client.IgnoreNotFound(err)) // a TTL expires in what looks like downtime

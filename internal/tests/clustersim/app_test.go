@@ -199,7 +199,7 @@ func (a *app) edit(ctx context.Context, c client.Client, change func(*unitSpec))
 
 func isClaimed(u *unit) bool { return u.Labels[agent.ClaimLabel] != "" }
 
-// units returns those that have not ended.
+// units returns the units that have not ended.
 func (a *app) units(ctx context.Context, c client.Client) ([]*unit, error) {
 	page, err := client.For(c, daemons).List(ctx)
 	return slices.DeleteFunc(page.Items, func(u *unit) bool {

@@ -108,7 +108,7 @@ func (s *simulation) checkCleanup() {
 	s.notef("the workload is gone")
 }
 
-// problems collects what one pass of a check finds wrong.
+// problems collects the failures of one pass of a check.
 type problems []error
 
 func (p *problems) addf(format string, args ...any) { *p = append(*p, fmt.Errorf(format, args...)) }

@@ -51,7 +51,7 @@ func execute(ctx context.Context, commands cli.Commands, dial dialFunc, args ...
 	return out.Bytes(), err
 }
 
-// requireSimulatedDials checks that both transports of the command line use the dial function that they are given. One that did not
+// requireSimulatedDials checks that both transports of the command line use the dial function that they are given. A transport that did not
 // would connect to the simulated addresses on the real network.
 func requireSimulatedDials(t *testing.T) {
 	l, err := net.Listen("tcp", "127.0.0.1:0")
@@ -100,13 +100,13 @@ func (s *service) writeKubeconfig(ctx context.Context, m *server, path string) b
 	return err == nil && s.must("write a kubeconfig", k.Write(path))
 }
 
-// shownProblem is one thing that is wrong according to the product.
+// shownProblem is one problem that the product reports.
 type shownProblem struct {
 	Message string `json:"message"`
-	Warning bool   `json:"warning"` // it is no failure
+	Warning bool   `json:"warning"` // it is not a failure
 }
 
-// listProblems returns what an operator is shown. It is the only function that knows where that comes from.
+// listProblems returns the problems that an operator is shown. It is the only function that knows where they come from.
 func (s *service) listProblems(ctx context.Context) ([]shownProblem, error) {
 	out, err := s.administer(ctx, "status", "--output", "json")
 	_, failed := errors.AsType[*client.ExitError](err)
@@ -120,7 +120,7 @@ func (s *service) listProblems(ctx context.Context) ([]shownProblem, error) {
 		return nil, fmt.Errorf("decode the output of status: %w", err)
 	}
 	for i := range result.Problems {
-		if !failed { // scripts go by the exit code
+		if !failed { // scripts rely on the exit code
 			result.Problems[i].Warning = true
 		}
 	}

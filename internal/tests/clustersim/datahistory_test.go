@@ -38,8 +38,8 @@ const (
 
 var dataEffects = []string{dataFound, dataInherited, emptyByOrder, emptyByLoss, memberEmptied, dataRediscovery, dataRemoved}
 
-// dataHistory is what units have done with lasting data, what was ordered, and what was really lost. It reads none of the control plane's
-// records. The methods that the fleet calls do nothing for nil.
+// dataHistory records the units' use of lasting data, the orders, and the real losses. It reads none of the control plane's records. The
+// methods that the fleet calls do nothing for nil.
 type dataHistory struct {
 	fleet         *fleet
 	stopMeasuring func()

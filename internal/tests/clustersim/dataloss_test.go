@@ -42,7 +42,7 @@ func (h *dataHistory) memberLosesPower() {
 	}
 }
 
-// measureLosses adds up for how long each directory is lost, until ctx is canceled. In doubt, it counts.
+// measureLosses adds up for how long each directory is lost, until ctx is canceled. If in doubt, it counts the time.
 func (h *dataHistory) measureLosses(ctx context.Context) {
 	for ; ctx.Err() == nil; sleep(ctx, lossInterval) {
 		h.locked(h.measure)

@@ -206,7 +206,7 @@ func (f *fleet) claim(ctx context.Context, c client.Client, id string) {
 	}
 }
 
-// releaseUnits leaves those to the next call that it cannot delete.
+// releaseUnits releases the claimed units, and leaves any that it cannot delete to the next call.
 func releaseUnits(ctx context.Context, c client.Client) {
 	ctx, cancel := context.WithTimeout(ctx, time.Second)
 	defer cancel()

@@ -18,7 +18,7 @@ import (
 // fault is something that goes wrong until endFaults.
 type fault struct {
 	name    string
-	members int  // number of members that it needs; a standalone control plane is none
+	members int  // number of members that it needs; a standalone control plane does not count
 	alone   bool // it makes checks that hold only if there is no other fault, and takes its own time
 	inject  func(*simulation)
 }

@@ -94,7 +94,7 @@ type fleet struct {
 	*simulation
 	timeout, reserveAfter time.Duration // of the members that start from now on
 	lifetime              time.Duration // of certificates; 0 means that none expires
-	decisionAge           time.Duration // how old the state can be on which a decision to stop a unit rests
+	decisionAge           time.Duration // the maximum age of the state on which a decision to stop a unit is based
 	limits                setLimits
 
 	faults  []fleetFault

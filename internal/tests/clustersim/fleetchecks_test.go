@@ -20,7 +20,7 @@ import (
 // settleBound covers dead connections, an election, a timeout, a grace period and the longest back-off of a unit.
 const settleBound = 150 * time.Second
 
-// checkSettles checks that the store comes to describe what runs, once the faults have ended.
+// checkSettles checks that the store eventually matches the running units, once the faults have ended.
 func (f *fleet) checkSettles() {
 	f.calm.Store(true)
 	f.eventually("the fleet settles", settleBound, func(ctx context.Context) error {
@@ -184,7 +184,7 @@ func placesNeeded(u *unit, all []*unit) (needed int64, complete bool) {
 	return max(1, needed), waiting >= needed
 }
 
-// reserved returns an error unless the scheduler keeps from u the quota or the places that it needs, for another unit.
+// reserved returns an error unless the scheduler reserves the quota or the places that u needs for another unit.
 func (f *fleet) reserved(ctx context.Context, u *unit, all []*unit, free map[string]int64, needed int64) error {
 	own, err := f.explain(ctx, u)
 	if err != nil {

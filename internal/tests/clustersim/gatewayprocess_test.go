@@ -45,8 +45,8 @@ func (s *service) drawInfrastructure() {
 	}
 }
 
-// startRemoteGateway installs the gateway that has its own process, if the seed has one. It joins, unless the seed can do with the
-// kubeconfig of a released one, which is neither renewed nor missed.
+// startRemoteGateway installs the gateway that has its own process, if the seed has one. It joins, unless the seed can use the kubeconfig
+// of a released one, which is neither renewed nor missed.
 func (s *service) startRemoteGateway() (stop func()) {
 	if !s.hasGateway {
 		return func() {}
@@ -116,7 +116,7 @@ func (s *service) launchReleasedGateway() {
 	})
 }
 
-// probeCredentials finds out whether the gateway's client works after its first certificate, however it may have renewed that.
+// probeCredentials finds out whether the gateway's client works after its first certificate, however it may have renewed it.
 func (g *gatewayRun) probeCredentials(ctx context.Context, c client.Client) {
 	const interval = 10 * time.Second
 	for sleep(ctx, time.Until(g.expiry)); ctx.Err() == nil; sleep(ctx, interval) {

@@ -17,7 +17,7 @@ const (
 	progressDeadline = 10 * time.Minute
 	deadlineMargin   = time.Minute
 
-	// electionTime is an outage that no ordered set has ever taken for a lasting one.
+	// electionTime is an outage that no ordered set has ever mistaken for a lasting one.
 	electionTime = 55 * time.Second
 
 	casualtyJudged = "rollout that had to complete without a machine"
@@ -260,7 +260,7 @@ func provoke(rollsOut bool) func(*service) {
 	}
 }
 
-// switchOffInRollout takes the power of a machine at a random moment of a good rollout, and more often of one that it has just reached.
+// switchOffInRollout powers off a machine at a random moment of a good rollout, and more often of one that it has just reached.
 func (s *service) switchOffInRollout() {
 	a, m := s.apps[0], pick(s.rand, s.machines...)
 	s.release(1, "")

@@ -13,7 +13,7 @@ import (
 	"github.com/keelson-dev/keelson/apiserver/kind"
 )
 
-// podHistory is what control planes have shown of pods, and what runtimes have done with them.
+// podHistory records the versions of pods that control planes have shown, and the runtimes' actions on them.
 type podHistory struct {
 	mu       sync.Mutex
 	versions map[types.UID]map[int64]podVersion // by resource version
@@ -36,7 +36,7 @@ func (h *podHistory) hasStarted(uid types.UID) bool {
 	return len(h.started[string(uid)]) > 0
 }
 
-// observePods checks every version of a pod that one control plane shows, until ctx ends.
+// observePods checks every version of a pod that one control plane shows, until ctx is canceled.
 func (s *simulation) observePods(ctx context.Context, proc *planeProcess) {
 	for ctx.Err() == nil {
 		watcher, err := client.For(proc.cluster.Client(), kind.Pod).Watch(ctx)

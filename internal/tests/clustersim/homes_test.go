@@ -31,8 +31,8 @@ const (
 	writeInterval = 500 * time.Millisecond
 )
 
-// homes is what the units of TestTransfers have written. It goes by their names, as their users do, and reads none of the control plane's
-// records. No data is ever given up, so each name has one history.
+// homes records the writes of the units of TestTransfers. It identifies them by name, as their users do, and reads none of the control
+// plane's records. No data is ever given up, so each name has one history.
 type homes struct {
 	sim *simulation
 
@@ -237,7 +237,7 @@ func (m *manifest) apply(ctx context.Context, c client.Client) error {
 	return err
 }
 
-// homeNames returns what homeName does for its units.
+// homeNames returns the homeName of each of its units.
 func (m *manifest) homeNames() (names []string) {
 	switch {
 	case m.set == nil:

@@ -16,10 +16,10 @@ import (
 	"github.com/keelson-dev/keelson/internal/agentapi"
 )
 
-// shortLifetime is that of the certificates in a fleet in which they can expire.
+// shortLifetime is the lifetime of the certificates in a fleet in which they can expire.
 const shortLifetime = time.Minute
 
-// defects are what is wrong with a machine, whichever process runs on it.
+// defects are the faults of a machine, whichever process runs on it.
 type defects struct {
 	result    atomic.Pointer[error]     // what each unit returns as soon as it starts, which may be nil
 	fullSince atomic.Pointer[time.Time] // nil while the disk has space
@@ -149,7 +149,7 @@ func (f *fleet) drain(name string) error {
 	return err
 }
 
-// uncordon ends all drains, also those of names that have no object.
+// uncordon ends all drains, including those of names that have no object.
 func (f *fleet) uncordon(ctx context.Context) error {
 	for _, name := range agentNames {
 		if !f.history.drainedSince(name, time.Now()) {

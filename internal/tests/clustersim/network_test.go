@@ -274,8 +274,7 @@ func (l *listener) Close() error {
 
 func (l *listener) Addr() net.Addr { return net.TCPAddrFromAddrPort(netip.MustParseAddrPort(l.addr)) }
 
-// conn is one end of a connection. Each direction has a pipe of its own, so that closing one end does not reach the other
-// through a partition.
+// conn is one end of a connection. Each direction has its own pipe, so that closing one end does not reach the other through a partition.
 type conn struct {
 	net.Conn // incoming data
 	route

@@ -36,7 +36,7 @@ func newNode(s *simulation, number int) *node {
 	return n
 }
 
-// start starts the kubelet unless it runs. After the first time, that must work without an answer from the cluster.
+// start starts the kubelet unless it runs. After the first time, that must work without a response from the cluster.
 func (n *node) start() {
 	if n.running != nil {
 		return
@@ -77,7 +77,7 @@ func (n *node) join(proc *process, timeout time.Duration) (*keelson.Node, error)
 	})
 }
 
-// stop shuts the kubelet down in order. Its containers keep running.
+// stop shuts the kubelet down gracefully. Its containers keep running.
 func (n *node) stop() {
 	if n.running != nil {
 		n.sim.notef("%s shuts down", n.name)

@@ -85,7 +85,7 @@ type site struct {
 
 	hosts, dirs int          // how many were allocated
 	connections atomic.Int64 // that the load balancer has passed on
-	retired     []*plane     // machines that are no members any more, and may still run
+	retired     []*plane     // machines that are no longer members, and may still run
 }
 
 func newSite(s *simulation) *site {
@@ -261,7 +261,7 @@ func (o *site) shuffled() []*plane {
 	return all
 }
 
-// halt stops a member in order, or kills it.
+// halt stops a member gracefully, or kills it.
 func (o *site) halt(p *plane) {
 	if o.rand.IntN(2) == 0 {
 		p.stop()

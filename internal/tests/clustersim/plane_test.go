@@ -42,7 +42,7 @@ type process struct {
 	cancel  context.CancelFunc
 	done    chan struct{}
 	err     error       // what it returned; set before done is closed
-	crashed atomic.Bool // nothing that the process says or returns counts any more
+	crashed atomic.Bool // the process's output and result no longer count
 	mayEnd  atomic.Bool // it may end by itself, with an error
 }
 
@@ -189,7 +189,7 @@ func (p *plane) start() {
 	})
 }
 
-// stop shuts the control plane down in order.
+// stop shuts the control plane down gracefully.
 func (p *plane) stop() {
 	if proc := p.running.Swap(nil); proc != nil {
 		p.sim.notef("%s shuts down", p.name)
@@ -205,7 +205,7 @@ func (p *plane) crash(powerLoss bool) {
 	}
 	p.sim.notef("%s crashes (power loss: %t)", p.name, powerLoss)
 	proc.crash(p.dir, powerLoss, func() {
-		// A memory disk cannot be copied, so close the store before the other components can write their last words.
+		// A memory disk cannot be copied, so close the store before the other components can write during their shutdown.
 		ctx, cancel := context.WithTimeout(proc.ctx, time.Nanosecond)
 		defer cancel()
 		if st, err := proc.cluster.Store(ctx); err == nil {

@@ -61,7 +61,7 @@ type infrastructure struct {
 	calmFrom     time.Time // from which nothing is wrong; zero if that never was so
 }
 
-// statusSample is what the operator was shown once.
+// statusSample is one status that the operator was shown.
 type statusSample struct {
 	began, ended time.Time
 	problems     []shownProblem // without standingAdvice
@@ -272,10 +272,10 @@ func (x *statusSample) names(names []string, asFailure bool) bool {
 	})
 }
 
-// mentions reports whether a message has a name, or its plural. That of a set also matches those of its units.
+// mentions reports whether a message has a name, or its plural. A set's name also matches the names of its units.
 func mentions(message, name string) bool {
 	pattern := `(?i)\b` + regexp.QuoteMeta(name) + `s?\b`
-	if len(name) == 1 { // an agent's, which must not be taken for an article
+	if len(name) == 1 { // an agent's name, which must not be mistaken for an article
 		pattern = `((agent|worker|machine)s? |[:,] |[/"])` + name + `\b`
 	}
 	return regexp.MustCompile(pattern).MatchString(message)

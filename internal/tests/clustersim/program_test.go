@@ -78,7 +78,7 @@ func runsDaemons(r agent.AnyRunner) bool {
 	return r.(agent.Runner[*unit]).Kind.Kind().Is(daemons.Kind())
 }
 
-// inContainer returns a runner of containers on the fake runtime. Those cannot listen, so run plays their process.
+// inContainer returns a runner of containers on the fake runtime. These containers cannot listen, so run simulates their process.
 func inContainer(run func(context.Context, *task) error) agent.Runner[*unit] {
 	host := &kcontainer.Host{Open: func(context.Context, string) (kruntime.Runtime, error) {
 		return runtimetest.New(runtimetest.Config{PullTime: hookTime}), nil

@@ -137,7 +137,7 @@ func (r *nodeRuntime) reboot(forget bool) {
 
 func (r *nodeRuntime) close() { r.sim.must("close the runtime", r.Close(context.Background())) }
 
-// containerStarted plays the program of a container.
+// containerStarted simulates the process of a container.
 func (s *simulation) containerStarted(c container) {
 	s.pods.mu.Lock()
 	defer s.pods.mu.Unlock()

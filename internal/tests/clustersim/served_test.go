@@ -89,7 +89,7 @@ func (d *detector) needs(q *request) bool {
 	return d.seen[key] <= detectionCount || q.began.Sub(d.first[key.unit]) < detectionTime
 }
 
-// checkServed checks that nine of ten requests for a set were served while a healthy replica had room. The clients must have stopped.
+// checkServed checks that nine of ten requests for a set were served while a healthy replica had capacity. The clients must have stopped.
 func (s *service) checkServed(a *app) {
 	d := &detector{record: s.record, first: map[string]time.Time{}, seen: map[sighting]int{}}
 	sick := s.record.find(func(in *instance) bool { return in.app == a && in.illness.Load() != nil })

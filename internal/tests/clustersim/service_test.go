@@ -286,7 +286,7 @@ func (s *service) await(c check, a *app, bound time.Duration, condition func(con
 	return held
 }
 
-// settle reports whether all apps come to have what their specs ask for.
+// settle reports whether all apps eventually match their specs.
 func (s *service) settle(c check) bool {
 	all := true
 	for _, a := range s.apps {

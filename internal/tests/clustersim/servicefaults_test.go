@@ -18,7 +18,7 @@ const (
 	// failoverTime is how long the remote gateway may keep using a member that is lost.
 	failoverTime = 5 * time.Second
 
-	// briefOutage is one that requests wait out. With the time to stop and to start, it is well below the agents' timeout.
+	// briefOutage is an outage that requests wait out. With the time to stop and to start, it is well below the agents' timeout.
 	briefOutage = 8 * time.Second
 )
 
@@ -44,7 +44,7 @@ func (s *service) crashUnits() {
 
 func (s *service) losePower() { s.switchOff(s.busyMachine()) }
 
-// switchOff takes a machine's power for a span. Until its agent is lost, requests for a set may go there.
+// switchOff powers off a machine for a span. Until its agent is lost, requests for a set may go there.
 func (s *service) switchOff(m *machine) {
 	lostAt := time.Now().Add(s.timeout + 2*time.Second)
 	s.excused = func(q *request) bool {

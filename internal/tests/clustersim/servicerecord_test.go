@@ -59,7 +59,8 @@ func (in *instance) stoppedWith(causes ...error) bool {
 	return end != nil && slices.ContainsFunc(causes, func(cause error) bool { return errors.Is(end.cause, cause) })
 }
 
-// serviceRecord is what programs have done and received. It makes the checks that hold under every trigger.
+// serviceRecord records the actions of programs and the requests that they have received. It makes the checks that hold under every
+// trigger.
 type serviceRecord struct {
 	service *service
 

@@ -182,7 +182,7 @@ func (o *site) revertWithStaleQuorum() {
 	o.awaitPlanes()
 	o.sleep(o.outage())
 	keeper.mayEnd = true
-	for range 1 + o.rand.IntN(2) { // a restart does not change its mind
+	for range 1 + o.rand.IntN(2) { // a restart does not change the decision
 		keeper.start()
 		if err := o.awaitExit(keeper).running.Load().err; !errors.Is(err, store.ErrDiverged) {
 			o.failf("%s exited with %v, want ErrDiverged", keeper.name, err)

@@ -58,7 +58,7 @@ func (o *site) slowDownDisk() {
 	victim.start()
 }
 
-// checkHandover checks that the other members soon have another leader than an impaired one, and then serve without delay.
+// checkHandover checks that the other members soon have a leader other than the impaired one, and then serve without delay.
 func (o *site) checkHandover(impaired *plane) {
 	if status, err := storeStatus(o.ctx, impaired); err == nil && status.Leader {
 		defer o.count(handedOver, 1)
@@ -188,7 +188,7 @@ func (o *site) removeDuringJoins() {
 	o.checkMembers()
 }
 
-// adoptMemberList checks that the cluster has kept its quorum and lost the members whose removal succeeded. It stops all that it has lost.
+// adoptMemberList checks that the cluster has kept its quorum and lost the members whose removal succeeded. It stops all removed members.
 func (o *site) adoptMemberList(removed ...*plane) {
 	for _, p := range removed {
 		p.stop()

@@ -26,7 +26,8 @@ func (h *serviceRecord) createdAsleep(a *app) map[types.UID]bool {
 	return found
 }
 
-// checkAwake checks that the sets with minAwake come to have exactly that many units awake, and keep them. The clients must have stopped.
+// checkAwake checks that the sets with minAwake eventually have exactly that many units awake, and keep them. The clients must have
+// stopped.
 func (s *service) checkAwake() {
 	for _, a := range s.apps {
 		if !a.has("min-awake") || !a.has("sleep") {

@@ -148,7 +148,7 @@ func (x *transfers) leader() *server {
 	return &x.servers[0]
 }
 
-// restoreOnly restores the latest backup. The machines that are down stay so.
+// restoreOnly restores the latest backup. The machines that are down stay down.
 func (x *transfers) restoreOnly() {
 	if x.backup == nil || x.ctx.Err() != nil {
 		return
@@ -197,7 +197,7 @@ func (x *transfers) maybeCrashEither(o *operation) {
 }
 
 // restoreWithoutTarget is what the surrender is for. The source misses the end of the move, and the unit writes on the target. The operator
-// then restores a backup and takes the target for lost, so that only the source's disk can tell that its copy is outdated.
+// then restores a backup and assumes that the target is lost, so that only the source's disk can tell that its copy is outdated.
 func (x *transfers) restoreWithoutTarget(o *operation) {
 	source := x.machineOf(o.source)
 	source.crash(true)

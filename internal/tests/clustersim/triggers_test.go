@@ -145,7 +145,7 @@ func badTemplate(name string, f flaw) trigger {
 
 func anyUnit(*unit) bool { return true }
 
-// notFenced reports whether a unit runs on without a control plane.
+// notFenced reports whether a unit keeps running without a control plane.
 func notFenced(u *unit) bool { return u.Spec.Needs.Policy.OnLost != agent.Exclusive }
 
 // unchangedByRestore reports whether a unit has the binding of the backup, and may keep it. Idle units of a pool may be replaced.

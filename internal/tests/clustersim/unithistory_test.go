@@ -18,7 +18,8 @@ import (
 	"github.com/keelson-dev/keelson/store"
 )
 
-// unitHistory is what members have shown of units, and what agents have done with them. It makes the checks that hold at all times.
+// unitHistory records the versions of units that members have shown, and the agents' actions on them. It makes the checks that hold at all
+// times.
 type unitHistory struct {
 	sim *simulation
 

@@ -257,7 +257,8 @@ func TestStartAfterForwardJumpWaitsForNodes(t *testing.T) {
 	})
 }
 
-// TestHugeSpecs stores the largest numbers that validation accepts. A controller that allocates by them would crash the process at every start.
+// TestHugeSpecs stores the largest numbers that validation accepts. A controller that sizes allocations by them would crash the process at
+// every start.
 func TestHugeSpecs(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		cp := controllertest.New(t)

@@ -13,8 +13,8 @@ import (
 	"github.com/keelson-dev/keelson/controller/controllertest"
 )
 
-// TestClusterInfoSignatures has a token sign for an hour. The signature is what ComputeDetachedSignature of k8s.io/cluster-bootstrap
-// v0.37.1 makes, with which kubeadm join compares it.
+// TestClusterInfoSignatures signs with a token for an hour. The expected signature comes from ComputeDetachedSignature of
+// k8s.io/cluster-bootstrap v0.37.1, with which kubeadm join compares it.
 func TestClusterInfoSignatures(t *testing.T) {
 	const want = "eyJhbGciOiJIUzI1NiIsImtpZCI6ImFiY2RlZiJ9..vgZt63Bm8_mtlugIzl_xRKw3sQmlhdvxa45BKttae8Q"
 	synctest.Test(t, func(t *testing.T) {

@@ -161,7 +161,7 @@ func TestInformerSetsAnUndecodableObjectAside(t *testing.T) {
 		d.delete("added")
 		require.Equal(t, []string{"none>a:1", "none>b:2"}, changes.take())
 
-		d.StopControlPlane() // after which the informer lists again
+		d.StopControlPlane() // the informer then lists again
 		d.RestartControlPlane()
 		d.Advance(time.Minute)
 		require.Empty(t, changes.take())

@@ -21,7 +21,7 @@ const deviceManifest = `
 ---
 {apiVersion: v1, kind: Pod, metadata: {name: web}, spec: {nodeName: n1, terminationGracePeriodSeconds: 30, containers: [{name: c, image: i}], resourceClaims: [{name: d, resourceClaimName: data}]}}`
 
-// TestDeviceTaintEviction has the pod use gpu-0, and says when it has to leave.
+// TestDeviceTaintEviction gives the pod gpu-0, and checks when it is evicted.
 func TestDeviceTaintEviction(t *testing.T) {
 	rule := func(effect, selector string) string {
 		return `{apiVersion: resource.k8s.io/v1, kind: DeviceTaintRule, metadata: {name: r}, spec: {deviceSelector: ` + selector + `, taint: {key: broken, value: fan, effect: ` + effect + `}}}`

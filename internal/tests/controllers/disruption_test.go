@@ -40,7 +40,7 @@ func startDisruption(t *testing.T) *controllertest.ControlPlane {
 	return cp
 }
 
-// budgetedPod makes a pod of an owner, "Kind/name", or of nobody.
+// budgetedPod creates a pod with an owner, given as "Kind/name", or without one.
 func budgetedPod(cp *controllertest.ControlPlane, name, owner string, ready corev1.ConditionStatus) {
 	text := fmt.Sprintf("apiVersion: v1\nkind: Pod\nmetadata: {name: %s, labels: {app: web}}\nspec: {nodeName: node, containers: [{name: c, image: i}]}", name)
 	cp.Apply(text)
@@ -59,7 +59,7 @@ func setReady(cp *controllertest.ControlPlane, name string, ready corev1.Conditi
 	})
 }
 
-// budgetStatus is "expected pods, wanted healthy, healthy, allowed".
+// budgetStatus returns "expected pods, wanted healthy, healthy, allowed".
 func budgetStatus(cp *controllertest.ControlPlane) string {
 	cp.Idle()
 	s := controllertest.Get(cp, kind.PodDisruptionBudget, "default", "web").Status
@@ -122,7 +122,8 @@ spec:
 	})
 }
 
-// TestDisruptionOwnerOfAnyKind has pods belong to a kind of the program's own, which has a scale, and to one that nobody serves.
+// TestDisruptionOwnerOfAnyKind uses pods that belong to an application's own kind with a scale subresource, and to a kind that is not
+// served.
 func TestDisruptionOwnerOfAnyKind(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		cp := startDisruption(t)
@@ -152,7 +153,7 @@ func TestDisruptionOwnerOfAnyKind(t *testing.T) {
 	})
 }
 
-// TestDisruptionEvictionOfWhichNothingCame has an eviction noted whose pod lives on.
+// TestDisruptionEvictionOfWhichNothingCame records an eviction whose pod is never deleted.
 func TestDisruptionEvictionOfWhichNothingCame(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		cp := startDisruption(t)

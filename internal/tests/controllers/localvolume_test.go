@@ -48,7 +48,7 @@ func startLocalVolume(t *testing.T) (*controllertest.ControlPlane, *disks) {
 	return cp, d
 }
 
-// localClaim is one whose first pod goes to a node.
+// localClaim creates a claim whose first pod is scheduled to a node.
 func localClaim(cp *controllertest.ControlPlane, name, node, spec string) *corev1.PersistentVolumeClaim {
 	cp.Apply(`{apiVersion: v1, kind: PersistentVolumeClaim, metadata: {name: ` + name + `, annotations: {volume.kubernetes.io/selected-node: "` + node + `"}},
   spec: {resources: {requests: {storage: 1Gi}}, ` + spec + `}}`)
@@ -75,13 +75,13 @@ func TestLocalVolumeLifeOfADirectory(t *testing.T) {
 		require.Equal(t, []string{"host-a"}, v.Spec.NodeAffinity.Required.NodeSelectorTerms[0].MatchExpressions[0].Values)
 		require.Equal(t, corev1.PersistentVolumeReclaimDelete, v.Spec.PersistentVolumeReclaimPolicy)
 
-		// Its node is away when the claim goes: the volume waits.
+		// The node is down when the claim is deleted, so the volume waits.
 		d.err = errors.New("dial: no route to host")
 		controllertest.Delete(cp, kind.PersistentVolumeClaim, "default", "data")
 		<-time.After(time.Second)
 		require.Equal(t, corev1.VolumeReleased, controllertest.Get(cp, kind.PersistentVolume, "", v.Name).Status.Phase)
 		require.Equal(t, []string{"dial: no route to host"}, failures(cp, "VolumeFailedDelete"))
-		controllertest.Delete(cp, kind.PersistentVolume, "", v.Name) // by somebody who is impatient
+		controllertest.Delete(cp, kind.PersistentVolume, "", v.Name) // by an impatient user
 		<-time.After(time.Second)
 		require.True(t, controllertest.Exists(cp, kind.PersistentVolume, "", v.Name))
 		d.err = nil

@@ -21,7 +21,7 @@ import (
 	"github.com/keelson-dev/keelson/controller/statefulset"
 )
 
-// TestWhyNothingMoves asks about objects that wait for something, each for another thing.
+// TestWhyNothingMoves asks for explanations of objects that are waiting, each for a different reason.
 func TestWhyNothingMoves(t *testing.T) {
 	const (
 		pod   = "template: {metadata: {labels: {app: a}}, spec: {nodeName: n1, containers: [{name: c, image: IMAGE}]}}"
@@ -33,7 +33,7 @@ func TestWhyNothingMoves(t *testing.T) {
 	good, bad := strings.ReplaceAll(pod, "IMAGE", "good"), strings.ReplaceAll(pod, "IMAGE", "bad")
 	for name, c := range map[string]struct {
 		steps []string
-		want  []string // what lines of the answer contain, in order
+		want  []string // substrings of the response's lines, in order
 	}{
 		"a Deployment that is complete": {[]string{apps + "Deployment" + set + good}, []string{"deployment default/a at 00:00:0"}},
 		"a Deployment whose new pods are not ready": {

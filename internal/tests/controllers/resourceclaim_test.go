@@ -66,7 +66,7 @@ func TestResourceClaimsFromTemplates(t *testing.T) {
 	})
 }
 
-// allocate plays the scheduler.
+// allocate simulates the scheduler.
 func allocate(cp *controllertest.ControlPlane, name string, pods ...*corev1.Pod) {
 	controllertest.Mutate(cp, kind.ResourceClaim, "default", name, func(c *resourcev1.ResourceClaim) { c.Finalizers = []string{resourcev1.Finalizer, "example.com/other"} })
 	controllertest.MutateStatus(cp, kind.ResourceClaim, "default", name, func(c *resourcev1.ResourceClaim) {
@@ -118,7 +118,7 @@ func TestResourceClaimsInUseStay(t *testing.T) {
 		cp.Apply(`{apiVersion: resource.k8s.io/v1, kind: ResourceClaim, metadata: {name: shared}, spec: {devices: {requests: [{name: r, exactly: {deviceClassName: gpu}}]}}}`)
 		allocate(cp, "shared")
 		controllertest.Mutate(cp, kind.ResourceClaim, "default", "shared", func(c *resourcev1.ResourceClaim) { c.Finalizers = []string{resourcev1.Finalizer} })
-		// A pod that did not come by the scheduler is noted here.
+		// A pod that bypassed the scheduler is recorded here.
 		cp.Apply(strings.Replace(claimingPod("placed", "{name: shared, resourceClaimName: shared}"), "spec: {", "spec: {nodeName: n1, ", 1))
 		cp.Idle()
 		require.Len(t, controllertest.Get(cp, kind.ResourceClaim, "default", "shared").Status.ReservedFor, 1)

@@ -45,7 +45,7 @@ func startQuotaWith(t *testing.T, known []*kind.Kind, options ...controllertest.
 	return cp
 }
 
-// used is the status in one line, such as "pods 1/2".
+// used returns the status in one line, such as "pods 1/2".
 func used(cp *controllertest.ControlPlane, name string) string {
 	cp.Idle()
 	s := controllertest.Get(cp, kind.ResourceQuota, "default", name).Status
@@ -91,7 +91,7 @@ func TestResourceQuota(t *testing.T) {
 			create("b", "cpu: 500m", "memory: 768Mi"))
 		require.Equal(t, "count/deployments.apps 0/1, limits.memory 512Mi/1Gi, pods 2/3, requests.cpu 600m/1, secrets 0/1", used(cp, "q"))
 
-		// What ends or goes is given back.
+		// The usage of objects that end or are deleted is released.
 		controllertest.MutateStatus(cp, kind.Pod, "default", "a", func(p *corev1.Pod) { p.Status.Phase = corev1.PodSucceeded })
 		require.Equal(t, "count/deployments.apps 0/1, limits.memory 0/1Gi, pods 1/3, requests.cpu 100m/1, secrets 0/1", used(cp, "q"))
 		require.NoError(t, pods.Delete(t.Context(), "default", "before"))
@@ -121,7 +121,8 @@ func TestResourceQuotaAllKindsAreGivenBack(t *testing.T) {
 			"apiVersion: coordination.k8s.io/v1\nkind: Lease\nmetadata: {name: x}\n---\n" +
 			"apiVersion: v1\nkind: ResourceQuota\nmetadata: {name: x}")
 		require.Equal(t, "count/leases.coordination.k8s.io 1/1, count/replicasets.apps 1/1, replicationcontrollers 1/1, resourcequotas 2/2", used(cp, "q"))
-		controllertest.Delete(cp, kind.ReplicationController, "default", "x", client.Propagation(metav1.DeletePropagationBackground)) // else its pods are to be orphaned first
+		// Otherwise its pods must be orphaned first.
+		controllertest.Delete(cp, kind.ReplicationController, "default", "x", client.Propagation(metav1.DeletePropagationBackground))
 		controllertest.Delete(cp, kind.ReplicaSet, "default", "x")
 		controllertest.Delete(cp, kind.Lease, "default", "x")
 		controllertest.Delete(cp, kind.ResourceQuota, "default", "x")
@@ -134,7 +135,7 @@ const (
 	lease      = "{apiVersion: coordination.k8s.io/v1, kind: Lease, metadata: {name: x}}"
 )
 
-// TestResourceQuotaLaterKindsAreReleased has Leases stand for a custom resource, which the controller does not know when it starts.
+// TestResourceQuotaLaterKindsAreReleased uses Leases in place of a custom resource, which the controller does not know when it starts.
 func TestResourceQuotaLaterKindsAreReleased(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		cp := startQuotaWith(t, slices.DeleteFunc(slices.Clone(builtin.Kinds()), func(k *kind.Kind) bool { return k.Is(kind.Lease.Kind()) }))
@@ -151,7 +152,7 @@ func TestResourceQuotaLaterKindsAreReleased(t *testing.T) {
 	})
 }
 
-// TestResourceQuotaDeletionIsSeenBeforeCharge has informers lag, so that a deletion may arrive before the quota's charge for the object.
+// TestResourceQuotaDeletionIsSeenBeforeCharge makes informers lag, so that a deletion may arrive before the quota's charge for the object.
 func TestResourceQuotaDeletionIsSeenBeforeCharge(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		cp := startQuotaWith(t, builtin.Kinds(), controllertest.Remote(time.Second))
@@ -165,7 +166,7 @@ func TestResourceQuotaDeletionIsSeenBeforeCharge(t *testing.T) {
 	})
 }
 
-// TestResourceQuotaDeadlineMovesPodBetweenScopes sets a deadline on running pods, which takes them from one quota to another.
+// TestResourceQuotaDeadlineMovesPodBetweenScopes sets a deadline on running pods, which moves them from one quota to another.
 func TestResourceQuotaDeadlineMovesPodBetweenScopes(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		cp := startQuota(t)
@@ -190,7 +191,7 @@ func TestResourceQuotaDeadlineMovesPodBetweenScopes(t *testing.T) {
 	})
 }
 
-// TestResourceQuotaLastOne has many writers want the last places: no more than there are get one.
+// TestResourceQuotaLastOne makes many writers compete for the remaining quota. No more succeed than the quota allows.
 func TestResourceQuotaLastOne(t *testing.T) {
 	cp := startQuota(t)
 	cp.Apply("apiVersion: v1\nkind: ResourceQuota\nmetadata: {name: q}\nspec: {hard: {pods: 5}}")
@@ -237,7 +238,7 @@ func TestResourceQuotaScopes(t *testing.T) {
 	})
 }
 
-// What the server charges is right: nothing is counted anew for each object.
+// The server's charges are correct, so usage is not recomputed for each object.
 func TestResourceQuotaChargesAreNotCounted(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		cp := startQuota(t)

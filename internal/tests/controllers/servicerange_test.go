@@ -37,14 +37,14 @@ func TestServiceRangeOnlyLoopbackExtendsLoopback(t *testing.T) {
 	})
 }
 
-// TestServiceRanges adds a range to one that has room for a single Service, and takes it away again.
+// TestServiceRanges adds a CIDR to one that has space for a single Service, and removes it again.
 func TestServiceRanges(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var cp *controllertest.ControlPlane
 		cp = controllertest.New(t, controllertest.Timeout(time.Hour), controllertest.Admission(admission.Plugin{
 			Name: "ClusterIPs", Mutate: func(ctx context.Context, r *admission.Request) error {
 				if !r.Kind.Is(kind.Service.Kind()) {
-					return nil // New makes namespaces
+					return nil // New creates namespaces
 				}
 				return builtin.ClusterIPs(netip.MustParsePrefix("10.0.0.0/30"), cp.Client).Mutate(ctx, r)
 			},

@@ -27,7 +27,7 @@ func requestMigration(cp *controllertest.ControlPlane, name, group, resource str
 	return controllertest.Create(cp, kind.StorageVersionMigration, m)
 }
 
-// conditions are a migration's, as type=status reason, and the last one's message.
+// conditions returns a migration's conditions as type=status reason, and the last one's message.
 func conditions(m *migration) (all, message string) {
 	var out []string
 	for _, c := range m.Status.Conditions {
@@ -82,7 +82,7 @@ func TestStorageMigrationOutcomes(t *testing.T) {
 	})
 }
 
-// TestStorageMigrationDefinitionComesLater asks for a migration before the resource is there.
+// TestStorageMigrationDefinitionComesLater requests a migration before the resource exists.
 func TestStorageMigrationDefinitionComesLater(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		cp := startMigration(t, func(context.Context, *kind.Kind, func(done, all int)) error { return nil })
@@ -104,7 +104,7 @@ spec:
 	})
 }
 
-// TestStorageMigrationProgress has a migration tell how far it is, and end when it is deleted.
+// TestStorageMigrationProgress checks that a migration reports its progress, and stops when it is deleted.
 func TestStorageMigrationProgress(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		stopped := make(chan struct{})

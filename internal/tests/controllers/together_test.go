@@ -46,8 +46,8 @@ var (
 	seed  = flag.Uint64("seed", 0, "the only `sequence` that TestTogether plays, and tells")
 )
 
-// TestTogether has users do random things to a cluster with all controllers of workloads, while requests fail, watches end and the controllers
-// are restarted. In the end there is what somebody would expect who only knows what the users have asked for.
+// TestTogether makes random changes to a cluster with all workload controllers, while requests fail, watches end and the controllers
+// restart. The final state must be the one that follows from the users' requests alone.
 func TestTogether(t *testing.T) {
 	first, last := uint64(1), uint64(cmp.Or(*seeds, testenv.Size(t, 10, 100)))
 	if *seed != 0 {
@@ -63,7 +63,7 @@ func TestTogether(t *testing.T) {
 	}
 }
 
-// workload is what a user has asked for.
+// workload is the state that a user has requested.
 type workload struct {
 	kind  string
 	name  string
@@ -80,7 +80,7 @@ type town struct {
 	nodes    map[string]bool // whether pods may be placed there
 	made     int
 	faults   []*controllertest.Injection
-	managers func() // ends the controllers
+	managers func() // stops the controllers
 }
 
 func newTown(t *testing.T, seed uint64) *town {
@@ -100,7 +100,7 @@ func newTown(t *testing.T, seed uint64) *town {
 	return w
 }
 
-// addWork has the pods of Jobs end after a while.
+// addWork makes the pods of Jobs finish after a while.
 func (w *town) addWork() {
 	pods := controller.InformerFor(w.Manager, kind.Pod)
 	_, err := controller.New(w.Manager, "work", controller.ReconcilerFunc(func(ctx context.Context, key controller.Key) (controller.Result, error) {
@@ -169,7 +169,7 @@ func (w *town) play() {
 	w.check()
 }
 
-// any is one of the workloads; nil when there is none.
+// any returns one of the workloads, or nil if there is none.
 func (w *town) any() *workload {
 	if len(w.wants) == 0 {
 		return nil
@@ -214,7 +214,7 @@ func (w *town) change() {
 	}
 	if w.rand.IntN(2) == 0 {
 		l.size = w.rand.Int32N(6)
-	} else if l.kind != "ReplicaSet" { // whose pods stay as they are
+	} else if l.kind != "ReplicaSet" { // a ReplicaSet's pods stay as they are
 		l.image = fmt.Sprint("app:", 1+w.rand.IntN(3))
 	}
 	w.tell("change %+v", *l)
@@ -238,7 +238,7 @@ func (w *town) remove() {
 	require.NoError(w.t, client.For(w.Client, kind.Untyped(k)).Delete(w.Context(), "default", l.name, client.Propagation(how)))
 }
 
-// somePod is nil when there is none that runs.
+// somePod returns a running pod, or nil if there is none.
 func (w *town) somePod() *corev1.Pod {
 	pods := slices.DeleteFunc(controllertest.List(w.ControlPlane, kind.Pod, "default"), func(p *corev1.Pod) bool {
 		return p.Status.Phase != corev1.PodRunning || p.DeletionTimestamp != nil
@@ -275,7 +275,7 @@ func (w *town) addNode() {
 	})
 }
 
-// someNode is one that takes pods while another one does, too.
+// someNode returns a schedulable node, provided that another node is schedulable too.
 func (w *town) someNode() string {
 	var open []string
 	for name, ok := range w.nodes {
@@ -311,7 +311,7 @@ func (w *town) uncordon() {
 	}
 }
 
-// drain is kubectl drain, which gives up where a budget is in the way.
+// drain acts like kubectl drain, and gives up when a disruption budget blocks it.
 func (w *town) drain() {
 	node := w.someNode()
 	if node == "" {
@@ -357,7 +357,7 @@ func (w *town) disturb() {
 	w.faults = append(w.faults, w.Faults.Inject(f))
 }
 
-// check compares what there is with what the users have asked for.
+// check compares the cluster's state with the users' requests.
 func (w *town) check() {
 	got := map[string][]string{}
 	for _, p := range controllertest.List(w.ControlPlane, kind.Pod, "default") {

@@ -101,7 +101,7 @@ func mergeModel(state, document map[string]any) map[string]any {
 	return out
 }
 
-// requireModel compares the fields of shape. Go types don't tell a zero value from an absent one, so exact is false for them.
+// requireModel compares the fields of shape. Go types do not distinguish a zero value from an absent one, so exact is false for them.
 func requireModel(t *testing.T, shape, want, got map[string]any, exact bool, context string) {
 	t.Helper()
 	text := func(v any) string {

@@ -26,8 +26,8 @@ import (
 	"github.com/keelson-dev/keelson/runtime/runtimetest"
 )
 
-// Six pods with a whole processor each; of the four that a node has, half of one is the DaemonSet's. No two of the pods named picky go together, and
-// a node selector wants what only a label of the group's template says.
+// Six pods request a whole CPU each. A node has four, of which the DaemonSet takes half of one. No two of the pods named picky can share a
+// node, and a node selector requires a label that only the node group's template has.
 const cloudWorkload = `
 apiVersion: apps/v1
 kind: DaemonSet
@@ -68,14 +68,14 @@ spec:
       affinity: {podAntiAffinity: {requiredDuringSchedulingIgnoredDuringExecution: [{topologyKey: kubernetes.io/hostname, labelSelector: {matchLabels: {app: picky}}}]}}
 `
 
-// TestCloud runs a cluster whose machines are a cloud's, from none to three and back to none.
+// TestCloud runs a cluster whose machines come from a cloud provider, and scales it from none to three and back to none.
 func TestCloud(t *testing.T) {
 	t.Setenv("TMPDIR", t.TempDir())
 	synctest.Test(t, func(t *testing.T) {
 		mine := &cloudtest.Cloud{BootTime: time.Minute}
 		cluster, err := keelson.New(keelson.Config{
 			Cloud:    cloud.Config{Provider: mine},
-			NodeIPAM: nodeipam.Config{Ranges: []netip.Prefix{netip.MustParsePrefix("10.244.0.0/16")}}, // what routes lead to
+			NodeIPAM: nodeipam.Config{Ranges: []netip.Prefix{netip.MustParsePrefix("10.244.0.0/16")}}, // the destinations of routes
 		})
 		require.NoError(t, err)
 		ctx, stop := context.WithCancel(t.Context())

@@ -23,8 +23,8 @@ import (
 	"github.com/keelson-dev/keelson/runtime/cri"
 )
 
-// TestStreamsOnContainerd reaches into containers. The streaming server of .ci/containerd listens in a network of its own, where this test has to run:
-// go test -exec "nsenter --net=DIR/net" ./internal/tests/e2e -run OnContainerd
+// TestStreamsOnContainerd opens streams into containers. The streaming server of .ci/containerd listens in its own network namespace, where
+// this test has to run: go test -exec "nsenter --net=DIR/net" ./internal/tests/e2e -run OnContainerd
 func TestStreamsOnContainerd(t *testing.T) {
 	endpoint := runtimeEndpoint(t)
 	ctx, cancel := context.WithTimeout(t.Context(), 2*time.Minute)
@@ -47,8 +47,8 @@ spec:
 	require.NoError(t, err)
 	waitReady(t, cluster.Client(), "shell")
 
-	// What kubectl exec and cp do: input, a long output, an exit code.
-	long := bytes.Repeat([]byte("0123456789abcdef0123456789abcde\n"), 1<<20) // 32 MiB, twice of what CRI's ExecSync carries
+	// As with kubectl exec and cp: input, a long output and an exit code.
+	long := bytes.Repeat([]byte("0123456789abcdef0123456789abcde\n"), 1<<20) // 32 MiB, twice the limit of CRI's ExecSync
 	var out, errs bytes.Buffer
 	exec := cluster.Client().(client.Streamer).Exec
 	err = exec(ctx, "default", "shell", corev1.PodExecOptions{Container: "web", Command: []string{"sh", "-c", "cat; echo done >&2; exit 3"}, Stdin: true, Stdout: true, Stderr: true},
@@ -103,7 +103,7 @@ spec:
 				seen += string(buf[:n])
 			}
 		}
-		// A size has no answer: the shell looks until it is there.
+		// A resize has no response, so the shell polls until the size arrives.
 		for _, size := range []kruntime.TerminalSize{{Width: 91, Height: 31}, {Width: 132, Height: 43}} {
 			want := strconv.Itoa(int(size.Height)) + " " + strconv.Itoa(int(size.Width))
 			if size.Width == 132 {

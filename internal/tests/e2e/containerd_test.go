@@ -21,7 +21,7 @@ import (
 	"github.com/keelson-dev/keelson/runtime/cri"
 )
 
-// podsOnContainerd end by themselves; what they write at the end is their termination message.
+// podsOnContainerd exit by themselves. Their last output is their termination message.
 const podsOnContainerd = `
 apiVersion: v1
 kind: Pod
@@ -171,12 +171,12 @@ spec:
     readinessProbe: {exec: {command: [wget, -q, -O, /dev/null, "http://127.0.0.1/busybox"]}, periodSeconds: 1}
 `
 
-// limitsOnContainerd looks at the cgroup of a pod with a limit of its own, and at that of one whose only container is given more, and less, than it
-// could use before.
+// limitsOnContainerd checks the cgroup of a pod with a pod-level limit, and that of a pod whose only container is resized above and below
+// its earlier limit.
 func limitsOnContainerd(t *testing.T, c client.Client) {
 	waitReady(t, c, "sized")
 	pods := client.For(c, kind.Pod)
-	limit := func(name string, files ...string) string { // of cgroups v1, and v2
+	limit := func(name string, files ...string) string { // for cgroup v1 and v2
 		pod, err := pods.Get(t.Context(), "default", name)
 		require.NoError(t, err)
 		for _, file := range files {
@@ -207,7 +207,8 @@ func limitsOnContainerd(t *testing.T, c client.Client) {
 	}
 }
 
-// TestPodsOnContainerd runs pods as containers. CONTAINER_RUNTIME_ENDPOINT says where; .ci/containerd makes such a place, with the image.
+// TestPodsOnContainerd runs pods as containers. CONTAINER_RUNTIME_ENDPOINT specifies the runtime; .ci/containerd sets one up, with the
+// image.
 func TestPodsOnContainerd(t *testing.T) {
 	endpoint := runtimeEndpoint(t)
 	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)

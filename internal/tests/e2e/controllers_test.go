@@ -18,8 +18,8 @@ import (
 	"github.com/keelson-dev/keelson/runtime/runtimetest"
 )
 
-// TestStatefulSetKeepsItsData takes a set with a volume through its life: its pod comes back to its data, on the node where they are, and
-// the data end with the claim.
+// TestStatefulSetKeepsItsData follows the life cycle of a StatefulSet with a volume: its pod returns to the node that has its data, and the
+// data is deleted with the claim.
 func TestStatefulSetKeepsItsData(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		runtimes := map[string]*runtimetest.Runtime{"node-a": talkative(), "node-b": talkative()}
@@ -48,11 +48,11 @@ spec:
 		require.Equal(t, corev1.ClaimBound, claim.Status.Phase)
 		require.Equal(t, "standard", *claim.Spec.StorageClassName)
 
-		// The other node is the only one that takes pods now, and the pod waits for its data all the same.
+		// Only the other node is schedulable now, but the pod still waits for its data.
 		cordon := func(yes bool) {
 			_, err := client.For(c, kind.Node).Mutate(t.Context(), "", first.Spec.NodeName, func(n *corev1.Node) error { n.Spec.Unschedulable = yes; return nil })
 			require.NoError(t, err)
-			synctest.Wait() // the scheduler knows it
+			synctest.Wait() // until the scheduler has seen that
 		}
 		cordon(true)
 		require.NoError(t, pods.Delete(t.Context(), "default", "db-0"))
@@ -78,7 +78,7 @@ spec:
 	})
 }
 
-// mounted is the directory of the node that a pod's container has at a path.
+// mounted returns the node's directory that a pod's container has mounted at a path.
 func mounted(t *testing.T, rt *runtimetest.Runtime, pod *corev1.Pod, at string) string {
 	containers, err := rt.ListContainers(t.Context(), &runtimeapi.ContainerFilter{LabelSelector: map[string]string{"io.kubernetes.pod.uid": string(pod.UID)}})
 	require.NoError(t, err)
@@ -94,7 +94,7 @@ func mounted(t *testing.T, rt *runtimetest.Runtime, pod *corev1.Pod, at string) 
 	return ""
 }
 
-// TestExplainObject asks why a Deployment has no pods that run.
+// TestExplainObject asks why a Deployment has no running pods.
 func TestExplainObject(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		cluster := start(t, keelson.Config{})

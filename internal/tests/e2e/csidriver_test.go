@@ -22,7 +22,7 @@ import (
 	"github.com/keelson-dev/keelson/runtime/runtimetest"
 )
 
-// withDisks is a cluster with a storage driver in its own program.
+// withDisks configures a cluster with a storage driver in the same process.
 func withDisks(disks *csitest.Storage) keelson.Config {
 	return keelson.Config{
 		Nodes: []keelson.NodeConfig{{Name: "rack-1", Runtime: runtimetest.New(runtimetest.Config{})}},
@@ -33,7 +33,7 @@ func withDisks(disks *csitest.Storage) keelson.Config {
 	}
 }
 
-// TestStorageDriver goes from a claim to a pod that has its volume, and back.
+// TestStorageDriver creates a claim and a pod that mounts its volume, and removes them again.
 func TestStorageDriver(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		disks := csitest.New(csitest.Config{Dir: t.TempDir(), Links: true})
@@ -76,7 +76,8 @@ func TestStorageDriversAreChecked(t *testing.T) {
 	}
 }
 
-// TestStorageDriverOnContainerd has a container of another user write to a volume that is really mounted. See TestPodsOnContainerd.
+// TestStorageDriverOnContainerd lets a container that runs as another user write to a volume that is really mounted. See
+// TestPodsOnContainerd.
 func TestStorageDriverOnContainerd(t *testing.T) {
 	endpoint := runtimeEndpoint(t)
 	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)

@@ -278,7 +278,7 @@ func TestJoinedNodeOutlivesWrongClocks(t *testing.T) {
 	}
 }
 
-// TestNodeRejoinsAfterTheCAExpired has the control plane extend its CA, and a node fetch that with a new token.
+// TestNodeRejoinsAfterTheCAExpired lets the control plane extend its CA, and a node fetch it with a new token.
 func TestNodeRejoinsAfterTheCAExpired(t *testing.T) {
 	clusterDir, nodeDir := t.TempDir(), t.TempDir()
 	for _, years := range []time.Duration{27, 40} {

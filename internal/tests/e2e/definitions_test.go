@@ -12,7 +12,7 @@ import (
 	"github.com/keelson-dev/keelson/apiserver/client/https"
 )
 
-// TestManifestWithItsDefinition applies a definition and objects of its kind at once, in the process and over HTTPS.
+// TestManifestWithItsDefinition applies a CRD and objects of its kind at once, in-process and over HTTPS.
 func TestManifestWithItsDefinition(t *testing.T) {
 	cluster := start(t, keelson.Config{Listen: "127.0.0.1:0", Without: keelson.Scheduler})
 	config, err := cluster.Kubeconfig(t.Context())
@@ -42,7 +42,7 @@ spec:
 	}
 }
 
-// BenchmarkDefinitions applies large definitions, one after the other: each has to cost what the first one does.
+// BenchmarkDefinitions applies large CRDs, one after the other. Each must cost as much as the first.
 //
 //	go test ./internal/tests/e2e -run xxx -bench Definitions -benchtime 1000x
 func BenchmarkDefinitions(b *testing.B) {

@@ -91,7 +91,7 @@ func TestEverythingCanBeDeletedOnAFullDisk(t *testing.T) {
 		var deleted []client.Request
 		for _, obj := range applied {
 			if obj.GetNamespace() == "doomed" || obj.GetName() == "mary" {
-				continue // these go with their namespace and their CRD
+				continue // these are deleted with their namespace and their CRD
 			}
 			req := client.Request{Verb: client.Delete, Namespace: obj.GetNamespace(), Name: obj.GetName()}
 			for _, k := range cluster.Kinds().All() {

@@ -13,8 +13,8 @@ import (
 	"github.com/keelson-dev/keelson/controller"
 )
 
-// TestGoTypesOfOthers uses a kind by another Go type than the server has: a struct for what a definition brings, a map for a struct. It is as over
-// the network.
+// TestGoTypesOfOthers uses a kind with a Go type other than the server's: a struct for a CRD's kind, and a map for a struct. The behavior
+// is the same as over the network.
 func TestGoTypesOfOthers(t *testing.T) {
 	type spec struct {
 		Size int `json:"size"`
@@ -102,7 +102,7 @@ spec: {size: 3}`))
 	require.Equal(t, 6, now.Spec.Size)
 }
 
-// TestApplyNamesARefusedDefinition has a definition take the name of a kind of the program's own.
+// TestApplyNamesARefusedDefinition applies a CRD with the name of one of the application's own kinds.
 func TestApplyNamesARefusedDefinition(t *testing.T) {
 	cluster := start(t, keelson.Config{Kinds: []*kind.Kind{crews().Kind()}})
 	_, err := client.Apply(t.Context(), cluster.Client(), cluster.Kinds(), []byte(`

@@ -52,7 +52,7 @@ func TestBeNode(t *testing.T) {
 	require.NoError(t, <-ended)
 }
 
-// joinable is the configuration of a node that may join, with a runtime that pretends.
+// joinable returns the configuration of a node that may join, with a fake runtime.
 func joinable(t *testing.T, cluster *keelson.Cluster, name string) keelson.JoinConfig {
 	t.Helper()
 	servers, err := cluster.Servers(t.Context())
@@ -79,7 +79,7 @@ func joined(t *testing.T, cfg keelson.JoinConfig) (stop func()) {
 	}
 }
 
-// runsPod has a pod run on a node, and looks at it through the API.
+// runsPod runs a pod on a node, and inspects it through the API.
 func runsPod(t *testing.T, via *keelson.Cluster, node, name string) {
 	t.Helper()
 	pod := kind.Pod.New()
@@ -107,7 +107,8 @@ func runsPod(t *testing.T, via *keelson.Cluster, node, name string) {
 	require.Equal(t, "here\n", out.String())
 }
 
-// TestJoin has a node join three control planes over TLS, go on when the one that it talks to stops, and start again without a token.
+// TestJoin checks that a node joins three control planes over TLS, keeps running when the one that it uses stops, and restarts without a
+// token.
 func TestJoin(t *testing.T) {
 	clusters, stops := startMembers(t, func(string) keelson.Config { return keelson.Config{Listen: "127.0.0.1:0"} })
 	defer func() {
@@ -115,13 +116,13 @@ func TestJoin(t *testing.T) {
 			stop()
 		}
 	}()
-	cfg := joinable(t, clusters["a"], "rack-3") // whose name has it begin with the first of three servers
+	cfg := joinable(t, clusters["a"], "rack-3") // this name makes it begin with the first of three servers
 	for _, other := range []string{"b", "c"} {
 		require.NoError(t, clusters[other].Ready(t.Context()))
 		cfg.Servers = append(cfg.Servers, clusters[other].URL())
 	}
 	address := "127.0.0.2"
-	if goruntime.GOOS == "darwin" { // which has no other loopback address
+	if goruntime.GOOS == "darwin" { // macOS has no other loopback address
 		address = "127.0.0.1"
 	}
 	cfg.Node.Kubelet = kubelet.Config{
@@ -209,7 +210,7 @@ func TestJoinErrorsSayWhatToDo(t *testing.T) {
 	require.ErrorContains(t, err, "Config.Listen")
 }
 
-// told is a dataplane that says when it was told of the Service web.
+// told is a dataplane that reports when it receives the Service web.
 type told struct {
 	proxytest.Fake
 	once sync.Once
@@ -223,7 +224,7 @@ func (d *told) Apply(ctx context.Context, table proxy.Table) error {
 	return d.Fake.Apply(ctx, table)
 }
 
-// network notes which nodes a node's network sees.
+// network records which nodes a node's network sees.
 type network chan []*corev1.Node
 
 func (n network) Run(ctx context.Context, c client.Client, node string) error {
@@ -238,7 +239,8 @@ func (n network) Run(ctx context.Context, c client.Client, node string) error {
 	return nodes.Run(ctx)
 }
 
-// TestJoinedMachineHasItsOwnNetwork has a joined node serve Services on its machine, and use the range that the cluster gave it.
+// TestJoinedMachineHasItsOwnNetwork checks that a joined node serves Services on its machine, and uses the CIDR that the cluster assigned
+// to it.
 func TestJoinedMachineHasItsOwnNetwork(t *testing.T) {
 	cluster := start(t, keelson.Config{Listen: "127.0.0.1:0", NodeIPAM: nodeipam.Config{Ranges: []netip.Prefix{netip.MustParsePrefix("10.244.0.0/16")}}})
 	cfg := joinable(t, cluster, "rack-1")
@@ -258,7 +260,7 @@ func TestJoinedMachineHasItsOwnNetwork(t *testing.T) {
 	<-dataplane.web
 }
 
-// TestKubeadmFindsTheCluster reads what kubeadm join does, in the same order: without credentials, then with the token.
+// TestKubeadmFindsTheCluster reads the same objects as kubeadm join, in the same order: without credentials, then with the token.
 func TestKubeadmFindsTheCluster(t *testing.T) {
 	cluster := start(t, keelson.Config{Listen: "127.0.0.1:0"})
 	cfg := joinable(t, cluster, "rack-1")

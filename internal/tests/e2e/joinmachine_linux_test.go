@@ -14,9 +14,10 @@ import (
 	"github.com/keelson-dev/keelson/proxy/proxytest"
 )
 
-// TestControlPlanesAreLearned has a node that was told of one control plane find the others, go on when that one stops, and start again.
+// TestControlPlanesAreLearned checks that a node configured with one control plane discovers the others, keeps running when that one stops,
+// and restarts.
 func TestControlPlanesAreLearned(t *testing.T) {
-	proxytest.InNamespace(t, func(t *testing.T) { // where control planes can have addresses that are not the loopback's
+	proxytest.InNamespace(t, func(t *testing.T) { // so that control planes can have non-loopback addresses
 		lo, err := netlink.LinkByName("lo")
 		require.NoError(t, err)
 		addresses := map[string]string{"a": "10.99.0.1", "b": "10.99.0.2", "c": "10.99.0.3"}

@@ -47,7 +47,7 @@ func TestKubeDNSService(t *testing.T) {
 				then(cluster.Client())
 			}
 		}
-		restart("10.99.0.1:53", "10.99.0.1:53", func(c client.Client) { // as a control plane that is gone leaves it
+		restart("10.99.0.1:53", "10.99.0.1:53", func(c client.Client) { // as left by a control plane that is gone
 			_, err := client.For(c, kind.EndpointSlice).Create(t.Context(), &discoveryv1.EndpointSlice{
 				ObjectMeta: metav1.ObjectMeta{Namespace: "kube-system", Name: "kube-dns-b", Labels: map[string]string{
 					discoveryv1.LabelServiceName: "kube-dns", discoveryv1.LabelManagedBy: "dns.keelson.dev",

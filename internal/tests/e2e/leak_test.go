@@ -26,7 +26,7 @@ var (
 	leakProfile = flag.String("leak.profile", "", "file for a heap profile of the idle cluster at the end of TestNothingLeaks")
 )
 
-// leakCycle is the manifest of one cycle. No two cycles share a name, so that whatever is kept by name shows.
+// leakCycle is the manifest of one cycle. No two cycles share a name, so that any state kept by name shows up as a leak.
 const leakCycle = `
 {apiVersion: v1, kind: Namespace, metadata: {name: %[1]s}}
 ---
@@ -92,7 +92,7 @@ func TestNothingLeaks(t *testing.T) {
 			synctest.Wait()
 			return goruntime.NumGoroutine(), liveHeap() - before
 		}
-		cycle(0) // loads what is loaded once, such as schemas
+		cycle(0) // triggers one-time loading, such as of schemas
 		goroutines, heap := idle()
 		for i := range *leakCycles {
 			cycle(i + 1)
@@ -136,7 +136,7 @@ func pollUntil(t *testing.T, what string, holds func() bool) {
 
 func liveHeap() int64 {
 	goruntime.GC()
-	goruntime.GC() // pools are emptied by the second
+	goruntime.GC() // the second collection empties pools
 	var stats goruntime.MemStats
 	goruntime.ReadMemStats(&stats)
 	return int64(stats.HeapAlloc)

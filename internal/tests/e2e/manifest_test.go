@@ -20,7 +20,7 @@ import (
 	"github.com/keelson-dev/keelson/store"
 )
 
-// shopManifest lists each object before what it needs, and after what would reject it.
+// shopManifest lists each object before the objects that it needs, and after those that would reject it.
 const shopManifest = `
 {apiVersion: v1, kind: ResourceQuota, metadata: {name: all, namespace: shop}, spec: {hard: {secrets: "1"}}}
 ---
@@ -165,7 +165,7 @@ webhooks:
 	})
 }
 
-// exportedManifest has what generators and kubectl get write.
+// exportedManifest has the output of generators and kubectl get.
 const exportedManifest = `# a comment, and then an empty document
 ---
 ---

@@ -26,7 +26,7 @@ import (
 	"github.com/keelson-dev/keelson/store"
 )
 
-// releases are the versions that a program knows at each start, the stored one first.
+// releases are the versions that an application knows at each start, the stored one first.
 var releases = [][]string{
 	{"v1alpha1"},
 	{"v1beta1", "v1alpha1"},
@@ -42,7 +42,7 @@ const (
 	sailors   = 60 // of each ship
 )
 
-// The specs of ships and sailors in the versions of a program's own kinds.
+// The specs of ships and sailors in the versions of an application's own kinds.
 type (
 	alphaSpec struct {
 		Size string `json:"size"`
@@ -100,7 +100,7 @@ func ownKinds(name string, versions []string) []*kind.Kind {
 	}
 }
 
-// definitionOf is the same kind as a CustomResourceDefinition. Its versions have the same fields, since nobody converts them.
+// definitionOf is the same kind as a CustomResourceDefinition. Its versions have the same fields, since they are not converted.
 func definitionOf(name string, versions []string) string {
 	var all []string
 	for i, v := range versions {
@@ -115,15 +115,15 @@ spec: {group: %[2]s, scope: Namespaced, names: {plural: %[1]ss, kind: %[3]s}, ve
 `, strings.ToLower(name), shipGroup, name, strings.Join(all, ", "))
 }
 
-// seafaring is the program at one of its starts.
+// seafaring is the application at one of its starts.
 type seafaring struct {
 	*testing.T
 	cluster  *keelson.Cluster
-	custom   bool // its kinds are those of definitions
+	custom   bool // its kinds are defined by CRDs
 	versions []string
 }
 
-// kind is a version of a kind.
+// kind returns a version of a kind.
 func (s seafaring) kind(name, version string) *kind.Kind {
 	s.Helper()
 	k, ok := s.cluster.Kinds().ByKind(schema.GroupVersionKind{Group: shipGroup, Version: version, Kind: name})
@@ -131,7 +131,7 @@ func (s seafaring) kind(name, version string) *kind.Kind {
 	return k
 }
 
-// spec is the spec of an object in a version.
+// spec returns the spec of an object in a version.
 func (s seafaring) spec(version string, size int) string {
 	switch {
 	case s.custom || version == "v1beta1":
@@ -142,7 +142,7 @@ func (s seafaring) spec(version string, size int) string {
 	return fmt.Sprintf(`{"spec": {"measure": %d}}`, size)
 }
 
-// launch makes a ship with its sailors and a ConfigMap, all of which it owns, in the stored version.
+// launch creates a ship with its sailors and a ConfigMap, all of which it owns, in the stored version.
 func (s seafaring) launch(name string, size int) {
 	s.Helper()
 	create := func(k *kind.Kind, name string, owners ...metav1.OwnerReference) *client.Request {
@@ -168,7 +168,7 @@ func (s seafaring) launch(name string, size int) {
 	require.NoError(s, err)
 }
 
-// sink deletes a ship and waits until the garbage collector has deleted what it owns.
+// sink deletes a ship and waits until the garbage collector has deleted its dependents.
 func (s seafaring) sink(name string) {
 	s.Helper()
 	require.NoError(s, client.For(s.cluster.Client(), kind.Untyped(s.kind("Ship", s.versions[0]))).Delete(s.Context(), "default", name))
@@ -182,7 +182,7 @@ func (s seafaring) sink(name string) {
 	}, 60e9, 5e7)
 }
 
-// everything is what there is of all objects, but for their resourceVersion and the names of fields that versions have changed.
+// everything returns the content of all objects, except their resourceVersion and the names of fields that differ between versions.
 func (s seafaring) everything() map[string]any {
 	s.Helper()
 	out := map[string]any{}
@@ -206,8 +206,8 @@ func (s seafaring) everything() map[string]any {
 	return out
 }
 
-// TestProgramsChangeTheirVersions has a program go through the life of its kinds, with updates and garbage collection at each start. Nothing may be lost or
-// changed but by them.
+// TestProgramsChangeTheirVersions takes an application through the life cycle of its kinds, with updates and garbage collection at each
+// start. Nothing else may lose or change data.
 func TestProgramsChangeTheirVersions(t *testing.T) {
 	testenv.Long(t)
 	t.Run("own kinds", func(t *testing.T) { changeVersions(t, false) })
@@ -216,7 +216,7 @@ func TestProgramsChangeTheirVersions(t *testing.T) {
 
 func changeVersions(t *testing.T, custom bool) {
 	dir := t.TempDir()
-	var left map[string]any // by the run before
+	var left map[string]any // by the previous run
 	for run, versions := range releases {
 		cfg := keelson.Config{DataDir: dir, Without: keelson.Scheduler}
 		if !custom {
@@ -253,7 +253,7 @@ func changeVersions(t *testing.T, custom bool) {
 		s.launch(fmt.Sprintf("later%d", run), run)
 		s.sink(fmt.Sprintf("ship%d", run))
 		left = s.everything()
-		require.Equal(t, ships*(sailors+2), len(left)) // a failure of Len would show them
+		require.Equal(t, ships*(sailors+2), len(left)) // a failure of Len would print them all
 		if custom && run == 2 {
 			s.ask("Ship", "Sailor")
 		}
@@ -266,7 +266,7 @@ func served(cluster *keelson.Cluster, name, version string) bool {
 	return ok
 }
 
-// interrupt begins to migrate the sailors and ends before it has come far.
+// interrupt begins to migrate the sailors, and stops early.
 func (s seafaring) interrupt() {
 	ctx, cancel := context.WithCancel(s.Context())
 	defer cancel()
@@ -284,7 +284,7 @@ func (s seafaring) interrupt() {
 	require.Less(s, m.Done, m.Objects)
 }
 
-// ask asks for the migration as people do with kubectl. The next start comes before it is done.
+// ask requests the migration as a user does with kubectl. The next start comes before it is done.
 func (s seafaring) ask(names ...string) {
 	for _, name := range names {
 		k := s.kind(name, "v1")
@@ -295,7 +295,7 @@ func (s seafaring) ask(names ...string) {
 	}
 }
 
-// finish goes on with the migration, by a call, or by what was asked for.
+// finish resumes the migration, by a call or through the earlier request.
 func (s seafaring) finish() {
 	for _, name := range []string{"Ship", "Sailor"} {
 		k := s.kind(name, "v1beta1")
@@ -323,7 +323,8 @@ func (s seafaring) finish() {
 	}
 }
 
-// TestMigrateOutlivesItsLeader has the control plane go that leads, in the middle of a migration that a call and a StorageVersionMigration have asked for.
+// TestMigrateOutlivesItsLeader stops the leading control plane in the middle of a migration that both a call and a StorageVersionMigration
+// have requested.
 func TestMigrateOutlivesItsLeader(t *testing.T) {
 	testenv.Long(t)
 	synctest.Test(t, func(t *testing.T) {
@@ -340,7 +341,7 @@ func TestMigrateOutlivesItsLeader(t *testing.T) {
 		st, err := cluster.Store(t.Context())
 		require.NoError(t, err)
 		var ops []store.Op
-		for i := range objects { // as a release before has stored them
+		for i := range objects { // as an earlier release stored them
 			ops = append(ops, store.Op{Put: &store.PutRequest{
 				Key: fmt.Appendf(nil, "/registry/%s/ships/default/s%d", shipGroup, i),
 				Value: fmt.Appendf(nil, `{"apiVersion": "%s/v1alpha1", "kind": "Ship", "metadata": {"namespace": "default", "name": "s%d", "uid": "%d"}, "spec": {"size": "%d"}}`,
@@ -386,7 +387,7 @@ func storeKey(name string) store.Key {
 	return store.Key{ID: name, Secret: []byte(strings.Repeat(name[:1], store.KeySize))}
 }
 
-// TestMigrateRetiresKeys changes the key of the files. After a migration the former one may go.
+// TestMigrateRetiresKeys changes the encryption key of the files. After a migration, the old key can be removed.
 func TestMigrateRetiresKeys(t *testing.T) {
 	cfg := keelson.Config{DataDir: t.TempDir(), Keys: store.StaticKeys{storeKey("old")}, Without: keelson.Controllers | keelson.Scheduler}
 	cluster, stop := startStoppable(t, cfg)
@@ -405,7 +406,7 @@ func TestMigrateRetiresKeys(t *testing.T) {
 	require.NoError(t, err)
 }
 
-// TestMigrationRetiresKeysOfMembers is the same for three control planes, with kubectl's means.
+// TestMigrationRetiresKeysOfMembers is the same for three control planes, using only the API, as kubectl does.
 func TestMigrationRetiresKeysOfMembers(t *testing.T) {
 	testenv.Long(t)
 	synctest.Test(t, func(t *testing.T) {

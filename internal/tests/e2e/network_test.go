@@ -65,7 +65,8 @@ func TestTargetPortOfTheAPIFollowsTheListener(t *testing.T) {
 	}
 }
 
-// TestServiceRangeIsPublished compares the ServiceCIDR with the addresses that Services get, also when the same state is given another range.
+// TestServiceRangeIsPublished compares the ServiceCIDR with the addresses that Services get, even when the same state is given another
+// CIDR.
 func TestServiceRangeIsPublished(t *testing.T) {
 	dir := t.TempDir()
 	for i, configured := range []string{"", "", "10.20.0.7/24"} {

@@ -68,7 +68,7 @@ func TestSecondRunOfANodeDisturbsNothing(t *testing.T) {
 	})
 }
 
-// TestDialNode reads a log from a played node, through a cluster that would look for its nodes on the network.
+// TestDialNode reads a log from a simulated node, through a cluster that would otherwise look for its nodes on the network.
 func TestDialNode(t *testing.T) {
 	nodes := controllertest.NewNodes(controllertest.NodeAgent{NoLeases: true, Behave: runtimetest.Script})
 	cluster := start(t, keelson.Config{Listen: "127.0.0.1:0", Controllers: []func(*controller.Manager) error{nodes.Add}, DialNode: nodes.Dial})
@@ -86,7 +86,7 @@ func TestDialNode(t *testing.T) {
 	require.Equal(t, "hello\n", string(text))
 }
 
-// TestStopPodsGoesOn has one pod whose end fails: the others end all the same, and it does so by force.
+// TestStopPodsGoesOn makes the stop of one pod fail. The other pods still stop, and that pod is stopped by force.
 func TestStopPodsGoesOn(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		cluster := start(t, keelson.Config{})
@@ -136,10 +136,10 @@ func waitReady(t *testing.T, c client.Client, name string) {
 	waitPod(t.Context(), t, c, name, func(*corev1.Pod) bool { return true })
 }
 
-// waitPod gives the pod of a name once it is ready, and is the one that is meant.
+// waitPod returns the named pod once it is ready and is the expected one.
 func waitPod(ctx context.Context, t *testing.T, c client.Client, name string, meant func(*corev1.Pod) bool) *corev1.Pod {
 	t.Helper()
-	ctx, cancel := context.WithTimeout(ctx, time.Minute) // in a bubble a pod that never gets ready would wait for ever
+	ctx, cancel := context.WithTimeout(ctx, time.Minute) // in a bubble a pod that never gets ready would wait forever
 	defer cancel()
 	w, err := client.For(c, kind.Pod).Watch(ctx, client.InNamespace("default"), client.FromRevision(0))
 	require.NoError(t, err)
@@ -155,8 +155,8 @@ func waitPod(ctx context.Context, t *testing.T, c client.Client, name string, me
 	}
 }
 
-// TestNodeLeftOut starts a cluster again without one of its nodes: that one's pods end, and those of the others go on, of one that
-// joins by itself, too.
+// TestNodeLeftOut restarts a cluster without one of its nodes. That node's pods stop, and those of the other nodes keep running, including
+// on a node that joins by itself.
 func TestNodeLeftOut(t *testing.T) {
 	if goruntime.GOOS != "linux" {
 		t.Skip("needs /proc to see what runs")
@@ -188,7 +188,7 @@ func TestNodeLeftOut(t *testing.T) {
 
 	cfg.Nodes = cfg.Nodes[:1]
 	cluster, stop = startStoppable(t, cfg)
-	node, err = cluster.NewNode(t.Context(), keelson.NodeConfig{Name: "leaves"}) // waits for the end of what it had
+	node, err = cluster.NewNode(t.Context(), keelson.NodeConfig{Name: "leaves"}) // waits until its earlier pods have stopped
 	require.NoError(t, err)
 	require.NoError(t, node.Close())
 	require.Equal(t, []string{"joins", "stays"}, supervised(t, cfg.DataDir))
@@ -201,7 +201,7 @@ func TestNodeLeftOut(t *testing.T) {
 	require.Empty(t, supervised(t, cfg.DataDir))
 }
 
-// supervised is the nodes below a data directory that have pods whose supervisors live.
+// supervised returns the nodes below a data directory that have pods with live supervisors.
 func supervised(t *testing.T, dir string) []string {
 	t.Helper()
 	entries, err := os.ReadDir("/proc")

@@ -24,7 +24,7 @@ import (
 	"github.com/keelson-dev/keelson/runtime/cri"
 )
 
-// A database is made by its first start, and found again by the next ones. PostgreSQL refuses to run as root.
+// A database is created by its first start, and reused by later starts. PostgreSQL refuses to run as root.
 const postgres = `
 apiVersion: v1
 kind: Service
@@ -63,7 +63,7 @@ spec:
     spec: {accessModes: [ReadWriteOnce], resources: {requests: {storage: 1Gi}}}
 `
 
-// Disks that any node can have, one after another.
+// Disks that any node can attach, one node at a time.
 const diskClass = `
 apiVersion: storage.k8s.io/v1
 kind: StorageClass
@@ -79,7 +79,8 @@ func TestPostgresKeepsItsRows(t *testing.T) {
 	testenv.Long(t)
 	t.Parallel() // it waits for clocks
 	keepsItsRows(t, keelson.NodeConfig{Name: "n1"}, func(d *database) {
-		_, _ = d.psql("copy (select) to program 'kill -9 $(head -n 1 postmaster.pid)'") // in the pod, where the number means the server; it may not answer any more
+		// In the pod, where the PID is the server's; it may not respond.
+		_, _ = d.psql("copy (select) to program 'kill -9 $(head -n 1 postmaster.pid)'")
 	})
 }
 
@@ -115,7 +116,7 @@ func TestPostgresOnContainerd(t *testing.T) {
 		require.NoError(t, containers.Close(context.Background()))
 	})
 	ctr("images", "import", filepath.Join(dir, "image.tar"))
-	require.Eventually(t, func() bool { // or the first pod asks a registry
+	require.Eventually(t, func() bool { // otherwise the first pod pulls from a registry
 		found, err := containers.ImageStatus(t.Context(), &runtimeapi.ImageSpec{Image: postgresImage}, false)
 		return err == nil && found.Image != nil
 	}, time.Minute, 10*time.Millisecond)
@@ -132,11 +133,12 @@ func TestPostgresOnContainerd(t *testing.T) {
 	})
 	t.Run("moves", func(t *testing.T) {
 		t.Parallel()
-		moves(t, func(*database) {}, node("disks-1"), node("disks-2")) // growing takes the agent's minute, whatever the runtime
+		moves(t, func(*database) {}, node("disks-1"), node("disks-2")) // expansion takes the kubelet a minute with any runtime
 	})
 }
 
-// keepsItsRows is what a real database does in a claim of the default class, whatever ends its processes, its pod, its StatefulSet or its cluster.
+// keepsItsRows checks that a real database in a claim of the default class keeps its rows, whatever stops its processes, its pod, its
+// StatefulSet or its cluster.
 func keepsItsRows(t *testing.T, node keelson.NodeConfig, kill func(*database)) {
 	d := newDatabase(t, keelson.Config{DataDir: t.TempDir(), Nodes: []keelson.NodeConfig{node}})
 	d.start()
@@ -162,7 +164,7 @@ func keepsItsRows(t *testing.T, node keelson.NodeConfig, kill func(*database)) {
 	d.note("made again", another)
 }
 
-// moves is what it does with disks of a storage driver, after what is done to it on its first node.
+// moves checks the same with the disks of a storage driver, after an action on the database's first node.
 func moves(t *testing.T, first func(*database), nodes ...keelson.NodeConfig) {
 	disks := csitest.New(csitest.Config{Dir: t.TempDir(), Links: os.Getuid() != 0})
 	config := withDisks(disks)
@@ -184,7 +186,7 @@ func moves(t *testing.T, first func(*database), nodes ...keelson.NodeConfig) {
 	require.Empty(t, disks.Torn())
 }
 
-// database is a cluster with a PostgreSQL, and what has to be in that.
+// database is a cluster with a PostgreSQL server, and the rows that it must contain.
 type database struct {
 	t        *testing.T
 	programs string
@@ -196,7 +198,7 @@ type database struct {
 	notes    []string
 }
 
-// postgresPrograms is the directory of this machine's.
+// postgresPrograms returns the directory of this machine's PostgreSQL binaries.
 func postgresPrograms(t *testing.T) string {
 	t.Helper()
 	found, err := filepath.Glob("/usr/lib/postgresql/*/bin")
@@ -242,7 +244,7 @@ func (d *database) psql(sql string) (string, error) {
 
 func anyPod(*corev1.Pod) bool { return true }
 
-// another is any pod but the present one.
+// another matches any pod but the current one.
 func (d *database) another() func(*corev1.Pod) bool {
 	uid := d.pod.UID
 	return func(p *corev1.Pod) bool { return p.UID != uid }
@@ -253,19 +255,19 @@ func (d *database) deletePod() {
 	require.NoError(d.t, client.For(d.cluster.Client(), kind.Pod).Delete(d.t.Context(), d.pod.Namespace, d.pod.Name, client.GracePeriod(0)))
 }
 
-// note waits until the pod is ready that is meant, writes a row, and looks whether all others are there.
+// note waits until the expected pod is ready, writes a row, and checks that all other rows exist.
 func (d *database) note(what string, meant func(*corev1.Pod) bool) {
 	d.t.Helper()
 	d.pod = waitPod(d.t.Context(), d.t, d.cluster.Client(), "db-0", meant)
 	out, err := d.psql("create table if not exists notes (n serial, what text); insert into notes (what) values ('" + what + "'); select what from notes order by n")
 	require.NoError(d.t, err, "%s", out)
 	d.notes = append(d.notes, what)
-	at := strings.Index(out, d.notes[0]) // the server also says that the table exists
+	at := strings.Index(out, d.notes[0]) // the server also reports that the table exists
 	require.GreaterOrEqual(d.t, at, 0, "%s", out)
 	require.Equal(d.t, strings.Join(d.notes, "\n")+"\n", out[at:])
 }
 
-// grow doubles the claim, and waits until the volume has followed.
+// grow doubles the claim, and waits until the volume has been expanded.
 func (d *database) grow() {
 	d.t.Helper()
 	claims, size := client.For(d.cluster.Client(), kind.PersistentVolumeClaim), resource.MustParse("2Gi")

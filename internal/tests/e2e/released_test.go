@@ -52,7 +52,7 @@ func crews() kind.Type[*kind.Object[crewSpec, crewStatus]] {
 	return kind.Must(kind.Define[crewSpec, crewStatus]("games.example.com/v1", "Crew"))
 }
 
-// written is an object that a release has stored, as it answered a request for it.
+// written is an object that a release has stored, as that release returned it.
 type written struct {
 	Path   string          `json:"path"`
 	Object json.RawMessage `json:"object"`
@@ -118,7 +118,7 @@ func startReleased(t *testing.T, configs []keelson.Config) (ask func(method, pat
 	}
 }
 
-// TestReleased opens what released commits have stored: every object is there, as it was.
+// TestReleased opens the data that released commits have stored, and checks that every object is unchanged.
 func TestReleased(t *testing.T) {
 	if _, err := os.Stat("testdata/released"); errors.Is(err, fs.ErrNotExist) {
 		t.Skip("testdata/released is not part of the module download: run this test in a git clone")
@@ -164,8 +164,7 @@ func TestReleased(t *testing.T) {
 	}
 }
 
-// TestWriteRelease stores an object of every kind, of a kind of the program's own, and of a definition, and the parts
-// of releasedFleet.
+// TestWriteRelease stores an object of every kind, of one of the application's own kinds, and of a CRD, and the parts of releasedFleet.
 func TestWriteRelease(t *testing.T) {
 	if *writeRelease == "" {
 		t.Skip("only with -release, at a commit that is released")
@@ -192,12 +191,12 @@ func TestWriteRelease(t *testing.T) {
 			require.NoError(t, json.Unmarshal(answer, &made))
 			objects = append(objects, written{Path: path + "/" + made.Metadata.Name})
 		}
-		var late [][2]string // what judges requests comes after these
+		var late [][2]string // objects that validate requests come after the others
 		for _, m := range regexp.MustCompile(`(?m)^POST (/\S+?)(?:\?dryRun=All)?\n\n((?s:.*?)\n)(?:---\n|###|\z)`).FindAllStringSubmatch(string(samples), -1) {
 			body, err := yaml.YAMLToJSON([]byte(m[2]))
 			require.NoError(t, err, m[1])
 			switch {
-			case strings.Contains(m[1], "/pods/"), strings.Contains(m[1], "/events"): // a binding, an eviction; what expires
+			case strings.Contains(m[1], "/pods/"), strings.Contains(m[1], "/events"): // a binding, an eviction, and objects that expire
 			case strings.Contains(m[1], "admissionregistration"):
 				late = append(late, [2]string{m[1], string(body)})
 			default:

@@ -19,8 +19,8 @@ import (
 	"github.com/keelson-dev/keelson/apiserver/client"
 )
 
-// releasedLasting is the part of a releasedFleet with what must last beyond a run: the data of units and sets on two agents, an array that
-// is half done, a claim and a sleeping unit.
+// releasedLasting is the part of a releasedFleet with the state that must outlive a run: the data of units and sets on two agents, an array
+// that is half done, a claim and a sleeping unit.
 type releasedLasting struct {
 	*releasedUnits
 	era string // which units write into their data
@@ -46,7 +46,7 @@ func (f *releasedFleet) writeLasting() {
 	<-time.After(time.Minute)
 	u.writeFile("lasting/claimed", []byte(u.claim("first").Name))
 	u.requireDiary("ordered-2", beforeUpgrade)
-	u.changeRoster("ordered", func(r *roster) { r.Spec.Replicas = new(int32(2)) }) // which retains the data of the third
+	u.changeRoster("ordered", func(r *roster) { r.Spec.Replicas = new(int32(2)) }) // this retains the data of the third member
 	<-time.After(2 * time.Minute)
 	u.requireLastingState()
 	u.saveSnapshot()

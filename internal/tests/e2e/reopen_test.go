@@ -18,7 +18,7 @@ import (
 	"github.com/keelson-dev/keelson/store"
 )
 
-// TestStoredVersionMoves has the next release of a program store its kind in another version.
+// TestStoredVersionMoves lets the next release of an application store its kind in another version.
 func TestStoredVersionMoves(t *testing.T) {
 	type oldSpec struct {
 		Count string `json:"count"`
@@ -57,8 +57,8 @@ func TestStoredVersionMoves(t *testing.T) {
 	require.Equal(t, "xxx", o.Spec.Count)
 }
 
-// TestConversionInTrouble has a conversion that fails for some objects, and a controller of a kind that nobody serves: the rest of the cluster
-// does not notice.
+// TestConversionInTrouble has a conversion that fails for some objects, and a controller of a kind that is not served. The rest of the
+// cluster is unaffected.
 func TestConversionInTrouble(t *testing.T) {
 	type none struct{}
 	type squad = kind.Object[none, none]
@@ -125,7 +125,8 @@ spec:
 	require.Equal(t, client.Added, first.Type)
 }
 
-// TestImportedInAFormerVersion reads what a cluster of Kubernetes may have in protobuf, in a version that is not the stored one here.
+// TestImportedInAFormerVersion reads objects that a Kubernetes cluster may have stored as protobuf, in a version that is not the stored one
+// here.
 func TestImportedInAFormerVersion(t *testing.T) {
 	cluster := start(t, keelson.Config{})
 	require.NoError(t, cluster.Ready(t.Context()))
@@ -147,7 +148,7 @@ func TestImportedInAFormerVersion(t *testing.T) {
 	require.Equal(t, int32(70), *got.(*autoscalingv2.HorizontalPodAutoscaler).Spec.Metrics[0].Resource.Target.AverageUtilization)
 }
 
-// TestStartsWithDamagedObjects damages what the control plane itself needs when it starts.
+// TestStartsWithDamagedObjects corrupts the objects that the control plane itself needs when it starts.
 func TestStartsWithDamagedObjects(t *testing.T) {
 	cfg := keelson.Config{DataDir: t.TempDir(), Listen: "127.0.0.1:0"}
 	cluster, stop := startStoppable(t, cfg)

@@ -159,7 +159,7 @@ func TestRetiringWaitsForOlderKubelets(t *testing.T) {
 	})
 }
 
-// TestCAFilesDuringARotation has a crash leave the files behind the store, and then replaces them by hand.
+// TestCAFilesDuringARotation simulates a crash that leaves the files older than the store, and then replaces them manually.
 func TestCAFilesDuringARotation(t *testing.T) {
 	inSite(t, 0, func(t *testing.T, s *site) {
 		old := authorityOf(t, s.cfg.DataDir)
@@ -332,7 +332,7 @@ func TestKubeletsAfterARotation(t *testing.T) {
 	runsPod(t, cluster, "local", "after-local")
 }
 
-// TestMemberJoinsDuringARotation has a member join with the old CA's hash, and retire that CA.
+// TestMemberJoinsDuringARotation lets a member join with the old CA's hash, and retire that CA.
 func TestMemberJoinsDuringARotation(t *testing.T) {
 	ctx := t.Context()
 	cfg := keelson.Config{DataDir: t.TempDir(), Listen: "127.0.0.1:0", Without: keelson.Controllers | keelson.Scheduler}

@@ -60,8 +60,8 @@ webhooks:
   admissionReviewVersions: [v1]
 `
 
-// TestStoredObjectsDoNotPreventAStart damages the built-in objects, stores something that rejects their repair, and
-// restarts at another address. The API must come up, and the cluster must heal once the obstacle is deleted.
+// TestStoredObjectsDoNotPreventAStart corrupts the built-in objects, stores something that rejects their repair, and restarts at another
+// address. The API must come up, and the cluster must heal once the obstacle is deleted.
 func TestStoredObjectsDoNotPreventAStart(t *testing.T) {
 	testenv.Long(t)
 	refuse := func(context.Context, string, string) (net.Conn, error) { return nil, errors.New("connection refused") }
@@ -399,7 +399,7 @@ func TestDeadWebhookDoesNotStopLeaderElection(t *testing.T) {
 	})
 }
 
-// The quota controller, which could make room, runs only with the leader Lease.
+// The quota controller, which could release quota, runs only with the leader Lease.
 func TestQuotaDoesNotStopLeaderElection(t *testing.T) {
 	testenv.Long(t)
 	synctest.Test(t, func(t *testing.T) {

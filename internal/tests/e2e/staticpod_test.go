@@ -16,7 +16,7 @@ import (
 	"github.com/keelson-dev/keelson/controller"
 )
 
-// TestStaticPodOfAJoinedNode has mirror pods pass the node authorizer, NodeRestriction and the other admission plugins.
+// TestStaticPodOfAJoinedNode checks that mirror pods pass the node authorizer, NodeRestriction and the other admission plugins.
 func TestStaticPodOfAJoinedNode(t *testing.T) {
 	cluster := start(t, keelson.Config{Listen: "127.0.0.1:0"})
 	cfg := joinable(t, cluster, "rack-2")

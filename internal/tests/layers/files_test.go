@@ -56,7 +56,7 @@ func TestFilesAreWrittenAndRemovedSafely(t *testing.T) {
 		pkg = strings.TrimPrefix(pkg, "/")
 		for _, call := range directCalls(parsed) {
 			if strings.HasSuffix(pkg, "test") && call.name != "RemoveAll" {
-				continue // what test kits write ends with the test, but they mount real volumes
+				continue // files that test kits write end with the test, but the kits mount real volumes
 			}
 			if entry := exceptionFor(pkg, call.function); entry != "" {
 				used[entry] = true
@@ -130,7 +130,7 @@ func directCalls(file *ast.File) []directCall {
 	return out
 }
 
-// directName goes by names alone, so that it also sees the files of other operating systems.
+// directName matches only by name, so that it also sees the files of other operating systems.
 func directName(n ast.Node) string {
 	switch n := n.(type) {
 	case *ast.SelectorExpr:

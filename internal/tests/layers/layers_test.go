@@ -35,7 +35,7 @@ func TestImports(t *testing.T) {
 func TestEveryPackageHasADoc(t *testing.T) {
 	for _, pkg := range packages(t, "../../..") {
 		if strings.HasPrefix(pkg, "examples") {
-			continue // programs say what they are for in main.go
+			continue // commands are documented in main.go
 		}
 		require.FileExists(t, filepath.Join("../../..", pkg, "doc.go"), "every package starts with what it is for")
 	}
@@ -102,7 +102,7 @@ func checkOurs(t *testing.T, imp imported) {
 		return // the one way to say why a request is made
 	}
 	if target == "internal/yamlfile" && !under(imp.pkg, "examples") {
-		return // the one way to read what people write
+		return // the one way to read hand-written input
 	}
 	if !r.allows(target) {
 		t.Errorf("%q must not import %q: %s", imp.pkg, target, r.because)

@@ -1,6 +1,6 @@
 package layers_test
 
-// rule says what a package, and those below it that have no rule of their own, may import of this module.
+// rule specifies which packages of this module a package may import. It also applies to those below it that have no rule of their own.
 type rule struct {
 	pkg     string   // path inside the module; "" is the root package
 	may     []string // packages; with "/..." also those below

@@ -59,7 +59,7 @@ func ours(packages ...string) []string {
 	return paths
 }
 
-// reachable returns the packages that one imports, directly or not, each with a shortest chain of imports.
+// reachable returns the packages that a package imports, directly or not, each with a shortest chain of imports.
 func reachable(direct map[string][]string, from string) map[string]string {
 	chains := map[string]string{from: from}
 	for queue := []string{from}; len(queue) > 0; queue = queue[1:] {

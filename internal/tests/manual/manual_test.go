@@ -68,7 +68,7 @@ func unindented(text string) string {
 	return lines.String() + "\n"
 }
 
-// anchor is the name that GitHub gives to a heading.
+// anchor returns the name that GitHub gives to a heading.
 func anchor(heading string) string {
 	return strings.Map(func(r rune) rune {
 		alphanumeric := (r >= 'a' && r <= 'z') || (r >= '0' && r <= '9')

@@ -110,7 +110,7 @@ func TestAFailingOwnerIsListedOnce(t *testing.T) {
 	})
 }
 
-// The condition is all that tells of a controller in another process.
+// The condition is the only sign of a controller in another process.
 func TestAFailedReconcileOfAnotherProcessIsListed(t *testing.T) {
 	inScene(t, func(s *scene) {
 		s.fleet = agenttest.New(s.t, controlplane.Config{Kinds: widgets.Kinds()})

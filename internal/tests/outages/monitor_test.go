@@ -62,7 +62,7 @@ func (m *monitor) scrape() {
 	m.scrapes = append(m.scrapes, values)
 }
 
-// values returns those of the last scrape whose series have a name and some labels.
+// values returns the values of the last scrape whose series have a name and some labels.
 func (m *monitor) values(name string, labels ...string) (values []float64) {
 	for series, text := range m.scrapes[len(m.scrapes)-1] {
 		if strings.HasPrefix(series, name+"{") && !slices.ContainsFunc(labels, func(l string) bool { return !strings.Contains(series, l) }) {

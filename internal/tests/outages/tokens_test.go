@@ -94,7 +94,7 @@ func TestUnitTokensAreNotRejectedByAMemberThatIsBehind(t *testing.T) {
 	})
 }
 
-// idleMember returns one that neither leads the store nor runs the scheduler.
+// idleMember returns a member that neither leads the store nor runs the scheduler.
 func (s *service) idleMember() *Member {
 	return s.members()[slices.IndexFunc(s.members(), func(m *Member) bool {
 		st, err := m.Store(s.t.Context())

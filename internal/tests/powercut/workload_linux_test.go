@@ -28,8 +28,8 @@ const (
 	counters  = 20
 )
 
-// workload is the load on a cluster, and the record of what the cluster has acknowledged. A request counts as acknowledged
-// only if its answer arrived before its context was canceled, which precedes the cut. Each step has its own fields.
+// workload is the load on a cluster, and the record of what the cluster has acknowledged. A request counts as acknowledged only if its
+// response arrived before its context was canceled, which precedes the cut. Each step has its own fields.
 type workload struct {
 	dir string // outside the machine
 

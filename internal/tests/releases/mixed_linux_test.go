@@ -268,7 +268,7 @@ func (c *mixedCluster) requireSetSurvivesRewrite(before *api.TaskSet) {
 		c.run(oldBuild, m, "rewrite", "taskset", before.Name, "--namespace", c.namespace, "--note", m.name)
 		after := await(c, api.TaskSets, before.Name, func(require.TestingT, *api.TaskSet) {})
 		want, got := before.Status, after.Status
-		if c.member(oldBuild) != nil { // it drops them, as agent.Revision says
+		if c.member(oldBuild) != nil { // it drops them, as agent.Revision documents
 			want.History, got.History = withoutResults(want.History), withoutResults(got.History)
 		}
 		require.Equal(c.t, before.Spec, after.Spec, "through %s", m.name)

@@ -24,8 +24,8 @@ func spareUnitsAreNeverIgnored(c *mixedCluster) {
 	c.requireSpecSurvivesRewrite(set.Name, "spec.spare")
 }
 
-// requireSetRejected checks what becomes of a set with a new field while a member is old. A new member rejects it. The old one does so
-// only with strict validation, as the command apply and kubectl ask for. Otherwise it drops the field, which the response shows.
+// requireSetRejected checks what happens to a set with a new field while a member is old. A new member rejects it. The old one does so only
+// with strict validation, as the command apply and kubectl ask for. Otherwise it drops the field, which the response shows.
 func (c *mixedCluster) requireSetRejected(set *api.TaskSet, field string) {
 	old, k := c.member(oldBuild), api.TaskSets.Kind()
 	set.APIVersion, set.Kind = k.APIVersion(), k.Name

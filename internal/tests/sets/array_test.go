@@ -26,7 +26,7 @@ import (
 	"github.com/keelson-dev/keelson/internal/unit/unitset"
 )
 
-// batch is a farm whose set is an array. A run takes ten seconds, unless behave says otherwise.
+// batch is a farm whose set is an array. A run takes ten seconds, unless behave specifies otherwise.
 type batch struct {
 	*farm
 	behave func(index, run int) (time.Duration, error) // the first run is 1

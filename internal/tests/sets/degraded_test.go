@@ -205,7 +205,7 @@ func TestEvacuationKeepsTheBudgetPerAgent(t *testing.T) {
 func TestDisruptCountsAgents(t *testing.T) {
 	inFarm(t, func(t *testing.T, f *farm) {
 		f.addHost("a", 2)
-		f.addHost("b", 1) // which has no room for the surge
+		f.addHost("b", 1) // it has no capacity for the surge
 		f.create(setSpec{PerAgent: true, MaxSurge: amount("2"), MinAvailable: amount("2")})
 		old := f.servers()
 		f.roll("2")

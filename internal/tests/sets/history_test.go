@@ -88,7 +88,7 @@ func TestResultsThatAnEarlierReleaseDropsCauseNoWrite(t *testing.T) {
 		require.NoError(t, err)
 		require.Equal(t, recorded, s.Status.History[0], "a member keeps what an earlier client omits")
 
-		s = f.storedSet() // an earlier member does not, for which the message stands in
+		s = f.storedSet() // an earlier member does not, so the message is used instead
 		s.Status.History[0].StartedAt, s.Status.History[0].Result, s.Status.History[0].Message = nil, "", "dropped"
 		s, err = client.For(f.Client(), sets).UpdateStatus(t.Context(), s)
 		require.NoError(t, err)

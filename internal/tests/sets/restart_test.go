@@ -85,7 +85,7 @@ func (f *farm) annotateRestart(s *server, start int32) error {
 	return err
 }
 
-// A member of release 2ca0ad0b accepts any request, so the agent has to refuse too.
+// A member of release 2ca0ad0b accepts any request, so the agent has to reject it too.
 func TestAgentDoesNotRestartALastStart(t *testing.T) {
 	inFarm(t, func(t *testing.T, f *farm) {
 		a := f.addHost("a", 5)

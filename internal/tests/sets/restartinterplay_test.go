@@ -17,7 +17,7 @@ import (
 	"github.com/keelson-dev/keelson/internal/unit/unitstate"
 )
 
-// finishes checks that the restart of a set ends, and says what it waits for otherwise.
+// finishes checks that the restart of a set ends, and reports what it waits for otherwise.
 func (f *farm) finishes(plan *restart.Set) {
 	f.t.Helper()
 	if err := f.takeSteps(plan.Step); err != nil {

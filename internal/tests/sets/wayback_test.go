@@ -14,7 +14,7 @@ import (
 	"github.com/keelson-dev/keelson/internal/tests/testenv"
 )
 
-// newFaultySite is newSite with units that never become ready if hangs says so at their start. The first rollout need not complete.
+// newFaultySite is newSite with units that never become ready if hangs returns true at their start. The first rollout need not complete.
 func newFaultySite(f *farm, spec setSpec, hangs func(*server) bool) *site {
 	s := &site{farm: f}
 	f.addThreeHosts(func(ctx context.Context, task *agent.Task[*server]) error {

@@ -19,7 +19,7 @@ import (
 	"github.com/keelson-dev/keelson/controller/volumebinding"
 )
 
-// startAttachment is a cluster with nodes a and b, and a claim that is bound to a disk.
+// startAttachment starts a cluster with nodes a and b, and a claim that is bound to a disk.
 func startAttachment(t *testing.T) *controllertest.ControlPlane {
 	cp := controllertest.New(t)
 	require.NoError(t, volumebinding.New(cp.Manager))
@@ -47,13 +47,13 @@ func endPod(cp *controllertest.ControlPlane) {
 	cp.Idle()
 }
 
-// inUse has the agent of node a say what it has mounted.
+// inUse makes the kubelet of node a report its mounted volumes.
 func inUse(cp *controllertest.ControlPlane, names ...corev1.UniqueVolumeName) {
 	controllertest.MutateStatus(cp, kind.Node, "", "a", func(n *corev1.Node) { n.Status.VolumesInUse = names })
 	cp.Idle()
 }
 
-// attached is what there is: the nodes of attachments, and the nodes that list the volume.
+// attached returns the current state: the nodes of attachments, and the nodes that list the volume.
 func attached(cp *controllertest.ControlPlane) string {
 	var out []string
 	for _, a := range controllertest.List(cp, kind.VolumeAttachment, "") {
@@ -78,7 +78,7 @@ func events(cp *controllertest.ControlPlane) []string {
 	return out
 }
 
-// TestAVolumeMovesWithItsPod plays the driver and the agents by hand.
+// TestAVolumeMovesWithItsPod simulates the driver and the kubelets.
 func TestAVolumeMovesWithItsPod(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		cp := startAttachment(t)
@@ -135,7 +135,7 @@ func TestASilentNodeLosesItsVolume(t *testing.T) {
 	}
 }
 
-// TestAnAgentIsFaster has the agent name the volume after the controller has decided to detach it.
+// TestAnAgentIsFaster lets the kubelet report the volume after the controller has decided to detach it.
 func TestAnAgentIsFaster(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		cp := startAttachment(t)

@@ -58,7 +58,7 @@ func TestLifeOfABinding(t *testing.T) {
 		require.Equal(t, v.Spec.AccessModes, c.Status.AccessModes)
 		require.Equal(t, c.UID, v.Spec.ClaimRef.UID)
 
-		// The data are kept, for whoever takes the claim away from the volume.
+		// The data is kept, for a user who removes the claim from the volume.
 		controllertest.Delete(cp, kind.PersistentVolumeClaim, "default", "data")
 		cp.Apply(claim + "{name: data}")
 		cp.Idle()
@@ -73,7 +73,8 @@ func TestLifeOfABinding(t *testing.T) {
 	})
 }
 
-// TestHalfMadeBindingsAreCompleted ends each of the writes of a binding once, with and without its effect, and lets another controller go on.
+// TestHalfMadeBindingsAreCompleted interrupts each write of a binding once, with and without its effect, and lets another controller
+// resume.
 func TestHalfMadeBindingsAreCompleted(t *testing.T) {
 	for _, f := range []controllertest.Fault{
 		{Kind: kind.PersistentVolume.Kind()}, {Kind: kind.PersistentVolume.Kind(), Subresource: "status"},
@@ -121,7 +122,7 @@ func TestEachVolumeHasOneClaim(t *testing.T) {
 	})
 }
 
-// TestProvisionersOfOthers has a provisioner that knows of Keelson what it would know of Kubernetes: the annotations, and the phases.
+// TestProvisionersOfOthers uses a provisioner that relies only on what Kubernetes also provides: the annotations and the phases.
 func TestProvisionersOfOthers(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		cp := startBinding(t)
@@ -169,7 +170,7 @@ func TestProvisionersOfOthers(t *testing.T) {
 	})
 }
 
-// TestAClaimIsBoundLast: whoever sees a bound claim may rely on its volume, which is protected by its phase.
+// TestAClaimIsBoundLast checks that a client that sees a bound claim may rely on its volume, which is protected by its phase.
 func TestAClaimIsBoundLast(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		cp := startBinding(t)
@@ -188,7 +189,7 @@ func TestAClaimIsBoundLast(t *testing.T) {
 	})
 }
 
-// TestAVolumeIsTakenMeanwhile has somebody else reserve the volume that the binder has just chosen.
+// TestAVolumeIsTakenMeanwhile lets another client reserve the volume that the binder has just chosen.
 func TestAVolumeIsTakenMeanwhile(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		cp := startBinding(t)

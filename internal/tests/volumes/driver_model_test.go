@@ -46,7 +46,7 @@ var (
 	seed  = flag.Uint64("seed", 0, "the only `sequence` that TestModel plays")
 )
 
-// model is all that a user knows: claims that there are, with their sizes, and the pods that use them.
+// model is the user's view: the existing claims with their sizes, and the pods that use them.
 type model struct {
 	*controllertest.ControlPlane
 	t      *testing.T
@@ -59,10 +59,10 @@ type model struct {
 	made   int
 
 	mu     sync.Mutex
-	unruly *rand.Rand              // how the driver fails; nil: it doesn't
+	unruly *rand.Rand              // decides how the driver fails; nil means that it does not
 	owner  map[types.UID]types.UID // claims by the UID of a pod
-	data   map[string]types.UID    // whose data are in a volume
-	wrong  []string                // volumes that were mounted for somebody else
+	data   map[string]types.UID    // the owner of the data in each volume
+	wrong  []string                // volumes that were mounted for the wrong owner
 }
 
 func TestModel(t *testing.T) {
@@ -96,7 +96,7 @@ func play(t *testing.T, seed uint64) {
 	})
 }
 
-// begin is a cluster of three machines in two zones.
+// begin starts a cluster of three machines in two zones.
 func (m *model) begin() {
 	m.Apply(`
 {apiVersion: v1, kind: Namespace, metadata: {name: kube-system}}
@@ -119,7 +119,7 @@ func (m *model) begin() {
 	m.restart()
 }
 
-// restart ends the controllers wherever they are, and begins new ones.
+// restart stops the controllers at any point, and starts new ones.
 func (m *model) restart() {
 	if m.stop != nil {
 		m.stop()
@@ -140,7 +140,7 @@ func (m *model) restart() {
 	}
 }
 
-// meet is asked about each call of the driver.
+// meet is called for each call of the driver.
 func (m *model) meet(ctx context.Context, c csitest.Call, done bool) error {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -166,7 +166,7 @@ func pick(r *rand.Rand, from map[string]string) string {
 	return names[r.IntN(len(names))]
 }
 
-// act does something that a user may do, or that may happen to a cluster.
+// act performs a user's action, or causes an event in the cluster.
 func (m *model) act() {
 	m.made++
 	claim, pod := pick(m.random, m.claims), pick(m.random, m.pods)
@@ -217,7 +217,8 @@ func (m *model) act() {
 	}
 }
 
-// free has an administrator give a volume free that its claim has left: whoever gets it next gets its data too. One that is about to be removed stays so.
+// free acts as an administrator who makes a released volume available again, so that its next claim also gets its data. A volume that is
+// about to be removed is left alone.
 func (m *model) free() {
 	for _, v := range controllertest.List(m.ControlPlane, kind.PersistentVolume, "") {
 		if v.Status.Phase != corev1.VolumeReleased {
@@ -258,7 +259,7 @@ func (m *model) remove(pod string) {
 	require.NoError(m.t, client.IgnoreNotFound(client.For(m.Client, kind.Pod).Delete(m.Context(), "default", pod, options...)))
 }
 
-// check compares what has become of it all with what the user wanted, once nothing fails any more.
+// check compares the final state with the user's intent, once the failures have stopped.
 func (m *model) check() {
 	m.mu.Lock()
 	m.unruly = nil
@@ -275,7 +276,7 @@ func (m *model) check() {
 	kept := map[string]bool{}
 	for _, v := range controllertest.List(m.ControlPlane, kind.PersistentVolume, "") {
 		ref := v.Spec.ClaimRef
-		if ref == nil || ref.UID == "" { // given free, or made for a claim that had found another one meanwhile
+		if ref == nil || ref.UID == "" { // made available, or created for a claim that had found another volume meanwhile
 			kept[v.Spec.CSI.VolumeHandle] = true
 			require.Equal(m.t, corev1.VolumeAvailable, v.Status.Phase)
 			require.NotContains(m.t, m.data, v.Spec.CSI.VolumeHandle, "a volume that anybody can get has somebody's data")

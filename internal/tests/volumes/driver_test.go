@@ -25,7 +25,7 @@ import (
 	"github.com/keelson-dev/keelson/kubelet/csi/csitest"
 )
 
-// startDriver is a cluster with nodes a and b, in zones of these names, and a storage.
+// startDriver starts a cluster with nodes a and b, in zones with these names, and a storage system.
 func startDriver(t *testing.T, cfg csitest.Config) (*controllertest.ControlPlane, *csitest.Storage) {
 	cfg.Dir = t.TempDir()
 	cp, s := controllertest.New(t), csitest.New(cfg)
@@ -57,13 +57,13 @@ func apply(cp *controllertest.ControlPlane, name, class, rest string) *corev1.Pe
 	return settled(cp, name)
 }
 
-// settled gives retries their time.
+// settled waits for retries to finish.
 func settled(cp *controllertest.ControlPlane, name string) *corev1.PersistentVolumeClaim {
 	<-time.After(20 * time.Second)
 	return controllertest.Get(cp, kind.PersistentVolumeClaim, "default", name)
 }
 
-// once has the first call of a method fail, before or after its work.
+// once makes the first call of a method fail, before or after its work.
 func once(method string, done bool, err error) csitest.Fault {
 	return func(_ context.Context, c csitest.Call, after bool) error {
 		if c.Method != method || after != done || err == nil {
@@ -124,7 +124,7 @@ func TestLifeOfAVolume(t *testing.T) {
 	})
 }
 
-// TestNothingIsLeftBehind has claims go while their driver does not answer.
+// TestNothingIsLeftBehind deletes claims while their driver does not respond.
 func TestNothingIsLeftBehind(t *testing.T) {
 	for _, done := range []bool{false, true} {
 		synctest.Test(t, func(t *testing.T) {
@@ -216,7 +216,7 @@ func TestSecretsOfAClass(t *testing.T) {
 	})
 }
 
-// TestTheFirstPodsNode has no room where the scheduler would have the volume: it is to choose again.
+// TestTheFirstPodsNode has no capacity where the scheduler wants the volume, so the scheduler must choose again.
 func TestTheFirstPodsNode(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		cp, s := startDriver(t, csitest.Config{})
@@ -257,7 +257,7 @@ func TestWhatIsLeft(t *testing.T) {
 	})
 }
 
-// TestASizeThatIsTooLarge has a claim ask for too much, and then for less.
+// TestASizeThatIsTooLarge lets a claim request too much, and then less.
 func TestASizeThatIsTooLarge(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		cp, _ := startDriver(t, csitest.Config{Capacity: 4 << 30})

@@ -42,7 +42,7 @@ func mountDisk(t *testing.T, kind, options string) string {
 	dir := t.TempDir()
 	image, at := filepath.Join(dir, "image"), filepath.Join(dir, "disk")
 	require.NoError(t, os.WriteFile(image, nil, 0o600))
-	require.NoError(t, os.Truncate(image, 320<<20)) // the least that xfs wants is 300 MiB
+	require.NoError(t, os.Truncate(image, 320<<20)) // XFS requires at least 300 MiB
 	require.NoError(t, os.Mkdir(at, 0o755))
 	args := []string{"-q", image}
 	if kind == "ext4" {
@@ -57,11 +57,11 @@ func mountDisk(t *testing.T, kind, options string) string {
 	return at
 }
 
-// write makes a file as a program in a container does, without the privilege of ignoring ext4's quotas.
+// write creates a file as a process in a container does, without the privilege of ignoring ext4's quotas.
 func write(path string, size int) error {
 	done := make(chan error, 1)
 	go func() {
-		runtime.LockOSThread() // which ends with the goroutine
+		runtime.LockOSThread() // the thread ends with the goroutine
 		header, caps := unix.CapUserHeader{Version: unix.LINUX_CAPABILITY_VERSION_3}, [2]unix.CapUserData{}
 		err := unix.Capget(&header, &caps[0])
 		caps[0].Effective &^= 1 << unix.CAP_SYS_RESOURCE
@@ -76,14 +76,14 @@ func write(path string, size int) error {
 	return <-done
 }
 
-// sizeOf is what the file system says of its size and what is used, at a directory; in KiB.
+// sizeOf returns the size and usage that the file system reports for a directory, in KiB.
 func sizeOf(t *testing.T, dir string) (size, used int) {
 	var st unix.Statfs_t
 	require.NoError(t, unix.Statfs(dir, &st))
 	return int(st.Blocks) * int(st.Bsize) >> 10, int(st.Blocks-st.Bfree) * int(st.Bsize) >> 10
 }
 
-// quotas runs a test on the file systems that keep volumes to a size.
+// quotas runs a test on the file systems that can limit the size of volumes.
 func quotas(t *testing.T, test func(t *testing.T, dir string, full error)) {
 	t.Run("ext4", func(t *testing.T) { test(t, mountDisk(t, "ext4", "prjquota"), unix.EDQUOT) })
 	t.Run("xfs", func(t *testing.T) { test(t, mountDisk(t, "xfs", "pquota"), unix.ENOSPC) })
@@ -116,7 +116,7 @@ func TestLimit(t *testing.T) {
 		require.NoError(t, write(dir+"/volumes/beside", 2<<20))
 		require.NoError(t, os.Remove(at+"/large"))
 
-		root = openAt(t, dir) // another agent's
+		root = openAt(t, dir) // as another kubelet
 		require.True(t, limit(t, root, "volumes/a", 4096, false), "though there is something in it")
 		require.NoError(t, write(at+"/large", 2<<20))
 		require.True(t, limit(t, root, "volumes/a", 1024, false))
@@ -138,7 +138,7 @@ func TestLimit(t *testing.T) {
 	})
 }
 
-// TestLimitAdopts has volumes from before there were limits.
+// TestLimitAdopts uses volumes that predate limits.
 func TestLimitAdopts(t *testing.T) {
 	quotas(t, func(t *testing.T, dir string, full error) {
 		root, at := openAt(t, dir), filepath.Join(dir, "v")
@@ -169,7 +169,7 @@ func TestLimitAdopts(t *testing.T) {
 	})
 }
 
-// TestAgentsShareAFileSystem has two agents, which don't know of each other, limit volumes at the same time.
+// TestAgentsShareAFileSystem lets two independent kubelets limit volumes at the same time.
 func TestAgentsShareAFileSystem(t *testing.T) {
 	quotas(t, func(t *testing.T, dir string, _ error) {
 		var all sync.WaitGroup
@@ -196,7 +196,7 @@ func TestAgentsShareAFileSystem(t *testing.T) {
 	})
 }
 
-// TestClaimsHaveTheirSize has an agent, and who provisions its volumes, on a file system that keeps them to their sizes.
+// TestClaimsHaveTheirSize runs a kubelet and its volume provisioner on a file system that enforces the volumes' sizes.
 func TestClaimsHaveTheirSize(t *testing.T) {
 	quotas(t, func(t *testing.T, dir string, full error) {
 		synctest.Test(t, func(t *testing.T) {
@@ -230,7 +230,8 @@ func TestClaimsHaveTheirSize(t *testing.T) {
 			controllertest.WaitFor(cp, kind.Node, "", "n1", func(n *corev1.Node) bool { return n.Labels[corev1.LabelHostname] != "" })
 
 			at := map[string]string{}
-			for name, before := range map[string]int{"new": 0, "old": 500 << 10, "full": 2 << 20} { // what volumes have from a time without limits
+			// The data that volumes have from before there were limits.
+			for name, before := range map[string]int{"new": 0, "old": 500 << 10, "full": 2 << 20} {
 				cp.Apply(`{apiVersion: v1, kind: PersistentVolumeClaim, metadata: {name: ` + name + `, annotations: {volume.kubernetes.io/selected-node: n1}},
   spec: {storageClassName: standard, accessModes: [ReadWriteOnce], resources: {requests: {storage: 1Mi}}}}`)
 				claim := controllertest.WaitFor(cp, kind.PersistentVolumeClaim, "default", name, func(c *corev1.PersistentVolumeClaim) bool { return c.Status.Phase == corev1.ClaimBound })
@@ -279,7 +280,7 @@ func TestClaimsHaveTheirSize(t *testing.T) {
 	})
 }
 
-// TestAdministratorsProjects has a directory that somebody else keeps to a size.
+// TestAdministratorsProjects uses a directory whose size an administrator already limits.
 func TestAdministratorsProjects(t *testing.T) {
 	quotas(t, func(t *testing.T, dir string, _ error) {
 		root := openAt(t, dir)
@@ -298,7 +299,7 @@ func TestAdministratorsProjects(t *testing.T) {
 	})
 }
 
-// TestNoLimit has file systems without quotas for projects.
+// TestNoLimit uses file systems without project quotas.
 func TestNoLimit(t *testing.T) {
 	for _, d := range []string{"ext4 noatime", "xfs noatime", "btrfs noatime", "ext4 usrquota"} {
 		t.Run(d, func(t *testing.T) {

@@ -61,7 +61,7 @@ func sample(t testing.TB) string {
 	return dir
 }
 
-// describe returns all that must survive, by the names of the entries.
+// describe returns all properties that must survive, by the names of the entries.
 func describe(t *testing.T, dir string) map[string]string {
 	all := map[string]string{}
 	require.NoError(t, filepath.WalkDir(dir, func(path string, entry fs.DirEntry, err error) error {

@@ -12,10 +12,10 @@ import (
 	"github.com/keelson-dev/keelson/internal/unit/unitstatus"
 )
 
-// importHandCopies returns the directory to adopt for each gift, also those that it has imported before an error.
+// importHandCopies returns the directory to adopt for each gift, including those that it has imported before an error.
 //
-// What looks like a copy that was made by hand may be another agent's own directory, on a disk that they share. So it is only read, while
-// its unit does not run, and the adoption takes a new directory with the same files.
+// A directory that looks like a copy that was made by hand may be another agent's own directory, on a disk that they share. So it is only
+// read, while its unit does not run, and the adoption takes a new directory with the same files.
 func (a Adoption) importHandCopies(ctx context.Context, gifts []Gift) (ids []string, _ error) {
 	for _, gift := range gifts {
 		id := gift.ID

@@ -16,7 +16,7 @@ const (
 	deadline    = 600 // ticks
 )
 
-// request is one of the model. A row of the table may change its client.
+// request is a request in the model. A row of the table may change its client.
 type request struct {
 	*rand.Rand
 	updated bool

@@ -11,8 +11,8 @@ import (
 )
 
 // workOffQueue gives an endless queue of different jobs to agents with two slots each, for three hours. A job takes up to 30 s, and fails
-// at a given rate. The first agents are broken, and fail each job within a second. It returns the share of the jobs that those got,
-// and the share of the time for which the others were barred.
+// at a given rate. The first agents are broken, and fail each job within a second. It returns the share of the jobs that the broken agents
+// got, and the share of the time for which the others were barred.
 func workOffQueue(agents, broken int, failureRate float64) (lost, barred float64) {
 	const seconds = 3 * 60 * 60
 	h, random := newRunHistory(), rand.New(rand.NewPCG(1, 2))

@@ -159,7 +159,7 @@ func (c *candidate) checkName(ctx context.Context, credentials Credentials) (err
 	case !fleet.Held(c.lease):
 	case !c.returning: // a claim with its own key is from an earlier attempt
 		taken = fleet.Live(c.lease) || !c.nameBelongsTo(c.id)
-	case fleet.Live(c.lease): // its Lease outlasts its certificate; but if the agent has renewed its certificate, this is a copy of an old key
+	case fleet.Live(c.lease): // its Lease outlasts its certificate; but if that was renewed, this is a copy of an old key
 		taken, err = credentials.HasValidCertificate(ctx, c.id.User())
 	}
 	if taken {

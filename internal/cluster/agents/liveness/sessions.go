@@ -106,7 +106,8 @@ func (p *Sessions) IsMonitored(ctx context.Context) bool {
 // UntilLate returns the time until an agent has missed a heartbeat, unless it sends one. One is due every quarter of the timeout.
 func (p *Sessions) UntilLate(ctx context.Context, name string) (left time.Duration) {
 	s, prefix := p.Store, p.sessionKey(name, "")
-	sessions, _ := s.Range(ctx, store.RangeRequest{Key: prefix, End: store.PrefixEnd(prefix), Serializable: true}) // on failure, the agent counts as not heard
+	// On failure, the agent counts as not heard.
+	sessions, _ := s.Range(ctx, store.RangeRequest{Key: prefix, End: store.PrefixEnd(prefix), Serializable: true})
 	for _, kv := range sessions.KVs {
 		if lease, err := s.TimeToLive(ctx, kv.Lease); err == nil {
 			left = max(left, lease.TTL/3-(lease.TTL-lease.Remaining))
