@@ -39,7 +39,7 @@ func (j *JoinConfig) isSet() bool {
 	return j.joins() || j.Name != "" || j.Address != "" || j.Dial != nil
 }
 
-// checkJoin finds the mistakes that do not depend on what DataDir holds.
+// checkJoin reports the configuration errors that do not depend on the contents of DataDir.
 func (c *Config) checkJoin() error {
 	j := &c.Join
 	switch {
@@ -60,13 +60,18 @@ func (c *Config) checkJoin() error {
 	if err := hostnet.CheckAddress(j.Address); err != nil {
 		return fmt.Errorf("Address: %w", err)
 	}
-	if host, port, err := net.SplitHostPort(j.Address); err == nil && (host == "" || port == "0" || net.ParseIP(host).IsUnspecified()) {
+	if isWildcardAddress(j.Address) {
 		return fmt.Errorf("Address: %q, want a host and a port that other machines can connect to", j.Address)
 	}
 	if err := membership.CheckName(j.Name); err != nil && j.Name != "" {
 		return fmt.Errorf("Name: %w", err)
 	}
 	return nil
+}
+
+func isWildcardAddress(address string) bool {
+	host, port, err := net.SplitHostPort(address)
+	return err == nil && (host == "" || port == "0" || net.ParseIP(host).IsUnspecified())
 }
 
 // checkGrowth returns an error if this control plane cannot be a member of a cluster that is joined by token.
@@ -128,14 +133,16 @@ func (c *Core) loadMembership(ctx context.Context) error {
 	return nil
 }
 
-// requestJoin asks until the cluster accepts or refuses. A control plane that was accepted earlier asks once, in case it has moved since.
+// requestJoin retries until the cluster accepts or rejects the request. A control plane that was accepted earlier asks once, in case it has
+// moved since.
 func (c *Core) requestJoin(ctx context.Context) (err error) {
 	j, state := &c.cfg.Join, c.member
 	client := membership.Client{Servers: j.Servers, CAHash: j.CAHash, Token: j.Token, Dial: j.Dial}
 	var resp membership.Response
 	rungroup.Retry(ctx, func() bool {
 		resp, err = client.Join(ctx, membership.Request{Name: state.Name, Address: state.Address})
-		if err == nil || state.CA != "" || ctx.Err() != nil || errors.As(err, new(membership.Refusal)) {
+		accepted := err == nil || state.CA != ""
+		if accepted || ctx.Err() != nil || errors.As(err, new(membership.Refusal)) {
 			return true
 		}
 		c.Failures.Report(joinComponent, err)
@@ -170,7 +177,7 @@ func (c *Core) locate(ctx context.Context, state *membership.State, others []str
 	if !ok || !at.IP.IsUnspecified() {
 		return
 	}
-	if previous.IsValid() { // without a route to the others, the route to where this member was
+	if previous.IsValid() { // without a route to the others, use the route to the previous address
 		others = append(slices.Clone(others), "https://"+previous.String())
 	}
 	var source netip.Addr
@@ -205,7 +212,7 @@ func (c *Core) configureMember(cfg *store.Config) (err error) {
 	cfg.Name, cfg.Join, cfg.Promotable = state.Name, state.Joining, c.promotable.Load
 	cfg.Peers = append([]store.Peer{{Name: state.Name, Addr: state.Address}}, state.Peers...)
 	for _, server := range c.cfg.Join.Servers {
-		if u, err := url.Parse(server); err == nil { // checkJoin has seen to that
+		if u, err := url.Parse(server); err == nil { // checkJoin has validated the URL
 			cfg.Hints = append(cfg.Hints, net.JoinHostPort(u.Hostname(), cmp.Or(u.Port(), "443")))
 		}
 	}
@@ -226,7 +233,7 @@ func (c *Core) SetServiceCIDRs(ctx context.Context, own systemobjects.ServiceCID
 	return nil
 }
 
-// finishJoin accepts a vote, now that nothing is left that could make the start fail, and waits for it.
+// finishJoin allows promotion to a voter, now that the start can no longer fail, and waits for it.
 func (c *Core) finishJoin(ctx context.Context) error {
 	c.promotable.Store(true)
 	if c.member == nil || !c.member.Joining {

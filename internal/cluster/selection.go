@@ -27,7 +27,8 @@ func (c *Core) collectKinds(builtins Builtins) error {
 		if k == nil {
 			return fmt.Errorf("keelson: Kinds[%d] is nil", i)
 		}
-		if slices.ContainsFunc(builtins.Kinds, k.Is) && !slices.ContainsFunc(selected, k.Is) { // built-in components would take it for theirs
+		// Built-in components would mistake it for theirs.
+		if slices.ContainsFunc(builtins.Kinds, k.Is) && !slices.ContainsFunc(selected, k.Is) {
 			return fmt.Errorf("keelson: Kinds[%d]: %s is built in: add it to APIs instead", i, k)
 		}
 	}
@@ -44,7 +45,7 @@ func (c *Core) collectKinds(builtins Builtins) error {
 	return nil
 }
 
-// requiredAPIs returns the built-in resources that are served whatever Config.APIs says, each with the reason.
+// requiredAPIs returns the built-in resources that are served regardless of Config.APIs, each with the reason.
 func (c *Config) requiredAPIs() map[string]string {
 	required := map[string]string{}
 	add := func(why string, resources ...string) {
@@ -75,7 +76,8 @@ func (c *Config) selectKinds(available []*kind.Kind) ([]*kind.Kind, error) {
 			if name != "*" && name != resource && name != cmp.Or(k.Group, "core") {
 				continue
 			}
-			if why := required[resource]; without && why != "" && name != "*" && name != "core" {
+			isWildcard := name == "*" || name == "core"
+			if why := required[resource]; without && why != "" && !isWildcard {
 				return nil, fmt.Errorf("keelson: APIs[%d]: %q, but %s needs %s", i, entry, why, resource)
 			}
 			found, selected[resource] = true, !without
@@ -90,7 +92,7 @@ func (c *Config) selectKinds(available []*kind.Kind) ([]*kind.Kind, error) {
 	return slices.DeleteFunc(slices.Clone(available), func(k *kind.Kind) bool { return !selected[k.String()] && required[k.String()] == "" }), nil
 }
 
-// suggestAPIs returns the resource that a name probably means, or else the choices.
+// suggestAPIs returns the resource that a name probably means, or else the valid names.
 func suggestAPIs(available []*kind.Kind, name string) string {
 	var all []string
 	for _, k := range available {
@@ -119,7 +121,8 @@ func (c *Core) SelectControllers(own []Controller) error {
 		var names []string
 		for _, b := range available {
 			names = append(names, b.Name)
-			if name == b.Name || (name == "*" && (without || c.Serves(b.For...))) {
+			matches := name == b.Name || (name == "*" && (without || c.Serves(b.For...)))
+			if matches {
 				selected[b.Name] = !without
 			}
 		}
@@ -147,7 +150,7 @@ func (c *Core) CheckControllers() error {
 	return errors.Join(errs...)
 }
 
-// missingAPIs returns those of some resources that are not served.
+// missingAPIs returns the given resources that are not served.
 func (c *Core) missingAPIs(resources ...string) []string {
 	served := c.Kinds.All()
 	return slices.DeleteFunc(slices.Clone(resources), func(name string) bool {
@@ -155,7 +158,7 @@ func (c *Core) missingAPIs(resources ...string) []string {
 	})
 }
 
-// Serves reports whether all of some resources are served.
+// Serves reports whether all of the given resources are served.
 func (c *Core) Serves(resources ...string) bool { return len(c.missingAPIs(resources...)) == 0 }
 
 // Require returns an error that names the resources that a feature needs and that are not served.

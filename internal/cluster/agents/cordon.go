@@ -14,7 +14,7 @@ import (
 
 // admitCordon maintains agentapi.CordonedSinceAnnotation, and rejects a cordon that a member would ignore.
 func (p *Pools) admitCordon(r *admission.Request) error {
-	if r.Object == nil || r.Subresource != "" || r.Kind.Namespaced || !p.Has(r.Kind) {
+	if r.Object == nil || !p.targetsAgent(r) {
 		return nil
 	}
 	var since string
@@ -33,6 +33,11 @@ func (p *Pools) admitCordon(r *admission.Request) error {
 	return nil
 }
 
+// targetsAgent reports whether a request is for an agent's object, and not for a subresource.
+func (p *Pools) targetsAgent(r *admission.Request) bool {
+	return r.Subresource == "" && !r.Kind.Namespaced && p.Has(r.Kind)
+}
+
 // noteCordon records whether an agent that the scheduler reads is cordoned.
 func (p *pool) noteCordon(obj kind.Instance) {
 	if agentapi.Cordoned(obj) {
@@ -42,8 +47,8 @@ func (p *pool) noteCordon(obj kind.Instance) {
 	}
 }
 
-// cordons is the scheduler plugin that keeps a cordoned agent to the units that belong there. Those lose their binding whenever they
-// sleep, are retried or are replaced by their set, and must be able to return.
+// cordons is the scheduler plugin that restricts a cordoned agent to the units that belong there. Such units lose their binding whenever
+// they sleep, are retried or are replaced by their set, and must be able to return.
 type cordons struct{ pool *pool }
 
 // Name implements scheduler.Plugin.

@@ -165,7 +165,7 @@ func (s *survey) addAgent(p *pool, obj kind.Instance) {
 
 func (s *survey) addUnit(d *declared, unit kind.Instance) {
 	status := d.status(unit)
-	needs, _ := d.needs(unit) // readUnit has the error too
+	needs, _ := d.needs(unit) // readUnit returns the same error
 	pod, placed, err := d.readUnit(unit)
 	item := &matching.Item{Kind: d.Units, Needs: needs, Gang: placed.Gang, Group: placed.Group}
 	if a := s.agents[d.occupiedAgent(unit)]; a != nil {
@@ -176,7 +176,7 @@ func (s *survey) addUnit(d *declared, unit kind.Instance) {
 	}
 	switch a := s.agents[status.Agent]; {
 	case err != nil || pod.DeletionTimestamp != nil: // it never runs, or is about to free its resources
-	case unitstatus.Holds(status) && status.Agent == s.drained && !d.view.PerAgent(unit) && (s.forced || !needs.Busy):
+	case s.evicts(d, unit, status, &needs):
 		s.evacuees = append(s.evacuees, evacuee{kind: d.Units, unit: unit, item: item})
 		if needs.Agent == "" && (!unitstatus.Exhausted(status) || d.view.ReplacedBySet(unit)) {
 			s.packing.Waiting = append(s.packing.Waiting, item)
@@ -189,10 +189,15 @@ func (s *survey) addUnit(d *declared, unit kind.Instance) {
 	case pod.Status.Phase != "" || len(pod.Spec.SchedulingGates) > 0 || unitstatus.Extended(status).Asleep:
 	case needs.Agent != "":
 		s.packing.Placed[item.Gang]++
-		if a := s.agents[needs.Agent]; a != nil { // as a unit of a set with perAgent on an agent that has just joined
+		if a := s.agents[needs.Agent]; a != nil { // for example, a unit of a perAgent set on an agent that has just joined
 			a.bin.Hold(item, &a.offer, nil)
 		}
 	default:
 		s.packing.Waiting = append(s.packing.Waiting, item)
 	}
+}
+
+// evicts reports whether the surveyed drain would evict a unit.
+func (s *survey) evicts(d *declared, unit kind.Instance, status *agent.UnitStatus, needs *agent.Needs) bool {
+	return unitstatus.Holds(status) && status.Agent == s.drained && !d.view.PerAgent(unit) && (s.forced || !needs.Busy)
 }

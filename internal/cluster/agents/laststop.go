@@ -14,7 +14,7 @@ import (
 	"github.com/keelson-dev/keelson/internal/unit/unitstatus"
 )
 
-// repeatInterval is how often a unit that keeps stopping in the same way gets an event. The recorder limits the others.
+// repeatInterval is how often a unit that keeps stopping in the same way gets an event. The recorder limits the other events.
 const repeatInterval = 10 * time.Minute
 
 // extendInVersion adds unitstatus.Complete to another version of the kind whose PrepareStatus replaces that of the storage version.
@@ -42,7 +42,8 @@ func (d *declared) extendInVersion(version *kind.Kind) *kind.Kind {
 
 // recordStop records an event if a change of a unit calls for one.
 func (r *unitController) recordStop(old, unit kind.Instance) {
-	if old == nil || unit == nil || unit.GetDeletionTimestamp() != nil || !stopNeedsEvent(r.status(old), r.status(unit)) {
+	updated := old != nil && unit != nil
+	if !updated || unit.GetDeletionTimestamp() != nil || !stopNeedsEvent(r.status(old), r.status(unit)) {
 		return
 	}
 	stop := r.status(unit).LastStop()

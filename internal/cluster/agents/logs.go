@@ -37,7 +37,8 @@ func (d *declared) serveLog(ctx context.Context, call kind.Call) (io.ReadCloser,
 	if s.Agent != "" && apierrors.IsBadRequest(err) {
 		err = apierrors.NewBadRequest(fmt.Sprintf("%v: it runs an earlier release, which has no timestamps and cannot resume a log", err))
 	}
-	if err == nil || apierrors.IsTooManyRequests(err) || (!s.Ended() && !betweenBindings(s)) {
+	agentResponseStands := err == nil || apierrors.IsTooManyRequests(err) || (!s.Ended() && !betweenBindings(s))
+	if agentResponseStands {
 		return log, err
 	}
 	switch saved, savedErr := d.lastLog(ctx, call.Object); {
@@ -60,13 +61,15 @@ func betweenBindings(s *agent.UnitStatus) bool {
 // lastLog returns the saved log of a unit's last binding, or nil.
 func (d *declared) lastLog(ctx context.Context, unit kind.Instance) (*savedLog, error) {
 	log, err := d.loadLog(ctx, endSlot, unit)
-	if s := d.status(unit); log != nil && (log.fence == s.Fence || (betweenBindings(s) && cmp.Or(log.Start, s.Starts) == s.Starts)) {
+	s := d.status(unit)
+	isCurrent := log != nil && (log.fence == s.Fence || (betweenBindings(s) && cmp.Or(log.Start, s.Starts) == s.Starts))
+	if isCurrent {
 		return log, nil
 	}
 	return nil, err
 }
 
-// serveFailedRun serves the saved output of a unit's last failure. It never passes off an earlier one for that.
+// serveFailedRun serves the saved output of a unit's last failure. It never serves the output of an earlier failure in its place.
 func (d *declared) serveFailedRun(ctx context.Context, unit kind.Instance, options logstream.Options) (io.ReadCloser, error) {
 	failure, name := d.status(unit).LastFailure(), d.Units.Name+" "+unit.GetName()
 	if failure == nil {

@@ -100,7 +100,7 @@ func (m *metrics) Collect(out chan<- prometheus.Metric) {
 	}
 }
 
-// createCounters gives every member all series, since increase() misses the event with which one begins.
+// createCounters creates all series on every member, since increase() misses the first event of a series.
 func (m *metrics) createCounters() {
 	for _, p := range m.pools.all {
 		m.losses.WithLabelValues(p.resource)
@@ -128,12 +128,17 @@ func offeredResources(r *lifecycle) map[string]bool {
 
 // countLoss follows the Leases on every member. An agent can be lost and back between two scrapes.
 func (r *lifecycle) countLoss(old, now *coordinationv1.Lease) {
-	if r.running.Load() != r || now == nil || !fleet.Live(old) || fleet.Held(now) || agentapi.StateOf(now).Left {
+	if r.running.Load() != r || !isLoss(old, now) {
 		return
 	}
 	if _, own := agentapi.NameOfLease(now.Name, r.resource); own {
 		r.pools.metrics.losses.WithLabelValues(r.resource).Inc()
 	}
+}
+
+// isLoss reports whether a change of a Lease shows that its agent was lost.
+func isLoss(old, now *coordinationv1.Lease) bool {
+	return now != nil && fleet.Live(old) && !fleet.Held(now) && !agentapi.StateOf(now).Left
 }
 
 func (m *metrics) collectAgents(r *lifecycle, out chan<- prometheus.Metric) {
@@ -176,7 +181,7 @@ func (m *metrics) collectUnits(c *unitController, units []kind.Instance, out cha
 		phase := cmp.Or(c.status(unit).Phase, agent.Waiting)
 		if phase == agent.Waiting {
 			if needs, _ := c.needs(unit); needs.Suspended || c.data.AwaitsUncordon(unit) {
-				phase = "Suspended" // so that it asks no autoscaler for agents
+				phase = "Suspended" // so that no autoscaler adds agents for it
 			} else if c.status(unit).Asleep() {
 				phase = unitstate.ReasonAsleep // likewise
 			} else if unitstatus.AwaitsRetry(c.status(unit)) {
@@ -196,7 +201,7 @@ func (m *metrics) collectUnits(c *unitController, units []kind.Instance, out cha
 	out <- prometheus.MustNewConstMetric(m.longest, prometheus.GaugeValue, longest.Seconds(), c.Units.String())
 }
 
-// serveMetrics serves agentapi.MetricsSubresource. The request travels like one for a unit that is bound to the agent.
+// serveMetrics serves agentapi.MetricsSubresource. The request is routed like a request for a unit that is bound to the agent.
 func (p *pool) serveMetrics(ctx context.Context, call kind.Call) (io.ReadCloser, error) {
 	name := call.Object.GetName()
 	lease, err := p.pools.Leases().Get(ctx, agentapi.LeaseNamespace, p.view.LeaseName(name))

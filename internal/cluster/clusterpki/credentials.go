@@ -40,7 +40,7 @@ type Config struct {
 	Member    bool          // other control planes share Store at the start
 	Hosts     []string      // the names and addresses of the serving certificate
 	Lifetime  time.Duration // of certificates; 0 means DefaultLifetime
-	MemberTLS *tls.Config   // has a certificate of the user's, whose expiry is reported; may be nil
+	MemberTLS *tls.Config   // has a user-supplied certificate, whose expiry is reported; may be nil
 	Metrics   prometheus.Registerer
 	Logger    *zap.Logger
 	Failures  *rungroup.Failures
@@ -60,11 +60,11 @@ type Credentials struct {
 	requests      requests
 	holders       holders
 
-	opened struct { // what Open chose
+	opened struct { // the CAs that Open chose
 		ca, front *authority
 		since     time.Time
 	}
-	persisted atomic.Int64 // a revision at which the store had that; 0: not yet
+	persisted atomic.Int64 // a revision at which the store had those CAs; 0 if not yet
 
 	saving chan struct{} // held while files are written; it guards saved
 	saved  *authority    // the CA in the files
@@ -97,7 +97,7 @@ func Open(ctx context.Context, cfg Config) (*Credentials, error) {
 		if err = c.loadCAs(ctx, local); err == nil {
 			err = c.Refresh(ctx)
 		}
-		if !cfg.Member || ctx.Err() != nil || (!errors.Is(err, store.ErrNotLeader) && !errors.Is(err, store.ErrUnknownOutcome) && !errors.Is(err, store.ErrQuota)) {
+		if !cfg.Member || ctx.Err() != nil || !isRetriable(err) {
 			return true
 		}
 		cfg.Logger.Warn("cannot agree on a CA with the other members yet", zap.Error(err))
@@ -125,11 +125,15 @@ func Open(ctx context.Context, cfg Config) (*Credentials, error) {
 		return nil, err
 	}
 	if dir != nil {
-		pair, _ := pki.LoadPair(dir, "admin") // Admin replaces one that cannot be read
+		pair, _ := pki.LoadPair(dir, "admin") // Admin replaces an unreadable certificate
 		c.admin.Store(pair)
 	}
 	_, err = c.Admin()
 	return c, err
+}
+
+func isRetriable(err error) bool {
+	return errors.Is(err, store.ErrNotLeader) || errors.Is(err, store.ErrUnknownOutcome) || errors.Is(err, store.ErrQuota)
 }
 
 func (c *Credentials) loadCAs(ctx context.Context, local *caFiles) error {
@@ -156,6 +160,7 @@ func (c *Credentials) loadCAs(ctx context.Context, local *caFiles) error {
 		c.opened.since = time.Now().Truncate(time.Second)
 	}
 	ca := stored
+	hadCA := local.dir != nil && (local.issued || front != nil)
 	switch {
 	case stored != nil && c.cfg.Member:
 	case local.belongsTo(stored, other) && local.holdsOther(stored):
@@ -166,7 +171,7 @@ func (c *Credentials) loadCAs(ctx context.Context, local *caFiles) error {
 		}
 	case stored != nil && local.holdsOther(stored):
 		return local.lost("the store has a different CA than the file that is left")
-	case stored == nil && local.dir != nil && (local.issued || front != nil):
+	case stored == nil && hadCA:
 		return local.lost("the store has no copy of the CA that this cluster used")
 	}
 	if c.opened.ca, err = c.usable(ca, clusterCAName); err != nil {
@@ -301,7 +306,7 @@ func (c *Credentials) saveAdmin(pair *pki.Pair) error {
 	return errors.Join(pair.Save(dir, "admin"), dir.Close())
 }
 
-// Issue returns a new client certificate for a user. valid 0 means Config.Lifetime.
+// Issue returns a new client certificate for a user. If valid is 0, it uses Config.Lifetime.
 func (c *Credentials) Issue(valid time.Duration, user string, groups ...string) (*pki.Pair, error) {
 	s := c.state.Load()
 	return s.issuing(s.ca, user).Issue(pki.Request{CommonName: user, Organizations: groups, Client: true, Validity: cmp.Or(valid, c.cfg.Lifetime)})

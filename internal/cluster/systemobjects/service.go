@@ -125,7 +125,9 @@ func (r *Reconciler) ensureService(ctx context.Context) error {
 		return r.replaceService(ctx, old)
 	}
 	_, err = services.Mutate(ctx, want.Namespace, want.Name, func(s *corev1.Service) error {
-		if p, w := s.Spec.Ports, want.Spec.Ports[0]; len(p) != 1 || p[0].Name != w.Name || p[0].Protocol != w.Protocol || p[0].Port != w.Port {
+		p, w := s.Spec.Ports, want.Spec.Ports[0]
+		intact := len(p) == 1 && p[0].Name == w.Name && p[0].Protocol == w.Protocol && p[0].Port == w.Port
+		if !intact {
 			s.Spec.Ports = []corev1.ServicePort{w}
 		}
 		if !r.targetPortSet { // only at the start: control planes may differ in their ports, and proxies use those of the endpoints
@@ -169,7 +171,7 @@ func (r *Reconciler) moveService(ctx context.Context) error {
 // replaceService deletes and creates the Service, because a cluster IP is immutable.
 func (r *Reconciler) replaceService(ctx context.Context, old *corev1.Service) error {
 	services := client.For(r.client, kind.Service)
-	// Keep the old one if admission would reject its successor.
+	// Keep the old Service if admission would reject its successor.
 	if _, err := services.Create(ctx, r.newService(), client.DryRun()); err != nil && !apierrors.IsAlreadyExists(err) {
 		return err
 	}

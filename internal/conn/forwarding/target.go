@@ -14,12 +14,12 @@ import (
 // Check returns the request to route and forward, or an error for a response with status 400. The result is r itself, or a shallow copy
 // whose target is in origin form and whose URL.EscapedPath keeps the client's encoding.
 //
-// It accepts the origin form, and in HTTP/1 the absolute form with a host (RFC 9112, section 3.2, and RFC 9113, section 8.3.1). It goes
-// by RequestURI for that, since an outer handler may have changed the URL. So the path is empty or relative if such a handler left it so.
+// It accepts the origin form, and in HTTP/1 the absolute form with a host (RFC 9112, section 3.2, and RFC 9113, section 8.3.1). It uses
+// RequestURI for that, since an outer handler may have changed the URL. So the path is empty or relative if such a handler left it so.
 func Check(r *http.Request) (*http.Request, error) {
 	absolute := r.RequestURI != "" && r.RequestURI[0] != '/'
 	switch {
-	case r.URL.Opaque != "", absolute && (r.URL.Scheme == "" || r.URL.Host == "" || r.ProtoMajor > 1):
+	case r.URL.Opaque != "", absolute && !validAbsoluteForm(r):
 		return nil, fmt.Errorf("invalid request target %.256q: want a path that begins with a slash", r.RequestURI)
 	case strings.ContainsAny(r.RequestURI, delimiters):
 		return nil, fmt.Errorf("invalid request target %.256q: want spaces and # percent-encoded", r.RequestURI)
@@ -43,6 +43,10 @@ func Check(r *http.Request) (*http.Request, error) {
 		checked.RequestURI = originForm(r.RequestURI)
 	}
 	return &checked, nil
+}
+
+func validAbsoluteForm(r *http.Request) bool {
+	return r.URL.Scheme != "" && r.URL.Host != "" && r.ProtoMajor <= 1
 }
 
 // originForm removes the scheme and the authority from a target in absolute form.
@@ -97,8 +101,8 @@ func checkURL(u *url.URL) error {
 	return nil
 }
 
-// hasDotSegment reports whether any common server would find "." or ".." in a decoded path. Some decode %2F before they resolve those,
-// some take a backslash for a slash, and servlet containers first drop what follows a semicolon in a segment.
+// hasDotSegment reports whether any common server would find "." or ".." in a decoded path. Some decode %2F before they resolve those, some
+// treat a backslash as a slash, and servlet containers first drop what follows a semicolon in a segment.
 func hasDotSegment(path string) bool {
 	start := 0
 	for i := 0; i <= len(path); i++ {

@@ -6,7 +6,8 @@ import (
 )
 
 const (
-	// The pause between attempts to open spare tunnels grows with the outage. That for a server that has rejected one grows further.
+	// The pause between attempts to open spare tunnels grows with the outage. The pause for a server that has rejected an attempt grows
+	// further.
 	minSparePause    = time.Second
 	maxSparePause    = 8 * time.Second
 	maxRejectedPause = 5 * time.Minute

@@ -70,7 +70,7 @@ func (p place) hasJSONMethods() bool {
 	return pointer.Implements(reflect.TypeFor[json.Marshaler]()) || pointer.Implements(reflect.TypeFor[json.Unmarshaler]())
 }
 
-// decodesAlike reports whether two values mean the same to the Go type. It ignores the order of members, which a type may retain.
+// decodesAlike reports whether two values are equivalent for the Go type. It ignores the order of members, which a type may retain.
 func (p place) decodesAlike(a, b []byte) bool {
 	var trees [2]any
 	for i, data := range [][]byte{a, b} {
@@ -107,10 +107,11 @@ func fieldNamed(t reflect.Type, name string) reflect.StructField {
 			tagged, _, _ := strings.Cut(f.Tag.Get("json"), ",")
 			inner := indirect(f.Type)
 			inline := f.Anonymous && tagged == "" && inner.Kind() == reflect.Struct
+			encoded := f.IsExported() || f.Anonymous
 			switch {
 			case inline && !slices.Contains(structs, inner):
 				structs = append(structs, inner)
-			case !inline && (f.IsExported() || f.Anonymous) && cmp.Or(tagged, f.Name) == name:
+			case !inline && encoded && cmp.Or(tagged, f.Name) == name:
 				return f
 			}
 		}

@@ -184,7 +184,7 @@ func (c *cluster) check() {
 		errs := []error{errRoll, errCron}
 		for _, name := range []string{"deadline", "ttl"} {
 			_, err := client.For(api, kind.Job).Mutate(ctx, "default", name, func(j *batchv1.Job) error {
-				j.Annotations = mark // has the controller look at the clock
+				j.Annotations = mark // makes the controller check the clock
 				return nil
 			})
 			errs = append(errs, client.IgnoreNotFound(err)) // a TTL expires in what looks like downtime
@@ -197,7 +197,9 @@ func (c *cluster) check() {
 			return err
 		}
 		for _, d := range page.Items {
-			if s := d.Status; s.ObservedGeneration != d.Generation || s.Replicas != 1 || s.UpdatedReplicas != 1 || s.AvailableReplicas != 1 {
+			s := d.Status
+			rolledOut := s.ObservedGeneration == d.Generation && s.Replicas == 1 && s.UpdatedReplicas == 1 && s.AvailableReplicas == 1
+			if !rolledOut {
 				return fmt.Errorf("%s has status %+v", d.Name, s)
 			}
 		}

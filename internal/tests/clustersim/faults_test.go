@@ -18,7 +18,7 @@ import (
 // fault is something that goes wrong until endFaults.
 type fault struct {
 	name    string
-	members int  // number of members that it needs; a standalone control plane is none
+	members int  // number of members that it needs; a standalone control plane does not count
 	alone   bool // it makes checks that hold only if there is no other fault, and takes its own time
 	inject  func(*simulation)
 }
@@ -188,7 +188,8 @@ func (s *simulation) partitionOneWay() {
 	host, incoming := pick(s.rand, s.hosts()...), s.rand.IntN(2) == 0
 	s.notef("%s loses packets (incoming: %t)", host, incoming)
 	for _, r := range s.allRoutes() {
-		if (incoming && r.to == host) || (!incoming && r.from == host) {
+		dropped := (incoming && r.to == host) || (!incoming && r.from == host)
+		if dropped {
 			s.net.block(r)
 		}
 	}

@@ -61,7 +61,7 @@ type infrastructure struct {
 	calmFrom     time.Time // from which nothing is wrong; zero if that never was so
 }
 
-// statusSample is what the operator was shown once.
+// statusSample is one status that the operator was shown.
 type statusSample struct {
 	began, ended time.Time
 	problems     []shownProblem // without standingAdvice
@@ -249,7 +249,7 @@ func (s *service) clientsFail(a *app, x *statusSample) bool {
 func (s *service) failuresFrom(a *app, from time.Time) (failed, all int) {
 	for _, q := range s.record.requests {
 		inWindow := !q.ended.Before(from) && q.ended.Sub(from) < failureWindow
-		if q.app != a || !inWindow || q.provokes != "" || q.through.closedBy(q.ended) {
+		if q.app != a || !inWindow || q.expectedToFail() {
 			continue
 		}
 		all++
@@ -260,6 +260,10 @@ func (s *service) failuresFrom(a *app, from time.Time) (failed, all int) {
 	return failed, all
 }
 
+func (q *request) expectedToFail() bool {
+	return q.provokes != "" || q.through.closedBy(q.ended)
+}
+
 // names reports whether a problem mentions one of some names.
 func (x *statusSample) names(names []string, asFailure bool) bool {
 	return slices.ContainsFunc(x.problems, func(p shownProblem) bool {
@@ -268,10 +272,10 @@ func (x *statusSample) names(names []string, asFailure bool) bool {
 	})
 }
 
-// mentions reports whether a message has a name, or its plural. That of a set also matches those of its units.
+// mentions reports whether a message has a name, or its plural. A set's name also matches the names of its units.
 func mentions(message, name string) bool {
 	pattern := `(?i)\b` + regexp.QuoteMeta(name) + `s?\b`
-	if len(name) == 1 { // an agent's, which must not be taken for an article
+	if len(name) == 1 { // an agent's name, which must not be mistaken for an article
 		pattern = `((agent|worker|machine)s? |[:,] |[/"])` + name + `\b`
 	}
 	return regexp.MustCompile(pattern).MatchString(message)

@@ -15,7 +15,8 @@ import (
 func (h *serviceRecord) createdAsleep(a *app) map[types.UID]bool {
 	found := map[types.UID]bool{}
 	for uid, u := range h.stored {
-		if u.Annotations[agentapi.AsleepAnnotation] == "" || h.deleted[uid] || u.Status.Ended() || isClaimed(u) {
+		gone := h.deleted[uid] || u.Status.Ended()
+		if u.Annotations[agentapi.AsleepAnnotation] == "" || gone || isClaimed(u) {
 			continue
 		}
 		if u.Spec.Program.App == a.name && u.Spec.Program.Flaw == "" {
@@ -25,7 +26,8 @@ func (h *serviceRecord) createdAsleep(a *app) map[types.UID]bool {
 	return found
 }
 
-// checkAwake checks that the sets with minAwake come to have exactly that many units awake, and keep them. The clients must have stopped.
+// checkAwake checks that the sets with minAwake eventually have exactly that many units awake, and keep them. The clients must have
+// stopped.
 func (s *service) checkAwake() {
 	for _, a := range s.apps {
 		if !a.has("min-awake") || !a.has("sleep") {

@@ -35,7 +35,7 @@ func TestImports(t *testing.T) {
 func TestEveryPackageHasADoc(t *testing.T) {
 	for _, pkg := range packages(t, "../../..") {
 		if strings.HasPrefix(pkg, "examples") {
-			continue // programs say what they are for in main.go
+			continue // commands are documented in main.go
 		}
 		require.FileExists(t, filepath.Join("../../..", pkg, "doc.go"), "every package starts with what it is for")
 	}
@@ -102,7 +102,7 @@ func checkOurs(t *testing.T, imp imported) {
 		return // the one way to say why a request is made
 	}
 	if target == "internal/yamlfile" && !under(imp.pkg, "examples") {
-		return // the one way to read what people write
+		return // the one way to read hand-written input
 	}
 	if !r.allows(target) {
 		t.Errorf("%q must not import %q: %s", imp.pkg, target, r.because)
@@ -133,7 +133,8 @@ func checkTheirs(t *testing.T, imp imported) {
 func ruleFor(pkg string) (rule, bool) {
 	best, found := rule{}, false
 	for _, r := range rules {
-		if (r.pkg == pkg || (r.pkg != "" && under(pkg, r.pkg))) && (!found || len(r.pkg) > len(best.pkg)) {
+		covers := r.pkg == pkg || (r.pkg != "" && under(pkg, r.pkg))
+		if covers && (!found || len(r.pkg) > len(best.pkg)) {
 			best, found = r, true
 		}
 	}
@@ -173,7 +174,7 @@ func imports(t *testing.T, root string) []imported {
 			return err
 		}
 		if d.IsDir() {
-			if rel != "." && (strings.HasPrefix(d.Name(), ".") || d.Name() == "testdata" || nestedModule(file)) {
+			if rel != "." && outsideModule(file, d) {
 				return filepath.SkipDir
 			}
 			return nil

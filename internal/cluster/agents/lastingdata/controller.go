@@ -71,7 +71,7 @@ func (r *dataController) evacuates(obj kind.Instance) bool {
 	return offer.Evacuate || fleet.Evacuated(obj)
 }
 
-// changesMachine omits the renewals of agents' Leases.
+// changesMachine ignores the renewals of agents' Leases.
 func changesMachine(old, now kind.Instance) bool {
 	before, _ := old.(*coordinationv1.Lease)
 	after, _ := now.(*coordinationv1.Lease)
@@ -135,7 +135,8 @@ func (r *dataController) Reconcile(ctx context.Context, key controller.Key) (res
 			return result, client.IgnoreNotFound(err)
 		}
 	}
-	if !exists || r.Status(unit).Ended() || unit.GetDeletionTimestamp() != nil || r.keyIfData(unit) == nil {
+	gone := !exists || r.Status(unit).Ended() || unit.GetDeletionTimestamp() != nil
+	if gone || r.keyIfData(unit) == nil {
 		r.losses.Delete(key)
 		return result, nil
 	}
@@ -166,7 +167,8 @@ func (r *dataController) follow(ctx context.Context, unit kind.Instance, needs *
 	pins := r.dataPins(unit, needs)
 	record.Existed, record.Idle = true, !pins
 	current := record.Current()
-	if current != nil && s.Available() && s.Data() != nil && s.Data().Generation == current.Generation {
+	servesCurrent := current != nil && s.Available() && s.Data() != nil && s.Data().Generation == current.Generation
+	if servesCurrent {
 		record.Recovering = false
 		record.removeMoved()
 	}
@@ -175,7 +177,7 @@ func (r *dataController) follow(ctx context.Context, unit kind.Instance, needs *
 		return "", false, err
 	}
 	if current != nil && r.PerAgent(unit) && !unitstatus.Holds(s) {
-		access = r.drainedAccess(current) // the machine may be off for maintenance, so the time to give up does not count
+		access = r.drainedAccess(current) // the machine may be off for maintenance, so the give-up timer does not run
 	}
 	if current != nil && pins && access.why == "" {
 		if access, err = r.access(ctx, current, needs, unitstatus.Holds(s)); err != nil {
@@ -210,7 +212,7 @@ func (r *dataController) follow(ctx context.Context, unit kind.Instance, needs *
 			return "", false, err
 		}
 		again = access.why != ""
-	} else if access.why == "" && s.Data() != nil && s.Data().Generation > 0 && !s.Available() {
+	} else if access.why == "" && hasGeneration(s.Data()) && !s.Available() {
 		e, err := r.records.readDataEpoch(ctx)
 		if err != nil {
 			return "", false, err
@@ -233,10 +235,14 @@ func (r *dataController) follow(ctx context.Context, unit kind.Instance, needs *
 		}
 	}
 	err = r.Send(ctx, r.env.Client, unit, events...)
-	if apierrors.IsConflict(err) { // the unit's next event continues
+	if apierrors.IsConflict(err) { // the unit's next event triggers another reconcile
 		err = nil
 	}
 	return access.why, again, err
+}
+
+func hasGeneration(data *agent.DataStatus) bool {
+	return data != nil && data.Generation > 0
 }
 
 // followRecord returns the event for a unit that has not ended. A binding keeps its directory, so a unit is stopped to get another.
@@ -269,7 +275,7 @@ func (r *dataController) followRecord(unit kind.Instance, record *dataRecord, pi
 type dataAccess struct {
 	why     string
 	reason  string // see agent.DataStatus.Reason
-	lost    bool   // the time to give up counts
+	lost    bool   // the time until the data is given up is running
 	recheck bool   // the agent may be found to be lost without an event
 }
 

@@ -50,7 +50,7 @@ func (r *dataController) countLoss(key controller.Key, record *dataRecord, lost 
 	return record.LostFor >= limit
 }
 
-// giveUpIfSafe gives up data whose time is over, or returns why it does not.
+// giveUpIfSafe gives up data whose timeout has expired, or returns why that is not safe.
 func (r *dataController) giveUpIfSafe(ctx context.Context, unit kind.Instance, needs *agent.Needs, record *dataRecord) (string, error) {
 	switch {
 	case needs.Suspended || unitstatus.Extended(r.Status(unit)).Asleep:
@@ -94,7 +94,8 @@ func (r *dataController) whySetNeedsData(ctx context.Context, unit kind.Instance
 		}
 		s := r.Status(other)
 		host, exists := r.env.Agents.Get("", s.Agent)
-		if s.Available() && theirs.Current() != nil && other.GetDeletionTimestamp() == nil && exists && agent.Ready(host) {
+		servesData := s.Available() && theirs.Current() != nil && other.GetDeletionTimestamp() == nil
+		if servesData && exists && agent.Ready(host) {
 			why = ""
 		}
 	}

@@ -45,7 +45,8 @@ func standIn(u *unit, runs []*run) string {
 		return ""
 	}
 	for _, h := range runs {
-		if h.kept() && u.inSetOf(h.unit) && h.claim() == "" && h.status.Ready {
+		canServe := h.kept() && u.inSetOf(h.unit) && h.claim() == "" && h.status.Ready
+		if canServe {
 			return h.binding()
 		}
 	}
@@ -97,16 +98,17 @@ func (r *review) obstacles(u *unit) (obstacles []*run) {
 	return obstacles
 }
 
-// What it costs to stop a run for a unit that does not replace it.
+// The cost of stopping a run for a unit that does not replace it.
 const (
-	sameSet   = iota // the unit does its work
-	otherSet         // other units may start to do its work
+	sameSet   = iota // the unit takes over the run's work
+	otherSet         // other units may start to take over its work
 	protected        // it has its timeout, or waits for its successor
 )
 
 func (h *run) cost(u *unit) int {
+	replaceable := h.set != nil && !h.ordered() && h.claim() == ""
 	switch {
-	case h.set == nil || h.ordered() || h.claim() != "" || h.verdict == agentapi.RunAwaited:
+	case !replaceable || h.verdict == agentapi.RunAwaited:
 		return protected
 	case u.inSetOf(h.unit):
 		return sameSet
@@ -145,7 +147,8 @@ func (r *review) whyWait(ctx context.Context, u *unit, w agentapi.WaitingStart, 
 	if !u.ordered() {
 		return "", nil
 	}
-	if replaced == nil && w.Revived && r.restore.Follows(u.status.Fence) && !r.restore.Settled() {
+	revivedAfterRestore := replaced == nil && w.Revived && r.restore.Follows(u.status.Fence)
+	if revivedAfterRestore && !r.restore.Settled() {
 		return r.restore.WhyUnsettled(r.Timeout), nil
 	}
 	elsewhere := r.holderOf(ctx, u.name(), r.id.Name)
@@ -177,14 +180,15 @@ func (r *review) awaitsRollout(ctx context.Context, u *unit, replaced *run) (why
 		return "", err
 	}
 	current, halted, err := unitset.CurrentTemplate(set)
-	if err != nil || u.template() == current || (halted && (replaced == nil || replaced.template() != current)) {
+	skipsRollout := halted && (replaced == nil || replaced.template() != current)
+	if err != nil || u.template() == current || skipsRollout {
 		return "", err
 	}
 	return "the control plane was restored, and the unit has an earlier template: it waits until its set's rollout replaces it", nil
 }
 
 // yields reports whether a run stops for a unit that does not replace it. Units that have swapped machines or devices since the backup
-// would wait for each other forever, so after two timeouts it suffices that the run's own successor lacks nothing but room.
+// would wait for each other forever, so after two timeouts it suffices that the run's own successor lacks nothing but capacity.
 func (r *review) yields(ctx context.Context, h *run, u *unit, waited time.Duration) (bool, error) {
 	if h.cost(u) != protected {
 		return true, nil
@@ -192,11 +196,12 @@ func (r *review) yields(ctx context.Context, h *run, u *unit, waited time.Durati
 	if waited < 2*r.Timeout || h.verdict != agentapi.RunAwaited || h.successor == nil {
 		return false, nil
 	}
-	if !h.successor.active() { // the scheduler has given its room to this unit
+	if !h.successor.active() { // the scheduler has given its capacity to this unit
 		return unitstatus.DataObstacle(h.successor.status) == "" && !h.ordered(), nil
 	}
 	why, err := r.holdsBack(ctx, h.successor)
-	if why == "" && err == nil && h.successor.ordered() && !u.inSetOf(h.unit) {
+	mayStart := why == "" && err == nil
+	if mayStart && h.successor.ordered() && !u.inSetOf(h.unit) {
 		why, err = r.takeTurn(ctx, h.successor)
 	}
 	return why == "" && err == nil, err
