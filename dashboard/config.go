@@ -98,7 +98,8 @@ func NewWithConfig(api http.Handler, cfg Config) (http.Handler, error) {
 	}
 	for i, l := range cfg.Links {
 		u, err := url.Parse(l.URL)
-		if err != nil || l.Title == "" || l.URL == "" || (u.Scheme != "" && u.Scheme != "http" && u.Scheme != "https") {
+		isPathOrHTTP := err == nil && l.URL != "" && (u.Scheme == "" || u.Scheme == "http" || u.Scheme == "https")
+		if l.Title == "" || !isPathOrHTTP {
 			return nil, fmt.Errorf("dashboard: Config.Links[%d] is %q: want a title, and a path or an HTTP URL", i, l)
 		}
 	}

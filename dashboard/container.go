@@ -43,7 +43,8 @@ func containersOf(pod *corev1.Pod) (all []container) {
 // an init container come last.
 func worstOf(all []container) (worst container) {
 	for _, c := range all {
-		if c.Health.unhealthy() && (c.Health.Tone > worst.Health.Tone || (worst.Health.State == "PodInitializing" && c.Health.State != worst.Health.State)) {
+		isMoreSpecific := worst.Health.State == "PodInitializing" && c.Health.State != worst.Health.State
+		if c.Health.unhealthy() && (c.Health.Tone > worst.Health.Tone || isMoreSpecific) {
 			worst = c
 		}
 	}

@@ -69,10 +69,14 @@ func (c condition) Tone() tone {
 		return warning
 	case positive, negative && c.Status == "True", c.Reason == "ProgressDeadlineExceeded":
 		return bad
-	case !negative && c.Status == "False" && !strings.HasPrefix(c.Reason, "No") && wordTone(c.Reason) == bad: // but not NoErrors
+	case !negative && c.Status == "False" && isFailureReason(c.Reason):
 		return bad
 	}
 	return neutral
+}
+
+func isFailureReason(reason string) bool {
+	return !strings.HasPrefix(reason, "No") && wordTone(reason) == bad // NoErrors is not a failure
 }
 
 // wordTone judges a word of a status column.
@@ -92,7 +96,7 @@ func wordTone(word string) tone {
 		"outof", "exitcode", "signal:", "cannotrun", "statusunknown",
 	} {
 		// "err" is also inside harmless words, such as Transferring.
-		if strings.Contains(word, part) && (part != "err" || strings.HasPrefix(strings.TrimPrefix(word, "init:"), part) || strings.Contains(word, "error")) {
+		if strings.Contains(word, part) && (part != "err" || isErrorWord(word)) {
 			return bad
 		}
 	}
@@ -100,6 +104,10 @@ func wordTone(word string) tone {
 		return warning
 	}
 	return neutral
+}
+
+func isErrorWord(word string) bool {
+	return strings.HasPrefix(strings.TrimPrefix(word, "init:"), "err") || strings.Contains(word, "error")
 }
 
 // assess returns the worst of what an object's cells and conditions say.

@@ -65,10 +65,11 @@ func (v *viewer) history(ctx context.Context, r *resource, path string) (version
 				out.Time = w.Time.Time
 			}
 		}
+		startsAtCreation := len(item.Writers) > 0 && len(history.Items) <= maxVersions
 		switch {
 		case item.Object == nil:
 			out.Action = "Deleted"
-		case before == nil && (len(versions) > 0 || (len(item.Writers) > 0 && len(history.Items) <= maxVersions)):
+		case before == nil && (len(versions) > 0 || startsAtCreation):
 			out.Action = "Created"
 		case before == nil:
 			out.Action = "Oldest known version"

@@ -138,7 +138,8 @@ func (v *viewer) listCell(p *page, t *table, r *row, column int) listCell {
 	switch name := t.columns[column].Name; {
 	case slices.Contains([]string{"Status", "State", "Phase", "Ready", "Healthy"}, name), name == "Type" && r.event != nil:
 		c.Tone = wordTone(c.Text)
-		if r.event == nil && ((c.Tone == good && r.health.unhealthy()) || c.Tone > r.health.Tone) { // the cell alone would mislead
+		contradictsHealth := (c.Tone == good && r.health.unhealthy()) || c.Tone > r.health.Tone
+		if r.event == nil && contradictsHealth { // the cell alone would mislead
 			c.Tone = neutral
 		}
 	case name == "Object" && r.event != nil:
@@ -194,7 +195,8 @@ func newNumberParser() func(string) float64 {
 	ages := regexp.MustCompile(`^(?:(\d+)y)?(?:(\d+)d)?(?:(\d+)h)?(?:(\d+)m)?(?:(\d+)s)?$`)
 	return func(text string) (value float64) {
 		text, _, _ = strings.Cut(text, " ") // 3 (5m ago)
-		if text == "" || len(text) > 20 || (text[0] != '-' && !isDigit(text[0])) {
+		mayBeNumber := text != "" && len(text) <= 20 && (text[0] == '-' || isDigit(text[0]))
+		if !mayBeNumber {
 			return 0
 		}
 		if n, err := strconv.ParseFloat(text, 64); err == nil {

@@ -110,8 +110,8 @@ func (v *viewer) fillOverview(ctx context.Context, p *page) (err error) {
 	p.Title = "Overview"
 	p.Overview, err = v.overview(ctx, p)
 	own := namespaceOf(p.User)
-	if err != nil || p.Namespace != "" || own == "" || len(p.Overview.Forbidden) == 0 ||
-		slices.ContainsFunc(p.Overview.Counts, func(c kindCount) bool { return c.Resource.Namespaced }) {
+	keepsScope := err != nil || p.Namespace != "" || own == "" || len(p.Overview.Forbidden) == 0
+	if keepsScope || slices.ContainsFunc(p.Overview.Counts, func(c kindCount) bool { return c.Resource.Namespaced }) {
 		return err
 	}
 	p.Namespace, v.allowed = own, v.listable(ctx, own)
@@ -217,7 +217,9 @@ func (o *overview) count(l listing) {
 		return
 	}
 	// An application's few kinds are shown even when empty; the many of installed operators are not.
-	if name != membersResource && name != "namespaces" && (c.Total > 0 || name == "pods" || name == "nodes" || (l.resource.custom() && len(o.Counts) < 4)) {
+	showsWhenEmpty := name == "pods" || name == "nodes" || (l.resource.custom() && len(o.Counts) < 4)
+	isShown := name != membersResource && name != "namespaces" && (c.Total > 0 || showsWhenEmpty)
+	if isShown {
 		o.Counts = append(o.Counts, c)
 	}
 }

@@ -63,7 +63,8 @@ func (r *redactor) walk(path string, value any, isSecret bool) {
 		annotations, _ := metadata["annotations"].(map[string]any)
 		for key := range annotations {
 			harmless := key == corev1.ServiceAccountNameKey || key == corev1.ServiceAccountUIDKey
-			if key == corev1.LastAppliedConfigAnnotation || ((isSecret || r.embeds) && !harmless) {
+			mayBeSensitive := (isSecret || r.embeds) && !harmless
+			if key == corev1.LastAppliedConfigAnnotation || mayBeSensitive {
 				r.hide(path+".annotations", annotations, key)
 			}
 		}

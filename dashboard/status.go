@@ -159,7 +159,8 @@ func (o *wireObject) doubts() health {
 	observed := o.Status.ObservedGeneration
 	for _, c := range o.Status.Conditions {
 		// A condition that is not green may be about a past event, and stay as it was.
-		if c.Tone() == good && c.ObservedGeneration > 0 && (observed == 0 || c.ObservedGeneration < observed) {
+		countsAsObserved := c.Tone() == good && c.ObservedGeneration > 0
+		if countsAsObserved && (observed == 0 || c.ObservedGeneration < observed) {
 			observed = c.ObservedGeneration
 		}
 	}

@@ -87,7 +87,8 @@ func tablePath(r *resource, namespace string) string { return r.path(namespace, 
 func tableQuery(r *resource) string {
 	name := r.Name()
 	hasStatus := (r.custom() || r.has("status")) && name != "pods" && r.Group != "apiextensions.k8s.io"
-	if hasStatus || name == "events" || name == slicesResource || r.check != nil {
+	needsObject := hasStatus || name == "events" || name == slicesResource || r.check != nil
+	if needsObject {
 		return "?includeObject=Object"
 	}
 	return "?includeObject=Metadata"

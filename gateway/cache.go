@@ -57,7 +57,8 @@ type cachingClient struct {
 }
 
 func (c *cachingClient) Do(ctx context.Context, req *client.Request) (*client.Response, error) {
-	if req == nil || req.Kind == nil || req.Subresource != "" || req.List.ResourceVersion != "0" {
+	bypassesCache := req == nil || req.Kind == nil || req.Subresource != "" || req.List.ResourceVersion != "0"
+	if bypassesCache {
 		return c.Client.Do(ctx, req)
 	}
 	at := slices.IndexFunc(c.caches, func(cached cache) bool { return cached.holds(req.Kind) })

@@ -78,7 +78,8 @@ func (g *Gateway) serveUnit(e *exchange) (err error) {
 		if previous != nil && errors.Is(err, errSlowDial) { // the deadline has only cut the last dial short
 			return previous
 		}
-		if !isTransient(err) || !e.undelivered(err) || unit.GetDeletionTimestamp() != nil || !e.wait(err, nil) {
+		isRetriable := isTransient(err) && e.undelivered(err) && unit.GetDeletionTimestamp() == nil
+		if !isRetriable || !e.wait(err, nil) {
 			return err
 		}
 	}

@@ -217,7 +217,7 @@ func New(c client.Client, units *kind.Kind, route Route, cfg Config) (*Gateway, 
 	if err != nil {
 		return nil, fmt.Errorf("gateway: %s is no kind of units: %w", units, err)
 	}
-	if s := cfg.Sets; s != nil && (s.Is(units) || s.Group != units.Group || s.Namespaced != units.Namespaced) {
+	if s := cfg.Sets; s != nil && !isSetKindOf(s, units) {
 		return nil, fmt.Errorf("gateway: Sets: %s, want the kind that agent.DefineSet has returned for %s", s, units)
 	}
 	waitingPerTenant := cfg.MaxWaiting
@@ -237,6 +237,10 @@ func New(c client.Client, units *kind.Kind, route Route, cfg Config) (*Gateway, 
 		return nil, err
 	}
 	return g, nil
+}
+
+func isSetKindOf(sets, units *kind.Kind) bool {
+	return !sets.Is(units) && sets.Group == units.Group && sets.Namespaced == units.Namespaced
 }
 
 // ServeHTTP implements http.Handler.
@@ -321,7 +325,7 @@ func (g *Gateway) check(t *Target) error {
 		problem = "it needs either a Unit or a Set"
 	case t.Unit == nil && g.kind.Namespaced != (t.Namespace != ""):
 		problem = "a Set needs a Namespace if, and only if, its kind has namespaces"
-	case t.Unit != nil && (reflect.TypeOf(t.Unit) != g.kind.GoType() || reflect.ValueOf(t.Unit).IsNil() || t.Unit.GetUID() == ""):
+	case t.Unit != nil && !g.isFromAPI(t.Unit):
 		problem = fmt.Sprintf("its Unit, a %T, must be a %s that was read from the API", t.Unit, g.kind.Name)
 	case t.Unit != nil && !g.isOwnKind(t.Unit):
 		problem = fmt.Sprintf("its Unit is a %s, not a %s", t.Unit.GetObjectKind().GroupVersionKind().GroupKind(), g.kind.Name)
@@ -341,6 +345,11 @@ func (g *Gateway) check(t *Target) error {
 		return nil
 	}
 	return final(errMisconfigured, errors.New("the route has returned an invalid Target: "+problem))
+}
+
+// isFromAPI reports whether unit has the Go type of the gateway's kind, and a UID.
+func (g *Gateway) isFromAPI(unit kind.Instance) bool {
+	return reflect.TypeOf(unit) == g.kind.GoType() && !reflect.ValueOf(unit).IsNil() && unit.GetUID() != ""
 }
 
 // isOwnKind tells apart kinds that share a Go type. An object may lack its apiVersion and kind.

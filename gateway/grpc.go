@@ -103,11 +103,15 @@ type grpcBody struct {
 	err      error // of source
 }
 
+func (b *grpcBody) brokeOff() bool { return b.err != nil && !errors.Is(b.err, io.EOF) }
+
 func (b *grpcBody) Read(p []byte) (int, error) {
 	for b.err == nil && (b.passable == 0 || b.held.Len() == 0) {
 		var n int
 		n, b.err = b.source.Read(p)
-		if whole, _ := splitMessages(p[:n]); n > 0 && whole == int64(n) && b.passable == 0 && b.held.Len() == 0 {
+		whole, _ := splitMessages(p[:n])
+		endsAtBoundary := n > 0 && whole == int64(n)
+		if endsAtBoundary && b.passable == 0 && b.held.Len() == 0 {
 			return n, nil
 		}
 		b.hold(p[:n])

@@ -2,7 +2,6 @@ package gateway
 
 import (
 	"errors"
-	"io"
 	"net/http"
 )
 
@@ -69,7 +68,7 @@ func (g *Gateway) finish(e *exchange) {
 	case e.outcome.broken:
 		g.logFailure(e, e.outcome.code, errors.New("the response broke off after it had begun"))
 		_ = http.NewResponseController(e.response).Flush() // without a byte of it, a client may repeat the request
-	case e.outcome.failed() && body != nil && body.err != nil && !errors.Is(body.err, io.EOF):
+	case e.outcome.failed() && body != nil && body.brokeOff():
 		g.logFailure(e, e.outcome.code, body.err)
 	}
 	e.meter.end(e.outcome)

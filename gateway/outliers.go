@@ -108,7 +108,8 @@ func (o *outliers) measure(ready []*replica) {
 			steady = r.streak == 0
 		}
 	}
-	if len(o.times) > 1 || steady || (outdated && len(o.times) == 1) {
+	hasBaseline := len(o.times) > 1 || steady || (outdated && len(o.times) == 1)
+	if hasBaseline {
 		slices.Sort(o.times)
 		o.usualTime, o.knowsTime = o.times[(len(o.times)-1)/bestOneIn], true
 	}
@@ -123,7 +124,7 @@ func (o *outliers) review(h *health, now time.Time) {
 	if s := h.watched; s != nil && o.knowsTime && now.Sub(s.sentAt) >= max(minOverdue, o.slowAfter()) {
 		o.noteDelay(h, s, overdueWeight)
 	}
-	if s := h.trial; s != nil && !s.answeredAt.IsZero() && !s.late && now.Sub(s.answeredAt) >= streamTrial {
+	if s := h.trial; s != nil && s.passesAsStream(now) {
 		h.trial = nil
 		h.passes++
 		h.trials++
@@ -150,6 +151,10 @@ func (o *outliers) review(h *health, now time.Time) {
 		h.suspicion = suspicion{symptom: found, began: o.tally, waitsSince: o.requests - 1, trialAt: now}
 		h.badAt = h.issued
 	}
+}
+
+func (s *sample) passesAsStream(now time.Time) bool {
+	return !s.answeredAt.IsZero() && !s.late && now.Sub(s.answeredAt) >= streamTrial
 }
 
 // chance returns how likely a suspect's bad trials were if it is like its siblings.
@@ -280,7 +285,8 @@ func (o *outliers) noteServed(h *health, s *sample) {
 	if s.onCredit { // a pass would begin a series of trials, whose failures no credit limits
 		return
 	}
-	if h.suspect() && s.number > h.badAt && (!s.trial || h.trial == s) {
+	countsAsPass := h.suspect() && s.number > h.badAt && (!s.trial || h.trial == s)
+	if countsAsPass {
 		h.passes++
 		h.trials++
 	}

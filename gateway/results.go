@@ -251,7 +251,8 @@ func (v *view) collect(now time.Time) (report evidence.SetReport, more bool) {
 	v.replicas.templates.prune(v.results.open)
 	report.Rows = report.Rows[:min(len(report.Rows), evidence.MaxRows)]
 	for _, r := range v.replicas.outliers.suspects {
-		if r.named && r.stage == ready && now.Sub(r.badSeenAt) < avoidedFor && len(report.Avoided) < evidence.MaxAvoided {
+		isAvoided := r.named && r.stage == ready && now.Sub(r.badSeenAt) < avoidedFor
+		if isAvoided && len(report.Avoided) < evidence.MaxAvoided {
 			report.Avoided = append(report.Avoided, evidence.Avoided{Unit: r.unit.GetName(), Reason: string(r.symptom)})
 		}
 	}

@@ -65,12 +65,13 @@ type ServerConfig struct {
 
 func (c *ServerConfig) complete() error {
 	hasFunction := c.TLS != nil && (c.TLS.GetCertificate != nil || len(c.TLS.Certificates) > 0)
+	lacksCertificate := c.TLS != nil && !hasFunction && c.TLS.GetConfigForClient == nil
 	switch {
 	case (c.CertFile == "") != (c.KeyFile == ""):
 		return errors.New("gateway: set both CertFile and KeyFile, or neither")
 	case c.CertFile != "" && hasFunction:
 		return errors.New("gateway: both CertFile and TLS provide a certificate: use one of them")
-	case c.CertFile == "" && c.TLS != nil && !hasFunction && c.TLS.GetConfigForClient == nil:
+	case c.CertFile == "" && lacksCertificate:
 		return errors.New("gateway: TLS has no certificate: set its GetCertificate, or CertFile and KeyFile")
 	case c.Address == "" && (c.CertFile != "" || c.TLS != nil):
 		return errors.New("gateway: Address: required with a certificate")

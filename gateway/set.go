@@ -148,7 +148,8 @@ func (s *search) choose(now time.Time) choice {
 			s.wakeLocked(sleeper, now)
 		}
 	}
-	if r != nil && !hasCapacity && s.waitsForSiblingLocked(r, now) && s.startWaitingLocked() == nil {
+	prefersSibling := r != nil && !hasCapacity && s.waitsForSiblingLocked(r, now)
+	if prefersSibling && s.startWaitingLocked() == nil {
 		return choice{err: errSetStarting, changed: v.changed}
 	}
 	var full error

@@ -62,7 +62,8 @@ func (r *loadBalancers) serves(n *corev1.Node) bool { return serves(n, r.onlyRea
 func (r *loadBalancers) Reconcile(ctx context.Context, key controller.Key) (controller.Result, error) {
 	svc, ok := r.services.Get(key.Namespace, key.Name)
 	made := r.known(key)
-	if made != nil && (!ok || svc.UID != made.service.UID || svc.Spec.LoadBalancerClass != nil) {
+	isObsolete := made != nil && (!ok || svc.UID != made.service.UID || svc.Spec.LoadBalancerClass != nil)
+	if isObsolete {
 		if err := r.remove(ctx, made.service); err != nil { // the Service left without waiting for this, or is another's now
 			return r.again(ctx, made.service, "SyncLoadBalancerFailed", err)
 		}
@@ -119,7 +120,8 @@ func (r *loadBalancers) ensure(ctx context.Context, svc *corev1.Service, nodes [
 	}
 	services := client.For(r.client, kind.Service)
 	held, err := services.Mutate(ctx, svc.Namespace, svc.Name, func(now *corev1.Service) error {
-		if now.UID == svc.UID && now.DeletionTimestamp == nil && wanted(now) && !slices.Contains(now.Finalizers, Cleanup) {
+		stillWanted := now.UID == svc.UID && now.DeletionTimestamp == nil && wanted(now)
+		if stillWanted && !slices.Contains(now.Finalizers, Cleanup) {
 			now.Finalizers = append(now.Finalizers, Cleanup)
 		}
 		return nil

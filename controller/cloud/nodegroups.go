@@ -96,7 +96,9 @@ func newNodeGroups(m *controller.Manager, p NodeGroups, cfg *Config) error {
 
 // unplaced reports whether the scheduler found no node for a pod that is worth one.
 func unplaced(p *corev1.Pod) bool {
-	if p.Spec.NodeName != "" || p.DeletionTimestamp != nil || p.Status.NominatedNodeName != "" || bound(p) || (p.Spec.Priority != nil && *p.Spec.Priority < expendable) {
+	needsNoNode := p.Spec.NodeName != "" || p.DeletionTimestamp != nil || p.Status.NominatedNodeName != "" || bound(p)
+	isExpendable := p.Spec.Priority != nil && *p.Spec.Priority < expendable
+	if needsNoNode || isExpendable {
 		return false
 	}
 	return slices.ContainsFunc(p.Status.Conditions, func(c corev1.PodCondition) bool {

@@ -189,7 +189,9 @@ func leave(idle []*candidate, draining map[string]int, idleFor time.Duration, no
 	}
 	var out []*candidate
 	for _, c := range idle {
-		if c.since.IsZero() || now.Sub(c.since) < idleFor || c.group.Size-going[c.group.Name] <= c.group.Min || (len(c.move) > 0 && busy) {
+		tooEarly := c.since.IsZero() || now.Sub(c.since) < idleFor
+		awaitsOtherDrain := len(c.move) > 0 && busy
+		if tooEarly || c.group.Size-going[c.group.Name] <= c.group.Min || awaitsOtherDrain {
 			continue
 		}
 		busy = busy || len(c.move) > 0
@@ -211,7 +213,8 @@ func drain(n *corev1.Node, pods []*corev1.Pod, within time.Duration, now elapsed
 	var out drainStep
 	out.empty = true
 	for _, p := range pods {
-		if controller.PodEnded(p) || bound(p) || (p.DeletionTimestamp != nil && !controller.NodeReady(n)) {
+		needsNoEviction := controller.PodEnded(p) || bound(p) || (p.DeletionTimestamp != nil && !controller.NodeReady(n))
+		if needsNoEviction {
 			continue
 		}
 		out.empty = false

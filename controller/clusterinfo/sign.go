@@ -26,7 +26,8 @@ func signed(data map[string]string, secrets []*corev1.Secret, now time.Time) (ou
 	}
 	for _, s := range secrets {
 		id, secret := string(s.Data["token-id"]), s.Data["token-secret"]
-		if !isToken(s) || s.DeletionTimestamp != nil || string(s.Data["usage-bootstrap-signing"]) != "true" || s.Name != "bootstrap-token-"+id || len(secret) == 0 {
+		canSign := isToken(s) && s.DeletionTimestamp == nil && string(s.Data["usage-bootstrap-signing"]) == "true"
+		if !canSign || s.Name != "bootstrap-token-"+id || len(secret) == 0 {
 			continue
 		}
 		if text := string(s.Data["expiration"]); text != "" {

@@ -128,7 +128,9 @@ func (n *Nodes) reconcilePod(ctx context.Context, key controller.Key) (controlle
 	if !ok || p.Spec.NodeName == "" || n.isDown(p.Spec.NodeName) {
 		return controller.Result{}, nil
 	}
-	if (p.DeletionTimestamp == nil && controller.PodEnded(p)) || (p.DeletionTimestamp != nil && p.DeletionGracePeriodSeconds != nil && *p.DeletionGracePeriodSeconds == 0) {
+	hasFinished := p.DeletionTimestamp == nil && controller.PodEnded(p)
+	awaitsFinalizers := p.DeletionTimestamp != nil && p.DeletionGracePeriodSeconds != nil && *p.DeletionGracePeriodSeconds == 0
+	if hasFinished || awaitsFinalizers {
 		return controller.Result{}, nil // it has ended, or finalizers hold it
 	}
 	if p.DeletionTimestamp != nil && n.agent.Gone != nil && !n.agent.Gone(p) {
@@ -137,7 +139,8 @@ func (n *Nodes) reconcilePod(ctx context.Context, key controller.Key) (controlle
 	ready := n.agent.Ready == nil || n.agent.Ready(p)
 	now := time.Now()
 	pl := n.player(ctx, p)
-	if ready && pl.ready && pl.written == p.ResourceVersion && (pl.again.IsZero() || pl.again.After(now)) {
+	upToDate := ready && pl.ready && pl.written == p.ResourceVersion
+	if upToDate && (pl.again.IsZero() || pl.again.After(now)) {
 		return later(pl.again, now), nil
 	}
 	pl.ready = ready

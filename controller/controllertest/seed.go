@@ -17,7 +17,8 @@ func Seeded(seed uint64) admission.Plugin {
 	var mu sync.Mutex
 	counts := map[string]int{}
 	return admission.Plugin{Name: "Seeded", Mutate: func(_ context.Context, r *admission.Request) error {
-		if r.Verb != client.Create || r.Subresource != "" || r.DryRun || r.Second {
+		createsObject := r.Verb == client.Create && r.Subresource == ""
+		if !createsObject || r.DryRun || r.Second {
 			return nil
 		}
 		subject := fmt.Sprint(r.Kind.GroupResource(), " ", r.Namespace, "/", r.Object.GetName(), " ", r.Object.GetGenerateName())

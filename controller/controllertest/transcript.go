@@ -87,7 +87,8 @@ func (t *Transcript) Clear() {
 // keelson.Config.Admission.
 func (t *Transcript) Plugin() admission.Plugin {
 	return admission.Plugin{Name: "transcript", Validate: func(_ context.Context, r *admission.Request) error {
-		if !r.DryRun && r.Verb != admission.Connect && r.Kind.Name != "Event" && r.Kind.Name != "Lease" {
+		isWrite := !r.DryRun && r.Verb != admission.Connect
+		if isWrite && r.Kind.Name != "Event" && r.Kind.Name != "Lease" {
 			t.add(r)
 		}
 		return nil

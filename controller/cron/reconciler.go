@@ -113,7 +113,8 @@ func (r *reconciler) advance(ctx context.Context, schedule kind.Instance) (contr
 		return result, nil
 	}
 	err = r.start(ctx, schedule, due, replaced)
-	if err != nil && !apierrors.IsConflict(err) && !apierrors.IsNotFound(err) && ctx.Err() == nil { // those two come from a stale cache
+	staleCache := apierrors.IsConflict(err) || apierrors.IsNotFound(err)
+	if err != nil && !staleCache && ctx.Err() == nil {
 		r.recorder.Event(schedule, corev1.EventTypeWarning, "FailedCreate", "Creating %s %s failed: %v", r.runKind.Name, name, err)
 		err = controller.Reported(err)
 	}

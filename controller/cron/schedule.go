@@ -84,7 +84,8 @@ func (parts accessor) prepare(obj, old kind.Instance) {
 	}
 	now, status := parts(obj)
 	was, _ := parts(old)
-	if now.Cron != was.Cron || now.Zone != was.Zone || now.AdjustForDST != was.AdjustForDST || now.Suspend != was.Suspend {
+	timesChanged := now.Cron != was.Cron || now.Zone != was.Zone || now.AdjustForDST != was.AdjustForDST
+	if timesChanged || now.Suspend != was.Suspend {
 		status.SkippedUntil = metav1.Now().Rfc3339Copy()
 	}
 }

@@ -98,14 +98,17 @@ func (d *decision) follow(jobs []*batchv1.Job, due string) {
 	for _, j := range jobs {
 		here[j.UID] = true
 		end := finished(j)
+		isUntracked := end == "" && !refers(s.Active, j.UID)
 		switch {
-		case end == "" && !refers(s.Active, j.UID) && j.Name != due && j.DeletionTimestamp == nil:
+		case isUntracked && j.Name != due && j.DeletionTimestamp == nil:
 			d.tell(corev1.EventTypeWarning, "UnexpectedJob", "The job %s is owned by this CronJob, but was not created by its schedule",
 				j.Name)
 		case end != "" && d.drop(j.UID):
 			d.tell(corev1.EventTypeNormal, "SawCompletedJob", "Saw completed job: %s, condition: %s", j.Name, end)
 		}
-		if at := j.Status.CompletionTime; end == batchv1.JobComplete && at != nil && (s.LastSuccessfulTime == nil || d.now.Order(at.Time, s.LastSuccessfulTime.Time) > 0) {
+		at := j.Status.CompletionTime
+		succeeded := end == batchv1.JobComplete && at != nil
+		if succeeded && (s.LastSuccessfulTime == nil || d.now.Order(at.Time, s.LastSuccessfulTime.Time) > 0) {
 			s.LastSuccessfulTime = at
 		}
 	}

@@ -115,7 +115,8 @@ type cause struct {
 // Reconcile implements controller.Reconciler for a pod.
 func (e *evictor) Reconcile(ctx context.Context, key controller.Key) (controller.Result, error) {
 	pod, ok := e.pods.Get(key.Namespace, key.Name)
-	if !ok || pod.DeletionTimestamp != nil || pod.Spec.NodeName == "" || controller.PodEnded(pod) {
+	needsNoEviction := !ok || pod.DeletionTimestamp != nil || pod.Spec.NodeName == "" || controller.PodEnded(pod)
+	if needsNoEviction {
 		return controller.Result{}, nil
 	}
 	now := elapsed.Now(ctx)

@@ -42,7 +42,8 @@ func (p *planning) try() {
 	for _, pod := range p.pods {
 		i := indexOf(pod, p.completions)
 		finished := p.completed.Has(i) || p.tries.failed.Has(i) || exhausted[i]
-		if i < 0 || busy[i] || finished || !tracked(pod) || !failed(p.job, pod) {
+		needsNoRetry := i < 0 || busy[i] || finished
+		if needsNoRetry || !tracked(pod) || !failed(p.job, pod) {
 			continue
 		}
 		v := judge(p.job, pod)
@@ -51,13 +52,17 @@ func (p *planning) try() {
 		case v.failIndex || (v.counts && number(pod, batchv1.JobIndexFailureCountAnnotation) >= int(*p.job.Spec.BackoffLimitPerIndex)):
 			exhausted[i] = true
 			delete(p.tries.last, i)
-		case before == nil || failures(before) < failures(pod) || (failures(before) == failures(pod) && endedAt(before).Before(endedAt(pod))):
+		case before == nil || isEarlierTry(before, pod):
 			p.tries.last[i] = pod
 		}
 	}
 	p.tries.failed = p.tries.failed.Union(indexes.Of(slices.Collect(maps.Keys(exhausted))...))
 	text := p.tries.failed.String()
 	p.d.status.FailedIndexes = &text
+}
+
+func isEarlierTry(a, b *corev1.Pod) bool {
+	return failures(a) < failures(b) || (failures(a) == failures(b) && endedAt(a).Before(endedAt(b)))
 }
 
 // count gives a new pod the failures of the one that it replaces; nil for the first of its index.
@@ -113,7 +118,8 @@ func succeeds(policy *batchv1.SuccessPolicy, completed indexes.Set, completions 
 				all += last - first + 1
 			}
 		}
-		if (all > 0 && have == all) || (rule.SucceededCount != nil && have >= int(*rule.SucceededCount)) {
+		allSucceeded := all > 0 && have == all
+		if allSucceeded || (rule.SucceededCount != nil && have >= int(*rule.SucceededCount)) {
 			return fmt.Sprintf("Matched rules at index %d", i)
 		}
 	}

@@ -83,7 +83,8 @@ func nodeOf(v *corev1.PersistentVolume) string {
 // provision makes the volume that a claim waits for.
 func (p *provisioner) provision(ctx context.Context, key controller.Key) (controller.Result, error) {
 	c, ok := p.known.Get(key.Namespace, key.Name)
-	if !ok || c.DeletionTimestamp != nil || c.Spec.VolumeName != "" || c.Annotations[controller.StorageProvisioner] != controller.LocalVolumes {
+	isPending := ok && c.DeletionTimestamp == nil && c.Spec.VolumeName == ""
+	if !isPending || c.Annotations[controller.StorageProvisioner] != controller.LocalVolumes {
 		return controller.Result{}, nil
 	}
 	class, ok := p.classes.Get("", controller.ClaimClass(c))

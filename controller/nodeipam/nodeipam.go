@@ -37,7 +37,8 @@ func (c *Config) Validate() error {
 }
 
 func (c *Config) pools() ([]pool, error) {
-	if len(c.Ranges) == 0 || len(c.Ranges) > 2 || (len(c.Ranges) == 2 && c.Ranges[0].Addr().Is4() == c.Ranges[1].Addr().Is4()) {
+	sameFamily := len(c.Ranges) == 2 && c.Ranges[0].Addr().Is4() == c.Ranges[1].Addr().Is4()
+	if len(c.Ranges) == 0 || len(c.Ranges) > 2 || sameFamily {
 		return nil, fmt.Errorf("nodeipam: Config.Ranges: %v, want one range, or one of IPv4 and one of IPv6", c.Ranges)
 	}
 	var out []pool

@@ -49,7 +49,8 @@ type Config struct {
 }
 
 func (c *Config) complete() error {
-	if c.Workers < 0 || c.Interval < 0 || c.Tolerance < 0 || c.Stabilization < 0 || c.Initialization < 0 || c.ReadinessDelay < 0 {
+	hasNegativeDuration := c.Interval < 0 || c.Stabilization < 0 || c.Initialization < 0 || c.ReadinessDelay < 0
+	if c.Workers < 0 || c.Tolerance < 0 || hasNegativeDuration {
 		return errors.New("podautoscaler: Config: numbers and times must not be negative")
 	}
 	c.Workers = cmp.Or(c.Workers, 5)

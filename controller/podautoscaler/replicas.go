@@ -93,7 +93,8 @@ func (l load) fit(current int32, g groups, t tolerance) (proposal, error) {
 		return proposal{}, err
 	}
 	n := ceil(again * float64(len(l.used)))
-	if t.covers(again) || (ratio < 1) != (again < 1) || (again < 1 && n > current) || (again > 1 && n < current) {
+	reversesDirection := (ratio < 1) != (again < 1) || (again < 1 && n > current) || (again > 1 && n < current)
+	if t.covers(again) || reversesDirection {
 		return stay, nil
 	}
 	return proposal{n, average, percent}, nil

@@ -146,7 +146,8 @@ func (r *maker) reserve(ctx context.Context, pod *corev1.Pod) error {
 			continue
 		}
 		_, err := client.For(r.client, kind.ResourceClaim).MutateStatus(ctx, key.Namespace, key.Name, func(now *resourcev1.ResourceClaim) error {
-			if now.UID == claim.UID && now.DeletionTimestamp == nil && now.Status.Allocation != nil && !controller.ReservedForPod(now, pod) {
+			isReservable := now.UID == claim.UID && now.DeletionTimestamp == nil && now.Status.Allocation != nil
+			if isReservable && !controller.ReservedForPod(now, pod) {
 				now.Status.ReservedFor = append(now.Status.ReservedFor, resourcev1.ResourceClaimConsumerReference{Resource: "pods", Name: pod.Name, UID: pod.UID})
 			}
 			return nil

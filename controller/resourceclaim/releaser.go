@@ -99,7 +99,8 @@ func next(claim *resourcev1.ResourceClaim, gone map[types.UID]bool) steps {
 func release(claim *resourcev1.ResourceClaim, gone map[types.UID]bool) {
 	before := len(claim.Status.ReservedFor)
 	claim.Status.ReservedFor = slices.DeleteFunc(claim.Status.ReservedFor, func(r resourcev1.ResourceClaimConsumerReference) bool { return gone[r.UID] })
-	if len(claim.Status.ReservedFor) == 0 && (before > 0 || claim.DeletionTimestamp != nil) && slices.Contains(claim.Finalizers, resourcev1.Finalizer) {
+	isReleased := len(claim.Status.ReservedFor) == 0 && (before > 0 || claim.DeletionTimestamp != nil)
+	if isReleased && slices.Contains(claim.Finalizers, resourcev1.Finalizer) {
 		claim.Status.Allocation, claim.Status.Devices = nil, nil
 	}
 }
@@ -107,7 +108,8 @@ func release(claim *resourcev1.ResourceClaim, gone map[types.UID]bool) {
 // remove deletes a claim that was made for a pod that has ended: the pod itself may stay for long.
 func (r *releaser) remove(ctx context.Context, claim *resourcev1.ResourceClaim, users int) error {
 	owner := controller.OwnerOf(claim)
-	if users > 0 || claim.DeletionTimestamp != nil || owner == nil || owner.Kind != "Pod" || owner.APIVersion != "v1" {
+	ownedByPod := owner != nil && owner.Kind == "Pod" && owner.APIVersion == "v1"
+	if users > 0 || claim.DeletionTimestamp != nil || !ownedByPod {
 		return nil
 	}
 	pod, ok := r.pods.Get(claim.Namespace, owner.Name)

@@ -20,7 +20,8 @@ func (r *reconciler) setClaimOwners(ctx context.Context, set *appsv1.StatefulSet
 	for _, c := range claims(set, pod.Name) {
 		// A PVC that is missing from the cache may exist, and must have its owner before a surplus pod is deleted.
 		cached, ok := r.claims.Get(c.Namespace, c.Name)
-		if (!ok && !scaledDown(set, pod)) || (ok && equality.Semantic.DeepEqual(cached.OwnerReferences, claimOwners(cached, set, pod))) {
+		upToDate := ok && equality.Semantic.DeepEqual(cached.OwnerReferences, claimOwners(cached, set, pod))
+		if (!ok && !scaledDown(set, pod)) || upToDate {
 			continue
 		}
 		written, err := client.For(r.client, kind.PersistentVolumeClaim).Mutate(ctx, c.Namespace, c.Name, func(now *corev1.PersistentVolumeClaim) error {

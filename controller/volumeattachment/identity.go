@@ -58,7 +58,8 @@ func generated(name string) bool {
 // source returns the PersistentVolume that an attachment refers to, or nil if that is missing or describes another volume by now.
 func (r *reconciler) source(a *storagev1.VolumeAttachment) *corev1.PersistentVolume {
 	v, ok := r.volumes.Get("", controller.AttachedVolume(a))
-	if !ok || v.Spec.CSI == nil || (generated(a.Name) && !isFor(a, nameOf(v))) {
+	isCSI := ok && v.Spec.CSI != nil
+	if !isCSI || (generated(a.Name) && !isFor(a, nameOf(v))) {
 		return nil
 	}
 	return v

@@ -68,8 +68,9 @@ func decide(s *state, now time.Time) decision {
 	for _, node := range slices.Sorted(maps.Keys(s.nodes)) {
 		a := has[node]
 		listed := slices.ContainsFunc(s.nodes[node].Status.VolumesAttached, func(v corev1.AttachedVolume) bool { return v.Name == s.name })
+		isAttached := a != nil && a.DeletionTimestamp == nil && a.Status.Attached
 		switch {
-		case !listed && a != nil && a.DeletionTimestamp == nil && a.Status.Attached && len(users[node]) > 0:
+		case !listed && isAttached && len(users[node]) > 0:
 			d.list = append(d.list, node)
 		case listed && (a == nil || a.DeletionTimestamp != nil):
 			d.unlist = append(d.unlist, node)

@@ -49,7 +49,9 @@ func (d *driver) attach(ctx context.Context, key controller.Key) (controller.Res
 		return controller.Result{}, nil
 	}
 	going := a.DeletionTimestamp != nil
-	if (going && !slices.Contains(a.Finalizers, d.attachFinalizer())) || (!going && a.Status.Attached) {
+	isDetached := going && !slices.Contains(a.Finalizers, d.attachFinalizer())
+	isAttached := !going && a.Status.Attached
+	if isDetached || isAttached {
 		return controller.Result{}, nil
 	}
 	var err error

@@ -60,7 +60,7 @@ func (d *driver) grow(ctx context.Context, key controller.Key) (controller.Resul
 		return controller.Result{}, nil
 	}
 	v, ok := d.volumes.Get("", c.Spec.VolumeName)
-	if !ok || v.Spec.CSI == nil || v.Spec.CSI.Driver != d.cfg.Name || !controller.VolumeIsFor(v, c) {
+	if !ok || !d.isVolumeOf(v, c) {
 		return controller.Result{}, nil
 	}
 	size := nextSize(c, v)
@@ -96,6 +96,11 @@ func (d *driver) grow(ctx context.Context, key controller.Key) (controller.Resul
 		d.recorder.Event(c, corev1.EventTypeNormal, "VolumeResizeSuccessful", "Resize volume succeeded")
 	}
 	return controller.Result{}, d.setStatus(ctx, c, func(s *corev1.PersistentVolumeClaimStatus) { grows(s, has, onNode) })
+}
+
+// isVolumeOf reports whether v belongs to this driver and is bound to c.
+func (d *driver) isVolumeOf(v *corev1.PersistentVolume, c *corev1.PersistentVolumeClaim) bool {
+	return v.Spec.CSI != nil && v.Spec.CSI.Driver == d.cfg.Name && controller.VolumeIsFor(v, c)
 }
 
 // expand calls the driver. onNode says that the node's agent has to do its part. A driver whose controller service does nothing for it leaves all to that.

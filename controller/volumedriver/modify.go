@@ -44,8 +44,8 @@ func (d *driver) modify(ctx context.Context, key controller.Key) (controller.Res
 	}
 	v, ok := d.volumes.Get("", c.Spec.VolumeName)
 	target := text(c.Spec.VolumeAttributesClassName)
-	if !ok || v.Spec.CSI == nil || v.Spec.CSI.Driver != d.cfg.Name || !controller.VolumeIsFor(v, c) || target == "" ||
-		(target == text(c.Status.CurrentVolumeAttributesClassName) && c.Status.ModifyVolumeStatus == nil) {
+	upToDate := target == "" || (target == text(c.Status.CurrentVolumeAttributesClassName) && c.Status.ModifyVolumeStatus == nil)
+	if !ok || !d.isVolumeOf(v, c) || upToDate {
 		return controller.Result{}, nil
 	}
 	class, ok := d.attributes.Get("", target)

@@ -46,7 +46,8 @@ func (d *driver) claimsFor(host *storagev1.CSINode) []controller.Key {
 	var keys []controller.Key
 	for _, c := range d.claims.List() {
 		selected := c.Annotations[controller.SelectedNode]
-		if c.Spec.VolumeName == "" && provisionerOf(c) == d.cfg.Name && (selected == "" || selected == host.Name) {
+		awaitsProvisioning := c.Spec.VolumeName == "" && provisionerOf(c) == d.cfg.Name
+		if awaitsProvisioning && (selected == "" || selected == host.Name) {
 			keys = append(keys, controller.KeyOf(c))
 		}
 	}
@@ -239,7 +240,8 @@ func (d *driver) sourceOf(c *corev1.PersistentVolumeClaim, can map[ability]bool)
 	if from == nil && c.Spec.DataSourceRef == nil {
 		return nil, nil
 	}
-	if from == nil || from.Kind != "PersistentVolumeClaim" || (from.APIGroup != nil && *from.APIGroup != "") {
+	isClaim := from != nil && from.Kind == "PersistentVolumeClaim" && (from.APIGroup == nil || *from.APIGroup == "")
+	if !isClaim {
 		return nil, errors.New("its data source is not supported: want a PersistentVolumeClaim in the same namespace")
 	}
 	if !can[csi.ControllerServiceCapability_RPC_CLONE_VOLUME] {

@@ -56,7 +56,9 @@ func (o *order) objection(driver string) error {
 		return fmt.Errorf("VolumeAttributesClass %q is for driver %s, and the claim's class for %s", o.attributes.Name, o.attributes.DriverName, driver)
 	}
 	for key := range o.class.Parameters {
-		if name, ok := strings.CutPrefix(key, reserved); ok && key != fsTypeKey && !strings.HasSuffix(name, "secret-name") && !strings.HasSuffix(name, "secret-namespace") {
+		name, ok := strings.CutPrefix(key, reserved)
+		refersToSecret := strings.HasSuffix(name, "secret-name") || strings.HasSuffix(name, "secret-namespace")
+		if ok && key != fsTypeKey && !refersToSecret {
 			return fmt.Errorf("found unknown parameter key %q with reserved namespace %s", key, reserved)
 		}
 	}

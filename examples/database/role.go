@@ -58,10 +58,16 @@ func keepRole(ctx context.Context, t *agent.Task[*Member]) error {
 		_, err = self.do(ctx, "REPLICAOF "+ip+" "+port)
 	case best.primary && field(self.info, "master_link_status") == "up":
 		return nil
-	case !best.primary && ((self.leader == self.name && self.term == best.term) || (best == self && isVacant(best.leader, peers, views))):
+	case !best.primary && mayTakeOver(self, best, peers, views):
 		_, err = self.do(ctx, "REPLICAOF NO ONE")
 	}
 	return cmp.Or(err, errors.New("it has yet to catch up with a primary"))
+}
+
+// mayTakeOver reports whether self is the recorded leader of the latest term, or the best candidate for a vacant role.
+func mayTakeOver(self, best view, peers []*Member, views []view) bool {
+	isLeader := self.leader == self.name && self.term == best.term
+	return isLeader || (best == self && isVacant(best.leader, peers, views))
 }
 
 func observe(ctx context.Context, t *agent.Task[*Member], m *Member) (v view, err error) {
@@ -87,7 +93,9 @@ func compare(a, b view) int {
 func isVacant(leader string, peers []*Member, views []view) bool {
 	for _, peer := range peers {
 		at := slices.IndexFunc(views, func(v view) bool { return v.name == peer.Name })
-		if (at < 0 && (peer.Name != leader || !peer.Status.AgentLost)) || (at >= 0 && peer.Name == leader && views[at].term > 0) {
+		mayHaveMore := at < 0 && (peer.Name != leader || !peer.Status.AgentLost)
+		leaderHasData := at >= 0 && peer.Name == leader && views[at].term > 0
+		if mayHaveMore || leaderHasData {
 			return false
 		}
 	}

@@ -85,7 +85,9 @@ func machineAddress(listen string, pods netip.Prefix) (netip.Addr, error) {
 func interfaceAddress(pods netip.Prefix) (netip.Addr, error) {
 	addresses, err := net.InterfaceAddrs()
 	for _, a := range addresses {
-		if prefix, err := netip.ParsePrefix(a.String()); err == nil && prefix.Addr().Is4() == pods.Addr().Is4() && prefix.Addr().IsGlobalUnicast() && !pods.Contains(prefix.Addr()) {
+		prefix, err := netip.ParsePrefix(a.String())
+		sameFamily := err == nil && prefix.Addr().Is4() == pods.Addr().Is4()
+		if sameFamily && prefix.Addr().IsGlobalUnicast() && !pods.Contains(prefix.Addr()) {
 			return prefix.Addr(), nil
 		}
 	}

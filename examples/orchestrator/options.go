@@ -76,10 +76,11 @@ func (o *options) check(given func(flag string) bool) error {
 		}
 	}
 	embedded := !o.machines && o.runtime == ""
+	wantsProcessNodes := given("nodes") && o.nodes > 0
 	switch {
 	case o.nodes < 0 || o.nodes > 100:
 		return fmt.Errorf("--nodes %d: want 0 to 100", o.nodes)
-	case given("nodes") && o.nodes > 0 && (given("runtime") || given("join")):
+	case wantsProcessNodes && (given("runtime") || given("join")):
 		return errors.New("--nodes runs process pods, which cannot be combined with --runtime or --join")
 	case o.keepPods && o.cfg.DataDir == "":
 		return errors.New("--keep-pods needs --data-dir: without it nothing could find the pods again")

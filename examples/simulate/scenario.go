@@ -329,7 +329,9 @@ func (s *scenario) check(top *yaml.Node) error {
 		case e.Rollout != nil && e.Rollout.Image == "":
 			return at(e.line, "the rollout has no image: want the new one")
 		}
-		if namespace, name, ok := strings.Cut(e.deployment(), "/"); (e.Traffic != nil || e.Rollout != nil) && (!ok || namespace == "" || name == "") {
+		namespace, name, ok := strings.Cut(e.deployment(), "/")
+		isMalformed := !ok || namespace == "" || name == ""
+		if (e.Traffic != nil || e.Rollout != nil) && isMalformed {
 			return at(e.line, "deployment is %q: want namespace/name", e.deployment())
 		}
 		nodes += e.Join - e.Die

@@ -53,7 +53,8 @@ func embedded(outer, inner reflect.Type) (int, error) {
 		return -1, nil
 	}
 	at, ok := outer.FieldByName(inner.Name())
-	if !ok || len(at.Index) > 1 || !at.Anonymous || at.Type != inner || jsonName(at) != "" {
+	isEmbedded := ok && len(at.Index) <= 1 && at.Anonymous
+	if !isEmbedded || at.Type != inner || jsonName(at) != "" {
 		return -1, nil
 	}
 	for _, own := range reflect.VisibleFields(outer) {

@@ -182,7 +182,8 @@ func TestEveryFeatureGate(t *testing.T) {
 		}
 		settings := fmt.Sprintf("--feature-gates=%s=%t", g.Name, !g.Default)
 		for _, other := range all {
-			if (g.Default && slices.Contains(other.Needs, g.Name)) || (!g.Default && slices.Contains(g.Needs, other.Name)) {
+			mustFollow := (g.Default && slices.Contains(other.Needs, g.Name)) || (!g.Default && slices.Contains(g.Needs, other.Name))
+			if mustFollow {
 				settings += fmt.Sprintf(",%s=%t", other.Name, !g.Default)
 			}
 		}

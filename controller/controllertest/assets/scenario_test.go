@@ -142,7 +142,8 @@ func (s *server) check(t *testing.T, steps ...step) {
 func (s *server) checkWith(t *testing.T, st step, header http.Header) {
 	t.Helper()
 	err := s.try(t.Context(), st, header)
-	if strings.HasPrefix(st.Do, "GET") || (*reference != "" && (strings.Contains(st.Do, "dryRun") || strings.HasSuffix(st.Do, "reviews"))) {
+	changesNothing := strings.Contains(st.Do, "dryRun") || strings.HasSuffix(st.Do, "reviews")
+	if strings.HasPrefix(st.Do, "GET") || (*reference != "" && changesNothing) {
 		tick := time.NewTicker(100 * time.Millisecond)
 		defer tick.Stop()
 		for limit := time.Now().Add(15 * time.Second); err != nil && time.Now().Before(limit); {

@@ -226,7 +226,8 @@ func (s *sources) addUnits(declared agent.Units[kind.Instance]) {
 	}
 	u.sets = s.add(&source{kind: declared.Sets, volatile: true, judge: u.judgeSet})
 	u.sets.affected = func(old, set kind.Instance) []ref {
-		if old != nil && set != nil && old.GetGeneration() == set.GetGeneration() && old.GetUID() == set.GetUID() {
+		sameSpec := old != nil && set != nil && old.GetGeneration() == set.GetGeneration() && old.GetUID() == set.GetUID()
+		if sameSpec {
 			return nil
 		}
 		return s.records.refs(byOwner, string(cmp.Or(old, set).GetUID()))
@@ -302,7 +303,8 @@ func (s *sources) addRecords() {
 func (s *sources) judgeRecord(obj kind.Instance, _ time.Time) []finding {
 	record := recordOf(obj)
 	owner, u := record.Owner, s.units[record.Owner.Resource]
-	if u == nil || !u.units.available() || (u.sets != nil && !u.sets.available()) {
+	isSynced := u != nil && u.units.available() && (u.sets == nil || u.sets.available())
+	if !isSynced {
 		return nil
 	}
 	o := &dataOwnership{record: record, object: ObjectOf(u.units.kind, owner.Namespace, owner.Name)}

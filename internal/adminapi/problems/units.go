@@ -114,7 +114,8 @@ func repeatedFailure(c *corev1.ContainerStatus, now time.Time) *corev1.Container
 	}
 	hasRecovered := c.State.Running != nil && now.Sub(c.State.Running.StartedAt.Time) >= healthyRun
 	hasCompleted := c.State.Terminated != nil && c.State.Terminated.ExitCode == 0
-	if hasRecovered || hasCompleted || (last.ExitCode == 0 && c.State.Waiting == nil) {
+	exitedCleanly := last.ExitCode == 0 && c.State.Waiting == nil
+	if hasRecovered || hasCompleted || exitedCleanly {
 		return nil
 	}
 	return last

@@ -87,7 +87,8 @@ func (a *accepted) masks(p problem, ref *reference) bool {
 	}
 	for entry := range a.entries {
 		_, what, _ := strings.Cut(entry, " ")
-		if isMask(entry) && !ref.masks[entry] && (p.object == what || within(kindIn(p.object)+" "+p.aspect, what)) {
+		isNewMask := isMask(entry) && !ref.masks[entry]
+		if isNewMask && (p.object == what || within(kindIn(p.object)+" "+p.aspect, what)) {
 			return true
 		}
 	}
@@ -175,7 +176,7 @@ func (s *search) conclude() {
 		s.notice("findings of newer checks fail the test only if Explorer.Accepted names a file of accepted findings")
 	case a.path != "" && len(s.Findings) > 0:
 		s.notice("to accept these findings, run the test with %s=1, and review %s", AcceptVariable, a.path)
-	case len(s.Advisories) > 0 && s.derived && s.wide && s.followsByChance():
+	case len(s.Advisories) > 0 && s.dependsOnCoverage():
 		s.notice("some findings do not fail the test, because coverage has guided this search, or the one that wrote %s", a.path)
 	case len(s.intermittent) > 0:
 		s.notice("new findings that do not occur in every replay do not fail the test, because %s exists", a.path)
@@ -198,6 +199,8 @@ func (s *search) conclude() {
 		s.notice(text, a.path, scope, AcceptVariable, condition, strings.Join(stale, "\n  "))
 	}
 }
+
+func (s *search) dependsOnCoverage() bool { return s.derived && s.wide && s.followsByChance() }
 
 // standing is what a finding means for the test.
 type standing int

@@ -97,7 +97,8 @@ func (e evidence) leading() []problem {
 	kinds := map[string]bool{}
 	for i, p := range e.problems {
 		isDifference := p.check == checkState || p.check == checkHistory
-		if p.check != e.problems[0].check || (i > 0 && isDifference && (kinds[kindIn(p.object)] || p.isRecord())) {
+		isRedundant := i > 0 && isDifference && (kinds[kindIn(p.object)] || p.isRecord())
+		if p.check != e.problems[0].check || isRedundant {
 			continue
 		}
 		kinds[kindIn(p.object)] = true

@@ -14,7 +14,8 @@ func (s *search) firstReference() *reference {
 	for n := 1; ; n++ {
 		s.budget.spent = 0
 		ref := s.prepare(plan{seed: s.cfg.Seed}, nil)
-		if ref != nil || n == attempts || s.fails() || s.interrupted() {
+		isLastAttempt := ref != nil || n == attempts
+		if isLastAttempt || s.fails() || s.interrupted() {
 			return ref
 		}
 	}
@@ -80,7 +81,8 @@ func (s *search) prepare(p plan, script *script) *reference {
 	active := slices.ContainsFunc(base.steps[1:], func(s *step) bool {
 		return slices.ContainsFunc(s.requests, func(q *request) bool { return q.changed || q.verb == "" })
 	})
-	if base.script != nil && !active && !broken && base.firstActiveStep(1) < 0 {
+	wroteNothing := base.script != nil && !active && !broken && base.firstActiveStep(1) < 0
+	if wroteNothing {
 		s.err = errors.New("the controller has written nothing for the samples" +
 			cmp.Or(base.missingSamples(), ": does it watch their kinds and their namespace?"))
 	}

@@ -132,7 +132,8 @@ func (r *Run) holdTime(f fault, step int) time.Duration {
 	}
 	s := r.ref.base.steps[step]
 	for _, w := range s.writes {
-		if after := w.at.Sub(s.began); w.actor == byCluster && w.verb == client.Delete && w.kind.Name == f.target && after < r.cfg.Quiet {
+		isTargetDeletion := w.actor == byCluster && w.verb == client.Delete && w.kind.Name == f.target
+		if after := w.at.Sub(s.began); isTargetDeletion && after < r.cfg.Quiet {
 			d = max(d, after+time.Second)
 		}
 	}

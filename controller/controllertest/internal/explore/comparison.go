@@ -38,7 +38,8 @@ func (c comparison) refusal() (reason string, refused bool) {
 	if reason = cmp.Or(c.fresh.failure(), c.after.complaint(true, c.before, c.fresh)); reason != "" {
 		return reason, true
 	}
-	if c.before.hasFinished() && c.after.failure() == "" && c.path != "" && !c.created("Job") {
+	hasSucceeded := c.before.hasFinished() && c.after.failure() == ""
+	if hasSucceeded && c.path != "" && !c.created("Job") {
 		return "the object has finished its work", true
 	}
 	// A controller that cannot work with the new input leaves the existing children alone.
@@ -52,7 +53,8 @@ func (c comparison) refusal() (reason string, refused bool) {
 	if fewer && c.guessed {
 		return "a generated value leads to fewer children, so it may be invalid (see Operator.Values)", true
 	}
-	if fewer && c.fresh.children() == 0 && c.before.children() > 1 && !strings.HasSuffix(c.path, ".enabled") {
+	losesAllChildren := fewer && c.fresh.children() == 0 && c.before.children() > 1
+	if losesAllChildren && !strings.HasSuffix(c.path, ".enabled") {
 		return "if created that way, it has no children at all, so the controller may consider it incomplete", true
 	}
 	// A refusal of the earlier input may be final.
@@ -105,7 +107,9 @@ func (c comparison) mayDefault(name string) bool {
 // keepsPod reports whether pods that the controller manages itself differ from fresh ones, and it shows no intention of replacing them:
 // it has not done so, and keeps no checksum of their spec.
 func (c comparison) keepsPod(got, want *group) bool {
-	if got.kind != "Pod" || got.creator != byProcess || got.count != want.count || c.created("Pod") || c.after.failure() != "" {
+	managesPods := got.kind == "Pod" && got.creator == byProcess
+	unchanged := managesPods && got.count == want.count && !c.created("Pod")
+	if !unchanged || c.after.failure() != "" {
 		return false
 	}
 	for path := range want.fields {

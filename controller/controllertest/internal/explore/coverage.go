@@ -63,8 +63,9 @@ func (c *coverageRequest) add(p plan, before float64) {
 // reachSummary says which of the reconcilers' code has not run. Its time must not count against the search, so it comes after the end.
 func (s *search) reachSummary() []string {
 	const most = 8
+	nothingToReport := !s.wide || s.program == nil || s.program.IsEmpty()
 	switch {
-	case !s.wide || s.program == nil || s.program.IsEmpty() || os.Getenv(coverageVariable) != "":
+	case nothingToReport || os.Getenv(coverageVariable) != "":
 		return nil
 	case testing.CoverMode() == "":
 		return []string{"to see which code has not run, add -coverpkg with the operator's packages to go test"}

@@ -63,7 +63,8 @@ func (s *inputSearch) conductGuided(e experiment) (instead []experiment) {
 	s.novel, s.marks = false, nil
 	before := testing.Coverage()
 	instead = s.conduct(e)
-	if !s.wide || (!s.novel && (!s.hasCoverage || testing.Coverage() == before)) {
+	foundNothing := !s.wide || (!s.novel && (!s.hasCoverage || testing.Coverage() == before))
+	if foundNothing {
 		return instead
 	}
 	for _, m := range s.marks {
@@ -213,8 +214,9 @@ func (s *inputSearch) injectFaults(d discovery, ref *reference, enough func() bo
 	var fresh, others []fault
 	for _, f := range ref.base.candidates() {
 		isMild := (f.atRequest() || f.class == restart) && !f.reorders() && !f.races()
+		tooSevere := isCommand && !isMild
 		switch {
-		case !s.wants(f.class) || f.step <= ref.script.created || (isCommand && !isMild):
+		case !s.wants(f.class) || f.step <= ref.script.created || tooSevere:
 		case usual[subject(f)]:
 			others = append(others, f)
 		default:

@@ -77,8 +77,9 @@ func (r *Run) advance() bool {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	s, w := r.nextEvent(), r.nextWaiter()
+	delaysEvents := r.hold != nil && r.hold.class == late
 	switch {
-	case w != nil && (s == nil || (r.hold != nil && r.hold.class == late)):
+	case w != nil && (s == nil || delaysEvents):
 		r.waiters = slices.DeleteFunc(r.waiters, func(other *waiter) bool { return other == w })
 		close(w.open)
 	case s != nil:
@@ -92,17 +93,22 @@ func (r *Run) advance() bool {
 func (r *Run) nextWaiter() (next *waiter) {
 	now := time.Now()
 	for _, w := range r.waiters {
-		if !w.notBefore.After(now) && (next == nil || (w.reply && !next.reply) || (w.reply == next.reply && w.before(next))) {
+		if !w.notBefore.After(now) && (next == nil || w.outranks(next)) {
 			next = w
 		}
 	}
 	return next
 }
 
+func (w *waiter) outranks(other *waiter) bool {
+	return (w.reply && !other.reply) || (w.reply == other.reply && w.before(other))
+}
+
 // nextEvent returns the stream that has the oldest event to deliver, or nil.
 func (r *Run) nextEvent() (next *stream) {
 	for _, s := range r.streams {
-		if s.released < len(s.queue) && !r.holds(s) && (next == nil || s.queue[s.released].Revision < next.queue[next.released].Revision) {
+		deliverable := s.released < len(s.queue) && !r.holds(s)
+		if deliverable && (next == nil || s.queue[s.released].Revision < next.queue[next.released].Revision) {
 			next = s
 		}
 	}
@@ -182,7 +188,9 @@ func (r *Run) liftAfter(d time.Duration) {
 
 // working notes that the process has begun to work, from when a stale cache lasts for holdTime.
 func (r *Run) working() {
-	if h := r.hold; h != nil && h.class == stale && !h.active && !r.starting {
+	h := r.hold
+	staleCachePending := h != nil && h.class == stale && !h.active
+	if staleCachePending && !r.starting {
 		h.active = true
 		r.liftAfter(holdTime)
 	}

@@ -49,7 +49,8 @@ func (s *inputSearch) tryEdit(e *edit) {
 		forward := s.try(s.scriptOf(making), ordinary)
 		s.judgeMaking(e, forward.stage(0), forward.stage(1))
 	}
-	if e.making != nil && (oneWay || e.undoing != nil) && s.completes(r) {
+	isApplied := e.making != nil && (oneWay || e.undoing != nil)
+	if isApplied && s.completes(r) {
 		s.confirm(r, "", func(r *Run) []problem {
 			return slices.DeleteFunc(r.defects(), func(p problem) bool {
 				return (p.check == checkOrphaned || p.check == checkFinalizer) && e.mentions(retentionWords)
@@ -217,7 +218,8 @@ func (s *inputSearch) historyEvidence(r *Run, problems []problem, clause, topic 
 	e := evidence{run: r, problems: problems, input: clause, topic: topic}
 	for _, other := range []string{topicChange, topicRemoval} {
 		f := s.found[evidence{problems: problems, topic: other}.signature()]
-		if f != nil && s.found[e.signature()] == nil && (f.Replay == r.plan.String() || problems[0].aspect == problems[0].check) {
+		isDuplicate := f != nil && s.found[e.signature()] == nil && (f.Replay == r.plan.String() || problems[0].aspect == problems[0].check)
+		if isDuplicate {
 			s.found[e.signature()] = f
 		}
 	}

@@ -137,8 +137,9 @@ func (s *inputSearch) tryNeighbor(o *sample) {
 		for _, step := range r.steps[min(script.created+1, len(r.steps)):] {
 			for _, w := range step.writes {
 				b := r.births[w.uid]
-				if w.actor == byProcess && w.verb == client.Delete && b != nil && b.step == script.created && mentions(w.name, o.name) &&
-					s.ref.long.finished() && s.ref.long.allDeletions(script.created)[r.nameOf(w.id)] == 0 {
+				deletesOldChild := w.actor == byProcess && w.verb == client.Delete && b != nil && b.step == script.created
+				hitsSample := deletesOldChild && mentions(w.name, o.name)
+				if hitsSample && s.ref.long.finished() && s.ref.long.allDeletions(script.created)[r.nameOf(w.id)] == 0 {
 					out = append(out, found(checkDeleted, r.nameOf(w.id), "was deleted, although %s has not changed", o))
 				}
 			}

@@ -128,8 +128,9 @@ func (s *faultSearch) collectPairs(r *Run) {
 	}
 	for _, f := range r.candidates() {
 		same := f.step == first.step
-		if !s.wants(f.class) || f.surrounds() || f.step < first.step || (f.reorders() && first.reorders()) ||
-			(same && (earlier[f.target] || (first.atRest() && (s.usual[f] || !f.atRequest())))) {
+		isExcluded := !s.wants(f.class) || f.surrounds() || f.step < first.step || (f.reorders() && first.reorders())
+		isRedundant := same && (earlier[f.target] || (first.atRest() && (s.usual[f] || !f.atRequest())))
+		if isExcluded || isRedundant {
 			continue
 		}
 		p := pair{seeded.Number(s.cfg.Seed, first.String()+f.String()) >> 8, [2]fault{first, f}}

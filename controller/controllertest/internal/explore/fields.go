@@ -88,8 +88,9 @@ func (f fields) add(path string, value any, rename func(string) string) {
 	default:
 		text := fmt.Sprint(v)
 		_, number := v.(json.Number)
+		isZero := text == "" || text == "0" || text == "false"
 		switch {
-		case strings.HasPrefix(path, "status.") && (text == "" || text == "0" || text == "false"):
+		case strings.HasPrefix(path, "status.") && isZero:
 			return // the same as a field that was never set
 		case text == touchedKey:
 			return

@@ -43,7 +43,8 @@ func (r *Run) mayLabel(uid string) bool {
 // what it changes.
 func (r *Run) races(q *request) (classes []string) {
 	w := q.write
-	if w == nil || w.old == nil || w.new == nil || w.subresource != "" || q.occurrence > maxRepeats {
+	updatesObject := w != nil && w.isUpdate() && w.subresource == ""
+	if !updatesObject || q.occurrence > maxRepeats {
 		return nil
 	}
 	if r.mayLabel(w.uid) && (q.verb == client.Update || !maps.Equal(w.old.GetLabels(), w.new.GetLabels())) {
@@ -87,7 +88,8 @@ func (r *Run) firstActiveStep(i int) int {
 func (r *Run) sharedObjects(s *snapshot) map[string]*object {
 	out := r.owned(s)
 	for _, o := range s.objects {
-		if o.api != nil && r.creator(o.uid) == byTest && r.births[o.uid].step > 0 && !o.terminating() && !r.ignored(r.nameOf(o.id), "") {
+		isSample := o.api != nil && r.creator(o.uid) == byTest && r.births[o.uid].step > 0
+		if isSample && !o.terminating() && !r.ignored(r.nameOf(o.id), "") {
 			out[r.nameOf(o.id)] = o
 		}
 	}

@@ -42,8 +42,8 @@ func (r *Run) outdatedGenerations() []problem {
 			reported[w.uid] = reported[w.uid] || (w.actor == byProcess && w.subresource == "status" && !w.kind.Protobuf())
 		}
 		for _, o := range s.rest.objects {
-			if !reported[o.uid] || o.terminating() || len(s.rest.failing) > 0 ||
-				r.statusOf(o.apiKind, o.api).isTroubled() || r.isPaused(o) {
+			isExempt := !reported[o.uid] || o.terminating() || len(s.rest.failing) > 0
+			if isExempt || r.statusOf(o.apiKind, o.api).isTroubled() || r.isPaused(o) {
 				continue
 			}
 			path, value := r.observedGeneration(o.apiKind, o.api)
@@ -64,7 +64,8 @@ func (r *Run) outdatedGenerations() []problem {
 // isPaused reports whether an object asks its controller to leave it alone, or has finished its work.
 func (r *Run) isPaused(o *object) bool {
 	for path, value := range r.plainFields(o) {
-		if (!within(path, "status") && value != "false" && pauseWords.MatchString(words(path))) || value == "Unmanaged" {
+		requestsPause := !within(path, "status") && value != "false" && pauseWords.MatchString(words(path))
+		if requestsPause || value == "Unmanaged" {
 			return true
 		}
 	}

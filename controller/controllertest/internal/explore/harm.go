@@ -47,7 +47,7 @@ func (r *Run) surplus(i int) []problem {
 	seen := map[string]bool{}
 	for _, w := range slices.Backward(r.steps[i].writes) {
 		kind := w.id.kind
-		if w.actor != byProcess || w.verb != client.Create || w.new == nil || seen[kind] {
+		if !w.isCreateByProcess() || seen[kind] {
 			continue
 		}
 		seen[kind] = true
@@ -74,7 +74,7 @@ func (r *Run) census(kind string, i int) (c census) {
 			case w.verb == client.Delete:
 				delete(existing, w.uid)
 				deleted[w.uid] = true
-			case w.id.kind != kind || w.verb != client.Create || w.actor != byProcess || w.new == nil:
+			case w.id.kind != kind || !w.isCreateByProcess():
 			case deleted[w.uid] || deleted[ownerOf(w.new)]: // the garbage collector deletes it at once, and that may be recorded first
 			default:
 				existing[w.uid] = true
@@ -116,13 +116,15 @@ var secretWords = regexp.MustCompile(`(?i)(password|secret|cookie|[^.]key)$`)
 
 // regenerated finds the random passwords of a child that a write has replaced.
 func (r *Run) regenerated(w *write) []problem {
-	if w.actor != byProcess || w.id.kind != "Secret" || w.old == nil || w.new == nil || ownerOf(w.new) == "" {
+	updatesSecret := w.actor == byProcess && w.id.kind == "Secret" && w.isUpdate()
+	if !updatesSecret || ownerOf(w.new) == "" {
 		return nil
 	}
 	var out []problem
 	old, now := r.plainFields(&object{id: w.id, apiKind: w.kind, api: w.old}), r.plainFields(&object{id: w.id, apiKind: w.kind, api: w.new})
 	for _, path := range differing(old, now) {
-		if secretWords.MatchString(path) && old[path] != "" && now[path] != "" && r.ref.varies[field{w.id.kind, path}] {
+		replacesCredential := secretWords.MatchString(path) && old[path] != "" && now[path] != ""
+		if replacesCredential && r.ref.varies[field{w.id.kind, path}] {
 			out = append(out, found(checkRegenerated, r.nameOf(w.id), "%s is generated again", path))
 		}
 	}

@@ -141,7 +141,8 @@ func (s *inputSearch) otherClasses(names map[*sample][]string) []experiment {
 		neverReady = one(classNeverReady, "", s.tryNeverReady)
 	}
 	for _, o := range s.samples.objects {
-		if o.tier != primary && o.kind != "Namespace" && s.ref.base.reads(o.apiKind) && !s.hostsPods(o) {
+		isDependency := o.tier != primary && o.kind != "Namespace" && s.ref.base.reads(o.apiKind)
+		if isDependency && !s.hostsPods(o) {
 			order = append(order, one(classOrder, o.String(), func() { s.tryCreatingLast(o) })...)
 		}
 		if o.tier == primary {

@@ -20,9 +20,12 @@ func (r *Run) judge() {
 		previous := s.rest
 		s.rest, s.revision = snap, r.revision
 		var problems []problem
-		if (len(r.fired) > 0 || r.standby != nil || r.mode == control) && i < len(r.ref.base.steps) {
+		needsComparison := len(r.fired) > 0 || r.standby != nil || r.mode == control
+		if needsComparison && i < len(r.ref.base.steps) {
 			problems = r.compare(r.ref.base, i)
-			if long := r.ref.long; len(problems) > 0 && i < len(long.steps) && long.steps[i].rest != nil && len(r.compare(long, i)) == 0 {
+			long := r.ref.long
+			canUseLong := len(problems) > 0 && i < len(long.steps) && long.steps[i].rest != nil
+			if canUseLong && len(r.compare(long, i)) == 0 {
 				problems = nil
 			}
 			if n == 0 {
@@ -173,7 +176,7 @@ func (r *Run) extraDeletions(i int, previous *snapshot) []problem {
 	}
 	for _, w := range r.writes() {
 		// Applying a child with its former owner lets the garbage collector delete it. No controller guards against that.
-		if r.hasFired(stale) && w.actor == byProcess && w.old != nil && w.new != nil && ownerOf(w.old) != ownerOf(w.new) {
+		if r.hasFired(stale) && w.actor == byProcess && w.changesOwner() {
 			delete(rested, w.uid)
 		}
 	}

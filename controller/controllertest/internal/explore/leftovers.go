@@ -7,8 +7,6 @@ import (
 	"time"
 
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
-
-	"github.com/keelson-dev/keelson/apiserver/client"
 )
 
 // defects judges a finished fault-free run by itself, apart from its failing reconciles.
@@ -22,7 +20,8 @@ func (r *Run) failures() []problem {
 	var out []problem
 	for i, s := range r.steps {
 		for key, err := range s.rest.failing {
-			if i == len(r.steps)-1 || isRejection(err) || (r.script != nil && i == r.script.created) {
+			isCreationStep := r.script != nil && i == r.script.created
+			if i == len(r.steps)-1 || isRejection(err) || isCreationStep {
 				out = append(out, found(checkErrors, r.keyName(key), "keeps failing after step %d: %v", i, err))
 			}
 		}
@@ -50,7 +49,7 @@ func (r *Run) leftovers() []problem {
 		}
 	}
 	for _, w := range r.writes() {
-		if w.actor != byProcess && w.old != nil && w.new != nil && len(w.old.GetOwnerReferences()) > len(w.new.GetOwnerReferences()) {
+		if w.actor != byProcess && w.isUpdate() && len(w.old.GetOwnerReferences()) > len(w.new.GetOwnerReferences()) {
 			disowned[w.uid] = true
 		}
 	}
@@ -99,12 +98,12 @@ func (r *Run) createdTooLate() []problem {
 	collected := map[string]bool{}                        // by the child's name and the owner's UID
 	for _, w := range r.writes() {
 		switch {
-		case w.actor == byTest && w.verb == client.Delete && w.old != nil && r.isSolitary(w):
+		case w.actor == byTest && w.isDeletion() && r.isSolitary(w):
 			deleted[w.uid] = w.id
-		case w.actor == byCluster && w.verb == client.Delete && w.old != nil:
+		case w.actor == byCluster && w.isDeletion():
 			collected[r.nameOf(w.id)+ownerOf(w.old)] = true
 		case w.actor != byProcess || w.new == nil:
-		case w.old != nil && w.old.GetDeletionTimestamp() != nil && len(w.old.GetFinalizers()) > 0 && len(w.new.GetFinalizers()) == 0:
+		case w.removesLastFinalizer():
 			released[w.uid] = w.id
 		case w.old == nil:
 			name := r.nameOf(w.id)
@@ -134,7 +133,9 @@ func (r *Run) isSolitary(w *write) bool {
 // object which the test wrote in the step of the creation: one that o is named after, or any if none of their kinds is left.
 func (r *Run) orphanedBy(o *object, end *snapshot) string {
 	b := r.births[o.uid]
-	if b == nil || b.actor != byProcess || b.step == 0 || o.terminating() || (o.api != nil && len(o.api.GetOwnerReferences()) > 0) {
+	isChild := b != nil && b.actor == byProcess && b.step != 0
+	hasOwner := o.api != nil && len(o.api.GetOwnerReferences()) > 0
+	if !isChild || o.terminating() || hasOwner {
 		return ""
 	}
 	cause, left := "", false

@@ -26,7 +26,8 @@ func (r *Run) usesNodes() bool {
 // nodeFaults lists the loss of a Node after step i, if pods have started or the samples were created in that step. It prefers a Node
 // with pods. One that a sample names is needed, and stays.
 func (r *Run) nodeFaults(i int, started []*object) []fault {
-	if r.script == nil || (len(started) == 0 && (i != r.script.created || !r.reads(kind.Node.Kind()))) {
+	nodesAreIrrelevant := r.script == nil || (len(started) == 0 && (i != r.script.created || !r.reads(kind.Node.Kind())))
+	if nodesAreIrrelevant {
 		return nil
 	}
 	var names []string

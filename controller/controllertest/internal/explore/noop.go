@@ -19,7 +19,8 @@ type noOp struct {
 // left out, because correct controllers send them without comparing first. The caller holds mu.
 func (r *Run) noteUnchanged(name string, req *client.Request) {
 	isPatch := req.Verb == client.Patch && req.PatchType != types.ApplyPatchType && !isEmptyPatch(req.PatchData)
-	if (req.Verb != client.Update && !isPatch) || req.Subresource != "" || req.DryRun {
+	modifies := req.Verb == client.Update || isPatch
+	if !modifies || req.Subresource != "" || req.DryRun {
 		return
 	}
 	s, _ := r.now()

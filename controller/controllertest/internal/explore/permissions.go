@@ -99,7 +99,8 @@ func (r *Run) missingPermissions() []problem {
 			r.useFinalizers(w)
 		}
 		// What the user's input makes a controller grant is up to the user, who must then extend its role.
-		if rules, exemption := r.granted(w); len(rules) > 0 && !r.role.Use(exemption) && (r.script == nil || !r.script.guessed) {
+		isGuessed := r.script != nil && r.script.guessed
+		if rules, exemption := r.granted(w); len(rules) > 0 && !r.role.Use(exemption) && !isGuessed {
 			for _, p := range role.Permissions(rules, w.namespace) {
 				require(p, ", so the controller cannot grant it with "+r.nameOf(w.id))
 			}

@@ -102,7 +102,7 @@ func (r *Run) podFaults(i int) []fault {
 
 // holdPod keeps a kubelet from reporting a pod as ready. The caller holds mu.
 func (r *Run) holdPod(req *admission.Request) {
-	if r.unready == noPods || req.Subresource != "status" || !isReady(req.Object) || actorOf(req.User) != byCluster {
+	if r.unready == noPods || !isReadinessReport(req) {
 		return
 	}
 	uid := string(req.Old.GetUID())
@@ -113,6 +113,10 @@ func (r *Run) holdPod(req *admission.Request) {
 		r.held[uid] = heldPod{r.births[uid].id, metav1.Now().Rfc3339Copy()}
 	}
 	setReady(req.Object.(*corev1.Pod), false, r.held[uid].since)
+}
+
+func isReadinessReport(req *admission.Request) bool {
+	return req.Subresource == "status" && isReady(req.Object) && actorOf(req.User) == byCluster
 }
 
 // releasePods lets the held pods become ready. The caller holds mu.
@@ -202,10 +206,12 @@ func (r *Run) lastPodDeletion(i int) *write {
 	ready := map[string]bool{}
 	for j, s := range r.steps[:i+1] {
 		for _, w := range s.writes {
+			deletedByProcess := w.actor == byProcess && w.verb == client.Delete
+			isLastReady := ready[w.uid] && len(ready) == 1
 			switch {
 			case isReady(w.new) && r.isServer(w.uid):
 				ready[w.uid] = true
-			case ready[w.uid] && len(ready) == 1 && j == i && w.actor == byProcess && w.verb == client.Delete:
+			case isLastReady && j == i && deletedByProcess:
 				return w
 			default:
 				delete(ready, w.uid)

@@ -157,6 +157,7 @@ func (p *Process) exited(err error) {
 		return
 	}
 	text := fmt.Sprintf("the controller exits: %v", err)
+	isUndisturbed := len(r.fired) == 0 && r.plan.experiment == ""
 	switch r.exits++; {
 	case r.runsPrevious():
 		r.fail(misuse(fmt.Sprintf("the previous version exits: %v", err)))
@@ -166,7 +167,7 @@ func (p *Process) exited(err error) {
 		r.fail(misuse(text + "\nThe manager is created at each start: set Controller.SkipNameValidation in its options"))
 	case err != nil && strings.Contains(err.Error(), "serving-certs"):
 		r.fail(misuse(text + "\nIts webhook server must not listen: create the manager with managertest.Manager"))
-	case err != nil && len(r.fired) == 0 && r.plan.experiment == "" && unservedKind.MatchString(err.Error()):
+	case err != nil && isUndisturbed && unservedKind.MatchString(err.Error()):
 		r.fail(misuse(text + "\nA kind that it watches is probably not served: add its CRD to Manifests, also if it is another project's"))
 	case len(r.fired) == 0 || r.exits > maxExits:
 		r.fail(problem{check: checkScenario, text: text})

@@ -48,7 +48,8 @@ func (r *Run) swallowed() []problem {
 	var out []problem
 	for i, s := range r.steps {
 		for _, w := range s.rejections {
-			if w.isInvalid() && len(s.rest.failing) == 0 && !r.madeUpFor(s, w) && !(stage{r, i}).reports(w) {
+			isAbandoned := w.isInvalid() && len(s.rest.failing) == 0 && !r.madeUpFor(s, w)
+			if isAbandoned && !(stage{r, i}).reports(w) {
 				const text = "%s is rejected, and no condition or event says so: %v"
 				out = append(out, found(checkRejected, r.nameOf(w.id), text, w.request.verb, w.err))
 			}
@@ -113,7 +114,8 @@ func (r *Run) repeatedRejections() []problem {
 		}
 		for _, w := range s.rejections {
 			raced := apierrors.IsConflict(w.err) && written[w.id] // that is how concurrent writers take turns
-			if seen[w.name] && w.at.After(s.rested) && !raced && (stage{r, i}).mayBeHabit(w) {
+			recursAtRest := seen[w.name] && w.at.After(s.rested)
+			if recursAtRest && !raced && (stage{r, i}).mayBeHabit(w) {
 				text := fmt.Sprintf("%s fails at every reconcile, also at rest after step %d: %v", w.request.verb, i, w.err)
 				out = append(out, problem{checkRejected, r.nameOf(w.id), checkRejected, text})
 			}
@@ -138,7 +140,8 @@ func (s *search) checkRejections(r *Run) {
 	suspicious := false
 	for i, step := range r.steps {
 		for _, w := range step.rejections {
-			if i == 0 || (apierrors.IsConflict(w.err) && r.madeUpFor(step, w)) || r.ignored(r.nameOf(w.id), checkRejected) {
+			isExpected := i == 0 || (apierrors.IsConflict(w.err) && r.madeUpFor(step, w))
+			if isExpected || r.ignored(r.nameOf(w.id), checkRejected) {
 				continue
 			}
 			key := fmt.Sprint(w.request.verb, " ", w.kind, " ", apierrors.ReasonForError(w.err))

@@ -20,7 +20,8 @@ func (s *search) measure(e evidence, f *Finding) (reliable bool) {
 	reliable = !s.accepted.exists || s.fails() || s.prove(e, f)
 	end := s.budget.share(replayShare)
 	affordable := func() bool { return s.cfg.Budget <= 0 || time.Now().Add(e.run.took).Before(end) }
-	for f.Replays < s.cfg.Replays && !s.interrupted() && (affordable() || (f.mayBeChance() && f.Replays < 2)) {
+	worthReplaying := func() bool { return affordable() || (f.mayBeChance() && f.Replays < 2) }
+	for f.Replays < s.cfg.Replays && !s.interrupted() && worthReplaying() {
 		again, ok := s.repeat(e, s.budget.end)
 		if !ok {
 			break
@@ -77,7 +78,8 @@ func (s *search) repeat(e evidence, deadline time.Time) (again evidence, ok bool
 		return e, false
 	}
 	e.problems = e.run.problems
-	if e.check != nil && (e.run.finished() || check == checkRBAC || check == checkDeleted) {
+	checksUnfinishedRuns := check == checkRBAC || check == checkDeleted
+	if e.check != nil && (e.run.finished() || checksUnfinishedRuns) {
 		e.problems = slices.DeleteFunc(e.check(e.run), func(p problem) bool { return p.check != check })
 	}
 	return e, true

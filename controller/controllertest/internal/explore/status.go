@@ -87,7 +87,8 @@ func (c condition) reportsTrouble() bool {
 func (s status) complaints(lenient bool) map[string]string {
 	out := map[string]string{}
 	for _, c := range s.conditions() {
-		if c.reportsTrouble() || (lenient && c.status == "True" && !successWords.MatchString(c.typ)) {
+		mayBeTrouble := lenient && c.status == "True" && !successWords.MatchString(c.typ)
+		if c.reportsTrouble() || mayBeTrouble {
 			out[strings.TrimSpace(c.typ+"="+c.status+" "+c.reason)] = c.message
 		}
 	}
@@ -139,7 +140,8 @@ func (r *Run) finishedTasks(s *snapshot) map[string]bool {
 // reason speaks only of reconciling does not say so.
 func (s status) readinessClaim() string {
 	for _, key := range slices.Sorted(maps.Keys(s)) {
-		if text := s.text(key); (key == "readyReplicas" || key == "availableReplicas") && text != "0" && text != "" {
+		countsReplicas := key == "readyReplicas" || key == "availableReplicas"
+		if text := s.text(key); countsReplicas && text != "0" && text != "" {
 			return fmt.Sprintf("status.%s is %s", key, text)
 		}
 	}

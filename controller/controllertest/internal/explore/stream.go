@@ -52,7 +52,8 @@ func (s *stream) read(listing, background bool) {
 				step.events[s.kind] = true
 			}
 			s.queue = append(s.queue, arrival{event, err})
-			if s.released == len(s.queue)-1 && (listing || (!r.holds(s) && (!change || r.ungated))) {
+			bypassesGate := s.released == len(s.queue)-1 && (listing || (!r.holds(s) && (!change || r.ungated)))
+			if bypassesGate {
 				s.release()
 			} else {
 				rungroup.Notify(r.wake)

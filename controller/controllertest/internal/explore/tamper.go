@@ -49,7 +49,9 @@ func (r *Run) owned(s *snapshot) map[string]*object {
 	}
 	out := map[string]*object{}
 	for _, o := range s.objects {
-		if b := r.births[o.uid]; o.api == nil || b == nil || b.actor != byProcess || ending[o.uid] {
+		b := r.births[o.uid]
+		isChild := o.api != nil && b != nil && b.actor == byProcess
+		if !isChild || ending[o.uid] {
 			continue
 		}
 		if owners := o.api.GetOwnerReferences(); len(owners) > 0 && !ending[string(owners[0].UID)] && !r.ignored(r.nameOf(o.id), "") {
@@ -65,7 +67,8 @@ func (r *Run) edits(name string, i int) map[string]any {
 	out := map[string]any{}
 	for _, s := range r.steps[:i+1] {
 		for _, w := range s.writes {
-			if w.actor != byProcess || w.subresource != "" || w.old == nil || w.new == nil || r.nameOf(w.id) != name {
+			isProcessUpdate := w.actor == byProcess && w.subresource == "" && w.isUpdate()
+			if !isProcessUpdate || r.nameOf(w.id) != name {
 				continue
 			}
 			after := treeOf(w.kind, w.new)
@@ -93,7 +96,8 @@ func replaced(pointer string, before, after any, out map[string]any) {
 			replaced(fmt.Sprintf("%s/%d", pointer, i), b[i], a[i], out)
 		}
 	default:
-		if before != nil && after != nil && before != after && !isTime(fmt.Sprint(before)) {
+		isReplaced := before != nil && after != nil && before != after
+		if isReplaced && !isTime(fmt.Sprint(before)) {
 			out[pointer] = before
 		}
 	}

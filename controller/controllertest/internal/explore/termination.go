@@ -57,7 +57,8 @@ func (r *Run) terminatePod(f fault, s *snapshot) bool {
 
 // guardTermination ends the run if the process creates a child of a terminating pod again. The caller holds mu.
 func (r *Run) guardTermination(w *write) {
-	if w.actor != byProcess || w.old != nil || w.new == nil || !r.hasFired(podTerminating) {
+	processCreates := w.actor == byProcess && w.old == nil && w.new != nil
+	if !processCreates || !r.hasFired(podTerminating) {
 		return
 	}
 	for _, owner := range w.new.GetOwnerReferences() {

@@ -137,7 +137,8 @@ func (r *Run) ordered() []entry {
 	out := slices.Clone(r.timeline)
 	// The cluster may react to a request before the request and its fault are noted. The gate lets only one through at an instant.
 	for i, e := range out {
-		if r.ungated || e.heading || e.by(byTest) || e.by(byCluster) {
+		staysInPlace := r.ungated || e.heading || e.by(byTest) || e.by(byCluster)
+		if staysInPlace {
 			continue
 		}
 		for ; i > 0 && out[i-1].by(byCluster) && out[i-1].at.Equal(e.at); i-- {
@@ -156,8 +157,9 @@ func (r *Run) ordered() []entry {
 
 func (r *Run) line(e entry) string {
 	w := e.write
+	changesNothing := e.call != nil && !e.call.changed
 	switch {
-	case e.call != nil && !e.call.changed && len(r.externals) > 0 && !slices.ContainsFunc(r.fired, func(f fault) bool { return f.target == e.call.address }):
+	case changesNothing && len(r.externals) > 0 && !slices.ContainsFunc(r.fired, func(f fault) bool { return f.target == e.call.address }):
 		return ""
 	case w == nil:
 		return shorten(r.script.abbreviate(e.text), 160)

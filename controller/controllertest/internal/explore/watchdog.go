@@ -63,7 +63,9 @@ func (r *Run) supervise(t *testing.T, scenario func(testing.TB), end time.Time) 
 			blocked = 0
 		}
 		s.overdue = idle >= briefLimit && idle < limit && r.overdue.Load() && passed(end)
-		if blocked == 2 || idle >= limit || (idle >= briefLimit && s.socket) || s.overdue {
+		waitsOnSocket := idle >= briefLimit && s.socket
+		isStuck := blocked == 2 || idle >= limit || waitsOnSocket
+		if isStuck || s.overdue {
 			return &s
 		}
 	}

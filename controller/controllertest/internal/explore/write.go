@@ -61,6 +61,20 @@ type write struct {
 	previous    bool // it was made before an upgrade
 }
 
+func (w *write) isCreateByProcess() bool {
+	return w.actor == byProcess && w.verb == client.Create && w.new != nil
+}
+
+func (w *write) isUpdate() bool { return w.old != nil && w.new != nil }
+
+func (w *write) changesOwner() bool { return w.isUpdate() && ownerOf(w.old) != ownerOf(w.new) }
+
+func (w *write) isDeletion() bool { return w.verb == client.Delete && w.old != nil }
+
+func (w *write) removesLastFinalizer() bool {
+	return w.old != nil && w.old.GetDeletionTimestamp() != nil && len(w.old.GetFinalizers()) > 0 && len(w.new.GetFinalizers()) == 0
+}
+
 // birth is the creation of an object.
 type birth struct {
 	id
@@ -117,7 +131,8 @@ func (r *Run) admit(ctx context.Context, req *admission.Request) error {
 	}
 	attached, h := r.clientFor != nil, r.hold
 	r.mu.Unlock()
-	if !attached || req.DryRun || req.Verb == admission.Connect || background(req.Kind) {
+	isUnrecorded := !attached || req.DryRun || req.Verb == admission.Connect || background(req.Kind)
+	if isUnrecorded {
 		req.OnWritten(func(revision int64) {
 			r.mu.Lock()
 			defer r.mu.Unlock()
@@ -200,7 +215,10 @@ func (r *Run) record(w *write, revision int64) {
 		if r.acting {
 			s.actions = append(s.actions, r.action(w))
 		}
-		if b, h := r.births[w.uid], r.hold; w.verb == client.Delete && b != nil && b.actor == byProcess && h != nil && h.class == missed && b.at.After(h.since) {
+		b, h := r.births[w.uid], r.hold
+		deletesChild := w.verb == client.Delete && b != nil && b.actor == byProcess
+		missesEvents := h != nil && h.class == missed
+		if deletesChild && missesEvents && b.at.After(h.since) {
 			r.abandon() // no informer notices an object that comes and goes between two lists
 		}
 	case byProcess:
@@ -237,7 +255,7 @@ func (r *Run) changesSince(since time.Time, limit int) []*write {
 		if !w.at.After(since) || len(out) == limit {
 			break
 		}
-		if name := r.nameOf(w.id); !r.ignored(name, checkWrites) && (w.old == nil || w.new == nil || len(r.changedFields(w)) > 0) {
+		if name := r.nameOf(w.id); !r.ignored(name, checkWrites) && (!w.isUpdate() || len(r.changedFields(w)) > 0) {
 			out = append(out, w)
 		}
 	}

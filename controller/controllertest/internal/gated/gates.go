@@ -86,7 +86,9 @@ func supported(on map[string]bool) error {
 		if parent := offWith[g.Name]; parent != "" {
 			canDisable = !on[parent]
 		}
-		if v := on[g.Name]; v != g.Default && !slices.Contains(accepted, g.Name) && ((v && !canEnable) || (!v && !canDisable)) {
+		v := on[g.Name]
+		isUnsupported := (v && !canEnable) || (!v && !canDisable)
+		if v != g.Default && !slices.Contains(accepted, g.Name) && isUnsupported {
 			rejected = append(rejected, fmt.Sprintf("%s=%t", g.Name, v))
 		}
 	}

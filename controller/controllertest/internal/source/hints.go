@@ -101,7 +101,9 @@ func (c *collector) add(s Subject, value any) {
 	if n, ok := value.(int64); ok && s.Map != "" {
 		value = formatInt(n)
 	}
-	if text, ok := value.(string); s == (Subject{}) || value == nil || (ok && !usableText.MatchString(text)) {
+	text, ok := value.(string)
+	isUnusable := value == nil || (ok && !usableText.MatchString(text))
+	if s == (Subject{}) || isUnusable {
 		return
 	}
 	c.hints = append(c.hints, Hint{Subject: s, Value: value, Function: c.function.Name.Name})
@@ -147,7 +149,7 @@ func (c *collector) call(call *ast.CallExpr) {
 	case name == "ParseBool":
 		c.add(s, "true")
 		c.add(s, "false")
-	case name == "Atoi" || name == "ParseInt" || name == "ParseUint" || name == "ParseFloat":
+	case slices.Contains([]string{"Atoi", "ParseInt", "ParseUint", "ParseFloat"}, name):
 		c.add(s, "2")
 	case name == "ParseDuration":
 		c.add(s, "10m")

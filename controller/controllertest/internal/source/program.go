@@ -117,7 +117,8 @@ func (p *Program) load(importPath, dir string, withTests bool) {
 	entries, _ := os.ReadDir(dir) // see Load
 	for _, entry := range entries {
 		isTest := strings.HasSuffix(entry.Name(), "_test.go")
-		if filepath.Ext(entry.Name()) != ".go" || (isTest && !withTests) || (!isTest && p.moduleOf(importPath) == keelsonModule) {
+		isSkipped := filepath.Ext(entry.Name()) != ".go" || (isTest && !withTests)
+		if isSkipped || (!isTest && p.moduleOf(importPath) == keelsonModule) {
 			continue
 		}
 		const mode = parser.ParseComments | parser.SkipObjectResolution

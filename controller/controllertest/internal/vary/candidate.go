@@ -162,7 +162,8 @@ func (g *generator) longerLists(f field, old []any) (out []candidate) {
 		}
 		items = append([]candidate{twin}, items...)
 	}
-	if f.known != nil && f.known.Type == "ServicePort" && model != nil && get(model, "name") == nil {
+	isServicePort := f.known != nil && f.known.Type == "ServicePort"
+	if isServicePort && model != nil && get(model, "name") == nil {
 		return nil // only a Service's sole port may lack a name
 	}
 	for _, c := range items {

@@ -81,7 +81,8 @@ func (g *generator) closedGate(f field, object any) string {
 func selects(v any, key string) bool {
 	object, _ := v.(Object)
 	for name, e := range object {
-		if ((name == "selector" || name == "matchLabels") && get(e, key) != nil) || selects(e, key) {
+		isSelector := name == "selector" || name == "matchLabels"
+		if (isSelector && get(e, key) != nil) || selects(e, key) {
 			return true
 		}
 	}

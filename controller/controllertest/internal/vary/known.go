@@ -161,7 +161,8 @@ func (g *generator) applyRule(r *rule, f field) []candidate {
 	}
 	excluded := slices.ContainsFunc(r.Unless, func(name string) bool { return g.sibling(f, name) != nil })
 	unmet := r.Needs != nil && !contains(r.Needs, cmp.Or(g.sibling(f, "type"), g.sibling(f, "serviceType")))
-	if excluded || unmet || (r.Keep && g.inSample(f)) {
+	mustKeep := r.Keep && g.inSample(f)
+	if excluded || unmet || mustKeep {
 		return nil
 	}
 	values := slices.DeleteFunc(slices.Concat(r.Values, f.Enum), func(v any) bool { return contains(r.Never, v) })

@@ -52,7 +52,8 @@ func TestKnownValuesAreValid(t *testing.T) {
 				return // never set, as it must cover the containers' resources
 			}
 			partial := f.known != nil && (f.known.Type == "ObjectMeta" || f.known.Type == "Service")
-			if (f.known != nil || g.rule(f) != nil) && !partial && !f.isItem() {
+			isKnown := f.known != nil || g.rule(f) != nil
+			if isKnown && !partial && !f.isItem() {
 				for _, c := range g.candidates(f, nil) {
 					if c.origin == Derived {
 						assert.NoError(t, validate(k, with(sample, c.value, f.steps...)), "%s: %v", f.path, c.value)

@@ -71,10 +71,10 @@ func Learn(sample Object, schema *Schema, cfg Config, hints []Hint) ([]Learned, 
 func (g *generator) scalarFields(root field) (out []field) {
 	for queue := []field{root}; len(queue) > 0; queue = queue[1:] {
 		switch f := queue[0]; {
-		case f.path == "metadata" || f.path == "status" || f.path == "kind" || f.path == "apiVersion" || len(f.steps) > maxLearnedDepth:
+		case slices.Contains([]string{"metadata", "status", "kind", "apiVersion"}, f.path) || len(f.steps) > maxLearnedDepth:
 		case f.Type == "array":
 			queue = append(queue, g.child(f, item))
-		case f.Type == "string" || f.Type == "integer" || f.Type == "number" || f.IntOrString:
+		case slices.Contains([]string{"string", "integer", "number"}, f.Type) || f.IntOrString:
 			out = append(out, f)
 		case f.known == nil || g.inSample(f): // the fields of embedded Kubernetes types would crowd out the operator's own
 			for _, name := range keys(f.Properties) {
@@ -118,7 +118,8 @@ func (g *generator) learn(root, f field, h Hint) *Edit {
 	}
 	isGiven := slices.ContainsFunc(keys(g.given), func(path string) bool { return strings.HasPrefix(f.path+".", path+".") })
 	isSelected := h.Map == "labels" && selects(g.sample, h.Key)
-	if isGiven || !g.schema.fits(f.node, value) || !g.respectsGiven(f, value) || isSelected {
+	isUnusable := isGiven || !g.schema.fits(f.node, value) || !g.respectsGiven(f, value)
+	if isUnusable || isSelected {
 		return nil
 	}
 	last, err := g.addValue(root, f.steps, value)

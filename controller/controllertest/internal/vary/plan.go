@@ -73,8 +73,8 @@ func (g *generator) plan(f field) {
 			}
 		})
 	}
-	if len(g.SelectorKeys) > 0 && !f.presentOnly && f.Additional.values != nil && labelName.MatchString(f.words) &&
-		!selectorName.MatchString(f.words) {
+	takesSelectorKeys := len(g.SelectorKeys) > 0 && !f.presentOnly && f.Additional.values != nil
+	if takesSelectorKeys && labelName.MatchString(f.words) && !selectorName.MatchString(f.words) {
 		labels := g.value(f)
 		for _, key := range g.SelectorKeys {
 			labels = with(labels, "colliding", key)
@@ -190,7 +190,9 @@ func (g *generator) planList(f field, old []any, round int) {
 	}
 	// Removing the last item would only undo an append, so the first is removed.
 	shorten := func(f field) {
-		if list := g.value(f).([]any); len(list) > 1 && (f.known == nil || !f.known.Keep || !g.inSample(f)) {
+		list := g.value(f).([]any)
+		canShorten := len(list) > 1 && (f.known == nil || !f.known.Keep || !g.inSample(f))
+		if canShorten {
 			c := candidate{list[1:], Derived}
 			if r := g.rule(f); r != nil && r.Guessed {
 				c.origin = Guessed

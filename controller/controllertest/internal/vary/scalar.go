@@ -28,8 +28,10 @@ func (g *generator) scalars(f field, old any) []candidate {
 	text, isText := model.(string)
 	_, isBool := model.(bool)
 	refers := (isText || f.Type == "string") && (reference.MatchString(f.words) || referencePart.MatchString(f.words))
+	isUnsetQuantity := f.Format == "quantity" && model == nil
+	isSampleReference := refers && old != nil && g.inSample(f) && f.Format != "byte"
 	switch {
-	case refers && old != nil && g.inSample(f) && f.Format != "byte" && (len(f.Enum) == 0 || referencePart.MatchString(f.words)):
+	case isSampleReference && (len(f.Enum) == 0 || referencePart.MatchString(f.words)):
 		return nil
 	case len(f.Enum) > 0:
 		return offer(Derived, f.Enum...)
@@ -39,7 +41,7 @@ func (g *generator) scalars(f field, old any) []candidate {
 		return g.encodedTexts(f, text)
 	case refers:
 		return offer(Guessed, freeForm(f.node, "")...)
-	case isText || f.Type == "string" || (f.Format == "quantity" && model == nil):
+	case isText || f.Type == "string" || isUnsetQuantity:
 		return g.withinLimit(f, g.texts(f, text))
 	case f.Type == "" && !f.IntOrString && model == nil:
 		return nil

@@ -122,7 +122,8 @@ func (s *Schema) split(n *node, value any, rest string) ([]string, bool) {
 	var found []string
 	for end := 2; rest[0] == '.' && end <= len(rest); end++ {
 		key, tail := rest[1:end], rest[end:]
-		if (tail != "" && tail[0] != '.' && tail[0] != '[') || strings.Contains(key, item) || (found != nil && get(value, key) == nil) {
+		isInvalidKey := (tail != "" && tail[0] != '.' && tail[0] != '[') || strings.Contains(key, item)
+		if isInvalidKey || (found != nil && get(value, key) == nil) {
 			continue
 		}
 		if steps, ok := s.split(s.child(n, key), get(value, key), tail); ok {
@@ -138,7 +139,8 @@ func (s *Schema) child(n *node, step string) *node {
 	if step != item {
 		c = cmp.Or(n.Properties[step], n.Additional.values)
 	}
-	if c == nil && !n.PreserveUnknown && (n.Type != "" || n.IntOrString) {
+	isUnknownField := c == nil && !n.PreserveUnknown && (n.Type != "" || n.IntOrString)
+	if isUnknownField {
 		return nil
 	}
 	return s.resolve(c)

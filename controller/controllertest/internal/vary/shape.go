@@ -54,7 +54,7 @@ func (t *table) sameShape(f field, s string) []string {
 		}
 	}
 	switch m := image.FindStringSubmatch(s); {
-	case m != nil && (imageName.MatchString(f.words) || (strings.Contains(s, "/") && strings.Contains(m[1], ":"))):
+	case m != nil && (imageName.MatchString(f.words) || hasRepositoryAndTag(s, m[1])):
 		return surround("registry.invalid/", "/"+m[1], "alpha", "bravo")
 	case s == "100%":
 		return []string{"99%"}
@@ -74,6 +74,10 @@ func (t *table) sameShape(f field, s string) []string {
 		return surround(stem, s[len(stem):], "2", "3")
 	}
 	return addresses(s)
+}
+
+func hasRepositoryAndTag(name, base string) bool {
+	return strings.Contains(name, "/") && strings.Contains(base, ":")
 }
 
 // addresses is sameShape for IP addresses, CIDRs, URLs, host names and email addresses.

@@ -57,7 +57,8 @@ func (s *Selection) Kinds(builtIn []*kind.Kind) []*kind.Kind {
 		for _, obj := range objects {
 			goType := reflect.TypeOf(obj).Elem()
 			for _, hub := range stored {
-				if hub.Hub == nil && hub.Group == gv.Group && hub.Name == goType.Name() && s.Serves(gv.WithResource(hub.Plural)) {
+				isStorageVersion := hub.Hub == nil && hub.Group == gv.Group && hub.Name == goType.Name()
+				if isStorageVersion && s.Serves(gv.WithResource(hub.Plural)) {
 					all = append(all, newVersion(hub, gv, goType))
 				}
 			}

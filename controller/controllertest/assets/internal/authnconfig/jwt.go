@@ -88,7 +88,8 @@ func (m *mapper) compile() error {
 	if (to.Username.Claim == "") == (to.Username.Expression == "") {
 		return errors.New("claimMappings.username: want a claim or an expression")
 	}
-	if (to.Username.Claim != "" && to.Username.Prefix == nil) || (to.Groups.Claim != "" && to.Groups.Prefix == nil) {
+	lacksPrefix := (to.Username.Claim != "" && to.Username.Prefix == nil) || (to.Groups.Claim != "" && to.Groups.Prefix == nil)
+	if lacksPrefix {
 		return errors.New("claimMappings: a claim for username or groups needs a prefix, which may be empty")
 	}
 	if p := m.Issuer.AudienceMatchPolicy; p != "MatchAny" && (p != "" || len(m.Issuer.Audiences) > 1) {

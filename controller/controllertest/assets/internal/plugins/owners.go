@@ -20,7 +20,8 @@ import (
 // object, and set blockOwnerDeletion only with permission to update the owner's finalizers.
 func OwnerReferencesPermissionEnforcement(authorizer authz.Authorizer) admission.Plugin {
 	return admission.Plugin{Name: "OwnerReferencesPermissionEnforcement", Validate: func(ctx context.Context, r *admission.Request) error {
-		if (r.Verb != client.Create && r.Verb != client.Update) || (r.Subresource == "status" && r.Kind.Is(kind.Pod.Kind())) {
+		isCreateOrUpdate := r.Verb == client.Create || r.Verb == client.Update
+		if !isCreateOrUpdate || (r.Subresource == "status" && r.Kind.Is(kind.Pod.Kind())) {
 			return nil
 		}
 		var before []metav1.OwnerReference

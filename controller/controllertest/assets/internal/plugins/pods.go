@@ -137,7 +137,8 @@ func ServiceAccountExists(c client.Client) admission.Plugin {
 	return admission.Plugin{Name: "ServiceAccount", Mutate: onPod(func(ctx context.Context, r *admission.Request, pod, old *corev1.Pod) error {
 		const name = "default"
 		_, mirror := pod.Annotations[corev1.MirrorPodAnnotationKey]
-		if old != nil || mirror || (pod.Spec.ServiceAccountName != "" && pod.Spec.ServiceAccountName != name) {
+		usesOtherAccount := pod.Spec.ServiceAccountName != "" && pod.Spec.ServiceAccountName != name
+		if old != nil || mirror || usesOtherAccount {
 			return nil
 		}
 		if _, err := client.For(c, kind.Namespace).Get(ctx, "", r.Namespace); err != nil {

@@ -119,8 +119,12 @@ func covers(wide, t corev1.Toleration) bool {
 		return true
 	case wide.Key != t.Key && (wide.Key != "" || !exists), wide.Effect != "" && wide.Effect != t.Effect:
 		return false
-	case wide.Effect == corev1.TaintEffectNoExecute && wide.TolerationSeconds != nil && (t.TolerationSeconds == nil || *t.TolerationSeconds > *wide.TolerationSeconds):
+	case wide.Effect == corev1.TaintEffectNoExecute && expiresBefore(wide, t):
 		return false
 	}
 	return exists || (t.Operator == corev1.TolerationOpEqual && t.Value == wide.Value)
+}
+
+func expiresBefore(a, b corev1.Toleration) bool {
+	return a.TolerationSeconds != nil && (b.TolerationSeconds == nil || *b.TolerationSeconds > *a.TolerationSeconds)
 }
