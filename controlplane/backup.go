@@ -25,7 +25,7 @@ type BackupOptions struct {
 type BackupInfo struct {
 	Time      time.Time // when it was taken; zero for a bare snapshot of the store, and from Recover
 	Revision  int64     // the last write that it holds
-	Keys      int64     // the number of stored keys, which is about that of objects
+	Keys      int64     // the number of stored keys, roughly the number of objects
 	Encrypted bool
 }
 
@@ -53,12 +53,13 @@ type BackupSchedule struct {
 	Storage BackupStorage
 
 	// RestoreIfEmpty restores the newest backup when Run finds no cluster in DataDir, as on a new machine. Run fails if the storage
-	// is unreachable, has no backup or has those of an unrelated cluster, or if the newest backup is corrupt. It is for a single control
-	// plane: it excludes Config.Join and Config.Member, and no member can join. A member that lost its disk would start a second cluster.
+	// is unreachable, has no backup or holds backups of an unrelated cluster, or if the newest backup is corrupt. It is for a single
+	// control plane: it excludes Config.Join and Config.Member, and no member can join. A member that lost its disk would start a second
+	// cluster.
 	//
 	// A backup that is dated over a minute in the future is an error too. A restore that a crash has interrupted is repeated. If DataDir
-	// holds a cluster, it starts even if the storage is unreachable, but not if that has a newer backup of a cluster that was restored
-	// from this one.
+	// holds a cluster, it starts even if the storage is unreachable, but not if the storage has a newer backup of a cluster that was
+	// restored from this one.
 	//
 	// Run takes a last backup when it stops, for up to 20 seconds. That replaces the previous such backup, even one from before a restore,
 	// and does not count towards Keep. A failure is logged.
@@ -91,8 +92,8 @@ func VerifyBackup(ctx context.Context, r io.Reader, options BackupOptions) (Back
 // Restore fills dataDir from a backup. Stop all control planes of the old cluster first, and afterwards start one with this DataDir.
 // Its kubeconfigs, tokens, nodes and agents keep working. keys is its Config.Keys, usually nil, and need not be the old cluster's.
 //
-// dataDir must hold no control plane's state; other files stay. After an error, such as a truncated backup or a wrong passphrase,
-// it is as it was. A bare snapshot from store.Store.Snapshot is accepted too.
+// dataDir must hold no control plane's state; other files stay. After an error, such as a truncated backup or a wrong passphrase, it is
+// unchanged. A bare snapshot from store.Store.Snapshot is accepted too.
 func Restore(ctx context.Context, r io.Reader, dataDir string, keys store.Keyring, options BackupOptions) (BackupInfo, error) {
 	info, err := backup.Restore(ctx, r, dataDir, keys, backup.Options(options))
 	if err != nil {

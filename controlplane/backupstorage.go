@@ -24,7 +24,7 @@ type BackupStorage = interface {
 	// List returns the size in bytes of each file, by name.
 	List(ctx context.Context) (sizes map[string]int64, err error)
 
-	// Delete removes a file. A file that does not exist is no error.
+	// Delete removes a file. It is not an error if the file does not exist.
 	Delete(ctx context.Context, name string) error
 }
 

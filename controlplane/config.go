@@ -24,7 +24,7 @@ import (
 	"github.com/keelson-dev/keelson/store"
 )
 
-// Config describes a control plane. The zero value is one in memory, without a socket, that serves namespaces, RBAC, events
+// Config describes a control plane. The zero value is an in-memory control plane without a socket, which serves namespaces, RBAC, events
 // and leases.
 type Config struct {
 	// DataDir holds the state; it is created with mode 0700. Empty means in memory.
@@ -36,7 +36,7 @@ type Config struct {
 	// Backups takes backups at regular intervals. The zero value means none.
 	Backups BackupSchedule
 
-	// Join makes this a further control plane of a running cluster. The zero value means that it is the first, or has joined before.
+	// Join makes this an additional control plane of a running cluster. The zero value means that it is the first, or has joined before.
 	Join JoinConfig
 
 	// Member is the alternative to Join for control planes whose addresses and certificates you manage yourself. Nil means none.
@@ -65,8 +65,8 @@ type Config struct {
 	// Listener accepts the connections of the HTTPS API instead of a socket at Listen. The control plane closes it.
 	Listener net.Listener
 
-	// MaxRequests is how many HTTPS requests are served at once; 0 means 600. MaxConnections limits connections; 0 means half
-	// of the files that the process may open.
+	// MaxRequests is how many HTTPS requests are served at once; 0 means 600. MaxConnections limits connections; 0 means half of the
+	// process's limit on open files.
 	MaxRequests, MaxConnections int
 
 	// Hosts are additional names and addresses for the serving certificate.
@@ -80,7 +80,7 @@ type Config struct {
 	// Tokens are bearer tokens that the HTTPS API accepts, with their users.
 	Tokens map[string]authn.User
 
-	// Authenticators identify further users of the HTTPS API.
+	// Authenticators identify additional users of the HTTPS API.
 	Authenticators []authn.Authenticator
 
 	// Authorizers are asked before the built-in ones; the first that allows or denies decides. They are not asked about
@@ -91,7 +91,7 @@ type Config struct {
 	Audit *audit.Config
 
 	// Parts are the application's kinds, units, agents, controllers and roles. New adds them to Kinds, Agents, Controllers, Admission and
-	// Manifest, after what those fields have, and applies the kinds' struct tags. A kind in Kinds replaces a part's definition of it.
+	// Manifest, after the existing elements, and applies the kinds' struct tags. A kind in Kinds replaces a part's definition of it.
 	Parts app.Parts
 
 	// Kinds are the application's own, apart from those in Parts. They are served as they are: see crd.Tagged.
@@ -121,8 +121,8 @@ type Config struct {
 	// kinds are served: garbage, namespace, clusterroleaggregation, bootstraptoken, certificate and resourcequota.
 	BuiltinControllers []string
 
-	// Admission are the application's admission plugins. They also see the control plane's own writes. One that reads uses
-	// ControlPlane.Client with the context that it was given.
+	// Admission are the application's admission plugins. They also see the control plane's own writes. A plugin that reads objects should
+	// use ControlPlane.Client with the context that it was given.
 	Admission []admission.Plugin
 
 	// Controllers are the application's own: each function registers one or more with the manager.
@@ -149,11 +149,11 @@ type Config struct {
 	// TracerProvider gets OpenTelemetry spans for requests, admission, commits, reconciles and scheduling. Nil means none.
 	TracerProvider trace.TracerProvider
 
-	// Self is made to refer to this control plane by New. Nil means none.
+	// Self is set by New to refer to this control plane. It may be nil.
 	Self *Self
 }
 
-// Agents describes the agents of one kind, and the units that they run. Package agent is their side, and describes their
+// Agents describes the agents of one kind, and the units that they run. Package agent implements the agents, and describes their
 // permissions and what happens when one is lost. Kind is required, and so is Runs, or else Units and Field. With app.Agents and
 // app.Units in Config.Parts, those fill in Kind, Offer and Runs.
 type Agents struct {
@@ -166,8 +166,8 @@ type Agents struct {
 	Units *kind.Kind
 
 	// Field is the JSON path of the string in one of Units that names its agent, such as spec.machine. It becomes a field selector.
-	// The control plane clears it when that agent is lost or its object does not exist, unless the unit has ended: for that, the
-	// pod that Scheduler.Workload makes of it must have the phase Succeeded or Failed.
+	// The control plane clears it when that agent is lost or its object does not exist, unless the unit has ended: for that, the pod that
+	// Scheduler.Workload derives from it must have the phase Succeeded or Failed.
 	Field string
 
 	// Subresources are added to the kinds of units. GET and POST requests are authorized and then forwarded to the
@@ -178,7 +178,7 @@ type Agents struct {
 	// other errors keep their code.
 	Subresources []string
 
-	// Timeout is how long an agent may be silent before it is lost, in whole seconds. 0 means 40 s. With a longer one, idle agents
+	// Timeout is how long an agent may be silent before it is lost, in whole seconds. 0 means 40 s. With a longer timeout, idle agents
 	// cause less traffic, and notice a silent member later. See also agent.Config.PingInterval.
 	Timeout time.Duration
 
@@ -189,24 +189,24 @@ type Agents struct {
 	// of their own. They get the subresources log, exec and keelson-dial, and kinds without columns get some.
 	Runs []agent.AnyUnits
 
-	// Offer returns what an agent provides to them; create it with agent.Offers. Nil means no resources.
+	// Offer returns the resources that an agent provides to units; create it with agent.Offers. Nil means no resources.
 	Offer func(kind.Instance) agent.Offer
 
-	// Stages are further plugins for that scheduler, such as plugins.Quota and plugins.FairShare.
+	// Stages are additional plugins for that scheduler, such as plugins.Quota and plugins.FairShare.
 	Stages []scheduler.Plugin
 
 	// ReserveAfter is that scheduler's scheduler.Config.ReserveAfter. 0 means that no unit reserves capacity.
 	ReserveAfter time.Duration
 
 	// Enroll admits, holds or denies each machine that has a usable token or an agent's expired certificate. Nil admits exactly those
-	// with a token. It may be called repeatedly for one machine, and about once a minute while that is held. An error holds the machine.
-	// No certificate is signed during a call, so it must return when ctx ends, after 5 s.
+	// with a token. It may be called repeatedly for one machine, and about once a minute while the machine is held. An error holds the
+	// machine. No certificate is signed during a call, so it must return when ctx expires, after 5 s.
 	Enroll func(ctx context.Context, e agent.Enrollment) (agent.Decision, error)
 
-	// ServeWithoutQuorum is how long a member that has lost its quorum keeps connecting gateways with running units. It authorizes them by
-	// its last state, and uses only agents that cannot reach a quorum either. 0 means no limit, and a negative value turns that off.
-	// It also limits the cached reads of gateways, Self.Authenticate and Self.AuthenticateUnit. The cached reads and open streams of other
-	// remote users end after Timeout, or after this time if it is shorter.
+	// ServeWithoutQuorum is how long a member that has lost its quorum keeps connecting gateways with running units. It authorizes them
+	// from its last known state, and uses only agents that cannot reach a quorum either. 0 means no limit, and a negative value turns that
+	// off. It also limits the cached reads of gateways, Self.Authenticate and Self.AuthenticateUnit. The cached reads and open streams of
+	// other remote users end after Timeout, or after this time if it is shorter.
 	ServeWithoutQuorum time.Duration
 }
 

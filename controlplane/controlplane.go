@@ -32,7 +32,7 @@ type ControlPlane struct {
 	quotas bool // it enforces ResourceQuotas
 }
 
-// New checks a configuration and creates a control plane. It starts nothing; the error names the field that is wrong.
+// New validates a configuration and creates a control plane. It starts nothing. The error names the invalid field.
 func New(cfg Config) (*ControlPlane, error) {
 	offered := builtin.Essential()
 	ownQuotas := slices.ContainsFunc(cfg.Kinds, func(k *kind.Kind) bool { return k != nil && k.Is(kind.ResourceQuota.Kind()) })
@@ -72,7 +72,7 @@ func defaultPlugins() []scheduler.Plugin {
 	}
 }
 
-// Run runs the control plane until ctx is canceled, and returns nil once everything has stopped. A ControlPlane runs once.
+// Run runs the control plane until ctx is canceled, and returns nil once everything has stopped. Run can be called only once.
 //
 // It returns an error if a key or CA is missing, the API cannot listen, the store fails, this member is removed, or one of
 // Config.Controllers fails. It also does so instead of waiting for a reconcile that hangs: see controller.Trouble.
@@ -128,7 +128,7 @@ func (c *ControlPlane) Kinds() *kind.Set { return coreOf(c).ServedKinds() }
 func (c *ControlPlane) Ready(ctx context.Context) error { return coreOf(c).Ready(ctx) }
 
 // Health reports what is wrong with a running control plane: a store without a leader or out of space, and built-in objects
-// that cannot be written. It returns nil if there is nothing, and ErrStopped once Run has returned. It does not wait.
+// that cannot be written. It returns nil if nothing is wrong, and ErrStopped once Run has returned. It does not wait.
 func (c *ControlPlane) Health() error { return coreOf(c).Health() }
 
 // Client returns the administrator's client, in this process. Requests wait until the control plane is ready.
@@ -160,8 +160,8 @@ func (c *ControlPlane) Explain(ctx context.Context, unit kind.Instance) (*schedu
 	return coreOf(c).Explain(ctx, unit)
 }
 
-// Targets returns the nodes and agents that units can be placed on, with what each offers and what its units request. Do not modify
-// them. It fails on a member that does not run the scheduler.
+// Targets returns the nodes and agents that units can be placed on, with the resources that each offers and that its units request. Do not
+// modify them. It fails on a member that does not run the scheduler.
 func (c *ControlPlane) Targets(ctx context.Context) ([]*scheduler.Target, error) {
 	return coreOf(c).Targets(ctx)
 }

@@ -23,8 +23,8 @@ func (c *ControlPlane) KubeconfigFor(ctx context.Context, user authn.User) (http
 	return coreOf(c).KubeconfigFor(ctx, user)
 }
 
-// KubeconfigValidFor is KubeconfigFor with a chosen lifetime. A certificate ends with its CA's at the latest. For an
-// administrator, give the user the group system:masters.
+// KubeconfigValidFor is like KubeconfigFor, with the given lifetime. The certificate expires no later than its CA's. For an administrator,
+// give the user the group system:masters.
 func (c *ControlPlane) KubeconfigValidFor(ctx context.Context, user authn.User, valid time.Duration) (https.Kubeconfig, error) {
 	return coreOf(c).KubeconfigValidFor(ctx, user, valid)
 }

@@ -17,14 +17,14 @@ type DataExport struct {
 	Kind            *kind.Kind
 	Namespace, Name string
 
-	// ID is that of any directory that "data list" shows.
+	// ID is the ID of any directory that "data list" shows.
 	ID string
 
 	// Stop stops a running unit for the export, once its set can spare it. That is a restart in place, which uses up a start. The unit
-	// starts again when the export ends, also if the caller is killed. Without Stop, a running unit is an error.
+	// starts again when the export ends, even if the caller is killed. Without Stop, a running unit is an error.
 	Stop bool
 
-	// Progress may be nil.
+	// Progress receives progress reports. It may be nil.
 	Progress func(DataProgress)
 }
 
@@ -37,7 +37,7 @@ type DataImport struct {
 	Kind            *kind.Kind
 	Namespace, Name string
 
-	// Progress may be nil.
+	// Progress receives progress reports. It may be nil.
 	Progress func(DataProgress)
 }
 
@@ -70,7 +70,7 @@ func (a Agents) ExportData(ctx context.Context, c client.Client, to io.Writer, e
 }
 
 // ImportData creates unowned data from an export or an ordinary tar file, which may be compressed with gzip, and returns its ID. After an
-// error, a read of from may still be under way, and the machine keeps nothing unless the archive had arrived in full. The client must be
+// error, a read of from may still be in progress, and the machine keeps nothing unless the archive had arrived in full. The client must be
 // a cluster-admin. See docs/data.md.
 func (a Agents) ImportData(ctx context.Context, c client.Client, from io.Reader, target DataImport) (id string, err error) {
 	pool := datacopy.Pool{Client: c, Agents: a.Kind, Runs: a.Runs}
@@ -90,16 +90,17 @@ type DataMove struct {
 	Kind            *kind.Kind
 	Namespace, Name string
 
-	// ID is that of a directory which "data list" shows as Owned or Retained. Without a unit, it needs To.
+	// ID is the ID of a directory that "data list" shows as Owned or Retained. If the directory has no unit, To is required.
 	ID string
 
-	// From may be empty. Otherwise data that has left this agent is not moved again, so that a call can be repeated.
+	// From is optional. If it is set, data that has already left this agent is not moved again, so that a call can be repeated.
 	From string
 
 	// To is the name of the target. Empty means that the scheduler chooses.
 	To string
 
-	// Progress may be nil. It is called by the goroutine that has called MoveData. If it takes a minute, the move is canceled.
+	// Progress receives progress reports, in the goroutine that called MoveData. If a call takes a minute, the move is canceled. It may be
+	// nil.
 	Progress func(DataMoveProgress)
 }
 
@@ -112,14 +113,14 @@ type DataMoveProgress struct {
 	// From and To are the agents. To is empty until it is chosen.
 	From, To string
 
-	// Bytes of the archive have been copied, with that many Files, directories and links.
+	// Bytes is how much of the archive has been copied, and Files is the number of files, directories and links in that part.
 	Bytes, Files int64
 
 	// Note is empty, or a line for the user: what the move waits for, or a socket that was skipped.
 	Note string
 }
 
-// DataMoved is where data is after [Agents.MoveData].
+// DataMoved describes the location of the data after [Agents.MoveData].
 type DataMoved struct {
 	ID, Agent string
 
@@ -127,11 +128,11 @@ type DataMoved struct {
 	Unchanged bool
 }
 
-// MoveData takes a unit with its lasting data to another machine. The unit stops once its set can spare it, which uses up a start, and
-// the call returns when it is available again. One that is asleep, suspended or has ended is not started.
+// MoveData moves a unit with its lasting data to another machine. The unit stops once its set can spare it, which uses up a start, and
+// the call returns when it is available again. A unit that is asleep, is suspended or has ended is not started.
 //
-// After an error, or if ctx is canceled or the caller is killed, the unit continues on one complete copy. That is on the source, unless the
-// result has an ID or the error says otherwise. The client must be a cluster-admin. See docs/data.md.
+// After an error, or if ctx is canceled or the caller is killed, the unit continues on one complete copy. That copy is on the source,
+// unless the result has an ID or the error says otherwise. The client must be a cluster-admin. See docs/data.md.
 func (a Agents) MoveData(ctx context.Context, c client.Client, move DataMove) (DataMoved, error) {
 	pool := datacopy.Pool{Client: c, Agents: a.Kind, Runs: a.Runs}
 	unit := datacopy.Unit{Kind: move.Kind, Namespace: move.Namespace, Name: move.Name}

@@ -10,7 +10,7 @@ import (
 
 // DataAdoption tells [Agents.AdoptData] which directories get new owners.
 type DataAdoption struct {
-	// IDs are those of 1 to 250 directories that no unit uses, such as the result of [Agents.ImportData].
+	// IDs identify 1 to 250 directories that no unit uses, such as the result of [Agents.ImportData].
 	IDs []string
 
 	// To is the name of the new owner of a single directory, in the same namespace. Empty means the unit or member that now has the name
@@ -27,7 +27,8 @@ type DataAdoption struct {
 }
 
 // AdoptData gives directories to new owners in one transaction, and returns their new IDs in order. Each unit then restarts on its
-// directory's machine, and gives up the data that it had. It does not wait for that. The client must be a cluster-admin. See docs/data.md.
+// directory's machine, and gives up the data that it had. AdoptData does not wait for that. The client must be a cluster-admin. See
+// docs/data.md.
 func (a Agents) AdoptData(ctx context.Context, c client.Client, adoption DataAdoption) (newIDs []string, _ error) {
 	gifts, err := datacopy.Adoption{
 		Pools:    []datacopy.Pool{{Client: c, Agents: a.Kind, Runs: a.Runs}},

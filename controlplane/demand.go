@@ -18,15 +18,15 @@ type Demand struct {
 	// Unfit counts the waiting units that no number of such agents would let run, including the members of incomplete gangs.
 	Unfit int
 
-	// Empty has the names of the agents that hold no unit and no lasting data, and that no waiting unit needs, in order. The idle units
+	// Empty lists, in order, the names of the agents that hold no unit and no lasting data, and that no waiting unit needs. The idle units
 	// of sets with PerAgent do not count, unless they have lasting data.
 	Empty []string
 }
 
-// Demand packs the waiting units of Runs onto the present agents, and then onto as many agents with an offer as they need. booting is
-// how many of those have been ordered and are not ready yet.
+// Demand packs the waiting units of Runs onto the existing agents, and then onto as many new agents with the given offer as they need.
+// booting is how many of those have been ordered and are not ready yet.
 //
-// It follows resources, devices, selectors, taints, gangs and limits of spreading, but not Stages or preemption. It ignores units that
+// It considers resources, devices, selectors, taints, gangs and spread constraints, but not Stages or preemption. It ignores units that
 // are suspended, asleep, in a back-off or pinned to an agent. It lists the agents, units, sets and Leases with c, so it works in any
 // process. It leaves capacity on each new agent for the sets with PerAgent.
 func (a Agents) Demand(ctx context.Context, c client.Client, offer agent.Offer, booting int) (Demand, error) {

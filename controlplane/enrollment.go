@@ -9,7 +9,7 @@ import (
 	"github.com/keelson-dev/keelson/internal/agentapi"
 )
 
-// LimitedAgentToken is AgentToken for one name or a number of machines, or with reserved labels for them.
+// LimitedAgentToken is like AgentToken, but can restrict the token to one name or a number of machines, or grant them reserved labels.
 func (c *ControlPlane) LimitedAgentToken(ctx context.Context, k *kind.Kind, valid time.Duration, limits agent.TokenLimits) (string, error) {
 	return coreOf(c).AgentToken(ctx, k, valid, agentapi.TokenLimits(limits))
 }

@@ -15,7 +15,7 @@ import (
 // The control plane starts as a learner, and is ready once it has caught up and become a voter. An interrupted join resumes at the next
 // start. DataDir then records the membership, so later starts need only Dial, and work with an expired token.
 type JoinConfig struct {
-	// Servers are URLs of control planes of the cluster; one is enough. They are tried until one responds. A member looks there for
+	// Servers are URLs of control planes of the cluster; one is enough. They are tried until one responds. A member also uses them to find
 	// the others after they have changed addresses, which needs neither CAHash nor Token.
 	Servers []string
 
@@ -35,7 +35,7 @@ type JoinConfig struct {
 
 // MemberConfig identifies one of several control planes. The fields mean what they do in store.Config.
 type MemberConfig struct {
-	// Name is this member's, which no other has or had. Required.
+	// Name is this member's name, which no other member has or ever had. It is required.
 	Name string
 
 	// Peers are all members, including this one, with the addresses at which their stores reach each other.
@@ -44,8 +44,8 @@ type MemberConfig struct {
 	// Join makes a member with an empty DataDir wait until the others have added it through ControlPlane.Store.
 	Join bool
 
-	// TLS has this member's certificate, valid for Name, and the CAs of all members' certificates. Nil means no TLS between
-	// stores, which is for one machine only.
+	// TLS holds this member's certificate, valid for Name, and the CAs of all members' certificates. Nil means no TLS between stores, which
+	// is suitable only on a single machine.
 	TLS *tls.Config
 
 	// Listener accepts the other members' stores, and Dial connects to them. Nil means TCP.
@@ -62,7 +62,7 @@ type Member struct {
 	Address string // where the other members reach it; empty for a single control plane
 	Release string // Keelson's tag or commit; empty if the member does not respond, or its release does not report one
 
-	Voter  bool // it counts for quorum, which a learner does not yet
+	Voter  bool // it counts toward quorum, unlike a learner
 	Leader bool // of the store; the holder of the Lease kube-system/keelson runs the controllers
 
 	Healthy bool   // it responds, has every acknowledged write, is reachable and has no slow disk
@@ -91,14 +91,15 @@ func (c *ControlPlane) CheckStop(ctx context.Context, name string) error {
 }
 
 // RemoveMember permanently removes a control plane from the cluster, whether it runs or not. Its Run returns store.ErrNotMember; delete its
-// DataDir then. RemoveMember refuses, with the reason, if the remaining voters would have no quorum. Concurrent calls are safe.
+// DataDir then. RemoveMember fails, with the reason, if the remaining voters would have no quorum. Concurrent calls are safe.
 // If all of them have only just joined, it waits up to a minute, until agents and nodes know one.
 func (c *ControlPlane) RemoveMember(ctx context.Context, name string) error {
 	return coreOf(c).RemoveMember(ctx, name)
 }
 
 // MemberToken creates a token with which any number of control planes can join for the given time; see JoinConfig. Its holder gets all
-// of the cluster's data and keys, so keep its lifetime short. It is no Secret in the API, and is good for nothing else.
+// of the cluster's data and keys, so keep its lifetime short. It is not stored as a Secret in the API, and cannot be used for anything
+// else.
 //
 // A single control plane becomes the first member when another one joins. It keeps serving, and restarts its controllers, so the
 // functions in Config.Controllers are called again. MemberToken waits until the control plane is ready.

@@ -10,5 +10,5 @@ import (
 // They do not reach Config.Metrics.
 func (s *Self) Metrics() prometheus.Registerer { return (*cluster.Self)(s).Metrics() }
 
-// Metrics is [Self.Metrics] for a control plane that exists already. It needs no Config.Self.
+// Metrics is like [Self.Metrics], for an existing control plane. It needs no Config.Self.
 func (c *ControlPlane) Metrics() prometheus.Registerer { return coreOf(c).ApplicationMetrics }

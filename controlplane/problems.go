@@ -11,19 +11,20 @@ type Problem struct {
 	// for advice about a healthy cluster.
 	Cause, Severity string
 
-	// These name the object, which may no longer exist. Resource is such as jobs.example.com, and empty for a problem of the cluster.
+	// Resource, Namespace and Name identify the object, which may no longer exist. Resource has the form jobs.example.com, and is empty for
+	// a problem of the cluster.
 	Resource, Namespace, Name string
 
-	// Message says what is wrong, and Remedy what to do. Agents and tenants have written parts of both.
+	// Message describes the problem, and Remedy what to do. Both can contain text from agents and tenants.
 	Message, Remedy string
 
 	// Ended is zero for a current problem.
 	Since, Ended time.Time
 }
 
-// Problems returns what is wrong now, failures first, and the failures and warnings that have ended recently, the latest first. Any
-// member returns the list of the one that runs the controllers. If it has no quorum or cannot reach that member, that is among the
-// problems. It waits until the control plane is ready, and takes a few seconds if a member does not respond.
+// Problems returns the current problems, failures first, and the failures and warnings that have ended recently, the latest first. Every
+// member returns the list of the member that runs the controllers. If it has no quorum or cannot reach that member, that is reported as a
+// problem. Problems waits until the control plane is ready, and takes a few seconds if a member does not respond.
 func (c *ControlPlane) Problems(ctx context.Context) (current, ended []Problem, _ error) {
 	now, before, err := coreOf(c).Problems(ctx)
 	for _, p := range now {

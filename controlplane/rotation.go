@@ -22,7 +22,7 @@ type CARotation struct {
 	Certificate string `json:"certificate,omitempty"`
 	Key         string `json:"key,omitempty"`
 
-	// Force lets "retire" lock out those in CAStatus.Waiting. They can join again with a token.
+	// Force lets "retire" lock out the users in CAStatus.Waiting. They can join again with a token.
 	Force bool `json:"force,omitempty"`
 }
 
@@ -56,10 +56,10 @@ func (c *ControlPlane) CAStatus(ctx context.Context) (CAStatus, error) {
 	return CAStatus(status), err
 }
 
-// Revoke invalidates every certificate that a user has now, on all members, and ends the watches and streams that were opened
+// Revoke invalidates every certificate that a user has now, on all members, and closes the watches and streams that were opened
 // with one. Certificates that the cluster issues to the user afterwards work; those signed elsewhere with its CA do not.
 // Tokens are not affected, except those of an agent's units.
-// An unknown name is no error, since the cluster does not record every certificate.
+// An unknown name is not an error, since the cluster does not record every certificate.
 //
 // The user is "keelson-admin" for Kubeconfig, the name given to KubeconfigFor, "system:node:NAME" for a joined node, or
 // "system:agent:RESOURCE:NAME" for an agent, such as system:agent:machines.example.com:a. A revoked node or agent gets its

@@ -9,8 +9,8 @@ import (
 	"github.com/keelson-dev/keelson/internal/cluster"
 )
 
-// Self refers to a control plane that may not exist yet. It is for what is built before New, or before package cli calls that: an
-// authenticator, an authorizer, an admission plugin or a gateway. Put the same Self into Config.Self.
+// Self refers to a control plane that may not exist yet. It is for components that are built before New is called, by the application or by
+// package cli: an authenticator, an authorizer, an admission plugin or a gateway. Put the same Self into Config.Self.
 //
 // It refers to the latest control plane that was created with it, so it follows a restart in a test. The zero value is ready for
 // concurrent use, and must not be copied.
@@ -26,7 +26,7 @@ func (s *Self) ClientFor(user authn.User) client.Client { return (*cluster.Self)
 // Authenticate identifies the sender of a request to one of the application's own servers: by a client certificate of the cluster's CA,
 // by Config.Tokens or by Config.Authenticators, which therefore must not call it. The control plane needs Listen or Listener.
 //
-// Without a quorum, the member goes by its last state, and learns of no revocation. It returns a 503 status after
+// Without a quorum, the member uses its last known state, and does not see new revocations. It returns a 503 status after
 // Agents.ServeWithoutQuorum, or after Agents.Timeout (40 s) if no Agents have Runs.
 func (s *Self) Authenticate(r *http.Request) (user authn.User, ok bool, err error) {
 	return (*cluster.Self)(s).Authenticate(r)
@@ -36,9 +36,9 @@ func (s *Self) Authenticate(r *http.Request) (user authn.User, ok bool, err erro
 // Go type and the kind that are in Agents.Runs. The error wraps authn.ErrInvalid if the request has no such token, or its binding has
 // ended. After any other error the sender should retry.
 //
-// A token is accepted from this member's caches, which can be a moment behind. Without a quorum, the member goes by its last state for as
-// long as Agents.ServeWithoutQuorum allows, but at most for Agents.Timeout for a Move unit that is not pinned, and for that and the grace
-// period for an Exclusive unit. So a token does not replace agent.UnitStatus.Fence.
+// A token is accepted from this member's caches, which can be a moment behind. Without a quorum, the member uses its last known state for
+// as long as Agents.ServeWithoutQuorum allows, but at most for Agents.Timeout for a Move unit that is not pinned, and for that and the
+// grace period for an Exclusive unit. So a token does not replace agent.UnitStatus.Fence.
 func (s *Self) AuthenticateUnit(r *http.Request, audience string) (kind.Instance, error) {
 	return (*cluster.Self)(s).AuthenticateUnit(r, audience)
 }

@@ -9,7 +9,7 @@ import (
 // isArray reports whether an object is a set of units that has a number of completions.
 func (o *wireObject) isArray() bool { return o.Status.Array != nil && o.Status.progress() != "" }
 
-// arrayHealth judges an array by its conditions. Only one that is complete is green, however many of its units are ready.
+// arrayHealth derives an array's health from its conditions. Only a complete array is green, however many of its units are ready.
 func (s *wireStatus) arrayHealth() health {
 	if at := slices.IndexFunc(s.Conditions, func(c condition) bool { return c.Type == agentapi.ReplicaFailure }); at >= 0 {
 		return health{bad, s.Conditions[at].Reason, s.Conditions[at].Message}

@@ -13,13 +13,13 @@ import (
 )
 
 const (
-	// minCachedRows is the size from which a table is kept. Smaller ones are listed for every page.
+	// minCachedRows is the minimum size of a cached table. Smaller tables are listed for every page.
 	minCachedRows = 1000
 	// maxCachedRows limits the rows of all tables together.
 	maxCachedRows = 300_000
 	// cacheLifetime also limits how stale the times inside cells get, such as that of a pod's last restart.
 	cacheLifetime = 5 * time.Minute
-	// watchQuiet is the silence after which a watch is taken to have caught up. Events that come later reach the next page.
+	// watchQuiet is the silence after which a watch is assumed to have caught up. Later events reach the next page.
 	watchQuiet = 50 * time.Millisecond
 )
 
@@ -152,7 +152,7 @@ func (c *tableCache) get(key tableKey) *table {
 	return c.entries[key]
 }
 
-// put keeps a table if it is large enough, and drops the oldest others to make room.
+// put caches a table if it is large enough, and evicts the oldest tables as needed.
 func (c *tableCache) put(key tableKey, t *table) {
 	c.mu.Lock()
 	defer c.mu.Unlock()

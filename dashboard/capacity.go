@@ -12,7 +12,7 @@ import (
 	"github.com/keelson-dev/keelson/internal/adminapi"
 )
 
-// formatAmount writes an amount of a resource. An application chooses its own units, so only large amounts are taken for bytes.
+// formatAmount formats an amount of a resource. An application chooses its own units, so only large amounts are assumed to be bytes.
 func formatAmount(name string, n float64) string {
 	switch inBytes := name == string(corev1.ResourceMemory) || name == string(corev1.ResourceEphemeralStorage); {
 	case inBytes && n >= 1<<30:
@@ -45,9 +45,9 @@ func describeShortage(s adminapi.Shortage) string {
 		s.Name, formatAmount(s.Name, s.Wanted), formatAmount(s.Name, max(0, s.Offered-s.Requested)), formatAmount(s.Name, s.Offered))
 }
 
-// capacity returns what is requested of the machines that a query for adminapi.CapacityPath selects.
+// capacity returns the requested resources of the machines that a query for adminapi.CapacityPath selects.
 func (v *viewer) capacity(ctx context.Context, r *resource, query url.Values) (c adminapi.Capacity) {
 	query.Set("resource", r.Name())
-	_ = v.report(ctx, adminapi.CapacityPath, query, &c) // pages do without the figures
+	_ = v.report(ctx, adminapi.CapacityPath, query, &c) // pages work without the figures
 	return c
 }

@@ -21,7 +21,7 @@ type chart struct {
 	Layers      []layer
 	Gap         int    // the number of steps at the beginning that have no data
 	Begins      string // how long ago the data begins, if there is a gap
-	Description string // for those who cannot see it
+	Description string // the text alternative, for screen readers
 }
 
 type layer struct {
@@ -29,7 +29,7 @@ type layer struct {
 	Path         string // empty if all values are 0
 }
 
-// charts returns none if the member that runs the controllers has an earlier release, or does not respond.
+// charts returns the charts, or none if the member that runs the controllers has an earlier release or does not respond.
 func (v *viewer) charts(ctx context.Context, namespace string) (all []chart) {
 	var reported adminapi.Charts
 	if v.report(ctx, adminapi.ChartsPath, url.Values{"namespace": {namespace}}, &reported) != nil {

@@ -18,7 +18,7 @@ type Config struct {
 	// Links are shown at the end of the sidebar.
 	Links []Link
 
-	// Health replaces the judgement of some kinds by their columns and conditions. Create the elements with [HealthOf].
+	// Health overrides, for some kinds, the health that is derived from columns and conditions. Create the elements with [HealthOf].
 	Health []HealthCheck
 
 	// User replaces the dashboard's login with the application's. It returns the user who has made a request, or false if there is none.
@@ -29,14 +29,14 @@ type Config struct {
 // Link leads to another page, such as the application's manual or its metrics.
 type Link struct{ Title, URL string }
 
-// Health is an application's judgement of an object.
+// Health is an application's assessment of an object.
 type Health struct {
 	Level   Level
 	State   string // a word or two, such as "Full"
 	Message string // what is wrong; may be empty
 }
 
-// Level is how good a state is. The overview lists objects at LevelWarning and LevelFailing.
+// Level is the severity of a state. The overview lists objects at LevelWarning and LevelFailing.
 type Level int
 
 // The levels, which are gray, green, amber and red.
@@ -47,13 +47,13 @@ const (
 	LevelFailing
 )
 
-// HealthCheck judges the objects of one kind.
+// HealthCheck assesses the objects of one kind.
 type HealthCheck struct {
 	kind  *kind.Kind
 	check func(kind.Instance) Health
 }
 
-// HealthOf returns a check that judges a kind with a function, which must be quick and safe for concurrent use. The dashboard still
+// HealthOf returns a check that assesses a kind with a function, which must be quick and safe for concurrent use. The dashboard still
 // reports a deletion, a status that is older than the spec, a lost agent, and problems such as a controller that keeps failing.
 func HealthOf[T kind.Instance](k kind.Type[T], check func(T) Health) HealthCheck {
 	if check == nil {

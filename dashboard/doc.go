@@ -4,7 +4,7 @@
 //
 // It shows the cluster's problems, charts of the last hour, a live table of any kind, and for each object its YAML, events, logs, owners
 // and history, with the reasons that the controllers and the scheduler give for its state. It reads all of that through the API, so
-// every member shows the same. See docs/dashboard.md.
+// every member shows the same data. See docs/dashboard.md.
 //
 // # Access
 //
@@ -17,7 +17,7 @@
 // History needs the permission get on RESOURCE/history. What controllers and the scheduler report needs the verb explain on the
 // object. Reports on dependents and nodes that the viewer cannot read are left out, but the object's own may name them.
 //
-// The values and annotations of Secrets are hidden, also of those inside other objects. So are the annotations of such an object, and
+// The values and annotations of Secrets are hidden, including Secrets inside other objects. So are the annotations of such an object, and
 // the last-applied-configuration annotation of every object. A value that a workload copies elsewhere, such as into its log,
 // is shown.
 //
@@ -27,7 +27,7 @@
 // green, and none is while the list cannot be read. These also make an object amber or red, without changing the verdict:
 //
 //   - A condition reports it, such as Ready=False, Synced=False, Degraded=True, or False with an error as its reason.
-//   - A column named Status, State, Phase, Ready or Healthy reports it. A unit is judged by its status, whatever its columns.
+//   - A column named Status, State, Phase, Ready or Healthy reports it. A unit's health comes from its status, regardless of its columns.
 //   - The observedGeneration of its status or of a healthy condition is older than its spec.
 //   - It is being rolled out, unless it is paused, is held by its update strategy, or waits only for busy units.
 //   - It is a lost agent or a unit on one, or a Service whose selector matches no ready pod.

@@ -12,7 +12,7 @@ import (
 // queueRows limits the waiting units that the overview explains.
 const queueRows = 5
 
-// pool is the agents of one kind, on the overview.
+// pool summarizes the agents of one kind, on the overview.
 type pool struct {
 	Resource     *resource
 	Ready, Total int
@@ -25,7 +25,7 @@ type agentRow struct {
 	Shares []share
 }
 
-// queue is the units that wait for an agent, on the overview.
+// queue summarizes the units that wait for an agent, on the overview.
 type queue struct {
 	Total int
 	Units []waitingUnit // those that have waited longest, by their position

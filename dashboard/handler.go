@@ -108,7 +108,7 @@ func (h *handler) serveToken(ctx context.Context, w http.ResponseWriter, r *http
 	h.renderPage(w, p, err)
 }
 
-// renderPage renders what was read for a page, and the error that ended the reading, if any.
+// renderPage renders the data that was read for a page, and the error that stopped the reading, if any.
 func (h *handler) renderPage(w http.ResponseWriter, p *page, err error) {
 	code := http.StatusOK
 	if err != nil {
@@ -171,7 +171,7 @@ func (h *handler) render(w http.ResponseWriter, code int, name string, p *page) 
 	}
 	w.Header().Set("Content-Type", "text/html; charset=utf-8")
 	w.WriteHeader(code)
-	_, _ = body.WriteTo(w) // fails only if the browser has gone
+	_, _ = body.WriteTo(w) // fails only if the browser has disconnected
 }
 
 func serveAsset(w http.ResponseWriter, r *http.Request, name string) {
@@ -180,7 +180,7 @@ func serveAsset(w http.ResponseWriter, r *http.Request, name string) {
 		http.NotFound(w, r)
 		return
 	}
-	// The system's table of media types varies, and browsers refuse a script of another type.
+	// The system's table of media types varies, and browsers reject a script of another type.
 	types := map[string]string{".css": "text/css; charset=utf-8", ".js": "text/javascript; charset=utf-8", ".svg": "image/svg+xml"}
 	w.Header().Set("Content-Type", types[path.Ext(name)])
 	w.Header().Set("Cache-Control", "no-cache")

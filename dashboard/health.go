@@ -9,7 +9,7 @@ import (
 	"github.com/keelson-dev/keelson/internal/agentapi"
 )
 
-// tone is how good a state is, from unknown to worst.
+// tone is the severity of a state, from unknown to worst.
 type tone int
 
 const (
@@ -31,7 +31,7 @@ type health struct {
 
 func (h health) unhealthy() bool { return h.Tone >= warning }
 
-// worse returns the worse of two judgements. Of equal ones it keeps the first, with the message of the second if it has none.
+// worse returns the worse of two assessments. If they are equal it keeps the first, with the second's message if the first has none.
 func (h health) worse(other health) health {
 	if other.Tone > h.Tone {
 		return other
@@ -47,7 +47,7 @@ type condition struct {
 	ObservedGeneration                                int64
 }
 
-// Tone judges the condition types that Kubernetes' conventions give a meaning. Others are neutral.
+// Tone rates the condition types that have a meaning by Kubernetes' conventions. Others are neutral.
 func (c condition) Tone() tone {
 	endsIn := func(suffixes ...string) bool {
 		return slices.ContainsFunc(suffixes, func(suffix string) bool { return strings.HasSuffix(c.Type, suffix) })
@@ -79,7 +79,7 @@ func isFailureReason(reason string) bool {
 	return !strings.HasPrefix(reason, "No") && wordTone(reason) == bad // NoErrors is not a failure
 }
 
-// wordTone judges a word of a status column.
+// wordTone rates a word in a status column.
 func wordTone(word string) tone {
 	word, _, _ = strings.Cut(word, ",") // Ready,SchedulingDisabled
 	word = strings.ToLower(word)
@@ -110,11 +110,11 @@ func isErrorWord(word string) bool {
 	return strings.HasPrefix(strings.TrimPrefix(word, "init:"), "err") || strings.Contains(word, "error")
 }
 
-// assess returns the worst of what an object's cells and conditions say.
+// assess returns the worst health that an object's cells and conditions report.
 func assess(cell func(column string) string, conditions []condition) health {
 	state := cmp.Or(cell("Status"), cell("State"), cell("Phase"))
 	h := health{Tone: wordTone(state), State: state}
-	if state == "Completed" || state == "Succeeded" { // it is not ready, and that is right
+	if state == "Completed" || state == "Succeeded" { // it is not ready, as expected
 		return h
 	}
 	worsen := func(to health) { h = h.worse(to) }

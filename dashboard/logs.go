@@ -21,19 +21,19 @@ const (
 	crashLines  = 10
 	maxLogBytes = 1 << 20
 
-	// logReadTime ends a log that a custom kind streams without end.
+	// logReadTime limits the reading of a log that a custom kind streams endlessly.
 	logReadTime = 2 * time.Second
 )
 
 type logs struct {
 	Containers []container
 	Container  string
-	HasFailure bool // it is a unit that has had one
+	HasFailure bool // it is a unit that has had a failure
 	Text       string
 	Error      string // such as that the container has not started
 }
 
-// logs reads the end of the log subresource of a pod or a custom kind. Of a pod, it prefers the container that is failing.
+// logs reads the end of the log subresource of a pod or a custom kind. For a pod, it prefers the container that is failing.
 func (v *viewer) logs(ctx context.Context, p *page, o *objectPage) (*logs, error) {
 	l := &logs{}
 	path := p.Resource.path(o.Namespace, o.Name) + "/log"

@@ -105,7 +105,7 @@ func itemOf(p *page, r *resource, from *row) item {
 	}
 }
 
-// fillOverview shows a ServiceAccount that can list nothing across namespaces its own namespace.
+// fillOverview fills the overview. A ServiceAccount that can list nothing across namespaces is shown its own namespace.
 func (v *viewer) fillOverview(ctx context.Context, p *page) (err error) {
 	p.Title = "Overview"
 	p.Overview, err = v.overview(ctx, p)
@@ -187,7 +187,7 @@ func (v *viewer) fillWithoutQuorum(ctx context.Context, p *page, outage error) e
 	return nil
 }
 
-// check notes why a kind could not be listed, and reports whether it could.
+// check records why a kind could not be listed, and reports whether the listing succeeded.
 func (o *overview) check(title string, err error) bool {
 	if apierrors.IsForbidden(err) {
 		o.Forbidden = append(o.Forbidden, title)
@@ -236,7 +236,7 @@ func (o *overview) addMembers(p *page, l listing) {
 	}
 }
 
-// addSingleMember shows the readiness of an API server that does not serve members, which begins when a second one joins.
+// addSingleMember shows the readiness of an API server that does not serve members. It serves them once a second member joins.
 func (v *viewer) addSingleMember(ctx context.Context, o *overview) {
 	ctx, cancel := context.WithTimeout(ctx, probeTimeout)
 	defer cancel()

@@ -40,7 +40,7 @@ func (v *viewer) problemsOf(ctx context.Context, query url.Values) (problems, er
 	return problems{ProblemList: list, known: true}, nil
 }
 
-// isOverruled reports whether a problem is a reading of conditions that Config.Health replaces.
+// isOverruled reports whether a problem is derived from conditions that Config.Health overrides.
 func (v *viewer) isOverruled(found adminapi.Problem) bool {
 	return found.Cause == adminapi.ObjectUnhealthy && slices.ContainsFunc(v.checks, func(c HealthCheck) bool {
 		return c.kind.String() == found.Object.Resource
@@ -101,7 +101,7 @@ func severityTone(s adminapi.Severity) tone {
 	}
 }
 
-// problem is one as a page shows it.
+// problem is a problem as a page shows it.
 type problem struct {
 	adminapi.Problem
 	Link string // to its object
@@ -115,7 +115,7 @@ func (p problem) Tone() tone {
 	return severityTone(p.Severity)
 }
 
-// When says since when the problem has lasted. Times of day let a reader find it in the logs.
+// When returns the period of the problem as text. Times of day let a reader find it in the logs.
 func (p problem) When() string {
 	began := p.Since.UTC().Format("Jan 2 15:04:05 MST")
 	switch {
@@ -136,7 +136,7 @@ func (v *viewer) describeAll(p *page, reported []adminapi.Problem) (all []proble
 	return all
 }
 
-// describeOwn is for a place that names the object already.
+// describeOwn describes problems for a place that already names the object.
 func describeOwn(reported []adminapi.Problem) (all []problem) {
 	for _, found := range reported {
 		found.Object = adminapi.ProblemObject{}
@@ -154,14 +154,14 @@ type problemCard struct {
 	MoreCurrent, MoreNotices, MoreEnded more
 }
 
-// more leads to the rest of a list.
+// more links to the rest of a list.
 type more struct {
 	Count int
 	Link  string
 }
 
-// problemCard adds to the list what the application's checks have found among the listed objects. The verdict is about the whole
-// cluster, also if the page has a namespace.
+// problemCard adds to the list the problems that the application's checks have found among the listed objects. The verdict is about the
+// whole cluster, even if the page has a namespace.
 func (v *viewer) problemCard(p *page, listed []listing) *problemCard {
 	list := v.problems.ProblemList
 	list.Current = slices.Concat(list.Current, checkedProblems(listed))
@@ -211,7 +211,7 @@ func (c *problemCard) addUnlisted(why string, count adminapi.ProblemCount) {
 	}
 }
 
-// checkedProblems returns the objects that Config.Health judges to be unhealthy.
+// checkedProblems returns the objects that Config.Health reports as unhealthy.
 func checkedProblems(listed []listing) (all []adminapi.Problem) {
 	for _, l := range listed {
 		for _, r := range l.table.rows {

@@ -104,7 +104,7 @@ func (v *viewer) discover(ctx context.Context) (resources, error) {
 	return all, nil
 }
 
-// addCheck gives a resource the application's health check, and the version that this reads.
+// addCheck gives a resource the application's health check, and the version that the check reads.
 func (v *viewer) addCheck(r *resource) {
 	for i, c := range v.checks {
 		if c.kind.Group == r.Group && c.kind.Plural == r.Plural {
@@ -133,7 +133,7 @@ func (all resources) byKind(apiVersion, kind string) *resource {
 	return all.find(func(r *resource) bool { return r.Kind == kind && r.Group == group })
 }
 
-// named returns those of the names that are served, in the order given.
+// named returns the resources with these names that are served, in the order given.
 func (all resources) named(names ...string) (found resources) {
 	for _, name := range names {
 		if r := all.byName(name); r != nil {

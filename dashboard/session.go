@@ -115,7 +115,7 @@ func (s *sessions) begin(w http.ResponseWriter, r *http.Request, user, token str
 	s.byID[sha256.Sum256([]byte(id))] = session{user: user, token: token, expires: time.Now().Add(sessionLifetime)}
 }
 
-// limit drops expired sessions, and makes room for one more of those that match by dropping the oldest.
+// limit drops expired sessions, and drops the oldest matching sessions so that one more fits.
 func (s *sessions) limit(most int, match func(session) bool) {
 	var oldest digest
 	n, now := 0, time.Now()

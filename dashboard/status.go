@@ -27,24 +27,24 @@ type wireStatus struct {
 	ObservedGeneration int64
 	Conditions         []condition
 
-	// A node's.
+	// The fields of a node.
 	Allocatable map[corev1.ResourceName]string
 	NodeInfo    struct{ BootID string }
 
-	// A unit's.
+	// The fields of a unit.
 	Phase, Reason, Message string
 	Fence                  int64
 	Ready, AgentLost       bool
 	Keelson                wireExtendedStatus
 
-	// Those of a Deployment, a StatefulSet or a set of units.
+	// The fields of a Deployment, a StatefulSet or a set of units.
 	Replicas, UpdatedReplicas, DesiredReplicas, BusyReplicas, OfflineReplicas int
 	AvailableReplicas, ReadyReplicas, SleepingReplicas                        int
 
-	// An array's.
+	// The fields of an array.
 	Array *struct{ Failed int }
 
-	// A DaemonSet's.
+	// The fields of a DaemonSet.
 	CurrentNumberScheduled, UpdatedNumberScheduled, DesiredNumberScheduled, NumberAvailable int
 }
 
@@ -125,7 +125,8 @@ func (s *wireStatus) queued() bool {
 	return s.Phase == "Waiting" && !held && s.Keelson.RetryAt == ""
 }
 
-// unitHealth judges a unit by its status, whatever columns its kind has. The application's conditions count while it should be running.
+// unitHealth derives a unit's health from its status, regardless of its kind's columns. The application's conditions count while the unit
+// should be running.
 func (s *wireStatus) unitHealth() health {
 	h := s.phaseHealth()
 	if s.Phase != "Running" && !s.queued() {
@@ -154,7 +155,7 @@ func (s *wireStatus) phaseHealth() health {
 	}
 }
 
-// doubts returns why an object's status cannot be trusted, whatever it says.
+// doubts returns the reason, if any, why an object's status cannot be trusted.
 func (o *wireObject) doubts() health {
 	observed := o.Status.ObservedGeneration
 	for _, c := range o.Status.Conditions {

@@ -35,7 +35,7 @@ func lastFailureOf(o *objectPage) *agent.Stop {
 	var unit struct {
 		Status struct{ Keelson *agent.ExtendedStatus }
 	}
-	_ = convert(o.object, &unit) // an object that does not fit is no unit
+	_ = convert(o.object, &unit) // an object that does not fit is not a unit
 	return agent.UnitStatus{Keelson: unit.Status.Keelson}.LastFailure()
 }
 
@@ -52,7 +52,7 @@ func (v *viewer) unitFailure(ctx context.Context, p *page, o *objectPage) *unitF
 	return &unitFailure{stop, strings.Join(lines[max(0, len(lines)-crashLines):], "")}
 }
 
-// obstacle returns what keeps a waiting unit out of the queue, and false if nothing does.
+// obstacle returns the reason that keeps a waiting unit out of the queue, and false if there is none.
 func (s *wireStatus) obstacle() (health, bool) {
 	e := &s.Keelson
 	known := agent.ExtendedStatus{Cause: e.Cause, Asleep: e.Asleep, GangFence: e.GangFence}
@@ -62,7 +62,7 @@ func (s *wireStatus) obstacle() (health, bool) {
 		return health{State: "Suspended"}, true
 	case e.Data.Reason == unitstate.ReasonDataMoving:
 		return health{State: "Moving", Message: e.Data.Unavailable}, true
-	case e.Data.Unavailable != "": // also if it sleeps, since it could not wake
+	case e.Data.Unavailable != "": // even if it sleeps, since it could not wake
 		return health{bad, "Data unavailable", e.Data.Unavailable}, true
 	case state == unitstate.Asleep:
 		return health{State: "Asleep"}, true

@@ -32,7 +32,7 @@ const (
 	reportTimeout = 12 * time.Second
 )
 
-// viewer reads from the API server with one person's permissions, for the time of one page.
+// viewer reads from the API server with one user's permissions, for the duration of one page.
 type viewer struct {
 	api        http.Handler
 	tables     *tableCache
@@ -115,8 +115,8 @@ func (v *viewer) open(ctx context.Context, path, accept string) (io.ReadCloser, 
 	return v.send(ctx, http.MethodGet, path, accept, http.NoBody)
 }
 
-// send calls the API handler, and returns the body of a successful response as it is written. Closing the body or ending ctx
-// cancels the request.
+// send calls the API handler, and returns the body of a successful response as it is written. Closing the body or canceling ctx cancels the
+// request.
 func (v *viewer) send(ctx context.Context, method, path, accept string, content io.Reader) (io.ReadCloser, error) {
 	r, err := http.NewRequestWithContext(ctx, method, path, content)
 	if err != nil {

@@ -11,12 +11,12 @@ import (
 	"github.com/keelson-dev/keelson/apiserver/kind"
 )
 
-// attempt passes an exchange on to one unit. The proxy's callbacks find it in the request's context.
+// attempt forwards an exchange to one unit. The proxy's callbacks find it in the request's context.
 type attempt struct {
 	*exchange
 	delivery
 
-	// These hide the fields of the exchange, which change while a dial may still be reading them.
+	// These shadow the fields of the exchange, which change while a dial may still be reading them.
 	unit     kind.Instance
 	deadline time.Time
 
@@ -26,7 +26,7 @@ type attempt struct {
 	endpoint *endpoint
 	left     bool        // it no longer counts among the endpoint's requests
 	over     atomic.Bool // forward has returned
-	header   http.Header // what the application has set on the response; nil for nothing
+	header   http.Header // the response headers that the application has set; nil if none
 	upgrade  io.Closer   // the connection, if the unit has switched protocols
 	client   clientWriter
 	err      error
@@ -43,7 +43,7 @@ type attemptKey struct{}
 
 func attemptOf(ctx context.Context) *attempt { return ctx.Value(attemptKey{}).(*attempt) }
 
-// forward makes an attempt. That has an error only if the response has not begun.
+// forward performs an attempt. The attempt has an error only if the response has not begun.
 func (g *Gateway) forward(a *attempt) {
 	a.exchange.unit, a.deadline = a.unit, a.exchange.deadline
 	a.endpoint = g.endpoints.enter(g.endpointKey(a))
@@ -102,8 +102,8 @@ func (g *Gateway) endpointKey(a *attempt) endpointKey {
 	return key
 }
 
-// dialContext outlasts the request, which may be served by a connection that becomes free first. Its dial then continues, or the pool
-// could never grow.
+// dialContext returns a context that outlives the request, which may be served by another connection that becomes free first. The dial must
+// then continue, or the pool could never grow.
 func (a *attempt) dialContext() (context.Context, context.CancelFunc) {
 	a.dialing.Do(func() { a.wanted, a.abandon = context.WithCancel(context.WithoutCancel(a.request.Context())) })
 	return a.wanted, a.abandon

@@ -12,8 +12,8 @@ const (
 	backoffLife  = 5 * maxDialPause // since the last failure
 )
 
-// backoffs lets the requests that wait for a unit share their dials while those fail. Over HTTPS each costs a member a TLS handshake, and
-// failures are most common when members are in trouble.
+// backoffs lets the requests that wait for a unit share their dials while the dials fail. Over HTTPS each dial costs a member a TLS
+// handshake, and failures are most common when members are in trouble.
 type backoffs struct {
 	mu     sync.Mutex
 	byUnit map[types.UID]*backoff
@@ -22,7 +22,7 @@ type backoffs struct {
 type backoff struct {
 	err    error
 	pause  time.Duration
-	due    time.Time // of the next dial
+	due    time.Time // when the next dial is allowed
 	expiry *time.Timer
 }
 

@@ -12,11 +12,11 @@ import (
 	"time"
 )
 
-// trackedBody notes how far the body of a request has been read, and why no further.
+// trackedBody records how much of a request's body has been read, and why reading stopped.
 type trackedBody struct {
 	io.ReadCloser
 	begun, finished, closed atomic.Bool
-	failure                 atomic.Pointer[Error] // the response for a Read that has failed, other than by Close
+	failure                 atomic.Pointer[Error] // the response for a failed Read, unless Close caused the failure
 	reading                 chan struct{}         // has a value during a Read
 }
 
@@ -27,7 +27,7 @@ func newTrackedBody(body io.ReadCloser) *trackedBody {
 func (e *exchange) trackBody() {
 	if r := e.request; e.body == nil && r.ContentLength != 0 && r.Body != nil {
 		e.body = newTrackedBody(r.Body)
-		_ = http.NewResponseController(e.response).EnableFullDuplex() // a ResponseWriter without it is passed on as it is
+		_ = http.NewResponseController(e.response).EnableFullDuplex() // a ResponseWriter without support is used unchanged
 	}
 }
 
@@ -53,12 +53,12 @@ func (b *trackedBody) awaitRead() {
 	select {
 	case b.reading <- struct{}{}:
 		<-b.reading
-	case <-time.After(time.Second): // such as if the application has wrapped the body without its Close
+	case <-time.After(time.Second): // the application may have wrapped the body without its Close
 	}
 }
 
-// stopReading ends the reads of an HTTP/2 request's body. One that outlasts the handler can queue a WINDOW_UPDATE behind the end of the
-// stream, at which net/http panics and drops the client's whole connection.
+// stopReading stops the reads of an HTTP/2 request's body. A read that outlives the handler can queue a WINDOW_UPDATE after the end of the
+// stream, which makes net/http panic and drop the client's whole connection.
 func (e *exchange) stopReading() {
 	if e.body == nil || e.body.finished.Load() || e.request.ProtoMajor != 2 {
 		return
@@ -67,7 +67,7 @@ func (e *exchange) stopReading() {
 	e.body.awaitRead()
 }
 
-// setBody gives an outgoing request its body. The transport may start over as long as nothing has been read.
+// setBody sets the body of an outgoing request. The transport may retry as long as nothing has been read.
 func (e *exchange) setBody(out *http.Request, buffers httputil.BufferPool) {
 	if len(out.Trailer) > 0 {
 		out.ContentLength, out.TransferEncoding = -1, []string{"chunked"}
@@ -81,14 +81,14 @@ func (e *exchange) setBody(out *http.Request, buffers httputil.BufferPool) {
 	}
 }
 
-// newBody returns a body whose Close, for HTTP/2, ends a Read that waits for the client. That transport does not finish a response or
-// report a broken connection before.
+// newBody returns a body whose Close, for HTTP/2, interrupts a Read that waits for the client. Until that Read returns, the HTTP/2
+// transport neither finishes a response nor reports a broken connection.
 func (e *exchange) newBody(trailer http.Header, buffers httputil.BufferPool) io.ReadCloser {
 	body := &attemptBody{body: e.body, received: e.request.Trailer, trailer: trailer}
 	switch {
 	case !e.http2:
 	case e.request.ProtoMajor == 2 && strings.HasSuffix(reflect.TypeOf(e.request.Body).String(), "requestBody"):
-		body.interrupts = true // it is the server's own; the application's wrapper might not pass Close on
+		body.interrupts = true // the server's own body; a wrapper might not forward Close
 	default:
 		return interruptible(body, buffers)
 	}
@@ -99,7 +99,7 @@ func (e *exchange) newBody(trailer http.Header, buffers httputil.BufferPool) io.
 type attemptBody struct {
 	body              *trackedBody
 	received, trailer http.Header // the trailers of the incoming and the outgoing request
-	interrupts        bool        // closing body ends a Read
+	interrupts        bool        // closing body interrupts a Read
 
 	used, closed atomic.Bool
 }
@@ -128,7 +128,7 @@ func (b *attemptBody) Close() error {
 	return nil
 }
 
-// interruptibleBody reads through a pipe, for a body whose Close does not end a Read. That of HTTP/1 waits for the Read instead.
+// interruptibleBody reads through a pipe, for a body whose Close does not interrupt a Read. For HTTP/1, Close waits for the Read instead.
 type interruptibleBody struct {
 	*io.PipeReader
 	source io.Closer

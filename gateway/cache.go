@@ -19,10 +19,10 @@ import (
 // quorumTimeout limits the wait for a read that needs a quorum.
 const quorumTimeout = 5 * time.Second
 
-// Find returns an object that accept allows, such as a unit that belongs to the sender of a request. Any other gets the same [*Error]
-// with 404 as one that does not exist.
+// Find returns the named object if accept allows it, such as a unit that belongs to the sender of a request. An object that accept rejects
+// results in the same 404 [*Error] as one that does not exist.
 //
-// It reads with client.Cached, so a hit needs no quorum. A cache may not have seen a recent creation or claim, so it confirms a miss with
+// It reads with client.Cached, so a hit needs no quorum. A cache may not have seen a recent creation or claim, so Find confirms a miss with
 // a consistent read, and returns 503 if that takes over 5 s. Authenticate the sender first, since each miss costs such a read.
 func Find[T kind.Instance](ctx context.Context, objects client.Typed[T], namespace, name string, accept func(T) bool) (T, error) {
 	obj, err := objects.Get(ctx, namespace, name, client.Cached())
@@ -44,13 +44,13 @@ func Find[T kind.Instance](ctx context.Context, objects client.Typed[T], namespa
 	return none, err
 }
 
-// cache has the objects of one kind of Definition.Reads.
+// cache holds the objects of one kind in Definition.Reads.
 type cache struct {
 	*controller.Informer[kind.Instance]
 	kind *kind.Kind
 }
 
-// cachingClient serves the reads that allow it from the caches that are filled.
+// cachingClient serves reads that allow cached results from the caches that have synced.
 type cachingClient struct {
 	client.Client
 	caches []cache
@@ -87,7 +87,7 @@ func (c *cachingClient) History(ctx context.Context, req *client.Request) ([]cli
 	return nil, client.ErrNotHere
 }
 
-// await returns once each kind can be read, or ctx is canceled. No informer starts without a quorum, so a member's cache will do then.
+// await blocks until each kind can be read, or ctx is canceled. No informer syncs without a quorum, so a member's cache is enough then.
 func (c *cachingClient) await(ctx context.Context) {
 	filling, cancel := context.WithTimeout(ctx, quorumTimeout)
 	defer cancel()

@@ -22,17 +22,17 @@ import (
 // reloadInterval is the time between two reads of a certificate's files.
 const reloadInterval = time.Second
 
-// certificateFiles serves the last valid certificate that two files have held.
+// certificateFiles serves the last valid certificate that was read from a pair of files.
 type certificateFiles struct {
 	certFile, keyFile string
 	domain            domain
 	log               *zap.Logger
 
 	current atomic.Pointer[tls.Certificate]
-	loaded  pemPair // the source of current; it belongs to run
+	loaded  pemPair // the source of current; owned by run
 }
 
-// pemPair is the result of reading the files. Comparing contents also finds a changed link, or a copy that has kept its time.
+// pemPair is the result of reading the files. Comparing contents also detects a changed link, or a copy with an unchanged mtime.
 type pemPair struct{ cert, key, readError string }
 
 func loadCertificate(certFile, keyFile string, d domain, log *zap.Logger) (*certificateFiles, error) {
@@ -47,7 +47,7 @@ func (f *certificateFiles) get(*tls.ClientHelloInfo) (*tls.Certificate, error) {
 	return f.current.Load(), nil
 }
 
-// register adds the metric of the expiry, unless another server already reports the same file.
+// register adds the expiry metric, unless another server already reports the same file.
 func (f *certificateFiles) register(r prometheus.Registerer) (unregister func(), _ error) {
 	expiry := prometheus.NewGaugeFunc(prometheus.GaugeOpts{
 		Name:        "keelson_gateway_certificate_expiration_timestamp_seconds",
@@ -126,7 +126,7 @@ func (f *certificateFiles) load(pair pemPair) error {
 	return nil
 }
 
-// isTruncated finds a partial block, which X509KeyPair would silently leave out of the chain.
+// isTruncated detects a partial PEM block, which X509KeyPair would silently leave out of the chain.
 func isTruncated(data []byte) bool {
 	for {
 		block, rest := pem.Decode(data)

@@ -10,7 +10,7 @@ import (
 	"golang.org/x/net/http/httpguts"
 )
 
-// The responses for a request that cannot be passed on. It counts against no unit, and is not tried at another.
+// The responses for a request that cannot be forwarded. Such a request counts against no unit, and is not retried on another.
 var (
 	errBadBody      = &Error{Code: http.StatusBadRequest, Message: "the request's body is malformed or incomplete"}
 	errSlowBody     = &Error{Code: http.StatusRequestTimeout, Message: "the request's body has not arrived in time"}
@@ -20,7 +20,7 @@ var (
 	errBadTrailer   = &Error{Code: http.StatusBadRequest, Message: "the header Trailer is invalid: want a list of header names"}
 )
 
-// checkHeaders rejects what the HTTP server accepts, but the proxy cannot send.
+// checkHeaders rejects headers that the HTTP server accepts, but the proxy cannot send.
 func checkHeaders(r *http.Request) error {
 	isUnprintable := func(c rune) bool { return c < ' ' || c > '~' }
 	if upgrade := r.Header["Upgrade"]; len(upgrade) > 0 && strings.ContainsFunc(upgrade[0], isUnprintable) {
@@ -44,7 +44,7 @@ func bodyError(err error) *Error {
 	return errBadBody
 }
 
-// clientFault returns the response for an attempt that its own request has ended, or nil.
+// clientFault returns the response for an attempt that has failed because of the request itself, or nil.
 func (a *attempt) clientFault() *Error {
 	if a.http2 && a.err != nil && strings.HasSuffix(a.err.Error(), "larger than peer's advertised limit") { // net/http does not export it
 		return errLargeHeaders

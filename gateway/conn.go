@@ -18,7 +18,7 @@ type conn struct {
 
 	written atomic.Int64 // bytes
 	read    atomic.Int64 // bytes; only of HTTP/2
-	cut     atomic.Bool  // it has broken between the gateway and the agent
+	cut     atomic.Bool  // the connection broke between the gateway and the agent
 	frames  frameScanner
 
 	upgraded   atomic.Bool
@@ -46,7 +46,7 @@ func (c *conn) Read(p []byte) (int, error) {
 	return n, err
 }
 
-// failure returns the error for a request whose connection has ended before the response.
+// failure returns the error for a request whose connection closed before the response.
 func (c *conn) failure() error {
 	if c.cut.Load() {
 		return duplex.ErrBroken
@@ -74,7 +74,7 @@ func (c *conn) Close() error {
 	return c.Conn.Close()
 }
 
-// upgrade takes the connection out of its endpoint, and tells the agent that a planned stop need not wait for it.
+// upgrade removes the connection from its endpoint, and tells the agent that a planned stop need not wait for it.
 func (c *conn) upgrade() {
 	c.upgraded.Store(true)
 	c.endpoint.remove(c)

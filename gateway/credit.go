@@ -2,9 +2,9 @@ package gateway
 
 import "time"
 
-// A template whose units are all suspects is still drawn, or the evidence against it would end where it begins. But it may fail only
-// firstCredit of those requests, within graceTime of its first failure, and otherwise one for each creditEvery requests of the set. After
-// maxSpent failures the control plane knows enough, and only the trials remain.
+// A template whose units are all suspects is still drawn, or no further evidence against it could be gathered. But it may fail only
+// firstCredit of those requests within graceTime of its first failure, and otherwise one for every creditEvery requests to the set. After
+// maxSpent failures the control plane has enough evidence, and only the trials continue.
 const (
 	firstCredit = 12
 	graceTime   = 20 * time.Second
@@ -13,11 +13,11 @@ const (
 	maxSpent    = 200
 )
 
-// credit limits the requests that are risked on a template. They are paid for in advance, since one that hangs shows that late.
+// credit limits the requests that are risked on a template. Each is charged in advance, since a hanging request is detected late.
 type credit struct {
 	graceUntil time.Time // zero before the first failure
 	saved      int       // requests of the set
-	spent      int       // requests that are under way or have gone badly
+	spent      int       // requests that are in flight or have gone badly
 }
 
 func (c *credit) beginGrace(at time.Time) {
@@ -36,7 +36,7 @@ func (c *credit) affords(now time.Time) bool {
 	return c.inGrace(now) || (c.saved >= creditEvery && c.spent < maxSpent)
 }
 
-// spend reports whether it has used savings.
+// spend charges one request, and reports whether it was paid from savings.
 func (c *credit) spend(now time.Time) (saved bool) {
 	c.beginGrace(now)
 	if saved = !c.inGrace(now); saved {
@@ -46,7 +46,7 @@ func (c *credit) spend(now time.Time) (saved bool) {
 	return saved
 }
 
-// refund takes the result of spend.
+// refund undoes spend, given its result.
 func (c *credit) refund(saved bool) {
 	if saved {
 		c.saved += creditEvery

@@ -12,7 +12,7 @@ import (
 	"github.com/keelson-dev/keelson/internal/assembly"
 )
 
-// Definition is an application's gateway, as one of its app.Parts. Create it with [Define]. Its methods return a changed copy.
+// Definition is an application's gateway, as one of its app.Parts. Create it with [Define]. Its methods return a modified copy.
 type Definition struct {
 	holder
 	part     assembly.Gateway
@@ -29,10 +29,10 @@ type handlers struct {
 	wrappers []func(http.Handler, client.Client) http.Handler
 }
 
-// Define returns a gateway to a kind of units. route is a [Route] that also gets the gateway's client. With this part, package cli has
-// the command gateway and the flag --gateway of the command server. Without that package, pass the parts to [NewServer].
+// Define returns a gateway to a kind of units. route is a [Route] that also receives the gateway's client. With this part, package cli
+// provides the gateway command and the --gateway flag of the server command. Without that package, pass the parts to [NewServer].
 //
-// The part brings the ClusterRole "gateway", which permits dialing the units, and reading them, their sets and the kinds of
+// The part defines the ClusterRole "gateway", which permits dialing the units, and reading them, their sets and the kinds of
 // [Definition.Reads]. The group keelson:gateways has that role. If a gateway in its own process needs more, add an app.Role for that group.
 // In a member's process, the client is an administrator's.
 func Define(units kind.AnyType, route func(r *http.Request, c client.Client) (Target, error)) Definition {
@@ -44,11 +44,11 @@ func Define(units kind.AnyType, route func(r *http.Request, c client.Client) (Ta
 	return d.held()
 }
 
-// Reads keeps all objects of these kinds in the gateway's memory. Its client serves a get or a list with client.Cached from there, also
-// while the API is away, unless the list has a field selector or a limit. Other reads go to the API.
+// Reads caches all objects of these kinds in the gateway's memory. The gateway's client serves a get or a list with client.Cached from that
+// cache, even while the API server is unavailable, unless the list has a field selector or a limit. Other reads go to the API server.
 //
 // Until the gateway can read these kinds, it is not ready, and responds with 503. If it starts while there is no quorum, a member serves
-// those reads until there is one.
+// those reads until quorum is restored.
 func (d Definition) Reads(kinds ...kind.AnyType) Definition {
 	for _, t := range kinds {
 		if t == nil || t.Kind() == nil {
@@ -59,17 +59,18 @@ func (d Definition) Reads(kinds ...kind.AnyType) Definition {
 	return d.held()
 }
 
-// ForUsers also gives the gateway's role to these users, for gateways whose kubeconfig lacks the group keelson:gateways.
+// ForUsers also grants the gateway's role to these users, for gateways whose kubeconfig lacks the group keelson:gateways.
 func (d Definition) ForUsers(names ...string) Definition {
 	d.part.Users = slices.Concat(d.part.Users, names)
 	return d.held()
 }
 
-// Handle adds an endpoint of the application's own API, with a pattern of http.ServeMux. The API is served at ServerConfig.Domain, which
-// is then required, and the route gets only the requests for subdomains. The request's URL has its Scheme and Host.
+// Handle adds an endpoint to the application's own API, with an http.ServeMux pattern. The API is served at ServerConfig.Domain, which is
+// then required, and the route receives only the requests for subdomains. The request's URL has its Scheme and Host set.
 //
-// An error must precede the response. An [*Error] becomes the response, and so does the cluster's BadRequest, Invalid, NotFound,
-// AlreadyExists or Conflict, with its message. Any other becomes 503, and is logged unless it is agent.ErrNoFreeUnit.
+// handle must return an error only before it has begun the response. An [*Error] becomes the response, and so does the cluster's
+// BadRequest, Invalid, NotFound, AlreadyExists or Conflict, with its message. Any other error becomes 503, and is logged unless it is
+// agent.ErrNoFreeUnit.
 func (d Definition) Handle(pattern string, handle func(w http.ResponseWriter, r *http.Request, c client.Client) error) Definition {
 	if handle == nil {
 		return d.failed(fmt.Errorf("the function for %q is nil", pattern))
@@ -78,8 +79,8 @@ func (d Definition) Handle(pattern string, handle func(w http.ResponseWriter, r 
 	return d.held()
 }
 
-// Wrap adds middleware, such as a login, in front of the route and the API. That of the first call gets a request first. A ResponseWriter
-// that it passes on must have the method Unwrap, or streams and WebSockets fail.
+// Wrap adds middleware, such as a login, in front of the route and the API. The middleware that is added first sees a request first. A
+// ResponseWriter that it passes on must have an Unwrap method, or streams and WebSockets fail.
 func (d Definition) Wrap(wrap func(next http.Handler, c client.Client) http.Handler) Definition {
 	if wrap == nil {
 		return d.failed(errors.New("the function of Wrap is nil"))
@@ -88,7 +89,7 @@ func (d Definition) Wrap(wrap func(next http.Handler, c client.Client) http.Hand
 	return d.held()
 }
 
-// Kinds implements app.Part. A gateway brings none: it names kinds that are served anyway.
+// Kinds implements app.Part. A gateway defines no kinds: it only refers to kinds that are already served.
 func (d Definition) Kinds() []*kind.Kind { return nil }
 
 func (d Definition) failed(err error) Definition {

@@ -14,7 +14,7 @@ import (
 	"github.com/keelson-dev/keelson/internal/conn/duplex"
 )
 
-// maxRefusals is how often an attempt is sent to a unit that declares over HTTP/2 that it has not processed it.
+// maxRefusals is how many times an attempt is sent to a unit that reports over HTTP/2 that it has not processed the request.
 const maxRefusals = 3
 
 var (
@@ -23,20 +23,20 @@ var (
 	errRefusing = final(errBroken, errors.New("it keeps refusing the request's stream"))
 )
 
-// delivery tells whether a unit may have received an attempt. The transports retry without a limit, so each of their retries has to pass
+// delivery tracks whether a unit may have received an attempt. The transports retry without a limit, so each of their retries has to pass
 // checkResend, and an attempt is delivered at most once.
 type delivery struct {
 	trace httptrace.ClientTrace
 
 	conn     *conn // the latest one; nil before the first
-	kept     bool  // it has carried an earlier request
+	kept     bool  // conn has carried an earlier request
 	offset   int64 // of the request in an HTTP/1 connection
 	received int64 // the bytes that an HTTP/2 connection had read before the request
 	streamed atomic.Bool
 	refusals int
 
-	stop context.CancelFunc // ends an HTTP/2 attempt
-	veto error              // the reason for that
+	stop context.CancelFunc // cancels an HTTP/2 attempt
+	veto error              // why stop was called
 }
 
 // traced returns the outgoing request with the hooks that follow its delivery.
@@ -84,8 +84,8 @@ func (a *attempt) gotConn(info httptrace.GotConnInfo) {
 	}
 }
 
-// lacksSettings reports whether the unit has yet to speak on a new HTTP/2 connection. That wait counts as its time, since the kernel also
-// accepts connections for a process that is stopped or stuck.
+// lacksSettings reports whether the unit has yet to send anything on a new HTTP/2 connection. That wait counts toward the unit's latency,
+// since the kernel also accepts connections for a process that is stopped or stuck.
 func (a *attempt) lacksSettings() bool { return a.http2 && a.conn != nil && !a.conn.negotiated.Load() }
 
 func (a *attempt) delivered() bool {
@@ -95,11 +95,11 @@ func (a *attempt) delivered() bool {
 	return a.conn != nil && a.conn.written.Load() > a.offset
 }
 
-// reachedUnit reports whether the attempt's result is up to the unit.
+// reachedUnit reports whether the attempt's result is attributable to the unit.
 func (a *attempt) reachedUnit() bool { return a.delivered() || a.lacksSettings() }
 
 // metSilence reports whether the client has given up on a kept HTTP/2 connection in which the unit has sent nothing since the request. The
-// unit may have stopped reading only that connection. A ping would tell, but gRPC servers disconnect a client that sends several.
+// unit may have stopped reading only that connection. A ping would detect that, but gRPC servers disconnect a client that sends several.
 func (a *attempt) metSilence() bool {
 	return a.http2 && a.kept && a.request.Context().Err() != nil && a.delivered() && a.conn.read.Load() == a.received
 }
@@ -133,8 +133,8 @@ func (a *attempt) cause() error {
 	return a.err
 }
 
-// grantRepeat reports whether a request that has failed after its delivery is sent once more, and renews its deadline for that. A new
-// connection that the unit itself has dropped points to the request as the cause, which must not crash a second unit.
+// grantRepeat reports whether a request that has failed after its delivery is sent once more, and if so renews its deadline. If the unit
+// itself has dropped a new connection, the request is the likely cause, and must not crash a second unit.
 func (a *attempt) grantRepeat() bool {
 	e := a.exchange
 	switch {
@@ -147,7 +147,8 @@ func (a *attempt) grantRepeat() bool {
 	return true
 }
 
-// isSafe is false for a POST with an Idempotency-Key, which only the unit can tell from any other: see RFC 9110, section 9.2.
+// isSafe reports whether a method is safe (RFC 9110, section 9.2). A POST with an Idempotency-Key is not, since only the unit knows whether
+// it honors the key.
 func isSafe(method string) bool {
 	return method == http.MethodGet || method == http.MethodHead || method == http.MethodOptions || method == http.MethodTrace
 }

@@ -22,7 +22,7 @@ import (
 	"github.com/keelson-dev/keelson/internal/unit/unitstatus"
 )
 
-// dial opens a connection for the attempt in ctx, which it may outlast.
+// dial opens a connection for the attempt in ctx. The dial may outlive the attempt.
 func (g *Gateway) dial(ctx context.Context, _, _ string) (_ net.Conn, err error) {
 	a := attemptOf(ctx)
 	wanted, _ := a.dialContext()
@@ -62,8 +62,8 @@ func (g *Gateway) dial(ctx context.Context, _, _ string) (_ net.Conn, err error)
 	return newConn(stream, a.endpoint, a.http2), nil
 }
 
-// reclaim closes the idle connections, which count at the member but in no tenant's share. It reports whether to dial again. So that an
-// overloaded gateway still reuses connections, it closes them at most twice in an IdleTimeout.
+// reclaim closes the idle connections, which count toward the member's limit but toward no tenant's share. It reports whether to dial
+// again. It closes them at most twice per IdleTimeout, so that an overloaded gateway still reuses connections.
 func (g *Gateway) reclaim(ctx context.Context) bool {
 	last := g.reclaimedAt.Load()
 	if due := last == nil || time.Since(*last) > g.cfg.IdleTimeout/2; due && g.reclaimedAt.CompareAndSwap(last, new(time.Now())) {
@@ -73,7 +73,7 @@ func (g *Gateway) reclaim(ctx context.Context) bool {
 	return closing > 0 && rungroup.Sleep(ctx, closing)
 }
 
-// open is client.Typed.Dial with the unit's UID as a precondition. Its error is a failure. draining may be nil.
+// open is like client.Typed.Dial, with the unit's UID as a precondition. Its errors are of type failure. draining may be nil.
 func (g *Gateway) open(ctx context.Context, unit kind.Instance, t *Target, draining func()) (*duplex.Conn, error) {
 	if err := g.backoffs.admit(unit.GetUID()); err != nil {
 		return nil, err
@@ -123,7 +123,7 @@ func (g *Gateway) open(ctx context.Context, unit kind.Instance, t *Target, drain
 	return nil, transient(temporary(http.StatusServiceUnavailable, fmt.Sprintf("the unit was not ready within %s", g.cfg.WaitTimeout)), err)
 }
 
-// dialFailure returns what a client is told about a failed dial, and whether it is worth repeating.
+// dialFailure converts the error of a dial into the client's response, and classifies it as transient or final.
 func dialFailure(err error, stage stage, ofSet bool) error {
 	if cause, ok := apierrors.StatusCause(err, agentapi.DataUnavailableCause); ok {
 		return final(dataError(cause.Message), err)
@@ -160,7 +160,7 @@ func isDenied(err error) bool {
 	return apierrors.IsForbidden(err) || apierrors.IsUnauthorized(err) || apierrors.IsMethodNotSupported(err)
 }
 
-// checkUnclaimed reads a unit of a set again. That is for members and agents of release 2ca0ad0b, which guard no connection.
+// checkUnclaimed reads a unit of a set again. This is needed for members and agents of release 2ca0ad0b, which do not guard connections.
 func (g *Gateway) checkUnclaimed(ctx context.Context, unit kind.Instance) error {
 	ctx = undecodable.AllowWithStatus(ctx, g.kind, g.status)
 	now, err := g.units.Get(ctx, unit.GetNamespace(), unit.GetName(), client.Cached())

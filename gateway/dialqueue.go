@@ -8,18 +8,18 @@ import (
 )
 
 const (
-	freeDials      = 2                      // never wait, so that one that hangs holds up no other
-	stalledAfter   = 250 * time.Millisecond // further dials wait if those that are so old have not ended
-	congestedAfter = time.Second            // a dial that takes so long must be of use for others to follow it
+	freeDials      = 2                      // these never wait, so that a hanging dial blocks no other
+	stalledAfter   = 250 * time.Millisecond // further dials wait while dials of this age are pending
+	congestedAfter = time.Second            // a dial this slow must still be needed for others to follow it
 )
 
-// dialQueue holds back the dials to an endpoint while earlier ones are slow. A dial costs as much as dozens of requests, so one for each
-// waiting request would keep an overloaded member from ever catching up. Most of those requests get a connection that becomes free.
-// For the others, each dial that succeeds admits two, as in TCP's slow start.
+// dialQueue holds back the dials to an endpoint while earlier ones are slow. A dial costs as much as dozens of requests, so one dial for
+// each waiting request would keep an overloaded member from ever catching up. Most of those requests get a connection that becomes free.
+// For the others, each successful dial admits two more, as in TCP's slow start.
 type dialQueue struct {
 	mu       sync.Mutex
 	active   int
-	progress time.Time // the beginning of the latest dial that has succeeded, or that was the only one
+	progress time.Time // the start of the latest dial that succeeded, or that was the only one
 	waiting  []chan struct{}
 }
 
@@ -51,7 +51,7 @@ func (q *dialQueue) enter(ctx context.Context) bool {
 	return i < 0
 }
 
-// leave ends a dial. needed means that its request is not over yet.
+// leave records the end of a dial. needed means that its request has not finished yet.
 func (q *dialQueue) leave(began time.Time, connected, needed bool) {
 	q.mu.Lock()
 	defer q.mu.Unlock()

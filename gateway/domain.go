@@ -37,7 +37,7 @@ func parseDomain(text string) (domain, error) {
 	return d, nil
 }
 
-// hostName returns a host in lower case, without its port and a final dot.
+// hostName returns host in lower case, without its port and trailing dot.
 func hostName(host string) string {
 	return strings.TrimSuffix(strings.ToLower((&url.URL{Host: host}).Hostname()), ".")
 }
@@ -62,8 +62,8 @@ func (d domain) isCoveredBy(cert *x509.Certificate) bool {
 
 type subdomainKey struct{}
 
-// Subdomain returns what precedes ServerConfig.Domain in the host of a request to a [Server], in lower case: "a.b" for a.b.example.com.
-// It is empty for the domain itself, and without a Domain.
+// Subdomain returns the part of the host that precedes ServerConfig.Domain in a request to a [Server], in lower case: "a.b" for
+// a.b.example.com. It is empty for the domain itself, and if Domain is not set.
 func Subdomain(r *http.Request) string {
 	subdomain, _ := r.Context().Value(subdomainKey{}).(string)
 	return subdomain

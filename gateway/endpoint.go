@@ -7,36 +7,36 @@ import (
 	"k8s.io/apimachinery/pkg/types"
 )
 
-// endpointKey is what the requests that share connections have in common.
+// endpointKey identifies the requests that can share connections.
 type endpointKey struct {
 	unit   types.UID
-	fence  int64 // leaves behind the connections to an agent that was cut off
+	fence  int64 // excludes the connections to an agent that was cut off
 	port   string
 	forSet bool   // a set's request must not get a connection that the unit's claimant has opened
-	member string // leaves behind the connections through a member that the client has left
+	member string // excludes the connections through a member that the client has left
 
-	// owner is set for a request that is being repeated. It needs a new connection, since kept ones tend to break together.
+	// owner is set for a request that is being repeated. It needs a new connection, since pooled connections tend to break together.
 	owner *exchange
 }
 
-// endpoints groups the connections that the transports keep, which cannot close those to one unit by themselves.
+// endpoints groups the connections that the transports pool. The transports cannot close only the connections to one unit.
 type endpoints struct {
 	mu      sync.Mutex // also guards each endpoint
 	current map[endpointKey]*endpoint
 	created int
 }
 
-// endpoint is current until it is retired, or has neither requests nor connections. Only then does a request for its key get another.
+// endpoint is current until it is retired, or has neither requests nor connections. Only then is a new endpoint created for its key.
 type endpoint struct {
 	all  *endpoints
 	key  endpointKey
-	host string // by which the transports keep its connections; it is never used again
+	host string // the key of its connections in the transports' pools; never reused
 
 	dials dialQueue // has its own lock
 
 	requests  int
 	conns     map[*conn]bool // without the upgraded ones
-	unguarded map[*conn]bool // those of a set that the agent has not been seen to guard
+	unguarded map[*conn]bool // a set's connections that the agent is not yet known to guard
 	retired   bool
 	draining  bool // it is retired because its unit is about to stop
 }

@@ -23,7 +23,7 @@ type Error struct {
 	// Message is the body, as plain text. Empty means the name of the status.
 	Message string
 
-	// Header has further headers, such as WWW-Authenticate or Location. It may be nil.
+	// Header holds additional headers, such as WWW-Authenticate or Location. It may be nil.
 	Header http.Header
 }
 
@@ -38,8 +38,8 @@ func (e *Error) ServeHTTP(w http.ResponseWriter, _ *http.Request) {
 
 type errorKey struct{}
 
-// ErrorOf returns the response that Config.ErrorHandler is to write, and nil for any other request. Its Code is valid, and its Header is
-// nil, since the response already has those headers. Its Message can quote the request, so escape it in HTML.
+// ErrorOf returns the response that Config.ErrorHandler should write for r, or nil if r was not passed to an ErrorHandler. Its Code is
+// valid, and its Header is nil, since the response already has those headers. Its Message can quote the request, so escape it in HTML.
 func ErrorOf(r *http.Request) *Error {
 	e, _ := r.Context().Value(errorKey{}).(*Error)
 	return e
@@ -102,7 +102,7 @@ var (
 	errMoving        = temporary(http.StatusServiceUnavailable, "the unit was not ready in time: its data is moving to another machine")
 )
 
-// What a request for a set waits for.
+// The reasons for which a request to a set waits.
 var (
 	errNotListed   = transient(errNoAPI, errors.New("it has not listed the set's units"))
 	errNoSuccessor = transient(errEmptySet, errors.New("its units have yet to be created, or keep failing: see the set's status"))
@@ -115,7 +115,7 @@ func temporary(code int, message string) *Error {
 	return &Error{Code: code, Message: message, Header: http.Header{"Retry-After": {"1"}}}
 }
 
-// limitError is the response for a dial that has got 429.
+// limitError returns the response for a dial that was rejected with 429.
 func limitError(err error) *Error {
 	message := "too many connections to the unit or its machine"
 	switch scope := streamlimit.ScopeOf(err); scope {
@@ -135,7 +135,7 @@ func limitError(err error) *Error {
 	return temporary(http.StatusTooManyRequests, message)
 }
 
-// dataError is the response for a unit that has an agent.DataStatus.Reason.
+// dataError returns the response for a unit that has an agent.DataStatus.Reason.
 func dataError(reason string) *Error {
 	message := "the unit's data is unavailable"
 	switch reason {
@@ -153,11 +153,11 @@ func dataError(reason string) *Error {
 	return &Error{Code: http.StatusServiceUnavailable, Message: message}
 }
 
-// failure is a response with a cause that only the log gets.
+// failure is a response with a cause that is only logged.
 type failure struct {
 	response  *Error
 	cause     error
-	transient bool // the request waits, and gets the response only when its time is up
+	transient bool // the request waits, and gets the response only if it times out
 }
 
 func final(response *Error, cause error) error { return &failure{response: response, cause: cause} }
@@ -186,7 +186,7 @@ func routeError(err error) error {
 	return final(errUnrouted, err)
 }
 
-// explainDenial adds the remedy to an error of the application's code, if that may lack a permission.
+// explainDenial adds the remedy to an error from the application's code that may be caused by a missing permission.
 func explainDenial(err error) error {
 	if !apierrors.IsForbidden(err) {
 		return err

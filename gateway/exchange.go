@@ -10,11 +10,11 @@ import (
 )
 
 const (
-	// A request is tried again after a pause that doubles.
+	// A request is retried after a pause that doubles each time.
 	minPause = 50 * time.Millisecond
 	maxPause = 500 * time.Millisecond
 
-	// maxDrainWait limits what draining units add to Config.WaitTimeout, in case one never stops.
+	// maxDrainWait limits the time that draining units add to Config.WaitTimeout, in case a unit never stops.
 	maxDrainWait = 5 * time.Minute
 )
 
@@ -26,9 +26,9 @@ type exchange struct {
 	http2    bool          // to the unit
 	body     *trackedBody  // nil before the first attempt, and for a request without a body
 	unit     kind.Instance // of the latest attempt, or else Target.Unit
-	member   string        // that attempt has used it; empty in a member's process
+	member   string        // the member of that attempt; empty in a member's process
 	stopping bool          // that attempt has failed after the agent had announced a stop
-	fault    *Error        // the request itself has ended that attempt; may be nil
+	fault    *Error        // set if the request itself has made that attempt fail
 	repeated bool          // a unit may have received it, and it is being sent once more
 
 	reply *http.Response // of the unit, once it has begun
@@ -75,7 +75,7 @@ func (g *Gateway) serveUnit(e *exchange) (err error) {
 		if err = a.err; a.grantRepeat() {
 			continue
 		}
-		if previous != nil && errors.Is(err, errSlowDial) { // the deadline has only cut the last dial short
+		if previous != nil && errors.Is(err, errSlowDial) { // the deadline merely cut the last dial short
 			return previous
 		}
 		isRetriable := isTransient(err) && e.undelivered(err) && unit.GetDeletionTimestamp() == nil
@@ -85,7 +85,7 @@ func (g *Gateway) serveUnit(e *exchange) (err error) {
 	}
 }
 
-// undelivered reports whether a request may have another attempt after an error.
+// undelivered reports whether a request may be retried after an error.
 func (e *exchange) undelivered(err error) bool {
 	if e.fault != nil || errors.Is(err, errRewritten) { // which is no fault of the unit
 		return false
@@ -102,7 +102,7 @@ func (e *exchange) hasTime() bool {
 	return e.request.Context().Err() == nil && time.Now().Before(e.deadline)
 }
 
-// wait pauses a request after a transient failure, at most until changed is closed. It reports whether to try again.
+// wait pauses a request after a transient failure, at most until changed is closed. It reports whether to retry.
 func (e *exchange) wait(why error, changed <-chan struct{}) bool {
 	began := time.Now()
 	e.pause = min(max(minPause, 2*e.pause), maxPause)
@@ -122,7 +122,7 @@ func (e *exchange) wait(why error, changed <-chan struct{}) bool {
 	return e.hasTime()
 }
 
-// nameOf returns "" for nil.
+// nameOf returns the unit's name, or "" for nil.
 func nameOf(unit kind.Instance) string {
 	if unit == nil {
 		return ""
@@ -130,8 +130,8 @@ func nameOf(unit kind.Instance) string {
 	return path.Join(unit.GetNamespace(), unit.GetName())
 }
 
-// closeIfUnread makes a response that overtakes an HTTP/1 request the last on its connection. In full duplex, net/http might otherwise take
-// the rest of the body for the next request.
+// closeIfUnread closes an HTTP/1 connection after a response that begins before the request's body has been read. In full duplex, net/http
+// might otherwise mistake the rest of the body for the next request.
 func (e *exchange) closeIfUnread(response http.Header) {
 	if e.request.ProtoMajor == 1 && e.body != nil && !e.body.finished.Load() {
 		response.Set("Connection", "close")

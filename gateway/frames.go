@@ -10,7 +10,7 @@ import (
 // frameHeaderBytes is the size of an HTTP/2 frame's header: see RFC 9113, section 4.1.
 const frameHeaderBytes = 9
 
-// frameScanner notices that a unit resets a stream with PROTOCOL_ERROR. The transport retries that as if the stream had been refused, and
+// frameScanner detects that a unit resets a stream with PROTOCOL_ERROR. The transport retries such a stream as if it had been refused, and
 // does not report the difference. It opens no further stream on such a connection.
 type frameScanner struct {
 	protocolError atomic.Bool
@@ -20,7 +20,7 @@ type frameScanner struct {
 	skip   int // the rest of the frame
 }
 
-// scan takes the next bytes that the unit has sent.
+// scan processes the next bytes from the unit.
 func (s *frameScanner) scan(p []byte) {
 	for len(p) > 0 {
 		if s.skip > 0 {
@@ -43,7 +43,7 @@ func (s *frameScanner) scan(p []byte) {
 	}
 }
 
-// acknowledgesSettings looks at the header of a frame.
+// acknowledgesSettings reports whether p begins with the header of a SETTINGS acknowledgment.
 func acknowledgesSettings(p []byte) bool {
 	return len(p) > 4 && http2.FrameType(p[3]) == http2.FrameSettings && http2.Flags(p[4]).Has(http2.FlagSettingsAck)
 }

@@ -26,7 +26,7 @@ import (
 	"github.com/keelson-dev/keelson/internal/conn/urgent"
 )
 
-// Gateway is an http.Handler that passes requests on to units of one kind. It is safe for concurrent use.
+// Gateway is an http.Handler that forwards requests to units of one kind. It is safe for concurrent use.
 type Gateway struct {
 	cfg    Config
 	route  Route
@@ -51,14 +51,14 @@ type Gateway struct {
 	waking  syncmap.Map // the UIDs of the units whose wake-up a dial is timing
 }
 
-// Route decides where a request goes, and whether its sender may make it. It is called for each request, also on a kept connection, and
-// must neither change the request nor read its body.
+// Route authorizes a request and chooses its target. It is called for each request, even on a reused connection, and must neither modify
+// the request nor read its body.
 //
-// The request has the target that the unit gets. It is called twice for one with headers that the unit will not get: see
-// "Requests" in the package's documentation.
+// The request has the same request target that the unit receives. Route is called twice for a request with headers that the unit will not
+// receive: see "Requests" in the package documentation.
 //
-// An [*Error] becomes the response. The API's NotFound becomes 404. Any other error is logged, and becomes 500 if it is the API's
-// Forbidden or Unauthorized, and otherwise 503.
+// An [*Error] becomes the response. The API's NotFound becomes 404. Any other error is logged, and becomes 500 if it is the API's Forbidden
+// or Unauthorized, and otherwise 503.
 type Route func(r *http.Request) (Target, error)
 
 // Target is where a request goes. It needs a Port, and either a Unit or a Set.
@@ -72,45 +72,46 @@ type Target struct {
 	// Port is the name of one of the unit's TCP ports.
 	Port string
 
-	// HTTP2 speaks HTTP/2 without TLS to the unit, as gRPC needs. Otherwise, and for an upgrade, it is HTTP/1.1.
+	// HTTP2 selects HTTP/2 without TLS for the connection to the unit, as gRPC needs. Otherwise, and for an upgrade, HTTP/1.1 is used.
 	HTTP2 bool
 
 	// Rewrite changes the path, query, Host or headers of the outgoing request, after credentials have been removed. It may be called
 	// again for another attempt. Nil changes nothing.
 	//
 	// To change the path, set URL.Path. The segments that remain keep the client's encoding, such as %2F, unless URL.RawPath is then empty
-	// or an encoding of the new path. A path that is relative or has a dot segment, or a query with a space or #, gets the client a 400.
+	// or an encoding of the new path. A path that is relative or has a dot segment, or a query with a space or #, results in a 400.
 	//
 	// Setting a header also removes the client's other spellings of it, such as X_User and X.User for X-User. So does deleting it by its
-	// name with hyphens. Of a header that the client has sent in several spellings, out has at most the one with hyphens.
+	// name with hyphens. If the client has sent a header in several spellings, out has at most the spelling with hyphens.
 	Rewrite func(out *http.Request)
 
 	// Concurrency is how many of this gateway's requests a unit of the Set should have at once. Units are filled in order, and load beyond
-	// that wakes further ones, so a surplus falls asleep again. It is not a limit: while all ready units are full, a request waits for
+	// that wakes further ones, so surplus units fall asleep again. It is not a limit: while all ready units are full, a request waits for
 	// one that is waking, for most of Config.WaitTimeout, and otherwise goes to the least busy one. 0 spreads requests over the
 	// ready units, and wakes another only at Config.MaxRequestsPerUnit.
 	Concurrency int
 
-	// Tenant is whose share of the gateway the request counts against: see Config.MaxRequestsPerTenant. Empty means the namespace.
-	// It is also a label of the metrics, so it must not be a secret.
+	// Tenant names the tenant whose share of the gateway the request counts against: see Config.MaxRequestsPerTenant. Empty means the
+	// namespace. It is also a metric label, so it must not be a secret.
 	Tenant string
 
-	// OnResponse gets the unit that has responded, and its response, before the client does. It may change the response's Header, but
-	// nothing else, and must not read the Body. It is not called for the gateway's own responses, and may be nil.
-	// A unit of a set that the gateway's Go type cannot hold has only its metadata and its agent.UnitStatus.
+	// OnResponse is called with the unit that has responded and its response, before the client receives it. It may modify the response's
+	// Header, but nothing else, and must not read the Body. It is not called for the gateway's own responses, and may be nil. A unit of a
+	// set that cannot be decoded into the gateway's Go type has only its metadata and its agent.UnitStatus.
 	OnResponse func(unit kind.Instance, response *http.Response)
 
-	// Upgrades has the protocols other than WebSocket to which a connection may switch, such as "tcp" or "SPDY/3.1", in any case. A request
-	// for another one reaches the unit as an ordinary request. The route sees nothing of what follows the switch, so "h2c" is invalid.
+	// Upgrades lists the protocols other than WebSocket to which a connection may switch, such as "tcp" or "SPDY/3.1", ignoring case. A
+	// request for another protocol reaches the unit as an ordinary request. The route sees no traffic after the switch, so "h2c" is
+	// invalid.
 	Upgrades []string
 
-	// IdleTimeout replaces Config.IdleTimeout for the request's connection. It is at least 1 ms, and is rounded down to two significant
-	// digits. Requests share a connection only if they have the same time. 0 means that of the Config.
+	// IdleTimeout overrides Config.IdleTimeout for the request's connection. It is at least 1 ms, and is rounded down to two significant
+	// digits. Requests share a connection only if they have the same timeout. 0 means Config.IdleTimeout.
 	IdleTimeout time.Duration
 
 	// Starting responds in place of a unit that is asleep, starting or restarting, such as with a page that reloads itself. The unit is
-	// woken all the same, but the request waits for it only for a fraction of a second, and is not delivered later. Starting should send
-	// the status 503. The metrics do not count its responses. Nil waits for up to Config.WaitTimeout.
+	// still woken, but the request waits for it only for a fraction of a second, and is not delivered later. Starting should send the
+	// status 503. The metrics do not count its responses. Nil waits for up to Config.WaitTimeout.
 	Starting http.Handler
 }
 
@@ -131,20 +132,20 @@ func (t *Target) tenant() string {
 	return cmp.Or(t.Tenant, t.Namespace)
 }
 
-// Config has the settings of a Gateway. The zero value works.
+// Config configures a Gateway. The zero value is valid.
 type Config struct {
 	// Sets is the kind of the sets that a Target names. With it, a request for a set that does not exist gets 404. Nil means that it
 	// gets 503, as for a set that has no units.
 	Sets *kind.Kind
 
-	// MaxRequests limits the requests in flight, which include streams and WebSockets. Further ones get 503. One that has stalled
-	// holds about 500 KiB. 0 means 448 for each GiB of the process's memory limit.
+	// MaxRequests limits the requests in flight, including streams and WebSockets. Further requests get 503. A stalled request holds about
+	// 500 KiB. 0 means 448 for each GiB of the process's memory limit.
 	MaxRequests int
 
-	// MaxRequestsPerUnit is that limit for one unit. Further ones get 429. 0 means 128.
+	// MaxRequestsPerUnit limits the requests in flight to one unit. Further requests get 429. 0 means 128.
 	MaxRequestsPerUnit int
 
-	// MaxWaiting and MaxWaitingPerUnit are the same for those of the requests that wait for a unit to become ready. 0 means 1024 and 64.
+	// MaxWaiting and MaxWaitingPerUnit are the corresponding limits for requests that wait for a unit to become ready. 0 means 1024 and 64.
 	// A set may have MaxWaitingPerUnit for each of its units.
 	MaxWaiting, MaxWaitingPerUnit int
 
@@ -152,25 +153,25 @@ type Config struct {
 	// Up to five minutes do not count while a unit that is being replaced or restarted finishes its requests.
 	WaitTimeout time.Duration
 
-	// IdleTimeout is how long an unused connection is kept. It keeps its unit awake meanwhile. It must be shorter than that of the
-	// unit's server, or a request can meet a connection that is being closed. 0 means 4 s, since many servers have 5 s.
-	// See also Target.IdleTimeout.
+	// IdleTimeout is how long an unused connection is kept open, which also keeps its unit awake. It must be shorter than the idle timeout
+	// of the unit's server, or a request can be sent on a connection that is being closed. 0 means 4 s, since many servers use 5 s. See
+	// also Target.IdleTimeout.
 	IdleTimeout time.Duration
 
-	// Logger gets the causes of failed requests, of which clients learn no details. An entry has the X-Request-Id of its response.
-	// Nil discards them.
+	// Logger receives the causes of failed requests, whose details are hidden from clients. Each entry has the X-Request-Id of its
+	// response. Nil discards them.
 	Logger *zap.Logger
 
-	// MaxRequestsPerTenant limits the requests in flight for one Target.Tenant, which gets the same fraction of MaxWaiting. Further ones get
-	// 429. 0 means three quarters of the default MaxRequests, and all of a MaxRequests or MaxWaiting that is set.
+	// MaxRequestsPerTenant limits the requests in flight for one Target.Tenant, which gets the same fraction of MaxWaiting. Further
+	// requests get 429. 0 means three quarters of the default MaxRequests, and all of a MaxRequests or MaxWaiting that is set.
 	MaxRequestsPerTenant int
 
-	// Metrics gets the metrics of docs/metrics.md, and keeps them after Close. Gateways to one kind that share it add up their counts.
-	// In a member's process, pass the result of ControlPlane.Metrics or Self.Metrics. Nil counts nothing.
+	// Metrics registers the metrics in docs/metrics.md, which stay registered after Close. Gateways to the same kind that share a registry
+	// add up their counts. In a member's process, pass the result of ControlPlane.Metrics or Self.Metrics. Nil disables metrics.
 	Metrics prometheus.Registerer
 
-	// ErrorHandler writes the responses that come from no unit: the gateway's own, and each [Error] of the route. [ErrorOf] returns the
-	// status and the message. The response already has its headers, such as Retry-After or Location. Nil sends plain text.
+	// ErrorHandler writes the responses that do not come from a unit: the gateway's own, and each [Error] of the route. [ErrorOf] returns
+	// the status and the message. The response already has its headers, such as Retry-After or Location. Nil sends plain text.
 	ErrorHandler http.Handler
 }
 
@@ -254,7 +255,7 @@ func (g *Gateway) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	}
 }
 
-// Close closes the connections and watches that are not in use, which otherwise expire. Requests are not interrupted.
+// Close closes the connections and watches that are not in use, which would otherwise expire. Requests are not interrupted.
 func (g *Gateway) Close() error {
 	g.views.close()
 	g.reporter.close()
@@ -282,8 +283,8 @@ func (g *Gateway) serve(e *exchange) error {
 	if e.target, err = g.targetOf(e, checked); err != nil {
 		return err
 	}
-	// The route must also accept the request as the unit gets it. That alone would not do: the client could hide a header that middleware
-	// has set for the route.
+	// The route must also accept the request as the unit receives it. Checking only that form is not enough: the client could hide a header
+	// that middleware has set for the route.
 	if e.request != checked {
 		other, err := g.targetOf(e, e.request)
 		if err != nil {
@@ -352,7 +353,7 @@ func (g *Gateway) isFromAPI(unit kind.Instance) bool {
 	return reflect.TypeOf(unit) == g.kind.GoType() && !reflect.ValueOf(unit).IsNil() && unit.GetUID() != ""
 }
 
-// isOwnKind tells apart kinds that share a Go type. An object may lack its apiVersion and kind.
+// isOwnKind distinguishes kinds that share a Go type. An object may lack its apiVersion and kind.
 func (g *Gateway) isOwnKind(unit kind.Instance) bool {
 	gvk := unit.GetObjectKind().GroupVersionKind()
 	return gvk.Kind == "" || gvk.GroupKind() == g.kind.GroupVersionKind().GroupKind()

@@ -16,15 +16,15 @@ import (
 const (
 	prefixBytes = 5 // of a gRPC message: a flag and the length
 
-	// A message is held back until it is complete if it has at most maxHeldMessage, which is what clients accept by default. Those above
-	// bufferBytes share maxHeldBytes in one gateway. Any other passes as it arrives.
+	// A message of up to maxHeldMessage bytes, the default limit of clients, is buffered until it is complete. Messages above bufferBytes
+	// share maxHeldBytes in one gateway. Any other message is forwarded as it arrives.
 	maxHeldMessage = 4<<20 + prefixBytes
 	maxHeldBytes   = 16 << 20
 
 	grpcStatusHeader = "Grpc-Status"
 )
 
-// isGRPC is false for gRPC-Web, which has its status in the body.
+// isGRPC reports whether the headers are those of gRPC. It is false for gRPC-Web, which has its status in the body.
 func isGRPC(h http.Header) bool {
 	format, ok := strings.CutPrefix(h.Get("Content-Type"), "application/grpc")
 	return ok && !strings.HasPrefix(format, "-")
@@ -91,7 +91,8 @@ func (e *exchange) passGRPCReset(err error) bool {
 	return true
 }
 
-// grpcBody ends a gRPC response that fails with a status. It passes on whole messages, since a client ignores a status inside of one.
+// grpcBody terminates a failed gRPC response with a status. It forwards only whole messages, since a client ignores a status that arrives
+// in the middle of a message.
 type grpcBody struct {
 	source   io.ReadCloser
 	response *http.Response
@@ -116,7 +117,7 @@ func (b *grpcBody) Read(p []byte) (int, error) {
 		}
 		b.hold(p[:n])
 	}
-	if errors.Is(b.err, io.EOF) { // the client is to see if the unit has ended inside a message
+	if errors.Is(b.err, io.EOF) { // the client must see if the unit stopped in the middle of a message
 		b.passable = int64(b.held.Len())
 	}
 	if n := copy(p, b.held.Next(int(min(b.passable, int64(len(p)))))); n > 0 {
@@ -172,7 +173,7 @@ func (b *grpcBody) release() {
 	b.held, b.reserved = *bytes.NewBuffer(bytes.Clone(b.held.Bytes())), 0
 }
 
-// splitMessages returns the size of the whole messages with which data begins, and that of the next one, or 0 if that is not known.
+// splitMessages returns the total size of the whole messages at the start of data, and the size of the next message, or 0 if unknown.
 func splitMessages(data []byte) (whole, next int64) {
 	for len(data) >= prefixBytes {
 		size := prefixBytes + int64(binary.BigEndian.Uint32(data[1:]))

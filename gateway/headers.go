@@ -15,8 +15,8 @@ const (
 	dashboardCookie = "keelson-session-"                       // browsers send it to every port of the dashboard's host
 )
 
-// removeUntrusted removes from a request whatever the API or the dashboard would take for a user's identity, and whatever a unit would
-// take for a statement of the gateway.
+// removeUntrusted removes the headers that the API server or the dashboard would accept as a user's identity, and those that a unit would
+// trust as coming from the gateway.
 func removeUntrusted(h http.Header) {
 	maps.DeleteFunc(h, func(name string, _ []string) bool { return isUntrusted(forwarding.Hyphenated(name)) })
 	removeElements(h, "Sec-Websocket-Protocol", ",", socketToken)
@@ -31,8 +31,8 @@ func isUntrusted(name string) bool {
 	return strings.HasPrefix(name, "Impersonate-") || strings.HasPrefix(name, "X-Remote-") || strings.HasPrefix(name, "X-Forwarded-")
 }
 
-// keepZeroLength passes on a Content-Length of 0, without which some servers respond with 411, and signatures of requests break. The
-// transport writes its own for three methods. For the others, it omits the header unless that has another spelling.
+// keepZeroLength forwards a Content-Length of 0, without which some servers respond with 411, and request signatures break. The transport
+// writes its own for three methods. For the others, it omits the header unless it is spelled differently.
 func keepZeroLength(out *http.Request) {
 	switch out.Method {
 	case http.MethodPost, http.MethodPut, http.MethodPatch:
@@ -64,7 +64,7 @@ func removeElements(h http.Header, name, separator, prefix string) {
 //   - those that its Connection header names, which the proxy removes (RFC 9110, section 7.6.1);
 //   - a spelling such as X_Team if another one has other values, since a CGI-style server would mix them up.
 //
-// Those that no unit gets stay, or a client could hide its address from the route.
+// Headers that are never forwarded to units are kept, or a client could hide its address from the route.
 func withoutHiddenHeaders(r *http.Request) *http.Request {
 	named, conflicts := hopByHopNames(r.Header), respelledNames(r.Header)
 	if len(named) == 0 && len(conflicts) == 0 {
@@ -137,8 +137,8 @@ func hopByHopNames(h http.Header) map[string]bool {
 	return named
 }
 
-// applyRewrite calls Target.Rewrite. A client cannot pass a header that this sets or deletes by spelling it with other separators, or as a
-// trailer. sent has the client's headers.
+// applyRewrite calls Target.Rewrite. A client cannot smuggle in a header that Rewrite sets or deletes by spelling it with other separators,
+// or by sending it as a trailer. sent holds the client's headers.
 func applyRewrite(out *http.Request, sent http.Header, rewrite func(*http.Request)) {
 	respelled := respelledNames(out.Header)
 	var aliases http.Header

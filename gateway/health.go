@@ -5,7 +5,7 @@ import (
 	"time"
 )
 
-// symptom is why other units are preferred to one.
+// symptom is the reason why a unit is avoided.
 type symptom string
 
 const (
@@ -15,7 +15,7 @@ const (
 )
 
 const (
-	window = 64 // the results that a health keeps, which are the bits of a uint64
+	window = 64 // the number of results that a health keeps: the bits of a uint64
 
 	// A unit is suspected when its streak reaches suspectStreak. A slow response adds 1, and an overdue request overdueWeight.
 	suspectStreak = 6
@@ -29,24 +29,24 @@ const (
 	sparseGap   = 20
 	sparsePause = 2 * time.Minute
 
-	// trialPause is how long a trial without a response holds up the next. It spares a busy set's clients a unit that hangs.
+	// trialPause is how long a trial without a response delays the next one. It protects a busy set's clients from a unit that hangs.
 	trialPause = 10 * time.Second
 
-	// streamTrial is how long a trial that has its response must last to count as passed. A stream may never end.
+	// streamTrial is how long a trial's response must last for the trial to count as passed, since a stream may never end.
 	streamTrial = time.Second
 
-	// recoveryPasses is how many requests in a row a suspect must serve, and minPasses is that among the worst of siblings. A good trial is
-	// followed by the next at once.
+	// recoveryPasses is how many requests in a row a suspect must serve to recover, and minPasses is that number when its siblings do
+	// worst. A good trial is immediately followed by the next.
 	recoveryPasses = 20
 	minPasses      = 4
 )
 
-// sample is a request that a unit has got, as its health sees it.
+// sample is a request to a unit, as recorded for the unit's health.
 type sample struct {
 	number int // in the order of the unit's requests, from 1
 	trial  bool
 
-	sentAt     time.Time // when the unit had all of it; zero during an upload
+	sentAt     time.Time // when the unit had received the whole request; zero during an upload
 	answeredAt time.Time
 	late       bool // its response was slow, or is overdue
 	settled    bool // it has its result
@@ -54,18 +54,18 @@ type sample struct {
 	counting
 }
 
-// health is what a gateway has seen of one unit. It does no I/O. The zero value has no evidence.
+// health is a gateway's evidence about one unit. It does no I/O. The zero value has no evidence.
 type health struct {
 	issued int // the latest sample's number
 
-	// Samples up to these numbers were already under way at the latest delay, bad result or recovery. Requests that stall or break together
+	// Samples up to these numbers were already in flight at the latest delay, bad result or recovery. Requests that stall or break together
 	// are one piece of evidence, not many.
 	lateAt, badAt, recoveredAt int
 
 	failures uint64 // a bit for each of the latest results
 	results  int    // up to window
 
-	times   [16]time.Duration // until the latest successful responses
+	times   [16]time.Duration // the latencies of the latest successful responses
 	timed   int
 	streak  int     // of delays since the last timely response
 	silent  bool    // the latest of them has had no response
@@ -78,7 +78,7 @@ type health struct {
 type suspicion struct {
 	symptom symptom
 	named   bool  // the trials have confirmed it, so the log names the unit
-	began   tally // the set's at that time
+	began   tally // the set's tally when the suspicion began
 
 	trial             *sample // the latest, until it has passed or failed; may be nil
 	trialAt           time.Time
@@ -91,7 +91,7 @@ type suspicion struct {
 
 func (h *health) suspect() bool { return h.symptom != "" }
 
-// useless reports whether a request had better wait for a sibling to wake.
+// useless reports whether a request should rather wait for a sibling to wake.
 func (h *health) useless() bool {
 	const lastFour = 0b1111
 	return (h.symptom == hangs && h.streak > suspectStreak) || h.failures&lastFour == lastFour
@@ -125,7 +125,7 @@ func (h *health) noteTime(d time.Duration) {
 	h.timed++
 }
 
-// usualTime returns about the 90th percentile of the times until a response.
+// usualTime returns approximately the 90th percentile of the response latency.
 func (h *health) usualTime() time.Duration {
 	var longest, second time.Duration
 	for _, d := range h.times {
@@ -137,13 +137,13 @@ func (h *health) usualTime() time.Duration {
 	return second
 }
 
-// trialDue takes the number of requests that the set has had.
+// trialDue reports whether the unit is due for a trial, given the set's total number of requests.
 func (h *health) trialDue(requests int, now time.Time) bool {
 	waited, paused := requests-h.waitsSince, now.Sub(h.trialAt)
 	switch {
 	case !h.suspect():
 		return false
-	case h.trial != nil && !h.trial.late && paused < trialPause: // it is under way
+	case h.trial != nil && !h.trial.late && paused < trialPause: // a trial is in flight
 		return false
 	case h.passes > 0:
 		return true
@@ -155,7 +155,8 @@ func (h *health) trialDue(requests int, now time.Time) bool {
 	return waited > lateGap || (waited > sparseGap && paused >= sparsePause)
 }
 
-// restart notes that the unit has become ready again. Its failures may be its template's, so a suspect only gets trials at once.
+// restart records that the unit has become ready again. Its template may be the cause of its failures, so a suspect stays one, but is due
+// for trials immediately.
 func (h *health) restart() {
 	h.recoveredAt, h.lateAt = h.issued, h.issued
 	h.streak, h.silent, h.watched = 0, false, nil

@@ -24,7 +24,7 @@ import (
 )
 
 const (
-	// stopTimeout is how long a gateway that stops tries to report that.
+	// stopTimeout is how long a gateway tries to report that it is stopping.
 	stopTimeout = 2 * time.Second
 
 	// nameTimeout is how long a gateway waits for its name. A predecessor that has crashed counts as running until it is lost.
@@ -38,8 +38,8 @@ var ErrRevoked = errors.New("the gateway's certificate is revoked or its CA is r
 //
 // Its user is system:gateway:NAME, in the group keelson:gateways. Give that group a role, such as with app.RolePart.CanDial.
 type Identity struct {
-	bootstrap *nodebootstrap.Identity // its own client renews and reports
-	client    client.Client           // has other connections, so that a failed report does not disturb requests
+	bootstrap *nodebootstrap.Identity // its client renews the certificate and sends reports
+	client    client.Client           // uses separate connections, so that a failed report does not disturb requests
 	log       *zap.Logger
 	process   string
 	unlock    func()
@@ -51,7 +51,7 @@ type JoinConfig struct {
 	// Name is a DNS subdomain that no other running gateway has. It is required.
 	Name string
 
-	// DataDir holds the certificate, and is created. It is required, and one gateway can use it at a time.
+	// DataDir holds the certificate, and is created if needed. It is required, and only one gateway can use it at a time.
 	DataDir string
 
 	// Servers are the URLs of one or more members, such as https://10.0.0.1:6443. The gateway discovers the others.
@@ -66,7 +66,7 @@ type JoinConfig struct {
 	// Dial opens the connections to the members. Nil means TCP, through HTTPS_PROXY if that is set.
 	Dial func(ctx context.Context, network, address string) (net.Conn, error)
 
-	// Logger gets the failures to renew and to report. Nil discards them.
+	// Logger receives the errors of renewals and reports. Nil discards them.
 	Logger *zap.Logger
 }
 
@@ -128,7 +128,7 @@ func joiner(name string, log *zap.Logger) nodebootstrap.Joiner {
 	}
 }
 
-// awaitName checks the token, and waits while the name is in use. The signer would wait too, but could not tell the gateway why.
+// awaitName checks the token, and waits while the name is in use. The signer would wait too, but could not report the reason.
 func awaitName(ctx context.Context, c client.Client, name string, log *zap.Logger) error {
 	inUse := gatewayapi.CheckToken(ctx, c, name)
 	if !apierrors.IsAlreadyExists(inUse) {
@@ -144,12 +144,12 @@ func awaitName(ctx context.Context, c client.Client, name string, log *zap.Logge
 	return errors.Join(inUse, ctx.Err())
 }
 
-// Client returns the client for [New] and for the route. It follows the members, the renewals and the CA.
+// Client returns the client for [New] and for the route. It follows changes of the members, the certificate and the CA.
 func (id *Identity) Client() client.Client { return id.client }
 
-// Run renews the certificate, follows a rotation of the CA, and reports that the gateway is alive. It outlasts any outage of the control
-// plane. When ctx is canceled, it tries for two seconds to report an orderly stop, and returns nil: cancel it after the last request.
-// Otherwise it returns [ErrRevoked]. An Identity runs once.
+// Run renews the certificate, follows a rotation of the CA, and reports that the gateway is alive. It survives any outage of the control
+// plane. When ctx is canceled, it tries for two seconds to report a graceful shutdown, and returns nil: cancel it after the last request.
+// Otherwise it returns [ErrRevoked]. Run can be called only once.
 //
 // If an error stops the gateway, make it the cause of ctx, with context.WithCancelCause. The gateway then counts as lost.
 func (id *Identity) Run(ctx context.Context) error {
@@ -181,7 +181,7 @@ func (id *Identity) reportRunning(ctx context.Context) error {
 		case isRejected(err):
 			err = fmt.Errorf("a member runs an earlier release, which does not affect requests: %w", err)
 		}
-		if err == nil || time.Since(heardAt) >= gatewayapi.Timeout/2 { // an election or a restart is no news
+		if err == nil || time.Since(heardAt) >= gatewayapi.Timeout/2 { // an election or a restart is not worth logging
 			failures.Report("reporting to the control plane", err)
 		}
 		if !rungroup.Sleep(ctx, time.Until(next)) {
@@ -204,7 +204,7 @@ func (id *Identity) reportStop(ctx context.Context) {
 	}
 }
 
-// report has a deadline, at which the client moves to another member.
+// report sends one report, with a deadline after which the client fails over to another member.
 func (id *Identity) report(ctx context.Context, p gatewayapi.Presence) error {
 	ctx, cancel := context.WithTimeout(ctx, gatewayapi.ReportInterval)
 	defer cancel()

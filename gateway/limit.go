@@ -8,7 +8,7 @@ import (
 	"k8s.io/apimachinery/pkg/types"
 )
 
-// limit counts something in total, for each tenant and for each unit.
+// limit enforces a limit in total, for each tenant and for each unit.
 type limit struct {
 	total   *counter[struct{}]
 	tenants *counter[string]
@@ -23,7 +23,7 @@ func newLimit(what string, total, perTenant, perUnit int) *limit {
 	}
 }
 
-// take counts in total and for a tenant.
+// take acquires a slot of the total and of a tenant.
 func (l *limit) take(tenant string) error {
 	if err := l.total.take(struct{}{}); err != nil {
 		return err
@@ -40,7 +40,7 @@ func (l *limit) release(tenant string) {
 	l.total.release(struct{}{})
 }
 
-// takeAll also counts for a unit. release may be called more than once.
+// takeAll is like take, but also acquires a slot of a unit. release may be called more than once.
 func (l *limit) takeAll(tenant string, unit types.UID) (release func(), err error) {
 	if err := l.units.take(unit); err != nil {
 		return nil, err

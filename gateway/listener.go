@@ -28,10 +28,10 @@ type listener struct {
 	handler http.Handler
 	log     *zap.Logger // sampled, since any client can cause its entries
 
-	stopping atomic.Bool // HTTP/1 clients are told to close their connections, since a request can be lost when drain closes one
+	stopping atomic.Bool // tells HTTP/1 clients to close their connections, since a request can be lost when drain closes one
 
 	mu       sync.Mutex
-	closed   bool // no handler starts any more
+	closed   bool // no new handler may start
 	handlers sync.WaitGroup
 }
 
@@ -55,7 +55,7 @@ func newListener(socket net.Listener, logger *zap.Logger) *listener {
 	return l
 }
 
-// limitRequests is for an address that has neither uploads nor streams.
+// limitRequests restricts the requests of an address that serves neither uploads nor streams.
 func (l *listener) limitRequests() {
 	l.server.ReadTimeout, l.server.WriteTimeout = headerTimeout, time.Minute
 }

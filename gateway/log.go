@@ -12,8 +12,8 @@ const (
 	maxLoggedBytes  = 256 // of each text that a client has chosen
 )
 
-// logFailure returns the request's ID, which is that of the application or a load balancer if it has one. The query is left out, since it
-// often has credentials.
+// logFailure logs a failed request and returns its ID, which is the one that the application or a load balancer has set, if any. The query
+// is omitted, since it often contains credentials.
 func (g *Gateway) logFailure(e *exchange, code int, cause error) (id string) {
 	r := e.request
 	id = truncate(cmp.Or(e.response.Header().Get(requestIDHeader), r.Header.Get(requestIDHeader), rand.Text()), maxLoggedBytes)

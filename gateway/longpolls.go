@@ -3,17 +3,18 @@ package gateway
 import "time"
 
 const (
-	// minLongPoll is the least wait for a response that may be a long poll.
+	// minLongPoll is the shortest wait for a response that may be a long poll.
 	minLongPoll = 5 * time.Second
 
-	// A set has long polls if it serves such requests within learningTime of its first, and before a rollout. If they begin later, it has
-	// become slow, which is taken for normal only after habitTime. It no longer has them after forgetTime without one.
+	// A set has long polls if it serves such requests within learningTime of its first request, and before a rollout. If they begin later,
+	// the set has become slow, which is considered normal only after habitTime. The set no longer has long polls after forgetTime without
+	// one.
 	learningTime = 2 * time.Minute
 	habitTime    = time.Hour
 	forgetTime   = 10 * time.Minute
 )
 
-// longPolls knows whether a set's clients are used to waiting. Those often leave before the response, and nothing is wrong with that.
+// longPolls tracks whether a set's clients use long polls. Such clients often disconnect before the response, which is not a failure.
 type longPolls struct {
 	learnsUntil time.Time
 
@@ -21,7 +22,7 @@ type longPolls struct {
 	usualFrom, seenAt time.Time
 }
 
-// note takes how long a request has waited until it was served.
+// note records how long a request waited until it was served.
 func (p *longPolls) note(waited time.Duration, inRollout bool, now time.Time) {
 	switch {
 	case inRollout:

@@ -8,9 +8,9 @@ import (
 // meter counts one request, in its handler's goroutine. It allocates nothing, and the zero value counts nothing.
 type meter struct {
 	all     *metrics
-	account *account // has the request in flight
+	account *account // counts the request as in flight
 	began   time.Time
-	exists  bool // its target does
+	exists  bool // the request's target exists
 	timed   bool
 }
 
@@ -39,7 +39,7 @@ func (m *meter) assign(t *Target, exists bool) {
 	m.account.inFlight++
 }
 
-// respond counts the time until the response has begun. Only the first call counts.
+// respond records the time until the start of the response. Only the first call counts.
 func (m *meter) respond() {
 	if m.all == nil || m.timed {
 		return

@@ -21,7 +21,7 @@ const (
 	// maxAccounts limits the combinations of labels, each of which has about 30 series.
 	maxAccounts = 500
 
-	// accountLife is how long they outlast their last request. The gateway does not learn of deletions.
+	// accountLife is how long an account is kept after its last request. The gateway does not learn of deletions.
 	accountLife = time.Hour
 
 	maxLabelBytes = 128
@@ -30,13 +30,13 @@ const (
 // The upper bounds of the buckets, in seconds.
 var durationBounds = [...]float64{0.005, 0.025, 0.1, 0.25, 0.5, 1, 2.5, 5, 10, 30}
 
-// class is who has responded, and with what. Units and routes can use any code, so only its first digit is kept.
+// class is the source and the status of a response. Units and routes can use any code, so only its first digit is kept.
 type class struct {
 	source string
 	code   int
 }
 
-// classes has all that are possible. Each has a series from the beginning, or increase() would miss the first failure.
+// classes lists all possible classes. Each has a series from the beginning, or increase() would miss the first failure.
 var classes = [...]class{
 	{fromUnit, 1}, {fromUnit, 2}, {fromUnit, 3}, {fromUnit, 4}, {fromUnit, 5},
 	{fromRoute, 3}, {fromRoute, 4}, {fromRoute, 5},

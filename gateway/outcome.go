@@ -15,11 +15,11 @@ const (
 	fromRoute   = "route"
 )
 
-// outcome is how an exchange has ended. The metrics, the log and the choice of units all go by it.
+// outcome is the result of an exchange. The metrics, the log and the choice of units are all based on it.
 type outcome struct {
 	source string
 	code   int  // the HTTP status, or the one that corresponds to a gRPC call's status
-	broken bool // the response has broken off after it had begun, while its client was still there
+	broken bool // the response was cut short while its client was still connected
 }
 
 func (o outcome) failed() bool { return o.code >= http.StatusInternalServerError || o.broken }
@@ -56,18 +56,18 @@ func (a *attempt) conclude(aborted bool) outcome {
 	return o
 }
 
-// respond notes a response that is not a unit's.
+// respond records a response that does not come from a unit.
 func (e *exchange) respond(source string, code int) {
 	e.outcome = outcome{source: source, code: code}
 	e.meter.respond()
 }
 
-// finish counts an exchange, and logs a failure that has come too late for a response of the gateway.
+// finish counts an exchange, and logs a failure that occurred too late for the gateway to send an error response.
 func (g *Gateway) finish(e *exchange) {
 	switch body := e.grpc; {
 	case e.outcome.broken:
 		g.logFailure(e, e.outcome.code, errors.New("the response broke off after it had begun"))
-		_ = http.NewResponseController(e.response).Flush() // without a byte of it, a client may repeat the request
+		_ = http.NewResponseController(e.response).Flush() // a client that has received nothing may repeat the request
 	case e.outcome.failed() && body != nil && body.brokeOff():
 		g.logFailure(e, e.outcome.code, body.err)
 	}

@@ -10,18 +10,19 @@ import (
 )
 
 const (
-	// A response is slow after slowFactor times the usual time and slowMargin. A request is overdue after that, but not before minOverdue.
+	// A response is slow after slowFactor times the usual latency plus slowMargin. A request is overdue after that, but not before
+	// minOverdue.
 	slowFactor = 3
 	slowMargin = 5 * time.Millisecond
 	minOverdue = time.Second
 
-	// abandonMargin is how much longer than usual a client must have waited for its leaving to count against a unit.
+	// abandonMargin is how much longer than usual a client must have waited for its disconnection to count against a unit.
 	abandonMargin = 100 * time.Millisecond
 
-	// What is usual is what the best of this many ready units achieves, since a bad template can have most of them.
+	// The baseline is the performance of the best one in this many ready units, since a bad template can have most of them.
 	bestOneIn = 8
 
-	// minTimed is how many responses give a unit a usual time.
+	// minTimed is the number of responses that are needed to compute a unit's usual latency.
 	minTimed = 4
 
 	// A unit is suspected at suspectExcess failures beyond the usual, and no longer below half of that.
@@ -35,12 +36,12 @@ const (
 
 // outliers finds the units of a set that hang, fail or are slow, by comparison with the others. It does no I/O.
 //
-// Suspicion comes early and costs little: requests go to the siblings, except for trials. That is also the experiment that tells a sick
-// unit from bad requests, such as long polls or one client's errors, which follow to the siblings. If all units are suspects, they are
-// equals again. Only a unit that fails its trials while its siblings serve is named.
+// Suspicion comes early and costs little: requests go to the siblings, except for trials. This also distinguishes a sick unit from bad
+// requests, such as long polls or one client's errors, which follow to the siblings. If all units are suspects, they are treated equally
+// again. Only a unit that fails its trials while its siblings serve is named in the log.
 type outliers struct {
 	requests int // for the set
-	reviewed int // that number at the latest review
+	reviewed int // the value of requests at the latest review
 	tally    tally
 
 	// See bestOneIn.
@@ -94,14 +95,14 @@ func (o *outliers) arrive(ready []*replica, now time.Time) (findings []finding) 
 	return findings
 }
 
-// measure updates what is usual. A unit without a sibling to compare with is compared with its own past.
+// measure updates the baseline. A unit without a sibling to compare with is compared with its own past.
 func (o *outliers) measure(ready []*replica) {
 	o.times, o.shares = o.times[:0], o.shares[:0]
 	steady, outdated := false, false
 	for _, r := range ready {
 		o.shares = append(o.shares, r.failureShare())
 		switch {
-		case o.failing(&r.health), r.suspect() && r.silent: // its times are from before that, and would make its siblings look slow forever
+		case o.failing(&r.health), r.suspect() && r.silent: // its latencies are outdated, and would make its siblings look slow forever
 			outdated = true
 		case r.timed >= minTimed:
 			o.times = append(o.times, r.usualTime())
@@ -157,7 +158,7 @@ func (s *sample) passesAsStream(now time.Time) bool {
 	return !s.answeredAt.IsZero() && !s.late && now.Sub(s.answeredAt) >= streamTrial
 }
 
-// chance returns how likely a suspect's bad trials were if it is like its siblings.
+// chance returns the probability of a suspect's bad trials, assuming that it is like its siblings.
 func (o *outliers) chance(h *health) float64 {
 	if h.badTrials < earlyTrials {
 		return 1
@@ -171,7 +172,8 @@ func (o *outliers) chance(h *health) float64 {
 
 func (o *outliers) slowAfter() time.Duration { return slowFactor*o.usualTime + slowMargin }
 
-// hasty reports whether a client has left too soon for that to be a failure. Those of a quick set can have deadlines within abandonMargin.
+// hasty reports whether a client has disconnected too soon for that to be a failure. The clients of a fast set can have deadlines shorter
+// than abandonMargin.
 func (o *outliers) hasty(waited time.Duration) bool {
 	if o.knowsTime && waited >= 2*o.usualTime+slowMargin {
 		return false
@@ -195,7 +197,7 @@ func (o *outliers) passesNeeded(h *health) int {
 	return min(recoveryPasses, max(minPasses, sent/bad/2))
 }
 
-// assign begins a sample, whose trial is set. The caller then reports what happens to it, and finally calls ended.
+// assign starts a sample, whose trial field must be set. The caller then reports the sample's progress, and finally calls ended.
 func (o *outliers) assign(h *health, s *sample, now time.Time) {
 	h.issued++
 	s.number = h.issued
@@ -206,7 +208,7 @@ func (o *outliers) assign(h *health, s *sample, now time.Time) {
 	}
 }
 
-// sent notes that the unit has the whole request. Neither the dial nor an upload counts as its time.
+// sent records that the unit has received the whole request. Neither the dial nor an upload counts toward its latency.
 func (o *outliers) sent(h *health, s *sample, now time.Time) {
 	if s.settled || !s.answeredAt.IsZero() {
 		return
@@ -244,7 +246,7 @@ func (o *outliers) answered(h *health, s *sample, now time.Time) {
 	}
 }
 
-// ended takes the outcome of a sample. A request that the unit has not received, or that its client has soon left, is no evidence.
+// ended records the outcome of a sample. A request is not evidence if the unit has not received it, or if its client disconnected early.
 func (o *outliers) ended(h *health, s *sample, result outcome, delivered bool, now time.Time) {
 	var waited time.Duration
 	if !s.sentAt.IsZero() {

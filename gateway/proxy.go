@@ -21,13 +21,13 @@ const (
 	maxHeaderBytes = 64 << 10  // of a response
 )
 
-// proxyKey is what the requests that share a transport have in common.
+// proxyKey identifies the requests that can share a transport.
 type proxyKey struct {
 	http2       bool
 	idleTimeout time.Duration
 }
 
-// proxyFor returns the proxy for a request. Only a transport can close an idle connection without a race, and it has one time for all.
+// proxyFor returns the proxy for a request. Only a transport can close an idle connection without a race, and it has a single idle timeout.
 func (g *Gateway) proxyFor(e *exchange) *httputil.ReverseProxy {
 	key := proxyKey{http2: e.http2, idleTimeout: cmp.Or(roundDown(e.target.IdleTimeout), g.cfg.IdleTimeout)}
 	proxy, found := g.proxies.Load(key)
@@ -37,7 +37,7 @@ func (g *Gateway) proxyFor(e *exchange) *httputil.ReverseProxy {
 	return proxy.(*httputil.ReverseProxy)
 }
 
-// roundDown keeps two significant digits. That limits the number of transports if tenants choose the time.
+// roundDown keeps two significant digits. That limits the number of transports if tenants choose the timeout.
 func roundDown(d time.Duration) time.Duration {
 	unit := time.Nanosecond
 	for d/unit >= 100 {
@@ -117,9 +117,9 @@ func (g *Gateway) rewrite(p *httputil.ProxyRequest) {
 	p.Out = a.traced(out)
 }
 
-// begin sees the unit's response before the client does.
+// begin is called with the unit's response before the client receives it.
 func (g *Gateway) begin(response *http.Response) error {
-	if response.StatusCode < 100 || response.StatusCode > 999 { // at which net/http would panic
+	if response.StatusCode < 100 || response.StatusCode > 999 { // net/http would panic on such a code
 		return fmt.Errorf("its status is %d", response.StatusCode)
 	}
 	a := attemptOf(response.Request.Context())
@@ -145,7 +145,7 @@ func (g *Gateway) begin(response *http.Response) error {
 	return nil
 }
 
-// restoreHeader undoes that the proxy clears the response's header after it has passed on a 1xx response.
+// restoreHeader restores the response's header, which the proxy clears after it has forwarded a 1xx response.
 func (a *attempt) restoreHeader() { maps.Copy(a.response.Header(), a.header) }
 
 func (a *attempt) fail(err error) {

@@ -62,9 +62,9 @@ func (s *Server) becomeReady(ctx context.Context) {
 	})
 }
 
-// Ready waits until Run has opened the addresses, reached the control plane and can read the kinds of Reads. It fails if the server stops
-// first. A server then stays ready until it stops, since it also serves while the control plane is away. Only /readyz also fails while
-// the control plane rejects the client's credentials.
+// Ready waits until Run has opened the listeners, reached the control plane and can read the kinds of Reads. It fails if the server stops
+// first. A server then stays ready until it stops, since it keeps serving while the control plane is unavailable. Only /readyz also fails
+// while the control plane rejects the client's credentials.
 func (s *Server) Ready(ctx context.Context) error {
 	select {
 	case <-s.ready:

@@ -18,7 +18,7 @@ import (
 	"github.com/keelson-dev/keelson/internal/unit/unitstatus"
 )
 
-// How long other units are preferred to one whose dial has failed, or has hung, which the next request would pay for again.
+// How long a unit is avoided after its dial has failed or hung. The next request would pay for a hanging dial again.
 const (
 	avoidFor     = time.Second
 	avoidSlowFor = 5 * time.Second
@@ -27,7 +27,7 @@ const (
 // placedWithin is how soon a woken unit has an agent, unless the fleet is full or the control plane is in trouble.
 const placedWithin = time.Second
 
-// replicas has the units of a set that have not ended, and chooses among them. It does no I/O, and all its times are of one clock.
+// replicas holds the units of a set that have not ended, and chooses among them. It does no I/O, and all its times come from one clock.
 type replicas struct {
 	status     func(unit any) *agent.UnitStatus
 	all, ready []*replica // by name, so that all gateways wake and fill the same units
@@ -40,9 +40,9 @@ type replicas struct {
 type replica struct {
 	unit    kind.Instance
 	stage   stage
-	wokenAt time.Time // zero unless it is waking, and the gateway has caused or seen the beginning of that
+	wokenAt time.Time // zero unless it is waking, and the gateway has caused or seen the start of the wake-up
 
-	arrival int // what replicas.arrivals was at its latest arrival
+	arrival int // the value of replicas.arrivals at its latest arrival
 
 	failed      map[string]failedDial // by port
 	lastFailure error                 // at any port, since the unit last became ready
@@ -63,7 +63,7 @@ type failedDial struct {
 	until time.Time
 }
 
-// demand is what one request asks of a set.
+// demand holds the requirements of one request to a set.
 type demand struct {
 	port        string
 	concurrency int                 // above 0
@@ -71,10 +71,10 @@ type demand struct {
 	wakeTime    time.Duration       // a unit that takes longer to wake may never become ready, so another is woken too
 	holdTime    time.Duration       // how long it waits for a unit that is starting, while the ready ones are full
 	tried       map[types.UID]error // the attempts since the request last waited
-	previous    *replica            // it has dropped the request, which is being repeated
+	previous    *replica            // the unit that dropped the request, which is being repeated
 }
 
-// replace takes over a listing. What has changed has happened after since.
+// replace applies a full listing. All changes in it have happened after since.
 func (rs *replicas) replace(units []kind.Instance, since time.Time) {
 	all := make([]*replica, 0, len(units))
 	for _, unit := range units {
@@ -87,7 +87,7 @@ func (rs *replicas) replace(units []kind.Instance, since time.Time) {
 	rs.ready = slices.DeleteFunc(slices.Clone(all), func(r *replica) bool { return r.stage != ready })
 }
 
-// apply takes over the event of a watch.
+// apply applies a watch event.
 func (rs *replicas) apply(event client.Event, now time.Time) {
 	if event.Type == client.Bookmark {
 		return
@@ -101,7 +101,7 @@ func (rs *replicas) apply(event client.Event, now time.Time) {
 	rs.templates.stale = true
 }
 
-// follow updates and returns the replica of a unit, which is new if the unit is.
+// follow updates and returns the replica of a unit, and creates one for a new unit.
 func (rs *replicas) follow(unit kind.Instance, since time.Time) *replica {
 	next := stageInSet(unit, rs.status(unit))
 	at, found := find(rs.all, unit)
@@ -131,8 +131,8 @@ func (rs *replicas) follow(unit kind.Instance, since time.Time) *replica {
 	return r
 }
 
-// relapseTime returns how long others are preferred to a unit that has become ready again after it failed its template's proof. It is only
-// half of the proof, or a template that crashes at a request would pass for lack of one.
+// relapseTime returns how long to avoid a unit that has become ready again after it failed its template's proof. This is only half the
+// duration of the proof, or a template that crashes on requests would pass because it gets none.
 func relapseTime(unit kind.Instance, s *agent.UnitStatus) time.Duration {
 	if stop := s.LastStop(); stop != nil && unitstate.IsFailure(stop.Reason) && unitstatus.Unproven(unit, s) {
 		return agentapi.ProofOf(unit) / 2
@@ -216,8 +216,8 @@ func (rs *replicas) pickAmong(units []*replica, d *demand, requests *limit, now 
 	return best, false
 }
 
-// toWake returns the sleeping units that a number of requests need. A unit that starts for any other reason does not count, since it may
-// never become ready, whereas one that sleeps has been.
+// toWake returns the sleeping units that are needed for a number of requests. A unit that starts for any other reason does not count, since
+// it may never become ready, whereas a sleeping unit has been ready before.
 func (rs *replicas) toWake(d *demand, requests int, now time.Time) []*replica {
 	missing := (requests + d.concurrency - 1) / d.concurrency
 	if slices.ContainsFunc(rs.ready, (*replica).needsSubstitute) {
@@ -287,15 +287,15 @@ func (rs *replicas) whyStarting(r *replica) error {
 	return errSetStarting
 }
 
-// hasOther reports whether a request has an alternative to a slow unit. One that has just been slow itself is none.
+// hasOther reports whether a request has an alternative to a slow unit. A unit that has just been slow itself does not count.
 func (rs *replicas) hasOther(slow *replica, d *demand, now time.Time) bool {
 	return slices.ContainsFunc(rs.all, func(r *replica) bool {
 		return r != slow && (r.stage == ready || r.stage == asleep) && r.failure(d, now) == nil
 	})
 }
 
-// noteReached takes a unit's response, which is an arrival for the requests that are dialing another. One whose dials had been slow is no
-// news, or requests would go back and forth while all are.
+// noteReached records a unit's response, which is an arrival for the requests that are dialing another unit. A unit whose dials had been
+// slow does not count, or requests would bounce between units while all are slow.
 func (rs *replicas) noteReached(r *replica) {
 	if !errors.Is(r.lastFailure, errSlowDial) {
 		rs.arrivals++
@@ -303,7 +303,7 @@ func (rs *replicas) noteReached(r *replica) {
 	}
 }
 
-// hasNewcomer reports whether a ready unit has arrived since arrivals had a value, and has failed no dial since then.
+// hasNewcomer reports whether a ready unit has arrived since the given value of arrivals, and has failed no dial since then.
 func (rs *replicas) hasNewcomer(slow *replica, arrivals int) bool {
 	return slices.ContainsFunc(rs.ready, func(r *replica) bool { return r != slow && r.arrival > arrivals && r.lastFailure == nil })
 }

@@ -16,7 +16,7 @@ import (
 	"github.com/keelson-dev/keelson/internal/unit/evidence"
 )
 
-// rejectedReportPause follows a report that the user may not send, or that a member of an earlier release does not know.
+// rejectedReportPause is the pause after a report that the user may not send, or that a member of an earlier release does not support.
 const rejectedReportPause = time.Minute
 
 // reporter tells the control plane about a Gateway's requests. Only requests schedule a report, and no goroutine waits for it, so a
@@ -30,14 +30,14 @@ type reporter struct {
 	sequence atomic.Uint64
 
 	scheduled atomic.Bool // a report is due
-	rejected  atomic.Bool // the latest one was, so comparing templates would serve no purpose
+	rejected  atomic.Bool // the latest report was rejected, so comparing templates is pointless
 
 	mu       sync.Mutex
 	cancel   func()    // stops the latest report; may be nil
 	resumeAt time.Time // see rejectedReportPause
 }
 
-// schedule precedes and follows each request for a set.
+// schedule schedules a report. It is called before and after each request to a set.
 func (r *reporter) schedule() {
 	if r.scheduled.Load() {
 		return
@@ -60,7 +60,7 @@ func (r *reporter) schedule() {
 	}
 }
 
-// collect returns what has happened since the last report, in as many reports as that takes.
+// collect returns the results since the last report, split into as many reports as needed.
 func (r *reporter) collect() (reports []*evidence.Report) {
 	const maxBytes = gatewayapi.MaxReportBytes - 1<<10
 	size := maxBytes
@@ -119,5 +119,5 @@ func (r *reporter) close() {
 	}
 }
 
-// isRejected reports whether a member takes no reports from this user, or none at all.
+// isRejected reports whether a member accepts no reports from this user, or none at all.
 func isRejected(err error) bool { return apierrors.IsForbidden(err) || apierrors.IsNotFound(err) }

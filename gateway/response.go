@@ -12,14 +12,14 @@ import (
 )
 
 const (
-	// flushDelay is how long a part of a response with a Content-Length may wait for the rest. Any other is flushed at once.
+	// flushDelay is how long a part of a response with a Content-Length may wait for the rest. Other responses are flushed immediately.
 	flushDelay = 10 * time.Millisecond
 
-	// passDelay limits how long a body waits for a response that is being passed on. See holdBody.
+	// passDelay limits how long a request's body waits for a response that is being forwarded. See holdBody.
 	passDelay = 100 * time.Millisecond
 )
 
-// clientWriter is where the proxy writes the response of one attempt. It corrects what a client would notice of the proxy.
+// clientWriter receives the response of one attempt from the proxy. It hides the proxy's side effects from the client.
 type clientWriter struct {
 	http.ResponseWriter
 	exchange *exchange
@@ -33,7 +33,7 @@ type clientWriter struct {
 	continued atomic.Bool
 }
 
-// writer returns where the unit's response goes.
+// writer returns the destination of the unit's response.
 func (a *attempt) writer() http.ResponseWriter {
 	a.client.ResponseWriter, a.client.exchange = a.response, a.exchange
 	return &a.client
@@ -41,7 +41,7 @@ func (a *attempt) writer() http.ResponseWriter {
 
 func (w *clientWriter) Unwrap() http.ResponseWriter { return w.ResponseWriter }
 
-// prepare must see the unit's response before the proxy writes it.
+// prepare must be called with the unit's response before the proxy writes it.
 func (w *clientWriter) prepare(response *http.Response) {
 	if h := w.Header(); len(h["Content-Type"]) == 0 {
 		h["Content-Type"] = nil // or net/http would guess one if the unit has sent none, and could turn an upload into HTML
@@ -102,8 +102,8 @@ func (w *clientWriter) Hijack() (net.Conn, *bufio.ReadWriter, error) {
 	return conn, buffered, nil
 }
 
-// holdBody leaves it to the unit whether a client that expects 100 Continue gets that. The server sends it at the first read of the body,
-// which the transport begins as soon as it has parsed any response, even a rejection that the proxy has yet to pass on.
+// holdBody lets the unit decide whether a client that expects 100 Continue receives it. The server sends it at the first read of the body,
+// which the transport begins as soon as it has parsed any response, even a rejection that the proxy has yet to forward.
 func (w *clientWriter) holdBody(out *http.Request) {
 	if out.Body == nil || !strings.EqualFold(w.exchange.request.Header.Get("Expect"), "100-continue") {
 		return

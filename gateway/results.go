@@ -23,17 +23,17 @@ const (
 	minPatience, maxPatience = 250 * time.Millisecond, 900 * time.Millisecond
 	patienceFactor           = 10
 
-	// confirmPause is the least time between two dials of confirm.
+	// confirmPause is the minimum time between two dials of confirm.
 	confirmPause = time.Second
 
 	// avoidedFor is how long after its latest bad result a suspect is reported. With few requests, it takes long to recover.
 	avoidedFor = 3 * time.Minute
 )
 
-// results counts what has become of a set's requests, for the reports. It does no I/O.
+// results counts the outcomes of a set's requests, for the reports. It does no I/O.
 type results struct {
-	open      []*sample  // they have yet to be counted
-	unblamed  unreported // the failures that are no template's
+	open      []*sample  // the samples that have not been counted yet
+	unblamed  unreported // the failures that are not attributed to a template
 	longPolls longPolls
 }
 
@@ -97,8 +97,8 @@ func (rs *results) close(s *sample) bool {
 	return true
 }
 
-// countLocked takes an attempt that is over. A request is no evidence if it has not reached the unit, if it is invalid, or if its client
-// has soon left.
+// countLocked counts a finished attempt. A request is not evidence if it has not reached the unit, if it is invalid, or if its client
+// disconnected early.
 func (v *view) countLocked(a *attempt, now time.Time) {
 	s, o := a.inSet.sample, a.outcome
 	if !v.results.close(s) {
@@ -121,7 +121,7 @@ func (v *view) countLocked(a *attempt, now time.Time) {
 	}
 }
 
-// stopsAsPlanned goes by the view, since an agent announces a crash on its connections as it does a drain.
+// stopsAsPlanned relies on the view, since on its connections an agent announces a crash in the same way as a drain.
 func (r *replica) stopsAsPlanned() bool {
 	return r.stage == draining || r.unit.GetDeletionTimestamp() != nil
 }
@@ -166,7 +166,7 @@ func (v *view) noteDrawnLocked(s *sample, rows *unreported, result evidence.Resu
 	}
 }
 
-// unansweredLocked returns the rows for a request that has got no whole response. During a rollout, it has to wait for confirm.
+// unansweredLocked returns the rows for a request without a complete response. During a rollout, the request has to wait for confirm.
 func (v *view) unansweredLocked(r *replica) *unreported {
 	if v.replicas.templates.mixed {
 		return &r.unconfirmed
@@ -174,7 +174,7 @@ func (v *view) unansweredLocked(r *replica) *unreported {
 	return &r.template.unreported
 }
 
-// countRejection takes a request that no unit has received. The problems of a set without a ready unit show in its status.
+// countRejection counts a request that no unit has received. The problems of a set without a ready unit show in its status.
 func (s *search) countRejection(err error) {
 	response, ok := errors.AsType[*Error](err)
 	if !ok || (response.Code < http.StatusInternalServerError && response.Code != http.StatusTooManyRequests) {

@@ -53,7 +53,7 @@ type Server struct {
 }
 
 // NewServer creates the server of the [Definition] in an application's parts. c is the client of a control plane in this process, or of
-// a remote one. NewServer reads the certificate's files, but opens no address, makes no request and calls no function of the parts.
+// a remote one. NewServer reads the certificate's files, but opens no listener, makes no request and calls no function of the parts.
 func NewServer(c client.Client, parts app.Parts, cfg ServerConfig) (*Server, error) {
 	plan := assembly.Collect(parts)
 	if err := plan.Err(); err != nil {
@@ -113,8 +113,8 @@ func (s *Server) assemble(c client.Client, part *assembly.Gateway) (err error) {
 	return nil
 }
 
-// Run serves until ctx is canceled, and then stops in order: /readyz fails, after StopDelay the server accepts no more connections, and
-// requests have StopTimeout to finish. WebSockets and other upgraded connections delay nothing, and are closed last. A handler that
+// Run serves until ctx is canceled, and then shuts down gracefully: /readyz fails, after StopDelay the server accepts no more connections,
+// and requests have StopTimeout to finish. WebSockets and other upgraded connections delay nothing, and are closed last. A handler that
 // ignores the cancellation of its request gets one more second, and is then left running.
 //
 // It returns nil after that, or an error if an address cannot be served. It can be called once. Keep the client working until it returns.
@@ -134,7 +134,7 @@ func (s *Server) Run(ctx context.Context) error {
 		defer unregister()
 	}
 
-	// All of this outlasts ctx, since the last requests need it.
+	// All of this outlives ctx, since the last requests need it.
 	background := rungroup.New(context.WithoutCancel(ctx))
 	public, private, err := s.listen(ctx)
 	if err != nil {
@@ -255,7 +255,7 @@ func inherit(chosen, server *tls.Config) *tls.Config {
 	return cfg
 }
 
-// ServeHTTP serves a request as if it had come to Address. It needs Run, which does not wait for such requests when it stops.
+// ServeHTTP serves a request as if it had arrived at Address. It requires Run, which does not wait for such requests when it stops.
 func (s *Server) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	if s.domain.name != "" {
 		subdomain, contained := s.domain.locate(r.Host)

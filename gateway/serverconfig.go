@@ -15,28 +15,29 @@ import (
 	"go.uber.org/zap"
 )
 
-// ServerConfig has the settings of a Server. The zero value works.
+// ServerConfig configures a Server. The zero value is valid.
 type ServerConfig struct {
-	// Config has the limits, the Logger and the like. Its Sets defaults to the kind that the parts declare for the units.
+	// Config holds the limits, the Logger and the gateway's other settings. Its Sets defaults to the kind that the parts declare for the
+	// units.
 	Config
 
-	// Address is the host:port at which clients are served: HTTPS with CertFile or TLS, and otherwise HTTP. Both have HTTP/1.1 and HTTP/2.
-	// Empty means none, for a Server that you use as an http.Handler.
+	// Address is the host:port at which clients are served: HTTPS with CertFile or TLS, and otherwise HTTP. Both support HTTP/1.1 and
+	// HTTP/2. Empty means none, for a Server that you use as an http.Handler.
 	Address string
 
 	// Domain is the host at which clients reach the server, such as apps.example.com, with a port unless that is the default. Requests for
-	// other hosts than it and its subdomains get 421, whatever their port. See also [Subdomain]. Empty allows all hosts.
+	// any host other than Domain and its subdomains get 421, regardless of their port. See also [Subdomain]. Empty allows all hosts.
 	Domain string
 
-	// CertFile and KeyFile have a certificate with its chain, and its key, in PEM. Set both or neither. They are loaded again within a few
-	// seconds of a change. If they are then unreadable, incomplete or no pair, or the certificate is outside its validity, the previous one
-	// stays in use and the Logger gets an error. It gets a warning for a certificate that covers neither Domain nor a subdomain. Metrics
-	// gets the time at which the certificate expires.
+	// CertFile and KeyFile are the PEM files of a certificate with its chain, and of its key. Set both or neither. They are reloaded within
+	// a few seconds of a change. If they are then unreadable, incomplete or mismatched, or the certificate is outside its validity period,
+	// the previous certificate stays in use and an error is logged. A warning is logged for a certificate that covers neither Domain nor a
+	// subdomain. The certificate's expiry time is reported to Metrics.
 	CertFile, KeyFile string
 
-	// TLS provides the certificates in place of those files, usually by its function GetCertificate. With the files, it has only further
-	// settings, such as ClientAuth. The server uses a copy. Nil means the defaults. A result of its GetConfigForClient that has no
-	// certificate gets the server's, and one without NextProtos gets HTTP/2 and HTTP/1.1.
+	// TLS provides the certificates instead of those files, usually through GetCertificate. If the files are set, it holds only additional
+	// settings, such as ClientAuth. The server uses a copy. Nil means the defaults. If a result of GetConfigForClient has no certificate,
+	// it uses the server's; if it has no NextProtos, it offers HTTP/2 and HTTP/1.1.
 	TLS *tls.Config
 
 	// RedirectAddress serves HTTP, and redirects each request to HTTPS with 308: to the port of Domain, or without a Domain to that of
@@ -46,8 +47,8 @@ type ServerConfig struct {
 	// WrapRedirect wraps the handler of RedirectAddress, such as with the HTTPHandler of an autocert.Manager. It may be nil.
 	WrapRedirect func(redirect http.Handler) http.Handler
 
-	// MetricsAddress serves /metrics, /readyz and /healthz, without TLS or authentication. Keep it from tenants: the metrics name them all.
-	// Metrics must then be a prometheus.Gatherer, or nil for a new registry with the process's metrics. Empty means none.
+	// MetricsAddress serves /metrics, /readyz and /healthz, without TLS or authentication. Do not expose it to tenants: the metrics name
+	// them all. Metrics must then be a prometheus.Gatherer, or nil for a new registry with the process's metrics. Empty means none.
 	MetricsAddress string
 
 	// StopDelay is how long a server that stops keeps accepting connections while /readyz fails, so that a load balancer notices first.
@@ -58,8 +59,8 @@ type ServerConfig struct {
 	// StopTimeout is how long requests may then take to finish, before they are cut off. 0 means 30 s.
 	StopTimeout time.Duration
 
-	// Listen opens each of the addresses, such as for socket activation, or to learn a port. It gets those that are set in the order
-	// Address, RedirectAddress, MetricsAddress. Nil listens on TCP.
+	// Listen opens each of the addresses, for example for socket activation, or to learn a port. It is called for those that are set, in
+	// the order Address, RedirectAddress, MetricsAddress. Nil listens on TCP.
 	Listen func(ctx context.Context, address string) (net.Listener, error)
 }
 

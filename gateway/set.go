@@ -25,17 +25,17 @@ type search struct {
 	view     *view
 	tenant   string
 	client   evidence.Client
-	received bool // by a unit
+	received bool // a unit has received the request
 	began    time.Time
 	attempts int
-	slow     bool // it has given up a dial
+	slow     bool // the request has abandoned a slow dial
 	arrivals int  // of the set's replicas when the latest attempt began, or the first that was slow
 	listings int  // the view's failedListings when it began
 	waiting  bool // it counts against the limits on waiting requests
-	exists   bool // the view has shown that the set does
+	exists   bool // the view has shown that the set exists
 }
 
-// choice is a unit to try, which counts the request already, or else the reason why there is none.
+// choice is a unit to try, for which the request is already counted, or else the reason why there is none.
 type choice struct {
 	replica *replica
 	unit    kind.Instance
@@ -120,7 +120,7 @@ func (s *search) review() {
 	}
 }
 
-// choose also wakes the units that the set's requests need.
+// choose picks a unit for the request. It also wakes the units that the set's requests need.
 func (s *search) choose(now time.Time) choice {
 	g, v := s.gateway, s.view
 	v.mu.Lock()
@@ -273,7 +273,8 @@ func (s *search) wakeLocked(r *replica, now time.Time) {
 	go s.wake(r, r.unit)
 }
 
-// wake dials a unit, which is the only way to wake it that the gateway's user is sure to have. The unit keeps waking without the dial.
+// wake dials a unit, since that is the only way to wake it that the gateway's user is sure to be allowed. The wake-up continues after the
+// dial has ended.
 func (s *search) wake(r *replica, unit kind.Instance) {
 	v := s.view
 	ctx, cancel := context.WithTimeout(v.ctx, s.gateway.cfg.WaitTimeout)

@@ -22,7 +22,7 @@ type setAttempt struct {
 	mayBeSlow bool // the request has given up a dial already, so all may be slow
 }
 
-// overtaken blocks during a dial, and reports whether to give that up.
+// overtaken blocks during a dial, and reports whether to abandon the dial.
 func (a *setAttempt) overtaken(ctx context.Context) bool {
 	for !a.hasBetter(time.Now()) {
 		if !rungroup.Sleep(ctx, slowDial/8) {

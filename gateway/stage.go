@@ -8,7 +8,7 @@ import (
 	"github.com/keelson-dev/keelson/internal/unit/unitstatus"
 )
 
-// stage is what a unit's state means for a request.
+// stage classifies a unit's state for the routing of a request.
 type stage int
 
 const (
@@ -50,7 +50,7 @@ func stageOf(s *agent.UnitStatus) stage {
 	return starting
 }
 
-// stageInSet is stageOf for a set's request. A claimed unit belongs to its claimant.
+// stageInSet is like stageOf, for a request to a set. A claimed unit belongs to its claimant.
 func stageInSet(unit kind.Instance, s *agent.UnitStatus) stage {
 	deleted := unit.GetDeletionTimestamp() != nil
 	switch stage := stageOf(s); {

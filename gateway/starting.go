@@ -18,7 +18,7 @@ const startingDelay = 250 * time.Millisecond
 // errStarting means that Target.Starting responds.
 var errStarting = &Error{Code: http.StatusServiceUnavailable, Message: "the unit is starting"}
 
-// wakeUp is a dial that outlasts the requests which have caused it.
+// wakeUp is a dial that outlives the requests that caused it.
 type wakeUp struct {
 	done chan struct{}
 	err  error // is set before done is closed

@@ -9,8 +9,8 @@ import (
 )
 
 const (
-	// Without a Concurrency, a unit is drawn only while it has at most twice the requests of the usual choice and spreadSlack. The first
-	// unit of a large set would otherwise get half of its load.
+	// Without a Concurrency, a unit is drawn only while it has at most twice the requests of the usual choice plus spreadSlack. The first
+	// unit of a large set would otherwise get half of the set's load.
 	spreadSlack = 4
 
 	// Only some requests are drawn between two templates once each has had evenSample. Sparse traffic would take days for that, so one
@@ -22,7 +22,8 @@ const (
 	maxUnserved = 16
 )
 
-// template has the units of a set that share a revision label. A set has several during a rollout. A gateway does not know which is stable.
+// template holds the units of a set that share a revision label. A set has several templates during a rollout. A gateway does not know
+// which one is stable.
 type template struct {
 	hash            string
 	ready, sleeping []*replica
@@ -45,7 +46,7 @@ type templates struct {
 	candidates []*replica // a buffer of draw
 }
 
-// group follows the changes of the units.
+// group regroups the units by template after they have changed.
 func (ts *templates) group(rs *replicas) {
 	if !ts.stale {
 		return
@@ -90,8 +91,8 @@ func (ts *templates) named(hash string) *template {
 	return t
 }
 
-// draw returns a unit of a random template in place of the usual choice, and notes in s which other template had the same chance. What it
-// draws among depends only on earlier requests, so avoiding a unit favors neither.
+// draw returns a unit of a random template instead of the usual choice, and records in s which other template had the same chance. The
+// candidates depend only on earlier requests, so avoiding a unit favors neither template.
 func (ts *templates) draw(rs *replicas, usual *replica, d *demand, requests *limit, s *sample, now time.Time) *replica {
 	ts.candidates = append(ts.candidates[:0], usual)
 	usualLoad := requests.units.taken(usual.unit.GetUID())
@@ -145,8 +146,8 @@ func risky(r, usual *replica, d *demand) bool {
 	return doubted && r != usual && !usual.suspect()
 }
 
-// toWake returns a sleeping unit without which the templates cannot be compared, or nil. That is one of any other template once a template
-// has failed a request, and one of a new template that has yet to serve.
+// toWake returns a sleeping unit that is needed to compare the templates, or nil. That is a unit of any other template once a template has
+// failed a request, or a unit of a new template that has yet to serve.
 func (ts *templates) toWake(rs *replicas, d *demand, now time.Time) *replica {
 	newest := slices.MaxFunc(ts.all, func(a, b *template) int { return a.provingSince.Compare(b.provingSince) })
 	for _, t := range ts.all {

@@ -36,8 +36,8 @@ func isInvalidUpgrade(protocol string) bool {
 	return strings.EqualFold(name, "h2c") || !isToken(name) || (hasVersion && !isToken(version))
 }
 
-// moveSocketHeaders gives the headers of a WebSocket handshake the spelling of RFC 6455, which some servers and clients require, in place
-// of that of net/http. to may be from.
+// moveSocketHeaders changes the headers of a WebSocket handshake from the spelling of net/http to that of RFC 6455, which some servers and
+// clients require. to and from may be the same map.
 func moveSocketHeaders(to, from http.Header) {
 	for name, values := range from {
 		if suffix, ok := strings.CutPrefix(name, "Sec-Websocket-"); ok {

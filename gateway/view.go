@@ -25,7 +25,7 @@ import (
 )
 
 const (
-	// maxWatches leaves most of what a user may have to the route's informers. Further sets are listed.
+	// maxWatches leaves most of a user's allowed watches to the route's informers. Further sets are polled with lists.
 	maxWatches = 256
 
 	// A view without a watch is listed again after refreshAfter, or after urgentRefreshAfter for a request that has found no unit.
@@ -42,36 +42,37 @@ const (
 	// connect to every member, and leave its connections to units behind.
 	failedWatchPause = 10 * time.Second
 
-	// watchLife limits how long a gateway serves a set after its user has lost the permission, which ends no watch or connection.
+	// watchLife limits how long a gateway serves a set after its user has lost the permission, since that closes no watch or connection.
 	watchLife = time.Minute
 
-	// viewLife is how long a view outlasts its last request. One without units gets only staleAfter, since clients can invent names.
+	// viewLife is how long a view is kept after its last request. A view without units gets only staleAfter, since clients can invent
+	// names.
 	viewLife = time.Minute
 
-	// troubledViewLife replaces that while there is evidence against a unit, or templates are compared. Rare requests could otherwise
-	// never gather enough.
+	// troubledViewLife replaces viewLife while there is evidence against a unit, or templates are compared. Infrequent requests could
+	// otherwise never gather enough evidence.
 	troubledViewLife = time.Hour
 
 	// successorWait is how long a set is expected to replace its last unit, if the gateway cannot read the set.
 	successorWait = 5 * time.Second
 )
 
-// views has a view of each set that has had a request lately.
+// views holds a view of each set that has had a request recently.
 type views struct {
 	client      client.Client
 	units, sets *kind.Kind // sets may be nil
 	status      func(unit any) *agent.UnitStatus
 	log         *zap.Logger
 
-	watches chan struct{} // has a value for each
+	watches chan struct{} // a semaphore for the open watches
 	bySet   syncmap.Map   // *view by types.NamespacedName
 
 	failedAt atomic.Pointer[time.Time] // see failedWatchPause; nil for never
 	listed   atomic.Bool               // a listing of any set has ever succeeded
 }
 
-// view is what the gateway last knew of a set. Only requests start the goroutine that feeds it, which exits at its first failure. So a
-// gateway that is never closed leaves nothing behind.
+// view is the gateway's last known state of a set. Only requests start the goroutine that feeds it, which exits at its first failure. So a
+// gateway that is never closed leaks nothing.
 type view struct {
 	source *views
 	set    types.NamespacedName
@@ -163,7 +164,7 @@ func (v *view) dropLocked() {
 	v.source.bySet.Delete(v.set)
 }
 
-// update makes a change under the lock, and tells the requests that wait.
+// update applies a change under the lock, and notifies the waiting requests.
 func (v *view) update(change func()) {
 	v.mu.Lock()
 	defer v.mu.Unlock()
@@ -178,7 +179,7 @@ func (v *view) update(change func()) {
 	v.changed = make(chan struct{})
 }
 
-// refreshLocked starts a listing if the last one is older than maxAge. It reports whether one is under way that is worth waiting for.
+// refreshLocked starts a listing if the last one is older than maxAge. It reports whether one is in progress that is worth waiting for.
 func (v *view) refreshLocked(now time.Time, maxAge time.Duration) (pending bool) {
 	if !v.feeding && now.Sub(v.fedAt) >= maxAge {
 		v.feeding, v.askedAt = true, now
@@ -253,7 +254,7 @@ func (v *view) list() (revision int64, occupied bool) {
 func (v *view) watch(revision int64) error {
 	ctx, cancel := context.WithCancel(v.ctx)
 	defer cancel()
-	opening := time.AfterFunc(staleAfter, cancel) // a client repeats a watch that gets 429, and nothing lists meanwhile
+	opening := time.AfterFunc(staleAfter, cancel) // a client retries a watch that gets 429, and nothing lists meanwhile
 	watcher, err := v.source.client.Watch(ctx, v.request(client.Watch, client.FormatRevision(revision)))
 	opening.Stop()
 	if err != nil {
@@ -262,7 +263,7 @@ func (v *view) watch(revision int64) error {
 		}
 		return err
 	}
-	defer time.AfterFunc(watchLife, cancel).Stop() // a client would take a deadline for a silent member
+	defer time.AfterFunc(watchLife, cancel).Stop() // a client would mistake a deadline for a silent member
 	defer func() { _ = watcher.Close() }()
 	v.update(func() { v.watching = true })
 	for occupied := true; occupied; {
@@ -281,7 +282,7 @@ func (v *view) watch(revision int64) error {
 	return nil
 }
 
-// readVacancy tells a set that does not exist from one that wants no units, and from one that is about to create some.
+// readVacancy determines whether a set without units does not exist, wants no units, or is about to create some.
 func (v *view) readVacancy(ctx context.Context) error {
 	if v.source.sets == nil {
 		return errNoUnits
@@ -308,8 +309,8 @@ func wantsUnits(set kind.Instance) bool {
 	return desired.CanInt() && observed.CanInt() && (desired.Int() > 0 || observed.Int() < set.GetGeneration())
 }
 
-// neverListedLocked reports whether the gateway has no sign that its control plane is only restarting. It does have one if it has ever
-// listed a set, or if that runs in its own process and has stopped, which gives neither a status nor a network error.
+// neverListedLocked reports whether the gateway has no sign that its control plane is only restarting. It has such a sign if it has ever
+// listed a set, or if the control plane runs in the same process and has stopped, which gives neither a status nor a network error.
 func (v *view) neverListedLocked() bool {
 	if !isTransient(v.err) || v.source.listed.Load() {
 		return false

@@ -59,7 +59,7 @@ func (cp *ControlPlane) main(setup func(m *controller.Manager) error) func(conte
 	}
 }
 
-// attach makes the control plane that of a run, with a garbage collector for the kinds that the scenario uses.
+// attach connects the control plane to a run, and adds a garbage collector for the kinds that the scenario uses.
 func (cp *ControlPlane) attach() error {
 	used := func(all *kind.Set) (*kind.Set, error) {
 		unused := func(k *kind.Kind) bool { return !cp.run.Uses(k.GroupResource()) && !k.Is(crd.Type().Kind()) }

@@ -64,14 +64,14 @@ func Explore(t *testing.T, scenario func(t *T)) {
 //	failover           a second replica runs, and the leader crashes; this needs leader election
 //	upgrade            the version of DeployPrevious runs until the end of a step
 //
-// Requests for Leases and Events meet no faults, and those objects are not compared. In a cluster, the fault stale takes several API
-// servers and an informer that lists with resourceVersion=0, as client-go does without watch-list.
+// No faults are injected into requests for Leases and Events, and those objects are not compared. In a cluster, the fault stale requires
+// several API servers and an informer that lists with resourceVersion=0, as client-go does without watch-list.
 type Explorer struct {
 	// Seed determines generated names, UIDs, the order of concurrent requests and the choice of pairs.
 	Seed uint64
 
-	// Pairs is how many runs with two faults are made if no single fault finds anything, or if Accepted is set. 0 means 100; negative
-	// means none. The search begins with pairs whose second fault hits the recovery from the first.
+	// Pairs is the number of runs with two faults, which are tried if no single fault finds anything, or if Accepted is set. 0 means 100;
+	// negative means none. The search begins with pairs whose second fault hits the recovery from the first.
 	Pairs int
 
 	// Replays is how often each finding is repeated to measure how reliably it replays. 0 means 10, or 3 with Runs; negative means
@@ -85,7 +85,7 @@ type Explorer struct {
 	// Only lists the fault classes to try; empty means all. Skip lists those to leave out.
 	Only, Skip []string
 
-	// Replay is the Replay of a Finding. If it is set, only that run is made after the fault-free ones, and its logs go to
+	// Replay is the Replay of a Finding. If it is set, only that run is executed after the fault-free ones, and its logs go to
 	// the test's log. Empty means the environment variable KEELSON_REPLAY.
 	Replay string
 
@@ -96,7 +96,7 @@ type Explorer struct {
 	// Shards splits the faults and inputs into parts for separate processes, and Shard, from 0 to Shards-1, selects one. 0 means one part.
 	Shard, Shards int
 
-	// Runs limits the number of runs, so that coverage does not depend on the machine's speed. The case under way is finished, and the
+	// Runs limits the number of runs, so that coverage does not depend on the machine's speed. The case in progress is finished, and the
 	// replays of findings do not count. 0 or less means no limit. If Budget is 0, time is only a guard: the search ends when it has used
 	// half of what was left of go test -timeout.
 	Runs int
@@ -180,12 +180,12 @@ type T struct {
 // then fails or writes other objects, the run is inconclusive. Put assertions after the last step to avoid that.
 func (t *T) Step(name string, do func()) { t.run.Step(name, do) }
 
-// Call runs do, which is a call of the controller to an external system, and makes it a place for faults: Call may return an
+// Call runs do, which is a call of the controller to an external system, and makes it a fault injection point: Call may return an
 // error without running do or after running it, and the controller may crash before or after it. Use it in the methods of a
-// fake. The name identifies the call across runs, such as "create bucket photos". Calls from the scenario meet no faults.
+// fake. The name identifies the call across runs, such as "create bucket photos". No faults are injected into calls from the scenario.
 func (t *T) Call(name string, do func() error) error { return t.run.Call(name, do) }
 
-// External adds the state of an external system to what is judged. state returns a value that encoding/json can encode.
+// External adds the state of an external system to the state that is checked. state returns a value that encoding/json can encode.
 // Each entry of a map or slice is treated as an object of the kind name, and any other value as one object. Serial numbers
 // at the end of keys that are not derived from an object's name, as in vm-7, are ignored. Leave out logs and call counters.
 func (t *T) External(name string, state func() any) { t.run.External(name, state) }
@@ -198,13 +198,13 @@ func (t *T) Invariant(name string, check func() error) { t.run.Invariant(name, c
 // RBAC checks the controller's requests against the Roles and ClusterRoles in files and directories. If those have bindings, only the
 // bound roles count. A Role without a namespace applies in each namespace. Leases are not checked.
 //
-// A request that the roles do not allow is a finding, and so is granting a permission that they lack. It is served all the same. The
+// A request that the roles do not allow is a finding, and so is granting a permission that they lack. The request is still served. The
 // report also lists the permissions that no run has used.
 func (t *T) RBAC(paths ...string) { t.run.RBAC(paths) }
 
 // Ignore marks differences as intended. object is a kind, or a name as reports print it, with asterisks as wildcards. Each
 // aspect is the path of a field, which includes the fields below it, or the Check of a [Finding] about an object. Without
-// aspects, the objects are not judged at all.
+// aspects, the objects are not checked at all.
 //
 //	t.Ignore("Widget", "status.retries")
 //	t.Ignore("PersistentVolumeClaim default/data-*", "orphaned")

@@ -25,7 +25,7 @@ func (f *Faults) SetLag(d time.Duration) {
 	f.lag = d
 }
 
-// noteCreated says that the manager creates objects of a kind.
+// noteCreated records that the manager creates objects of a kind.
 func (f *Faults) noteCreated(kind schema.GroupResource) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -35,14 +35,14 @@ func (f *Faults) noteCreated(kind schema.GroupResource) {
 	f.created[kind] = true
 }
 
-// lagOf is how late informers of a kind are.
+// lagOf returns the delay of a kind's watch events.
 func (f *Faults) lagOf(kind schema.GroupResource) time.Duration {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	if f.created[kind] {
 		return f.lag
 	}
-	return 2 * f.lag / 5 // which never adds up to the whole
+	return 2 * f.lag / 5 // twice this is still less than the full lag
 }
 
 // Lag returns the maximum delay of watch events, as set by [Faults.SetLag].
@@ -52,14 +52,14 @@ func (f *Faults) Lag() time.Duration {
 	return f.lag
 }
 
-// arrival is what a stream has told.
+// arrival is a result of the inner stream's Next.
 type arrival struct {
 	event client.Event
 	err   error
 	at    time.Time
 }
 
-// arrive is the inner stream's Next, late by the lag.
+// arrive returns the inner stream's next event, delayed by the lag.
 func (s *stream) arrive(ctx context.Context) (client.Event, error) {
 	if s.arrivals == nil {
 		const ahead = 1000
@@ -83,7 +83,7 @@ func (s *stream) arrive(ctx context.Context) (client.Event, error) {
 	return a.event, a.err
 }
 
-// read takes what the inner stream tells when it does, so that the lag of one event isn't added to that of the next.
+// read receives the inner stream's events as they occur, so that the lag of one event is not added to that of the next.
 func (s *stream) read() {
 	for {
 		event, err := s.inner.Next(s.ended)

@@ -20,8 +20,8 @@ import (
 	"github.com/keelson-dev/keelson/internal/node/podstate"
 )
 
-// workers is how many agents write side by side. With few of them, controllers that look at thousands of pods after each write would take most of the
-// processors' time.
+// workers is the number of simulated kubelets that write concurrently. With only a few, controllers that examine thousands of pods after
+// each write would use most of the CPU time.
 const workers = 128
 
 // Nodes simulates the kubelets of all nodes in a cluster. It uses one controller for all of them, which is cheap enough
@@ -36,20 +36,20 @@ type Nodes struct {
 	podsController, nodesController *controller.Controller
 
 	mu      sync.Mutex
-	down    map[string]time.Time // since when
+	down    map[string]time.Time // when each node went down
 	playing map[types.UID]*player
 	ips     uint32
 }
 
-// player is one pod that a node has.
+// player simulates one pod on a node.
 type player struct {
 	pod  *podstate.HollowPod
 	ip   string
 	logs map[string][]string // by container name, one text for each attempt
 
-	written string    // the object's version that the agent wrote last: it has nothing to say about that
-	again   time.Time // when it has; zero: never
-	ready   bool      // what Ready said last
+	written string    // the resourceVersion that the kubelet wrote last, which needs no new status
+	again   time.Time // when the status changes next; zero means never
+	ready   bool      // the last result of Ready
 }
 
 // NewNodes returns simulated nodes whose kubelets behave as agent specifies.
@@ -131,7 +131,7 @@ func (n *Nodes) reconcilePod(ctx context.Context, key controller.Key) (controlle
 	hasFinished := p.DeletionTimestamp == nil && controller.PodEnded(p)
 	awaitsFinalizers := p.DeletionTimestamp != nil && p.DeletionGracePeriodSeconds != nil && *p.DeletionGracePeriodSeconds == 0
 	if hasFinished || awaitsFinalizers {
-		return controller.Result{}, nil // it has ended, or finalizers hold it
+		return controller.Result{}, nil // there is nothing left for a kubelet to do
 	}
 	if p.DeletionTimestamp != nil && n.agent.Gone != nil && !n.agent.Gone(p) {
 		return controller.Result{RequeueAfter: time.Second}, nil
@@ -152,7 +152,7 @@ func (n *Nodes) reconcilePod(ctx context.Context, key controller.Key) (controlle
 	case n.agent.Brief && (step.Deleted || known(p, status)):
 		pl.written, pl.again = p.ResourceVersion, step.Again
 	case !equality.Semantic.DeepEqual(status, &p.Status):
-		unseen := false // somebody else has written meanwhile
+		unseen := false // another client has written in the meantime
 		out, err := typed.MutateStatus(ctx, p.Namespace, p.Name, func(now *corev1.Pod) error {
 			unseen = now.ResourceVersion != p.ResourceVersion
 			if now.UID == p.UID && !controller.PodEnded(now) {
@@ -180,14 +180,14 @@ func (n *Nodes) reconcilePod(ctx context.Context, key controller.Key) (controlle
 	return later(step.Again, now), nil
 }
 
-// known reports whether a pod has the phase and the readiness of a status already.
+// known reports whether the pod already has the phase and readiness of status.
 func known(p *corev1.Pod, status *corev1.PodStatus) bool {
 	_, was := controller.PodReady(p)
 	_, is := controller.PodReady(&corev1.Pod{Status: *status})
 	return p.Status.Phase == status.Phase && was == is
 }
 
-// later has a reconcile come at a time; zero: when something changes.
+// later returns a result that requeues at the given time. For the zero time, it waits for the next change.
 func later(at, now time.Time) controller.Result {
 	if at.IsZero() {
 		return controller.Result{}
@@ -231,7 +231,7 @@ func (n *Nodes) addressOf(node string) string {
 	return ""
 }
 
-// process is what a container does that is about to start.
+// process returns the simulated process of a container that is about to start.
 func (n *Nodes) process(pl *player, p *corev1.Pod, c *corev1.Container, attempt int) podstate.HollowProcess {
 	out := podstate.HollowProcess{TermCode: 143}
 	if n.agent.Pull != nil && attempt == 0 {
@@ -241,7 +241,7 @@ func (n *Nodes) process(pl *player, p *corev1.Pod, c *corev1.Container, attempt 
 			return out
 		}
 	}
-	var b fakeprocess.Behavior // nil: it runs in silence
+	var b fakeprocess.Behavior // nil runs without output
 	if n.agent.Behave != nil {
 		env := map[string]string{}
 		for _, e := range c.Env {
@@ -257,6 +257,6 @@ func (n *Nodes) process(pl *player, p *corev1.Pod, c *corev1.Container, attempt 
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	logs := append(pl.logs[c.Name], b.Stdout+b.Stderr)
-	pl.logs[c.Name] = logs[max(0, len(logs)-2):] // a node keeps those of the last two
+	pl.logs[c.Name] = logs[max(0, len(logs)-2):] // a node keeps the logs of the last two attempts
 	return out
 }

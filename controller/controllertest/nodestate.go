@@ -26,7 +26,7 @@ import (
 	"github.com/keelson-dev/keelson/internal/conn/memnet"
 )
 
-// reconcileNode says for a node that it is there.
+// reconcileNode reports that a node is alive.
 func (n *Nodes) reconcileNode(ctx context.Context, key controller.Key) (controller.Result, error) {
 	node, ok := n.nodes.Get("", key.Name)
 	if !ok || n.isDown(key.Name) {
@@ -57,7 +57,7 @@ func (n *Nodes) reconcileNode(ctx context.Context, key controller.Key) (controll
 	return controller.Result{RequeueAfter: n.agent.Heartbeat}, err
 }
 
-// beReady gives a node the conditions of one that is well. Without allocatable resources, it gives all that it has.
+// beReady sets the conditions of a healthy node. If the node has no allocatable resources, they default to its capacity.
 func beReady(n *corev1.Node, now metav1.Time) {
 	if n.Status.Allocatable == nil {
 		n.Status.Allocatable = n.Status.Capacity
@@ -126,12 +126,12 @@ func (n *Nodes) Dial(_ context.Context, node *corev1.Node) (net.Conn, error) {
 	return conn, nil
 }
 
-// answer serves the one request that comes over a connection. It ends with the connection at the latest.
+// answer serves a single request on conn. It returns at the latest when the connection is closed.
 func (n *Nodes) answer(conn net.Conn) {
 	defer func() { _ = conn.Close() }()
 	r, err := http.ReadRequest(bufio.NewReader(conn))
 	if err != nil {
-		return // the caller has gone
+		return // the client has disconnected
 	}
 	resp := &http.Response{StatusCode: http.StatusOK, ProtoMajor: 1, ProtoMinor: 1, Request: r, ContentLength: -1, Close: true}
 	if resp.Body, err = n.read(r); err != nil {
@@ -140,10 +140,10 @@ func (n *Nodes) answer(conn net.Conn) {
 			resp.StatusCode = int(status.Status().Code)
 		}
 	}
-	_ = resp.Write(conn) // who has gone hears nothing
+	_ = resp.Write(conn) // fails only if the client has disconnected
 }
 
-// read answers a request in the form that kubelets understand: /containerLogs/NAMESPACE/POD/CONTAINER.
+// read serves a request in the kubelet's format: /containerLogs/NAMESPACE/POD/CONTAINER.
 func (n *Nodes) read(r *http.Request) (io.ReadCloser, error) {
 	part := strings.Split(r.URL.Path, "/")
 	if len(part) != 5 || part[1] != "containerLogs" {
@@ -185,7 +185,7 @@ func (u usage) Do(_ context.Context, req *client.Request) (*client.Response, err
 		for i := range p.Spec.Containers {
 			m.Containers = append(m.Containers, metrics.ContainerMetrics{Name: p.Spec.Containers[i].Name, Usage: p.Spec.Containers[i].Resources.Requests})
 		}
-		if u.nodes.agent.Usage != nil { // of all containers together: the first has it, and the others nothing
+		if u.nodes.agent.Usage != nil { // the pod's total, which is all attributed to the first container
 			used := u.nodes.agent.Usage(p)
 			for i := range m.Containers {
 				m.Containers[i].Usage = corev1.ResourceList{}

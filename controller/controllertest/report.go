@@ -12,15 +12,15 @@ import (
 
 // Report is the result of an exploration.
 type Report struct {
-	Findings     []Finding // that fail the test, the most harmful first: one for each cause, with its simplest faults
-	Runs         int       // in all, including fault-free runs and replays
+	Findings     []Finding // those that fail the test, the most harmful first: one for each cause, with its simplest faults
+	Runs         int       // the total, including fault-free runs and replays
 	Inputs       int       // variations of the samples of a managertest.Operator
 	Singles      int       // runs with one fault
 	Pairs        int       // runs with two faults
 	Inconclusive int       // of those, the runs in which a fault or a step was not possible
 	Incomplete   bool      // the search has ended before it had tried all inputs and single faults
 
-	accepted          int // findings
+	accepted          int // the number of accepted findings
 	summary, warnings string
 }
 
@@ -43,7 +43,7 @@ func (r *Report) String() string {
 
 // Finding is a problem and the faults that cause it.
 type Finding struct {
-	// Check says what is wrong:
+	// Check names the check that failed:
 	//
 	//	state        an object is missing, or differs from the fault-free run after the same step
 	//	orphaned     an object is left that the fault-free run does not have, or that was created for a deleted one

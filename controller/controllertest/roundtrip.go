@@ -137,7 +137,7 @@ func convertVersion(ctx context.Context, obj kind.Instance, from, to *kind.Kind)
 	return out[0], nil
 }
 
-// throughJSON returns an object as the receiver of its JSON has it, and its values.
+// throughJSON encodes and decodes an object, and returns the result and its field values.
 func throughJSON(k *kind.Kind, obj kind.Instance) (kind.Instance, fieldValues, error) {
 	data, err := k.EncodeJSON(obj)
 	if err != nil {

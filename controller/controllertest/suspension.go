@@ -22,14 +22,15 @@ func (f *Faults) Suspend(d time.Duration) {
 	f.awake()
 }
 
-// asleep is how long the suspension lasts yet.
+// asleep returns the remaining time of the suspension.
 func (f *Faults) asleep() time.Duration {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	return time.Until(f.suspended)
 }
 
-// awake returns when nothing is suspended, and reports whether it had to wait. No context ends that: who is suspended notices none.
+// awake blocks until the suspension is over, and reports whether it had to wait. It takes no context, because a suspended process cannot
+// notice a cancellation.
 func (f *Faults) awake() (waited bool) {
 	for left := f.asleep(); left > 0; left = f.asleep() {
 		<-time.After(left)

@@ -49,15 +49,15 @@ type write struct {
 	kind       *kind.Kind
 	sub        string
 	namespace  string
-	name       string // with a star for what is generated
-	id         string // of the object: equal for all writes to it
+	name       string // with an asterisk for a generated suffix
+	id         string // identifies the object across writes
 	old, after kind.Instance
-	owner      string // the kind and the name of its controller; empty: none
+	owner      string // the kind and name of the object's controller, or empty
 }
 
 func (w *write) key() string { return strings.TrimPrefix(w.namespace+"/"+w.name, "/") }
 
-// rank puts what is done with one object into the order in which it usually happens.
+// rank sorts the writes to one object into their usual order.
 func (w *write) rank() int {
 	switch {
 	case w.verb == string(client.Delete):
@@ -104,7 +104,7 @@ func (t *Transcript) add(r *admission.Request) {
 		obj := cmp.Or(r.Old, r.Object)
 		w.id, w.old, w.name = r.Kind.Plural+" "+string(obj.GetUID()), r.Old, cmp.Or(r.Name, obj.GetName())
 		if r.Object != nil {
-			w.after = r.Kind.Copy(r.Object) // the server goes on with it
+			w.after = r.Kind.Copy(r.Object) // the server keeps using the original
 		}
 		if prefix := obj.GetGenerateName(); prefix != "" {
 			t.prefixes[r.Kind.Plural+" "+r.Namespace+"/"+prefix] = true
@@ -131,7 +131,7 @@ func (t *Transcript) add(r *admission.Request) {
 	})
 }
 
-// line is one line of a moment.
+// line is one line of the transcript for an instant.
 type line struct {
 	path    string // owners first
 	rank    int
@@ -167,7 +167,7 @@ func (t *Transcript) String() string {
 	return out.String()
 }
 
-// moment is what writes at one time have changed in all. paths has for each object its owners and itself.
+// moment returns the net change of the writes at one instant. paths maps each object to the path of its owners and itself.
 func moment(writes []write, paths map[string]string) []*line {
 	type change struct{ who, verb, sub, id string }
 	fields := map[change]map[string]bool{}
@@ -182,7 +182,7 @@ func moment(writes []write, paths map[string]string) []*line {
 		if before[w.id] == nil {
 			before[w.id] = cmp.Or(w.old, w.after)
 		}
-		if w.after != nil { // else it is gone
+		if w.after != nil { // otherwise the object was deleted
 			after[w.id] = w.after
 		}
 		for _, field := range differ(w.kind, w.old, w.after) {
@@ -217,7 +217,7 @@ func moment(writes []write, paths map[string]string) []*line {
 	})
 }
 
-// differ names the fields in which two states of an object differ, two steps deep: status.phase, status.conditions[Ready].
+// differ returns the fields in which two states of an object differ, two levels deep: status.phase, status.conditions[Ready].
 func differ(k *kind.Kind, old, now kind.Instance) []string {
 	if old == nil || now == nil || old == now {
 		return nil
@@ -238,7 +238,7 @@ func differ(k *kind.Kind, old, now kind.Instance) []string {
 	return out
 }
 
-// fieldsOf is an object by its fields, without what every write changes.
+// fieldsOf returns an object's fields, except those that every write changes.
 func fieldsOf(k *kind.Kind, obj kind.Instance) map[string]any {
 	data, err := k.EncodeJSON(k.Copy(obj))
 	var top map[string]any
@@ -267,7 +267,7 @@ func fieldsOf(k *kind.Kind, obj kind.Instance) map[string]any {
 			}
 			for _, item := range items {
 				if condition, ok := item.(map[string]any); ok {
-					delete(condition, "lastHeartbeatTime") // a node tells every few minutes that all is as it was
+					delete(condition, "lastHeartbeatTime") // a node updates it every few minutes, even if nothing has changed
 				}
 				if keyed {
 					out[path+"["+keyOf(item)+"]"] = item
@@ -281,7 +281,7 @@ func fieldsOf(k *kind.Kind, obj kind.Instance) map[string]any {
 	return out
 }
 
-// keyOf is by what an item of a list is known, if by anything.
+// keyOf returns the key that identifies a list item, if it has one.
 func keyOf(item any) string {
 	fields, _ := item.(map[string]any)
 	for _, name := range []string{"type", "name"} {

@@ -25,7 +25,7 @@ const (
 	largeSize = 20<<20 + 1
 )
 
-// Run checks what controlplane.BackupStorage promises. Each subtest calls newStorage for an empty storage, and stores up to 20 MiB.
+// Run tests the contract of controlplane.BackupStorage. Each subtest calls newStorage for an empty storage, and stores up to 20 MiB.
 func Run(t *testing.T, newStorage func(*testing.T) controlplane.BackupStorage) {
 	t.Run("files are stored, replaced and deleted", func(t *testing.T) { testFiles(t, newStorage(t)) })
 	t.Run("a large file appears only when it is complete", func(t *testing.T) { testLargeFile(t, newStorage(t)) })
@@ -72,7 +72,7 @@ func testLargeFile(t *testing.T, s controlplane.BackupStorage) {
 func testFailedUpload(t *testing.T, s controlplane.BackupStorage) {
 	require.NoError(t, s.Put(t.Context(), name, strings.NewReader("kept")))
 	for _, size := range []int64{100, largeSize} {
-		// Code that fills a buffer with io.ReadFull easily takes io.ErrUnexpectedEOF for the end of the content.
+		// Code that fills a buffer with io.ReadFull easily mistakes io.ErrUnexpectedEOF for the end of the content.
 		for _, failure := range []error{errors.New("the source failed"), io.ErrUnexpectedEOF} {
 			require.Error(t, s.Put(t.Context(), name, io.MultiReader(random(size), iotest.ErrReader(failure))), "%v after %d bytes", failure, size)
 		}

@@ -113,7 +113,7 @@ func (f *Fleet) newAgent(cfg agent.Config, loops []func(context.Context, *agent.
 // Agent returns the result of the latest agent.Join, for its Client, Drain and Leave. It is nil until that has succeeded.
 func (a *Agent) Agent() *agent.Agent { return a.current.agent.Load() }
 
-// Cut stalls the agent's traffic in both directions until Heal, also across restarts. Neither side is told.
+// Cut stalls the agent's traffic in both directions until Heal, even across restarts. Neither side is notified.
 func (a *Agent) Cut() { a.change(a.cut.shut) }
 
 // Heal undoes Cut. The data that was held up arrives, and connections that have timed out are opened again as time passes.
@@ -173,7 +173,7 @@ func (a *Agent) Wait() error {
 
 func (a *Agent) name() string { return a.cfg.Object.GetName() }
 
-// change makes a change at a well-defined point, and lets everything react that needs no time for it.
+// change applies a change at a well-defined point, and waits for all reactions that take no virtual time.
 func (a *Agent) change(apply func()) {
 	synctest.Wait()
 	apply()

@@ -6,7 +6,7 @@ import (
 	"github.com/keelson-dev/keelson/controlplane"
 )
 
-// Backup takes a backup. restore replaces the control plane by one that is restored from it, while the agents keep running.
+// Backup takes a backup. Calling restore replaces the control plane with one restored from the backup, while the agents keep running.
 func (f *Fleet) Backup() (restore func()) {
 	f.t.Helper()
 	var file bytes.Buffer

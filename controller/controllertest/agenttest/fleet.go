@@ -117,14 +117,14 @@ func (f *Fleet) Advance(d time.Duration) {
 	synctest.Wait()
 }
 
-// WaitFor lets time pass until an object exists and cond holds for it, and returns it, read-only. cond may miss a state that is
-// replaced at once. After an hour of virtual time, the test fails with the last state.
+// WaitFor advances virtual time until an object exists and satisfies cond, and returns the object, which must not be modified. cond may
+// miss a state that is replaced immediately. After an hour of virtual time, the test fails with the last state.
 func WaitFor[T kind.Instance](f *Fleet, t kind.Type[T], namespace, name string, cond func(T) bool) T {
 	f.t.Helper()
 	return wait(f, t, namespace, name, func(obj T, exists bool) bool { return exists && cond(obj) })
 }
 
-// WaitGone is WaitFor until an object does not exist.
+// WaitGone is like WaitFor, but waits until the object does not exist.
 func WaitGone[T kind.Instance](f *Fleet, t kind.Type[T], namespace, name string) {
 	f.t.Helper()
 	wait(f, t, namespace, name, func(_ T, exists bool) bool { return !exists })

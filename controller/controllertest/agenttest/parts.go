@@ -15,7 +15,7 @@ import (
 )
 
 // Join adds an agent of the application in Config.Parts, as the command agent would: flags are those of app.AgentsPart.WithFlags, such as
-// --cpus=8, and the others have their defaults. Of several kinds of agents it takes the first.
+// --cpus=8, and the others have their defaults. If there are several kinds of agents, it uses the first.
 //
 // For another kind, or for further settings, call AddAgent with an Object and without a Kind.
 func (f *Fleet) Join(name string, flags ...string) *Agent {
@@ -33,7 +33,7 @@ func (f *Fleet) Join(name string, flags ...string) *Agent {
 }
 
 // ReplaceRun replaces the function that runs the units of a kind in Config.Parts, for the agents that the fleet adds afterwards. The rest
-// of the runner stays. One from container.Runner also loses Prepare, Exec and Probes, since there is no container.
+// of the runner is unchanged, except that a runner from container.Runner also loses Prepare, Exec and Probes, since there is no container.
 func ReplaceRun[U kind.Instance](f *Fleet, t kind.Type[U], run func(ctx context.Context, t *agent.Task[U]) error) {
 	f.t.Helper()
 	f.planMu.Lock()

@@ -63,7 +63,7 @@ func (f *admissionFlags) declare(o options) {
 	o.DurationVar(&f.maxTokenExpiration, "service-account-max-token-expiration", 0, "the longest lifetime of a service account token, at least 1h")
 }
 
-// check works out which plugins are on.
+// check determines which plugins are enabled.
 func (f *admissionFlags) check(gates map[string]bool) error {
 	if d := f.maxTokenExpiration; d != 0 && d < time.Hour {
 		return fmt.Errorf("--service-account-max-token-expiration: %s, want at least 1h", d)

@@ -132,7 +132,7 @@ func (s *apiServer) config(out io.Writer) (c *keelson.Config, err error) {
 			cfg.EventTTL = -1
 		}
 	})
-	// Each step builds on what the ones before it have set.
+	// Each step depends on the settings of the previous ones.
 	if err := errors.Join(s.serving.apply(c), s.authentication.apply(c), s.authorization.apply(c), s.kubelet.apply(c), s.audit(c, out)); err != nil {
 		return nil, err
 	}
@@ -165,7 +165,7 @@ func (s *apiServer) audit(c *keelson.Config, out io.Writer) error {
 		return fmt.Errorf("--audit-policy-file: %w", err)
 	}
 	if s.auditLog != "-" {
-		if out, err = os.OpenFile(s.auditLog, os.O_CREATE|os.O_APPEND|os.O_WRONLY, 0o600); err != nil { // it is open until the program ends
+		if out, err = os.OpenFile(s.auditLog, os.O_CREATE|os.O_APPEND|os.O_WRONLY, 0o600); err != nil { // stays open until the process exits
 			return fmt.Errorf("--audit-log-path: %w", err)
 		}
 	}

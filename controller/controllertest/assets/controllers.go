@@ -21,10 +21,10 @@ import (
 	"github.com/keelson-dev/keelson/controller/volumeprotection"
 )
 
-// controllersVariable is the environment variable that says which controllers run.
+// controllersVariable is the environment variable that selects the controllers to run.
 const controllersVariable = "KEELSON_CONTROLLERS"
 
-// addControllers has a cluster run the controllers that a value of the variable stands for.
+// addControllers configures a cluster to run the controllers that a value of controllersVariable selects.
 func addControllers(value string, cfg *keelson.Config, kinds func() *kind.Set) error {
 	switch value {
 	case "":

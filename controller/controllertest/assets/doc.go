@@ -31,7 +31,7 @@
 //
 // The server keeps objects in its own memory. When it is stopped, it leaves a snapshot in etcd for its next start, after
 // which watchers must list again. A server that is killed leaves none, and on Windows envtest always kills it.
-// An object may have 1.5 MiB, etcd's default limit.
+// An object may be up to 1.5 MiB, etcd's default limit.
 //
 // Each upstream flag is implemented, rejected with the reason, or only tunes a part that Keelson does not have; --help shows which.
 //

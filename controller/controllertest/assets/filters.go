@@ -70,5 +70,5 @@ func rejectWatchList(w http.ResponseWriter) {
 	status.APIVersion, status.Kind = "v1", "Status"
 	w.Header().Set("Content-Type", "application/json")
 	w.WriteHeader(int(status.Code))
-	_ = json.NewEncoder(w).Encode(status) // the client has gone
+	_ = json.NewEncoder(w).Encode(status) // fails only if the client has disconnected
 }

@@ -57,7 +57,7 @@ func (in installer) run(_ context.Context, args []string, out io.Writer) error {
 	return err
 }
 
-// cutCommand removes a command of setup-envtest from the arguments, among which it may stand anywhere but as a path.
+// cutCommand removes a setup-envtest command from the arguments. It may appear anywhere, except as a path.
 func cutCommand(args []string) (command string, rest []string) {
 	for i, arg := range args {
 		isPath := i > 0 && slices.Contains([]string{"p", "o", "bin-dir"}, strings.TrimLeft(args[i-1], "-"))
@@ -68,7 +68,7 @@ func cutCommand(args []string) (command string, rest []string) {
 	return "", args
 }
 
-// selection is the part of a command line of setup-envtest that says which binaries are meant.
+// selection is the part of a setup-envtest command line that selects the binaries.
 type selection struct {
 	version, binDir string
 	installedOnly   bool
@@ -83,7 +83,7 @@ func parseSelection(o options, args []string) (s selection, err error) {
 	o.only("os", runtime.GOOS)
 	o.only("arch", runtime.GOARCH)
 	o.accept("nothing is downloaded", "force? verify? index use-deprecated-gcs? remote-bucket remote-server v")
-	if o.Parse(args) == nil && o.NArg() > 0 { // the version may stand between flags
+	if o.Parse(args) == nil && o.NArg() > 0 { // the version may appear between flags
 		s.version, args = o.Arg(0), o.Args()[1:]
 	}
 	err = o.parse(args, "Keelson "+version())

@@ -86,7 +86,7 @@ func (f *jwtFlags) provider() (authn.Authenticator, error) {
 	return jwt.Authenticator(*f.algorithms)
 }
 
-// restrictAnonymous allows anonymous requests as the file says: to no path, to all, or to some.
+// restrictAnonymous allows anonymous requests as the file specifies: to no path, to all, or to some.
 func restrictAnonymous(c *keelson.Config, anonymous *authnconfig.Anonymous) {
 	if c.AllowAnonymous = anonymous.Enabled; len(anonymous.Conditions) == 0 {
 		return

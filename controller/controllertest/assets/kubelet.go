@@ -15,7 +15,7 @@ import (
 	"github.com/keelson-dev/keelson/apiserver/nodeproxy"
 )
 
-// kubeletFlags say how to reach the kubelets that a test runs, for logs, exec and the like.
+// kubeletFlags specify how to reach the kubelets that a test runs, for logs, exec and similar requests.
 type kubeletFlags struct {
 	ca, cert, key string
 	addressTypes  *[]string

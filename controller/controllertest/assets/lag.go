@@ -15,7 +15,7 @@ import (
 	"github.com/keelson-dev/keelson/internal/rungroup"
 )
 
-// How long a change takes to come into effect. In the library that is at once, so a test that does not wait would pass falsely.
+// The delays before a change takes effect. The library applies changes immediately, so a test that does not wait would wrongly pass.
 const (
 	// policyLag is just under the second at which kube-apiserver reloads its admission policies: sleeping that long is enough on both.
 	policyLag = 900 * time.Millisecond
@@ -66,7 +66,7 @@ type localClient interface {
 	client.Viewer
 }
 
-// laggingClient shows the changes of some kinds late in its views.
+// laggingClient delays the changes of some kinds in its views.
 type laggingClient struct {
 	localClient
 

@@ -11,7 +11,7 @@ import (
 	"syscall"
 )
 
-// programs are what the executable does under each of its names. Under any other name, it installs them.
+// programs maps each name of the executable to its main function. Under any other name, the executable installs the binaries.
 var programs = map[string]func(ctx context.Context, args []string, out io.Writer) error{
 	"kube-apiserver": runAPIServer,
 	"etcd":           runEtcd,

@@ -11,7 +11,7 @@ import (
 	"github.com/keelson-dev/keelson/internal/files"
 )
 
-// platform is a value of GOOS. Its methods are all that differs between operating systems, so that tests can run each on any of them.
+// platform is a value of GOOS. Its methods hold all differences between operating systems, so that tests can run each variant anywhere.
 type platform string
 
 const (
@@ -38,7 +38,7 @@ func (p platform) command(arg0 string) string {
 	return strings.TrimSuffix(filepath.Base(arg0), exeSuffix)
 }
 
-// terminal returns the file that stands for the terminal of a process.
+// terminal returns the name of the device file for a process's terminal.
 func (p platform) terminal() string {
 	if p == windows {
 		return "CONOUT$"

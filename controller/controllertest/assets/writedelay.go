@@ -22,7 +22,7 @@ const (
 	listDelays = 10
 )
 
-// parseWriteDelay returns the delay that a value of writeDelayVariable stands for.
+// parseWriteDelay parses a value of writeDelayVariable.
 func parseWriteDelay(value string) (time.Duration, error) {
 	if value == "" {
 		return defaultWriteDelay, nil

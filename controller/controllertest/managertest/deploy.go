@@ -20,7 +20,7 @@ import (
 	"github.com/keelson-dev/keelson/internal/collection/syncmap"
 )
 
-// Process has what a manager needs at one start.
+// Process holds the values that a manager needs for one start.
 type Process struct {
 	REST     *rest.Config   // for ctrl.NewManager
 	Webhooks *http.ServeMux // for the WebhookMux of its webhook server
@@ -34,8 +34,8 @@ type Process struct {
 // requests with Process.REST, with or without impersonation, and run until its context ends.
 //
 // In a scenario of [controllertest.Explore], main is the code under test and is called again after each crash. Its webhooks
-// keep answering in between. Leave RecoverPanic on, so that a panic in a reconciler becomes a finding; a panic in any other
-// goroutine of the manager ends the test binary.
+// keep responding in between. Leave RecoverPanic on, so that a panic in a reconciler becomes a finding; a panic in any other
+// goroutine of the manager crashes the test binary.
 func (cp *ControlPlane) Deploy(main func(ctx context.Context, p Process) error) {
 	if cp.exploration == nil {
 		cp.Run(func(ctx context.Context) error {

@@ -6,13 +6,13 @@ import (
 	"sync/atomic"
 )
 
-// following counts the requests to write that have no answer yet.
+// following counts the write requests that are in flight.
 type following struct {
 	next http.RoundTripper
 	open *atomic.Int64
 }
 
-// notWork are the writes that never end in a cluster at rest.
+// notWork matches the writes that continue in an idle cluster.
 var notWork = regexp.MustCompile(`/(leases|events)(/|$)`)
 
 func (f *following) RoundTrip(r *http.Request) (*http.Response, error) {

@@ -45,7 +45,7 @@ type Config struct {
 	// DialWebhook fields.
 	Cluster keelson.Config
 
-	// DefaultFeatureGates turns off what Keelson serves beyond the default feature gates of Kubernetes, as
+	// DefaultFeatureGates disables the features that Keelson serves beyond the default feature gates of Kubernetes, as
 	// [controllertest.DefaultFeatureGates] does. If it is false, the first use of each such feature is noted in the test's log.
 	DefaultFeatureGates bool
 
@@ -75,8 +75,8 @@ type ControlPlane struct {
 	Webhooks *http.ServeMux
 
 	t      testing.TB
-	wrote  atomic.Int64 // when somebody last tried to write anything but heartbeats and events, in nanoseconds
-	open   atomic.Int64 // such requests of REST that have no answer yet
+	wrote  atomic.Int64 // time of the last attempted write other than heartbeats and events, in nanoseconds
+	open   atomic.Int64 // the number of such requests through REST that are in flight
 	broken *runaway.Breakdown
 
 	exploration *explore.Run // nil outside controllertest.Explore
@@ -105,7 +105,7 @@ func start(t testing.TB, cfg Config, w world) *ControlPlane {
 		t.Fatalf("managertest: %v", err)
 	}
 	test := authn.System("test")
-	api := memnet.Listen("kubernetes.default.svc") // a name that the API's certificate has
+	api := memnet.Listen("kubernetes.default.svc") // a name in the API server's certificate
 	cfg.Cluster.Listen, cfg.Cluster.Listener, cfg.Cluster.DialWebhook = "", api, hooks.dial
 	cfg.Cluster.Admission = append([]admission.Plugin{{Name: "Idle", Validate: cp.count}, cp.broken.Detector(test.Name).Plugin()}, cfg.Cluster.Admission...)
 	if cp.exploration = explore.From(t); cp.exploration != nil {
@@ -243,7 +243,7 @@ func (cp *ControlPlane) Run(start func(ctx context.Context) error) {
 }
 
 func (cp *ControlPlane) run(name string, start func(ctx context.Context) error) {
-	ctx, cancel := context.WithCancel(context.WithoutCancel(cp.t.Context())) // which ends before the cleanup that needs it
+	ctx, cancel := context.WithCancel(context.WithoutCancel(cp.t.Context())) // the test's context is canceled before the cleanup that needs it
 	done := make(chan error, 1)
 	go func() { done <- cp.broken.Run(ctx, name, start) }()
 	cp.t.Cleanup(func() {
@@ -271,7 +271,7 @@ func (cp *ControlPlane) Idle() {
 		return
 	}
 	began := time.Now()
-	for still := began; time.Since(began) < idleTime; { // since when nobody writes
+	for still := began; time.Since(began) < idleTime; { // the time of the last write
 		select {
 		case <-time.After(time.Until(still.Add(quiet + cp.Faults.Lag()))):
 		case <-cp.broken.Context().Done():
@@ -292,7 +292,7 @@ func (cp *ControlPlane) Idle() {
 	cp.t.Fatalf("managertest: not idle after %v: something writes every second", idleTime)
 }
 
-// count is an admission function that refuses nothing.
+// count is an admission function that rejects nothing.
 func (cp *ControlPlane) count(_ context.Context, r *admission.Request) error {
 	if !r.Kind.Is(kind.Lease.Kind()) && !r.Kind.Is(kind.Event.Kind()) {
 		cp.wrote.Store(time.Now().UnixNano())

@@ -39,7 +39,7 @@ func (cp *ControlPlane) Apply(manifest string) []kind.Instance {
 	return out
 }
 
-// install creates the definitions and the webhook configurations of files, and waits until the definitions are served.
+// install creates the CRDs and webhook configurations in the files, and waits until the CRDs are served.
 func (cp *ControlPlane) install(ctx context.Context, paths []string, authority []byte) error {
 	var names []string
 	for _, path := range paths {
@@ -78,7 +78,7 @@ func (cp *ControlPlane) install(ctx context.Context, paths []string, authority [
 	return cp.served(ctx, names)
 }
 
-// served waits until definitions are in force.
+// served waits until the named CRDs are established.
 func (cp *ControlPlane) served(ctx context.Context, names []string) error {
 	definitions := controller.NewInformer(cp.Cluster.Client(), crd.Type(), controller.InformerConfig{})
 	following, cancel := context.WithCancel(ctx)
@@ -135,12 +135,12 @@ func dropDescriptions(tree any) {
 	}
 }
 
-// read has those objects of a file that install creates.
+// read returns the objects in a file that install creates.
 func read(file string) ([]*unstructured.Unstructured, error) {
 	return manifests.Read(file, []string{"CustomResourceDefinition", "MutatingWebhookConfiguration", "ValidatingWebhookConfiguration"})
 }
 
-// redirect has an object's webhooks be those of the test.
+// redirect points an object's webhooks at the test's webhook server.
 func redirect(obj *unstructured.Unstructured, authority []byte) {
 	if conversion, ok, _ := unstructured.NestedMap(obj.Object, "spec", "conversion", "webhook", "clientConfig"); ok {
 		_ = unstructured.SetNestedMap(obj.Object, redirected(conversion, "/convert", authority), "spec", "conversion", "webhook", "clientConfig")
@@ -157,7 +157,7 @@ func redirect(obj *unstructured.Unstructured, authority []byte) {
 	}
 }
 
-// redirected is a webhook's address, at the same path.
+// redirected returns a webhook's address on the test's server, with the same path.
 func redirected(cfg map[string]any, path string, authority []byte) map[string]any {
 	if p, ok, _ := unstructured.NestedString(cfg, "service", "path"); ok {
 		path = p

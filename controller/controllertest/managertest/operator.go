@@ -41,15 +41,15 @@ import (
 //	node-lost        a Node is deleted, its pods follow 30 seconds later, and it registers again after three minutes
 //
 // Creating an object and then changing it must end like creating the changed object. A value or a change that the API server
-// rejects, or that the controller refuses in the object's status, is not a finding. A Warning event also counts as a rejection, but a
-// reason such as Progressing does not. These are not judged either:
+// rejects, or that the controller rejects in the object's status, is not a finding. A Warning event also counts as a rejection, but a
+// reason such as Progressing does not. These are not checked either:
 //
 //   - claims, Jobs and revisions that stay, and objects whose status reports that they have finished;
 //   - existing Jobs and bare pods that keep their spec, unless they have a checksum of it;
 //   - fields whose names suggest that they pause or bootstrap something, and those that the CRD describes as immutable or as used only
 //     at creation.
 //
-// The summary gives the reason for each case that is not judged.
+// The summary gives the reason for each case that is not checked.
 //
 // One field is changed at a time, with about 1,000 edits for a sample at most, and up to 10 levels deep. Up to six edits share a run,
 // unless it shows a difference. The fields that the samples set come first, and replicas also go to 0 and 1. Faults are placed in a
@@ -58,15 +58,15 @@ type Operator struct {
 	// Manifests lists the files and directories with CRDs and webhook configurations, as in [Config].
 	Manifests []string
 
-	// Samples lists files and directories with objects for the controller, with what those need, such as Secrets, and with what
-	// it acts on, such as Nodes. All are created in each run, as are their namespaces. In a directory, other files are
-	// skipped with a warning, as are kinds that are not served and further objects with one name.
+	// Samples lists files and directories with objects for the controller, with their dependencies, such as Secrets, and with the objects
+	// that it acts on, such as Nodes. All are created in each run, as are their namespaces. In a directory, other files are skipped with a
+	// warning, as are kinds that are not served and further objects with the same name.
 	Samples []string
 
 	// RBAC lists files and directories with the controller's roles; see [controllertest.T.RBAC]. Empty means no check.
 	RBAC []string
 
-	// Main runs the controller until its context ends, and is called at every start. See [Manager] and [Controllers].
+	// Main runs the controller until its context is canceled, and is called at every start. See [Manager] and [Controllers].
 	Main func(ctx context.Context, p Process) error
 
 	// Previous is like Main for the version from which an upgrade is tried. Both versions have the same CRDs. Nil means none.
@@ -77,7 +77,7 @@ type Operator struct {
 	// CRD's validation and the webhooks. Numbers change by small steps, and embedded Kubernetes types get a few known values.
 	Values map[string][]any
 
-	// OneWay lists fields that are never changed back or removed, such as a version. Shrinking a volume is never judged.
+	// OneWay lists fields that are never changed back or removed, such as a version. Shrinking a volume is never checked.
 	OneWay []string
 
 	// Setup is called at the start of each run, before Main. Use it for t.Ignore, t.Invariant, fakes of external systems, and

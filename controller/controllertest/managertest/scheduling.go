@@ -19,7 +19,7 @@ import (
 // provisionTime is how long a pod waits for a Node that fits, which the test may be about to create.
 const provisionTime = 2 * time.Second
 
-// maxAddedNodes ends the cycle of an operator that creates a pod for each Node, if those fit on none.
+// maxAddedNodes breaks the cycle with an operator that creates a pod for each Node, if those pods fit on no Node.
 const maxAddedNodes = 16
 
 const nodeManifest = `

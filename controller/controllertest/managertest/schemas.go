@@ -21,7 +21,7 @@ type schemas struct {
 	stripped syncmap.Map // the names of the CRDs that this run has stored without schemas
 }
 
-// installed is what the first run has made of a CRD. The kinds have compiled their schemas and rules by the end of that run.
+// installed is a CRD as the first run has installed it. The kinds have compiled their schemas and rules by the end of that run.
 type installed struct {
 	versions []crd.DefinitionVersion
 	kinds    []*kind.Kind
@@ -57,7 +57,7 @@ func (s *schemas) strip(obj *unstructured.Unstructured) *unstructured.Unstructur
 	return out
 }
 
-// serve makes an API server restore what strip has removed.
+// serve makes an API server restore the schemas that strip has removed.
 func (s *schemas) serve(cfg *apiserver.Config) {
 	if cfg.Definitions == nil {
 		return

@@ -30,9 +30,9 @@ const (
 	jobTime       = 5 * time.Second
 )
 
-// world says where simulated pods run.
+// world specifies where simulated pods run.
 type world struct {
-	nodes  int  // that the cluster has from the start
+	nodes  int  // the initial number of Nodes
 	placed bool // pods are placed by their constraints; otherwise all run on simulatedNode
 }
 
@@ -46,7 +46,7 @@ provisioner: keelson.dev/simulated
 allowVolumeExpansion: true
 `
 
-// simulation implements Config.SimulatePods. It grants whatever is asked for, so that no value of a field keeps a pod from running.
+// simulation implements Config.SimulatePods. It satisfies every request, so that no field value keeps a pod from running.
 type simulation struct {
 	world
 	client client.Client
@@ -116,7 +116,7 @@ func reconcileEach[T kind.Instance](m *controller.Manager, t kind.Type[T], f fun
 	return err
 }
 
-// taskWords tell the bare pods that are meant to end from the servers that their operator restarts itself.
+// taskWords distinguish bare pods that are meant to exit from servers that their operator restarts itself.
 var taskWords = regexp.MustCompile(`\b(\w*check|cleanup|backup|restore|migrate|migration|init|setup|job|task)\b`)
 
 // behave lets init containers and the containers of Jobs and other tasks succeed. All others run until they are stopped.

@@ -19,11 +19,11 @@ import (
 // webhookHost is the name under which the API server finds the test's webhooks.
 const webhookHost = "webhooks.test"
 
-// webhooks serves handlers in memory, with a certificate as the API server insists on one.
+// webhooks serves handlers in memory, with a certificate because the API server requires one.
 type webhooks struct {
 	listener  *memnet.Listener
 	server    *http.Server
-	authority []byte // PEM, of who has issued the certificate
+	authority []byte // the PEM certificate of the issuing CA
 }
 
 func newWebhooks(handler http.Handler) (*webhooks, error) {
@@ -45,7 +45,7 @@ func newWebhooks(handler http.Handler) (*webhooks, error) {
 	}, nil
 }
 
-// dial connects to the webhooks, and to others over the network.
+// dial connects to the test's webhooks in memory, and to other addresses over the network.
 func (w *webhooks) dial(ctx context.Context, network, address string) (net.Conn, error) {
 	if host, _, err := net.SplitHostPort(address); err == nil && host == webhookHost {
 		return w.listener.Dial(ctx)
