@@ -24,11 +24,11 @@ func HealthCheck(svc *corev1.Service) (path string, port int32) {
 	return "/healthz", 10256
 }
 
-// balancer is what is known of one that was made, until a restart.
+// balancer is the known state of a provisioned load balancer. It is lost in a restart.
 type balancer struct {
-	service  *corev1.Service // as it was then
+	service  *corev1.Service // as it was at provisioning
 	nodes    []string
-	complete bool // the cloud said so, and the Service has the addresses
+	complete bool // the provider has finished, and the Service has the addresses
 }
 
 type balancerStep int
@@ -36,23 +36,23 @@ type balancerStep int
 const (
 	keepBalancer balancerStep = iota
 	makeBalancer
-	updateNodes // of one that is there
+	updateNodes // of an existing load balancer
 	removeBalancer
 )
 
-// wanted reports whether a Service is to have a balancer of this cloud.
+// wanted reports whether a Service should have a load balancer from this cloud.
 func wanted(s *corev1.Service) bool {
 	return s.Spec.Type == corev1.ServiceTypeLoadBalancer && s.Spec.LoadBalancerClass == nil && s.DeletionTimestamp == nil
 }
 
-// leftover reports whether a Service may still have one that it is not to have.
+// leftover reports whether a Service may still have a load balancer that it should not have.
 func leftover(s *corev1.Service) bool {
 	return slices.Contains(s.Finalizers, Cleanup) && (s.DeletionTimestamp != nil || s.Spec.Type != corev1.ServiceTypeLoadBalancer)
 }
 
 func concerned(s *corev1.Service) bool { return wanted(s) || leftover(s) }
 
-// next decides what is to be done for a Service. made is nil when nothing is known of a balancer.
+// next decides the action for a Service. made is nil if no load balancer is known.
 func next(s *corev1.Service, made *balancer, nodes []*corev1.Node) balancerStep {
 	switch {
 	case leftover(s):
@@ -67,7 +67,7 @@ func next(s *corev1.Service, made *balancer, nodes []*corev1.Node) balancerStep 
 	return keepBalancer
 }
 
-// alike reports whether a cloud would make the same balancer for two states of a Service. It does not see which pods are behind it.
+// alike reports whether two states of a Service need the same load balancer. The cloud does not see which pods are behind it.
 func alike(a, b *corev1.Service) bool {
 	outside := func(s *corev1.Service) corev1.ServiceSpec {
 		spec := s.Spec
@@ -77,7 +77,7 @@ func alike(a, b *corev1.Service) bool {
 	return maps.Equal(a.Annotations, b.Annotations) && equality.Semantic.DeepEqual(outside(a), outside(b))
 }
 
-// identities are what a cloud knows nodes by.
+// identities returns the values by which the cloud identifies the nodes.
 func identities(nodes []*corev1.Node) []string {
 	out := make([]string, 0, len(nodes))
 	for _, n := range nodes {
@@ -87,7 +87,8 @@ func identities(nodes []*corev1.Node) []string {
 	return out
 }
 
-// serves reports whether a node belongs behind load balancers: it is to stay, is known to the cloud, and is not excluded by its label. Source: KEP-3458.
+// serves reports whether a node belongs behind load balancers: it is not being removed, is known to the cloud, and is not excluded by its
+// label. Source: KEP-3458.
 func serves(n *corev1.Node, onlyReady bool) bool {
 	if excluded, ok := n.Labels[corev1.LabelNodeExcludeBalancers]; ok {
 		if yes, err := strconv.ParseBool(excluded); err != nil || yes {

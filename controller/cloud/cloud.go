@@ -110,7 +110,7 @@ func (c *Config) Validate() error {
 	return nil
 }
 
-// checkParts refuses a provider that has some methods of a part, and so would be taken for one that lacks it.
+// checkParts rejects a provider that has only some methods of an optional interface, which would otherwise be ignored silently.
 func checkParts(p Provider) error {
 	have := reflect.TypeOf(p)
 	for _, part := range []reflect.Type{reflect.TypeFor[Instances](), reflect.TypeFor[LoadBalancers](), reflect.TypeFor[Routes](), reflect.TypeFor[NodeGroups]()} {
@@ -193,7 +193,7 @@ func New(m *controller.Manager, cfg Config) error {
 	return errors.Join(errs...)
 }
 
-// taint finds a node's taint by its key; nil if it has none.
+// taint returns the node's taint with the given key, or nil.
 func taint(n *corev1.Node, key string) *corev1.Taint {
 	for i := range n.Spec.Taints {
 		if n.Spec.Taints[i].Key == key {

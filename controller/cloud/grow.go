@@ -15,15 +15,15 @@ import (
 	"github.com/keelson-dev/keelson/controller"
 )
 
-// offer is a group with what a new node of it would be like.
+// offer is a node group with a description of its next node.
 type offer struct {
 	NodeGroup
 	node    *corev1.Node
-	daemons []*corev1.Pod // what runs on each of its nodes
-	refused string        // why it does not grow now; empty if it may
+	daemons []*corev1.Pod // the pods that run on each of its nodes
+	refused string        // why it cannot scale up now; empty if it can
 }
 
-// another is the i-th node that the group might get.
+// another returns the i-th node that the group could add.
 func (o *offer) another(i int) *corev1.Node {
 	n := o.node.DeepCopy()
 	n.ObjectMeta = *o.node.ObjectMeta.DeepCopy()
@@ -34,7 +34,7 @@ func (o *offer) another(i int) *corev1.Node {
 	return n
 }
 
-// passing reports whether a taint says how a node is, and not what it is for.
+// passing reports whether a taint describes a node's temporary state rather than its purpose.
 func passing(key string) bool {
 	switch key {
 	case corev1.TaintNodeNotReady, corev1.TaintNodeUnreachable, corev1.TaintNodeUnschedulable, corev1.TaintNodeNetworkUnavailable,
@@ -44,22 +44,22 @@ func passing(key string) bool {
 	return false
 }
 
-// growth is what one group gets, and for which pods.
+// growth is the scale-up of one group, and the pods that it is for.
 type growth struct {
 	group *offer
 	by    int
 	pods  []*corev1.Pod
 }
 
-// growthPlan is how much groups grow for pods that fit nowhere.
+// growthPlan is the scale-up of all groups for the unschedulable pods.
 type growthPlan struct {
 	growths []*growth
 	after   Simulation           // with the pods placed, on new nodes too
-	waiting map[types.UID]string // why no group grows for a pod
+	waiting map[types.UID]string // why a pod triggers no scale-up
 }
 
-// grow plans. Groups get at least their minimum. Then one after another gets what pods it can take, the one first whose new nodes would be the
-// fullest, as cluster-autoscaler's expander least-waste has it. room is how many nodes there may be more.
+// grow plans a scale-up. Groups get at least their minimum size. Then the groups take the pods that fit, one group at a time, starting with
+// the one whose new nodes would be the fullest, like cluster-autoscaler's least-waste expander. room is the maximum number of nodes to add.
 func grow(sim Simulation, pending []*corev1.Pod, offers []*offer, room int) growthPlan {
 	plan := growthPlan{after: sim, waiting: map[types.UID]string{}}
 	by := map[*offer]*growth{}
@@ -137,14 +137,14 @@ func join(a, b string) string {
 	return a + ", " + b
 }
 
-// packing is how pods would fill new nodes of one group.
+// packing describes how pods would fill new nodes of one group.
 type packing struct {
 	group      *offer
 	after      Simulation
 	nodes      int
 	pods, rest []*corev1.Pod
-	why        map[types.UID]string // why one of the rest does not fit
-	waste      float64              // the part of the new nodes that nobody asks for
+	why        map[types.UID]string // why each remaining pod does not fit
+	waste      float64              // the fraction of the new nodes that is not requested
 }
 
 // better prefers fuller nodes, then more pods, then the first name.
@@ -152,7 +152,7 @@ func (p *packing) better(than *packing) bool {
 	return cmp.Or(cmp.Compare(p.waste, than.waste), cmp.Compare(len(than.pods), len(p.pods)), cmp.Compare(p.group.Name, than.group.Name)) < 0
 }
 
-// pack puts pods on new nodes, and has one node more whenever a pod fits none of them.
+// pack places pods on new nodes, and adds a node whenever a pod fits on none of them.
 func pack(sim Simulation, pods []*corev1.Pod, o *offer, grown, room int) *packing {
 	out := &packing{group: o, after: sim, why: map[types.UID]string{}}
 	fresh := map[string]bool{}
@@ -216,13 +216,13 @@ func daemonsOn(n *corev1.Node, daemons []*corev1.Pod) []*corev1.Pod {
 	return out
 }
 
-// use is the part of some equal nodes that pods ask for: the mean of processors and memory.
+// use returns the fraction of identical nodes that the pods request, as the mean of CPU and memory.
 func use(pods []*corev1.Pod, allocatable corev1.ResourceList, nodes int) float64 {
 	cpu, memory := shares(pods, allocatable)
 	return (cpu + memory) / 2 / float64(nodes)
 }
 
-// shares are the parts of a node's processors and memory that pods ask for.
+// shares returns the fractions of a node's CPU and memory that the pods request.
 func shares(pods []*corev1.Pod, allocatable corev1.ResourceList) (cpu, memory float64) {
 	for _, p := range pods {
 		r := quota.Requests(&p.Spec)
@@ -238,7 +238,7 @@ func shares(pods []*corev1.Pod, allocatable corev1.ResourceList) (cpu, memory fl
 	return part(cpu, allocatable.Cpu().AsApproximateFloat64()), part(memory, allocatable.Memory().AsApproximateFloat64())
 }
 
-// refusals remember which pods were refused, by their owners: a thousand pods of one Job are one question.
+// refusals caches the rejected pods by owner, so that a thousand pods of one Job need only one simulation.
 type refusals map[types.UID][]refusal
 
 type refusal struct {
@@ -260,7 +260,7 @@ func (r refusals) of(p *corev1.Pod) (why string, ok bool) {
 }
 
 func (r refusals) add(p *corev1.Pod, why string) {
-	if ref := controller.OwnerOf(p); ref != nil && len(r[ref.UID]) < 10 { // of pods that all differ it would be no help
+	if ref := controller.OwnerOf(p); ref != nil && len(r[ref.UID]) < 10 { // the cache is useless if all pods differ
 		r[ref.UID] = append(r[ref.UID], refusal{p, why})
 	}
 }

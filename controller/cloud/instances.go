@@ -18,18 +18,18 @@ import (
 )
 
 const (
-	askUnready = 5 * time.Second // how often the cloud is asked about a node that is not ready
-	askReady   = 5 * time.Minute // and about one that is, for its addresses
+	askUnready = 5 * time.Second // the polling interval for a node that is not ready
+	askReady   = 5 * time.Minute // the polling interval for a ready node, to update its addresses
 )
 
-// instances keeps nodes as their machines are.
+// instances keeps nodes in sync with their instances.
 type instances struct {
 	provider  Instances
 	cloud     string
 	client    client.Client
 	nodes     *controller.Informer[*corev1.Node]
-	recorder  *controller.Recorder // of who introduces nodes
-	lifecycle *controller.Recorder // of who removes them
+	recorder  *controller.Recorder // for the initialization of nodes
+	lifecycle *controller.Recorder // for the deletion of nodes
 	log       *zap.Logger
 }
 
@@ -39,7 +39,7 @@ func newInstances(m *controller.Manager, p Instances, cfg *Config) error {
 		recorder: m.Recorder("cloud-node-controller"), lifecycle: m.Recorder("cloud-node-lifecycle-controller"), log: m.Logger().Named("cloud"),
 	}
 	_, err := controller.New(m, "cloudinstances", r, controller.Config{Workers: cfg.Workers, BaseDelay: time.Second, MaxDelay: time.Minute, Timeout: cfg.Timeout},
-		controller.For(kind.Node, controller.Where(func(old, now *corev1.Node) bool { // agents write their status all the time
+		controller.For(kind.Node, controller.Where(func(old, now *corev1.Node) bool { // kubelets update the status constantly
 			return now != nil && (old == nil || old.UID != now.UID || controller.NodeReady(old) != controller.NodeReady(now) ||
 				!equality.Semantic.DeepEqual(old.Spec.Taints, now.Spec.Taints) || !slices.Equal(old.Status.Addresses, now.Status.Addresses))
 		})))
@@ -78,7 +78,7 @@ func (r *instances) Reconcile(ctx context.Context, key controller.Key) (controll
 	return again, r.write(ctx, node, machine)
 }
 
-// write has the node say what the machine is.
+// write updates the node from its instance.
 func (r *instances) write(ctx context.Context, node *corev1.Node, machine *Instance) error {
 	if node.Spec.ProviderID == "" && machine.ProviderID == "" && taint(node, Uninitialized) != nil {
 		return fmt.Errorf("cloud provider %s returned no ProviderID for node %s: it is required to identify the instance", r.cloud,
@@ -118,7 +118,8 @@ func (r *instances) write(ctx context.Context, node *corev1.Node, machine *Insta
 	return nil
 }
 
-// remove deletes the node of a machine that is gone. It can't be taken back, so the server is asked whether the node is still the same.
+// remove deletes the node of an instance that no longer exists. That cannot be undone, so it first confirms with the API server that the
+// node is unchanged.
 func (r *instances) remove(ctx context.Context, node *corev1.Node) error {
 	nodes := client.For(r.client, kind.Node)
 	now, err := nodes.Get(ctx, "", node.Name)

@@ -16,7 +16,7 @@ import (
 	"github.com/keelson-dev/keelson/controller"
 )
 
-// loadBalancers keeps the balancers of Services.
+// loadBalancers reconciles the load balancers of Services.
 type loadBalancers struct {
 	provider  LoadBalancers
 	onlyReady bool
@@ -45,7 +45,7 @@ func newLoadBalancers(m *controller.Manager, p LoadBalancers, cfg *Config) error
 	return err
 }
 
-// all are the Services that have balancers.
+// all returns the keys of the Services that have load balancers.
 func (r *loadBalancers) all(*corev1.Node) []controller.Key {
 	var keys []controller.Key
 	for _, s := range r.services.List() {
@@ -64,7 +64,7 @@ func (r *loadBalancers) Reconcile(ctx context.Context, key controller.Key) (cont
 	made := r.known(key)
 	isObsolete := made != nil && (!ok || svc.UID != made.service.UID || svc.Spec.LoadBalancerClass != nil)
 	if isObsolete {
-		if err := r.remove(ctx, made.service); err != nil { // the Service left without waiting for this, or is another's now
+		if err := r.remove(ctx, made.service); err != nil { // the Service was deleted early, or has another owner now
 			return r.again(ctx, made.service, "SyncLoadBalancerFailed", err)
 		}
 		r.note(key, nil)
@@ -99,7 +99,7 @@ func (r *loadBalancers) Reconcile(ctx context.Context, key controller.Key) (cont
 	return controller.Result{}, nil
 }
 
-// again says when to go on after an error, if there is one, and tells the Service of a failure. That this process ends is none.
+// again returns when to retry after an error, if any, and records an event for a failure. The shutdown of this process is not a failure.
 func (r *loadBalancers) again(ctx context.Context, svc *corev1.Service, reason string, err error) (controller.Result, error) {
 	var later Later
 	switch {
@@ -112,8 +112,8 @@ func (r *loadBalancers) again(ctx context.Context, svc *corev1.Service, reason s
 	return controller.Result{}, err
 }
 
-// ensure has the Service wait for its balancer's removal before there is one. What is made is noted at once: a Service that goes now needs it.
-// It is not done where the Service has changed meanwhile, and comes again.
+// ensure adds the finalizer to the Service, and then provisions its load balancer. The load balancer is recorded immediately, in case the
+// Service is deleted now. done is false if the Service has changed in the meantime, which triggers another reconcile.
 func (r *loadBalancers) ensure(ctx context.Context, svc *corev1.Service, nodes []*corev1.Node) (done bool, err error) {
 	if len(nodes) == 0 {
 		r.recorder.Event(svc, corev1.EventTypeWarning, "UnAvailableLoadBalancer", "There are no available nodes for LoadBalancer")
@@ -161,7 +161,7 @@ func (r *loadBalancers) remove(ctx context.Context, svc *corev1.Service) error {
 	return nil
 }
 
-// release takes the addresses from a Service, and then lets it go.
+// release removes a Service's addresses, and then its finalizer.
 func (r *loadBalancers) release(ctx context.Context, svc *corev1.Service) error {
 	if len(svc.Status.LoadBalancer.Ingress) > 0 {
 		if err := controller.WriteStatus(ctx, r.client, kind.Service, svc, func(now *corev1.Service) {

@@ -14,14 +14,14 @@ import (
 	"github.com/keelson-dev/keelson/controller/internal/elapsed"
 )
 
-// providedAddress is the annotation by which an agent says which addresses of its machine it was told to use, with commas.
+// providedAddress is the annotation in which a kubelet lists the addresses that it was configured to use, separated by commas.
 const providedAddress = "alpha.kubernetes.io/provided-node-ip"
 
-// news is how long a cloud may take to know a machine that has just registered as a node.
+// news is how long a cloud may take to know an instance that has just registered as a node.
 const news = time.Minute
 
-// gone decides whether a node goes whose machine does not exist. One that is ready has a machine, whatever the cloud says, unless that was removed
-// on purpose; and one that never was introduced to the cloud is none of its own.
+// gone reports whether to delete a node whose instance does not exist. A ready node has an instance, whatever the cloud reports, unless
+// that instance was removed on purpose. A node that the cloud has never initialized does not belong to it.
 func gone(n *corev1.Node, now elapsed.Instant) bool {
 	if controller.NodeReady(n) && taint(n, Leaving) == nil {
 		return false
@@ -29,9 +29,9 @@ func gone(n *corev1.Node, now elapsed.Instant) bool {
 	return n.Spec.ProviderID != "" || (taint(n, Uninitialized) != nil && now.Since(n.CreationTimestamp.Time) >= news)
 }
 
-// describe changes a node to what its machine is, but for its addresses.
+// describe updates a node from its instance, except for the addresses.
 func describe(n *corev1.Node, m *Instance) {
-	off := taint(n, Shutdown) != nil // until the agent is back
+	off := taint(n, Shutdown) != nil // until the kubelet is back
 	switch {
 	case controller.NodeReady(n):
 		off = false
@@ -49,7 +49,7 @@ func describe(n *corev1.Node, m *Instance) {
 		n.Spec.Taints = append(slices.Clone(n.Spec.Taints), corev1.Taint{Key: Shutdown, Effect: corev1.TaintEffectNoSchedule})
 	}
 	if n.Spec.ProviderID == "" {
-		n.Spec.ProviderID = m.ProviderID // it can't be changed once it is set
+		n.Spec.ProviderID = m.ProviderID // immutable once it is set
 	}
 	if !fresh {
 		return
@@ -79,7 +79,7 @@ func describe(n *corev1.Node, m *Instance) {
 	}
 }
 
-// reserved reports whether a label is Kubernetes' own.
+// reserved reports whether a label is reserved for Kubernetes.
 func reserved(key string) bool {
 	prefix, _, ok := strings.Cut(key, "/")
 	return ok && slices.ContainsFunc([]string{"kubernetes.io", "k8s.io"}, func(d string) bool {
@@ -87,8 +87,8 @@ func reserved(key string) bool {
 	})
 }
 
-// addressesOf are what a node's addresses are to be: the machine's, and the name that the agent gave. Those that the agent was told to use come
-// first, and no others of their type. Source: Kubernetes, KEP-3705 and --node-ip.
+// addressesOf returns the desired addresses of a node: those of the instance, and the host name from the kubelet. The addresses that the
+// kubelet was configured to use come first, and exclude others of their type. Source: Kubernetes, KEP-3705 and --node-ip.
 func addressesOf(n *corev1.Node, m *Instance) ([]corev1.NodeAddress, error) {
 	if len(m.Addresses) == 0 {
 		return n.Status.Addresses, nil

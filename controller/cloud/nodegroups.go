@@ -27,12 +27,12 @@ import (
 const (
 	byWaiting = "unplaced" // an index of pods with one value
 
-	expendable = -10 // pods of a lower priority are for room that is there anyway. Source: cluster-autoscaler, expendable-pods-priority-cutoff
+	expendable = -10 // Pods of a lower priority only use spare capacity. Source: cluster-autoscaler, expendable-pods-priority-cutoff
 
-	firstPause, longestPause = 5 * time.Minute, 30 * time.Minute // of a group that did not grow
+	firstPause, longestPause = 5 * time.Minute, 30 * time.Minute // the backoff of a group that failed to scale up
 )
 
-// nodeGroups has groups of nodes grow and shrink. All are worked on at once, by one worker: its key names no object.
+// nodeGroups scales node groups up and down. A single worker reconciles all groups together, so its key names no object.
 type nodeGroups struct {
 	provider  NodeGroups
 	scheduler Scheduler
@@ -47,15 +47,15 @@ type nodeGroups struct {
 	recorder  *controller.Recorder
 	log       *zap.Logger
 
-	// What follows is the worker's. After a restart it begins anew, and nodes wait a little longer before they go.
-	idle          map[string]time.Time    // nodes, since when
-	missing       map[machine]time.Time   // since when
-	pauses        map[string]pause        // groups that did not grow
+	// The worker owns the following fields. A restart resets them, which delays the removal of nodes a little.
+	idle          map[string]time.Time    // when each node became idle
+	missing       map[machine]time.Time   // when each machine was first missed
+	pauses        map[string]pause        // groups that failed to scale up
 	seen          map[string]example      // by group
-	told          map[types.UID]string    // why no group grows for a pod
-	unused        map[string]bool         // by provider ID: whether the machine appeared while this worker ran and has never been a node; nil before the first look
-	blocked       map[blockedBy]time.Time // when the last event said that a volume keeps a machine
-	grown, failed time.Time               // when groups last grew, and when a node last could not be emptied
+	told          map[types.UID]string    // why a pod triggers no scale-up
+	unused        map[string]bool         // by provider ID: it appeared while this worker ran and has never been a node; nil at first
+	blocked       map[blockedBy]time.Time // the time of the last event about a volume that keeps a machine
+	grown, failed time.Time               // the last scale-up, and the last failure to drain a node
 }
 
 type pause struct {
@@ -94,7 +94,7 @@ func newNodeGroups(m *controller.Manager, p NodeGroups, cfg *Config) error {
 	return err
 }
 
-// unplaced reports whether the scheduler found no node for a pod that is worth one.
+// unplaced reports whether a pod is unschedulable and justifies a scale-up.
 func unplaced(p *corev1.Pod) bool {
 	needsNoNode := p.Spec.NodeName != "" || p.DeletionTimestamp != nil || p.Status.NominatedNodeName != "" || bound(p)
 	isExpendable := p.Spec.Priority != nil && *p.Spec.Priority < expendable
@@ -115,7 +115,7 @@ func (r *nodeGroups) Reconcile(ctx context.Context, _ controller.Key) (controlle
 	if err != nil {
 		return controller.Result{}, fmt.Errorf("node groups: %w", err)
 	}
-	// In this order, what comes or is bound meanwhile counts twice as room and never twice as need: the next look corrects it.
+	// In this order, a concurrent arrival or binding may count twice as capacity, but never twice as demand. The next scan corrects it.
 	v := r.look(groups, elapsed.Now(ctx))
 	r.keepVolumes(v, time.Now())
 	sim, err := r.scheduler.Simulate(ctx)
@@ -153,11 +153,11 @@ func checkGroups(groups []NodeGroup) error {
 	return nil
 }
 
-// pending are the pods that wait for a node, the largest first: small ones find room beside them.
+// pending returns the pods that wait for a node, the largest first, so that small pods fill the gaps.
 func (r *nodeGroups) pending() []*corev1.Pod {
 	pods := r.pods.ByIndex(byWaiting, "")
 	size := make(map[*corev1.Pod]float64, len(pods))
-	one := corev1.ResourceList{corev1.ResourceCPU: *quantity(1), corev1.ResourceMemory: *quantity(4 << 30)} // as machines usually are
+	one := corev1.ResourceList{corev1.ResourceCPU: *quantity(1), corev1.ResourceMemory: *quantity(4 << 30)} // a typical ratio
 	for _, p := range pods {
 		size[p] = use([]*corev1.Pod{p}, one, 1)
 	}
@@ -165,7 +165,7 @@ func (r *nodeGroups) pending() []*corev1.Pod {
 	return pods
 }
 
-// grow orders machines, and tells pods what they may expect.
+// grow requests instances, and records events for the pods.
 func (r *nodeGroups) grow(ctx context.Context, plan growthPlan, pending []*corev1.Pod) error {
 	var errs []error
 	for _, g := range plan.growths {
@@ -199,14 +199,14 @@ func (r *nodeGroups) grow(ctx context.Context, plan growthPlan, pending []*corev
 	return errors.Join(errs...)
 }
 
-// pause has a group not grow for a while, longer each time.
+// pause backs off the scale-up of a group, for longer each time.
 func (r *nodeGroups) pause(group string) {
 	p := r.pauses[group]
 	p.next = min(max(firstPause, p.next), longestPause)
 	r.pauses[group] = pause{time.Now().Add(p.next), 2 * p.next}
 }
 
-// shrink chooses nodes that go, and marks them.
+// shrink chooses the nodes to remove, and taints them.
 func (r *nodeGroups) shrink(ctx context.Context, sim Simulation, v *view) error {
 	now := time.Now()
 	budgets := budgetsOf(r.budgets.List())
@@ -241,7 +241,7 @@ func (r *nodeGroups) shrink(ctx context.Context, sim Simulation, v *view) error 
 	return errors.Join(errs...)
 }
 
-// drain goes on with nodes that leave, also those that an earlier process began with.
+// drain continues to drain the nodes that are being removed, including those that an earlier process has tainted.
 func (r *nodeGroups) drain(ctx context.Context, v *view) error {
 	var errs []error
 	for _, c := range v.going {
@@ -252,7 +252,7 @@ func (r *nodeGroups) drain(ctx context.Context, v *view) error {
 
 func (r *nodeGroups) drainNode(ctx context.Context, name, group string) error {
 	nodes := client.For(r.client, kind.Node)
-	n, err := nodes.Get(ctx, "", name) // what follows can't be taken back
+	n, err := nodes.Get(ctx, "", name) // the following cannot be undone
 	if err != nil || taint(n, Leaving) == nil {
 		return client.IgnoreNotFound(err)
 	}
@@ -275,7 +275,7 @@ func (r *nodeGroups) drainNode(ctx context.Context, name, group string) error {
 			r.recorder.Event(n, corev1.EventTypeWarning, "ScaleDownFailed", "The node's machine was not removed: %v", err)
 			return fmt.Errorf("remove the machine of node %s: %w", name, err)
 		}
-		return nil // the node goes when the cloud says that the machine has
+		return nil // the node is deleted when the cloud reports that the instance is gone
 	case step.giveUp:
 		r.failed = time.Now()
 		delete(r.idle, name)
@@ -299,14 +299,14 @@ func (r *nodeGroups) drainNode(ctx context.Context, name, group string) error {
 		case err == nil:
 			r.recorder.Event(p, corev1.EventTypeNormal, "ScaleDown", "Deleting the pod: its node %s leaves", name)
 		case apierrors.HasStatusCause(err, corev1.NamespaceTerminatingCause): // the pod is deleted with its namespace
-		case !apierrors.IsTooManyRequests(err) && !apierrors.IsNotFound(err) && !apierrors.IsConflict(err): // a budget lets it go later
+		case !apierrors.IsTooManyRequests(err) && !apierrors.IsNotFound(err) && !apierrors.IsConflict(err): // a PDB may allow it later
 			errs = append(errs, err)
 		}
 	}
 	return errors.Join(errs...)
 }
 
-// giveUp removes machines that did not become nodes in time, and has their groups pause.
+// giveUp deletes the instances that did not register as nodes in time, and backs off their groups.
 func (r *nodeGroups) giveUp(ctx context.Context, v *view) error {
 	var errs []error
 	paused := map[string]bool{}

@@ -18,10 +18,10 @@ import (
 
 const (
 	checkRoutes  = 5 * time.Minute // how often routes are listed although no node changed
-	routesAtOnce = 50              // how many calls are made side by side
+	routesAtOnce = 50              // the number of concurrent calls
 )
 
-// routes keeps those to the nodes' pods. All are worked on at once: its key names no object.
+// routes reconciles the routes to the nodes' pod CIDRs. All routes are reconciled together, so its key names no object.
 type routes struct {
 	provider Routes
 	client   client.Client
@@ -38,7 +38,7 @@ func newRoutes(m *controller.Manager, p Routes, cfg *Config) error {
 				!slices.Equal(old.Status.Addresses, now.Status.Addresses) || reachable(old) != reachable(now)
 		})))
 	if err == nil {
-		c.Enqueue(all) // routes may be left of nodes that went meanwhile
+		c.Enqueue(all) // nodes that were deleted in the meantime may have left routes
 	}
 	return err
 }
@@ -51,7 +51,7 @@ func (r *routes) Reconcile(ctx context.Context, _ controller.Key) (controller.Re
 	}
 	nodes := r.nodes.List()
 	missing, needless := compareRoutes(nodes, have)
-	dropErr := inTurns(len(needless), func(i int) error { // first: what a node had may be another's now
+	dropErr := inTurns(len(needless), func(i int) error { // first, since another node may have the CIDR now
 		err := r.provider.DeleteRoute(ctx, needless[i])
 		if err == nil || errors.Is(err, ErrNotFound) {
 			return nil
@@ -74,7 +74,7 @@ func (r *routes) Reconcile(ctx context.Context, _ controller.Key) (controller.Re
 	tellErr := inTurns(len(nodes), func(i int) error {
 		n := nodes[i]
 		if !ranged && reachable(n) == "" {
-			return nil // in this cluster nobody gives nodes ranges, and pods don't wait for routes
+			return nil // this cluster allocates no pod CIDRs, so pods do not wait for routes
 		}
 		if failure := without[n.Name]; failure != nil {
 			r.recorder.Event(n, corev1.EventTypeWarning, "FailedToCreateRoute", "Could not create a route to the pods of node %s: %v", n.Name, failure)
@@ -84,7 +84,7 @@ func (r *routes) Reconcile(ctx context.Context, _ controller.Key) (controller.Re
 	return controller.Result{RequeueAfter: checkRoutes}, errors.Join(dropErr, addErr, tellErr)
 }
 
-// tell writes a node's condition.
+// tell updates a node's NetworkUnavailable condition.
 func (r *routes) tell(ctx context.Context, n *corev1.Node, failure error) error {
 	want := corev1.NodeCondition{
 		Type: corev1.NodeNetworkUnavailable, Status: corev1.ConditionFalse, Reason: "RouteCreated", Message: "the cloud has a route to the node's pods",
@@ -110,7 +110,7 @@ func (r *routes) tell(ctx context.Context, n *corev1.Node, failure error) error 
 	})
 }
 
-// reachable is the status of a node's condition NetworkUnavailable; empty if it has none.
+// reachable returns the status of a node's NetworkUnavailable condition, or "" if it has none.
 func reachable(n *corev1.Node) corev1.ConditionStatus {
 	for _, c := range n.Status.Conditions {
 		if c.Type == corev1.NodeNetworkUnavailable {
@@ -120,7 +120,7 @@ func reachable(n *corev1.Node) corev1.ConditionStatus {
 	return ""
 }
 
-// compareRoutes finds out which routes nodes lack, and which of those that there are nobody needs.
+// compareRoutes returns the routes that nodes lack, and the existing routes that no node needs.
 func compareRoutes(nodes []*corev1.Node, have []Route) (missing, needless []Route) {
 	used := make([]bool, len(have))
 	for _, n := range nodes {
@@ -130,7 +130,7 @@ func compareRoutes(nodes []*corev1.Node, have []Route) (missing, needless []Rout
 		for _, text := range n.Spec.PodCIDRs {
 			to, err := netip.ParsePrefix(text)
 			if err != nil {
-				continue // the server lets none in
+				continue // the API server rejects invalid CIDRs
 			}
 			want := Route{Node: n.Name, Range: to.Masked(), Address: internalAddress(n, to.Addr().Is4())}
 			i := slices.IndexFunc(have, func(r Route) bool {
@@ -151,7 +151,7 @@ func compareRoutes(nodes []*corev1.Node, have []Route) (missing, needless []Rout
 	return missing, needless
 }
 
-// internalAddress is a node's InternalIP of a family; the zero Addr if it has none.
+// internalAddress returns a node's InternalIP in an IP family, or the zero Addr if it has none.
 func internalAddress(n *corev1.Node, v4 bool) netip.Addr {
 	for _, a := range n.Status.Addresses {
 		if ip, err := netip.ParseAddr(a.Address); a.Type == corev1.NodeInternalIP && err == nil && ip.Is4() == v4 {
@@ -161,7 +161,8 @@ func internalAddress(n *corev1.Node, v4 bool) netip.Addr {
 	return netip.Addr{}
 }
 
-// inTurns calls f for each number from 0 to n-1, some at a time, and gives the first error. A panic is one: a cloud's code is the application's.
+// inTurns calls f for each number from 0 to n-1, with limited concurrency, and returns the first error. A panic counts as an error, since
+// the provider is application code.
 func inTurns(n int, f func(i int) error) error {
 	var first error
 	for from := 0; from < n; from += routesAtOnce {

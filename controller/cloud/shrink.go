@@ -19,13 +19,13 @@ import (
 
 // Annotations of cluster-autoscaler. Source: its FAQ, What types of pods can prevent CA from removing a node.
 const (
-	safeToEvict  = "cluster-autoscaler.kubernetes.io/safe-to-evict"               // of a pod: true, or false if its node has to stay
-	safeVolumes  = "cluster-autoscaler.kubernetes.io/safe-to-evict-local-volumes" // of a pod: the names of volumes that may be lost, with commas
-	keepNode     = "cluster-autoscaler.kubernetes.io/scale-down-disabled"         // of a node: true if it has to stay
+	safeToEvict  = "cluster-autoscaler.kubernetes.io/safe-to-evict"               // on a pod: true, or false to keep its node
+	safeVolumes  = "cluster-autoscaler.kubernetes.io/safe-to-evict-local-volumes" // on a pod: comma-separated volumes that may be lost
+	keepNode     = "cluster-autoscaler.kubernetes.io/scale-down-disabled"         // on a node: true to keep it
 	mirrorOfFile = corev1.MirrorPodAnnotationKey
 )
 
-// budget is what a PodDisruptionBudget still allows.
+// budget is the remaining allowance of a PodDisruptionBudget.
 type budget struct {
 	namespace string
 	selector  labels.Selector
@@ -37,7 +37,7 @@ func budgetsOf(list []*policyv1.PodDisruptionBudget) []budget {
 	for _, b := range list {
 		s, err := metav1.LabelSelectorAsSelector(b.Spec.Selector)
 		if err != nil {
-			s = labels.Everything() // nobody can say whom it protects
+			s = labels.Everything() // it is unknown which pods it protects
 		}
 		out = append(out, budget{b.Namespace, s, b.Status.DisruptionsAllowed})
 	}
@@ -48,7 +48,7 @@ func (b *budget) protects(p *corev1.Pod) bool {
 	return b.namespace == p.Namespace && b.selector.Matches(labels.Set(p.Labels))
 }
 
-// moving are the pods that would have to leave a node for it to go, or why it has to stay.
+// moving returns the pods that must be evicted to remove a node, or the reason why the node has to stay.
 func moving(pods []*corev1.Pod, budgets []budget) (move []*corev1.Pod, why string) {
 	for _, p := range pods {
 		if controller.PodEnded(p) || bound(p) || p.DeletionTimestamp != nil {
@@ -73,7 +73,7 @@ func moving(pods []*corev1.Pod, budgets []budget) (move []*corev1.Pod, why strin
 	return move, ""
 }
 
-// bound reports whether a pod is its node's: that of a DaemonSet, or of a file of the agent. It goes with the node.
+// bound reports whether a pod belongs to its node, as a DaemonSet pod or a static pod does. Such a pod is removed with the node.
 func bound(p *corev1.Pod) bool {
 	ref := controller.OwnerOf(p)
 	return p.Annotations[mirrorOfFile] != "" || (ref != nil && ref.Kind == "DaemonSet")
@@ -102,7 +102,7 @@ func mustStay(p *corev1.Pod, budgets []budget) string {
 	return ""
 }
 
-// candidate is a node of a group, with what is on it.
+// candidate is a node of a group, with its pods.
 type candidate struct {
 	node  *corev1.Node
 	group *offer
@@ -117,8 +117,8 @@ func (c *candidate) underused(utilization float64) bool {
 	return max(cpu, memory) < utilization
 }
 
-// idle finds the candidates without which all pods would have a place, all of them being gone at once. The longest idle come first, so that of
-// two nodes that could take each other's pods it is the same one each time. stays tells of nodes that take pods.
+// idle returns the candidates that can all be removed together while every pod still fits somewhere. Those that have been idle longest come
+// first, so that the choice is stable between two nodes that could take each other's pods. stays reports whether a node can take pods.
 func idle(sim Simulation, candidates []*candidate, budgets []budget, utilization float64, stays func(node string) bool) []*candidate {
 	slices.SortStableFunc(candidates, func(a, b *candidate) int {
 		switch {
@@ -169,19 +169,20 @@ func idle(sim Simulation, candidates []*candidate, budgets []budget, utilization
 	return out
 }
 
-// loose is a pod as it would be made anew.
+// loose returns a pod as it would be recreated.
 func loose(p *corev1.Pod) *corev1.Pod {
 	out := *p
 	out.Spec.NodeName = ""
 	return &out
 }
 
-// calm reports whether nodes may go: groups have not grown lately, and no node just proved impossible to empty. Zero times were never.
+// calm reports whether scale-down is allowed: there has been no recent scale-up, and no recent failure to drain a node. A zero time means
+// never.
 func calm(grown, failed, now time.Time, cfg *Scaling) bool {
 	return (grown.IsZero() || now.Sub(grown) >= cfg.AfterGrowth) && (failed.IsZero() || now.Sub(failed) >= cfg.AfterFailed)
 }
 
-// leave chooses those of the idle nodes that go now: of empty ones all, of others one at a time. Groups keep their minimum.
+// leave chooses the idle nodes to remove now: all empty nodes, and other nodes one at a time. Groups keep their minimum size.
 func leave(idle []*candidate, draining map[string]int, idleFor time.Duration, now time.Time) []*candidate {
 	going, busy := maps.Clone(draining), false
 	for _, n := range draining {
@@ -201,14 +202,14 @@ func leave(idle []*candidate, draining map[string]int, idleFor time.Duration, no
 	return out
 }
 
-// drainStep is what comes next for a node that is leaving.
+// drainStep is the next step for a node that is being removed.
 type drainStep struct {
 	evict  []*corev1.Pod
-	empty  bool // its machine can go
-	giveUp bool // its pods don't leave: it stays
+	empty  bool // its instance can be deleted
+	giveUp bool // its pods cannot be evicted, so the node stays
 }
 
-// drain decides. A machine that is lost does not tell any more that its pods have ended.
+// drain decides the next step. A lost node no longer reports that its pods have terminated.
 func drain(n *corev1.Node, pods []*corev1.Pod, within time.Duration, now elapsed.Instant) drainStep {
 	var out drainStep
 	out.empty = true

@@ -13,43 +13,44 @@ import (
 	"github.com/keelson-dev/keelson/controller/internal/elapsed"
 )
 
-// view is groups with their nodes at one moment.
+// view is a snapshot of the groups and their nodes.
 type view struct {
 	offers     []*offer
-	starting   map[string]int  // how many machines are on their way, by group
-	candidates []*candidate    // nodes that may leave
-	going      []*candidate    // nodes that are leaving
-	leaving    map[string]int  // how many those are, by group
-	settled    map[string]bool // nodes that take pods, of no group too
+	starting   map[string]int  // the number of starting instances, by group
+	candidates []*candidate    // nodes that may be removed
+	going      []*candidate    // nodes that are being removed
+	leaving    map[string]int  // the number of those, by group
+	settled    map[string]bool // nodes that take pods, including those without a group
 	late       []late
-	room       int // how many nodes there may be more
+	room       int // the maximum number of nodes to add
 }
 
-// late is a machine that did not become a node in time.
+// late is an instance that did not register as a node in time.
 type late struct {
 	group *offer
-	id    string // empty: one that the cloud did not even make
+	id    string // empty if the cloud has not even created it
 }
 
-// machine is one that is not a node yet; without id those of a group that are not made yet, as of its size.
+// machine is an instance that is not a node yet. Without an id, it stands for a group's instances that have not been created yet, at a
+// given group size.
 type machine struct {
 	group, id string
 	size      int
 }
 
-// example is a node of a group as it turned out.
+// example is an observed node of a group.
 type example struct {
 	node     *corev1.Node
 	daemons  []*corev1.Pod
-	template *corev1.Node // what the cloud said then: when it says something else, new nodes will be otherwise
+	template *corev1.Node // the provider's template at that time; new nodes will differ if it changes
 }
 
-// started reports whether a node has once been all that a machine needs to take pods.
+// started reports whether a node has ever been fully ready to take pods.
 func started(n *corev1.Node) bool {
 	return controller.NodeReady(n) && taint(n, corev1.TaintNodeNotReady) == nil && taint(n, Uninitialized) == nil && taint(n, corev1.TaintNodeNetworkUnavailable) == nil
 }
 
-// look sorts out what there is, and notes since when it has been so.
+// look classifies the nodes and instances, and records when each entered its state.
 func (r *nodeGroups) look(groups []NodeGroup, now elapsed.Instant) *view {
 	v := &view{starting: map[string]int{}, leaving: map[string]int{}, settled: map[string]bool{}, room: int(^uint(0) >> 2)}
 	nodes := r.nodes.List()
@@ -118,7 +119,7 @@ func (r *nodeGroups) look(groups []NodeGroup, now elapsed.Instant) *view {
 	return v
 }
 
-// describe says what the next node of a group will be like: as the last one, or as the cloud says.
+// describe predicts a group's next node from the last observed one, or from the provider's template.
 func (r *nodeGroups) describe(sim Simulation, o *offer) {
 	if e, ok := r.seen[o.Name]; ok && equality.Semantic.DeepEqual(e.template, o.Template) {
 		o.node, o.daemons = e.node, e.daemons

@@ -16,7 +16,7 @@ import (
 // repeatBlocked is how often a ScaleDownBlocked event is repeated. Events expire after an hour.
 const repeatBlocked = 30 * time.Minute
 
-// blockedBy is a machine and a volume that keeps it.
+// blockedBy is a machine and a volume that blocks its removal.
 type blockedBy struct{ providerID, volume string }
 
 // keepVolumes removes from the view every machine whose removal could destroy a volume, and reports why.

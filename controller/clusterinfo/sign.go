@@ -12,11 +12,11 @@ import (
 	corev1 "k8s.io/api/core/v1"
 )
 
-// signaturePrefix is before the id of the token that has signed.
+// signaturePrefix precedes the ID of the signing token in a key.
 const signaturePrefix = "jws-kubeconfig-"
 
-// signed is the ConfigMap's data with a signature for each token that may sign now, and no other signature. until is when the first of them is
-// over; zero means never.
+// signed returns the ConfigMap's data with a signature for each token that may sign now, and no other signature. until is when the first of
+// those tokens expires; zero means never.
 func signed(data map[string]string, secrets []*corev1.Secret, now time.Time) (out map[string]string, until time.Time) {
 	out = maps.Clone(data)
 	maps.DeleteFunc(out, func(key, _ string) bool { return strings.HasPrefix(key, signaturePrefix) })
@@ -44,7 +44,7 @@ func signed(data map[string]string, secrets []*corev1.Secret, now time.Time) (ou
 	return out, until
 }
 
-// sign makes a JSON Web Signature with HMAC-SHA256, and leaves the payload out. kubeadm makes its own and compares the texts, so the header's
+// sign returns a detached JSON Web Signature with HMAC-SHA256. kubeadm computes its own and compares the strings, so the header's exact
 // bytes matter.
 func sign(content, id string, secret []byte) string {
 	enc := base64.RawURLEncoding

@@ -6,7 +6,7 @@ import (
 	"github.com/keelson-dev/keelson/apiserver/kind"
 )
 
-// outcome is how a run has ended.
+// outcome is the result of a run.
 type outcome int
 
 const (

@@ -18,14 +18,15 @@ import (
 //
 // A change of Cron, Zone, AdjustForDST or Suspend applies to the times after it, so it never starts a run by itself.
 type Spec struct {
-	// Cron has five fields as in crontab, or is a descriptor such as "@daily" or "@every 90s". A new value has at most 1,024 bytes.
+	// Cron has five fields as in crontab, or is a descriptor such as "@daily" or "@every 90s". A new value may be at most 1,024 bytes long.
 	Cron string `json:"cron"`
 
 	// Zone is a name such as "Europe/Berlin". Empty means UTC.
 	Zone string `json:"zone,omitempty"`
 
-	// AdjustForDST runs a time that daylight saving time repeats only the first time, and one that it omits when the clocks change.
-	// Without it they run twice and not at all, as in a CronJob. An interval, or a schedule that runs in every hour, keeps its pace anyway.
+	// AdjustForDST runs a time that daylight saving time repeats only once, at its first occurrence, and runs a time that it skips when the
+	// clocks change. Without it, they run twice and not at all, as in a CronJob. An interval, or a schedule that runs in every hour, is not
+	// affected.
 	AdjustForDST bool `json:"adjustForDST,omitempty"`
 
 	// ConcurrencyPolicy applies when a run is due before the earlier ones have ended. With Forbid it waits for them, within its deadline.
@@ -35,7 +36,8 @@ type Spec struct {
 	// StartingDeadlineSeconds is how late a run may start. After that, the event MissSchedule is recorded instead. Nil means an hour.
 	StartingDeadlineSeconds *int32 `json:"startingDeadlineSeconds,omitempty"`
 
-	// SuccessfulRunsHistoryLimit and FailedRunsHistoryLimit are how many ended runs are kept. A canceled run has failed. Nil means all.
+	// SuccessfulRunsHistoryLimit and FailedRunsHistoryLimit are how many ended runs are kept. A canceled run counts as failed. Nil means
+	// all.
 	SuccessfulRunsHistoryLimit *int32 `json:"successfulRunsHistoryLimit,omitempty"`
 	FailedRunsHistoryLimit     *int32 `json:"failedRunsHistoryLimit,omitempty"`
 
@@ -59,7 +61,7 @@ type embedsSpec interface{ cronSpec() Spec }
 func (s Spec) cronSpec() Spec { return s }
 
 // Define returns a namespaced kind of schedules, whose spec S embeds [Spec]. The kind has columns, and needs its own Prepare and Validate:
-// put further checks into [Schedules].NewRun.
+// put additional checks into [Schedules].NewRun.
 func Define[S embedsSpec](apiVersion, name string) (kind.Type[*kind.Object[S, Status]], error) {
 	t, err := kind.Define[S, Status](apiVersion, name)
 	if err != nil {

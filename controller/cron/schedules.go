@@ -28,12 +28,12 @@ type Schedules[S embedsSpec, R kind.Instance] struct {
 	// Complete or Failed is true in its Status.Conditions, as for an array.
 	Runs kind.Type[R]
 
-	// NewRun returns the object to create, or why the schedule is invalid. It must not block or change the schedule. A copy of the object
-	// gets the schedule as its owner, and is named after it and the scheduled Unix time.
+	// NewRun returns the object to create, or an error if the schedule is invalid. It must not block or change the schedule. A copy of the
+	// object gets the schedule as its owner, and is named after it and the scheduled Unix time.
 	NewRun func(schedule *kind.Object[S, Status]) (R, error)
 }
 
-// Kinds returns Kind. It makes Schedules an app.Part, which brings its controller and its admission plugin.
+// Kinds returns Kind. It makes Schedules an app.Part, which provides its controller and its admission plugin.
 func (s Schedules[S, R]) Kinds() []*kind.Kind { return s.Kind.Kinds() }
 
 // Register adds the controller to a manager, whose client must support client.Transact.
@@ -44,8 +44,8 @@ func (s Schedules[S, R]) Register(m *controller.Manager) error {
 	return s.untyped().register(m)
 }
 
-// Admission returns a plugin that rejects a schedule if NewRun fails, or if the run is not valid for its kind. What only another admission
-// plugin rejects, such as a quota or the Needs of a single unit, is reported when a run is due, by the event FailedCreate.
+// Admission returns a plugin that rejects a schedule if NewRun fails, or if the run is not valid for its kind. A rejection by another
+// admission plugin, such as for a quota or the Needs of a single unit, is reported when a run is due, by the event FailedCreate.
 func (s Schedules[S, R]) Admission() admission.Plugin {
 	if s.check() != nil { // Register reports it
 		return admission.Plugin{Name: "Schedules", Validate: func(context.Context, *admission.Request) error { return nil }}

@@ -12,7 +12,7 @@ import (
 	"github.com/keelson-dev/keelson/internal/workload/crontab"
 )
 
-// pendingRuns returns what is due of a schedule that was created at some time, and the time that follows.
+// pendingRuns returns the due runs of a schedule with the given creation time, and the next scheduled time.
 func pendingRuns(spec Spec, status *Status, created, now time.Time) (runs crontab.Runs, next time.Time, err error) {
 	location, err := loadZone(spec.Zone)
 	if err != nil {
@@ -64,8 +64,8 @@ func checkExpression(expression string) error {
 	return nil
 }
 
-// checkZone also rejects what only a machine's own files resolve: a path such as Europe//Berlin, and a file such as localtime. All IANA
-// names begin with a capital.
+// checkZone also rejects names that only a machine's own files resolve: a path such as Europe//Berlin, and a file such as localtime. All
+// IANA names begin with a capital.
 func checkZone(zone string) error {
 	if zone != "" && (!unicode.IsUpper(rune(zone[0])) || path.Clean(zone) != zone) {
 		return unknownZone(zone)

@@ -38,7 +38,7 @@ type reconciler struct {
 	seen map[types.NamespacedName]*memory
 }
 
-// memory is what is remembered of a CronJob between reconciles. Nothing goes wrong without it, after a restart.
+// memory is the state of a CronJob that is kept between reconciles. It is safe to lose it in a restart.
 type memory struct {
 	uid      types.UID
 	schedule timing
@@ -90,7 +90,7 @@ func (r *reconciler) Reconcile(ctx context.Context, key controller.Key) (control
 	return controller.Result{RequeueAfter: d.after, Message: d.message()}, errors.Join(startErr, r.writeStatus(ctx, c, d.status))
 }
 
-// remember gives what is known of a CronJob, and notes its schedule. c is nil when there is none: then nothing is.
+// remember returns the memory of a CronJob, and records its schedule. c is nil if the CronJob does not exist, which clears the memory.
 func (r *reconciler) remember(key controller.Key, c *batchv1.CronJob, now time.Time) *memory {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -110,8 +110,8 @@ func (r *reconciler) remember(key controller.Key, c *batchv1.CronJob, now time.T
 	return m
 }
 
-// jobsOf are the Jobs that a CronJob controls, and those that its status has as active. What the view does not have is asked for: the status may
-// be newer.
+// jobsOf returns the Jobs that a CronJob controls, and those that its status lists as active. Jobs that are missing from the cache are read
+// from the API server, since the status may be newer.
 func (r *reconciler) jobsOf(ctx context.Context, c *batchv1.CronJob) ([]*batchv1.Job, error) {
 	jobs := r.owned.By(c)
 	for _, ref := range c.Status.Active {
@@ -134,7 +134,7 @@ func (r *reconciler) delete(ctx context.Context, c *batchv1.CronJob, j *batchv1.
 	switch {
 	case err == nil:
 		r.recorder.Event(c, corev1.EventTypeNormal, "SuccessfulDelete", "Deleted job %s", j.Name)
-	case !apierrors.IsNotFound(err) && !apierrors.IsConflict(err): // a conflict says that it is another Job by now
+	case !apierrors.IsNotFound(err) && !apierrors.IsConflict(err): // a conflict means that the Job was replaced
 		r.recorder.Event(c, corev1.EventTypeWarning, "FailedDelete", "Deleting job %s failed: %v", j.Name, err)
 		return controller.Reported(err)
 	}
@@ -146,15 +146,15 @@ func (r *reconciler) delete(ctx context.Context, c *batchv1.CronJob, j *batchv1.
 	return err
 }
 
-// start makes the Job of the run that is due, and puts it into the status.
+// start creates the Job for the run that is due, and adds it to the status.
 func (r *reconciler) start(ctx context.Context, c *batchv1.CronJob, d *decision) error {
 	j, err := client.For(r.client, kind.Job).Create(ctx, newJob(c, d.start))
 	switch {
 	case err == nil:
 		r.recorder.Event(c, corev1.EventTypeNormal, "SuccessfulCreate", "Created job %s", j.Name)
 	case apierrors.HasStatusCause(err, corev1.NamespaceTerminatingCause):
-		return nil // the CronJob goes too
-	case apierrors.IsAlreadyExists(err): // who made it was interrupted before the status was written
+		return nil // the CronJob is being deleted too
+	case apierrors.IsAlreadyExists(err): // its creator was interrupted before it wrote the status
 		if j, err = client.For(r.client, kind.Job).Get(ctx, c.Namespace, jobName(c, d.start)); err != nil {
 			return err
 		}
@@ -175,7 +175,7 @@ func (r *reconciler) start(ctx context.Context, c *batchv1.CronJob, d *decision)
 	return r.jobs.WaitWrite(ctx, j)
 }
 
-// writeStatus writes only over the state that the decision was made on. The view shows the write when it returns.
+// writeStatus writes only if the CronJob is unchanged since the decision. When it returns, the cache shows the write.
 func (r *reconciler) writeStatus(ctx context.Context, c *batchv1.CronJob, status batchv1.CronJobStatus) error {
 	if equality.Semantic.DeepEqual(c.Status, status) {
 		return nil

@@ -19,25 +19,25 @@ import (
 	"github.com/keelson-dev/keelson/internal/workload/crontab"
 )
 
-// manyMissed runs are worth a warning. Source: kube-controller-manager.
+// manyMissed is the number of missed runs that causes a warning. Source: kube-controller-manager.
 const manyMissed = 100
 
-// decision is what to do for a CronJob now, in this order.
+// decision lists the actions for a CronJob, in order.
 type decision struct {
 	now     elapsed.Instant
 	notices []notice
 	remove  []*batchv1.Job // Jobs to delete: old ones, and those that the next one replaces
-	start   time.Time      // the run to make a Job for; zero for none
+	start   time.Time      // the run to create a Job for; zero for none
 	status  batchv1.CronJobStatus
-	after   time.Duration // look again then; 0: not before something changes
-	next    time.Time     // the run after this one; zero: none comes
-	idle    string        // why no run comes
+	after   time.Duration // when to requeue; 0 waits for a change
+	next    time.Time     // the run after this one; zero if there is none
+	idle    string        // why there is no next run
 }
 
-// notice is what to tell about the CronJob. As long as decisions repeat it, it is told once.
+// notice is an event about the CronJob. It is recorded only once while consecutive decisions repeat it.
 type notice struct{ kind, reason, message string }
 
-// message says in words why there is no run now.
+// message explains why no run starts now.
 func (d *decision) message() string {
 	var all []string
 	for _, n := range d.notices {
@@ -58,7 +58,8 @@ func (d *decision) tell(kind, reason, message string, args ...any) {
 	d.notices = append(d.notices, notice{kind, reason, fmt.Sprintf(message, args...)})
 }
 
-// plan decides. jobs are all that the CronJob controls. changed is when its schedule was last seen to change; the zero time if it was not.
+// plan decides the actions for a CronJob. jobs are all Jobs that it controls. changed is when its schedule was last seen to change, or the
+// zero time.
 func plan(c *batchv1.CronJob, jobs []*batchv1.Job, changed time.Time, now elapsed.Instant) decision {
 	d := decision{now: now, status: *c.Status.DeepCopy()}
 	if c.DeletionTimestamp != nil {
@@ -90,8 +91,8 @@ func plan(c *batchv1.CronJob, jobs []*batchv1.Job, changed time.Time, now elapse
 	return d
 }
 
-// follow keeps the list of active Jobs and the time of the last success. The Job of the run that is due may exist without being in the list: then
-// its maker was interrupted.
+// follow updates the list of active Jobs and the time of the last success. The Job of the due run may exist without being in the list, if
+// its creator was interrupted.
 func (d *decision) follow(jobs []*batchv1.Job, due string) {
 	s := &d.status
 	here := make(map[types.UID]bool, len(jobs))
@@ -121,20 +122,20 @@ func (d *decision) follow(jobs []*batchv1.Job, due string) {
 	})
 }
 
-// drop takes a Job from the list of active ones, and reports whether it was there.
+// drop removes a Job from the active list, and reports whether it was there.
 func (d *decision) drop(uid types.UID) bool {
 	n := len(d.status.Active)
 	d.status.Active = slices.DeleteFunc(d.status.Active, func(ref corev1.ObjectReference) bool { return ref.UID == uid })
 	return len(d.status.Active) < n
 }
 
-// forget picks the oldest of the Jobs that ended in one way, beyond a limit.
+// forget selects the oldest Jobs with the given result that exceed a history limit.
 func (d *decision) forget(jobs []*batchv1.Job, end batchv1.JobConditionType, limit *int32) {
 	counts := func(j *batchv1.Job) bool { return finished(j) == end }
 	d.remove = append(d.remove, runpolicy.Surplus(jobs, limit, counts, d.compareStart)...)
 }
 
-// due is the run that a Job is to be made for, if there is one, and sets when to look again.
+// due returns the run to create a Job for, if any, and sets when to requeue.
 func (d *decision) due(c *batchv1.CronJob, changed time.Time) time.Time {
 	if c.Spec.TimeZone != nil {
 		if _, err := time.LoadLocation(*c.Spec.TimeZone); err != nil {
@@ -155,7 +156,7 @@ func (d *decision) due(c *batchv1.CronJob, changed time.Time) time.Time {
 		d.tell(corev1.EventTypeWarning, "UnparseableSchedule", "The schedule %q can not be read: %v", quoted, err)
 		return time.Time{}
 	}
-	now := d.now.Local() // what a schedule without a zone means
+	now := d.now.Local() // the default for a schedule without a zone
 	next := s.Next(now)
 	if next.IsZero() {
 		d.tell(corev1.EventTypeWarning, "InvalidSchedule", "No date in the next five years fits the schedule %q", quoted)
@@ -195,12 +196,12 @@ func (d *decision) due(c *batchv1.CronJob, changed time.Time) time.Time {
 	return runs.Latest
 }
 
-// jobName is the same whoever makes the Job of a run, so that there is one. Source: kube-controller-manager.
+// jobName returns a deterministic name, so that a run has only one Job. Source: kube-controller-manager.
 func jobName(c *batchv1.CronJob, run time.Time) string {
 	return c.Name + "-" + strconv.FormatInt(run.Unix()/60, 10)
 }
 
-// newJob is the Job of a run.
+// newJob returns the Job for a run.
 func newJob(c *batchv1.CronJob, run time.Time) *batchv1.Job {
 	t := c.Spec.JobTemplate.DeepCopy()
 	j := &batchv1.Job{
@@ -221,7 +222,7 @@ func newJob(c *batchv1.CronJob, run time.Time) *batchv1.Job {
 	return j
 }
 
-// finished is how a Job ended; empty while it has not.
+// finished returns the type of a Job's final condition, or "" if it has not finished.
 func finished(j *batchv1.Job) batchv1.JobConditionType {
 	if c := controller.JobEnded(&j.Status); c != nil {
 		return c.Type

@@ -10,7 +10,7 @@ import (
 	"github.com/keelson-dev/keelson/internal/workload/crontab"
 )
 
-// zoned reports whether the time zone stands in the schedule itself. The server refuses that for new ones.
+// zoned reports whether the schedule itself contains the time zone. The API server rejects that for new CronJobs.
 func zoned(c *batchv1.CronJob) bool { return strings.Contains(c.Spec.Schedule, "TZ") }
 
 // timing is the part of a CronJob's spec that determines its times.

@@ -10,13 +10,14 @@ import (
 	"github.com/keelson-dev/keelson/controller"
 )
 
-// A node that refuses a pod, or on which it fails at once, gets the next one later and later. Source: kube-controller-manager's daemonset controller.
+// If a node rejects a pod, or the pod fails immediately, each replacement is delayed for longer. Source: kube-controller-manager's
+// daemonset controller.
 const (
 	backoffMin = time.Second
 	backoffMax = 15 * time.Minute
 )
 
-// backoff remembers when failed pods were replaced, by DaemonSet and node. A changed DaemonSet begins anew.
+// backoff records when failed pods were replaced, by DaemonSet and node. A change to the DaemonSet resets it.
 type backoff struct {
 	mu   sync.Mutex
 	sets map[controller.Key]*replaced
@@ -40,7 +41,7 @@ func (b *backoff) forget(key controller.Key) {
 	delete(b.sets, key)
 }
 
-// left is how long the failed pods of nodes are still to stay; those of other nodes can go.
+// left returns the remaining backoff of the nodes that have one. Failed pods on other nodes can be deleted.
 func (b *backoff) left(ds *appsv1.DaemonSet, now time.Time) map[string]time.Duration {
 	b.mu.Lock()
 	defer b.mu.Unlock()
@@ -60,7 +61,7 @@ func (b *backoff) left(ds *appsv1.DaemonSet, now time.Time) map[string]time.Dura
 	return out
 }
 
-// replace notes that a node's failed pod is deleted.
+// replace records the deletion of a node's failed pod.
 func (b *backoff) replace(ds *appsv1.DaemonSet, node string, now time.Time) {
 	b.mu.Lock()
 	defer b.mu.Unlock()

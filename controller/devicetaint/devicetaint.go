@@ -15,10 +15,10 @@ import (
 	"github.com/keelson-dev/keelson/controller/internal/elapsed"
 )
 
-// The indexes by pool: of slices, and of claims by their devices.
+// poolIndex indexes ResourceSlices by their pool, and claims by the pools of their devices.
 const poolIndex = "devicetaint/pool"
 
-// evictor deletes pods by the taints of their devices. Its keys are pods.
+// evictor evicts pods because of the taints on their devices. Its keys are pods.
 type evictor struct {
 	client   client.Client
 	pods     *controller.Informer[*corev1.Pod]
@@ -42,7 +42,7 @@ func New(m *controller.Manager) error {
 	}
 	_, err := controller.New(m, "devicetaint", e, controller.Config{Workers: 2, MaxDelay: time.Minute},
 		controller.Watches(kind.ResourceClaim, users),
-		// The pod's informer may be later than the claim's.
+		// The pod informer may lag behind the claim informer.
 		controller.Watches(kind.Pod, func(p *corev1.Pod) []controller.Key { return []controller.Key{controller.KeyOf(p)} },
 			controller.Where(func(_, now *corev1.Pod) bool { return now != nil && len(now.Spec.ResourceClaims) > 0 })),
 		controller.Watches(kind.ResourceSlice, func(s *resourcev1.ResourceSlice) []controller.Key {
@@ -74,7 +74,7 @@ func poolsOf(c *resourcev1.ResourceClaim) []string {
 	return out
 }
 
-// selects reports whether a rule is about any device that a claim has.
+// selects reports whether a rule selects any device of a claim.
 func selects(r *resourcev1.DeviceTaintRule, c *resourcev1.ResourceClaim) bool {
 	if c.Status.Allocation != nil {
 		for _, d := range c.Status.Allocation.Devices.Results {
@@ -86,7 +86,7 @@ func selects(r *resourcev1.DeviceTaintRule, c *resourcev1.ResourceClaim) bool {
 	return false
 }
 
-// users are the pods that use a claim.
+// users returns the keys of the pods that use a claim.
 func users(c *resourcev1.ResourceClaim) []controller.Key {
 	var out []controller.Key
 	for _, r := range c.Status.ReservedFor {
@@ -105,7 +105,7 @@ func usersOf(claims []*resourcev1.ResourceClaim) []controller.Key {
 	return out
 }
 
-// cause is why and when a pod has to leave.
+// cause is the reason and the time of a pod's eviction.
 type cause struct {
 	at     time.Time
 	device string
@@ -140,7 +140,7 @@ func (e *evictor) Reconcile(ctx context.Context, key controller.Key) (controller
 	return controller.Result{}, e.evict(ctx, pod, first)
 }
 
-// taints are those that a device has now. One that no slice has any more still has those that rules add.
+// taints returns the current taints of a device. A device that is no longer in any slice still has the taints that rules add.
 func (e *evictor) taints(driver, pool, name string) []resourcev1.DeviceTaint {
 	device, generation := &resourcev1.Device{Name: name}, int64(-1)
 	for _, s := range e.slices.ByIndex(poolIndex, driver+"/"+pool) {
@@ -159,7 +159,7 @@ func (e *evictor) taints(driver, pool, name string) []resourcev1.DeviceTaint {
 	return controller.DeviceTaints(driver, pool, device, e.rules.List())
 }
 
-// eviction says when, and for which taint, the users of devices have to leave; nil: never.
+// eviction returns when, and for which taint, the pods that use the devices must be evicted. Nil means never.
 func eviction(a *resourcev1.AllocationResult, taints func(driver, pool, device string) []resourcev1.DeviceTaint, now elapsed.Instant) *cause {
 	var first *cause
 	for _, d := range a.Devices.Results {
@@ -183,7 +183,7 @@ func eviction(a *resourcev1.AllocationResult, taints func(driver, pool, device s
 	return first
 }
 
-// tolerated is how long a taint is tolerated: as long as the toleration says that ends first, unless one says forever.
+// tolerated returns how long a taint is tolerated: the shortest time among the tolerations, unless one of them has no limit.
 func tolerated(tolerations []resourcev1.DeviceToleration, taint *resourcev1.DeviceTaint) (stay time.Duration, forever bool) {
 	found := false
 	for i := range tolerations {
@@ -205,7 +205,7 @@ func tolerated(tolerations []resourcev1.DeviceToleration, taint *resourcev1.Devi
 // maxStay keeps durations from overflowing.
 const maxStay = 100 * 365 * 24 * time.Hour
 
-// evict deletes a pod after it has been told why.
+// evict records the reason in the pod, and then deletes it.
 func (e *evictor) evict(ctx context.Context, pod *corev1.Pod, c *cause) error {
 	why := fmt.Sprintf("device %s has taint %s=%s:%s", c.device, c.taint.Key, c.taint.Value, c.taint.Effect)
 	return controller.EvictPod(ctx, e.client, pod, "DeletionByDeviceTaintManager", why, func() {

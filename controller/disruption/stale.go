@@ -50,7 +50,7 @@ func (r staleConditions) Reconcile(ctx context.Context, key controller.Key) (con
 	p.Status.Conditions[i] = corev1.PodCondition{
 		Type: corev1.DisruptionTarget, Status: corev1.ConditionFalse, ObservedGeneration: p.Generation, LastTransitionTime: metav1.Now().Rfc3339Copy(),
 	}
-	out, err := client.For(r.client, kind.Pod).UpdateStatus(ctx, p) // a deletion in between makes it a conflict
+	out, err := client.For(r.client, kind.Pod).UpdateStatus(ctx, p) // a concurrent deletion causes a conflict
 	if err != nil {
 		return controller.Result{}, client.IgnoreNotFound(err)
 	}

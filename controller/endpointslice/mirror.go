@@ -8,14 +8,14 @@ import (
 	discoveryv1 "k8s.io/api/discovery/v1"
 )
 
-// mirrorManagedBy is what slices that repeat somebody's Endpoints say of who manages them.
+// mirrorManagedBy is the managed-by label of the slices that mirror a user's Endpoints.
 const mirrorManagedBy = "endpointslicemirroring-controller.k8s.io"
 
 // annotationLeader is on Endpoints objects that old leader elections used as a lock.
 const annotationLeader = "control-plane.alpha.kubernetes.io/leader"
 
-// mirrorGroups sorts the addresses of an Endpoints object that somebody wrote into what slices should say. A nil object, and one
-// that is not to be mirrored, give none.
+// mirrorGroups groups the addresses of a user's Endpoints object into the desired contents of slices. It returns none for nil, and for an
+// object that must not be mirrored.
 func mirrorGroups(e *corev1.Endpoints) []*group {
 	if e == nil || e.Labels[discoveryv1.LabelSkipMirror] == "true" || e.Annotations[annotationLeader] != "" {
 		return nil

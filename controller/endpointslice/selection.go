@@ -11,7 +11,7 @@ import (
 	"github.com/keelson-dev/keelson/controller"
 )
 
-// Services and their pods find each other by single labels, so that neither looks at all that a namespace has.
+// Services and pods are indexed by single labels, so that matching them does not scan the whole namespace.
 const (
 	bySelector = "endpointslice.selector" // of Services: the first label of their selector
 	byLabel    = "metadata.labels"        // of pods: each of their labels
@@ -38,7 +38,7 @@ func (r *reconciler) addSelectionIndices() error {
 	)
 }
 
-// servicesOf are the keys of the Services that select a pod.
+// servicesOf returns the keys of the Services that select a pod.
 func (r *reconciler) servicesOf(p *corev1.Pod) []controller.Key {
 	var keys []controller.Key
 	for name, value := range p.Labels {
@@ -51,7 +51,7 @@ func (r *reconciler) servicesOf(p *corev1.Pod) []controller.Key {
 	return keys
 }
 
-// podsOf are the pods that a Service selects and that may be endpoints.
+// podsOf returns the pods that a Service selects and that may be endpoints.
 func (r *reconciler) podsOf(svc *corev1.Service) []*corev1.Pod {
 	var fewest []*corev1.Pod
 	first := true

@@ -64,7 +64,7 @@ func (r *reconciler) Reconcile(ctx context.Context, key controller.Key) (control
 	return controller.Result{}, errors.Join(errs...)
 }
 
-// ensure makes a volume's claim if it is not there.
+// ensure creates a volume's claim if it does not exist.
 func (r *reconciler) ensure(ctx context.Context, pod *corev1.Pod, v *corev1.Volume) error {
 	name := controller.ClaimOf(pod, v)
 	if has, ok := r.claims.Get(pod.Namespace, name); ok {

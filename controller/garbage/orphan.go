@@ -26,7 +26,7 @@ const (
 	recordNamespace = "namespace"       // key of the owner's namespace
 )
 
-// orphan removes the references to an object, and then lets it go.
+// orphan removes the references to an object, and then its finalizer.
 func (w *watched) orphan(ctx context.Context, obj kind.Instance) error {
 	unlisted, err := w.collector.release(ctx, obj.GetUID(), obj.GetNamespace(), obj.GetResourceVersion())
 	if err != nil {
@@ -34,7 +34,7 @@ func (w *watched) orphan(ctx context.Context, obj kind.Instance) error {
 	}
 	if len(unlisted) > 0 {
 		if err := w.record(ctx, obj, unlisted); err != nil {
-			// Not wrapped: a missing kube-system must not be taken for a missing owner.
+			// Not wrapped: a missing kube-system must not be mistaken for a missing owner.
 			return errors.New("protect the dependents that cannot be listed: " + err.Error())
 		}
 	}
@@ -75,8 +75,8 @@ func (w *watched) record(ctx context.Context, owner kind.Instance, unlisted []st
 	return err
 }
 
-// unlessOrphaned returns the state of an owner that does not exist: while it has a record, it counts as existing. It asks the server, since a stale
-// answer would delete the dependent.
+// unlessOrphaned returns the state of an owner that does not exist: while it has a record, it counts as existing. It asks the server, since
+// a stale result would delete the dependent.
 func (c *collector) unlessOrphaned(ctx context.Context, owner types.UID) (ownerState, error) {
 	if _, ok := c.unrecorded.has(identity{uid: string(owner)}); ok || c.configMaps == nil {
 		return absent, nil

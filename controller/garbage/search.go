@@ -36,7 +36,7 @@ func (c *collector) search(ctx context.Context, owner types.UID, namespace, reso
 	}
 	patience, cancel := context.WithTimeout(ctx, viewPatience)
 	defer cancel()
-	if c.definitions != nil && !c.definitions.reaches(patience, revision) { // it says which kinds there are
+	if c.definitions != nil && !c.definitions.reaches(patience, revision) { // it determines which kinds exist
 		return found, fmt.Errorf("the view of %s does not reach revision %d", c.definitions.kind, revision)
 	}
 	for _, w := range c.graph.Load().kinds {
@@ -72,7 +72,8 @@ func (w *watched) list(ctx context.Context, owner types.UID, namespace string) (
 	return slices.DeleteFunc(slices.Clone(page.Items), func(obj kind.Instance) bool { return !slices.Contains(ownerUIDs(obj), string(owner)) }), nil
 }
 
-// unlistable tells a list that fails because of its kind from one that failed because the server is busy or unreachable, and is worth a retry.
+// unlistable reports whether a list has failed because of its kind, and not because the server is busy or unreachable, which is worth a
+// retry.
 func unlistable(err error) bool {
 	var status apierrors.APIStatus
 	return errors.Is(err, context.DeadlineExceeded) || (errors.As(err, &status) && !apierrors.IsTooManyRequests(err))

@@ -10,7 +10,7 @@ import (
 	"github.com/keelson-dev/keelson/controller"
 )
 
-// waitsFor says in words what a Job waits for; empty: for nothing any more.
+// waitsFor describes what a Job is waiting for, or returns "" if it no longer waits.
 func waitsFor(j *batchv1.Job, d *decision, pods []*corev1.Pod) string {
 	s := &d.status
 	if end := controller.JobEnded(s); end != nil {

@@ -14,16 +14,16 @@ import (
 	"github.com/keelson-dev/keelson/internal/workload/indexes"
 )
 
-// tries are how the indexes of a Job with backoffLimitPerIndex stand. How often an index has failed is written on its pods: each carries on the count
-// of the one before. Source: KEP-3850.
+// tries is the state of the indexes of a Job with backoffLimitPerIndex. An index's failure count is stored on its pods: each pod carries
+// over the count of its predecessor. Source: KEP-3850.
 type tries struct {
-	failed indexes.Set         // indexes that are not tried again
-	last   map[int]*corev1.Pod // of indexes that wait for another pod, the one that failed last. It keeps its finalizer, and with it its count, until then
+	failed indexes.Set         // indexes that are not retried
+	last   map[int]*corev1.Pod // the last failed pod of each index that awaits a retry; until then its finalizer preserves its count
 }
 
 func perIndex(j *batchv1.Job) bool { return indexed(j) && j.Spec.BackoffLimitPerIndex != nil }
 
-// try sorts the indexes that have failed. p.completed must be known.
+// try classifies the indexes that have failed. p.completed must be set.
 func (p *planning) try() {
 	if !perIndex(p.job) {
 		return
@@ -65,7 +65,7 @@ func isEarlierTry(a, b *corev1.Pod) bool {
 	return failures(a) < failures(b) || (failures(a) == failures(b) && endedAt(a).Before(endedAt(b)))
 }
 
-// count gives a new pod the failures of the one that it replaces; nil for the first of its index.
+// count copies the failure count to a new pod from the pod that it replaces. before is nil for the first pod of an index.
 func count(j *batchv1.Job, pod, before *corev1.Pod) {
 	counted, ignored := 0, 0
 	if before != nil {
@@ -82,7 +82,7 @@ func count(j *batchv1.Job, pod, before *corev1.Pod) {
 	}
 }
 
-// failures is how many pods of the same index failed before this one.
+// failures returns how many pods of the same index failed before this one.
 func failures(p *corev1.Pod) int {
 	return number(p, batchv1.JobIndexFailureCountAnnotation) + number(p, batchv1.JobIndexIgnoredFailureCountAnnotation)
 }
@@ -95,7 +95,7 @@ func number(p *corev1.Pod, annotation string) int {
 	return max(0, n)
 }
 
-// wait is how long an index waits for its next pod.
+// wait returns how long an index must wait for its next pod.
 func (t tries) wait(index int, now elapsed.Instant) time.Duration {
 	before := t.last[index]
 	if before == nil {
@@ -104,7 +104,7 @@ func (t tries) wait(index int, now elapsed.Instant) time.Duration {
 	return delay(failures(before)+1, endedAt(before), now)
 }
 
-// succeeds says which rule of the success policy is met; empty for none. Source: KEP-3998.
+// succeeds returns a message that names the rule of the success policy that is met, or "" if none is. Source: KEP-3998.
 func succeeds(policy *batchv1.SuccessPolicy, completed indexes.Set, completions int) string {
 	if policy == nil || completed.Len() == 0 {
 		return ""

@@ -61,7 +61,7 @@ func New(m *controller.Manager, cfg Config) error {
 	return err
 }
 
-// on are the volumes of a node that was away: some may wait for their removal.
+// on returns the volumes of a node that was unreachable, since some may be waiting for deletion.
 func (p *provisioner) on(n *corev1.Node) []controller.Key {
 	var keys []controller.Key
 	for _, v := range p.made.List() {
@@ -80,7 +80,7 @@ func nodeOf(v *corev1.PersistentVolume) string {
 	return v.Spec.CSI.VolumeAttributes[controller.LocalVolumeNode]
 }
 
-// provision makes the volume that a claim waits for.
+// provision creates the volume for a pending claim.
 func (p *provisioner) provision(ctx context.Context, key controller.Key) (controller.Result, error) {
 	c, ok := p.known.Get(key.Namespace, key.Name)
 	isPending := ok && c.DeletionTimestamp == nil && c.Spec.VolumeName == ""
@@ -89,7 +89,7 @@ func (p *provisioner) provision(ctx context.Context, key controller.Key) (contro
 	}
 	class, ok := p.classes.Get("", controller.ClaimClass(c))
 	if !ok || class.Provisioner != controller.LocalVolumes {
-		return controller.Result{}, nil // the binder says what is wrong
+		return controller.Result{}, nil // the binder reports the problem
 	}
 	fail := func(err error) {
 		p.recorder.Event(c, corev1.EventTypeWarning, "ProvisioningFailed", "failed to provision volume with StorageClass %q: %v", class.Name, err)
@@ -116,7 +116,7 @@ func (p *provisioner) provision(ctx context.Context, key controller.Key) (contro
 	}
 	v, err := p.volumes.Create(ctx, volumeFor(c, class, node))
 	if apierrors.IsAlreadyExists(err) {
-		return controller.Result{}, nil // made before, and about to be bound
+		return controller.Result{}, nil // created earlier, and about to be bound
 	}
 	if err != nil {
 		fail(err)
@@ -126,7 +126,7 @@ func (p *provisioner) provision(ctx context.Context, key controller.Key) (contro
 	return controller.Result{}, nil
 }
 
-// grow gives a claim the size that it asks for: a directory has no other than its disk's.
+// grow gives a claim the size that it requests, since a directory has no size of its own.
 func (p *provisioner) grow(ctx context.Context, key controller.Key) (controller.Result, error) {
 	c, ok := p.known.Get(key.Namespace, key.Name)
 	if !ok || c.Status.Phase != corev1.ClaimBound || c.Spec.Resources.Requests.Storage().Cmp(*c.Status.Capacity.Storage()) <= 0 {
@@ -155,7 +155,7 @@ func (p *provisioner) grow(ctx context.Context, key controller.Key) (controller.
 	return controller.Result{}, client.IgnoreNotFound(err)
 }
 
-// remove removes a volume that nobody claims any more.
+// remove deletes a volume that is no longer claimed.
 func (p *provisioner) remove(ctx context.Context, key controller.Key) (controller.Result, error) {
 	v, ok := p.made.Get("", key.Name)
 	if !ok || !ours(v) || !slices.Contains(v.Finalizers, finalizer) {
@@ -163,7 +163,7 @@ func (p *provisioner) remove(ctx context.Context, key controller.Key) (controlle
 	}
 	return controller.Result{}, controller.EndVolume(ctx, p.volumes, p.claims, v, finalizer, func(ctx context.Context) error {
 		node, ok := p.nodes.Get("", nodeOf(v))
-		if !ok { // its return wakes this
+		if !ok { // the node's return triggers a reconcile
 			p.recorder.Event(v, corev1.EventTypeWarning, "VolumeFailedDelete",
 				"node %q, which has the data, does not exist: if it will not return, remove the volume's finalizer %s",
 				nodeOf(v), finalizer)

@@ -12,10 +12,10 @@ import (
 	"github.com/keelson-dev/keelson/controller"
 )
 
-// finalizer keeps a volume's object until its data are removed; it is the one of Kubernetes' external provisioners.
+// finalizer keeps a PersistentVolume until its data is deleted. Kubernetes' external provisioners use the same name.
 const finalizer = "external-provisioner.volume.kubernetes.io/finalizer"
 
-// objection says why a claim can't have a directory; nil if it can.
+// objection returns why a claim cannot be backed by a directory, or nil if it can.
 func objection(c *corev1.PersistentVolumeClaim, class *storagev1.StorageClass) error {
 	for _, m := range c.Spec.AccessModes {
 		if m != corev1.ReadWriteOnce && m != corev1.ReadWriteOncePod {
@@ -35,7 +35,7 @@ func objection(c *corev1.PersistentVolumeClaim, class *storagev1.StorageClass) e
 	return nil
 }
 
-// volumeFor is the volume of a claim on a node.
+// volumeFor returns the PersistentVolume for a claim on a node.
 func volumeFor(c *corev1.PersistentVolumeClaim, class *storagev1.StorageClass, node *corev1.Node) *corev1.PersistentVolume {
 	policy := corev1.PersistentVolumeReclaimDelete
 	if class.ReclaimPolicy != nil {

@@ -64,7 +64,7 @@ type reconciler struct {
 	recorder *controller.Recorder
 	pools    []pool
 	reserved []netip.Prefix
-	next     []int // of each pool, the block to look at first; one worker has it
+	next     []int // the block to try first, for each pool; owned by the single worker
 }
 
 // New registers the node IPAM controller with m.
@@ -86,7 +86,7 @@ func New(m *controller.Manager, cfg Config) error {
 	return err
 }
 
-// waiting are the nodes that have no range when another one goes.
+// waiting returns the nodes without a CIDR, which are reconciled when another node is deleted.
 func (r *reconciler) waiting(*corev1.Node) []controller.Key {
 	var out []controller.Key
 	for _, n := range r.nodes.List() {
@@ -110,7 +110,7 @@ func (r *reconciler) Reconcile(ctx context.Context, key controller.Key) (control
 		at, ok := p.free(taken, r.next[i])
 		if !ok {
 			r.recorder.Event(node, corev1.EventTypeWarning, "CIDRNotAvailable", "Node %s has no range for its pods: all of %s is given out", node.Name, p.whole)
-			return controller.Result{}, nil // until another node goes
+			return controller.Result{}, nil // until another node is deleted
 		}
 		ranges = append(ranges, p.block(at).String())
 		next[i] = at + 1
@@ -125,10 +125,10 @@ func (r *reconciler) Reconcile(ctx context.Context, key controller.Key) (control
 		return controller.Result{}, client.IgnoreNotFound(err)
 	}
 	r.next = next
-	return controller.Result{}, r.nodes.WaitWrite(ctx, written) // the next node must not get the same
+	return controller.Result{}, r.nodes.WaitWrite(ctx, written) // the next node must not get the same CIDR
 }
 
-// taken are the ranges that nobody may get: those of nodes, and the reserved ones.
+// taken returns the CIDRs that cannot be allocated: those of nodes, and the reserved ones.
 func taken(nodes []*corev1.Node, reserved []netip.Prefix) []netip.Prefix {
 	out := slices.Clone(reserved)
 	for _, n := range nodes {

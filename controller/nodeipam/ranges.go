@@ -4,10 +4,10 @@ import (
 	"net/netip"
 )
 
-// maxBlocks is how many ranges one of the cluster's may be divided into, as a power of two. Source: kube-controller-manager.
+// maxBlocks is the base-2 logarithm of the maximum number of node CIDRs in a cluster CIDR. Source: kube-controller-manager.
 const maxBlocks = 16
 
-// pool is one of the cluster's ranges, divided into blocks of one size. It is a value: what is taken is told with each question.
+// pool is a cluster CIDR, divided into blocks of equal size. It is stateless: the caller passes in the CIDRs that are taken.
 type pool struct {
 	whole netip.Prefix
 	bits  int // of a block
@@ -15,7 +15,7 @@ type pool struct {
 
 func (p pool) blocks() int { return 1 << (p.bits - p.whole.Bits()) }
 
-// block is the i-th.
+// block returns the i-th block.
 func (p pool) block(i int) netip.Prefix {
 	addr := p.whole.Masked().Addr().AsSlice()
 	for bit := p.bits - 1; i > 0; bit, i = bit-1, i>>1 {
@@ -25,7 +25,7 @@ func (p pool) block(i int) netip.Prefix {
 	return netip.PrefixFrom(first, p.bits)
 }
 
-// index is the number of the block in which an address of the pool is.
+// index returns the number of the block that contains an address of the pool.
 func (p pool) index(a netip.Addr) int {
 	addr, i := a.AsSlice(), 0
 	for bit := p.whole.Bits(); bit < p.bits; bit++ {
@@ -34,14 +34,14 @@ func (p pool) index(a netip.Addr) int {
 	return i
 }
 
-// free is the first block from a number on, around the end, that shares no address with what is taken. ok is false when there is none.
+// free returns the first block that overlaps no taken CIDR, starting at from and wrapping around. ok is false if there is none.
 func (p pool) free(taken []netip.Prefix, from int) (i int, ok bool) {
 	used := make([]bool, p.blocks())
 	for _, t := range taken {
 		if !t.IsValid() || !p.whole.Overlaps(t) {
 			continue
 		}
-		first, n := 0, len(used) // it holds the whole pool
+		first, n := 0, len(used) // it covers the whole pool
 		if t.Bits() > p.whole.Bits() {
 			first, n = p.index(t.Addr()), 1
 			if t.Bits() < p.bits {

@@ -7,16 +7,16 @@ import (
 	corev1 "k8s.io/api/core/v1"
 )
 
-// taintAction is what becomes of the NoExecute taint, which ends pods, of a node that is not ready.
+// taintAction is the decision about the NoExecute taint, which evicts pods, for a node that is not ready.
 type taintAction int
 
 const (
 	addTaint  taintAction = iota
-	keepTaint             // as it is: not added yet, and not taken away
+	keepTaint             // neither add nor remove it
 	dropTaint
 )
 
-// nodeHealth is how many nodes are ready, by zone.
+// nodeHealth counts the ready nodes, by zone.
 type nodeHealth struct {
 	at    time.Time
 	zones map[string]zoneHealth
@@ -28,17 +28,17 @@ type zoneHealth struct{ ready, unready int }
 // excludeDisruption is the label of nodes that do not count toward the health of their zone or of the cluster.
 const excludeDisruption = "node.kubernetes.io/exclude-disruption"
 
-// countEvery is how long nodes are not counted anew.
+// countEvery is the minimum interval between two counts of the nodes.
 const countEvery = time.Second
 
-// zoneOf is where a node stands. Machines of a zone often fail together.
+// zoneOf returns a node's zone. The machines of a zone often fail together.
 func zoneOf(n *corev1.Node) string {
 	return n.Labels[corev1.LabelTopologyRegion] + "/" + n.Labels[corev1.LabelTopologyZone]
 }
 
-// rate is how many nodes of a zone may get the taint that ends pods, a second. Where most are not ready and some are, it is rather the network
-// than the machines. Where none is, the zone is down, and its pods are needed elsewhere. Source: Kubernetes documentation, Nodes, Rate
-// limits on eviction.
+// rate returns how many nodes of a zone may get the NoExecute taint per second. If most nodes are not ready but some are, the network is a
+// more likely cause than the machines. If none is ready, the zone is down, and its pods are needed elsewhere. Source: Kubernetes
+// documentation, Nodes, Rate limits on eviction.
 func (c *Config) rate(z zoneHealth) float64 {
 	all := z.ready + z.unready
 	switch {
@@ -50,29 +50,29 @@ func (c *Config) rate(z zoneHealth) float64 {
 	return c.SlowNodeRate
 }
 
-// disruption notices when many nodes are not ready at once, and has their pods stay.
+// disruption detects that many nodes are not ready at once, and holds back the eviction of their pods.
 type disruption struct {
 	cfg *Config
 
 	mu     sync.Mutex
 	last   nodeHealth
 	cutOff bool
-	held   time.Time // after none was ready: by then, each has had the time to say that it is
+	held   time.Time // after no node was ready: the time by which each has had a chance to report
 	turns  map[string]turn
 }
 
-// turn is the node of a zone that got the taint last, and when the next one may.
+// turn records the node of a zone that was tainted last, and when the next one may be.
 type turn struct {
 	node  string
 	next  time.Time
-	every time.Duration // between those after it
-	last  time.Time     // when the last of those that wait is to come back, so that each does when it is its turn
+	every time.Duration // the interval between the following nodes
+	last  time.Time     // the requeue time of the last waiting node, so that each is requeued at its turn
 }
 
-// late is how late a node may come that was told when to: the next ones still come when they were told.
+// late is how long after its turn a node may be reconciled without shifting the turns of the following nodes.
 const late = time.Second
 
-// noExecute decides about a node that is not ready, and has the taint or not. One that has to wait for it should ask again after so long.
+// noExecute decides about the taint of a node that is not ready. If the node has to wait for the taint, it also returns when to requeue.
 func (r *reconciler) noExecute(n *corev1.Node, tainted bool) (taintAction, time.Duration) {
 	now := time.Now()
 	if r.disruption.outdated(now) {
@@ -91,7 +91,7 @@ func (d *disruption) outdated(now time.Time) bool {
 	return d.last.zones == nil || now.Sub(d.last.at) >= countEvery
 }
 
-// take notes how many nodes are ready. If none is, it is this control plane that is cut off.
+// take records how many nodes are ready. If none is, this control plane is assumed to be cut off.
 func (d *disruption) take(c nodeHealth) (cutOff, changed bool) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
@@ -113,7 +113,7 @@ func (d *disruption) decide(n *corev1.Node, tainted bool, now time.Time) (taintA
 	switch {
 	case d.cutOff:
 		return dropTaint, 0
-	case tainted, mine.node == n.Name && now.Before(mine.next): // a write that failed is made again
+	case tainted, mine.node == n.Name && now.Before(mine.next): // a failed write is retried
 		return addTaint, 0
 	case now.Before(d.held):
 		return keepTaint, d.held.Sub(now)
@@ -125,7 +125,7 @@ func (d *disruption) decide(n *corev1.Node, tainted bool, now time.Time) (taintA
 		return keepTaint, mine.last.Sub(now)
 	}
 	rate := d.cfg.rate(d.last.zones[zone])
-	if rate <= 0 { // when the first are back, the others have a whole period to follow
+	if rate <= 0 { // once the first nodes are back, the others get a whole period to follow
 		d.turns[zone] = turn{next: now.Add(d.cfg.GracePeriod)}
 		return keepTaint, d.cfg.GracePeriod
 	}
@@ -138,7 +138,8 @@ func (d *disruption) decide(n *corev1.Node, tainted bool, now time.Time) (taintA
 	return addTaint, 0
 }
 
-// count counts the nodes. One that has been silent for half its time counts as not ready: when all fall silent at once, none is alone with that.
+// count counts the nodes. A node that has been silent for half its grace period counts as not ready, so that nodes that fall silent
+// together are counted together.
 func (r *reconciler) count(now time.Time) nodeHealth {
 	out := nodeHealth{at: now, zones: map[string]zoneHealth{}}
 	for _, n := range r.nodes.List() {

@@ -9,12 +9,12 @@ import (
 	"k8s.io/apimachinery/pkg/api/resource"
 )
 
-// evaluation is what one metric comes to.
+// evaluation is the result for one metric.
 type evaluation struct {
 	replicas int32
-	name     string // for people
+	name     string // for messages
 	status   autoscalingv2.MetricStatus
-	reason   string // of failing
+	reason   string // for a failure
 	err      error
 }
 
@@ -54,7 +54,7 @@ func (c *Config) evaluate(s state, i int, now time.Time) evaluation {
 	return e
 }
 
-// tolerance is the autoscaler's own, in a direction where it has one.
+// tolerance returns the tolerance, using the HPA's own in each direction in which it sets one.
 func (c *Config) tolerance(b *autoscalingv2.HorizontalPodAutoscalerBehavior) tolerance {
 	t := tolerance{c.Tolerance, c.Tolerance}
 	if b != nil && b.ScaleUp != nil && b.ScaleUp.Tolerance != nil {
@@ -66,7 +66,7 @@ func (c *Config) tolerance(b *autoscalingv2.HorizontalPodAutoscalerBehavior) tol
 	return t
 }
 
-// resource evaluates what pods use of a resource, as an amount or as a percentage of what they request.
+// resource evaluates the pods' usage of a resource, as an amount or as a percentage of their requests.
 func (c *Config) resource(e *evaluation, value *autoscalingv2.MetricValueStatus, s state, r reading, target *autoscalingv2.MetricTarget,
 	name corev1.ResourceName, container string, t tolerance, now time.Time) {
 	if target.AverageValue != nil {
@@ -91,7 +91,7 @@ func (c *Config) resource(e *evaluation, value *autoscalingv2.MetricValueStatus,
 	e.replicas, value.AverageUtilization, value.AverageValue = p.replicas, &p.percent, amount(p.average, name)
 }
 
-// ofPods evaluates the average of a value that each pod has.
+// ofPods evaluates the average of a per-pod metric.
 func (c *Config) ofPods(e *evaluation, value *autoscalingv2.MetricValueStatus, s state, r reading, target *resource.Quantity, name corev1.ResourceName, t tolerance, now time.Time) {
 	switch {
 	case e.err != nil:
@@ -117,7 +117,7 @@ func (c *Config) fit(s state, r reading, l load, name corev1.ResourceName, t tol
 	return l.fit(s.scale.Spec.Replicas, g, t)
 }
 
-// shared evaluates a value that all pods have together: as a whole, or each pod's share of it.
+// shared evaluates a metric of all pods together, either as a total or as an average per pod.
 func shared(e *evaluation, value *autoscalingv2.MetricValueStatus, s state, r reading, target *autoscalingv2.MetricTarget, t tolerance) {
 	switch whole, share := target.Value, target.AverageValue; {
 	case e.err != nil:
@@ -132,7 +132,7 @@ func shared(e *evaluation, value *autoscalingv2.MetricValueStatus, s state, r re
 	}
 }
 
-// amount is a number of thousandths as people write it: memory in Mi.
+// amount converts milli-units to a readable quantity, with memory in Mi.
 func amount(n int64, name corev1.ResourceName) *resource.Quantity {
 	if name == corev1.ResourceMemory {
 		return resource.NewMilliQuantity(n, resource.BinarySI)

@@ -7,7 +7,7 @@ import (
 	autoscalingv2 "k8s.io/api/autoscaling/v2"
 )
 
-// remembered is for how long anything is: the longest window that an autoscaler may have. Source: k8s.io/api, autoscaling/v2.
+// remembered is how long the history is kept: the longest window that an HPA may have. Source: k8s.io/api, autoscaling/v2.
 const remembered = time.Hour
 
 // moment is a number of replicas at a time.
@@ -16,10 +16,10 @@ type moment struct {
 	at       time.Time
 }
 
-// history is what was recommended for a target, before windows and limits, and by how much it was scaled. It is immutable.
+// history holds a target's past recommendations, before windows and limits are applied, and its scaling events. It is immutable.
 type history struct{ recommended, scaled []moment }
 
-// with adds a moment and forgets the old ones.
+// with appends a moment and drops the expired ones.
 func with(list []moment, replicas int32, now time.Time) []moment {
 	out := make([]moment, 0, len(list)+1)
 	for _, m := range list {
@@ -30,7 +30,7 @@ func with(list []moment, replicas int32, now time.Time) []moment {
 	return append(out, moment{replicas, now})
 }
 
-// recent is the least and the most that was recommended within a window, and now.
+// recent returns the lowest and the highest recommendation within a window, including the current one.
 func (h history) recent(now time.Time, window time.Duration, recommended int32) (least, most int32) {
 	least, most = recommended, recommended
 	for _, m := range h.recommended {
@@ -41,7 +41,7 @@ func (h history) recent(now time.Time, window time.Duration, recommended int32) 
 	return least, most
 }
 
-// before is how many replicas there were when a period began.
+// before returns the number of replicas at the start of a period.
 func (h history) before(now time.Time, period time.Duration, current int32) int32 {
 	for _, m := range h.scaled {
 		if now.Sub(m.at) < period {
@@ -51,7 +51,7 @@ func (h history) before(now time.Time, period time.Duration, current int32) int3
 	return current
 }
 
-// window is how long scaling in one direction waits.
+// window returns the stabilization window for one direction.
 func window(r *autoscalingv2.HPAScalingRules, otherwise time.Duration) time.Duration {
 	if r == nil || r.StabilizationWindowSeconds == nil {
 		return otherwise
@@ -59,7 +59,7 @@ func window(r *autoscalingv2.HPAScalingRules, otherwise time.Duration) time.Dura
 	return time.Duration(*r.StabilizationWindowSeconds) * time.Second
 }
 
-// limit is how far the policies let a target be scaled at the moment, up or down.
+// limit returns how far the policies currently allow a target to be scaled up or down.
 func (h history) limit(r *autoscalingv2.HPAScalingRules, up bool, current int32, now time.Time) int32 {
 	choice := autoscalingv2.MaxChangePolicySelect
 	if r != nil && r.SelectPolicy != nil {
@@ -68,7 +68,7 @@ func (h history) limit(r *autoscalingv2.HPAScalingRules, up bool, current int32,
 	switch {
 	case choice == autoscalingv2.DisabledPolicySelect:
 		return current
-	case r == nil || len(r.Policies) == 0: // the server gives every autoscaler some
+	case r == nil || len(r.Policies) == 0: // the API server defaults the policies
 		if up {
 			return math.MaxInt32
 		}

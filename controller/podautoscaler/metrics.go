@@ -28,20 +28,20 @@ type Metrics interface {
 	External(ctx context.Context, namespace string, metric autoscalingv2.MetricIdentifier) ([]resource.Quantity, error)
 }
 
-// errNoMetrics is what autoscalers say that need a Metrics where there is none.
+// errNoMetrics is reported by HPAs that need Config.Metrics when it is nil.
 var errNoMetrics = errors.New("the cluster has no source of such metrics")
 
-// reading is what was measured for one metric of an autoscaler. Values are in thousandths.
+// reading is the measurement for one metric of an HPA. Values are in milli-units.
 type reading struct {
-	pods  map[string]sample // by name, for metrics of pods
-	total int64             // for metrics of an object, or of what is outside
+	pods  map[string]sample // by name, for per-pod metrics
+	total int64             // for Object and External metrics
 	err   error
 }
 
 type sample struct {
 	value  int64
 	at     time.Time     // when it was measured; zero if that is not known
-	window time.Duration // the time before that it is about
+	window time.Duration // the period before at that it covers
 }
 
 // measure reads one metric.
@@ -82,7 +82,7 @@ func (r *reconciler) measure(ctx context.Context, namespace string, pods labels.
 	return out
 }
 
-// usage reads what pods use of a resource, all their containers together or one.
+// usage reads the pods' usage of a resource, for all their containers together or for one.
 func (r *reconciler) usage(ctx context.Context, namespace string, pods labels.Selector, name corev1.ResourceName, container string) reading {
 	page, err := client.For(r.cfg.Usage, r.podMetrics).List(ctx, client.InNamespace(namespace), client.Labels(pods))
 	if err != nil {
@@ -107,7 +107,7 @@ func usedBy(p *metrics.PodMetrics, name corev1.ResourceName, container string) (
 		}
 		q, known := c.Usage[name]
 		if !known {
-			return 0, false // a part would look like less than it is
+			return 0, false // a partial sum would understate the usage
 		}
 		sum, ok = sum+q.MilliValue(), true
 	}

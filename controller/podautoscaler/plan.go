@@ -18,33 +18,33 @@ const (
 	freeGrowth = 4
 )
 
-// state is what a decision is made on.
+// state is the input of a decision.
 type state struct {
 	autoscaler *autoscalingv2.HorizontalPodAutoscaler
 	scale      *autoscalingv1.Scale
 	pods       []*corev1.Pod // of the target
-	readings   []reading     // one for each metric of the autoscaler, if it needs them
-	trouble    *trouble      // why the pods can't be told
+	readings   []reading     // one for each metric of the HPA, if they are needed
+	trouble    *trouble      // why the pods cannot be determined
 	history    history
 }
 
-// trouble is why an autoscaler can't work.
+// trouble is the reason why an HPA cannot work.
 type trouble struct{ event, condition, message string }
 
-// decision is what to do for an autoscaler now.
+// decision is the action for an HPA.
 type decision struct {
-	replicas int32 // what the target is to have
-	rescale  bool  // it has another number
+	replicas int32 // the desired replica count
+	rescale  bool  // it differs from the current count
 	why      string
 	notices  []notice
-	status   autoscalingv2.HorizontalPodAutoscalerStatus // if all goes well
+	status   autoscalingv2.HorizontalPodAutoscalerStatus // the status to write on success
 	history  history
 }
 
 // notice is an event.
 type notice struct{ kind, reason, message string }
 
-// message says in words why the target has as many replicas as it has: by what is wrong, what holds a change back, or the metrics.
+// message explains the target's replica count, by an error, a constraint that holds back a change, or the metrics.
 func (d *decision) message() string {
 	s := &d.status
 	for _, why := range []struct {
@@ -68,7 +68,7 @@ func (d *decision) warn(reason, message string) {
 	d.notices = append(d.notices, notice{corev1.EventTypeWarning, reason, message})
 }
 
-// least is the fewest replicas that an autoscaler lets its target have.
+// least returns the minimum replica count of an HPA.
 func least(a *autoscalingv2.HorizontalPodAutoscaler) int32 {
 	if a.Spec.MinReplicas == nil {
 		return 1
@@ -76,14 +76,14 @@ func least(a *autoscalingv2.HorizontalPodAutoscaler) int32 {
 	return *a.Spec.MinReplicas
 }
 
-// outside says whether an autoscaler has a metric that exists without pods, so that it can tell when the first one is needed.
+// outside reports whether an HPA has a metric that exists without pods, so that it can tell when the first pod is needed.
 func outside(a *autoscalingv2.HorizontalPodAutoscaler) bool {
 	return slices.ContainsFunc(a.Spec.Metrics, func(m autoscalingv2.MetricSpec) bool {
 		return m.Type == autoscalingv2.ObjectMetricSourceType || m.Type == autoscalingv2.ExternalMetricSourceType
 	})
 }
 
-// disabled says whether a person has turned scaling off, by scaling to zero: the autoscaler notes when it did so itself.
+// disabled reports whether a user has disabled scaling by scaling to zero. The HPA records when it has scaled to zero itself.
 func disabled(a *autoscalingv2.HorizontalPodAutoscaler, current int32) bool {
 	if current != 0 {
 		return false
@@ -92,12 +92,12 @@ func disabled(a *autoscalingv2.HorizontalPodAutoscaler, current int32) bool {
 	return c == nil || c.Status != corev1.ConditionTrue || (least(a) == 0 && !outside(a))
 }
 
-// measures says whether a decision needs the metrics. A target beyond its bounds is first brought back into them.
+// measures reports whether a decision needs the metrics. A target outside its bounds is first brought back within them.
 func measures(a *autoscalingv2.HorizontalPodAutoscaler, current int32) bool {
 	return !disabled(a, current) && current <= a.Spec.MaxReplicas && (current == 0 || current >= least(a))
 }
 
-// recommend decides.
+// recommend computes the decision for an HPA.
 func (c *Config) recommend(s state, now time.Time) decision {
 	a, current := s.autoscaler, s.scale.Spec.Replicas
 	d := decision{replicas: current, history: s.history, status: *a.Status.DeepCopy()}
@@ -133,7 +133,7 @@ func (c *Config) recommend(s state, now time.Time) decision {
 	return d
 }
 
-// weigh decides by the metrics, and reports whether they were enough. When some fail, the others may ask for more replicas but not for fewer.
+// weigh decides from the metrics, and reports whether they were sufficient. If some fail, the others may scale up but not down.
 func (c *Config) weigh(d *decision, s state, now time.Time) bool {
 	a, current := s.autoscaler, s.scale.Spec.Replicas
 	if t := s.trouble; t != nil {
@@ -144,7 +144,7 @@ func (c *Config) weigh(d *decision, s state, now time.Time) bool {
 	}
 	wanted, by := int32(0), ""
 	var failed []failure
-	d.status.CurrentMetrics = make([]autoscalingv2.MetricStatus, len(a.Spec.Metrics)) // in the order of the spec; clients go by it
+	d.status.CurrentMetrics = make([]autoscalingv2.MetricStatus, len(a.Spec.Metrics)) // in the order of the spec, which clients rely on
 	for i := range a.Spec.Metrics {
 		m := c.evaluate(s, i, now)
 		if m.err != nil {
@@ -181,7 +181,7 @@ type failure struct {
 	err    error
 }
 
-// restrain applies windows, policies and bounds to what the metrics want, and notes it for later.
+// restrain applies windows, policies and bounds to the metrics' recommendation, and records it in the history.
 func (c *Config) restrain(d *decision, a *autoscalingv2.HorizontalPodAutoscaler, current, wanted int32, now time.Time) int32 {
 	h := d.history
 	var calm, floor, ceiling int32

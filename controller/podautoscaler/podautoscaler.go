@@ -74,7 +74,7 @@ type reconciler struct {
 	seen map[types.NamespacedName]memory
 }
 
-// memory is what is remembered of an autoscaler.
+// memory is the state of an HPA that is kept between reconciles.
 type memory struct {
 	uid      types.UID
 	history  history
@@ -131,7 +131,7 @@ func (r *reconciler) Reconcile(ctx context.Context, key controller.Key) (control
 	}
 	s, selector := r.observe(ctx, a, scale)
 	if ctx.Err() != nil {
-		return result, ctx.Err() // what could not be measured then is no failure
+		return result, ctx.Err() // a measurement that was canceled is not a failure
 	}
 	d := r.cfg.recommend(s, time.Now())
 	for _, n := range d.notices {
@@ -159,7 +159,7 @@ func parseSelector(text string) (labels.Selector, error) {
 	return labels.Parse(text)
 }
 
-// observe gathers what the decision needs.
+// observe gathers the input of the decision.
 func (r *reconciler) observe(ctx context.Context, a *autoscalingv2.HorizontalPodAutoscaler, scale *autoscalingv1.Scale) (state, labels.Selector) {
 	s := state{autoscaler: a, scale: scale}
 	key := controller.KeyOf(a)
@@ -197,7 +197,7 @@ func (r *reconciler) observe(ctx context.Context, a *autoscalingv2.HorizontalPod
 	return s, selector
 }
 
-// rival is another autoscaler that has one of the pods, or empty.
+// rival returns the name of another HPA that controls one of the pods, or "".
 func (r *reconciler) rival(key controller.Key, pods []*corev1.Pod) string {
 	r.mu.Lock()
 	defer r.mu.Unlock()

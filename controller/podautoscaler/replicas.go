@@ -12,19 +12,19 @@ import (
 	"github.com/keelson-dev/keelson/controller"
 )
 
-// tolerance is how far from its target a metric may be, as a part of it, before the number of replicas changes.
+// tolerance is the fraction by which a metric may deviate from its target before the replica count changes.
 type tolerance struct{ up, down float64 }
 
 func (t tolerance) covers(ratio float64) bool { return 1-t.down <= ratio && ratio <= 1+t.up }
 
-// load is what pods use, against what they are to use.
+// load is the pods' usage and their target.
 type load struct {
-	target   int64            // in thousandths for each pod, or percent of what it requests
-	requests map[string]int64 // by pod; nil: the target is no percentage
+	target   int64            // in milli-units per pod, or in percent of its request
+	requests map[string]int64 // by pod; nil unless the target is a percentage
 	used     map[string]int64
 }
 
-// ratio is what is used as a part of the target, with the average of a pod and, where that is the target, the percentage.
+// ratio returns the ratio of usage to target, the average per pod and, for a utilization target, the percentage.
 func (l load) ratio() (ratio float64, average int64, percent int32, err error) {
 	var used, requested int64
 	for name, v := range l.used {
@@ -42,7 +42,7 @@ func (l load) ratio() (ratio float64, average int64, percent int32, err error) {
 	return float64(percent) / float64(l.target), average, percent, nil
 }
 
-// presumed is what a pod is taken to use that nothing is known of, when that would lead to fewer replicas: enough to need its place.
+// presumed returns the usage that is assumed for a pod without metrics during a scale-down: enough to keep the pod.
 func (l load) presumed(pod string) int64 {
 	if l.requests == nil {
 		return l.target
@@ -50,15 +50,15 @@ func (l load) presumed(pod string) int64 {
 	return l.requests[pod] * max(100, l.target) / 100
 }
 
-// proposal is what one metric makes of the number of replicas.
+// proposal is the replica count that one metric proposes.
 type proposal struct {
 	replicas int32
-	average  int64 // of a pod, in thousandths
-	percent  int32 // of what is requested
+	average  int64 // per pod, in milli-units
+	percent  int32 // of the requests
 }
 
-// fit finds how many pods would meet the target. Pods that nothing is known of count so that the change is smaller, never that it turns round;
-// pods that are not ready yet are not blamed for being idle, nor do they count as busy.
+// fit computes how many pods would meet the target. Pods without metrics dampen the change, but never reverse its direction. Pods that are
+// not ready yet neither cause a scale-down nor count as busy.
 func (l load) fit(current int32, g groups, t tolerance) (proposal, error) {
 	if len(l.used) == 0 {
 		return proposal{}, errors.New("nothing was measured of pods that are ready")
@@ -100,13 +100,13 @@ func (l load) fit(current int32, g groups, t tolerance) (proposal, error) {
 	return proposal{n, average, percent}, nil
 }
 
-// groups sorts the pods of a target by what can be said of them. Those that end are in none.
+// groups classifies the pods of a target by what is known about them. Pods that are terminating are in no group.
 type groups struct {
 	measured         []string
 	missing, unready []string
 }
 
-// sortPods looks at readiness in detail for processors only: a program that starts uses more of them than it will.
+// sortPods classifies pods. It examines readiness in detail only for CPU, since a starting process uses more CPU than it will later.
 func (c *Config) sortPods(pods []*corev1.Pod, measured map[string]sample, processors bool, now time.Time) (g groups) {
 	for _, p := range pods {
 		if p.DeletionTimestamp != nil || p.Status.Phase == corev1.PodFailed {
@@ -127,7 +127,7 @@ func (c *Config) sortPods(pods []*corev1.Pod, measured map[string]sample, proces
 	return g
 }
 
-// starting says whether what a pod uses of processors says nothing yet.
+// starting reports whether a pod's CPU usage is not meaningful yet.
 func (c *Config) starting(p *corev1.Pod, m sample, now time.Time) bool {
 	since, ready := controller.PodReady(p)
 	if p.Status.StartTime == nil || (since.IsZero() && !ready) {
@@ -141,7 +141,7 @@ func (c *Config) starting(p *corev1.Pod, m sample, now time.Time) bool {
 	return !ready && began.Add(c.ReadinessDelay).After(since) // it has never been ready
 }
 
-// requestsOf is what pods request of a resource, by name, in thousandths. Every pod has to say.
+// requestsOf returns the pods' requests for a resource, by pod name, in milli-units. Every pod must have a request.
 func requestsOf(pods []*corev1.Pod, name corev1.ResourceName, container string) (map[string]int64, error) {
 	out := make(map[string]int64, len(pods))
 	for _, p := range pods {
@@ -172,7 +172,7 @@ func requestsOf(pods []*corev1.Pod, name corev1.ResourceName, container string) 
 	return out, nil
 }
 
-// fitTotal finds how many replicas bring a value that they share to its target. From none, there is no pod to compare with.
+// fitTotal computes how many replicas bring a shared value to its target. At zero replicas, there is no pod to compare with.
 func fitTotal(current int32, pods []*corev1.Pod, total, target int64, t tolerance) (int32, error) {
 	ratio := float64(total) / float64(target)
 	if current == 0 {
@@ -193,7 +193,7 @@ func fitTotal(current int32, pods []*corev1.Pod, total, target int64, t toleranc
 	return ceil(ratio * float64(n)), nil
 }
 
-// fitShares finds how many replicas have their target's share of a value each. have is how many there are.
+// fitShares computes how many replicas bring the average per replica to its target. have is the current number.
 func fitShares(have int32, total, target int64, t tolerance) (n int32, average int64) {
 	if have == 0 {
 		return ceil(float64(total) / float64(target)), 0
@@ -207,7 +207,7 @@ func fitShares(have int32, total, target int64, t tolerance) (n int32, average i
 
 var errNoPods = errors.New("the target has no pods")
 
-// ceil rounds up, and stays within what a number of replicas can be.
+// ceil rounds up, and clamps the result to the range of a replica count.
 func ceil(x float64) int32 {
 	if x >= math.MaxInt32 {
 		return math.MaxInt32

@@ -16,7 +16,7 @@ func NewReplicationControllers(m *controller.Manager, cfg Config) error {
 	})
 }
 
-// asSet is a ReplicationController as a ReplicaSet.
+// asSet converts a ReplicationController to a ReplicaSet.
 func asSet(rc *corev1.ReplicationController) *appsv1.ReplicaSet {
 	out := &appsv1.ReplicaSet{
 		ObjectMeta: rc.ObjectMeta,

@@ -16,10 +16,11 @@ import (
 	"github.com/keelson-dev/keelson/controller"
 )
 
-// maxBase is how long a generated name may be before its random part and the hyphen: names of claims end up where 63 characters are the limit.
+// maxBase limits the length of a generated name before the hyphen and the random suffix. Claim names are used in places that allow only 63
+// characters.
 const maxBase = 57
 
-// maker makes the claims of pods.
+// maker creates the claims of pods.
 type maker struct {
 	client    client.Client
 	pods      *controller.Informer[*corev1.Pod]
@@ -60,7 +61,7 @@ func (r *maker) Reconcile(ctx context.Context, key controller.Key) (controller.R
 	return controller.Result{}, r.reserve(ctx, pod)
 }
 
-// has reports whether an entry's claim is there, or none is needed.
+// has reports whether an entry's claim exists, or is not needed.
 func (r *maker) has(pod *corev1.Pod, entry *corev1.PodResourceClaim) bool {
 	name, known := controller.ResourceClaimOf(pod, entry)
 	if !known || name == "" {
@@ -70,7 +71,7 @@ func (r *maker) has(pod *corev1.Pod, entry *corev1.PodResourceClaim) bool {
 	return ok && controller.ResourceClaimIsFor(pod, entry, claim) == nil
 }
 
-// ensure finds an entry's claim, whose name the pod may not have been told, or makes it.
+// ensure finds an entry's claim, which the pod's status may not name yet, or creates it.
 func (r *maker) ensure(ctx context.Context, pod *corev1.Pod, entry *corev1.PodResourceClaim) (*resourcev1.ResourceClaim, error) {
 	for _, c := range r.owned.By(pod) {
 		if c.Annotations[resourcev1.PodResourceClaimAnnotation] == entry.Name && c.DeletionTimestamp == nil {
@@ -116,7 +117,7 @@ func (r *maker) recorded(ctx context.Context, pod *corev1.Pod, entry *corev1.Pod
 	return claim, nil
 }
 
-// baseName is what the name of an entry's claim begins with. Both parts are shortened when they are too long.
+// baseName returns the name prefix of an entry's claim. Both parts are shortened if they are too long.
 func baseName(pod, entry string) string {
 	if n := len(pod) + len(entry) + 2; n > maxBase {
 		entry = entry[:max(1, len(entry)*maxBase/n)]
@@ -125,7 +126,7 @@ func baseName(pod, entry string) string {
 	return strings.TrimRight(pod, "-.") + "-" + strings.TrimRight(entry, "-") + "-"
 }
 
-// named adds names of claims to those that a pod's status has, sorted by entry.
+// named adds claim names to those in a pod's status, sorted by entry.
 func named(has []corev1.PodResourceClaimStatus, made map[string]string) []corev1.PodResourceClaimStatus {
 	out := slices.DeleteFunc(slices.Clone(has), func(s corev1.PodResourceClaimStatus) bool { _, again := made[s.Name]; return again })
 	for entry, name := range maps.All(made) {
@@ -135,7 +136,8 @@ func named(has []corev1.PodResourceClaimStatus, made map[string]string) []corev1
 	return out
 }
 
-// reserve notes a pod in those of its claims that have devices, if it got its node from somebody else than the scheduler, who does that.
+// reserve adds a pod to the reservedFor list of its allocated claims. The scheduler normally does that, but the pod may have been bound by
+// another client.
 func (r *maker) reserve(ctx context.Context, pod *corev1.Pod) error {
 	if pod.Spec.NodeName == "" {
 		return nil

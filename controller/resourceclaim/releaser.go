@@ -13,7 +13,7 @@ import (
 	"github.com/keelson-dev/keelson/controller"
 )
 
-// releaser has claims give back what nobody uses any more.
+// releaser deallocates the claims that are no longer used.
 type releaser struct {
 	claims   *controller.Informer[*resourcev1.ResourceClaim]
 	pods     *controller.Informer[*corev1.Pod]
@@ -30,7 +30,7 @@ func (r *releaser) Reconcile(ctx context.Context, key controller.Key) (controlle
 	gone := map[types.UID]bool{}
 	for _, ref := range claim.Status.ReservedFor {
 		if ref.APIGroup != "" || ref.Resource != "pods" {
-			continue // whoever noted it takes it off
+			continue // the client that added it must remove it
 		}
 		pod, err := r.pod(ctx, key.Namespace, ref.Name)
 		if err != nil {
@@ -65,7 +65,7 @@ func (r *releaser) Reconcile(ctx context.Context, key controller.Key) (controlle
 	return controller.Result{}, r.remove(ctx, claim, steps.users)
 }
 
-// pod finds a pod; nil if there is none. The scheduler may know one that the informer does not show yet.
+// pod returns a pod, or nil if it does not exist. The scheduler may know a pod that the informer does not show yet.
 func (r *releaser) pod(ctx context.Context, namespace, name string) (*corev1.Pod, error) {
 	if pod, ok := r.pods.Get(namespace, name); ok {
 		return pod, nil
@@ -77,14 +77,14 @@ func (r *releaser) pod(ctx context.Context, namespace, name string) (*corev1.Pod
 	return pod, err
 }
 
-// steps are what has to be done for a claim.
+// steps are the actions for a claim.
 type steps struct {
-	users     int  // that it still has
-	status    bool // users, or also the allocation, have to go
-	finalizer bool // it has to go, once there is no allocation
+	users     int  // the number that remain
+	status    bool // remove users, and possibly the allocation
+	finalizer bool // remove it, once there is no allocation
 }
 
-// next says what has to be done for a claim some of whose users are gone.
+// next returns the actions for a claim, given the users that are gone.
 func next(claim *resourcev1.ResourceClaim, gone map[types.UID]bool) steps {
 	after := claim.DeepCopy()
 	release(after, gone)
@@ -94,8 +94,8 @@ func next(claim *resourcev1.ResourceClaim, gone map[types.UID]bool) steps {
 	return s
 }
 
-// release takes users off a claim that are gone. A claim that has lost its last one so, or is being deleted without any, loses its devices if they were
-// given to it by the scheduler, whose finalizer it has.
+// release removes the users that are gone from a claim. If the claim thereby loses its last user, or is being deleted without any, it is
+// deallocated, provided that the scheduler has allocated it, as the finalizer shows.
 func release(claim *resourcev1.ResourceClaim, gone map[types.UID]bool) {
 	before := len(claim.Status.ReservedFor)
 	claim.Status.ReservedFor = slices.DeleteFunc(claim.Status.ReservedFor, func(r resourcev1.ResourceClaimConsumerReference) bool { return gone[r.UID] })
@@ -105,7 +105,7 @@ func release(claim *resourcev1.ResourceClaim, gone map[types.UID]bool) {
 	}
 }
 
-// remove deletes a claim that was made for a pod that has ended: the pod itself may stay for long.
+// remove deletes a claim that was created for a pod that has terminated, since the pod itself may exist for a long time.
 func (r *releaser) remove(ctx context.Context, claim *resourcev1.ResourceClaim, users int) error {
 	owner := controller.OwnerOf(claim)
 	ownedByPod := owner != nil && owner.Kind == "Pod" && owner.APIVersion == "v1"
@@ -113,7 +113,7 @@ func (r *releaser) remove(ctx context.Context, claim *resourcev1.ResourceClaim, 
 		return nil
 	}
 	pod, ok := r.pods.Get(claim.Namespace, owner.Name)
-	if !ok || (pod.UID == owner.UID && !done(pod)) { // when it is gone, the claim goes as what it owned
+	if !ok || (pod.UID == owner.UID && !done(pod)) { // the claim of a deleted pod is garbage collected
 		return nil
 	}
 	err := r.client.Delete(ctx, claim.Namespace, claim.Name, client.IfUID(claim.UID))

@@ -11,10 +11,10 @@ import (
 	"github.com/keelson-dev/keelson/controller"
 )
 
-// templateIndex finds pods by the templates of their claims.
+// templateIndex indexes pods by the templates of their claims.
 const templateIndex = "resourceclaim/template"
 
-// claimIndex finds the pods that have a node by their claims.
+// claimIndex indexes scheduled pods by their claims.
 const claimIndex = "resourceclaim/claim"
 
 // New registers the ResourceClaim controllers with m.
@@ -63,7 +63,7 @@ func New(m *controller.Manager) error {
 	return err
 }
 
-// templatesOf are the templates that a pod's claims are made from, by namespace and name.
+// templatesOf returns the templates of a pod's claims, by namespace and name.
 func templatesOf(p *corev1.Pod) []string {
 	var out []string
 	for _, c := range p.Spec.ResourceClaims {
@@ -74,7 +74,7 @@ func templatesOf(p *corev1.Pod) []string {
 	return out
 }
 
-// claimsOf are a pod's claims that are known.
+// claimsOf returns the keys of a pod's claims whose names are known.
 func claimsOf(p *corev1.Pod) []controller.Key {
 	var out []controller.Key
 	for i := range p.Spec.ResourceClaims {
@@ -96,7 +96,7 @@ func claimsOnNode(p *corev1.Pod) []string {
 	return out
 }
 
-// done pods need no devices any more: they have ended, or were deleted before they got a node.
+// done reports whether a pod no longer needs devices: it has terminated, or was deleted before it was scheduled.
 func done(p *corev1.Pod) bool {
 	return controller.PodEnded(p) || (p.DeletionTimestamp != nil && p.Spec.NodeName == "")
 }

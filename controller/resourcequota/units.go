@@ -17,7 +17,7 @@ func (r *reconciler) requests(k *kind.Kind) func(kind.Instance) corev1.ResourceL
 	return r.units.Requests(k)
 }
 
-// frees selects the changes that may lower the usage. What is added was charged by the server.
+// frees selects the changes that may lower the usage. The API server has already charged for increases.
 func (r *reconciler) frees(k *kind.Kind) controller.Predicate {
 	requests := r.requests(k)
 	return func(old, now kind.Instance) bool {

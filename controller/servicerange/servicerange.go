@@ -19,13 +19,14 @@ import (
 	"github.com/keelson-dev/keelson/internal/kubernetes/servicecidr"
 )
 
-// finalizer keeps a range while Services have addresses of it.
+// finalizer keeps a ServiceCIDR while Services have addresses in it.
 const finalizer = "networking.k8s.io/service-cidr-finalizer"
 
 // defaultName is the name of the ServiceCIDR that the cluster was configured with.
 const defaultName = "kubernetes"
 
-// grace is how long a range that is deleted stays at least: a Service that was on its way may still get an address of it. As upstream.
+// grace is the minimum time for which a deleted ServiceCIDR remains, as upstream. A Service that is being created may still get an address
+// from it.
 const grace = 10 * time.Second
 
 type reconciler struct {
@@ -43,7 +44,7 @@ func New(m *controller.Manager) error {
 	return err
 }
 
-// concerned are a range that has changed and all others: it may hold their addresses, or decide whether they are ready.
+// concerned returns the keys of a changed ServiceCIDR and of all others, since it may cover their addresses or decide their readiness.
 func (r *reconciler) concerned(c *networkingv1.ServiceCIDR) []controller.Key {
 	out := []controller.Key{controller.KeyOf(c)}
 	for _, other := range r.ranges.List() {
@@ -74,7 +75,7 @@ func (r *reconciler) Reconcile(ctx context.Context, key controller.Key) (control
 	if !slices.Contains(c.Finalizers, finalizer) {
 		return controller.Result{}, nil
 	}
-	page, err := client.For(r.client, kind.Service).List(ctx) // the newest ones, and not what an informer has seen
+	page, err := client.For(r.client, kind.Service).List(ctx) // a consistent read, since an informer may be stale
 	if err != nil {
 		return controller.Result{}, err
 	}
@@ -90,7 +91,7 @@ func (r *reconciler) Reconcile(ctx context.Context, key controller.Key) (control
 	return controller.Result{}, r.hold(ctx, c, false)
 }
 
-// readiness returns the Ready condition of a range that is not being deleted.
+// readiness returns the Ready condition of a ServiceCIDR that is not being deleted.
 func (r *reconciler) readiness(c *networkingv1.ServiceCIDR) metav1.Condition {
 	if configured, ok := r.ranges.Get("", defaultName); ok && len(configured.Spec.CIDRs) > 0 {
 		primary, _ := netip.ParsePrefix(configured.Spec.CIDRs[0])
@@ -101,14 +102,14 @@ func (r *reconciler) readiness(c *networkingv1.ServiceCIDR) metav1.Condition {
 	return metav1.Condition{Status: metav1.ConditionTrue, Message: "Services get addresses of this range"}
 }
 
-// hold gives a range its finalizer, or takes it away.
+// hold adds or removes a ServiceCIDR's finalizer.
 func (r *reconciler) hold(ctx context.Context, c *networkingv1.ServiceCIDR, held bool) error {
 	if slices.Contains(c.Finalizers, finalizer) == held {
 		return nil
 	}
 	_, err := client.For(r.client, kind.ServiceCIDR).Mutate(ctx, "", c.Name, func(now *networkingv1.ServiceCIDR) error {
 		if now.UID != c.UID || (now.DeletionTimestamp == nil) != held {
-			return nil // that event comes
+			return nil // the change triggers another reconcile
 		}
 		now.Finalizers = slices.DeleteFunc(now.Finalizers, func(f string) bool { return f == finalizer })
 		if held {
@@ -119,7 +120,7 @@ func (r *reconciler) hold(ctx context.Context, c *networkingv1.ServiceCIDR, held
 	return client.IgnoreNotFound(err)
 }
 
-// say sets the condition Ready, unless it says the same.
+// say sets the Ready condition, unless it is unchanged.
 func (r *reconciler) say(ctx context.Context, c *networkingv1.ServiceCIDR, ready metav1.Condition) error {
 	ready.Type = networkingv1.ServiceCIDRConditionReady
 	if old := meta.FindStatusCondition(c.Status.Conditions, ready.Type); old != nil && old.Status == ready.Status && old.Reason == ready.Reason {
@@ -130,7 +131,7 @@ func (r *reconciler) say(ctx context.Context, c *networkingv1.ServiceCIDR, ready
 	})
 }
 
-// user is a Service with an address of a range that none of the others, unless they are going too, holds as well; nil when there is none.
+// user returns a Service with an address in c that no other ServiceCIDR covers, or nil. ServiceCIDRs that are being deleted cover nothing.
 func user(c *networkingv1.ServiceCIDR, ranges []*networkingv1.ServiceCIDR, services []*corev1.Service) *corev1.Service {
 	for _, svc := range services {
 		for _, text := range svc.Spec.ClusterIPs {

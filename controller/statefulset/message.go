@@ -10,7 +10,7 @@ import (
 	"github.com/keelson-dev/keelson/controller"
 )
 
-// waitsFor says in words what keeps a set from being complete; empty: nothing.
+// waitsFor describes what keeps a set from being complete, or returns "" if nothing does.
 func waitsFor(set *appsv1.StatefulSet, d *decision, pods []*corev1.Pod) string {
 	want := int32(1)
 	if set.Spec.Replicas != nil {

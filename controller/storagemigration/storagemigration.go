@@ -39,9 +39,9 @@ const (
 )
 
 const (
-	servedWithin = time.Minute     // from the migration's creation on
+	servedWithin = time.Minute     // measured from the migration's creation
 	lookAgain    = time.Second     // for a kind that is not served yet
-	tellEvery    = 5 * time.Second // how far a migration is
+	tellEvery    = 5 * time.Second // the interval between progress reports
 	maxMessage   = 16 << 10        // bytes of a condition's message; 32 KiB are valid
 )
 
@@ -90,7 +90,7 @@ func (r *reconciler) Reconcile(ctx context.Context, key controller.Key) (control
 	return controller.Result{}, r.migrate(ctx, m, k)
 }
 
-// migrate carries a migration out and notes its outcome.
+// migrate runs a migration and records its outcome.
 func (r *reconciler) migrate(ctx context.Context, m *migration, k *kind.Kind) error {
 	running, stop := context.WithCancel(ctx)
 	defer stop()
@@ -105,7 +105,7 @@ func (r *reconciler) migrate(ctx context.Context, m *migration, k *kind.Kind) er
 		}
 	})
 	switch {
-	case ctx.Err() != nil: // whoever leads next goes on
+	case ctx.Err() != nil: // the next leader resumes it
 		return ctx.Err()
 	case running.Err() != nil:
 		return nil
@@ -115,12 +115,12 @@ func (r *reconciler) migrate(ctx context.Context, m *migration, k *kind.Kind) er
 	return r.end(ctx, m, err)
 }
 
-// tell says how far a migration is.
+// tell reports a migration's progress.
 func (r *reconciler) tell(ctx context.Context, m *migration, message string) error {
 	return r.note(ctx, m, metav1.Condition{Type: string(storagemigrationv1.MigrationRunning), Status: metav1.ConditionTrue, Reason: reasonRunning, Message: message})
 }
 
-// end notes how a migration ended: err is why it failed, nil that it did not.
+// end records the outcome of a migration. err is the reason for a failure, or nil on success.
 func (r *reconciler) end(ctx context.Context, m *migration, err error) error {
 	const completed = "Migration completed"
 	outcome := metav1.Condition{Type: string(storagemigrationv1.MigrationSucceeded), Status: metav1.ConditionTrue, Reason: reasonSucceeded, Message: completed}
@@ -132,7 +132,7 @@ func (r *reconciler) end(ctx context.Context, m *migration, err error) error {
 		metav1.Condition{Type: string(storagemigrationv1.MigrationRunning), Status: metav1.ConditionFalse, Reason: reasonCompleted, Message: completed}, outcome))
 }
 
-// note writes conditions, unless the migration has ended already, which the informer may not know yet.
+// note writes conditions, unless the migration has already finished, which the informer may not show yet.
 func (r *reconciler) note(ctx context.Context, m *migration, conditions ...metav1.Condition) error {
 	_, err := r.client.MutateStatus(ctx, "", m.Name, func(now *migration) error {
 		if now.UID != m.UID {
@@ -141,7 +141,7 @@ func (r *reconciler) note(ctx context.Context, m *migration, conditions ...metav
 		if ended(now) {
 			return nil
 		}
-		if now.Status.ResourceVersion == "" { // what was stored before is what is migrated
+		if now.Status.ResourceVersion == "" { // the objects that were stored up to this version are migrated
 			now.Status.ResourceVersion = m.ResourceVersion
 		}
 		for _, c := range conditions {
@@ -152,7 +152,7 @@ func (r *reconciler) note(ctx context.Context, m *migration, conditions ...metav
 	return err
 }
 
-// find is a served kind of a resource, in any version; nil when there is none.
+// find returns a served kind for a resource, in any version, or nil.
 func (r *reconciler) find(resource metav1.GroupResource) *kind.Kind {
 	all := r.cfg.Kinds().All()
 	i := slices.IndexFunc(all, func(k *kind.Kind) bool { return k.Group == resource.Group && k.Plural == resource.Resource })

@@ -36,7 +36,7 @@ func New(m *controller.Manager, authority []byte) error {
 	return add(m, func() []byte { return authority }, 0)
 }
 
-// Follow is New for CAs that are renewed or rotated. It publishes a change within ten seconds.
+// Follow is like New, for CAs that are renewed or rotated. It publishes a change within ten seconds.
 func Follow(m *controller.Manager, authority func() []byte) error {
 	if authority == nil {
 		return errors.New("trustbundle: the function that returns the CA is nil")
@@ -53,7 +53,7 @@ func add(m *controller.Manager, authority func() []byte, resync time.Duration) e
 		return (old != nil && old.Spec.SignerName == Signer) || (now != nil && now.Spec.SignerName == Signer)
 	})))
 	if err == nil {
-		c.Enqueue(controller.KeyOf(r.wanted())) // it may not be there
+		c.Enqueue(controller.KeyOf(r.wanted())) // it may not exist
 	}
 	return err
 }

@@ -18,32 +18,32 @@ import (
 // patience is how long a node that is not ready keeps a volume that no pod uses. Source: kube-controller-manager's maxWaitForUnmountDuration.
 const patience = 6 * time.Minute
 
-// state is what there is of one volume.
+// state is the observed state of one volume.
 type state struct {
 	name      corev1.UniqueVolumeName // in the status of nodes
 	exclusive bool                    // for one node at a time
-	pods      []*corev1.Pod           // that have a node and use the volume; none if it need not be attached
+	pods      []*corev1.Pod           // scheduled pods that use the volume; none if it need not be attached
 	attached  []*storagev1.VolumeAttachment
-	nodes     map[string]*corev1.Node // those of pods and attached, and those that list it; without those that are gone
-	idle      map[string]time.Time    // since when no pod of a node uses it
+	nodes     map[string]*corev1.Node // the existing nodes that have its pods or attachments, or list it
+	idle      map[string]time.Time    // since when no pod on a node has used it
 
 	through map[types.UID]*corev1.PersistentVolume // the object through which each pod uses it
 	held    map[string]bool                        // nodes that keep it for a pod whose PersistentVolume is missing or unbound
 	stuck   map[string]bool                        // nodes whose attachment can never succeed, since its PersistentVolume is gone
 }
 
-// decision is what to do about one volume.
+// decision lists the actions for one volume.
 type decision struct {
 	attach []string                      // to these nodes
-	detach []*storagev1.VolumeAttachment // when the node does not use it
+	detach []*storagev1.VolumeAttachment // if the node does not use it
 	force  map[string]bool               // or even if it does
 	list   []string                      // nodes whose status lacks it
-	unlist []string                      // nodes whose status has it in vain
+	unlist []string                      // nodes whose status wrongly lists it
 	refuse map[*corev1.Pod]string        // pods that have to wait, and why
-	after  time.Duration                 // when to look again; 0: at the next change
+	after  time.Duration                 // when to requeue; 0 waits for a change
 }
 
-// decide is pure.
+// decide computes the actions for a volume. It is a pure function.
 func decide(s *state, now time.Time) decision {
 	d := decision{force: map[string]bool{}, refuse: map[*corev1.Pod]string{}}
 	users := map[string][]*corev1.Pod{}
@@ -88,7 +88,7 @@ func (d *decision) leave(s *state, a *storagev1.VolumeAttachment, now time.Time)
 		d.force[a.Spec.NodeName] = true
 	case node != nil && !slices.Contains(node.Status.VolumesInUse, s.name):
 	case node != nil && controller.NodeReady(node):
-		return // its agent unmounts it, and says so
+		return // the kubelet will unmount it and report that
 	default:
 		if left := patience - now.Sub(s.idle[a.Spec.NodeName]); left > 0 {
 			if d.after == 0 || left < d.after {
@@ -105,7 +105,7 @@ func outOfService(n *corev1.Node) bool {
 	return slices.ContainsFunc(n.Spec.Taints, func(t corev1.Taint) bool { return t.Key == corev1.TaintNodeOutOfService })
 }
 
-// arrive decides about pods whose node has not got the volume.
+// arrive decides about the pods on nodes to which the volume is not attached.
 func (d *decision) arrive(s *state, users map[string][]*corev1.Pod, has map[string]*storagev1.VolumeAttachment) {
 	var wanting []string
 	for node := range users {
@@ -124,7 +124,7 @@ func (d *decision) arrive(s *state, users map[string][]*corev1.Pod, has map[stri
 	} else if !slices.ContainsFunc(s.attached, func(a *storagev1.VolumeAttachment) bool {
 		return a.DeletionTimestamp == nil && !slices.Contains(d.detach, a)
 	}) {
-		return // it is on its way
+		return // the attachment is in progress
 	}
 	for _, node := range wanting {
 		for _, p := range users[node] {
@@ -137,10 +137,10 @@ func older(a, b *corev1.Pod) int {
 	return cmp.Or(a.CreationTimestamp.Compare(b.CreationTimestamp.Time), cmp.Compare(a.Name, b.Name))
 }
 
-// whoHas says who keeps a pod from its volume, in Kubernetes' words.
+// whoHas returns Kubernetes' message about the pods that keep a pod from its volume.
 func whoHas(p *corev1.Pod, users []*corev1.Pod) string {
 	var others []string
-	foreign := 0 // the names of pods in other namespaces are not for this pod's readers
+	foreign := 0 // the names of pods in other namespaces must not be revealed
 	for _, o := range users {
 		switch {
 		case o.Spec.NodeName == p.Spec.NodeName:

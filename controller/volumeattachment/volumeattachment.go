@@ -24,8 +24,8 @@ import (
 const (
 	byVolume = "volumeattachment-volume" // attachments by their volume
 	byNode   = "volumeattachment-node"   // attachments by their node
-	byClaim  = "volumeattachment-claim"  // pods that have a node, by the claims that they use
-	byListed = "volumeattachment-listed" // nodes by what their status says is attached or in use
+	byClaim  = "volumeattachment-claim"  // scheduled pods by the claims that they use
+	byListed = "volumeattachment-listed" // nodes by the volumes that their status lists as attached or in use
 	byHandle = "volumeattachment-handle" // PersistentVolumes by their driver and handle
 )
 
@@ -44,10 +44,10 @@ type reconciler struct {
 	memory map[corev1.UniqueVolumeName]memory // by volume
 }
 
-// memory is what no object says.
+// memory is the state that no API object records.
 type memory struct {
-	idle map[string]time.Time // since when no pod of a node uses the volume
-	told map[types.UID]string // what pods have been told
+	idle map[string]time.Time // since when no pod on a node has used the volume
+	told map[types.UID]string // the last event message of each pod
 }
 
 // New registers the attach/detach controller with m.
@@ -121,7 +121,7 @@ func (r *reconciler) volumesOf(p *corev1.Pod) []controller.Key {
 	return keys
 }
 
-// on are the volumes that a node has, or is to have.
+// on returns the keys of the volumes that a node has or needs.
 func (r *reconciler) on(n *corev1.Node) []controller.Key {
 	var keys []controller.Key
 	for _, a := range r.attachments.ByIndex(byNode, n.Name) {
@@ -138,7 +138,7 @@ func nodeMatters(old, now *corev1.Node) bool {
 		!slices.Equal(old.Status.VolumesInUse, now.Status.VolumesInUse) || !slices.Equal(old.Status.VolumesAttached, now.Status.VolumesAttached)
 }
 
-// of are the volumes of a driver.
+// of returns the keys of a driver's volumes.
 func (r *reconciler) of(d *storagev1.CSIDriver) []controller.Key {
 	var keys []controller.Key
 	for _, v := range r.volumes.List() {
@@ -221,14 +221,14 @@ func (r *reconciler) state(key controller.Key, now time.Time) *state {
 	return s
 }
 
-// exclusive reports whether a volume is for one node at a time. Without access modes its driver decides.
+// exclusive reports whether a volume can be attached to only one node at a time. Without access modes, its driver decides.
 func exclusive(v *corev1.PersistentVolume) bool {
 	return len(v.Spec.AccessModes) > 0 && !slices.ContainsFunc(v.Spec.AccessModes, func(m corev1.PersistentVolumeAccessMode) bool {
 		return m == corev1.ReadWriteMany || m == corev1.ReadOnlyMany
 	})
 }
 
-// users are the pods for which a volume is to be attached.
+// users returns the pods that need a volume to be attached.
 func (r *reconciler) users(v *corev1.PersistentVolume) []*corev1.Pod {
 	ref := v.Spec.ClaimRef
 	if ref == nil || v.Spec.CSI.Driver == controller.LocalVolumes {
@@ -248,7 +248,7 @@ func (r *reconciler) users(v *corev1.PersistentVolume) []*corev1.Pod {
 	})
 }
 
-// tell has pods know why they wait, each once.
+// tell records an event for each waiting pod, once for each reason.
 func (r *reconciler) tell(s *state, d *decision) {
 	told := map[types.UID]string{}
 	messages := map[*corev1.Pod]string{}
@@ -261,7 +261,7 @@ func (r *reconciler) tell(s *state, d *decision) {
 		for _, p := range s.pods {
 			if e != nil && !a.Status.Attached && p.Spec.NodeName == a.Spec.NodeName {
 				messages[p] = fmt.Sprintf("AttachVolume.Attach failed for volume %q : %s", s.through[p.UID].Name, e.Message)
-				told[p.UID] = messages[p] + e.Time.String() // each try counts
+				told[p.UID] = messages[p] + e.Time.String() // each attempt gets an event
 			}
 		}
 	}
@@ -285,7 +285,7 @@ func (r *reconciler) attach(ctx context.Context, v *corev1.PersistentVolume, nod
 		Spec:       storagev1.VolumeAttachmentSpec{Attacher: v.Spec.CSI.Driver, NodeName: node, Source: storagev1.VolumeAttachmentSource{PersistentVolumeName: &v.Name}},
 	})
 	if apierrors.IsAlreadyExists(err) {
-		return nil // of an earlier try; its event comes
+		return nil // from an earlier attempt; its event triggers a reconcile
 	}
 	if err != nil {
 		return fmt.Errorf("attach volume %s to node %s: %w", v.Name, node, err)
@@ -293,10 +293,10 @@ func (r *reconciler) attach(ctx context.Context, v *corev1.PersistentVolume, nod
 	return r.attachments.WaitWrite(ctx, written) // another node must not get it too
 }
 
-// errInUse ends a detachment: the node's agent is about to mount the volume, or has not unmounted it.
+// errInUse aborts a detach: the kubelet is about to mount the volume, or has not unmounted it.
 var errInUse = errors.New("in use")
 
-// unlist takes a volume out of a node's volumesAttached: from then on the agent there does not mount it.
+// unlist removes a volume from a node's volumesAttached, after which the kubelet does not mount it.
 func (r *reconciler) unlist(ctx context.Context, node string, is func(corev1.UniqueVolumeName) bool, force bool) error {
 	_, err := client.For(r.client, kind.Node).MutateStatus(ctx, "", node, func(now *corev1.Node) error {
 		if !force && slices.ContainsFunc(now.Status.VolumesInUse, is) {
@@ -311,7 +311,7 @@ func (r *reconciler) unlist(ctx context.Context, node string, is func(corev1.Uni
 func (r *reconciler) detach(ctx context.Context, a *storagev1.VolumeAttachment, name corev1.UniqueVolumeName, force bool) error {
 	err := r.unlist(ctx, a.Spec.NodeName, func(n corev1.UniqueVolumeName) bool { return n == name || isFor(a, string(n)) }, force)
 	if errors.Is(err, errInUse) {
-		return nil // the node's next status wakes this
+		return nil // the node's next status triggers a reconcile
 	}
 	if err != nil {
 		return fmt.Errorf("detach volume %s from node %s: %w", controller.AttachedVolume(a), a.Spec.NodeName, err)
@@ -319,12 +319,12 @@ func (r *reconciler) detach(ctx context.Context, a *storagev1.VolumeAttachment, 
 	return client.IgnoreNotFound(client.For(r.client, kind.VolumeAttachment).Delete(ctx, "", a.Name, client.IfUID(a.UID)))
 }
 
-// list tells a node's agent that a volume is there.
+// list adds a volume to a node's volumesAttached, which tells the kubelet that it is attached.
 func (r *reconciler) list(ctx context.Context, node string, s *state) error {
 	i := slices.IndexFunc(s.attached, func(a *storagev1.VolumeAttachment) bool { return a.Spec.NodeName == node })
 	a, err := client.For(r.client, kind.VolumeAttachment).Get(ctx, "", s.attached[i].Name)
 	if err != nil || a.DeletionTimestamp != nil || !a.Status.Attached {
-		return client.IgnoreNotFound(err) // a late view; its event comes
+		return client.IgnoreNotFound(err) // the cache is stale; its event triggers a reconcile
 	}
 	_, err = client.For(r.client, kind.Node).MutateStatus(ctx, "", node, func(now *corev1.Node) error {
 		attached := slices.DeleteFunc(slices.Clone(now.Status.VolumesAttached), func(v corev1.AttachedVolume) bool { return v.Name == s.name })

@@ -10,28 +10,28 @@ import (
 	"github.com/keelson-dev/keelson/controller"
 )
 
-// noProvisioner is what classes name whose volumes are made by hand.
+// noProvisioner is the provisioner of StorageClasses whose volumes are created manually.
 const noProvisioner = "kubernetes.io/no-provisioner"
 
-// world is what a decision about a claim looks at.
+// world is the input of a decision about a claim.
 type world struct {
 	volumes []*corev1.PersistentVolume
-	class   *storagev1.StorageClass // the claim's; nil: it has none, or there is no such class
-	standby *storagev1.StorageClass // the cluster's default class; nil: none
-	pods    []string                // those that use the claim and have no node yet
+	class   *storagev1.StorageClass // the claim's class; nil if it has none, or the class does not exist
+	standby *storagev1.StorageClass // the default class; nil if there is none
+	pods    []string                // the unscheduled pods that use the claim
 }
 
-// claimStep is what to do for a claim.
+// claimStep is the action for a claim.
 type claimStep struct {
-	bind      *corev1.PersistentVolume          // to this volume, or complete that; else:
-	phase     corev1.PersistentVolumeClaimPhase // what it is; empty leaves it alone
-	missing   string                            // Lost: the volume that is not there
-	class     string                            // give it this class
+	bind      *corev1.PersistentVolume          // bind it to this volume, or complete that binding; otherwise:
+	phase     corev1.PersistentVolumeClaimPhase // the new phase; empty leaves it unchanged
+	missing   string                            // for Lost, the volume that is missing
+	class     string                            // assign this class
 	provision string                            // ask this provisioner for a volume
 	event     *event
 }
 
-// event is what the user is told.
+// event is a Kubernetes event to record.
 type event struct{ kind, reason, message string }
 
 func normal(reason, format string, args ...any) *event {
@@ -42,20 +42,20 @@ func warning(reason, format string, args ...any) *event {
 	return &event{corev1.EventTypeWarning, reason, fmt.Sprintf(format, args...)}
 }
 
-// planClaim decides about one claim. It is pure.
+// planClaim decides the action for one claim. It is a pure function.
 func planClaim(c *corev1.PersistentVolumeClaim, w *world) claimStep {
 	if _, done := c.Annotations[controller.BindCompleted]; done {
 		return planBound(c, w)
 	}
 	if c.DeletionTimestamp != nil {
-		return claimStep{} // a pod holds it, which will not start any more
+		return claimStep{} // it is held by a pod that will no longer start
 	}
 	if c.Spec.VolumeName != "" {
 		return planChosen(c, w)
 	}
 	waits := w.class != nil && controller.ClassWaits(w.class)
 	find := func() *corev1.PersistentVolume { return controller.VolumeFor(c, w.volumes, nil) }
-	if waits { // the scheduler reserves one that the pod's node can reach
+	if waits { // the scheduler reserves a volume that the pod's node can reach
 		find = func() *corev1.PersistentVolume { return controller.VolumeReservedFor(c, w.volumes) }
 	}
 	if v := find(); v != nil {
@@ -92,12 +92,12 @@ func waiting(pods []string) *event {
 	return normal("WaitForPodScheduled", "waiting for pods %s to be scheduled", strings.Join(pods, ","))
 }
 
-// planChosen is for a claim that names its volume.
+// planChosen handles a claim that names its volume.
 func planChosen(c *corev1.PersistentVolumeClaim, w *world) claimStep {
 	v := w.volume(c.Spec.VolumeName)
 	switch {
 	case v == nil:
-		return claimStep{phase: corev1.ClaimPending} // it may come
+		return claimStep{phase: corev1.ClaimPending} // the volume may be created later
 	case v.Spec.ClaimRef != nil && !controller.VolumeIsFor(v, c):
 		return claimStep{phase: corev1.ClaimPending, event: warning("FailedBinding", "volume %q already bound to a different claim.", v.Name)}
 	case v.Spec.ClaimRef == nil:
@@ -108,7 +108,7 @@ func planChosen(c *corev1.PersistentVolumeClaim, w *world) claimStep {
 	return claimStep{bind: v}
 }
 
-// planBound is for a claim that was bound once.
+// planBound handles a claim that has been bound before.
 func planBound(c *corev1.PersistentVolumeClaim, w *world) claimStep {
 	lost := func(e *event) claimStep {
 		if c.Status.Phase == corev1.ClaimLost {

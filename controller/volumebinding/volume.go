@@ -6,21 +6,21 @@ import (
 	"github.com/keelson-dev/keelson/controller"
 )
 
-// volumeStep is what to do for a volume.
+// volumeStep is the action for a volume.
 type volumeStep struct {
-	phase    corev1.PersistentVolumePhase // what it is; empty leaves it alone
-	message  string                       // Failed: why
-	unbind   bool                         // take the claim away from it, which has another one
-	orphaned bool                         // its claim is gone: make sure of it first
+	phase    corev1.PersistentVolumePhase // the new phase; empty leaves it unchanged
+	message  string                       // the reason for Failed
+	unbind   bool                         // unbind it, because its claim has another volume
+	orphaned bool                         // its claim is gone, which must be confirmed first
 	event    *event
 	mismatch *event // about the claim
 }
 
-// planVolume decides about one volume. claim is the one of the name that it refers to, nil if there is none. It is pure.
+// planVolume decides the action for one volume. claim is the claim with the name in its claimRef, or nil. It is a pure function.
 func planVolume(v *corev1.PersistentVolume, claim *corev1.PersistentVolumeClaim) volumeStep {
 	ref := v.Spec.ClaimRef
 	switch {
-	case ref == nil || ref.UID == "": // free, or reserved for a claim that has to ask for it
+	case ref == nil || ref.UID == "": // free, or reserved for a claim that has yet to bind
 		return volumeStep{phase: corev1.VolumeAvailable}
 	case claim == nil || claim.UID != ref.UID:
 		return reclaim(v, true)
@@ -40,11 +40,11 @@ func planVolume(v *corev1.PersistentVolume, claim *corev1.PersistentVolumeClaim)
 	return volumeStep{} // the claim completes the binding
 }
 
-// reclaim is for a volume that nobody claims any more.
+// reclaim handles a volume that is no longer claimed.
 func reclaim(v *corev1.PersistentVolume, orphaned bool) volumeStep {
 	step := volumeStep{phase: corev1.VolumeReleased, orphaned: orphaned}
 	if v.Status.Phase == corev1.VolumeFailed {
-		return volumeStep{} // what went wrong stays to be seen
+		return volumeStep{} // keep the failure visible
 	}
 	fail := func(reason, why string) {
 		step.phase, step.message, step.event = corev1.VolumeFailed, why, warning(reason, "%s", why)

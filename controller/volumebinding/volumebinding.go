@@ -17,16 +17,16 @@ import (
 	"github.com/keelson-dev/keelson/controller"
 )
 
-// component is whom events name.
+// component is the source of the events.
 const component = "persistentvolume-controller"
 
-// repeat is how often a user is told again why a claim waits: before the server forgets the last event.
+// repeat is the interval at which the event of a waiting claim is repeated. It is shorter than the lifetime of an event.
 const repeat = 30 * time.Minute
 
-// byOther is the index of claims by their volume, and of volumes by their claim; those without one are under the empty name.
+// byOther indexes claims by their volume, and volumes by their claim. Those without one are under the empty name.
 const byOther = "volumebinding-other"
 
-// byClaim is the index of pods without a node by the claims that they use.
+// byClaim indexes unscheduled pods by the claims that they use.
 const byClaim = "volumebinding-claim"
 
 func waitsWith(p *corev1.Pod) []string {
@@ -89,7 +89,7 @@ func New(m *controller.Manager) error {
 	}
 	_, err = controller.New(m, "persistentvolume-binder", controller.ReconcilerFunc(b.volume), controller.Config{},
 		controller.For(kind.PersistentVolume), controller.Watches(kind.PersistentVolumeClaim, func(c *corev1.PersistentVolumeClaim) []controller.Key {
-			var keys []controller.Key // of those that refer to it, whatever it refers to
+			var keys []controller.Key // of the objects that refer to it, regardless of its own reference
 			for _, v := range b.volumes.ByIndex(byOther, c.Namespace+"/"+c.Name) {
 				keys = append(keys, controller.KeyOf(v))
 			}
@@ -98,7 +98,7 @@ func New(m *controller.Manager) error {
 	return err
 }
 
-// interested are the claims that a change of a volume may concern.
+// interested returns the keys of the claims that a change of a volume may affect.
 func (b *binder) interested(v *corev1.PersistentVolume) []controller.Key {
 	if ref := v.Spec.ClaimRef; ref != nil {
 		return []controller.Key{{Namespace: ref.Namespace, Name: ref.Name}}
@@ -112,7 +112,7 @@ func (b *binder) interested(v *corev1.PersistentVolume) []controller.Key {
 	return keys
 }
 
-// ofClass are the claims that wait for a class.
+// ofClass returns the keys of the claims that wait for a class.
 func (b *binder) ofClass(class *storagev1.StorageClass) []controller.Key {
 	return b.unbound(func(c *corev1.PersistentVolumeClaim) bool {
 		return c.Spec.StorageClassName == nil || controller.ClaimClass(c) == class.Name
@@ -138,7 +138,7 @@ func (b *binder) claim(ctx context.Context, key controller.Key) (controller.Resu
 	if step.bind != nil {
 		return controller.Result{}, b.bind(ctx, step.bind, c)
 	}
-	if step.missing != "" { // a view over the network may be late, and this can't be taken back
+	if step.missing != "" { // a remote cache may be stale, and this cannot be undone
 		if _, err := client.For(b.client, kind.PersistentVolume).Get(ctx, "", step.missing); !apierrors.IsNotFound(err) {
 			return controller.Result{}, errors.Join(err, fmt.Errorf("volume %s exists, but is not in the cache yet", step.missing))
 		}
@@ -161,7 +161,7 @@ func (b *binder) claim(ctx context.Context, key controller.Key) (controller.Resu
 	return controller.Result{RequeueAfter: repeat, Message: step.event.message}, nil
 }
 
-// world is what there is for a claim.
+// world gathers the input of the decision about a claim.
 func (b *binder) world(c *corev1.PersistentVolumeClaim) *world {
 	w := &world{}
 	if name := c.Spec.VolumeName; name != "" {
@@ -183,7 +183,7 @@ func (b *binder) world(c *corev1.PersistentVolumeClaim) *world {
 	return w
 }
 
-// newestDefault is the class that the server gives to new claims without one.
+// newestDefault returns the class that the API server assigns to new claims without one.
 func newestDefault(classes []*storagev1.StorageClass) *storagev1.StorageClass {
 	var best *storagev1.StorageClass
 	for _, class := range classes {
@@ -194,10 +194,10 @@ func newestDefault(classes []*storagev1.StorageClass) *storagev1.StorageClass {
 	return best
 }
 
-// errReplaced ends a write: the name belongs to another object now.
+// errReplaced aborts a write because the name now belongs to another object.
 var errReplaced = errors.New("replaced by another of its name")
 
-// annotate gives a claim its class, or the name of who is to make its volume.
+// annotate sets a claim's class, or the name of its provisioner.
 func (b *binder) annotate(ctx context.Context, c *corev1.PersistentVolumeClaim, step *claimStep) error {
 	if step.class == "" && (step.provision == "" || c.Annotations[controller.StorageProvisioner] == step.provision) {
 		return nil
@@ -230,7 +230,7 @@ func (b *binder) setClaim(ctx context.Context, c *corev1.PersistentVolumeClaim, 
 	return err
 }
 
-// bind does what is missing of a binding.
+// bind performs the remaining writes of a binding.
 func (b *binder) bind(ctx context.Context, v *corev1.PersistentVolume, c *corev1.PersistentVolumeClaim) error {
 	volumes := client.For(b.client, kind.PersistentVolume)
 	if ref := v.Spec.ClaimRef; ref == nil || ref.UID != c.UID {
@@ -265,11 +265,11 @@ func (b *binder) bind(ctx context.Context, v *corev1.PersistentVolume, c *corev1
 			return nil
 		})
 		if err != nil {
-			return client.IgnoreNotFound(err) // its deletion wakes the volume
+			return client.IgnoreNotFound(err) // its deletion triggers a reconcile of the volume
 		}
 	}
 	if c.Status.Phase == corev1.ClaimBound {
-		return nil // what it has is for who lets it grow to say
+		return nil // from now on, the resizer maintains its capacity
 	}
 	return client.IgnoreNotFound(b.setClaim(ctx, c, corev1.PersistentVolumeClaimStatus{
 		Phase: corev1.ClaimBound, AccessModes: v.Spec.AccessModes, Capacity: v.Spec.Capacity, CurrentVolumeAttributesClassName: v.Spec.VolumeAttributesClassName,
@@ -300,7 +300,7 @@ func (b *binder) volume(ctx context.Context, key controller.Key) (controller.Res
 		claim, _ = b.claims.Get(ref.Namespace, ref.Name)
 	}
 	step := planVolume(v, claim)
-	if step.orphaned && v.Status.Phase != corev1.VolumeReleased { // a view over the network may be late, and data end with this
+	if step.orphaned && v.Status.Phase != corev1.VolumeReleased { // a remote cache may be stale, and this can destroy data
 		ref := v.Spec.ClaimRef
 		now, err := client.For(b.client, kind.PersistentVolumeClaim).Get(ctx, ref.Namespace, ref.Name)
 		switch {
@@ -330,11 +330,11 @@ func (b *binder) volume(ctx context.Context, key controller.Key) (controller.Res
 	return controller.Result{}, nil
 }
 
-// unbind frees a volume. One that somebody had reserved stays reserved.
+// unbind frees a volume. A volume that a user has reserved stays reserved.
 func (b *binder) unbind(ctx context.Context, v *corev1.PersistentVolume) error {
 	_, err := client.For(b.client, kind.PersistentVolume).Mutate(ctx, "", v.Name, func(now *corev1.PersistentVolume) error {
 		if now.UID != v.UID || now.Spec.ClaimRef == nil || now.Spec.ClaimRef.UID != v.Spec.ClaimRef.UID {
-			return nil // that event comes
+			return nil // the change triggers another reconcile
 		}
 		if _, ours := now.Annotations[controller.BoundByController]; ours {
 			delete(now.Annotations, controller.BoundByController)

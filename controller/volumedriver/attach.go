@@ -16,7 +16,8 @@ import (
 	"github.com/keelson-dev/keelson/controller"
 )
 
-// nodeID is the annotation of an attachment with what the driver calls its node, which must be known when the node is gone. It is external-attacher's.
+// nodeID is external-attacher's annotation on an attachment with the driver's ID for its node. The ID is still needed after the node has
+// been deleted.
 const nodeID = "csi.alpha.kubernetes.io/node-id"
 
 // attachedHandle is the annotation of an attachment with its volume's handle. The PersistentVolume can be replaced or deleted
@@ -26,12 +27,12 @@ const attachedHandle = "keelson.dev/volume-handle"
 // attachedSecret is the annotation of an attachment with its volume's controllerPublishSecretRef, as "namespace/name".
 const attachedSecret = "keelson.dev/controller-publish-secret"
 
-// attachFinalizer keeps attachments, and volumes that are attached, until the driver has detached them. It is external-attacher's.
+// attachFinalizer returns external-attacher's finalizer, which keeps attachments and attached volumes until the driver has detached them.
 func (d *driver) attachFinalizer() string {
 	return "external-attacher/" + strings.ReplaceAll(d.cfg.Name, "/", "-")
 }
 
-// attachmentsOf are those of a node: some may wait for what the driver calls it.
+// attachmentsOf returns the keys of a node's attachments, since some may be waiting for the driver's node ID.
 func (d *driver) attachmentsOf(host *storagev1.CSINode) []controller.Key {
 	var keys []controller.Key
 	for _, a := range d.attachments.List() {
@@ -42,7 +43,7 @@ func (d *driver) attachmentsOf(host *storagev1.CSINode) []controller.Key {
 	return keys
 }
 
-// attach does what a VolumeAttachment says.
+// attach attaches or detaches the volume of a VolumeAttachment.
 func (d *driver) attach(ctx context.Context, key controller.Key) (controller.Result, error) {
 	a, ok := d.attachments.Get("", key.Name)
 	if !ok || a.Spec.Attacher != d.cfg.Name {
@@ -85,7 +86,7 @@ func (d *driver) attach(ctx context.Context, key controller.Key) (controller.Res
 	return controller.Result{}, err
 }
 
-// tell writes down what became of a try.
+// tell records the result of an attempt in the status.
 func tell(s *storagev1.VolumeAttachmentStatus, going bool, metadata map[string]string, err error) {
 	switch {
 	case err == nil:
@@ -97,7 +98,7 @@ func tell(s *storagev1.VolumeAttachmentStatus, going bool, metadata map[string]s
 	}
 }
 
-// volumeError fits into a status, which takes 1024 bytes.
+// volumeError converts an error for the status, which allows 1024 bytes.
 func volumeError(err error) *storagev1.VolumeError {
 	message := err.Error()
 	if len(message) > 1000 {
@@ -151,7 +152,7 @@ func (d *driver) volumeOf(a *storagev1.VolumeAttachment) *corev1.PersistentVolum
 	return v
 }
 
-// idOf is what the driver calls a node; empty if the driver is not there.
+// idOf returns the driver's ID for a node, or "" if the driver is not registered there.
 func (d *driver) idOf(node string) string {
 	if host, ok := d.hosts.Get("", node); ok {
 		for _, on := range host.Spec.Drivers {
@@ -163,7 +164,7 @@ func (d *driver) idOf(node string) string {
 	return ""
 }
 
-// hold keeps all that it takes to detach a volume, before it is attached.
+// hold preserves everything that is needed to detach a volume, before the volume is attached.
 func (d *driver) hold(ctx context.Context, v *corev1.PersistentVolume, a *storagev1.VolumeAttachment, node string) error {
 	_, err := d.volumeClient.Mutate(ctx, "", v.Name, func(now *corev1.PersistentVolume) error {
 		if now.UID != v.UID {
@@ -223,7 +224,7 @@ func (d *driver) unpublish(ctx context.Context, a *storagev1.VolumeAttachment) e
 		return err
 	}
 	node := a.Annotations[nodeID]
-	if node == "" { // to say nothing would mean all nodes
+	if node == "" { // an empty ID would mean all nodes
 		return fmt.Errorf("driver %s has no node ID for node %q: want the annotation %s", d.cfg.Name, a.Spec.NodeName, nodeID)
 	}
 	ctx, cancel := d.call(ctx)
@@ -234,7 +235,7 @@ func (d *driver) unpublish(ctx context.Context, a *storagev1.VolumeAttachment) e
 	return err
 }
 
-// release lets a volume go that is attached nowhere.
+// release removes the finalizer of a volume that is not attached anywhere.
 func (d *driver) release(ctx context.Context, v *corev1.PersistentVolume) error {
 	_, err := d.volumeClient.Mutate(ctx, "", v.Name, func(now *corev1.PersistentVolume) error {
 		if now.UID == v.UID {

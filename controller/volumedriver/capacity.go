@@ -17,17 +17,17 @@ import (
 	"github.com/keelson-dev/keelson/controller"
 )
 
-// capacityNamespace has the objects that say what a driver has left.
+// capacityNamespace is the namespace of the CSIStorageCapacity objects.
 const capacityNamespace = metav1.NamespaceSystem
 
-// driverLabel names the driver that a CSIStorageCapacity is about. It is external-provisioner's.
+// driverLabel is external-provisioner's label for the driver of a CSIStorageCapacity.
 const driverLabel = "csi.storage.k8s.io/drivername"
 
 func classOf(v *corev1.PersistentVolume) []controller.Key {
 	return []controller.Key{{Name: v.Spec.StorageClassName}}
 }
 
-// classesFor are those of the driver, when one of its nodes has changed.
+// classesFor returns the keys of the driver's classes, which are reconciled when one of its nodes changes.
 func (d *driver) classesFor(*storagev1.CSINode) []controller.Key {
 	var keys []controller.Key
 	for _, class := range d.classes.List() {
@@ -38,7 +38,7 @@ func (d *driver) classesFor(*storagev1.CSINode) []controller.Key {
 	return keys
 }
 
-// measure writes down how much the driver has left for a class, in each place.
+// measure publishes the driver's remaining capacity for a class, in each topology segment.
 func (d *driver) measure(ctx context.Context, key controller.Key) (controller.Result, error) {
 	class, ok := d.classes.Get("", key.Name)
 	left := map[string]*storagev1.CSIStorageCapacity{}
@@ -69,7 +69,7 @@ func (d *driver) measure(ctx context.Context, key controller.Key) (controller.Re
 	return controller.Result{RequeueAfter: d.cfg.CapacityEvery}, errors.Join(errs...)
 }
 
-// left asks the driver about a class's places, or about everywhere if it knows none.
+// left asks the driver for the capacity in each of a class's topology segments, or for the total if there are none.
 func (d *driver) left(ctx context.Context, class *storagev1.StorageClass, counts bool) (map[string]*storagev1.CSIStorageCapacity, error) {
 	places := map[string]place{}
 	for _, p := range d.places(class) {

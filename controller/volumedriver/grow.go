@@ -14,18 +14,18 @@ import (
 	"github.com/keelson-dev/keelson/internal/kubernetes/csivolume"
 )
 
-// infeasibleRetry is when what the driver refused is asked for again, if nobody asks for another one before.
+// infeasibleRetry is the delay before a request that the driver has rejected is retried, unless the request changes first.
 const infeasibleRetry = 10 * time.Minute
 
-// sizeChanged lets through what asks for another size, and the end of a growth, after which the next can begin. That a try has failed is no reason for
-// the next.
+// sizeChanged selects a change of the requested size, and the end of an expansion, after which the next can begin. A failed attempt does
+// not trigger another.
 func sizeChanged(old, now *corev1.PersistentVolumeClaim) bool {
 	return now != nil && (old == nil || old.UID != now.UID || old.Status.Phase != now.Status.Phase || old.Spec.Resources.Requests.Storage().Cmp(*now.Spec.Resources.Requests.Storage()) != 0 ||
 		(old.Status.AllocatedResourceStatuses[corev1.ResourceStorage] != "" && now.Status.AllocatedResourceStatuses[corev1.ResourceStorage] == ""))
 }
 
-// nextSize is the size that a claim's volume is to get now; zero if there is nothing to do, or it is the turn of the node's agent. What was begun is
-// finished first: only the driver knows how far it got. It is pure.
+// nextSize returns the size to which a claim's volume should be expanded now, or zero if there is nothing to do or it is the kubelet's
+// turn. An expansion in progress is finished first, since only the driver knows how far it got. It is a pure function.
 func nextSize(c *corev1.PersistentVolumeClaim, v *corev1.PersistentVolume) (size resource.Quantity) {
 	asked, has, of := c.Spec.Resources.Requests[corev1.ResourceStorage], c.Status.Capacity[corev1.ResourceStorage], v.Spec.Capacity[corev1.ResourceStorage]
 	if c.Status.Phase != corev1.ClaimBound || c.DeletionTimestamp != nil {
@@ -47,13 +47,13 @@ func nextSize(c *corev1.PersistentVolumeClaim, v *corev1.PersistentVolume) (size
 	if asked.Cmp(has) <= 0 {
 		return size
 	}
-	if of.Cmp(asked) > 0 { // somebody asked for less, after the volume had grown: it can't shrink
+	if of.Cmp(asked) > 0 { // the request was lowered after the volume had grown, but it cannot shrink
 		return of
 	}
 	return asked
 }
 
-// grow has the driver enlarge the volume of a claim that asks for more than it has.
+// grow expands the volume of a claim that requests more than it has.
 func (d *driver) grow(ctx context.Context, key controller.Key) (controller.Result, error) {
 	c, ok := d.claims.Get(key.Namespace, key.Name)
 	if !ok || c.Spec.VolumeName == "" {
@@ -103,7 +103,8 @@ func (d *driver) isVolumeOf(v *corev1.PersistentVolume, c *corev1.PersistentVolu
 	return v.Spec.CSI != nil && v.Spec.CSI.Driver == d.cfg.Name && controller.VolumeIsFor(v, c)
 }
 
-// expand calls the driver. onNode says that the node's agent has to do its part. A driver whose controller service does nothing for it leaves all to that.
+// expand calls the driver. onNode reports that the kubelet has to expand the volume too. If the driver's Controller service does not
+// support expansion, the kubelet does all of it.
 func (d *driver) expand(ctx context.Context, v *corev1.PersistentVolume, size resource.Quantity) (has resource.Quantity, onNode bool, err error) {
 	can, err := d.abilities(ctx)
 	if err != nil || !can[csi.ControllerServiceCapability_RPC_EXPAND_VOLUME] {
@@ -139,7 +140,7 @@ func (d *driver) setStatus(ctx context.Context, c *corev1.PersistentVolumeClaim,
 	return err
 }
 
-// begins, fails and grows are how a claim tells what happens to its size.
+// begins, fails and grows record the progress of an expansion in a claim's status.
 func begins(s *corev1.PersistentVolumeClaimStatus, size resource.Quantity) {
 	if s.AllocatedResources == nil {
 		s.AllocatedResources = corev1.ResourceList{}

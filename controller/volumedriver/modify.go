@@ -13,7 +13,7 @@ import (
 	"github.com/keelson-dev/keelson/internal/kubernetes/csivolume"
 )
 
-// attributesChanged lets through claims that ask for another VolumeAttributesClass. That a try has failed is no reason for the next.
+// attributesChanged selects claims that request another VolumeAttributesClass. A failed attempt does not trigger another.
 func attributesChanged(old, now *corev1.PersistentVolumeClaim) bool {
 	return now != nil && (old == nil || old.UID != now.UID || old.Status.Phase != now.Status.Phase || text(old.Spec.VolumeAttributesClassName) != text(now.Spec.VolumeAttributesClassName))
 }
@@ -25,7 +25,7 @@ func text(s *string) string {
 	return *s
 }
 
-// waitingFor are the claims that want a class which is new.
+// waitingFor returns the keys of the claims that request a newly created class.
 func (d *driver) waitingFor(class *storagev1.VolumeAttributesClass) []controller.Key {
 	var keys []controller.Key
 	for _, c := range d.claims.List() {
@@ -36,7 +36,7 @@ func (d *driver) waitingFor(class *storagev1.VolumeAttributesClass) []controller
 	return keys
 }
 
-// modify has the driver change a volume to what the claim's VolumeAttributesClass says.
+// modify makes the driver modify a volume to match the claim's VolumeAttributesClass.
 func (d *driver) modify(ctx context.Context, key controller.Key) (controller.Result, error) {
 	c, ok := d.claims.Get(key.Namespace, key.Name)
 	if !ok || c.Status.Phase != corev1.ClaimBound || c.DeletionTimestamp != nil {
@@ -59,7 +59,7 @@ func (d *driver) modify(ctx context.Context, key controller.Key) (controller.Res
 	if err := d.setStatus(ctx, c, func(s *corev1.PersistentVolumeClaimStatus) { modifies(s, target, state, why) }); err != nil {
 		return controller.Result{}, err
 	}
-	if why != "" { // another class wakes this
+	if why != "" { // another class triggers a reconcile
 		d.recorder.Event(c, corev1.EventTypeWarning, "VolumeModifyFailed", "%s", why)
 		return controller.Result{}, nil
 	}
@@ -91,7 +91,7 @@ func (d *driver) modify(ctx context.Context, key controller.Key) (controller.Res
 	})
 }
 
-// modifies is how a claim tells what happens to its attributes.
+// modifies records the progress of a modification in a claim's status.
 func modifies(s *corev1.PersistentVolumeClaimStatus, target string, state corev1.PersistentVolumeClaimModifyVolumeStatus, why string) {
 	s.ModifyVolumeStatus = &corev1.ModifyVolumeStatus{TargetVolumeAttributesClassName: target, Status: state}
 	if why == "" {

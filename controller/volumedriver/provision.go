@@ -17,11 +17,11 @@ import (
 	"github.com/keelson-dev/keelson/controller"
 )
 
-// underWay is the finalizer of a claim whose volume the driver may be making. Whatever ends this program, the next one finds out and, if nobody wants the
-// volume any more, removes it.
+// underWay is the finalizer of a claim whose volume the driver may be creating. However this process exits, the next one learns the
+// outcome, and deletes the volume if it is no longer wanted.
 const underWay = "keelson.dev/provisioning"
 
-// orderChanged lets through what a volume for a claim depends on. That a try has ended is no reason for the next.
+// orderChanged selects the changes that affect a claim's volume. The end of an attempt does not trigger another.
 func orderChanged(old, now *corev1.PersistentVolumeClaim) bool {
 	return old == nil || now == nil || old.UID != now.UID || old.Spec.VolumeName != now.Spec.VolumeName || (old.DeletionTimestamp == nil) != (now.DeletionTimestamp == nil) ||
 		provisionerOf(old) != provisionerOf(now) || old.Annotations[controller.SelectedNode] != now.Annotations[controller.SelectedNode]
@@ -54,7 +54,7 @@ func (d *driver) claimsFor(host *storagev1.CSINode) []controller.Key {
 	return keys
 }
 
-// provision makes the volume that a claim waits for.
+// provision creates the volume for a pending claim.
 func (d *driver) provision(ctx context.Context, key controller.Key) (controller.Result, error) {
 	c, ok := d.claims.Get(key.Namespace, key.Name)
 	if !ok || provisionerOf(c) != d.cfg.Name {
@@ -78,7 +78,7 @@ func (d *driver) provision(ctx context.Context, key controller.Key) (controller.
 		return controller.Result{}, nil
 	}
 	if err := o.objection(d.cfg.Name); err != nil {
-		_ = d.failed(c, err) // for good: nothing of it can change
+		_ = d.failed(c, err) // permanent, since these fields are immutable
 		return controller.Result{}, d.settle(ctx, c, begun, false)
 	}
 	if !begun && o.topology == nil {
@@ -102,13 +102,13 @@ func (d *driver) provision(ctx context.Context, key controller.Key) (controller.
 	return controller.Result{}, d.create(ctx, o, secrets)
 }
 
-// failed tells the user, and gives back the error.
+// failed records an event for the error, and returns the error.
 func (d *driver) failed(c *corev1.PersistentVolumeClaim, err error) error {
 	d.recorder.Event(c, corev1.EventTypeWarning, "ProvisioningFailed", "failed to provision volume with StorageClass %q: %v", controller.ClaimClass(c), err)
 	return err
 }
 
-// create has the driver make a volume, and makes its object.
+// create makes the driver create a volume, and creates its PersistentVolume.
 func (d *driver) create(ctx context.Context, o *order, secrets map[string]string) error {
 	c := o.claim
 	d.recorder.Event(c, corev1.EventTypeNormal, "Provisioning", `External provisioner is provisioning volume for claim "%s/%s"`, c.Namespace, c.Name)
@@ -139,7 +139,7 @@ func (d *driver) create(ctx context.Context, o *order, secrets map[string]string
 		return d.failed(c, err)
 	}
 	written, err := d.volumeClient.Create(ctx, v)
-	if apierrors.IsAlreadyExists(err) { // of a try whose answer was lost
+	if apierrors.IsAlreadyExists(err) { // from an attempt whose response was lost
 		return d.settle(ctx, c, true, false)
 	}
 	if err != nil {
@@ -152,7 +152,7 @@ func (d *driver) create(ctx context.Context, o *order, secrets map[string]string
 	return d.settle(ctx, c, true, false)
 }
 
-// begin notes that the driver may be making a claim's volume, if the claim still wants it as it was.
+// begin records that the driver may be creating a claim's volume, provided that the claim still requests the same volume.
 func (d *driver) begin(ctx context.Context, c *corev1.PersistentVolumeClaim) (begun bool, err error) {
 	_, err = d.claimClient.Mutate(ctx, c.Namespace, c.Name, func(now *corev1.PersistentVolumeClaim) error {
 		if begun = !orderChanged(c, now); begun && !slices.Contains(now.Finalizers, underWay) {
@@ -163,7 +163,7 @@ func (d *driver) begin(ctx context.Context, c *corev1.PersistentVolumeClaim) (be
 	return begun, err
 }
 
-// settle notes that the driver is done with a claim. With elsewhere, the scheduler is to choose another node.
+// settle records that the driver is done with a claim. If elsewhere is true, the scheduler is asked to choose another node.
 func (d *driver) settle(ctx context.Context, c *corev1.PersistentVolumeClaim, begun, elsewhere bool) error {
 	if !begun && !elsewhere {
 		return nil
@@ -181,7 +181,7 @@ func (d *driver) settle(ctx context.Context, c *corev1.PersistentVolumeClaim, be
 	return client.IgnoreNotFound(err)
 }
 
-// orderOf is what there is to say about a claim; nil without an error if its node is gone, for which the volume was to be.
+// orderOf returns the provisioning order for a claim. It returns nil without an error if the selected node no longer exists.
 func (d *driver) orderOf(ctx context.Context, c *corev1.PersistentVolumeClaim) (*order, error) {
 	class, ok := d.classes.Get("", controller.ClaimClass(c))
 	if !ok {
@@ -221,7 +221,7 @@ func (d *driver) orderOf(ctx context.Context, c *corev1.PersistentVolumeClaim) (
 	return o, nil
 }
 
-// places are those in which a class's volumes may be.
+// places returns the topology segments that a class allows.
 func (d *driver) places(class *storagev1.StorageClass) []place {
 	var out []place
 	for _, host := range d.hosts.List() {
@@ -234,7 +234,7 @@ func (d *driver) places(class *storagev1.StorageClass) []place {
 	return out
 }
 
-// sourceOf is what a claim's volume begins with.
+// sourceOf returns the initial content of a claim's volume.
 func (d *driver) sourceOf(c *corev1.PersistentVolumeClaim, can map[ability]bool) (*csi.VolumeContentSource, error) {
 	from := c.Spec.DataSource
 	if from == nil && c.Spec.DataSourceRef == nil {
@@ -258,7 +258,7 @@ func (d *driver) sourceOf(c *corev1.PersistentVolumeClaim, can map[ability]bool)
 	return &csi.VolumeContentSource{Type: &csi.VolumeContentSource_Volume{Volume: &csi.VolumeContentSource_VolumeSource{VolumeId: v.Spec.CSI.VolumeHandle}}}, nil
 }
 
-// cloneObjection says why a claim can't begin with a copy of another one's volume; nil if it can.
+// cloneObjection returns why a claim cannot be cloned from another, or nil if it can.
 func cloneObjection(c, source *corev1.PersistentVolumeClaim, v *corev1.PersistentVolume, driver string) error {
 	wanted := c.Spec.Resources.Requests[corev1.ResourceStorage]
 	switch {
@@ -279,7 +279,7 @@ func cloneObjection(c, source *corev1.PersistentVolumeClaim, v *corev1.Persisten
 	return nil
 }
 
-// remove removes a volume that nobody claims any more.
+// remove deletes a volume that is no longer claimed.
 func (d *driver) remove(ctx context.Context, key controller.Key) (controller.Result, error) {
 	v, ok := d.volumes.Get("", key.Name)
 	if !ok || v.Spec.CSI == nil || v.Spec.CSI.Driver != d.cfg.Name {
@@ -296,7 +296,7 @@ func (d *driver) remove(ctx context.Context, key controller.Key) (controller.Res
 	}
 	return controller.Result{}, controller.EndVolume(ctx, d.volumeClient, d.claimClient, v, volumeFinalizer, func(ctx context.Context) error {
 		if attached {
-			return controller.ErrVolumeStays // the end of the attachment wakes this
+			return controller.ErrVolumeStays // the attachment's deletion triggers a reconcile
 		}
 		err := d.deleteVolume(ctx, v)
 		if err != nil && ctx.Err() == nil {

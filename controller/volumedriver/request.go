@@ -19,35 +19,35 @@ import (
 	"github.com/keelson-dev/keelson/internal/kubernetes/csivolume"
 )
 
-// Parts of a StorageClass's parameters that are for who calls the driver. Source: external-provisioner.
+// The StorageClass parameters that are meant for the caller of the driver. Source: external-provisioner.
 const (
 	reserved  = "csi.storage.k8s.io/"
 	fsTypeKey = reserved + "fstype"
 )
 
-// volumeFinalizer keeps a volume's object until its data are removed; it is the one of Kubernetes' external provisioners.
+// volumeFinalizer keeps a PersistentVolume until its data is deleted. Kubernetes' external provisioners use the same name.
 const volumeFinalizer = "external-provisioner.volume.kubernetes.io/finalizer"
 
-// Annotations of a volume that say which secret the driver needs to remove it. They are external-provisioner's.
+// The annotations with which external-provisioner names the Secret that the driver needs to delete a volume.
 const (
 	deletionSecret          = "volume.kubernetes.io/provisioner-deletion-secret-name"
 	deletionSecretNamespace = "volume.kubernetes.io/provisioner-deletion-secret-namespace"
 )
 
-// nameOf is the volume's that is made for a claim.
+// nameOf returns the name of the volume that is provisioned for a claim.
 func nameOf(c *corev1.PersistentVolumeClaim) string { return "pvc-" + string(c.UID) }
 
-// order is all that the driver and the volume's object are told about a claim.
+// order holds everything about a claim that goes into the driver's request and the PersistentVolume.
 type order struct {
 	claim      *corev1.PersistentVolumeClaim
 	class      *storagev1.StorageClass
-	attributes *storagev1.VolumeAttributesClass // nil: none
-	source     *csi.VolumeContentSource         // nil: it begins empty
-	topology   *csi.TopologyRequirement         // nil: anywhere
-	counts     bool                             // the driver tells one writer of a node from several
+	attributes *storagev1.VolumeAttributesClass // nil if there is none
+	source     *csi.VolumeContentSource         // nil for an empty volume
+	topology   *csi.TopologyRequirement         // nil means anywhere
+	counts     bool                             // the driver distinguishes one writer on a node from several
 }
 
-// objection says why the driver can't be asked for a claim's volume, whatever happens; nil if it can.
+// objection returns why the driver can never be asked for a claim's volume, or nil if it can.
 func (o *order) objection(driver string) error {
 	if o.claim.Spec.Selector != nil {
 		return fmt.Errorf("claim Selector is not supported")
@@ -65,7 +65,7 @@ func (o *order) objection(driver string) error {
 	return nil
 }
 
-// fsType is the class's; parameters without the prefix are of older days.
+// fsType returns the class's file system type. The parameters without the prefix are the legacy form.
 func (o *order) fsType() string {
 	if t := o.class.Parameters[fsTypeKey]; t != "" {
 		return t
@@ -73,7 +73,7 @@ func (o *order) fsType() string {
 	return o.class.Parameters["fstype"]
 }
 
-// request is what the driver is asked.
+// request returns the request for the driver.
 func (o *order) request() *csi.CreateVolumeRequest {
 	size := o.claim.Spec.Resources.Requests[corev1.ResourceStorage]
 	r := &csi.CreateVolumeRequest{
@@ -94,12 +94,13 @@ func (o *order) request() *csi.CreateVolumeRequest {
 	return r
 }
 
-// secretFor is what the class's parameters say of one kind of calls, such as "provisioner"; nil if nothing. They may name the claim and its volume:
-// ${pvc.name}, ${pvc.namespace}, ${pv.name} and ${pvc.annotations['KEY']}, in the namespace only the middle two.
+// secretFor returns the Secret that the class's parameters name for one kind of calls, such as "provisioner", or nil. The parameters may
+// refer to the claim and its volume with ${pvc.name}, ${pvc.namespace}, ${pv.name} and ${pvc.annotations['KEY']}. The namespace may use
+// only ${pvc.namespace} and ${pv.name}.
 func (o *order) secretFor(calls string) (*corev1.SecretReference, error) {
 	p := o.class.Parameters
 	nameKey, namespaceKey := reserved+calls+"-secret-name", reserved+calls+"-secret-namespace"
-	if p[nameKey] == "" && p[namespaceKey] == "" { // one for all
+	if p[nameKey] == "" && p[namespaceKey] == "" { // fall back to the Secret for all calls
 		nameKey, namespaceKey = reserved+"secret-name", reserved+"secret-namespace"
 	}
 	if p[nameKey] == "" && p[namespaceKey] == "" {
@@ -139,7 +140,7 @@ func expand(template string, values map[string]string) (string, error) {
 	return out, nil
 }
 
-// volume is the object of what the driver has made.
+// volume returns the PersistentVolume for a volume that the driver has created.
 func (o *order) volume(driver string, made *csi.Volume) (*corev1.PersistentVolume, error) {
 	c, class := o.claim, o.class
 	size := c.Spec.Resources.Requests[corev1.ResourceStorage]
@@ -182,7 +183,7 @@ func (o *order) volume(driver string, made *csi.Volume) (*corev1.PersistentVolum
 	return v, err
 }
 
-// affinity has pods that use a volume go where it can be reached.
+// affinity returns the node affinity that schedules a volume's pods where the volume is accessible.
 func affinity(from []*csi.Topology) *corev1.VolumeNodeAffinity {
 	var terms []corev1.NodeSelectorTerm
 	for _, t := range from {
@@ -200,7 +201,7 @@ func affinity(from []*csi.Topology) *corev1.VolumeNodeAffinity {
 	return &corev1.VolumeNodeAffinity{Required: &corev1.NodeSelector{NodeSelectorTerms: terms}}
 }
 
-// place is a part of the cluster that a driver tells from others, by the labels of its nodes.
+// place is a topology segment: a part of the cluster that a driver identifies by the labels of its nodes.
 type place map[string]string
 
 // String returns a canonical form that is the same for equal places.
@@ -212,7 +213,7 @@ func (p place) String() string {
 	return b.String()
 }
 
-// placeOf is where a node is in a driver's eyes; nil if the driver is not there or tells no places.
+// placeOf returns a node's topology segment for a driver, or nil if the driver is not registered there or reports no topology.
 func placeOf(node *corev1.Node, host *storagev1.CSINode, driver string) place {
 	if host == nil {
 		return nil
@@ -225,7 +226,7 @@ func placeOf(node *corev1.Node, host *storagev1.CSINode, driver string) place {
 		for _, key := range d.TopologyKeys {
 			value, ok := node.Labels[key]
 			if !ok {
-				return nil // its agent is about to say so
+				return nil // the kubelet is about to add the label
 			}
 			p[key] = value
 		}
@@ -234,8 +235,8 @@ func placeOf(node *corev1.Node, host *storagev1.CSINode, driver string) place {
 	return nil
 }
 
-// requirement says where a volume may be, and where it should be: at the node of the first pod or, where that doesn't matter, in turns, by the claim's name, so
-// that those of a StatefulSet are spread. places are those that the class allows.
+// requirement returns the requisite and the preferred topology of a volume. It prefers the node of the first pod. If that does not matter,
+// it rotates by the claim's name, so that the claims of a StatefulSet are spread. places are the segments that the class allows.
 func requirement(claim string, places []place, chosen place) *csi.TopologyRequirement {
 	if len(places) == 0 {
 		return nil
@@ -254,7 +255,7 @@ func requirement(claim string, places []place, chosen place) *csi.TopologyRequir
 	return r
 }
 
-// turn is a number for a claim: for web-0, web-1 and so on one after the other.
+// turn returns a number for a claim, which is consecutive for web-0, web-1 and so on.
 func turn(claim string) int {
 	base, ordinal := claim, 0
 	if i := strings.LastIndexByte(claim, '-'); i >= 0 {

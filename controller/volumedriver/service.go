@@ -12,7 +12,7 @@ import (
 	"google.golang.org/protobuf/proto"
 )
 
-// local is a connection to a service that is a Go value of this program: calls are those of gRPC, without a server. What they carry is copied.
+// local is a connection to an in-process service. It makes gRPC calls without a server, and copies their messages.
 type local struct{ server csi.ControllerServer }
 
 // Invoke implements grpc.ClientConnInterface.
@@ -42,7 +42,7 @@ func (local) NewStream(context.Context, *grpc.StreamDesc, string, ...grpc.CallOp
 	return nil, status.Error(codes.Unimplemented, "the controller service has no streams")
 }
 
-// isFinal reports whether a call that failed has certainly left nothing under way. Source: the Container Storage Interface, Error Scheme.
+// isFinal reports whether a failed call has certainly left no operation in progress. Source: the Container Storage Interface, Error Scheme.
 func isFinal(err error) bool {
 	switch status.Code(err) {
 	case codes.Canceled, codes.DeadlineExceeded, codes.Unavailable, codes.Aborted:

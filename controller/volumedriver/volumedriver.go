@@ -57,7 +57,7 @@ func (c *Config) Validate() error {
 	return nil
 }
 
-// ability is something that not every driver can do.
+// ability is an optional capability of a driver.
 type ability = csi.ControllerServiceCapability_RPC_Type
 
 type driver struct {
@@ -117,7 +117,7 @@ func New(m *controller.Manager, cfg Config) error {
 	return d.register(m)
 }
 
-// register adds a controller for each thing that sidecars do.
+// register adds a controller for each function of the sidecars.
 func (d *driver) register(m *controller.Manager) error {
 	var errs []error
 	add := func(what string, reconcile controller.ReconcilerFunc, sources ...controller.Source) *controller.Controller {
@@ -135,7 +135,7 @@ func (d *driver) register(m *controller.Manager) error {
 	add("attacher", d.attach, controller.For(kind.VolumeAttachment, controller.Where(func(old, now *storagev1.VolumeAttachment) bool {
 		return now != nil && (old == nil || (old.DeletionTimestamp == nil && now.DeletionTimestamp != nil))
 	})), controller.Watches(kind.CSINode, d.attachmentsOf))
-	// The volume's informer may be later than the claim's.
+	// The volume informer may lag behind the claim informer.
 	bound := controller.Watches(kind.PersistentVolume, claimOf, controller.Where(func(old, now *corev1.PersistentVolume) bool {
 		return now != nil && (old == nil || !equality.Semantic.DeepEqual(old.Spec.ClaimRef, now.Spec.ClaimRef))
 	}))
@@ -151,12 +151,12 @@ func (d *driver) register(m *controller.Manager) error {
 	return nil
 }
 
-// call bounds a call to the driver.
+// call returns a context with the timeout for a call to the driver.
 func (d *driver) call(ctx context.Context) (context.Context, context.CancelFunc) {
 	return context.WithTimeout(ctx, d.cfg.Timeout)
 }
 
-// abilities asks the driver what it can do, until it has answered once.
+// abilities returns the driver's capabilities, which are cached after the first successful call.
 func (d *driver) abilities(ctx context.Context) (map[ability]bool, error) {
 	d.mu.Lock()
 	can := d.can
@@ -180,7 +180,7 @@ func (d *driver) abilities(ctx context.Context) (map[ability]bool, error) {
 	return can, nil
 }
 
-// announce makes the driver's CSIDriver, unless somebody has.
+// announce creates the driver's CSIDriver object, unless it exists.
 func (d *driver) announce(ctx context.Context, key controller.Key) (controller.Result, error) {
 	if _, ok := d.drivers.Get("", key.Name); ok || key.Name != d.cfg.Name {
 		return controller.Result{}, nil
@@ -202,7 +202,7 @@ func (d *driver) announce(ctx context.Context, key controller.Key) (controller.R
 	return controller.Result{}, err
 }
 
-// secret is what a call to the driver needs; nil refers to none.
+// secret returns the data of the Secret for a call to the driver. A nil ref means no Secret.
 func (d *driver) secret(ctx context.Context, ref *corev1.SecretReference) (map[string]string, error) {
 	if ref == nil || ref.Name == "" {
 		return nil, nil
@@ -218,7 +218,7 @@ func (d *driver) secret(ctx context.Context, ref *corev1.SecretReference) (map[s
 	return out, nil
 }
 
-// capabilityOf is that of a volume that exists, with the widest of its access modes.
+// capabilityOf returns the capability of an existing volume, with the widest of its access modes.
 func capabilityOf(v *corev1.PersistentVolume, counts bool) *csi.VolumeCapability {
 	mode := csivolume.AccessMode(corev1.ReadWriteOnce, counts)
 	for _, m := range []corev1.PersistentVolumeAccessMode{corev1.ReadWriteOncePod, corev1.ReadWriteOnce, corev1.ReadOnlyMany, corev1.ReadWriteMany} {

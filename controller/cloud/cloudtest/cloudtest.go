@@ -93,7 +93,7 @@ func (c *Cloud) Calls(call string) int {
 	return c.calls[call]
 }
 
-// do makes a call, with the fault that is in force for it.
+// do performs a call, and applies the fault that matches it.
 func (c *Cloud) do(ctx context.Context, call string, f func() error) error {
 	fault := c.arrive(call)
 	if fault.Delay > 0 && !rungroup.Sleep(ctx, fault.Delay) {
@@ -188,7 +188,7 @@ func (c *Cloud) Instance(ctx context.Context, node *corev1.Node) (out *cloud.Ins
 			}
 		}
 		if node.Spec.ProviderID != "" && !strings.HasPrefix(node.Spec.ProviderID, "memory:") {
-			return nil // another cloud's
+			return nil // it belongs to another cloud
 		}
 		return fmt.Errorf("machine of node %s: %w", node.Name, cloud.ErrNotFound)
 	})
@@ -227,7 +227,7 @@ func (c *Cloud) EnsureLoadBalancer(ctx context.Context, svc *corev1.Service, nod
 	return out, nil
 }
 
-// freeAddress is the first that no balancer has, of those that are for documentation (RFC 5737).
+// freeAddress returns the first documentation address (RFC 5737) that no load balancer uses.
 func (c *Cloud) freeAddress() string {
 	for a := netip.MustParseAddr("203.0.113.1"); ; a = a.Next() {
 		taken := func(b *Balancer) bool { return b.Address == a.String() }
@@ -299,7 +299,7 @@ func (c *Cloud) AddGroup(g cloud.NodeGroup) {
 	c.fill(&g)
 }
 
-// fill makes the machines that a group lacks.
+// fill creates the instances that a group lacks.
 func (c *Cloud) fill(g *cloud.NodeGroup) {
 	for len(g.Instances) < g.Size {
 		c.made++

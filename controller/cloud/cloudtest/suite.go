@@ -96,12 +96,12 @@ func testNodeGroups(t *testing.T, p cloud.NodeGroups, name string) {
 	}
 	before := group()
 	require.Less(t, before.Size, before.Max, "the group must have room for one more machine")
-	for range 2 { // once more, as after a lost answer
+	for range 2 { // repeat, as after a lost response
 		require.NoError(t, p.ResizeNodeGroup(t.Context(), name, before.Size+1))
 		require.Equal(t, before.Size+1, group().Size)
 	}
 	fresh := slices.DeleteFunc(group().Instances, func(id string) bool { return slices.Contains(before.Instances, id) })
-	if len(fresh) == 0 { // it is not being made yet: the order can be taken back
+	if len(fresh) == 0 { // creation has not begun, so the request can be canceled
 		require.NoError(t, p.ResizeNodeGroup(t.Context(), name, before.Size))
 		require.Equal(t, before.Size, group().Size)
 		return
