@@ -118,8 +118,8 @@ func (r *instances) write(ctx context.Context, node *corev1.Node, machine *Insta
 	return nil
 }
 
-// remove deletes the node of an instance that no longer exists. That cannot be undone, so it first confirms with the API server that the
-// node is unchanged.
+// remove deletes the node of an instance that no longer exists. That cannot be undone, so it first confirms with the API server that it is
+// still the same node.
 func (r *instances) remove(ctx context.Context, node *corev1.Node) error {
 	nodes := client.For(r.client, kind.Node)
 	now, err := nodes.Get(ctx, "", node.Name)

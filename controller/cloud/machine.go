@@ -21,7 +21,7 @@ const providedAddress = "alpha.kubernetes.io/provided-node-ip"
 const news = time.Minute
 
 // gone reports whether to delete a node whose instance does not exist. A ready node has an instance, whatever the cloud reports, unless
-// that instance was removed on purpose. A node that the cloud has never initialized does not belong to it.
+// that instance was removed on purpose. A node with neither a provider ID nor the Uninitialized taint does not belong to the cloud.
 func gone(n *corev1.Node, now elapsed.Instant) bool {
 	if controller.NodeReady(n) && taint(n, Leaving) == nil {
 		return false

@@ -100,7 +100,7 @@ func (l load) fit(current int32, g groups, t tolerance) (proposal, error) {
 	return proposal{n, average, percent}, nil
 }
 
-// groups classifies the pods of a target by what is known about them. Pods that are terminating are in no group.
+// groups classifies the pods of a target by what is known about them. Terminating and failed pods are in no group.
 type groups struct {
 	measured         []string
 	missing, unready []string

@@ -1,5 +1,5 @@
 // Database runs Redis as an ordered set: one primary and its replicas, each with its data on a machine of its own. README.md has the
-// commands, and says which writes can be lost.
+// commands, and explains which writes can be lost.
 package main
 
 import (

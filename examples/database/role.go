@@ -23,13 +23,13 @@ type view struct {
 	leader       string
 }
 
-// probes has keepRole called while the server runs, with or without a control plane. That ends before handOver begins.
+// probes makes the agent call keepRole while the server runs, with or without a control plane. The calls stop before handOver begins.
 func probes(t *agent.Task[*Member]) agent.Probes {
 	check := func(ctx context.Context) error { return keepRole(ctx, t) }
 	return agent.Probes{Readiness: agent.Probe{Check: check, Period: time.Second, Timeout: 15 * time.Second}}
 }
 
-// keepRole makes the unit's server the primary or its replica. It returns nil if it is the first, or has caught up as the second.
+// keepRole makes the unit's server the primary or a replica. It returns nil if the server is the primary, or a replica that has caught up.
 func keepRole(ctx context.Context, t *agent.Task[*Member]) error {
 	peers, err := t.Peers(ctx)
 	if err != nil {
@@ -83,13 +83,13 @@ func observe(ctx context.Context, t *agent.Task[*Member], m *Member) (v view, er
 	return v, err
 }
 
-// compare sorts last the server that should be the primary.
+// compare orders servers so that the one that should be the primary sorts last.
 func compare(a, b view) int {
 	byRole := strings.Compare(field(b.info, "role"), field(a.info, "role")) // "master" wins over "slave"
 	return cmp.Or(cmp.Compare(a.term, b.term), byRole, cmp.Compare(a.offset, b.offset), cmp.Compare(b.name, a.name))
 }
 
-// isVacant reports whether the last primary has lost its machine or its data, and all other members have said how much they have.
+// isVacant reports whether the last primary has lost its machine or its data, and all other members have reported how much data they have.
 func isVacant(leader string, peers []*Member, views []view) bool {
 	for _, peer := range peers {
 		at := slices.IndexFunc(views, func(v view) bool { return v.name == peer.Name })
@@ -111,7 +111,7 @@ func report(ctx context.Context, t *agent.Task[*Member], m *Member, primary bool
 	}
 }
 
-// handOver has a primary pause its writes, and swap roles with the first replica that has all of them.
+// handOver makes a primary pause its writes, and swap roles with the first replica that has all of them.
 func handOver(ctx context.Context, t *agent.Task[*Member]) error {
 	self, err := observe(ctx, t, t.Unit)
 	if err != nil || !self.primary || field(self.info, "connected_slaves") == "0" {

@@ -7,7 +7,7 @@ import (
 	"go.uber.org/zap"
 )
 
-// healthzAddress returns the address of --healthz. The default gives way to a program that has the port already, such as kube-proxy.
+// healthzAddress returns the address of --healthz. The default yields to a process that already uses the port, such as kube-proxy.
 func healthzAddress(at netip.AddrPort, given bool, log *zap.Logger) netip.AddrPort {
 	if given {
 		return at

@@ -10,7 +10,7 @@ import (
 	"github.com/keelson-dev/keelson/apiserver/kind"
 )
 
-// ownAddresses reports whether each pod and each Service has a loopback address of its own. Elsewhere than on Linux, the servers share
+// ownAddresses reports whether each pod and each Service has a loopback address of its own. On systems other than Linux, the servers share
 // 127.0.0.1 and listen on free ports, which neither probes nor a Service know.
 const ownAddresses = runtime.GOOS == "linux"
 

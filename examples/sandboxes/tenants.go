@@ -44,7 +44,7 @@ func tenantOf(r *http.Request, c client.Client) (string, error) {
 	return secret.Labels[tenantLabel], nil
 }
 
-// owned returns a sandbox if it belongs to the sender of a request. To any other it does not exist.
+// owned returns a sandbox if it belongs to the sender of a request. For any other sender, it is not found.
 func owned(r *http.Request, c client.Client, name string) (*Sandbox, error) {
 	tenant, err := tenantOf(r, c)
 	if err != nil {

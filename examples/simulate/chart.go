@@ -9,14 +9,14 @@ import (
 	"time"
 )
 
-// Where things stand in the picture, in pixels.
+// The layout of the picture, in pixels.
 const (
 	width, left, right = 960, 60, 170
 	panelHeight, gap   = 110, 44
-	letter             = 6.2 // how wide one is, about
+	letter             = 6.2 // the approximate width of a character
 )
 
-// panel is one diagram: layers that stand on each other, or lines on a scale of powers of ten, which have a gap where the value is 0.
+// panel is one diagram: either stacked layers, or lines on a logarithmic scale, which have a gap where the value is 0.
 type panel struct {
 	title  string
 	names  []string
@@ -60,7 +60,7 @@ func (p *picture) x(at time.Duration) float64 {
 	return left + (width-left-right)*float64(at)/float64(p.span)
 }
 
-// draw is the whole scenario as an SVG.
+// draw renders the whole scenario as an SVG.
 func draw(s *scenario, samples []sample) []byte {
 	p := &picture{span: s.Duration.Duration}
 	rows := p.events(s, -1)
@@ -77,14 +77,14 @@ func draw(s *scenario, samples []sample) []byte {
 	return []byte(p.String())
 }
 
-// events writes what happened above the diagrams, with a line down to bottom, and returns how many rows that takes.
+// events labels the events above the diagrams, each with a line down to bottom, and returns the number of rows that it used.
 func (p *picture) events(s *scenario, bottom int) int {
 	var ends []float64 // of the last text in each row
 	var texts strings.Builder
 	for i := range s.Events {
 		e := &s.Events[i]
 		if e.At.Duration == 0 {
-			continue // it is how things are
+			continue // this is the initial state
 		}
 		x, text := p.x(e.At.Duration), clock(e.At.Duration)+" "+e.title()
 		row := 0
@@ -147,13 +147,13 @@ func (p *picture) panel(d *panel, samples []sample, top float64) {
 			v := value(&samples[i], layer)
 			switch {
 			case !d.lines:
-				below[i] += v // where the next layer stands
+				below[i] += v // the base of the next layer
 				fmt.Fprintf(&up, " %.1f,%.1f", p.x(samples[i].at), y(below[i]))
 			case i == 0 || d.value(&samples[i], layer) == 0: // there was nothing to measure
 				drawn = false
 			case drawn:
 				fmt.Fprintf(&up, "V%.1fH%.1f", y(v), p.x(samples[i].at))
-			default: // what was measured since the sample before
+			default: // the value covers the time since the previous sample
 				fmt.Fprintf(&up, "M%.1f %.1fH%.1f", p.x(samples[i-1].at), y(v), p.x(samples[i].at))
 				drawn = true
 			}
@@ -175,7 +175,7 @@ func (p *picture) panel(d *panel, samples []sample, top float64) {
 	}
 }
 
-// tick is the distance of the lines of a scale that goes up to most: 1, 2 or 5 of some power of ten.
+// tick returns the distance between the grid lines of a scale that goes up to most: 1, 2 or 5 times a power of ten.
 func tick(most float64) float64 {
 	if most <= 0 {
 		return 1

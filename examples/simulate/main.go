@@ -7,8 +7,8 @@
 // unreachable, traffic grows, or a Deployment rolls out a new image. The file day.yaml demonstrates all of these. The
 // file large.yaml has a thousand nodes and many namespaces with identical contents.
 //
-// With -seed, writes are put in order and pod names come from the seed, so that a simulation repeats exactly. That is
-// slower, much so for large clusters.
+// With -seed, writes are put in order and pod names come from the seed, so that a simulation repeats exactly. That is slower, especially
+// for large clusters.
 //
 // A node is considered lost after 40 seconds without a heartbeat, and within a zone the pods of one lost node are
 // evicted every 20 seconds. In a cluster of n nodes, where n is greater than 50, both intervals are multiplied by n/50,
@@ -39,7 +39,7 @@ func main() {
 		fmt.Fprintln(os.Stderr, "simulate: want a scenario, such as: go run ./examples/simulate -scenario examples/simulate/day.yaml")
 		os.Exit(2)
 	}
-	debug.SetGCPercent(400) // all that there is stays, and memory is there to be used
+	debug.SetGCPercent(400) // little becomes garbage, so trade memory for speed
 	s, err := read(*file)
 	if err != nil {
 		fail(err)
@@ -72,7 +72,7 @@ func fail(err error) {
 	os.Exit(1)
 }
 
-// writable finds out whether a file can be written before there is something to write, and leaves all as it is.
+// writable checks in advance that a file can be written, without changing anything.
 func writable(file string) error {
 	_, missing := os.Stat(file)
 	f, err := os.OpenFile(file, os.O_WRONLY|os.O_CREATE, 0o644)
@@ -85,7 +85,7 @@ func writable(file string) error {
 	return os.Remove(file)
 }
 
-// progress tells of each hour.
+// progress reports each simulated hour.
 func progress(s sample) {
 	if s.at%time.Hour == 0 {
 		fmt.Fprintf(os.Stderr, "%s  %6d pods are ready, %d wait for a node\n", clock(s.at), s.pods[ready], s.pods[waiting])

@@ -26,21 +26,21 @@ import (
 	"github.com/keelson-dev/keelson/controller/podautoscaler"
 )
 
-// sampling is how far samples are apart at most.
+// sampling is the maximum interval between samples.
 const sampling = 5 * time.Minute
 
-// checkup is how often each node is looked at. A silent one counts as lost after two of these: with up to 50 nodes that is 40 seconds, as in a real
-// cluster. A day of a thousand nodes would be nothing else, so that more nodes are looked at less often.
+// checkup returns how often each node is checked. A silent node counts as lost after two such intervals: with up to 50 nodes that is 40
+// seconds, as in a real cluster. Larger clusters are checked less often, or the checks would dominate a simulated day.
 func checkup(nodes int) time.Duration { return 20 * time.Second * time.Duration(max(50, nodes)) / 50 }
 
-// player plays a scenario on a whole control plane. Everything runs in a bubble of testing/synctest.
+// player runs a scenario on a complete control plane. Everything runs in a testing/synctest bubble.
 type player struct {
 	scenario *scenario
 	cluster  *keelson.Cluster
 	nodes    *controllertest.Nodes
 	tally    *tally
 	began    time.Time
-	names    []string          // of nodes that live
+	names    []string          // of the live nodes
 	zones    map[string]string // of nodes, by name
 	joined   int
 
@@ -48,7 +48,7 @@ type player struct {
 	work map[string]*work // by deployment
 }
 
-// work is how many processors a deployment uses, which changes evenly between two times.
+// work is the CPU usage of a Deployment, which changes linearly between two times.
 type work struct {
 	from, to     float64
 	begins, ends time.Duration
@@ -61,7 +61,7 @@ func (w *work) at(now time.Duration) float64 {
 	return w.from + (w.to-w.from)*float64(now-w.begins)/float64(w.ends-w.begins)
 }
 
-// play returns a sample for every few minutes of the scenario. progress hears each.
+// play runs the scenario and returns a sample for every few minutes. progress is called with each sample.
 func (s *scenario) play(ctx context.Context, progress func(sample)) (_ []sample, _ *tally, err error) {
 	manifests, err := s.manifests()
 	if err != nil {
@@ -84,7 +84,7 @@ func (s *scenario) play(ctx context.Context, progress func(sample)) (_ []sample,
 		Controllers:   []func(*controller.Manager) error{p.nodes.Add, p.tally.add},
 		NodeLifecycle: nodelifecycle.Config{GracePeriod: 2 * every, CheckEvery: every, Signs: p.nodes},
 		Admission:     plugins,
-		EndpointSlice: endpointslice.Config{BatchPeriod: s.Duration.Duration}, // nobody calls a Service here
+		EndpointSlice: endpointslice.Config{BatchPeriod: s.Duration.Duration}, // no Service is called here
 		PodAutoscaler: podautoscaler.Config{Usage: p.nodes.Metrics(), Interval: min(3*every, 10*time.Minute)},
 	})
 	if err != nil {
@@ -102,7 +102,7 @@ func (s *scenario) play(ctx context.Context, progress func(sample)) (_ []sample,
 	if err := p.join(ctx, s.Nodes.Count); err != nil {
 		return nil, nil, err
 	}
-	p.settle() // until they are ready: the first pods would all go to the first of them
+	p.settle() // wait until they are ready, or the first pods would all go to the first node
 	if err := p.deploy(ctx, manifests); err != nil {
 		return nil, nil, err
 	}
@@ -115,7 +115,7 @@ func (s *scenario) play(ctx context.Context, progress func(sample)) (_ []sample,
 	return samples, p.tally, err
 }
 
-// settle waits for everything that happens at this moment. Writes that are put in order take a nanosecond each.
+// settle waits for everything that happens at this instant. Ordered writes take a nanosecond each.
 func (p *player) settle() {
 	if p.scenario.seed != 0 {
 		<-time.After(time.Millisecond)
@@ -123,7 +123,7 @@ func (p *player) settle() {
 	synctest.Wait()
 }
 
-// deploy makes what runs in the cluster: each manifest once, and the last, if there are teams, once for each of them.
+// deploy creates the workloads. It applies each manifest once, except that with teams it applies the last one for each team.
 func (p *player) deploy(ctx context.Context, manifests [][]byte) error {
 	apply := func(file string, manifest []byte, opts ...client.Option) error {
 		if _, err := client.Apply(ctx, p.cluster.Client(), p.cluster.Kinds(), manifest, opts...); err != nil {
@@ -142,7 +142,7 @@ func (p *player) deploy(ctx context.Context, manifests [][]byte) error {
 			return err
 		}
 		if err := apply(p.scenario.Teams.Manifest, manifests[len(manifests)-1], func(r *client.Request) {
-			if r.Namespace == metav1.NamespaceDefault { // where Apply has what names none
+			if r.Namespace == metav1.NamespaceDefault { // Apply's default for objects without a namespace
 				r.Namespace = team
 				r.Object.SetNamespace(team)
 			}
@@ -153,7 +153,7 @@ func (p *player) deploy(ctx context.Context, manifests [][]byte) error {
 	return nil
 }
 
-// find fails if there is nothing that an event could happen to. Traffic may be a StatefulSet's too.
+// find fails if the target of an event does not exist. The target of traffic may also be a StatefulSet.
 func (p *player) find(ctx context.Context, e *event) error {
 	namespace, name, ok := strings.Cut(e.deployment(), "/")
 	if !ok {
@@ -168,7 +168,7 @@ func (p *player) find(ctx context.Context, e *event) error {
 	return err
 }
 
-// run has happen what the scenario says, when it says it. There is a sample right before each event too, so that what is short shows.
+// run performs the scenario's events at their times. It also takes a sample just before each event, so that short states are visible.
 func (p *player) run(ctx context.Context, progress func(sample)) ([]sample, error) {
 	var samples []sample
 	take := func(now time.Duration) {
@@ -176,7 +176,7 @@ func (p *player) run(ctx context.Context, progress func(sample)) ([]sample, erro
 			return
 		}
 		time.Sleep(time.Until(p.began.Add(now)))
-		p.settle() // for what else happens at this moment
+		p.settle() // wait for everything else at this instant
 		samples = append(samples, p.tally.sample(now))
 		progress(samples[len(samples)-1])
 	}
@@ -206,7 +206,7 @@ func (p *player) happen(ctx context.Context, e *event) error {
 	case e.Die > 0:
 		dead := p.names[:e.Die]
 		p.names = p.names[e.Die:]
-		for _, name := range dead { // a cloud takes away the Node of a machine that is gone
+		for _, name := range dead { // a cloud deletes the Node of a machine that is gone
 			p.nodes.SetDown(name, true)
 			if err := client.For(p.cluster.Client(), kind.Node).Delete(ctx, "", name); err != nil {
 				return err
@@ -239,7 +239,7 @@ func (p *player) happen(ctx context.Context, e *event) error {
 	return nil
 }
 
-// join creates Nodes, one in each zone after the other.
+// join creates Nodes, round-robin across the zones.
 func (p *player) join(ctx context.Context, count int) error {
 	for range count {
 		name := fmt.Sprintf("node-%04d", p.joined)
@@ -260,7 +260,7 @@ func (p *player) join(ctx context.Context, count int) error {
 	return nil
 }
 
-// usage is what a pod uses: its part of its deployment's work or, without any, half of what it asks for.
+// usage returns a pod's usage: its share of its Deployment's work or, without any, half of its requests.
 func (p *player) usage(pod *corev1.Pod) corev1.ResourceList {
 	deployment := deploymentOf(pod)
 	p.mu.Lock()
@@ -277,8 +277,8 @@ func (p *player) usage(pod *corev1.Pod) corev1.ResourceList {
 	return corev1.ResourceList{corev1.ResourceCPU: *resource.NewMilliQuantity(int64(1000*part), resource.DecimalSI)}
 }
 
-// upTo is a time that differs from pod to pod, and is the same each time for one name. Steps of five seconds have pods become ready together, so
-// that controllers look at them together, as they do when time does not stand still while they work.
+// upTo returns a duration that varies between pods, but is always the same for one name. Steps of five seconds make pods become ready
+// together, so that controllers handle them in batches, as they do in real time.
 func upTo(most time.Duration, name string) time.Duration {
 	h := fnv.New32a()
 	_, _ = h.Write([]byte(name))

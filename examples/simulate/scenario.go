@@ -17,25 +17,25 @@ import (
 	yaml "sigs.k8s.io/yaml/goyaml.v3"
 )
 
-// scenario is what happens to a cluster, as its file says it.
+// scenario describes what happens to a cluster, as read from a file.
 type scenario struct {
 	Duration  duration `yaml:"duration"`
-	Manifests []string `yaml:"manifests"` // files beside the scenario's
+	Manifests []string `yaml:"manifests"` // relative to the scenario's file
 	Teams     teams    `yaml:"teams"`
 	Nodes     nodes    `yaml:"nodes"`
-	Pull      duration `yaml:"pull"`  // an image takes up to so long
-	Start     duration `yaml:"start"` // a program takes up to so long until it is ready
+	Pull      duration `yaml:"pull"`  // the maximum time to pull an image
+	Start     duration `yaml:"start"` // the maximum time for a container to become ready
 	Events    []event  `yaml:"events"`
 
 	file string
 	seed uint64
-	most int // nodes there are at once
+	most int // the largest number of nodes at any time
 }
 
-// teams are many namespaces, team-001 and so on, that have the same in them.
+// teams are many namespaces with identical contents, named team-001 and so on.
 type teams struct {
 	Count    int    `yaml:"count"`
-	Manifest string `yaml:"manifest"` // a file beside the scenario's; what names no namespace is made in each
+	Manifest string `yaml:"manifest"` // relative to the scenario's file; objects without a namespace are created in each
 }
 
 type nodes struct {
@@ -45,14 +45,14 @@ type nodes struct {
 	Memory quantity `yaml:"memory"`
 }
 
-// event is one thing that happens at a time. Exactly one of its other fields is set.
+// event is one thing that happens at a given time. Exactly one of its other fields is set.
 type event struct {
 	At      duration `yaml:"at"`
-	Join    int      `yaml:"join"`    // so many nodes come
-	Die     int      `yaml:"die"`     // so many nodes fail, and do not come back
-	Outage  *outage  `yaml:"outage"`  // a zone can't be reached for a while
-	Traffic *traffic `yaml:"traffic"` // a deployment gets other work to do
-	Rollout *rollout `yaml:"rollout"` // a deployment gets another image
+	Join    int      `yaml:"join"`    // this many nodes join
+	Die     int      `yaml:"die"`     // this many nodes fail permanently
+	Outage  *outage  `yaml:"outage"`  // a zone is unreachable for a while
+	Traffic *traffic `yaml:"traffic"` // a Deployment's load changes
+	Rollout *rollout `yaml:"rollout"` // a Deployment gets another image
 
 	line int
 	over bool // it is the end of the outage
@@ -65,8 +65,8 @@ type outage struct {
 
 type traffic struct {
 	Deployment string   `yaml:"deployment"` // namespace/name
-	CPU        quantity `yaml:"cpu"`        // that all of its pods use together, at the end
-	Over       duration `yaml:"over"`       // how long it takes to get there from what it was
+	CPU        quantity `yaml:"cpu"`        // the final usage of all its pods together
+	Over       duration `yaml:"over"`       // the duration of the change from the previous usage
 }
 
 type rollout struct {
@@ -74,7 +74,7 @@ type rollout struct {
 	Image      string `yaml:"image"`
 }
 
-// title is the event in a few words, for the picture.
+// title returns a short description of the event, for the picture.
 func (e *event) title() string {
 	switch {
 	case e.Join > 0:
@@ -91,7 +91,7 @@ func (e *event) title() string {
 	return "rollout of " + base(e.Rollout.Deployment)
 }
 
-// deployment is the one that the event happens to, if any.
+// deployment returns the Deployment that the event affects, if any.
 func (e *event) deployment() string {
 	switch {
 	case e.Traffic != nil:
@@ -163,7 +163,7 @@ func at(line int, format string, args ...any) error {
 	return &place{line, fmt.Sprintf(format, args...)}
 }
 
-// known finds fields that a scenario does not have, all the way down.
+// known recursively checks for unknown fields.
 func known(n *yaml.Node, t reflect.Type) error {
 	for t.Kind() == reflect.Pointer || t.Kind() == reflect.Slice {
 		t = t.Elem()
@@ -192,7 +192,7 @@ func known(n *yaml.Node, t reflect.Type) error {
 		return at(n.Line, "%q is not a whole number", n.Value)
 	}
 	if len(names) == 0 {
-		return nil // a value
+		return nil // a scalar value
 	}
 	if n.Kind != yaml.MappingNode {
 		return at(n.Line, "got %q, want a mapping with these fields: %s", n.Value, strings.Join(names, ", "))
@@ -210,7 +210,7 @@ func known(n *yaml.Node, t reflect.Type) error {
 	return nil
 }
 
-// read reads a scenario. An error says where in the file, and what would be right.
+// read reads a scenario. An error names the position in the file, and what is expected there.
 func read(file string) (*scenario, error) {
 	data, err := os.ReadFile(file)
 	if err != nil {
@@ -259,7 +259,7 @@ func parse(data []byte) (*scenario, error) {
 	return s, s.check(top)
 }
 
-// pasted finds what text from a web page or a chat brings along, and YAML's errors do not name.
+// pasted detects characters that come with text from a web page or a chat, and that YAML's errors do not name.
 func pasted(data []byte) error {
 	for i, line := range strings.Split(string(data), "\n") {
 		content := strings.TrimLeft(line, " \t")
@@ -340,7 +340,7 @@ func (s *scenario) check(top *yaml.Node) error {
 	return nil
 }
 
-// manifests reads the files that the scenario names; the teams' is the last.
+// manifests reads the files that the scenario names. The teams' manifest is last.
 func (s *scenario) manifests() ([][]byte, error) {
 	files := s.Manifests
 	if s.Teams.Count > 0 {

@@ -13,7 +13,7 @@ import (
 	"github.com/keelson-dev/keelson/controller"
 )
 
-// state is what a person wants to know of a pod.
+// state is the state of a pod, as the chart shows it.
 type state int
 
 const (
@@ -42,7 +42,7 @@ func stateOf(p *corev1.Pod) state {
 	return starting
 }
 
-// tally counts pods and nodes as they change, so that a sample costs little however many there are.
+// tally counts pods and nodes as they change, so that a sample is cheap however many there are.
 type tally struct {
 	mu      sync.Mutex
 	pods    [states]int
@@ -56,7 +56,7 @@ type tally struct {
 }
 
 type nodeUse struct {
-	has, asked int64 // thousandths of processors
+	has, asked int64 // in millicores
 	ready      bool
 }
 
@@ -64,7 +64,7 @@ type nodeUse struct {
 type sample struct {
 	at       time.Duration
 	pods     [states]int
-	nodes    [5]int // by how much of their processors is asked for, in quarters; the last are not ready
+	nodes    [5]int // by requested CPU, in quarters; the last element counts those that are not ready
 	p50, p99 time.Duration
 }
 
@@ -72,7 +72,7 @@ func newTally() *tally {
 	return &tally{readyOf: map[string]int{}, nodes: map[string]*nodeUse{}, first: map[types.UID]bool{}, queue: map[types.UID]string{}}
 }
 
-// add has the tally follow a cluster.
+// add makes the tally watch a cluster.
 func (t *tally) add(m *controller.Manager) error {
 	controller.InformerFor(m, kind.Pod).OnChange(t.podChanged)
 	controller.InformerFor(m, kind.Node).OnChange(t.nodeChanged)
@@ -126,7 +126,7 @@ func whyWaiting(p *corev1.Pod) string {
 	return ""
 }
 
-// deploymentOf is the namespace and name of the deployment that a pod is of. Its ReplicaSet has both in its name.
+// deploymentOf returns the namespace and name of a pod's Deployment, which it derives from the pod's ReplicaSet.
 func deploymentOf(p *corev1.Pod) string {
 	if len(p.OwnerReferences) == 0 {
 		return ""
@@ -159,7 +159,7 @@ func (t *tally) sample(at time.Duration) sample {
 	s := sample{at: at, pods: t.pods}
 	for _, n := range t.nodes {
 		switch {
-		case n.has == 0 && !n.ready: // the pods of one that is gone
+		case n.has == 0 && !n.ready: // only the pods of a deleted node
 		case !n.ready:
 			s.nodes[4]++
 		default:
@@ -171,7 +171,7 @@ func (t *tally) sample(at time.Duration) sample {
 	return s
 }
 
-// share is the time within which so many of a hundred were ready.
+// share returns a percentile of the delays until pods were ready.
 func share(delays []time.Duration, percent int) time.Duration {
 	if len(delays) == 0 {
 		return 0

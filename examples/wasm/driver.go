@@ -80,7 +80,7 @@ func settings(ctx context.Context, c *driver.Container) wazero.ModuleConfig {
 	return config
 }
 
-// mounts shows a module its volumes, read-only. WASI mounts directories only, so single files are left out.
+// mounts gives a module its volumes, read-only. WASI mounts directories only, so single files are left out.
 func mounts(c *driver.Container) (config wazero.FSConfig, opened []io.Closer) {
 	config = wazero.NewFSConfig()
 	for _, m := range c.Mounts {

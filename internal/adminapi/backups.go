@@ -4,6 +4,6 @@ package adminapi
 type BackupList[T any] struct {
 	Items []T `json:"items"`
 
-	// Lineage has the IDs of the clusters that the server's was restored from, and then its own. Earlier releases omit it.
+	// Lineage has the IDs of the clusters from which the server's cluster was restored, and then its own ID. Earlier releases omit it.
 	Lineage []string `json:"lineage,omitempty"`
 }

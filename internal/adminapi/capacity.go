@@ -1,6 +1,6 @@
 package adminapi
 
-// Capacity is what the units of all namespaces request of one kind of machines.
+// Capacity holds the resources that the units of all namespaces request from one kind of machines.
 type Capacity struct {
 	Total    []Share            `json:"total,omitempty"`    // of the agents that take new units, if the caller may list them
 	Machines map[string][]Share `json:"machines,omitempty"` // by name, for those that were named and that the caller may read

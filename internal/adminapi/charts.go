@@ -6,7 +6,7 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 )
 
-// Charts is the last hour, for the kinds of units that the caller may list in the requested namespace, or in all.
+// Charts covers the last hour, for the kinds of units that the caller may list in the requested namespace, or in all.
 type Charts struct {
 	Step  metav1.Duration `json:"step"`  // the time that one value covers
 	Now   time.Time       `json:"now"`   // which is in the last step

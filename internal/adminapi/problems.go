@@ -5,7 +5,7 @@ import (
 	"time"
 )
 
-// The components that begin those lines of Status.Problems for which the command line has advice. A colon follows.
+// The component names that begin the lines of Status.Problems for which the command line has advice. A colon follows each.
 const (
 	BackupProblem    = "scheduled backup"
 	RetentionProblem = "retention of backups"
@@ -19,10 +19,10 @@ const ObjectUnhealthy = "ObjectUnhealthy"
 // ProblemBegan is the reason of the event that records the beginning of a problem.
 const ProblemBegan = "ProblemBegan"
 
-// ProblemList is what is wrong with a cluster, as far as the caller may see it. A caller sees the problems of the objects that it may
-// get, and the others if it may get StatusPath. The list may be ten seconds old. With the parameter refresh, which takes that permission,
-// it omits nothing, and is current unless that takes more than a few seconds. A member without a quorum may have missed revocations, so
-// it reports only that.
+// ProblemList lists the problems of a cluster that the caller may see. A caller sees the problems of the objects that it may
+// get, and the others if it may get StatusPath. The list may be ten seconds old. With the parameter refresh, which requires that
+// permission, it omits nothing, and is current unless that takes more than a few seconds. A member without a quorum may have missed
+// revocations, so it reports only that.
 type ProblemList struct {
 	Current []Problem `json:"current"` // failures first, then warnings, then notices
 	Ended   []Problem `json:"ended"`   // recent failures and warnings, the latest first
@@ -60,7 +60,7 @@ func (c *ProblemCount) Add(severity Severity) {
 	}
 }
 
-// Problem is one thing that is wrong. Agents and tenants have written parts of its Message, so escape that before you show it.
+// Problem is one thing that is wrong. Its Message can contain text from agents and tenants, so escape it before you show it.
 type Problem struct {
 	Cause    string        `json:"cause"` // one of the names in docs/problems.md, such as MachineNotReady
 	Severity Severity      `json:"severity"`

@@ -1,7 +1,7 @@
 package agentapi
 
 const (
-	// ArrayAnnotation is on each unit of an array, and holds what the array wants of it: Running, Suspended or Canceled. The latter two
+	// ArrayAnnotation is on each unit of an array, and holds the unit's desired state: Running, Suspended or Canceled. The latter two
 	// override the unit's Needs.
 	ArrayAnnotation = "agent.keelson.dev/array"
 
@@ -9,7 +9,7 @@ const (
 	RecordFinalizer = "agent.keelson.dev/record"
 )
 
-// The types of the conditions of which an array has one when it has ended.
+// The condition types of an array that has ended. It has one of them.
 const (
 	Complete = "Complete"
 	Failed   = "Failed"

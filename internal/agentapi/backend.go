@@ -13,7 +13,7 @@ import (
 // Backend runs units outside of the agent's process. Package container implements it, so that package agent links no runtime.
 // It is comparable and has no state, since the runners of an agent share it and tests reuse it.
 type Backend interface {
-	// NewEngine checks the configuration, when an agent joins.
+	// NewEngine validates the configuration and creates the engine when an agent joins.
 	NewEngine(EngineConfig) (Engine, error)
 }
 
@@ -22,7 +22,7 @@ type Engine interface {
 	// Run begins before the agent's units, and ctx is canceled after they have stopped or were detached.
 	Run(ctx context.Context) error
 
-	// Locate returns the network of a run that has started, and the number there of a port that has another on the machine. It reports
+	// Locate returns the network of a started run, and the number in that network of a port that is published as onMachine. It reports
 	// false if the run has ended.
 	Locate(runID, name string, onMachine uint16) (sandbox Sandbox, number uint16, ok bool)
 }
@@ -31,14 +31,14 @@ type Engine interface {
 type Sandbox struct {
 	IP netip.Addr
 
-	// Enter calls a function whose sockets are then in that network. It is nil if the runtime does not allow that.
+	// Enter calls a function so that its sockets are created in that network. It is nil if the runtime does not allow that.
 	Enter func(func() error) error
 
 	// Isolated means that IP must also be dialed from inside.
 	Isolated bool
 }
 
-// EngineConfig is what an agent gives its Engine.
+// EngineConfig is the configuration that an agent passes to its Engine.
 type EngineConfig struct {
 	Dir    string // for the engine's files; it need not exist
 	Logger *zap.Logger
@@ -46,10 +46,10 @@ type EngineConfig struct {
 	// Recorded reports whether a run is to be adopted. The engine removes all others that it is not running.
 	Recorded func(runID string) bool
 
-	// Swept is called each time that has been done, with the runs that could not be stopped. It is not called concurrently.
+	// Swept is called after each such cleanup, with the runs that could not be stopped. It is not called concurrently.
 	Swept func(remaining []string)
 
-	// SetProblem reports why the engine can start no units, or "".
+	// SetProblem reports why the engine cannot start units. An empty string clears the problem.
 	SetProblem func(string)
 
 	// RequireMain makes it an error to run processes without process.Main. Applications that predate package app get a warning.
@@ -74,7 +74,7 @@ type Run interface {
 	// Dial connects to a TCP port at any address where the run may be listening.
 	Dial(ctx context.Context, sandbox Sandbox, number uint16) (net.Conn, error)
 
-	// Started begins the timeout and the probes.
+	// Started starts the timeout and the probes.
 	Started()
 
 	// Detached reports whether Runner.Run must return and leave the unit as it is.
@@ -89,7 +89,7 @@ type Run interface {
 	// Defer sets a function to call when the result of the run can no longer be lost.
 	Defer(cleanup func())
 
-	// SetActivity says in the unit's status what Runner.Prepare is doing.
+	// SetActivity reports in the unit's status what Runner.Prepare is doing.
 	SetActivity(message string)
 	SetUsage(cpu time.Duration, peakMemoryBytes int64)
 
@@ -102,7 +102,8 @@ type Run interface {
 	// MarkLog returns the position of the next output. It reports false if output is being held back or replayed.
 	MarkLog() (position int64, ok bool)
 
-	// ReplayLog announces that the output since a mark of an earlier process is written again. What the log has of it is not repeated.
+	// ReplayLog announces that the output since a mark of an earlier process is written again. Output that the log already has is not
+	// duplicated.
 	ReplayLog(position int64)
 }
 

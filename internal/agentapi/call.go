@@ -25,7 +25,7 @@ func SetCall(h http.Header, call Call) {
 	h.Set(callHeader, base64.StdEncoding.EncodeToString(data))
 }
 
-// CallOf returns what SetCall has set, or the zero Call.
+// CallOf returns the Call that SetCall has set, or the zero Call.
 func CallOf(h http.Header) (call Call) {
 	data, err := base64.StdEncoding.DecodeString(h.Get(callHeader))
 	if err != nil || json.Unmarshal(data, &call) != nil {

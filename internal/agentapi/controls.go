@@ -6,7 +6,7 @@ import (
 	"time"
 )
 
-// Controls are what the command agent does with a running agent when it gets signals.
+// Controls are the operations that the agent command performs on a running agent when it receives signals.
 type Controls struct {
 	// Units names the units that a drain waits for, and the other running ones. grace is how long they may take to stop.
 	Units func() (awaited, others []string, grace time.Duration)

@@ -8,8 +8,8 @@ const (
 	// CordonLabel is "true" on the object of an agent that an administrator has closed to new units.
 	CordonLabel = "agent.keelson.dev/cordon"
 
-	// CordonedSinceAnnotation holds when that was, in RFC 3339. Only the control plane sets it, so a write that does not result in it has
-	// reached a member that would ignore the label.
+	// CordonedSinceAnnotation holds the time of the cordon, in RFC 3339. Only the control plane sets it, so a write that does not result in
+	// it has reached a member that would ignore the label.
 	CordonedSinceAnnotation = "agent.keelson.dev/cordoned-since"
 )
 

@@ -33,21 +33,21 @@ const (
 	DataUndecided   = "DataUndecided" // a restore has left unowned data with the unit's name
 )
 
-// ReturnAdvice tells how a machine gets its name and data back after MachineReplaced.
+// ReturnAdvice explains how a machine gets its name and data back after MachineReplaced.
 const ReturnAdvice = "if the machine has only started without its disk, stop its agent, mount the disk, " +
 	"remove only the subdirectory pki of the data directory, and join with a token under the same name"
 
-// MoveAdvice tells how units leave a drained machine with their data.
+// MoveAdvice explains how units leave a drained machine with their data.
 const MoveAdvice = `"drain --move-data" or "data move" takes a unit to another machine with its data`
 
 // DataUnavailableCause is in the error of a dial to a unit that waits for its data. Its message is agent.DataStatus.Reason.
 // It is also in the denial of a start that must wait for the reports of agents after a restore.
 const DataUnavailableCause metav1.CauseType = "DataUnavailable"
 
-// DataOwner is a unit, or a member of an ordered set. A member goes by its unit's name, which ends with the index. So no two units have
-// the same owner at once, and no annotation gives a unit the data of another name or namespace.
+// DataOwner is a unit, or a member of an ordered set. A member is identified by its unit's name, which ends with the index. So no two units
+// have the same owner at once, and no annotation gives a unit the data of another name or namespace.
 //
-// The unit of a perAgent set is a member too, since release 2ca0ad0b keeps the data of those. It gets that of its predecessor by a
+// The unit of a perAgent set is a member too, because release 2ca0ad0b keeps the data of such units. It gets its predecessor's data by a
 // DataTransfer.
 type DataOwner struct {
 	Resource  string    `json:"resource"` // of the unit
@@ -66,29 +66,29 @@ func DataOwnerOf(resource string, unit metav1.Object, set types.UID) DataOwner {
 	return o
 }
 
-// ID is a valid name of a file and of an object, whatever the fields hold.
+// ID returns an identifier that is a valid file name and object name, whatever the fields hold.
 func (o DataOwner) ID() string {
 	sum := sha256.Sum256(fmt.Appendf(nil, "%q%q%q%q%t", o.Resource, o.Namespace, o.Name, o.UID, o.Member))
 	return hex.EncodeToString(sum[:12])
 }
 
 // DataDirectory identifies one directory of lasting data. An owner that starts with new data gets a greater generation, also across a
-// restore, so no directory is ever taken for another.
+// restore, so no directory is ever mistaken for another.
 type DataDirectory struct {
 	Owner      DataOwner `json:"owner"`
 	Generation int64     `json:"generation"`
 }
 
-// Name is that of the directory on its machine, and its ID in commands.
+// Name returns the name of the directory on its machine, which is also its ID in commands.
 func (d DataDirectory) Name() string { return d.Owner.ID() + "-" + strconv.FormatInt(d.Generation, 10) }
 
-// Valid reports whether the fields are within the limits of what they name.
+// Valid reports whether the fields are within the limits for the names that they hold.
 func (d DataDirectory) Valid() bool {
 	o := d.Owner
 	return d.Generation > 0 && o.Name != "" && len(o.Name) <= 253 && len(o.Namespace) <= 63 && o.UID != "" && len(o.UID) <= 64
 }
 
-// DataRequest is what an agent tells about its lasting data.
+// DataRequest is an agent's report about its lasting data.
 type DataRequest struct {
 	// Open is the directory of a unit that is about to use it. If it is Absent, the agent asks whether it may create it. Otherwise the
 	// control plane records it.
@@ -101,20 +101,20 @@ type DataRequest struct {
 	// Offered is the greater generation to which a move has begun to copy Open, or 0. The store has then lost that move.
 	Offered int64 `json:"offered,omitempty"`
 
-	// Empty has directories without a file or a running unit. The control plane orders the removal of those that nothing owns.
+	// Empty lists directories without a file or a running unit. The control plane orders the removal of those without an owner.
 	Empty []DataDirectory `json:"empty,omitempty"`
 
 	// Found is a part of the directories on the machine, and the last one if Complete is set.
 	Found    []DataDirectory `json:"found,omitempty"`
 	Complete bool            `json:"complete,omitempty"`
 
-	// Names has those of all directories, in the last part of a report to a restored cluster. It is nil if they are not known.
+	// Names lists the names of all directories, in the last part of a report to a restored cluster. It is nil if they are not known.
 	Names []string `json:"names,omitzero"`
 
 	// Surrendered has directories that would otherwise be in Found. They are reported first.
 	Surrendered []SurrenderedData `json:"surrendered,omitempty"`
 
-	// Removed confirms orders.
+	// Removed confirms removal orders.
 	Removed []DataDirectory `json:"removed,omitempty"`
 }
 
@@ -126,6 +126,6 @@ type DataResponse struct {
 	// Transfer means that the absent directory still has an earlier name. The agent renames it, and opens it again.
 	Transfer *DataTransfer `json:"transfer,omitempty"`
 
-	// Remove has the only orders on which an agent removes lasting data.
+	// Remove lists the directories to remove. An agent removes lasting data only on such an order.
 	Remove []DataDirectory `json:"remove,omitempty"`
 }

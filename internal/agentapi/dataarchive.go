@@ -3,18 +3,19 @@ package agentapi
 // ArchiveSubresource of an agent's object exports, imports or moves lasting data. It needs a stream, with an ArchiveRequest in JSON as the
 // parameter ArchiveParameter.
 //
-// The stream has the frames of exec. Stdout has an export, and Stdin an import, which an empty frame ends. Each Stderr frame has the name
-// of a socket that was skipped. The Exit frame has an ArchiveResult, and nothing else means success. The client then ends the stream.
+// The stream has the frames of exec. Stdout carries an export, and Stdin an import, which ends with an empty frame. Each Stderr frame has
+// the name of a socket that was skipped. The Exit frame has an ArchiveResult, and nothing else means success. The client then ends the
+// stream.
 const (
 	ArchiveSubresource = "keelson-data-archive"
 	ArchiveParameter   = "request"
 
-	// AwaitsStopFrame is the channel of an empty frame. It tells that the unit will not start again until the stream ends, and that the
+	// AwaitsStopFrame is the channel of an empty frame. It signals that the unit will not start again until the stream ends, and that the
 	// export begins when the client has had its run restarted.
 	AwaitsStopFrame byte = 32
 )
 
-// The further channels of a move.
+// The additional channels of a move.
 const (
 	// AcceptedFrame is empty. The target holds the new directory's name, so that an order to remove it waits for the stream's end.
 	AcceptedFrame byte = 33 + iota
@@ -25,7 +26,7 @@ const (
 	// ExportedFrame is empty, and follows the archive. The source then surrenders if the client ends Stdin.
 	ExportedFrame
 
-	// ProgressFrame has a MoveProgress, for the caller. So has StepFrame, after which the move waits for a frame on Stdin.
+	// ProgressFrame carries a MoveProgress, for the caller. So does StepFrame, after which the move waits for a frame on Stdin.
 	ProgressFrame
 	StepFrame
 )
@@ -35,7 +36,7 @@ type ArchiveRequest struct {
 	// Export has the names that one directory may have: see DataTransfer.From.
 	Export []string `json:"export,omitempty"`
 
-	// AwaitStop means that a running unit is no error: see AwaitsStopFrame.
+	// AwaitStop means that a running unit is not an error: see AwaitsStopFrame.
 	AwaitStop bool `json:"awaitStop,omitempty"`
 
 	// Import has the resource, namespace and name that the new directory is listed under.
@@ -45,7 +46,7 @@ type ArchiveRequest struct {
 	Move *MoveRequest `json:"move,omitempty"`
 	Part *DataMove    `json:"part,omitempty"`
 
-	// Check means that the agent only tells whether it could begin. For an import, that includes whether Bytes would fit.
+	// Check means that the agent only reports whether it could begin. For an import, that includes whether Bytes would fit.
 	Check bool  `json:"check,omitempty"`
 	Bytes int64 `json:"bytes,omitempty"`
 }
@@ -74,7 +75,7 @@ type Moved struct {
 	Unchanged bool   `json:"unchanged,omitempty"`
 }
 
-// ArchiveResult is how an export, import or move has ended.
+// ArchiveResult is the outcome of an export, import or move.
 type ArchiveResult struct {
 	Error string `json:"error,omitempty"`
 

@@ -60,21 +60,21 @@ type DataMove struct {
 	Agent   string `json:"agent,omitempty"`
 	Machine string `json:"machine,omitempty"`
 
-	// Rejected has the targets that the scheduler has chosen, and whose checks have failed. Each returns the move to MoveRequested.
+	// Rejected lists the targets that the scheduler has chosen, and whose checks have failed. Each returns the move to MoveRequested.
 	Rejected []string `json:"rejected,omitempty"`
 
 	// Note is what the move waits for, or why it was canceled.
 	Note string `json:"note,omitempty"`
 }
 
-// Reject has the leader choose another target, unless it has been told so already.
+// Reject asks the leader to choose another target, unless this one is already rejected.
 func (m *DataMove) Reject(target string) {
 	if m.Agent == target {
 		m.Step, m.Agent, m.Machine, m.Rejected = MoveRequested, "", "", append(m.Rejected, target)
 	}
 }
 
-// Moving returns the move that is under way, or nil.
+// Moving returns the move that is in progress, or nil.
 func (r *DataRecord) Moving() *DataMove {
 	if r.Move == nil || r.Move.Step >= MoveDone {
 		return nil
@@ -99,7 +99,7 @@ func (r *DataRecord) CommitMove() {
 	m.Step, m.Note = MoveDone, ""
 }
 
-// CancelMove leaves the data on the source. A move must be under way.
+// CancelMove leaves the data on the source. A move must be in progress.
 func (r *DataRecord) CancelMove(why string) {
 	m := r.Move
 	if m.Step >= MoveStopped {
@@ -117,7 +117,7 @@ func (r *DataRecord) CancelMove(why string) {
 	m.Step, m.Note = MoveCanceled, why
 }
 
-// renumberMoved follows data that gets another generation before its unit has been available.
+// renumberMoved updates the record for data that gets another generation before its unit has been available.
 func (r *DataRecord) renumberMoved(from, to int64) {
 	for i, c := range r.Copies {
 		if c.MovedTo == from {

@@ -26,8 +26,8 @@ const (
 	dataLeasePrefix = "data."
 )
 
-// DataRecord is what the control plane knows about the directories of one owner. It is a Lease of its own, so that it outlasts the unit.
-// A directory is in it before a unit uses it.
+// DataRecord is the control plane's record of the directories of one owner. It is stored in its own Lease, so that it outlives the unit. A
+// directory is recorded before a unit uses it.
 type DataRecord struct {
 	Owner  DataOwner  `json:"owner"`
 	Copies []DataCopy `json:"copies,omitempty"` // oldest first
@@ -79,7 +79,7 @@ func (r *DataRecord) Set() DataSet {
 	return DataSet{}
 }
 
-// DataSite identifies a set on a machine, which goes by its agent's name if its ID is unknown.
+// DataSite identifies a set on a machine. The machine is identified by its agent's name if its ID is unknown.
 func DataSite(set types.UID, machine string) string {
 	sum := sha256.Sum256([]byte(string(set) + "/" + machine))
 	return hex.EncodeToString(sum[:12])
@@ -95,7 +95,7 @@ type DataCopy struct {
 	Missing bool `json:"missing,omitempty"` // it has vanished from the machine
 	Remove  bool `json:"remove,omitempty"`  // the agent is to remove it
 
-	// Unreported means that only a restored backup has it. Unlike Missing, that is no loss: it may have been renamed since.
+	// Unreported means that only a restored backup has it. Unlike Missing, that is not a loss: it may have been renamed since.
 	Unreported bool `json:"unreported,omitempty"`
 
 	Transfer *DataTransfer `json:"transfer,omitempty"` // until the agent has renamed it
@@ -109,7 +109,7 @@ type DataCopy struct {
 	MovedTo int64 `json:"movedTo,omitempty"`
 }
 
-// LeftoverAdvice tells how to use the directory that the latest move has left behind, or returns "" if that has been removed.
+// LeftoverAdvice explains how to use the directory that the latest move has left behind, or returns "" if that has been removed.
 func (r *DataRecord) LeftoverAdvice() string {
 	current := r.Current()
 	for _, c := range r.Copies {
@@ -129,7 +129,7 @@ func (c *DataCopy) On(agent, machine string) bool {
 // Lease returns the name of the Lease that holds the owner's DataRecord.
 func (o DataOwner) Lease() string { return DataLeaseOf(o.ID()) }
 
-// DataLeaseOf is DataOwner.Lease for the ID of an owner.
+// DataLeaseOf is like DataOwner.Lease, given the ID of an owner.
 func DataLeaseOf(ownerID string) string { return dataLeasePrefix + ownerID }
 
 // IsDataLease reports whether a Lease with a name could hold a DataRecord.
@@ -190,7 +190,7 @@ func (r *DataRecord) GiveUp() {
 	}
 }
 
-// maxCopies limits the directories in one record. An agent reports one that was dropped again.
+// maxCopies limits the directories in one record. A directory that was dropped is reported again by its agent.
 const maxCopies = 32
 
 // Put adds or replaces a directory. One that becomes current makes all earlier ones outdated.
@@ -207,7 +207,7 @@ func (r *DataRecord) Put(added DataCopy) {
 	}
 }
 
-// Drop takes directories off the record.
+// Drop removes the matching directories from the record.
 func (r *DataRecord) Drop(match func(DataCopy) bool) {
 	if r.Copies = slices.DeleteFunc(r.Copies, match); len(r.Copies) == 0 {
 		r.Copies = nil

@@ -15,13 +15,14 @@ const (
 	DataRemoving = "Removing"
 )
 
-// DataHolders tells which of the objects that a DataRecord names exist.
+// DataHolders records which of the objects that a DataRecord names exist.
 type DataHolders struct {
 	HasUnit, HasSet bool
 	Replicas        int // of the set
 }
 
-// IsOnlyCopy reports whether files would be lost with one of the record's directories. What a move has left behind does not count.
+// IsOnlyCopy reports whether files would be lost with one of the record's directories. A directory that a move has left behind does not
+// count.
 func (r *DataRecord) IsOnlyCopy(c DataCopy) bool {
 	current := r.Current()
 	hasMoved := current != nil && c.MovedTo == current.Generation

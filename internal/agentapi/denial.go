@@ -10,7 +10,8 @@ import (
 // DisplacedCondition is on a certificate request that is denied for a Displacement, and has that as its message, in JSON.
 const DisplacedCondition = "Displaced"
 
-// Displacement is the denial of an agent whose name another machine has. With an expired certificate, the agent can read nothing else.
+// Displacement is the denial of an agent whose name another machine has taken. With an expired certificate, the agent can read nothing
+// else.
 type Displacement struct {
 	Message string `json:"-"`
 
@@ -21,7 +22,7 @@ type Displacement struct {
 
 func (d *Displacement) Error() string { return d.Message }
 
-// Release 2ca0ad0b knows a Displacement only by these parts of its message, which must not change.
+// Release 2ca0ad0b recognizes a Displacement only by these parts of its message, which must not change.
 const (
 	ReplacedDenial = "another agent has joined under the name"
 	CopyDenial     = "belongs to a live agent with a newer copy of this data directory: stop that one and wait " // and the timeout

@@ -1,7 +1,7 @@
 // Package agentapi holds the names that the agents of custom kinds and the control plane agree on.
 //
 // An agent is a user whose certificate names its kind, its object and its instance. The instance is a hash of the key with
-// which it joined, and tells apart two machines that have had the same name. The agent's Lease in kube-system is held by
+// which it joined, and distinguishes two machines that have had the same name. The agent's Lease in kube-system is held by
 // one instance, and is in one of three states:
 //
 //	claimed   only acquireTime is set: a token was traded for this name

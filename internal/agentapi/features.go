@@ -12,7 +12,7 @@ type Level int
 // A release that adds such a feature adds a level, and makes it the current one.
 const (
 	UnitTermsLevel Level = 1 // timeouts, retries, devices and predecessors of units
-	ServingLevel   Level = 2 // what units, sets and tunnels have gained since release 2ca0ad0b
+	ServingLevel   Level = 2 // the additions to units, sets and tunnels since release 2ca0ad0b
 	RestartLevel   Level = 3 // since release 3444bd18, beginning with proposed restarts
 
 	CurrentLevel = RestartLevel
@@ -56,7 +56,7 @@ const (
 	DataArchiveFeature = "data-archive"
 )
 
-// Features returns those that every agent of this release has.
+// Features returns the features that every agent of this release has.
 func Features() []string {
 	return []string{
 		TimeoutFeature, DevicesFeature, DataFeature, PortsFeature, SleepFeature, PeersFeature, StayFeature, TunnelsFeature,

@@ -29,8 +29,8 @@ type Acknowledgment struct {
 	// Reasons means that the member reads State.Reason. Release 81e41234 does not.
 	Reasons bool `json:"reasons,omitempty"`
 
-	// Pulses promises pulses to an agent that is Serving. It is how many agents get them, from which and Pace.Pulse
-	// their interval follows.
+	// Pulses promises pulses to an agent that is Serving. It is the number of agents that get them, which determines their interval
+	// together with Pace.Pulse.
 	Pulses int `json:"pulses,omitempty"`
 
 	// RemoveData means that there are orders for the agent at DataSubresource. Restored is the ID of a cluster that has ever been restored,

@@ -84,7 +84,7 @@ func (id ID) Validate() error {
 	return nil
 }
 
-// Parse returns the agent that a user is, if it is one.
+// Parse returns the ID of the agent that a user represents, if any.
 func Parse(user string, groups []string) (id ID, ok bool) {
 	agent, ok := wellknown.ParseAgent(user, groups)
 	return ID(agent), ok

@@ -18,7 +18,7 @@ const (
 	writerAnnotation = "agent.keelson.dev/writer"
 )
 
-// Writer tells apart the processes that write one Lease. Each takes a number above Highest with its first write.
+// Writer distinguishes the processes that write one Lease. Each takes a number above Highest with its first write.
 type Writer struct {
 	Number  int64 // of the process that wrote last
 	Highest int64 // of all that have written
@@ -57,7 +57,7 @@ const (
 // the agent's object was found missing.
 func (id ID) DrainLease() string { return drainPrefix + id.Name + "." + id.Resource }
 
-// NameOfDrainLease is NameOfLease for DrainLease.
+// NameOfDrainLease is like NameOfLease, for the name of a DrainLease.
 func NameOfDrainLease(lease, resource string) (name string, ok bool) {
 	if rest, ok := strings.CutPrefix(lease, drainPrefix); ok {
 		return NameOfLease(leasePrefix+rest, resource)

@@ -34,7 +34,7 @@ func (p Pace) Ping(limit time.Duration) time.Duration {
 	return min(cmp.Or(limit, DefaultPingInterval), p.Stretch(DefaultPingInterval))
 }
 
-// Pulse returns the least interval of pulses. They are the member's pings, so they also slow down with the agent's.
+// Pulse returns the minimum interval of pulses. They are the member's pings, so they also slow down with the agent's.
 func (p Pace) Pulse(pingLimit time.Duration) time.Duration {
 	slowdown := max(1, p.Ping(pingLimit)/DefaultPingInterval)
 	return p.Stretch(min(slowdown*time.Second, DefaultTimeout))

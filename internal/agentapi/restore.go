@@ -30,8 +30,8 @@ func BindingID(uid types.UID, fence int64) string {
 	return filepath.Base(string(uid)) + "." + strconv.FormatInt(fence, 10)
 }
 
-// RunsRequest has all that an agent cannot reconcile with its units. The agent repeats it while there is any, and sends one after each
-// restore.
+// RunsRequest lists the runs and bindings that an agent cannot reconcile with its units. The agent repeats it while there are any, and
+// sends one after each restore.
 type RunsRequest struct {
 	Held    []HeldRun      `json:"held,omitempty"`
 	Waiting []WaitingStart `json:"waiting,omitempty"`
@@ -61,13 +61,13 @@ type WaitingStart struct {
 	Waited   time.Duration `json:"waited,omitempty"`
 }
 
-// RunsResponse has the control plane's decisions, by binding. Whatever it omits stays as it is.
+// RunsResponse holds the control plane's decisions, by binding. Bindings that it omits are unchanged.
 type RunsResponse struct {
 	Runs   map[string]RunVerdict   `json:"runs,omitempty"`
 	Starts map[string]StartVerdict `json:"starts,omitempty"`
 }
 
-// RunVerdict is what becomes of a HeldRun.
+// RunVerdict is the decision about a HeldRun.
 type RunVerdict string
 
 // The values of RunVerdict.

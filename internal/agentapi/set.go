@@ -15,7 +15,7 @@ const (
 	AgentAnnotation = "agent.keelson.dev/agent"
 
 	// MemberAnnotation is on each unit of an ordered set, and holds the UID of that set. With the unit's index, it names the member, which
-	// outlasts the unit.
+	// outlives the unit.
 	MemberAnnotation = "agent.keelson.dev/member-of"
 
 	// ClaimLabel is on a unit of a set that has been claimed, and identifies the claim.
@@ -77,7 +77,7 @@ const (
 	DeadlineExceeded = "ProgressDeadlineExceeded"
 )
 
-// Further reasons of the conditions Ready and Reconciling, for a set whose rollout is complete.
+// Additional reasons of the conditions Ready and Reconciling, for a set whose rollout is complete.
 const (
 	UnitsFailing     = "UnitsFailing"
 	UnitsUnavailable = "UnitsUnavailable"

@@ -23,7 +23,7 @@ type State struct {
 	// Features lists what the agent can do that release 81e41234 cannot.
 	Features []string `json:"features,omitempty"`
 
-	// Release is that of Keelson in its binary. Release 2ca0ad0b neither sets nor reads it.
+	// Release is the Keelson release of the agent's binary. Release 2ca0ad0b neither sets nor reads it.
 	Release string `json:"release,omitempty"`
 }
 

@@ -54,7 +54,7 @@ func (l TokenLimits) Validate(resource string) error {
 	return ValidateConferred(l.Labels)
 }
 
-// TokenUses has a digest of each agent that a token has admitted, so that one that asks again is not counted again.
+// TokenUses has a digest of each agent that a token has admitted, so that an agent that asks again is not counted twice.
 type TokenUses []byte
 
 // Count returns the number of agents.

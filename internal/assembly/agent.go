@@ -57,7 +57,7 @@ func hasTypeOf(k *kind.Kind, object kind.Instance) bool {
 	return reflect.TypeOf(object) == k.GoType() && !reflect.ValueOf(object).IsNil()
 }
 
-// isObjectOf tells kinds with the same Go type apart by the name that Kind.New has stamped on the object.
+// isObjectOf distinguishes kinds with the same Go type by the name that Kind.New has set on the object.
 func isObjectOf(k *kind.Kind, object kind.Instance) bool {
 	if !hasTypeOf(k, object) {
 		return false

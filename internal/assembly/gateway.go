@@ -8,7 +8,7 @@ import (
 	"github.com/keelson-dev/keelson/apiserver/kind"
 )
 
-// gatewayRole is the name of the role that a gateway's part brings.
+// gatewayRole is the name of the role that a gateway's part defines.
 const gatewayRole = "gateway"
 
 // Gateway is the content of a gateway.Definition.

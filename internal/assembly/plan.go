@@ -14,10 +14,10 @@ import (
 	"github.com/keelson-dev/keelson/controller"
 )
 
-// HowToServe is the advice about a kind that a part refers to, and none brings.
+// HowToServe is the advice about a kind that a part refers to, but no part declares.
 const HowToServe = "add it to Parts, by WithSets if it is a kind of sets, or to APIs if it is built in"
 
-// Plan is what a list of parts declares.
+// Plan holds the declarations of a list of parts.
 type Plan struct {
 	Agents      []Agents
 	Units       []Units
@@ -68,7 +68,7 @@ type (
 	}
 )
 
-// Collect reads an app.Parts. The plan has whatever could be read, and [Plan.Err] the mistakes.
+// Collect reads an app.Parts. The plan holds everything that could be read, and [Plan.Err] returns the mistakes.
 func Collect[List ~[]Part, Part part](parts List) *Plan {
 	p := &Plan{}
 	var collect func(path string, parts List)
@@ -117,7 +117,7 @@ func (p *Plan) add(one part) error {
 	return p.declare(kinds)
 }
 
-// checkType rejects a part whose type would make add overlook something that it is meant to bring. The names of the methods are
+// checkType rejects a part whose type would make add overlook something that the part is meant to provide. The names of the methods are
 // constants, or the linker would have to keep every method of the binary.
 func checkType(one part) error {
 	v := reflect.ValueOf(one)
@@ -199,7 +199,7 @@ func (u Units) addTo(p *Plan) error {
 	return nil
 }
 
-// Kinds returns the kinds that the parts bring, each version once.
+// Kinds returns the kinds that the parts provide, each version once.
 func (p *Plan) Kinds() []*kind.Kind {
 	kinds := slices.Clone(p.declared)
 	for _, k := range p.referred {
@@ -210,7 +210,7 @@ func (p *Plan) Kinds() []*kind.Kind {
 	return kinds
 }
 
-// MergeKinds returns those of Config.Kinds, which take precedence, and then the others that the parts bring.
+// MergeKinds returns the kinds of Config.Kinds, which take precedence, and then the other kinds that the parts provide.
 func (p *Plan) MergeKinds(configured []*kind.Kind) []*kind.Kind {
 	brought := slices.DeleteFunc(p.Kinds(), func(k *kind.Kind) bool { return find(configured, k) != nil })
 	return slices.Concat(configured, brought)

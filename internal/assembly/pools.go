@@ -69,7 +69,7 @@ func WithEntries[Config any](p *Plan, configured []Config, fields func(*Config) 
 	return entries
 }
 
-// checkAgents reports units whose kind of agents is missing or ambiguous, among so many kinds.
+// checkAgents reports units whose kind of agents is missing or ambiguous, given the number of such kinds.
 func (u Units) checkAgents(kinds int, found bool) error {
 	switch {
 	case u.Agents != nil && !found:

@@ -30,7 +30,7 @@ type Grant struct {
 	Access
 }
 
-// Access is what one method of app.RolePart permits.
+// Access holds the permissions that one method of app.RolePart grants.
 type Access struct {
 	Method      string // for errors
 	Subresource string
@@ -100,7 +100,7 @@ func (r Role) check() error {
 	return nil
 }
 
-// Server is what roles need to know of a control plane.
+// Server holds the information about a control plane that roles need.
 type Server struct {
 	Kinds    *kind.Set                   // as they are served, with the subresources of units
 	MayCome  func(*kind.Kind) bool       // a CRD may define this kind, which is not served yet

@@ -13,8 +13,8 @@ import (
 	"github.com/keelson-dev/keelson/internal/collection/shortlist"
 )
 
-// Each cause has a burst of announcements, and then one for each interval. An announced beginning pays for its end. The others are
-// summarized, once in each interval.
+// Each cause is allowed a burst of announcements, and then one per interval. The end of an announced problem is always announced. The
+// others are summarized once per interval.
 const (
 	announceBurst    = 20
 	announceInterval = time.Minute
@@ -34,7 +34,7 @@ type announcer struct {
 type budget struct {
 	fullAt time.Time // when the burst is restored
 
-	// What was not announced since a time.
+	// The changes that were not announced, and since when.
 	since        time.Time
 	began, ended tally
 }
@@ -61,7 +61,7 @@ func (b *budget) take(now time.Time) bool {
 	return true
 }
 
-// announce takes the changes of a ledger. Call it also without any, for the summaries.
+// announce announces the changes of a ledger. Call it even without changes, for the summaries.
 func (a *announcer) announce(changes []entry, now time.Time) {
 	for _, e := range changes {
 		b := a.budgets[e.Cause]

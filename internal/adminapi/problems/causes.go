@@ -74,10 +74,10 @@ const (
 // settleTime is the patience with a state that healthy objects pass through. With the Keeper's intervals, it stays within a minute.
 const settleTime = 40 * time.Second
 
-// stallTime is the patience with what may rightly take minutes: a new node, a large image, the cleanup of a cloud's resources.
+// stallTime is the patience with operations that may legitimately take minutes: a new node, a large image, the cleanup of cloud resources.
 const stallTime = 5 * time.Minute
 
-// cause is what the problems of one cause have in common. A judge may replace the remedy with a more specific one.
+// cause holds the properties that the problems of one cause share. A judge may replace the remedy with a more specific one.
 type cause struct {
 	severity adminapi.Severity
 	remedy   string
@@ -160,12 +160,12 @@ func Causes() []string { return slices.Sorted(maps.Keys(causes)) }
 // SeverityOf returns the severity of a cause.
 func SeverityOf(name string) adminapi.Severity { return causes[name].severity }
 
-// finding is what a judge returns. Its Since is zero unless the judge knows it.
+// finding is the result of a judge. Its Since is zero unless the judge knows it.
 type finding struct {
 	adminapi.Problem
-	subject  string        // tells apart the findings of one cause and object
+	subject  string        // distinguishes the findings of one cause and object
 	patience time.Duration // how long it must last to be a problem
-	urgent   bool          // a caller that asks for a refresh is told without patience
+	urgent   bool          // a refresh reports it without waiting for the patience
 	progress string        // a change of it restarts the patience
 
 	observed  bool // it depends on the time or on other objects, so its object is judged at each whole round

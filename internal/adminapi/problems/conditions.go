@@ -18,10 +18,11 @@ type condition struct {
 	ObservedGeneration            int64 // 0 if it has none
 }
 
-// reasonReconcileFailed is that of controller.Definition.WithReadyCondition after an error. An owner also takes it over from what it owns.
+// reasonReconcileFailed is the reason that controller.Definition.WithReadyCondition sets after an error. An owner also inherits it from its
+// dependents.
 const reasonReconcileFailed = "ReconcileFailed"
 
-// restingReasons are those for which an object is rightly not ready.
+// restingReasons are the reasons for which an object is legitimately not ready.
 var restingReasons = strings.Fields(`Asleep Sleeping Suspended Stopped ScaledToZero Queued Pending Waiting Progressing Running
 	Complete Completed Succeeded Finished Canceled Cancelled`)
 
@@ -56,7 +57,7 @@ func judgeConditions(object adminapi.ProblemObject, conditions []condition) []fi
 	return []finding{f.listed("objects that are unhealthy", fmt.Sprintf("%s (%s)", describe(object), why))}
 }
 
-// isRolledOut reports whether c is the Progressing of a Deployment at rest, which stays true when that loses its pods.
+// isRolledOut reports whether c is the Progressing of a Deployment at rest, which stays true when the Deployment loses its pods.
 func (c condition) isRolledOut() bool {
 	return c.Type == "Progressing" && c.Reason == "NewReplicaSetAvailable"
 }

@@ -20,7 +20,7 @@ type customKinds struct {
 	running  sync.WaitGroup
 }
 
-// customKind is what stays the same while a CRD's objects can be followed by one informer.
+// customKind holds the properties of a CRD that must not change while one informer watches its objects.
 type customKind struct {
 	resource   schema.GroupVersionResource
 	name       string

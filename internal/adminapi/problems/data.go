@@ -63,7 +63,7 @@ func unavailableData(o *dataOwnership) finding {
 	return f
 }
 
-// undecidedData is about a unit that has no record yet.
+// undecidedData returns the finding for a unit that has no record yet.
 func undecidedData(unit adminapi.ProblemObject, data *agent.DataStatus) finding {
 	why, commands, _ := strings.Cut(data.Unavailable, "; ")
 	f := found(DataUndecided, unit, "it waits for a decision: "+why)

@@ -34,7 +34,7 @@ func judgeDeletion(object adminapi.ProblemObject, obj kind.Instance, stopping fu
 	why := strings.Join(finalizers, ", ") + details
 	f := found(DeletionStuck, object, fmt.Sprintf("it was deleted at %s, and still waits for finalizers: %s", timestamp(deleted.Time), why))
 	f = f.listed("objects whose deletion waits for finalizers", fmt.Sprintf("%s (%s)", describe(object), why))
-	f.observed, f.redundant = true, true // the error of a cleanup tells more
+	f.observed, f.redundant = true, true // the error of a cleanup is more informative
 
 	// Those that were deleted much later do not count, or a busy namespace would hide every stuck deletion.
 	due := deleted.Add(stallTime)
@@ -55,7 +55,8 @@ func stopBegan(obj kind.Instance) time.Time {
 	return obj.GetDeletionTimestamp().Add(-time.Duration(*obj.GetDeletionGracePeriodSeconds()) * time.Second)
 }
 
-// stoppingKeys are the values of the index byStopping. It omits the many pods with the default grace period, which any patience outlasts.
+// stoppingKeys returns the values of the index byStopping. It omits the many pods with the default grace period, which is shorter than any
+// patience.
 func stoppingKeys(obj kind.Instance) []string {
 	if !hasGrace(obj) || obj.GetDeletionTimestamp().Sub(stopBegan(obj)) < settleTime {
 		return nil

@@ -7,7 +7,7 @@
 // A Keeper runs with the controllers. It judges the objects that have changed, so a fleet at rest costs nothing, and reports the beginning
 // and the end of each problem at a bounded rate. Its history is one key in the store, which is written only when a problem begins or ends.
 //
-// Its informers are the manager's, which the garbage collector has anyway. Only the kinds of CRDs have further ones.
+// Its informers are the manager's, which the garbage collector has anyway. Only the kinds of CRDs need additional informers.
 //
 // Survey runs the same judges once, for a caller that reaches no Keeper.
 //

@@ -18,13 +18,13 @@ const ElectionTime = 6 * time.Second
 // restartTime is the patience with a voter. One failed probe may be of a member that restarts or is being removed; this takes two.
 const restartTime = 15 * time.Second
 
-// MemberResource is that of the problems of members.
+// MemberResource is the resource in the problems of members.
 const MemberResource = "members.keelson.dev"
 
-// lowDisk is several times the free space at which a store rejects writes by default. A large store adds to that, and so to this.
+// lowDisk is several times the free space at which a store rejects writes by default. Both thresholds grow with the size of the store.
 const lowDisk = 256 << 20
 
-// Facts is what is judged in addition to objects.
+// Facts holds the state that is judged in addition to objects.
 type Facts struct {
 	Members    []adminapi.Member
 	Reports    []Report // of the members that have responded
@@ -40,7 +40,7 @@ type Facts struct {
 	Requests    map[adminapi.ProblemObject]evidence.Trouble // by set
 }
 
-// Report is what only a member itself knows. Members of different releases exchange it.
+// Report holds the state that only a member itself knows. Members of different releases exchange it.
 type Report struct {
 	Member       string                 `json:"member"`
 	Health       []string               `json:"health,omitempty"` // lines of ControlPlane.Health
@@ -57,7 +57,7 @@ type Outage struct {
 	Ended time.Time `json:"ended"`
 }
 
-// FactsOf returns what a member of any release reports as its status.
+// FactsOf returns the facts in the status of a member of any release.
 func FactsOf(s *adminapi.Status) Facts {
 	f := Facts{
 		Members: s.Members, CARotation: s.CARotation, Founders: s.Founders, UnreportedAgents: s.UnreportedAgents, HeldRuns: s.HeldRuns,
@@ -180,7 +180,7 @@ func judgeReport(r *Report, members []adminapi.Member) (all []finding) {
 }
 
 // judgeHealth judges a line of ControlPlane.Health, which is all that a member of an earlier release reports. It returns false if the
-// probes of the members have the same news.
+// probes of the members report the same problem.
 func judgeHealth(member adminapi.ProblemObject, line string, members []adminapi.Member) (finding, bool) {
 	component, detail, _ := strings.Cut(line, ": ")
 	switch component {

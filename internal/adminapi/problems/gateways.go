@@ -7,7 +7,7 @@ import (
 	"github.com/keelson-dev/keelson/internal/agentapi/gatewayapi"
 )
 
-// judgeGateways finds at most one problem for each gateway. One that has stopped in order has none, unless it cannot start again.
+// judgeGateways finds at most one problem for each gateway. A gateway that has shut down gracefully has none, unless it cannot start again.
 func judgeGateways(gateways []adminapi.Gateway) (all []finding) {
 	for _, g := range gateways {
 		object := adminapi.ProblemObject{Resource: gatewayapi.Resource, Kind: "Gateway", Name: g.Name}

@@ -27,7 +27,7 @@ const (
 	maxRepetitions  = 3
 )
 
-// history is what outlasts a leader.
+// history is the state that survives a change of leader.
 type history struct {
 	Current []entry `json:"current,omitempty"`
 	Ended   []entry `json:"ended,omitempty"`
@@ -101,7 +101,7 @@ func load(s *store.Store) (h history) {
 	return h
 }
 
-// save may use the store's reserve, since a full disk is among the things to remember.
+// save writes the history. It may use the store's reserve, since a full disk is one of the problems to record.
 func save(ctx context.Context, s *store.Store, h history) error {
 	var value bytes.Buffer
 	w, err := gzip.NewWriterLevel(&value, gzip.BestSpeed)

@@ -22,18 +22,18 @@ const (
 	// roundInterval is how often the objects that have changed are judged. Every other round also gathers the Facts.
 	roundInterval = 5 * time.Second
 
-	saveInterval = 10 * time.Second // the least time between writes of the history
+	saveInterval = 10 * time.Second // the minimum time between writes of the history
 	saveTimeout  = 2 * time.Second
 	syncTimeout  = time.Second // for informers; one that cannot sync must not hold up the list
 
-	// refreshTimeout outlasts the probe of a frozen member.
+	// refreshTimeout is longer than the probe of a frozen member.
 	refreshTimeout = 4 * time.Second
 )
 
 // ErrNotKept means that a Keeper does not run.
 var ErrNotKept = errors.New("it does not run the controllers")
 
-// Config is what a Keeper needs. Only Metrics may be nil.
+// Config configures a Keeper. Only Metrics may be nil.
 type Config struct {
 	Kinds   Kinds
 	Facts   func(context.Context) Facts // must return within a few seconds
@@ -176,7 +176,7 @@ func (k *Keeper) catchUp(ctx context.Context) {
 	}
 }
 
-// extent is what a round does.
+// extent is the scope of a round.
 type extent int
 
 const (
@@ -287,7 +287,7 @@ func (k *Keeper) List(ctx context.Context, q Query) (adminapi.ProblemList, error
 	return q.Select(current, ended), ctx.Err()
 }
 
-// refresh waits for a whole round. If that takes too long, the last one has to do.
+// refresh waits for a whole round. If that takes too long, the previous round's result is used.
 func (k *Keeper) refresh(ctx context.Context) {
 	ctx, cancel := context.WithTimeout(ctx, refreshTimeout)
 	defer cancel()

@@ -10,7 +10,7 @@ import (
 	"github.com/keelson-dev/keelson/internal/adminapi"
 )
 
-// never is the patience of a finding that is no problem, but keeps its object under observation.
+// never is the patience of a finding that is not a problem, but keeps its object under observation.
 const never time.Duration = math.MaxInt64
 
 // postponed is the patience of a finding that does not become a problem now, but remains one if it is.
@@ -233,7 +233,7 @@ func (l *ledger) recent(now time.Time) []adminapi.Problem {
 	return problemsOf(trim(ended, now))
 }
 
-// history returns what the next leader is to know.
+// history returns the state for the next leader.
 func (l *ledger) history(now time.Time) history {
 	current := slices.DeleteFunc(l.begun(), func(e entry) bool { return e.Severity == adminapi.Notice })
 	current = slices.AppendSeq(current, maps.Values(l.inherited))

@@ -24,7 +24,7 @@ type anySet = agent.Set[json.RawMessage]
 func judgeSet(object adminapi.ProblemObject, set *anySet, units func() []*agent.UnitStatus, now time.Time) (all []finding) {
 	conditions := set.Status.Conditions
 	if set.Spec.Completions != nil && !meta.IsStatusConditionTrue(conditions, agentapi.ReplicaFailure) {
-		return nil // whatever an array's result, that is no problem of the cluster
+		return nil // an array's result is never a problem of the cluster
 	}
 	ready := meta.FindStatusCondition(conditions, agentapi.Ready)
 	isUnready := ready != nil && ready.Status == metav1.ConditionFalse && ready.ObservedGeneration == set.Generation
@@ -71,7 +71,7 @@ func servesNothing(set *anySet) bool {
 	return wantsUnits && !isNew && s.AvailableReplicas+s.SleepingReplicas == 0
 }
 
-// allRest reports whether a set's units are all suspended, asleep, waking or served by a stand-in, which its status does not tell.
+// allRest reports whether a set's units are all suspended, asleep, waking or served by a stand-in, which its status does not show.
 func allRest(units []*agent.UnitStatus, now time.Time) bool {
 	units = slices.DeleteFunc(slices.Clone(units), (*agent.UnitStatus).Ended)
 	return len(units) > 0 && !slices.ContainsFunc(units, func(s *agent.UnitStatus) bool { return !restsOrWakes(s, now) })

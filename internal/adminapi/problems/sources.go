@@ -17,7 +17,7 @@ import (
 	"github.com/keelson-dev/keelson/internal/agentapi"
 )
 
-// Kinds are those whose objects are judged.
+// Kinds lists the kinds whose objects are judged.
 type Kinds struct {
 	Machines []*kind.Kind // of agents, and nodes
 	Units    []agent.Units[kind.Instance]
@@ -102,7 +102,7 @@ type sources struct {
 	drains   *source                 // nil without machines
 }
 
-// unitSources are those of one kind of units.
+// unitSources holds the sources of one kind of units.
 type unitSources struct {
 	units, sets *source // sets may be nil
 	status      func(unit any) *agent.UnitStatus
@@ -299,7 +299,7 @@ func (s *sources) addRecords() {
 	}
 }
 
-// judgeRecord calls no data unowned unless it knows all units and sets.
+// judgeRecord reports data as unowned only if it knows all units and sets.
 func (s *sources) judgeRecord(obj kind.Instance, _ time.Time) []finding {
 	record := recordOf(obj)
 	owner, u := record.Owner, s.units[record.Owner.Resource]

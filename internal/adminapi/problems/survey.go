@@ -35,7 +35,7 @@ func Survey(ctx context.Context, c client.Client, kinds Kinds, facts Facts) []ad
 }
 
 // WithoutQuorum returns the problems of a member that has had no quorum since some time, or since now if that is zero. hasLasted means
-// that this is no election. The result is sorted.
+// that this is not just an election. The result is sorted.
 func WithoutQuorum(facts Facts, since time.Time, hasLasted bool) []adminapi.Problem {
 	now := time.Now()
 	lost := lostQuorum("", hasLasted)

@@ -25,7 +25,7 @@ const (
 	shortRun     = 30 * time.Second
 	exitPatience = 45 * time.Second
 
-	// startPatience outlasts the first retries of a start, and a registry or a mount that is briefly unavailable.
+	// startPatience is longer than the first retries of a start, and than a brief outage of a registry or a mount.
 	startPatience = 20 * time.Second
 )
 

@@ -15,7 +15,7 @@ import (
 	"github.com/keelson-dev/keelson/internal/adminapi"
 )
 
-// workload is what Deployments, StatefulSets and DaemonSets have in common.
+// workload holds the fields that Deployments, StatefulSets and DaemonSets have in common.
 type workload struct {
 	selector               *metav1.LabelSelector
 	wanted, ready, updated int32 // wanted includes the surplus pods of a rollout
@@ -47,7 +47,7 @@ func workloadOf(obj kind.Instance) workload {
 	return workload{}
 }
 
-// judgeWorkload reports one that lacks ready pods and makes no progress. stopping returns the pods that it may be waiting for.
+// judgeWorkload reports a workload that lacks ready pods and makes no progress. stopping returns the pods that it may be waiting for.
 func judgeWorkload(object adminapi.ProblemObject, w workload, stopping func() []kind.Instance) []finding {
 	if w.ready >= w.wanted {
 		return nil

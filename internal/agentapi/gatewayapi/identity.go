@@ -13,7 +13,7 @@ import (
 )
 
 const (
-	// UserPrefix and a gateway's name are its user, whose only group is wellknown.GatewayGroup.
+	// UserPrefix followed by a gateway's name is its user name. Its only group is wellknown.GatewayGroup.
 	UserPrefix = "system:gateway:"
 
 	// TokenGroup is the group of the bootstrap tokens for gateways.
@@ -36,7 +36,7 @@ func SavedName(dataDir string) string {
 	return strings.TrimPrefix(cert.Leaf.Subject.CommonName, UserPrefix)
 }
 
-// NameOf returns the name of the gateway that a user is, if it is one that has joined.
+// NameOf returns the name of the joined gateway that a user represents, if any.
 func NameOf(user string, groups []string) (name string, ok bool) {
 	name, ok = strings.CutPrefix(user, UserPrefix)
 	return name, ok && slices.Contains(groups, wellknown.GatewayGroup)

@@ -18,13 +18,13 @@ const (
 	leasePrefix = "gateway."
 )
 
-// State is what the control plane knows of a gateway that has joined.
+// State is the state of a joined gateway, as the control plane knows it.
 type State string
 
 // The states.
 const (
 	Running State = "Running"
-	Stopped State = "Stopped" // it has reported an orderly stop
+	Stopped State = "Stopped" // it has reported a graceful shutdown
 	Lost    State = "Lost"    // it has been silent for Timeout, or has failed
 )
 

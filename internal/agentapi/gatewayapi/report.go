@@ -35,7 +35,7 @@ const (
 	MaxReportBytes = 256 << 10
 )
 
-// Report is what a gateway tells the member that runs the controllers. It is not stored, and may be lost.
+// Report is a gateway's report to the member that runs the controllers. It is not stored, and may be lost.
 type Report struct {
 	Presence Presence         `json:"presence,omitzero"` // only from a gateway that has joined
 	Requests *evidence.Report `json:"requests,omitempty"`

@@ -133,7 +133,7 @@ func (c *Certificate) ForServer(*tls.ClientHelloInfo) (*tls.Certificate, error) 
 // Forget drops the current certificate, which the cluster no longer accepts. Its file stays until Obtain succeeds.
 func (c *Certificate) Forget() { c.current.Store(nil) }
 
-// backdate is how long before their creation signers let certificates begin.
+// backdate is how far signers backdate the start of a certificate's validity.
 const backdate = 5 * time.Minute
 
 // Lifetime returns how long a certificate was valid when it was issued.
@@ -145,12 +145,12 @@ func Lifetime(cert *x509.Certificate) time.Duration {
 	return total
 }
 
-// renewAt is when two thirds of a certificate's lifetime are over.
+// renewAt returns the time at which two thirds of a certificate's lifetime have passed.
 func renewAt(cert *tls.Certificate) time.Time {
 	return cert.Leaf.NotAfter.Add(-Lifetime(cert.Leaf) / 3)
 }
 
-// keep writes certificate and key, and shows them from now on.
+// keep saves a certificate and its key, and presents them from now on.
 func (c *Certificate) keep(certPEM, keyPEM []byte) error {
 	cert, err := tls.X509KeyPair(certPEM, keyPEM)
 	if err != nil {

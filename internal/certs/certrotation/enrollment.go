@@ -88,7 +88,7 @@ func (c *Certificate) pendingKey() (key privateKey, resumed bool, err error) {
 
 func (c *Certificate) dropPendingKey() { _ = c.dir.Remove(pendingFile) }
 
-// dropUsedKey removes a pending key that a crash has left beside its certificate. It must not be used again after a revocation.
+// dropUsedKey removes a pending key that a crash has left next to its certificate. It must not be used again after a revocation.
 func (c *Certificate) dropUsedKey(certificateFile []byte) {
 	if saved, err := c.dir.ReadFile(pendingFile); err == nil && bytes.Contains(certificateFile, saved) {
 		c.dropPendingKey()

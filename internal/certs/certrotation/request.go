@@ -21,28 +21,28 @@ import (
 	"github.com/keelson-dev/keelson/internal/rungroup"
 )
 
-// How long an agent waits before it looks again whether a request was answered: twice as long each time.
+// The interval at which a pending request is polled. It doubles each time.
 const (
 	firstLook = 50 * time.Millisecond
 	lastLook  = 5 * time.Second
 )
 
-// patience is after how long the log says that a request is still waiting for approval.
+// patience is the time after which a request that still awaits approval is logged.
 const patience = 10 * time.Second
 
-// retry is the longest pause after a renewal that failed. There is a third of the certificate's time for it.
+// retry is the longest pause after a failed renewal. A third of the certificate's lifetime is available for retries.
 const retry = time.Minute
 
-// clockCheck is how often Run looks at the wall clock, which may jump while a timer runs.
+// clockCheck is how often Run checks the wall clock, which may jump while a timer runs.
 const clockCheck = time.Minute
 
 // Run renews the certificate after two thirds of its lifetime, and returns nil when ctx is canceled. It also renews a
-// serving certificate that is not valid yet. It keeps such a client certificate: if it is the present time that is wrong,
+// serving certificate that is not valid yet. It keeps such a client certificate: if it is the current time that is wrong,
 // a new one would expire when the clock is corrected, and the node could not authenticate to renew it.
 func (c *Certificate) Run(ctx context.Context, cl client.Client) error {
 	behind := false // this clock is behind the signer's, so a new certificate would not be valid yet either
 	for {
-		var due time.Duration // at once, if there is none
+		var due time.Duration // immediately, if there is no certificate
 		if cert := c.current.Load(); cert != nil {
 			early := c.profile.serves() && c.profile.Now().Before(cert.Leaf.NotBefore)
 			if behind = behind && early; behind || !early {
@@ -135,10 +135,10 @@ type deniedError struct{ error }
 
 func (e deniedError) Unwrap() error { return e.error }
 
-// wait looks at a request until it is answered.
+// wait polls a request until it is decided.
 func (c *Certificate) wait(ctx context.Context, cl client.Client, name string) (*certificatesv1.CertificateSigningRequestStatus, error) {
 	began, told := time.Now(), false
-	accepted := began // when the credentials were last not rejected
+	accepted := began // when the credentials were last accepted
 	var last, held error
 	var reason string
 	for look := firstLook; ; look = min(2*look, lastLook) {
@@ -162,7 +162,7 @@ func (c *Certificate) wait(ctx context.Context, cl client.Client, name string) (
 			if client.IgnoreNotFound(err) == nil {
 				return nil, fmt.Errorf("identity: the certificate request was deleted before a certificate was issued: %w", err)
 			}
-			last = err // a control plane that goes may have another one beside it
+			last = err // another control plane may take over from one that stops
 			continue
 		}
 		last = nil

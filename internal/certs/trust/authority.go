@@ -14,7 +14,7 @@ const (
 )
 
 // Nodes and agents get the trusted CAs as a ConfigMap in kube-public, over the connection that they already have. No stored
-// object can have its name, so the right to write ConfigMaps does not let anyone add a CA.
+// object can have its name, so the permission to write ConfigMaps does not let anyone add a CA.
 const (
 	// MapName is followed by the hash of the CA that issued the caller's serving certificate, if the caller trusts that CA.
 	MapName = "keelson:trust:"

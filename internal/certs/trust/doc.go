@@ -1,3 +1,3 @@
-// Package trust holds what nodes and agents need to know about a control plane's certificates: their names, where the trusted CAs
+// Package trust holds the facts about a control plane's certificates that nodes and agents need: their names, where the trusted CAs
 // are published, and how to verify a caller. Package clusterpki issues them. Nothing here may import the store.
 package trust
