@@ -9,7 +9,7 @@ import (
 	"strings"
 )
 
-// AcceptVariable is the environment variable that has a search write its findings to the file of accepted ones.
+// AcceptVariable is the environment variable that makes a search write its findings to the file of accepted findings.
 const AcceptVariable = "KEELSON_ACCEPT"
 
 const (
@@ -17,15 +17,15 @@ const (
 	ownerMark      = "# test: "
 )
 
-// accepted is a file of accepted findings. An entry is a line with a check, what it is about, and its cause. A comment begins with #.
+// accepted is a file of accepted findings. An entry is a line with a check, its subject, and its cause. A comment begins with #.
 // Empty lines separate the blocks, each of which has one comment.
 //
-// The file decides only which findings fail the test. It must not change which runs are made: with the runs that it saved, a search
+// The file decides only which findings fail the test. It must not change which runs are executed: with the runs that it saved, a search
 // would reach further cases as soon as the file was written.
 type accepted struct {
 	path      string // empty if the test has none
 	updating  bool
-	misplaced bool // an update is asked for, but there is no path
+	misplaced bool // an update is requested, but there is no path
 	blocks    [][]string
 	entries   map[string]bool // true once it has occurred
 	exists    bool
@@ -80,7 +80,7 @@ func (a *accepted) covers(entry string) bool {
 	return false
 }
 
-// masks reports whether a problem is a difference in something that varied by itself during the update, and by chance does not in ref.
+// masks reports whether a problem is a difference in a value that varied by itself during the update, but happens not to vary in ref.
 func (a *accepted) masks(p problem, ref *reference) bool {
 	if !slices.Contains([]string{checkState, checkHistory, checkOrphaned, checkDeleted}, p.check) {
 		return false
@@ -130,7 +130,7 @@ func (a *accepted) unseen(selects func(entry string) bool) []string {
 	})
 }
 
-// conclude sorts the findings by their standing, and updates the file of accepted ones if that is asked for.
+// conclude sorts the findings by their standing, and updates the file of accepted findings if that is requested.
 func (s *search) conclude() {
 	all := merged(s.Findings)
 	s.Findings = nil
@@ -202,7 +202,7 @@ func (s *search) conclude() {
 
 func (s *search) dependsOnCoverage() bool { return s.derived && s.wide && s.followsByChance() }
 
-// standing is what a finding means for the test.
+// standing is the effect of a finding on the test.
 type standing int
 
 const (

@@ -81,7 +81,7 @@ func blockOf(entry string) string {
 	return entry
 }
 
-// entries returns the lines that accept the evidence. They have nothing that depends on the machine, a value or an occurrence.
+// entries returns the lines that accept the evidence. They contain nothing that depends on the machine, a value or an occurrence.
 func (e evidence) entries(withCause bool) []string {
 	var out []string
 	for _, p := range e.leading() {
@@ -171,7 +171,7 @@ func (e evidence) dependsOnField() bool {
 
 var panicFunction = regexp.MustCompile(`(?m)^  (\w+\.\S+) at `)
 
-// subject says what a problem is about, for an entry.
+// subject returns the subject of a problem, for an entry.
 func (p problem) subject() string {
 	switch p.check {
 	case checkInvariant:

@@ -14,7 +14,7 @@ import (
 // allocations maps the IPs and node ports that the cluster has allocated to descriptions that are the same in all runs.
 type allocations map[string]string
 
-// allocations returns those of a run. One that the snapshot no longer has stays different from its successor.
+// allocations returns the allocations of a run. An allocation that the snapshot no longer has stays different from its successor.
 func (r *Run) allocations(s *snapshot) allocations {
 	out := allocations{}
 	for _, w := range r.writes() {

@@ -21,7 +21,7 @@ func (s *search) firstReference() *reference {
 	}
 }
 
-// prepare makes the fault-free runs, reports what is wrong with them, and learns a reference. It returns nil if the scenario is too
+// prepare executes the fault-free runs, reports their problems, and learns a reference. It returns nil if the scenario is too
 // broken for comparisons. script is nil for the user's own steps and for the first script of a derived scenario.
 func (s *search) prepare(p plan, script *script) *reference {
 	s.t.Helper()
@@ -107,7 +107,7 @@ func (s *search) explainUnfinished(r *Run) {
 	}
 }
 
-// calibrate compares runs without faults with the reference. What differs in them is not caused by a fault, and is no longer compared.
+// calibrate compares runs without faults with the reference. A difference in them is not caused by a fault, and is no longer compared.
 func (s *search) calibrate(ref *reference) {
 	s.t.Helper()
 	const attempts = 4
@@ -131,7 +131,7 @@ func (s *search) calibrate(ref *reference) {
 	}
 }
 
-// learnOrphans notes the objects that outlive what they were created for, whether or not that is intended.
+// learnOrphans records the objects that outlive the objects they were created for, whether or not that is intended.
 func (ref *reference) learnOrphans() {
 	r := ref.base
 	for _, s := range r.steps {

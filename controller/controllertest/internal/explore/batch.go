@@ -12,9 +12,9 @@ const (
 	batchSeparator = " + "
 )
 
-// batch is independent edits of one sample that are screened in one run.
+// batch is a group of independent edits of one sample that are screened in one run.
 //
-// The run creates the sample with all of them, undoes them one at a time, and makes them again in the reverse order. It thus reaches each
+// The run creates the sample with all of them, undoes them one at a time, and reapplies them in the reverse order. It thus reaches each
 // input from both sides, and the two states must agree. Changing all fields at once would be cheaper, but a field that the controller
 // compares would then hide one that it does not.
 type batch []*edit
@@ -145,7 +145,7 @@ func (s *inputSearch) screen(b batch, r *Run, from stage) (suspects batch, clean
 			suspects = append(suspects, e)
 		}
 	}
-	if len(suspects) == 1 && suspects[0] == b[n-1] { // what is never undone shows only when all is
+	if len(suspects) == 1 && suspects[0] == b[n-1] { // a change that is never undone shows only when all edits are undone
 		suspects = append(slices.DeleteFunc(idle, func(e *edit) bool { return e == b[n-1] }), b[n-1])
 	}
 	if len(suspects) > 0 {
@@ -164,8 +164,8 @@ func (s *inputSearch) screen(b batch, r *Run, from stage) (suspects batch, clean
 	return nil, true
 }
 
-// masked returns the edits of a clean run whose fields the sample sets and have had no effect, if a later edit had one. That one was in
-// force meanwhile, and may have switched them off.
+// masked returns the edits of a clean run whose fields the sample sets and that have had no effect, if a later edit had an effect. The
+// later edit was in force at the time, and may have disabled them.
 func (s *inputSearch) masked(b batch, r *Run) batch {
 	for i := range slices.Backward(b) {
 		if r.stage(i + 1).differsFrom(r.stage(i)) {

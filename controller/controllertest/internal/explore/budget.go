@@ -59,7 +59,7 @@ func (b *budget) portion(part float64) func() bool {
 
 func (b *budget) exhausted() bool { return passed(b.end) || b.spent >= b.runs }
 
-// extend allows a number of further runs, which only the deadline of the test cuts short.
+// extend allows a number of additional runs, which only the test's deadline cuts short.
 func (b *budget) extend(runs int) {
 	b.late = b.timedOut()
 	b.end, b.runs = b.limit, b.spent+runs
@@ -67,7 +67,7 @@ func (b *budget) extend(runs int) {
 
 func (b *budget) timedOut() bool { return b.late || passed(b.end) }
 
-// advice says which limit an exhausted budget has reached.
+// advice describes which limit an exhausted budget has reached.
 func (b *budget) advice() string {
 	switch {
 	case !passed(b.end):

@@ -34,7 +34,7 @@ func (r *Run) candidates() []fault {
 	return out
 }
 
-// overlaps reports whether steps first to last can follow one another without rest in between. That takes steps that
+// overlaps reports whether steps first to last can follow one another without rest in between. That requires steps that
 // act through the API alone and do not wait.
 func (r *Run) overlaps(first, last int) bool {
 	return first > 0 && last < len(r.steps) && !slices.ContainsFunc(r.steps[first:last+1], func(s *step) bool { return !s.plain })

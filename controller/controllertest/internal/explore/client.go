@@ -32,12 +32,12 @@ type gated struct {
 	inner   client.Client
 }
 
-// background reports whether objects of a kind are written all the time, and say nothing about the result.
+// background reports whether objects of a kind are written constantly, and are irrelevant to the result.
 func background(k *kind.Kind) bool {
 	return (k.Name == "Event" && (k.Group == "" || k.Group == "events.k8s.io")) || k.Is(kind.Lease.Kind())
 }
 
-// wroteBackground notes what the process has said in an Event or a Lease.
+// wroteBackground records an Event or a Lease that the process has written.
 func (p *Process) wroteBackground(obj kind.Instance) {
 	p.locked(func(r *Run) {
 		s, _ := r.now()
@@ -68,7 +68,7 @@ func nameIn(req *client.Request) string {
 	return req.Name
 }
 
-// name is the address of a request without its occurrence.
+// name returns the address of a request without its occurrence.
 func (c *gated) name(req *client.Request) string {
 	r := c.process.run
 	r.mu.Lock()
@@ -143,7 +143,7 @@ func (c *gated) Explain(ctx context.Context, req *client.Request) (*client.Expla
 	return client.Explain(ctx, c.inner, req)
 }
 
-// staleList takes the list of an informer through the gate. If the cache is to be stale, it returns the old objects.
+// staleList passes the list of an informer through the gate. If the cache should be stale, it returns the old objects.
 func (c *gated) staleList(ctx context.Context, req *client.Request) (*client.Response, error) {
 	r := c.process.run
 	r.mu.Lock()
@@ -178,7 +178,7 @@ func (c *gated) watchFrom(ctx context.Context, req *client.Request, revision int
 	return c.inner.Watch(ctx, &watch)
 }
 
-// View implements client.Viewer, which tells the lists of Keelson's informers from those of reconcilers.
+// View implements client.Viewer, which distinguishes the lists of Keelson's informers from those of reconcilers.
 func (c *gated) View(ctx context.Context, req *client.Request) (*client.View, error) {
 	c.process.need(req, client.List, client.Watch)
 	old, err := c.staleList(ctx, req)

@@ -148,7 +148,7 @@ func (c comparison) problems() []problem {
 		isRecord := retained && kind != claimKind && (kind != "Job" || g.count != 1 || w.count != 1)
 		renamed := got.count(kind) == want.count(kind) && old.count(kind) > 0 && c.created(kind)
 		switch {
-		case isRecord && want.count(kind) <= got.count(kind): // what they record has happened
+		case isRecord && want.count(kind) <= got.count(kind): // they record events that did happen
 		case kind == "Pod" && cmp.Or(g.creator, w.creator) == byCluster: // they follow from their workload
 		case g.count != w.count && renamed: // by a counter, or by a hash that includes one
 		case g.count > w.count && (retained || o.count == 0): // it holds data, or the change itself has needed it

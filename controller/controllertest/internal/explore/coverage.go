@@ -27,7 +27,7 @@ var startDir, _ = os.Getwd()
 
 // coverageRequest asks a child process to repeat runs of a search. A test binary writes its coverage profile only when it exits.
 type coverageRequest struct {
-	Search       string // tells it from other searches of the test
+	Search       string // distinguishes it from other searches of the test
 	SeveralNodes bool
 	Start        float64  // the coverage before the search
 	Gains        []string // the replay lines of the runs that have raised the coverage
@@ -60,7 +60,8 @@ func (c *coverageRequest) add(p plan, before float64) {
 	}
 }
 
-// reachSummary says which of the reconcilers' code has not run. Its time must not count against the search, so it comes after the end.
+// reachSummary reports which parts of the reconcilers' code has not run. Its time must not count against the search, so it comes after the
+// end.
 func (s *search) reachSummary() []string {
 	const most = 8
 	nothingToReport := !s.wide || s.program == nil || s.program.IsEmpty()

@@ -14,7 +14,7 @@ const (
 	maxCombined   = 3    // edits on top of each other
 )
 
-// discovery is an input that has reached new code, by the coverage or by what the controller has done.
+// discovery is an input that has reached new code, judged by the coverage or by the controller's behavior.
 type discovery struct {
 	edit *edit // or else
 	mark childMark
@@ -25,7 +25,7 @@ func (d discovery) isLearned() bool { return d.edit == nil || d.edit.isLearned()
 // guide follows up on the inputs that reach new code: it combines them with others, and places faults in them.
 //
 // The coverage is one number for the process, which only rises. It therefore attributes code to the first input that reaches it, and
-// tells nothing about code that an earlier test has run.
+// reveals nothing about code that an earlier test has run.
 type guide struct {
 	behaviors   map[string]bool // of the runs with learned inputs so far
 	novel       bool            // the current experiment has added to those
@@ -136,7 +136,7 @@ func (s *inputSearch) combine(base *edit, enough func() bool) {
 	s.cut = s.cut || len(queue) > 0
 }
 
-// partners returns the edits to combine with one, the most promising first.
+// partners returns the edits to combine with base, the most promising first.
 func (s *inputSearch) partners(base *edit) []*edit {
 	var near, found, own []*edit
 	for _, e := range s.learned {

@@ -4,7 +4,7 @@
 // [Process] whose requests and watch events wait at a gate. The driver opens the gate for one of them at a time, each
 // time that all goroutines are blocked, so that a run repeats although goroutines are scheduled freely.
 //
-// [Search] first makes fault-free runs with different seeds and clocks. They give the reference: the state after each
+// [Search] first executes fault-free runs with different seeds and clocks. They give the reference: the state after each
 // step, the values that vary by themselves, and the requests at which faults are placed. A request is addressed by its
 // step, verb, object and occurrence, not by its position, so that an address stays valid when unrelated requests move.
 //
@@ -14,7 +14,7 @@
 // in one longer script.
 //
 // Constants in the controller's source become inputs too (learned.go). An input that reaches new code is followed up with combinations
-// and faults of its own (discovery.go), and a child process tells which code no run has reached (coverage.go).
+// and faults of its own (discovery.go), and a child process reports which code no run has reached (coverage.go).
 //
 // A false alarm costs more than a missed bug. The rules that excuse a difference are in comparison.go for edits, and in
 // judge.go for faults.

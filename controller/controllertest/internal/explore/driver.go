@@ -186,7 +186,7 @@ func (r *Run) liftAfter(d time.Duration) {
 	})
 }
 
-// working notes that the process has begun to work, from when a stale cache lasts for holdTime.
+// working records that the process has begun to work. A stale cache lasts for holdTime from then on.
 func (r *Run) working() {
 	h := r.hold
 	staleCachePending := h != nil && h.class == stale && !h.active

@@ -32,7 +32,7 @@ func (e *edit) isOwn() bool { return (e.After == nil && e.Old != nil) || e.Origi
 // isLearned reports whether the value of the edit, or of one that it is combined with, comes from the code.
 func (e *edit) isLearned() bool { return strings.Contains(e.id, learnedMark) }
 
-// context returns the end of a clause that names the edits that this one is combined with.
+// context returns the end of a clause that names the edits with which this one is combined.
 func (e *edit) context() (text string) {
 	for base := e.base; base != nil; base = base.base {
 		if base.New == nil {
@@ -44,7 +44,7 @@ func (e *edit) context() (text string) {
 	return text
 }
 
-// creation is what follows from creating the samples with one of them varied.
+// creation is the result of creating the samples with one of them varied.
 type creation struct {
 	quick   stage // at rest
 	settled stage // after the time that a wrong state has to heal
@@ -81,7 +81,7 @@ func (t transition) sides() (source, target side) {
 
 func showValue(value any) string { return shorten(encode(value), 100) }
 
-// String is the name of the transition's step.
+// String returns the name of the transition's step.
 func (t transition) String() string {
 	if _, target := t.sides(); target.value != nil {
 		return fmt.Sprintf("set %s to %s%s", t.field, showValue(target.value), t.context())

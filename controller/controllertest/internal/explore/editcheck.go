@@ -105,7 +105,7 @@ func (s *inputSearch) judgeCreation(e *edit, r *Run) bool {
 	s.effects[e.field] = s.effects[e.field] || created.differsFrom(e.from.quick)
 	refusal := created.complaint(false, e.from.quick)
 	e.works = created.failure() == "" && (refusal == "" || e.dependsOnHistory())
-	// Some errors say only that the value needs another field, another object or another CRD.
+	// Some errors only mean that the value needs another field, another object or another CRD.
 	check := func(r *Run) []problem {
 		return r.stage(0).failures(func(err error) bool {
 			incomplete := strings.Contains(err.Error(), "Required value") || e.New == nil

@@ -81,7 +81,7 @@ func (s *inputSearch) tryCreatingLast(o *sample) {
 	}
 }
 
-// tryName checks that a sample works under an unusual name, unless its status says why not.
+// tryName checks that a sample works under an unusual name, unless its status explains why not.
 func (s *inputSearch) tryName(o *sample, name string) {
 	s.t.Helper()
 	script := s.samples.create(o, o.renamed(name), "").delete()
@@ -122,7 +122,7 @@ func (s *inputSearch) tryName(o *sample, name string) {
 	s.report(evidence{run: r, problems: r.swallowed(), input: script.clause, check: (*Run).swallowed})
 }
 
-// tryNeighbor checks that a second object, whose name begins with that of a sample, does not cost the sample its children.
+// tryNeighbor checks that a second object, whose name begins with that of a sample, does not make the sample lose its children.
 func (s *inputSearch) tryNeighbor(o *sample) {
 	s.t.Helper()
 	neighbor := *o

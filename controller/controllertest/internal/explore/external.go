@@ -24,7 +24,7 @@ type invariant struct {
 	check func() error
 }
 
-// External adds state outside the API server to what is judged.
+// External adds state outside the API server to the state that is judged.
 func (r *Run) External(name string, state func() any) {
 	r.mu.Lock()
 	r.externals = append(r.externals, external{strings.ReplaceAll(name, " ", "-"), state})
@@ -145,7 +145,7 @@ func entries(state any, data []byte) map[string]any {
 	return out
 }
 
-// duplicateMark is appended to the name of a slice item to tell it from others with the same name.
+// duplicateMark is appended to the name of a slice item to distinguish it from others with the same name.
 const duplicateMark = "\x00"
 
 func itemName(item any) string {

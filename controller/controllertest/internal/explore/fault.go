@@ -90,7 +90,7 @@ func (f fault) reorders() bool {
 	return slices.Contains([]string{crashLong, overtake, stale, down, lag, late, missed, slowCluster}, f.class)
 }
 
-// String is the form in a replay line, such as "down@2-3" or "error@1:create Pod default/web#1".
+// String returns the form in a replay line, such as "down@2-3" or "error@1:create Pod default/web#1".
 func (f fault) String() string {
 	text := fmt.Sprintf("%s@%d", f.class, f.step)
 	if f.last > f.step {
@@ -99,7 +99,7 @@ func (f fault) String() string {
 	return strings.TrimSuffix(text+":"+f.target, ":")
 }
 
-// describe says in words what happens.
+// describe returns a description of the fault.
 func (f fault) describe() string {
 	target := strings.TrimSuffix(f.target, "#1")
 	steps := fmt.Sprintf("step %d", f.step)
@@ -173,7 +173,7 @@ func (f fault) describe() string {
 	return fmt.Sprintf("someone changes %s after %s", target, steps)
 }
 
-// plan is what a replay line says.
+// plan is the content of a replay line.
 type plan struct {
 	seed       uint64
 	nodes      bool     // the run needs the cluster with several Nodes

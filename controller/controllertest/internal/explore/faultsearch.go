@@ -94,7 +94,7 @@ func interleave(faults []fault) {
 	rank(func(f fault) string { return fmt.Sprint(f.class, f.races()) })
 }
 
-// tryPairs tries the n most promising pairs of faults until one has problems, unless a single fault had.
+// tryPairs tries the n most promising pairs of faults until one has problems, unless a single fault already had problems.
 func (s *faultSearch) tryPairs(n int) {
 	s.t.Helper()
 	s.trimPairs()

@@ -13,7 +13,7 @@ import (
 	"github.com/keelson-dev/keelson/apiserver/kind"
 )
 
-// Values that stand for what is not compared literally.
+// Placeholders for values that are not compared literally.
 const (
 	anyTime  = "<time>"
 	anyValue = "<varies>"
@@ -78,7 +78,7 @@ func (f fields) add(path string, value any, rename func(string) string) {
 		for _, item := range v {
 			m, _ := item.(map[string]any)
 			if typ, ok := m["type"].(string); ok && strings.HasSuffix(path, "onditions") {
-				f.add(path+"["+typ+"]", m["status"], rename) // the rest tells how it came about
+				f.add(path+"["+typ+"]", m["status"], rename) // the other fields only record its history
 			} else if name, ok := m["name"].(string); ok {
 				f.add(path+"["+rename(name)+"]", item, rename)
 			} else {

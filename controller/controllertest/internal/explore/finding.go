@@ -33,7 +33,7 @@ type evidence struct {
 	run      *Run
 	problems []problem
 	input    string               // what is unusual about the run's input, as a clause; empty if nothing is
-	topic    string               // tells findings apart whose problems have the same signature
+	topic    string               // distinguishes findings whose problems have the same signature
 	check    func(*Run) []problem // finds the problems in a repetition; nil means that they end the run
 }
 
@@ -191,7 +191,7 @@ func (e evidence) explain() string {
 	return e.run.script.abbreviate(out.String())
 }
 
-// title is the headline of the check, unless more can be said.
+// title returns the headline of the check, or a more specific one if possible.
 func (p problem) title() string {
 	switch {
 	case p.check != checkState:

@@ -15,7 +15,7 @@ import (
 )
 
 // foreignChanges lists the labels and finalizers that another client can add after step i: a label to each new object, and a finalizer to
-// each one that the next step deletes or has the controller update.
+// each one that the next step deletes or makes the controller update.
 func (r *Run) foreignChanges(i int) []fault {
 	var out []fault
 	objects := r.sharedObjects(r.steps[i].rest)
@@ -33,8 +33,8 @@ func (r *Run) foreignChanges(i int) []fault {
 	return out
 }
 
-// mayLabel reports whether another client labels an object. Some controllers own all labels of their children, as that of EndpointSlices
-// does. Their existing scenarios must keep passing.
+// mayLabel reports whether another client labels an object. Some controllers own all labels of their children, as the EndpointSlice
+// controller does. Their existing scenarios must keep passing.
 func (r *Run) mayLabel(uid string) bool {
 	return r.script != nil || slices.Contains(r.cfg.Only, foreignLabel) || r.creator(uid) == byTest
 }

@@ -7,8 +7,8 @@ import (
 	"github.com/keelson-dev/keelson/apiserver/client"
 )
 
-// harm finds what has gone wrong during step i, although the state after it is right. The caller holds mu, as for the other functions
-// of this file.
+// harm finds what has gone wrong during step i, although the state after it is correct. The caller holds mu, as for the other functions of
+// this file.
 func (r *Run) harm(i int) []problem {
 	var out []problem
 	switch {
@@ -62,7 +62,7 @@ func (r *Run) surplus(i int) []problem {
 	return out
 }
 
-// census has the numbers of the process's objects of one kind during one step. Terminating objects do not count.
+// census counts the process's objects of one kind during one step. Terminating objects do not count.
 type census struct{ created, peak int }
 
 func (r *Run) census(kind string, i int) (c census) {

@@ -37,7 +37,7 @@ type experiment struct {
 	try   func() (instead []experiment) // it returns those for the inputs that it could not decide
 }
 
-// size is the number of inputs that it covers.
+// size returns the number of inputs that the experiment covers.
 func (e experiment) size() int { return max(len(e.edits), 1) }
 
 func sizeOf(experiments []experiment) (n int) {
@@ -61,7 +61,7 @@ type inputSearch struct {
 	tried       map[string]int // inputs by class
 	unadmitted  []unadmitted
 	validated   bool      // the experiments are known
-	current     string    // the ID of the experiment under way
+	current     string    // the ID of the current experiment
 	usual       *creation // of the samples as they are
 
 	// Coverage.
@@ -315,7 +315,7 @@ func (s *inputSearch) replay(id string) bool {
 	return true
 }
 
-// try makes a run of the current experiment.
+// try executes a run of the current experiment.
 func (s *inputSearch) try(script *script, mode mode) *Run {
 	s.t.Helper()
 	r := s.run(trial{

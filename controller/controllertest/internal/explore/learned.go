@@ -35,7 +35,7 @@ func loadProgram() *source.Program {
 	return source.Load(startDir)
 }
 
-// learn adds the edits of a sample that set what the code looks for.
+// learn adds the edits of a sample that set the values that the code looks for.
 func (s *inputSearch) learn(r *Run, o *sample, schema *vary.Schema, cfg vary.Config) {
 	var hints []vary.Hint
 	for _, h := range s.hints {
@@ -54,7 +54,7 @@ func (s *inputSearch) learn(r *Run, o *sample, schema *vary.Schema, cfg vary.Con
 	}
 }
 
-// originOf says how far a hint can be trusted. A field may only have the name of the one that the code compares.
+// originOf returns how far a hint can be trusted. A field may merely share its name with the one that the code compares.
 func originOf(h source.Hint) vary.Origin {
 	if h.Guessed || h.Map == "" {
 		return vary.Guessed
@@ -62,7 +62,8 @@ func originOf(h source.Hint) vary.Origin {
 	return vary.Derived
 }
 
-// learnedExperiments returns the experiments with what the code looks for. Each has one input, so that new code can be attributed to it.
+// learnedExperiments returns the experiments with the values that the code looks for. Each has one input, so that new code can be
+// attributed to it.
 func (s *inputSearch) learnedExperiments() []experiment {
 	var keys, values, children []experiment
 	for _, e := range s.learned {
@@ -164,7 +165,7 @@ func (r *Run) patchMarked(m childMark, value any) {
 	r.restart()
 }
 
-// tryMarking checks that the controller survives a mark, and works again without it. What the mark should do is not known.
+// tryMarking checks that the controller survives a mark, and works again without it. The intended effect of the mark is not known.
 func (s *inputSearch) tryMarking(m childMark) {
 	s.t.Helper()
 	script := s.samples.create(nil, nil, "").mark(m).unmark(m).delete()

@@ -29,7 +29,7 @@ func (r *Run) failures() []problem {
 	return r.reportable(out)
 }
 
-// isRejection reports whether an error says that the API server has rejected a write. Controllers often wrap only the text of an error.
+// isRejection reports whether an error means that the API server has rejected a write. Controllers often wrap only the text of an error.
 func isRejection(err error) bool {
 	return apierrors.IsAlreadyExists(err) || apierrors.IsConflict(err) || apierrors.IsInvalid(err) ||
 		strings.Contains(err.Error(), `" is invalid: `)

@@ -121,11 +121,11 @@ func includes(placement, part map[string]string) bool {
 	return true
 }
 
-// constraintPath matches the fields that say where a pod may run, as opposed to where it does.
+// constraintPath matches the fields that constrain where a pod may run, as opposed to where it does.
 var constraintPath = regexp.MustCompile(`\.(nodeSelector|affinity|tolerations|topologySpreadConstraints)\b`)
 
-// withoutPlacement drops the differences between two stages that may only say where pods run. A pod stays on its Node, so that depends on
-// the history.
+// withoutPlacement drops the differences between two stages that may only reflect where pods run. A pod stays on its Node, so that depends
+// on the history.
 func withoutPlacement(problems []problem, a, b stage) []problem {
 	if len(problems) == 0 || !a.run.severalNodes {
 		return problems
@@ -173,7 +173,7 @@ func (s *samples) namesThatMention(words []string) (names []string) {
 
 var nonWord = regexp.MustCompile(`[^\w.:/-]+`)
 
-// distinctiveWords returns the names, addresses and label values that tell Nodes apart.
+// distinctiveWords returns the names, addresses and label values that distinguish Nodes.
 func distinctiveWords(nodes []*corev1.Node) (words []string) {
 	for _, node := range nodes {
 		words = append(words, node.Name)

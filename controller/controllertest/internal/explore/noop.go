@@ -70,7 +70,7 @@ func (s *search) recheck(r *Run) {
 	s.report(evidence{run: r, problems: r.repeatedNoOps(), input: r.clause(), check: (*Run).repeatedNoOps})
 }
 
-// provokeUpdates has the controller reconcile everything, if it has made an update without a change in the current step. In the mode
+// provokeUpdates makes the controller reconcile everything, if it has made an update without a change in the current step. In the mode
 // retry, it does so after a rejected write.
 func (r *Run) provokeUpdates() {
 	r.mu.Lock()

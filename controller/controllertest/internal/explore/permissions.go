@@ -67,7 +67,7 @@ func (r *Run) reads(k *kind.Kind) bool {
 	return false
 }
 
-// missingPermissions compares what the process of a finished run has done with its role.
+// missingPermissions compares the requests of a finished run's process with its role.
 func (r *Run) missingPermissions() []problem {
 	if r.role == nil {
 		return nil
@@ -99,8 +99,7 @@ func (r *Run) missingPermissions() []problem {
 			r.useFinalizers(w)
 		}
 		// What the user's input makes a controller grant is up to the user, who must then extend its role.
-		isGuessed := r.script != nil && r.script.guessed
-		if rules, exemption := r.granted(w); len(rules) > 0 && !r.role.Use(exemption) && !isGuessed {
+		if rules, exemption := r.granted(w); len(rules) > 0 && !r.role.Use(exemption) && !r.isGuessed() {
 			for _, p := range role.Permissions(rules, w.namespace) {
 				require(p, ", so the controller cannot grant it with "+r.nameOf(w.id))
 			}
@@ -109,7 +108,7 @@ func (r *Run) missingPermissions() []problem {
 	return r.reportable(out)
 }
 
-// useFinalizers marks the permission as used that clusters with OwnerReferencesPermissionEnforcement require for blockOwnerDeletion.
+// useFinalizers marks as used the permission that clusters with OwnerReferencesPermissionEnforcement require for blockOwnerDeletion.
 func (r *Run) useFinalizers(w *write) {
 	for _, ref := range w.new.GetOwnerReferences() {
 		for _, k := range r.kinds {

@@ -16,7 +16,7 @@ import (
 // unreadyLimit is how long a fault keeps pods unready, in multiples of Config.Quiet.
 const unreadyLimit = 3
 
-// podSet says which of the controller's pods fail their readiness probes.
+// podSet selects which of the controller's pods fail their readiness probes.
 type podSet int
 
 const (
@@ -25,7 +25,7 @@ const (
 	allPods
 )
 
-// heldPod is a pod that its kubelet takes to be ready.
+// heldPod is a pod that its kubelet considers ready.
 type heldPod struct {
 	id
 	since metav1.Time

@@ -31,7 +31,7 @@ const (
 	checkUnavailable = "unavailable"
 	checkRBAC        = "rbac"
 	checkRejected    = "rejected"
-	checkMisuse      = "misuse" // not a finding: the search cannot go on
+	checkMisuse      = "misuse" // not a finding: the search cannot continue
 )
 
 func headline(check string) string {
@@ -64,7 +64,7 @@ func headline(check string) string {
 type problem struct {
 	check  string
 	object string
-	aspect string // what to pass to Ignore; empty if it cannot be ignored, or only with the whole object
+	aspect string // the argument for Ignore; empty if it cannot be ignored, or only with the whole object
 	text   string
 }
 

@@ -43,7 +43,7 @@ func User() authn.User { return authn.System("deployed") }
 // ExtraKey is the key of an extra value that marks a user whom a process impersonates.
 const ExtraKey = "keelson-explore-process"
 
-// Deploy calls main now and after each crash. It must block until its context ends.
+// Deploy calls main now and after each crash. It must block until its context is canceled.
 func (r *Run) Deploy(main func(context.Context, *Process) error) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -145,7 +145,7 @@ func (p *Process) launch(main func(context.Context, *Process) error) {
 	})
 }
 
-// unservedKind matches what controller-runtime returns for a kind that the API server does not have.
+// unservedKind matches the error that controller-runtime returns for a kind that the API server does not serve.
 var unservedKind = regexp.MustCompile(`timed out waiting for cache to be synced|no matches for kind`)
 
 // exited restarts a process that has ended because of a fault, as a kubelet would.
@@ -195,12 +195,12 @@ func (p *Process) alive() error {
 		return nil
 	}
 	if p.refused.Add(1) > 1000 {
-		time.Sleep(time.Second) // a loop that retries at once would stop the clock
+		time.Sleep(time.Second) // a loop that retries immediately would stop the clock
 	}
 	return errCrashed
 }
 
-// Reconciling tells the run that a reconcile begins, of a key that includes the name of the controller.
+// Reconciling tells the run that a reconcile begins. The key includes the name of the controller.
 func (p *Process) Reconciling(key string) {
 	p.throttle("reconcile "+key, 100)
 	p.locked(func(r *Run) {
@@ -266,8 +266,8 @@ type rate struct {
 	counts map[string]int
 }
 
-// throttle slows down an action that repeats while a fault holds something back. Such a loop, as of creating an object that
-// the garbage collector deletes at once, is no bug if it ends with the fault.
+// throttle slows down an action that repeats while a fault holds something back. Such a loop, for example creating an object that the
+// garbage collector deletes immediately, is not a bug if it ends with the fault.
 func (p *Process) throttle(action string, limit int) {
 	var pause time.Duration
 	p.locked(func(r *Run) {

@@ -55,8 +55,8 @@ func merged(findings []*Finding) []*Finding {
 	return out
 }
 
-// trigger returns what the problem of an experiment depends on: an edited field, or another unusual input. It is empty
-// for a problem that any input may show.
+// trigger returns the input that the problem of an experiment depends on: an edited field, or another unusual input. It is empty for a
+// problem that any input may show.
 func (e evidence) trigger() string {
 	id, _, _ := strings.Cut(e.run.plan.experiment, "#")
 	switch {
@@ -68,8 +68,8 @@ func (e evidence) trigger() string {
 	return e.input
 }
 
-// follows reports whether two findings have one cause. Those of experiments do if they have the same trigger or experiment. Those with
-// faults do if the other one has this problem among its consequences, or the same request has been disturbed.
+// follows reports whether two findings have the same cause. Findings of experiments do if they have the same trigger or experiment.
+// Findings with faults do if the other one has this problem among its consequences, or the same request has been disturbed.
 func (f *Finding) follows(other *Finding) bool {
 	switch {
 	case f.standing != other.standing:
@@ -124,7 +124,7 @@ func (f *Finding) ignoreCalls() string {
 		objects[kindIn(p.object)+" "+p.field()] = append(objects[kindIn(p.object)+" "+p.field()], p.object)
 	}
 	for _, p := range f.problems {
-		const many = 3 // objects, from which their kind stands for them
+		const many = 3 // the number of objects from which their kind stands for them
 		pattern := p.object
 		switch {
 		case p.object == "":

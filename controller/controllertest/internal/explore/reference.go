@@ -6,7 +6,7 @@ import (
 	"strings"
 )
 
-// reference is what the fault-free runs have shown.
+// reference holds the results of the fault-free runs.
 type reference struct {
 	base  *Run   // with the user's seed
 	usual []*Run // the base run and those with other seeds

@@ -58,7 +58,7 @@ func (r *Run) swallowed() []problem {
 	return r.reportable(out)
 }
 
-// madeUpFor reports whether a rejected write no longer matters: it was tried again, its object was replaced, or that is on its way out.
+// madeUpFor reports whether a rejected write no longer matters: it was retried, or its object was replaced or is being deleted.
 func (r *Run) madeUpFor(s *step, w rejection) bool {
 	later := s.requests[slices.Index(s.requests, w.request)+1:]
 	if slices.ContainsFunc(later, func(q *request) bool {
@@ -69,7 +69,7 @@ func (r *Run) madeUpFor(s *step, w rejection) bool {
 	return !w.creates && !slices.ContainsFunc(s.rest.objects, func(o *object) bool { return o.id == w.id && !o.terminating() })
 }
 
-// reports reports whether a Warning event, or the status of an object of the test, says that something has failed. An event of an earlier
+// reports reports whether a Warning event, or the status of an object of the test, reports a failure. An event of an earlier
 // step with the same rejection counts, because recorders hold back repetitions.
 func (s stage) reports(w rejection) bool {
 	for _, step := range s.run.steps[:s.step+1] {
@@ -85,8 +85,8 @@ func (s stage) reports(w rejection) bool {
 	return false
 }
 
-// mayBeHabit reports whether a rejection is a finding if it is repeated at rest. For an invalid write that is so only if swallowed takes it
-// to be made up for, as it does if a valid write of the same object follows in each reconcile.
+// mayBeHabit reports whether a rejection is a finding if it is repeated at rest. An invalid write is one only if swallowed considers it
+// made up for, as it does if a valid write of the same object follows in each reconcile.
 func (s stage) mayBeHabit(w rejection) bool {
 	if !w.isInvalid() {
 		return true

@@ -67,7 +67,7 @@ func (e evidence) refutes(original evidence, p problem) bool {
 // resembles reports whether two problems have the same symptom.
 func (p problem) resembles(q problem) bool { return p.check == q.check && p.subject() == q.subject() }
 
-// repeat replays the evidence once, and returns what that shows. ok is false if the search cannot finish another run.
+// repeat replays the evidence once, and returns the result. ok is false if the search cannot finish another run.
 func (s *search) repeat(e evidence, deadline time.Time) (again evidence, ok bool) {
 	if s.err != nil || s.spinning || passed(deadline) {
 		return e, false

@@ -120,7 +120,7 @@ func (p *Process) serve(ctx context.Context, name string, req *client.Request, d
 	return err
 }
 
-// arrive records a request and returns its fault. It does what the fault does before the request. The caller holds mu.
+// arrive records a request and returns its fault. It applies the part of the fault that precedes the request. The caller holds mu.
 func (r *Run) arrive(name string, req *client.Request) (*request, fault) {
 	s, i := r.now()
 	s.counts[name]++
@@ -157,7 +157,7 @@ func (r *Run) arrive(name string, req *client.Request) (*request, fault) {
 	return q, fault{}
 }
 
-// after does what a fault does after its request. The caller holds mu.
+// after applies the part of a fault that follows its request. The caller holds mu.
 func (r *Run) after(f fault) {
 	switch f.class {
 	case lostReply:

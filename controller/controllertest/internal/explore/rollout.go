@@ -46,7 +46,7 @@ func (r *Run) templateChanges(w *write) []string {
 	return slices.DeleteFunc(slices.Compact(paths), func(path string) bool { return !within(path, "spec.template") })
 }
 
-// describeRollout says what a rollout has changed.
+// describeRollout describes the changes of a rollout.
 func (r *Run) describeRollout(w *write) string {
 	if paths := r.templateChanges(w); len(paths) > 0 {
 		return shorten(strings.Join(paths, ", "), 200)

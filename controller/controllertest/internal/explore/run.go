@@ -22,7 +22,7 @@ import (
 	"github.com/keelson-dev/keelson/internal/rungroup"
 )
 
-// trial says how to make a run.
+// trial specifies how to execute a run.
 type trial struct {
 	plan     plan
 	ref      *reference
@@ -33,7 +33,7 @@ type trial struct {
 	deadline time.Time // in real time; zero means that of the test
 }
 
-// mode is what a run does after each step, apart from its faults.
+// mode selects what a run does after each step, apart from its faults.
 type mode int
 
 const (
@@ -92,7 +92,7 @@ type Run struct {
 	// The gate and the faults.
 	process   *Process
 	standby   *Process  // the replica that waits for a failover
-	starting  bool      // a restart is under way
+	starting  bool      // a restart is in progress
 	startedAt time.Time // of the latest process
 	exits     int
 	waiters   []*waiter
@@ -225,7 +225,7 @@ func (r *Run) Misuse(err error) {
 // finished reports whether a run that has ended has completed all its steps.
 func (r *Run) finished() bool { return len(r.problems) == 0 && !r.inconclusive }
 
-// Shared returns a map that all runs of the search share, for what is costly to prepare.
+// Shared returns a map that all runs of the search share, for values that are costly to prepare.
 func (r *Run) Shared() *syncmap.Map { return r.shared }
 
 // Attach tells the run that its control plane is ready. The control plane must have the run's Plugin.
@@ -296,7 +296,7 @@ func (r *Run) execute(t *testing.T, scenario func(testing.TB)) {
 	}
 }
 
-// release lets go of the cluster and the processes of a run that has ended. A search keeps some runs for comparisons.
+// release drops the references to the cluster and the processes of a run that has ended. A search keeps some runs for comparisons.
 func (r *Run) release() {
 	r.mu.Lock()
 	defer r.mu.Unlock()

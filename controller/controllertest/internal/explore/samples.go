@@ -15,7 +15,7 @@ import (
 	"github.com/keelson-dev/keelson/controller/controllertest/internal/vary"
 )
 
-// Input has the fields of managertest.Operator that say what to create and how to vary it.
+// Input has the fields of managertest.Operator that specify what to create and how to vary it.
 type Input struct {
 	Samples []string
 	Values  map[string][]any
@@ -36,7 +36,7 @@ type sample struct {
 	tier    tier
 }
 
-// tier says when a sample is created and deleted.
+// tier determines when a sample is created and deleted.
 type tier int
 
 const (
@@ -59,7 +59,7 @@ func (o *sample) renamed(name string) vary.Object {
 
 type samplesKey struct{}
 
-// Derive makes the steps of a scenario from sample objects. The search decides which steps each run has.
+// Derive derives the steps of a scenario from sample objects. The search decides which steps each run has.
 func (r *Run) Derive(served *kind.Set, input Input) {
 	r.mu.Lock()
 	_, steps := r.now()
@@ -145,7 +145,7 @@ func (s *samples) add(served *kind.Set, obj *unstructured.Unstructured) error {
 	return nil
 }
 
-// assignTiers takes the custom objects for what the controller reconciles. Without any, it takes the most specific built-in ones.
+// assignTiers assumes that the controller reconciles the custom objects. Without any, it picks the most specific built-in objects.
 func (s *samples) assignTiers() {
 	rank := func(o *sample) int {
 		switch {

@@ -5,7 +5,7 @@ import (
 	"strings"
 )
 
-// scopeMark begins the line of an accepted file that says which search has written it. Release 3444bd18 wrote no such line.
+// scopeMark begins the line of an accepted file that records which search has written it. Release 3444bd18 wrote no such line.
 const scopeMark = "# search: 2"
 
 // widerClasses lists the classes that a file without scopeMark does not cover.

@@ -19,7 +19,7 @@ import (
 	"github.com/keelson-dev/keelson/controller/controllertest/internal/vary"
 )
 
-// script is the steps of a derived scenario. It is not changed once a run has it.
+// script holds the steps of a derived scenario. It is not changed once a run has it.
 type script struct {
 	samples  *samples
 	trees    map[*sample]vary.Object // that the samples have after the steps so far; nil for one that is left out
@@ -55,7 +55,7 @@ func (s *samples) prerequisites(varied *sample, tree vary.Object) *script {
 	return out.create(s.of(supporting, referenced), "")
 }
 
-// create returns a script that creates all samples. how says in which way tree differs from the varied sample.
+// create returns a script that creates all samples. how describes how tree differs from the varied sample.
 func (s *samples) create(varied *sample, tree vary.Object, how string) *script {
 	out := s.prerequisites(varied, tree).create(s.of(primary), how)
 	out.created = len(out.steps)
@@ -127,7 +127,7 @@ func (s *script) deleteInForeground() *script {
 		if err := r.intrude(r.kindOf(o), o.id, "", addFinalizer); err != nil {
 			return err
 		}
-		r.sleep(time.Second) // a reconcile that is under way cannot know of the deletion
+		r.sleep(time.Second) // a reconcile in progress cannot know of the deletion
 		options := metav1.DeleteOptions{PropagationPolicy: new(metav1.DeletePropagationForeground)}
 		return r.send(o, client.Request{Verb: client.Delete, Name: o.name, Delete: options})
 	})

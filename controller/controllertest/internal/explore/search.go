@@ -53,7 +53,7 @@ func (cfg Config) validate() error {
 type Result struct {
 	Findings                                   []*Finding // that fail the test, the most harmful first
 	Advisories                                 []*Finding // that are only printed
-	Notices                                    []string   // what the user must see even if the test passes
+	Notices                                    []string   // messages that the user must see even if the test passes
 	Runs, Inputs, Singles, Pairs, Inconclusive int
 	Accepted                                   int // findings
 	Incomplete                                 bool
@@ -185,7 +185,7 @@ func (s *search) explore() {
 	}
 }
 
-// replay makes the fault-free runs, and then only those that Config.Replay names.
+// replay executes the fault-free runs, and then only those that Config.Replay names.
 func (s *search) replay() {
 	s.t.Helper()
 	var p plan
@@ -241,7 +241,7 @@ func (s *search) run(t trial) *Run {
 	return r
 }
 
-// execute executes a run, again if it has changed what later runs must know.
+// execute executes a run, and repeats it if it has changed the state that later runs must know.
 func (s *search) execute(t trial) *Run {
 	t.deadline = cmp.Or(t.deadline, s.budget.limit)
 	for {

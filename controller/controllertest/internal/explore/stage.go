@@ -95,7 +95,7 @@ func (s stage) complaints(lenient bool) map[string]string {
 	return out
 }
 
-// complaint returns something that the samples' statuses say is wrong and do not say in the other stages, or an empty string.
+// complaint returns a problem that the samples' statuses report in this stage but not in the others, or an empty string.
 func (s stage) complaint(lenient bool, others ...stage) string {
 	own := s.complaints(lenient)
 	for _, other := range others {

@@ -24,7 +24,7 @@ type object struct {
 
 func (o *object) terminating() bool { return o.api != nil && o.api.GetDeletionTimestamp() != nil }
 
-// snapshot is everything at a point of rest.
+// snapshot is the complete state at a point of rest.
 type snapshot struct {
 	objects []*object
 	nodes   []*corev1.Node  // of a derived scenario with several, whether or not they have been written
@@ -89,7 +89,7 @@ func (r *Run) subjects() map[string]bool {
 // state is a snapshot in the form in which runs are compared, by the names of nameOf.
 type state map[string]*group
 
-// group is the objects that have one name, or one prefix of generated names.
+// group holds the objects that have one name, or one prefix of generated names.
 type group struct {
 	kind    string
 	creator actor

@@ -67,12 +67,12 @@ var (
 	messageFields = regexp.MustCompile(`(?i)(message|reason|phase|state|status)$`)
 )
 
-// isHealth reports whether a field tells how an object is doing now, as opposed to what has happened to it.
+// isHealth reports whether a field describes an object's current health, as opposed to its history.
 func isHealth(path string) bool {
 	return healthFields.MatchString(path) && !historyWords.MatchString(path)
 }
 
-// reportsTrouble reports whether a condition says that something is wrong.
+// reportsTrouble reports whether a condition indicates a problem.
 func (c condition) reportsTrouble() bool {
 	switch {
 	case troubleWords.MatchString(c.typ):
@@ -83,7 +83,7 @@ func (c condition) reportsTrouble() bool {
 	return c.status != "True" && !progressWords.MatchString(c.typ) && !offWords.MatchString(c.reason)
 }
 
-// complaints returns what a status says is wrong, with the messages. If lenient, true conditions of unknown meaning count too.
+// complaints returns the problems that a status reports, with their messages. If lenient, true conditions of unknown meaning count too.
 func (s status) complaints(lenient bool) map[string]string {
 	out := map[string]string{}
 	for _, c := range s.conditions() {
@@ -104,7 +104,7 @@ func (s status) complaints(lenient bool) map[string]string {
 	return out
 }
 
-// isTroubled reports whether a status says that the object is not ready or has an error, as opposed to lacking some feature.
+// isTroubled reports whether a status shows that the object is not ready or has an error, as opposed to lacking some feature.
 func (s status) isTroubled() bool {
 	for key := range s.complaints(false) {
 		if troubleWords.MatchString(key) || successWords.MatchString(key) || within(key, "status") {
@@ -114,7 +114,7 @@ func (s status) isTroubled() bool {
 	return false
 }
 
-// isFinal reports whether a status says that a task has ended.
+// isFinal reports whether a status shows that a task has ended.
 func (s status) isFinal() bool {
 	return s.text("completionTime") != "" || finalWords.MatchString(s.text("phase")) || finalWords.MatchString(s.text("state")) ||
 		slices.ContainsFunc(s.conditions(), func(c condition) bool { return c.status == "True" && finalWords.MatchString(c.typ) })
@@ -136,8 +136,8 @@ func (r *Run) finishedTasks(s *snapshot) map[string]bool {
 	return out
 }
 
-// readinessClaim returns the part of a status that says that the object's pods are ready, or an empty string. A condition whose
-// reason speaks only of reconciling does not say so.
+// readinessClaim returns the part of a status that claims that the object's pods are ready, or an empty string. A condition whose reason
+// only mentions reconciling makes no such claim.
 func (s status) readinessClaim() string {
 	for _, key := range slices.Sorted(maps.Keys(s)) {
 		countsReplicas := key == "readyReplicas" || key == "availableReplicas"

@@ -78,7 +78,7 @@ func (r *Run) Step(name string, do func()) {
 	s.plain = len(s.actions) > 0 && time.Since(s.began)-s.idled < time.Second && (!outside || s.idled > 0)
 	slices.Sort(s.actions)
 	if base := r.ref.base; r.behind && (i+1 >= len(base.steps) || !slices.Equal(s.actions, base.steps[i+1].actions)) {
-		r.abandon() // the step has done something else than in the fault-free run
+		r.abandon() // the step has acted differently than in the fault-free run
 	}
 	if r.overtaken != nil && r.firedBefore(overtake, i+1) {
 		close(r.overtaken)

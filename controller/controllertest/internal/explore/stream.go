@@ -27,7 +27,7 @@ type arrival struct {
 	err error
 }
 
-// follow gates a watch. initial are events to deliver first; listing says that w itself begins with the existing objects.
+// follow gates a watch. initial are events to deliver first; listing means that w itself begins with the existing objects.
 func (p *Process) follow(w client.Watcher, k *kind.Kind, initial []arrival, listing bool) client.Watcher {
 	s := &stream{process: p, inner: w, kind: k.Name, queue: initial, released: len(initial), ready: make(chan struct{}, 1)}
 	s.ctx, s.cancel = context.WithCancel(p.ctx)

@@ -7,7 +7,7 @@ import (
 	"strings"
 )
 
-// summarize says what was covered. inputs may be nil.
+// summarize describes what was covered. inputs may be nil.
 func (s *search) summarize(faults *faultSearch, inputs *inputSearch) {
 	lines := []string{faults.summary()}
 	s.Incomplete = faults.done < len(faults.singles)

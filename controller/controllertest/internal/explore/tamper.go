@@ -142,7 +142,7 @@ func (r *Run) tamper(f fault, s *snapshot) bool {
 // touch changes the object of a request, as another client would. A controller may rely on the watch event that follows
 // a conflict, so a conflict is never injected without a change.
 func (r *Run) touch(req *client.Request) {
-	// If the object is missing, or the change is rejected, the request goes on undisturbed.
+	// If the object is missing, or the change is rejected, the request proceeds undisturbed.
 	_, _ = r.clientFor(authn.System(intruder)).Do(r.ctx, &client.Request{
 		Verb: client.Patch, Kind: req.Kind, Namespace: req.Namespace, Name: nameIn(req), PatchType: types.MergePatchType,
 		PatchData: fmt.Appendf(nil, `{"metadata":{"annotations":{%q:"%d"}}}`, touchedKey, r.progress.Load()),

@@ -78,7 +78,7 @@ func (r *Run) guardTermination(w *write) {
 		if owner.Kind != "Pod" || deletion == nil || gone {
 			continue
 		}
-		if deletion.actor != byIntruder && time.Since(deletion.at) < time.Second { // a reconcile may have been under way
+		if deletion.actor != byIntruder && time.Since(deletion.at) < time.Second { // a reconcile may have been in progress
 			continue
 		}
 		p := found(checkRecreated, r.nameOf(w.id), "was created again while %s was being deleted", r.nameOf(deletion.id))

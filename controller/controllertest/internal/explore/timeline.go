@@ -28,7 +28,7 @@ func (r *Run) note(e entry) {
 	}
 }
 
-// describe says what a write has done, such as "update Pod default/web: metadata.labels.app".
+// describe returns a description of a write, such as "update Pod default/web: metadata.labels.app".
 func (r *Run) describe(w *write) string {
 	text := strings.TrimSpace(fmt.Sprint(w.verb, " ", r.nameOf(w.id), " ", w.subresource))
 	if w.old == nil || w.new == nil {
@@ -41,7 +41,7 @@ func (r *Run) describe(w *write) string {
 	return strings.TrimSuffix(text+": "+strings.ReplaceAll(strings.Join(paths, ", "), "[]", ""), ": ")
 }
 
-// history returns the timeline of a finished run. Of the steps before the first fault it has only the names. Repeated lines are counted.
+// history returns the timeline of a finished run. For the steps before the first fault, it has only the names. Repeated lines are counted.
 // Long stretches keep the lines about the objects that have problems.
 func (r *Run) history(problems []problem) []string {
 	from := slices.IndexFunc(r.timeline, func(e entry) bool { return e.fault })

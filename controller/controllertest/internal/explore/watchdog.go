@@ -12,11 +12,11 @@ import (
 
 const (
 	patrolTime = 200 * time.Millisecond
-	briefLimit = 20  // patrols without progress, after which a run that waits for a socket or is overdue is given up
-	spinLimit  = 600 // patrols without progress, after which a run is taken to spin
+	briefLimit = 20  // patrols without progress, after which a run that waits for a socket or is overdue is abandoned
+	spinLimit  = 600 // patrols without progress, after which a run is assumed to spin
 )
 
-// stall says why a bubble has stopped making progress.
+// stall describes why a bubble has stopped making progress.
 type stall struct {
 	mutex   bool   // a goroutine waits for a mutex whose holder waits for virtual time
 	socket  bool   // a goroutine waits for a real connection

@@ -16,7 +16,7 @@ import (
 	"github.com/keelson-dev/keelson/internal/rungroup"
 )
 
-// actor is who writes.
+// actor is the author of a write.
 type actor int
 
 const (
@@ -95,7 +95,7 @@ func ownerOf(obj kind.Instance) string {
 	return ""
 }
 
-// creator returns who has created an object. The caller holds mu, or the run has ended.
+// creator returns the actor that created an object. The caller holds mu, or the run has ended.
 func (r *Run) creator(uid string) actor {
 	if b := r.births[uid]; b != nil {
 		return b.actor
@@ -152,7 +152,7 @@ func (r *Run) admit(ctx context.Context, req *admission.Request) error {
 	}
 	if req.Subresource == "" || req.Subresource == "status" {
 		if w.old = req.Old; req.Object != nil {
-			w.new = req.Kind.Copy(req.Object) // the server goes on with it
+			w.new = req.Kind.Copy(req.Object) // the server keeps using the original
 		}
 		obj := cmp.Or(w.old, w.new)
 		w.namespace, w.name, w.uid = obj.GetNamespace(), obj.GetName(), string(obj.GetUID())
@@ -166,8 +166,8 @@ func (r *Run) admit(ctx context.Context, req *admission.Request) error {
 	return nil
 }
 
-// recordBirth records the creation of a stored object and of its owners, unless that is done. Others can write to the object before its
-// creator gets to record. The caller holds mu.
+// recordBirth records the creation of a stored object and of its owners, unless it is already recorded. Others can write to the object
+// before its creator records it. The caller holds mu.
 func (r *Run) recordBirth(uid string) {
 	w := r.creating[uid]
 	if w == nil {

@@ -153,7 +153,8 @@ func objectOf(d *yamlfile.Document, unwanted func(*unstructured.Unstructured) bo
 	if err := json.Unmarshal(data, &obj.Object); err != nil {
 		return nil, fmt.Errorf("line %d: want an object with apiVersion and kind", d.Line)
 	}
-	// A duplicate key does no harm in an object that is skipped. The strict parser also takes a key that overrides a merged one for one.
+	// A duplicate key does no harm in an object that is skipped. The strict parser also treats a key that overrides a merged one as a
+	// duplicate.
 	if strictErr != nil && !unwanted(obj) && !bytes.Contains(d.Text, []byte("<<:")) {
 		return nil, strictErr
 	}

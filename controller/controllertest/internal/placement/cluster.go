@@ -15,7 +15,7 @@ import (
 	"github.com/keelson-dev/keelson/controller"
 )
 
-// Cluster is what a choice depends on.
+// Cluster is the input of a placement decision.
 type Cluster struct {
 	Nodes []*corev1.Node // sorted by name
 	Pods  []*corev1.Pod
@@ -156,7 +156,7 @@ func replaces(pod, other *corev1.Pod) bool {
 	return differ && deployment(pod) == deployment(other)
 }
 
-// selects reports whether a term of a pod selects another pod. A namespace selector is taken to select all namespaces.
+// selects reports whether a term of a pod selects another pod. A namespace selector is assumed to select all namespaces.
 func selects(pod *corev1.Pod, term corev1.PodAffinityTerm, other *corev1.Pod) bool {
 	namespaces := term.Namespaces
 	if len(namespaces) == 0 {

@@ -8,7 +8,7 @@ import (
 	"go.uber.org/zap/zapcore"
 )
 
-// Observer hears of the reconciles of a manager. A key begins with the name of its controller.
+// Observer is notified of the reconciles of a manager. A key begins with the name of its controller.
 type Observer interface {
 	Reconciling(key string)
 	Failed(key string, err error)

@@ -17,7 +17,7 @@ import (
 	"github.com/keelson-dev/keelson/controller/controllertest/internal/manifests"
 )
 
-// Permission is what one request needs.
+// Permission is the permission that one request needs.
 type Permission struct{ Verb, Group, Resource, Subresource, Namespace, Name string }
 
 // Target returns the resource as kubectl auth can-i takes it, such as "deployments.apps/scale".
@@ -45,7 +45,7 @@ func Permissions(rules []rbacv1.PolicyRule, namespace string) []Permission {
 	return out
 }
 
-// Role is everything that a controller may do. It remembers which of that was asked for, and is not safe for concurrent use.
+// Role holds all permissions of a controller. It records which of them were used, and is not safe for concurrent use.
 type Role struct {
 	grants   []*grant
 	standard map[string][]rbacv1.PolicyRule // the ClusterRoles that every cluster has

@@ -6,25 +6,25 @@ import (
 	"fmt"
 )
 
-// Breakdown is why a test need not wait any more: something that it runs has ended with an error, or an object is written without end. Make it with
-// [NewBreakdown].
+// Breakdown records why a test can stop waiting: a component that it runs has exited with an error, or an object is written endlessly.
+// Create one with [NewBreakdown].
 type Breakdown struct {
-	ctx  context.Context // ends then; its cause says why
+	ctx  context.Context // canceled at the breakdown, with the reason as its cause
 	fail context.CancelCauseFunc
-	told bool // the test, of that cause
+	told bool // the cause has been reported to the test
 }
 
-// NewBreakdown makes one for a test, in which nothing has broken yet.
+// NewBreakdown returns a Breakdown for a test in which nothing has failed yet.
 func NewBreakdown(ctx context.Context) *Breakdown {
 	b := &Breakdown{}
 	b.ctx, b.fail = context.WithCancelCause(ctx)
 	return b
 }
 
-// Detector is New's, for this test.
+// Detector is like New, and reports to this Breakdown.
 func (b *Breakdown) Detector(spare string) *Detector { return New(spare, b.fail) }
 
-// Run runs something with a name. That it ends with an error before ctx does breaks the test.
+// Run runs a named component. An error before ctx is canceled causes the breakdown.
 func (b *Breakdown) Run(ctx context.Context, name string, run func(context.Context) error) error {
 	err := run(ctx)
 	if err != nil && ctx.Err() == nil {
@@ -33,17 +33,18 @@ func (b *Breakdown) Run(ctx context.Context, name string, run func(context.Conte
 	return err
 }
 
-// Context ends when something breaks.
+// Context returns a context that is canceled at the breakdown.
 func (b *Breakdown) Context() context.Context { return b.ctx }
 
-// Tell is what has broken, for the test to fail with; nil: nothing.
+// Tell returns the cause of the breakdown for the test to fail with, or nil.
 func (b *Breakdown) Tell() error {
 	err := context.Cause(b.ctx)
 	b.told = b.told || err != nil
 	return err
 }
 
-// End is for the end of the test. It gives the [*Error] that the test was not told of, if there is one; what has ended with an error says so itself.
+// End is called at the end of the test. It returns the [*Error] that has not been reported to the test, if any. A component that has exited
+// with an error reports that itself.
 func (b *Breakdown) End() error {
 	defer b.fail(nil)
 	if err := new(Error); !b.told && errors.As(context.Cause(b.ctx), &err) {

@@ -16,8 +16,9 @@ import (
 	"github.com/keelson-dev/keelson/apiserver/kind"
 )
 
-// Nobody has to write one object so often in so short a time, or to make so many with names that begin alike: a ReplicaSet may want tens of thousands
-// of pods. Its status follows each of them, so that the lower limit is for an object that has most of all writes.
+// No correct controller writes one object this often in so short a time, or creates this many with the same name prefix. A ReplicaSet may
+// want tens of thousands of pods, and its status follows each of them, so the lower limit applies only to an object that gets most of all
+// writes.
 const (
 	alone     = 1000
 	limit     = 10_000
@@ -25,7 +26,7 @@ const (
 	period    = 2 * time.Minute
 )
 
-// Error says which object was written without end, and by whom.
+// Error reports which object was written endlessly, and by whom.
 type Error struct {
 	Object  kind.Instance // as it was at the last write; read-only
 	what    string
@@ -41,35 +42,35 @@ func (e *Error) Error() string {
 	return text + ": does a controller react to its own writes, or do two undo each other's?"
 }
 
-// Detector counts writes. Make it with [New].
+// Detector counts writes. Create one with [New].
 type Detector struct {
 	found func(error)
-	spare string // a user
+	spare string // a user who is exempt
 
 	mu      sync.Mutex
-	began   time.Time // the period
-	writes  int       // in it, of anything and by anybody
+	began   time.Time // the start of the period
+	writes  int       // all writes in the period
 	objects map[string]*count
 }
 
 type count struct {
 	writes  int
 	endless bool
-	writers map[string]int // how often each has
+	writers map[string]int // the number of writes by each
 }
 
-// most are those who have made more than a few of the writes.
+// most returns the writers that have made more than a few of the writes.
 func (c *count) most() []string {
 	return slices.DeleteFunc(slices.Sorted(maps.Keys(c.writers)), func(who string) bool { return 10*c.writers[who] < c.writes })
 }
 
-// New makes a detector that calls found with an [*Error], once for each object that is written without end. The writes of the user spare are never
-// that, though they count among all that is written; empty: nobody is spared.
+// New returns a detector that calls found with an [*Error], once for each object that is written endlessly. The writes of the user spare
+// are exempt, but count toward the total. An empty spare exempts no user.
 func New(spare string, found func(error)) *Detector {
 	return &Detector{found: found, spare: spare, objects: map[string]*count{}}
 }
 
-// Plugin hears of the writes.
+// Plugin returns the admission plugin that observes the writes.
 func (d *Detector) Plugin() admission.Plugin {
 	return admission.Plugin{Name: "Runaway", Validate: d.validate}
 }
@@ -84,10 +85,10 @@ func (d *Detector) validate(_ context.Context, r *admission.Request) error {
 	}
 	name, few, most := r.Name, alone, limit
 	if r.Verb == client.Create && r.Subresource == "" && obj.GetGenerateName() != "" {
-		name, few, most = obj.GetGenerateName()+"*", madeLimit, madeLimit // who never finds what it has made makes another each time
+		name, few, most = obj.GetGenerateName()+"*", madeLimit, madeLimit // a controller that never finds its objects keeps creating more
 	}
 	if r.Kind.Is(kind.Lease.Kind()) {
-		few = most // heartbeats, as quick as the test wants them
+		few = most // heartbeats may be as frequent as the test wants
 	}
 	what := r.Kind.Name + " " + strings.TrimPrefix(r.Namespace+"/"+name, "/")
 	c, first := d.add(what, r, few, most)
@@ -100,7 +101,8 @@ func (d *Detector) validate(_ context.Context, r *admission.Request) error {
 	return fmt.Errorf("%s is written in an endless loop", what)
 }
 
-// add counts a write. It gives the object's count, which is not changed any more, if that has no end, and whether this is new.
+// add counts a write. If the object is written endlessly, it returns the object's count, which no longer changes, and whether the finding
+// is new.
 func (d *Detector) add(what string, r *admission.Request, few, most int) (endless *count, first bool) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
@@ -129,7 +131,7 @@ func (d *Detector) add(what string, r *admission.Request, few, most int) (endles
 	return c, true
 }
 
-// writer is the user and, if it says more, the field manager: over the network the program's name.
+// writer returns the user and, if it adds information, the field manager, which for remote clients is the name of the binary.
 func writer(r *admission.Request) string {
 	if r.FieldManager == "" || r.FieldManager == r.User.Name {
 		return r.User.Name

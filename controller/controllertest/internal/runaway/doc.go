@@ -1,6 +1,7 @@
-// Package runaway finds objects that are written without end, as by a controller that each write of its own wakes again. In a testing/synctest
-// bubble such a controller stops the clock, so that no limit in time ends a test's wait for it: only a count does.
+// Package runaway detects objects that are written endlessly, for example by a controller whose own writes trigger it again. In a
+// testing/synctest bubble such a controller stops the clock, so no timeout can end a test's wait: only a count can.
 //
-// A [Detector] is an admission plugin. It refuses further writes of what it has found, so that the writer fails and backs off, and time passes again.
-// It is safe for concurrent use. A [Breakdown] has the test hear of it, and of what has ended meanwhile.
+// A [Detector] is an admission plugin. It rejects further writes to an object that it has detected, so that the writer fails and backs off,
+// and time advances again. It is safe for concurrent use. A [Breakdown] reports this to the test, along with components that have exited in
+// the meantime.
 package runaway

@@ -18,7 +18,7 @@ type Hint struct {
 	Function string // that has it
 }
 
-// Subject is what an expression reads.
+// Subject is the field or key that an expression reads.
 type Subject struct {
 	Map  string // "annotations" or "labels", or empty for a field
 	Key  string
@@ -28,7 +28,7 @@ type Subject struct {
 // usableText matches the strings that fit in a replay line.
 var usableText = regexp.MustCompile(`^[\w./:@=*-]{1,100}$`)
 
-// Hints returns what the code compares fields with, and the keys that it reads. Those of the reconcilers come first.
+// Hints returns the values that the code compares fields with, and the keys that it reads. Those of the reconcilers come first.
 func (p *Program) Hints() []Hint {
 	c := &collector{written: map[Subject]bool{}}
 	for _, f := range p.functions {

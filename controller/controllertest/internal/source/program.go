@@ -17,7 +17,7 @@ import (
 
 const keelsonModule = "github.com/keelson-dev/keelson"
 
-// Program is the packages of the operator that a test uses.
+// Program holds the packages of the operator that a test uses.
 type Program struct {
 	positions *token.FileSet
 	modules   map[string]string // directories by module path

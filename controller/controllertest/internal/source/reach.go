@@ -13,7 +13,7 @@ import (
 	"strings"
 )
 
-// Reach says which of the reconcilers' code has run. That is the Reconcile methods and the functions that they may call.
+// Reach reports which part of the reconcilers' code has run. That is the Reconcile methods and the functions that they may call.
 type Reach struct {
 	Ran, Statements int
 	Missed          []Branch // the largest first

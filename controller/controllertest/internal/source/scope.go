@@ -17,7 +17,7 @@ const (
 	maxDepth    = 8 // of definitions that refer to each other
 )
 
-// scope tells what the expressions of a function stand for. It ignores blocks: a name means what was last assigned to it.
+// scope resolves the expressions of a function. It ignores blocks: a name means what was last assigned to it.
 type scope struct {
 	*Program
 	function *function
@@ -224,7 +224,7 @@ var (
 	fieldPath = regexp.MustCompile(`^(spec|status|metadata)\.[^/]*$`) // which a function that validates labels may be given
 )
 
-// keyOf tells annotations and labels from other maps, by the names of the map and of the key, or else by the key's prefix.
+// keyOf distinguishes annotations and labels from other maps, by the names of the map and of the key, or else by the key's prefix.
 func keyOf(key, mapName, keyName string) Subject {
 	which := cmp.Or(mapIn(mapName), mapIn(keyName))
 	if prefix, _, ok := strings.Cut(key, "/"); ok && strings.Contains(prefix, ".") {

@@ -120,7 +120,7 @@ func (g *generator) port(nodePort bool) (port int64) {
 	return port
 }
 
-// encodedTexts is texts for base64. Binary data has no shape that could be kept.
+// encodedTexts is like texts, for base64. Binary data has no shape that could be kept.
 func (g *generator) encodedTexts(f field, model string) []candidate {
 	data, err := base64.StdEncoding.DecodeString(model)
 	if err != nil || !utf8.Valid(data) {

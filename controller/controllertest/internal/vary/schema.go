@@ -55,7 +55,7 @@ type node struct {
 var stickyText = regexp.MustCompile(`(?i)is immutable|can(not|'t) be (changed|modified)|preserves? existing|` +
 	`only [\w ]{0,30}(creation|first (created|start|run))|(no effect on|not (affect|apply to)) existing`)
 
-// IsSticky reports whether the description of a field says that changes are not, or not always, applied.
+// IsSticky reports whether the description of a field states that changes are not, or not always, applied.
 func IsSticky(description string) bool {
 	return stickyText.MatchString(strings.ReplaceAll(description, "\n", " "))
 }

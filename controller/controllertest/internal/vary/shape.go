@@ -80,7 +80,7 @@ func hasRepositoryAndTag(name, base string) bool {
 	return strings.Contains(name, "/") && strings.Contains(base, ":")
 }
 
-// addresses is sameShape for IP addresses, CIDRs, URLs, host names and email addresses.
+// addresses is like sameShape, for IP addresses, CIDRs, URLs, host names and email addresses.
 func addresses(s string) []string {
 	if ip, err := netip.ParseAddr(s); err == nil {
 		if ip.Is4() {

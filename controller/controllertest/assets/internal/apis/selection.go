@@ -25,7 +25,7 @@ var gateOf = map[string]string{
 	"podgroups": "GenericWorkload", "workloads": "GenericWorkload", "storageversionmigrations": "StorageVersionMigrator",
 }
 
-// Selection says which built-in resources are served.
+// Selection specifies which built-in resources are served.
 type Selection struct {
 	versions  map[schema.GroupVersion]bool
 	resources map[schema.GroupVersionResource]bool
@@ -88,7 +88,7 @@ func Select(settings []string, gates map[string]bool) (*Selection, error) {
 	return s, nil
 }
 
-// Serves reports whether a resource is served. Those of other groups than the built-in ones always are.
+// Serves reports whether a resource is served. Resources outside the built-in groups always are.
 func (s *Selection) Serves(r schema.GroupVersionResource) bool {
 	on, builtIn := s.versions[r.GroupVersion()]
 	if value, ok := s.resources[r]; ok {

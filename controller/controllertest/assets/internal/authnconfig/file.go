@@ -23,7 +23,7 @@ type file struct {
 	Anonymous  *Anonymous `json:"anonymous"`
 }
 
-// Anonymous says whether requests without credentials are allowed. With conditions, they are on those paths only.
+// Anonymous specifies whether requests without credentials are allowed. With conditions, they are allowed on those paths only.
 type Anonymous struct {
 	Enabled    bool        `json:"enabled"`
 	Conditions []Condition `json:"conditions"`
@@ -70,7 +70,7 @@ func Open(name string) (authn.Authenticator, *Anonymous, error) {
 	}), first.anonymous, nil
 }
 
-// reload returns what is in force once the file holds data. With an error, that is the configuration of l.
+// reload returns the configuration that applies once the file holds data. With an error, that is the configuration of l.
 func (l *loaded) reload(data []byte) (*loaded, error) {
 	next, err := load(data)
 	if err == nil && !reflect.DeepEqual(next.anonymous, l.anonymous) {

@@ -17,7 +17,7 @@ import (
 	"github.com/keelson-dev/keelson/apiserver/quota"
 )
 
-// DefaultTolerationSeconds is builtin.DefaultTolerations with other durations.
+// DefaultTolerationSeconds is like builtin.DefaultTolerations, with other durations.
 func DefaultTolerationSeconds(defaults admission.Plugin, notReady, unreachable int64) admission.Plugin {
 	seconds := map[string]int64{corev1.TaintNodeNotReady: notReady, corev1.TaintNodeUnreachable: unreachable}
 	return admission.Plugin{Name: "DefaultTolerationSeconds", Mutate: onPod(func(ctx context.Context, r *admission.Request, pod, _ *corev1.Pod) error {
