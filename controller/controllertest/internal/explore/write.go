@@ -72,7 +72,7 @@ func (w *write) changesOwner() bool { return w.isUpdate() && ownerOf(w.old) != o
 func (w *write) isDeletion() bool { return w.verb == client.Delete && w.old != nil }
 
 func (w *write) removesLastFinalizer() bool {
-	return w.old != nil && w.old.GetDeletionTimestamp() != nil && len(w.old.GetFinalizers()) > 0 && len(w.new.GetFinalizers()) == 0
+	return w.isUpdate() && w.old.GetDeletionTimestamp() != nil && len(w.old.GetFinalizers()) > 0 && len(w.new.GetFinalizers()) == 0
 }
 
 // birth is the creation of an object.
