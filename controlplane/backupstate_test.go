@@ -16,7 +16,7 @@ import (
 	"github.com/keelson-dev/keelson/controlplane"
 )
 
-// nextLook is enough for a control plane to look at its storage of backups again.
+// nextLook is long enough for a control plane to check its backup storage again.
 const nextLook = 65 * time.Second
 
 func onDisposableDisk(t *testing.T, storage controlplane.BackupStorage) controlplane.Config {

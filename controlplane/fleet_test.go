@@ -90,7 +90,7 @@ func (p *plane) stop() error {
 	return p.err
 }
 
-// invitation returns what it takes to join through a host.
+// invitation returns the settings for joining through a host.
 func (f *fleet) invitation(host, name string) controlplane.JoinConfig {
 	p := f.planes[host]
 	token, err := p.MemberToken(f.t.Context(), time.Hour)
@@ -124,7 +124,7 @@ func (f *fleet) resume(host string) {
 	}
 }
 
-// kill ends a control plane without letting it tell the others.
+// kill stops a control plane without letting it notify the others.
 func (f *fleet) kill(host string) {
 	f.stall(host)
 	require.NoError(f.t, f.planes[host].listener.Close())

@@ -23,7 +23,7 @@ import (
 	"github.com/keelson-dev/keelson/gateway"
 )
 
-// obey handles a two-way stream whose messages say what to do.
+// obey handles a two-way stream whose messages are commands.
 func obey(_ any, stream grpc.ServerStream) error {
 	for {
 		var command wrapperspb.StringValue

@@ -15,7 +15,7 @@ import (
 	"github.com/keelson-dev/keelson/apiserver/kind"
 )
 
-// conduct is what becomes of one request in a model of a set.
+// conduct is the outcome of one request in a model of a set.
 type conduct struct {
 	upload, wait, stream time.Duration
 	code                 int

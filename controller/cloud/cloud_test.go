@@ -42,7 +42,7 @@ func setReady(cp *controllertest.ControlPlane, name string, ready bool) {
 	})
 }
 
-// reasons are those of the events about an object, sorted.
+// reasons returns the sorted reasons of the events about an object.
 func reasons(cp *controllertest.ControlPlane, name string) string {
 	cp.Idle()
 	var out []string
@@ -138,7 +138,7 @@ func TestBalancerGoesWithTheType(t *testing.T) {
 	})
 }
 
-// TestCloudFails has calls fail, lose their answers and take long. What is left in the end is what there is to be.
+// TestCloudFails makes calls fail, lose their responses and hang. The final state must be the desired one.
 func TestCloudFails(t *testing.T) {
 	for name, fault := range map[string]cloudtest.Fault{
 		"fails":         {Count: 3, Err: errors.New("out of order")},
@@ -169,7 +169,7 @@ func TestCloudFails(t *testing.T) {
 	}
 }
 
-// TestFromAnotherMachine has informers be late.
+// TestFromAnotherMachine runs with stale informer caches.
 func TestFromAnotherMachine(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := &cloudtest.Cloud{}
@@ -187,7 +187,7 @@ func TestFromAnotherMachine(t *testing.T) {
 	})
 }
 
-// TestNothingLeaks takes Services away while their balancer is being made, and by force.
+// TestNothingLeaks deletes Services while their load balancer is being provisioned, and by force.
 func TestNothingLeaks(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := &cloudtest.Cloud{}
@@ -228,7 +228,7 @@ func TestNothingLeaks(t *testing.T) {
 		<-time.After(2 * time.Minute)
 		require.Len(t, c.Balancers(), 1)
 		force()
-		cp.Apply(service) // a namesake
+		cp.Apply(service) // with the same name
 		<-time.After(2 * time.Minute)
 		cp.Idle()
 		require.Len(t, c.Balancers(), 1)
@@ -236,7 +236,7 @@ func TestNothingLeaks(t *testing.T) {
 	})
 }
 
-// TestRestart ends the controllers between any two requests to the cloud, with other ones beginning where they were.
+// TestRestart restarts the controllers between any two requests to the cloud. The new ones must resume the work.
 func TestRestart(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		cp := controllertest.New(t, controllertest.Timeout(24*time.Hour))
@@ -291,7 +291,8 @@ func TestInstances(t *testing.T) {
 		cp.Idle()
 		require.Equal(t, "memory:///late", controllertest.Get(cp, kind.Node, "", "late").Spec.ProviderID)
 
-		controllertest.MutateStatus(cp, kind.Node, "", "a", func(n *corev1.Node) { n.Status.Addresses[0].Address = "127.0.0.1" }) // the agent knows no better
+		// The kubelet does not know the real address.
+		controllertest.MutateStatus(cp, kind.Node, "", "a", func(n *corev1.Node) { n.Status.Addresses[0].Address = "127.0.0.1" })
 		cp.Idle()
 		require.Equal(t, "10.0.0.1", controllertest.Get(cp, kind.Node, "", "a").Status.Addresses[0].Address)
 
@@ -318,7 +319,7 @@ func TestInstances(t *testing.T) {
 	})
 }
 
-// TestNodeIsBackInTime has a node become ready while the controller still sees that it is not.
+// TestNodeIsBackInTime makes a node ready while the controller still sees it as not ready.
 func TestNodeIsBackInTime(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := &cloudtest.Cloud{}
@@ -385,7 +386,7 @@ func TestRoutes(t *testing.T) {
 	})
 }
 
-// TestOnlyWhatThereIs has a cloud without load balancers: nothing is done about Services.
+// TestOnlyWhatThereIs checks that Services are ignored if the cloud has no load balancers.
 func TestOnlyWhatThereIs(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := &cloudtest.Cloud{}

@@ -22,7 +22,7 @@ import (
 	"github.com/keelson-dev/keelson/store"
 )
 
-type racks map[string]string // in which rack a machine is, by the name of its node
+type racks map[string]string // the rack of each machine, by node name
 
 func (racks) Name() string { return "racks" }
 
@@ -35,7 +35,7 @@ func (r racks) Instance(_ context.Context, node *corev1.Node) (*cloud.Instance, 
 	return &cloud.Instance{ProviderID: "racks:///" + machine, Zone: rack}, nil
 }
 
-// A cloud that knows in which rack each machine is.
+// This provider knows the rack of each machine.
 func ExampleNew() {
 	ctx, cancel := context.WithCancel(context.Background())
 	st, err := store.Open(ctx, store.Config{})

@@ -75,7 +75,7 @@ func (f fleet) scale(replicas int32) {
 	controllertest.Mutate(f.ControlPlane, kind.ReplicaSet, "default", "web", func(r *appsv1.ReplicaSet) { r.Spec.Replicas = &replicas })
 }
 
-// sizes are those of the groups, with how many nodes there are, and how many pods run.
+// sizes returns the sizes of the groups, the number of nodes, and the number of running pods.
 func (f fleet) sizes(t *testing.T) string {
 	<-time.After(time.Second) // for the scheduler
 	f.Idle()
@@ -125,7 +125,7 @@ func testGroupsFollowThePods(t *testing.T, lag time.Duration) {
 	})
 }
 
-// TestGroupThatFails has orders be lost, refused, and never delivered.
+// TestGroupThatFails covers scale-ups that are lost, rejected, or never delivered.
 func TestGroupThatFails(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		f := startFleet(t, 0, cloud.NodeGroup{Name: "a", Max: 3}, cloud.NodeGroup{Name: "b", Max: 3})
@@ -141,7 +141,7 @@ func TestGroupThatFails(t *testing.T) {
 		<-time.After(2 * time.Minute)
 		require.Equal(t, "a=1 b=0 nodes=1 pods=4", f.sizes(t), "it came all the same")
 
-		broken.Store(true) // what starts now never becomes a node
+		broken.Store(true) // new instances never become nodes
 		f.scale(8)
 		<-time.After(10 * time.Minute)
 		require.Equal(t, "a=1 b=1 nodes=1 pods=4", f.sizes(t), "a pauses, as far as anybody knows")

@@ -20,7 +20,7 @@ import (
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 
-// makeNode reads "name cpus", and then what else is to be said of it.
+// makeNode parses "name cpus", followed by further properties of the node.
 func makeNode(name string, cpus int, more ...func(*corev1.Node)) *corev1.Node {
 	n := &corev1.Node{ObjectMeta: metav1.ObjectMeta{Name: name}}
 	n.Status.Allocatable = corev1.ResourceList{
@@ -79,7 +79,7 @@ func TestConfigErrorsNameTheField(t *testing.T) {
 	}
 	for _, tt := range []struct {
 		cfg  Config
-		want string // empty: right
+		want string // empty means valid
 	}{
 		{Config{}, "Config.Provider: nil"},
 		{Config{Provider: nothing{}}, "cloud.nothing implements none of Instances"},
@@ -275,7 +275,7 @@ func TestCompareRoutes(t *testing.T) {
 	require.Equal(t, "2:b:10.0.2.0/24:10.1.0.9 3:gone:10.0.9.0/24:10.1.0.9", text(needless))
 }
 
-// offers are "name/min/size/max/cpus", each with nodes of its name's label.
+// offers parses groups of the form "name/min/size/max/cpus". Each group's nodes have its name as a label.
 func offersOf(text string) (out []*offer) {
 	for f := range strings.FieldsSeq(text) {
 		o := &offer{}
@@ -408,7 +408,7 @@ func TestIdle(t *testing.T) {
 func TestLeave(t *testing.T) {
 	now := time.Unix(10000, 0)
 	for _, tt := range []struct {
-		name, nodes string // node:group:pods:idle for so many minutes
+		name, nodes string // node:group:pods:minutes idle
 		min, size   int
 		draining    int
 		want        string

@@ -14,7 +14,7 @@ import (
 	"github.com/keelson-dev/keelson/controller"
 )
 
-// naive is a Simulation that knows processors, node selectors and taints.
+// naive is a Simulation that considers CPU, node selectors and taints.
 type naive map[string]naiveNode
 
 type naiveNode struct {
@@ -68,7 +68,7 @@ func (s naive) Without(node string) Simulation {
 	return out
 }
 
-// naiveScheduler reads the cluster anew each time.
+// naiveScheduler reads the cluster again for each simulation.
 type naiveScheduler struct{ c client.Client }
 
 func (s naiveScheduler) Simulate(ctx context.Context) (Simulation, error) {

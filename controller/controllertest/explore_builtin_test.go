@@ -160,7 +160,7 @@ func (s builtinScenario) run(t *controllertest.T) {
 	}
 }
 
-// builtins returns a function that adds a controller by its name. What a controller has outside the cluster outlives it.
+// builtins returns a function that adds a controller by its name. A controller's external state outlives it.
 func builtins(t *controllertest.T, cp *controllertest.ControlPlane, nodes *controllertest.Nodes) func(string, *controller.Manager) error {
 	ca, err := pki.NewCA("test", 0)
 	require.NoError(t, err)

@@ -15,7 +15,7 @@ import (
 	"github.com/keelson-dev/keelson/internal/tests/testenv"
 )
 
-// TestExploreCorrect has a controller with random passwords, timestamps and assigned IDs pass all faults.
+// TestExploreCorrect checks that a controller with random passwords, timestamps and assigned IDs passes all faults.
 func TestExploreCorrect(t *testing.T) {
 	testenv.Long(t)
 	report := controllertest.Explorer{Pairs: 30}.Search(t, siteScenario(""))
@@ -113,8 +113,8 @@ func TestExploreInvariant(t *testing.T) {
 	require.Contains(t, found[0].String(), "a server has a site: one has none")
 }
 
-// TestExploreOrder has a controller that is right only if the informer of its input is not later than that of its trigger,
-// and one that is right only if it sees each deletion.
+// TestExploreOrder has a controller that is correct only if the informer of its input does not lag behind that of its trigger, and one that
+// is correct only if it sees each deletion.
 func TestExploreOrder(t *testing.T) {
 	scenario := func(bug string) func(*controllertest.T) {
 		return func(t *controllertest.T) {

@@ -59,7 +59,7 @@ func TestFaultThatCannotMatch(t *testing.T) {
 	}
 }
 
-// TestIdleWaitsForScheduler has the scheduler give work to the manager, which runs the node agent.
+// TestIdleWaitsForScheduler lets the scheduler give work to the manager, which runs the node agent.
 func TestIdleWaitsForScheduler(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		cp := controllertest.New(t)

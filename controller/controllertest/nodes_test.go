@@ -109,7 +109,7 @@ spec: {nodeName: rack-2, containers: [{name: web, image: missing}]}
 	})
 }
 
-// TestNodesOfLargeSimulations: they write next to nothing, and all that matters still happens.
+// TestNodesOfLargeSimulations checks that such nodes write almost nothing, and that everything important still happens.
 func TestNodesOfLargeSimulations(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		nodes := controllertest.NewNodes(controllertest.NodeAgent{
@@ -164,7 +164,7 @@ func TestDialWithoutManager(t *testing.T) {
 	require.ErrorContains(t, err, "see controllertest.Nodes.Add")
 }
 
-// TestLogs has a controller read what the pods of played nodes say, also from another machine.
+// TestLogs lets a controller read the logs of pods on simulated nodes, also from another machine.
 func TestLogs(t *testing.T) {
 	for name, opts := range map[string][]controllertest.Option{"beside the server": nil, "remote": {controllertest.Remote(time.Millisecond)}} {
 		t.Run(name, func(t *testing.T) {

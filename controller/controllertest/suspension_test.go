@@ -16,7 +16,8 @@ import (
 	"github.com/keelson-dev/keelson/controller/controllertest"
 )
 
-// TestSuspendedLeader stops a leader in the middle of a reconcile. Another one leads until it goes on, and what it had begun changes nothing any more.
+// TestSuspendedLeader pauses a leader in the middle of a reconcile. Another one leads until it resumes, and the reconcile that it had begun
+// has no effect.
 func TestSuspendedLeader(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		cp := controllertest.New(t, controllertest.Timeout(time.Hour))
@@ -47,7 +48,7 @@ func TestSuspendedLeader(t *testing.T) {
 		<-first.Leading()
 		second, secondEnded := lead(cp.Client, "second")
 		cp.Apply("{apiVersion: v1, kind: ConfigMap, metadata: {name: page, labels: {sign: here}}}")
-		<-time.After(time.Second) // the first is at work
+		<-time.After(time.Second) // the first is reconciling
 		cp.Faults.Suspend(time.Minute)
 		<-second.Leading()
 		require.ErrorIs(t, <-firstEnded, controller.ErrLeadershipLost)
@@ -59,7 +60,7 @@ func TestSuspendedLeader(t *testing.T) {
 	})
 }
 
-// TestSuspendedInformer knows what it knew until the process goes on, in the server's process and as on another machine.
+// TestSuspendedInformer checks that a cache does not change until the process resumes, both in the server's process and remotely.
 func TestSuspendedInformer(t *testing.T) {
 	for name, opts := range map[string][]controllertest.Option{"in-process": nil, "remote": {controllertest.Remote(0)}} {
 		t.Run(name, func(t *testing.T) {

@@ -31,7 +31,7 @@ var (
 	runs   = flag.Int("runs", 5, "how many times TestTranscript has to give the same transcript")
 )
 
-// rollout has a deployment change its image, and back from one that can't be pulled.
+// rollout changes a Deployment's image, and rolls back from an image that cannot be pulled.
 func rollout(t *testing.T) *controllertest.Transcript {
 	transcript := controllertest.NewTranscript()
 	cp := controllertest.New(t, controllertest.Admission(transcript.Plugin()))
@@ -107,7 +107,7 @@ func TestTranscriptWithWindowsLineEndings(t *testing.T) {
 	})
 }
 
-// TestTranscriptOfRefusals leaves out what was not written.
+// TestTranscriptOfRefusals checks that rejected writes are omitted.
 func TestTranscriptOfRefusals(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		transcript := controllertest.NewTranscript()

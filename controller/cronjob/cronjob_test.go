@@ -31,7 +31,7 @@ func run(t *testing.T, test func(p *plane), opts ...controllertest.Option) {
 	})
 }
 
-// start runs the controller, and Jobs that take a time to complete.
+// start runs the controller, and completes each Job after the given time.
 func (p *plane) start(takes time.Duration) {
 	p.t.Helper()
 	require.NoError(p.t, cronjob.New(p.Manager, cronjob.Config{}))
@@ -138,7 +138,7 @@ func TestForbidAndReplace(t *testing.T) {
 	}
 }
 
-// What stays as it is is told once, however often it is looked at.
+// An unchanged state is reported once, however often it is reconciled.
 func TestHeldBackIsToldOnce(t *testing.T) {
 	run(t, func(p *plane) {
 		p.start(10 * time.Hour)
@@ -162,7 +162,7 @@ func TestNewScheduleCountsFromNow(t *testing.T) {
 	})
 }
 
-// The status is what counts, whatever becomes of it and of the Job.
+// The status decides, whatever happens to it and to the Job.
 func TestActiveJobs(t *testing.T) {
 	run(t, func(p *plane) {
 		p.start(30 * time.Minute)
@@ -181,7 +181,7 @@ func TestActiveJobs(t *testing.T) {
 	})
 }
 
-// A run begins once, although the status could not be written or the answer was lost.
+// A run starts once, even if the status could not be written or the response was lost.
 func TestFaultsStartNothingTwice(t *testing.T) {
 	for name, fault := range map[string]controllertest.Fault{
 		"conflicts on status":     {Verb: client.Update, Kind: kind.CronJob.Kind(), Conflict: true, Count: 9},
@@ -213,7 +213,7 @@ func TestMissedRunsAreMadeUpForOnce(t *testing.T) {
 	})
 }
 
-// TestSuspended has the controller's process stopped over a night: of what was missed, the last run is made up for, unless it is too late for that too.
+// TestSuspended pauses the controller's process overnight. The last missed run is started, unless its deadline has passed too.
 func TestSuspended(t *testing.T) {
 	for spec, runs := range map[string]int{"": 2, "\n  startingDeadlineSeconds: 600": 1} {
 		run(t, func(p *plane) {
@@ -229,7 +229,7 @@ func TestSuspended(t *testing.T) {
 	}
 }
 
-// What kubectl create job --from makes is the CronJob's, and no run of its schedule.
+// A Job from kubectl create job --from belongs to the CronJob, but is not a run of its schedule.
 func TestJobByHand(t *testing.T) {
 	run(t, func(p *plane) {
 		p.start(time.Minute)

@@ -20,7 +20,7 @@ import (
 	"github.com/keelson-dev/keelson/store"
 )
 
-// The controller was away for two days. Of the runs that it missed, the latest is made up for.
+// The controller was down for two days. Only the latest missed run is started.
 func ExampleNew() {
 	ctx, cancel := context.WithCancel(context.Background())
 	st, err := store.Open(ctx, store.Config{})

@@ -16,7 +16,7 @@ import (
 	"github.com/keelson-dev/keelson/internal/workload/crontab"
 )
 
-// clockCheck is the longest time between two looks at a schedule.
+// clockCheck is the longest time between two checks of a schedule.
 const clockCheck = 10 * time.Minute
 
 func at(text string) time.Time {
@@ -39,7 +39,7 @@ func newCron(schedule string, last string) *batchv1.CronJob {
 	return c
 }
 
-// newEnded is a Job that ended in some way; an empty one runs.
+// newEnded returns a Job with the given final condition, or a running Job if that is empty.
 func newEnded(name string, end batchv1.JobConditionType, started time.Time) *batchv1.Job {
 	j := &batchv1.Job{ObjectMeta: metav1.ObjectMeta{Name: name, UID: types.UID(name)}, Status: batchv1.JobStatus{StartTime: &metav1.Time{Time: started}}}
 	if end != "" {
@@ -180,7 +180,7 @@ func TestNewJob(t *testing.T) {
 	require.Nil(t, c.Spec.JobTemplate.Annotations, "the template is shared")
 }
 
-// TestLastRun compares the search with going through all runs.
+// TestLastRun compares the search with an iteration over all runs.
 func TestLastRun(t *testing.T) {
 	r := rand.New(rand.NewPCG(1, 2))
 	for _, text := range []string{

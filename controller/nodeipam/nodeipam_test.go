@@ -31,7 +31,7 @@ func TestFree(t *testing.T) {
 		bits  int
 		taken string
 		from  int
-		want  string // empty: there is none
+		want  string // empty if there is none
 	}{
 		{"10.244.0.0/16", 24, "", 0, "10.244.0.0/24"},
 		{"10.244.0.0/16", 24, "", 255, "10.244.255.0/24"},
@@ -76,7 +76,7 @@ func TestConfigErrorsNameTheField(t *testing.T) {
 	}
 }
 
-// TestNodes has more nodes than there are ranges.
+// TestNodes has more nodes than there are CIDRs.
 func TestNodes(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		cp := controllertest.New(t)

@@ -17,7 +17,7 @@ func TestRate(t *testing.T) {
 		want           float64
 	}{
 		{9, 1, 0.1},
-		{0, 1, 0.1}, // a zone that is down, beside others
+		{0, 1, 0.1}, // one of several zones is down
 		{0, 100, 0.1},
 		{1, 2, 0.1}, // two may be chance
 		{6, 4, 0.1},
@@ -30,13 +30,13 @@ func TestRate(t *testing.T) {
 	}
 }
 
-// TestTurns has 20 of 40 nodes fail at once: one gets its taint every ten seconds, and each asks once more at most, when it is told to.
+// TestTurns makes 20 of 40 nodes fail at once. One is tainted every ten seconds, and each is requeued at most once, for its turn.
 func TestTurns(t *testing.T) {
 	cfg := Config{}
 	require.NoError(t, cfg.complete())
 	began := time.Now()
 	d := &disruption{cfg: &cfg, turns: map[string]turn{}, last: nodeHealth{at: began, ready: 20, zones: map[string]zoneHealth{"/": {20, 20}}}}
-	const delay = 3 * time.Millisecond // of whoever asks
+	const delay = 3 * time.Millisecond // of each reconcile
 	for i := range 20 {
 		n := &corev1.Node{}
 		n.Name = fmt.Sprint(i)

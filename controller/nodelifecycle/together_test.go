@@ -16,7 +16,7 @@ import (
 	"github.com/keelson-dev/keelson/controller/nodelifecycle"
 )
 
-// TestManySilent cuts off a part of ten nodes, each with a pod that tolerates no trouble, and has them come back after ten minutes.
+// TestManySilent cuts off some of ten nodes, each with a pod that has no tolerations, and reconnects them after ten minutes.
 func TestManySilent(t *testing.T) {
 	for _, tt := range []struct {
 		silent, left int
@@ -24,7 +24,7 @@ func TestManySilent(t *testing.T) {
 	}{
 		{silent: 1, left: 9, zones: 1},
 		{silent: 4, left: 6, zones: 1},
-		{silent: 6, left: 10, zones: 1}, // rather the network
+		{silent: 6, left: 10, zones: 1}, // probably the network
 		{silent: 10, left: 10, zones: 1},
 		{silent: 5, left: 5, zones: 2}, // one whole zone
 		{silent: 10, left: 10, zones: 2},
@@ -40,7 +40,7 @@ func TestManySilent(t *testing.T) {
 				}
 				heartbeats := func(from int, duration time.Duration) {
 					for range duration / (10 * time.Second) {
-						for i := from; i < 10; i++ { // each at another moment
+						for i := from; i < 10; i++ { // each at a different time
 							controllertest.MutateStatus(cp, kind.Node, "", fmt.Sprintf("n%d", i), func(n *corev1.Node) {
 								n.Status.Conditions = []corev1.NodeCondition{{Type: corev1.NodeReady, Status: corev1.ConditionTrue, LastHeartbeatTime: metav1.Now()}}
 							})

@@ -18,7 +18,7 @@ import (
 	"github.com/keelson-dev/keelson/controller/podautoscaler"
 )
 
-// queue is a program's own measure of the work that waits.
+// queue is an application's own metric of waiting work.
 type queue int64
 
 func (q queue) External(_ context.Context, _ string, metric autoscalingv2.MetricIdentifier) ([]resource.Quantity, error) {
@@ -36,7 +36,7 @@ func (queue) Object(context.Context, string, autoscalingv2.CrossVersionObjectRef
 	return resource.Quantity{}, errors.New("objects are not measured")
 }
 
-// Thirty tasks wait, and a worker shall have ten at most.
+// Thirty tasks are waiting, and each worker should have at most ten.
 func ExampleMetrics() {
 	cluster, err := keelson.New(keelson.Config{PodAutoscaler: podautoscaler.Config{Metrics: queue(30)}})
 	if err != nil {

@@ -27,7 +27,7 @@ func defaults(t *testing.T) *Config {
 
 func quantity(text string) *resource.Quantity { return new(resource.MustParse(text)) }
 
-// percentOf is a metric that wants pods to use a part of the processors that they request.
+// percentOf returns a metric with a CPU utilization target.
 func percentOf(target int32) autoscalingv2.MetricSpec {
 	return autoscalingv2.MetricSpec{Type: autoscalingv2.ResourceMetricSourceType, Resource: &autoscalingv2.ResourceMetricSource{
 		Name: corev1.ResourceCPU, Target: autoscalingv2.MetricTarget{Type: autoscalingv2.UtilizationMetricType, AverageUtilization: &target},
@@ -48,7 +48,7 @@ func newState(current, least, most int32, specs ...autoscalingv2.MetricSpec) sta
 	}
 }
 
-// addPod adds one that requests a processor and has run for an hour. used is in thousandths of one; -1 for not measured.
+// addPod adds a pod that requests one CPU and has run for an hour. used is in millicores; -1 means not measured.
 func (s *state) addPod(used int64, change ...func(*corev1.Pod)) {
 	p := &corev1.Pod{
 		ObjectMeta: metav1.ObjectMeta{Name: fmt.Sprint("p", len(s.pods))},
@@ -95,7 +95,7 @@ func neverReady(p *corev1.Pod) {
 
 func deleted(p *corev1.Pod) { p.DeletionTimestamp = &metav1.Time{} }
 
-// Each pod requests a processor and is to use half of it.
+// Each pod requests one CPU, and the target is half of that.
 func TestLongSelectorIsNotParsed(t *testing.T) {
 	longest := strings.Repeat("a,", 32_767) + "ab"
 	_, err := parseSelector(longest)
@@ -226,7 +226,7 @@ func TestBoundsAndFailures(t *testing.T) {
 	}
 }
 
-// follow gives the numbers of replicas that a queue of some lengths leads to, one look every 15 seconds.
+// follow returns the replica counts for a sequence of queue lengths, evaluated every 15 seconds.
 func follow(t *testing.T, b *autoscalingv2.HorizontalPodAutoscalerBehavior, current int32, lengths ...int64) (out []int32) {
 	var h history
 	for i, n := range lengths {

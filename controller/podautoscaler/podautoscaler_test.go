@@ -30,14 +30,14 @@ import (
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 
-// world is work that pods share: each has its part of a load, in thousandths of a processor.
+// world is a load, in millicores, that the pods share.
 type world struct {
 	pods  *controller.Informer[*corev1.Pod]
 	load  atomic.Int64
 	queue atomic.Int64
 }
 
-// Do answers as metrics.k8s.io.
+// Do responds like metrics.k8s.io.
 func (w *world) Do(_ context.Context, req *client.Request) (*client.Response, error) {
 	selector, err := labels.Parse(req.List.LabelSelector)
 	if err != nil {
@@ -169,13 +169,13 @@ func TestQueueAndZero(t *testing.T) {
 		require.Equal(p.t, "True ScaledToZero", p.condition("web", autoscalingv2.ScaledToZero))
 		p.queue.Store(35)
 		require.Equal(p.t, int32(4), p.after(15*time.Second))
-		p.target(0) // by a person
+		p.target(0) // by a user
 		require.Equal(p.t, int32(0), p.after(time.Hour))
 		require.Equal(p.t, "False ScalingDisabled", p.condition("web", autoscalingv2.ScalingActive))
 	})
 }
 
-// What has no Go type can be a target too, in whatever version the autoscaler names.
+// A kind without a Go type can be a target too, in any version that the HPA names.
 func TestCustomTarget(t *testing.T) {
 	run(t, func(p *plane) {
 		p.Apply(`

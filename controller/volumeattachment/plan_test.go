@@ -20,7 +20,7 @@ func podOn(node, name string, age int) *corev1.Pod {
 	return &corev1.Pod{ObjectMeta: metav1.ObjectMeta{Name: name, CreationTimestamp: metav1.Unix(int64(1000-age), 0)}, Spec: corev1.PodSpec{NodeName: node}}
 }
 
-// attachedTo is an attachment to node a: attached, or "new" or "going".
+// attachedTo returns an attachment to node a, which is attached, "new" or "going".
 func attachedTo(how string) *storagev1.VolumeAttachment {
 	a := &storagev1.VolumeAttachment{Spec: storagev1.VolumeAttachmentSpec{NodeName: "a"}, Status: storagev1.VolumeAttachmentStatus{Attached: how != "new"}}
 	if how == "going" {
@@ -29,7 +29,7 @@ func attachedTo(how string) *storagev1.VolumeAttachment {
 	return a
 }
 
-// nodeWith is a node that is ready and whose status says of the volume what the words do: "listed", "in use"; or that is "silent" or "out of service".
+// nodeWith returns a ready node whose status has the volume as "listed" or "in use", or a node that is "silent" or "out of service".
 func nodeWith(words string) *corev1.Node {
 	n := &corev1.Node{Status: corev1.NodeStatus{Conditions: []corev1.NodeCondition{{Type: corev1.NodeReady, Status: corev1.ConditionTrue}}}}
 	if strings.Contains(words, "silent") {

@@ -288,7 +288,7 @@ func (s *site) awaitHealth() (primary *Member) {
 	return primary
 }
 
-// durability is what a client was told about a write.
+// durability is the guarantee that a client has received for a write.
 type durability int
 
 const (

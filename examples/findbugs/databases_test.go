@@ -17,7 +17,7 @@ var buggy = flag.Bool("buggy", false, "explore the first version of the controll
 
 func TestDatabases(t *testing.T) { controllertest.Explore(t, scenario(*buggy)) }
 
-// TestReport checks that report.txt is what Explore says about the first version.
+// TestReport checks that report.txt matches Explore's report about the first version.
 func TestReport(t *testing.T) {
 	want, err := os.ReadFile("report.txt")
 	require.NoError(t, err)

@@ -21,7 +21,7 @@ const webAndClient = `
 `
 
 // TestRuntimeOnContainerd runs containers on a containerd of its own, in that daemon's network namespace. It needs root and
-// what .ci/containerd needs, so it runs only if CONTAINER_RUNTIME_ENDPOINT says that containers work on this machine.
+// what .ci/containerd needs, so it runs only if CONTAINER_RUNTIME_ENDPOINT indicates that containers work on this machine.
 func TestRuntimeOnContainerd(t *testing.T) { runContainers(t, "10.77.0.1", 1) }
 
 func TestDualStackOnContainerd(t *testing.T) {
@@ -32,7 +32,7 @@ func TestIPv6OnContainerd(t *testing.T) {
 	runContainers(t, "[fd77::1]", 1, "--service-cidr", "fd00:96::/112", "--pod-cidr", "fd00:244::/56")
 }
 
-// runContainers checks a Service and a NetworkPolicy in a cluster that listens on address, and has so many IP families.
+// runContainers checks a Service and a NetworkPolicy in a cluster that listens on address, and has the given number of IP families.
 func runContainers(t *testing.T, address string, families int, flags ...string) {
 	if os.Getenv("CONTAINER_RUNTIME_ENDPOINT") == "" {
 		t.Skip("CONTAINER_RUNTIME_ENDPOINT is not set")

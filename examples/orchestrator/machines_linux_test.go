@@ -12,7 +12,7 @@ import (
 	"github.com/keelson-dev/keelson/runtime/runtimetest"
 )
 
-// TestMachines joins with what the program prints for other machines.
+// TestMachines joins with the flags that the binary prints for other machines.
 func TestMachines(t *testing.T) {
 	t.Parallel()
 	m := newMachine(t)

@@ -125,7 +125,8 @@ func TestPlay(t *testing.T) {
 	}
 }
 
-// TestShortOutage: a small cluster notices after 40 seconds, as a real one does, and the picture has it however short it is.
+// TestShortOutage checks that a small cluster notices an outage after 40 seconds, as a real one does, and that the picture shows it however
+// short it is.
 func TestShortOutage(t *testing.T) {
 	s, err := read(write(t, `duration: 17m
 manifests: [web.yaml]
@@ -148,7 +149,7 @@ events:
 	require.Equal(t, 400*time.Second, checkup(1000))
 }
 
-// TestNeverPlaced: pods that fit nowhere are told of, with the reason.
+// TestNeverPlaced checks that pods that fit nowhere are reported, with the reason.
 func TestNeverPlaced(t *testing.T) {
 	s, err := read(write(t, "duration: 5m\nmanifests: [web.yaml]\nnodes: {count: 2, cpu: 500m, memory: 8Gi}\n"))
 	require.NoError(t, err)
@@ -174,7 +175,7 @@ func TestWritable(t *testing.T) {
 	require.Equal(t, "old", string(old))
 }
 
-// TestOutageAfterAnother: the end of the first is not that of the second.
+// TestOutageAfterAnother checks that the end of the first outage does not end the second.
 func TestOutageAfterAnother(t *testing.T) {
 	s, err := read(write(t, strings.Replace(small, "{at: 20m, die: 1}", "{at: 150m, outage: {zone: b, for: 20m}}", 1)))
 	require.NoError(t, err)
@@ -187,7 +188,7 @@ func TestOutageAfterAnother(t *testing.T) {
 	require.Equal(t, []string{"zone b is out", "zone b is back", "zone b is out", "zone b is back"}, titles)
 }
 
-// TestTeams: each has a namespace with what the manifest says, but for what names another.
+// TestTeams checks that each team has a namespace with the manifest's objects, except those that name another namespace.
 func TestTeams(t *testing.T) {
 	deployment := strings.ReplaceAll(web, "replicas: 12", "replicas: 3") + "\n---\n" +
 		strings.NewReplacer("replicas: 12", "replicas: 1", "{name: web}", "{name: shared, namespace: kube-system}").Replace(web)
@@ -201,7 +202,7 @@ func TestTeams(t *testing.T) {
 	require.Equal(t, map[string]int{"team-001/web": 3, "team-002/web": 3, "kube-system/shared": 1}, tally.readyOf)
 }
 
-// TestBadScenarios: an error says where, and what would be right.
+// TestBadScenarios checks that an error names the position and the expected value.
 func TestBadScenarios(t *testing.T) {
 	for _, tt := range []struct{ old, new, want string }{
 		{"pull:", "pulls:", `:4: there is no field "pulls": want one of duration, manifests, teams, nodes, pull, start, events`},

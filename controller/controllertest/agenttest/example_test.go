@@ -60,7 +60,7 @@ func hostConfig(name string) agent.Config {
 	return agent.Config{Kind: hosts.Kind(), Object: host, Runners: []agent.AnyRunner{runner}}
 }
 
-// This test scales a fake cloud, whose machines take 90 seconds to boot, by what the waiting units need.
+// This test scales a fake cloud, whose machines take 90 seconds to boot, according to the needs of the waiting units.
 func Example_autoscaler() {
 	var t *testing.T // the argument of your test function
 	synctest.Test(t, testAutoscaler)
@@ -146,7 +146,7 @@ func (c *fakeCloud) Order() {
 	})
 }
 
-// Destroy has the agent leave, which also hands on a unit that was placed there a moment ago.
+// Destroy makes the agent leave, which also hands over a unit that was placed there a moment ago.
 func (c *fakeCloud) Destroy(ctx context.Context, name string) error {
 	if machine, ok := c.machines.LoadAndDelete(name); ok {
 		return machine.(*agenttest.Agent).Agent().Leave(ctx)

@@ -165,7 +165,7 @@ func (s *apiServer) audit(c *keelson.Config, out io.Writer) error {
 		return fmt.Errorf("--audit-policy-file: %w", err)
 	}
 	if s.auditLog != "-" {
-		if out, err = os.OpenFile(s.auditLog, os.O_CREATE|os.O_APPEND|os.O_WRONLY, 0o600); err != nil { // stays open until the process exits
+		if out, err = os.OpenFile(s.auditLog, os.O_CREATE|os.O_APPEND|os.O_WRONLY, 0o600); err != nil { // open until the process exits
 			return fmt.Errorf("--audit-log-path: %w", err)
 		}
 	}

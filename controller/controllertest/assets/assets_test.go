@@ -25,7 +25,7 @@ import (
 	"github.com/keelson-dev/keelson/internal/kubernetes/featuregates"
 )
 
-// TestHelp holds the help to the form in which envtest looks for flags.
+// TestHelp checks that the help has the format in which envtest looks for flags.
 func TestHelp(t *testing.T) {
 	has := func(run func(context.Context, []string, io.Writer) error, name string) bool {
 		var out bytes.Buffer
@@ -37,7 +37,7 @@ func TestHelp(t *testing.T) {
 	require.True(t, has(runEtcd, "unsafe-no-fsync"))
 }
 
-// TestWrongFlag shows the error alone, since envtest repeats all that a program says.
+// TestWrongFlag checks that only the error is printed, since envtest repeats all of a binary's output.
 func TestWrongFlag(t *testing.T) {
 	for name, run := range map[string]func(context.Context, []string, io.Writer) error{"kube-apiserver": runAPIServer, "etcd": runEtcd, "assets": installer{}.run} {
 		var out bytes.Buffer
@@ -46,7 +46,7 @@ func TestWrongFlag(t *testing.T) {
 	}
 }
 
-// TestVersion compares what the programs print with what they answer to clients.
+// TestVersion compares the version that the binaries print with the one that they return to clients.
 func TestVersion(t *testing.T) {
 	printed := func(run func(context.Context, []string, io.Writer) error) string {
 		var out bytes.Buffer
@@ -99,7 +99,7 @@ func TestWrongSettings(t *testing.T) {
 	require.ErrorContains(t, runEtcd(t.Context(), []string{"--listen-client-urls=https://localhost:2379"}, io.Discard), "want one such as http")
 }
 
-// TestAnonymous has the answers of kube-apiserver 1.34 to who shows no credentials.
+// TestAnonymous expects the responses of kube-apiserver 1.34 to clients without credentials.
 func TestAnonymous(t *testing.T) {
 	for _, tt := range []struct {
 		flag  string
@@ -135,7 +135,7 @@ func TestTokens(t *testing.T) {
 	require.Equal(t, "bob", cfg.Tokens["other"].Name)
 }
 
-// TestCertificate keeps the certificate that was made for a folder.
+// TestCertificate checks that the certificate that was created for a directory is kept.
 func TestCertificate(t *testing.T) {
 	s := &servingFlags{certDir: filepath.Join(t.TempDir(), "new"), address: "127.0.0.1"}
 	made, err := s.certificate()

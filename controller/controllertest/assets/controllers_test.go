@@ -25,7 +25,7 @@ spec:
     metadata: {labels: {app: web}}
     spec: {containers: [{name: web, image: web}]}`
 
-// TestCluster has a Deployment become available, on nodes that are never taken for lost.
+// TestCluster checks that a Deployment becomes available, on nodes that are never considered lost.
 func TestCluster(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		cluster := startWith(t, "cluster")
@@ -57,7 +57,7 @@ func TestCluster(t *testing.T) {
 	})
 }
 
-// startWith runs, until the test ends, the cluster of kube-apiserver with the controllers of a value of the variable, and with further flags.
+// startWith runs the cluster of kube-apiserver until the test ends, with a value of controllersVariable and additional flags.
 func startWith(t *testing.T, controllers string, flags ...string) *keelson.Cluster {
 	s, err := parseAPIServer(append([]string{"--authorization-mode=RBAC", "--disable-admission-plugins=ServiceAccount"}, flags...), io.Discard)
 	require.NoError(t, err)

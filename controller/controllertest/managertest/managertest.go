@@ -243,7 +243,7 @@ func (cp *ControlPlane) Run(start func(ctx context.Context) error) {
 }
 
 func (cp *ControlPlane) run(name string, start func(ctx context.Context) error) {
-	ctx, cancel := context.WithCancel(context.WithoutCancel(cp.t.Context())) // the test's context is canceled before the cleanup that needs it
+	ctx, cancel := context.WithCancel(context.WithoutCancel(cp.t.Context())) // t.Context is canceled before the cleanup that needs it
 	done := make(chan error, 1)
 	go func() { done <- cp.broken.Run(ctx, name, start) }()
 	cp.t.Cleanup(func() {

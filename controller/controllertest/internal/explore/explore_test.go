@@ -15,7 +15,7 @@ import (
 	"github.com/keelson-dev/keelson/controller/controllertest/internal/explore"
 )
 
-// TestMutex has two workers share a mutex during their requests, which stops the clock when one waits at the gate. The
+// TestMutex makes two workers share a mutex during their requests, which stops the clock when one waits at the gate. The
 // goroutines of that run are left behind, so this package cannot check for leaks.
 func TestMutex(t *testing.T) {
 	report := controllertest.Explorer{Only: []string{"delete-owned"}, Replays: -1}.Search(t, func(t *controllertest.T) {

@@ -18,7 +18,7 @@ import (
 	"github.com/keelson-dev/keelson/internal/rungroup"
 )
 
-// replacing is a scenario whose controller deletes the pod "old" once it takes the pod "new" to be available.
+// replacing is a scenario whose controller deletes the pod "old" once it considers the pod "new" available.
 func replacing(available func(*corev1.Pod) bool, opts ...controllertest.Option) func(testing.TB) {
 	replace := func(ctx context.Context, c client.Client, cm *corev1.ConfigMap) error {
 		pods, name := client.For(c, kind.Pod), cm.Data["pod"]

@@ -17,7 +17,7 @@ import (
 	"github.com/keelson-dev/keelson/apiserver/kind"
 )
 
-// TestDetector has objects written as often as is still right, and once more.
+// TestDetector writes objects as often as is allowed, and then once more.
 func TestDetector(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var found []string
