@@ -105,13 +105,13 @@ func itemOf(p *page, r *resource, from *row) item {
 	}
 }
 
-// fillOverview shows a ServiceAccount that can list nothing across namespaces its own namespace.
+// fillOverview fills the overview. A ServiceAccount that can list nothing across namespaces is shown its own namespace.
 func (v *viewer) fillOverview(ctx context.Context, p *page) (err error) {
 	p.Title = "Overview"
 	p.Overview, err = v.overview(ctx, p)
 	own := namespaceOf(p.User)
-	if err != nil || p.Namespace != "" || own == "" || len(p.Overview.Forbidden) == 0 ||
-		slices.ContainsFunc(p.Overview.Counts, func(c kindCount) bool { return c.Resource.Namespaced }) {
+	keepsScope := err != nil || p.Namespace != "" || own == "" || len(p.Overview.Forbidden) == 0
+	if keepsScope || slices.ContainsFunc(p.Overview.Counts, func(c kindCount) bool { return c.Resource.Namespaced }) {
 		return err
 	}
 	p.Namespace, v.allowed = own, v.listable(ctx, own)
@@ -187,7 +187,7 @@ func (v *viewer) fillWithoutQuorum(ctx context.Context, p *page, outage error) e
 	return nil
 }
 
-// check notes why a kind could not be listed, and reports whether it could.
+// check records why a kind could not be listed, and reports whether the listing succeeded.
 func (o *overview) check(title string, err error) bool {
 	if apierrors.IsForbidden(err) {
 		o.Forbidden = append(o.Forbidden, title)
@@ -217,7 +217,9 @@ func (o *overview) count(l listing) {
 		return
 	}
 	// An application's few kinds are shown even when empty; the many of installed operators are not.
-	if name != membersResource && name != "namespaces" && (c.Total > 0 || name == "pods" || name == "nodes" || (l.resource.custom() && len(o.Counts) < 4)) {
+	showsWhenEmpty := name == "pods" || name == "nodes" || (l.resource.custom() && len(o.Counts) < 4)
+	isShown := name != membersResource && name != "namespaces" && (c.Total > 0 || showsWhenEmpty)
+	if isShown {
 		o.Counts = append(o.Counts, c)
 	}
 }
@@ -234,7 +236,7 @@ func (o *overview) addMembers(p *page, l listing) {
 	}
 }
 
-// addSingleMember shows the readiness of an API server that does not serve members, which begins when a second one joins.
+// addSingleMember shows the readiness of an API server that does not serve members. It serves them once a second member joins.
 func (v *viewer) addSingleMember(ctx context.Context, o *overview) {
 	ctx, cancel := context.WithTimeout(ctx, probeTimeout)
 	defer cancel()

@@ -17,7 +17,7 @@ import (
 	"github.com/keelson-dev/keelson/internal/agentapi"
 )
 
-// Kinds are those whose objects are judged.
+// Kinds lists the kinds whose objects are judged.
 type Kinds struct {
 	Machines []*kind.Kind // of agents, and nodes
 	Units    []agent.Units[kind.Instance]
@@ -102,7 +102,7 @@ type sources struct {
 	drains   *source                 // nil without machines
 }
 
-// unitSources are those of one kind of units.
+// unitSources holds the sources of one kind of units.
 type unitSources struct {
 	units, sets *source // sets may be nil
 	status      func(unit any) *agent.UnitStatus
@@ -226,7 +226,8 @@ func (s *sources) addUnits(declared agent.Units[kind.Instance]) {
 	}
 	u.sets = s.add(&source{kind: declared.Sets, volatile: true, judge: u.judgeSet})
 	u.sets.affected = func(old, set kind.Instance) []ref {
-		if old != nil && set != nil && old.GetGeneration() == set.GetGeneration() && old.GetUID() == set.GetUID() {
+		sameSpec := old != nil && set != nil && old.GetGeneration() == set.GetGeneration() && old.GetUID() == set.GetUID()
+		if sameSpec {
 			return nil
 		}
 		return s.records.refs(byOwner, string(cmp.Or(old, set).GetUID()))
@@ -298,11 +299,12 @@ func (s *sources) addRecords() {
 	}
 }
 
-// judgeRecord calls no data unowned unless it knows all units and sets.
+// judgeRecord reports data as unowned only if it knows all units and sets.
 func (s *sources) judgeRecord(obj kind.Instance, _ time.Time) []finding {
 	record := recordOf(obj)
 	owner, u := record.Owner, s.units[record.Owner.Resource]
-	if u == nil || !u.units.available() || (u.sets != nil && !u.sets.available()) {
+	isSynced := u != nil && u.units.available() && (u.sets == nil || u.sets.available())
+	if !isSynced {
 		return nil
 	}
 	o := &dataOwnership{record: record, object: ObjectOf(u.units.kind, owner.Namespace, owner.Name)}

@@ -34,7 +34,7 @@ func (r *Run) candidates() []fault {
 	return out
 }
 
-// overlaps reports whether steps first to last can follow one another without rest in between. That takes steps that
+// overlaps reports whether steps first to last can follow one another without rest in between. That requires steps that
 // act through the API alone and do not wait.
 func (r *Run) overlaps(first, last int) bool {
 	return first > 0 && last < len(r.steps) && !slices.ContainsFunc(r.steps[first:last+1], func(s *step) bool { return !s.plain })
@@ -132,7 +132,8 @@ func (r *Run) holdTime(f fault, step int) time.Duration {
 	}
 	s := r.ref.base.steps[step]
 	for _, w := range s.writes {
-		if after := w.at.Sub(s.began); w.actor == byCluster && w.verb == client.Delete && w.kind.Name == f.target && after < r.cfg.Quiet {
+		isTargetDeletion := w.actor == byCluster && w.verb == client.Delete && w.kind.Name == f.target
+		if after := w.at.Sub(s.began); isTargetDeletion && after < r.cfg.Quiet {
 			d = max(d, after+time.Second)
 		}
 	}

@@ -81,7 +81,7 @@ func (s *inputSearch) tryCreatingLast(o *sample) {
 	}
 }
 
-// tryName checks that a sample works under an unusual name, unless its status says why not.
+// tryName checks that a sample works under an unusual name, unless its status explains why not.
 func (s *inputSearch) tryName(o *sample, name string) {
 	s.t.Helper()
 	script := s.samples.create(o, o.renamed(name), "").delete()
@@ -122,7 +122,7 @@ func (s *inputSearch) tryName(o *sample, name string) {
 	s.report(evidence{run: r, problems: r.swallowed(), input: script.clause, check: (*Run).swallowed})
 }
 
-// tryNeighbor checks that a second object, whose name begins with that of a sample, does not cost the sample its children.
+// tryNeighbor checks that a second object, whose name begins with that of a sample, does not make the sample lose its children.
 func (s *inputSearch) tryNeighbor(o *sample) {
 	s.t.Helper()
 	neighbor := *o
@@ -137,8 +137,9 @@ func (s *inputSearch) tryNeighbor(o *sample) {
 		for _, step := range r.steps[min(script.created+1, len(r.steps)):] {
 			for _, w := range step.writes {
 				b := r.births[w.uid]
-				if w.actor == byProcess && w.verb == client.Delete && b != nil && b.step == script.created && mentions(w.name, o.name) &&
-					s.ref.long.finished() && s.ref.long.allDeletions(script.created)[r.nameOf(w.id)] == 0 {
+				deletesOldChild := w.actor == byProcess && w.verb == client.Delete && b != nil && b.step == script.created
+				hitsSample := deletesOldChild && mentions(w.name, o.name)
+				if hitsSample && s.ref.long.finished() && s.ref.long.allDeletions(script.created)[r.nameOf(w.id)] == 0 {
 					out = append(out, found(checkDeleted, r.nameOf(w.id), "was deleted, although %s has not changed", o))
 				}
 			}

@@ -19,7 +19,8 @@ type noOp struct {
 // left out, because correct controllers send them without comparing first. The caller holds mu.
 func (r *Run) noteUnchanged(name string, req *client.Request) {
 	isPatch := req.Verb == client.Patch && req.PatchType != types.ApplyPatchType && !isEmptyPatch(req.PatchData)
-	if (req.Verb != client.Update && !isPatch) || req.Subresource != "" || req.DryRun {
+	modifies := req.Verb == client.Update || isPatch
+	if !modifies || req.Subresource != "" || req.DryRun {
 		return
 	}
 	s, _ := r.now()
@@ -69,7 +70,7 @@ func (s *search) recheck(r *Run) {
 	s.report(evidence{run: r, problems: r.repeatedNoOps(), input: r.clause(), check: (*Run).repeatedNoOps})
 }
 
-// provokeUpdates has the controller reconcile everything, if it has made an update without a change in the current step. In the mode
+// provokeUpdates makes the controller reconcile everything, if it has made an update without a change in the current step. In the mode
 // retry, it does so after a rejected write.
 func (r *Run) provokeUpdates() {
 	r.mu.Lock()

@@ -48,7 +48,8 @@ func (r *Run) swallowed() []problem {
 	var out []problem
 	for i, s := range r.steps {
 		for _, w := range s.rejections {
-			if w.isInvalid() && len(s.rest.failing) == 0 && !r.madeUpFor(s, w) && !(stage{r, i}).reports(w) {
+			isAbandoned := w.isInvalid() && len(s.rest.failing) == 0 && !r.madeUpFor(s, w)
+			if isAbandoned && !(stage{r, i}).reports(w) {
 				const text = "%s is rejected, and no condition or event says so: %v"
 				out = append(out, found(checkRejected, r.nameOf(w.id), text, w.request.verb, w.err))
 			}
@@ -57,7 +58,7 @@ func (r *Run) swallowed() []problem {
 	return r.reportable(out)
 }
 
-// madeUpFor reports whether a rejected write no longer matters: it was tried again, its object was replaced, or that is on its way out.
+// madeUpFor reports whether a rejected write no longer matters: it was retried, or its object was replaced or is being deleted.
 func (r *Run) madeUpFor(s *step, w rejection) bool {
 	later := s.requests[slices.Index(s.requests, w.request)+1:]
 	if slices.ContainsFunc(later, func(q *request) bool {
@@ -68,7 +69,7 @@ func (r *Run) madeUpFor(s *step, w rejection) bool {
 	return !w.creates && !slices.ContainsFunc(s.rest.objects, func(o *object) bool { return o.id == w.id && !o.terminating() })
 }
 
-// reports reports whether a Warning event, or the status of an object of the test, says that something has failed. An event of an earlier
+// reports reports whether a Warning event, or the status of an object of the test, reports a failure. An event of an earlier
 // step with the same rejection counts, because recorders hold back repetitions.
 func (s stage) reports(w rejection) bool {
 	for _, step := range s.run.steps[:s.step+1] {
@@ -84,8 +85,8 @@ func (s stage) reports(w rejection) bool {
 	return false
 }
 
-// mayBeHabit reports whether a rejection is a finding if it is repeated at rest. For an invalid write that is so only if swallowed takes it
-// to be made up for, as it does if a valid write of the same object follows in each reconcile.
+// mayBeHabit reports whether a rejection is a finding if it is repeated at rest. An invalid write is one only if swallowed considers it
+// made up for, as it does if a valid write of the same object follows in each reconcile.
 func (s stage) mayBeHabit(w rejection) bool {
 	if !w.isInvalid() {
 		return true
@@ -113,7 +114,8 @@ func (r *Run) repeatedRejections() []problem {
 		}
 		for _, w := range s.rejections {
 			raced := apierrors.IsConflict(w.err) && written[w.id] // that is how concurrent writers take turns
-			if seen[w.name] && w.at.After(s.rested) && !raced && (stage{r, i}).mayBeHabit(w) {
+			recursAtRest := seen[w.name] && w.at.After(s.rested)
+			if recursAtRest && !raced && (stage{r, i}).mayBeHabit(w) {
 				text := fmt.Sprintf("%s fails at every reconcile, also at rest after step %d: %v", w.request.verb, i, w.err)
 				out = append(out, problem{checkRejected, r.nameOf(w.id), checkRejected, text})
 			}
@@ -138,7 +140,8 @@ func (s *search) checkRejections(r *Run) {
 	suspicious := false
 	for i, step := range r.steps {
 		for _, w := range step.rejections {
-			if i == 0 || (apierrors.IsConflict(w.err) && r.madeUpFor(step, w)) || r.ignored(r.nameOf(w.id), checkRejected) {
+			isExpected := i == 0 || (apierrors.IsConflict(w.err) && r.madeUpFor(step, w))
+			if isExpected || r.ignored(r.nameOf(w.id), checkRejected) {
 				continue
 			}
 			key := fmt.Sprint(w.request.verb, " ", w.kind, " ", apierrors.ReasonForError(w.err))

@@ -57,7 +57,8 @@ func (r *Run) terminatePod(f fault, s *snapshot) bool {
 
 // guardTermination ends the run if the process creates a child of a terminating pod again. The caller holds mu.
 func (r *Run) guardTermination(w *write) {
-	if w.actor != byProcess || w.old != nil || w.new == nil || !r.hasFired(podTerminating) {
+	processCreates := w.actor == byProcess && w.old == nil && w.new != nil
+	if !processCreates || !r.hasFired(podTerminating) {
 		return
 	}
 	for _, owner := range w.new.GetOwnerReferences() {
@@ -77,7 +78,7 @@ func (r *Run) guardTermination(w *write) {
 		if owner.Kind != "Pod" || deletion == nil || gone {
 			continue
 		}
-		if deletion.actor != byIntruder && time.Since(deletion.at) < time.Second { // a reconcile may have been under way
+		if deletion.actor != byIntruder && time.Since(deletion.at) < time.Second { // a reconcile may have been in progress
 			continue
 		}
 		p := found(checkRecreated, r.nameOf(w.id), "was created again while %s was being deleted", r.nameOf(deletion.id))

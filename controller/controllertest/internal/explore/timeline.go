@@ -28,7 +28,7 @@ func (r *Run) note(e entry) {
 	}
 }
 
-// describe says what a write has done, such as "update Pod default/web: metadata.labels.app".
+// describe returns a description of a write, such as "update Pod default/web: metadata.labels.app".
 func (r *Run) describe(w *write) string {
 	text := strings.TrimSpace(fmt.Sprint(w.verb, " ", r.nameOf(w.id), " ", w.subresource))
 	if w.old == nil || w.new == nil {
@@ -41,7 +41,7 @@ func (r *Run) describe(w *write) string {
 	return strings.TrimSuffix(text+": "+strings.ReplaceAll(strings.Join(paths, ", "), "[]", ""), ": ")
 }
 
-// history returns the timeline of a finished run. Of the steps before the first fault it has only the names. Repeated lines are counted.
+// history returns the timeline of a finished run. For the steps before the first fault, it has only the names. Repeated lines are counted.
 // Long stretches keep the lines about the objects that have problems.
 func (r *Run) history(problems []problem) []string {
 	from := slices.IndexFunc(r.timeline, func(e entry) bool { return e.fault })
@@ -137,7 +137,8 @@ func (r *Run) ordered() []entry {
 	out := slices.Clone(r.timeline)
 	// The cluster may react to a request before the request and its fault are noted. The gate lets only one through at an instant.
 	for i, e := range out {
-		if r.ungated || e.heading || e.by(byTest) || e.by(byCluster) {
+		staysInPlace := r.ungated || e.heading || e.by(byTest) || e.by(byCluster)
+		if staysInPlace {
 			continue
 		}
 		for ; i > 0 && out[i-1].by(byCluster) && out[i-1].at.Equal(e.at); i-- {
@@ -156,8 +157,9 @@ func (r *Run) ordered() []entry {
 
 func (r *Run) line(e entry) string {
 	w := e.write
+	changesNothing := e.call != nil && !e.call.changed
 	switch {
-	case e.call != nil && !e.call.changed && len(r.externals) > 0 && !slices.ContainsFunc(r.fired, func(f fault) bool { return f.target == e.call.address }):
+	case changesNothing && len(r.externals) > 0 && !slices.ContainsFunc(r.fired, func(f fault) bool { return f.target == e.call.address }):
 		return ""
 	case w == nil:
 		return shorten(r.script.abbreviate(e.text), 160)

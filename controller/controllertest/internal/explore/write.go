@@ -16,7 +16,7 @@ import (
 	"github.com/keelson-dev/keelson/internal/rungroup"
 )
 
-// actor is who writes.
+// actor is the author of a write.
 type actor int
 
 const (
@@ -61,6 +61,20 @@ type write struct {
 	previous    bool // it was made before an upgrade
 }
 
+func (w *write) isCreateByProcess() bool {
+	return w.actor == byProcess && w.verb == client.Create && w.new != nil
+}
+
+func (w *write) isUpdate() bool { return w.old != nil && w.new != nil }
+
+func (w *write) changesOwner() bool { return w.isUpdate() && ownerOf(w.old) != ownerOf(w.new) }
+
+func (w *write) isDeletion() bool { return w.verb == client.Delete && w.old != nil }
+
+func (w *write) removesLastFinalizer() bool {
+	return w.isUpdate() && w.old.GetDeletionTimestamp() != nil && len(w.old.GetFinalizers()) > 0 && len(w.new.GetFinalizers()) == 0
+}
+
 // birth is the creation of an object.
 type birth struct {
 	id
@@ -81,7 +95,7 @@ func ownerOf(obj kind.Instance) string {
 	return ""
 }
 
-// creator returns who has created an object. The caller holds mu, or the run has ended.
+// creator returns the actor that created an object. The caller holds mu, or the run has ended.
 func (r *Run) creator(uid string) actor {
 	if b := r.births[uid]; b != nil {
 		return b.actor
@@ -117,7 +131,8 @@ func (r *Run) admit(ctx context.Context, req *admission.Request) error {
 	}
 	attached, h := r.clientFor != nil, r.hold
 	r.mu.Unlock()
-	if !attached || req.DryRun || req.Verb == admission.Connect || background(req.Kind) {
+	isUnrecorded := !attached || req.DryRun || req.Verb == admission.Connect || background(req.Kind)
+	if isUnrecorded {
 		req.OnWritten(func(revision int64) {
 			r.mu.Lock()
 			defer r.mu.Unlock()
@@ -137,7 +152,7 @@ func (r *Run) admit(ctx context.Context, req *admission.Request) error {
 	}
 	if req.Subresource == "" || req.Subresource == "status" {
 		if w.old = req.Old; req.Object != nil {
-			w.new = req.Kind.Copy(req.Object) // the server goes on with it
+			w.new = req.Kind.Copy(req.Object) // the server keeps using the original
 		}
 		obj := cmp.Or(w.old, w.new)
 		w.namespace, w.name, w.uid = obj.GetNamespace(), obj.GetName(), string(obj.GetUID())
@@ -151,8 +166,8 @@ func (r *Run) admit(ctx context.Context, req *admission.Request) error {
 	return nil
 }
 
-// recordBirth records the creation of a stored object and of its owners, unless that is done. Others can write to the object before its
-// creator gets to record. The caller holds mu.
+// recordBirth records the creation of a stored object and of its owners, unless it is already recorded. Others can write to the object
+// before its creator records it. The caller holds mu.
 func (r *Run) recordBirth(uid string) {
 	w := r.creating[uid]
 	if w == nil {
@@ -200,7 +215,10 @@ func (r *Run) record(w *write, revision int64) {
 		if r.acting {
 			s.actions = append(s.actions, r.action(w))
 		}
-		if b, h := r.births[w.uid], r.hold; w.verb == client.Delete && b != nil && b.actor == byProcess && h != nil && h.class == missed && b.at.After(h.since) {
+		b, h := r.births[w.uid], r.hold
+		deletesChild := w.verb == client.Delete && b != nil && b.actor == byProcess
+		missesEvents := h != nil && h.class == missed
+		if deletesChild && missesEvents && b.at.After(h.since) {
 			r.abandon() // no informer notices an object that comes and goes between two lists
 		}
 	case byProcess:
@@ -237,7 +255,7 @@ func (r *Run) changesSince(since time.Time, limit int) []*write {
 		if !w.at.After(since) || len(out) == limit {
 			break
 		}
-		if name := r.nameOf(w.id); !r.ignored(name, checkWrites) && (w.old == nil || w.new == nil || len(r.changedFields(w)) > 0) {
+		if name := r.nameOf(w.id); !r.ignored(name, checkWrites) && (!w.isUpdate() || len(r.changedFields(w)) > 0) {
 			out = append(out, w)
 		}
 	}

@@ -18,7 +18,7 @@ type Hint struct {
 	Function string // that has it
 }
 
-// Subject is what an expression reads.
+// Subject is the field or key that an expression reads.
 type Subject struct {
 	Map  string // "annotations" or "labels", or empty for a field
 	Key  string
@@ -28,7 +28,7 @@ type Subject struct {
 // usableText matches the strings that fit in a replay line.
 var usableText = regexp.MustCompile(`^[\w./:@=*-]{1,100}$`)
 
-// Hints returns what the code compares fields with, and the keys that it reads. Those of the reconcilers come first.
+// Hints returns the values that the code compares fields with, and the keys that it reads. Those of the reconcilers come first.
 func (p *Program) Hints() []Hint {
 	c := &collector{written: map[Subject]bool{}}
 	for _, f := range p.functions {
@@ -101,7 +101,9 @@ func (c *collector) add(s Subject, value any) {
 	if n, ok := value.(int64); ok && s.Map != "" {
 		value = formatInt(n)
 	}
-	if text, ok := value.(string); s == (Subject{}) || value == nil || (ok && !usableText.MatchString(text)) {
+	text, ok := value.(string)
+	isUnusable := value == nil || (ok && !usableText.MatchString(text))
+	if s == (Subject{}) || isUnusable {
 		return
 	}
 	c.hints = append(c.hints, Hint{Subject: s, Value: value, Function: c.function.Name.Name})
@@ -147,7 +149,7 @@ func (c *collector) call(call *ast.CallExpr) {
 	case name == "ParseBool":
 		c.add(s, "true")
 		c.add(s, "false")
-	case name == "Atoi" || name == "ParseInt" || name == "ParseUint" || name == "ParseFloat":
+	case slices.Contains([]string{"Atoi", "ParseInt", "ParseUint", "ParseFloat"}, name):
 		c.add(s, "2")
 	case name == "ParseDuration":
 		c.add(s, "10m")

@@ -17,7 +17,7 @@ import (
 
 const keelsonModule = "github.com/keelson-dev/keelson"
 
-// Program is the packages of the operator that a test uses.
+// Program holds the packages of the operator that a test uses.
 type Program struct {
 	positions *token.FileSet
 	modules   map[string]string // directories by module path
@@ -117,7 +117,8 @@ func (p *Program) load(importPath, dir string, withTests bool) {
 	entries, _ := os.ReadDir(dir) // see Load
 	for _, entry := range entries {
 		isTest := strings.HasSuffix(entry.Name(), "_test.go")
-		if filepath.Ext(entry.Name()) != ".go" || (isTest && !withTests) || (!isTest && p.moduleOf(importPath) == keelsonModule) {
+		isSkipped := filepath.Ext(entry.Name()) != ".go" || (isTest && !withTests)
+		if isSkipped || (!isTest && p.moduleOf(importPath) == keelsonModule) {
 			continue
 		}
 		const mode = parser.ParseComments | parser.SkipObjectResolution

@@ -54,7 +54,7 @@ func (t *table) sameShape(f field, s string) []string {
 		}
 	}
 	switch m := image.FindStringSubmatch(s); {
-	case m != nil && (imageName.MatchString(f.words) || (strings.Contains(s, "/") && strings.Contains(m[1], ":"))):
+	case m != nil && (imageName.MatchString(f.words) || hasRepositoryAndTag(s, m[1])):
 		return surround("registry.invalid/", "/"+m[1], "alpha", "bravo")
 	case s == "100%":
 		return []string{"99%"}
@@ -76,7 +76,11 @@ func (t *table) sameShape(f field, s string) []string {
 	return addresses(s)
 }
 
-// addresses is sameShape for IP addresses, CIDRs, URLs, host names and email addresses.
+func hasRepositoryAndTag(name, base string) bool {
+	return strings.Contains(name, "/") && strings.Contains(base, ":")
+}
+
+// addresses is like sameShape, for IP addresses, CIDRs, URLs, host names and email addresses.
 func addresses(s string) []string {
 	if ip, err := netip.ParseAddr(s); err == nil {
 		if ip.Is4() {

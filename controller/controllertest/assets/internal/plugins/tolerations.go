@@ -17,7 +17,7 @@ import (
 	"github.com/keelson-dev/keelson/apiserver/quota"
 )
 
-// DefaultTolerationSeconds is builtin.DefaultTolerations with other durations.
+// DefaultTolerationSeconds is like builtin.DefaultTolerations, with other durations.
 func DefaultTolerationSeconds(defaults admission.Plugin, notReady, unreachable int64) admission.Plugin {
 	seconds := map[string]int64{corev1.TaintNodeNotReady: notReady, corev1.TaintNodeUnreachable: unreachable}
 	return admission.Plugin{Name: "DefaultTolerationSeconds", Mutate: onPod(func(ctx context.Context, r *admission.Request, pod, _ *corev1.Pod) error {
@@ -119,8 +119,12 @@ func covers(wide, t corev1.Toleration) bool {
 		return true
 	case wide.Key != t.Key && (wide.Key != "" || !exists), wide.Effect != "" && wide.Effect != t.Effect:
 		return false
-	case wide.Effect == corev1.TaintEffectNoExecute && wide.TolerationSeconds != nil && (t.TolerationSeconds == nil || *t.TolerationSeconds > *wide.TolerationSeconds):
+	case wide.Effect == corev1.TaintEffectNoExecute && expiresBefore(wide, t):
 		return false
 	}
 	return exists || (t.Operator == corev1.TolerationOpEqual && t.Value == wide.Value)
+}
+
+func expiresBefore(a, b corev1.Toleration) bool {
+	return a.TolerationSeconds != nil && (b.TolerationSeconds == nil || *b.TolerationSeconds > *a.TolerationSeconds)
 }
