@@ -169,7 +169,7 @@ var mutations = []mutation{
 		name:    "a restore removes the data of units that the backup lacks",
 		test:    "TestData",
 		failure: dataVanished,
-		edits:   []edit{{"internal/cluster/agents/lastingdata/collection.go", " && record.Existed {", " {"}},
+		edits:   []edit{{"internal/cluster/agents/lastingdata/collection.go", " && record.Existed)", ")"}},
 	},
 	{
 		name:    "a restore revives data that was given up",
