@@ -2,6 +2,7 @@ package systemobjects
 
 import (
 	"context"
+	"slices"
 	"strings"
 
 	corev1 "k8s.io/api/core/v1"
@@ -21,8 +22,9 @@ func (r *Reconciler) ensureKubeadmConfig(ctx context.Context) error {
 	return upsert(ctx, r.client, kind.ConfigMap, metav1.NamespaceSystem, "kubeadm-config", r.setKubeadmConfig)
 }
 
-// setKubeadmConfig adds the settings that are missing, and keeps those that an administrator may have changed. It writes YAML in block
-// style and without quotes, as kubeadm does, because add-ons take the rest of the line after "podSubnet: " for the value.
+// setKubeadmConfig adds the settings and CIDRs that are missing, and keeps those that an administrator may have changed. It never removes
+// one, so members with different settings do not undo each other's writes. It writes YAML in block style and without quotes, as kubeadm
+// does, because add-ons take the rest of the line after "podSubnet: " for the value.
 func (r *Reconciler) setKubeadmConfig(m *corev1.ConfigMap) error {
 	var config map[string]any
 	if yaml.Unmarshal([]byte(m.Data[clusterConfiguration]), &config) != nil {
@@ -40,7 +42,8 @@ func (r *Reconciler) setKubeadmConfig(m *corev1.ConfigMap) error {
 	}
 	changed := false
 	for key, value := range networking {
-		if _, found, _ := unstructured.NestedFieldNoCopy(config, "networking", key); !found && value != "" {
+		stored, found, _ := unstructured.NestedFieldNoCopy(config, "networking", key)
+		if (!found && value != "") || isPartOf(stored, value) {
 			changed = unstructured.SetNestedField(config, value, "networking", key) == nil
 		}
 	}
@@ -53,4 +56,11 @@ func (r *Reconciler) setKubeadmConfig(m *corev1.ConfigMap) error {
 	}
 	m.Data[clusterConfiguration] = string(text)
 	return err
+}
+
+// isPartOf reports whether a stored list of CIDRs has only some of those in the configured list, as after a second IP family was added.
+func isPartOf(stored any, configured string) bool {
+	text, _ := stored.(string)
+	some, all := strings.Split(text, ","), strings.Split(configured, ",")
+	return len(some) < len(all) && !slices.ContainsFunc(some, func(cidr string) bool { return !slices.Contains(all, cidr) })
 }

@@ -27,6 +27,7 @@ func TestKubeadmConfig(t *testing.T) {
 	for name, c := range map[string]struct{ stored, want string }{
 		"new":                {stored: "", want: want},
 		"of 3444bd18":        {stored: head + `networking: {dnsDomain: cluster.local, serviceSubnet: "10.96.0.0/16"}`, want: want},
+		"with one family":    {stored: head + "networking: {podSubnet: 10.201.0.0/16}", want: want},
 		"with other keys":    {stored: head + "proxy: {disabled: true}", want: want + "proxy:\n  disabled: true\n"},
 		"an administrator's": {stored: edited, want: edited},
 		"not YAML":           {stored: "{", want: "{"},
