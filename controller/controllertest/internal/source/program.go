@@ -24,7 +24,8 @@ type Program struct {
 	packages  map[string]*pkg   // by import path
 	functions []*function       // those of the reconcilers first
 	named     map[string][]*function
-	jsonNames map[string]string // of struct fields, by their Go names
+	values    map[string][]ast.Node // of package variables and constants, by name
+	jsonNames map[string]string     // of struct fields, by their Go names
 }
 
 type pkg struct {
@@ -55,7 +56,7 @@ type function struct {
 func Load(dir string) *Program {
 	p := &Program{
 		positions: token.NewFileSet(), modules: map[string]string{}, packages: map[string]*pkg{}, named: map[string][]*function{},
-		jsonNames: map[string]string{},
+		values: map[string][]ast.Node{}, jsonNames: map[string]string{},
 	}
 	if own := p.findModules(dir); own != "" {
 		p.load(own, dir, true)
@@ -158,6 +159,7 @@ func (p *Program) declare(syntax *ast.File, in *file, withFunctions bool) {
 		case *ast.ValueSpec:
 			for i, value := range n.Values[:min(len(n.Values), len(n.Names))] {
 				in.pkg.constants[n.Names[i].Name] = expression{Expr: value, file: in}
+				p.values[n.Names[i].Name] = append(p.values[n.Names[i].Name], value)
 			}
 		case *ast.Field:
 			if m := jsonTag.FindStringSubmatch(cmp.Or(n.Tag, &ast.BasicLit{}).Value); m != nil && len(n.Names) == 1 {
@@ -179,12 +181,14 @@ func (p *Program) imported(in *file, name string) *pkg {
 	return nil
 }
 
-// mentioned returns the functions whose names occur in the nodes.
-func (p *Program) mentioned(nodes ...ast.Stmt) (out []*function) {
-	for _, node := range nodes {
-		for n := range ast.Preorder(node) {
-			if name, ok := n.(*ast.Ident); ok {
-				out = append(out, p.named[name.Name]...)
+// mentioned returns the functions whose names occur in the statements, or in the values of the package variables that those name.
+func (p *Program) mentioned(list ...ast.Stmt) (out []*function) {
+	queue, seen := []ast.Node{&ast.BlockStmt{List: list}}, map[string]bool{}
+	for ; len(queue) > 0; queue = queue[1:] {
+		for n := range ast.Preorder(queue[0]) {
+			if name, ok := n.(*ast.Ident); ok && !seen[name.Name] {
+				seen[name.Name] = true
+				out, queue = append(out, p.named[name.Name]...), append(queue, p.values[name.Name]...)
 			}
 		}
 	}

@@ -2,6 +2,7 @@ package source
 
 import (
 	"bytes"
+	"cmp"
 	"fmt"
 	"go/ast"
 	"go/printer"
@@ -111,6 +112,12 @@ func (c *coverage) findBranches(f *function) {
 			c.checkCases(f, n, c.text(n.Tag), n.Body)
 		case *ast.TypeSwitchStmt:
 			c.checkCases(f, n, c.text(n.Assign), n.Body)
+		case *ast.SelectStmt:
+			c.checkSelect(f, n)
+		case *ast.FuncLit:
+			c.checkLiteral(f, n)
+		case *ast.CommClause:
+			c.checkRest(f, n.Body)
 		case *ast.BlockStmt:
 			c.checkRest(f, n.List)
 		case *ast.CaseClause:
@@ -143,6 +150,23 @@ func (c *coverage) checkCases(f *function, s ast.Stmt, subject string, body *ast
 			condition = subject + " is " + condition
 		}
 		c.check(f, clause.Body, "if "+condition)
+	}
+}
+
+func (c *coverage) checkSelect(f *function, s *ast.SelectStmt) {
+	if !c.hasRun(f, s) {
+		return
+	}
+	for _, item := range s.Body.List {
+		clause := item.(*ast.CommClause)
+		c.check(f, clause.Body, "if select chooses "+cmp.Or(c.text(clause.Comm), "default"))
+	}
+}
+
+// checkLiteral notes a function literal that was created, but never called. The block that creates it ends where its body begins.
+func (c *coverage) checkLiteral(f *function, literal *ast.FuncLit) {
+	if c.hasRun(f, &ast.ExprStmt{X: literal.Type}) {
+		c.check(f, literal.Body.List, "if "+c.text(literal.Type)+" is called")
 	}
 }
 

@@ -89,6 +89,40 @@ func main() { a() }`)
 	}}, p.Reach(profile))
 }
 
+func TestReachOfIndirectCode(t *testing.T) {
+	p := load(t, `func Reconcile() {
+	retry(func() error {
+		return a()
+	})
+	select {
+	case <-done:
+		a()
+	default:
+	}
+	for _, step := range steps {
+		step()
+	}
+}
+var steps = []func(){migrate}
+func migrate() {
+	if old {
+		a()
+	}
+}`)
+	var profile string
+	for _, line := range []string{
+		"3.18,4.21 1 1", "4.21,6.3 1 0", "7.2,7.9 1 1", "8.14,9.6 1 0", "10.10,10.10 0 1", "12.2,12.29 1 1", "12.29,14.3 1 1",
+		"17.16,18.9 1 1", "18.9,20.3 1 0",
+	} {
+		profile += "example.com/op/controller/c.go:" + line + "\n"
+	}
+	require.Equal(t, Reach{Ran: 5, Statements: 8, Missed: []Branch{
+		{Place: "controller/c.go:5", Condition: "if func() error is called", Statements: 1},
+		{Place: "controller/c.go:9", Condition: "if select chooses <-done", Statements: 1},
+		{Place: "controller/c.go:19", Condition: "if old", Statements: 1},
+	}}, p.Reach(profile))
+}
+
 func TestWithoutSource(t *testing.T) {
 	p := Load(t.TempDir())
 	require.True(t, p.IsEmpty())
