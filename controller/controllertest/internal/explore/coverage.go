@@ -6,6 +6,7 @@ import (
 	"errors"
 	"flag"
 	"fmt"
+	"io"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -106,11 +107,7 @@ func (s *search) profile() (string, error) {
 		pattern = append(pattern, "^"+regexp.QuoteMeta(name)+"$")
 	}
 	args := []string{"-test.run=" + strings.Join(pattern, "/"), "-test.coverprofile=" + profile}
-	flag.Visit(func(f *flag.Flag) {
-		if !strings.HasPrefix(f.Name, "test.") || f.Name == "test.short" {
-			args = append(args, "-"+f.Name+"="+f.Value.String())
-		}
-	})
+	args = append(args, ownArguments(flag.CommandLine, os.Args[1:])...)
 	ctx := s.t.Context()
 	if !s.budget.limit.IsZero() {
 		var cancel context.CancelFunc
@@ -130,6 +127,27 @@ func (s *search) profile() (string, error) {
 			shorten(string(output), 1000))
 	}
 	return string(data), nil
+}
+
+// ownArguments returns the arguments of a test binary without the flags of package testing, except -test.short. They are passed as they
+// were given, because a flag's Value need not be able to print what it has parsed.
+func ownArguments(defined *flag.FlagSet, args []string) (own []string) {
+	replay := flag.NewFlagSet("", flag.ContinueOnError)
+	replay.SetOutput(io.Discard)
+	defined.VisitAll(func(f *flag.Flag) {
+		define := replay.Func
+		if b, ok := f.Value.(interface{ IsBoolFlag() bool }); ok && b.IsBoolFlag() {
+			define = replay.BoolFunc
+		}
+		define(f.Name, "", func(value string) error {
+			if !strings.HasPrefix(f.Name, "test.") || f.Name == "test.short" {
+				own = append(own, "-"+f.Name+"="+value)
+			}
+			return nil
+		})
+	})
+	_ = replay.Parse(args) // this process has parsed them already
+	return own
 }
 
 var errNotReached = errors.New("the test must get there when it runs alone")
