@@ -10,6 +10,7 @@ import (
 	corev1 "k8s.io/api/core/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
+	"github.com/keelson-dev/keelson/apiserver/admission"
 	"github.com/keelson-dev/keelson/apiserver/client"
 	"github.com/keelson-dev/keelson/apiserver/kind"
 	"github.com/keelson-dev/keelson/controller"
@@ -43,6 +44,16 @@ func nodeManifests(n int) (text string) {
 		text += fmt.Sprintf(nodeManifest, name, 'a'+i, i+1)
 	}
 	return text
+}
+
+// completeNodes does a kubelet's part for the Nodes of the samples, and for those that are added.
+func completeNodes() admission.Plugin {
+	return admission.Plugin{Name: "SimulatedNodes", Mutate: func(_ context.Context, r *admission.Request) error {
+		if node, ok := r.Object.(*corev1.Node); ok && r.Verb == client.Create {
+			placement.Complete(node)
+		}
+		return nil
+	}}
 }
 
 // scheduling places pods on all Nodes of the cluster. Like an autoscaler, it adds a Node for a pod that fits on none, and removes that
@@ -101,7 +112,6 @@ func (s *scheduling) provision(ctx context.Context, cluster placement.Cluster, p
 	if len(s.added) >= maxAddedNodes {
 		return nil, nil
 	}
-	node.Status.Addresses = []corev1.NodeAddress{{Type: corev1.NodeInternalIP, Address: fmt.Sprint("192.0.2.", 100+len(s.added)%150)}}
 	s.added = append(s.added, node.Name)
 	return client.For(s.client, kind.Node).Create(ctx, node)
 }

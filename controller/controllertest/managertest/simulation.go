@@ -67,6 +67,9 @@ func simulate(cfg *keelson.Config, w world, run *explore.Run) error {
 	cfg.Controllers = append(slices.Clone(cfg.Controllers), s.add, nodes.Add)
 	cfg.NodeLifecycle.Signs, cfg.DialNode = nodes, nodes.Dial
 	cfg.APIServer = withoutClassChecks(cfg.APIServer)
+	if w.placed {
+		cfg.Admission = append(slices.Clone(cfg.Admission), completeNodes())
+	}
 	cfg.Without |= keelson.Scheduler | keelson.ServiceAccounts
 	if cfg.BuiltinControllers == nil && cfg.Without&keelson.Controllers == 0 {
 		// A cluster with CronJobs or autoscalers would never come to rest. The others would only slow down its start.

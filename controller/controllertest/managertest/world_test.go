@@ -1,6 +1,7 @@
 package managertest_test
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
@@ -43,9 +44,10 @@ const ringSample = "{apiVersion: example.com/v1, kind: Ring, metadata: {name: db
 
 // ringKeeper keeps a Deployment, a ConfigMap for each pod, and one that lists a label of the pods' Nodes.
 type ringKeeper struct {
-	label string
-	bug   string
-	seen  map[string]bool // the Nodes of all pods
+	label  string
+	bug    string
+	seen   map[string]bool   // the Nodes of all pods
+	owners map[string]string // the Nodes by their addresses, in all runs
 }
 
 func (k *ringKeeper) sync(ctx context.Context, c client.Client, r *ring) error {
@@ -94,6 +96,12 @@ func (k *ringKeeper) sync(ctx context.Context, c client.Client, r *ring) error {
 		if node.Labels[k.label] == "" {
 			return fmt.Errorf("node %s lacks the label %s", node.Name, k.label)
 		}
+		if ip := pod.Status.HostIP; pod.Status.Phase == corev1.PodRunning {
+			if ip == "" || cmp.Or(k.owners[ip], node.Name) != node.Name {
+				return fmt.Errorf("node %s has no address of its own: %q", node.Name, ip)
+			}
+			k.owners[ip] = node.Name
+		}
 		values[node.Labels[k.label]] = node.Name
 		_, err = client.For(c, kind.ConfigMap).CreateOrUpdate(ctx, r.Namespace, pod.Name, func(cm *corev1.ConfigMap) error {
 			return controller.Own(pod, cm, kind.Pod.Kind())
@@ -110,7 +118,7 @@ func (k *ringKeeper) sync(ctx context.Context, c client.Client, r *ring) error {
 }
 
 func (k *ringKeeper) operator(t *testing.T, samples string, classes ...string) managertest.Operator {
-	k.seen = map[string]bool{}
+	k.seen, k.owners = map[string]bool{}, map[string]string{}
 	add := func(m *controller.Manager) error {
 		cache := controller.InformerFor(m, rings)
 		reconcile := func(ctx context.Context, key controller.Key) (controller.Result, error) {
@@ -149,9 +157,10 @@ func TestPlacementRaisesNoFalseAlarm(t *testing.T) {
 		label, samples string
 		nodes          []string
 	}{
-		"default Nodes":    {label: corev1.LabelTopologyZone, samples: fmt.Sprintf(ringSample, ""), nodes: []string{"node", "node-2"}},
-		"Nodes of samples": {label: "rack", samples: fmt.Sprintf(ringSample, "") + rackNodes, nodes: []string{"left", "right"}},
-		"no fit":           {label: "rack", samples: fmt.Sprintf(ringSample, ", nodeSelector: {rack: r7}"), nodes: []string{"extra-node-1"}},
+		"default Nodes":     {label: corev1.LabelTopologyZone, samples: fmt.Sprintf(ringSample, ""), nodes: []string{"node", "node-2"}},
+		"Nodes of samples":  {label: "rack", samples: fmt.Sprintf(ringSample, "") + rackNodes, nodes: []string{"left", "right"}},
+		"a kubelet's label": {label: corev1.LabelOSStable, samples: fmt.Sprintf(ringSample, "") + rackNodes, nodes: []string{"left", "right"}},
+		"no fit":            {label: "rack", samples: fmt.Sprintf(ringSample, ", nodeSelector: {rack: r7}"), nodes: []string{"extra-node-1"}},
 	} {
 		t.Run(name, func(t *testing.T) {
 			k := &ringKeeper{label: c.label}

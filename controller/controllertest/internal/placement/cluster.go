@@ -17,7 +17,7 @@ import (
 
 // Cluster is the input of a placement decision.
 type Cluster struct {
-	Nodes []*corev1.Node // sorted by name
+	Nodes []*corev1.Node // sorted by name; see Complete
 	Pods  []*corev1.Pod
 
 	lenient bool // an affinity to pods that do not exist is met
@@ -63,19 +63,13 @@ func admits(node *corev1.Node, pod *corev1.Pod) bool {
 		isSoft := t.Effect == corev1.TaintEffectPreferNoSchedule || t.Key == corev1.TaintNodeNotReady // simulated Nodes are always ready
 		return !isSoft && !controller.Tolerated(pod.Spec.Tolerations, &t)
 	})
-	return !repels && node.DeletionTimestamp == nil && controller.NodeMatches(&pod.Spec, withKubeletLabels(node))
-}
-
-// withKubeletLabels adds the labels that a kubelet would set, which samples of Nodes often lack.
-func withKubeletLabels(node *corev1.Node) *corev1.Node {
-	defaults := labels.Set{corev1.LabelHostname: node.Name, corev1.LabelOSStable: "linux", corev1.LabelArchStable: "amd64"}
-	return &corev1.Node{ObjectMeta: metav1.ObjectMeta{Name: node.Name, Labels: labels.Merge(defaults, node.Labels)}}
+	return !repels && node.DeletionTimestamp == nil && controller.NodeMatches(&pod.Spec, node)
 }
 
 // respectsNeighbors reports whether a Node meets the required affinities between pods. As in Kubernetes, the first of a group
 // of pods that select each other can go anywhere.
 func (c Cluster) respectsNeighbors(pod *corev1.Pod, node *corev1.Node) bool {
-	if slices.ContainsFunc(topologyKeys(pod), func(key string) bool { return domain(node, key) == "" }) {
+	if slices.ContainsFunc(topologyKeys(pod), func(key string) bool { return node.Labels[key] == "" }) {
 		return false
 	}
 	for _, term := range attraction(pod).RequiredDuringSchedulingIgnoredDuringExecution {
@@ -144,7 +138,7 @@ func (c Cluster) isNeighbor(pod *corev1.Pod, node *corev1.Node, key string, othe
 		return false
 	}
 	i := slices.IndexFunc(c.Nodes, func(n *corev1.Node) bool { return n.Name == other.Spec.NodeName })
-	return i >= 0 && domain(node, key) != "" && domain(node, key) == domain(c.Nodes[i], key)
+	return i >= 0 && node.Labels[key] != "" && node.Labels[key] == c.Nodes[i].Labels[key]
 }
 
 // replaces reports whether two pods belong to different revisions of one Deployment.
@@ -167,14 +161,6 @@ func selects(pod *corev1.Pod, term corev1.PodAffinityTerm, other *corev1.Pod) bo
 	}
 	selector, err := metav1.LabelSelectorAsSelector(term.LabelSelector)
 	return err == nil && selector.Matches(labels.Set(other.Labels))
-}
-
-// domain returns the value of a topology key. Samples of Nodes often lack the label that a kubelet would set.
-func domain(node *corev1.Node, key string) string {
-	if key == corev1.LabelHostname {
-		return cmp.Or(node.Labels[key], node.Name)
-	}
-	return node.Labels[key]
 }
 
 // topologyKeys returns the labels that the pod's Node must have for its constraints to mean something.

@@ -19,6 +19,14 @@ const nodes = `
   spec: {unschedulable: true}
 `
 
+func newCluster(t *testing.T) (c Cluster) {
+	require.NoError(t, yaml.UnmarshalStrict([]byte(nodes), &c.Nodes))
+	for _, node := range c.Nodes {
+		Complete(node)
+	}
+	return c
+}
+
 func TestPlacement(t *testing.T) {
 	const (
 		required = "requiredDuringSchedulingIgnoredDuringExecution"
@@ -49,8 +57,7 @@ func TestPlacement(t *testing.T) {
 		between("podAntiAffinity", corev1.LabelHostname):   {"a", "b", "c", "extra-node-1"},
 		between("podAntiAffinity", "zone") + ", " + inWest: {"c", "c"},
 	} {
-		var c Cluster
-		require.NoError(t, yaml.UnmarshalStrict([]byte(nodes), &c.Nodes))
+		c := newCluster(t)
 		var got []string
 		for range want {
 			pod := &corev1.Pod{}
@@ -73,8 +80,7 @@ func TestPlacement(t *testing.T) {
 const inWest = "nodeSelector: {zone: west}"
 
 func TestOrdinalDecidesWhateverTheOrder(t *testing.T) {
-	var c Cluster
-	require.NoError(t, yaml.UnmarshalStrict([]byte(nodes), &c.Nodes))
+	c := newCluster(t)
 	for name, want := range map[string]string{"db-0": "a", "db-2": "c", "db-4": "b"} {
 		pod := &corev1.Pod{}
 		pod.Name = name
@@ -85,8 +91,7 @@ func TestOrdinalDecidesWhateverTheOrder(t *testing.T) {
 }
 
 func TestAPodWaitsForThePodsThatItRequires(t *testing.T) {
-	var c Cluster
-	require.NoError(t, yaml.UnmarshalStrict([]byte(nodes), &c.Nodes))
+	c := newCluster(t)
 	const manifest = `
 spec:
   affinity:
