@@ -17,7 +17,8 @@ func (c *Config) checkAddresses() error {
 		return nil
 	}
 	secondary, err := netip.ParseAddr(c.SecondaryAddress)
-	if err != nil || secondary.Zone() != "" || secondary.IsUnspecified() || secondary.Unmap().Is4() == primary.Unmap().Is4() {
+	unusable := err != nil || secondary.Zone() != "" || secondary.IsUnspecified()
+	if unusable || secondary.Unmap().Is4() == primary.Unmap().Is4() {
 		return fmt.Errorf("kubelet: Config.SecondaryAddress %q: want an IP address of the other family than Address %s", c.SecondaryAddress, primary)
 	}
 	c.SecondaryAddress = secondary.Unmap().String()

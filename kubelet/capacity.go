@@ -78,7 +78,8 @@ func allocatableOf(c *Config, capacity, reserved corev1.ResourceList, thresholds
 			return nil, fmt.Errorf("kubelet: Config.KubeReserved, SystemReserved and EvictionHard keep more %s free than the node's capacity of %s: want less", name, &total)
 		}
 		for pages, q := range capacity { // huge pages are only for pods that request them
-			if name == corev1.ResourceMemory && ownsMachine && !configured && strings.HasPrefix(string(pages), corev1.ResourceHugePagesPrefix) {
+			isMachineMemory := name == corev1.ResourceMemory && ownsMachine && !configured
+			if isMachineMemory && strings.HasPrefix(string(pages), corev1.ResourceHugePagesPrefix) {
 				left.Sub(q)
 			}
 		}

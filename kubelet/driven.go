@@ -179,7 +179,8 @@ func (v *volumes) mountDriven(ctx context.Context, pod *corev1.Pod, vol *corev1.
 		return again, err
 	}
 	relocate()
-	if group >= 0 && wanted.Group == "" && !wanted.Block && !wanted.ReadOnly && d.group == storagev1.FileFSGroupPolicy {
+	takesGroup := !wanted.Block && !wanted.ReadOnly && d.group == storagev1.FileFSGroupPolicy
+	if group >= 0 && wanted.Group == "" && takesGroup {
 		if err := v.once(pod, vol, func() error { return v.setGroup(p, pod, group) }); err != nil {
 			return again, err
 		}

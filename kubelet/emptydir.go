@@ -43,7 +43,9 @@ func (v *volumes) emptyDir(pod *corev1.Pod, vol *corev1.Volume, f *features, gro
 			return again, err
 		}
 	}
-	if limit := vol.EmptyDir.SizeLimit; limit != nil && !limit.IsZero() && !inMemory && f.containers {
+	limit := vol.EmptyDir.SizeLimit
+	limitedOnDisk := limit != nil && !limit.IsZero() && !inMemory
+	if limitedOnDisk && f.containers {
 		used, err := volume.Size(v.root, dir)
 		if err != nil {
 			return again, err
@@ -81,7 +83,8 @@ func memoryMount(pod *corev1.Pod, e *corev1.EmptyDirVolumeSource, node corev1.Re
 			}
 		}
 		for _, q := range []*resource.Quantity{limits.Memory(), e.SizeLimit} {
-			if q != nil && q.Value() > 0 && (size == 0 || q.Value() < size) {
+			isSet := q != nil && q.Value() > 0
+			if isSet && (size == 0 || q.Value() < size) {
 				size = q.Value()
 			}
 		}
@@ -90,7 +93,9 @@ func memoryMount(pod *corev1.Pod, e *corev1.EmptyDirVolumeSource, node corev1.Re
 	wanted, _ := strings.CutPrefix(string(e.Medium), string(corev1.StorageMediumHugePagesPrefix))
 	var sizes []string
 	for name, q := range limits {
-		if text, ok := strings.CutPrefix(string(name), hugePages); ok && !q.IsZero() && (e.Medium == corev1.StorageMediumHugePages || text == wanted) {
+		text, ok := strings.CutPrefix(string(name), hugePages)
+		matchesMedium := e.Medium == corev1.StorageMediumHugePages || text == wanted
+		if ok && !q.IsZero() && matchesMedium {
 			sizes = append(sizes, text)
 		}
 	}
@@ -123,8 +128,9 @@ func (v *volumes) inMemory(pod *corev1.Pod, dir string, f *features) error {
 // groupOf is the group that a pod's volumes belong to; negative: none.
 func (v *volumes) groupOf(pod *corev1.Pod, f *features) int {
 	sc := pod.Spec.SecurityContext
+	noFSGroup := sc == nil || sc.FSGroup == nil
 	switch {
-	case sc == nil || sc.FSGroup == nil || (os.Geteuid() != 0 && !f.containers): // processes of the agent's user can do what it can
+	case noFSGroup || (os.Geteuid() != 0 && !f.containers): // processes of the agent's user can do what it can
 		return -1
 	case os.Geteuid() != 0:
 		v.warn(pod, corev1.EventTypeWarning, "FSGroupIgnored", "Volumes don't belong to group %d: the node agent doesn't run as root", *sc.FSGroup)

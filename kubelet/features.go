@@ -105,8 +105,9 @@ func (f *features) refuse(pod *corev1.Pod) error {
 		return nil // the process runtime says in its documentation what it ignores
 	}
 	sc := pod.Spec.SecurityContext
+	wantsStrict := sc != nil && sc.SupplementalGroupsPolicy != nil && *sc.SupplementalGroupsPolicy == corev1.SupplementalGroupsPolicyStrict
 	switch {
-	case sc != nil && sc.SupplementalGroupsPolicy != nil && *sc.SupplementalGroupsPolicy == corev1.SupplementalGroupsPolicyStrict && !f.strictGroups:
+	case wantsStrict && !f.strictGroups:
 		return errors.New("supplementalGroupsPolicy: Strict: the runtime would add the groups of the image all the same; it needs containerd 2.0 or CRI-O 1.31")
 	}
 	return nil

@@ -46,10 +46,10 @@ func recall(s sight, known []podstate.Container, now time.Time) []podstate.Conta
 		// After a power cut the runtime's own record may be older than the kubelet's.
 		c := &out[i]
 		c.Interrupted, c.Replaced = c.Interrupted || k.Interrupted, k.Replaced
+		exitRecorded := k.State == podstate.StateExited && k.Reason != podstate.ReasonLost
 		switch {
 		case c.State == podstate.StateRunning:
-		case k.State == podstate.StateExited && k.Reason != podstate.ReasonLost &&
-			(c.State != podstate.StateExited || c.ExitCode != k.ExitCode):
+		case exitRecorded && (c.State != podstate.StateExited || c.ExitCode != k.ExitCode):
 			k.Sandbox, k.Lost = c.Sandbox, c.Lost
 			*c = k
 		case c.State == podstate.StateCreated &&
@@ -136,7 +136,8 @@ func noteInterruptions(d *podstate.Desired, containers []podstate.Container) {
 		if c.Live() {
 			c.Interrupted = d.Halt || d.Shutdown
 		}
-		if c.Interrupted && c.State == podstate.StateExited && c.ExitCode == 0 && needsRecord(d.Pod, c) {
+		exitedCleanly := c.State == podstate.StateExited && c.ExitCode == 0
+		if c.Interrupted && exitedCleanly && needsRecord(d.Pod, c) {
 			c.ExitCode, c.Reason, c.Heard = exitInterrupted, "Error", false
 			c.Message = "the container exited with code 0 after the node's shutdown sent it SIGTERM"
 		}
@@ -145,7 +146,8 @@ func noteInterruptions(d *podstate.Desired, containers []podstate.Container) {
 
 // remember brings the pod's record up to date. A failed write is repeated after the next observation.
 func (w *worker) remember(d *podstate.Desired) {
-	if d.Gone || (d.Over() && !d.Shutdown) || d.Pod.DeletionTimestamp != nil {
+	finished := d.Gone || (d.Over() && !d.Shutdown)
+	if finished || d.Pod.DeletionTimestamp != nil {
 		return // no kubelet will start this pod again
 	}
 	key := recordKey(d.Pod, w.observed.Containers)

@@ -125,7 +125,8 @@ func (k *Kubelet) createMirror(ctx context.Context, pod *corev1.Pod) error {
 	created, err := client.For(k.client, kind.Pod).Create(ctx, mirror)
 	if err != nil {
 		err = fmt.Errorf("create mirror pod %s/%s: %w", pod.Namespace, pod.Name, err)
-		if apierrors.IsForbidden(err) || apierrors.IsInvalid(err) || apierrors.IsNotFound(err) || apierrors.IsAlreadyExists(err) {
+		rejected := apierrors.IsForbidden(err) || apierrors.IsInvalid(err) || apierrors.IsNotFound(err) || apierrors.IsAlreadyExists(err)
+		if rejected {
 			k.nodeEvent(corev1.EventTypeWarning, "FailedCreateMirrorPod", err.Error())
 		}
 		return err

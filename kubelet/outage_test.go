@@ -161,10 +161,14 @@ type forgetful struct {
 }
 
 func (f *forgetful) Do(ctx context.Context, req *client.Request) (*client.Response, error) {
-	if f.forgets.Load() && req.Verb == client.Update && req.Subresource == "status" && req.Kind.Is(kind.Pod.Kind()) {
+	if f.forgets.Load() && updatesPodStatus(req) {
 		return &client.Response{Object: req.Object}, nil
 	}
 	return f.Client.Do(ctx, req)
+}
+
+func updatesPodStatus(req *client.Request) bool {
+	return req.Verb == client.Update && req.Subresource == "status" && req.Kind.Is(kind.Pod.Kind())
 }
 
 func TestPodStatusThatARestoreUndoesIsWrittenAgain(t *testing.T) {

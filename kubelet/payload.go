@@ -64,7 +64,8 @@ func soleUser(pod *corev1.Pod) int {
 	user := -1
 	for i := range containers {
 		own := securityOf(pod, &containers[i]).RunAsUser
-		if own == nil || (i > 0 && int(*own) != user) || os.Geteuid() != 0 {
+		noCommonUser := own == nil || (i > 0 && int(*own) != user)
+		if noCommonUser || os.Geteuid() != 0 {
 			return -1
 		}
 		user = int(*own)

@@ -196,7 +196,8 @@ func (v *volumes) limit(ctx context.Context, pod *corev1.Pod, p *place) (again t
 
 // setGroup applies the pod's fsGroup to a persistent volume.
 func (v *volumes) setGroup(p *place, pod *corev1.Pod, group int) error {
-	if group < 0 || p.readOnly || p.block || p.path != nil {
+	keepsOwner := p.readOnly || p.block || p.path != nil
+	if group < 0 || keepsOwner {
 		return nil
 	}
 	if info, err := os.Stat(p.host(v)); err != nil || !info.IsDir() {

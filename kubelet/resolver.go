@@ -88,10 +88,11 @@ func withOption(options []string, option string) []string {
 func dnsOf(pod *corev1.Pod, machine *runtimeapi.DNSConfig, cluster []netip.Addr, domain string) (out *runtimeapi.DNSConfig, over string) {
 	out = &runtimeapi.DNSConfig{Servers: machine.Servers, Searches: machine.Searches, Options: machine.Options}
 	policy := cmp.Or(pod.Spec.DNSPolicy, corev1.DNSClusterFirst)
+	clusterFirst := (policy == corev1.DNSClusterFirst && !pod.Spec.HostNetwork) || policy == corev1.DNSClusterFirstWithHostNet
 	switch {
 	case policy == corev1.DNSNone:
 		out = &runtimeapi.DNSConfig{}
-	case len(cluster) > 0 && ((policy == corev1.DNSClusterFirst && !pod.Spec.HostNetwork) || policy == corev1.DNSClusterFirstWithHostNet):
+	case len(cluster) > 0 && clusterFirst:
 		out.Servers = nil
 		for _, a := range cluster {
 			out.Servers = append(out.Servers, a.String())
@@ -142,7 +143,8 @@ func (k *Kubelet) dns(pod *corev1.Pod, f *features) (*runtimeapi.DNSConfig, erro
 	if over != "" {
 		k.event(pod, corev1.EventTypeWarning, "DNSConfigForming", "Too much for a resolver, and left out: %s", over)
 	}
-	if f.containers && len(k.config.ClusterDNS) == 0 && !pod.Spec.HostNetwork && cmp.Or(pod.Spec.DNSPolicy, corev1.DNSClusterFirst) == corev1.DNSClusterFirst {
+	wantsClusterDNS := !pod.Spec.HostNetwork && cmp.Or(pod.Spec.DNSPolicy, corev1.DNSClusterFirst) == corev1.DNSClusterFirst
+	if f.containers && len(k.config.ClusterDNS) == 0 && wantsClusterDNS {
 		k.event(pod, corev1.EventTypeWarning, "MissingClusterDNS", "Service names cannot be resolved: the kubelet has no Config.ClusterDNS")
 	}
 	same := slices.Equal(out.Servers, machine.Servers) && slices.Equal(out.Searches, machine.Searches) && slices.Equal(out.Options, machine.Options)

@@ -133,7 +133,8 @@ func (k *Kubelet) awaitShutdown(ctx context.Context, group []*worker, limit time
 // shutDown fails the pod, unless it has finished, and gives it at most period to terminate.
 func (w *worker) shutDown(period time.Duration) {
 	w.mu.Lock()
-	if w.failed == nil && !podstate.Terminal(&w.pod.Status) && (w.latest == nil || !podstate.Terminal(w.latest)) {
+	active := w.failed == nil && !podstate.Terminal(&w.pod.Status) && (w.latest == nil || !podstate.Terminal(w.latest))
+	if active {
 		w.failed = &podstate.Failure{Reason: "Terminated", Message: "Pod was terminated in response to imminent node shutdown."}
 		w.shutdownBy = time.Now().Add(min(period, podstate.Grace(w.pod)))
 	}

@@ -74,7 +74,8 @@ func serveLogind(t *testing.T, conn *dbus.Conn, dir string) <-chan inhibitor {
 	}}, logindPath, "org.freedesktop.DBus.Properties"))
 	require.NoError(t, conn.ExportMethodTable(map[string]any{"Inhibit": func(from dbus.Sender, what, _, _, mode string) (dbus.UnixFD, *dbus.Error) {
 		r, w, err := os.Pipe()
-		if err != nil || what != "shutdown" || mode != "delay" || seconds.Load() != 33 {
+		delaysShutdown := what == "shutdown" && mode == "delay"
+		if err != nil || !delaysShutdown || seconds.Load() != 33 {
 			return 0, dbus.NewError("test.Failed", []any{fmt.Sprint(err, what, mode, seconds.Load())})
 		}
 		fd := dbus.UnixFD(w.Fd())

@@ -150,7 +150,8 @@ func (k *Kubelet) awaitPredecessor(ctx context.Context, pod *corev1.Pod) error {
 // other pods in the API, where this one may have no mirror pod.
 func (w *worker) readmit(ctx context.Context, pod *corev1.Pod) {
 	k := w.kubelet
-	if k.config.AdmitPod == nil || !podstate.IsStatic(pod) || len(pod.Spec.Containers) == 0 || w.observed.Current() == nil {
+	needsAdmission := k.config.AdmitPod != nil && podstate.IsStatic(pod) && len(pod.Spec.Containers) > 0
+	if !needsAdmission || w.observed.Current() == nil {
 		return
 	}
 	pod = k.addressed(pod, &w.observed)

@@ -18,7 +18,8 @@ import (
 func (k *Kubelet) enforceStorageLimits(ctx context.Context) {
 	for _, w := range k.all() {
 		pod, seen, _ := w.snapshot()
-		if !limitsStorage(pod) || essential(pod) || w.ending.Load() || !w.occupies() {
+		exempt := !limitsStorage(pod) || essential(pod)
+		if exempt || w.ending.Load() || !w.occupies() {
 			continue
 		}
 		stats, err := k.containerUsage(ctx, pod)

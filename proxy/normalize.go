@@ -149,12 +149,13 @@ func (r *Rule) conflicts(o Rule) bool {
 // validate returns a mistake that makes a whole canonical rule unusable.
 func (r *Rule) validate() error {
 	internal, external := len(r.ClusterIPs) > 0, r.hasExternal()
+	onlyInternalBackends := len(r.Internal) > 0 && len(r.External) == 0
 	switch {
 	case r.Protocol != corev1.ProtocolTCP && r.Protocol != corev1.ProtocolUDP && r.Protocol != corev1.ProtocolSCTP:
 		return fmt.Errorf("protocol %q is not supported, only TCP, UDP and SCTP are", r.Protocol)
 	case !internal && !external:
 		return errors.New("it has no address: set ClusterIPs, ExternalIPs or NodePort")
-	case !internal && len(r.Internal) > 0 && len(r.External) == 0 && !r.ExternalLocal:
+	case !internal && onlyInternalBackends && !r.ExternalLocal:
 		return errors.New("no address leads to Internal: put the backends of ExternalIPs and NodePort in External")
 	case !external && len(r.External) > 0 && len(r.Internal) == 0:
 		return errors.New("no address leads to External: put the backends of ClusterIPs in Internal")

@@ -71,8 +71,9 @@ func choosesChecksums(source any) bool {
 // parse checks the form of a URL. Its errors do not repeat parts that may hold credentials.
 func parse(location string) (*url.URL, error) {
 	u, err := url.Parse(location)
+	malformed := err != nil || u.Scheme != "s3" || u.Host == "" || u.Fragment != ""
 	switch {
-	case err != nil || u.Scheme != "s3" || u.Host == "" || u.Fragment != "":
+	case malformed:
 		return nil, errors.New("the location does not have the form " + urlForm)
 	case u.User != nil:
 		return nil, errors.New("the URL has credentials: set AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY instead")
@@ -102,7 +103,9 @@ func checkParameter(name string, values []string) error {
 			return fmt.Errorf("%q, want path or virtual", value)
 		}
 	case "endpoint":
-		if u, err := url.Parse(value); err != nil || u.Host == "" || u.User != nil || (u.Scheme != "http" && u.Scheme != "https") {
+		u, err := url.Parse(value)
+		isHTTP := err == nil && u.Host != "" && (u.Scheme == "http" || u.Scheme == "https")
+		if !isHTTP || u.User != nil {
 			return errors.New("want a URL without credentials, such as https://storage.example.com:9000")
 		}
 	default:

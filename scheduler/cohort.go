@@ -107,7 +107,8 @@ func (q *queue) offer(e *entry, rejectedBy []string, ev Event) bool {
 	if !q.requeues(rejectedBy, e.unit, ev) {
 		return false
 	}
-	if e.cohort.key.only != nil && q.speculative != nil && q.speculative(rejectedBy, e.unit, ev) && q.postpone(e) {
+	mayNotHelp := e.cohort.key.only != nil && q.speculative != nil && q.speculative(rejectedBy, e.unit, ev)
+	if mayNotHelp && q.postpone(e) {
 		return false
 	}
 	q.wakeCohort(e.cohort)

@@ -56,7 +56,8 @@ func (g *groups) refusedLike(c *Cycle) (refusal, bool) {
 
 // refused notes a decision on the last unit that was asked about.
 func (g *groups) refused(c *Cycle, d Decision) {
-	if !g.asked || d.Target != nil || d.Failed != nil || c.Nominated != "" {
+	fitsNowhere := d.Target == nil && d.Failed == nil
+	if !g.asked || !fitsNowhere || c.Nominated != "" {
 		return
 	}
 	if g.refusedOn != c.Snapshot || len(g.refusals) >= maxRefusals {

@@ -69,7 +69,8 @@ func (s *Scheduler) findRoom(ctx context.Context, e *entry, c *Cycle, d *Decisio
 	}
 	n := s.freeCapacity(ctx, c, d)
 	reserved := s.hasReservation(c)
-	if n.Target != "" || (n.Refused != "" && c.Nominated != "" && !reserved) {
+	keepsNomination := n.Refused != "" && c.Nominated != "" && !reserved
+	if n.Target != "" || keepsNomination {
 		return n
 	}
 	if reserved && n.Refused != "" { // a refusal keeps a nomination, but this one holds only if it is renewed

@@ -35,7 +35,8 @@ func (m mine) PreFilter(c *scheduler.Cycle) *scheduler.Verdict {
 
 func (m mine) Filter(c *scheduler.Cycle, _ *scheduler.Target) *scheduler.Verdict {
 	m.step("Filter", c.Unit)
-	if u := c.Unit.Key().Name; u == "poison" && (m.stage == "PostFilter" || m.stage == "Preempt" || m.stage == "Requeue") {
+	needsRejection := m.stage == "PostFilter" || m.stage == "Preempt" || m.stage == "Requeue"
+	if u := c.Unit.Key().Name; u == "poison" && needsRejection {
 		return scheduler.Reject("mined")
 	}
 	return nil

@@ -37,7 +37,8 @@ func (g *groups) pinned(c *cache) *Target {
 	enforced := false
 	for i := range g.askers {
 		a, grouping := &g.askers[i], &d.groupings[i]
-		if a.objects && !grouping.ScoreOnly && (grouping.Target != nil || len(grouping.Counts) > 0) {
+		filtersByGroup := a.objects && !grouping.ScoreOnly && (grouping.Target != nil || len(grouping.Counts) > 0)
+		if filtersByGroup {
 			return nil
 		}
 		enforced = enforced || (a.name == nodeAffinityPlugin && a.filter != nil)
@@ -53,7 +54,8 @@ func (c *cache) unclaimed(name string, terms uint64) *Target {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	t := c.targets[name]
-	if _, version := c.terms.all(); t == nil || t.Node == nil || len(c.claims) > 0 || version != terms {
+	missing := t == nil || t.Node == nil
+	if _, version := c.terms.all(); missing || len(c.claims) > 0 || version != terms {
 		return nil
 	}
 	return t

@@ -28,7 +28,8 @@ func (s *Scheduler) reserveQuota(members []*gangUnit, domains []*domain) {
 	}
 	held := slices.ContainsFunc(members, func(m *gangUnit) bool { return m.d.held != nil })
 	before := s.queue.reservedQuota(u)
-	if !before.serves(u) && (!held || (before != nil && !s.queue.precedes(e, before.first))) {
+	ineligible := !before.serves(u) && (!held || (before != nil && !s.queue.precedes(e, before.first)))
+	if ineligible {
 		return
 	}
 	r := &reservedQuota{first: e}

@@ -130,7 +130,8 @@ func (c *cache) usageBeside(u *Unit) Resources {
 		used = used.minus(own.unit.Requests)
 	}
 	for key, claim := range c.claims {
-		if key.Namespace == u.key.Namespace && key != u.key && c.waits(key) && claim.unit.Priority() >= u.Priority() {
+		isNeighbor := key.Namespace == u.key.Namespace && key != u.key
+		if isNeighbor && c.waits(key) && claim.unit.Priority() >= u.Priority() {
 			used = used.plus(claim.unit.Requests)
 		}
 	}

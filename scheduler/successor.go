@@ -21,7 +21,8 @@ func (u *Unit) predecessorAmong(units []*Unit) *Unit {
 	own := private.Of(u)
 	for _, other := range units {
 		fence := private.Of(other).Fence
-		if fence != 0 && (own.Fence == 0 || fence < own.Fence) && other.Object.GetUID() == own.Predecessor {
+		boundEarlier := fence != 0 && (own.Fence == 0 || fence < own.Fence)
+		if boundEarlier && other.Object.GetUID() == own.Predecessor {
 			return other
 		}
 	}
@@ -40,7 +41,8 @@ func (c *Cycle) preFilterInPlace() *Verdict {
 	if ok {
 		old = u.predecessorAmong(t.Units)
 	}
-	if old == nil || old.key.kind != u.key.kind || old.key.Namespace != u.key.Namespace || old.owner() != u.owner() {
+	sameOwner := old != nil && old.key.kind == u.key.kind && old.key.Namespace == u.key.Namespace && old.owner() == u.owner()
+	if !sameOwner {
 		return RejectForGood("its predecessor is not there, or has another owner").by(succession)
 	}
 	rival := func(other *Unit) bool {

@@ -86,7 +86,8 @@ func (x *victimIndex) mayEvict(preemptor, u *Unit) bool {
 	}
 	if x != nil && u.gang != (gang{}) {
 		g := x.gangOf(u)
-		if !g.known || g.busy || (g.whole != nil && g.whole.harm.Priority >= preemptor.Priority()) {
+		protected := !g.known || g.busy || (g.whole != nil && g.whole.harm.Priority >= preemptor.Priority())
+		if protected {
 			return false
 		}
 	}

@@ -167,19 +167,24 @@ func (m *member) checkPeers() {
 	})
 	listed := foundersSum(voters(m.founders))
 	for _, r := range m.survey(strangers) {
-		if r.err == nil && r.cluster == m.clusterID() && m.onlyVoter() &&
-			(r.committed.end().last > m.raft.LastIndex() || r.committed.fork(m.committed()) != 0) {
+		sameCluster := r.err == nil && r.cluster == m.clusterID()
+		if sameCluster && m.onlyVoter() && m.lacksEntriesOf(r.committed) {
 			m.fail(fmt.Errorf("%w: member %q is the only voter in its directory, but %q has committed entries that it lacks, so the "+
 				"directory is a copy from before the others joined: remove this member, %s", ErrConfig, m.self, r.peer.Name, joinAdvice))
 			return
 		}
-		if r.err == nil && r.started && r.founded == listed && listed != m.founding && r.cluster != m.clusterID() {
+		foundedFromList := r.err == nil && r.started && r.founded == listed
+		if foundedFromList && listed != m.founding && r.cluster != m.clusterID() {
 			m.fail(fmt.Errorf("%w: Peers has %q, which is no member of the cluster stored here and has founded a second one with the members %q: "+
 				"stop that cluster, list only the stored members in Peers, and for each new machine %s", ErrConfig, r.peer.Name, r.members, joinAdvice))
 			return
 		}
 		m.store.cfg.Logger.Sugar().Infof("Peers has %q, which is not in the stored membership; the stored membership counts", r.peer.Name)
 	}
+}
+
+func (m *member) lacksEntriesOf(other lineage) bool {
+	return other.end().last > m.raft.LastIndex() || other.fork(m.committed()) != 0
 }
 
 // voters returns the configuration in which all peers vote.

@@ -62,14 +62,14 @@ func (m *member) warnUnlisted(reason string) {
 // after a swap, that one's address becomes unknown until it is found. An address that works is never replaced by one that does not.
 func (m *member) move(p Peer) error {
 	listed, err := m.peers.Find(func(other transport.Peer) bool { return other.Name == p.Name })
-	if err == nil && m.term() != 0 && listed.Addr != p.Addr && p.Name != string(m.self) && !transport.IsUnknown(listed.Addr) &&
-		m.introductionAt(p.Name, p.Addr) == nil && m.introductionAt(p.Name, listed.Addr) != nil {
+	replacesAddress := err == nil && m.term() != 0 && listed.Addr != p.Addr && p.Name != string(m.self) && !transport.IsUnknown(listed.Addr)
+	if replacesAddress && m.introductionAt(p.Name, p.Addr) == nil && m.introductionAt(p.Name, listed.Addr) != nil {
 		m.store.cfg.Logger.Sugar().Warnf("member %q stays listed at %s: it does not respond at its own address, %s", p.Name, listed.Addr, p.Addr)
 		return errUnchanged
 	}
 	former, err := m.peers.Find(func(other transport.Peer) bool { return other.Addr == p.Addr && other.Name != p.Name })
-	if err == nil && m.term() != 0 && m.introductionAt(former.Name, p.Addr) == nil &&
-		(p.Name == string(m.self) || m.introductionAt(p.Name, p.Addr) != nil) {
+	formerHasLeft := err == nil && m.term() != 0 && m.introductionAt(former.Name, p.Addr) == nil
+	if formerHasLeft && (p.Name == string(m.self) || m.introductionAt(p.Name, p.Addr) != nil) {
 		err := m.withConfiguration(func(servers []raft.Server) error {
 			if !slices.ContainsFunc(servers, func(s raft.Server) bool { return string(s.ID) == former.Name && string(s.Address) == p.Addr }) {
 				return nil // it has announced its own address meanwhile

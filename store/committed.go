@@ -203,8 +203,9 @@ func (m *member) saveMemo(exact bool) {
 	defer func() { <-m.record.saving }()
 	old := &m.record.saved
 	r := memo{cluster: m.knownCluster(), committed: m.committed(), forkedAt: m.record.forkedAt.Load(), found: m.displaced()}
-	if r.cluster == old.cluster && r.forkedAt == old.forkedAt && slices.Equal(r.found, old.found) &&
-		r.committed.end().term == old.committed.end().term && (!exact || r.committed.end() == old.committed.end()) {
+	unchanged := r.cluster == old.cluster && r.forkedAt == old.forkedAt && slices.Equal(r.found, old.found) &&
+		r.committed.end().term == old.committed.end().term && (!exact || r.committed.end() == old.committed.end())
+	if unchanged {
 		return
 	}
 	if m.logs.Set([]byte(memoKey), r.encode()) == nil { // a failure stops the member

@@ -265,13 +265,17 @@ func (m *member) meet(name string, theirs *introduction, reached string) (twin *
 	d.met[name] = theirs
 	d.mu.Unlock()
 	// Of two histories, the one that has a leader has the quorum.
-	if theirs.cluster != 0 && theirs.cluster == m.knownCluster() && !theirs.stopped && m.failure() == nil &&
-		((theirs.leads && theirs.term >= m.currentTerm()) || (theirs.led && !m.hasLeader())) {
+	runsInCluster := theirs.cluster != 0 && theirs.cluster == m.knownCluster() && !theirs.stopped
+	if runsInCluster && m.failure() == nil && m.defersTo(theirs) {
 		if index := m.committed().fork(theirs.committed); index != 0 {
 			_ = m.stopAtFork(index) // returns why the member has stopped
 		}
 	}
 	return nil
+}
+
+func (m *member) defersTo(theirs *introduction) bool {
+	return (theirs.leads && theirs.term >= m.currentTerm()) || (theirs.led && !m.hasLeader())
 }
 
 // relocate records a member's new address. The one that it names is preferred, since the one that was dialed may be a load balancer's.

@@ -52,12 +52,13 @@ func (l lineage) with(s span) lineage {
 func (l lineage) fork(other lineage) uint64 {
 	for _, a := range l {
 		for _, b := range other {
+			sumsDiffer := a.sum != 0 && b.sum != 0 && a.sum != b.sum
 			switch {
 			case a.term < b.term && a.last >= b.first:
 				return b.first
 			case a.term > b.term && b.last >= a.first:
 				return a.first
-			case a.term == b.term && a.first == b.first && a.sum != 0 && b.sum != 0 && a.sum != b.sum:
+			case a.term == b.term && a.first == b.first && sumsDiffer:
 				return a.first + 1
 			}
 		}

@@ -53,7 +53,9 @@ func (b *logBound) run(ctx context.Context, s *Store) {
 		return b.excess(file, free, snapshot, s.current.Load().bytes)
 	}
 	if d.overdue(s.cfg.SnapshotEntries) {
-		if err := d.raft.Snapshot().Error(); err != nil && !errors.Is(err, raft.ErrNothingNewToSnapshot) && ctx.Err() == nil && d.failure() == nil {
+		err := d.raft.Snapshot().Error()
+		failed := err != nil && !errors.Is(err, raft.ErrNothingNewToSnapshot)
+		if failed && ctx.Err() == nil && d.failure() == nil {
 			s.cfg.Logger.Sugar().Warnf("%s: cannot take a snapshot to shorten the Raft log: %v", s.cfg.Dir, err)
 		}
 	}

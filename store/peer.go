@@ -15,7 +15,9 @@ const MaxMembers = 7
 
 func (c Config) validateMember() error {
 	if c.Name == "" {
-		if len(c.Peers) > 0 || len(c.Hints) > 0 || c.Join || c.Listener != nil || c.Dial != nil || c.TLS != nil || c.MemoryDisk != nil {
+		clustered := len(c.Peers) > 0 || len(c.Hints) > 0 || c.Join ||
+			c.Listener != nil || c.Dial != nil || c.TLS != nil || c.MemoryDisk != nil
+		if clustered {
 			return fmt.Errorf("%w: Name is empty, and a member of a cluster must have one", ErrConfig)
 		}
 		return nil
@@ -31,11 +33,13 @@ func (c Config) validateMember() error {
 	}
 	names, addrs := map[string]bool{}, map[string]bool{}
 	for _, p := range c.Peers {
-		if p.Name == "" || p.Addr == "" || names[p.Name] || addrs[p.Addr] {
+		duplicate := names[p.Name] || addrs[p.Addr]
+		if p.Name == "" || p.Addr == "" || duplicate {
 			return fmt.Errorf("%w: Peers has %q at %q; names and addresses must be there and differ", ErrConfig, p.Name, p.Addr)
 		}
 		names[p.Name], addrs[p.Addr] = true, true
-		if (p.Name == c.Name && c.Listener == nil) || (p.Name != c.Name && c.Dial == nil) {
+		usesTCP := (p.Name == c.Name && c.Listener == nil) || (p.Name != c.Name && c.Dial == nil)
+		if usesTCP {
 			if _, _, err := net.SplitHostPort(p.Addr); err != nil {
 				return fmt.Errorf("%w: Peers has %q at %q, want HOST:PORT: %w", ErrConfig, p.Name, p.Addr, err)
 			}
@@ -46,6 +50,7 @@ func (c Config) validateMember() error {
 			return fmt.Errorf("%w: Hints[%d] is %q, want HOST:PORT", ErrConfig, i, addr)
 		}
 	}
+	lacksCertificate := c.TLS != nil && len(c.TLS.Certificates) == 0 && (c.TLS.GetCertificate == nil || c.TLS.GetClientCertificate == nil)
 	switch {
 	case !names[c.Name]:
 		return fmt.Errorf("%w: Peers does not have this member, %q", ErrConfig, c.Name)
@@ -53,7 +58,7 @@ func (c Config) validateMember() error {
 		return fmt.Errorf("%w: Join needs another member in Peers", ErrConfig)
 	case c.Restore != nil && (c.Join || len(c.Peers) > 1):
 		return fmt.Errorf("%w: Restore is for a cluster's first member; others join it", ErrConfig)
-	case c.TLS != nil && len(c.TLS.Certificates) == 0 && (c.TLS.GetCertificate == nil || c.TLS.GetClientCertificate == nil):
+	case lacksCertificate:
 		return fmt.Errorf("%w: TLS needs Certificates, or GetCertificate and GetClientCertificate: members accept and dial", ErrConfig)
 	}
 	return nil

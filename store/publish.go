@@ -52,8 +52,8 @@ func (s *Store) install(st *state) error {
 // catchUp installs a later state of the same store by adding to the watch log what is missing, if it is known.
 func (s *Store) catchUp(st *state) (done bool, err error) {
 	before := s.current.Load()
-	if before == nil || before.cluster == 0 || before.cluster != st.cluster || st.revision < before.revision ||
-		st.compacted > before.revision+1 {
+	sameCluster := before != nil && before.cluster != 0 && before.cluster == st.cluster
+	if !sameCluster || st.revision < before.revision || st.compacted > before.revision+1 {
 		return false, nil
 	}
 	log := logOf(s)

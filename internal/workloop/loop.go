@@ -238,7 +238,9 @@ func (l *Loop[K, C]) plan(t *task[K, C], o *outcome) {
 	} else {
 		l.endStreak(it)
 	}
-	if resync := l.cfg.Resync; resync > 0 && (o.exists || it.holders > 0) && (again == 0 || again > resync) {
+	resync := l.cfg.Resync
+	resyncComesFirst := resync > 0 && (again == 0 || again > resync)
+	if resyncComesFirst && (o.exists || it.holders > 0) {
 		l.schedule(it, delay[K, C]{at: o.ended.add(resync), cause: l.cfg.Resynced, priority: l.cfg.ResyncPriority})
 	}
 	keep := it.holders > 0 || o.Message != ""

@@ -73,7 +73,8 @@ func checkPasted(n *yaml.Node) error {
 		first, _ := utf8.DecodeRuneInString(n.Value)
 		last, _ := utf8.DecodeLastRuneInString(n.Value)
 		for _, space := range noBreakSpaces {
-			if first == space || last == space || strings.Contains(n.Value, ":"+string(space)) || strings.HasPrefix(n.Value, "-"+string(space)) {
+			atEdge := first == space || last == space
+			if atEdge || strings.Contains(n.Value, ":"+string(space)) || strings.HasPrefix(n.Value, "-"+string(space)) {
 				return &causeError{line: n.Line, cause: causeSpace}
 			}
 		}

@@ -89,7 +89,8 @@ func (l *linux) firewalls(ctx context.Context) []string {
 	var names []string
 	for _, object := range listed.Nftables {
 		c := object.Chain
-		if c.Hook == "forward" && ((c.Policy == "drop" && c.Name != "FORWARD") || c.Table == "firewalld") {
+		mayDrop := (c.Policy == "drop" && c.Name != "FORWARD") || c.Table == "firewalld"
+		if c.Hook == "forward" && mayDrop {
 			names = append(names, strings.Join([]string{c.Family, c.Table, c.Name}, " "))
 		}
 	}

@@ -64,7 +64,8 @@ func planFor(node string, nodes []*corev1.Node) plan {
 func addressOf(n *corev1.Node, v6 bool) (netip.Addr, bool) {
 	for _, a := range n.Status.Addresses {
 		ip, err := netip.ParseAddr(a.Address)
-		if a.Type == corev1.NodeInternalIP && err == nil && ip.Is6() == v6 && !ip.IsLoopback() {
+		usable := err == nil && ip.Is6() == v6 && !ip.IsLoopback()
+		if a.Type == corev1.NodeInternalIP && usable {
 			return ip, true
 		}
 	}

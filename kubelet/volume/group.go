@@ -27,7 +27,8 @@ func SetGroup(root *os.Root, dir string, group int, onMismatch bool) error {
 	if err != nil {
 		return err
 	}
-	if onMismatch && groupOf(top) == group && top.Mode()&fs.ModeSetgid != 0 && top.Mode()&groupDir == groupDir {
+	alreadySet := onMismatch && groupOf(top) == group && top.Mode()&fs.ModeSetgid != 0 && top.Mode()&groupDir == groupDir
+	if alreadySet {
 		return nil
 	}
 	err = files.Walk(inside, ".", func(name string, d fs.DirEntry, err error) error {

@@ -195,7 +195,8 @@ func projectOf(root *os.Root, f *os.File, dir string) (uint32, error) {
 	if err != nil {
 		return 0, err
 	}
-	if theirs.project != 0 || (own.project != 0 && (own.project < firstProject || own.project > lastProject)) {
+	foreignProject := own.project != 0 && (own.project < firstProject || own.project > lastProject)
+	if theirs.project != 0 || foreignProject {
 		return 0, errNoQuota
 	}
 	return own.project, nil
@@ -210,7 +211,8 @@ func newProject(f *os.File) (uint32, error) {
 		if err != nil {
 			return 0, err
 		}
-		if q.files > 0 || q.bytes > 0 || q.hardBlocks > 0 || q.softBlocks > 0 || q.hardFiles > 0 || q.softFiles > 0 {
+		inUse := q.files > 0 || q.bytes > 0 || q.hardBlocks > 0 || q.softBlocks > 0 || q.hardFiles > 0 || q.softFiles > 0
+		if inUse {
 			continue
 		}
 		if err := setProject(f, project, true); err != nil {

@@ -27,12 +27,16 @@ func hostUpstreams(file, addr string) []string {
 	var out []string
 	for _, server := range conf.Servers {
 		at := net.JoinHostPort(server, conf.Port)
-		if other, err := netip.ParseAddrPort(at); err == nil && other.Port() == self.Port() && (other.Addr() == self.Addr() || (self.Addr().IsUnspecified() && isOwn(other.Addr()))) {
+		if other, err := netip.ParseAddrPort(at); err == nil && listensAt(self, other) {
 			continue
 		}
 		out = append(out, at)
 	}
 	return out
+}
+
+func listensAt(self, other netip.AddrPort) bool {
+	return other.Port() == self.Port() && (other.Addr() == self.Addr() || (self.Addr().IsUnspecified() && isOwn(other.Addr())))
 }
 
 // isOwn reports whether an address is this machine's.

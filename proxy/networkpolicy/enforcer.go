@@ -107,7 +107,8 @@ func (e *Enforcer) Run(ctx context.Context, c client.Client, node string) error 
 	changes := make(chan struct{}, 1)
 	changed := func() { rungroup.Notify(changes) }
 	v.pods.OnChange(func(old, now *corev1.Pod) {
-		if old == nil || now == nil || old.UID != now.UID || !maps.Equal(old.Labels, now.Labels) || !slices.Equal(addressesOf(old), addressesOf(now)) {
+		addedOrRemoved := old == nil || now == nil || old.UID != now.UID
+		if addedOrRemoved || !maps.Equal(old.Labels, now.Labels) || !slices.Equal(addressesOf(old), addressesOf(now)) {
 			changed()
 		}
 	})
@@ -137,7 +138,8 @@ func (e *Enforcer) enforce(ctx context.Context, v *view, changes <-chan struct{}
 		state := v.snapshot(local)
 		var err error
 		rules := render(state)
-		if time.Since(writtenAt) >= resync || !reflect.DeepEqual(rules, written) || (len(waiting) > 0 && e.linksChanged()) {
+		stale := time.Since(writtenAt) >= resync || !reflect.DeepEqual(rules, written)
+		if stale || (len(waiting) > 0 && e.linksChanged()) {
 			bounded, cancel := context.WithTimeout(ctx, resync)
 			err = e.apply(bounded, rules)
 			cancel()

@@ -56,7 +56,8 @@ func peerSelector(peer networkingv1.NetworkPolicyPeer, namespace string, namespa
 	pods, podErr := metav1.LabelSelectorAsSelector(cmp.Or(peer.PodSelector, &metav1.LabelSelector{}))
 	spaces, spaceErr := metav1.LabelSelectorAsSelector(peer.NamespaceSelector)
 	return func(pod *corev1.Pod) bool {
-		if (peer.PodSelector == nil && peer.NamespaceSelector == nil) || podErr != nil || spaceErr != nil || !pods.Matches(labels.Set(pod.Labels)) {
+		selectsNothing := (peer.PodSelector == nil && peer.NamespaceSelector == nil) || podErr != nil || spaceErr != nil
+		if selectsNothing || !pods.Matches(labels.Set(pod.Labels)) {
 			return false
 		}
 		if peer.NamespaceSelector == nil {

@@ -118,7 +118,8 @@ func comment(s string) *string {
 		return nil
 	}
 	s = strings.Map(func(r rune) rune {
-		if r < ' ' || r > '~' || r == '"' || r == '\\' { // nft has no escape sequences
+		unprintable := r < ' ' || r > '~'
+		if unprintable || r == '"' || r == '\\' { // nft has no escape sequences
 			return '_'
 		}
 		return r

@@ -50,7 +50,8 @@ func (h *host) processes(container string, main *launched, only bool) map[int]pr
 	marker := []byte(markerEnv + "=" + container + "\x00")
 	for _, pid := range pids() {
 		stat, err := readStat(pid)
-		if err != nil || stat.state == 'Z' || stat.state == 'X' || pid == os.Getpid() {
+		exited := err != nil || stat.state == 'Z' || stat.state == 'X'
+		if exited || pid == os.Getpid() {
 			continue
 		}
 		same := main != nil && stat.session == main.pid && stat.start >= main.id.Start

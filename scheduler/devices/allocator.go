@@ -133,7 +133,7 @@ func (a *Allocator) look(w *wish, e *resourcev1.ExactDeviceRequest, node *corev1
 			switch {
 			case !tolerated(d.taints, w.tolerations):
 				tainted++
-			case !w.admin && (a.Used.devices[d.id] || (a.Used.has(d.id) && !deref(d.AllowMultipleAllocations))):
+			case !w.admin && a.isTaken(d):
 				taken++
 			default:
 				w.devices = append(w.devices, d)
@@ -157,6 +157,10 @@ func (a *Allocator) look(w *wish, e *resourcev1.ExactDeviceRequest, node *corev1
 		why += fmt.Sprintf(" (%s)", away)
 	}
 	return errors.New(why)
+}
+
+func (a *Allocator) isTaken(d *stocked) bool {
+	return a.Used.devices[d.id] || (a.Used.has(d.id) && !deref(d.AllowMultipleAllocations))
 }
 
 // compile compiles the selectors of a class and of a request.

@@ -98,7 +98,9 @@ func (w world) valid(choice, owner []int) bool {
 		}
 		takes += t.slices
 		nodes = append(nodes, t.numa)
-		if by := w.requests[owner[i]-1][choice[owner[i]-1]]; t.used || (t.tainted && !by.tolerates) || (by.model >= 0 && by.model != t.model) {
+		by := w.requests[owner[i]-1][choice[owner[i]-1]]
+		unsuitable := (t.tainted && !by.tolerates) || (by.model >= 0 && by.model != t.model)
+		if t.used || unsuitable {
 			return false
 		}
 	}
@@ -115,7 +117,8 @@ func (w world) valid(choice, owner []int) bool {
 				all++
 			}
 		}
-		if (by.count > 0 && got != by.count) || (by.count == 0 && (got != all || all == 0)) {
+		wrongCount := (by.count > 0 && got != by.count) || (by.count == 0 && (got != all || all == 0))
+		if wrongCount {
 			return false
 		}
 	}

@@ -92,11 +92,13 @@ type Extender struct {
 // server, which need not be running yet.
 func New(cfg Config) (*Extender, error) {
 	u, err := url.Parse(cfg.URLPrefix)
-	if err != nil || u.Host == "" || (u.Scheme != "http" && u.Scheme != "https") {
+	isHTTP := err == nil && u.Host != "" && (u.Scheme == "http" || u.Scheme == "https")
+	if !isHTTP {
 		return nil, fmt.Errorf("extender: URLPrefix: %q: want a URL such as https://host:8888/scheduler", cfg.URLPrefix)
 	}
+	noVerb := cfg.FilterVerb == "" && cfg.PrioritizeVerb == "" && cfg.PreemptVerb == "" && cfg.BindVerb == ""
 	switch {
-	case cfg.FilterVerb == "" && cfg.PrioritizeVerb == "" && cfg.PreemptVerb == "" && cfg.BindVerb == "":
+	case noVerb:
 		return nil, fmt.Errorf("extender: %s: want a verb (FilterVerb, PrioritizeVerb, PreemptVerb or BindVerb)", cfg.URLPrefix)
 	case cfg.PrioritizeVerb != "" && cfg.Weight <= 0:
 		return nil, fmt.Errorf("extender: %s: Weight: %d: want more than 0, since there is a PrioritizeVerb", cfg.URLPrefix, cfg.Weight)

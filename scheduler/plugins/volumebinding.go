@@ -188,8 +188,9 @@ func choose(s *volumeState, node *corev1.Node) (choice, *scheduler.Verdict) {
 				continue
 			}
 		}
-		if (selected != "" && selected != node.Name) || c.class.Provisioner == "kubernetes.io/no-provisioner" || !controller.ClassReaches(c.class, node) ||
-			controller.VolumeReservedFor(c.PersistentVolumeClaim, free) != nil { // which this node does not reach
+		canProvision := (selected == "" || selected == node.Name) && c.class.Provisioner != "kubernetes.io/no-provisioner" &&
+			controller.ClassReaches(c.class, node)
+		if !canProvision || controller.VolumeReservedFor(c.PersistentVolumeClaim, free) != nil { // which this node does not reach
 			return nil, scheduler.RejectForGood("node(s) didn't find available persistent volumes to bind")
 		}
 		if selected == "" && !volumerules.HasCapacity(c.driver, s.left, c.class.Name, c.Spec.Resources.Requests.Storage(), node) {

@@ -24,7 +24,8 @@ var setFields = [...]struct {
 func NewSetFields(set, old kind.Instance) iter.Seq2[string, agentapi.Level] {
 	return func(yield func(string, agentapi.Level) bool) {
 		for _, f := range setFields {
-			if hasField(set, f.goPath) && (old == nil || !hasField(old, f.goPath)) && !yield(f.jsonPath, f.level) {
+			added := hasField(set, f.goPath) && (old == nil || !hasField(old, f.goPath))
+			if added && !yield(f.jsonPath, f.level) {
 				return
 			}
 		}

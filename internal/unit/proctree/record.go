@@ -70,7 +70,8 @@ func loadRecord(path string, self owner) (r record, ok bool) {
 	}
 	defer f.Close()
 	info, err := f.Stat()
-	if err != nil || json.NewDecoder(f).Decode(&r) != nil || r.ID != filepath.Base(path) || r.Owner.Space != self.Space {
+	unreadable := err != nil || json.NewDecoder(f).Decode(&r) != nil
+	if unreadable || r.ID != filepath.Base(path) || r.Owner.Space != self.Space {
 		return r, false
 	}
 	if !strings.HasSuffix(string(r.Cgroup), "/"+cgroupPrefix+r.ID) {

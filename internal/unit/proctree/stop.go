@@ -101,7 +101,8 @@ func (t *Tree) expired() bool { return !t.deadline.IsZero() && !time.Now().Befor
 func (t *Tree) unspared(s *snapshot, members map[int]process) map[int]process {
 	var spared []process
 	for _, c := range t.commands {
-		if !t.closed && c.ctx.Err() == nil && (c.late || !t.expired()) {
+		wanted := !t.closed && c.ctx.Err() == nil
+		if wanted && (c.late || !t.expired()) {
 			spared = append(spared, c.roots(s, t.Owner.Session)...)
 		}
 	}
@@ -171,7 +172,8 @@ func (t *Tree) signal(st stopping) (r round) {
 	}
 	members := t.refresh(s)
 	r.pending, r.next = oldestFirst(st.scope(s, members)), st.deadline
-	if !t.deadline.IsZero() && t.deadline.Before(r.next) && (st.command == nil || !st.command.late) {
+	treeExpiresFirst := !t.deadline.IsZero() && t.deadline.Before(r.next)
+	if treeExpiresFirst && (st.command == nil || !st.command.late) {
 		r.next = t.deadline
 	}
 	// The cgroup may have processes that are too short-lived to be listed.
@@ -179,7 +181,8 @@ func (t *Tree) signal(st stopping) (r round) {
 	overdue := !time.Now().Before(r.next)
 	// So may a process group, which the kernel signals atomically. Its number is taken while it has a member.
 	if c := st.command; c != nil && !st.kept && !s.replaced(c.identity) {
-		if (r.done && s.incomplete) || (overdue && len(c.group(s, members)) > 0) {
+		mayHaveMissed := r.done && s.incomplete
+		if mayHaveMissed || (overdue && len(c.group(s, members)) > 0) {
 			c.signalGroup(syscall.SIGKILL)
 		}
 	}

@@ -240,7 +240,8 @@ func (t *Tree) reap(s *snapshot, found map[int]process) {
 			continue
 		}
 		_, ours := found[p.PID]
-		if ours || (p.session > 0 && p.session != p.PID && p.session != self.Session) || t.Cgroup.had(p.PID) {
+		inForeignSession := p.session > 0 && p.session != p.PID && p.session != self.Session
+		if ours || inForeignSession || t.Cgroup.had(p.PID) {
 			p.reap()
 		}
 	}

@@ -57,12 +57,13 @@ func (u *Unit) Step(ctx context.Context) (pending string, _ error) {
 	proposal := unit.GetAnnotations()[agentapi.ProposedRestartAnnotation]
 	denied := u.sparesBusy != nil && u.run != "" && proposal != "" && proposal != u.run
 	queued := u.deferred && u.run != "" && proposal == u.run
+	underWay := u.requested || queued
 	switch {
 	case unitstatus.Sleeps(s), restarted && (s.Available() || s.Phase == agent.Succeeded):
 		return "", nil
 	case !restarted && !accepted && denied:
 		return "", errors.New("the control plane may not request its restart, so restart it by name: " + proposal)
-	case !restarted && !accepted && !u.requested && !queued:
+	case !restarted && !accepted && !underWay:
 		return u.request(ctx, unit)
 	case s.Ended():
 		return "", fmt.Errorf("it has ended as %s", strings.TrimSuffix(fmt.Sprint(s.Phase, ": ", s.Message), ": "))

@@ -19,7 +19,8 @@ func copySleepAfter(e *agent.ExtendedStatus, n *agent.Needs, _ agent.Phase) bool
 
 // copyDrainPeriod also ends the drain of a unit that is canceled while it stops, since such a unit keeps its cause.
 func copyDrainPeriod(e *agent.ExtendedStatus, n *agent.Needs, phase agent.Phase) bool {
-	if n.DrainPeriod < 0 || (n.Canceled && len(n.Ports) > 0 && phase == agent.Stopping) {
+	drainCanceled := n.Canceled && len(n.Ports) > 0 && phase == agent.Stopping
+	if n.DrainPeriod < 0 || drainCanceled {
 		return setDuration(&e.DrainPeriod, 0, true)
 	}
 	return setDuration(&e.DrainPeriod, n.DrainPeriod, n.DrainPeriod > 0)

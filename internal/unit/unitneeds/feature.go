@@ -33,7 +33,9 @@ func (f *Feature) isNeeded(n *agent.Needs) bool { return f.needed != nil && f.ne
 func NewFeatures(now, before *agent.Needs) iter.Seq[Feature] {
 	return func(yield func(Feature) bool) {
 		for i := range table {
-			if f := &table[i].Feature; f.isNeeded(now) && (before == nil || !f.needed(before)) && !yield(*f) {
+			f := &table[i].Feature
+			added := f.isNeeded(now) && (before == nil || !f.needed(before))
+			if added && !yield(*f) {
 				return
 			}
 		}

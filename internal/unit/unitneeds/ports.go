@@ -77,7 +77,8 @@ func ValidAddresses(s *agent.UnitStatus) bool {
 	e := extended(s)
 	for name, text := range e.Addresses {
 		address, err := netip.ParseAddrPort(text)
-		if err != nil || address.Port() == 0 || !agentapi.IsUnitIP(address.Addr()) || !hasPort(e.Ports, name) {
+		unusable := err != nil || address.Port() == 0 || !agentapi.IsUnitIP(address.Addr())
+		if unusable || !hasPort(e.Ports, name) {
 			return false
 		}
 		if exposes(e.Ports, name, text) { // as an agent does that was rolled back

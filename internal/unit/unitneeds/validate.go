@@ -47,7 +47,8 @@ func validatePolicy(n *agent.Needs) error {
 // ValidateResources checks what a unit requests or an agent offers. verb says which.
 func ValidateResources(verb string, resources agent.Resources) error {
 	for name, amount := range resources {
-		if name == "" || name == "pods" || amount < 0 || amount > maxAmount {
+		outOfRange := amount < 0 || amount > maxAmount
+		if name == "" || name == "pods" || outOfRange {
 			return fmt.Errorf(`it %s %d of %q, want between 0 and 2^50 of a resource that has a name other than "pods"`, verb, amount, name)
 		}
 	}

@@ -128,7 +128,9 @@ func (m *arrayModel) change(index int, change func(*indexUnit)) {
 	if change(&u); u == *m.units[index] {
 		return
 	}
-	if m.units[index] = &u; u.deleted && !u.held && (u.status.Ended() || u.status.Agent == "") {
+	m.units[index] = &u
+	stopped := u.status.Ended() || u.status.Agent == ""
+	if u.deleted && !u.held && stopped {
 		delete(m.units, index)
 	}
 }

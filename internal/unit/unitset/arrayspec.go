@@ -78,7 +78,8 @@ func (s *Sets) validateArray(now *set, old kind.Instance, path *field.Path) (err
 	forbid(spec.MinAvailable != nil, "minAvailable", "an array has no disruption budget: omit this field")
 	forbid(spec.Paused, "paused", "an array has no rollouts: scale it to 0 to let its units finish, or set suspended to stop them")
 	// Only spare, which validateSpare rejects, leaves replicas without its default. An array stays editable after Needs has changed.
-	if len(errs) == 0 && spec.Replicas != nil && (old == nil || desiredOf(old) != *spec.Replicas) {
+	validSoFar := len(errs) == 0 && spec.Replicas != nil
+	if validSoFar && (old == nil || desiredOf(old) != *spec.Replicas) {
 		errs = append(errs, s.validateArrayTemplate(now, path)...)
 	}
 	return errs

@@ -53,7 +53,8 @@ func arrayOf(unit kind.Instance) controller.Key {
 // watchHeldUnits queues the array of a unit that has its finalizer, but is no longer its own.
 func (r *reconciler) watchHeldUnits() error {
 	r.units.OnChange(func(_, unit kind.Instance) {
-		if unit != nil && isHeld(unit) && (!r.Controls(unit) || setOf(unit) != arrayOf(unit)) {
+		orphaned := unit != nil && isHeld(unit) && (!r.Controls(unit) || setOf(unit) != arrayOf(unit))
+		if orphaned {
 			r.queue.Enqueue(arrayOf(unit))
 		}
 	})

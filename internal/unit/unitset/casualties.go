@@ -105,7 +105,7 @@ func (p *plan) blame(m *member) string {
 	}
 	// An agent that is lost always counts. One that stops in order counts during a proof, unless the set replaces its units as in a drain.
 	movable, inProof := !p.set.Spec.PerAgent, p.inProof(m)
-	if stop := m.status.LastStop(); stop != nil && stop.Start > 0 && stop.Agent != m.status.Agent && p.health[stop.Agent].offline() {
+	if stop := m.status.LastStop(); ranElsewhere(stop, m.status.Agent) && p.health[stop.Agent].offline() {
 		lost := stop.Reason == unitstate.ReasonLost || stop.Reason == unitstate.ReasonAgentGone
 		replaced := movable && (stop.Reason == unitstate.ReasonAgentLeft || p.hasPassed())
 		if lost || (inProof && !replaced) {
@@ -124,6 +124,10 @@ func (p *plan) blame(m *member) string {
 		return m.status.Agent
 	}
 	return ""
+}
+
+func ranElsewhere(stop *agent.Stop, current string) bool {
+	return stop != nil && stop.Start > 0 && stop.Agent != current
 }
 
 // inProof reports whether a unit has yet to pass its proof. Without a confirmation to wait for, that may have ended long ago.

@@ -20,7 +20,8 @@ const (
 func (r *reconciler) countConnections(ctx context.Context, p *plan) map[types.UID]int {
 	spec := &p.set.Spec
 	serves := func(m *member) bool { return m.ready() && !m.busy && len(m.extended().Ports) > 0 }
-	if spec.Ordered || spec.PerAgent || spec.Completions != nil || !slices.ContainsFunc(p.remove, serves) {
+	hasIdentities := spec.Ordered || spec.PerAgent || spec.Completions != nil
+	if hasIdentities || !slices.ContainsFunc(p.remove, serves) {
 		return nil
 	}
 	candidates := filter(p.members, serves)

@@ -121,21 +121,25 @@ func (h *handover) allows(m *member) bool {
 	blocked := h.unplaced || h.rejected
 	stuck := blocked && !h.underWay
 	surplus := h.hasSurplus()
+	needsLastIdle := h.idle == 1 && h.limits.Surge > 0 && !stuck && (!surplus || !h.replaced)
+	drainIsLimited := drained && h.limitsDrains
+	noCapacity := h.unplaced && stuck
+	blocksSuccessor := blocked && (!drained || h.suspect)
 	switch {
-	case h.idle == 1 && h.limits.Surge > 0 && !stuck && (!surplus || !h.replaced): // new work would find no unit until a successor starts
+	case needsLastIdle: // new work would find no unit until a successor starts
 		m.lastIdle = surplus
 		return false
 	case surplus: // its successor is available
 		return true
 	case !drained && !h.outdated(m): // its agent may only be restarting or unhealthy
 		return false
-	case drained && h.limitsDrains && (h.rejected || stuck):
+	case drainIsLimited && (h.rejected || stuck):
 		return h.serving > h.limits.Desired-h.limits.Unavailable
-	case drained && h.unplaced && stuck && !h.suspect: // waiting would not help, and the agent has to be emptied
+	case drained && noCapacity && !h.suspect: // waiting would not help, and the agent has to be emptied
 		return true
 	case drained && h.rejected: // the unit may hold the quota that its successor needs
 		return h.serving > h.limits.Desired-max(1, h.limits.Unavailable)
-	case h.limits.Surge == 0 || (blocked && (!drained || h.suspect)): // the unit has to make room for its successor
+	case h.limits.Surge == 0 || blocksSuccessor: // the unit has to make room for its successor
 		return h.serving > h.limits.Desired-h.limits.Unavailable
 	}
 	return false

@@ -68,8 +68,12 @@ func takesRequests(s *agent.UnitStatus, now time.Time) bool {
 	switch {
 	case s.AgentLost || unitstatus.Stranded(s):
 		return false
-	case s.Available() || unitstatus.HasStandIn(s) || unitstatus.Sleeps(s) || unitstatus.Is(s, unitstate.StoppingToSleep):
+	case s.Available() || unitstatus.HasStandIn(s) || sleepsOrFallsAsleep(s):
 		return true
 	}
 	return unitstatus.JustWoken(s, now)
+}
+
+func sleepsOrFallsAsleep(s *agent.UnitStatus) bool {
+	return unitstatus.Sleeps(s) || unitstatus.Is(s, unitstate.StoppingToSleep)
 }

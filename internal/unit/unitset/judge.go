@@ -61,6 +61,7 @@ type facts struct {
 func judge(f facts) verdict {
 	byRequests := !f.ruling.overruled && !f.ruling.optedOut
 	comparisonPending := !f.alone && (f.requests == evidence.NotYetKnown || f.unheard)
+	lacksEvidence := comparisonPending || f.unserved
 	switch {
 	case byRequests && (f.ruling.worse != "" || f.requests == evidence.Worse):
 		return worse
@@ -68,7 +69,7 @@ func judge(f facts) verdict {
 		return awaitsAgents
 	case f.suspects > 0 && f.casualties+f.suspects >= f.budget:
 		return awaitsSignOfLife
-	case byRequests && !f.trusted && (comparisonPending || f.unserved):
+	case byRequests && !f.trusted && lacksEvidence:
 		return awaitsRequests
 	case f.untried:
 		return awaitsProof
@@ -245,7 +246,8 @@ func (p *plan) retainUnits() {
 	drainWaits := !p.set.Spec.PerAgent && p.drainsToStable() // until the rollout yields
 	for _, m := range slices.Backward(p.members) {
 		mayStay := m.departure < leaves || (drainWaits && p.idle(m))
-		if left > 0 && m.active() && !p.updated(m) && mayStay && retains(m) {
+		retainable := left > 0 && m.active() && !p.updated(m) && mayStay
+		if retainable && retains(m) {
 			m.retained = true
 			left--
 		}
@@ -326,7 +328,8 @@ func (r *reconciler) evidenceKey(key controller.Key) evidence.Key {
 func validateRuling(obj, old kind.Instance) (errs field.ErrorList) {
 	check := func(key, problem string, valid func(string) bool) {
 		value, found := obj.GetAnnotations()[key]
-		if found && !valid(value) && (old == nil || old.GetAnnotations()[key] != value) {
+		invalid := found && !valid(value)
+		if invalid && (old == nil || old.GetAnnotations()[key] != value) {
 			errs = append(errs, field.Invalid(field.NewPath("metadata", "annotations").Key(key), value, problem))
 		}
 	}

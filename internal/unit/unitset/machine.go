@@ -120,13 +120,17 @@ func (s *Sets) Review(ctx context.Context, c client.Client, obj, old kind.Instan
 // reviewData warns about plain replicas with lasting data, at their creation and at each rollout. Spare units have none to lose.
 func (s *Sets) reviewData(obj, old kind.Instance) []string {
 	now, err := decode(obj)
-	if err != nil || now.Spec.Ordered || now.Spec.PerAgent || now.Spec.Spare != nil || now.Spec.Completions != nil {
+	if err != nil || !hasPlainReplicas(now) {
 		return nil
 	}
 	if keepsTemplate(now, old) || (!s.TemplateNeeds(obj).Data.Keep && !s.TemplateNeeds(cmp.Or(old, obj)).Data.Keep) {
 		return nil
 	}
 	return []string{"rollouts and scaling down remove the lasting data of this set's unclaimed units: a set with spec.ordered keeps it"}
+}
+
+func hasPlainReplicas(s *set) bool {
+	return !s.Spec.Ordered && !s.Spec.PerAgent && s.Spec.Spare == nil && s.Spec.Completions == nil
 }
 
 // keepsTemplate reports whether a write leaves the template of an existing set as it is.

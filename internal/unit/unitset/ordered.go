@@ -153,7 +153,8 @@ func (o *ordering) isTrial(m *member) bool { return m != nil && o.updated(m) && 
 
 // mayTry reports whether a further member may get the current template while some are down on it.
 func (o *ordering) mayTry(name string, trials int32) bool {
-	if trials == 0 || o.status.Progress == nil || o.status.StableRevision == 0 || o.trusts(o.current.Hash) {
+	unrestricted := trials == 0 || o.status.Progress == nil || o.status.StableRevision == 0
+	if unrestricted || o.trusts(o.current.Hash) {
 		return true
 	}
 	return trials < o.status.Progress.UnavailableReplicas && o.mayRepair(name)
@@ -171,7 +172,9 @@ func (o *ordering) awaitOutage() {
 	}
 	for index, m := range o.wanted {
 		name := memberName(o.set, index)
-		if _, down := o.status.UnavailableSince[name]; down && !o.isTrial(m) && !o.up(m) && !o.mayTry(name, o.trials) {
+		_, down := o.status.UnavailableSince[name]
+		downOnOldTemplate := down && !o.isTrial(m) && !o.up(m)
+		if downOnOldTemplate && !o.mayTry(name, o.trials) {
 			o.awaitsEnd = true
 			const format = `%s is down too, and gets this template once that has lasted %s, or you run "rollout continue"`
 			o.waitFor(format, name, deadlineOf(o.set))

@@ -233,7 +233,8 @@ func (m *orderedModel) checkStop(p *plan, index int) {
 		}
 		m.check(!other.terminating(), "db-%d stops while db-%d does", index, i)
 		m.check(index < desired || i < index || !other.active(), "db-%d is removed before db-%d", index, i)
-		if rolled && u.serves() && i < desired && other.hash != p.current.Hash {
+		awaitsUpdate := i < desired && other.hash != p.current.Hash
+		if rolled && u.serves() && awaitsUpdate {
 			inOrder := u.cost < other.cost || (u.cost == other.cost && (index > i || other.busy))
 			m.check(inOrder, "db-%d is replaced before db-%d", index, i)
 		}

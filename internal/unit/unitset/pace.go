@@ -30,7 +30,8 @@ func (p *plan) pace() pace {
 	}
 	next := pace{delay: min(time.Duration(len(p.members))*delayPerUnit, maxStatusDelay), awaited: map[types.UID]bool{}}
 	for _, m := range p.members {
-		if m.active() && (m.spared || m.departure != stays || p.outdated(m)) {
+		outgoing := m.active() && (m.spared || m.departure != stays || p.outdated(m))
+		if outgoing {
 			next.awaited[m.unit.GetUID()] = true
 			next.replacing = next.replacing || !m.busy
 		}
@@ -47,7 +48,7 @@ func (p pace) delayFor(was, m *member, now time.Time) time.Duration {
 		urgent = true
 	case m.status.Ended() && !p.replacing && !p.awaited[m.unit.GetUID()]:
 		return min(p.delay, m.untilReplaced(now))
-	case m.status.Ended() || m.status.AgentLost != was.status.AgentLost || m.hash != was.hash || m.agent != was.agent:
+	case m.status.Ended() || m.status.AgentLost != was.status.AgentLost || m.reassignedSince(was):
 		urgent = true
 	case was.busy && !m.busy && p.awaited[m.unit.GetUID()]:
 		urgent = true
@@ -59,6 +60,10 @@ func (p pace) delayFor(was, m *member, now time.Time) time.Duration {
 		return 0
 	}
 	return p.delay
+}
+
+func (m *member) reassignedSince(was *member) bool {
+	return m.hash != was.hash || m.agent != was.agent
 }
 
 // covers reports whether p treats every change as urgent that next does.

@@ -41,7 +41,8 @@ func (p *plan) planPerAgent() {
 		}
 	}
 	for _, m := range p.members {
-		if gone := byAgent[m.agent] != nil; gone && m.active() && (!m.busy || m.status.Agent == "") {
+		orphaned := byAgent[m.agent] != nil && m.active()
+		if orphaned && (!m.busy || m.status.Agent == "") {
 			p.discard(m)
 		}
 	}
@@ -67,7 +68,8 @@ func (p *plan) perAgentLimits(desired int) (surge int, maxUnavailable *intstr.In
 
 func (s *Sets) reviewSurge(obj, old kind.Instance) []string {
 	surge, _ := parseAmount(*fieldOf[*intstr.IntOrString](obj, "Spec", "MaxSurge"))
-	if surge <= 0 || !IsPerAgent(obj) || !s.TemplateNeeds(obj).Data.Keep || (old != nil && s.cfg.Kind.SameSpec(obj, old)) {
+	surgeIgnored := surge > 0 && IsPerAgent(obj) && s.TemplateNeeds(obj).Data.Keep
+	if !surgeIgnored || (old != nil && s.cfg.Kind.SameSpec(obj, old)) {
 		return nil
 	}
 	return []string{"spec.maxSurge: two units cannot share the lasting data of a machine, so this acts as maxUnavailable"}
@@ -87,7 +89,8 @@ func (p *plan) rollOver(places []place, surge, unavailable int) {
 		// So does one whose unit has failed since its proof.
 		doubted := p.untried || (p.status.Progress != nil && !p.inOutage(pl.name) && p.state(pl.new) != rollout.Available)
 		lost := doubted && !p.trusts(p.current.Hash) && pl.old == nil && !pl.broken && !pl.held
-		if lost || (pl.new != nil && (pl.terminating || (pl.old != nil && !pl.old.busy))) {
+		surging := pl.new != nil && (pl.terminating || (pl.old != nil && !pl.old.busy))
+		if lost || surging {
 			room--
 		}
 	}
@@ -164,7 +167,8 @@ func (p *plan) placeOf(name string, members []*member) place {
 		pl.broken = p.broken(name)
 		pl.held = p.untried && !p.trusts(p.current.Hash) && (!pl.broken || p.up(pl.old))
 	}
-	if pl.broken && !p.untried && pl.old == nil && p.state(pl.new) != rollout.Available {
+	brokenRegardless := pl.broken && !p.untried && pl.old == nil
+	if brokenRegardless && p.state(pl.new) != rollout.Available {
 		p.excuse(filter(members, p.updated))
 	}
 	return pl

@@ -149,8 +149,9 @@ func (p *plan) lacksAgents(m *member) bool {
 // resting reports whether a unit is suspended, or is claimed and unavailable, and keeps its place. Units of an untried template do not, or
 // one that suspends all its units would take over.
 func (p *plan) resting(m *member) bool {
+	mayRest := m.suspended || m.claimed()
 	switch {
-	case (!m.suspended && !m.claimed()) || !m.active() || p.available(m):
+	case !mayRest || !m.active() || p.available(m):
 		return false
 	case p.updated(m):
 		return !p.untried
@@ -167,7 +168,8 @@ func (p *plan) fallback() *revision {
 	left := func(m *member) bool { // an ended unit counts until it has been replaced, but not for as long as it is kept
 		return m.hash == p.stable.Hash && !m.deleted && (m.active() || remaining(m.status.EndedAt, m.backoff()+time.Minute, p.now) > 0)
 	}
-	if p.set.Spec.Paused || p.verdict == awaitsAgents || p.verdict == worse || slices.ContainsFunc(p.members, left) {
+	rolloutStopped := p.set.Spec.Paused || p.verdict == awaitsAgents || p.verdict == worse
+	if rolloutStopped || slices.ContainsFunc(p.members, left) {
 		return p.stable
 	}
 	return p.current
@@ -185,7 +187,7 @@ func (p *plan) addLike(n int32, c creation) {
 	var latest time.Time
 	for _, m := range slices.Concat(p.ended, p.retired) {
 		at := m.status.EndedAt
-		if at == nil || m.hash != c.revision.Hash || m.agent != c.agent || (c.replaces.UID != "" && m.replaces != c.replaces) {
+		if at == nil || !c.matches(m) {
 			continue
 		}
 		if m.untilReplaced(p.now) > 0 {
@@ -197,6 +199,10 @@ func (p *plan) addLike(n int32, c creation) {
 	for range min(int(n), maxBatch-len(p.create)) {
 		p.create = append(p.create, c)
 	}
+}
+
+func (c creation) matches(m *member) bool {
+	return m.hash == c.revision.Hash && m.agent == c.agent && (c.replaces.UID == "" || m.replaces == c.replaces)
 }
 
 // stop deletes a unit and returns true, unless it is busy, retained or waking, or the disruption budget needs it.
@@ -211,7 +217,8 @@ func (p *plan) stop(m *member) bool {
 // spend charges the stop of a unit to the disruption budget, or returns false if the unit must stay.
 func (p *plan) spend(m *member) bool {
 	returns := m.waking || m.settling || (m.departure >= leaves && p.inRestart(m))
-	if m.busy || m.retained || returns || (p.available(m) && p.spare <= 0) || (p.protectedInProof(m) && p.spare+p.proving <= 0) {
+	mustStay := m.busy || m.retained || returns
+	if mustStay || p.budgetNeeds(m) {
 		m.spared = true
 		return false
 	}
@@ -221,6 +228,10 @@ func (p *plan) spend(m *member) bool {
 		p.proving--
 	}
 	return true
+}
+
+func (p *plan) budgetNeeds(m *member) bool {
+	return (p.available(m) && p.spare <= 0) || (p.protectedInProof(m) && p.spare+p.proving <= 0)
 }
 
 // discard deletes a unit without asking the disruption budget.

@@ -8,6 +8,7 @@ import (
 
 	"k8s.io/apimachinery/pkg/types"
 
+	"github.com/keelson-dev/keelson/apiserver/kind"
 	"github.com/keelson-dev/keelson/controller"
 )
 
@@ -75,8 +76,9 @@ func (f *refiller) note(was, m *member) (handled bool) {
 	if !permitted {
 		return false
 	}
+	justFailed := m != nil && was.active() && m.status.Ended() && !m.deleted && m.failures() > 0
 	switch key := setOf(was.unit); {
-	case m != nil && was.active() && m.status.Ended() && !m.deleted && m.failures() > 0: // the plan backs off
+	case justFailed: // the plan backs off
 		f.withdraw(key)
 	case m != nil && m.busy && !was.busy, was.busy && (m == nil || !m.active()):
 		f.steps.Enqueue(key)
@@ -133,7 +135,7 @@ func (f *refiller) Reconcile(ctx context.Context, key controller.Key) (controlle
 	}
 	n, p := f.missing(key)
 	obj, exists := f.sets.Get(key.Namespace, key.Name)
-	if n <= 0 || !exists || obj.GetUID() != p.uid || obj.GetGeneration() != p.set.Generation || obj.GetDeletionTimestamp() != nil {
+	if n <= 0 || !exists || p.isStale(obj) {
 		return controller.Result{}, nil
 	}
 	step := &plan{snapshot: &snapshot{set: p.set}}
@@ -145,4 +147,8 @@ func (f *refiller) Reconcile(ctx context.Context, key controller.Key) (controlle
 		f.steps.Enqueue(key)
 	}
 	return controller.Result{}, nil
+}
+
+func (p *permit) isStale(obj kind.Instance) bool {
+	return obj.GetUID() != p.uid || obj.GetGeneration() != p.set.Generation || obj.GetDeletionTimestamp() != nil
 }

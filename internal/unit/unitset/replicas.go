@@ -144,7 +144,9 @@ func (p *plan) stopSurplus(m *member) bool {
 // surplus returns how many of the units that no rollout replaces are too many. A halted rollout keeps its surge.
 func (p *plan) surplus(kept []*member, limits rollout.Limits) int32 {
 	surplus := int32(len(kept)) + p.busyBeyondSurge(limits) - limits.Desired
-	if updated := count(kept, p.updated); p.halted && limits.Desired > 0 && updated > 0 && int(updated) < len(kept) {
+	updated := count(kept, p.updated)
+	partlyUpdated := updated > 0 && int(updated) < len(kept)
+	if p.halted && limits.Desired > 0 && partlyUpdated {
 		return surplus - min(limits.Surge, max(0, surplus))
 	}
 	return surplus

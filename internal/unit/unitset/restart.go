@@ -54,9 +54,13 @@ func (p *plan) planRestarts(stored *set) {
 
 // inRestart reports whether a unit is unavailable only for a requested restart, so that a drain must not take it for broken.
 func (p *plan) inRestart(m *member) bool {
+	if m.restarting {
+		return true
+	}
 	stop := m.status.LastStop()
-	if m.restarting || stop == nil || stop.Reason != unitstate.ReasonRestarted || m.offline() || p.available(m) {
-		return m.restarting
+	restarted := stop != nil && stop.Reason == unitstate.ReasonRestarted
+	if !restarted || m.offline() || p.available(m) {
+		return false
 	}
 	left := remaining(&stop.At, deadlineOf(p.set), p.now)
 	p.wake(left)
@@ -67,7 +71,8 @@ func (p *plan) inRestart(m *member) bool {
 // only if it is set.
 func keptInRestart(set *set, desired int32) int32 {
 	unavailable := rollout.Resolve(desired, set.Spec.MaxSurge, set.Spec.MaxUnavailable).Unavailable
-	if set.Spec.Ordered || (set.Spec.MaxUnavailable == nil && (unavailable == 0 || set.Spec.PerAgent)) {
+	oneAtATime := set.Spec.Ordered || (set.Spec.MaxUnavailable == nil && (unavailable == 0 || set.Spec.PerAgent))
+	if oneAtATime {
 		unavailable = 1
 	}
 	return max(desired-unavailable, minAvailable(set.Spec.MinAvailable, desired, set.Spec.PerAgent))

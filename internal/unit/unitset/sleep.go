@@ -24,7 +24,8 @@ func (m *member) onCall() bool { return m.asleep() && !m.offline() }
 func (p *plan) markWaking() {
 	for _, m := range p.members {
 		expected := unitstatus.JustWoken(m.status, p.now) && m.active() && !m.suspended && !m.offline() && !m.crashed() && !m.casualty()
-		if !expected || m.ready() || (m.is(unitstate.InQueue) && p.unplaceable(m)) {
+		starting := expected && !m.ready()
+		if !starting || (m.is(unitstate.InQueue) && p.unplaceable(m)) {
 			continue
 		}
 		left := remaining(m.status.QueuedAt, min(shortOutage, deadlineOf(p.set)/4), p.now) // a proof may take half of the deadline
@@ -69,7 +70,8 @@ func (p *plan) blockedSleeper() *member {
 		return nil
 	}
 	for _, m := range p.members {
-		if m.active() && !p.updated(m) && m.is(unitstate.Waking) && p.unplaceable(m) {
+		wakingOnOldTemplate := m.active() && !p.updated(m) && m.is(unitstate.Waking)
+		if wakingOnOldTemplate && p.unplaceable(m) {
 			return m
 		}
 	}

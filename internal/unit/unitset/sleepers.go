@@ -28,8 +28,7 @@ const quotaPoll = 500 * time.Millisecond
 
 // observeSleep tells a snapshot whether its set creates the units of goal asleep.
 func (r *reconciler) observeSleep(snap *snapshot, goal *set) {
-	spec := &snap.set.Spec
-	if spec.Ordered || spec.PerAgent || spec.Completions != nil || spec.Spare != nil {
+	if !hasPlainReplicas(snap.set) {
 		return
 	}
 	needs, _ := r.templateNeeds(goal) // the creation of a unit reports the error
@@ -105,7 +104,8 @@ func (p *plan) setSleepersAside(s *stage, sleepers []*member) {
 
 	starting := slices.ContainsFunc(s.kept, func(m *member) bool { return !m.busy && !p.serves(m) })
 	full := int32(len(s.kept)+len(s.outgoing)) >= s.limits.Desired
-	if len(sleepers) == 0 || starting || !full || !slices.ContainsFunc(s.outgoing, p.outdated) || !p.needsPlace() {
+	mayGivePlace := len(sleepers) > 0 && !starting && full
+	if !mayGivePlace || !slices.ContainsFunc(s.outgoing, p.outdated) || !p.needsPlace() {
 		return
 	}
 	// At a quota, a sleeper gives its place to the first successor. That is one more awake, so from then on an old unit can stop first.

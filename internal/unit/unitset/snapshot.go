@@ -198,7 +198,8 @@ func (r *reconciler) observe(obj kind.Instance, units []kind.Instance) (*snapsho
 			d = r.departureFrom(m.status.Agent)
 			departures[m.status.Agent] = d
 		}
-		if (d == evacuates && !m.pinned) || (d != evacuates && m.status.Policy.OnLost != agent.Stay && !m.heldByData()) {
+		mayDepart := (d == evacuates && !m.pinned) || (d != evacuates && m.status.Policy.OnLost != agent.Stay && !m.heldByData())
+		if mayDepart {
 			m.departure = d
 		}
 		snap.members[i] = m

@@ -93,7 +93,8 @@ func (p *plan) trimToMax(kept, outgoing []*member) (_, _ []*member) {
 	}
 	excess := int32(len(kept)+len(outgoing)) - p.set.Spec.Spare.Max
 	for _, m := range p.members { // in the order of removal
-		if excess > 0 && m.active() && !m.busy && !m.removed {
+		removable := excess > 0 && m.active() && !m.busy && !m.removed
+		if removable {
 			p.discard(m)
 			excess--
 		}
@@ -145,7 +146,8 @@ func validateSpare(set *set, old kind.Instance, path *field.Path) (errs field.Er
 	spec, spare := &set.Spec, set.Spec.Spare
 	if spare == nil {
 		// A client of release 81e41234 drops the field in any update, and replicas then gets its default.
-		if old != nil && spareOf(old) != nil && spec.Replicas != nil && *spec.Replicas == 1 {
+		hadSpare := old != nil && spareOf(old) != nil
+		if hadSpare && spec.Replicas != nil && *spec.Replicas == 1 {
 			problem := "to remove it, set replicas to a number other than the default, 1; a client of an earlier release must use a patch"
 			return field.ErrorList{field.Required(path.Child("spare"), problem)}
 		}

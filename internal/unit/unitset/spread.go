@@ -43,7 +43,8 @@ func (p *plan) spreadRemovals() {
 		counts, numbers := map[string]int{}, map[*member]int{}
 		number := func(match func(*member) bool) {
 			for _, m := range slices.Backward(p.members) {
-				if numbers[m] == 0 && m.active() && m.status.Agent != "" && match(m) {
+				uncounted := numbers[m] == 0 && m.active() && m.status.Agent != ""
+				if uncounted && match(m) {
 					domain := domainOf[m.status.Agent]
 					counts[domain]++
 					numbers[m] = counts[domain]

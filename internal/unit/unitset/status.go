@@ -203,7 +203,7 @@ func (p *plan) trackProgress(t *tally) (overdue bool) {
 		return false
 	case p.exceeded():
 		return true
-	case t.complete || t.waiting || t.unreachable || p.awaitsEnd || p.awaitsDrain() || p.awaitsTraffic():
+	case p.deadlineSuspended(t):
 		s.Progress.Time = nil
 		return false
 	case s.Progress.Time == nil, p.drainAdvanced(), t.available+t.resting > s.Progress.AvailableReplicas,
@@ -215,6 +215,10 @@ func (p *plan) trackProgress(t *tally) (overdue bool) {
 	left := max(remaining(s.Progress.Time, deadline, p.now), deadline-p.now.Sub(p.started))
 	p.wake(left)
 	return left == 0
+}
+
+func (p *plan) deadlineSuspended(t *tally) bool {
+	return t.complete || t.waiting || t.unreachable || p.awaitsEnd || p.awaitsDrain() || p.awaitsTraffic()
 }
 
 // scaledToZero reports whether a set neither has nor wants a unit.
@@ -276,7 +280,8 @@ func (p *plan) describe(t *tally) string {
 func (p *plan) describeObstacles(t *tally) (text string) {
 	s := &p.status
 	failed := slices.Concat(t.failed, filter(p.successors, (*member).crashed))
-	if (p.set.Spec.PerAgent && s.DesiredReplicas == 0) || (p.matchesNoAgent && t.idle > 0) {
+	noAgent := (p.set.Spec.PerAgent && s.DesiredReplicas == 0) || (p.matchesNoAgent && t.idle > 0)
+	if noAgent {
 		text += "; the template matches no agent"
 	}
 	if p.spare <= 0 && p.set.Spec.MinAvailable != nil && t.idle > 0 {

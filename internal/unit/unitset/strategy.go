@@ -123,7 +123,9 @@ func (s *Sets) validate(obj, old kind.Instance) field.ErrorList {
 	errs = append(errs, validateSpare(now, old, path)...)
 	errs = append(errs, validateRuling(obj, old)...)
 	errs = append(errs, validateMinAwake(now, path.Child("minAwake"))...)
-	if n := now.Spec.Replicas; n != nil && *n > maxReplicas && (old == nil || *n > desiredOf(old)) { // a stored set may be larger
+	n := now.Spec.Replicas
+	tooMany := n != nil && *n > maxReplicas
+	if tooMany && (old == nil || *n > desiredOf(old)) { // a stored set may be larger
 		errs = append(errs, field.Invalid(path.Child("replicas"), *n, fmt.Sprintf("must be at most %d", maxReplicas)))
 	}
 	if len(now.Name) > validation.LabelValueMaxLength { // it becomes the value of agent.SetLabel
@@ -165,8 +167,10 @@ func validateNumbers(set *set, path *field.Path) (errs field.ErrorList) {
 		return n
 	}
 	amount("minAvailable", spec.MinAvailable)
-	switch surge, unavailable := amount("maxSurge", spec.MaxSurge), amount("maxUnavailable", spec.MaxUnavailable); {
-	case unavailable == 0 && (surge == 0 || (surge == unset && spec.PerAgent)):
+	surge, unavailable := amount("maxSurge", spec.MaxSurge), amount("maxUnavailable", spec.MaxUnavailable)
+	noSurge := surge == 0 || (surge == unset && spec.PerAgent)
+	switch {
+	case unavailable == 0 && noSurge:
 		errs = append(errs, field.Invalid(path.Child("maxUnavailable"), 0, "may be 0 only if maxSurge is above 0"))
 	case spec.PerAgent && surge > 0 && unavailable > 0:
 		errs = append(errs, field.Invalid(path.Child("maxSurge"), spec.MaxSurge.String(), "with perAgent, must be 0 if maxUnavailable is above 0"))

@@ -54,7 +54,7 @@ func (p *plan) pairSuccessors() {
 	hidden := map[*member]bool{}
 	for _, m := range slices.Backward(unstarted) { // the bound ones first
 		switch old, bound := serving[m.awaits()], m.status.Agent != ""; {
-		case old != nil && old.successor == nil && p.updated(m) && p.canPrepareBeside(old) && (bound || old.site.open):
+		case p.canSucceed(m, old) && (bound || old.site.open):
 			old.successor = m
 			p.successors = append(p.successors, m)
 		case old != nil, !bound: // without its predecessor, the scheduler does not place it
@@ -67,6 +67,10 @@ func (p *plan) pairSuccessors() {
 		hidden[m] = true
 	}
 	p.members = filter(p.members, func(m *member) bool { return !hidden[m] })
+}
+
+func (p *plan) canSucceed(m, old *member) bool {
+	return old != nil && old.successor == nil && p.updated(m) && p.canPrepareBeside(old)
 }
 
 // canPrepareBeside reports whether the agent of an old unit could prepare its successor, now or when it takes units again.

@@ -140,8 +140,9 @@ func (r *reconciler) agentChanged(old, now kind.Instance) {
 	if reflect.DeepEqual(before, after) {
 		return
 	}
-	if before.name != after.name || before.departure != after.departure || before.online != after.online || before.health != after.health ||
-		before.cordoned != after.cordoned {
+	stateChanged := before.name != after.name || before.departure != after.departure || before.online != after.online ||
+		before.health != after.health || before.cordoned != after.cordoned
+	if stateChanged {
 		r.enqueueSetsOn(cmp.Or(after.name, before.name))
 	}
 	for key, value := range r.interests.Range {
@@ -160,7 +161,8 @@ func (r *reconciler) watchOccupants(o Occupants) error {
 			return
 		}
 		name := o.Agent(old)
-		if name != "" && (now == nil || o.Agent(now) != name) && r.departureFrom(name) == evacuates && !r.occupied(name) {
+		departed := name != "" && (now == nil || o.Agent(now) != name)
+		if departed && r.departureFrom(name) == evacuates && !r.occupied(name) {
 			r.enqueueSetsOn(name)
 		}
 	})

@@ -12,7 +12,8 @@ import (
 
 // holdsUpDrain reports whether a rollout has to yield.
 func (p *plan) holdsUpDrain() bool {
-	if p.status.Progress == nil || p.set.Spec.PerAgent || p.ruling.overruled || !p.drainsToStable() {
+	neverYields := p.status.Progress == nil || p.set.Spec.PerAgent || p.ruling.overruled
+	if neverYields || !p.drainsToStable() {
 		return false
 	}
 	if p.yielded() { // the units that showed why are gone

@@ -158,7 +158,7 @@ func Changes(stored, now *agent.UnitStatus, w Write) Fields {
 func differences(was, now *agent.UnitStatus) (reserved, others Fields) {
 	for i, f := range statusFields {
 		switch {
-		case f.extended && now.Keelson == nil && (f.by != unitstate.ControlPlane || f.kept):
+		case f.extended && now.Keelson == nil && f.mayBeDropped():
 		// A conversion that was written before Keelson existed drops it. That is harmless unless it has terms that still apply.
 		case f.equal(was, now):
 		case f.by == unitstate.ControlPlane:
@@ -168,6 +168,10 @@ func differences(was, now *agent.UnitStatus) (reserved, others Fields) {
 		}
 	}
 	return reserved, others
+}
+
+func (f statusField) mayBeDropped() bool {
+	return f.by != unitstate.ControlPlane || f.kept
 }
 
 // replay returns what Complete makes of a write whose sender has left the control plane's fields alone.

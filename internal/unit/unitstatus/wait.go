@@ -13,7 +13,8 @@ import (
 // waitDeadline returns when a unit exceeds Needs.WaitTimeout, unless that is not being counted.
 func waitDeadline(s *agent.UnitStatus, c *Observe) (deadline time.Time, counts bool) {
 	waits := (Is(s, unitstate.InQueue) && !Moving(s)) || (s.Phase == agent.Bound && s.StartedAt == nil)
-	if c.Needs.WaitTimeout <= 0 || !waits || (HasPredecessor(s) && s.Keelson.Prepared) { // it is then up to its set
+	exempt := c.Needs.WaitTimeout <= 0 || !waits
+	if exempt || (HasPredecessor(s) && s.Keelson.Prepared) { // it is then up to its set
 		return time.Time{}, false
 	}
 	since := c.Created

@@ -66,7 +66,8 @@ func stamp(s *agent.UnitStatus, now time.Time) {
 func extend(was, now *agent.UnitStatus, w Write) {
 	ofAgent := slices.Contains([]string{unitstate.ReasonPreparing, unitstate.ReasonPrepareFailed, unitstate.ReasonDraining}, now.Reason)
 	ofState := now.Reason == was.Reason && Is(was, unitstate.Adopted|unitstate.HeldBack|unitstate.StoppingToSleep)
-	if (ofAgent || ofState) && now.Phase == agent.Stopping && was.Phase != agent.Stopping { // an eviction that gives no reason of its own
+	beginsToStop := now.Phase == agent.Stopping && was.Phase != agent.Stopping
+	if (ofAgent || ofState) && beginsToStop { // an eviction that gives no reason of its own
 		now.Reason, now.Message = "", ""
 	}
 	process, stop := processOf(was, now), lastStop(was, now, w.Time)
@@ -90,7 +91,8 @@ func extend(was, now *agent.UnitStatus, w Write) {
 		now.Keelson.EarlierFailure = nil
 	}
 	for _, f := range statusFields {
-		if (ends && f.untilEnded) || (unbinds && f.untilUnbound) {
+		expires := (ends && f.untilEnded) || (unbinds && f.untilUnbound)
+		if expires {
 			f.in(now).SetZero()
 		}
 	}

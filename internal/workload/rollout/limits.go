@@ -19,7 +19,8 @@ func Resolve(desired int32, maxSurge, maxUnavailable *intstr.IntOrString) Limits
 	quarter := new(intstr.FromString("25%"))
 	surge, surgeErr := intstr.GetScaledValueFromIntOrPercent(cmp.Or(maxSurge, quarter), int(desired), true)
 	unavailable, unavailableErr := intstr.GetScaledValueFromIntOrPercent(cmp.Or(maxUnavailable, quarter), int(desired), false)
-	if surgeErr != nil || unavailableErr != nil || (surge <= 0 && unavailable <= 0) {
+	bothZero := surge <= 0 && unavailable <= 0
+	if surgeErr != nil || unavailableErr != nil || bothZero {
 		return Limits{Desired: desired, Unavailable: min(1, desired)}
 	}
 	return Limits{Desired: desired, Surge: int32(max(0, surge)), Unavailable: int32(min(max(0, unavailable), int(desired)))}

@@ -9,7 +9,8 @@ import (
 func Ordinal(set, name string) int {
 	text, ok := strings.CutPrefix(name, set+"-")
 	n, err := strconv.Atoi(text)
-	if !ok || err != nil || n < 0 || strconv.Itoa(n) != text {
+	canonical := err == nil && n >= 0 && strconv.Itoa(n) == text
+	if !ok || !canonical {
 		return -1
 	}
 	return n

@@ -78,7 +78,9 @@ func (s *Storage) CreateVolume(ctx context.Context, r *csi.CreateVolumeRequest) 
 		old := s.volumes[v.spec.VolumeId]
 		s.mu.Unlock()
 		if old != nil {
-			if has := old.spec.CapacityBytes; has < r.CapacityRange.GetRequiredBytes() || (r.CapacityRange.GetLimitBytes() > 0 && has > r.CapacityRange.LimitBytes) || old.block != v.block {
+			has := old.spec.CapacityBytes
+			tooLarge := r.CapacityRange.GetLimitBytes() > 0 && has > r.CapacityRange.LimitBytes
+			if has < r.CapacityRange.GetRequiredBytes() || tooLarge || old.block != v.block {
 				return nil, status.Errorf(codes.AlreadyExists, "there is a volume %q, with %d bytes, that is not as this one shall be", r.Name, has)
 			}
 			return &csi.CreateVolumeResponse{Volume: old.spec}, nil

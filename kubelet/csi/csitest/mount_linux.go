@@ -23,7 +23,8 @@ func bind(data, at string, readOnly bool) error {
 // unmount undoes bind, if it was there.
 func unmount(at string) error {
 	err := unix.Unmount(at, unix.UMOUNT_NOFOLLOW)
-	if err == nil || errors.Is(err, unix.EINVAL) || errors.Is(err, unix.ENOENT) || errors.Is(err, unix.EPERM) {
+	notMounted := errors.Is(err, unix.EINVAL) || errors.Is(err, unix.ENOENT) || errors.Is(err, unix.EPERM)
+	if err == nil || notMounted {
 		return nil // the last: who may not unmount has not mounted
 	}
 	return &fs.PathError{Op: "unmount", Path: at, Err: err}

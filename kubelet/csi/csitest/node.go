@@ -112,10 +112,14 @@ func (n *Node) attached(id string, with map[string]string) (*volume, error) {
 		return nil, err
 	case !n.reaches(v):
 		return nil, status.Errorf(codes.FailedPrecondition, "volume %s can't be reached from node %s", id, n.id)
-	case !n.storage.config.NoAttach && !v.ephemeral && (v.attached[n.id] == nil || with[AttachmentKey] != id+"@"+n.id):
+	case n.needsAttachment(v) && (v.attached[n.id] == nil || with[AttachmentKey] != id+"@"+n.id):
 		return nil, status.Errorf(codes.FailedPrecondition, "volume %s is not attached to node %s, or publish_context is not what attaching returned", id, n.id)
 	}
 	return v, nil
+}
+
+func (n *Node) needsAttachment(v *volume) bool {
+	return !n.storage.config.NoAttach && !v.ephemeral
 }
 
 // NodeStageVolume implements csi.NodeServer.
@@ -237,7 +241,8 @@ func (n *Node) mayPublish(r *csi.NodePublishVolumeRequest) (*volume, error) {
 	if v.block != (r.VolumeCapability.GetBlock() != nil) {
 		return nil, status.Errorf(codes.InvalidArgument, "volume %s has the other access type", r.VolumeId)
 	}
-	if at := n.staged[r.VolumeId]; !n.storage.config.NoStage && !v.ephemeral && (at == "" || at != r.StagingTargetPath) {
+	needsStaging := !n.storage.config.NoStage && !v.ephemeral
+	if at := n.staged[r.VolumeId]; needsStaging && (at == "" || at != r.StagingTargetPath) {
 		return nil, status.Errorf(codes.FailedPrecondition, "volume %s is not staged at %q", r.VolumeId, r.StagingTargetPath)
 	}
 	for at, other := range n.published {

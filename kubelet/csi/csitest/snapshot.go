@@ -84,7 +84,8 @@ func (s *Storage) ListSnapshots(_ context.Context, r *csi.ListSnapshotsRequest) 
 	var all []*csi.ListSnapshotsResponse_Entry
 	for _, id := range slices.Sorted(maps.Keys(s.snapshots)) {
 		snap := s.snapshots[id]
-		if (r.SnapshotId == "" || r.SnapshotId == id) && (r.SourceVolumeId == "" || r.SourceVolumeId == snap.SourceVolumeId) {
+		selected := (r.SnapshotId == "" || r.SnapshotId == id) && (r.SourceVolumeId == "" || r.SourceVolumeId == snap.SourceVolumeId)
+		if selected {
 			all = append(all, &csi.ListSnapshotsResponse_Entry{Snapshot: snap})
 		}
 	}

@@ -68,8 +68,9 @@ func Load(config, binDir string) (Providers, error) {
 }
 
 func newProvider(c configv1.CredentialProvider, binDir string) (*provider, error) {
+	isFileName := c.Name != "" && c.Name != "." && c.Name != ".." && !strings.ContainsAny(c.Name, `/\ `)
 	switch {
-	case c.Name == "" || c.Name == "." || c.Name == ".." || strings.ContainsAny(c.Name, `/\ `):
+	case !isFileName:
 		return nil, fmt.Errorf("name %q: want the name of a file in %s", c.Name, binDir)
 	case c.APIVersion != protocolVersion:
 		return nil, fmt.Errorf("apiVersion %q: want %s", c.APIVersion, protocolVersion)
@@ -90,7 +91,8 @@ func newProvider(c configv1.CredentialProvider, binDir string) (*provider, error
 		if err == nil {
 			_, err = path.Match(u.Hostname(), "")
 		}
-		if err != nil || u.Hostname() == "" || strings.Contains(pattern, "://") || strings.Contains(u.Path, "*") {
+		malformed := err != nil || u.Hostname() == "" || strings.Contains(pattern, "://")
+		if malformed || strings.Contains(u.Path, "*") {
 			return nil, fmt.Errorf("matchImages %q: want HOST[:PORT][/PATH], with globs in the host only", pattern)
 		}
 	}

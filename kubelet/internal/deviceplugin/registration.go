@@ -88,8 +88,7 @@ func (m *Manager) register(ctx context.Context, info plugins.Plugin) error {
 	if !slices.Contains(info.Versions, api.Version) {
 		return fmt.Errorf("the plugin supports the API versions %v: want %s", info.Versions, api.Version)
 	}
-	if n := info.Name; !strings.Contains(n, "/") || strings.Contains(n, corev1.ResourceDefaultNamespacePrefix) ||
-		strings.HasPrefix(n, corev1.DefaultResourceRequestsPrefix) || len(validation.IsQualifiedName(corev1.DefaultResourceRequestsPrefix+n)) > 0 {
+	if n := info.Name; !isExtendedResource(n) {
 		return fmt.Errorf("resource name %q: want an extended resource, such as example.com/gpu", n)
 	}
 	conn, err := unixsocket.Dial(info.Endpoint)
@@ -123,6 +122,12 @@ func (m *Manager) register(ctx context.Context, info plugins.Plugin) error {
 		m.follow(ctx, name, p, info.Endpoint)
 	})
 	return nil
+}
+
+func isExtendedResource(name string) bool {
+	return strings.Contains(name, "/") && !strings.Contains(name, corev1.ResourceDefaultNamespacePrefix) &&
+		!strings.HasPrefix(name, corev1.DefaultResourceRequestsPrefix) &&
+		len(validation.IsQualifiedName(corev1.DefaultResourceRequestsPrefix+name)) == 0
 }
 
 // follow keeps a resource's devices up to date for as long as the plugin's socket exists.

@@ -103,12 +103,13 @@ func showUnit(ctx context.Context, unit string, ofUser bool) string {
 func checkUnit(unit, properties string, v2 bool) error {
 	has := func(property string) bool { return slices.Contains(strings.Fields(properties), property) }
 	leavesProcesses := has("KillMode=process") || has("KillMode=none")
+	needsSubgroup := v2 && strings.HasSuffix(unit, ".service") && leavesProcesses
 	switch {
 	case !has("LoadState=loaded"):
 		return nil
 	case has("Delegate=no"):
 		return fmt.Errorf("systemd does not delegate the cgroup of %s: %s", unit, delegateAdvice)
-	case v2 && strings.HasSuffix(unit, ".service") && leavesProcesses && !has("DelegateSubgroup="+agentGroup):
+	case needsSubgroup && !has("DelegateSubgroup="+agentGroup):
 		return fmt.Errorf("systemd could not restart %s while containers run: set DelegateSubgroup=%s (systemd 254) or "+
 			"KillMode=mixed, or begin ExecStart with systemd-run --scope -p Delegate=yes", unit, agentGroup)
 	}

@@ -36,7 +36,8 @@ func (h *Harm) Add(other *Harm) {
 	if other.Units == 0 {
 		return
 	}
-	if h.Units == 0 || other.Priority > h.Priority || (other.Priority == h.Priority && compareLoss(other, h) > 0) {
+	otherIsWorse := h.Units == 0 || other.Priority > h.Priority || (other.Priority == h.Priority && compareLoss(other, h) > 0)
+	if otherIsWorse {
 		h.Priority, h.Cost, h.Started = other.Priority, other.Cost, other.Started
 	}
 	h.Violations += other.Violations

@@ -16,7 +16,8 @@ type body exchange
 func (x *exchange) expect() {
 	if h := x.request.Header["Content-Length"]; len(h) > 0 {
 		n, err := strconv.ParseUint(h[0], 10, 63)
-		if err != nil || len(h) > 1 || (n > 0 && x.s.ended) {
+		malformed := err != nil || len(h) > 1
+		if malformed || (n > 0 && x.s.ended) {
 			x.refused = &refusal{http.StatusBadRequest, "a request has one Content-Length, which is that of its body"}
 			return
 		}

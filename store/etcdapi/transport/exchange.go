@@ -286,7 +286,8 @@ func (x *exchange) complete(body []byte, last bool) {
 	if x.code == http.StatusNoContent || x.code == http.StatusNotModified {
 		return
 	}
-	if x.length < 0 && last && (x.written > 0 || !x.bare) {
+	lengthKnown := last && (x.written > 0 || !x.bare)
+	if x.length < 0 && lengthKnown {
 		x.fields = append(x.fields, hpack.HeaderField{Name: "content-length", Value: strconv.FormatInt(x.written, 10)})
 	}
 	if _, said := x.header["Content-Type"]; !said && len(body) > 0 && x.header.Get("Content-Encoding") == "" {
@@ -308,7 +309,8 @@ func (x *exchange) send(p []byte, last bool) error {
 		x.begun = true
 		x.complete(p, last)
 		flags := byte(0)
-		if last && (len(p) == 0 || x.bare) && len(trailers) == 0 {
+		noBody := len(p) == 0 || x.bare
+		if last && noBody && len(trailers) == 0 {
 			flags, last = flagEndStream, false
 		}
 		x.visitor.writer.head(s.id, flags, x.code, x.fields)

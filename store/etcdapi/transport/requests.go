@@ -85,7 +85,8 @@ func (r *requestReader) field(f hpack.HeaderField) {
 	case ":protocol":
 		into = &r.protocol
 	}
-	if into == nil || *into != "" || f.Value == "" || len(r.fields) > 0 || !httpguts.ValidHeaderFieldValue(f.Value) { // RFC 9113, 8.3
+	unexpected := into == nil || *into != "" || len(r.fields) > 0
+	if unexpected || f.Value == "" || !httpguts.ValidHeaderFieldValue(f.Value) { // RFC 9113, 8.3
 		r.malformed = true
 		return
 	}
@@ -146,7 +147,8 @@ func (r *requestReader) request(ctx context.Context, v *visitor) (*http.Request,
 	if r.size > r.most {
 		return &http.Request{Method: r.method}, &refusal{http.StatusRequestHeaderFieldsTooLarge, "the headers are too large: " + strconv.Itoa(r.most) + " bytes are read"}
 	}
-	if r.malformed || r.protocol != "" || r.method == "" || !httpguts.ValidHeaderFieldName(r.method) {
+	invalid := r.malformed || r.protocol != "" || r.method == "" || !httpguts.ValidHeaderFieldName(r.method)
+	if invalid {
 		return nil, nil
 	}
 	var at *url.URL
@@ -157,7 +159,8 @@ func (r *requestReader) request(ctx context.Context, v *visitor) (*http.Request,
 		}
 		at, uri = &url.URL{Host: r.authority}, r.authority
 	} else {
-		if r.path == "" || (r.path[0] != '/' && r.path != "*") || (r.scheme != "https" && r.scheme != "http") {
+		invalidPath := r.path == "" || (r.path[0] != '/' && r.path != "*")
+		if invalidPath || (r.scheme != "https" && r.scheme != "http") {
 			return nil, nil
 		}
 		var err error
@@ -205,7 +208,9 @@ func checkConnection(h http.Header) *refusal {
 			return &refusal{http.StatusBadRequest, "a request of HTTP/2 has no header " + name}
 		}
 	}
-	if te := h["Te"]; len(te) > 0 && (len(te) > 1 || (te[0] != "trailers" && te[0] != "")) {
+	te := h["Te"]
+	invalidTE := len(te) > 0 && (len(te) > 1 || (te[0] != "trailers" && te[0] != ""))
+	if invalidTE {
 		return &refusal{http.StatusBadRequest, "the header TE of a request of HTTP/2 is trailers, or not there"}
 	}
 	return nil

@@ -155,7 +155,8 @@ func (v *visitor) tell() {
 			state = http.StateActive
 		}
 		hook := v.server().ConnState
-		if hook == nil || v.telling || v.told == state || c.dead {
+		reported := v.telling || v.told == state
+		if hook == nil || reported || c.dead {
 			return
 		}
 		v.telling, v.told = true, state
