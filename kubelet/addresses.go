@@ -41,8 +41,8 @@ func (c *Config) nodeAddresses() []corev1.NodeAddress {
 	return append(out, corev1.NodeAddress{Type: corev1.NodeHostName, Address: c.NodeName})
 }
 
-// podIPs selects what a pod's status can hold of its sandbox's addresses: the first of each IP family, beginning with the
-// family of the node's primary address.
+// podIPs selects the sandbox addresses that a pod's status can hold: the first of each IP family, beginning with the family of the node's
+// primary address.
 func (c *Config) podIPs(sandbox []string) []string {
 	node, _ := netip.ParseAddr(c.Address) // checked by complete
 	var out []string

@@ -18,12 +18,12 @@ import (
 type allocation struct {
 	granted *corev1.Pod      // the version of the pod whose resources its containers get
 	wanted  *corev1.Pod      // a later version whose resize is pending; nil if there is none
-	pending podstate.Failure // why it is
+	pending podstate.Failure // why the resize is pending
 	since   time.Time
 }
 
-// allocationOf returns the allocation of a pod that is new to this kubelet. One that an earlier kubelet started has what its status reports, and a
-// resize beyond that is decided once all pods are known.
+// allocationOf returns the allocation of a pod that is new to this kubelet. A pod that an earlier kubelet started keeps the resources in
+// its status, and any further resize is decided once all pods are known.
 func allocationOf(pod *corev1.Pod) *allocation {
 	had := withResources(pod, pod.Status.Resources, func(c *corev1.Container) *corev1.ResourceRequirements {
 		if st := podstate.StatusOf(&pod.Status, c.Name); st != nil {
@@ -95,7 +95,7 @@ func grows(from, to *corev1.Pod) bool {
 	return false
 }
 
-// occupants returns the workers of the pods that hold resources, and those pods with what they were granted.
+// occupants returns the workers of the pods that hold resources, and those pods with their granted resources.
 func (k *Kubelet) occupants() (workers []*worker, pods []*corev1.Pod) {
 	for _, w := range k.all() {
 		w.mu.Lock()
@@ -109,7 +109,7 @@ func (k *Kubelet) occupants() (workers []*worker, pods []*corev1.Pod) {
 	return workers, pods
 }
 
-// reallocate takes note of a new version of a worker's pod, before the worker sees it. A resize is granted if it fits.
+// reallocate records a new version of a worker's pod before the worker sees it. A resize is granted if it fits.
 func (k *Kubelet) reallocate(w *worker, pod *corev1.Pod) {
 	k.allocating.Lock()
 	defer k.allocating.Unlock()
@@ -173,7 +173,7 @@ func (k *Kubelet) retryResizes() {
 	}
 	k.allocating.Lock()
 	defer k.allocating.Unlock()
-	for granted := true; granted; { // one that is granted may free another resource
+	for granted := true; granted; { // a granted resize may free another resource
 		granted = false
 		k.resizesPending.Store(false)
 		workers, _ := k.occupants()
@@ -188,13 +188,13 @@ func (k *Kubelet) retryResizes() {
 	}
 }
 
-// applyAllocation limits what is desired of a pod to what the node has granted.
+// applyAllocation limits a pod's desired resources to those that the node has granted.
 func (w *worker) applyAllocation(d *podstate.Desired) {
 	a := w.allocation.Load()
 	d.Pod = a.apply(d.Pod)
 	if a.wanted != nil {
 		d.ResizePending = &a.pending
-		w.kubelet.resizesPending.Store(true) // allocationOf could not
+		w.kubelet.resizesPending.Store(true) // allocationOf could not set it
 	}
 	if w.sizedFor != nil && !sameResources(w.sizedFor, d.Pod) { // another resize does not wait for the back-off of the last
 		maps.DeleteFunc(w.observed.Retries, func(_ string, r podstate.Retry) bool { return r.Reason == podstate.ReasonResize })

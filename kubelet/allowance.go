@@ -5,14 +5,14 @@ import (
 	"strings"
 )
 
-// A small pod can stand for far more data: a variable can repeat earlier ones, and any number of items can name one ConfigMap.
+// A small pod can expand to far more data: a variable can repeat earlier ones, and any number of items can name one ConfigMap.
 const (
 	maxArguments   = 6 << 20  // of an environment, or of a command with its arguments. Linux starts no process with more.
 	maxSubPath     = 4096     // PATH_MAX
 	maxPullSecrets = 2 << 20  // of a pod. Their credentials take up to 30 times as much.
 	maxVolumeBytes = 64 << 20 // of the files that the kubelet writes into one volume
 
-	perString = 10  // what Linux counts for a variable in addition to its text
+	perString = 10  // the overhead that Linux counts for each variable
 	perFile   = 256 // the memory for a file in addition to its name and content
 )
 
@@ -26,8 +26,8 @@ func (a *allowance) take(bytes int) error {
 	return nil
 }
 
-// expand replaces $(NAME) by a variable's value, and takes the result from the allowance. $$ stands for one $, and an unknown name stays as
-// it is written. The syntax is that of container commands, args and env in the Kubernetes API.
+// expand replaces $(NAME) with a variable's value, and charges the result to the allowance. $$ stands for one $, and an unknown name is
+// left unchanged. The syntax is that of container commands, args and env in the Kubernetes API.
 func (a *allowance) expand(s string, find func(string) (string, bool)) (string, error) {
 	var b strings.Builder
 	for s != "" {
@@ -53,7 +53,7 @@ func (a *allowance) expandAll(args []string, find func(string) (string, bool)) (
 	return out, nil
 }
 
-// cutExpanded returns what the first reference, escape or plain text of s stands for.
+// cutExpanded returns the expansion of the first reference, escape or plain text of s.
 func cutExpanded(s string, find func(string) (string, bool)) (part, rest string) {
 	switch i := strings.IndexByte(s, '$'); {
 	case i < 0 || s == "$":

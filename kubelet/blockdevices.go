@@ -10,7 +10,7 @@ import (
 	runtimeapi "k8s.io/cri-api/pkg/apis/runtime/v1"
 )
 
-// addBlockDevices gives a container the volumes that it has as devices (volumeDevices). A plain process has them mounted at their paths.
+// addBlockDevices adds a container's volumeDevices. For a plain process they are mounted at their paths.
 func (k *Kubelet) addBlockDevices(ctx context.Context, pod *corev1.Pod, spec *corev1.Container, config *runtimeapi.ContainerConfig, f *features) error {
 	for _, d := range spec.VolumeDevices {
 		vol := volumeNamed(pod, d.Name)

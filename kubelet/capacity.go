@@ -16,7 +16,7 @@ import (
 	"github.com/keelson-dev/keelson/internal/node/podstate"
 )
 
-// capacityOf is what the node offers: as configured, or what the machine has.
+// capacityOf returns the node's capacity: the configured values, or else the machine's.
 func capacityOf(c *Config) (corev1.ResourceList, error) {
 	out := maps.Clone(c.Capacity)
 	if out == nil {
@@ -36,7 +36,7 @@ func capacityOf(c *Config) (corev1.ResourceList, error) {
 	if _, ok := out[corev1.ResourceEphemeralStorage]; !ok {
 		if disk, err := diskOf(c.Root); err == nil {
 			out[corev1.ResourceEphemeralStorage] = *resource.NewQuantity(disk.size, resource.BinarySI)
-		} // else it can't be told here, and pods that ask for some go elsewhere
+		} // otherwise it is unknown, and pods that request it are scheduled elsewhere
 	}
 	for name, q := range out {
 		if q.Sign() < 0 {
@@ -63,8 +63,8 @@ func reservedOf(c *Config) (corev1.ResourceList, error) {
 	return sum, nil
 }
 
-// allocatableOf returns what pods may request: the capacity without what is reserved and what the hard thresholds keep free. Default thresholds and huge
-// pages are not subtracted from a capacity that is configured.
+// allocatableOf returns the resources that pods may request: the capacity minus the reserved resources and the hard eviction thresholds.
+// Default thresholds and huge pages are not subtracted from a configured capacity.
 func allocatableOf(c *Config, capacity, reserved corev1.ResourceList, thresholds []threshold, ownsMachine bool) (corev1.ResourceList, error) {
 	out := maps.Clone(capacity)
 	for name, signal := range map[corev1.ResourceName]string{corev1.ResourceCPU: "", corev1.ResourceMemory: signalMemory, corev1.ResourceEphemeralStorage: signalNodeDisk} {
@@ -93,7 +93,7 @@ func allocatableOf(c *Config, capacity, reserved corev1.ResourceList, thresholds
 	return out, nil
 }
 
-// configureResources validates the settings for resources and images, and derives what is allocatable.
+// configureResources validates the settings for resources and images, and derives the allocatable resources.
 func (k *Kubelet) configureResources() (err error) {
 	c := &k.config
 	if k.ownsMachine {
@@ -116,14 +116,14 @@ func (k *Kubelet) configureResources() (err error) {
 	return k.puller.configure(c, k.remote)
 }
 
-// diskUse is a file system's room, in bytes and inodes. Free is what is left for who is not root. File systems that make inodes as they need them say
-// zero for both.
+// diskUse is a file system's space, in bytes and inodes. Free is the amount available to users other than root. File systems that allocate
+// inodes on demand report zero for both inode counts.
 type diskUse struct {
 	size, free, inodes, inodesFree int64
 	device                         uint64 // identifies the filesystem
 }
 
-// diskOf is the disk on which path is, or will be.
+// diskOf returns the usage of the disk that holds path, which need not exist yet.
 func diskOf(path string) (diskUse, error) {
 	for {
 		use, err := statDisk(path)

@@ -15,15 +15,15 @@ import (
 	"github.com/keelson-dev/keelson/internal/files"
 )
 
-// cgroupRoot is where the kernel shows cgroups: one tree (v2), or one for each controller (v1).
+// cgroupRoot is the mount point of cgroups: one hierarchy (v2), or one for each controller (v1).
 const cgroupRoot = "/sys/fs/cgroup"
 
 // errBelowUsage reports a memory limit that was not set, since the kernel would kill processes to meet it.
 var errBelowUsage = errors.New("below current usage")
 
-// cgroupLimits are what the processes of a cgroup may use together.
+// cgroupLimits are the limits for all processes of a cgroup together.
 type cgroupLimits struct {
-	shares int64 // of CPU, as v1 counts them
+	shares int64 // CPU shares, as in v1
 	quota  int64 // microseconds of CPU in each cpuPeriodMicro; zero: no limit, as below
 	memory int64 // bytes
 	pids   int64 // processes and threads
@@ -31,7 +31,7 @@ type cgroupLimits struct {
 
 // cgroup is a control group, managed through the file system or through systemd.
 type cgroup struct {
-	root   string   // cgroupRoot, but in tests
+	root   string   // cgroupRoot, except in tests
 	driver string   // as in features
 	names  []string // of its ancestors and itself
 }
@@ -40,7 +40,7 @@ func (g *cgroup) child(name string) *cgroup {
 	return &cgroup{g.root, g.driver, append(slices.Clip(g.names), name)}
 }
 
-// path is where the cgroup is in each tree, in the form that the runtime takes as a parent.
+// path returns the cgroup's path in each hierarchy, in the form that the runtime accepts as a cgroup parent.
 func (g *cgroup) path() string {
 	var out strings.Builder
 	for i, name := range g.names {
@@ -52,12 +52,12 @@ func (g *cgroup) path() string {
 	return out.String()
 }
 
-// sliceName is what systemd calls a cgroup. Dashes separate the levels.
+// sliceName returns systemd's name for a cgroup. Dashes separate the levels.
 func sliceName(names []string) string {
 	return strings.NewReplacer("-", "_", "/", "-").Replace(strings.Join(names, "/")) + ".slice"
 }
 
-// unified reports whether the machine has cgroup v2 alone.
+// unified reports whether the machine has only cgroup v2.
 func unified(root string) bool {
 	_, err := os.Stat(filepath.Join(root, "cgroup.controllers"))
 	return err == nil
@@ -93,7 +93,7 @@ func (g *cgroup) set(ctx context.Context, l cgroupLimits) error {
 			return err
 		}
 		for above, i := g.root, 0; v2 && i < len(g.names); above, i = filepath.Join(above, g.names[i]), i+1 {
-			_ = write(filepath.Join(above, "cgroup.subtree_control"), "+"+s.controller) // what fails here is missed below
+			_ = write(filepath.Join(above, "cgroup.subtree_control"), "+"+s.controller) // a failure shows up below
 		}
 		if err := write(filepath.Join(dir, s.file), s.value); err != nil && (s.limited || !errors.Is(err, fs.ErrNotExist)) {
 			return err
@@ -117,7 +117,7 @@ func (g *cgroup) workingSet() int64 {
 	if unified(g.root) {
 		dir, file, key = filepath.Join(g.root, g.path()), "memory.current", "\ninactive_file "
 	}
-	usage, _ := os.ReadFile(filepath.Join(dir, file)) // nothing to scan then
+	usage, _ := os.ReadFile(filepath.Join(dir, file)) // an error leaves it empty
 	stat, _ := os.ReadFile(filepath.Join(dir, "memory.stat"))
 	_, rest, _ := strings.Cut("\n"+string(stat), key)
 	var used, inactive int64
@@ -132,7 +132,7 @@ type cgroupSetting struct {
 	limited                 bool
 }
 
-// settings are the limits as the kernel's files want them.
+// settings returns the limits in the format of the kernel's files.
 func (l *cgroupLimits) settings(v2 bool) []cgroupSetting {
 	or := func(n int64, none string) string {
 		if n == 0 {
@@ -156,12 +156,12 @@ func (l *cgroupLimits) settings(v2 bool) []cgroupSetting {
 	}
 }
 
-// weight is what v2 has for shares. Source: upstream's getCPUWeight.
+// weight converts shares to the CPU weight of v2. Source: upstream's getCPUWeight.
 func (l *cgroupLimits) weight() int64 {
 	return 1 + (l.shares-minimumShares)*9999/(maximumShares-minimumShares)
 }
 
-// remove deletes the cgroup and those in it, once nothing runs there.
+// remove deletes the cgroup and its descendants, once they have no processes.
 func (g *cgroup) remove(ctx context.Context) error {
 	dirs := g.dirs()
 	if len(dirs) > 0 && g.driver == driverSystemd {
@@ -174,17 +174,17 @@ func (g *cgroup) remove(ctx context.Context) error {
 	return errors.Join(errs...)
 }
 
-// dirs is where the cgroup exists, in any tree.
+// dirs returns the cgroup's existing directories in all hierarchies.
 func (g *cgroup) dirs() []string {
 	var out []string
 	for _, tree := range []string{"", "*"} {
-		found, _ := filepath.Glob(filepath.Join(g.root, tree, g.path())) // an error would be the pattern's
+		found, _ := filepath.Glob(filepath.Join(g.root, tree, g.path())) // only a bad pattern causes an error
 		out = append(out, found...)
 	}
 	return out
 }
 
-// removeCgroups removes a cgroup and those in it. Their files go with them, and can't be removed.
+// removeCgroups removes a cgroup and its descendants. Their files disappear with them, and cannot be removed individually.
 func removeCgroups(dir string) error {
 	entries, err := os.ReadDir(dir)
 	if errors.Is(err, fs.ErrNotExist) {

@@ -46,7 +46,7 @@ func (k *Kubelet) pidsOf(ctx context.Context, all *summary) map[string]int {
 	return out
 }
 
-// kernelStats reads what cAdvisor reports and the CRI does not, from one container's cgroup and network namespace.
+// kernelStats reads the statistics that cAdvisor reports and the CRI lacks from one container's cgroup and network namespace.
 type kernelStats struct {
 	files   fs.FS
 	pid     int
@@ -60,7 +60,7 @@ func kernelStatsOf(files fs.FS, pid int, id string) (kernelStats, bool) {
 	return s, len(s.cgroups) > 0
 }
 
-// lines returns the fields of a file's lines that are not empty, or nothing if it cannot be read.
+// lines returns the fields of a file's non-empty lines, or nil if it cannot be read.
 func (s *kernelStats) lines(name string) (out [][]string) {
 	data, _ := fs.ReadFile(s.files, name)
 	for line := range strings.Lines(string(data)) {
@@ -94,7 +94,7 @@ type kernelFamilies struct {
 	network           map[int]family // by column of /proc/net/dev
 }
 
-// newKernelFamilies returns the metrics with the given labels, after which some have one for the device or interface.
+// newKernelFamilies returns the metrics with the given labels. Some have a further label for the device or interface.
 func newKernelFamilies(labels []string) kernelFamilies {
 	device, iface := slices.Concat(labels, []string{"device"}), slices.Concat(labels, []string{"interface"})
 	throttled := counter("container_cpu_cfs_throttled_seconds_total", "Time for which the container was throttled", labels...)

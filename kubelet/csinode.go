@@ -21,8 +21,8 @@ import (
 	"github.com/keelson-dev/keelson/kubelet/csi"
 )
 
-// csiNode is what a node's CSINode says of its drivers, and which labels the Node needs for their volumes' node affinity. A driver that is somewhere else
-// than the Node's labels say is an error, and left out.
+// csiNode returns the drivers for a node's CSINode, and the labels that the Node needs for their volumes' node affinity. A driver whose
+// topology conflicts with the Node's labels is omitted, with an error.
 func csiNode(drivers []csi.Info, labels map[string]string) (entries []storagev1.CSINodeDriver, add map[string]string, err error) {
 	add = map[string]string{}
 	var errs []error
@@ -48,8 +48,8 @@ next:
 	return entries, add, errors.Join(errs...)
 }
 
-// mergeDrivers brings a CSINode's entries up to date. Those of drivers that have not registered yet, as after a restart of the machine, stay unless they
-// are gone. An entry can't be changed, but removed and made anew: again says that the next write has to do the second half.
+// mergeDrivers updates a CSINode's entries. Entries of drivers that have not registered yet, as after a reboot, stay unless the drivers are
+// gone. An entry is immutable, so it is removed and then recreated: again reports that the next write has to recreate it.
 func mergeDrivers(old, want []storagev1.CSINodeDriver, gone map[string]bool) (next []storagev1.CSINodeDriver, again bool) {
 	for _, o := range old {
 		i := slices.IndexFunc(want, func(w storagev1.CSINodeDriver) bool { return w.Name == o.Name })
@@ -73,7 +73,7 @@ func mergeDrivers(old, want []storagev1.CSINodeDriver, gone map[string]bool) (ne
 	return next, again
 }
 
-// tellDrivers writes which drivers the node has. A node that never had any has no CSINode.
+// tellDrivers writes the node's drivers to its CSINode. A node that never had any has no CSINode.
 func (k *Kubelet) tellDrivers(ctx context.Context, drivers []csi.Info, gone map[string]bool) error {
 	ctx, cancel := context.WithTimeout(ctx, apiTimeout)
 	defer cancel()
@@ -118,8 +118,8 @@ func (k *Kubelet) tellDrivers(ctx context.Context, drivers []csi.Info, gone map[
 	return wrong
 }
 
-// refreshVolumeLimits asks drivers again how many volumes the node can have, as often as nodeAllocatableUpdatePeriodSeconds of
-// their CSIDriver says. keepPlugins publishes a changed limit.
+// refreshVolumeLimits asks drivers for the node's volume limit again, at the nodeAllocatableUpdatePeriodSeconds of their CSIDriver.
+// keepPlugins publishes a changed limit.
 func (k *Kubelet) refreshVolumeLimits(ctx context.Context) {
 	due := map[string]time.Time{}
 	k.every(ctx, 10*time.Second, func() { // the shortest valid period

@@ -18,8 +18,8 @@ import (
 	"github.com/keelson-dev/keelson/kubelet/plugins"
 )
 
-// openDevicePlugins loads the checkpoint of device plugins and, if configured, opens the sockets for them and for the pod-resources API. The function
-// closes all.
+// openDevicePlugins loads the checkpoint of device plugins and, if configured, opens the sockets for them and for the pod-resources API.
+// The returned function closes them all.
 func (k *Kubelet) openDevicePlugins(root *os.Root, w *plugins.Watcher) (func(), error) {
 	m, err := deviceplugin.New(root, k.logger, k.devicesChanged)
 	if err != nil {
@@ -47,7 +47,7 @@ func (k *Kubelet) openDevicePlugins(root *os.Root, w *plugins.Watcher) (func(), 
 	}, nil
 }
 
-// devicesChanged has the statuses of the Node and of the pods with devices written again.
+// devicesChanged triggers status updates for the Node and for the pods with devices.
 func (k *Kubelet) devicesChanged() {
 	rungroup.Notify(k.nodeStale)
 	for _, uid := range k.devicePlugins.Pods() {
@@ -70,7 +70,8 @@ func (k *Kubelet) nodeResources() (capacity, allocatable corev1.ResourceList) {
 	return capacity, allocatable
 }
 
-// admissible returns the resources that pods are admitted against. A pod is not rejected because a device is unhealthy or its plugin is away: it waits.
+// admissible returns the resources that pods are admitted against. A pod is not rejected because a device is unhealthy or its plugin is
+// unavailable: it waits.
 func (k *Kubelet) admissible() corev1.ResourceList {
 	out := maps.Clone(k.allocatable)
 	for name, q := range k.devicePlugins.Capacity(time.Now()) {
@@ -81,7 +82,8 @@ func (k *Kubelet) admissible() corev1.ResourceList {
 	return out
 }
 
-// reserve waits for what the node owes a pod before its sandbox is created: the resources of preempted pods, and the devices of device plugins.
+// reserve waits for the resources that a pod needs before its sandbox is created: those of preempted pods, and the devices of device
+// plugins.
 func (k *Kubelet) reserve(ctx context.Context, pod *corev1.Pod) error {
 	if err := k.awaitPreempted(ctx, pod); err != nil {
 		return err

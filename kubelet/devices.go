@@ -22,10 +22,10 @@ import (
 	"github.com/keelson-dev/keelson/kubelet/plugins"
 )
 
-// devicesDir is where below the agent's root stands what is known about claims.
+// devicesDir, below the kubelet's root, holds the state of ResourceClaims.
 const devicesDir = "devices"
 
-// openDevices makes what looks after devices. The function ends its connections.
+// openDevices creates the device manager. The returned function closes its connections.
 func (k *Kubelet) openDevices(root *os.Root, w *plugins.Watcher) (func(), error) {
 	registry := devices.RegistryOf(w)
 	m, err := devices.New(root, devicesDir, func(ctx context.Context, name string) (devices.Driver, error) {
@@ -53,7 +53,7 @@ func (k *Kubelet) openDevices(root *os.Root, w *plugins.Watcher) (func(), error)
 	}, nil
 }
 
-// prepareDevices has drivers make the devices of a pod's claims ready.
+// prepareDevices asks the drivers to prepare the devices of a pod's claims.
 func (k *Kubelet) prepareDevices(ctx context.Context, pod *corev1.Pod) error {
 	if len(pod.Spec.ResourceClaims) == 0 {
 		return nil
@@ -91,7 +91,7 @@ func (k *Kubelet) prepareDevices(ctx context.Context, pod *corev1.Pod) error {
 	return nil
 }
 
-// checkRequests refuses containers that name a request which their claim does not have: they would start without a device.
+// checkRequests rejects containers that name a request that their claim does not have: they would start without a device.
 func checkRequests(pod *corev1.Pod, entry string, claim *resourcev1.ResourceClaim) error {
 	var names []string
 	for _, r := range claim.Spec.Devices.Requests {
@@ -107,7 +107,7 @@ func checkRequests(pod *corev1.Pod, entry string, claim *resourcev1.ResourceClai
 	return nil
 }
 
-// addDevices gives a container what it names of its pod's claims.
+// addDevices gives a container the devices that it references in its pod's claims.
 func (k *Kubelet) addDevices(pod *corev1.Pod, spec *corev1.Container, config *runtimeapi.ContainerConfig, f *features) error {
 	if len(spec.Resources.Claims) == 0 {
 		return nil
@@ -154,7 +154,8 @@ func (k *Kubelet) addDevices(pod *corev1.Pod, spec *corev1.Container, config *ru
 	return nil
 }
 
-// releaseDevices says that a pod runs no more. Its claims may be other pods' as soon as the API hears of that, so that drivers are told before.
+// releaseDevices releases the devices of a pod that has stopped. Other pods may get its claims as soon as the API server knows of the stop,
+// so the drivers are called first.
 func (k *Kubelet) releaseDevices(ctx context.Context, pod *corev1.Pod) error {
 	k.devicePlugins.Release(ctx, pod.UID)
 	err := k.devices.Release(ctx, pod.UID)

@@ -28,20 +28,20 @@ import (
 // driven is a volume that a CSI driver mounts for a pod. It never changes while the pod uses it.
 type driven struct {
 	volume  csi.Volume
-	driver  *storagev1.CSIDriver // what the cluster says of the driver
+	driver  *storagev1.CSIDriver // the driver's CSIDriver object
 	context map[string]string    // of the volume
 
 	stage, publish, expand *corev1.SecretReference
 
-	claim        string                  // its name; empty: the volume stands in the pod itself
-	volumeObject string                  // the persistent volume's name, then
+	claim        string                  // the claim's name; empty for an inline volume
+	volumeObject string                  // the PersistentVolume's name, if there is a claim
 	group        storagev1.FSGroupPolicy // whether the volume's files get the pod's group
 }
 
-// republishEvery is how often drivers are called again that ask for it (requiresRepublish), and how often claims are looked at whose volume may grow.
+// republishEvery is how often drivers with requiresRepublish are called again, and how often the claims of expandable volumes are checked.
 const republishEvery = time.Minute
 
-// driverObject is what the cluster says of a driver. One that has no CSIDriver has the defaults of the kind.
+// driverObject returns a driver's CSIDriver object, or one with the API's defaults if there is none.
 func (v *volumes) driverObject(ctx context.Context, name string) (*storagev1.CSIDriver, error) {
 	d, err := client.For(v.client, kind.CSIDriver).Get(ctx, "", name)
 	if apierrors.IsNotFound(err) {
@@ -50,7 +50,7 @@ func (v *volumes) driverObject(ctx context.Context, name string) (*storagev1.CSI
 	return d, err
 }
 
-// claimed is the volume of a claim.
+// claimed returns the volume of a claim.
 func (v *volumes) claimed(ctx context.Context, c *corev1.PersistentVolumeClaim, pv *corev1.PersistentVolume, readOnly bool) (*driven, error) {
 	driver, err := v.driverObject(ctx, pv.Spec.CSI.Driver)
 	if err != nil {
@@ -81,8 +81,8 @@ func drivenOf(driver *storagev1.CSIDriver, c *corev1.PersistentVolumeClaim, pv *
 	return d, nil
 }
 
-// groupPolicy is File or None. Without a policy of the driver's own, a volume that has a file system of a known type and is used by one node gets the
-// group.
+// groupPolicy returns File or None. If the driver sets no policy, the fsGroup applies to a volume that has a known file system type and is
+// used by one node.
 func groupPolicy(driver *storagev1.CSIDriver, local bool) storagev1.FSGroupPolicy {
 	if p := driver.Spec.FSGroupPolicy; p != nil && *p != storagev1.ReadWriteOnceWithFSTypeFSGroupPolicy {
 		return *p
@@ -104,7 +104,7 @@ func lives(driver *storagev1.CSIDriver, mode storagev1.VolumeLifecycleMode) erro
 	return nil
 }
 
-// inline is a volume that stands in the pod itself.
+// inline returns a volume that is defined in the pod spec.
 func (v *volumes) inline(ctx context.Context, pod *corev1.Pod, vol *corev1.Volume) (*driven, error) {
 	driver, err := v.driverObject(ctx, vol.CSI.Driver)
 	if err != nil {
@@ -131,7 +131,7 @@ func inlineOf(driver *storagev1.CSIDriver, pod *corev1.Pod, vol *corev1.Volume) 
 	return d, nil
 }
 
-// placeOf is where a driver mounts a volume for a pod.
+// placeOf returns where a driver mounts a volume for a pod.
 func (v *volumes) placeOf(pod *corev1.Pod, d *driven) place {
 	target := filepath.Join(v.path, filepath.FromSlash(v.csi.Target(pod.UID, &d.volume)))
 	return place{outside: target, readOnly: d.volume.ReadOnly, block: d.volume.Block, driven: d}
@@ -152,7 +152,8 @@ func (v *volumes) writes(ctx context.Context, pod *corev1.Pod, d *driven) bool {
 	})
 }
 
-// mountDriven has the driver mount a volume, and make it larger if it has grown. Unless the driver does, the agent gives the files to the pod's group.
+// mountDriven asks the driver to mount a volume, and to expand it if it has grown. The kubelet applies the pod's fsGroup unless the driver
+// does.
 func (v *volumes) mountDriven(ctx context.Context, pod *corev1.Pod, vol *corev1.Volume, p *place, group int) (again time.Time, err error) {
 	d := p.driven
 	wanted := d.volume
@@ -167,7 +168,7 @@ func (v *volumes) mountDriven(ctx context.Context, pod *corev1.Pod, vol *corev1.
 	theirs, err := v.drivers.Can(ctx, wanted.Driver, csi.CanSetGroup)
 	if err != nil && v.csi.Mounted(pod.UID, &wanted) {
 		relocate()
-		return time.Now().Add(republishEvery), nil // the agent has started again, and the driver not yet: the pod goes on
+		return time.Now().Add(republishEvery), nil // the kubelet has restarted and the driver is not back yet: the pod keeps running
 	} else if err != nil {
 		return again, err
 	}
@@ -205,12 +206,12 @@ func (v *volumes) mountDriven(ctx context.Context, pod *corev1.Pod, vol *corev1.
 	return time.Now().Add(republishEvery), nil
 }
 
-// details is what the driver is told, once the volume is attached if it has to be.
+// details returns the arguments for the driver, after waiting for the volume to be attached if necessary.
 func (v *volumes) details(ctx context.Context, pod *corev1.Pod, vol *corev1.Volume, d *driven) (*csi.Details, error) {
 	out := &csi.Details{VolumeContext: d.context, PodContext: map[string]string{}}
 	var err error
 	if d.volume.Attach {
-		if err := v.used(ctx); err != nil { // before the attachment is looked at: from now on nobody takes it away
+		if err := v.used(ctx); err != nil { // before the attachment is checked, so that it cannot be detached afterwards
 			return nil, fmt.Errorf("volumesInUse of the node: %w", err)
 		}
 		if out.PublishContext, err = v.attachment(ctx, d); err != nil {
@@ -244,7 +245,7 @@ func (v *volumes) details(ctx context.Context, pod *corev1.Pod, vol *corev1.Volu
 	return out, nil
 }
 
-// podInfo is what a driver gets to know about a pod that asks for it (podInfoOnMount).
+// podInfo returns the information about a pod for a driver with podInfoOnMount.
 func podInfo(pod *corev1.Pod, ephemeral bool) map[string]string {
 	return map[string]string{
 		"csi.storage.k8s.io/pod.name": pod.Name, "csi.storage.k8s.io/pod.namespace": pod.Namespace, "csi.storage.k8s.io/pod.uid": string(pod.UID),
@@ -252,7 +253,7 @@ func podInfo(pod *corev1.Pod, ephemeral bool) map[string]string {
 	}
 }
 
-// tokensFor are the tokens that a driver wants, by their audiences, in JSON.
+// tokensFor returns the tokens that a driver requests, as JSON keyed by audience.
 func (v *volumes) tokensFor(ctx context.Context, pod *corev1.Pod, vol *corev1.Volume, driver *storagev1.CSIDriver) (string, error) {
 	all := map[string]authenticationv1.TokenRequestStatus{}
 	for _, r := range driver.Spec.TokenRequests {
@@ -266,7 +267,7 @@ func (v *volumes) tokensFor(ctx context.Context, pod *corev1.Pod, vol *corev1.Vo
 	return string(text), err
 }
 
-// secret is what a call to a driver needs; nil refers to none.
+// secret returns the data of a Secret for a call to a driver. The reference may be nil.
 func (v *volumes) secret(ctx context.Context, ref *corev1.SecretReference) (map[string]string, error) {
 	if ref == nil || ref.Name == "" {
 		return nil, nil
@@ -284,11 +285,12 @@ func (v *volumes) secret(ctx context.Context, ref *corev1.SecretReference) (map[
 	return out, nil
 }
 
-// attachWait is how long a step waits for a volume to be attached before the pod's events say so.
+// attachWait is how long a step waits for a volume to be attached before it records an event for the pod.
 const attachWait = 2 * time.Minute
 
-// attachment waits until a volume is attached to the node, and returns what the driver said of that. An agent may get an attachment, and not watch it. The
-// Node has to list the volume, too: one that is about to be detached is taken from there first, unless the agent has said that it uses it.
+// attachment waits until a volume is attached to the node, and returns the driver's attachment metadata. A kubelet may get a
+// VolumeAttachment, but not watch it. The Node has to list the volume too: a volume that is about to be detached is first removed from that
+// list, unless the kubelet has reported it as in use.
 func (v *volumes) attachment(ctx context.Context, d *driven) (map[string]string, error) {
 	ctx, cancel := context.WithTimeout(ctx, attachWait)
 	defer cancel()
@@ -299,7 +301,7 @@ func (v *volumes) attachment(ctx context.Context, d *driven) (map[string]string,
 		if err == nil {
 			a, err = client.For(v.client, kind.VolumeAttachment).Get(ctx, "", name)
 		}
-		if apierrors.IsNotFound(err) || apierrors.IsForbidden(err) { // a node may not get what isn't there
+		if apierrors.IsNotFound(err) || apierrors.IsForbidden(err) { // a node is denied access to one that does not exist
 			a, err = nil, nil
 		}
 		if err == nil {
@@ -313,7 +315,7 @@ func (v *volumes) attachment(ctx context.Context, d *driven) (map[string]string,
 	}
 }
 
-// unattached says why a volume can't be mounted yet, or nothing.
+// unattached returns why a volume cannot be mounted yet, if there is a reason.
 func unattached(a *storagev1.VolumeAttachment, node *corev1.Node, volume corev1.UniqueVolumeName) error {
 	switch {
 	case a == nil:

@@ -19,10 +19,10 @@ import (
 	"github.com/keelson-dev/keelson/kubelet/volume"
 )
 
-// sizeEvery is how often an emptyDir with a sizeLimit is measured, as upstream's.
+// sizeEvery is how often an emptyDir with a sizeLimit is measured, as in Kubernetes.
 const sizeEvery = time.Minute
 
-// exceeded ends a pod that has put more into a volume than it may.
+// exceeded is the error that fails a pod whose volume exceeds its size limit.
 type exceeded struct{ volume, limit string }
 
 func (e *exceeded) Error() string {
@@ -36,7 +36,7 @@ func (v *volumes) emptyDir(pod *corev1.Pod, vol *corev1.Volume, f *features, gro
 		return again, err
 	}
 	inMemory := vol.EmptyDir.Medium != corev1.StorageMediumDefault
-	if inMemory && pod.Status.PodIP == "" { // later its containers have what is there
+	if inMemory && pod.Status.PodIP == "" { // later, its containers already use the directory
 		if err := v.mountMemory(pod, vol, f); errors.Is(err, fs.ErrPermission) || errors.Is(err, errors.ErrUnsupported) {
 			v.warn(pod, corev1.EventTypeWarning, "VolumeOnDisk", "Volume %s is on the disk and not in memory: %v", vol.Name, err)
 		} else if err != nil {
@@ -72,14 +72,15 @@ func (v *volumes) mountMemory(pod *corev1.Pod, vol *corev1.Volume, f *features) 
 	return volume.Mount(v.root, v.dir(pod, vol), kind, options)
 }
 
-// memoryMount says what to mount for an emptyDir in memory. It is no larger than what its pod or, without a limit, the node has.
+// memoryMount returns the file system type and options for an emptyDir in memory. Its size is at most the pod's memory limit or, without
+// one, the node's memory.
 func memoryMount(pod *corev1.Pod, e *corev1.EmptyDirVolumeSource, node corev1.ResourceList) (kind, options string, err error) {
 	limits := podstate.SumOf(pod, func(r *corev1.ResourceRequirements) corev1.ResourceList { return r.Limits })
 	if e.Medium == corev1.StorageMediumMemory {
 		size := node.Memory().Value()
 		for i := range pod.Spec.Containers {
 			if pod.Spec.Resources == nil && pod.Spec.Containers[i].Resources.Limits.Memory().IsZero() {
-				delete(limits, corev1.ResourceMemory) // one that has none can use all
+				delete(limits, corev1.ResourceMemory) // a container without a limit can use all memory
 			}
 		}
 		for _, q := range []*resource.Quantity{limits.Memory(), e.SizeLimit} {
@@ -107,7 +108,8 @@ func memoryMount(pod *corev1.Pod, e *corev1.EmptyDirVolumeSource, node corev1.Re
 	return "hugetlbfs", fmt.Sprintf("mode=0777,pagesize=%d", page.Value()), err
 }
 
-// inMemory keeps what is secret off the disk, where there are containers and the agent may mount. Containers that run have what is there.
+// inMemory keeps secret data off the disk, if pods run in containers and the kubelet may mount. Running containers keep the existing
+// directory.
 func (v *volumes) inMemory(pod *corev1.Pod, dir string, f *features) error {
 	if !f.containers || pod.Status.PodIP != "" {
 		return nil
@@ -125,12 +127,12 @@ func (v *volumes) inMemory(pod *corev1.Pod, dir string, f *features) error {
 	return err
 }
 
-// groupOf is the group that a pod's volumes belong to; negative: none.
+// groupOf returns the group that owns a pod's volumes, or a negative number for none.
 func (v *volumes) groupOf(pod *corev1.Pod, f *features) int {
 	sc := pod.Spec.SecurityContext
 	noFSGroup := sc == nil || sc.FSGroup == nil
 	switch {
-	case noFSGroup || (os.Geteuid() != 0 && !f.containers): // processes of the agent's user can do what it can
+	case noFSGroup || (os.Geteuid() != 0 && !f.containers): // processes have the kubelet's user and permissions
 		return -1
 	case os.Geteuid() != 0:
 		v.warn(pod, corev1.EventTypeWarning, "FSGroupIgnored", "Volumes don't belong to group %d: the node agent doesn't run as root", *sc.FSGroup)
@@ -139,7 +141,8 @@ func (v *volumes) groupOf(pod *corev1.Pod, f *features) int {
 	return int(*sc.FSGroup)
 }
 
-// forgetLost removes what pods have left below the root that neither the API nor the runtime has any more: the agent was gone when they ended.
+// forgetLost removes the files below the root of pods that neither the API server nor the runtime knows: the kubelet was down when they
+// terminated.
 func (k *Kubelet) forgetLost(ctx context.Context, sandboxes map[types.UID]string) error {
 	lost := func(uid types.UID) bool { return k.worker(uid) == nil && sandboxes[uid] == "" }
 	var errs []error
@@ -160,7 +163,7 @@ func (k *Kubelet) forgetLost(ctx context.Context, sandboxes map[types.UID]string
 	return errors.Join(errs...)
 }
 
-// freeAll takes away the volumes in memory and the cgroups of all pods. Those that start again find them empty, as after a restart of the machine.
+// freeAll removes the memory-backed volumes and the cgroups of all pods. Pods that start again find those volumes empty, as after a reboot.
 func (k *Kubelet) freeAll(ctx context.Context) error {
 	dir := filepath.Join(k.config.Root, "pods")
 	errs := []error{k.freeVolumes(ctx), volume.Unmount(dir)}

@@ -5,11 +5,11 @@ import (
 	"strings"
 )
 
-// maxEnvFile is how much of a file with variables is read.
+// maxEnvFile limits how much of an environment file is read.
 const maxEnvFile = 64 << 10
 
-// envFileValue finds a variable in a file of lines NAME='VALUE', which are shell assignments in the one form that every shell reads alike: the
-// value stands in single quotes and may go over lines. Empty lines, comments and NAME= without a value are fine. Source: KEP-3721.
+// envFileValue finds a variable in a file of NAME='VALUE' lines, the one form of assignment that all shells parse the same way: the value
+// is in single quotes and may span lines. Empty lines, comments and NAME= without a value are allowed. Source: KEP-3721.
 func envFileValue(text, key string) (string, error) {
 	rest := text
 	bad := func(what string) error { // without the line itself, which may hold a secret

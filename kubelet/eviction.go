@@ -19,24 +19,24 @@ import (
 	"github.com/keelson-dev/keelson/kubelet/volume"
 )
 
-// reasonEvicted is why a pod failed that the machine had no room for.
+// reasonEvicted is the status reason of a pod that was evicted for lack of resources.
 const reasonEvicted = "Evicted"
 
 // reclaimWait is how long the next eviction waits for the volumes of an evicted pod to be removed, as in Kubernetes.
 const reclaimWait = 30 * time.Second
 
-// evictedGrace is all that a pod gets when the machine runs short.
+// evictedGrace is the grace period of a pod that is evicted under node pressure.
 const evictedGrace = time.Second
 
 // candidate is a pod that may be evicted.
 type candidate struct {
 	pod         *corev1.Pod
-	known       bool  // the runtime tells what it uses
-	used, asked int64 // of what is short
+	known       bool  // the runtime reports its usage
+	used, asked int64 // of the scarce resource
 	containers  map[string]int64
 }
 
-// rank sorts pods as they are evicted: first those that use more than they asked for, then by priority, then by how much more they use.
+// rank sorts pods in eviction order: first those whose usage exceeds their requests, then by priority, then by the excess.
 func rank(list []candidate) {
 	first := func(a, b bool) int {
 		switch {
@@ -52,7 +52,7 @@ func rank(list []candidate) {
 	})
 }
 
-// critical tells whether a node can't do without a pod.
+// critical reports whether a pod is critical to the node.
 func critical(pod *corev1.Pod) bool {
 	const systemCritical = 2_000_000_000 // the priority of system-cluster-critical
 	return pod.Spec.Priority != nil && *pod.Spec.Priority >= systemCritical
@@ -61,7 +61,7 @@ func critical(pod *corev1.Pod) bool {
 // essential reports whether a pod is exempt from eviction, and admitted at the expense of others.
 func essential(pod *corev1.Pod) bool { return critical(pod) || podstate.IsStatic(pod) }
 
-// message says why a pod is evicted, in upstream's words: people look for them.
+// message returns why a pod is evicted, in upstream's wording, which users search for.
 func (s *shortage) message(c *candidate) string {
 	var b strings.Builder
 	fmt.Fprintf(&b, "The node was low on resource: %s. Threshold quantity: %s, available: %s. ", s.resource, s.quantity(s.threshold), s.quantity(s.available))
@@ -77,7 +77,8 @@ func (s *shortage) message(c *candidate) string {
 	return b.String()
 }
 
-// manageResources enforces the limits of pods and retries resizes. On a machine that is the node's own, it also removes images and relieves pressure.
+// manageResources enforces the limits of pods and retries resizes. If the node owns the machine, it also removes images and relieves
+// pressure.
 func (k *Kubelet) manageResources(ctx context.Context) {
 	images := &imageKeeper{kubelet: k}
 	var tidied time.Time
@@ -104,7 +105,7 @@ func (k *Kubelet) manageResources(ctx context.Context) {
 	k.every(ctx, pressureEvery, pass)
 }
 
-// relieve evicts one pod when the machine runs short, unless something else can go.
+// relieve evicts one pod under node pressure, unless resources can be reclaimed in another way.
 func (k *Kubelet) relieve(ctx context.Context, images *imageKeeper) {
 	busy := k.evicting("") || k.reclaiming() // first, or the measurement might not include what they free
 	short := k.measure(ctx)
@@ -123,7 +124,7 @@ func (k *Kubelet) relieve(ctx context.Context, images *imageKeeper) {
 			freeing = w.release() || freeing
 		}
 		if short = k.measure(ctx); len(short) == 0 || freeing {
-			return // the next look tells whether that was enough
+			return // the next measurement shows whether that was enough
 		}
 	}
 	s := &short[0]
@@ -148,7 +149,8 @@ func (k *Kubelet) relieve(ctx context.Context, images *imageKeeper) {
 	k.logger.Warn("the machine runs short, and there is no pod to evict", zap.String("signal", s.name))
 }
 
-// evicting reports whether a container still runs of a pod that was evicted for the given pod or, with an empty UID, for lack of resources.
+// evicting reports whether a container is still running in a pod that was evicted for the given pod or, with an empty UID, for lack of
+// resources.
 func (k *Kubelet) evicting(preemptor types.UID) bool {
 	return slices.ContainsFunc(k.all(), func(w *worker) bool {
 		w.mu.Lock()
@@ -167,14 +169,15 @@ func (k *Kubelet) reclaiming() bool {
 	})
 }
 
-// diskContents is what a filesystem holds.
+// diskContents describes what a filesystem holds.
 type diskContents struct {
 	node   bool // logs and emptyDir volumes
 	images bool
 	layers bool // the writable layers of containers
 }
 
-// contentsOf returns what is on the filesystem that is short: removing anything else would not help. What cannot be located counts.
+// contentsOf returns the contents of the filesystem under pressure: removing anything else would not help. Contents that cannot be located
+// are included.
 func (k *Kubelet) contentsOf(ctx context.Context, s *shortage) diskContents {
 	if s.condition != corev1.NodeDiskPressure {
 		return diskContents{}
@@ -208,7 +211,7 @@ func (w *worker) occupies() bool {
 	return live || (len(seen.containers) > 0 && !w.ending.Load() && !w.rests())
 }
 
-// candidates are the pods whose eviction may help, with what they use of what is short.
+// candidates returns the pods whose eviction may help, with their usage of the scarce resource.
 func (k *Kubelet) candidates(ctx context.Context, s *shortage) ([]candidate, error) {
 	all, err := k.summarize(ctx)
 	if err != nil {
@@ -250,7 +253,7 @@ func (k *Kubelet) candidates(ctx context.Context, s *shortage) ([]candidate, err
 	return out, nil
 }
 
-// usageOf returns how much a pod has of a resource that can run short.
+// usageOf returns a pod's usage of a resource that can run short.
 func (k *Kubelet) usageOf(p *podStats, name corev1.ResourceName, on diskContents) int64 {
 	var used int64
 	for i := range p.Containers {
@@ -269,7 +272,7 @@ func (k *Kubelet) usageOf(p *podStats, name corev1.ResourceName, on diskContents
 	var volumes int64
 	for i := range p.pod.Spec.Volumes {
 		if v := &p.pod.Spec.Volumes[i]; v.EmptyDir != nil && v.EmptyDir.Medium == corev1.StorageMediumMemory {
-			size, _ := volume.Size(k.root, k.volumes.dir(p.pod, v)) // what could be read counts
+			size, _ := volume.Size(k.root, k.volumes.dir(p.pod, v)) // a partial result counts
 			volumes += size
 		}
 	}
@@ -288,7 +291,7 @@ func (k *Kubelet) processCounts(ctx context.Context) map[types.UID]int64 {
 	return out
 }
 
-// uses is how much a container has of a resource that can run short.
+// uses returns a container's usage of a resource that can run short.
 func (c *containerStats) uses(name corev1.ResourceName, on diskContents) int64 {
 	var parts []*uint64
 	if name == corev1.ResourceMemory && c.Memory != nil {
@@ -317,7 +320,7 @@ func (c *containerStats) uses(name corev1.ResourceName, on diskContents) int64 {
 	return sum
 }
 
-// scratch is what a pod's emptyDir volumes take of the disk.
+// scratch returns the disk usage of a pod's emptyDir volumes.
 func (k *Kubelet) scratch(pod *corev1.Pod, name corev1.ResourceName) int64 {
 	var sum int64
 	for i := range pod.Spec.Volumes {
@@ -328,7 +331,7 @@ func (k *Kubelet) scratch(pod *corev1.Pod, name corev1.ResourceName) int64 {
 			_, files := k.roomOf(k.volumes.dir(pod, v))
 			sum += int64(files)
 		default:
-			size, _ := volume.Size(k.root, k.volumes.dir(pod, v)) // in blocks, as files may be sparse; what could be read counts
+			size, _ := volume.Size(k.root, k.volumes.dir(pod, v)) // in blocks, as files may be sparse; a partial result counts
 			sum += size
 		}
 	}
@@ -358,7 +361,8 @@ func (w *worker) reclaimed() {
 	w.reclaimBy = time.Time{}
 }
 
-// release gives back the disk that a pod holds which has ended: its logs, and what its containers wrote. False means that there is none.
+// release frees the disk space of a terminated pod: its logs and its containers' writable layers. It returns false if there is nothing to
+// free.
 func (w *worker) release() bool {
 	w.mu.Lock()
 	defer w.mu.Unlock()

@@ -12,7 +12,7 @@ import (
 	"github.com/keelson-dev/keelson/internal/kubernetes/csivolume"
 )
 
-// awaitsNode tells whether a claim's volume has grown and its file system has not yet.
+// awaitsNode reports whether a claim's volume has been expanded but its file system has not.
 func awaitsNode(c *corev1.PersistentVolumeClaim) bool {
 	switch c.Status.AllocatedResourceStatuses[corev1.ResourceStorage] {
 	case corev1.PersistentVolumeClaimNodeResizePending, corev1.PersistentVolumeClaimNodeResizeInProgress:
@@ -33,7 +33,7 @@ func (v *volumes) expand(ctx context.Context, pod *corev1.Pod, claim, name strin
 	claims := client.For(v.client, kind.PersistentVolumeClaim)
 	c, err := claims.Get(ask, pod.Namespace, claim)
 	if err != nil || !awaitsNode(c) {
-		return // without the API it grows later
+		return // it is expanded once the API server is reachable
 	}
 	pv, err := client.For(v.client, kind.PersistentVolume).Get(ask, "", name)
 	if err != nil {
@@ -67,7 +67,8 @@ func (v *volumes) expand(ctx context.Context, pod *corev1.Pod, claim, name strin
 	}
 }
 
-// notGrown writes why a claim hasn't its new size. What the driver will never do is not tried again until somebody wants another size.
+// notGrown records why a claim does not have its new size. An expansion that the driver rejects permanently is not retried until the
+// requested size changes.
 func notGrown(st *corev1.PersistentVolumeClaimStatus, err error) {
 	if csivolume.IsInfeasible(err) {
 		csivolume.SetGrowth(st, corev1.PersistentVolumeClaimNodeResizeInfeasible)

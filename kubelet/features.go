@@ -14,23 +14,25 @@ import (
 	"github.com/keelson-dev/keelson/internal/node/podstate"
 )
 
-// Cgroup drivers, as Config.CgroupDriver names them.
+// The values of Config.CgroupDriver.
 const (
 	driverSystemd  = "systemd"
 	driverCgroupfs = "cgroupfs"
 )
 
-// features are what the runtime can do for pods. The zero value is a runtime of plain processes, which share the machine's files and network.
+// features are the runtime's capabilities. The zero value describes a runtime of plain processes, which share the machine's files and
+// network.
 type features struct {
 	containers   bool            // pods have files and cgroups of their own
-	driver       string          // of cgroups; empty: it is not known, and the runtime decides where they are
+	driver       string          // cgroup driver; if empty, it is unknown and the runtime places the cgroups
 	strictGroups bool            // supplementalGroupsPolicy
 	deepReadOnly map[string]bool // recursive read-only mounts, by runtime handler
 	ownUsers     map[string]bool // user namespaces, by runtime handler
 	noNetwork    error           // why only pods with hostNetwork can start, such as that no CNI plugin is installed yet
 }
 
-// cgroupParent is where the runtime puts the cgroups of pods that have none of their own, in the form that its driver wants. Nobody has to remove it.
+// cgroupParent returns the cgroup parent for pods that have no cgroup of their own, in the form that the cgroup driver expects. It needs no
+// cleanup.
 func (f *features) cgroupParent() string {
 	switch f.driver {
 	case driverSystemd:
@@ -41,7 +43,7 @@ func (f *features) cgroupParent() string {
 	return ""
 }
 
-// features asks the runtime. It may have been upgraded since the last pod.
+// features queries the runtime, which may have been upgraded since the last pod.
 func (k *Kubelet) features(ctx context.Context) (*features, error) {
 	ctx, cancel := context.WithTimeout(ctx, k.config.queryTimeout())
 	defer cancel()
@@ -79,7 +81,7 @@ func (k *Kubelet) features(ctx context.Context) (*features, error) {
 	return f, nil
 }
 
-// containerdDriver reads the driver from containerd's configuration, which is all that tells it before 2.0. It returns nothing for another runtime.
+// containerdDriver reads the cgroup driver from containerd's configuration, the only source before 2.0. It returns "" for other runtimes.
 func containerdDriver(config string) string {
 	var c struct {
 		Containerd struct {
@@ -99,10 +101,10 @@ func containerdDriver(config string) string {
 	return driverCgroupfs
 }
 
-// refuse tells what a pod asks for that it would silently not get.
+// refuse returns an error if a pod requests a feature that the runtime would silently ignore.
 func (f *features) refuse(pod *corev1.Pod) error {
 	if !f.containers {
-		return nil // the process runtime says in its documentation what it ignores
+		return nil // the process runtime documents what it ignores
 	}
 	sc := pod.Spec.SecurityContext
 	wantsStrict := sc != nil && sc.SupplementalGroupsPolicy != nil && *sc.SupplementalGroupsPolicy == corev1.SupplementalGroupsPolicyStrict

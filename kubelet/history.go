@@ -107,7 +107,7 @@ func history(stored *podstate.Observed, st *corev1.PodStatus) []podstate.Contain
 	return out
 }
 
-// restore returns what earlier kubelets knew of the pod's containers. s is what the runtime has.
+// restore returns the pod's containers as earlier kubelets recorded them. s is the runtime's state.
 func (w *worker) restore(d *podstate.Desired, s sight) []podstate.Container {
 	stored, err := loadRecord(w.kubelet.root, string(w.uid))
 	maps.Copy(w.observed.Attempts, stored.Attempts)

@@ -22,9 +22,9 @@ const (
 	annotationDomain = "keelson.dev/pod-domain"
 )
 
-// hostsMount gives containers an /etc/hosts with the name of their pod and its hostAliases; nil means that they have the runtime's, or a
-// volume there. For a pod in the machine's network that is the machine's. The process runtime adds the pod's name to it where it can
-// give the pod a host name, which only the runtime knows.
+// hostsMount gives containers an /etc/hosts with the name of their pod and its hostAliases. It returns nil if they use the runtime's file,
+// or mount a volume there. For a pod with hostNetwork, the runtime's file is the machine's. The process runtime adds the pod's name to it
+// if it can give the pod a host name, which only the runtime knows.
 func (k *Kubelet) hostsMount(pod *corev1.Pod, spec *corev1.Container) (*runtimeapi.Mount, error) {
 	if slices.ContainsFunc(spec.VolumeMounts, func(m corev1.VolumeMount) bool { return path.Clean(m.MountPath) == hostsPath }) {
 		return nil, nil
@@ -41,7 +41,7 @@ func (k *Kubelet) hostsMount(pod *corev1.Pod, spec *corev1.Container) (*runtimea
 	}
 	file := path.Join(podDir(string(pod.UID)), "etc-hosts")
 	text := hostsOf(pod, k.config.ClusterDomain, string(machine))
-	if old, err := k.root.ReadFile(file); err != nil || string(old) != text { // others of the pod read it
+	if old, err := k.root.ReadFile(file); err != nil || string(old) != text { // the pod's other containers are reading it
 		if err := files.MkdirAllUnsyncedIn(k.root, path.Dir(file), 0o755); err != nil {
 			return nil, err
 		}
@@ -49,17 +49,17 @@ func (k *Kubelet) hostsMount(pod *corev1.Pod, spec *corev1.Container) (*runtimea
 			return nil, err
 		}
 	}
-	if err := k.root.Chmod(file, 0o644); err != nil { // whatever the umask
+	if err := k.root.Chmod(file, 0o644); err != nil { // regardless of the umask
 		return nil, err
 	}
 	return &runtimeapi.Mount{ContainerPath: hostsPath, HostPath: filepath.Join(k.config.Root, filepath.FromSlash(file))}, nil
 }
 
-// hostsOf is what a pod's /etc/hosts says. machine is the machine's, for a pod in its network.
+// hostsOf returns the content of a pod's /etc/hosts. machine is the machine's file, for a pod with hostNetwork.
 func hostsOf(pod *corev1.Pod, domain, machine string) string {
 	var b strings.Builder
 	line := func(ip string, names ...string) { b.WriteString(ip + "\t" + strings.Join(names, "\t") + "\n") }
-	if pod.Spec.HostNetwork { // the first line is what scripts tell these files by
+	if pod.Spec.HostNetwork { // scripts recognize these files by their first line
 		b.WriteString("# Kubernetes-managed hosts file (host network).\n" + strings.TrimRight(machine, "\n") + "\n")
 	} else {
 		b.WriteString("# Kubernetes-managed hosts file.\n")

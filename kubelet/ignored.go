@@ -25,7 +25,7 @@ func (k *Kubelet) warnIgnored(pod *corev1.Pod) {
 	k.event(pod, corev1.EventTypeWarning, "FieldsIgnored", "These fields have no effect %s: %s", where, strings.Join(fields, ", "))
 }
 
-// ignoredFields returns the paths of the fields that a pod sets in vain. uid is the kubelet's user.
+// ignoredFields returns the paths of the fields that a pod sets but that have no effect. uid is the kubelet's user.
 func ignoredFields(pod *corev1.Pod, processes bool, uid int) []string {
 	var out []string
 	note := func(set bool, path string) {

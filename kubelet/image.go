@@ -186,7 +186,7 @@ func (k *Kubelet) prunePullRecords(ctx context.Context) {
 	}
 }
 
-// imageVolumes makes sure that the images are there that a container has as volumes.
+// imageVolumes ensures that the images of a container's image volumes are on the node.
 func (k *Kubelet) imageVolumes(ctx context.Context, pod *corev1.Pod, spec *corev1.Container, sandbox *runtimeapi.PodSandboxConfig) error {
 	for i := range spec.VolumeMounts {
 		if vol := volumeNamed(pod, spec.VolumeMounts[i].Name); vol != nil && vol.Image != nil {

@@ -13,25 +13,25 @@ import (
 	runtimeapi "k8s.io/cri-api/pkg/apis/runtime/v1"
 )
 
-// Unused images are removed once their disk is this full, until it is no fuller than that, as upstream's defaults.
+// Once disk usage reaches the high threshold, unused images are removed until it is down to the low one. These are upstream's defaults.
 const (
 	imagesHigh   = 85 // percent
 	imagesLow    = 80
-	imageMinAge  = 2 * time.Minute // unused for so long
+	imageMinAge  = 2 * time.Minute // minimum time unused
 	imagesEvery  = time.Minute
-	imageRemoval = 2 * time.Minute // for one
+	imageRemoval = 2 * time.Minute // timeout for one removal
 )
 
-// image is one that the runtime has.
+// image is an image in the runtime.
 type image struct {
 	id     string
 	size   uint64
 	pinned bool      // the runtime wants to keep it
-	unused time.Time // since when; zero: it is in use
-	last   time.Time // when it was in use last, or seen first
+	unused time.Time // unused since; zero while in use
+	last   time.Time // last used, or first seen
 }
 
-// imagesOf joins what the runtime lists with what was known before, by id.
+// imagesOf merges the runtime's list of images with the known images, by ID.
 func imagesOf(list []*runtimeapi.Image, containers []*runtimeapi.Container, sandboxImage string, before map[string]image, now time.Time) map[string]image {
 	used := map[string]bool{}
 	for _, c := range containers { // runtimes name images in different ways
@@ -56,13 +56,13 @@ func imagesOf(list []*runtimeapi.Image, containers []*runtimeapi.Container, sand
 	return out
 }
 
-// How much a Node lists of its images. Source: kubelet's defaults.
+// The limits of the image list in a Node's status. Source: the kubelet's defaults.
 const (
 	listedImages = 50
-	listedNames  = 5 // of each
+	listedNames  = 5 // per image
 )
 
-// nodeImages are the largest images, as a Node lists them for the scheduler.
+// nodeImages returns the largest images, which a Node lists for the scheduler.
 func nodeImages(list []*runtimeapi.Image) []corev1.ContainerImage {
 	var out []corev1.ContainerImage
 	for _, i := range list {
@@ -78,7 +78,7 @@ func nodeImages(list []*runtimeapi.Image) []corev1.ContainerImage {
 	return out[:min(len(out), listedImages)]
 }
 
-// dispensable chooses images to remove, those first that nobody has used for the longest time, until need bytes are free.
+// dispensable chooses the images to remove to free need bytes, least recently used first.
 func dispensable(images map[string]image, need int64, now time.Time) []image {
 	var out []image
 	for _, i := range images {
@@ -96,7 +96,7 @@ func dispensable(images map[string]image, need int64, now time.Time) []image {
 	return out
 }
 
-// excess is how many bytes have to go from a disk for images; zero while it is not full.
+// excess returns how many bytes to free on an image disk, or zero if it is not full.
 func excess(disk diskUse) int64 {
 	if disk.size == 0 || (disk.size-disk.free)*100 < disk.size*imagesHigh {
 		return 0
@@ -104,13 +104,13 @@ func excess(disk diskUse) int64 {
 	return disk.size*(100-imagesLow)/100 - disk.free
 }
 
-// imageKeeper knows the images of the runtime. One goroutine uses it.
+// imageKeeper tracks the runtime's images. One goroutine uses it.
 type imageKeeper struct {
 	kubelet *Kubelet
 	images  map[string]image
 }
 
-// look finds out which images are used, and gives the disk that they are on.
+// look determines which images are in use, and returns the usage of their disk.
 func (i *imageKeeper) look(ctx context.Context) (diskUse, error) {
 	k := i.kubelet
 	ctx, cancel := context.WithTimeout(ctx, k.config.queryTimeout())
@@ -123,7 +123,7 @@ func (i *imageKeeper) look(ctx context.Context) (diskUse, error) {
 	if err := errors.Join(err, err2, err3, err4, err5); err != nil {
 		return diskUse{}, err
 	}
-	// containerd pins the image of its sandboxes since 1.7.3, and names it in its configuration before.
+	// Since 1.7.3, containerd pins the sandbox image. Earlier versions name it in their configuration.
 	var config struct{ SandboxImage string }
 	_ = json.Unmarshal([]byte(state.GetInfo()["config"]), &config)
 	i.images = imagesOf(list, slices.Concat(containers, mounted), config.SandboxImage, i.images, time.Now())
@@ -151,7 +151,7 @@ func (k *Kubelet) mountedImages(ctx context.Context) ([]*runtimeapi.Container, e
 	return users, nil
 }
 
-// imageDisk is the disk that images are on.
+// imageDisk returns the usage of the disk that holds the images.
 func (k *Kubelet) imageDisk(ctx context.Context) (diskUse, error) {
 	info, err := k.runtime.ImageFsInfo(ctx)
 	if err != nil {
@@ -163,7 +163,7 @@ func (k *Kubelet) imageDisk(ctx context.Context) (diskUse, error) {
 	return k.diskOf(info.GetImageFilesystems()[0].GetFsId().GetMountpoint())
 }
 
-// remove removes unused images until need bytes are free, and tells how many it has freed.
+// remove removes unused images until need bytes are free, and returns the bytes freed.
 func (i *imageKeeper) remove(ctx context.Context, need int64) int64 {
 	k := i.kubelet
 	var freed int64

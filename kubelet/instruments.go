@@ -12,8 +12,8 @@ import (
 	"github.com/keelson-dev/keelson/internal/node/podstate"
 )
 
-// instruments are the metrics that the kubelet accumulates, with upstream's names, labels and buckets. Only those of probes
-// have labels that name a pod, and they go with it. The methods do nothing on nil.
+// instruments are the metrics that the kubelet accumulates, with upstream's names, labels and buckets. Only the probe metrics have labels
+// that name a pod, and they are deleted with it. The methods do nothing on nil.
 type instruments struct {
 	registry, probeRegistry *prometheus.Registry
 
@@ -103,7 +103,7 @@ func (m *instruments) cgroupChanged(operation string, start time.Time) {
 	}
 }
 
-// statusChanged records what is new in the status of a pod that the kubelet first saw at seen.
+// statusChanged records the changes in the status of a pod that the kubelet first saw at seen.
 func (m *instruments) statusChanged(seen time.Time, before, now *corev1.PodStatus) {
 	if m == nil {
 		return

@@ -21,20 +21,21 @@ import (
 	"github.com/keelson-dev/keelson/kubelet/logs"
 )
 
-// How long termination messages may be, in bytes, as upstream's: what one container writes, and what is taken of its log instead.
+// The limits of termination messages in bytes, as in Kubernetes: for the message that a container writes, and for the tail of its log that
+// is used instead.
 const (
 	maxMessage    = 4 << 10
 	maxLogMessage = 2 << 10
 	maxLogLines   = 80
 )
 
-// messageFile is where one instance of a container leaves its termination message, below the agent's root.
+// messageFile returns the termination message file of one instance of a container, relative to the kubelet's root.
 func messageFile(pod *corev1.Pod, container string, attempt uint32) string {
 	return path.Join(podDir(string(pod.UID)), "containers", container, strconv.Itoa(int(attempt)))
 }
 
-// messageMount makes an empty file that a container finds at its terminationMessagePath; nil means that it has no such path. Any user may
-// write it.
+// messageMount creates an empty, world-writable file to mount at a container's terminationMessagePath. It returns nil if there is no such
+// path.
 func (k *Kubelet) messageMount(pod *corev1.Pod, spec *corev1.Container, attempt uint32) (*runtimeapi.Mount, error) {
 	if spec.TerminationMessagePath == "" {
 		return nil, nil
@@ -46,14 +47,14 @@ func (k *Kubelet) messageMount(pod *corev1.Pod, spec *corev1.Container, attempt 
 	if err := k.root.WriteFile(file, nil, 0o666); err != nil {
 		return nil, err
 	}
-	if err := k.root.Chmod(file, 0o666); err != nil { // whatever the umask
+	if err := k.root.Chmod(file, 0o666); err != nil { // regardless of the umask
 		return nil, err
 	}
 	return &runtimeapi.Mount{ContainerPath: spec.TerminationMessagePath, HostPath: filepath.Join(k.config.Root, filepath.FromSlash(file))}, nil
 }
 
-// lastWords adds to an ended container's message what it has left in its file or, when that is empty, it failed and the pod asks for it,
-// the end of its log. It reads them once.
+// lastWords adds the content of a terminated container's message file to its message. If the file is empty, the container failed and the
+// pod requests it, the tail of the log is used instead. Both are read only once.
 func (w *worker) lastWords(ctx context.Context, c *podstate.Container) {
 	w.mu.Lock()
 	pod := w.pod
@@ -83,7 +84,7 @@ func (w *worker) lastWords(ctx context.Context, c *podstate.Container) {
 	c.Message += text
 }
 
-// message is the end of a termination message's file; no file is an empty one.
+// message returns the tail of a termination message file. A missing file counts as empty.
 func (k *Kubelet) message(file string) (string, error) {
 	text, err := readEnd(k.root, file, maxMessage)
 	if errors.Is(err, fs.ErrNotExist) {
@@ -92,7 +93,7 @@ func (k *Kubelet) message(file string) (string, error) {
 	return string(text), err
 }
 
-// readEnd reads the last bytes of a file that a container could write, and may have replaced by anything.
+// readEnd reads the last bytes of a file that a container could write, and may have replaced with anything.
 func readEnd(root *os.Root, file string, most int64) ([]byte, error) {
 	info, err := root.Lstat(file)
 	if err != nil {
@@ -106,7 +107,7 @@ func readEnd(root *os.Root, file string, most int64) ([]byte, error) {
 		return nil, err
 	}
 	defer func() { _ = f.Close() }()
-	if now, err := f.Stat(); err != nil || !os.SameFile(info, now) { // it could be a link by now, to what is another pod's
+	if now, err := f.Stat(); err != nil || !os.SameFile(info, now) { // it may now be a link to another pod's file
 		return nil, errors.Join(errors.New("it is another file than a moment ago"), err)
 	}
 	text := make([]byte, min(info.Size(), most))

@@ -48,8 +48,8 @@ func (c *Config) podLogs() string { return cmp.Or(c.PodLogsDir, c.privateLogs())
 // privateLogs is the log directory that no other kubelet uses. Every Kubernetes kubelet uses /var/log/pods, whatever its root is.
 func (c *Config) privateLogs() string { return filepath.Join(c.Root, "logs") }
 
-// claimRoot marks a root with the standard layout as this node's. A kubelet deletes the volumes of pods that it does not
-// know, so it must never use the directories of another one, not even of one that is stopped.
+// claimRoot marks a root with the standard layout as this node's. A kubelet deletes the volumes of pods that it does not know, so it must
+// never use the directories of another kubelet, even a stopped one.
 func (c *Config) claimRoot() error {
 	if !c.StandardLayout {
 		return nil
@@ -126,7 +126,7 @@ func (k *Kubelet) openRoot() (root *os.Root, release func(), err error) {
 
 func podDir(uid string) string { return path.Join("pods", uid) }
 
-// dir is the directory, relative to the root, of a volume whose files the kubelet itself creates.
+// dir returns the directory, relative to the root, of a volume whose files the kubelet itself creates.
 func (v *volumes) dir(pod *corev1.Pod, vol *corev1.Volume) string {
 	plugin := ""
 	switch {

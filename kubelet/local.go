@@ -76,8 +76,8 @@ func (v *volumes) growLocal(ctx context.Context, pod *corev1.Pod, p *place) (aga
 	return time.Now().Add(republishEvery)
 }
 
-// show makes a volume that the kubelet does not mount itself visible in the pod's directory, where backup tools such as Velero look
-// for it. Containers use the original path. A kubelet that may not mount creates a link.
+// show exposes a volume that the kubelet does not mount itself in the pod's directory, where backup tools such as Velero look for it.
+// Containers use the original path. A kubelet that may not mount creates a link.
 func (v *volumes) show(p *place) error {
 	if !v.standard || p.shown == "" {
 		return nil
@@ -160,7 +160,7 @@ func (k *Kubelet) serveRemoval(w http.ResponseWriter, r *http.Request) {
 	}
 }
 
-// users is how many pods of this node have a local volume.
+// users returns how many pods on this node use a local volume.
 func (v *volumes) users(below string) int {
 	v.mu.Lock()
 	defer v.mu.Unlock()

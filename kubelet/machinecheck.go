@@ -18,9 +18,9 @@ import (
 // kubeletScore is the kubelet's oom_score_adj, below that of any container.
 const kubeletScore = -999
 
-// machineFacts are what a container node depends on.
+// machineFacts are the properties of a machine that a container node depends on.
 type machineFacts struct {
-	driver, configured string // of cgroups: the runtime's, and Config's
+	driver, configured string // cgroup drivers of the runtime and of Config
 	systemd, busctl    bool
 	unified            bool
 	swap, limitsSwap   bool

@@ -19,7 +19,7 @@ import (
 // kubeletVersion is the version of Kubernetes that the kubelet reports.
 const kubeletVersion = "v1.37.2+keelson"
 
-// samples are metrics of one moment. What they describe comes and goes, so that nothing of them is kept.
+// samples are the metrics of one scrape. The objects that they describe come and go, so no samples are kept.
 type samples []prometheus.Metric
 
 // Describe implements prometheus.Collector. It sends no descriptors, which makes the collector unchecked.
@@ -46,7 +46,7 @@ func gauge(name, help string, labels ...string) family {
 	return family{prometheus.NewDesc(name, help, labels, nil), prometheus.GaugeValue}
 }
 
-// add adds a sample; at is when it was taken, where zero means now.
+// add adds a sample that was taken at the given time. The zero time means now.
 func (s *samples) add(f family, at metav1.Time, value float64, labels ...string) {
 	m := prometheus.MustNewConstMetric(f.desc, f.value, value, labels...)
 	if !at.IsZero() {
@@ -55,7 +55,7 @@ func (s *samples) add(f family, at metav1.Time, value float64, labels ...string)
 	*s = append(*s, m)
 }
 
-// some adds a sample of what is known.
+// some adds a sample if its value is known.
 func (s *samples) some(f family, at metav1.Time, value *uint64, unit float64, labels ...string) {
 	if value != nil {
 		s.add(f, at, float64(*value)/unit, labels...)
@@ -70,7 +70,7 @@ func expose(w http.ResponseWriter, r *http.Request, now samples, others ...prome
 	promhttp.HandlerFor(append(prometheus.Gatherers{registry}, others...), promhttp.HandlerOpts{ErrorHandling: promhttp.ContinueOnError}).ServeHTTP(w, r)
 }
 
-// serveResourceMetrics is what metrics-server reads; names, labels and units are upstream's.
+// serveResourceMetrics serves the metrics that metrics-server reads, with upstream's names, labels and units.
 func (k *Kubelet) serveResourceMetrics(w http.ResponseWriter, r *http.Request) {
 	all, err := k.summarize(r.Context())
 	var out samples
@@ -114,8 +114,8 @@ func (k *Kubelet) serveResourceMetrics(w http.ResponseWriter, r *http.Request) {
 	expose(w, r, out)
 }
 
-// serveContainerMetrics is what cAdvisor says in an upstream kubelet, from the runtime's statistics. A series without a container is of the pod as a
-// whole.
+// serveContainerMetrics serves the cAdvisor metrics of an upstream kubelet, from the runtime's statistics. A series without a container
+// describes the whole pod.
 func (k *Kubelet) serveContainerMetrics(w http.ResponseWriter, r *http.Request) {
 	all, err := k.summarize(r.Context())
 	if err != nil {
@@ -192,7 +192,7 @@ func (k *Kubelet) serveContainerMetrics(w http.ResponseWriter, r *http.Request) 
 	expose(w, r, out)
 }
 
-// serveMetrics tells about the agent itself.
+// serveMetrics serves the metrics of the kubelet itself.
 func (k *Kubelet) serveMetrics(w http.ResponseWriter, r *http.Request) {
 	var out samples
 	out.add(gauge("kubelet_node_name", "The node's name; always 1", "node"), metav1.Time{}, 1, k.config.NodeName)
@@ -209,7 +209,7 @@ func (k *Kubelet) serveMetrics(w http.ResponseWriter, r *http.Request) {
 		o := podstate.Observed{Sandboxes: seen.sandboxes}
 		if o.Current() != nil {
 			pods++
-			mounted += len(pod.Spec.Volumes) // a sandbox is created when they are all there
+			mounted += len(pod.Spec.Volumes) // a sandbox is created once all are mounted
 		}
 		if o.Current() != nil || (pod.Status.Phase != corev1.PodSucceeded && pod.Status.Phase != corev1.PodFailed) {
 			wanted += len(pod.Spec.Volumes)

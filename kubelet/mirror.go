@@ -24,7 +24,7 @@ func isMirror(pod *corev1.Pod) bool {
 	return pod != nil && metav1.HasAnnotation(pod.ObjectMeta, corev1.MirrorPodAnnotationKey)
 }
 
-// represents reports whether an object in the API takes the status of a pod that the kubelet runs.
+// represents reports whether an API object receives the status of a pod that the kubelet runs.
 func represents(object, pod *corev1.Pod) bool {
 	return object.UID == pod.UID || (podstate.IsStatic(pod) && object.Annotations[corev1.MirrorPodAnnotationKey] == string(pod.UID))
 }
@@ -80,7 +80,7 @@ func (k *Kubelet) reconcileMirrors(ctx context.Context) error {
 	return errors.Join(errs...)
 }
 
-// keepMirror reports whether a mirror pod can still show the worker's static pod, and has its status corrected if so.
+// keepMirror reports whether a mirror pod can still represent the worker's static pod, and if so triggers an update of its status.
 func (w *worker) keepMirror(mirror *corev1.Pod) bool {
 	pod, _, st := w.snapshot()
 	if !represents(mirror, pod) || mirror.DeletionTimestamp != nil {

@@ -14,7 +14,7 @@ import (
 	"github.com/keelson-dev/keelson/kubelet/volume"
 )
 
-// mounts are what a container has of its pod's volumes, and the files that every container gets.
+// mounts returns the mounts of a container's volumes, and of the files that every container gets.
 func (k *Kubelet) mounts(ctx context.Context, pod *corev1.Pod, spec *corev1.Container, attempt uint32, f *features, find func(string) (string, bool)) ([]*runtimeapi.Mount, error) {
 	var out []*runtimeapi.Mount
 	sources := map[string]source{} // by mount path

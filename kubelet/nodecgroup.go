@@ -29,7 +29,7 @@ type nodeCgroups struct {
 	limits     cgroupLimits           // for all pods together
 	enforced   atomic.Pointer[cgroup] // nil until limits have been set
 
-	lock    chan struct{} // holds a token while what follows is in use
+	lock    chan struct{} // a semaphore that guards the fields below
 	driver  string
 	applied map[corev1.PodQOSClass]cgroupLimits
 	failed  time.Time

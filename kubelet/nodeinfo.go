@@ -12,7 +12,7 @@ import (
 	runtimeapi "k8s.io/cri-api/pkg/apis/runtime/v1"
 )
 
-// machineID returns the first of the machine's files that has an ID. Without one, and for the nodes of an embedded runtime, which share a
+// machineID returns the first ID that it finds in the machine's files. Without one, and for the nodes of an embedded runtime, which share a
 // machine, it returns the node's name.
 func (k *Kubelet) machineID(names ...string) string {
 	if !k.remote {

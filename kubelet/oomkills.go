@@ -23,13 +23,13 @@ const oomKillsFile = "oom-kills.json"
 type oomWatcher struct {
 	kubelet *Kubelet
 	cgroups bool          // the runtime's containers may have cgroups
-	wake    chan struct{} // a worker has looked at its containers, or has gone
+	wake    chan struct{} // a worker has observed its containers, or has exited
 
 	series atomic.Pointer[[]oomSeries] // for scrapes
 
 	// Only run uses these.
 	containers map[string]*oomContainer // by ID
-	saved      map[string]int64         // what oomKillsFile had at the start
+	saved      map[string]int64         // the content of oomKillsFile at startup
 	started    time.Time
 }
 
@@ -65,7 +65,7 @@ func (o *oomWatcher) run(ctx context.Context) {
 	}
 }
 
-// update counts the kills of the containers that have exited, and with poll of those that run. It reports whether any needs further polls.
+// update counts the kills in exited containers and, if poll is set, in running ones. It reports whether any container needs further polls.
 func (o *oomWatcher) update(ctx context.Context, poll bool) (running bool) {
 	containers, killed := map[string]*oomContainer{}, false
 	var series []oomSeries

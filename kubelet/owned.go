@@ -9,8 +9,8 @@ import (
 	runtimeapi "k8s.io/cri-api/pkg/apis/runtime/v1"
 )
 
-// labelNode is on each sandbox of an agent and has the name of its node. Others may use the same runtime: another agent, a cluster of another make,
-// somebody with crictl.
+// labelNode is set on each sandbox of a kubelet, to the name of its node. Other clients may use the same runtime: another kubelet, a
+// cluster of another distribution, or crictl.
 const labelNode = "keelson.dev/node"
 
 // owns reports whether a sandbox is this kubelet's. Earlier releases gave sandboxes no label, but a log directory below the root.
@@ -22,7 +22,7 @@ func (k *Kubelet) owns(labels map[string]string) bool {
 		return false
 	}
 	if !k.remote {
-		return true // nobody else has come to a runtime in this process
+		return true // an in-process runtime has no other clients
 	}
 	pod := strangerOf(&runtimeapi.PodSandbox{Labels: labels})
 	_, err := os.Stat(filepath.Join(k.config.privateLogs(), podLogDir(pod)))

@@ -55,7 +55,8 @@ func (p *payload) add(name string, data []byte, m fs.FileMode) error {
 	return nil
 }
 
-// soleUser returns the runAsUser that all containers of a pod share. It is negative if there is none, or if the kubelet cannot give files away.
+// soleUser returns the runAsUser that all containers of a pod share. It is negative if there is none, or if the kubelet cannot change the
+// owner of files.
 func soleUser(pod *corev1.Pod) int {
 	containers := slices.Concat(pod.Spec.InitContainers, pod.Spec.Containers)
 	for i := range pod.Spec.EphemeralContainers {
@@ -73,7 +74,7 @@ func soleUser(pod *corev1.Pod) int {
 	return user
 }
 
-// keys adds what items choose from data, or all of it.
+// keys adds the entries of data that items select, or all of them.
 func (p *payload) keys(what string, data map[string][]byte, items []corev1.KeyToPath, opt bool, m fs.FileMode) error {
 	if len(items) == 0 {
 		for k, d := range data {

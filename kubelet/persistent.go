@@ -23,24 +23,24 @@ import (
 
 // place is where a persistent volume is on the node. It never changes while a pod uses it.
 type place struct {
-	below    string                       // the agent's root: a directory that the agent makes and removes; else:
-	outside  string                       // an absolute path
-	path     *corev1.HostPathVolumeSource // what is expected there; nil: a directory or file that exists
+	below    string                       // relative to the kubelet's root: a directory that it creates and removes
+	outside  string                       // otherwise, an absolute path
+	path     *corev1.HostPathVolumeSource // the expected type; nil means an existing directory or file
 	readOnly bool
 	driven   *driven // a driver mounts it there
 
 	local  bool           // it has the type local
 	block  bool           // containers get it as a device
 	device *volume.Device // the kubelet mounts this at outside
-	shown  string         // where the standard layout also shows it, relative to the root
+	shown  string         // where the standard layout also exposes it, relative to the root
 
 	claim  string // name of the PersistentVolumeClaim
 	object string // name of the PersistentVolume
-	size   int64  // its capacity when the pod came
+	size   int64  // its capacity when the pod arrived
 }
 
-// persistent finds the persistent volume behind one of a pod's volumes. The API is asked once per pod and volume: a node may get what
-// its pods use, and nothing else.
+// persistent finds the PersistentVolume behind one of a pod's volumes. It queries the API once per pod and volume: a node may only get the
+// objects that its pods use.
 func (v *volumes) persistent(ctx context.Context, pod *corev1.Pod, vol *corev1.Volume) (place, error) {
 	key := path.Join(string(pod.UID), vol.Name)
 	v.mu.Lock()
@@ -75,7 +75,7 @@ func (v *volumes) persistent(ctx context.Context, pod *corev1.Pod, vol *corev1.V
 	if pv.Spec.ClaimRef == nil || pv.Spec.ClaimRef.UID != c.UID {
 		return place{}, fmt.Errorf("persistent volume %s is not bound to claim %s", pv.Name, c.Name)
 	}
-	if pv.Spec.NodeAffinity != nil { // a pod that names its node itself has met no scheduler
+	if pv.Spec.NodeAffinity != nil { // a pod that sets its own nodeName bypasses the scheduler
 		node, err := client.For(v.client, kind.Node).Get(ctx, "", v.name)
 		if err != nil {
 			return place{}, err
@@ -115,7 +115,7 @@ func (v *volumes) keep(key string, p place) place {
 	return p
 }
 
-// placeOf says where a volume is on a node.
+// placeOf returns the location of a volume on a node.
 func placeOf(pod *corev1.Pod, pv *corev1.PersistentVolume, node string) (place, error) {
 	s := &pv.Spec.PersistentVolumeSource
 	switch {
@@ -139,7 +139,7 @@ func checkHandle(name string) error {
 	return nil
 }
 
-// mount makes sure that a persistent volume is there. again is when to look after it next.
+// mount ensures that a persistent volume is available. again is when to check it next.
 func (v *volumes) mount(ctx context.Context, pod *corev1.Pod, vol *corev1.Volume, group int) (again time.Time, err error) {
 	p, err := v.persistent(ctx, pod, vol)
 	if err != nil {
@@ -170,9 +170,9 @@ func (v *volumes) mount(ctx context.Context, pod *corev1.Pod, vol *corev1.Volume
 	return again, err
 }
 
-// limit keeps a volume below the agent's root to its size, where the file system can do that. again is when to see whether it has grown.
+// limit enforces the size of a volume below the kubelet's root, if the file system supports that. again is when to check for an expansion.
 func (v *volumes) limit(ctx context.Context, pod *corev1.Pod, p *place) (again time.Time, err error) {
-	end, err := v.limits.Take(ctx, p.below) // other pods may begin with it
+	end, err := v.limits.Take(ctx, p.below) // other pods may be setting it up too
 	if err != nil {
 		return again, err
 	}
@@ -183,7 +183,7 @@ func (v *volumes) limit(ctx context.Context, pod *corev1.Pod, p *place) (again t
 		defer cancel()
 		pv, err := client.For(v.client, kind.PersistentVolume).Get(ask, "", p.object)
 		if err != nil {
-			return time.Now().Add(republishEvery), nil // without the API it grows later
+			return time.Now().Add(republishEvery), nil // it is expanded once the API server is reachable
 		}
 		size = pv.Spec.Capacity.Storage().Value()
 	}
@@ -212,12 +212,12 @@ func (v *volumes) setGroup(p *place, pod *corev1.Pod, group int) error {
 	return volume.SetGroup(root, ".", group, policy != nil && *policy == corev1.FSGroupChangeOnRootMismatch)
 }
 
-// host is the volume's path on the node.
+// host returns the volume's path on the node.
 func (p *place) host(v *volumes) string {
 	return cmp.Or(p.outside, filepath.Join(v.path, filepath.FromSlash(p.below)))
 }
 
-// at is the path of a directory of the volume, which is made when missing.
+// at returns the path of a directory in the volume, and creates it if it is missing.
 func (p *place) at(v *volumes, sub string) (string, error) {
 	if p.below != "" {
 		return v.inside(p.below, sub, true)
@@ -233,7 +233,7 @@ func (p *place) at(v *volumes, sub string) (string, error) {
 	return within(root, p.outside, sub, true)
 }
 
-// inside is the path on the node of what is at sub in a directory below the agent's root.
+// inside returns the path on the node of sub in a directory below the kubelet's root.
 func (v *volumes) inside(dir, sub string, create bool) (string, error) {
 	base := filepath.Join(v.path, filepath.FromSlash(dir))
 	if sub == "" {
@@ -247,10 +247,10 @@ func (v *volumes) inside(dir, sub string, create bool) (string, error) {
 	return within(root, base, sub, create)
 }
 
-// within is the path on the node of what is at name in a volume: root, which is at base. A link that a container planted leads nowhere else, such
-// as into another pod's volumes. A directory that is missing is made like the volume's own.
+// within returns the path on the node of name in the volume root, which is at base. A link that a container planted cannot lead outside,
+// such as into another pod's volumes. A missing directory is created with the mode of the volume's root.
 func within(root *os.Root, base, name string, create bool) (string, error) {
-	// Stat through the root refuses links that leave it. A file of a ConfigMap is a link to the present version.
+	// Stat through the root rejects links that leave it. A file of a ConfigMap is a link to the current version.
 	if _, err := root.Stat(name); errors.Is(err, fs.ErrNotExist) && create {
 		top, err := root.Stat(".")
 		if err != nil {
@@ -262,7 +262,7 @@ func within(root *os.Root, base, name string, create bool) (string, error) {
 			}
 			err := root.Mkdir(name[:i], 0o700)
 			if err == nil {
-				err = root.Chmod(name[:i], top.Mode()) // whatever the umask
+				err = root.Chmod(name[:i], top.Mode()) // regardless of the umask
 			}
 			if err != nil && !errors.Is(err, fs.ErrExist) {
 				return "", err

@@ -26,16 +26,16 @@ import (
 	"github.com/keelson-dev/keelson/kubelet/volume"
 )
 
-// Below the agent's root: where drivers register, where they have their sockets, and what is known about their volumes.
+// The directories below the kubelet's root for the registration of drivers, for their sockets, and for the state of their volumes.
 const (
 	pluginsDir = "plugins_registry"
 	socketsDir = "plugins"
 	csiDir     = "csi"
 )
 
-// openPlugins makes what looks after drivers, of devices and of volumes. The function ends its connections.
+// openPlugins creates the managers of device and volume drivers. The returned function closes their connections.
 func (k *Kubelet) openPlugins(root *os.Root) (func(), error) {
-	for _, dir := range []string{pluginsDir, socketsDir} { // drivers' pods mount both, and don't make them
+	for _, dir := range []string{pluginsDir, socketsDir} { // drivers' pods mount both, but do not create them
 		if err := files.MkdirAllUnsyncedIn(root, dir, 0o750); err != nil {
 			return nil, err
 		}
@@ -74,7 +74,8 @@ func (k *Kubelet) openCSI(root *os.Root, w *plugins.Watcher) (*csi.Drivers, *csi
 	return drivers, m, nil
 }
 
-// keepPlugins looks for drivers, tells the API of them, and takes from pods that have ended, or went while no agent ran, what drivers gave them.
+// keepPlugins discovers drivers and publishes them in the API. It also releases the volumes and devices of pods that have terminated, or
+// that were deleted while no kubelet ran.
 func (k *Kubelet) keepPlugins(ctx context.Context) {
 	suspects := map[types.UID]time.Time{}
 	var busy syncmap.Map // pods whose release is under way
@@ -92,7 +93,7 @@ func (k *Kubelet) keepPlugins(ctx context.Context) {
 			}
 			if err := k.tellDrivers(ctx, now, gone); err == nil {
 				told, toldAt = now, time.Now()
-			} else if wait = min(wait, time.Second); !apierrors.IsNotFound(err) && ctx.Err() == nil { // the Node may not be there yet
+			} else if wait = min(wait, time.Second); !apierrors.IsNotFound(err) && ctx.Err() == nil { // the Node may not exist yet
 				k.logger.Warn("telling the API of CSI drivers", zap.Error(err))
 			}
 		}
@@ -111,8 +112,8 @@ func (k *Kubelet) keepPlugins(ctx context.Context) {
 	}
 }
 
-// releaseLost takes volumes from pods that have ended, and everything from pods that are gone. It returns since when pods seem to be:
-// their processes may not have been found yet. Each pod has a job of its own, so that a driver that hangs holds up no other's.
+// releaseLost releases the volumes of terminated pods, and all resources of pods that are gone. It returns since when each pod has seemed
+// to be gone: its processes may not have been found yet. Each pod has its own job, so that a hung driver does not block other pods.
 func (k *Kubelet) releaseLost(ctx context.Context, suspects map[types.UID]time.Time, busy *syncmap.Map) map[types.UID]time.Time {
 	next, now := map[types.UID]time.Time{}, time.Now()
 	pods := slices.Concat(k.devices.Pods(), k.devicePlugins.Pods(), k.csi.Pods())
@@ -151,13 +152,13 @@ func (k *Kubelet) releaseLost(ctx context.Context, suspects map[types.UID]time.T
 	return next
 }
 
-// rests tells whether the pod has ended for good, and no process of it is left.
+// rests reports whether the pod has terminated permanently and has no processes left.
 func (w *worker) rests() bool {
 	_, seen, st := w.snapshot()
 	return st != nil && podstate.Terminal(st) && !slices.ContainsFunc(seen.containers, func(c podstate.Container) bool { return c.Live() })
 }
 
-// releaseVolumes has drivers take their volumes from a pod that runs no more.
+// releaseVolumes asks the drivers to unmount the volumes of a pod that has stopped.
 func (k *Kubelet) releaseVolumes(ctx context.Context, pod *corev1.Pod) error {
 	err := k.unmount(ctx, pod.UID)
 	if err != nil && !errors.Is(err, context.Canceled) {
@@ -166,7 +167,7 @@ func (k *Kubelet) releaseVolumes(ctx context.Context, pod *corev1.Pod) error {
 	return err
 }
 
-// unmount has drivers take their volumes from a pod, and tells the API: other nodes may have them then.
+// unmount asks the drivers to unmount a pod's volumes, and reports that to the API server so that other nodes can use them.
 func (k *Kubelet) unmount(ctx context.Context, pod types.UID) error {
 	if !slices.Contains(k.csi.Pods(), pod) {
 		return nil
@@ -174,7 +175,7 @@ func (k *Kubelet) unmount(ctx context.Context, pod types.UID) error {
 	return errors.Join(k.csi.Release(ctx, pod), k.writeVolumesInUse(ctx))
 }
 
-// volumesInUse are those that must not be detached from the node.
+// volumesInUse returns the volumes that must not be detached from the node.
 func (k *Kubelet) volumesInUse() []corev1.UniqueVolumeName {
 	var out []corev1.UniqueVolumeName
 	for _, h := range k.csi.Attached() {
@@ -183,7 +184,7 @@ func (k *Kubelet) volumesInUse() []corev1.UniqueVolumeName {
 	return out
 }
 
-// writeVolumesInUse tells the API of them at once.
+// writeVolumesInUse writes the volumes in use to the API server immediately.
 func (k *Kubelet) writeVolumesInUse(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, apiTimeout)
 	defer cancel()
@@ -194,8 +195,8 @@ func (k *Kubelet) writeVolumesInUse(ctx context.Context) error {
 	return err
 }
 
-// freeVolumes has drivers take their volumes from all pods, which run no more; the agent needn't either. Drivers that are gone, as their pods ended too,
-// can't be asked: what they have mounted goes, and they are called again when the pods start anew.
+// freeVolumes asks the drivers to unmount the volumes of all pods, which must have stopped. The kubelet need not be running. Drivers whose
+// own pods have stopped cannot be called: their mounts are removed directly, and they are called again when the pods restart.
 func (k *Kubelet) freeVolumes(ctx context.Context) error {
 	m := k.csi
 	if !k.active() {

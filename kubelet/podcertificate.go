@@ -29,21 +29,22 @@ import (
 	"github.com/keelson-dev/keelson/internal/node/podstate"
 )
 
-// A signer is somebody else's program, and may take its time: the agent looks again after this long.
+// certificateRetry is how often the kubelet checks a request: a signer is a third-party controller, and may be slow.
 const certificateRetry = 2 * time.Second
 
-// podCertificate is one of a pod's certificates, which its agent asks for and keeps in memory alone: after a restart it asks anew.
+// podCertificate is one of a pod's certificates. The kubelet keeps it only in memory, and requests a new one after a restart.
 type podCertificate struct {
 	key, chain string // PEM; empty before the first is issued
 	renewAt    time.Time
 	end        time.Time
 	jumps      int64 // volumes.clockJumps when it was last checked
 
-	asked    string // the name of the request that is under way; empty: none
+	asked    string // the name of the pending request, if any
 	askedKey string
 }
 
-// certificate adds what a signer has issued to the pod. As long as a certificate is good, it stays while the next one is waited for.
+// certificate adds the certificate that a signer has issued to the pod. A valid certificate stays in place while its replacement is
+// pending.
 func (p *payload) certificate(number int, src *corev1.PodCertificateProjection, m fs.FileMode) error {
 	v := p.volumes
 	id := path.Join(string(p.pod.UID), p.volume, strconv.Itoa(number))
@@ -51,7 +52,7 @@ func (p *payload) certificate(number int, src *corev1.PodCertificateProjection, 
 	c := v.issued[id]
 	if c == nil {
 		c = &podCertificate{}
-		v.issued[id] = c // one step at a time works on a pod, so nobody else changes it
+		v.issued[id] = c // a pod has one step at a time, so there is no other writer
 	}
 	v.mu.Unlock()
 	now := time.Now()
@@ -83,7 +84,7 @@ func (p *payload) certificate(number int, src *corev1.PodCertificateProjection, 
 	return nil
 }
 
-// renew asks for a certificate, or looks what has become of the request that is under way. It is an error that there is no answer yet.
+// renew requests a certificate, or checks the pending request. It returns an error if there is no response yet.
 func (v *volumes) renew(ctx context.Context, pod *corev1.Pod, src *corev1.PodCertificateProjection, c *podCertificate) error {
 	requests := client.For(v.client, kind.PodCertificateRequest)
 	if c.asked == "" {
@@ -106,7 +107,7 @@ func (v *volumes) renew(ctx context.Context, pod *corev1.Pod, src *corev1.PodCer
 	}
 	request, err := requests.Get(ctx, pod.Namespace, c.asked)
 	if apierrors.IsNotFound(err) {
-		c.asked = "" // it was too old, and somebody has tidied up
+		c.asked = "" // the request was too old, and has been cleaned up
 	}
 	if err != nil {
 		return err
@@ -128,7 +129,7 @@ func (v *volumes) renew(ctx context.Context, pod *corev1.Pod, src *corev1.PodCer
 	return nil
 }
 
-// certificateRequest is what an agent may ask for its pod: the API server compares it with the pod.
+// certificateRequest returns the request that a kubelet may send for its pod: the API server compares it with the pod.
 func (v *volumes) certificateRequest(ctx context.Context, pod *corev1.Pod, src *corev1.PodCertificateProjection, key crypto.Signer) (*certificatesv1.PodCertificateRequest, error) {
 	stub, err := x509.CreateCertificateRequest(rand.Reader, &x509.CertificateRequest{}, key)
 	if err != nil {
@@ -152,7 +153,7 @@ func (v *volumes) certificateRequest(ctx context.Context, pod *corev1.Pod, src *
 	}, nil
 }
 
-// newKey makes a key of one of the types that the API knows.
+// newKey generates a key of one of the types that the API supports.
 func newKey(name string) (crypto.Signer, error) {
 	switch name {
 	case "RSA3072":

@@ -17,7 +17,7 @@ import (
 	"github.com/keelson-dev/keelson/internal/node/podstate"
 )
 
-// limitsOf are a pod's own limits or, where each of its containers has one, their sum. Source: upstream's ResourceConfigForPod.
+// limitsOf returns a pod's own limits or, if each of its containers has one, their sum. Source: upstream's ResourceConfigForPod.
 func limitsOf(pod *corev1.Pod, pids int64, driver string) cgroupLimits {
 	applied := func(limits corev1.ResourceList) corev1.ResourceList {
 		if driver == driverSystemd {
@@ -50,8 +50,8 @@ func (k *Kubelet) podCgroup(pod *corev1.Pod, driver string) *cgroup {
 	return k.cgroups.class(driver, pod.Status.QOSClass).child("pod" + string(pod.UID))
 }
 
-// confine gives a pod a cgroup with its limits, and has the runtime put its containers there. Where the kubelet may not create one, each container has the
-// limits for itself.
+// confine creates a cgroup with a pod's limits, and has the runtime put its containers there. If the kubelet may not create one, the limits
+// apply to each container separately.
 func (k *Kubelet) confine(ctx context.Context, pod *corev1.Pod, f *features, config *runtimeapi.PodSandboxConfig) error {
 	if f.driver == "" || !k.remote {
 		return nil // the runtime's form of paths is unknown, or the containers are simulated
@@ -77,7 +77,8 @@ func (k *Kubelet) confine(ctx context.Context, pod *corev1.Pod, f *features, con
 	return fmt.Errorf("cgroup of the pod: %w", err)
 }
 
-// loosen takes a pod's limits away while those of its containers change, which may not exceed them. It returns what sets them again.
+// loosen removes a pod's limits while those of its containers change, since the latter may not exceed them. It returns a function that
+// restores them.
 func (k *Kubelet) loosen(ctx context.Context, pod *corev1.Pod) (func() error, error) {
 	f, err := k.features(ctx)
 	if err != nil {
@@ -90,7 +91,7 @@ func (k *Kubelet) loosen(ctx context.Context, pod *corev1.Pod) (func() error, er
 	limits := limitsOf(pod, k.config.PodPidsLimit, f.driver)
 	tighten := func() error {
 		defer k.metrics.cgroupChanged("update", time.Now())
-		if err := g.set(ctx, limits); !errors.Is(err, syscall.EINVAL) { // v1, and a container that has more is still to be resized
+		if err := g.set(ctx, limits); !errors.Is(err, syscall.EINVAL) { // in v1, a container with a higher limit has yet to be resized
 			return err
 		}
 		return nil

@@ -15,10 +15,10 @@ import (
 	"k8s.io/apimachinery/pkg/api/resource"
 )
 
-// unitProperty is a property of a unit of systemd, with its type as D-Bus writes it.
+// unitProperty is a property of a systemd unit, with its D-Bus type signature.
 type unitProperty struct{ name, kind, value string }
 
-// properties are the limits as systemd wants them, see org.freedesktop.systemd1(5).
+// properties returns the limits as systemd properties; see org.freedesktop.systemd1(5).
 func (l *cgroupLimits) properties() []unitProperty {
 	or := func(n, scale int64) string {
 		if n == 0 {
@@ -47,7 +47,7 @@ func roundCPU(limits corev1.ResourceList) corev1.ResourceList {
 	return limits
 }
 
-// setUnit has systemd create the slice, or change it. It owns the cgroups of its units, and would undo what another process writes there.
+// setUnit asks systemd to create or update the slice. systemd owns the cgroups of its units, and would undo another process's writes.
 func (g *cgroup) setUnit(ctx context.Context, l cgroupLimits, withMemory bool) error {
 	properties := slices.DeleteFunc(l.properties(), func(p unitProperty) bool { return p.name == "MemoryMax" && !withMemory })
 	args := []string{strconv.Itoa(len(properties))}

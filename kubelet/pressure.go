@@ -19,7 +19,7 @@ import (
 
 const (
 	pressureEvery = 10 * time.Second
-	pressureHolds = 5 * time.Minute // a condition stays for so long after the shortage
+	pressureHolds = 5 * time.Minute // how long a condition outlasts the shortage
 )
 
 // reading is the value of a signal. A capacity of zero means that it is unknown.
@@ -32,7 +32,7 @@ type shortage struct {
 	soft                 bool
 }
 
-// quantity formats an amount of the resource that is short.
+// quantity formats an amount of the scarce resource.
 func (s *shortage) quantity(n int64) *resource.Quantity {
 	if s.resource == resourceInodes || s.resource == resourcePIDs {
 		return resource.NewQuantity(n, resource.DecimalSI)
@@ -40,13 +40,13 @@ func (s *shortage) quantity(n int64) *resource.Quantity {
 	return resource.NewQuantity(n, resource.BinarySI)
 }
 
-// pressure remembers what the machine was short of.
+// pressure tracks the machine's resource shortages.
 type pressure struct {
 	thresholds []threshold // read-only
 
-	mu      sync.Mutex                             // held for moments only
+	mu      sync.Mutex                             // only held briefly
 	crossed map[threshold]time.Time                // since when, without interruption
-	last    map[corev1.NodeConditionType]time.Time // when it was short last
+	last    map[corev1.NodeConditionType]time.Time // the time of the last shortage
 	count   map[string]int                         // pods evicted, by signal
 }
 
@@ -82,7 +82,8 @@ func (p *pressure) update(readings map[string]reading, now time.Time) (due []sho
 	return due, raised
 }
 
-// has tells whether the node is under a pressure: for a while after the last shortage, so that pods don't come back at once.
+// has reports whether the node has a pressure condition. It lasts for a while after the last shortage, so that pods do not return
+// immediately.
 func (p *pressure) has(condition corev1.NodeConditionType, now time.Time) bool {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -124,7 +125,7 @@ func (p *pressure) refuse(pod *corev1.Pod, now time.Time) *podstate.Failure {
 	return &podstate.Failure{Reason: reasonEvicted, Message: fmt.Sprintf("The node had condition: %v. ", conditions)}
 }
 
-// condition is one of the node's conditions about its machine.
+// condition returns one of the node's pressure conditions.
 func (p *pressure) condition(kind corev1.NodeConditionType, now time.Time) corev1.NodeCondition {
 	texts := map[corev1.NodeConditionType][4]string{
 		corev1.NodeMemoryPressure: {"KubeletHasSufficientMemory", "the node has sufficient memory", "KubeletHasInsufficientMemory", "the node has insufficient memory"},
@@ -137,7 +138,8 @@ func (p *pressure) condition(kind corev1.NodeConditionType, now time.Time) corev
 	return corev1.NodeCondition{Type: kind, Status: corev1.ConditionFalse, Reason: texts[0], Message: texts[1]}
 }
 
-// measure updates the node's conditions, and returns the shortages that call for an eviction. What cannot be read is not short.
+// measure updates the node's conditions, and returns the shortages that call for an eviction. A signal that cannot be read causes no
+// shortage.
 func (k *Kubelet) measure(ctx context.Context) []shortage {
 	ctx, cancel := context.WithTimeout(ctx, k.config.queryTimeout())
 	defer cancel()
@@ -167,7 +169,7 @@ func (k *Kubelet) measure(ctx context.Context) []shortage {
 func readPIDs(machine fs.FS) reading {
 	var r reading
 	for _, name := range []string{"proc/sys/kernel/pid_max", "proc/sys/kernel/threads-max"} {
-		data, _ := fs.ReadFile(machine, name) // nothing to scan then
+		data, _ := fs.ReadFile(machine, name) // an error leaves it empty
 		var n int64
 		if _, err := fmt.Sscan(string(data), &n); err == nil && (r.capacity == 0 || n < r.capacity) {
 			r.capacity = n

@@ -16,7 +16,7 @@ import (
 // publish computes the status and hands it to the writer if it is new.
 func (w *worker) publish(d *podstate.Desired, now time.Time) {
 	if d.Gone || (d.Pod.ResourceVersion == "" && !podstate.IsStatic(d.Pod)) {
-		return // the API doesn't want to hear about it
+		return // the API server needs no status
 	}
 	previous := w.status
 	if previous == nil {
@@ -65,7 +65,7 @@ func shows(pod *corev1.Pod, st *corev1.PodStatus) bool {
 	return equality.Semantic.DeepEqual(merged, &pod.Status)
 }
 
-// tellBackOff has an event for each container that began to wait for its next start.
+// tellBackOff records an event for each container that has entered back-off.
 func (w *worker) tellBackOff(pod *corev1.Pod, before, now *corev1.PodStatus) {
 	waits := func(c *corev1.ContainerStatus) bool {
 		return c != nil && c.State.Waiting != nil && c.State.Waiting.Reason == podstate.ReasonCrashLoop
@@ -81,7 +81,7 @@ func (w *worker) tellBackOff(pod *corev1.Pod, before, now *corev1.PodStatus) {
 // the informer then reports no change.
 const confirmAfter = 30 * time.Second
 
-// write writes the newest status whenever there is a new one, and again while that fails.
+// write writes each new status, and retries on failure.
 func (w *worker) write(ctx context.Context) {
 	delay := time.Duration(0)
 	var confirm <-chan time.Time

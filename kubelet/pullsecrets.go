@@ -10,7 +10,8 @@ import (
 	"github.com/keelson-dev/keelson/internal/image/pullsecret"
 )
 
-// credentials are those of a pod's pull secrets for an image. A secret that can't be used is an event, and no reason not to try.
+// credentials returns the credentials for an image from a pod's pull secrets. An unusable secret causes an event, but does not prevent the
+// pull.
 func (k *Kubelet) credentials(pod *corev1.Pod, objects lookup, image string) []pullsecret.Credential {
 	var all []pullsecret.Credential
 	size, seen := allowance{limit: maxPullSecrets}, map[string]bool{}
@@ -35,7 +36,8 @@ func (k *Kubelet) credentials(pod *corev1.Pod, objects lookup, image string) []p
 	return pullsecret.Match(all, image)
 }
 
-// nodeCredentials returns the credential providers' credentials for an image. A provider that fails causes an event, and the pull goes on without it.
+// nodeCredentials returns the credential providers' credentials for an image. A provider that fails causes an event, and the pull continues
+// without it.
 func (k *Kubelet) nodeCredentials(ctx context.Context, pod *corev1.Pod, image string) []pullsecret.Credential {
 	provided, err := k.puller.providers.Credentials(ctx, imageref.Repository(image))
 	if err != nil && ctx.Err() == nil {

@@ -20,8 +20,8 @@ import (
 // recordsDir, below the kubelet's root, holds one file per pod, named after its UID.
 const recordsDir = "records"
 
-// record is what the kubelet stores about a pod's containers, for the case that the runtime forgets them and the API server never
-// heard of them. It is written before a container starts that must not run twice, when such a container exits, and by StopPods.
+// record is the stored state of a pod's containers, in case the runtime forgets them before the API server has their status. It is written
+// before a container that must not run twice starts, when such a container exits, and by StopPods.
 type record struct {
 	Containers []recordedContainer `json:"containers"`
 	Attempts   map[string]uint32   `json:"attempts,omitempty"` // as in observed

@@ -52,7 +52,7 @@ func (k *Kubelet) misplaced(ctx context.Context, pod *corev1.Pod) *podstate.Fail
 	return nil
 }
 
-// selected reports whether the Node matches the pod's node selector and required node affinity. A Node that cannot be read does.
+// selected reports whether the Node matches the pod's node selector and required node affinity. A Node that cannot be read matches.
 func (k *Kubelet) selected(ctx context.Context, pod *corev1.Pod) bool {
 	if len(pod.Spec.NodeSelector) == 0 && (pod.Spec.Affinity == nil || pod.Spec.Affinity.NodeAffinity == nil) {
 		return true

@@ -14,22 +14,22 @@ import (
 	runtimeapi "k8s.io/cri-api/pkg/apis/runtime/v1"
 )
 
-// The machine's resolver configuration. systemd-resolved writes one that names only itself, at an address that is another one in a pod, and
-// beside it one with the servers that it asks.
+// The machine's resolver configuration. systemd-resolved writes one file that names only its stub resolver, whose address means something
+// else in a pod, and a second file with its upstream servers.
 const (
 	resolverPath    = "/etc/resolv.conf"
 	resolvedPath    = "/run/systemd/resolve/resolv.conf"
 	resolvedAddress = "127.0.0.53"
 )
 
-// What resolver libraries take of a configuration. Source: resolv.conf(5), and the API's own limits.
+// The limits of resolver libraries. Source: resolv.conf(5), and the API's own limits.
 const (
 	maxServers     = 3
 	maxSearches    = 32
 	maxSearchBytes = 2048
 )
 
-// resolver is the machine's resolver configuration, as pods are given it.
+// resolver returns the machine's resolver configuration for pods.
 func (k *Kubelet) resolver(f *features) (*runtimeapi.DNSConfig, error) {
 	text, err := os.ReadFile(cmp.Or(k.config.ResolverConfig, resolverPath))
 	if err != nil && (k.config.ResolverConfig != "" || !errors.Is(err, fs.ErrNotExist)) {
@@ -83,8 +83,8 @@ func withOption(options []string, option string) []string {
 	return options
 }
 
-// dnsOf is the resolver configuration of a pod. Its base is the machine's, or what its policy puts in the place of that. over says what of it
-// was too much.
+// dnsOf returns the resolver configuration of a pod. It is based on the machine's, unless the pod's DNS policy replaces that. over
+// describes the entries that exceeded the limits.
 func dnsOf(pod *corev1.Pod, machine *runtimeapi.DNSConfig, cluster []netip.Addr, domain string) (out *runtimeapi.DNSConfig, over string) {
 	out = &runtimeapi.DNSConfig{Servers: machine.Servers, Searches: machine.Searches, Options: machine.Options}
 	policy := cmp.Or(pod.Spec.DNSPolicy, corev1.DNSClusterFirst)
@@ -122,7 +122,7 @@ func dnsOf(pod *corev1.Pod, machine *runtimeapi.DNSConfig, cluster []netip.Addr,
 	return out, over
 }
 
-// distinct leaves out what was there before.
+// distinct removes duplicates.
 func distinct(list []string) []string {
 	var out []string
 	for _, s := range list {
@@ -133,7 +133,8 @@ func distinct(list []string) []string {
 	return out
 }
 
-// dns is the resolver configuration of a pod for the runtime. nil leaves the machine's own file to plain processes, which follow it that way.
+// dns returns the resolver configuration of a pod for the runtime. With nil, plain processes use the machine's own file, and so see changes
+// to it.
 func (k *Kubelet) dns(pod *corev1.Pod, f *features) (*runtimeapi.DNSConfig, error) {
 	machine, err := k.resolver(f)
 	if err != nil {

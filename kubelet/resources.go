@@ -21,14 +21,14 @@ const (
 	maximumShares      = 1 << 18
 	sharesPerProcessor = 1024
 
-	// The scores of what the kernel ends first and last when memory runs out. Source: the kubelet's policy, by QoS class.
+	// The OOM scores of the processes that the kernel kills first and last. Source: the kubelet's policy, by QoS class.
 	worstScore, bestScore = 1000, -997
 
 	nodeCritical = "system-node-critical"
 	hugePages    = "hugepages-"
 )
 
-// linuxResources is processors and memory as the runtime wants them.
+// linuxResources converts CPU and memory to the runtime's format.
 func linuxResources(requests, limits corev1.ResourceList) *runtimeapi.LinuxContainerResources {
 	if len(requests)+len(limits) == 0 {
 		return nil
@@ -46,7 +46,7 @@ func linuxResources(requests, limits corev1.ResourceList) *runtimeapi.LinuxConta
 	return out
 }
 
-// containerResources is what a container may use. Where it has no limit of its own, it has the pod's.
+// containerResources returns a container's resources. The pod's limits apply where the container has none.
 func containerResources(pod *corev1.Pod, spec *corev1.Container, node corev1.ResourceList, pages []int64) *runtimeapi.LinuxContainerResources {
 	limits := maps.Clone(spec.Resources.Limits)
 	if r := pod.Spec.Resources; r != nil {
@@ -78,7 +78,8 @@ func containerResources(pod *corev1.Pod, spec *corev1.Container, node corev1.Res
 	return out
 }
 
-// runtimeResources is containerResources with what depends on the machine's cgroups: out of memory kills the whole container, and it gets no swap.
+// runtimeResources is containerResources plus the settings that depend on the machine's cgroups: an OOM kill hits the whole container, and
+// it gets no swap.
 func (k *Kubelet) runtimeResources(pod *corev1.Pod, spec *corev1.Container) *runtimeapi.LinuxContainerResources {
 	out := containerResources(pod, spec, k.capacity, pageSizes())
 	if !k.remote {
@@ -95,7 +96,7 @@ func (k *Kubelet) runtimeResources(pod *corev1.Pod, spec *corev1.Container) *run
 	return out
 }
 
-// limitsSwap reports whether the kernel accounts for swap in cgroups. The root of cgroup v2 has no such file, so a child is asked.
+// limitsSwap reports whether the kernel accounts for swap in cgroups. The root of cgroup v2 has no such file, so it checks a child.
 func limitsSwap(root string) bool {
 	has := func(file ...string) bool {
 		_, err := os.Stat(filepath.Join(root, filepath.Join(file...)))
@@ -104,11 +105,11 @@ func limitsSwap(root string) bool {
 	if !unified(root) {
 		return has("memory", "memory.memsw.limit_in_bytes")
 	}
-	entries, _ := os.ReadDir(root) // unreadable: no
+	entries, _ := os.ReadDir(root) // an error means no
 	return slices.ContainsFunc(entries, func(e os.DirEntry) bool { return e.IsDir() && has(e.Name(), "memory.swap.max") })
 }
 
-// sharesLimits tells whether several containers of a pod have its limits in common, which nobody sums up.
+// sharesLimits reports whether several containers share a pod's limits, which are then not summed.
 func sharesLimits(pod *corev1.Pod) bool {
 	if pod.Spec.Resources == nil {
 		return false
@@ -127,13 +128,14 @@ func sharesLimits(pod *corev1.Pod) bool {
 	return false
 }
 
-// sandboxResources is what the containers of a pod may use together. Runtimes that run a pod in a virtual machine make it that large.
+// sandboxResources returns the resources of all containers of a pod together. Runtimes that run a pod in a virtual machine use them to size
+// it.
 func sandboxResources(pod *corev1.Pod) *runtimeapi.LinuxContainerResources {
 	return linuxResources(podstate.SumOf(pod, func(r *corev1.ResourceRequirements) corev1.ResourceList { return r.Requests }),
 		podstate.SumOf(pod, func(r *corev1.ResourceRequirements) corev1.ResourceList { return r.Limits }))
 }
 
-// limitsPages tells whether cgroups limit huge pages here. CRI-O fails containers with such a limit, be it zero, where they don't.
+// limitsPages reports whether cgroups can limit huge pages. If they cannot, CRI-O fails containers with such a limit, even one of zero.
 func limitsPages(root string) bool {
 	if list, err := os.ReadFile(filepath.Join(root, "cgroup.controllers")); err == nil {
 		return slices.Contains(strings.Fields(string(list)), "hugetlb")
@@ -142,12 +144,12 @@ func limitsPages(root string) bool {
 	return err == nil
 }
 
-// pageSizes are the sizes in bytes of the huge pages that containers can be limited to.
+// pageSizes returns the huge page sizes, in bytes, for which containers can have limits.
 func pageSizes() []int64 {
 	if !limitsPages(cgroupRoot) {
 		return nil
 	}
-	entries, _ := os.ReadDir("/sys/kernel/mm/hugepages") // not there: no huge pages
+	entries, _ := os.ReadDir("/sys/kernel/mm/hugepages") // missing if there are no huge pages
 	var out []int64
 	for _, e := range entries {
 		size, ok := strings.CutPrefix(e.Name(), hugePages)
@@ -158,7 +160,7 @@ func pageSizes() []int64 {
 	return out
 }
 
-// pageName is a size of pages as the cgroup's files have it, such as 2MB.
+// pageName formats a page size as in the names of cgroup files, such as 2MB.
 func pageName(size int64) string {
 	switch {
 	case size >= 1<<30:
@@ -169,8 +171,8 @@ func pageName(size int64) string {
 	return strconv.FormatInt(size>>10, 10) + "KB"
 }
 
-// oomScore is how readily the kernel ends a container when memory runs out. Between the classes that are ended first and last it depends on
-// the share of the machine's memory that the container asked for.
+// oomScore returns a container's oom_score_adj. Between the classes that are killed first and last, it depends on the share of the
+// machine's memory that the container requests.
 func oomScore(pod *corev1.Pod, spec *corev1.Container, node corev1.ResourceList) int64 {
 	total := node.Memory().Value()
 	switch {
@@ -180,14 +182,14 @@ func oomScore(pod *corev1.Pod, spec *corev1.Container, node corev1.ResourceList)
 		return worstScore
 	}
 	asked := spec.Resources.Requests.Memory().Value()
-	if podstate.Sidecar(spec) && len(pod.Spec.Containers) > 0 { // it is not ended before those that it serves
+	if podstate.Sidecar(spec) && len(pod.Spec.Containers) > 0 { // it must outlive the containers that it serves
 		least := pod.Spec.Containers[0].Resources.Requests.Memory().Value()
 		for i := range pod.Spec.Containers {
 			least = min(least, pod.Spec.Containers[i].Resources.Requests.Memory().Value())
 		}
 		asked = max(asked, least)
 	}
-	if r := pod.Spec.Resources; r != nil { // what the pod asked for and no container did is everybody's
+	if r := pod.Spec.Resources; r != nil { // all containers share the rest of the pod's request
 		rest, n := r.Requests.Memory().Value(), int64(len(pod.Spec.Containers))
 		for i := range pod.Spec.Containers {
 			rest -= pod.Spec.Containers[i].Resources.Requests.Memory().Value()

@@ -28,7 +28,7 @@ const sliceRetention = 30 * time.Second
 
 // pruneResourceSlices deletes the node's ResourceSlices of drivers that are gone, until ctx ends: the scheduler would keep placing pods for them.
 func (k *Kubelet) pruneResourceSlices(ctx context.Context, root *os.Root, connected func() []string) {
-	missingSince := map[string]time.Time{} // zero for a driver that is there
+	missingSince := map[string]time.Time{} // zero for a driver that is present
 	entries, err := fs.ReadDir(root.FS(), driversDir)
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
 		k.logger.Warn("list the DRA drivers of earlier runs", zap.Error(err))

@@ -19,7 +19,7 @@ import (
 	"github.com/keelson-dev/keelson/internal/node/podstate"
 )
 
-// A log's earlier files have its name and the time of their end, as upstream's: 0.log.20260102-150405, and .gz once they are compressed.
+// Rotated files have the log's name and the time of rotation, as in Kubernetes: 0.log.20260102-150405, with .gz once they are compressed.
 const (
 	rotateEvery = 10 * time.Second
 	rotatedTime = "20060102-150405"
@@ -48,7 +48,7 @@ func (k *Kubelet) rotateLogs(ctx context.Context) {
 	})
 }
 
-// every calls f in intervals until ctx ends.
+// every calls f periodically until ctx is done.
 func (k *Kubelet) every(ctx context.Context, interval time.Duration, f func()) { //nolint:unparam // the callers' intervals are equal by chance
 	ticker := time.NewTicker(interval)
 	defer ticker.Stop()
@@ -62,7 +62,7 @@ func (k *Kubelet) every(ctx context.Context, interval time.Duration, f func()) {
 	}
 }
 
-// rotate begins a new file for a log that is full.
+// rotate starts a new file for a log that is full.
 func (k *Kubelet) rotate(ctx context.Context, root *os.Root, log, id string) error {
 	reopen := func() error {
 		ctx, cancel := context.WithTimeout(ctx, k.config.queryTimeout())
@@ -71,7 +71,7 @@ func (k *Kubelet) rotate(ctx context.Context, root *os.Root, log, id string) err
 	}
 	info, err := root.Lstat(log)
 	if errors.Is(err, fs.ErrNotExist) {
-		return reopen() // an agent ended between the two steps below
+		return reopen() // a kubelet exited between the two steps below
 	}
 	if err != nil || !info.Mode().IsRegular() || info.Size() < k.config.ContainerLogMaxSize {
 		return err
@@ -91,7 +91,7 @@ func (k *Kubelet) rotate(ctx context.Context, root *os.Root, log, id string) err
 			return fmt.Errorf("compress %s: %w", name, err)
 		}
 	}
-	// The newest of the earlier files stays as it is: the runtime may still write to it, and others may read it to its end.
+	// The newest rotated file is not compressed: the runtime may still write to it, and readers may not have reached its end.
 	earlier := rotatedName(log, files, time.Now())
 	if err := root.Rename(log, earlier); err != nil {
 		return err
@@ -114,7 +114,7 @@ func rotatedName(log string, existing []string, now time.Time) string {
 	return log + "." + at.Format(rotatedTime)
 }
 
-// rotated lists the earlier files of a log.
+// rotated lists the rotated files of a log.
 func rotated(root *os.Root, log string) ([]string, error) {
 	entries, err := fs.ReadDir(root.FS(), path.Dir(log))
 	var out []string
@@ -126,8 +126,8 @@ func rotated(root *os.Root, log string) ([]string, error) {
 	return out, err
 }
 
-// rotation sorts out the earlier files of a log that is about to get another one, so that there are most files in all: which go, because they are too
-// old or what an interrupted compression has left, and which are compressed.
+// rotation plans the cleanup before a log is rotated, so that at most the given number of files remains. It returns the files to remove,
+// which are too old or left over from an interrupted compression, and the files to compress.
 func rotation(files []string, most int) (remove, compress []string) {
 	var keep []string
 	for _, name := range files {
@@ -148,7 +148,7 @@ func rotation(files []string, most int) (remove, compress []string) {
 	return remove, compress
 }
 
-// compress replaces a file by a smaller one.
+// compress replaces a file with a compressed copy.
 func compress(root *os.Root, name string) error {
 	from, err := root.Open(name)
 	if err != nil {
@@ -159,7 +159,7 @@ func compress(root *os.Root, name string) error {
 	if err != nil {
 		return err
 	}
-	_ = to.Chmod(0o640) // whatever the umask; some file systems have fixed modes
+	_ = to.Chmod(0o640) // regardless of the umask; some file systems have fixed modes
 	packer := gzip.NewWriter(to)
 	_, err = io.Copy(packer, from)
 	if err = errors.Join(err, packer.Close(), to.Sync(), to.Close()); err != nil {

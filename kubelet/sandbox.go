@@ -9,7 +9,7 @@ import (
 	"github.com/keelson-dev/keelson/internal/node/podstate"
 )
 
-// domainOf is the domain of a pod with a subdomain; others have none.
+// domainOf returns the DNS domain of a pod, or "" if it has no subdomain.
 func domainOf(pod *corev1.Pod, domain string) string {
 	if pod.Spec.Subdomain == "" || pod.Spec.HostnameOverride != nil {
 		return ""
@@ -17,11 +17,11 @@ func domainOf(pod *corev1.Pod, domain string) string {
 	return pod.Spec.Subdomain + "." + pod.Namespace + ".svc." + domain
 }
 
-// linuxSandbox is what the containers of a pod share.
+// linuxSandbox returns the settings that the containers of a pod share.
 func linuxSandbox(pod *corev1.Pod, f *features) *runtimeapi.LinuxPodSandboxConfig {
 	security := &runtimeapi.LinuxSandboxSecurityContext{
 		NamespaceOptions: namespaces(pod), Privileged: privileged(pod),
-		// The sandbox's own process runs nothing of the pod's, so that it never needs more.
+		// The sandbox's own process runs none of the pod's code, so this profile is always enough.
 		Seccomp: &runtimeapi.SecurityProfile{ProfileType: runtimeapi.SecurityProfile_RuntimeDefault},
 	}
 	out := &runtimeapi.LinuxPodSandboxConfig{
@@ -45,7 +45,7 @@ func linuxSandbox(pod *corev1.Pod, f *features) *runtimeapi.LinuxPodSandboxConfi
 	return out
 }
 
-// privileged tells whether any container of a pod is, which the sandbox has to know beforehand.
+// privileged reports whether any container of a pod is privileged, which the runtime must know when it creates the sandbox.
 func privileged(pod *corev1.Pod) bool {
 	is := func(c corev1.Container) bool {
 		return c.SecurityContext != nil && optional(c.SecurityContext.Privileged)

@@ -9,8 +9,8 @@ import (
 	runtimeapi "k8s.io/cri-api/pkg/apis/runtime/v1"
 )
 
-// What an ordinary container can't see of the kernel, and what it can't change. A runtime hides nothing that it isn't told to. Source: the
-// defaults of Docker and of the kubelet.
+// The kernel paths that are masked or read-only in an ordinary container. A runtime hides nothing by default. Source: the defaults of
+// Docker and of the kubelet.
 var (
 	maskedPaths = []string{
 		"/proc/acpi", "/proc/asound", "/proc/interrupts", "/proc/kcore", "/proc/keys", "/proc/latency_stats", "/proc/sched_debug",
@@ -19,10 +19,10 @@ var (
 	readonlyPaths = []string{"/proc/bus", "/proc/fs", "/proc/irq", "/proc/sys", "/proc/sysrq-trigger"}
 )
 
-// profileDir is below the agent's root: where seccomp profiles of type Localhost are.
+// profileDir, below the kubelet's root, holds the seccomp profiles of type Localhost.
 const profileDir = "seccomp"
 
-// securityOf is a container's security context; what it leaves open is as the pod's says.
+// securityOf returns a container's security context, with unset fields taken from the pod's.
 func securityOf(pod *corev1.Pod, spec *corev1.Container) corev1.SecurityContext {
 	var out corev1.SecurityContext
 	if spec.SecurityContext != nil {
@@ -38,7 +38,7 @@ func securityOf(pod *corev1.Pod, spec *corev1.Container) corev1.SecurityContext 
 	return out
 }
 
-// linuxSecurity is what a container may do, for the runtime. user is who its image runs as. Profiles are looked for below root.
+// linuxSecurity returns a container's security context for the runtime. user is the user of its image. Profiles are looked up below root.
 func linuxSecurity(pod *corev1.Pod, spec *corev1.Container, user imageUser, root string) *runtimeapi.LinuxContainerSecurityContext {
 	sc := securityOf(pod, spec)
 	out := &runtimeapi.LinuxContainerSecurityContext{
@@ -52,7 +52,7 @@ func linuxSecurity(pod *corev1.Pod, spec *corev1.Container, user imageUser, root
 		Seccomp:          seccomp(sc.SeccompProfile, root),
 		Apparmor:         appArmor(sc.AppArmorProfile),
 	}
-	if sc.RunAsUser == nil && sc.RunAsGroup != nil { // CRI wants a user with each group
+	if sc.RunAsUser == nil && sc.RunAsGroup != nil { // the CRI requires a user with a group
 		if out.RunAsUsername = user.name; user.name == "" {
 			out.RunAsUser = &runtimeapi.Int64Value{Value: user.uid}
 		}
@@ -77,7 +77,7 @@ func texts(list []corev1.Capability) []string {
 	return out
 }
 
-// groupsOf are the groups that the processes of a pod have beside their own.
+// groupsOf returns the supplemental groups of a pod's processes.
 func groupsOf(sc *corev1.PodSecurityContext) ([]int64, runtimeapi.SupplementalGroupsPolicy) {
 	groups := slices.Clone(sc.SupplementalGroups)
 	if sc.FSGroup != nil {
@@ -96,7 +96,7 @@ func selinux(o *corev1.SELinuxOptions) *runtimeapi.SELinuxOption {
 	return &runtimeapi.SELinuxOption{User: o.User, Role: o.Role, Type: o.Type, Level: o.Level}
 }
 
-// seccomp is a profile of system calls; without one there is no filter, as in Kubernetes.
+// seccomp converts a seccomp profile. Without one there is no filter, as in Kubernetes.
 func seccomp(p *corev1.SeccompProfile, root string) *runtimeapi.SecurityProfile {
 	out := &runtimeapi.SecurityProfile{ProfileType: runtimeapi.SecurityProfile_Unconfined}
 	switch {
@@ -110,7 +110,7 @@ func seccomp(p *corev1.SeccompProfile, root string) *runtimeapi.SecurityProfile 
 	return out
 }
 
-// appArmor is a profile of files and capabilities; without one the runtime has its own where the kernel knows AppArmor.
+// appArmor converts an AppArmor profile. Without one the runtime applies its default, if the kernel supports AppArmor.
 func appArmor(p *corev1.AppArmorProfile) *runtimeapi.SecurityProfile {
 	switch {
 	case p == nil:

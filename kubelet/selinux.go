@@ -10,9 +10,9 @@ import (
 	corev1 "k8s.io/api/core/v1"
 )
 
-// mountLabel is the SELinux label with which a volume is mounted for a pod; empty: the runtime labels its files, one by one. As in Kubernetes 1.37, the
-// volume is a claim's, its driver can do that (seLinuxMount), and the pod does not ask for the other way (seLinuxChangePolicy). The pod has to say the level
-// of its containers: else the runtime chooses one after the volume is mounted.
+// mountLabel returns the SELinux label with which a volume is mounted for a pod. If it is empty, the runtime relabels each file. As in
+// Kubernetes 1.37, a label requires that the volume has a claim, that its driver supports seLinuxMount, and that the pod does not opt out
+// with seLinuxChangePolicy. The pod must also specify the level of its containers, or the runtime chooses one after the volume is mounted.
 func (v *volumes) mountLabel(pod *corev1.Pod, volume string, d *driven) (string, error) {
 	if d.claim == "" || d.volume.Block || !optional(d.driver.Spec.SELinuxMount) {
 		return "", nil
@@ -43,7 +43,7 @@ func (v *volumes) mountLabel(pod *corev1.Pod, volume string, d *driven) (string,
 	return "", fmt.Errorf("multiple SELinux labels found: %q: want one for all containers that mount the volume, or seLinuxChangePolicy: Recursive", labels)
 }
 
-// labelOf is the label of the files of a container with a level. Its type and role are those of its processes.
+// labelOf returns the file label for a container with a level. The container's type and role apply to its processes.
 func labelOf(usual string, o *corev1.SELinuxOptions) string {
 	parts := strings.SplitN(usual, ":", 4) // user, role, type and level
 	if o.User != "" {
@@ -52,8 +52,8 @@ func labelOf(usual string, o *corev1.SELinuxOptions) string {
 	return strings.Join(append(parts[:3], o.Level), ":")
 }
 
-// usualLabel is the label that runtimes give to the files of containers on a machine, whose root has its files; empty: there is no SELinux. They look for it
-// where go-selinux does.
+// usualLabel returns the label that runtimes give to the files of containers, on the machine whose files are below root. It is empty
+// without SELinux. Runtimes look it up where go-selinux does.
 func usualLabel(machine fs.FS) string {
 	if _, err := fs.Stat(machine, "sys/fs/selinux/enforce"); err != nil {
 		return ""
@@ -67,7 +67,7 @@ func usualLabel(machine fs.FS) string {
 	return ""
 }
 
-// setting is a value in a file with lines of the form name = "value".
+// setting returns a value from a file with lines of the form name = "value".
 func setting(machine fs.FS, file, name string) string {
 	text, err := fs.ReadFile(machine, file)
 	if err != nil {

@@ -75,7 +75,7 @@ func (k *Kubelet) followLogind(ctx context.Context) error {
 	}
 }
 
-// announceShutdown makes the node not ready and reject new pods, or takes that back.
+// announceShutdown marks the node as not ready and makes it reject new pods, or reverts that.
 func (k *Kubelet) announceShutdown(down bool) {
 	if k.shuttingDown.Swap(down) == down {
 		return
@@ -89,7 +89,8 @@ func (k *Kubelet) announceShutdown(down bool) {
 	rungroup.Notify(k.nodeStale)
 }
 
-// shutDownPods terminates the regular pods and then the critical ones. Each group ends when its pods have, or when its part of total is over.
+// shutDownPods terminates the regular pods and then the critical ones. Each phase lasts until its pods have stopped, or its share of total
+// has elapsed.
 func (k *Kubelet) shutDownPods(ctx context.Context, total, forCritical time.Duration) {
 	k.shutDownGroup(ctx, total-forCritical, false)
 	k.shutDownGroup(ctx, forCritical, true)

@@ -20,7 +20,7 @@ import (
 	"github.com/keelson-dev/keelson/internal/node/podstate"
 )
 
-// summary is the kubelet's stats API (stats/v1alpha1), as far as the machine and the runtime tell it.
+// summary is the kubelet's stats API (stats/v1alpha1), limited to the values that the machine and the runtime report.
 type summary struct {
 	Node nodeStats  `json:"node"`
 	Pods []podStats `json:"pods"`
@@ -115,7 +115,7 @@ func valueOf(v *runtimeapi.UInt64Value) *uint64 {
 	return &v.Value
 }
 
-// atNano is when something was measured. containerd 1.6 does not say it of networks, and nobody takes a sample of 1970.
+// atNano returns the time of a measurement. containerd 1.6 omits it for networks, and clients ignore a sample from 1970.
 func atNano(nano int64) metav1.Time {
 	if nano == 0 {
 		return metav1.Now()
@@ -164,7 +164,7 @@ func fsOf(d diskUse, at metav1.Time) *fsStats {
 	}
 }
 
-// summarize asks the machine and the runtime what the node and its pods use. What they don't tell is left out.
+// summarize collects the usage of the node and its pods from the machine and the runtime. Values that they do not report are omitted.
 func (k *Kubelet) summarize(ctx context.Context) (*summary, error) {
 	ctx, cancel := context.WithTimeout(ctx, k.config.queryTimeout())
 	defer cancel()
@@ -209,7 +209,7 @@ func (k *Kubelet) summarize(ctx context.Context) (*summary, error) {
 	return out, nil
 }
 
-// addSandboxes adds what the runtime says of pods as a whole. Of older ones that do not, it is the sum of their containers.
+// addSandboxes adds the runtime's pod-level statistics. For older runtimes that have none, it sums those of the containers.
 func (k *Kubelet) addSandboxes(ctx context.Context, out *summary, byUID map[types.UID]int) {
 	sandboxes, _ := k.runtime.ListPodSandboxStats(ctx, nil)
 	for _, s := range sandboxes {
@@ -268,7 +268,7 @@ func layerOf(l *runtimeapi.FilesystemUsage) *fsStats {
 	return &fsStats{Time: atNano(l.Timestamp), UsedBytes: valueOf(l.UsedBytes), InodesUsed: valueOf(l.InodesUsed)}
 }
 
-// logUsage is the room that the logs of a container take, those of its earlier instances too.
+// logUsage returns the disk usage of a container's logs, including those of its earlier instances.
 func (k *Kubelet) logUsage(pod *corev1.Pod, c *podstate.Container) *fsStats {
 	if !k.active() {
 		return nil
@@ -277,7 +277,8 @@ func (k *Kubelet) logUsage(pod *corev1.Pod, c *podstate.Container) *fsStats {
 	return &fsStats{Time: metav1.Now(), UsedBytes: &size, InodesUsed: &files}
 }
 
-// roomOf adds up the files of a directory below the agent's root: their bytes and their number. What vanishes meanwhile counts for nothing.
+// roomOf returns the total size and the number of the files in a directory below the kubelet's root. Files that vanish meanwhile are
+// skipped.
 func (k *Kubelet) roomOf(dir string) (size, count uint64) { return roomIn(k.root, dir) }
 
 func roomIn(root *os.Root, dir string) (size, count uint64) {

@@ -13,7 +13,7 @@ import (
 	"github.com/keelson-dev/keelson/internal/node/podstate"
 )
 
-// safeSysctls are the kernel's parameters that every pod may set, and the kernel from which on a pod sets them for itself alone. Source: upstream's
+// safeSysctls maps the sysctls that every pod may set to the first kernel version in which they are namespaced. Source: upstream's
 // pkg/kubelet/sysctl/safe_sysctls.go.
 var safeSysctls = map[string]string{
 	"kernel.shm_rmid_forced":              "",
@@ -32,12 +32,12 @@ var safeSysctls = map[string]string{
 	"net.ipv4.tcp_wmem":                   "4.15",
 }
 
-// sysctlPattern is a name, or the beginning of names and an asterisk.
+// sysctlPattern matches a name, or a prefix followed by an asterisk.
 var sysctlPattern = sync.OnceValue(func() *regexp.Regexp {
 	return regexp.MustCompile(`^([a-z0-9]([-_a-z0-9]*[a-z0-9])?[./])*([a-z0-9][-_a-z0-9]*)?[a-z0-9*]$`)
 })
 
-// checkSysctl tells what is wrong with an entry of Config.AllowedUnsafeSysctls.
+// checkSysctl validates an entry of Config.AllowedUnsafeSysctls.
 func checkSysctl(pattern string) error {
 	if !sysctlPattern().MatchString(pattern) {
 		return fmt.Errorf("%q: want a name such as net.core.somaxconn, or the beginning of names such as net.*", pattern)
@@ -48,7 +48,7 @@ func checkSysctl(pattern string) error {
 	return nil
 }
 
-// sysctlName is a name with dots between its parts. One that begins with a slash between them has the two exchanged (sysctl.d(5)).
+// sysctlName normalizes a name to use dots as separators. If its first separator is a slash, dots and slashes are swapped (sysctl.d(5)).
 func sysctlName(name string) string {
 	if i := strings.IndexAny(name, "./"); i < 0 || name[i] == '.' {
 		return name
@@ -56,7 +56,7 @@ func sysctlName(name string) string {
 	return strings.NewReplacer(".", "/", "/", ".").Replace(name)
 }
 
-// sysctlNamespace is the kind of the kernel's namespaces that have a parameter of their own each; empty: there is one for the machine.
+// sysctlNamespace returns the kind of kernel namespace that a sysctl belongs to, or "" if it applies to the whole machine.
 func sysctlNamespace(name string) string {
 	for _, ns := range []struct{ begin, kind string }{
 		{"net.", "Net"}, {"user.", "User"}, {"fs.mqueue.", "IPC"}, {"kernel.shm", "IPC"}, {"kernel.msg", "IPC"}, {"kernel.sem", "IPC"}, {"kernel.domainname", "UTS"},
@@ -68,8 +68,8 @@ func sysctlNamespace(name string) string {
 	return ""
 }
 
-// forbiddenSysctl tells which parameter of the kernel a pod may not set, or nil. Beside the safe ones it may set what is allowed, as in
-// Config.AllowedUnsafeSysctls, and none of a namespace that it shares with the machine.
+// forbiddenSysctl reports a sysctl that a pod may not set, or returns nil. A pod may set the safe sysctls and those allowed by
+// Config.AllowedUnsafeSysctls, but none in a namespace that it shares with the machine.
 func forbiddenSysctl(pod *corev1.Pod, allowed []string, kernel string) *podstate.Failure {
 	sc := pod.Spec.SecurityContext
 	if sc == nil {

@@ -30,7 +30,7 @@ const (
 	resourcePIDs   corev1.ResourceName = "pids"
 )
 
-// signal is a measure of what is left of a resource.
+// signal measures the available amount of a resource.
 type signal struct {
 	name      string
 	condition corev1.NodeConditionType
@@ -72,7 +72,7 @@ func parseAmount(text string) (amount, error) {
 // threshold is a level below which pods are evicted.
 type threshold struct {
 	signal
-	level, reclaim amount // once below level, evictions go on until reclaim more is available
+	level, reclaim amount // once below level, evictions continue until level+reclaim is available
 	soft           bool
 	grace          time.Duration // for how long a soft threshold may be crossed
 }
@@ -125,7 +125,7 @@ func thresholdsOf(c *Config) ([]threshold, error) {
 			return nil, fmt.Errorf("kubelet: Config.EvictionSoftGracePeriod[%s] is %v: want zero or more", name, grace)
 		}
 		for _, t := range []threshold{{s, parsed["EvictionHard"][name], reclaim, false, 0}, {s, parsed["EvictionSoft"][name], reclaim, true, grace}} {
-			if t.level != (amount{}) && t.level.percent != 100 { // both turn it off
+			if t.level != (amount{}) && t.level.percent != 100 { // either value disables it
 				out = append(out, t)
 			}
 		}

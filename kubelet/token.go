@@ -17,7 +17,7 @@ import (
 
 type token struct {
 	value   string
-	renewAt time.Time // when four fifths of its time are over
+	renewAt time.Time // at 80% of its lifetime
 	end     time.Time
 	jumps   int64 // volumes.clockJumps when it was last requested
 }
@@ -25,7 +25,8 @@ type token struct {
 // tokenRetry is how long a token that could not be renewed in time is kept before the next try.
 const tokenRetry = 30 * time.Second
 
-// token is one of the pod's service account for a purpose, asked of the API server and renewed when most of its time is over.
+// token returns a token of the pod's service account for a purpose. It is requested from the API server, and renewed when most of its
+// lifetime has passed.
 func (v *volumes) token(ctx context.Context, pod *corev1.Pod, purpose string, src *corev1.ServiceAccountTokenProjection) (token, error) {
 	key := path.Join(string(pod.UID), purpose)
 	v.mu.Lock()
@@ -36,7 +37,7 @@ func (v *volumes) token(ctx context.Context, pod *corev1.Pod, purpose string, sr
 		switch {
 		case err == nil:
 			t = fresh
-		case ok && now.Before(t.end): // the API server may be away for a while: the program goes on with what it has
+		case ok && now.Before(t.end): // the API server may be down for a while: the pod keeps its token
 			t.renewAt = now.Add(tokenRetry)
 		default:
 			return token{}, err

@@ -15,7 +15,7 @@ import (
 	"k8s.io/apimachinery/pkg/labels"
 )
 
-// trustBundle adds the certificates of the ClusterTrustBundles that a source chooses.
+// trustBundle adds the certificates of the ClusterTrustBundles that a source selects.
 func (p *payload) trustBundle(src *corev1.ClusterTrustBundleProjection, m fs.FileMode) error {
 	all, err := p.objects.TrustBundles()
 	if err != nil {
@@ -31,7 +31,7 @@ func (p *payload) trustBundle(src *corev1.ClusterTrustBundleProjection, m fs.Fil
 	return p.add(src.Path, unite(chosen), m)
 }
 
-// chooseBundles finds those that a source means; what names them for people.
+// chooseBundles returns the bundles that a source selects. what describes them for messages.
 func chooseBundles(all []*certificatesv1.ClusterTrustBundle, src *corev1.ClusterTrustBundleProjection) (chosen []*certificatesv1.ClusterTrustBundle, what string, err error) {
 	fits := func(*certificatesv1.ClusterTrustBundle) bool { return false }
 	switch {
@@ -53,8 +53,8 @@ func chooseBundles(all []*certificatesv1.ClusterTrustBundle, src *corev1.Cluster
 	return slices.DeleteFunc(slices.Clone(all), func(b *certificatesv1.ClusterTrustBundle) bool { return !fits(b) }), what, nil
 }
 
-// unite has each certificate of some bundles once, and nothing else that stands in them. The order is that of the certificates' bytes, which no program may
-// rely on.
+// unite returns the distinct certificates of the bundles, without any other content. They are sorted by their bytes, but applications must
+// not rely on the order.
 func unite(bundles []*certificatesv1.ClusterTrustBundle) []byte {
 	certificates := map[string]bool{}
 	for _, b := range bundles {
@@ -65,7 +65,7 @@ func unite(bundles []*certificatesv1.ClusterTrustBundle) []byte {
 	return []byte(strings.Join(slices.Sorted(maps.Keys(certificates)), ""))
 }
 
-// certificatesIn are the certificates of a text, in PEM without headers, in their order.
+// certificatesIn returns the certificates in a text, in order, as PEM without headers.
 func certificatesIn(text string) (out []string) {
 	for block, rest := pem.Decode([]byte(text)); block != nil; block, rest = pem.Decode(rest) {
 		if block.Type == "CERTIFICATE" {

@@ -9,13 +9,13 @@ import (
 	runtimeapi "k8s.io/cri-api/pkg/apis/runtime/v1"
 )
 
-// imageUser is who the programs of an image run as: a name, or a number when the image gives one. An image that says nothing runs as root.
+// imageUser is the user that an image runs as: a name, or a UID if the image specifies one. An image that specifies no user runs as root.
 type imageUser struct {
 	uid  int64
 	name string
 }
 
-// userOf asks the runtime about a container's image, if the container's spec leaves open what that decides.
+// userOf asks the runtime for the user of a container's image, if the container's spec does not determine it.
 func (k *Kubelet) userOf(ctx context.Context, pod *corev1.Pod, spec *corev1.Container) (imageUser, error) {
 	sc := securityOf(pod, spec)
 	if sc.RunAsUser != nil || (sc.RunAsGroup == nil && !optional(sc.RunAsNonRoot)) {
@@ -33,7 +33,7 @@ func (k *Kubelet) userOf(ctx context.Context, pod *corev1.Pod, spec *corev1.Cont
 	return imageUser{name: resp.GetImage().GetUsername()}, nil
 }
 
-// checkUser refuses a container that would run as root although runAsNonRoot forbids it.
+// checkUser rejects a container that would run as root although runAsNonRoot forbids it.
 func checkUser(sc *corev1.SecurityContext, image imageUser) error {
 	switch {
 	case !optional(sc.RunAsNonRoot):

@@ -16,13 +16,13 @@ import (
 	"github.com/keelson-dev/keelson/internal/files"
 )
 
-// idsPerPod is how many users and groups a pod with a user namespace has. Those of the machine are the first as many, and no pod's.
+// idsPerPod is the number of user and group IDs of a pod with a user namespace. The first idsPerPod IDs are reserved for the machine.
 const idsPerPod = 65536
 
 func idsFile(uid string) string { return path.Join(podDir(uid), "userns") }
 
-// userNamespace is where a pod's users and groups are among the machine's; nil: they are the same. A pod keeps them for its life, also when the agent
-// starts again.
+// userNamespace returns the mapping of a pod's user and group IDs to the machine's, or nil if they are the same. A pod keeps its mapping
+// for life, even across kubelet restarts.
 func (k *Kubelet) userNamespace(ctx context.Context, pod *corev1.Pod, f *features) (*runtimeapi.UserNamespace, error) {
 	if !f.containers || pod.Spec.HostUsers == nil || *pod.Spec.HostUsers {
 		return nil, nil
@@ -43,7 +43,8 @@ func (k *Kubelet) userNamespace(ctx context.Context, pod *corev1.Pod, f *feature
 	return &runtimeapi.UserNamespace{Mode: runtimeapi.NamespaceMode_POD, Uids: ids, Gids: ids}, nil
 }
 
-// idsOf is the first of a pod's users on the machine: those that it has, or else the lowest that no other pod of this agent has.
+// idsOf returns the first host ID of a pod's range: the range that it already has, or else the lowest that no other pod of this kubelet
+// has.
 func (k *Kubelet) idsOf(uid string) (uint32, error) {
 	k.idsMu.Lock()
 	defer k.idsMu.Unlock()

@@ -16,7 +16,7 @@ import (
 	"github.com/keelson-dev/keelson/kubelet/volume"
 )
 
-// volumeStats is how much of a volume is used, in the kubelet's stats API.
+// volumeStats is the usage of a volume in the kubelet's stats API.
 type volumeStats struct {
 	fsStats
 	Name string          `json:"name"`
@@ -28,10 +28,10 @@ type claimReference struct {
 	Namespace string `json:"namespace"`
 }
 
-// volumeStatsTimeout bounds what a driver that hangs costs those who want the rest.
+// volumeStatsTimeout bounds how long a hung driver delays the other statistics.
 const volumeStatsTimeout = 3 * time.Second
 
-// addVolumes asks drivers how full the volumes of pods are. Those that don't say are left out. So kubelet_volume_stats_used_bytes
+// addVolumes asks the drivers for the usage of the pods' volumes, and omits those without a result. So kubelet_volume_stats_used_bytes
 // exists only if the driver provides it, or if the size of a local volume is enforced.
 func (k *Kubelet) addVolumes(ctx context.Context, pods []podStats) {
 	if !k.active() {
@@ -72,7 +72,7 @@ func (v *volumes) usage(ctx context.Context, pod *corev1.Pod) []volumeStats {
 	return out
 }
 
-// limitedUsage is what the file system says of a directory that it keeps to a size.
+// limitedUsage returns the usage of a directory whose size the file system limits.
 func (v *volumes) limitedUsage(dir string) (volumeStats, bool) {
 	if !volume.Limited(v.root, dir) {
 		return volumeStats{}, false
@@ -97,7 +97,7 @@ func (v *volumes) drivenUsage(ctx context.Context, pod *corev1.Pod, d *driven) (
 
 func told(n int64) *uint64 { return new(uint64(max(n, 0))) }
 
-// volumeSamples are the metrics of claims, by upstream's names.
+// volumeSamples returns the metrics of claims, with upstream's names.
 func volumeSamples(pods []podStats) samples {
 	var out samples
 	of := []string{"namespace", "persistentvolumeclaim"}
@@ -112,7 +112,7 @@ func volumeSamples(pods []podStats) samples {
 	seen := map[claimReference]bool{}
 	for i := range pods {
 		for _, s := range pods[i].Volumes {
-			if s.PVC == nil || seen[*s.PVC] { // several pods may have it
+			if s.PVC == nil || seen[*s.PVC] { // several pods may share a claim
 				continue
 			}
 			seen[*s.PVC] = true

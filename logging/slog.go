@@ -52,7 +52,7 @@ func (c slogCore) Write(entry zapcore.Entry, fields []zap.Field) error {
 
 func (slogCore) Sync() error { return nil }
 
-// attributes keeps the order of fields, and keeps errors as errors.
+// attributes converts fields, preserving their order and keeping errors as errors.
 func attributes(fields []zap.Field) []slog.Attr {
 	attrs := make([]slog.Attr, 0, len(fields))
 	for i, field := range fields {

@@ -81,17 +81,17 @@ func (f *Flows) Update(c Changes) (stale func(Flow) bool) {
 		switch {
 		case !known:
 			return false
-		case r == nil: // the Service is gone: what was never sent to a backend is somebody else's
+		case r == nil: // the Service is gone: a flow that never went to a backend is not the proxy's
 			return flow.Backend != flow.To
 		}
 		return !slices.ContainsFunc(r.Backends, func(b Backend) bool { return b.Serving && b.Addr == flow.Backend })
 	}
 }
 
-// nodeAddrs are the addresses of this machine.
+// nodeAddrs returns the addresses of this machine.
 func nodeAddrs() map[netip.Addr]bool {
 	out := map[netip.Addr]bool{}
-	addrs, _ := net.InterfaceAddrs() // none: flows to node ports are left to time out
+	addrs, _ := net.InterfaceAddrs() // on error, flows to node ports are left to time out
 	for _, a := range addrs {
 		if p, err := netip.ParsePrefix(a.String()); err == nil {
 			out[p.Addr().Unmap()] = true

@@ -18,13 +18,13 @@ import (
 	"k8s.io/apimachinery/pkg/types"
 )
 
-// healthCheck is what load balancers are told about a Service whose outside traffic stays on the node that it comes to.
+// healthCheck is the state that load balancers see for a Service whose external traffic stays on the node that receives it.
 type healthCheck struct {
 	port  uint16 // the Service's health-check node port
 	local int    // how many ready endpoints are on this node
 }
 
-// healthOf is the health check of a Service, if it has one: the API server gives a port to those that need it.
+// healthOf returns the health check of a Service, if it has one: the API server allocates a port for Services that need it.
 func healthOf(svc *corev1.Service, endpointSlices []*discoveryv1.EndpointSlice, node Node) (healthCheck, bool) {
 	if svc.Spec.HealthCheckNodePort == 0 || ofAnotherProxy(svc) {
 		return healthCheck{}, false
@@ -45,7 +45,7 @@ func healthOf(svc *corev1.Service, endpointSlices []*discoveryv1.EndpointSlice, 
 	return h, true
 }
 
-// healthServers answer on health-check node ports. They belong to the goroutine of Run.
+// healthServers serves the health-check node ports. It belongs to the goroutine of Run.
 type healthServers struct {
 	at      netip.Addr // invalid means all addresses
 	healthy func() bool
@@ -61,8 +61,7 @@ type healthServer struct {
 	http    *httpServer
 }
 
-// apply serves the checks given and no others. A port that can't be had is an error of its Service, and tried again the
-// next time.
+// apply serves the given checks and no others. A port that cannot be bound is an error of its Service, and is retried by the next call.
 func (h *healthServers) apply(ctx context.Context, checks map[types.NamespacedName]healthCheck) []*RuleError {
 	for name, s := range h.running {
 		if checks[name].port != s.port {
@@ -125,7 +124,7 @@ func tellHealth(w http.ResponseWriter, healthy bool, answer any) {
 	_ = json.NewEncoder(w).Encode(answer)
 }
 
-// httpServer answers on one address until it is closed.
+// httpServer serves on one address until it is closed.
 type httpServer struct {
 	http *http.Server
 	done chan struct{}

@@ -7,13 +7,13 @@ import (
 	"github.com/keelson-dev/keelson/internal/rungroup"
 )
 
-// healthyLag is how old a change may be that the dataplane does not know yet.
+// healthyLag is the maximum age of a change that the dataplane has not applied yet.
 const healthyLag = time.Minute
 
 // taintLeaving is on a node that the cluster autoscaler is about to delete.
 const taintLeaving = "ToBeDeletedByClusterAutoscaler"
 
-// healthy reports whether the dataplane follows the cluster.
+// healthy reports whether the dataplane is in sync with the cluster.
 func (p *Proxy) healthy() bool {
 	if !rungroup.IsClosed(p.synced) {
 		return false
@@ -23,8 +23,8 @@ func (p *Proxy) healthy() bool {
 	return !p.pending || time.Since(p.pendingSince) < healthyLag
 }
 
-// staying reports whether the proxy's node takes new connections from load balancers: it is not about to be deleted (KEP-3836).
-// A node that is not known does.
+// staying reports whether the proxy's node accepts new connections from load balancers: it is not about to be deleted (KEP-3836). An
+// unknown node accepts them.
 func (p *Proxy) staying() bool {
 	if p.nodes == nil {
 		return true
@@ -41,11 +41,11 @@ func (p *Proxy) staying() bool {
 	return n.DeletionTimestamp == nil
 }
 
-// healthz answers as kube-proxy does: /healthz is for load balancers, /livez for who restarts the program.
+// healthz responds as kube-proxy does: /healthz is for load balancers, and /livez for the process's supervisor.
 func (p *Proxy) healthz() http.Handler {
 	type answer struct {
 		CurrentTime  time.Time `json:"currentTime"`
-		LastUpdated  time.Time `json:"lastUpdated"` // up to when the dataplane knows everything
+		LastUpdated  time.Time `json:"lastUpdated"` // the dataplane has all changes up to this time
 		Healthy      bool      `json:"healthy"`
 		NodeEligible *bool     `json:"nodeEligible,omitempty"`
 	}

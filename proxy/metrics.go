@@ -62,8 +62,8 @@ func (m *metrics) register(r prometheus.Registerer) (func(), error) {
 	return func() { r.Unregister(m) }, nil
 }
 
-// sliceChanged notes when a change was triggered: at the time in the slice's annotation, or now if it has none. Call it before
-// marking the Service as dirty, so that a sync follows.
+// sliceChanged records when a change was triggered: at the time in the slice's annotation, or now if it has none. Call it before marking
+// the Service as dirty, so that a sync follows.
 func (m *metrics) sliceChanged(before, after *discoveryv1.EndpointSlice) {
 	if m == nil || after == nil {
 		return

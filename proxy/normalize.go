@@ -43,7 +43,7 @@ func (t Table) Normalize() (Table, error) {
 	return Table{Rules: valid}, errors.Join(errs...)
 }
 
-// canonicalRules returns a sorted copy in which rules that mean the same are equal. It keeps invalid rules.
+// canonicalRules returns a sorted copy in which equivalent rules are equal. It keeps invalid rules.
 func canonicalRules(rules []Rule) []Rule {
 	rules = slices.Clone(rules)
 	slices.SortStableFunc(rules, compareRules)
@@ -121,7 +121,7 @@ func widestPrefixes(prefixes []netip.Prefix) (widest []netip.Prefix) {
 	for i, p := range prefixes {
 		prefixes[i] = p.Masked()
 	}
-	// The wider of two that begin alike comes first: what is within another follows it.
+	// Of two prefixes with the same address the wider comes first, so a nested prefix follows the one that contains it.
 	slices.SortFunc(prefixes, func(a, b netip.Prefix) int { return cmp.Or(a.Addr().Compare(b.Addr()), a.Bits()-b.Bits()) })
 	for _, p := range prefixes {
 		if n := len(widest); n == 0 || !widest[n-1].Overlaps(p) {

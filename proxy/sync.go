@@ -12,7 +12,7 @@ import (
 	"github.com/keelson-dev/keelson/internal/rungroup"
 )
 
-// loop applies tables until ctx ends.
+// loop applies tables until ctx is done.
 func (p *Proxy) loop(ctx context.Context) {
 	retry := time.NewTimer(0)
 	defer retry.Stop()
@@ -50,10 +50,10 @@ func (p *Proxy) loop(ctx context.Context) {
 	}
 }
 
-// sync applies the present table, and reports whether all of it holds.
+// sync applies the current table, and reports whether all of it was applied.
 func (p *Proxy) sync(ctx context.Context) bool {
 	synced := p.metrics.beginSync()
-	// In this order: what the revisions cover is in dirty already, and what is dirty is read after.
+	// The order matters: changes up to these revisions are already in dirty, and dirty Services are read afterwards.
 	revision := min(p.services.Told(), p.slices.Told())
 	p.mu.Lock()
 	dirty := p.dirty
@@ -100,7 +100,7 @@ func (p *Proxy) sync(ctx context.Context) bool {
 	return true
 }
 
-// changes are what differs, and with it what failed of the same Services: errors don't say which family they are about.
+// The changes include the failed rules of the same Services, since errors do not identify the IP family.
 func (p *Proxy) changes(before, after Table) Changes {
 	c := Diff(before, after)
 	if len(p.failing) == 0 {
@@ -116,7 +116,7 @@ func (p *Proxy) changes(before, after Table) Changes {
 	return c
 }
 
-// backOff says when what failed is tried again, if that is not said yet.
+// backOff schedules the retry of failed rules, unless it is already scheduled.
 func (p *Proxy) backOff() {
 	if now := time.Now(); !now.Before(p.retryAt) {
 		p.retryAt = now.Add(p.delay)
@@ -124,8 +124,8 @@ func (p *Proxy) backOff() {
 	}
 }
 
-// tell has the dataplane carry changes out: alone if it can do that, and with the whole table if there is something to repair.
-// Its error means that the dataplane is as it was; rules that fail are in p.failing.
+// tell has the dataplane apply changes: incrementally if it supports that, and with the whole table if something needs repair. An error
+// means that the dataplane is unchanged; rules that fail are in p.failing.
 func (p *Proxy) tell(ctx context.Context, c Changes) error {
 	retry := len(p.failing) > 0 && (c.frees() || !time.Now().Before(p.retryAt))
 	if u, ok := p.dp.(Updater); ok && !p.whole && !retry {
@@ -147,7 +147,7 @@ func (p *Proxy) tell(ctx context.Context, c Changes) error {
 	return rest
 }
 
-// rebuild makes the rules of a Service anew, and returns what they were and what they are.
+// rebuild recomputes the rules of a Service, and returns the old and the new ones.
 func (p *Proxy) rebuild(name types.NamespacedName) (before, after []Rule) {
 	ordered.AscendFrom(p.rules, &Rule{Name: ServicePortName{Namespace: name.Namespace, Name: name.Name}}, func(r *Rule) bool {
 		if r.Name.Namespace != name.Namespace || r.Name.Name != name.Name {
@@ -195,7 +195,7 @@ func (p *Proxy) reportUnapplied(changed map[types.NamespacedName]struct{}, err e
 	}
 }
 
-// report tells of service ports that fail since this Apply, or fail differently.
+// report reports the service ports that started to fail in this Apply, or now fail differently.
 func (p *Proxy) report(failed []*RuleError) {
 	now := make(map[ServicePortName]string, len(failed))
 	for _, e := range failed {

@@ -14,7 +14,7 @@ import (
 	smithyhttp "github.com/aws/smithy-go/transport/http"
 )
 
-// adapt returns a copy of a client whose requests suit buckets with Object Lock, and other services than Amazon's.
+// adapt returns a copy of a client whose requests suit buckets with Object Lock, and services other than Amazon's.
 func adapt(client *s3.Client, bucket string) *s3.Client {
 	return s3.New(client.Options(), func(o *s3.Options) {
 		supportsMD5 := !strings.HasSuffix(bucket, "--x-s3") && !fips140.Enforced() // directory buckets reject it

@@ -7,8 +7,8 @@ import (
 	"github.com/keelson-dev/keelson/internal/unit/placement"
 )
 
-// absentUnits has the units that are not bound, and whose data is on a target. The sums are a part of each target's state, so a plugin
-// that reads them costs the same for any number of such units.
+// absentUnits holds the unbound units whose data is on a target. The sums are part of each target's state, so the cost of a plugin that
+// reads them does not depend on the number of such units.
 type absentUnits struct {
 	byKey    map[unitKey]placement.Data
 	byTarget map[string]placement.Demand

@@ -44,7 +44,7 @@ func (q *queue) backoff(attempts int) time.Duration {
 	return d
 }
 
-// release takes an entry from where it is and pushes it, after its back-off if it has one.
+// release detaches an entry and pushes it, after its back-off if it has one.
 func (q *queue) release(e *entry, to *entryHeap) {
 	q.detach(e)
 	if time.Until(e.until) <= 0 {
@@ -101,7 +101,8 @@ func (q *queue) preempted(e *entry) {
 	e.preemptAfter = time.Now().Add(q.backoff(e.preemptions))
 }
 
-// await notes who leaves for a unit: when the last of them is gone, it is tried again at once, however often it was before.
+// await records the victims that are leaving for a unit. When the last of them is gone, the unit is retried at once, regardless of its
+// earlier attempts.
 func (q *queue) await(e *entry, leaving []*Unit) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
@@ -111,7 +112,7 @@ func (q *queue) await(e *entry, leaving []*Unit) {
 	}
 	for _, u := range leaving {
 		if other := q.awaited[u.key]; other != nil {
-			other.awaits-- // it has lost the room, and was told
+			other.awaits-- // it has lost the capacity, and was notified
 		}
 		q.awaited[u.key] = e
 		e.awaits++
@@ -125,7 +126,7 @@ func (q *queue) awaitNobody(e *entry) {
 	}
 }
 
-// left notes that a unit is gone.
+// left records that a unit is gone.
 func (q *queue) left(key unitKey) {
 	e := q.awaited[key]
 	if e == nil {

@@ -12,14 +12,14 @@ import (
 	"github.com/keelson-dev/keelson/apiserver/kind"
 )
 
-// mine says whether a unit waits for this scheduler.
+// mine reports whether a unit is waiting for this scheduler.
 func (s *Scheduler) mine(u *Unit) bool {
 	name := u.Pod.Spec.SchedulerName
 	return (s.profiles[name] != nil || name == "") && u.target() == "" && u.Object.GetDeletionTimestamp() == nil &&
 		!u.finished() && len(u.Pod.Spec.SchedulingGates) == 0
 }
 
-// unitChanged sorts a unit's new state: on a target, in the queue, or out of sight.
+// unitChanged handles a unit's new state: it is on a target, queued, or ignored.
 func (s *Scheduler) unitChanged(k *unitKind, old, obj kind.Instance) {
 	if obj == nil {
 		s.ended.forget(k.key(old))
@@ -28,7 +28,7 @@ func (s *Scheduler) unitChanged(k *unitKind, old, obj kind.Instance) {
 		return
 	}
 	u, v := s.unitOf(k, obj)
-	if v != nil { // what it took up, it still does
+	if v != nil { // it keeps the resources that it had
 		s.queue.remove(k.key(obj))
 		s.log.Warn("cannot read a unit", zap.Stringer("unit", k.key(obj)), zap.String("reason", v.Reason))
 		s.recorder.Event(obj, corev1.EventTypeWarning, "FailedScheduling", "%s", v.failure())
@@ -50,7 +50,7 @@ func (s *Scheduler) unitChanged(k *unitKind, old, obj kind.Instance) {
 			s.queue.happened(Event{Kind: UnitGone, Unit: before.unit})
 		}
 		if kept := s.cache.nominate(u, ""); kept != "" && kept != u.target() {
-			s.queue.happened(Event{Kind: UnitGone, Unit: u}) // what was kept for it elsewhere is free
+			s.queue.happened(Event{Kind: UnitGone, Unit: u}) // its reservation elsewhere is released
 		}
 		s.queue.happened(Event{Kind: UnitChanged, Unit: u, Was: was})
 	case s.mine(u):
@@ -80,8 +80,8 @@ func (s *Scheduler) unplace(key unitKey) {
 	}
 }
 
-// claimed is where room is kept for a waiting unit: where its object says so anew, as after a restart or from somebody else's
-// hand, or else where this scheduler has it, whose own word may not have arrived yet.
+// claimed returns the target on which capacity is reserved for a waiting unit. A new nomination in its object wins, as after a restart or a
+// write by another client. Otherwise the scheduler's own nomination applies, since its write may not have arrived yet.
 func (s *Scheduler) claimed(old kind.Instance, u *Unit) string {
 	now, before := u.Pod.Status.NominatedNodeName, ""
 	if old != nil {
@@ -108,8 +108,8 @@ func (s *Scheduler) unitGone(key unitKey) {
 	}
 }
 
-// differs says whether a decision could depend on what has changed of a unit or target. Stages may look at anything, so that only what
-// agents and the scheduler itself write all the time is left out.
+// differs reports whether a change to a unit or target could affect a decision. Plugins may read any field, so it only ignores the fields
+// that agents and the scheduler itself write constantly.
 func differs(k *kind.Kind, a, b kind.Instance) bool {
 	return !equality.Semantic.DeepEqual(essence(k, a), essence(k, b))
 }
@@ -120,7 +120,7 @@ func essence(k *kind.Kind, obj kind.Instance) kind.Instance {
 	obj.SetManagedFields(nil)
 	switch o := obj.(type) {
 	case *corev1.Pod:
-		o.Status = corev1.PodStatus{ResourceClaimStatuses: o.Status.ResourceClaimStatuses} // what its claims are called
+		o.Status = corev1.PodStatus{ResourceClaimStatuses: o.Status.ResourceClaimStatuses} // the names of its claims
 	case *corev1.Node:
 		for i := range o.Status.Conditions {
 			o.Status.Conditions[i].LastHeartbeatTime = metav1.Time{}
@@ -161,7 +161,7 @@ func (s *Scheduler) targetGone(name string) {
 	s.displace(name, func(*Unit) bool { return true })
 }
 
-// couldHelp asks the plugins that rejected a unit whether an event changes their minds.
+// couldHelp asks the plugins that rejected a unit whether an event could change their verdict.
 func (s *Scheduler) couldHelp(rejectedBy []string, u *Unit, e Event) bool {
 	spec := &u.Pod.Spec
 	switch e.Kind {
@@ -187,7 +187,7 @@ func (s *Scheduler) couldHelp(rejectedBy []string, u *Unit, e Event) bool {
 		}
 	}
 	if len(rejectedBy) == 0 {
-		return e.Kind == TargetAdded // there was no target to ask about
+		return e.Kind == TargetAdded // there was no target to evaluate
 	}
 	for _, name := range rejectedBy {
 		r, ok := s.profile(u).plugin(name).(Requeuer)

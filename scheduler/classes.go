@@ -5,18 +5,18 @@ import (
 	"slices"
 )
 
-// classes are targets by what the plugins see of them.
+// classes groups targets by the properties that plugins see.
 type classes struct {
 	list  []class
 	byKey map[string]int // those with members
 	free  []int          // the others
 }
 
-// class are targets that differ only in rank.
+// class is a set of targets that differ only in rank.
 type class struct {
 	key     string
 	members int
-	n       int     // of those with a seat
+	n       int     // the number of members with a seat
 	ranks   []rank  // the highest first
 	sums    []int64 // of counts
 }
@@ -28,15 +28,15 @@ type rank struct {
 
 // member is a target in its class.
 type member struct {
-	target *Target // nil: the slot is empty
+	target *Target // nil if the slot is empty
 	class  int
 	rank   int64   // the weighted scores that depend on the target alone
-	counts []int64 // of all plugins; nil: all are 0
+	counts []int64 // of all plugins; nil if all are 0
 
-	unseated bool // only its counts count
+	unseated bool // it contributes only its counts
 }
 
-// of finds the class of a key, or makes it.
+// of returns the class of a key, and creates it if necessary.
 func (c *classes) of(key []byte) int {
 	if i, ok := c.byKey[string(key)]; ok {
 		return i
@@ -55,7 +55,7 @@ func (c *classes) of(key []byte) int {
 	return i
 }
 
-// move puts a member where it belongs now. Either state may be none.
+// move moves a member to its new class. Either state may be empty.
 func (c *classes) move(before, now member) {
 	stays := before.target != nil && now.target != nil && before.target.seat == now.target.seat &&
 		before.class == now.class && before.rank == now.rank && before.unseated == now.unseated
@@ -114,7 +114,7 @@ func (k *class) remove(score int64, seat uint64) {
 	k.n--
 }
 
-// group is what a class is in a snapshot, but for members that are hidden.
+// group returns a class as it appears in a snapshot, without the hidden members.
 func (k *class) group(hidden *class, counts int) group {
 	g := group{times: int64(k.n - hidden.n), sums: make([]int64, counts)}
 	copy(g.sums, k.sums)

@@ -32,7 +32,7 @@ type cohortKey struct {
 	topology string
 }
 
-// parkedAtMost is when a unit is tried again that no event helped: what it waits for may be something that nobody tells of. Source:
+// parkedAtMost is how long a unit stays parked if no event helps it: it may be waiting for a change that causes no event. Source:
 // kube-scheduler.
 const parkedAtMost = 5 * time.Minute
 
@@ -193,7 +193,7 @@ func (q *queue) isolate(key unitKey) {
 	case e.state == deciding: // its cohort may have been chosen already
 		e.again = true
 	case e.cohort == nil || e.cohort.key.only != nil:
-	case e.cohort.leader != nil || e.timer != nil: // an attempt is owed to it
+	case e.cohort.leader != nil || e.timer != nil: // it is due for an attempt
 		q.reconsider(e)
 	default:
 		own := &cohort{key: cohortKey{only: e, lane: e.lane}, rejectedBy: e.cohort.rejectedBy}
@@ -203,7 +203,7 @@ func (q *queue) isolate(key unitKey) {
 	}
 }
 
-// reconsider tries a unit again on its own, since what was known of it no longer holds.
+// reconsider retries a unit on its own, since its earlier result no longer holds.
 func (q *queue) reconsider(e *entry) {
 	switch {
 	case e.state == deciding:
@@ -225,7 +225,7 @@ func (q *queue) rouse(key unitKey) {
 	}
 }
 
-// releaseAll tries all parked units again. That they are tried together lets equal ones share a decision.
+// releaseAll retries all parked units. Trying them together lets equivalent units share a decision.
 func (q *queue) releaseAll() {
 	q.mu.Lock()
 	defer q.mu.Unlock()

@@ -68,7 +68,7 @@ func (e *endedMembers) count(g gang, owner types.UID) (own, others int, ran bool
 	return own, others, ran
 }
 
-// noteEnded records whether a unit is an ended member of a gang, and has the waiting members decided again if it is.
+// noteEnded records whether a unit is a finished member of a gang, and if so requeues the waiting members.
 func (s *Scheduler) noteEnded(u *Unit) {
 	s.ended.forget(u.key)
 	if u.gang != (gang{}) && u.finished() {
@@ -92,7 +92,7 @@ func (s *Scheduler) done(u *Unit) int {
 	return own + others
 }
 
-// jobChanged has the waiting gang members of a Job decided again when the Job has made progress.
+// jobChanged requeues the waiting gang members of a Job when the Job has made progress.
 func (s *Scheduler) jobChanged(old, now *batchv1.Job) {
 	if old == nil {
 		old = &batchv1.Job{}
@@ -119,7 +119,7 @@ func settled(j *batchv1.Job) int {
 	return n
 }
 
-// rouseMembers tries the waiting gang members that match again. match runs with the queue locked.
+// rouseMembers retries the waiting gang members that match. match runs with the queue locked.
 func (q *queue) rouseMembers(match func(*Unit) bool) {
 	var keys []unitKey
 	q.mu.Lock()

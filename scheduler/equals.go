@@ -5,7 +5,8 @@ import (
 	"slices"
 )
 
-// equals are the seats of targets that are as good as each other for a unit: in without out. Both are sorted, and in has all of out.
+// equals holds the seats of targets that are equally good for a unit: those of in that are not in out. Both are sorted, and out is a subset
+// of in.
 type equals struct{ in, out []uint64 }
 
 func (e equals) len() int { return len(e.in) - len(e.out) }
@@ -16,7 +17,7 @@ func (e equals) has(seat uint64) bool {
 	return in && !out
 }
 
-// first is the first seat.
+// first returns the first seat.
 func (e equals) first() uint64 {
 	i := 0
 	for i < len(e.out) && e.in[i] == e.out[i] {
@@ -25,7 +26,8 @@ func (e equals) first() uint64 {
 	return e.in[i]
 }
 
-// before is how many of sorted seats come before one. Seats are hashes, spread evenly, so that it is near where a share of them ends.
+// before returns how many of the sorted seats are less than seat. Seats are uniformly distributed hashes, so the search starts at the
+// interpolated position.
 func before(seats []uint64, seat uint64) int {
 	i := int(float64(len(seats)) * (float64(seat) / (1 << 64)))
 	for i = min(i, len(seats)); i > 0 && seats[i-1] >= seat; {
@@ -37,7 +39,7 @@ func before(seats []uint64, seat uint64) int {
 	return i
 }
 
-// nth is the seat at place n in the order of all seats of several: it goes step by step from where that should be.
+// nth returns the seat at index n of the sorted union of all. It steps there from the interpolated position.
 func nth(all []equals, n int) uint64 {
 	if len(all) == 1 && len(all[0].out) == 0 {
 		return all[0].in[n]
@@ -88,8 +90,8 @@ func nth(all []equals, n int) uint64 {
 	}
 }
 
-// choose gives one of the targets that are as good as each other: each for as many units as any other, and for a unit always the same, whether or not the
-// snapshot has groups.
+// choose picks one of several equally good targets. Units are spread evenly over them, and a given unit always gets the same target,
+// whether or not the snapshot has groups.
 func (s *Snapshot) choose(u *Unit, best []*Target) *Target {
 	if s.groups == nil {
 		return chosen(best, u.seat())
@@ -103,15 +105,15 @@ func (s *Snapshot) choose(u *Unit, best []*Target) *Target {
 	t := s.members[seat&(1<<slotBits-1)].target
 	other := best[slices.IndexFunc(all, func(e equals) bool { return e.has(seat) })]
 	i := s.index[other.Name]
-	delete(s.index, other.Name) // later stages see t in its stead
+	delete(s.index, other.Name) // later plugins see t instead
 	s.Targets[i], s.index[t.Name] = t, i
 	return t
 }
 
-// chosen is the target at the unit's place in the order of seats.
+// chosen returns the target at the unit's position in the order of seats.
 func chosen(best []*Target, unit uint64) *Target {
 	n := int(unit % uint64(len(best)))
-	var counts [256]int // by the first byte: a whole sort takes longer than all the rest
+	var counts [256]int // by the first byte: a full sort would take longer than all the rest
 	for _, t := range best {
 		counts[t.seat>>56]++
 	}

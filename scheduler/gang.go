@@ -50,13 +50,13 @@ type Gang struct {
 	EvictedWhole bool
 }
 
-// gang names a gang of a plugin; zero: none.
+// gang identifies a gang of a plugin. The zero value means no gang.
 type gang struct {
 	plugin, name string
 	size         int // replaces Gang.Min unless it is 0
 }
 
-// joinGang asks the Gangers whose a unit is.
+// joinGang asks the Gangers which gang a unit belongs to.
 func (s *Scheduler) joinGang(u *Unit) *Verdict {
 	for _, p := range s.profile(u).gangers {
 		name := ""
@@ -72,7 +72,7 @@ func (s *Scheduler) joinGang(u *Unit) *Verdict {
 	return nil
 }
 
-// rules are those of a unit's gang.
+// rules returns the rules of a unit's gang.
 func (s *Scheduler) rules(u *Unit) (rules Gang, v *Verdict) {
 	v = s.calls.call(u.gang.plugin, "Gang", func() (v *Verdict) { rules, v = s.ganger(u).Gang(u.gang.name); return v })
 	rules.Min = cmp.Or(u.gang.size, rules.Min)
@@ -81,18 +81,18 @@ func (s *Scheduler) rules(u *Unit) (rules Gang, v *Verdict) {
 
 func (s *Scheduler) ganger(u *Unit) Ganger { return s.profile(u).plugin(u.gang.plugin).(Ganger) }
 
-// gangUnit is a unit of a gang, and what was found out about it.
+// gangUnit is a member of a gang, with the results of an attempt.
 type gangUnit struct {
 	e    *entry
 	u    *Unit
-	c    *Cycle   // nil: it was not looked at
+	c    *Cycle   // nil if it was not evaluated
 	d    Decision // where it fits, if it does
-	room string   // where others leave for it
+	room string   // the target on which victims leave for it
 
 	rejectedBy []string // in any domain
 }
 
-// scheduleGang decides a unit with all others of its gang that wait.
+// scheduleGang decides a unit together with all other waiting members of its gang.
 func (s *Scheduler) scheduleGang(ctx context.Context, e *entry, u *Unit) {
 	rules, v := s.rules(u)
 	if v != nil {
@@ -115,7 +115,7 @@ func (s *Scheduler) scheduleGang(ctx context.Context, e *entry, u *Unit) {
 		members = s.queue.gather(e, u)
 	}
 	if len(members) < need {
-		if s.queue.members(u.gang) >= need { // the last attempt is still putting the others aside, and its nominations hold
+		if s.queue.members(u.gang) >= need { // the last attempt is still parking the others, and its nominations hold
 			for _, m := range members {
 				m.room = s.cache.claimOf(m.u.key)
 			}
@@ -154,8 +154,8 @@ func (s *Scheduler) scheduleGang(ctx context.Context, e *entry, u *Unit) {
 	s.gangWaits(ctx, members, key, nil, why)
 }
 
-// gangIntact reports whether a gang still has the placed members, peers of them, that were counted before these were assumed. If it
-// returns false, the members are back in the queue.
+// gangIntact reports whether a gang still has the placed members, peers in number, that were counted before the given members were assumed.
+// If it returns false, the members are back in the queue.
 func (s *Scheduler) gangIntact(members []*gangUnit, peers int) bool {
 	for _, m := range members {
 		if m.d.Target != nil {
@@ -202,10 +202,10 @@ func gangRejecters(members []*gangUnit) []string {
 	return slices.Clone(slices.Compact(names))
 }
 
-// domain are the targets with a value of a label; nil: all.
+// domain is the set of targets with one value of a label. Nil means all targets.
 type domain struct {
 	key, value string
-	outside    *Verdict // on the other targets
+	outside    *Verdict // the verdict on the other targets
 }
 
 func (d *domain) objects(t *Target) *Verdict {
@@ -218,8 +218,8 @@ func (d *domain) objects(t *Target) *Verdict {
 	return d.outside
 }
 
-// domains are where a gang may go as a whole: where a part of it is, or else each domain in the order of names, so that gangs fill one after the other
-// and leave others whole.
+// domains returns the domains in which a whole gang may be placed: the one that already has some members, or else all of them in order of
+// name, so that gangs fill one after the other and leave the rest empty.
 func (s *Scheduler) domains(g gang, key string, on map[string]int) []*domain {
 	if key == "" {
 		return []*domain{nil}
@@ -238,7 +238,7 @@ func (s *Scheduler) domains(g gang, key string, on map[string]int) []*domain {
 	return out
 }
 
-// decideIn is decide for a part of the targets.
+// decideIn is decide for a subset of the targets.
 func (s *Scheduler) decideIn(u *Unit, in *domain) (*Cycle, Decision) {
 	if in == nil {
 		return s.decide(u)
@@ -251,7 +251,7 @@ func (s *Scheduler) decideIn(u *Unit, in *domain) (*Cycle, Decision) {
 	return c, s.profile(u).decide(c)
 }
 
-// fitGang assumes the members on targets where they fit, or none of them if those are fewer than needed.
+// fitGang assumes the members on targets where they fit, or assumes none if too few fit.
 func (s *Scheduler) fitGang(members []*gangUnit, need int, in *domain) bool {
 	fit := 0
 	for i, m := range members {
@@ -277,13 +277,13 @@ func (s *Scheduler) forgetGang(members []*gangUnit) {
 	}
 }
 
-// wholeGangs adds the rest of the gangs that leave as a whole to units that have to leave.
+// wholeGangs extends the victims with the other members of gangs that are evicted whole.
 func (s *Scheduler) wholeGangs(units []*Unit) []*Unit {
 	leave := make(map[unitKey]bool, len(units))
 	for _, u := range units {
 		leave[u.key] = true
 	}
-	units = slices.Clip(units) // which are the Preemptor's
+	units = slices.Clip(units) // the Preemptor owns the slice
 	seen := map[gang]bool{{}: true}
 	for _, u := range units {
 		if seen[u.gang] {
@@ -317,7 +317,7 @@ func tooFew(g gang, rules Gang, exist int) *Verdict {
 	return Reject("gang %s needs %d at once, and has %d", g.name, rules.Min, exist).by(g.plugin)
 }
 
-// whyNoGang is what the members are told: who is the first that does not fit once the others are placed, and why.
+// whyNoGang returns the reason for the members: which member is the first that does not fit once the others are placed, and why.
 func whyNoGang(members []*gangUnit, g gang, rules Gang, need int) *Verdict {
 	for _, m := range members {
 		switch {
@@ -333,7 +333,7 @@ func whyNoGang(members []*gangUnit, g gang, rules Gang, need int) *Verdict {
 	return Reject("gang %s requires the topology label %s, which no node has", g.name, rules.Topology).by(g.plugin)
 }
 
-// whyAlone says what keeps a unit waiting that would fit: others of its gang. Empty: nothing does.
+// whyAlone returns why a unit that would fit must wait for the rest of its gang, or "" if it need not.
 func (s *Scheduler) whyAlone(u *Unit) string {
 	if u.gang == (gang{}) || u.target() != "" {
 		return ""
@@ -355,8 +355,7 @@ func (s *Scheduler) whyAlone(u *Unit) string {
 	return ""
 }
 
-// gangWaits puts members aside, after others have been evicted for them if that is to be done.
-// With a zero key, each member is parked on its own.
+// gangWaits parks the members, after evicting the victims for them, if any. With a zero key, each member is parked on its own.
 func (s *Scheduler) gangWaits(ctx context.Context, members []*gangUnit, key cohortKey, evict func(context.Context) error, why *Verdict) {
 	g, reason, rejectedBy := members[0].u.gang, corev1.PodReasonUnschedulable, gangRejecters(members)
 	tried := why.Code == Failed || slices.ContainsFunc(members, func(m *gangUnit) bool { return m.c != nil })
@@ -372,7 +371,7 @@ func (s *Scheduler) gangWaits(ctx context.Context, members []*gangUnit, key coho
 		if !tried && why.Reason != "" && m.room == "" { // it has lost members or its rules, so the capacity could stay idle indefinitely
 			s.claim(m.u, "")
 		}
-		if !s.queue.explain(m.e, why.Reason, tried) { // it left meanwhile, and nobody will tell again
+		if !s.queue.explain(m.e, why.Reason, tried) { // it left meanwhile, and no further event will report that
 			s.claim(m.u, "")
 			continue
 		}
@@ -416,7 +415,7 @@ func (s *Scheduler) gangWaits(ctx context.Context, members []*gangUnit, key coho
 	})
 }
 
-// bindGang binds the members that were assumed. The others wait as any unit that fits nowhere.
+// bindGang binds the members that were assumed. The others wait like any unit that fits nowhere.
 func (s *Scheduler) bindGang(ctx context.Context, g gang, members []*gangUnit, need int) {
 	b := newGangBinding(members, need)
 	s.tellDecided(ctx, g, members[0].u, nil)
@@ -426,7 +425,7 @@ func (s *Scheduler) bindGang(ctx context.Context, g gang, members []*gangUnit, n
 	}
 }
 
-// tellDecided tells the gang's plugin what became of it, beside the scheduling of others.
+// tellDecided reports the outcome to the gang's plugin, in the background.
 func (s *Scheduler) tellDecided(ctx context.Context, g gang, member *Unit, v *Verdict) {
 	s.binding.Go(func() {
 		s.report(member.Object, s.calls.call(g.plugin, "GangDecided", func() *Verdict { s.ganger(member).GangDecided(ctx, g.name, v); return nil }))

@@ -22,7 +22,8 @@ type preemptionPlan struct {
 	improved bool // the search has found it
 }
 
-// maxComparisonWork bounds the pairs of a member and a target that are looked at to compare domains, once one without violations is known.
+// maxComparisonWork bounds how many pairs of a member and a target are evaluated to compare domains, once a domain without violations is
+// known.
 const maxComparisonWork = 1 << 20
 
 // preemptForGang nominates the members where that does the least harm. It returns nil if preemption helps in no domain.
@@ -47,7 +48,7 @@ func (s *Scheduler) preemptForGang(ctx context.Context, members []*gangUnit, nee
 		}
 		planner.comparing = true
 		search.consider(plan)
-		// Victims that were chosen before a whole gang may be needless beside it.
+		// Evicting a whole gang may make the victims that were chosen earlier unnecessary.
 		if gangs := gangsAmong(plan.victims); !plan.fixed && len(gangs) > 0 && len(plan.victims) > 1 {
 			search.consider(planner.plan(ctx, in, gangs))
 		}
@@ -130,7 +131,7 @@ type gangPlanner struct {
 	current  *preemptionPlan
 	leaving  map[unitKey]bool
 	freed    []string // the targets of the victims
-	nextFree int      // those before it have no room for members with the last one's requests
+	nextFree int      // the targets before it cannot fit members with the last member's requests
 }
 
 // plan returns a plan for a domain, or nil if too few members would fit. It starts from the given victims, and leaves the members nominated.
@@ -173,7 +174,7 @@ func (p *gangPlanner) withdraw() {
 func (p *gangPlanner) roomFor(ctx context.Context, m *gangUnit, in *domain) string {
 	s := p.s
 	if m.c, m.d = s.decideIn(m.u, in); m.d.Target != nil {
-		s.cache.place(m.u, m.d.Target.Name, true) // the next ones are decided faster so than with a claim
+		s.cache.place(m.u, m.d.Target.Name, true) // faster for the next members than a claim
 		return m.d.Target.Name
 	}
 	if m.d.Failed != nil {
@@ -251,7 +252,7 @@ func (s *Scheduler) firstRoomOf(v *victim, plan *preemptionPlan) int {
 	return -1
 }
 
-// evictForGang returns a function that evicts the victims of a plan, each in the name of a member that takes its place.
+// evictForGang returns a function that evicts the victims of a plan, each on behalf of a member that takes its place.
 func (s *Scheduler) evictForGang(members []*gangUnit, plan *preemptionPlan) func(context.Context) error {
 	leave := make([][]*Unit, len(members))
 	for _, v := range plan.victims {

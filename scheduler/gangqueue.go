@@ -28,7 +28,7 @@ func (q *queue) dismiss(e *entry) {
 	}
 }
 
-// members is how many units of a gang exist that are not placed.
+// members returns the number of unplaced units of a gang.
 func (q *queue) members(g gang) int {
 	q.mu.Lock()
 	defer q.mu.Unlock()
@@ -45,7 +45,8 @@ func (q *queue) waitingOf(g gang) (units []*Unit) {
 	return units
 }
 
-// gather takes the others of a unit's gang, whatever they wait for, to be decided with it. It returns all in the queue's order.
+// gather takes the other members of a unit's gang, whatever they are waiting for, to be decided with it. It returns all members in queue
+// order.
 func (q *queue) gather(e *entry, u *Unit) []*gangUnit {
 	q.mu.Lock()
 	defer q.mu.Unlock()
@@ -69,7 +70,7 @@ func (q *queue) gather(e *entry, u *Unit) []*gangUnit {
 	return members
 }
 
-// backsOff reports whether a member of a gang does.
+// backsOff reports whether a member of a gang is in back-off.
 func (q *queue) backsOff(g gang) bool {
 	q.mu.Lock()
 	defer q.mu.Unlock()
@@ -97,7 +98,7 @@ func (q *queue) reconsiderGang(g gang) {
 	}
 }
 
-// rulesChanged queues again the members of a plugin's gangs whose position or cohort rests on rules that no longer hold.
+// rulesChanged requeues the members of a plugin's gangs whose position or cohort depends on rules that no longer hold.
 func (q *queue) rulesChanged(plugin string, rules func(*Unit) (Gang, *Verdict)) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
@@ -131,7 +132,7 @@ func (q *queue) oneOfEachGang() (units []*Unit) {
 	return units
 }
 
-// explain notes why a unit waits for others, and whether it was tried at all. It says false if the unit does not wait any more.
+// explain records why a unit is waiting for others, and whether it was tried at all. It returns false if the unit is no longer waiting.
 func (q *queue) explain(e *entry, why string, tried bool) bool {
 	q.mu.Lock()
 	defer q.mu.Unlock()
@@ -141,7 +142,7 @@ func (q *queue) explain(e *entry, why string, tried bool) bool {
 	return q.entries[e.unit.key] == e
 }
 
-// why is what was noted of a unit.
+// why returns the reason that explain recorded for a unit.
 func (q *queue) why(key unitKey) string {
 	q.mu.Lock()
 	defer q.mu.Unlock()

@@ -9,52 +9,53 @@ import (
 	corev1 "k8s.io/api/core/v1"
 )
 
-// groups have the targets sorted for each kind of unit that came lately, so that a cycle looks at a few of them rather than at all. A cycle on such a
-// snapshot chooses the same target as on the whole one; where it finds none, the whole one has the reasons. Only the scheduler's loop uses it.
+// groups keeps the targets classified for each recent shape of unit, so that a cycle evaluates a few targets rather than all. A cycle on
+// such a snapshot chooses the same target as on the full snapshot. If it finds none, the full snapshot supplies the reasons. Only the
+// scheduler's loop uses it.
 type groups struct {
 	askers []asker // the Groupers
-	whole  bool    // there is a plugin that may look at all targets
+	whole  bool    // some plugin may look at all targets
 	shapes map[string]*shape
-	peered int // members of all their peered, about
-	most   int // of these
+	peered int // the approximate number of members in all overlays
+	most   int // the limit for peered
 	used   uint64
 	view   view
 	demand demand // of the last unit
-	bare   Target // to be written over by strip
+	bare   Target // scratch space for strip
 
 	shape   *shape  // of the last cycle
 	overlay *peered // likewise, or nil
 
-	asked     bool               // it can be told which units are like the last one
+	asked     bool               // the plugins can tell which units are equivalent to the last one
 	refusals  map[string]refusal // by key
-	refusedOn *Snapshot          // on which they hold
-	memos     map[string]*memo   // by what the filters look at
+	refusedOn *Snapshot          // the snapshot for which the refusals hold
+	memos     map[string]*memo   // by the inputs of the filters
 
 	concerns   map[string]concern // by the unit's namespace and labels
-	terms      uint64             // the version for which they hold
+	terms      uint64             // the version for which the concerns hold
 	relabelled uint64             // as in placedTerms
 }
 
-// refusal is the decision on a unit that fits nowhere. It serves units that are alike until something changes.
+// refusal is the decision on a unit that fits nowhere. It is reused for equivalent units until something changes.
 type refusal struct {
 	c  *Cycle
 	d  Decision
 	at time.Time
 }
 
-// refusalAge is how long a refusal serves: plugins may have changed their minds by something that nobody told of.
+// refusalAge is how long a refusal is reused: a plugin's verdict may depend on a change that causes no event.
 const refusalAge = 10 * time.Second
 
-// maxRefusals is how many kinds of units are remembered that fit nowhere, each with a reason for each target.
+// maxRefusals limits the cached refusals, each of which holds a reason for every target.
 const maxRefusals = 64
 
-// refusedLike finds the refusal of a unit that was like the last one that was asked about.
+// refusedLike returns the refusal of a unit that is equivalent to the one last passed to ask.
 func (g *groups) refusedLike(c *Cycle) (refusal, bool) {
 	r, ok := g.refusals[g.demand.whole()]
 	return r, ok && g.asked && g.refusedOn == c.Snapshot && c.Nominated == "" && time.Since(r.at) < refusalAge
 }
 
-// refused notes a decision on the last unit that was asked about.
+// refused records the decision on the unit last passed to ask.
 func (g *groups) refused(c *Cycle, d Decision) {
 	fitsNowhere := d.Target == nil && d.Failed == nil
 	if !g.asked || !fitsNowhere || c.Nominated != "" {
@@ -66,14 +67,14 @@ func (g *groups) refused(c *Cycle, d Decision) {
 	g.refusals[g.demand.whole()] = refusal{c, d, time.Now()}
 }
 
-// concern is which terms of placed units are about a unit.
+// concern lists the affinity terms of placed units that match a unit.
 type concern struct {
 	terms   []uint64 // sorted
-	domains []string // their topology keys, sorted, without that of hostnames: there, what matters is on the target itself
-	keptOut bool     // one of them is of anti-affinity
+	domains []string // their sorted topology keys, except the hostname, for which only the target itself matters
+	keptOut bool     // one of them is an anti-affinity term
 }
 
-// asker is a plugin with stages up to Score.
+// asker is a plugin with extension points up to Score.
 type asker struct {
 	name       string
 	grouper    Grouper
@@ -84,16 +85,16 @@ type asker struct {
 	weight     int64
 }
 
-// maxMembers is how many targets are kept sorted, each as often as there are kinds of units: some 100 MB.
+// maxMembers limits the classified targets, counted once for each shape, to about 100 MB.
 const maxMembers = 2 << 20
 
-// maxPeered is how many targets with peers are kept, each as often as there are kinds of units that see it in another way: some 100 MB.
+// maxPeered limits the targets with peers, counted once for each overlay, to about 100 MB.
 const maxPeered = 1 << 19
 
-// emptyPeered is as how many of them a kind of units counts that has none: it takes something, too.
+// emptyPeered is the fixed cost of an overlay, in targets: an empty overlay takes memory too.
 const emptyPeered = 100
 
-// maxConcerns is how many labels of units are remembered.
+// maxConcerns limits the cached concerns, one for each set of unit labels.
 const maxConcerns = 10000
 
 func newGroups(s *stages, weights map[string]int64) *groups {
@@ -123,21 +124,21 @@ func actsLater(p Plugin) bool {
 	return false
 }
 
-// demand is what all plugins together want to know of a unit, and how they tell targets apart for it.
+// demand is the part of a unit that the plugins depend on, and how they distinguish targets for it.
 type demand struct {
-	unit      *Unit      // that was asked about; nil: a plugin can't say
-	key       []byte     // what matters for all targets
-	more      []byte     // what matters for those with peers
+	unit      *Unit      // nil if a plugin cannot group it
+	key       []byte     // the part that affects all targets
+	more      []byte     // the part that affects targets with peers
 	groupings []Grouping // by asker
 	peers     peers
 	concern   concern
 }
 
-// whole is equal for units that are alike.
+// whole returns a key that is equal for equivalent units.
 func (d *demand) whole() string { return string(d.key) + string(d.more) }
 
-// cycle begins a cycle on groups of targets. It gives the whole snapshot too where stages after Score may want it; nil where all plugins have to be
-// asked about each target.
+// cycle starts a cycle on groups of targets. It also returns the full snapshot if extension points after Score may need it. It returns nil
+// if all plugins have to evaluate every target.
 func (g *groups) cycle(u *Unit, c *cache, calls onPanic) (*Cycle, *Snapshot) {
 	g.asked, g.demand.unit = false, nil
 	if len(g.askers) == 0 || u.waitsToSucceed() || !g.ask(u, c, calls) {
@@ -175,7 +176,7 @@ func (g *groups) cycle(u *Unit, c *cache, calls onPanic) (*Cycle, *Snapshot) {
 	return out, g.view.whole
 }
 
-// ask fills the demand, whose memory it uses again.
+// ask computes the demand, reusing its memory.
 func (g *groups) ask(u *Unit, c *cache, calls onPanic) (ok bool) {
 	d := &g.demand
 	d.concern = g.concern(u, c)
@@ -218,7 +219,7 @@ func (g *groups) ask(u *Unit, c *cache, calls onPanic) (ok bool) {
 	return true
 }
 
-// concern finds the terms of placed units that are about a unit. What is known of targets is for nothing once namespaces have other labels.
+// concern finds the terms of placed units that match a unit. A change to namespace labels invalidates the cached results for targets.
 func (g *groups) concern(u *Unit, c *cache) concern {
 	all, version, relabelled := c.placedTerms()
 	if g.relabelled != relabelled {
@@ -264,12 +265,12 @@ func (g *groups) concern(u *Unit, c *cache) concern {
 	return out
 }
 
-// appendString keeps what follows apart.
+// appendString appends a string so that it cannot merge with the next one.
 func appendString(key []byte, s string) []byte {
 	return append(binary.AppendUvarint(key, uint64(len(s))), s...)
 }
 
-// update puts targets where they belong now. It says false if a stage went wrong: asked in an ordinary cycle, it will be heard.
+// update reclassifies the targets that have changed. It returns false if a plugin failed: an ordinary cycle then reports the failure.
 func (g *groups) update(sh *shape, p *peered, u *Unit) (ok bool) {
 	defer func() {
 		if recover() != nil {
@@ -312,7 +313,7 @@ func (g *groups) update(sh *shape, p *peered, u *Unit) (ok bool) {
 	return true
 }
 
-// rate finds the class of a target, and its rank there.
+// rate finds the class of a target, and its rank in that class.
 func (g *groups) rate(sh *shape, c *Cycle, m *member) bool {
 	fits := true
 	for i := 0; i < len(g.askers) && fits; i++ {
@@ -362,7 +363,8 @@ func (g *groups) rate(sh *shape, c *Cycle, m *member) bool {
 	return true
 }
 
-// rateByPeers is the same for a target with peers, after rate: the plugins that look at peers say more. So do the filters about one where room is kept.
+// rateByPeers refines the result of rate for a target with peers, using the plugins that look at peers. For a target with nominated units,
+// it also uses the filters.
 func (g *groups) rateByPeers(sh *shape, p *peered, c *Cycle, slot int) peeredMember {
 	hidden := sh.members[slot]
 	now := hidden
@@ -384,7 +386,7 @@ func (g *groups) rateByPeers(sh *shape, p *peered, c *Cycle, slot int) peeredMem
 	if len(g.view.nominated[now.target.Name]) > 0 {
 		differs = true
 		if g.fitsBeside(c, now.target) {
-			key = appendString(key, now.target.Name) // how well, nobody else has to know
+			key = appendString(key, now.target.Name) // a class of its own, for any score
 		} else {
 			key = appendString(key, "")
 		}
@@ -403,7 +405,7 @@ func (g *groups) rateByPeers(sh *shape, p *peered, c *Cycle, slot int) peeredMem
 	return peeredMember{now, hidden}
 }
 
-// fitsBeside says whether filters that look at the target alone let the unit beside those for which room is kept.
+// fitsBeside reports whether the filters that depend only on the target accept the unit in addition to the units nominated there.
 func (g *groups) fitsBeside(c *Cycle, t *Target) bool {
 	for _, u := range g.view.nominated[t.Name] {
 		t = t.With(u)
@@ -416,14 +418,14 @@ func (g *groups) fitsBeside(c *Cycle, t *Target) bool {
 	return true
 }
 
-// strip gives a target as it would be without units, until it is asked for another.
+// strip returns a copy of a target without its units, which is valid until the next call.
 func (g *groups) strip(t *Target) *Target {
 	g.bare = *t
 	g.bare.Units, g.bare.Requested = nil, Resources{}
 	return &g.bare
 }
 
-// alone is what a plugin that looks at peers tells of a target without any.
+// alone returns the key that a plugin that looks at peers gives to a target without any.
 func (grouping *Grouping) alone(bare *Target) string {
 	if grouping.Siblings {
 		return ""
@@ -431,7 +433,7 @@ func (grouping *Grouping) alone(bare *Target) string {
 	return grouping.Target(bare)
 }
 
-// keep notes that a shape and its part for targets with peers were used, and forgets those that were not for the longest time when there are too many.
+// keep marks a shape and its overlay as used, and evicts the least recently used ones if there are too many.
 func (g *groups) keep(sh *shape, p *peered) {
 	g.used++
 	sh.used = g.used
@@ -461,7 +463,7 @@ func (g *groups) keep(sh *shape, p *peered) {
 	}
 }
 
-// forgetPeered forgets the half that was not used for the longest time.
+// forgetPeered evicts the least recently used half of the overlays.
 func (g *groups) forgetPeered() {
 	var used []uint64
 	for _, sh := range g.shapes {

@@ -8,7 +8,7 @@ import (
 )
 
 const (
-	// idleAttempts is after how many failures Idle no longer waits for the backoff of a unit.
+	// idleAttempts is the number of failures after which Idle no longer waits for a unit's backoff.
 	idleAttempts = 3
 	// idleBinding is how long Idle waits for a binding, which may be waiting for a permit or a volume.
 	idleBinding = time.Second
@@ -73,15 +73,15 @@ func (q *queue) idle(ctx context.Context) error {
 	}
 }
 
-// tasks is a sync.WaitGroup that Idle can look into.
+// tasks is a sync.WaitGroup that Idle can inspect.
 type tasks struct {
 	group sync.WaitGroup
 
 	mu      sync.Mutex
 	started uint64
 	running int
-	last    time.Time     // when one has started or ended
-	ended   chan struct{} // closed when one ends; nil unless a caller waits for that
+	last    time.Time     // when a task last started or finished
+	ended   chan struct{} // closed when a task finishes; nil unless a caller is waiting
 }
 
 func (t *tasks) Go(f func()) {
@@ -99,7 +99,8 @@ func (t *tasks) Go(f func()) {
 
 func (t *tasks) Wait() { t.group.Wait() }
 
-// state returns how many tasks have started and, if some are worth waiting for, a channel for the next end and a deadline.
+// state returns how many tasks have started and, if some are worth waiting for, a deadline and a channel that is closed when the next one
+// finishes.
 func (t *tasks) state() (started uint64, ended <-chan struct{}, until time.Time) {
 	t.mu.Lock()
 	defer t.mu.Unlock()

@@ -25,7 +25,7 @@ type Informed interface {
 	Inform(m *controller.Manager, changed func())
 }
 
-// inform gives plugins what they want to look at.
+// inform lets the Informed plugins set up their informers.
 func (s *Scheduler) inform(plugins []Plugin) error {
 	pods := slices.ContainsFunc(s.kinds, (*unitKind).isPods)
 	for _, p := range plugins {
@@ -61,7 +61,7 @@ func (s *Scheduler) inform(plugins []Plugin) error {
 	})
 }
 
-// namespaceChanged notes the labels that terms of affinity select by.
+// namespaceChanged records the namespace labels that affinity terms select by.
 func (s *Scheduler) namespaceChanged(old, now *corev1.Namespace) {
 	if now == nil {
 		s.cache.forgetNamespace(old.Name)
@@ -81,7 +81,7 @@ func (s *Scheduler) otherChanged(plugin string) {
 	s.queue.signal() // for awaitGangRules
 }
 
-// runOthers keeps that up to date until ctx ends.
+// runOthers runs the plugins' informers until ctx is done.
 func (s *Scheduler) runOthers(ctx context.Context) error {
 	if s.others == nil {
 		return nil
@@ -89,7 +89,7 @@ func (s *Scheduler) runOthers(ctx context.Context) error {
 	return s.others.Run(ctx)
 }
 
-// othersReady waits until it is complete.
+// othersReady waits until the plugins' informers have synced.
 func (s *Scheduler) othersReady(ctx context.Context) error {
 	if s.others == nil {
 		return nil

@@ -1,15 +1,15 @@
 package scheduler
 
-// journal has the slots of targets in the order in which they changed, as far back as it pays to read it: whoever has seen a part of it catches up
-// by the rest, and by all targets where that is gone.
+// journal lists the slots of targets in the order in which they changed, as far back as is worth reading. A reader catches up from its last
+// position, or from all targets if those entries have been dropped.
 type journal struct {
-	first uint64 // the number of the first entry that is left
+	first uint64 // the number of the oldest remaining entry
 	slots []int32
 }
 
 func (j *journal) end() uint64 { return j.first + uint64(len(j.slots)) }
 
-// add notes that a slot changed. More than limit entries are not kept.
+// add records that a slot changed. At most limit entries are kept.
 func (j *journal) add(slot, limit int) {
 	if len(j.slots) >= limit {
 		gone := len(j.slots) - limit/2
@@ -19,7 +19,7 @@ func (j *journal) add(slot, limit int) {
 	j.slots = append(j.slots, int32(slot))
 }
 
-// since is what was noted after the first n entries; false: not all of it is left.
+// since returns the entries after the first n, or false if some of them have been dropped.
 func (j *journal) since(n uint64) ([]int32, bool) {
 	if n < j.first {
 		return nil, false

@@ -5,7 +5,7 @@ import (
 	"k8s.io/apimachinery/pkg/selection"
 )
 
-// labelIndex counts placed units by label and target, for the keys that selectors have asked about.
+// labelIndex counts placed units by label and target, for the keys that selectors have used.
 type labelIndex struct {
 	keys  map[string]bool
 	units tally[label]
@@ -13,7 +13,7 @@ type labelIndex struct {
 
 type label struct{ key, value string }
 
-// maxIndexed is how many keys of labels are counted.
+// maxIndexed limits the number of indexed label keys.
 const maxIndexed = 100
 
 func (x *labelIndex) count(u *Unit, target string, by int) {
@@ -27,7 +27,8 @@ func (x *labelIndex) count(u *Unit, target string, by int) {
 	}
 }
 
-// find gives tallies that together have all targets with units that a selector matches, and maybe others. It says false where these may be any.
+// find returns tallies that together include all targets with units that a selector matches, and possibly others. It returns false if it
+// cannot narrow down the targets.
 func (x *labelIndex) find(s labels.Selector, all map[unitKey]placed) (found []map[string]int, ok bool) {
 	requirements, selectable := s.Requirements()
 	if !selectable {
@@ -57,7 +58,7 @@ func (x *labelIndex) find(s labels.Selector, all map[unitKey]placed) (found []ma
 	return found, ok
 }
 
-// add begins to count a key.
+// add starts indexing a key.
 func (x *labelIndex) add(key string, all map[unitKey]placed) {
 	if x.keys[key] {
 		return

@@ -8,17 +8,18 @@ import (
 	"time"
 )
 
-// memo is what is known of each target for units that fit nowhere and are alike to all filters, where these look at the target alone. It holds as long
-// as the target has the same state, which is another one as soon as room is kept there or no more (see cache.touch). Only the scheduler's loop uses it.
+// memo caches the result of each target for units that fit nowhere and are equivalent for all filters, if those depend only on the target.
+// A result holds until the target's state changes, which includes adding or removing a nomination (see cache.touch). Only the scheduler's
+// loop uses it.
 type memo struct {
 	since      time.Time
-	targets    []*Target           // in the order of the snapshot; nil: it was never asked about
+	targets    []*Target           // in snapshot order; nil if never evaluated
 	rejected   map[string]*Verdict // by target
-	objections map[objection]int   // how often each of these occurs
+	objections map[objection]int   // how often each objection occurs
 	found      map[reflect.Type]any
 }
 
-// objection is what keeps units off targets.
+// objection is a reason for rejecting a target.
 type objection struct{ plugin, reason string }
 
 func countObjections(rejected map[string]*Verdict) map[objection]int {
@@ -29,10 +30,10 @@ func countObjections(rejected map[string]*Verdict) map[objection]int {
 	return counts
 }
 
-// maxRemembered is how many targets are remembered, each as often as there are kinds of units that fit nowhere: some 50 MB.
+// maxRemembered limits the cached targets, counted once for each memo, to about 50 MB.
 const maxRemembered = 1 << 18
 
-// memo finds what is known of targets for units like the last one that was asked about; nil where more than the target matters to them.
+// memo returns the cached results for units like the one last passed to ask, or nil if their filters depend on more than the target.
 func (g *groups) memo(u *Unit, targets int) *memo {
 	if g.demand.unit != u || g.demand.concern.keptOut {
 		return nil
@@ -63,7 +64,8 @@ func (g *groups) memo(u *Unit, targets int) *memo {
 	return m
 }
 
-// recall decides a unit by what is known of the targets. It says false where the unit fits on one that is not kept for it, or a stage objects to all.
+// recall decides a unit from the cached results. It returns false if the unit fits a target other than its nominated one, or a plugin
+// rejects all targets.
 func (s *profile) recall(c *Cycle, m *memo) (Decision, bool) {
 	c.begin, c.filters, c.reviews = s.preFilters, s.filters, s.reviewers
 	whole := c.Snapshot
@@ -83,7 +85,7 @@ func (s *profile) recall(c *Cycle, m *memo) (Decision, bool) {
 	return Decision{Rejected: m.rejected, objections: maps.Clone(m.objections)}, true
 }
 
-// update asks the filters about the targets that have changed. It says false if the unit fits on one, or a stage went wrong.
+// update runs the filters on the targets that have changed. It returns false if the unit fits one of them, or a plugin failed.
 func (m *memo) update(c *Cycle) bool {
 	targets := c.Snapshot.Targets
 	if len(targets) != len(m.targets) {
@@ -122,15 +124,15 @@ func (m *memo) forget(targets int) {
 	m.targets, m.rejected, m.objections = make([]*Target, targets), make(map[string]*Verdict, targets), make(map[objection]int)
 }
 
-// lasts says whether what is found out about a target holds for other units: not where room is kept for this one, and not where one for which it is kept
-// has the priority of its gang, which may change, or keeps some units away.
+// lasts reports whether the result for a target holds for other units. It does not if this unit is nominated there, or if a unit that is
+// nominated there has anti-affinity or the priority of its gang, which may change.
 func (c *Cycle) lasts(t *Target) bool {
 	return t.Name != c.Nominated && !slices.ContainsFunc(c.Snapshot.Nominated[t.Name], func(u *Unit) bool { return ranked(u) || len(u.AntiAffinity) > 0 })
 }
 
 func ranked(u *Unit) bool { return u.rank != nil }
 
-// recalled is what a stage has noted about a target.
+// recalled is a plugin's cache entry for a target.
 type recalled[T any] struct {
 	about *Target
 	noted *T

@@ -83,7 +83,7 @@ func (m *metrics) Collect(ch chan<- prometheus.Metric) {
 	}
 }
 
-// attempt measures and traces one attempt to place a unit. It is nil if nobody wants either.
+// attempt measures and traces one attempt to place a unit. It is nil if both are disabled.
 type attempt struct {
 	metrics       *metrics   // may be nil
 	span          trace.Span // may be nil

@@ -24,7 +24,7 @@ type Nomination struct {
 	// Refused is the reason why preemption was not attempted at all. An existing nomination stays in place.
 	Refused string
 
-	reserved bool     // nobody is evicted; see Config.ReserveAfter
+	reserved bool     // no unit is evicted; see Config.ReserveAfter
 	unread   []string // the plugins that have yet to read the rules of a possible victim's gang
 }
 
@@ -79,7 +79,8 @@ func (s *Scheduler) findRoom(ctx context.Context, e *entry, c *Cycle, d *Decisio
 	return cmp.Or(s.reserveCapacity(e, c, d), n)
 }
 
-// freeCapacity has room made for a unit that fits nowhere: by a PostFilter stage, or else by the units that a Preemptor names.
+// freeCapacity frees capacity for a unit that fits nowhere: through a PostFilter plugin, or else through the victims that a Preemptor
+// chooses.
 func (s *Scheduler) freeCapacity(ctx context.Context, c *Cycle, d *Decision) *Nomination {
 	var failed *Verdict
 	for _, p := range s.profile(c.Unit).postFilters {
@@ -105,15 +106,15 @@ func (s *Scheduler) freeCapacity(ctx context.Context, c *Cycle, d *Decision) *No
 	return n
 }
 
-// awaitsDeparture says whether somebody is about to leave the target where room is kept for the unit: who had that done may be asked again meanwhile, and have
-// nothing to add.
+// awaitsDeparture reports whether a unit is about to leave the nominated target. The plugin that caused this may be called again meanwhile,
+// and have nothing to add.
 func (c *Cycle) awaitsDeparture() bool {
 	t, ok := c.Snapshot.Target(c.Nominated)
 	return ok && slices.ContainsFunc(t.Units, (*Unit).stopping)
 }
 
-// nominate asks the Preemptors how room could be made for a unit that fits nowhere. The nomination is empty where there is no such
-// stage, or nobody to carry out what it says.
+// nominate asks the Preemptors how to free capacity for a unit that fits nowhere. The nomination is empty if there is no Preemptor, or no
+// way to evict.
 func (s *Scheduler) nominate(c *Cycle, d *Decision) *Nomination {
 	if !slices.ContainsFunc(s.kinds, func(k *unitKind) bool { return k.Evict != nil }) || len(c.Snapshot.Targets) == 0 {
 		return &Nomination{}
@@ -142,20 +143,21 @@ func (s *Scheduler) nominate(c *Cycle, d *Decision) *Nomination {
 	return &out
 }
 
-// whyNot is the whole sentence of why a unit waits.
+// whyNot returns the full message that explains why a unit is waiting.
 func whyNot(c *Cycle, d *Decision, n *Nomination) string {
 	return strings.TrimSuffix(d.Sentence(len(c.Snapshot.Targets))+" "+n.String(), " ")
 }
 
-// claim notes where room is kept for a waiting unit, empty for nowhere. What it gives up others may have.
+// claim records the target on which capacity is reserved for a waiting unit, or "" for none. Other units may use the capacity that it gives
+// up.
 func (s *Scheduler) claim(u *Unit, target string) {
 	if before := s.cache.nominate(u, target); before != "" && before != target {
 		s.queue.happened(Event{Kind: UnitGone, Unit: u})
 	}
 }
 
-// makeRoom evicts the victims of a nomination, and puts the unit aside until they are gone. Its entry stays out of the queue as
-// long: a second cycle would not see the victims go and choose others.
+// makeRoom evicts the victims of a nomination, and parks the unit until they are gone. Its entry stays out of the queue meanwhile: a second
+// cycle would not see the victims leaving, and would choose others.
 func (s *Scheduler) makeRoom(ctx context.Context, e *entry, u *Unit, n *Nomination, rejectedBy []string) {
 	victims := s.wholeGangs(n.Options[n.Target].Units)
 	s.queue.await(e, victims)
@@ -175,10 +177,10 @@ func (s *Scheduler) evictAll(ctx context.Context, u *Unit, victims []*Unit, targ
 	})
 }
 
-// preemption stands for the plugin in the verdict on a unit that is preempted while it waits for a permit.
+// preemption is the plugin name in the verdict on a unit that is preempted while it waits for a permit.
 const preemption = "preemption"
 
-// evict takes a victim away from its target. One that still waits for a permit is only sent back.
+// evict removes a victim from its target. A victim that is still waiting for a permit is only requeued.
 func (s *Scheduler) evict(ctx context.Context, u, victim *Unit, target string) error {
 	if victim.stopping() {
 		return nil
@@ -209,8 +211,8 @@ func (s *Scheduler) callEvict(ctx context.Context, u *Unit, why string) error {
 	return nil
 }
 
-// displace ends nominations to a target, and has their units tried again at once: they would wait for room that is another's, or on
-// a target that is no more.
+// displace cancels nominations to a target, and retries their units at once: they would otherwise wait for capacity that another unit has
+// taken, or for a target that no longer exists.
 func (s *Scheduler) displace(target string, whom func(*Unit) bool) {
 	for _, u := range s.cache.nominatedOn(target) {
 		if whom(u) {

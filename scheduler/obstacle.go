@@ -14,7 +14,7 @@ import (
 const maxObstacles = 8
 
 type privateScheduler = private.Fields[struct {
-	Obstacle func(kind.Instance) *Verdict // is Scheduler.findObstacle
+	Obstacle func(kind.Instance) *Verdict // Scheduler.findObstacle
 }]
 
 // findObstacle returns what would keep a waiting unit from being placed even if all other units ended, or nil if it only waits for its

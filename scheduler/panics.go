@@ -12,11 +12,11 @@ import (
 	"github.com/keelson-dev/keelson/apiserver/kind"
 )
 
-// onPanic is told of each panic of a stage; nil tells nobody.
+// onPanic is called for each panic of a plugin. It may be nil.
 type onPanic func(plugin, stage string, value any)
 
-// call runs a plugin's stage. A panic is a verdict like that of any stage that could not do its work: it concerns the unit that was asked about,
-// and no other.
+// call runs a plugin at an extension point. A panic becomes a failure verdict, like any other error of a plugin: it affects only the unit
+// that is being decided.
 func (f onPanic) call(plugin, stage string, run func() *Verdict) (v *Verdict) {
 	defer func() {
 		if p := recover(); p != nil {
@@ -29,16 +29,16 @@ func (f onPanic) call(plugin, stage string, run func() *Verdict) (v *Verdict) {
 	return run().by(plugin)
 }
 
-// workload is what panics of the functions of Config.Workload are counted under.
+// workload is the label for panics in the functions of Config.Workload.
 const workload = "Workload"
 
-// panicked counts a panic, and says where it came from.
+// panicked counts a panic, and reports where it came from.
 func (s *Scheduler) panicked(plugin, stage string, value any) {
 	s.panics.WithLabelValues(plugin).Inc()
 	s.log.Error("a stage panicked", zap.String("plugin", plugin), zap.String("stage", stage), zap.Any("panic", value), zap.ByteString("stack", debug.Stack()))
 }
 
-// newPanics has every plugin's count be there before it counts, so that the first panic is a rise.
+// newPanics initializes every plugin's counter to zero, so that the first panic shows as an increase.
 func newPanics(plugins []Plugin) *prometheus.CounterVec {
 	v := prometheus.NewCounterVec(prometheus.CounterOpts{
 		Name: "keelson_scheduler_panics_total", Help: "Stages that panicked, by plugin; Workload are the functions of Config.Workload.",
@@ -50,7 +50,7 @@ func newPanics(plugins []Plugin) *prometheus.CounterVec {
 	return v
 }
 
-// register begins to tell Config.Metrics; the function ends it.
+// register registers the metrics with Config.Metrics. The returned function unregisters them.
 func (s *Scheduler) register() (end func(), err error) {
 	if s.cfg.Metrics == nil {
 		return func() {}, nil
@@ -61,14 +61,14 @@ func (s *Scheduler) register() (end func(), err error) {
 	return func() { s.cfg.Metrics.Unregister(s.metrics) }, nil
 }
 
-// report tells the user of a stage that went wrong when it was too late, or not its turn, to keep the unit waiting.
+// report tells the user about a plugin failure that cannot keep the unit waiting, because it came too late or at another extension point.
 func (s *Scheduler) report(obj kind.Instance, v *Verdict) {
 	if v != nil {
 		s.recorder.Event(obj, corev1.EventTypeWarning, corev1.PodReasonSchedulerError, "%s", v.failure())
 	}
 }
 
-// unit reads an object of any of the workload's kinds; the verdict says why that can't be done.
+// unit converts an object of any of the workload's kinds, or returns a verdict that explains why it cannot.
 func (s *Scheduler) unit(obj kind.Instance) (*Unit, *Verdict) {
 	k, err := s.kindOf(obj)
 	if err != nil {
@@ -97,7 +97,7 @@ func (s *Scheduler) unitOf(k *unitKind, obj kind.Instance) (u *Unit, v *Verdict)
 	return u, v
 }
 
-// target reads an object; the verdict says why that can't be done.
+// target converts an object, or returns a verdict that explains why it cannot.
 func (s *Scheduler) target(obj kind.Instance) (t *Target, v *Verdict) {
 	if v := wrongKind(s.cfg.Workload.Targets, obj); v != nil {
 		return nil, v

@@ -9,8 +9,8 @@ import (
 	"github.com/keelson-dev/keelson/controller"
 )
 
-// permit asks the permit stages, and waits for those that want to wait. A plugin is known to be asked before it is: another unit's stage may
-// give the permit while this one's is still about to say that it waits.
+// permit calls the Permit plugins, and waits for those that ask to wait. Each plugin is recorded before it is called: its call for another
+// unit may allow this one before this call has returned.
 func (s *Scheduler) permit(ctx context.Context, c *Cycle, t *Target) *Verdict {
 	if len(s.profile(c.Unit).permits) == 0 {
 		return nil
@@ -61,7 +61,7 @@ func (s *Scheduler) answerPermit(unit controller.Key, plugin string, v *Verdict)
 	return waited
 }
 
-// permits are the units that wait for one.
+// permits holds the units that are waiting for a permit.
 type permits struct {
 	mu      sync.Mutex
 	waiting map[unitKey]*waiting
@@ -69,8 +69,8 @@ type permits struct {
 
 // waiting is one unit's wait. Its fields are guarded by the mutex of permits.
 type waiting struct {
-	plugins map[string]bool // that were asked, and have not given their permit
-	asked   bool            // all of them were
+	plugins map[string]bool // those that were called and have not allowed the unit
+	asked   bool            // all plugins have been called
 	done    chan *Verdict   // one verdict at most
 	ended   bool
 }
@@ -81,7 +81,7 @@ func (p *permits) add(key unitKey, w *waiting) {
 	p.waiting[key] = w
 }
 
-// remove ends a wait; a later one, of another object of that name, goes on.
+// remove ends a wait. A later wait, of another object with that name, is not affected.
 func (p *permits) remove(key unitKey, w *waiting) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -100,7 +100,7 @@ func (p *permits) drop(key unitKey) {
 	}
 }
 
-// reject ends a unit's wait, if it waits.
+// reject ends a unit's wait, if it is waiting.
 func (p *permits) reject(key unitKey, v *Verdict) bool {
 	p.mu.Lock()
 	defer p.mu.Unlock()

@@ -26,8 +26,8 @@ func pinnedTo(pod *corev1.Pod) string {
 	return ""
 }
 
-// pinned returns the target of the last unit that was asked about, if it can go nowhere else and no filter looks at other targets.
-// Otherwise it returns nil. Such a unit is like few others, so sorting all targets for it would not pay.
+// pinned returns the target of the unit last passed to ask, if it can go nowhere else and no filter looks at other targets. Otherwise it
+// returns nil. Few units are equivalent to such a unit, so classifying all targets for it would not pay off.
 func (g *groups) pinned(c *cache) *Target {
 	d := &g.demand
 	name := pinnedTo(d.unit.Pod)

@@ -11,11 +11,11 @@ import (
 // ErrUnschedulable means that a unit fits no target of a [Plan]. The error that wraps it has the reasons.
 var ErrUnschedulable = errors.New("unschedulable")
 
-// Plan places plain values, without an API server. It holds targets and their units in memory, and the caller stores and carries out
-// its decisions. The same targets and placements lead to the same decision, in whatever order they were added.
+// Plan places plain values, without an API server. It holds targets and their units in memory, and the caller stores and carries out its
+// decisions. The same targets and placements lead to the same decision, in whatever order they were added.
 //
-// A Plan runs the stages from PreFilter to Score, and Preempt, on every target. It has no queue and no gangs. A call that fails changes
-// nothing. A Plan is not safe for concurrent use.
+// A Plan runs the extension points from PreFilter to Score, and Preempt, on every target. It has no queue and no gangs. A call that fails
+// changes nothing. A Plan is not safe for concurrent use.
 type Plan struct {
 	trial  *Trial            // is not shared, so its list of targets is changed in place
 	placed map[string]string // the target of each unit in trial
@@ -27,8 +27,8 @@ type PlanConfig struct {
 	Weights map[string]int64
 }
 
-// NewPlan returns a Plan without targets. Its plugins are usually plugins.Default() and your own. It rejects a plugin of yours
-// that has a stage which a Plan does not run. It needs plugins.Resources, plugins.NodeAffinity and plugins.Unschedulable, or
+// NewPlan returns a Plan without targets. Its plugins are usually plugins.Default() and your own. It rejects a plugin of yours that
+// implements an extension point that a Plan does not run. It needs plugins.Resources, plugins.NodeAffinity and plugins.Unschedulable, or
 // replacements with the same Name.
 func NewPlan(plugins []Plugin, cfg PlanConfig) (*Plan, error) {
 	for _, p := range plugins {
@@ -66,7 +66,7 @@ func (p *Plan) SetTarget(target TargetSpec) error {
 	return err
 }
 
-// Assign records an existing placement. It asks no plugin, so it can overcommit the target.
+// Assign records an existing placement. It calls no plugin, so it can overcommit the target.
 func (p *Plan) Assign(unit UnitSpec, target string) error {
 	u, err := p.unplaced(unit)
 	if err != nil {

@@ -24,15 +24,15 @@ type Profile struct {
 	Weights map[string]int64
 }
 
-// profile is a Profile at work.
+// profile is the runtime state of a Profile.
 type profile struct {
 	stages
 	weights map[string]int64
-	groups  *groups // the loop's alone
+	groups  *groups // used only by the loop
 	mixed   *mixed  // nil if every plugin that decides is a Grouper
 }
 
-// newProfile checks plugins and weights; field is where they stand in the Config.
+// newProfile validates plugins and weights. field is their path in the Config.
 func newProfile(plugins []Plugin, weights map[string]int64, field string) (*profile, error) {
 	names := make(map[string]bool, len(plugins))
 	for i, p := range plugins {
@@ -63,7 +63,7 @@ func newProfile(plugins []Plugin, weights map[string]int64, field string) (*prof
 	return p, nil
 }
 
-// of gives the profile that results from the scheduler's plugins and weights.
+// of returns the profile that results from the scheduler's plugins and weights.
 func (p Profile) of(plugins []Plugin, weights map[string]int64, field string) (*profile, error) {
 	for _, name := range p.Without {
 		if !slices.ContainsFunc(plugins, func(p Plugin) bool { return p.Name() == name }) {
@@ -83,7 +83,7 @@ func (p Profile) of(plugins []Plugin, weights map[string]int64, field string) (*
 	return newProfile(append(own, p.Plugins...), merged, field)
 }
 
-// profiles gives them by schedulerName, the one of the scheduler's own plugins included.
+// profiles returns the profiles by schedulerName, including the one with the scheduler's own plugins.
 func (c Config) profiles(plugins []Plugin) (map[string]*profile, error) {
 	first, err := newProfile(plugins, c.Weights, "")
 	if err != nil {
@@ -119,7 +119,7 @@ func (c *Config) validate() error {
 	return c.Workload.validate()
 }
 
-// profile is that of a unit. Units that this scheduler does not place have the first one, for who asks what if.
+// profile returns the profile of a unit. Units that this scheduler does not place get the first profile, for dry runs.
 func (s *Scheduler) profile(u *Unit) *profile {
 	if p, ok := s.profiles[u.Pod.Spec.SchedulerName]; ok {
 		return p
@@ -127,7 +127,7 @@ func (s *Scheduler) profile(u *Unit) *profile {
 	return s.profiles[s.cfg.Name]
 }
 
-// plugins are those of all profiles, each once.
+// plugins returns the plugins of all profiles, without duplicates.
 func (s *Scheduler) plugins() ([]Plugin, error) {
 	var out []Plugin
 	known := make(map[string]Plugin)

@@ -5,12 +5,12 @@ import (
 	"sync"
 )
 
-// quorum lets the members of a gang be bound once enough of them can be: what comes before, such as a volume that is made, may fail for
+// quorum delays binding the members of a gang until enough of them are ready: an earlier step, such as provisioning a volume, may fail for
 // some.
 type quorum struct {
 	gang gang
 	need int
-	all  chan struct{} // closed when everybody has said whether they can be bound
+	all  chan struct{} // closed when every member has reported whether it is ready
 
 	mu              sync.Mutex
 	expected, ready int
@@ -20,7 +20,7 @@ func newQuorum(g gang, need, expected int) *quorum {
 	return &quorum{gang: g, need: need, expected: expected, all: make(chan struct{})}
 }
 
-// say notes whether a member can be bound.
+// say records whether a member is ready to be bound.
 func (q *quorum) say(ready bool) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
@@ -32,7 +32,7 @@ func (q *quorum) say(ready bool) {
 	}
 }
 
-// meet waits for the others. It is for members that can be bound, and says what keeps them from it.
+// meet is called by a ready member to wait for the others. It returns a verdict if the member must not be bound.
 func (q *quorum) meet(ctx context.Context) *Verdict {
 	select {
 	case <-q.all:

@@ -7,7 +7,7 @@ import (
 	"time"
 )
 
-// reservations are the units whose nomination is owed to Config.ReserveAfter. An entry counts only while its unit has a nomination.
+// reservations holds the units that were nominated because of Config.ReserveAfter. An entry counts only while its unit has a nomination.
 type reservations struct {
 	mu    sync.Mutex
 	units map[unitKey]*Unit
@@ -33,8 +33,8 @@ func (s *Scheduler) reserveCapacity(e *entry, c *Cycle, d *Decision) *Nomination
 	return &Nomination{Target: best.Name, reserved: true}
 }
 
-// vetoes returns the objections of the FilterAll stages to the targets that the unit would fit if the units there left. Cycle.Fits
-// does not ask those stages. PreFilter must have passed.
+// vetoes returns the objections of the FilterAll plugins to the targets that the unit would fit if the units there left. Cycle.Fits does
+// not call those plugins. PreFilter must have passed.
 func (s *profile) vetoes(c *Cycle) map[string]*Verdict {
 	if len(s.filterAlls) == 0 {
 		return nil
@@ -46,7 +46,7 @@ func (s *profile) vetoes(c *Cycle) map[string]*Verdict {
 		}
 	}
 	rejected := make(map[string]*Verdict)
-	s.filterAll(c, emptied, rejected) // a stage that fails has not objected
+	s.filterAll(c, emptied, rejected) // a plugin that fails has not objected
 	return rejected
 }
 
@@ -54,8 +54,8 @@ func (s *Scheduler) oldEnough(u *Unit) bool {
 	return s.cfg.ReserveAfter > 0 && time.Since(u.Object.GetCreationTimestamp().Time) >= s.cfg.ReserveAfter
 }
 
-// reservedTarget follows how the target that a unit has reserved drains. Moving gives up what has been freed there, so the unit moves
-// only when that target has stalled and another has not.
+// reservedTarget tracks how a unit's reserved target drains. Moving gives up the capacity that has been freed there, so the unit moves only
+// when that target has stalled and another has not.
 type reservedTarget struct {
 	name     string
 	fewest   int            // the lowest number of other units seen there; more important ones that come and go are no progress
@@ -108,7 +108,7 @@ func (r *reservedTarget) follow(u *Unit, t *Target, now time.Time) *Target {
 	return t
 }
 
-// mayReserve allows one unit or gang to reserve at a time, and beside it only more important ones. If every unit of an old backlog
+// mayReserve allows one unit or gang to reserve at a time, and in addition only more important ones. If every unit of an old backlog
 // reserved a target, they would block each other, and each would be tried after every change.
 func (s *Scheduler) mayReserve(u *Unit) bool {
 	s.reservations.mu.Lock()
@@ -134,7 +134,7 @@ func (s *Scheduler) hasReservation(c *Cycle) bool {
 
 func (u *Unit) inGangWith(other *Unit) bool { return u.gang != (gang{}) && u.gang == other.gang }
 
-// yieldsTo reports whether u must leave alone what is kept for other.
+// yieldsTo reports whether u must not use the capacity that is reserved for other.
 func (u *Unit) yieldsTo(other *Unit) bool {
 	return other.key != u.key && other.Priority() >= u.Priority()
 }

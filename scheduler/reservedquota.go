@@ -114,7 +114,7 @@ func (q *queue) precedes(e, other *entry) bool {
 	return e.before(other)
 }
 
-// reserveQuota makes r the reservation of its namespace, and reports whether that changes what is reserved.
+// reserveQuota makes r the reservation of its namespace, and reports whether that changes the reserved amounts.
 func (q *queue) reserveQuota(r *reservedQuota) bool {
 	q.mu.Lock()
 	defer q.mu.Unlock()

@@ -87,7 +87,7 @@ func (s *Scheduler) holdAt(u *Unit, used Resources) (d Decision, held bool) {
 	return Decision{}, false
 }
 
-// usage is the cache's account of what namespaces use and targets offer. A nil one counts nothing.
+// usage tracks the requests of each namespace and the capacity of all targets. A nil usage counts nothing.
 type usage struct {
 	used  map[string]Resources
 	total Resources

@@ -18,7 +18,7 @@ import (
 
 // UnitSpec describes a unit to a [Plan], which copies its maps. Only Name is required.
 type UnitSpec struct {
-	// Name is any text that no other unit of the plan has.
+	// Name is any string that is unique among the plan's units.
 	Name string
 
 	// Resources are held on the unit's target. They can have any name but "pods". "cpu" is in thousandths of a core, and "memory" in bytes.
@@ -41,7 +41,7 @@ type UnitSpec struct {
 
 // TargetSpec describes a target to a [Plan], which copies its maps. Only Name is required.
 type TargetSpec struct {
-	// Name is any text.
+	// Name is any string.
 	Name string
 
 	// Resources is the capacity. The target has none of a resource that is not listed. "pods", if listed, limits the number of units.

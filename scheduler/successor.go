@@ -13,10 +13,10 @@ import (
 // succession is the plugin that a verdict about a missing predecessor names.
 const succession = "Succession"
 
-// waitsToSucceed reports whether a unit has yet to be bound beside a predecessor. No result is shared between it and other units.
+// waitsToSucceed reports whether a unit has yet to be bound next to a predecessor. No result is shared between it and other units.
 func (u *Unit) waitsToSucceed() bool { return private.Of(u).Predecessor != "" && u.target() == "" }
 
-// predecessorAmong returns the unit that u replaces, or nil. One that was bound again since u was is no longer that.
+// predecessorAmong returns the unit that u replaces, or nil. A unit that was bound again after u is no longer its predecessor.
 func (u *Unit) predecessorAmong(units []*Unit) *Unit {
 	own := private.Of(u)
 	for _, other := range units {

@@ -16,10 +16,10 @@ type AffinityTerm struct {
 	TopologyKey string
 
 	namespaces []string
-	labelled   labels.Selector // of namespaces; nil: none
+	labelled   labels.Selector // selects namespaces; may be nil
 	selector   labels.Selector
 	marks      uint64 // as in Unit, of labels that the selector requires
-	id         uint64 // equal for equal terms; 0 unless they are of a placed unit
+	id         uint64 // equal for equal terms; 0 unless the term belongs to a placed unit
 	keepsOut   bool   // it is required anti-affinity of a placed unit
 }
 
@@ -29,7 +29,8 @@ type WeightedTerm struct {
 	Weight int64
 }
 
-// requiredWeight is what a required term of a placed pod's affinity weighs for others. Source: kube-scheduler's default for hardPodAffinityWeight.
+// requiredWeight is the weight of a placed pod's required affinity term in the scores of other pods. Source: kube-scheduler's default for
+// hardPodAffinityWeight.
 const requiredWeight = 1
 
 // NewAffinityTerm parses an affinity term of pod. An invalid selector, which API validation would have rejected,
@@ -52,7 +53,7 @@ func NewAffinityTerm(pod *corev1.Pod, term *corev1.PodAffinityTerm) AffinityTerm
 
 func parse(s *metav1.LabelSelector) labels.Selector {
 	if s != nil && len(s.MatchLabels) > 0 && len(s.MatchExpressions) == 0 {
-		return labels.SelectorFromValidatedSet(s.MatchLabels) // which takes much less time
+		return labels.SelectorFromValidatedSet(s.MatchLabels) // much faster
 	}
 	selector, err := metav1.LabelSelectorAsSelector(s)
 	if err != nil {
@@ -61,11 +62,11 @@ func parse(s *metav1.LabelSelector) labels.Selector {
 	return selector
 }
 
-// placedTerm is a term that may count for others, so that it has to be told from those of other pods.
+// placedTerm returns a term that may affect other units, and so must be distinguishable from the terms of other pods.
 func placedTerm(pod *corev1.Pod, term *corev1.PodAffinityTerm, keepsOut bool) AffinityTerm {
 	t := NewAffinityTerm(pod, term)
 	t.keepsOut = keepsOut
-	_, selects := t.selector.Requirements() // a selector of nothing is written as that of everything is
+	_, selects := t.selector.Requirements() // selecting nothing and selecting everything print the same
 	b := appendString(appendString(strconv.AppendBool(strconv.AppendBool(make([]byte, 0, 128), keepsOut), selects), t.TopologyKey), t.selector.String())
 	for _, namespace := range t.namespaces {
 		b = appendString(b, namespace)
@@ -77,7 +78,7 @@ func placedTerm(pod *corev1.Pod, term *corev1.PodAffinityTerm, keepsOut bool) Af
 	return t
 }
 
-// markOf gives a label one bit, but never the first.
+// markOf maps a label to one bit, never the first.
 func markOf(key, value string) uint64 {
 	return 2 << ((xxhash.Sum64String(key)*31 + xxhash.Sum64String(value)) % 63)
 }
@@ -95,9 +96,9 @@ func (t *AffinityTerm) matches(pod *corev1.Pod, in *namespace) bool {
 	return (slices.Contains(t.namespaces, pod.Namespace) || (t.labelled != nil && t.labelled.Matches(in.get()))) && t.selector.Matches(labels.Set(pod.Labels))
 }
 
-// namespace has the present labels of a namespace, for all units there.
+// namespace holds the current labels of a namespace, shared by all its units.
 type namespace struct {
-	id     uint64 // another one of that name has another
+	id     uint64 // differs for a recreated namespace
 	labels atomic.Pointer[labels.Set]
 }
 
@@ -111,10 +112,10 @@ func (n *namespace) get() labels.Set {
 	return nil
 }
 
-// terms are those of placed units that count for others, each once.
+// terms holds the distinct terms of placed units that affect other units.
 type terms struct {
 	byID    map[uint64]*countedTerm
-	list    []*AffinityTerm // nil: to be made anew
+	list    []*AffinityTerm // nil if it must be rebuilt
 	version uint64          // of the list
 }
 
@@ -136,7 +137,7 @@ func (t *terms) count(term *AffinityTerm, target string, by int) {
 	}
 }
 
-// all gives the terms, and the version by which the same list is known again.
+// all returns the terms, and a version that identifies the list.
 func (t *terms) all() ([]*AffinityTerm, uint64) {
 	if t.list == nil {
 		t.list = make([]*AffinityTerm, 0, len(t.byID))

@@ -38,7 +38,7 @@ func (t *Trial) Place(unit kind.Instance) (*Trial, Placement, error) {
 	if v != nil {
 		return t, Placement{}, fmt.Errorf("try %s/%s: %s", unit.GetNamespace(), unit.GetName(), v.failure())
 	}
-	if u.target() != "" { // it is to be placed anew
+	if u.target() != "" { // it is to be placed again
 		pod, waiting := *u.Pod, *u
 		pod.Spec.NodeName = ""
 		waiting.Pod = &pod
@@ -57,7 +57,7 @@ func (t *Trial) cycle(u *Unit) *Cycle {
 	return c
 }
 
-// place returns a verdict only if a stage has failed.
+// place returns a verdict only if a plugin has failed.
 func (t *Trial) place(u *Unit) (*Trial, Placement, *Verdict) {
 	c := t.cycle(u)
 	d := t.s.profile(u).decide(c)

@@ -7,14 +7,14 @@ import (
 )
 
 const (
-	// minMixedTargets is the number of targets from which it pays to group them although some plugin must see each.
+	// minMixedTargets is the number of targets from which grouping pays off even though some plugin must evaluate each of them.
 	minMixedTargets = 32
 
 	// largeCluster is the number of targets from which a plugin without Group gets a warning.
 	largeCluster = 500
 )
 
-// mixed divides a profile that has a plugin with a stage from PreFilter to Score, but no Group. Only the scheduler's loop uses it.
+// mixed splits a profile in which a plugin has an extension point from PreFilter to Score, but no Group. Only the scheduler's loop uses it.
 type mixed struct {
 	grouped, ungrouped *profile
 	minTargets         int
@@ -86,7 +86,7 @@ type mixedCycle struct {
 	askedOthers  bool    // a plugin has called Fits or PreFilter of each, to which the Groupers could not respond for every target
 }
 
-// PreFilter and Filter stand for the plugins in the cycle each.
+// PreFilter and Filter stand in for the plugins in the cycle m.each.
 func (m *mixedCycle) PreFilter(*Cycle) *Verdict { return m.Filter(nil, nil) }
 
 func (m *mixedCycle) Filter(*Cycle, *Target) *Verdict {
@@ -157,7 +157,7 @@ func (s *profile) accepted(c *Cycle, targets []*Target, fits func(*Target) *Verd
 // score returns the total of each feasible target. Within a class, the Groupers' totals differ only by the rank.
 func (m *mixedCycle) score(feasible []*Target) (scores, *Verdict) {
 	representatives := m.regroup(feasible)
-	if v := m.groups.PreFilter(); v != nil { // what it has saved may refer to the former representatives
+	if v := m.groups.PreFilter(); v != nil { // its saved state may refer to the former representatives
 		return scores{}, v
 	}
 	shared, v := m.grouped.score(m.groups, representatives)

@@ -7,7 +7,7 @@ import (
 	"github.com/keelson-dev/keelson/scheduler/internal/harm"
 )
 
-// victim is what a preemption evicts as one: a unit, or all placed units of a gang that is evicted whole.
+// victim is the unit of eviction in a preemption: one unit, or all placed units of a gang that is evicted whole.
 type victim struct {
 	units []*Unit
 	harm  harm.Harm // without violations, which depend on the other victims
@@ -40,7 +40,7 @@ type victimIndex struct {
 }
 
 type gangVictim struct {
-	known bool    // its rules are
+	known bool    // its rules have been read
 	busy  bool    // it is evicted whole, and has a busy member
 	whole *victim // nil if its units are evicted one by one
 }

@@ -10,7 +10,8 @@ import (
 const (
 	// maxCandidates is how many possible victims a domain may have for all their combinations to be searched.
 	maxCandidates = 16
-	// maxSearchWork bounds a search, in targets looked at, since no other unit is scheduled meanwhile. cycleWork is what a cycle adds.
+	// maxSearchWork bounds how many targets a search evaluates, since no other unit is scheduled meanwhile. cycleWork is the added cost of
+	// a cycle.
 	maxSearchWork = 1 << 18
 	cycleWork     = 10
 )

@@ -2,33 +2,34 @@ package scheduler
 
 import "k8s.io/apimachinery/pkg/types"
 
-// view is what a cycle that looks at groups of targets has to know of the cache, all of one moment.
+// view is a consistent copy of the parts of the cache that a cycle on groups of targets needs.
 type view struct {
-	changed []change  // since the targets were sorted for the last time
-	peered  []change  // if asked for: all targets with peers, and maybe others
+	changed []change  // since the targets were last classified
+	peered  []change  // if requested: all targets with peers, and possibly others
 	end     uint64    // of the journal
-	whole   *Snapshot // nil: not asked for
-	terms   uint64    // the version of those that count for others
+	whole   *Snapshot // nil unless requested
+	terms   uint64    // the version of the terms that affect other units
 
-	nominated map[string][]*Unit // those for which room is kept that the unit may not take, by target; nil: none
+	nominated map[string][]*Unit // by target, the nominated units whose capacity the unit may not take; may be nil
 }
 
 type change struct {
 	slot  int
-	now   *Target // nil: it is gone
-	peers bool    // it may have some, or room is kept there
+	now   *Target // nil if it is gone
+	peers bool    // it may have peers, or has nominated units
 }
 
-// peers are the placed units that matter to a unit where they are.
+// peers describes the placed units whose location affects a unit.
 type peers struct {
-	owner   types.UID      // those of this controller; empty: none
-	about   []uint64       // those that have one of these terms
-	matched []AffinityTerm // those that one of these is about
-	kept    bool           // room is kept for some units
+	owner   types.UID      // units of this controller, if not empty
+	about   []uint64       // units that have one of these terms
+	matched []AffinityTerm // units that match one of these terms
+	kept    bool           // some units are nominated
 }
 
-// view gives what changed after the first seen entries of the journal, and the targets with peers and the whole snapshot if they are asked for. It says
-// false where that is not enough: room is kept for the unit itself, or for one whose priority may change, or hostnames don't tell targets apart.
+// view returns the changes after the first seen entries of the journal and, if requested, the targets with peers and the full snapshot. It
+// returns false if that is not enough: the unit itself is nominated, or a unit whose priority may change is, or hostnames are not unique
+// among targets.
 func (c *cache) view(u *Unit, seen uint64, whole bool, p *peers, peered bool, v *view) bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -88,7 +89,7 @@ func (c *cache) view(u *Unit, seen uint64, whole bool, p *peers, peered bool, v 
 	return true
 }
 
-// where gives tallies that together have all targets with peers, or says that these may be anywhere.
+// where returns tallies that together include all targets with peers, or reports that peers may be anywhere.
 func (c *cache) where(p *peers) (on []map[string]int, anywhere bool) {
 	if with := c.siblings[p.owner]; len(with) > 0 {
 		on = append(on, with)
@@ -123,14 +124,14 @@ func (c *cache) change(slot int, on []map[string]int, anywhere bool, nominated m
 	return ch
 }
 
-// keeps says whether room is kept for any unit.
+// keeps reports whether any unit is nominated.
 func (c *cache) keeps() bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	return len(c.claims) > 0
 }
 
-// placedTerms are the terms of placed units that count for others, with their version, and with how often namespaces were labelled anew.
+// placedTerms returns the terms of placed units that affect other units, their version, and the number of changes to namespace labels.
 func (c *cache) placedTerms() (all []*AffinityTerm, version, relabelled uint64) {
 	c.mu.Lock()
 	defer c.mu.Unlock()

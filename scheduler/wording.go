@@ -6,8 +6,8 @@ import (
 	"github.com/keelson-dev/keelson/apiserver/kind"
 )
 
-// wording returns what rewrites kube-scheduler's phrases, which the scheduler and its plugins use, in terms of the
-// workload's kinds. It replaces whole phrases, so that names and label keys such as node-1 stay as they are.
+// wording returns a rewriter that expresses kube-scheduler's phrases, which the scheduler and its plugins use, in terms of the workload's
+// kinds. It replaces whole phrases, so that names and label keys such as node-1 stay as they are.
 func (w *Workload) wording() *strings.Replacer {
 	var pairs []string
 	replace := func(word string, k *kind.Kind, phrases ...string) {

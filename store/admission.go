@@ -16,7 +16,7 @@ import (
 // admissionPatience is how long a member without data waits before it reports what it waits for, or gives up on peers with other lists.
 const admissionPatience = 10 * time.Second
 
-// joinAdvice is how a machine becomes a member of a cluster that exists.
+// joinAdvice explains how to add a machine to an existing cluster.
 const joinAdvice = "add it with AddMember under a name that no member has had, and start it with Join and an empty directory " +
 	"(a control plane needs only an empty DataDir and a member token)"
 
@@ -33,7 +33,7 @@ func (d *durable) pristine() (bool, error) {
 	return last <= 1 && term == 0, nil
 }
 
-// unfound takes back the bootstrap of a pristine member if it was for other founders, so that correcting the Config is enough.
+// unfound undoes the bootstrap of a pristine member if it was for other founders, so that correcting the Config is enough.
 func (d *durable) unfound(founders []raft.Server) error {
 	sum, err := d.founded()
 	if err != nil || sum == 0 {
@@ -93,12 +93,12 @@ func (m *member) seekAdmission() {
 type applicant struct {
 	name    string
 	founded uint64
-	peers   int // itself included
+	peers   int // including itself
 	join    bool
 }
 
-// judge decides whether the applicant may take part. Neither true nor an error means that it has to ask again. impatient makes an error of a
-// conflict that might still resolve itself.
+// judge decides whether the applicant may take part. If it returns false and no error, the applicant has to ask again. With impatient, a
+// conflict that might still resolve itself is an error.
 func (a applicant) judge(responses []response, impatient bool) (admitted bool, err error) {
 	for _, r := range responses {
 		if r.err == nil && r.tookPart {
@@ -128,7 +128,7 @@ func (a applicant) judge(responses []response, impatient bool) (admitted bool, e
 		}
 	}
 	for _, r := range rivals {
-		// Founders with another list are harmless if they can't have a majority without the members that agree.
+		// Founders with another list are harmless if they cannot form a quorum without the members that agree.
 		free := slices.DeleteFunc(slices.Clone(r.members), func(name string) bool { return slices.Contains(agreed, name) })
 		switch {
 		case running, !r.started && 2*len(free) <= len(r.members):
@@ -157,9 +157,9 @@ func (a applicant) conflict(r response) error {
 	return fmt.Errorf("member %q and %q at %s have different Peers, which are %q there: %s", a.name, r.peer.Name, r.peer.Addr, r.members, same)
 }
 
-// checkPeers looks at the Peers that are no members of the stored cluster. A stale list is harmless. But if they have founded a cluster from
-// this very list while this member was away, there are two, and this member stops. So it does if it is the only voter, and they have
-// committed entries that it lacks.
+// checkPeers checks the Peers that are not members of the stored cluster. A stale list is harmless. But if they have founded a cluster from
+// this very list while this member was down, there are two clusters, and this member stops. It also stops if it is the only voter, and they
+// have committed entries that it lacks.
 func (m *member) checkPeers() {
 	servers := m.configuration().Servers
 	strangers := slices.DeleteFunc(slices.Clone(m.founders), func(p transport.Peer) bool {

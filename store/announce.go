@@ -11,9 +11,9 @@ import (
 	"github.com/keelson-dev/keelson/store/internal/transport"
 )
 
-// announce tells the leader this member's address, and reports whether the configuration has it now. A member does so at each start:
-// its own configuration may lack an address that it has announced before. A member of an earlier release does not say whether it leads,
-// so each of those is asked.
+// announce sends this member's address to the leader, and reports whether the configuration now has it. A member does so at each start: its
+// own configuration may lack an address that it has announced before. A member of an earlier release does not report whether it leads, so
+// each of those is asked.
 func (m *member) announce(met []encounter) bool {
 	self := Peer(m.peers.Self())
 	if m.term() != 0 {
@@ -58,8 +58,9 @@ func (m *member) warnUnlisted(reason string) {
 	}
 }
 
-// move is the leader's part when a member announces its own address. If the configuration has another member there that has left, as
-// after a swap, that one's address becomes unknown until it is found. An address that works is never replaced by one that does not.
+// move runs on the leader when a member announces its own address. If the configuration lists another member at that address and that
+// member has left it, as after a swap, its address becomes unknown until it is found. An address that works is never replaced by one that
+// does not.
 func (m *member) move(p Peer) error {
 	listed, err := m.peers.Find(func(other transport.Peer) bool { return other.Name == p.Name })
 	replacesAddress := err == nil && m.term() != 0 && listed.Addr != p.Addr && p.Name != string(m.self) && !transport.IsUnknown(listed.Addr)
@@ -83,7 +84,8 @@ func (m *member) move(p Peer) error {
 	return m.changeHere(memberUpdate, p)
 }
 
-// relist has the leader list members of an earlier release where it has found them, if their address is unknown. Others announce it.
+// relist makes the leader list members of an earlier release at the address where it found them, if their address is unknown. Other members
+// announce their own.
 func (m *member) relist(met []encounter) {
 	for _, e := range met {
 		if m.term() != 0 && e.earlier() && slices.Contains(m.known(), transport.Peer{Name: e.Name, Addr: transport.Unknown(e.Name)}) {

@@ -5,7 +5,7 @@ import (
 	"fmt"
 )
 
-// ballot is a request for a vote, this member's own included.
+// ballot is a request for a vote, from this member or another.
 type ballot struct {
 	candidate           string
 	term                uint64 // 0 for a pre-vote
@@ -65,7 +65,7 @@ func (b ballot) check(committed lineage, cluster uint64, met map[string]*introdu
 	return nil
 }
 
-// inform lets this member vote, once it has met these peers. term is its own from before.
+// inform lets this member vote, once it has met these peers. term is its own term before that.
 func (m *member) inform(met []encounter, term uint64) {
 	d := &m.discovery
 	d.mu.Lock()

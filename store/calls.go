@@ -12,17 +12,17 @@ import (
 	"github.com/keelson-dev/keelson/store/internal/transport"
 )
 
-// Kinds of calls between members; their numbers are part of the protocol.
+// The kinds of calls between members, each with its request and response. Their numbers are part of the protocol.
 const (
 	callPropose     byte = 1 // the proposer's applied count, an entry: 0 if it was committed, and maybe a notice
-	callReadIndex   byte = 2 // the term that the asker knows: an applied count, and maybe a notice
-	callConfirm     byte = 3 // a term: 0 if it stands
-	noticeCommitted byte = 4 // a term, an index of it
-	callMember      byte = 5 // a change of membership: what became of it
+	callReadIndex   byte = 2 // the caller's term: an applied count, and maybe a notice
+	callConfirm     byte = 3 // a term: 0 if it is still current
+	noticeCommitted byte = 4 // a term, an index in that term
+	callMember      byte = 5 // a membership change: its outcome
 	callTell        byte = 6 // a table: a report
 	// 7 is callVouch.
 	callLeaseRenew     byte = 8 // leases: the time to live of each, or 0
-	callLeaseRemaining byte = 9 // a lease: the time that it has left
+	callLeaseRemaining byte = 9 // a lease: its remaining time
 
 	callVitals   byte = 10 // the caller's vitals: this member's
 	callTestDisk byte = 11 // nothing: the duration of a write
@@ -40,7 +40,7 @@ func (m *member) Answer(ctx context.Context, from string, kind byte, content []b
 	if !started {
 		return refused
 	}
-	if kind == callTell { // it says also that this member has stopped, and why
+	if kind == callTell { // the response also reports that this member has stopped, and why
 		return m.hear(from, content)
 	}
 	if kind == callIntroduce { // likewise
@@ -61,7 +61,7 @@ func (m *member) Answer(ctx context.Context, from string, kind byte, content []b
 	case callReadIndex:
 		ctx, cancel := context.WithTimeout(ctx, callTimeout)
 		defer cancel()
-		known := uint64(0) // which no leader's term is: releases before this one said nothing
+		known := uint64(0) // no leader has term 0, and earlier releases send none
 		if len(content) == 8 {
 			known = binary.BigEndian.Uint64(content)
 		}
@@ -133,14 +133,14 @@ func (m *member) Quick(kind byte) bool {
 	return kind == callConfirm || kind == callTell || kind == callVitals || kind == transport.CallVouch || kind == noticeCommitted
 }
 
-// admits looks at another member's entry before it becomes part of the log: a damaged one would stop everybody, and
-// one that was long under way may hold commands of a session that has been forgotten.
+// admits validates another member's entry before it is appended to the log: a corrupt entry would stop all members, and a long-delayed one
+// may hold commands of a session that has been forgotten.
 func (m *member) admits(applied uint64, entry []byte) bool {
 	if m.term() == 0 || applied+sessionStale < m.store.current.Load().applied {
 		return false
 	}
 	if len(entry) > 0 && uint64(entry[0]) > m.store.current.Load().version {
-		return false // it would be refused; or this member has not applied yet what raised the version
+		return false // it would be rejected, or this member has yet to apply the version upgrade
 	}
 	commands, err := decodeEntry(entry)
 	var c command

@@ -43,7 +43,7 @@ func (m *member) checkQuorum(next []raft.Server, lost raft.ServerID) error {
 	return nil
 }
 
-// rollCall counts the members that are fit to vote, up to the wanted number. If there are fewer, it returns what is wrong with the others.
+// rollCall counts the members that are fit to vote, up to the wanted number. If there are fewer, it returns the problems of the others.
 func (m *member) rollCall(members []raft.ServerID, wanted int) (fit int, problems []string) {
 	ctx, cancel := context.WithCancel(m.background) // a deadline would close the connections
 	defer cancel()
@@ -70,7 +70,7 @@ func (m *member) rollCall(members []raft.ServerID, wanted int) (fit int, problem
 	return fit, problems
 }
 
-// awaitFit asks a member until it is fit to vote, and returns why it is not if ctx ends first. Members of all releases respond.
+// awaitFit polls a member until it is fit to vote, and returns why it is not if ctx is done first. Members of all releases respond.
 func (m *member) awaitFit(ctx context.Context, id raft.ServerID, target uint64) error {
 	if id == m.self {
 		return nil
@@ -165,8 +165,8 @@ func (m *member) stillLeads(term uint64) error {
 	return nil
 }
 
-// promote gives a learner its vote, unless it was removed, moved or stopped since the caller saw it. One more voter that runs never
-// costs a quorum that exists, and one that does not may.
+// promote gives a learner its vote, unless it was removed, moved or stopped since the caller saw it. Adding a running voter never costs an
+// existing quorum, but adding a stopped one may.
 func (m *member) promote(learner raft.Server) error {
 	return m.withConfiguration(func(servers []raft.Server) error {
 		term := m.term()

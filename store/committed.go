@@ -21,7 +21,7 @@ import (
 // memoKey is where a member keeps its memo in the stable store. Earlier releases ignore it.
 const memoKey = "KeelsonMemo"
 
-// memo is what a member remembers across restarts in addition to what Raft does. A later release may add to its end.
+// memo is the state that a member keeps across restarts in addition to Raft's. A later release may append fields.
 type memo struct {
 	cluster   uint64 // Recover changes the cluster's ID, which voids the memo
 	committed lineage
@@ -49,7 +49,7 @@ type commitRecord struct {
 	cluster  atomic.Uint64           // of the memo
 	forkedAt atomic.Uint64
 	saving   chan struct{} // full while the memo is written
-	saved    memo          // belongs to who fills saving
+	saved    memo          // owned by the goroutine that filled saving
 }
 
 // commitStamp returns the Extensions of an entry that this member proposes. Earlier releases store and replicate them unread.
@@ -76,7 +76,7 @@ func (m *member) stampedCommit() uint64 {
 	return 0
 }
 
-// loadMemo runs when Raft has started and before any peer is let in. It fails if the member has stopped at a fork before.
+// loadMemo runs after Raft has started and before any peer is accepted. It fails if the member has stopped at a fork before.
 func (m *member) loadMemo() error {
 	var r memo
 	p, err := m.logs.Get([]byte(memoKey))
@@ -111,7 +111,7 @@ func (m *member) knownCluster() uint64 {
 	return cmp.Or(m.store.current.Load().cluster, m.record.cluster.Load())
 }
 
-// committed returns all that this member knows to be committed.
+// committed returns the lineage that this member knows to be committed.
 func (m *member) committed() lineage { return m.noteCommitted(m.raft.CommitIndex()) }
 
 // noteBeforeSnapshot extends the lineage while the log can still tell where each term begins. Afterwards that would be a gap, in which no
@@ -122,7 +122,7 @@ func (m *member) noteBeforeSnapshot() {
 	}
 }
 
-// noteCommitted extends the lineage to a committed index and to the newest snapshot. What cannot be read is left out.
+// noteCommitted extends the lineage to a committed index and to the newest snapshot. Entries that cannot be read are omitted.
 func (m *member) noteCommitted(index uint64) lineage {
 	before := m.record.known.Load()
 	l := *before
@@ -148,7 +148,7 @@ func (m *member) noteCommitted(index uint64) lineage {
 			end.sum = m.commandSum(end.first + 1) // with has returned a copy
 		}
 	}
-	if hasFailed(m.failure()) { // a failed disk makes up entries
+	if hasFailed(m.failure()) { // a failed disk returns bogus entries
 		return *before
 	}
 	for ; l.end().last > before.end().last; before = m.record.known.Load() {
@@ -213,7 +213,7 @@ func (m *member) saveMemo(exact bool) {
 	}
 }
 
-// stopAtFork stops this member, now and at each later start, because the cluster has other entries than it from an index on.
+// stopAtFork stops this member, now and at each later start, because the cluster's entries differ from its own from an index on.
 func (m *member) stopAtFork(index uint64) error {
 	if m.record.forkedAt.CompareAndSwap(0, index) {
 		m.record.cluster.Store(cmp.Or(m.knownCluster(), m.clusterID()))
@@ -266,7 +266,7 @@ func (m *member) screenEntries(r *raft.AppendEntriesRequest) error {
 	return nil
 }
 
-// screenSnapshot stops this member before it installs a snapshot that lacks committed entries. The snapshot only tells its last entry,
+// screenSnapshot stops this member before it installs a snapshot that lacks committed entries. The snapshot only identifies its last entry,
 // so the leader is asked for its lineage.
 func (m *member) screenSnapshot(r *raft.InstallSnapshotRequest) error {
 	committed := m.committed()

@@ -6,7 +6,7 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// decoded is an entry's commands, in memory that the next entry uses again.
+// decoded holds an entry's commands, in memory that is reused for the next entry.
 type decoded struct {
 	done     bool // decode was called
 	err      error
@@ -49,13 +49,13 @@ func (e *decoded) read(p []byte, supported uint64) error {
 	return nil
 }
 
-// worthAhead is how many bytes of entries are worth a second goroutine: those of a member that starts, or catches up.
+// worthAhead is the size of a batch, in bytes, that justifies a second goroutine, as on a member that is starting or catching up.
 const worthAhead = 64 << 10
 
-// reader decodes the entries of a batch in their order: each when it is wanted, or if they are large while those before it run.
+// reader decodes the entries of a batch in order: on demand or, if they are large, while the earlier ones are being applied.
 type reader struct {
 	machine     *machine
-	ready, free chan *decoded // nil: nothing is decoded ahead
+	ready, free chan *decoded // nil if nothing is decoded ahead
 }
 
 func (m *machine) read(entries []*raft.Log) reader {
@@ -71,7 +71,7 @@ func (m *machine) read(entries []*raft.Log) reader {
 	r.free <- &m.spare[0]
 	r.free <- &m.spare[1]
 	supported := m.store.cfg.supported()
-	go func() { // ends when next was called for each
+	go func() { // exits once next has been called for each entry
 		for _, entry := range entries {
 			if entry.Type == raft.LogCommand {
 				e := <-r.free
@@ -91,7 +91,7 @@ func (r reader) next() *decoded {
 	return <-r.ready
 }
 
-// release gives it back when it is forgotten.
+// release returns an entry's memory for reuse once it is no longer needed.
 func (r reader) release(e *decoded) {
 	if r.free != nil {
 		r.free <- e

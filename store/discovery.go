@@ -15,7 +15,7 @@ import (
 )
 
 const (
-	// identifyTimeout bounds a check of who is at an address. It fits into the call that has caused it.
+	// identifyTimeout bounds a check of which member is at an address. It is shorter than the timeout of the call that caused the check.
 	identifyTimeout = callTimeout / 2
 	// The pause between searches doubles from the first of these to the second, or to the third while there is a leader.
 	minSearchPause  = 100 * time.Millisecond
@@ -23,22 +23,22 @@ const (
 	idleSearchPause = 15 * time.Second
 )
 
-// discovery is how members find each other without a leader. A member introduces itself at every address that it has heard of when it
-// starts, and again while it has no leader or misses a member. Each side learns where the other is, and where the other believes the
-// rest to be. Such hearsay only says where to look: an address is used once the member itself has been authenticated there, or has
-// named it on an authenticated connection.
+// discovery lets members find each other without a leader. A member introduces itself at every known address when it starts, and again
+// while it has no leader or misses a member. Each side learns where the other is, and where the other believes the rest to be. Such
+// secondhand addresses are only hints: an address is used once the member itself has been authenticated there, or has named it on an
+// authenticated connection.
 //
-// Introductions also show a second process with a member's name (see meet), and what the others have committed (see screenVote).
+// Introductions also reveal a second process with a member's name (see meet), and what the others have committed (see screenVote).
 type discovery struct {
 	mu       sync.Mutex
 	met      map[string]*introduction // the newest of each member
 	occupant map[string]string        // by address: the member that was last found there
 
-	informed   bool   // this member has heard whom it could since it started, and has no twin
+	informed   bool   // this member has heard from all reachable peers since it started, and has no twin
 	spentTerm  uint64 // the highest term that a peer had reached before, and this member's files had not
 	objections int    // to candidates, since this member last had a leader
 
-	rejection string // the last one of an announcement that was logged; not guarded by mu
+	rejection string // the last logged rejection of an announcement; not guarded by mu
 }
 
 // encounter is a member that was reached at an address.
@@ -69,7 +69,7 @@ func (m *member) introduction() *introduction {
 // addressOf returns where a listed member is dialed first. It is empty if nothing is known.
 func (m *member) addressOf(listed transport.Peer) string { return cmp.Or(m.peers.Addresses(listed)...) }
 
-// displaced returns the other members that were found at another address than the configuration has.
+// displaced returns the other members that were found at an address other than the one in the configuration.
 func (m *member) displaced() (found []transport.Peer) {
 	for _, p := range m.known() {
 		if addr := m.peers.Found(p.Name); addr != "" && addr != p.Addr {
@@ -79,7 +79,7 @@ func (m *member) displaced() (found []transport.Peer) {
 	return found
 }
 
-// discover searches for the other members whenever there is a reason to, and has the configuration list this member's address.
+// discover searches for the other members whenever necessary, and gets this member's address into the configuration.
 func (m *member) discover() {
 	listed := false // the leader has confirmed the address since this member started
 	for pause := minSearchPause; m.failure() == nil; {
@@ -118,7 +118,8 @@ func (m *member) discover() {
 	}
 }
 
-// candidates returns all addresses at which a member may be, each with a guess of which one. This member's former address is among them.
+// candidates returns all addresses at which a member may be, each with the name of the likely member. They include this member's former
+// address.
 func (m *member) candidates() map[string]string {
 	guesses := map[string]string{}
 	for _, addr := range m.store.cfg.Hints {
@@ -211,10 +212,10 @@ func (m *member) visit(guess transport.Peer, mine *introduction) *encounter {
 func (m *member) challenge(addr string, mine *introduction) {
 	ctx, cancel := context.WithTimeout(m.background, identifyTimeout)
 	defer cancel()
-	_, _ = m.peers.CallAt(ctx, transport.Peer{Name: string(m.self), Addr: addr}, callIntroduce, mine.encode()) // the next search tells
+	_, _ = m.peers.CallAt(ctx, transport.Peer{Name: string(m.self), Addr: addr}, callIntroduce, mine.encode()) // the next search checks
 }
 
-// respondToIntroduction serves callIntroduce. Without content, it only tells who this is.
+// respondToIntroduction serves callIntroduce. For an empty request, it only identifies this member.
 func (m *member) respondToIntroduction(from string, content []byte) []byte {
 	theirs, err := decodeIntroduction(content)
 	if err != nil || theirs.earlier() || m.failure() != nil {
@@ -233,11 +234,11 @@ func (m *member) respondToIntroduction(from string, content []byte) []byte {
 	return mine.encode()
 }
 
-// meet takes in another member's introduction. reached is where this member has dialed it, if it has.
+// meet processes another member's introduction. reached is the address at which this member dialed it, if any.
 //
 // A member's address changes only if no other process runs under its name at the old one. Otherwise meet returns that twin and changes
-// nothing, so that the address never flaps. A twin that should stop hears so from the one that outranks it: an introduction that others
-// pass on might come from a process that has ended since.
+// nothing, so that the address never flaps. Only the process that outranks a twin tells it to stop: a relayed introduction might come from
+// a process that has exited since.
 func (m *member) meet(name string, theirs *introduction, reached string) (twin *encounter) {
 	listed, err := m.peers.Find(func(p transport.Peer) bool { return p.Name == name })
 	if err != nil {
@@ -264,7 +265,7 @@ func (m *member) meet(name string, theirs *introduction, reached string) (twin *
 	d.mu.Lock()
 	d.met[name] = theirs
 	d.mu.Unlock()
-	// Of two histories, the one that has a leader has the quorum.
+	// Of two histories, the one with a leader has the quorum.
 	runsInCluster := theirs.cluster != 0 && theirs.cluster == m.knownCluster() && !theirs.stopped
 	if runsInCluster && m.failure() == nil && m.defersTo(theirs) {
 		if index := m.committed().fork(theirs.committed); index != 0 {
@@ -278,7 +279,7 @@ func (m *member) defersTo(theirs *introduction) bool {
 	return (theirs.leads && theirs.term >= m.currentTerm()) || (theirs.led && !m.hasLeader())
 }
 
-// relocate records a member's new address. The one that it names is preferred, since the one that was dialed may be a load balancer's.
+// relocate records a member's new address. It prefers the address that the member names, since the dialed one may be a load balancer's.
 func (m *member) relocate(listed transport.Peer, theirs *introduction, reached string) {
 	addr := cmp.Or(theirs.addr, reached)
 	if reached != "" && addr != reached {
@@ -302,14 +303,14 @@ func (m *member) introductionAt(name, addr string) *introduction {
 	return introductionIn(m.peers.CallAt(ctx, transport.Peer{Name: name, Addr: addr}, callIntroduce, nil))
 }
 
-// introductionOf is introductionAt on the standing connection to a member. On a slow link, a new one takes too many round trips.
+// introductionOf is introductionAt on the existing connection to a member. On a slow link, a new one takes too many round trips.
 func (m *member) introductionOf(name string) *introduction {
 	ctx, cancel := context.WithTimeout(m.background, callTimeout)
 	defer cancel()
 	return introductionIn(m.peers.To(name).Call(ctx, callIntroduce, nil))
 }
 
-// introductionIn returns the introduction that a call has brought, or nil.
+// introductionIn returns the introduction in the response to a call, or nil.
 func introductionIn(response []byte, err error) *introduction {
 	if err != nil {
 		return nil

@@ -13,9 +13,9 @@ const (
 	// slowWrite is the latency from which a write to the log is slow. An election takes three writes in a row at each voter, so
 	// disks that are much slower cannot hold one within Raft's timeout of a second.
 	slowWrite = 250 * time.Millisecond
-	// slowFor is how long most writes must have been slow before the disk is.
+	// slowFor is how long most writes must have been slow before the disk counts as slow.
 	slowFor = 3 * time.Second
-	// timePerByte is what a write may take for its size, in addition: 20 MB/s.
+	// timePerByte is the additional time that a write may take for its size: 20 MB/s.
 	timePerByte = 50 * time.Nanosecond
 	// maxStrikes is how many fast writes it takes at most to clear a disk of suspicion.
 	maxStrikes = 3
@@ -30,7 +30,7 @@ type diskState struct {
 // suspect reports whether a recent write was slow.
 func (s diskState) suspect() bool { return s.latency >= slowWrite }
 
-// diskLatency measures the writes to the log, including one that has not returned yet. Raft makes one at a time.
+// diskLatency measures the writes to the log, including one that has not returned yet. Raft writes one at a time.
 type diskLatency struct {
 	mu      sync.Mutex
 	due     time.Time // when the write in progress should end on a disk without latency; zero if there is none

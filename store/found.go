@@ -14,8 +14,8 @@ const FirstMember = string(loneID)
 // It keeps serving meanwhile. addr is where the others reach it, and the remaining arguments are as in Config. From now on, open it with
 // that Name and with itself in Peers.
 //
-// If ctx ends first, call it again; the listener, dial and TLS configuration of the first call stay in use. Other errors wrap ErrMember
-// or say why the store has stopped.
+// If ctx is done first, call Found again; the listener, dial and TLS configuration of the first call stay in use. Other errors wrap
+// ErrMember or report why the store has stopped.
 func (s *Store) Found(ctx context.Context, addr string, listener net.Listener, dial func(context.Context, string) (net.Conn, error), tls *tls.Config) error {
 	const op = "found a cluster"
 	m, ok := s.engine.(*member)
@@ -56,7 +56,7 @@ func (m *member) acceptPeers(addr string, listener net.Listener, dial func(conte
 	})
 }
 
-// runPeerLoops starts what a store without peers has no use for.
+// runPeerLoops starts the loops that only a store with peers needs.
 func (m *member) runPeerLoops() {
 	m.loops.Go(m.spread)
 	m.loops.Go(m.learn)

@@ -29,7 +29,7 @@ const (
 	diskTestKey = "DiskTest"
 )
 
-// electorate is what a leader knows when it considers a handover. Its methods are pure.
+// electorate is a leader's view of the voters when it considers a handover. Its methods are pure.
 //
 // Leadership cannot bounce while the faults stay the same: it moves from an unreachable member only to one that is connected to more
 // voters, and from a slow member only to one that is neither slow nor unreachable.
@@ -55,14 +55,14 @@ func (m *member) electorate() electorate {
 	return e
 }
 
-// unreachable reports whether at least two voters cannot connect to one. A single voter may be at fault itself.
+// unreachable reports whether at least two voters cannot connect to a member. A single voter may be at fault itself.
 func (e electorate) unreachable(name string) bool { return len(e.voters.unreachableFrom(name)) >= 2 }
 
 func (e electorate) impaired(name string) bool {
 	return e.voters[name].disk.slow || e.unreachable(name)
 }
 
-// fault returns why the leader should hand over, as a label and for the log; nothing if it should not.
+// fault returns why the leader should hand over, as a label and as a log message. Both are empty if it should not.
 func (e electorate) fault() (cause, reason string) {
 	switch disk := e.voters[e.leader].disk; {
 	case e.unreachable(e.leader):
@@ -179,7 +179,7 @@ func (w *leaderWatchdog) logChanges() {
 	w.slowDisk, w.blocked = own.disk.slow, own.blocked
 }
 
-// exerciseDisks has an idle cluster write while a disk is suspect, so that the suspicion is confirmed or cleared. Otherwise an idle
+// exerciseDisks makes an idle cluster write while a disk is suspect, so that the suspicion is confirmed or cleared. Otherwise an idle
 // cluster writes nothing.
 func (w *leaderWatchdog) exerciseDisks() {
 	before := w.applied
@@ -272,7 +272,7 @@ func (m *member) serveDiskTest() (response []byte, ok bool) {
 	return binary.BigEndian.AppendUint64(nil, uint64(time.Since(began))), err == nil && m.failure() == nil
 }
 
-// requestTakeover has a follower start an election. Raft's own transfer would first wait for this member's disk, more than once.
+// requestTakeover asks a follower to start an election. Raft's own transfer would first wait for this member's disk, more than once.
 // Entries that only this member has are dropped, as after a crash, and their proposers send them again.
 func (m *member) requestTakeover(name string, term uint64) error {
 	ctx, cancel := context.WithTimeout(m.background, callTimeout)

@@ -8,7 +8,7 @@ import (
 	"github.com/keelson-dev/keelson/store/internal/transport"
 )
 
-// introduction is what members tell each other with callIntroduce. A later release may add to its end.
+// introduction is the message that members exchange with callIntroduce. A later release may append fields.
 type introduction struct {
 	addr      string // where the member wants to be reached
 	session   uint64 // differs each time that a directory is opened; 0 for a release without introductions
@@ -23,7 +23,7 @@ type introduction struct {
 	votes   bool // see discovery.informed
 	stopped bool
 
-	// In a response: the address of another process that runs under the asker's name, and whether that one outranks the asker.
+	// In a response: the address of another process that runs under the caller's name, and whether that process outranks the caller.
 	twin      string
 	outranked bool
 }
@@ -55,7 +55,7 @@ func (i *introduction) encode() []byte {
 	return encoding.AppendBytes(p, []byte(i.twin))
 }
 
-// decodeIntroduction also takes the rejection with which an earlier release responds, which has no address.
+// decodeIntroduction also accepts the rejection with which an earlier release responds, which has no address.
 func decodeIntroduction(p []byte) (*introduction, error) {
 	d := encoding.Decoder{Rest: p}
 	if d.Byte() != 0 {

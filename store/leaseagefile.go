@@ -16,7 +16,7 @@ import (
 )
 
 const (
-	// leaseAgeFile, in the store's directory, has savedAges. Without it, long leases start over.
+	// leaseAgeFile, in the store's directory, holds savedAges. Without it, long leases start over.
 	leaseAgeFile = "lease-ages"
 	// leaseAgeInterval is how often the file is written while there are long leases, and so how much of their age a crash loses.
 	leaseAgeInterval = 15 * time.Second
@@ -35,7 +35,7 @@ type savedAge struct {
 	age      time.Duration
 }
 
-// saved returns what to keep for a restart, or nil while the log that was saved before is still being applied.
+// saved returns the ages to keep for a restart, or nil while the log is still being applied up to the previously saved ages.
 func (a *leaseAges) saved() *savedAges {
 	a.mu.Lock()
 	defer a.mu.Unlock()
@@ -81,7 +81,7 @@ func decodeAges(p []byte) (*savedAges, error) {
 	return s, d.End()
 }
 
-// ageFile keeps a member's leaseAges across restarts. A failure to do so stops nothing.
+// ageFile keeps a member's leaseAges across restarts. A failure to do so is not fatal.
 type ageFile struct {
 	store   *Store
 	writing chan struct{} // full during a write, which guards warned

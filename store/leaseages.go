@@ -8,10 +8,10 @@ import (
 )
 
 const (
-	// longLease is the least TTL of a lease whose age is kept across elections and restarts, until it is first renewed.
+	// longLease is the minimum TTL of a lease whose age is kept across elections and restarts, until it is first renewed.
 	longLease = 30 * time.Second
-	// renewalWindow is the least TTL of a lease whose age is also kept after that, and for how long a leader may renew such a lease in
-	// memory after it has proposed a renewal to the log. Shorter ones, such as the sessions of agents, must not cost recurring writes.
+	// renewalWindow is the minimum TTL of a lease whose age is also kept after that. It is also how long a leader may renew such a lease in
+	// memory after proposing a renewal to the log. Shorter leases, such as the sessions of agents, must not cost recurring writes.
 	renewalWindow = 10 * time.Minute
 )
 
@@ -59,7 +59,7 @@ func isAnnouncement(open *command, term uint64) bool {
 	return (open.cluster^term)&announcedTermMask == 0
 }
 
-// note takes in what the state machine has done to reach a view.
+// note records the changes that the state machine has applied to reach a view.
 func (a *leaseAges) note(notes []leaseNote, v *view) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
@@ -140,13 +140,13 @@ func (a *leaseAges) install(v *view) {
 		return true
 	})
 	if a.pending != nil && a.pending.applied < v.applied {
-		a.pending = nil // it is unknown who has led in between
+		a.pending = nil // the leaders in between are unknown
 	}
 	a.advance(v.applied)
 }
 
-// caughtUp records that the state machine has run all that was ever committed. What is still pending is then of another history, as after
-// a return to an earlier copy of the directory.
+// caughtUp records that the state machine has applied every committed entry. Ages that are still pending then belong to another history, as
+// after reverting to an earlier copy of the directory.
 func (a *leaseAges) caughtUp() {
 	a.mu.Lock()
 	defer a.mu.Unlock()

@@ -9,14 +9,14 @@ import (
 	"github.com/keelson-dev/keelson/internal/collection/ordered"
 )
 
-// leaseKeeper keeps the time of leases: it proposes their expiry, and the state machine decides.
+// leaseKeeper tracks the deadlines of leases: it proposes their expiry, and the state machine decides.
 type leaseKeeper struct {
-	wake chan struct{} // a deadline may have come nearer
+	wake chan struct{} // a deadline may have moved earlier
 	ages *leaseAges
 
 	mu     sync.Mutex
 	leases map[int64]leaseDeadline
-	queue  deadlines // what was ever promised; entries that no longer match leases are stale
+	queue  deadlines // all deadlines set so far; entries that no longer match leases are stale
 }
 
 type leaseDeadline struct {
@@ -49,7 +49,7 @@ func newLeaseKeeper(ages *leaseAges) *leaseKeeper {
 	return &leaseKeeper{wake: make(chan struct{}, 1), ages: ages, leases: map[int64]leaseDeadline{}}
 }
 
-// note takes in what the state machine did to leases. Time counts from now.
+// note records the state machine's changes to leases. Time counts from now.
 func (k *leaseKeeper) note(notes []leaseNote) {
 	if len(notes) == 0 {
 		return
@@ -67,7 +67,7 @@ func (k *leaseKeeper) note(notes []leaseNote) {
 	k.nudge()
 }
 
-// reset forgets everything and gives each lease the time that its age leaves it.
+// reset forgets everything and gives each lease its remaining time according to its age.
 func (k *leaseKeeper) reset(leases ordered.Tree[leaseRecord]) {
 	k.mu.Lock()
 	k.leases, k.queue = map[int64]leaseDeadline{}, nil
@@ -85,7 +85,7 @@ func (k *leaseKeeper) set(rec leaseRecord, at time.Time) {
 	heap.Push(&k.queue, deadline{at, rec.id})
 }
 
-// renew gives a lease its full time, unless it is unknown or expiring.
+// renew gives a lease its full TTL, unless it is unknown or expiring.
 func (k *leaseKeeper) renew(id int64) bool {
 	k.mu.Lock()
 	defer k.mu.Unlock()
@@ -115,8 +115,8 @@ func (k *leaseKeeper) remaining(rec leaseRecord, now time.Time) time.Duration {
 	return rec.ttl
 }
 
-// due returns the expiries to propose now, and when to look again: the zero time if nothing is waiting. An expiry is
-// due again a while later, in case its proposal fails. term is 0 on a follower.
+// due returns the expiries to propose now, and when to check again: the zero time if nothing is waiting. An expiry is due again a while
+// later, in case its proposal fails. term is 0 on a follower.
 func (k *leaseKeeper) due(now time.Time, term uint64) (expired []command, next time.Time) {
 	const again = time.Second
 	k.mu.Lock()
@@ -147,7 +147,7 @@ func (k *leaseKeeper) due(now time.Time, term uint64) (expired []command, next t
 	return expired, time.Time{}
 }
 
-// run works until ctx ends.
+// run runs until ctx is done.
 func (k *leaseKeeper) run(ctx context.Context, s *Store) {
 	timer := time.NewTimer(0)
 	defer timer.Stop()
@@ -173,11 +173,11 @@ func (k *leaseKeeper) expire(ctx context.Context, s *Store, expired []command) {
 	var waiting []proposal
 	for _, cmd := range expired {
 		if s.engine.term() != cmd.term {
-			return // who leads keeps the time
+			return // only the leader expires leases
 		}
 		waiting = append(waiting, s.engine.submit(cmd))
 	}
 	for i := range waiting {
-		_, _ = waiting[i].wait(ctx) // what has failed is due again
+		_, _ = waiting[i].wait(ctx) // a failed expiry is due again
 	}
 }

@@ -40,8 +40,8 @@ func (m *member) askLeader(call byte, ids []byte, canceled <-chan struct{}) (dur
 	return durations, err == nil && len(durations) == len(ids)
 }
 
-// renewHere is the leader's part. It returns the time to live of each lease, or 0 if it has not renewed it. A renewal counts only if a
-// quorum confirms the leadership afterwards: any later leader is then elected after the renewal, and gives the lease enough time.
+// renewHere renews leases on the leader. It returns the TTL of each lease, or 0 if it has not renewed it. A renewal counts only if a quorum
+// confirms the leadership afterwards: any later leader is then elected after the renewal, and gives the lease enough time.
 func (s *Store) renewHere(ctx context.Context, ids ...int64) []time.Duration {
 	ttls, term := make([]time.Duration, len(ids)), s.engine.term()
 	if term == 0 || s.hasEarlierMember() {

@@ -10,14 +10,14 @@ import (
 // maxSpans is how many terms a lineage remembers.
 const maxSpans = 128
 
-// lineage is what a member knows to be committed: which entries belong to which term, oldest first, with gaps. It outlives the log.
-// A lineage is never changed, so it can be shared.
+// lineage records the entries that a member knows to be committed: which entries belong to which term, oldest first, with gaps. It outlives
+// the log. A lineage is immutable, so it can be shared.
 //
-// Raft guarantees that all members of a cluster commit the same entries, as long as none forgets what it has stored. Two lineages that
+// Raft guarantees that all members of a cluster commit the same entries, as long as no member forgets what it has stored. Two lineages that
 // contradict each other therefore prove that one did, such as a member whose directory was replaced by an earlier copy.
 type lineage []span
 
-// span says that the entries from first to last are committed and belong to a term.
+// span records that the entries from first to last are committed and belong to a term.
 type span struct {
 	term, first, last uint64
 	// sum is the checksum of the command that follows the first entry, or 0 if that is not known. It tells two leaderships apart that
@@ -48,7 +48,7 @@ func (l lineage) with(s span) lineage {
 	return append(slices.Clip(l), s)
 }
 
-// fork returns an index at which two lineages contradict each other, or 0. Terms never fall along a log.
+// fork returns an index at which two lineages contradict each other, or 0. Terms never decrease along a log.
 func (l lineage) fork(other lineage) uint64 {
 	for _, a := range l {
 		for _, b := range other {

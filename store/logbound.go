@@ -9,26 +9,26 @@ import (
 )
 
 const (
-	// leastLogBytes is the size up to which Raft's log may grow in any case, by default.
+	// leastLogBytes is the size up to which Raft's log may always grow, by default.
 	leastLogBytes = 256 << 20
-	// lowLogBytes is what the log's files may take while the disk has too little free.
+	// lowLogBytes is the size limit of the log's files while disk space is low.
 	lowLogBytes = 8 << 20
-	// boundInterval is how often the log's size is looked at, and boundAgain when a snapshot did not succeed.
+	// boundInterval is how often the log's size is checked, and boundAgain is the delay after a failed snapshot.
 	boundInterval = time.Second
 	boundAgain    = 10 * time.Second
 )
 
-// logBound has a snapshot take the place of Raft's log when the log takes too many bytes: Raft itself counts only
-// entries, and a thousand can take a few megabytes or many gigabytes. While the disk has too little free, all counts that
-// the files take beyond what the store holds. The files of other log stores than ours count if they are a [LogSizer].
+// logBound replaces Raft's log with a snapshot when the log takes too many bytes: Raft itself counts only entries, and a thousand can take
+// a few megabytes or many gigabytes. While disk space is low, it counts all space that the files take beyond the size of the store's data.
+// The files of other log stores count if they implement [LogSizer].
 type logBound struct {
 	bytes int64 // Config.SnapshotBytes
-	after int64 // the excess after the last time
-	low   bool  // whether the disk had too little free then
+	after int64 // the excess after the last snapshot
+	low   bool  // whether disk space was low then
 }
 
-// excess returns how many bytes are there that a snapshot could take away, and how many are too many. state is what the
-// store holds, and snapshot what the newest one takes.
+// excess returns how many bytes a snapshot could free, and the limit for that number. state is the size of the store's data, and snapshot
+// that of the newest snapshot.
 func (b *logBound) excess(file, free, snapshot, state int64) (bytes, most int64) {
 	if b.low {
 		return file + max(0, snapshot-state), lowLogBytes
@@ -71,7 +71,7 @@ func (b *logBound) run(ctx context.Context, s *Store) {
 		if low := s.space.low.Load(); low != b.low {
 			b.low, b.after = low, 0
 		}
-		// What can't be made smaller is not tried over and over.
+		// Do not keep trying if the log cannot shrink.
 		if bytes, most := measure(); bytes > max(most, b.after+most/2) {
 			shrink := b.low && s.space.left.Load() >= ballastNeeded // shrinking writes a file first
 			if err := d.shorten(float64(most)/4/float64(bytes), shrink); err != nil {
@@ -86,8 +86,8 @@ func (b *logBound) run(ctx context.Context, s *Store) {
 	}
 }
 
-// overdue reports whether so many entries have run since the newest snapshot that one is due. Raft looks half a minute after its start or later, which a
-// program that runs for seconds never reaches: its log would grow from start to start.
+// overdue reports whether so many entries have been applied since the newest snapshot that another is due. Raft first checks half a minute
+// or more after its start, which a process that runs for seconds never reaches: its log would grow with each start.
 func (d *durable) overdue(entries uint64) bool {
 	list, err := d.snapshots.List()
 	if err != nil {
@@ -109,8 +109,8 @@ func (d *durable) snapshotBytes() int64 {
 	return list[0].Size
 }
 
-// shorten replaces the log by a snapshot, but for the newest part of its entries, which other members may lack still. With
-// shrink all is replaced, and what the log's files have free is given back too.
+// shorten replaces the log with a snapshot, except for the newest entries, which other members may still lack. With shrink it replaces the
+// whole log, and also releases the free space in the log's files.
 func (d *durable) shorten(part float64, shrink bool) error {
 	select {
 	case d.replacing <- struct{}{}:
@@ -140,7 +140,7 @@ func (d *durable) shorten(part float64, shrink bool) error {
 	return d.files.Shrink()
 }
 
-// replaceLog has Raft take a snapshot now, and keep at most so many entries of its log that are older. Its newest entry always stays.
+// replaceLog makes Raft take a snapshot now, and keep at most the given number of older entries. The newest entry always stays.
 func (d *durable) replaceLog(trailing uint64) error {
 	usual := d.raft.ReloadableConfig()
 	least := usual
@@ -151,7 +151,7 @@ func (d *durable) replaceLog(trailing uint64) error {
 	return errors.Join(d.raft.Snapshot().Error(), d.raft.ReloadConfig(usual))
 }
 
-// durable is what keeps the store on disk; nil if nothing does.
+// durable returns the engine that keeps the store on disk, or nil if there is none.
 func (s *Store) durable() *durable {
 	if m, ok := s.engine.(*member); ok {
 		return m.durable

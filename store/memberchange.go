@@ -26,9 +26,9 @@ const (
 	changeNotApplied byte = 3
 )
 
-// Members returns the members of the cluster. Unlike Status it waits for a quorum, and reflects every change of membership
-// that was complete when it was called, through whichever member, unless a release without this method leads. It may also show
-// a concurrent change that is not committed yet.
+// Members returns the members of the cluster. Unlike Status it waits for a quorum, and reflects every membership change that was complete
+// when it was called, through any member, unless the leader runs a release without this method. It may also show a concurrent change that
+// is not committed yet.
 func (s *Store) Members(ctx context.Context) ([]MemberStatus, error) {
 	if _, err := s.Revision(ctx); err != nil {
 		return nil, err
@@ -41,14 +41,14 @@ func (s *Store) Members(ctx context.Context) ([]MemberStatus, error) {
 	return s.status().Members, nil
 }
 
-// AddMemberIfAbsent is AddMember, and reports whether this call added the member. Of repeated or concurrent calls, one
-// reports true. A call that was retried with an unknown outcome, because the leader failed or a response was lost, also
-// reports true, and so does every call while a release without this method leads. A call whose context ended may still take effect.
+// AddMemberIfAbsent is like AddMember, but also reports whether this call added the member. Of repeated or concurrent calls, one reports
+// true. A call that was retried with an unknown outcome, because the leader failed or a response was lost, also reports true, and so does
+// every call while the leader runs a release without this method. A call whose context was canceled may still take effect.
 func (s *Store) AddMemberIfAbsent(ctx context.Context, p Peer) (added bool, err error) {
 	return s.changeMember(ctx, "add member", memberAdd, p)
 }
 
-// RemoveMemberIfPresent is RemoveMember, and reports whether this call removed the member, as AddMemberIfAbsent does.
+// RemoveMemberIfPresent is like RemoveMember, but also reports whether this call removed the member, as AddMemberIfAbsent does.
 func (s *Store) RemoveMemberIfPresent(ctx context.Context, name string) (removed bool, err error) {
 	return s.changeMember(ctx, "remove member", memberRemove, Peer{Name: name})
 }

@@ -7,8 +7,8 @@ import (
 	"net"
 )
 
-// DialMember opens a connection for the application's own use to the member with a name, which receives it from AcceptMember. It has
-// the port and the authentication of the store's own connections, and is closed with the store at the latest.
+// DialMember opens a connection to the named member for the application's own use. That member receives it from AcceptMember. The
+// connection uses the same port and authentication as the store's own, and is closed when the store closes, if not before.
 func (s *Store) DialMember(ctx context.Context, name string) (net.Conn, error) {
 	m, ok := s.engine.(*member)
 	if !ok || m.lone() {

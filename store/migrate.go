@@ -6,8 +6,7 @@ import (
 	"github.com/keelson-dev/keelson/store/internal/raftlog"
 )
 
-// stableKeys are all that a member keeps in its stable store, Raft's first, and whether each is a number. The marker's
-// is not among them.
+// stableKeys lists the keys that a member keeps in its stable store, Raft's first, and whether each is a number. It omits the marker's key.
 func stableKeys() map[string]bool {
 	return map[string]bool{
 		"CurrentTerm": true, "LastVoteTerm": true, "LastVoteCand": false, // Raft's (v1.7.3, v1.8.0)

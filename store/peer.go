@@ -64,8 +64,8 @@ func (c Config) validateMember() error {
 	return nil
 }
 
-// founders are the members that a new cluster begins with, and this one's place among them. A store without a name is a
-// cluster of one that nobody can join.
+// founders returns the initial members of a new cluster, and this member's entry among them. A store without a name is a cluster of one
+// that no other member can join.
 func (c Config) founders() (all []transport.Peer, self transport.Peer) {
 	if c.Name == "" {
 		self = transport.Peer{Name: string(loneID), Addr: string(loneAddr)}

@@ -11,9 +11,9 @@ import (
 // probeTimeout is how long Probe waits for a read, and then for the members.
 const probeTimeout = time.Second
 
-// Probe is like the Members of Status, but asks each member now. Known means that it has responded during the call, and a Lag of 0 that it
-// has every write that was acknowledged before the call. If this member has no quorum, Lag is relative to it and none is the Leader.
-// Probe takes up to two seconds if something is wrong, and fails only if ctx ends or the store has stopped.
+// Probe is like the Members field of Status, but queries each member now. Known means that the member has responded during the call, and a
+// Lag of 0 that it has every write that was acknowledged before the call. If this member has no quorum, Lag is relative to it and no member
+// is the Leader. Probe takes up to two seconds if something is wrong, and fails only if ctx is done or the store has stopped.
 func (s *Store) Probe(ctx context.Context) ([]MemberStatus, error) {
 	reading, cancel := context.WithTimeout(ctx, probeTimeout)
 	quorum := s.engine.readable(reading) == nil
@@ -40,7 +40,7 @@ func (s *Store) Probe(ctx context.Context) ([]MemberStatus, error) {
 	return status.Members, ctx.Err()
 }
 
-// probe asks a member until it has applied target commands or ctx ends.
+// probe polls a member until it has applied target commands or ctx is done.
 func (m *member) probe(ctx context.Context, other *MemberStatus, target uint64) {
 	other.Known, other.Lag = false, max(1, behind(other.Applied, target))
 	for {

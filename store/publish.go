@@ -2,8 +2,8 @@ package store
 
 import "github.com/keelson-dev/keelson/watch"
 
-// publish makes what the state machine did visible: first to reads, then to watchers, so that who learns of a
-// revision can read it. The state machine's goroutine calls it.
+// publish makes the state machine's changes visible: first to reads, then to watchers, so that a client that learns of a revision can read
+// it. The state machine's goroutine calls it.
 func (s *Store) publish(st *state) {
 	before, v := s.current.Load(), st.snapshot()
 	changes, notes := st.drain()
@@ -12,7 +12,7 @@ func (s *Store) publish(st *state) {
 	s.metrics.published(changes, v.compacted > before.compacted)
 	log := logOf(s)
 	if len(changes) > 0 {
-		// Revisions rise by construction, and after Close there is nobody to tell.
+		// Revisions increase by construction, and after Close there are no watchers.
 		_ = log.AppendAll(transactions(changes))
 	}
 	if v.compacted > before.compacted {
@@ -22,9 +22,8 @@ func (s *Store) publish(st *state) {
 	s.leaseKeeper.note(notes)
 }
 
-// install puts a whole new state in place, at the start, after a restore, and when a member that had fallen behind is
-// sent a snapshot. In the last case watchers go on, unless the snapshot lacks what they have not seen; otherwise they
-// end.
+// install replaces the whole state: at startup, after a restore, and when a member that had fallen behind receives a snapshot. In the last
+// case watchers continue, unless the snapshot lacks events that they have not seen; otherwise they are ended.
 func (s *Store) install(st *state) error {
 	if done, err := s.catchUp(st); done || err != nil {
 		return err
@@ -49,7 +48,7 @@ func (s *Store) install(st *state) error {
 	return nil
 }
 
-// catchUp installs a later state of the same store by adding to the watch log what is missing, if it is known.
+// catchUp installs a later state of the same store by appending the missing events to the watch log, if they are known.
 func (s *Store) catchUp(st *state) (done bool, err error) {
 	before := s.current.Load()
 	sameCluster := before != nil && before.cluster != 0 && before.cluster == st.cluster

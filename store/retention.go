@@ -8,9 +8,9 @@ import (
 	"github.com/keelson-dev/keelson/store/internal/mvcc"
 )
 
-// retention has history compacted when it is old enough: it remembers which revision was the newest at which time. A
-// compaction copies what it keeps of each key that it takes something from, and waits until that is at most eight times what
-// goes. It also has the oldest compacted when history takes too much.
+// retention compacts history once it is old enough: it remembers which revision was the newest at which time. A compaction copies the
+// retained versions of each key that it trims, so it waits until those are at most eight times the discarded ones. retention also compacts
+// the oldest history when history grows too large.
 type retention struct {
 	age       time.Duration // Config.Retention
 	revisions int64         // Config.RetainRevisions
@@ -37,10 +37,10 @@ func (s *Store) noteGrowth(before, now *view) {
 	}
 }
 
-// counted is how much versions that were replaced take, up to a revision and since a compaction.
+// counted is the size of the superseded versions, up to a revision and since a compaction.
 type counted struct{ bytes, revision, compacted int64 }
 
-// add counts what is new in v, and answers all.
+// add counts the new versions in v, and returns the total.
 func (c *counted) add(v *view) int64 {
 	if c.compacted != v.compacted || c.revision > v.revision {
 		*c = counted{compacted: v.compacted}
@@ -59,12 +59,12 @@ type sample struct {
 	revision int64
 }
 
-// interval is how often to look.
+// interval returns how often to check.
 func (r *retention) interval() time.Duration {
 	return min(time.Minute, max(time.Second, r.age/10))
 }
 
-// next takes in the newest revision and returns the one to compact at, 0 for none.
+// next records the newest revision and returns the revision to compact at, or 0 for none.
 func (r *retention) next(now time.Time, v *view) int64 {
 	if n := len(r.samples); n == 0 || r.samples[n-1].revision != v.revision {
 		r.samples = append(r.samples, sample{now, v.revision})
@@ -80,8 +80,8 @@ func (r *retention) next(now time.Time, v *view) int64 {
 	return at
 }
 
-// beyond returns the revision to compact at when the versions which later ones have replaced take more than so many bytes, 0 if they
-// don't. An eighth of them goes then.
+// beyond returns the revision to compact at if the superseded versions exceed the given size, or 0 if they do not. That compaction discards
+// an eighth of them.
 func (v *view) beyond(limit int64) (at int64) {
 	if v.bytes <= limit {
 		return 0
@@ -102,7 +102,7 @@ func (v *view) beyond(limit int64) (at int64) {
 	return 0
 }
 
-// run works until ctx ends.
+// run runs until ctx is done.
 func (r *retention) run(ctx context.Context, s *Store) {
 	var aged, full <-chan time.Time
 	if r.age > 0 {
@@ -130,7 +130,7 @@ func (r *retention) run(ctx context.Context, s *Store) {
 	}
 }
 
-// compactHistory does what is due, which is nothing if revision is 0 or another member leads.
+// compactHistory compacts at revision, unless that is 0 or another member leads.
 func (s *Store) compactHistory(ctx context.Context, revision int64) {
 	if revision == 0 || s.engine.term() == 0 {
 		return

@@ -15,7 +15,7 @@ import (
 	"github.com/keelson-dev/keelson/store/internal/transport"
 )
 
-// standing is a member's response to a query: which cluster it belongs to, and what the asker is in it. A later release may add to its end.
+// standing is a member's response to a query: which cluster it belongs to, and the caller's role in it. A later release may append fields.
 type standing struct {
 	cluster uint64 // 0 while it is not known
 	founded uint64 // see foundersSum
@@ -24,9 +24,9 @@ type standing struct {
 	committed lineage // empty if it has stopped, or runs an earlier release
 
 	started   bool // it takes part in Raft
-	voter     bool // the asker is a voter
-	tookPart  bool // the asker is a voter, and has been running before
-	confirmed bool // the asker is no member, and a quorum has confirmed that just now
+	voter     bool // the caller is a voter
+	tookPart  bool // the caller is a voter, and has run before
+	confirmed bool // the caller is not a member, as a quorum has just confirmed
 }
 
 func (s *standing) encode() []byte {
@@ -78,8 +78,8 @@ func (m *member) respond(asker string) []byte {
 	return s.encode()
 }
 
-// confirmAbsent reports whether the committed configuration lacks a name. Raft only tells the latest one, and so this waits until all of the
-// log is applied.
+// confirmAbsent reports whether the committed configuration lacks a name. Raft only exposes the latest configuration, so this waits until
+// the whole log is applied.
 func (m *member) confirmAbsent(name string) bool {
 	ctx, cancel := context.WithTimeout(m.background, callTimeout/2)
 	defer cancel()
@@ -141,7 +141,7 @@ func (m *member) logged(after uint64, match func(*command) bool) bool {
 	return false
 }
 
-// response is what a query to one peer has brought.
+// response is the result of a query to one peer.
 type response struct {
 	standing
 	peer transport.Peer
@@ -150,7 +150,7 @@ type response struct {
 	err     error
 }
 
-// survey queries peers, other than this member, at once.
+// survey queries the peers, other than this member, concurrently.
 func (m *member) survey(peers []transport.Peer) (all []response) {
 	for _, p := range peers {
 		if p.Name != string(m.self) {
@@ -183,8 +183,8 @@ func (m *member) query(ctx context.Context, r *response) {
 	}
 }
 
-// watchRemoval stops this member once it has been removed. Raft does not tell a member that: it only stops hearing a leader. So a member
-// without a leader asks the others. It does not believe one that lacks committed entries: that may have been reverted to a time before
+// watchRemoval stops this member once it has been removed. Raft does not notify a removed member: it just stops hearing from a leader. So a
+// member without a leader asks the others. It ignores a peer that lacks committed entries, which may have been reverted to a time before
 // this member joined.
 func (m *member) watchRemoval() {
 	warned := false

@@ -131,7 +131,7 @@ func (tx *Tx) txn() *Txn {
 	return txn
 }
 
-// changedKey returns the least of the keys that have changed since they were read, so that calls agree on it whatever their order.
+// changedKey returns the smallest of the keys that have changed since they were read, so that calls agree on it regardless of their order.
 func (tx *Tx) changedKey(now *view) string {
 	var least []byte
 	for _, k := range tx.keys {

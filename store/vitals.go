@@ -18,14 +18,14 @@ const (
 	pollInterval = time.Second
 	// pollTimeout ends a poll in time for the second one after it.
 	pollTimeout = 2*pollInterval - 100*time.Millisecond
-	// vitalsLifetime is how long vitals count.
+	// vitalsLifetime is how long vitals remain valid.
 	vitalsLifetime = 2*pollInterval + pollInterval/2
 	// blockedAfter is the number of intervals after which a peer that calls, but does not respond, is blocked. When a partition heals
 	// or a peer restarts, the two directions recover up to three intervals apart.
 	blockedAfter = 4
 )
 
-// vitals are what Raft's heartbeats do not show of a member. A later release may add to the end of their encoding.
+// vitals are the aspects of a member's health that Raft's heartbeats do not show. A later release may append fields to their encoding.
 type vitals struct {
 	term, applied uint64
 	disk          diskState
@@ -65,7 +65,7 @@ func decodeVitals(p []byte) (vitals, error) {
 // vitalsByName has the recent vitals of members, by name. Members that are down, have stopped or run an earlier release are absent.
 type vitalsByName map[string]vitals
 
-// unreachableFrom returns the members for which one is blocked, in order.
+// unreachableFrom returns the members from which the given member is blocked, in order.
 func (all vitalsByName) unreachableFrom(name string) (names []string) {
 	for other, v := range all {
 		if slices.Contains(v.blocked, name) {
@@ -76,7 +76,7 @@ func (all vitalsByName) unreachableFrom(name string) (names []string) {
 	return names
 }
 
-// peerVitals is what a member knows of the others from its own exchanges with them, whoever leads.
+// peerVitals is what a member knows of the others from its own exchanges with them, regardless of the leader.
 type peerVitals struct {
 	mu    sync.Mutex
 	peers map[string]*polledPeer
@@ -131,7 +131,7 @@ func (t *peerVitals) beginInterval(servers []raft.Server, self raft.ServerID) (d
 	return due
 }
 
-// take keeps the vitals that a message has. A member that has stopped, or does not know the call, sends none.
+// take records the vitals in a message. A member that has stopped, or does not support the call, sends none.
 func (p *polledPeer) take(message []byte) {
 	p.received = time.Time{}
 	if v, err := decodeVitals(message); err == nil {
@@ -187,14 +187,14 @@ func (m *member) ownVitals() vitals {
 		switch {
 		case p.oneWay >= blockedAfter:
 			v.blocked = append(v.blocked, name)
-		case p.reached && p.missed <= 1: // one may be on its way
+		case p.reached && p.missed <= 1: // a response may be in flight
 			v.reaches = append(v.reaches, name)
 		}
 	}
 	return v
 }
 
-// allVitals returns this member's vitals and those that it has received lately.
+// allVitals returns this member's vitals and those that it has received recently.
 func (m *member) allVitals() vitalsByName {
 	all := vitalsByName{}
 	if m.failure() == nil {

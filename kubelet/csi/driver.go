@@ -45,7 +45,7 @@ const (
 	CanTellSize = spec.NodeServiceCapability_RPC_GET_VOLUME_STATS
 )
 
-// connection is a driver that has said who it is.
+// connection is a connection to a driver that has identified itself.
 type connection struct {
 	info Info
 	can  map[Capability]bool
@@ -53,7 +53,7 @@ type connection struct {
 	end  func()
 }
 
-// connect asks a driver about itself. The connection is the caller's if that fails.
+// connect queries a driver's identity. On failure, the caller still owns the connection.
 func connect(ctx context.Context, name string, conn *grpc.ClientConn, end func()) (*connection, error) {
 	c := &connection{can: map[Capability]bool{}, node: spec.NewNodeClient(conn), end: end}
 	info, err := c.node.NodeGetInfo(ctx, &spec.NodeGetInfoRequest{})
@@ -74,7 +74,8 @@ func connect(ctx context.Context, name string, conn *grpc.ClientConn, end func()
 	return c, nil
 }
 
-// serve gives a Go value a server in memory. A panic of it is an error of the call: it would end the process, and with it a control plane that runs there.
+// serve starts an in-memory server for an in-process driver. A panic becomes the call's error: otherwise it would crash the process, and
+// any control plane in it.
 func serve(name string, d Driver) (conn *grpc.ClientConn, end func(), err error) {
 	l := memnet.Listen(name)
 	server := grpc.NewServer(grpc.UnaryInterceptor(func(ctx context.Context, req any, _ *grpc.UnaryServerInfo, handle grpc.UnaryHandler) (out any, err error) {
@@ -95,7 +96,7 @@ func serve(name string, d Driver) (conn *grpc.ClientConn, end func(), err error)
 	var served sync.WaitGroup
 	served.Go(func() { _ = server.Serve(l) })
 	return conn, func() {
-		_ = conn.Close() // calls under way fail
+		_ = conn.Close() // calls in progress fail
 		server.Stop()
 		served.Wait()
 	}, nil

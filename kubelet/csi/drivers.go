@@ -22,7 +22,7 @@ type Drivers struct {
 	own     map[string]Driver
 	turns   plugins.Turns
 
-	mu    sync.Mutex // held for moments only
+	mu    sync.Mutex // only held briefly
 	known map[string]*connection
 }
 
@@ -47,7 +47,7 @@ func (d *Drivers) Scan(ctx context.Context) error {
 	return errors.Join(errors.Join(errs...), d.watcher.Scan(ctx))
 }
 
-// open connects a driver of the application's own, unless it is.
+// open connects an in-process driver, unless it is already connected.
 func (d *Drivers) open(ctx context.Context, name string) error {
 	end, err := d.turns.Take(ctx, name)
 	if err != nil {
@@ -72,10 +72,10 @@ func (d *Drivers) open(ctx context.Context, name string) error {
 	return nil
 }
 
-// connectTimeout bounds how long a driver may think about who it is: others wait for it.
+// connectTimeout bounds how long a driver may take to identify itself, since other drivers wait for it.
 const connectTimeout = 10 * time.Second
 
-// register takes a driver that is a program of its own.
+// register adds a driver that runs as a separate process.
 func (d *Drivers) register(ctx context.Context, p plugins.Plugin) error {
 	if d.own[p.Name] != nil {
 		return fmt.Errorf("driver %s: the agent has one of that name already, in its CSIDrivers", p.Name)
@@ -87,7 +87,7 @@ func (d *Drivers) register(ctx context.Context, p plugins.Plugin) error {
 	if err != nil {
 		return err
 	}
-	end := func() { _ = conn.Close() } // calls under way fail, and are made again
+	end := func() { _ = conn.Close() } // calls in progress fail, and are retried
 	c, err := connect(ctx, p.Name, conn, end)
 	if err != nil {
 		end()
@@ -118,7 +118,7 @@ func (d *Drivers) find(name string) *connection {
 	return d.known[name]
 }
 
-// driver finds one by its name; one that may just have begun is looked for.
+// driver returns the named driver. It scans for a driver that may have just started.
 func (d *Drivers) driver(ctx context.Context, name string) (*connection, error) {
 	if c := d.find(name); c != nil {
 		return c, nil

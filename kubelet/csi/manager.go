@@ -41,27 +41,27 @@ type Manager struct {
 	config Config
 	turns  plugins.Turns
 
-	mu      sync.Mutex // held for moments only
+	mu      sync.Mutex // only held briefly
 	volumes map[string]*record
 }
 
-// record is what is known about a volume. It is replaced, and never changed.
+// record is the state of a volume. It is replaced, never modified.
 type record struct {
 	Driver string            `json:"driver"`
 	Handle string            `json:"handle"`
 	Attach bool              `json:"attach,omitempty"`
-	Stage  string            `json:"stage,omitempty"` // where the driver was told to stage it, below the root; empty: it wasn't
+	Stage  string            `json:"stage,omitempty"` // the staging path below the root; empty if staging was not requested
 	Label  string            `json:"label,omitempty"` // Volume.SELinuxContext, of all pods
 	Pods   map[types.UID]use `json:"pods"`
 
-	staged bool // the driver has said so since the agent started
+	staged bool // the driver has confirmed it since the kubelet started
 }
 
-// use is a pod's.
+// use is one pod's use of a volume.
 type use struct {
-	Target string `json:"target,omitempty"` // where the driver was told to publish the volume; empty: it wasn't
+	Target string `json:"target,omitempty"` // the target path; empty if publishing was not requested
 
-	done bool // the driver has said so, or it was there when the agent started
+	done bool // the driver has confirmed it, or it was mounted when the kubelet started
 }
 
 func (r *record) with(pod types.UID, u use) *record {
@@ -88,7 +88,7 @@ func New(c Config) (*Manager, error) {
 	var unread []error
 	for _, f := range entries {
 		if !strings.HasSuffix(f.Name(), ".json") {
-			continue // one that was not finished
+			continue // an incomplete file
 		}
 		r := record{Pods: map[types.UID]use{}}
 		data, err := c.Root.ReadFile(path.Join(c.Dir, f.Name()))
@@ -115,7 +115,7 @@ func New(c Config) (*Manager, error) {
 	return m, errors.Join(unread...)
 }
 
-// path is an absolute one, for drivers.
+// path returns an absolute path, for drivers.
 func (m *Manager) path(below string) string {
 	return filepath.Join(m.config.Root.Name(), filepath.FromSlash(below))
 }
@@ -181,7 +181,7 @@ func (m *Manager) file(r *record) string {
 	return path.Join(m.config.Dir, path.Base(path.Dir((&Volume{Driver: r.Driver, Handle: r.Handle}).staging()))+"-"+r.Driver+".json")
 }
 
-// save writes a record, whole or not at all.
+// save writes a record atomically.
 func (m *Manager) save(r *record) error {
 	data, err := json.Marshal(r)
 	if err != nil {
@@ -194,14 +194,14 @@ func (m *Manager) save(r *record) error {
 	return nil
 }
 
-// keep remembers what the files needn't know.
+// keep updates a record in memory only.
 func (m *Manager) keep(r *record) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	m.volumes[keyOf(r.Driver, r.Handle)] = r
 }
 
-// drop forgets a volume that nobody uses any more.
+// drop forgets a volume that is no longer in use.
 func (m *Manager) drop(r *record) error {
 	if err := m.config.Root.Remove(m.file(r)); err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return err

@@ -44,7 +44,7 @@ func (m *Manager) Mount(ctx context.Context, pod types.UID, v *Volume, again boo
 		return fmt.Errorf("conflicting SELinux labels of volume %s: %q and %q: other pods of the node have it with the first", v.Name, r.Label, v.SELinuxContext)
 	}
 	labelled := *v
-	labelled.SELinuxContext = r.Label // an agent before this one may have begun without
+	labelled.SELinuxContext = r.Label // an earlier kubelet may have mounted it without a label
 	v = &labelled
 	if !known {
 		r = r.with(pod, u)
@@ -100,7 +100,7 @@ func (m *Manager) Mount(ctx context.Context, pod types.UID, v *Volume, again boo
 	return nil
 }
 
-// stage has a driver prepare a volume for the node, if it wants to and hasn't.
+// stage asks a driver to stage a volume on the node, if the driver supports staging and has not done so yet.
 func (m *Manager) stage(ctx context.Context, d *connection, r *record, v *Volume, more *Details) (*record, error) {
 	if r.staged || v.Ephemeral || !d.can[spec.NodeServiceCapability_RPC_STAGE_UNSTAGE_VOLUME] {
 		return r, nil
@@ -142,7 +142,7 @@ func (m *Manager) discardRejected(at string, err error) bool {
 	return false
 }
 
-// ask calls a driver, and says in its errors whose they are.
+// ask calls a driver, and adds its name to errors.
 func (m *Manager) ask(ctx context.Context, driver, method string, call func(context.Context) error) error {
 	bounded, cancel := context.WithTimeout(ctx, m.config.Timeout)
 	defer cancel()
@@ -202,7 +202,7 @@ func (m *Manager) release(ctx context.Context, pod types.UID, key string) error 
 		return m.save(&next)
 	}
 	if r.Stage != "" {
-		unstaged := r.with(pod, use{}) // the pod stays until all is done, so that somebody comes again
+		unstaged := r.with(pod, use{}) // the pod stays recorded until all is done, so that a failure is retried
 		unstaged.staged = false
 		m.keep(unstaged)
 		if err := m.undo(ctx, r, "NodeUnstageVolume", r.Stage, func(ctx context.Context, d *connection) error {
@@ -215,8 +215,8 @@ func (m *Manager) release(ctx context.Context, pod types.UID, key string) error 
 	return m.drop(r)
 }
 
-// undo has a driver take a volume from a path, and removes the path and the directory above if they are empty. A volume that the driver doesn't know any
-// more is nowhere, except perhaps mounted.
+// undo asks a driver to unmount a volume from a path, and removes the path and its parent if they are empty. A volume that the driver no
+// longer knows counts as released, although it may still be mounted.
 func (m *Manager) undo(ctx context.Context, r *record, method, at string, call func(context.Context, *connection) error) error {
 	d, err := m.config.Drivers.driver(ctx, r.Driver)
 	if err == nil {
@@ -239,6 +239,6 @@ func (m *Manager) removeEmpty(at string) error {
 	if err := m.config.Root.Remove(at); err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return err
 	}
-	_ = m.config.Root.Remove(path.Dir(at)) // fails if others are in it
+	_ = m.config.Root.Remove(path.Dir(at)) // fails unless it is empty
 	return nil
 }

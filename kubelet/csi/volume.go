@@ -53,7 +53,7 @@ func (v *Volume) Target(pod types.UID) string {
 	return path.Join("pods", string(pod), "volumes/kubernetes.io~csi", v.Name, "mount")
 }
 
-// staging is where a driver prepares the volume for all pods of the node.
+// staging returns the path at which a driver stages the volume for all pods of the node.
 func (v *Volume) staging() string {
 	if v.Block {
 		return path.Join("plugins/kubernetes.io/csi/volumeDevices/staging", v.Name)
@@ -61,10 +61,10 @@ func (v *Volume) staging() string {
 	return path.Join("plugins/kubernetes.io/csi", v.Driver, fmt.Sprintf("%x", sha256.Sum256([]byte(v.Handle))), "globalmount")
 }
 
-// capability is the volume as the specification describes it.
+// capability returns the volume's CSI VolumeCapability.
 func (v *Volume) capability(can map[Capability]bool) *spec.VolumeCapability {
 	options := v.MountOptions
-	if v.SELinuxContext != "" { // in quotation marks, as mount(8) wants it: there are commas in it
+	if v.SELinuxContext != "" { // quoted, as mount(8) requires for a value with commas
 		options = append(slices.Clone(options), `context="`+v.SELinuxContext+`"`)
 	}
 	out := csivolume.Capability(csivolume.AccessMode(v.AccessMode, can[spec.NodeServiceCapability_RPC_SINGLE_NODE_MULTI_WRITER]), v.Block, v.FSType, options)

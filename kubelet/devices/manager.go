@@ -26,19 +26,19 @@ type Manager struct {
 	dir     string
 	drivers func(ctx context.Context, name string) (Driver, error)
 
-	mu     sync.Mutex // held for moments only
+	mu     sync.Mutex // only held briefly
 	claims map[types.UID]*record
 	turns  plugins.Turns
 }
 
-// record is what is known about a claim. It is replaced, and never changed.
+// record is the state of a claim. It is replaced, never modified.
 type record struct {
 	Claim   Claim       `json:"claim"`
 	Pods    []types.UID `json:"pods"`
-	Drivers []string    `json:"drivers"` // that have to be told when nobody uses the claim any more
+	Drivers []string    `json:"drivers"` // to call once the claim is no longer in use
 	Devices []Device    `json:"devices"`
 
-	ready bool // drivers have said so since the agent started
+	ready bool // the drivers have confirmed it since the kubelet started
 }
 
 // New returns a Manager that keeps its state files in dir under root and has loaded the existing ones. The drivers
@@ -56,7 +56,7 @@ func New(root *os.Root, dir string, drivers func(ctx context.Context, name strin
 	var unread []error
 	for _, f := range entries {
 		if !strings.HasSuffix(f.Name(), ".json") {
-			continue // one that was not finished
+			continue // an incomplete file
 		}
 		var r record
 		data, err := root.ReadFile(path.Join(dir, f.Name()))
@@ -97,7 +97,7 @@ func (m *Manager) Of(pod types.UID) map[string][]Device {
 	return out
 }
 
-// begin waits for its turn with a claim, and returns what is known about it; nil is nothing. end lets the next one have its turn.
+// begin locks a claim and returns its record, or nil if there is none. end releases the lock.
 func (m *Manager) begin(ctx context.Context, uid types.UID) (known *record, end func(), err error) {
 	if end, err = m.turns.Take(ctx, string(uid)); err != nil {
 		return nil, nil, err
@@ -162,7 +162,8 @@ func (m *Manager) prepare(ctx context.Context, pod types.UID, claim *resourcev1.
 	return m.save(next)
 }
 
-// ask calls a driver, and says in its errors whose they are. A panic is one of them: it would end the process, and with it a control plane that runs there.
+// ask calls a driver, and adds its name to errors. A panic becomes an error: otherwise it would crash the process, and any control plane in
+// it.
 func ask(ctx context.Context, name string, call func() error) (err error) {
 	defer func() {
 		switch p := recover(); {
@@ -177,7 +178,7 @@ func ask(ctx context.Context, name string, call func() error) (err error) {
 	return call()
 }
 
-// driversOf are the drivers of a claim's devices that want to be told before and after they are used.
+// driversOf returns the drivers of a claim's devices that must be called before and after the devices are used.
 func driversOf(claim *resourcev1.ResourceClaim) (prepares, unprepares []string) {
 	for _, d := range claim.Status.Allocation.Devices.Results {
 		wants := func(op resourcev1.SkipNodeOperation) bool {
@@ -249,7 +250,7 @@ func (m *Manager) release(ctx context.Context, pod, uid types.UID) error {
 
 func (m *Manager) file(uid types.UID) string { return path.Join(m.dir, string(uid)+".json") }
 
-// save writes a record, whole or not at all.
+// save writes a record atomically.
 func (m *Manager) save(r record) error {
 	data, err := json.Marshal(r)
 	if err != nil {

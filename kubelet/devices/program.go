@@ -9,10 +9,10 @@ import (
 	drav1 "k8s.io/kubelet/pkg/apis/dra/v1"
 )
 
-// errNoAnswer is a driver's fault.
+// errNoAnswer means that a driver's response omits a claim.
 var errNoAnswer = errors.New("the driver's response omits the claim")
 
-// program is a driver behind a socket.
+// program is an external driver, reached through a socket.
 type program struct {
 	conn   *grpc.ClientConn
 	client drav1.DRAPluginClient

@@ -20,7 +20,7 @@ import (
 type Registry struct {
 	watcher *plugins.Watcher
 
-	mu      sync.Mutex // held for moments only
+	mu      sync.Mutex // only held briefly
 	drivers map[string]*program
 }
 
@@ -96,7 +96,7 @@ func (r *Registry) put(name string, p *program) {
 	}
 	r.mu.Unlock()
 	if old != nil {
-		_ = old.conn.Close() // calls under way fail, and are made again
+		_ = old.conn.Close() // calls in progress fail, and are retried
 	}
 }
 

@@ -56,7 +56,7 @@ func (c *Certificate) Obtain(ctx context.Context, cl client.Client) error {
 	return c.rotated.Obtain(ctx, cl)
 }
 
-// Run renews the certificate after two thirds of its lifetime, and returns nil when ctx is canceled. It also renews a
-// serving certificate that is not valid yet. It keeps such a client certificate: if it is the present time that is wrong,
-// a new one would expire when the clock is corrected, and the node could not authenticate to renew it.
+// Run renews the certificate after two thirds of its lifetime, and returns nil when ctx is canceled. It also renews a serving certificate
+// that is not valid yet. It keeps such a client certificate: if the clock is wrong now, a new one would expire when the clock is corrected,
+// and the node could not authenticate to renew it.
 func (c *Certificate) Run(ctx context.Context, cl client.Client) error { return c.rotated.Run(ctx, cl) }

@@ -9,8 +9,8 @@ import (
 // Turns is a per-key lock: it serializes operations on the same key without blocking operations on other keys. The zero
 // value is ready to use.
 type Turns struct {
-	mu   sync.Mutex               // held for moments only
-	busy map[string]chan struct{} // closed when a call about the thing has ended
+	mu   sync.Mutex               // only held briefly
+	busy map[string]chan struct{} // closed when the key is released
 }
 
 // Take acquires the lock for the key thing and returns a function that releases it. It returns an error if ctx is done

@@ -18,7 +18,7 @@ import (
 	"github.com/keelson-dev/keelson/kubelet/internal/unixsocket"
 )
 
-// registerTimeout bounds the talk with one socket.
+// registerTimeout bounds the registration of one socket.
 const registerTimeout = 10 * time.Second
 
 // Plugin describes a plugin that requests registration.
@@ -44,15 +44,15 @@ type Watcher struct {
 	log      *zap.Logger
 	handlers map[string]Handler
 
-	turn    chan struct{} // has a token while nobody scans
+	turn    chan struct{} // holds a token while no scan is running
 	sockets map[string]*socket
 }
 
 // socket is a file in the directory.
 type socket struct {
 	modified     time.Time
-	kind, plugin string // empty: it is nobody's here
-	failed       string // the last error, said once
+	kind, plugin string // empty if no handler has accepted it
+	failed       string // the last error, which is logged once
 }
 
 // NewWatcher returns a Watcher for dir, which need not exist. The directory is read only when Scan is called.
@@ -118,7 +118,7 @@ func (w *Watcher) Scan(ctx context.Context) error {
 	return nil
 }
 
-// register asks a socket who it is, and tells it what became of that.
+// register queries the plugin behind a socket, and reports the result of the registration to it.
 func (w *Watcher) register(ctx context.Context, path string) (kind, name string, err error) {
 	ctx, cancel := context.WithTimeout(ctx, registerTimeout)
 	defer cancel()

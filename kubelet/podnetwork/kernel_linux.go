@@ -14,10 +14,10 @@ import (
 	"github.com/keelson-dev/keelson/internal/host/netsysctl"
 )
 
-// protocol marks the routes that are this package's (rtm_protocol); iproute2 gives the number no name.
+// protocol marks the routes that this package owns (rtm_protocol); iproute2 has no name for the number.
 const protocol = 75
 
-// table is the nftables table that is this package's.
+// table is the nftables table that this package owns.
 const table = "keelson-pods"
 
 type linux struct{ nft knftables.Interface }
@@ -77,7 +77,7 @@ func (l *linux) mtu(address netip.Addr) int {
 	return 0
 }
 
-// route makes the routes of this package those of a plan. One that can't be set doesn't keep the others from being.
+// route updates this package's routes to match a plan. If one route cannot be set, the others still are.
 func route(p plan) error {
 	have, err := ours()
 	if err != nil {
@@ -161,7 +161,7 @@ func addrOf(ip net.IP) netip.Addr {
 	return a.Unmap()
 }
 
-// masquerade gives what pods send out of the cluster the machine's address, so that answers come back.
+// masquerade gives traffic from pods that leaves the cluster the machine's address, so that replies come back.
 func (l *linux) masquerade(ctx context.Context, p plan) error {
 	tx := l.nft.NewTransaction()
 	tx.Add(&knftables.Table{})
@@ -190,7 +190,7 @@ func (l *linux) masquerade(ctx context.Context, p plan) error {
 
 func (l *linux) remove(ctx context.Context) error {
 	tx := l.nft.NewTransaction()
-	tx.Add(&knftables.Table{}) // so that deleting it is no error when it is not there
+	tx.Add(&knftables.Table{}) // so that deleting a missing table is not an error
 	tx.Delete(&knftables.Table{})
 	return errors.Join(route(plan{}), l.nft.Run(ctx, tx), removeForwarding(false), removeForwarding(true))
 }

@@ -36,12 +36,13 @@ type Config struct {
 // file is the name of the CNI configuration.
 const file = "10-keelson.conflist"
 
-// lookEvery is how often the kernel is made to agree again, in case somebody else has changed it.
+// lookEvery is how often the kernel's state is resynced, in case another process has changed it.
 const lookEvery = time.Minute
 
-// kernel carries plans out.
+// kernel applies plans.
 type kernel interface {
-	// prepare lets the machine forward the pods' traffic. It comes before the first pod, whose bridge plugin would turn forwarding on less carefully.
+	// prepare lets the machine forward the pods' traffic. It runs before the first pod, whose bridge plugin would turn forwarding on less
+	// carefully.
 	prepare(p plan) error
 
 	apply(ctx context.Context, p plan) error
@@ -57,7 +58,8 @@ type kernel interface {
 	gateways() ([]netip.Prefix, error)
 	removeGateway(gateway netip.Prefix) error
 
-	// announce tells the node and its pods the MAC address of each new pod, until ctx ends or it cannot go on. It passes other errors to warn.
+	// announce tells the node and its pods the MAC address of each new pod, until ctx is done or a fatal error occurs. It passes other
+	// errors to warn.
 	announce(ctx context.Context, warn func(error)) error
 }
 
@@ -96,10 +98,10 @@ func (n *Network) Run(ctx context.Context, c client.Client, node string) error {
 	var running sync.WaitGroup
 	defer running.Wait()
 	defer cancel()
-	running.Go(func() { _ = nodes.Run(ctx) }) // it survives errors, and ends with ctx
+	running.Go(func() { _ = nodes.Run(ctx) }) // it retries errors, and returns when ctx is done
 	running.Go(func() { n.announce(ctx) })
 	if err := nodes.Wait(ctx); err != nil {
-		return nil // ctx has ended
+		return nil // ctx is done
 	}
 	if chains := n.kernel.firewalls(ctx); len(chains) > 0 {
 		n.cfg.Logger.Warn("a firewall may drop the pods' traffic: let it forward packets from and to the interface "+Bridge, zap.Strings("chains", chains))
@@ -182,7 +184,7 @@ func deletePodsIn(ctx context.Context, pods client.Typed[*corev1.Pod], node stri
 	return errors.Join(errs...)
 }
 
-// configure tells the runtime of the node's ranges, as soon as it has any. The file is replaced in one step.
+// configure writes the node's pod CIDRs to the CNI configuration, as soon as it has any. The file is replaced atomically.
 func (n *Network) configure(p plan) error {
 	if len(p.own) == 0 {
 		return nil

@@ -10,10 +10,10 @@ import (
 	corev1 "k8s.io/api/core/v1"
 )
 
-// plan is what a machine's network is to be like.
+// plan is the desired state of a machine's network.
 type plan struct {
-	own    []netip.Prefix              // of this node's pods
-	routes map[netip.Prefix]netip.Addr // to other nodes' pods, with the nodes' addresses
+	own    []netip.Prefix              // this node's pod CIDRs
+	routes map[netip.Prefix]netip.Addr // other nodes' addresses, by pod CIDR
 
 	address  netip.Addr     // this node's, whose interface gives pods their MTU
 	unrouted []netip.Prefix // those of own that other nodes cannot route to, since this node has no address of their family
@@ -23,7 +23,7 @@ func (p plan) equal(o plan) bool {
 	return slices.Equal(p.own, o.own) && maps.Equal(p.routes, o.routes) && p.address == o.address && slices.Equal(p.unrouted, o.unrouted)
 }
 
-// pods are all ranges of a family, in order.
+// pods returns all pod CIDRs of a family, in order.
 func (p plan) pods(v6 bool) []netip.Prefix {
 	var out []netip.Prefix
 	for _, r := range slices.Concat(p.own, slices.Collect(maps.Keys(p.routes))) {
@@ -35,7 +35,7 @@ func (p plan) pods(v6 bool) []netip.Prefix {
 	return out
 }
 
-// planFor is the plan for one of the nodes. A range whose node has no address of its family is nobody's to reach.
+// planFor returns the plan for one of the nodes. A CIDR whose node has no address of its family is unreachable.
 func planFor(node string, nodes []*corev1.Node) plan {
 	p := plan{routes: map[netip.Prefix]netip.Addr{}}
 	for _, n := range nodes {
@@ -60,7 +60,7 @@ func planFor(node string, nodes []*corev1.Node) plan {
 	return p
 }
 
-// addressOf is a node's first InternalIP of a family.
+// addressOf returns a node's first InternalIP of a family.
 func addressOf(n *corev1.Node, v6 bool) (netip.Addr, bool) {
 	for _, a := range n.Status.Addresses {
 		ip, err := netip.ParseAddr(a.Address)
@@ -75,8 +75,8 @@ func addressOf(n *corev1.Node, v6 bool) (netip.Addr, bool) {
 // Bridge is the name of the interface that a node's pods are attached to, for the PodInterface of a dataplane.
 const Bridge = "keelson0"
 
-// cni is the configuration of a runtime that gives pods addresses of some ranges, one of each family. Source: the CNI specification 1.0.0, and the
-// pages of the plugins.
+// cni returns the CNI configuration that gives pods addresses from the given CIDRs, one of each family. Source: the CNI specification
+// 1.0.0, and the documentation of the plugins.
 func cni(ranges []netip.Prefix, mtu int) []byte {
 	type object = map[string]any
 	var subnets [][]object
@@ -93,7 +93,7 @@ func cni(ranges []netip.Prefix, mtu int) []byte {
 	if mtu > 0 {
 		bridge["mtu"] = mtu
 	}
-	data, _ := json.MarshalIndent(object{"cniVersion": "1.0.0", "name": "keelson", "plugins": []object{ // texts, numbers and lists of them
+	data, _ := json.MarshalIndent(object{"cniVersion": "1.0.0", "name": "keelson", "plugins": []object{ // cannot fail
 		bridge,
 		{"type": "portmap", "capabilities": object{"portMappings": true}},
 	}}, "", "  ")

@@ -9,7 +9,7 @@ import (
 	"github.com/coder/websocket"
 )
 
-// drainTime is how long a command may go on without reading the input of a client that has closed its WebSocket in order. Before v5,
+// drainTime is how long a command may keep running without reading the input of a client that has closed its WebSocket cleanly. Before v5,
 // that is the only way to end standard input, so clients that copy a file close right after its last byte.
 const drainTime = time.Minute
 

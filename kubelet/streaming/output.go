@@ -12,7 +12,7 @@ import (
 	"github.com/keelson-dev/keelson/internal/conn/linger"
 )
 
-// The subprotocols of what is only read, such as logs. Without one, messages are binary.
+// The subprotocols of read-only streams, such as logs. Without one, messages are binary.
 const (
 	protocolBinary = "binary.k8s.io"
 	protocolText   = "base64.binary.k8s.io"
@@ -28,7 +28,7 @@ func IsWebSocket(r *http.Request) bool {
 func ServeOutput(w http.ResponseWriter, r *http.Request, write func(ctx context.Context, out io.Writer) error) {
 	conn, err := linger.Accept(w, r, protocolBinary, protocolText)
 	if err != nil {
-		return // Accept has answered
+		return // Accept has responded
 	}
 	defer conn.CloseNow()
 	ctx := conn.CloseRead(r.Context())
@@ -39,7 +39,7 @@ func ServeOutput(w http.ResponseWriter, r *http.Request, write func(ctx context.
 	conn.Close(websocket.StatusNormalClosure, "", ctx.Done())
 }
 
-// messages are what is written, one each.
+// messages sends each write as one message.
 type messages struct {
 	ctx  context.Context
 	conn *linger.Socket

@@ -121,7 +121,7 @@ func demultiplex(ctx context.Context, messages frames, inputs []*io.PipeWriter) 
 			return err
 		}
 		if i := int(channel / 2); channel%2 == 0 && i < len(inputs) && len(data) > 0 {
-			_, _ = inputs[i].Write(data) // fails once that port's connection has ended; the others go on
+			_, _ = inputs[i].Write(data) // fails once that port's connection is closed; the others continue
 		}
 	}
 }

@@ -8,7 +8,7 @@ import (
 	"github.com/keelson-dev/keelson/internal/files"
 )
 
-// What a group may do with a volume that it owns. New files in a directory with the set-group-ID bit belong to the directory's group.
+// The permissions of a group on a volume that it owns. New files in a directory with the set-group-ID bit belong to the directory's group.
 const (
 	groupFile = fs.FileMode(0o660)
 	groupDir  = fs.FileMode(0o770)
@@ -18,7 +18,7 @@ const (
 // onMismatch is true, SetGroup does nothing when dir itself already has the right group and permissions (the
 // OnRootMismatch policy). It changes dir last, so that an interrupted call is not mistaken for a completed one.
 func SetGroup(root *os.Root, dir string, group int, onMismatch bool) error {
-	inside, err := root.OpenRoot(dir) // links lead nowhere else
+	inside, err := root.OpenRoot(dir) // links cannot lead outside
 	if err != nil {
 		return err
 	}
@@ -41,7 +41,7 @@ func SetGroup(root *os.Root, dir string, group int, onMismatch bool) error {
 				err = setGroup(inside, name, group, info.Mode())
 			}
 		}
-		if errors.Is(err, fs.ErrNotExist) { // another pod may use the volume, and removes what it likes
+		if errors.Is(err, fs.ErrNotExist) { // another pod may be removing files
 			return nil
 		}
 		return err

@@ -7,7 +7,7 @@ import (
 	"syscall"
 )
 
-// groupOf is the group that a file belongs to.
+// groupOf returns the group of a file.
 func groupOf(info fs.FileInfo) int {
 	if st, ok := info.Sys().(*syscall.Stat_t); ok {
 		return int(st.Gid)
@@ -15,7 +15,7 @@ func groupOf(info fs.FileInfo) int {
 	return -1
 }
 
-// blocksOf is what a file takes of the disk, which is less than its size if it has holes.
+// blocksOf returns a file's disk usage, which is less than its size if it is sparse.
 func blocksOf(info fs.FileInfo) int64 {
 	if st, ok := info.Sys().(*syscall.Stat_t); ok {
 		return st.Blocks * 512

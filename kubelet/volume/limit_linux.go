@@ -16,8 +16,8 @@ import (
 	"github.com/keelson-dev/keelson/internal/files"
 )
 
-// The kernel keeps a directory to a size by a project: a number that the directory has and hands on to all that is made in it, and for which the file
-// system counts and limits what is used. Source: linux/fs.h, linux/quota.h, linux/dqblk_xfs.h, quotactl(2).
+// The kernel limits the size of a directory through a project: an ID that new files inherit from the directory, and for which the file
+// system counts and limits usage. Source: linux/fs.h, linux/quota.h, linux/dqblk_xfs.h, quotactl(2).
 
 const (
 	projectQuota = 2 // PRJQUOTA
@@ -27,17 +27,17 @@ const (
 	setLimit = 0x800008   // Q_SETQUOTA
 
 	limitsProjects = 1 << 5 // FS_QUOTA_PDQ_ENFD, of the file system's state
-	blockLimits    = 1      // QIF_BLIMITS: what of a quota is to be set
+	blockLimits    = 1      // QIF_BLIMITS: selects the fields of a quota to set
 
 	inherit = 0x200 // FS_XFLAG_PROJINHERIT
 
-	// What FS_IOC_FSGETXATTR and FS_IOC_FSSETXATTR are on this machine's architecture: its bits for the direction, a size, a group and a number.
+	// FS_IOC_FSGETXATTR and FS_IOC_FSSETXATTR for this architecture: its direction bits, a size, a group and a number.
 	direction     = 7 << 29
 	getAttributes = unix.FS_IOC_GETFLAGS&direction | 28<<16 | 'X'<<8 | 31
 	setAttributes = unix.FS_IOC_SETFLAGS&direction | 28<<16 | 'X'<<8 | 32
 )
 
-// attributes are struct fsxattr.
+// attributes is struct fsxattr.
 type attributes struct {
 	flags, extentSize, extents, project, cowExtentSize uint32
 
@@ -48,19 +48,19 @@ type attributes struct {
 type quota struct {
 	hardBlocks, softBlocks, bytes uint64 // blocks have 1 KiB
 	hardFiles, softFiles, files   uint64
-	_, _                          uint64 // since when more is used than a soft limit
+	_, _                          uint64 // the timers of the soft limits
 
 	valid uint32
 	_     uint32
 }
 
-// Projects of volumes are chosen from these: administrators and other programs begin with small numbers.
+// The range of project IDs for volumes. Administrators and other applications start with small numbers.
 const firstProject, lastProject = 1 << 30, 1<<31 - 1
 
-// errNoQuota says that a directory can't have a limit.
+// errNoQuota means that a directory cannot have a limit.
 var errNoQuota = errors.New("its file system has no project quotas for it")
 
-// unable are the answers of kernels and file systems that have no project quotas, or not for this program.
+// unable lists the errors of kernels and file systems that have no project quotas, or deny them to this process.
 var unable = []error{
 	errNoQuota, unix.ENOSYS, unix.ENOTTY, unix.EOPNOTSUPP, unix.EINVAL, unix.ESRCH, unix.EPERM, unix.EACCES,
 }
@@ -101,7 +101,7 @@ func limit(root *os.Root, dir string, size int64, adopt bool) (bool, error) {
 			return true, limitTo(f, project, blocks)
 		}
 	}
-	// The limit comes last: a directory that has a project and no limit was not finished.
+	// The limit is set last, so a directory with a project and no limit is incomplete.
 	below, err := f.ReadDir(1)
 	if err != nil && !errors.Is(err, io.EOF) {
 		return false, err
@@ -121,7 +121,7 @@ func limit(root *os.Root, dir string, size int64, adopt bool) (bool, error) {
 	}
 	if len(below) > 0 {
 		if err := setAll(root, dir, project); err != nil {
-			_ = setAll(root, dir, 0) // else programs could not move files between what is counted and what isn't
+			_ = setAll(root, dir, 0) // or files could not be moved between the counted and uncounted parts
 			return false, err
 		}
 	}
@@ -159,8 +159,8 @@ func Unlimit(root *os.Root, dir string) error {
 	return limitTo(f, project, 0)
 }
 
-// openProject opens a directory that can have a limit, and says which project it has from Limit; zero: none. Where somebody else has put it into a project,
-// or a directory above it, that stays as it is.
+// openProject opens a directory that can have a limit, and returns the project that Limit gave it, or zero. A directory is left alone if
+// another application has put it, or a parent, into a project.
 func openProject(root *os.Root, dir string) (*os.File, uint32, error) {
 	f, err := root.Open(dir)
 	if err != nil {
@@ -202,8 +202,8 @@ func projectOf(root *os.Root, f *os.File, dir string) (uint32, error) {
 	return own.project, nil
 }
 
-// newProject puts a directory into a project that nothing else of the file system is in. Agents that share the file system needn't know of each other: each
-// looks, once its directory is in the project, whether it is alone there.
+// newProject puts a directory into an unused project. Kubelets that share the file system need no coordination: each checks, once its
+// directory is in the project, that nothing else is.
 func newProject(f *os.File) (uint32, error) {
 	for {
 		project := firstProject + rand.Uint32N(lastProject-firstProject+1)
@@ -227,7 +227,7 @@ func newProject(f *os.File) (uint32, error) {
 	}
 }
 
-// countable tells whether a project can have all that is in a directory, within a size.
+// countable reports whether all contents of a directory can join a project, and fit within a size.
 func countable(root *os.Root, dir string, size int64) (bool, error) {
 	plain := true
 	err := files.Walk(root, dir, func(_ string, d fs.DirEntry, err error) error {
@@ -244,7 +244,7 @@ func countable(root *os.Root, dir string, size int64) (bool, error) {
 	return used <= size, err
 }
 
-// setAll changes the project of all that is in a directory, as far as possible; zero takes it out of any. The error is the first.
+// setAll changes the project of all contents of a directory, as far as possible; zero means no project. It returns the first error.
 func setAll(root *os.Root, dir string, project uint32) error {
 	var failed error
 	err := files.Walk(root, dir, func(at string, d fs.DirEntry, err error) error {
@@ -269,7 +269,7 @@ func attributesOf(f *os.File) (attributes, error) {
 	return a, attributesCall(f, getAttributes, &a)
 }
 
-// setProject changes a file's project. What is made in a directory gets its project if pass is set.
+// setProject changes a file's project. If pass is set, new files in a directory inherit it.
 func setProject(f *os.File, project uint32, pass bool) error {
 	a, err := attributesOf(f)
 	if err != nil {
@@ -292,7 +292,7 @@ func attributesCall(f *os.File, request uintptr, a *attributes) error {
 func usageOf(f *os.File, project uint32) (quota, error) {
 	var q quota
 	err := quotactl(f, getUsage, project, unsafe.Pointer(&q))
-	if errors.Is(err, unix.ENOENT) { // xfs knows no project that was never used
+	if errors.Is(err, unix.ENOENT) { // XFS does not know a project that was never used
 		return quota{}, nil
 	}
 	return q, err
@@ -302,7 +302,7 @@ func limitTo(f *os.File, project uint32, blocks uint64) error {
 	return quotactl(f, setLimit, project, unsafe.Pointer(&quota{hardBlocks: blocks, valid: blockLimits}))
 }
 
-// quotactl asks the file system that a file is on.
+// quotactl calls quotactl on the file system of a file.
 func quotactl(f *os.File, command uintptr, project uint32, value unsafe.Pointer) error {
 	if _, _, errno := unix.Syscall6(unix.SYS_QUOTACTL_FD, f.Fd(), command<<8|projectQuota, uintptr(project), uintptr(value), 0, 0); errno != 0 {
 		return &fs.PathError{Op: "quota", Path: f.Name(), Err: errno}

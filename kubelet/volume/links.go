@@ -109,7 +109,7 @@ func realize(root *os.Root, dir, name string, isDir bool) error {
 		if err := root.WriteFile(full, nil, 0o644); err != nil {
 			return err
 		}
-		return root.Chmod(full, 0o644) // whatever the umask
+		return root.Chmod(full, 0o644) // regardless of the umask
 	}
 	if err := MakeDir(root, full, 0o755); err != nil || !linked {
 		return err

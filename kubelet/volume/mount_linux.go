@@ -40,11 +40,11 @@ func Mount(root *os.Root, dir, kind, options string) error {
 	if err := visible(root.Name()); err != nil {
 		return &fs.PathError{Op: "mount " + kind, Path: dir, Err: err}
 	}
-	// By its descriptor the directory is the one that was opened, whatever its path leads to by now.
+	// The descriptor refers to the directory that was opened, even if its path now leads elsewhere.
 	if err := unix.Mount(kind, descriptor(f), kind, 0, options); err != nil {
 		return &fs.PathError{Op: "mount " + kind, Path: dir, Err: err}
 	}
-	below, err := f.ReadDir(-1) // by its descriptor, still the directory and not what is mounted on it
+	below, err := f.ReadDir(-1) // the descriptor still refers to the directory below the mount
 	errs := []error{err}
 	for _, e := range below {
 		errs = append(errs, Remove(inside, e.Name()))
@@ -54,7 +54,7 @@ func Mount(root *os.Root, dir, kind, options string) error {
 
 func descriptor(f *os.File) string { return fmt.Sprintf("/proc/self/fd/%d", f.Fd()) }
 
-// mounted tells whether a directory is on another file system than the one above it.
+// mounted reports whether a directory is on a different file system from its parent.
 func mounted(dir, above fs.FileInfo) bool {
 	a, ok := dir.Sys().(*syscall.Stat_t)
 	b, ok2 := above.Sys().(*syscall.Stat_t)
@@ -98,7 +98,7 @@ func Bind(inside *os.Root, name string, root *os.Root, at string) error {
 	return nil
 }
 
-// openPlain opens what is at a path, whatever it is, without following links and without reading it.
+// openPlain opens a file of any type, without following links and without reading it.
 func openPlain(root *os.Root, name string) (*os.File, error) {
 	f, err := root.Open(".")
 	if err != nil {
@@ -142,9 +142,9 @@ func Unmount(at string) error {
 	var done []string
 	for _, p := range points {
 		if !within(p.at, at) || slices.ContainsFunc(done, func(d string) bool { return p.at != d && within(p.at, d) }) {
-			continue // it went with what it was mounted in
+			continue // it was unmounted with its parent
 		}
-		// Else what is mounted in a volume would be taken from the volume itself, too.
+		// Otherwise the unmount would propagate to the volume itself.
 		if err = unix.Mount("", p.at, "", unix.MS_PRIVATE|unix.MS_REC, ""); err == nil {
 			err = unix.Unmount(p.at, unix.MNT_DETACH|unix.UMOUNT_NOFOLLOW)
 		}
@@ -156,7 +156,7 @@ func Unmount(at string) error {
 	return nil
 }
 
-// realPath is a path as the table of mounts has it. What is there itself may be a link: it is not followed.
+// realPath returns a path as the mount table shows it. If the last element is a link, it is not followed.
 func realPath(at string) (string, error) {
 	dir, err := filepath.EvalSymlinks(filepath.Dir(at))
 	return filepath.Join(dir, filepath.Base(at)), err

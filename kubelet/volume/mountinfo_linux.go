@@ -14,10 +14,10 @@ import (
 // mountPoint is a line of mountinfo, see proc_pid_mountinfo(5).
 type mountPoint struct {
 	at             string
-	shared, follow bool // mounts below it appear elsewhere, too; mounts elsewhere appear below it
+	shared, follow bool // mounts below it propagate to other mounts; mounts elsewhere propagate to it
 }
 
-// mountPoints are all that this process sees, by path.
+// mountPoints returns the mount points that this process sees, by path.
 func mountPoints() ([]mountPoint, error) {
 	table, err := os.ReadFile("/proc/self/mountinfo")
 	if err != nil {
@@ -48,16 +48,17 @@ func parseMounts(table string) ([]mountPoint, error) {
 	return out, nil
 }
 
-// errPrivate is why mounts would be of no use to containers: systemd gives a service mounts of its own for PrivateTmp, ProtectSystem and the like.
+// errPrivate means that containers would not see mounts: systemd gives a service its own mount namespace for PrivateTmp, ProtectSystem and
+// the like.
 var errPrivate = fmt.Errorf("the container runtime would not see it, since this process has a private mount namespace: %w",
 	errors.ErrUnsupported)
 
-// visible tells whether the machine's other programs see what is mounted below a directory.
+// visible checks that the machine's other processes see the mounts below a directory.
 func visible(dir string) error {
 	mine, err := os.Readlink("/proc/self/ns/mnt")
 	machines, err2 := os.Readlink("/proc/1/ns/mnt")
 	if err != nil || err2 != nil || mine == machines {
-		return nil // without the right to look, mounting fails as well
+		return nil // without this permission, mounting fails as well
 	}
 	dir, err = filepath.EvalSymlinks(dir)
 	points, err2 := mountPoints()
@@ -70,7 +71,7 @@ func visible(dir string) error {
 	return nil
 }
 
-// reachesOthers tells whether what is mounted below a directory appears outside of this process's namespace, too.
+// reachesOthers reports whether the mounts below a directory propagate out of this process's namespace.
 func reachesOthers(points []mountPoint, dir string) bool {
 	var on mountPoint
 	for _, p := range points {

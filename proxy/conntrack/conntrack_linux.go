@@ -21,7 +21,7 @@ func Forget(stale func(proxy.Flow) bool) error {
 	return errors.Join(errs...)
 }
 
-// staleFlows is a filter of netlink.
+// staleFlows is a netlink conntrack filter.
 type staleFlows func(proxy.Flow) bool
 
 // MatchConntrackFlow reports whether a conntrack entry should be deleted.

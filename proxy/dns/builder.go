@@ -14,8 +14,8 @@ import (
 	"github.com/keelson-dev/keelson/internal/collection/ordered"
 )
 
-// builder keeps records current Service by Service, so that the cost of a change does not grow with their number: what it hands
-// out shares all that did not change.
+// builder updates records one Service at a time, so that the cost of a change does not grow with their number: its results share all
+// unchanged data.
 type builder struct {
 	zone       Zone
 	names      ordered.Tree[named]
@@ -41,14 +41,14 @@ func newBuilder(zone Zone) *builder {
 	return b
 }
 
-// records are what all Services say now.
+// records returns the current records of all Services.
 func (b *builder) records(serial uint32) *Records {
 	zone := b.zone
 	zone.Serial = serial
 	return &Records{zone: zone, names: ordered.Clone(b.names), reverse: ordered.Clone(b.reverse)}
 }
 
-// set makes the names of a Service anew; a nil svc is one that is gone.
+// set rebuilds the names of a Service. A nil svc means that it was deleted.
 func (b *builder) set(key types.NamespacedName, svc *corev1.Service, endpointSlices []*discoveryv1.EndpointSlice) {
 	namespace := normal(key.Namespace + ".svc." + b.zone.Domain)
 	if old := b.parts[key]; old != nil {
@@ -83,7 +83,7 @@ func (b *builder) set(key types.NamespacedName, svc *corev1.Service, endpointSli
 	b.parts[key] = p
 }
 
-// part is what one Service adds to the zone: its name, and names below it.
+// part is one Service's part of the zone: its name, and the names below it.
 type part struct {
 	root     string
 	names    map[string]*node
@@ -114,7 +114,7 @@ func partOf(root string, svc *corev1.Service, endpointSlices []*discoveryv1.Endp
 	return p
 }
 
-// at is the node of a name, made together with all names between it and the Service's: those exist too (RFC 8020).
+// at returns the node of a name. It creates the node and all names between it and the Service's, since those exist too (RFC 8020).
 func (p *part) at(name string) *node {
 	if n := p.names[name]; n != nil {
 		return n

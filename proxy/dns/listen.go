@@ -12,7 +12,7 @@ import (
 	"github.com/keelson-dev/keelson/internal/host/hostnet"
 )
 
-// listen binds one port for UDP and TCP. A free port of one may be taken of the other: then another is tried.
+// listen binds one port for both UDP and TCP. If a port that is free for one is taken for the other, it tries another.
 func listen(ctx context.Context, addr string) (net.PacketConn, net.Listener, error) {
 	at, err := netip.ParseAddrPort(addr)
 	if err != nil {

@@ -17,8 +17,8 @@ import (
 // headerSize is the length of a DNS header. Anything shorter gets no response.
 const headerSize = 12
 
-// udpServer answers on a UDP socket. Unlike the server of package miekg/dns, it uses another goroutine only for a query that
-// has to wait for an upstream.
+// udpServer serves DNS on a UDP socket. Unlike the server of package miekg/dns, it uses another goroutine only for a query that has to wait
+// for an upstream.
 type udpServer struct {
 	server   *Server
 	conn     *net.UDPConn
@@ -39,7 +39,7 @@ type peer struct {
 	session *dns.SessionUDP // instead of addr, on a wildcard address
 }
 
-// serveUDP answers until ctx is canceled, and closes conn then.
+// serveUDP serves until ctx is canceled, and then closes conn.
 func (s *Server) serveUDP(ctx context.Context, conn *net.UDPConn) error {
 	u := &udpServer{server: s, conn: conn, wildcard: s.addr.Addr().IsUnspecified(), forwarders: make(chan waitingQuery)}
 	if u.wildcard { // one of the two fails on a socket of one family, and both on systems that cannot report the address
@@ -102,8 +102,8 @@ func (u *udpServer) handle(ctx context.Context, packet []byte, from peer, buf []
 	}
 }
 
-// forward answers a query that needs an upstream, and more of them for a second: growing the stack of a new goroutine
-// for each takes a tenth of the CPU time.
+// forward answers a query that needs an upstream, and further such queries for a second: growing the stack of a new goroutine for each
+// takes a tenth of the CPU time.
 func (u *udpServer) forward(ctx context.Context, q waitingQuery) {
 	done := time.NewTimer(time.Second)
 	defer done.Stop()

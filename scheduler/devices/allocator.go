@@ -23,9 +23,9 @@ type Allocator struct {
 
 // wish is a request, or one of its subrequests, on a node.
 type wish struct {
-	claim   int    // by its place
+	claim   int    // the index of the claim
 	request string // the request's name
-	name    string // that, or REQUEST/SUBREQUEST
+	name    string // the request's name, or REQUEST/SUBREQUEST
 
 	class       *resourcev1.DeviceClass
 	all, admin  bool
@@ -33,8 +33,8 @@ type wish struct {
 	tolerations []resourcev1.DeviceToleration
 	capacity    *resourcev1.CapacityRequirements
 
-	devices   []*stocked // that will do, and are free when the search begins
-	objection error      // why it can't be fulfilled on the node
+	devices   []*stocked // the matching devices that are free when the search begins
+	objection error      // why it cannot be satisfied on the node
 }
 
 // Allocate chooses devices on node for claims, which must be unallocated. It returns one result per claim, or an error
@@ -60,7 +60,7 @@ func (a *Allocator) Allocate(node *corev1.Node, claims []*resourcev1.ResourceCla
 	return s.run()
 }
 
-// objections are those of all that would do for a request.
+// objections returns the objections to all alternatives of a request.
 func objections(wishes []*wish) error {
 	if len(wishes) == 0 {
 		return errors.New("a device request has no supported request type")
@@ -72,7 +72,7 @@ func objections(wishes []*wish) error {
 	return err
 }
 
-// wishes are what would do for a request, the best first.
+// wishes returns the alternatives of a request, the best first.
 func (a *Allocator) wishes(i int, claim *resourcev1.ResourceClaim, r *resourcev1.DeviceRequest, node *corev1.Node, pools []*pool) []*wish {
 	var out []*wish
 	add := func(name string, e *resourcev1.ExactDeviceRequest) {
@@ -97,7 +97,7 @@ func (a *Allocator) wishes(i int, claim *resourcev1.ResourceClaim, r *resourcev1
 	return out
 }
 
-// look finds the devices that will do for a wish.
+// look finds the devices that match a wish.
 func (a *Allocator) look(w *wish, e *resourcev1.ExactDeviceRequest, node *corev1.Node, pools []*pool) error {
 	var ok bool
 	if w.class, ok = a.Classes(e.DeviceClassName); !ok {
@@ -110,7 +110,7 @@ func (a *Allocator) look(w *wish, e *resourcev1.ExactDeviceRequest, node *corev1
 	if err != nil {
 		return err
 	}
-	var away error // why devices of a pool don't count
+	var away error // why the devices of a pool are excluded
 	fitting, taken, tainted := 0, 0, 0
 	for _, p := range pools {
 		if p.objection != "" {
@@ -183,18 +183,18 @@ func (a *Allocator) compile(class *resourcev1.DeviceClass, own []resourcev1.Devi
 	return out, nil
 }
 
-// selection is what a selector said of a device.
+// selection is the result of a selector for a device.
 type selection struct {
 	yes bool
 	err error
 }
 
-// selected asks the selectors about a device. What they say is remembered with it.
+// selected evaluates the selectors for a device, and caches the results in the device.
 func selected(d *stocked, selectors []*device.Selector) (bool, error) {
 	for _, s := range selectors {
 		said, ok := d.selections.Load(s)
 		if !ok {
-			yes, err := s.Matches(context.Background(), d.value()) // bounded by what it may cost
+			yes, err := s.Matches(context.Background(), d.value()) // bounded by the cost limit
 			if err != nil {
 				err = fmt.Errorf("node(s) cannot match devices: a selector fails for %s: %w", d.id, err)
 			}

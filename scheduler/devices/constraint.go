@@ -8,12 +8,12 @@ import (
 	resourcev1 "k8s.io/api/resource/v1"
 )
 
-// constraint is one of a claim's, with what the devices chosen so far leave of it. Devices are let go in the reverse order.
+// constraint is a constraint of a claim, with the state of the devices chosen so far. Devices are removed in reverse order.
 type constraint struct {
 	attribute string
 	distinct  bool
-	requests  []string   // by name; none are all
-	so        [][]string // matchAttribute: what the first, the first two, ... have in common; distinctAttribute: what each has
+	requests  []string   // by name; empty means all
+	so        [][]string // matchAttribute: the values common to the first 1, 2, ... devices; distinctAttribute: each device's values
 }
 
 func newConstraint(c *resourcev1.DeviceConstraint) *constraint {
@@ -23,12 +23,12 @@ func newConstraint(c *resourcev1.DeviceConstraint) *constraint {
 	return &constraint{attribute: string(deref(c.DistinctAttribute)), distinct: true, requests: c.Requests}
 }
 
-// concerns reports whether the devices of a request, or of one of its subrequests, count.
+// concerns reports whether the constraint applies to a request, or to one of its subrequests.
 func (c *constraint) concerns(w *wish) bool {
 	return len(c.requests) == 0 || slices.Contains(c.requests, w.name) || slices.Contains(c.requests, w.request)
 }
 
-// add counts a device in if the constraint allows it.
+// add adds a device if the constraint allows it.
 func (c *constraint) add(d *stocked) bool {
 	has := attributeValues(d, c.attribute)
 	if !c.distinct && len(c.so) > 0 {
@@ -41,7 +41,7 @@ func (c *constraint) add(d *stocked) bool {
 	return true
 }
 
-// drop lets the last device go.
+// drop removes the last device.
 func (c *constraint) drop() { c.so = c.so[:len(c.so)-1] }
 
 func common(a, b []string) []string {
@@ -54,7 +54,7 @@ func common(a, b []string) []string {
 	return out
 }
 
-// attributeValues are the values of an attribute, with their type; none if the device does not have it. The name is DOMAIN/ID.
+// attributeValues returns the values of an attribute with their type, or none if the device lacks it. The name is DOMAIN/ID.
 func attributeValues(d *stocked, name string) []string {
 	a, ok := d.Attributes[resourcev1.QualifiedName(name)]
 	if domain, id, _ := strings.Cut(name, "/"); !ok && domain == d.id.Driver {

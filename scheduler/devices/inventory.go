@@ -31,7 +31,7 @@ type Inventory struct {
 type pool struct {
 	driver, name string
 	slices       []*resourcev1.ResourceSlice
-	objection    string // why no device of it can be had; empty: they can
+	objection    string // why its devices are unavailable; empty if they are available
 	devices      []*stocked
 	counters     map[counter]resource.Quantity
 }
@@ -83,7 +83,7 @@ func NewInventory(all []*resourcev1.ResourceSlice, rules []*resourcev1.DeviceTai
 	return inv
 }
 
-// node is the only one that the pool is for; empty if there is none such.
+// node returns the only node that can use the pool, or "" if there is no single such node.
 func (p *pool) node() string {
 	node := deref(p.slices[0].Spec.NodeName)
 	for _, s := range p.slices {
@@ -94,7 +94,7 @@ func (p *pool) node() string {
 	return node
 }
 
-// fill takes stock of the pool's slices.
+// fill adds the contents of the pool's slices.
 func (p *pool) fill(rules []*resourcev1.DeviceTaintRule) {
 	slices.SortFunc(p.slices, func(a, b *resourcev1.ResourceSlice) int { return cmp.Compare(a.Name, b.Name) })
 	if want := p.slices[0].Spec.Pool.ResourceSliceCount; int64(len(p.slices)) != want {
@@ -134,7 +134,7 @@ func (p *pool) fill(rules []*resourcev1.DeviceTaintRule) {
 	}
 }
 
-// consumption is what a device takes of its pool's counters.
+// consumption returns how much of its pool's counters a device consumes.
 func consumption(d *resourcev1.Device) map[counter]resource.Quantity {
 	if len(d.ConsumesCounters) == 0 {
 		return nil
@@ -156,7 +156,7 @@ func amount[Q resource.Quantity | *resource.Quantity](value Q) resource.Quantity
 	return any(value).(resource.Quantity)
 }
 
-// on are the pools with devices for a node, by name.
+// on returns the pools with devices for a node, sorted by name.
 func (inv *Inventory) on(node *corev1.Node) []*pool {
 	out := slices.Clone(inv.local[node.Name])
 	for _, p := range inv.wide {

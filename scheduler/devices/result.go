@@ -9,7 +9,7 @@ import (
 	"k8s.io/apimachinery/pkg/util/uuid"
 )
 
-// results are what was taken, by claim, as it is written into the claims.
+// results returns the allocation result of each claim.
 func (s *search) results() []resourcev1.AllocationResult {
 	out := make([]resourcev1.AllocationResult, len(s.claims))
 	for i, claim := range s.claims {
@@ -48,7 +48,7 @@ func (t *taking) result() resourcev1.DeviceRequestAllocationResult {
 	return r
 }
 
-// configuration is what drivers are told: what the classes say, and then what the claim says, so that its own words count.
+// configuration returns the configuration for the drivers: that of the classes, and then that of the claim, which so takes precedence.
 func configuration(claim *resourcev1.ResourceClaim, wishes []*wish) []resourcev1.DeviceAllocationConfiguration {
 	var out []resourcev1.DeviceAllocationConfiguration
 	var classes []string
@@ -77,7 +77,7 @@ func configuration(claim *resourcev1.ResourceClaim, wishes []*wish) []resourcev1
 	return out
 }
 
-// nodesOf selects the nodes where all devices of a claim can be used; nil: on all.
+// nodesOf selects the nodes that can use all devices of a claim. Nil means all nodes.
 func nodesOf(own []taking, node *corev1.Node) *corev1.NodeSelector {
 	var term corev1.NodeSelectorTerm
 	merge := func(into *[]corev1.NodeSelectorRequirement, from []corev1.NodeSelectorRequirement) {
@@ -99,7 +99,7 @@ func nodesOf(own []taking, node *corev1.Node) *corev1.NodeSelector {
 				Key: metav1.ObjectNameField, Operator: corev1.NodeSelectorOpIn, Values: []string{node.Name},
 			}}}}}
 		}
-		if selector != nil && len(selector.NodeSelectorTerms) > 0 { // the server lets one term through
+		if selector != nil && len(selector.NodeSelectorTerms) > 0 { // the API server allows only one term
 			merge(&term.MatchFields, selector.NodeSelectorTerms[0].MatchFields)
 			merge(&term.MatchExpressions, selector.NodeSelectorTerms[0].MatchExpressions)
 		}

@@ -11,24 +11,24 @@ import (
 	"k8s.io/apimachinery/pkg/api/resource"
 )
 
-// maxSteps bounds the search on one node: how often a device is tried. Devices that are alike are tried once, so that only claims with contradicting
+// maxSteps bounds how many times devices are tried on one node. Equivalent devices are tried once, so only claims with contradictory
 // constraints over many different devices come near it.
 const maxSteps = 50_000
 
 // errSteps ends a search that takes too long.
 var errSteps = errors.New("node(s) had too many combinations of devices to try")
 
-// search tries devices for the requests of all claims, one after the other, and goes back where it can't go on.
+// search is a backtracking search for devices for the requests of all claims, in order.
 type search struct {
 	*Allocator
 	node        *corev1.Node
 	claims      []*resourcev1.ResourceClaim
 	constraints [][]*constraint // by claim
-	requests    [][]*wish       // what would do for each request, the best first
+	requests    [][]*wish       // the alternatives of each request, the best first
 
-	alike map[*stocked]string // equal for devices that are as good as each other
+	alike map[*stocked]string // equal for equivalent devices
 	taken []taking
-	left  map[*pool]map[counter]resource.Quantity // counters that are free, of pools that were looked at
+	left  map[*pool]map[counter]resource.Quantity // the free counters of the pools visited so far
 	steps int
 }
 
@@ -36,8 +36,8 @@ type search struct {
 type taking struct {
 	*stocked
 	wish     *wish
-	shares   amounts // what it takes of a device that several may have; nil: of others
-	counted  bool    // it took from the pool's counters
+	shares   amounts // its share of a device that allows multiple allocations; otherwise nil
+	counted  bool    // it consumed the pool's counters
 	confined []*constraint
 }
 
@@ -53,7 +53,7 @@ func (s *search) run() ([]resourcev1.AllocationResult, error) {
 	return nil, errors.New("node(s) had no devices that satisfy all requests and constraints together")
 }
 
-// compare finds out which devices are alike: the same wishes want them, and nothing that constraints and counters look at differs.
+// compare determines which devices are equivalent: they match the same wishes, and no constraint or counter distinguishes them.
 func (s *search) compare() {
 	marks := map[*stocked]*strings.Builder{}
 	for i, wishes := range s.requests {
@@ -80,7 +80,7 @@ func (s *search) compare() {
 	}
 }
 
-// request fulfils the i-th request and all after it.
+// request satisfies the i-th request and all later ones.
 func (s *search) request(i int) bool {
 	if i == len(s.requests) {
 		return true
@@ -88,7 +88,8 @@ func (s *search) request(i int) bool {
 	return slices.ContainsFunc(s.requests[i], func(w *wish) bool { return s.device(i, w, w.count, 0) })
 }
 
-// device finds the missing devices for a wish of the i-th request, from a place in its list on, and then all that comes after it.
+// device finds the missing devices for a wish of the i-th request, starting at a position in its list, and then satisfies all later
+// requests.
 func (s *search) device(i int, w *wish, missing, from int) bool {
 	if missing == 0 {
 		return s.request(i + 1)
@@ -116,7 +117,7 @@ func (s *search) device(i int, w *wish, missing, from int) bool {
 	return false
 }
 
-// room is how many devices a claim can have more.
+// room returns how many more devices a claim can have.
 func (s *search) room(claim int) int {
 	n := resourcev1.AllocationResultsMaxSize
 	for _, t := range s.taken {
@@ -127,20 +128,20 @@ func (s *search) room(claim int) int {
 	return n
 }
 
-// occupied reports whether a device was taken in this search, so that the wish can't have it too. Those that are like it may still be free.
+// occupied reports whether a device was taken in this search, so that the wish cannot have it too. Equivalent devices may still be free.
 func (s *search) occupied(w *wish, d *stocked) bool {
 	return slices.ContainsFunc(s.taken, func(t taking) bool {
 		if t.stocked != d {
 			return false
 		}
 		if w.admin || t.wish.admin {
-			return t.wish.claim == w.claim // once in a claim
+			return t.wish.claim == w.claim // at most once per claim
 		}
 		return !deref(d.AllowMultipleAllocations)
 	})
 }
 
-// take takes a device that is not occupied for a wish, if nothing else speaks against it.
+// take takes an unoccupied device for a wish, if nothing else prevents it.
 func (s *search) take(w *wish, d *stocked) bool {
 	t := taking{stocked: d, wish: w}
 	first, sum := !s.Used.has(d.id), s.Used.shares[d.id]
@@ -191,7 +192,7 @@ func (s *search) giveBack() {
 	}
 }
 
-// count takes what a device consumes from its pool's counters if they have it.
+// count subtracts a device's consumption from its pool's counters, if they suffice.
 func (s *search) count(d *stocked) bool {
 	left := s.left[d.pool]
 	if left == nil {
@@ -216,7 +217,7 @@ func (s *search) count(d *stocked) bool {
 	return true
 }
 
-// add changes counters by what a device consumes.
+// add adjusts counters by a device's consumption.
 func add(left, consumes map[counter]resource.Quantity, negative bool) {
 	for k, q := range consumes {
 		now := left[k]

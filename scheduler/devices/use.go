@@ -8,7 +8,7 @@ import (
 // Use tracks the devices and capacity that are already allocated to claims. Create one with [NewUse].
 type Use struct {
 	devices map[ID]bool
-	shares  map[ID]amounts // of devices that several may have
+	shares  map[ID]amounts // of devices that allow multiple allocations
 }
 
 // amounts are capacities by name.
@@ -35,7 +35,7 @@ func (u *Use) Add(a *resourcev1.AllocationResult) {
 // has reports whether any claim has the device or a share of it.
 func (u *Use) has(id ID) bool { return u.devices[id] || u.shares[id] != nil }
 
-// plus is the sum; neither is changed.
+// plus returns the sum without modifying either operand.
 func (a amounts) plus(b amounts) amounts {
 	out := make(amounts, len(a)+len(b))
 	for name, q := range a {
@@ -49,8 +49,8 @@ func (a amounts) plus(b amounts) amounts {
 	return out
 }
 
-// consumed is what a request takes of a device's capacity when several may have it: what it asks for, rounded up as the capacity's policy wants. ok is
-// false if the device can't give it.
+// consumed returns how much of a shared device's capacity a request consumes: the requested amount, rounded up according to the capacity's
+// policy. ok is false if the device cannot provide it.
 func consumed(d *resourcev1.Device, asked *resourcev1.CapacityRequirements) (out amounts, ok bool) {
 	out = make(amounts, len(d.Capacity))
 	if asked != nil {
@@ -76,7 +76,7 @@ func consumed(d *resourcev1.Device, asked *resourcev1.CapacityRequirements) (out
 	return out, true
 }
 
-// amountOf is what is taken of one capacity for what is asked, which may be nothing.
+// amountOf returns how much of one capacity is consumed for the requested amount, which may be absent.
 func amountOf(asked *resource.Quantity, c *resourcev1.DeviceCapacity) (resource.Quantity, bool) {
 	policy := c.RequestPolicy
 	switch {
@@ -120,7 +120,7 @@ func inSteps(asked *resource.Quantity, r *resourcev1.CapacityRequestPolicyRange)
 	return out
 }
 
-// maxInMilli is the largest whole number whose thousandths fit into an int64, and some room.
+// maxInMilli is the largest whole number whose thousandths fit into an int64 with some margin.
 const maxInMilli = 1 << 52
 
 // within reports whether no capacity of a device is exceeded.

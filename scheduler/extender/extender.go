@@ -79,7 +79,7 @@ type TLSConfig struct {
 // defaultTimeout is kube-scheduler's.
 const defaultTimeout = 5 * time.Second
 
-// maxAnswer is how many bytes an answer may have: that is room for 5,000 large nodes.
+// maxAnswer is the maximum size of a response in bytes, which is enough for 5,000 large nodes.
 const maxAnswer = 256 << 20
 
 // Extender is a scheduler plugin that calls an external server. It is safe for concurrent use.
@@ -178,7 +178,7 @@ func (e *Extender) Group(u *scheduler.Unit) (scheduler.Grouping, bool) {
 	return scheduler.Grouping{}, !e.concerns(u) || (e.cfg.FilterVerb == "" && e.cfg.PrioritizeVerb == "")
 }
 
-// concerns says whether the extender is asked about a unit.
+// concerns reports whether the extender is called for a unit.
 func (e *Extender) concerns(u *scheduler.Unit) bool {
 	return len(e.cfg.ManagedResources) == 0 || slices.ContainsFunc(e.cfg.ManagedResources, func(r ManagedResource) bool {
 		for _, containers := range [][]corev1.Container{u.Pod.Spec.Containers, u.Pod.Spec.InitContainers} {
@@ -231,7 +231,7 @@ func (e *Extender) FilterAll(c *scheduler.Cycle, feasible []*scheduler.Target) (
 	return rejected, nil
 }
 
-// rejected are the targets that the answer leaves out.
+// rejected returns the targets that the response omits.
 func (f *filtered) rejected(asked []*scheduler.Target) (map[string]*scheduler.Verdict, error) {
 	out := make(map[string]*scheduler.Verdict, len(asked))
 	for _, t := range asked {
@@ -259,7 +259,7 @@ func (f *filtered) rejected(asked []*scheduler.Target) (map[string]*scheduler.Ve
 	return out, nil
 }
 
-// priorities are what the extenders of a cycle gave.
+// priorities holds the scores that the extenders returned in a cycle.
 type priorities map[*Extender]map[string]int64
 
 // PreScore implements scheduler.PreScore. If the call to the extender fails, nodes are ranked by the other plugins
@@ -364,7 +364,7 @@ func (e *Extender) Bind(ctx context.Context, c *scheduler.Cycle, t *scheduler.Ta
 	return scheduler.Fail(err)
 }
 
-// ask posts a question.
+// ask posts a request to the extender.
 func (e *Extender) ask(ctx context.Context, verb string, question, answer any) error {
 	body, err := json.Marshal(question)
 	if err != nil {

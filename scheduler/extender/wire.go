@@ -5,9 +5,9 @@ import (
 	"k8s.io/apimachinery/pkg/types"
 )
 
-// The messages, by the names of their fields as kube-scheduler writes them.
+// The messages of the protocol, with the field names that kube-scheduler uses.
 
-// question is about nodes: as a whole, or by name for extenders that know them.
+// question is a request about nodes: whole objects, or only names for extenders with a node cache.
 type question struct {
 	Pod       *corev1.Pod
 	Nodes     *corev1.NodeList

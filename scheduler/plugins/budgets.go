@@ -14,7 +14,7 @@ import (
 // budgetsAttachment is an alias, which keeps the embedded field unexported.
 type budgetsAttachment = private.Fields[placement.Budgets]
 
-// budgets are disruption budgets by the units that they can select.
+// budgets indexes disruption budgets by the units that they can select.
 type budgets map[budgetScope][]*budget
 
 // budgetScope is either the namespace of PodDisruptionBudgets, or the key of an attached budget.

@@ -15,7 +15,8 @@ import (
 // RestartAllContainers action.
 type DeclaredFeatures struct{}
 
-// restartsAll is declared by agents that restart all containers of a pod when one of them ends in a way that its restartPolicyRules name.
+// restartsAll is declared by kubelets that restart all containers of a pod when one of them exits in a way that matches its
+// restartPolicyRules.
 const restartsAll = "RestartAllContainersOnContainerExits"
 
 // Name implements scheduler.Plugin.

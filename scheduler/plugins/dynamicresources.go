@@ -28,7 +28,7 @@ type DynamicResources struct {
 
 	client   client.Client
 	log      *zap.Logger
-	claims   *controller.Informer[*resourcev1.ResourceClaim] // nil: units are no pods, and have none
+	claims   *controller.Informer[*resourcev1.ResourceClaim] // nil unless the units are pods
 	classes  *controller.Informer[*resourcev1.DeviceClass]
 	slices   *controller.Informer[*resourcev1.ResourceSlice]
 	rules    *controller.Informer[*resourcev1.DeviceTaintRule]
@@ -36,14 +36,14 @@ type DynamicResources struct {
 	compiler func() (*device.Compiler, error)
 
 	edition atomic.Int64          // of slices and rules
-	stock   atomic.Pointer[stock] // made of them lately
+	stock   atomic.Pointer[stock] // the inventory last built from them
 
 	mu       sync.Mutex
-	pending  map[types.UID]*resourcev1.AllocationResult // by claim: chosen, and maybe not shown by the informer yet
-	reserved int64                                      // how often something was added to it
+	pending  map[types.UID]*resourcev1.AllocationResult // by claim: chosen, but maybe not in the informer yet
+	reserved int64                                      // the number of additions to pending
 }
 
-// stock is an inventory of an edition.
+// stock is the inventory of one edition.
 type stock struct {
 	edition   int64
 	inventory *devices.Inventory
@@ -71,7 +71,8 @@ func (p *DynamicResources) Inform(m *controller.Manager, changed func()) {
 	p.rules.OnChange(func(_, _ *resourcev1.DeviceTaintRule) { p.edition.Add(1); changed() })
 }
 
-// claimHelps reports whether a pod might fit since a claim changed: the claim is new, gives something back, or is one that several may wait for.
+// claimHelps reports whether a change to a claim might let a pod fit: the claim is new, releases something, or may have several pods
+// waiting for it.
 func claimHelps(old, now *resourcev1.ResourceClaim) bool {
 	switch {
 	case old == nil:
@@ -86,22 +87,22 @@ func claimHelps(old, now *resourcev1.ResourceClaim) bool {
 // Requeue implements scheduler.Requeuer.
 func (*DynamicResources) Requeue(_ *scheduler.Unit, e scheduler.Event) bool { return nodeChanged(e) }
 
-// claimState is what a pod's claims want of a node.
+// claimState is what a pod's claims require of a node.
 type claimState struct {
 	allocated []*resourcev1.ResourceClaim
 	waiting   []*resourcev1.ResourceClaim // for devices
-	allocator devices.Allocator           // for those
-	reserved  int64                       // the plugin's, when the allocator was made
+	allocator devices.Allocator           // for the waiting claims
+	reserved  int64                       // the plugin's value when the allocator was created
 
 	mu      sync.Mutex
 	on      map[string]devicesFound // by node
 	distant map[types.UID]bool      // allocated claims that some node can't use
 
-	kept    bool // the devices on the chosen node are the plugin's pending ones
-	written bool // claims may say that the pod uses them
+	kept    bool // the devices on the chosen node are in the plugin's pending map
+	written bool // claims may already list the pod as a consumer
 }
 
-// devicesFound are devices for the waiting claims, in their order.
+// devicesFound holds the devices for the waiting claims, in their order.
 type devicesFound struct {
 	results []resourcev1.AllocationResult
 	err     error
@@ -162,9 +163,9 @@ func (p *DynamicResources) PreFilter(c *scheduler.Cycle) *scheduler.Verdict {
 	return nil
 }
 
-// inventory is what drivers offer by now.
+// inventory returns the devices that drivers currently offer.
 func (p *DynamicResources) inventory() *devices.Inventory {
-	edition := p.edition.Load() // before the informers are read: what changes from here on makes another one
+	edition := p.edition.Load() // before the informers are read, so that later changes cause a rebuild
 	if s := p.stock.Load(); s != nil && s.edition == edition {
 		return s.inventory
 	}
@@ -173,7 +174,8 @@ func (p *DynamicResources) inventory() *devices.Inventory {
 	return s.inventory
 }
 
-// inUse is what claims have, those among them that the informer does not show yet, and how many had been added to these.
+// inUse returns the devices allocated to claims, including pending allocations that the informer does not show yet, and the number of
+// additions to those.
 func (p *DynamicResources) inUse() (*devices.Use, map[types.UID]*resourcev1.AllocationResult, int64) {
 	p.mu.Lock()
 	pending, reserved := maps.Clone(p.pending), p.reserved
@@ -182,7 +184,7 @@ func (p *DynamicResources) inUse() (*devices.Use, map[types.UID]*resourcev1.Allo
 	for _, a := range pending {
 		used.Add(a)
 	}
-	for _, claim := range p.claims.List() { // after the pending ones, which leave when they are shown here
+	for _, claim := range p.claims.List() { // after the pending ones, which are removed once they appear here
 		if claim.Status.Allocation != nil && pending[claim.UID] == nil {
 			used.Add(claim.Status.Allocation)
 		}
@@ -210,7 +212,7 @@ func (*DynamicResources) Filter(c *scheduler.Cycle, t *scheduler.Target) *schedu
 	return nil
 }
 
-// find finds devices on a node, once.
+// find finds devices on a node, and caches the result.
 func (s *claimState) find(node *corev1.Node) devicesFound {
 	if len(s.waiting) == 0 {
 		return devicesFound{}

@@ -48,7 +48,7 @@ func (p *DynamicResources) Reserve(_ context.Context, c *scheduler.Cycle, t *sch
 	}
 }
 
-// keep notes results for the waiting claims, unless something was given away since they were found.
+// keep records the results for the waiting claims, unless devices were reserved since they were found.
 func (p *DynamicResources) keep(s *claimState, results []resourcev1.AllocationResult) bool {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -84,11 +84,11 @@ func (p *DynamicResources) PreBind(ctx context.Context, c *scheduler.Cycle, t *s
 			return scheduler.Fail(fmt.Errorf("reserving resourceclaim %s: %w", claim.Name, err))
 		}
 	}
-	p.release(s) // they say it themselves now
+	p.release(s) // the claims now show the allocation
 	return nil
 }
 
-// write gives a claim its devices, if it has none, and reserves it for a pod. It returns when the informer shows that.
+// write allocates a claim's devices, if it has none, and reserves it for a pod. It returns once the informer shows that.
 func (p *DynamicResources) write(ctx context.Context, pod *corev1.Pod, claim *resourcev1.ResourceClaim, devices *resourcev1.AllocationResult) error {
 	still := func(now *resourcev1.ResourceClaim) error {
 		switch {
@@ -133,7 +133,7 @@ func (p *DynamicResources) write(ctx context.Context, pod *corev1.Pod, claim *re
 	return p.claims.WaitWrite(ctx, written)
 }
 
-// release forgets what was kept.
+// release forgets the results that keep recorded.
 func (p *DynamicResources) release(s *claimState) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -166,8 +166,8 @@ func (p *DynamicResources) Unreserve(ctx context.Context, c *scheduler.Cycle, _ 
 	}
 }
 
-// takeBack takes a claim from a pod, and its devices from the claim if nobody else uses them. What can't be written now, package
-// controller/resourceclaim does when the pod is gone.
+// takeBack removes a pod's reservation from a claim, and deallocates the claim if no other pod uses it. If the write fails, package
+// controller/resourceclaim does this when the pod is gone.
 func (p *DynamicResources) takeBack(ctx context.Context, pod *corev1.Pod, claim *resourcev1.ResourceClaim, devices bool) {
 	_, err := client.For(p.client, kind.ResourceClaim).MutateStatus(ctx, claim.Namespace, claim.Name, func(now *resourcev1.ResourceClaim) error {
 		if now.UID != claim.UID || !controller.ReservedForPod(now, pod) {

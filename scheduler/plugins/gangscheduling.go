@@ -90,10 +90,10 @@ func (p *GangScheduling) GangDecided(ctx context.Context, name string, v *schedu
 			meta.SetStatusCondition(&g.Status.Conditions, now)
 		}
 		return nil
-	}) // the next decision says it again
+	}) // the next decision writes it again
 }
 
-// changes says whether a condition is news. A group that was scheduled once stays so.
+// changes reports whether a condition needs to be written. A group that was scheduled once stays scheduled.
 func changes(g *schedulingv1beta1.PodGroup, now metav1.Condition) bool {
 	before := meta.FindStatusCondition(g.Status.Conditions, now.Type)
 	return before == nil || (before.Status != metav1.ConditionTrue && (before.Status != now.Status || before.Reason != now.Reason || before.Message != now.Message))
@@ -140,7 +140,7 @@ func (p *Coscheduling) Gang(name string) (scheduler.Gang, *scheduler.Verdict) {
 	if v != nil {
 		return scheduler.Gang{}, v
 	}
-	n, _, _ := unstructured.NestedInt64(group.Object, "spec", "minMember") // the definition says that it is a number
+	n, _, _ := unstructured.NestedInt64(group.Object, "spec", "minMember") // the CRD makes it a number
 	return scheduler.Gang{Min: int(n)}, nil
 }
 
@@ -154,14 +154,14 @@ func joined(p scheduler.Ganger, u *scheduler.Unit, e scheduler.Event) bool {
 	return e.Kind == scheduler.UnitChanged && p.GangOf(e.Unit) == p.GangOf(u)
 }
 
-// podGroups are the groups of a kind that the server may not have. They are read once a pod names one.
+// podGroups watches the groups of a kind that the API server may not have. The watch starts once a pod names a group.
 type podGroups[T kind.Instance] struct {
-	informer *controller.Informer[T] // nil: units are no pods
+	informer *controller.Informer[T] // nil unless the units are pods
 	want     func()
 	missing  atomic.Bool // the server has no such kind
 }
 
-// missingPause is how long after a kind was missing the server is asked again.
+// missingPause is how long to wait before checking again for a missing kind.
 const missingPause = 10 * time.Second
 
 func (p *podGroups[T]) follow(m *controller.Manager, t kind.Type[T], changed func()) {
@@ -209,14 +209,14 @@ func sameSpec(old, now kind.Instance) bool {
 	return old.GetUID() == now.GetUID() && old.GetGeneration() == now.GetGeneration() && now.GetGeneration() != 0
 }
 
-// start has the groups read from now on.
+// start starts watching the groups.
 func (p *podGroups[T]) start() {
 	if p.want != nil {
 		p.want()
 	}
 }
 
-// known says whether it is certain which groups exist.
+// known reports whether it is certain which groups exist.
 func (p *podGroups[T]) known() bool {
 	return rungroup.IsClosed(p.informer.Synced()) || p.missing.Load()
 }

@@ -16,7 +16,7 @@ import (
 	"github.com/keelson-dev/keelson/scheduler"
 )
 
-// encode writes down a part of a pod so that equal parts are equal. Nothing is empty.
+// encode serializes a part of a pod so that equal parts have equal encodings. An absent part encodes as empty.
 func encode(spec corev1.PodSpec) string {
 	b, err := spec.Marshal()
 	if err != nil {
@@ -25,7 +25,7 @@ func encode(spec corev1.PodSpec) string {
 	return string(b)
 }
 
-// alike gives units that are alike and next to each other once, with their number.
+// alike yields each run of adjacent equivalent units once, with its length.
 func alike(units []*scheduler.Unit) iter.Seq2[*scheduler.Unit, int64] {
 	return func(yield func(*scheduler.Unit, int64) bool) {
 		for len(units) > 0 {
@@ -41,8 +41,8 @@ func alike(units []*scheduler.Unit) iter.Seq2[*scheduler.Unit, int64] {
 	}
 }
 
-// inDomain is what the ith target of a snapshot adds to its domain, by the nth count of a plugin. Where targets are grouped, it stands for as many
-// as are in that domain, or for one in each of several that are apart: those of hostnames.
+// inDomain returns the contribution of the ith target of a snapshot to its domain, for the nth count of a plugin. If targets are grouped,
+// it represents all targets of its group in that domain or, for hostnames, one target in each of several separate domains.
 func inDomain(s *scheduler.Snapshot, i int, topologyKey, plugin string, n int, in func(*scheduler.Target) int64) (found, apart int64) {
 	found, apart = s.Count(i, plugin, n, in), 1
 	if topologyKey == corev1.LabelHostname {
@@ -51,7 +51,7 @@ func inDomain(s *scheduler.Snapshot, i int, topologyKey, plugin string, n int, i
 	return found / apart, apart
 }
 
-// appendDomain tells a target's domain. One that is the target's own is like others with as many pods.
+// appendDomain appends a target's domain. A domain that holds only this target is equivalent to others with as many pods.
 func appendDomain(b []byte, t *scheduler.Target, topologyKey string, in func(*scheduler.Target) int64) []byte {
 	domain, ok := t.Node.Labels[topologyKey]
 	switch {
@@ -89,7 +89,7 @@ func (NodeAffinity) Group(u *scheduler.Unit) (scheduler.Grouping, bool) {
 	return scheduler.Grouping{Unit: nodeDemands(&u.Pod.Spec)}, true
 }
 
-// nodeDemands is what NodeMatches looks at, and the preferred terms.
+// nodeDemands returns the inputs of NodeMatches, and the preferred terms.
 func nodeDemands(spec *corev1.PodSpec) string {
 	if part := nodePart(spec); len(part.NodeSelector) > 0 || part.Affinity != nil {
 		return encode(part)
@@ -181,7 +181,7 @@ func (Spread) Group(u *scheduler.Unit) (scheduler.Grouping, bool) {
 		tsc.LabelSelector, tsc.MatchLabelKeys = selector, nil
 	}
 	unit = append(unit, encode(part)...)
-	for i := range constraints { // which pods they are about matters only where there are some
+	for i := range constraints { // which pods they match matters only on targets that have some
 		part.TopologySpreadConstraints[i].LabelSelector = nil
 	}
 	peers.Unit = encode(part)

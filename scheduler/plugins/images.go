@@ -15,13 +15,13 @@ import (
 // image. The formula is the same as in kube-scheduler.
 type ImageLocality struct{}
 
-// Sizes in bytes between which images matter.
+// The range of image sizes, in bytes, that affects the score.
 const (
 	smallImages = 23 << 20   // of a whole pod
 	largeImage  = 1000 << 20 // of a container
 )
 
-// imageShares are a pod's images, and which share of all nodes has each.
+// imageShares holds a pod's images, and the fraction of all nodes that has each.
 type imageShares struct {
 	images []string
 	share  []float64
@@ -30,7 +30,7 @@ type imageShares struct {
 // Name implements scheduler.Plugin.
 func (ImageLocality) Name() string { return "ImageLocality" }
 
-// imagesOf are the images of a pod as nodes name them, one for each container or volume.
+// imagesOf returns the images of a pod as nodes name them, one for each container or volume.
 func imagesOf(pod *corev1.Pod) (out []string) {
 	add := func(name string) {
 		if strings.LastIndex(name, ":") <= strings.LastIndex(name, "/") {
@@ -51,7 +51,7 @@ func imagesOf(pod *corev1.Pod) (out []string) {
 	return out
 }
 
-// imageSize is how large an image is on a node; 0: it is not there.
+// imageSize returns the size of an image on a node, or 0 if the node does not have it.
 func imageSize(node *corev1.Node, image string) int64 {
 	for i := range node.Status.Images {
 		if slices.Contains(node.Status.Images[i].Names, image) {

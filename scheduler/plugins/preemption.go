@@ -28,7 +28,7 @@ type Preemption struct {
 	// are used.
 	Budgets func() []*policyv1.PodDisruptionBudget
 
-	cluster *controller.Informer[*policyv1.PodDisruptionBudget] // nil: none
+	cluster *controller.Informer[*policyv1.PodDisruptionBudget] // may be nil
 }
 
 // Inform implements scheduler.Informed.
@@ -44,14 +44,14 @@ func (*Preemption) Name() string { return "DefaultPreemption" }
 // BorrowsRejected implements scheduler.Borrower.
 func (*Preemption) BorrowsRejected() {}
 
-// How many nodes are compared on which others can make room: as many as a tenth of all, and not fewer than a hundred. Source: kube-scheduler's defaults for
+// The number of preemption candidates to compare: a tenth of all nodes, but at least 100. Source: kube-scheduler's defaults for
 // minCandidateNodesPercentage and minCandidateNodesAbsolute.
 const (
-	minCandidatesShare = 10 // one of so many
+	minCandidatesShare = 10 // a divisor
 	minCandidates      = 100
 )
 
-// Why others can't make room.
+// The reasons why preemption does not help.
 var (
 	noHelp    = scheduler.RejectForGood("Preemption is not helpful for scheduling")
 	noVictims = scheduler.RejectForGood("No preemption victims found for incoming pod")
@@ -67,7 +67,7 @@ func (p *Preemption) Preempt(c *scheduler.Cycle, rejected map[string]*scheduler.
 	enough := max(minCandidates, len(all)/minCandidatesShare)
 	out := &scheduler.Nomination{Options: make(map[string]scheduler.Victims, min(enough, len(all))), Rejected: make(map[string]*scheduler.Verdict)}
 	harmless := false // one of the options violates no budget
-	var found []*room // in the order in which they were looked at
+	var found []*room // in the order of evaluation
 	for i, start := 0, offset(c.Unit, len(all)); i < len(all) && !(harmless && len(found) >= enough); i++ {
 		t := all[(start+i)%len(all)]
 		r := scheduler.Recall[room](c, t)
@@ -131,14 +131,14 @@ func (p *Preemption) budgets() budgets {
 	return nil
 }
 
-// ineligible says why a unit may not push out others, at all or while those leave that it pushed out before.
+// ineligible returns why a unit may not preempt, either at all or while its earlier victims are leaving.
 func ineligible(c *scheduler.Cycle, nominated *scheduler.Verdict) string {
 	if p := c.Unit.Pod.Spec.PreemptionPolicy; p != nil && *p == corev1.PreemptNever {
 		return "not eligible due to preemptionPolicy=Never."
 	}
 	t, ok := c.Snapshot.Target(c.Nominated)
 	if !ok || (nominated != nil && nominated.Code == scheduler.Unresolvable) {
-		return "" // the room there is of no use
+		return "" // the capacity there is of no use
 	}
 	for _, u := range t.Units {
 		if u.Priority() < c.Unit.Priority() && preempted(u) {
@@ -154,7 +154,7 @@ func stopping(u *scheduler.Unit) bool {
 	return !isPod(u) && (u.Pod.DeletionTimestamp != nil || u.Object.GetDeletionTimestamp() != nil)
 }
 
-// preempted says whether a unit is on its way out for another one. Own kinds have no condition that says for what they go.
+// preempted reports whether a unit is terminating because it was preempted. Custom kinds have no condition that gives the reason.
 func preempted(u *scheduler.Unit) bool {
 	if !isPod(u) || u.Object.GetDeletionTimestamp() == nil {
 		return stopping(u)
@@ -164,7 +164,7 @@ func preempted(u *scheduler.Unit) bool {
 	})
 }
 
-// victim is what is evicted as one: a unit, or a gang that is evicted whole.
+// victim is the unit of eviction: one unit, or a gang that is evicted whole.
 type victim struct {
 	here []*scheduler.Unit // its units on the target
 	all  []*scheduler.Unit
@@ -242,14 +242,14 @@ func (a *attempt) assess(victims []*victim) (out scheduler.Victims, h harm.Harm)
 	return out, h
 }
 
-// room is what is known of a target for units that are alike and of one priority.
+// room caches the preemption results of a target for equivalent units of one priority.
 type room struct {
-	on   *scheduler.Target  // nil: nothing is known
-	why  *scheduler.Verdict // it does not help if others leave; nil: it does
-	less []*victim          // who is less important, the most important first
-	rest *scheduler.Target  // without them
+	on   *scheduler.Target  // nil if nothing is cached
+	why  *scheduler.Verdict // why preemption does not help; nil if it does
+	less []*victim          // the less important victims, the most important first
+	rest *scheduler.Target  // the target without them
 
-	// Who of them has to leave, when they came back in this order. No order: nobody has asked yet.
+	// The victims that must leave if they are reprieved in this order. order is empty until that is computed.
 	order    []*victim
 	chosen   []*victim
 	budgeted bool // there were budgets when the next two were computed
@@ -257,7 +257,7 @@ type room struct {
 	harm     harm.Harm
 }
 
-// ask finds out whether it helps if all leave that are less important.
+// ask determines whether evicting all less important units helps.
 func (r *room) ask(a *attempt, t *scheduler.Target, rejected *scheduler.Verdict) {
 	r.on = t
 	if rejected == nil || rejected.Code != scheduler.Unschedulable {
@@ -273,15 +273,15 @@ func (r *room) ask(a *attempt, t *scheduler.Target, rejected *scheduler.Verdict)
 	r.why = a.Fits(r.rest)
 }
 
-// find finds the units that have to leave so that the cycle's unit fits: all that are less important have left, and come back one by one, the protected and
-// the important first, as long as it still fits.
+// find finds the units that must leave so that the cycle's unit fits. It removes all less important units, and then reprieves them one by
+// one, protected and important ones first, as long as the unit still fits.
 func (r *room) find(a *attempt) *scheduler.Verdict {
 	if order := a.reprieveOrder(r.less); !slices.Equal(order, r.order) {
 		leave, rest := r.leave(a.Cycle, order, true)
 		if a.Fits(rest) != nil {
 			leave, _ = r.leave(a.Cycle, order, false)
 		}
-		if len(leave) == 0 { // a stage that changed its mind
+		if len(leave) == 0 { // a plugin has changed its verdict
 			return noVictims
 		}
 		slices.SortFunc(leave, byImportance)
@@ -330,8 +330,9 @@ func (a *attempt) exceedBudgets(victims []*victim) map[*victim]bool {
 	return exceeds
 }
 
-// leave gives those who can't come back, and the target with the others. If free resources are taken to be all that matters to those who can, most filters
-// need not be asked about each: it is right if the unit fits in the end, since it does not fit any worse with fewer others.
+// leave returns the victims that cannot be reprieved, and the target with the others. If it assumes that only free resources decide a
+// reprieve, most filters need not run for each victim. The result is then correct if the unit fits in the end, since removing units never
+// makes it fit worse.
 func (r *room) leave(c *scheduler.Cycle, victims []*victim, resourcesMatter bool) (leave []*victim, rest *scheduler.Target) {
 	rest = r.rest
 	for _, v := range victims {
@@ -360,7 +361,7 @@ func harmOf(units []*scheduler.Unit) (h harm.Harm) {
 	return h
 }
 
-// offset is the first target that a unit looks at, so that not all push out others on the same ones.
+// offset returns the first target that a unit evaluates, so that units do not all preempt on the same targets.
 func offset(u *scheduler.Unit, n int) int {
 	if n == 0 {
 		return 0

@@ -18,10 +18,11 @@ import (
 	"github.com/keelson-dev/keelson/scheduler/internal/volumerules"
 )
 
-// bindTimeout is how long a pod waits for its volumes on the chosen node before it is decided anew. Source: kube-scheduler's bindTimeoutSeconds.
+// bindTimeout is how long a pod waits for its volumes on the chosen node before it is scheduled again. Source: kube-scheduler's
+// bindTimeoutSeconds.
 const bindTimeout = 10 * time.Minute
 
-// quietFor is how long it waits for them before the pod says so.
+// quietFor is how long a pod waits for its volumes before that is reported on it.
 const quietFor = 5 * time.Second
 
 // VolumeBinding filters out nodes from which a pod's PersistentVolumes are not accessible. A claim with the binding
@@ -31,7 +32,7 @@ type VolumeBinding struct {
 	podsOnly
 
 	client  client.Client
-	claims  *controller.Informer[*corev1.PersistentVolumeClaim] // nil: units are no pods, and have none
+	claims  *controller.Informer[*corev1.PersistentVolumeClaim] // nil unless the units are pods
 	volumes *controller.Informer[*corev1.PersistentVolume]
 	classes *controller.Informer[*storagev1.StorageClass]
 	drivers *controller.Informer[*storagev1.CSIDriver]
@@ -39,7 +40,7 @@ type VolumeBinding struct {
 	events  *controller.Recorder
 
 	mu    sync.Mutex
-	taken map[string]bool // volumes by name that were chosen for a claim, and don't say so yet
+	taken map[string]bool // the names of volumes that were chosen for a claim, but do not show that yet
 }
 
 // Name implements scheduler.Plugin.
@@ -65,19 +66,19 @@ func (p *VolumeBinding) Inform(m *controller.Manager, changed func()) {
 // Requeue implements scheduler.Requeuer.
 func (*VolumeBinding) Requeue(_ *scheduler.Unit, e scheduler.Event) bool { return nodeChanged(e) }
 
-// volumeState is what a pod's claims want of a node.
+// volumeState is what a pod's claims require of a node.
 type volumeState struct {
-	bound   []*corev1.PersistentVolume // nil: the volume is not there
+	bound   []*corev1.PersistentVolume // nil for a missing volume
 	waiting []waitingClaim
-	free    []*corev1.PersistentVolume // that a waiting claim may get
+	free    []*corev1.PersistentVolume // available to the waiting claims
 	left    []*storagev1.CSIStorageCapacity
 }
 
-// waitingClaim gets its volume once there is a node.
+// waitingClaim is a claim that gets its volume once a node is chosen.
 type waitingClaim struct {
 	*corev1.PersistentVolumeClaim
 	class  *storagev1.StorageClass
-	driver *storagev1.CSIDriver // nil: nothing is known of it
+	driver *storagev1.CSIDriver // nil if unknown
 }
 
 // PreFilter implements scheduler.PreFilter. It checks that the pod's claims exist and that those with immediate binding
@@ -113,7 +114,7 @@ func (p *VolumeBinding) PreFilter(c *scheduler.Cycle) *scheduler.Verdict {
 		return scheduler.RejectForGood("pod has unbound immediate PersistentVolumeClaims")
 	}
 	if len(s.waiting) > 0 {
-		// The small ones choose first, and leave the large volumes to the others.
+		// Small claims choose first, and leave the large volumes to the others.
 		slices.SortStableFunc(s.waiting, func(a, b waitingClaim) int {
 			return a.Spec.Resources.Requests.Storage().Cmp(*b.Spec.Resources.Requests.Storage())
 		})
@@ -123,7 +124,7 @@ func (p *VolumeBinding) PreFilter(c *scheduler.Cycle) *scheduler.Verdict {
 	return nil
 }
 
-// claimOf finds the claim of a pod's volume: nil without an objection if the volume has none.
+// claimOf returns the claim of a pod's volume, or nil without a verdict if the volume has none.
 func claimOf(claims *controller.Informer[*corev1.PersistentVolumeClaim], pod *corev1.Pod, v *corev1.Volume) (*corev1.PersistentVolumeClaim, *scheduler.Verdict) {
 	name := controller.ClaimOf(pod, v)
 	if name == "" {
@@ -146,7 +147,7 @@ func claimOf(claims *controller.Informer[*corev1.PersistentVolumeClaim], pod *co
 	return claim, nil
 }
 
-// free are the volumes that are nobody's, or reserved for a claim that has not got them yet.
+// free returns the volumes that are unclaimed, or reserved for a claim that is not bound yet.
 func (p *VolumeBinding) free() []*corev1.PersistentVolume {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -170,7 +171,7 @@ func (p *VolumeBinding) Filter(c *scheduler.Cycle, t *scheduler.Target) *schedul
 	return v
 }
 
-// choice is what the waiting claims of a pod get on a node: volumes by the place of their claim, nil for those that have to be made.
+// choice holds the volumes for a pod's waiting claims on a node, by the index of the claim. A nil volume has to be provisioned.
 type choice []*corev1.PersistentVolume
 
 // choose finds volumes for the waiting claims on a node.
@@ -190,7 +191,7 @@ func choose(s *volumeState, node *corev1.Node) (choice, *scheduler.Verdict) {
 		}
 		canProvision := (selected == "" || selected == node.Name) && c.class.Provisioner != "kubernetes.io/no-provisioner" &&
 			controller.ClassReaches(c.class, node)
-		if !canProvision || controller.VolumeReservedFor(c.PersistentVolumeClaim, free) != nil { // which this node does not reach
+		if !canProvision || controller.VolumeReservedFor(c.PersistentVolumeClaim, free) != nil { // which this node cannot reach
 			return nil, scheduler.RejectForGood("node(s) didn't find available persistent volumes to bind")
 		}
 		if selected == "" && !volumerules.HasCapacity(c.driver, s.left, c.class.Name, c.Spec.Resources.Requests.Storage(), node) {
@@ -261,7 +262,7 @@ func (p *VolumeBinding) PreBind(ctx context.Context, c *scheduler.Cycle, t *sche
 			return scheduler.Fail(fmt.Errorf("binding volumes: %w", err))
 		}
 	}
-	p.release(chosen) // they say it themselves now
+	p.release(chosen) // the volumes now show the reservation
 	for i, claim := range s.waiting {
 		settled := func(now *corev1.PersistentVolumeClaim, exists bool) bool {
 			return !exists || now.UID != claim.UID || now.Status.Phase == corev1.ClaimBound || (chosen[i] == nil && now.Annotations[controller.SelectedNode] != t.Name)
@@ -287,7 +288,7 @@ func (p *VolumeBinding) PreBind(ctx context.Context, c *scheduler.Cycle, t *sche
 	return nil
 }
 
-// reserve gives a volume to a claim; the binder completes it.
+// reserve assigns a volume to a claim. The binder completes the binding.
 func (p *VolumeBinding) reserve(ctx context.Context, v *corev1.PersistentVolume, c *corev1.PersistentVolumeClaim) error {
 	written, err := client.For(p.client, kind.PersistentVolume).Mutate(ctx, "", v.Name, func(now *corev1.PersistentVolume) error {
 		if now.UID != v.UID {
@@ -301,7 +302,7 @@ func (p *VolumeBinding) reserve(ctx context.Context, v *corev1.PersistentVolume,
 	return p.volumes.WaitWrite(ctx, written)
 }
 
-// request has a provisioner make a claim's volume for a node.
+// request asks the provisioner to create a claim's volume for a node.
 func (p *VolumeBinding) request(ctx context.Context, c *corev1.PersistentVolumeClaim, node string) error {
 	written, err := client.For(p.client, kind.PersistentVolumeClaim).Mutate(ctx, c.Namespace, c.Name, func(now *corev1.PersistentVolumeClaim) error {
 		if now.UID != c.UID {

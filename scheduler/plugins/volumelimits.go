@@ -16,7 +16,7 @@ import (
 type NodeVolumeLimits struct {
 	podsOnly
 
-	claims      *controller.Informer[*corev1.PersistentVolumeClaim] // nil: units are no pods, and have none
+	claims      *controller.Informer[*corev1.PersistentVolumeClaim] // nil unless the units are pods
 	volumes     *controller.Informer[*corev1.PersistentVolume]
 	classes     *controller.Informer[*storagev1.StorageClass]
 	hosts       *controller.Informer[*storagev1.CSINode]
@@ -49,7 +49,7 @@ func (*NodeVolumeLimits) Requeue(_ *scheduler.Unit, e scheduler.Event) bool {
 	return e.Kind == scheduler.TargetAdded || e.Kind == scheduler.UnitGone
 }
 
-// volumesOf adds a pod's volumes of CSI drivers to a set. Those that stand in the pod itself are not attached, and don't count.
+// volumesOf adds a pod's CSI volumes to a set. Inline volumes are not attached, and do not count.
 func (p *NodeVolumeLimits) volumesOf(pod *corev1.Pod, to map[volumerules.Volume]bool) {
 	for i := range pod.Spec.Volumes {
 		name := controller.ClaimOf(pod, &pod.Spec.Volumes[i])
@@ -125,7 +125,7 @@ func (p *NodeVolumeLimits) Filter(c *scheduler.Cycle, t *scheduler.Target) *sche
 	return nil
 }
 
-// attached are the volumes that a node has or gets, whether a pod there uses them or not.
+// attached returns the volumes that are or will be attached to a node, whether or not a pod there uses them.
 func (p *NodeVolumeLimits) attached(node string) map[volumerules.Volume]bool {
 	out := map[volumerules.Volume]bool{}
 	for _, a := range p.attachments.ByIndex(attachmentsByNode, node) {

@@ -14,7 +14,7 @@ import (
 type VolumeRestrictions struct {
 	podsOnly
 
-	claims *controller.Informer[*corev1.PersistentVolumeClaim] // nil: units are no pods, and have none
+	claims *controller.Informer[*corev1.PersistentVolumeClaim] // nil unless the units are pods
 }
 
 // Name implements scheduler.Plugin.
@@ -31,7 +31,7 @@ func (*VolumeRestrictions) Requeue(u *scheduler.Unit, e scheduler.Event) bool {
 	return e.Kind == scheduler.UnitGone && e.Unit.Pod.Namespace == u.Pod.Namespace
 }
 
-// exclusive are the claims that a pod wants for itself, with the number of pods that have one of them, by target.
+// exclusive holds the claims that a pod needs exclusively, and how many pods on each target use one of them.
 type exclusive struct {
 	claims []string
 	users  map[string]int

@@ -16,7 +16,7 @@ import (
 type VolumeZone struct {
 	podsOnly
 
-	claims  *controller.Informer[*corev1.PersistentVolumeClaim] // nil: units are no pods, and have none
+	claims  *controller.Informer[*corev1.PersistentVolumeClaim] // nil unless the units are pods
 	volumes *controller.Informer[*corev1.PersistentVolume]
 }
 

@@ -10,11 +10,11 @@ import (
 	"github.com/keelson-dev/keelson/store"
 )
 
-// place is a session's key in the queue below a name. Whose key was created first is the owner: has the lock, or leads.
+// place is a session's key in the queue below a name. The session whose key was created first is the owner: it holds the lock, or leads.
 type place struct {
 	session *Session
 	name    string
-	key     string // as etcd's clients have it: name, slash, lease in hexadecimal
+	key     string // as in etcd's client: name, slash, lease ID in hexadecimal
 
 	mu        sync.Mutex
 	revision  int64      // that created the key; 0 while this is not the owner
@@ -51,7 +51,7 @@ func (p *place) created(revision int64) store.Compare {
 	return store.Compare{Key: []byte(p.key), Target: store.CompareCreate, Number: revision}
 }
 
-// enter waits until this is the owner. With try it fails with ErrLocked instead.
+// enter waits until this place is the owner. With try it fails with ErrLocked instead.
 func (p *place) enter(ctx context.Context, value string, try bool) error {
 	if p.name == "" {
 		return store.ErrEmptyKey
@@ -69,12 +69,12 @@ func (p *place) enter(ctx context.Context, value string, try bool) error {
 			select {
 			case won <- revision:
 				return
-			case <-ctx.Done(): // who wanted it has gone
+			case <-ctx.Done(): // the caller has given up
 				err = ctx.Err()
 			}
 		}
 		if revision != 0 || !errors.Is(err, ErrLocked) { // otherwise there is no key
-			_, _ = p.remove(s.held) // what fails goes with the lease
+			_, _ = p.remove(s.held) // on failure, the key expires with the lease
 		}
 		s.turns.Give(p.key)
 		failed <- err
@@ -84,7 +84,7 @@ func (p *place) enter(ctx context.Context, value string, try bool) error {
 	select {
 	case revision := <-won:
 		p.acquire(revision)
-		return s.Err() // this process may have been stopped since
+		return s.Err() // this process may have been paused since
 	case err := <-failed:
 		return err
 	case <-ctx.Done():
@@ -92,8 +92,8 @@ func (p *place) enter(ctx context.Context, value string, try bool) error {
 	}
 }
 
-// queue puts the key and waits, as long as ctx lets it, until there is no older one. It returns the revision that created the
-// key, with an error too if there is one. With try it doesn't wait, and puts the key only if there is no other.
+// queue puts the key and waits until there is no older one, or ctx is done. It returns the revision that created the key, if any, even with
+// an error. With try it does not wait, and puts the key only if there is no other.
 func (p *place) queue(ctx context.Context, value string, try bool) (revision int64, err error) {
 	s := p.session
 	put := store.Op{Put: &store.PutRequest{Key: []byte(p.key), Value: []byte(value), Lease: s.lease.ID}}
@@ -102,7 +102,7 @@ func (p *place) queue(ctx context.Context, value string, try bool) (revision int
 	txn := store.Txn{
 		Compares: []store.Compare{{Key: key, End: end, Target: store.CompareCreate}}, // there is no key
 		Then:     []store.Op{put, get},
-		Else:     []store.Op{put, get}, // a key that is there, by an earlier session with this lease, keeps its place
+		Else:     []store.Op{put, get}, // an existing key, from an earlier session with this lease, keeps its place
 	}
 	if try {
 		txn.Else = []store.Op{get}
@@ -136,7 +136,7 @@ func (p *place) queue(ctx context.Context, value string, try bool) (revision int
 	}
 }
 
-// leave gives up what enter got. It is done even if ctx ends before.
+// leave releases what enter acquired. The release completes even if ctx is done first.
 func (p *place) leave(ctx context.Context) error {
 	if !p.release() {
 		return ErrNotOwner
@@ -151,11 +151,11 @@ func (p *place) leave(ctx context.Context) error {
 	})
 }
 
-// lose is called when the key that revision created is gone, though the session lives.
+// lose is called when the key that revision created is gone although the session is alive.
 func (p *place) lose(revision int64) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	if p.revision == revision { // and not left since
+	if p.revision == revision { // and it has not been released since
 		p.revision = 0
 		p.ownership.end(deleted([]byte(p.key)))
 		p.session.turns.Give(p.key)
@@ -169,7 +169,7 @@ func (p *place) remove(ctx context.Context) (found bool, err error) {
 
 func deleted(key []byte) error { return fmt.Errorf("%w: %q was deleted", ErrNotOwner, key) }
 
-// fail is the error of a method that needs the session.
+// fail returns the error for a method that needs the session.
 func (p *place) fail(ctx context.Context, op string, err error) error {
 	if ended := p.session.Err(); err != nil && ended != nil {
 		err = ended
@@ -177,7 +177,7 @@ func (p *place) fail(ctx context.Context, op string, err error) error {
 	return fail(ctx, op, p.name, err)
 }
 
-// fail is the error of a method: ctx's, or one that says what failed and why.
+// fail returns the error for a method: that of ctx, or one that reports what failed and why.
 func fail(ctx context.Context, op, name string, err error) error {
 	switch {
 	case err == nil:
@@ -188,14 +188,14 @@ func fail(ctx context.Context, op, name string, err error) error {
 	return &store.Error{Op: op, Key: name, Err: err}
 }
 
-// below is the range of the keys of a name.
+// below returns the key range of a name.
 func below(name string) (key, end []byte) {
 	key = []byte(name + "/")
 	return key, store.PrefixEnd(key)
 }
 
-// find returns the first key below name, by its creation, of those that req leaves, or nil; and the revision at which that
-// was so. It fails with ErrNotOwner if one of the compares doesn't hold.
+// find returns the oldest key below name that matches req, or nil, and the revision of that read. It fails with ErrNotOwner if one of the
+// comparisons fails.
 func find(ctx context.Context, s Store, name string, req store.RangeRequest, compares ...store.Compare) (*store.KV, int64, error) {
 	req.Key, req.End = below(name)
 	req.SortBy, req.Limit = store.SortByCreate, 1
@@ -225,7 +225,7 @@ func await(ctx context.Context, s Store, req store.WatchRequest) (event bool, er
 		_ = w.Close()
 	}
 	if errors.Is(err, store.ErrCompacted) || errors.Is(err, store.ErrClosed) {
-		return false, nil // the history is gone, or the store is, which looking again tells
+		return false, nil // the history is gone or the store has stopped; the next read shows which
 	}
 	return err == nil, err
 }

@@ -37,7 +37,7 @@ type SessionConfig struct {
 const (
 	defaultTTL = time.Minute
 	minTTL     = time.Second
-	// revokeTimeout bounds Close. What can't be revoked runs out.
+	// revokeTimeout bounds Close. A lease that cannot be revoked expires.
 	revokeTimeout = 5 * time.Second
 )
 
@@ -52,13 +52,13 @@ type Session struct {
 
 	ctx  context.Context // ends with the session
 	end  context.CancelCauseFunc
-	held context.Context // ends when the lease is kept alive no longer: until then, what was begun is finished
+	held context.Context // done once the lease is no longer renewed; operations in progress finish until then
 	drop context.CancelCauseFunc
 
 	mu      sync.Mutex
-	until   time.Time      // before it, the store can't have ended the lease
+	until   time.Time      // the store cannot have expired the lease before this
 	failure error          // of the last attempt to renew the lease
-	running sync.WaitGroup // what was begun
+	running sync.WaitGroup // operations in progress
 }
 
 // NewSession grants a lease and keeps it alive until the session is closed or lost. The context applies only to the
@@ -121,11 +121,11 @@ func (s *Session) Orphan() { _ = s.close(false) }
 
 func (s *Session) finish(revoke bool, kept <-chan struct{}) error {
 	closed := fmt.Errorf("%w: it was closed", ErrSessionEnded)
-	s.mu.Lock() // nothing begins after
+	s.mu.Lock() // no operation starts after this
 	s.end(closed)
 	s.mu.Unlock()
 	if revoke {
-		s.drop(closed) // what is under way is undone with the lease
+		s.drop(closed) // revoking the lease undoes the operations in progress
 	}
 	s.running.Wait()
 	s.drop(closed)
@@ -141,7 +141,7 @@ func (s *Session) finish(revoke bool, kept <-chan struct{}) error {
 	return nil
 }
 
-// keep renews the lease three times in its TTL, until that is over or impossible.
+// keep renews the lease three times per TTL, until the session ends or renewal becomes impossible.
 func (s *Session) keep() {
 	for next := s.lease.TTL / 3; ; {
 		timer := time.NewTimer(min(next, time.Until(s.deadline())))
@@ -174,7 +174,7 @@ func (s *Session) keep() {
 	}
 }
 
-// final reports that a lease can't be renewed through this store any more.
+// final reports whether a lease can no longer be renewed through this store.
 func final(err error) bool {
 	for _, kind := range []error{store.ErrLeaseNotFound, store.ErrClosed, store.ErrFailed, store.ErrNotMember} {
 		if errors.Is(err, kind) {
@@ -190,7 +190,7 @@ func (s *Session) deadline() time.Time {
 	return s.until
 }
 
-// expired ends the session if its lease may have run out.
+// expired ends the session if its lease may have expired.
 func (s *Session) expired() bool {
 	s.mu.Lock()
 	until, failure := s.until, s.failure
@@ -206,7 +206,7 @@ func (s *Session) expired() bool {
 	return true
 }
 
-// start runs f, which ends with held at the latest. It reports false, and runs nothing, when the session has ended.
+// start runs f, which must return once held is done. If the session has ended, it runs nothing and returns false.
 func (s *Session) start(f func()) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -217,8 +217,8 @@ func (s *Session) start(f func()) bool {
 	return true
 }
 
-// write runs f with a context that doesn't end with ctx: a write that nobody waits for any more is done all the same, and not
-// at some later time, when it could undo another.
+// write runs f with a context that is not canceled with ctx: an abandoned write still completes now, rather than at some later time when it
+// could undo another.
 func (s *Session) write(ctx context.Context, f func(ctx context.Context) error) error {
 	done := make(chan error, 1)
 	if !s.start(func() { done <- f(s.held) }) {
@@ -243,7 +243,7 @@ func (s *Session) takeTurn(ctx context.Context, key string, try bool) error {
 	return nil
 }
 
-// bind returns a context that ends with ctx or with the session.
+// bind returns a context that is canceled when ctx is done or the session ends.
 func (s *Session) bind(ctx context.Context) (context.Context, context.CancelFunc) {
 	ctx, cancel := context.WithCancel(ctx)
 	stop := context.AfterFunc(s.ctx, cancel)

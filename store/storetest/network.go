@@ -14,7 +14,7 @@ type link [2]string
 
 func between(a, b string) link { return link{min(a, b), max(a, b)} }
 
-// network connects the members of a Cluster in memory. None of memnet's calls block, so they are made under the mutex.
+// network connects the members of a Cluster in memory. None of memnet's calls block, so they run under the mutex.
 type network struct {
 	mu        sync.Mutex
 	listeners map[string]*memnet.Listener // of the members that are running

@@ -9,13 +9,13 @@ import (
 	"github.com/keelson-dev/keelson/store"
 )
 
-// Leader is the Opener of the leading member of a cluster of three, in memory.
+// Leader is the Opener for the leader of an in-memory cluster of three members.
 func Leader(t *testing.T, cfg store.Config) (Store, error) { return openCluster(t, cfg, "a") }
 
-// Follower is the Opener of a member of a cluster of three that does not lead.
+// Follower is the Opener for a follower in a cluster of three members.
 func Follower(t *testing.T, cfg store.Config) (Store, error) { return openCluster(t, cfg, "b") }
 
-// inCluster is a member that closes the others with itself.
+// inCluster is a member whose Close also closes the other members.
 type inCluster struct {
 	Store
 	close func() error
@@ -23,7 +23,7 @@ type inCluster struct {
 
 func (c *inCluster) Close() error { return c.close() }
 
-// openCluster has member a begin, so that it leads and can restore a snapshot, and b and c join it.
+// openCluster starts member a first, so that it leads and can restore a snapshot, and then lets b and c join.
 func openCluster(t *testing.T, cfg store.Config, use string) (_ Store, err error) {
 	t.Helper()
 	ctx, cancel := context.WithTimeout(t.Context(), clusterTimeout)
@@ -61,7 +61,7 @@ func openCluster(t *testing.T, cfg store.Config, use string) (_ Store, err error
 	return &inCluster{c.Member(use), c.close}, nil
 }
 
-// Sole is the Opener of a member that has a name and no others: a cluster of one, which others could join.
+// Sole is the Opener for a named member without peers: a cluster of one, which others could join.
 func Sole(t *testing.T, cfg store.Config) (Store, error) {
 	t.Helper()
 	cfg.Name, cfg.Peers = "a", []store.Peer{{Name: "a", Addr: "a"}}

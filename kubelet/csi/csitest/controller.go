@@ -49,7 +49,7 @@ func (s *Storage) ControllerGetCapabilities(context.Context, *csi.ControllerGetC
 	return out, nil
 }
 
-// idOf makes the same id of the same name, so that a call that is repeated finds what the first one made.
+// idOf derives an ID from a name, so that a repeated call finds the result of the first.
 func idOf(kind, name string) string {
 	sum := sha256.Sum256([]byte(name))
 	return kind + "-" + hex.EncodeToString(sum[:8])
@@ -131,7 +131,7 @@ func checkMutable(p map[string]string) error {
 	return nil
 }
 
-// wanted are the segments that may have a volume, the preferred first.
+// wanted returns the topology segments that may hold a volume, the preferred ones first.
 func wanted(r *csi.TopologyRequirement, segments []map[string]string) []map[string]string {
 	terms := append(slices.Clone(r.GetPreferred()), r.GetRequisite()...)
 	if len(terms) == 0 {
@@ -148,7 +148,7 @@ func wanted(r *csi.TopologyRequirement, segments []map[string]string) []map[stri
 	return out
 }
 
-// contains tells whether a segment has all that a term names.
+// contains reports whether a segment has all labels of a term.
 func contains(segment, term map[string]string) bool {
 	for k, v := range term {
 		if segment[k] != v {
@@ -158,7 +158,7 @@ func contains(segment, term map[string]string) bool {
 	return true
 }
 
-// free is what is left for volumes in a segment; nil is where nodes have no topology.
+// free returns the capacity that is left in a segment. The segment is nil if nodes have no topology.
 func (s *Storage) free(segment map[string]string) int64 {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -182,7 +182,7 @@ func (s *Storage) left(segment map[string]string) int64 {
 	return left
 }
 
-// source is the path of the data that a new volume begins with; empty is none.
+// source returns the path of a new volume's initial data, or "" if there is none.
 func (s *Storage) source(from *csi.VolumeContentSource) (string, error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -201,7 +201,7 @@ func (s *Storage) source(from *csi.VolumeContentSource) (string, error) {
 	return "", nil
 }
 
-// fill makes a volume's data, again if a call before was interrupted.
+// fill creates a volume's data. It starts over if an earlier call was interrupted.
 func (s *Storage) fill(v *volume, source string) error {
 	at := s.Data(v.spec.VolumeId)
 	if err := files.RemoveAll(at); err != nil {
@@ -271,7 +271,7 @@ func (s *Storage) DeleteVolume(ctx context.Context, r *csi.DeleteVolumeRequest) 
 	})
 }
 
-// mounted tells whether a node has a volume staged or published.
+// mounted reports whether a volume is staged or published on a node.
 func (s *Storage) mounted(id string) bool {
 	for _, n := range s.nodes {
 		if n.has(id) {
@@ -304,7 +304,7 @@ func (s *Storage) ValidateVolumeCapabilities(_ context.Context, r *csi.ValidateV
 		VolumeContext: r.VolumeContext, VolumeCapabilities: r.VolumeCapabilities, Parameters: r.Parameters, MutableParameters: r.MutableParameters}}, nil
 }
 
-// page cuts a list to what was asked for.
+// page returns the requested page of a list.
 func page[T any](all []T, token string, most int32) (part []T, next string, err error) {
 	from := 0
 	if token != "" {

@@ -8,8 +8,8 @@ import (
 	"strconv"
 )
 
-// mount puts a volume's data at a path: where the program may not mount, by a link. A directory that is there already, as one for staging, stays empty
-// then.
+// mount exposes a volume's data at a path, with a link if the process may not mount. In that case an existing directory, such as a staging
+// directory, stays empty.
 func (n *Node) mount(data, at string, readOnly bool) error {
 	info, err := os.Stat(data)
 	if err != nil {
@@ -41,7 +41,7 @@ func (n *Node) mount(data, at string, readOnly bool) error {
 	return os.Symlink(data, at)
 }
 
-// giveTo gives a volume to a group, as a driver with VOLUME_MOUNT_GROUP does.
+// giveTo changes the group of a volume, as a driver with VOLUME_MOUNT_GROUP does.
 func giveTo(dir, group string) error {
 	id, err := strconv.Atoi(group)
 	if err != nil {

@@ -20,12 +20,12 @@ func bind(data, at string, readOnly bool) error {
 	return nil
 }
 
-// unmount undoes bind, if it was there.
+// unmount undoes bind, if the path is mounted.
 func unmount(at string) error {
 	err := unix.Unmount(at, unix.UMOUNT_NOFOLLOW)
 	notMounted := errors.Is(err, unix.EINVAL) || errors.Is(err, unix.ENOENT) || errors.Is(err, unix.EPERM)
 	if err == nil || notMounted {
-		return nil // the last: who may not unmount has not mounted
+		return nil // EPERM: a process that may not unmount cannot have mounted
 	}
 	return &fs.PathError{Op: "unmount", Path: at, Err: err}
 }

@@ -15,7 +15,7 @@ import (
 	"github.com/keelson-dev/keelson/internal/files"
 )
 
-// ephemeralKey is what Kubernetes says of volumes that stand in a pod itself.
+// ephemeralKey is the key with which Kubernetes marks inline volumes.
 const ephemeralKey = "csi.storage.k8s.io/ephemeral"
 
 // Node is the CSI Node service of one node. Create one with [Storage.Node].
@@ -25,7 +25,7 @@ type Node struct {
 	id       string
 	segments map[string]string
 
-	// With the storage's mutex held.
+	// Guarded by the storage's mutex.
 	staged    map[string]string                        // paths, by volume
 	published map[string]*csi.NodePublishVolumeRequest // by path
 }
@@ -101,7 +101,7 @@ func (n *Node) call(method, volume string) Call {
 	return Call{Method: method, Volume: volume, Node: n.id}
 }
 
-// key keeps calls about one volume on one node apart, and lets the controller service do its part.
+// key serializes the calls for one volume on one node, without blocking the Controller service.
 func (n *Node) key(volume string) string { return volume + " on node " + n.id }
 
 // attached checks that a volume may be used here.
@@ -232,7 +232,7 @@ func (n *Node) NodePublishVolume(ctx context.Context, r *csi.NodePublishVolumeRe
 	})
 }
 
-// mayPublish checks a request against what is there.
+// mayPublish validates a request against the node's state.
 func (n *Node) mayPublish(r *csi.NodePublishVolumeRequest) (*volume, error) {
 	v, err := n.attached(r.VolumeId, r.PublishContext)
 	if err != nil {
@@ -256,7 +256,7 @@ func (n *Node) mayPublish(r *csi.NodePublishVolumeRequest) (*volume, error) {
 	return v, nil
 }
 
-// makeEphemeral makes the volume that a pod brings with it.
+// makeEphemeral creates an inline ephemeral volume.
 func (n *Node) makeEphemeral(id string) error {
 	s := n.storage
 	s.mu.Lock()
@@ -311,7 +311,7 @@ func (n *Node) NodeUnpublishVolume(ctx context.Context, r *csi.NodeUnpublishVolu
 	})
 }
 
-// at finds the volume that is at a path.
+// at returns the volume at a path.
 func (n *Node) at(id, path string) (*volume, error) {
 	switch {
 	case id == "":

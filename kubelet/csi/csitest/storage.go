@@ -58,7 +58,7 @@ type Storage struct {
 	csi.UnimplementedControllerServer
 	config Config
 
-	mu        sync.Mutex // held for moments only
+	mu        sync.Mutex // only held briefly
 	volumes   map[string]*volume
 	snapshots map[string]*csi.Snapshot
 	nodes     map[string]*Node
@@ -68,14 +68,14 @@ type Storage struct {
 	torn      []string
 }
 
-// volume is what is known about one. It is changed with the mutex held.
+// volume is the state of a volume. It is guarded by the mutex.
 type volume struct {
 	spec      *csi.Volume
 	block     bool
 	mutable   map[string]string
 	attached  map[string]*csi.ControllerPublishVolumeRequest // by node
 	usable    int64                                          // file system size: less than the capacity until a node expands it
-	ephemeral bool                                           // made by a node for one pod
+	ephemeral bool                                           // created by a node for one pod
 }
 
 // New returns a Storage with no volumes and no nodes.
@@ -143,7 +143,7 @@ func (s *Storage) Attached(id string) []string {
 // Data returns the path of a volume's data: a directory, or a file for a block volume.
 func (s *Storage) Data(id string) string { return filepath.Join(s.config.Dir, "volumes", id) }
 
-// serve does the work of a call that changes something: written down, one at a time for each key, and with the fault's consent.
+// serve runs a mutating call. It records the call, serializes it by key, and runs the fault hook.
 func serve[T any](ctx context.Context, s *Storage, key string, c Call, work func() (T, error)) (T, error) {
 	s.mu.Lock()
 	at, fault, busy := len(s.calls), s.fault, s.busy[key]
@@ -180,7 +180,7 @@ func unknown(what, id string) error {
 	return status.Errorf(codes.NotFound, "there is no %s %q", what, id)
 }
 
-// find is a volume's record.
+// find returns a volume's record.
 func (s *Storage) find(id string) (*volume, error) {
 	if v := s.volumes[id]; v != nil {
 		return v, nil
@@ -216,7 +216,7 @@ func (s *Storage) GetPluginCapabilities(context.Context, *csi.GetPluginCapabilit
 	return out, nil
 }
 
-// segments are the different topologies of the nodes, in an order that is always the same.
+// segments returns the distinct topologies of the nodes, in a stable order.
 func (s *Storage) segments() []map[string]string {
 	s.mu.Lock()
 	defer s.mu.Unlock()

@@ -28,7 +28,7 @@ const (
 	maxStderr = 1 << 10
 )
 
-// Providers are a node's credential providers, in the order of their configuration. Nil has none.
+// Providers are a node's credential providers, in the order of their configuration. A nil value has no providers.
 type Providers []*provider
 
 // Credential is a username and password for the images that match Pattern.
@@ -57,7 +57,7 @@ type provider struct {
 	timeout    time.Duration
 	running    chan struct{} // holds a token while the executable runs
 
-	mu    sync.Mutex // held for moments only
+	mu    sync.Mutex // only held briefly
 	cache map[cacheKey]cached
 }
 

@@ -95,7 +95,7 @@ func (m *Manager) allocate(ctx context.Context, pod types.UID, name corev1.Resou
 	return m.save(ctx)
 }
 
-// available returns a resource's plugin if it is running, the healthy devices that no other pod has, and what the pod has.
+// available returns a resource's plugin if it is running, the healthy devices that no other pod has, and the pod's own assignments.
 func (m *Manager) available(pod types.UID, name corev1.ResourceName) (p *plugin, free sets.Set[string], held []assignment) {
 	m.mu.Lock()
 	defer m.mu.Unlock()

@@ -23,7 +23,7 @@ import (
 
 const (
 	socketDir      = "device-plugins"      // below the root; plugins' pods mount it
-	checkpointFile = "device-plugins.json" // outside of that
+	checkpointFile = "device-plugins.json" // outside socketDir
 
 	capacityGrace = 5 * time.Minute
 )
@@ -37,7 +37,7 @@ type Manager struct {
 	turns    plugins.Turns // by resource while it is allocated, and by checkpointFile while that is written
 	watchers sync.WaitGroup
 
-	mu        sync.Mutex // held for moments only
+	mu        sync.Mutex // only held briefly
 	closed    bool
 	resources map[corev1.ResourceName]*resource
 	pods      map[types.UID][]assignment // the slices are replaced, never changed
@@ -46,7 +46,7 @@ type Manager struct {
 type resource struct {
 	plugin  *plugin           // the one that registered last; nil if none has since the start
 	devices map[string]Device // as last reported; replaced, never changed
-	lost    time.Time         // since when no plugin reports them; zero while one does
+	lost    time.Time         // when their plugin disconnected; zero while one is connected
 }
 
 // Device is a device of a plugin.

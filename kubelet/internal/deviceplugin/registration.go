@@ -80,7 +80,7 @@ func (r *registrar) Register(ctx context.Context, req *api.RegisterRequest) (*ap
 
 // Watch accepts the plugins that register through the plugin registry.
 func (m *Manager) Watch(w *plugins.Watcher) {
-	w.Handle(registration.DevicePlugin, plugins.Handler{Register: m.register, Leave: func(string) {}}) // the end of ListAndWatch tells that sooner
+	w.Handle(registration.DevicePlugin, plugins.Handler{Register: m.register, Leave: func(string) {}}) // ListAndWatch ends sooner
 }
 
 // register connects to a plugin, which replaces any other for its resource.

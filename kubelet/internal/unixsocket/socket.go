@@ -17,7 +17,7 @@ import (
 // maxPath is the length of the longest path in a socket address on Linux.
 const maxPath = 107
 
-// Serve serves on a new socket at path, which replaces any old one, until stop is called. That removes the socket.
+// Serve serves on a new socket at path, which replaces any old one. Calling stop ends that and removes the socket.
 func Serve(server *grpc.Server, path string) (stop func(), err error) {
 	if err := os.Remove(path); err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return nil, err

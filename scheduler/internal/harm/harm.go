@@ -8,7 +8,7 @@ import (
 	corev1 "k8s.io/api/core/v1"
 )
 
-// Harm is what evicting a set of units does. The zero value is that of no eviction. A larger set always does more harm.
+// Harm is the cost of evicting a set of units. The zero value means no eviction. A larger set always does more harm.
 type Harm struct {
 	Violations int       // evictions that exceed a PodDisruptionBudget
 	Priority   int32     // the highest

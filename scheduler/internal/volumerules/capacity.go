@@ -27,7 +27,7 @@ func HasCapacity(
 	})
 }
 
-// Largest is the size of the largest volume that can be made; zero if none can.
+// Largest returns the size of the largest volume that can be provisioned, or zero if none can.
 func Largest(c *storagev1.CSIStorageCapacity) *resource.Quantity {
 	switch {
 	case c.MaximumVolumeSize != nil:

@@ -6,10 +6,11 @@ import (
 	storagev1 "k8s.io/api/storage/v1"
 )
 
-// Volume is a volume of a CSI driver: its handle or, before it has one, the claim that it is made for.
+// Volume identifies a volume of a CSI driver by its handle or, before it has one, by the claim that it is provisioned for.
 type Volume struct{ Driver, ID string }
 
-// DriverIsMissing reports whether a node lacks a driver that wants no pods there then. host is nil for a node without any.
+// DriverIsMissing reports whether a node lacks a driver that prevents scheduling where it is missing. host is nil for a node without
+// drivers.
 func DriverIsMissing(d *storagev1.CSIDriver, host *storagev1.CSINode) bool {
 	if d.Spec.PreventPodSchedulingIfMissing == nil || !*d.Spec.PreventPodSchedulingIfMissing {
 		return false

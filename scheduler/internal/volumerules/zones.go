@@ -7,7 +7,7 @@ import (
 	corev1 "k8s.io/api/core/v1"
 )
 
-// ZoneLabel is a label of a volume that says where it is: in any of several zones, separated by two underscores.
+// ZoneLabel is a topology label of a volume. Its value may list several zones, separated by two underscores.
 type ZoneLabel struct {
 	key    string
 	values []string

@@ -14,7 +14,7 @@ import (
 type headerWriter struct {
 	conn    *conn
 	encoder *hpack.Encoder
-	second  int64 // that date is of
+	second  int64 // the second of the cached date
 	date    string
 }
 
@@ -37,7 +37,7 @@ func (w *headerWriter) head(id uint32, flags byte, code int, fields []hpack.Head
 		_ = w.encoder.WriteField(hpack.HeaderField{Name: ":status", Value: strconv.Itoa(code)}) // Write never fails
 	}
 	for _, f := range fields {
-		if f.Name == "audit-id" || f.Name == "content-length" { // another one each time: not worth a place in the table
+		if f.Name == "audit-id" || f.Name == "content-length" { // unique each time, so not worth an entry in the table
 			w.conn.out = appendLiteral(w.conn.out, false, f.Name, f.Value)
 			continue
 		}
@@ -46,7 +46,7 @@ func (w *headerWriter) head(id uint32, flags byte, code int, fields []hpack.Head
 	w.conn.endBlock(at)
 }
 
-// now is the value of the header Date.
+// now returns the value of the Date header.
 func (w *headerWriter) now() string {
 	if t := time.Now(); w.date == "" || t.Unix() != w.second {
 		w.second, w.date = t.Unix(), t.UTC().Format(http.TimeFormat)
@@ -54,7 +54,7 @@ func (w *headerWriter) now() string {
 	return w.date
 }
 
-// lowers has the names of usual headers as they are on the wire.
+// lowers holds the wire names of common headers.
 var lowers = map[string]string{
 	"Audit-Id": "audit-id", "Cache-Control": "cache-control", "Content-Encoding": "content-encoding", "Content-Length": "content-length",
 	"Content-Type": "content-type", "Date": "date", "Etag": "etag", "Last-Modified": "last-modified", "Location": "location",
@@ -69,7 +69,7 @@ func lower(name string) string {
 	return strings.ToLower(name)
 }
 
-// appendFields adds what of a header can be sent: as in package net/http, what can't be is left out.
+// appendFields appends the valid fields of a header. As in package net/http, fields that cannot be sent are omitted.
 func appendFields(fields []hpack.HeaderField, h http.Header) []hpack.HeaderField {
 	for name, values := range h {
 		switch name {
@@ -96,7 +96,7 @@ func appendField(fields []hpack.HeaderField, name string, values []string) []hpa
 	return fields
 }
 
-// trailerNames returns the names in the headers Trailer, as they are in a http.Header, but those that can't be sent late.
+// trailerNames returns the canonical names in the Trailer headers, except those that are not allowed as trailers.
 func trailerNames(h http.Header) (names []string) {
 	for _, line := range h["Trailer"] {
 		for name := range strings.SplitSeq(line, ",") {
@@ -108,8 +108,7 @@ func trailerNames(h http.Header) (names []string) {
 	return names
 }
 
-// trailerFields returns what a handler has left in its header for the end: what it has announced, and what has the prefix
-// that says so.
+// trailerFields returns the trailers that a handler has set in its header: those that it declared, and those with http.TrailerPrefix.
 func trailerFields(h http.Header, names []string) (fields []hpack.HeaderField) {
 	for _, name := range names {
 		fields = appendField(fields, name, h[name])

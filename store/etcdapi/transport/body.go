@@ -34,7 +34,7 @@ func (x *exchange) expect() {
 	}
 }
 
-// arrived takes in a part of the body. The reader calls it.
+// arrived receives a part of the body. The reader calls it.
 func (x *exchange) arrived(content []byte, end bool) error {
 	c, s := x.s.conn, &x.s
 	c.mu.Lock()
@@ -81,12 +81,12 @@ func (v *visitor) trailers(flags byte, id uint32) error {
 	}
 	c.mu.Unlock()
 	if s == nil {
-		return nil // of what has been answered
+		return nil // the response has already been sent
 	}
 	return s.exchange.arrived(nil, true)
 }
 
-// hear wakes who reads the body.
+// hear wakes the goroutine that reads the body.
 func (x *exchange) hear() {
 	if x.s.arrival == nil {
 		return
@@ -102,7 +102,7 @@ func (b *body) Read(p []byte) (int, error) {
 	x := (*exchange)(b)
 	if x.expects {
 		x.expects = false
-		x.inform(http.StatusContinue, nil) // the header is the handler's, which may be on another goroutine
+		x.inform(http.StatusContinue, nil) // the header belongs to the handler, which may be on another goroutine
 	}
 	for {
 		n, granted, err := x.take(p)
@@ -123,8 +123,8 @@ func (b *body) Read(p []byte) (int, error) {
 	}
 }
 
-// take returns what of the body is there, and whether the client was allowed to send more for it. No error and nothing means
-// that more is to come.
+// take returns the buffered part of the body, and whether it granted the client more window. No data and no error means that more is to
+// come.
 func (x *exchange) take(p []byte) (n int, granted bool, err error) {
 	c, s := x.s.conn, &x.s
 	c.mu.Lock()
@@ -163,13 +163,13 @@ func (x *exchange) take(p []byte) (n int, granted bool, err error) {
 // Close implements io.Closer. It does not drain the rest of the body.
 func (b *body) Close() error { return nil }
 
-// limit is until when something may take. The connection's mutex guards it.
+// limit is a deadline. The connection's mutex guards it.
 type limit struct {
 	timer *time.Timer
 	past  bool
 }
 
-// lift takes the limit off.
+// lift clears the deadline.
 func (l *limit) lift() {
 	if l.timer != nil {
 		l.timer.Stop()
@@ -177,7 +177,7 @@ func (l *limit) lift() {
 	}
 }
 
-// set sets or lifts the limit; wake is called when it is over.
+// set sets or clears the deadline. wake is called when it expires.
 func (x *exchange) set(l *limit, at time.Time, wake func()) {
 	c := x.s.conn
 	c.mu.Lock()

@@ -8,11 +8,11 @@ import (
 const (
 	// idleWorker is how long a goroutine without calls is kept.
 	idleWorker = 5 * time.Second
-	// maxScratch is the largest buffer that is kept for the next answer.
+	// maxScratch is the largest buffer that is kept for the next response.
 	maxScratch = 64 << 10
 )
 
-// crew is goroutines that handlers run on. They are kept for the next call, with the stack that they have grown.
+// crew is a pool of goroutines for handlers. They are reused for the next call, with the stack that they have grown.
 type crew struct {
 	work chan *stream
 	over <-chan struct{} // closed when there are no more calls
@@ -23,12 +23,12 @@ func newCrew(over <-chan struct{}) crew {
 	return crew{work: make(chan *stream), over: over, all: new(sync.WaitGroup)}
 }
 
-// start runs a call on a goroutine that waits for work, or on a new one.
+// start runs a call on an idle goroutine, or on a new one.
 func (w crew) start(call *stream) {
 	select {
 	case w.work <- call:
 	default:
-		w.all.Add(1) // who waits for all has first seen to it that no call begins
+		w.all.Add(1) // the caller of Wait first ensures that no call starts
 		go w.run(call)
 	}
 }

@@ -15,15 +15,15 @@ import (
 	"golang.org/x/net/http2/hpack"
 )
 
-// answerBuffer is how much of an answer is held back until its handler returns or flushes: all of a small one, which then is
-// one write, and whose length the client is told.
+// answerBuffer is how much of a response is buffered until its handler returns or flushes. A small response fits entirely, so it takes one
+// write and gets a Content-Length.
 const answerBuffer = maxFrame
 
-// errGone is what is said of a client that has reset its stream or closed its connection.
+// errGone is the error for a client that has reset its stream or closed its connection.
 var errGone = errors.New("transport: the client has gone")
 
-// exchange is a request that an http.Handler answers: its http.ResponseWriter, and behind it the body. Like any
-// http.ResponseWriter it is used by one goroutine.
+// exchange is a request that an http.Handler serves: its http.ResponseWriter, and its body. Like any http.ResponseWriter it is used by one
+// goroutine.
 type exchange struct {
 	s       stream
 	visitor *visitor
@@ -31,28 +31,28 @@ type exchange struct {
 	refused *refusal
 
 	header   http.Header
-	fields   []hpack.HeaderField // of the header when the code was said
+	fields   []hpack.HeaderField // the header at the time of WriteHeader
 	code     int                 // 0 until then
-	length   int64               // that the handler has announced, or -1
+	length   int64               // as declared by the handler, or -1
 	written  int64
-	buffer   []byte   // has not been sent
-	begun    bool     // the headers have been
-	bare     bool     // no body follows them
-	trailers []string // that the handler has announced
+	buffer   []byte   // not sent yet
+	begun    bool     // the headers have been sent
+	bare     bool     // no body follows the headers
+	trailers []string // as declared by the handler
 	expects  bool     // the client waits for 100 Continue
-	flows    bool     // the handler flushes: nothing is held back any more
+	flows    bool     // the handler flushes, so nothing is buffered any more
 	over     bool     // the handler has returned
 
 	// Guarded by the connection's mutex.
-	announced int64       // how long the body is, or -1
-	came      int64       // of it
-	room      []byte      // that s.in is a part of
-	late      http.Header // trailers of the client
+	announced int64       // the declared length of the body, or -1
+	came      int64       // bytes of the body received
+	room      []byte      // the buffer that backs s.in
+	late      http.Header // the client's trailers
 	reading   limit
 	writing   limit
 }
 
-// visit takes in headers: of a request, or behind its body.
+// visit receives a header block: a request's headers, or its trailers.
 func (c *conn) visit(flags byte, id uint32, block []byte) error {
 	v := c.visitor
 	defer v.reader.forget()
@@ -84,12 +84,12 @@ func (c *conn) visit(flags byte, id uint32, block []byte) error {
 	return nil
 }
 
-// run has the handler answer. It returns a buffer for the next.
+// run calls the handler. It returns a buffer for the next request.
 func (x *exchange) run(scratch []byte) []byte {
 	x.buffer = scratch[:0]
 	returned := false
 	defer func() {
-		if !returned { // but panicked, or called runtime.Goexit
+		if !returned { // it panicked, or called runtime.Goexit
 			x.fail(recover())
 		}
 		x.forget()
@@ -109,9 +109,9 @@ func (x *exchange) run(scratch []byte) []byte {
 	if x.code == 0 {
 		x.WriteHeader(http.StatusOK)
 	}
-	_ = x.send(x.buffer, true) // who should learn of an error is gone
+	_ = x.send(x.buffer, true) // the handler has returned, so an error has no recipient
 	returned = true
-	scratch, x.buffer = x.buffer, nil // the next answer's, whatever the handler has left behind
+	scratch, x.buffer = x.buffer, nil // for the next response, even if the handler kept a reference
 	return scratch
 }
 
@@ -131,13 +131,13 @@ func (x *exchange) fail(v any) {
 	logf("http: panic serving %v: %v\n%s", x.visitor.remote, v, debug.Stack())
 }
 
-// reset ends the stream before its answer is complete, and the handler's context with it. The mutex is held.
+// reset ends the stream before its response is complete, and cancels the handler's context. The mutex is held.
 func (x *exchange) reset(code uint32) {
 	if c := x.s.conn; !x.s.gone && !c.dead {
 		c.out = appendReset(c.out, x.s.id, code)
 		delete(c.streams, x.s.id)
 		x.s.end()
-		x.s.cancel() // which waits for nobody
+		x.s.cancel() // does not block
 	}
 }
 
@@ -152,7 +152,7 @@ func (x *exchange) forget() {
 	x.visitor.tell()
 }
 
-// leave gives up the request's place, and lets nothing that the handler has left behind read or write. The mutex is held.
+// leave releases the request's slot, and stops goroutines that outlive the handler from reading or writing. The mutex is held.
 func (x *exchange) leave() {
 	if x.over {
 		return
@@ -202,7 +202,7 @@ func (x *exchange) WriteHeader(code int) {
 			x.fields = slices.DeleteFunc(x.fields, func(f hpack.HeaderField) bool { return f.Name == "content-length" })
 		}
 	}
-	if c := x.s.conn; h.Get("Connection") == "close" { // the client is to open another one, as with package net/http
+	if c := x.s.conn; h.Get("Connection") == "close" { // the client should open a new one, as with package net/http
 		c.mu.Lock()
 		leaves := c.draining
 		c.mu.Unlock()
@@ -212,7 +212,7 @@ func (x *exchange) WriteHeader(code int) {
 	}
 }
 
-// inform sends headers that are no answer yet.
+// inform sends an informational response.
 func (x *exchange) inform(code int, fields []hpack.HeaderField) {
 	c := x.s.conn
 	c.mu.Lock()
@@ -231,7 +231,7 @@ func (x *exchange) Write(p []byte) (int, error) {
 	x.written += int64(len(p))
 	switch {
 	case x.bare && x.request.Method == http.MethodHead:
-		x.buffer = append(x.buffer, p[:min(len(p), answerBuffer-len(x.buffer))]...) // which tells the content's type
+		x.buffer = append(x.buffer, p[:min(len(p), answerBuffer-len(x.buffer))]...) // for detecting the content type
 		return len(p), nil
 	case x.bare:
 		return 0, http.ErrBodyNotAllowed
@@ -266,19 +266,19 @@ func (x *exchange) FlushError() error {
 		x.WriteHeader(http.StatusOK)
 	}
 	err := x.push()
-	x.flows, x.buffer = true, nil // it may be long until the end
+	x.flows, x.buffer = true, nil // the response may last a long time
 	x.s.conn.flushSoon()
 	return err
 }
 
-// push sends what was held back.
+// push sends the buffered data.
 func (x *exchange) push() error {
 	err := x.send(x.buffer, false)
 	x.buffer = x.buffer[:0]
 	return err
 }
 
-// complete adds to the headers what the handler has left out. The mutex is held.
+// complete adds the headers that the handler has omitted. The mutex is held.
 func (x *exchange) complete(body []byte, last bool) {
 	if _, said := x.header["Date"]; !said {
 		x.fields = append(x.fields, hpack.HeaderField{Name: "date", Value: x.visitor.writer.now()})
@@ -295,8 +295,8 @@ func (x *exchange) complete(body []byte, last bool) {
 	}
 }
 
-// send puts a part of the answer behind what waits to be written, after the headers if it is the first, and before that
-// waits while the client has much to read.
+// send queues a part of the response for writing, preceded by the headers if it is the first part. It first waits while the client has a
+// large backlog.
 func (x *exchange) send(p []byte, last bool) error {
 	c, s, ends := x.s.conn, &x.s, last
 	var trailers []hpack.HeaderField
@@ -356,28 +356,28 @@ func (x *exchange) send(p []byte, last bool) error {
 		c.out = appendFrameHeader(c.out, 0, frameData, flagEndStream, s.id)
 	}
 	switch {
-	case ends: // at once: the client may know before this goroutine goes on, and send its next request
+	case ends: // at once: the client may send its next request before this goroutine resumes
 		x.leave()
-	case len(c.out) > answerBuffer/4: // the end may be far
+	case len(c.out) > answerBuffer/4: // the response may last a long time
 		c.beginFlusher()
 		c.wantFlush()
 	}
 	return nil
 }
 
-// wait waits until it is worth while to try again. The mutex is held, but not meanwhile.
+// wait blocks until a retry may succeed. The caller holds the mutex, which is released while waiting.
 func (x *exchange) wait() {
 	c, s := x.s.conn, &x.s
 	if s.writable == nil {
 		s.writable = make(chan struct{})
 	}
-	if s.window > 0 && !s.queued { // else it is woken when its window has grown
+	if s.window > 0 && !s.queued { // otherwise it is woken when its window grows
 		s.queued = true
 		c.blocked = append(c.blocked, s)
 	}
 	writable := s.writable
 	c.mu.Unlock()
 	c.flushSoon()
-	<-writable // closed also when the stream ends, or the time to write
+	<-writable // also closed when the stream ends or the write deadline passes
 	c.mu.Lock()
 }

@@ -11,13 +11,13 @@ import (
 	"golang.org/x/net/http2/hpack"
 )
 
-// requestReader makes requests of header blocks.
+// requestReader builds requests from header blocks.
 type requestReader struct {
 	decoder *hpack.Decoder
 	most    int
-	names   map[string]string // as they are in a http.Header, by those on the wire; few
+	names   map[string]string // a small cache of canonical names, by wire name
 
-	// Of the block that is read.
+	// The state of the current block.
 	fields                                    []hpack.HeaderField // without the pseudo headers
 	method, scheme, authority, path, protocol string
 	size                                      int
@@ -25,10 +25,10 @@ type requestReader struct {
 }
 
 const (
-	// maxNames bounds the names of headers that a connection remembers, and maxName each of them.
+	// maxNames bounds the number of header names that a connection caches, and maxName the length of each.
 	maxNames = 100
 	maxName  = 64
-	// maxFields is how many fields a connection keeps the place of.
+	// maxFields is how many fields a connection keeps memory for.
 	maxFields = 64
 )
 
@@ -39,7 +39,7 @@ func newRequestReader(most int) *requestReader {
 	return r
 }
 
-// read decodes a block. All have to be read, for what they put into the table.
+// read decodes a block. Every block must be decoded, since it updates the HPACK table.
 func (r *requestReader) read(block []byte) error {
 	_, err := r.decoder.Write(block)
 	if err == nil {
@@ -51,7 +51,7 @@ func (r *requestReader) read(block []byte) error {
 	return nil
 }
 
-// forget drops what was read: it may be much, and long until the next block.
+// forget drops the decoded fields: they may be large, and the next block may be a long time away.
 func (r *requestReader) forget() {
 	if clear(r.fields); cap(r.fields) > maxFields {
 		r.fields = nil
@@ -102,7 +102,7 @@ func hasUpper(s string) bool {
 	return false
 }
 
-// name returns a header's name as a http.Header has it.
+// name returns the canonical name of a header.
 func (r *requestReader) name(wire string) string {
 	name, known := r.names[wire]
 	if !known {
@@ -117,7 +117,7 @@ func (r *requestReader) name(wire string) string {
 // header returns the fields of the block.
 func (r *requestReader) header() http.Header {
 	h := make(http.Header, len(r.fields))
-	values := make([]string, len(r.fields)) // of all headers, most of which have one
+	values := make([]string, len(r.fields)) // shared by all headers, most of which have one value
 	for i, f := range r.fields {
 		name := r.name(f.Name)
 		if old := h[name]; old != nil {
@@ -130,19 +130,19 @@ func (r *requestReader) header() http.Header {
 	return h
 }
 
-// trailers reports whether the block can stand behind a body.
+// trailers reports whether the block is valid as trailers.
 func (r *requestReader) trailers() bool {
 	return !r.malformed && r.size <= r.most && r.method+r.scheme+r.authority+r.path+r.protocol == ""
 }
 
-// refusal is what a request is answered without its handler being asked.
+// refusal is the response to a request that is rejected without calling its handler.
 type refusal struct {
 	code int
 	why  string
 }
 
-// request makes a request of the block, without a body. It returns nil for one that breaks HTTP/2's rules so that no
-// answer would be right.
+// request builds a request, without a body, from the block. It returns nil if the block is malformed under HTTP/2, so that no response
+// would be correct.
 func (r *requestReader) request(ctx context.Context, v *visitor) (*http.Request, *refusal) {
 	if r.size > r.most {
 		return &http.Request{Method: r.method}, &refusal{http.StatusRequestHeaderFieldsTooLarge, "the headers are too large: " + strconv.Itoa(r.most) + " bytes are read"}
@@ -187,8 +187,8 @@ func (r *requestReader) request(ctx context.Context, v *visitor) (*http.Request,
 	return req, checkConnection(req.Header)
 }
 
-// hostOf returns whom a request is for, and takes it out of the header. There is one answer, or it is malformed: who hands the
-// request on could otherwise see another one. RFC 9113, 8.3.1.
+// hostOf returns a request's host, and removes it from the header. A request with an ambiguous host is malformed: a proxy that forwards it
+// could otherwise see a different host. RFC 9113, 8.3.1.
 func hostOf(authority string, h http.Header) (host string, ok bool) {
 	host = authority
 	if said := h["Host"]; len(said) > 0 {
@@ -201,7 +201,7 @@ func hostOf(authority string, h http.Header) (host string, ok bool) {
 	return host, host == "" || (httpguts.ValidHostHeader(host) && !strings.Contains(host, "@"))
 }
 
-// checkConnection refuses headers that are about a connection, which HTTP/2 has no place for: RFC 9113, 8.2.2.
+// checkConnection rejects connection-specific headers, which HTTP/2 forbids: RFC 9113, 8.2.2.
 func checkConnection(h http.Header) *refusal {
 	for _, name := range [...]string{"Connection", "Proxy-Connection", "Transfer-Encoding", "Upgrade", "Keep-Alive"} {
 		if _, has := h[name]; has {
@@ -216,7 +216,7 @@ func checkConnection(h http.Header) *refusal {
 	return nil
 }
 
-// declareTrailers puts the names of the trailers that the client will send where their values will be.
+// declareTrailers adds the names of the trailers that the client has declared to the map that will hold their values.
 func declareTrailers(req *http.Request) {
 	for _, name := range trailerNames(req.Header) {
 		if req.Trailer == nil {

@@ -14,9 +14,9 @@ import (
 const HTTP2 = "h2"
 
 const (
-	// webStreams is how many requests an http.Server's client can have at once on a connection: net/http's number.
+	// webStreams is the limit of concurrent requests on one connection of an http.Server, the same as in net/http.
 	webStreams = 250
-	// webWindow is what a client may send on a connection, or a stream of it, that no handler has read.
+	// webWindow is the flow control window of a connection, and of each stream: how much a client may send that no handler has read.
 	webWindow = 1 << 20
 )
 
@@ -66,10 +66,10 @@ func (s *Server) serveWeb(_ *http.Server, nc *tls.Conn, handler http.Handler) {
 	s.host(nc, &state, handler)
 }
 
-// host returns when the connection and all its handlers have ended.
+// host returns when the connection has closed and all its handlers have returned.
 func (s *Server) host(nc net.Conn, state *tls.ConnectionState, handler http.Handler) {
 	base := context.Background()
-	if h, ok := handler.(interface{ BaseContext() context.Context }); ok { // how net/http hands it on, also to golang.org/x/net/http2
+	if h, ok := handler.(interface{ BaseContext() context.Context }); ok { // how net/http passes it, also to golang.org/x/net/http2
 		base = h.BaseContext()
 	}
 	ctx, cancel := context.WithCancel(context.WithValue(base, http.ServerContextKey, s.web))
@@ -92,7 +92,7 @@ func (s *Server) host(nc net.Conn, state *tls.ConnectionState, handler http.Hand
 	c.visitor.crew.all.Wait()
 }
 
-// leaveAll has the clients go elsewhere. http.Server.Shutdown calls it, and waits until their connections have ended.
+// leaveAll tells the clients to go elsewhere. http.Server.Shutdown calls it, and waits until their connections have closed.
 func (s *Server) leaveAll() {
 	s.mu.Lock()
 	s.draining = true
@@ -102,15 +102,15 @@ func (s *Server) leaveAll() {
 	}
 	s.mu.Unlock()
 	for _, c := range conns {
-		go c.leave() // ends with its connection at the latest
+		go c.leave() // returns when its connection closes, if not before
 	}
 }
 
-// visitor is what a connection has of an http.Server's client.
+// visitor is the per-connection state for a client of an http.Server.
 type visitor struct {
 	conn    *conn
 	handler http.Handler
-	base    context.Context // of all requests; has ended when the connection has
+	base    context.Context // of all requests; canceled when the connection closes
 	tls     *tls.ConnectionState
 	remote  string
 	reader  *requestReader
@@ -118,9 +118,9 @@ type visitor struct {
 	crew    crew
 
 	// Guarded by the connection's mutex.
-	owed    int64     // bytes that were read, and that the client was not told of yet
-	credit  int64     // told, and not counted by the reader yet
-	quiet   time.Time // since when there is no request; zero while there is one
+	owed    int64     // bytes that were read but not yet credited to the client
+	credit  int64     // credited, but not yet counted by the reader
+	quiet   time.Time // when the connection became idle; zero while it has a request
 	told    http.ConnState
 	telling bool
 }
@@ -134,8 +134,8 @@ func newVisitor(c *conn, handler http.Handler, base context.Context, state *tls.
 
 func (v *visitor) server() *http.Server { return v.conn.server.web }
 
-// tell tells the server's hook whether the connection has requests. It is called without the mutex after their number has
-// changed; one goroutine at a time calls the hook, so that the last word is right.
+// tell reports to the server's ConnState hook whether the connection has requests. It is called without the mutex after their number has
+// changed. One goroutine at a time calls the hook, so that the last state reported is correct.
 func (v *visitor) tell() {
 	c := v.conn
 	c.mu.Lock()
@@ -151,7 +151,7 @@ func (v *visitor) tell() {
 		case v.quiet.IsZero():
 			v.quiet = time.Now()
 		}
-		if v.told == http.StateNew { // nobody is idle at first
+		if v.told == http.StateNew { // a new connection becomes active first
 			state = http.StateActive
 		}
 		hook := v.server().ConnState
@@ -167,7 +167,7 @@ func (v *visitor) tell() {
 	}
 }
 
-// patience returns how long the connection may go on without a request, and whether it has been. The mutex is held.
+// patience returns how much longer the connection may stay idle, and whether its idle timeout has passed. The mutex is held.
 func (v *visitor) patience() (left time.Duration, over bool) {
 	limit := cmp.Or(v.server().IdleTimeout, v.server().ReadTimeout) // as package net/http
 	switch {
@@ -180,7 +180,7 @@ func (v *visitor) patience() (left time.Duration, over bool) {
 	return max(left, time.Millisecond), left <= 0
 }
 
-// release lets the client send as much as a handler has read, or nobody will. The mutex is held.
+// release credits the client with bytes that a handler has read or that were discarded. The mutex is held.
 func (v *visitor) release(n int) {
 	v.owed += int64(n)
 	if v.owed < webWindow/4 || v.conn.dead {

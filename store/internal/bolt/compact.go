@@ -17,13 +17,13 @@ import (
 	"github.com/keelson-dev/keelson/store/internal/filesystem"
 )
 
-// compactSuffix is what the file is called that Compact writes, behind the bolt file's name.
+// compactSuffix is appended to the bolt file's name for the file that Compact writes.
 const compactSuffix = ".compact.tmp"
 
 // compactBatch is how many bytes Compact copies in one transaction.
 const compactBatch = 1 << 20
 
-// Compact writes the bolt file of dir anew, as small as it can be, and returns the sizes before and after.
+// Compact rewrites the bolt file of dir at its minimum size, and returns the sizes before and after.
 func Compact(ctx context.Context, dir string) (before, after int64, err error) {
 	path := filepath.Join(dir, File)
 	fresh := path + compactSuffix
@@ -55,7 +55,7 @@ func Compact(ctx context.Context, dir string) (before, after int64, err error) {
 	if after, err = fileSize(fresh); err != nil {
 		return 0, 0, err
 	}
-	if runtime.GOOS == "windows" { // where a file that is open can't be replaced
+	if runtime.GOOS == "windows" { // where an open file cannot be replaced
 		if err := from.Close(); err != nil {
 			return 0, 0, err
 		}
@@ -74,7 +74,7 @@ func fileSize(path string) (int64, error) {
 	return info.Size(), nil
 }
 
-// lock checks a bolt file and opens it, so that nobody else can.
+// lock checks a bolt file and opens it exclusively.
 func lock(path string) (db *bbolt.DB, err error) {
 	if err := checkFile(path); err != nil {
 		return nil, err
@@ -89,7 +89,7 @@ func lock(path string) (db *bbolt.DB, err error) {
 	return db, err
 }
 
-// copyFile copies what a bolt file holds to a new one, and checks that.
+// copyFile copies the contents of a bolt file to a new one, and verifies the copy.
 func copyFile(from *bbolt.DB, path string) error {
 	to, err := bbolt.Open(path, 0o600, &bbolt.Options{Timeout: lockTimeout, NoSync: true, NoFreelistSync: true, FreelistType: bbolt.FreelistMapType})
 	if err != nil {

@@ -1,3 +1,2 @@
-// Package bolt is raft-boltdb's log store in a bolt file that is checked before it is mapped into memory, and that can be
-// written anew to be smaller.
+// Package bolt wraps raft-boltdb's log store. Its bolt file is checked before it is mapped into memory, and can be compacted.
 package bolt

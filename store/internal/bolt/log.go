@@ -20,14 +20,14 @@ import (
 const (
 	// Name is the name of the log store in a bolt file.
 	Name = "bolt"
-	// File is its file.
+	// File is the name of its file.
 	File = "raft.db"
-	// lockTimeout is how long another holder of the directory is waited for, such as a process that is just ending.
+	// lockTimeout is how long to wait for another holder of the directory, such as a process that is just exiting.
 	lockTimeout = time.Second
 )
 
-// Log is a log store in a bolt file. Bolt reads memory mapped from the file, so that what is wrong with that shows
-// as a fault or a panic: they become errors.
+// Log is a log store in a bolt file. Bolt reads the file through a memory mapping, so corruption shows as a fault or a panic. Log turns
+// those into errors.
 type Log struct {
 	bolt backend
 	path string
@@ -47,10 +47,10 @@ var (
 	_ raft.StableStore = (*Log)(nil)
 )
 
-// errNotFound is what Raft takes for a missing key, by its text.
+// errNotFound is the error that Raft recognizes, by its text, as a missing key.
 var errNotFound = errors.New("not found")
 
-// Open opens or makes the file. Errors are fault.ErrLocked while another holds it, and fault.ErrCorrupt.
+// Open opens or creates the file. It returns fault.ErrLocked while another process holds it, and fault.ErrCorrupt for a corrupt file.
 func Open(dir string) (*Log, error) {
 	path := filepath.Join(dir, File)
 	if info, err := os.Stat(path); errors.Is(err, fs.ErrNotExist) || (err == nil && info.Size() == 0) {
@@ -63,7 +63,7 @@ func Open(dir string) (*Log, error) {
 	return openFile(path)
 }
 
-// Read opens a bolt file that exists without changing it. Others that read may have it open too.
+// Read opens an existing bolt file read-only. Other readers may have it open too.
 func Read(dir string) (*Log, error) {
 	s := &Log{path: filepath.Join(dir, File)}
 	if _, err := os.Stat(s.path); err != nil {
@@ -85,7 +85,7 @@ func Read(dir string) (*Log, error) {
 	return s, nil
 }
 
-// makeFile puts an empty bolt file in place when all of it is on disk: half of one would look like a damaged one.
+// makeFile creates an empty bolt file atomically: a partial file would look corrupt.
 func makeFile(dir string) error {
 	path := filepath.Join(dir, File)
 	if err := files.Remove(path + ".tmp"); err != nil && !errors.Is(err, fs.ErrNotExist) {
@@ -105,7 +105,7 @@ func makeFile(dir string) error {
 	return nil
 }
 
-// openFile opens a file that has been looked at, or makes one.
+// openFile opens a file that has been checked, or creates one.
 func openFile(path string) (*Log, error) {
 	s := &Log{path: path}
 	var opened *os.File
@@ -131,7 +131,7 @@ func openFile(path string) (*Log, error) {
 	if s.file, err = filesystem.PresenceOf(opened, path); err != nil {
 		return nil, errors.Join(err, s.Close())
 	}
-	// Compact may have put another file in this one's place while its lock was waited for.
+	// Compact may have replaced the file while this call waited for its lock.
 	if s.file.Lost() != nil {
 		return nil, errors.Join(fmt.Errorf("%w: %s is just being replaced", fault.ErrLocked, s.path), s.Close())
 	}
@@ -144,7 +144,7 @@ func openFile(path string) (*Log, error) {
 // LogLost implements package store's LogPresence.
 func (s *Log) LogLost() error { return s.file.Lost() }
 
-// run makes an error that names the file of what goes wrong in f. What Raft looks for stays as it is.
+// run calls f, and turns a failure into an error that names the file. Errors that Raft compares are returned unchanged.
 func (s *Log) run(f func() error) error {
 	err := fault.Guard(f)
 	switch {

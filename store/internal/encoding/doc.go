@@ -1,2 +1,2 @@
-// Package encoding has the numbers and byte strings of which the store's commands, messages and file headers are made.
+// Package encoding encodes the numbers and byte strings of the store's commands, messages and file headers.
 package encoding

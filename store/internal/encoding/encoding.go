@@ -19,7 +19,7 @@ type Decoder struct {
 	Err  error
 }
 
-// Fail ends the decoding: what says what is wrong.
+// Fail ends the decoding with an error that what describes.
 func (d *Decoder) Fail(what string) {
 	if d.Err == nil {
 		d.Err = fmt.Errorf("%w: the encoded data %s", fault.ErrCorrupt, what)
@@ -27,7 +27,7 @@ func (d *Decoder) Fail(what string) {
 	d.Rest = nil
 }
 
-// End returns the error, also if there is more to read.
+// End returns the decoding error. Unread data is an error too.
 func (d *Decoder) End() error {
 	if len(d.Rest) > 0 {
 		d.Fail("has bytes left over")
@@ -79,7 +79,7 @@ func (d *Decoder) Int() int64 {
 	return n
 }
 
-// Count reads the length of a list, of which every element takes a byte at least.
+// Count reads the length of a list whose elements take at least one byte each.
 func (d *Decoder) Count() int {
 	n := d.Uint()
 	if n > uint64(len(d.Rest)) {

@@ -5,8 +5,7 @@ import (
 	"runtime/debug"
 )
 
-// Guard runs f, which reads memory mapped from a file, and makes an error of a fault or panic: that is how bolt meets
-// a damaged file.
+// Guard runs f, which reads a memory-mapped file, and turns a fault or panic into an error: that is how bolt reacts to a corrupt file.
 func Guard(f func() error) (err error) {
 	defer debug.SetPanicOnFault(debug.SetPanicOnFault(true))
 	defer func() {

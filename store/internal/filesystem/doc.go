@@ -1,3 +1,3 @@
-// Package filesystem has what the store needs of the system's files beyond package os: names that are on disk, files that
-// are still where they were, and how much room there is.
+// Package filesystem provides the file operations that the store needs beyond package os: syncing directories, detecting files that were
+// removed or replaced, and measuring free space.
 package filesystem

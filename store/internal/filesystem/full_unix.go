@@ -7,7 +7,7 @@ import (
 	"syscall"
 )
 
-// Full reports whether an error says that the disk, or what the user may have of it, is full.
+// Full reports whether an error means that the disk is full or the user's quota is exhausted.
 func Full(err error) bool {
 	return errors.Is(err, syscall.ENOSPC) || errors.Is(err, syscall.EDQUOT)
 }

@@ -7,5 +7,5 @@ import (
 	"time"
 )
 
-// LockToRead does nothing: where a lock keeps others from reading, reading says so.
+// LockToRead does nothing: on systems where a lock blocks other readers, the read itself fails.
 func LockToRead(*os.File, time.Duration) error { return nil }

@@ -5,7 +5,7 @@ import (
 	"os"
 )
 
-// Occupy makes the file at path take up size bytes of its disk. Its content means nothing.
+// Occupy makes the file at path take up size bytes of its disk. Its content is arbitrary.
 func Occupy(path string, size int64) (err error) {
 	f, err := os.OpenFile(path, os.O_WRONLY|os.O_CREATE, 0o600)
 	if err != nil {

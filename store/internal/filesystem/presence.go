@@ -9,14 +9,14 @@ import (
 	"runtime"
 )
 
-// Presence is the file that a name stood for when it was opened. A process goes on writing to a file whose name is gone:
-// what it acknowledges then is lost when it ends, and nothing fails before.
+// Presence identifies the file that a name referred to when it was opened. A process can keep writing to a file that was unlinked: the
+// writes that it then acknowledges are lost when it exits, and nothing fails before that.
 type Presence struct {
 	path string
 	info fs.FileInfo
 }
 
-// PresenceOf takes note of a file that is open. Its path is made absolute where that can be done.
+// PresenceOf records the identity of an open file. Its path is made absolute if possible.
 func PresenceOf(file *os.File, path string) (Presence, error) {
 	info, err := file.Stat()
 	if absolute, absErr := filepath.Abs(path); absErr == nil {
@@ -25,7 +25,7 @@ func PresenceOf(file *os.File, path string) (Presence, error) {
 	return Presence{path, info}, err
 }
 
-// Lost returns an error if the name is gone or stands for another file. What can't be found out is not lost.
+// Lost returns an error if the name is gone or refers to another file. If that cannot be determined, it returns nil.
 func (p Presence) Lost() error {
 	if p.info == nil {
 		return nil
@@ -40,7 +40,7 @@ func (p Presence) Lost() error {
 	return nil
 }
 
-// Replaced reports whether the name of an open file now stands for another. On Windows that cannot happen, and os.SameFile would report
+// Replaced reports whether the name of an open file now refers to another file. On Windows that cannot happen, and os.SameFile would report
 // a failure to identify the file as a difference.
 func Replaced(open, now fs.FileInfo) bool {
 	return runtime.GOOS != "windows" && !os.SameFile(open, now)

@@ -7,7 +7,7 @@ import (
 	"golang.org/x/sys/windows"
 )
 
-// Free returns what this user may still write on the disk that dir is on.
+// Free returns the space available to this user on the disk that holds dir.
 func Free(dir string) (int64, error) {
 	path, err := windows.UTF16PtrFromString(dir)
 	if err != nil {
@@ -20,7 +20,7 @@ func Free(dir string) (int64, error) {
 	return int64(min(free, 1<<62)), nil
 }
 
-// Full reports whether an error says that the disk, or what the user may have of it, is full.
+// Full reports whether an error means that the disk is full or the user's quota is exhausted.
 func Full(err error) bool {
 	return errors.Is(err, windows.ERROR_DISK_FULL) || errors.Is(err, windows.ERROR_HANDLE_DISK_FULL) ||
 		errors.Is(err, windows.ERROR_DISK_QUOTA_EXCEEDED) || errors.Is(err, syscall.ENOSPC) // the latter from a portable LogStore

@@ -7,8 +7,8 @@ import (
 	"syscall"
 )
 
-// SyncDir makes the names in a directory durable, where the system can. Who writes something after that may ignore its
-// error: the write fails if the disk has a problem.
+// SyncDir makes the entries of a directory durable, if the system supports that. A caller that writes afterwards may ignore the error: the
+// write fails if the disk has a problem.
 func SyncDir(dir string) error {
 	if runtime.GOOS == "windows" {
 		return nil
@@ -19,7 +19,7 @@ func SyncDir(dir string) error {
 	}
 	err = f.Sync()
 	if errors.Is(err, syscall.EINVAL) || errors.Is(err, errors.ErrUnsupported) {
-		err = nil // a file system that has no such thing
+		err = nil // the file system does not support it
 	}
 	return errors.Join(err, f.Close())
 }

@@ -1,3 +1,3 @@
-// Package mutant shows that tests notice known bugs. It builds the tests of a package with the bugs in the package's code,
-// which has no trace of them otherwise, and a test runs itself again in that build, with one bug at a time.
+// Package mutant shows that tests detect known bugs. It builds a package's tests with the bugs injected into its code, which otherwise has
+// no trace of them. A test then reruns itself in that build, with one bug at a time.
 package mutant

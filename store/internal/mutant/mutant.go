@@ -13,24 +13,24 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-// variable names the bug that a process has.
+// variable is the environment variable that names a process's bug.
 const variable = "KEELSON_BUG"
 
-// None is a bug that nothing asks for.
+// None is a bug name that enables no bug.
 const None = "none"
 
-// Edit puts a bug into the package: the name of a file, what is right and has to stand there once, and what is wrong in its
-// place, where bug(name) says whether that bug is wanted.
+// Edit injects a bug into the package. It holds a file name, the correct text, which must occur exactly once, and its faulty replacement,
+// in which bug(name) reports whether that bug is enabled.
 type Edit [3]string
 
-// Bug returns the bug that this process has; it is empty outside of Tests.Run.
+// Bug returns the bug that is enabled in this process. It is empty outside of Tests.Run.
 func Bug() string { return os.Getenv(variable) }
 
-// Tests are a package's tests, with its bugs.
+// Tests are a package's tests, compiled with its bugs.
 type Tests struct{ binary string }
 
-// Build compiles the tests of the package in the current directory. What the edits need beside the package is in Go files
-// of the folder with, if that is not empty.
+// Build compiles the tests of the package in the current directory. Unless with is empty, it is a directory of additional Go files that the
+// edits need.
 func Build(t testing.TB, with string, edits []Edit) Tests {
 	t.Helper()
 	dir, err := os.Getwd()
@@ -75,8 +75,8 @@ func Build(t testing.TB, with string, edits []Edit) Tests {
 	return Tests{binary}
 }
 
-// Run runs the test t in a process that has the bug, and returns what it fails with there, as text that begins with wrong;
-// it is empty if the test passes.
+// Run runs the test t in a process that has the bug, and returns its failure message, which begins with wrong. It returns "" if the test
+// passes.
 func (tests Tests) Run(t *testing.T, bug, wrong string, args ...string) string {
 	t.Helper()
 	var name []string

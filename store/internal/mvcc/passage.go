@@ -1,7 +1,7 @@
 package mvcc
 
-// Visits returns how many keys from from on and below to an ascent has to look at, those too that are deleted; to "" means
-// that there is no end. With a limit it ends at the first existing key that is too many, and it counts no further than most.
+// Visits returns how many keys in [from, to) an ascending scan has to visit, including deleted ones. An empty to means no upper bound. With
+// a limit, the scan ends at the first existing key beyond that limit. It counts no further than most.
 func (t *Tree) Visits(from, to string, limit, most int64) int64 {
 	if t.root == nil {
 		return 0
@@ -11,8 +11,8 @@ func (t *Tree) Visits(from, to string, limit, most int64) int64 {
 	return w.items
 }
 
-// passage is an ascent that looks at leaves, and not at the items in them. What it counts does not depend on how the
-// items are spread over leaves, which is another way in a member that was restored; but for what is more than most.
+// passage is an ascending scan that visits leaves rather than their items. Up to most, its count does not depend on how the items are
+// spread over leaves, which differs on a member that was restored.
 type passage struct {
 	from, to string
 	limit    int64 // of existing keys; 0 means none
@@ -21,7 +21,7 @@ type passage struct {
 	live     int64
 }
 
-// pass reports whether the ascent goes on behind the node.
+// pass reports whether the scan continues after the node.
 func (nd *node) pass(w *passage) bool {
 	if nd.inner == nil {
 		first, _ := nd.find(w.from)

@@ -12,26 +12,26 @@ type KV struct {
 	Lease                                int64
 }
 
-// VersionOverhead is what a version costs beside its key and value, roughly.
+// VersionOverhead is the approximate size of a version in addition to its key and value.
 const VersionOverhead = 160
 
-// Version is one version of a key. A tombstone has Version 0 and only Key and ModRevision. It leads to the versions
-// before it, so that the newest stands for all of them; what readers see of it does not change.
+// Version is one version of a key. A tombstone has Version 0 and only Key and ModRevision. It links to the earlier versions, so the newest
+// represents all of them. The fields that readers see are immutable.
 type Version struct {
 	KV
 	Sub   int32    // order among the changes of its revision
-	Depth int32    // how many versions are before it
-	Prev  *Version // the one before; nil if there is none, or it is compacted
-	jump  *Version // one before that is further back, so that a search takes the logarithm of depth
-	Moved *Version // what took its place, while a compaction runs; the state machine's own
+	Depth int32    // the number of earlier versions
+	Prev  *Version // the previous version; nil if there is none, or it was compacted
+	jump  *Version // a version further back, so that a search is logarithmic in Depth
+	Moved *Version // its replacement during a compaction; used only by the state machine
 }
 
 func (v *Version) Tombstone() bool { return v.Version == 0 }
 
 func (v *Version) Name() string { return Text(v.Key) }
 
-// Follow puts a version behind another one, or at the beginning. How far jumps go is as in Myers, "An applicative
-// random-access stack" (1983).
+// Follow links a version after another one, or makes it the first. The jump distances are those of Myers, "An applicative random-access
+// stack" (1983).
 func (v *Version) Follow(prev *Version) {
 	v.Prev, v.jump, v.Depth = prev, prev, 0
 	if prev == nil {
@@ -43,7 +43,7 @@ func (v *Version) Follow(prev *Version) {
 	}
 }
 
-// UpTo returns the newest of a version and those before it that is not after revision, nil if there is none.
+// UpTo returns the newest version at or before revision, starting from this one, or nil if there is none.
 func (v *Version) UpTo(revision int64) *Version {
 	for v != nil && v.ModRevision > revision {
 		if v.jump != nil && v.jump.ModRevision > revision {
@@ -55,7 +55,7 @@ func (v *Version) UpTo(revision int64) *Version {
 	return v
 }
 
-// At returns the version that holds at revision, nil if the key does not exist then.
+// At returns the version that is current at revision, or nil if the key does not exist then.
 func (v *Version) At(revision int64) *Version {
 	if v = v.UpTo(revision); v == nil || v.Tombstone() {
 		return nil
@@ -63,7 +63,7 @@ func (v *Version) At(revision int64) *Version {
 	return v
 }
 
-// Before returns the version before, nil if the key did not exist then, or that is not known any more.
+// Before returns the previous version, or nil if the key did not exist then or that version is no longer known.
 func (v *Version) Before() *Version {
 	if v.Prev == nil || v.Prev.Tombstone() {
 		return nil
@@ -81,7 +81,7 @@ func (v *Version) Since(last *Version) []*Version {
 	return all
 }
 
-// Oldest returns the first of the versions that are kept.
+// Oldest returns the oldest retained version.
 func (v *Version) Oldest() *Version {
 	for v.Prev != nil {
 		v = v.Prev
@@ -89,7 +89,7 @@ func (v *Version) Oldest() *Version {
 	return v
 }
 
-// Chain has versions of a key, oldest first, follow each other, and returns the newest.
+// Chain links the versions of a key, given oldest first, and returns the newest.
 func Chain(versions []*Version) (newest *Version) {
 	for _, v := range versions {
 		v.Follow(newest)
@@ -98,8 +98,8 @@ func Chain(versions []*Version) (newest *Version) {
 	return newest
 }
 
-// Sorted returns versions in the order in which they were made. What that depends on is next to each other while it works: the
-// versions are all over the memory.
+// Sorted returns versions in the order of their creation. It sorts a contiguous copy of the sort keys, since the versions are scattered in
+// memory.
 func Sorted(versions []*Version) []*Version {
 	type place struct {
 		revision int64
@@ -123,5 +123,5 @@ func Sorted(versions []*Version) []*Version {
 	return all
 }
 
-// VersionSize is what a version takes in memory, roughly.
+// VersionSize returns the approximate memory size of a version.
 func VersionSize(v *Version) int64 { return int64(len(v.Key)+len(v.Value)) + VersionOverhead }

@@ -7,7 +7,7 @@ import (
 	"github.com/keelson-dev/keelson/store/internal/wal"
 )
 
-// Compact makes the files of the log as small as they can be, and returns their sizes before and after.
+// Compact shrinks the log's files as far as possible, and returns their sizes before and after.
 func Compact(ctx context.Context, dir string) (before, after int64, err error) {
 	marker, err := readMarker(dir)
 	if err != nil {

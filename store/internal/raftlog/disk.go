@@ -11,20 +11,20 @@ type Disk interface {
 	raft.StableStore
 	raft.MonotonicLogStore
 	Snapshots(logger *zap.Logger) (SnapshotStore, error)
-	// verify reads all that comes after a snapshot of this index.
+	// Verify reads all entries after a snapshot at this index.
 	Verify(snapshot uint64) error
-	// covers is verify, and fails too if the log does not reach up to to.
+	// Covers is like Verify, but also fails if the log does not reach the index to.
 	Covers(from, to uint64) error
 	Usage() (file, free int64)
 	Close() error
 }
 
-// SnapshotStore is a raft.SnapshotStore that is told when a member starts from it.
+// SnapshotStore is a raft.SnapshotStore that is notified when a member starts from it.
 type SnapshotStore interface {
 	raft.SnapshotStore
-	// startWith says that a member starts. Of snapshots that are older than a damaged one only such are given of which
-	// covers says that the log has all entries after from, and up to to at least.
+	// StartWith announces that a member is starting. A snapshot that is older than a corrupt one is then only offered if covers confirms
+	// that the log has all entries after from, at least up to to.
 	StartWith(covers func(from, to uint64) error)
-	// started ends that. It returns what is wrong with snapshots, as far as was noticed.
+	// Started ends the startup phase. It returns the problems that were noticed in snapshots.
 	Started() error
 }

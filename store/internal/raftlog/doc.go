@@ -1,3 +1,3 @@
-// Package raftlog is a member's disk as Raft uses it: a log store, with checksums, encryption and a bound on how long a
-// write may take, in a directory that belongs to it. What Raft reads again soon is kept in memory.
+// Package raftlog is a member's disk as Raft uses it: a log store in a directory of its own, with checksums, encryption and a timeout for
+// writes. Entries that Raft will soon read again are cached in memory.
 package raftlog

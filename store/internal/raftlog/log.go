@@ -18,11 +18,11 @@ import (
 	"github.com/keelson-dev/keelson/store/internal/snapshots"
 )
 
-// Log is the disk of a member with a directory: what the store adds to a log store. Entries are stored as package seal has
-// them. The first error is final: it is reported once, and from then on nothing is stored. Since Raft panics on some errors
-// of its stores, those get an answer that keeps it quiet until it is shut down; nothing that it does then is believed.
+// Log is the disk of a member with a directory: the store's layer on top of a log store. Entries are stored in the format of package seal.
+// The first error is final: it is reported once, and from then on nothing is stored. Since Raft panics on some errors of its stores, those
+// calls return a result that keeps it quiet until it is shut down; nothing that it does after that is trusted.
 type Log struct {
-	Store Store // as it is, for who looks at the files of a member that does not run
+	Store Store // the underlying store, for inspecting the files of a stopped member
 	Dir   string
 	Home  uint64 // the directory's id
 	Seal  *seal.Sealer
@@ -31,15 +31,15 @@ type Log struct {
 	marker filesystem.Presence
 	onFail func(error)
 	failed atomic.Pointer[error]
-	spare  []byte   // for the entries that are stored next; only StoreLogs, which Raft calls once at a time, uses it
-	writes *timeout // nil: without end
+	spare  []byte   // buffer for the next entries; used only by StoreLogs, which Raft never calls concurrently
+	writes *timeout // nil means no timeout
 }
 
 var _ Disk = (*Log)(nil)
 
-// Verify reads every entry after the newest snapshot's, so that damage is found before Raft starts: it could not be
-// told to stop then. Before that there may be gaps, which a restore leaves. A disk that has lost what it said that it
-// had is noticed where something else is newer: the snapshot, or the term of the log.
+// Verify reads every entry after the newest snapshot, so that corruption is found before Raft starts: Raft could not be told to stop then.
+// Earlier entries may have gaps, which a restore leaves. A disk that has lost acknowledged writes is detected if something else is newer:
+// the snapshot, or the term of the log.
 func (s *Log) Verify(snapshot uint64) error {
 	var held []raft.Log
 	size := 0
@@ -54,7 +54,7 @@ func (s *Log) Verify(snapshot uint64) error {
 	return err
 }
 
-// check reads every entry after a snapshot's.
+// check reads every entry after a snapshot's index.
 func (s *Log) check(snapshot uint64, visit func(*raft.Log)) error {
 	first, err := s.FirstIndex()
 	if err != nil {
@@ -94,8 +94,8 @@ func (s *Log) check(snapshot uint64, visit func(*raft.Log)) error {
 	return nil
 }
 
-// Unreadable gives an error in reading what was stored its kind. A missing key and an unknown format are no damage: the
-// files are right, and who is told to replace them would lose them.
+// Unreadable classifies an error from reading stored data. A missing key and an unknown format are not corruption: the files are intact,
+// and a user who is told to replace them would lose them.
 func Unreadable(err error) error {
 	if errors.Is(err, fault.ErrCorrupt) || errors.Is(err, fault.ErrKey) || errors.Is(err, fault.ErrVersion) {
 		return err
@@ -103,7 +103,7 @@ func Unreadable(err error) error {
 	return fmt.Errorf("%w: %w", fault.ErrCorrupt, err)
 }
 
-// Covers implements disk.
+// Covers implements Disk.
 func (s *Log) Covers(from, to uint64) error {
 	last, err := s.LastIndex()
 	if err != nil {
@@ -137,7 +137,7 @@ func (s *Log) GetLog(index uint64, entry *raft.Log) error {
 		return nil
 	}
 	if errors.Is(err, raft.ErrLogNotFound) {
-		return raft.ErrLogNotFound // Raft compares
+		return raft.ErrLogNotFound // unwrapped, since Raft compares it
 	}
 	s.fail(fmt.Errorf("entry %d: %w", index, err))
 	*entry = raft.Log{Index: index, Type: raft.LogNoop}
@@ -155,7 +155,7 @@ func (s *Log) Load(index uint64, entry *raft.Log) error {
 // StoreLog implements raft.LogStore.
 func (s *Log) StoreLog(entry *raft.Log) error { return s.StoreLogs([]*raft.Log{entry}) }
 
-// StoreLogs implements raft.LogStore: all entries with one call.
+// StoreLogs implements raft.LogStore. It stores all entries with one call.
 func (s *Log) StoreLogs(entries []*raft.Log) error {
 	if err := s.failed.Load(); err != nil {
 		return *err
@@ -165,7 +165,7 @@ func (s *Log) StoreLogs(entries []*raft.Log) error {
 		size += len(e.Data) + seal.EntryTrailer
 	}
 	p := slices.Grow(s.spare[:0], size)
-	s.spare = nil // should the disk hang, it is not known what is still read
+	s.spare = nil // if the disk hangs, the write may still be reading it
 	summed := make([]raft.Log, len(entries))
 	pointers := make([]*raft.Log, len(entries))
 	for i, e := range entries {
@@ -186,7 +186,7 @@ func (s *Log) StoreLogs(entries []*raft.Log) error {
 	return err
 }
 
-// SpareBytes is the size up to which the memory for entries is kept for the next ones.
+// SpareBytes is the largest entry buffer that is kept for reuse.
 const SpareBytes = 1 << 20
 
 // store runs f, which writes, and which may outlive this call if the disk hangs.
@@ -234,7 +234,7 @@ func (s *Log) Get(key []byte) ([]byte, error) { return s.Store.Get(key) }
 // GetUint64 implements raft.StableStore.
 func (s *Log) GetUint64(key []byte) (uint64, error) { return s.Store.GetUint64(key) }
 
-// IsMonotonic implements raft.MonotonicLogStore: whether the log store can't have gaps.
+// IsMonotonic implements raft.MonotonicLogStore. It reports whether the log store cannot have gaps.
 func (s *Log) IsMonotonic() bool {
 	m, ok := s.Store.(raft.MonotonicLogStore)
 	return ok && m.IsMonotonic()
@@ -251,7 +251,7 @@ func (s *Log) Usage() (file, free int64) {
 	return 0, 0
 }
 
-// Shrink gives back what the log store can give back.
+// Shrink releases as much disk space as the log store can.
 func (s *Log) Shrink() error {
 	if shrinker, ok := s.Store.(interface{ ShrinkLog() error }); ok {
 		return s.store(shrinker.ShrinkLog)
@@ -270,7 +270,7 @@ func (s *Log) Close() error {
 	return s.writes.close(s.Store.Close, failed)
 }
 
-// Lost returns an error if the directory is no longer where it was, or the log store says so of its files.
+// Lost returns an error if the directory is no longer in place, or the log store reports that of its files.
 func (s *Log) Lost() error {
 	if err := s.marker.Lost(); err != nil {
 		return err
@@ -281,10 +281,11 @@ func (s *Log) Lost() error {
 	return nil
 }
 
-// Limit bounds how long a write may take; nothing does before, nor if it is 0 or less.
+// Limit sets the timeout for writes. There is none before the first call, or if it is 0 or less.
 func (s *Log) Limit(timeout time.Duration) { s.writes = newTimeout(timeout) }
 
-// SealedWith tells by which key each entry is encrypted, until each returns an error. The name is empty where none is.
+// SealedWith calls each with the name of every entry's encryption key, until it returns an error. The name is empty for an unencrypted
+// entry.
 func (s *Log) SealedWith(each func(index uint64, key string) error) error {
 	first, err := s.FirstIndex()
 	if err != nil {

@@ -24,15 +24,15 @@ func opener[L Store](open func(dir string) (L, error)) Opener {
 	}
 }
 
-// openWAL opens or makes the log store that a new directory gets.
+// openWAL opens or creates the default log store for new directories.
 func openWAL(dir string) (*wal.Log, error) { return wal.Open(dir, 0) }
 
-// usualLogs are the log stores that the store opens by itself, by name: what a directory was begun with, it keeps.
+// usualLogs holds the log stores that the store opens by itself, by name. A directory keeps the log store that it was created with.
 func usualLogs() map[string]Opener {
 	return map[string]Opener{walName: opener(openWAL), bolt.Name: opener(bolt.Open)}
 }
 
-// usualLogsIn returns which of them have files in a directory.
+// usualLogsIn returns those of usualLogs that have files in a directory.
 func usualLogsIn(dir string) (names []string) {
 	for _, log := range []struct{ name, file string }{{bolt.Name, bolt.File}, {walName, walName}} {
 		if exists(filepath.Join(dir, log.file)) {
@@ -47,20 +47,20 @@ func exists(path string) bool {
 	return err == nil
 }
 
-// Store is a log store: package store's LogStore, which says what it must do.
+// Store is a log store. Package store's LogStore documents the contract.
 type Store interface {
 	raft.LogStore
 	raft.StableStore
 	Close() error
 }
 
-// Opener opens, or makes, the log store in a directory that exists. Nil means the one that the directory has.
+// Opener opens or creates the log store in an existing directory. Nil means the log store that the directory already uses.
 type Opener func(dir string) (Store, error)
 
 // NotFound is how Raft recognizes that a stable store does not have a key: by its text (v1.7.3, v1.8.0).
 func NotFound(err error) bool { return err != nil && err.Error() == "not found" }
 
-// logName returns what the log store says that it is; empty if it does not.
+// logName returns the name that a log store reports, or "" if it reports none.
 func logName(logs Store) string {
 	if n, ok := logs.(interface{ LogName() string }); ok {
 		return n.LogName()
@@ -68,5 +68,5 @@ func logName(logs Store) string {
 	return ""
 }
 
-// Name returns the same for a member's log.
+// Name returns the name of a member's log store, like logName.
 func (s *Log) Name() string { return logName(s.Store) }

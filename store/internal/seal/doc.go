@@ -1,3 +1,3 @@
-// Package seal is the form in which a member's data are on its disk: the entries of Raft's log, and files. They have
-// checksums, and are encrypted if there are keys.
+// Package seal defines the on-disk format of a member's data: the entries of Raft's log, and files. They have checksums, and are encrypted
+// if there are keys.
 package seal

@@ -13,12 +13,12 @@ import (
 	"github.com/keelson-dev/keelson/store/internal/fault"
 )
 
-// Behind the data of an entry of Raft's log stand a byte, the form, and a CRC-32C over index, term, type and all that.
+// The data of a Raft log entry is followed by a format byte and a CRC-32C over the index, term, type, data and format.
 
-// EntryTrailer is how many bytes stand behind an entry's data.
+// EntryTrailer is the number of bytes that follow an entry's data.
 const EntryTrailer = 1 + 4
 
-// AppendEntry appends the data of an entry to p as they are stored.
+// AppendEntry appends the stored form of an entry's data to p.
 func (s *Sealer) AppendEntry(p []byte, entry *raft.Log) ([]byte, error) {
 	key, err := s.forEntry()
 	if err != nil {
@@ -36,7 +36,7 @@ func (s *Sealer) AppendEntry(p []byte, entry *raft.Log) ([]byte, error) {
 	return binary.BigEndian.AppendUint32(p, entrySum(entry, p[start:])), nil
 }
 
-// OpenEntry checks an entry as it is stored and makes it what it was.
+// OpenEntry verifies a stored entry and restores its original data.
 func (s *Sealer) OpenEntry(ctx context.Context, entry *raft.Log) error {
 	data, form, err := checkEntry(entry)
 	if err != nil {
@@ -53,8 +53,7 @@ func (s *Sealer) OpenEntry(ctx context.Context, entry *raft.Log) error {
 	return err
 }
 
-// EntryKey checks an entry as it is stored, and returns the name of the key that it is encrypted with. The name is empty if
-// it is not.
+// EntryKey verifies a stored entry, and returns the name of its encryption key, or "" if it is not encrypted.
 func EntryKey(entry *raft.Log) (string, error) {
 	data, form, err := checkEntry(entry)
 	if err != nil || form == formPlain {
@@ -71,7 +70,7 @@ func unknownForm(form byte) error {
 	return fmt.Errorf("%w: entry has form %d", fault.ErrVersion, form)
 }
 
-// checkEntry verifies the checksum of an entry as it is stored, and returns what stands before it.
+// checkEntry verifies the checksum of a stored entry, and returns the bytes that precede it.
 func checkEntry(entry *raft.Log) (data []byte, form byte, err error) {
 	n := len(entry.Data) - EntryTrailer
 	if n < 0 {
@@ -84,7 +83,7 @@ func checkEntry(entry *raft.Log) (data []byte, form byte, err error) {
 	return entry.Data[:n:n], entry.Data[n], nil
 }
 
-// entrySum is the checksum of an entry with these data, and their form.
+// entrySum returns the checksum of an entry with the given data and format.
 func entrySum(entry *raft.Log, data []byte) uint32 {
 	var head [17]byte
 	binary.BigEndian.PutUint64(head[:], entry.Index)
@@ -93,8 +92,7 @@ func entrySum(entry *raft.Log, data []byte) uint32 {
 	return crc32.Update(crc32.Checksum(head[:], castagnoli), castagnoli, data)
 }
 
-// encryptEntry appends the encrypted data of an entry: the key's name with its length in a byte, the salt, the nonce, and
-// what GCM makes of the data.
+// encryptEntry appends the encrypted data of an entry: the key's name with a length byte, the salt, the nonce, and the GCM ciphertext.
 func (s *Sealer) encryptEntry(p []byte, k *subkey, entry *raft.Log) ([]byte, error) {
 	p = append(p, byte(len(k.key)))
 	p = append(p, k.key...)
@@ -107,10 +105,10 @@ func (s *Sealer) encryptEntry(p []byte, k *subkey, entry *raft.Log) ([]byte, err
 	return k.aead.Seal(p, nonce[:], entry.Data, s.bind(entry)), nil
 }
 
-// overhead is how much longer encryptEntry makes data.
+// overhead returns how many bytes encryptEntry adds.
 func (k *subkey) overhead() int { return 1 + len(k.key) + saltSize + nonceSize + tagSize }
 
-// bind is what is authenticated with an entry's data.
+// bind returns the additional authenticated data of an entry.
 func (s *Sealer) bind(entry *raft.Log) []byte {
 	p := make([]byte, 0, 25)
 	p = binary.BigEndian.AppendUint64(p, s.dir)
@@ -119,7 +117,7 @@ func (s *Sealer) bind(entry *raft.Log) []byte {
 	return append(p, byte(entry.Type))
 }
 
-// encryptedBy says which subkey a sealed entry names, and returns what follows.
+// encryptedBy returns the subkey that a sealed entry names, and the bytes that follow.
 func encryptedBy(data []byte) (id subkeyID, rest []byte, err error) {
 	short := fmt.Errorf("%w: encrypted entry ends too early", fault.ErrCorrupt)
 	if len(data) == 0 {
@@ -134,7 +132,7 @@ func encryptedBy(data []byte) (id subkeyID, rest []byte, err error) {
 	return id, data[1+n+saltSize:], nil
 }
 
-// decryptEntry returns the data of an encrypted entry, whose checksum is right.
+// decryptEntry returns the data of an encrypted entry whose checksum has been verified.
 func (s *Sealer) decryptEntry(ctx context.Context, entry *raft.Log, sealed []byte) ([]byte, error) {
 	id, rest, err := encryptedBy(sealed)
 	if err != nil {

@@ -10,14 +10,14 @@ import (
 	"sync"
 )
 
-// What is written to disk is encrypted with AES-256-GCM. A Key's secret encrypts nothing itself: from it and a random
-// salt a subkey is derived (HKDF-SHA256, RFC 5869), for each snapshot file, and for the log each time it is opened and
-// again after entriesPerSalt entries. So there is no bound on what one Key encrypts that could be reached.
+// Data on disk is encrypted with AES-256-GCM. A Key's secret encrypts nothing itself: a subkey is derived from it and a random salt
+// (HKDF-SHA256, RFC 5869) for each snapshot file, and for the log each time it is opened and again after entriesPerSalt entries. So there
+// is no practical limit on how much one Key can encrypt.
 //
-// An entry has a random nonce of 96 bits. Two of 2^28 under one subkey are the same with a probability below 2^-40;
-// NIST SP 800-38D (8.3) asks for 2^-32. Random and not counted, since a copy of a running machine counts on from
-// the same number. What is authenticated with an entry is the directory's id, its index, its term and its type: an
-// entry that is in another's place, or from another directory, is refused.
+// An entry has a random nonce of 96 bits. Among 2^28 nonces under one subkey, the probability of a collision is below 2^-40; NIST SP
+// 800-38D (8.3) requires 2^-32. Nonces are random rather than counted, since a clone of a running machine would continue from the same
+// counter. The additional authenticated data of an entry is the directory's ID, its index, its term and its type, so an entry that was
+// moved, or comes from another directory, is rejected.
 const (
 	saltSize       = 16
 	nonceSize      = 12
@@ -25,28 +25,28 @@ const (
 	entriesPerSalt = 1 << 28
 )
 
-// Purposes of subkeys, so that what was encrypted for one can't pass for another.
+// The purposes of subkeys, so that data encrypted for one purpose is not accepted for another.
 const (
 	forEntries   = "keelson log entries 1"
 	forSnapshots = "keelson snapshot file 1"
 )
 
-// Key is a secret of keySize bytes, and its name of at most 255.
+// Key is a secret of keySize bytes with a name of at most 255 bytes.
 type Key struct {
 	ID     string
 	Secret []byte
 }
 
-// keySize is what AES-256 takes.
+// keySize is the key size of AES-256.
 const keySize = 32
 
-// Keyring has the keys. What goes wrong is its to say: a sealer returns its errors as they are.
+// Keyring holds the keys. It defines the errors: a Sealer returns them unchanged.
 type Keyring interface {
-	// Current returns the key to encrypt with from now on. One without a name says that nothing is to be encrypted.
+	// Current returns the key to encrypt with from now on. A key without a name disables encryption.
 	Current(ctx context.Context) (Key, error)
-	// Key returns the key of this name.
+	// Key returns the named key.
 	Key(ctx context.Context, id string) (Key, error)
-	// Wrong returns the error for what the key of this name does not open, though it is undamaged.
+	// Wrong returns the error for intact data that the named key cannot decrypt.
 	Wrong(id string) error
 }
 
@@ -56,9 +56,9 @@ type Sealer struct {
 	dir  uint64
 
 	mu      sync.Mutex
-	current *subkey              // what entries are sealed with; nil if they are not encrypted
-	left    int                  // how many more
-	known   map[subkeyID]*subkey // that entries were opened with
+	current *subkey              // seals entries; nil if they are not encrypted
+	left    int                  // how many more entries current may seal
+	known   map[subkeyID]*subkey // subkeys that have opened entries
 }
 
 type subkeyID struct {
@@ -73,7 +73,7 @@ type subkey struct {
 	aead   cipher.AEAD
 }
 
-// maxKnown bounds the subkeys that are remembered: one for each time the log was opened since its oldest entry.
+// maxKnown bounds the cached subkeys. There is one for each time the log was opened since its oldest entry.
 const maxKnown = 1024
 
 // New asks the keyring for the current key.
@@ -82,7 +82,7 @@ func New(ctx context.Context, keys Keyring, dir uint64) (*Sealer, error) {
 	return s, s.Rotate(ctx)
 }
 
-// Rotate goes over to the key that is current now.
+// Rotate switches to the keyring's current key.
 func (s *Sealer) Rotate(ctx context.Context) error {
 	key, err := s.keys.Current(ctx)
 	if err != nil || key.ID == "" {
@@ -136,7 +136,7 @@ func deriveSubkey(key Key, id subkeyID) (*subkey, error) {
 	return &subkey{id, key, aead}, nil
 }
 
-// find returns the subkey of this name, from the keyring if need be.
+// find returns the named subkey, deriving it from the keyring if necessary.
 func (s *Sealer) find(ctx context.Context, id subkeyID) (*subkey, error) {
 	s.mu.Lock()
 	k := s.known[id]
@@ -157,7 +157,7 @@ func (s *Sealer) find(ctx context.Context, id subkeyID) (*subkey, error) {
 	return k, nil
 }
 
-// forEntry returns what the next entry is sealed with; nil if it stays as it is.
+// forEntry returns the subkey for the next entry, or nil if it is not encrypted.
 func (s *Sealer) forEntry() (*subkey, error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()

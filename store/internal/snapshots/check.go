@@ -16,8 +16,8 @@ import (
 	"github.com/keelson-dev/keelson/store/internal/seal"
 )
 
-// SealedWith tells by which key each snapshot is encrypted, and the index that it reaches, until each returns an error. The
-// name is empty where none is.
+// SealedWith calls each with the name of every snapshot's encryption key and its index, until it returns an error. The name is empty for an
+// unencrypted snapshot.
 func (s *Files) SealedWith(each func(index uint64, key string) error) error {
 	names, err := s.names()
 	if err != nil {
@@ -38,8 +38,8 @@ func (s *Files) SealedWith(each func(index uint64, key string) error) error {
 	return nil
 }
 
-// Check reads every snapshot, the newest first, and tells found what it is, and what is wrong with it. meta is nil if its
-// header says nothing. What is encrypted with a key that is missing is checked for damage, and not decoded.
+// Check reads every snapshot, the newest first, and calls found with its metadata and any error. meta is nil if the header is unreadable. A
+// snapshot whose key is missing is checked for corruption, but not decoded.
 func (s *Files) Check(ctx context.Context, decode func(io.Reader) error, found func(path string, meta *raft.SnapshotMeta, key string, err error)) error {
 	entries, err := os.ReadDir(s.dir)
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
@@ -78,7 +78,7 @@ func (s *Files) checkOne(ctx context.Context, n fileName, decode func(io.Reader)
 	return meta, h.KeyName(), err
 }
 
-// contextReader ends with its context.
+// contextReader fails once its context is done.
 type contextReader struct {
 	ctx context.Context
 	r   io.Reader

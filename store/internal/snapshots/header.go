@@ -10,13 +10,13 @@ import (
 	"github.com/keelson-dev/keelson/store/internal/fault"
 )
 
-// header is what a snapshot's header says of it.
+// header is the metadata at the start of a snapshot.
 type header struct {
 	home uint64
 	meta raft.SnapshotMeta
 }
 
-// maxServers bounds the members of a configuration, also of one from a damaged file.
+// maxServers bounds the members of a configuration, including one from a corrupt file.
 const maxServers = 1000
 
 func (a *header) encode() []byte {

@@ -11,7 +11,7 @@ import (
 	"strings"
 )
 
-// unknownPrefix begins what Unknown returns. No host name has it.
+// unknownPrefix is the prefix of Unknown's results. No host name has it.
 const unknownPrefix = "unknown/"
 
 // Unknown returns the address under which a member is listed while another member has its former one. Raft needs each member to have
@@ -103,8 +103,8 @@ func (p *Peers) CallAt(ctx context.Context, to Peer, kind byte, content []byte) 
 	return response, err
 }
 
-// CallWhoever is CallAt for whichever member is at an address, and returns its name. The member is authenticated like any other: the
-// names are tried in turn, first the guess if there is one, and a certificate for another name only tells which ones to skip.
+// CallWhoever is CallAt for whichever member is at an address, and returns its name. The member is authenticated like any other: the names
+// are tried in turn, first the guess if there is one, and a certificate for another name only shows which names to skip.
 func (p *Peers) CallWhoever(ctx context.Context, guess Peer, kind byte, content []byte) (name string, response []byte, err error) {
 	var names []string
 	for _, m := range p.cfg.Members() {

@@ -1,6 +1,6 @@
-// Package transport connects the members of a cluster: each has one port, on which Raft's messages and the members' own
-// calls arrive, and a connection begins with who it is from and whom it is for.
+// Package transport connects the members of a cluster. Each member has one port for both Raft's messages and the members' own calls, and
+// each connection starts by naming its source and its destination.
 //
-// [Peers] accept and make the connections. A [Link] carries calls to another member and their answers, which a [Handler]
-// gives; [Raft] is Raft's transport over the same port.
+// [Peers] accepts and dials the connections. A [Link] carries calls to another member and the responses of its [Handler]. [Raft] is Raft's
+// transport over the same port.
 package transport

@@ -20,30 +20,30 @@ import (
 
 const peerProtocol = "keelson-store"
 
-// Config says how a member connects with the others. All functions may be called at any time.
+// Config configures a member's connections to the others. All functions may be called at any time.
 type Config struct {
 	Self     Peer
-	Peers    []Peer                                                   // where members may be if they are not where Members has them
-	Alone    bool                                                     // there are no others, and nobody can connect
+	Peers    []Peer                                                   // fallback addresses for members that are not where Members lists them
+	Alone    bool                                                     // there are no other members, and no connections are accepted
 	Listener net.Listener                                             // closed with the connections; nil means TCP at Self.Addr
 	Dial     func(ctx context.Context, addr string) (net.Conn, error) // nil means TCP
 	TLS      *tls.Config                                              // nil means none
 	Logger   *zap.Logger
-	Members  func() []Peer                                   // who may connect, and where they are
-	Cluster  func() uint64                                   // the cluster's id, 0 while it is not known
-	Failed   func() error                                    // why nobody may hear what Raft says any more; nil if they may
+	Members  func() []Peer                                   // the members that may connect, and their addresses
+	Cluster  func() uint64                                   // the cluster's ID, or 0 while it is unknown
+	Failed   func() error                                    // why Raft's messages must no longer be sent; nil if they may
 	Held     func() bool                                     // whether Raft gets no connections yet
-	Screen   func(request any) error                         // why a request of Raft's, received or for votes, must not pass; nil means that all do
+	Screen   func(request any) error                         // why an incoming Raft request or a vote request must be blocked; may be nil
 	Describe func(asker string) []byte                       // the response to a query
 	Handler  Handler                                         // of calls
-	Loops    *sync.WaitGroup                                 // has the goroutines: wait for it after close
-	Called   func(member string, began time.Time, err error) // is told of each call that is over; nil means nobody
+	Loops    *sync.WaitGroup                                 // tracks the goroutines: wait for it after Close
+	Called   func(member string, began time.Time, err error) // is called after each call; may be nil
 }
 
 // Peer is a member: its name and the address at which the others reach it.
 type Peer struct{ Name, Addr string }
 
-// Peers are a member's connections with the others: one port, on which Raft's and our own arrive.
+// Peers manages a member's connections to the others. Raft's connections and the store's own arrive on one port.
 type Peers struct {
 	listen net.Listener
 	dialer func(ctx context.Context, addr string) (net.Conn, error)
@@ -52,7 +52,7 @@ type Peers struct {
 	cfg    Config
 
 	addr    atomic.Pointer[string] // as given to Listen
-	open    atomic.Bool            // the member can answer
+	open    atomic.Bool            // the member can respond
 	founded atomic.Uint64          // see hello
 	raft    chan net.Conn          // accepted for Raft
 	closed  chan struct{}
@@ -63,19 +63,19 @@ type Peers struct {
 	certificates *certificates // nil without TLS
 
 	handshakes handshakes
-	vouches    vouches // whom other members vouch for
+	vouches    vouches // the members that others vouch for
 
 	mu     sync.Mutex
 	ended  bool
-	warned time.Time // when a connection was last said to be refused
+	warned time.Time // when a rejected connection was last logged
 	silent map[string]silence
-	conns  map[net.Conn]Peer // with whom was dialed; zero for those that were accepted
+	conns  map[net.Conn]Peer // with the dialed peer; zero for accepted connections
 	found  map[string]sighting
 	links  map[string]*Link
 	dialed map[string]error // the result of the last attempt to connect to each member
 }
 
-// New accepts connections from now on, and gives an answer to none before admit is called.
+// New starts accepting connections, but responds to none until Admit is called.
 func New(cfg Config) (*Peers, error) {
 	p := &Peers{
 		cfg: cfg, loops: cfg.Loops, silent: map[string]silence{}, dialed: map[string]error{},
@@ -106,7 +106,7 @@ func (p *Peers) Listen(addr string, listener net.Listener, dial func(context.Con
 		p.tls.ClientAuth = tls.RequireAndVerifyClientCert
 		p.tls.InsecureSkipVerify = false
 		p.tls.NextProtos = []string{peerProtocol}
-		p.tls.SessionTicketsDisabled = true // each connection shows its certificate
+		p.tls.SessionTicketsDisabled = true // each connection presents its certificate
 		p.certificates = inspectCertificates(p.cfg.Self.Name, p.tls)
 	}
 	if p.dialer == nil {
@@ -120,7 +120,7 @@ func (p *Peers) Listen(addr string, listener net.Listener, dial func(context.Con
 	p.loops.Go(p.accept)
 }
 
-// Admit lets the others in: the member can answer. founded is the id of the founders that it was one of, 0 for none.
+// Admit starts serving the other members. founded is the ID of the set of founders that this member belonged to, or 0 for none.
 func (p *Peers) Admit(founded uint64) {
 	p.founded.Store(founded)
 	p.open.Store(true)
@@ -140,13 +140,13 @@ func (p *Peers) accept() {
 			}
 			continue
 		}
-		if !p.open.Load() { // the others try again, and wait for nothing here while files are read
+		if !p.open.Load() { // the others retry, instead of waiting here while files are read
 			_ = conn.Close()
 			continue
 		}
 		h, victim := p.handshakes.admit(conn, p.cfg.Members())
 		if victim != nil {
-			_ = victim.Close() // who serves it sees that
+			_ = victim.Close() // the goroutine that serves it notices
 		}
 		if !p.own(h, Peer{}) {
 			_ = conn.Close()
@@ -172,7 +172,7 @@ func (p *Peers) disown(conn net.Conn) {
 	_ = conn.Close()
 }
 
-// serve greets who has connected and gives the connection to whom it is for.
+// serve performs the handshake of an accepted connection, and passes the connection to its consumer.
 func (p *Peers) serve(raw *handshake) {
 	conn, kind, name, err := p.welcome(raw)
 	if err == nil && kind == helloQuery {
@@ -211,7 +211,7 @@ func (p *Peers) knows(name string) bool {
 	return slices.ContainsFunc(p.cfg.Members(), func(m Peer) bool { return m.Name == name }) || p.vouches.has(name)
 }
 
-// dial connects to a member, and logs when that begins or ceases to fail.
+// dial connects to a member, and logs when that starts or stops failing.
 func (p *Peers) dial(ctx context.Context, to Peer, kind byte) (net.Conn, error) {
 	conn, err := p.dialAnywhere(ctx, to, kind)
 	if err == nil {
@@ -222,7 +222,7 @@ func (p *Peers) dial(ctx context.Context, to Peer, kind byte) (net.Conn, error) 
 	return conn, err
 }
 
-// dialAnywhere connects to a member at the first of its Addresses where it is. The error is that of the most likely one.
+// dialAnywhere connects to a member at the first of its Addresses that works. The error is that of the most likely address.
 func (p *Peers) dialAnywhere(ctx context.Context, to Peer, kind byte) (_ net.Conn, first error) {
 	defer func() { p.recordDial(to.Name, first) }()
 	for _, addr := range p.Addresses(to) {
@@ -298,7 +298,7 @@ func (p *Peers) Close() {
 	}
 }
 
-// ownedConn is forgotten by its peers when it is closed.
+// ownedConn is a connection that removes itself from its Peers when it is closed.
 type ownedConn struct {
 	net.Conn
 	release func()
@@ -309,7 +309,7 @@ func (c *ownedConn) Close() error {
 	return nil
 }
 
-// stream gives Raft's transport its part of the connections.
+// stream is the stream layer that gives Raft's transport its connections.
 type stream struct{ peers *Peers }
 
 var _ raft.StreamLayer = stream{}
@@ -344,16 +344,16 @@ func (s stream) Dial(name raft.ServerAddress, timeout time.Duration) (net.Conn, 
 	return &raftConn{conn, s.peers.cfg.Failed}, nil
 }
 
-// raftConn is a connection for Raft, whose messages promise what is on the disk: a term, a vote, entries. Once the disk
-// has failed Raft is told that all is well, until it has stopped (see raftlog.Log). What it says then must not be heard:
-// it may have answered with a term that is not kept, and sends an empty entry for one that could not be read.
+// raftConn is a connection for Raft, whose messages make promises about the disk: a term, a vote, entries. Once the disk has failed, Raft
+// is told that all is well until it has stopped (see raftlog.Log). Its messages must then not be delivered: it may have responded with a
+// term that is not stored, and it sends an empty entry in place of an unreadable one.
 type raftConn struct {
 	net.Conn
 	failed func() error
 }
 
-// Write implements net.Conn. A message is written when it is complete, or from where it exceeds a buffer on: what comes
-// after a failure is not sent.
+// Write implements net.Conn. Raft writes a message when it is complete, or as soon as it exceeds a buffer, so nothing that is produced
+// after a failure is sent.
 func (c *raftConn) Write(p []byte) (int, error) {
 	if err := c.failed(); err != nil {
 		return 0, err

@@ -11,11 +11,11 @@ import (
 // maxQueryResponse bounds the response to a query.
 const maxQueryResponse = 16 << 10
 
-// errHeld is why Raft gets no connection while Config.Held says so.
+// errHeld is why Raft gets no connection while Config.Held returns true.
 var errHeld = errors.New("this member has no data, and waits for its peers to confirm that it may take part")
 
-// Query asks a peer for what its Config.Describe returns. Unlike a call it works whether or not the peer counts this member among its own.
-// Releases without queries close the connection.
+// Query returns the result of a peer's Config.Describe. Unlike a call, it works whether or not the peer considers this member part of its
+// cluster. Releases without queries close the connection.
 func (p *Peers) Query(ctx context.Context, to Peer) ([]byte, error) {
 	conn, err := p.dialAnywhere(ctx, to, helloQuery)
 	if err != nil {

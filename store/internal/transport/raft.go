@@ -11,12 +11,11 @@ import (
 	"github.com/keelson-dev/keelson/store/internal/fault"
 )
 
-// raftTimeout bounds the reading and writing of one of Raft's messages; snapshots take as much longer as they are large.
-// With Raft's default scale of 256 KiB for each timeout, a snapshot must average about 50 KiB/s.
+// raftTimeout bounds reading and writing one Raft message. For snapshots it grows with their size: with Raft's default scale of 256 KiB for
+// each timeout, a snapshot must average about 50 KiB/s.
 const raftTimeout = 5 * time.Second
 
-// Raft is Raft's own transport over the connections of peers. It can also give Raft messages that came
-// another way.
+// Raft is Raft's own transport over the connections of Peers. It can also deliver messages to Raft that arrived in another way.
 type Raft struct {
 	*raft.NetworkTransport
 	peers  *Peers
@@ -38,9 +37,9 @@ func NewRaft(p *Peers, logger hclog.Logger) *Raft {
 	t := &Raft{peers: p, rpcs: make(chan raft.RPC), beats: make(chan raft.RPC), done: make(chan struct{}), loops: p.loops, logger: logger}
 	t.NetworkTransport = raft.NewNetworkTransportWithConfig(&raft.NetworkTransportConfig{
 		Stream: stream{p}, MaxPool: 3, Timeout: raftTimeout, Logger: logger, MsgpackUseNewTimeFormat: true,
-		// No pipeline. Raft's (v1.7.3, v1.8.0) can lock up for good: when its decoder ends at an answer that is no success,
-		// nobody takes the next one, the sender waits for that without looking whether the decoder is there, and
-		// neither replication to that follower nor Shutdown goes on. Entries hold many commands anyway.
+		// No pipeline. Raft's (v1.7.3, v1.8.0) can deadlock: when its decoder exits at an unsuccessful response, nothing consumes the next
+		// one, and the sender waits for that without checking that the decoder is still running. Replication to that follower and Shutdown
+		// then both hang. Entries hold many commands anyway.
 		MaxRPCsInFlight: 1,
 	})
 	return t
@@ -63,7 +62,7 @@ func (t *Raft) Close() error {
 	return t.NetworkTransport.Close()
 }
 
-// Deliver gives Raft a message, and returns Raft's answer.
+// Deliver passes a message to Raft, and returns Raft's response.
 func (t *Raft) Deliver(ctx context.Context, message any) (any, error) {
 	answer := make(chan raft.RPCResponse, 1)
 	select {

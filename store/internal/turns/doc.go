@@ -1,2 +1,2 @@
-// Package turns has a first-in, first-out mutex for each key. Waiting ends with a context, and lets virtual time pass.
+// Package turns provides a first-in, first-out mutex for each key. A wait can be canceled with a context, and lets virtual time pass.
 package turns
