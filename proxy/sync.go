@@ -100,7 +100,7 @@ func (p *Proxy) sync(ctx context.Context) bool {
 	return true
 }
 
-// The changes include the failed rules of the same Services, since errors do not identify the IP family.
+// changes returns the difference plus the failed rules of the same Services, since errors do not identify the IP family.
 func (p *Proxy) changes(before, after Table) Changes {
 	c := Diff(before, after)
 	if len(p.failing) == 0 {

@@ -20,7 +20,7 @@ func (k *Keys[K]) OnCatchUp(request func(done func())) {
 	k.catchUps.register(k, request)
 }
 
-// catchUps asks the sources to catch up when keys wait for that, and tells the queue how far they all are.
+// catchUps asks the sources to catch up when keys are waiting for that, and reports their joint progress to the queue.
 type catchUps[K comparable] struct {
 	queue      *workloop.Queue[K, Cause]
 	registered chan struct{} // receives after a source has called OnCatchUp
@@ -122,7 +122,7 @@ func (c *catchUps[K]) confirm(keys *Keys[K], number uint64) {
 	}
 }
 
-// publish needs mu.
+// publish requires mu to be held.
 func (c *catchUps[K]) publish() {
 	lowest := uint64(workloop.AllConfirmed)
 	for _, source := range c.sources {

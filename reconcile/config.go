@@ -32,8 +32,8 @@ type Config struct {
 	// and lasting failures of keys, sources and the election, once each.
 	Logger *zap.Logger
 
-	// Metrics has the loop's metrics while it runs. They are those of a controller (docs/metrics.md), so loops and controllers
-	// that share a registry need different names. Nil means none.
+	// Metrics holds the loop's metrics while it runs. They are those of a controller (docs/metrics.md), so loops and controllers that share
+	// a registry need different names. Nil disables metrics.
 	Metrics prometheus.Registerer
 }
 

@@ -188,8 +188,8 @@ func (l *Loop[K]) runTerm(ctx, term context.Context, resign func()) (stuck bool,
 // an absent key that is enqueued again during three catch-ups in a row is reconciled as absent, and then once more.
 func (l *Loop[K]) Enqueue(key K) { l.core.Enqueue(key, causeEnqueued) }
 
-// WaitSynced waits until the loop leads and every source has reported all of its keys. From then on, [Loop.Status] tells
-// whether a key exists. If ctx is done first, the error says what the loop is waiting for.
+// WaitSynced waits until the loop leads and every source has reported all of its keys. From then on, [Loop.Status] reports whether a key
+// exists. If ctx is done first, the error describes what the loop is waiting for.
 func (l *Loop[K]) WaitSynced(ctx context.Context) error {
 	l.mu.Lock()
 	synced := l.synced

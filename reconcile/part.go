@@ -13,7 +13,7 @@ import (
 	"github.com/keelson-dev/keelson/internal/workloop"
 )
 
-// part supervises a source or the election: it retries the function and keeps its health.
+// part supervises a source or the election: it retries the function and tracks its health.
 type part struct {
 	name   string
 	logger *zap.Logger

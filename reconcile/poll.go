@@ -103,7 +103,7 @@ func (p *poller[K, V]) wait(ctx context.Context) bool {
 	}
 }
 
-// report passes on the difference to the last poll.
+// report reports the changes since the last poll.
 func (p *poller[K, V]) report(current map[K]V) {
 	for key, value := range current {
 		if old, ok := p.known[key]; !ok || old != value {

@@ -29,7 +29,7 @@ type Keys[K comparable] struct {
 	call      uint64
 	listing   bool
 	catchesUp bool   // this call of the source has called OnCatchUp
-	complete  func() // tells the term; it may be called repeatedly
+	complete  func() // notifies the term; it may be called repeatedly
 }
 
 // Add reports that a key exists, and is new or has changed. It exists until the source removes it, so a source that does

@@ -23,7 +23,7 @@ import (
 	"github.com/keelson-dev/keelson/runtime/internal/crilog"
 )
 
-// Command is what [RunCommand] runs. It needs an Image, a Command, or both.
+// Command describes the command that [RunCommand] runs. It needs an Image, a Command, or both.
 type Command struct {
 	// Name appears in errors and in the runtime's lists, and need not be unique. Empty means "command".
 	Name string

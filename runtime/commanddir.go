@@ -75,7 +75,7 @@ func (d *commandDir) remove(ctx context.Context, rt Runtime) error {
 	return files.RemoveAll(d.path)
 }
 
-// removeAbandoned removes what earlier calls of RunCommand have left on a runtime.
+// removeAbandoned removes the sandboxes that earlier calls of RunCommand have left on a runtime.
 func removeAbandoned(ctx context.Context, rt Runtime) error {
 	sandboxes, err := rt.ListPodSandbox(ctx, nil)
 	if err != nil {

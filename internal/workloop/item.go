@@ -14,7 +14,7 @@ func (t instant) add(d time.Duration) instant { return t + min(instant(d), math.
 
 func (t instant) sub(u instant) time.Duration { return time.Duration(t - u) }
 
-// item is all that a queue knows about one key, so that a reconcile costs a single map lookup.
+// item holds all of a queue's state for one key, so that a reconcile costs a single map lookup.
 //
 // It is in at most one of the queue's lists. It can have a delay in addition, unless it is retired.
 type item[K comparable, C any] struct {

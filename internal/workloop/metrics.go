@@ -17,7 +17,7 @@ type metrics struct {
 	reconciling, waiting, working       func() prometheus.Observer
 }
 
-// stats is what the metrics show of a queue.
+// stats holds the metric values of a queue.
 type stats struct {
 	ready, running      int
 	adds, delays        uint64

@@ -15,7 +15,7 @@ const (
 	timeoutGrace     = 5 * time.Second // for a reconcile to return after its timeout
 	expectedFailures = 3               // the fewest failures in a row at which an expected error is trouble
 
-	announceAfter = time.Second // what is over sooner, such as a conflict with another writer, is not worth an event
+	announceAfter = time.Second // a shorter failure, such as a conflict with another writer, is not worth an event
 	announceEvery = time.Minute
 )
 

@@ -14,7 +14,7 @@ const (
 	failingQuiet   = time.Minute // between two lines about keys that have begun to fail
 )
 
-// Silent reports whether a logger stands for none.
+// Silent reports whether a logger discards even errors, and so counts as no logger.
 func Silent(logger *zap.Logger) bool { return !logger.Core().Enabled(zap.ErrorLevel) }
 
 // watchdog reports each hung reconcile once, and without a logger also each lasting failure. Its timer runs only while a

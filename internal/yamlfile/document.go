@@ -64,7 +64,7 @@ func marks(line []byte, by string) bool {
 	return ok && (len(rest) == 0 || rest[0] == ' ' || rest[0] == '\t')
 }
 
-// onlyDirectives reports whether nothing but directives (%YAML 1.2), comments and empty lines stand before a document's ---.
+// onlyDirectives reports whether only directives (%YAML 1.2), comments and empty lines precede a document's ---.
 func onlyDirectives(doc []byte) bool {
 	for line := range bytes.Lines(doc) {
 		if line = bytes.TrimSpace(line); len(line) > 0 && line[0] != '%' && line[0] != '#' {
@@ -74,7 +74,7 @@ func onlyDirectives(doc []byte) bool {
 	return true
 }
 
-// splitJSON makes documents of JSON objects that follow each other without a separator.
+// splitJSON splits JSON objects that follow each other without a separator into documents.
 func splitJSON(docs []Document) []Document {
 	var out []Document
 	for _, d := range docs {
@@ -90,7 +90,7 @@ func splitJSON(docs []Document) []Document {
 	return out
 }
 
-// objectsIn are the JSON objects of a document; nil when it is YAML.
+// objectsIn returns the JSON objects of a document, or nil if it is YAML.
 func objectsIn(d Document) (out []Document) {
 	r := json.NewDecoder(bytes.NewReader(d.Text))
 	for {

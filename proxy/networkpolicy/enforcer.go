@@ -25,7 +25,7 @@ import (
 )
 
 const (
-	// resync is how often the rules are written although they have not changed.
+	// resync is how often the rules are rewritten even if they have not changed.
 	resync = time.Minute
 	// linger is how long an admitted pod stays isolated while the cache does not have it. The cache may be behind, and a pod that was deleted
 	// by force may still be running.
@@ -120,7 +120,7 @@ func (e *Enforcer) Run(ctx context.Context, c client.Client, node string) error 
 	defer informers.Wait()
 	defer cancel()
 	for _, run := range []func(context.Context) error{v.pods.Run, v.namespaces.Run, v.policies.Run} {
-		informers.Go(func() { _ = run(ctx) }) // it survives errors, and ends with ctx
+		informers.Go(func() { _ = run(ctx) }) // it retries errors, and returns when ctx is done
 	}
 	if errors.Join(v.pods.Wait(ctx), v.namespaces.Wait(ctx), v.policies.Wait(ctx)) == nil {
 		e.view.Store(v)

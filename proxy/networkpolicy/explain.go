@@ -16,13 +16,14 @@ import (
 	"github.com/keelson-dev/keelson/apiserver/kind"
 )
 
-// Explanation says what the NetworkPolicies decide for a connection. It must be allowed both out of its source and into its destination.
+// Explanation describes the NetworkPolicies' decision on a connection, which must be allowed both out of its source and into its
+// destination.
 type Explanation struct {
 	Allowed         bool
 	Egress, Ingress string // the reason for each side, as a sentence
 }
 
-// String returns the decision and its reasons, a line each.
+// String returns the decision and its reasons, one per line.
 func (e Explanation) String() string {
 	verdict := "denied"
 	if e.Allowed {
@@ -31,8 +32,8 @@ func (e Explanation) String() string {
 	return verdict + "\negress: " + e.Egress + "\ningress: " + e.Ingress
 }
 
-// Explain says why a connection is allowed or denied. from and to are each a pod, as NAMESPACE/NAME, or an IP address. For a
-// Service, name one of its pods and the target port. Explain reads the API only: it does not check that nodes enforce policies.
+// Explain reports why a connection is allowed or denied. from and to are each a pod, as NAMESPACE/NAME, or an IP address. For a Service,
+// name one of its pods and the target port. Explain reads the API only: it does not check that nodes enforce policies.
 func Explain(ctx context.Context, c client.Client, from, to string, protocol corev1.Protocol, port int32) (Explanation, error) {
 	if !slices.Contains([]corev1.Protocol{corev1.ProtocolTCP, corev1.ProtocolUDP, corev1.ProtocolSCTP}, protocol) || port < 1 || port > 65535 {
 		return Explanation{}, fmt.Errorf("networkpolicy: port %d/%s: want 1 to 65535, and TCP, UDP or SCTP", port, protocol)

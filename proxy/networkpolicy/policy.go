@@ -116,7 +116,7 @@ func namedPorts(pod *corev1.Pod, port networkingv1.NetworkPolicyPort) []int32 {
 	return numbers
 }
 
-// addressesOf returns the addresses in a pod's status. A pod that has ended has given them up.
+// addressesOf returns the addresses in a pod's status. A pod that has terminated has released them.
 func addressesOf(pod *corev1.Pod) []netip.Addr {
 	if controller.PodEnded(pod) {
 		return nil

@@ -13,7 +13,7 @@ import (
 	"k8s.io/apimachinery/pkg/util/intstr"
 )
 
-// cluster is what a node's rules are derived from.
+// cluster is the state that a node's rules are derived from.
 type cluster struct {
 	node       string
 	pods       map[netip.Addr]*corev1.Pod // without those that use hostNetwork

@@ -8,7 +8,7 @@ import (
 	"sigs.k8s.io/knftables"
 )
 
-// transaction writes what turns the table from old into new; a nil old stands for whatever is there.
+// transaction adds the operations that change the table from old to new. A nil old means that the current content is unknown.
 func transaction(tx *knftables.Transaction, old, now *ruleset) {
 	if old == nil {
 		tx.Add(&knftables.Table{})
@@ -24,7 +24,7 @@ func transaction(tx *knftables.Transaction, old, now *ruleset) {
 			}
 			tx.Add(&knftables.Set{Name: f.clusterIPs, Type: f.addrType})
 		}
-		defer addBaseChains(tx) // they refer to the chains made here
+		defer addBaseChains(tx) // they refer to the chains created here
 	}
 	for _, name := range sorted(now.sets) {
 		if _, ok := old.sets[name]; !ok {
@@ -80,13 +80,13 @@ func transaction(tx *knftables.Transaction, old, now *ruleset) {
 	remove(tx, old, now)
 }
 
-// remove takes away chains and sets that nothing refers to any more.
+// remove deletes the chains and sets that are no longer referenced.
 func remove(tx *knftables.Transaction, old, now *ruleset) {
 	var stale []string
 	for _, name := range sorted(old.chains) {
 		if _, ok := now.chains[name]; !ok {
 			stale = append(stale, name)
-			tx.Flush(&knftables.Chain{Name: name}) // first all: they refer to each other
+			tx.Flush(&knftables.Chain{Name: name}) // flush all first: they refer to each other
 		}
 	}
 	for _, name := range stale {
@@ -112,7 +112,7 @@ func element(m, key, verdict string) *knftables.Element {
 	return &knftables.Element{Map: m, Key: strings.Split(key, " . "), Value: []string{verdict}}
 }
 
-// comment is as much of a text as nftables takes: the names of a Service and its port may be longer together.
+// comment truncates a text to the length that nftables accepts: the names of a Service and its port may together be longer.
 func comment(s string) *string {
 	if s == "" {
 		return nil

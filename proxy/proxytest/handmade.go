@@ -11,7 +11,7 @@ import (
 	"github.com/keelson-dev/keelson/proxy"
 )
 
-// bareRule sets only what a user must.
+// bareRule sets only the required fields.
 func bareRule(name string, vip netip.AddrPort, backends ...netip.AddrPort) proxy.Rule {
 	return proxy.Rule{
 		Name: proxy.ServicePortName{Name: name}, IPv6: vip.Addr().Is6(),

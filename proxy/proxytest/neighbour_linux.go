@@ -50,7 +50,7 @@ func NewNeighbour(t *testing.T, near, far netip.Prefix) *Neighbour {
 		ip(t, "link", "set", "eth0", "up")
 		ip(t, "route", "add", "default", "via", near.Addr().String())
 	})
-	for name, value := range map[string]string{"ip_forward": "1", "icmp_ratelimit": "0"} { // who is refused often is told each time
+	for name, value := range map[string]string{"ip_forward": "1", "icmp_ratelimit": "0"} { // send an ICMP error for every rejected packet
 		if err := os.WriteFile("/proc/sys/net/ipv4/"+name, []byte(value), 0); err != nil {
 			t.Skipf("skipped: %v", err)
 		}
@@ -80,7 +80,7 @@ func (n *Neighbour) Do(t *testing.T, f func()) {
 	}
 }
 
-// onThread runs f on a thread that ends with it, and whatever f made of it.
+// onThread runs f on a thread that exits with it, so that any changes to the thread are discarded.
 func onThread(f func() error) error {
 	done := make(chan error, 1)
 	go func() {

@@ -66,7 +66,7 @@ func RunRouted(t *testing.T, dataplane func(t *testing.T, pods netip.Prefix) pro
 		"10.96.0.1:80":    {answered, answered, answered},
 		"198.51.100.1:80": {answered, answered, answered},
 		"192.0.2.1:30080": {answered, answered, answered},
-		// Linux sends nothing from a loopback address to the pod: a program of the node may have the port there.
+		// Linux sends nothing from a loopback address to the pod: a process on the node may be using the port there.
 		"127.0.0.1:30080": {refused, refused, refused},
 	})
 	rule.External, rule.ExternalLocal = nil, true

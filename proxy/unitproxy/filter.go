@@ -18,7 +18,7 @@ type Filter struct {
 }
 
 // Where returns a filter for the units that match, such as a database's primary. The function is called whenever a unit changes. It must
-// depend only on the unit, and must not block or change it. A unit that T cannot hold does not match.
+// depend only on the unit, and must not block or modify it. A unit that cannot be decoded into T does not match.
 func Where[T kind.Instance](matches func(unit T) bool) *Filter {
 	if matches == nil {
 		return &Filter{} // which Run rejects

@@ -40,7 +40,7 @@ type Config struct {
 	Logger *zap.Logger
 }
 
-// Route leads from an address to a port of a set's units.
+// Route forwards an address to a port of a set's units.
 type Route struct {
 	// Address is where clients connect. Only units with an address of the same family are used, and those at a loopback address only if
 	// this is one too.
@@ -53,7 +53,7 @@ type Route struct {
 	// Port is one of the units' Needs.Ports.
 	Port agent.Port
 
-	// Filter chooses among the units. Nil means all.
+	// Filter selects among the units. Nil means all.
 	Filter *Filter
 }
 
@@ -161,7 +161,7 @@ func (r *Route) validate() error {
 
 func (b *balancer) run(ctx context.Context) {
 	failures, verify := rungroup.NewFailures(b.log), time.Tick(verifyPeriod)
-	var applied proxy.Table // is empty if it must be applied again
+	var applied proxy.Table // empty if it must be applied again
 	for rungroup.Sleep(ctx, minSyncPeriod) {
 		var retry <-chan time.Time
 		table, unusable := b.table()
@@ -243,7 +243,7 @@ func (r *route) isReady(unit kind.Instance) bool {
 	return r.status(unit).Available() && unit.GetDeletionTimestamp() == nil && unit.GetLabels()[agentapi.ClaimLabel] == ""
 }
 
-// reaches reports whether a route may lead to an IP address. An agent must not expose what listens on the dataplane's own machine.
+// reaches reports whether a route may lead to an IP address. An agent must not expose services that listen on the dataplane's own machine.
 func (r *Route) reaches(ip netip.Addr) bool {
 	return ip.Is6() == r.Address.Addr().Is6() && (!ip.IsLoopback() || r.Address.Addr().IsLoopback())
 }

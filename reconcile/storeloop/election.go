@@ -114,7 +114,7 @@ type term struct {
 	session *concurrency.Session
 
 	mu    sync.Mutex
-	loops int // that have yet to resign; it never rises from 0
+	loops int // loops that have yet to resign; it never rises from 0
 }
 
 // join returns false if the term is over.

@@ -133,7 +133,7 @@ func (r *Runtime) placeContainer(ctx context.Context, q *runtimeapi.CreateContai
 	return nil
 }
 
-// removeWithParent removes a sandbox, then its parent, and then those of all that crashes have left.
+// removeWithParent removes a sandbox, then its parent, and then all parents that crashes have left behind.
 func (r *Runtime) removeWithParent(ctx context.Context, id string, all []cgroup.Parent) error {
 	parent, found, _ := r.parentOf(ctx, id) // if that fails, the parent becomes an orphan
 	if err := r.removeSandbox(ctx, id); err != nil {
@@ -156,7 +156,7 @@ func (r *Runtime) removeParent(ctx context.Context, parent cgroup.Parent) {
 	}
 }
 
-// cgroupDriver asks the runtime each time, since it may have been reconfigured. The result is empty if the runtime does not tell.
+// cgroupDriver asks the runtime each time, since it may have been reconfigured. The result is empty if the runtime does not report it.
 func (r *Runtime) cgroupDriver(ctx context.Context) (cgroup.Driver, error) {
 	config, err := r.RuntimeConfig(ctx)
 	switch {

@@ -19,7 +19,7 @@ import (
 	kruntime "github.com/keelson-dev/keelson/runtime"
 )
 
-// protocolPorts has pairs of streams for forwarded ports.
+// protocolPorts is the protocol with a pair of streams for each forwarded port.
 const protocolPorts = "portforward.k8s.io"
 
 var _ kruntime.Streamer = (*Runtime)(nil)
@@ -86,12 +86,12 @@ func (r *Runtime) StreamPortForward(ctx context.Context, sandboxID string, port 
 		return status.Error(codes.Unavailable, why.String())
 	}
 	if status.Code(err) == codes.Canceled && ctx.Err() == nil {
-		return nil // nobody takes the rest
+		return nil // the rest has no reader
 	}
 	return err
 }
 
-// dial has talk speak with what the runtime has answered with an URL for.
+// dial calls talk to connect to the streaming URL that the runtime has returned.
 func dial(ctx context.Context, address string, talk func(*http.Client, *http.Request) error) error {
 	u, err := url.Parse(address)
 	if err != nil || u.Host == "" {
@@ -104,7 +104,7 @@ func dial(ctx context.Context, address string, talk func(*http.Client, *http.Req
 	if err != nil {
 		return status.Error(codes.Internal, err.Error())
 	}
-	// The server is on this machine, whatever proxies the environment names.
+	// The server is on this machine, so proxies in the environment are ignored.
 	err = talk(&http.Client{Transport: &http.Transport{DisableKeepAlives: true}}, request)
 	switch {
 	case ctx.Err() != nil:
@@ -117,7 +117,7 @@ func dial(ctx context.Context, address string, talk func(*http.Client, *http.Req
 	return nil
 }
 
-// carry joins a command's ends with the streams of an URL until the command has ended and its output has been written.
+// carry connects a command's standard streams to those of a URL, until the command has exited and its output has been written.
 func (r *Runtime) carry(ctx context.Context, address string, streams kruntime.Streams) error {
 	ends := spdyclient.Ends{Stdin: streams.Stdin, Stdout: streams.Stdout, Stderr: streams.Stderr, TTY: streams.TTY}
 	if streams.TTY && streams.Resize != nil {
@@ -135,7 +135,7 @@ func (r *Runtime) carry(ctx context.Context, address string, streams kruntime.St
 	return ended(outcome)
 }
 
-// sizes are a terminal's as a stream has them: each Read is one.
+// sizes encodes terminal sizes as a stream: each Read returns one.
 type sizes func() (kruntime.TerminalSize, error)
 
 func (next sizes) Read(p []byte) (int, error) {
@@ -147,7 +147,7 @@ func (next sizes) Read(p []byte) (int, error) {
 	return copy(p, data), err
 }
 
-// ended reads how a command ended: a metav1.Status.
+// ended reads a command's exit status, a metav1.Status.
 func ended(outcome []byte) error {
 	var st metav1.Status
 	if err := json.Unmarshal(outcome, &st); err != nil {

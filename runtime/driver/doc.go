@@ -11,7 +11,7 @@
 //   - kubectl exec, exec probes and exec hooks: implement [Execer] on the Task.
 //   - kubectl top, autoscaling and the usage of a unit: implement [StatsReporter] on the Task.
 //   - Units with limits: enforce those of the [Container], and set [Config.EnforcesLimits].
-//   - Tasks that outlive the program: implement [Recoverer] on the Driver, and set [Config.Dir].
+//   - Tasks that outlive the process: implement [Recoverer] on the Driver, and set [Config.Dir].
 //   - An address for each pod: set [Config.Addresses], and make the task listen on [Container.Address]. Otherwise pods have
 //     the node's address.
 //

@@ -22,23 +22,23 @@ type Driver interface {
 
 // Task is a running container.
 type Task interface {
-	// Wait blocks until the task has ended, its output is written and its resources are released, and returns its exit code. It is
-	// called once. ctx ends when the Runtime closes.
+	// Wait blocks until the task has exited, its output is written and its resources are released, and returns its exit code. It is called
+	// once. ctx is canceled when the Runtime closes.
 	//
-	// An error, or a negative code, means that there is no exit code. The container then gets 143 after Stop, 137 after Kill, and
-	// otherwise 255 with the error as its message. An error is followed by Kill, in case the task still runs.
+	// An error, or a negative code, means that there is no exit code. The container then gets 143 after Stop, 137 after Kill, and otherwise
+	// 255 with the error as its message. An error is followed by Kill, in case the task still runs.
 	Wait(ctx context.Context) (code int, err error)
 
-	// Stop asks the task to end, as SIGTERM does, and does not wait. Kill follows when the pod's grace period is over.
+	// Stop asks the task to exit, as SIGTERM does, and does not wait. Kill follows when the pod's grace period is over.
 	Stop(ctx context.Context) error
 
-	// Kill ends the task at once. Stop and Kill may be called repeatedly, and after the task has ended.
+	// Kill terminates the task immediately. Stop and Kill may be called repeatedly, and after the task has exited.
 	Kill(ctx context.Context) error
 }
 
 // Container describes what to run. A driver may keep it, but must not modify it.
 type Container struct {
-	// ID is unique, and stays the same across restarts of the program. A restarted container has a new ID.
+	// ID is unique, and stays the same across restarts of the process. A restarted container has a new ID.
 	ID string
 	// Namespace and Pod name the pod, and Name the container in it.
 	Namespace, Pod, Name string
@@ -75,22 +75,22 @@ type Mount struct {
 
 // Execer is an optional interface of a Task.
 type Execer interface {
-	// Exec runs a command in the task and returns its exit code. It ends the command and returns when ctx ends, which it also
-	// does when the task ends.
+	// Exec runs a command in the task and returns its exit code. It terminates the command and returns when ctx is canceled, which also
+	// happens when the task exits.
 	Exec(ctx context.Context, command []string, streams kruntime.Streams) (code int, err error)
 }
 
 // StatsReporter is an optional interface of a Task.
 type StatsReporter interface {
-	// Stats returns the CPU time that the task has used since it started, and the memory that it uses now. It may be called
-	// after the task has ended, and then returns its last figures or an error.
+	// Stats returns the CPU time that the task has used since it started, and its current memory usage. It may be called after the task has
+	// exited, and then returns its last values or an error.
 	Stats(ctx context.Context) (cpu time.Duration, memoryBytes uint64, err error)
 }
 
-// Recoverer is an optional interface of a Driver whose tasks outlive the program.
+// Recoverer is an optional interface of a Driver whose tasks outlive the process.
 type Recoverer interface {
-	// Recover finds, by c.ID, a task that an earlier program started or was starting. The task may have ended since. If there is
-	// none, Recover returns ErrNotFound. Any other error makes New fail, since the task may still be running.
+	// Recover finds, by c.ID, a task that an earlier process started or was starting. The task may have exited since. If there is none,
+	// Recover returns ErrNotFound. Any other error makes New fail, since the task may still be running.
 	Recover(ctx context.Context, c *Container) (Task, error)
 }
 

@@ -7,7 +7,7 @@ import (
 	runtimeapi "k8s.io/cri-api/pkg/apis/runtime/v1"
 )
 
-// ImageStatus implements CRI. Every image counts as present, since the driver resolves it in Start. Its user is this program's.
+// ImageStatus implements CRI. Every image counts as present, since the driver resolves it in Start. Its user is that of this process.
 func (r *Runtime) ImageStatus(_ context.Context, image *runtimeapi.ImageSpec, _ bool) (*runtimeapi.ImageStatusResponse, error) {
 	name := image.GetImage()
 	return &runtimeapi.ImageStatusResponse{Image: &runtimeapi.Image{

@@ -9,10 +9,10 @@ import (
 	kruntime "github.com/keelson-dev/keelson/runtime"
 )
 
-// A metered task is asked for its usage at this interval, and has as long to respond.
+// sampleInterval is how often a metered task is asked for its usage, and how long it has to respond.
 const sampleInterval = time.Second
 
-// usage holds the highest figures that a task has reported.
+// usage holds the highest values that a task has reported.
 type usage struct {
 	CPU        time.Duration `json:"cpu,omitempty"`
 	PeakMemory int64         `json:"peakMemory,omitempty"`
@@ -29,7 +29,7 @@ type meter struct {
 // ContainerUsage implements runtime.Meter, for a task that is a [StatsReporter] in a sandbox with runtime.MeterAnnotation. The task is
 // asked every second, and once more after Wait has returned, when an error is ignored.
 func (r *Runtime) ContainerUsage(ctx context.Context, id string) (cpu time.Duration, peakMemoryBytes int64, err error) {
-	t := r.task(id) // first: a task is forgotten after its usage is on record
+	t := r.task(id) // first: a task is forgotten after its usage is recorded
 	_, c, err := r.findContainer(ctx, id)
 	if err != nil {
 		return 0, 0, err

@@ -26,7 +26,7 @@ const (
 type pod struct {
 	record  atomic.Pointer[podRecord]
 	busy    mutex // held by a call that changes the pod, also while it waits for the driver
-	saving  mutex // held while the record is replaced, which the end of a task does without busy
+	saving  mutex // held while the record is replaced, which a task's exit does without busy
 	removed bool  // guarded by busy
 }
 
@@ -55,8 +55,8 @@ func (r *Runtime) commit(p *pod, id string, event runtimeapi.ContainerEventType,
 	return r.replace(p, id, event, change, false)
 }
 
-// note records what has happened already. It takes effect even if it cannot be saved, so that a full disk hides no exit and
-// keeps no pod from being removed.
+// note records a change that has already happened. It takes effect even if it cannot be saved, so that a full disk hides no exit and keeps
+// no pod from being removed.
 func (r *Runtime) note(p *pod, id string, event runtimeapi.ContainerEventType, change func(*podRecord)) {
 	if err := r.replace(p, id, event, change, true); err != nil {
 		r.config.Logger.Warn("the state of a pod is kept in memory only", zap.Error(err))

@@ -45,7 +45,7 @@ type containerRecord struct {
 	ID     string                      `json:"id"`
 	Config *runtimeapi.ContainerConfig `json:"config"`
 	State  runtimeapi.ContainerState   `json:"state"`
-	// Starting is saved before the driver is called, so that no crash leaves a task that is not on record.
+	// Starting is saved before the driver is called, so that a crash cannot leave an unrecorded task.
 	Starting   bool   `json:"starting,omitempty"`
 	CreatedAt  int64  `json:"createdAt"`
 	StartedAt  int64  `json:"startedAt,omitempty"`

@@ -52,7 +52,7 @@ type Runtime struct {
 	addresses *addresspool.Pool // nil: pods have the node's address
 	feed      kruntime.Feed
 
-	life  context.Context // ends with Close
+	life  context.Context // canceled by Close
 	end   context.CancelFunc
 	waits sync.WaitGroup // one for each task
 
@@ -130,7 +130,7 @@ func (r *Runtime) Close(ctx context.Context) error {
 	return nil
 }
 
-// available returns the error of a call that comes too late.
+// available returns an error if ctx is done or the runtime is closed.
 func (r *Runtime) available(ctx context.Context) error {
 	if ctx.Err() != nil {
 		return contextError(ctx)

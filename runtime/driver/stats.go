@@ -48,7 +48,7 @@ func (r *Runtime) ListContainerStats(ctx context.Context, filter *runtimeapi.Con
 	return collect(containers, func(c *runtimeapi.Container) (*runtimeapi.ContainerStats, error) { return r.ContainerStats(ctx, c.Id) })
 }
 
-// PodSandboxStats implements CRI. It has no figures: the kubelet adds up those of the containers.
+// PodSandboxStats implements CRI. It reports no usage: the kubelet adds up that of the containers.
 func (r *Runtime) PodSandboxStats(ctx context.Context, id string) (*runtimeapi.PodSandboxStats, error) {
 	p, err := r.findPod(ctx, id)
 	if err != nil {

@@ -39,7 +39,7 @@ type task struct {
 	interrupted     atomic.Bool // by the end of its sandbox or of the runtime
 	meter           meter
 
-	alive context.Context // ends when the exit is on record, or the runtime has closed
+	alive context.Context // canceled when the exit is recorded, or the runtime has closed
 	end   context.CancelFunc
 }
 
@@ -93,7 +93,7 @@ func (t *task) closeLog() {
 	t.log.Close()
 }
 
-// supervise records that a task runs, and later how it ended.
+// supervise records that a task is running, and later how it exited.
 func (r *Runtime) supervise(p *pod, id string, t *task) {
 	r.mu.Lock()
 	r.tasks[id] = t
@@ -110,7 +110,7 @@ func (r *Runtime) supervise(p *pod, id string, t *task) {
 		code, err := t.Wait(r.life)
 		t.closeLog()
 		if r.life.Err() != nil && (err != nil || code < 0) {
-			return // the task runs on, for the next runtime to recover
+			return // the task keeps running, for the next runtime to recover
 		}
 		exitCode, reason, message := t.outcome(code, err)
 		if err != nil {
@@ -148,7 +148,7 @@ func (t *task) outcome(code int, err error) (exitCode int32, reason, message str
 	return codeUnknown, "Error", message
 }
 
-// killLost keeps a task whose Wait has failed from running beside its replacement.
+// killLost keeps a task whose Wait has failed from running alongside its replacement.
 func (r *Runtime) killLost(id string, t *task) {
 	ctx, cancel := context.WithTimeout(r.life, killTimeout)
 	defer cancel()
@@ -174,7 +174,7 @@ func (r *Runtime) runningTask(ctx context.Context, id string) (*task, error) {
 	return nil, status.Errorf(codes.FailedPrecondition, "container %s is not running", id)
 }
 
-// stop ends a task and waits until its exit is on record.
+// stop stops a task and waits until its exit is recorded.
 func (r *Runtime) stop(ctx context.Context, t *task, grace time.Duration) error {
 	if grace > 0 {
 		graceful, cancel := context.WithTimeout(ctx, grace)

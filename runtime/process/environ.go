@@ -19,7 +19,7 @@ func inheritedEnv() []string {
 	return out
 }
 
-// baseEnv returns what the environment of a container that runs as c starts from. See Config.Environ.
+// baseEnv returns the base environment of a container that runs as c. See Config.Environ.
 func (r *Runtime) baseEnv(c *credential) []string {
 	if r.config.Environ != nil {
 		return r.config.Environ

@@ -15,24 +15,24 @@ import (
 )
 
 const (
-	udpIdle     = time.Minute // how long a client's answers are waited for
-	udpClients  = 1024        // of one port; further ones are dropped
+	udpIdle     = time.Minute // how long to wait for replies to a client
+	udpClients  = 1024        // per port; further clients are dropped
 	lookForPort = 50 * time.Millisecond
 	lookSeldom  = time.Second
 )
 
-// errPort says that a port of the node can't be had. It is no fault of the isolation that was tried.
+// errPort means that a port of the node is unavailable. It is not a failure of the isolation level that was tried.
 var errPort = errors.New("hostPort")
 
-// hostPorts leads ports of the node to a pod's, for as long as the sandbox is ready.
+// hostPorts forwards ports of the node to a pod's, for as long as the sandbox is ready.
 type hostPorts struct {
 	ctx    context.Context
 	cancel context.CancelFunc
 	wait   sync.WaitGroup
 }
 
-// openHostPorts takes all ports that a pod wants of its node, or none. A mapping without an address is of the node's own: at all addresses of
-// the machine the pods' programs would find the port taken.
+// openHostPorts binds all host ports of a pod, or none. A mapping without an address uses the node's own: if it bound all addresses of the
+// machine, the pods' processes would find the port taken.
 func openHostPorts(mappings []*runtimeapi.PortMapping, node, pod netip.Addr) (_ *hostPorts, err error) {
 	h := &hostPorts{}
 	h.ctx, h.cancel = context.WithCancel(context.Background())
@@ -56,7 +56,7 @@ func openHostPorts(mappings []*runtimeapi.PortMapping, node, pod netip.Addr) (_ 
 		}
 		at, to := netip.AddrPortFrom(addr, uint16(m.HostPort)), netip.AddrPortFrom(pod, uint16(m.ContainerPort))
 		if at == to {
-			continue // where pods have no addresses of their own: the program listens there itself
+			continue // pods have no addresses of their own, so the process listens there itself
 		}
 		if err := h.open(m.Protocol, at, to); err != nil {
 			return nil, fmt.Errorf("%w %d: %w", errPort, m.HostPort, err)
@@ -70,8 +70,8 @@ func (h *hostPorts) close() {
 	h.wait.Wait()
 }
 
-// open takes one port. Where it has the number of the pod's it is given back until the pod's program listens: a program that listens at all
-// addresses, as most do, would not get it otherwise. Such a program answers at the node's address by itself.
+// open binds one port. If its number equals the pod's port, it is released until the pod's process listens: a process that listens on all
+// addresses, as most do, could not bind it otherwise. Such a process serves the node's address by itself.
 func (h *hostPorts) open(protocol runtimeapi.Protocol, at, to netip.AddrPort) error {
 	var listen func() (io.Closer, func(), error)
 	network := strings.ToLower(protocol.String())
@@ -90,7 +90,7 @@ func (h *hostPorts) open(protocol runtimeapi.Protocol, at, to netip.AddrPort) er
 		return fmt.Errorf("protocol %s is not possible with pods that are plain processes: want TCP or UDP", protocol)
 	}
 	if addressPerPod {
-		// A name holds the port against other pods also while nobody listens: an abstract socket, which ends with this process.
+		// An abstract socket reserves the port against other pods even while nothing listens. It disappears with this process.
 		name, err := new(net.ListenConfig).Listen(h.ctx, "unix", fmt.Sprintf("@keelson/hostport/%s/%s", network, at))
 		if err != nil {
 			return fmt.Errorf("listen %s %s: another pod has it", network, at)
@@ -121,7 +121,7 @@ func (h *hostPorts) open(protocol runtimeapi.Protocol, at, to netip.AddrPort) er
 				if l, serve, err := listen(); err == nil {
 					h.serve(l, serve)
 					return
-				} // somebody else was quicker, and may go again
+				} // another process was quicker, and may release it again
 			}
 			select {
 			case <-time.After(wait):
@@ -145,14 +145,14 @@ func (h *hostPorts) tcp(l net.Listener, to netip.AddrPort) {
 		if errors.Is(err, net.ErrClosed) {
 			return
 		} else if err != nil {
-			time.Sleep(10 * time.Millisecond) // out of descriptors: somebody will close some
+			time.Sleep(10 * time.Millisecond) // out of descriptors: some will be closed soon
 			continue
 		}
 		h.wait.Go(func() { h.relay(c.(*net.TCPConn), to) })
 	}
 }
 
-// relay passes on what either side says, and the end of it. A pod that does not answer is a reset.
+// relay copies data and EOF in both directions. If the pod does not respond, the connection is reset.
 func (h *hostPorts) relay(client *net.TCPConn, to netip.AddrPort) {
 	defer client.Close()
 	c, err := new(net.Dialer).DialContext(h.ctx, "tcp", to.String())
@@ -177,8 +177,8 @@ func (h *hostPorts) relay(client *net.TCPConn, to netip.AddrPort) {
 	up.Wait()
 }
 
-// udp keeps a socket for each client, by which the pod's answers find back. It is not connected: a program that listens at all addresses answers
-// from another than it was asked at.
+// udp keeps a socket for each client, through which the pod's replies return. The socket is not connected: a process that listens on all
+// addresses replies from a different address than the one it was contacted at.
 func (h *hostPorts) udp(l net.PacketConn, to netip.AddrPort) {
 	var mu sync.Mutex
 	clients := map[string]net.PacketConn{}
@@ -189,7 +189,7 @@ func (h *hostPorts) udp(l net.PacketConn, to netip.AddrPort) {
 		if errors.Is(err, net.ErrClosed) {
 			return
 		} else if err != nil {
-			continue // such as an ICMP error of an earlier answer
+			continue // such as an ICMP error for an earlier reply
 		}
 		mu.Lock()
 		pod, known := clients[from.String()], len(clients)

@@ -76,7 +76,7 @@ func (c *container) createCgroup() error {
 	return errNotEnforced(c.config, err)
 }
 
-// removeCgroups removes what a dead supervisor has left, and kills the processes in it.
+// removeCgroups removes the cgroups that a dead supervisor has left, and kills the processes in them.
 func (r *Runtime) removeCgroups(state *podState) {
 	for _, c := range state.Containers {
 		if err := c.Cgroup.Remove(); err != nil {

@@ -18,7 +18,7 @@ func (h *host) signalAll(container string, main *launched, sig syscall.Signal) b
 	return len(found) > 0
 }
 
-// killAll kills all processes of a container, and what they start meanwhile; with only, just that process's session.
+// killAll kills all processes of a container, including those that they start meanwhile. With only, it kills just that process's session.
 func (h *host) killAll(container string, main *launched, only bool) {
 	if h.isolation.Shared && !only {
 		main.namespace.kill()
@@ -29,7 +29,7 @@ func (h *host) killAll(container string, main *launched, only bool) {
 		found := h.processes(container, main, only)
 		if len(found) > 0 {
 			none = 0
-		} else if none++; none == 2 { // one look misses a child that was born after it began and whose parent ended before it was read
+		} else if none++; none == 2 { // one scan misses a child that forks during it and whose parent exits unseen
 			return
 		}
 		for pid := range found {
@@ -70,7 +70,7 @@ func (h *host) processes(container string, main *launched, only bool) map[int]pr
 	return found
 }
 
-// usage adds up what a container's living processes use, with the CPU time of the children that they have waited for.
+// usage sums the usage of a container's living processes, including the CPU time of the children that they have waited for.
 func (h *host) usage(container string, main *launched) usage {
 	u := usage{Known: true}
 	for _, stat := range h.processes(container, main, false) {

@@ -11,8 +11,8 @@ import (
 	"github.com/keelson-dev/keelson/runtime/internal/cgroup"
 )
 
-// ContainerUsage implements runtime.Meter. The figures are those of the container's cgroup if it has one. Otherwise they are lower
-// bounds: see "Usage" in the package's documentation.
+// ContainerUsage implements runtime.Meter. The values are those of the container's cgroup if it has one. Otherwise they are lower bounds:
+// see "Usage" in the package's documentation.
 func (r *Runtime) ContainerUsage(ctx context.Context, id string) (cpu time.Duration, peakMemoryBytes int64, err error) {
 	s, c, err := r.owner(id)
 	if err != nil {
@@ -36,7 +36,7 @@ func metered(config *runtimeapi.PodSandboxConfig) bool {
 	return config.Annotations[kruntime.MeterAnnotation] == "true"
 }
 
-// sample notes the usage of a container that is about to get a signal. The resource usage of its main process will lack that of the
+// sample records the usage of a container that is about to get a signal. The resource usage of its main process will lack that of the
 // children that it does not live to wait for.
 func (c *container) sample(main *launched) {
 	if !metered(c.s.config) {

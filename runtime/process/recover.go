@@ -118,7 +118,7 @@ func supervised(dir string) (bool, error) {
 	return true, nil
 }
 
-// discard ends all processes of the sandbox in dir, so that its pod does not run twice, and removes the directory.
+// discard kills all processes of the sandbox in dir, so that its pod does not run twice, and removes the directory.
 func (r *Runtime) discard(dir string) error {
 	l, state, err := locate(dir)
 	silent := errors.Is(err, errNoAnswer)
@@ -130,7 +130,7 @@ func (r *Runtime) discard(dir string) error {
 	if l != nil {
 		var reading sync.WaitGroup
 		reading.Go(func() { l.read(func(*podState) {}) })
-		_, _ = l.call(ctx, request{Op: opEnd}) // whatever it answers, it is killed next
+		_, _ = l.call(ctx, request{Op: opEnd}) // whatever it responds, it is killed next
 		l.conn.close()
 		reading.Wait()
 	} else if state, err = readState(dir); err != nil {

@@ -117,7 +117,7 @@ func (s *sharing) retire() {
 	}
 }
 
-// adopt notes a process that an earlier Runtime has started.
+// adopt records a process that an earlier Runtime has started.
 func (s *sharing) adopt(id processID) {
 	s.turn <- struct{}{}
 	defer func() { <-s.turn }()

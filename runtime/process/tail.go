@@ -5,12 +5,12 @@ import (
 	"time"
 )
 
-// maxPipeBytes is the most that a pipe or a terminal holds.
+// maxPipeBytes is the largest capacity of a pipe or a terminal.
 const maxPipeBytes = 1 << 20
 
-// tail reads the output of a command to its end, however slowly it is called. Something that the command left running may hold the
-// output open, so after the exit tail stops once it has waited drainTime in all, or has run that long and read more than the
-// command can have left.
+// tail reads the output of a command to its end, however slowly it is called. A process that the command left running may hold the output
+// open. So after the exit, tail stops once it has waited drainTime in total, or has run that long and read more than the command can have
+// left.
 type tail struct {
 	output io.Reader
 	exited <-chan struct{}

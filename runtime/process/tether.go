@@ -89,7 +89,7 @@ func (s *supervisor) watchTether(tether *os.File) {
 	}
 }
 
-// abort is like end, without a grace period. It also cuts short that of a stop that is under way.
+// abort is like end, without a grace period. It also cuts short the grace period of a stop in progress.
 func (s *supervisor) abort() {
 	s.mu.Lock()
 	s.stopping, s.aborted = true, true

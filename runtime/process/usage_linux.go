@@ -6,8 +6,8 @@ import (
 	"strings"
 )
 
-// ownPeakMemory returns the most resident memory that this process has had, in bytes. A child shares that memory until execve, and
-// the kernel counts it in the child's ru_maxrss, so only a higher figure says something about the child.
+// ownPeakMemory returns the peak resident memory of this process, in bytes. A child shares that memory until execve, and the kernel counts
+// it in the child's ru_maxrss, so only a higher value is meaningful for the child.
 func ownPeakMemory() int64 {
 	content, _ := os.ReadFile("/proc/self/status")
 	_, rest, _ := strings.Cut(string(content), "VmHWM:")

@@ -13,7 +13,7 @@ func (r *Runtime) Capabilities() kruntime.Capabilities {
 	return kruntime.Capabilities{EnforcesLimits: true, Outlives: true, Images: true, SandboxNetwork: true}
 }
 
-// ContainerUsage implements runtime.Meter, with the figures of the container's [Behavior].
+// ContainerUsage implements runtime.Meter, with the values of the container's [Behavior].
 func (r *Runtime) ContainerUsage(ctx context.Context, id string) (cpu time.Duration, peakMemoryBytes int64, err error) {
 	leave, err := r.enter(ctx, Call{Method: "ContainerUsage", Container: id})
 	if err != nil {

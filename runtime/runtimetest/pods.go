@@ -8,7 +8,7 @@ import (
 	runtimeapi "k8s.io/cri-api/pkg/apis/runtime/v1"
 )
 
-// pods are the sandboxes and containers of a runtime. What is asked about one pod costs the same, however many others there are.
+// pods holds the sandboxes and containers of a runtime. The cost of a query about one pod does not depend on the number of others.
 type pods struct {
 	sandboxes  map[string]*sandbox
 	containers map[string]*container
@@ -19,7 +19,7 @@ type pods struct {
 
 type label struct{ key, value string }
 
-// identity is what no two sandboxes share.
+// identity is the unique key of a sandbox.
 type identity struct {
 	namespace, name, uid string
 	attempt              uint32
@@ -91,7 +91,7 @@ func dismiss[T comparable](by map[label]map[T]struct{}, x T, labels map[string]s
 	}
 }
 
-// candidates are all that a selector may select.
+// candidates returns everything that a selector may select.
 func candidates[T comparable](all map[string]T, by map[label]map[T]struct{}, selector map[string]string) []T {
 	for key, value := range selector {
 		return slices.Collect(maps.Keys(by[label{key, value}]))

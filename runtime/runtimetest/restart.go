@@ -8,8 +8,8 @@ import (
 	kruntime "github.com/keelson-dev/keelson/runtime"
 )
 
-// Restart is a restart of the runtime: event streams break. With forget it comes back knowing of no sandbox, no
-// container and no image, and their processes are gone.
+// Restart simulates a restart of the runtime: event streams break. With forget, the runtime also loses all sandboxes, containers and
+// images, and their processes are gone.
 func (r *Runtime) Restart(forget bool) {
 	r.mu.Lock()
 	old := r.feed

@@ -23,7 +23,7 @@ import (
 func forever() Behavior           { return Behavior{} }
 func exiting(code int32) Behavior { return Behavior{Exits: true, Code: code} }
 
-// bench is a test with its runtime. Each check says what was called or read, so that a failure is clear without this source.
+// bench is a test with its runtime. Each check names the call or value that it checks, so that a failure is clear without this source.
 type bench struct {
 	*testing.T
 	suite Suite
@@ -195,7 +195,7 @@ func (b *bench) inState(when, container string, want runtimeapi.ContainerState) 
 	return s
 }
 
-// watch collects events; what it returns waits for one more.
+// watch collects events. The returned function waits for the next one.
 func (b *bench) watch() (next func(awaited string) *runtimeapi.ContainerEventResponse) {
 	b.Helper()
 	ctx, cancel := context.WithCancel(b.ctx)
@@ -227,7 +227,7 @@ func (b *bench) watch() (next func(awaited string) *runtimeapi.ContainerEventRes
 	}
 }
 
-// exit waits until a container has ended.
+// exit waits until a container has exited.
 func (b *bench) exit(next func(string) *runtimeapi.ContainerEventResponse, container string) *runtimeapi.ContainerStatus {
 	b.Helper()
 	for {

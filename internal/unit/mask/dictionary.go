@@ -6,7 +6,7 @@ import (
 	"strings"
 )
 
-// dictionary finds the words with which a text begins. Each has from minBytes to pieceBytes. The zero value has none.
+// dictionary finds the words that are prefixes of a text. Each word is minBytes to pieceBytes long. The zero value is empty.
 type dictionary struct {
 	words []string  // sorted and distinct
 	added []string  // since the last call of index

@@ -11,8 +11,8 @@ const (
 	maskText = "***"
 )
 
-// Masker replaces secrets in a stream with ***. Those that overlap or touch are replaced together. The zero value has none. It is not safe
-// for concurrent use.
+// Masker replaces secrets in a stream with ***. Secrets that overlap or touch are replaced together. The zero value has no secrets. It is
+// not safe for concurrent use.
 type Masker struct {
 	permanent map[string]bool
 	sources   map[string]*source
@@ -59,7 +59,7 @@ func (m *Masker) addText(text string) {
 	}
 }
 
-// Feed returns the output that a further part of the stream has decided, which may be p itself.
+// Feed takes the next part of the stream, and returns the output that is now final, which may be p itself.
 func (m *Masker) Feed(p []byte) []byte {
 	if m.index(); len(m.secrets.words) == 0 && m.window == "" {
 		return p

@@ -8,15 +8,15 @@ const (
 	maxReplacedBytes = 1 << 20
 )
 
-// source is a set of secrets that can change without end.
+// source is a set of secrets that can keep changing.
 type source struct {
 	run    string
-	first  []string // what run got first, and may have in its environment
+	first  []string // the first values that run got, which may be in its environment
 	recent []string
 }
 
-// Update masks the present values of a named source. Of its earlier values, it keeps the recent ones, and the first that the latest run
-// got. run is empty for a reader that is no run.
+// Update masks the current values of a named source. Of its earlier values, it keeps the recent ones, and the first that the latest run
+// got. run is empty for a reader that is not a run.
 func (m *Masker) Update(name, run string, values []string) {
 	if m.sources == nil {
 		m.sources = map[string]*source{}

@@ -13,7 +13,8 @@ import (
 	"github.com/keelson-dev/keelson/internal/unit/unitneeds"
 )
 
-// Agent is what decides which units of one kind an agent can run, apart from its health and capacity. The zero value suits no unit.
+// Agent holds the properties that decide which units of one kind an agent can run, apart from its health and capacity. The zero value suits
+// no unit.
 type Agent struct {
 	name     string
 	labels   labels.Set

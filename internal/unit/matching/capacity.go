@@ -47,7 +47,7 @@ func NeedsDevices(offer *agent.Offer, needs *agent.Needs) bool {
 	return false
 }
 
-// Holding is what a bound unit holds of an agent.
+// Holding is the resources that a bound unit holds on an agent.
 type Holding struct {
 	Resources agent.Resources
 	Devices   map[string][]string // a unit that was bound by count has none

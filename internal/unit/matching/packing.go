@@ -37,7 +37,7 @@ type Bin struct {
 	packed  int            // waiting items
 }
 
-// NewBin returns the bin of an agent, with all its capacity free. One that is not open gets no item, but its members count.
+// NewBin returns the bin of an agent, with all its capacity free. A bin that is not open gets no item, but its members count.
 func NewBin(obj kind.Instance, offer *agent.Offer, open bool) *Bin {
 	b, byKind := newBin(labels.Merge(offer.Labels, obj.GetLabels()), offer), map[*kind.Kind]*Agent{}
 	b.suits = func(item *Item) bool {
@@ -99,15 +99,15 @@ func (b *Bin) add(item *Item, n int) {
 // Packing finds out how many agents the waiting units lack, by first fit decreasing.
 type Packing struct {
 	Bins    []*Bin         // of the present agents
-	Future  *Bin           // what each further agent is like
-	Waiting []*Item        // that could be placed if there were room
+	Future  *Bin           // the template for each further agent
+	Waiting []*Item        // units that could be placed if there were capacity
 	Placed  map[string]int // the members that count towards a gang's size already, by Item.Gang
 
 	counts map[domain]int
 	last   placement // of the previous item, if nothing was taken out since
 }
 
-// domain is the agents among which a rule of spreading limits the members of a group.
+// domain is the set of agents among which a spread rule limits the members of a group.
 type domain struct{ group, label, value string }
 
 type placement struct {
@@ -170,7 +170,7 @@ func (p *Packing) packGang(members []*Item) (unfit int) {
 
 func (p *Packing) pack(item *Item) bool {
 	at := placement{item: item}
-	if p.last.item != nil && p.last.item.shape == item.shape { // the earlier bins have rejected its like
+	if p.last.item != nil && p.last.item.shape == item.shape { // the earlier bins have rejected this shape
 		at.bin = p.last.bin
 	}
 	for at.bin < len(p.Bins) && !p.allows(p.Bins[at.bin], item) {

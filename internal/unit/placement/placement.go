@@ -46,11 +46,11 @@ type Unit struct {
 // Data is the lasting data of a unit.
 type Data struct {
 	Keep      bool
-	Target    string           // that has it, or empty
+	Target    string           // the target that holds it, or empty
 	Resources map[string]int64 // that the unit needs when it runs; read-only
 }
 
-// Demand is the sum of some units.
+// Demand is the total request of some units.
 type Demand struct {
 	Units     int64
 	Resources map[string]int64

@@ -144,7 +144,7 @@ func (t *Tree) marked(cmd *exec.Cmd) []string {
 	return append(env, markPrefix+t.ID+"=1")
 }
 
-// forget ends the trust in a command's PID. What is left of its session is known by now.
+// forget stops trusting a command's PID. The rest of its session is known by now.
 func (t *Tree) forget(c *command) {
 	defer t.lock()()
 	t.commands = slices.DeleteFunc(t.commands, func(other *command) bool { return other == c })

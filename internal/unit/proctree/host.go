@@ -10,7 +10,7 @@ import (
 	"github.com/keelson-dev/keelson/internal/collection/syncmap"
 )
 
-// Host is what the trees of one agent share.
+// Host is the state that the trees of one agent share.
 type Host struct {
 	// Stretch returns the interval at which trees that have run for that long list their processes. It may be nil. Set it before any use.
 	Stretch func(usual time.Duration) time.Duration
@@ -21,7 +21,7 @@ type Host struct {
 	usable atomic.Bool   // a process was started in a cgroup below it
 	trees  syncmap.Map   // its keys are the trees that may have processes
 
-	listing chan struct{} // locks what follows
+	listing chan struct{} // guards the fields below
 	last    *snapshot
 	shared  []int // the sessions of the owners of recovered trees
 }
@@ -78,7 +78,7 @@ func (h *Host) Kill() {
 	killing.Wait()
 }
 
-// snapshot returns one that was taken after a time. Trees that ask together share it, or stopping n units would cost n listings.
+// snapshot returns a snapshot that was taken after a time. Concurrent callers share it, or stopping n units would cost n listings.
 func (h *Host) snapshot(after time.Time, since uint64) *snapshot {
 	if h.self().Space == "" {
 		return &snapshot{}

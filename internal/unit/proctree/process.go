@@ -6,7 +6,7 @@ import (
 	"syscall"
 )
 
-// identity tells a process from a later one with the same PID.
+// identity distinguishes a process from a later one with the same PID.
 type identity struct {
 	PID   int    `json:"pid"`
 	Start uint64 `json:"start"` // in the system's own unit

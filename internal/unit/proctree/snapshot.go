@@ -130,7 +130,7 @@ func (s *snapshot) family(roots []process, shared int) map[int]process {
 	return found
 }
 
-// oldestFirst puts parents before their children, so that a shell is signaled before it can go on to its next command.
+// oldestFirst puts parents before their children, so that a shell is signaled before it can start its next command.
 func oldestFirst(processes map[int]process) []process {
 	return slices.SortedFunc(maps.Values(processes), func(a, b process) int {
 		return cmp.Or(cmp.Compare(a.Start, b.Start), cmp.Compare(a.PID, b.PID))

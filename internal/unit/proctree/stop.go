@@ -167,7 +167,7 @@ func (t *Tree) signal(st stopping) (r round) {
 		return round{done: true}
 	}
 	s := t.host.snapshot(time.Now(), t.Since)
-	if s.failed { // for want of file descriptors, for example
+	if s.failed { // for lack of file descriptors, for example
 		return round{next: time.Now().Add(time.Second)}
 	}
 	members := t.refresh(s)

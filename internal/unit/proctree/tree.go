@@ -12,7 +12,7 @@ import (
 	"github.com/keelson-dev/keelson/internal/rungroup"
 )
 
-// How often a tree looks at its processes while nothing stops: to record them, and as PID 1 to reap them.
+// How often a tree lists its processes while nothing is stopping: to record them, and as PID 1 to reap them.
 const (
 	watchInterval = 30 * time.Second
 	reapInterval  = time.Second
@@ -27,13 +27,13 @@ type Tree struct {
 	setGone    context.CancelFunc
 	background sync.WaitGroup
 
-	locked chan struct{} // guards what follows
+	locked chan struct{} // guards the fields below
 	record
 	path      string // of the record; empty if there is none
 	commands  []*command
 	lingering []*command // those whose jobs have outlived Run
 	members   map[identity]*member
-	updated   time.Time // members has what was true at this time
+	updated   time.Time // members was accurate at this time
 	empty     bool      // no process was found, and none was started since
 	deadline  time.Time // the end of the unit's grace period; zero until it begins
 	closed    bool
@@ -43,7 +43,7 @@ type Tree struct {
 // Unit identifies the unit of a tree.
 type Unit struct {
 	UID  string `json:"uid"`
-	Name string `json:"name"` // for people
+	Name string `json:"name"` // for messages
 }
 
 // Config describes a tree.
@@ -53,21 +53,22 @@ type Config struct {
 	// Grace is the time between SIGTERM and SIGKILL, and GraceAfterCrash the same for a recovered tree. 0 means none.
 	Grace, GraceAfterCrash time.Duration
 
-	// Survived is told of each process that outlives SIGKILL, once. It must not block. Nil means none.
+	// Survived is called once for each process that outlives SIGKILL. It must not block. It may be nil.
 	Survived func(processes string)
 
-	// Unrecorded is told why the record cannot be written. The tree works without one, but cannot be recovered. Nil means none.
+	// Unrecorded is called with the reason if the record cannot be written. The tree works without one, but cannot be recovered. It may be
+	// nil.
 	Unrecorded func(error)
 
-	// OOMKilled is told how many further processes the kernel has killed for lack of memory. Those are counted only if the tree has a
-	// cgroup with the memory controller. It must not block. Nil means none.
+	// OOMKilled is called with the number of further processes that the kernel has killed for lack of memory. Those are counted only if the
+	// tree has a cgroup with the memory controller. It must not block. It may be nil.
 	OOMKilled func(count int64)
 
-	// Abandon is closed when the tree is no longer to wait for such processes. Nil means never.
+	// Abandon is closed when the tree should stop waiting for processes that outlive SIGKILL. Nil means never.
 	Abandon <-chan struct{}
 }
 
-// member is what was done to a process.
+// member records what was done to a process.
 type member struct {
 	terminated bool
 	cleanup    bool // it appeared after an ancestor was terminated
@@ -80,7 +81,7 @@ func (h *Host) NewTree(cfg Config) *Tree {
 	return &Tree{host: h, cfg: cfg, locked: make(chan struct{}, 1), members: map[identity]*member{}}
 }
 
-// lock is no mutex, because it is held across system calls.
+// lock is not a mutex, because it is held across system calls.
 func (t *Tree) lock() (unlock func()) {
 	t.locked <- struct{}{}
 	return func() { <-t.locked }
@@ -222,7 +223,7 @@ func (t *Tree) roots(s *snapshot) []process {
 	for _, c := range slices.Concat(t.commands, t.lingering) {
 		roots = append(roots, c.roots(s, t.Owner.Session)...)
 	}
-	// Nobody has watched the sessions of a recovered tree. One that has lost its leader could be a later one with the same number.
+	// The sessions of a recovered tree were not watched. A session that has lost its leader could be a later one with the same number.
 	for _, l := range t.Leaders {
 		if len(t.commands) == 0 && (s.byPID[l.PID].identity == l.identity || pidsUniqueSince(l.Forks)) {
 			roots = append(roots, s.ledBy(l.identity, t.Owner.Session)...)

@@ -20,8 +20,8 @@ import (
 // Budgeted restarts one run of a unit once its set, if it has one, can spare it. A set accepts no proposal for a busy unit, so the budget
 // is then only checked beforehand.
 //
-// The restart is of use only while the caller is there, but a set keeps a proposal until its budget allows it. So the unit has one only
-// while the budget seems to allow it, and a caller that gives up calls Withdraw.
+// The restart is useful only while the caller is waiting, but a set keeps a proposal until its budget allows it. So the unit has a proposal
+// only while the budget seems to allow it, and a caller that gives up calls Withdraw.
 type Budgeted struct {
 	unit *Unit
 	sets *unitset.Sets // nil if no budget applies

@@ -91,7 +91,7 @@ func (s *Set) preferUnready(units []kind.Instance) {
 	}
 }
 
-// InPlace reports whether the restart is no rollout.
+// InPlace reports whether the units restart in place rather than through a rollout.
 func (s *Set) InPlace() bool { return s.inPlace }
 
 // Step returns what the restart waits for, or "" once the rollout has begun or the units have restarted in place.

@@ -13,7 +13,7 @@ type Feature struct {
 	// Name completes "it needs".
 	Name string
 
-	// Level is what every member must have.
+	// Level is the level that every member must have.
 	Level agentapi.Level
 
 	// Agent is the feature that the unit's agent must report, or "" if only the control plane's members matter. Lack then completes
@@ -52,7 +52,7 @@ func FeatureSet(needs *agent.Needs) (set uint64) {
 	return set
 }
 
-// Lacks returns what an agent with some features does not do of NewFeatures, as in Feature.Lack, or "".
+// Lacks returns the Feature.Lack of a feature from NewFeatures that an agent with the given features does not support, or "".
 func Lacks(reported []string, now, before *agent.Needs) string {
 	for f := range NewFeatures(now, before) {
 		if f.Agent != "" && !slices.Contains(reported, f.Agent) {

@@ -9,10 +9,11 @@ import (
 	"github.com/keelson-dev/keelson/internal/unit/unitstate"
 )
 
-// LastRun is what a unit ran with on the agent that last started it. A new release of the application can declare a need that this agent
-// lacks. The unit then does without it there, but never without a feature that it has had, or that a write of the unit has added.
+// LastRun is the set of features that a unit ran with on the agent that last started it. A new release of the application can declare a
+// need that this agent lacks. The unit then does without it there, but never without a feature that it has had, or that a write of the unit
+// has added.
 //
-// While the unit is bound to that agent, the copies of its needs in its status tell what it has. ExtendedStatus.Required holds the rest.
+// While the unit is bound to that agent, the copies of its needs in its status show its features. ExtendedStatus.Required holds the rest.
 // Members of earlier releases drop that field, so it may be missing at any time.
 type LastRun struct {
 	// Agent is "" if the unit has never started.

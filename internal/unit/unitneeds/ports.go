@@ -12,7 +12,7 @@ import (
 	"github.com/keelson-dev/keelson/internal/agentapi"
 )
 
-// maxPorts keeps one unit from taking all numbers of a machine.
+// maxPorts keeps one unit from taking all port numbers of a machine.
 const maxPorts = 32
 
 func validatePorts(ports []agent.Port) error {
@@ -81,7 +81,7 @@ func ValidAddresses(s *agent.UnitStatus) bool {
 		if unusable || !hasPort(e.Ports, name) {
 			return false
 		}
-		if exposes(e.Ports, name, text) { // as an agent does that was rolled back
+		if exposes(e.Ports, name, text) { // as from an agent that was rolled back
 			return false
 		}
 	}

@@ -7,15 +7,15 @@ import (
 	"github.com/keelson-dev/keelson/internal/agentapi"
 )
 
-// need is what a field of agent.Needs requires.
+// need describes the requirements of a field of agent.Needs.
 type need struct {
 	field    string // a dot leads into a nested struct
 	validate func(*agent.Needs) error
 
 	Feature // zero if every release has the field
 
-	// copy is set if the agent, which does not know Needs, enforces the field. It reports whether it has changed the status, and replaces
-	// what a field of that points to instead of changing it.
+	// copy is set if the agent, which does not know Needs, enforces the field. It reports whether it has changed the status. It replaces
+	// the values that the status points to instead of modifying them.
 	copy func(*agent.ExtendedStatus, *agent.Needs, agent.Phase) bool
 }
 

@@ -16,7 +16,7 @@ import (
 // The limits and defaults that other packages rely on.
 const (
 	MaxDuration    = 365 * 24 * time.Hour
-	MinSleepAfter  = time.Second      // leaves the connection that has woken a unit the time to arrive
+	MinSleepAfter  = time.Second      // gives the connection that woke a unit time to arrive
 	DefaultBackoff = 10 * time.Second // of a Retry without a Backoff
 )
 
@@ -44,7 +44,7 @@ func validatePolicy(n *agent.Needs) error {
 	return nil
 }
 
-// ValidateResources checks what a unit requests or an agent offers. verb says which.
+// ValidateResources checks the resources that a unit requests or an agent offers. verb is "requests" or "offers", for the error.
 func ValidateResources(verb string, resources agent.Resources) error {
 	for name, amount := range resources {
 		outOfRange := amount < 0 || amount > maxAmount

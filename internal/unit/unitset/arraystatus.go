@@ -78,7 +78,7 @@ func (a *array) setConditions(reason string) {
 	a.setCondition(agentapi.Updated, updated, reason, message)
 }
 
-// describe returns how far the array has come, and what holds it up.
+// describe returns the array's progress, and what holds it up.
 func (a *array) describe(reason string) string {
 	text := fmt.Sprintf("%d of %d indexes have succeeded", a.next.succeeded.Len(), a.completions)
 	note := func(n int, what string) {

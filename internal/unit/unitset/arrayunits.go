@@ -22,7 +22,7 @@ import (
 // byArray is the name of the index of the units that have an array's finalizer, by arrayOf.
 const byArray = "unitset/array"
 
-// nameIndex makes a new unit that of an array's index. It must have labels and annotations.
+// nameIndex assigns a new unit to an index of an array. The unit must have labels and annotations.
 func nameIndex(unit kind.Instance, owner *set, index int) {
 	unit.SetGenerateName("")
 	unit.SetName(memberName(owner, index))

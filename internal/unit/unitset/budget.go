@@ -17,7 +17,8 @@ import (
 	"github.com/keelson-dev/keelson/internal/unit/unitstatus"
 )
 
-// Disruptions returns how many available units a set's budget lets go, according to its status. limited is false if it has no budget.
+// Disruptions returns how many available units a set's budget allows to stop, according to its status. limited is false if it has no
+// budget.
 func Disruptions(obj kind.Instance) (allowed int32, limited bool) {
 	budget := *fieldOf[*intstr.IntOrString](obj, "Spec", "MinAvailable")
 	minimum := minAvailable(budget, desiredOf(obj), IsPerAgent(obj))
@@ -27,7 +28,7 @@ func Disruptions(obj kind.Instance) (allowed int32, limited bool) {
 	return max(0, countOf(obj, "AvailableReplicas")-minimum), minimum > 0
 }
 
-// Disrupt calls stop if the budget of a unit's set lets the unit go, and returns an error otherwise. Nothing else spends that budget
+// Disrupt calls stop if the budget of a unit's set allows the unit to stop, and returns an error otherwise. Nothing else spends that budget
 // meanwhile. The unit must be one that the sets control.
 func (s *Sets) Disrupt(ctx context.Context, c client.Client, unit kind.Instance, stop func() error) error {
 	key := setOf(unit)
@@ -59,7 +60,7 @@ func (s *Sets) Disrupt(ctx context.Context, c client.Client, unit kind.Instance,
 	return stop()
 }
 
-// survey reads from the server what decides whether the set of a unit can spare that unit.
+// survey reads from the server the state that decides whether the set of a unit can spare that unit.
 func (s *Sets) survey(ctx context.Context, c client.Client, unit kind.Instance) (*snapshot, error) {
 	set, units, err := s.Load(ctx, c, setOf(unit), unit)
 	if err != nil {

@@ -103,7 +103,7 @@ func (p *plan) blame(m *member) string {
 	if !p.updated(m) || m.deleted || p.predatesRollout(m) {
 		return ""
 	}
-	// An agent that is lost always counts. One that stops in order counts during a proof, unless the set replaces its units as in a drain.
+	// A lost agent always counts. One that shuts down cleanly counts during a proof, unless the set replaces its units as in a drain.
 	movable, inProof := !p.set.Spec.PerAgent, p.inProof(m)
 	if stop := m.status.LastStop(); ranElsewhere(stop, m.status.Agent) && p.health[stop.Agent].offline() {
 		lost := stop.Reason == unitstate.ReasonLost || stop.Reason == unitstate.ReasonAgentGone
@@ -161,13 +161,13 @@ func (p *plan) moves(m *member) bool {
 	return !m.pinned && (leaving || m.status.Agent != m.failedAgent)
 }
 
-// spreadsHarm reports whether a casualty has to go. It stays until the status has its record, since that write can fail.
+// spreadsHarm reports whether a casualty has to be removed. It stays until the status has its record, since that write can fail.
 func (p *plan) spreadsHarm(m *member) bool {
 	recorded := func(c agent.Casualty) bool { return c.Unit == m.name() && c.Removed }
 	return m.casualty() && m.active() && (p.halted || !p.available(m)) && slices.ContainsFunc(p.set.Status.Casualties, recorded)
 }
 
-// recordRemovedCasualties keeps the set's own removals, as in scaling down, from passing for an operator's.
+// recordRemovedCasualties keeps the set's own removals, as in scaling down, from being mistaken for an operator's.
 func (p *plan) recordRemovedCasualties() {
 	for _, m := range filter(p.remove, (*member).casualty) {
 		if at := slices.IndexFunc(p.status.Casualties, func(c agent.Casualty) bool { return c.Unit == m.name() }); at >= 0 {
@@ -176,7 +176,7 @@ func (p *plan) recordRemovedCasualties() {
 	}
 }
 
-// describeCasualties names a casualty, and the way out if they halt the rollout. It returns "" if there is none.
+// describeCasualties names a casualty, and the remedy if the casualties halt the rollout. It returns "" if there is none.
 func (p *plan) describeCasualties() string {
 	all := p.status.Casualties
 	if len(all) == 0 {

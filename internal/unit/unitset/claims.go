@@ -11,7 +11,8 @@ import (
 	"github.com/keelson-dev/keelson/internal/agentapi"
 )
 
-// claimed reports whether a unit has been claimed. Its spec is then no longer the template's, so its troubles say nothing about that.
+// claimed reports whether a unit has been claimed. Its spec is then no longer the template's, so its failures are no evidence about the
+// template.
 func (m *member) claimed() bool { return m.unit.GetLabels()[agentapi.ClaimLabel] != "" }
 
 // CurrentRevision returns the hash of the latest template in a set's status, or "". If that is worse, it returns the stable one's.
@@ -50,7 +51,7 @@ func (s *Sets) WhyNeverFree(obj kind.Instance) string {
 	return ""
 }
 
-// DescribeStock returns what a set's status says about its lack of free units.
+// DescribeStock returns the explanation in a set's status for its lack of free units.
 func DescribeStock(obj kind.Instance) string {
 	text := fmt.Sprintf("it wants %d units, and its status counts %d as ready and %d as busy",
 		desiredOf(obj), countOf(obj, "ReadyReplicas"), countOf(obj, "BusyReplicas"))

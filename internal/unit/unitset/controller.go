@@ -29,14 +29,15 @@ type Pool struct {
 	// Occupants has an entry for each kind of units that the agents run.
 	Occupants []Occupants
 
-	// Expire has an ended unit archived and deleted before its time. It must not block. Nil means that units do not expire, so that
+	// Expire requests that an ended unit be archived and deleted early. It must not block. Nil means that units do not expire, so that
 	// their set deletes them.
 	Expire func(unit kind.Instance)
 
-	// Archive has a unit archived, and then written with MarkArchived. It must not block. Nil means that the kind has no Units.Archive.
+	// Archive requests that a unit be archived, and then written with MarkArchived. It must not block. Nil means that the kind has no
+	// Units.Archive.
 	Archive func(unit kind.Instance)
 
-	// Fits reports whether the storage quota has room. Nil means that it has.
+	// Fits reports whether the storage quota has space left. Nil means that it has.
 	Fits func(bytes int64) bool
 
 	// Evict stops a unit on an evacuated agent, so that it waits to be placed again. It returns a conflict if the unit has changed.
@@ -56,14 +57,14 @@ type Pool struct {
 	// StoresProofs reports whether every member keeps ExtendedStatus.Proven. Nil means false.
 	StoresProofs func() bool
 
-	// Evidence has what the gateways have reported. Nil means that time alone proves a template.
+	// Evidence holds the gateways' reports. Nil means that time alone proves a template.
 	Evidence *evidence.Store
 }
 
 // Occupants are the units of one kind that must have left an evacuated agent before the idle units of sets with PerAgent do.
 type Occupants struct {
 	Units *controller.Informer[kind.Instance]
-	Agent func(unit kind.Instance) string // "" for a unit that is no occupant
+	Agent func(unit kind.Instance) string // "" for a unit that is not an occupant
 }
 
 type reconciler struct {
@@ -124,7 +125,7 @@ func (s *Sets) AddController(m *controller.Manager, pool Pool) (err error) {
 	return errors.Join(err, r.watchHeldUnits(), r.units.AddIndex(byHost, indexBy(r.hostName)))
 }
 
-// Reconcile implements controller.Reconciler. The caches are enough to count units, and tell whether there is more to do.
+// Reconcile implements controller.Reconciler. The caches are enough to count units, and to tell whether there is more to do.
 func (r *reconciler) Reconcile(ctx context.Context, key controller.Key) (controller.Result, error) {
 	if err := r.releaseOrphans(ctx, key); err != nil {
 		return controller.Result{}, err
@@ -258,7 +259,7 @@ func (r *reconciler) evictUnits(ctx context.Context, p *plan) error {
 	return r.writeUnits(p.evict, func(unit kind.Instance) error { return r.pool.Evict(ctx, unit) })
 }
 
-// writeUnits skips the units that have changed since they were read, and has their set planned again.
+// writeUnits skips the units that have changed since they were read, and requeues their set.
 func (r *reconciler) writeUnits(members []*member, write func(unit kind.Instance) error) error {
 	var errs []error
 	for batch := range slices.Chunk(members, 64) {

@@ -27,7 +27,7 @@ const (
 	failureMemory = 10 * time.Minute // and so does this much time without one
 )
 
-// What a set keeps of the units that it has replaced.
+// How much a set keeps of the units that it has replaced.
 const (
 	keptFailures = 3
 	keptExpiring = 100 // further ones if the kind has ExpireAfter, or the size of the set if that is more
@@ -62,7 +62,7 @@ func (p *plan) collectEnded() {
 	}
 }
 
-// retire has an ended unit deleted now, after it has been archived if its kind does that.
+// retire deletes an ended unit now, after it has been archived if its kind requires that.
 func (p *plan) retire(m *member) {
 	if p.unitsExpire {
 		p.expire = append(p.expire, m)
@@ -97,7 +97,7 @@ func (r *reconciler) atCountQuota(ctx context.Context, set *set) bool {
 		slices.ContainsFunc(r.countQuotas(ctx, set.Namespace), func(q countQuota) bool { return q.used >= q.limit })
 }
 
-// countQuota is what a ResourceQuota says about the number of units.
+// countQuota is a ResourceQuota's usage and limit for the number of units.
 type countQuota struct{ used, limit int64 }
 
 func (r *reconciler) countQuotas(ctx context.Context, namespace string) (quotas []countQuota) {

@@ -11,15 +11,15 @@ import (
 // ephemeralMemory is ample for the next plan of each set, which stores what it needs for longer.
 const ephemeralMemory = 10 * time.Minute
 
-// ephemerals tells an ephemeral agent that is gone from one that an operator has deleted, which a unit's status does not. Every member
-// keeps it. The zero value is empty.
+// ephemerals distinguishes an ephemeral agent that is gone from one that an operator has deleted, which a unit's status does not. Every
+// member keeps it. The zero value is empty.
 type ephemerals struct {
 	mu       sync.Mutex
 	goneAt   map[string]time.Time // zero while the agent exists, since a plan can miss its object before the event has arrived
 	prunedAt time.Time
 }
 
-// note takes a change of an agent's object. Either may be nil.
+// note records a change of an agent's object. Either version may be nil.
 func (e *ephemerals) note(old, now kind.Instance) {
 	e.mu.Lock()
 	defer e.mu.Unlock()

@@ -30,7 +30,7 @@ type handover struct {
 	suspect  bool // successors have an untried template, and those of the stable one might do better
 }
 
-// handOver stops the outgoing units whose time has come. The plan must have its creations already.
+// handOver stops the outgoing units that are due to stop. The plan must already have its creations.
 func (p *plan) handOver(limits rollout.Limits, kept, outgoing []*member) {
 	if len(outgoing) == 0 {
 		return
@@ -139,7 +139,7 @@ func (h *handover) allows(m *member) bool {
 		return true
 	case drained && h.rejected: // the unit may hold the quota that its successor needs
 		return h.serving > h.limits.Desired-max(1, h.limits.Unavailable)
-	case h.limits.Surge == 0 || blocksSuccessor: // the unit has to make room for its successor
+	case h.limits.Surge == 0 || blocksSuccessor: // the unit has to free capacity for its successor
 		return h.serving > h.limits.Desired-h.limits.Unavailable
 	}
 	return false

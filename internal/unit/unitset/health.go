@@ -15,7 +15,7 @@ import (
 	"github.com/keelson-dev/keelson/internal/unit/unitstatus"
 )
 
-// Health is what the metrics show of a set. Their help texts define the fields.
+// Health holds the metric values of a set. The metrics' help texts define the fields.
 type Health struct {
 	Namespace, Name                              string
 	Desired, Available, Sleeping, Spare, Missing int32

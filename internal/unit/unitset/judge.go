@@ -26,8 +26,8 @@ const (
 	// awaitsProof means that no updated unit serves. The limits of the rollout bound what the template can cost.
 	awaitsProof
 
-	// awaitsRequests means that requests will tell. No further old unit that serves is replaced meanwhile, and the
-	// template does not become stable.
+	// awaitsRequests means that requests will decide. No further old unit that serves is replaced meanwhile, and the template does not
+	// become stable.
 	awaitsRequests
 
 	// awaitsSignOfLife means that casualties would take up the whole budget if the silent agents were lost. It has the same effect.
@@ -43,7 +43,7 @@ const (
 // leavesBudget reports whether the rollout can do without its casualties and its silent agents.
 func (v verdict) leavesBudget() bool { return v != awaitsSignOfLife && v != awaitsAgents && v != worse }
 
-// facts is all that judge goes by.
+// facts is the input of judge.
 type facts struct {
 	ruling   ruling
 	requests evidence.Answer
@@ -57,7 +57,7 @@ type facts struct {
 	casualties, suspects, budget int32
 }
 
-// judge is asked at each plan of a rollout, so a template that has passed its proof can still be stopped.
+// judge is called for each plan of a rollout, so a template that has passed its proof can still be stopped.
 func judge(f facts) verdict {
 	byRequests := !f.ruling.overruled && !f.ruling.optedOut
 	comparisonPending := !f.alone && (f.requests == evidence.NotYetKnown || f.unheard)
@@ -77,8 +77,9 @@ func judge(f facts) verdict {
 	return asGood
 }
 
-// ruling is what a set has stored about its current rollout. That is a condition and annotations, which members and clients of earlier
-// releases keep, unlike a field. Such a member also keeps the condition when it begins another rollout, so the message has the revision.
+// ruling is the stored state of a set's current rollout. It consists of a condition and annotations, which members and clients of earlier
+// releases keep, unlike a field. Such a member also keeps the condition when it begins another rollout, so the message includes the
+// revision.
 type ruling struct {
 	worse               string // the evidence, if the template was found to be worse
 	overruled, optedOut bool
@@ -151,7 +152,7 @@ func (p *plan) judgeTemplate() {
 	p.storeVerdict()
 	p.halted = p.set.Spec.Paused || p.exceeded() || p.verdict == awaitsAgents || p.verdict == worse
 	switch {
-	case p.ruling.worse != "": // no unit goes back before the verdict is stored
+	case p.ruling.worse != "": // no unit is rolled back before the verdict is stored
 		p.current, p.halted, p.untried = p.stable, false, false
 	case !p.halted:
 		p.yields = p.holdsUpDrain()
@@ -172,7 +173,7 @@ func (p *plan) isBaseline(m *member) bool {
 	return m.hash == p.stable.Hash && m.active() && (p.up(m) || takesRequests(m.status, p.now))
 }
 
-// matchesSpec is updated for the status, in which a worse template is still the current one.
+// matchesSpec is like updated, but for the status, in which a worse template is still the current one.
 func (p *plan) matchesSpec(m *member) bool {
 	if p.ruling.worse == "" {
 		return p.updated(m)
@@ -258,8 +259,8 @@ func (p *plan) retainsUnits() bool {
 	return slices.ContainsFunc(p.members, func(m *member) bool { return m.retained })
 }
 
-// describeVerdict returns what holds the rollout, and the way out, or "". It has no number that changes with each report while the
-// rollout is under way, since each would be a write.
+// describeVerdict returns what holds up the rollout and the remedy, or "". It has no number that changes with each report while the rollout
+// is in progress, since each change would be a write.
 func (p *plan) describeVerdict(overdue bool) string {
 	const overrule = `"rollout continue"`
 	switch stuck := slices.IndexFunc(p.members, p.holdsDrainByData); {

@@ -51,7 +51,7 @@ func healthOf(obj kind.Instance) health {
 	return absent
 }
 
-// host is what all sets read from an agent's object. The zero value stands for an agent that does not exist.
+// host is the part of an agent's object that all sets read. The zero value stands for an agent that does not exist.
 type host struct {
 	name        string
 	traits      matching.Agent

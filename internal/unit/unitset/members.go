@@ -18,7 +18,7 @@ import (
 	"github.com/keelson-dev/keelson/internal/workload/rollout"
 )
 
-// What an ordered set needs apart from its plan: the names of its members, its validation, and the inputs of its snapshot.
+// The support for ordered sets apart from their plan: the names of members, validation, and the inputs of the snapshot.
 
 func memberName(set *set, index int) string { return set.Name + "-" + strconv.Itoa(index) }
 
@@ -90,7 +90,7 @@ func (p *plan) retiredMembers() []*member {
 	}))
 }
 
-// nameChanged queues the ordered set whose member has the name of a unit that appears or goes, whatever owns that unit.
+// nameChanged queues the ordered set whose member has the name of a unit that is created or deleted, whatever owns that unit.
 func (r *reconciler) nameChanged(old, now kind.Instance) {
 	unit := now
 	switch {

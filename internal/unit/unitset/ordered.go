@@ -49,7 +49,7 @@ func (p *plan) planOrdered() {
 
 func (m *member) name() string { return m.unit.GetName() }
 
-// stopping reports whether a unit is about to go. One that a finalizer keeps may never do so.
+// stopping reports whether a unit is about to disappear. One that a finalizer keeps may never do so.
 func (m *member) stopping() bool {
 	return m.terminating() || (m.deleted && len(m.unit.GetFinalizers()) == 0)
 }
@@ -73,7 +73,7 @@ func (o *ordering) waitFor(format string, args ...any) {
 	}
 }
 
-// arrange divides the members, counts those that are initialized, and tells the status what it needs.
+// arrange divides the members, counts those that are initialized, and fills in their part of the status.
 func (o *ordering) arrange() {
 	desired, initialized := int(o.status.DesiredReplicas), int(o.status.InitializedReplicas)
 	byIndex := map[int]*member{}

@@ -14,11 +14,11 @@ const (
 	maxUnpaced     = 50 // units
 )
 
-// pace is what a plan leaves behind to tell which changes need the next one at once. With the zero value, all do.
+// pace is a plan's record of which changes need the next plan at once. With the zero value, all do.
 type pace struct {
 	delay     time.Duration
 	replacing bool               // idle units wait for successors, or for the disruption budget
-	awaited   map[types.UID]bool // the units that are to go
+	awaited   map[types.UID]bool // the units that are to be removed
 }
 
 func (p *plan) pace() pace {
@@ -43,7 +43,7 @@ func (p *plan) pace() pace {
 func (p pace) delayFor(was, m *member, now time.Time) time.Duration {
 	var urgent bool
 	switch {
-	case was == nil || was.status.Ended(): // as a rule, the set's own doing
+	case was == nil || was.status.Ended(): // usually caused by the set itself
 	case m == nil || m.deleted != was.deleted || m.terminating() != was.terminating():
 		urgent = true
 	case m.status.Ended() && !p.replacing && !p.awaited[m.unit.GetUID()]:

@@ -174,7 +174,7 @@ func (p *plan) placeOf(name string, members []*member) place {
 	return pl
 }
 
-// failedEarlier reports whether the outage of an agent's units is not the doing of a rollout.
+// failedEarlier reports whether the outage of an agent's units was not caused by a rollout.
 func (p *plan) failedEarlier(name string, members []*member) bool {
 	if p.broken(name) || (p.inOutage(name) && !p.untried) {
 		return true

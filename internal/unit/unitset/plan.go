@@ -10,7 +10,7 @@ import (
 	"github.com/keelson-dev/keelson/internal/workload/rollout"
 )
 
-// plan is what a reconcile does.
+// plan is the actions of one reconcile.
 type plan struct {
 	*snapshot
 
@@ -30,7 +30,7 @@ type plan struct {
 	backingOff      []*member // ended units that are not replaced yet
 	successors      []*member // units that wait for a predecessor in service; they are not among members
 	limitsDrains    bool      // the user has set maxUnavailable
-	spare           int32     // how many available units the disruption budget lets go
+	spare           int32     // how many available units the disruption budget allows to stop
 	proving         int32     // how many units that stay are protectedInProof
 
 	// newPlan and judgeTemplate set these. Once the ruling is that the template is worse, current is stable, so the policies plan as for
@@ -54,7 +54,7 @@ type plan struct {
 	obstacle    string // why a unit cannot be created
 	awaitsAgent bool   // the rollout cannot proceed until an offline agent returns
 	awaitsEnd   bool   // or until an outage ends, or has lasted the progress deadline
-	shrinking   bool   // units beyond the set's size have yet to go
+	shrinking   bool   // units beyond the set's size have yet to be removed
 }
 
 // creation is a unit to create.

@@ -10,8 +10,8 @@ import (
 
 const rejectionPrefix = "; the API has rejected a write: "
 
-// explainStall adds the error of the set's writes, such as an exceeded quota, to the messages of a rollout that has exceeded its
-// deadline. Such a rollout attempts no further write, and so loses the condition ReplicaFailure. One that goes back keeps writing.
+// explainStall adds the error of the set's writes, such as an exceeded quota, to the messages of a rollout that has exceeded its deadline.
+// Such a rollout attempts no further write, and so loses the condition ReplicaFailure. A rollback keeps writing.
 func (p *plan) explainStall() {
 	if reasonOf(&p.status) != agentapi.DeadlineExceeded {
 		return

@@ -30,7 +30,7 @@ func (r *reconciler) removeUnits(ctx context.Context, p *plan) error {
 	})
 }
 
-// whyRemoved returns the first fact that speaks against a unit that the plan removes, for the log.
+// whyRemoved returns the first reason for choosing a unit that the plan removes, for the log.
 func (p *plan) whyRemoved(m *member) string {
 	switch {
 	case m.status.Ended():

@@ -55,7 +55,7 @@ func (s *snapshot) expectsConfirmation(m *member) bool {
 }
 
 // protectedInProof reports whether only the default proof keeps a unit from being available, in a set with a disruption budget. Such a unit
-// lets no available one go. But it already serves, so it stays if the budget needs it.
+// does not allow an available one to stop. But it already serves, so it stays if the budget needs it.
 func (s *snapshot) protectedInProof(m *member) bool {
 	return s.set.Spec.MinAvailable != nil && s.set.Spec.MinReadySeconds == 0 && m.ready() && !s.available(m) && !m.casualty() && !m.silent
 }

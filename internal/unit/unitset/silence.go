@@ -43,7 +43,7 @@ func (r *reconciler) probeAgents(ctx context.Context, p *plan) {
 // suspect reports whether the agent of a unit is silent, and has yet to return or to be lost.
 func (m *member) suspect() bool { return m.silent && !m.casualty() }
 
-// describeSilence names a silent agent and the ways out, or returns "".
+// describeSilence names a silent agent and the remedies, or returns "".
 func (p *plan) describeSilence() string {
 	at := slices.IndexFunc(p.members, (*member).suspect)
 	if at < 0 {

@@ -19,7 +19,7 @@ func (m *member) asleep() bool { return m.active() && unitstatus.Sleeps(m.status
 // others sleep.
 func (m *member) onCall() bool { return m.asleep() && !m.offline() }
 
-// markWaking marks the units that a connection waits for. Such a unit is not available, so it lets no other go. But it is not broken
+// markWaking marks the units that a connection waits for. Such a unit is not available, so it allows no other to stop. But it is not broken
 // either, so rollouts and drains leave it alone until it is ready, fails, finds no agent, or has taken longer than a short outage.
 func (p *plan) markWaking() {
 	for _, m := range p.members {
@@ -78,8 +78,8 @@ func (p *plan) blockedSleeper() *member {
 	return nil
 }
 
-// mayBlock reports whether an updated unit has to make room for the result of blockedSleeper. One that was created after the wake-up was
-// behind it in the queue, so a sleeper that fits nowhere interrupts a rollout only once.
+// mayBlock reports whether an updated unit has to free capacity for the result of blockedSleeper. A unit that was created after the wake-up
+// was behind it in the queue, so a sleeper that fits nowhere interrupts a rollout only once.
 func (p *plan) mayBlock(m, sleeper *member) bool {
 	if sleeper == nil || !p.updated(m) || !unitstatus.Holds(m.status) {
 		return false

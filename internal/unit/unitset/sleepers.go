@@ -117,7 +117,7 @@ func (p *plan) setSleepersAside(s *stage, sleepers []*member) {
 	p.stopFirst(1, sleepers)
 }
 
-// limitLossOfSleepers lets old sleepers go before their successors exist only if these need their places.
+// limitLossOfSleepers removes old sleepers before their successors exist only if those need their places.
 func (p *plan) limitLossOfSleepers(s *stage) {
 	switch {
 	case s.limits.Surge == 0:
@@ -130,7 +130,7 @@ func (p *plan) limitLossOfSleepers(s *stage) {
 	}
 }
 
-// needsPlace reports whether the API rejects a successor, and the disruption budget lets a sleeper make room for it.
+// needsPlace reports whether the API rejects a successor, and the disruption budget lets a sleeper give up its place for it.
 func (p *plan) needsPlace() bool { return p.writesRejected() && p.spare > 0 }
 
 // maySleep reports whether a template works, and its units have Needs.SleepAfter.
@@ -164,7 +164,7 @@ func (p *plan) createAsleep(s *stage) {
 	for i, c := range planned {
 		switch known := witnesses[c.revision.Hash]; {
 		case c.replaces.UID != "": // it is prepared beside a unit that runs
-		case len(known) > 0 && c.failures > 0 && !retried: // or a set would pass for healthy whose units fail whenever they wake
+		case len(known) > 0 && c.failures > 0 && !retried: // or a set whose units fail whenever they wake would appear healthy
 			retried = true
 		case len(known) > 0:
 			c.home = known[i%len(known)].home()

@@ -17,7 +17,7 @@ import (
 	"github.com/keelson-dev/keelson/internal/unit/unitstatus"
 )
 
-// snapshot is what a plan depends on.
+// snapshot is the input of a plan.
 type snapshot struct {
 	set         *set
 	members     []*member
@@ -25,7 +25,7 @@ type snapshot struct {
 	unitsExpire bool      // see Pool.Expire
 
 	exclusive    bool // the template has the policy Exclusive
-	sharesData   bool // with PerAgent, a successor needs its predecessor's directory, and so cannot exist beside it
+	sharesData   bool // with PerAgent, a successor needs its predecessor's directory, so the two cannot coexist
 	atCountQuota bool // see reconciler.atCountQuota
 
 	createsAsleep bool // see observeSleep
@@ -37,7 +37,7 @@ type snapshot struct {
 
 	agentKind, unitKind string // singular, for the commands in messages
 
-	mixedVersions bool // a member of the control plane would start a successor beside its predecessor
+	mixedVersions bool // a member of the control plane would start a successor while its predecessor runs
 
 	domains []map[string]string // for each rule of Needs.Spread, such as zones by agent; only if the set chooses which units to remove
 
@@ -59,7 +59,7 @@ type member struct {
 	unit   kind.Instance
 	status *agent.UnitStatus
 	hash   string // of its template
-	agent  string // that it is meant for, with PerAgent
+	agent  string // the agent that it is meant for, with PerAgent
 
 	busy, suspended, deleted bool
 	canceled, ganged         bool
@@ -84,7 +84,7 @@ type member struct {
 	restarting  bool      // its agent has been asked to restart it, so it is no longer ready
 
 	// The plan sets these.
-	successor   *member // that waits for it
+	successor   *member // the successor that waits for it
 	unproven    bool    // it is available only after a proof
 	watched     bool    // see mayHarm
 	failedAgent string  // see blame
@@ -127,7 +127,7 @@ func (m *member) ready() bool { return !m.deleted && !m.restarting && m.status.A
 // idle reports whether a unit could be given work.
 func (s *snapshot) idle(m *member) bool { return s.available(m) && !m.busy }
 
-// removalOrder sorts first the units that are missed least.
+// removalOrder sorts first the units whose removal costs least.
 func (s *snapshot) removalOrder(a, b *member) int {
 	return cmp.Or(
 		s.byLoss(a, b),
@@ -148,7 +148,7 @@ func (s *snapshot) byLoss(a, b *member) int {
 	return cmp.Or(cmp.Compare(rank(a), rank(b)), cmp.Compare(a.cost, b.cost))
 }
 
-// memberOf returns what a unit tells about itself.
+// memberOf builds a member from the unit's object alone.
 func (s *Sets) memberOf(unit kind.Instance) member {
 	needs, err := s.cfg.Needs(unit)
 	return member{
@@ -166,7 +166,7 @@ func (s *Sets) confirmed(unit kind.Instance) bool {
 	return agentapi.ProofOf(unit) > 0 && !unitstatus.Unproven(unit, s.unitStatus(unit))
 }
 
-// recall is memberOf with what the controller has seen of the unit earlier.
+// recall is memberOf plus the controller's earlier observations of the unit.
 func (r *reconciler) recall(unit kind.Instance) member {
 	m := r.memberOf(unit)
 	if m.is(unitstate.Succeeded) {
@@ -224,7 +224,7 @@ func (r *reconciler) observe(obj kind.Instance, units []kind.Instance) (*snapsho
 	return snap, err
 }
 
-// observeRollout adds what decides whether the template of goal may replace units.
+// observeRollout adds the state that decides whether the template of goal may replace units.
 func (r *reconciler) observeRollout(snap *snapshot, goal *set) {
 	rolling := mayRollOut(goal)
 	if goal.Spec.Completions != nil || (!rolling && goal.Status.DesiredReplicas != 1) {
@@ -238,7 +238,7 @@ func (r *reconciler) observeRollout(snap *snapshot, goal *set) {
 	r.observeHealth(snap)
 }
 
-// observeHealth adds what the agents of a set's units and casualties show.
+// observeHealth adds the health of the agents of a set's units and casualties.
 func (r *reconciler) observeHealth(snap *snapshot) {
 	snap.health = map[string]health{"": healthy}
 	stored, confirms := r.pool.StoresProofs != nil && r.pool.StoresProofs(), map[string]bool{}

@@ -26,7 +26,7 @@ func (s *Sets) reviewPeers(obj, old kind.Instance) []string {
 	return []string{"the template has Peers, so each unit can read what claims write to the others: let only one tenant claim from this set"}
 }
 
-// taken reports whether a unit has a place in its set, but is no spare.
+// taken reports whether a unit has a place in its set, but is not a spare.
 func (m *member) taken() bool { return m.active() && (m.busy || m.status.AgentLost) }
 
 // sizeFor returns how many units a set wants while some are taken.

@@ -7,7 +7,7 @@ import (
 	"k8s.io/apimachinery/pkg/labels"
 )
 
-// observeDomains tells the snapshot of a set that is spread where its agents are.
+// observeDomains adds the domains of the agents to the snapshot of a set that is spread.
 func (r *reconciler) observeDomains(snap *snapshot, goal *set) {
 	spec := &snap.set.Spec
 	indexed := spec.Ordered || spec.Completions != nil

@@ -293,7 +293,7 @@ func (p *plan) describeObstacles(t *tally) (text string) {
 	if len(failed) > 0 {
 		text += "; " + failed[0].describeFailure()
 	} else if at := slices.IndexFunc(p.ended, func(m *member) bool { return m.failed() && p.updated(m) }); at >= 0 && s.Progress != nil {
-		text += "; " + p.ended[at].describeFailure() // a halted rollout starts no further unit, and still tells why
+		text += "; " + p.ended[at].describeFailure() // a halted rollout starts no further unit, but still reports why
 	}
 	return text + p.describeWait()
 }

@@ -25,7 +25,7 @@ import (
 // maxReplicas is the ceiling of spec.replicas.
 const maxReplicas = 100_000
 
-// Strategy returns what the set kind gains. It includes the application's own Default, Prepare and Validate.
+// Strategy returns the strategy of the set kind. It includes the application's own Default, Prepare and Validate.
 func (s *Sets) Strategy() kind.Strategy {
 	own := s.cfg.Kind
 	return kind.Strategy{
@@ -178,7 +178,7 @@ func validateNumbers(set *set, path *field.Path) (errs field.ErrorList) {
 	return errs
 }
 
-// amountAdvice returns what would be right instead of an invalid count or percentage.
+// amountAdvice returns advice on how to correct an invalid count or percentage.
 func amountAdvice(v *intstr.IntOrString) string {
 	if n, err := strconv.ParseUint(v.StrVal, 10, 31); err == nil {
 		return fmt.Sprintf(`a string must be a percentage, such as "%d%%": for a number of units, write %d without quotes`, min(n, 100), n)

@@ -43,7 +43,8 @@ func (a *array) awaitsArchive(m *member) bool {
 	return a.unitsAreArchived && m.is(unitstate.Succeeded) && !m.deleted && !Archived(m.unit)
 }
 
-// keepSuccesses returns the units that stay, and takes them out of the backlog. One with lasting data would keep that too, so it goes.
+// keepSuccesses returns the units that stay, and takes them out of the backlog. A unit with lasting data is removed, or it would keep that
+// data too.
 func (a *array) keepSuccesses() []*member {
 	kept := filter(a.backlog, func(m *member) bool {
 		tooOld := !a.unitsExpire && a.now.Sub(m.endedAt()) >= successLifetime
@@ -74,7 +75,7 @@ func (r *reconciler) excessUnits(ctx context.Context, set *set) (excess int64) {
 	return excess
 }
 
-// reclaimSuccesses has the arrays in the namespace of a set that is at its quota look at that now.
+// reclaimSuccesses requeues the arrays in the namespace of a set that is at its quota, so that they check the quota now.
 func (r *reconciler) reclaimSuccesses(blocked *set) {
 	for _, obj := range r.sets.List() {
 		if obj.GetNamespace() != blocked.Namespace || obj.GetName() == blocked.Name || !isArray(obj) {

@@ -78,7 +78,7 @@ func (p *plan) canPrepareBeside(m *member) bool {
 	return m.site.matches && m.departure == stays && m.inService() && !p.updated(m) && !p.sharesData
 }
 
-// replace is stop for a unit that has to make room for its successor. It also returns true if the unit is to stop once its successor is
+// replace is stop for a unit that has to free capacity for its successor. It also returns true if the unit is to stop once its successor is
 // prepared, so that it takes up the limits of the rollout meanwhile.
 func (p *plan) replace(m *member) bool {
 	if p.lacksAgents(m) {

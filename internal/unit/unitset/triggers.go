@@ -40,7 +40,7 @@ func setOf(unit kind.Instance) controller.Key {
 	return controller.Key{Namespace: unit.GetNamespace(), Name: controller.OwnerOf(unit).Name}
 }
 
-// interest is what decides which agents concern a set with PerAgent.
+// interest determines which agents concern a set with PerAgent.
 type interest struct {
 	needs    agent.Needs // of its template
 	anyAgent bool        // see plan.unmatched

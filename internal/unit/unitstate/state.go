@@ -69,7 +69,7 @@ const (
 	ReasonAdopted         = "Adopted"
 )
 
-// Facts is what decides the state in an agent.UnitStatus.
+// Facts holds the parts of an agent.UnitStatus that determine the state.
 type Facts struct {
 	Phase, Reason     string
 	StoredCause       string // ExtendedStatus.Cause

@@ -51,13 +51,13 @@ const (
 	ReasonDataMoving       = "DataMoving" // also in agent.DataStatus.Reason
 )
 
-// Stop is what a reason means.
+// Stop describes the meaning of a reason.
 type Stop struct {
 	Failure  bool // the run ends as Failed, which counts for retries and against a template
 	OwnLimit bool // the unit would exceed it on any machine, so the failure does not count against its agent
 	Planned  bool // the unit's connections may finish first
 	Restart  bool // the agent starts the unit again at once, whatever its policy is
-	Normal   bool // its event is no warning
+	Normal   bool // its event is not a warning
 
 	// Event is the reason of its event. Empty means Stopped.
 	Event string
@@ -65,8 +65,8 @@ type Stop struct {
 	// Metric is the label cause of keelson_unit_stops_total. Empty means the reason itself.
 	Metric string
 
-	// Eviction means that an eviction with this reason is counted under it. Clients can give any reason, and one that could pass for a
-	// lost agent must not.
+	// Eviction means that an eviction with this reason is counted under it. Clients can give any reason, and one that could be mistaken for
+	// a lost agent must not be counted under that reason.
 	Eviction bool
 }
 
@@ -98,8 +98,8 @@ var stops = map[string]Stop{
 	ReasonInterrupted:    {Metric: otherMetric},
 	ReasonUnknown:        {Metric: otherMetric},
 
-	// The control plane has asked for the stop. A client can give any reason, so the agent goes by the row of the Cause: that of
-	// ReasonEvicted for all evictions.
+	// The control plane has asked for the stop. A client can give any reason, so the agent uses the row of the Cause: that of ReasonEvicted
+	// for all evictions.
 	ReasonDeleted:          {}, // planned only if a set has marked the deletion
 	ReasonCanceled:         {Normal: true},
 	ReasonSuspended:        {Planned: true},
@@ -120,7 +120,7 @@ var stops = map[string]Stop{
 	ReasonDataMoving:       {Metric: ReasonEvicted},
 }
 
-// StopFor returns what a reason means, with the defaults filled in. Agents and clients can write one that has no row.
+// StopFor returns the meaning of a reason, with the defaults filled in. Agents and clients can write a reason that has no row.
 func StopFor(reason string) Stop {
 	stop := stops[reason]
 	if !IsStop(reason) {

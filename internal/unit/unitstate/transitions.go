@@ -5,7 +5,7 @@ import (
 	"slices"
 )
 
-// Writer is a set of those who write a unit's status.
+// Writer is a set of the parties that write a unit's status.
 type Writer uint8
 
 // The writers.

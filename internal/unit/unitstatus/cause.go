@@ -42,7 +42,7 @@ func setCause(s *agent.UnitStatus, cause unitstate.Cause, message string) {
 	}
 }
 
-// Misleads reports whether a client's eviction would pass for something else. A conversion may have dropped its cause, and for the
+// Misleads reports whether a client's eviction would be mistaken for something else. A conversion may have dropped its cause, and for the
 // reasons of sleep, a member of release 2ca0ad0b would return a start or let the unit jump the queue.
 func Misleads(s *agent.UnitStatus) bool {
 	return CauseOf(s) != unitstate.CauseEvicted || impliedCause(s) == unitstate.CauseAsleep || impliedCause(s) == unitstate.CauseWaking

@@ -83,7 +83,7 @@ func (TakeOver) apply(s *agent.UnitStatus, now time.Time) {
 	}
 }
 
-// Evict takes a unit off its agent, unless it is leaving or has left. The texts are only for people.
+// Evict takes a unit off its agent, unless it is leaving or has left. The texts are only informational.
 type Evict struct{ Reason, Message string }
 
 func (Evict) applies(*agent.UnitStatus) bool { return true }

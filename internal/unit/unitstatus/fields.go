@@ -13,7 +13,7 @@ import (
 	"github.com/keelson-dev/keelson/internal/unit/unitstate"
 )
 
-// rule says how a field is written. The control plane may write every field. The flags apply only to ExtendedStatus.
+// rule specifies how a field is written. The control plane may write every field. The flags apply only to ExtendedStatus.
 type rule struct {
 	by unitstate.Writer
 
@@ -174,7 +174,7 @@ func (f statusField) mayBeDropped() bool {
 	return f.by != unitstate.ControlPlane || f.kept
 }
 
-// replay returns what Complete makes of a write whose sender has left the control plane's fields alone.
+// replay returns the result of Complete for a write whose sender has left the control plane's fields alone.
 func replay(was, now *agent.UnitStatus, w Write) *agent.UnitStatus {
 	want := *now
 	want.Keelson = new(Extended(now))

@@ -50,7 +50,7 @@ func setGroup(s *agent.UnitStatus, group string) {
 	}
 }
 
-// copyNeeds tells a bound unit's agent, which does not know Needs, those that it enforces.
+// copyNeeds copies the needs that a bound unit's agent enforces into the status, since the agent does not know Needs.
 func copyNeeds(s *agent.UnitStatus, needs *agent.Needs) {
 	if e := Extended(s); unitneeds.Copy(&e, needs, s.Phase) {
 		s.Keelson = &e

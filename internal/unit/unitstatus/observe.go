@@ -11,7 +11,7 @@ import (
 	"github.com/keelson-dev/keelson/internal/unit/unitstate"
 )
 
-// Presence is what the control plane concludes about an agent.
+// Presence is the control plane's conclusion about an agent.
 type Presence int
 
 // The values of Presence.
@@ -36,9 +36,9 @@ type Observe struct {
 
 	// These concern a unit that has an agent.
 	Agent        Presence
-	Why          string // the agent is not present
+	Why          string // why the agent is not present
 	Evacuated    bool
-	KeepsFailing bool   // in place, and another agent has room
+	KeepsFailing bool   // in place, and another agent has capacity
 	Outdated     string // what its agent would ignore, as after a rollback
 	Fenced       bool   // the unit's session has expired, and its grace period has passed since
 }

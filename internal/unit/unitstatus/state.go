@@ -6,7 +6,7 @@ import (
 	"github.com/keelson-dev/keelson/internal/unit/unitstate"
 )
 
-// factsOf returns what decides the state. Package agent has a part of it, for units that are bound.
+// factsOf returns the facts that determine the state. Package agent has a subset of this, for units that are bound.
 func factsOf(s *agent.UnitStatus) unitstate.Facts {
 	f := unitstate.Facts{Phase: string(s.Phase), Reason: s.Reason, Ready: s.Ready, HasStarted: s.StartedAt != nil}
 	if e := s.Keelson; e != nil {

@@ -32,7 +32,7 @@ func Complete(was, now *agent.UnitStatus, w Write) {
 	now.AvailableAt = nil
 	if was != nil {
 		if !was.Ended() {
-			now.EndedAt = nil // expiry goes by the control plane's clock
+			now.EndedAt = nil // expiry uses the control plane's clock
 		}
 		if was.Starts == now.Starts {
 			now.AvailableAt = was.AvailableAt
@@ -87,7 +87,7 @@ func extend(was, now *agent.UnitStatus, w Write) {
 	now.Keelson.Cause = string(causeAfter(was, now))
 	applyNeeds(was, now, w)
 	ends, unbinds := now.Ended() && !was.Ended(), was.Agent != "" && now.Agent == ""
-	if ends && FailsRepeatedly(now) { // it is in no loop any more
+	if ends && FailsRepeatedly(now) { // it is no longer in a crash loop
 		now.Keelson.EarlierFailure = nil
 	}
 	for _, f := range statusFields {
@@ -99,7 +99,7 @@ func extend(was, now *agent.UnitStatus, w Write) {
 	omitIfEmpty(now)
 }
 
-// omitIfEmpty drops a Keelson that says nothing. A unit that has never run gets none just to repeat its reason.
+// omitIfEmpty drops a Keelson that holds no information. A unit that has never run gets none just to repeat its reason.
 func omitIfEmpty(s *agent.UnitStatus) {
 	e := *s.Keelson
 	if s.Agent == "" && unitstate.Cause(e.Cause) == impliedCause(s) {
@@ -184,10 +184,10 @@ func FailsToPrepare(was, now *agent.UnitStatus) bool {
 	return now.Phase != agent.Bound || now.Reason != was.Reason || now.Message != was.Message
 }
 
-// shortMessageBytes is what a unit has paid the storage quota for in advance; see prepaid.go in package agents.
+// shortMessageBytes is the message size that is charged to the storage quota in advance; see prepaid.go in package agents.
 const shortMessageBytes = 80
 
-// ShortenMessages cuts the new messages of a unit that has an agent, if the storage quota has no room for them. Call it after Complete,
+// ShortenMessages cuts the new messages of a unit that has an agent, if the storage quota has no space for them. Call it after Complete,
 // which leaves a new LastStop unshared.
 func ShortenMessages(was, now *agent.UnitStatus, fits func(bytes int64) bool) {
 	shorten := func(message *string) {

@@ -48,7 +48,7 @@ func cutZone(schedule string) (zone, text string) {
 	return strings.TrimSuffix(schedule, text), strings.TrimSpace(text)
 }
 
-// parseStandard calls the library, which panics on a zone with nothing behind it, and quotes all of its input in errors.
+// parseStandard calls the library, which panics on a zone with nothing after it, and quotes all of its input in errors.
 func parseStandard(schedule string) (s cron.Schedule, err error) {
 	defer func() {
 		if v := recover(); v != nil {

@@ -7,14 +7,14 @@ import (
 	"github.com/robfig/cron/v3"
 )
 
-// clockCheck is the longest time between two looks at a schedule, so that a jump of the clock is noticed.
+// clockCheck is the longest time between two checks of a schedule, so that a jump of the clock is noticed.
 const clockCheck = 10 * time.Minute
 
 // Runs is the state of a schedule at some moment.
 type Runs struct {
 	Latest time.Time     // of the runs that have yet to start; zero if there is none
 	Missed bool          // it is too late to start Latest
-	Wait   time.Duration // until the schedule must be looked at again
+	Wait   time.Duration // until the schedule must be checked again
 }
 
 // Pending returns the runs after since and up to now. Those before earliest, which may be zero, are missed. A schedule without a zone uses

@@ -6,18 +6,18 @@ import (
 	"github.com/robfig/cron/v3"
 )
 
-// wallClock is due in every minute in which the clock on the wall shows what its fields say: not at all in an hour that is left out, twice in one that
-// is repeated. The parser's own type goes by hours and by midnights, and loses runs where the clock moves by half an hour or at midnight.
+// wallClock is due in every minute in which the wall clock matches its fields: never in an hour that is skipped, and twice in one that is
+// repeated. The parser's own type steps by hours and midnights, and loses runs where the clock changes by half an hour or at midnight.
 type wallClock struct{ fields cron.SpecSchedule }
 
-// Next is the first run after t, in t's location; the zero time when there is none in the next five years. Between two changes of the clock the wall shows UTC
-// and an offset, and in UTC the fields are simple.
+// Next returns the first run after t, in t's location, or the zero time if there is none in the next five years. Between two clock changes,
+// local time is UTC plus a fixed offset, and in UTC the fields are simple.
 func (s wallClock) Next(t time.Time) time.Time {
 	if s.fields.Minute == 0 || s.fields.Hour == 0 { // The list is only a comma. The library would try each minute of five years.
 		return time.Time{}
 	}
 	zone := s.fields.Location
-	if zone == time.Local { // the parser's word for none
+	if zone == time.Local { // the parser's value for no zone
 		zone = t.Location()
 	}
 	inUTC := s.fields

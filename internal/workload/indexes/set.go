@@ -8,14 +8,14 @@ import (
 	"strings"
 )
 
-// Set is an immutable set of numbers that are not negative. The zero value is empty.
+// Set is an immutable set of non-negative numbers. The zero value is empty.
 type Set struct {
 	intervals []interval // ascending, with a gap between any two
 }
 
 type interval struct{ first, last int }
 
-// Parse returns the set of what Ranges yields.
+// Parse returns the set of the indexes that Ranges yields.
 func Parse(text string, limit int) Set {
 	count := 0
 	for range Ranges(text, limit) { // Growing the slice would take five times the memory.
@@ -63,7 +63,7 @@ func Of(indexes ...int) Set {
 // Union returns the indexes that are in either set.
 func (s Set) Union(other Set) Set { return merge(slices.Concat(s.intervals, other.intervals)) }
 
-// merge takes over its argument.
+// merge takes ownership of its argument.
 func merge(all []interval) Set {
 	slices.SortFunc(all, func(a, b interval) int { return cmp.Compare(a.first, b.first) })
 	merged := all[:0]

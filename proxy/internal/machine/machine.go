@@ -11,7 +11,7 @@ import (
 	"github.com/keelson-dev/keelson/proxy"
 )
 
-// Setup remembers what was done for one dataplane. It is not safe for concurrent use.
+// Setup tracks the machine setup that was done for one dataplane. It is not safe for concurrent use.
 type Setup struct {
 	log     *zap.Logger
 	tuned   bool

@@ -27,7 +27,7 @@ type Delegation struct {
 }
 
 // Child returns a group below the cgroup of this process, ready for Create. With cgroup v2, it first moves all processes of that cgroup
-// into a child. An error says why the limits cannot be enforced, and what would help.
+// into a child. An error explains why the limits cannot be enforced, and what would help.
 func (d *Delegation) Child(ctx context.Context, name string, limits Limits) (*Group, error) {
 	if !supported {
 		return nil, errors.New("limits need the cgroups of Linux: remove them, or use another runtime")

@@ -33,7 +33,7 @@ type Group struct {
 	Limits Limits            `json:"limits"`
 }
 
-// Usage is what the processes of a group have used. Zero means unknown.
+// Usage is the resource usage of a group's processes. Zero means unknown.
 type Usage struct {
 	CPU        time.Duration
 	PeakMemory int64 // bytes, with the page cache

@@ -15,7 +15,7 @@ import (
 // ProcessesKey is the key of the process limit in LinuxContainerResources.Unified.
 const ProcessesKey = "pids.max"
 
-// What the kernel accepts. The times are in microseconds.
+// The ranges that the kernel accepts. The times are in microseconds.
 const (
 	defaultPeriod = 100_000
 	minCPUTime    = 1000
@@ -23,7 +23,7 @@ const (
 	maxProcesses  = 1 << 22 // PID_MAX_LIMIT
 )
 
-// Limits are what the processes of a group may use together. Zero means no limit.
+// Limits are the limits for all processes of a group together. Zero means no limit.
 type Limits struct {
 	CPUQuota  int64 `json:"cpuQuota,omitempty"`  // microseconds in each period
 	CPUPeriod int64 `json:"cpuPeriod,omitempty"` // microseconds
@@ -62,7 +62,7 @@ func ProcessLimit(resources *runtimeapi.LinuxContainerResources) (int64, error) 
 	return min(n, maxProcesses-1), nil
 }
 
-// controllers returns those that enforce the limits.
+// controllers returns the controllers that enforce the limits.
 func (l Limits) controllers() []string {
 	var names []string
 	if l.CPUQuota > 0 {

@@ -32,7 +32,7 @@ const (
 // orphanAge is the age at which an empty Parent is no longer waiting for its sandbox.
 const orphanAge = 10 * time.Minute
 
-// Parent is the cgroup in which a CRI runtime creates those of one sandbox. It keeps counting what they have used after they are gone.
+// Parent is the cgroup in which a CRI runtime creates the cgroups of one sandbox. It keeps their usage after they are gone.
 type Parent struct {
 	root   string
 	driver Driver
@@ -59,7 +59,7 @@ func FindParent(root, key string) (Parent, bool) {
 	return Parent{}, false
 }
 
-// Parents returns all that exist, also those of other agents.
+// Parents returns all existing parents, including those of other agents.
 func Parents(root string) []Parent {
 	var all []Parent
 	for _, driver := range []Driver{Cgroupfs, Systemd} {

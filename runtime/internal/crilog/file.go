@@ -11,13 +11,13 @@ import (
 	"github.com/keelson-dev/keelson/internal/files"
 )
 
-// maxLogLine is where a line is split in parts; kubectl logs joins them again.
+// maxLogLine is the length at which a line is split into parts; kubectl logs joins them again.
 const maxLogLine = 16 << 10
 
-// File writes a container's output in CRI's format: time, stream, tag (F full, P part of a line) and text, one per
-// line. Lines that can't be written are lost, and the container runs on.
+// File writes a container's output in CRI's format: time, stream, tag (F for a full line, P for a partial one) and text, one record per
+// line. Lines that cannot be written are lost, and the container keeps running.
 type File struct {
-	dir  string // never left, not even through links
+	dir  string // paths cannot escape it, even through links
 	path string // in dir
 
 	mu     sync.Mutex
@@ -25,7 +25,7 @@ type File struct {
 	closed bool
 }
 
-// Open opens the log at path in dir, and makes the directories on the way. An empty dir or path means no log.
+// Open opens the log at path in dir, and creates its parent directories. An empty dir or path means no log.
 func Open(dir, path string) (*File, error) {
 	l := &File{dir: dir, path: path}
 	if dir == "" || path == "" {
@@ -61,7 +61,7 @@ func (l *File) Reopen() error {
 		return err
 	}
 	if missing != nil {
-		_ = file.Chmod(0o640) // whatever the umask; some file systems have fixed modes
+		_ = file.Chmod(0o640) // regardless of the umask; some file systems have fixed modes
 	}
 	l.mu.Lock()
 	old := l.file
@@ -96,7 +96,7 @@ func (l *File) Close() {
 	}
 }
 
-// Copy logs what it reads from r as stream until r ends, and passes each piece to tap first.
+// Copy logs the data from r as stream until EOF, and passes each chunk to tap first.
 func (l *File) Copy(stream string, r io.Reader, tap func([]byte)) {
 	w := l.Stream(stream)
 	defer w.Flush()
@@ -143,7 +143,7 @@ func (w *Writer) Flush() {
 	}
 }
 
-// lines logs all whole lines of data, and parts of a line that is too long; it returns what is left.
+// lines logs all complete lines of data, and the parts of a line that is too long. It returns the remainder.
 func (l *File) lines(stream string, data []byte) []byte {
 	var out []byte
 	rest, now := data, time.Now()

@@ -59,7 +59,7 @@ func check(step string, err error) {
 	}
 }
 
-// report ignores errors: the parent takes a missing report as one.
+// report ignores errors: the parent treats a missing report as an error.
 func report(text string) {
 	_, _ = syscall.Write(reportFD, []byte(text))
 	_ = syscall.Close(reportFD)

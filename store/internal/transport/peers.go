@@ -23,7 +23,7 @@ const peerProtocol = "keelson-store"
 // Config configures a member's connections to the others. All functions may be called at any time.
 type Config struct {
 	Self     Peer
-	Peers    []Peer                                                   // fallback addresses for members that are not where Members lists them
+	Peers    []Peer                                                   // fallbacks for the addresses in Members
 	Alone    bool                                                     // there are no other members, and no connections are accepted
 	Listener net.Listener                                             // closed with the connections; nil means TCP at Self.Addr
 	Dial     func(ctx context.Context, addr string) (net.Conn, error) // nil means TCP
