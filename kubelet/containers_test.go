@@ -21,7 +21,7 @@ import (
 	"github.com/keelson-dev/keelson/runtime/runtimetest"
 )
 
-// registry is a pretended runtime of containers, which pulls images only for one password.
+// registry is a fake container runtime that pulls images with only one password.
 type registry struct {
 	*runtimetest.Runtime
 	mu    sync.Mutex
@@ -47,7 +47,7 @@ func newContainers(t *testing.T) (*node, *registry) {
 	return newNodeOn(t, r.Runtime, r), r
 }
 
-// TestPullSecretsAreTried has a pod wait for its second pull secret.
+// TestPullSecretsAreTried checks that a pod waits for its second pull secret.
 func TestPullSecretsAreTried(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n, r := newContainers(t)
@@ -118,7 +118,7 @@ func TestPodsWaitForTheNetworkPlugin(t *testing.T) {
 	})
 }
 
-// TestFullVolume ends a pod that writes more than its volume may hold.
+// TestFullVolume checks that a pod fails if it exceeds its volume's size limit.
 func TestFullVolume(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n, _ := newContainers(t)
@@ -135,7 +135,7 @@ func TestFullVolume(t *testing.T) {
 	})
 }
 
-// TestRestartAllContainers starts a pod anew from its init container when one of its containers wants that.
+// TestRestartAllContainers checks that a pod restarts from its init container when a container's restart rule requests it.
 func TestRestartAllContainers(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n := newNode(t, runtimetest.New(runtimetest.Config{Behave: func(p runtimetest.Process) runtimetest.Behavior {

@@ -20,7 +20,7 @@ import (
 	"github.com/keelson-dev/keelson/runtime/runtimetest"
 )
 
-// gpus is a driver of the application's own. It notes the phase in which the API has the pod when its devices are released.
+// gpus is an in-process driver. It records the pod's phase in the API when its devices are released.
 type gpus struct {
 	cp     *controllertest.ControlPlane
 	mu     sync.Mutex
@@ -47,7 +47,7 @@ func (g *gpus) released() []corev1.PodPhase {
 	return slices.Clone(g.phases)
 }
 
-// injecting is a runtime of containers that notes which devices they get.
+// injecting is a container runtime that records the devices of its containers.
 type injecting struct {
 	*registry
 	got map[string]*runtimeapi.ContainerConfig
@@ -80,7 +80,7 @@ containers:
 - {name: all, image: app, command: [serve], resources: {claims: [{name: gpu}]}}
 - {name: none, image: app, command: [serve]}`
 
-// claimFor makes the claim and gives it to a pod, as the scheduler does.
+// claimFor creates a claim and reserves it for a pod, as the scheduler does.
 func claimFor(n *node, pod *corev1.Pod) {
 	n.cp.Apply(`{apiVersion: resource.k8s.io/v1, kind: ResourceClaim, metadata: {name: data}, spec: {devices: {requests: [{name: big, exactly: {deviceClassName: gpu}}, {name: small, exactly: {deviceClassName: gpu}}]}}}`)
 	controllertest.MutateStatus(n.cp, kind.ResourceClaim, "default", "data", func(c *resourcev1.ResourceClaim) {
@@ -139,7 +139,7 @@ func TestDevicesGetIntoContainers(t *testing.T) {
 		require.Empty(t, ids)
 		require.NotContains(t, env, "GPUS")
 
-		// The next agent knows what the last one prepared.
+		// The next kubelet knows what the last one prepared.
 		n.stop()
 		n.start()
 		time.Sleep(time.Minute)
@@ -177,7 +177,7 @@ func TestContainersNameRequestsThatExist(t *testing.T) {
 	})
 }
 
-// said are the messages of all events.
+// said returns the messages of all events.
 func said(n *node) string {
 	time.Sleep(time.Second) // events are written a little later
 	synctest.Wait()

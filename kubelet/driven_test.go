@@ -32,7 +32,7 @@ import (
 
 const zone = "topology.csitest.example.com/zone"
 
-// driven is a node with a CSI driver, and who attaches its volumes.
+// driven is a node with a CSI driver, and an attacher for its volumes.
 type driven struct {
 	*node
 	storage *csitest.Storage
@@ -61,7 +61,7 @@ func drive(n *node, c csitest.Config) *driven {
 	return d
 }
 
-// volume makes a volume with a claim, and returns its id.
+// volume creates a volume with a claim, and returns its ID.
 func (d *driven) volume(name, more string) string {
 	capability := &spec.VolumeCapability{AccessMode: &spec.VolumeCapability_AccessMode{Mode: spec.VolumeCapability_AccessMode_SINGLE_NODE_WRITER},
 		AccessType: &spec.VolumeCapability_Mount{Mount: &spec.VolumeCapability_MountVolume{}}}
@@ -74,7 +74,7 @@ func (d *driven) volume(name, more string) string {
 	return made.Volume.VolumeId
 }
 
-// attach does what the control plane does.
+// attach attaches a volume, as the control plane does.
 func (d *driven) attach(id, name string) {
 	attached, err := d.storage.ControllerPublishVolume(d.t.Context(), &spec.ControllerPublishVolumeRequest{VolumeId: id, NodeId: "disk-1",
 		VolumeCapability: &spec.VolumeCapability{AccessMode: &spec.VolumeCapability_AccessMode{Mode: spec.VolumeCapability_AccessMode_SINGLE_NODE_WRITER}}})
@@ -89,7 +89,7 @@ func (d *driven) attach(id, name string) {
 	})
 }
 
-// calls are those of the node service since the last time.
+// calls returns the calls to the Node service since the previous call.
 func (d *driven) calls() []csitest.Call {
 	var out []csitest.Call
 	all := d.storage.Calls()
@@ -166,7 +166,7 @@ func TestAClaimOfADriver(t *testing.T) {
 	})
 }
 
-// TestPodsThatEndGiveBackTheirVolumes looks at a pod whose object stays.
+// TestPodsThatEndGiveBackTheirVolumes covers a terminated pod whose object stays.
 func TestPodsThatEndGiveBackTheirVolumes(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		d := drive(newNode(t, runtimetest.New(runtimetest.Config{Behave: func(runtimetest.Process) runtimetest.Behavior {
@@ -193,7 +193,7 @@ func TestAnAgentEndsBetweenCalls(t *testing.T) {
 					}
 					if calls++; calls == at+1 {
 						close(reached)
-						<-ctx.Done() // nobody hears the answer
+						<-ctx.Done() // the response is lost
 						return errors.New("too late")
 					}
 					return nil
@@ -292,7 +292,7 @@ func TestPodsThatGoWithoutAnAgent(t *testing.T) {
 	})
 }
 
-// TestVolumesOfPods looks at volumes that stand in pods, and at what their driver is told.
+// TestVolumesOfPods covers inline volumes, and the arguments that their driver receives.
 func TestVolumesOfPods(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		d := newDriven(t, csitest.Config{})
@@ -360,7 +360,7 @@ func TestVolumesGrow(t *testing.T) {
 		require.Equal(t, "2Gi", c.Status.Capacity.Storage().String())
 		require.Empty(t, c.Status.AllocatedResourceStatuses)
 
-		grow(4 << 30) // which the volume is not
+		grow(4 << 30) // larger than the volume
 		time.Sleep(time.Minute)
 		c = controllertest.WaitFor(d.cp, kind.PersistentVolumeClaim, "default", "data", func(c *corev1.PersistentVolumeClaim) bool { return len(c.Status.Conditions) == 2 })
 		require.Equal(t, corev1.PersistentVolumeClaimNodeResizeError, c.Status.Conditions[1].Type)
@@ -406,7 +406,7 @@ volumes: [{name: v, persistentVolumeClaim: {claimName: raw}}]`))
 	})
 }
 
-// TestDirectoriesOfDrivers mounts what the pods of published drivers mount, before there is any driver.
+// TestDirectoriesOfDrivers mounts the directories that the pods of published drivers mount, before any driver exists.
 func TestDirectoriesOfDrivers(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n := newNode(t, runtimetest.New(runtimetest.Config{}))

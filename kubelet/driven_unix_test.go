@@ -16,7 +16,7 @@ import (
 	"github.com/keelson-dev/keelson/runtime/runtimetest"
 )
 
-// TestGroupsOfDrivenVolumes looks at who gives a volume's files to the pod's group.
+// TestGroupsOfDrivenVolumes checks whether the kubelet or the driver applies the pod's fsGroup.
 func TestGroupsOfDrivenVolumes(t *testing.T) {
 	if os.Geteuid() != 0 {
 		t.Skip("needs root: others can't give files to any group")

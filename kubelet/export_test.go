@@ -10,7 +10,7 @@ import (
 	"github.com/keelson-dev/keelson/kubelet/logs"
 )
 
-// What tests with a whole control plane need of the inside.
+// Internals for the tests that use a whole control plane.
 
 const (
 	PressureHolds = pressureHolds
@@ -18,7 +18,7 @@ const (
 	RotateEvery   = rotateEvery
 )
 
-// PretendMachine has the agent find another machine than there is: so much free memory, and a disk of a size with so much free.
+// PretendMachine makes the kubelet see a machine with the given free memory, disk size and free disk space.
 func (k *Kubelet) PretendMachine(memory func() int64, disk func() (size, free int64)) {
 	k.machineUsage = func() (machineUse, error) { return machineUse{available: uint64(memory())}, nil }
 	k.diskOf = func(string) (diskUse, error) {
@@ -27,7 +27,7 @@ func (k *Kubelet) PretendMachine(memory func() int64, disk func() (size, free in
 	}
 }
 
-// PretendDisks has the kubelet find a filesystem of 100 GiB at each path, with a device number and so many GiB free.
+// PretendDisks makes the kubelet see a filesystem of 100 GiB at each path, with the given device number and free GiB.
 func (k *Kubelet) PretendDisks(disk func(path string) (device uint64, free int64)) {
 	k.diskOf = func(path string) (diskUse, error) {
 		device, free := disk(path)
@@ -35,10 +35,10 @@ func (k *Kubelet) PretendDisks(disk func(path string) (device uint64, free int64
 	}
 }
 
-// PretendFiles has the agent find other files below the machine's root than there are, where it only looks.
+// PretendFiles replaces the machine's files that the kubelet only reads.
 func (k *Kubelet) PretendFiles(files fs.FS) { k.files = files }
 
-// Evicted is how many pods had to leave, by signal.
+// Evicted returns the number of evicted pods, by signal.
 func (k *Kubelet) Evicted() map[string]int { return k.pressure.evicted() }
 
 // Follow copies the log of a pod's first container until ctx ends.

@@ -13,7 +13,7 @@ import (
 	kruntime "github.com/keelson-dev/keelson/runtime"
 )
 
-// answers is a runtime that tells about itself and does nothing else.
+// answers is a runtime that only describes itself.
 type answers struct {
 	kruntime.Runtime
 	config *runtimeapi.RuntimeConfigResponse
@@ -43,7 +43,7 @@ func TestFeatures(t *testing.T) {
 	const systemd = `{"containerd": {"defaultRuntimeName": "runc", "runtimes": {"runc": {"options": {"SystemdCgroup": true}}, "other": {}}}}`
 	for name, tc := range map[string]struct {
 		runtime    answers
-		driver     string // of the agent's Config
+		driver     string // of the kubelet's Config
 		containers bool
 		parent     string
 	}{

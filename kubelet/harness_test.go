@@ -26,7 +26,7 @@ import (
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 
-// node is an agent in a test, on a control plane in memory and a fake runtime.
+// node is a kubelet under test, with an in-memory control plane and a fake runtime.
 type node struct {
 	admit func(context.Context, *corev1.Pod) error
 	t     *testing.T
@@ -36,16 +36,16 @@ type node struct {
 	api   client.Client
 	root  string
 	k     *kubelet.Kubelet
-	stop  func() // ends the agent; containers go on
+	stop  func() // stops the kubelet; containers keep running
 
 	drivers map[string]devices.Driver
 	csi     map[string]csi.Driver
-	machine fs.FS // what the agent finds below the machine's root; nil: what there is
+	machine fs.FS // the machine's files as the kubelet sees them; nil means the real ones
 }
 
 func newNode(t *testing.T, rt *runtimetest.Runtime) *node { return newNodeOn(t, rt, rt) }
 
-// newNodeOn is newNode with another face of the fake for the agent.
+// newNodeOn is newNode with a wrapper around the kubelet's fake runtime.
 func newNodeOn(t *testing.T, rt *runtimetest.Runtime, face kruntime.Runtime) *node {
 	cp := controllertest.New(t)
 	cp.Apply("apiVersion: v1\nkind: Namespace\nmetadata: {name: kube-node-lease}")
@@ -88,7 +88,7 @@ func (n *node) wait(name string, cond func(*corev1.Pod) bool) *corev1.Pod {
 	return controllertest.WaitFor(n.cp, kind.Pod, "default", name, cond)
 }
 
-// processes are the ids of running containers by name.
+// processes returns the IDs of running containers by name.
 func (n *node) processes(pod string) map[string]string {
 	list, err := n.rt.ListContainers(context.Background(), &runtimeapi.ContainerFilter{
 		State:         &runtimeapi.ContainerStateValue{State: runtimeapi.ContainerState_CONTAINER_RUNNING},

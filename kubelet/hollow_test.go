@@ -19,7 +19,7 @@ import (
 	"github.com/keelson-dev/keelson/runtime/runtimetest"
 )
 
-// TestHollowPods lets pods live on an agent with a fake runtime and on a node that is not there: the API's objects look the same all the time.
+// TestHollowPods runs pods on a kubelet with a fake runtime and on a simulated node, and checks that the API objects always look the same.
 func TestHollowPods(t *testing.T) {
 	testenv.Long(t)
 	for name, spec := range map[string]string{
@@ -60,7 +60,7 @@ containers: [{name: main, image: app, command: [sleep, "20"]}]`,
 	}
 }
 
-// life is what a pod looks like two minutes long, and then while it is deleted, at half past each second.
+// life samples a pod in the middle of each second, for two minutes and then during its deletion.
 func life(cp *controllertest.ControlPlane, spec string) []string {
 	time.Sleep(500 * time.Millisecond)
 	began := time.Now()

@@ -10,7 +10,7 @@ import (
 	"github.com/keelson-dev/keelson/runtime/runtimetest"
 )
 
-// TestHostPortsOfANode refuses a pod that was bound to a node where another has its port, as one can be without a scheduler.
+// TestHostPortsOfANode checks that a pod is rejected if another pod on the node has its port, which can happen without a scheduler.
 func TestHostPortsOfANode(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n := newNode(t, runtimetest.New(runtimetest.Config{}))

@@ -28,7 +28,7 @@ import (
 	"github.com/keelson-dev/keelson/runtime/runtimetest"
 )
 
-// addSigner signs each request of a pod for an hour, half a minute after it was made.
+// addSigner signs each request of a pod for an hour, half a minute after its creation.
 func addSigner(t *testing.T, cp *controllertest.ControlPlane, ca *pki.CA) {
 	caKey, err := ca.KeyPEM()
 	require.NoError(t, err)
@@ -70,7 +70,7 @@ func addSigner(t *testing.T, cp *controllertest.ControlPlane, ca *pki.CA) {
 	require.NoError(t, err)
 }
 
-// TestPodsHaveCertificates has a pod with a certificate of its own, which is renewed, and with those that it shall trust.
+// TestPodsHaveCertificates covers a pod's own certificate, its renewal, and the certificates that the pod trusts.
 func TestPodsHaveCertificates(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		ca, err := pki.NewCA("test", 0)

@@ -19,7 +19,7 @@ import (
 	"github.com/keelson-dev/keelson/kubelet/identity"
 )
 
-// TestIdentityOutlivesItsCertificates has an agent live longer than its certificates last, and start again in between.
+// TestIdentityOutlivesItsCertificates runs a kubelet for longer than its certificates last, with a restart in between.
 func TestIdentityOutlivesItsCertificates(t *testing.T) {
 	dir, err := os.OpenRoot(t.TempDir())
 	require.NoError(t, err)
@@ -68,7 +68,7 @@ func TestIdentityOutlivesItsCertificates(t *testing.T) {
 		_, err = identity.Open(dir, identity.Client, "rack-2", nil)
 		require.ErrorContains(t, err, "another node has this directory")
 
-		// Nobody gets the control plane's own name without a person who says so.
+		// A certificate for the control plane's own name needs manual approval.
 		other, err := os.OpenRoot(t.TempDir())
 		require.NoError(t, err)
 		defer func() { require.NoError(t, other.Close()) }()

@@ -90,7 +90,7 @@ func implemented() map[string]string {
 	}
 }
 
-// notTheKubelets lists the other fields, with all that is below them, by what becomes of them.
+// notTheKubelets lists the other fields, including their subfields, by how they are handled.
 func notTheKubelets() map[string]string {
 	return map[string]string{
 		"the control plane acts on them": `PodSpec.Affinity PodSpec.AutomountServiceAccountToken PodSpec.DeprecatedServiceAccount PodSpec.PreemptionPolicy

@@ -69,8 +69,8 @@ func TestExcess(t *testing.T) {
 	require.Zero(t, excess(diskUse{}))
 }
 
-// TestImagesOnContainerd looks at the images of a real runtime, whose only one (.ci/containerd) is that of its sandboxes: no container uses it, and without it
-// there would be no pods.
+// TestImagesOnContainerd uses a real runtime, whose only image (.ci/containerd) is the sandbox image: no container uses it, but no pod
+// could start without it.
 func TestImagesOnContainerd(t *testing.T) {
 	endpoint := os.Getenv("CONTAINER_RUNTIME_ENDPOINT")
 	if endpoint == "" {

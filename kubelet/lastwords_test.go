@@ -11,7 +11,7 @@ import (
 	"github.com/keelson-dev/keelson/runtime/runtimetest"
 )
 
-// TestTerminationMessages has containers leave last words in their files and logs.
+// TestTerminationMessages covers termination messages from files and from logs.
 func TestTerminationMessages(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		long := strings.Repeat("x", 1000) + strings.Repeat("y", 4096)

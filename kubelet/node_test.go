@@ -40,7 +40,7 @@ func TestWhatOthersSayOfANodeStays(t *testing.T) {
 	})
 }
 
-// TestNodeMetadata has what network plugins and older manifests find on any node, also on one that was there before.
+// TestNodeMetadata checks the metadata that network plugins and older manifests expect on any node, including one that already existed.
 func TestNodeMetadata(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n := newNode(t, runtimetest.New(runtimetest.Config{}))
@@ -66,8 +66,8 @@ func TestAPodThatDoesNotFitIsRefused(t *testing.T) {
 	})
 }
 
-// TestANodeThatWasDeclaredLostSaysThatItIsBack is what follows a partition: the control plane has set the conditions to
-// Unknown, and the agent, which never stopped, takes that back with its next heartbeat.
+// TestANodeThatWasDeclaredLostSaysThatItIsBack covers the end of a partition: the control plane has set the conditions to Unknown, and the
+// kubelet, which never stopped, reverts that with its next heartbeat.
 func TestANodeThatWasDeclaredLostSaysThatItIsBack(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n := newNode(t, runtimetest.New(runtimetest.Config{}))

@@ -21,7 +21,7 @@ import (
 	"github.com/keelson-dev/keelson/runtime/runtimetest"
 )
 
-// remote is a runtime that others reach, too, on a machine with other work.
+// remote is a runtime that has other clients too, on a shared machine.
 type remote struct{ *runtimetest.Runtime }
 
 func (remote) OwnsMachine() bool { return false }
@@ -51,7 +51,7 @@ func TestAgentsLeaveOthersPodsAlone(t *testing.T) {
 			return map[string]string{"io.kubernetes.pod.name": name, "io.kubernetes.pod.namespace": "default", "io.kubernetes.pod.uid": name}
 		}
 		crictls, kubelets := sandbox("crictls", nil), sandbox("kubelets", ofKubelet("kubelets"))
-		// One that an earlier release has left, which had no label of ours: the API does not have it any more.
+		// A sandbox from an earlier release, without our label, whose pod is no longer in the API.
 		require.NoError(t, os.MkdirAll(filepath.Join(n.root, "logs", "default_left_left"), 0o755))
 		left := sandbox("left", ofKubelet("left"))
 
@@ -92,7 +92,7 @@ func TestAgentsLeaveOthersPodsAlone(t *testing.T) {
 	})
 }
 
-// TestSysctls has a pod with a parameter that nobody allows: only a runtime of containers would set it.
+// TestSysctls covers a pod with a forbidden sysctl, which only a container runtime would set.
 func TestSysctls(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		const pod = `{securityContext: {sysctls: [{name: net.core.somaxconn, value: "1024"}]}, ` + serving + `}`

@@ -20,7 +20,7 @@ import (
 	"github.com/keelson-dev/keelson/runtime/runtimetest"
 )
 
-// claimed makes a claim that is bound to a volume.
+// claimed creates a claim that is bound to a volume.
 func (n *node) claimed(name, source string) {
 	objects := n.cp.Apply(fmt.Sprintf(`
 {apiVersion: v1, kind: PersistentVolumeClaim, metadata: {name: %[1]s}, spec: {volumeName: %[1]s, accessModes: [ReadWriteOnce], resources: {requests: {storage: 1Gi}}}}
@@ -35,7 +35,7 @@ func using(pod, claim, mount string) string {
 volumes: [{name: v, persistentVolumeClaim: {claimName: %s}}]`, mount, claim))
 }
 
-// mount is what a pod's container has at /v.
+// mount returns the mount of a pod's container at /v.
 func (n *node) mount(pod string) *runtimeapi.Mount {
 	st, err := n.rt.ContainerStatus(n.cp.Context(), n.processes(pod)["main"], false)
 	require.NoError(n.t, err)
@@ -64,7 +64,7 @@ func TestPersistentVolumes(t *testing.T) {
 			require.Equal(t, want, got)
 		}
 
-		// The data stay as long as a pod uses them, and until they are asked away.
+		// The data stays as long as a pod uses it, and until its removal is requested.
 		remove := func(name string) int {
 			w := httptest.NewRecorder()
 			n.k.Handler().ServeHTTP(w, httptest.NewRequest(http.MethodDelete, "/localVolumes/"+name, nil))

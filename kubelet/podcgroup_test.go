@@ -49,7 +49,7 @@ func TestSliceQuotaCoversRoundedContainers(t *testing.T) {
 	}
 }
 
-// TestPodCgroupFiles has directories with the files that the kernel would make.
+// TestPodCgroupFiles uses directories with the files that the kernel would create.
 func TestPodCgroupFiles(t *testing.T) {
 	limits := cgroupLimits{shares: 1024, quota: 150000, memory: 4096, pids: 5}
 	for name, tc := range map[string]struct {
@@ -98,7 +98,7 @@ func needCgroups(t *testing.T) {
 	testenv.Need(t, "writable cgroups", "sh", "-c", "cd /sys/fs/cgroup && { ("+v1+") || ("+v2+"); }")
 }
 
-// TestPodCgroups makes cgroups of this machine.
+// TestPodCgroups creates real cgroups on this machine.
 func TestPodCgroups(t *testing.T) {
 	needCgroups(t)
 	g := cgroup{cgroupRoot, driverCgroupfs, []string{"keelson", "test-" + filepath.Base(filepath.Dir(t.TempDir()))}}
@@ -128,7 +128,7 @@ func memoryLimit(t *testing.T, g *cgroup) string {
 	return ""
 }
 
-// TestPodSlices has systemd make them, where it answers: on a machine that it has started, to root.
+// TestPodSlices has systemd create the cgroups. It needs root on a machine that was booted with systemd.
 func TestPodSlices(t *testing.T) {
 	if os.Geteuid() != 0 {
 		t.Skip("systemd creates slices only for root")
@@ -138,7 +138,8 @@ func TestPodSlices(t *testing.T) {
 	if err != nil {
 		t.Skipf("no systemd: %v: %s", err, out)
 	}
-	root := filepath.Join(cgroupRoot, "memory", strings.Trim(strings.TrimSpace(string(out))[len("s "):], `"`)) // its own, where it is not the machine's first process
+	// systemd has its own cgroup if it is not the machine's first process.
+	root := filepath.Join(cgroupRoot, "memory", strings.Trim(strings.TrimSpace(string(out))[len("s "):], `"`))
 	if _, err := os.Stat(root); err != nil {
 		root = cgroupRoot
 	}
@@ -173,7 +174,7 @@ func TestCgroupPaths(t *testing.T) {
 	require.Len(t, names, 2)
 }
 
-// PretendCgroups has the kubelet use another directory than /sys/fs/cgroup.
+// PretendCgroups makes the kubelet use a directory other than /sys/fs/cgroup.
 func (k *Kubelet) PretendCgroups(root string) { k.cgroups.root = root }
 
 func TestACgroupKeepsItsMemoryLimitWhileItUsesMore(t *testing.T) {

@@ -47,7 +47,7 @@ func newPressuredNode(t *testing.T, pretend func(n *node)) *node {
 	return n
 }
 
-// fill runs a pod, and writes so many bytes to its emptyDir.
+// fill runs a pod, and writes the given number of bytes to its emptyDir.
 func (n *node) fill(name, emptyDir string, size int) {
 	pod := n.run(podOf(name, serving+"\nvolumes: [{name: data, emptyDir: "+emptyDir+"}]"))
 	n.wait(name, ready)
@@ -67,7 +67,7 @@ func TestEvictionFreesMemoryBackedVolumes(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n := newPressuredNode(t, func(n *node) {
 			n.k.PretendMachine(func() int64 {
-				files, _ := filepath.Glob(filepath.Join(n.root, "pods/*/volumes/data/file")) // an error would be the pattern's
+				files, _ := filepath.Glob(filepath.Join(n.root, "pods/*/volumes/data/file")) // only a bad pattern causes an error
 				return 130<<20 - int64(len(files))*60<<20
 			}, func() (int64, int64) { return 100, 50 })
 		})
@@ -95,7 +95,7 @@ func TestEvictionCountsWhatExitedContainersLeft(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				n := newPressuredNode(t, func(n *node) {
 					free := func(what string) int64 { // in percent
-						files, _ := filepath.Glob(filepath.Join(n.root, "pods/*/volumes/data/file")) // an error would be the pattern's
+						files, _ := filepath.Glob(filepath.Join(n.root, "pods/*/volumes/data/file")) // only a bad pattern causes an error
 						if what == tc.short && len(files) > 0 {
 							return 1
 						}

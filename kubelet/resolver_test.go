@@ -11,7 +11,7 @@ import (
 	runtimeapi "k8s.io/cri-api/pkg/apis/runtime/v1"
 )
 
-// lineOf is a resolver configuration in one line.
+// lineOf formats a resolver configuration as one line.
 func lineOf(c *runtimeapi.DNSConfig) string {
 	return strings.Join(c.Servers, " ") + " | " + strings.Join(c.Searches, " ") + " | " + strings.Join(c.Options, " ")
 }

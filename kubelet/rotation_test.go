@@ -21,7 +21,7 @@ import (
 	"github.com/keelson-dev/keelson/runtime/runtimetest"
 )
 
-// TestLogsAreRotated has a container that writes, somebody who follows its log, and links for a collector.
+// TestLogsAreRotated covers a container that writes, a client that follows its log, and the links for a collector.
 func TestLogsAreRotated(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		cp := controllertest.New(t)

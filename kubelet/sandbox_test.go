@@ -12,7 +12,7 @@ import (
 	"sigs.k8s.io/yaml"
 )
 
-// podWith is the pod default/web with a spec, which is YAML.
+// podWith returns the pod default/web with a spec in YAML.
 func podWith(t *testing.T, spec string) *corev1.Pod {
 	pod := &corev1.Pod{ObjectMeta: metav1.ObjectMeta{Namespace: "default", Name: "web", UID: "u"}}
 	require.NoError(t, yaml.UnmarshalStrict([]byte(spec), &pod.Spec), spec)
@@ -61,7 +61,7 @@ func TestSandbox(t *testing.T) {
 	}
 }
 
-// TestHosts has pods in networks of their own and in the machine's.
+// TestHosts covers pods with their own network and with hostNetwork.
 func TestHosts(t *testing.T) {
 	root, err := os.OpenRoot(t.TempDir())
 	require.NoError(t, err)

@@ -13,7 +13,7 @@ import (
 	"github.com/keelson-dev/keelson/internal/tests/testenv"
 )
 
-// mountsBelow are the kinds of the file systems that are mounted below a directory, by the directory's name.
+// mountsBelow returns the types of the file systems that are mounted below a directory, by directory name.
 func mountsBelow(t *testing.T, dir string) map[string]string {
 	table, err := os.ReadFile("/proc/self/mounts")
 	require.NoError(t, err)
@@ -43,12 +43,12 @@ func TestSecretsInMemory(t *testing.T) {
 	defer func() { require.NoError(t, v.forget("u")) }()
 	want := map[string]string{"secret": "tmpfs", "token": "tmpfs"}
 	require.Equal(t, want, mountsBelow(t, v.path))
-	inside, err := os.OpenRoot(filepath.Join(v.path, "pods/u/volumes/secret")) // as a container has it
+	inside, err := os.OpenRoot(filepath.Join(v.path, "pods/u/volumes/secret")) // as a container sees it
 	require.NoError(t, err)
 	defer func() { require.NoError(t, inside.Close()) }()
 	pod.Status = corev1.PodStatus{PodIP: "10.0.0.5"}
 	objects.secrets["sec"]["key"] = []byte("two")
-	v.tokens = map[string]token{} // another agent goes on with the pod
+	v.tokens = map[string]token{} // another kubelet takes over the pod
 	prepare()
 	require.Equal(t, want, mountsBelow(t, v.path))
 	text, err := inside.ReadFile("key")
@@ -63,7 +63,7 @@ func TestSecretsInMemory(t *testing.T) {
 	require.NoDirExists(t, filepath.Join(v.path, "pods/u"))
 }
 
-// TestSubPathsOfContainers exchanges a directory for a link before a container is made, and while it is.
+// TestSubPathsOfContainers replaces a directory with a link before and while a container is created.
 func TestSubPathsOfContainers(t *testing.T) {
 	testenv.NeedMounts(t)
 	v, _ := testVolumes(t, shelf{})
@@ -76,7 +76,7 @@ func TestSubPathsOfContainers(t *testing.T) {
 	v.support = func(context.Context) (*features, error) { return f, nil }
 	_, err := v.prepare(t.Context(), pod)
 	require.NoError(t, err)
-	for range 2 { // the second time after a container that could not be made
+	for range 2 { // the second time after a container that could not be created
 		mounts, err := k.mounts(t.Context(), pod, &pod.Spec.Containers[0], 0, f, nil)
 		require.NoError(t, err)
 		require.Equal(t, map[string]string{"/a": filepath.Join(v.path, "pods/u/subpaths/a/0"), "/b": filepath.Join(v.path, "pods/u/subpaths/a/1")},
@@ -92,7 +92,7 @@ func TestSubPathsOfContainers(t *testing.T) {
 
 	v.loose(pod, "a")
 	require.Empty(t, mountsBelow(t, v.path))
-	_, err = v.fixed(pod, "a", 0, &source{volume: disk, sub: "kept"}) // by an agent that did not live to end it
+	_, err = v.fixed(pod, "a", 0, &source{volume: disk, sub: "kept"}) // by a kubelet that died before it cleaned up
 	require.NoError(t, err)
 	require.NoError(t, v.forget("u"))
 	require.NoDirExists(t, filepath.Join(v.path, "pods/u"))

@@ -8,7 +8,7 @@ import (
 	runtimeapi "k8s.io/cri-api/pkg/apis/runtime/v1"
 )
 
-// TestSecurity has specs with one container, and what of them reaches the runtime.
+// TestSecurity checks which security settings of a pod with one container reach the runtime.
 func TestSecurity(t *testing.T) {
 	type security = *runtimeapi.LinuxContainerSecurityContext
 	seccomp := func(c security) any { return c.Seccomp }

@@ -31,7 +31,7 @@ func newLabelled(t *testing.T, machine fstest.MapFS) *driven {
 	return d
 }
 
-// flags are the mount_flags that the driver was told since the last time, by method.
+// flags returns the mount_flags that the driver received since the previous call, by method.
 func (d *driven) flags() map[string][]string {
 	out := map[string][]string{}
 	for _, c := range d.calls() {
@@ -82,7 +82,8 @@ func TestVolumesAreMountedWithTheirLabel(t *testing.T) {
 	}
 }
 
-// TestAVolumeHasOneLabel has pods with different labels on one node, one of them from before an agent that mounts volumes with labels.
+// TestAVolumeHasOneLabel runs pods with different labels on one node. One of them was started before the kubelet mounted volumes with
+// labels.
 func TestAVolumeHasOneLabel(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		labelled := func(name, level string) string {

@@ -35,7 +35,7 @@ func TestPodsAreEvictedWhenTheMachineRunsShort(t *testing.T) {
 			NodeName: "n1", Root: root, Logger: zaptest.NewLogger(t), Capacity: corev1.ResourceList{"cpu": resource.MustParse("4"), "memory": resource.MustParse("8Gi")},
 		})
 		require.NoError(t, err)
-		var memory, disk atomic.Int64 // free, the disk's in percent
+		var memory, disk atomic.Int64 // free memory, and free disk space in percent
 		memory.Store(1 << 30)
 		disk.Store(50)
 		k.PretendMachine(memory.Load, func() (int64, int64) { return 1 << 40, disk.Load() * (1 << 40) / 100 })
@@ -78,7 +78,7 @@ func TestPodsAreEvictedWhenTheMachineRunsShort(t *testing.T) {
 		says(corev1.NodeMemoryPressure, corev1.ConditionFalse)
 		wait("asks", corev1.PodRunning)
 
-		// Disk: what has ended gives its room back first, and then what was evicted.
+		// Disk: the space of terminated pods is reclaimed first, and then that of evicted pods.
 		taken := filepath.Join(root, "pods", string(p.UID))
 		require.DirExists(t, taken)
 		disk.Store(5)
@@ -101,7 +101,7 @@ func TestPodsAreEvictedWhenTheMachineRunsShort(t *testing.T) {
 		images, err = rt.ListImages(t.Context(), nil)
 		require.NoError(t, err)
 		require.Empty(t, images)
-		for _, name := range []string{"asks", "takes"} { // they are deleted as any other
+		for _, name := range []string{"asks", "takes"} { // they are deleted like any other pod
 			controllertest.Delete(cp, kind.Pod, "default", name)
 			controllertest.WaitGone(cp, kind.Pod, "default", name)
 		}

@@ -64,7 +64,7 @@ type inhibitor struct {
 	read, write *os.File
 }
 
-// serveLogind plays logind with an InhibitDelayMaxSec of 5, and systemd, which has it read the files in dir again.
+// serveLogind simulates logind with an InhibitDelayMaxSec of 5, and systemd, which makes it reread the files in dir.
 func serveLogind(t *testing.T, conn *dbus.Conn, dir string) <-chan inhibitor {
 	locks := make(chan inhibitor, 10)
 	var seconds atomic.Uint64

@@ -10,7 +10,7 @@ import (
 	"github.com/keelson-dev/keelson/runtime/runtimetest"
 )
 
-// TestNonRoot refuses root where runAsNonRoot is asked for; a user of the container's own goes before the pod's.
+// TestNonRoot checks that runAsNonRoot rejects root, and that a container's own user overrides the pod's.
 func TestNonRoot(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n := newNode(t, runtimetest.New(runtimetest.Config{}))

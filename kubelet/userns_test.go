@@ -29,7 +29,7 @@ func TestUserNamespace(t *testing.T) {
 	k := &Kubelet{root: root, logger: zap.NewNop()}
 	require.EqualValues(t, 65536, first(k, "a"))
 	require.EqualValues(t, 131072, first(k, "b"))
-	k = &Kubelet{root: root, logger: zap.NewNop()} // the agent has started again
+	k = &Kubelet{root: root, logger: zap.NewNop()} // the kubelet has restarted
 	require.EqualValues(t, 131072, first(k, "b"))
 	require.EqualValues(t, 196608, first(k, "c"))
 	require.NoError(t, root.RemoveAll(podDir("a")))

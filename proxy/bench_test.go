@@ -13,7 +13,7 @@ import (
 	"github.com/keelson-dev/keelson/proxy/proxytest"
 )
 
-// teller is a dataplane that says when it was told something.
+// teller is a dataplane that signals when it receives an update.
 type teller struct{ told chan int }
 
 func (d teller) Apply(ctx context.Context, t proxy.Table) error { return d.tell(ctx, len(t.Rules)) }
@@ -33,7 +33,7 @@ func (d teller) tell(ctx context.Context, rules int) error {
 
 func (d teller) Close() error { return nil }
 
-// From a changed EndpointSlice to the dataplane, with so many Services beside.
+// BenchmarkChange measures the time from a changed EndpointSlice to the dataplane, for different numbers of Services.
 func BenchmarkChange(b *testing.B) {
 	for _, n := range []int{1000, 10000} {
 		b.Run(fmt.Sprintf("services=%d", n), func(b *testing.B) {

@@ -1,4 +1,4 @@
 package proxy
 
-// Healthy is what load balancers are told.
+// Healthy returns the health that load balancers see.
 func (p *Proxy) Healthy() bool { return p.healthy() }

@@ -39,13 +39,13 @@ func TestFlows(t *testing.T) {
 		}},
 		{"backends leave", proxy.Table{Rules: []proxy.Rule{left, web}}, map[string]bool{
 			"10.96.0.1:53 10.0.0.1:53": false,
-			"10.96.0.1:53 10.0.0.2:53": false, // it terminates, and serves whom it has
+			"10.96.0.1:53 10.0.0.2:53": false, // it is terminating, and serves its existing clients
 			"10.96.0.1:53 10.0.0.3:53": true,
 		}},
 		{"the Service goes", proxy.Table{}, map[string]bool{
 			"10.96.0.1:53 10.0.0.1:53":        true,
 			"127.0.0.1:30053 10.0.0.1:53":     true,
-			"127.0.0.1:30053 127.0.0.1:30053": false, // a program of the node
+			"127.0.0.1:30053 127.0.0.1:30053": false, // a process on the node
 		}},
 	} {
 		stale := f.Apply(step.table)

@@ -56,7 +56,7 @@ func TestHealthCheckNodePorts(t *testing.T) {
 	} {
 		proxytest.Set(c, kind.EndpointSlice, proxytest.Slice("web", "a", []string{"http:80", "https:443"}, step.endpoints))
 		require.NoError(t, p.WaitFor(t.Context(), func(tbl proxy.Table) bool { return len(tbl.Rules[0].Backends) == len(step.endpoints) }))
-		require.Eventually(t, func() bool { // the port may still be waited for
+		require.Eventually(t, func() bool { // the port may not be bound yet
 			conn, err := net.Dial("tcp", at.String())
 			return err == nil && conn.Close() == nil
 		}, 10*time.Second, time.Millisecond)

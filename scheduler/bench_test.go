@@ -24,10 +24,10 @@ import (
 	"github.com/keelson-dev/keelson/scheduler/plugins"
 )
 
-// workloads are pods that wait, by the rule that places them.
+// workloads are the kinds of pending pods, by the rule that places them.
 var workloads = []struct {
 	name  string
-	group int // so many pods are of one app; negative: there are so many apps; 0: one
+	group int // pods per app; if negative, the number of apps; 0 means one
 	shape func(p *corev1.Pod)
 }{
 	{"plain", 0, func(*corev1.Pod) {}},
@@ -55,12 +55,12 @@ var workloads = []struct {
 	}},
 }
 
-// own is a term about the pods of the same app.
+// own returns a term that matches the pods of the same app.
 func own(p *corev1.Pod, topologyKey string) []corev1.PodAffinityTerm {
 	return []corev1.PodAffinityTerm{{TopologyKey: topologyKey, LabelSelector: &metav1.LabelSelector{MatchLabels: p.Labels}}}
 }
 
-// waitingPods are n pods of a workload.
+// waitingPods returns n pods of a workload.
 func waitingPods(n, group int, shape func(p *corev1.Pod)) []*corev1.Pod {
 	pods := make([]*corev1.Pod, n)
 	for i := range pods {
@@ -81,7 +81,7 @@ func waitingPods(n, group int, shape func(p *corev1.Pod)) []*corev1.Pod {
 
 var nodeCounts = []int{500, 5000, 15000}
 
-// BenchmarkDecide is the part of the scheduler that takes one pod after another: the decision, and taking note of it and of the report.
+// BenchmarkDecide measures the serial part of the scheduler: deciding a pod, and recording the decision and the informer's report.
 func BenchmarkDecide(b *testing.B) {
 	for _, w := range workloads {
 		for _, nodes := range nodeCounts {
@@ -127,8 +127,8 @@ func measureDecisions(b *testing.B, s *scheduler.Scheduler, pods []*corev1.Pod) 
 	b.ReportMetric(float64((processorTime(b)-before).Microseconds())/float64(b.N), "cpu-µs/pod")
 }
 
-// BenchmarkPreempt is the same for pods that fit only where others leave for them, which these do at once: 5,000 nodes have 20 pods each. Alike ones share what
-// was found out about a node.
+// BenchmarkPreempt is like BenchmarkDecide for pods that fit only by preempting others, which leave at once: 5,000 nodes have 20 pods each.
+// Equivalent pods share the results for a node.
 func BenchmarkPreempt(b *testing.B) {
 	for _, alike := range []bool{true, false} {
 		b.Run(fmt.Sprintf("alike=%t", alike), func(b *testing.B) {
@@ -172,8 +172,8 @@ func BenchmarkPreempt(b *testing.B) {
 	}
 }
 
-// BenchmarkSchedule binds pods that wait, through a control plane in memory. cpu-µs/pod is processor time, the API server's included, which others on
-// the machine disturb less than the rate. 10,000 pods are a fair measure:
+// BenchmarkSchedule binds pending pods through an in-memory control plane. cpu-µs/pod is CPU time, including the API server's, which is
+// less sensitive to other load on the machine than the rate. 10,000 pods are a fair measure:
 //
 //	go test ./scheduler -run - -bench Schedule -benchtime 10000x
 func BenchmarkSchedule(b *testing.B) {

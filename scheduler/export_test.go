@@ -34,11 +34,11 @@ func (s *Scheduler) Assume(p *corev1.Pod, node string) { s.cache.place(s.read(p)
 // KeepRoom nominates a node for a pod.
 func (s *Scheduler) KeepRoom(p *corev1.Pod, node string) { s.cache.nominate(s.read(p), node) }
 
-// ForgetSoon keeps as little as possible of what is known of groups of nodes.
+// ForgetSoon minimizes the cache of groups of nodes.
 func (s *Scheduler) ForgetSoon() { s.profiles[s.cfg.Name].groups.most = 300 }
 
-// Decide decides a pod on all nodes, and on groups of them: nothing is the answer of both where it fits nowhere. Grouped is false where all plugins have to be
-// asked about each.
+// Decide decides a pod on all nodes, and on groups of nodes. Both results are empty if it fits nowhere. Grouped is false if all plugins
+// have to evaluate each node.
 func (s *Scheduler) Decide(p *corev1.Pod) (onAll, onGroups string, grouped bool) {
 	name := func(d Decision) string {
 		switch {
@@ -69,7 +69,8 @@ func (s *Scheduler) DecideAndAssume(p *corev1.Pod) (node string) {
 	return d.Target.Name
 }
 
-// Room decides a pod as the loop does. Where it fits, node has the node; else n says who could make room, and why stands in the pod's condition.
+// Room decides a pod as the loop does. If it fits, node is the chosen node. Otherwise n lists the possible victims, and why is the message
+// of the pod's condition.
 func (s *Scheduler) Room(p *corev1.Pod) (node string, n *Nomination, why string, remembered bool) {
 	u := s.read(p)
 	c, d := s.decide(u)
@@ -80,7 +81,7 @@ func (s *Scheduler) Room(p *corev1.Pod) (node string, n *Nomination, why string,
 	return "", n, whyNot(c, &d, n), c.memo != nil
 }
 
-// AskAll asks every stage about every node.
+// AskAll runs every plugin on every node.
 func (s *Scheduler) AskAll(p *corev1.Pod) (*Cycle, Decision) {
 	u := s.read(p)
 	c := s.cycle(u)

@@ -33,7 +33,7 @@ func podGroup(name string, minCount int32, more ...func(*schedulingv1beta1.PodGr
 	return g
 }
 
-// gangOf are n pods of a group.
+// gangOf returns n pods of a group.
 func gangOf(group string, n int, cpu string) []*corev1.Pod {
 	out := make([]*corev1.Pod, n)
 	for i := range out {
@@ -96,11 +96,11 @@ func TestGangIsPlacedWholeOrNotAtAll(t *testing.T) {
 		require.NoError(t, err)
 		require.Empty(t, e.Chosen)
 		require.Equal(t, scheduled(p).Message, e.Message)
-		controllertest.Create(cp, kind.Pod, newPod("other", "4")) // nothing is kept for those who can't use it
+		controllertest.Create(cp, kind.Pod, newPod("other", "4")) // nothing is reserved for pods that cannot use it
 		controllertest.WaitFor(cp, kind.Pod, "default", "other", bound)
 
 		addNode(cp, "b", "4")
-		addNode(cp, "c", "2") // room for three, not for four
+		addNode(cp, "c", "2") // capacity for three, not for four
 		<-time.After(time.Minute)
 		require.Equal(t, map[string]int{"train": 3}, placedOf(cp))
 		require.Equal(t, metav1.ConditionTrue, groupCondition(cp, "train").Status)
@@ -110,12 +110,12 @@ func TestGangIsPlacedWholeOrNotAtAll(t *testing.T) {
 	})
 }
 
-// failing lets some PreBinds fail.
+// failing makes some PreBind calls fail.
 type failing struct{ left *atomic.Int32 }
 
 func (failing) Name() string { return "Failing" }
 func (f failing) PreBind(_ context.Context, _ *scheduler.Cycle, _ *scheduler.Target) *scheduler.Verdict {
-	time.Sleep(time.Duration(rand.IntN(1000)) * time.Millisecond) // virtual, as for a volume that is made
+	time.Sleep(time.Duration(rand.IntN(1000)) * time.Millisecond) // virtual time, as for provisioning a volume
 	if f.left.Add(-1) == 0 {
 		return scheduler.Fail(errors.New("no disk"))
 	}
@@ -132,7 +132,7 @@ func TestGangIsBoundOnceAllCanBe(t *testing.T) {
 		controllertest.Create(cp, kind.PodGroup, podGroup("train", 4))
 		createAll(cp, gangOf("train", 4, "1"))
 		<-time.After(3 * time.Second)
-		require.Negative(t, f.left.Load()) // all were asked, one of them in vain
+		require.Negative(t, f.left.Load()) // all were called, and one of them failed
 		require.Empty(t, placedOf(cp))
 		<-time.After(time.Minute)
 		require.Equal(t, map[string]int{"train": 4}, placedOf(cp))
@@ -217,7 +217,7 @@ func TestGangLeavesWhole(t *testing.T) {
 	})
 }
 
-// A gang's own priority counts, whatever its pods have.
+// A gang's own priority applies, regardless of its pods' priorities.
 func TestGangPriority(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		cp := withAgents(t)
@@ -238,7 +238,7 @@ func TestGangPriority(t *testing.T) {
 	})
 }
 
-// TestGangsNeverHoldHalf has gangs of random sizes come in random order to nodes that have no room for all, while some of them end.
+// TestGangsNeverHoldHalf submits gangs of random sizes in random order to nodes that cannot fit them all, while some of them finish.
 func TestGangsNeverHoldHalf(t *testing.T) {
 	testenv.Long(t)
 	for seed := range uint64(3) {

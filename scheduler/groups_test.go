@@ -19,7 +19,7 @@ import (
 	"github.com/keelson-dev/keelson/scheduler/plugins"
 )
 
-// even is a stage of an application that says what it looks at: pods want nodes with as many of their tier as possible, but not three.
+// even is an application's plugin that declares its inputs: pods prefer nodes with as many of their tier as possible, but not three.
 type even struct{}
 
 func (even) Name() string { return "Even" }
@@ -46,8 +46,8 @@ func (e even) Filter(c *scheduler.Cycle, t *scheduler.Target) *scheduler.Verdict
 
 func (e even) Score(c *scheduler.Cycle, t *scheduler.Target) int64 { return min(e.same(c, t), 10) * 3 }
 
-// TestGroupsDecideAsAllNodes lets small clusters live, and compares each decision on groups of nodes with the one for which every stage is asked about
-// every node.
+// TestGroupsDecideAsAllNodes simulates small clusters, and compares each decision on groups of nodes with the decision for which every
+// plugin evaluates every node.
 func TestGroupsDecideAsAllNodes(t *testing.T) {
 	testenv.Long(t)
 	cp := controllertest.New(t)
@@ -121,7 +121,7 @@ func TestGroupsDecideAsAllNodes(t *testing.T) {
 			}
 			placed++
 			s.Assume(p, onAll)
-			if r.IntN(4) > 0 { // the report comes, at once or never
+			if r.IntN(4) > 0 { // the report arrives at once or never
 				p = p.DeepCopy()
 				p.Spec.NodeName = onAll
 				if r.IntN(8) == 0 {
@@ -139,7 +139,7 @@ func TestGroupsDecideAsAllNodes(t *testing.T) {
 	require.Greater(t, beside, 1000)
 }
 
-// world makes nodes and pods to which every rule applies now and then.
+// world generates nodes and pods to which every rule applies now and then.
 type world struct {
 	r         *rand.Rand
 	templates []*corev1.Pod
@@ -175,7 +175,7 @@ func (w *world) node(i int) *corev1.Node {
 	return n
 }
 
-// pod is a pod of one of the templates.
+// pod returns a pod of one of the templates.
 func (w *world) pod(i int) *corev1.Pod {
 	p := pickOne(w.r, w.templates...).DeepCopy()
 	p.Name = fmt.Sprintf("p%d", i)
@@ -285,7 +285,7 @@ func (w *world) constraint() corev1.TopologySpreadConstraint {
 	return tsc
 }
 
-// TestEqualNodesAreChosenEquallyOften has pods end at once, so that all nodes stay equal, and then those of one kind that another has left.
+// TestEqualNodesAreChosenEquallyOften removes each pod at once, so that all nodes stay equal, and repeats that for several kinds of pods.
 func TestEqualNodesAreChosenEquallyOften(t *testing.T) {
 	s, err := scheduler.New(controllertest.New(t).Client, plugins.Default(), scheduler.Config{})
 	require.NoError(t, err)

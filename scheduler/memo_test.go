@@ -22,13 +22,14 @@ import (
 	"github.com/keelson-dev/keelson/scheduler/plugins"
 )
 
-// victims are who has to leave a node, by name, with what kube-scheduler compares: what comes first counts most, and less is better.
+// victims holds the pods that have to leave a node, by name, with the criteria that kube-scheduler compares: the first counts most, and
+// less is better.
 type victims struct {
 	names    []string
 	criteria [5]int64
 }
 
-// plainVictims finds them by asking every filter about every set of pods that could stay.
+// plainVictims finds the victims by running every filter on every set of pods that could stay.
 func plainVictims(c *scheduler.Cycle, t *scheduler.Target, budgets []*policyv1.PodDisruptionBudget) (victims, bool) {
 	important := func(u *scheduler.Unit) bool { return u.Priority() >= c.Unit.Priority() }
 	less := slices.DeleteFunc(slices.Clone(t.Units), important)
@@ -91,8 +92,8 @@ func plainVictims(c *scheduler.Cycle, t *scheduler.Target, budgets []*policyv1.P
 // unsearched embeds the plugin, so the scheduler must take its victims as they are.
 type unsearched struct{ *plugins.Preemption }
 
-// TestRememberedRoomIsAsAskedAnew lets small clusters be full, and compares what the scheduler says of pods that fit nowhere, with what it remembers of
-// others, to the answers of all stages about all nodes.
+// TestRememberedRoomIsAsAskedAnew fills small clusters. For pods that fit nowhere, it compares the scheduler's results, which use cached
+// results of other pods, with those of all plugins on all nodes.
 func TestRememberedRoomIsAsAskedAnew(t *testing.T) {
 	testenv.Long(t)
 	cp := controllertest.New(t)
@@ -116,7 +117,7 @@ func TestRememberedRoomIsAsAskedAnew(t *testing.T) {
 			if w.one(2) {
 				template.Spec.Affinity, template.Spec.TopologySpreadConstraints = nil, nil
 			}
-			if seed%2 == 0 { // more of them are alike to filters
+			if seed%2 == 0 { // more of them are equivalent for the filters
 				template.Spec.Containers[0].Resources.Requests[corev1.ResourceCPU] = resource.MustParse("700m")
 				template.Spec.Tolerations, template.Spec.NodeSelector, template.Spec.Containers[0].Ports = nil, nil, nil
 			}
@@ -224,7 +225,8 @@ func TestRememberedRoomIsAsAskedAnew(t *testing.T) {
 	require.Greater(t, remembered, 1000)
 }
 
-// TestRoomBesideAntiAffinity has two pods that differ only in a label, which one that waits for the same node keeps away.
+// TestRoomBesideAntiAffinity has two pods that differ only in a label, which the anti-affinity of a pod nominated to the same node
+// excludes.
 func TestRoomBesideAntiAffinity(t *testing.T) {
 	s, err := scheduler.New(controllertest.New(t).Client, plugins.Default(), scheduler.Config{})
 	require.NoError(t, err)
@@ -246,7 +248,7 @@ func TestRoomBesideAntiAffinity(t *testing.T) {
 	}
 }
 
-// tidy is a Preemptor that counts what it is told, and clears it.
+// tidy is a Preemptor that counts the entries of its input, and clears it.
 type tidy struct{ told *[]int }
 
 func (tidy) Name() string { return "Tidy" }
@@ -256,7 +258,8 @@ func (p tidy) Preempt(_ *scheduler.Cycle, rejected map[string]*scheduler.Verdict
 	return nil
 }
 
-// TestPreemptorsHaveTheirOwnMap decides two pods that are alike: what a stage does to what it was told of the first is not told of the second.
+// TestPreemptorsHaveTheirOwnMap decides two equivalent pods: a plugin's changes to its input for the first must not show in its input for
+// the second.
 func TestPreemptorsHaveTheirOwnMap(t *testing.T) {
 	var told []int
 	s, err := scheduler.New(controllertest.New(t).Client, append(plugins.Default(), tidy{&told}), scheduler.Config{})

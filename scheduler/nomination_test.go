@@ -29,7 +29,7 @@ func withPriority(p *corev1.Pod, n int32) *corev1.Pod {
 	return p
 }
 
-// withAgents starts a control plane whose pods take their whole grace period to end.
+// withAgents starts a control plane whose pods take their whole grace period to terminate.
 func withAgents(t *testing.T) *controllertest.ControlPlane {
 	cp := controllertest.New(t)
 	controllertest.AddNodeAgent(cp, controllertest.NodeAgent{Gone: func(p *corev1.Pod) bool { return !time.Now().Before(p.DeletionTimestamp.Time) }})
@@ -52,7 +52,7 @@ func get(cp *controllertest.ControlPlane, name string) *corev1.Pod {
 	return controllertest.Get(cp, kind.Pod, "default", name)
 }
 
-// preempted are the messages of the events of pods that had to leave, by pod.
+// preempted returns the event messages of preempted pods, by pod.
 func preempted(cp *controllertest.ControlPlane) map[string]string {
 	out := map[string]string{}
 	for _, e := range controllertest.List(cp, kind.Event, "default") {
@@ -94,7 +94,7 @@ func TestPreemptionMakesRoomAndKeepsIt(t *testing.T) {
 		require.Equal(t, corev1.PodReasonPreemptionByScheduler, reason.Reason)
 		require.Equal(t, int64(1), reason.ObservedGeneration)
 
-		create(cp, withPriority(newPod("equal", "2"), 100)) // takes what web has, not what is kept
+		create(cp, withPriority(newPod("equal", "2"), 100)) // takes web's capacity, not the reserved capacity
 		create(cp, newPod("greedy", "1"))
 		controllertest.WaitFor(cp, kind.Pod, "default", "urgent", bound)
 		require.InDelta(t, 30, time.Since(start).Seconds(), 2)
@@ -107,7 +107,7 @@ func TestPreemptionMakesRoomAndKeepsIt(t *testing.T) {
 	})
 }
 
-// TestRoomIsTakenAtOnce has other pods end meanwhile, for each of which the pod is tried again.
+// TestRoomIsTakenAtOnce has other pods terminate meanwhile, each of which causes a retry of the pod.
 func TestRoomIsTakenAtOnce(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		cp := withAgents(t)
@@ -158,7 +158,7 @@ func TestNominatedPodGoesElsewhere(t *testing.T) {
 	})
 }
 
-// TestEachPreemptorHasItsVictims lets many pods make room at the same time: as many leave as are needed, and no more.
+// TestEachPreemptorHasItsVictims has many pods preempt at the same time, and checks that no more victims leave than necessary.
 func TestEachPreemptorHasItsVictims(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		cp := withAgents(t)
@@ -199,7 +199,7 @@ func TestMoreImportantPodTakesTheRoom(t *testing.T) {
 	})
 }
 
-// TestNominationSurvivesARestart ends one scheduler while the victims leave; the next knows for whom.
+// TestNominationSurvivesARestart stops one scheduler while the victims leave, and checks that the next knows the preemptor.
 func TestNominationSurvivesARestart(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		cp := withAgents(t)
@@ -222,7 +222,7 @@ func TestNominationSurvivesARestart(t *testing.T) {
 	})
 }
 
-// during does something while a unit of a name is decided for the first time.
+// during calls a function while the named unit is decided for the first time.
 type during struct {
 	unit string
 	do   func()
@@ -237,14 +237,14 @@ func (d during) PreFilter(c *scheduler.Cycle) *scheduler.Verdict {
 	return nil
 }
 
-// TestPodThatGoesDuringItsCycleHoldsNothing deletes a pod for which a place, or room on one, is being found.
+// TestPodThatGoesDuringItsCycleHoldsNothing deletes a pod while the scheduler is finding a node or victims for it.
 func TestPodThatGoesDuringItsCycleHoldsNothing(t *testing.T) {
 	for _, full := range []bool{false, true} {
 		synctest.Test(t, func(t *testing.T) {
 			cp := withAgents(t)
 			s := run(t, cp, cp.Client, scheduler.Config{}, during{"short", func() {
 				controllertest.Delete(cp, kind.Pod, "default", "short")
-				<-time.After(time.Second) // in which the scheduler hears of it
+				<-time.After(time.Second) // for the scheduler to notice
 			}, new(sync.Once)})
 			addNode(cp, "n", "2")
 			if full {
@@ -307,7 +307,7 @@ func TestGatedPodWaits(t *testing.T) {
 	})
 }
 
-// evictor makes room by itself, once, for the unit guest.
+// evictor frees capacity by itself, once, for the unit guest.
 type evictor struct {
 	target string
 	once   *sync.Once
@@ -325,8 +325,8 @@ func (e evictor) PostFilter(_ context.Context, c *scheduler.Cycle, _ map[string]
 	return target, nil
 }
 
-// TestPostFilterKeepsWhatItNominates lets a stage evict a pod by itself, whose replacement waits for the same place. The stage is asked again while
-// the evicted pod is still there, and has nothing to add.
+// TestPostFilterKeepsWhatItNominates has a plugin evict a pod by itself, whose replacement waits for the same node. The plugin is called
+// again while the evicted pod still exists, and has nothing to add.
 func TestPostFilterKeepsWhatItNominates(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		cp := withAgents(t)
@@ -347,7 +347,8 @@ func TestPostFilterKeepsWhatItNominates(t *testing.T) {
 	})
 }
 
-// TestPostFilterKeepsWhatItNominatesForOwnKinds takes a job off its rack, which is older than the one that is to have the place, and waits again at once.
+// TestPostFilterKeepsWhatItNominatesForOwnKinds evicts a job from its rack. That job is older than the nominated one, and is pending again
+// at once.
 func TestPostFilterKeepsWhatItNominatesForOwnKinds(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var cp *controllertest.ControlPlane

@@ -18,7 +18,7 @@ import (
 	"github.com/keelson-dev/keelson/scheduler/plugins"
 )
 
-// mine panics in one stage for the pod poison, and brings it that far.
+// mine panics at one extension point for the pod poison, and lets that pod get that far.
 type mine struct{ stage string }
 
 func (mine) Name() string { return "Mine" }
@@ -121,7 +121,8 @@ func panics(t *testing.T, r *prometheus.Registry, plugin string) (n float64) {
 	return 0
 }
 
-// TestPanicConcernsOneUnit has each stage panic for one pod: that pod waits, or is bound when it was too late, and says why; others are placed.
+// TestPanicConcernsOneUnit makes each extension point panic for one pod. That pod waits, or is bound if the panic came too late, and
+// reports why. Other pods are placed.
 func TestPanicConcernsOneUnit(t *testing.T) {
 	for stage, want := range map[string]string{
 		"PreFilter": "plugin Mine: PreFilter panicked: boom",
@@ -179,7 +180,7 @@ func TestPanicConcernsOneUnit(t *testing.T) {
 	}
 }
 
-// TestWorkloadThatPanics has a program's own translations and writes go wrong for one job.
+// TestWorkloadThatPanics makes an application's own conversions and writes fail for one job.
 func TestWorkloadThatPanics(t *testing.T) {
 	for _, function := range []string{"Pod", "Bind"} {
 		t.Run(function, func(t *testing.T) {

@@ -18,7 +18,7 @@ import (
 	"github.com/keelson-dev/keelson/scheduler"
 )
 
-// permit is a permit stage made of a function.
+// permit adapts a function to a Permit plugin.
 type permit struct {
 	name string
 	ask  func(unit controller.Key) (*scheduler.Verdict, time.Duration)
@@ -33,7 +33,7 @@ func waits(limit time.Duration) (*scheduler.Verdict, time.Duration) {
 	return &scheduler.Verdict{Code: scheduler.Wait}, limit
 }
 
-// TestPermitBeforeTheWait gives a permit while the stage is still about to say that the pod has to wait for it.
+// TestPermitBeforeTheWait allows a pod before the plugin has returned that the pod has to wait.
 func TestPermitBeforeTheWait(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		cp := controllertest.New(t)
@@ -90,7 +90,7 @@ func TestPairsAreBoundTogether(t *testing.T) {
 	})
 }
 
-// TestEachPermitHasItsTime lets the stage with the shorter time give its permit, and the other one only after that time.
+// TestEachPermitHasItsTime has the plugin with the shorter timeout allow the pod, and the other plugin only after that timeout.
 func TestEachPermitHasItsTime(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		cp := controllertest.New(t)

@@ -52,7 +52,7 @@ func TestTermsSelectNamespacesByLabel(t *testing.T) {
 	})
 }
 
-// TestNoSelectorIsNoEmptyOne has a pod that keeps away from nobody beside one that keeps away from all.
+// TestNoSelectorIsNoEmptyOne has a pod whose anti-affinity matches no pods, and one whose anti-affinity matches all.
 func TestNoSelectorIsNoEmptyOne(t *testing.T) {
 	s, err := scheduler.New(controllertest.New(t).Client, plugins.Default(), scheduler.Config{})
 	require.NoError(t, err)

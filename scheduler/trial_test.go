@@ -14,7 +14,7 @@ import (
 	"github.com/keelson-dev/keelson/scheduler"
 )
 
-// howMany says how many such pods a cluster would take.
+// howMany returns how many such pods a cluster would fit.
 func howMany(s *scheduler.Scheduler, pod *corev1.Pod, more ...*corev1.Node) (n int, err error) {
 	trial := s.Try()
 	for _, node := range more {
@@ -52,7 +52,7 @@ func TestTrial(t *testing.T) {
 		require.NoError(t, err)
 		require.Equal(t, 10, n)
 
-		// What would have to leave?
+		// Which pods would be preempted?
 		after, p, err := s.Try().Place(withPriority(newPod("important", "4"), 5))
 		require.NoError(t, err)
 		require.NotEmpty(t, p.Target)
@@ -63,7 +63,7 @@ func TestTrial(t *testing.T) {
 		require.Empty(t, p.Target)
 		require.Same(t, after, again)
 
-		// Can a node go?
+		// Can a node be removed?
 		rest, left := s.Try().Without("b")
 		for _, pod := range left {
 			if rest, p, err = rest.Place(pod); err != nil {

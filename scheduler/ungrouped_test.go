@@ -18,7 +18,7 @@ import (
 	"github.com/keelson-dev/keelson/scheduler/plugins"
 )
 
-// erratic has every stage up to Score and no Group. Its results differ for each pod, node and state of the cluster.
+// erratic implements every extension point up to Score, but not Group. Its results differ for each pod, node and state of the cluster.
 type erratic struct{}
 
 type placedInAll int

@@ -14,7 +14,7 @@ import (
 
 var allBugs = flag.Bool("bugs", false, "put back all known bugs, instead of those that are caught soonest")
 
-// knownBugs are where the store would be wrong.
+// knownBugs are the edits that inject bugs into the store.
 var knownBugs = []mutant.Edit{
 	{"readindex.go", "m.confirm(ctx, term, asker, known)", "m.confirmSomehow(ctx, term, asker, known)"},
 	{"readindex.go", `		if s.Suffrage != raft.Voter {
@@ -103,13 +103,13 @@ var knownBugs = []mutant.Edit{
 		}`},
 }
 
-// The bugs of disks are a SimDisk's to have.
+// The bugs of disks are implemented by SimDisk.
 const (
 	bugSkipsSync   = "a sync is dropped"
 	bugForgetsVote = "vote not persisted"
 )
 
-// simBug is a known bug and what catches it: schedules, or a scene, where it needs a rare moment.
+// simBug is a known bug and the test that catches it: random schedules, or a scene if it needs rare timing.
 type simBug struct {
 	bug     string
 	soon    bool // the first few schedules catch it, or the scene is short
@@ -117,7 +117,7 @@ type simBug struct {
 	without string // the bug with which the scene finds nothing; empty means none
 }
 
-// noPromotion is no bug: members without a vote never get one.
+// noPromotion is not a bug: learners are never promoted.
 const noPromotion = "no promotion"
 
 var simBugs = []simBug{
@@ -149,7 +149,7 @@ var simBugs = []simBug{
 	{bug: bugForgetsVote},
 }
 
-// TestSimulationCatches puts known bugs back, one at a time, and runs schedules until one of them shows.
+// TestSimulationCatches reintroduces known bugs, one at a time, and runs schedules until one of them detects the bug.
 func TestSimulationCatches(t *testing.T) {
 	testenv.Long(t)
 	const wrong, enough = "the bug shows: ", 100
@@ -188,7 +188,7 @@ func TestSimulationCatches(t *testing.T) {
 	})
 }
 
-// simCheck is a problem's kind.
+// simCheck returns the kind of a problem.
 func simCheck(problem string) string {
 	for _, kind := range []struct{ part, check string }{
 		{"history is not linearizable", "porcupine"},

@@ -111,7 +111,7 @@ func TestMemberKeepsCommittedEntries(t *testing.T) {
 					require.ErrorIs(t, err, store.ErrDiverged)
 					require.ErrorContains(t, err, forkMessage)
 				}
-				f.close(t, "a") // the others go on, also through an election
+				f.close(t, "a") // the others keep running, even through an election
 				f.open(t, "a", nil)
 				f.hasData(t, "a")
 			})

@@ -91,7 +91,7 @@ func (r reader) next() *decoded {
 	return <-r.ready
 }
 
-// release returns an entry's memory for reuse once it is no longer needed.
+// release recycles an entry's memory once it is no longer needed.
 func (r reader) release(e *decoded) {
 	if r.free != nil {
 		r.free <- e

@@ -8,7 +8,7 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-// TestDecodedAhead: a batch of large entries does what its entries do one by one, up to the first that can't be read.
+// TestDecodedAhead checks that a batch of large entries has the same effect as its entries one by one, up to the first unreadable one.
 func TestDecodedAhead(t *testing.T) {
 	var entries []*raft.Log
 	for i := range 9 {

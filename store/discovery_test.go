@@ -261,7 +261,7 @@ func TestRestartBeforeTheConfigurationHasCaughtUp(t *testing.T) {
 			f.closeAll(t)
 			f.openAt(t, "a", "A", nil)
 			f.openAt(t, "b", "B", nil, "A")
-			time.Sleep(5 * time.Second) // they meet, and are no quorum
+			time.Sleep(5 * time.Second) // they meet, but form no quorum
 			f.closeAll(t)
 			f.openAt(t, "a", "A", nil)
 			f.openAt(t, "b", "E", nil)

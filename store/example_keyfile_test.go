@@ -12,7 +12,7 @@ import (
 	"github.com/keelson-dev/keelson/store"
 )
 
-// A file of keys has the current one first.
+// A key file lists the current key first.
 func ExampleKeyFile() {
 	dir, err := os.MkdirTemp("", "keys")
 	if err != nil {

@@ -2,7 +2,7 @@ package store
 
 import "github.com/hashicorp/raft"
 
-// Copy returns a disk with what this one holds now, like a snapshot of a virtual machine's.
+// Copy returns a disk with the current contents of this one, like a snapshot of a virtual machine's disk.
 func (d *MemoryDisk) Copy() *MemoryDisk {
 	d.mu.Lock()
 	defer d.mu.Unlock()

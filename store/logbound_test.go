@@ -13,7 +13,7 @@ import (
 	"github.com/keelson-dev/keelson/store"
 )
 
-// taken returns the bytes of the files below a directory.
+// taken returns the total size of the files below a directory.
 func taken(t *testing.T, dir string) (size int64) {
 	t.Helper()
 	require.NoError(t, filepath.WalkDir(dir, func(_ string, entry fs.DirEntry, err error) error {
@@ -27,7 +27,7 @@ func taken(t *testing.T, dir string) (size int64) {
 	return size
 }
 
-// TestLogBound writes large values over and over: few entries, that would take up much.
+// TestLogBound repeatedly writes large values: few entries that would take much space.
 func TestLogBound(t *testing.T) {
 	testenv.Long(t)
 	for name, open := range map[string]func(string) (store.LogStore, error){"default": nil, "bolt": store.OpenBoltLog} {
@@ -52,7 +52,7 @@ func TestLogBound(t *testing.T) {
 	}
 }
 
-// TestShortRunsShortenTheLog has a program that ends long before Raft looks at its log.
+// TestShortRunsShortenTheLog covers a process that exits long before Raft checks its log.
 func TestShortRunsShortenTheLog(t *testing.T) {
 	testenv.Long(t)
 	synctest.Test(t, func(t *testing.T) {
@@ -90,7 +90,7 @@ func TestEveryStartTakesAnOverdueSnapshot(t *testing.T) {
 	})
 }
 
-// TestLogGivesRoom fills a small disk up to the reserve. What was deleted makes room, though the log had most of it.
+// TestLogGivesRoom fills a small disk up to the reserve. Deleting keys frees space, although most of their data was in the log.
 func TestLogGivesRoom(t *testing.T) {
 	testenv.Long(t)
 	synctest.Test(t, func(t *testing.T) {
@@ -101,7 +101,7 @@ func TestLogGivesRoom(t *testing.T) {
 		defer func() { require.NoError(t, s.Close()) }()
 		for range 2 {
 			acked := 0
-			for refused := 0; refused < 100; { // for longer than it takes to make room
+			for refused := 0; refused < 100; { // for longer than it takes to free space
 				time.Sleep(100 * time.Millisecond)
 				_, err := s.Put(ctx, store.PutRequest{Key: []byte{byte(acked)}, Value: make([]byte, 256<<10)})
 				if err == nil {

@@ -17,7 +17,7 @@ import (
 	"github.com/keelson-dev/keelson/internal/conn/memnet"
 )
 
-// loneMember opens a member that knows another one, b, at which nobody is.
+// loneMember opens a member with one peer, b, which is not running.
 func loneMember(t *testing.T) (*Store, *memnet.Listener) {
 	listener := memnet.Listen("a")
 	s, err := Open(t.Context(), Config{
@@ -29,7 +29,7 @@ func loneMember(t *testing.T) (*Store, *memnet.Listener) {
 	return s, listener
 }
 
-// asMember dials as the member b, for a transport of Raft's.
+// asMember dials as the member b, for a Raft transport.
 type asMember struct {
 	*memnet.Listener // to dial
 	closed           chan struct{}
@@ -58,7 +58,7 @@ func (m asMember) Dial(raft.ServerAddress, time.Duration) (net.Conn, error) {
 	return conn, err
 }
 
-// TestBadMessages sends a member what Raft panics at. It refuses that and goes on.
+// TestBadMessages sends a member messages that make Raft panic. The member rejects them and keeps running.
 func TestBadMessages(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s, listener := loneMember(t)
@@ -67,7 +67,7 @@ func TestBadMessages(t *testing.T) {
 		from := raft.NewNetworkTransport(layer, 1, time.Minute, io.Discard)
 		defer from.Close()
 		m := s.engine.(*member)
-		time.Sleep(10 * time.Second) // it writes down what it is
+		time.Sleep(10 * time.Second) // it writes its attributes
 		last, err := m.logs.LastIndex()
 		require.NoError(t, err)
 		var prev raft.Log

@@ -8,16 +8,16 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-// TestLoneLeadsAgain has the Raft of a lone store take somebody else for the leader, as it never should. What is written
-// meanwhile is proposed again, and once the store leads again it is there, once. The memory of an entry that was proposed
-// twice serves no other: Raft may still hold it.
+// TestLoneLeadsAgain makes the Raft of a lone store accept another leader, which should never happen. A write in the meantime is proposed
+// again, and is applied exactly once when the store leads again. The memory of an entry that was proposed twice is not reused: Raft may
+// still hold it.
 func TestLoneLeadsAgain(t *testing.T) {
 	dir := t.TempDir()
 	s, err := Open(t.Context(), Config{Dir: dir})
 	require.NoError(t, err)
 	m := s.engine.(*member)
 	spare := func() int {
-		require.NoError(t, m.raft.Barrier(0).Error()) // the state machine is done with what was put
+		require.NoError(t, m.raft.Barrier(0).Error()) // the state machine has applied the put
 		m.waiting.Lock()
 		defer m.waiting.Unlock()
 		return len(m.waiting.spare)

@@ -10,7 +10,7 @@ import (
 	"github.com/keelson-dev/keelson/store/internal/mvcc"
 )
 
-// TestCompactionIsTriedAgain asks for what was not compacted again, also when nothing is written any more.
+// TestCompactionIsTriedAgain checks that a failed compaction is retried, even without further writes.
 func TestCompactionIsTriedAgain(t *testing.T) {
 	keep := retention{age: time.Minute, revisions: -1}
 	start := time.Now()
@@ -22,7 +22,8 @@ func TestCompactionIsTriedAgain(t *testing.T) {
 	require.Zero(t, keep.next(start.Add(3*time.Minute), v))
 }
 
-// TestCompactionIsWorthIt waits until an eighth of what is kept can go: what is kept of a key is copied.
+// TestCompactionIsWorthIt checks that a compaction waits until it can discard an eighth of what it keeps, since the retained versions of a
+// key are copied.
 func TestCompactionIsWorthIt(t *testing.T) {
 	keep := retention{age: time.Minute, revisions: 800}
 	start := time.Now()
@@ -31,7 +32,7 @@ func TestCompactionIsWorthIt(t *testing.T) {
 	require.EqualValues(t, 4201, keep.next(start.Add(2*time.Minute), &view{revision: 5001, compacted: 4101}))
 }
 
-// TestCompactionByBytes keeps of what was replaced what fits, and everything that exists.
+// TestCompactionByBytes checks that all current versions are kept, and as many superseded ones as fit.
 func TestCompactionByBytes(t *testing.T) {
 	st := newState()
 	put := func(key string) {
@@ -53,7 +54,7 @@ func TestCompactionByBytes(t *testing.T) {
 	require.NotZero(t, st.snapshot().beyond(1), "one version can be more than the limit")
 }
 
-// TestHistoryIsCountedAsItGrows: what was counted is not looked at again, until a compaction takes some of it.
+// TestHistoryIsCountedAsItGrows checks that history is not counted again until a compaction discards some of it.
 func TestHistoryIsCountedAsItGrows(t *testing.T) {
 	st := newState()
 	put := func(times int) {

@@ -17,16 +17,16 @@ import (
 	"github.com/keelson-dev/keelson/store/concurrency"
 )
 
-// simLocks are contenders for one lock, and what they believed.
+// simLocks holds the contenders for one lock, and when each believed that it held the lock.
 type simLocks struct {
 	*simulation
 
 	mu                         sync.Mutex
-	beliefs                    [][2]time.Time // from when until when a contender knew that it had the lock
+	beliefs                    [][2]time.Time // the periods in which a contender believed that it held the lock
 	lost, writes, late, gaveUp int
 }
 
-// simLink is a member as a process sees it that can stop renewing its lease: it hangs, or its clock does.
+// simLink is a member as seen by a process that can stop renewing its lease, because it hangs or its clock does.
 type simLink struct {
 	*store.Store
 	stopped atomic.Bool
@@ -40,7 +40,7 @@ func (l *simLink) KeepAlive(ctx context.Context, id int64) (store.Lease, error) 
 	return l.Store.KeepAlive(ctx, id)
 }
 
-// contend has one session after the other, each at some member, until ctx ends.
+// contend runs one session after the other, each at some member, until ctx is done.
 func (l *simLocks) contend(ctx context.Context, rnd *rand.Rand) {
 	for ctx.Err() == nil {
 		_, s := l.any(rnd)
@@ -64,7 +64,7 @@ func (l *simLocks) contend(ctx context.Context, rnd *rand.Rand) {
 			l.count(&l.lost)
 		}
 		if rnd.IntN(3) == 0 {
-			session.Orphan() // it dies, and its lease runs out
+			session.Orphan() // it dies, and its lease expires
 		} else {
 			_ = session.Close()
 		}
@@ -112,10 +112,10 @@ func (l *simLocks) turn(ctx context.Context, link *simLink, session *concurrency
 	}
 	leaving, stop := context.WithTimeout(ctx, time.Duration(rnd.IntN(2000))*time.Millisecond)
 	defer stop()
-	_ = lock.Unlock(leaving) // what ends before is done by the session
+	_ = lock.Unlock(leaving) // if this is canceled, the session completes it
 }
 
-// write does what only the owner may: it says that it is.
+// write records this contender as the owner, which only the owner may do.
 func (l *simLocks) write(ctx context.Context, link *simLink, lock *concurrency.Mutex) {
 	ctx, cancel := context.WithTimeout(ctx, 3*time.Second)
 	defer cancel()
@@ -133,7 +133,7 @@ func (l *simLocks) write(ctx context.Context, link *simLink, lock *concurrency.M
 	}
 }
 
-// judge goes back through all that owners wrote.
+// judge checks the history of all writes by owners.
 func (l *simLocks) judge(ctx context.Context, t *testing.T, s *store.Store) {
 	first := func(req store.RangeRequest) *store.KV {
 		res, err := s.Range(ctx, req)
@@ -163,7 +163,7 @@ func (l *simLocks) judge(ctx context.Context, t *testing.T, s *store.Store) {
 	}
 }
 
-// TestLocks has contenders lock at all members while these are cut off, restarted and crash.
+// TestLocks has contenders lock at all members while those are partitioned, restarted and crashed.
 func TestLocks(t *testing.T) {
 	testenv.Long(t)
 	var late atomic.Int64
@@ -175,12 +175,12 @@ func TestLocks(t *testing.T) {
 			})
 		}
 	})
-	if *schedules >= 8 && !t.Failed() { // each new leader gives leases their full time again, so that few run out in one
+	if *schedules >= 8 && !t.Failed() { // each new leader renews all leases, so few expire in one schedule
 		require.Positive(t, late.Load(), "the token has refused nobody")
 	}
 }
 
-// testLocks runs one schedule, and returns how many writes the token has refused.
+// testLocks runs one schedule, and returns how many writes the fencing token has rejected.
 func testLocks(t *testing.T, seed uint64) (late int) {
 	l := &simLocks{simulation: newSeededSimulation(seed)}
 	ctx := t.Context()
@@ -201,7 +201,7 @@ func testLocks(t *testing.T, seed uint64) (late int) {
 	}
 	l.breakThings(running, rand.New(rand.NewPCG(seed, 200)))
 	contenders.Wait()
-	for _, name := range simNames { // nobody has left anything that others wait for
+	for _, name := range simNames { // no leftover key blocks other contenders
 		waiting, stop := context.WithTimeout(ctx, time.Minute)
 		session, err := concurrency.NewSession(waiting, l.member(name), concurrency.SessionConfig{})
 		require.NoError(t, err)

@@ -22,7 +22,7 @@ var (
 	firstSeed = flag.Uint64("seed", 1, "seed of the first schedule; one seed repeats faults and load, and with -count differing interleavings")
 )
 
-// simulate runs one schedule, and returns what was wrong.
+// simulate runs one schedule, and returns the problems that it found.
 func simulate(t *testing.T, seed uint64) (sim *simulation) {
 	synctest.Test(t, func(t *testing.T) {
 		sim = newSeededSimulation(seed)
@@ -78,11 +78,11 @@ func simulate(t *testing.T, seed uint64) (sim *simulation) {
 	return sim
 }
 
-// settle waits until all members have the same and no lease is left.
+// settle waits until all members have the same state and no lease is left.
 func (sim *simulation) settle(ctx context.Context) (settled bool) {
 	ctx, cancel := context.WithTimeout(ctx, time.Minute)
 	defer cancel()
-	pause(ctx, 5*time.Second) // the last lease ends
+	pause(ctx, 5*time.Second) // the last lease expires
 	for {
 		statuses := map[string][]string{}
 		for _, name := range sim.all() {
@@ -118,7 +118,7 @@ func (sim *simulation) settle(ctx context.Context) (settled bool) {
 	}
 }
 
-// simTotals adds up what schedules did.
+// simTotals sums the statistics of schedules.
 type simTotals struct {
 	mu                                                                            sync.Mutex
 	schedules, operations, acked, leaders, lostConns, late, undone, syncs, events int
@@ -151,9 +151,9 @@ func (n *simTotals) add(sim *simulation) {
 	}
 }
 
-// TestSimulation runs schedules; -schedules has more of them, -seed repeats one. Each checks linearizability, watches, leases and membership under partitions,
-// pauses, power cuts and failing disks. Members share one clock, pause by network and disk, and run for minutes with hundreds of keys: what takes skewed
-// clocks, size or weeks isn't shown.
+// TestSimulation runs schedules; -schedules runs more of them, and -seed repeats one. Each checks linearizability, watches, leases and
+// membership under partitions, pauses, power cuts and failing disks. Members share one clock, pause through the network and the disk, and
+// run for minutes with hundreds of keys, so bugs that need clock skew, scale or weeks are not covered.
 func TestSimulation(t *testing.T) {
 	totals := &simTotals{faults: map[string]int{}}
 	began := time.Now()
@@ -173,12 +173,12 @@ func TestSimulation(t *testing.T) {
 	})
 	text := totals.String(time.Since(began))
 	t.Log(text)
-	if *schedules >= 8 && !t.Failed() { // chance can't leave so much out
+	if *schedules >= 8 && !t.Failed() { // chance cannot omit this much
 		require.Greater(t, len(totals.faults), len(simFaults)/2, "too few faults happened: %s", text)
 		require.Greater(t, totals.acked, 100*totals.schedules, "too few writes were acknowledged: %s", text)
 		require.Greater(t, totals.leaders, 2*totals.schedules, "too few leaders changed: %s", text)
 	}
-	if *schedules >= 100 && !t.Failed() { // in fewer, chance may leave some out
+	if *schedules >= 100 && !t.Failed() { // with fewer, chance may omit some
 		for _, fault := range simFaults {
 			require.Positive(t, totals.faults[fault], "%s never happened: %s", fault, text)
 		}
@@ -205,7 +205,7 @@ func (n *simTotals) String(took time.Duration) string {
 	return text + "."
 }
 
-// dump writes all that is known of a schedule to a file, and returns its name.
+// dump writes the full record of a schedule to a file, and returns its name.
 func (sim *simulation) dump(t *testing.T) string {
 	file, err := os.CreateTemp("", fmt.Sprintf("keelson-simulation-%d-*.txt", sim.seed))
 	require.NoError(t, err)

@@ -18,7 +18,7 @@ import (
 	"github.com/keelson-dev/keelson/kubelet/plugins"
 )
 
-// registrar is what node-driver-registrar does: it has a socket of its own, and names the driver's.
+// registrar acts like node-driver-registrar: it has its own socket, and names the driver's.
 type registrar struct {
 	registration.UnimplementedRegistrationServer
 	info *registration.PluginInfo
@@ -70,7 +70,7 @@ func TestDriversRegister(t *testing.T) {
 	require.True(t, (<-r.told).PluginRegistered)
 	require.Equal(t, []csi.Info{{Name: csitest.Name, NodeID: "disk-1", Topology: map[string]string{"zone": "a"}, MaxVolumes: 3}}, drivers.List())
 
-	stop() // which removes the socket, as the DaemonSet's end does
+	stop() // removes the socket, as deleting the DaemonSet does
 	require.NoError(t, drivers.Scan(t.Context()))
 	require.Empty(t, drivers.List())
 }

@@ -25,7 +25,7 @@ import (
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 
-// machine is what outlives an agent.
+// machine is the state that outlives a kubelet.
 type machine struct {
 	t       *testing.T
 	root    *os.Root
@@ -40,7 +40,7 @@ func newMachine(t *testing.T, c csitest.Config) *machine {
 	root, err := os.OpenRoot(filepath.Join(dir, "agent"))
 	require.NoError(t, err)
 	t.Cleanup(func() {
-		require.NoError(t, volume.Unmount(root.Name())) // what a test that failed has left
+		require.NoError(t, volume.Unmount(root.Name())) // left over from a failed test
 		require.NoError(t, root.Close())
 	})
 	m := &machine{t: t, root: root, storage: csitest.New(c)}
@@ -48,7 +48,7 @@ func newMachine(t *testing.T, c csitest.Config) *machine {
 	return m
 }
 
-// agent is what an agent has when it starts. The last one is gone.
+// agent returns the manager of a kubelet that has just started. The previous kubelet is gone.
 func (m *machine) agent() *csi.Manager {
 	drivers := csi.NewDrivers(plugins.NewWatcher(filepath.Join(m.root.Name(), "plugins_registry"), zap.NewNop()),
 		map[string]csi.Driver{csitest.Name: csitest.Driver{Storage: m.storage, Node: m.node}})
@@ -58,7 +58,7 @@ func (m *machine) agent() *csi.Manager {
 	return manager
 }
 
-// volume makes one, attached to the node.
+// volume creates a volume that is attached to the node.
 func (m *machine) volume(block bool) (*csi.Volume, func(context.Context) (*csi.Details, error)) {
 	capability := &spec.VolumeCapability{AccessMode: &spec.VolumeCapability_AccessMode{Mode: spec.VolumeCapability_AccessMode_SINGLE_NODE_WRITER},
 		AccessType: &spec.VolumeCapability_Mount{Mount: &spec.VolumeCapability_MountVolume{}}}
@@ -74,7 +74,7 @@ func (m *machine) volume(block bool) (*csi.Volume, func(context.Context) (*csi.D
 	}
 }
 
-// calls are the node service's since the last time.
+// calls returns the calls to the Node service since the previous call.
 func (m *machine) calls(from *int) []string {
 	var out []string
 	all := m.storage.Calls()
@@ -117,7 +117,7 @@ func TestMountAndRelease(t *testing.T) {
 	}
 	require.Equal(t, []csi.Handle{{Driver: csitest.Name, Handle: v.Handle}}, agent.Attached())
 
-	// The next agent leaves alone what is mounted.
+	// The next kubelet leaves existing mounts alone.
 	agent = m.agent()
 	require.Equal(t, []types.UID{"one", "two"}, agent.Pods())
 	require.NoError(t, agent.Mount(t.Context(), "one", v, false, details))
@@ -133,10 +133,10 @@ func TestMountAndRelease(t *testing.T) {
 	require.FileExists(t, filepath.Join(m.storage.Data(v.Handle), "file"))
 }
 
-// TestAnAgentEndsAnywhere ends the agent before and after each call to the driver, with the answer lost.
+// TestAnAgentEndsAnywhere stops the kubelet before and after each call to the driver, and drops the response.
 func TestAnAgentEndsAnywhere(t *testing.T) {
 	for _, block := range []bool{false, true} {
-		for _, stays := range []bool{true, false} { // the pod, while there is no agent
+		for _, stays := range []bool{true, false} { // whether the pod stays while no kubelet runs
 			for at := range 4 {
 				for _, done := range []bool{false, true} {
 					t.Run(fmt.Sprintf("block %v, pod stays %v, call %d, done %v", block, stays, at, done), func(t *testing.T) {
@@ -178,7 +178,7 @@ func TestAnAgentEndsAnywhere(t *testing.T) {
 	}
 }
 
-// broken is a driver that somebody has forgotten to finish.
+// broken is an unfinished driver.
 type broken struct {
 	csitest.Driver
 }

@@ -18,7 +18,7 @@ import (
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 
-// gpus is a driver that notes its calls, and fails when it is told to.
+// gpus is a driver that records its calls, and fails on request.
 type gpus struct {
 	calls []string
 	fails error
@@ -81,7 +81,7 @@ func TestManager(t *testing.T) {
 	require.ErrorContains(t, m.Prepare(ctx, "three", []*resourcev1.ResourceClaim{claim("c")}), "resourceclaim c: driver gpu.example.com: busy")
 	called("-ns/a", "+c")
 
-	// The next agent knows what the last one began, and asks drivers again.
+	// The next kubelet knows what the last one started, and calls the drivers again.
 	driver.fails, m = nil, start()
 	require.Equal(t, []types.UID{"three", "two"}, m.Pods())
 	require.Equal(t, []string{"example.com/gpu=0"}, m.Of("two")["a"][0].CDI)
@@ -107,7 +107,7 @@ func TestManager(t *testing.T) {
 	require.Empty(t, m.Pods())
 }
 
-// absent is a driver that somebody has forgotten to make.
+// absent is a driver that was never initialized.
 type absent struct{ gpus }
 
 func TestADriverThatPanics(t *testing.T) {

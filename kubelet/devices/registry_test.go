@@ -18,7 +18,7 @@ import (
 	"github.com/keelson-dev/keelson/kubelet/devices"
 )
 
-// plugin is a driver as a program of its own: both services on one socket.
+// plugin is an external driver with both services on one socket.
 type plugin struct {
 	registration.UnimplementedRegistrationServer
 	drav1.UnimplementedDRAPluginServer
@@ -57,7 +57,7 @@ func (p *plugin) NodeUnprepareResources(_ context.Context, r *drav1.NodeUnprepar
 	return &drav1.NodeUnprepareResourcesResponse{Claims: map[string]*drav1.NodeUnprepareResourceResponse{r.Claims[0].Uid: nil}}, nil
 }
 
-// serve has the plugin listen, and returns what ends it. The socket stays, as after a crash.
+// serve starts the plugin, and returns a function that stops it. The socket stays, as after a crash.
 func (p *plugin) serve(t *testing.T, path string) func() {
 	l, err := net.Listen("unix", path)
 	require.NoError(t, err)
@@ -107,7 +107,7 @@ func TestRegistry(t *testing.T) {
 	require.EqualError(t, err, "the driver's response omits the claim")
 	require.NoError(t, d.Unprepare(ctx, devices.Claim{UID: "x"}))
 
-	// The driver is updated: its new process has another socket, and the old one goes.
+	// The driver is upgraded: its new process has another socket, and the old one is removed.
 	require.Equal(t, []string{"gpu.example.com"}, r.Connected())
 	stop()
 	require.Eventually(t, func() bool { return len(r.Connected()) == 0 }, time.Minute, 10*time.Millisecond, "its socket is still there")

@@ -88,7 +88,7 @@ func TestReusedAddressIsAnnounced(t *testing.T) {
 		for address, rest := range addresses {
 			node.ip(t, "neigh replace "+address+" lladdr "+oldMAC+" dev keelson0 nud reachable")
 			other.ip(t, "neigh replace "+address+" lladdr "+oldMAC+" dev eth0 nud reachable")
-			// Nothing tells when Run has subscribed, so the address is assigned until it is noticed. No packet is sent meanwhile.
+			// There is no signal when Run has subscribed, so the address is assigned until it is noticed. No packet is sent meanwhile.
 			require.Eventually(t, func() bool {
 				pod.ip(t, "address replace "+address+rest)
 				return strings.Contains(other.ip(t, "neigh show "+address), newMAC)

@@ -33,7 +33,7 @@ const otherMachine = "KEELSON_PODNETWORK_MACHINE"
 func TestMain(m *testing.M) {
 	if os.Getenv(otherMachine) != "" {
 		in := bufio.NewReader(os.Stdin)
-		_, _ = in.ReadString('\n') // the interface has come
+		_, _ = in.ReadString('\n') // the interface has arrived
 		if err := machine("eth1", "10.99.0.2/24", "10.244.1.1/24"); err != nil {
 			fmt.Println(err)
 			os.Exit(1)
@@ -45,7 +45,7 @@ func TestMain(m *testing.M) {
 	goleak.VerifyTestMain(m)
 }
 
-// machine gives this process's network an address on an interface, and one of a pod.
+// machine gives this process's network an address on an interface, and a pod address.
 func machine(name, address, pod string) error {
 	link, err := netlink.LinkByName(name)
 	if err != nil {
@@ -101,7 +101,7 @@ func TestPodsOfTheOtherMachine(t *testing.T) {
 		require.NoError(t, err, line)
 		require.Equal(t, "ready\n", line)
 
-		// Nobody listens there: who is reached refuses.
+		// Nothing listens there, so a refused connection shows that the address is reachable.
 		reach := func() error {
 			conn, err := net.DialTimeout("tcp", "10.244.1.1:9", 5*time.Second)
 			if err == nil {
@@ -121,7 +121,7 @@ func TestPodsOfTheOtherMachine(t *testing.T) {
 		require.NoError(t, netlink.RouteSubscribe(routes, done))
 		defer func() {
 			close(done)
-			for range routes { // it may be about to tell of one, and ends after that
+			for range routes { // it may be about to send one, and exits after that
 			}
 		}()
 		changed := func(what uint16) {

@@ -9,7 +9,7 @@ import (
 	corev1 "k8s.io/api/core/v1"
 )
 
-// nodes are given as "name ranges addresses", the last two with commas.
+// nodes parses nodes of the form "name CIDRs addresses". The last two are comma-separated lists.
 func nodes(text ...string) (out []*corev1.Node) {
 	for _, t := range text {
 		f := strings.Split(t, " ")

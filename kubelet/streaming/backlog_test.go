@@ -8,7 +8,7 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-// TestInputWaitsForASlowCommand has a command begin to read when its client has sent more than is kept for it.
+// TestInputWaitsForASlowCommand has a command start reading only after its client has sent more than fits in the buffer.
 func TestInputWaitsForASlowCommand(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		const chunks, size = 5, maxBacklog / 2

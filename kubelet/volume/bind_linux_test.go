@@ -28,7 +28,7 @@ func TestBind(t *testing.T) {
 	for _, bad := range []string{"link", "link/x", "a/../../x", "none", ""} {
 		require.Error(t, volume.Bind(inside, bad, root, "pod/1"), bad)
 	}
-	// What a program exchanges now changes nothing for the container that is being made.
+	// Replacing the directory now does not affect the container that is being created.
 	require.NoError(t, os.Rename(filepath.Join(data, "a"), filepath.Join(data, "away")))
 	require.NoError(t, os.Symlink(secret, filepath.Join(data, "a")))
 	bound := filepath.Join(dir, "pod/0/file")
@@ -36,7 +36,7 @@ func TestBind(t *testing.T) {
 	require.NoError(t, err)
 	require.Equal(t, "kept", string(text))
 
-	// Another attempt at the same container finds another kind of thing.
+	// Another attempt to create the same container finds a different type of file.
 	require.NoError(t, volume.Bind(inside, "away/b/file", root, "pod/0"))
 	text, err = os.ReadFile(filepath.Join(dir, "pod/0"))
 	require.NoError(t, err)
@@ -47,7 +47,7 @@ func TestBind(t *testing.T) {
 	require.FileExists(t, filepath.Join(data, "away/b/file"))
 }
 
-// TestUnmountLeavesVolumes has a volume on a mount that others see, as all are where systemd runs, with a file system mounted in it.
+// TestUnmountLeavesVolumes uses a volume on a shared mount, as all mounts are under systemd, with a file system mounted inside it.
 func TestUnmountLeavesVolumes(t *testing.T) {
 	root, dir := open(t)
 	disk := t.TempDir()

@@ -15,7 +15,7 @@ import (
 	"github.com/keelson-dev/keelson/kubelet/volume"
 )
 
-// aGroup is one that this user may give files to: another one for root.
+// aGroup returns a group that this user may assign to files. For root, it is not root's own group.
 func aGroup() int {
 	if os.Geteuid() == 0 {
 		return 4321

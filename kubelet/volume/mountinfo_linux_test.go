@@ -6,7 +6,8 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-// TestReachesOthers has the mounts of a service of systemd with PrivateTmp, of a container that shares a directory with its machine, and a name with a space.
+// TestReachesOthers covers the mounts of a systemd service with PrivateTmp, those of a container that shares a directory with its machine,
+// and a name with a space.
 func TestReachesOthers(t *testing.T) {
 	points, err := parseMounts(`22 1 8:1 / / rw,relatime shared:500 master:1 - ext4 /dev/sda1 rw
 30 22 8:2 / /srv/keelson rw,relatime shared:7 - ext4 /dev/sda2 rw

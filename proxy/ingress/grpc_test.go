@@ -27,8 +27,8 @@ import (
 	"github.com/keelson-dev/keelson/proxy/proxytest"
 )
 
-// echo is a gRPC server that returns each message of a stream, whatever the method. The method /test/Refuse it refuses
-// without reading anything, /test/Leave after a word.
+// echo is a gRPC server that returns each message of a stream, for any method. It rejects /test/Refuse without reading anything, and
+// /test/Leave after one message.
 func echo(t *testing.T) netip.AddrPort {
 	t.Helper()
 	srv := grpc.NewServer(grpc.UnknownServiceHandler(func(_ any, stream grpc.ServerStream) error {
@@ -94,7 +94,7 @@ func TestGRPC(t *testing.T) {
 				return stream
 			}
 			stream, m := open("/test/Echo"), new(wrapperspb.StringValue)
-			for _, text := range []string{"one", "two"} { // each is answered while the stream goes on
+			for _, text := range []string{"one", "two"} { // each is answered while the stream is open
 				require.NoError(t, stream.SendMsg(wrapperspb.String(text)))
 				require.NoError(t, stream.RecvMsg(m))
 				require.Equal(t, text, m.Value)

@@ -25,7 +25,7 @@ func TestRouted(t *testing.T) {
 	})
 }
 
-// Docker leaves a machine so that nothing is forwarded that nobody let through.
+// Docker makes a machine drop all forwarded packets that no rule accepts.
 func TestForwardingIsLetThrough(t *testing.T) {
 	onKernel(t, func(t *testing.T) {
 		run(t, "-P", "FORWARD", "DROP")
@@ -85,7 +85,7 @@ func TestRoutedByInterface(t *testing.T) {
 	})
 }
 
-// What leads from one table to another by Update is what Apply makes of the other, to the kernel too.
+// Changing from one table to another with Update gives the same rules in the kernel as Apply of the second table.
 func TestUpdatesLeadWhereApplyDoes(t *testing.T) {
 	onKernel(t, func(t *testing.T) {
 		dp, err := iptables.New(iptables.Config{PodCIDRs: []netip.Prefix{netip.MustParsePrefix("10.0.0.0/16")}})

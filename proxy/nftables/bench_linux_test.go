@@ -15,7 +15,7 @@ import (
 	"github.com/keelson-dev/keelson/proxy/proxytest"
 )
 
-// many is a table of so many Services with two backends each.
+// many returns a table of the given number of Services, with two backends each.
 func many(n int) proxy.Table {
 	var t proxy.Table
 	at := func(net, i int) netip.AddrPort {
@@ -27,7 +27,7 @@ func many(n int) proxy.Table {
 	return t
 }
 
-// counter takes all transactions and counts what is in them.
+// counter accepts all transactions and counts their contents.
 type counter struct {
 	*knftables.Fake
 	operations int
@@ -38,7 +38,7 @@ func (c *counter) Run(_ context.Context, tx *knftables.Transaction) error {
 	return nil
 }
 
-// One backend of one Service comes and goes, with so many Services beside.
+// BenchmarkUpdate adds and removes one backend of one Service, for different numbers of Services.
 func BenchmarkUpdate(b *testing.B) {
 	for _, n := range []int{1000, 10000} {
 		b.Run(fmt.Sprintf("services=%d", n), func(b *testing.B) {

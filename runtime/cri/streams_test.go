@@ -24,11 +24,11 @@ import (
 	"github.com/keelson-dev/keelson/runtime/runtimetest"
 )
 
-// withURLs is a fake that has a streaming server, as containerd has: its answers to Exec, Attach and PortForward are URLs that can be used once.
+// withURLs is a fake with a streaming server, like containerd: it responds to Exec, Attach and PortForward with single-use URLs.
 type withURLs struct {
 	*runtimetest.Runtime
 	server *httptest.Server
-	exec   func(ctx context.Context, s kruntime.Streams) error // nil: the fake's
+	exec   func(ctx context.Context, s kruntime.Streams) error // nil means the fake's
 
 	schemeless bool // as cri-dockerd's
 
@@ -107,7 +107,7 @@ func (w *withURLs) PortForward(ctx context.Context, q *runtimeapi.PortForwardReq
 	})}, nil
 }
 
-// container runs one in a fake with a streaming server, and returns a client of it.
+// container runs a container in a fake with a streaming server, and returns a client for that runtime.
 func container(t *testing.T, config runtimetest.Config) (w *withURLs, r *cri.Runtime, sandbox, id string) {
 	w = newWithURLs(t, runtimetest.New(config))
 	r = dial(t, serve(t, w), cri.Config{})
@@ -138,7 +138,7 @@ func TestStreamsOfACommand(t *testing.T) {
 	require.True(t, bytes.Equal(long, out.Bytes()), "%d of %d bytes came back", out.Len(), len(long))
 	require.Equal(t, "done", errs.String())
 
-	// With a terminal: its sizes arrive, in order, and the command may end while its input stays open.
+	// With a terminal, its sizes arrive in order, and the command may exit while its input stays open.
 	w.exec = func(ctx context.Context, s kruntime.Streams) error {
 		for range 2 {
 			size, err := s.Resize(ctx)
@@ -211,7 +211,7 @@ func TestForwardedPorts(t *testing.T) {
 		if port != 80 {
 			return errors.New("connection refused")
 		}
-		data, err := io.ReadAll(stream) // until the client has ended its half
+		data, err := io.ReadAll(stream) // until the client has closed its half
 		if err == nil {
 			_, err = stream.Write(bytes.ToUpper(data))
 		}

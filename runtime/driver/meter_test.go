@@ -16,7 +16,7 @@ import (
 
 const meteredLifetime = 5500 * time.Millisecond
 
-// meteredTask uses one CPU, and most memory in its third second. It has no figures once it has ended.
+// meteredTask uses one CPU, and has its peak memory in its third second. It reports no usage once it has exited.
 type meteredTask struct {
 	driver.Task
 	started time.Time

@@ -17,7 +17,7 @@ import (
 	"github.com/keelson-dev/keelson/runtime/process"
 )
 
-// A port of the node leads to the pod while its sandbox is ready, however the pod's program listens.
+// A port of the node is forwarded to the pod while its sandbox is ready, however the pod's process listens.
 func TestHostPort(t *testing.T) {
 	for name, config := range modes {
 		t.Run(name, func(t *testing.T) {
@@ -72,7 +72,7 @@ func TestHostPort(t *testing.T) {
 	}
 }
 
-// ask says hello until somebody answers: the pod's program takes a moment to listen.
+// ask sends a greeting until it gets a response: the pod's process takes a moment to listen.
 func ask(t *testing.T, network, addr string) string {
 	ctx, cancel := context.WithTimeout(t.Context(), 30*time.Second)
 	defer cancel()

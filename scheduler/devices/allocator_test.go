@@ -28,7 +28,7 @@ func cel(text string) []resourcev1.DeviceSelector {
 	return []resourcev1.DeviceSelector{{CEL: &resourcev1.CELDeviceSelector{Expression: text}}}
 }
 
-// slice is one of a number of slices of a pool that all nodes can use.
+// slice returns one of several slices of a pool that all nodes can use.
 func slice(pool string, of int64) *resourcev1.ResourceSlice {
 	return &resourcev1.ResourceSlice{ObjectMeta: metav1.ObjectMeta{Name: pool}, Spec: resourcev1.ResourceSliceSpec{
 		Driver: driver, AllNodes: new(true), Pool: resourcev1.ResourcePool{Name: pool, Generation: 1, ResourceSliceCount: of},
@@ -72,7 +72,7 @@ const onNode = `
   {name: gpu-2, attributes: {model: {string: small}, numa: {int: 0}, links: {strings: [z]}}}]}}
 `
 
-// TestAllocate says for claims which devices they get on node a, or why none.
+// TestAllocate checks which devices claims get on node a, or why they get none.
 func TestAllocate(t *testing.T) {
 	for _, tt := range []struct {
 		name, slices, rules, used, claims string
@@ -192,7 +192,7 @@ spec: {devices: {requests: [{name: r, exactly: {deviceClassName: gpu, allocation
 	}
 }
 
-// TestResults looks at what else stands in a result.
+// TestResults checks the other fields of a result.
 func TestResults(t *testing.T) {
 	claim := read[resourcev1.ResourceClaim](t, `
 spec: {devices: {requests: [{name: r, exactly: {deviceClassName: gpu, allocationMode: ExactCount, count: 1}}, {name: q, firstAvailable: [{name: s, deviceClassName: gpu, allocationMode: ExactCount, count: 1}, {name: t, deviceClassName: any, allocationMode: ExactCount, count: 1}]}]}}`)[0]
@@ -221,7 +221,7 @@ spec: {devices: {requests: [{name: r, exactly: {deviceClassName: gpu, allocation
 	require.False(t, devices.Reaches(got, &corev1.Node{ObjectMeta: metav1.ObjectMeta{Name: "a"}}))
 }
 
-// TestManyAlike would not end if each of many equal devices were tried for each place.
+// TestManyAlike would not finish if each of many equal devices were tried in each position.
 func TestManyAlike(t *testing.T) {
 	s := slice("all", 1)
 	for i := range 100 {

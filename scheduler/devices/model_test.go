@@ -22,14 +22,14 @@ type thing struct {
 	tainted, used       bool
 }
 
-// want is a subrequest of it.
+// want is a subrequest in the naive model.
 type want struct {
 	model     int // -1: any
 	count     int // 0: all
 	tolerates bool
 }
 
-// world is a small case: requests, each with what would do, and constraints over all of them.
+// world is a small case: requests, each with its alternatives, and constraints over all of them.
 type world struct {
 	things         []thing
 	requests       [][]want
@@ -52,7 +52,8 @@ func randomWorld(r *rand.Rand) world {
 	return w
 }
 
-// solve is the naive answer: for each request which of its wants is fulfilled, the best ones first; nil if there is no way. It tries all of them.
+// solve is the naive solution. It tries all combinations, the best first, and returns which want of each request is satisfied, or nil if
+// there is no solution.
 func (w world) solve() []int {
 	choice := make([]int, len(w.requests))
 	var try func(i int) []int
@@ -73,7 +74,7 @@ func (w world) solve() []int {
 	return try(0)
 }
 
-// possible tries to give each thing to nobody (0) or to a request.
+// possible tries assigning each thing to no request (0) or to a request.
 func (w world) possible(choice []int, at int, owner []int) bool {
 	if at == len(w.things) {
 		return w.valid(choice, owner)
@@ -86,7 +87,7 @@ func (w world) possible(choice []int, at int, owner []int) bool {
 	return false
 }
 
-// valid looks at a complete distribution.
+// valid checks a complete assignment.
 func (w world) valid(choice, owner []int) bool {
 	counter, takes, nodes := w.counterOfThese, 0, []int{}
 	for i, t := range w.things {
@@ -127,7 +128,7 @@ func (w world) valid(choice, owner []int) bool {
 	return (!w.match || different <= 1) && (!w.differ || different == len(nodes))
 }
 
-// objects are the same case as the allocator takes it.
+// objects converts the case to the allocator's input.
 func (w world) objects() (*resourcev1.ResourceSlice, *resourcev1.ResourceSlice, *devices.Use, *resourcev1.ResourceClaim) {
 	s, used := slice("all", 2), devices.NewUse()
 	for i, t := range w.things {

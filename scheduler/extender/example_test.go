@@ -13,7 +13,7 @@ import (
 	"github.com/keelson-dev/keelson/scheduler/extender"
 )
 
-// An extender that lets nobody on nodes that are being painted.
+// This extender rejects nodes that are being painted.
 func ExampleNew() {
 	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		var question struct{ NodeNames []string }

@@ -38,7 +38,7 @@ func pod(name string, requests corev1.ResourceList, priority int32) *corev1.Pod 
 	return p
 }
 
-// server is an extender whose answers are given as the protocol has them, by verb. It notes the questions.
+// server is an extender with a fixed protocol response for each verb. It records the requests.
 type server struct {
 	answers map[string]string
 	asked   map[string]map[string]any
@@ -60,7 +60,7 @@ func (s *server) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	fmt.Fprint(w, answer)
 }
 
-// serve gives a server, and an empty cluster that asks it.
+// serve returns a server, and an empty cluster that calls it.
 func serve(t *testing.T, cfg extender.Config, answers map[string]string) (*server, *extender.Extender, *scheduler.Trial) {
 	s := &server{answers, make(map[string]map[string]any)}
 	at := httptest.NewTLSServer(s)
@@ -129,7 +129,7 @@ func TestExtenderAloneKnowsIgnoredResources(t *testing.T) {
 		a := scheduler.NewTarget(node("a"))
 		unit := scheduler.NewTarget(node("x"), pod("train", corev1.ResourceList{gpu: resource.MustParse("8")}, 0)).Units[0]
 		require.Equal(t, ignored, scheduler.NewCycle(unit, scheduler.NewSnapshot([]*scheduler.Target{a})).With(plugins.Resources{}, e).Fits(a) == nil)
-		for _, bound := range []string{"", "", "elsewhere"} { // more than the nodes say that they have
+		for _, bound := range []string{"", "", "elsewhere"} { // more than the nodes advertise
 			train := pod("train", corev1.ResourceList{gpu: resource.MustParse("8")}, 0)
 			train.Spec.NodeName = bound
 			var p scheduler.Placement

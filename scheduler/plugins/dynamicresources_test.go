@@ -68,7 +68,7 @@ func devicesOf(c *resourcev1.ResourceClaim) []string {
 	return out
 }
 
-// TestNoDeviceTwice has more pods than devices compete.
+// TestNoDeviceTwice has more pods compete than there are devices.
 func TestNoDeviceTwice(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		cp := withDevices(t)
@@ -98,7 +98,7 @@ func TestNoDeviceTwice(t *testing.T) {
 		require.Len(t, given, 4)
 		require.Len(t, waits, 2)
 
-		// What is given back, another gets.
+		// Another pod gets a released device.
 		controllertest.MutateStatus(cp, kind.ResourceClaim, "default", given["a/gpu-0"], func(c *resourcev1.ResourceClaim) { c.Status = resourcev1.ResourceClaimStatus{} })
 		<-time.After(time.Minute)
 		require.True(t, slices.ContainsFunc(waits, func(name string) bool {
@@ -128,7 +128,7 @@ func TestSharedClaim(t *testing.T) {
 	})
 }
 
-// TestManyShareAClaim that has no devices yet, beside others who want their own.
+// TestManyShareAClaim has pods share an unallocated claim, while other pods have claims of their own.
 func TestManyShareAClaim(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		cp := withDevices(t)
@@ -154,7 +154,7 @@ func TestManyShareAClaim(t *testing.T) {
 	})
 }
 
-// TestTemplatePods wait for what their claims are called.
+// TestTemplatePods checks that pods wait for the names of their generated claims.
 func TestTemplatePods(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		cp := withDevices(t)
@@ -175,7 +175,7 @@ func TestTemplatePods(t *testing.T) {
 	})
 }
 
-// TestClaimsMove when nobody uses them where their pod can't be.
+// TestClaimsMove checks that an unused claim is reallocated if its pod cannot run where its devices are.
 func TestClaimsMove(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		cp := withDevices(t)
@@ -205,7 +205,7 @@ func (r *refusing) PreBind(context.Context, *scheduler.Cycle, *scheduler.Target)
 	return nil
 }
 
-// TestClaimsAreTakenBack when a later stage fails.
+// TestClaimsAreTakenBack checks that claims are deallocated when a later extension point fails.
 func TestClaimsAreTakenBack(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		cp := controllertest.New(t)

@@ -23,7 +23,7 @@ spec:
   versions: [{name: v1alpha1, served: true, storage: true, schema: {openAPIV3Schema: {type: object, properties: {spec: {type: object, properties: {minMember: {type: integer}}}}}}}]
 `
 
-// TestCoscheduling places pods that an operator labels: at once where nobody knows PodGroups, and together where they are defined.
+// TestCoscheduling places pods that an operator labels: at once without the PodGroup CRD, and together with it.
 func TestCoscheduling(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		cp := withVolumes(t)

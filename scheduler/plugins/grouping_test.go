@@ -10,7 +10,8 @@ import (
 	"github.com/keelson-dev/keelson/scheduler/plugins"
 )
 
-// TestDefaultPluginsGroupNodes has every default plugin say what its answers depend on: one that does not makes all pods slow in a large cluster.
+// TestDefaultPluginsGroupNodes checks that every default plugin declares its inputs: one that does not slows down all pods in a large
+// cluster.
 func TestDefaultPluginsGroupNodes(t *testing.T) {
 	claims := pod("p", func(p *corev1.Pod) {
 		p.Spec.Volumes = []corev1.Volume{{VolumeSource: corev1.VolumeSource{PersistentVolumeClaim: &corev1.PersistentVolumeClaimVolumeSource{ClaimName: "c"}}}}

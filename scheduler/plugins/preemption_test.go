@@ -24,7 +24,7 @@ func startedAt(second int64) func(*corev1.Pod) {
 	return func(p *corev1.Pod) { at := metav1.Unix(second, 0); p.Status.StartTime = &at }
 }
 
-// going is a pod that was preempted and has not ended.
+// going marks a pod as preempted and still terminating.
 func going(p *corev1.Pod) {
 	p.DeletionTimestamp = &metav1.Time{Time: time.Unix(1, 0)}
 	p.Status.Conditions = []corev1.PodCondition{{Type: corev1.DisruptionTarget, Status: corev1.ConditionTrue, Reason: corev1.PodReasonPreemptionByScheduler}}
@@ -42,7 +42,7 @@ func protects(app string, allowed int32) *policyv1.PodDisruptionBudget {
 
 func unitOf(p *corev1.Pod) *scheduler.Unit { return scheduler.NewTarget(node("any"), p).Units[0] }
 
-// begin runs a cycle's PreFilter stages, and asks the filters about each target.
+// begin runs a cycle's PreFilter plugins, and then the filters on each target.
 func begin(p *corev1.Pod, targets ...*scheduler.Target) (*scheduler.Cycle, func() map[string]*scheduler.Verdict) {
 	c := scheduler.NewCycle(unitOf(p), scheduler.NewSnapshot(targets)).With(plugins.Default()...)
 	for _, p := range plugins.Default() {
@@ -71,10 +71,10 @@ func TestPreemption(t *testing.T) {
 		pod       *corev1.Pod
 		targets   []*scheduler.Target
 		budgets   []*policyv1.PodDisruptionBudget
-		nominated string                   // where room is kept for the pod
-		kept      map[string][]*corev1.Pod // and for others
+		nominated string                   // the pod's nominated target
+		kept      map[string][]*corev1.Pod // other nominated pods, by target
 		want      string                   // target: victims, in order
-		notes     map[string]string        // why not on others
+		notes     map[string]string        // why other targets are rejected
 		violates  int
 	}{
 		{name: "as few as needed, the more important stay", pod: pod("p", important, cpu("2")), targets: []*scheduler.Target{
@@ -173,8 +173,8 @@ func TestPreemption(t *testing.T) {
 	}
 }
 
-// TestFiltersAllowForChanges asks each filter about targets that the snapshot does not have, and compares with the answer in a snapshot that
-// has them.
+// TestFiltersAllowForChanges runs each filter on targets that are not in the snapshot, and compares with the result in a snapshot that has
+// them.
 func TestFiltersAllowForChanges(t *testing.T) {
 	for seed := range uint64(2000) {
 		r := rand.New(rand.NewPCG(seed, 0))
@@ -216,7 +216,7 @@ func TestFiltersAllowForChanges(t *testing.T) {
 	}
 }
 
-// BenchmarkPreemption is a pod that fits on none of 5,000 full nodes: the filters, and who would have to leave.
+// BenchmarkPreemption measures the filters and the choice of victims for a pod that fits none of 5,000 full nodes.
 func BenchmarkPreemption(b *testing.B) {
 	for _, spreads := range []bool{false, true} {
 		b.Run(fmt.Sprintf("spread=%t", spreads), func(b *testing.B) {

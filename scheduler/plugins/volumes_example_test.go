@@ -13,7 +13,7 @@ import (
 	"github.com/keelson-dev/keelson/scheduler/plugins"
 )
 
-// explain asks a scheduler about a pod that uses the claim "data", where there are the objects of a manifest.
+// explain asks a scheduler about a pod that uses the claim "data", in a cluster with the objects of a manifest.
 func explain(manifest string) {
 	ctx, stop := context.WithCancel(context.Background())
 	ended := make(chan error, 2)

@@ -22,7 +22,7 @@ import (
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 
-// withVolumes is a control plane with nodes a, b and c, a binder and a scheduler, and classes whose volumes are made by hand.
+// withVolumes is a control plane with nodes a, b and c, a binder and a scheduler, and classes whose volumes are provisioned manually.
 func withVolumes(t *testing.T) *controllertest.ControlPlane {
 	cp := controllertest.New(t)
 	require.NoError(t, volumebinding.New(cp.Manager))
@@ -61,7 +61,7 @@ func podWith(name, claim string) string {
 {apiVersion: v1, kind: Pod, metadata: {name: %s}, spec: {containers: [{name: c, image: i}], volumes: [{name: v, persistentVolumeClaim: {claimName: %s}}]}}`, name, claim)
 }
 
-// why is where a pod is, or why it is nowhere, whatever is said of making room.
+// why returns a pod's node, or why it has none, without the part about preemption.
 func why(cp *controllertest.ControlPlane, name string) string {
 	<-time.After(20 * time.Second)
 	p := controllertest.Get(cp, kind.Pod, "default", name)
@@ -117,7 +117,7 @@ func TestPodsGoWhereTheirVolumesAre(t *testing.T) {
 		first := controllertest.Get(cp, kind.Pod, "default", name).Spec.NodeName
 		require.NoError(t, client.For(cp.Client, kind.Pod).Delete(cp.Context(), "default", name, client.GracePeriod(0)))
 		controllertest.Mutate(cp, kind.Node, "", first, func(n *corev1.Node) { n.Spec.Unschedulable = true })
-		synctest.Wait() // the scheduler hears of nodes and of pods side by side
+		synctest.Wait() // the scheduler watches nodes and pods independently
 		cp.Apply(podWith("again", name))
 		require.Equal(t, "0/3 nodes are available: 1 node(s) were unschedulable, 2 node(s) didn't match PersistentVolume's node affinity.", why(cp, "again"))
 		controllertest.Mutate(cp, kind.Node, "", first, func(n *corev1.Node) { n.Spec.Unschedulable = false })
@@ -137,7 +137,7 @@ func TestOnePodAtATime(t *testing.T) {
 	})
 }
 
-// TestProvisionersMayRefuseANode plays the provisioner by hand.
+// TestProvisionersMayRefuseANode acts as the provisioner.
 func TestProvisionersMayRefuseANode(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		cp := withVolumes(t)
@@ -169,7 +169,7 @@ func TestProvisionersMayRefuseANode(t *testing.T) {
 	})
 }
 
-// TestNodesHaveRoomForVolumes has pods meet a node's limit, and a driver that has enough left in one place only.
+// TestNodesHaveRoomForVolumes covers a node's volume limit, and a driver that has enough capacity in only one place.
 func TestNodesHaveRoomForVolumes(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		cp := withVolumes(t)

@@ -17,8 +17,7 @@ import (
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 
-// each runs a test with a lone store, and with members of a cluster of three: one that leads and one that doesn't. Nothing
-// may take longer than its context lives.
+// each runs a test with a lone store, and with the leader and a follower of a cluster of three. Nothing may outlast its context.
 func each(t *testing.T, test func(ctx context.Context, t *testing.T, s storetest.Store)) {
 	for name, open := range map[string]storetest.Opener{
 		"memory": storetest.Memory, "leader": storetest.Leader, "follower": storetest.Follower,
@@ -47,7 +46,7 @@ func mutex(t *testing.T, s concurrency.Store, name string) *concurrency.Mutex {
 	return concurrency.NewMutex(session(t, s, concurrency.SessionConfig{}), name)
 }
 
-// begin runs f, and returns when that waits for something or is done.
+// begin runs f, and returns when f blocks or returns.
 func begin(f func() error) (done chan error) {
 	done = make(chan error, 1)
 	go func() { done <- f() }()
@@ -55,7 +54,7 @@ func begin(f func() error) (done chan error) {
 	return done
 }
 
-// owns reports whether a transaction with the fencing token is done.
+// owns reports whether a transaction with the fencing token succeeds.
 func owns(t *testing.T, s storetest.Store, token store.Compare) bool {
 	t.Helper()
 	res, err := s.Txn(t.Context(), store.Txn{Compares: []store.Compare{token}})
@@ -63,7 +62,7 @@ func owns(t *testing.T, s storetest.Store, token store.Compare) bool {
 	return res.Succeeded
 }
 
-// left returns the keys that the store has.
+// left returns the keys that remain in the store.
 func left(t *testing.T, s storetest.Store) (keys []string) {
 	t.Helper()
 	res, err := s.Range(t.Context(), store.RangeRequest{Key: []byte{0}, End: []byte{0}})
@@ -74,7 +73,7 @@ func left(t *testing.T, s storetest.Store) (keys []string) {
 	return keys
 }
 
-// unrenewed is a store whose leases can't be renewed while it is cut.
+// unrenewed is a store whose leases cannot be renewed while it is cut off.
 type unrenewed struct {
 	concurrency.Store
 	cut bool
@@ -99,11 +98,11 @@ func TestSessionOutlivesItsTTL(t *testing.T) {
 	})
 }
 
-// TestSessionLost has a session whose lease is not renewed end before anybody else gets its lock.
+// TestSessionLost checks that a session whose lease is not renewed ends before another session gets its lock.
 func TestSessionLost(t *testing.T) {
 	each(t, func(ctx context.Context, t *testing.T, s storetest.Store) {
 		far := &unrenewed{Store: s}
-		for range 20 { // the moment of the end is one for several who run in any order
+		for range 20 { // several goroutines wake at the expiry, in any order
 			lost := session(t, far, concurrency.SessionConfig{TTL: 3 * time.Second})
 			old := concurrency.NewMutex(lost, "a")
 			require.NoError(t, old.Lock(ctx))
@@ -131,7 +130,7 @@ func TestSessionLost(t *testing.T) {
 	})
 }
 
-// TestErrKnowsTheTime asks at the very moment at which the lease ends, when the session's own timer may not have run.
+// TestErrKnowsTheTime calls Err at the very moment at which the lease expires, when the session's own timer may not have fired.
 func TestErrKnowsTheTime(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := storetest.Open(t, storetest.Memory, store.Config{})
@@ -215,7 +214,7 @@ func TestMutexIsFair(t *testing.T) {
 				time.Sleep(time.Second)
 				return m.Unlock(ctx)
 			}))
-			time.Sleep(time.Second) // a cluster needs a moment to take it in
+			time.Sleep(time.Second) // a cluster needs a moment to apply it
 		}
 		require.ErrorIs(t, mutex(t, s, "a").TryLock(ctx), concurrency.ErrLocked)
 		require.NoError(t, mutex(t, s, "b").TryLock(ctx))
@@ -227,7 +226,7 @@ func TestMutexIsFair(t *testing.T) {
 	})
 }
 
-// TestGivenUp has those who no longer want the lock hold up nobody, wherever they were when their context ended.
+// TestGivenUp checks that canceled waiters block no others, wherever they were when their context was canceled.
 func TestGivenUp(t *testing.T) {
 	each(t, func(ctx context.Context, t *testing.T, s storetest.Store) {
 		first, last := mutex(t, s, "a"), mutex(t, s, "a")
@@ -258,7 +257,7 @@ func TestGivenUp(t *testing.T) {
 	})
 }
 
-// TestOneSession has goroutines that share a session exclude each other.
+// TestOneSession checks that goroutines that share a session exclude each other.
 func TestOneSession(t *testing.T) {
 	each(t, func(ctx context.Context, t *testing.T, s storetest.Store) {
 		shared := session(t, s, concurrency.SessionConfig{})

@@ -10,7 +10,7 @@ import (
 	"github.com/keelson-dev/keelson/store/concurrency"
 )
 
-// What is written with IsOwner counts only as long as the lock is held, whatever has become of its holder since.
+// A write that is guarded by IsOwner takes effect only while the lock is held, whatever has happened to its holder since.
 func ExampleMutex() {
 	ctx := context.Background()
 	s, err := store.Open(ctx, store.Config{}) // or a member of a cluster
@@ -47,7 +47,7 @@ func ExampleMutex() {
 	// rejected: true
 }
 
-// One of many leads, and all can see who. Work that only the leader does ends with its leadership.
+// One candidate leads, and all can see which. Work that only the leader does stops when its leadership ends.
 func ExampleElection() {
 	ctx := context.Background()
 	s, err := store.Open(ctx, store.Config{})
@@ -87,7 +87,7 @@ func ExampleElection() {
 	// true
 }
 
-// The context of a session says why it ended.
+// The context of a session reports why the session ended.
 func ExampleSession() {
 	ctx := context.Background()
 	s, err := store.Open(ctx, store.Config{})
@@ -110,7 +110,7 @@ func ExampleSession() {
 	// session has ended: it was closed
 }
 
-// A leader restarts and still leads: it leaves its lease, and takes it up again.
+// A leader restarts and still leads: it orphans its lease, and resumes it afterwards.
 func ExampleSessionConfig() {
 	ctx := context.Background()
 	s, err := store.Open(ctx, store.Config{})

@@ -9,7 +9,7 @@ import (
 	"github.com/keelson-dev/keelson/store/storetest"
 )
 
-// A store of one's own, here one that counts its writes, runs the whole suite in two lines of a test:
+// A custom store, here one that counts its writes, runs the whole suite in two lines of a test:
 //
 //	storetest.Run(t, func(t *testing.T, cfg store.Config) (storetest.Store, error) {
 //		s, err := store.Open(t.Context(), cfg)
@@ -35,7 +35,7 @@ func ExampleStore() {
 	// 2 <nil>
 }
 
-// counting counts what was put.
+// counting counts puts.
 type counting struct {
 	storetest.Store
 	mu   sync.Mutex

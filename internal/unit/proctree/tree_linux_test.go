@@ -100,7 +100,7 @@ func background(f func() error) chan error {
 	return done
 }
 
-// crash runs a scene below an agent's process, and kills that.
+// crash runs a scene below an agent's process, and kills that process.
 func crash(t *testing.T, m mode, dir string, scene *proctreetest.Scene) {
 	agent := play(t, "run", dir, string(m), scene.Script())
 	require.NoError(t, agent.Start())

@@ -14,7 +14,7 @@ func writeWith(needs agent.Needs) Write {
 	return Write{Time: atSecond(0).Time, Needs: func() (agent.Needs, error) { return needs, nil }, CheckMembers: func() error { return nil }}
 }
 
-// asReleased returns a status as a program of release 2ca0ad0b writes it back.
+// asReleased returns a status as a binary of release 2ca0ad0b writes it back.
 func asReleased(s agent.UnitStatus) agent.UnitStatus {
 	s.Keelson = new(Extended(&s))
 	for _, f := range statusFields {

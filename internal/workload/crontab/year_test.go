@@ -16,7 +16,7 @@ import (
 	"github.com/keelson-dev/keelson/internal/workload/crontab"
 )
 
-// zones are the names of all time zones, from the file that time/tzdata is made of.
+// zones returns the names of all time zones, from the source file of time/tzdata.
 func zones(t *testing.T) (names []string) {
 	root, err := exec.Command("go", "env", "GOROOT").Output()
 	require.NoError(t, err)
@@ -31,11 +31,11 @@ func zones(t *testing.T) (names []string) {
 	return names
 }
 
-// wall is what a clock on the wall shows.
+// wall is a wall-clock reading.
 type wall struct{ minute, hour, day, month, weekday int }
 
-// TestAYearInAllZones compares schedules with somebody who looks at the clock on the wall in every minute of a year. Zones whose clocks are moved alike
-// are looked at once.
+// TestAYearInAllZones compares schedules with a naive model that checks the wall clock in every minute of a year. Zones with the same clock
+// changes are checked once.
 func TestAYearInAllZones(t *testing.T) {
 	testenv.Long(t)
 	schedules := []struct {
@@ -90,7 +90,7 @@ func TestAYearInAllZones(t *testing.T) {
 		}
 		w, today := &wall{}, int64(0)
 		end := until
-		if !strings.Contains(moves, " ") { // a clock that nobody moves shows nothing new after the first months
+		if !strings.Contains(moves, " ") { // a zone without clock changes shows nothing new after the first months
 			end = from.AddDate(0, 0, 63)
 		}
 		for at := from; at.Before(end); at = at.Add(time.Minute) {

@@ -14,10 +14,10 @@ import (
 	"github.com/keelson-dev/keelson/internal/workload/crontab"
 )
 
-// emptyRoot tells this program, started again, which directory is to be all that it sees.
+// emptyRoot tells the re-executed test binary which directory to use as its root.
 const emptyRoot = "KEELSON_TEST_EMPTY_ROOT"
 
-// TestZonesOfABareMachine reads a schedule with a time zone where no file is: neither the machine's zoneinfo nor Go's.
+// TestZonesOfABareMachine parses a schedule with a time zone in an empty root, with neither the machine's zoneinfo nor Go's.
 func TestZonesOfABareMachine(t *testing.T) {
 	if root := os.Getenv(emptyRoot); root != "" {
 		if err := syscall.Chroot(root); errors.Is(err, syscall.EPERM) {

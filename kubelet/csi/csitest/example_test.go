@@ -25,7 +25,7 @@ func ExampleStorage_SetFault() {
 		AccessMode: &csi.VolumeCapability_AccessMode{Mode: csi.VolumeCapability_AccessMode_SINGLE_NODE_WRITER},
 	}}}
 
-	// The volume is made, and the answer gets lost: whoever asked has to ask again.
+	// The volume is created, but the response is lost, so the caller has to retry.
 	storage.SetFault(func(_ context.Context, _ csitest.Call, done bool) error {
 		if done {
 			return status.Error(codes.Unavailable, "the connection is gone")

@@ -17,7 +17,7 @@ import (
 	"github.com/keelson-dev/keelson/store/etcdapi/transport"
 )
 
-// A server of gRPC takes the services that google.golang.org/grpc's takes.
+// A Server accepts the same services as the server of google.golang.org/grpc.
 func ExampleServer() {
 	server, err := transport.New(transport.Config{})
 	if err != nil {
@@ -43,12 +43,12 @@ func ExampleServer() {
 	// <nil> <nil> <nil>
 }
 
-// An http.Server that has TLS answers its clients faster.
+// Attach makes an http.Server with TLS respond faster.
 func ExampleAttach() {
 	server := httptest.NewUnstartedServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		fmt.Fprintf(w, "%s over %s", r.URL.Path, r.Proto)
 	}))
-	server.EnableHTTP2 = true // an http.Server that is not of a test has it switched on
+	server.EnableHTTP2 = true // enabled by default outside of httptest
 	if err := transport.Attach(server.Config); err != nil {
 		log.Fatal(err)
 	}

@@ -25,7 +25,7 @@ import (
 	"github.com/keelson-dev/keelson/store/etcdapi/transport"
 )
 
-// web serves h over TLS by this package, or by package net/http, and returns a client that speaks HTTP/2 to it.
+// web serves h over TLS with this package or with package net/http, and returns an HTTP/2 client for it.
 func web(t testing.TB, ours bool, h http.Handler, with func(*http.Server)) (*http.Client, string) {
 	server := httptest.NewUnstartedServer(h)
 	server.EnableHTTP2 = true
@@ -47,8 +47,8 @@ func web(t testing.TB, ours bool, h http.Handler, with func(*http.Server)) (*htt
 	return client, server.URL
 }
 
-// TestAsNetHTTP has the same requests answered by the same handlers through this package and through net/http: who asks and
-// who answers see the same.
+// TestAsNetHTTP sends the same requests to the same handlers through this package and through net/http, and checks that clients and
+// handlers see no difference.
 func TestAsNetHTTP(t *testing.T) {
 	large := bytes.Repeat([]byte("0123456789abcdef"), 1<<16)
 	cases := map[string]struct {
@@ -146,7 +146,7 @@ func TestAsNetHTTP(t *testing.T) {
 					asked = described(r)
 					c.handler(w, r)
 				}), nil)
-				var body io.Reader // of its own: the client may still read it when the answer is there
+				var body io.Reader // not shared: the client may still be reading it when the response arrives
 				if c.body != nil {
 					body = c.body()
 				}
@@ -191,7 +191,7 @@ func echoed(w http.ResponseWriter, r *http.Request) {
 	}
 }
 
-// described is what a handler sees of a request.
+// described returns what a handler sees of a request.
 func described(r *http.Request) string {
 	r.Header.Del("User-Agent")
 	_, local := r.Context().Value(http.LocalAddrContextKey).(net.Addr)
@@ -201,7 +201,8 @@ func described(r *http.Request) string {
 		r.TLS != nil && r.TLS.NegotiatedProtocol == "h2", local, server, err, strings.HasPrefix(r.Host, "127.0.0.1:"))
 }
 
-// TestMoreThanAnnounced: the handler learns of it, as with HTTP/1.1, and the client does not take a part for the whole.
+// TestMoreThanAnnounced checks that the handler gets an error, as with HTTP/1.1, and that the client does not mistake a partial body for
+// the whole.
 func TestMoreThanAnnounced(t *testing.T) {
 	failed := make(chan error, 1)
 	client, url := web(t, true, http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
@@ -242,7 +243,7 @@ func TestRequestTrailers(t *testing.T) {
 	}
 }
 
-// TestClientGoes: the handler's context ends, and what it writes and reads fails.
+// TestClientGoes checks that the handler's context is canceled, and that its writes and reads fail.
 func TestClientGoes(t *testing.T) {
 	ended := make(chan []error, 1)
 	client, url := web(t, true, http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
@@ -265,8 +266,7 @@ func TestClientGoes(t *testing.T) {
 	require.NoError(t, in.Close())
 }
 
-// TestWebDeadlines: a body that does not come, and a client that does not read, end what waits for them, and not the
-// connection.
+// TestWebDeadlines checks that a body that does not arrive, or a client that does not read, fails the blocked call but not the connection.
 func TestWebDeadlines(t *testing.T) {
 	failed := make(chan error, 2)
 	client, url := web(t, true, http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
@@ -306,7 +306,7 @@ func TestWebDeadlines(t *testing.T) {
 	require.NoError(t, res.Body.Close())
 }
 
-// TestWebShutdown: requests that run are answered, and then their connections end.
+// TestWebShutdown checks that requests in progress complete, and that their connections are then closed.
 func TestWebShutdown(t *testing.T) {
 	began, end := make(chan bool), make(chan bool)
 	var server *http.Server
@@ -339,7 +339,7 @@ func TestWebShutdown(t *testing.T) {
 	require.NoError(t, <-over)
 }
 
-// door is a listener in memory whose connections stay open when it closes, as those of a socket do.
+// door is an in-memory listener whose connections stay open when it closes, as those of a socket do.
 type door struct {
 	came   chan net.Conn
 	closed chan struct{}
@@ -371,7 +371,8 @@ func (d door) Close() error {
 
 func (d door) Addr() net.Addr { return memnet.Addr("server") }
 
-// TestIdleConnectionEndsAtOnce has a client keep its connection, as they do, when the server shuts down. Nothing is waited for: the time is virtual.
+// TestIdleConnectionEndsAtOnce has a client keep its connection open, as clients do, when the server shuts down. In virtual time, the
+// shutdown must not wait at all.
 func TestIdleConnectionEndsAtOnce(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		server := httptest.NewUnstartedServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) { fmt.Fprint(w, r.Proto) }))
@@ -396,7 +397,7 @@ func TestIdleConnectionEndsAtOnce(t *testing.T) {
 	})
 }
 
-// TestConnState: a connection is active while it has requests. What changes while the hook is called may not be told, so each
+// TestConnState checks that a connection is active while it has requests. Changes during a call of the hook may not be reported, so each
 // state is awaited before the next.
 func TestConnState(t *testing.T) {
 	now := make(chan http.ConnState, 10)
@@ -429,7 +430,7 @@ func TestAttachTwice(t *testing.T) {
 	require.ErrorIs(t, transport.Attach(server), transport.ErrAttached)
 }
 
-// TestSlowAnswer has a handler write much and go on: the client does not wait for the end.
+// TestSlowAnswer has a handler write a lot and keep running. The client must not have to wait for the end.
 func TestSlowAnswer(t *testing.T) {
 	for name, write := range map[string]func(http.ResponseWriter){
 		"at once": func(w http.ResponseWriter) { _, _ = w.Write(make([]byte, 50_000)) },

@@ -17,7 +17,7 @@ import (
 	"golang.org/x/net/http2/hpack"
 )
 
-// failing fails a test with what is logged: an http.Server logs the panics of handlers, and those may be this package's.
+// failing fails a test on any log output: an http.Server logs the panics of handlers, and those may be this package's.
 type failing struct{ testing.TB }
 
 func (f failing) Write(b []byte) (int, error) {
@@ -25,7 +25,7 @@ func (f failing) Write(b []byte) (int, error) {
 	return len(b), nil
 }
 
-// busy answers requests in different ways, in turn and beginning with first.
+// busy responds to requests in different ways, in turn, starting with first.
 func busy(first byte) http.HandlerFunc {
 	var n atomic.Uint32
 	return func(w http.ResponseWriter, r *http.Request) {
@@ -59,7 +59,7 @@ func busy(first byte) http.HandlerFunc {
 	}
 }
 
-// check reads what a server sends until the connection ends, and requires that it is HTTP/2.
+// check reads the server's output until the connection closes, and requires that it is valid HTTP/2.
 func (r raw) check() {
 	ended, reset := map[uint32]bool{}, map[uint32]bool{}
 	for {
@@ -88,7 +88,7 @@ func (r raw) check() {
 	}
 }
 
-// sound requires that a connection on which nothing goes on has its accounts in order, and that nobody waits without a reason.
+// sound requires that the accounting of an idle connection is consistent, and that no goroutine waits without a reason.
 func (c *conn) sound(t testing.TB) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -108,13 +108,13 @@ func (c *conn) sound(t testing.TB) {
 	assert.LessOrEqual(t, c.running, c.server.cfg.MaxStreams)
 }
 
-// play has a client do what a script says, three bytes for each frame: what, of which stream, and how much.
+// play runs a client script with three bytes for each frame: its type, its stream and its size.
 func (r raw) play(script []byte) error {
 	opened := uint32(0)
 	for ; len(script) >= 3; script = script[3:] {
 		what, much := script[0]%17, int(script[2])
 		id := 2*(uint32(script[1])%max(opened, 1)) + 1
-		if what < 5 { // of a new one
+		if what < 5 { // of a new stream
 			id = 2*opened + 1
 			opened++
 		}
@@ -159,8 +159,8 @@ func (r raw) play(script []byte) error {
 	return nil
 }
 
-// FuzzWeb has a client do whatever to handlers that do different things, and hang up. That a handler or another goroutine does not
-// end then is found by the bubble.
+// FuzzWeb has a client send arbitrary frames to various handlers, and hang up. The bubble detects a handler or other goroutine that does
+// not exit then.
 func FuzzWeb(f *testing.F) {
 	for first := range byte(9) {
 		f.Add([]byte{0, 0, 0, 5, 0, 99, 1, 0, 0, 16, 0, 0, 5, 0, 99, 6, 0, 9}, first)

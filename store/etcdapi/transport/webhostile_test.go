@@ -16,7 +16,7 @@ import (
 	"golang.org/x/net/http2/hpack"
 )
 
-// visit connects a raw client to an http.Server with a handler. The test ends when the connection and its handlers have.
+// visit connects a raw client to an http.Server with a handler. The test waits for the connection to close and its handlers to return.
 func visit(t testing.TB, h http.HandlerFunc, with func(*Server)) raw {
 	l, err := net.Listen("tcp", "127.0.0.1:0")
 	require.NoError(t, err)
@@ -49,7 +49,7 @@ func (s *Server) receive(nc net.Conn, h http.HandlerFunc) (ended <-chan struct{}
 	return over
 }
 
-// ask is the headers of a GET, in which more stands for what is there already, or behind it. An empty value leaves a field out.
+// ask returns the headers of a GET. The fields in more replace existing ones, or are appended. An empty value omits a field.
 func ask(id uint32, flags byte, more ...string) []byte {
 	fields := []string{":method", "GET", ":scheme", "https", ":path", "/", ":authority", "x"}
 	for i := 0; i < len(more); i += 2 {
@@ -66,7 +66,7 @@ func ask(id uint32, flags byte, more ...string) []byte {
 	return frame(frameHeaders, flagEndHeaders|flags, id, block(fields...)...)
 }
 
-// through sends, and returns when the server has taken in all of it.
+// through sends frames, and returns when the server has processed all of them.
 func (r raw) through(sent []byte) {
 	go func() { _, _ = r.Write(append(sent, frame(framePing, 0, 0, []byte("are we ?")...)...)) }()
 	for {
@@ -76,14 +76,14 @@ func (r raw) through(sent []byte) {
 	}
 }
 
-// TestMalformedRequests lists requests that no handler sees, and after which the connection goes on.
+// TestMalformedRequests lists requests that reach no handler, and after which the connection stays open.
 func TestMalformedRequests(t *testing.T) {
 	const end = flagEndStream
 	field := block("a", strings.Repeat("b", 3000))
 	bomb := slices.Concat(block(":method", "GET", ":scheme", "https", ":path", "/"), field, bytes.Repeat([]byte{0x80 | 62}, 10_000))
 	for name, c := range map[string]struct {
 		sent   []byte
-		status string // or it is reset
+		status string // empty if the stream is reset
 	}{
 		"no method":               {sent: ask(1, end, ":method", "")},
 		"a method with a space":   {sent: ask(1, end, ":method", "GET /")},
@@ -140,7 +140,7 @@ func TestMalformedRequests(t *testing.T) {
 	}
 }
 
-// TestBrokenVisits lists what ends the connection of an http.Server's client, with the code that it is told.
+// TestBrokenVisits lists the inputs that close the connection of an http.Server's client, with the error code that it receives.
 func TestBrokenVisits(t *testing.T) {
 	const end = flagEndStream
 	full := frame(frameData, 0, 1, make([]byte, maxFrame)...)
@@ -171,8 +171,8 @@ func TestBrokenVisits(t *testing.T) {
 	}
 }
 
-// TestWindowsComeBack sends bodies of several times the connection's window that meet different ends: all of it is given back, and
-// once.
+// TestWindowsComeBack sends bodies of several times the connection's window that end in different ways, and checks that the whole window is
+// returned exactly once.
 func TestWindowsComeBack(t *testing.T) {
 	const frames = 6 // of each body
 	for name, c := range map[string]struct {
@@ -232,7 +232,7 @@ func TestWindowsComeBack(t *testing.T) {
 	}
 }
 
-// TestRapidResets opens requests that end at once, by the client or because of it: the handlers that run stay bounded.
+// TestRapidResets opens requests that the client resets at once, or causes to be reset. The number of running handlers stays bounded.
 func TestRapidResets(t *testing.T) {
 	for name, ended := range map[string]func(id uint32) []byte{
 		"by the client": func(id uint32) []byte { return appendReset(nil, id, codeCancel) },
@@ -251,7 +251,7 @@ func TestRapidResets(t *testing.T) {
 	}
 }
 
-// TestFull has a client always have as many requests as it may: it can send the next as soon as it has an answer.
+// TestFull keeps a client at its limit of requests: it can send the next as soon as it has a response.
 func TestFull(t *testing.T) {
 	const most = 3
 	r := visit(t, func(http.ResponseWriter, *http.Request) {}, func(s *Server) { s.cfg.MaxStreams = most })
@@ -269,7 +269,7 @@ func TestFull(t *testing.T) {
 	}
 }
 
-// TestContinue has a handler set headers before it reads a body that the client holds back: they are not the interim answer's.
+// TestContinue has a handler set headers before it reads a body that the client holds back. The interim response must not have them.
 func TestContinue(t *testing.T) {
 	r := visit(t, func(w http.ResponseWriter, r *http.Request) {
 		w.Header().Set("A", "b")
@@ -295,7 +295,7 @@ func TestContinue(t *testing.T) {
 	require.Empty(t, r.read(3).fields[3], "an interim answer behind the answer")
 }
 
-// TestMemoryOfHeaders has a client send what should not be remembered.
+// TestMemoryOfHeaders has a client send headers that should not be retained.
 func TestMemoryOfHeaders(t *testing.T) {
 	r := newRequestReader(1 << 20)
 	fields := []string{strings.Repeat("a", 10_000), "b"}

@@ -14,7 +14,7 @@ import (
 	"golang.org/x/net/http2/hpack"
 )
 
-// visitBubble is visit in a bubble where time is the test's.
+// visitBubble is visit in a bubble with virtual time.
 func visitBubble(t *testing.T, web *http.Server, h http.HandlerFunc, test func(t *testing.T, s *Server, r raw)) {
 	synctest.Test(t, func(t *testing.T) {
 		server, err := attach(web)
@@ -29,7 +29,7 @@ func visitBubble(t *testing.T, web *http.Server, h http.HandlerFunc, test func(t
 	})
 }
 
-// eager has the client take what comes before the test reads it, as a socket does: a pipe has no room.
+// eager makes the client buffer incoming data before the test reads it, as a socket does: a pipe has no buffer.
 func (r raw) eager() raw {
 	room := &room{Conn: r.Conn, came: make(chan []byte, 10_000)}
 	go func() {
@@ -47,7 +47,7 @@ func (r raw) eager() raw {
 	return r
 }
 
-// every sends the same again and again until stop is called, which waits.
+// every sends the same data repeatedly until stop is called, which waits for that.
 func (r raw) every(pause time.Duration, said []byte) (stop func()) {
 	over, ended := make(chan struct{}), make(chan struct{})
 	go func() {
@@ -96,19 +96,19 @@ func (s *Server) only() (c *conn) {
 	return c
 }
 
-// wide is a greeting that lets the server send much.
+// wide is a greeting with a large window.
 func wide() []byte {
 	return append(append([]byte(preface), appendSettings(nil, [2]uint32{settingInitialWindow, maxWindow})...), appendWindow(nil, 0, maxWindow-defaultWindow)...)
 }
 
-// endless writes until it can't.
+// endless writes until a write fails.
 func endless(w http.ResponseWriter, _ *http.Request) {
 	for err := error(nil); err == nil; {
 		_, err = w.Write(make([]byte, 1<<20))
 	}
 }
 
-// TestVisitReadsNothing has a client ask much and take nothing: it is given up, and all that was begun for it ends.
+// TestVisitReadsNothing has a client request much and read nothing. Its connection is closed, and all work for it stops.
 func TestVisitReadsNothing(t *testing.T) {
 	visitBubble(t, &http.Server{}, endless, func(t *testing.T, _ *Server, r raw) {
 		all := wide()
@@ -122,7 +122,7 @@ func TestVisitReadsNothing(t *testing.T) {
 	})
 }
 
-// TestFloods has a client that reads nothing send what each wants an answer: it is not read from for long.
+// TestFloods has a client that reads nothing send frames that each require a response. The server soon stops reading from it.
 func TestFloods(t *testing.T) {
 	for name, one := range map[string]func(id uint32) []byte{
 		"pings":              func(uint32) []byte { return frame(framePing, 0, 0, make([]byte, 8)...) },
@@ -158,11 +158,11 @@ func TestFloods(t *testing.T) {
 	}
 }
 
-// TestShutWindow has a client that lets nothing be sent open and reset requests: none of them is kept.
+// TestShutWindow has a client with a closed window open and reset requests. None of them is retained.
 func TestShutWindow(t *testing.T) {
 	visitBubble(t, &http.Server{}, endless, func(t *testing.T, s *Server, r raw) {
 		r = r.eager()
-		r.send(hello(), ask(1, flagEndStream)) // whose answer fills the window
+		r.send(hello(), ask(1, flagEndStream)) // whose response fills the window
 		for id := uint32(3); id < 100; id += 2 {
 			r.send(appendWindow(nil, id-2, 1), ask(id, flagEndStream))
 			synctest.Wait()
@@ -177,7 +177,7 @@ func TestShutWindow(t *testing.T) {
 	})
 }
 
-// TestIdleTimeout has clients that do much but ask nothing.
+// TestIdleTimeout has clients that send many frames but no requests.
 func TestIdleTimeout(t *testing.T) {
 	const limit = 10 * time.Second
 	for name, c := range map[string]struct{ first, again []byte }{
@@ -200,7 +200,7 @@ func TestIdleTimeout(t *testing.T) {
 	}
 }
 
-// TestSlowBody has a body come byte by byte: the handler's time to read ends, and the connection goes on.
+// TestSlowBody sends a body byte by byte. The handler's read deadline expires, and the connection stays open.
 func TestSlowBody(t *testing.T) {
 	const limit = 10 * time.Second
 	failed := make(chan error, 1)
@@ -224,7 +224,7 @@ func TestSlowBody(t *testing.T) {
 	})
 }
 
-// TestSlowWindow has a client take an answer byte by byte: the handler's time to write ends, and the connection goes on.
+// TestSlowWindow has a client read a response byte by byte. The handler's write deadline expires, and the connection stays open.
 func TestSlowWindow(t *testing.T) {
 	const limit = 10 * time.Second
 	visitBubble(t, &http.Server{WriteTimeout: limit}, func(w http.ResponseWriter, r *http.Request) {

@@ -9,7 +9,7 @@ import (
 	"github.com/keelson-dev/keelson/store/internal/fault"
 )
 
-// TestDecoder reads one of each, and no part of them.
+// TestDecoder decodes one value of each type, and rejects truncated input.
 func TestDecoder(t *testing.T) {
 	p := binary.AppendVarint(binary.AppendUvarint([]byte{7}, 300), -300)
 	p = AppendBytes(binary.BigEndian.AppendUint64(p, 1<<60), []byte("text"))

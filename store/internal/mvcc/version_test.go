@@ -6,7 +6,7 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-// TestUpTo compares a search in the versions of a key with a walk, and counts how far it goes.
+// TestUpTo compares a search in the versions of a key with a linear walk, and counts its steps.
 func TestUpTo(t *testing.T) {
 	var all []*Version
 	for i := range 3000 {

@@ -21,13 +21,13 @@ func (oneKey) Current(context.Context) (seal.Key, error) {
 	return seal.Key{ID: "k", Secret: make([]byte, 32)}, nil
 }
 
-// readingLog reads entries while they are stored, and only then.
+// readingLog reads entries only while they are being stored.
 type readingLog struct {
 	Store
 	t      *testing.T
 	log    *Log
 	next   uint64
-	memory map[*byte]int // where entries were
+	memory map[*byte]int // the addresses of the entries
 	fails  error
 }
 
@@ -44,13 +44,12 @@ func (l *readingLog) StoreLogs(entries []*raft.Log) error {
 	return l.fails
 }
 
-// copyingLog says that it keeps nothing.
+// copyingLog declares that it retains no memory.
 type copyingLog struct{ *readingLog }
 
 func (copyingLog) CopiesEntries() {}
 
-// TestSpareMemory stores entries in memory that is used again and again, but not after a failure, when a disk that hangs
-// may still read it.
+// TestSpareMemory checks that the memory for entries is reused, except after a failure, when a hung disk may still read it.
 func TestSpareMemory(t *testing.T) {
 	for _, ring := range []seal.Keyring{keyless{}, oneKey{}} {
 		seal, err := seal.New(t.Context(), ring, 7)
@@ -82,7 +81,7 @@ func TestSpareMemory(t *testing.T) {
 	}
 }
 
-// TestVerifyNoticesWhatIsMissing shows what a log tells of a disk that lost what it had said it had.
+// TestVerifyNoticesWhatIsMissing checks what a log detects on a disk that has lost acknowledged writes.
 func TestVerifyNoticesWhatIsMissing(t *testing.T) {
 	s, err := Open(t.Context(), t.TempDir(), nil, keyless{}, func(err error) { t.Error(err) })
 	require.NoError(t, err)
@@ -95,7 +94,7 @@ func TestVerifyNoticesWhatIsMissing(t *testing.T) {
 	require.ErrorIs(t, s.Verify(4), fault.ErrCorrupt, "an entry of a term that the member does not know of")
 }
 
-// TestLogStoreFailsOnce shows what Raft gets to see of a store that has failed.
+// TestLogStoreFailsOnce checks what Raft sees of a store that has failed.
 func TestLogStoreFailsOnce(t *testing.T) {
 	failures := 0
 	s, err := Open(t.Context(), t.TempDir(), opener(bolt.Open), keyless{}, func(error) { failures++ })

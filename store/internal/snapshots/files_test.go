@@ -23,7 +23,7 @@ func (k oneKey) Current(context.Context) (seal.Key, error)     { return seal.Key
 func (k oneKey) Key(context.Context, string) (seal.Key, error) { return seal.Key(k), nil }
 func (k oneKey) Wrong(id string) error                         { return errors.New(id) }
 
-// writeSnapshot makes a snapshot of this content.
+// writeSnapshot creates a snapshot with this content.
 func writeSnapshot(t *testing.T, s *Files, index uint64, content string) string {
 	t.Helper()
 	sink, err := s.Create(1, index, 2, raft.Configuration{Servers: []raft.Server{{ID: "a", Address: "b"}}}, 1, nil)
@@ -73,7 +73,7 @@ func TestSnapshotFiles(t *testing.T) {
 			require.ErrorIs(t, err, os.ErrNotExist)
 			require.Equal(t, "third", readSnapshot(t, s, third))
 
-			// What is not complete does not count, and is removed; one under way is not in the way of others.
+			// An incomplete snapshot does not count, and is removed. One in progress does not block others.
 			half, err := s.Create(1, 400, 2, raft.Configuration{}, 1, nil)
 			require.NoError(t, err)
 			_, err = io.WriteString(half, "half")
@@ -96,7 +96,7 @@ func TestSnapshotFiles(t *testing.T) {
 			require.NoError(t, err)
 			require.Equal(t, []string{fourth, third}, []string{list[0].ID, list[1].ID})
 
-			// A file under another's name, or of another directory, is damage.
+			// A file under another snapshot's name, or from another directory, is corrupt.
 			stranger, err := Open(dir, 2, seal, zap.NewNop())
 			require.NoError(t, err)
 			_, err = stranger.List()

@@ -7,7 +7,7 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-// FuzzHello reads what connections between members begin with.
+// FuzzHello fuzzes the first message of connections between members.
 func FuzzHello(f *testing.F) {
 	f.Add(hello{kind: helloRaft, from: "a", to: "b", cluster: 7}.encode())
 	f.Add(hello{kind: helloStore}.encode())
