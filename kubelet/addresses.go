@@ -17,7 +17,8 @@ func (c *Config) checkAddresses() error {
 		return nil
 	}
 	secondary, err := netip.ParseAddr(c.SecondaryAddress)
-	if err != nil || secondary.Zone() != "" || secondary.IsUnspecified() || secondary.Unmap().Is4() == primary.Unmap().Is4() {
+	unusable := err != nil || secondary.Zone() != "" || secondary.IsUnspecified()
+	if unusable || secondary.Unmap().Is4() == primary.Unmap().Is4() {
 		return fmt.Errorf("kubelet: Config.SecondaryAddress %q: want an IP address of the other family than Address %s", c.SecondaryAddress, primary)
 	}
 	c.SecondaryAddress = secondary.Unmap().String()
@@ -40,8 +41,8 @@ func (c *Config) nodeAddresses() []corev1.NodeAddress {
 	return append(out, corev1.NodeAddress{Type: corev1.NodeHostName, Address: c.NodeName})
 }
 
-// podIPs selects what a pod's status can hold of its sandbox's addresses: the first of each IP family, beginning with the
-// family of the node's primary address.
+// podIPs selects the sandbox addresses that a pod's status can hold: the first of each IP family, beginning with the family of the node's
+// primary address.
 func (c *Config) podIPs(sandbox []string) []string {
 	node, _ := netip.ParseAddr(c.Address) // checked by complete
 	var out []string

@@ -24,7 +24,7 @@ func isMirror(pod *corev1.Pod) bool {
 	return pod != nil && metav1.HasAnnotation(pod.ObjectMeta, corev1.MirrorPodAnnotationKey)
 }
 
-// represents reports whether an object in the API takes the status of a pod that the kubelet runs.
+// represents reports whether an API object receives the status of a pod that the kubelet runs.
 func represents(object, pod *corev1.Pod) bool {
 	return object.UID == pod.UID || (podstate.IsStatic(pod) && object.Annotations[corev1.MirrorPodAnnotationKey] == string(pod.UID))
 }
@@ -80,7 +80,7 @@ func (k *Kubelet) reconcileMirrors(ctx context.Context) error {
 	return errors.Join(errs...)
 }
 
-// keepMirror reports whether a mirror pod can still show the worker's static pod, and has its status corrected if so.
+// keepMirror reports whether a mirror pod can still represent the worker's static pod, and if so triggers an update of its status.
 func (w *worker) keepMirror(mirror *corev1.Pod) bool {
 	pod, _, st := w.snapshot()
 	if !represents(mirror, pod) || mirror.DeletionTimestamp != nil {
@@ -125,7 +125,8 @@ func (k *Kubelet) createMirror(ctx context.Context, pod *corev1.Pod) error {
 	created, err := client.For(k.client, kind.Pod).Create(ctx, mirror)
 	if err != nil {
 		err = fmt.Errorf("create mirror pod %s/%s: %w", pod.Namespace, pod.Name, err)
-		if apierrors.IsForbidden(err) || apierrors.IsInvalid(err) || apierrors.IsNotFound(err) || apierrors.IsAlreadyExists(err) {
+		rejected := apierrors.IsForbidden(err) || apierrors.IsInvalid(err) || apierrors.IsNotFound(err) || apierrors.IsAlreadyExists(err)
+		if rejected {
 			k.nodeEvent(corev1.EventTypeWarning, "FailedCreateMirrorPod", err.Error())
 		}
 		return err

@@ -14,22 +14,22 @@ import (
 	runtimeapi "k8s.io/cri-api/pkg/apis/runtime/v1"
 )
 
-// The machine's resolver configuration. systemd-resolved writes one that names only itself, at an address that is another one in a pod, and
-// beside it one with the servers that it asks.
+// The machine's resolver configuration. systemd-resolved writes one file that names only its stub resolver, whose address means something
+// else in a pod, and a second file with its upstream servers.
 const (
 	resolverPath    = "/etc/resolv.conf"
 	resolvedPath    = "/run/systemd/resolve/resolv.conf"
 	resolvedAddress = "127.0.0.53"
 )
 
-// What resolver libraries take of a configuration. Source: resolv.conf(5), and the API's own limits.
+// The limits of resolver libraries. Source: resolv.conf(5), and the API's own limits.
 const (
 	maxServers     = 3
 	maxSearches    = 32
 	maxSearchBytes = 2048
 )
 
-// resolver is the machine's resolver configuration, as pods are given it.
+// resolver returns the machine's resolver configuration for pods.
 func (k *Kubelet) resolver(f *features) (*runtimeapi.DNSConfig, error) {
 	text, err := os.ReadFile(cmp.Or(k.config.ResolverConfig, resolverPath))
 	if err != nil && (k.config.ResolverConfig != "" || !errors.Is(err, fs.ErrNotExist)) {
@@ -83,15 +83,16 @@ func withOption(options []string, option string) []string {
 	return options
 }
 
-// dnsOf is the resolver configuration of a pod. Its base is the machine's, or what its policy puts in the place of that. over says what of it
-// was too much.
+// dnsOf returns the resolver configuration of a pod. It is based on the machine's, unless the pod's DNS policy replaces that. over
+// describes the entries that exceeded the limits.
 func dnsOf(pod *corev1.Pod, machine *runtimeapi.DNSConfig, cluster []netip.Addr, domain string) (out *runtimeapi.DNSConfig, over string) {
 	out = &runtimeapi.DNSConfig{Servers: machine.Servers, Searches: machine.Searches, Options: machine.Options}
 	policy := cmp.Or(pod.Spec.DNSPolicy, corev1.DNSClusterFirst)
+	clusterFirst := (policy == corev1.DNSClusterFirst && !pod.Spec.HostNetwork) || policy == corev1.DNSClusterFirstWithHostNet
 	switch {
 	case policy == corev1.DNSNone:
 		out = &runtimeapi.DNSConfig{}
-	case len(cluster) > 0 && ((policy == corev1.DNSClusterFirst && !pod.Spec.HostNetwork) || policy == corev1.DNSClusterFirstWithHostNet):
+	case len(cluster) > 0 && clusterFirst:
 		out.Servers = nil
 		for _, a := range cluster {
 			out.Servers = append(out.Servers, a.String())
@@ -121,7 +122,7 @@ func dnsOf(pod *corev1.Pod, machine *runtimeapi.DNSConfig, cluster []netip.Addr,
 	return out, over
 }
 
-// distinct leaves out what was there before.
+// distinct removes duplicates.
 func distinct(list []string) []string {
 	var out []string
 	for _, s := range list {
@@ -132,7 +133,8 @@ func distinct(list []string) []string {
 	return out
 }
 
-// dns is the resolver configuration of a pod for the runtime. nil leaves the machine's own file to plain processes, which follow it that way.
+// dns returns the resolver configuration of a pod for the runtime. With nil, plain processes use the machine's own file, and so see changes
+// to it.
 func (k *Kubelet) dns(pod *corev1.Pod, f *features) (*runtimeapi.DNSConfig, error) {
 	machine, err := k.resolver(f)
 	if err != nil {
@@ -142,7 +144,8 @@ func (k *Kubelet) dns(pod *corev1.Pod, f *features) (*runtimeapi.DNSConfig, erro
 	if over != "" {
 		k.event(pod, corev1.EventTypeWarning, "DNSConfigForming", "Too much for a resolver, and left out: %s", over)
 	}
-	if f.containers && len(k.config.ClusterDNS) == 0 && !pod.Spec.HostNetwork && cmp.Or(pod.Spec.DNSPolicy, corev1.DNSClusterFirst) == corev1.DNSClusterFirst {
+	wantsClusterDNS := !pod.Spec.HostNetwork && cmp.Or(pod.Spec.DNSPolicy, corev1.DNSClusterFirst) == corev1.DNSClusterFirst
+	if f.containers && len(k.config.ClusterDNS) == 0 && wantsClusterDNS {
 		k.event(pod, corev1.EventTypeWarning, "MissingClusterDNS", "Service names cannot be resolved: the kubelet has no Config.ClusterDNS")
 	}
 	same := slices.Equal(out.Servers, machine.Servers) && slices.Equal(out.Searches, machine.Searches) && slices.Equal(out.Options, machine.Options)

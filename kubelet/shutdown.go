@@ -75,7 +75,7 @@ func (k *Kubelet) followLogind(ctx context.Context) error {
 	}
 }
 
-// announceShutdown makes the node not ready and reject new pods, or takes that back.
+// announceShutdown marks the node as not ready and makes it reject new pods, or reverts that.
 func (k *Kubelet) announceShutdown(down bool) {
 	if k.shuttingDown.Swap(down) == down {
 		return
@@ -89,7 +89,8 @@ func (k *Kubelet) announceShutdown(down bool) {
 	rungroup.Notify(k.nodeStale)
 }
 
-// shutDownPods terminates the regular pods and then the critical ones. Each group ends when its pods have, or when its part of total is over.
+// shutDownPods terminates the regular pods and then the critical ones. Each phase lasts until its pods have stopped, or its share of total
+// has elapsed.
 func (k *Kubelet) shutDownPods(ctx context.Context, total, forCritical time.Duration) {
 	k.shutDownGroup(ctx, total-forCritical, false)
 	k.shutDownGroup(ctx, forCritical, true)
@@ -133,7 +134,8 @@ func (k *Kubelet) awaitShutdown(ctx context.Context, group []*worker, limit time
 // shutDown fails the pod, unless it has finished, and gives it at most period to terminate.
 func (w *worker) shutDown(period time.Duration) {
 	w.mu.Lock()
-	if w.failed == nil && !podstate.Terminal(&w.pod.Status) && (w.latest == nil || !podstate.Terminal(w.latest)) {
+	active := w.failed == nil && !podstate.Terminal(&w.pod.Status) && (w.latest == nil || !podstate.Terminal(w.latest))
+	if active {
 		w.failed = &podstate.Failure{Reason: "Terminated", Message: "Pod was terminated in response to imminent node shutdown."}
 		w.shutdownBy = time.Now().Add(min(period, podstate.Grace(w.pod)))
 	}

@@ -43,7 +43,7 @@ func (t Table) Normalize() (Table, error) {
 	return Table{Rules: valid}, errors.Join(errs...)
 }
 
-// canonicalRules returns a sorted copy in which rules that mean the same are equal. It keeps invalid rules.
+// canonicalRules returns a sorted copy in which equivalent rules are equal. It keeps invalid rules.
 func canonicalRules(rules []Rule) []Rule {
 	rules = slices.Clone(rules)
 	slices.SortStableFunc(rules, compareRules)
@@ -121,7 +121,7 @@ func widestPrefixes(prefixes []netip.Prefix) (widest []netip.Prefix) {
 	for i, p := range prefixes {
 		prefixes[i] = p.Masked()
 	}
-	// The wider of two that begin alike comes first: what is within another follows it.
+	// Of two prefixes with the same address the wider comes first, so a nested prefix follows the one that contains it.
 	slices.SortFunc(prefixes, func(a, b netip.Prefix) int { return cmp.Or(a.Addr().Compare(b.Addr()), a.Bits()-b.Bits()) })
 	for _, p := range prefixes {
 		if n := len(widest); n == 0 || !widest[n-1].Overlaps(p) {
@@ -149,12 +149,13 @@ func (r *Rule) conflicts(o Rule) bool {
 // validate returns a mistake that makes a whole canonical rule unusable.
 func (r *Rule) validate() error {
 	internal, external := len(r.ClusterIPs) > 0, r.hasExternal()
+	onlyInternalBackends := len(r.Internal) > 0 && len(r.External) == 0
 	switch {
 	case r.Protocol != corev1.ProtocolTCP && r.Protocol != corev1.ProtocolUDP && r.Protocol != corev1.ProtocolSCTP:
 		return fmt.Errorf("protocol %q is not supported, only TCP, UDP and SCTP are", r.Protocol)
 	case !internal && !external:
 		return errors.New("it has no address: set ClusterIPs, ExternalIPs or NodePort")
-	case !internal && len(r.Internal) > 0 && len(r.External) == 0 && !r.ExternalLocal:
+	case !internal && onlyInternalBackends && !r.ExternalLocal:
 		return errors.New("no address leads to Internal: put the backends of ExternalIPs and NodePort in External")
 	case !external && len(r.External) > 0 && len(r.Internal) == 0:
 		return errors.New("no address leads to External: put the backends of ClusterIPs in Internal")

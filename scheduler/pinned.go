@@ -26,8 +26,8 @@ func pinnedTo(pod *corev1.Pod) string {
 	return ""
 }
 
-// pinned returns the target of the last unit that was asked about, if it can go nowhere else and no filter looks at other targets.
-// Otherwise it returns nil. Such a unit is like few others, so sorting all targets for it would not pay.
+// pinned returns the target of the unit last passed to ask, if it can go nowhere else and no filter looks at other targets. Otherwise it
+// returns nil. Few units are equivalent to such a unit, so classifying all targets for it would not pay off.
 func (g *groups) pinned(c *cache) *Target {
 	d := &g.demand
 	name := pinnedTo(d.unit.Pod)
@@ -37,7 +37,8 @@ func (g *groups) pinned(c *cache) *Target {
 	enforced := false
 	for i := range g.askers {
 		a, grouping := &g.askers[i], &d.groupings[i]
-		if a.objects && !grouping.ScoreOnly && (grouping.Target != nil || len(grouping.Counts) > 0) {
+		filtersByGroup := a.objects && !grouping.ScoreOnly && (grouping.Target != nil || len(grouping.Counts) > 0)
+		if filtersByGroup {
 			return nil
 		}
 		enforced = enforced || (a.name == nodeAffinityPlugin && a.filter != nil)
@@ -53,7 +54,8 @@ func (c *cache) unclaimed(name string, terms uint64) *Target {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	t := c.targets[name]
-	if _, version := c.terms.all(); t == nil || t.Node == nil || len(c.claims) > 0 || version != terms {
+	missing := t == nil || t.Node == nil
+	if _, version := c.terms.all(); missing || len(c.claims) > 0 || version != terms {
 		return nil
 	}
 	return t

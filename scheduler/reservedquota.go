@@ -28,7 +28,8 @@ func (s *Scheduler) reserveQuota(members []*gangUnit, domains []*domain) {
 	}
 	held := slices.ContainsFunc(members, func(m *gangUnit) bool { return m.d.held != nil })
 	before := s.queue.reservedQuota(u)
-	if !before.serves(u) && (!held || (before != nil && !s.queue.precedes(e, before.first))) {
+	ineligible := !before.serves(u) && (!held || (before != nil && !s.queue.precedes(e, before.first)))
+	if ineligible {
 		return
 	}
 	r := &reservedQuota{first: e}
@@ -113,7 +114,7 @@ func (q *queue) precedes(e, other *entry) bool {
 	return e.before(other)
 }
 
-// reserveQuota makes r the reservation of its namespace, and reports whether that changes what is reserved.
+// reserveQuota makes r the reservation of its namespace, and reports whether that changes the reserved amounts.
 func (q *queue) reserveQuota(r *reservedQuota) bool {
 	q.mu.Lock()
 	defer q.mu.Unlock()

@@ -13,15 +13,16 @@ import (
 // succession is the plugin that a verdict about a missing predecessor names.
 const succession = "Succession"
 
-// waitsToSucceed reports whether a unit has yet to be bound beside a predecessor. No result is shared between it and other units.
+// waitsToSucceed reports whether a unit has yet to be bound next to a predecessor. No result is shared between it and other units.
 func (u *Unit) waitsToSucceed() bool { return private.Of(u).Predecessor != "" && u.target() == "" }
 
-// predecessorAmong returns the unit that u replaces, or nil. One that was bound again since u was is no longer that.
+// predecessorAmong returns the unit that u replaces, or nil. A unit that was bound again after u is no longer its predecessor.
 func (u *Unit) predecessorAmong(units []*Unit) *Unit {
 	own := private.Of(u)
 	for _, other := range units {
 		fence := private.Of(other).Fence
-		if fence != 0 && (own.Fence == 0 || fence < own.Fence) && other.Object.GetUID() == own.Predecessor {
+		boundEarlier := fence != 0 && (own.Fence == 0 || fence < own.Fence)
+		if boundEarlier && other.Object.GetUID() == own.Predecessor {
 			return other
 		}
 	}
@@ -40,7 +41,8 @@ func (c *Cycle) preFilterInPlace() *Verdict {
 	if ok {
 		old = u.predecessorAmong(t.Units)
 	}
-	if old == nil || old.key.kind != u.key.kind || old.key.Namespace != u.key.Namespace || old.owner() != u.owner() {
+	sameOwner := old != nil && old.key.kind == u.key.kind && old.key.Namespace == u.key.Namespace && old.owner() == u.owner()
+	if !sameOwner {
 		return RejectForGood("its predecessor is not there, or has another owner").by(succession)
 	}
 	rival := func(other *Unit) bool {

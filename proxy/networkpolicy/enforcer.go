@@ -25,7 +25,7 @@ import (
 )
 
 const (
-	// resync is how often the rules are written although they have not changed.
+	// resync is how often the rules are rewritten even if they have not changed.
 	resync = time.Minute
 	// linger is how long an admitted pod stays isolated while the cache does not have it. The cache may be behind, and a pod that was deleted
 	// by force may still be running.
@@ -107,7 +107,8 @@ func (e *Enforcer) Run(ctx context.Context, c client.Client, node string) error 
 	changes := make(chan struct{}, 1)
 	changed := func() { rungroup.Notify(changes) }
 	v.pods.OnChange(func(old, now *corev1.Pod) {
-		if old == nil || now == nil || old.UID != now.UID || !maps.Equal(old.Labels, now.Labels) || !slices.Equal(addressesOf(old), addressesOf(now)) {
+		addedOrRemoved := old == nil || now == nil || old.UID != now.UID
+		if addedOrRemoved || !maps.Equal(old.Labels, now.Labels) || !slices.Equal(addressesOf(old), addressesOf(now)) {
 			changed()
 		}
 	})
@@ -119,7 +120,7 @@ func (e *Enforcer) Run(ctx context.Context, c client.Client, node string) error 
 	defer informers.Wait()
 	defer cancel()
 	for _, run := range []func(context.Context) error{v.pods.Run, v.namespaces.Run, v.policies.Run} {
-		informers.Go(func() { _ = run(ctx) }) // it survives errors, and ends with ctx
+		informers.Go(func() { _ = run(ctx) }) // it retries errors, and returns when ctx is done
 	}
 	if errors.Join(v.pods.Wait(ctx), v.namespaces.Wait(ctx), v.policies.Wait(ctx)) == nil {
 		e.view.Store(v)
@@ -137,7 +138,8 @@ func (e *Enforcer) enforce(ctx context.Context, v *view, changes <-chan struct{}
 		state := v.snapshot(local)
 		var err error
 		rules := render(state)
-		if time.Since(writtenAt) >= resync || !reflect.DeepEqual(rules, written) || (len(waiting) > 0 && e.linksChanged()) {
+		stale := time.Since(writtenAt) >= resync || !reflect.DeepEqual(rules, written)
+		if stale || (len(waiting) > 0 && e.linksChanged()) {
 			bounded, cancel := context.WithTimeout(ctx, resync)
 			err = e.apply(bounded, rules)
 			cancel()

@@ -56,7 +56,8 @@ func peerSelector(peer networkingv1.NetworkPolicyPeer, namespace string, namespa
 	pods, podErr := metav1.LabelSelectorAsSelector(cmp.Or(peer.PodSelector, &metav1.LabelSelector{}))
 	spaces, spaceErr := metav1.LabelSelectorAsSelector(peer.NamespaceSelector)
 	return func(pod *corev1.Pod) bool {
-		if (peer.PodSelector == nil && peer.NamespaceSelector == nil) || podErr != nil || spaceErr != nil || !pods.Matches(labels.Set(pod.Labels)) {
+		selectsNothing := (peer.PodSelector == nil && peer.NamespaceSelector == nil) || podErr != nil || spaceErr != nil
+		if selectsNothing || !pods.Matches(labels.Set(pod.Labels)) {
 			return false
 		}
 		if peer.NamespaceSelector == nil {
@@ -115,7 +116,7 @@ func namedPorts(pod *corev1.Pod, port networkingv1.NetworkPolicyPort) []int32 {
 	return numbers
 }
 
-// addressesOf returns the addresses in a pod's status. A pod that has ended has given them up.
+// addressesOf returns the addresses in a pod's status. A pod that has terminated has released them.
 func addressesOf(pod *corev1.Pod) []netip.Addr {
 	if controller.PodEnded(pod) {
 		return nil

@@ -12,7 +12,7 @@ import (
 	"github.com/keelson-dev/keelson/internal/agentapi"
 )
 
-// maxPorts keeps one unit from taking all numbers of a machine.
+// maxPorts keeps one unit from taking all port numbers of a machine.
 const maxPorts = 32
 
 func validatePorts(ports []agent.Port) error {
@@ -77,10 +77,11 @@ func ValidAddresses(s *agent.UnitStatus) bool {
 	e := extended(s)
 	for name, text := range e.Addresses {
 		address, err := netip.ParseAddrPort(text)
-		if err != nil || address.Port() == 0 || !agentapi.IsUnitIP(address.Addr()) || !hasPort(e.Ports, name) {
+		unusable := err != nil || address.Port() == 0 || !agentapi.IsUnitIP(address.Addr())
+		if unusable || !hasPort(e.Ports, name) {
 			return false
 		}
-		if exposes(e.Ports, name, text) { // as an agent does that was rolled back
+		if exposes(e.Ports, name, text) { // as from an agent that was rolled back
 			return false
 		}
 	}

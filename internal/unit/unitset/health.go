@@ -15,7 +15,7 @@ import (
 	"github.com/keelson-dev/keelson/internal/unit/unitstatus"
 )
 
-// Health is what the metrics show of a set. Their help texts define the fields.
+// Health holds the metric values of a set. The metrics' help texts define the fields.
 type Health struct {
 	Namespace, Name                              string
 	Desired, Available, Sleeping, Spare, Missing int32
@@ -68,8 +68,12 @@ func takesRequests(s *agent.UnitStatus, now time.Time) bool {
 	switch {
 	case s.AgentLost || unitstatus.Stranded(s):
 		return false
-	case s.Available() || unitstatus.HasStandIn(s) || unitstatus.Sleeps(s) || unitstatus.Is(s, unitstate.StoppingToSleep):
+	case s.Available() || unitstatus.HasStandIn(s) || sleepsOrFallsAsleep(s):
 		return true
 	}
 	return unitstatus.JustWoken(s, now)
+}
+
+func sleepsOrFallsAsleep(s *agent.UnitStatus) bool {
+	return unitstatus.Sleeps(s) || unitstatus.Is(s, unitstate.StoppingToSleep)
 }

@@ -51,7 +51,7 @@ func healthOf(obj kind.Instance) health {
 	return absent
 }
 
-// host is what all sets read from an agent's object. The zero value stands for an agent that does not exist.
+// host is the part of an agent's object that all sets read. The zero value stands for an agent that does not exist.
 type host struct {
 	name        string
 	traits      matching.Agent
@@ -120,13 +120,17 @@ func (s *Sets) Review(ctx context.Context, c client.Client, obj, old kind.Instan
 // reviewData warns about plain replicas with lasting data, at their creation and at each rollout. Spare units have none to lose.
 func (s *Sets) reviewData(obj, old kind.Instance) []string {
 	now, err := decode(obj)
-	if err != nil || now.Spec.Ordered || now.Spec.PerAgent || now.Spec.Spare != nil || now.Spec.Completions != nil {
+	if err != nil || !hasPlainReplicas(now) {
 		return nil
 	}
 	if keepsTemplate(now, old) || (!s.TemplateNeeds(obj).Data.Keep && !s.TemplateNeeds(cmp.Or(old, obj)).Data.Keep) {
 		return nil
 	}
 	return []string{"rollouts and scaling down remove the lasting data of this set's unclaimed units: a set with spec.ordered keeps it"}
+}
+
+func hasPlainReplicas(s *set) bool {
+	return !s.Spec.Ordered && !s.Spec.PerAgent && s.Spec.Spare == nil && s.Spec.Completions == nil
 }
 
 // keepsTemplate reports whether a write leaves the template of an existing set as it is.

@@ -28,8 +28,7 @@ const quotaPoll = 500 * time.Millisecond
 
 // observeSleep tells a snapshot whether its set creates the units of goal asleep.
 func (r *reconciler) observeSleep(snap *snapshot, goal *set) {
-	spec := &snap.set.Spec
-	if spec.Ordered || spec.PerAgent || spec.Completions != nil || spec.Spare != nil {
+	if !hasPlainReplicas(snap.set) {
 		return
 	}
 	needs, _ := r.templateNeeds(goal) // the creation of a unit reports the error
@@ -105,7 +104,8 @@ func (p *plan) setSleepersAside(s *stage, sleepers []*member) {
 
 	starting := slices.ContainsFunc(s.kept, func(m *member) bool { return !m.busy && !p.serves(m) })
 	full := int32(len(s.kept)+len(s.outgoing)) >= s.limits.Desired
-	if len(sleepers) == 0 || starting || !full || !slices.ContainsFunc(s.outgoing, p.outdated) || !p.needsPlace() {
+	mayGivePlace := len(sleepers) > 0 && !starting && full
+	if !mayGivePlace || !slices.ContainsFunc(s.outgoing, p.outdated) || !p.needsPlace() {
 		return
 	}
 	// At a quota, a sleeper gives its place to the first successor. That is one more awake, so from then on an old unit can stop first.
@@ -117,7 +117,7 @@ func (p *plan) setSleepersAside(s *stage, sleepers []*member) {
 	p.stopFirst(1, sleepers)
 }
 
-// limitLossOfSleepers lets old sleepers go before their successors exist only if these need their places.
+// limitLossOfSleepers removes old sleepers before their successors exist only if those need their places.
 func (p *plan) limitLossOfSleepers(s *stage) {
 	switch {
 	case s.limits.Surge == 0:
@@ -130,7 +130,7 @@ func (p *plan) limitLossOfSleepers(s *stage) {
 	}
 }
 
-// needsPlace reports whether the API rejects a successor, and the disruption budget lets a sleeper make room for it.
+// needsPlace reports whether the API rejects a successor, and the disruption budget lets a sleeper give up its place for it.
 func (p *plan) needsPlace() bool { return p.writesRejected() && p.spare > 0 }
 
 // maySleep reports whether a template works, and its units have Needs.SleepAfter.
@@ -164,7 +164,7 @@ func (p *plan) createAsleep(s *stage) {
 	for i, c := range planned {
 		switch known := witnesses[c.revision.Hash]; {
 		case c.replaces.UID != "": // it is prepared beside a unit that runs
-		case len(known) > 0 && c.failures > 0 && !retried: // or a set would pass for healthy whose units fail whenever they wake
+		case len(known) > 0 && c.failures > 0 && !retried: // or a set whose units fail whenever they wake would appear healthy
 			retried = true
 		case len(known) > 0:
 			c.home = known[i%len(known)].home()

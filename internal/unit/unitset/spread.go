@@ -7,7 +7,7 @@ import (
 	"k8s.io/apimachinery/pkg/labels"
 )
 
-// observeDomains tells the snapshot of a set that is spread where its agents are.
+// observeDomains adds the domains of the agents to the snapshot of a set that is spread.
 func (r *reconciler) observeDomains(snap *snapshot, goal *set) {
 	spec := &snap.set.Spec
 	indexed := spec.Ordered || spec.Completions != nil
@@ -43,7 +43,8 @@ func (p *plan) spreadRemovals() {
 		counts, numbers := map[string]int{}, map[*member]int{}
 		number := func(match func(*member) bool) {
 			for _, m := range slices.Backward(p.members) {
-				if numbers[m] == 0 && m.active() && m.status.Agent != "" && match(m) {
+				uncounted := numbers[m] == 0 && m.active() && m.status.Agent != ""
+				if uncounted && match(m) {
 					domain := domainOf[m.status.Agent]
 					counts[domain]++
 					numbers[m] = counts[domain]

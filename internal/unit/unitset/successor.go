@@ -54,7 +54,7 @@ func (p *plan) pairSuccessors() {
 	hidden := map[*member]bool{}
 	for _, m := range slices.Backward(unstarted) { // the bound ones first
 		switch old, bound := serving[m.awaits()], m.status.Agent != ""; {
-		case old != nil && old.successor == nil && p.updated(m) && p.canPrepareBeside(old) && (bound || old.site.open):
+		case p.canSucceed(m, old) && (bound || old.site.open):
 			old.successor = m
 			p.successors = append(p.successors, m)
 		case old != nil, !bound: // without its predecessor, the scheduler does not place it
@@ -69,12 +69,16 @@ func (p *plan) pairSuccessors() {
 	p.members = filter(p.members, func(m *member) bool { return !hidden[m] })
 }
 
+func (p *plan) canSucceed(m, old *member) bool {
+	return old != nil && old.successor == nil && p.updated(m) && p.canPrepareBeside(old)
+}
+
 // canPrepareBeside reports whether the agent of an old unit could prepare its successor, now or when it takes units again.
 func (p *plan) canPrepareBeside(m *member) bool {
 	return m.site.matches && m.departure == stays && m.inService() && !p.updated(m) && !p.sharesData
 }
 
-// replace is stop for a unit that has to make room for its successor. It also returns true if the unit is to stop once its successor is
+// replace is stop for a unit that has to free capacity for its successor. It also returns true if the unit is to stop once its successor is
 // prepared, so that it takes up the limits of the rollout meanwhile.
 func (p *plan) replace(m *member) bool {
 	if p.lacksAgents(m) {

@@ -40,7 +40,7 @@ func setOf(unit kind.Instance) controller.Key {
 	return controller.Key{Namespace: unit.GetNamespace(), Name: controller.OwnerOf(unit).Name}
 }
 
-// interest is what decides which agents concern a set with PerAgent.
+// interest determines which agents concern a set with PerAgent.
 type interest struct {
 	needs    agent.Needs // of its template
 	anyAgent bool        // see plan.unmatched
@@ -140,8 +140,9 @@ func (r *reconciler) agentChanged(old, now kind.Instance) {
 	if reflect.DeepEqual(before, after) {
 		return
 	}
-	if before.name != after.name || before.departure != after.departure || before.online != after.online || before.health != after.health ||
-		before.cordoned != after.cordoned {
+	stateChanged := before.name != after.name || before.departure != after.departure || before.online != after.online ||
+		before.health != after.health || before.cordoned != after.cordoned
+	if stateChanged {
 		r.enqueueSetsOn(cmp.Or(after.name, before.name))
 	}
 	for key, value := range r.interests.Range {
@@ -160,7 +161,8 @@ func (r *reconciler) watchOccupants(o Occupants) error {
 			return
 		}
 		name := o.Agent(old)
-		if name != "" && (now == nil || o.Agent(now) != name) && r.departureFrom(name) == evacuates && !r.occupied(name) {
+		departed := name != "" && (now == nil || o.Agent(now) != name)
+		if departed && r.departureFrom(name) == evacuates && !r.occupied(name) {
 			r.enqueueSetsOn(name)
 		}
 	})

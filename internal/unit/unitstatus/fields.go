@@ -13,7 +13,7 @@ import (
 	"github.com/keelson-dev/keelson/internal/unit/unitstate"
 )
 
-// rule says how a field is written. The control plane may write every field. The flags apply only to ExtendedStatus.
+// rule specifies how a field is written. The control plane may write every field. The flags apply only to ExtendedStatus.
 type rule struct {
 	by unitstate.Writer
 
@@ -158,7 +158,7 @@ func Changes(stored, now *agent.UnitStatus, w Write) Fields {
 func differences(was, now *agent.UnitStatus) (reserved, others Fields) {
 	for i, f := range statusFields {
 		switch {
-		case f.extended && now.Keelson == nil && (f.by != unitstate.ControlPlane || f.kept):
+		case f.extended && now.Keelson == nil && f.mayBeDropped():
 		// A conversion that was written before Keelson existed drops it. That is harmless unless it has terms that still apply.
 		case f.equal(was, now):
 		case f.by == unitstate.ControlPlane:
@@ -170,7 +170,11 @@ func differences(was, now *agent.UnitStatus) (reserved, others Fields) {
 	return reserved, others
 }
 
-// replay returns what Complete makes of a write whose sender has left the control plane's fields alone.
+func (f statusField) mayBeDropped() bool {
+	return f.by != unitstate.ControlPlane || f.kept
+}
+
+// replay returns the result of Complete for a write whose sender has left the control plane's fields alone.
 func replay(was, now *agent.UnitStatus, w Write) *agent.UnitStatus {
 	want := *now
 	want.Keelson = new(Extended(now))

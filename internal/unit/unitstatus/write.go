@@ -32,7 +32,7 @@ func Complete(was, now *agent.UnitStatus, w Write) {
 	now.AvailableAt = nil
 	if was != nil {
 		if !was.Ended() {
-			now.EndedAt = nil // expiry goes by the control plane's clock
+			now.EndedAt = nil // expiry uses the control plane's clock
 		}
 		if was.Starts == now.Starts {
 			now.AvailableAt = was.AvailableAt
@@ -66,7 +66,8 @@ func stamp(s *agent.UnitStatus, now time.Time) {
 func extend(was, now *agent.UnitStatus, w Write) {
 	ofAgent := slices.Contains([]string{unitstate.ReasonPreparing, unitstate.ReasonPrepareFailed, unitstate.ReasonDraining}, now.Reason)
 	ofState := now.Reason == was.Reason && Is(was, unitstate.Adopted|unitstate.HeldBack|unitstate.StoppingToSleep)
-	if (ofAgent || ofState) && now.Phase == agent.Stopping && was.Phase != agent.Stopping { // an eviction that gives no reason of its own
+	beginsToStop := now.Phase == agent.Stopping && was.Phase != agent.Stopping
+	if (ofAgent || ofState) && beginsToStop { // an eviction that gives no reason of its own
 		now.Reason, now.Message = "", ""
 	}
 	process, stop := processOf(was, now), lastStop(was, now, w.Time)
@@ -86,18 +87,19 @@ func extend(was, now *agent.UnitStatus, w Write) {
 	now.Keelson.Cause = string(causeAfter(was, now))
 	applyNeeds(was, now, w)
 	ends, unbinds := now.Ended() && !was.Ended(), was.Agent != "" && now.Agent == ""
-	if ends && FailsRepeatedly(now) { // it is in no loop any more
+	if ends && FailsRepeatedly(now) { // it is no longer in a crash loop
 		now.Keelson.EarlierFailure = nil
 	}
 	for _, f := range statusFields {
-		if (ends && f.untilEnded) || (unbinds && f.untilUnbound) {
+		expires := (ends && f.untilEnded) || (unbinds && f.untilUnbound)
+		if expires {
 			f.in(now).SetZero()
 		}
 	}
 	omitIfEmpty(now)
 }
 
-// omitIfEmpty drops a Keelson that says nothing. A unit that has never run gets none just to repeat its reason.
+// omitIfEmpty drops a Keelson that holds no information. A unit that has never run gets none just to repeat its reason.
 func omitIfEmpty(s *agent.UnitStatus) {
 	e := *s.Keelson
 	if s.Agent == "" && unitstate.Cause(e.Cause) == impliedCause(s) {
@@ -182,10 +184,10 @@ func FailsToPrepare(was, now *agent.UnitStatus) bool {
 	return now.Phase != agent.Bound || now.Reason != was.Reason || now.Message != was.Message
 }
 
-// shortMessageBytes is what a unit has paid the storage quota for in advance; see prepaid.go in package agents.
+// shortMessageBytes is the message size that is charged to the storage quota in advance; see prepaid.go in package agents.
 const shortMessageBytes = 80
 
-// ShortenMessages cuts the new messages of a unit that has an agent, if the storage quota has no room for them. Call it after Complete,
+// ShortenMessages cuts the new messages of a unit that has an agent, if the storage quota has no space for them. Call it after Complete,
 // which leaves a new LastStop unshared.
 func ShortenMessages(was, now *agent.UnitStatus, fits func(bytes int64) bool) {
 	shorten := func(message *string) {

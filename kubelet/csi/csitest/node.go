@@ -15,7 +15,7 @@ import (
 	"github.com/keelson-dev/keelson/internal/files"
 )
 
-// ephemeralKey is what Kubernetes says of volumes that stand in a pod itself.
+// ephemeralKey is the key with which Kubernetes marks inline volumes.
 const ephemeralKey = "csi.storage.k8s.io/ephemeral"
 
 // Node is the CSI Node service of one node. Create one with [Storage.Node].
@@ -25,7 +25,7 @@ type Node struct {
 	id       string
 	segments map[string]string
 
-	// With the storage's mutex held.
+	// Guarded by the storage's mutex.
 	staged    map[string]string                        // paths, by volume
 	published map[string]*csi.NodePublishVolumeRequest // by path
 }
@@ -101,7 +101,7 @@ func (n *Node) call(method, volume string) Call {
 	return Call{Method: method, Volume: volume, Node: n.id}
 }
 
-// key keeps calls about one volume on one node apart, and lets the controller service do its part.
+// key serializes the calls for one volume on one node, without blocking the Controller service.
 func (n *Node) key(volume string) string { return volume + " on node " + n.id }
 
 // attached checks that a volume may be used here.
@@ -112,10 +112,14 @@ func (n *Node) attached(id string, with map[string]string) (*volume, error) {
 		return nil, err
 	case !n.reaches(v):
 		return nil, status.Errorf(codes.FailedPrecondition, "volume %s can't be reached from node %s", id, n.id)
-	case !n.storage.config.NoAttach && !v.ephemeral && (v.attached[n.id] == nil || with[AttachmentKey] != id+"@"+n.id):
+	case n.needsAttachment(v) && (v.attached[n.id] == nil || with[AttachmentKey] != id+"@"+n.id):
 		return nil, status.Errorf(codes.FailedPrecondition, "volume %s is not attached to node %s, or publish_context is not what attaching returned", id, n.id)
 	}
 	return v, nil
+}
+
+func (n *Node) needsAttachment(v *volume) bool {
+	return !n.storage.config.NoAttach && !v.ephemeral
 }
 
 // NodeStageVolume implements csi.NodeServer.
@@ -228,7 +232,7 @@ func (n *Node) NodePublishVolume(ctx context.Context, r *csi.NodePublishVolumeRe
 	})
 }
 
-// mayPublish checks a request against what is there.
+// mayPublish validates a request against the node's state.
 func (n *Node) mayPublish(r *csi.NodePublishVolumeRequest) (*volume, error) {
 	v, err := n.attached(r.VolumeId, r.PublishContext)
 	if err != nil {
@@ -237,7 +241,8 @@ func (n *Node) mayPublish(r *csi.NodePublishVolumeRequest) (*volume, error) {
 	if v.block != (r.VolumeCapability.GetBlock() != nil) {
 		return nil, status.Errorf(codes.InvalidArgument, "volume %s has the other access type", r.VolumeId)
 	}
-	if at := n.staged[r.VolumeId]; !n.storage.config.NoStage && !v.ephemeral && (at == "" || at != r.StagingTargetPath) {
+	needsStaging := !n.storage.config.NoStage && !v.ephemeral
+	if at := n.staged[r.VolumeId]; needsStaging && (at == "" || at != r.StagingTargetPath) {
 		return nil, status.Errorf(codes.FailedPrecondition, "volume %s is not staged at %q", r.VolumeId, r.StagingTargetPath)
 	}
 	for at, other := range n.published {
@@ -251,7 +256,7 @@ func (n *Node) mayPublish(r *csi.NodePublishVolumeRequest) (*volume, error) {
 	return v, nil
 }
 
-// makeEphemeral makes the volume that a pod brings with it.
+// makeEphemeral creates an inline ephemeral volume.
 func (n *Node) makeEphemeral(id string) error {
 	s := n.storage
 	s.mu.Lock()
@@ -306,7 +311,7 @@ func (n *Node) NodeUnpublishVolume(ctx context.Context, r *csi.NodeUnpublishVolu
 	})
 }
 
-// at finds the volume that is at a path.
+// at returns the volume at a path.
 func (n *Node) at(id, path string) (*volume, error) {
 	switch {
 	case id == "":

@@ -8,7 +8,7 @@ import (
 	corev1 "k8s.io/api/core/v1"
 )
 
-// Harm is what evicting a set of units does. The zero value is that of no eviction. A larger set always does more harm.
+// Harm is the cost of evicting a set of units. The zero value means no eviction. A larger set always does more harm.
 type Harm struct {
 	Violations int       // evictions that exceed a PodDisruptionBudget
 	Priority   int32     // the highest
@@ -36,7 +36,8 @@ func (h *Harm) Add(other *Harm) {
 	if other.Units == 0 {
 		return
 	}
-	if h.Units == 0 || other.Priority > h.Priority || (other.Priority == h.Priority && compareLoss(other, h) > 0) {
+	otherIsWorse := h.Units == 0 || other.Priority > h.Priority || (other.Priority == h.Priority && compareLoss(other, h) > 0)
+	if otherIsWorse {
 		h.Priority, h.Cost, h.Started = other.Priority, other.Cost, other.Started
 	}
 	h.Violations += other.Violations
