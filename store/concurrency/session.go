@@ -25,8 +25,8 @@ type Store interface {
 type SessionConfig struct {
 	// TTL is how long the session's locks are held after its process dies or is partitioned. Zero means one minute;
 	// other values below one second are rejected. Use at least 10 seconds for a session that must survive
-	// the crash of a replicated store's leader: the election takes up to three seconds, or more after a split vote, and a
-	// third of the TTL may have passed since the last renewal.
+	// the crash of a replicated store's leader: a renewal can then take five seconds, or more after a split vote, and a
+	// third of the TTL may have passed since the last one. Each election of the store starts a TTL below ten minutes over.
 	TTL time.Duration
 	// Lease is the ID of an existing lease to resume, along with its locks, its leaderships and its original TTL. The
 	// session that held it must have ended, because the store cannot distinguish two sessions with the same lease. Zero
