@@ -128,6 +128,9 @@ func TestRead(t *testing.T) {
 	require.NoError(t, err)
 	_, err = Read(dir)
 	require.ErrorIs(t, err, fault.ErrLocked)
+	for _, s := range l.segments {
+		require.NoError(t, s.file.Close())
+	}
 	require.NoError(t, l.lock.Close())
 	for _, name := range []string{newName, newEndName, freeName(77)} {
 		require.NoError(t, os.WriteFile(filepath.Join(dir, dirName, name), []byte("x"), 0o600))
