@@ -75,11 +75,10 @@ func (k *Kubelet) writeNode(ctx context.Context, status *corev1.NodeStatus) (*co
 		if n.Spec.ProviderID != "" && len(old.Addresses) > 0 {
 			n.Status.Addresses = old.Addresses // its cloud knows them
 		}
-		for _, c := range old.Conditions {
-			if !slices.ContainsFunc(n.Status.Conditions, func(o corev1.NodeCondition) bool { return o.Type == c.Type }) {
-				n.Status.Conditions = append(n.Status.Conditions, c)
-			}
-		}
+		others := slices.DeleteFunc(slices.Clone(old.Conditions), func(c corev1.NodeCondition) bool {
+			return slices.ContainsFunc(status.Conditions, func(own corev1.NodeCondition) bool { return own.Type == c.Type })
+		})
+		n.Status.Conditions = append(others, n.Status.Conditions...) // scripts expect Ready to be the last
 		stamp(&n.Status, &old, time.Now())
 		return nil
 	})

@@ -40,6 +40,27 @@ func TestWhatOthersSayOfANodeStays(t *testing.T) {
 	})
 }
 
+// Scripts such as kind's read a node's readiness from conditions[-1], also after a network plugin has added its own condition.
+func TestReadyIsTheLastCondition(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		n := newNode(t, runtimetest.New(runtimetest.Config{}))
+		controllertest.WaitFor(n.cp, kind.Node, "", "n1", func(n *corev1.Node) bool { return len(n.Status.Conditions) > 0 })
+		controllertest.MutateStatus(n.cp, kind.Node, "", "n1", func(n *corev1.Node) {
+			calico := corev1.NodeCondition{Type: corev1.NodeNetworkUnavailable, Status: corev1.ConditionFalse}
+			deadlock := corev1.NodeCondition{Type: "KernelDeadlock", Status: corev1.ConditionFalse}
+			n.Status.Conditions = append(slices.Insert(n.Status.Conditions, 0, calico), deadlock)
+		})
+		time.Sleep(time.Hour)
+		var types []corev1.NodeConditionType
+		for _, c := range controllertest.Get(n.cp, kind.Node, "", "n1").Status.Conditions {
+			types = append(types, c.Type)
+		}
+		require.Equal(t, []corev1.NodeConditionType{
+			corev1.NodeNetworkUnavailable, "KernelDeadlock", corev1.NodeMemoryPressure, corev1.NodeDiskPressure, corev1.NodePIDPressure, corev1.NodeReady,
+		}, types)
+	})
+}
+
 // TestNodeMetadata has what network plugins and older manifests find on any node, also on one that was there before.
 func TestNodeMetadata(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {

@@ -376,6 +376,8 @@ func TestRoutes(t *testing.T) {
 		<-time.After(time.Minute)
 		require.Equal(t, "a=10.244.0.0/24 b=10.244.1.0/24", routes())
 		require.Equal(t, "False RouteCreated", unavailable("a"))
+		conditions := controllertest.Get(cp, kind.Node, "", "a").Status.Conditions
+		require.Equal(t, corev1.NodeReady, conditions[len(conditions)-1].Type, "scripts read conditions[-1]")
 		require.Contains(t, reasons(cp, "a")+reasons(cp, "b"), "FailedToCreateRoute")
 		controllertest.Delete(cp, kind.Node, "", "a")
 		require.Equal(t, "b=10.244.1.0/24", routes())

@@ -103,7 +103,7 @@ func (r *routes) tell(ctx context.Context, n *corev1.Node, failure error) error 
 		want.LastHeartbeatTime = want.LastTransitionTime
 		i := slices.IndexFunc(now.Status.Conditions, func(c corev1.NodeCondition) bool { return c.Type == want.Type })
 		if i < 0 {
-			now.Status.Conditions = append(now.Status.Conditions, want)
+			now.Status.Conditions = slices.Insert(now.Status.Conditions, 0, want) // scripts expect Ready to be the last
 			return
 		}
 		now.Status.Conditions[i] = want
