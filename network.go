@@ -145,7 +145,7 @@ func (c *Cluster) warnUnenforced() admission.Plugin {
 			switch info := node.Status.NodeInfo; {
 			case strings.HasPrefix(info.ContainerRuntimeVersion, "keelson-process:"):
 				processes = append(processes, node.Name)
-			case strings.HasSuffix(info.KubeletVersion, "+keelson") && node.Labels[enforcingLabel] == "":
+			case strings.HasSuffix(info.KubeletVersion, "+keelson") && !enforcesPolicies(node):
 				others = append(others, node.Name)
 			}
 		}
@@ -157,6 +157,13 @@ func (c *Cluster) warnUnenforced() admission.Plugin {
 		}
 		return nil
 	}}
+}
+
+// enforcesPolicies reports whether a node has a PolicyEnforcer, or a network plugin that is known to be one and reports that it runs.
+func enforcesPolicies(node *corev1.Node) bool {
+	return node.Labels[enforcingLabel] != "" || slices.ContainsFunc(node.Status.Conditions, func(c corev1.NodeCondition) bool {
+		return c.Type == corev1.NodeNetworkUnavailable && (c.Reason == "CalicoIsUp" || c.Reason == "CiliumIsUp")
+	})
 }
 
 func nodeNames(names []string) string {

@@ -65,6 +65,29 @@ func TestNetworkPolicyWiring(t *testing.T) {
 	})
 }
 
+func TestNoPolicyWarningWithAnEnforcingPlugin(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		cluster := start(t, keelson.Config{Nodes: []keelson.NodeConfig{{Name: "n", Runtime: runtimetest.New(runtimetest.Config{})}}})
+		time.Sleep(time.Minute)
+		for reason, warnings := range map[string]int{"CalicoIsUp": 0, "CiliumIsUp": 0, "CalicoIsDown": 1, "FlannelIsUp": 1} {
+			_, err := client.For(cluster.Client(), kind.Node).MutateStatus(t.Context(), "", "n", func(n *corev1.Node) error {
+				n.Status.Conditions = []corev1.NodeCondition{
+					{Type: corev1.NodeNetworkUnavailable, Status: corev1.ConditionFalse, Reason: reason},
+				}
+				return nil
+			})
+			require.NoError(t, err)
+			time.Sleep(time.Minute)
+
+			policy := kind.NetworkPolicy.New()
+			policy.Namespace, policy.GenerateName = "default", "deny-"
+			response, err := cluster.Client().Do(t.Context(), client.For(cluster.Client(), kind.NetworkPolicy).CreateRequest(policy))
+			require.NoError(t, err)
+			require.Len(t, response.Warnings, warnings, reason)
+		}
+	})
+}
+
 func TestProcessPodsCannotBeIsolated(t *testing.T) {
 	_, err := keelson.New(keelson.Config{Nodes: []keelson.NodeConfig{{Name: "n", NetworkPolicy: &listingEnforcer{}}}})
 	require.ErrorContains(t, err, "NetworkPolicy: pods of the process runtime")
