@@ -56,7 +56,8 @@ func TestReadyIsTheLastCondition(t *testing.T) {
 			types = append(types, c.Type)
 		}
 		require.Equal(t, []corev1.NodeConditionType{
-			corev1.NodeNetworkUnavailable, "KernelDeadlock", corev1.NodeMemoryPressure, corev1.NodeDiskPressure, corev1.NodePIDPressure, corev1.NodeReady,
+			corev1.NodeNetworkUnavailable, "KernelDeadlock",
+			corev1.NodeMemoryPressure, corev1.NodeDiskPressure, corev1.NodePIDPressure, corev1.NodeReady,
 		}, types)
 	})
 }
