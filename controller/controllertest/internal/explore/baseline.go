@@ -72,6 +72,11 @@ func (s *search) prepare(p plan, script *script) *reference {
 	case later.inconclusive:
 		problems = nil
 	}
+	if script == nil && base.script != nil && s.offline == nil {
+		s.noteOffline(problems)
+	}
+	ref.offline = s.offline
+	problems = slices.DeleteFunc(problems, base.needsApplication)
 	s.reportEach(evidence{run: base, problems: problems, check: check})
 	s.report(evidence{run: long, problems: long.repeatedNoOps(), check: (*Run).repeatedNoOps})
 	s.reportRepeated(long)
@@ -82,7 +87,8 @@ func (s *search) prepare(p plan, script *script) *reference {
 	})
 	if base.script != nil && !active && !broken && base.firstActiveStep(1) < 0 {
 		s.err = errors.New("the controller has written nothing for the samples" +
-			cmp.Or(base.missingSamples(), ": does it watch their kinds and their namespace?"))
+			cmp.Or(base.missingSamples(), ": does it watch their kinds and their namespace?") +
+			"\nIf it acts only at certain times, write a scenario that sleeps until then: see controllertest.Explore")
 	}
 	if broken || s.err != nil {
 		return nil

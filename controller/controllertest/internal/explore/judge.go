@@ -88,7 +88,7 @@ func (r *Run) compare(other *Run, i int) []problem {
 	}
 	out = withoutPlacement(out, stage{run: r, step: i}, stage{run: other, step: i})
 	return slices.DeleteFunc(out, func(p problem) bool {
-		return r.ignored(p.object, cmp.Or(p.aspect, p.check)) || r.follows(p, got, want)
+		return r.ignored(p.object, cmp.Or(p.aspect, p.check)) || r.follows(p, got, want) || r.needsApplication(p)
 	})
 }
 

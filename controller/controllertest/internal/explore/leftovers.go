@@ -33,8 +33,10 @@ func (r *Run) failures() []problem {
 // isRejection reports whether an error says that the API server has rejected a write. Controllers often wrap only the text of an error.
 func isRejection(err error) bool {
 	return apierrors.IsAlreadyExists(err) || apierrors.IsConflict(err) || apierrors.IsInvalid(err) ||
-		strings.Contains(err.Error(), `" is invalid: `)
+		strings.Contains(err.Error(), invalidMark)
 }
+
+const invalidMark = `" is invalid: `
 
 // leftovers finds what is stuck or orphaned at the end of a run.
 func (r *Run) leftovers() []problem {

@@ -143,8 +143,13 @@ func byCheck(problems []problem) [][]problem {
 	return out
 }
 
-// reportable sorts problems, and drops those that the scenario ignores.
+// reportable sorts problems, and drops those that the scenario ignores or that are not the controller's fault.
 func (r *Run) reportable(problems []problem) []problem {
+	return slices.DeleteFunc(r.unignored(problems), r.needsApplication)
+}
+
+// unignored sorts problems, and drops those that the scenario ignores.
+func (r *Run) unignored(problems []problem) []problem {
 	ignored := func(p problem) bool { return r.ignored(p.object, p.aspect) || r.ignored(p.object, p.check) }
 	return sorted(slices.DeleteFunc(problems, ignored))
 }

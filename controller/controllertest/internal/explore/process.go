@@ -212,7 +212,7 @@ func (p *Process) Reconciling(key string) {
 
 // Failed tells the run that a reconcile has failed and will be retried.
 func (p *Process) Failed(key string, err error) {
-	p.locked(func(r *Run) { r.failing["controller "+key] = err })
+	p.locked(func(r *Run) { r.failing["controller "+key], r.rate.failure = err, err })
 }
 
 // Panicked tells the run that the process has panicked.
@@ -263,6 +263,8 @@ type rate struct {
 	since  time.Time
 	total  int
 	counts map[string]int
+
+	failure error // of the latest reconcile that has failed
 }
 
 // throttle slows down an action that repeats while a fault holds something back. Such a loop, as of creating an object that
@@ -287,7 +289,11 @@ func (r *Run) count(action string, limit int) {
 	}
 	r.rate.total++
 	if r.rate.counts[action]++; r.rate.counts[action] >= limit || r.rate.total >= maxActions {
-		r.fail(problem{check: checkWrites, text: fmt.Sprintf("%s happened %d times within %v: does a controller react to its own writes, or do two undo each other's?",
-			action, r.rate.counts[action], time.Since(r.rate.since).Round(time.Millisecond))})
+		text := fmt.Sprintf("%s happened %d times within %v: does a controller react to its own writes, or do two undo each other's?",
+			action, r.rate.counts[action], time.Since(r.rate.since).Round(time.Millisecond))
+		if r.rate.failure != nil {
+			text += fmt.Sprintf("\nmeanwhile, a reconcile has failed: %v", r.rate.failure)
+		}
+		r.fail(problem{check: checkWrites, text: text})
 	}
 }

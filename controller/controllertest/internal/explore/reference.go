@@ -12,7 +12,8 @@ type reference struct {
 	usual []*Run // the base run and those with other seeds
 	long  *Run   // that has waited long after each step
 
-	script *script // of those runs; nil if the user has written the steps
+	script  *script  // of those runs; nil if the user has written the steps
+	offline []string // as in search
 
 	orphans      map[string]bool // objects that outlive what they were created for
 	subjects     map[string]bool

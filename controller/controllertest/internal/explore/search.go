@@ -80,6 +80,8 @@ type search struct {
 	severalNodes bool
 	usesNodes    bool // in some run so far
 
+	offline []string // the controllers that fail for lack of their application; see noteOffline
+
 	program     *source.Program // of a derived scenario
 	coverage    coverageRequest
 	hasCoverage bool // the first runs have raised it, so it guides the search
@@ -127,6 +129,7 @@ func Search(t *testing.T, cfg Config, scenario func(testing.TB), announce func(*
 	}
 	// The live heap is small and each run allocates much, so the collector would otherwise take a fifth of the time.
 	defer runtime.KeepAlive(make([]byte, ballastBytes))
+	initResolver(t.Context())
 	s.coverage = s.newCoverageRequest()
 	s.serveCoverageRequest()
 	s.wide = isWide(cfg, accepted)

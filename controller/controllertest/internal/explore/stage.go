@@ -128,20 +128,24 @@ func (s stage) warning(other stage) string {
 
 // failures returns the reconciles that keep failing with an error that counts.
 func (s stage) failures(counts func(error) bool) []problem {
+	return s.run.reportable(s.failing(counts))
+}
+
+func (s stage) failing(counts func(error) bool) []problem {
 	var out []problem
 	for key, err := range s.rest().failing {
 		if counts(err) {
 			out = append(out, found(checkErrors, s.run.keyName(key), "keeps failing, and no condition says so: %v", err))
 		}
 	}
-	return s.run.reportable(out)
+	return out
 }
 
 func anyError(error) bool { return true }
 
 // failure returns the error of a reconcile that keeps failing, or an empty string.
 func (s stage) failure() string {
-	if problems := s.failures(anyError); len(problems) > 0 {
+	if problems := s.run.unignored(s.failing(anyError)); len(problems) > 0 {
 		return problems[0].text
 	}
 	return ""

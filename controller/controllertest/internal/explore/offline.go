@@ -1,0 +1,57 @@
+package explore
+
+import (
+	"context"
+	"errors"
+	"net"
+	"regexp"
+	"slices"
+	"strings"
+)
+
+// initResolver has the package net create the channels that it creates at its first lookup. If a controller looked up its application
+// first, they would belong to that run's bubble, and using them in the next run would end the process. Nothing is sent.
+func initResolver(ctx context.Context) {
+	dial := func(context.Context, string, string) (net.Conn, error) { return nil, errors.ErrUnsupported }
+	_, _ = (&net.Resolver{PreferGo: true, Dial: dial}).LookupHost(ctx, "localhost")
+	_, _ = net.DefaultResolver.LookupPort(ctx, "tcp", "http") // for the channel that limits calls to the C library
+}
+
+// connectionError matches the errors of the package net for a connection that cannot be opened. Controllers often wrap only their text.
+var connectionError = regexp.MustCompile(`\bdial (tcp|udp|unix)[46]?\b`)
+
+// noteOffline looks at the lasting problems of the unchanged samples. If a controller cannot connect to the application that it manages,
+// the cause is that pods do not run, and other controllers that fail probably wait for it. If all can connect, the test has a fake, and
+// a failure to connect in another run is a finding.
+func (s *search) noteOffline(problems []problem) {
+	failures := slices.DeleteFunc(slices.Clone(problems), func(p problem) bool { return p.check != checkErrors })
+	i := slices.IndexFunc(failures, func(p problem) bool { return connectionError.MatchString(p.text) })
+	if i < 0 {
+		return
+	}
+	for _, p := range failures {
+		s.offline = append(s.offline, p.subject())
+	}
+	s.offline = slices.Compact(s.offline)
+	const text = "the controller cannot connect to its application, so the code after such calls does not run, and edits are not " +
+		"compared: give it an in-memory fake\n  %s: %s\n  errors are not judged for: %s"
+	s.notice(text, failures[i].object, shorten(failures[i].text, 300), strings.Join(s.offline, ", "))
+}
+
+// needsApplication reports whether a problem may go away if the application runs. The caller holds mu, or the run has ended.
+func (r *Run) needsApplication(p problem) bool {
+	if len(r.ref.offline) == 0 {
+		return false
+	}
+	if p.check == checkErrors {
+		return connectionError.MatchString(p.text) || (slices.Contains(r.ref.offline, p.subject()) && !strings.Contains(p.text, invalidMark))
+	}
+	s, i := r.now()
+	if p.check != checkFinalizer || s.rest == nil {
+		return false
+	}
+	_, name, _ := strings.Cut(p.object, " ")
+	return slices.ContainsFunc(stage{run: r, step: i}.failing(anyError), func(failure problem) bool {
+		return strings.HasSuffix(failure.object, " "+name) && connectionError.MatchString(failure.text)
+	})
+}
