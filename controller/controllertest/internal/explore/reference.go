@@ -37,13 +37,23 @@ func newReference() *reference {
 	}
 }
 
-func (ref *reference) drops(kind, path string) bool {
+// dropper returns a function that reports whether a path is within a dropped one. It is called for each field of each state, and
+// hundreds of paths may be dropped, so it looks up the path's prefixes, and matches only the patterns.
+func (ref *reference) dropper() func(kind, path string) bool {
+	var patterns []field
 	for f := range ref.dropped {
-		if f.kind == kind && within(path, f.path) {
-			return true
+		if strings.Contains(f.path, "*") {
+			patterns = append(patterns, f)
 		}
 	}
-	return false
+	return func(kind, path string) bool {
+		for end := len(path); end >= 0; end = strings.LastIndexAny(path[:end], ".[") {
+			if ref.dropped[field{kind: kind, path: path[:end]}] {
+				return true
+			}
+		}
+		return slices.ContainsFunc(patterns, func(f field) bool { return f.kind == kind && within(path, f.path) })
+	}
 }
 
 // learnNames finds the names that differ between two fault-free runs, beyond those that the API server generates.

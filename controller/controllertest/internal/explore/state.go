@@ -136,10 +136,10 @@ func (r *Run) state(s *snapshot, subjects map[string]bool) state {
 		all[name].add("", r.valueOf(o), rename)
 	}
 	// A value that varies, such as a password, is replaced with the first place that has it, so that copies must still agree.
-	places := map[string]string{}
+	places, drops := map[string]string{}, r.ref.dropper()
 	for _, name := range slices.Sorted(maps.Keys(all)) {
 		g, f := out[name], all[name]
-		maps.DeleteFunc(f, func(path string, _ []string) bool { return r.ref.drops(g.kind, path) || r.ignored(name, path) })
+		maps.DeleteFunc(f, func(path string, _ []string) bool { return drops(g.kind, path) || r.ignored(name, path) })
 		for _, path := range slices.Sorted(maps.Keys(f)) {
 			if !r.ref.varies[field{g.kind, path}] {
 				continue
