@@ -172,7 +172,9 @@ func (l *reconcileLog) Error(err error, message string, values ...any) {
 			}
 		}
 		l.process.Panicked(strings.Join(text, "\n"))
-	case message != "Reconciler error" || err == nil || strings.HasPrefix(err.Error(), "terminal error"):
+	case message != "Reconciler error":
+		l.process.Logged(err)
+	case err == nil || strings.HasPrefix(err.Error(), "terminal error"):
 	case strings.HasPrefix(err.Error(), "panic: "):
 		l.process.Panicked(err.Error())
 	default:

@@ -6,8 +6,11 @@ import (
 	"fmt"
 	"net"
 	"slices"
+	"strings"
+	"sync/atomic"
 	"testing"
 
+	"github.com/go-logr/logr"
 	"github.com/stretchr/testify/require"
 	corev1 "k8s.io/api/core/v1"
 
@@ -124,4 +127,25 @@ func TestHotLoopShowsTheError(t *testing.T) {
 	require.Len(t, report.Findings, 1, report)
 	require.Equal(t, "writes", report.Findings[0].Check)
 	require.Contains(t, report.Findings[0].String(), errDial.Error())
+}
+
+func TestChangeMayWaitForTheApplication(t *testing.T) {
+	for logged, want := range map[error]int{errDial: 0, errors.New("other"): 1} {
+		var logger atomic.Pointer[logr.Logger]
+		operator := formOperator(t, func(ctx context.Context, c client.Client, f *form) error {
+			if f.Generation > 1 {
+				logger.Load().Error(logged, "cannot drain the instance")
+			}
+			return copyForm("a")(ctx, c, f)
+		})
+		main := operator.Main
+		operator.Main = func(ctx context.Context, p managertest.Process) error {
+			logger.Store(&p.Logger)
+			return main(ctx, p)
+		}
+		operator.Values = map[string][]any{"spec.a": {6}, "spec.b": {}, "spec.c": {}, "spec.d": {}}
+		report := operator.Search(t)
+		require.Len(t, report.Findings, want, report)
+		require.Equal(t, want == 0, strings.Contains(report.String(), "spec.a: the controller cannot connect"), report)
+	}
 }

@@ -75,7 +75,8 @@ func (c comparison) refusal() (reason string, refused bool) {
 			return "existing pods keep their spec, as those of a ReplicaSet do", true
 		}
 	}
-	if reason = c.after.warning(c.usual); reason != "" && c.after.failure() == "" && len(c.problems()) > 0 {
+	reason = cmp.Or(c.after.warning(c.usual), c.after.unreached())
+	if reason != "" && c.after.failure() == "" && len(c.problems()) > 0 {
 		return reason, true
 	}
 	return "", false

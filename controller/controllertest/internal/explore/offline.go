@@ -20,6 +20,26 @@ func initResolver(ctx context.Context) {
 // connectionError matches the errors of the package net for a connection that cannot be opened. Controllers often wrap only their text.
 var connectionError = regexp.MustCompile(`\bdial (tcp|udp|unix)[46]?\b`)
 
+// Logged tells the run about an error that the process has logged, and may not return.
+func (p *Process) Logged(err error) {
+	if err == nil || !connectionError.MatchString(err.Error()) {
+		return
+	}
+	p.locked(func(r *Run) {
+		s, _ := r.now()
+		s.unreached = err.Error()
+	})
+}
+
+// unreached returns why the controller may be waiting for its application at the end of a step, or an empty string. The search of an
+// older accepted file does not ask, so that it makes the same runs.
+func (s stage) unreached() string {
+	if text := s.run.steps[s.step].unreached; text != "" && s.run.wide {
+		return "the controller cannot connect to its application: " + text
+	}
+	return ""
+}
+
 // noteOffline looks at the lasting problems of the unchanged samples. If a controller cannot connect to the application that it manages,
 // the cause is that pods do not run, and other controllers that fail probably wait for it. If all can connect, the test has a fake, and
 // a failure to connect in another run is a finding.

@@ -252,6 +252,7 @@ func (s *search) execute(t trial) *Run {
 		s.budget.spent++
 		t.plan.nodes = s.usesNodes
 		r := &Run{trial: t, cfg: s.cfg, shared: &s.shared, ungated: s.ungated, written: maps.Clone(s.written), severalNodes: s.severalNodes}
+		r.wide = s.wide
 		began, covered := time.Now(), testing.Coverage()
 		if stalled := r.supervise(s.t, s.scenario, s.budget.end); stalled != nil {
 			if stalled.mutex && !s.ungated { // the holder of the mutex waits at the gate

@@ -36,6 +36,7 @@ type step struct {
 	rejections []rejection
 	warnings   []string        // the messages of the process's Warning events
 	warned     bool            // one of those reports an error
+	unreached  string          // the latest error that the process has logged about a connection
 	events     map[string]bool // kinds of which the process got watch events
 	rest       *snapshot       // nil if the next step began before
 	revision   int64           // at rest
