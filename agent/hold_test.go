@@ -3,6 +3,8 @@ package agent_test
 import (
 	"context"
 	"fmt"
+	"os"
+	"path/filepath"
 	"testing"
 	"time"
 
@@ -193,6 +195,37 @@ func TestARestoreStartsNoIdleUnitWithATenantsData(t *testing.T) {
 		_, err = f.jobs().Get(t.Context(), "default", claimed.Name)
 		require.True(t, apierrors.IsNotFound(err), "%v", err)
 		require.Len(t, f.dataDirs(a), 2)
+	}, withGroupSets)
+}
+
+// Without lasting data, only the existence of the claim's record is synced.
+func TestAClaimIsRememberedIfAPowerCutEmptiesItsRecord(t *testing.T) {
+	testenv.Long(t)
+	inFarm(t, func(t *testing.T, f *farm) {
+		a := f.host("a")
+		f.applyCrew(1, jobSpec{})
+		restore := f.backupForData()
+		request := agent.ClaimRequest{Namespace: "default", Set: "crew", ID: "alice"}
+		claimed, err := agent.Claim(t.Context(), f.cp.Client(), agent.Units[*job]{Kind: jobs, Sets: groupSets.Kind()}, request, nil)
+		require.NoError(t, err)
+		pass(time.Second)
+		f.crash(a)
+		f.takeHistory()
+		records, err := filepath.Glob(filepath.Join(a.cfg.DataDir, "units", "*", "*", "tenant.json"))
+		require.NoError(t, err)
+		require.Len(t, records, 1)
+		content, err := os.ReadFile(records[0])
+		require.NoError(t, err)
+		require.JSONEq(t, fmt.Sprintf("%q", claimed.UID), string(content), "which release 3444bd18 reads")
+		require.NoError(t, os.Truncate(records[0], 0))
+
+		restore()
+		f.setCut(false, "a")
+		f.boot(a.cfg)
+		pass(2 * timeout)
+		history := f.takeHistory()
+		require.Len(t, history, 1)
+		require.NotContains(t, history[0], claimed.Name)
 	}, withGroupSets)
 }
 

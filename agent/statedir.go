@@ -7,6 +7,7 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
+	"runtime"
 
 	"go.uber.org/zap"
 
@@ -75,8 +76,29 @@ func (d stateDir) Save(name string, value any) error {
 	})
 }
 
-func (d stateDir) saveOrWarn(name string, value any) {
-	if err := d.Save(name, value); err != nil {
+// mark is Save for a file of which only the existence must survive a power cut. It waits for the directory, and not for the content.
+func (d stateDir) mark(name string, value any) error {
+	if runtime.GOOS == "windows" || !d.has("") { // Windows cannot sync a directory
+		return d.Save(name, value)
+	}
+	data, err := json.Marshal(value)
+	if err != nil {
+		return err
+	}
+	return d.disk.Write(func() error {
+		dir, err := os.OpenRoot(d.path)
+		if err != nil {
+			return err
+		}
+		defer func() { _ = dir.Close() }()
+		return cmp.Or(dir.WriteFile(name, data, 0o600), files.SyncDir(dir, "."))
+	})
+}
+
+func (d stateDir) saveOrWarn(name string, value any) { d.warnUnsaved(d.Save(name, value)) }
+
+func (d stateDir) warnUnsaved(err error) {
+	if err != nil {
 		d.log.Warn("cannot save the unit's local state, which a restart of the agent needs", zap.Error(err))
 	}
 }

@@ -18,18 +18,33 @@ const tenantFile = "tenant.json"
 // files, so it never starts as an idle one, and the arbiter has it replaced.
 type tenancy struct {
 	*binding
-	home    stateDir // of tenantFile
+	data    *stateDir // that of the lasting data, or nil
 	claimed atomic.Bool
 }
 
 func newTenancy(b *binding, unit kind.Instance, data *unitData) *tenancy {
-	t := &tenancy{binding: b, home: b.dir}
+	t := &tenancy{binding: b}
 	if data.root != "" {
-		t.home.path = data.root
+		t.data = &stateDir{path: data.root, disk: b.dir.disk, log: b.log}
+	}
+	t.claimed.Store(inSet(unit) && t.isRecorded(unit.GetUID()))
+	return t
+}
+
+func (t *tenancy) isRecorded(unit types.UID) bool {
+	if t.data == nil {
+		return t.dir.has(tenantFile)
 	}
 	var uid types.UID
-	t.claimed.Store(inSet(unit) && t.home.Load(tenantFile, &uid) && uid == unit.GetUID())
-	return t
+	return t.data.Load(tenantFile, &uid) && uid == unit
+}
+
+// record needs the UID to be durable only with lasting data, which another unit can get. Release 3444bd18 reads it in both places.
+func (t *tenancy) record(unit types.UID) error {
+	if t.data == nil {
+		return t.dir.mark(tenantFile, unit)
+	}
+	return t.data.Save(tenantFile, unit)
 }
 
 func inSet(unit kind.Instance) bool     { return unit.GetLabels()[SetLabel] != "" }
@@ -57,7 +72,7 @@ func (t *tenancy) watch(a *attempt) {
 			return
 		}
 		t.claimed.Store(true)
-		t.home.saveOrWarn(tenantFile, a.unit.GetUID())
+		t.dir.warnUnsaved(t.record(a.unit.GetUID()))
 	}
 	for t.awaitUnit(a.ctx, t.forgotten) {
 		rungroup.Notify(t.link.runsChanged)
