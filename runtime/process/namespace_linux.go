@@ -88,8 +88,9 @@ func startInit(procDir string, stdio [3]*os.File) (*namespace, error) {
 	}
 	defer ours.Close()
 	pidfd := -1
+	// With transparent huge pages, its first allocation would zero 2 MiB, and keep them.
 	pid, err := syscall.ForkExec("/proc/self/exe", []string{"keelson-init"}, &syscall.ProcAttr{
-		Env:   []string{pidinit.Variable + "=" + procDir, "GOMAXPROCS=1", "GOGC=off"},
+		Env:   []string{pidinit.Variable + "=" + procDir, "GOMAXPROCS=1", "GOGC=off", "GODEBUG=disablethp=1"},
 		Files: []uintptr{^uintptr(0), stdio[1].Fd(), stdio[2].Fd(), theirs.Fd()},
 		Sys:   &syscall.SysProcAttr{PidFD: &pidfd},
 	})
