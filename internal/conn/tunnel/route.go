@@ -85,16 +85,20 @@ func (h *Hub) race(ctx context.Context, route Route, search hostnet.Attempt) (ne
 	default:
 		first = hostnet.Race(routeHeadStart, search, direct)
 	}
-	attempts := []hostnet.Attempt{func(ctx context.Context) (net.Conn, error) {
+	atOnce := func(ctx context.Context) (net.Conn, error) {
 		if !route.ExpectTunnel {
 			defer cancel()
 		}
 		return first(ctx)
-	}}
-	for delay := searchInterval; delay <= searchDuration; delay += searchInterval { // concurrently, since a silent member stalls each
-		attempts = append(attempts, hostnet.After(delay, search))
 	}
-	conn, err := hostnet.Race(0, attempts...)(ctx)
+	repeated := func(ctx context.Context) (net.Conn, error) { // few dials take so long, and the others need none of these goroutines
+		var attempts []hostnet.Attempt
+		for delay := time.Duration(0); delay < searchDuration; delay += searchInterval { // concurrently, since a silent member stalls each
+			attempts = append(attempts, hostnet.After(delay, search))
+		}
+		return hostnet.Race(0, attempts...)(ctx)
+	}
+	conn, err := hostnet.Race(0, atOnce, hostnet.After(searchInterval, repeated))(ctx)
 	switch {
 	case err == nil:
 		return conn, nil
