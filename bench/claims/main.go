@@ -10,7 +10,9 @@ import (
 	"os/signal"
 	"strconv"
 	"strings"
+	"time"
 
+	"github.com/keelson-dev/keelson/bench/internal/claimsite"
 	"github.com/keelson-dev/keelson/bench/internal/measure"
 )
 
@@ -48,8 +50,8 @@ func command(ctx context.Context, args []string, out io.Writer) error {
 	var sizes []int
 	for text := range strings.SplitSeq(*list, ",") {
 		size, err := strconv.Atoi(text)
-		if err != nil || size < o.claims || size > maxUnits/3 {
-			return fmt.Errorf("bench: -sizes has %q, want numbers from -claims to %d", text, maxUnits/3)
+		if err != nil || size < o.claims || size > claimsite.MaxUnits/3 {
+			return fmt.Errorf("bench: -sizes has %q, want numbers from -claims to %d", text, claimsite.MaxUnits/3)
 		}
 		sizes = append(sizes, size)
 	}
@@ -67,6 +69,25 @@ func command(ctx context.Context, args []string, out io.Writer) error {
 	_, err := fmt.Fprintf(out, "machine: %s; load average %s when the run began, and %s when it ended\n\n%s",
 		measure.Processor(), load, measure.LoadAverage(), &b)
 	return err
+}
+
+// measureSet starts a site, measures both rounds, and removes everything.
+func measureSet(ctx context.Context, o options, size int) (burst, refill measure.Sample, err error) {
+	ctx, cancel := context.WithTimeout(ctx, time.Minute+time.Duration(size)*100*time.Millisecond)
+	defer cancel()
+	site, err := claimsite.Start(ctx, claimsite.Config{Units: size, Agents: o.agents, Dir: os.TempDir()})
+	if err != nil {
+		return burst, refill, err
+	}
+	defer func() { err = errors.Join(err, site.Close()) }()
+	if burst, err = site.Claim(ctx, o.callers, o.claims); err != nil {
+		return burst, refill, err
+	}
+	if err := site.Refill(ctx); err != nil {
+		return burst, refill, err
+	}
+	refill, err = site.Claim(ctx, o.callers, o.claims)
+	return burst, refill, err
 }
 
 func row(b *strings.Builder, name string, size int, s measure.Sample, aim float64) {

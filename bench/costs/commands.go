@@ -156,7 +156,7 @@ func (w *worker) runShortJobs(ctx context.Context, n int) error {
 		if err != nil {
 			return err
 		}
-		return poll(ctx, "the job "+created.Name+" to succeed", func() (bool, error) {
+		return poll(ctx, 200*time.Millisecond, "the job "+created.Name+" to succeed", func() (bool, error) {
 			j, err := client.For(w.admin, jobs).Get(ctx, created.Namespace, created.Name)
 			if err == nil && j.Status.Phase == agent.Failed {
 				err = fmt.Errorf("the job %s has failed: %s", j.Name, j.Status.Message)
@@ -173,24 +173,9 @@ func (w *worker) holdJobs(ctx context.Context, n int) (u usage, err error) {
 			return u, err
 		}
 	}
-	err = poll(ctx, "the jobs to start", func() (bool, error) {
+	err = poll(ctx, 200*time.Millisecond, "the jobs to start", func() (bool, error) {
 		u, err = treeUsage(w.process.PID())
 		return u.commands["sleep"] == n, err
 	})
 	return u, err
-}
-
-func poll(ctx context.Context, what string, done func() (bool, error)) error {
-	ctx, cancel := context.WithTimeout(ctx, 2*time.Minute)
-	defer cancel()
-	for {
-		select {
-		case <-time.After(200 * time.Millisecond):
-		case <-ctx.Done():
-			return fmt.Errorf("wait for %s: %w", what, ctx.Err())
-		}
-		if ok, err := done(); ok || err != nil {
-			return err
-		}
-	}
 }

@@ -1,13 +1,23 @@
-// Command costs measures what a job and a write cost a control plane, and compares that with another commit in the same run:
+// Command costs measures what the main operations cost, and compares that with another commit in the same run:
 //
-//	go -C bench run ./costs -against 81e41234
-//	go -C bench run ./costs -against e733163 -jobs 0
+//	go -C bench run ./costs -against 3444bd18
+//	go -C bench run ./costs -rows wake-ups -rounds 1 -profile /tmp/profiles
 //
-// It requires Linux, and for -against git and tar. It builds itself a second time with the Keelson of that commit, so it may use only
-// API that both have; with -jobs 0, that need not include units. The two builds take turns of 125 operations, each with its own agents
-// and clients, which are the callers. The control plane is a process with default settings, and the figures are its own unless they name
-// the callers. A figure is the median of the rounds, and a ratio the median of their ratios, whose range shows the noise.
+// It requires Linux, git and tar. It builds itself a second time with the Keelson of that commit, so it may use only API that both have,
+// and leaves out the rows that the commit lacks. The two builds take short turns, each with its own control plane, agents and clients.
+// A figure is the median of the rounds, and a ratio the median of their ratios, whose range shows the noise. Writes are revisions of the
+// store.
 //
+// In these rows, one process has the control plane, the agents and the callers, and the figures include them all:
+//
+//   - claims: the burst of command claims. The CPU time includes two more seconds, in which the agents follow the claims.
+//   - wake-ups: those of command gateway. The CPU time is that of the burst, and lasts until the units are asleep again.
+//   - tunnel: the requests of command gateway to one unit.
+//
+// In the others, the control plane is a process with default settings, and the figures are its own unless they name another part:
+//
+//   - ci: a server and a runner of that commit's examples/ci get 125 jobs at a time, and run four of them at once. Each runs "echo done".
+//     The machine's CPU time includes the kernel's threads, and so needs an otherwise idle machine. The profile is the server's.
 //   - jobs: units with a spec of about 400 bytes are created over HTTPS, bound to one of 20 agents, run and reported, 16 at a time.
 //     One series has no output, and the other 2 kB for each job. Writes are revisions of the store.
 //   - writes: 16 clients create and then update pods in protobuf, and objects of 2 kB of a CRD. The live heap is read after the creates,

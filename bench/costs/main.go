@@ -1,18 +1,22 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
 	"flag"
 	"fmt"
+	"io"
 	"os"
 	"os/exec"
+	"path/filepath"
 	"slices"
 	"strconv"
 	"text/tabwriter"
 
 	"github.com/keelson-dev/keelson/bench/internal/measure"
+	"github.com/keelson-dev/keelson/bench/internal/revision"
 	"github.com/keelson-dev/keelson/runtime/process"
 )
 
@@ -23,8 +27,10 @@ func main() {
 
 // plan is what one round measures.
 type plan struct {
-	jobs, commands, objects int
-	dir, profile            string
+	rows                                             []row
+	units, ciJobs, requests, jobs, commands, objects int
+	dir, profile                                     string
+	ci                                               string // the binary of examples/ci
 }
 
 // figure is one result of a round.
@@ -36,19 +42,34 @@ type figure struct {
 func run(ctx context.Context, args []string) error {
 	var p plan
 	flags := flag.NewFlagSet("costs", flag.ContinueOnError)
+	names := flags.String("rows", "", "what to measure, separated by commas: some of "+rowNames(allRows())+
+		" (default "+defaultRows+", or "+countedRows+" with -jobs, -commands or -objects)")
+	flags.IntVar(&p.units, "units", 1000, "the number of units to claim, and to wake")
+	flags.IntVar(&p.ciJobs, "ci-jobs", 250, "the number of jobs for examples/ci")
+	flags.IntVar(&p.requests, "requests", 10000, "the number of requests through a tunnel")
 	flags.IntVar(&p.jobs, "jobs", 1000, "the number of jobs in each series, or 0")
 	flags.IntVar(&p.commands, "commands", 300, "the number of jobs that run a command in each series, or 0; -jobs 0 implies 0")
-	flags.IntVar(&p.objects, "objects", 2000, "the number of objects of each kind, or 0")
+	flags.IntVar(&p.objects, "objects", 1000, "the number of objects of each kind, or 0")
 	flags.StringVar(&p.dir, "dir", os.TempDir(), "the directory for the data")
 	flags.StringVar(&p.profile, "profile", "", "a directory for profiles of this build, which add to its CPU time")
-	rounds := flags.Int("rounds", 5, "the number of rounds")
-	against := flags.String("against", "", "a commit to compare with, or the path of another build of this command")
+	flags.StringVar(&p.ci, "ci", "", "a build of examples/ci to use instead of the working tree's")
+	rounds := flags.Int("rounds", 3, "the number of rounds")
+	against := flags.String("against", "", "a commit to compare with, or the path of another build of this command, with its ci beside it")
 	once := flags.Bool("json", false, "run one round in turns with the parent process, and print its figures as JSON")
 	if err := flags.Parse(args); err != nil {
 		return err
 	}
-	if p.jobs < 0 || p.commands < 0 || p.objects < 0 || *rounds < 1 || flags.NArg() > 0 {
-		return errors.New("want no arguments, no negative counts and at least one round")
+	if min(p.jobs, p.commands, p.objects) < 0 || min(p.units, p.ciJobs, p.requests, *rounds) < 1 || flags.NArg() > 0 {
+		return errors.New("want no arguments, no negative counts, and -units, -ci-jobs, -requests and -rounds above 0")
+	}
+	implied := defaultRows
+	flags.Visit(func(f *flag.Flag) {
+		if f.Name == "jobs" || f.Name == "commands" || f.Name == "objects" {
+			implied = countedRows
+		}
+	})
+	if err := p.chooseRows(cmp.Or(*names, implied)); err != nil {
+		return err
 	}
 	if *once {
 		parent := turns{os.Stdin, os.Stdout}
@@ -60,13 +81,13 @@ func run(ctx context.Context, args []string) error {
 }
 
 func (p *plan) round(ctx context.Context, t turns) (figures []figure, err error) {
-	for _, part := range []func(context.Context, *subject) error{p.measureJobs, p.measureWrites, p.measureCommands} {
+	for _, r := range p.rows {
 		s, err := startSubject(p, t)
 		if err != nil {
 			return nil, err
 		}
-		if err := errors.Join(part(ctx, s), s.stop()); err != nil {
-			return nil, err
+		if err := errors.Join(r.measure(p, ctx, s), s.stop()); err != nil {
+			return nil, fmt.Errorf("%s: %w", r.name, err)
 		}
 		figures = append(figures, s.figures...)
 	}
@@ -74,20 +95,30 @@ func (p *plan) round(ctx context.Context, t turns) (figures []figure, err error)
 }
 
 func (p *plan) compare(ctx context.Context, against string, rounds int) error {
+	dir, err := os.MkdirTemp("", "costs-")
+	if err != nil {
+		return err
+	}
+	defer os.RemoveAll(dir)
 	other := against
 	if _, err := os.Stat(against); against != "" && err != nil {
-		dir, err := os.MkdirTemp("", "costs-")
-		if err != nil {
+		if other, err = p.build(ctx, against, filepath.Join(dir, "other")); err != nil {
 			return err
 		}
-		defer os.RemoveAll(dir)
-		if other, err = p.build(ctx, against, dir); err != nil {
-			return fmt.Errorf("build with the commit %s: %w", against, err)
+	}
+	if p.ci == "" && p.has(ciRow) {
+		if err := revision.Build(ctx, revision.WorkingTree, dir, nil, ciPackage); err != nil {
+			return err
+		}
+		p.ci = filepath.Join(dir, "ci")
+	}
+	if p.profile != "" {
+		if err := os.MkdirAll(p.profile, 0o755); err != nil {
+			return err
 		}
 	}
 	ours, theirs := make([][]figure, rounds), make([][]figure, rounds)
 	for i := range rounds {
-		var err error
 		if other == "" {
 			ours[i], err = p.round(ctx, turns{})
 		} else {
@@ -97,13 +128,18 @@ func (p *plan) compare(ctx context.Context, against string, rounds int) error {
 			return err
 		}
 	}
-	return printTable(ours, theirs, against)
+	return printTable(os.Stdout, ours, theirs, against)
 }
 
 // roundWith runs a round in turns with another build.
 func (p *plan) roundWith(ctx context.Context, program string) (ours, theirs []figure, err error) {
-	cmd := exec.CommandContext(ctx, program, "-json", "-jobs", strconv.Itoa(p.jobs), "-objects", strconv.Itoa(p.objects), "-dir", p.dir)
-	cmd.Args = append(cmd.Args, "-commands", strconv.Itoa(p.commands))
+	cmd := exec.CommandContext(ctx, program, "-json", "-rows", rowNames(p.rows), "-dir", p.dir)
+	cmd.Args = append(cmd.Args, "-ci", filepath.Join(filepath.Dir(program), "ci"))
+	for name, count := range map[string]int{
+		"-units": p.units, "-ci-jobs": p.ciJobs, "-requests": p.requests, "-jobs": p.jobs, "-commands": p.commands, "-objects": p.objects,
+	} {
+		cmd.Args = append(cmd.Args, name, strconv.Itoa(count))
+	}
 	cmd.Stderr = os.Stderr
 	to, toErr := cmd.StdinPipe()
 	from, fromErr := cmd.StdoutPipe()
@@ -117,34 +153,45 @@ func (p *plan) roundWith(ctx context.Context, program string) (ours, theirs []fi
 	if otherErr := errors.Join(to.Close(), json.NewDecoder(from).Decode(&theirs), cmd.Wait()); otherErr != nil {
 		err = errors.Join(err, fmt.Errorf("the other build: %w", otherErr))
 	}
+	if err == nil && !slices.EqualFunc(ours, theirs, func(a, b figure) bool { return a.Name == b.Name }) {
+		err = fmt.Errorf("%s has other figures: build it from the same source of this command", program)
+	}
 	return ours, theirs, err
 }
 
-// build compiles this command in dir with the Keelson of a commit. The working directory must be in the module bench.
+// build compiles this command in dir with the Keelson of a commit, and drops the rows that it lacks.
 func (p *plan) build(ctx context.Context, commit, dir string) (program string, err error) {
-	const script = `set -e
-cd "$(dirname "$(go env GOMOD)")"
-git -C .. archive -o "$2/source.tar" "$1"
-mkdir "$2/source"
-tar -xf "$2/source.tar" -C "$2/source"
-cp go.mod go.sum "$2"
-go mod edit -replace "github.com/keelson-dev/keelson=$2/source" "$2/go.mod"
-go build -tags "$3" -mod=mod -modfile "$2/go.mod" -o "$2/costs" ./costs`
-	tags := ""
-	if p.jobs == 0 {
-		tags = "nojobs"
-	} else if exec.CommandContext(ctx, "git", "cat-file", "-e", commit+":container").Run() != nil {
-		fmt.Fprintf(os.Stderr, "costs: %s has no package container, so no commands are measured\n", commit)
-		tags, p.commands = "nocommands", 0
+	var tags []string
+	for _, r := range allRows() {
+		has, err := revision.Has(ctx, commit, r.needs)
+		if err != nil {
+			return "", err
+		}
+		if has {
+			continue
+		}
+		tags = append(tags, r.without)
+		if p.has(r.name) {
+			fmt.Fprintf(os.Stderr, "costs: %s has no %s, so the row %s is left out\n", commit, r.needs, r.name)
+			p.rows = slices.DeleteFunc(p.rows, func(chosen row) bool { return chosen.name == r.name })
+		}
 	}
-	cmd := exec.CommandContext(ctx, "sh", "-c", script, "sh", commit, dir, tags)
-	cmd.Stderr = os.Stderr
-	return dir + "/costs", cmd.Run()
+	if len(p.rows) == 0 {
+		return "", fmt.Errorf("%s has none of the rows", commit)
+	}
+	packages := []string{"./costs"}
+	if p.has(ciRow) {
+		packages = append(packages, ciPackage)
+	}
+	return filepath.Join(dir, "costs"), revision.Build(ctx, commit, dir, tags, packages...)
 }
 
-func printTable(ours, theirs [][]figure, against string) error {
-	w := tabwriter.NewWriter(os.Stdout, 0, 0, 2, ' ', 0)
-	if against != "" {
+// printTable prints the median and the range of each figure. With another build, the range is that of the ratios.
+func printTable(out io.Writer, ours, theirs [][]figure, against string) error {
+	w := tabwriter.NewWriter(out, 0, 0, 2, ' ', 0)
+	if against == "" {
+		fmt.Fprintln(w, "\tthis build\trange")
+	} else {
 		fmt.Fprintf(w, "\tthis build\t%s\tratio\trange\n", against)
 	}
 	for i, f := range ours[0] {
@@ -157,10 +204,12 @@ func printTable(ours, theirs [][]figure, against string) error {
 			}
 		}
 		fmt.Fprintf(w, "%s\t%.2f", f.Name, median(own))
+		spread := own
 		if against != "" {
-			fmt.Fprintf(w, "\t%.2f\t%.2f\t%.2f to %.2f", median(other), median(ratios), slices.Min(ratios), slices.Max(ratios))
+			spread = ratios
+			fmt.Fprintf(w, "\t%.2f\t%.2f", median(other), median(ratios))
 		}
-		fmt.Fprintln(w)
+		fmt.Fprintf(w, "\t%.2f to %.2f\n", slices.Min(spread), slices.Max(spread))
 	}
 	return w.Flush()
 }

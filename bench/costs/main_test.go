@@ -1,11 +1,14 @@
 package main
 
 import (
+	"path/filepath"
+	"strings"
 	"testing"
 
 	"github.com/stretchr/testify/require"
 
 	"github.com/keelson-dev/keelson/bench/internal/measure"
+	"github.com/keelson-dev/keelson/bench/internal/revision"
 	"github.com/keelson-dev/keelson/runtime/process"
 )
 
@@ -16,10 +19,37 @@ func TestMain(m *testing.M) {
 
 // TestTinyRun takes every step once, and asserts no cost.
 func TestTinyRun(t *testing.T) {
-	p := plan{jobs: 4, commands: 2, objects: 4, dir: t.TempDir()}
+	dir := t.TempDir()
+	require.NoError(t, revision.Build(t.Context(), revision.WorkingTree, dir, nil, ciPackage))
+	p := plan{rows: allRows(), units: 3, ciJobs: 2, requests: 4, jobs: 4, commands: 2, objects: 4, dir: dir, ci: filepath.Join(dir, "ci")}
 	figures, err := p.round(t.Context(), turns{})
 	require.NoError(t, err)
-	require.Len(t, figures, 31)
-	require.Equal(t, "job without output: CPU time, µs", figures[0].Name)
-	require.Positive(t, figures[0].Value)
+	require.Len(t, figures, 47)
+	values := map[string]float64{}
+	for _, f := range figures {
+		values[f.Name] = f.Value
+	}
+	for _, name := range []string{
+		"claim: writes", "wake-up and sleep: writes", "job of examples/ci: CPU time of the control plane, µs",
+		"request through a tunnel: allocations", "job without output: CPU time, µs",
+	} {
+		require.Positive(t, values[name], name)
+	}
+}
+
+func TestTable(t *testing.T) {
+	rounds := func(values ...float64) (all [][]figure) {
+		for _, value := range values {
+			all = append(all, []figure{{Name: "cost", Value: value}})
+		}
+		return all
+	}
+	var out strings.Builder
+	require.NoError(t, printTable(&out, rounds(1, 6, 3), rounds(2, 4, 12), "old"))
+	require.Equal(t, "this build old ratio range cost 3.00 4.00 0.50 0.25 to 1.50", strings.Join(strings.Fields(out.String()), " "))
+}
+
+func TestBadArguments(t *testing.T) {
+	require.ErrorContains(t, run(t.Context(), []string{"-rows", "claims,pods"}), `-rows has "pods", want some of claims,wake-ups`)
+	require.ErrorContains(t, run(t.Context(), []string{"-against", "no-such-commit"}), "read the commit no-such-commit")
 }

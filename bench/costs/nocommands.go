@@ -4,5 +4,5 @@ package main
 
 import "context"
 
-// measureCommands measures nothing in a build whose Keelson may be older than containers.
+// measureCommands measures nothing in a build whose Keelson is older than containers.
 func (*plan) measureCommands(context.Context, *subject) error { return nil }

@@ -47,16 +47,26 @@ func (s *Server) OpenCluster(dir string, out *Access) error {
 type Counters struct{ Allocations, Heap, Revision int64 }
 
 // Counters reads the counters, after a garbage collection if collect is set.
-func (s *Server) Counters(collect bool, out *Counters) error {
+func (s *Server) Counters(collect bool, out *Counters) (err error) {
+	*out, err = readCounters(s.client, collect)
+	return err
+}
+
+// readCounters reads the counters of this process, and of the control plane that c belongs to, unless that is nil.
+func readCounters(c client.Client, collect bool) (Counters, error) {
 	if collect {
 		runtime.GC()
 		runtime.GC() // a sync.Pool survives one
 	}
 	var stats runtime.MemStats
 	runtime.ReadMemStats(&stats)
-	page, err := client.For(s.client, kind.Namespace).List(context.Background())
-	*out = Counters{Allocations: int64(stats.Mallocs), Heap: int64(stats.HeapAlloc), Revision: page.Revision}
-	return err
+	counters := Counters{Allocations: int64(stats.Mallocs), Heap: int64(stats.HeapAlloc)}
+	if c == nil {
+		return counters, nil
+	}
+	page, err := client.For(c, kind.Namespace).List(context.Background())
+	counters.Revision = page.Revision
+	return counters, err
 }
 
 // background runs a loop for the life of the process, which exits if the loop fails.

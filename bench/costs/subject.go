@@ -1,7 +1,9 @@
 package main
 
 import (
+	"context"
 	"errors"
+	"fmt"
 	"os"
 	"path/filepath"
 	"strings"
@@ -60,11 +62,10 @@ func (s *subject) series(name string, n int, operation func(i int) error) error 
 	}
 	end, ownEnd, err := s.cpu()
 	after, countersErr := s.counters(false)
-	s.figures = append(s.figures,
-		figure{name + ": CPU time, µs", float64((end-start)/time.Microsecond) / float64(n)},
-		figure{name + ": CPU time of the callers, µs", float64((ownEnd-ownStart)/time.Microsecond) / float64(n)},
-		figure{name + ": allocations", float64(after.Allocations-before.Allocations) / float64(n)},
-		figure{name + ": writes", float64(after.Revision-before.Revision) / float64(n)})
+	s.note(name+": CPU time, µs", microseconds(end-start, n))
+	s.note(name+": CPU time of the callers, µs", microseconds(ownEnd-ownStart, n))
+	s.note(name+": allocations", float64(after.Allocations-before.Allocations)/float64(n))
+	s.note(name+": writes", float64(after.Revision-before.Revision)/float64(n))
 	return errors.Join(err, countersErr)
 }
 
@@ -89,13 +90,26 @@ func (s *subject) profiled(name string, work func() error) error {
 	if s.profile == "" {
 		return work()
 	}
-	path := filepath.Join(s.profile, strings.ReplaceAll(name, " ", "-"))
+	path := s.profilePath(name)
 	call := func(method, file string) error { return s.process.RPC.Call("Server."+method, file, new(struct{})) }
 	var own measure.Profiles
 	if err := errors.Join(call("Profile", path+".cpu"), own.Profile(path+".callers.cpu", nil)); err != nil {
 		return err
 	}
 	return errors.Join(work(), call("Profile", ""), own.Profile("", nil), call("Heap", path+".heap"), own.Heap(path+".callers.heap", nil))
+}
+
+func (s *subject) profilePath(name string) string {
+	return filepath.Join(s.profile, strings.ReplaceAll(name, " ", "-"))
+}
+
+func (s *subject) note(name string, value float64) {
+	s.figures = append(s.figures, figure{name, value})
+}
+
+// microseconds returns the share of one of n operations.
+func microseconds(total time.Duration, n int) float64 {
+	return float64(total/time.Microsecond) / float64(n)
 }
 
 // drive calls operation for each number below n. A caller stops at its first error.
@@ -112,6 +126,21 @@ func drive(n int, operation func(i int) error) error {
 	}
 	group.Wait()
 	return errors.Join(errs[:]...)
+}
+
+func poll(ctx context.Context, interval time.Duration, what string, done func() (bool, error)) error {
+	ctx, cancel := context.WithTimeout(ctx, 2*time.Minute)
+	defer cancel()
+	for {
+		select {
+		case <-time.After(interval):
+		case <-ctx.Done():
+			return fmt.Errorf("wait for %s: %w", what, ctx.Err())
+		}
+		if ok, err := done(); ok || err != nil {
+			return err
+		}
+	}
 }
 
 func connect(k https.Kubeconfig) (*https.Client, error) {

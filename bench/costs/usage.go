@@ -1,6 +1,7 @@
 package main
 
 import (
+	"fmt"
 	"os"
 	"strconv"
 	"strings"
@@ -8,6 +9,9 @@ import (
 
 	"github.com/keelson-dev/keelson/bench/internal/measure"
 )
+
+// tick is the unit of times in /proc.
+const tick = 10 * time.Millisecond
 
 // usage is that of a process and its descendants.
 type usage struct {
@@ -43,6 +47,17 @@ func treeUsage(root int) (usage, error) {
 	return total, nil
 }
 
+// machineCPU returns how long the machine's CPUs have been busy, which includes the kernel's threads and all other processes.
+func machineCPU() (time.Duration, error) {
+	content, err := os.ReadFile("/proc/stat")
+	if err != nil {
+		return 0, err
+	}
+	var user, nice, system, idle, iowait, irq, softirq time.Duration
+	_, err = fmt.Sscanf(string(content), "cpu %d %d %d %d %d %d %d", &user, &nice, &system, &idle, &iowait, &irq, &softirq)
+	return (user + nice + system + irq + softirq) * tick, err
+}
+
 // stat is a part of proc_pid_stat(5).
 type stat struct {
 	pid, parent int
@@ -51,7 +66,6 @@ type stat struct {
 }
 
 func readStat(entry string) (stat, bool) {
-	const tick = 10 * time.Millisecond
 	pid, err := strconv.Atoi(entry)
 	content, _ := os.ReadFile("/proc/" + entry + "/stat") // it may have exited
 	_, rest, _ := strings.Cut(string(content), "(")

@@ -13,6 +13,7 @@ import (
 	"strings"
 
 	"github.com/keelson-dev/keelson/bench/internal/measure"
+	"github.com/keelson-dev/keelson/bench/internal/revision"
 )
 
 // compare builds this benchmark with the working tree and with a commit, and lets the two take turns, with a process for each round.
@@ -28,7 +29,7 @@ func compare(ctx context.Context, o options) (report string, err error) {
 	all := map[string]samples{"current": {}, "other": {}}
 	for range o.rounds {
 		for binary, collected := range all {
-			data, err := output(ctx, dir, filepath.Join(dir, binary),
+			data, err := output(ctx, dir, filepath.Join(dir, binary, "gateway"),
 				"-json", "-rounds", "1", "-units", strconv.Itoa(o.units), "-duration", o.duration.String())
 			var round samples
 			if err == nil {
@@ -52,22 +53,8 @@ func compare(ctx context.Context, o options) (report string, err error) {
 }
 
 func buildBoth(ctx context.Context, dir, commit string) error {
-	top, err := output(ctx, ".", "git", "rev-parse", "--show-toplevel")
-	if err != nil {
-		return err
-	}
-	root := string(bytes.TrimSpace(top))
-	if err := os.CopyFS(filepath.Join(dir, "tree/bench/compared"), os.DirFS(filepath.Join(root, "bench/gateway"))); err != nil {
-		return err
-	}
-	archive := filepath.Join(dir, "tree.tar")
-	for _, step := range [][]string{
-		{"git", "-C", root, "archive", "--output", archive, "--end-of-options", commit},
-		{"tar", "-xf", archive, "-C", "tree"},
-		{"go", "-C", "tree/bench", "build", "-trimpath", "-o", filepath.Join(dir, "other"), "./compared"},
-		{"go", "-C", filepath.Join(root, "bench"), "build", "-trimpath", "-o", filepath.Join(dir, "current"), "./gateway"},
-	} {
-		if _, err := output(ctx, dir, step[0], step[1:]...); err != nil {
+	for name, commit := range map[string]string{"current": revision.WorkingTree, "other": commit} {
+		if err := revision.Build(ctx, commit, filepath.Join(dir, name), nil, "./gateway"); err != nil {
 			return err
 		}
 	}

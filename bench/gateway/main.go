@@ -7,14 +7,13 @@ import (
 	"flag"
 	"fmt"
 	"io"
+	"math/rand/v2"
 	"os"
 	"os/signal"
-	"slices"
-	"strconv"
 	"strings"
-	"sync"
 	"time"
 
+	"github.com/keelson-dev/keelson/bench/internal/gatewaysite"
 	"github.com/keelson-dev/keelson/bench/internal/measure"
 )
 
@@ -22,10 +21,6 @@ const (
 	wakeRateAim    = 200
 	wakeLatencyAim = 20 * time.Millisecond
 	ratioAim       = 0.8
-
-	pace           = time.Second / 50
-	wakeCallers    = 64
-	requestCallers = 32
 )
 
 type options struct {
@@ -102,16 +97,16 @@ func command(ctx context.Context, args []string, out io.Writer) error {
 func measureAll(ctx context.Context, o options) (report string, err error) {
 	ctx, cancel := context.WithTimeout(ctx, 10*time.Minute+8*time.Duration(o.rounds)*o.duration)
 	defer cancel()
-	s := &service{}
-	defer func() { err = errors.Join(err, s.stop()) }()
-	if err := s.start(ctx); err != nil {
+	site, err := gatewaysite.Start(ctx, os.TempDir())
+	if err != nil {
 		return "", err
 	}
+	defer func() { err = errors.Join(err, site.Close()) }()
 	r := results{samples: samples{}}
-	if err := measureWakeUps(ctx, s, o.units, &r); err != nil {
+	if err := measureWakeUps(ctx, site, o.units, &r); err != nil {
 		return "", fmt.Errorf("bench: wake-ups: %w", err)
 	}
-	if err := measureRequests(ctx, s, o, &r); err != nil {
+	if err := measureRequests(ctx, site, o, &r); err != nil {
 		return "", fmt.Errorf("bench: requests: %w", err)
 	}
 	if o.json {
@@ -121,36 +116,40 @@ func measureAll(ctx context.Context, o options) (report string, err error) {
 	return r.report(), nil
 }
 
-func measureWakeUps(ctx context.Context, s *service, units int, r *results) error {
-	name := func(i int) string { return "sleeper-" + strconv.Itoa(i) }
-	_, err := measure.Each(ctx, 8, units, func(ctx context.Context, _, i int) error { return s.create(ctx, name(i), true) })
-	if err == nil {
-		err = s.awaitSleep(ctx)
+func measureWakeUps(ctx context.Context, site *gatewaysite.Site, units int, r *results) (err error) {
+	if err := site.AddSleepers(ctx, units); err != nil {
+		return err
 	}
+	r.paced, err = site.WakePaced(ctx, units)
+	if err := errors.Join(err, site.AwaitSleep(ctx)); err != nil {
+		return err
+	}
+	burst, err := site.WakeBurst(ctx, units)
+	r.samples[wakeUps] = []measure.Sample{burst}
+	return errors.Join(err, site.AwaitSleep(ctx))
+}
+
+func measureRequests(ctx context.Context, site *gatewaysite.Site, o options, r *results) error {
+	ways, err := site.AddServers(ctx)
 	if err != nil {
 		return err
 	}
-	var callers sync.WaitGroup
-	began, errs := time.Now(), make([]error, units)
-	r.paced = make([]time.Duration, units)
-	for i := 0; i < units && ctx.Err() == nil; i++ {
-		due := began.Add(time.Duration(i) * pace)
-		time.Sleep(time.Until(due))
-		callers.Go(func() {
-			errs[i] = s.get(ctx, s.waker, name(i))
-			r.paced[i] = time.Since(due)
-		})
+	requests := map[string]func(context.Context) error{
+		toUnit: ways.ToUnit, toSet: ways.ToSet, toSetHTTP2: ways.ToSetHTTP2, reverseProxy: ways.ReverseProxy,
 	}
-	callers.Wait()
-	slices.Sort(r.paced)
-	if err := errors.Join(errors.Join(errs...), s.awaitSleep(ctx)); err != nil {
-		return err
+	for round := range o.rounds + 1 {
+		for figure, request := range requests {
+			get := func(ctx context.Context, _ int, _ *rand.Rand) error { return request(ctx) }
+			sample, err := measure.Drive(ctx, gatewaysite.RequestCallers, o.duration, 100, get)
+			if err != nil {
+				return err
+			}
+			if round > 0 { // the first opens the connections
+				r.samples[figure] = append(r.samples[figure], sample)
+			}
+		}
 	}
-	burst, err := measure.Each(ctx, wakeCallers, units, func(ctx context.Context, _, i int) error {
-		return s.get(ctx, s.waker, name(i))
-	})
-	r.samples[wakeUps] = []measure.Sample{burst}
-	return errors.Join(err, s.awaitSleep(ctx))
+	return nil
 }
 
 func (r *results) report() string {

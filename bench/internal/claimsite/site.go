@@ -1,4 +1,7 @@
-package main
+// Package claimsite runs a durable control plane, its agents and a set to claim from, all in this process.
+//
+// It is also built with earlier commits, so it may use only what release 2ca0ad0b has.
+package claimsite
 
 import (
 	"context"
@@ -6,6 +9,7 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
+	"slices"
 	"sync/atomic"
 	"time"
 
@@ -20,11 +24,12 @@ import (
 	"github.com/keelson-dev/keelson/controlplane"
 )
 
-const (
-	maxUnits = 100_000
+// MaxUnits is the largest size of a set.
+const MaxUnits = 100_000
 
-	// settle is the pause before a round, so that it does not compete with the end of the previous step.
-	settle = 500 * time.Millisecond
+const (
+	namespace = "default"
+	setName   = "warm"
 )
 
 type (
@@ -41,66 +46,83 @@ var (
 	units     = agent.Units[*sandbox]{Kind: sandboxes, Sets: pools.Kind()}
 )
 
-// site is a control plane with its agents and one set.
-type site struct {
-	options
-	size   int
+// Config is the size of a Site. All fields are required.
+type Config struct {
+	Units  int // idle units of the set
+	Agents int
+	Dir    string // in which it creates its own directory
+}
+
+// Site is a control plane with its agents and one set.
+type Site struct {
+	cfg    Config
 	dir    string
 	plane  *controlplane.ControlPlane
 	caller *https.Client
 	idle   atomic.Int64 // units that are ready and not claimed
 	stops  []func() error
+	rounds int
+	refill bool
 }
 
-// measureSet starts a site, measures both rounds, and removes everything.
-func measureSet(ctx context.Context, o options, size int) (burst, refill measure.Sample, err error) {
-	s := &site{options: o, size: size}
-	defer func() {
-		for i := len(s.stops) - 1; i >= 0; i-- {
-			err = errors.Join(err, s.stops[i]())
-		}
-	}()
-	ctx, cancel := context.WithTimeout(ctx, time.Minute+time.Duration(size)*100*time.Millisecond)
-	defer cancel()
-	if err := s.start(ctx); err != nil {
-		return burst, refill, err
-	}
+// Start starts a site whose set is at its maximum, and so does not replace claimed units.
+func Start(ctx context.Context, cfg Config) (*Site, error) {
+	s := &Site{cfg: cfg}
 	pool := pools.New()
-	pool.Namespace, pool.Name, pool.Spec.Spare = "default", "warm", &agent.Spare{Units: intstr.FromInt(size), Max: int32(size)}
-	if _, err := client.For(s.caller, pools).Create(ctx, pool); err != nil {
-		return burst, refill, err
+	pool.Namespace, pool.Name, pool.Spec.Spare = namespace, setName, &agent.Spare{Units: intstr.FromInt(cfg.Units), Max: int32(cfg.Units)}
+	err := s.start(ctx)
+	if err == nil {
+		_, err = client.For(s.caller, pools).Create(ctx, pool)
 	}
-	if burst, err = s.round(ctx, "burst", false); err != nil {
-		return burst, refill, err
+	if err == nil {
+		err = s.settle(ctx)
 	}
-	_, err = client.For(s.caller, pools).Mutate(ctx, pool.Namespace, pool.Name, func(pool *agent.Set[sandboxSpec]) error {
-		pool.Spec.Spare.Max = maxUnits
+	if err != nil {
+		return nil, errors.Join(err, s.Close())
+	}
+	return s, nil
+}
+
+// Close stops the site and removes its files.
+func (s *Site) Close() (err error) {
+	for _, stop := range slices.Backward(s.stops) {
+		err = errors.Join(err, stop())
+	}
+	return err
+}
+
+// Client returns the control plane's own client.
+func (s *Site) Client() client.Client { return s.plane.Client() }
+
+// Refill makes the set replace claimed units, and waits until it has replaced those so far.
+func (s *Site) Refill(ctx context.Context) error {
+	s.refill = true
+	_, err := client.For(s.caller, pools).Mutate(ctx, namespace, setName, func(pool *agent.Set[sandboxSpec]) error {
+		pool.Spec.Spare.Max = MaxUnits
 		return nil
 	})
-	if err == nil {
-		refill, err = s.round(ctx, "refill", true)
+	if err != nil {
+		return err
 	}
-	return burst, refill, err
+	return s.settle(ctx)
 }
 
-func (s *site) round(ctx context.Context, name string, refills bool) (measure.Sample, error) {
-	if err := s.awaitIdle(ctx); err != nil {
-		return measure.Sample{}, err
-	}
-	time.Sleep(settle)
+// Claim claims n units. After Refill, it lasts until their replacements are ready. The CPU time is that of this process.
+func (s *Site) Claim(ctx context.Context, callers, n int) (measure.Sample, error) {
+	s.rounds++
 	before, err := measure.Of(os.Getpid())
 	if err != nil {
 		return measure.Sample{}, err
 	}
 	began := time.Now()
-	sample, err := measure.Each(ctx, s.callers, s.claims, func(ctx context.Context, _, i int) error {
-		id := fmt.Sprint(name, "-", i)
-		_, err := agent.Claim(ctx, s.caller, units, agent.ClaimRequest{Namespace: "default", Set: "warm", ID: id}, func(box *sandbox) {
+	sample, err := measure.Each(ctx, callers, n, func(ctx context.Context, _, i int) error {
+		id := fmt.Sprint("round-", s.rounds, "-", i)
+		_, err := agent.Claim(ctx, s.caller, units, agent.ClaimRequest{Namespace: namespace, Set: setName, ID: id}, func(box *sandbox) {
 			box.Labels["tenant"], box.Spec.Owner = id, id
 		})
 		return err
 	})
-	if err == nil && refills {
+	if err == nil && s.refill {
 		err = s.awaitIdle(ctx)
 	}
 	after, usageErr := measure.Of(os.Getpid())
@@ -108,12 +130,19 @@ func (s *site) round(ctx context.Context, name string, refills bool) (measure.Sa
 	return sample, errors.Join(err, usageErr)
 }
 
+// settle waits for the idle units, and then pauses, so that a round does not compete with the end of their start.
+func (s *Site) settle(ctx context.Context) error {
+	err := s.awaitIdle(ctx)
+	time.Sleep(500 * time.Millisecond)
+	return err
+}
+
 // awaitIdle waits until the set has all its idle units.
-func (s *site) awaitIdle(ctx context.Context) error {
+func (s *Site) awaitIdle(ctx context.Context) error {
 	for {
 		time.Sleep(5 * time.Millisecond)
 		switch idle := s.idle.Load(); {
-		case idle == int64(s.size):
+		case idle == int64(s.cfg.Units):
 			return nil
 		case ctx.Err() != nil:
 			return fmt.Errorf("it has %d idle units: %w", idle, ctx.Err())
@@ -121,8 +150,8 @@ func (s *site) awaitIdle(ctx context.Context) error {
 	}
 }
 
-func (s *site) start(ctx context.Context) (err error) {
-	if s.dir, err = os.MkdirTemp("", "bench"); err != nil {
+func (s *Site) start(ctx context.Context) (err error) {
+	if s.dir, err = os.MkdirTemp(s.cfg.Dir, "bench"); err != nil {
 		return err
 	}
 	s.stops = append(s.stops, func() error { return os.RemoveAll(s.dir) })
@@ -150,7 +179,7 @@ func (s *site) start(ctx context.Context) (err error) {
 	all := controller.NewInformer(s.plane.Client(), sandboxes, controller.InformerConfig{})
 	all.OnChange(func(old, now *sandbox) { s.idle.Add(countIdle(now) - countIdle(old)) })
 	s.background(ctx, all.Run)
-	for i := range s.agents {
+	for i := range s.cfg.Agents {
 		if err := s.addAgent(ctx, fmt.Sprint("machine-", i)); err != nil {
 			return err
 		}
@@ -165,7 +194,7 @@ func countIdle(box *sandbox) int64 {
 	return 0
 }
 
-func (s *site) addAgent(ctx context.Context, name string) (err error) {
+func (s *Site) addAgent(ctx context.Context, name string) (err error) {
 	runner := agent.Runner[*sandbox]{Kind: sandboxes, Run: func(ctx context.Context, _ *agent.Task[*sandbox]) error {
 		<-ctx.Done()
 		return nil
@@ -193,7 +222,7 @@ func (s *site) addAgent(ctx context.Context, name string) (err error) {
 }
 
 // background calls run in a goroutine, until the site stops.
-func (s *site) background(ctx context.Context, run func(context.Context) error) {
+func (s *Site) background(ctx context.Context, run func(context.Context) error) {
 	ctx, cancel := context.WithCancel(context.WithoutCancel(ctx))
 	result := make(chan error, 1)
 	go func() { result <- run(ctx) }()

@@ -1,7 +1,9 @@
-package main
+// Package gatewaysite runs a durable control plane, two agents, gateways and their callers, all in this process.
+//
+// It is also built with earlier commits, so it may use only what release 2ca0ad0b has.
+package gatewaysite
 
 import (
-	"bytes"
 	"context"
 	"errors"
 	"fmt"
@@ -67,8 +69,9 @@ func newServer(handler http.Handler) *http.Server {
 	return server
 }
 
-// service is a control plane with agents and gateways.
-type service struct {
+// Site is a control plane with two agents, and gateways.
+type Site struct {
+	client                client.Client
 	apps                  client.Typed[*app]
 	sets                  client.Typed[*agent.Set[appSpec]]
 	waker                 string // the address of a gateway that soon lets units fall asleep
@@ -77,8 +80,28 @@ type service struct {
 	stops                 []func() error
 }
 
-func (s *service) start(ctx context.Context) error {
-	dir, err := os.MkdirTemp("", "bench")
+// Start starts a site without units. It creates its own directory in parent.
+func Start(ctx context.Context, parent string) (*Site, error) {
+	s := &Site{}
+	if err := s.start(ctx, parent); err != nil {
+		return nil, errors.Join(err, s.Close())
+	}
+	return s, nil
+}
+
+// Close stops the site and removes its files.
+func (s *Site) Close() (err error) {
+	for _, stop := range slices.Backward(s.stops) {
+		err = errors.Join(err, stop())
+	}
+	return err
+}
+
+// Client returns the control plane's own client.
+func (s *Site) Client() client.Client { return s.client }
+
+func (s *Site) start(ctx context.Context, parent string) error {
+	dir, err := os.MkdirTemp(parent, "bench")
 	if err != nil {
 		return err
 	}
@@ -91,6 +114,7 @@ func (s *service) start(ctx context.Context) error {
 		return err
 	}
 	s.background(cp.Run)
+	s.client = cp.Client()
 	for name, ports := range map[string]string{"a": "20000-25999", "b": "26000-31999"} {
 		if err := s.startAgent(ctx, cp, name, ports, filepath.Join(dir, name)); err != nil {
 			return err
@@ -113,7 +137,7 @@ func (s *service) start(ctx context.Context) error {
 	return err
 }
 
-func (s *service) startGateway(cp *controlplane.ControlPlane, route gateway.Route, idleTimeout time.Duration) (address string, err error) {
+func (s *Site) startGateway(cp *controlplane.ControlPlane, route gateway.Route, idleTimeout time.Duration) (address string, err error) {
 	g, err := gateway.New(cp.Client(), apps.Kind(), route, gateway.Config{IdleTimeout: idleTimeout})
 	if err != nil {
 		return "", err
@@ -122,7 +146,7 @@ func (s *service) startGateway(cp *controlplane.ControlPlane, route gateway.Rout
 	return s.serve(g)
 }
 
-func (s *service) startAgent(ctx context.Context, cp *controlplane.ControlPlane, name, ports, dir string) (err error) {
+func (s *Site) startAgent(ctx context.Context, cp *controlplane.ControlPlane, name, ports, dir string) (err error) {
 	machine := machines.New()
 	machine.Name = name
 	cfg := agent.Config{
@@ -146,7 +170,7 @@ func (s *service) startAgent(ctx context.Context, cp *controlplane.ControlPlane,
 	return nil
 }
 
-func (s *service) background(run func(context.Context) error) {
+func (s *Site) background(run func(context.Context) error) {
 	ctx, cancel := context.WithCancel(context.Background())
 	result := make(chan error, 1)
 	go func() { result <- run(ctx) }()
@@ -156,7 +180,7 @@ func (s *service) background(run func(context.Context) error) {
 	})
 }
 
-func (s *service) serve(handler http.Handler) (address string, err error) {
+func (s *Site) serve(handler http.Handler) (address string, err error) {
 	listener, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
 		return "", err
@@ -167,46 +191,14 @@ func (s *service) serve(handler http.Handler) (address string, err error) {
 	return listener.Addr().String(), nil
 }
 
-func (s *service) stop() (err error) {
-	for _, stop := range slices.Backward(s.stops) {
-		err = errors.Join(err, stop())
-	}
-	return err
-}
-
-func (s *service) create(ctx context.Context, name string, sleeps bool) error {
+func (s *Site) create(ctx context.Context, name string, sleeps bool) error {
 	a := &app{Spec: appSpec{Sleeps: sleeps}}
 	a.Namespace, a.Name = "default", name
 	_, err := s.apps.Create(ctx, a)
 	return err
 }
 
-// startSet creates the set, and waits until its units are ready.
-func (s *service) startSet(ctx context.Context) error {
-	set := appSets.New()
-	set.Namespace, set.Name, set.Spec.Replicas = "default", setName, new(int32(setSize))
-	set, err := s.sets.Create(ctx, set)
-	for err == nil && set.Status.ReadyReplicas < setSize {
-		time.Sleep(10 * time.Millisecond)
-		set, err = s.sets.Get(ctx, "default", setName)
-	}
-	return err
-}
-
-// awaitSleep waits until all units are asleep.
-func (s *service) awaitSleep(ctx context.Context) error {
-	for ; ; time.Sleep(200 * time.Millisecond) {
-		page, err := s.apps.List(ctx)
-		if err != nil || !slices.ContainsFunc(page.Items, func(a *app) bool { return !a.Status.Asleep() }) {
-			return err
-		}
-		if at := slices.IndexFunc(page.Items, func(a *app) bool { return a.Status.Ended() }); at >= 0 {
-			return fmt.Errorf("%s has ended: %s", page.Items[at].Name, page.Items[at].Status.Message)
-		}
-	}
-}
-
-func (s *service) awaitReady(ctx context.Context, name string) (*app, error) {
+func (s *Site) awaitReady(ctx context.Context, name string) (*app, error) {
 	for ; ; time.Sleep(10 * time.Millisecond) {
 		if a, err := s.apps.Get(ctx, "default", name); err != nil || a.Status.Available() {
 			return a, err
@@ -215,20 +207,12 @@ func (s *service) awaitReady(ctx context.Context, name string) (*app, error) {
 }
 
 // get requests the page of a unit from the proxy at an address.
-func (s *service) get(ctx context.Context, address, name string) error {
+func (s *Site) get(ctx context.Context, address, name string) error {
 	r, err := http.NewRequestWithContext(ctx, http.MethodGet, "http://"+address, nil)
 	if err != nil {
 		return err
 	}
 	return fetchPage(&s.callers, r, name)
-}
-
-func (s *service) postToSet(ctx context.Context) error {
-	r, err := http.NewRequestWithContext(ctx, http.MethodPost, "http://"+s.gateway, bytes.NewReader(page))
-	if err != nil {
-		return err
-	}
-	return fetchPage(&s.http2Callers, r, setName)
 }
 
 func fetchPage(callers *http.Transport, r *http.Request, name string) error {
