@@ -44,7 +44,8 @@ func command(ctx context.Context, args []string, out io.Writer) error {
 	if err := flags.Parse(args); err != nil {
 		return err
 	}
-	if o.claims < 1 || o.callers < 1 || o.agents < 1 || flags.NArg() > 0 {
+	inRange := o.claims >= 1 && o.callers >= 1 && o.agents >= 1
+	if !inRange || flags.NArg() > 0 {
 		return errors.New("bench: want -claims, -callers and -agents above 0, and no arguments")
 	}
 	var sizes []int

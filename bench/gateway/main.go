@@ -72,7 +72,8 @@ func command(ctx context.Context, args []string, out io.Writer) error {
 	if err := flags.Parse(args); err != nil {
 		return err
 	}
-	if o.units < 1 || o.units > 5000 || o.rounds < 1 || o.duration <= 0 || flags.NArg() > 0 {
+	inRange := o.units >= 1 && o.units <= 5000 && o.rounds >= 1 && o.duration > 0
+	if !inRange || flags.NArg() > 0 {
 		return errors.New("bench: want -units from 1 to 5000, -rounds and -duration above 0, and no arguments")
 	}
 	if o.json && o.against != "" {
