@@ -101,6 +101,7 @@ func sharedPrefix(text string, others []string) string {
 
 // learnWriters drops the fields that only the rest of the cluster has written in a run.
 func (ref *reference) learnWriters(r *Run) {
+	defer clear(r.trees) // those of all its writes take megabytes, and the search may keep the run
 	own := map[field]bool{}
 	for _, w := range r.writes() {
 		if w.actor != byCluster {
