@@ -1,14 +1,13 @@
 package placement
 
 import (
+	"crypto/sha256"
 	"net/netip"
 	"slices"
 
 	corev1 "k8s.io/api/core/v1"
 	"k8s.io/apimachinery/pkg/api/resource"
 	"k8s.io/apimachinery/pkg/labels"
-
-	"github.com/keelson-dev/keelson/internal/seeded"
 )
 
 // Complete adds what a kubelet would have set on a Node, and what samples often lack: its labels, an address and a capacity.
@@ -33,6 +32,6 @@ func Complete(node *corev1.Node) {
 
 // addressOf returns an address in 100.64.0.0/10. It depends only on the name, so that runs agree whatever the order of their Nodes.
 func addressOf(name string) string {
-	n := seeded.Number(0, name)
-	return netip.AddrFrom4([4]byte{100, 64 + byte(n>>16)%64, byte(n >> 8), 1 + byte(n)%254}).String()
+	sum := sha256.Sum256([]byte(name))
+	return netip.AddrFrom4([4]byte{100, 64 + sum[0]%64, sum[1], 1 + sum[2]%254}).String()
 }
