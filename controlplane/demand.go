@@ -6,6 +6,7 @@ import (
 
 	"github.com/keelson-dev/keelson/agent"
 	"github.com/keelson-dev/keelson/apiserver/client"
+	"github.com/keelson-dev/keelson/apiserver/kind"
 	"github.com/keelson-dev/keelson/internal/cluster/agents"
 )
 
@@ -34,4 +35,12 @@ func (a Agents) Demand(ctx context.Context, c client.Client, offer agent.Offer, 
 		return Demand{}, fmt.Errorf("controlplane: Demand: %w", err)
 	}
 	return Demand(demand), nil
+}
+
+// WithoutSuccessor forecasts a drain. It returns the units on an agent that could not start on any other now, by their kinds in Runs.
+// It lists objects and follows the rules as [Agents.Demand] does. It omits the units of sets with PerAgent, and busy units unless the
+// drain is forced.
+func (a Agents) WithoutSuccessor(ctx context.Context, c client.Client, agentName string, forced bool,
+) (map[*kind.Kind][]kind.Instance, error) {
+	return agents.Config(a).WithoutSuccessor(ctx, c, agentName, forced)
 }

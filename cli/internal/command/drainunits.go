@@ -13,7 +13,6 @@ import (
 	"github.com/keelson-dev/keelson/apiserver/kind"
 	"github.com/keelson-dev/keelson/controlplane"
 	"github.com/keelson-dev/keelson/internal/agentapi"
-	"github.com/keelson-dev/keelson/internal/cluster/agents"
 	"github.com/keelson-dev/keelson/internal/kubernetes/unknownfields"
 	"github.com/keelson-dev/keelson/internal/private"
 )
@@ -30,7 +29,7 @@ func (r *remote) noteMissingSuccessors(ctx context.Context, pool controlplane.Ag
 	if len(pool.Runs) == 0 {
 		return
 	}
-	left, err := agents.Config(pool).WithoutSuccessor(ctx, r.client, agentName, force)
+	left, err := pool.WithoutSuccessor(ctx, r.client, agentName, force)
 	if apierrors.IsForbidden(err) { // the drain needs fewer permissions, and reports other errors itself
 		r.note("Warning: cannot tell whether other agents can take the work of %s: %v", agentName, err)
 	}

@@ -16,9 +16,7 @@ type evacuee struct {
 	item *matching.Item
 }
 
-// WithoutSuccessor forecasts a drain. It returns the units on an agent that could not start on any other now, by their kinds in Runs.
-// It lists objects and follows the rules as [Config.Demand] does. It omits the units of sets with PerAgent, and busy units unless the
-// drain is forced.
+// WithoutSuccessor implements controlplane.Agents.WithoutSuccessor.
 func (c Config) WithoutSuccessor(ctx context.Context, api client.Client, agentName string, forced bool,
 ) (map[*kind.Kind][]kind.Instance, error) {
 	p, err := c.detachedPool()
