@@ -159,7 +159,7 @@ func (s *streamSocket) receive(ctx context.Context) error {
 		}
 		_, err = io.ReadFull(message, buffer[:1])
 		switch hasChannel := err == nil && kind == websocket.MessageBinary; {
-		case err != nil && err != io.EOF:
+		case err != nil && !errors.Is(err, io.EOF):
 			return err
 		case hasChannel && buffer[0] == duplex.Stdin:
 			n, err := io.CopyBuffer(ignoreErrors{s.frames.Writer(duplex.Stdin)}, message, buffer)

@@ -3,7 +3,6 @@ package managertest_test
 import (
 	"context"
 	"errors"
-	"fmt"
 	"net"
 	"slices"
 	"strings"
@@ -21,7 +20,7 @@ import (
 )
 
 // errDial has only the text of the error, as those of many controllers do.
-var errDial = fmt.Errorf("configure: %s", &net.OpError{Op: "dial", Net: "tcp", Err: errors.New("network is unreachable")})
+var errDial = errors.New("configure: " + (&net.OpError{Op: "dial", Net: "tcp", Err: errors.New("network is unreachable")}).Error())
 
 func TestSearchContinuesWithoutTheApplication(t *testing.T) {
 	operator := formOperator(t, func(ctx context.Context, c client.Client, f *form) error {
