@@ -14,6 +14,7 @@ import (
 	"github.com/keelson-dev/keelson/agent"
 	"github.com/keelson-dev/keelson/apiserver/client"
 	"github.com/keelson-dev/keelson/apiserver/kind"
+	"github.com/keelson-dev/keelson/controller"
 	"github.com/keelson-dev/keelson/controlplane"
 	"github.com/keelson-dev/keelson/internal/agentapi"
 	"github.com/keelson-dev/keelson/internal/tests/testenv"
@@ -87,6 +88,33 @@ func TestBrokenAgentIsClosedForAGrowingTime(t *testing.T) {
 			require.Zero(t, f.brokenClosure(), "it may come back repaired")
 		})
 	}
+}
+
+func TestSchedulerWaitsForTheClosuresAfterARestart(t *testing.T) {
+	var listed chan struct{}
+	holdList := func(cfg *controlplane.Config) {
+		cfg.Controllers = append(cfg.Controllers, func(m *controller.Manager) error {
+			if wait := listed; wait != nil {
+				controller.InformerFor(m, kind.Untyped(machines.Kind())).OnChange(func(_, _ kind.Instance) { <-wait })
+			}
+			return nil
+		})
+	}
+	inFarm(t, func(t *testing.T, f *farm) {
+		f.sizedHost("able", 3) // it is listed first
+		f.sizedHost("broken", 1)
+		f.enqueue("j", 15, jobSpec{Seconds: 13}, false)
+		pass(12 * time.Second)
+		require.NotZero(t, f.brokenClosure())
+		failed := f.countPhases()[agent.Failed]
+
+		f.stop()
+		listed = make(chan struct{})
+		time.AfterFunc(5*time.Second, func() { close(listed) })
+		f.start()
+		pass(10 * time.Second)
+		require.Equal(t, failed, f.countPhases()[agent.Failed])
+	}, holdList)
 }
 
 func TestClosedAgentTakesWhatNoOtherMatches(t *testing.T) {

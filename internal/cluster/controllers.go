@@ -181,11 +181,8 @@ func (c *Core) NewTerm() error {
 		if t.Scheduler != nil && t.Elected {
 			m.Add(t.Scheduler)
 		}
-		for _, s := range t.pools {
-			m.Add(s)
-		}
 		c.addEventPruner(m)
-		return c.agents.ReportObstacles(m, t.pools)
+		return c.agents.AddSchedulers(m, t.pools)
 	})
 	c.term.Store(t)
 	return err

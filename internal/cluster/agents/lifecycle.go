@@ -7,6 +7,7 @@ import (
 	"sync"
 	"time"
 
+	coordinationv1 "k8s.io/api/coordination/v1"
 	corev1 "k8s.io/api/core/v1"
 
 	"github.com/keelson-dev/keelson/apiserver/client"
@@ -38,12 +39,15 @@ func (p *Pools) AddControllers(m *controller.Manager) error {
 	return errors.Join(errs...)
 }
 
+// informers requests the informers of the pool's agents and of their Leases.
+func (p *pool) informers(m *controller.Manager) (*controller.Informer[kind.Instance], *controller.Informer[*coordinationv1.Lease]) {
+	return controller.InformerFor(m, kind.Untyped(p.Kind)),
+		controller.SelectedInformer(m, kind.Lease, controller.InformerConfig{Namespace: agentapi.LeaseNamespace})
+}
+
 func (p *pool) addLifecycle(m *controller.Manager) (err error) {
-	r := &lifecycle{pool: p, Env: fleet.Env{
-		Client: m.Client(), Log: m.Logger(), Recorder: m.Recorder("agent-controller"),
-		Agents: controller.InformerFor(m, kind.Untyped(p.Kind)),
-		Leases: controller.SelectedInformer(m, kind.Lease, controller.InformerConfig{Namespace: agentapi.LeaseNamespace}),
-	}}
+	r := &lifecycle{pool: p, Env: fleet.Env{Client: m.Client(), Log: m.Logger(), Recorder: m.Recorder("agent-controller")}}
+	r.Agents, r.Leases = p.informers(m)
 	r.monitor = liveness.NewMonitor(p.sessions, r.Env, r)
 	r.Leases.OnChange(r.countLoss)
 	var sources []controller.Source

@@ -1,6 +1,7 @@
 package agents
 
 import (
+	"errors"
 	"reflect"
 	"slices"
 
@@ -10,6 +11,7 @@ import (
 	"github.com/keelson-dev/keelson/agent"
 	"github.com/keelson-dev/keelson/apiserver/client"
 	"github.com/keelson-dev/keelson/apiserver/kind"
+	"github.com/keelson-dev/keelson/controller"
 	"github.com/keelson-dev/keelson/internal/agentapi"
 	"github.com/keelson-dev/keelson/internal/cluster/agents/fleet"
 	"github.com/keelson-dev/keelson/internal/unit/matching"
@@ -43,6 +45,22 @@ func (p *Pools) NewSchedulers(c client.Client, log *zap.Logger, traces trace.Tra
 		all[pool.resource] = s
 	}
 	return all, nil
+}
+
+// AddSchedulers registers the schedulers of NewSchedulers. Each starts once the informers of its pool's controllers have synced, because
+// its plugins read what those have collected, such as the agents that were closed before a restart.
+func (p *Pools) AddSchedulers(m *controller.Manager, schedulers map[string]*scheduler.Scheduler) error {
+	var errs []error
+	for _, pool := range p.all {
+		if s := schedulers[pool.resource]; s != nil {
+			errs = append(errs, m.Independently(func() error {
+				pool.informers(m)
+				m.Add(s)
+				return pool.reportObstacles(m, s)
+			}))
+		}
+	}
+	return errors.Join(errs...)
 }
 
 // PoolOf returns the resource of the pool that declares a unit's kind, or "".

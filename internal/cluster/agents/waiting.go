@@ -54,12 +54,13 @@ type obstacleCheck struct {
 	due        time.Time
 }
 
-// ReportObstacles adds the controllers that tell waiting units why the schedulers of NewSchedulers cannot place them.
-func (p *Pools) ReportObstacles(m *controller.Manager, schedulers map[string]*scheduler.Scheduler) error {
+// reportObstacles adds the controllers that tell waiting units why the pool's scheduler cannot place them.
+func (p *pool) reportObstacles(m *controller.Manager, s *scheduler.Scheduler) error {
 	var errs []error
-	for _, d := range p.declared {
+	for _, u := range p.kinds {
+		d := u.declared
 		r := &obstacleReporter{
-			declared: d, client: m.Client(), units: controller.InformerFor(m, kind.Untyped(d.Units)), scheduler: schedulers[d.resource],
+			declared: d, client: m.Client(), units: controller.InformerFor(m, kind.Untyped(d.Units)), scheduler: s,
 			placed: ttlcache.New[struct{}](maxRecentNeeds), checks: map[controller.Key]obstacleCheck{},
 		}
 		r.units.OnChange(r.noteBinding)
