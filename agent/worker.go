@@ -208,7 +208,8 @@ func (w *worker) repeats(o *outcome) bool {
 	if o.undecodable && w.status(w.unit()).Starts > 0 { // ending it would discard its progress so far
 		return true
 	}
-	return (o.Phase == Failed && w.policy.Restart != "") || (o.Phase == Succeeded && w.policy.Restart == Always) || o.Restart == containerLost
+	byPolicy := (o.Phase == Failed && w.policy.Restart != "") || (o.Phase == Succeeded && w.policy.Restart == Always)
+	return byPolicy || o.Restart == containerLost
 }
 
 // backOff reports a run that is to be repeated, and waits for the delay or a new spec.

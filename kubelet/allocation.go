@@ -81,7 +81,8 @@ func sameResources(a, b *corev1.Pod) bool {
 	}
 	containers := func(x, y corev1.Container) bool { return same(&x.Resources, &y.Resources) }
 	return a == b || (same(a.Spec.Resources, b.Spec.Resources) &&
-		slices.EqualFunc(a.Spec.Containers, b.Spec.Containers, containers) && slices.EqualFunc(a.Spec.InitContainers, b.Spec.InitContainers, containers))
+		slices.EqualFunc(a.Spec.Containers, b.Spec.Containers, containers) &&
+		slices.EqualFunc(a.Spec.InitContainers, b.Spec.InitContainers, containers))
 }
 
 // grows reports whether a resize requests more of anything.

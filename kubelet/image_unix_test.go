@@ -42,7 +42,8 @@ func pullOutcome(n *tunedNode, name, image, policy, secret string) string {
 	}
 	n.run(podOf(name, secret+`containers: [{name: main, image: "`+image+`", imagePullPolicy: `+policy+`}]`))
 	p := n.wait(name, func(p *corev1.Pod) bool {
-		return ready(p) || (len(p.Status.ContainerStatuses) > 0 && p.Status.ContainerStatuses[0].State.Waiting != nil && p.Status.ContainerStatuses[0].State.Waiting.Message != "")
+		statuses := p.Status.ContainerStatuses
+		return ready(p) || (len(statuses) > 0 && statuses[0].State.Waiting != nil && statuses[0].State.Waiting.Message != "")
 	})
 	if ready(p) {
 		return "Ready"

@@ -86,7 +86,8 @@ func (k *Kubelet) keepPlugins(ctx context.Context) {
 		if err := k.csiDrivers.Scan(ctx); err != nil && ctx.Err() == nil {
 			k.logger.Warn("cannot scan for CSI drivers", zap.Error(err))
 		}
-		if now := k.csiDrivers.List(); !equality.Semantic.DeepEqual(now, told) || (len(now) > 0 && time.Since(toldAt) > k.config.StatusInterval) {
+		if now := k.csiDrivers.List(); !equality.Semantic.DeepEqual(now, told) ||
+			(len(now) > 0 && time.Since(toldAt) > k.config.StatusInterval) {
 			gone := map[string]bool{}
 			for _, d := range told {
 				gone[d.Name] = !slices.ContainsFunc(now, func(n csi.Info) bool { return n.Name == d.Name })

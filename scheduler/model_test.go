@@ -125,7 +125,8 @@ func (m *model) check(before []*build) {
 			if !ran[other.Name] {
 				m.contested++
 			}
-			return ran[other.Name] || other.Spec.Priority > b.Spec.Priority || (other.Spec.Priority == b.Spec.Priority && other.Name < b.Name)
+			return ran[other.Name] || other.Spec.Priority > b.Spec.Priority ||
+				(other.Spec.Priority == b.Spec.Priority && other.Name < b.Name)
 		}
 		require.False(m.t, waited[b.Name] && fits(b, entitled), "%s was overtaken: %+v", b.Name, b.Spec)
 	}

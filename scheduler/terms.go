@@ -93,7 +93,8 @@ func (t *AffinityTerm) MatchesUnit(u *Unit) bool {
 }
 
 func (t *AffinityTerm) matches(pod *corev1.Pod, in *namespace) bool {
-	return (slices.Contains(t.namespaces, pod.Namespace) || (t.labelled != nil && t.labelled.Matches(in.get()))) && t.selector.Matches(labels.Set(pod.Labels))
+	inNamespace := slices.Contains(t.namespaces, pod.Namespace) || (t.labelled != nil && t.labelled.Matches(in.get()))
+	return inNamespace && t.selector.Matches(labels.Set(pod.Labels))
 }
 
 // namespace holds the current labels of a namespace, shared by all its units.

@@ -78,7 +78,8 @@ func checkFile(path string, write bool) (problems []string, _ error) {
 	}
 	for _, condition := range conditions(file) {
 		if n := terms(condition); n > maxTerms {
-			problems = append(problems, fmt.Sprintf("%s: %d terms; name the condition or a part of it", positions.Position(condition.Pos()), n))
+			at := positions.Position(condition.Pos())
+			problems = append(problems, fmt.Sprintf("%s: %d terms; name the condition or a part of it", at, n))
 		}
 	}
 	bare := bareConjunctions(file)
@@ -146,7 +147,8 @@ func parenthesize(source []byte, file *token.File, expressions []ast.Expr) []byt
 	}
 	var insertions []insertion
 	for _, e := range expressions {
-		insertions = append(insertions, insertion{offset: file.Offset(e.Pos()), text: '('}, insertion{offset: file.Offset(e.End()), text: ')'})
+		insertions = append(insertions,
+			insertion{offset: file.Offset(e.Pos()), text: '('}, insertion{offset: file.Offset(e.End()), text: ')'})
 	}
 	slices.SortFunc(insertions, func(a, b insertion) int { return b.offset - a.offset }) // from the end, so that offsets stay valid
 	source = bytes.Clone(source)

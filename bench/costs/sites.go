@@ -84,8 +84,9 @@ func (p *plan) measureTunnel(ctx context.Context, s *subject) (err error) {
 	if err != nil {
 		return err
 	}
+	request := func(ctx context.Context, _, _ int) error { return requests.ToUnit(ctx) }
 	send := func(n int) error {
-		_, err := measure.Each(ctx, gatewaysite.RequestCallers, n, func(ctx context.Context, _, _ int) error { return requests.ToUnit(ctx) })
+		_, err := measure.Each(ctx, gatewaysite.RequestCallers, n, request)
 		return err
 	}
 	if err := send(min(p.requests, requestTurn)); err != nil { // to open the connections

@@ -20,8 +20,13 @@ const infeasibleRetry = 10 * time.Minute
 // sizeChanged selects a change of the requested size, and the end of an expansion, after which the next can begin. A failed attempt does
 // not trigger another.
 func sizeChanged(old, now *corev1.PersistentVolumeClaim) bool {
-	return now != nil && (old == nil || old.UID != now.UID || old.Status.Phase != now.Status.Phase || old.Spec.Resources.Requests.Storage().Cmp(*now.Spec.Resources.Requests.Storage()) != 0 ||
-		(old.Status.AllocatedResourceStatuses[corev1.ResourceStorage] != "" && now.Status.AllocatedResourceStatuses[corev1.ResourceStorage] == ""))
+	if old == nil || now == nil {
+		return now != nil
+	}
+	resizeEnded := old.Status.AllocatedResourceStatuses[corev1.ResourceStorage] != "" &&
+		now.Status.AllocatedResourceStatuses[corev1.ResourceStorage] == ""
+	requestChanged := old.Spec.Resources.Requests.Storage().Cmp(*now.Spec.Resources.Requests.Storage()) != 0
+	return old.UID != now.UID || old.Status.Phase != now.Status.Phase || requestChanged || resizeEnded
 }
 
 // nextSize returns the size to which a claim's volume should be expanded now, or zero if there is nothing to do or it is the kubelet's

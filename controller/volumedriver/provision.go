@@ -291,7 +291,8 @@ func (d *driver) remove(ctx context.Context, key controller.Key) (controller.Res
 			return controller.Result{}, err
 		}
 	}
-	if v.Annotations[controller.ProvisionedBy] != d.cfg.Name || (v.DeletionTimestamp != nil && !slices.Contains(v.Finalizers, volumeFinalizer)) {
+	if v.Annotations[controller.ProvisionedBy] != d.cfg.Name ||
+		(v.DeletionTimestamp != nil && !slices.Contains(v.Finalizers, volumeFinalizer)) {
 		return controller.Result{}, nil
 	}
 	return controller.Result{}, controller.EndVolume(ctx, d.volumeClient, d.claimClient, v, volumeFinalizer, func(ctx context.Context) error {

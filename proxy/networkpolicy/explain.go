@@ -122,7 +122,8 @@ func (c *connection) judge(d direction, own, peer endpoint) (allowed bool, why s
 		return true, own.name + " is not in the pod network, so no policy applies"
 	case own.address == peer.address:
 		return true, "a pod can always reach itself"
-	case (peer.node != "" && peer.node == own.pod.Spec.NodeName) || slices.Contains(own.pod.Status.HostIPs, corev1.HostIP{IP: peer.address.String()}):
+	case (peer.node != "" && peer.node == own.pod.Spec.NodeName) ||
+		slices.Contains(own.pod.Status.HostIPs, corev1.HostIP{IP: peer.address.String()}):
 		return true, fmt.Sprintf("traffic between %s and its own node is always allowed", own.name)
 	}
 	var reasons []string

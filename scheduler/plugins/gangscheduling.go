@@ -96,7 +96,11 @@ func (p *GangScheduling) GangDecided(ctx context.Context, name string, v *schedu
 // changes reports whether a condition needs to be written. A group that was scheduled once stays scheduled.
 func changes(g *schedulingv1beta1.PodGroup, now metav1.Condition) bool {
 	before := meta.FindStatusCondition(g.Status.Conditions, now.Type)
-	return before == nil || (before.Status != metav1.ConditionTrue && (before.Status != now.Status || before.Reason != now.Reason || before.Message != now.Message))
+	if before == nil {
+		return true
+	}
+	differs := before.Status != now.Status || before.Reason != now.Reason || before.Message != now.Message
+	return before.Status != metav1.ConditionTrue && differs
 }
 
 // Requeue implements scheduler.Requeuer. A pending pod is retried when another pod of its group arrives.

@@ -265,7 +265,8 @@ func (p *VolumeBinding) PreBind(ctx context.Context, c *scheduler.Cycle, t *sche
 	p.release(chosen) // the volumes now show the reservation
 	for i, claim := range s.waiting {
 		settled := func(now *corev1.PersistentVolumeClaim, exists bool) bool {
-			return !exists || now.UID != claim.UID || now.Status.Phase == corev1.ClaimBound || (chosen[i] == nil && now.Annotations[controller.SelectedNode] != t.Name)
+			return !exists || now.UID != claim.UID || now.Status.Phase == corev1.ClaimBound ||
+				(chosen[i] == nil && now.Annotations[controller.SelectedNode] != t.Name)
 		}
 		soon, cancel := context.WithTimeout(ctx, quietFor)
 		now, err := p.claims.WaitFor(soon, claim.Namespace, claim.Name, settled)

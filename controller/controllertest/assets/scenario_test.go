@@ -92,8 +92,9 @@ func serve(t *testing.T, flags ...string) *server {
 	}
 	t.Cleanup(func() { require.NoError(t, <-exited) })
 	s := &server{url: "https://127.0.0.1:" + port, client: httpClient(t)}
+	serves := func(path string) bool { return s.try(t.Context(), step{Do: "GET " + path}, nil) == nil }
 	require.Eventually(t, func() bool {
-		return len(exited) > 0 || (s.try(t.Context(), step{Do: "GET /readyz"}, nil) == nil && s.try(t.Context(), step{Do: "GET /api/v1/namespaces/default"}, nil) == nil)
+		return len(exited) > 0 || (serves("/readyz") && serves("/api/v1/namespaces/default"))
 	}, 2*time.Minute, 20*time.Millisecond)
 	require.Empty(t, exited, "the server exited")
 	return s

@@ -70,5 +70,6 @@ func consistentList(u *url.URL) bool {
 		return false
 	}
 	q := u.Query()
-	return (len(path) == 1 || (len(path) == 3 && path[0] == "namespaces")) && !q.Has("watch") && q.Get("resourceVersion") == "" && q.Get("continue") == ""
+	isCollection := len(path) == 1 || (len(path) == 3 && path[0] == "namespaces")
+	return isCollection && !q.Has("watch") && q.Get("resourceVersion") == "" && q.Get("continue") == ""
 }

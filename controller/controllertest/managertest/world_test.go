@@ -157,10 +157,12 @@ func TestPlacementRaisesNoFalseAlarm(t *testing.T) {
 		label, samples string
 		nodes          []string
 	}{
-		"default Nodes":     {label: corev1.LabelTopologyZone, samples: fmt.Sprintf(ringSample, ""), nodes: []string{"node", "node-2"}},
-		"Nodes of samples":  {label: "rack", samples: fmt.Sprintf(ringSample, "") + rackNodes, nodes: []string{"left", "right"}},
-		"a kubelet's label": {label: corev1.LabelOSStable, samples: fmt.Sprintf(ringSample, "") + rackNodes, nodes: []string{"left", "right"}},
-		"no fit":            {label: "rack", samples: fmt.Sprintf(ringSample, ", nodeSelector: {rack: r7}"), nodes: []string{"extra-node-1"}},
+		"default Nodes":    {label: corev1.LabelTopologyZone, samples: fmt.Sprintf(ringSample, ""), nodes: []string{"node", "node-2"}},
+		"Nodes of samples": {label: "rack", samples: fmt.Sprintf(ringSample, "") + rackNodes, nodes: []string{"left", "right"}},
+		"a kubelet's label": {
+			label: corev1.LabelOSStable, samples: fmt.Sprintf(ringSample, "") + rackNodes, nodes: []string{"left", "right"},
+		},
+		"no fit": {label: "rack", samples: fmt.Sprintf(ringSample, ", nodeSelector: {rack: r7}"), nodes: []string{"extra-node-1"}},
 	} {
 		t.Run(name, func(t *testing.T) {
 			k := &ringKeeper{label: c.label}

@@ -123,7 +123,8 @@ func checkTheirs(t *testing.T, imp imported) {
 		if !strings.HasPrefix(imp.path, m) {
 			continue
 		}
-		if !slices.ContainsFunc(homes, func(h string) bool { return imp.pkg == h || (h != "" && under(imp.pkg, h)) }) && !strings.HasPrefix(imp.pkg, "examples") {
+		atHome := slices.ContainsFunc(homes, func(h string) bool { return imp.pkg == h || (h != "" && under(imp.pkg, h)) })
+		if !atHome && !strings.HasPrefix(imp.pkg, "examples") {
 			t.Errorf("%q imports %q: heavy dependencies live in %q only, so that other packages stay light", imp.pkg, imp.path, homes)
 		}
 	}

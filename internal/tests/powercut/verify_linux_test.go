@@ -50,7 +50,8 @@ func (c *cluster) verifyWrites() {
 		for i, o := range a.objects {
 			stored, err := o.get(ctx, c.api)
 			if i < a.deleted {
-				require.True(c.t, apierrors.IsNotFound(err) || (err == nil && stored.GetDeletionTimestamp() != nil), "%s lost its deletion: %v", o.name, err)
+				deleted := apierrors.IsNotFound(err) || (err == nil && stored.GetDeletionTimestamp() != nil)
+				require.True(c.t, deleted, "%s lost its deletion: %v", o.name, err)
 			} else if i < a.created && !a.deleting {
 				require.NoError(c.t, err, o.name)
 			}

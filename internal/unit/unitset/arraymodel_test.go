@@ -261,7 +261,8 @@ func (m *arrayModel) checkStatus() {
 		result, u := m.results[index], m.units[index]
 		m.check(!r.succeeded.Has(index) || result == agent.Succeeded, "%d has not succeeded", index)
 		m.check(!r.failed.Has(index) || result == agent.Failed || (m.ganged && result == ""), "%d has not failed", index)
-		m.check(!ended || ((r.has(index) || result == "") && (u == nil || u.status.Agent == "" || u.status.Ended())), "%d is not over", index)
+		stopped := u == nil || u.status.Agent == "" || u.status.Ended()
+		m.check(!ended || ((r.has(index) || result == "") && stopped), "%d is not over", index)
 		if !r.has(index) {
 			unfinished++
 		}

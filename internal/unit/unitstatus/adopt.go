@@ -17,7 +17,8 @@ type Adopt struct{ Run *agent.UnitStatus }
 
 func (ev Adopt) applies(s *agent.UnitStatus) bool {
 	run, own, other := ev.Run, Extended(s), Extended(ev.Run)
-	sameData := (own.Data == nil && other.Data == nil) || (own.Data != nil && other.Data != nil && own.Data.Generation == other.Data.Generation)
+	sameData := (own.Data == nil && other.Data == nil) ||
+		(own.Data != nil && other.Data != nil && own.Data.Generation == other.Data.Generation)
 	sameTerms := run.Policy == s.Policy && maps.EqualFunc(own.Devices, other.Devices, slices.Equal)
 	samePorts := unitneeds.SamePorts(own.Ports, other.Ports) && unitneeds.ValidAddresses(run)
 	return Is(s, unitstate.Active) && !HasPredecessor(s) && s.Policy.OnLost != agent.Exclusive &&

@@ -47,7 +47,9 @@ func TestAYearInAllZones(t *testing.T) {
 		{"30 2 * * *", func(w *wall) bool { return w.minute == 30 && w.hour == 2 }},
 		{"45 1,2 * * ?", func(w *wall) bool { return w.minute == 45 && (w.hour == 1 || w.hour == 2) }},
 		{"20-40/10 0-3 * mar-apr,sep-nov SUN", func(w *wall) bool {
-			return w.minute >= 20 && w.minute <= 40 && w.minute%10 == 0 && w.hour <= 3 && (w.month == 3 || w.month == 4 || (w.month >= 9 && w.month <= 11)) && w.weekday == 0
+			minute := w.minute >= 20 && w.minute <= 40 && w.minute%10 == 0
+			month := w.month == 3 || w.month == 4 || (w.month >= 9 && w.month <= 11)
+			return minute && w.hour <= 3 && month && w.weekday == 0
 		}},
 		{"59 23 28-31 * *", func(w *wall) bool { return w.minute == 59 && w.hour == 23 && w.day >= 28 }},
 		{"0 12 31 * *", func(w *wall) bool { return w.minute == 0 && w.hour == 12 && w.day == 31 }},

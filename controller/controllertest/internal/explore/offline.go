@@ -64,7 +64,8 @@ func (r *Run) needsApplication(p problem) bool {
 		return false
 	}
 	if p.check == checkErrors {
-		return connectionError.MatchString(p.text) || (slices.Contains(r.ref.offline, p.subject()) && !strings.Contains(p.text, invalidMark))
+		mayBeWaiting := slices.Contains(r.ref.offline, p.subject()) && !strings.Contains(p.text, invalidMark)
+		return connectionError.MatchString(p.text) || mayBeWaiting
 	}
 	s, i := r.now()
 	if p.check != checkFinalizer || s.rest == nil {

@@ -69,7 +69,8 @@ func scalarSelectors() rule {
 			}
 			return strings.HasPrefix(path, e.Field+".") || strings.HasPrefix(path, e.Field+"[")
 		}
-		if len(s.Expression) > resourcev1.CELSelectorExpressionMaxLength || (slices.ContainsFunc(errs, above) && !slices.ContainsFunc(errs, own)) {
+		if len(s.Expression) > resourcev1.CELSelectorExpressionMaxLength ||
+			(slices.ContainsFunc(errs, above) && !slices.ContainsFunc(errs, own)) {
 			return errs
 		}
 		c, err := compiler()

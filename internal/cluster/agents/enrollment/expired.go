@@ -52,7 +52,8 @@ func (p *Registry) ExpiredAuthenticator(tokens authn.Authenticator) authn.Authen
 
 func requestsCertificate(r *http.Request) bool {
 	dir, name := path.Split(r.URL.Path)
-	return (r.Method == http.MethodPost && r.URL.Path == requestsPath) || (r.Method == http.MethodGet && dir == requestsPath+"/" && name != "")
+	return (r.Method == http.MethodPost && r.URL.Path == requestsPath) ||
+		(r.Method == http.MethodGet && dir == requestsPath+"/" && name != "")
 }
 
 // provenInstance returns the instance that the requester has proved to be, under the name that it asks for, or "". It checks the
