@@ -288,8 +288,8 @@ func hasStarted(st *corev1.ContainerStatus) bool {
 	return (st.ContainerID != "" && st.State.Waiting == nil) || st.LastTerminationState.Terminated != nil
 }
 
-// garbage returns the exited containers that are no longer needed: those older than the last two with their name, which are kept for
-// "logs --previous".
+// garbage returns the containers that are no longer needed: those that were created in an earlier sandbox and never started, and exited
+// ones older than the last two with their name, which are kept for "logs --previous".
 func garbage(o *Observed, s *Sandbox) []string {
 	seen := map[string]int{}
 	var out []string
