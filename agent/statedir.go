@@ -7,7 +7,6 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
-	"runtime"
 
 	"go.uber.org/zap"
 
@@ -66,32 +65,18 @@ func (d stateDir) loadUnit(name string, k *kind.Kind) kind.Instance {
 	return nil
 }
 
-func (d stateDir) Save(name string, value any) error {
-	data, err := json.Marshal(value)
-	if err != nil {
-		return err
-	}
-	return d.disk.Write(func() error {
-		return cmp.Or(files.MkdirAll(filepath.Dir(d.join(name)), 0o700), files.ReplacePath(d.join(name), data, 0o600))
-	})
-}
+func (d stateDir) Save(name string, value any) error { return d.write(name, value, files.ReplacePath) }
 
-// mark is Save for a file of which only the existence must survive a power cut. It waits for the directory, and not for the content.
-func (d stateDir) mark(name string, value any) error {
-	if runtime.GOOS == "windows" || !d.has("") { // Windows cannot sync a directory
-		return d.Save(name, value)
-	}
+// mark is Save for a file of which only the existence must survive a power cut.
+func (d stateDir) mark(name string, value any) error { return d.write(name, value, files.MarkPath) }
+
+func (d stateDir) write(name string, value any, put func(string, []byte, fs.FileMode) error) error {
 	data, err := json.Marshal(value)
 	if err != nil {
 		return err
 	}
 	return d.disk.Write(func() error {
-		dir, err := os.OpenRoot(d.path)
-		if err != nil {
-			return err
-		}
-		defer func() { _ = dir.Close() }()
-		return cmp.Or(dir.WriteFile(name, data, 0o600), files.SyncDir(dir, "."))
+		return cmp.Or(files.MkdirAll(filepath.Dir(d.join(name)), 0o700), put(d.join(name), data, 0o600))
 	})
 }
 

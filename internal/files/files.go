@@ -92,6 +92,18 @@ func CreatePath(path string, data []byte, mode fs.FileMode) error {
 	return nil
 }
 
+// MarkPath writes a file of which only the existence must survive a power cut. It syncs the directory and not the content, so it waits for
+// the disk once where [ReplacePath] waits twice. The umask applies to the mode.
+func MarkPath(path string, data []byte, mode fs.FileMode) error {
+	if runtime.GOOS == "windows" { // it cannot sync a directory
+		return ReplacePath(path, data, mode)
+	}
+	if err := os.WriteFile(path, data, mode); err != nil {
+		return err
+	}
+	return syncDir(os.Open, filepath.Dir(path))
+}
+
 // OpenFile is [os.OpenFile] for a file that is written in place, except that a mode such as 0o600 also takes effect on Windows. The flags
 // must not include os.O_EXCL.
 func OpenFile(path string, flag int, mode fs.FileMode) (*os.File, error) {
