@@ -3,8 +3,8 @@ package tunnel
 import (
 	"context"
 	"net"
+	"regexp"
 	"runtime"
-	"strings"
 	"sync/atomic"
 	"testing"
 	"testing/synctest"
@@ -41,6 +41,7 @@ func TestOneGoroutineWaitsToRepeatASearch(t *testing.T) {
 			return new(net.TCPConn), nil
 		})
 		require.NoError(t, err)
-		require.Equal(t, 2, strings.Count(string(stacks), "created by github.com/keelson-dev/keelson/internal/host/hostnet."), "%s", stacks)
+		attempts := regexp.MustCompile(`created by .*\n.*/hostnet/race\.go:`) // inlining changes the function's name, but not its file
+		require.Len(t, attempts.FindAll(stacks, -1), 2, "%s", stacks)
 	})
 }
