@@ -82,8 +82,14 @@ func (c *call) indexed(sel *selector) *requirement {
 	return nil
 }
 
-// candidates is view.ascend over the call's scope, without the entries that the index rules out.
+// candidates is view.ascend over the call's scope, without the entries that the name or the index rules out.
 func (c *call) candidates(v view, sel *selector, from string, visit func(*entry) bool) {
+	if key := sel.onlyKey(c); key != "" {
+		if e, ok := v.tree.Get(&entry{key: key}); ok && key >= from {
+			visit(e)
+		}
+		return
+	}
 	scope, r := c.cache.scope(c.req.Namespace), c.indexed(sel)
 	if r == nil || v.index == nil {
 		v.ascend(scope, from, visit)

@@ -84,6 +84,7 @@ func TestIndexedField(t *testing.T) {
 			require.Zero(t, others.Load(), "the watch")
 			require.Equal(t, "04", list("status.agent=mine"))
 			require.Equal(t, "2", list("status.agent="))
+			require.Equal(t, "2", list("metadata.name=2"))
 			require.Zero(t, others.Load(), "the lists")
 			require.Equal(t, "014", list("status.agent!="))
 		})

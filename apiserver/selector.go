@@ -102,10 +102,18 @@ func (s *selector) matches(obj kind.Instance) bool {
 	return s.labels == nil || s.labels.Matches(labels.Set(obj.GetLabels()))
 }
 
+// onlyKey returns the key of the only object that can match, or "" if several can.
+func (s *selector) onlyKey(c *call) string {
+	if s.name == "" || (c.kind.Namespaced && c.req.Namespace == "") {
+		return ""
+	}
+	return c.cache.key(c.req.Namespace, s.name)
+}
+
 // events says which events of the cache's log can concern the selector: the rest never wakes the watcher.
 func (s *selector) events(c *call) watch.Selector {
-	if s.name != "" && (c.req.Namespace != "" || !c.kind.Namespaced) {
-		return watch.Selector{Key: c.cache.key(c.req.Namespace, s.name)}
+	if key := s.onlyKey(c); key != "" {
+		return watch.Selector{Key: key}
 	}
 	var sel watch.Selector
 	if c.req.Namespace != "" {
