@@ -198,24 +198,19 @@ func (t *tagged) required(document map[string]any, subresource string) field.Err
 func (t *tagged) applyDefaults(obj kind.Instance) { t.defaults.apply(reflect.ValueOf(obj)) }
 
 func (t *tagged) validate(obj, old kind.Instance) field.ErrorList {
-	now, err := asJSON(obj)
+	now, err := t.document(obj)
 	if err != nil {
 		return field.ErrorList{field.InternalError(nil, err)}
 	}
-	spec := t.schema().Properties["spec"]
-	fillNulls(&spec, now["spec"])
+	if old == nil && t.status {
+		delete(now, "status") // a new object has none, although its Go type shows zero values
+	}
+	errs := validateValue(t.root, nil, now)
 	var before map[string]any
-	var errs field.ErrorList
-	if old == nil {
-		if t.status {
-			delete(now, "status") // a new object has none, although its Go type shows zero values
-		}
-		errs = validateValue(t.root, nil, now)
-	} else {
-		if before, err = asJSON(old); err != nil {
+	if old != nil && (len(errs) > 0 || t.rules != nil) { // without rules, the old object can only excuse errors
+		if before, err = t.document(old); err != nil {
 			return field.ErrorList{field.InternalError(nil, err)}
 		}
-		fillNulls(&spec, before["spec"])
 		if errs = validateChange(t.root, nil, now, before); len(errs) > 0 {
 			// Items with duplicate keys, stored before their list became a map, are not recognized as unchanged.
 			stored := validateChange(t.root, nil, before, before)
@@ -229,6 +224,14 @@ func (t *tagged) validate(obj, old kind.Instance) field.ErrorList {
 		errs = append(errs, t.rules.validate(now, before)...)
 	}
 	return errs
+}
+
+// document returns an object as its schema sees it.
+func (t *tagged) document(obj kind.Instance) (map[string]any, error) {
+	object, err := asJSON(withoutManagedFields(obj))
+	spec := t.schema().Properties["spec"]
+	fillNulls(&spec, object["spec"])
+	return object, err
 }
 
 func (t *tagged) getScale(obj kind.Instance) autoscalingv1.Scale {
@@ -254,10 +257,15 @@ func (f taggedField) value(obj kind.Instance) string            { return f(asUns
 
 // asUnstructured converts an object that has passed validation, which would have reported that it has no JSON.
 func asUnstructured(obj kind.Instance) *unstructured.Unstructured {
+	object, _ := asJSON(withoutManagedFields(obj))
+	return &unstructured.Unstructured{Object: object}
+}
+
+// withoutManagedFields returns a shallow copy. No schema, rule or column can refer to those fields, and they are often half of the JSON.
+func withoutManagedFields(obj kind.Instance) kind.Instance {
 	obj = kind.Shallow(obj)
 	obj.SetManagedFields(nil)
-	object, _ := asJSON(obj)
-	return &unstructured.Unstructured{Object: object}
+	return obj
 }
 
 func asJSON(obj kind.Instance) (map[string]any, error) {
