@@ -9,6 +9,7 @@ import (
 	"strings"
 	"time"
 
+	"k8s.io/apimachinery/pkg/api/resource"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/runtime"
 )
@@ -100,6 +101,12 @@ func copyInto(out, in reflect.Value) {
 		return
 	case *metav1.Time:
 		in.DeepCopyInto(out.Interface().(*metav1.Time))
+		return
+	case *metav1.Duration:
+		in.DeepCopyInto(out.Interface().(*metav1.Duration))
+		return
+	case *resource.Quantity:
+		in.DeepCopyInto(out.Interface().(*resource.Quantity))
 		return
 	}
 	src, dst := in.Elem(), out.Elem()

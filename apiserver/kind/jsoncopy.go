@@ -11,6 +11,7 @@ import (
 	"time"
 	"unicode/utf8"
 
+	"k8s.io/apimachinery/pkg/api/resource"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 )
 
@@ -38,6 +39,8 @@ func (c jsonCopiers) make(t reflect.Type) jsonCopier {
 		return copyTime
 	case t == reflect.TypeFor[metav1.Duration]():
 		return copyExact
+	case t == reflect.TypeFor[resource.Quantity]():
+		return copyQuantity
 	case hasOwnJSON(t):
 		return needsEncoder
 	}
@@ -97,6 +100,16 @@ func copyTime(dst, src reflect.Value) bool {
 	}
 	dst.Addr().Interface().(*metav1.Time).Time = time.Unix(at.Unix(), 0)
 	return at.Unix() >= 0 && at.Year() < 9999
+}
+
+func copyQuantity(dst, src reflect.Value) bool {
+	data, err := src.Addr().Interface().(*resource.Quantity).MarshalJSON()
+	return err == nil && dst.Addr().Interface().(*resource.Quantity).UnmarshalJSON(data) == nil
+}
+
+// copyNonzeroQuantity is copyQuantity for a field with omitzero.
+func copyNonzeroQuantity(dst, src reflect.Value) bool {
+	return src.Addr().Interface().(*resource.Quantity).IsZero() || copyQuantity(dst, src)
 }
 
 // pointer leaves values that are encoded as null to the decoder, which does not set the pointer for them.
@@ -186,11 +199,13 @@ func (c jsonCopiers) appendFields(fields []jsonField, t reflect.Type, index []in
 			_, decidesZero = f.Type.MethodByName("IsZero")
 		}
 		isTime := f.Type == reflect.TypeFor[metav1.Time]() || f.Type == reflect.TypeFor[*metav1.Time]()
+		isQuantity, omitsZero := f.Type == reflect.TypeFor[resource.Quantity](), slices.Contains(options, "omitzero")
+		omitsByUnknownRule := omitsZero && decidesZero && !isTime && !isQuantity
 		switch {
 		case f.Tag.Get("json") == "-", !f.IsExported() && !f.Anonymous:
 			continue
 		case !f.IsExported(), f.Anonymous && f.Type.Kind() != reflect.Struct, strings.TrimLeft(name, nameCharacters) != "",
-			slices.Contains(options, "string"), slices.Contains(options, "omitzero") && decidesZero && !isTime:
+			slices.Contains(options, "string"), omitsByUnknownRule:
 			return nil, false
 		case f.Anonymous && name == "":
 			if fields, ok = c.appendFields(fields, f.Type, at); !ok {
@@ -204,7 +219,11 @@ func (c jsonCopiers) appendFields(fields []jsonField, t reflect.Type, index []in
 			return nil, false
 		}
 		collection := f.Type.Kind() == reflect.Slice || f.Type.Kind() == reflect.Map
-		fields = append(fields, jsonField{name, at, collection && slices.Contains(options, "omitempty"), c.of(f.Type)})
+		field := jsonField{name: name, index: at, dropsEmpty: collection && slices.Contains(options, "omitempty"), copy: c.of(f.Type)}
+		if isQuantity && omitsZero {
+			field.copy = copyNonzeroQuantity
+		}
+		fields = append(fields, field)
 	}
 	return fields, true
 }

@@ -37,6 +37,9 @@ type (
 		At       *metav1.Time          `json:"at,omitempty"`
 		Since    metav1.Time           `json:"since,omitzero"`
 		Timeout  metav1.Duration       `json:"timeout"`
+		Memory   resource.Quantity     `json:"memory,omitzero"`
+		Limits   map[string]resource.Quantity
+		Request  *resource.Quantity `json:"request,omitempty"`
 	}
 	copiedChain struct{ Next *copiedChain }
 	roundedUp   struct{ N int }
@@ -62,6 +65,9 @@ func TestJSONCopierEqualsARoundTrip(t *testing.T) {
 	k := copied.Kind()
 	filler := randfill.NewWithSeed(1).NilChance(0.3).NumElements(0, 2).Funcs(func(at *metav1.Time, c randfill.Continue) {
 		at.Time = time.Unix(c.Int63n(1<<32), c.Int63n(1e9)).UTC()
+	}, func(q *resource.Quantity, c randfill.Continue) {
+		formats := []resource.Format{"", resource.DecimalSI, resource.BinarySI, resource.DecimalExponent}
+		*q = *resource.NewMilliQuantity(c.Int63n(3)<<c.Intn(60), formats[c.Intn(len(formats))])
 	}, func(*metav1.TypeMeta, randfill.Continue) {})
 	for range 300 {
 		obj := copied.New()
@@ -100,7 +106,9 @@ func TestJSONCopierLeavesTheRestToTheEncoder(t *testing.T) {
 	requireRoundTripOf(t, json.Number("1e"))
 	requireRoundTripOf(t, json.RawMessage("{ }"))
 	requireRoundTripOf(t, map[string]any{"n": 1})
-	requireRoundTripOf(t, *resource.NewQuantity(1000, resource.DecimalSI))
+	requireRoundTripOf(t, struct {
+		Q *resource.Quantity `json:"q,omitzero"`
+	}{&resource.Quantity{}})
 	requireRoundTripOf(t, &metav1.Time{})
 	requireRoundTripOf(t, metav1.Unix(1<<40, 0))
 	requireRoundTripOf(t, new([]int(nil)))
