@@ -15,6 +15,8 @@ import (
 	"github.com/keelson-dev/keelson/apiserver/admission"
 	"github.com/keelson-dev/keelson/apiserver/audit"
 	"github.com/keelson-dev/keelson/controlplane"
+	"github.com/keelson-dev/keelson/internal/agentapi"
+	"github.com/keelson-dev/keelson/internal/private"
 	"github.com/keelson-dev/keelson/internal/tests/testenv"
 )
 
@@ -86,6 +88,36 @@ func TestWritesAndRequestsOfAJob(t *testing.T) {
 				f.stop()
 				f.start()
 				require.Equal(t, c.output, f.output(nil), "without the agent, and after a restart")
+			}, meter.install)
+		})
+	}
+}
+
+func TestRequestsOfAContainer(t *testing.T) {
+	const update = "update status"
+	for name, c := range map[string]struct {
+		lasts    time.Duration
+		spec     jobSpec
+		requests []string
+	}{
+		"that ends at once is never reported as ready": {49 * time.Millisecond, jobSpec{}, []string{update, update}},
+		"that lasts is reported without a read":        {51 * time.Millisecond, jobSpec{}, []string{update, update, update}},
+		"with a port is reported without a delay":      {time.Millisecond, withPorts(agent.Policy{}), []string{update, update, update}},
+	} {
+		t.Run(name, func(t *testing.T) {
+			var meter requestMeter
+			runner := agent.Runner[*job]{Run: func(ctx context.Context, _ *task) error {
+				agentapi.RunOf(ctx).Started()
+				time.Sleep(c.lasts)
+				return nil
+			}}
+			private.Of(&runner).Backend = bareBackend{}
+			inFarm(t, func(t *testing.T, f *farm) {
+				f.host("a", withRunner(runner))
+				f.submit("j", c.spec)
+				pass(time.Second)
+				f.requireState("j", agent.Succeeded, "a")
+				require.Equal(t, c.requests, meter.take())
 			}, meter.install)
 		})
 	}

@@ -18,6 +18,10 @@ import (
 // firstProbeDelay is the shortest pause before a unit's first success. The pauses grow with the time that it has taken so far.
 const firstProbeDelay = 20 * time.Millisecond
 
+// shortRun is how long a job runs before its readiness is reported. For one that ends sooner, that write would only collide with the report
+// of its outcome.
+const shortRun = 50 * time.Millisecond
+
 // Probes are the health checks of one run. The agent performs them even while it is offline.
 type Probes struct {
 	// Startup delays readiness and the other probes until it has succeeded once. If it never does, the run fails.
@@ -194,10 +198,17 @@ func (a *attempt) setReady(ready bool) {
 
 // reportReadiness writes the results of setReady, so that no probe waits for the control plane.
 func (r prober) reportReadiness(a *attempt) {
+	mayEndSoon := !a.hasPorts() && r.policy.Restart != Always
+	if mayEndSoon && await(a.ctx, a.started.done) {
+		rungroup.Sleep(a.ctx, shortRun)
+	}
+	change := func(_ kind.Instance, s *UnitStatus) error {
+		s.Ready = s.is(unitstate.Started) && a.ready.Load() && !s.is(unitstate.Draining)
+		return nil
+	}
 	for await(a.ctx, a.changed) && await(a.ctx, a.reported) { // the report of the start would undo this one
-		_, _ = r.write(a.ctx, always, func(_ kind.Instance, s *UnitStatus) error { // it fails only if the attempt is to stop
-			s.Ready = s.is(unitstate.Started) && a.ready.Load() && !s.is(unitstate.Draining)
-			return nil
-		})
+		if _, err := r.writeUnread(a.ctx, change); err != nil {
+			_, _ = r.write(a.ctx, always, change) // it fails only if the attempt is to stop
+		}
 	}
 }
