@@ -11,6 +11,7 @@ import (
 	"github.com/keelson-dev/keelson/apiserver/kind"
 	"github.com/keelson-dev/keelson/internal/agentapi"
 	"github.com/keelson-dev/keelson/internal/conn/undecodable"
+	"github.com/keelson-dev/keelson/internal/files"
 	"github.com/keelson-dev/keelson/internal/rungroup"
 	"github.com/keelson-dev/keelson/internal/unit/unitstate"
 )
@@ -152,7 +153,7 @@ func (w *worker) work() {
 		}
 		result.Sessions = w.ownSessions()
 		if result.Phase != Bound {
-			w.dir.saveOrWarn(outcomeFile, result)
+			w.saveOutcome(&result)
 			w.saved.forget()
 		}
 	}
@@ -163,6 +164,16 @@ func (w *worker) work() {
 		w.saved.forget()
 		w.dir.Remove(workDir)
 	}
+}
+
+// saveOutcome does not wait for the disk if the unit has fallen asleep. A power cut before the report then starts it again, as one a moment
+// earlier would have.
+func (w *worker) saveOutcome(result *outcome) {
+	put := files.ReplacePath
+	if result.Reason == unitstate.ReasonAsleep {
+		put = files.WritePathUnsynced
+	}
+	w.dir.warnUnsaved(w.dir.write(outcomeFile, result, put))
 }
 
 // The back-off between restarts. A run that lasts as long as the maximum resets it.

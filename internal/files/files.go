@@ -104,6 +104,16 @@ func MarkPath(path string, data []byte, mode fs.FileMode) error {
 	return syncDir(os.Open, filepath.Dir(path))
 }
 
+// WritePathUnsynced writes a file in place, and does not wait for the disk. After a crash or power cut it may be incomplete or missing.
+func WritePathUnsynced(path string, data []byte, mode fs.FileMode) error {
+	f, err := OpenFile(path, os.O_WRONLY|os.O_CREATE|os.O_TRUNC, mode)
+	if err != nil {
+		return err
+	}
+	_, err = f.Write(data)
+	return errors.Join(err, f.Close())
+}
+
 // OpenFile is [os.OpenFile] for a file that is written in place, except that a mode such as 0o600 also takes effect on Windows. The flags
 // must not include os.O_EXCL.
 func OpenFile(path string, flag int, mode fs.FileMode) (*os.File, error) {
