@@ -167,10 +167,10 @@ func (w *worker) work() {
 }
 
 // saveOutcome does not wait for the disk if the unit has fallen asleep. A power cut before the report then starts it again, as one a moment
-// earlier would have.
+// earlier would have. After the report, only a Stay unit could start again, offline: the removal of its saved copy is not synced.
 func (w *worker) saveOutcome(result *outcome) {
 	put := files.ReplacePath
-	if result.Reason == unitstate.ReasonAsleep {
+	if result.Reason == unitstate.ReasonAsleep && !w.saved.stays() {
 		put = files.WritePathUnsynced
 	}
 	w.dir.warnUnsaved(w.dir.write(outcomeFile, result, put))
