@@ -4,9 +4,11 @@ import (
 	"context"
 	"encoding/json"
 	"fmt"
+	"slices"
 	"strings"
 	"sync"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/stretchr/testify/require"
@@ -93,32 +95,52 @@ func TestWritesAndRequestsOfAJob(t *testing.T) {
 	}
 }
 
+// asContainer runs jobs as a Backend does. It calls then when the container has started.
+func asContainer(then func()) func(*agent.Config) {
+	runner := agent.Runner[*job]{Run: func(ctx context.Context, _ *task) error {
+		agentapi.RunOf(ctx).Started()
+		then()
+		return nil
+	}}
+	private.Of(&runner).Backend = bareBackend{}
+	return withRunner(runner)
+}
+
+// Only a job that lasts is reported as ready, and that needs no read.
 func TestRequestsOfAContainer(t *testing.T) {
-	const update = "update status"
-	for name, c := range map[string]struct {
-		lasts    time.Duration
-		spec     jobSpec
-		requests []string
-	}{
-		"that ends at once is never reported as ready": {49 * time.Millisecond, jobSpec{}, []string{update, update}},
-		"that lasts is reported without a read":        {51 * time.Millisecond, jobSpec{}, []string{update, update, update}},
-		"with a port is reported without a delay":      {time.Millisecond, withPorts(agent.Policy{}), []string{update, update, update}},
-	} {
-		t.Run(name, func(t *testing.T) {
+	for lasts, updates := range map[time.Duration]int{19 * time.Millisecond: 2, 21 * time.Millisecond: 3} {
+		t.Run(lasts.String(), func(t *testing.T) {
 			var meter requestMeter
-			runner := agent.Runner[*job]{Run: func(ctx context.Context, _ *task) error {
-				agentapi.RunOf(ctx).Started()
-				time.Sleep(c.lasts)
-				return nil
-			}}
-			private.Of(&runner).Backend = bareBackend{}
 			inFarm(t, func(t *testing.T, f *farm) {
-				f.host("a", withRunner(runner))
-				f.submit("j", c.spec)
+				f.host("a", asContainer(func() { time.Sleep(lasts) }))
+				f.submit("j", jobSpec{})
 				pass(time.Second)
 				f.requireState("j", agent.Succeeded, "a")
-				require.Equal(t, c.requests, meter.take())
+				require.Equal(t, slices.Repeat([]string{"update status"}, updates), meter.take())
 			}, meter.install)
+		})
+	}
+}
+
+func TestAwaitedContainerIsReadyAtOnce(t *testing.T) {
+	for name, spec := range map[string]jobSpec{
+		"with a port": withPorts(agent.Policy{}),
+		"with data":   {Needs: agent.Needs{Data: agent.Data{Keep: true}}},
+		"a service":   withPolicy(agent.Policy{Restart: agent.Always}),
+	} {
+		t.Run(name, func(t *testing.T) {
+			inFarm(t, func(t *testing.T, f *farm) {
+				started := make(chan struct{}, 10)
+				f.host("a", asContainer(func() {
+					started <- struct{}{}
+					time.Sleep(time.Second)
+				}))
+				_, err := f.jobs().Create(t.Context(), newJob("j", spec))
+				require.NoError(t, err)
+				<-started
+				synctest.Wait()
+				require.True(t, f.job("j").Status.Ready)
+			})
 		})
 	}
 }

@@ -20,7 +20,7 @@ const firstProbeDelay = 20 * time.Millisecond
 
 // shortRun is how long a job runs before its readiness is reported. For one that ends sooner, that write would only collide with the report
 // of its outcome.
-const shortRun = 50 * time.Millisecond
+const shortRun = 20 * time.Millisecond
 
 // Probes are the health checks of one run. The agent performs them even while it is offline.
 type Probes struct {
@@ -198,8 +198,8 @@ func (a *attempt) setReady(ready bool) {
 
 // reportReadiness writes the results of setReady, so that no probe waits for the control plane.
 func (r prober) reportReadiness(a *attempt) {
-	mayEndSoon := !a.hasPorts() && r.policy.Restart != Always
-	if mayEndSoon && await(a.ctx, a.started.done) {
+	awaited := a.hasPorts() || r.policy.Restart == Always || a.data.root != "" // the readiness of a unit with data completes a move
+	if !awaited && await(a.ctx, a.started.done) {
 		rungroup.Sleep(a.ctx, shortRun)
 	}
 	change := func(_ kind.Instance, s *UnitStatus) error {
