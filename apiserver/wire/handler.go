@@ -205,7 +205,7 @@ func (h *Handler) Drain() { h.drainer.drain() }
 
 // ServeHTTP answers one request.
 func (h *Handler) ServeHTTP(w http.ResponseWriter, r *http.Request) {
-	stack.Grow()
+	stack.GrowFor(r)
 	rw := &response{ResponseWriter: w, start: time.Now(), claim: shares.Take(r.Context())}
 	defer h.measure(rw, r)
 	defer rw.recorded()

@@ -16,6 +16,7 @@ import (
 // The memory that the server holds for a client, in bytes of heap and stack.
 const (
 	requestCost    = 28 << 10  // a request or a quiet watch, without its headers and body
+	deepStackCost  = 16 << 10  // what stack.GrowFor adds for a request with a body
 	connectionCost = 48 << 10  // with TLS
 	relayCost      = 160 << 10 // the buffers and the second connection of a stream that is passed on
 	writerCost     = 256 << 10 // the write buffer of an HTTP/2 connection that net/http does not serve

@@ -58,7 +58,7 @@ type claimKey struct{}
 // Handler gives each request a Claim, and releases it when the response has been sent.
 func (b *Budget) Handler(next http.Handler) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		stack.Grow() // this costs less here than in the API server, where more frames would move
+		stack.GrowFor(r) // this costs less here than in the API server, where more frames would move
 		ctx, cancel := context.WithCancel(r.Context())
 		c := &Claim{budget: b, cost: costOf(r) + windowOf(r), window: windowOf(r), http2: r.ProtoMajor == 2, writer: w, cancel: cancel}
 		c.conn, _ = ctx.Value(connKey{}).(*conn)
@@ -75,6 +75,9 @@ func (b *Budget) Handler(next http.Handler) http.Handler {
 // costOf estimates the memory that a request holds before its body is read. Selectors in the query grow when they are parsed.
 func costOf(r *http.Request) int64 {
 	cost := requestCost + 2*len(r.URL.Path) + 16*len(r.URL.RawQuery)
+	if r.ContentLength > 0 {
+		cost += deepStackCost
+	}
 	for name, values := range r.Header {
 		for _, v := range values {
 			cost += 96 + len(name) + len(v)
