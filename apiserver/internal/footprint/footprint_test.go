@@ -180,7 +180,7 @@ func TestQuantities(t *testing.T) {
 	pod := reflect.TypeFor[*corev1.Pod]()
 	for text, ok := range map[string]bool{
 		"100m": true, "1Ei": true, "2E": true, "1e1000": true, "1e1001": false, " 1E-999999999 ": false, "1e4294967295": false,
-		strings.Repeat("1", 300): false,
+		strings.Repeat("1", 300): false, "999E": true, "1e21": true, "1000E": false, "-1000000P": false, "1000e1000": false,
 	} {
 		for _, size := range []Size{
 			types.JSON([]byte(`{"spec":{"overhead":{"cpu":"`+text+`"}}}`), pod),

@@ -214,7 +214,7 @@ func (s *scan) item(of *shape, validated bool) {
 func (s *scan) scalar(in *container, text []byte, boxed int64) {
 	of := s.value(in)
 	if of != nil && of.form == formQuantity && s.rejected == nil {
-		s.rejected = CheckQuantity(text)
+		s.rejected = checkStoredQuantity(text)
 	}
 	if of == nil || in.untyped || of.form == formRaw {
 		s.Bytes += boxed

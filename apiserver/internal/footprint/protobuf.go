@@ -122,7 +122,7 @@ func (s *scan) wrapped(f wireField, as form, depth int) {
 	switch as {
 	case formQuantity:
 		if s.rejected == nil {
-			s.rejected = CheckQuantity(f.content)
+			s.rejected = checkStoredQuantity(f.content)
 		}
 	case formTime:
 		if seconds := int64(f.value); seconds < minTime || seconds > maxTime {

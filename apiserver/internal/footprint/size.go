@@ -5,6 +5,8 @@ import (
 	"errors"
 	"fmt"
 	"strconv"
+
+	"k8s.io/apimachinery/pkg/api/resource"
 )
 
 const (
@@ -115,6 +117,29 @@ func CheckQuantity(text []byte) error {
 	exponent, err := strconv.ParseInt(string(text[at+1:]), 10, 64)
 	if err == nil && (exponent > maxQuantityExponent || exponent < -maxQuantityExponent) {
 		return fmt.Errorf("%w: the exponent of %q must be between -%[3]d and %[3]d", errQuantity, string(text), maxQuantityExponent)
+	}
+	return nil
+}
+
+// checkStoredQuantity is CheckQuantity for a field of an object, which is stored in its canonical form. That form must pass the check too,
+// and have the same value: apimachinery v0.37 has no suffix above E, and writes 1000E as 1.
+func checkStoredQuantity(text []byte) error {
+	if err := CheckQuantity(text); err != nil {
+		return err
+	}
+	sent, err := resource.ParseQuantity(string(bytes.TrimSpace(text)))
+	if err != nil {
+		return nil //nolint:nilerr // decoding reports it, with its path
+	}
+	canonical := sent.String()
+	if canonical == string(text) {
+		return nil
+	}
+	if err := CheckQuantity([]byte(canonical)); err != nil {
+		return err
+	}
+	if stored, err := resource.ParseQuantity(canonical); err != nil || !stored.Equal(sent) {
+		return fmt.Errorf("%w: %q would be stored as %q: write it with an exponent, such as 1e21", errQuantity, text, canonical)
 	}
 	return nil
 }
