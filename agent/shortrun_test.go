@@ -16,7 +16,7 @@ import (
 
 // See kubernetes/kubernetes#108594.
 func TestAJobThatHasEndedIsNeverReady(t *testing.T) {
-	for _, lasts := range []time.Duration{0, 49 * time.Millisecond, 50 * time.Millisecond, 51 * time.Millisecond} {
+	for _, lasts := range []time.Duration{0, 19 * time.Millisecond, 20 * time.Millisecond, 21 * time.Millisecond} {
 		t.Run(fmt.Sprint(lasts), func(t *testing.T) {
 			inFarm(t, func(t *testing.T, f *farm) {
 				f.outlivingHost(func(context.Context, *task) error {
@@ -48,7 +48,7 @@ func TestAnAdoptedContainerIsReportedAsReady(t *testing.T) {
 		offline    bool
 	}{
 		"after the report":         {stopsAfter: time.Second},
-		"soon after the start":     {stopsAfter: 25 * time.Millisecond},
+		"soon after the start":     {stopsAfter: 10 * time.Millisecond},
 		"while the report retries": {stopsAfter: time.Second, offline: true},
 	} {
 		t.Run(name, func(t *testing.T) {
