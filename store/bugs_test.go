@@ -132,7 +132,7 @@ var simBugs = []simBug{
 	{bug: "acknowledged before it is visible"},
 	{bug: "apply twice", soon: true},
 	{bug: "session forgotten too early"},
-	{bug: "sessions not in the snapshot"},
+	{bug: "sessions not in the snapshot", soon: true, scene: sceneSnapshot},
 	{bug: "snapshot newer than its index"},
 	{bug: "snapshot without tombstones"},
 	{bug: "restore keeps old watchers"},
@@ -148,6 +148,8 @@ var simBugs = []simBug{
 	{bug: bugSkipsSync},
 	{bug: bugForgetsVote},
 }
+
+func TestKnownBugsApply(t *testing.T) { mutant.Apply(t, knownBugs) }
 
 // TestSimulationCatches reintroduces known bugs, one at a time, and runs schedules until one of them detects the bug.
 func TestSimulationCatches(t *testing.T) {

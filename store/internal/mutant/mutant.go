@@ -29,6 +29,23 @@ func Bug() string { return os.Getenv(variable) }
 // Tests are a package's tests, compiled with its bugs.
 type Tests struct{ binary string }
 
+// Apply returns the edited files of the package in the current directory, by name. It fails if an edit no longer matches the code.
+func Apply(t testing.TB, edits []Edit) map[string]string {
+	t.Helper()
+	files := map[string]string{}
+	for _, e := range edits {
+		name, right, wrong := e[0], e[1], e[2]
+		if files[name] == "" {
+			text, err := os.ReadFile(name)
+			require.NoError(t, err)
+			files[name] = string(text)
+		}
+		require.Equal(t, 1, strings.Count(files[name], right), "%s should have this once, where a known bug goes:\n%s", name, right)
+		files[name] = strings.Replace(files[name], right, wrong, 1)
+	}
+	return files
+}
+
 // Build compiles the tests of the package in the current directory. Unless with is empty, it is a directory of additional Go files that the
 // edits need.
 func Build(t testing.TB, with string, edits []Edit) Tests {
@@ -42,18 +59,7 @@ func Build(t testing.TB, with string, edits []Edit) Tests {
 		require.NoError(t, os.WriteFile(path, []byte(text), 0o600))
 		replaced[filepath.Join(dir, name)] = path
 	}
-	files := map[string]string{}
-	for _, e := range edits {
-		name, right, wrong := e[0], e[1], e[2]
-		if files[name] == "" {
-			text, err := os.ReadFile(name)
-			require.NoError(t, err)
-			files[name] = string(text)
-		}
-		require.Equal(t, 1, strings.Count(files[name], right), "%s should have this once, where a known bug goes:\n%s", name, right)
-		files[name] = strings.Replace(files[name], right, wrong, 1)
-	}
-	for name, text := range files {
+	for name, text := range Apply(t, edits) {
 		put(name, text)
 	}
 	put("mutant_bug.go", fmt.Sprintf("package %s\n\nimport \"os\"\n\nvar wanted = os.Getenv(%q)\n\nfunc bug(name string) bool { return name == wanted }\n",

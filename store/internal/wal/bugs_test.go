@@ -17,20 +17,18 @@ var knownBugs = []mutant.Edit{
 	}
 	return f.sync()
 `},
-	{"segment.go", `segmentName(number)); err != nil {
-		return nil, err
-	}
-	if err`, `segmentName(number)); err != nil {
-		return nil, err
-	}
-	if bug("the name of a segment is not synced") {
-	} else if err`},
+	{"segment.go", `if err := l.files.syncDir(); err != nil {
+		return nil, err`, `if bug("the name of a segment is not synced") {
+	} else if err := l.files.syncDir(); err != nil {
+		return nil, err`},
 	{"frame.go", "	if crc32.Checksum(p[4:end], castagnoli) != order.Uint32(p) {", `	if crc32.Checksum(p[4:end], castagnoli) != order.Uint32(p) && !bug("a frame is believed whatever its checksum is") {`},
 	{"open.go", "	if _, err := newest.file.WriteAt(last, newest.end-int64(len(last))); err != nil {", `	if bug("what was read last is not written again") {
 	} else if _, err := newest.file.WriteAt(last, newest.end-int64(len(last))); err != nil {`},
 	{"open.go", "	if err := newest.file.sync(); err != nil {", `	if bug("what was read last is not written again") {
 	} else if err := newest.file.sync(); err != nil {`},
 }
+
+func TestKnownBugsApply(t *testing.T) { mutant.Apply(t, knownBugs) }
 
 // TestCatches puts known bugs back, one at a time, and cuts the power until one of them shows.
 func TestCatches(t *testing.T) {
