@@ -46,10 +46,23 @@ func TestTable(t *testing.T) {
 	}
 	var out strings.Builder
 	require.NoError(t, printTable(&out, rounds(1, 6, 3), rounds(2, 4, 12), "old"))
-	require.Equal(t, "this build old ratio range cost 3.00 4.00 0.50 0.25 to 1.50", strings.Join(strings.Fields(out.String()), " "))
+	table, legend, _ := strings.Cut(out.String(), "\n\n")
+	require.Equal(t, "this build old ratio range of ratios cost 3.00 4.00 0.50 0.25 to 1.50", strings.Join(strings.Fields(table), " "))
+	require.Contains(t, legend, "Below 1, this build is better")
 }
 
 func TestBadArguments(t *testing.T) {
-	require.ErrorContains(t, run(t.Context(), []string{"-rows", "claims,pods"}), `-rows has "pods", want some of claims,wake-ups`)
-	require.ErrorContains(t, run(t.Context(), []string{"-against", "no-such-commit"}), "read the commit no-such-commit")
+	for args, want := range map[string]string{
+		"-rows claims,pods":        `-rows has "pods", want some of claims,wake-ups`,
+		"-rows claims,claims":      `-rows has "claims" twice`,
+		"-rows claims -requests 5": "-requests has no effect on the rows claims: add tunnel to -rows",
+		"-rows jobs -jobs 0":       "the rows jobs have nothing to measure",
+		"-units 0":                 "-units is 0, want at least 1",
+		"claims":                   `got the argument "claims"`,
+		"-against no-such-commit":  "-against no-such-commit: want a commit or a build of this command",
+		"-against .":               "it is a directory",
+		"-against main.go":         "the row ci needs a build of examples/ci in the same directory",
+	} {
+		require.ErrorContains(t, run(t.Context(), strings.Fields(args)), want)
+	}
 }

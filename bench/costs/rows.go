@@ -2,6 +2,7 @@ package main
 
 import (
 	"context"
+	"flag"
 	"fmt"
 	"slices"
 	"strings"
@@ -41,9 +42,26 @@ func (p *plan) chooseRows(names string) error {
 		if at < 0 {
 			return fmt.Errorf("-rows has %q, want some of %s", name, rowNames(all))
 		}
+		if p.has(name) {
+			return fmt.Errorf("-rows has %q twice", name)
+		}
 		p.rows = append(p.rows, all[at])
 	}
 	return nil
+}
+
+// rejectUnusedFlags returns an error for a flag that none of the chosen rows reads.
+func (p *plan) rejectUnusedFlags(flags *flag.FlagSet) (err error) {
+	readers := map[string][]string{
+		"units": {"claims", "wake-ups"}, "ci-jobs": {ciRow}, "ci": {ciRow}, "requests": {"tunnel"},
+		"jobs": {"jobs", "commands"}, "commands": {"commands"}, "objects": {"writes"},
+	}
+	flags.Visit(func(f *flag.Flag) {
+		if rows := readers[f.Name]; rows != nil && !slices.ContainsFunc(rows, p.has) {
+			err = fmt.Errorf("-%s has no effect on the rows %s: add %s to -rows", f.Name, rowNames(p.rows), strings.Join(rows, " or "))
+		}
+	})
+	return err
 }
 
 func (p *plan) has(name string) bool {

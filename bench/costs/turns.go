@@ -11,12 +11,17 @@ type turns struct {
 	to   io.Writer
 }
 
-// pass gives the turn to the other process, and waits for the next one. It sends white space, which a JSON decoder skips.
+// pass gives the turn to the other process, and waits for the next one.
 func (t turns) pass() {
 	if t.to != nil {
-		_, _ = t.to.Write([]byte{'\n'}) // if the other process has exited, its status tells why
+		t.yield()
 		t.wait()
 	}
+}
+
+// yield gives the turn to the other process. It sends white space, which a JSON decoder skips.
+func (t turns) yield() {
+	_, _ = t.to.Write([]byte{'\n'}) // if the other process has exited, its status tells why
 }
 
 // wait returns when it is this process's turn, or when the other has finished.

@@ -2,9 +2,12 @@ package measure
 
 import (
 	"context"
+	"errors"
+	"flag"
 	"fmt"
 	"os"
 	"os/signal"
+	"syscall"
 )
 
 // Main is the main function of a bench binary. It runs the command or, in a process that Start has started, the server.
@@ -13,9 +16,15 @@ func Main(command func(ctx context.Context, args []string) error, server func() 
 		exit("bench: member: ", server())
 		return
 	}
-	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt)
+	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
 	defer stop()
-	exit("", command(ctx, os.Args[1:]))
+	switch err := command(ctx, os.Args[1:]); {
+	case errors.Is(err, flag.ErrHelp):
+	case err != nil && ctx.Err() != nil: // the other errors only follow from it
+		exit("", context.Cause(ctx))
+	default:
+		exit("", err)
+	}
 }
 
 func exit(about string, err error) {
