@@ -44,8 +44,7 @@ func scenario(t *controllertest.T, spec setSpec) {
 		controllertest.Create(cp, hosts, readyHost(name))
 	}
 	cp.Deploy(func(m *controller.Manager) error { return declared.AddController(m, unitset.Pool{}) })
-	// A template that the controller never saw gets no revision.
-	t.Ignore("Fleet default/web", "status.history", "status.revision", "status.stableRevision")
+	ignoreHistory(t)
 	t.Invariant("the surge", func() error {
 		page, err := client.For(cp.Client, servers).List(t.Context())
 		owned := map[types.UID]int{} // those of a deleted set wait for the garbage collector
@@ -68,6 +67,13 @@ func scenario(t *controllertest.T, spec setSpec) {
 	t.Step("delete", func() { controllertest.Delete(cp, sets, "default", "web") })
 	t.Step("create again", func() { controllertest.Create(cp, sets, newSet(spec)) })
 	require.Len(t, controllertest.List(cp, servers, "default"), 2)
+}
+
+// ignoreHistory ignores what depends on the templates that the controller has seen. One that it never saw gets no revision, and a unit
+// needs a proof only if it was created while another template was stable.
+func ignoreHistory(t *controllertest.T) {
+	t.Ignore("Fleet default/web", "status.history", "status.revision", "status.stableRevision")
+	t.Ignore("Server", "metadata.annotations."+agentapi.ProofAnnotation)
 }
 
 func simulateAgents(m *controller.Manager) error {

@@ -28,7 +28,7 @@ func TestExploreOrdered(t *testing.T) {
 		cp.Start()
 		controllertest.Create(cp, hosts, readyHost("a"))
 		cp.Deploy(func(m *controller.Manager) error { return declared.AddController(m, unitset.Pool{}) })
-		t.Ignore("Fleet default/web", "status.history", "status.revision", "status.stableRevision")
+		ignoreHistory(t)
 		t.Invariant("one member at a time", func() error {
 			page, err := client.For(cp.Client, servers).List(t.Context())
 			starting := 0
