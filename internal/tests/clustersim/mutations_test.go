@@ -96,7 +96,7 @@ var mutations = []mutation{
 		failure: "exceeds MaxStarts",
 		edits: []edit{
 			{"agent/starter.go", "other := r.startedByOther(s)", "other := false && r.startedByOther(s)"},
-			{"agent/starter.go", "if apierrors.IsConflict(err) { // after any other error", "if false { // after any other error"},
+			{"agent/starter.go", "if apierrors.IsConflict(err) { // after", "if false && apierrors.IsConflict(err) { // after"},
 		},
 	},
 	{
