@@ -109,8 +109,8 @@ func (f *fleet) checkDataRecovers() {
 	f.data.stopMeasuring()
 }
 
-// helpUnits does what only an operator can: it resumes units, and gives up data that is gone if no timer will. It returns an error
-// unless all units outside of the array are available.
+// helpUnits does what only an operator can: it resumes units, and gives up data that is gone if no timer will, or whose owner a
+// restore has lost. It returns an error unless all units outside of the array are available.
 func (f *fleet) helpUnits(ctx context.Context) error {
 	all, err := listUnits(ctx, f.client())
 	noMember := !slices.ContainsFunc(all, func(u *unit) bool { return isMember(u) && u.Status.Available() })
@@ -126,7 +126,7 @@ func (f *fleet) helpUnits(ctx context.Context) error {
 			u = kindOf(u).Copy(u)
 			u.Spec.Needs.Suspended = false
 			_, _ = client.For(f.client(), kindOf(u)).Update(ctx, u) // it is repeated
-		case needsOperator && f.data.isGone(u):
+		case needsOperator && f.data.isGone(u), f.data.awaitsDecision(u):
 			_ = f.giveUp(ctx, f.client(), u) // likewise
 		}
 	}

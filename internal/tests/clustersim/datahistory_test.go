@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/keelson-dev/keelson/agent"
+	"github.com/keelson-dev/keelson/internal/agentapi"
 )
 
 const (
@@ -296,6 +297,16 @@ func (h *dataHistory) isGone(u *unit) bool {
 		dirs, _ := filepath.Glob(filepath.Join(m.dir, "data", fmt.Sprint("*-", data.Generation), "files"))
 		return len(dirs) > 0
 	})
+}
+
+// awaitsDecision reports whether a unit asks what to do with the directory of another owner with its name, and that owner has existed.
+func (h *dataHistory) awaitsDecision(u *unit) bool {
+	if data := u.Status.Data(); data == nil || data.Reason != agentapi.DataUndecided {
+		return false
+	}
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	return slices.ContainsFunc(h.dirs, func(d *directory) bool { return d.first.unit.Name == u.Name && ownerOf(d.first.unit) != ownerOf(u) })
 }
 
 func (h *dataHistory) usedByOwnUnits() []*directory {
