@@ -303,6 +303,40 @@ func TestBrokenDeviceStallsNoRollout(t *testing.T) {
 	}
 }
 
+// The first updated unit on the device follows no failure of its own template, and is ready for a moment.
+func TestDeviceThatBreaksJustBeforeARolloutDoesNotStallIt(t *testing.T) {
+	testenv.Long(t)
+	for name, spec := range map[string]setSpec{
+		"surge":    {PerAgent: true, MaxSurge: amount("1"), MaxUnavailable: amount("0")},
+		"no surge": {PerAgent: true},
+	} {
+		t.Run(name, func(t *testing.T) {
+			inFarm(t, func(t *testing.T, f *farm) {
+				var tried atomic.Bool
+				breaks := time.Now().Add(2 * time.Minute)
+				f.addThreeHosts(func(ctx context.Context, task *agent.Task[*server]) error {
+					if hostOf(task.Unit) != "a" {
+						defer time.Sleep(5 * time.Second) // so that the rollout takes no step during that moment
+						return runUntilCrash(ctx, task)
+					}
+					end := breaks
+					if version(task.Unit) == "2" && !tried.Swap(true) {
+						end = time.Now().Add(2 * time.Second)
+					}
+					ctx, cancel := context.WithDeadline(ctx, end)
+					defer cancel()
+					return errors.Join(runUntilCrash(ctx, task), errors.New("no camera"))
+				})
+				f.create(spec)
+				f.Advance(time.Until(breaks) + 20*time.Second)
+				f.roll("2")
+				require.EqualValues(t, 2, f.await("RolloutComplete").Status.StableRevision)
+				require.Subset(t, f.tally(hostAndVersion), map[string]int{"b/2": 1, "c/2": 1})
+			})
+		})
+	}
+}
+
 func TestBadTemplateDuringAShortOutage(t *testing.T) {
 	testenv.Long(t)
 	for name, spec := range kindsOfSets() {

@@ -162,7 +162,8 @@ func (p *plan) placeOf(name string, members []*member) place {
 		}
 		*slot = cmp.Or(*slot, m)
 	}
-	if p.isDown(name, pl.old) && p.isDown(name, pl.new) && p.failedEarlier(name, members) {
+	down := p.isDown(name, pl.old) && (p.isDown(name, pl.new) || p.mayFailAgain(name, pl.new))
+	if down && p.failedEarlier(name, members) {
 		p.noteOutage(name)
 		pl.broken = p.broken(name)
 		pl.held = p.untried && !p.trusts(p.current.Hash) && (!pl.broken || p.up(pl.old))
@@ -172,6 +173,17 @@ func (p *plan) placeOf(name string, members []*member) place {
 		p.excuse(filter(members, p.updated))
 	}
 	return pl
+}
+
+// mayFailAgain reports whether a rollout's unit is up on an agent that has an outage, and has yet to last. It is not on trial, since the
+// failures before it were those of another template. If it ended the outage, its own failure would count against the rollout.
+func (p *plan) mayFailAgain(name string, updated *member) bool {
+	if !p.inOutage(name) || p.status.Progress == nil {
+		return false
+	}
+	left := remaining(updated.status.AvailableAt, healthyRun, p.now)
+	p.wake(left)
+	return left > 0
 }
 
 // failedEarlier reports whether the outage of an agent's units was not caused by a rollout.
