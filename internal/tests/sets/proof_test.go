@@ -337,6 +337,27 @@ func TestDeviceThatBreaksJustBeforeARolloutDoesNotStallIt(t *testing.T) {
 	}
 }
 
+// The rollout must not choose that device to try its template while the successor of the failed unit is ready for a moment.
+func TestDeviceThatHasFailedOnceDoesNotStallARollout(t *testing.T) {
+	testenv.Long(t)
+	inFarm(t, func(t *testing.T, f *farm) {
+		breaks := time.Now().Add(2 * time.Minute)
+		f.addThreeHosts(func(ctx context.Context, task *agent.Task[*server]) error {
+			if hostOf(task.Unit) != "a" {
+				return runUntilCrash(ctx, task)
+			}
+			ctx, cancel := context.WithTimeout(ctx, max(time.Until(breaks), 2*time.Second))
+			defer cancel()
+			return errors.Join(runUntilCrash(ctx, task), errors.New("no camera"))
+		})
+		f.create(setSpec{PerAgent: true})
+		f.Advance(time.Until(breaks) + 500*time.Millisecond)
+		f.roll("2")
+		require.EqualValues(t, 2, f.await("RolloutComplete").Status.StableRevision)
+		require.Subset(t, f.tally(hostAndVersion), map[string]int{"b/2": 1, "c/2": 1})
+	})
+}
+
 func TestBadTemplateDuringAShortOutage(t *testing.T) {
 	testenv.Long(t)
 	for name, spec := range kindsOfSets() {

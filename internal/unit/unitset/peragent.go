@@ -162,10 +162,10 @@ func (p *plan) placeOf(name string, members []*member) place {
 		}
 		*slot = cmp.Or(*slot, m)
 	}
-	down := p.isDown(name, pl.old) && (p.isDown(name, pl.new) || p.mayFailAgain(name, pl.new))
-	if down && p.failedEarlier(name, members) {
+	down := func(m *member) bool { return p.isDown(name, m) || p.mayFailAgain(name, m) }
+	if down(pl.old) && down(pl.new) && p.failedEarlier(name, members) {
 		p.noteOutage(name)
-		pl.broken = p.broken(name)
+		pl.broken = p.broken(name) && p.isDown(name, pl.old) // otherwise the budget must cover its unit
 		pl.held = p.untried && !p.trusts(p.current.Hash) && (!pl.broken || p.up(pl.old))
 	}
 	brokenRegardless := pl.broken && !p.untried && pl.old == nil
@@ -175,13 +175,13 @@ func (p *plan) placeOf(name string, members []*member) place {
 	return pl
 }
 
-// mayFailAgain reports whether a rollout's unit is up on an agent that has an outage, and has yet to last. It is not on trial, since the
-// failures before it were those of another template. If it ended the outage, its own failure would count against the rollout.
-func (p *plan) mayFailAgain(name string, updated *member) bool {
+// mayFailAgain reports whether a unit has come up during a rollout on an agent that has an outage, and has yet to last. It is not on trial
+// if it follows only one failure, or those of another template. If it ended the outage, the next failure would count against the rollout.
+func (p *plan) mayFailAgain(name string, m *member) bool {
 	if !p.inOutage(name) || p.status.Progress == nil {
 		return false
 	}
-	left := remaining(updated.status.AvailableAt, healthyRun, p.now)
+	left := remaining(m.status.AvailableAt, healthyRun, p.now)
 	p.wake(left)
 	return left > 0
 }
