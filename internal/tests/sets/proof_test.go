@@ -358,6 +358,31 @@ func TestDeviceThatHasFailedOnceDoesNotStallARollout(t *testing.T) {
 	})
 }
 
+func TestRolloutKeepsItsBudgetOnDevicesThatHaveJustRecovered(t *testing.T) {
+	testenv.Long(t)
+	inFarm(t, func(t *testing.T, f *farm) {
+		var outage atomic.Bool
+		f.addThreeHosts(func(ctx context.Context, task *agent.Task[*server]) error {
+			for ready := false; rungroup.Sleep(ctx, time.Second); {
+				if want := version(task.Unit) == "1" && !outage.Load(); want != ready {
+					ready = want
+					_ = task.UpdateStatus(ctx, func(s *server) { s.Status.Ready = want }) // fails only if the unit is stopped
+				}
+			}
+			return nil
+		})
+		f.create(setSpec{PerAgent: true})
+		f.change(func(s *setSpec) { s.Paused, s.Template.Spec.Version = true, "hangs" })
+		outage.Store(true)
+		f.Advance(2 * time.Minute)
+		outage.Store(false)
+		f.Advance(5 * time.Second)
+		f.change(func(s *setSpec) { s.Paused = false })
+		f.await("ProgressDeadlineExceeded")
+		require.Equal(t, 2, f.serving("1"))
+	})
+}
+
 func TestBadTemplateDuringAShortOutage(t *testing.T) {
 	testenv.Long(t)
 	for name, spec := range kindsOfSets() {

@@ -109,6 +109,11 @@ func (p *plan) rollOver(places []place, surge, unavailable int) {
 			p.stop(pl.old)
 		}
 	}
+	for _, pl := range places {
+		if pl.old != nil && pl.old.removed && !p.isDown(pl.name, pl.old) { // from now on, it is down because of the rollout
+			delete(p.status.UnavailableSince, pl.name)
+		}
+	}
 }
 
 // vacate removes or evicts the idle units of an agent that is to run none, as far as the budget allows. With keepOld, it keeps the old
@@ -175,13 +180,14 @@ func (p *plan) placeOf(name string, members []*member) place {
 	return pl
 }
 
-// mayFailAgain reports whether a unit has come up during a rollout on an agent that has an outage, and has yet to last. It is not on trial
-// if it follows only one failure, or those of another template. If it ended the outage, the next failure would count against the rollout.
+// mayFailAgain reports whether a unit was created during its agent's outage, and has yet to last during a rollout. It is not on trial if it
+// follows only one failure, or those of another template. If it ended the outage, the next failure would count against the rollout.
 func (p *plan) mayFailAgain(name string, m *member) bool {
-	if !p.inOutage(name) || p.status.Progress == nil {
+	since, found := p.set.Status.UnavailableSince[name]
+	if !found || p.status.Progress == nil || !m.unit.GetCreationTimestamp().After(since.Time) {
 		return false
 	}
-	left := remaining(m.status.AvailableAt, healthyRun, p.now)
+	left := remaining(m.status.AvailableAt, min(healthyRun, deadlineOf(p.set)/2), p.now)
 	p.wake(left)
 	return left > 0
 }
