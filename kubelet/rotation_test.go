@@ -46,10 +46,12 @@ func TestLogsAreRotated(t *testing.T) {
 			require.NoError(t, err)
 			require.NoError(t, f.Close())
 		}
+		require.NoError(t, os.WriteFile(file, nil, 0o600)) // unlike a real runtime, the fake creates the log only for its first line
 		var heard strings.Builder
 		following := make(chan error, 1)
 		stop, end := context.WithCancel(t.Context())
 		go func() { following <- k.Follow(stop, &heard, pod) }()
+		synctest.Wait()
 		want := ""
 		for _, word := range []string{"one", "two", "three", "four"} {
 			text := word + strings.Repeat(".", 250)
