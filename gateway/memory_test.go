@@ -14,7 +14,6 @@ import (
 	"os/exec"
 	"runtime"
 	"runtime/debug"
-	"slices"
 	"strings"
 	"sync/atomic"
 	"testing"
@@ -52,7 +51,7 @@ func TestStalledStreams(t *testing.T) {
 		runMeasuredAgent(t, strings.SplitN(settings, " ", 4))
 		return
 	}
-	if info, ok := debug.ReadBuildInfo(); ok && slices.Contains(info.Settings, debug.BuildSetting{Key: "-race", Value: "true"}) {
+	if testenv.RaceDetector() {
 		t.Skip("the race detector enlarges stacks")
 	}
 	const dial = "POST /apis/example.com/v1/namespaces/default/apps/web/keelson-dial?port=http HTTP/1.1\r\nHost: api\r\n" +

@@ -95,7 +95,9 @@ func TestSharedInitProcess(t *testing.T) {
 	if os.Geteuid() == 0 {
 		p.exec(id, "sh", "-c", "echo ready >/proc/1/fd/1")
 		p.awaitReady()
-		require.NotRegexp(t, `AnonHugePages: +[1-9]`, p.exec(id, "cat", "/proc/1/smaps"))
+		if !testenv.RaceDetector() { // its memory is outside Go's heap, so disablethp does not apply
+			require.NotRegexp(t, `AnonHugePages: +[1-9]`, p.exec(id, "cat", "/proc/1/smaps"))
+		}
 	}
 	_, _, err := p.r.ExecSync(t.Context(), id, []string{"sh", "-c", "sleep 1000; true"}, 200*time.Millisecond)
 	require.Error(t, err)

@@ -3,6 +3,8 @@ package testenv
 import (
 	"os"
 	"os/exec"
+	"runtime/debug"
+	"slices"
 	"testing"
 )
 
@@ -23,6 +25,12 @@ func Size[T any](_ testing.TB, short, long T) T {
 		return long
 	}
 	return short
+}
+
+// RaceDetector reports whether this binary was built with -race.
+func RaceDetector() bool {
+	info, ok := debug.ReadBuildInfo()
+	return ok && slices.Contains(info.Settings, debug.BuildSetting{Key: "-race", Value: "true"})
 }
 
 // Need skips the test unless the command, which probes for the named feature, succeeds.
