@@ -131,6 +131,11 @@ func New(t testing.TB, opts ...Option) *ControlPlane {
 	}
 	cp := &ControlPlane{t: t, cfg: cfg, ctx: ctx, Faults: &Faults{}, broken: runaway.NewBreakdown(ctx), run: run}
 	test := authn.System("test")
+	// The first TempDir registers the removal of all of a test's temporary directories. If it came after the cleanup below, they would be
+	// removed while a controller or a kubelet still writes to them. A program's own testing.TB may lack the method.
+	if t, ok := t.(*testing.T); ok {
+		t.TempDir()
+	}
 	t.Cleanup(func() {
 		cp.stop()
 		cp.checkPanics()

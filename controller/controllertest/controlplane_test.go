@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"os"
 	"strings"
 	"testing"
 	"testing/synctest"
@@ -269,4 +270,20 @@ func BenchmarkControllerTest(b *testing.B) {
 		cp.Apply(manifest)
 		cp.Idle()
 	}
+}
+
+func TestTemporaryDirectoriesOutliveWhatRuns(t *testing.T) {
+	var dir string
+	atTheEnd := errors.New("nothing has stopped")
+	t.Run("a directory is made after the control plane", func(t *testing.T) {
+		cp := controllertest.New(t)
+		dir = t.TempDir()
+		cp.Run(controller.RunnableFunc(func(ctx context.Context) error {
+			<-ctx.Done()
+			_, atTheEnd = os.Stat(dir)
+			return nil
+		}))
+	})
+	require.NoError(t, atTheEnd)
+	require.NoDirExists(t, dir)
 }
