@@ -14,7 +14,11 @@ func makePipe(int, string) error { return errors.New("an agent on macOS cannot c
 // removeACLs does nothing, since a stream from macOS has no ACLs that could replace the inherited ones.
 func removeACLs(int) error { return nil }
 
-func syncFileSystem(int) error { return unix.Sync() }
+// syncFileSystem syncs all file systems, since macOS has no call for just one. sync(2) cannot fail.
+func syncFileSystem(int) error {
+	unix.Sync()
+	return nil
+}
 
 // nameEntry returns an entry by its whole path, since no other leads through an open directory.
 func nameEntry(_ int, _, path string) namedEntry { return namedEntry(path) }
