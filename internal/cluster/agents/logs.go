@@ -71,7 +71,11 @@ func (d *declared) lastLog(ctx context.Context, unit kind.Instance) (*savedLog, 
 
 // serveFailedRun serves the saved output of a unit's last failure. It never serves the output of an earlier failure in its place.
 func (d *declared) serveFailedRun(ctx context.Context, unit kind.Instance, options logstream.Options) (io.ReadCloser, error) {
-	failure, name := d.status(unit).LastFailure(), d.Units.Name+" "+unit.GetName()
+	s, name := d.status(unit), d.Units.Name+" "+unit.GetName()
+	failure := s.LastFailure()
+	if s.Phase == agent.Failed && s.Starts > 0 && s.LastStop() == nil { // release 81e41234 recorded no stops
+		failure = &agent.Stop{Agent: s.Agent, Start: s.Starts}
+	}
 	if failure == nil {
 		return nil, apierrors.NewBadRequest(name + " has no run that has failed: read its log without previous")
 	}
