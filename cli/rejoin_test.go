@@ -1,6 +1,8 @@
 package cli_test
 
 import (
+	"fmt"
+	"net"
 	"strings"
 	"testing"
 
@@ -23,4 +25,22 @@ func TestAgentReportsOnlyARealJoin(t *testing.T) {
 	require.NotContains(t, misdirected.stderr.String(), "has joined")
 
 	run(t, line+"a").await(t, "a has joined") // the wrong address was not saved
+}
+
+func TestAStopDuringAJoinIsNoFailure(t *testing.T) {
+	t.Parallel()
+	for _, command := range []string{"agent", "gateway --listen 127.0.0.1:0"} {
+		silent, err := new(net.ListenConfig).Listen(t.Context(), "tcp", "127.0.0.1:0")
+		require.NoError(t, err)
+		join := fmt.Sprintf("--join https://%s --ca-hash sha256:%064d --token abcdef.0123456789abcdef", silent.Addr(), 0)
+		joining := webFarm{t: t}.run("%s --name a --data-dir %s %s", command, t.TempDir(), join)
+		go func() {
+			<-joining.exited
+			_ = silent.Close()
+		}()
+		conn, err := silent.Accept()
+		require.NoError(t, err, "%s: %s", command, &joining.stderr)
+		joining.stop().succeeds(t)
+		require.NoError(t, conn.Close())
+	}
 }

@@ -150,7 +150,7 @@ func (n *node) run(cmd *cobra.Command, _ []string) error {
 	ctx, accepted := cmdline.WithJoinRetries(ctx)
 	joined, err := keelson.Join(ctx, *cfg)
 	if err != nil {
-		return err
+		return cmdline.JoinFailure(ctx, err)
 	}
 	defer cmdline.ReportJoin(cmd.OutOrStdout(), joined.Name(), accepted, func() { cmdline.SaveJoin(n.pkiDir(), cfg.Servers, cfg.Logger) })()
 	defer cmdline.NotifyReady(ctx, cfg.Logger)()

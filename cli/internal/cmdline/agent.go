@@ -108,7 +108,7 @@ func (app *App) runAgent(cmd *cobra.Command, metricsAddress string) (err error) 
 	ctx, joined := WithJoinRetries(ctx)
 	a, err := agent.Join(ctx, *app.Agent)
 	if err != nil {
-		return err
+		return JoinFailure(ctx, err)
 	}
 	defer func() { err = errors.Join(err, a.Close()) }()
 	routes.Handle("GET /metrics", a.MetricsHandler())

@@ -40,6 +40,14 @@ func WithJoinRetries(ctx context.Context) (_ context.Context, joined <-chan stri
 	return nodebootstrap.WithRetries(ctx)
 }
 
+// JoinFailure returns the error of a join, or nil if a stop has interrupted it. A daemon that is told to stop has not failed.
+func JoinFailure(ctx context.Context, err error) error {
+	if errors.Is(ctx.Err(), context.Canceled) {
+		return nil
+	}
+	return err
+}
+
 // ReportJoin calls save and prints that a machine has joined, once a control plane has accepted it. After a restart, that can be long
 // after Join has returned, or never.
 func ReportJoin(w io.Writer, name string, joined <-chan string, save func()) (stop func()) {

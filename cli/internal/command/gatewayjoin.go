@@ -97,7 +97,7 @@ func (j *gatewayJoin) run(ctx context.Context) (err error) {
 	ctx, joined := cmdline.WithJoinRetries(ctx)
 	id, err := gateway.Join(ctx, j.cfg)
 	if err != nil {
-		return err
+		return cmdline.JoinFailure(ctx, err)
 	}
 	defer func() { err = errors.Join(err, id.Close()) }()
 	defer cmdline.ReportJoin(j.cmd.ErrOrStderr(), j.cfg.Name, joined, func() { cmdline.SaveJoin(j.pki(), j.cfg.Servers, j.cfg.Logger) })()
