@@ -18,6 +18,7 @@ import (
 	authorizationv1 "k8s.io/api/authorization/v1"
 	corev1 "k8s.io/api/core/v1"
 	resourcev1 "k8s.io/api/resource/v1"
+	"k8s.io/apimachinery/pkg/api/resource"
 	kjson "sigs.k8s.io/json"
 	"sigs.k8s.io/yaml"
 	yamlnode "sigs.k8s.io/yaml/goyaml.v3"
@@ -178,9 +179,12 @@ func TestYAMLSkipsScalars(t *testing.T) {
 func TestQuantities(t *testing.T) {
 	var types Types
 	pod := reflect.TypeFor[*corev1.Pod]()
+	// Before Kubernetes 1.38, a value beyond the largest suffix is written as another value.
+	huge := resource.MustParse("1000E")
+	writesHuge := huge.Equal(resource.MustParse(huge.String()))
 	for text, ok := range map[string]bool{
 		"100m": true, "1Ei": true, "2E": true, "1e1000": true, "1e1001": false, " 1E-999999999 ": false, "1e4294967295": false,
-		strings.Repeat("1", 300): false, "999E": true, "1e21": true, "1000E": false, "-1000000P": false, "1000e1000": false,
+		strings.Repeat("1", 300): false, "999E": true, "1e21": true, "1000E": writesHuge, "-1000000P": writesHuge, "1000e1000": false,
 	} {
 		for _, size := range []Size{
 			types.JSON([]byte(`{"spec":{"overhead":{"cpu":"`+text+`"}}}`), pod),
