@@ -35,16 +35,16 @@ func cordonsAreNeverIgnored(c *mixedCluster) {
 
 // restartsAreNeverIgnored shows that a restart depends only on the agent.
 func restartsAreNeverIgnored(c *mixedCluster) {
-	if c.release == "81e41234" && c.memberLacksFeature() { // such a leader publishes no agent's features, so the command refuses them all
-		return
-	}
 	for b := range c.agents {
 		c.createTask(string(b), "", agent.Needs{Agent: string(b)})
 		c.awaitTask(string(b), agent.Running, b)
 	}
 	through := cmp.Or(c.member(oldBuild), c.members[0])
-	c.run(newBuild, through, "restart", "task/new", "--namespace", c.namespace)
-	require.Greater(c.t, c.awaitTask("new", agent.Running, newBuild).Status.Starts, int32(1))
+	// A leader of release 81e41234 does not publish the features of agents, so the command takes every agent for an old one.
+	if c.release != "81e41234" || !c.memberLacksFeature() {
+		c.run(newBuild, through, "restart", "task/new", "--namespace", c.namespace)
+		require.Greater(c.t, c.awaitTask("new", agent.Running, newBuild).Status.Starts, int32(1))
+	}
 	if c.oldLacksFeature() {
 		eventually(c.t, func(t *assert.CollectT) {
 			_, err := c.try(newBuild, through, "", "restart", "task/old", "--namespace", c.namespace)
