@@ -9,6 +9,8 @@ import (
 	"sync"
 	"sync/atomic"
 	"time"
+
+	"github.com/keelson-dev/keelson/internal/conn/forwarding"
 )
 
 const (
@@ -105,9 +107,10 @@ func (w *clientWriter) Hijack() (net.Conn, *bufio.ReadWriter, error) {
 // holdBody lets the unit decide whether a client that expects 100 Continue receives it. The server sends it at the first read of the body,
 // which the transport begins as soon as it has parsed any response, even a rejection that the proxy has yet to forward.
 func (w *clientWriter) holdBody(out *http.Request) {
-	if out.Body == nil || !strings.EqualFold(w.exchange.request.Header.Get("Expect"), "100-continue") {
+	if out.Body == nil || !forwarding.ExpectsContinue(w.exchange.request) {
 		return
 	}
+	forwarding.KeepEarlyResponse(out)
 	passed := make(chan struct{})
 	w.passed = sync.OnceFunc(func() { close(passed) })
 	wait := func() {

@@ -16,16 +16,22 @@ import (
 	"github.com/keelson-dev/keelson/proxy/proxytest"
 )
 
-// serveShop routes every path of shop.example to handler, and returns a function that sends a request.
-func serveShop(t *testing.T, handler http.HandlerFunc) func(*testing.T, forwardingtest.Request) string {
+// startShop routes every path of shop.example to handler, and returns the address of the ingress.
+func startShop(t *testing.T, handler http.HandlerFunc, cfg ingress.Config) string {
 	c := proxytest.NewCluster()
 	web(t, c, "shop", handler)
 	proxytest.Set(c, kind.Ingress, object("web", 1, classless, [4]string{"shop.example", "Prefix", "/", "shop"}))
-	s, _ := start(t, c, ingress.Config{})
+	s, _ := start(t, c, cfg)
 	addr, _, err := s.Addrs(t.Context())
 	require.NoError(t, err)
+	return addr.String()
+}
+
+// serveShop is like startShop, but returns a function that sends a request.
+func serveShop(t *testing.T, handler http.HandlerFunc) func(*testing.T, forwardingtest.Request) string {
+	addr := startShop(t, handler, ingress.Config{})
 	return func(t *testing.T, r forwardingtest.Request) string {
-		conn, err := net.Dial("tcp", addr.String())
+		conn, err := net.Dial("tcp", addr)
 		require.NoError(t, err)
 		return r.Send(t, conn)
 	}

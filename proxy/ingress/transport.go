@@ -12,6 +12,8 @@ import (
 	"strings"
 	"sync"
 	"time"
+
+	"github.com/keelson-dev/keelson/internal/conn/forwarding"
 )
 
 // errNoEndpoints is the sentinel for a Service that has nobody to answer.
@@ -109,6 +111,9 @@ func (b balancer) RoundTrip(req *http.Request) (*http.Response, error) {
 		try.URL.Scheme, try.URL.Host = scheme, addr.String()
 		if req.Body != nil {
 			try.Body = io.NopCloser(req.Body) // a failed dial closes the body, which the next try needs
+		}
+		if forwarding.ExpectsContinue(try) {
+			forwarding.KeepEarlyResponse(try)
 		}
 		var resp *http.Response
 		if resp, err = to.RoundTrip(try); err == nil {

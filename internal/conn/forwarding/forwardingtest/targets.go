@@ -2,7 +2,10 @@ package forwardingtest
 
 import (
 	"fmt"
+	"go/version"
 	"net/http"
+	"runtime"
+	"strings"
 )
 
 // Case is a request to a proxy, and its expected outcome.
@@ -23,6 +26,9 @@ func (c Case) String() string { return fmt.Sprintf("%+v", c.Request) }
 func Cases(host string) []Case {
 	var cases []Case
 	add := func(r Request, status, forwarded string) {
+		if r.isResetByServer() {
+			return
+		}
 		if r.Host == "" {
 			r.Host = host
 		}
@@ -64,4 +70,11 @@ func Cases(host string) []Case {
 	add(Request{HTTP2: true, Method: "GET /b", Target: "/a"}, "400", "")
 	add(Request{HTTP2: true, Target: "/a", Host: host + ":80/b"}, "400", "")
 	return cases
+}
+
+// isResetByServer reports whether net/http resets the stream before it calls a handler. Since Go 1.27, it does so for a :path that is
+// neither absolute nor an asterisk.
+func (r Request) isResetByServer() bool {
+	isMalformed := r.Target != "" && r.Target != "*" && !strings.HasPrefix(r.Target, "/")
+	return r.HTTP2 && isMalformed && version.Compare(runtime.Version(), "go1.27") >= 0
 }
