@@ -5,6 +5,7 @@ import (
 	"io"
 	"net"
 	"net/http"
+	"sync"
 	"testing"
 	"time"
 
@@ -15,56 +16,52 @@ import (
 )
 
 func TestASlowRejectionInsteadOfContinueArrivesWhole(t *testing.T) {
+	responded, reading := make(chan struct{}), make(chan struct{})
 	reject := func(w http.ResponseWriter, _ *http.Request) {
 		conn, _, err := http.NewResponseController(w).Hijack() // or net/http would announce that it closes the connection
 		if !assert.NoError(t, err) {
 			return
 		}
 		defer conn.Close()
-		_, _ = io.WriteString(conn, "HTTP/1.1 417 No\r\nContent-Length: 2\r\n\r\nn")
-		time.Sleep(100 * time.Millisecond)
-		_, _ = io.WriteString(conn, "o")
-		_, _ = io.Copy(io.Discard, conn) // unread data would reset the connection
+		_, _ = io.WriteString(conn, "HTTP/1.1 417 No\r\nTransfer-Encoding: chunked\r\n\r\n1\r\nn\r\n")
+		<-reading
+		_, _ = io.WriteString(conn, "1\r\no\r\n0\r\n\r\n")
 	}
-	conn, err := net.Dial("tcp", startShop(t, reject, ingress.Config{Transport: slowTransport{}}))
+	transport := lateTransport{beforeRead: sync.OnceFunc(func() {
+		<-responded
+		close(reading)
+	})}
+	conn, err := net.Dial("tcp", startShop(t, reject, ingress.Config{Transport: transport}))
 	require.NoError(t, err)
 	defer conn.Close()
-	code, body := postAfterContinue(t, conn)
-	require.Equal(t, http.StatusExpectationFailed, code)
-	require.Equal(t, "no", body)
+
+	_, err = io.WriteString(conn, "POST / HTTP/1.1\r\nHost: shop.example\r\nExpect: 100-continue\r\nContent-Length: 4\r\n\r\n")
+	require.NoError(t, err)
+	response, err := http.ReadResponse(bufio.NewReader(conn), nil)
+	close(responded)
+	require.NoError(t, err)
+	defer response.Body.Close()
+	require.Equal(t, http.StatusExpectationFailed, response.StatusCode)
+	body, err := io.ReadAll(response.Body)
+	require.NoError(t, err)
+	require.Equal(t, "no", string(body))
 }
 
-// slowTransport reads a request's body late, so that the proxy has begun to forward the response by then.
-type slowTransport struct{}
+// lateTransport lets a test decide when a request's body is read.
+type lateTransport struct{ beforeRead func() }
 
-func (slowTransport) RoundTrip(r *http.Request) (*http.Response, error) {
+func (l lateTransport) RoundTrip(r *http.Request) (*http.Response, error) {
 	r = r.Clone(r.Context())
-	r.Body = slowBody{r.Body}
-	return (&http.Transport{ExpectContinueTimeout: time.Minute, IdleConnTimeout: time.Millisecond}).RoundTrip(r)
+	r.Body = lateBody{ReadCloser: r.Body, beforeRead: l.beforeRead}
+	return (&http.Transport{ExpectContinueTimeout: time.Minute}).RoundTrip(r)
 }
 
-type slowBody struct{ io.ReadCloser }
+type lateBody struct {
+	io.ReadCloser
+	beforeRead func()
+}
 
-func (b slowBody) Read(p []byte) (int, error) {
-	time.Sleep(20 * time.Millisecond)
+func (b lateBody) Read(p []byte) (int, error) {
+	b.beforeRead()
 	return b.ReadCloser.Read(p)
-}
-
-// postAfterContinue sends a request whose body waits for 100 Continue, and returns the final response.
-func postAfterContinue(t *testing.T, conn net.Conn) (int, string) {
-	input := bufio.NewReader(conn)
-	output := "POST / HTTP/1.1\r\nHost: shop.example\r\nExpect: 100-continue\r\nContent-Length: 4\r\n\r\n"
-	for {
-		_, err := io.WriteString(conn, output)
-		require.NoError(t, err)
-		response, err := http.ReadResponse(input, nil)
-		require.NoError(t, err)
-		body, err := io.ReadAll(response.Body)
-		require.NoError(t, err)
-		require.NoError(t, response.Body.Close())
-		if response.StatusCode != http.StatusContinue {
-			return response.StatusCode, string(body)
-		}
-		output = "body"
-	}
 }
