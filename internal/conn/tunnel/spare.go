@@ -64,9 +64,19 @@ func (r *openerRun) openSpares() {
 			continue
 		}
 		r.open(server, offer{spare: true}, func(err error) {
-			if errors.As(err, new(*rejection)) {
+			switch {
+			case errors.As(err, new(*rejection)):
 				e.paused[server] = time.Now().Add(min(age, maxRejectedPause))
+			case err != nil && len(e.open) > 0:
+				e.paused[server] = time.Now().Add(r.unreachablePause(age))
 			}
 		})
 	}
+}
+
+// unreachablePause returns how long an agent that has a tunnel leaves a server alone that has not responded. A frozen member gets all
+// pending attempts at once when it continues, just when its agents reconnect. Meanwhile it can relay through that tunnel.
+func (r *openerRun) unreachablePause(age time.Duration) time.Duration {
+	pause := min(2*(age+OpenTimeout), epochGrace(r.fleet))
+	return pause/2 + r.agent.Spread(pause)
 }

@@ -3,13 +3,17 @@ package tunnel
 import (
 	"context"
 	"net"
+	"net/http"
 	"net/url"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
 
 	"github.com/stretchr/testify/require"
+
+	"github.com/keelson-dev/keelson/internal/conn/duplex"
 )
 
 // silentServers runs an Opener whose three servers never respond. attempts returns the attempts since its last call, by host.
@@ -76,6 +80,68 @@ func TestAnAgentWithoutAnyConnectionTriesHarder(t *testing.T) {
 		time.Sleep(15 * time.Second)
 		require.GreaterOrEqual(t, attempts()["a"], unreachableBurst/3)
 	})
+}
+
+func TestALargeFleetKeepsFewAttemptsPendingAtFrozenMembers(t *testing.T) {
+	const outage = 5 * time.Minute
+	for name, tc := range map[string]struct {
+		fleet       int
+		survivor    bool
+		least, most float64 // pending attempts at a frozen member, on average
+	}{
+		"large fleet":                  {fleet: 500, survivor: true, least: 0.1, most: 0.4},
+		"small fleet":                  {fleet: 5, survivor: true, least: 1, most: 2},
+		"large fleet without a tunnel": {fleet: 500, least: 1, most: 2},
+	} {
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				survivor := isolatedMember(t)
+				var attempts atomic.Int64
+				o := NewOpener(Agent{
+					Servers: func() []string { return []string{"https://a", "https://b", "https://c"} },
+					Direct:  func(string) bool { return true },
+					Current: func() string { return "https://a" },
+					Serving: func() bool { return true },
+					Spread:  func(d time.Duration) time.Duration { return d / 2 },
+					Connect: func(ctx context.Context, server *url.URL) (net.Conn, error) {
+						switch {
+						case server.Host == "a" && tc.survivor:
+							return survivor(), nil
+						case server.Host == "b":
+							attempts.Add(1)
+						}
+						<-ctx.Done()
+						return nil, ctx.Err()
+					},
+				})
+				go o.Run(t.Context(), NewListener())
+				o.StandbyWorks(tc.fleet, time.Second)
+				o.StandbyFailed()
+				time.Sleep(outage)
+				pending := float64(attempts.Load()) * OpenTimeout.Seconds() / outage.Seconds()
+				require.GreaterOrEqual(t, pending, tc.least)
+				require.LessOrEqual(t, pending, tc.most)
+			})
+		})
+	}
+}
+
+// isolatedMember runs a member without a leader, which accepts spare tunnels.
+func isolatedMember(t *testing.T) (dial func() net.Conn) {
+	hub := NewHub(Members{Self: func() string { return "a" }, HasLeader: func() bool { return false }}, 10)
+	owner := Owner{Key: "agent", OnDemand: true, Replaced: func(context.Context) bool { return false }}
+	listener := newListener()
+	server := &http.Server{Handler: http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) { hub.Serve(w, r, owner) })}
+	go func() { _ = server.Serve(listener) }()
+	t.Cleanup(func() {
+		hub.stop()
+		require.NoError(t, server.Close())
+	})
+	return func() net.Conn {
+		near, far := duplex.Pipe()
+		listener.deliver(far)
+		return near
+	}
 }
 
 func TestLatePulsesAddNoLoadToTheirMember(t *testing.T) {
