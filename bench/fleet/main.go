@@ -81,7 +81,7 @@ func parse(args []string, progress io.Writer) (*plan, error) {
 	flags.IntVar(&p.jobs, "jobs", 3000, "jobs to run in each fleet; 0 skips the step")
 	flags.IntVar(&p.sets, "sets", 0, "measure agents beside this many sets, and sets of a fifth and twice as many units; 0 skips that")
 	flags.IntVar(&p.objects, "objects", 50_000, "custom objects to store; 0 skips the step")
-	flags.IntVar(&p.rounds, "rounds", 1, "how often everything is measured; the table has the medians")
+	flags.IntVar(&p.rounds, "rounds", 1, "how often everything is measured; the table has the medians, and the worst of faults")
 	flags.DurationVar(&p.hold, "hold", 2*time.Minute, "how long each fleet is held at rest; Go collects garbage at least every 2m")
 	flags.DurationVar(&p.timeout, "timeout", 40*time.Second, "how long an agent may be silent, which is four heartbeats")
 	flags.DurationVar(&p.patience, "patience", 5*time.Minute, "how long a step may make no progress")

@@ -53,11 +53,15 @@ func TestChanged(t *testing.T) {
 	require.Equal(t, 2, changed(map[string]string{"same": "1", "other": "1", "gone": "1"}, map[string]string{"same": "1", "other": "2"}))
 }
 
-func TestTableShowsMedians(t *testing.T) {
+func TestTableShowsMediansAndTheWorstFaults(t *testing.T) {
 	m := meter{plan: &plan{progress: log.New(io.Discard, "", 0)}, table: new(table)}
 	m.table.addColumn("fleet")
 	for _, bytes := range []byteCount{2e6, 900e3, 10e6} {
 		m.report("memory", "%s", bytes)
 	}
+	for _, failed := range []int{0, 40, 0} {
+		m.reportWorst("failed requests", "%d of %d", failed, 100)
+	}
 	require.Contains(t, m.table.String(), "| memory | 2.0 MB |")
+	require.Contains(t, m.table.String(), "| failed requests | 40 of 100 |")
 }

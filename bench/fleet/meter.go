@@ -125,6 +125,22 @@ func (m *meter) footprint(ctx context.Context) (largest footprint, err error) {
 
 // report adds a figure to the table. Rounds are ordered by its first value.
 func (m *meter) report(row, format string, values ...any) {
+	m.add(row, newFigure(format, values...))
+}
+
+// reportWorst is report for a figure of which the table shows the largest.
+func (m *meter) reportWorst(row, format string, values ...any) {
+	f := newFigure(format, values...)
+	f.fault = true
+	m.add(row, f)
+}
+
+func (m *meter) add(row string, f figure) {
+	m.progress.Printf("%d: %s: %s", m.size, row, f.text)
+	m.table.add(row, f)
+}
+
+func newFigure(format string, values ...any) figure {
 	f := figure{text: fmt.Sprintf(format, values...)}
 	switch first := values[0].(type) {
 	case float64:
@@ -134,8 +150,7 @@ func (m *meter) report(row, format string, values ...any) {
 	case byteCount:
 		f.value = float64(first)
 	}
-	m.progress.Printf("%d: %s: %s", m.size, row, f.text)
-	m.table.add(row, f)
+	return f
 }
 
 func (m *meter) reportCost(of string, c cost, n int) {

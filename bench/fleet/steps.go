@@ -59,7 +59,7 @@ func (f *fleet) join(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	f.report("joins that failed and were repeated", "%d", retried)
+	f.reportWorst("joins that failed and were repeated", "%d", retried)
 	return nil
 }
 
@@ -241,8 +241,8 @@ func (f *fleet) verify(ctx context.Context) error {
 		return err
 	}
 	lost, moved := changed(f.census.Agents, now.Agents), changed(f.census.Units, now.Units)
-	f.report("agents declared lost", "%d of %d", lost, len(f.census.Agents))
-	f.report("units moved", "%d of %d", moved, len(f.census.Units))
+	f.reportWorst("agents declared lost", "%d of %d", lost, len(f.census.Agents))
+	f.reportWorst("units moved", "%d of %d", moved, len(f.census.Units))
 	f.report("load average", "%s", measure.LoadAverage())
 	if lost+moved > 0 {
 		return fmt.Errorf("%d agents were declared lost and %d units moved, want none", lost, moved)

@@ -8,7 +8,7 @@ import (
 	"github.com/keelson-dev/keelson/bench/internal/measure"
 )
 
-// table is a Markdown table that is filled column by column. A cell shows the median of its rounds.
+// table is a Markdown table that is filled column by column. A cell shows the median of its rounds, or the worst one for a fault.
 type table struct {
 	titles, rows []string
 	columns      []map[string][]figure // by row
@@ -18,6 +18,7 @@ type table struct {
 type figure struct {
 	text  string
 	value float64
+	fault bool // a median would hide it
 }
 
 // byteCount is a number of bytes.
@@ -39,11 +40,14 @@ func (t *table) add(row string, f figure) {
 	column[row] = append(column[row], f)
 }
 
-func median(rounds []figure) string {
+func summary(rounds []figure) string {
 	if len(rounds) == 0 {
 		return ""
 	}
 	slices.SortFunc(rounds, func(a, b figure) int { return cmp.Compare(a.value, b.value) })
+	if worst := rounds[len(rounds)-1]; worst.fault {
+		return worst.text
+	}
 	return rounds[len(rounds)/2].text
 }
 
@@ -56,7 +60,7 @@ func (t *table) String() string {
 	for _, row := range t.rows {
 		cells := []string{row}
 		for _, column := range t.columns {
-			cells = append(cells, median(column[row]))
+			cells = append(cells, summary(column[row]))
 		}
 		measure.Line(&b, cells...)
 	}

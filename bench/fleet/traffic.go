@@ -129,8 +129,8 @@ func (f *fleet) requestUnits(ctx context.Context, step string, gateways []string
 	if err := errors.Join(err, sumErr); err != nil {
 		return err
 	}
-	f.report(step+": failed requests", "%d of %d", int(failed.Load()), sent.Load())
-	f.report(step+": longest request", "%.2f s", slices.Max(longest).Seconds())
+	f.reportWorst(step+": failed requests", "%d of %d", int(failed.Load()), sent.Load())
+	f.reportWorst(step+": longest request", "%.2f s", slices.Max(longest).Seconds())
 	f.report(step+": CPU", "%.3f cores", c.cpu.Seconds()/c.elapsed.Seconds())
 	f.report(step+": resident memory", "%s", byteCount(resident))
 	f.report(step+": tunnels and other extra connections", "%d", connections)
