@@ -36,7 +36,7 @@ func (b *trackedBody) Read(p []byte) (int, error) {
 	n, err := b.ReadCloser.Read(p)
 	if errors.Is(err, io.EOF) {
 		b.finished.Store(true)
-	} else if err != nil && !b.closed.Load() {
+	} else if err != nil && !b.closed.Load() && !errors.Is(err, http.ErrBodyReadAfterClose) { // the server may close it too
 		b.failure.CompareAndSwap(nil, bodyError(err))
 	}
 	<-b.reading

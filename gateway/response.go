@@ -56,6 +56,14 @@ func (w *clientWriter) prepare(response *http.Response) {
 	if response.StatusCode == http.StatusSwitchingProtocols {
 		w.switched = response
 	}
+	if w.passed != nil && mayNeedBody(response) { // the client would not send it after a response that closes the connection
+		w.WriteHeader(http.StatusContinue)
+	}
+}
+
+// mayNeedBody reports whether a unit that has not sent 100 Continue may still read the request's body, as a streaming echo does.
+func mayNeedBody(response *http.Response) bool {
+	return response.StatusCode/100 == 2 && response.ContentLength != 0 && !response.Close
 }
 
 func (w *clientWriter) WriteHeader(code int) {
@@ -110,17 +118,28 @@ func (w *clientWriter) holdBody(out *http.Request) {
 	if out.Body == nil || !forwarding.ExpectsContinue(w.exchange.request) {
 		return
 	}
-	forwarding.KeepEarlyResponse(out)
 	passed := make(chan struct{})
 	w.passed = sync.OnceFunc(func() { close(passed) })
-	wait := func() {
+	wait := sync.OnceFunc(func() {
 		select {
 		case <-passed:
 		case <-time.After(passDelay): // the unit ignores Expect
 		}
 		w.continued.Store(true)
+	})
+	hold := func(body io.ReadCloser) io.ReadCloser {
+		return &heldBody{ReadCloser: forwarding.KeepEarlyResponse(out.Context(), body), wait: wait}
 	}
-	out.Body = &heldBody{ReadCloser: out.Body, wait: sync.OnceFunc(wait)}
+	out.Body = hold(out.Body)
+	if getBody := out.GetBody; getBody != nil { // for the transport's retries
+		out.GetBody = func() (io.ReadCloser, error) {
+			body, err := getBody()
+			if err != nil {
+				return nil, err
+			}
+			return hold(body), nil
+		}
+	}
 }
 
 type heldBody struct {

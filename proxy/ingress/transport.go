@@ -112,8 +112,8 @@ func (b balancer) RoundTrip(req *http.Request) (*http.Response, error) {
 		if req.Body != nil {
 			try.Body = io.NopCloser(req.Body) // a failed dial closes the body, which the next try needs
 		}
-		if forwarding.ExpectsContinue(try) {
-			forwarding.KeepEarlyResponse(try)
+		if try.Body != nil && forwarding.ExpectsContinue(try) {
+			try.Body = forwarding.KeepEarlyResponse(ctx, try.Body)
 		}
 		var resp *http.Response
 		if resp, err = to.RoundTrip(try); err == nil {

@@ -13,17 +13,14 @@ func ExpectsContinue(r *http.Request) bool {
 	return r.ContentLength != 0 && strings.EqualFold(r.Header.Get("Expect"), "100-continue")
 }
 
-// KeepEarlyResponse changes the body of an outgoing request whose client [ExpectsContinue], so that a response which the backend sends
+// KeepEarlyResponse wraps the body of an outgoing request whose client [ExpectsContinue], so that a response which the backend sends
 // instead of 100 Continue can be read to its end.
 //
 // Since Go 1.27, the server fails reads of the body once that response has begun. The transport reads the body unless the backend closes
 // its connection, and a failed read makes it drop the response. So the read waits, as it would for a client that sends nothing.
-func KeepEarlyResponse(out *http.Request) {
-	if out.Body == nil {
-		return
-	}
-	ctx, cancel := context.WithCancel(out.Context())
-	out.Body = &unsentBody{ReadCloser: out.Body, done: ctx.Done(), cancel: cancel}
+func KeepEarlyResponse(ctx context.Context, body io.ReadCloser) io.ReadCloser {
+	ctx, cancel := context.WithCancel(ctx)
+	return &unsentBody{ReadCloser: body, done: ctx.Done(), cancel: cancel}
 }
 
 type unsentBody struct {

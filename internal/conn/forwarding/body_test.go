@@ -4,7 +4,6 @@ import (
 	"context"
 	"io"
 	"net/http"
-	"net/http/httptest"
 	"testing"
 	"testing/iotest"
 	"testing/synctest"
@@ -20,18 +19,17 @@ func TestAReadOfAnUnsentBodyWaits(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				ctx, cancel := context.WithCancel(t.Context())
 				defer cancel()
-				out := httptest.NewRequestWithContext(ctx, http.MethodPost, "/", iotest.ErrReader(http.ErrBodyReadAfterClose))
-				forwarding.KeepEarlyResponse(out)
+				body := forwarding.KeepEarlyResponse(ctx, io.NopCloser(iotest.ErrReader(http.ErrBodyReadAfterClose)))
 				result := make(chan error, 1)
 				go func() {
-					_, err := io.ReadAll(out.Body)
+					_, err := io.ReadAll(body)
 					result <- err
 				}()
 				synctest.Wait()
 				require.Empty(t, result)
 
 				if end == "close" {
-					require.NoError(t, out.Body.Close())
+					require.NoError(t, body.Close())
 				} else {
 					cancel()
 				}
@@ -43,9 +41,8 @@ func TestAReadOfAnUnsentBodyWaits(t *testing.T) {
 
 func TestABrokenBodyFailsAtOnce(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		out := httptest.NewRequestWithContext(t.Context(), http.MethodPost, "/", iotest.ErrReader(io.ErrUnexpectedEOF))
-		forwarding.KeepEarlyResponse(out)
-		_, err := io.ReadAll(out.Body)
+		body := forwarding.KeepEarlyResponse(t.Context(), io.NopCloser(iotest.ErrReader(io.ErrUnexpectedEOF)))
+		_, err := io.ReadAll(body)
 		require.ErrorIs(t, err, io.ErrUnexpectedEOF)
 	})
 }
