@@ -205,9 +205,14 @@ func (t *tagged) validate(obj, old kind.Instance) field.ErrorList {
 	if old == nil && t.status {
 		delete(now, "status") // a new object has none, although its Go type shows zero values
 	}
-	errs := validateValue(t.root, nil, now)
+	var errs field.ErrorList
+	compare := old != nil && t.rules != nil
+	if !compare { // without rules, the old object can only excuse errors
+		errs = validateValue(t.root, nil, now)
+		compare = old != nil && len(errs) > 0
+	}
 	var before map[string]any
-	if old != nil && (len(errs) > 0 || t.rules != nil) { // without rules, the old object can only excuse errors
+	if compare {
 		if before, err = t.document(old); err != nil {
 			return field.ErrorList{field.InternalError(nil, err)}
 		}
