@@ -11,6 +11,9 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/keelson-dev/keelson/agent"
+	"github.com/keelson-dev/keelson/apiserver/admission"
+	"github.com/keelson-dev/keelson/apiserver/client"
+	"github.com/keelson-dev/keelson/controlplane"
 	"github.com/keelson-dev/keelson/internal/rungroup"
 	"github.com/keelson-dev/keelson/internal/tests/testenv"
 )
@@ -102,25 +105,54 @@ func TestDeviceThatHasFailedOnceDoesNotStallARollout(t *testing.T) {
 
 func TestRolloutKeepsItsBudgetOnDevicesThatHaveJustRecovered(t *testing.T) {
 	testenv.Long(t)
-	inFarm(t, func(t *testing.T, f *farm) {
-		var outage atomic.Bool
-		f.addThreeHosts(func(ctx context.Context, task *agent.Task[*server]) error {
-			for ready := false; rungroup.Sleep(ctx, time.Second); {
-				if want := version(task.Unit) == "1" && !outage.Load(); want != ready {
-					ready = want
-					_ = task.UpdateStatus(ctx, func(s *server) { s.Status.Ready = want }) // fails only if the unit is stopped
+	for name, tc := range map[string]struct{ replaced, losesWrite bool }{
+		"the same units":             {},
+		"new units":                  {replaced: true},
+		"new units and a lost write": {replaced: true, losesWrite: true},
+	} {
+		t.Run(name, func(t *testing.T) {
+			var armed, removed atomic.Bool
+			lose := admission.Plugin{Name: "lose", Validate: func(_ context.Context, r *admission.Request) error {
+				if _, isServer := r.Old.(*server); isServer && r.Verb == client.Delete && armed.Swap(false) {
+					removed.Store(true)
+				} else if r.Kind == sets.Kind() && removed.Swap(false) {
+					return errors.New("the write after the first removal is lost")
 				}
-			}
-			return nil
+				return nil
+			}}
+			inFarm(t, func(t *testing.T, f *farm) {
+				var outage atomic.Bool
+				f.addThreeHosts(readyUnless(&outage))
+				f.create(setSpec{PerAgent: true})
+				f.change(func(s *setSpec) { s.Paused, s.Template.Spec.Version = true, "hangs" })
+				outage.Store(true)
+				f.Advance(2 * time.Minute)
+				if tc.replaced {
+					for _, unit := range f.servers() {
+						require.NoError(t, client.For(f.Client(), servers).Delete(t.Context(), unit.Namespace, unit.Name))
+					}
+					f.Advance(5 * time.Second)
+				}
+				outage.Store(false)
+				f.Advance(5 * time.Second)
+				armed.Store(tc.losesWrite)
+				f.change(func(s *setSpec) { s.Paused = false })
+				f.await("ProgressDeadlineExceeded")
+				require.Equal(t, 2, f.serving("1"))
+			}, func(cfg *controlplane.Config) { cfg.Admission = []admission.Plugin{lose} })
 		})
-		f.create(setSpec{PerAgent: true})
-		f.change(func(s *setSpec) { s.Paused, s.Template.Spec.Version = true, "hangs" })
-		outage.Store(true)
-		f.Advance(2 * time.Minute)
-		outage.Store(false)
-		f.Advance(5 * time.Second)
-		f.change(func(s *setSpec) { s.Paused = false })
-		f.await("ProgressDeadlineExceeded")
-		require.Equal(t, 2, f.serving("1"))
-	})
+	}
+}
+
+// readyUnless runs units that are ready if they have version 1, except during an outage.
+func readyUnless(outage *atomic.Bool) func(context.Context, *agent.Task[*server]) error {
+	return func(ctx context.Context, task *agent.Task[*server]) error {
+		for ready := false; rungroup.Sleep(ctx, time.Second); {
+			if want := version(task.Unit) == "1" && !outage.Load(); want != ready {
+				ready = want
+				_ = task.UpdateStatus(ctx, func(s *server) { s.Status.Ready = want }) // fails only if the unit is stopped
+			}
+		}
+		return nil
+	}
 }

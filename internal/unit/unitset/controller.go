@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"maps"
 	"slices"
 	"sync"
 	"time"
@@ -176,6 +177,12 @@ func (r *reconciler) plan(ctx context.Context, obj kind.Instance, units []kind.I
 
 func (r *reconciler) carryOut(ctx context.Context, obj kind.Instance, p *plan) (controller.Result, error) {
 	key := controller.KeyOf(obj)
+	obj, err := r.storeRecoveries(ctx, obj, p)
+	if apierrors.IsConflict(err) {
+		return controller.Result{}, nil // the set's event causes another reconcile
+	} else if err != nil {
+		return controller.Result{}, client.IgnoreNotFound(err)
+	}
 	r.setPace(key, p.pace())
 	r.retired.Store(key, p.stillRetired())
 	for _, m := range p.expire {
@@ -187,13 +194,30 @@ func (r *reconciler) carryOut(ctx context.Context, obj kind.Instance, p *plan) (
 	if p.atCountQuota {
 		r.reclaimSuccesses(p.set)
 	}
-	err := errors.Join(r.createUnits(ctx, obj, p), r.removeUnits(ctx, p), r.evictUnits(ctx, p), r.editUnits(ctx, p.edits))
+	err = errors.Join(r.createUnits(ctx, obj, p), r.removeUnits(ctx, p), r.evictUnits(ctx, p), r.editUnits(ctx, p.edits))
 	if err != nil {
 		r.postpone(key, p.again) // the result is ignored then, and the retry may come later
 	}
 	r.refills.follow(key, obj.GetUID(), p, err)
 	p.conclude(err)
 	return p.result(), errors.Join(err, r.writeStatus(ctx, obj, p))
+}
+
+// storeRecoveries removes the plan's recovered places from the stored outages, and returns the set after that.
+func (r *reconciler) storeRecoveries(ctx context.Context, obj kind.Instance, p *plan) (kind.Instance, error) {
+	if len(p.recovered) == 0 {
+		return obj, nil
+	}
+	stored := p.set.Status
+	stored.UnavailableSince = maps.Clone(stored.UnavailableSince)
+	for _, place := range p.recovered {
+		delete(stored.UnavailableSince, place)
+	}
+	changed, err := r.withStatus(obj, &stored)
+	if err != nil {
+		return nil, err
+	}
+	return client.For(r.client, kind.Untyped(r.cfg.Kind)).UpdateStatus(ctx, changed)
 }
 
 // read returns the current state of a set and its units, of which the caller knows some from a cache.

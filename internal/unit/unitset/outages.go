@@ -45,6 +45,14 @@ func (p *plan) noteOutage(place string) {
 	p.wake(p.untilBroken(since))
 }
 
+// endOutage ends the outage of a place whose unit the plan removes. Later plans could not tell that it was over.
+func (p *plan) endOutage(place string) {
+	delete(p.status.UnavailableSince, place)
+	if p.inOutage(place) {
+		p.recovered = append(p.recovered, place)
+	}
+}
+
 func (p *plan) untilBroken(since metav1.Time) time.Duration {
 	return max(0, since.Add(min(shortOutage, deadlineOf(p.set)/2)).Sub(p.now))
 }

@@ -111,7 +111,7 @@ func (p *plan) rollOver(places []place, surge, unavailable int) {
 	}
 	for _, pl := range places {
 		if pl.old != nil && pl.old.removed && !p.isDown(pl.name, pl.old) { // from now on, it is down because of the rollout
-			delete(p.status.UnavailableSince, pl.name)
+			p.endOutage(pl.name)
 		}
 	}
 }

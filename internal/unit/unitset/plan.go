@@ -23,6 +23,8 @@ type plan struct {
 	status  status
 	again   time.Duration // until something changes without an event; 0 means never
 
+	recovered []string // the places whose outage must be stored as over before their units are removed
+
 	current, stable *revision // stable is current unless the rollout of that has yet to succeed
 	halted          bool      // the rollout is paused, has exceeded its deadline, yields, or is stopped by its verdict
 	untried         bool      // the rollout has yet to succeed, and no updated unit is available; but see createdSuspended
