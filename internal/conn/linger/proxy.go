@@ -6,12 +6,20 @@ import (
 	"net/http/httputil"
 )
 
-// Proxy is proxy.ServeHTTP, except that the client of an upgraded connection gets all data that the backend has sent before it closed.
+// Proxy is proxy.ServeHTTP, except that the client of an upgraded connection gets all data that the backend has sent before it closed,
+// and that an upload continues after its response has begun.
 func Proxy(proxy *httputil.ReverseProxy, w http.ResponseWriter, r *http.Request) {
-	if r.Header.Get("Upgrade") == "" {
+	switch {
+	case r.Header.Get("Upgrade") != "":
+		proxyUpgrade(proxy, w, r)
+	case r.ProtoMajor == 1 && r.ContentLength != 0 && r.Body != nil:
+		proxyUpload(proxy, w, r)
+	default:
 		proxy.ServeHTTP(w, r)
-		return
 	}
+}
+
+func proxyUpgrade(proxy *httputil.ReverseProxy, w http.ResponseWriter, r *http.Request) {
 	upgrading := *proxy
 	upgrading.ModifyResponse = func(resp *http.Response) error {
 		if body, ok := resp.Body.(io.ReadWriteCloser); ok && resp.StatusCode == http.StatusSwitchingProtocols {
