@@ -96,3 +96,23 @@ func TestAHugeQuantityIsKeptOrRejected(t *testing.T) {
 		})
 	}
 }
+
+func TestEscapesDoNotHideAQuantityThatIsOutOfRange(t *testing.T) {
+	p := serveVolumes(t)
+	p.ok("POST", volumesPath, volumeManifest("a", "1"))
+	const whole = `{"apiVersion":"example.com/v1","kind":"Volume","metadata":{"name":"a"},"spec":{"size":"%s"}}`
+	for form, format := range map[string]string{
+		"apply-patch+yaml": whole, "merge-patch+json": whole, "json-patch+json": `[{"op":"add","path":"/spec/size","value":"%s"}]`,
+	} {
+		path := volumesPath + "/a?fieldManager=me"
+		if form == "apply-patch+yaml" {
+			path += "&force=true"
+		}
+		code, out := p.send("PATCH", path, fmt.Sprintf(format, `1\u0065-5000`), "Content-Type", "application/"+form)
+		require.GreaterOrEqual(t, code, http.StatusBadRequest, form)
+		require.Contains(t, out["message"], "quantity out of range", form)
+	}
+	applied := p.ok("PATCH", volumesPath+"/a?fieldManager=me&force=true", fmt.Sprintf(whole, `2\u0047i`),
+		"Content-Type", "application/apply-patch+yaml")
+	require.Equal(t, "2Gi", applied["spec"].(map[string]any)["size"])
+}

@@ -214,7 +214,11 @@ func (s *scan) item(of *shape, validated bool) {
 func (s *scan) scalar(in *container, text []byte, boxed int64) {
 	of := s.value(in)
 	if of != nil && of.form == formQuantity && s.rejected == nil {
-		s.rejected = checkStoredQuantity(text)
+		if bytes.ContainsRune(text, '\\') { // an apply decodes the escapes
+			s.rejected = checkStoredQuantity([]byte(unquote(slices.Concat([]byte(`"`), text, []byte(`"`)))))
+		} else {
+			s.rejected = checkStoredQuantity(text)
+		}
 	}
 	if of == nil || in.untyped || of.form == formRaw {
 		s.Bytes += boxed
