@@ -154,3 +154,16 @@ func TestPathsHaveOneReading(t *testing.T) {
 	require.Greater(t, written, 50)
 	require.Greater(t, refused, 500)
 }
+
+func TestANameMayHaveABackslash(t *testing.T) {
+	for escaped, want := range map[string]string{"corp%5Calice": `corp\alice`, "a%5C..%5Cb": "", "..%5Cb": ""} {
+		f := &fake{}
+		w := ask(handler(t, f), "PATCH", "/api/v1/namespaces/a/pods/"+escaped, `{}`, "Content-Type: application/merge-patch+json")
+		if want == "" {
+			require.Equal(t, 400, w.Code, escaped)
+			continue
+		}
+		require.NotNil(t, f.request(), w.Body)
+		require.Equal(t, want, f.request().Name)
+	}
+}

@@ -57,8 +57,8 @@ func split(u *url.URL) ([]string, error) {
 	if len(u.Path) > maxPath || len(u.RawQuery) > maxQuery {
 		return nil, apierrors.NewBadRequest("the path or the query is too long")
 	}
-	if strings.Contains(strings.ToLower(u.RawPath), "%2f") || strings.ContainsAny(u.Path, "%\\\x00") {
-		return nil, apierrors.NewBadRequest(fmt.Sprintf("path %q: encoded slashes, percent signs and backslashes are no part of names", u.EscapedPath()))
+	if strings.Contains(strings.ToLower(u.RawPath), "%2f") || strings.ContainsAny(u.Path, "%\x00") {
+		return nil, apierrors.NewBadRequest(fmt.Sprintf("path %q: encoded slashes and percent signs are no part of names", u.EscapedPath()))
 	}
 	path := strings.TrimPrefix(u.Path, "/")
 	path = strings.TrimSuffix(path, "/")
@@ -67,11 +67,21 @@ func split(u *url.URL) ([]string, error) {
 	}
 	segments := strings.Split(path, "/")
 	for _, s := range segments {
-		if s == "" || s == "." || s == ".." {
+		if s == "" || hasDotSegment(s) {
 			return nil, apierrors.NewBadRequest(fmt.Sprintf("path %q: the segment %q names nothing", u.EscapedPath(), s))
 		}
 	}
 	return segments, nil
+}
+
+// hasDotSegment also looks between backslashes, which some servers treat as slashes. Names such as DOMAIN\user are valid.
+func hasDotSegment(segment string) bool {
+	for part := range strings.SplitSeq(segment, `\`) {
+		if part == "." || part == ".." {
+			return true
+		}
+	}
+	return false
 }
 
 // parseResource reads a path that is deep enough to be a resource's; others are discovery or none of the API.
