@@ -31,6 +31,7 @@ import (
 	"github.com/keelson-dev/keelson/controller/controllertest/internal/gated"
 	"github.com/keelson-dev/keelson/controller/controllertest/internal/manifests"
 	"github.com/keelson-dev/keelson/controller/controllertest/internal/runaway"
+	"github.com/keelson-dev/keelson/controller/controllertest/internal/tempdirs"
 	"github.com/keelson-dev/keelson/internal/cluster/admissionchain"
 	"github.com/keelson-dev/keelson/store"
 )
@@ -131,11 +132,7 @@ func New(t testing.TB, opts ...Option) *ControlPlane {
 	}
 	cp := &ControlPlane{t: t, cfg: cfg, ctx: ctx, Faults: &Faults{}, broken: runaway.NewBreakdown(ctx), run: run}
 	test := authn.System("test")
-	// The first TempDir registers the removal of all of a test's temporary directories. If it came after the cleanup below, they would be
-	// removed while a controller or a kubelet still writes to them. A program's own testing.TB may lack the method.
-	if t, ok := t.(*testing.T); ok {
-		t.TempDir()
-	}
+	tempdirs.RemoveLast(t)
 	t.Cleanup(func() {
 		cp.stop()
 		cp.checkPanics()

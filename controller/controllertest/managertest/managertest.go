@@ -29,6 +29,7 @@ import (
 	"github.com/keelson-dev/keelson/controller/controllertest/internal/gated"
 	"github.com/keelson-dev/keelson/controller/controllertest/internal/manifests"
 	"github.com/keelson-dev/keelson/controller/controllertest/internal/runaway"
+	"github.com/keelson-dev/keelson/controller/controllertest/internal/tempdirs"
 	"github.com/keelson-dev/keelson/internal/cluster/systemobjects"
 	"github.com/keelson-dev/keelson/internal/conn/memnet"
 )
@@ -95,6 +96,7 @@ func start(t testing.TB, cfg Config, w world) *ControlPlane {
 	t.Helper()
 	cp := &ControlPlane{t: t, processes: &processes{}, Webhooks: http.NewServeMux(), Faults: &controllertest.Faults{}, broken: runaway.NewBreakdown(context.WithoutCancel(t.Context()))}
 	cp.applied = &manifests.Applied{}
+	tempdirs.RemoveLast(t)
 	t.Cleanup(func() {
 		if err := errors.Join(cp.broken.End(), cp.Faults.Err()); err != nil {
 			t.Errorf("managertest: %v", err)

@@ -372,6 +372,7 @@ var rules = []rule{
 	{"controller/controllertest/internal/role", []string{"apiserver/authz", "controller/controllertest/internal/manifests"},
 		"it compares requests with files, without a server"},
 	{"controller/controllertest/internal/source", nil, "it reads Go files, and knows nothing of the API"},
+	{"controller/controllertest/internal/tempdirs", nil, "it only calls package testing"},
 	{"controller/controllertest/internal/vary", []string{"apiserver/kind", "apiserver/openapi"}, "a pure function of a schema"},
 	{"controller/controllertest/internal/gated", []string{"apiserver/kind", "apiserver/client", "apiserver/admission", "apiserver/expr", "apiserver/expr/device", "internal/kubernetes/featuregates"}, "it wraps the strategies of any kinds"},
 	{"controller/controllertest/internal/runaway", []string{"apiserver/kind", "apiserver/client", "apiserver/admission"}, "an admission plugin for control planes in tests"},

@@ -1,0 +1,2 @@
+// Package tempdirs orders the removal of a test's temporary directories after its other cleanups.
+package tempdirs
