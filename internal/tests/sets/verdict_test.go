@@ -16,6 +16,7 @@ import (
 
 	"github.com/keelson-dev/keelson/agent"
 	"github.com/keelson-dev/keelson/apiserver/client"
+	"github.com/keelson-dev/keelson/controller"
 	"github.com/keelson-dev/keelson/controller/controllertest/agenttest"
 	"github.com/keelson-dev/keelson/gateway"
 	"github.com/keelson-dev/keelson/internal/agentapi"
@@ -237,6 +238,7 @@ func TestAUnitWithLastingDataIsNotStoppedToGoBack(t *testing.T) {
 				require.Equal(t, map[string]int{"1": 2, "500": 1}, f.tally(version))
 				for _, unit := range f.servers() {
 					if version(unit) == "500" {
+						require.Contains(t, message(f.set(), "Stalled"), "such as "+unit.Name)
 						require.NoError(t, client.For(f.Client(), servers).Delete(t.Context(), unit.Namespace, unit.Name))
 					}
 				}
@@ -245,6 +247,27 @@ func TestAUnitWithLastingDataIsNotStoppedToGoBack(t *testing.T) {
 			})
 		})
 	}
+}
+
+func TestTheRemedyOfAnOwnedSetNamesItsOwner(t *testing.T) {
+	testenv.Long(t)
+	inFarm(t, func(t *testing.T, f *farm) {
+		s := newSite(f, setSpec{Replicas: new(int32(3))}, agent.Needs{})
+		owner, err := client.For(f.Client(), hosts).Get(t.Context(), "", hostOf(f.servers()[0]))
+		require.NoError(t, err)
+		_, err = client.For(f.Client(), sets).Mutate(t.Context(), "default", "web", func(owned *set) error {
+			return controller.Own(owner, owned, hosts.Kind())
+		})
+		require.NoError(t, err)
+		f.roll("500")
+		s.awaitVerdict()
+		require.Contains(t, message(f.set(), "Stalled"), "correct the template through Host "+owner.Name)
+		require.NotContains(t, message(f.set(), "Stalled"), "rollout undo")
+
+		explanation, err := f.ControlPlane().ExplainObject(t.Context(), f.set())
+		require.NoError(t, err)
+		require.Contains(t, explanation.String(), "Worse: revision 2")
+	})
 }
 
 func TestRolloutsThatRequestsDoNotDelay(t *testing.T) {

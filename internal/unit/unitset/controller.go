@@ -346,7 +346,9 @@ func (p *plan) statusChanged() bool { return !equality.Semantic.DeepEqual(p.stat
 func (p *plan) result() controller.Result {
 	result := controller.Result{RequeueAfter: p.again}
 	c := meta.FindStatusCondition(p.status.Conditions, agentapi.Progressing)
-	if c.Reason != agentapi.RolloutComplete && c.Reason != agentapi.Complete {
+	if p.verdict == worse { // see reportWorse
+		result.Message = agentapi.Worse + ": " + c.Message
+	} else if c.Reason != agentapi.RolloutComplete && c.Reason != agentapi.Complete {
 		result.Message = c.Reason + ": " + c.Message
 	} else if p.status.AvailableReplicas < p.status.DesiredReplicas {
 		result.Message = c.Message

@@ -285,8 +285,9 @@ func (p *plan) describeWorse() string {
 	text = fmt.Sprintf("%s, so it is worse than revision %d", text, p.stable.Number)
 	left := filter(p.members, func(m *member) bool { return m.active() && p.matchesSpec(m) })
 	held := func(m *member) bool { return m.busy || m.heldByData() }
-	if n := count(left, held); n > 0 {
-		text += fmt.Sprintf("; %d of its units stay because they are busy or have lasting data", n)
+	if stay := filter(left, held); len(stay) > 0 {
+		first := slices.MinFunc(stay, func(a, b *member) int { return strings.Compare(a.name(), b.name()) })
+		text += fmt.Sprintf("; %d of its units stay because they are busy or have lasting data, such as %s", len(stay), first.name())
 	}
 	if n := count(left, func(m *member) bool { return !held(m) && !m.removed && p.available(m) }); n > 0 {
 		text += fmt.Sprintf("; %d of its units stay until stable ones are available", n)
@@ -298,6 +299,9 @@ func (p *plan) describeWorse() string {
 		text += p.describeObstacles(&t)
 	} else if p.ruling.worse != "" && len(left) == 0 {
 		text += "; the set has gone back to that, but its spec has not"
+	}
+	if owner := metav1.GetControllerOf(p.set); owner != nil { // it would restore the template after an undo
+		return text + fmt.Sprintf(`; correct the template through %s %s, or overrule this with "rollout continue"`, owner.Kind, owner.Name)
 	}
 	const advice = `; correct the template, restore it with "rollout undo --to-revision %d", or overrule this with "rollout continue"`
 	return text + fmt.Sprintf(advice, p.stable.Number)

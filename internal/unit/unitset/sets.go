@@ -121,7 +121,7 @@ func fieldOf[T any](obj kind.Instance, part, name string) *T {
 func decode(obj kind.Instance) (*set, error) {
 	out := &set{}
 	out.Namespace, out.Name, out.Generation = obj.GetNamespace(), obj.GetName(), obj.GetGeneration()
-	out.UID, out.Annotations = obj.GetUID(), obj.GetAnnotations()
+	out.UID, out.Annotations, out.OwnerReferences = obj.GetUID(), obj.GetAnnotations(), obj.GetOwnerReferences()
 	parts := reflect.ValueOf(obj).Elem()
 	specErr := convert(parts.FieldByName("Spec").Addr().Interface(), &out.Spec)
 	statusErr := convert(parts.FieldByName("Status").Addr().Interface(), &out.Status)
