@@ -84,8 +84,12 @@ func (d *dataStore) serveArchive(w http.ResponseWriter, r *http.Request) {
 	log := d.agent.cfg.Logger.With(zap.String("user", CallOf(r).User.Username), zap.Any("request", request))
 	if err != nil {
 		result.Error = fmt.Sprintf("%.*s", maxArchiveText, err)
+	}
+	switch {
+	case request.Check: // it changes nothing, and a drain checks a name that does not exist
+	case err != nil:
 		log.Warn("an export or import of lasting data has failed", zap.Error(err))
-	} else if !request.Check {
+	default:
 		log.Info("an export or import of lasting data is complete")
 	}
 	if s.SendJSON(duplex.Exit, result) == nil {
