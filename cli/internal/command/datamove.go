@@ -64,12 +64,12 @@ func (m *movePrinter) print(p datacopy.MoveProgress) {
 	case p.Step == datacopy.StepCopying && isNewStep:
 		text = fmt.Sprintf("copying from %s to %s", p.From, p.To)
 	case p.Step == datacopy.StepCopying && time.Since(m.printed) >= time.Second:
-		text = fmt.Sprintf("copied %d KiB in %d file(s)", p.Bytes>>10, p.Files)
+		text = fmt.Sprintf("copied %s in %d file(s)", formatBytes(p.Bytes), p.Files)
 	case !isNewStep:
 	case p.Step == datacopy.StepStopping:
 		text = "leaving " + p.From
 	case p.Step == datacopy.StepStarting:
-		text = fmt.Sprintf("%s has the data, %d KiB in %d file(s)", p.To, p.Bytes>>10, p.Files)
+		text = fmt.Sprintf("%s has the data, %s in %d file(s)", p.To, formatBytes(p.Bytes), p.Files)
 	case p.Step == datacopy.StepDone:
 		text = "moved to " + p.To
 	}
