@@ -30,6 +30,6 @@ func TestAUnitThatRespondsInsteadOfContinueCanStillReadTheBody(t *testing.T) {
 		request, err := http.NewRequestWithContext(ctx, http.MethodPost, "http://web", strings.NewReader("echo"))
 		require.NoError(t, err)
 		request.Header.Set("Expect", "100-continue")
-		require.Equal(t, "200 echo", summarize(transport.RoundTrip(request))) //nolint:bodyclose // summarize closes it
+		require.Equal(t, "200 echo", summarize(transport.RoundTrip(request)))
 	})
 }

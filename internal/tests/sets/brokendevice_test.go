@@ -115,7 +115,7 @@ func TestRolloutKeepsItsBudgetOnDevicesThatHaveJustRecovered(t *testing.T) {
 			lose := admission.Plugin{Name: "lose", Validate: func(_ context.Context, r *admission.Request) error {
 				if _, isServer := r.Old.(*server); isServer && r.Verb == client.Delete && armed.Swap(false) {
 					removed.Store(true)
-				} else if r.Kind == sets.Kind() && removed.Swap(false) {
+				} else if _, isSet := r.Old.(*set); isSet && removed.Swap(false) {
 					return errors.New("the write after the first removal is lost")
 				}
 				return nil
@@ -138,6 +138,7 @@ func TestRolloutKeepsItsBudgetOnDevicesThatHaveJustRecovered(t *testing.T) {
 				armed.Store(tc.losesWrite)
 				f.change(func(s *setSpec) { s.Paused = false })
 				f.await("ProgressDeadlineExceeded")
+				require.False(t, armed.Load() || removed.Load(), "no write was lost")
 				require.Equal(t, 2, f.serving("1"))
 			}, func(cfg *controlplane.Config) { cfg.Admission = []admission.Plugin{lose} })
 		})
