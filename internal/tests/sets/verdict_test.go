@@ -13,6 +13,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 	"k8s.io/apimachinery/pkg/api/meta"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
 	"github.com/keelson-dev/keelson/agent"
 	"github.com/keelson-dev/keelson/apiserver/client"
@@ -22,6 +23,7 @@ import (
 	"github.com/keelson-dev/keelson/internal/agentapi"
 	"github.com/keelson-dev/keelson/internal/rungroup"
 	"github.com/keelson-dev/keelson/internal/tests/testenv"
+	"github.com/keelson-dev/keelson/internal/unit/unitset"
 )
 
 // site is a farm whose set gets requests through a gateway. The version "500" fails them, and so does "late" once broken.
@@ -247,6 +249,46 @@ func TestAUnitWithLastingDataIsNotStoppedToGoBack(t *testing.T) {
 			})
 		})
 	}
+}
+
+func TestAUnitOfAWorseTemplateLetsNoGoodOneStop(t *testing.T) {
+	testenv.Long(t)
+	inFarm(t, func(t *testing.T, f *farm) {
+		s := newSite(f, orderedSpec(3), agent.Needs{Data: agent.Data{Keep: true}})
+		f.roll("500")
+		s.awaitVerdict()
+		s.stop()
+		f.Advance(time.Minute)
+		units := f.servers()
+		good, bad := units[0], units[2]
+		require.Equal(t, []string{"1", "500"}, []string{version(good), version(bad)})
+
+		declared, err := unitset.New(unitset.Config{Kind: sets.Kind(), Units: servers.Kind(), Agents: hosts.Kind()})
+		require.NoError(t, err)
+		remark := bad.Name + " does not count, because its template fails requests"
+		require.ErrorContains(t, declared.Disrupt(t.Context(), f.Client(), good, func() error { return nil }), remark)
+		require.NoError(t, declared.Disrupt(t.Context(), f.Client(), bad, func() error { return nil }))
+		awaited, err := declared.AwaitedForRestart(t.Context(), f.Client(), good) // a move of its data asks the same
+		require.NoError(t, err)
+		require.Contains(t, awaited, remark)
+		awaited, err = declared.AwaitedForRestart(t.Context(), f.Client(), bad)
+		require.NoError(t, err)
+		require.Empty(t, awaited)
+
+		for _, unit := range []*server{good, bad} {
+			_, err := client.For(f.Client(), servers).Mutate(t.Context(), unit.Namespace, unit.Name, func(s *server) error {
+				metav1.SetMetaDataAnnotation(&s.ObjectMeta, agentapi.ProposedRestartAnnotation, agentapi.RunID(s.Status.Fence, 1))
+				return nil
+			})
+			require.NoError(t, err)
+			f.Advance(time.Minute)
+		}
+		require.Equal(t, []int32{1, 2}, f.starts(good, bad))
+
+		require.NoError(t, client.For(f.Client(), servers).Delete(t.Context(), bad.Namespace, bad.Name))
+		f.Advance(time.Minute)
+		require.Equal(t, []int32{2}, f.starts(good))
+	})
 }
 
 func TestTheRemedyOfAnOwnedSetNamesItsOwner(t *testing.T) {

@@ -43,19 +43,24 @@ func (s *Sets) Disrupt(ctx context.Context, c client.Client, unit kind.Instance,
 	} else if err != nil {
 		return err
 	}
+	stopping := snap.memberOf(unit)
+	if stopping == nil {
+		return stop()
+	}
 	spec, desired := &snap.set.Spec, snap.set.Status.DesiredReplicas
-	counts := snap.available
-	if slices.ContainsFunc(snap.members, func(m *member) bool { return m.unit.GetUID() == unit.GetUID() && snap.protectedInProof(m) }) {
-		counts = func(m *member) bool { return snap.available(m) || snap.protectedInProof(m) } // as in plan.spend
+	counts := func(m *member) bool {
+		bothInProof := snap.protectedInProof(stopping) && snap.protectedInProof(m) // as in plan.spend
+		return (snap.available(m) || bothInProof) && m.standsInFor(stopping)
 	}
 	available := snap.countPlaces(counts)
-	left := snap.countPlaces(func(m *member) bool { return m.unit.GetUID() != unit.GetUID() && counts(m) })
+	left := snap.countPlaces(func(m *member) bool { return m != stopping && counts(m) })
 	switch minimum := minAvailable(spec.MinAvailable, desired, spec.PerAgent); {
 	case left == available:
 	case left < minimum:
-		return fmt.Errorf("%s %s has %d available units, and its minAvailable is %d", s.cfg.Kind.Name, key.Name, available, minimum)
+		const format = "%s %s has %d available units%s, and its minAvailable is %d"
+		return fmt.Errorf(format, s.cfg.Kind.Name, key.Name, available, snap.discounted(stopping), minimum)
 	case spec.Ordered && left < desired-1:
-		return fmt.Errorf("%s %s is ordered, and another of its members is unavailable", s.cfg.Kind.Name, key.Name)
+		return fmt.Errorf("%s %s is ordered, and another of its members is unavailable%s", s.cfg.Kind.Name, key.Name, snap.discounted(stopping))
 	}
 	return stop()
 }
@@ -82,6 +87,22 @@ func (s *Sets) survey(ctx context.Context, c client.Client, unit kind.Instance) 
 	}
 	newPlan(snap).markUnproven()
 	return snap, nil
+}
+
+// memberOf returns nil for a unit that has ended or been deleted.
+func (s *snapshot) memberOf(unit kind.Instance) *member {
+	if at := slices.IndexFunc(s.members, func(m *member) bool { return m.unit.GetUID() == unit.GetUID() }); at >= 0 {
+		return s.members[at]
+	}
+	return nil
+}
+
+// discounted returns a remark about a unit that is up but does not allow another to stop, or "".
+func (s *snapshot) discounted(stopping *member) string {
+	if at := slices.IndexFunc(s.members, func(m *member) bool { return s.up(m) && !m.standsInFor(stopping) }); at >= 0 {
+		return fmt.Sprintf(" (%s does not count, because its template fails requests)", s.members[at].name())
+	}
+	return ""
 }
 
 // Load reads a set from the server, with those of its units that have neither ended nor been deleted.

@@ -37,14 +37,23 @@ func (p *plan) planRestarts(stored *set) {
 		return
 	}
 	stays := func(m *member) bool { return m.active() && !m.removed && !slices.Contains(p.evict, m) }
-	spare := p.countPlaces(func(m *member) bool { return stays(m) && p.up(m) }) - keptInRestart(stored, p.status.DesiredReplicas)
+	up := p.countPlaces(func(m *member) bool { return stays(m) && p.up(m) })
+	good := p.countPlaces(func(m *member) bool { return stays(m) && p.up(m) && !m.worse })
+	kept := keptInRestart(stored, p.status.DesiredReplicas)
 	for _, m := range filter(p.members, stays) {
 		p.wake(m.restartFrom.Sub(p.now))
 		due := !m.busy && !m.restartFrom.IsZero() && !m.restartFrom.After(p.now)
+		spare := good - kept
+		if m.worse { // see standsInFor
+			spare = up - kept
+		}
 		affordable := spare > 0 || !m.ready() || (spare == 0 && !p.up(m))
 		accepted := due && affordable
 		if accepted && p.up(m) {
-			spare--
+			up--
+			if !m.worse {
+				good--
+			}
 		}
 		if accepted || (proposed(m) && !due) {
 			p.edits = append(p.edits, edit{member: m, drop: agentapi.ProposedRestartAnnotation, restart: accepted})
@@ -87,16 +96,19 @@ func (s *Sets) AwaitedForRestart(ctx context.Context, c client.Client, unit kind
 	if err != nil {
 		return "", err
 	}
-	serves := slices.ContainsFunc(snap.members, func(m *member) bool { return m.unit.GetUID() == unit.GetUID() && m.ready() })
-	others := snap.countPlaces(func(m *member) bool { return m.unit.GetUID() != unit.GetUID() && snap.up(m) })
+	stopping := snap.memberOf(unit)
+	if stopping == nil || !stopping.ready() {
+		return "", nil
+	}
+	others := snap.countPlaces(func(m *member) bool { return m != stopping && snap.up(m) && m.standsInFor(stopping) })
 	desired := snap.set.Status.DesiredReplicas
 	switch least := keptInRestart(snap.set, desired); {
-	case !serves || others >= least:
+	case others >= least:
 		return "", nil
 	case least >= desired:
 		return "", ErrSparesNone
 	default:
-		return fmt.Sprintf("%d units other than %s to be available, not %d", least, unit.GetName(), others), nil
+		return fmt.Sprintf("%d units other than %s to be available, not %d%s", least, unit.GetName(), others, snap.discounted(stopping)), nil
 	}
 }
 

@@ -60,9 +60,14 @@ func (s *snapshot) protectedInProof(m *member) bool {
 	return s.set.Spec.MinAvailable != nil && s.set.Spec.MinReadySeconds == 0 && m.ready() && !s.available(m) && !m.casualty() && !m.silent
 }
 
-// markUnproven marks the units that are available only after a proof, or when their agents respond again.
+// standsInFor reports whether a unit that is up allows another to stop in place. A unit of a worse template is ready but fails requests, so
+// it allows that only for units of the same template.
+func (m *member) standsInFor(stopping *member) bool { return !m.worse || stopping.worse }
+
+// markUnproven marks the units that are available only after a proof, or when their agents respond again, and those of a worse template.
 func (p *plan) markUnproven() {
 	for _, m := range p.members {
+		m.worse = p.ruling.worse != "" && p.matchesSpec(m)
 		m.watched = p.mayHarm(m)
 		m.silent = m.silent && m.watched
 		// The units that an earlier release has created lack the annotation.

@@ -86,6 +86,7 @@ type member struct {
 	// The plan sets these.
 	successor   *member // the successor that waits for it
 	unproven    bool    // it is available only after a proof
+	worse       bool    // its template has been found to fail more requests than the stable one
 	watched     bool    // see mayHarm
 	failedAgent string  // see blame
 	retained    bool    // see retainUnits
