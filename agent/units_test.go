@@ -226,6 +226,24 @@ func TestSecretGoesOnlyToTheAgentOfItsUnit(t *testing.T) {
 	})
 }
 
+func TestFollowShowsAnAttemptThatFailsAtOnce(t *testing.T) {
+	fail := func(_ context.Context, task *task) error {
+		_, err := fmt.Fprintln(task.Log, "start", task.Unit.Status.Starts)
+		return errors.Join(err, errors.New("broken"))
+	}
+	inFarm(t, func(t *testing.T, f *farm) {
+		f.submit("j", jobSpec{Needs: agent.Needs{Retry: agent.Retry{Limit: 2}}})
+		output := make(chan string)
+		go func() {
+			defer close(output)
+			output <- f.output(url.Values{"follow": {"true"}})
+		}()
+		pass(time.Second)
+		f.host("a", withRunner(agent.Runner[*job]{Run: fail}))
+		require.Equal(t, "start 1\n", <-output)
+	})
+}
+
 func TestLogOutlivesItsAgentUntilTheUnitExpires(t *testing.T) {
 	archived := make(chan string, 10)
 	archive := func(_ context.Context, j *job, log io.Reader) error {

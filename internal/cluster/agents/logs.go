@@ -92,10 +92,12 @@ func (d *declared) serveFailedRun(ctx context.Context, unit kind.Instance, optio
 		"full storage quota: the log without previous may still have it", failure.Agent, name))
 }
 
-// awaitStart returns a unit once it has started or ended.
+// awaitStart returns a unit once it has started or ended. A short attempt may be over by then, so that the unit waits for a retry.
 func (d *declared) awaitStart(ctx context.Context, unit kind.Instance) (kind.Instance, error) {
 	units := client.For(d.pools.Client, kind.Untyped(d.Units))
-	for s := d.status(unit); s.StartedAt == nil && !s.Ended(); s = d.status(unit) {
+	before := d.status(unit).Starts
+	hasLog := func(s *agent.UnitStatus) bool { return s.StartedAt != nil || s.Ended() || (s.Starts > before && betweenBindings(s)) }
+	for !hasLog(d.status(unit)) {
 		if !rungroup.Sleep(ctx, 200*time.Millisecond) {
 			return nil, ctx.Err()
 		}
