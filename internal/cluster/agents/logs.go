@@ -96,7 +96,9 @@ func (d *declared) serveFailedRun(ctx context.Context, unit kind.Instance, optio
 func (d *declared) awaitStart(ctx context.Context, unit kind.Instance) (kind.Instance, error) {
 	units := client.For(d.pools.Client, kind.Untyped(d.Units))
 	before := d.status(unit).Starts
-	hasLog := func(s *agent.UnitStatus) bool { return s.StartedAt != nil || s.Ended() || (s.Starts > before && betweenBindings(s)) }
+	hasLog := func(s *agent.UnitStatus) bool {
+		return s.StartedAt != nil || s.Ended() || (s.Starts > before && betweenBindings(s))
+	}
 	for !hasLog(d.status(unit)) {
 		if !rungroup.Sleep(ctx, 200*time.Millisecond) {
 			return nil, ctx.Err()
