@@ -5,6 +5,7 @@ import (
 	"encoding/binary"
 	"encoding/json"
 	"fmt"
+	"sync"
 
 	smdschema "sigs.k8s.io/structured-merge-diff/v6/schema"
 )
@@ -29,7 +30,16 @@ const (
 	isNullable
 )
 
-// typeReader reads merge types. It is made for one kind, and forgotten.
+// storedIndex is the start of every reader of storedTypes, and is never changed.
+var storedIndex = sync.OnceValue(func() typeReader { return *newTypeReader(storedTypes) })
+
+// storedClosure returns a built-in type with all that it refers to, or nil.
+func storedClosure(name string) []smdschema.TypeDef {
+	r := storedIndex()
+	return r.closure(name)
+}
+
+// typeReader reads merge types. Its copies share the tables.
 type typeReader struct {
 	strings []string
 	types   map[string][]byte
@@ -58,14 +68,15 @@ func (r *typeReader) closure(name string) []smdschema.TypeDef {
 		return nil
 	}
 	var out []smdschema.TypeDef
+	read := map[string]bool{}
 	for open := []string{name}; len(open) > 0; {
 		next := open[len(open)-1]
 		open = open[:len(open)-1]
 		data, ok := r.types[next]
-		if !ok || data == nil {
-			continue // was read
+		if !ok || read[next] {
+			continue
 		}
-		r.types[next], r.rest = nil, data
+		read[next], r.rest = true, data
 		def := smdschema.TypeDef{Name: next, Atom: r.atom(r.number())}
 		out = append(out, def)
 		open = append(open, refersTo(def.Atom)...)

@@ -36,7 +36,7 @@ func TestStoredTypes(t *testing.T) {
 		t.Skip("written: run it again to compare")
 	}
 	for _, k := range kinds.All() {
-		got := newTypeReader(storedTypes).closure(openapi.Name(k))
+		got := storedClosure(openapi.Name(k))
 		require.NotEmpty(t, got, "%s: go test ./apiserver/fieldmanager -run TestStoredTypes -args -write", k)
 		for _, def := range got {
 			require.Equal(t, inJSON(t, want[def.Name]), inJSON(t, def))

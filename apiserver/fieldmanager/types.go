@@ -34,7 +34,7 @@ func newTypes(k *kind.Kind) (*types, error) {
 		return t, nil
 	}
 	if !k.IsDynamic() {
-		if known := newTypeReader(storedTypes).closure(openapi.Name(k)); known != nil {
+		if known := storedClosure(openapi.Name(k)); known != nil {
 			t.typ = (&typed.Parser{Schema: smdschema.Schema{Types: known}}).Type(openapi.Name(k))
 			t.compare()
 			return t, nil

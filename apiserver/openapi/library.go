@@ -9,6 +9,7 @@ import (
 	"fmt"
 	"io/fs"
 	"strings"
+	"sync"
 )
 
 //go:generate go -C ../../compat/schemas run . -out ../../apiserver/openapi/schemas
@@ -17,6 +18,11 @@ import (
 //
 //go:embed schemas/*.json.gz
 var schemas embed.FS
+
+const metaPackage = "io.k8s.apimachinery.pkg.apis.meta.v1"
+
+// metaSchemas is kept, because every kind needs it at its first write. It is never changed.
+var metaSchemas = sync.OnceValues(func() (map[string]json.RawMessage, error) { return readPackage(metaPackage) })
 
 // library reads the schemas of built-in types. It decompresses a package when something of it is first asked for, and keeps it as
 // long as the library lives: as long as something is being built. It is not safe for concurrent use.
@@ -34,7 +40,12 @@ func (l *library) find(name string) json.RawMessage {
 	pkg, known := l.packages[name[:dot]]
 	if !known {
 		var err error
-		if pkg, err = readPackage(name[:dot]); err != nil {
+		if name[:dot] == metaPackage {
+			pkg, err = metaSchemas()
+		} else {
+			pkg, err = readPackage(name[:dot])
+		}
+		if err != nil {
 			panic(fmt.Sprintf("openapi: the data of this program: %v", err)) // no input: a test reads all of it
 		}
 		if l.packages == nil {

@@ -19,10 +19,11 @@ type absentees struct {
 	known map[identity]bool // whether there is such an object in another namespace
 	order []identity        // a ring, once it is full
 	next  int
+	size  int
 }
 
 func newAbsentees(size int) *absentees {
-	return &absentees{known: make(map[identity]bool), order: make([]identity, 0, size)}
+	return &absentees{known: make(map[identity]bool), size: size}
 }
 
 func (a *absentees) has(id identity) (elsewhere, ok bool) {
@@ -39,7 +40,7 @@ func (a *absentees) add(id identity, elsewhere bool) {
 		return
 	}
 	a.known[id] = elsewhere
-	if len(a.order) < cap(a.order) {
+	if len(a.order) < a.size {
 		a.order = append(a.order, id)
 		return
 	}

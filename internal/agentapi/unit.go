@@ -57,8 +57,9 @@ func embedded(outer, inner reflect.Type) (int, error) {
 	if !isEmbedded || at.Type != inner || jsonName(at) != "" {
 		return -1, nil
 	}
+	innerFields := reflect.VisibleFields(inner)
 	for _, own := range reflect.VisibleFields(outer) {
-		for _, taken := range reflect.VisibleFields(inner) {
+		for _, taken := range innerFields {
 			if own.Index[0] != at.Index[0] && jsonName(own) == jsonName(taken) {
 				return -1, fmt.Errorf("%s.%s has the JSON name %q, which %s uses: rename it", outer, own.Name, jsonName(own), inner)
 			}
