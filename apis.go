@@ -51,10 +51,10 @@ func (c *Config) builtins() cluster.Builtins {
 
 // checkAPIs returns an error if the selected kinds and controllers cannot work together.
 func (c *Cluster) checkAPIs() error {
-	errs := []error{c.cfg.checkServers(c.core.Kinds)}
+	errs := []error{c.cfg.checkServers(coreOf(c).Kinds)}
 	require := func(applies bool, feature string, resources ...string) {
 		if applies {
-			errs = append(errs, c.core.Require(feature, resources...))
+			errs = append(errs, coreOf(c).Require(feature, resources...))
 		}
 	}
 	for _, pair := range [][2]string{ // the API server reads the second to admit or act on the first
@@ -62,7 +62,7 @@ func (c *Cluster) checkAPIs() error {
 		{claims, storageClasses}, {"ingresses.networking.k8s.io", "ingressclasses.networking.k8s.io"},
 		{flowSchemas, priorityLevels}, {priorityLevels, flowSchemas},
 	} {
-		require(c.core.Serves(pair[0]), "serving "+pair[0], pair[1])
+		require(coreOf(c).Serves(pair[0]), "serving "+pair[0], pair[1])
 	}
 	require(len(c.cfg.APIServers) > 0, "APIServers", apiServices)
 	require(c.cfg.Proxy != nil, "Proxy", "services", endpointSlices, "nodes")
@@ -71,17 +71,17 @@ func (c *Cluster) checkAPIs() error {
 		errs = append(errs, c.checkKubelets("Nodes"))
 	}
 	if c.cfg.BuiltinControllers != nil {
-		for _, b := range c.configuredControllers() {
-			errs = append(errs, c.core.RequireControllers("this Config", b.Name))
+		for _, b := range configuredControllers(c) {
+			errs = append(errs, coreOf(c).RequireControllers("this Config", b.Name))
 		}
 	}
 	if w := c.cfg.Scheduler.Workload; c.cfg.Without&Scheduler == 0 && w.Units == nil {
-		require(len(c.cfg.Stages) > 0 || c.core.Serves("pods"), "the scheduler (see Without)", "pods", "nodes")
+		require(len(c.cfg.Stages) > 0 || coreOf(c).Serves("pods"), "the scheduler (see Without)", "pods", "nodes")
 	}
 	if c.schedulesPods() {
 		for _, p := range plugins.Default() {
 			own, needs := pluginAPIs(p)
-			require(c.core.Serves(own...), "the scheduler plugin "+p.Name(), needs...)
+			require(coreOf(c).Serves(own...), "the scheduler plugin "+p.Name(), needs...)
 		}
 	}
 	return errors.Join(errs...)
@@ -89,32 +89,32 @@ func (c *Cluster) checkAPIs() error {
 
 // checkKubelets returns an error if a prerequisite of a feature that runs kubelets is missing.
 func (c *Cluster) checkKubelets(feature string, more ...string) error {
-	return c.core.Require(feature, append([]string{"pods", "nodes", "services", "configmaps", "secrets"}, more...)...)
+	return coreOf(c).Require(feature, append([]string{"pods", "nodes", "services", "configmaps", "secrets"}, more...)...)
 }
 
 func (c *Cluster) schedulesPods() bool {
 	units := c.cfg.Scheduler.Workload.Units
-	return c.cfg.Without&Scheduler == 0 && c.core.Serves("pods") && (units == nil || units.Is(kind.Pod.Kind()))
+	return c.cfg.Without&Scheduler == 0 && coreOf(c).Serves("pods") && (units == nil || units.Is(kind.Pod.Kind()))
 }
 
 // selectScheduler turns the scheduler on, if it has something to schedule.
 func (c *Cluster) selectScheduler() error {
 	w := c.cfg.Scheduler.Workload
-	noWorkload := func() bool { return w.Units == nil && w.Targets == nil && !c.core.Serves("pods") }
+	noWorkload := func() bool { return w.Units == nil && w.Targets == nil && !coreOf(c).Serves("pods") }
 	if c.cfg.Without&Scheduler != 0 || noWorkload() {
 		return nil
 	}
-	return c.core.SelectScheduler(c.schedulerPlugins)
+	return coreOf(c).SelectScheduler(c.schedulerPlugins)
 }
 
 // schedulerPlugins returns the default plugins. A plugin for pods is omitted if the resources that it handles are not served.
 func (c *Cluster) schedulerPlugins() []scheduler.Plugin {
 	return slices.DeleteFunc(plugins.Default(), func(p scheduler.Plugin) bool {
-		if preemption, ok := p.(*plugins.Preemption); ok && !c.core.Serves(disruptionBudgets) {
+		if preemption, ok := p.(*plugins.Preemption); ok && !coreOf(c).Serves(disruptionBudgets) {
 			preemption.Budgets = func() []*policyv1.PodDisruptionBudget { return nil }
 		}
 		own, _ := pluginAPIs(p)
-		return !c.core.Serves(own...)
+		return !coreOf(c).Serves(own...)
 	})
 }
 

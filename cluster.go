@@ -38,7 +38,7 @@ var ErrStopped = controlplane.ErrStopped
 // Cluster is a control plane and whatever else its Config names. Make it with New and run it with Run.
 type Cluster struct {
 	cfg  Config
-	core *cluster.Core
+	core any // see coreOf
 	log  *zap.Logger
 
 	// Set by Run before the cluster is ready, and not changed afterwards.
@@ -54,6 +54,11 @@ type Cluster struct {
 	kubelets kubeletListeners
 }
 
+// coreOf returns the implementation. No field or method names its type, because every importer would then compile the generic types in it.
+//
+//go:noinline
+func coreOf(c *Cluster) *cluster.Core { return c.core.(*cluster.Core) }
+
 // New checks a configuration and makes a cluster of it. It starts nothing; the error names the field that is wrong.
 func New(cfg Config) (*Cluster, error) {
 	err := cfg.complete()
@@ -61,16 +66,16 @@ func New(cfg Config) (*Cluster, error) {
 		return nil, err
 	}
 	c := &Cluster{cfg: cfg, log: cfg.Logger, kubelets: kubeletListeners{listeners: make(map[string]*memnet.Listener)}}
-	if c.core, err = cluster.New(cfg.core(), cfg.builtins()); err != nil {
+	if c.core, err = cluster.New(coreConfig(&cfg), cfg.builtins()); err != nil {
 		return nil, err
 	}
-	if err := c.core.SelectControllers(c.builtinControllers()); err != nil {
+	if err := coreOf(c).SelectControllers(builtinControllers(c)); err != nil {
 		return nil, err
 	}
-	if err := errors.Join(c.core.CheckControllers(), c.checkAPIs(), c.selectScheduler()); err != nil {
+	if err := errors.Join(coreOf(c).CheckControllers(), c.checkAPIs(), c.selectScheduler()); err != nil {
 		return nil, err
 	}
-	(*cluster.Self)(cfg.Self).Attach(c.core)
+	(*cluster.Self)(cfg.Self).Attach(coreOf(c))
 	return c, nil
 }
 
@@ -80,7 +85,7 @@ func New(cfg Config) (*Cluster, error) {
 // member is removed, or one of Config.Controllers fails. Nothing stored through the API makes it fail, and neither does
 // a node, the DNS server or the proxy: those are retried and reported by Health.
 func (c *Cluster) Run(ctx context.Context) (err error) {
-	core := c.core
+	core := coreOf(c)
 	if ctx, err = core.Begin(ctx); err != nil {
 		return err
 	}
@@ -131,14 +136,14 @@ func (c *Cluster) Run(ctx context.Context) (err error) {
 // Kinds are the kinds that the cluster serves at present, for client.Apply. CustomResourceDefinitions add theirs when they are
 // established, and the cluster is ready.
 func (c *Cluster) Kinds() *kind.Set {
-	return c.core.ServedKinds()
+	return coreOf(c).ServedKinds()
 }
 
 // Ready waits until the API server serves requests and the built-in objects, such as the system namespaces, have been
 // reconciled once. Objects that a quota, a policy, a webhook or a full disk holds up delay it by three seconds at most;
 // see Health. Ready returns ctx's error, or ErrStopped with the reason if Run has returned.
 func (c *Cluster) Ready(ctx context.Context) error {
-	return c.core.Ready(ctx)
+	return coreOf(c).Ready(ctx)
 }
 
 // Health reports what is wrong with a running cluster: a store without a leader or out of space, and the components that
@@ -146,29 +151,29 @@ func (c *Cluster) Ready(ctx context.Context) error {
 // built-in objects that cannot be written. It returns nil if there is nothing, and ErrStopped once Run has returned. It
 // does not wait, and says nothing about workloads. The same errors go to Config.Logger.
 func (c *Cluster) Health() error {
-	return c.core.Health()
+	return coreOf(c).Health()
 }
 
 // Client is the administrator's client, in this process. Requests wait until the cluster is ready.
-func (c *Cluster) Client() client.Client { return c.core.Client() }
+func (c *Cluster) Client() client.Client { return coreOf(c).Client() }
 
 // Metrics returns a registry for the application's own metrics, as controlplane.ControlPlane.Metrics does.
-func (c *Cluster) Metrics() prometheus.Registerer { return c.core.ApplicationMetrics }
+func (c *Cluster) Metrics() prometheus.Registerer { return coreOf(c).ApplicationMetrics }
 
 // ClientFor is a client that acts as a user.
 func (c *Cluster) ClientFor(user authn.User) client.Client {
-	return c.core.ClientFor(user)
+	return coreOf(c).ClientFor(user)
 }
 
 // Explain says what the scheduler thinks of a pod, or of another unit that Config.Scheduler.Workload is about; see
 // scheduler.Scheduler.Explain. It waits until the scheduler knows all nodes and pods.
 func (c *Cluster) Explain(ctx context.Context, unit kind.Instance) (*scheduler.Explanation, error) {
-	return c.core.Explain(ctx, unit)
+	return coreOf(c).Explain(ctx, unit)
 }
 
 // Try asks what would become of pods and nodes, without writing anything; see scheduler.Trial. It waits until the scheduler knows all nodes and pods.
 func (c *Cluster) Try(ctx context.Context) (*scheduler.Trial, error) {
-	s, err := c.core.Scheduler(ctx)
+	s, err := coreOf(c).Scheduler(ctx)
 	if err != nil {
 		return nil, err
 	}
@@ -178,7 +183,7 @@ func (c *Cluster) Try(ctx context.Context) (*scheduler.Trial, error) {
 // Targets returns the nodes and agents that units can be placed on, with what each offers and what its units request. Do not modify
 // them. It fails on a member that does not run the scheduler.
 func (c *Cluster) Targets(ctx context.Context) ([]*scheduler.Target, error) {
-	return c.core.Targets(ctx)
+	return coreOf(c).Targets(ctx)
 }
 
 // ExplainObject says why a Deployment, a Job, a Service or any other object is as it is: what each controller that looks after it did last, why it
@@ -188,31 +193,31 @@ func (c *Cluster) Targets(ctx context.Context) ([]*scheduler.Target, error) {
 //	why, err := cluster.ExplainObject(ctx, deployment)
 //	fmt.Println(why)
 func (c *Cluster) ExplainObject(ctx context.Context, obj kind.Instance) (controller.Explanation, error) {
-	return c.core.ExplainObject(ctx, obj)
+	return coreOf(c).ExplainObject(ctx, obj)
 }
 
 // Store returns this control plane's store, for the application's locks and elections (package store/concurrency), and for adding
 // members with Config.Member. Keys below /registry/ and /keelson/ are the control plane's. It keeps 8 MB of history, and a member up to
 // 64 MB; see Config.Store. Store returns ctx's error, or ErrStopped if Run has returned. The store is closed when Run returns.
 func (c *Cluster) Store(ctx context.Context) (*store.Store, error) {
-	return c.core.AwaitStore(ctx)
+	return coreOf(c).AwaitStore(ctx)
 }
 
 // URL is the HTTPS API's address, once the cluster is ready; empty when it does not listen.
 func (c *Cluster) URL() string {
-	return c.core.URL()
+	return coreOf(c).URL()
 }
 
 // ServeHTTP serves the HTTPS API to who has an HTTP server of their own, with a certificate and a place of its choice. The cluster needs Listen or
 // Listener all the same, and users are known as there: Config.Authenticators knows those whose certificates come from another authority, if the
 // server asks for them. A request waits until the cluster is ready.
 func (c *Cluster) ServeHTTP(w http.ResponseWriter, r *http.Request) {
-	c.core.ServeHTTP(w, r)
+	coreOf(c).ServeHTTP(w, r)
 }
 
 // HandlerFor serves the API as user, without checking credentials and without Config.Listen. It is for callers in this
 // process, such as package restconfig, and for a server with its own login; see docs/embedding.md. A request waits until the cluster is ready.
-func (c *Cluster) HandlerFor(user authn.User) http.Handler { return c.core.HandlerFor(user) }
+func (c *Cluster) HandlerFor(user authn.User) http.Handler { return coreOf(c).HandlerFor(user) }
 
 // DNSAddr waits until the DNS server listens and returns its address. If the server cannot listen, DNSAddr returns that
 // error while Run keeps retrying. It also returns ctx's error, or ErrStopped if Run has returned.
@@ -230,7 +235,7 @@ func (c *Cluster) DNSAddr(ctx context.Context) (netip.AddrPort, error) {
 		if err == nil {
 			return addr, nil
 		}
-		if err := cmp.Or(ctx.Err(), c.Ready(ctx), c.core.Failures.Of(dnsComponent)); err != nil {
+		if err := cmp.Or(ctx.Err(), c.Ready(ctx), coreOf(c).Failures.Of(dnsComponent)); err != nil {
 			return netip.AddrPort{}, err
 		}
 	}

@@ -372,8 +372,8 @@ type ProxyConfig struct {
 	HealthzAddress netip.AddrPort
 }
 
-// core returns the configuration of the shared implementation, which validates it.
-func (c *Config) core() cluster.Config {
+// coreConfig returns the configuration of the shared implementation, which validates it. It is no method: see coreOf.
+func coreConfig(c *Config) cluster.Config {
 	cfg := cluster.Config{
 		DataDir: c.DataDir, Keys: c.Keys, Backups: cluster.BackupSchedule(c.Backups), Store: c.Store, APIServer: c.APIServer,
 		StorageQuota: c.StorageQuota, EventTTL: c.EventTTL,

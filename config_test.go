@@ -86,5 +86,5 @@ func TestMachineAddresses(t *testing.T) {
 }
 
 func TestEverySharedConfigFieldArrives(t *testing.T) {
-	clustertest.RequireFieldsArrive(t, (*Config).core)
+	clustertest.RequireFieldsArrive(t, coreConfig)
 }

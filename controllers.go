@@ -51,8 +51,8 @@ import (
 
 // builtinControllers returns Kubernetes' controllers. A controller needs every resource that it reads: one that saw no pods or
 // nodes, because they are not served, would delete what belongs to them.
-func (c *Cluster) builtinControllers() []cluster.Controller {
-	return slices.Concat(c.workloadControllers(), c.identityControllers(), c.volumeControllers(), []cluster.Controller{
+func builtinControllers(c *Cluster) []cluster.Controller {
+	return slices.Concat(workloadControllers(c), identityControllers(c), volumeControllers(c), []cluster.Controller{
 		newController("endpointslice", "services", endpointSlices+" endpoints pods nodes", func(m *controller.Manager) error {
 			cfg := c.cfg.EndpointSlice
 			cfg.NoLoopback = !c.cfg.EmbeddedNetwork
@@ -61,13 +61,13 @@ func (c *Cluster) builtinControllers() []cluster.Controller {
 		newController("servicerange", "servicecidrs.networking.k8s.io", "services", servicerange.New),
 		newController("nodelifecycle", "nodes", "pods", with(nodelifecycle.New, c.cfg.NodeLifecycle)),
 		newController("podgc", "nodes", "pods", with(podgc.New, podgc.Config{})),
-		c.core.QuotaController(),
+		coreOf(c).QuotaController(),
 		newController("storagemigration", "storageversionmigrations.storagemigration.k8s.io", "", func(m *controller.Manager) error {
-			return storagemigration.New(m, storagemigration.Config{Kinds: c.core.Server.Kinds, Migrate: c.migrateFor})
+			return storagemigration.New(m, storagemigration.Config{Kinds: coreOf(c).Server.Kinds, Migrate: c.migrateFor})
 		}),
 		newController("resourceclaim", resourceClaims, "pods resourceclaimtemplates.resource.k8s.io", resourceclaim.New),
 		newController("devicetaint", resourceClaims, "pods resourceslices.resource.k8s.io devicetaintrules.resource.k8s.io", devicetaint.New),
-	}, c.configuredControllers())
+	}, configuredControllers(c))
 }
 
 // newController describes a controller. own and needs are resources, separated by spaces.
@@ -79,7 +79,7 @@ func with[C any](add func(*controller.Manager, C) error, cfg C) func(*controller
 	return func(m *controller.Manager) error { return add(m, cfg) }
 }
 
-func (c *Cluster) workloadControllers() []cluster.Controller {
+func workloadControllers(c *Cluster) []cluster.Controller {
 	return []cluster.Controller{
 		newController("deployment", "deployments.apps", "replicasets.apps pods", with(deployment.New, deployment.Config{})),
 		newController("replicaset", "replicasets.apps", "pods", with(replicaset.New, replicaset.Config{})),
@@ -90,15 +90,15 @@ func (c *Cluster) workloadControllers() []cluster.Controller {
 		newController("cronjob", "cronjobs.batch", "jobs.batch", with(cronjob.New, cronjob.Config{})),
 		newController("podautoscaler", "horizontalpodautoscalers.autoscaling", "pods", c.addAutoscaler),
 		newController("disruption", disruptionBudgets, "pods deployments.apps replicasets.apps statefulsets.apps replicationcontrollers", func(m *controller.Manager) error {
-			return disruption.New(m, disruption.Config{Server: c.core.Server})
+			return disruption.New(m, disruption.Config{Server: coreOf(c).Server})
 		}),
 	}
 }
 
-func (c *Cluster) identityControllers() []cluster.Controller {
+func identityControllers(c *Cluster) []cluster.Controller {
 	withCA := func(add func(m *controller.Manager) error) func(*controller.Manager) error {
 		return func(m *controller.Manager) error {
-			if c.core.Credentials == nil { // there is no HTTPS API
+			if coreOf(c).Credentials == nil { // there is no HTTPS API
 				return nil
 			}
 			return add(m)
@@ -107,8 +107,8 @@ func (c *Cluster) identityControllers() []cluster.Controller {
 	return []cluster.Controller{
 		newController("serviceaccount", "serviceaccounts", "", func(m *controller.Manager) error { return fixture.New(m, kind.ServiceAccount, "default", nil) }),
 		newController("accounttoken", "serviceaccounts secrets", "", func(m *controller.Manager) error {
-			cfg := accounttoken.Config{Sign: c.core.Server.Tokens().Legacy}
-			if cr := c.core.Credentials; cr != nil {
+			cfg := accounttoken.Config{Sign: coreOf(c).Server.Tokens().Legacy}
+			if cr := coreOf(c).Credentials; cr != nil {
 				cfg.CurrentAuthority = cr.Bundle
 				republishCA(c, m, kind.Secret, fields.OneTermEqualSelector("type", string(corev1.SecretTypeServiceAccountToken)), func(s *corev1.Secret) {
 					if s.Data != nil && (s.Immutable == nil || !*s.Immutable) {
@@ -122,19 +122,19 @@ func (c *Cluster) identityControllers() []cluster.Controller {
 		newController("rootca", "configmaps pods", "", withCA(c.addRootCA)),
 		newController("clusterinfo", "configmaps secrets", "", withCA(clusterinfo.New)),
 		newController("trustbundle", "clustertrustbundles.certificates.k8s.io", "", withCA(func(m *controller.Manager) error {
-			return trustbundle.Follow(m, c.core.Credentials.Bundle)
+			return trustbundle.Follow(m, coreOf(c).Credentials.Bundle)
 		})),
 	}
 }
 
-func (c *Cluster) volumeControllers() []cluster.Controller {
+func volumeControllers(c *Cluster) []cluster.Controller {
 	return []cluster.Controller{
 		newController("volumeprotection", claims, "persistentvolumes volumeattributesclasses.storage.k8s.io pods", volumeprotection.New),
 		newController("volumebinding", "persistentvolumes", claims+" pods "+storageClasses, volumebinding.New),
 		newController("volumeattachment", "volumeattachments.storage.k8s.io", claims+" persistentvolumes pods nodes csidrivers.storage.k8s.io", volumeattachment.New),
 		newController("ephemeralvolume", claims+" pods", "", ephemeralvolume.New),
 		newController("localvolume", claims+" nodes", "persistentvolumes "+storageClasses, func(m *controller.Manager) error {
-			nodes, err := nodeproxy.New(c.core.As("kube-controller-manager"), c.nodesConfig())
+			nodes, err := nodeproxy.New(coreOf(c).As("kube-controller-manager"), c.nodesConfig())
 			if err != nil {
 				return err
 			}
@@ -144,12 +144,12 @@ func (c *Cluster) volumeControllers() []cluster.Controller {
 }
 
 // configuredControllers returns the controllers that a field of Config turns on.
-func (c *Cluster) configuredControllers() []cluster.Controller {
+func configuredControllers(c *Cluster) []cluster.Controller {
 	var all []cluster.Controller
 	if cfg := c.cfg.NodeIPAM; len(cfg.Ranges) > 0 {
 		all = append(all, newController("nodeipam", "", "nodes", func(m *controller.Manager) error {
 			cfg := cfg
-			cfg.Reserved = append(slices.Clone(cfg.Reserved), c.core.ServiceCIDRs.All()...)
+			cfg.Reserved = append(slices.Clone(cfg.Reserved), coreOf(c).ServiceCIDRs.All()...)
 			return nodeipam.New(m, cfg)
 		}))
 	}
@@ -165,14 +165,15 @@ func (c *Cluster) configuredControllers() []cluster.Controller {
 	}
 	if c.cfg.Cloud.Provider != nil {
 		needs := []string{"nodes", "pods", "services", "persistentvolumes", "daemonsets.apps", disruptionBudgets}
-		all = append(all, cluster.Controller{Name: "cloud", Needs: needs, Add: c.addCloud})
+		add := func(t *cluster.Term) error { return addCloud(c, t) }
+		all = append(all, cluster.Controller{Name: "cloud", Needs: needs, Add: add})
 	}
 	return all
 }
 
 // addCloud registers the controllers of Config.Cloud. If the term's own scheduler places pods on nodes, they ask it which pods would fit a
 // machine that does not exist yet.
-func (c *Cluster) addCloud(t *cluster.Term) error {
+func addCloud(c *Cluster, t *cluster.Term) error {
 	cfg := c.cfg.Cloud
 	if cfg.Scheduler == nil && t.Plugins != nil && c.cfg.Scheduler.Workload.Units == nil {
 		cfg.Scheduler = simulator{t, controller.InformerFor(t.Manager, kind.Node)}
@@ -197,7 +198,7 @@ const rootCAMap = "kube-root-ca.crt"
 
 // addRootCA adds the controller that publishes the CAs in every namespace.
 func (c *Cluster) addRootCA(m *controller.Manager) error {
-	cr := c.core.Credentials
+	cr := coreOf(c).Credentials
 	fill := func(cm *corev1.ConfigMap) { cm.Data = map[string]string{"ca.crt": string(cr.Bundle())} }
 	republishCA(c, m, kind.ConfigMap, fields.OneTermEqualSelector("metadata.name", rootCAMap), fill)
 	return fixture.New(m, kind.ConfigMap, rootCAMap, fill)
@@ -205,7 +206,7 @@ func (c *Cluster) addRootCA(m *controller.Manager) error {
 
 // republishCA updates the objects that match a field selector whenever the CAs change. No watch notifies their controller of that change.
 func republishCA[T kind.Instance](c *Cluster, m *controller.Manager, t kind.Type[T], selector fields.Selector, fill func(T)) {
-	cr, objects := c.core.Credentials, client.For(m.Client(), t)
+	cr, objects := coreOf(c).Credentials, client.For(m.Client(), t)
 	update := func(ctx context.Context) error {
 		page, err := objects.List(ctx, client.Fields(selector))
 		if err != nil {
@@ -221,14 +222,14 @@ func republishCA[T kind.Instance](c *Cluster, m *controller.Manager, t kind.Type
 	published := cr.Bundle()
 	m.Add(controller.RunnableFunc(func(ctx context.Context) error {
 		component := "CAs in " + t.Kind().String()
-		defer c.core.Failures.Report(component, nil) // the next leader takes over
+		defer coreOf(c).Failures.Report(component, nil) // the next leader takes over
 		for ctx.Err() == nil {
 			changed := cr.Changed()
 			if bundle := cr.Bundle(); !bytes.Equal(bundle, published) {
 				rungroup.Retry(ctx, func() bool {
 					err := update(ctx)
 					if ctx.Err() == nil {
-						c.core.Failures.Report(component, err)
+						coreOf(c).Failures.Report(component, err)
 					}
 					return err == nil
 				})
@@ -247,11 +248,11 @@ func republishCA[T kind.Instance](c *Cluster, m *controller.Manager, t kind.Type
 func (c *Cluster) addAutoscaler(m *controller.Manager) error {
 	cfg := c.cfg.PodAutoscaler
 	if cfg.Kinds == nil {
-		cfg.Kinds = c.core.Server.Kinds
+		cfg.Kinds = coreOf(c).Server.Kinds
 	}
-	usage := resourceMetrics{Client: c.usage, local: m.Client(), kinds: c.core.Server.Kinds}
+	usage := resourceMetrics{Client: c.usage, local: m.Client(), kinds: coreOf(c).Server.Kinds}
 	if aggregator := c.aggregation; aggregator != nil {
-		api := podautoscaler.API{Kinds: c.core.Server.Kinds, Get: func(ctx context.Context, path string) ([]byte, error) {
+		api := podautoscaler.API{Kinds: coreOf(c).Server.Kinds, Get: func(ctx context.Context, path string) ([]byte, error) {
 			return aggregator.Get(ctx, authn.System("horizontal-pod-autoscaler"), path)
 		}}
 		usage.aggregator, usage.aggregated = aggregator, api.Usage()

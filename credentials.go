@@ -19,31 +19,31 @@ import (
 // has at least a third of Config.CertificateLifetime left. Kubeconfig waits until the cluster is ready. Save the result with
 // its Write method.
 func (c *Cluster) Kubeconfig(ctx context.Context) (https.Kubeconfig, error) {
-	return c.core.Kubeconfig(ctx)
+	return coreOf(c).Kubeconfig(ctx)
 }
 
 // KubeconfigFor returns a kubeconfig with a new client certificate for a user, valid for Config.CertificateLifetime. The user
 // has the permissions that RBAC grants.
 func (c *Cluster) KubeconfigFor(ctx context.Context, user authn.User) (https.Kubeconfig, error) {
-	return c.core.KubeconfigFor(ctx, user)
+	return coreOf(c).KubeconfigFor(ctx, user)
 }
 
 // KubeconfigValidFor is KubeconfigFor with a chosen lifetime; see [controlplane.ControlPlane.KubeconfigValidFor].
 func (c *Cluster) KubeconfigValidFor(ctx context.Context, user authn.User, valid time.Duration) (https.Kubeconfig, error) {
-	return c.core.KubeconfigValidFor(ctx, user, valid)
+	return coreOf(c).KubeconfigValidFor(ctx, user, valid)
 }
 
 // CAHash returns the hash of the cluster CA's public key, as "sha256:HEX", for JoinConfig.CAHash and kubeadm's
 // --discovery-token-ca-cert-hash. It is not a secret. CAHash waits until the cluster is ready.
 func (c *Cluster) CAHash(ctx context.Context) (string, error) {
-	return c.core.CAHash(ctx)
+	return coreOf(c).CAHash(ctx)
 }
 
 // Servers returns the URLs of the running control planes, for JoinConfig.Servers. Those that listen on a loopback address are not
 // published, so nodes do not discover them. If none is published, Servers returns this URL and those of such members. It waits
 // until the cluster is ready.
 func (c *Cluster) Servers(ctx context.Context) ([]string, error) {
-	return c.core.Servers(ctx)
+	return coreOf(c).Servers(ctx)
 }
 
 // JoinToken creates a bootstrap token with which other machines can join as nodes for the given time; see Join. The first
@@ -63,11 +63,12 @@ func (c *Cluster) JoinToken(ctx context.Context, valid time.Duration) (string, e
 	if c.cfg.Without&Controllers != 0 {
 		return "", errors.New("keelson: JoinToken: this cluster runs without controllers, so nothing would sign the certificates of nodes")
 	}
-	if err := errors.Join(c.checkKubelets("JoinToken", certificateRequests, "endpoints"), c.core.RequireControllers("JoinToken", "certificate")); err != nil {
+	lacksKinds := c.checkKubelets("JoinToken", certificateRequests, "endpoints")
+	if err := errors.Join(lacksKinds, coreOf(c).RequireControllers("JoinToken", "certificate")); err != nil {
 		return "", err
 	}
 	c.ensureStorageClass(ctx)
-	token, err := c.core.Objects.NewJoinToken(ctx, valid)
+	token, err := coreOf(c).Objects.NewJoinToken(ctx, valid)
 	if err != nil {
 		return "", fmt.Errorf("keelson: JoinToken: %w", err)
 	}
@@ -93,7 +94,7 @@ func (c *Cluster) RotateAccountKey(ctx context.Context, keep int) error {
 	if c.cfg.ServiceAccounts.Keys != nil && len(c.cfg.Agents) == 0 {
 		return errors.New("keelson: RotateAccountKey: the keys come from Config.ServiceAccounts.Keys: change them there")
 	}
-	return c.core.RotateAccountKey(ctx, keep)
+	return coreOf(c).RotateAccountKey(ctx, keep)
 }
 
 // The types of CA rotation are those of package controlplane.
@@ -104,35 +105,35 @@ type (
 
 // RotateCA takes one step in replacing the cluster CA without downtime; see [controlplane.ControlPlane.RotateCA].
 func (c *Cluster) RotateCA(ctx context.Context, step CARotation) error {
-	return c.core.RotateCA(ctx, cluster.CARotation(step))
+	return coreOf(c).RotateCA(ctx, cluster.CARotation(step))
 }
 
 // CAStatus returns the state of the cluster CA and its rotation.
 func (c *Cluster) CAStatus(ctx context.Context) (CAStatus, error) {
-	status, err := c.core.CAStatus(ctx)
+	status, err := coreOf(c).CAStatus(ctx)
 	return CAStatus(status), err
 }
 
 // Revoke invalidates the certificates of a user, node or agent; see [controlplane.ControlPlane.Revoke].
-func (c *Cluster) Revoke(ctx context.Context, user string) error { return c.core.Revoke(ctx, user) }
+func (c *Cluster) Revoke(ctx context.Context, user string) error { return coreOf(c).Revoke(ctx, user) }
 
 // LimitedAgentToken is AgentToken for one name or a number of machines, or with reserved labels for them.
 func (c *Cluster) LimitedAgentToken(ctx context.Context, k *kind.Kind, valid time.Duration, limits agent.TokenLimits) (string, error) {
-	return c.core.AgentToken(ctx, k, valid, agentapi.TokenLimits(limits))
+	return coreOf(c).AgentToken(ctx, k, valid, agentapi.TokenLimits(limits))
 }
 
 // HeldEnrollments returns the enrollments that Agents.Enroll holds, oldest first.
 func (c *Cluster) HeldEnrollments(ctx context.Context) ([]agent.HeldEnrollment, error) {
-	return c.core.HeldEnrollments(ctx)
+	return coreOf(c).HeldEnrollments(ctx)
 }
 
 // DecideEnrollment admits or denies the held enrollment with an ID, or returns a NotFound error. Admitting fails if the machine's token
 // has expired or is used up, or if a live agent has the name.
 func (c *Cluster) DecideEnrollment(ctx context.Context, id string, d agent.Decision) error {
-	return c.core.DecideEnrollment(ctx, id, d)
+	return coreOf(c).DecideEnrollment(ctx, id, d)
 }
 
 // GatewayToken creates a bootstrap token with which gateways can join for the given time; see [controlplane.ControlPlane.GatewayToken].
 func (c *Cluster) GatewayToken(ctx context.Context, valid time.Duration) (string, error) {
-	return c.core.GatewayToken(ctx, valid)
+	return coreOf(c).GatewayToken(ctx, valid)
 }

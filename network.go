@@ -31,15 +31,15 @@ func (c *Cluster) reservesNetwork() bool { return c.cfg.EmbeddedNetwork && gorun
 // prepareMachine finds the directory for nodes, and takes the embedded network of an earlier start. That waits for the previous process
 // to exit, so it comes before the store is opened, and is undone after the store is closed.
 func (c *Cluster) prepareMachine(ctx context.Context) (err error) {
-	c.dir = c.core.Dir
+	c.dir = coreOf(c).Dir
 	if c.dir == "" && (len(c.cfg.Nodes) > 0 || c.cfg.EmbeddedNetwork) { // otherwise a node that comes later brings its own
 		if c.dir, err = os.MkdirTemp("", "keelson-"); err != nil {
 			return fmt.Errorf("a temporary directory for nodes: %w", err)
 		}
-		c.core.Defer(func() error { return files.RemoveAll(c.dir) })
+		coreOf(c).Defer(func() error { return files.RemoveAll(c.dir) })
 	}
 	if c.reservesNetwork() {
-		c.core.Defer(func() error { return c.network.Close() }) // chooseServiceCIDRs may set it
+		coreOf(c).Defer(func() error { return c.network.Close() }) // chooseServiceCIDRs may set it
 		c.network, err = embeddednet.Reopen(ctx, c.cfg.DataDir)
 	}
 	return err
@@ -50,7 +50,7 @@ func (c *Cluster) prepareMachine(ctx context.Context) (err error) {
 func (c *Cluster) chooseServiceCIDRs(ctx context.Context) (err error) {
 	var stored systemobjects.ServiceCIDRs
 	if c.cfg.Member == nil && !c.cfg.ServiceRange.IsValid() || c.reservesNetwork() { // a member cannot read before it has quorum
-		stored = systemobjects.StoredServiceCIDRs(ctx, c.core.Store)
+		stored = systemobjects.StoredServiceCIDRs(ctx, coreOf(c).Store)
 	}
 	if c.reservesNetwork() && c.network == nil {
 		if c.network, err = embeddednet.Reserve(ctx, c.cfg.DataDir, stored.Primary); err != nil {
@@ -72,7 +72,7 @@ func (c *Cluster) chooseServiceCIDRs(ctx context.Context) (err error) {
 	if err := checkFamilies(cidrs.Primary, c.cfg.SecondaryServiceRange); err != nil {
 		return err
 	}
-	return c.core.SetServiceCIDRs(ctx, cidrs)
+	return coreOf(c).SetServiceCIDRs(ctx, cidrs)
 }
 
 // checkServiceRanges validates ServiceRange and SecondaryServiceRange.
@@ -133,10 +133,10 @@ func authorizeEnforcers(_ context.Context, a authz.Attributes) (authz.Decision, 
 // warnUnenforced warns the author of a NetworkPolicy about Keelson nodes that do not enforce it.
 func (c *Cluster) warnUnenforced() admission.Plugin {
 	return admission.Plugin{Name: "NetworkPolicyWarning", Validate: func(ctx context.Context, r *admission.Request) error {
-		if r.Object == nil || r.Verb == client.Delete || !r.Kind.Is(kind.NetworkPolicy.Kind()) || !c.core.Serves("nodes") {
+		if r.Object == nil || r.Verb == client.Delete || !r.Kind.Is(kind.NetworkPolicy.Kind()) || !coreOf(c).Serves("nodes") {
 			return nil
 		}
-		nodes, err := client.For(c.core.As("apiserver"), kind.Node).List(ctx, client.Cached())
+		nodes, err := client.For(coreOf(c).As("apiserver"), kind.Node).List(ctx, client.Cached())
 		if err != nil {
 			r.Warnings = append(r.Warnings, "cannot check whether nodes enforce this policy: "+err.Error())
 		}

@@ -86,7 +86,7 @@ func (c *Cluster) NewNode(ctx context.Context, cfg NodeConfig) (*Node, error) {
 	if err := c.rejoin(ctx, cfg.Name); err != nil {
 		return nil, fmt.Errorf("keelson: NewNode %s: %w", cfg.Name, err)
 	}
-	cl := c.core.Server.Client(nodeUser(cfg.Name))
+	cl := coreOf(c).Server.Client(nodeUser(cfg.Name))
 	if c.cfg.Listen != "" {
 		var err error
 		if cl, err = c.nodeClient(cfg.Name); err != nil {
@@ -102,8 +102,8 @@ func (c *Cluster) NewNode(ctx context.Context, cfg NodeConfig) (*Node, error) {
 
 // ensureStorageClass creates the default StorageClass if a controller provisions its volumes.
 func (c *Cluster) ensureStorageClass(ctx context.Context) {
-	if c.core.Controllers["localvolume"] {
-		c.core.Objects.EnsureStorageClass(ctx)
+	if coreOf(c).Controllers["localvolume"] {
+		coreOf(c).Objects.EnsureStorageClass(ctx)
 	}
 }
 
@@ -162,7 +162,7 @@ func (e configError) Unwrap() error { return e.error }
 
 // nodeClient returns a node's HTTPS client, with a certificate that is renewed.
 func (c *Cluster) nodeClient(name string) (client.Client, error) {
-	cr := c.core.Credentials
+	cr := coreOf(c).Credentials
 	cert, err := cr.Renewed(nodeUser(name).Name, authn.GroupNodes)
 	if err != nil {
 		return nil, err
@@ -183,11 +183,11 @@ func (c *Cluster) listenNode(n *Node, kcfg *kubelet.Config) error {
 		return nil
 	}
 	var err error
-	if n.tls, err = c.core.Credentials.KubeletServerTLS(n.name, kcfg.Address); err != nil {
+	if n.tls, err = coreOf(c).Credentials.KubeletServerTLS(n.name, kcfg.Address); err != nil {
 		return err
 	}
 	if n.own != nil { // its pods are processes of this machine, and a Service is no way without a Proxy
-		kcfg.APIServer = c.core.Advertised(c.cfg.EmbeddedNetwork)
+		kcfg.APIServer = coreOf(c).Advertised(c.cfg.EmbeddedNetwork)
 	}
 	if kcfg.StandardLayout {
 		n.listener, err = listenStandard(kcfg)
@@ -204,11 +204,11 @@ func (c *Cluster) listenNode(n *Node, kcfg *kubelet.Config) error {
 	kcfg.Authorize = nil // the guard decides
 	reviews := n.client
 	if _, remote := reviews.(*https.Client); !remote {
-		if reviews, err = kubeletauth.InProcess(c.core.Server.HandlerFor(nodeUser(n.name))); err != nil {
+		if reviews, err = kubeletauth.InProcess(coreOf(c).Server.HandlerFor(nodeUser(n.name))); err != nil {
 			return err
 		}
 	}
-	n.guard, err = kubeletauth.New(n.name, reviews, kubeletauth.Direct{URL: c.URL}, c.core.Credentials.Pool, n.log)
+	n.guard, err = kubeletauth.New(n.name, reviews, kubeletauth.Direct{URL: c.URL}, coreOf(c).Credentials.Pool, n.log)
 	return err
 }
 

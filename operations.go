@@ -19,22 +19,22 @@ import (
 // MemberToken creates a token with which other control planes can join for the given time; see Config.Join and
 // [controlplane.ControlPlane.MemberToken]. It fails for a cluster with the embedded network.
 func (c *Cluster) MemberToken(ctx context.Context, valid time.Duration) (string, error) {
-	return c.core.MemberToken(ctx, valid)
+	return coreOf(c).MemberToken(ctx, valid)
 }
 
 // MemberTokenExpiry returns when a token from MemberToken expires, or the zero time if it is unknown, revoked or has expired.
 func (c *Cluster) MemberTokenExpiry(ctx context.Context, token string) (time.Time, error) {
-	return c.core.MemberTokenExpiry(ctx, token)
+	return coreOf(c).MemberTokenExpiry(ctx, token)
 }
 
 // RevokeMemberTokens invalidates all tokens that MemberToken has returned.
 func (c *Cluster) RevokeMemberTokens(ctx context.Context) error {
-	return c.core.RevokeMemberTokens(ctx)
+	return coreOf(c).RevokeMemberTokens(ctx)
 }
 
 // Problems returns the current problems and the recently resolved ones; see [controlplane.ControlPlane.Problems].
 func (c *Cluster) Problems(ctx context.Context) (current, ended []controlplane.Problem, _ error) {
-	now, before, err := c.core.Problems(ctx)
+	now, before, err := coreOf(c).Problems(ctx)
 	for _, p := range now {
 		current = append(current, controlplane.Problem(p))
 	}
@@ -46,7 +46,7 @@ func (c *Cluster) Problems(ctx context.Context) (current, ended []controlplane.P
 
 // Members returns the current state of all control planes; see [controlplane.ControlPlane.Members].
 func (c *Cluster) Members(ctx context.Context) ([]controlplane.Member, error) {
-	found, err := c.core.Members(ctx)
+	found, err := coreOf(c).Members(ctx)
 	var all []controlplane.Member
 	for _, m := range found {
 		all = append(all, controlplane.Member(m))
@@ -56,12 +56,12 @@ func (c *Cluster) Members(ctx context.Context) ([]controlplane.Member, error) {
 
 // CheckStop returns nil if the cluster keeps its quorum when a member stops, and otherwise the reason.
 func (c *Cluster) CheckStop(ctx context.Context, name string) error {
-	return c.core.CheckStop(ctx, name)
+	return coreOf(c).CheckStop(ctx, name)
 }
 
 // RemoveMember permanently removes a control plane, unless that would cost the quorum; see [controlplane.ControlPlane.RemoveMember].
 func (c *Cluster) RemoveMember(ctx context.Context, name string) error {
-	return c.core.RemoveMember(ctx, name)
+	return coreOf(c).RemoveMember(ctx, name)
 }
 
 // The backup types are aliases of those in package controlplane.
@@ -75,12 +75,12 @@ type (
 
 // Backup writes a consistent backup of the running cluster; see [controlplane.ControlPlane.Backup].
 func (c *Cluster) Backup(ctx context.Context, w io.Writer, options BackupOptions) error {
-	return c.core.Backup(ctx, w, backup.Options(options))
+	return coreOf(c).Backup(ctx, w, backup.Options(options))
 }
 
 // SaveBackup takes a backup now, into the storage of Config.Backups; see [controlplane.ControlPlane.SaveBackup].
 func (c *Cluster) SaveBackup(ctx context.Context) (StoredBackup, error) {
-	b, err := c.core.SaveBackup(ctx)
+	b, err := coreOf(c).SaveBackup(ctx)
 	return StoredBackup(b), err
 }
 
@@ -117,7 +117,7 @@ func Recover(ctx context.Context, dataDir string, keys store.Keyring) (BackupInf
 // A StorageVersionMigration object does the same from kubectl. When it succeeds, the other control planes re-encrypt
 // their files automatically; [store.Store.FormerKeys] reports the keys that each still needs.
 func (c *Cluster) Migrate(ctx context.Context, k *kind.Kind, report ...func(apiserver.Migration)) (apiserver.Migration, error) {
-	return c.core.Migrate(ctx, k, func() (apiserver.Migration, error) { return c.rewrite(ctx, k, report) })
+	return coreOf(c).Migrate(ctx, k, func() (apiserver.Migration, error) { return c.rewrite(ctx, k, report) })
 }
 
 // migrateFor is Migrate for StorageVersionMigrations.
@@ -128,14 +128,14 @@ func (c *Cluster) migrateFor(ctx context.Context, k *kind.Kind, report func(done
 
 // rewrite migrates a kind's objects. It starts over if their CRD changes meanwhile.
 func (c *Cluster) rewrite(ctx context.Context, k *kind.Kind, report []func(apiserver.Migration)) (apiserver.Migration, error) {
-	self := c.core.As("apiserver")
+	self := coreOf(c).As("apiserver")
 	for {
 		definition, err := client.For(self, crd.Type()).Get(ctx, "", k.GroupResource().String())
 		if err != nil && !apierrors.IsNotFound(err) {
 			return apiserver.Migration{}, err
 		}
 		custom := err == nil && crd.InForce(definition)
-		m, err := c.core.Server.Migrate(ctx, k, report...)
+		m, err := coreOf(c).Server.Migrate(ctx, k, report...)
 		if err != nil || !custom {
 			return m, err
 		}

@@ -45,7 +45,7 @@ type configuredNode struct {
 // openParts creates the proxy, the DNS server and the nodes. Only a mistake in the Config is an error.
 func (c *Cluster) openParts() (*parts, error) {
 	p := &parts{cluster: c}
-	c.core.Defer(p.close)
+	coreOf(c).Defer(p.close)
 	if err := p.makeProxy(); err != nil {
 		return nil, err
 	}
@@ -62,7 +62,7 @@ func (c *Cluster) openParts() (*parts, error) {
 		if errors.As(err, &configError{}) {
 			return nil, fmt.Errorf("node %s: %w", cfg.Name, err)
 		}
-		c.core.Failures.Report("node "+cfg.Name, err)
+		coreOf(c).Failures.Report("node "+cfg.Name, err)
 	}
 	return p, nil
 }
@@ -73,7 +73,7 @@ func (p *parts) open(n *configuredNode) error {
 		return nil
 	}
 	c := p.cluster
-	node, err := c.newNode(c.core.Server.Client(nodeUser(n.cfg.Name)), n.cfg)
+	node, err := c.newNode(coreOf(c).Server.Client(nodeUser(n.cfg.Name)), n.cfg)
 	if err != nil {
 		return err
 	}
@@ -91,7 +91,7 @@ func (c *Cluster) newDNS() error {
 	if cfg.Upstreams == nil {
 		cfg.ResolvConf = dns.HostResolvConf
 	}
-	server, err := dns.New(c.core.As("dns"), cfg)
+	server, err := dns.New(coreOf(c).As("dns"), cfg)
 	if err == nil {
 		c.dns.Store(server)
 	}
@@ -122,10 +122,10 @@ func (p *parts) makeProxy() error {
 	cfg := c.cfg.proxyConfig()
 	cfg.Logger = c.log.Named("proxy")
 	if cfg.Metrics == nil {
-		cfg.Metrics = c.core.Metrics
+		cfg.Metrics = coreOf(c).Metrics
 	}
 	var err error
-	p.proxy, p.recorder, err = newProxy(c.core.As("kube-proxy"), dataplane, cfg)
+	p.proxy, p.recorder, err = newProxy(coreOf(c).As("kube-proxy"), dataplane, cfg)
 	return err
 }
 
@@ -158,7 +158,7 @@ func newProxy(cl client.Client, dataplane proxy.Dataplane, cfg proxy.Config) (*p
 func (p *parts) start(ctx context.Context, rest *rungroup.Group) {
 	c := p.cluster
 	supervise := func(g *rungroup.Group, name string, run func(context.Context) error) {
-		g.Go(name, func(ctx context.Context) error { c.core.Failures.Supervise(ctx, name, run); return nil })
+		g.Go(name, func(ctx context.Context) error { coreOf(c).Failures.Supervise(ctx, name, run); return nil })
 	}
 	if p.proxy != nil {
 		supervise(rest, "proxy", p.proxy.Run)
@@ -179,7 +179,7 @@ func (p *parts) start(ctx context.Context, rest *rungroup.Group) {
 	for _, r := range c.retired {
 		retiring.Go(func() { r.run(ending) })
 	}
-	c.core.Defer(func() error {
+	coreOf(c).Defer(func() error {
 		err := nodes.Stop()
 		if c.cfg.StopPods || c.cfg.DataDir == "" {
 			err = errors.Join(err, p.stopPods(context.WithoutCancel(ctx)))
@@ -284,7 +284,8 @@ func (c *Cluster) findRetired() map[string]*retired {
 		if n.own, err = process.New(process.Config{Root: filepath.Join(dir, "runtime"), Logger: n.log}); err == nil {
 			n.runtime = n.own
 			standard, root, _ := storedLayout(dir) // the kubelet reports a directory that it cannot use
-			n.kubelet, err = kubelet.New(c.core.Server.Client(nodeUser(name)), n.runtime, kubelet.Config{NodeName: name, Root: root, StandardLayout: standard, Logger: n.log})
+			cfg := kubelet.Config{NodeName: name, Root: root, StandardLayout: standard, Logger: n.log}
+			n.kubelet, err = kubelet.New(coreOf(c).Server.Client(nodeUser(name)), n.runtime, cfg)
 		}
 		if err != nil {
 			n.log.Error("cannot open a node that was removed from Config.Nodes; its pods may still run", zap.Error(err))

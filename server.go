@@ -36,33 +36,33 @@ import (
 // newServer creates the API server, with CRDs, webhooks, service accounts and the routes to kubelets.
 func (c *Cluster) newServer() error {
 	c.hooks = hook.New(hook.Config{Resolve: c.serviceAddress, Dial: c.cfg.DialWebhook})
-	c.core.Defer(func() error { c.hooks.Close(); return nil })
-	c.core.AdmitNodes(c.JoinToken)
-	cfg := c.core.ServerConfig(c.admissionPlugins)
-	if c.core.Serves(crds) {
-		c.custom = crd.New(crd.Config{Hooks: c.hooks, Own: c.core.Kinds})
+	coreOf(c).Defer(func() error { c.hooks.Close(); return nil })
+	coreOf(c).AdmitNodes(c.JoinToken)
+	cfg := coreOf(c).ServerConfig(c.admissionPlugins)
+	if coreOf(c).Serves(crds) {
+		c.custom = crd.New(crd.Config{Hooks: c.hooks, Own: coreOf(c).Kinds})
 		cfg.Definitions = &apiserver.Definitions{Kind: crd.Type().Kind(), Kinds: c.custom.Of, Same: c.custom.Same}
 	}
 	cfg.AllowAnonymous, cfg.DeletedStay, cfg.WrapClient = c.cfg.AllowAnonymous, c.cfg.DeletedPodsStay, c.cfg.WrapClient
 	cfg.Nodes = new(c.nodesConfig())
 	if cfg.ServiceAccounts = c.cfg.ServiceAccounts; cfg.ServiceAccounts.Keys == nil {
-		cfg.ServiceAccounts.Keys = c.core.AccountKeys.Read
+		cfg.ServiceAccounts.Keys = coreOf(c).AccountKeys.Read
 	}
-	return c.core.NewServer(cfg)
+	return coreOf(c).NewServer(cfg)
 }
 
 // admissionPlugins returns the built-in plugins. A plugin is omitted if the kind that it reads or the controller that it relies on is.
 func (c *Cluster) admissionPlugins(self client.Client) []admission.Plugin {
-	accounts := c.cfg.Without&ServiceAccounts == 0 && c.core.Serves("serviceaccounts")
+	accounts := c.cfg.Without&ServiceAccounts == 0 && coreOf(c).Serves("serviceaccounts")
 	plugins := kubernetes.Admission{
-		ServiceCIDR: c.core.ServiceCIDRs.Primary, SecondaryServiceCIDR: c.core.ServiceCIDRs.Secondary, Hooks: c.hooks,
+		ServiceCIDR: coreOf(c).ServiceCIDRs.Primary, SecondaryServiceCIDR: coreOf(c).ServiceCIDRs.Secondary, Hooks: c.hooks,
 		LeaderLease:     cluster.LeaderLease,
 		ServiceAccounts: accounts,
-		LimitRanges:     c.core.Serves("limitranges"),
-		Quotas:          c.core.Serves("resourcequotas"),
-		TaintNewNodes:   c.core.Controllers["nodelifecycle"],
-		ProtectVolumes:  c.core.Controllers["volumeprotection"],
-		MountTokens:     accounts && c.core.Listener != nil && c.core.Controllers["rootca"],
+		LimitRanges:     coreOf(c).Serves("limitranges"),
+		Quotas:          coreOf(c).Serves("resourcequotas"),
+		TaintNewNodes:   coreOf(c).Controllers["nodelifecycle"],
+		ProtectVolumes:  coreOf(c).Controllers["volumeprotection"],
+		MountTokens:     accounts && coreOf(c).Listener != nil && coreOf(c).Controllers["rootca"],
 	}.Plugins(self)
 	return append(plugins, c.warnUnenforced())
 }
@@ -71,51 +71,52 @@ func (c *Cluster) admissionPlugins(self client.Client) []admission.Plugin {
 func (c *Cluster) apiComponents() (_ map[string]func(context.Context) error, err error) {
 	all := map[string]func(context.Context) error{}
 	if c.custom != nil {
-		definitions, err := crd.NewController(c.core.As("apiserver"), c.custom, c.log.Named("definitions"))
+		definitions, err := crd.NewController(coreOf(c).As("apiserver"), c.custom, c.log.Named("definitions"))
 		if err != nil {
 			return nil, err
 		}
 		all["definitions of custom resources"] = definitions.Run
 	}
-	if c.cfg.Without&Controllers == 0 && c.core.Serves(kind.ValidatingAdmissionPolicy.Kind().String()) { // in Kubernetes, a controller does this
+	// In Kubernetes, a controller does this.
+	if c.cfg.Without&Controllers == 0 && coreOf(c).Serves(kind.ValidatingAdmissionPolicy.Kind().String()) {
 		all["types of policies"] = c.checkPolicies
 	}
-	if c.usage, err = c.newUsage(); err != nil || c.core.Listener == nil { // in-process clients do not see other servers
+	if c.usage, err = c.newUsage(); err != nil || coreOf(c).Listener == nil { // in-process clients do not see other servers
 		return all, err
 	}
-	if c.core.Serves(apiServices) {
+	if coreOf(c).Serves(apiServices) {
 		if c.aggregation, err = c.newAggregation(); err != nil {
 			return nil, err
 		}
 		all["API aggregation"] = c.aggregation.Run
 	}
-	if c.core.Serves(flowSchemas) && c.needsRegistrations() {
-		all["flow control"] = func(ctx context.Context) error { return c.core.Gate.Run(ctx, c.core.As("apiserver")) }
+	if coreOf(c).Serves(flowSchemas) && c.needsRegistrations() {
+		all["flow control"] = func(ctx context.Context) error { return coreOf(c).Gate.Run(ctx, coreOf(c).As("apiserver")) }
 	}
 	return all, nil
 }
 
 // needsRegistrations reports false for a test cluster in which nothing reads FlowSchemas or APIServices.
 func (c *Cluster) needsRegistrations() bool {
-	return c.core.Transient == nil || c.core.Transient.Registrations
+	return coreOf(c).Transient == nil || coreOf(c).Transient.Registrations
 }
 
 // objectsConfig extends the configuration of the built-in objects for pods and nodes.
 func (c *Cluster) objectsConfig() systemobjects.Config {
-	cfg := c.core.ObjectsConfig()
+	cfg := coreOf(c).ObjectsConfig()
 	cfg.DNS = c.cfg.DNS
 	cfg.PodCIDRs = c.cfg.NodeIPAM.Ranges
-	cfg.StorageClass = len(c.cfg.Nodes) > 0 && c.core.Controllers["localvolume"]
-	cfg.JoinObjects = len(c.cfg.NodeIPAM.Ranges) > 0 && c.core.Serves("configmaps")
+	cfg.StorageClass = len(c.cfg.Nodes) > 0 && coreOf(c).Controllers["localvolume"]
+	cfg.JoinObjects = len(c.cfg.NodeIPAM.Ranges) > 0 && coreOf(c).Serves("configmaps")
 	if cfg.API == nil {
 		return cfg
 	}
 	if p := c.cfg.FrontProxy; p != nil {
 		cfg.API.Authentication = &p.Authentication
 	}
-	cfg.API.Endpoint = c.core.Advertised(c.cfg.EmbeddedNetwork)
+	cfg.API.Endpoint = coreOf(c).Advertised(c.cfg.EmbeddedNetwork)
 	if at, primary := cfg.API.Endpoint, cfg.ServiceCIDRs.Primary; at.IsValid() && at.Addr().Is6() != primary.Addr().Is6() {
-		if ip := hostnet.IPOfFamily(primary.Addr().Is6()); ip.IsValid() && hostnet.IsWildcard(c.core.Listener.Addr()) {
+		if ip := hostnet.IPOfFamily(primary.Addr().Is6()); ip.IsValid() && hostnet.IsWildcard(coreOf(c).Listener.Addr()) {
 			cfg.API.Endpoint = netip.AddrPortFrom(ip, at.Port())
 		} else {
 			c.log.Warn("pods cannot reach the kubernetes Service: listen on an address of the primary Service CIDR's IP family",
@@ -142,7 +143,7 @@ func (c *Cluster) nodesConfig() nodeproxy.Config {
 	case c.cfg.DialNode != nil:
 		cfg.Dial = c.cfg.DialNode
 	case c.cfg.Listen != "":
-		cfg.Dial, cfg.TLS = c.dialKubelet, c.core.Credentials.KubeletClientTLS()
+		cfg.Dial, cfg.TLS = c.dialKubelet, coreOf(c).Credentials.KubeletClientTLS()
 	case c.cfg.Listener != nil:
 		cfg.Dial = c.dialWithoutSocket
 	default:
@@ -160,7 +161,7 @@ func (c *Cluster) dialKubelet(ctx context.Context, node *corev1.Node) (net.Conn,
 		}
 		return new(net.Dialer).DialContext(ctx, "tcp", address)
 	}
-	return c.core.Tunnels.Dial(ctx, tunnel.Route{Key: nodeUser(node.Name).Name, Direct: direct})
+	return coreOf(c).Tunnels.Dial(ctx, tunnel.Route{Key: nodeUser(node.Name).Name, Direct: direct})
 }
 
 // dialWithoutSocket connects to a kubelet of this process, which has no TLS, or through a joined node's tunnel.
@@ -169,11 +170,11 @@ func (c *Cluster) dialWithoutSocket(ctx context.Context, node *corev1.Node) (net
 	if localErr == nil {
 		return conn, nil
 	}
-	conn, err := c.core.Tunnels.Dial(ctx, tunnel.Route{Key: nodeUser(node.Name).Name})
+	conn, err := coreOf(c).Tunnels.Dial(ctx, tunnel.Route{Key: nodeUser(node.Name).Name})
 	if err != nil {
 		return nil, fmt.Errorf("%w, and %w", localErr, err)
 	}
-	cfg := c.core.Credentials.KubeletClientTLS()
+	cfg := coreOf(c).Credentials.KubeletClientTLS()
 	cfg.ServerName = node.Name
 	secured := tls.Client(conn, cfg)
 	if err := secured.HandshakeContext(ctx); err != nil {
@@ -184,7 +185,7 @@ func (c *Cluster) dialWithoutSocket(ctx context.Context, node *corev1.Node) (net
 
 // serviceAddress returns the address at which the control plane reaches a Service, such as that of a webhook.
 func (c *Cluster) serviceAddress(ctx context.Context, namespace, name string, port int32) (string, error) {
-	return nodeproxy.ServiceAddress(ctx, c.core.As("apiserver"), namespace, name, port)
+	return nodeproxy.ServiceAddress(ctx, coreOf(c).As("apiserver"), namespace, name, port)
 }
 
 // loopback holds the addresses that the embedded network assigns to pods.
@@ -200,7 +201,8 @@ func (c *Cluster) loopback() netip.Prefix {
 
 // checkPolicies reports problems with the expressions of policies in their status.
 func (c *Cluster) checkPolicies(ctx context.Context) error {
-	checker, err := policy.NewChecker(c.core.As("validatingadmissionpolicy-status-controller"), c.core.Server.Kinds, c.log.Named("policies"))
+	controllerClient := coreOf(c).As("validatingadmissionpolicy-status-controller")
+	checker, err := policy.NewChecker(controllerClient, coreOf(c).Server.Kinds, c.log.Named("policies"))
 	if err != nil {
 		return err
 	}
@@ -209,15 +211,15 @@ func (c *Cluster) checkPolicies(ctx context.Context) error {
 
 // newAggregation creates the aggregation layer for extension API servers, including the server for resource usage.
 func (c *Cluster) newAggregation() (*aggregation.Controller, error) {
-	certificate := c.core.Credentials.FrontProxy.ForClient
+	certificate := coreOf(c).Credentials.FrontProxy.ForClient
 	if p := c.cfg.FrontProxy; p != nil {
 		certificate = func(*tls.CertificateRequestInfo) (*tls.Certificate, error) {
 			return cmp.Or(p.Certificate, &tls.Certificate{}), nil
 		}
 	}
 	cfg := aggregation.Config{
-		Versions: c.core.Server.Versions, Publish: c.core.SetDelegates, Servers: c.cfg.APIServers,
-		Certificate: certificate, Metrics: c.core.Metrics, Logger: c.log.Named("aggregation"),
+		Versions: coreOf(c).Server.Versions, Publish: coreOf(c).SetDelegates, Servers: c.cfg.APIServers,
+		Certificate: certificate, Metrics: coreOf(c).Metrics, Logger: c.log.Named("aggregation"),
 	}
 	if !c.needsRegistrations() {
 		cfg.Versions = func() []schema.GroupVersion { return nil }
@@ -225,19 +227,19 @@ func (c *Cluster) newAggregation() (*aggregation.Controller, error) {
 	if c.custom != nil {
 		cfg.Definitions = crd.Type().Kind()
 	}
-	if c.core.Serves("pods", "nodes") {
+	if coreOf(c).Serves("pods", "nodes") {
 		h, err := c.usage.Handler()
 		if err != nil {
 			return nil, err
 		}
 		cfg.Fallbacks = map[schema.GroupVersion]http.Handler{{Group: metrics.Group, Version: metrics.Version}: h}
 	}
-	return aggregation.New(c.core.As("aggregator"), cfg)
+	return aggregation.New(coreOf(c).As("aggregator"), cfg)
 }
 
 // newUsage creates the source of node and pod metrics, for clients and for the autoscaler.
 func (c *Cluster) newUsage() (*usage.Server, error) {
-	cl := c.core.As("metrics")
+	cl := coreOf(c).As("metrics")
 	nodes, err := nodeproxy.New(cl, c.nodesConfig())
 	if err != nil {
 		return nil, err

@@ -72,7 +72,10 @@ type privateRunner = private.Fields[struct {
 }]
 
 // AnyRunner is a [Runner] of any kind.
-type AnyRunner interface{ untyped() (*runner, error) }
+type AnyRunner interface {
+	// untyped returns a *runner. If it named that type, every importer would compile the generic types of the whole agent.
+	untyped() (any, error)
+}
 
 // runner is a checked Runner without its type parameter.
 type runner struct {
@@ -88,7 +91,7 @@ type runner struct {
 	maxLogBytes, savedLogBytes int64
 }
 
-func (r Runner[U]) untyped() (*runner, error) {
+func (r Runner[U]) untyped() (any, error) {
 	k := r.Kind.Kind()
 	switch {
 	case k == nil:

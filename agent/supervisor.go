@@ -49,10 +49,11 @@ func (a *Agent) addSupervisors() error {
 		if typed == nil {
 			return fmt.Errorf("Runners[%d] is nil", i)
 		}
-		r, err := typed.untyped()
+		untyped, err := typed.untyped()
 		if err != nil {
 			return fmt.Errorf("Runners[%d]: %w", i, err)
 		}
+		r := untyped.(*runner)
 		if a.supervisorOf(r.kind.String()) != nil {
 			return fmt.Errorf("Runners[%d]: %s has a runner already: list each kind once", i, r.kind)
 		}

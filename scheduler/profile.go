@@ -63,8 +63,8 @@ func newProfile(plugins []Plugin, weights map[string]int64, field string) (*prof
 	return p, nil
 }
 
-// of returns the profile that results from the scheduler's plugins and weights.
-func (p Profile) of(plugins []Plugin, weights map[string]int64, field string) (*profile, error) {
+// deriveProfile returns the profile that results from p and the scheduler's plugins and weights.
+func deriveProfile(p Profile, plugins []Plugin, weights map[string]int64, field string) (*profile, error) {
 	for _, name := range p.Without {
 		if !slices.ContainsFunc(plugins, func(p Plugin) bool { return p.Name() == name }) {
 			return nil, fmt.Errorf("scheduler: %sWithout: the scheduler has no plugin %s", field, name)
@@ -83,8 +83,9 @@ func (p Profile) of(plugins []Plugin, weights map[string]int64, field string) (*
 	return newProfile(append(own, p.Plugins...), merged, field)
 }
 
-// profiles returns the profiles by schedulerName, including the one with the scheduler's own plugins.
-func (c Config) profiles(plugins []Plugin) (map[string]*profile, error) {
+// newProfiles returns the profiles by schedulerName, including the one with the scheduler's own plugins. As a method, it would make every
+// user of Config compile the generic types in a profile.
+func newProfiles(c Config, plugins []Plugin) (map[string]*profile, error) {
 	first, err := newProfile(plugins, c.Weights, "")
 	if err != nil {
 		return nil, err
@@ -95,7 +96,7 @@ func (c Config) profiles(plugins []Plugin) (map[string]*profile, error) {
 		if name == "" || name == own {
 			return nil, fmt.Errorf("scheduler: Profiles[%q]: want another name than %s, which the scheduler's own plugins have", name, own)
 		}
-		if out[name], err = c.Profiles[name].of(plugins, c.Weights, fmt.Sprintf("Profiles[%q]: ", name)); err != nil {
+		if out[name], err = deriveProfile(c.Profiles[name], plugins, c.Weights, fmt.Sprintf("Profiles[%q]: ", name)); err != nil {
 			return nil, err
 		}
 	}
@@ -107,7 +108,7 @@ func (c Config) Validate(plugins []Plugin) error {
 	if err := c.validate(); err != nil {
 		return err
 	}
-	_, err := c.profiles(plugins)
+	_, err := newProfiles(c, plugins)
 	return err
 }
 

@@ -120,7 +120,7 @@ func New(c client.Client, plugins []Plugin, cfg Config) (*Scheduler, error) {
 	if err := cfg.validate(); err != nil {
 		return nil, err
 	}
-	profiles, err := cfg.profiles(plugins)
+	profiles, err := newProfiles(cfg, plugins)
 	if err != nil {
 		return nil, err
 	}

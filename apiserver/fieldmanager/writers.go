@@ -20,7 +20,7 @@ func (m *Manager) Writers(ctx context.Context, k *kind.Kind, before, now kind.In
 	if before == nil {
 		return entries
 	}
-	changed := m.changed(ctx, k, before, now)
+	changed := changedFields(ctx, m, k, before, now)
 	had := before.GetManagedFields()
 	var owners, later []metav1.ManagedFieldsEntry
 	for _, e := range entries {
@@ -38,8 +38,9 @@ func (m *Manager) Writers(ctx context.Context, k *kind.Kind, before, now kind.In
 	return later
 }
 
-// changed are the fields that differ, the object's and its status'.
-func (m *Manager) changed(ctx context.Context, k *kind.Kind, before, now kind.Instance) *fieldpath.Set {
+// changedFields returns the fields that differ, in the object and its status. As a method, it would make every user of a Manager compile
+// the generic types that a fieldpath.Set names.
+func changedFields(ctx context.Context, m *Manager, k *kind.Kind, before, now kind.Instance) *fieldpath.Set {
 	changed := fieldpath.NewSet()
 	for _, subresource := range []string{"", subStatus} {
 		probe := k.Copy(now)
