@@ -102,7 +102,14 @@ func (c *exampleCluster) upgradeAgent(a *daemon) {
 		c.run(newBuild, c.members[0], c.beforeRestart, a.name)
 	}
 	a.stop(c.t)
+	earlier, err := os.Stat(a.logFile())
+	require.NoError(c.t, err)
 	a.start(c.t, newBuild)
+	eventually(c.t, func(t *assert.CollectT) { // it is still Ready from before the restart
+		log, err := os.ReadFile(a.logFile())
+		require.NoError(t, err)
+		require.Contains(t, string(log[earlier.Size():]), a.name+" has joined")
+	})
 	c.awaitAgent(a)
 	if c.beforeRestart != "" {
 		c.run(newBuild, c.members[0], "uncordon", a.name)
