@@ -8,11 +8,11 @@ import (
 	"path/filepath"
 	"slices"
 	"strconv"
+	"strings"
 	"sync"
 	"time"
 
 	"github.com/keelson-dev/keelson/agent"
-	"github.com/keelson-dev/keelson/internal/agentapi"
 )
 
 const (
@@ -300,8 +300,9 @@ func (h *dataHistory) isGone(u *unit) bool {
 }
 
 // awaitsDecision reports whether a unit asks what to do with the directory of another owner with its name, and that owner has existed.
+// A unit whose own directory is lost has the reason of that loss, and asks only in its message.
 func (h *dataHistory) awaitsDecision(u *unit) bool {
-	if data := u.Status.Data(); data == nil || data.Reason != agentapi.DataUndecided {
+	if data := u.Status.Data(); data == nil || !strings.Contains(data.Unavailable, "data with the unit's name that nothing owns") {
 		return false
 	}
 	h.mu.Lock()

@@ -42,6 +42,18 @@ func (h *dataHistory) memberLosesPower() {
 	}
 }
 
+// agentIsDeleted counts an agent as absent at once. Its process runs until its units have stopped.
+func (h *dataHistory) agentIsDeleted(m *machine) {
+	if h == nil {
+		return
+	}
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	if a := h.agents[m]; a != nil {
+		a.absent = reconnectBound
+	}
+}
+
 // measureLosses adds up for how long each directory is lost, until ctx is canceled. If in doubt, it counts the time.
 func (h *dataHistory) measureLosses(ctx context.Context) {
 	for ; ctx.Err() == nil; sleep(ctx, lossInterval) {

@@ -116,6 +116,7 @@ type fleet struct {
 
 	disks      []*store.MemoryDisk // nil if the members use their directories, as they all do after a restore
 	fullMember bool
+	powerCuts  atomic.Int32 // of members
 
 	backupLacksEphemeral bool
 	mustRejoin           atomic.Bool // such a backup was restored, after which that agent gets ErrRemoved once

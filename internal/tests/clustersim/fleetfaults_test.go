@@ -191,6 +191,7 @@ func (f *fleet) deleteAgent(m *machine) {
 	if proc := f.anyServer().running.Load(); proc != nil {
 		ctx, cancel := context.WithTimeout(f.ctx, time.Second)
 		defer cancel()
+		f.data.agentIsDeleted(m)
 		f.notef("delete the agent %s: %v", m.name, client.For(proc.plane.Client(), workers).Delete(ctx, "", m.name))
 	}
 }

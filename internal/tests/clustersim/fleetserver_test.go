@@ -143,6 +143,7 @@ func (s *server) crash(powerLoss bool) {
 	}
 	s.dir = s.fleet.kill(proc.process, s.dir, powerLoss)
 	if powerLoss {
+		s.fleet.powerCuts.Add(1)
 		s.fleet.data.memberLosesPower()
 	}
 }

@@ -17,6 +17,9 @@ const (
 
 	faultWhileStaged      = "fault while files were staged"
 	faultWhileSurrendered = "fault while a directory was surrendered"
+
+	// pingBound is how long an agent without another member takes to replace a connection that has gone silent.
+	pingBound = 30 * time.Second
 )
 
 // transferFault is something that goes wrong during an operation.
@@ -67,6 +70,7 @@ func (x *transfers) strike(o *operation) {
 		close(o.resumed)
 		x.sleep(upTo(x.rand, pick[time.Duration](x.rand, 4, 12, 30)*x.net.latency))
 	}
+	powerCuts, restores := x.powerCuts.Load(), x.restores
 	x.history.setFaulty(true)
 	x.notef("FAULT: %s at %s", o.fault.name, o.step)
 	x.count(o.fault.name+" at "+o.step, 1)
@@ -93,6 +97,12 @@ func (x *transfers) strike(o *operation) {
 	}
 	x.fullMember = false
 	x.endFaults()
+	if x.powerCuts.Load() > powerCuts {
+		x.agentsBackAt = time.Now().Add(pingBound)
+	}
+	if x.restores > restores {
+		x.settledAt = time.Now().Add(x.timeout + reconnectBound)
+	}
 }
 
 func (x *transfers) injectSimpleFault(o *operation) {

@@ -62,6 +62,10 @@ type transfers struct {
 	backupLength int // of manifests, at the latest backup
 	restores     int
 
+	// An agent notices late that its member has lost power, and can count as lost until agentsBackAt. A restored control plane rejects
+	// moves until settledAt. The next operation begins after both.
+	agentsBackAt, settledAt time.Time
+
 	// What has happened since checkClean.
 	hasRestored bool
 	hasImported bool
@@ -126,6 +130,7 @@ func (x *transfers) playRounds() {
 		x.awaitManifests()
 		for i := range pick(x.rand, 1, 1, 2) {
 			if x.ctx.Err() == nil {
+				x.sleep(max(0, time.Until(x.agentsBackAt), time.Until(x.settledAt)))
 				x.play(x.drawOperation(m, name, round == 0 && i == 0))
 				x.awaitManifests()
 			}
@@ -200,6 +205,9 @@ func (x *transfers) followAdvice(ctx context.Context, u *unit) error {
 	advice := adoptionAdvice.FindStringSubmatch(u.Status.Data().Unavailable)
 	if advice == nil {
 		return nil
+	}
+	if u.Status.Data().Reason == agentapi.MachineLost && time.Now().Before(x.agentsBackAt) {
+		return fmt.Errorf("the agent of %s may only be late", u.Name)
 	}
 	if !x.needsAdvice {
 		x.failf("%s asks for a decision without a reason: %s", describe(u), u.Status.Data().Unavailable)
