@@ -136,9 +136,11 @@ func (d *declared) evict(ctx context.Context, c client.Client, victim kind.Insta
 		}
 		return nil
 	}
-	stop := func() error { return d.view.Evict(ctx, c, victim, unitstate.ReasonPreempted, why, idle) }
-	if d.view.InSet(victim) {
-		return d.view.Sets.Disrupt(ctx, c, victim, stop)
+	if !d.view.InSet(victim) {
+		return d.view.Evict(ctx, c, victim, unitstate.ReasonPreempted, why, idle)
 	}
-	return stop()
+	return d.view.Sets.Disrupt(ctx, c, victim, func(withinBudget func(kind.Instance) error) error {
+		check := func(unit kind.Instance) error { return errors.Join(idle(unit), withinBudget(unit)) }
+		return d.view.Evict(ctx, c, victim, unitstate.ReasonPreempted, why, check)
+	})
 }

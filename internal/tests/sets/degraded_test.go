@@ -13,6 +13,7 @@ import (
 
 	"github.com/keelson-dev/keelson/agent"
 	"github.com/keelson-dev/keelson/apiserver/client"
+	"github.com/keelson-dev/keelson/apiserver/kind"
 	"github.com/keelson-dev/keelson/controller/controllertest/agenttest"
 	"github.com/keelson-dev/keelson/internal/cluster/agents"
 	"github.com/keelson-dev/keelson/internal/tests/testenv"
@@ -202,6 +203,26 @@ func TestEvacuationKeepsTheBudgetPerAgent(t *testing.T) {
 	})
 }
 
+func stopNothing(func(kind.Instance) error) error { return nil }
+
+func TestDisruptSparesAUnitThatBecomesReadyMeanwhile(t *testing.T) {
+	inFarm(t, func(t *testing.T, f *farm) {
+		f.submit(setSpec{MinAvailable: amount("1")})
+		f.Advance(time.Second)
+		waiting := f.servers()[0]
+		declared, err := unitset.New(unitset.Config{Kind: sets.Kind(), Units: servers.Kind(), Agents: hosts.Kind()})
+		require.NoError(t, err)
+		err = declared.Disrupt(t.Context(), f.Client(), waiting, func(check func(kind.Instance) error) error {
+			require.NoError(t, check(waiting))
+			f.addHost("a", 1)
+			return check(agenttest.WaitFor(f.Fleet, servers, waiting.Namespace, waiting.Name, func(s *server) bool {
+				return s.Status.Available()
+			}))
+		})
+		require.EqualError(t, err, "it has become ready")
+	})
+}
+
 func TestDisruptCountsAgents(t *testing.T) {
 	inFarm(t, func(t *testing.T, f *farm) {
 		f.addHost("a", 2)
@@ -217,7 +238,7 @@ func TestDisruptCountsAgents(t *testing.T) {
 		declared, err := unitset.New(unitset.Config{Kind: sets.Kind(), Units: servers.Kind(), Agents: hosts.Kind()})
 		require.NoError(t, err)
 		for _, s := range old {
-			err := declared.Disrupt(t.Context(), f.Client(), s, func() error { return nil })
+			err := declared.Disrupt(t.Context(), f.Client(), s, stopNothing)
 			require.Equal(t, s.Status.Agent == "a", err == nil, "on %s: %v", s.Status.Agent, err)
 		}
 	})

@@ -266,8 +266,8 @@ func TestAUnitOfAWorseTemplateLetsNoGoodOneStop(t *testing.T) {
 		declared, err := unitset.New(unitset.Config{Kind: sets.Kind(), Units: servers.Kind(), Agents: hosts.Kind()})
 		require.NoError(t, err)
 		remark := bad.Name + " does not count, because its template fails requests"
-		require.ErrorContains(t, declared.Disrupt(t.Context(), f.Client(), good, func() error { return nil }), remark)
-		require.NoError(t, declared.Disrupt(t.Context(), f.Client(), bad, func() error { return nil }))
+		require.ErrorContains(t, declared.Disrupt(t.Context(), f.Client(), good, stopNothing), remark)
+		require.NoError(t, declared.Disrupt(t.Context(), f.Client(), bad, stopNothing))
 		awaited, err := declared.AwaitedForRestart(t.Context(), f.Client(), good) // a move of its data asks the same
 		require.NoError(t, err)
 		require.Contains(t, awaited, remark)

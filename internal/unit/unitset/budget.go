@@ -3,6 +3,7 @@ package unitset
 import (
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"slices"
 	"time"
@@ -29,8 +30,9 @@ func Disruptions(obj kind.Instance) (allowed int32, limited bool) {
 }
 
 // Disrupt calls stop if the budget of a unit's set allows the unit to stop, and returns an error otherwise. Nothing else spends that budget
-// meanwhile. The unit must be one that the sets control.
-func (s *Sets) Disrupt(ctx context.Context, c client.Client, unit kind.Instance, stop func() error) error {
+// meanwhile. The unit must be one that the sets control. It may become ready meanwhile, so stop must check the version that it changes.
+func (s *Sets) Disrupt(ctx context.Context, c client.Client, unit kind.Instance, stop func(check func(kind.Instance) error) error) error {
+	anyVersion := func(kind.Instance) error { return nil }
 	key := setOf(unit)
 	unlock, err := s.lock(ctx, key)
 	if err != nil {
@@ -39,13 +41,13 @@ func (s *Sets) Disrupt(ctx context.Context, c client.Client, unit kind.Instance,
 	defer unlock()
 	snap, err := s.survey(ctx, c, unit)
 	if apierrors.IsNotFound(err) {
-		return stop()
+		return stop(anyVersion)
 	} else if err != nil {
 		return err
 	}
 	stopping := snap.memberOf(unit)
 	if stopping == nil {
-		return stop()
+		return stop(anyVersion)
 	}
 	spec, desired := &snap.set.Spec, snap.set.Status.DesiredReplicas
 	counts := func(m *member) bool {
@@ -62,7 +64,12 @@ func (s *Sets) Disrupt(ctx context.Context, c client.Client, unit kind.Instance,
 	case spec.Ordered && left < desired-1:
 		return fmt.Errorf("%s %s is ordered, and another of its members is unavailable%s", s.cfg.Kind.Name, key.Name, snap.discounted(stopping))
 	}
-	return stop()
+	return stop(func(now kind.Instance) error {
+		if s.unitStatus(now).Available() && !stopping.status.Available() {
+			return errors.New("it has become ready")
+		}
+		return nil
+	})
 }
 
 // survey reads from the server the state that decides whether the set of a unit can spare that unit.
