@@ -18,6 +18,8 @@ const (
 	spaceNear = 8
 	// leastRoom is the space that writes with Txn.UseReserve leave for deletes and restarts.
 	leastRoom = 128 << 10
+	// lookPatience is how long Close waits for a look at the disk.
+	lookPatience = 5 * time.Second
 )
 
 // diskSpace watches what the disk has free, so that writes stop before it is full: what is left is for the snapshots
@@ -113,7 +115,7 @@ func (d *diskSpace) look(s *Store) time.Duration {
 	return spaceInterval
 }
 
-// run looks again and again until ctx ends. A disk that hangs does not hold it up.
+// run looks again and again until ctx ends. A look can create the ballast, so run waits for the last one, unless the disk hangs.
 func (d *diskSpace) run(ctx context.Context, s *Store) {
 	if d.free == nil {
 		return
@@ -125,6 +127,10 @@ func (d *diskSpace) run(ctx context.Context, s *Store) {
 		select {
 		case delay = <-looked:
 		case <-ctx.Done():
+			select {
+			case <-looked:
+			case <-time.After(lookPatience):
+			}
 			return
 		}
 		timer := time.NewTimer(delay)
