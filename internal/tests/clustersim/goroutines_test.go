@@ -88,10 +88,32 @@ func (s *simulation) allowance(name string, baseline int) int {
 		return max(baseline, 2*pairs) // both ends of one connection for calls to each peer
 	case strings.Contains(name, "membership.(*Splitter).accept"):
 		return len(s.planes()) // a member with a peer listener of its own has one only if its start had to wait
+	case strings.HasSuffix(name, "store.(*member).discover"):
+		return len(s.planes()) // a member that has just joined is still searching, and so has another name in the baseline
 	case strings.HasSuffix(name, "controller.(*Recorder).Run"):
 		return 2 * baseline // a controller gets a second event recorder when a reconcile first fails
 	}
 	return baseline
+}
+
+// withRelays returns a baseline that includes the further connections over which members relay tunnels. Which are needed depends on
+// where the nodes have connected, and a member keeps one to each peer.
+func (s *simulation) withRelays(baseline, found goroutines) goroutines {
+	var added int
+	for name, n := range found {
+		if strings.Contains(name, "tunnel.(*Hub).Run") && strings.HasSuffix(name, "tunnel.serveStreams") {
+			added = max(0, min(n, len(s.planes())*(len(s.planes())-1))-baseline[name])
+		}
+	}
+	parts := []string{"tunnel.serveStreams", ".maybeServeUnencryptedHTTP2", "(*http2Framer).ReadFrame", "(*http2clientConnReadLoop).run"}
+	all := maps.Clone(baseline)
+	for name := range found {
+		isPart := slices.ContainsFunc(parts, func(part string) bool { return strings.HasSuffix(name, part) })
+		if isPart && (strings.HasPrefix(name, "net/http.") || strings.Contains(name, "tunnel.(*Hub).Run")) {
+			all[name] += added
+		}
+	}
+	return all
 }
 
 // checkGoroutines checks that the cluster, now without a workload, runs no more goroutines than at first.
@@ -100,9 +122,10 @@ func (s *simulation) checkGoroutines(baseline goroutines) {
 	s.conversion.stop()
 	s.sleep(time.Second)
 	s.eventually("goroutines return to the baseline", 3*time.Minute, func(context.Context) error {
-		extra := goroutines{}
-		for name, n := range bubbleGoroutines() {
-			if allowed := s.allowance(name, baseline[name]); n > allowed {
+		extra, found := goroutines{}, bubbleGoroutines()
+		usual := s.withRelays(baseline, found)
+		for name, n := range found {
+			if allowed := s.allowance(name, usual[name]); n > allowed {
 				extra[name] = n - allowed
 			}
 		}
