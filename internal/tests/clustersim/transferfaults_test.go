@@ -97,12 +97,25 @@ func (x *transfers) strike(o *operation) {
 	}
 	x.fullMember = false
 	x.endFaults()
+	x.eventually("every member serves watches", startBound, x.membersServeWatches)
 	if x.powerCuts.Load() > powerCuts {
 		x.agentsBackAt = time.Now().Add(pingBound)
 	}
 	if x.restores > restores {
 		x.settledAt = time.Now().Add(x.timeout + reconnectBound)
 	}
+}
+
+// membersServeWatches fails for a member that has yet to notice that its quorum is back. It serves lists by then, but not every request.
+func (x *transfers) membersServeWatches(ctx context.Context) error {
+	for i := range x.servers {
+		w, err := client.For(x.servers[i].running.Load().plane.Client(), workers).Watch(ctx)
+		if err != nil {
+			return err
+		}
+		w.Close()
+	}
+	return nil
 }
 
 func (x *transfers) injectSimpleFault(o *operation) {
