@@ -299,15 +299,19 @@ func (h *dataHistory) isGone(u *unit) bool {
 	})
 }
 
-// awaitsDecision reports whether a unit asks what to do with the directory of another owner with its name, and that owner has existed.
-// A unit whose own directory is lost has the reason of that loss, and asks only in its message.
+// awaitsDecision reports whether a unit asks what to do with a directory that has existed: that of another owner with its name, or one of
+// its own that the backup lacked. A unit whose current directory is lost has the reason of that loss, and asks only in its message.
 func (h *dataHistory) awaitsDecision(u *unit) bool {
-	if data := u.Status.Data(); data == nil || !strings.Contains(data.Unavailable, "data with the unit's name that nothing owns") {
+	data := u.Status.Data()
+	if data == nil || !strings.Contains(data.Unavailable, "data with the unit's name that nothing owns") {
 		return false
 	}
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	return slices.ContainsFunc(h.dirs, func(d *directory) bool { return d.first.unit.Name == u.Name && ownerOf(d.first.unit) != ownerOf(u) })
+	return slices.ContainsFunc(h.dirs, func(d *directory) bool {
+		lostByRestore := d.unrecorded && strings.Contains(data.Unavailable, `"data adopt `+d.id+`"`)
+		return d.first.unit.Name == u.Name && (d.owner != ownerOf(u) || lostByRestore)
+	})
 }
 
 func (h *dataHistory) usedByOwnUnits() []*directory {
