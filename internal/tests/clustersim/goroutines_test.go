@@ -78,10 +78,13 @@ func (s *simulation) baseline() goroutines {
 	return most
 }
 
+// memberPairs counts both directions between each two members.
+func (s *simulation) memberPairs() int { return len(s.planes()) * (len(s.planes()) - 1) }
+
 // allowance returns how many goroutines of one kind an idle cluster may have. It exceeds the baseline for those that start
 // on demand and have a fixed limit.
 func (s *simulation) allowance(name string, baseline int) int {
-	switch pairs := len(s.planes()) * (len(s.planes()) - 1); {
+	switch pairs := s.memberPairs(); {
 	case strings.Contains(name, "raft.(*NetworkTransport).handleConn"):
 		return 4 * pairs // a pool of three connections to each peer, and one for replication
 	case strings.Contains(name, "store/internal/transport."):
@@ -99,17 +102,20 @@ func (s *simulation) allowance(name string, baseline int) int {
 // withRelays returns a baseline that includes the further connections over which members relay tunnels. Which are needed depends on
 // where the nodes have connected, and a member keeps one to each peer.
 func (s *simulation) withRelays(baseline, found goroutines) goroutines {
+	isRelay := func(name string) bool {
+		return strings.Contains(name, "tunnel.(*Hub).Run") && strings.HasSuffix(name, "tunnel.serveStreams")
+	}
 	var added int
 	for name, n := range found {
-		if strings.Contains(name, "tunnel.(*Hub).Run") && strings.HasSuffix(name, "tunnel.serveStreams") {
-			added = max(0, min(n, len(s.planes())*(len(s.planes())-1))-baseline[name])
+		if isRelay(name) {
+			added = max(0, min(n, s.memberPairs())-baseline[name])
 		}
 	}
-	parts := []string{"tunnel.serveStreams", ".maybeServeUnencryptedHTTP2", "(*http2Framer).ReadFrame", "(*http2clientConnReadLoop).run"}
+	loops := []string{".maybeServeUnencryptedHTTP2", "(*http2Framer).ReadFrame", "(*http2clientConnReadLoop).run"}
 	all := maps.Clone(baseline)
 	for name := range found {
-		isPart := slices.ContainsFunc(parts, func(part string) bool { return strings.HasSuffix(name, part) })
-		if isPart && (strings.HasPrefix(name, "net/http.") || strings.Contains(name, "tunnel.(*Hub).Run")) {
+		isLoop := slices.ContainsFunc(loops, func(loop string) bool { return strings.HasSuffix(name, loop) })
+		if isRelay(name) || (isLoop && strings.HasPrefix(name, "net/http.")) {
 			all[name] += added
 		}
 	}

@@ -203,6 +203,12 @@ func TestEvacuationKeepsTheBudgetPerAgent(t *testing.T) {
 	})
 }
 
+func declaredSets(t *testing.T) *unitset.Sets {
+	declared, err := unitset.New(unitset.Config{Kind: sets.Kind(), Units: servers.Kind(), Agents: hosts.Kind()})
+	require.NoError(t, err)
+	return declared
+}
+
 func stopNothing(func(kind.Instance) error) error { return nil }
 
 func TestDisruptSparesAUnitThatBecomesReadyMeanwhile(t *testing.T) {
@@ -210,9 +216,7 @@ func TestDisruptSparesAUnitThatBecomesReadyMeanwhile(t *testing.T) {
 		f.submit(setSpec{MinAvailable: amount("1")})
 		f.Advance(time.Second)
 		waiting := f.servers()[0]
-		declared, err := unitset.New(unitset.Config{Kind: sets.Kind(), Units: servers.Kind(), Agents: hosts.Kind()})
-		require.NoError(t, err)
-		err = declared.Disrupt(t.Context(), f.Client(), waiting, func(check func(kind.Instance) error) error {
+		err := declaredSets(t).Disrupt(t.Context(), f.Client(), waiting, func(check func(kind.Instance) error) error {
 			require.NoError(t, check(waiting))
 			f.addHost("a", 1)
 			return check(agenttest.WaitFor(f.Fleet, servers, waiting.Namespace, waiting.Name, func(s *server) bool {
@@ -235,8 +239,7 @@ func TestDisruptCountsAgents(t *testing.T) {
 		f.Advance(15 * time.Second)
 		require.Equal(t, map[string]int{"a/1": 1, "a/2": 1, "b/1": 1, "/2": 1}, f.tally(hostAndVersion))
 
-		declared, err := unitset.New(unitset.Config{Kind: sets.Kind(), Units: servers.Kind(), Agents: hosts.Kind()})
-		require.NoError(t, err)
+		declared := declaredSets(t)
 		for _, s := range old {
 			err := declared.Disrupt(t.Context(), f.Client(), s, stopNothing)
 			require.Equal(t, s.Status.Agent == "a", err == nil, "on %s: %v", s.Status.Agent, err)

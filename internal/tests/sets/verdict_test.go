@@ -23,7 +23,6 @@ import (
 	"github.com/keelson-dev/keelson/internal/agentapi"
 	"github.com/keelson-dev/keelson/internal/rungroup"
 	"github.com/keelson-dev/keelson/internal/tests/testenv"
-	"github.com/keelson-dev/keelson/internal/unit/unitset"
 )
 
 // site is a farm whose set gets requests through a gateway. The version "500" fails them, and so does "late" once broken.
@@ -263,8 +262,7 @@ func TestAUnitOfAWorseTemplateLetsNoGoodOneStop(t *testing.T) {
 		good, bad := units[0], units[2]
 		require.Equal(t, []string{"1", "500"}, []string{version(good), version(bad)})
 
-		declared, err := unitset.New(unitset.Config{Kind: sets.Kind(), Units: servers.Kind(), Agents: hosts.Kind()})
-		require.NoError(t, err)
+		declared := declaredSets(t)
 		remark := bad.Name + " does not count, because its template fails requests"
 		require.ErrorContains(t, declared.Disrupt(t.Context(), f.Client(), good, stopNothing), remark)
 		require.NoError(t, declared.Disrupt(t.Context(), f.Client(), bad, stopNothing))

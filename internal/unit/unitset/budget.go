@@ -62,7 +62,8 @@ func (s *Sets) Disrupt(ctx context.Context, c client.Client, unit kind.Instance,
 		const format = "%s %s has %d available units%s, and its minAvailable is %d"
 		return fmt.Errorf(format, s.cfg.Kind.Name, key.Name, available, snap.discounted(stopping), minimum)
 	case spec.Ordered && left < desired-1:
-		return fmt.Errorf("%s %s is ordered, and another of its members is unavailable%s", s.cfg.Kind.Name, key.Name, snap.discounted(stopping))
+		const format = "%s %s is ordered, and another of its members is unavailable%s"
+		return fmt.Errorf(format, s.cfg.Kind.Name, key.Name, snap.discounted(stopping))
 	}
 	return stop(func(now kind.Instance) error {
 		if s.unitStatus(now).Available() && !stopping.status.Available() {

@@ -108,7 +108,8 @@ func (s *Sets) AwaitedForRestart(ctx context.Context, c client.Client, unit kind
 	case least >= desired:
 		return "", ErrSparesNone
 	default:
-		return fmt.Sprintf("%d units other than %s to be available, not %d%s", least, unit.GetName(), others, snap.discounted(stopping)), nil
+		const format = "%d units other than %s to be available, not %d%s"
+		return fmt.Sprintf(format, least, unit.GetName(), others, snap.discounted(stopping)), nil
 	}
 }
 
