@@ -51,19 +51,19 @@ func newPacer(identity *nodebootstrap.Identity) *pacer {
 	return p
 }
 
-// follow adopts the timeout of an acknowledgment. It reports whether the heartbeats must move to a new connection with a different ping
-// interval.
+// follow adopts the timeout of an acknowledgment. It reports whether the heartbeats must move to a new connection with different pings.
 func (p *pacer) follow(timeout time.Duration) (reconnect bool) {
 	was, now := p.identity.Pace(), agentapi.Pace(timeout)
-	keepPace := now == was || (!now.Slow() && !was.Slow()) || (now > was && time.Since(p.changed) < steadyPace)
-	if keepPace {
+	slowsDownTooSoon := now.Effective() > was.Effective() && time.Since(p.changed) < steadyPace
+	if now.Effective() == was.Effective() || slowsDownTooSoon {
 		return false
 	}
-	ping := p.identity.PingAfter()
+	oldAfter, oldTimeout := p.identity.Pings()
 	p.identity.SetPace(now)
 	p.changed = time.Now()
 	p.period.Swap(newPacePeriod()).cancel()
-	return p.identity.PingAfter() != ping
+	newAfter, newTimeout := p.identity.Pings()
+	return newAfter != oldAfter || newTimeout != oldTimeout
 }
 
 func (p *pacer) stretch(usual time.Duration) time.Duration { return p.identity.Pace().Stretch(usual) }

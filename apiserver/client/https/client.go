@@ -96,8 +96,8 @@ type privateConfig = private.Fields[struct {
 	// ObserveDate is called concurrently with the server's time, from the Date header of responses.
 	ObserveDate func(time.Time)
 
-	// PingAfter replaces pingAfter. It is called with each request, and another result than before causes new connections.
-	PingAfter func() time.Duration
+	// Pings replaces pingAfter and pingTimeout. It is called with each request, and a changed result causes new connections.
+	Pings func() (after, timeout time.Duration)
 
 	// Kubeconfig is the file from which the Config has its credentials and CAs, if the client is to follow their changes.
 	Kubeconfig string
@@ -228,10 +228,10 @@ func (c *Client) connected() (*http.Client, error) {
 	}
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if current := private.Of(&c.cfg).PingAfter; current != nil {
-		if after := current(); after != c.transport.HTTP2.SendPingTimeout {
+	if current := private.Of(&c.cfg).Pings; current != nil {
+		if after, timeout := current(); after != c.transport.HTTP2.SendPingTimeout || timeout != c.transport.HTTP2.PingTimeout {
 			c.renew()
-			c.transport.HTTP2 = &http.HTTP2Config{SendPingTimeout: after, PingTimeout: pingTimeout}
+			c.transport.HTTP2 = &http.HTTP2Config{SendPingTimeout: after, PingTimeout: timeout}
 		}
 	}
 	if c.cfg.Certificate == nil {

@@ -211,7 +211,7 @@ func (id *Identity) connect(cfg https.Config) (*https.Client, error) {
 	cfg.Server, cfg.Servers = all[0], all[1:]
 	cfg.Insecure, private.Of(&cfg).VerifyConnection = true, id.verifyServer
 	private.Of(&cfg).ObserveDate = id.clock.observe
-	private.Of(&cfg).PingAfter = id.PingAfter
+	private.Of(&cfg).Pings = id.Pings
 	cfg.ServerName, cfg.UserAgent, cfg.Dial = trust.ServerName, "keelson-"+id.cfg.Joiner.Client.Holder, id.dialAPI
 	cfg.DisableCompression = id.cfg.Joiner.DisableCompression
 	return https.New(cfg)

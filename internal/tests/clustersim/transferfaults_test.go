@@ -18,8 +18,9 @@ const (
 	faultWhileStaged      = "fault while files were staged"
 	faultWhileSurrendered = "fault while a directory was surrendered"
 
-	// pingBound is how long an agent without another member takes to replace a connection that has gone silent.
-	pingBound = 30 * time.Second
+	// pingBound is how long an agent without another member takes to replace a connection that has gone silent, with this
+	// simulation's short timeouts.
+	pingBound = 9 * time.Second
 )
 
 // transferFault is something that goes wrong during an operation.

@@ -69,30 +69,46 @@ func configWithTimeout(timeout time.Duration) controlplane.Config {
 	}
 }
 
+// newSingleSite starts a site whose only member is x.
+func newSingleSite(t *testing.T, cfg controlplane.Config, wrap func(net.Listener) net.Listener) *Site {
+	s := &Site{network: newNetwork(), t: t, X: &Member{Address: "192.0.2.1:6443"}}
+	cfg.Listener = wrap(s.listen("x", s.X.Address))
+	var err error
+	s.X.ControlPlane, err = controlplane.New(cfg)
+	require.NoError(t, err)
+	s.background(s.X.Run)
+	return s
+}
+
 // onMeteredLink is inService with a timeout and an interval of pings.
 func onMeteredLink(t *testing.T, timeout, ping time.Duration, test func(*testing.T, *service, *meter)) {
 	testenv.Long(t)
 	t.Run(timeout.String()+","+ping.String(), func(t *testing.T) {
 		synctest.Test(t, func(t *testing.T) {
 			s := &service{Site: NewSite(t, configWithTimeout(timeout))}
-			link, machine := new(meter), machines.New()
-			machine.Name = "a"
-			s.AddAgent(agent.Config{
-				Kind: machines.Kind(), Object: machine, Runners: []agent.AnyRunner{agent.Runner[*app]{Kind: apps, Run: serveEchoes}},
-				Servers: []string{"https://" + s.X.Address}, PingInterval: ping,
-				Dial: func(ctx context.Context, _, address string) (net.Conn, error) {
-					conn, err := s.dial(ctx, "a", address)
-					if err != nil {
-						return nil, err
-					}
-					return &meteredConn{Conn: conn, meter: link, drops: link.drops.Load()}, nil
-				},
-			})
-			time.Sleep(time.Second)
-			s.run("web", agent.Needs{Policy: agent.Policy{OnLost: agent.Exclusive}})
-			test(t, s, link)
+			test(t, s, s.addMeteredAgent(ping))
 		})
 	})
+}
+
+// addMeteredAgent adds the agent a, with the Exclusive unit web.
+func (s *service) addMeteredAgent(ping time.Duration) *meter {
+	link, machine := new(meter), machines.New()
+	machine.Name = "a"
+	s.AddAgent(agent.Config{
+		Kind: machines.Kind(), Object: machine, Runners: []agent.AnyRunner{agent.Runner[*app]{Kind: apps, Run: serveEchoes}},
+		Servers: []string{"https://" + s.X.Address}, PingInterval: ping,
+		Dial: func(ctx context.Context, _, address string) (net.Conn, error) {
+			conn, err := s.dial(ctx, "a", address)
+			if err != nil {
+				return nil, err
+			}
+			return &meteredConn{Conn: conn, meter: link, drops: link.drops.Load()}, nil
+		},
+	})
+	time.Sleep(time.Second)
+	s.run("web", agent.Needs{Policy: agent.Policy{OnLost: agent.Exclusive}})
+	return link
 }
 
 func TestAnIdleAgentIsQuiet(t *testing.T) {
@@ -124,16 +140,23 @@ func TestAnIdleAgentIsQuiet(t *testing.T) {
 	}
 }
 
-func TestRarePingsStillReplaceADroppedConnection(t *testing.T) {
-	for _, timeout := range []time.Duration{40 * time.Second, time.Minute} {
-		onMeteredLink(t, timeout, time.Hour, func(t *testing.T, s *service, link *meter) {
-			s.Silence(func(a, b string) bool { return a == "a" && b != "x" })
-			link.drops.Add(1)
-			time.Sleep(timeout + 5*time.Second)
-			unit, err := client.For(s.X.Client(), apps).Get(t.Context(), "default", "web")
-			require.NoError(t, err)
-			require.Equal(t, agent.Running, unit.Status.Phase)
-			require.EqualValues(t, 1, unit.Status.Starts)
+// With a single member, only a ping makes the agent give up a connection.
+func TestADroppedConnectionIsReplacedWithinTheTimeout(t *testing.T) {
+	testenv.Long(t)
+	for _, timeout := range []time.Duration{12 * time.Second, 20 * time.Second, 40 * time.Second, time.Minute} {
+		t.Run(timeout.String(), func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				s := &service{Site: newSingleSite(t, configWithTimeout(timeout), func(l net.Listener) net.Listener { return l })}
+				link := s.addMeteredAgent(time.Hour)
+				for i := range time.Duration(8) { // at different times between two heartbeats
+					link.drops.Add(1)
+					time.Sleep(2*timeout + i*timeout/32)
+				}
+				unit, err := client.For(s.X.Client(), apps).Get(t.Context(), "default", "web")
+				require.NoError(t, err)
+				require.Equal(t, agent.Running, unit.Status.Phase)
+				require.EqualValues(t, 1, unit.Status.Starts)
+			})
 		})
 	}
 }
@@ -187,14 +210,11 @@ func (c *probedConn) SetKeepAlivePeriod(d time.Duration) error {
 func TestAMemberSendsNoKeepAlivesBetweenHeartbeats(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		const timeout = 10 * time.Minute
-		s := &service{Site: &Site{network: newNetwork(), t: t, X: &Member{Address: "192.0.2.1:6443"}}}
-		l := &probedListener{Listener: s.listen("x", s.X.Address)}
-		cfg := configWithTimeout(timeout)
-		cfg.Listener = l
-		var err error
-		s.X.ControlPlane, err = controlplane.New(cfg)
-		require.NoError(t, err)
-		s.background(s.X.Run)
+		l := new(probedListener)
+		s := &service{Site: newSingleSite(t, configWithTimeout(timeout), func(inner net.Listener) net.Listener {
+			l.Listener = inner
+			return l
+		})}
 		s.addAgent(direct)
 		require.Greater(t, time.Duration(l.period.Load()), timeout/4)
 	})
