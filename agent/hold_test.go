@@ -87,6 +87,68 @@ func TestARestoredOrderedSetGoesBackOneMemberAtATime(t *testing.T) {
 	}, withGroupSets)
 }
 
+// restoreSmallerCrew restores a backup in which an ordered set has one member, and b and c are cordoned. Since then, each of them has got
+// a member, which takes the whole machine.
+func (f *farm) restoreSmallerCrew() {
+	f.host("a")
+	f.changeCrew(func(s *agent.SetSpec[jobSpec]) { s.Ordered, s.Template.Spec.Needs.Resources = true, oneGPU })
+	later := []string{"b", "c"}
+	for _, name := range later {
+		f.host(name)
+		f.closeToData(name, true)
+	}
+	restore := f.backupForData()
+	for i, name := range later {
+		f.closeToData(name, false)
+		f.scaleCrew(int32(i + 2))
+	}
+	f.expect("+crew-0@a", "+crew-1@b", "+crew-2@c")
+	restore()
+}
+
+// An ordered set creates crew-2 only after crew-1 has started, so crew-1 must never wait for it.
+func TestARestoredOrderedSetGrowsBackToItsRuns(t *testing.T) {
+	testenv.Long(t)
+	for name, test := range map[string]func(*testing.T, *farm){
+		"a later member keeps running": func(_ *testing.T, f *farm) {
+			f.scaleCrew(3)
+			pass(4 * timeout)
+			f.expect()
+			f.closeToData("b", false)
+			pass(timeout)
+			f.expect("-crew-1@b", "+crew-1@b")
+			f.closeToData("c", false)
+			pass(timeout)
+			f.expect("-crew-2@c", "+crew-2@c")
+		},
+		"it yields to an earlier member": func(t *testing.T, f *farm) {
+			f.closeToData("c", false)
+			f.scaleCrew(3)
+			pass(4 * timeout)
+			f.closeToData("b", false)
+			pass(timeout)
+			require.ElementsMatch(t, []string{"-crew-1@b", "-crew-2@c", "+crew-1@c", "+crew-2@b"}, f.takeHistory())
+		},
+		"it yields to another unit": func(_ *testing.T, f *farm) {
+			f.closeToData("c", false)
+			f.submit("j", jobSpec{Needs: agent.Needs{Resources: oneGPU}})
+			f.scaleCrew(3)
+			pass(4 * timeout)
+			f.expect("-crew-2@c", "+j@c")
+			f.closeToData("b", false)
+			pass(timeout)
+			f.expect("-crew-1@b", "+crew-1@b")
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			inFarm(t, func(t *testing.T, f *farm) {
+				f.restoreSmallerCrew()
+				test(t, f)
+			}, withGroupSets)
+		})
+	}
+}
+
 func TestARestoreKeepsAnUnknownRunAndItsResourcesForOneTimeout(t *testing.T) {
 	testenv.Long(t)
 	inFarm(t, func(t *testing.T, f *farm) {

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"k8s.io/apimachinery/pkg/api/meta"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/util/intstr"
 	"k8s.io/apimachinery/pkg/util/validation/field"
 
@@ -20,7 +21,9 @@ import (
 
 // The support for ordered sets apart from their plan: the names of members, validation, and the inputs of the snapshot.
 
-func memberName(set *set, index int) string { return set.Name + "-" + strconv.Itoa(index) }
+func memberName(set metav1.Object, index int) string {
+	return set.GetName() + "-" + strconv.Itoa(index)
+}
 
 // nameMember makes a new unit the member of an ordered set. It must have labels and annotations.
 func nameMember(unit kind.Instance, owner *set, index int) {
@@ -107,6 +110,15 @@ func (r *reconciler) nameChanged(old, now kind.Instance) {
 
 // Size returns how many units a set wants.
 func Size(set kind.Instance) int { return int(desiredOf(set)) }
+
+// DueMembers returns the names of the members that an ordered set has, or creates whatever the state of the others.
+func DueMembers(set kind.Instance) (names []string) {
+	initialized := int(*fieldOf[int32](set, "Status", "InitializedReplicas"))
+	for index := range min(initialized+1, Size(set)) {
+		names = append(names, memberName(set, index))
+	}
+	return names
+}
 
 // MinReady returns the MinReadySeconds of a set.
 func MinReady(set kind.Instance) time.Duration {

@@ -12,6 +12,7 @@ import (
 	"github.com/keelson-dev/keelson/apiserver/client"
 	"github.com/keelson-dev/keelson/apiserver/kind"
 	"github.com/keelson-dev/keelson/internal/agentapi"
+	"github.com/keelson-dev/keelson/internal/unit/unitset"
 	"github.com/keelson-dev/keelson/internal/unit/unitstatus"
 )
 
@@ -21,6 +22,7 @@ type run struct {
 	report    agentapi.HeldRun
 	set       kind.Instance // nil if the store has no set for the run
 	successor *unit         // the stored unit that replaces it, or nil
+	uncreated bool          // its ordered set wants the member, but has no unit for it yet
 	verdict   agentapi.RunVerdict
 	why       string // the reason why the run is kept
 }
@@ -45,6 +47,9 @@ func (r *review) judgeRun(ctx context.Context, h *run) (_ agentapi.RunVerdict, e
 	switch {
 	case err != nil:
 		return "", err
+	case next == nil && h.ordered() && h.set != nil && agent.Index(h.Instance) < unitset.Size(h.set):
+		h.why, h.uncreated = "its set has yet to create this member", true
+		return agentapi.RunAwaited, nil
 	case next == nil:
 		return r.judgeSurplus(ctx, h)
 	case next.GetUID() == h.GetUID() && next.unwanted(), next.needs.Policy.OnLost == agent.Exclusive:

@@ -193,10 +193,17 @@ func (r *review) yields(ctx context.Context, h *run, u *unit, waited time.Durati
 	if h.cost(u) != protected {
 		return true, nil
 	}
-	if waited < 2*r.Timeout || h.verdict != agentapi.RunAwaited || h.successor == nil {
+	switch {
+	case waited < 2*r.Timeout || h.verdict != agentapi.RunAwaited:
 		return false, nil
-	}
-	if !h.successor.active() { // the scheduler has given its capacity to this unit
+	case h.uncreated && u.inSetOf(h.unit): // its creation waits for this unit, which takes the turn
+		return true, nil
+	case h.uncreated:
+		why, err := r.takeTurn(ctx, h.unit)
+		return why == "" && err == nil, err
+	case h.successor == nil:
+		return false, nil
+	case !h.successor.active(): // the scheduler has given its capacity to this unit
 		return unitstatus.DataObstacle(h.successor.status) == "" && !h.ordered(), nil
 	}
 	why, err := r.holdsBack(ctx, h.successor)
