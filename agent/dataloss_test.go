@@ -2,9 +2,11 @@ package agent_test
 
 import (
 	"bytes"
+	"context"
 	"os"
 	"path/filepath"
 	"slices"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -12,6 +14,7 @@ import (
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
 
 	"github.com/keelson-dev/keelson/agent"
+	"github.com/keelson-dev/keelson/apiserver/admission"
 	"github.com/keelson-dev/keelson/apiserver/client"
 	"github.com/keelson-dev/keelson/apiserver/kind"
 	"github.com/keelson-dev/keelson/controlplane"
@@ -105,6 +108,42 @@ func TestSetGivesUpTheDataOfOneMemberAtATime(t *testing.T) {
 		pass(time.Minute)
 		f.expect(first+"@d new", second+"@e new")
 	})
+}
+
+func TestAMemberThatHasNotRecoveredCountsWhileItHasNoUnit(t *testing.T) {
+	testenv.Long(t)
+	var rejects atomic.Bool
+	rejectUnits := admission.Plugin{Name: "NoUnits", Validate: func(_ context.Context, r *admission.Request) error {
+		if r.Kind.Is(jobs.Kind()) && r.Old == nil && rejects.Load() {
+			return apierrors.NewBadRequest("no new units")
+		}
+		return nil
+	}}
+	inFarm(t, func(t *testing.T, f *farm) {
+		var hosts []*host
+		for i, name := range []string{"a", "b", "c"} {
+			hosts = append(hosts, f.dataHost(name))
+			f.changeCrew(func(s *agent.SetSpec[jobSpec]) {
+				s.Ordered, s.Replicas, s.Template.Spec = true, new(int32(i+1)), keeping(agent.Move, time.Minute)
+				s.Template.Spec.Needs.Resources = oneGPU
+			})
+		}
+		f.expect("crew-0@a new", "crew-1@b new", "crew-2@c new")
+		f.crash(hosts[2])
+		pass(3 * time.Minute)
+		rejects.Store(true)
+		f.deleteWithData("crew-2")
+		f.crash(hosts[1])
+		pass(3 * time.Minute)
+		_, err := f.jobs().Get(t.Context(), "default", "crew-2")
+		require.True(t, apierrors.IsNotFound(err), err)
+		f.requireWaitsForData("crew-1", "crew-2 has not recovered")
+
+		f.scaleCrew(2)
+		f.dataHost("d")
+		pass(time.Minute)
+		f.expect("crew-1@d new")
+	}, withGroupSets, func(cfg *controlplane.Config) { cfg.Admission = append(cfg.Admission, rejectUnits) })
 }
 
 func TestRestoreKeepsDataThatTheBackupLacks(t *testing.T) {

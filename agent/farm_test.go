@@ -61,7 +61,11 @@ type farm struct {
 
 func inFarm(t *testing.T, test func(*testing.T, *farm), adjust ...func(*controlplane.Config)) {
 	synctest.Test(t, func(t *testing.T) {
-		f := &farm{fleet: newFleet(t), adjust: append(adjust, func(*controlplane.Config) {})[0]}
+		f := &farm{fleet: newFleet(t), adjust: func(cfg *controlplane.Config) {
+			for _, change := range adjust {
+				change(cfg)
+			}
+		}}
 		f.dataDir = t.TempDir()
 		f.start()
 		f.invite()

@@ -2,6 +2,8 @@ package lastingdata
 
 import (
 	"context"
+	"maps"
+	"slices"
 	"time"
 
 	corev1 "k8s.io/api/core/v1"
@@ -11,6 +13,7 @@ import (
 	"github.com/keelson-dev/keelson/apiserver/client"
 	"github.com/keelson-dev/keelson/apiserver/kind"
 	"github.com/keelson-dev/keelson/controller"
+	"github.com/keelson-dev/keelson/internal/unit/unitset"
 	"github.com/keelson-dev/keelson/internal/unit/unitstatus"
 )
 
@@ -79,27 +82,54 @@ func (r *dataController) whySetNeedsData(ctx context.Context, unit kind.Instance
 	if err != nil {
 		return "", err
 	}
-	why = "no other member of its set is available"
+	members, err := r.dueMembers(ctx, record)
+	if err != nil {
+		return "", err
+	}
 	for _, other := range page.Items {
-		owner := r.dataOwner(other)
-		if owner.UID != record.Owner.UID || owner == record.Owner {
-			continue
+		if r.dataOwner(other).UID == record.Owner.UID {
+			members[other.GetName()] = other
 		}
+	}
+	delete(members, record.Owner.Name)
+	why = "no other member of its set is available"
+	for _, name := range slices.Sorted(maps.Keys(members)) {
+		owner := record.Owner
+		owner.Name = name
 		theirs, err := r.records.readData(ctx, owner)
 		if err != nil {
 			return "", err
 		}
 		if theirs.Recovering {
-			return other.GetName() + " has not recovered from the loss of its own", nil
+			return name + " has not recovered from the loss of its own", nil
 		}
-		s := r.Status(other)
-		host, exists := r.env.Agents.Get("", s.Agent)
-		servesData := s.Available() && theirs.Current() != nil && other.GetDeletionTimestamp() == nil
-		if servesData && exists && agent.Ready(host) {
+		if theirs.Current() != nil && r.serves(members[name]) {
 			why = ""
 		}
 	}
 	return why, nil
+}
+
+// dueMembers has a nil unit for each member that a record's set creates at once. So a member counts also while it is being replaced.
+func (r *dataController) dueMembers(ctx context.Context, record *dataRecord) (map[string]kind.Instance, error) {
+	members := map[string]kind.Instance{}
+	set, err := r.readSet(ctx, record)
+	if set != nil {
+		for _, name := range unitset.DueMembers(set) {
+			members[name] = nil
+		}
+	}
+	return members, err
+}
+
+// serves reports whether a unit is available on an agent that is ready. The unit may be nil.
+func (r *dataController) serves(unit kind.Instance) bool {
+	if unit == nil || unit.GetDeletionTimestamp() != nil {
+		return false
+	}
+	s := r.Status(unit)
+	host, exists := r.env.Agents.Get("", s.Agent)
+	return s.Available() && exists && agent.Ready(host)
 }
 
 func (r *dataController) giveUp(ctx context.Context, unit kind.Instance, record *dataRecord, how string) error {
