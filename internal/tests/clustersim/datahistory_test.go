@@ -289,7 +289,7 @@ func (h *dataHistory) checkNothingVanished() {
 // isGone reports whether a unit waits for data that no running machine has. It is for the main goroutine, when all agents run.
 func (h *dataHistory) isGone(u *unit) bool {
 	data := u.Status.Data()
-	if data == nil || data.Unavailable == "" {
+	if data == nil || data.Generation == 0 || data.Unavailable == "" {
 		return false
 	}
 	running, _ := h.fleet.machinesOf(data.Agent)
@@ -326,6 +326,17 @@ func (h *dataHistory) orderRemoval(id string) { h.locked(func() { h.removed[id] 
 
 func (h *dataHistory) orderGivingUp(u *unit) {
 	h.locked(func() { h.givenUp[ownerOf(u)] = max(h.givenUp[ownerOf(u)], u.Status.Data().Generation) })
+}
+
+// orderEmptyStart gives up every directory of a unit's owner, although a restored control plane knows of none.
+func (h *dataHistory) orderEmptyStart(u *unit) {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	for _, d := range h.dirs {
+		if d.owner == ownerOf(u) {
+			h.givenUp[d.owner] = max(h.givenUp[d.owner], d.generation)
+		}
+	}
 }
 
 func (h *dataHistory) scaled(size int) { h.locked(func() { h.leastSize = min(h.leastSize, size) }) }

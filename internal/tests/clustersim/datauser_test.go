@@ -128,9 +128,14 @@ func (f *fleet) deleteUnit(ctx context.Context, c client.Client, u *unit, opts .
 }
 
 func (f *fleet) giveUp(ctx context.Context, c client.Client, u *unit) error {
-	if data := u.Status.Data(); data != nil && data.Created {
+	switch data := u.Status.Data(); {
+	case data == nil:
+	case data.Created:
 		f.notef("give up generation %d of %s", data.Generation, u.Name)
 		f.data.orderGivingUp(u)
+	case data.Generation == 0 && data.Unavailable != "":
+		f.notef("let %s start empty without waiting for reports", u.Name)
+		f.data.orderEmptyStart(u)
 	}
 	return agent.GiveUpData(ctx, c, kindOf(u), u)
 }
