@@ -87,8 +87,8 @@ type Config struct {
 	Dial func(ctx context.Context, network, address string) (net.Conn, error)
 
 	// PingInterval is how long the connection to the control plane may be silent before the agent pings it, so that NATs and firewalls
-	// keep it. 0 means 12 s, and a longer one saves traffic. Either applies up to 30% of Agents.Timeout. TCP keep-alives follow it,
-	// unless Dial is set.
+	// keep it. 0 means 12 s, and a longer one saves traffic. It is limited to 30% of Agents.Timeout, or to 3.6 s if that is more.
+	// TCP keep-alives follow it, unless Dial is set.
 	PingInterval time.Duration
 
 	// Logger receives the agent's logs. Nil discards them, except that the standard logger prints a lasting failure of a watch once.

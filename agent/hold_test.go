@@ -149,6 +149,36 @@ func TestARestoredOrderedSetGrowsBackToItsRuns(t *testing.T) {
 	}
 }
 
+func TestAUnitGetsTheResourcesOfTwoMembersThatARestoredSetHasYetToCreate(t *testing.T) {
+	testenv.Long(t)
+	inFarm(t, func(t *testing.T, f *farm) {
+		f.host("a")
+		f.changeCrew(func(s *agent.SetSpec[jobSpec]) {
+			s.Ordered, s.Template.Spec.Needs = true, agent.Needs{Resources: oneGPU}
+		})
+		f.host("b")
+		f.host("c", func(cfg *agent.Config) { cfg.Object.(*machine).Status.GPUs = 2 })
+		f.closeToData("b", true)
+		f.closeToData("c", true)
+		restore := f.backupForData()
+		f.closeToData("b", false)
+		f.scaleCrew(2)
+		f.closeToData("c", false)
+		f.scaleCrew(4)
+		f.expect("+crew-0@a", "+crew-1@b", "+crew-2@c", "+crew-3@c")
+
+		restore()
+		f.closeToData("c", false)
+		f.submit("j", jobSpec{Needs: agent.Needs{Resources: agent.Resources{"gpu": 2}}})
+		f.scaleCrew(4)
+		pass(4 * timeout)
+		require.ElementsMatch(t, []string{"-crew-2@c", "-crew-3@c", "+j@c"}, f.takeHistory())
+		f.closeToData("b", false)
+		pass(timeout)
+		f.expect("-crew-1@b", "+crew-1@b")
+	}, withGroupSets)
+}
+
 func TestARestoreKeepsAnUnknownRunAndItsResourcesForOneTimeout(t *testing.T) {
 	testenv.Long(t)
 	inFarm(t, func(t *testing.T, f *farm) {

@@ -12,7 +12,7 @@ const (
 )
 
 const (
-	// minPace keeps a brief pause of a member from ending all of its connections.
+	// minPace is the shortest timeout that pings follow, so that a brief pause of a member does not end all of its connections.
 	minPace = Pace(12 * time.Second)
 
 	// maxPace keeps intervals within what kernels accept for TCP keep-alives.

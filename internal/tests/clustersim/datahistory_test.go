@@ -73,6 +73,7 @@ type directory struct {
 	lostFor, lostAtBackup time.Duration // in the current loss, while the control plane could have known
 	lost                  bool          // that has once reached giveUpAfter
 	revoked               bool          // its removal was ordered before a restore, which may bring back its owner
+	waived                bool          // its owner was ordered to start empty, and the control plane has not started it here since
 	continued             bool          // it was in use when its agent could learn of a restore
 	unrecorded            bool          // a backup that was restored may have lacked it
 	forgotten             bool          // and its machine could not report it in time
@@ -177,7 +178,7 @@ func (h *dataHistory) begin(r *unitRun, t *agent.Task[*unit]) *directory {
 		h.countReuse(d, r)
 	}
 	h.checkCurrent(d, r)
-	d.user = r
+	d.user, d.waived = r, d.waived && r.offline
 	d.starts++
 	f.must("write to "+d.String(), os.WriteFile(filepath.Join(t.DataDir, "starts"), []byte(strconv.Itoa(d.starts)), 0o600))
 	return d
@@ -199,7 +200,7 @@ func (h *dataHistory) checkEmptyStart(next *directory) {
 	for _, d := range h.dirs {
 		switch {
 		case d.owner != next.owner || d.generation > next.generation: // see checkCurrent
-		case d.generation <= h.givenUp[d.owner], d.revoked:
+		case d.generation <= h.givenUp[d.owner], d.revoked, d.waived:
 			f.count(emptyByOrder, 1)
 		case h.isForgotten(d):
 		case d.first.unit.Spec.Needs.Data.GiveUpAfter == 0 || !d.lost:
@@ -328,13 +329,13 @@ func (h *dataHistory) orderGivingUp(u *unit) {
 	h.locked(func() { h.givenUp[ownerOf(u)] = max(h.givenUp[ownerOf(u)], u.Status.Data().Generation) })
 }
 
-// orderEmptyStart gives up every directory of a unit's owner, although a restored control plane knows of none.
+// orderEmptyStart lets a unit start without any directory of its owner, of which a restored control plane knows none yet.
 func (h *dataHistory) orderEmptyStart(u *unit) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	for _, d := range h.dirs {
 		if d.owner == ownerOf(u) {
-			h.givenUp[d.owner] = max(h.givenUp[d.owner], d.generation)
+			d.waived = true
 		}
 	}
 }

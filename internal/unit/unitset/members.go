@@ -111,8 +111,11 @@ func (r *reconciler) nameChanged(old, now kind.Instance) {
 // Size returns how many units a set wants.
 func Size(set kind.Instance) int { return int(desiredOf(set)) }
 
-// DueMembers returns the names of the members that an ordered set has, or creates whatever the state of the others.
+// DueMembers returns the names of the members that an ordered set creates without waiting for others.
 func DueMembers(set kind.Instance) (names []string) {
+	if set.GetDeletionTimestamp() != nil {
+		return nil
+	}
 	initialized := int(*fieldOf[int32](set, "Status", "InitializedReplicas"))
 	for index := range min(initialized+1, Size(set)) {
 		names = append(names, memberName(set, index))

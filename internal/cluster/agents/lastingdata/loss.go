@@ -110,7 +110,7 @@ func (r *dataController) whySetNeedsData(ctx context.Context, unit kind.Instance
 	return why, nil
 }
 
-// dueMembers has a nil unit for each member that a record's set creates at once. So a member counts also while it is being replaced.
+// dueMembers returns a nil entry for each due member of a record's set, so that a member counts even while it has no unit.
 func (r *dataController) dueMembers(ctx context.Context, record *dataRecord) (map[string]kind.Instance, error) {
 	members := map[string]kind.Instance{}
 	set, err := r.readSet(ctx, record)

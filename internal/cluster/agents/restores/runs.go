@@ -22,7 +22,7 @@ type run struct {
 	report    agentapi.HeldRun
 	set       kind.Instance // nil if the store has no set for the run
 	successor *unit         // the stored unit that replaces it, or nil
-	uncreated bool          // its ordered set wants the member, but has no unit for it yet
+	queued    bool          // its ordered set creates the member only after another has started
 	verdict   agentapi.RunVerdict
 	why       string // the reason why the run is kept
 }
@@ -47,9 +47,8 @@ func (r *review) judgeRun(ctx context.Context, h *run) (_ agentapi.RunVerdict, e
 	switch {
 	case err != nil:
 		return "", err
-	case next == nil && h.ordered() && h.set != nil && agent.Index(h.Instance) < unitset.Size(h.set):
-		h.why, h.uncreated = "its set has yet to create this member", true
-		return agentapi.RunAwaited, nil
+	case next == nil && h.isWantedMember():
+		return r.judgeUncreated(ctx, h)
 	case next == nil:
 		return r.judgeSurplus(ctx, h)
 	case next.GetUID() == h.GetUID() && next.unwanted(), next.needs.Policy.OnLost == agent.Exclusive:
@@ -109,6 +108,24 @@ func (r *review) adopt(ctx context.Context, h *run, next *unit) bool {
 	}
 	delete(r.bound, next.binding())
 	return next.kind.Send(ctx, r.Client, next.Instance, event) == nil
+}
+
+// isWantedMember reports whether the run's set is ordered, and has or will have a member with its name.
+func (h *run) isWantedMember() bool {
+	return h.ordered() && h.set != nil && h.set.GetDeletionTimestamp() == nil && agent.Index(h.Instance) < unitset.Size(h.set)
+}
+
+// judgeUncreated keeps the run of a member that has no unit yet. A run that has the turn always stops, since the others wait for that.
+func (r *review) judgeUncreated(ctx context.Context, h *run) (agentapi.RunVerdict, error) {
+	t, err := r.readTurn(ctx, turnKey(h.unit))
+	if err != nil {
+		return "", err
+	}
+	if t.Member == h.GetName() {
+		return agentapi.RunReleased, nil
+	}
+	h.why, h.queued = "its set has yet to create this member", agent.Index(h.Instance) >= len(unitset.DueMembers(h.set))
+	return agentapi.RunAwaited, nil
 }
 
 // judgeSurplus keeps a run that no unit replaces for one timeout. The timeout begins when the other units of its set may start.

@@ -196,9 +196,9 @@ func (r *review) yields(ctx context.Context, h *run, u *unit, waited time.Durati
 	switch {
 	case waited < 2*r.Timeout || h.verdict != agentapi.RunAwaited:
 		return false, nil
-	case h.uncreated && u.inSetOf(h.unit): // its creation waits for this unit, which takes the turn
+	case h.queued && u.inSetOf(h.unit): // the run's member may be created only after u, which takes the turn in whyWait
 		return true, nil
-	case h.uncreated:
+	case h.queued:
 		why, err := r.takeTurn(ctx, h.unit)
 		return why == "" && err == nil, err
 	case h.successor == nil:

@@ -96,7 +96,7 @@ func (r *review) isOver(ctx context.Context, t *turn, k *unitKind, set kind.Inst
 		return false, err
 	}
 	if member == nil || member.status.Asleep() || member.needs.Suspended { // nothing starts, unless the set creates it again
-		returns := member == nil && t.Index < len(unitset.DueMembers(set)) // the creation of a later one waits for the others
+		returns := member == nil && t.Index < len(unitset.DueMembers(set)) // one that is not due waits for the others to start
 		return !returns && r.holderOf(ctx, t.Name, "") == "", nil
 	}
 	return r.isBack(t, member, set), nil
