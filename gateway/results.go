@@ -155,8 +155,7 @@ func (v *view) noteLocked(s *sample, rows *unreported, result evidence.Result) {
 		t.served++
 	} else {
 		t.failed++
-		t.credit.beginGrace(s.search.began)
-		v.replicas.templates.failing = t
+		v.replicas.templates.noteFailure(s)
 	}
 }
 
@@ -276,7 +275,8 @@ func (v *view) sweepLocked(now time.Time) {
 		case s.sentAt.IsZero(), s.hung, waited < hungAfter, v.results.longPolls.explain(waited, now):
 		default:
 			v.noteDrawnLocked(s, v.unansweredLocked(s.replica), evidence.Hung)
-			s.hung, v.replicas.templates.failing = true, s.replica.template
+			s.hung = true
+			v.replicas.templates.noteFailure(s)
 			s.search.confirmLocked(s.replica)
 		}
 	}

@@ -91,6 +91,12 @@ func (ts *templates) named(hash string) *template {
 	return t
 }
 
+// noteFailure records that a request has failed, or has hung and may never end.
+func (ts *templates) noteFailure(s *sample) {
+	ts.failing = s.replica.template
+	ts.failing.credit.beginGrace(s.search.began)
+}
+
 // draw returns a unit of a random template instead of the usual choice, and records in s which other template had the same chance. The
 // candidates depend only on earlier requests, so avoiding a unit favors neither template.
 func (ts *templates) draw(rs *replicas, usual *replica, d *demand, requests *limit, s *sample, now time.Time) *replica {

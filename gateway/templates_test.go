@@ -212,6 +212,47 @@ func TestRequestsThatNeverEndCountAsHung(t *testing.T) {
 	})
 }
 
+func TestATemplateThatHasLongHungGetsFewRequestsBesideItsFix(t *testing.T) {
+	testenv.Long(t)
+	inService(t, func(t *testing.T, s *service) {
+		var hangs atomic.Bool
+		var hung atomic.Int32
+		s.handler = func(w http.ResponseWriter, r *http.Request) {
+			unit, err := s.apps().Get(r.Context(), "default", w.Header().Get("Unit"), client.Cached())
+			if err == nil && unit.Spec.StopsIn == 0 && hangs.Load() {
+				hung.Add(1)
+				hangCall(w, r)
+				return
+			}
+			serveCall(w, r)
+		}
+		s.startSet(1, serving(0))
+		f := s.frontWith(s.self.Client(), s.route, gateway.Config{})
+		f.load("pool", 5*time.Second)
+
+		var calls sync.WaitGroup
+		defer calls.Wait()
+		callPatiently := func(count int, pause time.Duration) {
+			for range count {
+				calls.Go(func() { f.call("pool", 2*time.Minute) })
+				time.Sleep(pause)
+			}
+		}
+		hangs.Store(true)
+		callPatiently(10, 4*time.Second)
+		_, err := client.For(s.Client(), appSets).Mutate(t.Context(), "default", "pool", func(set *agent.Set[appSpec]) error {
+			set.Spec.Template.Spec.StopsIn, set.Spec.MinReadySeconds = time.Millisecond, 500
+			set.Spec.MaxUnavailable = new(intstr.FromInt32(0))
+			return nil
+		})
+		require.NoError(t, err)
+		s.Advance(3 * time.Second)
+		hung.Store(0)
+		callPatiently(100, 100*time.Millisecond)
+		require.LessOrEqual(t, hung.Load(), int32(8), "of 100")
+	})
+}
+
 func TestRequestsThatMeetACrashCount(t *testing.T) {
 	inService(t, func(t *testing.T, s *service) {
 		c, _ := s.startCanary(serving(0), hangCall, func(spec *appSpec) { spec.FailsIn = 4 * time.Second })
