@@ -3,6 +3,7 @@ package agents
 import (
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"time"
 
@@ -19,6 +20,11 @@ func (d *declared) bind(ctx context.Context, c client.Client, unit kind.Instance
 	needs, err := d.needs(unit)
 	if err != nil {
 		return err
+	}
+	if d.claims != nil {
+		if discarded, err := d.claims.DiscardBeforeBinding(ctx, unit, &needs); discarded || err != nil {
+			return cmp.Or(err, errors.New("it may have been claimed since the restored backup, so its set replaces it"))
+		}
 	}
 	// The scheduler uses the agent's labels, which follow its Lease unless something rejects their update.
 	lease, err := d.pools.Leases().Get(ctx, agentapi.LeaseNamespace, d.view.LeaseName(target), client.Cached())

@@ -44,7 +44,7 @@ func (d *declared) addSets(kinds []*kind.Kind) error {
 	addColumns(kinds, at, unitset.Columns())
 	d.claims = claims.NewServer(d.view, claims.Config{
 		ClientFor:    func(user authn.User) client.Client { return d.pools.clientFor(user) },
-		CheckMembers: d.pools.checkMembers, UntilLate: d.sessions.UntilLate, PrecedesRestore: d.records.PrecedesRestore,
+		CheckMembers: d.pools.checkMembers, UntilLate: d.sessions.UntilLate, PrecedesRestore: d.data.PrecedesRestore,
 	})
 	kinds[units] = d.claims.WithClaimNames(kinds[units])
 	handler := kind.Handler{Post: d.claims.Serve, ContentType: "application/json"}

@@ -32,6 +32,9 @@ func CurrentRevision(obj kind.Instance) string {
 // IsPerAgent reports whether a set has one unit on each agent.
 func IsPerAgent(obj kind.Instance) bool { return *fieldOf[bool](obj, "Spec", "PerAgent") }
 
+// HasSpare reports whether a set keeps a pool of idle units.
+func HasSpare(obj kind.Instance) bool { return spareOf(obj) != nil }
+
 // WhyNeverFree returns why a set will have no further unit to claim unless it is edited, or "".
 func (s *Sets) WhyNeverFree(obj kind.Instance) string {
 	switch replicas, needs := *replicasOf(obj), s.GoalNeeds(obj); {

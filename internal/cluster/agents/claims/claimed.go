@@ -12,8 +12,10 @@ import (
 	"github.com/keelson-dev/keelson/apiserver/authn"
 	"github.com/keelson-dev/keelson/apiserver/client"
 	"github.com/keelson-dev/keelson/apiserver/kind"
+	"github.com/keelson-dev/keelson/controller"
 	"github.com/keelson-dev/keelson/internal/agentapi"
 	"github.com/keelson-dev/keelson/internal/telemetry/origin"
+	"github.com/keelson-dev/keelson/internal/unit/unitset"
 	"github.com/keelson-dev/keelson/internal/unit/unitstatus"
 )
 
@@ -91,10 +93,25 @@ func (s *Server) Guard(ctx context.Context, r *admission.Request, unit, old kind
 	return ""
 }
 
-// discardIfRestored deletes a free unit that has run or had data before a restore, so that its set replaces it. It may have been claimed
-// since the backup, and would give that claimant's memory and files to another. Its directory stays.
+// DiscardBeforeBinding is discardIfRestored for a unit that is about to be bound. It applies only to the pools of sets with Spare. The
+// new binding would have nothing of a claimant's, but the claimant would still send requests to the unit's name.
+func (s *Server) DiscardBeforeBinding(ctx context.Context, unit kind.Instance, needs *agent.Needs) (discarded bool, _ error) {
+	idle := Label(unit) == "" && !needs.Busy
+	if s.RestoredCluster() == 0 || !s.InSet(unit) || !idle {
+		return false, nil
+	}
+	sets := client.For(s.Client, kind.Untyped(s.Sets.Kind()))
+	set, err := sets.Get(ctx, unit.GetNamespace(), controller.OwnerOf(unit).Name, client.Cached())
+	if err != nil || !unitset.HasSpare(set) {
+		return false, client.IgnoreNotFound(err)
+	}
+	return s.discardIfRestored(ctx, unit)
+}
+
+// discardIfRestored deletes a free unit from before a restore, so that its set replaces it. It may have been claimed since the backup,
+// and would give that claimant's memory and files to another. Its directory stays.
 func (s *Server) discardIfRestored(ctx context.Context, unit kind.Instance) (discarded bool, _ error) {
-	if restored, err := s.cfg.PrecedesRestore(ctx, s.Status(unit)); !restored {
+	if restored, err := s.cfg.PrecedesRestore(ctx, unit); !restored {
 		return false, err
 	}
 	units := client.For(s.Client, kind.Untyped(s.Units))

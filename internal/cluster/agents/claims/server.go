@@ -53,7 +53,7 @@ type Config struct {
 	ClientFor       func(authn.User) client.Client
 	CheckMembers    func() error // fails while a member does not support claims
 	UntilLate       func(ctx context.Context, agentName string) time.Duration
-	PrecedesRestore func(context.Context, *agent.UnitStatus) (bool, error)
+	PrecedesRestore func(ctx context.Context, unit kind.Instance) (bool, error)
 }
 
 // NewServer returns the server for a kind that has sets.

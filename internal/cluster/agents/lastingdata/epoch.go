@@ -4,6 +4,7 @@ import (
 	"context"
 	"encoding/json"
 	"fmt"
+	"path"
 	"slices"
 	"strconv"
 	"strings"
@@ -12,7 +13,6 @@ import (
 	"go.uber.org/zap"
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
 
-	"github.com/keelson-dev/keelson/agent"
 	"github.com/keelson-dev/keelson/apiserver/kind"
 	"github.com/keelson-dev/keelson/internal/agentapi"
 	"github.com/keelson-dev/keelson/internal/cluster/agents/fleet"
@@ -99,16 +99,21 @@ func (p *Records) Unreported() []string {
 	return e.Unheard
 }
 
-// PrecedesRestore reports whether a unit has its binding or its data from before a restore.
-func (p *Records) PrecedesRestore(ctx context.Context, s *agent.UnitStatus) (bool, error) {
-	e, err := p.readDataEpoch(ctx)
+// PrecedesRestore reports whether a unit or its data is from before a restore.
+func (d *Keeper) PrecedesRestore(ctx context.Context, unit kind.Instance) (bool, error) {
+	e, err := d.records.readDataEpoch(ctx)
 	if err != nil || e.Cluster == 0 {
 		return false, err
 	}
 	if e.Revision == 0 {
 		return false, apierrors.NewTooManyRequests("the control plane has just been restored", 1)
 	}
-	return (s.Fence != 0 && e.precedes(s.Fence)) || (s.Data() != nil && e.precedes(s.Data().Generation)), nil
+	if data := d.Status(unit).Data(); hasGeneration(data) && e.precedes(data.Generation) {
+		return true, nil
+	}
+	key := path.Join("/registry", d.Units.Group, d.Units.Plural, unit.GetNamespace(), unit.GetName())
+	kv, found, err := d.Store.Get(ctx, []byte(key)) // the API does not show the revision of a creation
+	return found && kv.CreateRevision <= e.Revision, err
 }
 
 func (p *Records) noteDataReport(ctx context.Context, name string) error {
