@@ -24,6 +24,7 @@ type handover struct {
 	idle    int32 // available units that could be given work
 
 	replaced bool // all successors exist
+	sleeps   bool // a successor is asleep, and would wake for new work
 	underWay bool // a successor may yet become available without a further removal
 	unplaced bool // a successor finds no agent
 	rejected bool // the API does not accept successors, as when a quota is used up
@@ -69,6 +70,7 @@ func (h *handover) examineSuccessors(kept []*member) {
 	h.underWay = (len(h.create) > 0 && !h.rejected) || slices.ContainsFunc(h.scope, freesCapacity)
 	var ailing int32
 	for _, m := range kept {
+		h.sleeps = h.sleeps || (m.onCall() && !m.busy)
 		switch {
 		case m.suspended || h.available(m):
 		case m.status.Agent == "" && h.unplaceable(m):
@@ -121,7 +123,8 @@ func (h *handover) allows(m *member) bool {
 	blocked := h.unplaced || h.rejected
 	stuck := blocked && !h.underWay
 	surplus := h.hasSurplus()
-	needsLastIdle := h.idle == 1 && h.limits.Surge > 0 && !stuck && (!surplus || !h.replaced)
+	covered := h.replaced || (h.sleeps && !h.underWay) // a busy unit may keep the place of a further successor indefinitely
+	needsLastIdle := h.idle == 1 && h.limits.Surge > 0 && !stuck && (!surplus || !covered)
 	drainIsLimited := drained && h.limitsDrains
 	noCapacity := h.unplaced && stuck
 	blocksSuccessor := blocked && (!drained || h.suspect)

@@ -7,6 +7,8 @@ import (
 
 	"github.com/stretchr/testify/require"
 	"k8s.io/apimachinery/pkg/util/intstr"
+
+	"github.com/keelson-dev/keelson/agent"
 )
 
 // planWaking plans a successorCase whose agents do not prepare units, and returns the units that it removes.
@@ -78,6 +80,19 @@ func TestRolloutsWaitForAUnitThatStopsToSleep(t *testing.T) {
 	for _, shape := range []string{"plain", "perAgent", "ordered"} {
 		_, removed := planWaking(shape, "stopsToSleep", "", func(*snapshot) {})
 		require.Empty(t, removed, shape)
+	}
+}
+
+// The busy unit b takes up the surge, so no further successor can start while a stays.
+func TestAPoolReplacesItsLastIdleUnitWhileTheSuccessorsSleep(t *testing.T) {
+	for traits, removed := range map[string]string{"asleep": "a", "queued": ""} {
+		c := successorCase{units: map[string]string{"a": "plain", "b": "plain busy", "one": "asleep", "two": traits}, remove: removed}
+		c.change = func(s *snapshot) {
+			spec := &s.set.Spec
+			spec.Replicas, spec.Spare = nil, &agent.Spare{Units: intstr.FromInt32(2), Max: 10}
+			spec.MaxSurge, spec.MaxUnavailable = new(intstr.FromInt32(1)), new(intstr.FromInt32(0))
+		}
+		t.Run(traits, func(t *testing.T) { c.check(t, false) })
 	}
 }
 
