@@ -8,6 +8,7 @@ import (
 
 	"github.com/keelson-dev/keelson/agent"
 	"github.com/keelson-dev/keelson/apiserver/client"
+	"github.com/keelson-dev/keelson/internal/unit/unitstate"
 )
 
 const (
@@ -173,6 +174,25 @@ func (s *service) restoreUnchanged() {
 	s.restoreBackup()
 	since := time.Now().Add(-10 * time.Second)
 	s.excused = func(q *request) bool { return q.began.Before(since) || !s.hadRunningUnit(q, s.triggeredAt) }
+	for _, a := range s.apps {
+		if a.has("array") && a.has("data") {
+			s.users.Go(func() { s.giveUpRemovedData(a) })
+		}
+	}
+}
+
+// giveUpRemovedData does what the manual asks of an operator, for the units of an array that have finished since the backup.
+func (s *service) giveUpRemovedData(a *app) {
+	for c := s.client(); s.using.Err() == nil; sleep(s.using, 5*time.Second) {
+		units, _ := a.units(s.using, c) // it is repeated
+		for _, u := range units {
+			finished := s.record.find(func(in *instance) bool { return in.unit.UID == u.UID && in.stoppedWith(nil) })
+			if data := u.Status.Data(); data != nil && data.Reason == unitstate.ReasonDataMissing && len(finished) > 0 {
+				s.verdict.tellf(a, "give up the data of %s", u.Name)
+				_ = agent.GiveUpData(s.using, c, kindOf(u), u) // likewise
+			}
+		}
+	}
 }
 
 // restoreAfterRollout brings back an old template, and units that no longer exist. Sometimes, an agent is silent meanwhile.

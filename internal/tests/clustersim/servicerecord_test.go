@@ -10,6 +10,7 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
+	"strings"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -17,6 +18,7 @@ import (
 	"k8s.io/apimachinery/pkg/types"
 
 	"github.com/keelson-dev/keelson/agent"
+	"github.com/keelson-dev/keelson/internal/unit/unitstate"
 )
 
 // instance is one run of a program.
@@ -244,7 +246,9 @@ func (h *serviceRecord) stop(in *instance, cause error) {
 		return
 	}
 	orderly := in.stoppedWith(agent.ErrDeleted, agent.ErrEvicted, agent.ErrSpecChanged, agent.ErrAsleep, agent.ErrAgentStopped)
-	mustWarn := a.has("before-stop") && orderly && age > time.Second
+	// A restore has ended the session of an Exclusive unit, even if its agent sees the eviction first.
+	fenced := a.has("exclusive") && orderly && strings.HasPrefix(cause.Error(), unitstate.ReasonRestored)
+	mustWarn := a.has("before-stop") && orderly && !fenced && age > time.Second
 	if mustWarn && !in.warned.Load() {
 		v.reportf(hooksCheck, a, "%s is stopped without BeforeStop", in)
 	}
