@@ -191,6 +191,8 @@ func (r *reconciler) ensurePresent(ctx context.Context, d *appsv1.Deployment, pr
 	if err != nil {
 		return nil, err
 	}
+	size := r.plan(d, rs, old)[rs.Name] // clients expect the first version of a ReplicaSet to have its initial size
+	rs.Spec.Replicas = &size
 	out, err := client.For(r.client, kind.ReplicaSet).Create(ctx, rs)
 	if apierrors.IsAlreadyExists(err) {
 		return nil, r.collision(ctx, d, rs.Name)
@@ -199,6 +201,7 @@ func (r *reconciler) ensurePresent(ctx context.Context, d *appsv1.Deployment, pr
 		r.recorder.Event(d, corev1.EventTypeWarning, "ReplicaSetCreateError", "Creating ReplicaSet %s failed: %v", rs.Name, err)
 		return nil, controller.Reported(err)
 	}
+	r.recordScaling(d, rs.Name, 0, size)
 	return out, r.sets.WaitWrite(ctx, out)
 }
 
@@ -233,11 +236,7 @@ func (r *reconciler) carryOut(ctx context.Context, d *appsv1.Deployment, present
 	if present != nil {
 		sets = append(sets, present)
 	}
-	oldPods := 0
-	if d.Spec.Strategy.Type == appsv1.RecreateDeploymentStrategyType {
-		oldPods = r.podsOf(old)
-	}
-	want := plan(d, present, old, oldPods)
+	want := r.plan(d, present, old)
 	slices.SortStableFunc(sets, func(a, b *appsv1.ReplicaSet) int {
 		return cmp.Compare(replicas(a.Spec.Replicas)-want[a.Name], replicas(b.Spec.Replicas)-want[b.Name])
 	})
@@ -253,15 +252,30 @@ func (r *reconciler) carryOut(ctx context.Context, d *appsv1.Deployment, present
 		if err != nil {
 			return err
 		}
-		if have != n {
-			verb := "up"
-			if n < have {
-				verb = "down"
-			}
-			r.recorder.Event(d, corev1.EventTypeNormal, "ScalingReplicaSet", "Scaled %s replica set %s from %d to %d", verb, rs.Name, have, n)
-		}
+		r.recordScaling(d, rs.Name, have, n)
 	}
 	return nil
+}
+
+// plan returns the size that each ReplicaSet should have now, by name.
+func (r *reconciler) plan(d *appsv1.Deployment, present *appsv1.ReplicaSet, old []*appsv1.ReplicaSet) map[string]int32 {
+	oldPods := 0
+	if d.Spec.Strategy.Type == appsv1.RecreateDeploymentStrategyType {
+		oldPods = r.podsOf(old)
+	}
+	return plan(d, present, old, oldPods)
+}
+
+// recordScaling records an event if the size of a ReplicaSet has changed.
+func (r *reconciler) recordScaling(d *appsv1.Deployment, set string, from, to int32) {
+	if from == to {
+		return
+	}
+	verb := "up"
+	if to < from {
+		verb = "down"
+	}
+	r.recorder.Event(d, corev1.EventTypeNormal, "ScalingReplicaSet", "Scaled %s replica set %s from %d to %d", verb, set, from, to)
 }
 
 func (r *reconciler) podsOf(sets []*appsv1.ReplicaSet) int {

@@ -340,3 +340,17 @@ func TestWatchesEndAllTheTime(t *testing.T) {
 		})
 	}
 }
+
+func TestAReplicaSetIsCreatedWithItsInitialSize(t *testing.T) {
+	run(t, func(p *plane) {
+		p.Apply(web)
+		p.rolledOut("web:1", 3)
+		require.EqualValues(t, 1, p.set("web:1").Generation)
+
+		p.image("web:bad")
+		p.Idle()
+		surge := p.set("web:bad")
+		require.EqualValues(t, 1, *surge.Spec.Replicas)
+		require.EqualValues(t, 1, surge.Generation)
+	})
+}
