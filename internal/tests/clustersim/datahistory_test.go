@@ -73,6 +73,7 @@ type directory struct {
 	lostFor, lostAtBackup time.Duration // in the current loss, while the control plane could have known
 	lost                  bool          // that has once reached giveUpAfter
 	revoked               bool          // its removal was ordered before a restore, which may bring back its owner
+	orderPending          bool          // it was given up by an order, and its owner has yet to start empty
 	waived                bool          // its owner was ordered to start empty, and the control plane has not started it here since
 	continued             bool          // it was in use when its agent could learn of a restore
 	unrecorded            bool          // a backup that was restored may have lacked it
@@ -197,11 +198,13 @@ func (h *dataHistory) countReuse(d *directory, r *unitRun) {
 // checkEmptyStart checks that the owner of a new directory had a reason to leave each earlier one.
 func (h *dataHistory) checkEmptyStart(next *directory) {
 	f := h.fleet
+	ordered := false // an order needs no turn, even if a restore has hidden a later directory that is lost too
 	for _, d := range h.dirs {
 		switch {
 		case d.owner != next.owner || d.generation > next.generation: // see checkCurrent
 		case d.generation <= h.givenUp[d.owner], d.revoked, d.waived:
 			f.count(emptyByOrder, 1)
+			ordered, d.orderPending = ordered || d.orderPending, false
 		case h.isForgotten(d):
 		case d.first.unit.Spec.Needs.Data.GiveUpAfter == 0 || !d.lost:
 			f.failf("%s: %s follows %s", startsEmpty, next, d)
@@ -210,6 +213,7 @@ func (h *dataHistory) checkEmptyStart(next *directory) {
 			f.count(emptyByLoss, 1)
 		}
 	}
+	next.afterLoss = next.afterLoss && !ordered
 	if !next.afterLoss || !isMember(next.first.unit) {
 		return
 	}
@@ -326,7 +330,13 @@ func (h *dataHistory) orderDeletion(u *unit) { h.locked(func() { h.deleted[owner
 func (h *dataHistory) orderRemoval(id string) { h.locked(func() { h.removed[id] = true }) }
 
 func (h *dataHistory) orderGivingUp(u *unit) {
-	h.locked(func() { h.givenUp[ownerOf(u)] = max(h.givenUp[ownerOf(u)], u.Status.Data().Generation) })
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	owner, generation := ownerOf(u), u.Status.Data().Generation
+	h.givenUp[owner] = max(h.givenUp[owner], generation)
+	for _, d := range h.dirs {
+		d.orderPending = d.orderPending || (d.owner == owner && d.generation == generation)
+	}
 }
 
 // orderEmptyStart lets a unit start without any directory of its owner, of which a restored control plane knows none yet.

@@ -174,10 +174,20 @@ func (s *service) unfounded(x statusSample) statusSample {
 			return afterFault
 		case mentions(p.Message, "cordoned"): // that trigger leaves it so
 			return afterFault && s.trigger.name == "cordon-rollout"
+		case strings.HasPrefix(p.Message, "units that gateways avoid"):
+			return s.namesOnlyUnitsThatWereIll(p.Message, x.began)
 		}
 		return false
 	})
 	return x
+}
+
+// namesOnlyUnitsThatWereIll reports whether a gateway may still avoid the units in a message. It learns only from requests, so it may
+// confirm a suspicion after a pause of the clients.
+func (s *service) namesOnlyUnitsThatWereIll(message string, at time.Time) bool {
+	const reportedFor = 3*time.Minute + 30*time.Second // after the latest failure, by the gateway and then by the control plane
+	named := s.record.find(func(in *instance) bool { return strings.Contains(message, in.unit.Name+" ") && !in.stoppedBy(at) })
+	return len(named) > 0 && !slices.ContainsFunc(named, func(in *instance) bool { return !in.illDuring(at.Add(-reportedFor), at) })
 }
 
 func (s *service) judgeCalm(x statusSample) {
