@@ -41,6 +41,18 @@ func (d *Declared) SetUID(unit kind.Instance) types.UID {
 	return controller.OwnerOf(unit).UID
 }
 
+// ReadSet returns the set with a name and a UID, or nil if there is none.
+func (d *Declared) ReadSet(ctx context.Context, namespace, name string, uid types.UID) (kind.Instance, error) {
+	if d.Sets == nil || name == "" {
+		return nil, nil
+	}
+	set, err := client.For(d.Client, kind.Untyped(d.Sets.Kind())).Get(ctx, namespace, name)
+	if err != nil || set.GetUID() != uid {
+		return nil, client.IgnoreNotFound(err)
+	}
+	return set, nil
+}
+
 // PerAgent reports whether a unit belongs to a set that has one on each agent.
 func (d *Declared) PerAgent(unit kind.Instance) bool {
 	return d.InSet(unit) && unit.GetAnnotations()[agentapi.AgentAnnotation] != ""

@@ -61,7 +61,7 @@ func (d *Keeper) findSet(ctx context.Context, record *dataRecord) (bool, error) 
 	if d.Sets == nil || want.Name == "" {
 		return record.PerAgent != nil, nil // a binary without the kind of sets does not know that one was deleted
 	}
-	set, err := d.readSet(ctx, record)
+	set, err := d.ReadSet(ctx, record.Owner.Namespace, want.Name, want.UID)
 	if set == nil {
 		return false, err
 	}
@@ -69,19 +69,6 @@ func (d *Keeper) findSet(ctx context.Context, record *dataRecord) (bool, error) 
 		record.PerAgent = &want
 	}
 	return true, nil
-}
-
-// readSet returns the set of a record, or nil.
-func (d *Keeper) readSet(ctx context.Context, record *dataRecord) (kind.Instance, error) {
-	want := record.Set()
-	if d.Sets == nil || want.Name == "" {
-		return nil, nil
-	}
-	set, err := client.For(d.Client, kind.Untyped(d.Sets.Kind())).Get(ctx, record.Owner.Namespace, want.Name)
-	if err != nil || set.GetUID() != want.UID {
-		return nil, client.IgnoreNotFound(err)
-	}
-	return set, nil
 }
 
 // unitOf returns the unit of an owner, or nil.

@@ -113,7 +113,7 @@ func (r *dataController) whySetNeedsData(ctx context.Context, unit kind.Instance
 // dueMembers returns a nil entry for each due member of a record's set, so that a member counts even while it has no unit.
 func (r *dataController) dueMembers(ctx context.Context, record *dataRecord) (map[string]kind.Instance, error) {
 	members := map[string]kind.Instance{}
-	set, err := r.readSet(ctx, record)
+	set, err := r.ReadSet(ctx, record.Owner.Namespace, record.Set().Name, record.Set().UID)
 	if set != nil {
 		for _, name := range unitset.DueMembers(set) {
 			members[name] = nil

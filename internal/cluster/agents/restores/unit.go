@@ -97,12 +97,7 @@ func (u *unit) readSet(ctx context.Context) (kind.Instance, error) {
 	if u.setUID() == "" {
 		return nil, nil
 	}
-	sets := client.For(u.kind.Client, kind.Untyped(u.kind.Sets.Kind()))
-	set, err := sets.Get(ctx, u.GetNamespace(), controller.OwnerOf(u.Instance).Name)
-	if err != nil || set.GetUID() != u.setUID() {
-		return nil, client.IgnoreNotFound(err)
-	}
-	return set, nil
+	return u.kind.ReadSet(ctx, u.GetNamespace(), controller.OwnerOf(u.Instance).Name, u.setUID())
 }
 
 func (u *unit) inSetOf(other *unit) bool { return u.setUID() != "" && u.setUID() == other.setUID() }
