@@ -11,6 +11,15 @@ import (
 	"github.com/keelson-dev/keelson/internal/tests/testenv"
 )
 
+// claimFromCrew claims a unit, and waits for a free one if necessary.
+func (f *farm) claimFromCrew(id string) *job {
+	f.t.Helper()
+	request := agent.ClaimRequest{Namespace: "default", Set: "crew", ID: id, Wait: 30 * time.Second}
+	j, err := agent.Claim(f.t.Context(), f.cp.Client(), agent.Units[*job]{Kind: jobs, Sets: groupSets.Kind()}, request, func(*job) {})
+	require.NoError(f.t, err)
+	return j
+}
+
 func TestARestoreGivesNoUnitToASecondClaim(t *testing.T) {
 	testenv.Long(t)
 	for name, spec := range map[string]jobSpec{"with data": keeping(agent.Move, 0), "without": {}} {
@@ -22,19 +31,13 @@ func TestARestoreGivesNoUnitToASecondClaim(t *testing.T) {
 					f.host("a")
 				}
 				f.applyCrew(1, spec)
-				claim := func(id string) *job {
-					request := agent.ClaimRequest{Namespace: "default", Set: "crew", ID: id, Wait: 30 * time.Second}
-					j, err := agent.Claim(t.Context(), f.cp.Client(), agent.Units[*job]{Kind: jobs, Sets: groupSets.Kind()}, request, func(*job) {})
-					require.NoError(t, err)
-					return j
-				}
 				restore := f.backupForData()
-				first := claim("alice")
+				first := f.claimFromCrew("alice")
 				restore()
 				pass(2 * timeout)
-				second := claim("bob")
+				second := f.claimFromCrew("bob")
 				require.NotEqual(t, first.UID, second.UID)
-				require.Equal(t, second.UID, claim("bob").UID)
+				require.Equal(t, second.UID, f.claimFromCrew("bob").UID)
 			}, withGroupSets)
 		})
 	}
@@ -48,14 +51,8 @@ func TestAUnitThatWasClaimedSinceTheBackupDoesNotReturnToItsPool(t *testing.T) {
 		f.changeCrew(func(s *agent.SetSpec[jobSpec]) {
 			s.Spare, s.Template.Spec.Needs.Policy.OnLost = &agent.Spare{Units: intstr.FromInt32(1), Max: 2}, agent.Exclusive
 		})
-		claim := func(id string) *job {
-			request := agent.ClaimRequest{Namespace: "default", Set: "crew", ID: id, Wait: 30 * time.Second}
-			j, err := agent.Claim(t.Context(), f.cp.Client(), agent.Units[*job]{Kind: jobs, Sets: groupSets.Kind()}, request, func(*job) {})
-			require.NoError(t, err)
-			return j
-		}
 		restore := f.backupForData()
-		first := claim("alice")
+		first := f.claimFromCrew("alice")
 		restore()
 		pass(3 * timeout)
 		page, err := f.jobs().List(t.Context())
@@ -64,6 +61,6 @@ func TestAUnitThatWasClaimedSinceTheBackupDoesNotReturnToItsPool(t *testing.T) {
 		replacement := page.Items[0]
 		require.NotEqual(t, first.Name, replacement.Name)
 		require.True(t, replacement.Status.Available())
-		require.Equal(t, replacement.UID, claim("bob").UID)
+		require.Equal(t, replacement.UID, f.claimFromCrew("bob").UID)
 	}, withGroupSets)
 }

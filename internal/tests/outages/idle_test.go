@@ -152,13 +152,30 @@ func TestADroppedConnectionIsReplacedWithinTheTimeout(t *testing.T) {
 					link.drops.Add(1)
 					time.Sleep(2*timeout + i*timeout/32)
 				}
-				unit, err := client.For(s.X.Client(), apps).Get(t.Context(), "default", "web")
-				require.NoError(t, err)
-				require.Equal(t, agent.Running, unit.Status.Phase)
-				require.EqualValues(t, 1, unit.Status.Starts)
+				s.requireFirstRun("web")
 			})
 		})
 	}
+}
+
+func TestADroppedConnectionIsReplacedWhileTheOtherMembersAreSilent(t *testing.T) {
+	for _, timeout := range []time.Duration{40 * time.Second, time.Minute} {
+		onMeteredLink(t, timeout, time.Hour, func(_ *testing.T, s *service, link *meter) {
+			s.Silence(func(a, b string) bool { return a == "a" && b != "x" })
+			link.drops.Add(1)
+			time.Sleep(timeout + 5*time.Second)
+			s.requireFirstRun("web")
+		})
+	}
+}
+
+// requireFirstRun checks that a unit runs, and has never been restarted.
+func (s *service) requireFirstRun(name string) {
+	s.t.Helper()
+	unit, err := client.For(s.X.Client(), apps).Get(s.t.Context(), "default", name)
+	require.NoError(s.t, err)
+	require.Equal(s.t, agent.Running, unit.Status.Phase)
+	require.EqualValues(s.t, 1, unit.Status.Starts)
 }
 
 func TestAQuietAgentLearnsAtOnceThatItsMemberIsCutOff(t *testing.T) {
