@@ -30,6 +30,7 @@ func Dynamic(k Kind) (Type[*unstructured.Unstructured], error) {
 		object, _ := copyJSON(in.(*unstructured.Unstructured).Object).(map[string]any)
 		return &unstructured.Unstructured{Object: object}
 	}
+	k.newList = func() runtime.Object { return &List[*unstructured.Unstructured]{} }
 	if err := k.Complete(); err != nil {
 		return Type[*unstructured.Unstructured]{}, err
 	}

@@ -7,6 +7,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 	"k8s.io/apimachinery/pkg/api/meta"
+	"k8s.io/apimachinery/pkg/apis/meta/v1/unstructured"
 	"k8s.io/apimachinery/pkg/runtime"
 
 	"github.com/keelson-dev/keelson/apiserver/kind"
@@ -37,6 +38,26 @@ func TestObjectsAndListsAreRuntimeObjects(t *testing.T) {
 
 	other := kind.Must(kind.Define[struct{}, struct{}]("example.com/v1", "Disk"))
 	require.ErrorContains(t, other.AddToScheme(scheme), "already has")
+}
+
+func TestEveryTypeRegistersItsOwnList(t *testing.T) {
+	disks := kind.Must(kind.Define[diskSpec, struct{}]("example.com/v1", "Disk"))
+	identity := kind.Kind{Group: "example.com", Version: "v1", Name: "Disk"}
+	for _, c := range []struct {
+		add  func(*runtime.Scheme) error
+		want runtime.Object
+	}{
+		{add: disks.ClusterScoped().With(kind.Strategy{}).AddToScheme, want: &kind.List[*disk]{}},
+		{add: kind.Must(kind.Describe[*disk](identity)).AddToScheme, want: &kind.List[*disk]{}},
+		{add: kind.Must(kind.Dynamic(*disks.Kind())).AddToScheme, want: &kind.List[*unstructured.Unstructured]{}},
+		{add: kind.Untyped(disks.Kind()).AddToScheme, want: &kind.List[kind.Instance]{}},
+	} {
+		scheme := runtime.NewScheme()
+		require.NoError(t, c.add(scheme))
+		list, err := scheme.New(disks.Kind().GroupVersionKind().GroupVersion().WithKind("DiskList"))
+		require.NoError(t, err)
+		require.IsType(t, c.want, list)
+	}
 }
 
 func TestStructThatEmbedsObjectIsCopiedWhole(t *testing.T) {
