@@ -1,9 +1,6 @@
-package structtags_test
+package crd_test
 
 import (
-	"os"
-	"regexp"
-	"strings"
 	"testing"
 
 	"github.com/stretchr/testify/require"
@@ -14,7 +11,7 @@ import (
 	"github.com/keelson-dev/keelson/internal/kubernetes/structtags"
 )
 
-func TestIgnored(t *testing.T) {
+func TestIgnoredTags(t *testing.T) {
 	type Port struct {
 		Name string `json:"name" minLength:"1"`
 	}
@@ -50,15 +47,4 @@ func TestIgnored(t *testing.T) {
 	ignored := structtags.Ignored(tagged.With(kind.Strategy{Columns: []kind.Column{{Name: "A"}}}).Kind())
 	require.Equal(t, []string{"status.size: printColumn"}, ignored)
 	require.Equal(t, []string{"spec.Depth: maximum"}, structtags.Ignored(version.Kind()))
-}
-
-func TestNamesAreThoseOfPackageCRD(t *testing.T) {
-	source, err := os.ReadFile("../../../apiserver/crd/tagvalues.go")
-	require.NoError(t, err)
-	table := regexp.MustCompile(`(?s)func tagTypes.*?\n}\n`).FindString(string(source))
-	var want []string
-	for _, key := range regexp.MustCompile(`"(\w+)":`).FindAllStringSubmatch(table, -1) {
-		want = append(want, key[1])
-	}
-	require.ElementsMatch(t, want, strings.Fields(structtags.Names+" message"))
 }

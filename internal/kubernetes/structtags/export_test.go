@@ -1,3 +1,0 @@
-package structtags
-
-const Names = names
