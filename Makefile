@@ -1,7 +1,12 @@
 # Shortcuts for contributors. CONTRIBUTING.md says when to use which.
 MODULES := . compat bench examples/wasm s3backup
 
-.PHONY: check test lint exports ci
+.PHONY: changed check test lint exports ci
+
+# The tests of the changed packages, and the black-box suites that belong to them. BASE is the commit to compare with, by default
+# origin/main, and TESTFLAGS has flags for go test. Vet is left to "check", and linking is faster without debugging information.
+changed:
+	go run ./.ci/changed -base "$(BASE)" -- -vet=off -ldflags='-s -w' $(TESTFLAGS)
 
 # The quick checks, without root: format, the list of exported names, vet, import rules, the manual and the root package.
 check:

@@ -1,0 +1,61 @@
+package main
+
+import (
+	"slices"
+	"strings"
+)
+
+// These two suites belong to files of a type, wherever they are.
+const (
+	layers = "internal/tests/layers" // Go files
+	manual = "internal/tests/manual" // Markdown files
+)
+
+// suites lists, for each package with black-box tests of other packages, the packages that it tests. A name that ends in "/..." includes
+// the packages below it. A package that has neither tests nor a suite is tested by its importers.
+var suites = map[string][]string{
+	"internal/tests/sets": {
+		"internal/unit/unitset", "internal/unit/matching", "internal/unit/evidence", "internal/unit/placement", "internal/unit/restart",
+		"internal/cluster/agents/...",
+	},
+	"internal/tests/outages": {
+		"gateway", "internal/adminapi/problems", "internal/agentapi/gatewayapi", "internal/cluster/gateways", "internal/conn/tunnel",
+	},
+	"internal/tests/controllers": {
+		"controller", "controller/accounttoken", "controller/bootstraptoken", "controller/certificate", "controller/clusterinfo",
+		"controller/clusterroleaggregation", "controller/cron", "controller/devicetaint", "controller/disruption",
+		"controller/ephemeralvolume", "controller/fixture", "controller/localvolume", "controller/resourceclaim",
+		"controller/resourcequota", "controller/servicerange", "controller/storagemigration", "controller/trustbundle",
+		"controller/volumeprotection",
+	},
+	"internal/tests/volumes": {
+		"controller/volumeattachment", "controller/volumebinding", "controller/volumedriver", "kubelet/csi/...", "kubelet/volume",
+	},
+	"internal/tests/e2e":        {".", "internal/cluster", "internal/cluster/systemobjects", "internal/node/nodebootstrap"},
+	"internal/tests/bugcorpus":  {"controller/controllertest/internal/explore", "controller/controllertest/internal/vary"},
+	"agent":                     {"agent/internal/...", "internal/agentapi", "internal/cluster/agents/...", "internal/unit/datacopy"},
+	"apiserver":                 {"apiserver/internal/...", "apiserver/builtin", "apiserver/fieldmanager"},
+	"cli":                       {"cli/internal/..."},
+	"container":                 {"container/internal/..."},
+	"controller/controllertest": {"controller/controllertest/internal/..."},
+	"controlplane":              {"internal/cluster", "internal/cluster/backup", "internal/cluster/membership", "internal/assembly"},
+	"gateway":                   {"internal/cluster/gateways", "internal/unit/evidence"},
+	"kubelet":                   {"kubelet/internal/...", "kubelet/probe", "kubelet/volume"},
+	"scheduler":                 {"scheduler/internal/...", "scheduler/plugins"},
+	"store":                     {"store/internal/..."},
+}
+
+func suitesOf(pkg string) []string {
+	var found []string
+	for suite, patterns := range suites {
+		if slices.ContainsFunc(patterns, func(pattern string) bool { return matches(pattern, pkg) }) {
+			found = append(found, suite)
+		}
+	}
+	return found
+}
+
+func matches(pattern, pkg string) bool {
+	base, recursive := strings.CutSuffix(pattern, "/...")
+	return pkg == base || (recursive && strings.HasPrefix(pkg, base+"/"))
+}
