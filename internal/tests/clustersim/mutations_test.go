@@ -14,6 +14,8 @@ import (
 	"testing"
 
 	"github.com/stretchr/testify/require"
+
+	"github.com/keelson-dev/keelson/internal/tests/testenv"
 )
 
 var runMutations = flag.Bool("mutations", false, "check that the simulation finds known bugs (compiles the cluster once for each)")
@@ -223,12 +225,18 @@ var mutations = []mutation{
 
 // TestMutations always checks that the edits still apply. With -mutations, it checks that the simulation finds each bug.
 func TestMutations(t *testing.T) {
+	var all mutation
+	for _, m := range mutations {
+		all.edits = append(all.edits, m.edits...)
+	}
+	all.overlay(t, testenv.OverlayDir(t))
+	if !*runMutations {
+		return
+	}
+
 	for _, m := range mutations {
 		t.Run(m.name, func(t *testing.T) {
-			overlay := m.overlay(t)
-			if !*runMutations {
-				return
-			}
+			overlay := m.overlay(t, t.TempDir())
 			binary := filepath.Join(t.TempDir(), "simulation.test")
 			out, err := exec.CommandContext(t.Context(), "go", "test", "-c", "-vet=off", "-overlay", overlay, "-o", binary, ".").CombinedOutput()
 			require.NoError(t, err, "%s", out)
@@ -246,9 +254,9 @@ func TestMutations(t *testing.T) {
 	}
 }
 
-// overlay writes the edited files, and returns the path of the overlay that lists them.
-func (m mutation) overlay(t *testing.T) string {
-	dir, replace := t.TempDir(), map[string]string{}
+// overlay writes the edited files to a directory, and returns the path of the overlay that lists them.
+func (m mutation) overlay(t *testing.T, dir string) string {
+	replace := map[string]string{}
 	for i, e := range m.edits {
 		original, err := filepath.Abs(filepath.Join("..", "..", "..", e.file))
 		require.NoError(t, err)

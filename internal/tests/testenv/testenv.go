@@ -27,6 +27,21 @@ func Size[T any](_ testing.TB, short, long T) T {
 	return short
 }
 
+// OverlayDir returns an empty directory for an overlay.json of go build and its files. If KEELSON_OVERLAYS names a directory, it is below
+// that and outlives the test, so that .ci/run can check the types of code that only the nightly run compiles.
+func OverlayDir(t testing.TB) string {
+	t.Helper()
+	parent := os.Getenv("KEELSON_OVERLAYS")
+	if parent == "" {
+		return t.TempDir()
+	}
+	dir, err := os.MkdirTemp(parent, "")
+	if err != nil {
+		t.Fatal(err)
+	}
+	return dir
+}
+
 // RaceDetector reports whether this binary was built with -race.
 func RaceDetector() bool {
 	info, ok := debug.ReadBuildInfo()

@@ -170,7 +170,7 @@ func TestHolesCostNothing(t *testing.T) {
 	require.NoError(t, err)
 	info, err := os.Stat(filepath.Join(copied, "disk"))
 	require.NoError(t, err)
-	require.EqualValues(t, 1<<40, info.Size())
+	require.EqualValues(t, int64(1<<40), info.Size())
 }
 
 func TestAFileWithTooManyHolesKeepsThem(t *testing.T) {

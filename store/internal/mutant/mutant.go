@@ -29,8 +29,8 @@ func Bug() string { return os.Getenv(variable) }
 // Tests are a package's tests, compiled with its bugs.
 type Tests struct{ binary string }
 
-// Apply returns the edited files of the package in the current directory, by name. It fails if an edit no longer matches the code.
-func Apply(t testing.TB, edits []Edit) map[string]string {
+// apply returns the edited files of the package in the current directory, by name.
+func apply(t testing.TB, edits []Edit) map[string]string {
 	t.Helper()
 	files := map[string]string{}
 	for _, e := range edits {
@@ -46,20 +46,19 @@ func Apply(t testing.TB, edits []Edit) map[string]string {
 	return files
 }
 
-// Build compiles the tests of the package in the current directory. Unless with is empty, it is a directory of additional Go files that the
-// edits need.
-func Build(t testing.TB, with string, edits []Edit) Tests {
+// Overlay writes to the directory out an overlay of go build that edits the package in the current directory, and returns its path. It
+// fails if an edit no longer matches the code. Unless with is empty, it is a directory of additional Go files that the edits need.
+func Overlay(t testing.TB, out, with string, edits []Edit) string {
 	t.Helper()
 	dir, err := os.Getwd()
 	require.NoError(t, err)
-	out := t.TempDir()
 	replaced := map[string]string{}
 	put := func(name, text string) {
 		path := filepath.Join(out, fmt.Sprint(len(replaced), ".go"))
 		require.NoError(t, os.WriteFile(path, []byte(text), 0o600))
 		replaced[filepath.Join(dir, name)] = path
 	}
-	for name, text := range Apply(t, edits) {
+	for name, text := range apply(t, edits) {
 		put(name, text)
 	}
 	put("mutant_bug.go", fmt.Sprintf("package %s\n\nimport \"os\"\n\nvar wanted = os.Getenv(%q)\n\nfunc bug(name string) bool { return name == wanted }\n",
@@ -74,8 +73,16 @@ func Build(t testing.TB, with string, edits []Edit) Tests {
 	}
 	overlay, err := json.Marshal(map[string]any{"Replace": replaced})
 	require.NoError(t, err)
-	path, binary := filepath.Join(out, "overlay.json"), filepath.Join(out, "mutant.test")
+	path := filepath.Join(out, "overlay.json")
 	require.NoError(t, os.WriteFile(path, overlay, 0o600))
+	return path
+}
+
+// Build compiles the tests of the package in the current directory, with an [Overlay].
+func Build(t testing.TB, with string, edits []Edit) Tests {
+	t.Helper()
+	out := t.TempDir()
+	path, binary := Overlay(t, out, with, edits), filepath.Join(out, "mutant.test")
 	said, err := exec.CommandContext(t.Context(), "go", "test", "-c", "-vet=off", "-overlay="+path, "-o", binary, ".").CombinedOutput()
 	require.NoError(t, err, "%s", said)
 	return Tests{binary}

@@ -28,7 +28,7 @@ var knownBugs = []mutant.Edit{
 	} else if err := newest.file.sync(); err != nil {`},
 }
 
-func TestKnownBugsApply(t *testing.T) { mutant.Apply(t, knownBugs) }
+func TestKnownBugsApply(t *testing.T) { mutant.Overlay(t, testenv.OverlayDir(t), "", knownBugs) }
 
 // TestCatches puts known bugs back, one at a time, and cuts the power until one of them shows.
 func TestCatches(t *testing.T) {
