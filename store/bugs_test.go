@@ -149,7 +149,9 @@ var simBugs = []simBug{
 	{bug: bugForgetsVote},
 }
 
-func TestKnownBugsApply(t *testing.T) { mutant.Overlay(t, testenv.OverlayDir(t), "testdata/bugs", knownBugs) }
+func TestKnownBugsApply(t *testing.T) {
+	mutant.Overlay(t, testenv.OverlayDir(t), "testdata/bugs", knownBugs)
+}
 
 // TestSimulationCatches reintroduces known bugs, one at a time, and runs schedules until one of them detects the bug.
 func TestSimulationCatches(t *testing.T) {
