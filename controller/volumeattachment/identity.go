@@ -154,14 +154,15 @@ func (r *reconciler) attachmentsOf(key controller.Key, s *state) []*storagev1.Vo
 	return out
 }
 
-// held reports whether a pod on an attachment's node uses the volume through a claim whose PersistentVolume is missing or is
-// not bound to it, as while that object is being replaced.
+// held reports whether a pod on an attachment's node uses the volume, even if its claim or the claim's PersistentVolume is missing or
+// unbound, as while such an object is being replaced.
 func (r *reconciler) held(a *storagev1.VolumeAttachment) bool {
 	return slices.ContainsFunc(r.placed.On(a.Spec.NodeName), func(p *corev1.Pod) bool {
 		return uses(p) && slices.ContainsFunc(p.Spec.Volumes, func(vol corev1.Volume) bool {
-			c, ok := r.claims.Get(p.Namespace, controller.ClaimOf(p, &vol))
+			claim := controller.ClaimOf(p, &vol)
+			c, ok := r.claims.Get(p.Namespace, claim)
 			if !ok || c.Spec.VolumeName == "" {
-				return false
+				return a.Status.Attached && wasBound(r.source(a), p.Namespace, claim)
 			}
 			v, ok := r.volumes.Get("", c.Spec.VolumeName)
 			if !ok {
@@ -170,4 +171,12 @@ func (r *reconciler) held(a *storagev1.VolumeAttachment) bool {
 			return a.Status.Attached && v.Spec.CSI != nil && isFor(a, nameOf(v))
 		})
 	})
+}
+
+// wasBound reports whether a PersistentVolume, which may be nil, refers to a claim of that name.
+func wasBound(v *corev1.PersistentVolume, namespace, claim string) bool {
+	if v == nil || v.Spec.ClaimRef == nil {
+		return false
+	}
+	return v.Spec.ClaimRef.Namespace == namespace && v.Spec.ClaimRef.Name == claim
 }

@@ -25,11 +25,11 @@ type state struct {
 	pods      []*corev1.Pod           // scheduled pods that use the volume; none if it need not be attached
 	attached  []*storagev1.VolumeAttachment
 	nodes     map[string]*corev1.Node // the existing nodes that have its pods or attachments, or list it
-	idle      map[string]time.Time    // since when no pod on a node has used it
+	idle      map[string]time.Time    // that of the previous decision
 
 	through map[types.UID]*corev1.PersistentVolume // the object through which each pod uses it
-	held    map[string]bool                        // nodes that keep it for a pod whose PersistentVolume is missing or unbound
-	stuck   map[string]bool                        // nodes whose attachment can never succeed, since its PersistentVolume is gone
+	held    map[string]bool                        // nodes that keep it for a pod whose claim or PersistentVolume is missing or unbound
+	doomed  map[string]bool                        // nodes whose attachment can never succeed, since its PersistentVolume is gone
 }
 
 // decision lists the actions for one volume.
@@ -40,25 +40,28 @@ type decision struct {
 	list   []string                      // nodes whose status lacks it
 	unlist []string                      // nodes whose status wrongly lists it
 	refuse map[*corev1.Pod]string        // pods that have to wait, and why
+	idle   map[string]time.Time          // since when no pod has needed the attachment to a node
 	after  time.Duration                 // when to requeue; 0 waits for a change
 }
 
 // decide computes the actions for a volume. It is a pure function.
 func decide(s *state, now time.Time) decision {
-	d := decision{force: map[string]bool{}, refuse: map[*corev1.Pod]string{}}
+	d := decision{force: map[string]bool{}, refuse: map[*corev1.Pod]string{}, idle: map[string]time.Time{}}
+
+	// A pod uses the volume even if its Node is deleted, which stops neither the machine nor the pod.
 	users := map[string][]*corev1.Pod{}
 	for _, p := range s.pods {
-		if s.nodes[p.Spec.NodeName] != nil {
-			users[p.Spec.NodeName] = append(users[p.Spec.NodeName], p)
-		}
+		users[p.Spec.NodeName] = append(users[p.Spec.NodeName], p)
 	}
+
 	has := map[string]*storagev1.VolumeAttachment{}
 	for _, a := range s.attached {
 		node := a.Spec.NodeName
 		has[node] = a
 		switch {
 		case a.DeletionTimestamp != nil:
-		case s.stuck[node]: // It was never attached, so it is not mounted. The next one refers to a PersistentVolume that exists.
+		case s.doomed[node] && len(users[node]) > 0:
+			// It was never attached, so it is not mounted. The next one refers to a PersistentVolume that exists.
 			d.force[node] = true
 			d.detach = append(d.detach, a)
 		case len(users[node]) == 0 && !s.held[node]:
@@ -82,6 +85,9 @@ func decide(s *state, now time.Time) decision {
 
 // leave decides about an attachment that no pod needs.
 func (d *decision) leave(s *state, a *storagev1.VolumeAttachment, now time.Time) {
+	since := cmp.Or(s.idle[a.Spec.NodeName], now)
+	d.idle[a.Spec.NodeName] = since
+
 	node := s.nodes[a.Spec.NodeName]
 	switch {
 	case node != nil && outOfService(node):
@@ -90,7 +96,7 @@ func (d *decision) leave(s *state, a *storagev1.VolumeAttachment, now time.Time)
 	case node != nil && controller.NodeReady(node):
 		return // the kubelet will unmount it and report that
 	default:
-		if left := patience - now.Sub(s.idle[a.Spec.NodeName]); left > 0 {
+		if left := patience - now.Sub(since); left > 0 {
 			if d.after == 0 || left < d.after {
 				d.after = left
 			}
@@ -109,7 +115,7 @@ func outOfService(n *corev1.Node) bool {
 func (d *decision) arrive(s *state, users map[string][]*corev1.Pod, has map[string]*storagev1.VolumeAttachment) {
 	var wanting []string
 	for node := range users {
-		if has[node] == nil {
+		if has[node] == nil && s.nodes[node] != nil {
 			wanting = append(wanting, node)
 		}
 	}

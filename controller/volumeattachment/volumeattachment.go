@@ -41,7 +41,7 @@ type reconciler struct {
 	recorder    *controller.Recorder
 
 	mu     sync.Mutex
-	memory map[corev1.UniqueVolumeName]memory // by volume
+	memory map[controller.Key]memory
 }
 
 // memory is the state that no API object records.
@@ -59,7 +59,7 @@ func New(m *controller.Manager) error {
 		client: m.Client(), volumes: controller.InformerFor(m, kind.PersistentVolume), claims: controller.InformerFor(m, kind.PersistentVolumeClaim),
 		pods: controller.InformerFor(m, kind.Pod), nodes: controller.InformerFor(m, kind.Node), drivers: controller.InformerFor(m, kind.CSIDriver),
 		attachments: controller.InformerFor(m, kind.VolumeAttachment), recorder: m.Recorder("attachdetach-controller"),
-		memory: map[corev1.UniqueVolumeName]memory{},
+		memory: map[controller.Key]memory{},
 	}
 	placed, err := controller.PlacedIn(r.pods)
 	err = errors.Join(err, r.pods.AddIndex(byClaim, func(p *corev1.Pod) []string {
@@ -115,18 +115,25 @@ func (r *reconciler) volumesOf(p *corev1.Pod) []controller.Key {
 		if name := controller.ClaimOf(p, &p.Spec.Volumes[i]); name != "" {
 			if c, ok := r.claims.Get(p.Namespace, name); ok {
 				keys = append(keys, r.keysOfClaim(c)...)
+			} else { // the pod may hold an attachment
+				keys = append(keys, r.attachedTo(p.Spec.NodeName)...)
 			}
 		}
 	}
 	return keys
 }
 
-// on returns the keys of the volumes that a node has or needs.
-func (r *reconciler) on(n *corev1.Node) []controller.Key {
-	var keys []controller.Key
-	for _, a := range r.attachments.ByIndex(byNode, n.Name) {
+// attachedTo returns the keys of a node's attachments.
+func (r *reconciler) attachedTo(node string) (keys []controller.Key) {
+	for _, a := range r.attachments.ByIndex(byNode, node) {
 		keys = append(keys, r.keysOfAttachment(a)...)
 	}
+	return keys
+}
+
+// on returns the keys of the volumes that a node has or needs.
+func (r *reconciler) on(n *corev1.Node) []controller.Key {
+	keys := r.attachedTo(n.Name)
 	for _, p := range r.placed.On(n.Name) {
 		keys = append(keys, r.volumesOf(p)...)
 	}
@@ -151,10 +158,15 @@ func (r *reconciler) of(d *storagev1.CSIDriver) []controller.Key {
 
 // Reconcile implements controller.Reconciler for a driver's volume, or for a stray attachment.
 func (r *reconciler) Reconcile(ctx context.Context, key controller.Key) (controller.Result, error) {
-	now := time.Now()
-	s := r.state(key, now)
-	d := decide(s, now)
-	r.tell(s, &d)
+	r.mu.Lock()
+	old := r.memory[key]
+	r.mu.Unlock()
+
+	s := r.state(key)
+	s.idle = old.idle
+	d := decide(s, time.Now())
+	r.remember(key, memory{idle: d.idle, told: r.tell(s, &d, old.told)})
+
 	var errs []error
 	for _, node := range d.unlist {
 		errs = append(errs, r.unlist(ctx, node, func(name corev1.UniqueVolumeName) bool { return name == s.name }, true))
@@ -172,15 +184,24 @@ func (r *reconciler) Reconcile(ctx context.Context, key controller.Key) (control
 	return controller.Result{RequeueAfter: d.after}, errors.Join(errs...)
 }
 
-func (r *reconciler) state(key controller.Key, now time.Time) *state {
+func (r *reconciler) remember(key controller.Key, m memory) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if r.memory[key] = m; len(m.idle)+len(m.told) == 0 {
+		delete(r.memory, key)
+	}
+}
+
+// state reads the caches. It decides nothing.
+func (r *reconciler) state(key controller.Key) *state {
 	s := &state{
 		name: corev1.UniqueVolumeName(key.Name), through: map[types.UID]*corev1.PersistentVolume{}, nodes: map[string]*corev1.Node{},
-		idle: map[string]time.Time{}, held: map[string]bool{}, stuck: map[string]bool{},
+		held: map[string]bool{}, doomed: map[string]bool{},
 	}
 	for _, n := range r.nodes.ByIndex(byListed, key.Name) {
 		s.nodes[n.Name] = n
 	}
-	busy := map[string]bool{}
+	hasPod := map[string]bool{}
 	for _, v := range r.volumes.ByIndex(byHandle, key.Name) {
 		for _, p := range r.users(v) {
 			if s.through[p.UID] == nil {
@@ -188,7 +209,7 @@ func (r *reconciler) state(key controller.Key, now time.Time) *state {
 				s.pods = append(s.pods, p)
 			}
 			s.exclusive = s.exclusive || exclusive(v)
-			busy[p.Spec.NodeName] = true
+			hasPod[p.Spec.NodeName] = true
 			if n, ok := r.nodes.Get("", p.Spec.NodeName); ok {
 				s.nodes[n.Name] = n
 			}
@@ -200,23 +221,8 @@ func (r *reconciler) state(key controller.Key, now time.Time) *state {
 		if n, ok := r.nodes.Get("", node); ok {
 			s.nodes[node] = n
 		}
-		s.stuck[node] = busy[node] && !a.Status.Attached && r.source(a) == nil
-		s.held[node] = !busy[node] && r.held(a)
-		if !busy[node] && !s.held[node] {
-			s.idle[node] = now
-		}
-	}
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	old := r.memory[s.name]
-	for node := range s.idle {
-		if since, ok := old.idle[node]; ok {
-			s.idle[node] = since
-		}
-	}
-	r.memory[s.name] = memory{idle: s.idle, told: old.told}
-	if len(s.attached)+len(s.pods) == 0 {
-		delete(r.memory, s.name)
+		s.doomed[node] = !a.Status.Attached && r.source(a) == nil
+		s.held[node] = !hasPod[node] && r.held(a) // which reads all pods of the node
 	}
 	return s
 }
@@ -248,8 +254,8 @@ func (r *reconciler) users(v *corev1.PersistentVolume) []*corev1.Pod {
 	})
 }
 
-// tell records an event for each waiting pod, once for each reason.
-func (r *reconciler) tell(s *state, d *decision) {
+// tell records an event for each waiting pod, unless old has its reason. It returns the current reasons.
+func (r *reconciler) tell(s *state, d *decision, old map[types.UID]string) map[types.UID]string {
 	told := map[types.UID]string{}
 	messages := map[*corev1.Pod]string{}
 	for p, why := range d.refuse {
@@ -265,18 +271,12 @@ func (r *reconciler) tell(s *state, d *decision) {
 			}
 		}
 	}
-	r.mu.Lock()
-	m := r.memory[s.name]
-	old := m.told
-	if m.told = told; len(s.pods) > 0 {
-		r.memory[s.name] = m
-	}
-	r.mu.Unlock()
 	for p, message := range messages {
 		if old[p.UID] != told[p.UID] {
 			r.recorder.Event(p, corev1.EventTypeWarning, "FailedAttachVolume", "%s", message)
 		}
 	}
+	return told
 }
 
 func (r *reconciler) attach(ctx context.Context, v *corev1.PersistentVolume, node string) error {
