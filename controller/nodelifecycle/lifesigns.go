@@ -55,11 +55,14 @@ func renewed(l *coordinationv1.Lease) time.Time {
 	return l.Spec.RenewTime.Time
 }
 
-// last is the last sign of life of a node.
+// last is the last sign of life of a node. The informer shows a new node before it calls nodeChanged, so an unknown one has just appeared.
 func (l *lifeSigns) last(name string) time.Time {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	at := l.nodes[name]
+	at, known := l.nodes[name]
+	if !known {
+		return time.Now()
+	}
 	if lease := l.leases[name]; lease.After(at) {
 		at = lease
 	}
