@@ -35,10 +35,12 @@ func (a *applier) declared(ctx context.Context, o manifestObject, live kind.Inst
 		return d, err
 	}
 	var last declaration
-	if _, err := a.load(ctx, o.declarationKey(), &last); err != nil {
+	found, err := a.load(ctx, o.declarationKey(), &last)
+	if err != nil {
 		return d, err
 	}
-	recorded := last.UID == d.UID
+	isReplacement := isRBAC(o.kind) && live.GetLabels()[manifestLabel] == "true" // as after kubectl replace --force
+	recorded := found && (last.UID == d.UID || isReplacement)
 	entry, applied := manifestOwner(owners)
 	if recorded {
 		d.APIVersion = last.APIVersion

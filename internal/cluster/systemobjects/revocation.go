@@ -38,7 +38,42 @@ func (a *applier) announce(ctx context.Context) error {
 	if status, err := a.store.Status(ctx); err != nil || (status.Name == "" && !status.Durable) {
 		return err
 	}
-	return a.save(ctx, membersPrefix+cmp.Or(a.store.Name(), store.FirstMember), a.manifest.grants())
+	key := membersPrefix + cmp.Or(a.store.Name(), store.FirstMember)
+	var previous []string
+	_, err := a.load(ctx, key, &previous)
+	if err == nil && len(previous) > 0 {
+		err = a.followReplacements(ctx, previous)
+	}
+	return errors.Join(err, a.save(ctx, key, a.manifest.grants()))
+}
+
+// followReplacements passes the declarations of roles and bindings on to the objects that have replaced them while they were in the
+// manifest. Without the manifest's label, nothing else distinguishes those from later objects with the same names.
+func (a *applier) followReplacements(ctx context.Context, names []string) error {
+	var errs []error
+	for _, k := range grantKinds() {
+		applied, err := a.everApplied(ctx, k)
+		errs = append(errs, err)
+		for _, live := range applied {
+			o := manifestObject{kind: k, namespace: live.GetNamespace(), name: live.GetName()}
+			if !slices.Contains(names, o.String()) {
+				continue
+			}
+			var d declaration
+			found, err := a.load(ctx, o.declarationKey(), &d)
+			if found && d.UID != live.GetUID() {
+				d.UID = live.GetUID()
+				err = a.save(ctx, o.declarationKey(), d)
+			}
+			errs = append(errs, err)
+		}
+	}
+	return errors.Join(errs...)
+}
+
+// grantKinds returns the kinds of bindings and roles, in the order in which they are revoked.
+func grantKinds() []*kind.Kind {
+	return []*kind.Kind{kind.ClusterRoleBinding.Kind(), kind.RoleBinding.Kind(), kind.ClusterRole.Kind(), kind.Role.Kind()}
 }
 
 // newRevocationTask returns a task that repeats revokeRemoved for as long as it waits for another member. It begins after the first attempt
@@ -65,7 +100,7 @@ func (a *applier) newRevocationTask(apply *task) *task {
 func (a *applier) revokeRemoved(ctx context.Context) error {
 	var errs []error
 	own, waiting := a.manifest.grants(), map[string][]string{}
-	for _, k := range []*kind.Kind{kind.ClusterRoleBinding.Kind(), kind.RoleBinding.Kind(), kind.ClusterRole.Kind(), kind.Role.Kind()} {
+	for _, k := range grantKinds() {
 		applied, err := a.everApplied(ctx, k)
 		if err != nil {
 			errs = append(errs, fmt.Errorf("%s: %w", k, err))
