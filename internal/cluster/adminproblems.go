@@ -45,7 +45,7 @@ func (c *Core) serveProblems(_ http.ResponseWriter, r *http.Request, user authn.
 	}
 	list, err := c.listProblems(ctx, problems.Query{Object: object, Refresh: values.Has("refresh")})
 	list.Current = slices.DeleteFunc(list.Current, func(p adminapi.Problem) bool {
-		qualifiesList := p.Cause == problems.NoQuorum || p.Cause == problems.ControllersUnreachable
+		qualifiesList := p.Cause == problems.NoQuorum || p.Cause == problems.ControllersUnreachable || p.Cause == problems.ListOutdated
 		if qualifiesList || v.sees(ctx, p.Object) {
 			return false
 		}

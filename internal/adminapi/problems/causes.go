@@ -14,6 +14,7 @@ import (
 const (
 	NoQuorum               = "NoQuorum"
 	ControllersUnreachable = "ControllersUnreachable"
+	ListOutdated           = "ListOutdated"
 	MemberUnhealthy        = "MemberUnhealthy"
 	MemberBehind           = "MemberBehind"
 	MemberWouldFound       = "MemberWouldFound"
@@ -91,6 +92,7 @@ var causes = map[string]cause{
 	NoQuorum: failure(`start or reconnect the other members; if they are permanently lost, stop this one and run "member recover"`),
 	ControllersUnreachable: failure(
 		"wait a minute for another member to take over; if none does, check the members' logs and the network between them"),
+	ListOutdated:     failure("check the CPU, the disk and the log output of the member that runs the controllers, or restart it"),
 	MemberUnhealthy:  failure("check its log, disk and network"),
 	MemberBehind:     warning("wait for it; if that lasts, check its disk and network"),
 	MemberWouldFound: notice("add --join with another member's URL to the member's flags, and restart it"),

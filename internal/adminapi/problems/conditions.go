@@ -28,7 +28,12 @@ var restingReasons = strings.Fields(`Asleep Sleeping Suspended Stopped ScaledToZ
 
 // judgeConditions follows the Kubernetes API conventions and kstatus. An object that has ended has a result, and no problem.
 func judgeConditions(object adminapi.ProblemObject, conditions []condition) []finding {
-	conditions = slices.DeleteFunc(slices.Clone(conditions), func(c condition) bool { return c.isRolledOut() || c.isLeftOver(conditions) })
+	var latest int64
+	for _, c := range conditions {
+		latest = max(latest, c.ObservedGeneration)
+	}
+	conditions = slices.DeleteFunc(slices.Clone(conditions), func(c condition) bool { return c.isRolledOut() || c.isLeftOver(latest) })
+
 	isTrue := func(types ...string) int {
 		return slices.IndexFunc(conditions, func(c condition) bool { return c.Status == "True" && slices.Contains(types, c.Type) })
 	}
@@ -63,9 +68,8 @@ func (c condition) isRolledOut() bool {
 }
 
 // isLeftOver reports whether the controller has since reported on a later spec, without c.
-func (c condition) isLeftOver(all []condition) bool {
-	isLater := func(other condition) bool { return other.ObservedGeneration > c.ObservedGeneration }
-	return c.ObservedGeneration != 0 && slices.ContainsFunc(all, isLater)
+func (c condition) isLeftOver(latest int64) bool {
+	return c.ObservedGeneration != 0 && c.ObservedGeneration < latest
 }
 
 func (c condition) isUnwell() bool {

@@ -41,20 +41,25 @@ func (k *Keeper) followCustomKinds(ctx context.Context) {
 			k.custom.followed[id] = k.follow(ctx, each)
 		}
 	}
+
+	stopped := map[*source]bool{}
 	for id, f := range k.custom.followed {
-		if served[id] {
-			continue
+		if !served[id] {
+			f.stop()
+			delete(k.custom.followed, id)
+			f.source.table, stopped[f.source] = &listing{}, true
 		}
-		f.stop()
-		delete(k.custom.followed, id)
-		f.source.table = &listing{}
-		k.changeMu.Lock()
-		for scope := range k.ledger.scopes { // only run changes them
-			if scope.source == f.source {
-				k.changed[scope] = true
-			}
+	}
+	if len(stopped) == 0 {
+		return
+	}
+
+	k.changeMu.Lock()
+	defer k.changeMu.Unlock()
+	for scope := range k.ledger.scopes { // only run changes them
+		if stopped[scope.source] {
+			k.changed[scope] = true
 		}
-		k.changeMu.Unlock()
 	}
 }
 

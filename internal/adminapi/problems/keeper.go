@@ -186,6 +186,7 @@ const (
 )
 
 func (k *Keeper) round(ctx context.Context, e extent) {
+	began := time.Now()
 	k.followCustomKinds(ctx)
 	var facts Facts
 	findings, whole := map[ref][]finding{}, e != partialRound
@@ -209,7 +210,15 @@ func (k *Keeper) round(ctx context.Context, e extent) {
 	for r := range k.takeDue(whole) {
 		findings[r] = k.judge(r, now)
 	}
+	k.sources.round = newRoundCache()
+
 	k.mu.Lock()
+	if whole {
+		if !k.cfg.OnDemand {
+			k.ledger.recordDelay(time.Now())
+		}
+		k.ledger.renewed = began
+	}
 	for scope, each := range findings {
 		k.ledger.record(scope, each, now)
 	}
@@ -283,11 +292,17 @@ func (k *Keeper) List(ctx context.Context, q Query) (adminapi.ProblemList, error
 	}
 	k.mu.Lock()
 	current, ended := k.ledger.current(), k.ledger.recent(time.Now())
+	outdated, isOutdated := k.ledger.outdated(time.Now())
 	k.mu.Unlock()
+
+	if isOutdated {
+		at, _ := slices.BinarySearchFunc(current, outdated, compare)
+		current = slices.Insert(slices.Clone(current), at, outdated)
+	}
 	return q.Select(current, ended), ctx.Err()
 }
 
-// refresh waits for a whole round. If that takes too long, the previous round's result is used.
+// refresh waits for a whole round. If that takes too long, the previous round's result is used, which may be outdated.
 func (k *Keeper) refresh(ctx context.Context) {
 	ctx, cancel := context.WithTimeout(ctx, refreshTimeout)
 	defer cancel()

@@ -16,6 +16,9 @@ const never time.Duration = math.MaxInt64
 // postponed is the patience of a finding that does not become a problem now, but remains one if it is.
 const postponed = never - 1
 
+// maxAge is how long a list counts as current: three whole rounds.
+const maxAge = 6 * roundInterval
+
 // resumeTime is how long after a change of leader a finding continues the previous leader's problem. A reconcile needs that long to hang.
 const resumeTime = 75 * time.Second
 
@@ -61,6 +64,7 @@ type ledger struct {
 	sorted  []adminapi.Problem // the current problems; nil after a change
 
 	started   time.Time
+	renewed   time.Time            // when the last whole round that has finished began
 	ended     []entry              // the latest first
 	inherited map[key]entry        // current under the previous leader, and not yet found again; Ended is the change of leader
 	outages   map[string]time.Time // the beginning of the last one that was recorded, by member
@@ -72,7 +76,7 @@ type ledger struct {
 func newLedger(h history, now time.Time) *ledger {
 	l := &ledger{
 		scopes: map[ref]map[key]*entry{}, pending: map[*entry]bool{}, counts: map[string]int{},
-		started: now, ended: h.Ended, inherited: map[key]entry{}, outages: map[string]time.Time{},
+		started: now, renewed: now, ended: h.Ended, inherited: map[key]entry{}, outages: map[string]time.Time{},
 	}
 	for _, e := range h.Current {
 		e.Ended = cmp.Or(e.Ended, now) // an earlier change of leader may have set it
@@ -191,6 +195,23 @@ func (l *ledger) recordOutage(member string, o Outage) {
 	l.note(e)
 	e.Ended = o.Ended
 	l.note(e)
+}
+
+// outdated returns the problem of a list that has not been renewed in time. Readers ask for it, since no round can report its own delay.
+func (l *ledger) outdated(now time.Time) (_ adminapi.Problem, isOutdated bool) {
+	f := found(ListOutdated, cluster, "the list of problems has not been renewed since "+timestamp(l.renewed)+", so it may be incomplete")
+	f.Since = l.renewed.Add(maxAge)
+	return f.Problem, now.After(f.Since)
+}
+
+// recordDelay adds the time for which the list has been outdated afterwards, if there was any.
+func (l *ledger) recordDelay(now time.Time) {
+	if p, isOutdated := l.outdated(now); isOutdated {
+		e := entry{Problem: p}
+		l.note(e)
+		e.Ended = now
+		l.note(e)
+	}
 }
 
 // current returns the problems in the order of a list. The caller must not change them.

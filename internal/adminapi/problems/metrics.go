@@ -2,6 +2,7 @@ package problems
 
 import (
 	"maps"
+	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
 )
@@ -24,6 +25,9 @@ func (c *collector) Describe(out chan<- *prometheus.Desc) { out <- c.desc }
 func (c *collector) Collect(out chan<- prometheus.Metric) {
 	c.keeper.mu.Lock()
 	counts := maps.Clone(c.keeper.ledger.counts)
+	if _, isOutdated := c.keeper.ledger.outdated(time.Now()); isOutdated && !c.keeper.cfg.OnDemand {
+		counts[ListOutdated] = 1
+	}
 	c.keeper.mu.Unlock()
 	for name, each := range causes {
 		out <- prometheus.MustNewConstMetric(c.desc, prometheus.GaugeValue, float64(counts[name]), name, string(each.severity))

@@ -100,6 +100,26 @@ type sources struct {
 	units    map[string]*unitSources // by resource
 	records  *source                 // of lasting data; nil without units
 	drains   *source                 // nil without machines
+
+	round roundCache
+}
+
+// roundCache holds what the judges of many objects derive from the same other objects. Without it, a round would cost the product of the
+// two. It is valid for one round.
+type roundCache struct {
+	stopping map[string]*stoppingUnits // by namespace
+	sets     map[types.UID]*anySet
+}
+
+func newRoundCache() roundCache {
+	return roundCache{stopping: map[string]*stoppingUnits{}, sets: map[types.UID]*anySet{}}
+}
+
+func (c roundCache) asSet(obj kind.Instance) *anySet {
+	if c.sets[obj.GetUID()] == nil {
+		c.sets[obj.GetUID()] = asSet(obj)
+	}
+	return c.sets[obj.GetUID()]
 }
 
 // unitSources holds the sources of one kind of units.
@@ -109,7 +129,7 @@ type unitSources struct {
 }
 
 func newSources(kinds Kinds) *sources {
-	s := &sources{units: map[string]*unitSources{}}
+	s := &sources{units: map[string]*unitSources{}, round: newRoundCache()}
 	for _, k := range kinds.Machines {
 		s.addMachines(k)
 	}
@@ -152,7 +172,7 @@ func (s *sources) other(k *kind.Kind) *source {
 		if findings := judgeConditions(refer(k, obj), conditionsOf(obj)); len(findings) > 0 {
 			return findings
 		}
-		return judgeWorkload(refer(k, obj), workloadOf(obj), func() []kind.Instance { return s.stoppingIn(obj.GetNamespace(), now) })
+		return judgeWorkload(refer(k, obj), workloadOf(obj), func() *stoppingUnits { return s.stoppingIn(obj.GetNamespace(), now) })
 	}
 	return other
 }
@@ -315,7 +335,7 @@ func (s *sources) judgeRecord(obj kind.Instance, _ time.Time) []finding {
 		o.shadowed = cmp.Or(u.status(unit).Data(), &agent.DataStatus{}).Created
 	}
 	if obj, exists := u.sets.get(owner.Namespace, record.Set().Name); exists && obj.GetUID() == record.Set().UID {
-		spec := asSet(obj).Spec
+		spec := s.round.asSet(obj).Spec
 		o.holders.HasSet, o.holders.Replicas = true, int(*cmp.Or(spec.Replicas, new(int32(1))))
 		o.perAgent = o.perAgent || spec.PerAgent
 	}

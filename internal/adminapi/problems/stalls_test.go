@@ -20,8 +20,8 @@ func deletedPod(age, grace time.Duration) *corev1.Pod {
 	}}
 }
 
-func returning(objects ...kind.Instance) func() []kind.Instance {
-	return func() []kind.Instance { return objects }
+func returning(objects ...kind.Instance) func() *stoppingUnits {
+	return func() *stoppingUnits { return newStoppingUnits(objects) }
 }
 
 func TestDeletions(t *testing.T) {

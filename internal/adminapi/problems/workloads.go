@@ -3,13 +3,11 @@ package problems
 import (
 	"cmp"
 	"fmt"
-	"slices"
 	"time"
 
 	appsv1 "k8s.io/api/apps/v1"
 	corev1 "k8s.io/api/core/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
-	"k8s.io/apimachinery/pkg/labels"
 
 	"github.com/keelson-dev/keelson/apiserver/kind"
 	"github.com/keelson-dev/keelson/internal/adminapi"
@@ -48,7 +46,7 @@ func workloadOf(obj kind.Instance) workload {
 }
 
 // judgeWorkload reports a workload that lacks ready pods and makes no progress. stopping returns the pods that it may be waiting for.
-func judgeWorkload(object adminapi.ProblemObject, w workload, stopping func() []kind.Instance) []finding {
+func judgeWorkload(object adminapi.ProblemObject, w workload, stopping func() *stoppingUnits) []finding {
 	if w.ready >= w.wanted {
 		return nil
 	}
@@ -56,12 +54,9 @@ func judgeWorkload(object adminapi.ProblemObject, w workload, stopping func() []
 	f := found(ObjectUnhealthy, object, "it makes no progress: "+why).after(w.patience)
 	f.Remedy = `run "explain" for the object and for its pods that are not ready, and correct what that names`
 	f.progress, f.observed = fmt.Sprint(w.ready, w.updated), true
-	if selector, err := metav1.LabelSelectorAsSelector(w.selector); err == nil {
-		isOwn := func(pod kind.Instance) bool { return selector.Matches(labels.Set(pod.GetLabels())) }
-		if slices.ContainsFunc(stopping(), isOwn) {
-			f.progress += " stopping" // the wait for its successor begins afterwards
-			f.patience = postponed
-		}
+	if stopping().anyMatches(w.selector) {
+		f.progress += " stopping" // the wait for its successor begins afterwards
+		f.patience = postponed
 	}
 	return []finding{f.listed("objects that lack pods and make no progress", fmt.Sprintf("%s (%s)", describe(object), why))}
 }

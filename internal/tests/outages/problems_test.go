@@ -28,6 +28,7 @@ var remedies = []struct {
 }{
 	{cause: problems.NoQuorum, quote: "reconnect the other members", provoke: cutOffMember},
 	{cause: problems.ControllersUnreachable, quote: "the network between them", provoke: cutLinkToControllers},
+	{cause: problems.ListOutdated, quote: "the log output", provoke: stallLog},
 	{cause: problems.MemberUnhealthy, quote: `"member remove y"`, provoke: loseMember},
 	{cause: problems.MemberBehind, quote: "check its disk and network", provoke: slowDownMember},
 	{cause: problems.MemberWouldFound, quote: "add --join", provoke: foundCluster},
