@@ -23,8 +23,12 @@ type demand func(args []ref.Val) float64
 // demands has the functions whose work can far exceed what CEL charges for them.
 func demands() map[string]demand {
 	first := func(args []ref.Val) float64 { return deepBytes(args[0]) }
-	pattern := func(args []ref.Val) float64 {
-		return parsed("a regular expression function", float64(footprint.Pattern(textOf(args[1]))))
+	search := func(function string) demand {
+		return func(args []ref.Val) float64 {
+			pattern := textOf(args[1])
+			compiling := parsed("a regular expression function", float64(footprint.Pattern(pattern)))
+			return compiling + searchDemand(function, pattern)(textOf(args[0]))
+		}
 	}
 	version := func(args []ref.Val) float64 { return parsed("a semver function", 128*float64(len(textOf(args[0])))) }
 	return map[string]demand{
@@ -32,7 +36,7 @@ func demands() map[string]demand {
 		"distinct": pairsBytes, "sets.contains": pairsBytes, "sets.equivalent": pairsBytes, "sets.intersects": pairsBytes,
 		"isSorted": first, "sum": first, "min": first, "max": first, "indexOf": first, "lastIndexOf": first,
 		"sort": first, "flatten": first, "unwrapOpt": first, "optional.unwrap": first,
-		"matches": pattern, "find": pattern, "findAll": pattern,
+		"matches": search("matches"), "find": search("find"), "findAll": search("findAll"),
 		"semver": version, "isSemver": version,
 		operators.Add: concatenatedBytes, "cel.@mapInsert": insertedBytes,
 		"replace": replacedBytes, "format": formattedBytes, "join": joinedBytes,

@@ -40,6 +40,26 @@ func TestCallsAreCheckedBeforeTheyRun(t *testing.T) {
 	}
 }
 
+func TestSearchesAreCheckedBeforeTheyRun(t *testing.T) {
+	e, letters := env(t), strings.Repeat("a", 20_000)
+	for _, text := range []string{
+		`a.matches('[a-z]{1,500}!')`,
+		`matches(a, '[a-z]{1,500}!')`,
+		`a.matches('[a-z]{1,500}' + '!' + a.substring(0, 1))`,
+		`a.matches('` + strings.Repeat("[ab]", 1000) + `!')`,
+		`a.find('[a-z]{1,500}!') == ''`,
+		`('-' + a).findAll('[a-z]{1,500}!|-') == []`,
+		`[1, 2, 3, 4, 5, 6, 7, 8, 9, 10].exists(i, a.matches('[a-z]{1,50}!'))`,
+	} {
+		_, err := evalWith(t, e, text, letters)
+		require.ErrorIs(t, err, expr.ErrCost, text)
+		require.ErrorContains(t, err, "are too large", text)
+	}
+	value, err := evalWith(t, e, `a.matches('^([a-z]{500})*$') && a.matches('[a-z]{1,500}')`, letters)
+	require.NoError(t, err)
+	require.Equal(t, true, value)
+}
+
 func TestLargeResultsAddUp(t *testing.T) {
 	e, letters := env(t), strings.Repeat("a", 1000)
 	for _, call := range []string{`a.replace('a', a)`, `'%s'.format([many])`, `[items].flatten()`} {

@@ -101,7 +101,7 @@ func (m metering) decorate(step interpreter.InterpretableV2) (interpreter.Interp
 	case interpreter.InterpretableCall:
 		if needs := m.demands[step.Function()]; needs != nil && !appendsToResult(step) {
 			binding := cmp.Or(m.bindings[step.OverloadID()], m.bindings[step.Function()])
-			return &meteredCall{InterpretableCall: step, needs: needs, binding: binding}, nil
+			return &meteredCall{InterpretableCall: withMeteredText(step), needs: needs, binding: binding}, nil
 		}
 	}
 	return step, nil

@@ -2,6 +2,7 @@ package expr
 
 import (
 	"cmp"
+	"math"
 	"regexp"
 	"slices"
 	"strings"
@@ -69,11 +70,7 @@ func (p *planner) binary(name string, left, right ast.Expr, kind types.Kind) bin
 		return onStrings(strings.Contains)
 	case overloads.Matches:
 		if pattern, ok := right.AsLiteral().(types.String); ok {
-			compiled := sync.OnceValues(func() (*regexp.Regexp, error) { return regexp.Compile(string(pattern)) })
-			return onStrings(func(s, _ string) bool {
-				re, err := compiled() // an invalid literal does not get past the type checker
-				return err == nil && re.MatchString(s)
-			})
+			return matching(string(pattern))
 		}
 	case operators.Add:
 		if kind == types.IntKind {
@@ -135,6 +132,23 @@ func onStrings(test func(s, argument string) bool) binaryFunc {
 			return nil
 		}
 		return test(s, argument)
+	}
+}
+
+// matching is the function matches with a literal pattern.
+func matching(pattern string) binaryFunc {
+	compiled := sync.OnceValues(func() (*regexp.Regexp, error) { return regexp.Compile(pattern) })
+	matches := onStrings(func(s, _ string) bool {
+		re, err := compiled() // an invalid literal does not get past the type checker
+		return err == nil && re.MatchString(s)
+	})
+	needs := searchDemand(overloads.Matches, pattern)
+	return func(f *frame, a, b any) any {
+		text, _ := a.(string)
+		if bytes := needs(text); !f.charge(int(math.Ceil(bytes/bytesPerCost))) || bytes > maxCallBytes {
+			return nil
+		}
+		return matches(f, a, b)
 	}
 }
 

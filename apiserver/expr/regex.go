@@ -9,7 +9,7 @@ import (
 	"github.com/google/cel-go/interpreter"
 )
 
-// regexes are find and findAll. The syntax is RE2's, which takes time in proportion to the text.
+// regexes are find and findAll. The syntax is RE2's, and searchDemand bounds the time.
 type regexes struct {
 	strict bool // an invalid literal pattern fails with the program, not when it is reached
 }
