@@ -196,7 +196,7 @@ func (m *Kinds) Same(a, b kind.Instance) bool {
 // version makes the kind of one version. What its schema takes is made ready when it is first needed. Stored is the kind of
 // the storage version, or nil if v is that version.
 func (m *Kinds) version(d *CustomResourceDefinition, v *DefinitionVersion, stored *kind.Kind) (*kind.Kind, error) {
-	r := &resource{spec: &d.Spec, version: v}
+	r := &resource{spec: &d.Spec, version: v, patterns: sync.OnceValue(v.patterns)}
 	if c := d.Spec.Conversion; stored != nil && (c == nil || c.Strategy != WebhookConverter) {
 		r.storage = stored.Custom
 	}

@@ -24,11 +24,12 @@ import (
 
 // resource is one version of a custom resource: how its objects are treated.
 type resource struct {
-	spec    *Spec
-	version *DefinitionVersion
-	root    func() (*node, error)     // its schema
-	rules   func() (*ruleTree, error) // the rules in it; nil when there are none
-	storage *kind.Custom              // of the storage version; nil if it is this one, or if a webhook converts to it
+	spec     *Spec
+	version  *DefinitionVersion
+	root     func() (*node, error)     // its schema
+	rules    func() (*ruleTree, error) // the rules in it; nil when there are none
+	patterns func() *patternTree       // those in it
+	storage  *kind.Custom              // of the storage version; nil if it is this one, or if a webhook converts to it
 
 	// unratcheted is the object of the latest update if no rule was ratcheted for it. It spares ratcheted a second evaluation.
 	unratcheted atomic.Pointer[unstructured.Unstructured]
@@ -187,6 +188,9 @@ func (r *resource) evaluate(obj, old kind.Instance, check func(root *node, objec
 	root, err := r.root()
 	if err != nil {
 		return field.ErrorList{field.InternalError(nil, fmt.Errorf("the schema of %s cannot be used: %w", r.spec.Names.Kind, err))}
+	}
+	if e := checkPatternCost(r.patterns().matches(content(obj)), r.patterns().matches(content(old))); e != nil {
+		return field.ErrorList{e}
 	}
 	errs := check(root, content(obj), content(old))
 	rules, err := r.rules()

@@ -20,7 +20,8 @@ type ruleWalk struct {
 	base    *field.Path // of the value
 	ratchet bool        // a rule that an unchanged value fails gives a warning instead of an error
 
-	exact bool // the fast path, which overestimates costs, is off
+	exact       bool // the fast path, which overestimates costs, is off
+	onlyChanges bool // the rules whose failure would be ratcheted are skipped
 
 	budget   int64 // negative once evaluation has stopped
 	errs     field.ErrorList
@@ -55,6 +56,13 @@ func (t *ruleTree) run(w ruleWalk, v, old any) ruleWalk {
 	done.value(t, newTrail(), v, old, old != nil, correlation{})
 	if done.budget < 0 && !w.exact {
 		w.exact = true
+		return t.run(w, v, old)
+	}
+
+	// An object may have been stored above the cost limits, by an earlier release or under other rules. It must stay usable.
+	mayBeExcused := done.budget < 0 && w.ratchet && !w.onlyChanges
+	if mayBeExcused && t.run(ruleWalk{exact: true}, old, nil).budget < 0 {
+		w.onlyChanges = true
 		return t.run(w, v, old)
 	}
 	return done
@@ -115,8 +123,12 @@ func (w *ruleWalk) level(t *ruleTree, at trail, v, old any, around correlation) 
 		}
 		return old
 	}
+	isExcused := w.onlyChanges && around.unchanged()
 	for i := range t.rules {
 		r := &t.rules[i]
+		if isExcused && !r.transition {
+			continue
+		}
 		optional := r.OptionalOldSelf != nil && *r.OptionalOldSelf
 		lacksOldSelf := r.transition && old == nil && !optional
 		if w.budget < 0 || strings.TrimSpace(r.Rule) == "" || lacksOldSelf {

@@ -4,6 +4,7 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"iter"
 	"maps"
 	"reflect"
 	"slices"
@@ -134,6 +135,7 @@ func readTags(k *kind.Kind, goType reflect.Type, export bool) (*tagged, error) {
 	if errs := validateSchema(env, p, false, field.NewPath("schema")); len(errs) > 0 {
 		return nil, errs.ToAggregate()
 	}
+	t.resource.patterns = sync.OnceValue(v.patterns)
 	t.root, t.rules, err = compileAll(env, p, true)
 	return t, err
 }
@@ -205,6 +207,10 @@ func (t *tagged) validate(obj, old kind.Instance) field.ErrorList {
 	if old == nil && t.status {
 		delete(now, "status") // a new object has none, although its Go type shows zero values
 	}
+	if e := checkPatternCost(t.resource.patterns().matches(now), t.storedMatches(old)); e != nil {
+		return field.ErrorList{e}
+	}
+
 	var errs field.ErrorList
 	compare := old != nil && t.rules != nil
 	if !compare { // without rules, the old object can only excuse errors
@@ -229,6 +235,18 @@ func (t *tagged) validate(obj, old kind.Instance) field.ErrorList {
 		errs = append(errs, t.rules.validate(now, before)...)
 	}
 	return errs
+}
+
+// storedMatches returns the matches of an object that may be nil. It converts the object only if they are needed.
+func (t *tagged) storedMatches(old kind.Instance) iter.Seq[match] {
+	return func(yield func(match) bool) {
+		if old == nil {
+			return
+		}
+		if before, err := t.document(old); err == nil {
+			t.resource.patterns().matches(before)(yield)
+		}
+	}
 }
 
 // document returns an object as its schema sees it.

@@ -19,6 +19,10 @@ var specPath = field.NewPath("spec")
 // validateDefinition reports what is wrong with a definition; old is nil on create. The rules and texts are those of
 // apiextensions-apiserver, pkg/apis/apiextensions/validation.
 func validateDefinition(env func() (*expr.Env, error), d, old *CustomResourceDefinition) field.ErrorList {
+	if e := checkPatternCost(defaultMatches(d), defaultMatches(old)); e != nil {
+		return field.ErrorList{e}
+	}
+
 	var errs field.ErrorList
 	for _, each := range []struct{ name, value string }{{"generateName", d.GenerateName}, {"name", d.Name}} {
 		if old == nil && each.value != "" && each.value != d.Spec.Names.Plural+"."+d.Spec.Group {
