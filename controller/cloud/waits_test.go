@@ -69,9 +69,11 @@ func TestProtectiveWaits(t *testing.T) {
 			name: "drain", length: 10 * time.Minute,
 			begin: func(f fleet) {
 				node := f.addMachine()
-				f.Apply("{apiVersion: v1, kind: Pod, metadata: {name: slow}, spec: {nodeName: " + node.Name + ", containers: [{name: c, image: i}]}}")
+				f.Apply("{apiVersion: v1, kind: Pod, metadata: {name: slow}, spec: {nodeName: " + node.Name +
+					", containers: [{name: c, image: i}]}}")
 				controllertest.Mutate(f.ControlPlane, kind.Node, "", node.Name, func(n *corev1.Node) {
-					n.Spec.Taints = []corev1.Taint{{Key: cloud.Leaving, Value: fmt.Sprint(time.Now().Unix()), Effect: corev1.TaintEffectNoSchedule}}
+					began := fmt.Sprint(time.Now().Unix())
+					n.Spec.Taints = []corev1.Taint{{Key: cloud.Leaving, Value: began, Effect: corev1.TaintEffectNoSchedule}}
 				})
 			},
 			isOver: func(f fleet) bool { // the node is kept

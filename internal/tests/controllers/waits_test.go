@@ -55,7 +55,8 @@ type protectiveWait struct {
 // controllers, which forget everything, at the beginning and just before the end.
 func TestProtectiveWaits(t *testing.T) {
 	for _, w := range slices.Concat(volumeWaits(), nodeWaits(), workloadWaits(), otherWaits()) {
-		for name, restartAt := range map[string]time.Duration{"steady": 0, "early restart": time.Second, "late restart": w.length - 2*time.Second} {
+		restarts := map[string]time.Duration{"steady": 0, "early restart": time.Second, "late restart": w.length - 2*time.Second}
+		for name, restartAt := range restarts {
 			t.Run(w.name+"/"+name, func(t *testing.T) {
 				synctest.Test(t, func(t *testing.T) { w.check(t, restartAt) })
 			})
@@ -156,7 +157,8 @@ func (s stage) startPods() {
 		if p.Status.Phase != corev1.PodRunning {
 			controllertest.MutateStatus(s.ControlPlane, kind.Pod, "default", p.Name, func(p *corev1.Pod) {
 				p.Status.Phase = corev1.PodRunning
-				p.Status.Conditions = []corev1.PodCondition{{Type: corev1.PodReady, Status: corev1.ConditionTrue, LastTransitionTime: metav1.Now()}}
+				ready := corev1.PodCondition{Type: corev1.PodReady, Status: corev1.ConditionTrue, LastTransitionTime: metav1.Now()}
+				p.Status.Conditions = []corev1.PodCondition{ready}
 			})
 		}
 	}
@@ -232,7 +234,8 @@ func volumeWaits() []protectiveWait {
 				s.removePod("web")
 			},
 			isOver: func(s stage) bool {
-				return controllertest.Exists(s.ControlPlane, kind.VolumeAttachment, "", controller.AttachmentName("disks.example.com", "h", "b"))
+				name := controller.AttachmentName("disks.example.com", "h", "b")
+				return controllertest.Exists(s.ControlPlane, kind.VolumeAttachment, "", name)
 			},
 		},
 		{
@@ -405,6 +408,9 @@ func rollout(workload, spec string, controllers func(*controller.Manager) error)
 
 func workloadWaits() []protectiveWait {
 	jobs := func(m *controller.Manager) error { return job.New(m, job.Config{}) }
+	deployments := func(m *controller.Manager) error {
+		return errors.Join(deployment.New(m, deployment.Config{}), replicaset.New(m, replicaset.Config{}))
+	}
 	statefulSets := func(m *controller.Manager) error { return statefulset.New(m, statefulset.Config{}) }
 	const (
 		jobManifest = "{apiVersion: batch/v1, kind: Job, metadata: {name: a}, spec: {%s" + jobTemplate + "}}"
@@ -418,13 +424,12 @@ func workloadWaits() []protectiveWait {
 	return []protectiveWait{
 		rollout("StatefulSet", "replicas: 2,", statefulSets),
 		rollout("DaemonSet", "", func(m *controller.Manager) error { return daemonset.New(m, daemonset.Config{}) }),
-		rollout("Deployment", "replicas: 2, strategy: {rollingUpdate: {maxSurge: 0, maxUnavailable: 1}},", func(m *controller.Manager) error {
-			return errors.Join(deployment.New(m, deployment.Config{}), replicaset.New(m, replicaset.Config{}))
-		}),
+		rollout("Deployment", "replicas: 2, strategy: {rollingUpdate: {maxSurge: 0, maxUnavailable: 1}},", deployments),
 		{
 			name: "successor of a StatefulSet's terminating pod", controllers: statefulSets, length: time.Hour,
 			begin: func(s stage) {
-				s.apply("{apiVersion: apps/v1, kind: StatefulSet, metadata: {name: a}, spec: {selector: {matchLabels: {app: a}}, "+placed+"}}", "Always")
+				s.apply("{apiVersion: apps/v1, kind: StatefulSet, metadata: {name: a}, "+
+					"spec: {selector: {matchLabels: {app: a}}, "+placed+"}}", "Always")
 				stopPod(s)
 			},
 			release: func(s stage) { s.removePod("a-0") }, isOver: hasActivePod,
@@ -496,9 +501,10 @@ func otherWaits() []protectiveWait {
 				budgetedPod(s.ControlPlane, "a", "", corev1.ConditionTrue)
 				budgetedPod(s.ControlPlane, "b", "", corev1.ConditionTrue)
 				s.sleep(time.Hour)
-				controllertest.MutateStatus(s.ControlPlane, kind.PodDisruptionBudget, "default", "web", func(b *policyv1.PodDisruptionBudget) {
+				evicting := func(b *policyv1.PodDisruptionBudget) {
 					b.Status.DisruptedPods = map[string]metav1.Time{"a": metav1.Now()}
-				})
+				}
+				controllertest.MutateStatus(s.ControlPlane, kind.PodDisruptionBudget, "default", "web", evicting)
 			},
 			isOver: func(s stage) bool {
 				return controllertest.Get(s.ControlPlane, kind.PodDisruptionBudget, "default", "web").Status.DisruptionsAllowed > 0
