@@ -156,7 +156,6 @@ func TestElectionSurvivesALostSession(t *testing.T) {
 
 		cluster.Isolate("a")
 		require.True(t, holds(<-terms))
-		synctest.Wait() // without latency, the session and its lease expire at the same instant
 		require.Error(t, first.Err(), "terms must not overlap")
 		require.False(t, holds(first))
 		require.NoError(t, b.Idle(t.Context()))

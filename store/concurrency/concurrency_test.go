@@ -130,7 +130,7 @@ func TestSessionLost(t *testing.T) {
 	})
 }
 
-// TestErrKnowsTheTime calls Err at the very moment at which the lease expires, when the session's own timer may not have fired.
+// TestErrKnowsTheTime calls Err at the very moment at which the session expires, when the session's own timer may not have fired.
 func TestErrKnowsTheTime(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := storetest.Open(t, storetest.Memory, store.Config{})
@@ -139,7 +139,7 @@ func TestErrKnowsTheTime(t *testing.T) {
 			require.NoError(t, other.Lock(t.Context()))
 			one := session(t, &unrenewed{Store: s, cut: true}, concurrency.SessionConfig{TTL: time.Second})
 			locked := begin(func() error { return concurrency.NewMutex(one, "a").Lock(t.Context()) })
-			time.Sleep(time.Second)
+			time.Sleep(900 * time.Millisecond)
 			require.NoError(t, other.Unlock(t.Context()))
 			require.ErrorIs(t, one.Err(), concurrency.ErrSessionEnded)
 			require.ErrorIs(t, <-locked, concurrency.ErrSessionEnded)

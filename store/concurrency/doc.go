@@ -19,8 +19,9 @@
 //
 // # Guarantees and fencing
 //
-// A session measures its TTL from before it sends each renewal, so it ends before the store can grant its locks to
-// others. A process that was paused finds out as soon as it resumes and calls [Session.Err]. Timing alone cannot
+// A session ends when 90% of its TTL has passed since it sent its last successful renewal, so an owner has a tenth of the
+// TTL to stop before the store can grant its locks to others. A session survives an outage of up to 80% of the TTL.
+// A process that was paused finds out as soon as it resumes and calls [Session.Err]. Timing alone cannot
 // guarantee mutual exclusion, however. A request may already be in flight, a process may be paused between checking the
 // session and acting on the result, a machine may be suspended along with its clock, clocks may run at different rates,
 // or an operator may delete the key.
@@ -42,6 +43,6 @@
 //
 // All types are safe for concurrent use. Goroutines that use the same name in the same session exclude each other and
 // are served in order of arrival, whereas etcd's client admits them all at once. A wait ends when the name is acquired,
-// the context is done or the session ends; an abandoned wait leaves no entry in the queue. [Session.Close] and
-// [Session.Orphan] wait for all goroutines that the session started.
+// the context is done, the session ends or the waiter's key is deleted; an abandoned wait leaves no entry in the queue.
+// [Session.Close] and [Session.Orphan] wait for all goroutines that the session started.
 package concurrency

@@ -16,7 +16,7 @@ func NewElection(s *Session, name string) *Election { return &Election{newPlace(
 
 // Campaign blocks until this candidate is elected, and publishes value, such as an address, as the leader's value. A
 // session that has resumed the lease of the current leader is elected immediately. If ctx is done first, Campaign
-// withdraws the candidacy.
+// withdraws the candidacy. It returns the same errors as [Mutex.Lock].
 func (e *Election) Campaign(ctx context.Context, value string) error {
 	if e.Revision() != 0 {
 		if err := e.Proclaim(ctx, value); !errors.Is(err, ErrNotOwner) {

@@ -11,7 +11,7 @@ func NewMutex(s *Session, name string) *Mutex { return &Mutex{newPlace(s, name)}
 
 // Lock blocks until the lock is acquired. The lock is not reentrant: goroutines that share a session also exclude each
 // other, and a locked Mutex cannot be locked again until it is unlocked. If ctx is done first, Lock leaves the queue of
-// waiters.
+// waiters. It returns [ErrNotOwner] if its key is deleted while it waits, and [ErrSessionEnded] if its lease is revoked.
 func (m *Mutex) Lock(ctx context.Context) error { return m.fail(ctx, "lock", m.enter(ctx, "", false)) }
 
 // TryLock acquires the lock if it is free, and returns [ErrLocked] otherwise.

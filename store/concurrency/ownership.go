@@ -9,7 +9,7 @@ import (
 	"github.com/keelson-dev/keelson/store"
 )
 
-// ownership is one period of holding a lock or leading an election.
+// ownership is one period of holding a lock, leading an election, or having a place in their queue.
 type ownership struct {
 	ctx context.Context // a child of the session's
 	end context.CancelCauseFunc
@@ -24,7 +24,7 @@ func newOwnership(parent context.Context) ownership {
 // work under it. It is already canceled if this handle is not the owner.
 //
 // Its [context.Cause] wraps [ErrNotOwner] after Unlock or Resign, or if the key was deleted, as by revoking its lease. It wraps
-// [ErrSessionEnded] if the session ended first, such as on a member that was cut off for the TTL. A Mutex that has lost its lock must
+// [ErrSessionEnded] if the session ended first, such as on a member that was cut off. A Mutex that has lost its lock must
 // still be unlocked before it is locked again.
 func (p *place) Context() context.Context {
 	p.session.expired()
@@ -69,11 +69,14 @@ func (p *place) monitor(o ownership, revision int64) {
 		switch {
 		case errors.Is(err, ErrNotOwner):
 			o.end(err)
+			if s.turns.Contended(p.key) { // these waiters have no key to watch, so only the session's end tells them of a revocation
+				_ = s.renew(s.ctx)
+			}
 		case final(err):
 			s.drop(fmt.Errorf("%w: %w", ErrSessionEnded, err))
 		case err != nil:
 			select {
-			case <-time.After(s.lease.TTL / 10):
+			case <-time.After(s.interval()):
 			case <-o.ctx.Done():
 			}
 		}

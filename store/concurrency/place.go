@@ -119,19 +119,38 @@ func (p *place) queue(ctx context.Context, value string, try bool) (revision int
 	if res.Succeeded {
 		return revision, nil
 	}
+
+	waiting := newOwnership(ctx)
+	defer waiting.end(nil)
+	if !try {
+		s.start(func() { p.monitor(waiting, revision) })
+	}
+	err = p.awaitOlder(waiting.ctx, revision, try)
+	if cause := context.Cause(waiting.ctx); errors.Is(cause, ErrNotOwner) && ctx.Err() == nil {
+		err = cause
+	}
+	if errors.Is(err, ErrNotOwner) {
+		_ = s.renew(ctx) // ends the session if the key went with its lease, so that the caller does not try again in it
+	}
+	return revision, err
+}
+
+// awaitOlder waits until there is no key older than the one that revision created. With try it fails with ErrLocked instead.
+func (p *place) awaitOlder(ctx context.Context, revision int64, try bool) error {
+	s := p.session
 	for {
 		older := store.RangeRequest{MaxCreateRevision: revision - 1, SortDescend: true}
 		before, at, err := find(ctx, s.store, p.name, older, p.created(revision))
 		switch {
 		case err != nil || before == nil:
-			return revision, err
+			return err
 		case before.Lease == s.lease.ID:
-			return revision, fmt.Errorf("%w: this session has %q, and would wait for itself", store.ErrInvalid, before.Key)
+			return fmt.Errorf("%w: this session has %q, and would wait for itself", store.ErrInvalid, before.Key)
 		case try:
-			return revision, ErrLocked
+			return ErrLocked
 		}
 		if _, err := await(ctx, s.store, store.WatchRequest{Key: before.Key, Revision: at + 1, NoPut: true}); err != nil {
-			return revision, err
+			return err
 		}
 	}
 }

@@ -24,9 +24,10 @@ type Store interface {
 // SessionConfig configures a [Session]. The zero value is valid.
 type SessionConfig struct {
 	// TTL is how long the session's locks are held after its process dies or is partitioned. Zero means one minute;
-	// other values below one second are rejected. Use at least 10 seconds for a session that must survive
-	// the crash of a replicated store's leader: a renewal can then take five seconds, or more after a split vote, and a
-	// third of the TTL may have passed since the last one. Each election of the store starts a TTL below ten minutes over.
+	// other values below one second are rejected. A session that cannot renew its lease ends after 90% of the TTL, which
+	// leaves the rest for its work to stop. Use at least 10 seconds for a session that must survive the crash of a
+	// replicated store's leader: a renewal can then take five seconds, or more after a split vote, and a tenth of the TTL
+	// may have passed since the last one. Each election of the store starts a TTL below ten minutes over.
 	TTL time.Duration
 	// Lease is the ID of an existing lease to resume, along with its locks, its leaderships and its original TTL. The
 	// session that held it must have ended, because the store cannot distinguish two sessions with the same lease. Zero
@@ -56,7 +57,7 @@ type Session struct {
 	drop context.CancelCauseFunc
 
 	mu      sync.Mutex
-	until   time.Time      // the store cannot have expired the lease before this
+	until   time.Time      // the session ends then, a margin before the store can expire the lease
 	failure error          // of the last attempt to renew the lease
 	running sync.WaitGroup // operations in progress
 }
@@ -80,13 +81,14 @@ func NewSession(ctx context.Context, s Store, cfg SessionConfig) (*Session, erro
 	if err != nil {
 		return nil, err
 	}
-	session := &Session{store: s, lease: lease, until: began.Add(lease.TTL)}
+	session := &Session{store: s, lease: lease}
+	session.until = session.validUntil(began)
 	session.held, session.drop = context.WithCancelCause(context.WithoutCancel(ctx))
 	session.ctx, session.end = context.WithCancelCause(session.held)
 	kept := make(chan struct{})
 	go func() {
 		defer close(kept)
-		session.keep()
+		session.keep(began)
 	}()
 	var once sync.Once
 	session.close = func(revoke bool) (err error) {
@@ -141,10 +143,20 @@ func (s *Session) finish(revoke bool, kept <-chan struct{}) error {
 	return nil
 }
 
-// keep renews the lease three times per TTL, until the session ends or renewal becomes impossible.
-func (s *Session) keep() {
-	for next := s.lease.TTL / 3; ; {
-		timer := time.NewTimer(min(next, time.Until(s.deadline())))
+// interval is the time from one attempt to renew the lease to the next. An outage can begin just before one, so the session survives any
+// that is shorter than its TTL minus the margin and the interval.
+func (s *Session) interval() time.Duration { return s.lease.TTL / 10 }
+
+// margin is how long before its lease a session ends: the time that an owner has to stop before its successor starts.
+func (s *Session) margin() time.Duration { return s.lease.TTL / 10 }
+
+// validUntil returns the end of a session whose last successful renewal began at the given time.
+func (s *Session) validUntil(began time.Time) time.Time { return began.Add(s.lease.TTL - s.margin()) }
+
+// keep renews the lease, which was last renewed at began, until the session ends or renewal becomes impossible.
+func (s *Session) keep(began time.Time) {
+	for {
+		timer := time.NewTimer(min(time.Until(began.Add(s.interval())), time.Until(s.deadline())))
 		select {
 		case <-s.held.Done():
 			timer.Stop()
@@ -154,24 +166,28 @@ func (s *Session) keep() {
 		if s.expired() {
 			return
 		}
-		began := time.Now()
+
+		began = time.Now()
 		ctx, cancel := context.WithDeadline(s.held, s.deadline())
-		_, err := s.store.KeepAlive(ctx, s.lease.ID)
+		err := s.renew(ctx)
 		cancel()
-		if final(err) {
-			s.drop(fmt.Errorf("%w: %w", ErrSessionEnded, err))
-			return
-		}
+
 		s.mu.Lock()
 		s.failure = err
 		if err == nil {
-			s.until = began.Add(s.lease.TTL)
+			s.until = s.validUntil(began)
 		}
 		s.mu.Unlock()
-		if next = s.lease.TTL / 10; err == nil {
-			next = time.Until(began.Add(s.lease.TTL / 3))
-		}
 	}
+}
+
+// renew renews the lease once, and ends the session if that has become impossible.
+func (s *Session) renew(ctx context.Context) error {
+	_, err := s.store.KeepAlive(ctx, s.lease.ID)
+	if final(err) {
+		s.drop(fmt.Errorf("%w: %w", ErrSessionEnded, err))
+	}
+	return err
 }
 
 // final reports whether a lease can no longer be renewed through this store.
@@ -190,7 +206,7 @@ func (s *Session) deadline() time.Time {
 	return s.until
 }
 
-// expired ends the session if its lease may have expired.
+// expired ends the session if its lease may be about to expire.
 func (s *Session) expired() bool {
 	s.mu.Lock()
 	until, failure := s.until, s.failure
@@ -198,7 +214,7 @@ func (s *Session) expired() bool {
 	if time.Now().Before(until) {
 		return false
 	}
-	why := fmt.Errorf("%w: its lease was not renewed for %v", ErrSessionEnded, s.lease.TTL)
+	why := fmt.Errorf("%w: its lease was not renewed for %v minus a margin of %v", ErrSessionEnded, s.lease.TTL, s.margin())
 	if failure != nil {
 		why = fmt.Errorf("%w: %v", why, failure) //nolint:errorlint // a deadline here is not the caller's
 	}

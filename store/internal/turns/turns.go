@@ -52,6 +52,14 @@ func (t *ByKey) Give(key string) {
 	t.leave(key, at)
 }
 
+// Contended reports whether a goroutine is waiting for the turn at key.
+func (t *ByKey) Contended(key string) bool {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	at := t.all[key]
+	return at != nil && at.users > 1
+}
+
 func (t *ByKey) join(key string) *turn {
 	t.mu.Lock()
 	defer t.mu.Unlock()
