@@ -101,7 +101,7 @@ func (e *election) acquire(ctx context.Context) error {
 	var reported time.Time
 	for {
 		held, err := e.attempt(ctx)
-		if held {
+		if held && time.Since(e.renewed) < e.cfg.RenewDeadline { // after a later response, the lease may be another's already
 			e.logger.Info("became the leader")
 			return nil
 		}
@@ -147,10 +147,10 @@ func (e *election) fence() client.Fence {
 func (e *election) renew(ctx context.Context) error {
 	fence := e.fence()
 	for {
-		if !pause(ctx, e.cfg.RetryPeriod) {
+		deadline := e.renewed.Add(e.cfg.RenewDeadline)
+		if !pause(ctx, min(e.cfg.RetryPeriod, time.Until(deadline))) {
 			return nil
 		}
-		deadline := e.renewed.Add(e.cfg.RenewDeadline)
 		try, cancel := context.WithDeadline(ctx, deadline)
 		held, err := e.attempt(try)
 		cancel()

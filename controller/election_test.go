@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/stretchr/testify/require"
+	"go.uber.org/zap"
 	coordinationv1 "k8s.io/api/coordination/v1"
 
 	"github.com/keelson-dev/keelson/apiserver/client"
@@ -90,6 +91,41 @@ func TestLeaderElectionFailsOver(t *testing.T) {
 		second.stop()
 		require.NoError(t, <-second.done)
 	})
+}
+
+// delayed is a client that delays the response to its first write, and is cut off afterwards.
+type delayed struct {
+	cuttable
+	delay time.Duration
+}
+
+func (c *delayed) Do(ctx context.Context, req *client.Request) (*client.Response, error) {
+	resp, err := c.cuttable.Do(ctx, req)
+	if err == nil && req.Verb == client.Create {
+		c.cut.Store(true)
+		pause(ctx, c.delay)
+	}
+	return resp, err
+}
+
+func TestLateResponseDoesNotExtendATerm(t *testing.T) {
+	for _, delay := range []time.Duration{9 * time.Second, 11 * time.Second, time.Minute} {
+		synctest.Test(t, func(t *testing.T) {
+			link := &delayed{cuttable: cuttable{Client: newFake()}, delay: delay}
+			e, err := newElection(link, LeaderElection{Name: "test", RetryPeriod: 7 * time.Second}, zap.NewNop())
+			require.NoError(t, err)
+			ctx, cancel := context.WithTimeout(t.Context(), time.Hour)
+			defer cancel()
+			began := time.Now()
+			if delay > e.cfg.RenewDeadline {
+				require.ErrorIs(t, e.acquire(ctx), context.DeadlineExceeded)
+				return
+			}
+			require.NoError(t, e.acquire(ctx))
+			require.ErrorIs(t, e.renew(ctx), ErrLeadershipLost)
+			require.Equal(t, e.cfg.RenewDeadline, time.Since(began))
+		})
+	}
 }
 
 func TestLeaderReleasesTheLease(t *testing.T) {
