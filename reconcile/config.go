@@ -39,7 +39,8 @@ type Config struct {
 
 // LeadFunc blocks until this process is the leader or ctx is done. It returns a context that is canceled when the leadership
 // is lost, from which those of the sources and reconciles derive. Once they have all returned, the loop calls resign, unless it
-// is nil. A loop with a nil resign keeps its term while a source fails.
+// is nil. If the loop resigns because of an unhealthy source, it waits at most 10 seconds for its sources. A loop with a nil resign
+// keeps its term while a source is unhealthy.
 type LeadFunc func(ctx context.Context) (term context.Context, resign func(), err error)
 
 func (c Config) validate() error {

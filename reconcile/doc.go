@@ -25,9 +25,10 @@
 // With Config.Lead, sources and workers run only during a term of leadership. Each term starts the sources again, and so
 // reconciles every key. The loop campaigns again when a term ends.
 //
-// If a source has returned errors for 10 seconds without being complete in this term, the loop resigns, so that a standby can
-// work. It campaigns again after a back-off that grows from 10 seconds to a minute. A source that is only slow, or that fails after
-// it was complete, keeps the term.
+// If [Loop.Health] has reported a source for a minute, because it fails, hangs or is incomplete, the loop resigns, so that a standby
+// can work. It campaigns again after a back-off that grows from 10 seconds to a minute. The minute doubles with each such term in
+// a row, so that a slow listing completes in the end, and starts over after 10 minutes of health. It is never less than twice the
+// time that the source last took to become complete.
 //
 // # Failures
 //

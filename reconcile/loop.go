@@ -8,7 +8,6 @@ import (
 	"slices"
 	"sync"
 	"sync/atomic"
-	"time"
 	"unicode/utf8"
 
 	"go.uber.org/zap"
@@ -25,6 +24,7 @@ type Loop[K comparable] struct {
 	keys     []*Keys[K] // of each source
 	catchUps *catchUps[K]
 	election *part
+	watchdog watchdog
 	ran      atomic.Bool
 	stopped  chan struct{}
 
@@ -48,7 +48,7 @@ func New[K comparable](name string, f Func[K], cfg Config, sources ...Source[K])
 	logger := cmp.Or(cfg.Logger, zap.NewNop()).With(zap.String("controller", name))
 	l := &Loop[K]{
 		name: name, cfg: cfg, sources: slices.Clone(sources), stopped: make(chan struct{}), synced: make(chan struct{}),
-		election: &part{name: "loop " + name + ": election", logger: logger},
+		election: &part{name: "loop " + name + ": election", logger: logger}, watchdog: watchdog{changed: make(chan struct{}, 1)},
 	}
 	l.core = workloop.New(workloop.Config[K, Cause]{
 		Name: name, Workers: cfg.Workers, Timeout: cfg.Timeout, Rate: cfg.Rate, Burst: cfg.Burst,
@@ -64,10 +64,11 @@ func New[K comparable](name string, f Func[K], cfg Config, sources ...Source[K])
 	})
 	l.catchUps = newCatchUps(l.core.Queue)
 	for i, source := range sources {
-		p := &part{name: fmt.Sprintf("loop %s: source %d", name, i+1), logger: logger}
+		p := &part{name: fmt.Sprintf("loop %s: source %d", name, i+1), logger: logger, changed: l.watchdog.changed}
 		if source == nil {
 			return nil, fmt.Errorf("%s is nil", p.name)
 		}
+		l.watchdog.sources = append(l.watchdog.sources, p)
 		l.keys = append(l.keys, &Keys[K]{queue: l.core.Queue, part: p, catchUps: l.catchUps, seen: map[K]uint64{}})
 	}
 	return l, nil
@@ -88,97 +89,10 @@ func (l *Loop[K]) Run(ctx context.Context) error {
 		defer registry.Unregister(l.core.Collector())
 	}
 	if l.cfg.Lead == nil {
-		_, err := l.runTerm(ctx, ctx, nil)
+		_, err := l.runTerm(ctx, ctx, nil, nil)
 		return err
 	}
-	backoff, resignations := workloop.Backoff{Base: minResigned, Max: maxResigned}, 0
-	for {
-		term, resign, err := l.campaign(ctx)
-		if term == nil {
-			return err
-		}
-		stuck, err := l.runTerm(ctx, term, resign)
-		pause := minRestart
-		if stuck {
-			pause = backoff.Delay(resignations)
-			resignations++
-		} else {
-			resignations = 0
-		}
-		if err != nil || !sleep(ctx, pause) {
-			return err
-		}
-	}
-}
-
-// The bounds of the pause before a loop that has resigned because of a source campaigns again.
-const (
-	minResigned = 10 * time.Second
-	maxResigned = time.Minute
-)
-
-// campaign returns a nil term if ctx is done or the election has failed permanently.
-func (l *Loop[K]) campaign(ctx context.Context) (term context.Context, resign func(), err error) {
-	defer l.election.recovered()
-	err = l.election.retry(ctx, func() error {
-		// A healthy follower blocks in Lead indefinitely, so an earlier failure expires.
-		defer time.AfterFunc(maxRestart, l.election.recovered).Stop()
-		won, release, err := l.cfg.Lead(ctx)
-		if err != nil {
-			return err
-		}
-		if won == nil {
-			return Terminal(errors.New("Config.Lead returned neither a context nor an error"))
-		}
-		term, resign = won, release
-		return nil
-	}, func() {})
-	return term, resign, err
-}
-
-// runTerm runs the sources and then the workers, until ctx or term is done. stuck means that it has ended the term because a
-// source keeps the workers from starting.
-func (l *Loop[K]) runTerm(ctx, term context.Context, resign func()) (stuck bool, _ error) {
-	if resign != nil {
-		defer resign()
-	}
-	term, cancel := context.WithCancel(term)
-	defer cancel()
-	defer context.AfterFunc(ctx, cancel)()
-
-	var resigning atomic.Bool
-	var stepDown func(error)
-	if resign != nil { // otherwise no standby could take over
-		stepDown = func(cause error) {
-			resigning.Store(true)
-			l.election.fail(fmt.Errorf("resigned, because a source keeps failing: %w", cause))
-			cancel()
-		}
-	}
-
-	var running, listing sync.WaitGroup
-	running.Go(func() { l.catchUps.run(term) })
-	errs := make([]error, len(l.sources))
-	for i, source := range l.sources {
-		listing.Add(1)
-		listed := sync.OnceFunc(listing.Done)
-		running.Go(func() {
-			defer listed()
-			if errs[i] = l.keys[i].follow(term, source, listed, stepDown); errs[i] != nil {
-				cancel()
-			}
-		})
-	}
-	listing.Wait()
-	if term.Err() == nil {
-		close(l.synced) // only this goroutine writes the field
-		l.core.Work(term)
-		l.mu.Lock()
-		l.synced = make(chan struct{})
-		l.mu.Unlock()
-	}
-	running.Wait()
-	return resigning.Load(), errors.Join(errs...)
+	return l.runTerms(ctx)
 }
 
 // Enqueue requests a reconcile. The key waits until the workers run. After Run has returned, Enqueue does nothing.

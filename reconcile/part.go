@@ -15,13 +15,16 @@ import (
 
 // part supervises a source or the election: it retries the function and tracks its health.
 type part struct {
-	name   string
-	logger *zap.Logger
+	name    string
+	logger  *zap.Logger
+	changed chan<- struct{} // that of the watchdog; nil for the election
 
-	mu      sync.Mutex
-	err     error
-	since   time.Time // of the first failure since it last worked
-	alerted bool      // since it last worked
+	mu        sync.Mutex
+	err       error
+	unhealthy time.Time     // since when err is set; zero if it is nil
+	since     time.Time     // of the first failure since it last worked
+	alerted   bool          // since it last worked
+	listing   time.Duration // how long the source's last complete listing took
 }
 
 // The bounds of the pause before a part starts again.
@@ -30,9 +33,10 @@ const (
 	maxRestart = 10 * time.Second
 )
 
-// retry calls f until it succeeds or ctx is done. It returns only terminal errors, and calls failed after each other one.
-func (p *part) retry(ctx context.Context, f func() error, failed func()) error {
+// retry calls f until it succeeds or ctx is done. It returns only terminal errors.
+func (p *part) retry(ctx context.Context, f func() error) error {
 	backoff := workloop.Backoff{Base: minRestart, Max: maxRestart}
+	var unhealthy time.Time // since when its calls have kept failing
 	for failures := 0; ; failures++ {
 		began := time.Now()
 		err := p.call(f)
@@ -42,11 +46,13 @@ func (p *part) retry(ctx context.Context, f func() error, failed func()) error {
 		if workloop.IsTerminal(err) {
 			return fmt.Errorf("%s: %w", p.name, err)
 		}
-		p.fail(err)
-		failed()
+
+		// A call that fails again soon has not ended the illness, even if it has called Complete.
 		if time.Since(began) > maxRestart {
-			failures = 0
+			failures, unhealthy = 0, time.Time{}
 		}
+		p.fail(err)
+		unhealthy = p.backdate(unhealthy)
 		if !sleep(ctx, backoff.Delay(failures)) {
 			return nil
 		}
@@ -107,12 +113,13 @@ func (p *part) alertOnce() {
 func (p *part) recovered() {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	p.err, p.since, p.alerted = nil, time.Time{}, false
+	p.setLocked(nil)
+	p.since, p.alerted = time.Time{}, false
 }
 
 func (p *part) fail(err error) {
 	p.mu.Lock()
-	p.err = err
+	p.setLocked(err)
 	if p.since.IsZero() {
 		p.since = time.Now()
 	}
@@ -127,7 +134,46 @@ func (p *part) fail(err error) {
 func (p *part) set(err error) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
+	p.setLocked(err)
+}
+
+func (p *part) setLocked(err error) {
+	before := p.err
 	p.err = err
+	switch {
+	case err == nil && before != nil:
+		p.unhealthy = time.Time{}
+	case err != nil && before == nil:
+		p.unhealthy = time.Now()
+	default:
+		return
+	}
+	notify(p.changed)
+}
+
+// backdate moves the beginning of the current illness to an earlier time, unless that is zero. It returns the beginning.
+func (p *part) backdate(to time.Time) time.Time {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if !to.IsZero() && to.Before(p.unhealthy) {
+		p.unhealthy = to
+		notify(p.changed)
+	}
+	return p.unhealthy
+}
+
+// listed records the duration of a source's listing.
+func (p *part) listed(took time.Duration) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	p.listing = took
+}
+
+// illness returns since when the part is unhealthy, or the zero time, and the duration of its last listing.
+func (p *part) illness() (since time.Time, listing time.Duration) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	return p.unhealthy, p.listing
 }
 
 func (p *part) health() error {

@@ -16,7 +16,8 @@ import (
 // When keys are enqueued that no source has, it calls list early, once for all of them. Early calls are at least a second apart
 // and take at most a tenth of the time. list must see every write that has returned, so it must not read from a replica that lags.
 //
-// [Loop.Health] reports a call that has run for a minute. The call is not canceled, so list should set its own deadline.
+// [Loop.Health] reports a call that has run for a minute. The call is canceled only if the loop resigns, so list should set its
+// own deadline.
 func Poll[K, V comparable](interval time.Duration, list func(context.Context) (map[K]V, error)) Source[K] {
 	return func(ctx context.Context, keys *Keys[K]) error {
 		if interval <= 0 {

@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"sync"
-	"sync/atomic"
 	"time"
 
 	"github.com/keelson-dev/keelson/internal/workloop"
@@ -89,24 +88,24 @@ var errIncomplete = errors.New("waiting for it to list its keys and call Complet
 // slowListing is how long a source may take to list its keys before that is reported.
 const slowListing = time.Minute
 
-// follow runs a source for one term, and returns only terminal errors. It calls stuck, unless that is nil, if the source keeps
-// returning errors without having been complete in this term.
-func (k *Keys[K]) follow(ctx context.Context, source Source[K], complete func(), stuck func(error)) error {
+// follow runs a source for one term, and returns only terminal errors.
+func (k *Keys[K]) follow(ctx context.Context, source Source[K], complete func()) error {
 	k.part.set(errIncomplete)
 	defer k.part.set(nil)
 	slow := time.AfterFunc(slowListing, k.part.alertOnce)
 	defer slow.Stop()
-	var completed atomic.Bool
-	var firstError time.Time
 	return k.part.retry(ctx, func() error {
+		began := time.Now()
 		k.mu.Lock()
 		k.call++
 		k.listing, k.catchesUp = true, false
-		k.complete = func() {
+		k.complete = sync.OnceFunc(func() {
 			slow.Stop()
-			completed.Store(true)
+			if ctx.Err() == nil { // or else it may have hung beyond its term
+				k.part.listed(time.Since(began))
+			}
 			complete()
-		}
+		})
 		k.mu.Unlock()
 		defer k.catchUps.suspend(k)
 		err := source(ctx, k)
@@ -115,12 +114,5 @@ func (k *Keys[K]) follow(ctx context.Context, source Source[K], complete func(),
 			k.catchUps.register(k, nil) // its keys no longer change
 		}
 		return err
-	}, func() {
-		if firstError.IsZero() {
-			firstError = time.Now()
-		}
-		if stuck != nil && !completed.Load() && time.Since(firstError) >= workloop.Lasting {
-			stuck(k.part.health())
-		}
 	})
 }

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/keelson-dev/keelson/reconcile"
+	"github.com/keelson-dev/keelson/reconcile/internal/candidacy"
 	"github.com/keelson-dev/keelson/store"
 	"github.com/keelson-dev/keelson/store/concurrency"
 )
@@ -17,7 +18,7 @@ import (
 // its successor, where 0 means one minute.
 //
 // Each call of Election creates one candidate. Loops that share the result lead together, and the last to stop hands over at once.
-// One whose source keeps failing therefore hands over only if the others resign too. To fail over alone, it needs its own election.
+// If one resigns because of an unhealthy source, the term ends for all of them. To fail over alone, it needs its own election.
 func Election(s *store.Store, name, candidate string, ttl time.Duration) reconcile.LeadFunc {
 	e := &elector{store: s, name: name, candidate: candidate, ttl: ttl, turn: make(chan struct{}, 1)}
 	return e.lead
@@ -45,6 +46,9 @@ func (e *elector) lead(ctx context.Context) (context.Context, func(), error) {
 		return nil, nil, ctx.Err()
 	}
 	if e.term == nil || !e.term.join() {
+		if err := e.awaitHandover(ctx); err != nil {
+			return nil, nil, err
+		}
 		won, err := e.campaign(ctx)
 		if err != nil {
 			return nil, nil, classify(err)
@@ -53,10 +57,27 @@ func (e *elector) lead(ctx context.Context) (context.Context, func(), error) {
 	}
 	t := e.term
 	return t.ctx, sync.OnceFunc(func() {
+		if candidacy.Unfit(ctx) {
+			t.end()
+		}
 		if t.leave() {
 			e.withdraw(ctx, t.session)
 		}
 	}), nil
+}
+
+// awaitHandover waits until the previous term's leadership is released or lost. A campaign revokes its lease, which must not happen while
+// loops are still stopping under its protection.
+func (e *elector) awaitHandover(ctx context.Context) error {
+	if e.term == nil {
+		return nil
+	}
+	select {
+	case <-e.term.owned.Done():
+		return nil
+	case <-ctx.Done():
+		return ctx.Err()
+	}
 }
 
 func (e *elector) campaign(ctx context.Context) (*term, error) {
@@ -71,7 +92,9 @@ func (e *elector) campaign(ctx context.Context) (*term, error) {
 		e.withdraw(ctx, session)
 		return nil, cmp.Or(context.Cause(connected), err)
 	}
-	return &term{ctx: context.WithValue(election.Context(), fenceKey{}, election.IsOwner()), session: session, loops: 1}, nil
+	t := &term{owned: election.Context(), session: session, loops: 1}
+	t.ctx, t.end = context.WithCancel(context.WithValue(t.owned, fenceKey{}, election.IsOwner()))
+	return t, nil
 }
 
 // newSession first revokes the previous lease. Leases do not expire without quorum, so it could block all candidates for another TTL.
@@ -110,7 +133,9 @@ func (noRevoke) Revoke(context.Context, int64) (int64, error) { return 0, nil }
 
 // term is one period of leadership.
 type term struct {
-	ctx     context.Context
+	owned   context.Context // the election's
+	ctx     context.Context // the loops'; a child of owned
+	end     context.CancelFunc
 	session *concurrency.Session
 
 	mu    sync.Mutex
