@@ -257,17 +257,5 @@ func (m *member) callLeader(leader raft.ServerID, kind byte, content []byte, ove
 	}
 	ctx, cancel := context.WithTimeout(m.background, callTimeout)
 	defer cancel()
-	l := m.peers.To(string(leader))
-	if !l.Connected() { // to connect takes longer than an answer: that ends early too
-		connected := make(chan struct{})
-		defer close(connected)
-		m.loops.Go(func() {
-			select {
-			case <-turn:
-				cancel()
-			case <-connected:
-			}
-		})
-	}
-	return l.CallUntil(ctx, turn, over, kind, content)
+	return m.peers.To(string(leader)).CallUntil(ctx, turn, over, kind, content)
 }

@@ -87,7 +87,7 @@ func (p *Peers) Silent(name string) bool {
 
 // CallAt makes one call to a member at exactly this address, on a connection of its own. ctx must have a deadline.
 func (p *Peers) CallAt(ctx context.Context, to Peer, kind byte, content []byte) ([]byte, error) {
-	conn, err := p.dialAt(ctx, to, helloStore)
+	conn, err := p.dialAt(ctx, to, helloStore, untilDeadline)
 	if err != nil {
 		return nil, err
 	}

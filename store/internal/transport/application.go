@@ -16,7 +16,7 @@ func (p *Peers) DialApplication(ctx context.Context, name string) (net.Conn, err
 	if err != nil {
 		return nil, fmt.Errorf("%q: %w", name, err)
 	}
-	return p.dialAnywhere(ctx, to, helloApplication)
+	return p.dialAnywhere(ctx, to, helloApplication, untilDeadline)
 }
 
 // AcceptApplication waits for a connection from DialApplication.

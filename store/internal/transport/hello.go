@@ -1,7 +1,6 @@
 package transport
 
 import (
-	"context"
 	"crypto/tls"
 	"encoding/binary"
 	"errors"
@@ -117,9 +116,8 @@ func (p *Peers) welcome(raw *handshake) (conn net.Conn, kind byte, name string, 
 }
 
 // greet is the dialling side.
-func (p *Peers) greet(ctx context.Context, raw net.Conn, to Peer, kind byte) (net.Conn, error) {
+func (p *Peers) greet(raw net.Conn, to Peer, kind byte, deadline time.Time) (net.Conn, error) {
 	conn := raw
-	deadline, _ := ctx.Deadline()
 	if err := conn.SetDeadline(deadline); err != nil {
 		return nil, err
 	}

@@ -47,7 +47,14 @@ type Link struct {
 
 	mu      sync.Mutex
 	wire    *wire
-	dialing chan struct{} // closed when the attempt that is under way is over
+	dialing *dialAttempt // the one in progress, if any
+}
+
+// dialAttempt is one attempt to connect a Link.
+type dialAttempt struct {
+	done chan struct{} // closed once the other fields are set
+	wire *wire
+	err  error
 }
 
 // wire is a connection of either side: a queue of frames and the goroutine that writes them.
@@ -190,6 +197,15 @@ func (w *wire) write() {
 	}
 }
 
+func (w *wire) alive() bool {
+	select {
+	case <-w.dead:
+		return false
+	default:
+		return true
+	}
+}
+
 func (w *wire) end() {
 	w.mu.Lock()
 	first := !w.ended
@@ -220,70 +236,57 @@ func (w *wire) read() {
 	}
 }
 
-// connect returns the connection there is, or makes one.
-func (l *Link) connect(ctx context.Context) (*wire, error) {
+// connect returns the current connection, or waits for a new one. If turn or over is closed first, it returns errTurn.
+func (l *Link) connect(ctx context.Context, turn, over <-chan struct{}) (*wire, error) {
 	for {
 		l.mu.Lock()
-		w, wait := l.wire, l.dialing
-		if w != nil {
-			select {
-			case <-w.dead:
-				w, l.wire = nil, nil
-			default:
-			}
-		}
-		if w != nil {
+		if w := l.wire; w != nil && w.alive() {
 			l.mu.Unlock()
 			return w, nil
 		}
-		if wait == nil {
-			l.dialing = make(chan struct{})
-			l.mu.Unlock()
-			return l.dial(ctx)
+		attempt, own := l.dialing, l.dialing == nil
+		if own {
+			attempt = &dialAttempt{done: make(chan struct{})}
+			if !l.peers.spawn(func() { l.dial(ctx, attempt) }) {
+				l.mu.Unlock()
+				return nil, fault.ErrClosed
+			}
+			l.wire, l.dialing = nil, attempt
 		}
 		l.mu.Unlock()
+
 		select {
-		case <-wait:
+		case <-attempt.done:
+			if own { // an attempt that began before this call may have failed for a reason that is past
+				return attempt.wire, attempt.err
+			}
+		case <-turn:
+			return nil, errTurn
+		case <-over:
+			return nil, errTurn
 		case <-ctx.Done():
 			return nil, ctx.Err()
 		}
 	}
 }
 
-func (l *Link) dial(ctx context.Context) (*wire, error) {
-	var w *wire
+// dial carries out an attempt. Its handshake outlasts ctx, so that a later call can use the connection.
+func (l *Link) dial(ctx context.Context, attempt *dialAttempt) {
+	var conn net.Conn
 	to, err := l.peers.Find(func(p Peer) bool { return p.Name == l.name })
 	if err == nil {
-		var conn net.Conn
-		if conn, err = l.peers.dial(ctx, to, helloStore); err == nil {
-			w = newWire(conn)
-			l.peers.loops.Go(w.write)
-			l.peers.loops.Go(w.read)
-		}
+		conn, err = l.peers.dial(ctx, to, helloStore)
 	}
-	l.mu.Lock()
-	l.wire = w
-	done := l.dialing
-	l.dialing = nil
-	l.mu.Unlock()
-	close(done)
-	return w, err
-}
+	if attempt.err = err; err == nil {
+		attempt.wire = newWire(conn)
+		l.peers.loops.Go(attempt.wire.write)
+		l.peers.loops.Go(attempt.wire.read)
+	}
 
-// Connected reports whether there is a connection, as far as is known.
-func (l *Link) Connected() bool {
 	l.mu.Lock()
-	w := l.wire
+	l.wire, l.dialing = attempt.wire, nil
 	l.mu.Unlock()
-	if w == nil {
-		return false
-	}
-	select {
-	case <-w.dead:
-		return false
-	default:
-		return true
-	}
+	close(attempt.done)
 }
 
 // Call asks and waits for the answer. When ctx ends first because the other side is silent, the connection is given
@@ -303,7 +306,7 @@ func (l *Link) CallUntil(ctx context.Context, turn, over <-chan struct{}, kind b
 }
 
 func (l *Link) exchange(ctx context.Context, turn, over <-chan struct{}, kind byte, content []byte) ([]byte, error) {
-	w, err := l.connect(ctx)
+	w, err := l.connect(ctx, turn, over)
 	if err != nil {
 		return nil, err
 	}

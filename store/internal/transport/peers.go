@@ -1,7 +1,6 @@
 package transport
 
 import (
-	"cmp"
 	"context"
 	"crypto/tls"
 	"errors"
@@ -15,7 +14,7 @@ import (
 	"github.com/hashicorp/raft"
 	"go.uber.org/zap"
 
-	"github.com/keelson-dev/keelson/store/internal/fault"
+	"github.com/keelson-dev/keelson/store/internal/turns"
 )
 
 const peerProtocol = "keelson-store"
@@ -62,6 +61,7 @@ type Peers struct {
 
 	certificates *certificates // nil without TLS
 
+	dials      turns.ByKey // by address
 	handshakes handshakes
 	vouches    vouches // the members that others vouch for
 
@@ -165,6 +165,16 @@ func (p *Peers) own(conn net.Conn, dialed Peer) bool {
 	return !p.ended
 }
 
+// spawn runs f as one of the loops, unless Close was called.
+func (p *Peers) spawn(f func()) bool {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if !p.ended {
+		p.loops.Go(f)
+	}
+	return !p.ended
+}
+
 func (p *Peers) disown(conn net.Conn) {
 	p.mu.Lock()
 	delete(p.conns, conn)
@@ -209,52 +219,6 @@ func (p *Peers) held() bool { return p.cfg.Held != nil && p.cfg.Held() }
 
 func (p *Peers) knows(name string) bool {
 	return slices.ContainsFunc(p.cfg.Members(), func(m Peer) bool { return m.Name == name }) || p.vouches.has(name)
-}
-
-// dial connects to a member, and logs when that starts or stops failing.
-func (p *Peers) dial(ctx context.Context, to Peer, kind byte) (net.Conn, error) {
-	conn, err := p.dialAnywhere(ctx, to, kind)
-	if err == nil {
-		p.reached(to)
-	} else if !errors.Is(err, ErrStranger) {
-		p.unreached(to, err)
-	}
-	return conn, err
-}
-
-// dialAnywhere connects to a member at the first of its Addresses that works. The error is that of the most likely address.
-func (p *Peers) dialAnywhere(ctx context.Context, to Peer, kind byte) (_ net.Conn, first error) {
-	defer func() { p.recordDial(to.Name, first) }()
-	for _, addr := range p.Addresses(to) {
-		conn, err := p.dialAt(ctx, Peer{to.Name, addr}, kind)
-		if err == nil {
-			return conn, nil
-		}
-		if first = cmp.Or(first, err); errors.Is(err, ErrStranger) {
-			break
-		}
-	}
-	return nil, cmp.Or(first, fmt.Errorf("the address of member %q is unknown", to.Name))
-}
-
-func (p *Peers) dialAt(ctx context.Context, to Peer, kind byte) (net.Conn, error) {
-	ctx, cancel := context.WithTimeout(ctx, handshakeTimeout)
-	defer cancel()
-	raw, err := p.dialer(ctx, to.Addr)
-	if err != nil {
-		return nil, err
-	}
-	if !p.own(raw, to) {
-		_ = raw.Close()
-		return nil, fault.ErrClosed
-	}
-	conn, err := p.greet(ctx, raw, to, kind)
-	if err != nil {
-		p.disown(raw)
-		return nil, fmt.Errorf("member %q at %s: %w", to.Name, to.Addr, err)
-	}
-	p.handshakes.settle(to.Name, raw.RemoteAddr())
-	return &ownedConn{Conn: conn, release: func() { p.disown(raw) }}, nil
 }
 
 // To returns the link to a member.

@@ -8,22 +8,24 @@ import (
 	"time"
 )
 
-// maxQueryResponse bounds the response to a query.
-const maxQueryResponse = 16 << 10
+// The bounds of the response to a query. Its time counts from the end of the handshake.
+const (
+	maxQueryResponse = 16 << 10
+	queryTimeout     = 2 * time.Second
+)
 
 // errHeld is why Raft gets no connection while Config.Held returns true.
 var errHeld = errors.New("this member has no data, and waits for its peers to confirm that it may take part")
 
 // Query returns the result of a peer's Config.Describe. Unlike a call, it works whether or not the peer considers this member part of its
-// cluster. Releases without queries close the connection.
+// cluster. Releases without queries close the connection. ctx applies until the peer's host has accepted the connection.
 func (p *Peers) Query(ctx context.Context, to Peer) ([]byte, error) {
-	conn, err := p.dialAnywhere(ctx, to, helloQuery)
+	conn, err := p.dialAnywhere(ctx, to, helloQuery, untilTimeout)
 	if err != nil {
 		return nil, err
 	}
 	defer func() { _ = conn.Close() }()
-	deadline, _ := ctx.Deadline()
-	if err := conn.SetReadDeadline(deadline); err != nil {
+	if err := conn.SetReadDeadline(time.Now().Add(queryTimeout)); err != nil {
 		return nil, err
 	}
 	return io.ReadAll(io.LimitReader(conn, maxQueryResponse))
@@ -36,7 +38,7 @@ func (p *Peers) Greet(ctx context.Context, to Peer) error {
 	if IsUnknown(to.Addr) {
 		dial = p.dialAnywhere
 	}
-	conn, err := dial(ctx, to, helloStore)
+	conn, err := dial(ctx, to, helloStore, untilDeadline)
 	if err != nil {
 		return err
 	}

@@ -45,7 +45,8 @@ func (p *Peers) unreached(to Peer, err error) {
 	}
 	p.mu.Lock()
 	before, already := p.silent[to.Name]
-	loud := !already || before.reason != reason && time.Since(before.at) > time.Second
+	changed := before.reason != reason && !errors.Is(err, errDialing)
+	loud := !already || (changed && time.Since(before.at) > time.Second)
 	if loud {
 		p.silent[to.Name] = silence{time.Now(), reason}
 	}
@@ -71,7 +72,9 @@ func (p *Peers) recordDial(name string, err error) {
 	}
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	p.dialed[name] = err
+	if p.dialed[name] == nil || !errors.Is(err, errDialing) { // an attempt that was made has the better reason
+		p.dialed[name] = err
+	}
 }
 
 // DialErrors describes, by name, the failure of the last attempt to connect to each member. It omits members that were reached.
