@@ -20,7 +20,7 @@
 // # Guarantees and fencing
 //
 // A session ends when 90% of its TTL has passed since it sent its last successful renewal, so an owner has a tenth of the
-// TTL to stop before the store can grant its locks to others. A session survives an outage of up to 80% of the TTL.
+// TTL to stop before the store can grant its locks to others. A session survives a partition shorter than 80% of the TTL.
 // A process that was paused finds out as soon as it resumes and calls [Session.Err]. Timing alone cannot
 // guarantee mutual exclusion, however. A request may already be in flight, a process may be paused between checking the
 // session and acting on the result, a machine may be suspended along with its clock, clocks may run at different rates,
