@@ -13,6 +13,23 @@ import (
 // noProvisioner is the provisioner of StorageClasses whose volumes are created manually.
 const noProvisioner = "kubernetes.io/no-provisioner"
 
+// inTreePrefix begins the names of the provisioners that are, or once were, built into Kubernetes.
+const inTreePrefix = "kubernetes.io/"
+
+// csiDriverFor returns the CSI driver that replaces an in-tree provisioner, as in k8s.io/csi-translation-lib, or "" if that has none.
+func csiDriverFor(provisioner string) string {
+	return map[string]string{
+		"kubernetes.io/aws-ebs":         "ebs.csi.aws.com",
+		"kubernetes.io/azure-disk":      "disk.csi.azure.com",
+		"kubernetes.io/azure-file":      "file.csi.azure.com",
+		"kubernetes.io/cinder":          "cinder.csi.openstack.org",
+		"kubernetes.io/gce-pd":          "pd.csi.storage.gke.io",
+		"kubernetes.io/portworx-volume": "pxd.portworx.com",
+		"kubernetes.io/rbd":             "rbd.csi.ceph.com",
+		"kubernetes.io/vsphere-volume":  "csi.vsphere.vmware.com",
+	}[provisioner]
+}
+
 // world is the input of a decision about a claim.
 type world struct {
 	volumes []*corev1.PersistentVolume
@@ -74,12 +91,24 @@ func planClaim(c *corev1.PersistentVolumeClaim, w *world) claimStep {
 		step.event = warning("ProvisioningFailed", "storageclass.storage.k8s.io %q not found", name)
 	case w.class.Provisioner == noProvisioner:
 		step.event = warning("ProvisioningFailed", "no volume plugin matched name: %s", noProvisioner)
+	case strings.HasPrefix(w.class.Provisioner, inTreePrefix):
+		step.provision = w.class.Provisioner // an application may run a provisioner under that name
+		step.event = inTree(w.class)
 	default:
 		step.provision = w.class.Provisioner
 		step.event = normal("ExternalProvisioning", "Waiting for a volume to be created either by the external provisioner '%s' or manually by the system administrator. "+
 			"If volume creation is delayed, please verify that the provisioner is running and correctly registered.", w.class.Provisioner)
 	}
 	return step
+}
+
+func inTree(class *storagev1.StorageClass) *event {
+	replacement := "a CSI driver"
+	if driver := csiDriverFor(class.Provisioner); driver != "" {
+		replacement = "the CSI driver " + driver
+	}
+	return warning("ProvisioningFailed", "StorageClass %q has the in-tree provisioner %s, which is not supported: "+
+		"install %s, and use a StorageClass with that provisioner", class.Name, class.Provisioner, replacement)
 }
 
 func waiting(pods []string) *event {

@@ -90,6 +90,25 @@ func TestPlanClaim(t *testing.T) {
 	}
 }
 
+func TestInTreeClassNamesItsDriver(t *testing.T) {
+	for provisioner, want := range map[string]string{
+		"aws-ebs": "ebs.csi.aws.com", "azure-disk": "disk.csi.azure.com", "azure-file": "file.csi.azure.com",
+		"cinder": "cinder.csi.openstack.org", "gce-pd": "pd.csi.storage.gke.io", "portworx-volume": "pxd.portworx.com",
+		"rbd": "rbd.csi.ceph.com", "vsphere-volume": "csi.vsphere.vmware.com", "glusterfs": "install a CSI driver",
+	} {
+		class := parse[storagev1.StorageClass](t, `{metadata: {name: k}, provisioner: kubernetes.io/`+provisioner+`}`)
+		claim := parse[corev1.PersistentVolumeClaim](t, `{spec: {`+wants+`, storageClassName: k}}`)
+		step := planClaim(claim, &world{class: class})
+		require.Contains(t, step.event.message, want)
+		require.Equal(t, corev1.EventTypeWarning, step.event.kind)
+		require.Equal(t, class.Provisioner, step.provision)
+
+		volume := parse[corev1.PersistentVolume](t, `{spec: {`+offers+`, storageClassName: k}, status: {phase: Available}}`)
+		step = planClaim(claim, &world{class: class, volumes: []*corev1.PersistentVolume{volume}})
+		require.Equal(t, claimStep{bind: volume}, step, "a volume that exists needs no provisioner")
+	}
+}
+
 func TestPlanVolume(t *testing.T) {
 	const made = `annotations: {pv.kubernetes.io/provisioned-by: p}`
 	for name, tc := range map[string]struct {
