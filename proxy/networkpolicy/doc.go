@@ -8,6 +8,9 @@
 // any network plugin whose traffic passes through the node's netfilter hooks, and with every kernel dataplane. The userspace dataplane
 // opens its connections from the node, and so bypasses policies.
 //
+// Keelson's DNS server is not a pod, but egress rules treat it as one in kube-system, with the label k8s-app: kube-dns and the ports dns
+// (53/UDP) and dns-tcp (53/TCP), even if it listens on another port. That opens no other port of its machine.
+//
 // # Guarantees
 //
 // The kubelet calls [Enforcer.Admit] before it starts a container, so a new pod is never open, not even briefly. Other nodes allow its

@@ -15,6 +15,7 @@ import (
 
 	"go.uber.org/zap"
 	corev1 "k8s.io/api/core/v1"
+	discoveryv1 "k8s.io/api/discovery/v1"
 	networkingv1 "k8s.io/api/networking/v1"
 	"k8s.io/apimachinery/pkg/types"
 
@@ -34,6 +35,8 @@ const (
 	retry = time.Second
 	// batch is the pause after each update, in which changes of the cluster accumulate. Admit does not wait for it.
 	batch = 100 * time.Millisecond
+	// dnsPatience is how long the first rules wait for the addresses of the DNS servers.
+	dnsPatience = 10 * time.Second
 )
 
 // Config configures an Enforcer. The zero value works.
@@ -66,6 +69,7 @@ type view struct {
 	pods       *controller.Informer[*corev1.Pod]
 	namespaces *controller.Informer[*corev1.Namespace]
 	policies   *controller.Informer[*networkingv1.NetworkPolicy]
+	dns        *controller.Informer[*discoveryv1.EndpointSlice] // empty if the client cannot list them
 }
 
 // admission asks Run for rules that account for a pod. Without a pod, it only waits for the next update.
@@ -96,14 +100,18 @@ func newEnforcer(cfg Config, write func(context.Context, ruleset) error) *Enforc
 
 // Run keeps the named node's rules in sync with the cluster until ctx ends, and then returns nil and leaves them in place. It may be
 // called again after it has returned. The client needs permission to list and watch all pods, namespaces and NetworkPolicies, which
-// keelson.Config.NetworkPolicy grants to nodes.
+// keelson.Config.NetworkPolicy grants to nodes. Unless it may also list and watch the EndpointSlices of kube-system, as nodes may, no
+// selector matches Keelson's DNS server.
 func (e *Enforcer) Run(ctx context.Context, c client.Client, node string) error {
 	if e.running.Swap(true) {
 		return errors.New("networkpolicy: Run is already running")
 	}
 	defer e.running.Store(false)
 	config := controller.InformerConfig{Logger: e.log}
-	v := &view{c, node, controller.NewInformer(c, kind.Pod, config), controller.NewInformer(c, kind.Namespace, config), controller.NewInformer(c, kind.NetworkPolicy, config)}
+	v := &view{
+		client: c, node: node, pods: controller.NewInformer(c, kind.Pod, config), namespaces: controller.NewInformer(c, kind.Namespace, config),
+		policies: controller.NewInformer(c, kind.NetworkPolicy, config), dns: newDNSInformer(c, e.log),
+	}
 	changes := make(chan struct{}, 1)
 	changed := func() { rungroup.Notify(changes) }
 	v.pods.OnChange(func(old, now *corev1.Pod) {
@@ -114,6 +122,7 @@ func (e *Enforcer) Run(ctx context.Context, c client.Client, node string) error 
 	})
 	v.namespaces.OnChange(func(_, _ *corev1.Namespace) { changed() })
 	v.policies.OnChange(func(_, _ *networkingv1.NetworkPolicy) { changed() })
+	v.dns.OnChange(func(_, _ *discoveryv1.EndpointSlice) { changed() })
 
 	ctx, cancel := context.WithCancel(ctx)
 	var informers sync.WaitGroup
@@ -122,7 +131,20 @@ func (e *Enforcer) Run(ctx context.Context, c client.Client, node string) error 
 	for _, run := range []func(context.Context) error{v.pods.Run, v.namespaces.Run, v.policies.Run} {
 		informers.Go(func() { _ = run(ctx) }) // it retries errors, and returns when ctx is done
 	}
-	if errors.Join(v.pods.Wait(ctx), v.namespaces.Wait(ctx), v.policies.Wait(ctx)) == nil {
+	if errors.Join(v.pods.Wait(ctx), v.namespaces.Wait(ctx), v.policies.Wait(ctx)) != nil {
+		return nil
+	}
+
+	// Rules that were written without the DNS servers would interrupt DNS at each restart. But isolation does not depend on them.
+	bounded, stop := context.WithTimeout(ctx, dnsPatience)
+	defer stop()
+	if _, err := listDNSSlices(bounded, c); isUnavailable(err) {
+		e.log.Warn("egress rules for kube-dns do not match Keelson's DNS server: cannot list EndpointSlices", zap.Error(err))
+	} else {
+		informers.Go(func() { _ = v.dns.Run(ctx) })
+		_ = v.dns.Wait(bounded) // the informer logs its failures, and the rules follow when it has synced
+	}
+	if ctx.Err() == nil {
 		e.view.Store(v)
 		e.enforce(ctx, v, changes)
 	}
@@ -234,6 +256,7 @@ func (e *Enforcer) wait(ctx context.Context, changes <-chan struct{}, limit time
 // address, the newer one has it, unless the older one is admitted and still there.
 func (v *view) snapshot(local map[netip.Addr]admitted) cluster {
 	state := cluster{node: v.node, pods: map[netip.Addr]*corev1.Pod{}, namespaces: labelsByName(v.namespaces.List()), policies: v.policies.List()}
+	state.dns = dnsEndpoints(v.dns.List())
 	claim := func(address netip.Addr, pod *corev1.Pod) {
 		if other := state.pods[address]; other == nil || !other.CreationTimestamp.After(pod.CreationTimestamp.Time) {
 			state.pods[address] = pod

@@ -34,6 +34,7 @@ func (e Explanation) String() string {
 
 // Explain reports why a connection is allowed or denied. from and to are each a pod, as NAMESPACE/NAME, or an IP address. For a Service,
 // name one of its pods and the target port. Explain reads the API only: it does not check that nodes enforce policies.
+// It recognizes Keelson's DNS server, by a control plane's address, only if the client may list the EndpointSlices of kube-system.
 func Explain(ctx context.Context, c client.Client, from, to string, protocol corev1.Protocol, port int32) (Explanation, error) {
 	if !slices.Contains([]corev1.Protocol{corev1.ProtocolTCP, corev1.ProtocolUDP, corev1.ProtocolSCTP}, protocol) || port < 1 || port > 65535 {
 		return Explanation{}, fmt.Errorf("networkpolicy: port %d/%s: want 1 to 65535, and TCP, UDP or SCTP", port, protocol)
@@ -43,6 +44,9 @@ func Explain(ctx context.Context, c client.Client, from, to string, protocol cor
 		return Explanation{}, fmt.Errorf("networkpolicy: %w", err)
 	}
 	conn.protocol, conn.port = protocol, port
+	if conn.dns, err = findDNSEndpoint(ctx, c, netip.AddrPortFrom(conn.to.address, uint16(port)), protocol); err != nil {
+		return Explanation{}, fmt.Errorf("networkpolicy: %w", err)
+	}
 	out, whyOut := conn.judge(egress, conn.from, conn.to)
 	in, whyIn := conn.judge(ingress, conn.to, conn.from)
 	return Explanation{out && in, whyOut, whyIn}, nil
@@ -53,6 +57,7 @@ type connection struct {
 	protocol   corev1.Protocol
 	port       int32
 	namespaces map[string]labels.Set
+	dns        *dnsEndpoint // nil unless it goes to a port of Keelson's DNS server
 }
 
 type endpoint struct {
@@ -137,8 +142,11 @@ func (c *connection) judge(d direction, own, peer endpoint) (allowed bool, why s
 		}
 		for i, r := range rules {
 			where := fmt.Sprintf("spec.%s[%d] of policy %s", word, i, policy.Name)
+			toDNS := d == egress && c.dns != nil && selectsDNS(r, policy.Namespace, c.namespaces)
 			switch {
-			case !c.matchesPeer(r, policy.Namespace, peer):
+			case toDNS && c.dns.allowedBy(r.ports):
+				return true, where + " allows it"
+			case !toDNS && !c.matchesPeer(r, policy.Namespace, peer):
 				reasons = append(reasons, fmt.Sprintf("%s does not match %s", where, peer.name))
 			case !c.matchesPort(r):
 				reasons = append(reasons, fmt.Sprintf("%s matches %s, but not port %d/%s", where, peer.name, c.port, c.protocol))

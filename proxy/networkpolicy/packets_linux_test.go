@@ -276,3 +276,38 @@ func TestPacketsAgreeWithExplain(t *testing.T) {
 		t.Logf("%d connections were allowed and %d denied", counts[true], counts[false])
 	})
 }
+
+// TestPacketsReachDNS sends packets from a pod to the DNS port of another machine, and to its next port.
+func TestPacketsReachDNS(t *testing.T) {
+	proxytest.InNamespace(t, func(t *testing.T) {
+		e, node := newNode(t)
+		source, server := attach(t, node, 0, 2), attach(t, node, 1, 2)
+		cp := controllertest.New(t)
+		pod := addPod(cp, "default", "web", "web", "one", 80, source.addresses[0].String(), source.addresses[1].String())
+		for i, address := range server.addresses {
+			cp.Apply(dnsSlice(fmt.Sprint("server-", i), "dns.keelson.dev", address.String()))
+		}
+		run(t, e, cp.Client)
+
+		sourcePort := 1024
+		for _, test := range dnsCases {
+			cp.Apply(egressPolicy(test.rule))
+			require.NoError(t, e.admit(t.Context(), pod))
+			var probing sync.WaitGroup
+			for _, address := range server.addresses {
+				for _, protocol := range []corev1.Protocol{corev1.ProtocolTCP, corev1.ProtocolUDP} {
+					for port, allowed := range map[uint16]bool{81: strings.Contains(test.protocols, string(protocol)), 82: false} {
+						sourcePort++
+						p := probe{from: source, sourcePort: sourcePort, protocol: protocol, to: netip.AddrPortFrom(address, port)}
+						probing.Go(func() {
+							if err := p.check(allowed); err != nil {
+								t.Errorf("%s: %v", test.rule, err)
+							}
+						})
+					}
+				}
+			}
+			probing.Wait()
+		}
+	})
+}

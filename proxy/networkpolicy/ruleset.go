@@ -19,6 +19,7 @@ type cluster struct {
 	pods       map[netip.Addr]*corev1.Pod // without those that use hostNetwork
 	namespaces map[string]labels.Set
 	policies   []*networkingv1.NetworkPolicy // in a stable order
+	dns        []dnsEndpoint
 }
 
 // ruleset is the content of the nftables table. For each direction, a base chain maps the address of an isolated local pod to a
@@ -153,6 +154,12 @@ func (b *builder) allow(r rule, d direction, namespace string, destinations []ne
 			for _, peer := range peers {
 				rules = append(rules, peer+" "+port)
 			}
+		}
+	}
+	for _, e := range b.dns {
+		if d == egress && selectsDNS(r, namespace, b.namespaces) && e.allowedBy(r.ports) {
+			protocol := strings.ToLower(string(e.protocol))
+			rules = append(rules, fmt.Sprintf("%s daddr %s %s dport %d accept", familyOf(e.at.Addr()).match, e.at.Addr(), protocol, e.at.Port()))
 		}
 	}
 	return rules
