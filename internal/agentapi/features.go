@@ -14,8 +14,9 @@ const (
 	UnitTermsLevel Level = 1 // timeouts, retries, devices and predecessors of units
 	ServingLevel   Level = 2 // the additions to units, sets and tunnels since release 2ca0ad0b
 	RestartLevel   Level = 3 // since release 3444bd18, beginning with proposed restarts
+	SliceLevel     Level = 4 // since release 8f0d9d3b, beginning with the EndpointSlice that lists all members
 
-	CurrentLevel = RestartLevel
+	CurrentLevel = SliceLevel
 )
 
 // FeaturesAnnotation is on an agent's object, and holds State.Features, separated by commas.

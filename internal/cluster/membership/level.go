@@ -3,6 +3,7 @@ package membership
 import (
 	"context"
 	"fmt"
+	"slices"
 	"strconv"
 	"strings"
 
@@ -28,6 +29,13 @@ func CheckLevel(s *store.Store, want agentapi.Level) error {
 		return fmt.Errorf("the releases of the members are not known: %w", err)
 	}
 	return checkLevel(status.Members, status.Name, want)
+}
+
+// HasMemberBelow reports whether a member has reported a lower level. Unlike CheckLevel, it disregards a member that has not reported yet,
+// so it suits only a feature that can be turned off again, and that a join must not interrupt.
+func HasMemberBelow(s *store.Store, want agentapi.Level) bool {
+	status, err := s.Status(context.Background())
+	return err != nil || slices.ContainsFunc(status.Members, func(m store.MemberStatus) bool { return m.Version != 0 && levelOf(m) < want })
 }
 
 func checkLevel(members []store.MemberStatus, self string, want agentapi.Level) error {

@@ -21,7 +21,7 @@ const (
 	// dnsName is the Service in kube-system that routes to the DNS servers of all control planes.
 	dnsName = "kube-dns"
 
-	// dnsManager is the value of the managed-by labels on that Service and its EndpointSlices.
+	// dnsManager is the value of the managed-by labels on that Service and its EndpointSlices. Package networkpolicy selects by it.
 	dnsManager     = "dns.keelson.dev"
 	labelManagedBy = "app.kubernetes.io/managed-by"
 )
@@ -100,10 +100,9 @@ func (r *Reconciler) ensureDNSSlices(ctx context.Context, at netip.AddrPort) (le
 	if err != nil {
 		return 0, err
 	}
-	family := discoveryv1.AddressTypeIPv4
-	if at.Addr().Is6() {
-		family = discoveryv1.AddressTypeIPv6
-	}
+	// The combined slice would keep the DNS slice that the first member had while it was alone.
+	planes = slices.DeleteFunc(planes, func(p *discoveryv1.EndpointSlice) bool { return p.Annotations[combinedAnnotation] != "" })
+	family := groupOf(at).family
 	var errs []error
 	for _, s := range page.Items {
 		switch {

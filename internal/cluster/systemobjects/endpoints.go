@@ -39,11 +39,11 @@ func sliceName(member string) string {
 }
 
 // ensureEndpoints maintains the endpoints of the kubernetes Service. Each control plane writes its own EndpointSlice,
-// and the store's leader deletes those of members that are gone or silent. That needs no heartbeat writes, and a member
-// that returns writes its slice again. A control plane that listens on loopback is not an endpoint, unless it uses the embedded
+// and the store's leader deletes those of members that are gone or silent, and combines the rest. That needs no heartbeat writes, and
+// a member that returns writes its slice again. A control plane that listens on loopback is not an endpoint, unless it uses the embedded
 // network.
 func (r *Reconciler) ensureEndpoints(ctx context.Context) error {
-	return errors.Join(r.ensureOwnSlice(ctx), r.pruneSlices(ctx), r.mirrorSlices(ctx))
+	return errors.Join(r.ensureOwnSlice(ctx), r.reviewSlices(ctx), r.mirrorSlices(ctx))
 }
 
 // Withdraw removes this control plane from the kubernetes Service. Call it after Run has returned.
@@ -53,6 +53,11 @@ func (r *Reconciler) Withdraw(ctx context.Context) error {
 	}
 	if err := r.deleteSlice(ctx, sliceName(r.cfg.Store.Name())); err != nil {
 		return err
+	}
+	if r.combines() {
+		if err := r.combineSlices(ctx); err != nil {
+			return err
+		}
 	}
 	return r.mirrorSlices(ctx)
 }
@@ -69,20 +74,15 @@ func (r *Reconciler) ensureOwnSlice(ctx context.Context) error {
 		}
 		return nil
 	}
-	at, family := r.cfg.API.Endpoint, discoveryv1.AddressTypeIPv4
-	if at.Addr().Is6() {
-		family = discoveryv1.AddressTypeIPv6
-	}
-	if found && (old.AddressType != family || old.DeletionTimestamp != nil) { // neither can be changed
+	at := r.cfg.API.Endpoint
+	if found && (old.AddressType != groupOf(at).family || old.DeletionTimestamp != nil) { // neither can be changed
 		if err := r.deleteSlice(ctx, name); err != nil {
 			return err
 		}
 	}
 	return upsert(ctx, r.client, kind.EndpointSlice, metav1.NamespaceDefault, name, func(s *discoveryv1.EndpointSlice) error {
-		metav1.SetMetaDataLabel(&s.ObjectMeta, discoveryv1.LabelServiceName, serviceName)
-		s.AddressType = family
-		s.Endpoints = []discoveryv1.Endpoint{{Addresses: []string{at.Addr().String()}, Conditions: discoveryv1.EndpointConditions{Ready: new(true)}}}
-		s.Ports = []discoveryv1.EndpointPort{{Name: new(portName), Protocol: new(corev1.ProtocolTCP), Port: new(int32(at.Port()))}}
+		setEndpoints(s, groupOf(at), []string{at.Addr().String()})
+		delete(s.Annotations, combinedAnnotation) // after a restore from a cluster with members
 		return nil
 	})
 }
@@ -109,7 +109,15 @@ func (r *Reconciler) listSlices(ctx context.Context) ([]*discoveryv1.EndpointSli
 	return page.Items, nil
 }
 
-func (r *Reconciler) pruneSlices(ctx context.Context) error {
+// isOurs reports whether a slice of the kubernetes Service is one that control planes write.
+func isOurs(s *discoveryv1.EndpointSlice) bool {
+	return s.Labels[discoveryv1.LabelManagedBy] == "" && (s.Name == serviceName || strings.HasPrefix(s.Name, serviceName+"-"))
+}
+
+func isMemberSlice(s *discoveryv1.EndpointSlice) bool { return isOurs(s) && s.Name != serviceName }
+
+// reviewSlices is the leader's part: it deletes the slices that no live control plane accounts for, and combines those of the members.
+func (r *Reconciler) reviewSlices(ctx context.Context) error {
 	all, err := r.listSlices(ctx) // before the members, so that a new member's slice is never mistaken for a stale one
 	if err != nil {
 		r.silentSince = nil
@@ -119,12 +127,19 @@ func (r *Reconciler) pruneSlices(ctx context.Context) error {
 	if live == nil {
 		return err
 	}
+
+	combined := r.combines() && slices.ContainsFunc(all, func(s *discoveryv1.EndpointSlice) bool { return isMemberSlice(s) && live[s.Name] })
+	if combined {
+		live[serviceName] = true
+	}
 	var errs []error
 	for _, s := range all {
-		ours := s.Labels[discoveryv1.LabelManagedBy] == "" && (s.Name == serviceName || strings.HasPrefix(s.Name, serviceName+"-"))
-		if ours && !live[s.Name] {
+		if isOurs(s) && !live[s.Name] {
 			errs = append(errs, r.deleteSlice(ctx, s.Name))
 		}
+	}
+	if combined {
+		errs = append(errs, r.combineSlices(ctx))
 	}
 	return errors.Join(errs...)
 }

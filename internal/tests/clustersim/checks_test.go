@@ -145,7 +145,7 @@ func (s *simulation) nodesReady(ctx context.Context) error {
 // to exactly the live control planes.
 func (s *simulation) builtinsRestored(ctx context.Context) error {
 	var p problems
-	var live, inSlices, inEndpoints []string
+	var live, inSlices, inCombined, inEndpoints []string
 	for _, plane := range s.livePlanes() {
 		live = append(live, plane.host)
 		if err := plane.cluster().Health(); err != nil {
@@ -155,7 +155,12 @@ func (s *simulation) builtinsRestored(ctx context.Context) error {
 	ofService := client.Labels(labels.SelectorFromSet(labels.Set{"kubernetes.io/service-name": "kubernetes"}))
 	for _, slice := range list(ctx, s, &p, kind.EndpointSlice, client.InNamespace("default"), ofService) {
 		for _, e := range slice.Endpoints {
-			inSlices = append(inSlices, e.Addresses...)
+			if slice.Name == "kubernetes" {
+				inCombined = append(inCombined, e.Addresses...)
+			}
+			if slice.Name != "kubernetes" || slice.Annotations["keelson.dev/combined"] == "" {
+				inSlices = append(inSlices, e.Addresses...)
+			}
 		}
 	}
 	for _, e := range list(ctx, s, &p, kind.Endpoints, client.InNamespace("default")) {
@@ -165,7 +170,7 @@ func (s *simulation) builtinsRestored(ctx context.Context) error {
 			}
 		}
 	}
-	for what, got := range map[string][]string{"EndpointSlices": inSlices, "Endpoints": inEndpoints} {
+	for what, got := range map[string][]string{"EndpointSlices": inSlices, "combined endpoints": inCombined, "Endpoints": inEndpoints} {
 		if slices.Sort(got); !slices.Equal(got, live) {
 			p.addf("the %s of default/kubernetes name %v, want %v", what, got, live)
 		}

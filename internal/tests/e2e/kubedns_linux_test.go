@@ -3,7 +3,9 @@ package e2e_test
 import (
 	"fmt"
 	"testing"
+	"time"
 
+	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 	"github.com/vishvananda/netlink"
 	corev1 "k8s.io/api/core/v1"
@@ -14,7 +16,9 @@ import (
 	"github.com/keelson-dev/keelson"
 	"github.com/keelson-dev/keelson/apiserver/client"
 	"github.com/keelson-dev/keelson/apiserver/kind"
+	"github.com/keelson-dev/keelson/controlplane"
 	"github.com/keelson-dev/keelson/proxy"
+	"github.com/keelson-dev/keelson/proxy/networkpolicy"
 	"github.com/keelson-dev/keelson/proxy/proxytest"
 )
 
@@ -68,5 +72,69 @@ func TestKubeDNSService(t *testing.T) {
 		})
 		restart("10.99.0.1:53", "none", nil)
 		restart("", "none", nil)
+	})
+}
+
+// TestKubeDNSAfterGrowth adds a member, and checks the slices of kube-dns and that the usual egress rule allows both servers.
+func TestKubeDNSAfterGrowth(t *testing.T) {
+	proxytest.InNamespace(t, func(t *testing.T) {
+		lo, err := netlink.LinkByName("lo")
+		require.NoError(t, err)
+		member := func(ip string, join controlplane.JoinConfig) *keelson.Cluster {
+			address, err := netlink.ParseAddr(ip + "/32")
+			require.NoError(t, err)
+			require.NoError(t, netlink.AddrAdd(lo, address))
+			return start(t, keelson.Config{
+				DataDir: t.TempDir(), Listen: ip + ":6443", DNS: ip + ":53", DNSUpstreams: []string{}, Join: join,
+				Without: keelson.Controllers | keelson.Scheduler,
+			})
+		}
+		first := member("10.99.0.1", controlplane.JoinConfig{})
+		token, err := first.MemberToken(t.Context(), time.Hour)
+		require.NoError(t, err)
+		hash, err := first.CAHash(t.Context())
+		require.NoError(t, err)
+		second := member("10.99.0.2", controlplane.JoinConfig{Servers: []string{first.URL()}, CAHash: hash, Token: token, Name: "b"})
+		require.NoError(t, second.Ready(t.Context()))
+
+		ctx, c := t.Context(), first.Client()
+		require.EventuallyWithT(t, func(t *assert.CollectT) {
+			all, err := client.For(c, kind.EndpointSlice).List(ctx)
+			require.NoError(t, err)
+			var names []string
+			for _, s := range all.Items {
+				names = append(names, s.Name)
+			}
+			require.ElementsMatch(t, []string{"kubernetes", "kubernetes-b", "kubernetes-member-1", "kube-dns-b", "kube-dns-member-1"}, names)
+		}, time.Minute, 100*time.Millisecond)
+
+		_, err = client.Apply(ctx, c, first.Kinds(), []byte(`
+{apiVersion: v1, kind: ServiceAccount, metadata: {name: default}}
+---
+{apiVersion: v1, kind: Pod, metadata: {name: web}, spec: {containers: [{name: c, image: i}]}}
+---
+apiVersion: networking.k8s.io/v1
+kind: NetworkPolicy
+metadata: {name: dns}
+spec:
+  podSelector: {}
+  egress:
+    - to: [{namespaceSelector: {matchLabels: {kubernetes.io/metadata.name: kube-system}}, podSelector: {matchLabels: {k8s-app: kube-dns}}}]
+`))
+		require.NoError(t, err)
+		_, err = client.For(c, kind.Pod).MutateStatus(ctx, "default", "web", func(p *corev1.Pod) error {
+			p.Status.PodIP, p.Status.PodIPs = "10.244.0.2", []corev1.PodIP{{IP: "10.244.0.2"}}
+			return nil
+		})
+		require.NoError(t, err)
+		for _, server := range []string{"10.99.0.1", "10.99.0.2"} {
+			for _, protocol := range []corev1.Protocol{corev1.ProtocolUDP, corev1.ProtocolTCP} {
+				for port, want := range map[int32]bool{53: true, 6443: false} {
+					why, err := networkpolicy.Explain(ctx, c, "default/web", server, protocol, port)
+					require.NoError(t, err)
+					require.Equal(t, want, why.Allowed, "%s:%d/%s: %s", server, port, protocol, why)
+				}
+			}
+		}
 	})
 }
