@@ -54,6 +54,7 @@ A restart with the same --data-dir needs neither --join, --ca-hash nor a token. 
 	n.machineFlags(f)
 	n.networkFlags(f)
 	resourceFlags(f, &cfg.Node.Kubelet)
+	cmdline.LaterFlags(cmd, func(f *pflag.FlagSet) { registrationFlags(f, &cfg.Node.Kubelet) })
 	app.Daemon(cmd, &cfg.Logger, func() error { return n.complete(f) })
 	cmdline.AcceptCommonForms(cmd)
 	return cmd

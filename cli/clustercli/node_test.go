@@ -35,6 +35,7 @@ var joinFlags = "--join=https://127.0.0.1:1 --ca-hash=sha256:" + strings.Repeat(
 func parse(args []string) (*node, error) {
 	n := &node{cfg: &keelson.JoinConfig{}}
 	cmd := n.command(&cmdline.App{})
+	cmdline.Finalize(cmd)
 	if err := cmd.ParseFlags(args); err != nil {
 		return nil, err
 	}
@@ -58,7 +59,11 @@ func TestNode(t *testing.T) {
 	require.NoError(t, err)
 	dir := t.TempDir()
 	root := New(App{Node: &keelson.JoinConfig{}}).Root
-	root.SetArgs([]string{"node", "--join", cluster.URL(), "--ca-hash", hash, "--token", token, "--name", "rack-1", "--data-dir", dir})
+	cmdline.Finalize(root)
+	root.SetArgs([]string{
+		"node", "--join", cluster.URL(), "--ca-hash", hash, "--token", token, "--name", "rack-1", "--data-dir", dir,
+		"--node-labels", "disk=ssd", "--register-with-taints", "dedicated=db:PreferNoSchedule",
+	})
 	here, leave := context.WithCancel(ctx)
 	left := make(chan error, 1)
 	go func() { left <- root.ExecuteContext(here) }()
@@ -85,6 +90,10 @@ func TestNode(t *testing.T) {
 	require.NoError(t, err)
 	require.NoError(t, logs.Close())
 	require.Equal(t, "hello\n", string(text))
+	registered, err := client.For(cluster.Client(), kind.Node).Get(ctx, "", "rack-1")
+	require.NoError(t, err)
+	require.Equal(t, "ssd", registered.Labels["disk"])
+	require.Contains(t, registered.Spec.Taints, corev1.Taint{Key: "dedicated", Value: "db", Effect: corev1.TaintEffectPreferNoSchedule})
 	require.Equal(t, 1, stopNode(), "the command leaves its pods for the next start")
 
 	again, err := parse([]string{"--data-dir", dir})
