@@ -57,7 +57,8 @@ func eachItem(parse func(string) error) func(string) error {
 func parseTaint(text string) (corev1.Taint, error) {
 	pair, effect, _ := strings.Cut(text, ":")
 	key, value, _ := strings.Cut(pair, "=")
-	taint := corev1.Taint{Key: strings.TrimSpace(key), Value: strings.TrimSpace(value), Effect: corev1.TaintEffect(strings.TrimSpace(effect))}
+	taint := corev1.Taint{Key: strings.TrimSpace(key), Value: strings.TrimSpace(value)}
+	taint.Effect = corev1.TaintEffect(strings.TrimSpace(effect))
 	switch taint.Effect {
 	case corev1.TaintEffectNoSchedule, corev1.TaintEffectPreferNoSchedule, corev1.TaintEffectNoExecute:
 		return taint, checkKeyAndValue(taint.Key, taint.Value)

@@ -37,7 +37,8 @@ func TestRegistrationSettings(t *testing.T) {
 	n, err := parse(append(strings.Fields(joinFlags), "--config", path))
 	require.NoError(t, err)
 	require.Equal(t, map[string]string{"disk": "ssd"}, n.cfg.Node.Kubelet.Labels)
-	require.Equal(t, []corev1.Taint{{Key: "a", Effect: "NoSchedule"}, {Key: "b", Value: "c", Effect: "NoExecute"}}, n.cfg.Node.Kubelet.Taints)
+	want := []corev1.Taint{{Key: "a", Effect: "NoSchedule"}, {Key: "b", Value: "c", Effect: "NoExecute"}}
+	require.Equal(t, want, n.cfg.Node.Kubelet.Taints)
 }
 
 func TestRegistrationMistakes(t *testing.T) {

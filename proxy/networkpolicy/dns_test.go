@@ -54,7 +54,8 @@ func dnsSlice(name, manager, address string) string {
 	}
 	return fmt.Sprintf(`{apiVersion: discovery.k8s.io/v1, kind: EndpointSlice, metadata: {namespace: kube-system, name: %s,
 		labels: {kubernetes.io/service-name: kube-dns, endpointslice.kubernetes.io/managed-by: %s}}, addressType: %s,
-		endpoints: [{addresses: [%q]}], ports: [{name: dns, port: 81, protocol: UDP}, {name: dns-tcp, port: 81}, {name: metrics, port: 82}]}`,
+		endpoints: [{addresses: [%q]}],
+		ports: [{name: dns, port: 81, protocol: UDP}, {name: dns-tcp, port: 81}, {name: metrics, port: 82}]}`,
 		name, manager, family, address)
 }
 

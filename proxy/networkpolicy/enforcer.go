@@ -109,8 +109,8 @@ func (e *Enforcer) Run(ctx context.Context, c client.Client, node string) error 
 	defer e.running.Store(false)
 	config := controller.InformerConfig{Logger: e.log}
 	v := &view{
-		client: c, node: node, pods: controller.NewInformer(c, kind.Pod, config), namespaces: controller.NewInformer(c, kind.Namespace, config),
-		policies: controller.NewInformer(c, kind.NetworkPolicy, config), dns: newDNSInformer(c, e.log),
+		client: c, node: node, dns: newDNSInformer(c, e.log), pods: controller.NewInformer(c, kind.Pod, config),
+		namespaces: controller.NewInformer(c, kind.Namespace, config), policies: controller.NewInformer(c, kind.NetworkPolicy, config),
 	}
 	changes := make(chan struct{}, 1)
 	changed := func() { rungroup.Notify(changes) }

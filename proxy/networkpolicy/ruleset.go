@@ -158,8 +158,8 @@ func (b *builder) allow(r rule, d direction, namespace string, destinations []ne
 	}
 	for _, e := range b.dns {
 		if d == egress && selectsDNS(r, namespace, b.namespaces) && e.allowedBy(r.ports) {
-			protocol := strings.ToLower(string(e.protocol))
-			rules = append(rules, fmt.Sprintf("%s daddr %s %s dport %d accept", familyOf(e.at.Addr()).match, e.at.Addr(), protocol, e.at.Port()))
+			address, protocol := e.at.Addr(), strings.ToLower(string(e.protocol))
+			rules = append(rules, fmt.Sprintf("%s daddr %s %s dport %d accept", familyOf(address).match, address, protocol, e.at.Port()))
 		}
 	}
 	return rules

@@ -128,7 +128,8 @@ func (r *Reconciler) reviewSlices(ctx context.Context) error {
 		return err
 	}
 
-	combined := r.combines() && slices.ContainsFunc(all, func(s *discoveryv1.EndpointSlice) bool { return isMemberSlice(s) && live[s.Name] })
+	ofLiveMember := func(s *discoveryv1.EndpointSlice) bool { return isMemberSlice(s) && live[s.Name] }
+	combined := r.combines() && slices.ContainsFunc(all, ofLiveMember)
 	if combined {
 		live[serviceName] = true
 	}

@@ -105,7 +105,8 @@ func TestKubeDNSAfterGrowth(t *testing.T) {
 			for _, s := range all.Items {
 				names = append(names, s.Name)
 			}
-			require.ElementsMatch(t, []string{"kubernetes", "kubernetes-b", "kubernetes-member-1", "kube-dns-b", "kube-dns-member-1"}, names)
+			want := []string{"kubernetes", "kubernetes-b", "kubernetes-member-1", "kube-dns-b", "kube-dns-member-1"}
+			require.ElementsMatch(t, want, names)
 		}, time.Minute, 100*time.Millisecond)
 
 		_, err = client.Apply(ctx, c, first.Kinds(), []byte(`
