@@ -88,7 +88,7 @@ type Target struct {
 	// Concurrency is how many of this gateway's requests a unit of the Set should have at once. Units are filled in order, and load beyond
 	// that wakes further ones, so surplus units fall asleep again. It is not a limit: while all ready units are full, a request waits for
 	// one that is waking, for most of Config.WaitTimeout, and otherwise goes to the least busy one. 0 spreads requests over the
-	// ready units, and wakes another only at Config.MaxRequestsPerUnit.
+	// ready units, and wakes the replicas that are added while the set is busy, but any other only at Config.MaxRequestsPerUnit.
 	Concurrency int
 
 	// Tenant names the tenant whose share of the gateway the request counts against: see Config.MaxRequestsPerTenant. Empty means the

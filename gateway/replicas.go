@@ -41,6 +41,7 @@ type replica struct {
 	unit    kind.Instance
 	stage   stage
 	wokenAt time.Time // zero unless it is waking, and the gateway has caused or seen the start of the wake-up
+	added   bool      // it has yet to start; see additions
 
 	arrival int // the value of replicas.arrivals at its latest arrival
 
@@ -107,7 +108,8 @@ func (rs *replicas) follow(unit kind.Instance, since time.Time) *replica {
 	at, found := find(rs.all, unit)
 	if !found || rs.all[at].unit.GetUID() != unit.GetUID() {
 		rs.arrivals++
-		return &replica{unit: unit, stage: next, arrival: rs.arrivals}
+		added := len(rs.all) > 0 && unit.GetAnnotations()[agentapi.AddedAnnotation] != ""
+		return &replica{unit: unit, stage: next, arrival: rs.arrivals, added: added}
 	}
 	r := rs.all[at]
 	switch {

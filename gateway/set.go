@@ -105,6 +105,7 @@ func (s *search) review() {
 	v, log := s.view, s.gateway.cfg.Logger
 	v.mu.Lock()
 	findings := v.replicas.outliers.arrive(v.replicas.ready, time.Now())
+	v.additions.observe(s, s.began)
 	s.listings = v.failedListings
 	v.mu.Unlock()
 	for _, f := range findings {

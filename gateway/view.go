@@ -83,6 +83,7 @@ type view struct {
 
 	mu                sync.Mutex
 	replicas          replicas
+	additions         additions
 	results           results
 	requests, waiting int
 	usedAt            time.Time
@@ -155,6 +156,7 @@ func (v *view) expire() {
 	case v.requests == 0 && (len(v.replicas.all) == 0 || time.Since(v.usedAt) >= life):
 		v.dropLocked()
 	default:
+		v.additions.refresh(v, time.Now())
 		time.AfterFunc(staleAfter, v.expire)
 	}
 }
@@ -241,6 +243,7 @@ func (v *view) list() (revision int64, occupied bool) {
 	v.update(func() {
 		v.replicas.replace(page.Items, v.currentAt)
 		v.currentAt, v.err, v.vacancy = time.Now(), nil, nil
+		v.additions.wake(v, v.currentAt)
 		occupied = len(v.replicas.all) > 0
 	})
 	if !occupied {
@@ -276,6 +279,7 @@ func (v *view) watch(revision int64) error {
 		}
 		v.update(func() {
 			v.replicas.apply(event, v.currentAt)
+			v.additions.wake(v, v.currentAt)
 			occupied = len(v.replicas.all) > 0
 		})
 	}

@@ -31,6 +31,10 @@ const (
 	// which the template has worked, and whose cordon therefore does not keep the unit from waking.
 	AsleepAnnotation = "agent.keelson.dev/created-asleep"
 
+	// AddedAnnotation is on such a unit if its set has grown or has lost a unit, as opposed to one that belongs to a new set or succeeds a
+	// sleeper in a rollout. A gateway wakes it if the set is busy and its route has no Concurrency.
+	AddedAnnotation = "agent.keelson.dev/added"
+
 	// AwakeAnnotation is on a unit that its set keeps awake. See KeptAwake.
 	AwakeAnnotation = "agent.keelson.dev/kept-awake"
 

@@ -68,6 +68,7 @@ type creation struct {
 	failures int
 	proof    time.Duration
 	home     string // see agentapi.AsleepAnnotation; a unit that has one gets no proof
+	added    bool   // with home; see agentapi.AddedAnnotation
 }
 
 // maxBatch limits the creations of one reconcile, so that a set that was scaled up by mistake can be scaled down again.

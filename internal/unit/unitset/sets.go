@@ -167,6 +167,9 @@ func (s *Sets) newUnit(owner *set, c creation) (kind.Instance, error) {
 	} else if c.proof > 0 {
 		annotations[agentapi.ProofAnnotation] = c.proof.String()
 	}
+	if c.added {
+		annotations[agentapi.AddedAnnotation] = "true"
+	}
 	unit.SetAnnotations(annotations)
 	if owner.Spec.Ordered {
 		nameMember(unit, owner, c.index)

@@ -16,6 +16,7 @@ import (
 //  2. Otherwise it creates its units asleep. That needs a unit of the same template that works, so it starts one first if there is none.
 //
 // So a sleeping unit always stands for a template that has worked, even if it has never started itself.
+// Whether the load will wake it depends on the route, which only gateways know. So the set marks the units that add to its capacity.
 // The units of other sets all start: a member or a unit on a certain agent proves nothing about the next, and spares are to be warm.
 
 // wakesLast begins the generated part of the name of a unit that is created asleep. Gateways of every release wake and fill units in the
@@ -158,7 +159,7 @@ func (p *plan) createAsleep(s *stage) {
 	}
 	trials := count(s.kept, func(m *member) bool { return p.updated(m) && !m.busy && !m.suspended && !m.offline() })
 	trials += count(p.backingOff, func(m *member) bool { return p.updated(m) && !m.claimed() })
-	retried := p.retriedSinceFailure()
+	retried, additions := p.retriedSinceFailure(), p.additions(s)
 	planned := p.create[from:]
 	p.create = p.create[:from]
 	for i, c := range planned {
@@ -167,7 +168,8 @@ func (p *plan) createAsleep(s *stage) {
 		case len(known) > 0 && c.failures > 0 && !retried: // or a set whose units fail whenever they wake would appear healthy
 			retried = true
 		case len(known) > 0:
-			c.home = known[i%len(known)].home()
+			c.home, c.added = known[i%len(known)].home(), additions > 0
+			additions--
 		case c.revision.Hash != p.current.Hash:
 		case trials >= max(1, p.set.Spec.MinAwake):
 			continue
@@ -176,6 +178,18 @@ func (p *plan) createAsleep(s *stage) {
 		}
 		p.create = append(p.create, c)
 	}
+}
+
+// additions returns how many of the units that a plan creates asleep may get agentapi.AddedAnnotation.
+func (p *plan) additions(s *stage) int32 {
+	replacing := len(s.outgoing) > 0 || (p.stable.Hash != p.current.Hash && !p.halted)
+	switch {
+	case p.set.Generation == 1 && p.status.StableRevision == 0: // a new set has the size with which it was created
+		return 0
+	case replacing && !s.awake && slices.ContainsFunc(p.members, (*member).asleep): // the second stage fills the places of sleepers
+		return p.status.DesiredReplicas - p.set.Status.DesiredReplicas
+	}
+	return maxBatch
 }
 
 // retriedSinceFailure reports whether a unit has been created to start since the latest one ended.
