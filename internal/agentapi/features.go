@@ -13,7 +13,7 @@ type Level int
 const (
 	UnitTermsLevel Level = 1 // timeouts, retries, devices and predecessors of units
 	ServingLevel   Level = 2 // the additions to units, sets and tunnels since release 2ca0ad0b
-	RestartLevel   Level = 3 // since release 3444bd18, beginning with proposed restarts
+	RestartLevel   Level = 3 // the additions of release 8f0d9d3b, beginning with proposed restarts
 
 	CurrentLevel = RestartLevel
 )

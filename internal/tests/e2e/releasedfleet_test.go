@@ -58,12 +58,13 @@ func openReleasedFleet(t *testing.T, commit, dir string) {
 	parts := map[string]func(*releasedFleet){
 		"joined": (*releasedFleet).openJoined, "backups": (*releasedFleet).openBackups, "agent": (*releasedFleet).openAgent,
 		"units": (*releasedFleet).openUnits, "lasting": (*releasedFleet).openLasting, "outliving": (*releasedFleet).openOutliving,
-		"serving": (*releasedFleet).openServing,
+		"serving": (*releasedFleet).openServing, "judged": (*releasedFleet).openJudged, "moved": (*releasedFleet).openMoved,
 	}
 	predates := map[string][]string{
-		"e733163":  {"units", "lasting", "outliving", "serving"},
-		"81e41234": {"lasting", "outliving", "serving"},
-		"2ca0ad0b": {"serving"},
+		"e733163":  {"units", "lasting", "outliving", "serving", "judged", "moved"},
+		"81e41234": {"lasting", "outliving", "serving", "judged", "moved"},
+		"2ca0ad0b": {"serving", "judged", "moved"},
+		"3444bd18": {"judged", "moved"},
 	}
 	for _, part := range predates[commit] {
 		delete(parts, part)
@@ -86,6 +87,8 @@ func writeReleasedFleet(t *testing.T, dir string) {
 	withReleasedFleet(t, dir, (*releasedFleet).writeLasting)
 	withReleasedFleet(t, dir, (*releasedFleet).writeOutliving)
 	withReleasedFleet(t, dir, (*releasedFleet).writeServing)
+	withReleasedFleet(t, dir, (*releasedFleet).writeJudged)
+	withReleasedFleet(t, dir, (*releasedFleet).writeMoved)
 }
 
 func (f *releasedFleet) writeJoined() {

@@ -57,6 +57,7 @@ type (
 		Ship      string              `json:"ship,omitempty"`
 		Audience  string              `json:"audience,omitempty"`
 		Private   bool                `json:"private,omitempty"`
+		Serves    bool                `json:"serves,omitempty"`
 	}
 	dutyStatus struct {
 		agent.UnitStatus `json:",inline"`
@@ -241,6 +242,9 @@ func dutyNeeds(d *duty) agent.Needs {
 	}
 	if d.Spec.Sleeps {
 		needs.Ports, needs.SleepAfter = []agent.Port{{Name: hailPort}}, time.Minute
+	}
+	if d.Spec.Serves {
+		needs.Ports = []agent.Port{{Name: hailPort}}
 	}
 	if d.Spec.Private {
 		needs.Ports = []agent.Port{{Name: hailPort, Private: true}}

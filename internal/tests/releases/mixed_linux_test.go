@@ -23,7 +23,7 @@ import (
 )
 
 // mixedReleases each form a cluster with the checkout. The oldest is first.
-var mixedReleases = []string{"81e41234", "2ca0ad0b", "3444bd18"}
+var mixedReleases = []string{"81e41234", "2ca0ad0b", "3444bd18", "8f0d9d3b"}
 
 var allReleases = flag.Bool("all-releases", false, "in TestMixedVersions, use each of mixedReleases instead of the latest")
 
@@ -76,16 +76,17 @@ var mixedCases = []struct {
 	{"per_agent_data", "3444bd18", perAgentDataLasts},
 	{"cordon", "3444bd18", cordonsAreNeverIgnored},
 	{"restart", "3444bd18", restartsAreNeverIgnored},
-	{"set_restart", unreleased, setsRestartInPlace},
+	{"set_restart", "8f0d9d3b", setsRestartInPlace},
 	{"clone", "2ca0ad0b", aCloneExits},
 	{"agent_upgrade", "81e41234", agentIsUpgradedAndRolledBack},
 	{"adoption", "2ca0ad0b", containersAreAdopted},
-	{"min_awake", unreleased, minAwakeIsNeverIgnored},
+	{"min_awake", "8f0d9d3b", minAwakeIsNeverIgnored},
 	{"created_asleep", "2ca0ad0b", gatewaysWakeUnitsThatNeverStarted},
-	{"gateway_join", unreleased, gatewaysJoinOnlyNewMembers},
-	{"verdict", unreleased, rolloutsAreNoLessSafe},
-	{"data_archive", unreleased, dataArchivesStopNothingInVain},
-	{"data_move", unreleased, dataMovesStopNothingInVain},
+	{"gateway_join", "8f0d9d3b", gatewaysJoinOnlyNewMembers},
+	{"verdict", "8f0d9d3b", rolloutsAreNoLessSafe},
+	{"data_archive", "8f0d9d3b", dataArchivesStopNothingInVain},
+	{"data_move", "8f0d9d3b", dataMovesStopNothingInVain},
+	{"added_replicas", unreleased, addedReplicasRun},
 }
 
 // TestMixedVersions runs members, agents and clients of a release together with those of the checkout.

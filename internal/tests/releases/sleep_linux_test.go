@@ -81,3 +81,20 @@ func gatewaysWakeUnitsThatNeverStarted(c *mixedCluster) {
 		c.requireServedBy(caller, through, c.awaitServers(name, agent.UnitStatus.Asleep)[:1])
 	})
 }
+
+// addedReplicasRun uses the old agent, if that lets units sleep. Without a new leader, no gateway knows which units were added.
+func addedReplicasRun(c *mixedCluster) {
+	if c.memberLacksFeature() {
+		return
+	}
+	needs := agent.Needs{Agent: string(oldBuild), SleepAfter: time.Hour}
+	if c.release == "81e41234" {
+		needs.Agent = string(newBuild)
+	}
+	c.createServers("busy", 1, needs)
+	defer c.sendRequests("busy")()
+	c.awaitReport("busy")
+
+	c.changeServers("busy", func(s *agent.SetSpec[api.TaskSpec]) { s.Replicas = new(int32(3)) })
+	c.awaitServers("busy", agent.UnitStatus.Available)
+}

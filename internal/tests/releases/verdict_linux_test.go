@@ -25,7 +25,7 @@ func rolloutsAreNoLessSafe(c *mixedCluster) {
 		return
 	}
 	goodTemplateCompletesBehindAnOldGateway(c)
-	if !c.memberLacksFeature() {
+	if c.member(oldBuild) == nil { // it leaves a member with the new build
 		verdictOutlastsARollback(c)
 	}
 }
@@ -70,11 +70,7 @@ func verdictOutlastsARollback(c *mixedCluster) {
 
 	stop := c.sendRequests("bad")
 	defer stop()
-	eventually(c.t, func(t *assert.CollectT) {
-		out, err := c.try(newBuild, c.member(newBuild), "", "explain", "taskset/bad", "--namespace", c.namespace)
-		require.NoError(t, err)
-		require.Contains(t, out, "requests", "the leader has yet to get a report")
-	})
+	c.awaitReport("bad")
 	c.changeServers("bad", func(s *agent.SetSpec[api.TaskSpec]) { s.Template.Spec.Result = api.ServeErrors })
 	requireHalted("Worse")
 	stop()
@@ -90,6 +86,15 @@ func verdictOutlastsARollback(c *mixedCluster) {
 	c.lead(m)
 	c.changeServers("bad", func(s *agent.SetSpec[api.TaskSpec]) { s.Replicas = new(int32(4)) })
 	requireHalted("Worse")
+}
+
+// awaitReport waits until a gateway has reported requests for a set.
+func (c *mixedCluster) awaitReport(set string) {
+	eventually(c.t, func(t *assert.CollectT) {
+		out, err := c.try(newBuild, c.member(newBuild), "", "explain", "taskset/"+set, "--namespace", c.namespace)
+		require.NoError(t, err)
+		require.Contains(t, out, "requests", "the leader has yet to get a report")
+	})
 }
 
 func (c *mixedCluster) awaitFirstRevision(name string) {

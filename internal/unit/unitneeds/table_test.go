@@ -20,6 +20,7 @@ var released = map[agentapi.Level]string{
 	agentapi.UnitTermsLevel: "WholeGang Spread Spread.Label Spread.Max Peers Data Data.Keep Data.GiveUpAfter Ports Ports.Name Ports.UDP " +
 		"SleepAfter Timeout WaitTimeout Retry Retry.Limit Retry.ExitCodes Retry.Backoff",
 	agentapi.ServingLevel: "Ports.Private DrainPeriod Tokens",
+	agentapi.RestartLevel: "",
 }
 
 // levelOf returns the first level that may know a field.
