@@ -76,7 +76,8 @@ func run(checkout string, patterns []string, out io.Writer) error {
 		}
 	}
 
-	fmt.Fprintf(out, "\nchecked %d packages of release %s; not run because they do not compile: %d\n", len(packages), c.release, len(c.omitted))
+	fmt.Fprintf(out, "\nchecked %d packages of release %s\n", len(packages), c.release)
+	fmt.Fprintf(out, "not run because they do not compile: %d\n", len(c.omitted))
 	for _, line := range c.omitted {
 		fmt.Fprintln(out, "\t"+line)
 	}

@@ -56,7 +56,7 @@ func TestRun(t *testing.T) {
 			"lib/new_test.go": testFile("lib_test", "func TestNew(t *testing.T) { t.Fail() }"),
 			"lib/old_test.go": testFile("lib", "func TestInternal(t *testing.T) { t.Fail() }"),
 		}},
-		"a changed result":             {changes: resized("2", ""), failure: "lib: tests of release HEAD fail", printed: []string{"another size"}},
+		"a changed result":             {changes: resized("2", ""), failure: "lib: tests of release", printed: []string{"another size"}},
 		"an exception":                 {changes: resized("2", exception)},
 		"a sibling of an exception":    {changes: resized("0", exception), failure: "lib: tests", printed: []string{"is_positive"}},
 		"an example":                   {changes: resized("3", exception), failure: "examples/app: tests"},

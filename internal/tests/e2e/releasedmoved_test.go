@@ -80,7 +80,8 @@ func (f *releasedFleet) openMoved() {
 // move takes a duty and its data to the other agent.
 func (u *releasedMoved) move(name string) {
 	from := u.duty(name).Status.Data().Agent
-	moved, err := u.pool.MoveData(u.t.Context(), u.cp.Client(), controlplane.DataMove{Kind: u.duties.Kind(), Namespace: "default", Name: name})
+	move := controlplane.DataMove{Kind: u.duties.Kind(), Namespace: "default", Name: name}
+	moved, err := u.pool.MoveData(u.t.Context(), u.cp.Client(), move)
 	require.NoError(u.t, err, name)
 	require.NotEqual(u.t, from, moved.Agent, name)
 	<-time.After(time.Minute)
