@@ -5,6 +5,8 @@
 // request then carries a [Claim], which the handler charges to a user once it has authenticated the request. Requests without a Claim,
 // which are those from this process, are not limited: the methods of a nil Claim do nothing.
 //
+// A server whose clients are anonymous, such as the gateway, uses a [PublicListener] instead of a Budget.
+//
 // # Fairness
 //
 // An account may have three quarters of a pool. When the pool is full, a new request ends the newest one of the largest account, if that

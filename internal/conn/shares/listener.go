@@ -36,6 +36,7 @@ type Listener struct {
 	writerCost int64
 	large      chan struct{}      // has a token for each idle connection that reads a large request; nil means no limit
 	evicted    func(owner string) // may be nil
+	public     *PublicListener    // nil unless it is a part of one
 
 	probes  chan struct{} // has a token for each health check that holds its connection
 	closing chan struct{} // has a token for each displaced connection that is not closed yet
@@ -69,8 +70,10 @@ func (l *Listener) Accept() (net.Conn, error) {
 	}
 	c := &conn{Conn: inner, listener: l, wake: make(chan struct{}, 1)}
 	c.idle.holder = c
-	if at, ok := inner.RemoteAddr().(*net.TCPAddr); ok && l.evicted != nil { // without a Budget, all are alike
-		c.owner = at.IP.String()
+	if l.evicted != nil && l.public == nil { // without a Budget, all are alike
+		if at, ok := inner.RemoteAddr().(*net.TCPAddr); ok {
+			c.owner = at.IP.String()
+		}
 	}
 	for {
 		victim, owner, wait, ok := l.admit(c)
@@ -81,8 +84,7 @@ func (l *Listener) Accept() (net.Conn, error) {
 		if victim != nil && wait > 0 {
 			retry = time.After(wait)
 		} else if victim != nil {
-			l.displace(victim)
-			if l.evicted != nil {
+			if l.displace(victim) && l.evicted != nil {
 				l.evicted(owner)
 			}
 			continue
@@ -111,10 +113,13 @@ func (l *Listener) admit(c *conn) (victim *conn, owner string, wait time.Duratio
 	if l.idle.used == 0 {
 		return nil, "", 0, false
 	}
-	victim = l.idle.largest[0].charges.Front().Value.(*charge).holder.(*conn)
+	victim = l.idle.oldest().holder.(*conn)
+	if l.public != nil {
+		victim = l.public.spareHandshake(victim)
+	}
 	switch {
 	case victim.served:
-	case victim.received.Load() > 0:
+	case victim.hasSpoken():
 		wait = l.grace - time.Since(victim.opened)
 	default:
 		wait = l.grace/20 - time.Since(victim.opened)
@@ -126,15 +131,21 @@ func (l *Listener) admit(c *conn) (victim *conn, owner string, wait time.Duratio
 		}
 		wait = max(wait, l.burst.patience(youngUntil))
 	}
+	if l.public != nil {
+		wait = max(wait, graceOf(victim))
+	}
 	return victim, victim.owner, wait, false
 }
 
 // displace closes a connection for a new one. Closing waits until the goroutine that reads the connection has run, which takes long on a
-// busy server. If Accept waited for each, new clients would queue in the kernel behind a flood.
-func (l *Listener) displace(c *conn) {
+// busy server. If Accept waited for each, new clients would queue in the kernel behind a flood. It reports false if the connection
+// is no longer idle.
+func (l *Listener) displace(c *conn) bool {
+	if !c.vacateIfIdle() {
+		return false
+	}
 	select {
 	case l.closing <- struct{}{}:
-		c.vacate()
 		go func() {
 			_ = c.Conn.Close()
 			<-l.closing
@@ -142,6 +153,7 @@ func (l *Listener) displace(c *conn) {
 	default:
 		c.evict()
 	}
+	return true
 }
 
 // Close ends Accept. Connections stay open.
@@ -171,6 +183,7 @@ type conn struct {
 	holds    atomic.Int32  // admitted requests; changed under listener.mu
 	received atomic.Int64  // bytes, since it last had no request
 	reads    atomic.Int32  // counts up to pacedReads
+	greeted  atomic.Bool   // the server has responded to the ClientHello; only for a PublicListener
 
 	// Guarded by listener.mu.
 	owner    string // the account of its last request, or else its IP address
@@ -181,6 +194,14 @@ type conn struct {
 	served   bool
 	large    bool // it has a token in listener.large
 	closed   bool
+
+	// Likewise, and only for a PublicListener.
+	active    bool // net/http has a request of it
+	headers   charge
+	http1     bool        // it has had a request of that version
+	retained  int64       // bytes of buffers that earlier headers have left
+	leaving   int64       // its part of PublicListener.leaving
+	finishing *time.Timer // see finishTimeout; may be nil
 
 	// Guarded by the Budget's mutex.
 	busy   charge
@@ -197,6 +218,9 @@ func accepted(of net.Conn) *conn {
 	c, _ := of.(*conn)
 	return c
 }
+
+// hasSpoken reports whether the client of a new connection has sent anything.
+func (c *conn) hasSpoken() bool { return c.received.Load() > 0 || c.greeted.Load() }
 
 // begin counts a request, and reports whether all others on the connection have been admitted.
 func (c *conn) begin() (alone bool) {
@@ -255,6 +279,7 @@ func (c *conn) end(held bool) {
 // leaveIdle releases the resources that the connection holds while idle. The caller holds listener.mu.
 func (c *conn) leaveIdle() {
 	c.idle.release()
+	c.headers.release()
 	if c.large {
 		c.large = false
 		<-c.listener.large // never blocks: this connection's token is there
@@ -270,10 +295,15 @@ func (c *conn) Read(p []byte) (int, error) {
 			return 0, err
 		}
 	}
+	paced := int32(pacedReads)
+	if l := c.listener.public; l != nil {
+		l.beforeRead(c)
+		paced = 1 // further turns would make the headers of a whole burst incomplete at once
+	}
 	n, err := c.Conn.Read(p)
 	if c.holds.Load() == 0 {
 		c.received.Add(int64(n))
-		if n > 1 && c.reads.Load() < pacedReads { // a listener below may return the first byte by itself
+		if n > 1 && c.reads.Load() < paced { // a listener below may return the first byte by itself
 			c.reads.Add(1)
 			c.listener.pacer.yield()
 		}
@@ -329,12 +359,30 @@ func (c *conn) Close() error {
 }
 
 func (c *conn) vacate() {
-	l := c.listener
-	l.mu.Lock()
-	defer l.mu.Unlock()
+	c.listener.mu.Lock()
+	defer c.listener.mu.Unlock()
+	c.leave()
+}
+
+// vacateIfIdle is vacate for a connection that was chosen for eviction, and reports false if it has been held or closed since.
+func (c *conn) vacateIfIdle() bool {
+	c.listener.mu.Lock()
+	defer c.listener.mu.Unlock()
+	if c.closed || c.holds.Load() > 0 {
+		return false
+	}
+	c.leave()
+	return true
+}
+
+// leave gives up the connection's place. The caller holds listener.mu.
+func (c *conn) leave() {
 	if !c.closed {
 		c.closed = true
-		l.open--
+		c.listener.open--
+		if c.finishing != nil {
+			c.finishing.Stop()
+		}
 		c.leaveIdle()
 	}
 }
