@@ -7,6 +7,8 @@ import (
 	"log"
 	"os/exec"
 
+	apierrors "k8s.io/apimachinery/pkg/api/errors"
+
 	"github.com/keelson-dev/keelson/agent"
 	"github.com/keelson-dev/keelson/apiserver/authn"
 	"github.com/keelson-dev/keelson/apiserver/client"
@@ -53,6 +55,29 @@ func ExampleRole() {
 	fmt.Println(<-stopped)
 	// Output:
 	// Note.example.com "first" is invalid: spec.text: Too long: may not be more than 5 bytes
+	// <nil>
+}
+
+// The user can read one Secret, and no other.
+func ExampleSubset() {
+	signer := app.Role("signer").CanReadSubset(kind.Secret, app.Subset{Namespace: "default", Names: []string{"key"}}).ForUsers("ann")
+	cp, err := controlplane.New(controlplane.Config{Parts: app.Parts{signer}, APIs: []string{"secrets"}})
+	if err != nil {
+		log.Fatal(err)
+	}
+	ctx, stop := context.WithCancel(context.Background())
+	stopped := make(chan error)
+	go func() { stopped <- cp.Run(ctx) }()
+
+	for _, name := range []string{"key", "other"} {
+		_, err = client.For(cp.ClientFor(authn.User{Name: "ann"}), kind.Secret).Get(ctx, "default", name)
+		fmt.Println(name, apierrors.ReasonForError(err))
+	}
+	stop()
+	fmt.Println(<-stopped)
+	// Output:
+	// key NotFound
+	// other Forbidden
 	// <nil>
 }
 

@@ -19,8 +19,32 @@ type RolePart struct {
 // The server applies it as a part of Config.Manifest, so a permission that a release of the application removes is revoked.
 func Role(name string) RolePart { return RolePart{role: assembly.Role{Name: name}}.held() }
 
-// CanRead permits getting, listing and watching objects.
+// CanRead permits getting, listing and watching all objects of these kinds. For Secrets, prefer [RolePart.CanReadSubset]: the server logs a
+// warning for a role that lets its subjects read them all, since those include the tokens with which machines join.
 func (p RolePart) CanRead(kinds ...kind.AnyType) RolePart { return p.grant(assembly.Read, kinds) }
+
+// Subset selects some objects of a kind, in the ways that RBAC can enforce. It needs a Namespace, Names or both.
+//
+// RBAC cannot select by label. Put objects whose names are not known in advance into a namespace of their own.
+type Subset struct {
+	// Namespace is the only namespace of the objects. It must exist or be in Config.Manifest, or the server does not start. Empty means
+	// all, including kube-system.
+	Namespace string
+
+	// Names are the exact names of the objects. Nil means all.
+	Names []string
+}
+
+// CanReadSubset permits getting, listing and watching some objects of a kind. With Names, a list or a watch must select one of them, with
+// the field selector metadata.name=NAME.
+//
+// With a Namespace, the permission is in a Role and a RoleBinding in that namespace, which have the role's name. Only the subjects of
+// [RolePart.ForUsers] and similar methods get it, so the role needs one of those, and cannot be aggregated.
+func (p RolePart) CanReadSubset(t kind.AnyType, subset Subset) RolePart {
+	grant := assembly.Grant{Kind: kindOf(t), Access: assembly.ReadSubset, Namespace: subset.Namespace, Names: slices.Clone(subset.Names)}
+	p.role.Grants = append(slices.Clip(p.role.Grants), grant)
+	return p.held()
+}
 
 // CanEdit permits reading, creating, changing, scaling and deleting objects, but not writing their status.
 //

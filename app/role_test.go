@@ -1,12 +1,15 @@
 package app_test
 
 import (
+	"context"
 	"strings"
 	"testing"
 	"testing/synctest"
 	"time"
 
 	"github.com/stretchr/testify/require"
+	"go.uber.org/zap"
+	"go.uber.org/zap/zaptest/observer"
 	rbacv1 "k8s.io/api/rbac/v1"
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
 
@@ -95,5 +98,86 @@ func TestRolesAreGranted(t *testing.T) {
 			require.Len(t, page.Items, 1)
 			require.True(t, apierrors.IsForbidden(create(t, reader, sites, "other", taskSpec{Script: "a"})))
 		}
+	})
+}
+
+func TestASubsetThatRBACCannotEnforceIsRejected(t *testing.T) {
+	role, shop := app.Role("reader").ForUsers("ann"), app.Subset{Namespace: "shop"}
+	for want, part := range map[string]app.RolePart{
+		"the subset has all objects":    role.CanReadSubset(sites, app.Subset{}),
+		"the list of Names is empty":    role.CanReadSubset(sites, app.Subset{Namespace: "shop", Names: []string{}}),
+		`the Names are ["a" ""]`:        role.CanReadSubset(sites, app.Subset{Names: []string{"a", ""}}),
+		`the Names are ["*"]`:           role.CanReadSubset(sites, app.Subset{Names: []string{"*"}}),
+		`the Names are ["shop/a"]`:      role.CanReadSubset(sites, app.Subset{Names: []string{"shop/a"}}),
+		`the Namespace is "*"`:          role.CanReadSubset(sites, app.Subset{Namespace: "*"}),
+		"the kind is cluster-scoped":    role.CanReadSubset(kind.Namespace, shop),
+		"without AggregateTo":           role.CanReadSubset(sites, shop).AggregateTo("view"),
+		"leave the namespace to a Role": app.Role("unbound").CanReadSubset(sites, shop),
+		"CanReadSubset: a kind is not":  role.CanReadSubset(nil, shop),
+	} {
+		_, err := controlplane.New(controlplane.Config{Parts: app.Parts{sites, part}})
+		require.ErrorContains(t, err, want)
+	}
+}
+
+func TestARoleThatCanReadJoinTokensGetsAWarning(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		core, logs := observer.New(zap.WarnLevel)
+		agenttest.New(t, controlplane.Config{Logger: zap.New(core), Parts: app.Parts{
+			hostsPart, tasksPart,
+			app.Role("read").CanRead(kind.Secret).ForGroups("a"),
+			app.Role("edit-all").CanEdit(kind.Secret).ForUsers("a"),
+			app.Role("any").CanAccess(kind.Secret, "", "*").ForAgents(hosts),
+			app.Role("system").CanReadSubset(kind.Secret, app.Subset{Namespace: "kube-system"}).ForUsers("a"),
+			app.Role("named").CanReadSubset(kind.Secret, app.Subset{Names: []string{"key"}}).ForUsers("a"),
+			app.Role("default").CanReadSubset(kind.Secret, app.Subset{Namespace: "default"}).ForUsers("a"),
+			app.Role("create").CanAccess(kind.Secret, "", "create").ForUsers("a"),
+			app.Role("tenant").CanEdit(kind.Secret),
+			app.Role("tasks").CanRead(tasks).ForUsers("a"),
+		}})
+		var roles []any
+		for _, entry := range logs.FilterMessageSnippet("can read all Secrets").All() {
+			roles = append(roles, entry.ContextMap()["role"])
+		}
+		require.Equal(t, []any{"read", "edit-all", "any", "system"}, roles)
+	})
+}
+
+func TestNarrowingARoleRevokesTheRest(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		dir, role := t.TempDir(), app.Role("reader").ForUsers("ann")
+		readable := func(part app.RolePart) (namespaces []string) {
+			cp, err := controlplane.New(controlplane.Config{DataDir: dir, Parts: app.Parts{part}, APIs: []string{"secrets"}})
+			require.NoError(t, err)
+			ctx, stop := context.WithCancel(t.Context())
+			stopped := make(chan error)
+			go func() { stopped <- cp.Run(ctx) }()
+			require.NoError(t, cp.Ready(ctx))
+			time.Sleep(time.Second)
+			for _, namespace := range []string{"default", "kube-public", "kube-system"} {
+				_, err := client.For(cp.ClientFor(authn.User{Name: "ann"}), kind.Secret).List(ctx, client.InNamespace(namespace))
+				if !apierrors.IsForbidden(err) {
+					namespaces = append(namespaces, namespace)
+				}
+			}
+			stop()
+			require.NoError(t, <-stopped)
+			return namespaces
+		}
+		require.Len(t, readable(role.CanRead(kind.Secret)), 3)
+		require.Equal(t, []string{"default"}, readable(role.CanReadSubset(kind.Secret, app.Subset{Namespace: "default"})))
+		require.Equal(t, []string{"kube-public"}, readable(role.CanReadSubset(kind.Secret, app.Subset{Namespace: "kube-public"})))
+	})
+}
+
+func TestTheManifestCanCreateTheNamespaceOfASubset(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		role := app.Role("reader").CanReadSubset(kind.Secret, app.Subset{Namespace: "keys"}).ForUsers("ann")
+		fleet := agenttest.New(t, controlplane.Config{
+			Parts: app.Parts{hostsPart, tasksPart, role}, Manifest: "{apiVersion: v1, kind: Namespace, metadata: {name: keys}}",
+		})
+		ann := fleet.ControlPlane().ClientFor(authn.User{Name: "ann"})
+		_, err := client.For(ann, kind.Secret).List(t.Context(), client.InNamespace("keys"))
+		require.NoError(t, err)
 	})
 }

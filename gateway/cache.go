@@ -6,13 +6,16 @@ import (
 	"slices"
 	"time"
 
+	"go.uber.org/zap"
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
+	"k8s.io/apimachinery/pkg/fields"
 	"k8s.io/apimachinery/pkg/labels"
 	"k8s.io/apimachinery/pkg/runtime/schema"
 
 	"github.com/keelson-dev/keelson/apiserver/client"
 	"github.com/keelson-dev/keelson/apiserver/kind"
 	"github.com/keelson-dev/keelson/controller"
+	"github.com/keelson-dev/keelson/internal/assembly"
 	"github.com/keelson-dev/keelson/internal/rungroup"
 )
 
@@ -44,10 +47,26 @@ func Find[T kind.Instance](ctx context.Context, objects client.Typed[T], namespa
 	return none, err
 }
 
-// cache holds the objects of one kind in Definition.Reads.
+// cache holds the objects of one kind in Definition.Reads, or a part of them.
 type cache struct {
 	*controller.Informer[kind.Instance]
-	kind *kind.Kind
+	kind            *kind.Kind
+	namespace, name string // empty means all
+}
+
+// newCaches returns the caches of a grant. RBAC permits a watch of named objects only if it selects a single name.
+func newCaches(c client.Client, read assembly.Grant, logger *zap.Logger) (caches []cache) {
+	names := slices.Compact(slices.Sorted(slices.Values(read.Names)))
+	if len(names) == 0 {
+		names = []string{""}
+	}
+	for _, name := range names {
+		cached := cache{kind: read.Kind, namespace: read.Namespace, name: name}
+		cfg := controller.InformerConfig{Namespace: read.Namespace, FieldSelector: cached.selector().String(), Logger: logger}
+		cached.Informer = controller.NewInformer(c, kind.Untyped(read.Kind), cfg)
+		caches = append(caches, cached)
+	}
+	return caches
 }
 
 // cachingClient serves reads that allow cached results from the caches that have synced.
@@ -61,7 +80,7 @@ func (c *cachingClient) Do(ctx context.Context, req *client.Request) (*client.Re
 	if bypassesCache {
 		return c.Client.Do(ctx, req)
 	}
-	at := slices.IndexFunc(c.caches, func(cached cache) bool { return cached.holds(req.Kind) })
+	at := slices.IndexFunc(c.caches, func(cached cache) bool { return cached.holds(req.Kind) && cached.covers(req) })
 	switch {
 	case at < 0:
 	case req.Verb == client.Get:
@@ -93,20 +112,34 @@ func (c *cachingClient) await(ctx context.Context) {
 	defer cancel()
 	for _, cached := range c.caches {
 		_ = cached.Wait(filling) // an informer logs its own errors
-		rungroup.Retry(ctx, func() bool { return cached.holds(cached.kind) || probe(ctx, c.Client, cached.kind) == nil })
+		subset := []client.Option{client.InNamespace(cached.namespace), client.Fields(cached.selector())}
+		rungroup.Retry(ctx, func() bool { return cached.holds(cached.kind) || probe(ctx, c.Client, cached.kind, subset...) == nil })
 	}
 }
 
 // probe reads a kind from a member's cache.
-func probe(ctx context.Context, c client.Client, k *kind.Kind) error {
+func probe(ctx context.Context, c client.Client, k *kind.Kind, options ...client.Option) error {
 	ctx, cancel := context.WithTimeout(ctx, contactTimeout)
 	defer cancel()
-	_, err := client.For(c, kind.Untyped(k)).List(ctx, client.Cached(), client.Limit(1))
+	_, err := client.For(c, kind.Untyped(k)).List(ctx, append(options, client.Cached(), client.Limit(1))...)
 	return err
 }
 
 func (c cache) holds(k *kind.Kind) bool {
 	return c.kind.GoType() == k.GoType() && c.kind.GroupVersionKind() == k.GroupVersionKind() && c.Revision() != 0
+}
+
+// covers reports whether the cache has every object that a get or a list can return.
+func (c cache) covers(req *client.Request) bool {
+	hasName := c.name == "" || (req.Verb == client.Get && req.Name == c.name)
+	return hasName && (c.namespace == "" || req.Namespace == c.namespace)
+}
+
+func (c cache) selector() fields.Selector {
+	if c.name == "" {
+		return fields.Everything()
+	}
+	return fields.OneTermEqualSelector("metadata.name", c.name)
 }
 
 func (c cache) get(req *client.Request) (*client.Response, error) {

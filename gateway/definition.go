@@ -8,6 +8,7 @@ import (
 
 	"github.com/keelson-dev/keelson/apiserver/client"
 	"github.com/keelson-dev/keelson/apiserver/kind"
+	"github.com/keelson-dev/keelson/app"
 	"github.com/keelson-dev/keelson/internal/agentapi"
 	"github.com/keelson-dev/keelson/internal/assembly"
 )
@@ -49,13 +50,28 @@ func Define(units kind.AnyType, route func(r *http.Request, c client.Client) (Ta
 //
 // Until the gateway can read these kinds, it is not ready, and responds with 503. If it starts while there is no quorum, a member serves
 // those reads until quorum is restored.
+//
+// For Secrets, use [Definition.ReadsSubset]. All Secrets include the tokens with which machines join, so reading them logs a warning.
 func (d Definition) Reads(kinds ...kind.AnyType) Definition {
 	for _, t := range kinds {
 		if t == nil || t.Kind() == nil {
 			return d.failed(errors.New("a kind of Reads is not defined"))
 		}
-		d.part.Reads = append(slices.Clip(d.part.Reads), t.Kind())
+		d.part.Reads = append(slices.Clip(d.part.Reads), assembly.Grant{Kind: t.Kind(), Access: assembly.Read})
 	}
+	return d.held()
+}
+
+// ReadsSubset is [Definition.Reads] for some objects of a kind. The gateway's role permits reading only those. Each name takes one watch.
+//
+// The cache serves a get of an object in the subset, and a list in its Namespace if it has no Names. Other reads go to the API server,
+// which denies those outside the subset, unless the gateway runs in a member's process.
+func (d Definition) ReadsSubset(t kind.AnyType, subset app.Subset) Definition {
+	if t == nil || t.Kind() == nil {
+		return d.failed(errors.New("the kind of ReadsSubset is not defined"))
+	}
+	grant := assembly.Grant{Kind: t.Kind(), Access: assembly.CacheSubset, Namespace: subset.Namespace, Names: slices.Clone(subset.Names)}
+	d.part.Reads = append(slices.Clip(d.part.Reads), grant)
 	return d.held()
 }
 

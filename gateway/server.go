@@ -17,7 +17,6 @@ import (
 	"github.com/keelson-dev/keelson/apiserver/client"
 	"github.com/keelson-dev/keelson/apiserver/kind"
 	"github.com/keelson-dev/keelson/app"
-	"github.com/keelson-dev/keelson/controller"
 	"github.com/keelson-dev/keelson/internal/assembly"
 	"github.com/keelson-dev/keelson/internal/rungroup"
 )
@@ -91,9 +90,11 @@ func (s *Server) assemble(c client.Client, part *assembly.Gateway) (err error) {
 		return err
 	}
 	s.reads.Client, s.units = c, part.Units
-	for _, k := range part.Reads {
-		informer := controller.NewInformer(c, kind.Untyped(k), controller.InformerConfig{Logger: s.cfg.Logger})
-		s.reads.caches = append(s.reads.caches, cache{Informer: informer, kind: k})
+	for _, read := range part.Reads {
+		s.reads.caches = append(s.reads.caches, newCaches(c, read, s.cfg.Logger)...)
+	}
+	if slices.ContainsFunc(part.Reads, assembly.Grant.ExposesJoinTokens) {
+		s.cfg.Logger.Warn(assembly.SecretsWarning)
 	}
 	if len(s.reads.caches) > 0 {
 		ownClient = &s.reads

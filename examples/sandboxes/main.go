@@ -8,6 +8,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/keelson-dev/keelson/agent"
+	"github.com/keelson-dev/keelson/apiserver/kind"
 	"github.com/keelson-dev/keelson/app"
 	"github.com/keelson-dev/keelson/cli"
 	"github.com/keelson-dev/keelson/container"
@@ -19,7 +20,8 @@ import (
 var parts = app.Parts{
 	app.Agents(machines).WithOffer(offer).WithFlags(flags),
 	units.WithRunner(container.Runner(host, sandboxes, describe)),
-	gateway.Define(sandboxes, route).Handle("PUT /pools/{pool}/claims/{id}", claim).Handle("DELETE /sandboxes/{name}", remove),
+	gateway.Define(sandboxes, route).ReadsSubset(kind.Secret, app.Subset{Namespace: namespace}).
+		Handle("PUT /pools/{pool}/claims/{id}", claim).Handle("DELETE /sandboxes/{name}", remove),
 }
 
 func main() {

@@ -14,7 +14,7 @@ const gatewayRole = "gateway"
 // Gateway is the content of a gateway.Definition.
 type Gateway struct {
 	Units         *kind.Kind
-	Reads         []*kind.Kind
+	Reads         []Grant
 	Users, Groups []string
 	Handlers      any   // of a type of package gateway, which an agent does not link
 	Err           error // of the part's methods
@@ -29,9 +29,7 @@ func (g Gateway) addTo(p *Plan) error {
 		return fmt.Errorf("gateway.Define: %w", g.Err)
 	}
 	role := Role{Name: gatewayRole, Grants: []Grant{{Kind: g.Units, Access: Dial}}, Users: g.Users, Groups: g.Groups}
-	for _, k := range g.Reads {
-		role.Grants = append(role.Grants, Grant{Kind: k, Access: Read})
-	}
+	role.Grants = append(role.Grants, g.Reads...)
 	if err := role.addTo(p); err != nil {
 		return fmt.Errorf("gateway.Define: %w", err)
 	}

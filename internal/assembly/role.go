@@ -3,6 +3,7 @@ package assembly
 import (
 	"errors"
 	"fmt"
+	"maps"
 	"slices"
 	"strings"
 
@@ -28,6 +29,8 @@ type Role struct {
 type Grant struct {
 	Kind *kind.Kind
 	Access
+	Namespace string   // empty means all
+	Names     []string // nil means all
 }
 
 // Access holds the permissions that one method of app.RolePart grants.
@@ -37,6 +40,7 @@ type Access struct {
 	Verbs       []string
 
 	scales bool // it includes the subresource scale, if the kind has it
+	narrow bool // it needs a Namespace or Names
 	finds  bool // it includes reading the objects and their sets, by which clients find a unit
 }
 
@@ -47,6 +51,9 @@ var (
 	Logs = Access{Method: "CanReadLogs", Subresource: "log", Verbs: []string{"get"}, finds: true}
 	Exec = Access{Method: "CanExec", Subresource: "exec", Verbs: []string{"create"}, finds: true}
 	Dial = Access{Method: "CanDial", Subresource: duplex.DialSubresource, Verbs: []string{"create"}, finds: true}
+
+	ReadSubset  = Access{Method: "CanReadSubset", Verbs: readVerbs, narrow: true}
+	CacheSubset = Access{Method: "ReadsSubset", Verbs: readVerbs, narrow: true} // of a gateway
 )
 
 var (
@@ -91,6 +98,9 @@ func (r Role) check() error {
 		if len(g.Verbs) == 0 || slices.Contains(g.Verbs, "") {
 			return fmt.Errorf("%s(%s): want verbs, such as get and create", g.Method, g.Kind)
 		}
+		if err := r.checkSubset(g); err != nil {
+			return fmt.Errorf("%s(%s): %w", g.Method, g.Kind, err)
+		}
 	}
 	for _, role := range r.AggregateTo {
 		if !slices.Contains(defaultRoles, role) {
@@ -98,6 +108,47 @@ func (r Role) check() error {
 		}
 	}
 	return nil
+}
+
+func (r Role) checkSubset(g Grant) error {
+	isInvalid := func(name string) bool { return name == "" || name == "*" || len(kcontent.IsPathSegmentName(name)) > 0 }
+	switch {
+	case !g.narrow:
+	case g.Names != nil && len(g.Names) == 0:
+		return errors.New("the list of Names is empty: want at least one, or nil for all objects of the Namespace")
+	case slices.ContainsFunc(g.Names, isInvalid):
+		return fmt.Errorf("the Names are %q, want exact names of objects, without a namespace or a wildcard", g.Names)
+	case g.Namespace == "" && g.Names == nil:
+		return errors.New("the subset has all objects: want a Namespace, Names or both")
+	case g.Namespace == "":
+	case !g.Kind.Namespaced:
+		return fmt.Errorf("the Namespace is %q, but the kind is cluster-scoped: want only Names", g.Namespace)
+	case len(kcontent.IsDNS1123Label(g.Namespace)) > 0:
+		return fmt.Errorf("the Namespace is %q, want the name of one namespace", g.Namespace)
+	case !r.hasSubjects() || len(r.AggregateTo) > 0:
+		return errors.New("only ForUsers, ForGroups and ForAgents can grant a permission in a Namespace: " +
+			"use one of them without AggregateTo, or leave the namespace to a RoleBinding")
+	}
+	return nil
+}
+
+func (r Role) hasSubjects() bool { return len(r.Users)+len(r.Groups)+len(r.Agents) > 0 }
+
+// SecretsWarning is for the log, if [Role.ExposesJoinTokens] or [Grant.ExposesJoinTokens].
+const SecretsWarning = "a role can read all Secrets of kube-system, including the tokens with which machines join; " +
+	"narrow it to names or to another namespace, with ReadsSubset of gateway.Define or CanReadSubset of app.Role"
+
+// ExposesJoinTokens reports whether the role's subjects can read any Secret of kube-system. A role without subjects applies only where a
+// RoleBinding grants it.
+func (r Role) ExposesJoinTokens() bool {
+	return r.hasSubjects() && slices.ContainsFunc(r.Grants, Grant.ExposesJoinTokens)
+}
+
+// ExposesJoinTokens reports whether the grant permits reading any Secret of kube-system.
+func (g Grant) ExposesJoinTokens() bool {
+	reveals := func(verb string) bool { return verb == "*" || slices.Contains(readVerbs, verb) }
+	coversTokens := g.Names == nil && (g.Namespace == "" || g.Namespace == metav1.NamespaceSystem)
+	return g.Kind.Is(kind.Secret.Kind()) && coversTokens && slices.ContainsFunc(g.Verbs, reveals)
 }
 
 // Server holds the information about a control plane that roles need.
@@ -108,7 +159,7 @@ type Server struct {
 	IsAgents func(*kind.Kind) bool
 }
 
-// Objects returns the ClusterRole, and its ClusterRoleBinding if it has subjects.
+// Objects returns the ClusterRole, and its ClusterRoleBinding if it has subjects. Each namespace of a grant gets a Role and a RoleBinding.
 func (r Role) Objects(s Server) ([]kind.Instance, error) {
 	role := kind.ClusterRole.New()
 	role.Name = r.Name
@@ -116,10 +167,14 @@ func (r Role) Objects(s Server) ([]kind.Instance, error) {
 		metav1.SetMetaDataLabel(&role.ObjectMeta, "rbac.authorization.k8s.io/aggregate-to-"+to, "true")
 	}
 	var errs []error
+	byNamespace := map[string][]rbacv1.PolicyRule{}
 	for _, g := range r.Grants {
 		rules, err := g.rules(s)
-		role.Rules, errs = append(role.Rules, rules...), append(errs, err)
+		byNamespace[g.Namespace], errs = append(byNamespace[g.Namespace], rules...), append(errs, err)
 	}
+	role.Rules = append([]rbacv1.PolicyRule{}, byNamespace[""]...) // never null, so that applying it removes earlier rules
+	delete(byNamespace, "")
+
 	subjects, err := r.subjects(s)
 	if err := errors.Join(errors.Join(errs...), err); err != nil {
 		return nil, fmt.Errorf("Role(%q): %w", r.Name, err)
@@ -130,7 +185,16 @@ func (r Role) Objects(s Server) ([]kind.Instance, error) {
 	binding := kind.ClusterRoleBinding.New()
 	binding.Name, binding.Subjects = r.Name, subjects
 	binding.RoleRef = rbacv1.RoleRef{APIGroup: rbacv1.GroupName, Kind: "ClusterRole", Name: r.Name}
-	return []kind.Instance{role, binding}, nil
+	objects := []kind.Instance{role, binding}
+
+	for _, namespace := range slices.Sorted(maps.Keys(byNamespace)) {
+		role, binding := kind.Role.New(), kind.RoleBinding.New()
+		role.Namespace, role.Name, role.Rules = namespace, r.Name, byNamespace[namespace]
+		binding.Namespace, binding.Name, binding.Subjects = namespace, r.Name, subjects
+		binding.RoleRef = rbacv1.RoleRef{APIGroup: rbacv1.GroupName, Kind: "Role", Name: r.Name}
+		objects = append(objects, role, binding)
+	}
+	return objects, nil
 }
 
 func (r Role) subjects(s Server) (subjects []rbacv1.Subject, _ error) {
@@ -161,6 +225,7 @@ func (g Grant) rules(s Server) ([]rbacv1.PolicyRule, error) {
 		return nil, fmt.Errorf("%s(%s): the kind has no subresource %s", g.Method, g.Kind, g.Subresource)
 	}
 	rules := []rbacv1.PolicyRule{rule(g.Kind, g.Subresource, g.Verbs)}
+	rules[0].ResourceNames = g.Names
 	if g.Method == Exec.Method && builtIn(g.Kind) { // kubectl opens a WebSocket to a pod, which also needs this verb
 		rules = append(rules, rule(g.Kind, g.Subresource, []string{"get"}))
 	}

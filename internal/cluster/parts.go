@@ -7,6 +7,8 @@ import (
 	"slices"
 	"strings"
 
+	"go.uber.org/zap"
+
 	"github.com/keelson-dev/keelson/apiserver/kind"
 	"github.com/keelson-dev/keelson/controller"
 	"github.com/keelson-dev/keelson/internal/assembly"
@@ -77,6 +79,9 @@ func (c *Core) addRoles(plan *assembly.Plan) error {
 	var documents []string
 	var errs []error
 	for _, role := range plan.Roles {
+		if role.ExposesJoinTokens() {
+			c.log.Warn(assembly.SecretsWarning, zap.String("role", role.Name))
+		}
 		objects, err := role.Objects(server)
 		errs = append(errs, err)
 		for _, obj := range objects {
