@@ -27,6 +27,7 @@ func newTrackedBody(body io.ReadCloser) *trackedBody {
 func (e *exchange) trackBody() {
 	if r := e.request; e.body == nil && r.ContentLength != 0 && r.Body != nil {
 		e.body = newTrackedBody(r.Body)
+		guardOf(r).forwardAs(e.http2)
 		_ = http.NewResponseController(e.response).EnableFullDuplex() // a ResponseWriter without support is used unchanged
 	}
 }
@@ -87,12 +88,18 @@ func (e *exchange) newBody(trailer http.Header, buffers httputil.BufferPool) io.
 	body := &attemptBody{body: e.body, received: e.request.Trailer, trailer: trailer}
 	switch {
 	case !e.http2:
-	case e.request.ProtoMajor == 2 && strings.HasSuffix(reflect.TypeOf(e.request.Body).String(), "requestBody"):
+	case e.request.ProtoMajor == 2 && isServersBody(e.request.Body):
 		body.interrupts = true // the server's own body; a wrapper might not forward Close
 	default:
 		return interruptible(body, buffers)
 	}
 	return body
+}
+
+// isServersBody reports whether the body of an HTTP/2 request is the one that the server has created.
+func isServersBody(body io.ReadCloser) bool {
+	_, guarded := body.(*guardedBody)
+	return guarded || strings.HasSuffix(reflect.TypeOf(body).String(), "requestBody")
 }
 
 // attemptBody leaves a request's body open for the next attempt, unless it has been read from.

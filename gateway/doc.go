@@ -39,9 +39,10 @@
 //   - 400: the target, the method or the host is invalid, or the path or the query after Target.Rewrite, or the route
 //     chooses by a header that the unit would not get. Or the body, the header Upgrade or the header Trailer is malformed.
 //   - 404: the unit or its port does not exist, or the set, if Config.Sets has its kind.
-//   - 408, 413: the body has exceeded a read deadline or an http.MaxBytesReader of the application. The unit may have received a part.
+//   - 408, 413: the body has stalled for ServerConfig.StallTimeout, or has exceeded a read deadline or an http.MaxBytesReader of the
+//     application. The unit may have received a part.
 //   - 429: the unit or its tenant has too many requests in flight or waiting, or its machine or the control plane too many streams.
-//   - 431: the headers exceed the limit that a unit has announced over HTTP/2.
+//   - 431: the headers exceed ServerConfig.MaxHeaderBytes, or the limit that a unit has announced over HTTP/2.
 //   - 500: the gateway's user lacks a permission, or the route has returned an invalid target.
 //   - 502: the unit does not listen, or the connection broke.
 //   - 503: the gateway has too many requests in flight or waiting, or the unit is suspended or not running. After

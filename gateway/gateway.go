@@ -280,6 +280,7 @@ func (g *Gateway) serve(e *exchange) error {
 		return err
 	}
 	defer g.requests.total.release(struct{}{})
+	defer guardOf(e.request).count()()
 	if e.target, err = g.targetOf(e, checked); err != nil {
 		return err
 	}

@@ -13,6 +13,8 @@ import (
 
 	"go.uber.org/zap"
 	"go.uber.org/zap/zapcore"
+
+	"github.com/keelson-dev/keelson/internal/conn/shares"
 )
 
 const (
@@ -23,10 +25,11 @@ const (
 
 // listener serves one address of a Server.
 type listener struct {
-	socket  net.Listener
-	server  *http.Server
-	handler http.Handler
-	log     *zap.Logger // sampled, since any client can cause its entries
+	socket       *shares.PublicListener
+	stallTimeout time.Duration // not positive means none
+	server       *http.Server
+	handler      http.Handler
+	log          *zap.Logger // sampled, since any client can cause its entries
 
 	stopping atomic.Bool // tells HTTP/1 clients to close their connections, since a request can be lost when drain closes one
 
@@ -37,16 +40,25 @@ type listener struct {
 
 type connKey struct{}
 
-func newListener(socket net.Listener, logger *zap.Logger) *listener {
+func newListener(socket net.Listener, limits shares.PublicConfig, stallTimeout time.Duration, logger *zap.Logger) *listener {
 	sample := zap.WrapCore(func(core zapcore.Core) zapcore.Core { return zapcore.NewSamplerWithOptions(core, time.Minute, 10, 0) })
-	l := &listener{socket: socket, log: logger.WithOptions(sample)}
+	l := &listener{stallTimeout: stallTimeout, log: logger.WithOptions(sample)}
+	limits.Evicted = func(limit string) {
+		l.log.Warn("disconnecting a waiting client at a limit; if clients need more, raise the memory limit, or MaxConnections and the "+
+			"limit on open files", zap.String("limit", limit), zap.Stringer("address", socket.Addr()))
+	}
+	l.socket = shares.NewPublicListener(socket, limits)
+
 	l.server = &http.Server{
 		ReadHeaderTimeout: headerTimeout,
+		MaxHeaderBytes:    limits.HeaderBytes,
+		HTTP2:             &http.HTTP2Config{MaxReadFrameSize: 16 << 10}, // a connection keeps a buffer of its largest frame
+		ConnState:         l.socket.ConnState,
 		IdleTimeout:       idleTimeout,
 		Protocols:         new(http.Protocols),
 		ErrorLog:          log.New(serverLog{log: l.log}, "", 0),
 		ConnContext: func(ctx context.Context, conn net.Conn) context.Context {
-			return context.WithValue(ctx, connKey{}, conn)
+			return context.WithValue(l.socket.ConnContext(ctx, conn), connKey{}, conn)
 		},
 	}
 	l.server.Protocols.SetHTTP1(true)
@@ -77,7 +89,7 @@ func (l *listener) serve(ctx context.Context) error {
 		} else if r.ProtoMajor == 1 && l.stopping.Load() {
 			w.Header().Set("Connection", "close")
 		}
-		l.handler.ServeHTTP(w, r)
+		l.serveGuarded(w, r)
 	})
 	var closing sync.WaitGroup
 	closing.Go(func() {

@@ -18,6 +18,7 @@ import (
 	"github.com/keelson-dev/keelson/apiserver/kind"
 	"github.com/keelson-dev/keelson/app"
 	"github.com/keelson-dev/keelson/internal/assembly"
+	"github.com/keelson-dev/keelson/internal/conn/shares"
 	"github.com/keelson-dev/keelson/internal/rungroup"
 )
 
@@ -31,8 +32,8 @@ const (
 
 // Server runs the gateway of an application: its listeners, its certificate and the caches of its route. It is safe for concurrent use.
 //
-// A client has 30 s for the TLS handshake and for a request's headers, and an idle connection is closed after two minutes. Nothing limits
-// the time of a request's body or of a response.
+// A client has 30 s for the TLS handshake and for a request's headers, and an idle connection is closed after two minutes. A request's
+// body and a response may take any time, unless the body stalls: see [ServerConfig] for that limit, and those on connections and headers.
 type Server struct {
 	cfg         ServerConfig
 	domain      domain
@@ -176,7 +177,7 @@ func (s *Server) Run(ctx context.Context) error {
 
 // listen opens all addresses or none. The public ones are drained at a stop, while the private ones keep reporting.
 func (s *Server) listen(ctx context.Context) (public, private []*listener, err error) {
-	open := func(purpose, address string) *listener {
+	open := func(purpose, address string, limits shares.PublicConfig) *listener {
 		if address == "" || err != nil {
 			return nil
 		}
@@ -185,13 +186,13 @@ func (s *Server) listen(ctx context.Context) (public, private []*listener, err e
 			err = fmt.Errorf("gateway: cannot serve %s at %q, want a free HOST:PORT of this machine: %w", purpose, address, listenErr)
 			return nil
 		}
-		return newListener(socket, s.cfg.Logger)
+		return newListener(socket, limits, s.cfg.StallTimeout, s.cfg.Logger)
 	}
-	if l := open("clients", s.cfg.Address); l != nil {
+	if l := open("clients", s.cfg.Address, s.cfg.mainLimits()); l != nil {
 		l.handler, l.server.TLSConfig = s, s.tlsConfig(l.log)
 		public = append(public, l)
 	}
-	if l := open("the redirect", s.cfg.RedirectAddress); l != nil {
+	if l := open("the redirect", s.cfg.RedirectAddress, s.cfg.sideLimits()); l != nil {
 		l.handler = s.redirect(public[0].socket.Addr())
 		if s.cfg.WrapRedirect != nil {
 			l.handler = s.cfg.WrapRedirect(l.handler)
@@ -199,7 +200,7 @@ func (s *Server) listen(ctx context.Context) (public, private []*listener, err e
 		l.limitRequests()
 		public = append(public, l)
 	}
-	if l := open("metrics", s.cfg.MetricsAddress); l != nil {
+	if l := open("metrics", s.cfg.MetricsAddress, s.cfg.sideLimits()); l != nil {
 		l.handler = s.monitoring()
 		l.limitRequests()
 		private = append(private, l)

@@ -117,13 +117,13 @@ func TestAServerCutsOffNoLongPollOrUpload(t *testing.T) {
 				body, upload := io.Pipe()
 				go func() {
 					defer upload.Close()
-					for range 2 {
+					for range 6 {
 						fmt.Fprint(upload, ".")
-						time.Sleep(3 * time.Minute)
+						time.Sleep(59 * time.Second)
 					}
 				}()
 				response, err := server.Post(test.scheme+"://web:8000/?3m", "text/plain", body)
-				require.Equal(t, "200 done..", summarize(response, err))
+				require.Equal(t, "200 done......", summarize(response, err))
 				require.Equal(t, test.proto, response.Proto)
 
 				silent, err := server.dial(t.Context(), "tcp", "web:8000")
@@ -356,18 +356,20 @@ func TestNewServerReportsMistakes(t *testing.T) {
 	c, part := &switchedClient{}, gateway.Define(apps, routeToWeb)
 	handle := func(http.ResponseWriter, *http.Request, client.Client) error { return nil }
 	for want, parts := range map[string]keelsonapp.Parts{
-		"add gateway.Define":         {apps},
-		"listed twice":               {part, part},
-		"and a route":                {gateway.Define(apps, nil)},
-		"want a kind of units":       {gateway.Define(nil, routeToWeb)},
-		"is no kind of units":        {gateway.Define(machines, routeToWeb)},
-		"Reads is not defined":       {part.Reads(nil)},
-		"Wrap is nil":                {part.Wrap(nil)},
-		`"/" is nil`:                 {part.Handle("/", nil)},
-		"conflicts with pattern":     {part.Handle("/", handle).Handle("/", handle)},
-		"zero value":                 {gateway.Definition{}},
-		"that gateway.Define brings": {keelsonapp.Role("gateway").CanRead(apps), part},
-		"remove yours":               {part, keelsonapp.Role("gateway").CanRead(apps)},
+		"add gateway.Define":                       {apps},
+		"listed twice":                             {part, part},
+		"and a route":                              {gateway.Define(apps, nil)},
+		"want a kind of units":                     {gateway.Define(nil, routeToWeb)},
+		"is no kind of units":                      {gateway.Define(machines, routeToWeb)},
+		"Reads is not defined":                     {part.Reads(nil)},
+		"ReadsSubset is not defined":               {part.ReadsSubset(nil, keelsonapp.Subset{})},
+		"ReadsSubset(secrets): the subset has all": {part.ReadsSubset(kind.Secret, keelsonapp.Subset{})},
+		"Wrap is nil":                              {part.Wrap(nil)},
+		`"/" is nil`:                               {part.Handle("/", nil)},
+		"conflicts with pattern":                   {part.Handle("/", handle).Handle("/", handle)},
+		"zero value":                               {gateway.Definition{}},
+		"that gateway.Define brings":               {keelsonapp.Role("gateway").CanRead(apps), part},
+		"remove yours":                             {part, keelsonapp.Role("gateway").CanRead(apps)},
 	} {
 		_, err := gateway.NewServer(c, parts, gateway.ServerConfig{Domain: "example.com"})
 		require.ErrorContains(t, err, want)
@@ -376,6 +378,8 @@ func TestNewServerReportsMistakes(t *testing.T) {
 	for want, cfg := range map[string]gateway.ServerConfig{
 		"Domain: required":           {},
 		`Domain: "https://a"`:        {Domain: "https://a"},
+		"MaxConnections: -1":         {MaxConnections: -1},
+		"MaxHeaderBytes: -1":         {MaxHeaderBytes: -1},
 		`Domain: "*.a"`:              {Domain: "*.a"},
 		`Domain: "a:65536"`:          {Domain: "a:65536"},
 		"both CertFile and KeyFile":  {Address: ":1", KeyFile: "k"},

@@ -13,6 +13,16 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 	"github.com/prometheus/client_golang/prometheus/collectors"
 	"go.uber.org/zap"
+
+	"github.com/keelson-dev/keelson/internal/conn/shares"
+	"github.com/keelson-dev/keelson/internal/host/hostnet"
+	"github.com/keelson-dev/keelson/internal/host/memlimit"
+)
+
+// The memory of an idle connection, in bytes of heap and stack.
+const (
+	plainConnectionCost = 24 << 10
+	tlsConnectionCost   = 48 << 10
 )
 
 // ServerConfig configures a Server. The zero value is valid.
@@ -60,8 +70,24 @@ type ServerConfig struct {
 	StopTimeout time.Duration
 
 	// Listen opens each of the addresses, for example for socket activation, or to learn a port. It is called for those that are set, in
-	// the order Address, RedirectAddress, MetricsAddress. Nil listens on TCP.
+	// the order Address, RedirectAddress, MetricsAddress. Nil listens on TCP. Leave TLS to the server, or it cannot limit the memory of
+	// incomplete headers.
 	Listen func(ctx context.Context, address string) (net.Listener, error)
+
+	// MaxConnections limits the connections at Address, whichever addresses they come from. At the limit, a new connection replaces one
+	// that has no request, or waits until there is one. RedirectAddress and MetricsAddress each allow a sixteenth as many, and at least 16.
+	// 0 means 5,461 for each GiB of the process's memory limit, or twice that without TLS, and at most a quarter of the limit on open
+	// files.
+	MaxConnections int
+
+	// MaxHeaderBytes limits the size of a request's target and headers. A larger request gets 431, and so does one with more than 1,000
+	// header fields. 0 means 128 KiB.
+	MaxHeaderBytes int
+
+	// StallTimeout is how long the server waits for the next byte of a request's body. The request then gets 408. Only time in which the
+	// body is being read counts, and only until the response begins. gRPC calls have no such limit. 0 means a minute, and a negative value
+	// none.
+	StallTimeout time.Duration
 }
 
 func (c *ServerConfig) complete() error {
@@ -80,7 +106,12 @@ func (c *ServerConfig) complete() error {
 		return errors.New("gateway: a redirect to HTTPS needs a certificate: set CertFile and KeyFile, or TLS")
 	case c.StopTimeout < 0:
 		return fmt.Errorf("gateway: StopTimeout: %s, want a positive duration, or 0 for 30s", c.StopTimeout)
+	case c.MaxConnections < 0:
+		return fmt.Errorf("gateway: MaxConnections: %d, want a positive number, or 0 for the default", c.MaxConnections)
+	case c.MaxHeaderBytes < 0 || c.MaxHeaderBytes > 1<<30:
+		return fmt.Errorf("gateway: MaxHeaderBytes: %d, want a positive number up to 1 GiB, or 0 for 128 KiB", c.MaxHeaderBytes)
 	}
+	c.MaxHeaderBytes, c.StallTimeout = cmp.Or(c.MaxHeaderBytes, 128<<10), cmp.Or(c.StallTimeout, time.Minute)
 	c.StopTimeout, c.Logger = cmp.Or(c.StopTimeout, 30*time.Second), cmp.Or(c.Logger, zap.NewNop())
 	if c.Listen == nil {
 		c.Listen = func(ctx context.Context, address string) (net.Listener, error) {
@@ -98,4 +129,23 @@ func (c *ServerConfig) complete() error {
 		return fmt.Errorf("gateway: Metrics: a %T, want a prometheus.Gatherer for MetricsAddress, such as a Registry", c.Metrics)
 	}
 	return nil
+}
+
+// mainLimits returns the limits of Address. Connections get a quarter of the memory, and incomplete headers an eighth. A member's API has
+// half of the file descriptors, and a gateway in its own process needs a second one for each request.
+func (c *ServerConfig) mainLimits() shares.PublicConfig {
+	memory := memlimit.Bytes()
+	limits := shares.PublicConfig{HeaderBytes: c.MaxHeaderBytes, Memory: memory / 8, TLS: c.CertFile != "" || c.TLS != nil}
+	cost := int64(plainConnectionCost)
+	if limits.TLS {
+		cost = tlsConnectionCost
+	}
+	limits.Connections = cmp.Or(c.MaxConnections, int(min(memory/4/cost, int64(hostnet.MaxFiles()/4))))
+	return limits
+}
+
+// sideLimits returns the limits of RedirectAddress and of MetricsAddress. Each has its own, so that a flood elsewhere fails no probe.
+func (c *ServerConfig) sideLimits() shares.PublicConfig {
+	main := c.mainLimits()
+	return shares.PublicConfig{Connections: max(main.Connections/16, 16), HeaderBytes: main.HeaderBytes, Memory: main.Memory / 8}
 }

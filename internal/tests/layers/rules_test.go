@@ -405,7 +405,7 @@ var rules = []rule{
 		"agent", "internal/agentapi", "apiserver/kind", "apiserver/client", "apiserver/authn", "internal/adminapi",
 	}, "it reads through any API handler, as the viewer"},
 	{"gateway", []string{
-		"app", "controller", "internal/assembly",
+		"app", "controller", "internal/assembly", "internal/conn/shares", "internal/host/hostnet", "internal/host/memlimit",
 		"internal/conn/streamlimit", "internal/conn/streammemory", "internal/conn/urgent", "internal/conn/forwarding",
 		"agent", "apiserver/kind", "apiserver/client", "internal/agentapi", "internal/conn/duplex", "internal/rungroup",
 		"internal/unit/unitstate", "internal/collection/syncmap",
