@@ -63,6 +63,7 @@ type Agent struct {
 	leftovers []*leftover
 	engine    engine
 	inputs    *inputs.Cache
+	cache     machineCache
 	devices   *deviceUsers
 	data      *dataStore
 	sizes     *dataSizes
@@ -117,6 +118,7 @@ func (a *Agent) join(ctx context.Context) (err error) {
 	}
 	a.machine, a.process = a.loadMachineID(), rand.Text()[:12]
 	a.processes = proctree.NewHost(dir)
+	a.cache.root = filepath.Join(filepath.Dir(dir), "cache")
 	if err := errors.Join(a.addDataStore(), a.addEngine()); err != nil {
 		return err
 	}

@@ -13,6 +13,7 @@ import (
 
 	"go.uber.org/zap"
 
+	"github.com/keelson-dev/keelson/agent/internal/dircache"
 	"github.com/keelson-dev/keelson/agent/internal/inputs"
 	"github.com/keelson-dev/keelson/agent/internal/unitlog"
 	"github.com/keelson-dev/keelson/apiserver/kind"
@@ -57,6 +58,7 @@ type attempt struct {
 	changed  chan struct{}          // signals a change of ready or activity
 
 	processes *proctree.Tree
+	lease     *dircache.Lease // see Task.Cache
 	sockets   openSockets
 	machineIP atomic.Pointer[netip.Addr] // set at the first use, since finding it can take a second
 	graceEnd  atomic.Pointer[time.Time]  // set if Runner.BeforeStop uses a part of the grace period
@@ -77,6 +79,7 @@ type taskEnv struct {
 	data    *unitData
 	ports   *unitPorts
 	tokens  *unitTokens
+	leases  *cacheLeases
 	idle    *idleGate
 	host    *proctree.Host
 	engine  agentapi.Engine

@@ -52,7 +52,7 @@ type Config struct {
 	DrainTimeout time.Duration
 
 	// MinFreeBytes is the free space in DataDir below which the Runners take no new units. 0 means 64 MiB, or half of the file system if
-	// that is less. With a negative value, they take units until writes fail.
+	// that is less. With a negative value, they take units until writes fail. Unused entries of [Task.Cache] are evicted first.
 	MinFreeBytes int64
 
 	// MaxTotalLogBytes limits the logs of all units together. The agent discards those of ended units first, and then the oldest output

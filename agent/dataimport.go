@@ -104,6 +104,10 @@ func (d *dataStore) stage(ctx context.Context, archive io.Reader, path string, d
 
 // fits returns an error if more bytes would leave the disk too full for new units.
 func (d *dataStore) fits(bytes int64) error {
+	if uint64(bytes) < d.agent.disk.measure(d.root).bytes { // otherwise no eviction can help
+		d.agent.cache.Evict(func() bool { return d.agent.disk.crowded(uint64(bytes)) })
+	}
+
 	s := d.agent.disk.measure(d.root)
 	free := s.freeBytes
 	s.freeBytes -= min(free, uint64(bytes))

@@ -14,6 +14,7 @@ import (
 	"go.uber.org/zap"
 	"k8s.io/apimachinery/pkg/api/resource"
 
+	"github.com/keelson-dev/keelson/agent/internal/dircache"
 	"github.com/keelson-dev/keelson/agent/internal/unitlog"
 	"github.com/keelson-dev/keelson/internal/agentapi"
 	"github.com/keelson-dev/keelson/internal/files"
@@ -23,6 +24,7 @@ import (
 const (
 	defaultMinFreeBytes  = 64 << 20
 	defaultTotalLogBytes = 1 << 30
+	cacheReserveBytes    = 1 << 30 // the default of what unused entries leave free, since units write without asking
 	minFreeInodes        = 256
 	diskInterval         = 10 * time.Second
 	probeBytes           = 64 << 10 // more than a file system stores with its metadata
@@ -57,6 +59,7 @@ func (a *Agent) openDisk(ctx context.Context) {
 	}
 	a.logs.Trim()
 	a.devices = &deviceUsers{dir: stateDir{a.cfg.DataDir, a.disk, a.cfg.Logger}, locked: make(chan struct{}, 1)}
+	a.openCache()
 	a.disk.check()
 }
 
@@ -116,6 +119,7 @@ func (d *disk) check() (problem string) {
 	defer func() { <-d.checking }()
 	suspect := d.suspect.Swap(false)
 	for _, s := range d.agent.supervisors {
+		d.agent.cache.Evict(func() bool { return d.crowded(0) || (suspect && dircache.NoSpace(writeProbe(s.root))) })
 		problem = cmp.Or(problem, d.measure(s.root).shortage(d.minFree()))
 		if problem == "" && suspect {
 			problem = probeDisk(s.root)
@@ -137,6 +141,13 @@ func (d *disk) check() (problem string) {
 	return problem
 }
 
+// crowded reports whether unused entries of the cache must make space, given that more bytes are about to be written.
+func (d *disk) crowded(more uint64) bool {
+	s := d.measure(d.agent.cache.root)
+	s.freeBytes -= min(s.freeBytes, more)
+	return s.crowded(d.agent.cfg.MinFreeBytes)
+}
+
 // measure returns the space at a directory, or at its nearest ancestor that exists.
 func (d *disk) measure(dir string) space {
 	if d.simulatedFull() {
@@ -151,11 +162,7 @@ func (d *disk) measure(dir string) space {
 
 // probeDisk detects problems that measure cannot, such as I/O errors, exceeded quotas and wrong permissions.
 func probeDisk(root string) (problem string) {
-	dir := filepath.Join(root, "probe")
-	err := files.MkdirAll(dir, 0o700)
-	if err == nil {
-		err = cmp.Or(files.ReplacePath(filepath.Join(dir, "data"), make([]byte, probeBytes), 0o600), files.RemoveAll(dir))
-	}
+	err := writeProbe(root)
 	if errno, ok := errors.AsType[syscall.Errno](err); ok { // without the name of a temporary file
 		err = errno
 	}
@@ -163,6 +170,14 @@ func probeDisk(root string) (problem string) {
 		return fmt.Sprintf("it cannot write to %s: %v", root, err)
 	}
 	return ""
+}
+
+func writeProbe(root string) error {
+	dir := filepath.Join(root, "probe")
+	if err := files.MkdirAll(dir, 0o700); err != nil {
+		return err
+	}
+	return cmp.Or(files.ReplacePath(filepath.Join(dir, "data"), make([]byte, probeBytes), 0o600), files.RemoveAll(dir))
 }
 
 // space describes a file system. A total of 0 means that it is unknown or unlimited.
@@ -187,4 +202,13 @@ func (s space) shortage(minFree int64) string {
 		return "its disk has almost no free inodes"
 	}
 	return ""
+}
+
+// crowded reports whether the file system has no space for unused entries of the cache. It does whenever there is a shortage that their
+// eviction can end. minFree is Config.MinFreeBytes.
+func (s space) crowded(minFree int64) bool {
+	if minFree <= 0 {
+		minFree = int64(max(min(cacheReserveBytes, s.bytes/10), min(defaultMinFreeBytes, s.bytes/2)))
+	}
+	return !s.readOnly && s.shortage(minFree) != ""
 }

@@ -68,3 +68,27 @@ func TestDiskIsProbedOnlyAfterAFailedWrite(t *testing.T) {
 	require.NoError(t, os.Remove(root))
 	require.Empty(t, a.disk.check())
 }
+
+func TestWhenTheCacheMakesSpace(t *testing.T) {
+	for _, tt := range []struct {
+		bytes   uint64
+		minFree int64
+		reserve uint64
+	}{
+		{bytes: 1 << 40, reserve: 1 << 30},
+		{bytes: 1 << 40, minFree: -1, reserve: 1 << 30},
+		{bytes: 1 << 40, minFree: 5 << 30, reserve: 5 << 30},
+		{bytes: 1 << 40, minFree: 1 << 20, reserve: 1 << 20},
+		{bytes: 1000 << 20, reserve: 100 << 20},
+		{bytes: 200 << 20, reserve: 64 << 20},
+		{bytes: 16 << 20, reserve: 8 << 20},
+	} {
+		enough, less := space{bytes: tt.bytes, freeBytes: tt.reserve}, space{bytes: tt.bytes, freeBytes: tt.reserve - 1}
+		require.False(t, enough.crowded(tt.minFree), "%+v", tt)
+		require.Empty(t, enough.shortage(tt.minFree), "%+v", tt)
+		require.True(t, less.crowded(tt.minFree), "%+v", tt)
+	}
+	require.True(t, space{inodes: 1 << 20, freeInodes: 3}.crowded(0))
+	require.False(t, space{readOnly: true}.crowded(0))
+	require.False(t, space{}.crowded(0))
+}

@@ -150,9 +150,13 @@ func (w *worker) adopt() (outcome, kind.Instance) {
 
 // runAttempt runs the unit once, and keeps the outcome until the next start.
 func (w *worker) runAttempt(a *attempt) outcome {
+	a.lease = w.leases.beginRun(a.adopted)
 	result := w.oversee(a)
 	if result.unreported {
 		return result
+	}
+	if !w.abandoned.Load() { // otherwise a process has survived
+		w.leases.endRun()
 	}
 	if a.adopted {
 		w.output.EndReplay()

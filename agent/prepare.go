@@ -150,6 +150,8 @@ func (p *preparation) announceRetry(unit kind.Instance) {
 func (p *preparation) prepareVersion(ctx context.Context, unit kind.Instance) error {
 	a := p.env.newAttempt(unit)
 	close(a.reported)
+	a.lease = a.leases.cache.NewLease()
+	defer a.lease.Release()
 	var helpers sync.WaitGroup
 	defer helpers.Wait()
 	a.begin(ctx, false)
@@ -175,6 +177,7 @@ func (p *preparation) prepareVersion(ctx context.Context, unit kind.Instance) er
 	case err != nil:
 		return &agentapi.Failure{Reason: unitstate.ReasonPrepareFailed, Err: err}
 	}
+	a.leases.setPrepared(a.lease)
 	p.prepared.Store(&unit)
 	p.save()
 	return nil

@@ -21,6 +21,7 @@ const (
 	outcomeFile  = "outcome.json"  // how the binding ended, so that a restart of the agent does not run it again
 	runFile      = "run.json"      // see runRecord
 	preparedFile = "prepared.json" // the version of a Stay unit for which Runner.Prepare has succeeded
+	leasesFile   = "leases.json"   // see cacheLeases
 )
 
 // stateDir is a directory of JSON files, which need not exist. It implements inputs.Dir.

@@ -232,6 +232,7 @@ func (s *supervisor) sync(ctx context.Context, bound map[string]kind.Instance) {
 		w := workers[binding]
 		ended := w != nil && w.finished.isSet() && s.status(unit).Ended()
 		if ended && s.synced.isSet() {
+			s.agent.cache.forget(w.dir)
 			w.dir.Remove(workDir)
 			delete(workers, binding)
 			continue
@@ -274,6 +275,7 @@ func (s *supervisor) removeUnlessUsed(binding string) {
 
 func (s *supervisor) remove(dir stateDir) {
 	s.agent.logs.Forget(dir.path)
+	s.agent.cache.forget(dir)
 	dir.Remove("")
 }
 

@@ -60,6 +60,7 @@ func (s *supervisor) newWorker(ctx context.Context, unit kind.Instance) *worker 
 	w.output = a.logs.Open(b.dir.path, s.maxLogBytes, b.log)
 	w.logs = &logSaver{binding: b, output: w.output, limit: s.savedLogBytes}
 	w.tokens = newUnitTokens(b, w.output)
+	w.leases = a.cache.leasesOf(b.dir)
 	w.inputs = a.inputs.NewReader(inputs.Unit{
 		Kind: s.kind, Key: b.key, Dir: b.dir, Stays: b.policy.OnLost == Stay, OfflineSecrets: s.offlineSecrets, Log: b.log,
 		AllowPlaceholders: s.allowPlaceholders,
@@ -143,7 +144,7 @@ func (w *worker) work() {
 		return
 	}
 	if w.superseded() && (w.record == nil || w.record.Outcome != nil) {
-		w.dir.Remove(workDir)
+		w.releaseFiles()
 		return
 	}
 	var result outcome
@@ -162,8 +163,14 @@ func (w *worker) work() {
 	}
 	if !w.abandoned.Load() && (reporter{w.binding, w.logs}).reportOutcome(w.lifetime, &result) {
 		w.saved.forget()
-		w.dir.Remove(workDir)
+		w.releaseFiles()
 	}
+}
+
+// releaseFiles gives up what only a run of the binding needs.
+func (w *worker) releaseFiles() {
+	w.leases.release()
+	w.dir.Remove(workDir)
 }
 
 // saveOutcome does not wait for the disk if the unit has fallen asleep. A power cut before the report then starts it again, as one a moment

@@ -206,6 +206,7 @@ var rules = []rule{
 	{"agent/internal/unitlog", []string{
 		"internal/unit/logstream", "internal/agentapi", "internal/unit/mask",
 	}, "a log knows only its directory"},
+	{"agent/internal/dircache", []string{"internal/rungroup"}, "it knows files, and nothing of units or the API"},
 	{"agent/internal/diskusage", []string{"internal/rungroup"}, "it knows files, and nothing of the API"},
 	{"agent/internal/inputs", []string{"apiserver/kind", "apiserver/client", "controller", "internal/agentapi", "internal/rungroup"},
 		"what a unit reads does not depend on how it is run"},

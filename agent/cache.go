@@ -1,0 +1,153 @@
+package agent
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+
+	"github.com/keelson-dev/keelson/agent/internal/dircache"
+	"github.com/keelson-dev/keelson/internal/collection/syncmap"
+)
+
+// Cache returns the directory for a key in the machine's cache, which outlasts units and restarts of the agent. Any string is a key. The
+// units of a namespace share their entries, whatever their kind, and other namespaces cannot see them. An entry never changes, so the key
+// must identify the content, as a digest does. Do not write to the directory.
+//
+// If the entry is missing, Cache calls fill with an empty directory, which becomes the entry if fill returns nil. Its path stays the same.
+// Its files become read-only, and readable for any user that can reach them. Concurrent callers wait for one fill. If that fails or is
+// canceled, only its caller gets the error, and the next one begins. If entries were evicted during a fill that has failed, it may have
+// lacked space, so fill is called again with a new directory.
+//
+// The entry is not evicted until the run ends, even if that is a container which outlives the agent. An entry that Runner.Prepare has asked
+// for stays for all runs of that spec on this binding. Unused entries are evicted, the least recently used first, while less than
+// Config.MinFreeBytes is free. Without that setting, the limit is 1 GiB, or less on a file system below 10 GiB.
+//
+// A container gets an entry with container.Mount.Cache.
+func (t *Task[U]) Cache(ctx context.Context, key string, fill func(ctx context.Context, dir string) error) (dir string, err error) {
+	a := t.attempt
+	switch {
+	case fill == nil:
+		return "", errors.New("agent: Cache: fill is nil, want a function that fills the directory")
+	case a.lease == nil:
+		return "", errors.New("agent: Cache: the run has not begun: call it from Runner.Prepare or Runner.Run, not from Runner.Probes")
+	}
+
+	if dir, err = a.lease.Get(ctx, a.binding.key.Namespace, key, fill); err != nil {
+		return "", fmt.Errorf("agent: Cache: %w", err)
+	}
+	a.leases.save()
+	return dir, nil
+}
+
+// machineCache is the machine's cache, with the leases of each binding.
+type machineCache struct {
+	*dircache.Cache
+	root     string
+	bindings syncmap.Map // the *cacheLeases by the path of the binding's directory
+}
+
+// openCache restores the leases of an earlier process, before anything is evicted.
+func (a *Agent) openCache() {
+	a.cache.Cache = dircache.Open(a.cache.root, func() bool { return a.disk.crowded(0) }, a.cfg.Logger)
+	for _, s := range a.supervisors {
+		for _, id := range s.savedBindings() {
+			if dir := s.dirOf(id); dir.has(leasesFile) {
+				a.cache.leasesOf(dir).load()
+			}
+		}
+	}
+}
+
+// leasesOf returns the leases of the binding that has a directory. They outlast a worker that stops with the agent.
+func (c *machineCache) leasesOf(dir stateDir) *cacheLeases {
+	l, _ := c.bindings.LoadOrStore(dir.path, &cacheLeases{cache: c.Cache, dir: dir, locked: make(chan struct{}, 1)})
+	return l.(*cacheLeases)
+}
+
+// forget releases the leases of a binding that has no worker any more.
+func (c *machineCache) forget(dir stateDir) {
+	if l, ok := c.bindings.LoadAndDelete(dir.path); ok {
+		l.(*cacheLeases).release()
+	}
+}
+
+// cacheLeases has the entries that one binding uses. They are also in its leasesFile, since a container can outlive the agent, and
+// Runner.Prepare is not called again for a Stay unit.
+type cacheLeases struct {
+	cache  *dircache.Cache
+	dir    stateDir
+	locked chan struct{} // holds a value while the other fields are used
+
+	prepared *dircache.Lease // of the last successful Runner.Prepare, or nil
+	running  *dircache.Lease // of the run, or nil; it includes the entries with which the run was prepared
+	saved    savedLeases
+}
+
+// savedLeases is the content of leasesFile.
+type savedLeases struct {
+	Prepared []string `json:"prepared,omitempty"`
+	Running  []string `json:"running,omitempty"`
+}
+
+func (l *cacheLeases) load() {
+	l.dir.Load(leasesFile, &l.saved)
+	l.prepared, l.running = l.cache.NewLease(l.saved.Prepared...), l.cache.NewLease(l.saved.Running...)
+}
+
+// setPrepared takes over the entries of a call of Runner.Prepare that has succeeded.
+func (l *cacheLeases) setPrepared(call *dircache.Lease) {
+	l.change(func() { l.replace(&l.prepared, call.IDs()) })
+}
+
+// beginRun returns the lease of a run. An adopted run keeps its entries.
+func (l *cacheLeases) beginRun(adopted bool) (run *dircache.Lease) {
+	l.change(func() {
+		from := l.prepared
+		if adopted {
+			from = l.running
+		}
+		l.replace(&l.running, from.IDs())
+		run = l.running
+	})
+	return run
+}
+
+func (l *cacheLeases) endRun() { l.change(func() { l.running.Release() }) }
+
+// release gives up the entries of a binding that will not run again.
+func (l *cacheLeases) release() {
+	l.change(func() {
+		l.prepared.Release()
+		l.running.Release()
+	})
+}
+
+// replace leaves no moment in which an entry of both leases is unused.
+func (l *cacheLeases) replace(lease **dircache.Lease, ids []string) {
+	old := *lease
+	*lease = l.cache.NewLease(ids...)
+	old.Release()
+}
+
+func (l *cacheLeases) save() { l.change(func() {}) }
+
+// change calls a function with the lock, and saves the result. A binding that does not use the cache writes nothing.
+func (l *cacheLeases) change(change func()) {
+	l.locked <- struct{}{}
+	defer func() { <-l.locked }()
+	change()
+
+	now := savedLeases{Prepared: l.prepared.IDs(), Running: l.running.IDs()}
+	switch {
+	case slices.Equal(now.Prepared, l.saved.Prepared) && slices.Equal(now.Running, l.saved.Running):
+	case len(now.Prepared)+len(now.Running) == 0:
+		l.dir.Remove(leasesFile)
+	default:
+		if err := l.dir.Save(leasesFile, now); err != nil { // the next change tries again
+			l.dir.warnUnsaved(err)
+			return
+		}
+	}
+	l.saved = now
+}

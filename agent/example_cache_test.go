@@ -1,0 +1,95 @@
+package agent_test
+
+import (
+	"context"
+	"fmt"
+	"os"
+	"path/filepath"
+	"sync"
+	"time"
+
+	"github.com/keelson-dev/keelson/agent"
+	"github.com/keelson-dev/keelson/apiserver/client"
+	"github.com/keelson-dev/keelson/apiserver/kind"
+	"github.com/keelson-dev/keelson/app"
+	"github.com/keelson-dev/keelson/controlplane"
+)
+
+type ReplicaSpec struct {
+	Weights string `json:"weights"` // a URL whose content never changes
+}
+
+type Replica = kind.Object[ReplicaSpec, agent.UnitStatus]
+
+// download stands for the application's own code, which would also verify a checksum.
+func download(_ context.Context, url, path string) error {
+	fmt.Println("downloading", url)
+	return os.WriteFile(path, []byte("1 2 3"), 0o600)
+}
+
+// Two units on one machine need the same weights, which are downloaded once.
+func ExampleTask_Cache() {
+	replicas := kind.Must(kind.Define[ReplicaSpec, agent.UnitStatus]("example.com/v1", "Replica"))
+	servers := kind.Must(kind.Define[struct{}, struct{}]("example.com/v1", "Server")).ClusterScoped()
+	loaded := make(chan string, 2)
+	serve := func(ctx context.Context, path string) error {
+		loaded <- string(orExit(os.ReadFile(path)))
+		<-ctx.Done()
+		return nil
+	}
+
+	weights := func(ctx context.Context, t *agent.Task[*Replica]) (string, error) {
+		return t.Cache(ctx, t.Unit.Spec.Weights, func(ctx context.Context, dir string) error {
+			return download(ctx, t.Unit.Spec.Weights, filepath.Join(dir, "weights"))
+		})
+	}
+	runner := agent.Runner[*Replica]{
+		Kind: replicas,
+		Prepare: func(ctx context.Context, t *agent.Task[*Replica]) error {
+			_, err := weights(ctx, t)
+			return err
+		},
+		Run: func(ctx context.Context, t *agent.Task[*Replica]) error {
+			dir, err := weights(ctx, t)
+			if err != nil {
+				return err
+			}
+			return serve(ctx, filepath.Join(dir, "weights"))
+		},
+	}
+
+	dataDir := orExit(os.MkdirTemp("", "agent"))
+	defer os.RemoveAll(dataDir)
+	var running sync.WaitGroup
+	defer running.Wait()
+	ctx, stop := context.WithCancel(context.Background())
+	defer stop()
+	parts := app.Parts{app.Agents(servers), app.Units(replicas).WithRunner(runner)}
+	plane := orExit(controlplane.New(controlplane.Config{Parts: parts, Listen: "127.0.0.1:0"}))
+	running.Go(func() { exitOn(plane.Run(ctx)) })
+	server := servers.New()
+	server.Name = "gpu-1"
+	cfg := agent.Config{
+		Servers: orExit(plane.Servers(ctx)),
+		CAHash:  orExit(plane.CAHash(ctx)),
+		Token:   orExit(plane.AgentToken(ctx, servers.Kind(), time.Hour)),
+		DataDir: dataDir,
+		Object:  server,
+	}
+	exitOn(parts.FillAgent(&cfg, nil))
+	a := orExit(agent.Join(ctx, cfg))
+	running.Go(func() { exitOn(a.Run(ctx)) })
+
+	for _, name := range []string{"first", "second"} {
+		replica := &Replica{Spec: ReplicaSpec{Weights: "https://example.com/chat-v1"}}
+		replica.Namespace, replica.Name = "default", name
+		orExit(client.For(plane.Client(), replicas).Create(ctx, replica))
+		fmt.Println(name, "has loaded", <-loaded)
+	}
+	exitOn(a.Leave(ctx))
+
+	// Output:
+	// downloading https://example.com/chat-v1
+	// first has loaded 1 2 3
+	// second has loaded 1 2 3
+}
