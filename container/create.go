@@ -183,7 +183,7 @@ func (r *run) containerConfig(ctx context.Context) (*runtimeapi.ContainerConfig,
 	for _, name := range slices.Sorted(maps.Keys(env)) {
 		config.Envs = append(config.Envs, &runtimeapi.KeyValue{Key: name, Value: []byte(env[name])})
 	}
-	return config, r.addMounts(config)
+	return config, r.addMounts(ctx, config)
 }
 
 func (l Limits) resources() *runtimeapi.LinuxContainerResources {

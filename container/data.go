@@ -2,6 +2,7 @@ package container
 
 import (
 	"cmp"
+	"context"
 	"errors"
 	"fmt"
 	"io/fs"
@@ -18,24 +19,24 @@ import (
 // newDataVariable is in the environment of a container whose agent.Task has NewData.
 const newDataVariable = "KEELSON_NEW_DATA"
 
-// addDataMounts adds the mounts that have Data. The container finds Task.Dir at unitAt.
-func (r *run) addDataMounts(config *runtimeapi.ContainerConfig, unitAt string) error {
+// isLasting reports whether the mount's directory outlasts Task.Dir.
+func (m Mount) isLasting() bool { return m.Data || m.Cache != "" }
+
+// addLastingMounts adds the mounts that have Data or Cache. The container finds Task.Dir at unitAt.
+func (r *run) addLastingMounts(ctx context.Context, config *runtimeapi.ContainerConfig, unitAt string) error {
 	for _, m := range r.Mounts {
-		if !m.Data {
+		if !m.isLasting() {
 			continue
 		}
-		if err := r.addDataMount(config, m, unitAt); err != nil {
+		if err := r.addLastingMount(ctx, config, m, unitAt); err != nil {
 			return fmt.Errorf("the mount at %s: %w", m.Path, err)
 		}
 	}
 	return nil
 }
 
-func (r *run) addDataMount(config *runtimeapi.ContainerConfig, m Mount, unitAt string) error {
-	if r.dataDir == "" {
-		return errors.New("the unit has no lasting data: set Needs.Data.Keep")
-	}
-	source, err := r.dataSource(m.Dir, config.Linux.SecurityContext)
+func (r *run) addLastingMount(ctx context.Context, config *runtimeapi.ContainerConfig, m Mount, unitAt string) error {
+	source, err := r.lastingSource(ctx, m, config.Linux.SecurityContext)
 	if err != nil {
 		return err
 	}
@@ -49,8 +50,20 @@ func (r *run) addDataMount(config *runtimeapi.ContainerConfig, m Mount, unitAt s
 		}
 		m.Path = path.Join(unitAt, m.Path)
 	}
-	config.Mounts = append(config.Mounts, &runtimeapi.Mount{HostPath: source, ContainerPath: m.Path, Readonly: m.ReadOnly})
+	config.Mounts = append(config.Mounts, &runtimeapi.Mount{HostPath: source, ContainerPath: m.Path, Readonly: m.ReadOnly || m.Cache != ""})
 	return nil
+}
+
+func (r *run) lastingSource(ctx context.Context, m Mount, user *runtimeapi.LinuxContainerSecurityContext) (string, error) {
+	switch {
+	case m.Cache != "":
+		return r.cache(ctx, m.Cache, func(context.Context, string) error {
+			return fmt.Errorf("the key %q is missing: call Task.Cache for it in a wrapper of Runner.Prepare", m.Cache)
+		})
+	case r.dataDir == "":
+		return "", errors.New("the unit has no lasting data: set Needs.Data.Keep")
+	}
+	return r.dataSource(m.Dir, user)
 }
 
 // linkData gives a process its data without a mount. The removal of Task.Dir does not follow the link.

@@ -2,6 +2,7 @@ package container
 
 import (
 	"cmp"
+	"context"
 	"errors"
 	"fmt"
 	"io/fs"
@@ -17,7 +18,7 @@ import (
 )
 
 // addMounts adds Spec.Mounts and the working directory.
-func (r *run) addMounts(config *runtimeapi.ContainerConfig) error {
+func (r *run) addMounts(ctx context.Context, config *runtimeapi.ContainerConfig) error {
 	mounts := slices.Clone(r.Mounts)
 	config.WorkingDir = r.Spec.Dir
 	if r.Spec.Dir == "" && r.Image == "" {
@@ -33,7 +34,7 @@ func (r *run) addMounts(config *runtimeapi.ContainerConfig) error {
 		}
 		mounts, config.WorkingDir = append(mounts, Mount{Path: at}), path.Join(at, relative)
 	}
-	for _, m := range slices.DeleteFunc(mounts, func(m Mount) bool { return m.Data }) {
+	for _, m := range slices.DeleteFunc(mounts, Mount.isLasting) {
 		var err error
 		source := m.HostPath
 		if source == "" {
@@ -46,7 +47,7 @@ func (r *run) addMounts(config *runtimeapi.ContainerConfig) error {
 		}
 		config.Mounts = append(config.Mounts, &runtimeapi.Mount{HostPath: source, ContainerPath: m.Path, Readonly: m.ReadOnly})
 	}
-	return r.addDataMounts(config, at)
+	return r.addLastingMounts(ctx, config, at)
 }
 
 // usesMachinePaths reports whether the container finds the unit's directories at their paths on the machine. A process then needs no mount

@@ -92,7 +92,7 @@ type Secret struct {
 	Restarts bool
 }
 
-// Mount gives a container a directory of its unit, or a path of the machine.
+// Mount gives a container a directory of its unit, an entry of the machine's cache, or a path of the machine.
 type Mount struct {
 	// Path is the mount point in the container.
 	Path string
@@ -104,6 +104,10 @@ type Mount struct {
 	// a process without a mount namespace. The container gets KEELSON_NEW_DATA=true while Task.NewData is set. After a change of Spec.User,
 	// the application must change the owner of the files in it.
 	Data bool
+
+	// Cache is the key of an entry of agent.Task.Cache, instead of Dir. A wrapper of Runner.Prepare must have asked for it. The mount is
+	// always read-only. Path may be relative as with Data, which gives a process a symbolic link unless ReadOnly is set.
+	Cache string
 
 	// HostPath is an absolute path on the machine, instead of Dir. Never accept it from a tenant.
 	HostPath string

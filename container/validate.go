@@ -82,13 +82,15 @@ func (s *Spec) validate() error {
 		taken[path.Clean(at)] = true
 	}
 	for _, m := range s.Mounts {
-		if m.Data && !path.IsAbs(m.Path) {
+		if m.isLasting() && !path.IsAbs(m.Path) {
 			check(filepath.IsLocal(m.Path) && path.Clean(m.Path) != ".", "the mount at %q is not below the unit's directory", m.Path)
 			check(!path.IsAbs(s.Dir) && (s.Dir != "" || s.Image == ""), "the mount at %s needs a relative working directory", m.Path)
 			m.Path = path.Join(unitPath, m.Path)
 		}
 		checkPath(m.Path)
 		check(!m.Data || m.HostPath == "", "the mount at %s has both Data and HostPath", m.Path)
+		hasSource := m.Data || m.Dir != "" || m.HostPath != ""
+		check(m.Cache == "" || !hasSource, "the mount at %s has Cache, which excludes Dir, Data and HostPath", m.Path)
 		check(m.Dir == "" || filepath.IsLocal(m.Dir), "the mount of %q leaves the unit's directory", m.Dir)
 		check(m.HostPath == "" || (m.Dir == "" && filepath.IsAbs(m.HostPath)), "the mount at %s needs Dir or an absolute HostPath", m.Path)
 	}
