@@ -78,7 +78,10 @@ func New(config Config) *Runtime {
 		config.HostAddress = netip.AddrFrom4([4]byte{127, 0, 0, 1})
 	}
 	if config.Behave == nil {
-		config.Behave = Script
+		config.Behave = func(p Process) Behavior {
+			p.WorkingDir = cmp.Or(p.WorkingDir, "/") // as in an image that names none
+			return Script(p)
+		}
 	}
 	return &Runtime{
 		config: config, feed: &kruntime.Feed{}, fault: config.Fault, addr: config.Addresses.Addr(), used: map[netip.Addr]bool{},
@@ -436,7 +439,7 @@ func (c *container) process() Process {
 	}
 	return Process{
 		Pod: c.sandbox.pod(), Container: c.config.Metadata.Name, Attempt: c.config.Metadata.Attempt, Image: c.config.GetImage().GetImage(),
-		Command: slices.Concat(c.config.Command, c.config.Args), Env: env, Address: c.sandbox.addr,
+		Command: slices.Concat(c.config.Command, c.config.Args), Env: env, WorkingDir: c.config.WorkingDir, Address: c.sandbox.addr,
 	}
 }
 

@@ -29,6 +29,12 @@ func Script(p Process) Behavior {
 	b := Behavior{TermCode: 143}
 	switch name := path.Base(p.Command[0]); {
 	case (name == "sh" || name == "bash" || name == "ash") && len(p.Command) >= 3 && p.Command[1] == "-c":
+		if succeeds, known := inspect(p); known {
+			if b.Exits = true; !succeeds {
+				b.Code = 1
+			}
+			return b
+		}
 		script := strings.NewReplacer("&&", ";", "\n", ";").Replace(p.Command[2])
 		for statement := range strings.SplitSeq(script, ";") {
 			if ended, known := step(&b, strings.Fields(statement)); !known {

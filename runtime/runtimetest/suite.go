@@ -1,6 +1,7 @@
 package runtimetest
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"strings"
@@ -11,7 +12,8 @@ import (
 )
 
 // Suite tests a runtime against the contract of package runtime. It always checks the life cycle of sandboxes and containers,
-// exit codes, events and error codes, and checks each of the other capabilities only if it is declared.
+// exit codes, events and error codes, and checks each of the other capabilities only if it is declared. It does not check mounts, limits or
+// the security context.
 type Suite struct {
 	// Open returns a runtime without pods, and registers its own cleanup. The suite removes the pods that it creates.
 	Open func(t *testing.T) kruntime.Runtime
@@ -20,6 +22,10 @@ type Suite struct {
 	// After and Code; StartError, for a container that cannot start; and, with GracefulStop, TermCode and IgnoreTerm, which must
 	// be in effect before the program prints. With Exec, the command is also run inside a container. Nil means /bin/sh.
 	Program func(Behavior) (image string, command []string)
+
+	// ShellImage is an image that has /bin/sh, such as busybox; any name does if the runtime has no images. The default programs use it,
+	// and so do the tests of Args, Env and WorkingDir. Empty means example.com/suite:1, or, with Program, that those tests do not run.
+	ShellImage string
 
 	// Logs declares that stdout and stderr go to the container's log file, which can be rotated.
 	Logs bool
@@ -57,7 +63,8 @@ func (s Suite) Run(t *testing.T) {
 		t.Fatal("runtimetest: Suite.Open is nil: set it to a function that returns the runtime to test")
 	}
 	if s.Program == nil {
-		s.Program = shell
+		s.ShellImage = cmp.Or(s.ShellImage, "example.com/suite:1")
+		s.Program = func(b Behavior) (string, []string) { return s.ShellImage, shell(b) }
 	}
 	var undeclared []string
 	for _, test := range []struct {
@@ -72,7 +79,11 @@ func (s Suite) Run(t *testing.T) {
 		{"ManySandboxes", true, testManySandboxes, "sandboxes can be created concurrently"},
 		{"Container", true, testContainer, "a container is created, runs until it is stopped, and is listed until it is removed"},
 		{"ContainerErrors", true, testContainerErrors, "invalid container calls fail with the gRPC codes in the documentation of package runtime"},
-		{"ExitCodes", true, testExitCodes, "a container that ends by itself reports its program's exit code (a driver's Wait returns it, with a nil error)"},
+		{"ExitCodes", true, testExitCodes, "a container that ends by itself reports its program's exit code (a driver's Wait returns it, with a nil error), " +
+			"and the context of its start does not end it"},
+		{"Args", s.ShellImage != "", testArgs, "a program gets Command followed by Args, each element as one argument"},
+		{"Env", s.ShellImage != "", testEnv, "a program gets each variable of Env, which replaces an inherited one"},
+		{"WorkingDir", s.ShellImage != "", testWorkingDir, "a program starts in WorkingDir"},
 		{"StartError", true, testStartError, "a container that cannot start makes StartContainer (a driver's Start) fail, and is left exited with the reason"},
 		{"StopWithGrace", s.GracefulStop, testStopWithGrace, "stopping (a driver's Stop) lets a program end with an exit code of its own"},
 		{"StopByForce", s.GracefulStop, testStopByForce, "a program that ignores the request to stop is killed (a driver's Kill) after its grace period"},
@@ -114,13 +125,12 @@ func (s Suite) Run(t *testing.T) {
 }
 
 // shell is the default of Suite.Program. It uses only what Script understands.
-func shell(b Behavior) (image string, command []string) {
-	const name = "example.com/suite:1"
+func shell(b Behavior) (command []string) {
 	switch {
 	case b.StartError != "":
-		return name, []string{NoSuchCommand}
+		return []string{NoSuchCommand}
 	case b == Behavior{}:
-		return name, []string{"sleep", "1000"}
+		return []string{"sleep", "1000"}
 	}
 	var script []string
 	if b.IgnoreTerm {
@@ -144,5 +154,5 @@ func shell(b Behavior) (image string, command []string) {
 	default:
 		script = append(script, "sleep 1000")
 	}
-	return name, []string{"/bin/sh", "-c", strings.Join(script, "; ")}
+	return []string{"/bin/sh", "-c", strings.Join(script, "; ")}
 }

@@ -147,7 +147,9 @@ func (b *bench) create(sandbox, name string, program Behavior) string {
 func (b *bench) start(sandbox, name string, program Behavior) string {
 	b.Helper()
 	id := b.create(sandbox, name, program)
-	b.ok(fmt.Sprintf("StartContainer with the command %q", b.command(program)), b.rt.StartContainer(b.ctx, id))
+	ctx, cancel := context.WithCancel(b.ctx)
+	defer cancel() // it limits the start, not the container
+	b.ok(fmt.Sprintf("StartContainer with the command %q", b.command(program)), b.rt.StartContainer(ctx, id))
 	return id
 }
 

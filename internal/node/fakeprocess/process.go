@@ -16,6 +16,8 @@ type Process struct {
 	Command   []string // command and args, concatenated
 	Env       map[string]string
 	Address   netip.Addr
+
+	WorkingDir string // empty means the image's; only runtimetest.Runtime sets it
 }
 
 // Behavior describes a container's main process. The zero value runs until it is stopped, and exits on SIGTERM.
