@@ -54,6 +54,11 @@ func Run(t *testing.T, h Harness) {
 		{"ConnectionsSurviveChanges", false, testSurvive, true},
 		{"HalfClose", false, testHalfClose, false},
 		{"ServiceGoesAndComes", false, testGoesAndComes, true},
+		{"AddressesChange", false, testAddresses, true},
+		{"SimilarNames", false, testNames, false},
+		{"UnselectedBackends", false, testUnselected, true},
+		{"OccupiedAddress", false, testOccupied, false},
+		{"VerifyAndClose", false, testVerifyAndClose, false},
 		{"Affinity", h.NoAffinity, testAffinity, true},
 		{"External", h.NoExternal, testExternal, false},
 		{"PolicyLocalFromTheNode", h.NoExternal, testPolicyLocal, false},
@@ -79,17 +84,17 @@ func Run(t *testing.T, h Harness) {
 	}
 }
 
-func (h Harness) dataplane(t *testing.T) proxy.Dataplane {
-	dp := h.New(t)
-	t.Cleanup(func() { require.NoError(t, dp.Close()) })
+func (h Harness) dataplane(t *testing.T) *checked {
+	dp := newChecked(t, h.New(t))
 	if !h.updates {
 		return dp
 	}
-	u, ok := dp.(proxy.Updater)
+	u, ok := dp.plain.(proxy.Updater)
 	if !ok {
 		t.Skip("skipped: the dataplane is always told everything")
 	}
-	return &updated{Dataplane: dp, updater: u}
+	dp.Dataplane = &updated{Dataplane: dp.plain, updater: u}
+	return dp
 }
 
 // updated is an Updater that is told of changes alone, as the proxy does.
@@ -133,11 +138,15 @@ func FreePort(t testing.TB, ip netip.Addr) netip.AddrPort {
 // RuleFor is the rule for one cluster IP in front of backends.
 func RuleFor(name string, protocol corev1.Protocol, vip netip.AddrPort, backends ...netip.AddrPort) proxy.Rule {
 	r := proxy.Rule{Name: proxy.ServicePortName{Namespace: "default", Name: name, Port: "main"}, Protocol: protocol, IPv6: vip.Addr().Is6(), ClusterIPs: []netip.AddrPort{vip}}
-	r.Internal = slices.SortedFunc(slices.Values(backends), netip.AddrPort.Compare)
+	r.Internal = sorted(backends...)
 	for _, b := range r.Internal {
 		r.Backends = append(r.Backends, proxy.Backend{Addr: b, Ready: true, Serving: true})
 	}
 	return r
+}
+
+func sorted(addresses ...netip.AddrPort) []netip.AddrPort {
+	return slices.SortedFunc(slices.Values(addresses), netip.AddrPort.Compare)
 }
 
 func addrs(servers []*Server) []netip.AddrPort {
@@ -272,6 +281,9 @@ func testAffinity(t *testing.T, h Harness) {
 	for name := range moved {
 		require.Zero(t, seen[name], "not to the removed one")
 	}
+	rule.Affinity = 0
+	require.NoError(t, dp.Apply(t.Context(), table(rule)))
+	require.Len(t, answers(t, vip, 40), 2, "without affinity, it reaches both")
 }
 
 func testExternal(t *testing.T, h Harness) {
@@ -341,6 +353,9 @@ func testNodePort(t *testing.T, h Harness) {
 	rule.NodePort, rule.External = node.Port(), rule.Internal
 	require.NoError(t, dp.Apply(t.Context(), table(rule)))
 	require.Len(t, answers(t, node, 40), 2)
+	rule.Internal, rule.External = []netip.AddrPort{servers[0].Addr}, []netip.AddrPort{servers[1].Addr}
+	require.NoError(t, dp.Apply(t.Context(), table(rule)))
+	require.Equal(t, map[string]int{"b2": 4}, answers(t, node, 4), "a node port uses External")
 	rule.NodePort, rule.External = 0, nil
 	require.NoError(t, dp.Apply(t.Context(), table(rule)))
 	_, err := Which(node)
