@@ -30,6 +30,8 @@ func RunLogStore(t *testing.T, open Open) {
 		{"delete all", testDeleteAll},
 		{"gap", testGap},
 		{"sizes", testSizes},
+		{"large index", testLargeIndex},
+		{"optional interfaces", testOptional},
 		{"locked", testLocked},
 		{"concurrent", testConcurrent},
 		{"model", testModel},
@@ -311,6 +313,39 @@ func testSizes(t *testing.T, open Open) {
 		require.Greater(t, file, int64(5<<20))
 		require.True(t, free >= 0 && free < file, "%d of %d bytes are free", free, file)
 	}
+	require.NoError(t, s.Close())
+}
+
+func testLargeIndex(t *testing.T, open Open) {
+	const first, last = 1<<32 - 2, 1<<32 + 2
+	dir := t.TempDir()
+	s := opened(t, open, dir)
+	require.NoError(t, s.StoreLogs(entries(first, last, 1)))
+	s = reopened(t, open, dir, s)
+	holds(t, s, first, last, always(1))
+	require.NoError(t, s.Close())
+}
+
+func testOptional(t *testing.T, open Open) {
+	dir := t.TempDir()
+	s := opened(t, open, dir)
+	if namer, ok := s.(store.LogNamer); ok {
+		other := opened(t, open, t.TempDir())
+		require.Equal(t, namer.LogName(), other.(store.LogNamer).LogName(), "the name does not depend on the directory")
+		require.NoError(t, other.Close())
+	}
+
+	require.NoError(t, s.StoreLogs(entries(1, 100, 1)))
+	require.NoError(t, s.DeleteRange(1, 50))
+	if shrinker, ok := s.(store.LogShrinker); ok {
+		require.NoError(t, shrinker.ShrinkLog())
+	}
+	require.NoError(t, s.StoreLog(entry(101, 1, 100)))
+	if presence, ok := s.(store.LogPresence); ok {
+		require.NoError(t, presence.LogLost(), "only the log store has changed its files")
+	}
+	s = reopened(t, open, dir, s)
+	holds(t, s, 51, 101, always(1))
 	require.NoError(t, s.Close())
 }
 

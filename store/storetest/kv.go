@@ -131,6 +131,7 @@ func testPutOptions(t *testing.T, opener Opener) {
 	require.Nil(t, res.PrevKV)
 	res, err = s.Put(ctx, store.PutRequest{Key: []byte("a"), Value: []byte("2"), IgnoreLease: true, PrevKV: true})
 	require.NoError(t, err)
+	require.NotNil(t, res.PrevKV)
 	require.Equal(t, "1", string(res.PrevKV.Value))
 	require.Equal(t, lease.ID, get(t, s, "a").Lease)
 	_, err = s.Put(ctx, store.PutRequest{Key: []byte("a"), IgnoreValue: true})

@@ -76,6 +76,28 @@ func testSnapshot(t *testing.T, opener Opener) {
 	ended, cancel := context.WithCancel(ctx)
 	cancel()
 	require.ErrorIs(t, s.Snapshot(ended, io.Discard), context.Canceled)
+	reader, writer := io.Pipe()
+	require.NoError(t, reader.Close())
+	require.Error(t, s.Snapshot(ctx, writer), "a snapshot that cannot be written")
+}
+
+func testCanceled(t *testing.T, opener Opener) {
+	s := Open(t, opener, store.Config{})
+	_, err := s.Grant(t.Context(), 7, time.Hour)
+	require.NoError(t, err)
+	revision := put(t, s, "a", "1")
+
+	ended, cancel := context.WithCancel(t.Context())
+	cancel()
+	_, err = s.Txn(ended, store.Txn{Then: []store.Op{putOp("a", "2")}})
+	require.ErrorIs(t, err, context.Canceled, "Txn")
+	_, err = s.Delete(ended, store.DeleteRequest{Key: []byte("a")})
+	require.ErrorIs(t, err, context.Canceled, "Delete")
+	require.ErrorIs(t, s.Compact(ended, revision), context.Canceled, "Compact")
+	_, err = s.Grant(ended, 8, time.Hour)
+	require.ErrorIs(t, err, context.Canceled, "Grant")
+	_, err = s.Revoke(ended, 7)
+	require.ErrorIs(t, err, context.Canceled, "Revoke")
 }
 
 func testClosed(t *testing.T, opener Opener) {

@@ -77,6 +77,7 @@ func Run(t *testing.T, opener Opener) {
 		{"Lease", testLease},
 		{"LeaseExpiry", testLeaseExpiry},
 		{"Snapshot", testSnapshot},
+		{"Canceled", testCanceled},
 		{"Closed", testClosed},
 		{"Model", testModel},
 		{"Linearizable", testLinearizable},

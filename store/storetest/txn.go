@@ -102,6 +102,7 @@ func testTxn(t *testing.T, opener Opener) {
 	require.NoError(t, err)
 	require.False(t, res.Succeeded)
 	require.EqualValues(t, 3, res.Revision)
+	require.NotEmpty(t, res.Responses, "Else has run")
 	require.Len(t, res.Responses[0].Range.KVs, 1)
 }
 
