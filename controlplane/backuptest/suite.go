@@ -9,8 +9,10 @@ import (
 	"io/fs"
 	"math/rand/v2"
 	"strings"
+	"sync"
 	"testing"
 	"testing/iotest"
+	"time"
 
 	"github.com/stretchr/testify/require"
 
@@ -30,6 +32,7 @@ func Run(t *testing.T, newStorage func(*testing.T) controlplane.BackupStorage) {
 	t.Run("files are stored, replaced and deleted", func(t *testing.T) { testFiles(t, newStorage(t)) })
 	t.Run("a large file appears only when it is complete", func(t *testing.T) { testLargeFile(t, newStorage(t)) })
 	t.Run("a failed upload changes nothing", func(t *testing.T) { testFailedUpload(t, newStorage(t)) })
+	t.Run("uploads can overlap", func(t *testing.T) { testOverlap(t, newStorage(t)) })
 }
 
 func testFiles(t *testing.T, s controlplane.BackupStorage) {
@@ -87,6 +90,35 @@ func testFailedUpload(t *testing.T, s controlplane.BackupStorage) {
 	}
 	require.Equal(t, map[string]int64{name: 4}, list(t, s))
 	require.Equal(t, "kept", string(read(t, s)))
+}
+
+func testOverlap(t *testing.T, s controlplane.BackupStorage) {
+	require.NoError(t, s.Put(t.Context(), name, strings.NewReader("old")))
+	var during map[string]int64
+	var listErr, otherErr error
+	otherEnded := make(chan struct{})
+	overlap := sync.OnceFunc(func() {
+		during, listErr = s.List(t.Context())
+		go func() {
+			defer close(otherEnded)
+			otherErr = s.Put(t.Context(), otherName, strings.NewReader("other"))
+		}()
+		select {
+		case <-otherEnded:
+		case <-time.After(time.Second): // a storage may upload one file at a time
+		}
+	})
+	middle := readerFunc(func([]byte) (int, error) {
+		overlap()
+		return 0, io.EOF
+	})
+
+	require.NoError(t, s.Put(t.Context(), name, io.MultiReader(strings.NewReader("first "), middle, strings.NewReader("second"))))
+	require.Equal(t, "first second", string(read(t, s)))
+	<-otherEnded
+	require.NoError(t, errors.Join(listErr, otherErr))
+	require.Equal(t, map[string]int64{name: 3}, during, "a file stays until its replacement is complete")
+	require.Equal(t, map[string]int64{name: 12, otherName: 5}, list(t, s))
 }
 
 func list(t *testing.T, s controlplane.BackupStorage) map[string]int64 {

@@ -81,6 +81,9 @@ func testRoutes(t *testing.T, p cloud.Routes, route cloud.Route) {
 	require.NoError(t, p.CreateRoute(t.Context(), route), "once more, as after a lost answer")
 	made := find()
 	require.Len(t, made, 1)
+	if made[0].Address.IsValid() && route.Address.IsValid() {
+		require.Equal(t, route.Address, made[0].Address, "the controller would replace a route with another address again and again")
+	}
 	require.NoError(t, p.DeleteRoute(t.Context(), made[0]))
 	require.NoError(t, p.DeleteRoute(t.Context(), made[0]), "once more, as after a lost answer")
 	require.Empty(t, find())
@@ -108,6 +111,8 @@ func testNodeGroups(t *testing.T, p cloud.NodeGroups, name string) {
 	}
 	for range 2 {
 		require.NoError(t, p.DeleteInstance(t.Context(), name, fresh[0]))
-		require.Equal(t, before.Size, group().Size)
+		after := group()
+		require.Equal(t, before.Size, after.Size)
+		require.NotContains(t, after.Instances, fresh[0], "an instance is not listed once its deletion has begun")
 	}
 }
