@@ -3,7 +3,9 @@ package runtimetest
 import (
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
+	"os"
 	"strings"
 	"testing"
 	"time"
@@ -79,8 +81,8 @@ func (s Suite) Run(t *testing.T) {
 		{"ManySandboxes", true, testManySandboxes, "sandboxes can be created concurrently"},
 		{"Container", true, testContainer, "a container is created, runs until it is stopped, and is listed until it is removed"},
 		{"ContainerErrors", true, testContainerErrors, "invalid container calls fail with the gRPC codes in the documentation of package runtime"},
-		{"ExitCodes", true, testExitCodes, "a container that ends by itself reports its program's exit code (a driver's Wait returns it, with a nil error), " +
-			"and the context of its start does not end it"},
+		{"ExitCodes", true, testExitCodes, "a container that ends by itself reports its program's exit code " +
+			"(a driver's Wait returns it, with a nil error), and the context of its start does not end it"},
 		{"Args", s.ShellImage != "", testArgs, "a program gets Command followed by Args, each element as one argument"},
 		{"Env", s.ShellImage != "", testEnv, "a program gets each variable of Env, which replaces an inherited one"},
 		{"WorkingDir", s.ShellImage != "", testWorkingDir, "a program starts in WorkingDir"},
@@ -116,6 +118,11 @@ func (s Suite) Run(t *testing.T) {
 			})
 			ctx, cancel := context.WithTimeout(context.Background(), time.Minute)
 			t.Cleanup(cancel)
+			context.AfterFunc(ctx, func() { // a driver that hangs can keep the test from ending, and so from printing its log
+				if errors.Is(ctx.Err(), context.DeadlineExceeded) {
+					fmt.Fprintf(os.Stderr, "%s has not ended within a minute; the rule that it checks: %s\n", t.Name(), test.rule)
+				}
+			})
 			test.run(&bench{T: t, suite: s, ctx: ctx, rt: s.Open(t), logs: t.TempDir()})
 		})
 	}
