@@ -144,7 +144,8 @@ func TestPreparedEntriesLastAsLongAsTheirSpec(t *testing.T) {
 		var capacity atomic.Int32
 		capacity.Store(9)
 		f.restartWithCapacity(h, &capacity)
-		f.submit("j", jobSpec{Lingers: 60, Needs: agent.Needs{Policy: agent.Policy{Restart: agent.Always, OnLost: agent.Stay, GraceSeconds: 90}}})
+		policy := agent.Policy{Restart: agent.Always, OnLost: agent.Stay, GraceSeconds: 90}
+		f.submit("j", jobSpec{Lingers: 60, Needs: agent.Needs{Policy: policy}})
 		pass(10 * time.Second)
 
 		// The old run keeps its entry until it has stopped.

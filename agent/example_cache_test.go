@@ -3,6 +3,7 @@ package agent_test
 import (
 	"context"
 	"fmt"
+	"log"
 	"os"
 	"path/filepath"
 	"sync"
@@ -33,7 +34,7 @@ func ExampleTask_Cache() {
 	servers := kind.Must(kind.Define[struct{}, struct{}]("example.com/v1", "Server")).ClusterScoped()
 	loaded := make(chan string, 2)
 	serve := func(ctx context.Context, path string) error {
-		loaded <- string(orExit(os.ReadFile(path)))
+		loaded <- string(orFatal(os.ReadFile(path)))
 		<-ctx.Done()
 		return nil
 	}
@@ -58,38 +59,49 @@ func ExampleTask_Cache() {
 		},
 	}
 
-	dataDir := orExit(os.MkdirTemp("", "agent"))
+	dataDir := orFatal(os.MkdirTemp("", "agent"))
 	defer os.RemoveAll(dataDir)
 	var running sync.WaitGroup
 	defer running.Wait()
 	ctx, stop := context.WithCancel(context.Background())
 	defer stop()
 	parts := app.Parts{app.Agents(servers), app.Units(replicas).WithRunner(runner)}
-	plane := orExit(controlplane.New(controlplane.Config{Parts: parts, Listen: "127.0.0.1:0"}))
-	running.Go(func() { exitOn(plane.Run(ctx)) })
+	plane := orFatal(controlplane.New(controlplane.Config{Parts: parts, Listen: "127.0.0.1:0"}))
+	running.Go(func() { fatalOn(plane.Run(ctx)) })
 	server := servers.New()
 	server.Name = "gpu-1"
 	cfg := agent.Config{
-		Servers: orExit(plane.Servers(ctx)),
-		CAHash:  orExit(plane.CAHash(ctx)),
-		Token:   orExit(plane.AgentToken(ctx, servers.Kind(), time.Hour)),
+		Servers: orFatal(plane.Servers(ctx)),
+		CAHash:  orFatal(plane.CAHash(ctx)),
+		Token:   orFatal(plane.AgentToken(ctx, servers.Kind(), time.Hour)),
 		DataDir: dataDir,
 		Object:  server,
 	}
-	exitOn(parts.FillAgent(&cfg, nil))
-	a := orExit(agent.Join(ctx, cfg))
-	running.Go(func() { exitOn(a.Run(ctx)) })
+	fatalOn(parts.FillAgent(&cfg, nil))
+	a := orFatal(agent.Join(ctx, cfg))
+	running.Go(func() { fatalOn(a.Run(ctx)) })
 
 	for _, name := range []string{"first", "second"} {
 		replica := &Replica{Spec: ReplicaSpec{Weights: "https://example.com/chat-v1"}}
 		replica.Namespace, replica.Name = "default", name
-		orExit(client.For(plane.Client(), replicas).Create(ctx, replica))
+		orFatal(client.For(plane.Client(), replicas).Create(ctx, replica))
 		fmt.Println(name, "has loaded", <-loaded)
 	}
-	exitOn(a.Leave(ctx))
+	fatalOn(a.Leave(ctx))
 
 	// Output:
 	// downloading https://example.com/chat-v1
 	// first has loaded 1 2 3
 	// second has loaded 1 2 3
+}
+
+func orFatal[T any](value T, err error) T {
+	fatalOn(err)
+	return value
+}
+
+func fatalOn(err error) {
+	if err != nil {
+		log.Fatal(err)
+	}
 }

@@ -95,14 +95,15 @@ func sealFile(root *os.Root, name string) error {
 		mode = 0o555
 	}
 
-	access, meanwhile := os.O_RDONLY, mode
+	open, meanwhile := root.Open, mode
 	if runtime.GOOS == "windows" { // it syncs only a file that is open for writing
-		access, meanwhile = os.O_WRONLY, 0o600
+		open = func(name string) (*os.File, error) { return root.OpenFile(name, os.O_WRONLY, 0) }
+		meanwhile = 0o600
 	}
 	if err := setMode(root, name, meanwhile); err != nil {
 		return err
 	}
-	f, err := root.OpenFile(name, access, 0)
+	f, err := open(name)
 	if err != nil {
 		return err
 	}

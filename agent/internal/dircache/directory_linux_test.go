@@ -29,7 +29,8 @@ func TestWhatAFillLeavesIsSealedAndRemovable(t *testing.T) {
 		dir, err := l.Get(t.Context(), "ns", "key", awkward)
 		require.NoError(t, err)
 		for name, want := range map[string]fs.FileMode{
-			"..": fs.ModeDir | 0o700, ".": fs.ModeDir | 0o755, "\xff": fs.ModeDir | 0o755, "\xff/closed": 0o444, "tool": 0o555, "link": 0o600,
+			"..": fs.ModeDir | 0o700, ".": fs.ModeDir | 0o755, "\xff": fs.ModeDir | 0o755,
+			"\xff/closed": 0o444, "tool": 0o555, "link": 0o600,
 		} {
 			info, err := os.Stat(filepath.Join(dir, name))
 			require.NoError(t, err)
