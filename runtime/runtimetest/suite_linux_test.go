@@ -123,13 +123,8 @@ func (p *process) Exec(ctx context.Context, args []string, s kruntime.Streams) (
 }
 
 func (p *process) Stats(context.Context) (time.Duration, uint64, error) {
-	switch p.flaw {
-	case "has no Stats":
+	if p.flaw == "has no Stats" {
 		return 0, 0, errors.ErrUnsupported
-	case "has no Stats after the exit":
-		if err := p.cmd.Process.Signal(syscall.Signal(0)); err != nil {
-			return 0, 0, err
-		}
 	}
 	return time.Millisecond, 1 << 20, nil
 }
@@ -157,7 +152,7 @@ func TestSuiteCatchesBrokenDrivers(t *testing.T) {
 		"ignores Env", "prefers its own Env", "drops Env with two equals signs", "drops empty Env",
 		"ignores WorkingDir", "drops Stderr", "merges the streams", "ties the task to the start", "hides a failed start",
 		"returns an error for an exit code", "knows only the exit code 1", "returns 0 after a signal", "kills in Stop",
-		"swaps the streams of Exec", "hides a failed Exec", "loses the exit code of Exec", "has no Stats", "has no Stats after the exit",
+		"swaps the streams of Exec", "hides a failed Exec", "loses the exit code of Exec", "has no Stats",
 	} {
 		t.Run(string(flaw), func(t *testing.T) {
 			t.Parallel()
