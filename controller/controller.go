@@ -40,8 +40,9 @@ type Controller struct {
 	tracer     trace.Tracer // may be nil
 	running    atomic.Bool
 	manager    *Manager
-	objects    *informer   // of what the keys name; nil: of no one kind
-	watched    []*informer // of all sources
+	objects    *informer     // of what the keys name; nil: of no one kind
+	watched    []*informer   // of all sources
+	attached   chan struct{} // closed once the two fields above are complete
 
 	mu        sync.Mutex
 	histories map[Key]elapsed.History // of keys whose last reconcile used stored timestamps
@@ -79,7 +80,7 @@ func New(m *Manager, name string, r Reconciler, cfg Config, sources ...Source) (
 	}
 	c := &Controller{
 		name: name, reconciler: r, tracer: tracing.Tracer(m.cfg.TracerProvider, "controller"),
-		manager: m, histories: map[Key]elapsed.History{},
+		manager: m, histories: map[Key]elapsed.History{}, attached: make(chan struct{}),
 	}
 	c.loop = workloop.New(workloop.Config[Key, Causes]{
 		Name: name, Workers: cfg.Workers, Timeout: cfg.Timeout, Resync: cfg.Resync, KeepDelays: true,
@@ -96,6 +97,7 @@ func New(m *Manager, name string, r Reconciler, cfg Config, sources ...Source) (
 	for _, s := range sources {
 		s.attach(m, c)
 	}
+	close(c.attached)
 	m.adopt(c)
 	return c, nil
 }

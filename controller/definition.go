@@ -38,6 +38,7 @@ type Definition[T kind.Instance] struct {
 
 // Define returns a controller that calls reconcile for each object of a kind: at the start, when the object changes, and when one of
 // the sources reports it, or an object that it owns changes: see [Definition.Owns]. Objects that are gone or being deleted are skipped.
+// To reconcile an object when one that it refers to changes, pass the source [Lookup].
 //
 // reconcile gets its own copy of the object, read from the server and so never from a stale cache, and sets its status. A changed
 // status is written, even if reconcile returns an error. That write does not cause another call: use Result.RequeueAfter for one.

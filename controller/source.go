@@ -9,7 +9,7 @@ import (
 	"github.com/keelson-dev/keelson/apiserver/kind"
 )
 
-// Source tells a controller which keys a change concerns. Make one with [For], [Owns], [Watches] or [From].
+// Source tells a controller which keys a change concerns. Make one with [For], [Owns], [Watches], [Lookup] or [From].
 type Source struct {
 	attach      func(m *Manager, c *Controller)
 	err         error // why the source is invalid
@@ -69,7 +69,7 @@ func Owns[T, O kind.Instance](t kind.Type[T], owner kind.Type[O], where ...Predi
 }
 
 // Watches reconciles the keys that keys gives for a changed object: for its state before and after. keys must be quick
-// and must not block; it may read other informers.
+// and must not block; it may read other informers. For a function that gets a client, use [Lookup].
 func Watches[T kind.Instance](t kind.Type[T], keys func(obj T) []Key, where ...Predicate) Source {
 	if keys == nil {
 		return Source{err: errIncompleteSource}
