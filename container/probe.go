@@ -45,7 +45,10 @@ func (p *Probe) check(ctx context.Context) error {
 	if len(p.Command) > 0 {
 		return r.checkCommand(ctx, p.Command)
 	}
-	target := r.target(p.Port)
+	return p.checkTarget(ctx, r.target(p.Port))
+}
+
+func (p *Probe) checkTarget(ctx context.Context, target probe.Target) error {
 	var result probe.Result
 	if p.Path == "" {
 		result = probe.TCP(ctx, target)

@@ -68,14 +68,10 @@ func Runner[U kind.Instance](host *Host, units kind.Type[U], describe func(U) Sp
 	r.Prepare = func(ctx context.Context, t *agent.Task[U]) error { return engineOf(ctx).prepare(ctx, unitOf(t)) }
 	r.Run = func(ctx context.Context, t *agent.Task[U]) error { return engineOf(ctx).run(ctx, unitOf(t)) }
 	r.Exec = func(ctx context.Context, _ *agent.Task[U], e *agent.Exec) error { return execute(ctx, e) }
-	r.Probes = func(t *agent.Task[U]) agent.Probes {
-		s := describe(t.Unit)
-		return agent.Probes{Startup: s.Startup.forAgent(), Readiness: s.Readiness.forAgent(), Liveness: s.Liveness.forAgent()}
-	}
 	r.Restarts = func(started, changed U) bool {
 		return statusOf(started).Policy.Restart == agent.Always && !reflect.DeepEqual(describe(started), describe(changed))
 	}
-	return r
+	return replaceable(r, unitOf)
 }
 
 // Adopted reports whether ctx belongs to a call of Runner.Run for a container that an earlier agent has created. A wrapper of Run must then

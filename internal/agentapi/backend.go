@@ -139,3 +139,22 @@ func RunOf(ctx context.Context) Run {
 	r, _ := ctx.Value(runKey{}).(Run)
 	return r
 }
+
+// Replacement takes the place of a unit's container in a test. The functions of container.Runner find it in their context.
+type Replacement struct {
+	Runner any // an agent.Runner of the unit's type, with Run and Exec
+	Dial   func(ctx context.Context, network, address string) (net.Conn, error)
+}
+
+type replacementKey struct{}
+
+// WithReplacement returns the context for a function of a Runner whose Backend was removed.
+func WithReplacement(ctx context.Context, r *Replacement) context.Context {
+	return context.WithValue(ctx, replacementKey{}, r)
+}
+
+// ReplacementOf returns the Replacement of WithReplacement, or nil.
+func ReplacementOf(ctx context.Context) *Replacement {
+	r, _ := ctx.Value(replacementKey{}).(*Replacement)
+	return r
+}
