@@ -6,6 +6,7 @@ import (
 	"context"
 	"errors"
 	"io"
+	"slices"
 	"strings"
 
 	"github.com/spf13/cobra"
@@ -27,14 +28,14 @@ type logRequest struct {
 }
 
 func (p *Program) logsCommand() *cobra.Command {
-	kinds := append(p.unitKinds("log"), p.setKinds()...)
+	kinds := slices.Concat(p.unitKinds("log"), p.setKinds(), p.ownerKinds())
 	var l logRequest
 	cmd := &cobra.Command{
 		Use:   "logs [KIND/]NAME",
 		Short: "Print the output of the named " + kinds[0].Name,
 		Long: "Print the output of the named " + kinds[0].Name + `, or of another KIND that agents run.
-For a set, or with --selector and an optional KIND, each line begins with the name of its unit. --follow then includes new units,
-and continues until it is interrupted.`,
+For a set, an object that owns one set, or with --selector and an optional KIND, each line begins with the name of its unit.
+--follow then includes new units, and continues until it is interrupted.`,
 		Example: p.example("$0 logs build --tail 20", "$0 logs -f -n team "+singular(kinds[0])+"/build"),
 		Args: func(cmd *cobra.Command, args []string) error {
 			if l.selector != "" && len(args) == 0 {
@@ -89,6 +90,14 @@ func (l *logRequest) target(ctx context.Context, r *remote, kinds []*kind.Kind, 
 	if err != nil {
 		return q, err
 	}
+	if owner := (namedSet{remote: r, kind: k, name: q.name}); owner.isOwner() {
+		set, err := owner.ownedSet(ctx)
+		if err != nil {
+			return q, err
+		}
+		k, q.name, r.namespace = set.kind, set.name, set.namespace
+	}
+
 	q.resource.Kind, q.namespace, q.labels = k, r.namespaceOf(k), l.selector
 	if units := r.memberKind(k); units != nil {
 		_, err = r.fetch(ctx, q)
