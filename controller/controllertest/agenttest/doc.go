@@ -3,8 +3,9 @@
 // Inside synctest.Test, pass the application's configuration to [New], and add agents with [Fleet.Join]. Then cut, freeze, stop, crash and
 // restart them, and let time pass with [Fleet.Advance] or [WaitFor]. The file examples/ci/fleet_test.go has complete tests.
 //
-// Virtual time stands still while a goroutine waits for a process or a socket, so give [ReplaceRun] a function that only waits for
-// timers, channels and its context. The sockets of Task.Listen and Task.ListenPacket are in memory too: see [Fleet.Dial].
+// Virtual time stands still while a goroutine waits for a process or a socket, so give [ReplaceRun] or [ReplaceContainer] a function
+// that only waits for timers, channels and its context. The sockets of Task.Listen and Task.ListenPacket are in memory too: see
+// [Fleet.Dial].
 //
 // Call the functions and methods from the test's goroutine, except for Join, AddAgent, Client and ControlPlane. They fail the test on an
 // error. The end of the test stops everything, without waiting for a drain. There is one control plane, so failovers are not
