@@ -81,8 +81,15 @@ func (s *Scheduler) explain(c *Cycle) (*Explanation, error) {
 		e.Targets = append(e.Targets, tv)
 	}
 	if held {
-		e.HeldBy, e.Message = hold.held.Plugin, hold.held.Reason
+		n := &Nomination{}
+		if u.gang == (gang{}) { // the victims for a gang depend on its other members
+			n = s.nominateHeld(u, nil)
+		}
+		e.HeldBy, e.Nominated, e.Message = hold.held.Plugin, n.Target, whyNot(c, &hold, n)
 		e.ReservedFor = u.names(s.quotaBlockers(u))
+		for i := range e.Targets {
+			e.Targets[i].explainRoom(u, n)
+		}
 		return u.key.kind.reword(e), nil
 	}
 	if d.Target == nil {

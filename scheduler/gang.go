@@ -136,7 +136,9 @@ func (s *Scheduler) scheduleGang(ctx context.Context, e *entry, u *Unit) {
 	why := whyNoGang(members, u.gang, rules, need)
 	var plan *preemptionPlan
 	if s.queue.mayPreempt(members[0].e) {
-		plan = s.preemptForGang(ctx, members, need, domains)
+		if plan = s.preemptForHeldGang(members, need, domains); plan == nil {
+			plan = s.preemptForGang(ctx, members, need, domains)
+		}
 	}
 	s.reserveQuota(members[:need], domains)                     // A later member may be held only once the earlier ones are nominated.
 	if plan != nil && plan.improved && len(plan.victims) == 0 { // it fits as it is nominated, so no event would wake it

@@ -24,8 +24,8 @@ type Nomination struct {
 	// Refused is the reason why preemption was not attempted at all. An existing nomination stays in place.
 	Refused string
 
-	reserved bool     // no unit is evicted; see Config.ReserveAfter
-	unread   []string // the plugins that have yet to read the rules of a possible victim's gang
+	reserved  bool     // no unit is evicted; see Config.ReserveAfter
+	rejecters []string // further plugins whose events could help, such as those that have yet to read the rules of a victim's gang
 }
 
 // Victims are the units to evict from a target in favor of a higher-priority unit.
@@ -53,7 +53,7 @@ func (n *Nomination) String() string {
 
 // addRejecters adds the plugins that would reject the unit even after a preemption.
 func (n *Nomination) addRejecters(names []string) []string {
-	names = append(names, n.unread...)
+	names = append(names, n.rejecters...)
 	for _, v := range n.Rejected {
 		if v != nil && v.Plugin != "" && !slices.Contains(names, v.Plugin) {
 			names = append(names, v.Plugin)
@@ -64,8 +64,12 @@ func (n *Nomination) addRejecters(names []string) []string {
 
 // findRoom nominates a target for a unit that fits nowhere: one where capacity can be freed, or else one that it reserves.
 func (s *Scheduler) findRoom(ctx context.Context, e *entry, c *Cycle, d *Decision) *Nomination {
-	if d.held != nil {
+	if d.held != nil && c.victims != nil { // see preemptForHeldGang
 		return &Nomination{}
+	} else if d.held != nil {
+		n := s.nominateHeld(c.Unit, c.within)
+		s.promise(c.Unit, n.Options[n.Target].Units)
+		return n
 	}
 	n := s.freeCapacity(ctx, c, d)
 	reserved := s.hasReservation(c)
@@ -139,12 +143,15 @@ func (s *Scheduler) nominate(c *Cycle, d *Decision) *Nomination {
 		first = cmp.Or(first, n)
 	}
 	out := *cmp.Or(first, &Nomination{})
-	out.unread = c.victims.unread
+	out.rejecters = c.victims.unread
 	return &out
 }
 
 // whyNot returns the full message that explains why a unit is waiting.
 func whyNot(c *Cycle, d *Decision, n *Nomination) string {
+	if d.held != nil && n.Target != "" { // a Holder's reason is no whole sentence
+		return d.held.Reason + ". " + n.String()
+	}
 	return strings.TrimSuffix(d.Sentence(len(c.Snapshot.Targets))+" "+n.String(), " ")
 }
 

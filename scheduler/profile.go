@@ -53,6 +53,9 @@ func newProfile(plugins []Plugin, weights map[string]int64, field string) (*prof
 		}
 	}
 	p := &profile{stages: newStages(plugins), weights: make(map[string]int64, len(plugins))}
+	if err := p.validateQuotaPreemption(); err != nil {
+		return nil, fmt.Errorf("scheduler: %s%w", field, err)
+	}
 	for _, plugin := range plugins {
 		if w, ok := plugin.(Weigher); ok {
 			p.weights[plugin.Name()] = w.Weight()

@@ -95,6 +95,7 @@ type Scheduler struct {
 	outdated atomic.Bool // cached rejections may not hold, because a plugin has reported a change
 
 	reservations reservations
+	promises     promises
 
 	answered []corev1.ResourceName // by Answerers
 

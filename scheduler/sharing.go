@@ -17,12 +17,15 @@ type Ranker interface {
 	Rank(namespace string, used, total Resources) float64
 }
 
-// Holder is implemented by plugins that keep a unit waiting whether or not it fits. A held unit does not preempt, and the verdict's
-// reason is reported on it. Hold is called before each attempt, and by [Scheduler.Explain] from any goroutine.
+// Holder is implemented by plugins that keep a unit waiting whether or not it fits. The verdict's reason is reported on the unit.
+// Hold is called before each attempt, and by [Scheduler.Explain] from any goroutine.
 //
 // used is what the other units of the namespace request: those that are bound or assumed, and those of at least the same priority
 // for which a target is nominated or quota is reserved. With [Config.ReserveAfter], Hold is also called as if those had all ended, to
 // find out whether a reservation would help.
+//
+// A held unit does not preempt, unless the Holder has a method AllowsPreemption(). Hold is then also called as if some units of the
+// namespace had left, to choose among those of lower priority. A smaller used must never hold a unit that a larger one does not.
 //
 // A held unit is tried again like one that a Filter has rejected; see [Requeuer] and [Informed]. A Holder should also be a [Grouper],
 // or each unit that it holds is tried on its own. The namespace need not be part of its grouping.
@@ -65,11 +68,16 @@ func (s *Scheduler) hold(u *Unit) (d Decision, held bool) {
 	if len(s.profile(u).holders) == 0 {
 		return Decision{}, false
 	}
-	used := s.cache.usageBeside(u)
+	return s.holdAt(u, s.usageFor(u, nil))
+}
+
+// usageFor returns the argument of Holder.Hold, without the nominations of the units that are decided together with u.
+func (s *Scheduler) usageFor(u *Unit, together map[unitKey]bool) Resources {
+	used := s.cache.usageBeside(u, together)
 	for _, other := range s.quotaReservers(u) {
 		used = used.plus(other.Requests)
 	}
-	return s.holdAt(u, used)
+	return used
 }
 
 // holdAt is hold for a given usage of the namespace.
@@ -121,8 +129,8 @@ func (c *cache) usageOf(namespace string) (used, total Resources) {
 	return c.usage.used[namespace], c.usage.total
 }
 
-// usageBeside returns the argument of Holder.Hold.
-func (c *cache) usageBeside(u *Unit) Resources {
+// usageBeside is usageFor without reserved quota.
+func (c *cache) usageBeside(u *Unit, together map[unitKey]bool) Resources {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	used := c.usage.used[u.key.Namespace]
@@ -130,7 +138,7 @@ func (c *cache) usageBeside(u *Unit) Resources {
 		used = used.minus(own.unit.Requests)
 	}
 	for key, claim := range c.claims {
-		isNeighbor := key.Namespace == u.key.Namespace && key != u.key
+		isNeighbor := key.Namespace == u.key.Namespace && key != u.key && !together[key]
 		if isNeighbor && c.waits(key) && claim.unit.Priority() >= u.Priority() {
 			used = used.plus(claim.unit.Requests)
 		}

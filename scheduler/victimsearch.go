@@ -3,6 +3,7 @@ package scheduler
 import (
 	"maps"
 	"slices"
+	"sort"
 
 	"github.com/keelson-dev/keelson/scheduler/internal/harm"
 )
@@ -22,7 +23,8 @@ type victimSearch struct {
 	s          *Scheduler
 	units      []*Unit
 	index      *victimIndex
-	violations func([]*Unit) int // nil if the plugins do not allow a search
+	violations func([]*Unit) int    // nil if the plugins do not allow a search
+	admits     func([]*victim) bool // whether victims free enough quota; nil unless the units are held
 	best       *preemptionPlan
 	work       int
 
@@ -36,16 +38,18 @@ type victimSearch struct {
 func (s *Scheduler) newVictimSearch(units []*Unit, index *victimIndex) *victimSearch {
 	v := &victimSearch{s: s, units: units, index: index}
 	p := s.profile(units[0])
-	if len(p.preemptors) != 1 || len(p.reviewers) > 0 || len(p.filterAlls) > 0 { // these would have to agree with each combination
-		return v
-	}
-	if counter, ok := p.preemptors[0].stage.(BudgetCounter); ok {
-		s.calls.call(p.preemptors[0].name, "CountViolations", func() *Verdict {
-			v.violations = counter.CountViolations(p.preemptors[0].stage)
-			return nil
-		})
+	if len(p.preemptors) == 1 && len(p.reviewers) == 0 && len(p.filterAlls) == 0 { // others would have to agree with each combination
+		v.countViolations()
 	}
 	return v
+}
+
+// countViolations sets violations if the profile's first Preemptor allows that.
+func (v *victimSearch) countViolations() {
+	p := v.s.profile(v.units[0]).preemptors[0]
+	if counter, ok := p.stage.(BudgetCounter); ok {
+		v.s.calls.call(p.name, "CountViolations", func() *Verdict { v.violations = counter.CountViolations(p.stage); return nil })
+	}
 }
 
 // consider keeps a plan, which may be nil, if it is the best so far.
@@ -117,6 +121,15 @@ func (v *victimSearch) search(candidates []*victim) {
 	if len(candidates) == 0 {
 		return
 	}
+	v.locate(candidates)
+	slices.SortStableFunc(candidates, func(a, b *victim) int { return harm.Importance(&a.harm, &b.harm) })
+	if v.try(candidates) {
+		v.branch(nil, candidates)
+	}
+}
+
+// locate sets hosts.
+func (v *victimSearch) locate(candidates []*victim) {
 	owners := map[unitKey]*victim{}
 	for _, one := range candidates {
 		for _, u := range one.units {
@@ -130,10 +143,6 @@ func (v *victimSearch) search(candidates []*victim) {
 				v.hosts[one] = append(v.hosts[one], i)
 			}
 		}
-	}
-	slices.SortStableFunc(candidates, func(a, b *victim) int { return harm.Importance(&a.harm, &b.harm) })
-	if v.try(candidates) {
-		v.branch(nil, candidates)
 	}
 }
 
@@ -150,8 +159,48 @@ func (v *victimSearch) branch(evicted, undecided []*victim) {
 	}
 }
 
+// pickMinimal considers a plan from the least important candidates, which exceeds no budget. It finds each victim by bisection, as the last
+// of the fewest first candidates that are enough, so it suits any number of candidates.
+func (v *victimSearch) pickMinimal(candidates []*victim) {
+	candidates = slices.Clone(candidates)
+	slices.SortStableFunc(candidates, func(a, b *victim) int { return harm.Importance(&b.harm, &a.harm) })
+	var chosen []*victim
+	for !v.suffices(chosen) {
+		candidates = slices.DeleteFunc(candidates, func(one *victim) bool {
+			return v.harmOf(append(slices.Clip(chosen), one)).Violations > 0
+		})
+		last := sort.Search(len(candidates), func(i int) bool { return v.suffices(slices.Concat(chosen, candidates[:i+1])) })
+		if last == len(candidates) {
+			return
+		}
+		chosen = append(chosen, candidates[last])
+		candidates = slices.Delete(candidates, last, last+1)
+	}
+}
+
+// spareUnneeded removes from the best plan each victim that it can do without, the most important first.
+func (v *victimSearch) spareUnneeded() {
+	victims := slices.Clone(v.best.victims)
+	slices.SortStableFunc(victims, func(a, b *victim) int { return harm.Importance(&a.harm, &b.harm) })
+	for _, spared := range victims {
+		v.suffices(slices.DeleteFunc(slices.Clone(v.best.victims), func(one *victim) bool { return one == spared }))
+	}
+}
+
+// suffices is try with a limit of work of its own. The best plan's targets are tried first, which saves most of that work.
+func (v *victimSearch) suffices(victims []*victim) bool {
+	if v.work = 0; v.best != nil {
+		v.rooms = v.best.rooms
+	}
+	return v.try(victims)
+}
+
 // try reports whether the units fit without the victims, and considers that plan.
 func (v *victimSearch) try(victims []*victim) bool {
+	if v.admits != nil && !v.admits(victims) {
+		v.work += cycleWork + len(victims)
+		return false
+	}
 	gone, changed := map[unitKey]bool{}, map[int]bool{}
 	for _, one := range victims {
 		for _, u := range one.units {
@@ -176,9 +225,9 @@ func (v *victimSearch) try(victims []*victim) bool {
 		}
 		targets[at], rooms[i], used[at] = targets[at].With(u), targets[at].Name, true
 	}
-	// A unit waits only for victims on its own target, so it would preempt again while one elsewhere terminates.
+	// Unless it is held, a unit waits only for victims on its own target, so it would preempt again while one elsewhere terminates.
 	elsewhere := func(one *victim) bool { return !slices.ContainsFunc(v.hosts[one], func(i int) bool { return used[i] }) }
-	if !slices.ContainsFunc(victims, elsewhere) {
+	if v.admits != nil || !slices.ContainsFunc(victims, elsewhere) {
 		v.consider(&preemptionPlan{rooms: rooms, victims: victims, improved: true})
 	}
 	return true

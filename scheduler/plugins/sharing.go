@@ -55,7 +55,7 @@ func (f FairShare) Rank(namespace string, used, total scheduler.Resources) float
 }
 
 // Quota limits what the placed units of a namespace may request in total. A unit that would exceed a limit waits, whereas a
-// ResourceQuota rejects its creation, and it does not preempt. The resource "pods" counts units of any kind.
+// ResourceQuota rejects its creation, and it preempts only with [Quota.WithPreemption]. The resource "pods" counts units of any kind.
 // Resources that a [scheduler.Answerer] answers for are not counted.
 //
 // The map holds the limits by namespace; other namespaces and resources are unlimited. It must not change while the scheduler runs.
@@ -100,6 +100,28 @@ func (Quota) Group(u *scheduler.Unit) (scheduler.Grouping, bool) { return Resour
 // Requeue implements scheduler.Requeuer.
 func (Quota) Requeue(u *scheduler.Unit, e scheduler.Event) bool {
 	return e.Unit != nil && e.Unit.Key().Namespace == u.Key().Namespace && Resources{}.Requeue(u, e)
+}
+
+// WithPreemption returns the quota as a plugin that lets a held unit or gang evict units of lower priority from its own namespace, on any
+// target. That happens only if the unit's own policy lets it preempt, and if it then gets both quota and a target. To free the target,
+// it may evict units of other namespaces too, as it would without a quota.
+//
+// Each victim is needed, and no disruption budget is exceeded. Busy units are spared, and so are pods on an unreachable node. The
+// scheduler needs [Preemption] as its only scheduler.Preemptor, and no scheduler.ReviewVictims plugin, such as an extender.
+func (q Quota) WithPreemption() scheduler.Plugin { return preemptingQuota{q} }
+
+type preemptingQuota struct{ Quota }
+
+// AllowsPreemption is described at scheduler.Holder.
+func (preemptingQuota) AllowsPreemption() {}
+
+// Requeue implements scheduler.Requeuer. A taint can show that a node has become unreachable or is back, which changes the victims.
+func (q preemptingQuota) Requeue(u *scheduler.Unit, e scheduler.Event) bool {
+	sameKey := func(a, b corev1.Taint) bool { return a.Key == b.Key }
+	if e.Kind == scheduler.TargetChanged && !slices.EqualFunc(e.Old.Node.Spec.Taints, e.New.Node.Spec.Taints, sameKey) {
+		return true
+	}
+	return q.Quota.Requeue(u, e)
 }
 
 func amount(r *scheduler.Resources, name corev1.ResourceName) resource.Quantity {
