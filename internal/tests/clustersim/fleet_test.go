@@ -164,6 +164,7 @@ func (f *fleet) run(steps ...func()) {
 
 func (f *fleet) startFleet() {
 	f.notef("the timeout is %v, ReserveAfter is %v, and CertificateLifetime is %v", f.timeout, f.reserveAfter, f.lifetime)
+	f.notef("the quota preempts: %t", f.quotaPreempts())
 	for i := range f.servers {
 		f.servers[i] = server{fleet: f, name: fmt.Sprint("member-", i+1), host: memberHosts[i], dir: f.newDir()}
 		if f.disks != nil {

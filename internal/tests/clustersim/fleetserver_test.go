@@ -96,6 +96,11 @@ func (f *fleet) agentPools(dial dialFunc) []controlplane.Agents {
 	if f.service != nil && f.service.newRelease.Load() {
 		needs = needsOfNewRelease
 	}
+	limits := plugins.Quota{limitedNamespace: {"cpu": *resource.NewQuantity(quotaCPUs, resource.DecimalSI)}}
+	quota := scheduler.Plugin(limits)
+	if f.quotaPreempts() {
+		quota = limits.WithPreemption()
+	}
 	return []controlplane.Agents{{
 		Kind: workers.Kind(), Timeout: f.timeout, ReserveAfter: f.reserveAfter, Dial: dial,
 		Offer: agent.Offers(func(w *worker) agent.Offer {
@@ -104,9 +109,12 @@ func (f *fleet) agentPools(dial dialFunc) []controlplane.Agents {
 		Runs: []agent.AnyUnits{
 			agent.Units[*unit]{Kind: jobs, Needs: needs}, agent.Units[*unit]{Kind: daemons, Needs: needs, Sets: unitSets.Kind()},
 		},
-		Stages: []scheduler.Plugin{plugins.Quota{limitedNamespace: {"cpu": *resource.NewQuantity(quotaCPUs, resource.DecimalSI)}}},
+		Stages: []scheduler.Plugin{quota},
 	}}
 }
+
+// quotaPreempts draws no random number, so that each seed keeps its other choices.
+func (f *fleet) quotaPreempts() bool { return f.seed%2 == 1 }
 
 // configureMember adds the application's controller, and what the trigger needs.
 func (s *service) configureMember(cfg *controlplane.Config) {
