@@ -103,7 +103,8 @@ func (r cacheReader) Do(_ context.Context, req *client.Request) (*client.Respons
 	} else {
 		response.Items = objects.inNamespace(namespace)
 	}
-	response.Items = slices.DeleteFunc(response.Items, func(obj kind.Instance) bool { return !selector.Matches(labels.Set(obj.GetLabels())) })
+	excluded := func(obj kind.Instance) bool { return !selector.Matches(labels.Set(obj.GetLabels())) }
+	response.Items = slices.DeleteFunc(response.Items, excluded)
 	return response, nil
 }
 

@@ -103,12 +103,12 @@
 // for a unit that would violate a budget. Otherwise, and with extenders, victims are chosen for one unit at a time, which may miss the
 // best combination. Among units of custom kinds, the least important spend a budget.
 //
-// A unit or gang that plugins.Quota.WithPreemption holds needs quota as well as a target, so its victims can be on several targets. It takes
-// the least important that suffice, and spares each that it can do without; among at most 16, it searches for the best combination. Units
-// that are stopping count as gone. It never exceeds a budget.
+// A unit or gang that plugins.Quota.WithPreemption holds needs quota as well as a target, so its victims can be on several targets. It
+// takes the least important that suffice, and spares each that it can do without; among at most 16, it searches for the best combination.
+// Units that are stopping count as gone. It never exceeds a budget.
 //
-// Otherwise PodDisruptionBudgets are respected as far as others can leave instead. What is needed for it: the rights to delete pods, to write
-// their status and to watch PodDisruptionBudgets, as system:kube-scheduler has them.
+// Otherwise PodDisruptionBudgets are respected as far as others can leave instead. Preemption needs the permissions to delete pods, to
+// write their status and to watch PodDisruptionBudgets, as system:kube-scheduler has them.
 //
 // # Stages that go wrong
 //

@@ -29,7 +29,7 @@ func (s *stages) validateQuotaPreemption() error {
 			return nil
 		}
 	}
-	return errors.New("a quota with preemption needs plugins.Preemption as the only Preemptor, and no extender or other ReviewVictims plugin")
+	return errors.New("a quota with preemption needs plugins.Preemption as the only Preemptor, and no extender or ReviewVictims plugin")
 }
 
 // quotaSearch finds the victims for held units, which must get both quota and a target. A victim of their own namespace frees quota

@@ -110,7 +110,8 @@ func TestQuotaPreemption(t *testing.T) {
 			contest{two, 1, []tenant{ours("y", 1, 1), theirs("x", 1, 0), theirs("x", 1, 1)}, []buildSpec{pinned}}, []int{0, 1}, 1,
 		},
 		"one large for two small": {
-			contest{ample, 4, []tenant{ours("x", 1, 0), ours("x", 1, 0), ours("y", 2, 0)}, []buildSpec{{Slots: 2, Priority: 9}}}, []int{2}, 1,
+			contest{ample, 4, []tenant{ours("x", 1, 0), ours("x", 1, 0), ours("y", 2, 0)}, []buildSpec{{Slots: 2, Priority: 9}}},
+			[]int{2}, 1,
 		},
 		"not one that frees nothing": {contest{two, 1, []tenant{ours("x", 0, 0), ours("y", 1, 1)}, []buildSpec{high}}, []int{1}, 1},
 		"before the first victim is reported": {
@@ -125,7 +126,8 @@ func TestQuotaPreemption(t *testing.T) {
 		"too many to combine": {
 			contest{
 				map[string]int64{"x": 18, "y": 18}, 18,
-				slices.Concat([]tenant{ours("x", 1, 1)}, slices.Repeat([]tenant{ours("y", 1, 1), theirs("x", 1, 0)}, 17)), []buildSpec{pinned},
+				slices.Concat([]tenant{ours("x", 1, 1)}, slices.Repeat([]tenant{ours("y", 1, 1), theirs("x", 1, 0)}, 17)),
+				[]buildSpec{pinned},
 			},
 			[]int{0}, 1,
 		},
@@ -230,10 +232,12 @@ func TestQuotaPreemptionNeedsTheBuiltInPreemptor(t *testing.T) {
 	require.ErrorContains(t, scheduler.Config{}.Validate([]scheduler.Plugin{negative, &plugins.Preemption{}}), "want 0 or more")
 }
 
+var twoCPUs = plugins.Quota{"default": {corev1.ResourceCPU: resource.MustParse("2")}}
+
 func TestQuotaPreemptionOfPods(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		cp := withAgents(t)
-		s := run(t, cp, cp.Client, scheduler.Config{}, plugins.Quota{"default": {corev1.ResourceCPU: resource.MustParse("2")}}.WithPreemption())
+		s := run(t, cp, cp.Client, scheduler.Config{}, twoCPUs.WithPreemption())
 		addNode(cp, "n", "8")
 		protected := newPod("protected", "1")
 		protected.Labels = map[string]string{"app": "db"}
@@ -246,7 +250,8 @@ func TestQuotaPreemptionOfPods(t *testing.T) {
 
 		e, err := s.Explain(withPriority(newPod("high", "1"), 10))
 		require.NoError(t, err)
-		require.Equal(t, "namespace default would exceed its quota of 2 cpu. preemption: making room on node n, preempting 1 victim(s).", e.Message)
+		const why = "namespace default would exceed its quota of 2 cpu. preemption: making room on node n, preempting 1 victim(s)."
+		require.Equal(t, why, e.Message)
 		require.Equal(t, []string{"default/low"}, e.Targets[0].Victims)
 
 		polite := withPriority(newPod("polite", "1"), 5)
@@ -267,7 +272,7 @@ func TestQuotaPreemptionOfPods(t *testing.T) {
 func TestQuotaPreemptionDoesNotWaitForAnUnreachableNode(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		cp := controllertest.New(t) // no kubelet confirms that a pod has stopped
-		run(t, cp, cp.Client, scheduler.Config{}, plugins.Quota{"default": {corev1.ResourceCPU: resource.MustParse("2")}}.WithPreemption())
+		run(t, cp, cp.Client, scheduler.Config{}, twoCPUs.WithPreemption())
 		for i, name := range []string{"lost", "sound"} {
 			addNode(cp, name, "8")
 			p := withPriority(newPod(name, "1"), int32(i))

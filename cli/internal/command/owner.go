@@ -30,7 +30,8 @@ func (p *Program) ownerKinds() []*kind.Kind {
 		return nil
 	}
 	others := slices.Concat(p.agentKinds(), p.unitKinds(""), p.unitKinds("log"), p.setKinds())
-	return slices.DeleteFunc(slices.Clone(*p.Config.Kinds), func(k *kind.Kind) bool { return k == nil || slices.ContainsFunc(others, k.Is) })
+	excluded := func(k *kind.Kind) bool { return k == nil || slices.ContainsFunc(others, k.Is) }
+	return slices.DeleteFunc(slices.Clone(*p.Config.Kinds), excluded)
 }
 
 // isOwner reports whether s names an object that stands for its set.
