@@ -185,6 +185,9 @@ func (w *unitUser) create(ctx context.Context, c client.Client) error {
 		spec.Needs.Gang, spec.Needs.GangSize = fmt.Sprint("gang-", w.created), 2
 	}
 	namespace := pick(r, "default", "default", "default", limitedNamespace)
+	if w.fleet.quotaPreempts() && w.created%3 == 0 { // otherwise too few units compete for the quota
+		namespace, spec.Needs.Preempts = limitedNamespace, true
+	}
 	for range max(1, spec.Needs.GangSize) {
 		w.created++
 		k := pick(r, unitKinds...)
