@@ -67,7 +67,11 @@ func (l *listener) serveGuarded(w http.ResponseWriter, r *http.Request) {
 	r = r.WithContext(context.WithValue(r.Context(), guardKey{}, g))
 	var body *guardedBody
 	if r.Body != http.NoBody {
-		body = &guardedBody{ReadCloser: r.Body, guard: g, timeout: l.stallTimeout}
+		body = &guardedBody{ReadCloser: r.Body, guard: g, timeout: l.stallTimeout, siblings: r.Context().Value(uploadsKey{}).(*uploads)}
+		body.left.Store(r.ContentLength)
+		if g.http2 {
+			defer body.siblings.add(body)()
+		}
 		r.Body = body
 	}
 	defer func() { original.MultipartForm = r.MultipartForm }() // net/http removes its files
@@ -213,15 +217,19 @@ func (g *guard) Unwrap() http.ResponseWriter { return g.ResponseWriter }
 // guardedBody fails a Read with os.ErrDeadlineExceeded if it gets no byte in time.
 type guardedBody struct {
 	io.ReadCloser
-	guard   *guard
-	timeout time.Duration // not positive means none
+	guard    *guard
+	timeout  time.Duration // not positive means none
+	siblings *uploads      // of its connection
 
-	ended atomic.Bool // a Read has returned an error
+	left    atomic.Int64 // bytes that have not been read; negative if the length is unknown
+	waiting atomic.Bool  // a Read or a Close is in progress
+	ended   atomic.Bool  // a Read has returned an error
 }
 
 func (b *guardedBody) Read(p []byte) (int, error) {
 	defer b.watch()()
 	n, err := b.ReadCloser.Read(p)
+	b.left.Add(-int64(n))
 	if err != nil {
 		b.ended.Store(true)
 	}
@@ -239,10 +247,23 @@ func (b *guardedBody) watch() (stop func()) {
 	if b.timeout <= 0 {
 		return func() {}
 	}
-	timer := time.AfterFunc(b.timeout, func() {
-		if g := b.guard; !g.grpc.Load() && !g.responded.Load() {
-			g.expire((*http.ResponseController).SetReadDeadline)
-		}
-	})
-	return func() { timer.Stop() }
+	var stopped atomic.Bool
+	b.waiting.Store(true)
+	timer := time.AfterFunc(b.timeout, func() { b.giveUp(&stopped) })
+	return func() {
+		stopped.Store(true)
+		timer.Stop()
+		b.waiting.Store(false)
+	}
+}
+
+// giveUp interrupts a wait that has lasted for the timeout, unless the request may pause or the client may be unable to send.
+func (b *guardedBody) giveUp(stopped *atomic.Bool) {
+	switch g := b.guard; {
+	case stopped.Load() || g.grpc.Load() || g.responded.Load():
+	case b.siblings.mayFillWindow():
+		time.AfterFunc(b.timeout, func() { b.giveUp(stopped) })
+	default:
+		g.expire((*http.ResponseController).SetReadDeadline)
+	}
 }

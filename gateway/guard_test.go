@@ -93,6 +93,64 @@ func TestAStallCountsOnlyWhileTheBodyIsRead(t *testing.T) {
 	})
 }
 
+// The uploads of an HTTP/2 connection share a flow-control window, which a large one fills while it waits for its unit.
+func TestAnUploadThatWaitsForAnotherHasNotStalled(t *testing.T) {
+	const large = 2 << 20
+	for name, c := range map[string]struct {
+		size          int
+		unknownLength bool
+		pause         time.Duration
+		want          string
+	}{
+		"behind a large one":           {size: large, want: "200 doneab"},
+		"behind one of unknown length": {size: large, unknownLength: true, want: "200 doneab"},
+		"stalls after a large one":     {size: large, pause: 10 * time.Minute, want: stalled},
+		"stalls beside a small one":    {size: 100 << 10, pause: 61 * time.Second, want: stalled},
+	} {
+		t.Run(name, func(t *testing.T) {
+			inService(t, func(t *testing.T, s *service) {
+				s.handler = respondAfter
+				s.start("web", serving(0))
+				delay := func(next http.Handler, _ client.Client) http.Handler {
+					return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+						if r.URL.Path == "/late" {
+							time.Sleep(150 * time.Second)
+						}
+						next.ServeHTTP(w, r)
+					})
+				}
+				server := runServer(t, s.Client(), gateway.Define(apps, routeToWeb).Wrap(delay), gateway.ServerConfig{Address: ":80"})
+				server.speakHTTP2()
+
+				var body io.Reader = strings.NewReader(strings.Repeat("a", c.size))
+				if c.unknownLength {
+					body = io.MultiReader(body)
+				}
+				late := make(chan string, 1)
+				go func() { late <- summarize(server.Post("http://web/late", "text/plain", body)) }()
+				time.Sleep(time.Second)
+
+				response := server.postWithPause("text/plain", c.pause)
+				require.Equal(t, len("200 done")+c.size, len(<-late))
+				require.Equal(t, c.want, response)
+			})
+		})
+	}
+}
+
+func TestStalledUploadsDoNotExcuseEachOther(t *testing.T) {
+	forEachProtocol(t, func(t *testing.T, s *service, serve serveFunc) {
+		s.start("web", serving(0))
+		server := serve(gateway.Define(apps, routeToWeb), gateway.ServerConfig{})
+		responses := make(chan string, 3)
+		for range cap(responses) {
+			go func() { responses <- server.postWithPause("text/plain", 61*time.Second) }()
+			time.Sleep(10 * time.Second)
+		}
+		requireAll(t, cap(responses), responses, stalled)
+	})
+}
+
 func TestAStreamInBothDirectionsMayPause(t *testing.T) {
 	forEachProtocol(t, func(t *testing.T, s *service, serve serveFunc) {
 		s.handler = func(w http.ResponseWriter, r *http.Request) {

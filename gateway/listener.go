@@ -52,12 +52,16 @@ func newListener(socket net.Listener, limits shares.PublicConfig, stallTimeout t
 	l.server = &http.Server{
 		ReadHeaderTimeout: headerTimeout,
 		MaxHeaderBytes:    limits.HeaderBytes,
-		HTTP2:             &http.HTTP2Config{MaxReadFrameSize: 16 << 10}, // a connection keeps a buffer of its largest frame
-		ConnState:         l.socket.ConnState,
-		IdleTimeout:       idleTimeout,
-		Protocols:         new(http.Protocols),
-		ErrorLog:          log.New(serverLog{log: l.log}, "", 0),
+		HTTP2: &http.HTTP2Config{
+			MaxReadFrameSize:              16 << 10, // a connection keeps a buffer of its largest frame
+			MaxReceiveBufferPerConnection: receiveWindow,
+		},
+		ConnState:   l.socket.ConnState,
+		IdleTimeout: idleTimeout,
+		Protocols:   new(http.Protocols),
+		ErrorLog:    log.New(serverLog{log: l.log}, "", 0),
 		ConnContext: func(ctx context.Context, conn net.Conn) context.Context {
+			ctx = context.WithValue(ctx, uploadsKey{}, new(uploads))
 			return context.WithValue(l.socket.ConnContext(ctx, conn), connKey{}, conn)
 		},
 	}
