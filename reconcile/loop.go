@@ -69,7 +69,9 @@ func New[K comparable](name string, f Func[K], cfg Config, sources ...Source[K])
 			return nil, fmt.Errorf("%s is nil", p.name)
 		}
 		l.watchdog.sources = append(l.watchdog.sources, p)
-		l.keys = append(l.keys, &Keys[K]{queue: l.core.Queue, part: p, catchUps: l.catchUps, seen: map[K]uint64{}})
+		l.keys = append(l.keys, &Keys[K]{
+			queue: l.core.Queue, part: p, catchUps: l.catchUps, turn: make(chan struct{}, 1), seen: map[K]uint64{},
+		})
 	}
 	return l, nil
 }

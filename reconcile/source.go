@@ -22,6 +22,7 @@ type Keys[K comparable] struct {
 	queue    *workloop.Queue[K, Cause]
 	part     *part
 	catchUps *catchUps[K]
+	turn     chan struct{} // full while a term follows the source
 
 	mu        sync.Mutex
 	seen      map[K]uint64 // the last call of the source that added each key
@@ -79,7 +80,6 @@ func (k *Keys[K]) Complete() {
 	}
 	complete := k.complete
 	k.mu.Unlock()
-	k.part.recovered()
 	complete()
 }
 
@@ -88,8 +88,17 @@ var errIncomplete = errors.New("waiting for it to list its keys and call Complet
 // slowListing is how long a source may take to list its keys before that is reported.
 const slowListing = time.Minute
 
-// follow runs a source for one term, and returns only terminal errors.
+// follow runs a source for one term, once its call of an earlier term has returned. It returns only terminal errors.
 func (k *Keys[K]) follow(ctx context.Context, source Source[K], complete func()) error {
+	k.part.set(errIncomplete) // for as long as the earlier call hangs
+	select {
+	case k.turn <- struct{}{}:
+		defer func() { <-k.turn }()
+	case <-ctx.Done():
+		k.part.set(nil)
+		return nil
+	}
+
 	k.part.set(errIncomplete)
 	defer k.part.set(nil)
 	slow := time.AfterFunc(slowListing, k.part.alertOnce)
@@ -99,13 +108,17 @@ func (k *Keys[K]) follow(ctx context.Context, source Source[K], complete func())
 		k.mu.Lock()
 		k.call++
 		k.listing, k.catchesUp = true, false
-		k.complete = sync.OnceFunc(func() {
+		listed := sync.OnceFunc(func() {
 			slow.Stop()
-			if ctx.Err() == nil { // or else it may have hung beyond its term
-				k.part.listed(time.Since(began))
-			}
+			k.part.listed(time.Since(began))
 			complete()
 		})
+		k.complete = func() {
+			if ctx.Err() == nil { // or else it may have hung beyond its term
+				k.part.recovered()
+				listed()
+			}
+		}
 		k.mu.Unlock()
 		defer k.catchUps.suspend(k)
 		err := source(ctx, k)

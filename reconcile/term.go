@@ -21,6 +21,12 @@ const (
 
 // runTerms campaigns and leads in turn, until ctx is done or an error is terminal.
 func (l *Loop[K]) runTerms(ctx context.Context) error {
+	defer func() {
+		for _, keys := range l.keys { // a source can outlast its term
+			keys.turn <- struct{}{}
+		}
+	}()
+
 	backoff := workloop.Backoff{Base: minResigned, Max: maxResigned}
 	for {
 		candidate, declareUnfit := candidacy.New(ctx)
@@ -62,6 +68,9 @@ func (l *Loop[K]) campaign(ctx context.Context) (term context.Context, resign fu
 
 // runTerm runs the sources and then the workers, until ctx or term is done. unfit means that it has ended the term because of a source.
 // If resign is nil it never does so, since no standby could take over.
+//
+// An unfit loop does not wait for a source that hangs. It must take part in later terms, to end those that the other loops of a shared
+// election win.
 func (l *Loop[K]) runTerm(ctx, term context.Context, resign, declareUnfit func()) (unfit bool, _ error) {
 	term, cancel := context.WithCancel(term)
 	defer cancel()
@@ -69,13 +78,14 @@ func (l *Loop[K]) runTerm(ctx, term context.Context, resign, declareUnfit func()
 
 	var running, listing sync.WaitGroup
 	running.Go(func() { l.catchUps.run(term) })
-	errs := make([]error, len(l.sources))
+	failures := make(chan error, len(l.sources))
 	for i, source := range l.sources {
 		listing.Add(1)
 		listed := sync.OnceFunc(listing.Done)
 		context.AfterFunc(term, listed)
 		running.Go(func() {
-			if errs[i] = l.keys[i].follow(term, source, listed); errs[i] != nil {
+			if err := l.keys[i].follow(term, source, listed); err != nil {
+				failures <- err
 				cancel()
 			}
 		})
@@ -114,7 +124,14 @@ func (l *Loop[K]) runTerm(ctx, term context.Context, resign, declareUnfit func()
 	if resign != nil {
 		resign()
 	}
-	<-following.Done()
+	if !unfit {
+		<-following.Done()
+	}
+
+	var errs []error
+	for len(failures) > 0 {
+		errs = append(errs, <-failures)
+	}
 	return unfit, errors.Join(errs...)
 }
 

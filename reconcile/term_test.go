@@ -8,6 +8,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
 	"github.com/keelson-dev/keelson/reconcile"
@@ -96,6 +97,41 @@ func TestSourceThatFailsRightAfterCompleteIsUnhealthy(t *testing.T) {
 		})
 		require.Empty(t, e.after(59*time.Second))
 		require.Len(t, e.after(2*time.Second), 1)
+	})
+}
+
+func TestRunWaitsForASourceThatHasOutlastedItsTerm(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		e, began := &unopposed{}, time.Now()
+		loop, err := reconcile.New("test", succeed, reconcile.Config{Lead: e.lead}, func(context.Context, *keySet) error {
+			time.Sleep(time.Hour)
+			return nil
+		})
+		require.NoError(t, err)
+		ctx, cancel := context.WithTimeout(t.Context(), 10*time.Minute)
+		defer cancel()
+		require.NoError(t, loop.Run(ctx))
+		require.Equal(t, time.Hour, time.Since(began))
+	})
+}
+
+// Its term has ended because of the other source, which then recovers.
+func TestSourceThatOutlastsItsTermIsUnhealthyInTheNext(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		e, db, began := &unopposed{}, newTable(0), time.Now()
+		db.down = true
+		ignoreContext := func(_ context.Context, keys *keySet) error {
+			for time.Since(began) < 20*time.Minute {
+				keys.Complete()
+				time.Sleep(time.Second)
+			}
+			return nil
+		}
+		start(t, succeed, reconcile.Config{Lead: e.lead}, reconcile.Poll(time.Second, db.list), ignoreContext)
+		assert.Len(t, e.after(71*time.Second), 1)
+
+		db.do(func() { db.down = false })
+		assert.Equal(t, []time.Duration{2 * time.Minute, 4 * time.Minute, 8 * time.Minute}, e.after(time.Hour))
 	})
 }
 

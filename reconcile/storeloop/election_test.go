@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"path"
+	"sync"
 	"sync/atomic"
 	"testing"
 	"testing/synctest"
@@ -101,6 +102,37 @@ func TestUnhealthyLeaderHandsOver(t *testing.T) {
 			})
 		}
 	}
+}
+
+// The healthy loop wins the election again while the other's source still hangs.
+func TestSourceThatHangsForeverBlocksNoLaterStandby(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s, stuck := open(t), make(chan struct{})
+		unstick := sync.OnceFunc(func() { close(stuck) })
+		defer unstick()
+		var calls atomic.Int32
+		lead := storeloop.Election(s, "/leader", "a", 0)
+		a := start(t, lead, func(_ context.Context, keys *reconcile.Keys[string]) error {
+			calls.Add(1)
+			<-stuck
+			keys.Add("x")
+			return nil
+		})
+		start(t, lead)
+		time.Sleep(10 * time.Minute)
+
+		b := startCandidate(t, s, "b", false)
+		time.Sleep(20 * time.Minute)
+		require.Equal(t, "listed true", state(b.Loop, "x"))
+		require.EqualValues(t, 1, calls.Load(), "the calls of a source never overlap")
+
+		b.down.Store(true)
+		time.Sleep(2 * time.Minute)
+		unstick()
+		time.Sleep(time.Second)
+		require.Equal(t, "listed true", state(a, "x"))
+		require.NoError(t, a.Health())
+	})
 }
 
 func TestHandoverWaitsForTheReconcilesOfAllLoops(t *testing.T) {
