@@ -105,6 +105,9 @@ func (e *election) acquire(ctx context.Context) error {
 			e.logger.Info("became the leader")
 			return nil
 		}
+		if held {
+			err = fmt.Errorf("acquiring the lease has taken longer than RenewDeadline, which is %v", e.cfg.RenewDeadline)
+		}
 		switch failures++; {
 		case err == nil || apierrors.IsConflict(err) || apierrors.IsAlreadyExists(err) || ctx.Err() != nil:
 			failures = 0
@@ -119,6 +122,9 @@ func (e *election) acquire(ctx context.Context) error {
 			e.logger.Warn("leader election keeps failing, so no controller runs", zap.Error(err))
 		}
 		wait := e.cfg.RetryPeriod/2 + jitter.next()
+		if held && failures >= electionFailures { // each attempt renews the lease, which would keep it from the others forever
+			wait += 2 * e.cfg.LeaseDuration
+		}
 		for err == nil && e.cfg.Liveness != nil && wait > livenessInterval && pause(ctx, livenessInterval) {
 			if wait -= livenessInterval; e.gone(holder(e.seen)) {
 				wait = 0

@@ -128,6 +128,38 @@ func TestLateResponseDoesNotExtendATerm(t *testing.T) {
 	}
 }
 
+// sluggish is a client that delays the response to each write.
+type sluggish struct {
+	client.Client
+	delay time.Duration
+}
+
+func (c sluggish) Do(ctx context.Context, req *client.Request) (*client.Response, error) {
+	resp, err := c.Client.Do(ctx, req)
+	if req.Verb != client.Get {
+		pause(ctx, c.delay)
+	}
+	return resp, err
+}
+
+func TestCandidateThatIsTooSlowToLeadLeavesTheLease(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		f := newFake()
+		slow, err := newElection(sluggish{Client: f, delay: 10100 * time.Millisecond}, LeaderElection{Name: "test"}, zap.NewNop())
+		require.NoError(t, err)
+		standby, err := newElection(f, LeaderElection{Name: "test"}, zap.NewNop())
+		require.NoError(t, err)
+
+		ctx, cancel := context.WithTimeout(t.Context(), 2*time.Minute)
+		defer cancel()
+		result := make(chan error, 1)
+		go func() { result <- slow.acquire(ctx) }()
+		synctest.Wait()
+		require.NoError(t, standby.acquire(ctx))
+		require.ErrorIs(t, <-result, context.DeadlineExceeded)
+	})
+}
+
 func TestLeaderReleasesTheLease(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		f := newFake()
