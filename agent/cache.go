@@ -100,6 +100,12 @@ func (l *cacheLeases) setPrepared(call *dircache.Lease) {
 	l.change(func() { l.replace(&l.prepared, call.IDs()) })
 }
 
+// hasPrepared reports whether the entries of the last successful Runner.Prepare are still there.
+func (l *cacheLeases) hasPrepared() (intact bool) {
+	l.change(func() { intact = l.prepared.IsIntact() })
+	return intact
+}
+
 // beginRun returns the lease of a run. An adopted run keeps its entries.
 func (l *cacheLeases) beginRun(adopted bool) (run *dircache.Lease) {
 	l.change(func() {

@@ -175,3 +175,23 @@ func TestPreparedEntriesLastAsLongAsTheirSpec(t *testing.T) {
 		require.Empty(t, cachedKeys(h))
 	})
 }
+
+func TestUnitIsPreparedAgainAfterTheCacheWasEmptied(t *testing.T) {
+	inFarm(t, func(t *testing.T, f *farm) {
+		h := f.host("a", withRunner(agent.Runner[*job]{Prepare: f.fetch, Run: runUntilStopped}))
+		var capacity atomic.Int32
+		capacity.Store(9)
+		f.restartWithCapacity(h, &capacity)
+		f.submit("j", jobSpec{Needs: agent.Needs{Policy: agent.Policy{Restart: agent.Always, OnLost: agent.Stay}}})
+		pass(10 * time.Second)
+		f.expect("fill default/v0")
+
+		f.crash(h)
+		require.NoError(t, os.RemoveAll(filepath.Join(h.cfg.DataDir, "cache")))
+		f.setCut(false, "a")
+		f.restartWithCapacity(h, &capacity)
+		pass(time.Minute)
+		require.Equal(t, []string{"v0"}, cachedKeys(h), "a container could never mount it")
+		f.requireState("j", agent.Running, "a")
+	})
+}

@@ -51,9 +51,9 @@ func (p *preparation) isPrepared(unit kind.Instance) bool {
 	return p.env.runner.prepare == nil || (prepared != nil && p.kind.SameSpec(prepared, unit))
 }
 
-// load finds the version of a Stay unit that an earlier process has prepared.
+// load finds the version of a Stay unit that an earlier process has prepared, unless its entries of the cache were removed since.
 func (p *preparation) load() {
-	if p.env.runner.prepare != nil && p.policy.OnLost == Stay {
+	if p.env.runner.prepare != nil && p.policy.OnLost == Stay && p.env.leases.hasPrepared() {
 		if unit := p.dir.loadUnit(preparedFile, p.kind); unit != nil {
 			p.prepared.Store(&unit)
 		}

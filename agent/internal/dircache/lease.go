@@ -146,6 +146,21 @@ func (l *Lease) IDs() []string {
 	return slices.Sorted(maps.Keys(l.ids))
 }
 
+// IsIntact reports whether each of the lease's IDs has an entry. A restored lease may lack some, if an administrator has removed them.
+func (l *Lease) IsIntact() bool {
+	if l == nil {
+		return true
+	}
+	l.cache.mu.Lock()
+	defer l.cache.mu.Unlock()
+	for id := range l.ids {
+		if l.cache.entries[id] == nil {
+			return false
+		}
+	}
+	return true
+}
+
 // Release gives up the lease's entries, and cancels its calls of Get. It may be called repeatedly, and for a nil lease.
 func (l *Lease) Release() {
 	if l == nil {
