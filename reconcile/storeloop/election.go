@@ -19,6 +19,7 @@ import (
 //
 // Each call of Election creates one candidate. Loops that share the result lead together, and the last to stop hands over at once.
 // If one resigns because of an unhealthy source, the term ends for all of them. To fail over alone, it needs its own election.
+// So does a loop whose resign is replaced with nil, because a shared term is handed over only once all of its loops have resigned.
 func Election(s *store.Store, name, candidate string, ttl time.Duration) reconcile.LeadFunc {
 	e := &elector{store: s, name: name, candidate: candidate, ttl: ttl, turn: make(chan struct{}, 1)}
 	return e.lead
