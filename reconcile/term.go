@@ -29,13 +29,14 @@ func (l *Loop[K]) runTerms(ctx context.Context) error {
 
 	backoff := workloop.Backoff{Base: minResigned, Max: maxResigned}
 	for {
-		candidate, declareUnfit := candidacy.New(ctx)
+		candidate, declared := candidacy.New(ctx)
 		term, resign, err := l.campaign(candidate)
 		if term == nil {
 			return err
 		}
 
-		unfit, err := l.runTerm(ctx, term, resign, declareUnfit)
+		declared.CannotResign.Store(resign == nil)
+		unfit, err := l.runTerm(ctx, term, resign, func() { declared.Unfit.Store(true) })
 		pause := minRestart
 		if unfit {
 			pause = backoff.Delay(l.watchdog.resignations)

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	"slices"
 	"sync"
 	"time"
 
@@ -19,7 +20,7 @@ import (
 //
 // Each call of Election creates one candidate. Loops that share the result lead together, and the last to stop hands over at once.
 // If one resigns because of an unhealthy source, the term ends for all of them. To fail over alone, it needs its own election.
-// So does a loop whose resign is replaced with nil, because a shared term is handed over only once all of its loops have resigned.
+// A loop whose resign is replaced with nil keeps the term for all of them.
 func Election(s *store.Store, name, candidate string, ttl time.Duration) reconcile.LeadFunc {
 	e := &elector{store: s, name: name, candidate: candidate, ttl: ttl, turn: make(chan struct{}, 1)}
 	return e.lead
@@ -46,7 +47,8 @@ func (e *elector) lead(ctx context.Context) (context.Context, func(), error) {
 	case <-ctx.Done():
 		return nil, nil, ctx.Err()
 	}
-	if e.term == nil || !e.term.join() {
+	loop := candidacy.Of(ctx)
+	if e.term == nil || !e.term.join(loop) {
 		if err := e.awaitHandover(ctx); err != nil {
 			return nil, nil, err
 		}
@@ -54,14 +56,11 @@ func (e *elector) lead(ctx context.Context) (context.Context, func(), error) {
 		if err != nil {
 			return nil, nil, classify(err)
 		}
-		e.term = won
+		e.term, won.loops = won, []*candidacy.Candidacy{loop}
 	}
 	t := e.term
 	return t.ctx, sync.OnceFunc(func() {
-		if candidacy.Unfit(ctx) {
-			t.end()
-		}
-		if t.leave() {
+		if t.leave(loop) {
 			e.withdraw(ctx, t.session)
 		}
 	}), nil
@@ -93,7 +92,7 @@ func (e *elector) campaign(ctx context.Context) (*term, error) {
 		e.withdraw(ctx, session)
 		return nil, cmp.Or(context.Cause(connected), err)
 	}
-	t := &term{owned: election.Context(), session: session, loops: 1}
+	t := &term{owned: election.Context(), session: session}
 	t.ctx, t.end = context.WithCancel(context.WithValue(t.owned, fenceKey{}, election.IsOwner()))
 	return t, nil
 }
@@ -140,25 +139,32 @@ type term struct {
 	session *concurrency.Session
 
 	mu    sync.Mutex
-	loops int // loops that have yet to resign; it never rises from 0
+	loops []*candidacy.Candidacy // of those that have yet to resign; once empty, it stays so
 }
 
 // join returns false if the term is over.
-func (t *term) join() bool {
+func (t *term) join(loop *candidacy.Candidacy) bool {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	if t.loops == 0 || t.ctx.Err() != nil {
+	if len(t.loops) == 0 || t.ctx.Err() != nil {
 		return false
 	}
-	t.loops++
+	t.loops = append(t.loops, loop)
 	return true
 }
 
-func (t *term) leave() (last bool) {
+// leave ends the term for the other loops too if this one is unfit. If one of them cannot resign, the handover would never complete.
+func (t *term) leave(loop *candidacy.Candidacy) (last bool) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	t.loops--
-	return t.loops == 0
+	at := slices.Index(t.loops, loop)
+	t.loops = slices.Delete(t.loops, at, at+1)
+
+	isKept := slices.ContainsFunc(t.loops, func(other *candidacy.Candidacy) bool { return other.CannotResign.Load() })
+	if loop.Unfit.Load() && !isKept {
+		t.end()
+	}
+	return len(t.loops) == 0
 }
 
 type fenceKey struct{}

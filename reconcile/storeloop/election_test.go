@@ -176,6 +176,23 @@ func TestLoopThatFailsPermanentlyLeavesTheTermToTheOthers(t *testing.T) {
 	})
 }
 
+func TestLoopThatCannotResignKeepsASharedTerm(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		lead := storeloop.Election(open(t), "/leader", "a", 0)
+		keep := func(ctx context.Context) (context.Context, func(), error) {
+			term, _, err := lead(ctx)
+			return term, nil, err
+		}
+		keeper := start(t, keep, func(context.Context, *reconcile.Keys[string]) error { return nil })
+		start(t, lead, func(context.Context, *reconcile.Keys[string]) error { return errDown })
+
+		time.Sleep(time.Hour)
+		keeper.Enqueue("x")
+		synctest.Wait()
+		require.NotEqual(t, state(keeper, "never enqueued"), state(keeper, "x"), "it has been reconciled")
+	})
+}
+
 func TestFailingCandidatesKeepCampaigning(t *testing.T) {
 	for _, names := range [][]string{{"a"}, {"a", "b"}} {
 		synctest.Test(t, func(t *testing.T) {

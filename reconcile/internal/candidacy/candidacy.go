@@ -5,16 +5,24 @@ import (
 	"sync/atomic"
 )
 
-type key struct{}
-
-// New returns the context in which a loop campaigns for one term, and the function that declares the loop unfit for that term.
-func New(ctx context.Context) (_ context.Context, declareUnfit func()) {
-	unfit := new(atomic.Bool)
-	return context.WithValue(ctx, key{}, unfit), func() { unfit.Store(true) }
+// Candidacy is what a loop declares about one term.
+type Candidacy struct {
+	Unfit        atomic.Bool // it resigns because of an unhealthy source
+	CannotResign atomic.Bool // its LeadFunc has returned no resign function
 }
 
-// Unfit reports whether the loop that has campaigned in ctx was declared unfit. It is false for a context that is not from [New].
-func Unfit(ctx context.Context) bool {
-	unfit, ok := ctx.Value(key{}).(*atomic.Bool)
-	return ok && unfit.Load()
+type key struct{}
+
+// New returns the context in which a loop campaigns for one term, and its Candidacy.
+func New(ctx context.Context) (context.Context, *Candidacy) {
+	c := new(Candidacy)
+	return context.WithValue(ctx, key{}, c), c
+}
+
+// Of returns the Candidacy of a context from [New], or else one that declares nothing.
+func Of(ctx context.Context) *Candidacy {
+	if c, ok := ctx.Value(key{}).(*Candidacy); ok {
+		return c
+	}
+	return new(Candidacy)
 }
