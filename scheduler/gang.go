@@ -146,6 +146,8 @@ func (s *Scheduler) scheduleGang(ctx context.Context, e *entry, u *Unit) {
 		return
 	}
 	if plan != nil {
+		nominated := slices.IndexFunc(members, func(m *gangUnit) bool { return m.room != "" })
+		s.promise(members[max(nominated, 0)].u, unitsOfVictims(plan.victims))
 		s.gangWaits(ctx, members, cohortKey{}, s.evictForGang(members, plan), why)
 		return
 	}

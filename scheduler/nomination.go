@@ -67,9 +67,7 @@ func (s *Scheduler) findRoom(ctx context.Context, e *entry, c *Cycle, d *Decisio
 	if d.held != nil && c.victims != nil { // see preemptForHeldGang
 		return &Nomination{}
 	} else if d.held != nil {
-		n := s.nominateHeld(c.Unit, c.within)
-		s.promise(c.Unit, n.Options[n.Target].Units)
-		return n
+		return s.nominateHeld(c.Unit, c.within)
 	}
 	n := s.freeCapacity(ctx, c, d)
 	reserved := s.hasReservation(c)

@@ -5,11 +5,13 @@ import (
 	"sync"
 )
 
-// promises holds the victims that were last chosen for each held unit. The next unit of the namespace is decided before their evictions are
-// reported, and counts that unit's nomination as used quota. Without knowing its victims, it would free that quota a second time.
+// promises holds the victims that were last chosen for each unit, held or not. The next unit is decided before their evictions are
+// reported, and counts both them and that unit's nomination as used quota. Without knowing them, it would free that quota a second time.
 //
 // An entry counts only while its unit has a nomination. A victim is identified by its pointer, so only until its next report.
 type promises struct {
+	needed bool // a Holder allows preemption
+
 	mu      sync.Mutex
 	entries map[unitKey]promise
 }
@@ -22,6 +24,11 @@ type promise struct {
 // promise records the victims for a unit, which may be none.
 func (s *Scheduler) promise(u *Unit, victims []*Unit) {
 	p := &s.promises
+	if !p.needed {
+		return
+	}
+	victims = s.wholeGangs(victims)
+
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	maps.DeleteFunc(p.entries, func(key unitKey, _ promise) bool { return key == u.key || s.cache.claimOf(key) == "" })

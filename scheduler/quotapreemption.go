@@ -40,9 +40,10 @@ type quotaSearch struct {
 	used  []Resources // for each unit, the argument of Holder.Hold if no other unit leaves
 	index *victimIndex
 
+	snapshot *Snapshot // of the same moment as used; survey removes the units that are leaving anyway
+
 	// The results of survey.
-	snapshot *Snapshot            // without the units that are leaving anyway
-	leaving  map[string]Resources // their requests, by namespace
+	leaving  map[string]Resources // the requests of those units, by namespace
 	running  map[unitKey]bool     // the units of the same namespace whose eviction frees quota
 	own      []*victim            // the possible victims that have such a unit
 	promised []*Unit              // those of the leaving units that are not reported as stopping yet
@@ -66,10 +67,14 @@ func (s *Scheduler) newQuotaSearch(units []*Unit) *quotaSearch {
 
 	q := &quotaSearch{s: s, units: units, index: s.newVictimIndex(), rejected: map[string]*Verdict{}}
 	earlier := map[string]Resources{}
+	s.changes.Lock() // a unit that left between these reads would count as used quota, but not as leaving
+	q.snapshot = s.cache.take()
 	for _, u := range units {
 		q.used = append(q.used, s.usageFor(u, together).plus(earlier[u.key.Namespace]))
 		earlier[u.key.Namespace] = earlier[u.key.Namespace].plus(u.Requests)
 	}
+	s.changes.Unlock()
+
 	if q.admits(nil) {
 		return nil
 	}
@@ -117,9 +122,9 @@ func (q *quotaSearch) plan(domains []*domain) (best *preemptionPlan) {
 	return best
 }
 
-// survey takes a snapshot, and sorts the placed units of the same namespace into those that leave, those that can be evicted, and the rest.
+// survey sorts the placed units of the same namespace into those that leave, those that can be evicted, and the rest.
 func (q *quotaSearch) survey() {
-	snapshot := *q.s.cache.take()
+	snapshot := *q.snapshot
 	snapshot.Targets = slices.Clone(snapshot.Targets)
 	q.snapshot, q.leaving, q.running = &snapshot, map[string]Resources{}, map[unitKey]bool{}
 	namespaces, keys := map[string]bool{}, map[unitKey]bool{}
@@ -343,7 +348,6 @@ func (s *Scheduler) preemptForHeldGang(members []*gangUnit, need int, domains []
 		s.claim(m.u, m.room)
 	}
 	s.changes.Unlock()
-	s.promise(units[0], unitsOfVictims(plan.victims))
 	s.taken++
 	s.queue.preempted(members[0].e)
 	return plan

@@ -10,6 +10,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 	corev1 "k8s.io/api/core/v1"
 	policyv1 "k8s.io/api/policy/v1"
@@ -87,7 +88,7 @@ func (c contest) play(t *testing.T, more ...scheduler.Plugin) (victims []int, bo
 
 func TestQuotaPreemption(t *testing.T) {
 	high, pinned := buildSpec{Slots: 1, Priority: 9}, buildSpec{Slots: 1, Priority: 9, Zone: "x"}
-	pair := buildSpec{Slots: 1, Priority: 9, Gang: "g/2"}
+	pair, pinnedPair := buildSpec{Slots: 1, Priority: 9, Gang: "g/2"}, buildSpec{Slots: 1, Priority: 9, Gang: "g/2", Zone: "x"}
 	two, ample := map[string]int64{"x": 2, "y": 2}, map[string]int64{"x": 99, "y": 99}
 	for name, tc := range map[string]struct {
 		contest
@@ -117,6 +118,12 @@ func TestQuotaPreemption(t *testing.T) {
 		"before the first victim is reported": {
 			contest{two, 3, []tenant{ours("x", 1, 3), theirs("x", 1, 9), ours("y", 1, 1), ours("y", 1, 2)}, []buildSpec{pinned, high}},
 			[]int{0, 2}, 2,
+		},
+		"before the victim of a unit that is not held is reported": {
+			contest{two, 4, []tenant{ours("x", 2, 3), ours("y", 1, 1)}, []buildSpec{pinned, high}}, []int{0}, 2,
+		},
+		"before the victim of a gang that is not held is reported": {
+			contest{two, 5, []tenant{ours("x", 2, 3), ours("y", 1, 1)}, []buildSpec{pinnedPair, pinnedPair, high}}, []int{0}, 3,
 		},
 		"a gang": {contest{two, 3, []tenant{ours("x", 1, 1), ours("y", 1, 2), ours("y", 1, 3)}, []buildSpec{pair, pair}}, []int{0, 1}, 2},
 		"a gang whose first member is not held": {
@@ -267,6 +274,44 @@ func TestQuotaPreemptionOfPods(t *testing.T) {
 		require.False(t, bound(get(cp, "high1")), "the budget is not exceeded")
 		require.Len(t, preempted(cp), 1)
 	})
+}
+
+// interruption is a Holder that holds no unit, and calls a function instead.
+type interruption func()
+
+func (interruption) Name() string { return "Interruption" }
+func (f interruption) Hold(*scheduler.Unit, scheduler.Resources) *scheduler.Verdict {
+	f()
+	return nil
+}
+
+func TestQuotaPreemptionCountsAUnitThatLeavesDuringTheAttempt(t *testing.T) {
+	for call := range 3 {
+		synctest.Test(t, func(t *testing.T) {
+			cp := controllertest.New(t) // no kubelet confirms that a pod has stopped
+			pods, calls := client.For(cp.Client, kind.Pod), 0
+			leave := interruption(func() {
+				if calls++; calls == call+1 {
+					assert.NoError(t, pods.Delete(t.Context(), "default", "stopping", client.GracePeriod(0)))
+					time.Sleep(time.Second)
+				}
+			})
+			run(t, cp, cp.Client, scheduler.Config{}, leave, twoCPUs.WithPreemption())
+			addNode(cp, "n", "8")
+			for _, name := range []string{"stopping", "running"} {
+				p := newPod(name, "1")
+				p.Spec.NodeName = "n"
+				create(cp, p)
+			}
+			require.NoError(t, pods.Delete(t.Context(), "default", "stopping"))
+			time.Sleep(time.Second)
+
+			create(cp, withPriority(newPod("high", "1"), 10))
+			time.Sleep(time.Minute)
+			require.True(t, bound(get(cp, "high")))
+			require.Nil(t, get(cp, "running").DeletionTimestamp, "it has left during call %d", call)
+		})
+	}
 }
 
 func TestQuotaPreemptionDoesNotWaitForAnUnreachableNode(t *testing.T) {

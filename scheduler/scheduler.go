@@ -352,6 +352,7 @@ func (s *Scheduler) carryOut(ctx context.Context, e *entry, c *Cycle, d Decision
 			return
 		}
 		s.displace(n.Target, func(other *Unit) bool { return other.Priority() < u.Priority() })
+		s.promise(u, n.Options[n.Target].Units)
 		if n.reserved {
 			s.queue.park(e, d.rejecters())
 			return

@@ -3,6 +3,7 @@ package scheduler
 import (
 	"fmt"
 	"math"
+	"slices"
 )
 
 // Ranker is implemented by a plugin that orders the waiting units of different namespaces. Among units of one priority, those of the
@@ -53,6 +54,7 @@ func (s *Scheduler) share(plugins []Plugin) error {
 	if len(rankers) > 0 || len(pick[Holder](plugins)) > 0 {
 		s.cache.usage = &usage{used: make(map[string]Resources)}
 	}
+	s.promises.needed = slices.ContainsFunc(pick[Holder](plugins), allowsPreemption)
 	if len(rankers) > 0 {
 		s.queue.rank = func(namespace string) (rank float64) {
 			used, total := s.cache.usageOf(namespace)
