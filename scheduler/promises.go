@@ -8,7 +8,7 @@ import (
 // promises holds the victims that were last chosen for each unit, held or not. The next unit is decided before their evictions are
 // reported, and counts both them and that unit's nomination as used quota. Without knowing them, it would free that quota a second time.
 //
-// An entry counts only while its unit has a nomination. A victim is identified by its pointer, so only until its next report.
+// An entry counts only while its unit has a nomination.
 type promises struct {
 	needed bool // a Holder allows preemption
 
@@ -41,16 +41,28 @@ func (s *Scheduler) promise(u *Unit, victims []*Unit) {
 	p.entries[u.key] = promise{to: u, victims: victims}
 }
 
+type victimSet map[unitKey]*Unit
+
+// has reports whether a placed unit is one of the victims. A victim that can be placed again counts only until its next report. A bound pod
+// cannot, and is reported with the condition DisruptionTarget before it is deleted.
+func (set victimSet) has(u *Unit) bool {
+	victim := set[u.key]
+	if victim != nil && u.key.kind.isPods() && victim.target() != "" {
+		return victim.Object.GetUID() == u.Object.GetUID()
+	}
+	return victim == u
+}
+
 // victimsOfOthers returns the victims for the units whose nominations u has to respect, other than those decided together with it.
-func (s *Scheduler) victimsOfOthers(u *Unit, together map[unitKey]bool) map[*Unit]bool {
+func (s *Scheduler) victimsOfOthers(u *Unit, together map[unitKey]bool) victimSet {
 	p := &s.promises
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	all := map[*Unit]bool{}
+	all := victimSet{}
 	for key, entry := range p.entries {
 		if !together[key] && u.yieldsTo(entry.to) && s.cache.claimOf(key) != "" {
 			for _, victim := range entry.victims {
-				all[victim] = true
+				all[victim.key] = victim
 			}
 		}
 	}

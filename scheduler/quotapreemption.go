@@ -139,10 +139,10 @@ func (q *quotaSearch) survey() {
 		}
 		gone := map[*Unit]bool{}
 		for _, u := range t.Units {
-			switch same, leaves := namespaces[u.key.Namespace], u.stopping() || promised[u]; {
+			switch same, leaves := namespaces[u.key.Namespace], u.stopping() || promised.has(u); {
 			case leaves && (same || q.mayEvict(u)):
 				gone[u], q.leaving[u.key.Namespace] = true, q.leaving[u.key.Namespace].plus(u.Requests)
-				if promised[u] {
+				if !u.stopping() {
 					q.promised = append(q.promised, u)
 				}
 			case same && q.mayEvict(u):

@@ -337,3 +337,86 @@ func TestQuotaPreemptionDoesNotWaitForAnUnreachableNode(t *testing.T) {
 		require.NotNil(t, get(cp, "sound").DeletionTimestamp)
 	})
 }
+
+// slowDeletes delays each deletion by two seconds.
+type slowDeletes struct{ client.Client }
+
+func (c slowDeletes) Do(ctx context.Context, req *client.Request) (*client.Response, error) {
+	if req.Verb == client.Delete {
+		time.Sleep(2 * time.Second)
+	}
+	return c.Client.Do(ctx, req)
+}
+
+// A pod gets the condition DisruptionTarget before it is deleted.
+func TestQuotaPreemptionCountsAPodThatIsMarkedButNotDeleted(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		cp := controllertest.New(t)
+		quota := plugins.Quota{"default": {corev1.ResourceCPU: resource.MustParse("4")}}
+		run(t, cp, slowDeletes{cp.Client}, scheduler.Config{}, quota.WithPreemption())
+		for i, name := range []string{"spared", "marked"} {
+			addNode(cp, name, "2")
+			p := withPriority(newPod(name, "2"), int32(i))
+			p.Spec.NodeName = name
+			create(cp, p)
+		}
+		controllertest.Mutate(cp, kind.Node, "", "marked", func(n *corev1.Node) { n.Labels = map[string]string{"zone": "x"} })
+		time.Sleep(time.Second)
+
+		pinned := withPriority(newPod("pinned", "1"), 10)
+		pinned.Spec.NodeSelector = map[string]string{"zone": "x"}
+		create(cp, pinned)
+		time.Sleep(time.Second)
+		create(cp, withPriority(newPod("high", "1"), 10))
+		time.Sleep(20 * time.Minute)
+		require.NotNil(t, get(cp, "marked").DeletionTimestamp)
+		require.Nil(t, get(cp, "spared").DeletionTimestamp)
+	})
+}
+
+func TestQuotaPreemptionWaitsForSlowVictims(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		p := newPool(t)
+		p.addFor("b", 0, buildSpec{})
+		p.addRunner("x", runnerSpec{Slots: 2})
+		p.addRunner("y", runnerSpec{Slots: 2})
+		p.addIn("b", buildSpec{Runner: "y", Slots: 2})
+		slow := p.add(buildSpec{Runner: "x", Slots: 2, Priority: 9})
+		controllertest.Mutate(p.cp, p.builds, "default", slow, func(b *build) { b.Finalizers = []string{"example.com/slow"} })
+		p.end(slow)
+		p.work.Evict = func(_ context.Context, _ client.Client, obj kind.Instance, _ string) error {
+			t.Errorf("%s is evicted", obj.GetName())
+			return nil
+		}
+		gang := p.addGang(2, buildSpec{Slots: 1, Priority: 9})
+		p.start(plugins.Quota{"default": slotQuota(2)}.WithPreemption())
+		time.Sleep(20 * time.Minute)
+		require.Len(t, p.scheduler.Snapshot().Nominated["x"], 2)
+
+		controllertest.Mutate(p.cp, p.builds, "default", slow, func(b *build) { b.Finalizers = nil })
+		time.Sleep(time.Second)
+		require.Equal(t, gang, p.running())
+	})
+}
+
+func TestQuotaPreemptionBeginsWhenAnotherNamespaceFreesTheTarget(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		p := newPool(t)
+		p.addFor("b", 0, buildSpec{})
+		p.addRunner("x", runnerSpec{Slots: 1, Zone: "x"})
+		p.addRunner("y", runnerSpec{Slots: 1})
+		foreign := p.addIn("b", buildSpec{Runner: "x", Slots: 1, Priority: 9})
+		low := p.add(buildSpec{Runner: "y", Slots: 1})
+		pinned := p.add(buildSpec{Slots: 1, Priority: 9, Zone: "x"})
+		p.work.Evict = func(ctx context.Context, api client.Client, obj kind.Instance, _ string) error {
+			return client.For(api, p.builds).Delete(ctx, obj.GetNamespace(), obj.GetName())
+		}
+		p.start(plugins.Quota{"default": slotQuota(1)}.WithPreemption())
+		time.Sleep(time.Minute)
+		require.Equal(t, []string{low}, p.running())
+
+		controllertest.Delete(p.cp, p.builds, "b", foreign)
+		time.Sleep(time.Second)
+		require.Equal(t, []string{pinned}, p.running())
+	})
+}
