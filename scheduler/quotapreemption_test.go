@@ -10,6 +10,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 	corev1 "k8s.io/api/core/v1"
 	policyv1 "k8s.io/api/policy/v1"
@@ -87,7 +88,7 @@ func (c contest) play(t *testing.T, more ...scheduler.Plugin) (victims []int, bo
 
 func TestQuotaPreemption(t *testing.T) {
 	high, pinned := buildSpec{Slots: 1, Priority: 9}, buildSpec{Slots: 1, Priority: 9, Zone: "x"}
-	pair := buildSpec{Slots: 1, Priority: 9, Gang: "g/2"}
+	pair, pinnedPair := buildSpec{Slots: 1, Priority: 9, Gang: "g/2"}, buildSpec{Slots: 1, Priority: 9, Gang: "g/2", Zone: "x"}
 	two, ample := map[string]int64{"x": 2, "y": 2}, map[string]int64{"x": 99, "y": 99}
 	for name, tc := range map[string]struct {
 		contest
@@ -117,6 +118,12 @@ func TestQuotaPreemption(t *testing.T) {
 		"before the first victim is reported": {
 			contest{two, 3, []tenant{ours("x", 1, 3), theirs("x", 1, 9), ours("y", 1, 1), ours("y", 1, 2)}, []buildSpec{pinned, high}},
 			[]int{0, 2}, 2,
+		},
+		"before the victim of a unit that is not held is reported": {
+			contest{two, 4, []tenant{ours("x", 2, 3), ours("y", 1, 1)}, []buildSpec{pinned, high}}, []int{0}, 2,
+		},
+		"before the victim of a gang that is not held is reported": {
+			contest{two, 5, []tenant{ours("x", 2, 3), ours("y", 1, 1)}, []buildSpec{pinnedPair, pinnedPair, high}}, []int{0}, 3,
 		},
 		"a gang": {contest{two, 3, []tenant{ours("x", 1, 1), ours("y", 1, 2), ours("y", 1, 3)}, []buildSpec{pair, pair}}, []int{0, 1}, 2},
 		"a gang whose first member is not held": {
@@ -269,6 +276,44 @@ func TestQuotaPreemptionOfPods(t *testing.T) {
 	})
 }
 
+// interruption is a Holder that holds no unit, and calls a function instead.
+type interruption func()
+
+func (interruption) Name() string { return "Interruption" }
+func (f interruption) Hold(*scheduler.Unit, scheduler.Resources) *scheduler.Verdict {
+	f()
+	return nil
+}
+
+func TestQuotaPreemptionCountsAUnitThatLeavesDuringTheAttempt(t *testing.T) {
+	for call := range 3 {
+		synctest.Test(t, func(t *testing.T) {
+			cp := controllertest.New(t) // no kubelet confirms that a pod has stopped
+			pods, calls := client.For(cp.Client, kind.Pod), 0
+			leave := interruption(func() {
+				if calls++; calls == call+1 {
+					assert.NoError(t, pods.Delete(t.Context(), "default", "stopping", client.GracePeriod(0)))
+					time.Sleep(time.Second)
+				}
+			})
+			run(t, cp, cp.Client, scheduler.Config{}, leave, twoCPUs.WithPreemption())
+			addNode(cp, "n", "8")
+			for _, name := range []string{"stopping", "running"} {
+				p := newPod(name, "1")
+				p.Spec.NodeName = "n"
+				create(cp, p)
+			}
+			require.NoError(t, pods.Delete(t.Context(), "default", "stopping"))
+			time.Sleep(time.Second)
+
+			create(cp, withPriority(newPod("high", "1"), 10))
+			time.Sleep(time.Minute)
+			require.True(t, bound(get(cp, "high")))
+			require.Nil(t, get(cp, "running").DeletionTimestamp, "it has left during call %d", call)
+		})
+	}
+}
+
 func TestQuotaPreemptionDoesNotWaitForAnUnreachableNode(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		cp := controllertest.New(t) // no kubelet confirms that a pod has stopped
@@ -290,5 +335,88 @@ func TestQuotaPreemptionDoesNotWaitForAnUnreachableNode(t *testing.T) {
 		})
 		time.Sleep(time.Minute)
 		require.NotNil(t, get(cp, "sound").DeletionTimestamp)
+	})
+}
+
+// slowDeletes delays each deletion by two seconds.
+type slowDeletes struct{ client.Client }
+
+func (c slowDeletes) Do(ctx context.Context, req *client.Request) (*client.Response, error) {
+	if req.Verb == client.Delete {
+		time.Sleep(2 * time.Second)
+	}
+	return c.Client.Do(ctx, req)
+}
+
+// A pod gets the condition DisruptionTarget before it is deleted.
+func TestQuotaPreemptionCountsAPodThatIsMarkedButNotDeleted(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		cp := controllertest.New(t)
+		quota := plugins.Quota{"default": {corev1.ResourceCPU: resource.MustParse("4")}}
+		run(t, cp, slowDeletes{cp.Client}, scheduler.Config{}, quota.WithPreemption())
+		for i, name := range []string{"spared", "marked"} {
+			addNode(cp, name, "2")
+			p := withPriority(newPod(name, "2"), int32(i))
+			p.Spec.NodeName = name
+			create(cp, p)
+		}
+		controllertest.Mutate(cp, kind.Node, "", "marked", func(n *corev1.Node) { n.Labels = map[string]string{"zone": "x"} })
+		time.Sleep(time.Second)
+
+		pinned := withPriority(newPod("pinned", "1"), 10)
+		pinned.Spec.NodeSelector = map[string]string{"zone": "x"}
+		create(cp, pinned)
+		time.Sleep(time.Second)
+		create(cp, withPriority(newPod("high", "1"), 10))
+		time.Sleep(20 * time.Minute)
+		require.NotNil(t, get(cp, "marked").DeletionTimestamp)
+		require.Nil(t, get(cp, "spared").DeletionTimestamp)
+	})
+}
+
+func TestQuotaPreemptionWaitsForSlowVictims(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		p := newPool(t)
+		p.addFor("b", 0, buildSpec{})
+		p.addRunner("x", runnerSpec{Slots: 2})
+		p.addRunner("y", runnerSpec{Slots: 2})
+		p.addIn("b", buildSpec{Runner: "y", Slots: 2})
+		slow := p.add(buildSpec{Runner: "x", Slots: 2, Priority: 9})
+		controllertest.Mutate(p.cp, p.builds, "default", slow, func(b *build) { b.Finalizers = []string{"example.com/slow"} })
+		p.end(slow)
+		p.work.Evict = func(_ context.Context, _ client.Client, obj kind.Instance, _ string) error {
+			t.Errorf("%s is evicted", obj.GetName())
+			return nil
+		}
+		gang := p.addGang(2, buildSpec{Slots: 1, Priority: 9})
+		p.start(plugins.Quota{"default": slotQuota(2)}.WithPreemption())
+		time.Sleep(20 * time.Minute)
+		require.Len(t, p.scheduler.Snapshot().Nominated["x"], 2)
+
+		controllertest.Mutate(p.cp, p.builds, "default", slow, func(b *build) { b.Finalizers = nil })
+		time.Sleep(time.Second)
+		require.Equal(t, gang, p.running())
+	})
+}
+
+func TestQuotaPreemptionBeginsWhenAnotherNamespaceFreesTheTarget(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		p := newPool(t)
+		p.addFor("b", 0, buildSpec{})
+		p.addRunner("x", runnerSpec{Slots: 1, Zone: "x"})
+		p.addRunner("y", runnerSpec{Slots: 1})
+		foreign := p.addIn("b", buildSpec{Runner: "x", Slots: 1, Priority: 9})
+		low := p.add(buildSpec{Runner: "y", Slots: 1})
+		pinned := p.add(buildSpec{Slots: 1, Priority: 9, Zone: "x"})
+		p.work.Evict = func(ctx context.Context, api client.Client, obj kind.Instance, _ string) error {
+			return client.For(api, p.builds).Delete(ctx, obj.GetNamespace(), obj.GetName())
+		}
+		p.start(plugins.Quota{"default": slotQuota(1)}.WithPreemption())
+		time.Sleep(time.Minute)
+		require.Equal(t, []string{low}, p.running())
+
+		controllertest.Delete(p.cp, p.builds, "b", foreign)
+		time.Sleep(time.Second)
+		require.Equal(t, []string{pinned}, p.running())
 	})
 }
