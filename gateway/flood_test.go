@@ -14,6 +14,7 @@ import (
 	goruntime "runtime"
 	"runtime/debug"
 	"strings"
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -298,5 +299,78 @@ func TestTheApplicationsListenerMayDoTLSAndWaitForAddresses(t *testing.T) {
 			transport.CloseIdleConnections()
 		}
 		time.Sleep(2 * time.Second)
+	})
+}
+
+func TestConnectionsSufficeForAMaxRequestsThatIsSet(t *testing.T) {
+	inService(t, func(t *testing.T, s *service) {
+		s.handler = respondAfter
+		s.start("web", serving(0))
+		cfg := gateway.ServerConfig{Address: ":80", Config: gateway.Config{MaxRequests: 200, MaxRequestsPerUnit: 200}}
+		previous := debug.SetMemoryLimit(16 << 20) // enough for 170 connections
+		server := runServer(t, s.Client(), gateway.Define(apps, routeToWeb), cfg)
+		debug.SetMemoryLimit(previous)
+
+		began := time.Now()
+		polls := server.getMany(200, "web/?10m")
+		require.Contains(t, server.get("web"), "503")
+		requireAll(t, 200, polls, "200 done")
+		require.Less(t, time.Since(began), 11*time.Minute)
+	})
+}
+
+func TestSlowResponsesOnOneConnectionCountAsOneConnection(t *testing.T) {
+	inService(t, func(t *testing.T, s *service) {
+		var ended atomic.Int32
+		download := func(http.Handler, client.Client) http.Handler {
+			return http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
+				_, _ = w.Write(make([]byte, 8<<10))
+				ended.Add(1)
+			})
+		}
+		cfg := gateway.ServerConfig{Address: ":80", MaxConnections: 10}
+		server := runSmallServer(t, s, gateway.Define(apps, routeToWeb).Wrap(download), cfg)
+		server.flood(2, "web:80", "", http2Requests(50, "", true))
+		time.Sleep(5 * time.Second)
+		require.Zero(t, ended.Load())
+
+		server.flood(6, "web:80", "", http2Requests(1, "", true))
+		time.Sleep(5 * time.Second)
+		require.InDelta(t, 101, ended.Load(), 1, "the oldest of eight connections, until at most five are left")
+	})
+}
+
+// terminated is a listener that has done TLS by its own means.
+type terminated struct{ net.Listener }
+
+type terminatedConn struct{ net.Conn }
+
+func (l terminated) Accept() (net.Conn, error) {
+	conn, err := l.Listener.Accept()
+	return terminatedConn{Conn: conn}, err
+}
+
+func (terminatedConn) ConnectionState() tls.ConnectionState {
+	return tls.ConnectionState{ServerName: "web"}
+}
+
+func TestTheApplicationsConnectionsMayDescribeTheirTLS(t *testing.T) {
+	inService(t, func(t *testing.T, s *service) {
+		socket := memnet.Listen("web:80")
+		cfg := gateway.ServerConfig{Address: ":80", MaxConnections: 2}
+		cfg.Listen = func(context.Context, string) (net.Listener, error) { return terminated{Listener: socket}, nil }
+		describe := func(http.Handler, client.Client) http.Handler {
+			return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) { fmt.Fprint(w, r.TLS != nil) })
+		}
+		server, err := gateway.NewServer(s.Client(), keelsonapp.Parts{gateway.Define(apps, routeToWeb).Wrap(describe)}, cfg)
+		require.NoError(t, err)
+		stopped := make(chan error)
+		go func() { stopped <- server.Run(t.Context()) }()
+		t.Cleanup(func() { require.NoError(t, <-stopped) })
+
+		browser := &http.Client{Transport: &http.Transport{DialContext: socket.DialContext, DisableKeepAlives: true}}
+		for range 3 {
+			require.Equal(t, "200 true", summarize(browser.Get("http://web/")))
+		}
 	})
 }

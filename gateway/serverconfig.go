@@ -76,8 +76,8 @@ type ServerConfig struct {
 
 	// MaxConnections limits the connections at Address, whichever addresses they come from. At the limit, a new connection replaces one
 	// that has no request, or waits until there is one. RedirectAddress and MetricsAddress each allow a sixteenth as many, and at least 16.
-	// 0 means 5,461 for each GiB of the process's memory limit, or twice that without TLS, and at most a quarter of the limit on open
-	// files.
+	// 0 means 5,461 for each GiB of the process's memory limit, or twice that without TLS. That is at least twice MaxRequests, and at most
+	// a quarter of the limit on open files.
 	MaxConnections int
 
 	// MaxHeaderBytes limits the size of a request's target and headers. A larger request gets 431, and so does one with more than 1,000
@@ -140,7 +140,11 @@ func (c *ServerConfig) mainLimits() shares.PublicConfig {
 	if limits.TLS {
 		cost = tlsConnectionCost
 	}
-	limits.Connections = cmp.Or(c.MaxConnections, int(min(memory/4/cost, int64(hostnet.MaxFiles()/4))))
+
+	// Each request of HTTP/1 takes a connection, and a further client needs one to get its 503.
+	files := int64(hostnet.MaxFiles() / 4)
+	forRequests := 2 * min(int64(c.MaxRequests), files)
+	limits.Connections = cmp.Or(c.MaxConnections, int(min(max(memory/4/cost, forRequests), files)))
 	return limits
 }
 

@@ -2,6 +2,7 @@ package shares
 
 import (
 	"net/http"
+	"slices"
 	"time"
 
 	"github.com/keelson-dev/keelson/internal/rungroup"
@@ -35,8 +36,7 @@ func Hold(r *http.Request, size int, interrupt func()) *Held {
 	c.retain(int64(size))
 	l.mu.Unlock()
 
-	// Blocked responses can hold only half of the connections, however small they are.
-	h := &Held{conn: c, interrupt: interrupt, cost: max(requestCost+int64(size), 2*l.unread.limit/int64(max(l.most, 2)))}
+	h := &Held{conn: c, interrupt: interrupt, cost: requestCost + int64(size)}
 	h.write.holder = h
 	return h
 }
@@ -45,14 +45,32 @@ func Hold(r *http.Request, size int, interrupt func()) *Held {
 func (h *Held) BeginWrite() {
 	l := h.conn.listener.public
 	l.mu.Lock()
-	h.write.release()
+	h.releaseWrite()
 	h.began = time.Now()
 	l.unread.add(&h.write, "", h.cost)
+	h.conn.writers = append(h.conn.writers, h)
+	h.conn.chargeFirstWriter()
 	isFull := l.unread.used > l.unread.limit
 	l.mu.Unlock()
 
 	if isFull {
 		l.trimWrites()
+	}
+}
+
+// releaseWrite ends the charge of a write, if there is one. The caller holds the listener's mutex.
+func (h *Held) releaseWrite() {
+	h.write.release()
+	h.conn.writers = slices.DeleteFunc(h.conn.writers, func(other *Held) bool { return other == h })
+	h.conn.chargeFirstWriter()
+}
+
+// chargeFirstWriter makes the oldest write of a connection pay for it, so that blocked responses can hold only half of the connections,
+// however small they are. The other streams of HTTP/2 take only memory. The caller holds listener.mu.
+func (c *conn) chargeFirstWriter() {
+	if l := c.listener.public; len(c.writers) > 0 {
+		first := c.writers[0]
+		first.write.resize(max(first.cost, 2*l.unread.limit/int64(max(l.most, 2))))
 	}
 }
 
@@ -72,7 +90,7 @@ func (l *PublicListener) nextWriteVictim() *Held {
 	}
 	oldest := l.unread.oldest().holder.(*Held)
 	if time.Since(oldest.began) >= writeGrace || l.unread.used > burstFactor*l.unread.limit {
-		oldest.write.release()
+		oldest.releaseWrite()
 		return oldest
 	}
 
@@ -92,7 +110,7 @@ func (l *PublicListener) nextWriteVictim() *Held {
 func (h *Held) EndWrite() {
 	h.conn.listener.mu.Lock()
 	defer h.conn.listener.mu.Unlock()
-	h.write.release()
+	h.releaseWrite()
 }
 
 func (h *Held) evict() { h.interrupt() }
@@ -102,7 +120,7 @@ func (h *Held) Release() {
 	c, l := h.conn, h.conn.listener
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	h.write.release()
+	h.releaseWrite()
 	c.served, c.lastUsed = true, time.Now()
 	if c.holds.Add(-1) == 0 && !c.closed {
 		l.idle.add(&c.idle, c.owner, 1)

@@ -202,6 +202,7 @@ type conn struct {
 	retained  int64       // bytes of buffers that earlier headers have left
 	leaving   int64       // its part of PublicListener.leaving
 	finishing *time.Timer // see finishTimeout; may be nil
+	writers   []*Held     // the requests that are in a write, the oldest first
 
 	// Guarded by the Budget's mutex.
 	busy   charge

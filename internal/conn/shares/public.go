@@ -73,8 +73,11 @@ func (l *PublicListener) Accept() (net.Conn, error) {
 		return nil, err
 	}
 	c := wrapped.(*conn)
-	secure, ok := c.Conn.(*tls.Conn)
-	if !ok {
+	secure, isBare := c.Conn.(*tls.Conn)
+	if inner, ok := c.Conn.(describesTLS); ok && !isBare && !l.cfg.TLS {
+		return securedConn{conn: c, describesTLS: inner}, nil
+	}
+	if !isBare {
 		return c, nil
 	}
 
@@ -83,6 +86,18 @@ func (l *PublicListener) Accept() (net.Conn, error) {
 	l.bare[secure] = c
 	return secure, nil
 }
+
+// describesTLS is how net/http sets Request.TLS for a connection that is no tls.Conn.
+type describesTLS interface{ ConnectionState() tls.ConnectionState }
+
+// securedConn keeps that method of the inner listener's connection.
+type securedConn struct {
+	*conn
+	describesTLS
+}
+
+// NetConn is for accepted.
+func (c securedConn) NetConn() net.Conn { return c.conn }
 
 func (l *PublicListener) find(of net.Conn) *conn {
 	l.mu.Lock()
