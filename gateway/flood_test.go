@@ -176,7 +176,7 @@ func TestIncompleteHeadersShareALimit(t *testing.T) {
 	for name, test := range map[string]struct{ protocol, text string }{
 		"HTTP1":          {text: http1},
 		"HTTP1 with TLS": {text: http1, protocol: "http/1.1"},
-		"withheld body":  {text: http1 + "\r\n\r\n"},
+		"withheld body":  {text: strings.TrimSuffix(http1, padding) + strings.Repeat("\r\nA:b", 24<<10) + "\r\n\r\n"},
 		"HTTP2":          {text: http2Requests(1, padding, false)},
 		"HTTP2 with TLS": {text: http2Requests(1, padding, false), protocol: "h2"},
 	} {
@@ -372,5 +372,15 @@ func TestTheApplicationsConnectionsMayDescribeTheirTLS(t *testing.T) {
 		for range 3 {
 			require.Equal(t, "200 true", summarize(browser.Get("http://web/")))
 		}
+	})
+}
+
+func TestParsedHeadersCountByTheirSize(t *testing.T) {
+	inService(t, func(t *testing.T, s *service) {
+		server := runSmallServer(t, s, gateway.Define(apps, routeToWeb), gateway.ServerConfig{Address: ":80", MaxConnections: 1000})
+		request := "POST / HTTP/1.1\r\nHost: web\r\nContent-Length: 1\r\nA: " + strings.Repeat("~", 100<<10) + "\r\n\r\n"
+		conns := server.flood(100, "web:80", "", request)
+		time.Sleep(5 * time.Second)
+		require.Equal(t, 100, countOpen(conns))
 	})
 }

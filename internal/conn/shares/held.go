@@ -124,6 +124,9 @@ func (h *Held) Release() {
 	c.served, c.lastUsed = true, time.Now()
 	if c.holds.Add(-1) == 0 && !c.closed {
 		l.idle.add(&c.idle, c.owner, 1)
+		if c.http1 { // their size is known now; at the worst case, a burst of finished requests would evict those that are arriving
+			c.received.Store(max(c.received.Load(), h.cost-requestCost) / headerFactor)
+		}
 		l.public.charge(c)
 		c.awaitFinish()
 		rungroup.Notify(l.changed)

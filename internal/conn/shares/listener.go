@@ -184,6 +184,7 @@ type conn struct {
 	received atomic.Int64  // bytes, since it last had no request
 	reads    atomic.Int32  // counts up to pacedReads
 	greeted  atomic.Bool   // the server has responded to the ClientHello; only for a PublicListener
+	hadTurn  atomic.Bool   // since it last had no request; likewise
 
 	// Guarded by listener.mu.
 	owner    string // the account of its last request, or else its IP address
@@ -202,6 +203,7 @@ type conn struct {
 	retained  int64       // bytes of buffers that earlier headers have left
 	leaving   int64       // its part of PublicListener.leaving
 	finishing *time.Timer // see finishTimeout; may be nil
+	turn      *time.Timer // ends its turn; nil without one
 	writers   []*Held     // the requests that are in a write, the oldest first
 
 	// Guarded by the Budget's mutex.
@@ -281,6 +283,7 @@ func (c *conn) end(held bool) {
 func (c *conn) leaveIdle() {
 	c.idle.release()
 	c.headers.release()
+	c.endTurn()
 	if c.large {
 		c.large = false
 		<-c.listener.large // never blocks: this connection's token is there
@@ -307,6 +310,9 @@ func (c *conn) Read(p []byte) (int, error) {
 		if n > 1 && c.reads.Load() < paced { // a listener below may return the first byte by itself
 			c.reads.Add(1)
 			c.listener.pacer.yield()
+		}
+		if l := c.listener.public; l != nil && err == nil {
+			l.awaitTurn(c)
 		}
 	}
 	return n, err

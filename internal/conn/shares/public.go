@@ -17,6 +17,13 @@ const (
 	freeBytes  = 512     // of headers, which the cost of a connection includes
 	helloBytes = 2 << 10 // of a TLS ClientHello with a post-quantum key, which that cost includes too
 
+	// A connection that has received turnBytes needs a turn to parse them, which ends with its headers or after turnTime. Otherwise, a
+	// burst of complete requests could be half parsed all at once, and evict each other. Turns suffice for headers of turnSize to take a
+	// quarter of their pool.
+	turnBytes = 2 << 10
+	turnSize  = 8 << 10
+	turnTime  = 10 * time.Millisecond
+
 	// A connection whose last handler has returned is safe from eviction while net/http sends the end of the response: for finishGrace
 	// until it reports the connection as idle, and for flushGrace after that, since HTTP/2 does so before it has flushed its buffer.
 	finishGrace = 5 * time.Second
@@ -46,7 +53,8 @@ type PublicConfig struct {
 // The server must use its ConnState and ConnContext, and call [Hold] for each request.
 type PublicListener struct {
 	*Listener
-	cfg PublicConfig
+	cfg   PublicConfig
+	turns chan struct{} // has a token for each connection that has a turn
 
 	// Guarded by mu.
 	headers  *pool               // charges the connections that are not held for what they have received
@@ -60,6 +68,7 @@ type PublicListener struct {
 func NewPublicListener(inner net.Listener, cfg PublicConfig) *PublicListener {
 	l := &PublicListener{Listener: NewListener(inner, cfg.Connections), cfg: cfg, bare: map[*tls.Conn]*conn{}}
 	l.headers = newPool("headers", max(cfg.Memory, 2*l.maxHeaderCost()))
+	l.turns = make(chan struct{}, max(1, l.headers.limit/4/(turnSize*headerFactor)))
 	l.unread = newPool("responses", cfg.Memory/2)
 	l.grace, l.public = handshakeGrace, l
 	l.evicted = func(string) { cfg.Evicted("connections") }
@@ -139,6 +148,7 @@ func (l *PublicListener) ConnState(of net.Conn, state http.ConnState) {
 	case http.StateIdle:
 		c.active, c.lastUsed = false, time.Now()
 		c.retain(c.received.Swap(0))
+		c.hadTurn.Store(false)
 		c.headers.release()
 		l.charge(c)
 		rungroup.Notify(l.changed)
@@ -202,6 +212,35 @@ func (l *PublicListener) beforeRead(c *conn) {
 			_ = victim.Conn.Close()
 			l.cfg.Evicted(l.headers.name)
 		}
+	}
+}
+
+// awaitTurn waits at most once for each request, before the server sees what has been read.
+func (l *PublicListener) awaitTurn(c *conn) {
+	if c.received.Load() <= turnBytes || c.hadTurn.Swap(true) {
+		return
+	}
+	l.turns <- struct{}{}
+
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	c.endTurn() // the previous request may have had no handler
+	c.turn = time.AfterFunc(turnTime, func() {
+		l.mu.Lock()
+		defer l.mu.Unlock()
+		c.endTurn()
+	})
+	if c.closed || c.holds.Load() > 0 {
+		c.endTurn()
+	}
+}
+
+// endTurn does nothing without a turn. The caller holds listener.mu.
+func (c *conn) endTurn() {
+	if c.turn != nil {
+		c.turn.Stop()
+		c.turn = nil
+		<-c.listener.public.turns // never blocks: this connection's token is there
 	}
 }
 
