@@ -21,6 +21,8 @@ import (
 
 	"github.com/coder/websocket"
 	"github.com/stretchr/testify/require"
+	"go.uber.org/zap"
+	"go.uber.org/zap/zaptest/observer"
 	"golang.org/x/net/http2"
 	"golang.org/x/net/http2/hpack"
 
@@ -112,6 +114,32 @@ func TestAFloodEvictsNoConnectionWithARequest(t *testing.T) {
 		require.NoError(t, socket.Write(t.Context(), websocket.MessageText, []byte("open")))
 		_, _, err = socket.Read(t.Context())
 		require.NoError(t, err)
+	})
+}
+
+func TestAListenerThatIsFullOfRequestsWarns(t *testing.T) {
+	inService(t, func(t *testing.T, s *service) {
+		s.handler = respondAfter
+		s.start("web", serving(0))
+		core, logs := observer.New(zap.WarnLevel)
+		cfg := gateway.ServerConfig{Address: ":80", MaxConnections: 4, Config: gateway.Config{Logger: zap.New(core)}}
+		server := runServer(t, s.Client(), gateway.Define(apps, routeToWeb), cfg)
+		polls := server.getMany(4, "web/?10s")
+		require.Zero(t, logs.FilterMessageSnippet("new clients wait").Len())
+
+		require.Equal(t, "200 done", server.get("web/?1s"))
+		require.NotZero(t, logs.FilterMessageSnippet("new clients wait").Len())
+		requireAll(t, 4, polls, "200 done")
+	})
+}
+
+func TestARejectionWaitsNoLongerThanAStall(t *testing.T) {
+	inService(t, func(t *testing.T, s *service) {
+		cfg := gateway.ServerConfig{Address: ":80", StallTimeout: 2 * time.Second}
+		server := runServer(t, s.Client(), gateway.Define(apps, routeToWeb), cfg)
+		conns := server.flood(1, "web:80", "", "POST / HTTP/1.1\r\nHost: web\r\nContent-Length: 1\r\n\r\n")
+		time.Sleep(3 * time.Second)
+		require.Zero(t, countOpen(conns))
 	})
 }
 

@@ -122,7 +122,11 @@ func (g *guard) complete(body *guardedBody) {
 	}
 	hasUnreadBody := !g.http2 && body != nil && !body.ended.Load()
 	if hasUnreadBody { // net/http may read the rest before it sends the response, to keep the connection
-		_ = http.NewResponseController(g.ResponseWriter).SetReadDeadline(time.Now().Add(headerTimeout))
+		patience := headerTimeout
+		if body.timeout > 0 {
+			patience = min(patience, body.timeout)
+		}
+		_ = http.NewResponseController(g.ResponseWriter).SetReadDeadline(time.Now().Add(patience))
 	}
 
 	isStatusOnly := g.written.Load() == 0 && g.Header().Get(grpcStatusHeader) != "" // a gRPC client needs that in one frame

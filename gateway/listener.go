@@ -47,6 +47,10 @@ func newListener(socket net.Listener, limits shares.PublicConfig, stallTimeout t
 		l.log.Warn("disconnecting a waiting client at a limit; if clients need more, raise the memory limit, or MaxConnections and the "+
 			"limit on open files", zap.String("limit", limit), zap.Stringer("address", socket.Addr()))
 	}
+	limits.Full = func() {
+		l.log.Warn("new clients wait, because all connections have a request; raise MaxConnections and the limit on open files",
+			zap.Int("connections", limits.Connections), zap.Stringer("address", socket.Addr()))
+	}
 	l.socket = shares.NewPublicListener(socket, limits)
 
 	l.server = &http.Server{

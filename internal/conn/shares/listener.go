@@ -88,6 +88,8 @@ func (l *Listener) Accept() (net.Conn, error) {
 				l.evicted(owner)
 			}
 			continue
+		} else if l.public != nil {
+			l.public.cfg.Full()
 		}
 		select {
 		case <-retry:

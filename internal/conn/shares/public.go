@@ -45,6 +45,7 @@ type PublicConfig struct {
 	TLS         bool  // the server begins each connection with a handshake
 
 	Evicted func(limit string) // is told the reason of each eviction
+	Full    func()             // is called when a new connection has to wait, because all others have a request
 }
 
 // PublicListener is a Listener for a server that does not know who its clients are. It ignores their addresses, which are all the same
