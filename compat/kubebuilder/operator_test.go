@@ -15,9 +15,9 @@ func TestOperator(t *testing.T) {
 		return (&CacheReconciler{Client: m.GetClient()}).SetupWithManager(m)
 	}
 	managertest.Operator{
-		Manifests: []string{"config/crd/bases", "config/webhook"},
+		Manifests: []string{"config/crd/bases", "config/webhook/manifests.yaml"},
 		RBAC:      []string{"config/rbac/role.yaml"},
-		Samples:   []string{"config/samples"},
+		Samples:   []string{"config/samples/cache.yaml"},
 		Main:      managertest.Manager(ctrl.NewManager, ctrl.Options{Scheme: scheme, LeaderElection: true}, setup),
 		Explorer:  controllertest.Explorer{Accepted: "testdata/accepted.txt"},
 	}.Explore(t)

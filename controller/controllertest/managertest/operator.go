@@ -42,7 +42,7 @@ import (
 //
 // Creating an object and then changing it must end like creating the changed object. A value or a change that the API server
 // rejects, or that the controller rejects in the object's status, is not a finding. A Warning event also counts as a rejection, but a
-// reason such as Progressing does not. These are not checked either:
+// condition that predates the error, or that a working input also passes through, does not. These are not checked either:
 //
 //   - claims, Jobs and revisions that stay, and objects whose status reports that they have finished;
 //   - existing Jobs and bare pods that keep their spec, unless they have a checksum of it;

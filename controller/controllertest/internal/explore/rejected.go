@@ -23,6 +23,7 @@ type rejection struct {
 	creates bool   // the object need not exist
 	err     error
 	at      time.Time
+	writes  int // how many writes the step had by then
 }
 
 // noteRejected records the error of a request. The caller holds mu.
@@ -33,7 +34,7 @@ func (r *Run) noteRejected(q *request, name string, req *client.Request, err err
 	}
 	s, _ := r.now()
 	s.rejections = append(s.rejections, rejection{
-		id: id{req.Kind.Name, req.Namespace, nameIn(req)}, request: q, name: name, err: err, at: time.Now(),
+		id: id{req.Kind.Name, req.Namespace, nameIn(req)}, request: q, name: name, err: err, at: time.Now(), writes: len(s.writes),
 		creates: req.Verb == client.Create || req.PatchType == types.ApplyPatchType,
 	})
 }

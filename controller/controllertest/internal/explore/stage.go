@@ -105,7 +105,7 @@ func (s stage) complaint(lenient bool, others ...stage) string {
 	}
 	if lenient || len(s.rest().failing) > 0 { // "still reconciling" reports neither an error nor a refusal
 		maps.DeleteFunc(own, func(key, message string) bool {
-			return waitingWords.MatchString(key) && !troubleWords.MatchString(key+message)
+			return s.predatesError(key) || slices.ContainsFunc(others, func(other stage) bool { return other.passesThrough(key, message) })
 		})
 	}
 	if len(own) == 0 {

@@ -60,7 +60,6 @@ var (
 	progressWords = regexp.MustCompile(`(?i)ing$|progress|paused|suspend`)
 	successWords  = regexp.MustCompile(`(?i)ready|available|reconcil|sync|progress|success|healthy|valid|accepted|updated`)
 	finalWords    = regexp.MustCompile(`(?i)^(succeeded|completed?|finished)$`)
-	waitingWords  = regexp.MustCompile(`(?i)(reconciling|progressing|creating|updating|provisioning|in ?progress|not ?ready)$`)
 	offWords      = regexp.MustCompile(`(?i)disabled|not ?(configured|enabled|required|requested|needed)`)
 	appliedWords  = regexp.MustCompile(`(?i)reconcil|sync|applied|created|provisioned|deployed|installed|succe`)
 	healthFields  = regexp.MustCompile(`(?i)^status\..*(conditions\[|ready|available|replicas|phase$|state$|observedGeneration$)`)
