@@ -1,6 +1,8 @@
 package controllerruntime
 
 import (
+	"fmt"
+	"net"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -22,6 +24,9 @@ import (
 // wrongFlag is the environment variable that makes TestAssets a suite with a flag that is rejected.
 const wrongFlag = "KEELSON_TEST_WRONG_FLAG"
 
+// killed is the environment variable that makes TestAssets a suite that prints the addresses of the binaries, and is killed.
+const killed = "KEELSON_TEST_KILLED"
+
 // TestAssets starts envtest itself, with Keelson's binaries in place of its own.
 func TestAssets(t *testing.T) {
 	if name := os.Getenv(wrongFlag); name != "" {
@@ -30,6 +35,16 @@ func TestAssets(t *testing.T) {
 		_, err := env.Start()
 		require.Error(t, err)
 		return
+	}
+	if os.Getenv(killed) != "" {
+		env := &envtest.Environment{}
+		_, err := env.Start()
+		require.NoError(t, err)
+		fmt.Println(env.ControlPlane.APIServer.SecureServing.HostPort(), env.ControlPlane.Etcd.URL.Host)
+		self, err := os.FindProcess(os.Getpid())
+		require.NoError(t, err)
+		require.NoError(t, self.Kill())
+		select {}
 	}
 	out, err := exec.Command("go", "run", "github.com/keelson-dev/keelson/controller/controllertest/assets", "use", "1.37", "--bin-dir", t.TempDir(), "-p", "path").Output()
 	require.NoError(t, err)
@@ -49,6 +64,20 @@ func TestAssets(t *testing.T) {
 			{APIVersion: "v1", Kind: "ConfigMap", Name: "owner", UID: "made-up"},
 		}}}
 	}
+
+	t.Run("killed", func(t *testing.T) {
+		suite := exec.Command(os.Args[0], "-test.run=^TestAssets$")
+		suite.Env = append(os.Environ(), killed+"=1", "TMPDIR="+t.TempDir())
+		out, _ := suite.Output()
+		addresses := strings.Fields(string(out))
+		require.Len(t, addresses, 2)
+		for _, address := range addresses {
+			require.Eventually(t, func() bool {
+				conn, err := net.Dial("tcp", address)
+				return err != nil || conn.Close() != nil
+			}, time.Minute, 50*time.Millisecond, "%s is still served", address)
+		}
+	})
 
 	t.Run("alone", func(t *testing.T) {
 		env, c := start(t)

@@ -18,6 +18,11 @@
 //
 // A request for another Kubernetes version prints a warning. If $PATH has kubectl, it is linked into the directory, or on Windows copied.
 //
+// # Lifetime
+//
+// Both binaries stop when the test that has started them exits, even if it is killed. On Linux, any parent process but a shell counts as
+// a test, so a script can leave them running. Elsewhere only envtest counts, which is recognized by its temporary directories.
+//
 // # Errors
 //
 // envtest discards the output of the binaries, and reports any failure to start as a timeout. On Linux, kube-apiserver

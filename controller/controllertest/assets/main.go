@@ -25,6 +25,12 @@ func main() {
 	if !ok {
 		name, run = "assets", installer{notes: os.Stderr, platform: host}.run
 	}
+	if parent := os.Getppid(); ok && host.startedByTest(parent, os.Args[1:]) {
+		go func() {
+			host.awaitExit(parent)
+			stop()
+		}()
+	}
 	if name == "kube-apiserver" && host.discards(os.Stdout) {
 		_ = host.tellParent(fmt.Sprintf("keelson: starting kube-apiserver %s (Keelson %s)\n", kubernetesVersion(), version())) // only a notice
 	}

@@ -8,6 +8,8 @@ import (
 	"time"
 
 	"github.com/stretchr/testify/require"
+
+	"github.com/keelson-dev/keelson/controller/controllertest/internal/latency"
 )
 
 func TestWriteDelay(t *testing.T) {
@@ -23,8 +25,8 @@ func TestWriteDelay(t *testing.T) {
 			{"", http.MethodGet, "/apis/apps/v1", 0},
 			{"", http.MethodGet, "/api/v1/pods?watch=true", 0},
 			{"", http.MethodGet, "/api/v1/pods?resourceVersion=0", 0},
-			{"1s", http.MethodGet, "/api/v1/pods", listDelays * time.Second},
-			{"1s", http.MethodGet, "/apis/apps/v1/namespaces/a/deployments", listDelays * time.Second},
+			{"1s", http.MethodGet, "/api/v1/pods", latency.ListDelays * time.Second},
+			{"1s", http.MethodGet, "/apis/apps/v1/namespaces/a/deployments", latency.ListDelays * time.Second},
 		} {
 			var handled time.Time
 			delay, err := parseWriteDelay(tt.value)
