@@ -15,21 +15,25 @@
 //
 // [Operator] looks for bugs in such a manager, without steps or assertions.
 //
-// With Ginkgo, save the *testing.T of the function that calls RunSpecs. For one cluster in real time, pass it to [New]
-// in BeforeSuite, as docs/testing.md shows. For virtual time, pass it to synctest.Test inside an It, and
-// start the function that runs in the bubble with defer GinkgoRecover().
+// [Suite] runs an existing envtest suite, with Ginkgo or without, against such a cluster and in virtual time.
 //
 // # Cluster components
 //
 // Config.Cluster configures the cluster. By default it runs the built-in controllers and the scheduler, so dependents
 // are garbage collected with their owners, namespace deletion completes, and Deployments create pods. Use
 // Config.Cluster.Without to disable these components. To run the pods, set Config.SimulatePods, or add nodes to
-// Config.Cluster.Nodes with runtimetest.New as their container runtime.
+// Config.Cluster.Nodes with runtimetest.New as their container runtime. Config.Crashing and Config.NeverReady make pods fail.
 //
 // # Startup and shutdown
 //
 // [New] returns once the CRDs in Config.Manifests are served. When the test ends, the functions passed to
 // [ControlPlane.Run] are stopped first, and then the cluster.
+//
+// # Conversion
+//
+// A CRD in Config.Manifests that declares a conversion webhook is converted by a handler of ControlPlane.Webhooks, at the declared path.
+// One that has several versions and no spec.conversion, as in kubebuilder's config/crd/bases, is converted by the handler at /convert.
+// If there is none, or the kind's Go types are not convertible, only apiVersion changes, and the test's log says so.
 //
 // # Fault injection
 //
@@ -58,7 +62,4 @@
 // Outside an exploration, a reconcile error appears only in the manager's log (with Process.Logger,
 // go test prints it with -v or when the test fails). The same is true of a panic, unless the manager sets
 // RecoverPanic to false, in which case the panic crashes the test binary.
-//
-// A conversion webhook is not added to CRDs that do not declare one. CRDs that declare one are converted by a handler
-// of ControlPlane.Webhooks, at the declared path or, by default, at /convert.
 package managertest

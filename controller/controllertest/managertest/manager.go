@@ -160,7 +160,11 @@ func Controllers(cfg controller.ManagerConfig, setup func(m *controller.Manager)
 		default:
 			cfg.Logger = zap.NewNop()
 		}
-		c := p.cp.Faults.Wrap(p.cp.Cluster.ClientFor(explore.User()))
+		user := explore.User()
+		if p.cp.role != nil {
+			user = p.cp.role.user
+		}
+		c := p.cp.Faults.Wrap(p.cp.Cluster.ClientFor(user))
 		if p.explored != nil {
 			c, cfg.Logger = p.explored.Wrap(c), reconciles.Logger(cfg.Logger, p.explored)
 		}

@@ -14,6 +14,7 @@ import (
 
 	"go.uber.org/zap"
 	"go.uber.org/zap/zaptest"
+	corev1 "k8s.io/api/core/v1"
 	"k8s.io/apimachinery/pkg/runtime/schema"
 	"k8s.io/client-go/rest"
 
@@ -54,17 +55,30 @@ type Config struct {
 	// claims are bound without a PersistentVolume, and load balancers get an address. The scheduler does not run, and neither do the
 	// controllers of CronJobs, autoscalers, volumes, devices and lost nodes, unless Cluster.BuiltinControllers selects them.
 	SimulatePods bool
+
+	// Crashing selects the pods whose containers exit with code 1 a second after each start, and are restarted with a kubelet's backoff.
+	// They are not ready, and their init containers succeed. It implies SimulatePods, and is called concurrently. Nil selects none.
+	Crashing func(*corev1.Pod) bool
+
+	// NeverReady selects the pods that run, but are not ready for as long as it returns true. It implies SimulatePods, and is called
+	// concurrently. Nil selects none.
+	NeverReady func(*corev1.Pod) bool
+
+	// RBAC lists files and directories with the operator's roles, such as config/rbac/role.yaml. ControlPlane.REST and deployed managers
+	// then have only those permissions, and those for leader election. If the files have bindings, only the roles that they refer to count.
+	// In an exploration it is like [controllertest.T.RBAC]. Empty means an administrator's permissions.
+	RBAC []string
 }
 
 // ControlPlane is a cluster that runs for the duration of a test. Create one with [New].
 type ControlPlane struct {
 	Cluster *keelson.Cluster
 
-	// REST is a client-go configuration with administrator credentials, for the code under test. It may be copied and
-	// modified, for example to impersonate another user.
+	// REST is a client-go configuration for the code under test, with administrator credentials unless Config.RBAC is set. It may be
+	// copied and modified, for example to impersonate another user.
 	REST *rest.Config
 
-	// Test is a client-go configuration for the test itself. It also has administrator permissions, but Faults does not
+	// Test is a client-go configuration for the test itself. It has administrator permissions, but Faults does not
 	// affect it, and it authenticates as a different user, so a transcript can tell its writes from the manager's.
 	Test *rest.Config
 
@@ -79,6 +93,8 @@ type ControlPlane struct {
 	wrote  atomic.Int64 // time of the last attempted write other than heartbeats and events, in nanoseconds
 	open   atomic.Int64 // the number of such requests through REST that are in flight
 	broken *runaway.Breakdown
+	hooks  *webhooks
+	role   *operatorRole // nil without Config.RBAC, and in an exploration
 
 	exploration *explore.Run // nil outside controllertest.Explore
 	schemas     *schemas     // likewise
@@ -102,12 +118,13 @@ func start(t testing.TB, cfg Config, w world) *ControlPlane {
 			t.Errorf("managertest: %v", err)
 		}
 	})
-	hooks, err := newWebhooks(cp.processes.route(cp.Webhooks))
+	hooks, err := newWebhooks(withOptionalConversion(t, cp.processes.route(cp.Webhooks)))
 	if err != nil {
 		t.Fatalf("managertest: %v", err)
 	}
+	cp.hooks = hooks
 	test := authn.System("test")
-	api := memnet.Listen("kubernetes.default.svc") // a name in the API server's certificate
+	api := memnet.Listen(apiHost)
 	cfg.Cluster.Listen, cfg.Cluster.Listener, cfg.Cluster.DialWebhook = "", api, hooks.dial
 	cfg.Cluster.Admission = append([]admission.Plugin{{Name: "Idle", Validate: cp.count}, cp.broken.Detector(test.Name).Plugin()}, cfg.Cluster.Admission...)
 	if cp.exploration = explore.From(t); cp.exploration != nil {
@@ -141,6 +158,9 @@ func start(t testing.TB, cfg Config, w world) *ControlPlane {
 		cfg.Cluster.Tokens = map[string]authn.User{}
 	}
 	cfg.Cluster.Tokens[token] = test
+	if err := cp.loadRole(&cfg); err != nil {
+		cp.invalid(err)
+	}
 	around := cfg.Cluster.WrapClient
 	cfg.Cluster.WrapClient = func(user authn.User, c client.Client) client.Client {
 		if around != nil {
@@ -155,7 +175,9 @@ func start(t testing.TB, cfg Config, w world) *ControlPlane {
 		return cp.Faults.Wrap(c)
 	}
 	cfg.Cluster.DeletedPodsStay = cmp.Or(cfg.Cluster.DeletedPodsStay, 10*time.Millisecond)
+	cfg.SimulatePods = cfg.SimulatePods || cfg.Crashing != nil || cfg.NeverReady != nil
 	if cfg.SimulatePods {
+		w.crashing, w.neverReady = cfg.Crashing, cfg.NeverReady
 		if err := simulate(&cfg.Cluster, w, cp.exploration); err != nil {
 			cp.invalid(err)
 		}
@@ -178,6 +200,9 @@ func start(t testing.TB, cfg Config, w world) *ControlPlane {
 	cp.REST.Wrap(func(next http.RoundTripper) http.RoundTripper { return &following{next, &cp.open} })
 	cp.Test = rest.AnonymousClientConfig(cp.REST)
 	cp.Test.BearerToken = token
+	if err := cp.assumeRole(ctx); err != nil {
+		cp.invalid(err)
+	}
 	if cfg.SimulatePods {
 		objects := nodeManifests(w.nodes) + simulatedStorageClass
 		if _, err := client.Apply(ctx, cp.Cluster.Client(), cp.Cluster.Kinds(), []byte(objects)); err != nil {
@@ -231,6 +256,9 @@ func withDefaultGates(adjust func(*apiserver.Config)) func(*apiserver.Config) {
 		cfg.Hidden = func(r schema.GroupVersionResource) bool { return gated.Unserved(r) || (hidden != nil && hidden(r)) }
 	}
 }
+
+// apiHost is a name in the API server's certificate.
+const apiHost = "kubernetes.default.svc"
 
 const (
 	startTime = time.Minute

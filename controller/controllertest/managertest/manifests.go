@@ -57,6 +57,7 @@ func (cp *ControlPlane) install(ctx context.Context, paths []string, authority [
 			for _, obj := range objects {
 				if obj.GetKind() == "CustomResourceDefinition" {
 					names = append(names, obj.GetName())
+					obj = offerConversion(obj, cp.exploration != nil)
 					if cp.schemas != nil {
 						obj = cp.schemas.strip(obj)
 					}
@@ -143,7 +144,7 @@ func read(file string) ([]*unstructured.Unstructured, error) {
 // redirect points an object's webhooks at the test's webhook server.
 func redirect(obj *unstructured.Unstructured, authority []byte) {
 	if conversion, ok, _ := unstructured.NestedMap(obj.Object, "spec", "conversion", "webhook", "clientConfig"); ok {
-		_ = unstructured.SetNestedMap(obj.Object, redirected(conversion, "/convert", authority), "spec", "conversion", "webhook", "clientConfig")
+		_ = unstructured.SetNestedMap(obj.Object, redirected(conversion, convertPath, authority), "spec", "conversion", "webhook", "clientConfig")
 	}
 	hooks, _, _ := unstructured.NestedSlice(obj.Object, "webhooks")
 	for _, h := range hooks {

@@ -28,12 +28,18 @@ import (
 const (
 	simulatedNode = "node"
 	jobTime       = 5 * time.Second
+	crashTime     = time.Second
+
+	// unsimulated excludes the built-in controllers whose work the simulation does, or that have none in it.
+	unsimulated = "-volumebinding -volumeattachment -localvolume -nodelifecycle -podgc -resourceclaim -devicetaint"
 )
 
 // world specifies where simulated pods run.
 type world struct {
 	nodes  int  // the initial number of Nodes
 	placed bool // pods are placed by their constraints; otherwise all run on simulatedNode
+
+	crashing, neverReady func(*corev1.Pod) bool // see Config
 }
 
 const simulatedStorageClass = `
@@ -59,7 +65,7 @@ func simulate(cfg *keelson.Config, w world, run *explore.Run) error {
 		return errors.New("simulated pods replace the kubelets and the scheduler: leave Cluster.Nodes and Cluster.Stages empty")
 	}
 	s := &simulation{world: w}
-	agent := controllertest.NodeAgent{NoLeases: true, Brief: true, Behave: s.behave}
+	agent := controllertest.NodeAgent{NoLeases: true, Brief: w.crashing == nil && w.neverReady == nil, Behave: s.behave, Ready: s.ready}
 	if run != nil {
 		agent.Gone = run.MayStop
 	}
@@ -72,9 +78,8 @@ func simulate(cfg *keelson.Config, w world, run *explore.Run) error {
 	}
 	cfg.Without |= keelson.Scheduler | keelson.ServiceAccounts
 	if cfg.BuiltinControllers == nil && cfg.Without&keelson.Controllers == 0 {
-		// A cluster with CronJobs or autoscalers would never come to rest. The others would only slow down its start.
-		cfg.BuiltinControllers = strings.Fields("* -cronjob -podautoscaler -volumebinding -volumeattachment -localvolume " +
-			"-nodelifecycle -podgc -resourceclaim -devicetaint")
+		// A cluster with CronJobs or autoscalers would never come to rest.
+		cfg.BuiltinControllers = strings.Fields("* -cronjob -podautoscaler " + unsimulated)
 	}
 	return nil
 }
@@ -134,10 +139,19 @@ func (s *simulation) behave(p runtimetest.Process) runtimetest.Behavior {
 			return runtimetest.Behavior{Exits: c.RestartPolicy == nil || *c.RestartPolicy != corev1.ContainerRestartPolicyAlways}
 		}
 	}
+	if s.crashes(pod) {
+		return runtimetest.Behavior{Exits: true, After: crashTime, Code: 1}
+	}
 	owner := metav1.GetControllerOfNoCopy(pod)
 	ofJob := owner != nil && owner.Kind == "Job" && owner.APIVersion == "batch/v1"
 	isTask := pod.Spec.RestartPolicy != corev1.RestartPolicyAlways && taskWords.MatchString(pod.Name)
 	return runtimetest.Behavior{Exits: ofJob || isTask, After: jobTime}
+}
+
+func (s *simulation) crashes(pod *corev1.Pod) bool { return s.crashing != nil && s.crashing(pod) }
+
+func (s *simulation) ready(pod *corev1.Pod) bool {
+	return !s.crashes(pod) && (s.neverReady == nil || !s.neverReady(pod))
 }
 
 func (s *simulation) bindPod(ctx context.Context, pod *corev1.Pod) error {

@@ -64,3 +64,29 @@ func TestSimulatePods(t *testing.T) {
 		require.Len(t, service.Status.LoadBalancer.Ingress, 1)
 	})
 }
+
+func TestFailingPods(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		named := func(name string) func(*corev1.Pod) bool { return func(p *corev1.Pod) bool { return p.Name == name } }
+		cp := managertest.New(t, managertest.Config{Crashing: named("crashing"), NeverReady: named("unready")})
+		names := []string{"crashing", "unready", "healthy"}
+		for _, name := range names {
+			cp.Apply(`{apiVersion: v1, kind: Pod, metadata: {name: ` + name + `}, spec: {containers: [{name: main, image: a}]}}`)
+		}
+		time.Sleep(2 * time.Minute)
+		cp.Idle()
+
+		for _, name := range names {
+			pod, err := client.For(cp.Cluster.Client(), kind.Pod).Get(t.Context(), "default", name)
+			require.NoError(t, err)
+			container := pod.Status.ContainerStatuses[0]
+			require.Equal(t, name == "healthy", container.Ready, name)
+			if name != "crashing" {
+				require.NotNil(t, container.State.Running, name)
+				continue
+			}
+			require.Greater(t, container.RestartCount, int32(2))
+			require.Equal(t, "CrashLoopBackOff", container.State.Waiting.Reason)
+		}
+	})
+}

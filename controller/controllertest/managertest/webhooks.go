@@ -6,6 +6,7 @@ import (
 	"errors"
 	"net"
 	"net/http"
+	"sync/atomic"
 	"time"
 
 	"github.com/keelson-dev/keelson/apiserver"
@@ -24,6 +25,8 @@ type webhooks struct {
 	listener  *memnet.Listener
 	server    *http.Server
 	authority []byte // the PEM certificate of the issuing CA
+
+	environment atomic.Pointer[environment] // set by Suite.Attach
 }
 
 func newWebhooks(handler http.Handler) (*webhooks, error) {
@@ -49,6 +52,9 @@ func newWebhooks(handler http.Handler) (*webhooks, error) {
 func (w *webhooks) dial(ctx context.Context, network, address string) (net.Conn, error) {
 	if host, _, err := net.SplitHostPort(address); err == nil && host == webhookHost {
 		return w.listener.Dial(ctx)
+	}
+	if env := w.environment.Load(); env != nil && address == env.webhookAddress() {
+		return env.dialWebhooks(ctx, network, address)
 	}
 	return (&net.Dialer{}).DialContext(ctx, network, address)
 }

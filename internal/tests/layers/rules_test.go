@@ -366,6 +366,8 @@ var rules = []rule{
 		"apiserver/kind", "apiserver/client", "apiserver/admission", "apiserver/authn", "internal/seeded",
 		"controller/controllertest/internal/...", "internal/rungroup",
 	}, "it sees any control plane through a client and an admission plugin"},
+	{"controller/controllertest/internal/bubble", nil, "it knows only goroutines"},
+	{"controller/controllertest/internal/latency", nil, "it knows requests only by their URLs"},
 	{"controller/controllertest/internal/manifests", []string{"apiserver/kind", "internal/yamlfile"}, "it reads files without a server"},
 	{"controller/controllertest/internal/placement", []string{"controller"}, "pure functions of Nodes and pods"},
 	{"controller/controllertest/internal/reconciles", nil, "it knows a manager only by its log"},

@@ -1,21 +1,10 @@
 package explore
 
 import (
-	"context"
-	"errors"
-	"net"
 	"regexp"
 	"slices"
 	"strings"
 )
-
-// initResolver has the package net create the channels that it creates at its first lookup. If a controller looked up its application
-// first, they would belong to that run's bubble, and using them in the next run would end the process. Nothing is sent.
-func initResolver(ctx context.Context) {
-	dial := func(context.Context, string, string) (net.Conn, error) { return nil, errors.ErrUnsupported }
-	_, _ = (&net.Resolver{PreferGo: true, Dial: dial}).LookupHost(ctx, "localhost")
-	_, _ = net.DefaultResolver.LookupPort(ctx, "tcp", "http") // for the channel that limits calls to the C library
-}
 
 // connectionError matches the errors of the package net for a connection that cannot be opened. Controllers often wrap only their text.
 var connectionError = regexp.MustCompile(`\bdial (tcp|udp|unix)[46]?\b`)

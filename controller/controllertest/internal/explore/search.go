@@ -14,6 +14,7 @@ import (
 
 	"k8s.io/apimachinery/pkg/runtime/schema"
 
+	"github.com/keelson-dev/keelson/controller/controllertest/internal/bubble"
 	"github.com/keelson-dev/keelson/controller/controllertest/internal/source"
 	"github.com/keelson-dev/keelson/internal/collection/syncmap"
 	"github.com/keelson-dev/keelson/internal/seeded"
@@ -129,7 +130,7 @@ func Search(t *testing.T, cfg Config, scenario func(testing.TB), announce func(*
 	}
 	// The live heap is small and each run allocates much, so the collector would otherwise take a fifth of the time.
 	defer runtime.KeepAlive(make([]byte, ballastBytes))
-	initResolver(t.Context())
+	bubble.InitResolver(t.Context())
 	s.coverage = s.newCoverageRequest()
 	s.serveCoverageRequest()
 	s.wide = isWide(cfg, accepted)

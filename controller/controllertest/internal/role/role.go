@@ -171,17 +171,31 @@ func (r *Role) grant(rules []rbacv1.PolicyRule, namespace string, used bool) {
 // Standard returns the rules of a role that every cluster has, or nil.
 func (r *Role) Standard(name string) []rbacv1.PolicyRule { return r.standard[name] }
 
+// ClusterRules returns the rules that hold in the whole cluster.
+func (r *Role) ClusterRules() []rbacv1.PolicyRule {
+	var rules []rbacv1.PolicyRule
+	for _, g := range r.grants {
+		if g.Namespace == "" {
+			rules = append(rules, *g.rule())
+		}
+	}
+	return rules
+}
+
+func (g *grant) rule() *rbacv1.PolicyRule {
+	return &rbacv1.PolicyRule{
+		Verbs: []string{g.Verb}, APIGroups: []string{g.Group}, ResourceNames: strings.Fields(g.Name),
+		Resources: []string{strings.TrimSuffix(g.Resource+"/"+g.Subresource, "/")},
+	}
+}
+
 // Use reports whether the role has a permission, and marks the rules that grant it as used.
 func (r *Role) Use(p Permission) bool {
 	request := &authz.Attributes{Verb: p.Verb, Group: p.Group, Resource: p.Resource, Subresource: p.Subresource, Name: p.Name}
 	allowed := false
 	for _, g := range r.grants {
 		inScope := g.Namespace == "" || g.Namespace == p.Namespace || (g.Namespace == anyNamespace && p.Namespace != "")
-		rule := &rbacv1.PolicyRule{
-			Verbs: []string{g.Verb}, APIGroups: []string{g.Group}, ResourceNames: strings.Fields(g.Name),
-			Resources: []string{strings.TrimSuffix(g.Resource+"/"+g.Subresource, "/")},
-		}
-		if inScope && authz.Allows(rule, request) {
+		if inScope && authz.Allows(g.rule(), request) {
 			g.used, allowed = true, true
 		}
 	}

@@ -1,0 +1,103 @@
+package envtestsuite
+
+import (
+	"net/http"
+	"net/http/httptest"
+	"slices"
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/require"
+	corev1 "k8s.io/api/core/v1"
+	apierrors "k8s.io/apimachinery/pkg/api/errors"
+	"sigs.k8s.io/controller-runtime/pkg/client"
+	"sigs.k8s.io/controller-runtime/pkg/controller/controllerutil"
+	"sigs.k8s.io/controller-runtime/pkg/envtest"
+
+	"github.com/keelson-dev/keelson/controller/controllertest/managertest"
+)
+
+func attach(t *testing.T, suite *managertest.Suite, env *envtest.Environment) client.Client {
+	t.Helper()
+	require.NoError(t, suite.Attach(env))
+	cfg, err := env.Start()
+	require.NoError(t, err)
+	t.Cleanup(func() { require.NoError(t, env.Stop()) })
+	c, err := client.New(cfg, client.Options{Scheme: scheme})
+	require.NoError(t, err)
+	return c
+}
+
+func TestControllersAreAnOption(t *testing.T) {
+	for _, controllers := range []bool{false, true} {
+		suite, began := managertest.Suite{Controllers: controllers}, time.Now()
+		suite.Run(t, func(t *testing.T) {
+			require.False(t, time.Now().Before(began.Round(0)), "the clock starts at the real time")
+			c, ctx := attach(t, &suite, &envtest.Environment{}), t.Context()
+			pod := &corev1.Pod{ObjectMeta: named("a"), Spec: corev1.PodSpec{Containers: []corev1.Container{{Name: "a", Image: "a"}}}}
+			node, secret := &corev1.Node{ObjectMeta: named("a")}, &corev1.Secret{ObjectMeta: named("a")}
+			owner := &corev1.ConfigMap{ObjectMeta: named("a")}
+			require.NoError(t, c.Create(ctx, pod))
+			require.NoError(t, c.Create(ctx, node))
+			require.NoError(t, c.Create(ctx, owner))
+			require.NoError(t, controllerutil.SetOwnerReference(owner, secret, scheme))
+			require.NoError(t, c.Create(ctx, secret))
+			require.NoError(t, c.Delete(ctx, owner))
+			time.Sleep(time.Minute)
+
+			require.NoError(t, c.Get(ctx, client.ObjectKeyFromObject(pod), pod))
+			require.Equal(t, controllers, pod.Status.Phase == corev1.PodRunning)
+			require.Equal(t, controllers, apierrors.IsNotFound(c.Get(ctx, client.ObjectKeyFromObject(secret), secret)))
+			require.Equal(t, controllers, len(node.Spec.Taints) == 0)
+		})
+	}
+}
+
+func TestWritesTakeTime(t *testing.T) {
+	for want, suite := range map[time.Duration]*managertest.Suite{3 * time.Millisecond: {}, 0: {NoWriteDelay: true}} {
+		suite.Run(t, func(t *testing.T) {
+			c, began := attach(t, suite, &envtest.Environment{}), time.Now()
+			require.NoError(t, c.Create(t.Context(), &corev1.Secret{ObjectMeta: named("a")}))
+			require.Equal(t, want, time.Since(began))
+		})
+	}
+}
+
+func TestServerOutsideTheSuite(t *testing.T) {
+	server := httptest.NewServer(http.NotFoundHandler())
+	defer server.Close()
+	new(managertest.Suite).Run(t, func(t *testing.T) {
+		c := &http.Client{Transport: &http.Transport{DisableKeepAlives: true}}
+		response, err := c.Get(server.URL)
+		require.NoError(t, err)
+		require.NoError(t, response.Body.Close())
+		require.Equal(t, http.StatusNotFound, response.StatusCode)
+		time.Sleep(time.Hour)
+	})
+}
+
+func TestAttachAgain(t *testing.T) {
+	var suite managertest.Suite
+	suite.Run(t, func(t *testing.T) {
+		for _, env := range slices.Repeat([]*envtest.Environment{{}}, 2) {
+			t.Run("", func(t *testing.T) {
+				require.NoError(t, attach(t, &suite, env).Create(t.Context(), &corev1.Secret{ObjectMeta: named("a")}))
+			})
+		}
+	})
+}
+
+func TestAttachRejects(t *testing.T) {
+	suite := managertest.Suite{RBAC: []string{"testdata/missing.yaml"}}
+	require.ErrorContains(t, suite.Attach(&envtest.Environment{}), "outside Suite.Run")
+	suite.Run(t, func(t *testing.T) {
+		for _, wrong := range []any{nil, (*envtest.Environment)(nil), envtest.Environment{}, new(1)} {
+			require.ErrorContains(t, suite.Attach(wrong), "want a *envtest.Environment")
+		}
+		require.ErrorContains(t, suite.Attach(&envtest.Environment{UseExistingCluster: new(true)}), "asks for another cluster")
+		flagged := &envtest.Environment{}
+		flagged.ControlPlane.GetAPIServer().Configure().Set("feature-gates", "A=true")
+		require.ErrorContains(t, suite.Attach(flagged), "has flags")
+		require.ErrorContains(t, suite.Attach(&envtest.Environment{}), "missing.yaml")
+	})
+}
