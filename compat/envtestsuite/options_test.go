@@ -10,9 +10,11 @@ import (
 	"github.com/stretchr/testify/require"
 	corev1 "k8s.io/api/core/v1"
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
+	ctrl "sigs.k8s.io/controller-runtime"
 	"sigs.k8s.io/controller-runtime/pkg/client"
 	"sigs.k8s.io/controller-runtime/pkg/controller/controllerutil"
 	"sigs.k8s.io/controller-runtime/pkg/envtest"
+	metricsserver "sigs.k8s.io/controller-runtime/pkg/metrics/server"
 
 	"github.com/keelson-dev/keelson/controller/controllertest/managertest"
 )
@@ -73,6 +75,28 @@ func TestServerOutsideTheSuite(t *testing.T) {
 		require.NoError(t, response.Body.Close())
 		require.Equal(t, http.StatusNotFound, response.StatusCode)
 		time.Sleep(time.Hour)
+	})
+}
+
+func TestEventsOfOneInstant(t *testing.T) {
+	var suite managertest.Suite
+	suite.Run(t, func(t *testing.T) {
+		env := &envtest.Environment{}
+		c := attach(t, &suite, env)
+		manager, err := ctrl.NewManager(env.Config, ctrl.Options{Metrics: metricsserver.Options{BindAddress: "0"}})
+		require.NoError(t, err)
+		suite.ControlPlane().Run(manager.Start)
+		secret := &corev1.Secret{ObjectMeta: named("a")}
+		require.NoError(t, c.Create(t.Context(), secret))
+		for _, reason := range []string{"A", "B", "C"} {
+			manager.GetEventRecorder("test").Eventf(secret, nil, corev1.EventTypeNormal, reason, "Test", "new")
+			manager.GetEventRecorderFor("test").Event(secret, corev1.EventTypeNormal, reason, "old") //nolint:staticcheck // suites use both
+		}
+		time.Sleep(time.Second)
+
+		var events corev1.EventList
+		require.NoError(t, c.List(t.Context(), &events, client.InNamespace("default")))
+		require.Len(t, events.Items, 6)
 	})
 }
 

@@ -198,6 +198,9 @@ func (s *Suite) config() Config {
 	cfg := Config{DefaultFeatureGates: true, Crashing: s.Crashing, NeverReady: s.NeverReady, RBAC: s.RBAC}
 	cfg.SimulatePods = s.Controllers || s.Crashing != nil || s.NeverReady != nil
 	cfg.Cluster.ServiceRange = netip.MustParsePrefix("10.0.0.0/24")
+	if !s.RealTime {
+		cfg.Cluster.WrapClient = withDistinctEvents
+	}
 	if cfg.SimulatePods {
 		cfg.Cluster.BuiltinControllers = strings.Fields("* " + unsimulated)
 	} else {
