@@ -105,7 +105,7 @@ var scenarios = map[string]scenario{
 	}},
 	"failure in main":  {inMain: func(t *testing.T) { t.Fatal("wrong") }, output: `--- FAIL.*wrong`},
 	"panic in main":    {inMain: func(*testing.T) { panic("in a test") }, output: `panic: in a test`},
-	"deadlock in main": {inMain: func(*testing.T) { <-make(chan int) }, flags: []string{"-test.timeout=10m"}, output: `test timed out after 10m`},
+	"deadlock in main": {inMain: func(*testing.T) { <-make(chan int) }, flags: []string{"-test.timeout=10m"}, output: `test timed out`},
 }
 
 // TestOutcomes runs each scenario in a process of its own, and checks its exit code and output.

@@ -112,11 +112,13 @@ func withOptionalConversion(t testing.TB, next http.Handler) http.Handler {
 		for _, obj := range request.Objects {
 			kind := obj.GroupVersionKind().GroupKind()
 			if _, again := logged.LoadOrStore(kind, true); !again {
-				explore.Remark(t, fmt.Sprintf("managertest: %s is not converted between its versions, only apiVersion changes: %s", kind, reason))
+				const text = "managertest: %s is not converted between its versions, only apiVersion changes: %s"
+				explore.Remark(t, fmt.Sprintf(text, kind, reason))
 			}
 			obj.SetAPIVersion(request.DesiredAPIVersion)
 		}
-		response := &conversionResponse{UID: request.UID, ConvertedObjects: request.Objects, Result: metav1.Status{Status: metav1.StatusSuccess}}
+		response := &conversionResponse{UID: request.UID, ConvertedObjects: request.Objects}
+		response.Result.Status = metav1.StatusSuccess
 		w.Header().Set("Content-Type", "application/json")
 		_ = json.NewEncoder(w).Encode(conversionReview{TypeMeta: review.TypeMeta, Response: response})
 	})

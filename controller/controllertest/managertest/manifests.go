@@ -144,7 +144,8 @@ func read(file string) ([]*unstructured.Unstructured, error) {
 // redirect points an object's webhooks at the test's webhook server.
 func redirect(obj *unstructured.Unstructured, authority []byte) {
 	if conversion, ok, _ := unstructured.NestedMap(obj.Object, "spec", "conversion", "webhook", "clientConfig"); ok {
-		_ = unstructured.SetNestedMap(obj.Object, redirected(conversion, convertPath, authority), "spec", "conversion", "webhook", "clientConfig")
+		conversion = redirected(conversion, convertPath, authority)
+		_ = unstructured.SetNestedMap(obj.Object, conversion, "spec", "conversion", "webhook", "clientConfig")
 	}
 	hooks, _, _ := unstructured.NestedSlice(obj.Object, "webhooks")
 	for _, h := range hooks {

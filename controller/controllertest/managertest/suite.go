@@ -127,7 +127,8 @@ func (s *Suite) run(f func(*suiteRun)) error {
 		f(r)
 	} else if stall := bubble.Run(func() { f(r) }); stall != nil {
 		// The suite's goroutines cannot be woken, so its test cannot end.
-		fmt.Fprintf(os.Stderr, "\n%s\n\nmanagertest: virtual time has stopped, because %s\n", strings.Join(stall.Stacks, "\n\n"), remedy(stall))
+		stacks := strings.Join(stall.Stacks, "\n\n")
+		fmt.Fprintf(os.Stderr, "\n%s\n\nmanagertest: virtual time has stopped, because %s\n", stacks, remedy(stall))
 		os.Exit(1)
 	}
 	if r.failed.Load() {
@@ -148,7 +149,7 @@ func remedy(stall *bubble.Stall) string {
 			"Start an httptest.Server before Suite.Run, and set DisableKeepAlives in its clients' transport.\n" + last
 	case bubble.Mutex:
 		return "a goroutine above waits for a mutex.\n" +
-			"That is a deadlock, unless the holder waits for time to pass. If it holds the mutex during a write, set Suite.NoWriteDelay.\n" + last
+			"That is a deadlock, unless the holder waits for time. If it holds the mutex during a write, set Suite.NoWriteDelay.\n" + last
 	}
 	return "a goroutine above waits for something outside the suite.\n" +
 		"Create channels and contexts inside Suite.Run, not in package variables, and use Suite.Main for parallel tests.\n" + last

@@ -47,7 +47,8 @@ func EachSample(paths []string, f func(*unstructured.Unstructured) error) (skipp
 			}
 		}
 		if found == 0 {
-			return nil, errors.Join(slices.Insert(reasons, 0, fmt.Errorf("%s has no objects; subdirectories are not read, so name a file", path))...)
+			empty := fmt.Errorf("%s has no objects; subdirectories are not read, so name a file", path)
+			return nil, errors.Join(slices.Insert(reasons, 0, empty)...)
 		}
 		skipped = append(skipped, reasons...)
 	}
