@@ -111,6 +111,22 @@ func TestAttachAgain(t *testing.T) {
 	})
 }
 
+func TestAttachSeveralAgain(t *testing.T) {
+	var suite managertest.Suite
+	suite.Run(t, func(t *testing.T) {
+		hub, member := &envtest.Environment{}, &envtest.Environment{}
+		for range 2 {
+			require.NoError(t, suite.Attach(hub))
+			require.NoError(t, suite.Attach(member))
+			for _, env := range []*envtest.Environment{hub, member} {
+				_, err := env.Start()
+				require.NoError(t, err)
+				require.NoError(t, env.Stop())
+			}
+		}
+	})
+}
+
 func TestAttachRejects(t *testing.T) {
 	suite := managertest.Suite{RBAC: []string{"testdata/missing.yaml"}}
 	require.ErrorContains(t, suite.Attach(&envtest.Environment{}), "outside Suite.Run")

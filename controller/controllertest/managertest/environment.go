@@ -42,6 +42,7 @@ func newEnvironment(testEnv any, run *suiteRun, realTime bool) (*environment, er
 		"UseExistingCluster":                     reflect.TypeFor[*bool](),
 		"KubeConfig":                             reflect.TypeFor[[]byte](),
 		"WebhookInstallOptions.LocalServingPort": reflect.TypeFor[int](),
+		"WebhookInstallOptions.LocalServingCertDir": reflect.TypeFor[string](),
 	} {
 		if field := e.field(name); !field.CanSet() || field.Type() != want {
 			return nil, fmt.Errorf("got %T, want a *envtest.Environment that is not nil", testEnv)
@@ -88,6 +89,7 @@ func (e *environment) connect(cp *ControlPlane) {
 	e.field("Config").Set(reflect.ValueOf(rest.CopyConfig(cp.Test)))
 	e.field("UseExistingCluster").Set(reflect.ValueOf(new(true)))
 	e.field("KubeConfig").SetZero()
+	e.field("WebhookInstallOptions.LocalServingCertDir").SetZero() // or isStopped would see an earlier Stop
 
 	e.webhooks = &webhooks{listener: memnet.Listen(webhookHost), server: &http.Server{
 		Handler: e, ReadHeaderTimeout: time.Minute, TLSConfig: e.tlsConfig(),
