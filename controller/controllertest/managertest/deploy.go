@@ -6,6 +6,7 @@ import (
 	"crypto/rand"
 	"fmt"
 	"net/http"
+	"slices"
 	"strings"
 	"sync"
 
@@ -62,12 +63,9 @@ func (cp *ControlPlane) explored(main func(context.Context, Process) error) func
 		if cp.exploration.Replaying() {
 			log.next = testr.NewWithInterface(cp.t, testr.Options{})
 		}
-		p := Process{rest.AnonymousClientConfig(cp.REST), http.NewServeMux(), logr.New(log), cp, process}
+		p := Process{rest.AnonymousClientConfig(cp.REST), cp.processes.newMux(), logr.New(log), cp, process}
 		p.REST.BearerToken = rand.Text()
 		cp.processes.byToken.Store(p.REST.BearerToken, process)
-		cp.processes.mu.Lock()
-		cp.processes.webhooks = append(cp.processes.webhooks, p.Webhooks)
-		cp.processes.mu.Unlock()
 		return main(ctx, p)
 	}
 }
@@ -98,19 +96,30 @@ func (p *processes) of(user authn.User) *explore.Process {
 	return found
 }
 
-// route serves the webhooks of the deployed managers, and others from fallback.
-func (p *processes) route(fallback http.Handler) http.Handler {
-	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		handler := fallback
-		p.mu.Lock()
-		for _, mux := range p.webhooks {
-			if _, pattern := mux.Handler(r); pattern != "" {
-				handler = mux
-			}
+// newMux returns a mux for one start of a manager. Starts cannot share one, because a mux panics if a path is registered twice.
+func (p *processes) newMux() *http.ServeMux {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	mux := http.NewServeMux()
+	p.webhooks = append(p.webhooks, mux)
+	return mux
+}
+
+// muxFor returns the latest mux that has a request's path, or fallback.
+func (p *processes) muxFor(r *http.Request, fallback *http.ServeMux) *http.ServeMux {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	for _, mux := range slices.Backward(p.webhooks) {
+		if _, pattern := mux.Handler(r); pattern != "" {
+			return mux
 		}
-		p.mu.Unlock()
-		handler.ServeHTTP(w, r)
-	})
+	}
+	return fallback
+}
+
+// route serves the webhooks of the deployed managers, and others from fallback.
+func (p *processes) route(fallback *http.ServeMux) http.Handler {
+	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) { p.muxFor(r, fallback).ServeHTTP(w, r) })
 }
 
 // reconcileLog is a log destination that tells a run about the reconciles, errors and panics that controller-runtime logs.

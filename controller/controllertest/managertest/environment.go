@@ -152,7 +152,7 @@ func (e *environment) webhookAddress() string {
 	return net.JoinHostPort(host, e.webhookOption("LocalServingPort"))
 }
 
-// dialWebhooks connects to ControlPlane.Webhooks, or in real time to the suite's own webhook server if it listens.
+// dialWebhooks connects to the webhooks in memory, or in real time to the suite's own webhook server if it listens.
 func (e *environment) dialWebhooks(ctx context.Context, network, address string) (net.Conn, error) {
 	if e.realTime && !e.inMemory.Load() {
 		if conn, err := (&net.Dialer{}).DialContext(ctx, network, address); err == nil {
@@ -162,11 +162,12 @@ func (e *environment) dialWebhooks(ctx context.Context, network, address string)
 	return e.webhooks.listener.Dial(ctx)
 }
 
-// ServeHTTP serves ControlPlane.Webhooks, and explains why a path has no handler.
+// ServeHTTP serves Suite.Webhooks and ControlPlane.Webhooks, and explains why a path has no handler.
 func (e *environment) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	r.URL.Path = path.Clean(r.URL.Path) // envtest doubles the first slash
-	if _, pattern := e.cp.Webhooks.Handler(r); pattern != "" {
-		e.cp.Webhooks.ServeHTTP(w, r)
+	mux := e.cp.processes.muxFor(r, e.cp.Webhooks)
+	if _, pattern := mux.Handler(r); pattern != "" {
+		mux.ServeHTTP(w, r)
 		return
 	}
 

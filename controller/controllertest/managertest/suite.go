@@ -261,6 +261,9 @@ func (s *Suite) ControlPlane() *ControlPlane {
 //
 //	Port: -1, WebhookMux: keelson.Webhooks(),
 //
+// Each call returns a new mux for the cluster of the latest [Suite.Attach]. If several have a path, the newest serves it, so each spec can
+// start its own manager.
+//
 // The environment's webhook port then completes TLS handshakes, because kubebuilder's suites wait for that. Before [Suite.Attach],
 // Webhooks returns nil and fails the suite.
 func (s *Suite) Webhooks() *http.ServeMux {
@@ -276,7 +279,7 @@ func (s *Suite) Webhooks() *http.ServeMux {
 			env.t.Errorf("managertest: Suite.Webhooks: %v", err)
 		}
 	}
-	return env.cp.Webhooks
+	return env.cp.processes.newMux()
 }
 
 func (s *Suite) latest() *environment {
