@@ -3,6 +3,7 @@ package envtestsuite
 import (
 	"context"
 	"errors"
+	"net/http"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -125,14 +126,19 @@ type logged struct {
 func (l *logged) Log(args ...any) { l.lines = append(l.lines, args...) }
 
 func TestNewConverts(t *testing.T) {
+	allow := func(context.Context, admission.Request) admission.Response { return admission.Allowed("") }
 	for name, tt := range map[string]struct {
-		served *runtime.Scheme
-		reason string
+		served   *runtime.Scheme
+		catchAll http.Handler
+		reason   string
 	}{
 		"convertible":  {served: scheme},
 		"no webhook":   {reason: "no webhook is registered at /convert"},
 		"unknown kind": {served: newScheme(nil), reason: "is registered for version"},
 		"no methods":   {served: newScheme(map[string]runtime.Object{"v1": &plainPool{}, "v2": &pool{}}), reason: "is not convertible"},
+
+		"admission at /":  {catchAll: &admission.Webhook{Handler: admission.HandlerFunc(allow)}, reason: "no webhook is registered"},
+		"conversion at /": {catchAll: conversionwebhook.NewWebhookHandler(scheme, conversionwebhook.NewRegistry())},
 	} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
@@ -140,6 +146,9 @@ func TestNewConverts(t *testing.T) {
 				cp := managertest.New(log, managertest.Config{Manifests: []string{"testdata/crds"}})
 				if tt.served != nil {
 					cp.Webhooks.Handle("/convert", conversionwebhook.NewWebhookHandler(tt.served, conversionwebhook.NewRegistry()))
+				}
+				if tt.catchAll != nil {
+					cp.Webhooks.Handle("/", tt.catchAll)
 				}
 				c, err := client.New(cp.Test, client.Options{Scheme: scheme})
 				require.NoError(t, err)

@@ -11,6 +11,7 @@ import (
 	"reflect"
 	"regexp"
 	"slices"
+	"strings"
 	"testing"
 
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
@@ -95,9 +96,11 @@ func withOptionalConversion(t testing.TB, next http.Handler) http.Handler {
 		forwarded.URL.Path, forwarded.Body = convertPath, io.NopCloser(bytes.NewReader(body))
 		next.ServeHTTP(recorded, forwarded)
 		_ = json.Unmarshal(recorded.Body.Bytes(), &reply) // the API server reports a malformed reply
+		hasResult := reply.Response != nil && reply.Response.Result.Status != ""
+		caught := !hasResult && !strings.HasSuffix(forwarded.Pattern, convertPath) // for example, by an admission webhook at /
 		var reason string
 		switch {
-		case recorded.Code == http.StatusNotFound:
+		case recorded.Code == http.StatusNotFound || caught:
 			reason = "no webhook is registered at " + convertPath
 		case reply.Response != nil && notConvertible.MatchString(reply.Response.Result.Message):
 			reason = reply.Response.Result.Message
