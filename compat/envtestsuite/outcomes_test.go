@@ -1,6 +1,8 @@
 package envtestsuite
 
 import (
+	"context"
+	"errors"
 	"net/http"
 	"net/http/httptest"
 	"os"
@@ -31,7 +33,7 @@ func TestMain(m *testing.M) {
 
 // testMain is the TestMain of a suite without Ginkgo.
 func testMain(m *testing.M) {
-	env := &envtest.Environment{}
+	env := &envtest.Environment{Scheme: scheme, CRDDirectoryPaths: []string{"testdata/crds"}}
 	if err := keelson.Attach(env); err != nil {
 		panic(err)
 	}
@@ -39,12 +41,15 @@ func testMain(m *testing.M) {
 	if err != nil {
 		panic(err)
 	}
-	if k8sClient, err = client.New(cfg, client.Options{}); err != nil {
+	if k8sClient, err = client.New(cfg, client.Options{Scheme: scheme}); err != nil {
 		panic(err)
 	}
-	m.Run()
+	code := m.Run()
 	if err := env.Stop(); err != nil {
 		panic(err)
+	}
+	if scenarios[os.Getenv(scenarioVariable)].exits {
+		os.Exit(code)
 	}
 }
 
@@ -52,6 +57,7 @@ func testMain(m *testing.M) {
 type scenario struct {
 	flags         []string
 	inRun, inMain func(*testing.T)
+	exits         bool // testMain ends with os.Exit
 	passes        bool
 	output        string // a regular expression
 }
@@ -106,6 +112,15 @@ var scenarios = map[string]scenario{
 	"failure in main":  {inMain: func(t *testing.T) { t.Fatal("wrong") }, output: `--- FAIL.*wrong`},
 	"panic in main":    {inMain: func(*testing.T) { panic("in a test") }, output: `panic: in a test`},
 	"deadlock in main": {inMain: func(*testing.T) { <-make(chan int) }, flags: []string{"-test.timeout=10m"}, output: `test timed out`},
+
+	"exit": {exits: true, passes: true, output: "PASS", inMain: func(*testing.T) {}},
+	"exit without conversion webhook": {exits: true, output: `must be converted to another version`, inMain: func(t *testing.T) {
+		require.Error(t, k8sClient.Create(t.Context(), &oldPool{ObjectMeta: named("a")}))
+	}},
+	"exit after a manager's error": {exits: true, output: `has ended: no leader`, inMain: func(*testing.T) {
+		keelson.ControlPlane().Run(func(context.Context) error { return errors.New("no leader") })
+		time.Sleep(time.Second)
+	}},
 }
 
 // TestOutcomes runs each scenario in a process of its own, and checks its exit code and output.

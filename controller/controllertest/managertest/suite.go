@@ -1,6 +1,7 @@
 package managertest
 
 import (
+	"context"
 	"errors"
 	"flag"
 	"fmt"
@@ -91,7 +92,8 @@ func (s *Suite) Run(t *testing.T, f func(t *testing.T)) {
 //
 //	func TestMain(m *testing.M) { keelson.Main(m, testMain) }
 //
-// All tests of the package then share one bubble, so none can call synctest.Test, and go test -timeout counts virtual time.
+// All tests of the package then share one bubble, so none can call synctest.Test, and go test -timeout counts virtual time. A failure of a
+// cluster, or of a function passed to [ControlPlane.Run], ends the process at once.
 func (s *Suite) Main(m *testing.M, testMain func(*testing.M)) {
 	err := s.run(func(r *suiteRun) {
 		testMain(m)
@@ -180,6 +182,13 @@ func (s *Suite) Attach(testEnv any) (err error) {
 		}
 	}()
 	cp := start(env.t, s.config(), world{nodes: 1})
+	if broken := cp.broken.Context(); r.t == nil { // os.Exit in TestMain would skip the cleanups that report a breakdown
+		context.AfterFunc(broken, func() {
+			if err := context.Cause(broken); !errors.Is(err, context.Canceled) {
+				env.t.Errorf("managertest: %v", err)
+			}
+		})
+	}
 	if !s.NoWriteDelay {
 		pacer := &latency.Pacer{Delay: latency.Write, Sleep: s.sleeper(r)}
 		for _, cfg := range []*rest.Config{cp.REST, cp.Test} {

@@ -26,10 +26,17 @@ type fatalError struct{ error }
 func (t *suiteT) Helper()                  {}
 func (t *suiteT) Name() string             { return "suite" }
 func (t *suiteT) Context() context.Context { return context.Background() }
-func (t *suiteT) Fail()                    { t.run.failed.Store(true) }
 func (t *suiteT) Failed() bool             { return t.run.failed.Load() }
 func (t *suiteT) Fatal(args ...any)        { t.Fatalf("%s", fmt.Sprint(args...)) }
 func (t *suiteT) Log(args ...any)          { t.Logf("%s", fmt.Sprint(args...)) }
+
+// Fail ends the process in Suite.Main, because most TestMain functions end with os.Exit, after which nothing can change the exit code.
+func (t *suiteT) Fail() {
+	if t.run.t == nil {
+		os.Exit(1)
+	}
+	t.run.failed.Store(true)
+}
 
 func (t *suiteT) Logf(format string, args ...any) {
 	if t.run.t != nil {
