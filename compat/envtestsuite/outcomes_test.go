@@ -89,6 +89,12 @@ var scenarios = map[string]scenario{
 		require.NoError(t, err)
 		require.NoError(t, cat.Run())
 	}},
+	"short processes": {passes: true, output: "PASS", inRun: func(t *testing.T) {
+		for range 26 { // together they outlast a stall
+			require.NoError(t, exec.Command("sleep", "0.5").Run())
+			time.Sleep(time.Second)
+		}
+	}},
 	"no conversion webhook": {output: `must be converted to another version.*WebhookMux`, inRun: func(t *testing.T) {
 		c := attach(t, &keelson, &envtest.Environment{Scheme: scheme, CRDDirectoryPaths: []string{"testdata/crds"}})
 		require.Error(t, c.Create(t.Context(), &oldPool{ObjectMeta: named("a")}))

@@ -47,21 +47,23 @@ func stacks() string {
 }
 
 // inspect returns what keeps a bubble's clock from advancing in a dump of all goroutines, or nil if one of the bubble's runs or none is in
-// the way. The state differs between two dumps if a goroutine has started, ended or changed what it waits for.
+// the way. The state differs between two dumps if a goroutine has started, ended or changed what it waits for. The stack of
+// one that is in the way counts too: its arguments tell one process or connection from the next.
 func inspect(name, dump string) (stall *Stall, state string) {
-	var headers []string
+	var states []string
 	for stack := range strings.SplitSeq(dump, "\n\n") {
-		header, _, _ := strings.Cut(stack, "\n")
+		header, frames, _ := strings.Cut(stack, "\n")
 		if nameSyntax.FindString(header) != name {
 			continue
 		}
 		if strings.Contains(header, "[runn") {
 			return nil, ""
 		}
-		headers = append(headers, minutes.ReplaceAllString(header, ""))
+		states = append(states, minutes.ReplaceAllString(header, ""))
 		if strings.Contains(header, "(durable)") {
 			continue
 		}
+		states = append(states, frames)
 		switch cause := causeOf(header, stack); {
 		case stall == nil || cause > stall.Cause:
 			stall = &Stall{Cause: cause, Stacks: []string{stack}}
@@ -69,8 +71,8 @@ func inspect(name, dump string) (stall *Stall, state string) {
 			stall.Stacks = append(stall.Stacks, stack)
 		}
 	}
-	slices.Sort(headers)
-	return stall, strings.Join(headers, "\n")
+	slices.Sort(states)
+	return stall, strings.Join(states, "\n")
 }
 
 func causeOf(header, stack string) Cause {
