@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/stretchr/testify/require"
+	autoscalingv1 "k8s.io/api/autoscaling/v1"
 	corev1 "k8s.io/api/core/v1"
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	ctrl "sigs.k8s.io/controller-runtime"
@@ -97,6 +98,35 @@ func TestEventsOfOneInstant(t *testing.T) {
 		var events corev1.EventList
 		require.NoError(t, c.List(t.Context(), &events, client.InNamespace("default")))
 		require.Len(t, events.Items, 6)
+	})
+}
+
+// kube-apiserver cannot apply a mutating policy to a built-in kind in another version than the request's.
+func TestPolicyForAnotherVersion(t *testing.T) {
+	var suite managertest.Suite
+	suite.Run(t, func(t *testing.T) {
+		c := attach(t, &suite, &envtest.Environment{})
+		suite.ControlPlane().Apply(`
+apiVersion: admissionregistration.k8s.io/v1
+kind: MutatingAdmissionPolicy
+metadata: {name: a}
+spec:
+  reinvocationPolicy: Never
+  matchConstraints:
+    resourceRules: [{apiGroups: [autoscaling], apiVersions: [v2], operations: [CREATE], resources: [horizontalpodautoscalers]}]
+  mutations: [{patchType: JSONPatch, jsonPatch: {expression: '[JSONPatch{op: "replace", path: "/spec/maxReplicas", value: 2}]'}}]
+---
+apiVersion: admissionregistration.k8s.io/v1
+kind: MutatingAdmissionPolicyBinding
+metadata: {name: a}
+spec: {policyName: a}
+`)
+		time.Sleep(2 * time.Second)
+
+		scaler := &autoscalingv1.HorizontalPodAutoscaler{ObjectMeta: named("a"), Spec: autoscalingv1.HorizontalPodAutoscalerSpec{
+			MaxReplicas: 3, ScaleTargetRef: autoscalingv1.CrossVersionObjectReference{APIVersion: "apps/v1", Kind: "Deployment", Name: "a"},
+		}}
+		require.ErrorContains(t, c.Create(t.Context(), scaler), "unknown conversion")
 	})
 }
 

@@ -25,6 +25,7 @@ import (
 	"github.com/keelson-dev/keelson/apiserver/client"
 	"github.com/keelson-dev/keelson/controller/controllertest/internal/bubble"
 	"github.com/keelson-dev/keelson/controller/controllertest/internal/latency"
+	"github.com/keelson-dev/keelson/internal/kubernetes/policyquirk"
 )
 
 // Suite runs an existing envtest suite in the test's process and in virtual time, with its specs unchanged:
@@ -218,13 +219,16 @@ func (s *Suite) config() Config {
 	}
 	cfg.Cluster.APIServer = func(c *apiserver.Config) {
 		c.EmptyValuesDiffer = true
-		if cfg.SimulatePods {
-			return
-		}
-		// A cluster omits these plugins with the controllers that undo their changes, but kube-apiserver does not.
-		plugins := c.AdmissionFrom
-		c.AdmissionFrom = func(self client.Client) []admission.Plugin {
-			return append([]admission.Plugin{builtin.TaintNewNodes(), builtin.ProtectVolumes()}, plugins(self)...)
+		library := c.AdmissionFrom
+		c.AdmissionFrom = func(self client.Client) (plugins []admission.Plugin) {
+			// A cluster omits these plugins with the controllers that undo their changes, but kube-apiserver does not.
+			if !cfg.SimulatePods {
+				plugins = append(plugins, builtin.TaintNewNodes(), builtin.ProtectVolumes())
+			}
+			for _, p := range library(self) {
+				plugins = append(plugins, policyquirk.Enable(p))
+			}
+			return plugins
 		}
 	}
 	return cfg
