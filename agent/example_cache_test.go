@@ -34,7 +34,11 @@ func ExampleTask_Cache() {
 	servers := kind.Must(kind.Define[struct{}, struct{}]("example.com/v1", "Server")).ClusterScoped()
 	loaded := make(chan string, 2)
 	serve := func(ctx context.Context, path string) error {
-		loaded <- string(orFatal(os.ReadFile(path)))
+		content, err := os.ReadFile(path)
+		if err != nil {
+			return err
+		}
+		loaded <- string(content)
 		<-ctx.Done()
 		return nil
 	}
