@@ -20,8 +20,8 @@
 //
 // # Lifetime
 //
-// Both binaries stop when the test that has started them exits, even if it is killed. On Linux, any parent process but a shell counts as
-// a test, so a script can leave them running. Elsewhere only envtest counts, which is recognized by its temporary directories.
+// Both binaries stop when the test that has started them exits, even if it is killed. A test is envtest, which is recognized by its
+// temporary directories, or on Linux any Go test binary. Other launchers must stop the binaries themselves.
 //
 // # Errors
 //

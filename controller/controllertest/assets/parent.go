@@ -3,7 +3,6 @@ package main
 import (
 	"fmt"
 	"os"
-	"path/filepath"
 	"slices"
 	"strings"
 	"time"
@@ -14,7 +13,7 @@ const (
 	parentPollTime   = 200 * time.Millisecond
 )
 
-// startedByTest reports whether the process should stop with its parent. A shell may exit and leave a server running on purpose.
+// startedByTest reports whether the process should stop with its parent. Any other launcher may leave it running on purpose.
 func (p platform) startedByTest(parent int, args []string) bool {
 	if slices.ContainsFunc(args, func(arg string) bool { return strings.Contains(arg, envtestDirPrefix) }) {
 		return true
@@ -23,8 +22,7 @@ func (p platform) startedByTest(parent int, args []string) bool {
 		return false
 	}
 	executable, err := os.Readlink(fmt.Sprintf("/proc/%d/exe", parent))
-	name := filepath.Base(executable)
-	return err == nil && !strings.HasSuffix(name, "sh") && name != "busybox"
+	return err == nil && strings.HasSuffix(executable, ".test")
 }
 
 // awaitExit returns when the parent process has exited. Linux's parent-death signal does not serve: it is sent when the thread exits
