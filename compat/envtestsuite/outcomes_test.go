@@ -7,6 +7,7 @@ import (
 	"net/http/httptest"
 	"os"
 	"os/exec"
+	"path/filepath"
 	"sync"
 	"testing"
 	"time"
@@ -98,6 +99,14 @@ var scenarios = map[string]scenario{
 	"no conversion webhook": {output: `must be converted to another version.*WebhookMux`, inRun: func(t *testing.T) {
 		c := attach(t, &keelson, &envtest.Environment{Scheme: scheme, CRDDirectoryPaths: []string{"testdata/crds"}})
 		require.Error(t, c.Create(t.Context(), &oldPool{ObjectMeta: named("a")}))
+	}},
+	"unused role": {output: `RBAC has limited nothing`, inRun: func(t *testing.T) {
+		role := filepath.Join(t.TempDir(), "role.yaml")
+		const text = `{apiVersion: rbac.authorization.k8s.io/v1, kind: ClusterRole, metadata: {name: manager},
+rules: [{apiGroups: [""], resources: [secrets], verbs: [get]}]}`
+		require.NoError(t, os.WriteFile(role, []byte(text), 0o600))
+		keelson.RBAC = []string{role}
+		attach(t, &keelson, &envtest.Environment{})
 	}},
 	"socket without waiting": {passes: true, output: "PASS", inRun: func(t *testing.T) {
 		c := attach(t, &keelson, &envtest.Environment{})

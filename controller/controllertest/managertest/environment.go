@@ -33,6 +33,8 @@ type environment struct {
 	webhooks *webhooks
 	inMemory atomic.Bool // Suite.Webhooks has been called
 	unserved sync.Once   // reports a conversion without a webhook
+
+	handedOut atomic.Bool // Suite.ControlPlane has returned cp
 }
 
 func newEnvironment(testEnv any, run *suiteRun, realTime bool) (*environment, error) {

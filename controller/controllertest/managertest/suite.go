@@ -49,7 +49,7 @@ type Suite struct {
 	Crashing, NeverReady func(*corev1.Pod) bool
 
 	// RBAC lists the files and directories with the operator's roles, as in [Config]. They limit ControlPlane().REST, so build the manager
-	// from that. The configuration that testEnv.Start returns remains an administrator's.
+	// from that, or the suite fails. The configuration that testEnv.Start returns remains an administrator's.
 	RBAC []string
 
 	// RealTime runs the suite on the real clock, for suites that need sockets or processes.
@@ -197,6 +197,11 @@ func (s *Suite) Attach(testEnv any) (err error) {
 		}
 	}
 	env.connect(cp)
+	env.t.Cleanup(func() {
+		if len(s.RBAC) > 0 && !env.handedOut.Load() {
+			env.t.Errorf("managertest: Suite.RBAC has limited nothing: build the operator's manager or client from Suite.ControlPlane().REST")
+		}
+	})
 
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -264,6 +269,7 @@ func (p paced) RoundTrip(r *http.Request) (*http.Response, error) {
 // manager to RBAC or Faults, build it from REST.
 func (s *Suite) ControlPlane() *ControlPlane {
 	if env := s.latest(); env != nil {
+		env.handedOut.Store(true)
 		return env.cp
 	}
 	return nil
