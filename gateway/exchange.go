@@ -23,6 +23,7 @@ type exchange struct {
 	response http.ResponseWriter
 	request  *http.Request
 	target   Target
+	search   *search       // nil unless the target is a set
 	http2    bool          // to the unit
 	body     *trackedBody  // nil before the first attempt, and for a request without a body
 	unit     kind.Instance // of the latest attempt, or else Target.Unit
@@ -36,6 +37,7 @@ type exchange struct {
 
 	meter   meter
 	denied  bool    // the route has returned an Error
+	err     error   // why no unit responds, if none does
 	outcome outcome // of the latest attempt, unless the gateway responds itself
 
 	waitTimeout time.Duration

@@ -113,6 +113,15 @@ type Target struct {
 	// still woken, but the request waits for it only for a fraction of a second, and is not delivered later. Starting should send the
 	// status 503. The metrics do not count its responses. Nil waits for up to Config.WaitTimeout.
 	Starting http.Handler
+
+	// Uncounted keeps the request out of the verdict on a rollout, the problems RequestsFailing and GatewayFailing, and the search for sick
+	// units. Set it for health checks, whose successes would hide failures, for long polls that clients abandon, and for responses that
+	// take over a minute to begin. The metrics still count the request.
+	Uncounted bool
+
+	// NoAvoidance keeps the request's result from making the gateway avoid a unit of the Set. If all requests for a set have it, none of
+	// its units is avoided for being sick. The request still counts for the set and its rollout.
+	NoAvoidance bool
 }
 
 func (t *Target) sameDestination(other *Target) bool {
@@ -250,8 +259,8 @@ func (g *Gateway) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	e := &exchange{response: w, request: r, meter: newMeter(g.metrics)}
 	defer e.stopReading()
 	defer g.finish(e)
-	if err := g.serve(e); err != nil {
-		g.reject(e, err)
+	if e.err = g.serve(e); e.err != nil {
+		g.reject(e, e.err)
 	}
 }
 
@@ -296,6 +305,9 @@ func (g *Gateway) serve(e *exchange) error {
 	}
 	e.unit = e.target.Unit
 	e.meter.assign(&e.target, e.unit != nil)
+	if e.search, err = g.beginSearch(&e.target); err != nil { // before the tenant's limit, whose refusal counts for the set
+		return err
+	}
 	tenant := e.target.tenant()
 	if err := g.requests.tenants.take(tenant); err != nil {
 		return err
@@ -303,8 +315,8 @@ func (g *Gateway) serve(e *exchange) error {
 	defer g.requests.tenants.release(tenant)
 	e.http2 = e.target.HTTP2 && e.target.upgradeOf(e.request.Header) == ""
 	e.waitTimeout, e.deadline = g.cfg.WaitTimeout, time.Now().Add(g.cfg.WaitTimeout)
-	if e.target.Set != "" {
-		return g.serveSet(e)
+	if e.search != nil {
+		return e.search.serve(e)
 	}
 	return g.serveUnit(e)
 }
@@ -334,6 +346,8 @@ func (g *Gateway) check(t *Target) error {
 		problem = "its Unit is not in its Namespace"
 	case t.Concurrency < 0 || (t.Concurrency > 0 && t.Set == ""):
 		problem = fmt.Sprintf("its Concurrency is %d, want 0, or a positive number with a Set", t.Concurrency)
+	case t.NoAvoidance && t.Set == "":
+		problem = "its NoAvoidance needs a Set"
 	case slices.ContainsFunc(t.Upgrades, isInvalidUpgrade):
 		problem = fmt.Sprintf("its Upgrades are %q, want one protocol in each, such as tcp or SPDY/3.1, and not h2c", t.Upgrades)
 	case t.IdleTimeout != 0 && t.IdleTimeout < time.Millisecond:

@@ -51,6 +51,10 @@ type sample struct {
 	late       bool // its response was slow, or is overdue
 	settled    bool // it has its result
 
+	// Where its results go. Both are discarded if the request is no reason to avoid a unit.
+	outliers *outliers
+	health   *health
+
 	counting
 }
 

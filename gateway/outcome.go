@@ -26,6 +26,14 @@ func (o outcome) failed() bool { return o.code >= http.StatusInternalServerError
 
 func (o outcome) abandoned() bool { return o.source == fromGateway && o.code == statusAbandoned }
 
+// complete reports whether a unit has responded, and has not broken off.
+func (o outcome) complete() bool { return o.source == fromUnit && !o.broken }
+
+// limited reports whether the request was refused at a limit of its tenant, its unit or its machine.
+func (o outcome) limited() bool {
+	return o.source == fromGateway && o.code == http.StatusTooManyRequests
+}
+
 // rejected reports whether the request has failed by its own fault.
 func (o outcome) rejected() bool { return o.source == fromGateway && !o.failed() && !o.abandoned() }
 
@@ -72,7 +80,21 @@ func (g *Gateway) finish(e *exchange) {
 		g.logFailure(e, e.outcome.code, body.err)
 	}
 	e.meter.end(e.outcome)
-	if e.target.Set != "" {
-		g.reporter.schedule()
+
+	countedForSet := e.search != nil && e.search.end(e.outcome)
+	if !e.target.Uncounted {
+		g.reporter.count(g.isOwnFailure(e, countedForSet))
+	}
+}
+
+// isOwnFailure reports whether a request counts against the gateway. If no unit of a set is to be had, that counts only for the set.
+func (g *Gateway) isOwnFailure(e *exchange, countedForSet bool) bool {
+	switch o := e.outcome; {
+	case o.source == fromUnit:
+		return false
+	case o.limited(), errors.Is(e.err, g.waiting.total.full), errors.Is(e.err, errMisconfigured):
+		return true
+	default:
+		return o.failed() && !countedForSet
 	}
 }

@@ -284,7 +284,7 @@ func (o *outliers) noteServed(h *health, s *sample) {
 	if !s.trial {
 		o.tally.good++
 	}
-	if s.onCredit { // a pass would begin a series of trials, whose failures no credit limits
+	if s.risked { // as a pass, it would begin a series of trials, which template.allows does not limit
 		return
 	}
 	countsAsPass := h.suspect() && s.number > h.badAt && (!s.trial || h.trial == s)

@@ -1,6 +1,7 @@
 package gateway
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -17,10 +18,12 @@ import (
 )
 
 const (
-	// credentialsInterval is the time between two checks of a server's credentials.
-	credentialsInterval = 5 * time.Second
+	// accessInterval is the time between two checks of a server's access to the control plane.
+	accessInterval = 5 * time.Second
 
-	credentialsComponent = "the gateway's credentials"
+	// /readyz fails while one of these does.
+	accessComponent  = "the gateway's access"
+	contactComponent = "the gateway's contact with the control plane"
 )
 
 func (s *Server) monitoring() http.Handler {
@@ -29,7 +32,7 @@ func (s *Server) monitoring() http.Handler {
 	routes.HandleFunc("GET /healthz", func(w http.ResponseWriter, _ *http.Request) { fmt.Fprintln(w, "ok") })
 	routes.HandleFunc("GET /readyz", func(w http.ResponseWriter, _ *http.Request) {
 		s.probed.Store(true)
-		switch rejection := s.failures.Of(credentialsComponent); {
+		switch rejection := cmp.Or(s.failures.Of(accessComponent), s.failures.Of(contactComponent)); {
 		case rungroup.IsClosed(s.stopping):
 			http.Error(w, "the gateway is stopping", http.StatusServiceUnavailable)
 		case rejection != nil:
@@ -64,7 +67,8 @@ func (s *Server) becomeReady(ctx context.Context) {
 
 // Ready waits until Run has opened the listeners, reached the control plane and can read the kinds of Reads. It fails if the server stops
 // first. A server then stays ready until it stops, since it keeps serving while the control plane is unavailable. Only /readyz also fails
-// while the control plane rejects the client's credentials.
+// while the control plane rejects the client's credentials, has withdrawn its permission to get units, or has not responded through any
+// member for longer than Config.WaitTimeout.
 func (s *Server) Ready(ctx context.Context) error {
 	select {
 	case <-s.ready:
@@ -78,26 +82,45 @@ func (s *Server) Ready(ctx context.Context) error {
 	return nil
 }
 
-// monitorCredentials records whether the control plane rejects the client. It makes its own requests, since a gateway that is not ready
-// gets none from its load balancer.
-func (s *Server) monitorCredentials(ctx context.Context) {
+// monitorAccess records whether the control plane responds to the client, and accepts it. It makes its own requests, since a gateway that
+// is not ready gets none from its load balancer, and since no client must be able to take a gateway out of service.
+func (s *Server) monitorAccess(ctx context.Context) {
+	var permitted bool        // ever; a gateway may have its permissions in only some namespaces
+	var silentSince time.Time // zero while a member responds
 	for {
-		switch err := s.checkCredentials(ctx); {
+		began, err := time.Now(), s.checkAccess(ctx)
+		if ctx.Err() != nil {
+			return
+		}
+
+		switch {
 		case apierrors.IsUnauthorized(err):
-			s.failures.Report(credentialsComponent, fmt.Errorf("the control plane rejects the gateway's credentials, which may have "+
+			s.failures.Report(accessComponent, fmt.Errorf("the control plane rejects the gateway's credentials, which may have "+
 				"expired or been revoked: restart it with a new token, or replace its kubeconfig: %w", err))
+		case apierrors.IsForbidden(err) && permitted:
+			s.failures.Report(accessComponent, fmt.Errorf("the gateway has lost a permission: restore its role and its binding, "+
+				"or restart it if it no longer needs that: %w", err))
 		case err == nil || apierrors.IsNotFound(err) || apierrors.IsForbidden(err):
-			s.failures.Report(credentialsComponent, nil)
+			permitted = !apierrors.IsForbidden(err)
+			s.failures.Report(accessComponent, nil)
 		default: // an outage changes nothing
 		}
-		if !rungroup.Sleep(ctx, credentialsInterval) {
+
+		// Any status is a response, also that of a member without a quorum, which still serves gateways.
+		if err == nil || errors.As(err, new(*apierrors.StatusError)) {
+			silentSince = time.Time{}
+			s.failures.Report(contactComponent, nil)
+		} else if silentSince = cmp.Or(silentSince, began); time.Since(silentSince) > s.gateway.cfg.WaitTimeout {
+			s.failures.Report(contactComponent, fmt.Errorf("no member has responded for over %s: %w", s.gateway.cfg.WaitTimeout, err))
+		}
+		if !rungroup.Sleep(ctx, accessInterval) {
 			return
 		}
 	}
 }
 
-// checkCredentials makes a request that needs no quorum, and whose cost does not depend on the number of units.
-func (s *Server) checkCredentials(ctx context.Context) error {
+// checkAccess makes a request that needs no quorum, and whose cost does not depend on the number of units.
+func (s *Server) checkAccess(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, contactTimeout)
 	defer cancel()
 	var namespace string

@@ -29,6 +29,8 @@ type reporter struct {
 	source   string // see evidence.Report
 	sequence atomic.Uint64
 
+	served, failed atomic.Int64 // see evidence.Report.Own
+
 	scheduled atomic.Bool // a report is due
 	rejected  atomic.Bool // the latest report was rejected, so comparing templates is pointless
 
@@ -37,7 +39,17 @@ type reporter struct {
 	resumeAt time.Time // see rejectedReportPause
 }
 
-// schedule schedules a report. It is called before and after each request to a set.
+// count counts a request that has ended for the gateway itself.
+func (r *reporter) count(failed bool) {
+	if failed {
+		r.failed.Add(1)
+	} else {
+		r.served.Add(1)
+	}
+	r.schedule()
+}
+
+// schedule schedules a report, unless one is due.
 func (r *reporter) schedule() {
 	if r.scheduled.Load() {
 		return
@@ -64,6 +76,14 @@ func (r *reporter) schedule() {
 func (r *reporter) collect() (reports []*evidence.Report) {
 	const maxBytes = gatewayapi.MaxReportBytes - 1<<10
 	size := maxBytes
+	begin := func(own evidence.Counts) {
+		reports = append(reports, &evidence.Report{Source: r.source, Sequence: r.sequence.Add(1), Kind: r.views.units.String(), Own: own})
+	}
+	if own := (evidence.Counts{Served: r.served.Swap(0), Failed: r.failed.Swap(0)}); own.Total() > 0 {
+		size = 0
+		begin(own)
+	}
+
 	r.views.bySet.Range(func(_, found any) bool {
 		set, more := found.(*view).collect(time.Now())
 		if more {
@@ -75,7 +95,7 @@ func (r *reporter) collect() (reports []*evidence.Report) {
 		encoded, _ := json.Marshal(set) // never fails
 		if size += len(encoded) + 1; size > maxBytes {
 			size = len(encoded)
-			reports = append(reports, &evidence.Report{Source: r.source, Sequence: r.sequence.Add(1), Kind: r.views.units.String()})
+			begin(evidence.Counts{})
 		}
 		last := reports[len(reports)-1]
 		last.Sets = append(last.Sets, set)

@@ -1,9 +1,9 @@
 package gateway
 
 import (
+	"cmp"
 	"context"
 	"errors"
-	"net/http"
 	"slices"
 	"time"
 
@@ -13,15 +13,11 @@ import (
 )
 
 const (
-	// A drawn request has hung after minHung without a response, if that is also slow for its set. Any other counts when it ends.
-	minHung = 10 * time.Second
+	// A client that leaves within minPatience has changed its mind, which is no failure.
+	minPatience = 250 * time.Millisecond
 
-	// A response that has lasted for streamTime is a stream, and counts as served. It may never end.
-	streamTime = 3 * time.Second
-
-	// A client that gives up counts against a unit after patienceFactor times the usual time, within these bounds.
-	minPatience, maxPatience = 250 * time.Millisecond, 900 * time.Millisecond
-	patienceFactor           = 10
+	// openAfter is how long a request must have lasted to be reported as open. That makes a rollout wait, which short ones should not.
+	openAfter = 2 * time.Second
 
 	// confirmPause is the minimum time between two dials of confirm.
 	confirmPause = time.Second
@@ -31,37 +27,37 @@ const (
 )
 
 // results counts the outcomes of a set's requests, for the reports. It does no I/O.
+//
+// A request is counted once for its set, when it ends, by what its client got. If it was drawn, its first attempt is also counted for the
+// comparison of the templates, so that a sibling that serves a repetition hides nothing.
 type results struct {
-	open      []*sample  // the samples that have not been counted yet
-	unblamed  unreported // the failures that are not attributed to a template
-	longPolls longPolls
+	open     map[*sample]struct{} // the attempts that have not ended
+	unblamed unreported           // the requests that show nothing about a template
+	due      bool                 // a request has been counted since the last report
 }
 
 // counting is the part of a sample that concerns results.
 type counting struct {
-	search                *search
-	replica               *replica
-	against               *template // see templates.draw; nil if it was not drawn
-	onCredit, fromSavings bool      // see credit
+	search  *search
+	replica *replica
+	against *template // see templates.draw; nil if it was not drawn
+	risked  bool      // see template.allows
 
-	position      int  // in results.open, from 1; 0 once it is counted
 	answeredBadly bool // with a status from 500
-	hung          bool // it has been counted among the drawn requests
 }
 
 // unreported has the rows of the next report. There is one for all requests, and one for each template that others were drawn against.
 type unreported []row
 
 type row struct {
-	against string
-	oldest  time.Time
-	evidence.Counts
+	evidence.Row
+	oldest time.Time // see Age
 }
 
 func (u *unreported) row(against string, began time.Time) *row {
-	at := slices.IndexFunc(*u, func(r row) bool { return r.against == against })
+	at := slices.IndexFunc(*u, func(r row) bool { return r.Against == against })
 	if at < 0 {
-		at, *u = len(*u), append(*u, row{against: against, oldest: began})
+		at, *u = len(*u), append(*u, row{Row: evidence.Row{Against: against}, oldest: began})
 	}
 	r := &(*u)[at]
 	if began.Before(r.oldest) {
@@ -73,52 +69,32 @@ func (u *unreported) row(against string, began time.Time) *row {
 // take appends the rows to those of a report.
 func (u *unreported) take(rows []evidence.Row, hash string, now time.Time) []evidence.Row {
 	for _, r := range *u {
-		age := max(0, now.Sub(r.oldest)) // a request can begin and end while collect waits for the lock
-		rows = append(rows, evidence.Row{Template: hash, Against: r.against, Age: age, Counts: r.Counts})
+		r.Template, r.Age = hash, max(0, now.Sub(r.oldest)) // a request can begin and end while collect waits for the lock
+		if r.Bad() > 0 {
+			r.ByClient = map[int]int64{0: r.Bad()}
+		}
+		rows = append(rows, r.Row)
 	}
 	*u = nil
 	return rows
 }
 
-func (rs *results) begin(s *sample) {
-	rs.open = append(rs.open, s)
-	s.position = len(rs.open)
-}
-
-// close reports whether the sample had yet to be counted.
-func (rs *results) close(s *sample) bool {
-	if s.position == 0 {
-		return false
-	}
-	last := rs.open[len(rs.open)-1]
-	rs.open[s.position-1], last.position = last, s.position
-	rs.open[len(rs.open)-1] = nil
-	rs.open, s.position = rs.open[:len(rs.open)-1], 0
-	return true
-}
-
-// countLocked counts a finished attempt. A request is not evidence if it has not reached the unit, if it is invalid, or if its client
-// disconnected early.
-func (v *view) countLocked(a *attempt, now time.Time) {
-	s, o := a.inSet.sample, a.outcome
-	if !v.results.close(s) {
-		return
-	}
-	switch {
-	case !a.reachedUnit(), o.rejected(), o.abandoned() && !v.waitedLongLocked(s, now):
-		s.refund()
-	case o.source == fromUnit && !o.broken && o.failed():
-		v.noteLocked(s, &s.replica.template.unreported, evidence.Failed)
-	case !o.failed() && !o.abandoned():
-		v.noteServedLocked(s, now)
-	case s.replica.stopsAsPlanned():
+// resultOf returns the result of a request or an attempt. r is the unit that it has reached, or nil. It tells nothing about that unit if
+// it was invalid, if its client left at once, or if a planned stop has cut it short. None of these is a failure.
+func resultOf(o outcome, r *replica, waited time.Duration) (result evidence.Result, tells bool) {
+	switch cut := o.failed() && !o.complete(); {
+	case o.limited():
+		return evidence.Failed, false
+	case o.source == "", o.rejected(), o.abandoned() && waited < minPatience: // Target.Starting has no source
+		return evidence.Served, false
+	case r != nil && cut && r.stopsAsPlanned():
+		return evidence.Served, false
+	case o.abandoned():
+		return evidence.Hung, r != nil
 	case o.failed():
-		v.noteLocked(s, v.unansweredLocked(s.replica), evidence.Failed)
-	case v.results.longPolls.explain(now.Sub(s.sentAt), now):
-		v.noteDrawnLocked(s, v.unansweredLocked(s.replica), evidence.Hung)
-	default:
-		v.noteLocked(s, v.unansweredLocked(s.replica), evidence.Hung)
+		return evidence.Failed, r != nil
 	}
+	return evidence.Served, r != nil
 }
 
 // stopsAsPlanned relies on the view, since on its connections an agent announces a crash in the same way as a drain.
@@ -126,64 +102,58 @@ func (r *replica) stopsAsPlanned() bool {
 	return r.stage == draining || r.unit.GetDeletionTimestamp() != nil
 }
 
-func (v *view) waitedLongLocked(s *sample, now time.Time) bool {
-	patience := maxPatience
-	if o := &v.replicas.outliers; o.knowsTime {
-		patience = min(max(minPatience, patienceFactor*o.usualTime), maxPatience)
-	}
-	return !s.sentAt.IsZero() && now.Sub(s.sentAt) >= patience
-}
-
-func (s *sample) refund() {
-	if s.onCredit && !s.late {
-		s.replica.template.credit.refund(s.fromSavings)
-	}
-}
-
-func (v *view) noteServedLocked(s *sample, now time.Time) {
-	s.refund()
-	v.noteLocked(s, &s.replica.template.unreported, evidence.Served)
-	if !s.sentAt.IsZero() {
-		v.results.longPolls.note(s.answeredAt.Sub(s.sentAt), v.replicas.templates.mixed, now)
-	}
-}
-
-func (v *view) noteLocked(s *sample, rows *unreported, result evidence.Result) {
-	rows.row("", s.search.began).Count(result, s.search.client)
-	v.noteDrawnLocked(s, rows, result)
-	if t := s.replica.template; result == evidence.Served {
-		t.served++
-	} else {
-		t.failed++
-		v.replicas.templates.noteFailure(s)
-	}
-}
-
-func (v *view) noteDrawnLocked(s *sample, rows *unreported, result evidence.Result) {
-	if s.against != nil && s.against.hash != "" && !s.hung {
-		rows.row(s.against.hash, s.search.began).Count(result, s.search.client)
-	}
-}
-
-// unansweredLocked returns the rows for a request without a complete response. During a rollout, the request has to wait for confirm.
-func (v *view) unansweredLocked(r *replica) *unreported {
-	if v.replicas.templates.mixed {
-		return &r.unconfirmed
-	}
-	return &r.template.unreported
-}
-
-// countRejection counts a request that no unit has received. The problems of a set without a ready unit show in its status.
-func (s *search) countRejection(err error) {
-	response, ok := errors.AsType[*Error](err)
-	if !ok || (response.Code < http.StatusInternalServerError && response.Code != http.StatusTooManyRequests) {
-		return
-	}
+// end ends a search, and reports whether it has counted the request. It counts none for a set that may not exist, since clients can invent
+// names.
+func (s *search) end(o outcome) (counted bool) {
 	v := s.view
+	defer v.leave()
 	v.mu.Lock()
 	defer v.mu.Unlock()
-	if len(v.replicas.ready) > 0 {
-		v.results.unblamed.row("", s.began).Count(evidence.Failed, s.client)
+	if exists := s.exists || s.attempts > 0 || len(v.replicas.all) > 0; !exists || !s.counted {
+		return false
+	}
+
+	rows := &v.results.unblamed
+	result, tells := resultOf(o, s.reached, time.Since(s.began))
+	if tells {
+		rows = &v.replicas.templates.named(s.reached.template.hash).unreported // a report may have pruned it since the attempt
+	}
+	rows.row("", s.began).Count(result)
+	v.results.due = true
+	return true
+}
+
+// countAttemptLocked counts an attempt that has ended for its template.
+func (v *view) countAttemptLocked(a *attempt, now time.Time) {
+	s, r, search := a.inSet.sample, a.inSet.replica, a.inSet.search
+	delete(v.results.open, s)
+	search.reached = nil
+	if a.reachedUnit() || a.outcome.abandoned() { // a dial stalls if the unit's listen queue is full
+		search.reached = r
+	}
+
+	t := r.template
+	result, tells := resultOf(a.outcome, search.reached, now.Sub(a.inSet.began))
+	if s.risked && result == evidence.Served {
+		t.risked--
+	}
+	switch {
+	case !tells:
+		return
+	case result == evidence.Served:
+		t.served++
+	default:
+		t.failed++
+		v.replicas.templates.failing = t
+	}
+
+	switch {
+	case s.against == nil || s.against.hash == "":
+	case a.outcome.complete():
+		t.row(s.against.hash, search.began).Count(result)
+	default:
+		r.unconfirmed.row(s.against.hash, search.began).Count(result)
+		search.confirmLocked(r)
 	}
 }
 
@@ -195,7 +165,7 @@ func (s *search) confirmLocked(r *replica) {
 	}
 }
 
-// confirm counts the requests that a unit has left unanswered against its template, if its agent can be reached. A machine that goes
+// confirm counts the drawn attempts that a unit has left unanswered against its template, if its agent can be reached. A machine that goes
 // silent fails many requests at once, which would stop a good rollout.
 func (s *search) confirm(r *replica) {
 	v := s.view
@@ -229,11 +199,9 @@ func agentResponded(dialErr error) bool {
 func (v *view) settleLocked(r *replica, rows unreported, reached bool) {
 	status := v.source.status(r.unit)
 	crashed := r.stage == failing || (status.Ended() && !status.AgentLost && status.Reason != unitstate.ReasonLost)
-	for _, each := range rows {
-		if crashed || (reached && !r.stopsAsPlanned()) {
-			r.template.row(each.against, each.oldest).Add(each.Counts)
-		} else if each.against == "" {
-			v.results.unblamed.row("", each.oldest).Add(each.Counts)
+	if crashed || (reached && !r.stopsAsPlanned()) {
+		for _, each := range rows {
+			r.template.row(each.Against, each.oldest).Add(each.Counts)
 		}
 	}
 }
@@ -242,7 +210,8 @@ func (v *view) settleLocked(r *replica, rows unreported, reached bool) {
 func (v *view) collect(now time.Time) (report evidence.SetReport, more bool) {
 	v.mu.Lock()
 	defer v.mu.Unlock()
-	v.sweepLocked(now)
+	v.noteOpenLocked(now)
+	v.results.due = false
 	report = evidence.SetReport{Namespace: v.set.Namespace, Name: v.set.Name, Rows: v.results.unblamed.take(nil, "", now)}
 	for _, t := range v.replicas.templates.all {
 		report.Rows = t.take(report.Rows, t.hash, now)
@@ -258,26 +227,21 @@ func (v *view) collect(now time.Time) (report evidence.SetReport, more bool) {
 	return report, len(v.results.open)+len(report.Avoided) > 0
 }
 
-// sweepLocked counts the requests that are not worth waiting for.
-func (v *view) sweepLocked(now time.Time) {
-	hungAfter := max(minHung, v.replicas.outliers.slowAfter())
-	for _, s := range slices.Backward(v.results.open) { // close moves the last one
-		waited := now.Sub(s.sentAt)
-		if t := s.replica.template; t.served == 0 && t.hash != "" {
-			t.row("", now) // see evidence.Row
+// noteOpenLocked adds the ages of the open requests to the next report. An upload has none, since its client sets the pace.
+func (v *view) noteOpenLocked(now time.Time) {
+	for s := range v.results.open {
+		t, age := s.replica.template, now.Sub(cmp.Or(s.answeredAt, s.sentAt, now))
+		if age < openAfter || s.answeredBadly {
+			continue
 		}
-		switch {
-		case !s.answeredAt.IsZero():
-			if now.Sub(s.answeredAt) >= streamTime && !s.answeredBadly {
-				v.results.close(s)
-				v.noteServedLocked(s, now)
-			}
-		case s.sentAt.IsZero(), s.hung, waited < hungAfter, v.results.longPolls.explain(waited, now):
-		default:
-			v.noteDrawnLocked(s, v.unansweredLocked(s.replica), evidence.Hung)
-			s.hung = true
-			v.replicas.templates.noteFailure(s)
-			s.search.confirmLocked(s.replica)
+		r := t.row("", now)
+		if !s.answeredAt.IsZero() {
+			r.Streaming = max(r.Streaming, age)
+			continue
+		}
+		r.Unanswered = max(r.Unanswered, age)
+		if t.served == 0 { // it may hang, and the client may never give up
+			v.replicas.templates.failing = t
 		}
 	}
 }

@@ -149,7 +149,7 @@ func (s *Server) Run(ctx context.Context) error {
 	var tasks sync.WaitGroup
 	defer tasks.Wait()
 	tasks.Go(func() { s.becomeReady(background.Context()) })
-	tasks.Go(func() { s.monitorCredentials(background.Context()) })
+	tasks.Go(func() { s.monitorAccess(background.Context()) })
 	if s.certificate != nil {
 		tasks.Go(func() { s.certificate.run(background.Context()) })
 	}
@@ -266,6 +266,7 @@ func (s *Server) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		r = r.WithContext(context.WithValue(r.Context(), subdomainKey{}, subdomain))
 	}
 	if !rungroup.IsClosed(s.synced) && !s.awaitCaches() {
+		s.gateway.reporter.count(true)
 		errNoAPI.send(w, r, s.cfg.ErrorHandler) // the route would wait for the API
 		return
 	}

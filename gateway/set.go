@@ -12,7 +12,6 @@ import (
 	"k8s.io/apimachinery/pkg/util/validation"
 
 	"github.com/keelson-dev/keelson/apiserver/kind"
-	"github.com/keelson-dev/keelson/internal/unit/evidence"
 )
 
 // maxAttempts is how many units a request tries without a pause.
@@ -24,8 +23,7 @@ type search struct {
 	gateway  *Gateway
 	view     *view
 	tenant   string
-	client   evidence.Client
-	received bool // a unit has received the request
+	reached  *replica // by the latest attempt; may be nil
 	began    time.Time
 	attempts int
 	slow     bool // the request has abandoned a slow dial
@@ -33,6 +31,9 @@ type search struct {
 	listings int  // the view's failedListings when it began
 	waiting  bool // it counts against the limits on waiting requests
 	exists   bool // the view has shown that the set exists
+
+	counted bool // see Target.Uncounted
+	avoids  bool // the request can be a reason to avoid a unit
 }
 
 // choice is a unit to try, for which the request is already counted, or else the reason why there is none.
@@ -45,31 +46,31 @@ type choice struct {
 	changed <-chan struct{}
 }
 
-func (g *Gateway) serveSet(e *exchange) error {
-	t := &e.target
+// beginSearch returns nil unless the target is a set. The caller then calls end.
+func (g *Gateway) beginSearch(t *Target) (*search, error) {
+	if t.Set == "" {
+		return nil, nil
+	}
 	if len(validation.IsValidLabelValue(t.Set)) > 0 { // it may come from the client
-		return errNoSet
+		return nil, errNoSet
 	}
 	set := types.NamespacedName{Namespace: t.Namespace, Name: t.Set}
 	s := &search{gateway: g, tenant: t.tenant(), began: time.Now(), view: g.views.enter(set)}
-	defer s.view.leave()
-	defer s.stopWaiting()
+	s.counted, s.avoids = !t.Uncounted, !t.Uncounted && !t.NoAvoidance
 	s.demand = demand{
 		port: t.Port, concurrency: min(cmp.Or(t.Concurrency, g.cfg.MaxRequestsPerUnit), g.cfg.MaxRequestsPerUnit), fills: t.Concurrency > 0,
 		wakeTime: g.cfg.WaitTimeout / 3,                                // which leaves a request the time to wake two more
 		holdTime: max(g.cfg.WaitTimeout/3, g.cfg.WaitTimeout-slowDial), // and the time for a dial
 	}
-	s.client = evidence.ClientAt(e.request.RemoteAddr)
 	g.reporter.schedule() // also for a request that never ends
-	s.review()
-	err := s.serve(e)
-	if !s.received && !errors.Is(err, errStarting) && e.request.Context().Err() == nil {
-		s.countRejection(err)
-	}
-	return err
+	return s, nil
 }
 
 func (s *search) serve(e *exchange) error {
+	defer s.stopWaiting()
+	if s.avoids {
+		s.review()
+	}
 	for {
 		c := s.choose(time.Now())
 		e.meter.assign(&e.target, s.exists)
@@ -84,7 +85,6 @@ func (s *search) serve(e *exchange) error {
 			continue
 		}
 		a := s.try(e, c)
-		s.received = s.received || a.delivered()
 		if a.grantRepeat() {
 			s.previous = c.replica
 			continue
@@ -131,13 +131,13 @@ func (s *search) choose(now time.Time) choice {
 	}
 	templates := &v.replicas.templates
 	templates.group(&v.replicas)
-	compares := templates.mixed && !g.reporter.rejected.Load()
+	compares := templates.mixed && s.counted && !g.reporter.rejected.Load()
 	if compares {
 		if sleeper := templates.toWake(&v.replicas, &s.demand, now); sleeper != nil {
 			s.wakeLocked(sleeper, now)
 		}
 	}
-	if s.attempts == 0 {
+	if s.attempts == 0 && s.avoids {
 		if r := v.replicas.pickTrial(&s.demand, g.requests, now); r != nil && g.requests.units.take(r.unit.GetUID()) == nil {
 			return s.assignLocked(r, &sample{trial: true}, now)
 		}
@@ -188,8 +188,14 @@ func (s *search) assignLocked(r *replica, next *sample, now time.Time) choice {
 		s.arrivals = s.view.replicas.arrivals
 	}
 	next.search, next.replica = s, r
-	s.view.replicas.outliers.assign(&r.health, next, now)
-	s.view.results.begin(next)
+	next.outliers, next.health = &s.view.replicas.outliers, &r.health
+	if !s.avoids {
+		next.outliers, next.health = &outliers{}, &health{}
+	}
+	next.outliers.assign(next.health, next, now)
+	if s.counted {
+		s.view.results.open[next] = struct{}{}
+	}
 	return choice{replica: r, unit: r.unit, sample: next}
 }
 

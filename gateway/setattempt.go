@@ -52,14 +52,14 @@ func (a *setAttempt) sent() {
 	v, now := a.search.view, time.Now()
 	v.mu.Lock()
 	defer v.mu.Unlock()
-	v.replicas.outliers.sent(&a.replica.health, a.sample, now)
+	a.sample.outliers.sent(a.sample.health, a.sample, now)
 }
 
 func (a *setAttempt) uploading() {
 	v := a.search.view
 	v.mu.Lock()
 	defer v.mu.Unlock()
-	v.replicas.outliers.uploading(&a.replica.health, a.sample)
+	a.sample.outliers.uploading(a.sample.health, a.sample)
 }
 
 func (a *setAttempt) answered(code int) {
@@ -68,7 +68,7 @@ func (a *setAttempt) answered(code int) {
 	defer v.mu.Unlock()
 	v.replicas.noteReached(a.replica)
 	a.sample.answeredBadly = code >= http.StatusInternalServerError
-	v.replicas.outliers.answered(&a.replica.health, a.sample, now)
+	a.sample.outliers.answered(a.sample.health, a.sample, now)
 }
 
 func (a *setAttempt) ended(whole *attempt) {
@@ -79,7 +79,8 @@ func (a *setAttempt) ended(whole *attempt) {
 	if result.abandoned() && whole.isOpenCall() && !v.replicas.outliers.hasty(now.Sub(a.began)) {
 		result.code = http.StatusGatewayTimeout // such a call is never overdue, since it could be an upload
 	}
-	v.replicas.outliers.ended(&a.replica.health, a.sample, result, whole.reachedUnit(), now)
-	v.countLocked(whole, now)
-	a.search.confirmLocked(a.replica)
+	a.sample.outliers.ended(a.sample.health, a.sample, result, whole.reachedUnit(), now)
+	if a.search.counted {
+		v.countAttemptLocked(whole, now)
+	}
 }

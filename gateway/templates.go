@@ -9,14 +9,13 @@ import (
 )
 
 const (
-	// Without a Concurrency, a unit is drawn only while it has at most twice the requests of the usual choice plus spreadSlack. The first
-	// unit of a large set would otherwise get half of the set's load.
-	spreadSlack = 4
+	// All requests are drawn until each template has had evenSample of them, or a small canary would get too few to show a flaw.
+	evenSample = 50
 
-	// Only some requests are drawn between two templates once each has had evenSample. Sparse traffic would take days for that, so one
-	// request is enough once each has had a unit for evenTime.
-	evenSample = 200
-	evenTime   = 10 * time.Minute
+	// A template whose units are avoided is still drawn, or the evidence against it would end too soon. Its allowance is to fail
+	// firstRisked of those requests, and one more for every riskEvery that it could have had.
+	firstRisked = 8
+	riskEvery   = 25
 
 	// maxUnserved is after how many failures a new template that has served nothing is left to sleep.
 	maxUnserved = 16
@@ -28,12 +27,19 @@ type template struct {
 	hash            string
 	ready, sleeping []*replica
 	units           int       // at any stage
-	since           time.Time // when its oldest unit was created
 	provingSince    time.Time // when its latest unit with a proof was created; zero if it has none
 
 	served, failed int // ever, at this gateway
-	credit         credit
+	drawn          int // the drawn requests that it has got
+	offered        int // the requests that it could have had while it was risky
+	risked         int // of those, the ones that are in flight or have failed, since a hang shows late
 	unreported
+}
+
+// allows counts an offer, and reports whether the template's allowance has room for it.
+func (t *template) allows() bool {
+	t.offered++
+	return t.risked < firstRisked+t.offered/riskEvery
 }
 
 // templates divides the requests of a set among its templates, so that their results can be compared. It does no I/O.
@@ -64,9 +70,6 @@ func (ts *templates) group(rs *replicas) {
 			t.sleeping = append(t.sleeping, r)
 		}
 		created := r.unit.GetCreationTimestamp().Time
-		if t.units == 1 || created.Before(t.since) {
-			t.since = created
-		}
 		if agentapi.ProofOf(r.unit) > 0 && created.After(t.provingSince) {
 			t.provingSince = created
 		}
@@ -76,10 +79,12 @@ func (ts *templates) group(rs *replicas) {
 }
 
 // prune forgets the templates that have neither units nor requests. Their results have just been reported.
-func (ts *templates) prune(open []*sample) {
-	ts.all = slices.DeleteFunc(ts.all, func(t *template) bool {
-		return t.units == 0 && !slices.ContainsFunc(open, func(s *sample) bool { return s.replica.template == t })
-	})
+func (ts *templates) prune(open map[*sample]struct{}) {
+	used := map[*template]bool{}
+	for s := range open {
+		used[s.replica.template] = true
+	}
+	ts.all = slices.DeleteFunc(ts.all, func(t *template) bool { return t.units == 0 && !used[t] })
 }
 
 func (ts *templates) named(hash string) *template {
@@ -91,12 +96,6 @@ func (ts *templates) named(hash string) *template {
 	return t
 }
 
-// noteFailure records that a request has failed, or has hung and may never end.
-func (ts *templates) noteFailure(s *sample) {
-	ts.failing = s.replica.template
-	ts.failing.credit.beginGrace(s.search.began)
-}
-
 // draw returns a unit of a random template instead of the usual choice, and records in s which other template had the same chance. The
 // candidates depend only on earlier requests, so avoiding a unit favors neither template.
 func (ts *templates) draw(rs *replicas, usual *replica, d *demand, requests *limit, s *sample, now time.Time) *replica {
@@ -106,17 +105,19 @@ func (ts *templates) draw(rs *replicas, usual *replica, d *demand, requests *lim
 		if t == usual.template {
 			continue
 		}
-		t.credit.earn()
 		r, _ := rs.pickAmong(t.ready, d, requests, now)
 		if r == nil || r.failure(d, now) != nil || now.Before(r.unstableUntil) {
 			continue
 		}
+
+		// A unit with a bounded pool fails what exceeds it, so a draw never picks one that is busier, except within the Concurrency.
 		load := requests.units.taken(r.unit.GetUID())
-		fits := load < d.concurrency || load <= usualLoad
-		if risky(r, usual, d) {
-			fits = (fits || r.symptom == hangs) && t.credit.affords(now)
-		} else {
-			fits = fits && (d.fills || load <= 2*usualLoad+spreadSlack) && sampled(rs, t, usual.template, now)
+		fits := load <= usualLoad || (d.fills && load < d.concurrency)
+		switch {
+		case risky(r, usual, d): // a unit that hangs only looks busy
+			fits = (fits || r.silent) && t.allows()
+		case min(t.drawn, usual.template.drawn) >= evenSample: // as many requests then move one way as the other
+			fits = fits && rs.intN(len(usual.template.ready)) < len(t.ready)
 		}
 		if fits && load < requests.units.limit {
 			ts.candidates = append(ts.candidates, r)
@@ -128,21 +129,12 @@ func (ts *templates) draw(rs *replicas, usual *replica, d *demand, requests *lim
 	}
 	at := rs.intN(n)
 	r := ts.candidates[at]
-	s.against, s.onCredit = ts.candidates[(at+1+rs.intN(n-1))%n].template, risky(r, usual, d)
-	if s.onCredit {
-		s.fromSavings = r.template.credit.spend(now)
+	s.against, s.risked = ts.candidates[(at+1+rs.intN(n-1))%n].template, risky(r, usual, d)
+	r.template.drawn++
+	if s.risked {
+		r.template.risked++
 	}
 	return r
-}
-
-// sampled reports whether to draw a request between two templates, of which a has a ready unit. After the even sample, the chance is the
-// smaller one's share of their ready units. That keeps a canary's share small, and still finds late harm.
-func sampled(rs *replicas, a, b *template, now time.Time) bool {
-	fewest, isRecent := min(a.served+a.failed, b.served+b.failed), min(now.Sub(a.since), now.Sub(b.since)) < evenTime
-	if fewest == 0 || (fewest < evenSample && isRecent) {
-		return true
-	}
-	return rs.intN(len(a.ready)+len(b.ready)) < min(len(a.ready), len(b.ready))
 }
 
 // risky reports whether a request is less likely to be served by r than by the usual choice. Without a Concurrency, a unit that has fallen

@@ -104,6 +104,7 @@ func (vs *views) enter(set types.NamespacedName) *view {
 		found, ok := vs.bySet.Load(set)
 		if !ok {
 			v := &view{source: vs, set: set, replicas: replicas{status: vs.status, intN: rand.IntN}, changed: make(chan struct{})}
+			v.results.open = map[*sample]struct{}{}
 			ctx := undecodable.AllowWithStatus(context.Background(), vs.units, vs.status) // routing needs nothing else of a unit
 			v.ctx, v.cancel = context.WithCancel(urgent.Mark(ctx))
 			if found, ok = vs.bySet.LoadOrStore(set, v); !ok {
@@ -152,7 +153,7 @@ func (v *view) expire() {
 	}
 	switch {
 	case v.ctx.Err() != nil:
-	case v.requests == 0 && (len(v.replicas.all) == 0 || time.Since(v.usedAt) >= life):
+	case v.requests == 0 && !v.results.due && (len(v.replicas.all) == 0 || time.Since(v.usedAt) >= life):
 		v.dropLocked()
 	default:
 		time.AfterFunc(staleAfter, v.expire)

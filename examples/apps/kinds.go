@@ -26,6 +26,9 @@ type AppSpec struct {
 
 	// IdleSeconds is how long an instance runs without a connection. 0 means 60.
 	IdleSeconds int32 `json:"idleSeconds,omitempty" minimum:"0"`
+
+	// MinReadySeconds is how long each new instance must be ready before a rollout continues. Raise it to catch failures that are rare.
+	MinReadySeconds int32 `json:"minReadySeconds,omitempty" minimum:"0"`
 }
 
 // Canary is a version on trial.

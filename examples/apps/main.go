@@ -55,7 +55,7 @@ func deploy(ctx context.Context, c client.Client, app *App) (controller.Result, 
 				t.Spec.Replicas = new(app.Spec.MaxInstances) // they sleep until requests wake them
 				t.Spec.Template.Spec = InstanceSpec{Script: script, IdleSeconds: app.Spec.IdleSeconds}
 			}
-			t.Spec.MaxUnavailable = new(intstr.FromInt32(0))
+			t.Spec.MaxUnavailable, t.Spec.MinReadySeconds = new(intstr.FromInt32(0)), app.Spec.MinReadySeconds
 			return controller.Own(app, t, apps.Kind())
 		})
 		if err != nil {
@@ -82,5 +82,6 @@ func route(r *http.Request, c client.Client) (gateway.Target, error) {
 	if trial := app.Spec.Canary; trial != nil && trial.Script == app.Status.Canary && rand.Int32N(100) < trial.Percent {
 		set = name + canary
 	}
-	return gateway.Target{Namespace: namespace, Set: set, Port: "http", Concurrency: int(app.Spec.Concurrency)}, nil
+	isCheck := r.URL.Path == "/healthz" // its successes must not hide the failures of users
+	return gateway.Target{Namespace: namespace, Set: set, Port: "http", Concurrency: int(app.Spec.Concurrency), Uncounted: isCheck}, nil
 }

@@ -32,6 +32,7 @@ func (c *Core) newKeeper(m *controller.Manager) (*problems.Keeper, error) {
 		facts.Reports = append(facts.Reports, c.reportsOfOthers(ctx, facts.Members)...)
 		facts.Troubles, facts.Withheld = m.Troubles(), c.agents.Withheld()
 		facts.Requests = c.requestTroubles(ctx)
+		facts.FailingGateways = c.agents.Evidence.FailingGateways(time.Now())
 		facts.Leader = c.Store.Name()
 		if anyHeld() {
 			ctx, cancel := context.WithTimeout(ctx, factTimeout)

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
 	"github.com/keelson-dev/keelson/apiserver/audit"
 	"github.com/keelson-dev/keelson/apiserver/authn"
@@ -66,19 +67,26 @@ func (c *Core) admitRequests(ctx context.Context, user authn.User, report *evide
 }
 
 // requestTroubles returns the sets that have request problems, and still exist.
-func (c *Core) requestTroubles(ctx context.Context) map[adminapi.ProblemObject]evidence.Trouble {
+func (c *Core) requestTroubles(ctx context.Context) map[adminapi.ProblemObject]problems.SetRequests {
 	ctx, cancel := context.WithTimeout(ctx, factTimeout)
 	defer cancel()
-	all := map[adminapi.ProblemObject]evidence.Trouble{}
+	all := map[adminapi.ProblemObject]problems.SetRequests{}
 	for key, trouble := range c.agents.Evidence.Troubles(time.Now()) {
 		_, sets := c.kindsOf(key.Kind)
 		if sets == nil {
 			continue
 		}
-		_, err := client.For(c.As("apiserver"), kind.Untyped(sets)).Get(ctx, key.Namespace, key.Name, client.Cached())
-		if !apierrors.IsNotFound(err) {
-			all[problems.ObjectOf(sets, key.Namespace, key.Name)] = trouble
+		set, err := client.For(c.As("apiserver"), kind.Untyped(sets)).Get(ctx, key.Namespace, key.Name, client.Cached())
+		if apierrors.IsNotFound(err) {
+			continue
 		}
+		requests := problems.SetRequests{Trouble: trouble}
+		if err == nil {
+			if owner := metav1.GetControllerOf(set); owner != nil {
+				requests.Owner = owner.Kind + " " + owner.Name
+			}
+		}
+		all[problems.ObjectOf(sets, key.Namespace, key.Name)] = requests
 	}
 	return all
 }

@@ -35,9 +35,11 @@ type Facts struct {
 
 	Enrollments []agent.HeldEnrollment
 	Troubles    []controller.Trouble
-	Leader      string                                      // the member that has those; empty for a single control plane
-	Withheld    map[adminapi.ProblemObject]string           // which needs a unit does without, and why
-	Requests    map[adminapi.ProblemObject]evidence.Trouble // by set
+	Leader      string                                 // the member that has those; empty for a single control plane
+	Withheld    map[adminapi.ProblemObject]string      // which needs a unit does without, and why
+	Requests    map[adminapi.ProblemObject]SetRequests // by set
+
+	FailingGateways map[string]evidence.Counts // by user
 }
 
 // Report holds the state that only a member itself knows. Members of different releases exchange it.
@@ -105,6 +107,9 @@ func judgeFacts(f *Facts, now time.Time) []finding {
 	}
 	for set, trouble := range f.Requests {
 		all = append(all, judgeRequests(set, trouble)...)
+	}
+	for user, recent := range f.FailingGateways {
+		all = append(all, judgeOwnFailures(user, recent))
 	}
 	return all
 }

@@ -75,8 +75,11 @@ func TestASetThatHasGoneBackIsNotCalledUnready(t *testing.T) {
 	set.Status.Conditions[0].Status = metav1.ConditionFalse
 	require.Equal(t, "it is not ready: Worse", judgeSet(cluster, set, nil, now)[0].Message)
 
-	require.Contains(t, judgeRequests(cluster, evidence.Trouble{Failing: true})[0].Remedy, "undo")
-	require.NotContains(t, judgeRequests(cluster, evidence.Trouble{Failing: true, Stopped: true})[0].Remedy, "undo")
+	require.Contains(t, judgeRequests(cluster, SetRequests{Trouble: evidence.Trouble{Failing: true}})[0].Remedy, "undo")
+	require.NotContains(t, judgeRequests(cluster, SetRequests{Trouble: evidence.Trouble{Failing: true, Stopped: true}})[0].Remedy, "undo")
+	owned := judgeRequests(cluster, SetRequests{Trouble: evidence.Trouble{Failing: true}, Owner: "App shop"})[0].Remedy
+	require.Contains(t, owned, "correct the template through App shop")
+	require.NotContains(t, owned, "undo")
 }
 
 func TestANewSetIsDownOnlyAfterItsDeadline(t *testing.T) {

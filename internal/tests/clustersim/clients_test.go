@@ -64,6 +64,8 @@ type request struct {
 	code   int
 	err    error
 	gaveUp bool // sooner than clientPatience
+
+	timedOut bool // after any time
 }
 
 func (q *request) method() string {
@@ -130,6 +132,7 @@ func (s *service) send(q *request) {
 	defer cancel()
 	q.err = q.exchange(ctx)
 	q.ended, q.gaveUp = time.Now(), q.err != nil && q.patience > 0 && ctx.Err() != nil
+	q.timedOut = q.err != nil && ctx.Err() != nil
 	switch {
 	case q.err == nil:
 		s.count(requestServed, 1)

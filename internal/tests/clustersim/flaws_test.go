@@ -23,6 +23,7 @@ const (
 	isSlow           flaw = "is slow"
 	failsAll         flaw = "fails all requests"
 	failsSome        flaw = "fails some requests"
+	breaksStreams    flaw = "breaks each response after a while"
 	crashesUnderLoad flaw = "crashes under load"
 	crashesAtRequest flaw = "crashes at a request"
 
@@ -36,7 +37,9 @@ func (f flaw) needsRequests() bool {
 	return f.servesNothing() || slices.Contains([]flaw{isSlow, failsSome, crashesUnderLoad}, f)
 }
 
-func (f flaw) servesNothing() bool { return f == hangs || f == failsAll || f == crashesAtRequest }
+func (f flaw) servesNothing() bool {
+	return slices.Contains([]flaw{hangs, failsAll, breaksStreams, crashesAtRequest}, f)
+}
 
 // drawProgram returns a program with a flaw of random severity.
 func (s *service) drawProgram(f flaw) program {
@@ -44,6 +47,8 @@ func (s *service) drawProgram(f flaw) program {
 	switch f {
 	case isSlow:
 		p.Lag = s.span()
+	case breaksStreams:
+		p.Lag = between(s.rand, time.Second, 30*time.Second)
 	case failsAll:
 		p.Aborts = s.rand.IntN(4) == 0
 	case failsSome:
@@ -75,6 +80,7 @@ func (p program) String() string {
 	add(p.Percent > 0, " (%d%%)", p.Percent)
 	add(p.Aborts, " without a response")
 	add(p.MaxLoad > 0, " above %d", p.MaxLoad)
+	add(p.WarmUp > 0, "with errors for %v", p.WarmUp.Round(time.Millisecond))
 	add(p.Delay > 0, " after %v", p.Delay.Round(time.Millisecond))
 	return text
 }
@@ -134,13 +140,13 @@ func (s *service) showFlaw(in *instance) error {
 var errRequestFailed = errors.New("the request has failed")
 
 // misbehave does to a request what the faults demand. It returns an error if the response is to be a 500.
-func (s *service) misbehave(in *instance, q *request, r *http.Request) error {
+func (s *service) misbehave(in *instance, q *request, w http.ResponseWriter, r *http.Request) error {
 	p := in.symptoms()
 	fails := p.Flaw == failsAll || (p.Flaw == failsSome && q.luck < p.Percent)
 	switch {
 	case q.provokes != "":
 		return provoked(q, r)
-	case s.dependencyFails.Load():
+	case s.dependencyFails.Load(), time.Now().Before(in.began.Add(in.unit.Spec.Program.WarmUp)):
 		return errRequestFailed
 	case fails && p.Aborts:
 		panic(http.ErrAbortHandler)
@@ -151,6 +157,10 @@ func (s *service) misbehave(in *instance, q *request, r *http.Request) error {
 		hang(r)
 	case p.Flaw == hangs:
 		hang(r)
+	case p.Flaw == breaksStreams:
+		_ = http.NewResponseController(w).Flush()
+		work(r, p.Lag)
+		panic(http.ErrAbortHandler)
 	case p.Flaw == isSlow:
 		work(r, p.Lag+(slowdown-1)*time.Duration(q.seconds)*time.Second)
 	}

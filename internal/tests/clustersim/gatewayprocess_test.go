@@ -214,7 +214,7 @@ func (s *service) freezeGateway() {
 	s.repair()
 	s.sleep(failoverTime)
 	for _, e := range frozen {
-		s.entrances.add(&entrance{process: e.process, transport: e.transport})
+		s.entrances.add(&entrance{process: e.process, transport: e.transport, reports: e.reports})
 	}
 	s.sleep(2 * failoverTime)
 }

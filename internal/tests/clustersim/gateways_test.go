@@ -18,6 +18,7 @@ import (
 	"github.com/keelson-dev/keelson/internal/agentapi"
 	"github.com/keelson-dev/keelson/internal/conn/duplex"
 	"github.com/keelson-dev/keelson/internal/conn/memnet"
+	"github.com/keelson-dev/keelson/internal/unit/evidence"
 )
 
 const gatewayHost = "10.0.4.1"
@@ -26,6 +27,7 @@ const gatewayHost = "10.0.4.1"
 type entrance struct {
 	process   *process
 	transport *http.Transport
+	reports   *reportCounter
 	closedAt  atomic.Pointer[time.Time] // when its process was told to stop, or has crashed, frozen or lost its access
 }
 
@@ -98,9 +100,11 @@ func (s *service) authorizeGateway(user string) {
 func (s *service) serveGateway(ctx context.Context, p *process, c client.Client) {
 	l := memnet.Listen(p.name)
 	e := &entrance{process: p, transport: &http.Transport{DialContext: l.DialContext, DisableKeepAlives: true}} // it repeats no request
+	e.reports = &reportCounter{Client: c, bySet: map[string]evidence.Counts{}}
 	route := func(r *http.Request) (t gateway.Target, err error) {
 		query := r.URL.Query()
 		t = gateway.Target{Namespace: "default", Port: query.Get("port"), HTTP2: query.Has("http2")}
+		t.Uncounted = r.URL.Path == healthPath || r.URL.Path == pollPath
 		switch {
 		case !query.Has("uid"):
 			t.Set = r.Host
@@ -112,7 +116,7 @@ func (s *service) serveGateway(ctx context.Context, p *process, c client.Client)
 		}
 		return t, err
 	}
-	g, err := gateway.New(c, daemons.Kind(), route, gateway.Config{Sets: unitSets.Kind(), Logger: s.logger("gateway of " + p.name)})
+	g, err := gateway.New(e.reports, daemons.Kind(), route, gateway.Config{Sets: unitSets.Kind(), Logger: s.logger("gateway of " + p.name)})
 	if !s.must("create a gateway", err) {
 		return
 	}

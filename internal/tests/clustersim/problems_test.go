@@ -36,7 +36,7 @@ const (
 // plannedTriggers are the operations during which nothing is wrong. The others are faults, or leave a member down, an agent cordoned or a
 // unit without a place, which are problems even if they are intended.
 const plannedTriggers = "rollout rollout-varied rollout-exclusive rollout-data scale scale-in-use claims last-start eviction " +
-	"unit-restart set-restart set-restart-data"
+	"unit-restart set-restart set-restart-data traffic-polls"
 
 // standingAdvice matches the warnings about how the simulated cluster is set up, which are true at all times.
 var standingAdvice = regexp.MustCompile(`^(no backups are scheduled|members that would found a second cluster)`)

@@ -23,10 +23,12 @@ type program struct {
 
 	Flaw    flaw          `json:"flaw,omitempty"`
 	Delay   time.Duration `json:"delay,omitempty"`   // from each start until the flaw shows
-	Lag     time.Duration `json:"lag,omitempty"`     // for isSlow
+	Lag     time.Duration `json:"lag,omitempty"`     // for isSlow and breaksStreams
 	Percent int           `json:"percent,omitempty"` // for failsSome
 	Aborts  bool          `json:"aborts,omitempty"`  // a request that fails gets no response
 	MaxLoad int32         `json:"maxLoad,omitempty"` // for crashesUnderLoad
+
+	WarmUp time.Duration `json:"warmUp,omitempty"` // for which each start fails its requests, which is no flaw
 }
 
 const (
@@ -201,12 +203,18 @@ func (s *service) live(in *instance) error {
 // handler sends a dot for each second of a stream, and then the request's number and body.
 func (s *service) handler(in *instance, port string) http.HandlerFunc {
 	return func(w http.ResponseWriter, r *http.Request) {
+		switch r.URL.Path {
+		case healthPath:
+			return
+		case pollPath:
+			hang(r)
+		}
 		id, _ := strconv.Atoi(r.URL.Path[1:]) // the client compares it
 		q := s.record.receive(id, in, port)
 		body, _ := io.ReadAll(r.Body) // likewise
 		in.load.Add(1)
 		defer in.load.Add(-1)
-		if err := s.misbehave(in, q, r); err != nil {
+		if err := s.misbehave(in, q, w, r); err != nil {
 			http.Error(w, err.Error(), http.StatusInternalServerError)
 			return
 		}

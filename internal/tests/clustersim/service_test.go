@@ -147,6 +147,10 @@ func newService(sim *simulation, t trigger) *service {
 	}
 	s.traffic.gap = pick[time.Duration](s.rand, 1, 1, 1, 1, 1, 1, 1, 15) * time.Second
 	s.traffic.run = 5
+	if t.traffic {
+		s.traffic.gap = pick[time.Duration](s.rand, 500, 1000, 3000) * time.Millisecond
+		s.apps[0].vary(s.rand, len(agentNames))
+	}
 	if t.health {
 		s.traffic.run = pick(s.rand, 5, 100, 100)
 		s.traffic.gap = pick[time.Duration](s.rand, 300, 1000, 1000, 1000, 3000, 15000) * time.Millisecond
@@ -205,6 +209,9 @@ func (s *service) operate() {
 	s.checkSpared()
 	if recovered {
 		s.checkAwake()
+		if s.trigger.health || s.trigger.traffic {
+			s.checkCounts(s.apps[0])
+		}
 		s.checkReachable()
 	}
 }

@@ -88,7 +88,9 @@ func (s *service) drawCallers(r *rand.Rand) []caller {
 	callers := make([]caller, clientsPerTarget)
 	for i := range callers {
 		callers[i].address = fmt.Sprintf("10.0.5.%d:1", i+1)
-		if s.trigger.health || r.IntN(4) == 0 {
+		if s.trigger.traffic {
+			callers[i].address = balancerAddress
+		} else if s.trigger.health || r.IntN(4) == 0 {
 			callers[i].patience = between(r, time.Second, clientPatience)
 		}
 	}

@@ -20,6 +20,7 @@ type trigger struct {
 	with, without string           // features
 	alone         bool             // there is one app instead of two
 	health        bool             // the sets have random numbers, all clients give up, and servedCheck applies
+	traffic       bool             // see ofTraffic
 	slow          bool             // its rollouts are mostly long
 	oldAgents     bool             // they lack private ports
 	members       int              // 0 means one or three
@@ -58,6 +59,7 @@ var triggers = []trigger{
 	ofHealth(trigger{name: "provoked-rollout", run: provoke(true)}),
 	{name: "controller-hangs", run: breakController(loopHangs), spares: anyUnit},
 	{name: "gateway-kill", run: (*service).killGateway, remoteGateway: true, spares: anyUnit},
+	ofTraffic("traffic-streams", rollOutUseless(breaksStreams)),
 
 	{name: "rollout-exclusive", run: (*service).rollOutGood, shapes: "singleton", with: "exclusive", without: "surge no-surge"},
 	{name: "rollout-data", run: (*service).rollOutGood, shapes: "per-agent ordered", with: "data"},
@@ -104,6 +106,11 @@ var triggers = []trigger{
 	ofHealth(trigger{name: "errors", run: outageOf(forRequests), spares: anyUnit}),
 	ofHealth(trigger{name: "rollout-in-errors", run: rollOutGoodIn(forRequests)}),
 	ofHealth(trigger{name: "bad-in-errors", run: rollOutBadIn(forRequests)}),
+
+	ofTraffic("traffic-errors", rollOutUseless(failsAll)),
+	ofTraffic("traffic-hangs", rollOutUseless(hangs)),
+	ofTraffic("traffic-cold", (*service).rollOutCold),
+	ofTraffic("traffic-polls", (*service).rollOutAmongPolls),
 
 	{name: "unit-crash", run: (*service).crashUnits, shapes: rollingSets + " unit", with: "restart"},
 	{name: "machine-loss", run: (*service).losePower},

@@ -44,6 +44,9 @@ const (
 	progressCheck    check = "progress"    // an operation completes
 	recoveryCheck    check = "recovery"    // in the end, each app is complete and serves through every gateway
 
+	countCheck   check = "count"   // the gateways' counts equal the clients' own
+	uselessCheck check = "useless" // a template that fails every user never becomes stable
+
 	problemCheck       check = "problem"        // once clients, a loop or a gateway fail for a minute, a problem names the cause
 	falseAlarmCheck    check = "false-alarm"    // without a fault there is no problem
 	startAlarmCheck    check = "start-alarm"    // nor for the moment in which a set's units wake, are claimed or are replaced as planned

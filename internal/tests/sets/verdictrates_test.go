@@ -1,6 +1,7 @@
 package sets_test
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"flag"
@@ -32,33 +33,78 @@ var (
 	verdictSeeds     = flag.Uint64("verdict-seeds", 1, "how many seeds TestVerdictRates runs for each case")
 )
 
-// verdictCase is how the two templates of a rollout respond, and what should become of it.
+// verdictCase is how the two templates of a rollout respond, and what should become of it. All clients have one address.
 type verdictCase struct {
-	name      string
-	leastRate float64 // in requests a second; 0 means no traffic
-	fails     func(*trialRequest) bool
-	hangs     bool // instead of responding with 500
+	name                string
+	leastRate, mostRate float64 // of the users, in requests a second; 0 means no traffic, and 100
+	adjust              func(*trialSetting)
+
+	fails func(*trialRequest) bool // nil means never
+	how   failure
+
+	checks   float64 // health checks for each request of a user; every version passes them
+	unmarked bool    // the route counts them
+	polls    bool    // the new template responds to a fifth of the requests after 20 s
+	cut      bool    // the machine of a new unit is cut off for the time of the outage
 
 	good         bool // it should complete
 	missesPer100 int  // how often it may end otherwise
 	recovers     bool // from 30 s after the first failure, nine requests in ten are served
+	prompt       bool // it is stopped within 20 s, at the median
 	timely       bool // it takes at most 1.2 times as long as with a set that opts out, at the median
 }
+
+type failure int
+
+const (
+	with500 failure = iota
+	byHanging
+	byBreaking // each response is a stream
+)
 
 // trialRequest is what a unit knows of a request.
 type trialRequest struct {
 	updated, inOutage bool
+	cold, overflows   bool    // see trialSetting.WarmUp and poolSize
 	client            int     // from 0 to 9
 	luck              float64 // from 0 to 1
 }
 
+// poolSize is how many requests a unit with a bounded pool serves at once.
+const poolSize = 4
+
+func isUpdated(q *trialRequest) bool { return q.updated }
+
+func bePatient(s *trialSetting) { s.Patience = time.Minute }
+
+// provePatiently gives half of the small sets a proof that outlasts a long poll.
+func provePatiently(s *trialSetting) {
+	if bePatient(s); s.Replicas < 10 && s.Seed%2 == 0 {
+		s.MinReadySeconds = 60
+	}
+}
+
+func loadPools(s *trialSetting) {
+	s.Latency, s.Rate, s.Concurrency = time.Second, 0.6*poolSize*float64(s.Replicas), min(s.Concurrency, poolSize)
+}
+
 var verdictCases = []verdictCase{
-	{name: "fails all", leastRate: 1, recovers: true, fails: func(q *trialRequest) bool { return q.updated }},
-	{name: "hangs", leastRate: 1, recovers: true, hangs: true, fails: func(q *trialRequest) bool { return q.updated }},
+	{name: "fails all", leastRate: 1, recovers: true, prompt: true, fails: isUpdated},
+	{name: "hangs", leastRate: 1, recovers: true, fails: isUpdated, how: byHanging},
+	{name: "breaks", leastRate: 1, mostRate: 4, adjust: bePatient, fails: isUpdated, how: byBreaking},
+	{name: "fails, marked", leastRate: 1, mostRate: 3, checks: 10, fails: isUpdated},
+	{name: "hangs, marked", leastRate: 1, mostRate: 2, checks: 5, fails: isUpdated, how: byHanging},
+	{name: "breaks, marked", leastRate: 1, mostRate: 2, checks: 5, adjust: bePatient, fails: isUpdated, how: byBreaking},
+	{name: "fails, unmarked", leastRate: 1, mostRate: 1, checks: 100, unmarked: true, missesPer100: 100, fails: isUpdated},
 	{name: "fails a fifth", leastRate: 20, missesPer100: 10, fails: func(q *trialRequest) bool { return q.updated && q.luck < 0.2 }},
-	{name: "dependency", leastRate: 1, good: true, missesPer100: 1, fails: func(q *trialRequest) bool { return q.inOutage }},
+
+	{name: "cold start", leastRate: 1, good: true, missesPer100: 1, fails: func(q *trialRequest) bool { return q.updated && q.cold }},
+	{name: "long polls", leastRate: 1, mostRate: 10, good: true, missesPer100: 1, adjust: provePatiently, polls: true},
+	{name: "bounded pool", good: true, missesPer100: 1, adjust: loadPools, fails: func(q *trialRequest) bool { return q.overflows }},
 	{name: "one client", leastRate: 1, good: true, missesPer100: 1, fails: func(q *trialRequest) bool { return q.client == 0 }},
-	{name: "good", leastRate: 1, good: true, timely: true, fails: func(*trialRequest) bool { return false }},
+	{name: "machine cut", leastRate: 1, mostRate: 30, good: true, missesPer100: 1, cut: true},
+	{name: "dependency", leastRate: 1, good: true, missesPer100: 1, fails: func(q *trialRequest) bool { return q.inOutage }},
+	{name: "good", leastRate: 1, good: true, timely: true},
 	{name: "no traffic", good: true, timely: true},
 }
 
@@ -71,9 +117,9 @@ func TestVerdictRates(t *testing.T) {
 	for seed := *firstVerdictSeed; seed < *firstVerdictSeed+*verdictSeeds; seed++ {
 		for _, c := range verdictCases {
 			t.Run(fmt.Sprint(c.name, "/", seed), func(t *testing.T) {
-				setting := drawTrialSetting(seed, c.leastRate)
+				setting := c.drawSetting(seed)
 				r := runTrial(t, c, setting, true)
-				if c.good && !r.stopped {
+				if c.timely && !r.stopped {
 					if unjudged[setting] == 0 {
 						unjudged[setting] = runTrial(t, c, setting, false).took
 					}
@@ -95,7 +141,9 @@ func (c verdictCase) check(t *testing.T, results []trialResult) {
 	var stopped int
 	var missed, unserved []uint64
 	var shares, times []float64
+	var took []time.Duration
 	for _, r := range results {
+		took = append(took, r.took.Round(time.Second))
 		if r.stopped {
 			stopped++
 		}
@@ -114,7 +162,9 @@ func (c verdictCase) check(t *testing.T, results []trialResult) {
 	}
 	slices.Sort(shares)
 	slices.Sort(times)
-	row := fmt.Sprintf("%-14s stopped %d of %d", c.name, stopped, len(results))
+	slices.Sort(took)
+	median := took[len(took)/2]
+	row := fmt.Sprintf("%-15s stopped %d of %d; took: median %v, most %v", c.name, stopped, len(results), median, took[len(took)-1])
 	if len(shares) > 0 {
 		row += fmt.Sprintf("; served after 30 s: median %.2f, least %.2f", shares[len(shares)/2], shares[0])
 	}
@@ -130,6 +180,9 @@ func (c verdictCase) check(t *testing.T, results []trialResult) {
 	if len(unserved) > 0 {
 		t.Errorf("%s: the seeds %v served fewer than nine requests in ten", c.name, unserved)
 	}
+	if c.prompt && len(took) >= 20 && median > 20*time.Second {
+		t.Errorf("%s: the median time is %v; want at most 20s", c.name, median)
+	}
 	if c.timely && len(times) >= 20 && times[len(times)/2] > 1.2 {
 		t.Errorf("%s: the median relative time is %.2f; want at most 1.2", c.name, times[len(times)/2])
 	}
@@ -141,13 +194,18 @@ type trialSetting struct {
 	Rate                  float64
 	Replicas, Concurrency int
 	Patience              time.Duration // of the clients
+	MinReadySeconds       int32
+
+	Latency    time.Duration // of a request that is served
+	WarmUp     time.Duration // for which each unit is cold once it is ready
+	BreakAfter time.Duration // see byBreaking
 
 	// A dependency fails a share of the requests for a while. OutageFrom is relative to the start of the rollout.
 	OutageFrom, OutageFor time.Duration
 	OutageShare           float64
 }
 
-func drawTrialSetting(seed uint64, leastRate float64) trialSetting {
+func (c verdictCase) drawSetting(seed uint64) trialSetting {
 	random := rand.New(rand.NewPCG(seed, 1))
 	s := trialSetting{
 		Seed:        seed,
@@ -158,8 +216,13 @@ func drawTrialSetting(seed uint64, leastRate float64) trialSetting {
 		OutageFor:   time.Duration(10+random.IntN(50)) * time.Second,
 		OutageShare: []float64{0.2, 0.5, 1}[random.IntN(3)],
 	}
-	if leastRate > 0 {
-		s.Rate = math.Round(10*leastRate*math.Pow(100/leastRate, random.Float64())) / 10
+	if at := random.Float64(); c.leastRate > 0 {
+		s.Rate = math.Round(10*c.leastRate*math.Pow(cmp.Or(c.mostRate, 100)/c.leastRate, at)) / 10
+	}
+	s.Latency = 20 * time.Millisecond
+	s.WarmUp, s.BreakAfter = time.Duration(1+random.IntN(5))*time.Second, time.Duration(1+random.IntN(30))*time.Second
+	if c.adjust != nil {
+		c.adjust(&s)
 	}
 	return s
 }
@@ -177,7 +240,7 @@ func (r trialResult) String() string {
 	return fmt.Sprintf("stopped %t after %v, relative time %.2f, served %.2f: %s", r.stopped, r.took, r.relative, r.served, r.message)
 }
 
-// rolloutTrial is one rollout from the version 1 to 2. A unit takes a second to start, and 20 ms for a request.
+// rolloutTrial is one rollout from the version 1 to 2. A unit takes a second to start.
 type rolloutTrial struct {
 	*farm
 	verdictCase
@@ -185,6 +248,7 @@ type rolloutTrial struct {
 	gateway *gateway.Gateway
 	random  *rand.Rand // belongs to send
 	rollsAt time.Time
+	agents  map[string]*agenttest.Agent
 
 	firstFailure atomic.Pointer[time.Time] // when that request reached its unit
 	requests     sync.WaitGroup
@@ -200,14 +264,16 @@ func runTrial(t *testing.T, c verdictCase, setting trialSetting, judged bool) (r
 	synctest.Test(t, func(t *testing.T) {
 		r := &rolloutTrial{farm: &farm{Fleet: agenttest.New(t, config()), t: t}, verdictCase: c, trialSetting: setting}
 		r.random = rand.New(rand.NewPCG(setting.Seed, 2))
+		r.agents = map[string]*agenttest.Agent{}
 		for _, name := range []string{"a", "b", "c"} {
-			r.addHostThatRuns(name, 20, r.serve)
+			r.agents[name] = r.addHostThatRuns(name, 20, r.serve)
 		}
 		r.createWithNeeds(setSpec{Replicas: new(int32(r.Replicas))}, agent.Needs{Ports: []agent.Port{{Name: "http"}}})
 		require.NoError(t, r.annotate(agentapi.JudgeRequestsAnnotation, strconv.FormatBool(judged)))
 		var err error
-		r.gateway, err = gateway.New(r.Client(), servers.Kind(), func(*http.Request) (gateway.Target, error) {
-			return gateway.Target{Namespace: "default", Set: "web", Port: "http", Concurrency: r.Concurrency}, nil
+		r.gateway, err = gateway.New(r.Client(), servers.Kind(), func(request *http.Request) (gateway.Target, error) {
+			marked := request.URL.Path == "/healthz" && !r.unmarked
+			return gateway.Target{Namespace: "default", Set: "web", Port: "http", Concurrency: r.Concurrency, Uncounted: marked}, nil
 		}, gateway.Config{})
 		require.NoError(t, err)
 		defer r.gateway.Close()
@@ -221,7 +287,10 @@ func (r *rolloutTrial) run() trialResult {
 	stop := r.startTraffic()
 	defer stop()
 	r.Advance(trafficBeforeRollout)
-	r.roll("2")
+	r.change(func(s *setSpec) { s.Template.Spec.Version, s.MinReadySeconds = "2", r.MinReadySeconds })
+	if r.cut {
+		r.cutNewMachine()
+	}
 	ended := r.awaitOutcome()
 	result := trialResult{
 		seed: r.Seed, stopped: ended.Status.StableRevision != 2, message: message(ended, "Progressing"), took: time.Since(r.rollsAt),
@@ -230,6 +299,15 @@ func (r *rolloutTrial) run() trialResult {
 		result.served = r.measureRecovery(stop)
 	}
 	return result
+}
+
+func (r *rolloutTrial) cutNewMachine() {
+	r.Advance(2*time.Second + r.OutageFrom.Abs()/2)
+	units := r.servers()
+	machine := r.agents[hostOf(units[slices.IndexFunc(units, func(s *server) bool { return version(s) == "2" })])]
+	machine.Cut()
+	r.Advance(r.OutageFor)
+	machine.Heal()
 }
 
 // measureRecovery returns the share that is served of the requests from 30 to 60 s after the first failure. If the new units are gone
@@ -257,8 +335,12 @@ func (r *rolloutTrial) measureRecovery(stop func()) float64 {
 func (r *rolloutTrial) startTraffic() (stop func()) {
 	ctx, cancel := context.WithCancel(r.t.Context())
 	r.requests.Go(func() {
-		for r.Rate > 0 && rungroup.Sleep(ctx, time.Duration(r.random.ExpFloat64()/r.Rate*float64(time.Second))) {
-			r.send()
+		for rate := r.Rate * (1 + r.checks); rate > 0 && rungroup.Sleep(ctx, time.Duration(r.random.ExpFloat64()/rate*float64(time.Second))); {
+			if r.checks > 0 && r.random.Float64()*rate > r.Rate {
+				r.requests.Go(func() { r.get("/healthz") })
+			} else {
+				r.send()
+			}
 		}
 	})
 	return func() {
@@ -272,20 +354,27 @@ func (r *rolloutTrial) send() {
 	first := r.firstFailure.Load()
 	counts := first != nil && time.Since(*first) >= timeToRecover
 	r.requests.Go(func() {
-		ctx, cancel := context.WithTimeout(r.t.Context(), r.Patience)
-		defer cancel()
-		request := httptest.NewRequestWithContext(ctx, http.MethodGet, fmt.Sprintf("/?%d,%f", client, luck), nil)
-		request.RemoteAddr = fmt.Sprintf("192.0.2.%d:1", client)
-		w := httptest.NewRecorder()
-		r.gateway.ServeHTTP(w, request)
-		if !counts {
-			return
-		}
-		r.sent.Add(1)
-		if w.Code == http.StatusOK && ctx.Err() == nil {
-			r.served.Add(1)
+		if served := r.get(fmt.Sprintf("/?%d,%f", client, luck)); counts {
+			r.sent.Add(1)
+			if served {
+				r.served.Add(1)
+			}
 		}
 	})
+}
+
+// get acts as an HTTP server, for which the gateway aborts a response that breaks.
+func (r *rolloutTrial) get(target string) (served bool) {
+	ctx, cancel := context.WithTimeout(context.WithValue(r.t.Context(), http.ServerContextKey, new(http.Server)), r.Patience)
+	defer cancel()
+	defer func() {
+		if err, _ := recover().(error); err != nil && !errors.Is(err, http.ErrAbortHandler) {
+			panic(err)
+		}
+	}()
+	w := httptest.NewRecorder()
+	r.gateway.ServeHTTP(w, httptest.NewRequestWithContext(ctx, http.MethodGet, target, nil))
+	return w.Code == http.StatusOK && ctx.Err() == nil
 }
 
 func (r *rolloutTrial) serve(ctx context.Context, task *agent.Task[*server]) error {
@@ -296,26 +385,45 @@ func (r *rolloutTrial) serve(ctx context.Context, task *agent.Task[*server]) err
 	if err != nil {
 		return err
 	}
-	updated := version(task.Unit) == "2"
-	web := &http.Server{Handler: http.HandlerFunc(func(w http.ResponseWriter, request *http.Request) { r.respond(w, request, updated) })}
+	updated, warmAt := version(task.Unit) == "2", time.Now().Add(r.WarmUp)
+	var pool atomic.Int32
+	web := &http.Server{Handler: http.HandlerFunc(func(w http.ResponseWriter, request *http.Request) {
+		defer pool.Add(-1)
+		r.respond(w, request, trialRequest{updated: updated, cold: time.Now().Before(warmAt), overflows: pool.Add(1) > poolSize})
+	})}
 	_ = task.UpdateStatus(ctx, func(s *server) { s.Status.Ready = true }) // fails only if the unit is stopped
 	return errors.Join(web.Serve(l), web.Close())
 }
 
-func (r *rolloutTrial) respond(w http.ResponseWriter, request *http.Request, updated bool) {
-	q := trialRequest{updated: updated}
+func (r *rolloutTrial) respond(w http.ResponseWriter, request *http.Request, q trialRequest) {
+	if request.URL.Path == "/healthz" {
+		return
+	}
 	if _, err := fmt.Sscanf(request.URL.RawQuery, "%d,%f", &q.client, &q.luck); err != nil {
 		r.t.Errorf("the query %q: %v", request.URL.RawQuery, err)
 	}
 	intoOutage := time.Since(r.rollsAt) - r.OutageFrom
 	q.inOutage = intoOutage >= 0 && intoOutage < r.OutageFor && q.luck < r.OutageShare
-	if !r.fails(&q) {
-		rungroup.Sleep(request.Context(), 20*time.Millisecond)
+
+	if r.how == byBreaking {
+		_ = http.NewResponseController(w).Flush() // the client may have left
+		rungroup.Sleep(request.Context(), r.BreakAfter)
+	}
+	if r.polls && q.updated && q.luck < 0.2 {
+		rungroup.Sleep(request.Context(), 20*time.Second)
+	}
+	if r.fails == nil || !r.fails(&q) {
+		rungroup.Sleep(request.Context(), r.Latency)
 		return
 	}
+
 	r.firstFailure.CompareAndSwap(nil, new(time.Now()))
-	if r.hangs {
+	switch r.how {
+	case with500:
+		w.WriteHeader(http.StatusInternalServerError)
+	case byHanging:
 		<-request.Context().Done()
+	case byBreaking:
+		panic(http.ErrAbortHandler)
 	}
-	w.WriteHeader(http.StatusInternalServerError)
 }

@@ -23,6 +23,9 @@ type Report struct {
 	// Kind is the resource of the units, with its group, as schema.GroupResource prints it.
 	Kind string      `json:"kind"`
 	Sets []SetReport `json:"sets,omitempty"`
+
+	// Own has all requests of the gateway. Those are Failed that the gateway itself has failed.
+	Own Counts `json:"own,omitzero"`
 }
 
 // SetReport is the part of a Report about one set.
@@ -33,10 +36,10 @@ type SetReport struct {
 	Avoided   []Avoided `json:"avoided,omitempty"`
 }
 
-// Row has the requests for the units of one template. A row without requests means that the template has requests, and has yet to serve
-// one.
+// Row has the requests for the units of one template. A row without counts means that the template has open requests, which is all that
+// a gateway of release 8f0d9d3b tells about them.
 type Row struct {
-	// Template is the value of the units' revision label. It is empty for failures that no template has caused, such as a lost machine's.
+	// Template is the value of the units' revision label. It is empty for the requests that show nothing about a template.
 	Template string `json:"template"`
 
 	// Against is empty in the row that has all requests. Otherwise, the row repeats those that could equally have gone to that template.
@@ -46,6 +49,13 @@ type Row struct {
 	Age time.Duration `json:"age"`
 
 	Counts
+
+	// Streaming and Unanswered are the longest times for which an open request has been getting its response, and waiting for it.
+	Streaming  time.Duration `json:"streaming,omitempty"`
+	Unanswered time.Duration `json:"unanswered,omitempty"`
+
+	// ByClient is only for members of release 8f0d9d3b, which reject a row unless its values add up to the bad requests.
+	ByClient map[int]int64 `json:"byClient,omitempty"`
 }
 
 // Avoided is a unit that does worse than its siblings, and gets only trial requests.
@@ -58,6 +68,9 @@ type Avoided struct {
 func (r *Report) Validate() error {
 	if r.Source == "" || len(r.Source) > maxText || r.Sequence == 0 {
 		return fmt.Errorf("the counts have the source %.64q and the sequence %d, want a name and a positive number", r.Source, r.Sequence)
+	}
+	if !r.Own.valid() {
+		return fmt.Errorf("the gateway's own counts are out of range: %+v", r.Own)
 	}
 	for i := range r.Sets {
 		if err := r.Sets[i].validate(); err != nil {
@@ -79,21 +92,9 @@ func (s *SetReport) validate() error {
 		return fmt.Errorf("a text of %d bytes, want at most %d", longest, maxText)
 	}
 	for _, row := range s.Rows {
-		if !row.valid() {
-			return fmt.Errorf("the counts of the template %.64q are out of range, or do not add up", row.Template)
+		if !row.valid() || row.Age < 0 {
+			return fmt.Errorf("the counts of the template %.64q are out of range", row.Template)
 		}
 	}
 	return nil
-}
-
-func (r *Row) valid() bool {
-	var bad int64
-	for client, n := range r.ByClient {
-		if client >= clientGroups || n < 0 || n > maxCount {
-			return false
-		}
-		bad += n
-	}
-	inRange := min(r.Served, r.Failed, r.Hung) >= 0 && max(r.Served, r.Failed, r.Hung) <= maxCount
-	return inRange && bad == r.Bad() && r.Age >= 0
 }

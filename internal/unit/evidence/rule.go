@@ -43,32 +43,50 @@ type Verdict struct {
 const ReportLag = 8 * time.Second
 
 const (
-	// A template is worse only if the share of its requests that fail is larger by margin.
-	margin = 0.03
+	// However often the test is applied, an equal template ever reaches these odds with a chance of about one in worseOdds (Ville's
+	// inequality). Ten tosses against none do, 14 against one, and 17 against two.
+	worseOdds = 300
 
-	// The odds at which it is worse. However often the rule is applied, an equal template ever reaches them with a chance of at most one
-	// in worseOdds (Ville's inequality). Ten failures against none do. Recent requests get a new chance every minute, so they need more.
-	worseOdds       = 500
-	recentWorseOdds = 50_000
+	// Requests that fail together, as in a cold start or a crash, are not independent. So those of one sliceTime count as at most maxAtOnce.
+	maxAtOnce = 4
 
-	// Once gateways avoid a template, few of its requests are drawn. The others may be biased, so they count only if the drawn ones lean
-	// the same way: by leaningOdds to be worse at starkOdds, and by any doubt to hold a rollout at lastingOdds, however old they are.
-	leaningOdds = 8
-	starkOdds   = 5000
-	lastingOdds = 200
-
-	// A stable template that has served in the rollout may stop for maxOutage, or for less if it never had much, before the new one is
-	// excused. While a dependency fails both, a bad template looks like a good one.
-	maxOutage = 2 * time.Minute
+	// longTime is how long a rollout waits to see how open requests end. A response that has lasted so long may never end.
+	longTime = time.Minute
 
 	// It is no coincidence if the stable template has served manyServed requests, and the new one has got none.
 	manyServed = 32
-
-	// A rollout waits for a sample of what the set gets in about a second and a half, up to fullSample, for at most sampleTime. A template
-	// that fails one request in five fails two of those 99 times in 100.
-	fullSample = 30
-	sampleTime = 6 * time.Second
 )
+
+// judge applies the rule, given the rhythm of the whole set.
+func (t *trial) judge(traffic rhythm, now time.Time) Verdict {
+	u, s := &t.updated, &t.stable
+	if t.tosses.worse() {
+		return Verdict{Answer: Worse, Text: comparison{updated: u.drawn, stable: s.drawn}.String()}
+	}
+
+	current := func(reportedAt time.Time) bool { return now.Sub(reportedAt) < ReportLag }
+	open, failed := current(u.openAt), u.all.Bad()+u.drawn.Bad() > 0
+	all, recent := comparison{updated: u.all, stable: s.all}, t.recent(now)
+	v := Verdict{Answer: NotYetKnown, Text: all.String(), Recheck: time.Second}
+	switch {
+	case !u.hasServed && failed: // a pause in the traffic is no excuse
+		v.Unserved, v.Recheck = true, 0
+	case !u.hasServed && (open || traffic.continues(now)):
+		v.Unserved, v.Text = true, "the set has traffic, and this template has yet to serve a request"
+		v.Blameless = !open && (s.all.Served < manyServed || traffic.falters(now))
+	case !u.hasServed:
+		return Verdict{}
+	case recent.leans():
+		v.Text = recent.String()
+	case open && now.Sub(u.firstOpenAt) < longTime: // they may yet break or hang
+		v.Text += ", and others have yet to end"
+	case current(u.stuckAt) && !current(s.stuckAt):
+		v.Text += ", and another has had no response for a minute"
+	default:
+		return Verdict{Answer: AsGood, Text: all.String()}
+	}
+	return v
+}
 
 // comparison has the requests of the two templates of a rollout.
 type comparison struct{ updated, stable Counts }
@@ -81,137 +99,46 @@ func (c comparison) String() string {
 	return text + c.updated.hungSuffix()
 }
 
-// facts holds all inputs of the rule.
-type facts struct {
-	all, drawn             comparison // since the rollout began
-	recentAll, recentDrawn comparison
-
-	clients uint64 // of the set, recently or during the rollout
-	pace    int64  // the requests that the set has served in about the last ReportLag, also before the rollout
-
-	sinceStableServed, sinceFirstServed time.Duration // the latter by the new template
-
-	continues, falters bool // see rhythm
-	stableWorks        bool // it has served in the rollout or just before, and has not begun to fail since
-	unanswered         bool // requests wait for the new template, or have just reached no unit although one was ready
+// leans reports whether the new template has more bad requests: by more than a standard deviation, so at least two, and by a quarter.
+func (c comparison) leans() bool {
+	a, b := float64(c.updated.Bad()), float64(c.stable.Bad())
+	return a-b > max(math.Sqrt(a+b), b/4)
 }
 
-// verdictOf applies the rule.
-func verdictOf(f *facts) (v Verdict) {
-	v.Answer, v.Text = judge(f)
-	if v.Answer != NotYetKnown {
-		return v
+// tosses weighs the bad drawn requests of a rollout. The zero value has none.
+type tosses struct {
+	updated, stable float64 // before latestAt
+
+	latest   comparison // a period of at most sliceTime, which began with a bad request
+	latestAt time.Time
+}
+
+func (t *tosses) add(c comparison, now time.Time) {
+	if c.updated.Bad()+c.stable.Bad() == 0 {
+		return
 	}
-	v.Unserved = f.all.updated.Served == 0 && f.awaitsService(several(f.clients))
-	v.Blameless = v.Unserved && !f.hasFailed() && !f.unanswered && (f.all.stable.Served < manyServed || f.falters)
-	if !v.Unserved || !f.hasFailed() || !f.stableWorks {
-		v.Recheck = time.Second
+	if now.Sub(t.latestAt) >= sliceTime {
+		t.updated, t.stable = t.sum()
+		t.latest, t.latestAt = comparison{}, now
 	}
-	return v
+	t.latest.updated.Add(c.updated)
+	t.latest.stable.Add(c.stable)
 }
 
-// judge returns the answer and its evidence.
-func judge(f *facts) (Answer, string) {
-	many := several(f.clients)
-	switch {
-	case f.drawn.worse(worseOdds, many):
-		return Worse, f.drawn.String()
-	case f.recentDrawn.worse(recentWorseOdds, many):
-		return Worse, f.recentDrawn.String()
-	case f.drawn.worse(leaningOdds, many) && f.all.shares(many).stark(starkOdds):
-		return Worse, f.all.String()
-	case f.drawn.doubtful(false) && f.all.shares(many).stark(lastingOdds):
-		return NotYetKnown, f.all.String()
-	case f.recentDrawn.doubtful(many):
-		return NotYetKnown, f.recentDrawn.String()
-	case f.recentAll.doubtful(many): // the stable units may be asleep or full
-		return NotYetKnown, f.recentAll.String()
-	case f.all.updated.Served > 0 && f.awaitsSample():
-		return NotYetKnown, f.all.String()
-	case f.all.updated.Served > 0:
-		return AsGood, f.all.String()
-	case f.all.updated.Total() > 0 && f.awaitsService(many):
-		return NotYetKnown, f.all.String()
-	case f.awaitsService(many):
-		return NotYetKnown, "the set has traffic, and this template has yet to serve a request"
-	case f.all.updated.Total() > 0:
-		return NoEvidence, f.all.String()
+func (t *tosses) sum() (updated, stable float64) {
+	a, b := float64(t.latest.updated.Bad()), float64(t.latest.stable.Bad())
+	weight := maxAtOnce / max(a+b, maxAtOnce)
+	return t.updated + weight*a, t.stable + weight*b
+}
+
+// worse reports whether the tosses are worseOdds times as likely from a coin that favors the new template as from a fair one. That is a
+// sequential probability ratio test, with Jeffreys' prior for the bias: the odds are 2^(a+b+1) B(a+1/2, b+1/2) / pi.
+func (t *tosses) worse() bool {
+	logGamma := func(x float64) float64 {
+		y, _ := math.Lgamma(x) // its sign is positive
+		return y
 	}
-	return NoEvidence, ""
-}
-
-func (f *facts) awaitsSample() bool {
-	const fraction = 5 // of ReportLag
-	return f.all.updated.Total() < min(fullSample, f.pace/fraction) && f.sinceFirstServed < sampleTime
-}
-
-// awaitsService reports whether a template that has served nothing must serve a request. If it has only failed, a pause in the traffic is
-// no excuse.
-func (f *facts) awaitsService(many bool) bool {
-	served := time.Duration(min(f.all.stable.Served, 100))
-	expected := f.continues || f.sinceStableServed < min(served*served*ReportLag, maxOutage)
-	fallsShort := f.stableWorks && (f.hasFailed() || f.unanswered)
-	return expected || fallsShort || (served > 0 && f.drawn.doubtful(many))
-}
-
-// hasFailed reports whether the new template has failed a request. One that still hangs is only among the drawn ones.
-func (f *facts) hasFailed() bool { return f.all.updated.Bad()+f.drawn.updated.Bad() > 0 }
-
-// worse reports whether the new template fails a clearly larger share. Among many clients, the others must confirm the worst one.
-func (c comparison) worse(odds float64, many bool) bool {
-	return (c.shares(false).exceed(odds) && c.doubtful(many)) || (many && c.shares(true).exceed(odds))
-}
-
-// doubtful reports whether the new template fails more, by one standard deviation, and more than once.
-func (c comparison) doubtful(many bool) bool {
-	s := c.shares(many)
-	return s.bad >= 2 && s.bad-s.stableBad > math.Sqrt(s.bad+s.stableBad) && s.differ()
-}
-
-// shares has the numbers of a comparison.
-type shares struct{ bad, total, stableBad, stableTotal float64 }
-
-// shares can leave out the bad requests of the client that has the most with the new template.
-func (c comparison) shares(withoutWorst bool) shares {
-	var skipped, stableSkipped int64
-	if withoutWorst {
-		worst := c.updated.worstClient()
-		skipped, stableSkipped = c.updated.ByClient[worst], c.stable.ByClient[worst]
-	}
-	return shares{
-		bad: float64(c.updated.Bad() - skipped), total: float64(c.updated.Total() - skipped),
-		stableBad: float64(c.stable.Bad() - stableSkipped), stableTotal: float64(c.stable.Total() - stableSkipped),
-	}
-}
-
-func (s shares) differ() bool {
-	return s.bad/max(1, s.total) > s.stableBad/max(1, s.stableTotal)+margin
-}
-
-// exceed reports whether drawn requests show a worse template by some odds. A failure falls to an equal template half of the time, or more
-// often if requests for the stable one are missing.
-func (s shares) exceed(odds float64) bool {
-	return s.differ() && s.stableTotal > 0 && s.odds(max(0.5, s.part())) >= odds
-}
-
-// stark is exceed for requests that were divided in any way. It also requires clearly more failures, since an outage that fails both
-// templates is a larger share of the one with fewer requests.
-func (s shares) stark(odds float64) bool {
-	return s.differ() && s.stableTotal > 0 && s.bad-s.stableBad > 2*math.Sqrt(s.bad+s.stableBad) && s.odds(s.part()) >= odds
-}
-
-// part returns the new template's part of the requests.
-func (s shares) part() float64 { return s.total / (s.total + s.stableTotal) }
-
-// odds returns how much likelier the division of the failures is if the new template is worse, than if each falls to it with the chance
-// equal. That is a sequential probability ratio test, with a mixture of how much worse it may be.
-func (s shares) odds(equal float64) float64 {
-	ratio := 0.0
-	for _, h := range [...]struct{ risk, weight float64 }{
-		{risk: 1.2, weight: 0.1}, {risk: 2, weight: 0.15}, {risk: 5, weight: 0.25}, {risk: 1000, weight: 0.5},
-	} {
-		worse := h.risk * equal / (h.risk*equal + 1 - equal)
-		ratio += h.weight * math.Exp(s.bad*math.Log(worse/equal)+s.stableBad*math.Log((1-worse)/(1-equal)))
-	}
-	return ratio
+	a, b := t.sum()
+	logBeta := logGamma(a+0.5) + logGamma(b+0.5) - logGamma(a+b+1)
+	return a > b && (a+b+1)*math.Ln2+logBeta >= math.Log(worseOdds*math.Pi)
 }

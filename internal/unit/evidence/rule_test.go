@@ -20,7 +20,7 @@ const (
 type request struct {
 	*rand.Rand
 	updated bool
-	client  Client
+	client  int
 	tick    int
 }
 
@@ -87,7 +87,7 @@ func (m *model) run(behave conduct) (stopped bool, ticks int, relative float64) 
 
 func (m *model) send(tick int, behave conduct) {
 	for at := m.ExpFloat64(); at < m.rate && tick <= m.lastTick; at += m.ExpFloat64() {
-		q := request{Rand: m.Rand, updated: tick >= 1 && m.IntN(2) == 0, client: Client(m.IntN(10)), tick: tick}
+		q := request{Rand: m.Rand, updated: tick >= 1 && m.IntN(2) == 0, client: m.IntN(10), tick: tick}
 		result, delay := behave(&q)
 		g := &m.gateways[m.IntN(len(m.gateways))]
 		known := tick + delay + 1
@@ -101,7 +101,7 @@ func (m *model) send(tick int, behave conduct) {
 		if q.updated {
 			side = 1
 		}
-		g.due[known][side].Count(result, q.client)
+		g.due[known][side].Count(result)
 	}
 }
 
@@ -135,13 +135,6 @@ func busy(behave conduct) conduct {
 	}
 }
 
-func behindOneAddress(behave conduct) conduct {
-	return func(q *request) (Result, int) {
-		defer func() { q.client = 0 }()
-		return behave(q)
-	}
-}
-
 // TestRuleInRollouts prints its table with -v.
 func TestRuleInRollouts(t *testing.T) {
 	failsAll := func(q *request) (Result, int) { return failIf(q.updated) }
@@ -155,7 +148,6 @@ func TestRuleInRollouts(t *testing.T) {
 		median      float64 // of the relative times; 0 for any
 	}{
 		"fails all":                  {behave: failsAll, leastRate: 1, least: seeds, most: seeds},
-		"fails all, one address":     {behave: behindOneAddress(failsAll), leastRate: 1, least: seeds, most: seeds},
 		"fails all, one busy client": {behave: busy(failsAll), leastRate: 1, least: seeds, most: seeds},
 		"hangs": {leastRate: 1, least: seeds, most: seeds, behave: func(q *request) (Result, int) {
 			if q.updated {
@@ -163,21 +155,18 @@ func TestRuleInRollouts(t *testing.T) {
 			}
 			return Served, 0
 		}},
-		"fails a fifth":              {behave: failsFifth, leastRate: 20, least: seeds * 9 / 10, most: seeds},
-		"fails a fifth, one address": {behave: behindOneAddress(failsFifth), leastRate: 20, least: seeds * 9 / 10, most: seeds},
+		"fails a fifth": {behave: failsFifth, leastRate: 20, least: seeds * 9 / 10, most: seeds},
 		"fails a fifth, provoked": {leastRate: 20, least: seeds * 9 / 10, most: seeds, behave: func(q *request) (Result, int) {
 			return failIf(q.client == 0 || (q.updated && q.IntN(5) == 0))
 		}},
 
-		"dependency fails":           {most: seeds / 100, behave: func(*request) (Result, int) { return Failed, 0 }},
-		"dependency fails half":      {most: seeds / 100, behave: func(q *request) (Result, int) { return failIf(q.IntN(2) == 0) }},
-		"dependency begins to fail":  {most: seeds / 100, behave: func(q *request) (Result, int) { return failIf(q.tick >= 2) }},
-		"dependency recovers":        {most: seeds / 100, behave: func(q *request) (Result, int) { return failIf(q.tick < 8) }},
-		"provoked":                   {most: seeds / 100, behave: provoked, median: 1.2},
-		"provoked by a busy client":  {most: seeds / 100, behave: busy(provoked)},
-		"provoked, one address":      {most: seeds / 100, behave: behindOneAddress(provoked), median: 1.2},
-		"provoked, busy one address": {most: seeds / 100, behave: behindOneAddress(busy(provoked))},
-		"one client fails the new":   {most: seeds / 100, behave: framed, median: 1.2},
+		"dependency fails":          {most: seeds / 100, behave: func(*request) (Result, int) { return Failed, 0 }},
+		"dependency fails half":     {most: seeds / 100, behave: func(q *request) (Result, int) { return failIf(q.IntN(2) == 0) }},
+		"dependency begins to fail": {most: seeds / 100, behave: func(q *request) (Result, int) { return failIf(q.tick >= 2) }},
+		"dependency recovers":       {most: seeds / 100, behave: func(q *request) (Result, int) { return failIf(q.tick < 8) }},
+		"provoked":                  {most: seeds / 100, behave: provoked, median: 1.2},
+		"provoked by a busy client": {most: seeds / 100, behave: busy(provoked)},
+		"one client fails the new":  {most: seeds / 100, behave: framed, median: 1.2},
 
 		"good":              {median: 1.2, behave: func(*request) (Result, int) { return Served, 0 }},
 		"background errors": {median: 1.2, behave: func(q *request) (Result, int) { return failIf(q.IntN(50) == 0) }},

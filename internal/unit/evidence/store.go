@@ -27,6 +27,7 @@ type Store struct {
 	mu       sync.Mutex
 	sets     map[Key]*record
 	sources  map[source]received
+	gateways map[string]window    // their own counts, by user
 	handlers map[string]func(Key) // by kind
 	prunedAt time.Time
 }
@@ -76,9 +77,9 @@ func (s *Store) Judge(key Key, rollout Rollout, now time.Time) Verdict {
 	defer s.mu.Unlock()
 	r := s.recordLocked(key)
 	if r.trial == nil || r.trial.Rollout != rollout {
-		r.trial = &trial{Rollout: rollout, began: now, stableWorks: r.served.continues(now)}
+		r.trial = &trial{Rollout: rollout, began: now}
 	}
-	r.trial.verdict = r.trial.judge(r.traffic, r.served, now)
+	r.trial.verdict = r.trial.judge(r.served, now)
 	if r.trial.verdict.Answer == Worse {
 		r.worseAt = now
 	}
@@ -125,7 +126,7 @@ func (s *Store) Describe(key Key, now time.Time) (lines []string) {
 		lines = append(lines, recent.Lately())
 	}
 	if r.trial != nil {
-		if v := r.trial.judge(r.traffic, r.served, now); v.Text != "" {
+		if v := r.trial.judge(r.served, now); v.Text != "" {
 			lines = append(lines, fmt.Sprintf("the new template is %s: %s", v.Answer, v.Text))
 		}
 	}
@@ -153,9 +154,13 @@ func (s *Store) add(from source, report *Report, now time.Time) (changed []Key, 
 		return nil, nil
 	}
 	if s.sources == nil {
-		s.sources = map[source]received{}
+		s.sources, s.gateways = map[source]received{}, map[string]window{}
 	}
 	s.sources[from] = received{sequence: report.Sequence, at: now}
+	own := s.gateways[from.user]
+	own.add(report.Own, now)
+	s.gateways[from.user] = own
+
 	handler = s.handlers[report.Kind]
 	for i := range report.Sets {
 		set := &report.Sets[i]
@@ -186,6 +191,7 @@ func (s *Store) pruneLocked(now time.Time) {
 	}
 	s.prunedAt = now
 	maps.DeleteFunc(s.sources, func(_ source, r received) bool { return now.Sub(r.at) >= sourceLife })
+	maps.DeleteFunc(s.gateways, func(_ string, w window) bool { return len(w.last(recentTime, now)) == 0 })
 	maps.DeleteFunc(s.sets, func(_ Key, r *record) bool { return r.trial == nil && now.Sub(r.reportedAt) >= maxQuiet })
 }
 
@@ -196,6 +202,8 @@ func (r *record) add(set *SetReport, now time.Time) bool {
 	for _, row := range set.Rows {
 		if row.Against == "" {
 			r.traffic.add(row.Counts, now)
+		}
+		if row.Against == "" && row.Template != "" {
 			served += row.Served
 		}
 	}
@@ -206,7 +214,7 @@ func (r *record) add(set *SetReport, now time.Time) bool {
 	}
 	before := r.trial.verdict
 	r.trial.add(set.Rows, now)
-	r.trial.verdict = r.trial.judge(r.traffic, r.served, now)
+	r.trial.verdict = r.trial.judge(r.served, now)
 	before.Text = r.trial.verdict.Text
 	return r.trial.verdict != before
 }

@@ -38,11 +38,10 @@ func (f *fixture) send(set SetReport) *Report {
 	return report
 }
 
-// counts spreads requests over ten clients.
 func counts(failed, total int) (c Counts) {
 	for i := range total {
 		result, _ := failIf(i < failed)
-		c.Count(result, Client(i%10))
+		c.Count(result)
 	}
 	return c
 }
@@ -190,17 +189,8 @@ func TestInvalidReports(t *testing.T) {
 		"33 rows":      {Rows: make([]Row, MaxRows+1)},
 		"9 avoided":    {Avoided: make([]Avoided, MaxAvoided+1)},
 		"254 bytes":    {Avoided: []Avoided{{Unit: strings.Repeat("a", maxText+1)}}},
-		"out of range": {Rows: []Row{{Counts: Counts{Failed: 1, ByClient: map[Client]int64{clientGroups: 1}}}}},
-		"add up":       {Rows: []Row{{Counts: Counts{Hung: 1}}}},
+		"out of range": {Rows: []Row{{Counts: Counts{Failed: -1}}}},
 	} {
 		require.ErrorContains(t, (&Report{Source: "gateway", Sequence: 1, Sets: []SetReport{set}}).Validate(), want)
 	}
-}
-
-func TestClientAt(t *testing.T) {
-	require.Equal(t, ClientAt("192.0.2.1:1"), ClientAt("192.0.2.1"))
-	require.Equal(t, ClientAt("192.0.2.1:1"), ClientAt("[::ffff:192.0.2.1]:2"))
-	require.Equal(t, ClientAt("[2001:db8::1]:1"), ClientAt("[2001:db8::2]:1"))
-	require.NotEqual(t, ClientAt("192.0.2.1:1"), ClientAt("192.0.2.2:1"))
-	require.NotEqual(t, ClientAt("[2001:db8:0:1::1]:1"), ClientAt("[2001:db8:0:2::1]:1"))
 }

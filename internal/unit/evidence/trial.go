@@ -1,6 +1,7 @@
 package evidence
 
 import (
+	"cmp"
 	"slices"
 	"time"
 )
@@ -19,80 +20,71 @@ type trial struct {
 	Rollout
 	began           time.Time
 	updated, stable arm
-	stableWorks     bool      // see facts
-	unansweredAt    time.Time // of the latest report; see facts
-	verdict         Verdict   // the latest that the controller has been given, or told of
+	tosses          tosses
+	verdict         Verdict // the latest that the controller has been given, or told of
 }
 
 // arm has the requests for one template of a trial.
 type arm struct {
-	all, drawn              Counts
-	recentAll, recentDrawn  window
-	firstServed, lastServed time.Time
+	all, drawn             Counts
+	recentAll, recentDrawn window
+
+	hasServed bool // a request, or a response has lasted for longTime
+
+	// When reports have shown open requests, and one that has had no response for longTime.
+	firstOpenAt, openAt, stuckAt time.Time
 }
 
 func (t *trial) add(rows []Row, now time.Time) {
 	isDrawn := func(r Row) bool {
 		return (r.Template == t.Updated && r.Against == t.Stable) || (r.Template == t.Stable && r.Against == t.Updated)
 	}
-	isEarly := func(r Row) bool { return r.Age > now.Sub(t.began) }
+	// A row is early if it has a request from before the rollout. That ends after longTime, or old streams could spoil every report.
+	isEarly := func(r Row) bool { return min(r.Age, longTime) > now.Sub(t.began) }
 	drawnEarly := slices.ContainsFunc(rows, func(r Row) bool { return isDrawn(r) && isEarly(r) }) // one side alone would be biased
+
+	var drawn comparison
 	for _, r := range rows {
-		t.noteSigns(r, now)
-		a := &t.stable
+		a, side := &t.stable, &drawn.stable
 		if r.Template == t.Updated {
-			a = &t.updated
+			a, side = &t.updated, &drawn.updated
 		} else if r.Template != t.Stable {
 			continue
 		}
+		if r.Against == "" {
+			a.noteOpen(r, now)
+		}
 		switch {
 		case r.Against == "" && !isEarly(r):
-			a.addAll(r.Counts, now)
+			a.all.Add(r.Counts)
+			a.recentAll.add(r.Counts, now)
+			a.hasServed = a.hasServed || r.Served > 0
 		case isDrawn(r) && !drawnEarly:
 			a.drawn.Add(r.Counts)
 			a.recentDrawn.add(r.Counts, now)
+			side.Add(r.Counts)
 		}
 	}
+	t.tosses.add(drawn, now)
 }
 
-// noteSigns records the signs in a row other than its counts, regardless of when its requests began.
-func (t *trial) noteSigns(r Row, now time.Time) {
-	switch {
-	case r.Against != "":
-	case r.Template == t.Stable && r.Total() > 0:
-		t.stableWorks = r.Served > 0
-	case r.Template == t.Updated && r.Total() == 0, r.Template == "" && r.Bad() > 0:
-		t.unansweredAt = now
+func (a *arm) noteOpen(r Row, now time.Time) {
+	if r.Streaming > 0 || r.Unanswered > 0 || r.Total() == 0 {
+		a.firstOpenAt, a.openAt = cmp.Or(a.firstOpenAt, now), now
 	}
+	if r.Unanswered >= longTime {
+		a.stuckAt = now
+	}
+	a.hasServed = a.hasServed || r.Streaming >= longTime
 }
 
-func (a *arm) addAll(c Counts, now time.Time) {
-	if c.Served > 0 {
-		a.lastServed = now
+// recent returns the drawn requests of the last minute. Without any, the stable units may have yet to wake, so it returns all requests of
+// the new template.
+func (t *trial) recent(now time.Time) comparison {
+	sum := func(w window) Counts { return w.last(recentTime, now).sum() }
+	c := comparison{updated: sum(t.updated.recentDrawn), stable: sum(t.stable.recentDrawn)}
+	if c == (comparison{}) {
+		c.updated = sum(t.updated.recentAll)
 	}
-	if a.all.Served == 0 {
-		a.firstServed = a.lastServed
-	}
-	a.all.Add(c)
-	a.recentAll.add(c, now)
-}
-
-// judge returns the verdict, given what is known about the requests for the whole set.
-func (t *trial) judge(traffic window, served rhythm, now time.Time) Verdict {
-	recent := func(w window) Counts { return w.last(recentTime, now).sum() }
-	u, s := &t.updated, &t.stable
-	f := facts{
-		all:         comparison{updated: u.all, stable: s.all},
-		drawn:       comparison{updated: u.drawn, stable: s.drawn},
-		recentAll:   comparison{updated: recent(u.recentAll), stable: recent(s.recentAll)},
-		recentDrawn: comparison{updated: recent(u.recentDrawn), stable: recent(s.recentDrawn)},
-		clients:     recent(traffic).Clients | u.all.Clients | s.all.Clients,
-		pace:        traffic.last(ReportLag, now).sum().Served,
-
-		sinceStableServed: now.Sub(s.lastServed), sinceFirstServed: now.Sub(u.firstServed),
-
-		continues: served.continues(now), falters: served.falters(now),
-		stableWorks: t.stableWorks, unanswered: now.Sub(t.unansweredAt) < served.quiet(),
-	}
-	return verdictOf(&f)
+	return c
 }

@@ -7,14 +7,11 @@ import (
 )
 
 const (
-	// A set is failing if its recent bad requests are at least leastBad and failingShare of all, and fall into leastSlices. A single
-	// crash or a lost machine passes sooner.
+	// A set or a gateway is failing if its recent bad requests are at least leastBad and failingShare of all, and fall into leastSlices.
+	// A single crash or a lost machine passes sooner.
 	leastBad     = 5
 	failingShare = 0.05
 	leastSlices  = 3
-
-	// It has recovered early if none has failed for leastSlices, although missingBad would have at the recent rate.
-	missingBad = 8
 
 	// avoidedLife is how long a unit counts as avoided after the latest report that marks it so.
 	avoidedLife = 20 * time.Second
@@ -50,7 +47,7 @@ func (s *Store) Troubles(now time.Time) map[Key]Trouble {
 	for key, r := range s.sets {
 		recent := r.traffic.last(recentTime, now)
 		r.noteAvoided(nil, now)
-		t := Trouble{Failing: failing(recent) && !recovered(recent), Stopped: now.Sub(r.worseAt) < recentTime}
+		t := Trouble{Failing: failing(recent), Stopped: now.Sub(r.worseAt) < recentTime}
 		for _, unit := range slices.Sorted(maps.Keys(r.avoided)) {
 			t.Avoided = append(t.Avoided, Avoided{Unit: unit, Reason: r.avoided[unit].reason})
 		}
@@ -62,7 +59,19 @@ func (s *Store) Troubles(now time.Time) map[Key]Trouble {
 	return all
 }
 
-// failing leaves out the errors of one client among several, which may provoke them.
+// FailingGateways returns the requests of the last minute, by user, of the gateways that fail too many of them themselves.
+func (s *Store) FailingGateways(now time.Time) map[string]Counts {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	all := map[string]Counts{}
+	for user, own := range s.gateways {
+		if recent := own.last(recentTime, now); failing(recent) {
+			all[user] = recent.sum()
+		}
+	}
+	return all
+}
+
 func failing(recent window) bool {
 	spread := 0
 	for _, s := range recent {
@@ -70,26 +79,8 @@ func failing(recent window) bool {
 			spread++
 		}
 	}
-	if spread < leastSlices {
-		return false
-	}
 	sum := recent.sum()
-	var skipped int64
-	if several(sum.Clients) {
-		skipped = min(sum.Failed, sum.ByClient[sum.worstClient()])
-	}
-	bad := sum.Bad() - skipped
-	return bad >= leastBad && float64(bad) >= failingShare*float64(sum.Total()-skipped)
-}
-
-// recovered reports whether so many requests have just been served that the earlier failures must be over.
-func recovered(recent window) bool {
-	from := len(recent)
-	for from > 0 && recent[from-1].Bad() == 0 {
-		from--
-	}
-	all, clean := recent.sum(), recent[from:]
-	return len(clean) >= leastSlices && float64(clean.sum().Served)*float64(all.Bad()) >= missingBad*float64(all.Total())
+	return spread >= leastSlices && sum.Bad() >= leastBad && float64(sum.Bad()) >= failingShare*float64(sum.Total())
 }
 
 func (r *record) noteAvoided(units []Avoided, now time.Time) {
