@@ -80,6 +80,11 @@ func (c *canary) Do(ctx context.Context, req *client.Request) (*client.Response,
 	var report gatewayapi.Report
 	require.NoError(c.s.t, json.Unmarshal(req.Call.Body, &report))
 	require.NoError(c.s.t, report.Requests.Validate())
+	for _, set := range report.Requests.Sets {
+		for _, row := range set.Rows {
+			require.Equal(c.s.t, row.Bad(), row.ByClient[0], "a member of release 8f0d9d3b would reject the report")
+		}
+	}
 	c.store.Add("gateway", report.Requests, time.Now())
 	return &client.Response{}, nil
 }
@@ -109,8 +114,8 @@ func hangCall(_ http.ResponseWriter, r *http.Request) {
 func TestEachTemplateGetsHalfOfTheFirstRequests(t *testing.T) {
 	inService(t, func(t *testing.T, s *service) {
 		c, _ := s.startCanary(serving(0), serveCall)
-		c.front.load("pool?concurrency=10", 20*time.Second)
-		require.InDelta(t, 100, c.updated.Load(), 45)
+		c.front.load("pool?concurrency=10", 10*time.Second)
+		require.InDelta(t, 50, c.updated.Load(), 25)
 		c.requireAnswer(evidence.AsGood)
 
 		c.rejects.Store(true) // as a released member does, so units are filled in order
@@ -134,12 +139,14 @@ func TestAfterTheSampleACanaryGetsItsShareAndIsStillJudged(t *testing.T) {
 						serveCall(w, r)
 					}
 				})
-				c.front.load(target, 50*time.Second)
+				c.front.load(target, 20*time.Second)
 				c.updated.Store(0)
 				c.front.load(target, 60*time.Second)
-				const evenShare = 300 // one unit of five gets about 156, or 60 or 540 if they are filled in order
-				require.Positive(t, c.updated.Load())
-				require.Greater(t, max(c.updated.Load()-evenShare, evenShare-c.updated.Load()), int32(75))
+				if target == "pool?h2" {
+					require.InDelta(t, 120, c.updated.Load(), 50, "one unit of five, of 600")
+				} else { // units are filled in order, so it gets about 75, or 300 if it is the first
+					require.Greater(t, c.updated.Load(), int32(35))
+				}
 				c.requireAnswer(evidence.AsGood)
 
 				broken.Store(true)
@@ -152,18 +159,65 @@ func TestAfterTheSampleACanaryGetsItsShareAndIsStillJudged(t *testing.T) {
 	}
 }
 
-func TestAnOldCanaryGetsItsShareOfFewRequests(t *testing.T) {
+func TestADrawNeverPicksABusierUnit(t *testing.T) {
+	inService(t, func(t *testing.T, s *service) {
+		c, _ := s.startCanary(serving(0), func(w http.ResponseWriter, _ *http.Request) {
+			_ = http.NewResponseController(w).Flush()
+			time.Sleep(5 * time.Second)
+		})
+		c.front.load("pool?h2", 4*time.Second)
+		require.EqualValues(t, 1, c.updated.Load(), "the others are idle")
+	})
+}
+
+func TestUncountedRequestsAreNeitherDrawnNorReported(t *testing.T) {
+	inService(t, func(t *testing.T, s *service) {
+		c, _ := s.startCanary(serving(0), unavailableCall)
+		f := s.frontWith(c, func(r *http.Request) (gateway.Target, error) {
+			target, err := s.route(r)
+			target.Uncounted = true
+			return target, err
+		}, gateway.Config{})
+		f.load("pool?concurrency=10", 6*time.Second)
+		require.Contains(t, []int32{0, 60}, c.updated.Load(), "units are filled in order, and none is avoided")
+		c.requireAnswer(evidence.NoEvidence)
+	})
+}
+
+func TestWithNoAvoidanceASickUnitKeepsItsRequests(t *testing.T) {
+	inService(t, func(t *testing.T, s *service) {
+		c, _ := s.startCanary(serving(0), unavailableCall)
+		f := s.frontWith(c, func(r *http.Request) (gateway.Target, error) {
+			target, err := s.route(r)
+			target.NoAvoidance = true
+			return target, err
+		}, gateway.Config{})
+		f.load("pool?h2", 20*time.Second)
+		c.requireAnswer(evidence.Worse)
+		served, _ := f.load("pool?h2", 20*time.Second)
+		require.Greater(t, served[""], 18, "of 200; an avoided template would get 8")
+
+		s.start("web", serving(0))
+		require.Contains(t, f.get("web"), "500", "a single unit cannot be avoided")
+	})
+}
+
+func TestASiblingsRetryHidesNoFailure(t *testing.T) {
 	testenv.Long(t)
 	inService(t, func(t *testing.T, s *service) {
-		c, _ := s.startCanary(serving(0), serveCall)
-		_, err := client.For(s.Client(), appSets).Mutate(t.Context(), "default", "pool", func(set *agent.Set[appSpec]) error {
-			set.Spec.Paused = true
-			return nil
+		var requests atomic.Int32
+		c, _ := s.startCanary(serving(0), func(http.ResponseWriter, *http.Request) {
+			if requests.Add(1)%2 == 0 { // on a kept connection, so the request is repeated
+				panic(http.ErrAbortHandler)
+			}
 		})
-		require.NoError(t, err)
-		s.Advance(10 * time.Minute)
-		c.front.load("pool?h2", 30*time.Second)
-		require.Less(t, c.updated.Load(), int32(118), "one unit of five gets about 78 of 300, or 150 if all are drawn")
+		for i := 0; i < 1200 && c.verdict().Answer != evidence.Worse; i++ {
+			require.Contains(t, c.front.get("pool"), "200")
+			time.Sleep(100 * time.Millisecond)
+		}
+		c.requireAnswer(evidence.Worse)
+		key := evidence.Key{Kind: apps.Kind().String(), Namespace: "default", Name: "pool"}
+		require.Regexp(t, `^0 of \d+ requests failed in the last minute`, c.store.Describe(key, time.Now())[0])
 	})
 }
 
@@ -195,7 +249,7 @@ func TestABadTemplateIsFoundWorseAndThenAvoided(t *testing.T) {
 	}
 }
 
-func TestRequestsThatNeverEndCountAsHung(t *testing.T) {
+func TestRequestsWithoutAResponseHoldARolloutUntilTheyFail(t *testing.T) {
 	testenv.Long(t)
 	inService(t, func(t *testing.T, s *service) {
 		c, _ := s.startCanary(serving(0), hangCall)
@@ -206,8 +260,10 @@ func TestRequestsThatNeverEndCountAsHung(t *testing.T) {
 			time.Sleep(100 * time.Millisecond)
 		}
 		c.requireAnswer(evidence.NotYetKnown)
+		time.Sleep(45 * time.Second)
+		require.True(t, c.verdict().Unserved)
+		require.False(t, c.verdict().Blameless)
 		time.Sleep(25 * time.Second)
-		c.requireAnswer(evidence.Worse)
 		require.Contains(t, c.verdict().Text, "got no response in time")
 	})
 }
@@ -249,7 +305,7 @@ func TestATemplateThatHasLongHungGetsFewRequestsBesideItsFix(t *testing.T) {
 		s.Advance(3 * time.Second)
 		hung.Store(0)
 		callPatiently(100, 100*time.Millisecond)
-		require.LessOrEqual(t, hung.Load(), int32(8), "of 100")
+		require.LessOrEqual(t, hung.Load(), int32(8+100/25), "of 100, by the allowance")
 	})
 }
 
@@ -262,11 +318,12 @@ func TestRequestsThatMeetACrashCount(t *testing.T) {
 		}
 		calls.Wait()
 		s.Advance(10 * time.Second)
-		c.requireAnswer(evidence.Worse)
+		c.requireAnswer(evidence.NotYetKnown) // one crash is one piece of evidence
+		require.Regexp(t, `^[1-9]\d+ of \d+ requests failed, against 0 of`, c.verdict().Text)
 	})
 }
 
-func TestStreamsCountAsServed(t *testing.T) {
+func TestAStreamProvesATemplateAfterAMinute(t *testing.T) {
 	inService(t, func(t *testing.T, s *service) {
 		c, _ := s.startCanary(serving(0), func(w http.ResponseWriter, r *http.Request) {
 			_ = http.NewResponseController(w).Flush()
@@ -275,8 +332,10 @@ func TestStreamsCountAsServed(t *testing.T) {
 		var calls sync.WaitGroup
 		defer calls.Wait()
 		for range 40 {
-			calls.Go(func() { c.front.call("pool?h2&concurrency=100", 20*time.Second) })
+			calls.Go(func() { c.front.call("pool?h2&concurrency=100", 2*time.Minute) })
 		}
+		time.Sleep(55 * time.Second)
+		c.requireAnswer(evidence.NotYetKnown)
 		time.Sleep(15 * time.Second)
 		c.requireAnswer(evidence.AsGood)
 	})
@@ -293,7 +352,7 @@ func TestASilentMachineDoesNotCountAgainstItsTemplate(t *testing.T) {
 		served, _ := c.front.load("pool?h2&concurrency=100", 5*time.Second)
 		require.Positive(t, served[""])
 		c.front.load("pool?h2&concurrency=100", 30*time.Second)
-		require.NotContains(t, c.verdict().Text, "failed")
+		require.NotEqual(t, evidence.Worse, c.verdict().Answer, c.verdict().Text)
 		machine.Heal()
 	})
 }

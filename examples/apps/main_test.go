@@ -115,5 +115,18 @@ func TestAnAppScalesAndChangesItsVersion(t *testing.T) {
 		responses = <-during
 		require.Equal(t, 240, responses["one"]+responses["two"], "%v", responses)
 		require.Equal(t, map[string]int{"two": 10}, load(handler, 10, 1))
+
+		t.Log("the route marks health checks, and minReadySeconds reaches the set")
+		for path, marked := range map[string]bool{"/": false, "/healthz": true} {
+			target, err := route(httptest.NewRequest(http.MethodGet, "http://shop.default.localhost"+path, nil), fleet.Client())
+			require.NoError(t, err)
+			require.Equal(t, marked, target.Uncounted, path)
+		}
+		_, err = client.For(fleet.Client(), apps).Mutate(t.Context(), "default", "shop", func(a *App) error {
+			a.Spec.MinReadySeconds = 60
+			return nil
+		})
+		require.NoError(t, err)
+		agenttest.WaitFor(fleet, tracks, "default", "shop"+stable, func(t *Track) bool { return t.Spec.MinReadySeconds == 60 })
 	})
 }

@@ -25,6 +25,7 @@ import (
 	"github.com/keelson-dev/keelson/controller/controllertest/agenttest"
 	"github.com/keelson-dev/keelson/gateway"
 	"github.com/keelson-dev/keelson/internal/conn/memnet"
+	"github.com/keelson-dev/keelson/internal/tests/testenv"
 )
 
 // runGatewayServer runs a server on a network of its own until the test ends.
@@ -91,6 +92,41 @@ func TestAGatewayIsNotReadyWithAnExpiredCertificate(t *testing.T) {
 		require.Equal(s.t, "200 ok\n", readiness())
 		time.Sleep(shortLifetime)
 		require.Contains(s.t, readiness(), rejectedCredentials)
+	})
+}
+
+func TestAGatewayIsNotReadyAfterItHasLostAPermission(t *testing.T) {
+	inScene(t, func(s *scene) {
+		s.startSingle(0)
+		readiness := s.readinessOf(s.runGateway(s.gatewayConfig("edge")).Client)
+		require.Equal(s.t, "200 ok\n", readiness(), "it never had it")
+		revoke := s.permitGateways()
+		require.Equal(s.t, "200 ok\n", readiness())
+		revoke()
+		require.Contains(s.t, readiness(), "503 the gateway has lost a permission")
+		s.permitGateways()
+		require.Equal(s.t, "200 ok\n", readiness())
+	})
+}
+
+func TestAGatewayIsReadyWhileAnyMemberResponds(t *testing.T) {
+	testenv.Long(t)
+	inScene(t, func(s *scene) {
+		s.startSite(platformConfig())
+		s.permitGateways()
+		readiness := s.readinessOf(s.runGateway(s.gatewayConfig("edge")).Client)
+		require.Equal(s.t, "200 ok\n", readiness())
+		s.site.Freeze("x", "y")
+		for range 3 {
+			require.Equal(s.t, "200 ok\n", readiness(), "without a quorum")
+		}
+
+		s.site.Freeze("x", "y", "z")
+		require.Equal(s.t, "200 ok\n", readiness(), "within WaitTimeout")
+		require.Contains(s.t, readiness(), "503 no member has responded for over 30s")
+		s.site.Freeze("x", "y")
+		require.Equal(s.t, "200 ok\n", readiness())
+		s.site.Silence(nil)
 	})
 }
 

@@ -57,6 +57,7 @@ var remedies = []struct {
 	{cause: problems.GatewayLost, quote: `"delete lease gateway.edge -n kube-system"`, provoke: cutGateway},
 	{cause: problems.GatewayExpiring, quote: "remove what keeps it from renewing", provoke: blockGatewayRenewal},
 	{cause: problems.GatewayExpired, quote: `restart the gateway with a token`, provoke: expireGateway},
+	{cause: problems.GatewayFailing, quote: "restore its permissions", provoke: denyGateway},
 	{cause: problems.SetUnavailable, quote: `"logs" for its units`, provoke: breakServingSet},
 	{cause: problems.SetNotReady, quote: `"rollout status"`, provoke: breakServingSet},
 	{cause: problems.RequestsFailing, quote: "repair what they depend on", provoke: failRequests},

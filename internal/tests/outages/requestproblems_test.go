@@ -4,6 +4,8 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"io"
+	"net"
 	"net/http"
 	"net/http/httptest"
 	"sync"
@@ -12,16 +14,19 @@ import (
 	"time"
 
 	"github.com/stretchr/testify/require"
+	rbacv1 "k8s.io/api/rbac/v1"
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
 
 	"github.com/keelson-dev/keelson/agent"
 	"github.com/keelson-dev/keelson/apiserver/authn"
 	"github.com/keelson-dev/keelson/apiserver/authz"
 	"github.com/keelson-dev/keelson/apiserver/client"
+	"github.com/keelson-dev/keelson/apiserver/kind"
 	"github.com/keelson-dev/keelson/controller/controllertest/agenttest"
 	"github.com/keelson-dev/keelson/gateway"
 	"github.com/keelson-dev/keelson/internal/adminapi"
 	"github.com/keelson-dev/keelson/internal/adminapi/problems"
+	"github.com/keelson-dev/keelson/internal/agentapi"
 	"github.com/keelson-dev/keelson/internal/agentapi/gatewayapi"
 	"github.com/keelson-dev/keelson/internal/conn/duplex"
 	"github.com/keelson-dev/keelson/internal/rungroup"
@@ -34,24 +39,41 @@ type webHandler func(unit string, w http.ResponseWriter, r *http.Request)
 
 // serveWeb starts the set web. Ten clients send it five requests a second, and each waits for as long as patience returns.
 func (s *scene) serveWeb(handle webHandler, patience func(request int) time.Duration) {
+	s.startWeb(func(unit string, l net.Listener) error {
+		server := &http.Server{Handler: http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) { handle(unit, w, r) })}
+		return errors.Join(server.Serve(l), server.Close())
+	})
+	s.sendRequests(s.webGateway(s.client(), gateway.Config{}), patience)
+}
+
+func (s *scene) startWeb(serve func(unit string, l net.Listener) error) {
 	cfg := platformAgent("a")
 	cfg.Runners = []agent.AnyRunner{agent.Runner[*app]{Kind: apps, Run: func(_ context.Context, t *agent.Task[*app]) error {
 		l, err := t.Listen("http")
 		if err != nil {
 			return err
 		}
-		server := &http.Server{Handler: http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) { handle(t.Unit.Name, w, r) })}
-		return errors.Join(server.Serve(l), server.Close())
+		return serve(t.Unit.Name, l)
 	}}}
 	s.startFleet(cfg)
 	s.applySet(func(spec *setSpec) {
 		spec.Replicas, spec.Template.Spec.Ports = new(int32(3)), []agent.Port{{Name: "http"}}
 	})
 	time.Sleep(5 * time.Second)
-	g, err := gateway.New(s.client(), apps.Kind(), func(*http.Request) (gateway.Target, error) {
-		return gateway.Target{Namespace: "default", Set: "web", Port: "http"}, nil
-	}, gateway.Config{})
+}
+
+func (s *scene) webGateway(c client.Client, cfg gateway.Config) *gateway.Gateway {
+	g, err := gateway.New(c, apps.Kind(), func(r *http.Request) (gateway.Target, error) {
+		return gateway.Target{Namespace: "default", Set: "web", Port: "http", Uncounted: isMarked(r)}, nil
+	}, cfg)
 	s.must(err)
+	return g
+}
+
+// isMarked reports whether a request is from the one client whose requests are uncounted.
+func isMarked(r *http.Request) bool { return r.URL.Query().Get("n") == "0" }
+
+func (s *scene) sendRequests(g *gateway.Gateway, patience func(request int) time.Duration) {
 	var clients sync.WaitGroup
 	clients.Go(func() {
 		for n := 0; rungroup.Sleep(s.t.Context(), 200*time.Millisecond); n++ {
@@ -59,7 +81,6 @@ func (s *scene) serveWeb(handle webHandler, patience func(request int) time.Dura
 				ctx, cancel := context.WithTimeout(s.t.Context(), patience(n))
 				defer cancel()
 				r := httptest.NewRequestWithContext(ctx, http.MethodGet, fmt.Sprint("/?n=", n%10), nil)
-				r.RemoteAddr = fmt.Sprintf("192.0.2.%d:1", n%10)
 				g.ServeHTTP(httptest.NewRecorder(), r)
 			})
 		}
@@ -117,10 +138,15 @@ func TestTheProblemOfASetThatHangsEndsWithTheSet(t *testing.T) {
 func TestOrdinaryRequestsAreNoProblem(t *testing.T) {
 	testenv.Long(t)
 	for name, handle := range map[string]webHandler{
-		"abandoned long polls": func(_ string, _ http.ResponseWriter, r *http.Request) { rungroup.Sleep(r.Context(), 8*time.Second) },
-		"client errors":        func(_ string, w http.ResponseWriter, _ *http.Request) { w.WriteHeader(http.StatusNotFound) },
-		"one client provokes errors": func(_ string, w http.ResponseWriter, r *http.Request) {
-			if r.URL.Query().Get("n") == "0" {
+		"long polls": func(_ string, _ http.ResponseWriter, r *http.Request) { rungroup.Sleep(r.Context(), 5*time.Second) },
+		"marked polls that are abandoned": func(_ string, _ http.ResponseWriter, r *http.Request) {
+			if isMarked(r) {
+				<-r.Context().Done()
+			}
+		},
+		"client errors": func(_ string, w http.ResponseWriter, _ *http.Request) { w.WriteHeader(http.StatusNotFound) },
+		"marked errors": func(_ string, w http.ResponseWriter, r *http.Request) {
+			if isMarked(r) {
 				w.WriteHeader(http.StatusInternalServerError)
 			}
 		},
@@ -135,6 +161,89 @@ func TestOrdinaryRequestsAreNoProblem(t *testing.T) {
 				require.Len(s.t, s.explainRequests("default"), 1)
 			})
 		})
+	}
+}
+
+// requireLasting checks that a problem begins within a minute, and does not end in the next two.
+func (s *scene) requireLasting(cause string) adminapi.Problem {
+	s.t.Helper()
+	s.await(time.Minute, func(l adminapi.ProblemList) bool { return find(l.Current, cause) != nil })
+	time.Sleep(2 * time.Minute)
+	list := s.list()
+	require.Nil(s.t, find(list.Ended, cause))
+	require.NotNil(s.t, find(list.Current, cause))
+	return *find(list.Current, cause)
+}
+
+func serveNothing(_ string, l net.Listener) error {
+	return http.Serve(l, http.HandlerFunc(func(_ http.ResponseWriter, r *http.Request) { _, _ = io.Copy(io.Discard, r.Body) }))
+}
+
+// stallingClient is a gateway's client whose dials never complete, as when a unit's listen queue is full.
+type stallingClient struct{ client.Client }
+
+func (c stallingClient) Do(ctx context.Context, req *client.Request) (*client.Response, error) {
+	if req.Subresource == duplex.DialSubresource {
+		<-ctx.Done()
+		return nil, ctx.Err()
+	}
+	return c.Client.Do(ctx, req)
+}
+
+func TestRequestsThatReachNoUnitAreTheSetsProblem(t *testing.T) {
+	testenv.Long(t)
+	inScene(t, func(s *scene) {
+		s.startWeb(serveNothing)
+		s.sendRequests(s.webGateway(stallingClient{Client: s.client()}, gateway.Config{}), impatient)
+		s.requireLasting(problems.RequestsFailing)
+		require.Nil(s.t, find(s.list().Current, problems.GatewayFailing))
+	})
+}
+
+func TestRefusalsAtALimitAreAProblem(t *testing.T) {
+	testenv.Long(t)
+	for name, cfg := range map[string]gateway.Config{"gateway": {MaxRequests: 4}, "tenant": {MaxRequestsPerTenant: 4}} {
+		t.Run(name, func(t *testing.T) {
+			inScene(t, func(s *scene) {
+				s.startWeb(serveNothing)
+				g := s.webGateway(s.client(), cfg)
+				for range 4 {
+					body, upload := io.Pipe()
+					defer upload.Close()
+					go g.ServeHTTP(httptest.NewRecorder(), httptest.NewRequest(http.MethodPost, "/", body))
+					go func() {
+						for err := error(nil); err == nil && rungroup.Sleep(s.t.Context(), 10*time.Second); {
+							_, err = upload.Write([]byte("."))
+						}
+					}()
+				}
+				s.sendRequests(g, impatient)
+				require.Regexp(s.t, `^it has itself failed or refused \d+ of \d+ requests`, s.requireLasting(problems.GatewayFailing).Message)
+				require.Equal(s.t, name == "tenant", find(s.list().Current, problems.RequestsFailing) != nil, "only then is the set known")
+			})
+		})
+	}
+}
+
+// permitGateways lets gateways do anything with the units, until revoke is called.
+func (s *scene) permitGateways() (revoke func()) {
+	binding := &rbacv1.ClusterRoleBinding{
+		RoleRef:  rbacv1.RoleRef{APIGroup: rbacv1.GroupName, Kind: "ClusterRole", Name: "cluster-admin"},
+		Subjects: []rbacv1.Subject{{APIGroup: rbacv1.GroupName, Kind: rbacv1.GroupKind, Name: agentapi.GatewayGroup}},
+	}
+	binding.Name = "gateways"
+	bindings := client.For(s.client(), kind.ClusterRoleBinding)
+	_, err := bindings.Create(s.t.Context(), binding)
+	s.must(err)
+	return func() { s.must(bindings.Delete(s.t.Context(), "", binding.Name)) }
+}
+
+func denyGateway(s *scene) func() {
+	s.startWeb(serveNothing)
+	s.sendRequests(s.webGateway(s.runGateway(s.gatewayConfig("edge")).Client, gateway.Config{}), impatient)
+	return func() {
+		require.Equal(s.t, "edge", s.awaitProblem(problems.GatewayFailing).Object.Name)
+		s.permitGateways()
 	}
 }
 

@@ -75,6 +75,10 @@ const poolSize = 4
 
 func isUpdated(q *trialRequest) bool { return q.updated }
 
+func isCold(q *trialRequest) bool { return q.updated && q.cold }
+
+func proveEachStep(s *trialSetting) { s.MinReadySeconds = 15 }
+
 func bePatient(s *trialSetting) { s.Patience = time.Minute }
 
 // provePatiently gives half of the small sets a proof that outlasts a long poll.
@@ -98,7 +102,8 @@ var verdictCases = []verdictCase{
 	{name: "fails, unmarked", leastRate: 1, mostRate: 1, checks: 100, unmarked: true, missesPer100: 100, fails: isUpdated},
 	{name: "fails a fifth", leastRate: 20, missesPer100: 10, fails: func(q *trialRequest) bool { return q.updated && q.luck < 0.2 }},
 
-	{name: "cold start", leastRate: 1, good: true, missesPer100: 1, fails: func(q *trialRequest) bool { return q.updated && q.cold }},
+	{name: "cold start", leastRate: 1, good: true, missesPer100: 1, fails: isCold},
+	{name: "cold, in steps", leastRate: 1, mostRate: 10, good: true, missesPer100: 1, adjust: proveEachStep, fails: isCold},
 	{name: "long polls", leastRate: 1, mostRate: 10, good: true, missesPer100: 1, adjust: provePatiently, polls: true},
 	{name: "bounded pool", good: true, missesPer100: 1, adjust: loadPools, fails: func(q *trialRequest) bool { return q.overflows }},
 	{name: "one client", leastRate: 1, good: true, missesPer100: 1, fails: func(q *trialRequest) bool { return q.client == 0 }},

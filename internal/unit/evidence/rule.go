@@ -50,6 +50,10 @@ const (
 	// Requests that fail together, as in a cold start or a crash, are not independent. So those of one sliceTime count as at most maxAtOnce.
 	maxAtOnce = 4
 
+	// The test begins again after forgetAfter without a toss. A rollout waits a little longer than that after a burst, so the cold starts
+	// of its steps do not add up.
+	forgetAfter = 45 * time.Second
+
 	// longTime is how long a rollout waits to see how open requests end. A response that has lasted so long may never end.
 	longTime = time.Minute
 
@@ -116,6 +120,9 @@ type tosses struct {
 func (t *tosses) add(c comparison, now time.Time) {
 	if c.updated.Bad()+c.stable.Bad() == 0 {
 		return
+	}
+	if now.Sub(t.latestAt) >= forgetAfter {
+		*t = tosses{}
 	}
 	if now.Sub(t.latestAt) >= sliceTime {
 		t.updated, t.stable = t.sum()

@@ -156,18 +156,21 @@ func TestRuleInRollouts(t *testing.T) {
 			return Served, 0
 		}},
 		"fails a fifth": {behave: failsFifth, leastRate: 20, least: seeds * 9 / 10, most: seeds},
-		"fails a fifth, provoked": {leastRate: 20, least: seeds * 9 / 10, most: seeds, behave: func(q *request) (Result, int) {
+		// Failures of both templates can hide a partial fault.
+		"fails a fifth, provoked": {leastRate: 20, least: seeds * 8 / 10, most: seeds, behave: func(q *request) (Result, int) {
 			return failIf(q.client == 0 || (q.updated && q.IntN(5) == 0))
 		}},
 
-		"dependency fails":          {most: seeds / 100, behave: func(*request) (Result, int) { return Failed, 0 }},
 		"dependency fails half":     {most: seeds / 100, behave: func(q *request) (Result, int) { return failIf(q.IntN(2) == 0) }},
-		"dependency begins to fail": {most: seeds / 100, behave: func(q *request) (Result, int) { return failIf(q.tick >= 2) }},
 		"dependency recovers":       {most: seeds / 100, behave: func(q *request) (Result, int) { return failIf(q.tick < 8) }},
 		"provoked":                  {most: seeds / 100, behave: provoked, median: 1.2},
 		"provoked by a busy client": {most: seeds / 100, behave: busy(provoked)},
-		"one client fails the new":  {most: seeds / 100, behave: framed, median: 1.2},
 
+		// A template that has only failed waits until its deadline, and no rule knows whose requests only the new template fails.
+		"dependency fails":         {leastRate: 1, least: seeds, most: seeds, behave: func(*request) (Result, int) { return Failed, 0 }},
+		"one client fails the new": {leastRate: 20, least: seeds * 9 / 10, most: seeds, behave: framed},
+
+		"cold start":        {leastRate: 1, behave: func(q *request) (Result, int) { return failIf(q.updated && q.tick < 6) }},
 		"good":              {median: 1.2, behave: func(*request) (Result, int) { return Served, 0 }},
 		"background errors": {median: 1.2, behave: func(q *request) (Result, int) { return failIf(q.IntN(50) == 0) }},
 		"long polls": {most: seeds / 100, median: 1.2, behave: func(q *request) (Result, int) {

@@ -1,6 +1,7 @@
 package evidence
 
 import (
+	"encoding/json"
 	"fmt"
 	"slices"
 	"strings"
@@ -57,37 +58,83 @@ func drawn(updated, stable Counts) SetReport {
 	return r
 }
 
-// partlyDrawn is a report from gateways that avoid the new template.
-func partlyDrawn(failures int) SetReport {
-	r := drawn(counts(failures, 10), counts(0, 10))
-	r.Rows[0].Counts, r.Rows[1].Counts = counts(12, 24), counts(0, 100)
+// open is a report in which both templates serve, and have the given open requests.
+func open(updated, stable Row) SetReport {
+	r := drawn(counts(0, 9), counts(0, 9))
+	r.Rows[0].Streaming, r.Rows[0].Unanswered, r.Rows[1].Unanswered = updated.Streaming, updated.Unanswered, stable.Unanswered
 	return r
 }
 
 func TestVerdicts(t *testing.T) {
+	type reports = []SetReport
+	times := func(n int, r SetReport) reports { return slices.Repeat(reports{r}, n) }
+	one, oneOfStable := drawn(counts(1, 2), counts(0, 2)), drawn(counts(0, 2), counts(1, 2))
+	burst, calm := drawn(counts(500, 1000), counts(0, 1000)), drawn(counts(0, 9), counts(0, 9))
+	slow, stuck := Row{Unanswered: longTime - 1}, Row{Unanswered: longTime}
+	stream := func(d time.Duration) SetReport { return SetReport{Rows: []Row{{Template: "new", Streaming: d}}} }
 	for name, c := range map[string]struct {
-		report     SetReport
-		now, later Answer // after ten minutes without requests
+		reports    reports // five seconds apart
+		now, later Answer  // after ten minutes without requests
 	}{
-		"nine failures":         {report: drawn(counts(9, 9), counts(0, 9)), now: NotYetKnown, later: NotYetKnown},
-		"ten failures":          {report: drawn(counts(10, 10), counts(0, 10)), now: Worse, later: Worse},
-		"within the margin":     {report: drawn(counts(390, 10000), counts(100, 10000)), now: AsGood, later: AsGood},
-		"beyond the margin":     {report: drawn(counts(450, 10000), counts(100, 10000)), now: Worse, later: Worse},
-		"both fail":             {report: drawn(counts(50, 50), counts(50, 50)), now: NoEvidence, later: NoEvidence},
-		"the new one is better": {report: drawn(counts(0, 50), counts(50, 50)), now: AsGood, later: AsGood},
-		"nothing was drawn":     {report: undrawn(counts(50, 100), counts(0, 100)), now: NotYetKnown, later: AsGood},
-		"few were drawn":        {report: partlyDrawn(5), now: Worse, later: Worse},
-		"fewer were drawn":      {report: partlyDrawn(2), now: NotYetKnown, later: NotYetKnown},
-		"only the old serves":   {report: undrawn(Counts{}, counts(0, 100)), now: NotYetKnown, later: NoEvidence},
-		"a single failure":      {report: drawn(counts(1, 1), counts(0, 1)), now: NotYetKnown, later: NotYetKnown},
-		"a small sample":        {report: drawn(counts(0, 5), counts(0, 200)), now: NotYetKnown, later: AsGood},
+		"one failure":       {reports: times(1, one), now: AsGood, later: AsGood},
+		"two failures":      {reports: times(2, one), now: NotYetKnown, later: AsGood},
+		"nine failures":     {reports: times(9, one), now: NotYetKnown, later: AsGood},
+		"ten failures":      {reports: times(10, one), now: Worse, later: Worse},
+		"13 against one":    {reports: append(times(1, oneOfStable), times(13, one)...), now: NotYetKnown, later: AsGood},
+		"14 against one":    {reports: append(times(1, oneOfStable), times(14, one)...), now: Worse, later: Worse},
+		"two bursts":        {reports: times(2, burst), now: NotYetKnown, later: AsGood},
+		"three bursts":      {reports: times(3, burst), now: Worse, later: Worse},
+		"a short pause":     {reports: slices.Concat(times(2, burst), times(7, calm), times(1, burst)), now: Worse, later: Worse},
+		"a long pause":      {reports: slices.Concat(times(2, burst), times(8, calm), times(2, burst)), now: NotYetKnown, later: AsGood},
+		"among successes":   {reports: times(3, drawn(counts(4, 10000), counts(0, 10000))), now: Worse, later: Worse},
+		"a quarter more":    {reports: times(9, drawn(counts(125, 500), counts(100, 500))), now: AsGood, later: AsGood},
+		"beyond a quarter":  {reports: times(9, drawn(counts(126, 500), counts(100, 500))), now: NotYetKnown, later: AsGood},
+		"both fail all":     {reports: times(9, drawn(counts(50, 50), counts(50, 50))), now: NotYetKnown, later: NotYetKnown},
+		"the new is better": {reports: times(9, drawn(counts(0, 50), counts(50, 50))), now: AsGood, later: AsGood},
+		"nothing was drawn": {reports: times(9, undrawn(counts(50, 100), counts(0, 100))), now: NotYetKnown, later: AsGood},
+		"only the old":      {reports: times(1, undrawn(Counts{}, counts(0, 100))), now: NotYetKnown, later: NoEvidence},
+		"only a failure":    {reports: times(1, drawn(counts(1, 1), counts(0, 1))), now: NotYetKnown, later: NotYetKnown},
+
+		"open for under a minute": {reports: times(12, open(slow, Row{})), now: NotYetKnown, later: AsGood},
+		"open for a minute":       {reports: times(13, open(slow, Row{})), now: AsGood, later: AsGood},
+		"the new one is stuck":    {reports: times(13, open(stuck, slow)), now: NotYetKnown, later: AsGood},
+		"both are stuck":          {reports: times(13, open(stuck, stuck)), now: AsGood, later: AsGood},
+		"only young streams":      {reports: times(13, stream(longTime-1)), now: NotYetKnown, later: NoEvidence},
+		"an old stream":           {reports: times(13, stream(longTime)), now: AsGood, later: AsGood},
 	} {
 		f := newFixture()
-		f.send(c.report)
+		for _, report := range c.reports {
+			f.send(report)
+		}
 		require.Equal(t, c.now, f.verdict("1").Answer, name)
 		f.now = f.now.Add(10 * time.Minute)
 		require.Equal(t, c.later, f.verdict("1").Answer, name)
 	}
+}
+
+func TestABurstCountsOnceHoweverManyGatewaysReportIt(t *testing.T) {
+	f := newFixture()
+	for range 20 {
+		f.now = f.now.Add(-4500 * time.Millisecond)
+		f.send(drawn(counts(50, 100), counts(0, 100)))
+	}
+	require.Equal(t, NotYetKnown, f.verdict("1").Answer)
+}
+
+func TestReportsOfRelease8f0d9d3b(t *testing.T) {
+	send := func(f *fixture, rows string) {
+		var set SetReport
+		require.NoError(t, json.Unmarshal([]byte(`{"rows":[`+rows+`]}`), &set))
+		require.NoError(t, f.send(set).Validate())
+	}
+	f := newFixture()
+	send(f, `{"template":"new","age":0}`)
+	require.True(t, f.verdict("1").Unserved)
+	require.False(t, f.verdict("1").Blameless)
+	for range 3 {
+		send(f, `{"template":"new","against":"old","age":1,"failed":3,"hung":1,"clients":6,"byClient":{"1":3,"2":1}}`)
+	}
+	require.Equal(t, Worse, f.verdict("1").Answer)
 }
 
 func TestHowLongTrafficIsExpected(t *testing.T) {
@@ -128,14 +175,14 @@ func TestLateHarmIsNotDiluted(t *testing.T) {
 	f := newFixture()
 	f.send(drawn(counts(500, 100_000), counts(500, 100_000)))
 	f.now = f.now.Add(time.Minute)
-	f.send(drawn(counts(41, 44), counts(0, 130)))
-	require.Equal(t, Verdict{Answer: Worse, Text: "41 of 44 requests failed, against 0 of 130"}, f.verdict("1"))
-	require.Equal(t, 2, f.wakeUps)
-	f.send(SetReport{Avoided: []Avoided{{Unit: "set-a"}}})
+	for range 3 {
+		f.send(drawn(counts(10, 11), counts(0, 30)))
+	}
+	const text = "530 of 100033 requests failed, against 500 of 100090"
+	require.Equal(t, Verdict{Answer: Worse, Text: text}, f.verdict("1"))
+	require.Equal(t, 3, f.wakeUps)
 	require.True(t, f.Troubles(f.now)[setKey].Stopped)
-	require.Equal(t, []string{
-		"41 of 174 requests failed in the last minute", "the new template is worse: 41 of 44 requests failed, against 0 of 130",
-	}, f.Describe(setKey, f.now))
+	require.Equal(t, []string{"30 of 123 requests failed in the last minute", "the new template is worse: " + text}, f.Describe(setKey, f.now))
 }
 
 func TestOnlyRequestsOfTheRolloutCountAndOnlyOnce(t *testing.T) {
@@ -149,6 +196,11 @@ func TestOnlyRequestsOfTheRolloutCountAndOnlyOnce(t *testing.T) {
 	early.Rows[0].Age, early.Rows[3].Age = 6*time.Second, 6*time.Second
 	f.send(early)
 	require.Equal(t, "the set has traffic, and this template has yet to serve a request", f.verdict("2").Text)
+
+	f.now = f.now.Add(longTime)
+	early.Rows[0].Age = time.Hour // a stream that has just ended
+	f.send(early)
+	require.Contains(t, f.verdict("2").Text, "50 of 50 requests failed")
 }
 
 func TestTroublesBeginAndEnd(t *testing.T) {
@@ -159,12 +211,34 @@ func TestTroublesBeginAndEnd(t *testing.T) {
 	}
 	require.True(t, f.Troubles(f.now)[setKey].Failing)
 	avoided := []Avoided{{Unit: "set-a", Reason: "it does not respond"}}
-	for range leastSlices {
+	for range recentTime/sliceTime - leastSlices + 1 {
+		require.True(t, f.Troubles(f.now)[setKey].Failing)
 		f.send(SetReport{Rows: []Row{{Counts: counts(0, 100)}}, Avoided: avoided})
 	}
 	require.False(t, f.Troubles(f.now)[setKey].Failing)
 	require.Equal(t, avoided, f.Troubles(f.now)[setKey].Avoided)
 	require.Empty(t, f.Troubles(f.now.Add(avoidedLife)))
+}
+
+func TestTheThresholdOfFailingSetsAndGateways(t *testing.T) {
+	for name, c := range map[string]struct {
+		reports []Counts
+		want    bool
+	}{
+		"five in a hundred": {reports: []Counts{counts(3, 98), counts(1, 1), counts(1, 1)}, want: true},
+		"five in 101":       {reports: []Counts{counts(3, 99), counts(1, 1), counts(1, 1)}},
+		"four":              {reports: []Counts{counts(2, 2), counts(1, 1), counts(1, 1)}},
+		"two periods":       {reports: []Counts{counts(50, 50), counts(0, 1), counts(50, 50)}},
+	} {
+		f := newFixture()
+		for i, each := range c.reports {
+			f.send(undrawn(Counts{}, each))
+			f.Add("edge", &Report{Source: "edge", Sequence: uint64(i + 1), Own: each}, f.now)
+		}
+		require.Equal(t, c.want, f.Troubles(f.now)[setKey].Failing, name)
+		require.Equal(t, c.want, f.FailingGateways(f.now)["edge"].Total() > 0, name)
+		require.Empty(t, f.FailingGateways(f.now.Add(recentTime)), name)
+	}
 }
 
 func TestTheStoreIsBounded(t *testing.T) {
@@ -193,4 +267,5 @@ func TestInvalidReports(t *testing.T) {
 	} {
 		require.ErrorContains(t, (&Report{Source: "gateway", Sequence: 1, Sets: []SetReport{set}}).Validate(), want)
 	}
+	require.ErrorContains(t, (&Report{Source: "gateway", Sequence: 1, Own: Counts{Failed: -1}}).Validate(), "own counts")
 }
