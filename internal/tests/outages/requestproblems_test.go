@@ -78,7 +78,8 @@ func (s *scene) sendRequests(g *gateway.Gateway, patience func(request int) time
 	clients.Go(func() {
 		for n := 0; rungroup.Sleep(s.t.Context(), 200*time.Millisecond); n++ {
 			clients.Go(func() {
-				ctx, cancel := context.WithTimeout(s.t.Context(), patience(n))
+				ctx, cancel := context.WithCancel(s.t.Context()) // as a server does when its client leaves
+				defer time.AfterFunc(patience(n), cancel).Stop()
 				defer cancel()
 				r := httptest.NewRequestWithContext(ctx, http.MethodGet, fmt.Sprint("/?n=", n%10), nil)
 				g.ServeHTTP(httptest.NewRecorder(), r)

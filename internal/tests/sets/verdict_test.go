@@ -341,6 +341,10 @@ func TestTheLastStableUnitsAwaitTheVerdict(t *testing.T) {
 				f.roll("500")
 				f.Advance(time.Second)
 				occupy(f, old)
+				for range 30 { // a drain does not wait for the verdict
+					f.Advance(time.Second)
+					require.Positive(t, f.tally(version)["1"], message(f.set(), "Progressing"))
+				}
 				s.awaitVerdict()
 				s.requireWorse()
 				require.Equal(t, map[string]int{"1": 1}, f.tally(version))

@@ -54,7 +54,8 @@ func (p *plan) drainAdvanced() bool {
 // inWayOfDrain returns the test for the units on which a halted rollout has spent what a drain needs.
 func (p *plan) inWayOfDrain() func(*member) bool {
 	reclaims := p.halted && p.drainsToStable()
-	return func(m *member) bool { return reclaims && m.active() && p.updated(m) && !p.serves(m) && !m.suspect() }
+	useless := p.verdict == awaitsRequests && p.requests.Unserved && !p.requests.Blameless // ready, but no successor of a drained unit
+	return func(m *member) bool { return reclaims && m.active() && p.updated(m) && (useless || !p.serves(m)) && !m.suspect() }
 }
 
 // holdsDrainByData reports whether a drain waits for a member of an ordered set that withdraw cannot return to the stable template.
