@@ -151,9 +151,9 @@ func (v *view) expire() {
 	if v.replicas.templates.mixed || slices.ContainsFunc(v.replicas.all, (*replica).troubled) {
 		life = troubledViewLife
 	}
-	switch {
+	switch unused := v.requests == 0 && !v.results.due; {
 	case v.ctx.Err() != nil:
-	case v.requests == 0 && !v.results.due && (len(v.replicas.all) == 0 || time.Since(v.usedAt) >= life):
+	case unused && (len(v.replicas.all) == 0 || time.Since(v.usedAt) >= life):
 		v.dropLocked()
 	default:
 		time.AfterFunc(staleAfter, v.expire)

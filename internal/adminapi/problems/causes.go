@@ -126,7 +126,7 @@ var causes = map[string]cause{
 	GatewayLost:     failure("check that the gateway runs and can reach the API"),
 	GatewayExpiring: warning("see the gateway's log, and remove what keeps it from renewing its certificate"),
 	GatewayExpired:  failure(`restart the gateway with a token from "token create gateway"`),
-	GatewayFailing:  warning("see the gateway's log and metrics; restore its permissions, repair its route, or raise the limit that it has met"),
+	GatewayFailing:  warning("see the gateway's log and metrics; restore its permissions, repair its route, or raise its limits"),
 
 	SetUnavailable:  failure(`run "explain" for the set, and "logs" for its units`),
 	SetNotReady:     warning(`run "rollout status" for the set`),

@@ -146,6 +146,9 @@ func (q *request) exchange(ctx context.Context) error {
 	if q.unit != nil {
 		query.Set("uid", string(q.unit.UID))
 	}
+	if q.app.has("array") { // its clients continue when it has completed, and their failures would rightly be a problem
+		query.Set("uncounted", "true")
+	}
 	if q.app.has("http2") {
 		query.Set("http2", "true")
 	}

@@ -104,7 +104,7 @@ func (s *service) serveGateway(ctx context.Context, p *process, c client.Client)
 	route := func(r *http.Request) (t gateway.Target, err error) {
 		query := r.URL.Query()
 		t = gateway.Target{Namespace: "default", Port: query.Get("port"), HTTP2: query.Has("http2")}
-		t.Uncounted = r.URL.Path == healthPath || r.URL.Path == pollPath
+		t.Uncounted = r.URL.Path == healthPath || r.URL.Path == pollPath || query.Has("uncounted")
 		switch {
 		case !query.Has("uid"):
 			t.Set = r.Host

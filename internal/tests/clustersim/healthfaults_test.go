@@ -184,9 +184,7 @@ func rollOutGoodIn(d dependency) func(*service) {
 			s.keepBudgets()
 		}
 		s.failDependency(d, func() { s.release(1, "") }, func() {})
-		if d == forReadiness {
-			s.retryAfterDeadline(s.outagePeriod.from)
-		}
+		s.retryAfterDeadline(s.outagePeriod.from) // an outage holds a good template until then
 	}
 }
 

@@ -219,7 +219,8 @@ func TestRefusalsAtALimitAreAProblem(t *testing.T) {
 					}()
 				}
 				s.sendRequests(g, impatient)
-				require.Regexp(s.t, `^it has itself failed or refused \d+ of \d+ requests`, s.requireLasting(problems.GatewayFailing).Message)
+				p := s.requireLasting(problems.GatewayFailing)
+				require.Regexp(s.t, `^it has itself failed or refused \d+ of \d+ requests`, p.Message)
 				require.Equal(s.t, name == "tenant", find(s.list().Current, problems.RequestsFailing) != nil, "only then is the set known")
 			})
 		})

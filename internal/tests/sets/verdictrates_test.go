@@ -340,7 +340,8 @@ func (r *rolloutTrial) measureRecovery(stop func()) float64 {
 func (r *rolloutTrial) startTraffic() (stop func()) {
 	ctx, cancel := context.WithCancel(r.t.Context())
 	r.requests.Go(func() {
-		for rate := r.Rate * (1 + r.checks); rate > 0 && rungroup.Sleep(ctx, time.Duration(r.random.ExpFloat64()/rate*float64(time.Second))); {
+		rate := r.Rate * (1 + r.checks)
+		for rate > 0 && rungroup.Sleep(ctx, time.Duration(r.random.ExpFloat64()/rate*float64(time.Second))) {
 			if r.checks > 0 && r.random.Float64()*rate > r.Rate {
 				r.requests.Go(func() { r.get("/healthz") })
 			} else {

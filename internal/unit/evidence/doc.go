@@ -5,9 +5,9 @@
 //
 // A request is counted once, when it ends. Until then it is open. It is bad if it has failed or hung, whoever has sent it.
 //
-// A rollout compares its updated template with the stable one. A request is drawn if a gateway has chosen between the two at random. Between
-// equally good templates, a bad drawn request is then a toss of a fair coin, whatever has caused it. So only the division of those tosses
-// can make a template worse. Any other evidence only makes a rollout wait. rule.go has the rule, and its test simulates it.
+// A rollout compares its updated template with the stable one. A request is drawn if a gateway has chosen between the two at random.
+// Between equally good templates, a bad drawn request is then a toss of a fair coin, whatever has caused it. So only the division of those
+// tosses can make a template worse. Any other evidence only makes a rollout wait. rule.go has the rule, and its test simulates it.
 //
 // The package does no I/O, reads no clock and checks no permissions. A Store is safe for concurrent use.
 package evidence

@@ -182,7 +182,8 @@ func TestLateHarmIsNotDiluted(t *testing.T) {
 	require.Equal(t, Verdict{Answer: Worse, Text: text}, f.verdict("1"))
 	require.Equal(t, 3, f.wakeUps)
 	require.True(t, f.Troubles(f.now)[setKey].Stopped)
-	require.Equal(t, []string{"30 of 123 requests failed in the last minute", "the new template is worse: " + text}, f.Describe(setKey, f.now))
+	want := []string{"30 of 123 requests failed in the last minute", "the new template is worse: " + text}
+	require.Equal(t, want, f.Describe(setKey, f.now))
 }
 
 func TestOnlyRequestsOfTheRolloutCountAndOnlyOnce(t *testing.T) {
