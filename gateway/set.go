@@ -68,9 +68,7 @@ func (g *Gateway) beginSearch(t *Target) (*search, error) {
 
 func (s *search) serve(e *exchange) error {
 	defer s.stopWaiting()
-	if s.avoids {
-		s.review()
-	}
+	s.review()
 	for {
 		c := s.choose(time.Now())
 		e.meter.assign(&e.target, s.exists)
@@ -104,7 +102,11 @@ func (s *search) serve(e *exchange) error {
 func (s *search) review() {
 	v, log := s.view, s.gateway.cfg.Logger
 	v.mu.Lock()
-	findings := v.replicas.outliers.arrive(v.replicas.ready, time.Now())
+	var findings []finding
+	if s.avoids {
+		findings = v.replicas.outliers.arrive(v.replicas.ready, time.Now())
+	}
+	v.additions.observe(s, s.began)
 	s.listings = v.failedListings
 	v.mu.Unlock()
 	for _, f := range findings {
