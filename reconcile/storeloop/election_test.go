@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"path"
+	"sync"
 	"sync/atomic"
 	"testing"
 	"testing/synctest"
@@ -103,6 +104,37 @@ func TestUnhealthyLeaderHandsOver(t *testing.T) {
 	}
 }
 
+// The healthy loop wins the election again while the other's source still hangs.
+func TestSourceThatHangsForeverBlocksNoLaterStandby(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s, stuck := open(t), make(chan struct{})
+		unstick := sync.OnceFunc(func() { close(stuck) })
+		defer unstick()
+		var calls atomic.Int32
+		lead := storeloop.Election(s, "/leader", "a", 0)
+		a := start(t, lead, func(_ context.Context, keys *reconcile.Keys[string]) error {
+			calls.Add(1)
+			<-stuck
+			keys.Add("x")
+			return nil
+		})
+		start(t, lead)
+		time.Sleep(10 * time.Minute)
+
+		b := startCandidate(t, s, "b", false)
+		time.Sleep(20 * time.Minute)
+		require.Equal(t, "listed true", state(b.Loop, "x"))
+		require.EqualValues(t, 1, calls.Load(), "the calls of a source never overlap")
+
+		b.down.Store(true)
+		time.Sleep(2 * time.Minute)
+		unstick()
+		time.Sleep(time.Second)
+		require.Equal(t, "listed true", state(a, "x"))
+		require.NoError(t, a.Health())
+	})
+}
+
 func TestHandoverWaitsForTheReconcilesOfAllLoops(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s, finish := open(t), make(chan struct{})
@@ -141,6 +173,23 @@ func TestLoopThatFailsPermanentlyLeavesTheTermToTheOthers(t *testing.T) {
 		require.NoError(t, err)
 		require.ErrorIs(t, loop.Run(t.Context()), errDown)
 		require.NoError(t, term.Err())
+	})
+}
+
+func TestLoopThatCannotResignKeepsASharedTerm(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		lead := storeloop.Election(open(t), "/leader", "a", 0)
+		keep := func(ctx context.Context) (context.Context, func(), error) {
+			term, _, err := lead(ctx)
+			return term, nil, err
+		}
+		keeper := start(t, keep, func(context.Context, *reconcile.Keys[string]) error { return nil })
+		start(t, lead, func(context.Context, *reconcile.Keys[string]) error { return errDown })
+
+		time.Sleep(time.Hour)
+		keeper.Enqueue("x")
+		synctest.Wait()
+		require.NotEqual(t, state(keeper, "never enqueued"), state(keeper, "x"), "it has been reconciled")
 	})
 }
 
