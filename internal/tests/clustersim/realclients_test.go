@@ -79,6 +79,10 @@ func (s *service) rollOutCold() {
 	s.excused = func(q *request) bool { return q.code == http.StatusInternalServerError }
 	s.strikeApps()
 	s.releaseProgram(1, program{WarmUp: upTo(s.rand, 5*time.Second)})
+
+	a := s.apps[0]
+	waits := time.Duration(a.size()) * time.Minute // each step may wait until its failures are a minute old
+	s.await(progressCheck, a, settleBound+a.readyTime()+waits, func(ctx context.Context) error { return a.settled(ctx, s.client()) })
 }
 
 // rollOutAmongPolls rolls out a good template, while clients abandon long polls.
