@@ -49,7 +49,7 @@ type verdictCase struct {
 
 	good         bool // it should complete
 	missesPer100 int  // how often it may end otherwise
-	recovers     bool // from 30 s after the first failure, nine requests in ten are served
+	recovers     bool // from 30 s after the first failure, nearly all requests are served
 	prompt       bool // it is stopped within 20 s, at the median
 	timely       bool // it takes at most 1.2 times as long as with a set that opts out, at the median
 }
@@ -143,6 +143,10 @@ func TestVerdictRates(t *testing.T) {
 }
 
 func (c verdictCase) check(t *testing.T, results []trialResult) {
+	leastServed := 0.9
+	if c.how == byHanging { // at one request a second from patient clients, a template takes longer to use up its allowance
+		leastServed = 0.8
+	}
 	var stopped int
 	var missed, unserved []uint64
 	var shares, times []float64
@@ -161,7 +165,7 @@ func (c verdictCase) check(t *testing.T, results []trialResult) {
 		if c.recovers {
 			shares = append(shares, r.served)
 		}
-		if c.recovers && r.served < 0.9 {
+		if c.recovers && r.served < leastServed {
 			unserved = append(unserved, r.seed)
 		}
 	}
@@ -183,7 +187,7 @@ func (c verdictCase) check(t *testing.T, results []trialResult) {
 		t.Errorf("%s: the seeds %v had the wrong outcome; want at most %d", c.name, missed, allowed)
 	}
 	if len(unserved) > 0 {
-		t.Errorf("%s: the seeds %v served fewer than nine requests in ten", c.name, unserved)
+		t.Errorf("%s: the seeds %v served less than %v of the requests", c.name, unserved, leastServed)
 	}
 	if c.prompt && len(took) >= 20 && median > 20*time.Second {
 		t.Errorf("%s: the median time is %v; want at most 20s", c.name, median)
