@@ -14,12 +14,15 @@ import (
 	goruntime "runtime"
 	"runtime/debug"
 	"strings"
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
 
 	"github.com/coder/websocket"
 	"github.com/stretchr/testify/require"
+	"go.uber.org/zap"
+	"go.uber.org/zap/zaptest/observer"
 	"golang.org/x/net/http2"
 	"golang.org/x/net/http2/hpack"
 
@@ -114,6 +117,32 @@ func TestAFloodEvictsNoConnectionWithARequest(t *testing.T) {
 	})
 }
 
+func TestAListenerThatIsFullOfRequestsWarns(t *testing.T) {
+	inService(t, func(t *testing.T, s *service) {
+		s.handler = respondAfter
+		s.start("web", serving(0))
+		core, logs := observer.New(zap.WarnLevel)
+		cfg := gateway.ServerConfig{Address: ":80", MaxConnections: 4, Config: gateway.Config{Logger: zap.New(core)}}
+		server := runServer(t, s.Client(), gateway.Define(apps, routeToWeb), cfg)
+		polls := server.getMany(4, "web/?10s")
+		require.Zero(t, logs.FilterMessageSnippet("new clients wait").Len())
+
+		require.Equal(t, "200 done", server.get("web/?1s"))
+		require.NotZero(t, logs.FilterMessageSnippet("new clients wait").Len())
+		requireAll(t, 4, polls, "200 done")
+	})
+}
+
+func TestARejectionWaitsNoLongerThanAStall(t *testing.T) {
+	inService(t, func(t *testing.T, s *service) {
+		cfg := gateway.ServerConfig{Address: ":80", StallTimeout: 2 * time.Second}
+		server := runServer(t, s.Client(), gateway.Define(apps, routeToWeb), cfg)
+		conns := server.flood(1, "web:80", "", "POST / HTTP/1.1\r\nHost: web\r\nContent-Length: 1\r\n\r\n")
+		time.Sleep(3 * time.Second)
+		require.Zero(t, countOpen(conns))
+	})
+}
+
 func TestClientsBehindOneAddressKeepTheirConnections(t *testing.T) {
 	inService(t, func(t *testing.T, s *service) {
 		greet := func(http.Handler, client.Client) http.Handler {
@@ -175,7 +204,7 @@ func TestIncompleteHeadersShareALimit(t *testing.T) {
 	for name, test := range map[string]struct{ protocol, text string }{
 		"HTTP1":          {text: http1},
 		"HTTP1 with TLS": {text: http1, protocol: "http/1.1"},
-		"withheld body":  {text: http1 + "\r\n\r\n"},
+		"withheld body":  {text: strings.TrimSuffix(http1, padding) + strings.Repeat("\r\nA:b", 24<<10) + "\r\n\r\n"},
 		"HTTP2":          {text: http2Requests(1, padding, false)},
 		"HTTP2 with TLS": {text: http2Requests(1, padding, false), protocol: "h2"},
 	} {
@@ -298,5 +327,88 @@ func TestTheApplicationsListenerMayDoTLSAndWaitForAddresses(t *testing.T) {
 			transport.CloseIdleConnections()
 		}
 		time.Sleep(2 * time.Second)
+	})
+}
+
+func TestConnectionsSufficeForAMaxRequestsThatIsSet(t *testing.T) {
+	inService(t, func(t *testing.T, s *service) {
+		s.handler = respondAfter
+		s.start("web", serving(0))
+		cfg := gateway.ServerConfig{Address: ":80", Config: gateway.Config{MaxRequests: 200, MaxRequestsPerUnit: 200}}
+		previous := debug.SetMemoryLimit(16 << 20) // enough for 170 connections
+		server := runServer(t, s.Client(), gateway.Define(apps, routeToWeb), cfg)
+		debug.SetMemoryLimit(previous)
+
+		began := time.Now()
+		polls := server.getMany(200, "web/?10m")
+		require.Contains(t, server.get("web"), "503")
+		requireAll(t, 200, polls, "200 done")
+		require.Less(t, time.Since(began), 11*time.Minute)
+	})
+}
+
+func TestSlowResponsesOnOneConnectionCountAsOneConnection(t *testing.T) {
+	inService(t, func(t *testing.T, s *service) {
+		var ended atomic.Int32
+		download := func(http.Handler, client.Client) http.Handler {
+			return http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
+				_, _ = w.Write(make([]byte, 8<<10))
+				ended.Add(1)
+			})
+		}
+		cfg := gateway.ServerConfig{Address: ":80", MaxConnections: 10}
+		server := runSmallServer(t, s, gateway.Define(apps, routeToWeb).Wrap(download), cfg)
+		server.flood(2, "web:80", "", http2Requests(50, "", true))
+		time.Sleep(5 * time.Second)
+		require.Zero(t, ended.Load())
+
+		server.flood(6, "web:80", "", http2Requests(1, "", true))
+		time.Sleep(5 * time.Second)
+		require.InDelta(t, 101, ended.Load(), 1, "the oldest of eight connections, until at most five are left")
+	})
+}
+
+// terminated is a listener that has done TLS by its own means.
+type terminated struct{ net.Listener }
+
+type terminatedConn struct{ net.Conn }
+
+func (l terminated) Accept() (net.Conn, error) {
+	conn, err := l.Listener.Accept()
+	return terminatedConn{Conn: conn}, err
+}
+
+func (terminatedConn) ConnectionState() tls.ConnectionState {
+	return tls.ConnectionState{ServerName: "web"}
+}
+
+func TestTheApplicationsConnectionsMayDescribeTheirTLS(t *testing.T) {
+	inService(t, func(t *testing.T, s *service) {
+		socket := memnet.Listen("web:80")
+		cfg := gateway.ServerConfig{Address: ":80", MaxConnections: 2}
+		cfg.Listen = func(context.Context, string) (net.Listener, error) { return terminated{Listener: socket}, nil }
+		describe := func(http.Handler, client.Client) http.Handler {
+			return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) { fmt.Fprint(w, r.TLS != nil) })
+		}
+		server, err := gateway.NewServer(s.Client(), keelsonapp.Parts{gateway.Define(apps, routeToWeb).Wrap(describe)}, cfg)
+		require.NoError(t, err)
+		stopped := make(chan error)
+		go func() { stopped <- server.Run(t.Context()) }()
+		t.Cleanup(func() { require.NoError(t, <-stopped) })
+
+		browser := &http.Client{Transport: &http.Transport{DialContext: socket.DialContext, DisableKeepAlives: true}}
+		for range 3 {
+			require.Equal(t, "200 true", summarize(browser.Get("http://web/")))
+		}
+	})
+}
+
+func TestParsedHeadersCountByTheirSize(t *testing.T) {
+	inService(t, func(t *testing.T, s *service) {
+		server := runSmallServer(t, s, gateway.Define(apps, routeToWeb), gateway.ServerConfig{Address: ":80", MaxConnections: 1000})
+		request := "POST / HTTP/1.1\r\nHost: web\r\nContent-Length: 1\r\nA: " + strings.Repeat("~", 100<<10) + "\r\n\r\n"
+		conns := server.flood(100, "web:80", "", request)
+		time.Sleep(5 * time.Second)
+		require.Equal(t, 100, countOpen(conns))
 	})
 }
