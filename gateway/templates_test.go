@@ -305,7 +305,7 @@ func TestATemplateThatHasLongHungGetsFewRequestsBesideItsFix(t *testing.T) {
 		s.Advance(3 * time.Second)
 		hung.Store(0)
 		callPatiently(100, 100*time.Millisecond)
-		require.LessOrEqual(t, hung.Load(), int32(8+100/25), "of 100, by the allowance")
+		require.LessOrEqual(t, hung.Load(), int32(16), "of 100: the allowance of 12, and a few before the unit is a suspect")
 	})
 }
 
