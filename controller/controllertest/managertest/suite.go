@@ -1,6 +1,7 @@
 package managertest
 
 import (
+	"context"
 	"errors"
 	"flag"
 	"fmt"
@@ -24,6 +25,7 @@ import (
 	"github.com/keelson-dev/keelson/apiserver/client"
 	"github.com/keelson-dev/keelson/controller/controllertest/internal/bubble"
 	"github.com/keelson-dev/keelson/controller/controllertest/internal/latency"
+	"github.com/keelson-dev/keelson/internal/kubernetes/policyquirk"
 )
 
 // Suite runs an existing envtest suite in the test's process and in virtual time, with its specs unchanged:
@@ -91,7 +93,8 @@ func (s *Suite) Run(t *testing.T, f func(t *testing.T)) {
 //
 //	func TestMain(m *testing.M) { keelson.Main(m, testMain) }
 //
-// All tests of the package then share one bubble, so none can call synctest.Test, and go test -timeout counts virtual time.
+// All tests of the package then share one bubble, so none can call synctest.Test, and go test -timeout counts virtual time. A failure of a
+// cluster, or of a function passed to [ControlPlane.Run], ends the process at once.
 func (s *Suite) Main(m *testing.M, testMain func(*testing.M)) {
 	err := s.run(func(r *suiteRun) {
 		testMain(m)
@@ -180,6 +183,13 @@ func (s *Suite) Attach(testEnv any) (err error) {
 		}
 	}()
 	cp := start(env.t, s.config(), world{nodes: 1})
+	if broken := cp.broken.Context(); r.t == nil { // os.Exit in TestMain would skip the cleanups that report a breakdown
+		context.AfterFunc(broken, func() {
+			if err := context.Cause(broken); !errors.Is(err, context.Canceled) {
+				env.t.Errorf("managertest: %v", err)
+			}
+		})
+	}
 	if !s.NoWriteDelay {
 		pacer := &latency.Pacer{Delay: latency.Write, Sleep: s.sleeper(r)}
 		for _, cfg := range []*rest.Config{cp.REST, cp.Test} {
@@ -209,13 +219,16 @@ func (s *Suite) config() Config {
 	}
 	cfg.Cluster.APIServer = func(c *apiserver.Config) {
 		c.EmptyValuesDiffer = true
-		if cfg.SimulatePods {
-			return
-		}
-		// A cluster omits these plugins with the controllers that undo their changes, but kube-apiserver does not.
-		plugins := c.AdmissionFrom
-		c.AdmissionFrom = func(self client.Client) []admission.Plugin {
-			return append([]admission.Plugin{builtin.TaintNewNodes(), builtin.ProtectVolumes()}, plugins(self)...)
+		library := c.AdmissionFrom
+		c.AdmissionFrom = func(self client.Client) (plugins []admission.Plugin) {
+			// A cluster omits these plugins with the controllers that undo their changes, but kube-apiserver does not.
+			if !cfg.SimulatePods {
+				plugins = append(plugins, builtin.TaintNewNodes(), builtin.ProtectVolumes())
+			}
+			for _, p := range library(self) {
+				plugins = append(plugins, policyquirk.Enable(p))
+			}
+			return plugins
 		}
 	}
 	return cfg
@@ -261,6 +274,9 @@ func (s *Suite) ControlPlane() *ControlPlane {
 //
 //	Port: -1, WebhookMux: keelson.Webhooks(),
 //
+// Each call returns a new mux for the cluster of the latest [Suite.Attach]. If several have a path, the newest serves it, so each spec can
+// start its own manager.
+//
 // The environment's webhook port then completes TLS handshakes, because kubebuilder's suites wait for that. Before [Suite.Attach],
 // Webhooks returns nil and fails the suite.
 func (s *Suite) Webhooks() *http.ServeMux {
@@ -276,7 +292,7 @@ func (s *Suite) Webhooks() *http.ServeMux {
 			env.t.Errorf("managertest: Suite.Webhooks: %v", err)
 		}
 	}
-	return env.cp.Webhooks
+	return env.cp.processes.newMux()
 }
 
 func (s *Suite) latest() *environment {
