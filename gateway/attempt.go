@@ -87,8 +87,24 @@ func (g *Gateway) forward(a *attempt) {
 	a.trackBody()
 	r := a.request.WithContext(context.WithValue(ctx, attemptKey{}, a))
 	r.Body = nil // rewrite adds it, so that the proxy neither wraps nor closes it
-	proxy.ServeHTTP(a.writer(), r)
-	aborted, a.err = false, a.cause()
+	if serveProxy(proxy, a.writer(), r) {
+		aborted, a.err = false, a.cause()
+	}
+}
+
+// serveProxy reports whether the proxy has copied the whole response. The proxy shows the contrary only by a panic, and only under an
+// http.Server. A caller without one, such as a test with an httptest.ResponseRecorder, expects no panic.
+func serveProxy(proxy http.Handler, w http.ResponseWriter, r *http.Request) (copied bool) {
+	if r.Context().Value(http.ServerContextKey) == nil {
+		r = r.WithContext(context.WithValue(r.Context(), http.ServerContextKey, new(http.Server)))
+		defer func() {
+			if p := recover(); p != nil && p != any(http.ErrAbortHandler) {
+				panic(p)
+			}
+		}()
+	}
+	proxy.ServeHTTP(w, r)
+	return true
 }
 
 func (g *Gateway) endpointKey(a *attempt) endpointKey {

@@ -137,6 +137,22 @@ func TestARepeatedRequestAvoidsASickUnit(t *testing.T) {
 	})
 }
 
+func TestABrokenResponseCountsWithoutAnHTTPServer(t *testing.T) {
+	inService(t, func(t *testing.T, s *service) {
+		s.handler = func(w http.ResponseWriter, _ *http.Request) {
+			_ = http.NewResponseController(w).Flush()
+			time.Sleep(time.Second)
+			panic(http.ErrAbortHandler)
+		}
+		s.start("web", serving(0))
+		g, err := gateway.New(s.self.Client(), apps.Kind(), s.route, gateway.Config{Metrics: s.self.Metrics()})
+		require.NoError(t, err)
+		g.ServeHTTP(httptest.NewRecorder(), httptest.NewRequestWithContext(t.Context(), http.MethodGet, "http://web/", nil))
+		require.NoError(t, g.Close())
+		s.requireSeries("broken_responses_total{set=} 1")
+	})
+}
+
 // goneClient is the writer of an HTTP/2 server that has lost its connection, and has yet to cancel the request.
 type goneClient struct{ *httptest.ResponseRecorder }
 
