@@ -43,7 +43,11 @@ func (a *attempt) conclude(aborted bool) outcome {
 	switch {
 	case a.isGRPCReset(a.err):
 		status, _ := grpcStatusOf(a.err)
-		return outcome{source: fromUnit, code: httpStatusOf(status)}
+		if code := httpStatusOf(status); code != statusAbandoned {
+			return outcome{source: fromUnit, code: code}
+		}
+		// At a call's deadline, both its client and its server cancel it. The outcome must not depend on which is first.
+		return outcome{source: fromGateway, code: statusAbandoned}
 	case a.err != nil && clientLeft:
 		return outcome{source: fromGateway, code: statusAbandoned}
 	case a.err != nil && a.fault != nil:
