@@ -137,6 +137,11 @@ func (v *view) countAttemptLocked(a *attempt, now time.Time) {
 	if s.risked && result == evidence.Served {
 		t.risked--
 	}
+
+	// A unit may be ready before it listens, which harms nobody while a sibling serves. So a refusal counts only if the request fails.
+	if errors.Is(a.err, errRefused) && !r.stopsAsPlanned() {
+		search.reached = r
+	}
 	switch {
 	case !tells:
 		return

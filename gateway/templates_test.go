@@ -356,3 +356,26 @@ func TestASilentMachineDoesNotCountAgainstItsTemplate(t *testing.T) {
 		machine.Heal()
 	})
 }
+
+func TestATemplateThatRefusesEveryConnectionDoesNotBecomeStable(t *testing.T) {
+	inService(t, func(t *testing.T, s *service) {
+		s.handler = serveCall
+		s.startSet(1, serving(0))
+		f := s.frontWith(s.self.Client(), s.route, gateway.Config{})
+		f.load("pool", 10*time.Second)
+		sets := client.For(s.Client(), appSets)
+		_, err := sets.Mutate(t.Context(), "default", "pool", func(set *agent.Set[appSpec]) error {
+			set.Spec.Template.Spec.Deaf = true
+			set.Spec.MaxSurge, set.Spec.MaxUnavailable = new(intstr.FromInt32(0)), new(intstr.FromInt32(1)) // so no stable unit serves
+			return nil
+		})
+		require.NoError(t, err)
+
+		f.load("pool", 10*time.Second)
+		require.Equal(t, "502 the unit accepts no connection at its port", f.get("pool"))
+		s.Advance(6 * time.Minute) // longer than any traffic is expected to pause
+		set, err := sets.Get(t.Context(), "default", "pool")
+		require.NoError(t, err)
+		require.EqualValues(t, 1, set.Status.StableRevision)
+	})
+}
