@@ -92,6 +92,8 @@ func (g *Gateway) isOwnFailure(e *exchange, countedForSet bool) bool {
 	switch o := e.outcome; {
 	case o.source == fromUnit:
 		return false
+	case o.source == "": // unless Target.Starting has responded, the route has panicked
+		return !errors.Is(e.err, errStarting)
 	case o.limited(), errors.Is(e.err, g.waiting.total.full), errors.Is(e.err, errMisconfigured):
 		return true
 	default:

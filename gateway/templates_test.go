@@ -379,3 +379,13 @@ func TestATemplateThatRefusesEveryConnectionDoesNotBecomeStable(t *testing.T) {
 		require.EqualValues(t, 1, set.Status.StableRevision)
 	})
 }
+
+func TestARouteThatPanicsIsTheGatewaysFailure(t *testing.T) {
+	inService(t, func(t *testing.T, s *service) {
+		c := &canary{Client: s.self.Client(), s: s}
+		f := s.frontWith(c, func(*http.Request) (gateway.Target, error) { panic(http.ErrAbortHandler) }, gateway.Config{})
+		served, _ := f.load("pool", 20*time.Second)
+		s.Advance(gatewayapi.ReportInterval)
+		require.Equal(t, evidence.Counts{Failed: int64(served[""])}, c.store.FailingGateways(time.Now())["gateway"])
+	})
+}
