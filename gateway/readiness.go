@@ -14,6 +14,7 @@ import (
 
 	"github.com/keelson-dev/keelson/apiserver/client"
 	"github.com/keelson-dev/keelson/apiserver/kind"
+	"github.com/keelson-dev/keelson/internal/conn/urgent"
 	"github.com/keelson-dev/keelson/internal/rungroup"
 )
 
@@ -121,7 +122,7 @@ func (s *Server) monitorAccess(ctx context.Context) {
 
 // checkAccess makes a request that needs no quorum, and whose cost does not depend on the number of units.
 func (s *Server) checkAccess(ctx context.Context) error {
-	ctx, cancel := context.WithTimeout(ctx, contactTimeout)
+	ctx, cancel := context.WithTimeout(urgent.Mark(ctx), contactTimeout) // so that it passes frozen members in time
 	defer cancel()
 	var namespace string
 	if s.units.Namespaced {

@@ -45,16 +45,20 @@ func runGatewayServer(t *testing.T, c client.Client, cfg gateway.ServerConfig) *
 // readinessOf runs a gateway. The function returns the response of its /readyz half a minute later.
 func (s *scene) readinessOf(c client.Client) func() string {
 	network := runGatewayServer(s.t, c, gateway.ServerConfig{MetricsAddress: "127.0.0.1:9000"})
-	balancer := &http.Client{Transport: &http.Transport{DialContext: network.Dial, DisableKeepAlives: true}}
 	return func() string {
 		time.Sleep(30 * time.Second)
-		response, err := balancer.Get("http://127.0.0.1:9000/readyz")
-		s.must(err)
-		defer response.Body.Close()
-		body, err := io.ReadAll(response.Body)
-		s.must(err)
-		return fmt.Sprint(response.StatusCode, " ", string(body))
+		return s.getReadiness(network)
 	}
+}
+
+func (s *scene) getReadiness(network *memnet.Network) string {
+	balancer := &http.Client{Transport: &http.Transport{DialContext: network.Dial, DisableKeepAlives: true}}
+	response, err := balancer.Get("http://127.0.0.1:9000/readyz")
+	s.must(err)
+	defer response.Body.Close()
+	body, err := io.ReadAll(response.Body)
+	s.must(err)
+	return fmt.Sprint(response.StatusCode, " ", string(body))
 }
 
 const rejectedCredentials = "503 the control plane rejects the gateway's credentials"
@@ -126,6 +130,25 @@ func TestAGatewayIsReadyWhileAnyMemberResponds(t *testing.T) {
 		require.Contains(s.t, readiness(), "503 no member has responded for over 30s")
 		s.site.Freeze("x", "y")
 		require.Equal(s.t, "200 ok\n", readiness())
+		s.site.Silence(nil)
+	})
+}
+
+func TestAGatewayWithAShortWaitTimeoutStaysReadyWhenItsMemberFreezes(t *testing.T) {
+	testenv.Long(t)
+	inScene(t, func(s *scene) {
+		s.startSite(platformConfig())
+		s.permitGateways()
+		cfg := gateway.ServerConfig{Config: gateway.Config{WaitTimeout: time.Second}, MetricsAddress: "127.0.0.1:9000"}
+		network := runGatewayServer(s.t, s.runGateway(s.gatewayConfig("edge")).Client, cfg)
+		time.Sleep(30 * time.Second)
+		for _, frozen := range [][]string{{s.member.Name}, {"x", "y"}, {"y", "z"}} {
+			s.site.Freeze(frozen...)
+			for range 30 {
+				time.Sleep(time.Second)
+				require.Equal(s.t, "200 ok\n", s.getReadiness(network), frozen)
+			}
+		}
 		s.site.Silence(nil)
 	})
 }
