@@ -34,6 +34,7 @@ type canary struct {
 
 	rejects         atomic.Bool
 	updated, stable atomic.Int32 // the requests that they have received
+	drawnFailures   atomic.Int64 // that the gateway has reported for the new template
 }
 
 // startCanary returns once the new unit is ready. It runs on the machine b, and serves with updated.
@@ -83,6 +84,9 @@ func (c *canary) Do(ctx context.Context, req *client.Request) (*client.Response,
 	for _, set := range report.Requests.Sets {
 		for _, row := range set.Rows {
 			require.Equal(c.s.t, row.Bad(), row.ByClient[0], "a member of release 8f0d9d3b would reject the report")
+			if row.Template == c.rollout.Updated && row.Against != "" {
+				c.drawnFailures.Add(row.Bad())
+			}
 		}
 	}
 	c.store.Add("gateway", report.Requests, time.Now())
@@ -352,7 +356,7 @@ func TestASilentMachineDoesNotCountAgainstItsTemplate(t *testing.T) {
 		served, _ := c.front.load("pool?h2&concurrency=100", 5*time.Second)
 		require.Positive(t, served[""])
 		c.front.load("pool?h2&concurrency=100", 30*time.Second)
-		require.NotEqual(t, evidence.Worse, c.verdict().Answer, c.verdict().Text)
+		require.Zero(t, c.drawnFailures.Load())
 		machine.Heal()
 	})
 }
