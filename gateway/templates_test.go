@@ -34,6 +34,7 @@ type canary struct {
 
 	rejects         atomic.Bool
 	updated, stable atomic.Int32 // the requests that they have received
+	drawnFailures   atomic.Int64 // that the gateway has reported for the new template
 }
 
 // startCanary returns once the new unit is ready. It runs on the machine b, and serves with updated.
@@ -83,6 +84,9 @@ func (c *canary) Do(ctx context.Context, req *client.Request) (*client.Response,
 	for _, set := range report.Requests.Sets {
 		for _, row := range set.Rows {
 			require.Equal(c.s.t, row.Bad(), row.ByClient[0], "a member of release 8f0d9d3b would reject the report")
+			if row.Template == c.rollout.Updated && row.Against != "" {
+				c.drawnFailures.Add(row.Bad())
+			}
 		}
 	}
 	c.store.Add("gateway", report.Requests, time.Now())
@@ -352,7 +356,40 @@ func TestASilentMachineDoesNotCountAgainstItsTemplate(t *testing.T) {
 		served, _ := c.front.load("pool?h2&concurrency=100", 5*time.Second)
 		require.Positive(t, served[""])
 		c.front.load("pool?h2&concurrency=100", 30*time.Second)
-		require.NotEqual(t, evidence.Worse, c.verdict().Answer, c.verdict().Text)
+		require.Zero(t, c.drawnFailures.Load())
 		machine.Heal()
+	})
+}
+
+func TestATemplateThatRefusesEveryConnectionDoesNotBecomeStable(t *testing.T) {
+	inService(t, func(t *testing.T, s *service) {
+		s.handler = serveCall
+		s.startSet(1, serving(0))
+		f := s.frontWith(s.self.Client(), s.route, gateway.Config{})
+		f.load("pool", 10*time.Second)
+		sets := client.For(s.Client(), appSets)
+		_, err := sets.Mutate(t.Context(), "default", "pool", func(set *agent.Set[appSpec]) error {
+			set.Spec.Template.Spec.Deaf = true
+			set.Spec.MaxSurge, set.Spec.MaxUnavailable = new(intstr.FromInt32(0)), new(intstr.FromInt32(1)) // so no stable unit serves
+			return nil
+		})
+		require.NoError(t, err)
+
+		f.load("pool", 10*time.Second)
+		require.Equal(t, "502 the unit accepts no connection at its port", f.get("pool"))
+		s.Advance(6 * time.Minute) // longer than any traffic is expected to pause
+		set, err := sets.Get(t.Context(), "default", "pool")
+		require.NoError(t, err)
+		require.EqualValues(t, 1, set.Status.StableRevision)
+	})
+}
+
+func TestARouteThatPanicsIsTheGatewaysFailure(t *testing.T) {
+	inService(t, func(t *testing.T, s *service) {
+		c := &canary{Client: s.self.Client(), s: s}
+		f := s.frontWith(c, func(*http.Request) (gateway.Target, error) { panic(http.ErrAbortHandler) }, gateway.Config{})
+		served, _ := f.load("pool", 20*time.Second)
+		s.Advance(gatewayapi.ReportInterval)
+		require.Equal(t, evidence.Counts{Failed: int64(served[""])}, c.store.FailingGateways(time.Now())["gateway"])
 	})
 }
