@@ -86,7 +86,10 @@ func (c *Core) storeConfig() (store.Config, error) {
 	if c.offer.Memory < 2<<30 { // A start reads the log since the last snapshot into memory, by default up to 256 MiB.
 		cfg.SnapshotBytes = c.offer.Memory / 8
 	}
-	cfg.ClientURLs = []string{membership.LevelURL()}
+	cfg.ClientURLs = []string{membership.AgentlessLevelURL()}
+	if len(c.cfg.Agents) > 0 {
+		cfg.ClientURLs = []string{membership.LevelURL()}
+	}
 	j := &c.cfg.Join
 	isFounder := c.cfg.Member == nil && c.cfg.DataDir != "" && !j.joins() && j.Name == ""
 	if isFounder { // see loadMembership

@@ -1,6 +1,7 @@
 package membership
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"slices"
@@ -16,8 +17,14 @@ import (
 // the member is rolled back. Package etcdapi does not list the entry.
 const levelPrefix = "keelson://level/"
 
-// LevelURL returns the entry that a member of this release adds to store.Config.ClientURLs.
+// agentlessPrefix takes its place at a member without agents, which supports no feature of units whatever its release.
+const agentlessPrefix = "keelson://agentless-level/"
+
+// LevelURL returns the entry that a member of this release adds to store.Config.ClientURLs if it has agents.
 func LevelURL() string { return levelPrefix + strconv.Itoa(int(agentapi.CurrentLevel)) }
+
+// AgentlessLevelURL returns that of a member without agents.
+func AgentlessLevelURL() string { return agentlessPrefix + strconv.Itoa(int(agentapi.CurrentLevel)) }
 
 // CheckLevel returns an error that names a member below a level, or nil. It reads only memory, and lags about a second behind a start.
 func CheckLevel(s *store.Store, want agentapi.Level) error {
@@ -31,11 +38,13 @@ func CheckLevel(s *store.Store, want agentapi.Level) error {
 	return checkLevel(status.Members, status.Name, want)
 }
 
-// HasMemberBelow reports whether a member has reported a lower level. Unlike CheckLevel, it disregards a member that has not reported yet,
-// so it suits only a feature that can be turned off again, and that a join must not interrupt.
+// HasMemberBelow reports whether a member has reported a lower level, for a feature that needs no agents. Unlike CheckLevel, it disregards
+// a member that has not reported yet, so it suits only a feature that can be turned off again, and that a join must not interrupt.
 func HasMemberBelow(s *store.Store, want agentapi.Level) bool {
 	status, err := s.Status(context.Background())
-	return err != nil || slices.ContainsFunc(status.Members, func(m store.MemberStatus) bool { return m.Version != 0 && levelOf(m) < want })
+	return err != nil || slices.ContainsFunc(status.Members, func(m store.MemberStatus) bool {
+		return m.Version != 0 && cmp.Or(levelOf(m, levelPrefix), levelOf(m, agentlessPrefix)) < want
+	})
 }
 
 func checkLevel(members []store.MemberStatus, self string, want agentapi.Level) error {
@@ -45,16 +54,16 @@ func checkLevel(members []store.MemberStatus, self string, want agentapi.Level) 
 		case !started && !m.Voter: // it serves nothing yet, and a join must not interrupt the use of a feature
 		case !started:
 			return fmt.Errorf("the member %s has not reported its release yet", m.Name)
-		case levelOf(m) < want:
+		case levelOf(m, levelPrefix) < want:
 			return fmt.Errorf("the member %s runs an earlier release", m.Name)
 		}
 	}
 	return nil
 }
 
-func levelOf(m store.MemberStatus) agentapi.Level {
+func levelOf(m store.MemberStatus, prefix string) agentapi.Level {
 	for _, url := range m.ClientURLs {
-		if text, found := strings.CutPrefix(url, levelPrefix); found {
+		if text, found := strings.CutPrefix(url, prefix); found {
 			level, _ := strconv.Atoi(text) // 0 if it is malformed
 			return agentapi.Level(level)
 		}
