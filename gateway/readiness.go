@@ -6,6 +6,8 @@ import (
 	"errors"
 	"fmt"
 	"net/http"
+	"net/http/httptrace"
+	"sync/atomic"
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
@@ -21,6 +23,9 @@ import (
 const (
 	// accessInterval is the time between two checks of a server's access to the control plane.
 	accessInterval = 5 * time.Second
+
+	// accessTimeout limits one check. An overloaded member rejects a request only after 15 seconds in its queue, and that is a response.
+	accessTimeout = 20 * time.Second
 
 	// /readyz fails while one of these does.
 	accessComponent  = "the gateway's access"
@@ -89,7 +94,8 @@ func (s *Server) monitorAccess(ctx context.Context) {
 	var permitted bool        // ever; a gateway may have its permissions in only some namespaces
 	var silentSince time.Time // zero while a member responds
 	for {
-		began, err := time.Now(), s.checkAccess(ctx)
+		began := time.Now()
+		responded, err := s.checkAccess(ctx)
 		if ctx.Err() != nil {
 			return
 		}
@@ -107,8 +113,7 @@ func (s *Server) monitorAccess(ctx context.Context) {
 		default: // an outage changes nothing
 		}
 
-		// Any status is a response, also that of a member without a quorum, which still serves gateways.
-		if err == nil || errors.As(err, new(*apierrors.StatusError)) {
+		if responded {
 			silentSince = time.Time{}
 			s.failures.Report(contactComponent, nil)
 		} else if silentSince = cmp.Or(silentSince, began); time.Since(silentSince) > s.gateway.cfg.WaitTimeout {
@@ -121,13 +126,17 @@ func (s *Server) monitorAccess(ctx context.Context) {
 }
 
 // checkAccess makes a request that needs no quorum, and whose cost does not depend on the number of units.
-func (s *Server) checkAccess(ctx context.Context) error {
-	ctx, cancel := context.WithTimeout(urgent.Mark(ctx), contactTimeout) // so that it passes frozen members in time
+// Any status is a response, also that of a member without a quorum, which still serves gateways.
+func (s *Server) checkAccess(ctx context.Context) (responded bool, err error) {
+	ctx, cancel := context.WithTimeout(urgent.Mark(ctx), accessTimeout) // so that it passes frozen members in time
 	defer cancel()
+	var received atomic.Bool // the client retries a 429, so its error may be a timeout although a member has responded
+	ctx = httptrace.WithClientTrace(ctx, &httptrace.ClientTrace{GotFirstResponseByte: func() { received.Store(true) }})
+
 	var namespace string
 	if s.units.Namespaced {
 		namespace = "default"
 	}
-	_, err := client.For(s.reads.Client, kind.Untyped(s.units)).Get(ctx, namespace, "keelson-gateway-probe", client.Cached())
-	return err
+	_, err = client.For(s.reads.Client, kind.Untyped(s.units)).Get(ctx, namespace, "keelson-gateway-probe", client.Cached())
+	return err == nil || received.Load() || errors.As(err, new(*apierrors.StatusError)), err
 }

@@ -12,6 +12,7 @@ import (
 	"net/http"
 	"os"
 	"path/filepath"
+	"slices"
 	"sync/atomic"
 	"testing"
 	"time"
@@ -19,12 +20,16 @@ import (
 	"github.com/stretchr/testify/require"
 	"go.uber.org/zap"
 	"go.uber.org/zap/zaptest/observer"
+	apierrors "k8s.io/apimachinery/pkg/api/errors"
 
+	"github.com/keelson-dev/keelson/apiserver"
+	"github.com/keelson-dev/keelson/apiserver/authn"
 	"github.com/keelson-dev/keelson/apiserver/client"
 	keelsonapp "github.com/keelson-dev/keelson/app"
 	"github.com/keelson-dev/keelson/controller/controllertest/agenttest"
 	"github.com/keelson-dev/keelson/gateway"
 	"github.com/keelson-dev/keelson/internal/conn/memnet"
+	"github.com/keelson-dev/keelson/internal/rungroup"
 	"github.com/keelson-dev/keelson/internal/tests/testenv"
 )
 
@@ -150,6 +155,44 @@ func TestAGatewayWithAShortWaitTimeoutStaysReadyWhenItsMemberFreezes(t *testing.
 			}
 		}
 		s.site.Silence(nil)
+	})
+}
+
+// queueing rejects reads as an overloaded member does: after the longest wait in its queue.
+type queueing struct {
+	client.Client
+	overloaded *atomic.Bool
+}
+
+func (q queueing) Do(ctx context.Context, req *client.Request) (*client.Response, error) {
+	if req.Verb != client.Get || !q.overloaded.Load() {
+		return q.Client.Do(ctx, req)
+	}
+	rungroup.Sleep(ctx, 15*time.Second)
+	return nil, apierrors.NewTooManyRequests("the queue is full", 1)
+}
+
+func TestAGatewayStaysReadyWhileItsMemberIsOverloaded(t *testing.T) {
+	inScene(t, func(s *scene) {
+		var overloaded atomic.Bool
+		cfg := platformConfig()
+		cfg.APIServer = func(server *apiserver.Config) {
+			server.WrapClient = func(user authn.User, c client.Client) client.Client {
+				if !slices.Contains(user.Groups, "keelson:gateways") {
+					return c
+				}
+				return queueing{Client: c, overloaded: &overloaded}
+			}
+		}
+		s.fleet = agenttest.New(s.t, cfg)
+		readiness := s.readinessOf(s.runGateway(s.gatewayConfig("edge")).Client)
+		require.Equal(s.t, "200 ok\n", readiness())
+
+		overloaded.Store(true)
+		for range 4 {
+			require.Equal(s.t, "200 ok\n", readiness())
+		}
+		overloaded.Store(false)
 	})
 }
 

@@ -61,6 +61,9 @@ func (s *Store) Troubles(now time.Time) map[Key]Trouble {
 
 // FailingGateways returns the requests of the last minute, by user, of the gateways that fail too many of them themselves.
 func (s *Store) FailingGateways(now time.Time) map[string]Counts {
+	if s == nil {
+		return nil
+	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	all := map[string]Counts{}
