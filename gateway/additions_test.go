@@ -15,6 +15,7 @@ import (
 	"github.com/keelson-dev/keelson/agent"
 	"github.com/keelson-dev/keelson/apiserver/client"
 	"github.com/keelson-dev/keelson/gateway"
+	"github.com/keelson-dev/keelson/internal/agentapi"
 )
 
 // scaledService is a service whose units take a second to start and four to respond.
@@ -234,6 +235,11 @@ func TestAddedReplicasExcludeSuccessorsOfSleepers(t *testing.T) {
 		set, err := client.For(s.Client(), appSets).Get(t.Context(), "default", "pool")
 		require.NoError(t, err)
 		require.EqualValues(t, 2, set.Status.StableRevision)
-		require.Equal(t, 1, s.awake())
+		require.LessOrEqual(t, s.awake(), 2, "the gateway may wake one stable unit while the first new one has yet to respond")
+		units, err := s.apps().List(t.Context())
+		require.NoError(t, err)
+		for _, unit := range units.Items {
+			require.NotContains(t, unit.Annotations, agentapi.AddedAnnotation)
+		}
 	})
 }
