@@ -29,8 +29,8 @@ func Bug() string { return os.Getenv(variable) }
 // Tests are a package's tests, compiled with its bugs.
 type Tests struct{ binary string }
 
-// apply returns the edited files of the package in the current directory, by name.
-func apply(t testing.TB, edits []Edit) map[string]string {
+// Apply returns the edited files of the package in the current directory, by name.
+func Apply(t testing.TB, edits []Edit) map[string]string {
 	t.Helper()
 	files := map[string]string{}
 	for _, e := range edits {
@@ -58,7 +58,7 @@ func Overlay(t testing.TB, out, with string, edits []Edit) string {
 		require.NoError(t, os.WriteFile(path, []byte(text), 0o600))
 		replaced[filepath.Join(dir, name)] = path
 	}
-	for name, text := range apply(t, edits) {
+	for name, text := range Apply(t, edits) {
 		put(name, text)
 	}
 	put("mutant_bug.go", fmt.Sprintf("package %s\n\nimport \"os\"\n\nvar wanted = os.Getenv(%q)\n\nfunc bug(name string) bool { return name == wanted }\n",
