@@ -91,7 +91,8 @@ func TestEventsOfOneInstant(t *testing.T) {
 		require.NoError(t, c.Create(t.Context(), secret))
 		for _, reason := range []string{"A", "B", "C"} {
 			manager.GetEventRecorder("test").Eventf(secret, nil, corev1.EventTypeNormal, reason, "Test", "new")
-			manager.GetEventRecorderFor("test").Event(secret, corev1.EventTypeNormal, reason, "old") //nolint:staticcheck // suites use both
+			//nolint:staticcheck,nolintlint // suites use both; with a warm cache, the linter misses the deprecation
+			manager.GetEventRecorderFor("test").Event(secret, corev1.EventTypeNormal, reason, "old")
 		}
 		time.Sleep(time.Second)
 
