@@ -265,7 +265,9 @@ var rules = []rule{
 	{"store/etcdapi", []string{"store", "store/etcdapi/transport"}, "an API over a Store, whatever the Store is used for"},
 	{"store/etcdapi/transport", nil, "a transport knows nothing of what it carries"},
 	{"internal/workloop", nil, "a queue and its workers know nothing of their keys"},
-	{"reconcile", []string{"internal/workloop", "reconcile/internal/candidacy"}, "a loop for any keys links neither Kubernetes nor the store"},
+	{"reconcile", []string{
+		"internal/workloop", "reconcile/internal/candidacy",
+	}, "a loop for any keys links neither Kubernetes nor the store"},
 	{"reconcile/internal/candidacy", nil, "it is one value in a context"},
 	{"reconcile/storeloop", []string{"reconcile", "reconcile/internal/candidacy", "store", "store/concurrency"},
 		"it connects two blocks, and knows only the store's public API"},
