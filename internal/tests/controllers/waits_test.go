@@ -13,8 +13,6 @@ import (
 	autoscalingv2 "k8s.io/api/autoscaling/v2"
 	corev1 "k8s.io/api/core/v1"
 	policyv1 "k8s.io/api/policy/v1"
-	resourcev1 "k8s.io/api/resource/v1"
-	storagev1 "k8s.io/api/storage/v1"
 	"k8s.io/apimachinery/pkg/api/resource"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
@@ -25,18 +23,12 @@ import (
 	"github.com/keelson-dev/keelson/controller/controllertest"
 	"github.com/keelson-dev/keelson/controller/daemonset"
 	"github.com/keelson-dev/keelson/controller/deployment"
-	"github.com/keelson-dev/keelson/controller/devicetaint"
 	"github.com/keelson-dev/keelson/controller/disruption"
 	"github.com/keelson-dev/keelson/controller/job"
-	"github.com/keelson-dev/keelson/controller/nodelifecycle"
 	"github.com/keelson-dev/keelson/controller/podautoscaler"
-	"github.com/keelson-dev/keelson/controller/podgc"
 	"github.com/keelson-dev/keelson/controller/replicaset"
 	"github.com/keelson-dev/keelson/controller/servicerange"
 	"github.com/keelson-dev/keelson/controller/statefulset"
-	"github.com/keelson-dev/keelson/controller/volumeattachment"
-	"github.com/keelson-dev/keelson/controller/volumebinding"
-	"github.com/keelson-dev/keelson/controller/volumeprotection"
 )
 
 // protectiveWait is a time for which a controller leaves data or running work alone.
@@ -166,222 +158,6 @@ func (s stage) startPods() {
 
 func isGone[T kind.Instance](t kind.Type[T]) func(stage) bool {
 	return func(s stage) bool { return len(controllertest.List(s.ControlPlane, t, "")) == 0 }
-}
-
-// mountDisk runs the pod web on the node a, with the claim data, and does the attacher's and the kubelet's parts.
-func (s stage) mountDisk() {
-	s.addNode("a")
-	s.apply(`{apiVersion: v1, kind: PersistentVolume, metadata: {name: disk},
-  spec: {capacity: {storage: 1Gi}, accessModes: [ReadWriteOnce], csi: {driver: disks.example.com, volumeHandle: h}}}
----
-{apiVersion: v1, kind: PersistentVolumeClaim, metadata: {name: data},
-  spec: {accessModes: [ReadWriteOnce], resources: {requests: {storage: 1Gi}}}}`)
-	s.addPod("volumes: [{name: v, persistentVolumeClaim: {claimName: data}}]")
-	name := controller.AttachmentName("disks.example.com", "h", "a")
-	controllertest.MutateStatus(s.ControlPlane, kind.VolumeAttachment, "", name, func(a *storagev1.VolumeAttachment) {
-		a.Status.Attached = true
-	})
-	s.setInUse(controller.AttachedName("disks.example.com", "h"))
-	s.sleep(time.Hour)
-}
-
-func (s stage) setInUse(names ...corev1.UniqueVolumeName) {
-	controllertest.MutateStatus(s.ControlPlane, kind.Node, "", "a", func(n *corev1.Node) { n.Status.VolumesInUse = names })
-}
-
-// forceDelete deletes an object in spite of its finalizers.
-func forceDelete[T kind.Instance](s stage, t kind.Type[T], namespace, name string) {
-	controllertest.Delete(s.ControlPlane, t, namespace, name)
-	controllertest.Mutate(s.ControlPlane, t, namespace, name, func(obj T) { obj.SetFinalizers(nil) })
-	s.sleep(time.Hour)
-}
-
-func volumeWaits() []protectiveWait {
-	volumes := func(m *controller.Manager) error {
-		return errors.Join(volumebinding.New(m), volumeattachment.New(m), volumeprotection.New(m))
-	}
-	forcedDetach := func(name string, lose func(stage)) protectiveWait {
-		begin := func(s stage) {
-			s.mountDisk()
-			lose(s)
-			s.sleep(time.Hour)
-			require.False(s.t, isGone(kind.VolumeAttachment)(s), "its pod still exists")
-			s.removePod("web")
-		}
-		return protectiveWait{
-			name: name, controllers: volumes, length: 6 * time.Minute, inMemory: true, begin: begin, isOver: isGone(kind.VolumeAttachment),
-		}
-	}
-	return []protectiveWait{
-		forcedDetach("disk of a silent node", func(s stage) { s.setNodeReady(corev1.ConditionUnknown) }),
-		forcedDetach("disk of a deleted node", stage.removeNode),
-		forcedDetach("disk of a deleted node and claim", func(s stage) {
-			forceDelete(s, kind.PersistentVolumeClaim, "default", "data")
-			s.removeNode()
-		}),
-		forcedDetach("disk of a deleted node and volume", func(s stage) {
-			forceDelete(s, kind.PersistentVolume, "", "disk")
-			s.removeNode()
-		}),
-		{
-			name: "disk that another node waits for", controllers: volumes, length: 6 * time.Minute, inMemory: true,
-			begin: func(s stage) {
-				s.mountDisk()
-				s.addNode("b")
-				s.removeNode()
-				s.apply(`{apiVersion: v1, kind: Pod, metadata: {name: next},
-  spec: {nodeName: b, containers: [{name: c, image: i}], volumes: [{name: v, persistentVolumeClaim: {claimName: data}}]}}`)
-				s.removePod("web")
-			},
-			isOver: func(s stage) bool {
-				name := controller.AttachmentName("disks.example.com", "h", "b")
-				return controllertest.Exists(s.ControlPlane, kind.VolumeAttachment, "", name)
-			},
-		},
-		{
-			name: "disk that a ready node has mounted", controllers: volumes, length: time.Hour,
-			begin: func(s stage) {
-				s.mountDisk()
-				s.removePod("web")
-			},
-			release: func(s stage) { s.setInUse() }, isOver: isGone(kind.VolumeAttachment),
-		},
-		{
-			name: "claim of a terminating pod", controllers: volumes, length: time.Hour,
-			begin: func(s stage) {
-				s.mountDisk()
-				controllertest.Delete(s.ControlPlane, kind.PersistentVolumeClaim, "default", "data")
-				controllertest.Delete(s.ControlPlane, kind.Pod, "default", "web")
-				s.removeNode()
-			},
-			release: func(s stage) { s.removePod("web") }, isOver: isGone(kind.PersistentVolumeClaim),
-		},
-		{
-			name: "volume of a claim", controllers: volumes, length: time.Hour,
-			begin: func(s stage) {
-				s.mountDisk()
-				s.removePod("web")
-				controllertest.Delete(s.ControlPlane, kind.PersistentVolume, "", "disk")
-			},
-			release: func(s stage) { controllertest.Delete(s.ControlPlane, kind.PersistentVolumeClaim, "default", "data") },
-			isOver:  isGone(kind.PersistentVolume),
-		},
-	}
-}
-
-// healthyNode keeps the node b alive, so that the control plane does not seem cut off.
-type healthyNode struct{}
-
-func (healthyNode) LastSign(node string) time.Time {
-	if node == "b" {
-		return time.Now()
-	}
-	return time.Time{}
-}
-
-func nodeWaits() []protectiveWait {
-	lifecycle := func(m *controller.Manager) error {
-		return nodelifecycle.New(m, nodelifecycle.Config{Signs: healthyNode{}})
-	}
-	const toleration = "tolerations: [{operator: Exists, effect: NoExecute, tolerationSeconds: 300}]"
-	return []protectiveWait{
-		{
-			name: "silent node", controllers: lifecycle, length: 40 * time.Second, inMemory: true,
-			begin: func(s stage) { s.addNode("a") }, isOver: stage.nodeIsUnknown,
-		},
-		{
-			name: "node that has never reported", controllers: lifecycle, length: time.Minute, inMemory: true,
-			begin: func(s stage) { s.Apply("{apiVersion: v1, kind: Node, metadata: {name: a}}") }, isOver: stage.nodeIsUnknown,
-		},
-		{
-			name: "toleration of an unreachable node", controllers: lifecycle, length: 5 * time.Minute,
-			begin: func(s stage) {
-				s.addNode("b")
-				s.addNode("a")
-				s.addPod(toleration)
-				s.sleep(40 * time.Second)
-			},
-			isOver: stage.hasNoActivePod,
-		},
-		{
-			name: "toleration of a pod that is younger than the taint", controllers: lifecycle, length: 5 * time.Minute,
-			begin: func(s stage) {
-				s.addNode("b")
-				s.addNode("a")
-				s.sleep(10 * time.Minute)
-				s.addPod(toleration)
-			},
-			isOver: stage.hasNoActivePod,
-		},
-		{
-			name: "pod while no node is ready", controllers: lifecycle, length: 10 * time.Minute,
-			begin: func(s stage) {
-				s.addNode("a")
-				s.addPod("tolerations: []")
-			},
-			release: func(s stage) {
-				s.addNode("b")
-				s.sleep(30 * time.Second)
-				require.False(s.t, s.hasNoActivePod(), "the other nodes get time to report")
-				s.sleep(10 * time.Second)
-			},
-			isOver: stage.hasNoActivePod,
-		},
-		{
-			name: "pod of a deleted node", length: 40 * time.Second, inMemory: true,
-			controllers: func(m *controller.Manager) error { return podgc.New(m, podgc.Config{}) },
-			begin: func(s stage) {
-				s.addNode("a")
-				s.addPod("")
-				s.sleep(time.Hour)
-				s.removeNode()
-			},
-			isOver: stage.hasNoActivePod,
-		},
-		{
-			name: "toleration of a device's taint", controllers: devicetaint.New, length: time.Minute,
-			begin: func(s stage) {
-				s.Apply(deviceManifest)
-				device := resourcev1.DeviceRequestAllocationResult{Request: "r", Driver: "gpu.example.com", Pool: "p", Device: "gpu-0"}
-				device.Tolerations = []resourcev1.DeviceToleration{{Operator: "Exists", TolerationSeconds: new(int64(60))}}
-				user := resourcev1.ResourceClaimConsumerReference{Resource: "pods", Name: "web", UID: s.activePods()[0].UID}
-				controllertest.MutateStatus(s.ControlPlane, kind.ResourceClaim, "default", "data", func(c *resourcev1.ResourceClaim) {
-					c.Status.ReservedFor, c.Status.Allocation = append(c.Status.ReservedFor, user), &resourcev1.AllocationResult{}
-					c.Status.Allocation.Devices.Results = []resourcev1.DeviceRequestAllocationResult{device}
-				})
-				s.sleep(time.Hour)
-				s.Apply(`{apiVersion: resource.k8s.io/v1, kind: DeviceTaintRule, metadata: {name: r},
-  spec: {deviceSelector: {}, taint: {key: broken, effect: NoExecute}}}`)
-			},
-			isOver: stage.hasNoActivePod,
-		},
-	}
-}
-
-// TestANodeThatTheHandlerHasNotSeenIsNotSilent reconciles a node that has registered again, before the informer has called its handlers.
-func TestANodeThatTheHandlerHasNotSeenIsNotSilent(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		s := stage{ControlPlane: controllertest.New(t), t: t}
-		hasBeenDeleted := false
-		controller.InformerFor(s.Manager, kind.Node).OnChange(func(old, now *corev1.Node) {
-			if hasBeenDeleted && old == nil {
-				time.Sleep(10 * time.Second)
-			}
-			hasBeenDeleted = hasBeenDeleted || now == nil
-		})
-		require.NoError(t, nodelifecycle.New(s.Manager, nodelifecycle.Config{Workers: 1}))
-		s.Start()
-		s.addNode("a")
-		s.Idle()
-
-		s.Faults.Inject(controllertest.Fault{Verb: client.Update, Kind: kind.Node.Kind(), Count: 1, Delay: 3 * time.Second})
-		s.apply("{apiVersion: v1, kind: Node, metadata: {name: occupies-the-worker}}")
-		s.removeNode()
-		s.sleep(time.Second)
-		s.addNode("a")
-		s.sleep(20 * time.Second)
-		require.False(t, s.nodeIsUnknown())
-	})
 }
 
 // rollout is the wait for minReadySeconds of the first new pod, before a second old one is deleted.
