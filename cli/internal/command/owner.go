@@ -16,6 +16,7 @@ import (
 
 	"github.com/keelson-dev/keelson/apiserver/client"
 	"github.com/keelson-dev/keelson/apiserver/kind"
+	"github.com/keelson-dev/keelson/internal/adminapi/problems"
 	"github.com/keelson-dev/keelson/internal/agentapi"
 )
 
@@ -137,7 +138,7 @@ func ownerAwaits(owner kind.Instance) (string, error) {
 	status := fields.Status
 	ready := cmp.Or(meta.FindStatusCondition(status.Conditions, agentapi.Ready), &metav1.Condition{})
 	observed := max(status.ObservedGeneration, ready.ObservedGeneration)
-	failed := ready.Status == metav1.ConditionFalse && ready.Reason == "ReconcileFailed" // see controller.Definition.WithReadyCondition
+	failed := ready.Status == metav1.ConditionFalse && ready.Reason == problems.ReasonReconcileFailed
 
 	switch {
 	case owner.GetDeletionTimestamp() != nil:

@@ -70,6 +70,10 @@ type Config struct {
 	RBAC []string
 }
 
+func (c *Config) simulatesPods() bool {
+	return c.SimulatePods || c.Crashing != nil || c.NeverReady != nil
+}
+
 // ControlPlane is a cluster that runs for the duration of a test. Create one with [New].
 type ControlPlane struct {
 	Cluster *keelson.Cluster
@@ -175,7 +179,7 @@ func start(t testing.TB, cfg Config, w world) *ControlPlane {
 		return cp.Faults.Wrap(c)
 	}
 	cfg.Cluster.DeletedPodsStay = cmp.Or(cfg.Cluster.DeletedPodsStay, 10*time.Millisecond)
-	cfg.SimulatePods = cfg.SimulatePods || cfg.Crashing != nil || cfg.NeverReady != nil
+	cfg.SimulatePods = cfg.simulatesPods()
 	if cfg.SimulatePods {
 		w.crashing, w.neverReady = cfg.Crashing, cfg.NeverReady
 		if err := simulate(&cfg.Cluster, w, cp.exploration); err != nil {

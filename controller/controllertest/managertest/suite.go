@@ -211,13 +211,12 @@ func (s *Suite) Attach(testEnv any) (err error) {
 
 // config returns a cluster with the settings that envtest gives kube-apiserver.
 func (s *Suite) config() Config {
-	cfg := Config{DefaultFeatureGates: true, Crashing: s.Crashing, NeverReady: s.NeverReady, RBAC: s.RBAC}
-	cfg.SimulatePods = s.Controllers || s.Crashing != nil || s.NeverReady != nil
+	cfg := Config{DefaultFeatureGates: true, SimulatePods: s.Controllers, Crashing: s.Crashing, NeverReady: s.NeverReady, RBAC: s.RBAC}
 	cfg.Cluster.ServiceRange = netip.MustParsePrefix("10.0.0.0/24")
 	if !s.RealTime {
 		cfg.Cluster.WrapClient = withDistinctEvents
 	}
-	if cfg.SimulatePods {
+	if cfg.simulatesPods() {
 		cfg.Cluster.BuiltinControllers = strings.Fields("* " + unsimulated)
 	} else {
 		cfg.Cluster.Without = keelson.Controllers | keelson.Scheduler | keelson.ServiceAccounts
@@ -227,7 +226,7 @@ func (s *Suite) config() Config {
 		library := c.AdmissionFrom
 		c.AdmissionFrom = func(self client.Client) (plugins []admission.Plugin) {
 			// A cluster omits these plugins with the controllers that undo their changes, but kube-apiserver does not.
-			if !cfg.SimulatePods {
+			if !cfg.simulatesPods() {
 				plugins = append(plugins, builtin.TaintNewNodes(), builtin.ProtectVolumes())
 			}
 			for _, p := range library(self) {

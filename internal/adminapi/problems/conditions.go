@@ -18,9 +18,9 @@ type condition struct {
 	ObservedGeneration            int64 // 0 if it has none
 }
 
-// reasonReconcileFailed is the reason that controller.Definition.WithReadyCondition sets after an error. An owner also inherits it from its
+// ReasonReconcileFailed is the reason that controller.Definition.WithReadyCondition sets after an error. An owner also inherits it from its
 // dependents.
-const reasonReconcileFailed = "ReconcileFailed"
+const ReasonReconcileFailed = "ReconcileFailed"
 
 // restingReasons are the reasons for which an object is legitimately not ready.
 var restingReasons = strings.Fields(`Asleep Sleeping Suspended Stopped ScaledToZero Queued Pending Waiting Progressing Running
@@ -58,7 +58,7 @@ func judgeConditions(object adminapi.ProblemObject, conditions []condition) []fi
 	if c.Status == "Unknown" { // some controllers report that during a rollout; a problem that has begun continues
 		f.patience = stallTime
 	}
-	f.redundant = c.Reason == reasonReconcileFailed
+	f.redundant = c.Reason == ReasonReconcileFailed
 	return []finding{f.listed("objects that are unhealthy", fmt.Sprintf("%s (%s)", describe(object), why))}
 }
 

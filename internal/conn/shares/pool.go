@@ -105,7 +105,9 @@ func (p *pool) victim(wanted int64) *charge {
 }
 
 // oldest returns the oldest charge of the largest account. The pool must have a charge.
-func (p *pool) oldest() *charge { return p.largest[0].charges.Front().Value.(*charge) }
+func (p *pool) oldest() *charge { return p.largest[0].oldest() }
+
+func (a *account) oldest() *charge { return a.charges.Front().Value.(*charge) }
 
 func (c *charge) resize(amount int64) {
 	c.pool.used += amount - c.amount

@@ -182,7 +182,7 @@ func (c *conn) awaitFinish() {
 func (l *PublicListener) spareHandshake(victim *conn) *conn {
 	isArriving := !victim.served && victim.hasSpoken() && time.Since(victim.opened) < 2*burstTime
 	if served := l.idle.accounts[servedOwner]; isArriving && served != nil {
-		if oldest := served.charges.Front().Value.(*charge).holder.(*conn); !oldest.active {
+		if oldest := served.oldest().holder.(*conn); !oldest.active {
 			return oldest
 		}
 	}
