@@ -9,9 +9,11 @@ import (
 	"net"
 	"os"
 	"os/exec"
+	"os/signal"
 	"path/filepath"
 	"slices"
 	"strings"
+	"syscall"
 	"testing"
 	"time"
 
@@ -277,6 +279,9 @@ func TestASurvivorHoldsBackOnlyItsOwnUnit(t *testing.T) {
 }
 
 func TestExecReturnsWithItsCommandAndStopsWithItsUnit(t *testing.T) {
+	if signal.Ignored(syscall.SIGHUP) { // by nohup; the interactive shell would inherit that, which package cli prevents in the same way
+		signal.Notify(make(chan os.Signal, 1), syscall.SIGHUP)
+	}
 	for _, tty := range []bool{false, true} {
 		t.Run(fmt.Sprint("terminal=", tty), func(t *testing.T) {
 			t.Parallel()

@@ -22,6 +22,7 @@ import (
 	"sigs.k8s.io/yaml"
 
 	"github.com/keelson-dev/keelson/apiserver/authn/pki"
+	"github.com/keelson-dev/keelson/internal/host/hostnet"
 	"github.com/keelson-dev/keelson/internal/tests/testport"
 )
 
@@ -83,6 +84,9 @@ func serve(t *testing.T, flags ...string) *server {
 		if name, _, _ := strings.Cut(standard, "="); !strings.Contains(strings.Join(flags, " "), name+"=") {
 			flags = append(flags, standard)
 		}
+	}
+	if !hostnet.IP().IsValid() { // with only loopback, the Service kubernetes would have no endpoint; a later flag overrides this one
+		flags = append([]string{"--advertise-address=192.0.2.2"}, flags...)
 	}
 	exited := make(chan error, 1)
 	if *reference == "" {
