@@ -122,7 +122,8 @@ func (c *collector) owner(ctx context.Context, obj kind.Instance, ref metav1.Own
 		if vanished {
 			return absent, false, nil
 		}
-		if obj.GetNamespace() == "" && c.elsewhere(ref, "") {
+		// The reference is invalid whether or not the owner exists, and the owner's cache may be behind that of obj.
+		if _, namespaced := c.namespaced(ref); namespaced && obj.GetNamespace() == "" {
 			c.misplaced(obj, ref)
 		}
 		return solid, false, nil
@@ -163,14 +164,20 @@ func names(err error, name string) bool {
 
 // elsewhere reports whether the object that a reference means is in another namespace than the reference.
 func (c *collector) elsewhere(ref metav1.OwnerReference, namespace string) bool {
-	gv, err := schema.ParseGroupVersion(ref.APIVersion)
-	if err != nil {
-		return false
-	}
-	w, ok := c.graph.Load().byKind[schema.GroupKind{Group: gv.Group, Kind: ref.Kind}]
-	return ok && w.kind.Namespaced && slices.ContainsFunc(w.objects.List(), func(o kind.Instance) bool {
+	w, ok := c.namespaced(ref)
+	return ok && slices.ContainsFunc(w.objects.List(), func(o kind.Instance) bool {
 		return o.GetUID() == ref.UID && o.GetNamespace() != namespace
 	})
+}
+
+// namespaced returns the kind of a reference, if it is watched and namespaced.
+func (c *collector) namespaced(ref metav1.OwnerReference) (*watched, bool) {
+	gv, err := schema.ParseGroupVersion(ref.APIVersion)
+	if err != nil {
+		return nil, false
+	}
+	w, ok := c.graph.Load().byKind[schema.GroupKind{Group: gv.Group, Kind: ref.Kind}]
+	return w, ok && w.kind.Namespaced
 }
 
 // misplaced tells the user why an object goes although its owner is there, or will never go with it: an owner is cluster-scoped or in the

@@ -161,6 +161,21 @@ func TestReferences(t *testing.T) {
 	require.Empty(t, controllertest.List[*fleet](cp, fleets, "default"))
 }
 
+// The owner's cache may be behind the dependent's, so the warning must not depend on finding the owner.
+func TestAClusterScopedObjectIsWarnedOfAnyNamespacedOwner(t *testing.T) {
+	cp := start(t)
+	cp.Start()
+	node := kind.Node.New()
+	node.Name, node.OwnerReferences = "node", []metav1.OwnerReference{{APIVersion: "v1", Kind: "ConfigMap", Name: "unseen", UID: "x"}}
+	controllertest.Create(cp, kind.Node, node)
+	cp.Idle()
+
+	events := controllertest.List(cp, kind.Event, "default")
+	require.Len(t, events, 1)
+	require.Equal(t, "OwnerRefInvalidNamespace", events[0].Reason)
+	require.True(t, controllertest.Exists(cp, kind.Node, "", "node"))
+}
+
 // TestCircle has objects that own one another, and are deleted in the foreground: they must not wait for one another
 // for ever.
 func TestCircle(t *testing.T) {
