@@ -112,7 +112,10 @@ func TestAPlannedStopFailsNoRequest(t *testing.T) {
 					spec.Needs.Resources = agent.Resources{"slot": 1}
 					s.start("web", spec)
 				}
-				const requests = 100
+				requests := 100
+				if name == "rollout" {
+					requests = 450 // it waits up to a minute to see how the new template's slow requests end
+				}
 				f, results := s.front(gateway.Config{}), make(chan string, requests)
 				for i := range requests {
 					time.AfterFunc(time.Duration(i)*200*time.Millisecond, func() { results <- f.post(c.target, "once") })
