@@ -86,10 +86,12 @@ func (q *queue) postpone(e *entry) bool {
 
 // mayPreempt reports whether the back-off after the unit's last attempt to free capacity is over. If not, park sets a timer for
 // its end. Without that back-off, each event would repeat an eviction whose effect the scheduler has yet to see.
+//
+// It must have been over when this attempt began. The last victim ends it by leaving, but the attempt may have seen that victim running.
 func (q *queue) mayPreempt(e *entry) bool {
 	q.mu.Lock()
 	defer q.mu.Unlock()
-	e.postponed = time.Until(e.preemptAfter) > 0
+	e.postponed = e.beganEarly || time.Until(e.preemptAfter) > 0
 	return !e.postponed
 }
 

@@ -74,6 +74,7 @@ type entry struct {
 	until        time.Time // end of the back-off after a failure
 	preemptions  int
 	preemptAfter time.Time   // end of the back-off after an attempt to free capacity
+	beganEarly   bool        // this attempt began before preemptAfter
 	postponed    bool        // this attempt could not preempt yet, so another is due at preemptAfter
 	due          time.Time   // when a speculative event gets its attempt; zero if there was none
 	timer        *time.Timer // for until, preemptAfter or due
@@ -208,6 +209,7 @@ func (q *queue) begin(e *entry) {
 	q.detach(e)
 	e.state, e.begun, e.again, e.why, e.postponed = deciding, q.happens, false, "", false
 	e.began = time.Now()
+	e.beganEarly = e.began.Before(e.preemptAfter)
 	e.attempts++
 }
 

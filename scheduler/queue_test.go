@@ -166,3 +166,28 @@ func TestCohortIsWokenWhenItsPostponedPreemptorLeaves(t *testing.T) {
 		require.Same(t, b, e)
 	})
 }
+
+// The attempt may have seen that victim still running, and would evict another unit in its place.
+func TestAnAttemptDoesNotPreemptIfTheLastVictimLeavesDuringIt(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		q := newQueue(time.Second, time.Second, always)
+		defer q.close()
+		victim := waitingUnit("victim", 0)
+		q.put(waitingUnit("a", 1), true)
+		e, _ := q.tryPop()
+		q.preempted(e)
+		q.await(e, []*Unit{victim})
+		q.park(e, nil)
+
+		q.happened(Event{Kind: TargetAdded})
+		again, _ := q.tryPop()
+		require.Same(t, e, again)
+		q.happened(Event{Kind: UnitGone, Unit: victim})
+		require.False(t, q.mayPreempt(e))
+		q.park(e, nil)
+
+		again, _ = q.tryPop()
+		require.Same(t, e, again, "it is tried again at once")
+		require.True(t, q.mayPreempt(e))
+	})
+}
