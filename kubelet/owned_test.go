@@ -51,9 +51,12 @@ func TestAgentsLeaveOthersPodsAlone(t *testing.T) {
 			return map[string]string{"io.kubernetes.pod.name": name, "io.kubernetes.pod.namespace": "default", "io.kubernetes.pod.uid": name}
 		}
 		crictls, kubelets := sandbox("crictls", nil), sandbox("kubelets", ofKubelet("kubelets"))
-		// A sandbox from an earlier release, without our label, whose pod is no longer in the API.
+		// A sandbox from an earlier release, without our label, whose pod is no longer in the API. It exists before the kubelet
+		// starts, because a starting kubelet removes the log directories that have no sandbox.
+		n.stop()
 		require.NoError(t, os.MkdirAll(filepath.Join(n.root, "logs", "default_left_left"), 0o755))
 		left := sandbox("left", ofKubelet("left"))
+		n.start()
 
 		n.run(podOf("one", serving))
 		n.run("apiVersion: v1\nkind: Pod\nmetadata: {name: two}\nspec: {nodeName: n2, " + serving + "}")
