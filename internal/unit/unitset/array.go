@@ -23,7 +23,7 @@ const maxBacklog = 1000
 //     that stops never resumes, so a stale status can only delay a step.
 //   - The lowest free index starts first. So the record has at most one gap for each active or failed unit.
 type array struct {
-	*plan
+	*actions
 	completions int
 	stored      record // as in the set's status
 	next        record // with the results of the units that have ended since
@@ -40,27 +40,19 @@ type record struct{ succeeded, failed indexes.Set }
 
 func (r record) has(index int) bool { return r.succeeded.Has(index) || r.failed.Has(index) }
 
-// edit is a change of the metadata of a unit.
-type edit struct {
-	*member
-	want    string // the new value of agentapi.ArrayAnnotation, or "" to keep it
-	release bool   // remove agentapi.RecordFinalizer
-	drop    string // the name of an annotation to remove, or ""
-	awake   bool   // set agentapi.AwakeAnnotation
-	restart bool   // set agentapi.RestartAnnotation
-}
-
 // planArray is decide for an array, which has no rollouts.
 func planArray(s *snapshot) *plan {
-	p := &plan{snapshot: s, status: s.set.Status}
-	p.status.Conditions = slices.Clone(p.status.Conditions)
-	p.current = &recordRevision(&set{Spec: s.set.Spec}).History[0]
-	a := &array{plan: p, completions: int(*s.set.Spec.Completions), was: reasonOf(&s.set.Status)}
+	known := &assessment{snapshot: s, status: s.set.Status, current: &recordRevision(&set{Spec: s.set.Spec}).History[0]}
+	known.status.Conditions = slices.Clone(known.status.Conditions)
+	known.classifyReady()
+
+	a := &array{actions: &actions{assessment: known}, completions: int(*s.set.Spec.Completions), was: reasonOf(&s.set.Status)}
 	if stored := s.set.Status.Array; stored != nil {
 		a.stored = record{indexes.Parse(stored.SucceededIndexes, a.completions), indexes.Parse(stored.FailedIndexes, a.completions)}
 	}
-	p.count()
+	a.countUnits()
 	a.collectResults()
+
 	reason := a.reason()
 	a.settle(reason)
 	if reason == agentapi.Running {
@@ -69,8 +61,9 @@ func planArray(s *snapshot) *plan {
 	if reason == agentapi.Running || reason == agentapi.Suspended {
 		a.shrink()
 	}
+
 	a.report(reason)
-	return p
+	return &plan{actions: a.actions}
 }
 
 // index returns the index in a unit's name, which unlike its label cannot change, or -1.
@@ -165,7 +158,7 @@ func (a *array) settle(reason string) {
 		case !over:
 		case m.ganged && !hasEnded(a.was): // the scheduler counts it if it has to place another member again
 		case a.awaitsArchive(m):
-			a.archive = append(a.archive, m)
+			a.archives = append(a.archives, m)
 		case isHeld(m.unit):
 			a.edits = append(a.edits, edit{member: m, release: true})
 		case m.deleted || a.stored.failed.Has(index) || slices.Contains(kept, m):
@@ -200,7 +193,7 @@ func (a *array) start() {
 		pending[i] = a.index(m)
 	}
 	for index := range indexes.Of(pending...).Union(a.next.succeeded).Union(a.next.failed).Missing(a.completions) {
-		if a.create = append(a.create, creation{revision: a.current, index: index}); len(a.create) == free {
+		if a.creations = append(a.creations, creation{revision: a.current, index: index}); len(a.creations) == free {
 			return
 		}
 	}
@@ -219,7 +212,7 @@ func (a *array) shrink() {
 	})
 	slices.SortFunc(queued, func(x, y *member) int { return cmp.Compare(a.index(y), a.index(x)) })
 	for _, m := range queued[:min(int(surplus), len(queued))] {
-		a.discard(m)
+		a.remove(m, forUnstarted)
 	}
-	a.edits = slices.DeleteFunc(a.edits, func(e edit) bool { return e.removed })
+	a.edits = slices.DeleteFunc(a.edits, edit.removed)
 }

@@ -199,7 +199,7 @@ func (m *arrayModel) reconcile() {
 		unit := &member{unit: obj, status: &u.status, deleted: u.deleted, canceled: u.want == agentapi.Canceled, ganged: m.ganged}
 		snap.members, indexOf[unit] = append(snap.members, unit), index
 	}
-	p := decide(snap)
+	p := classifyAndDecide(snap)
 	if cached && !p.onlyCounts() {
 		return
 	}
@@ -209,10 +209,10 @@ func (m *arrayModel) reconcile() {
 			m.change(index, change)
 		}
 	}
-	for _, c := range p.create {
+	for _, c := range p.creations {
 		m.create(p, c.index)
 	}
-	for _, unit := range slices.Concat(p.remove, p.expire) {
+	for _, unit := range slices.Concat(p.removals, p.expiries) {
 		m.check(!m.ganged || hasEnded(reasonOf(&m.set.Status)), "%d is removed before its gang has ended", indexOf[unit])
 		m.check(unit.status.Phase != agent.Failed && unit.status.Phase != agent.Running, "%d is removed", indexOf[unit])
 		write(unit, func(u *indexUnit) { u.deleted = true })

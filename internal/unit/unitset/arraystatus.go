@@ -54,7 +54,7 @@ func (a *array) report(reason string) {
 			return
 		}
 	}
-	s.Array.UpdatedAt = metav1.NewTime(a.now).Rfc3339Copy()
+	s.Array.UpdatedAt = *stamp(a.now)
 }
 
 // setConditions gives Updated the meaning that lets summarize, and clients that do not know arrays, wait for success.

@@ -16,7 +16,50 @@ import (
 	"github.com/keelson-dev/keelson/controller"
 	"github.com/keelson-dev/keelson/internal/agentapi"
 	"github.com/keelson-dev/keelson/internal/unit/unitstatus"
+	"github.com/keelson-dev/keelson/internal/workload/rollout"
 )
+
+// budget is what a plan has left of the disruption budget.
+type budget struct {
+	counted int32 // the units that it counts, or with PerAgent their agents, even those that no longer match
+	spare   int32 // how many of those may stop
+	proving int32 // how many units that stay are protectedInProof
+}
+
+// openBudget is called once the units have been counted.
+func (a *actions) openBudget() {
+	spec, counted := &a.set.Spec, count(a.members, (*member).inBudget)
+	if spec.PerAgent {
+		counted = a.countAgents(func(host machine, m *member) bool {
+			return m.available() || (m.class == asleep && !host.evacuated) // a unit cannot wake there
+		})
+	}
+	minimum := minAvailable(spec.MinAvailable, a.status.DesiredReplicas, spec.PerAgent)
+	a.budget = budget{counted: counted, spare: counted - minimum, proving: count(a.members, a.protectedInProof)}
+}
+
+// take charges the stop of a unit, or returns false if the budget needs it. A unit that is asleep may always go, since it serves nothing.
+func (b *budget) take(m *member, protectedInProof bool) bool {
+	switch {
+	case m.available() && b.spare <= 0, protectedInProof && b.spare+b.proving <= 0:
+		return false
+	case m.inBudget():
+		b.spare--
+	case protectedInProof:
+		b.proving--
+	}
+	return true
+}
+
+// minAvailable resolves a disruption budget. It never keeps a set from being scaled down. With perAgent, a number is not limited to the
+// size of the set, which drains and mistyped selectors reduce.
+func minAvailable(budget *intstr.IntOrString, desired int32, perAgent bool) int32 {
+	minimum := int32(rollout.Share(budget, int(desired)))
+	if perAgent {
+		return minimum
+	}
+	return min(minimum, desired)
+}
 
 // Disruptions returns how many available units a set's budget allows to stop, according to its status. limited is false if it has no
 // budget.
@@ -51,8 +94,8 @@ func (s *Sets) Disrupt(ctx context.Context, c client.Client, unit kind.Instance,
 	}
 	spec, desired := &snap.set.Spec, snap.set.Status.DesiredReplicas
 	counts := func(m *member) bool {
-		bothInProof := snap.protectedInProof(stopping) && snap.protectedInProof(m) // as in plan.spend
-		return (snap.available(m) || bothInProof) && m.standsInFor(stopping)
+		bothInProof := snap.protectedInProof(stopping) && snap.protectedInProof(m) // as in budget.take
+		return (m.available() || bothInProof) && m.standsInFor(stopping)
 	}
 	available := snap.countPlaces(counts)
 	left := snap.countPlaces(func(m *member) bool { return m != stopping && counts(m) })
@@ -87,28 +130,26 @@ func (s *Sets) survey(ctx context.Context, c client.Client, unit kind.Instance) 
 		}
 		m.agent = cmp.Or(m.status.Agent, other.GetAnnotations()[agentapi.AgentAnnotation])          // it may be asleep
 		m.restarting = other.GetUID() != unit.GetUID() && unitstatus.AwaitsRestart(other, m.status) // an old agent may ignore the request
+		m.class = classOf(m)
 		snap.members = append(snap.members, m)
 	}
 	// A client only predicts, and need not be allowed to read agents.
 	if observeHealth, ok := s.observer.Load().(func(*snapshot)); ok && mayRollOut(set) {
 		observeHealth(snap)
 	}
-	newPlan(snap).markUnproven()
+	newAssessment(snap).classifyReady()
 	return snap, nil
 }
 
 // memberOf returns nil for a unit that has ended or been deleted.
 func (s *snapshot) memberOf(unit kind.Instance) *member {
-	if at := slices.IndexFunc(s.members, func(m *member) bool { return m.unit.GetUID() == unit.GetUID() }); at >= 0 {
-		return s.members[at]
-	}
-	return nil
+	return find(s.members, func(m *member) bool { return m.unit.GetUID() == unit.GetUID() })
 }
 
-// discounted returns a remark about a unit that is up but does not allow another to stop, or "".
+// discounted returns a remark about a unit that works but does not allow another to stop, or "".
 func (s *snapshot) discounted(stopping *member) string {
-	if at := slices.IndexFunc(s.members, func(m *member) bool { return s.up(m) && !m.standsInFor(stopping) }); at >= 0 {
-		return fmt.Sprintf(" (%s does not count, because its template fails requests)", s.members[at].name())
+	if m := find(s.members, func(m *member) bool { return m.works() && !m.standsInFor(stopping) }); m != nil {
+		return fmt.Sprintf(" (%s does not count, because its template fails requests)", m.name())
 	}
 	return ""
 }

@@ -11,10 +11,6 @@ import (
 	"github.com/keelson-dev/keelson/internal/agentapi"
 )
 
-// claimed reports whether a unit has been claimed. Its spec is then no longer the template's, so its failures are no evidence about the
-// template.
-func (m *member) claimed() bool { return m.unit.GetLabels()[agentapi.ClaimLabel] != "" }
-
 // CurrentRevision returns the hash of the latest template in a set's status, or "". If that is worse, it returns the stable one's.
 func CurrentRevision(obj kind.Instance) string {
 	if isWorse(*fieldOf[[]metav1.Condition](obj, "Status", "Conditions")) {

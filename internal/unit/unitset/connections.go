@@ -21,16 +21,16 @@ func (r *reconciler) countConnections(ctx context.Context, p *plan) map[types.UI
 	spec := &p.set.Spec
 	serves := func(m *member) bool { return m.ready() && !m.busy && len(m.extended().Ports) > 0 }
 	hasIdentities := spec.Ordered || spec.PerAgent || spec.Completions != nil
-	if hasIdentities || !slices.ContainsFunc(p.remove, serves) {
+	if hasIdentities || !slices.ContainsFunc(p.removals, serves) {
 		return nil
 	}
 	candidates := filter(p.members, serves)
-	if !slices.ContainsFunc(candidates, func(m *member) bool { return !m.removed }) {
+	if !slices.ContainsFunc(candidates, func(m *member) bool { return !m.removed() }) {
 		return nil
 	}
 	var asked []*member // one for each agent
 	indexOf := map[string]int{}
-	for _, m := range slices.Concat(filter(p.remove, serves), candidates) {
+	for _, m := range slices.Concat(filter(p.removals, serves), candidates) {
 		if _, known := indexOf[m.status.Agent]; !known && len(asked) < maxAskedAgents {
 			indexOf[m.status.Agent], asked = len(asked), append(asked, m)
 		}

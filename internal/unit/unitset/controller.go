@@ -185,16 +185,16 @@ func (r *reconciler) carryOut(ctx context.Context, obj kind.Instance, p *plan) (
 	}
 	r.setPace(key, p.pace())
 	r.retired.Store(key, p.stillRetired())
-	for _, m := range p.expire {
+	for _, m := range p.expiries {
 		r.pool.Expire(m.unit)
 	}
-	for _, m := range p.archive {
+	for _, m := range p.archives {
 		r.pool.Archive(m.unit)
 	}
 	if p.atCountQuota {
 		r.reclaimSuccesses(p.set)
 	}
-	err = errors.Join(r.createUnits(ctx, obj, p), r.removeUnits(ctx, p), r.evictUnits(ctx, p), r.editUnits(ctx, p.edits))
+	err = errors.Join(r.createUnits(ctx, obj, p.set, p.creations), r.deleteUnits(ctx, p), r.evictUnits(ctx, p), r.editUnits(ctx, p.edits))
 	if err != nil {
 		r.postpone(key, p.again) // the result is ignored then, and the retry may come later
 	}
@@ -205,12 +205,12 @@ func (r *reconciler) carryOut(ctx context.Context, obj kind.Instance, p *plan) (
 
 // storeRecoveries removes the plan's recovered places from the stored outages, and returns the set after that.
 func (r *reconciler) storeRecoveries(ctx context.Context, obj kind.Instance, p *plan) (kind.Instance, error) {
-	if len(p.recovered) == 0 {
+	if p.outages == nil || len(p.outages.recovered) == 0 {
 		return obj, nil
 	}
 	stored := p.set.Status
 	stored.UnavailableSince = maps.Clone(stored.UnavailableSince)
-	for _, place := range p.recovered {
+	for _, place := range p.outages.recovered {
 		delete(stored.UnavailableSince, place)
 	}
 	changed, err := r.withStatus(obj, &stored)
@@ -260,12 +260,12 @@ func (s *Sets) listUnits(ctx context.Context, c client.Client, key controller.Ke
 }
 
 // createUnits doubles the size of its batches, so that a rejected template costs one request.
-func (r *reconciler) createUnits(ctx context.Context, obj kind.Instance, p *plan) error {
-	for rest, size := p.create, 1; len(rest) > 0; size *= 2 {
+func (r *reconciler) createUnits(ctx context.Context, obj kind.Instance, owner *set, creations []creation) error {
+	for rest, size := creations, 1; len(rest) > 0; size *= 2 {
 		batch := rest[:min(size, len(rest))]
 		rest = rest[len(batch):]
 		err := controller.SideBySide(len(batch), func(i int) error {
-			unit, err := r.newUnit(p.set, batch[i])
+			unit, err := r.newUnit(owner, batch[i])
 			if err == nil {
 				controller.SetOwner(obj, unit, r.cfg.Kind)
 				_, err = client.For(r.client, kind.Untyped(r.cfg.Units)).Create(ctx, unit)
@@ -280,18 +280,17 @@ func (r *reconciler) createUnits(ctx context.Context, obj kind.Instance, p *plan
 }
 
 func (r *reconciler) evictUnits(ctx context.Context, p *plan) error {
-	return r.writeUnits(p.evict, func(unit kind.Instance) error { return r.pool.Evict(ctx, unit) })
+	return r.writeUnits(p.evictions, func(m *member) error { return r.pool.Evict(ctx, m.unit) })
 }
 
 // writeUnits skips the units that have changed since they were read, and requeues their set.
-func (r *reconciler) writeUnits(members []*member, write func(unit kind.Instance) error) error {
+func (r *reconciler) writeUnits(members []*member, write func(*member) error) error {
 	var errs []error
 	for batch := range slices.Chunk(members, 64) {
 		errs = append(errs, controller.SideBySide(len(batch), func(i int) error {
-			unit := batch[i].unit
-			err := write(unit)
+			err := write(batch[i])
 			if apierrors.IsConflict(err) {
-				r.queue.Enqueue(setOf(unit))
+				r.queue.Enqueue(setOf(batch[i].unit))
 				return nil
 			}
 			return client.IgnoreNotFound(err)
@@ -317,9 +316,9 @@ func (r *reconciler) writeStatus(ctx context.Context, obj kind.Instance, p *plan
 	switch {
 	case p.set.Spec.Completions != nil:
 		r.recordEnd(obj, p)
-	case p.status.Revision != p.set.Status.Revision:
+	case p.begins():
 		r.recorder.Event(obj, corev1.EventTypeNormal, "NewRevision", "The template has the revision %d", p.status.Revision)
-	case p.verdict == worse && p.ruling.worse == "":
+	case p.verdict == worse && !p.ruling.worse:
 		r.recorder.Event(obj, corev1.EventTypeWarning, agentapi.Worse, "The rollout was stopped at %s", c.Message)
 	case c.Reason == agentapi.DeadlineExceeded && !p.exceeded():
 		r.recorder.Event(obj, corev1.EventTypeWarning, c.Reason, "The rollout was stopped at %s", c.Message)
@@ -329,19 +328,21 @@ func (r *reconciler) writeStatus(ctx context.Context, obj kind.Instance, p *plan
 
 // onlyCounts reports whether a plan may be carried out although it is based on caches.
 func (p *plan) onlyCounts() bool {
-	return len(p.create)+len(p.remove)+len(p.evict)+len(p.edits) == 0 && !p.rolloutChanged()
+	return len(p.creations)+len(p.removals)+len(p.evictions)+len(p.edits) == 0 && !p.rolloutChanged()
 }
 
 // rolloutChanged reports whether the status takes a step that later plans, or a user's scripts, build on.
-func (p *plan) rolloutChanged() bool {
-	before, now := &p.set.Status, &p.status
+func (a *assessment) rolloutChanged() bool {
+	before, now := &a.set.Status, &a.status
 	was, is := meta.FindStatusCondition(before.Conditions, agentapi.Updated), meta.FindStatusCondition(now.Conditions, agentapi.Updated)
 	return was == nil || was.Reason != is.Reason || was.Status != is.Status ||
 		before.ObservedGeneration != now.ObservedGeneration || before.StableRevision != now.StableRevision ||
 		!slices.Equal(before.Casualties, now.Casualties)
 }
 
-func (p *plan) statusChanged() bool { return !equality.Semantic.DeepEqual(p.status, p.set.Status) }
+func (a *assessment) statusChanged() bool {
+	return !equality.Semantic.DeepEqual(a.status, a.set.Status)
+}
 
 func (p *plan) result() controller.Result {
 	result := controller.Result{RequeueAfter: p.again}

@@ -35,55 +35,55 @@ const (
 	maxFailureBytes = 256 // of a unit's message, in the conditions and events of its set
 )
 
-// collectEnded finds the ended units that are in their back-off, and discards the others as far as the set does not keep them.
-func (p *plan) collectEnded() {
-	p.ended = filter(p.members, func(m *member) bool { return !m.deleted && m.status.Ended() })
-	slices.SortStableFunc(p.ended, func(a, b *member) int { return b.endedAt().Compare(a.endedAt()) })
-	failures, expiring := keptFailures, max(keptExpiring, p.status.DesiredReplicas)
-	if p.atCountQuota { // ended units count against it, and would keep their replacements out
+// collectEnded finds the ended units that are in their back-off, and removes the others as far as the set does not keep them.
+func (a *actions) collectEnded() {
+	a.ended = filter(a.members, inClass(ended))
+	slices.SortStableFunc(a.ended, func(x, y *member) int { return y.endedAt().Compare(x.endedAt()) })
+
+	failures, expiring := keptFailures, max(keptExpiring, a.status.DesiredReplicas)
+	if a.atCountQuota { // ended units count against it, and would keep their replacements out
 		failures, expiring = 0, 0
 	}
-	for _, m := range p.ended {
-		switch left := m.untilReplaced(p.now); {
+
+	for _, m := range a.ended {
+		switch left := m.untilReplaced(a.now); {
 		case left > 0:
-			p.backingOff = append(p.backingOff, m)
-			p.wake(left)
+			a.backingOff = append(a.backingOff, m)
+			a.wake(left)
 		case m.casualty(): // it would be found again after a pause has ended its record
-			p.retire(m)
+			a.retire(m)
 		case m.failed() && failures > 0:
 			failures--
-		case !p.unitsExpire:
-			p.discard(m)
-		case expiring > 0:
+		case a.unitsExpire && expiring > 0:
 			expiring--
 		default:
-			p.expire = append(p.expire, m)
+			a.retire(m)
 		}
 	}
 }
 
 // retire deletes an ended unit now, after it has been archived if its kind requires that.
-func (p *plan) retire(m *member) {
-	if p.unitsExpire {
-		p.expire = append(p.expire, m)
+func (a *actions) retire(m *member) {
+	if a.unitsExpire {
+		a.expiries = append(a.expiries, m)
 	} else {
-		p.discard(m)
+		a.remove(m, forEnd)
 	}
 }
 
 // stillRetired returns the next plan's snapshot.retired. Outside an ordered set, only the latest of each template and agent matters.
-func (p *plan) stillRetired() []*member {
-	if p.set.Spec.Ordered {
-		return p.retiredMembers()
+func (a *actions) stillRetired() []*member {
+	if a.set.Spec.Ordered {
+		return a.retiredMembers()
 	}
-	all := p.retired
-	if p.atCountQuota {
-		all = slices.Concat(p.ended, all)
+	all := a.retired
+	if a.atCountQuota {
+		all = slices.Concat(a.ended, all)
 	}
 	seen := map[[2]string]bool{}
 	return filter(all, func(m *member) bool {
 		key := [2]string{m.hash, m.agent}
-		if seen[key] || m.untilReplaced(p.now) > 0 || remaining(m.status.EndedAt, failureMemory, p.now) == 0 {
+		if seen[key] || m.untilReplaced(a.now) > 0 || remaining(m.status.EndedAt, failureMemory, a.now) == 0 {
 			return false
 		}
 		seen[key] = true
@@ -146,7 +146,7 @@ func (m *member) stoppedByFailure() bool {
 	return stop != nil && unitstate.IsFailure(stop.Reason)
 }
 
-func (m *member) awaitsRetry() bool { return unitstatus.AwaitsRetry(m.status) && !m.suspended }
+func (m *member) awaitsRetry() bool { return unitstatus.AwaitsRetry(m.status) && !m.dormant() }
 
 // failures returns how many units have failed in a row, up to and including an ended one.
 func (m *member) failures() int {
@@ -172,6 +172,11 @@ func (m *member) backoff() time.Duration {
 // untilReplaced returns what is left of an ended unit's back-off.
 func (m *member) untilReplaced(now time.Time) time.Duration {
 	return remaining(m.status.EndedAt, m.backoff(), now)
+}
+
+// awaitsReplacement reports whether the replacement of an ended unit may have yet to start.
+func (m *member) awaitsReplacement(now time.Time) bool {
+	return remaining(m.status.EndedAt, m.backoff()+time.Minute, now) > 0
 }
 
 // Retention returns for how long after its end a unit must not expire, because it is the record of its set's back-off.

@@ -3,79 +3,71 @@ package unitset
 import (
 	"cmp"
 	"slices"
-	"time"
-
-	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
-
-	"github.com/keelson-dev/keelson/internal/workload/rollout"
 )
 
-// placementPatience is how long a successor may wait for an agent, or be rejected by the API, before its set proceeds without it.
-const placementPatience = 5 * time.Second
-
-// handover decides when the available units that a rollout or a drain replaces may stop. Its counts omit offline units, and follow the
-// removals of its plan.
+// handover decides when the available replicas that a rollout or a drain replaces may stop. Its counts omit the units that are set aside,
+// and follow the removals of its plan.
 type handover struct {
-	*plan
-	limits rollout.Limits
+	*replicas
 
-	serving int32 // units that are available or resting
+	covered int32 // places whose units are available or resting
 	held    int32 // busy outgoing units and ailing ones, which do not serve; no idle unit has to stay in their place
-	idle    int32 // available units that could be given work
+	idle    int32
 
-	replaced bool // all successors exist
 	sleeps   bool // a successor is asleep, and would wake for new work
 	underWay bool // a successor may yet become available without a further removal
 	unplaced bool // a successor finds no agent
 	rejected bool // the API does not accept successors, as when a quota is used up
-	suspect  bool // successors have an untried template, and those of the stable one might do better
+	doubted  bool // successors have an untried template, and those of the stable one might do better
 }
 
-// handOver stops the outgoing units that are due to stop. The plan must already have its creations.
-func (p *plan) handOver(limits rollout.Limits, kept, outgoing []*member) {
-	if len(outgoing) == 0 {
+// handOver removes the outgoing units that are due to stop. The plan must already have its creations.
+func (r *replicas) handOver() {
+	if len(r.leaving) == 0 {
 		return
 	}
-	all := slices.Concat(kept, outgoing)
+	all := slices.Concat(r.kept, r.leaving)
 	h := &handover{
-		plan: p, limits: limits, serving: count(all, p.serves), idle: count(all, p.idle), replaced: int32(len(kept)) >= limits.Desired,
-		held: count(outgoing, func(m *member) bool { return m.busy && !p.serves(m) }),
+		replicas: r, covered: count(all, r.covers), idle: count(all, (*member).idle),
+		held:    count(r.leaving, func(m *member) bool { return m.busy && !r.covers(m) }),
+		doubted: r.untried && !r.halted && r.fallback().Hash != r.current.Hash,
 	}
-	h.suspect = p.untried && !p.halted && p.fallback().Hash != p.current.Hash
-	h.examineSuccessors(kept)
-	h.stopCrashLoops(outgoing)
+	h.examineSuccessors()
+	h.removeCrashLoops()
 
 	// These may be restarting with their agent, so each stays until another unit serves in its place.
-	unsure := filter(outgoing, func(m *member) bool { return m.departure == mayLeave && !m.busy && !p.serves(m) })
-	p.stopFirst(h.serving+h.held+int32(len(unsure))-limits.Desired, unsure)
+	unsure := filter(r.leaving, func(m *member) bool { return m.departure == mayLeave && !m.busy && !r.covers(m) })
+	takeFirst(h.covered+h.held+int32(len(unsure))-r.limits.Desired, unsure, r.removeOutgoing)
 
-	candidates := filter(outgoing, p.idle)
+	candidates := filter(r.leaving, (*member).idle)
 	slices.SortStableFunc(candidates, func(a, b *member) int { return cmp.Compare(b.departure, a.departure) }) // drains come first
 	for _, m := range candidates {
-		stop := p.replace
-		if h.hasSurplus() {
-			stop = p.stop
+		remove := r.replace
+		if h.hasSurplus() { // its successor needs no preparation, since it already serves
+			remove = r.removeOutgoing
 		}
-		if h.allows(m) && stop(m) {
-			h.serving--
+		if h.allows(m) && remove(m) {
+			h.covered--
 			h.idle--
 			h.underWay = h.underWay || m.departure == stays // it frees capacity
 		}
 	}
 }
 
-func (h *handover) examineSuccessors(kept []*member) {
-	h.rejected = len(h.create) > 0 && h.writesRejected()
-	freesCapacity := func(m *member) bool { return m.departure == stays && (m.terminating() || (m.removed && m.active())) }
-	h.underWay = (len(h.create) > 0 && !h.rejected) || slices.ContainsFunc(h.scope, freesCapacity)
+// examineSuccessors finds out whether waiting would bring further available units.
+func (h *handover) examineSuccessors() {
+	h.rejected = len(h.creations) > 0 && h.writesRejected()
+	freesCapacity := func(m *member) bool { return m.departure == stays && m.stops() }
+	h.underWay = (len(h.creations) > 0 && !h.rejected) || slices.ContainsFunc(h.scope, freesCapacity)
+
 	var ailing int32
-	for _, m := range kept {
-		h.sleeps = h.sleeps || (m.onCall() && !m.busy)
+	for _, m := range h.kept {
+		h.sleeps = h.sleeps || (m.class == asleep && !m.busy)
 		switch {
-		case m.suspended || h.available(m):
+		case m.dormant() || m.available():
 		case m.status.Agent == "" && h.unplaceable(m):
 			h.unplaced = true
-		case h.ailing(m):
+		case m.hash == h.stable.Hash && !h.within(m.createdAt(), deadlineOf(h.set)): // too old to be a successor that is still starting
 			ailing++
 		case !m.busy:
 			h.underWay = true
@@ -84,66 +76,52 @@ func (h *handover) examineSuccessors(kept []*member) {
 	h.held += min(ailing, h.limits.Unavailable)
 }
 
-// stopCrashLoops stops a few old units that keep crashing, if no successor can start: they may hold its capacity or its quota.
-func (h *handover) stopCrashLoops(outgoing []*member) {
-	if h.underWay || (!h.unplaced && !h.rejected) {
+// stuck reports whether no successor can start unless a unit stops.
+func (h *handover) stuck() bool { return (h.unplaced || h.rejected) && !h.underWay }
+
+// removeCrashLoops removes a few old units that keep crashing, if no successor can start: they may hold its capacity or its quota.
+func (h *handover) removeCrashLoops() {
+	if !h.stuck() {
 		return
 	}
-	const minStarts = 3
-	looping := filter(outgoing, func(m *member) bool {
-		return m.departure == stays && h.outdated(m) && m.crashed() && m.starts() >= minStarts
+	const minStarts = 3 // apart from wake-ups
+	looping := filter(h.leaving, func(m *member) bool {
+		return m.departure == stays && h.outdated(m) && m.crashed() && m.status.Starts-m.extended().Sleeps >= minStarts
 	})
-	h.underWay = len(h.stopFirst(max(1, h.limits.Unavailable), looping)) < len(looping)
-}
-
-// ailing reports whether an unavailable unit of the stable template is too old to be a successor that is still starting.
-func (h *handover) ailing(m *member) bool {
-	if m.hash != h.stable.Hash {
-		return false
-	}
-	left := remaining(new(m.unit.GetCreationTimestamp()), deadlineOf(h.set), h.now)
-	h.wake(left)
-	return left == 0
-}
-
-// overdue reports whether placementPatience has passed, not counting an outage of the control plane.
-func (p *plan) overdue(since *metav1.Time) bool {
-	patience := min(placementPatience, deadlineOf(p.set)/2)
-	left := max(remaining(since, patience, p.now), patience-p.now.Sub(p.started))
-	p.wake(left)
-	return left == 0
+	h.underWay = len(takeFirst(max(1, h.limits.Unavailable), looping, h.removeOutgoing)) < len(looping)
 }
 
 // hasSurplus reports whether the set keeps its size without one of its available units.
-func (h *handover) hasSurplus() bool { return h.serving+h.held > h.limits.Desired }
+func (h *handover) hasSurplus() bool { return h.covered+h.held > h.limits.Desired }
 
-// allows reports whether an idle unit may stop, as far as the disruption budget lets it.
+// allows reports whether maxSurge and maxUnavailable let an idle unit stop.
 func (h *handover) allows(m *member) bool {
-	drained := m.departure >= leaves
-	blocked := h.unplaced || h.rejected
-	stuck := blocked && !h.underWay
-	surplus := h.hasSurplus()
-	covered := h.replaced || (h.sleeps && !h.underWay) // a busy unit may keep the place of a further successor indefinitely
-	needsLastIdle := h.idle == 1 && h.limits.Surge > 0 && !stuck && (!surplus || !covered)
-	drainIsLimited := drained && h.limitsDrains
+	drained, stuck, surplus := m.departure >= leaves, h.stuck(), h.hasSurplus()
+	tolerates := func(unavailable int32) bool { return h.covered > h.limits.Desired-unavailable }
+
+	// A busy unit may keep the place of a further successor indefinitely, so a sleeping one is enough.
+	replaced := int32(len(h.kept)) >= h.limits.Desired || (h.sleeps && !h.underWay)
+	needsLastIdle := h.idle == 1 && h.limits.Surge > 0 && !stuck && (!surplus || !replaced)
+	drainIsLimited := drained && h.set.Spec.MaxUnavailable != nil
 	noCapacity := h.unplaced && stuck
-	blocksSuccessor := blocked && (!drained || h.suspect)
+	blocksSuccessor := (h.unplaced || h.rejected) && (!drained || h.doubted)
+
 	switch {
 	case needsLastIdle: // new work would find no unit until a successor starts
-		m.lastIdle = surplus
+		h.heldBack[m] = surplus
 		return false
 	case surplus: // its successor is available
 		return true
 	case !drained && !h.outdated(m): // its agent may only be restarting or unhealthy
 		return false
 	case drainIsLimited && (h.rejected || stuck):
-		return h.serving > h.limits.Desired-h.limits.Unavailable
-	case drained && noCapacity && !h.suspect: // waiting would not help, and the agent has to be emptied
+		return tolerates(h.limits.Unavailable)
+	case drained && noCapacity && !h.doubted: // waiting would not help, and the agent has to be emptied
 		return true
 	case drained && h.rejected: // the unit may hold the quota that its successor needs
-		return h.serving > h.limits.Desired-max(1, h.limits.Unavailable)
+		return tolerates(max(1, h.limits.Unavailable))
 	case h.limits.Surge == 0 || blocksSuccessor: // the unit has to free capacity for its successor
-		return h.serving > h.limits.Desired-h.limits.Unavailable
+		return tolerates(h.limits.Unavailable)
 	}
 	return false
 }

@@ -8,7 +8,10 @@ import (
 	"slices"
 	"strings"
 
+	"k8s.io/apimachinery/pkg/api/meta"
+
 	"github.com/keelson-dev/keelson/agent"
+	"github.com/keelson-dev/keelson/internal/agentapi"
 )
 
 // The history is part of the set, so these limits keep that well below the size of the largest object.
@@ -35,14 +38,19 @@ func recordRevision(set *set) status {
 	if at >= 0 && at == len(s.History)-1 {
 		return s
 	}
+
 	if len(s.History) > 0 {
 		supersede(&s)
+		meta.RemoveStatusCondition(&s.Conditions, agentapi.TemplateAccepted)
 	}
+
 	sum := sha256.Sum256(encode(&set.Spec.Template))
 	s.Revision++
 	next := revision{Number: s.Revision, Hash: hex.EncodeToString(sum[:5]), Template: set.Spec.Template}
 	cause := set.Annotations[causeAnnotation]
 	next.Cause = strings.ToValidUTF8(cause[:min(len(cause), maxCauseBytes)], "")
+
+	// A template that is used again moves to the new revision.
 	if at >= 0 {
 		next.Hash = s.History[at].Hash // its units may still run, and the encoding may have changed since
 		next.Proven = s.History[at].Proven
@@ -52,17 +60,21 @@ func recordRevision(set *set) status {
 		}
 		s.History = slices.Delete(s.History, at, at+1)
 	}
+
 	s.History = append(s.History, next)
 	s.Progress = &agent.Progress{}
 	return s
 }
+
+// latestOf returns the revision of the spec, in a status that has a history.
+func latestOf(s *status) *revision { return &s.History[len(s.History)-1] }
 
 // stableOf returns the stable revision of a status that has a history, or the current one if none is stable.
 func stableOf(s *status) *revision {
 	if at := slices.IndexFunc(s.History, func(r revision) bool { return r.Number == s.StableRevision }); at >= 0 {
 		return &s.History[at]
 	}
-	return &s.History[len(s.History)-1]
+	return latestOf(s)
 }
 
 // baselineOf returns the revision with whose requests those of the current one are compared. That is the stable one. A set that has none,

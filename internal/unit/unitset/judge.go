@@ -1,42 +1,22 @@
 package unitset
 
 import (
-	"fmt"
 	"slices"
-	"strconv"
-	"strings"
 	"time"
 
-	"k8s.io/apimachinery/pkg/api/meta"
-	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
-	"k8s.io/apimachinery/pkg/util/validation/field"
-
-	"github.com/keelson-dev/keelson/apiserver/kind"
-	"github.com/keelson-dev/keelson/controller"
-	"github.com/keelson-dev/keelson/internal/agentapi"
 	"github.com/keelson-dev/keelson/internal/unit/evidence"
+	"github.com/keelson-dev/keelson/internal/unit/unitstate"
 )
 
-// verdict is how the template of a rollout compares with the stable one. It is asGood, worse, or not yet known for one of four reasons.
+// verdict is how the template of a rollout compares with the stable one. The package comment defines the verdicts.
 type verdict int
 
 const (
 	asGood verdict = iota
-
-	// awaitsProof means that no updated unit serves. The limits of the rollout bound what the template can cost.
 	awaitsProof
-
-	// awaitsRequests means that requests will decide. No further old unit that serves is replaced meanwhile, and the template does not
-	// become stable.
 	awaitsRequests
-
-	// awaitsSignOfLife means that casualties would take up the whole budget if the silent agents were lost. It has the same effect.
 	awaitsSignOfLife
-
-	// awaitsAgents means that casualties take up the whole budget. The rollout is halted, and the set keeps its size with stable units.
 	awaitsAgents
-
-	// worse means that the template fails more requests. Its units give way to stable ones.
 	worse
 )
 
@@ -51,8 +31,7 @@ type facts struct {
 	unheard  bool // the leader is so new that reports about the rollout may have yet to reach it
 	alone    bool // no stable unit takes requests, so there is nothing to compare with
 
-	trusted bool // see plan.trusts
-	untried bool // see plan.untried
+	trusted, untried bool
 
 	casualties, suspects, budget int32
 }
@@ -62,8 +41,9 @@ func judge(f facts) verdict {
 	byRequests := !f.ruling.overruled && !f.ruling.optedOut
 	comparisonPending := !f.alone && (f.requests == evidence.NotYetKnown || f.unheard)
 	lacksEvidence := comparisonPending || f.unserved
+
 	switch {
-	case byRequests && (f.ruling.worse != "" || f.requests == evidence.Worse):
+	case byRequests && (f.ruling.worse || f.requests == evidence.Worse):
 		return worse
 	case f.casualties > 0 && f.casualties >= f.budget:
 		return awaitsAgents
@@ -77,177 +57,107 @@ func judge(f facts) verdict {
 	return asGood
 }
 
-// ruling is the stored state of a set's current rollout. It consists of a condition and annotations, which members and clients of earlier
-// releases keep, unlike a field. Such a member also keeps the condition when it begins another rollout, so the message includes the
-// revision.
-type ruling struct {
-	worse               string // the evidence, if the template was found to be worse
-	overruled, optedOut bool
-}
-
-// reasonUnserved is the reason of the condition TemplateAccepted while that is unknown. It tells the next leader that the set has traffic.
-const reasonUnserved = "NoRequestServed"
-
-// overruledPrefix precedes the evidence in the condition TemplateAccepted, if the template had been found to be worse.
-const overruledPrefix = "it was told to continue, although "
-
-func revisionPrefix(s *status) string { return fmt.Sprintf("revision %d: ", s.Revision) }
-
-// rulingOf reads a set whose latest status, with its current template, is s.
-func rulingOf(set *set, s *status) ruling {
-	if s.Progress == nil {
-		return ruling{}
-	}
-	r := ruling{
-		overruled: set.Annotations[agentapi.ContinueAnnotation] == strconv.FormatInt(s.Revision, 10),
-		optedOut:  set.Annotations[agentapi.JudgeRequestsAnnotation] == "false",
-	}
-	switch reason, text := storedVerdict(s); {
-	case reason == agentapi.Overruled:
-		r.overruled = true
-	case reason == agentapi.Worse && !r.overruled && !r.optedOut:
-		r.worse = text
-	}
-	return r
-}
-
-// storedVerdict returns the reason and the evidence of the condition TemplateAccepted, if that is about the current revision.
-func storedVerdict(s *status) (reason, text string) {
-	c := meta.FindStatusCondition(s.Conditions, agentapi.TemplateAccepted)
-	if c == nil || !strings.HasPrefix(c.Message, revisionPrefix(s)) {
-		return "", ""
-	}
-	return c.Reason, strings.TrimPrefix(c.Message, revisionPrefix(s))
-}
-
-// goalOf returns a set with the template that its units are to get, which is the stable one if its own is worse.
-func goalOf(stored *set) *set {
-	if !meta.IsStatusConditionFalse(stored.Status.Conditions, agentapi.TemplateAccepted) {
-		return stored
-	}
-	s := recordRevision(stored)
-	if rulingOf(stored, &s).worse == "" {
-		return stored
-	}
-	goal := *stored
-	goal.Spec.Template = stableOf(&s).Template
-	return &goal
-}
+// judgment is the part of an assessment that reaches the verdict. Later steps see only its results.
+type judgment struct{ *assessment }
 
 // judgeTemplate collects the facts, and tells the policies what follows from the verdict.
-func (p *plan) judgeTemplate() {
-	p.rememberProven()
-	if !p.hasPassed() && p.provenByWork() {
-		p.status.Progress.AvailableReplicas = 1
+func (j judgment) judgeTemplate() {
+	// Which units are available depends on whether the template has passed its proof, and which are casualties on that.
+	j.rememberProven()
+	if !j.hasPassed() && j.provenByWork() {
+		j.status.Progress.AvailableReplicas = 1
 	}
-	p.markUnproven()
-	p.findCasualties()
-	p.untried = p.status.Progress != nil && !slices.ContainsFunc(p.members, p.provesTemplate) && !p.createdSuspended()
-	alone := !slices.ContainsFunc(p.members, p.isBaseline)
-	p.verdict = judge(facts{
-		ruling: p.ruling, requests: p.requests.Answer, unheard: p.unheard(), trusted: p.trusts(p.current.Hash), untried: p.untried,
-		casualties: int32(len(p.status.Casualties)), suspects: count(p.members, (*member).suspect), budget: p.casualtyBudget(),
-		alone: alone, unserved: p.requests.Unserved,
+	j.classifyReady()
+	j.findCasualties()
+	j.untried = j.status.Progress != nil && !slices.ContainsFunc(j.members, j.provesTemplate) && !j.createdSuspended()
+
+	alone := !slices.ContainsFunc(j.members, j.isBaseline)
+	j.verdict = judge(facts{
+		ruling: j.ruling, requests: j.requests.Answer, unserved: j.requests.Unserved, unheard: j.unheard(), alone: alone,
+		trusted: j.trusts(j.current.Hash), untried: j.untried,
+		casualties: int32(len(j.status.Casualties)), suspects: count(j.members, (*member).suspect), budget: casualtyBudget(j.maxUnavailable()),
 	})
-	p.storeVerdict()
-	p.halted = p.set.Spec.Paused || p.exceeded() || p.verdict == awaitsAgents || p.verdict == worse
+	j.storeVerdict()
+
+	j.halted = j.set.Spec.Paused || j.exceeded() || j.verdict == awaitsAgents || j.verdict == worse
 	switch {
-	case p.ruling.worse != "": // no unit is rolled back before the verdict is stored
-		p.current, p.halted, p.untried = p.stable, false, false
-	case !p.halted:
-		p.yields = p.holdsUpDrain()
-		p.halted = p.yields
+	case j.ruling.worse: // no unit is rolled back before the verdict is stored
+		j.current, j.halted, j.untried = j.stable, false, false
+	case !j.halted:
+		j.yields = j.holdsUpDrain()
+		j.halted = j.yields
 	}
-	if p.verdict == awaitsRequests && (alone || !p.halted) { // otherwise time alone would change nothing
-		p.wake(p.requests.Recheck)
+
+	if j.verdict == awaitsRequests && (alone || !j.halted) { // otherwise time alone would change nothing
+		j.wake(j.requests.Recheck)
 	}
 }
 
-// awaitsTraffic reports whether a rollout lacks only requests, which is not its fault. One that holds up a drain has to yield all the same.
-func (p *plan) awaitsTraffic() bool {
-	return p.verdict == awaitsRequests && p.requests.Blameless && !p.untried && p.hasPassed() && !p.drainsToStable()
+// rememberProven records, when a rollout begins, whether a return to the stable template will need a proof. Being stable is not enough,
+// since a first template and that of an empty set become so without one.
+func (j judgment) rememberProven() {
+	if !j.begins() || j.stable.Hash == j.current.Hash {
+		return
+	}
+	stableOf(&j.status).Proven = slices.ContainsFunc(j.members, func(m *member) bool {
+		return m.hash == j.stable.Hash && (m.sleeps() || (m.ready() && remaining(m.status.AvailableAt, proofPeriod(j.set), j.now) == 0))
+	})
+}
+
+// provenByWork reports whether updated units finish their work, and none has failed for the length of a proof. In a pool under load, no
+// single unit may live that long.
+func (j judgment) provenByWork() bool {
+	began := j.status.Progress.Time
+	if j.everyUnitWaits() || began == nil || remaining(began, proofPeriod(j.set), j.now) > 0 {
+		return false
+	}
+	finished := func(m *member) bool {
+		released := m.claimed() && m.deleted && j.health[m.status.Agent] == healthy
+		return j.updated(m) && (released || m.is(unitstate.Succeeded)) && !m.failed()
+	}
+	return slices.ContainsFunc(j.members, finished) && !slices.ContainsFunc(j.members, j.raisesDoubt)
+}
+
+// provesTemplate reports whether a unit shows that the current template works. None falls asleep during its proof.
+func (j judgment) provesTemplate(m *member) bool { return j.updated(m) && m.works() }
+
+// createdSuspended reports whether a set has never had a stable template, and all its units are suspended. Its template can neither be
+// tried, nor displace a unit that serves.
+func (j judgment) createdSuspended() bool {
+	updated := func(m *member) bool { return m.class == suspended && j.updated(m) }
+	mayRun := func(m *member) bool { return m.active() && m.class != suspended }
+	return j.status.StableRevision == 0 && slices.ContainsFunc(j.members, updated) && !slices.ContainsFunc(j.members, mayRun)
 }
 
 // isBaseline reports whether gateways can compare the current template with a unit.
-func (p *plan) isBaseline(m *member) bool {
-	return m.hash == p.stable.Hash && m.active() && (p.up(m) || takesRequests(m.status, p.now))
-}
-
-// matchesSpec is like updated, but for the status, in which a worse template is still the current one.
-func (p *plan) matchesSpec(m *member) bool {
-	if p.ruling.worse == "" {
-		return p.updated(m)
-	}
-	return m.hash == p.status.History[len(p.status.History)-1].Hash
+func (j judgment) isBaseline(m *member) bool {
+	return m.hash == j.stable.Hash && m.active() && (m.works() || takesRequests(m.status, j.now))
 }
 
 // unheard reports whether a rollout began under another leader, whose evidence is lost, and no report can have replaced that yet.
-func (p *plan) unheard() bool {
-	compared := p.status.Progress != nil && baselineOf(&p.status, p.members).Hash != p.current.Hash
-	if !compared || !p.began().Before(p.started.Truncate(time.Second)) {
-		return false
-	}
-	left := evidence.ReportLag - p.now.Sub(p.started)
-	p.wake(left)
-	return left > 0
-}
-
-// storeVerdict maintains the condition TemplateAccepted, and Progress.FailedAgent, which also halts a leader of an earlier release.
-func (p *plan) storeVerdict() {
-	s := &p.status
-	stored, text := storedVerdict(s)
-	switch {
-	case p.ruling.overruled:
-		p.resumes = p.resumes || stored != agentapi.Overruled
-		if stored == agentapi.Worse {
-			text = overruledPrefix + text
-		} else if stored != agentapi.Overruled {
-			text = "it was told to continue"
-		}
-		p.setCondition(agentapi.TemplateAccepted, metav1.ConditionTrue, agentapi.Overruled, revisionPrefix(s)+text)
-	case p.verdict != worse && p.requests.Unserved && !p.trusts(p.current.Hash):
-		text = revisionPrefix(s) + "it has yet to serve a request"
-		p.setCondition(agentapi.TemplateAccepted, metav1.ConditionUnknown, reasonUnserved, text)
-	case p.verdict != worse:
-		p.resumes = p.resumes || stored == agentapi.Worse
-		meta.RemoveStatusCondition(&s.Conditions, agentapi.TemplateAccepted)
-	case stored != agentapi.Worse:
-		p.setCondition(agentapi.TemplateAccepted, metav1.ConditionFalse, agentapi.Worse, revisionPrefix(s)+p.requests.Text)
-		s.History[len(s.History)-1].Proven = false
-		p.stable = new(*baselineOf(s, p.members)) // if the set had none, this one has now proven better
-		s.StableRevision = p.stable.Number
-	}
-	if s.Progress == nil {
-		return
-	}
-	s.Progress.FailedAgent = ""
-	if p.verdict == awaitsAgents && !p.set.Spec.Paused {
-		s.Progress.FailedAgent = s.Casualties[0].Agent
-	}
-	if p.resumes {
-		s.Progress.Time = nil
-	}
+func (j judgment) unheard() bool {
+	compared := j.status.Progress != nil && baselineOf(&j.status, j.members).Hash != j.current.Hash
+	return compared && j.began().Before(j.started.Truncate(time.Second)) && !j.overdue(nil, evidence.ReportLag)
 }
 
 // retainUnits marks the units that the verdict keeps from being replaced. The set can still shrink, so it marks no more than it wants,
 // beginning with those that would be missed most.
-func (p *plan) retainUnits() {
-	var retains func(*member) bool
-	switch takesRequests := func(m *member) bool { return p.updated(m) && (m.ready() || m.asleep()) }; {
-	case p.ruling.worse != "":
+func (a *assessment) retainUnits() {
+	// Until an updated unit takes requests, it may need an old one's place.
+	takesRequests := func(m *member) bool { return a.updated(m) && (m.ready() || m.sleeps()) }
+	awaits := a.verdict == awaitsSignOfLife || (a.verdict == awaitsRequests && slices.ContainsFunc(a.members, takesRequests))
+	retains := (*member).works
+	if a.ruling.worse {
 		retains = (*member).heldByData
-	case p.verdict == awaitsSignOfLife && !p.halted:
-		retains = p.up
-	case p.verdict == awaitsRequests && !p.halted && slices.ContainsFunc(p.members, takesRequests): // the first may need an old one's place
-		retains = p.up
-	default:
+	} else if !awaits || a.halted {
 		return
 	}
-	left := p.status.DesiredReplicas
-	drainWaits := !p.set.Spec.PerAgent && p.drainsToStable() // until the rollout yields
-	for _, m := range slices.Backward(p.members) {
-		mayStay := m.departure < leaves || (drainWaits && p.idle(m))
-		retainable := left > 0 && m.active() && !p.updated(m) && mayStay
+
+	left := a.status.DesiredReplicas
+	drainWaits := !a.set.Spec.PerAgent && a.drainsToStable() // until the rollout yields
+	for _, m := range slices.Backward(a.members) {
+		mayStay := m.departure < leaves || (drainWaits && m.idle())
+		retainable := left > 0 && m.active() && !a.updated(m) && mayStay
 		if retainable && retains(m) {
 			m.retained = true
 			left--
@@ -255,93 +165,7 @@ func (p *plan) retainUnits() {
 	}
 }
 
-func (p *plan) retainsUnits() bool {
-	return slices.ContainsFunc(p.members, func(m *member) bool { return m.retained })
-}
-
-// describeVerdict returns what holds up the rollout and the remedy, or "". It has no number that changes with each report while the rollout
-// is in progress, since each change would be a write.
-func (p *plan) describeVerdict(overdue bool) string {
-	const overrule = `"rollout continue"`
-	switch stuck := slices.IndexFunc(p.members, p.holdsDrainByData); {
-	case stuck >= 0:
-		const text = `; %s has lasting data, so it keeps this template and holds up the drain: run "rollout undo"`
-		return fmt.Sprintf(text, p.members[stuck].name())
-	case p.yields:
-		return "; it makes no progress, so a drain goes first, unless you run " + overrule
-	case p.verdict == awaitsRequests && overdue && p.requests.Text != "":
-		return fmt.Sprintf("; %s: to proceed without that evidence, run %s", p.requests.Text, overrule)
-	case p.verdict == awaitsRequests && p.retainsUnits() && !p.untried:
-		return `; the old units stay until requests show that this template is as good: see "explain" before you run ` + overrule
-	case p.verdict == awaitsRequests && p.requests.Unserved && !p.untried:
-		return `; the set has traffic, and this template has yet to serve a request: see "explain" before you run ` + overrule
-	}
-	return p.describeCasualties() + p.describeSilence()
-}
-
-// describeWorse returns the message of a rollout whose template is worse.
-func (p *plan) describeWorse() string {
-	_, text := storedVerdict(&p.status)
-	text = fmt.Sprintf("%s, so it is worse than revision %d", text, p.stable.Number)
-	left := filter(p.members, func(m *member) bool { return m.active() && p.matchesSpec(m) })
-	held := func(m *member) bool { return m.busy || m.heldByData() }
-	if stay := filter(left, held); len(stay) > 0 {
-		first := slices.MinFunc(stay, func(a, b *member) int { return strings.Compare(a.name(), b.name()) })
-		text += fmt.Sprintf("; %d of its units stay because they are busy or have lasting data, such as %s", len(stay), first.name())
-	}
-	if n := count(left, func(m *member) bool { return !held(m) && !m.removed && p.available(m) }); n > 0 {
-		text += fmt.Sprintf("; %d of its units stay until stable ones are available", n)
-	}
-	if n := count(left, func(m *member) bool { return m.status.AgentLost }); n > 0 {
-		text += fmt.Sprintf("; %d of its units stay on offline agents", n)
-	}
-	if t := p.tally(); !t.complete {
-		text += p.describeObstacles(&t)
-	} else if p.ruling.worse != "" && len(left) == 0 {
-		text += "; the set has gone back to that, but its spec has not"
-	}
-	if owner := metav1.GetControllerOf(p.set); owner != nil { // it would restore the template after an undo
-		return text + fmt.Sprintf(`; correct the template through %s %s, or overrule this with "rollout continue"`, owner.Kind, owner.Name)
-	}
-	const advice = `; correct the template, restore it with "rollout undo --to-revision %d", or overrule this with "rollout continue"`
-	return text + fmt.Sprintf(advice, p.stable.Number)
-}
-
-// observeRequests returns what the gateways have reported about a set's rollout.
-func (r *reconciler) observeRequests(set *set, members []*member, now time.Time) evidence.Verdict {
-	key := r.evidenceKey(controller.Key{Namespace: set.Namespace, Name: set.Name})
-	if mayRollOut(set) {
-		s := recordRevision(set)
-		current, stable := &s.History[len(s.History)-1], baselineOf(&s, members)
-		if s.Progress != nil && current.Hash != stable.Hash && rulingOf(set, &s) == (ruling{}) {
-			if reason, _ := storedVerdict(&s); reason == reasonUnserved {
-				r.pool.Evidence.Resume(key, now)
-			}
-			id := fmt.Sprint(set.UID, "/", s.Revision)
-			return r.pool.Evidence.Judge(key, evidence.Rollout{ID: id, Updated: current.Hash, Stable: stable.Hash}, now)
-		}
-	}
-	r.pool.Evidence.Forget(key)
-	return evidence.Verdict{}
-}
-
-func (r *reconciler) evidenceKey(key controller.Key) evidence.Key {
-	return evidence.Key{Kind: r.cfg.Units.GroupResource().String(), Namespace: key.Namespace, Name: key.Name}
-}
-
-// validateRuling checks the annotations that rulingOf reads, if a write changes them. old may be nil.
-func validateRuling(obj, old kind.Instance) (errs field.ErrorList) {
-	check := func(key, problem string, valid func(string) bool) {
-		value, found := obj.GetAnnotations()[key]
-		invalid := found && !valid(value)
-		if invalid && (old == nil || old.GetAnnotations()[key] != value) {
-			errs = append(errs, field.Invalid(field.NewPath("metadata", "annotations").Key(key), value, problem))
-		}
-	}
-	check(agentapi.JudgeRequestsAnnotation, `must be "true" or "false"`, func(v string) bool { return v == "true" || v == "false" })
-	check(agentapi.ContinueAnnotation, `must be the number of a revision, such as "3"`, func(v string) bool {
-		n, _ := strconv.ParseInt(v, 10, 64)
-		return n > 0 && strconv.FormatInt(n, 10) == v
-	})
-	return errs
+// matchesSpec is like updated, but for the status, in which a worse template is still the current one.
+func (a *assessment) matchesSpec(m *member) bool {
+	return m.worse || (a.updated(m) && !a.ruling.worse)
 }

@@ -10,7 +10,7 @@ import (
 )
 
 func TestJudge(t *testing.T) {
-	found := ruling{worse: "9 of 9 requests failed, against 0 of 9"}
+	found := ruling{worse: true}
 	for name, c := range map[string]struct {
 		facts facts
 		want  verdict
@@ -38,7 +38,7 @@ func TestJudge(t *testing.T) {
 }
 
 func TestALostUnitIsACasualtyWhileItsAgentStillLooksReady(t *testing.T) {
-	p := &plan{snapshot: &snapshot{set: &set{}, now: successorEpoch, health: map[string]health{"a": healthy}}}
+	p := judgment{&assessment{snapshot: &snapshot{set: &set{}, now: successorEpoch, health: map[string]health{"a": healthy}}}}
 	p.current = &revision{Hash: "new"}
 	m := &member{
 		hash: "new", unproven: true, confirms: true, proof: defaultProof,

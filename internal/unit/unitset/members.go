@@ -86,10 +86,10 @@ func (r *reconciler) observeMembers(obj kind.Instance, snap *snapshot) {
 }
 
 // retiredMembers returns the ended units of an ordered set whose members have yet to get units again.
-func (p *plan) retiredMembers() []*member {
-	return slices.Concat(p.ended, filter(p.retired, func(old *member) bool {
-		replaced := slices.ContainsFunc(p.members, func(m *member) bool { return m.name() == old.name() && !m.deleted })
-		return !replaced && p.indexOf(old) < int(p.status.DesiredReplicas)
+func (a *actions) retiredMembers() []*member {
+	return slices.Concat(a.ended, filter(a.retired, func(old *member) bool {
+		replaced := slices.ContainsFunc(a.members, func(m *member) bool { return m.name() == old.name() && !m.deleted })
+		return !replaced && a.indexOf(old) < int(a.status.DesiredReplicas)
 	}))
 }
 
@@ -144,5 +144,5 @@ func CurrentTemplate(obj kind.Instance) (hash string, halted bool, _ error) {
 	}
 	s := recordRevision(set)
 	failed := s.Revision == set.Status.Revision && meta.IsStatusConditionFalse(s.Conditions, agentapi.Progressing)
-	return s.History[len(s.History)-1].Hash, failed || set.Spec.Paused, nil
+	return latestOf(&s).Hash, failed || set.Spec.Paused, nil
 }

@@ -26,14 +26,14 @@ const (
 
 // keepAwake gives agentapi.AwakeAnnotation to as many units as SetSpec.MinAwake asks for, and takes it from the others. It runs after the
 // policy, so that it passes over the units that the plan removes.
-func (p *plan) keepAwake() {
-	chosen := p.chooseAwake()
-	for _, m := range filter(p.members, func(m *member) bool { return m.active() && !m.removed }) {
+func (a *actions) keepAwake() {
+	chosen := a.chooseAwake()
+	for _, m := range filter(a.members, (*member).stays) {
 		switch wanted := chosen[m] && m.sleepy; {
 		case wanted && !m.keptAwake():
-			p.edits = append(p.edits, edit{member: m, awake: true})
+			a.edits = append(a.edits, edit{member: m, awake: true})
 		case !wanted && m.keptAwake():
-			p.edits = append(p.edits, edit{member: m, drop: agentapi.AwakeAnnotation})
+			a.edits = append(a.edits, edit{member: m, drop: agentapi.AwakeAnnotation})
 		}
 	}
 }
@@ -41,33 +41,37 @@ func (p *plan) keepAwake() {
 func (m *member) keptAwake() bool { return agentapi.KeptAwake(m.unit) }
 
 // chooseAwake returns the units that are to be awake. It keeps its earlier choice among those that are equally suited.
-func (p *plan) chooseAwake() map[*member]bool {
-	wanted := p.set.Spec.MinAwake
+func (a *assessment) chooseAwake() map[*member]bool {
+	wanted := a.set.Spec.MinAwake
 	if wanted == 0 {
 		return nil
 	}
-	candidates := filter(p.members, func(m *member) bool {
-		return m.active() && !m.removed && !m.claimed() && !m.offline() && (!m.suspended || m.asleep())
+
+	candidates := filter(a.members, func(m *member) bool {
+		return m.stays() && !m.claimed() && !m.offline() && m.class != suspended
 	})
 	rank := make(map[*member]wakefulness, len(candidates))
 	for _, m := range candidates {
-		rank[m] = p.wakefulnessOf(m)
+		rank[m] = a.wakefulnessOf(m)
 	}
+
 	// A sleeper stands in for a unit that fails. The cause may be common to all, so that happens only once for each place.
 	if failing := filter(candidates, func(m *member) bool { return rank[m] == failsToServe }); int32(len(failing)) > wanted {
 		for _, m := range failing {
 			rank[m] = aboutToServe
 		}
 	}
+
 	newcomer := func(m *member) int { return slices.Index([]bool{m.keptAwake(), true}, true) }
 	slices.Reverse(candidates) // they were in the order of removal
-	slices.SortStableFunc(candidates, func(a, b *member) int {
-		return cmp.Or(cmp.Compare(rank[a], rank[b]), cmp.Compare(newcomer(a), newcomer(b)))
+	slices.SortStableFunc(candidates, func(x, y *member) int {
+		return cmp.Or(cmp.Compare(rank[x], rank[y]), cmp.Compare(newcomer(x), newcomer(y)))
 	})
 	chosen := map[*member]bool{}
 	for _, m := range candidates[:min(int(wanted), len(candidates))] {
 		chosen[m] = true
 	}
+
 	// A successor could otherwise fall asleep just before it is available, and its predecessor would go all the same.
 	if slices.ContainsFunc(candidates, func(m *member) bool { return chosen[m] && rank[m] == servesForNow }) {
 		for _, m := range candidates {
@@ -77,31 +81,28 @@ func (p *plan) chooseAwake() map[*member]bool {
 	return chosen
 }
 
-func (p *plan) wakefulnessOf(m *member) wakefulness {
-	outgoing := m.departure != stays || p.outdated(m)
-	switch {
-	case p.available(m) && !outgoing:
+func (a *assessment) wakefulnessOf(m *member) wakefulness {
+	switch outgoing := a.outgoing(m); {
+	case m.available() && !outgoing:
 		return servesAndStays
-	case p.available(m):
+	case m.available():
 		return servesForNow
 	case m.ready():
 		return servesOnTrial
-	case m.asleep() && !outgoing:
+	case m.sleeps() && !outgoing:
 		return sleepsAndStays
-	case m.asleep():
+	case m.sleeps():
 		return sleepsForNow
-	case p.untried && p.updated(m):
+	case a.untried && a.updated(m):
 		return untested
-	case m.crashed(), m.status.Agent == "" && m.pinned && p.unplaceable(m):
+	case m.crashed(), m.status.Agent == "" && m.pinned && a.unplaceable(m):
 		return failsToServe
-	case m.status.Agent == "", m.settling, m.restarting: // no other unit would find an agent sooner
+	case m.status.Agent == "", m.class == stoppingToSleep, m.restarting: // no other unit would find an agent sooner
+		return aboutToServe
+	case a.within(cmp.Or(m.status.StartedAt, m.status.QueuedAt, m.createdAt()), shortOutage):
 		return aboutToServe
 	}
-	left := remaining(cmp.Or(m.status.StartedAt, m.status.QueuedAt, new(m.unit.GetCreationTimestamp())), shortOutage, p.now)
-	if p.wake(left); left == 0 {
-		return failsToServe
-	}
-	return aboutToServe
+	return failsToServe
 }
 
 // validateMinAwake accepts more than the set's replicas, or the set could not be scaled down.

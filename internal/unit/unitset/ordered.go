@@ -18,53 +18,40 @@ const startPatience = 10 * time.Second
 // ordering plans an ordered set. It keeps these invariants:
 //
 //   - A member that has been initialized is created again whatever the state of the others. Only its first creation waits.
-//   - One member stops at a time, and an available one only while all members that the set keeps are up.
+//   - One member stops at a time, and an available one only while all members that the set keeps work.
 //   - A template that has yet to prove itself replaces no further member while one is down on it, unless as many have been down since
 //     the rollout began, and that member for the whole progress deadline. So it neither spreads through a passing outage, nor has to
 //     repair a quorum with one member.
 type ordering struct {
-	*plan
+	*actions
+	outcome
 	wanted  []*member // by index, up to the first that is not initialized; nil if it has no unit
 	surplus []*member // the active ones beyond the set's size, the highest first
-	trials  int32     // wanted members that have or get the current template, and are not up
+	trials  int32     // wanted members that have or get the current template, and do not work
 }
 
-// planOrdered plans a set whose members have stable names.
-func (p *plan) planOrdered() {
-	o := &ordering{plan: p}
+func planOrdered(a *actions) outcome {
+	o := &ordering{actions: a, outcome: newOutcome()}
 	o.arrange()
 	o.countDown()
 	o.fill()
 	o.awaitOutage()
-	if at := slices.IndexFunc(p.members, (*member).stopping); at >= 0 {
-		o.waitFor("%s is stopping", p.members[at].name())
-		return
-	}
-	for _, step := range []func() bool{o.withdraw, o.shrink, o.repair, o.replaceNext} {
-		if step() {
-			return
-		}
-	}
-}
 
-func (m *member) name() string { return m.unit.GetName() }
+	// Each of the steps stops at most one member, and reports whether it has.
+	if m := find(o.members, (*member).stopping); m != nil {
+		o.waitFor("%s is stopping", m.name())
+	} else if !o.withdraw() && !o.shrink() && !o.repair() {
+		o.replaceNext()
+	}
+	return o.outcome
+}
 
 // stopping reports whether a unit is about to disappear. One that a finalizer keeps may never do so.
 func (m *member) stopping() bool {
-	return m.terminating() || (m.deleted && len(m.unit.GetFinalizers()) == 0)
+	return m.class == terminating || (m.class == gone && len(m.unit.GetFinalizers()) == 0)
 }
 
-// offline reports whether a member waits for a lost agent, or for its data. m may be nil.
-func (m *member) offline() bool {
-	return m != nil && (m.status.AgentLost || unitstatus.DataObstacle(m.status) != "")
-}
-
-func (p *plan) indexOf(m *member) int { return rollout.Ordinal(p.set.Name, m.name()) }
-
-// up reports whether a member serves, or would on demand. m may be nil.
-func (s *snapshot) up(m *member) bool {
-	return m != nil && (s.available(m) || m.asleep())
-}
+func (s *snapshot) indexOf(m *member) int { return rollout.Ordinal(s.set.Name, m.name()) }
 
 // waitFor records the first thing that the set waits for.
 func (o *ordering) waitFor(format string, args ...any) {
@@ -97,6 +84,7 @@ func (o *ordering) arrange() {
 			o.retire(m)
 		}
 	}
+
 	if m := byIndex[initialized]; m != nil && o.initialized(m) {
 		initialized++
 	}
@@ -105,6 +93,7 @@ func (o *ordering) arrange() {
 	for index := range o.wanted {
 		o.wanted[index] = byIndex[index]
 	}
+
 	slices.SortStableFunc(o.surplus, func(a, b *member) int { return cmp.Compare(o.indexOf(b), o.indexOf(a)) })
 	o.shrinking = o.shrinking || len(o.surplus) > 0
 	o.minimum = int32(max(min(1, desired), desired-1))
@@ -113,43 +102,38 @@ func (o *ordering) arrange() {
 // initialized reports whether the newest member no longer holds back the creation of the next.
 func (o *ordering) initialized(m *member) bool {
 	switch {
-	case o.up(m), m.active() && (m.offline() || m.suspended):
+	case m.works(), m.dormant(), m.active() && m.offline():
 		return true
 	case m.deleted || !m.is(unitstate.Started) || m.ready():
 		return false
 	}
-	left := max(remaining(m.status.StartedAt, startPatience, o.now), o.untilSettled(m)) // the agent's clock may be behind
-	o.wake(left)
-	return left == 0
+	return !o.within(m.status.StartedAt, startPatience) && !o.within(m.createdAt(), startPatience) // the agent's clock may be behind
 }
 
-// untilSettled returns what is left of startPatience since a unit's creation.
-func (o *ordering) untilSettled(m *member) time.Duration {
-	return remaining(new(m.unit.GetCreationTimestamp()), startPatience, o.now)
-}
-
-// countDown counts the members that are not up.
+// countDown counts the members that do not work.
 func (o *ordering) countDown() {
 	o.trials = count(o.wanted, o.isTrial)
 	for index, m := range o.wanted {
 		if name := memberName(o.set, index); o.isDown(name, m) && !m.offline() {
-			o.noteOutage(name)
+			o.outages.note(name)
 		}
 	}
 	if o.status.Progress == nil {
 		return
 	}
+
+	// mayTry allows as many members to be down on the template as have been down all along.
 	progress := o.status.Progress
 	down := o.status.DesiredReplicas // a quorum may need those that have yet to be created
-	if up := count(o.wanted, o.up); up > 0 {
+	if up := count(o.wanted, (*member).works); up > 0 {
 		down = int32(len(o.wanted)) - up
 	}
-	if o.status.Revision != o.set.Status.Revision || down < progress.UnavailableReplicas {
+	if o.begins() || down < progress.UnavailableReplicas {
 		progress.UnavailableReplicas = down
 	}
 }
 
-func (o *ordering) isTrial(m *member) bool { return m != nil && o.updated(m) && !o.up(m) }
+func (o *ordering) isTrial(m *member) bool { return m != nil && o.updated(m) && !m.works() }
 
 // mayTry reports whether a further member may get the current template while some are down on it.
 func (o *ordering) mayTry(name string, trials int32) bool {
@@ -162,7 +146,7 @@ func (o *ordering) mayTry(name string, trials int32) bool {
 
 // mayRepair reports whether the outage of a member is a reason to give it a template on which another is down. An undo need not wait.
 func (o *ordering) mayRepair(name string) bool {
-	return o.inOutage(name) && (o.ruling.overruled || o.current.Proven || o.lasted(name, deadlineOf(o.set)))
+	return o.outages.has(name) && (o.ruling.overruled || o.current.Proven || o.outages.lasted(name, deadlineOf(o.set)))
 }
 
 // awaitOutage records that the rollout waits only for mayRepair, which does not use up its own deadline.
@@ -172,8 +156,8 @@ func (o *ordering) awaitOutage() {
 	}
 	for index, m := range o.wanted {
 		name := memberName(o.set, index)
-		_, down := o.status.UnavailableSince[name]
-		downOnOldTemplate := down && !o.isTrial(m) && !o.up(m)
+		_, down := o.outages.noted[name]
+		downOnOldTemplate := down && !o.isTrial(m) && !m.works()
 		if downOnOldTemplate && !o.mayTry(name, o.trials) {
 			o.awaitsEnd = true
 			const format = `%s is down too, and gets this template once that has lasted %s, or you run "rollout continue"`
@@ -207,18 +191,19 @@ func (o *ordering) fill() {
 		case m.deleted && !m.stopping():
 			o.waitFor("%s is created again after its deletion, which waits for the finalizers %s",
 				m.name(), strings.Join(m.unit.GetFinalizers(), ", "))
-		case !m.deleted && m.status.Ended():
+		case m.class == ended:
 			o.replaceEnded(m)
 		}
 	}
-	slices.Reverse(o.create)
+	slices.Reverse(o.creations)
+
 	if last := len(o.wanted) - 1; last+1 < int(o.status.DesiredReplicas) {
 		o.waitFor("%s is created when %s is available, or has run for %s", memberName(o.set, last+1), memberName(o.set, last), startPatience)
 	}
 }
 
 func (o *ordering) createMember(index int) {
-	if len(o.create) == maxBatch {
+	if len(o.creations) == maxBatch {
 		return
 	}
 	c := creation{revision: o.revisionFor(memberName(o.set, index), o.trials), index: index}
@@ -230,7 +215,7 @@ func (o *ordering) createMember(index int) {
 			c.failures = m.failures()
 		}
 	}
-	o.create = append(o.create, c)
+	o.creations = append(o.creations, c)
 }
 
 // replaceEnded removes a member's ended unit after its back-off, which does not apply to another template.
@@ -254,8 +239,12 @@ func (o *ordering) replaceEnded(m *member) {
 // withdraw stops a member that would take a harmful template to another agent, or that holds up a drain. It reports whether it has.
 func (o *ordering) withdraw() bool {
 	inWay := o.inWayOfDrain()
-	harmful := filter(o.members, func(m *member) bool { return o.spreadsHarm(m) || (inWay(m) && !m.heldByData() && !m.offline()) })
-	return len(o.stopFirst(1, harmful)) < len(harmful)
+	return slices.ContainsFunc(o.members, func(m *member) bool {
+		if o.spreadsHarm(m) {
+			return o.remove(m, forCasualty)
+		}
+		return inWay(m) && !m.heldByData() && !m.offline() && o.remove(m, forCapacity)
+	})
 }
 
 // shrink stops the highest member beyond the set's size, and reports whether it has.
@@ -264,20 +253,20 @@ func (o *ordering) shrink() bool {
 		return false
 	}
 	m := o.surplus[0]
-	m.retained = false
 	if m.busy {
 		o.waitFor("%s stays while it is busy", m.name())
 	}
-	return ((!m.ready() && !o.up(m)) || o.allUp(m)) && o.stop(m)
+	return ((!m.ready() && !m.works()) || o.allWork(m)) && o.remove(m, forIndex)
 }
 
-// allUp reports whether all members that the set keeps, apart from next, are up. Otherwise it records that next waits for them.
-func (o *ordering) allUp(next *member) bool {
-	returns := func(m *member) bool { return (!o.up(m) && !m.offline()) || (m != nil && unitstatus.Moving(m.status)) }
+// allWork reports whether all members that the set keeps, apart from next, work. Otherwise it records that next waits for them.
+func (o *ordering) allWork(next *member) bool {
+	returns := func(m *member) bool { return (!m.works() && !m.offline()) || (m != nil && unitstatus.Moving(m.status)) }
 	if at := slices.IndexFunc(o.wanted, func(m *member) bool { return m != next && returns(m) }); at >= 0 {
 		o.waitFor("%s stays until %s is available", next.name(), memberName(o.set, at))
 		return false
 	}
+
 	if at := slices.IndexFunc(o.wanted, func(m *member) bool { return m != next && m.offline() }); at >= 0 {
 		host := o.wanted[at].status.Agent
 		if data := o.wanted[at].status.Data(); data != nil {
@@ -294,8 +283,8 @@ func (o *ordering) allUp(next *member) bool {
 // leaving reports whether a member has to move to another agent.
 func (m *member) leaving() bool { return m.departure >= leaves && !m.pinned }
 
-// outgoing returns the members that a drain or the rollout replaces, in that order, and then by their cost and from the highest index.
-func (o *ordering) outgoing() []*member {
+// queue returns the members that a drain or the rollout replaces, in that order, and then by their cost and from the highest index.
+func (o *ordering) queue() []*member {
 	members := filter(o.wanted, func(m *member) bool { return m != nil && m.active() && (m.leaving() || o.outdated(m)) })
 	slices.Reverse(members)
 	slices.SortStableFunc(members, func(a, b *member) int { return cmp.Compare(a.cost, b.cost) })
@@ -305,28 +294,29 @@ func (o *ordering) outgoing() []*member {
 // repair replaces a member that does not serve anyway, and reports whether it has. No other could stop before it recovers, which it may
 // never do.
 func (o *ordering) repair() bool {
-	broken := filter(o.outgoing(), func(m *member) bool {
-		return !m.ready() && !o.up(m) && !o.lacksAgents(m) && (m.leaving() || o.mayTry(m.name(), o.trials))
+	broken := filter(o.queue(), func(m *member) bool {
+		return !m.ready() && !m.works() && !o.lacksAgents(m) && (m.leaving() || o.mayTry(m.name(), o.trials))
 	})
+
+	// Those that will not recover by themselves go first.
 	hopeless := func(m *member) bool {
-		return m.leaving() || m.unproven || (o.status.StableRevision != 0 && o.broken(m.name()))
+		return m.leaving() || m.unproven || (o.status.StableRevision != 0 && o.outages.broken(m.name()))
 	}
 	broken = slices.Concat(filter(broken, hopeless), filter(broken, func(m *member) bool { return !hopeless(m) }))
-	if len(broken) == 0 || (len(o.create) > 0 && !o.writesRejected()) {
+	if len(broken) == 0 || (len(o.creations) > 0 && !o.writesRejected()) {
 		return false
 	}
-	for _, m := range filter(o.wanted, o.isTrial) {
-		if left := o.untilSettled(m); left > 0 && !slices.Contains(broken, m) {
-			o.wake(left)
-			return false
-		}
+
+	// A member that has just got the template has its chance first.
+	isNew := func(m *member) bool {
+		return o.isTrial(m) && !slices.Contains(broken, m) && o.within(m.createdAt(), startPatience)
 	}
-	return len(o.stopFirst(1, broken)) < len(broken)
+	return !slices.ContainsFunc(o.wanted, isNew) && slices.ContainsFunc(broken, o.removeOutgoing)
 }
 
-// replaceNext stops the next member that is up, and reports whether it has.
-func (o *ordering) replaceNext() bool {
-	outgoing := o.outgoing()
+// replaceNext stops the next member that works.
+func (o *ordering) replaceNext() {
+	outgoing := o.queue()
 	var busy *member // the first that the rollout has to pass over
 	for i, m := range outgoing {
 		switch {
@@ -337,13 +327,15 @@ func (o *ordering) replaceNext() bool {
 			}
 		case !m.leaving() && busy != nil && busy.cost < m.cost: // it is to go after the busy one
 			for _, later := range outgoing[i:] {
-				later.lastIdle = true
+				o.heldBack[later] = true
 			}
 			o.waitFor("%s stays until %s, which is busy, has been replaced", m.name(), busy.name())
-			return false
+			return
 		default:
-			return !o.lacksAgents(m) && o.allUp(m) && o.stop(m)
+			if !o.lacksAgents(m) && o.allWork(m) {
+				o.removeOutgoing(m)
+			}
+			return
 		}
 	}
-	return false
 }

@@ -35,7 +35,9 @@ type modelUnit struct {
 	ailing  bool   // it is not ready for the moment
 }
 
-func (u *modelUnit) serves() bool { return u != nil && u.ready() }
+func (u *modelUnit) serves() bool { return u != nil && classes[classOf(&u.member)].ready }
+
+func (u *modelUnit) active() bool { return classes[classOf(&u.member)].size }
 
 // TestOrderedModel checks each plan under random faults and edits, and that the set converges once they end.
 func TestOrderedModel(t *testing.T) {
@@ -171,15 +173,15 @@ func (m *orderedModel) reconcile(writesStatus bool) {
 			snap.members = append(snap.members, new(u.member))
 		}
 	}
-	p := decide(snap)
+	p := classifyAndDecide(snap)
 	p.conclude(nil)
 	m.checkCreations(p)
-	stops := filter(p.remove, (*member).active)
+	stops := filter(p.removals, (*member).active)
 	m.check(len(stops) <= 1, "%d members stop at once", len(stops))
 	for _, stopped := range stops {
 		m.checkStop(p, p.indexOf(stopped))
 	}
-	for _, c := range p.create {
+	for _, c := range p.creations {
 		u := &modelUnit{member: member{status: &agent.UnitStatus{Phase: agent.Waiting}, hash: c.revision.Hash}}
 		u.unit = &kind.Object[struct{}, struct{}]{
 			ObjectMeta: metav1.ObjectMeta{Name: memberName(m.set, c.index), CreationTimestamp: metav1.NewTime(m.now)},
@@ -188,7 +190,7 @@ func (m *orderedModel) reconcile(writesStatus bool) {
 		m.logf("create db-%d with %s", c.index, u.version)
 		m.units[c.index] = u
 	}
-	for _, removed := range p.remove {
+	for _, removed := range p.removals {
 		m.logf("delete %s", removed.name())
 		m.units[p.indexOf(removed)].deleted = true
 	}
@@ -205,7 +207,7 @@ func (m *orderedModel) checkCreations(p *plan) {
 		}
 	}
 	for index, u := range m.units {
-		created := slices.ContainsFunc(p.create, func(c creation) bool { return c.index == index })
+		created := slices.ContainsFunc(p.creations, func(c creation) bool { return c.index == index })
 		switch {
 		case u != nil || index >= desired || index > newest+1:
 			m.check(!created, "db-%d is created", index)
@@ -231,7 +233,7 @@ func (m *orderedModel) checkStop(p *plan, index int) {
 		if other == nil || i == index {
 			continue
 		}
-		m.check(!other.terminating(), "db-%d stops while db-%d does", index, i)
+		m.check(classOf(&other.member) != terminating, "db-%d stops while db-%d does", index, i)
 		m.check(index < desired || i < index || !other.active(), "db-%d is removed before db-%d", index, i)
 		awaitsUpdate := i < desired && other.hash != p.current.Hash
 		if rolled && u.serves() && awaitsUpdate {

@@ -9,10 +9,6 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 )
 
-// A unit that is down may be broken, so that trying a template on it costs nothing, or be about to recover. Only time tells, and no unit
-// records since when it has been down. So the sets whose units have places do that in SetStatus.UnavailableSince. A place is an agent of
-// a set with PerAgent, or a member of an ordered set.
-
 const (
 	// shortOutage is how long a place may be down without being broken. An ordered set waits longer: see mayRepair.
 	shortOutage = time.Minute
@@ -21,64 +17,79 @@ const (
 	maxOutages = 500
 )
 
-// inOutage reports whether the stored status has an outage of a place.
-func (p *plan) inOutage(place string) bool {
-	_, found := p.set.Status.UnavailableSince[place]
+// outages maintains SetStatus.UnavailableSince. A place is an agent of a set with PerAgent, or a member of an ordered set.
+//
+// A unit that is down may be broken, so that trying a template on it costs nothing, or be about to recover. Only time tells, and no unit
+// records since when it has been down.
+type outages struct {
+	stored    map[string]metav1.Time
+	noted     map[string]metav1.Time // an outage that a plan does not note is over
+	recovered []string               // the places whose outage must be stored as over before their units are removed
+
+	short time.Duration
+	now   time.Time
+	wake  func(time.Duration)
+}
+
+func newOutages(set *set, now time.Time, wake func(time.Duration)) *outages {
+	return &outages{
+		stored: set.Status.UnavailableSince, noted: map[string]metav1.Time{}, short: min(shortOutage, deadlineOf(set)/2), now: now, wake: wake,
+	}
+}
+
+// has reports whether a place has a stored outage.
+func (o *outages) has(place string) bool {
+	_, found := o.stored[place]
 	return found
 }
 
-// isDown reports whether a place is down if it has a unit, which may be nil. The starts of a crash loop do not end an outage.
-func (p *plan) isDown(place string, m *member) bool {
-	return !p.up(m) || (p.inOutage(place) && p.onTrial(m))
+// note begins or continues the outage of a place.
+func (o *outages) note(place string) {
+	since, found := o.stored[place]
+	if !found || since.Sub(o.now) > maxSkew {
+		since = *stamp(o.now)
+	}
+	o.noted[place] = since
+	o.passed(since, o.short)
 }
 
-// noteOutage begins or continues the outage of a place. Those that a plan does not note are over.
-func (p *plan) noteOutage(place string) {
-	since, found := p.set.Status.UnavailableSince[place]
-	if !found || since.Sub(p.now) > maxSkew {
-		since = metav1.NewTime(p.now).Rfc3339Copy()
+// end ends the outage of a place whose unit the plan removes. Later plans could not tell that it was over.
+func (o *outages) end(place string) {
+	delete(o.noted, place)
+	if o.has(place) {
+		o.recovered = append(o.recovered, place)
 	}
-	if p.status.UnavailableSince == nil {
-		p.status.UnavailableSince = map[string]metav1.Time{}
-	}
-	p.status.UnavailableSince[place] = since
-	p.wake(p.untilBroken(since))
-}
-
-// endOutage ends the outage of a place whose unit the plan removes. Later plans could not tell that it was over.
-func (p *plan) endOutage(place string) {
-	delete(p.status.UnavailableSince, place)
-	if p.inOutage(place) {
-		p.recovered = append(p.recovered, place)
-	}
-}
-
-func (p *plan) untilBroken(since metav1.Time) time.Duration {
-	return max(0, since.Add(min(shortOutage, deadlineOf(p.set)/2)).Sub(p.now))
 }
 
 // broken reports whether the stored outage of a place is no longer a short one.
-func (p *plan) broken(place string) bool {
-	return p.lasted(place, min(shortOutage, deadlineOf(p.set)/2))
-}
+func (o *outages) broken(place string) bool { return o.lasted(place, o.short) }
 
 // lasted reports whether a place has a stored outage of some length.
-func (p *plan) lasted(place string, length time.Duration) bool {
-	since, found := p.set.Status.UnavailableSince[place]
-	left := since.Add(length).Sub(p.now)
-	p.wake(left)
-	return found && left <= 0
+func (o *outages) lasted(place string, length time.Duration) bool {
+	return o.has(place) && o.passed(o.stored[place], length)
 }
 
-// pruneOutages keeps the longest outages.
-func pruneOutages(since map[string]metav1.Time) {
-	if len(since) <= maxOutages {
-		return
+// passed reports whether some time has passed, and otherwise asks for a plan when it has.
+func (o *outages) passed(since metav1.Time, length time.Duration) bool {
+	left := since.Add(length).Sub(o.now)
+	o.wake(left)
+	return left <= 0
+}
+
+// longest returns the noted outages that the status keeps.
+func (o *outages) longest() map[string]metav1.Time {
+	if len(o.noted) > maxOutages {
+		places := slices.SortedFunc(maps.Keys(o.noted), func(a, b string) int {
+			return cmp.Or(o.noted[a].Compare(o.noted[b].Time), cmp.Compare(a, b))
+		})
+		for _, place := range places[maxOutages:] {
+			delete(o.noted, place)
+		}
 	}
-	places := slices.SortedFunc(maps.Keys(since), func(a, b string) int {
-		return cmp.Or(since[a].Compare(since[b].Time), cmp.Compare(a, b))
-	})
-	for _, place := range places[maxOutages:] {
-		delete(since, place)
-	}
+	return o.noted
+}
+
+// isDown reports whether a place is down if it has a unit, which may be nil. The starts of a crash loop do not end an outage.
+func (a *assessment) isDown(place string, m *member) bool {
+	return !m.works() || (a.outages.has(place) && a.onTrial(m))
 }

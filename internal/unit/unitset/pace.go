@@ -25,12 +25,12 @@ func (p *plan) pace() pace {
 	if p.set.Spec.Completions != nil {
 		return p.arrayPace()
 	}
-	if len(p.members) <= maxUnpaced || len(p.create) == maxBatch {
+	if len(p.members) <= maxUnpaced || len(p.creations) == maxBatch {
 		return pace{}
 	}
 	next := pace{delay: min(time.Duration(len(p.members))*delayPerUnit, maxStatusDelay), awaited: map[types.UID]bool{}}
 	for _, m := range p.members {
-		outgoing := m.active() && (m.spared || m.departure != stays || p.outdated(m))
+		outgoing := m.active() && (m.spared || p.outgoing(m))
 		if outgoing {
 			next.awaited[m.unit.GetUID()] = true
 			next.replacing = next.replacing || !m.busy
@@ -44,7 +44,7 @@ func (p pace) delayFor(was, m *member, now time.Time) time.Duration {
 	var urgent bool
 	switch {
 	case was == nil || was.status.Ended(): // usually caused by the set itself
-	case m == nil || m.deleted != was.deleted || m.terminating() != was.terminating():
+	case m == nil || (m.deleted && m.class != was.class):
 		urgent = true
 	case m.status.Ended() && !p.replacing && !p.awaited[m.unit.GetUID()]:
 		return min(p.delay, m.untilReplaced(now))
@@ -53,8 +53,7 @@ func (p pace) delayFor(was, m *member, now time.Time) time.Duration {
 	case was.busy && !m.busy && p.awaited[m.unit.GetUID()]:
 		urgent = true
 	default:
-		urgent = p.replacing &&
-			(m.ready() != was.ready() || m.confirmed != was.confirmed || m.suspended != was.suspended || m.prepared() != was.prepared())
+		urgent = p.replacing && (m.class != was.class || m.confirmed != was.confirmed || m.prepared() != was.prepared())
 	}
 	if urgent {
 		return 0

@@ -99,7 +99,7 @@ func (f *refiller) count(m *member, n int32) {
 		s.active, s.taken = s.active+n, s.taken+n
 	case m.active():
 		s.active += n
-	case m.terminating():
+	case m.class == terminating:
 		s.terminating += n
 	}
 	if f.stocks[uid] = s; s == (stock{}) {
@@ -138,9 +138,8 @@ func (f *refiller) Reconcile(ctx context.Context, key controller.Key) (controlle
 	if n <= 0 || !exists || p.isStale(obj) {
 		return controller.Result{}, nil
 	}
-	step := &plan{snapshot: &snapshot{set: p.set}}
-	step.add(n, p.revision, "")
-	if err := f.createUnits(ctx, obj, step); err != nil { // a plan tries again, and reports it
+	creations := slices.Repeat([]creation{{revision: p.revision}}, int(min(n, maxBatch)))
+	if err := f.createUnits(ctx, obj, p.set, creations); err != nil { // a plan tries again, and reports it
 		f.withdraw(key)
 		f.queue.Enqueue(key)
 	} else if n > maxBatch {

@@ -31,52 +31,47 @@ func RestartDue(unit kind.Instance, s *agent.UnitStatus, needs *agent.Needs) (fr
 
 // planRestarts requests the restarts that are due, with the budget that the rest of the plan has left. A proposal waits for that
 // budget, and is declined if its unit becomes busy or cannot restart.
-func (p *plan) planRestarts(stored *set) {
+func (a *actions) planRestarts() {
 	proposed := func(m *member) bool { return agentapi.RestartProposed(m.unit, m.status.Fence, m.status.Starts) }
-	if !slices.ContainsFunc(p.members, func(m *member) bool { return !m.restartFrom.IsZero() || proposed(m) }) {
+	if !slices.ContainsFunc(a.members, func(m *member) bool { return !m.restartFrom.IsZero() || proposed(m) }) {
 		return
 	}
-	stays := func(m *member) bool { return m.active() && !m.removed && !slices.Contains(p.evict, m) }
-	up := p.countPlaces(func(m *member) bool { return stays(m) && p.up(m) })
-	good := p.countPlaces(func(m *member) bool { return stays(m) && p.up(m) && !m.worse })
-	kept := keptInRestart(stored, p.status.DesiredReplicas)
-	for _, m := range filter(p.members, stays) {
-		p.wake(m.restartFrom.Sub(p.now))
-		due := !m.busy && !m.restartFrom.IsZero() && !m.restartFrom.After(p.now)
+
+	stays := func(m *member) bool { return m.stays() && !slices.Contains(a.evictions, m) }
+	up := a.countPlaces(func(m *member) bool { return stays(m) && m.works() })
+	good := a.countPlaces(func(m *member) bool { return stays(m) && m.works() && !m.worse })
+	kept := keptInRestart(a.set, a.status.DesiredReplicas)
+
+	for _, m := range filter(a.members, stays) {
+		a.wake(m.restartFrom.Sub(a.now))
+		due := !m.busy && !m.restartFrom.IsZero() && !m.restartFrom.After(a.now)
 		spare := good - kept
 		if m.worse { // see standsInFor
 			spare = up - kept
 		}
-		affordable := spare > 0 || !m.ready() || (spare == 0 && !p.up(m))
+		affordable := spare > 0 || !m.ready() || (spare == 0 && !m.works())
 		accepted := due && affordable
-		if accepted && p.up(m) {
+
+		if accepted && m.works() {
 			up--
 			if !m.worse {
 				good--
 			}
 		}
 		if accepted || (proposed(m) && !due) {
-			p.edits = append(p.edits, edit{member: m, drop: agentapi.ProposedRestartAnnotation, restart: accepted})
+			a.edits = append(a.edits, edit{member: m, drop: agentapi.ProposedRestartAnnotation, restart: accepted})
 		}
 	}
 }
 
 // inRestart reports whether a unit is unavailable only for a requested restart, so that a drain must not take it for broken.
-func (p *plan) inRestart(m *member) bool {
-	if m.restarting {
-		return true
-	}
+func (a *assessment) inRestart(m *member) bool {
 	stop := m.status.LastStop()
-	restarted := stop != nil && stop.Reason == unitstate.ReasonRestarted
-	if !restarted || m.offline() || p.available(m) {
-		return false
-	}
-	left := remaining(&stop.At, deadlineOf(p.set), p.now)
-	p.wake(left)
-	return left > 0
+	restarted := stop != nil && stop.Reason == unitstate.ReasonRestarted && !m.offline() && !m.available()
+	return m.restarting || (restarted && a.within(&stop.At, deadlineOf(a.set)))
 }
 
-// keptInRestart returns how many units must be up while others restart. As in a drain without successors, a maxUnavailable of 0 applies
+// keptInRestart returns how many units must work while others restart. As in a drain without successors, a maxUnavailable of 0 applies
 // only if it is set.
 func keptInRestart(set *set, desired int32) int32 {
 	unavailable := rollout.Resolve(desired, set.Spec.MaxSurge, set.Spec.MaxUnavailable).Unavailable
@@ -100,7 +95,7 @@ func (s *Sets) AwaitedForRestart(ctx context.Context, c client.Client, unit kind
 	if stopping == nil || !stopping.ready() {
 		return "", nil
 	}
-	others := snap.countPlaces(func(m *member) bool { return m != stopping && snap.up(m) && m.standsInFor(stopping) })
+	others := snap.countPlaces(func(m *member) bool { return m != stopping && m.works() && m.standsInFor(stopping) })
 	desired := snap.set.Status.DesiredReplicas
 	switch least := keptInRestart(snap.set, desired); {
 	case others >= least:

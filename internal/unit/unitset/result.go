@@ -33,9 +33,9 @@ func (p *plan) recordResults() {
 	if p.set.Spec.Completions != nil || !p.statusChanged() {
 		return
 	}
-	current := &s.History[len(s.History)-1]
-	if s.Revision != p.set.Status.Revision {
-		current.StartedAt = new(metav1.NewTime(p.now).Rfc3339Copy())
+	current := latestOf(s)
+	if p.begins() {
+		current.StartedAt = stamp(p.now)
 	}
 	switch current.Result = resultOf(s); current.Result {
 	case resultStalled, resultWorse:
@@ -46,15 +46,6 @@ func (p *plan) recordResults() {
 	}
 	for _, m := range slices.Concat(p.members, p.successors) {
 		p.recordFailure(m)
-	}
-}
-
-// recordOverruling keeps the evidence against a template that succeeds although it was found to be worse.
-func (p *plan) recordOverruling() {
-	_, text := storedVerdict(&p.status)
-	if evidence, wasWorse := strings.CutPrefix(text, overruledPrefix); wasWorse {
-		current := &p.status.History[len(p.status.History)-1]
-		current.Result, current.Message = resultOverruled, evidence
 	}
 }
 
@@ -86,7 +77,7 @@ func keepResults(obj, old kind.Instance) {
 
 // supersede gives the current revision its final result, from the status of its last reconcile.
 func supersede(s *status) {
-	current := &s.History[len(s.History)-1]
+	current := latestOf(s)
 	current.Result = resultOf(s)
 	if current.Result == resultComplete || current.Result == resultOverruled {
 		return
@@ -102,11 +93,11 @@ func resultOf(s *status) string {
 	reason, succeeded := reasonOf(s), s.Progress == nil
 	replacing := reason == agentapi.RollingOut || reason == agentapi.WaitingForBusy // a template succeeds before its last old units go
 	switch {
-	case succeeded && s.History[len(s.History)-1].Result == resultOverruled:
+	case succeeded && latestOf(s).Result == resultOverruled:
 		return resultOverruled
 	case reason == agentapi.RolloutComplete && (succeeded || s.DesiredReplicas > 0):
 		return resultComplete
-	case succeeded && s.History[len(s.History)-1].Result == resultComplete: // whatever has happened to the set since
+	case succeeded && latestOf(s).Result == resultComplete: // whatever has happened to the set since
 		return resultComplete
 	case succeeded && !replacing && s.UpdatedReplicas+s.OfflineReplicas >= s.Replicas:
 		return resultComplete
@@ -158,7 +149,7 @@ func (p *plan) recordFailure(m *member) {
 	}
 	r, text := &p.status.History[i], failed.describeFailure()
 	if at.IsZero() && text != r.LastFailure { // a failed preparation has no time
-		at = new(metav1.NewTime(p.now).Rfc3339Copy())
+		at = stamp(p.now)
 	}
 	if !at.IsZero() && !at.Before(r.LastFailureAt) {
 		r.LastFailure, r.LastFailureAt = text, at

@@ -2,7 +2,6 @@ package unitset
 
 import (
 	"context"
-	"fmt"
 	"slices"
 
 	"github.com/keelson-dev/keelson/apiserver/kind"
@@ -17,9 +16,9 @@ const maxProbes = 16
 
 // mayHarm reports whether the rollout would be to blame if the agent of a unit went silent. An agent that confirms proofs also responds
 // to probes.
-func (p *plan) mayHarm(m *member) bool {
-	judged := p.status.Progress != nil && p.updated(m) && !p.trusts(m.hash) && !p.ruling.overruled
-	return judged && m.ready() && m.confirms && !p.predatesRollout(m)
+func (a *assessment) mayHarm(m *member) bool {
+	judged := a.status.Progress != nil && a.updated(m) && !a.trusts(m.hash) && !a.ruling.overruled
+	return judged && m.ready() && m.confirms && !a.predatesRollout(m)
 }
 
 // probeAgents returns when the next snapshot has the result.
@@ -27,7 +26,7 @@ func (r *reconciler) probeAgents(ctx context.Context, p *plan) {
 	if r.pool.Probe == nil {
 		return
 	}
-	candidates := filter(p.members, func(m *member) bool { return m.watched && p.available(m) && !m.casualty() })
+	candidates := filter(p.members, func(m *member) bool { return m.watched && m.available() && !m.casualty() })
 	slices.SortStableFunc(candidates, func(a, b *member) int {
 		return a.unit.GetCreationTimestamp().Compare(b.unit.GetCreationTimestamp().Time)
 	})
@@ -42,13 +41,3 @@ func (r *reconciler) probeAgents(ctx context.Context, p *plan) {
 
 // suspect reports whether the agent of a unit is silent, and has yet to return or to be lost.
 func (m *member) suspect() bool { return m.silent && !m.casualty() }
-
-// describeSilence names a silent agent and the remedies, or returns "".
-func (p *plan) describeSilence() string {
-	at := slices.IndexFunc(p.members, (*member).suspect)
-	if at < 0 {
-		return ""
-	}
-	const advice = `wait until it returns or is lost, or run "rollout continue"`
-	return fmt.Sprintf("; the agent %s has stopped responding since it got this template: %s", p.members[at].status.Agent, advice)
-}

@@ -6,9 +6,11 @@ import (
 	"time"
 
 	"github.com/stretchr/testify/require"
+	"k8s.io/apimachinery/pkg/api/meta"
 	"k8s.io/apimachinery/pkg/util/intstr"
 
 	"github.com/keelson-dev/keelson/agent"
+	"github.com/keelson-dev/keelson/internal/agentapi"
 )
 
 // planWaking plans a successorCase whose agents do not prepare units, and returns the units that it removes.
@@ -22,8 +24,8 @@ func planWaking(shape, a, b string, change func(*snapshot)) (p *plan, removed st
 			m.unit.SetName(memberName(s.set, index))
 		}
 	}
-	p = decide(s)
-	for _, m := range p.remove {
+	p = classifyAndDecide(s)
+	for _, m := range p.removals {
 		removed += string(m.unit.GetUID())
 	}
 	return p, removed
@@ -69,7 +71,7 @@ func TestRolloutsAndDrainsWaitForAWakingUnit(t *testing.T) {
 				require.Empty(t, removed)
 				require.Equal(t, seconds(c.patience), p.again)
 				if !drains {
-					require.Contains(t, p.describe(new(p.tally())), "stays while it wakes")
+					require.Contains(t, meta.FindStatusCondition(p.status.Conditions, agentapi.Progressing).Message, "stays while it wakes")
 				}
 			})
 		}

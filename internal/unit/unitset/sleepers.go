@@ -6,7 +6,6 @@ import (
 	"time"
 
 	"github.com/keelson-dev/keelson/internal/agentapi"
-	"github.com/keelson-dev/keelson/internal/workload/rollout"
 )
 
 // A set of replicas that sleep starts as few units as it can. It replaces them in two stages:
@@ -37,14 +36,12 @@ func (r *reconciler) observeSleep(snap *snapshot, goal *set) {
 	snap.createsAsleep = needs.SleepAfter > 0 && !needs.Suspended && !needs.Busy && !needs.Peers
 }
 
-// works reports whether a unit shows that further ones of a template may be created asleep.
-func (p *plan) works(r *revision) bool { return len(p.witnesses(r)) > 0 }
-
-func (p *plan) witnesses(r *revision) []*member {
-	return filter(p.members, func(m *member) bool {
-		return m.hash == r.Hash && (m.asleep() || p.available(m) || (m.ready() && !m.unproven))
-	})
+// witnesses returns the units that show that further ones of a template may be created asleep.
+func (r *replicas) witnesses(rev *revision) []*member {
+	return filter(r.members, func(m *member) bool { return m.hash == rev.Hash && (m.works() || (m.ready() && !m.unproven)) })
 }
+
+func (r *replicas) hasWitness(rev *revision) bool { return len(r.witnesses(rev)) > 0 }
 
 // home returns the agent on which a unit runs or last ran, or else that of its witness.
 func (m *member) home() string {
@@ -55,113 +52,114 @@ func (m *member) home() string {
 	return cmp.Or(m.status.Agent, last, m.unit.GetAnnotations()[agentapi.AsleepAnnotation])
 }
 
-// stage is the part of a set of replicas that a plan replaces.
+// stage is which of the two stages a plan is in.
 type stage struct {
-	limits         rollout.Limits
-	kept, outgoing []*member
-	aside          int32 // units that keep their places meanwhile
-	awake          bool  // it is the first stage
-	vacant         int32 // places that are set aside, and have no unit
+	awake  bool  // it is the first
+	vacant int32 // places that are set aside, and have no unit
 }
 
-// chooseStage takes the units that are online, with their limits.
-func (p *plan) chooseStage(limits rollout.Limits, kept, outgoing []*member) stage {
-	s := stage{limits: limits, kept: kept, outgoing: outgoing}
-	if !p.createsAsleep {
+// chooseStage adapts the limits of a set whose replicas sleep.
+func (r *replicas) chooseStage() (s stage) {
+	if !r.createsAsleep {
 		return s
 	}
-	vacant := int32(len(kept)+len(outgoing)) < limits.Desired
-	sleepers := filter(slices.Concat(outgoing, kept), (*member).asleep)
-	serves := func(m *member) bool { return !m.busy && (m.ready() || m.waking || m.settling) }
-	if s.awake = slices.ContainsFunc(outgoing, serves) && int32(len(sleepers)) < limits.Desired; s.awake {
-		p.setSleepersAside(&s, sleepers)
-	} else if slices.ContainsFunc(outgoing, (*member).asleep) {
-		p.limitLossOfSleepers(&s)
+	vacant := int32(len(r.kept)+len(r.leaving)) < r.limits.Desired
+	if r.replacesStable() && vacant && r.writesRejected() {
+		r.wake(quotaPoll)
 	}
-	if replacing := p.stable.Hash != p.current.Hash && !p.halted; replacing && vacant && p.writesRejected() {
-		p.wake(quotaPoll)
+
+	sleepers := filter(slices.Concat(r.leaving, r.kept), (*member).sleeps)
+	serves := func(m *member) bool { return !m.busy && (m.ready() || m.returning) }
+	if s.awake = slices.ContainsFunc(r.leaving, serves) && int32(len(sleepers)) < r.limits.Desired; s.awake {
+		s.vacant = r.setSleepersAside(sleepers)
+	} else if slices.ContainsFunc(r.leaving, (*member).sleeps) {
+		r.limitLossOfSleepers()
 	}
+
 	// The place that a sleeper has given up is for the current template, so the set does not refill it with the stable one.
-	remaining := int32(len(s.outgoing)) + count(s.kept, p.serves)
-	if len(sleepers) > 0 && !p.halted && remaining < s.limits.Desired {
-		s.limits.Unavailable = max(1, s.limits.Unavailable)
+	remaining := int32(len(r.leaving)) + count(r.kept, r.covers)
+	if len(sleepers) > 0 && !r.halted && remaining < r.limits.Desired {
+		r.limits.Unavailable = max(1, r.limits.Unavailable)
 	}
 	return s
 }
 
-// setSleepersAside reduces a stage to the units that are awake.
-func (p *plan) setSleepersAside(s *stage, sleepers []*member) {
-	all := s.limits
-	if p.works(p.current) || p.maySleep(p.fallback()) { // more places than a rollout frees are those of a set that has grown
-		s.vacant = max(0, all.Desired-int32(len(s.kept)+len(s.outgoing))-max(1, all.Unavailable))
-	}
-	s.aside = int32(len(sleepers))
-	if s.aside+s.vacant == 0 {
-		return
-	}
-	s.kept, s.outgoing = slices.DeleteFunc(s.kept, (*member).asleep), slices.DeleteFunc(s.outgoing, (*member).asleep)
-	s.limits = p.withoutOffline(all, s.aside+s.vacant)
-	s.limits.Unavailable = min(max(1, s.limits.Unavailable), all.Unavailable)
+func (r *replicas) replacesStable() bool { return r.stable.Hash != r.current.Hash && !r.halted }
 
-	starting := slices.ContainsFunc(s.kept, func(m *member) bool { return !m.busy && !p.serves(m) })
-	full := int32(len(s.kept)+len(s.outgoing)) >= s.limits.Desired
-	mayGivePlace := len(sleepers) > 0 && !starting && full
-	if !mayGivePlace || !slices.ContainsFunc(s.outgoing, p.outdated) || !p.needsPlace() {
-		return
+// setSleepersAside reduces the plan to the units that are awake, and returns stage.vacant.
+func (r *replicas) setSleepersAside(sleepers []*member) (vacant int32) {
+	all := r.limits
+	if r.hasWitness(r.current) || r.maySleep(r.fallback()) { // more places than a rollout frees are those of a set that has grown
+		vacant = max(0, all.Desired-int32(len(r.kept)+len(r.leaving))-max(1, all.Unavailable))
 	}
+	if len(sleepers) == 0 && vacant == 0 {
+		return 0
+	}
+	r.setAside((*member).sleeps, vacant)
+	r.limits.Unavailable = min(max(1, r.limits.Unavailable), all.Unavailable)
+
 	// At a quota, a sleeper gives its place to the first successor. That is one more awake, so from then on an old unit can stop first.
-	if slices.ContainsFunc(s.kept, p.available) && p.status.AvailableReplicas > p.set.Spec.MinAwake {
-		s.limits.Unavailable = max(1, s.limits.Unavailable)
-		return
+	starting := slices.ContainsFunc(r.kept, func(m *member) bool { return !m.busy && !r.covers(m) })
+	full := int32(len(r.kept)+len(r.leaving)) >= r.limits.Desired
+	mayGivePlace := len(sleepers) > 0 && !starting && full
+	switch {
+	case !mayGivePlace || !slices.ContainsFunc(r.leaving, r.outdated) || !r.needsPlace():
+	case slices.ContainsFunc(r.kept, (*member).available) && r.status.AvailableReplicas > r.set.Spec.MinAwake:
+		r.limits.Unavailable = max(1, r.limits.Unavailable)
+	default:
+		r.limits.Unavailable = 0
+		takeFirst(1, sleepers, func(m *member) bool { return r.remove(m, forCapacity) })
 	}
-	s.limits.Unavailable = 0
-	p.stopFirst(1, sleepers)
+	return vacant
 }
 
 // limitLossOfSleepers removes old sleepers before their successors exist only if those need their places.
-func (p *plan) limitLossOfSleepers(s *stage) {
+func (r *replicas) limitLossOfSleepers() {
 	switch {
-	case s.limits.Surge == 0:
-	case !p.needsPlace():
-		s.limits.Unavailable = min(s.limits.Unavailable, int32(len(s.outgoing))-count(s.outgoing, (*member).asleep))
-	case p.works(p.current):
-		s.limits.Unavailable = max(1, s.limits.Unavailable)
-	case p.budgeted() > 1:
-		s.limits.Unavailable = 1
+	case r.limits.Surge == 0:
+	case !r.needsPlace():
+		r.limits.Unavailable = min(r.limits.Unavailable, int32(len(r.leaving))-count(r.leaving, (*member).sleeps))
+	case r.hasWitness(r.current):
+		r.limits.Unavailable = max(1, r.limits.Unavailable)
+	case r.budget.counted > 1:
+		r.limits.Unavailable = 1
 	}
 }
 
 // needsPlace reports whether the API rejects a successor, and the disruption budget lets a sleeper give up its place for it.
-func (p *plan) needsPlace() bool { return p.writesRejected() && p.spare > 0 }
+func (r *replicas) needsPlace() bool { return r.writesRejected() && r.budget.spare > 0 }
 
 // maySleep reports whether a template works, and its units have Needs.SleepAfter.
-func (p *plan) maySleep(r *revision) bool {
-	return p.works(r) && slices.ContainsFunc(p.members, func(m *member) bool { return m.hash == r.Hash && m.sleepy && !m.claimed() })
+func (r *replicas) maySleep(rev *revision) bool {
+	return r.hasWitness(rev) && slices.ContainsFunc(r.members, func(m *member) bool { return m.hash == rev.Hash && m.sleepy && !m.claimed() })
 }
 
 // createAsleep decides which of the plan's creations do not start, and postpones those that will not have to.
-func (p *plan) createAsleep(s *stage) {
-	if !p.createsAsleep || (len(p.create) == 0 && s.vacant == 0) {
+func (r *replicas) createAsleep(s stage) {
+	if !r.createsAsleep || (len(r.creations) == 0 && s.vacant == 0) {
 		return
 	}
-	fallback, from := p.fallback(), 0
-	witnesses := map[string][]*member{p.current.Hash: p.witnesses(p.current)}
-	if p.maySleep(fallback) {
-		witnesses[fallback.Hash] = p.witnesses(fallback)
+	fallback := r.fallback()
+	witnesses := map[string][]*member{r.current.Hash: r.witnesses(r.current)}
+	if r.maySleep(fallback) {
+		witnesses[fallback.Hash] = r.witnesses(fallback)
 	}
+
+	// In the first stage, the successors all start, and only the vacant places get sleepers.
+	var starting int
 	if s.awake {
-		from = len(p.create)
-		if p.works(p.current) && !p.halted {
-			p.add(s.vacant, p.current, "")
-		} else {
-			p.add(s.vacant, fallback, "")
+		starting = len(r.creations)
+		filler := fallback
+		if r.hasWitness(r.current) && !r.halted {
+			filler = r.current
 		}
+		r.create(s.vacant, creation{revision: filler})
 	}
-	trials := count(s.kept, func(m *member) bool { return p.updated(m) && !m.busy && !m.suspended && !m.offline() })
-	trials += count(p.backingOff, func(m *member) bool { return p.updated(m) && !m.claimed() })
-	retried, additions := p.retriedSinceFailure(), p.additions(s)
-	planned := p.create[from:]
-	p.create = p.create[:from]
+
+	trials := count(r.kept, func(m *member) bool { return r.updated(m) && !m.busy && !m.dormant() && !m.offline() })
+	trials += count(r.backingOff, func(m *member) bool { return r.updated(m) && !m.claimed() })
+	retried, additions, planned := r.retriedSinceFailure(), r.additions(s), r.creations[starting:]
+	r.creations = r.creations[:starting]
 	for i, c := range planned {
 		switch known := witnesses[c.revision.Hash]; {
 		case c.replaces.UID != "": // it is prepared beside a unit that runs
@@ -170,32 +168,32 @@ func (p *plan) createAsleep(s *stage) {
 		case len(known) > 0:
 			c.home, c.added = known[i%len(known)].home(), additions > 0
 			additions--
-		case c.revision.Hash != p.current.Hash:
-		case trials >= max(1, p.set.Spec.MinAwake):
+		case c.revision.Hash != r.current.Hash:
+		case trials >= max(1, r.set.Spec.MinAwake): // it waits until one of those works
 			continue
 		default:
 			trials++
 		}
-		p.create = append(p.create, c)
+		r.creations = append(r.creations, c)
 	}
 }
 
 // additions returns how many of the units that a plan creates asleep may get agentapi.AddedAnnotation.
-func (p *plan) additions(s *stage) int32 {
-	replacing := len(s.outgoing) > 0 || (p.stable.Hash != p.current.Hash && !p.halted)
+func (r *replicas) additions(s stage) int32 {
+	replacing := len(r.leaving) > 0 || r.replacesStable()
 	switch {
-	case p.set.Generation == 1 && p.status.StableRevision == 0: // a new set has the size with which it was created
+	case r.set.Generation == 1 && r.status.StableRevision == 0: // a new set has the size with which it was created
 		return 0
-	case replacing && !s.awake && slices.ContainsFunc(p.members, (*member).asleep): // the second stage fills the places of sleepers
-		return p.status.DesiredReplicas - p.set.Status.DesiredReplicas
+	case replacing && !s.awake && slices.ContainsFunc(r.members, (*member).sleeps): // the second stage fills the places of sleepers
+		return r.status.DesiredReplicas - r.set.Status.DesiredReplicas
 	}
 	return maxBatch
 }
 
 // retriedSinceFailure reports whether a unit has been created to start since the latest one ended.
-func (p *plan) retriedSinceFailure() bool {
-	return len(p.ended) > 0 && slices.ContainsFunc(p.members, func(m *member) bool {
+func (r *replicas) retriedSinceFailure() bool {
+	return len(r.ended) > 0 && slices.ContainsFunc(r.members, func(m *member) bool {
 		starts := m.unit.GetAnnotations()[agentapi.AsleepAnnotation] == ""
-		return m.active() && starts && m.unit.GetCreationTimestamp().After(p.ended[0].endedAt())
+		return m.active() && starts && m.createdAt().After(r.ended[0].endedAt())
 	})
 }

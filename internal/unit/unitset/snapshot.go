@@ -5,7 +5,6 @@ import (
 	"slices"
 	"time"
 
-	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/types"
 
 	"github.com/keelson-dev/keelson/agent"
@@ -54,119 +53,6 @@ type snapshot struct {
 	excessUnits      int64
 }
 
-// member is a unit of a set.
-type member struct {
-	unit   kind.Instance
-	status *agent.UnitStatus
-	hash   string // of its template
-	agent  string // the agent that it is meant for, with PerAgent
-
-	busy, suspended, deleted bool
-	canceled, ganged         bool
-	pinned                   bool // it can run on one agent only, and so could its successor
-	spread                   bool
-	sleepy                   bool // it has Needs.SleepAfter
-	wasBusy                  bool // known only for a unit that has succeeded
-	departure                departure
-	cost                     int32
-	gangSize                 int
-	wholeGang                bool
-
-	replaces agentapi.Predecessor // for which it was created
-	site     machine              // its agent, if that prepares units; otherwise zero
-
-	proof     time.Duration // see agentapi.ProofAnnotation
-	confirms  bool          // its agent can confirm a proof, and all members of the control plane would store that
-	confirmed bool
-	silent    bool // see Pool.Silent; the plan clears it unless the unit is watched
-
-	restartFrom time.Time // see RestartDue
-	restarting  bool      // its agent has been asked to restart it, so it is no longer ready
-
-	// The plan sets these.
-	successor   *member // the successor that waits for it
-	unproven    bool    // it is available only after a proof
-	worse       bool    // its template has been found to fail more requests than the stable one
-	watched     bool    // see mayHarm
-	failedAgent string  // see blame
-	retained    bool    // see retainUnits
-	excused     bool    // see plan.excused
-	waking      bool    // see markWaking
-	settling    bool    // see markSettling
-	removed     bool
-	spared      bool // it would be removed, but is busy, waking, or needed for the disruption budget
-	lastIdle    bool // it would be removed, but all other units are busy
-}
-
-// maxSkew is how far ahead a timestamp can be and still come from a working clock.
-const maxSkew = time.Minute
-
-func seconds(n int32) time.Duration { return time.Duration(n) * time.Second }
-
-// remaining returns what is left of a wait. One that began before the clock was set back is over.
-func remaining(since *metav1.Time, wait time.Duration, now time.Time) time.Duration {
-	if since == nil || wait <= 0 || since.Sub(now) > maxSkew {
-		return 0
-	}
-	return max(0, since.Add(wait).Sub(now))
-}
-
-func (m *member) is(states unitstate.State) bool { return unitstatus.Is(m.status, states) }
-
-func (m *member) active() bool { return !m.deleted && !m.status.Ended() }
-
-func (m *member) online() bool { return m.active() && !m.status.AgentLost }
-
-// heldByData reports whether replacing a unit would take it from its lasting data.
-func (m *member) heldByData() bool { return m.pinned && m.status.Data() != nil }
-
-// terminating reports whether a deleted unit may still be running.
-func (m *member) terminating() bool { return m.deleted && unitstatus.Holds(m.status) }
-
-func (m *member) ready() bool { return !m.deleted && !m.restarting && m.status.Available() }
-
-// idle reports whether a unit could be given work.
-func (s *snapshot) idle(m *member) bool { return s.available(m) && !m.busy }
-
-// removalOrder sorts first the units whose removal costs least.
-func (s *snapshot) removalOrder(a, b *member) int {
-	return cmp.Or(
-		s.byLoss(a, b),
-		byWakeUp(a, b),
-		byFirstStart(a, b),
-		cmp.Compare(s.connections[a.unit.GetUID()], s.connections[b.unit.GetUID()]),
-		b.unit.GetCreationTimestamp().Compare(a.unit.GetCreationTimestamp().Time),
-		cmp.Compare(a.unit.GetName(), b.unit.GetName()),
-	)
-}
-
-// byLoss is removalOrder without the connections, the age and the name, which only break ties.
-func (s *snapshot) byLoss(a, b *member) int {
-	rank := func(m *member) int {
-		unsure := !s.available(m) && !m.onCall() && !m.waking // one that has slept is known to work
-		return slices.Index([]bool{unsure && m.status.Agent == "", unsure && !m.ready(), unsure, m.onCall(), m.waking, true}, true)
-	}
-	return cmp.Or(cmp.Compare(rank(a), rank(b)), cmp.Compare(a.cost, b.cost))
-}
-
-// memberOf builds a member from the unit's object alone.
-func (s *Sets) memberOf(unit kind.Instance) member {
-	needs, err := s.cfg.Needs(unit)
-	return member{
-		unit: unit, status: s.unitStatus(unit), deleted: unit.GetDeletionTimestamp() != nil, pinned: needs.Agent != "",
-		hash: unit.GetLabels()[agentapi.RevisionLabel], agent: unit.GetAnnotations()[agentapi.AgentAnnotation],
-		busy: needs.Busy || err != nil, cost: needs.DeletionCost, wholeGang: needs.WholeGang, // the scheduler reports the error
-		suspended: needs.Suspended || unitstatus.Sleeps(s.unitStatus(unit)), spread: len(needs.Spread) > 0,
-		replaces: agentapi.PredecessorOf(unit.GetAnnotations()), canceled: needs.Canceled, ganged: needs.Gang != "",
-		gangSize: needs.GangSize, restartFrom: RestartDue(unit, s.unitStatus(unit), &needs), sleepy: needs.SleepAfter > 0,
-		proof: agentapi.ProofOf(unit), confirmed: s.confirmed(unit),
-	}
-}
-
-func (s *Sets) confirmed(unit kind.Instance) bool {
-	return agentapi.ProofOf(unit) > 0 && !unitstatus.Unproven(unit, s.unitStatus(unit))
-}
-
 // recall is memberOf plus the controller's earlier observations of the unit.
 func (r *reconciler) recall(unit kind.Instance) member {
 	m := r.memberOf(unit)
@@ -176,6 +62,7 @@ func (r *reconciler) recall(unit kind.Instance) member {
 	if unitstatus.AwaitsRestart(unit, m.status) { // a member of release 2ca0ad0b also accepts a request that the agent ignores
 		host, exists := r.agents.Get("", m.status.Agent)
 		m.restarting = !exists || agentapi.HasFeature(host.GetAnnotations(), agentapi.RestartFeature)
+		m.class = classOf(&m)
 	}
 	return m
 }

@@ -40,105 +40,65 @@ func sizeFor(spare *agent.Spare, taken int32) int32 {
 	return int32(min(max(int64(taken)+max(1, idle), int64(spare.Min)), int64(spare.Max)))
 }
 
-// sizeBySpare turns a set with Spare into one with the replicas and limits that it has for now, which planReplicas then plans.
-func (p *plan) sizeBySpare() {
-	spare := p.set.Spec.Spare
-	if spare == nil {
-		p.status.SurplusSince = nil
-		return
-	}
-	taken := count(p.members, (*member).taken)
-	size := p.delayScaleDown(sizeFor(spare, taken))
+// sizeBySpare returns the size that a set with Spare wants, or that of its present units until they have been too many for long enough.
+// That delay never causes a creation, and does not apply to an edit of the set.
+func (a *assessment) sizeBySpare() (size int32, surplusSince *metav1.Time) {
+	spare, stored := a.set.Spec.Spare, &a.set.Status
+	wanted := sizeFor(spare, count(a.members, (*member).taken))
 
+	present := min(count(a.members, (*member).active), spare.Max)
+	if slices.ContainsFunc(a.members, func(m *member) bool { return m.active() && (!a.updated(m) || m.departure != stays) }) {
+		present = min(present, stored.DesiredReplicas) // the others are a surge
+	}
+	if present <= wanted || stored.ObservedGeneration != a.set.Generation {
+		return wanted, nil
+	}
+
+	since := cmp.Or(stored.SurplusSince, stamp(a.now))
+	if a.within(since, seconds(cmp.Or(spare.ScaleDownSeconds, defaultScaleDownSeconds))) {
+		return present, since
+	}
+	return wanted, since
+}
+
+// limitBySpare gives a set with Spare the limits that it has for now.
+func (r *replicas) limitBySpare() {
 	// A percentage of all units could cover every idle one, and a rollout replaces no others.
-	limits := rollout.Resolve(max(1, size-taken), p.set.Spec.MaxSurge, p.set.Spec.MaxUnavailable)
-	released := count(p.members, func(m *member) bool { return m.busy && m.terminating() }) // no spare has to wait until these have stopped
+	size := r.status.DesiredReplicas
+	limits := rollout.Resolve(max(1, size-count(r.members, (*member).taken)), r.maxSurge, r.maxUnavailable)
+	released := count(r.members, func(m *member) bool { return m.busy && m.class == terminating }) // no spare has to wait for these
 
 	// Any unit can be claimed, on any member of the control plane. So only the number of units can keep the claims within the maximum.
-	surge := min(limits.Surge+released, spare.Max-size)
+	surge := min(limits.Surge+released, r.set.Spec.Spare.Max-size)
 	if surge == 0 {
 		limits.Unavailable = max(1, limits.Unavailable)
 	}
-
-	p.set = new(*p.set)
-	p.set.Spec.Replicas = &size
-	p.set.Spec.MaxSurge, p.set.Spec.MaxUnavailable = new(intstr.FromInt32(surge)), new(intstr.FromInt32(limits.Unavailable))
+	r.maxSurge, r.maxUnavailable = new(intstr.FromInt32(surge)), new(intstr.FromInt32(limits.Unavailable))
 }
 
-// delayScaleDown returns the wanted size, or that of the present units until they have been too many for long enough. It never causes
-// a creation, and does not delay an edit of the set.
-func (p *plan) delayScaleDown(wanted int32) int32 {
-	spare, s := p.set.Spec.Spare, &p.status
-	present := min(count(p.members, (*member).active), spare.Max)
-	if slices.ContainsFunc(p.members, func(m *member) bool { return m.active() && (!p.updated(m) || m.departure != stays) }) {
-		present = min(present, p.set.Status.DesiredReplicas) // the others are a surge
+// trimToMax removes units while a set has more than Spare.Max.
+func (r *replicas) trimToMax() {
+	if r.set.Spec.Spare == nil {
+		return
 	}
-	if present <= wanted || p.set.Status.ObservedGeneration != p.set.Generation {
-		s.SurplusSince = nil
-		return wanted
-	}
-	s.SurplusSince = cmp.Or(s.SurplusSince, new(metav1.NewTime(p.now).Rfc3339Copy()))
-	left := remaining(s.SurplusSince, seconds(cmp.Or(spare.ScaleDownSeconds, defaultScaleDownSeconds)), p.now)
-	if left == 0 {
-		return wanted
-	}
-	p.wake(left)
-	return present
-}
-
-// trimToMax removes the units that are not busy while a set has more than Spare.Max, and returns the others.
-func (p *plan) trimToMax(kept, outgoing []*member) (_, _ []*member) {
-	if p.set.Spec.Spare == nil {
-		return kept, outgoing
-	}
-	excess := int32(len(kept)+len(outgoing)) - p.set.Spec.Spare.Max
-	for _, m := range p.members { // in the order of removal
-		removable := excess > 0 && m.active() && !m.busy && !m.removed
-		if removable {
-			p.discard(m)
-			excess--
-		}
-	}
-	removed := func(m *member) bool { return m.removed }
-	return slices.DeleteFunc(kept, removed), slices.DeleteFunc(outgoing, removed)
+	excess := int32(len(r.kept)+len(r.leaving)) - r.set.Spec.Spare.Max
+	takeFirst(excess, filter(r.members, (*member).stays), func(m *member) bool { return r.remove(m, forSpareMax) })
+	r.kept, r.leaving = slices.DeleteFunc(r.kept, (*member).removed), slices.DeleteFunc(r.leaving, (*member).removed)
 }
 
 // busyBeyondSurge returns how many busy units that a rollout or drain waits for count against the size of a set with Spare. That size
 // includes them, so their places would otherwise be kept for idle units, and the set could not shrink until they are gone.
-func (p *plan) busyBeyondSurge(limits rollout.Limits) int32 {
-	if p.set.Spec.Spare == nil {
+func (r *replicas) busyBeyondSurge() int32 {
+	if r.set.Spec.Spare == nil {
 		return 0
 	}
-	awaited := count(p.members, func(m *member) bool { return m.active() && m.busy && (m.departure != stays || p.outdated(m)) })
-	return max(0, awaited-limits.Surge)
-}
-
-// provenInUse reports whether a set with Spare has given work to its current template. Under steady claims, it never has all its units.
-func (p *plan) provenInUse() bool {
-	return p.set.Spec.Spare != nil && slices.ContainsFunc(p.scope, func(m *member) bool { return m.busy && p.updated(m) && p.available(m) })
+	return max(0, count(r.leaving, func(m *member) bool { return m.busy })-r.limits.Surge)
 }
 
 // refillsWithCurrent reports whether a set with Spare replaces the units that are taken from the template that it rolls out. Steady
 // claims would otherwise keep it creating old units until its deadline.
-func (p *plan) refillsWithCurrent() bool {
-	return p.set.Spec.Spare != nil && !p.halted && p.hasPassed() && !slices.ContainsFunc(p.members, p.raisesDoubt)
-}
-
-// describeSpare returns what keeps a set from the number of idle units that it is to have, or "".
-func (p *plan) describeSpare() string {
-	spare := p.set.Spec.Spare
-	if spare == nil {
-		return ""
-	}
-	unlimited := *spare
-	unlimited.Max++
-	switch taken := count(p.members, (*member).taken); {
-	case sizeFor(&unlimited, taken) > spare.Max:
-		return fmt.Sprintf("; spare.max is %d, which leaves %d spare units", spare.Max, max(0, spare.Max-taken))
-	case p.status.SurplusSince != nil:
-		return "; it has more idle units than it needs, and removes them after spare.scaleDownSeconds"
-	}
-	return ""
+func (r *replicas) refillsWithCurrent() bool {
+	return r.set.Spec.Spare != nil && !r.halted && r.hasPassed() && !slices.ContainsFunc(r.members, r.raisesDoubt)
 }
 
 // validateSpare checks SetSpec.Spare. old may be nil.

@@ -38,11 +38,11 @@ func (r *reconciler) observeDomains(snap *snapshot, goal *set) {
 //
 // For each rule, it numbers the members of each domain, beginning with the one that stays longest, and sorts the highest numbers first.
 // The first rule is applied last, so that the others break its ties.
-func (p *plan) spreadRemovals() {
-	for _, domainOf := range slices.Backward(p.domains) {
+func (a *assessment) spreadRemovals() {
+	for _, domainOf := range slices.Backward(a.domains) {
 		counts, numbers := map[string]int{}, map[*member]int{}
 		number := func(match func(*member) bool) {
-			for _, m := range slices.Backward(p.members) {
+			for _, m := range slices.Backward(a.members) {
 				uncounted := numbers[m] == 0 && m.active() && m.status.Agent != ""
 				if uncounted && match(m) {
 					domain := domainOf[m.status.Agent]
@@ -52,8 +52,8 @@ func (p *plan) spreadRemovals() {
 			}
 		}
 		number(func(m *member) bool { return m.busy })
-		number(func(m *member) bool { return p.updated(m) && p.available(m) && m.departure == stays })
+		number(func(m *member) bool { return a.updated(m) && m.available() && m.departure == stays })
 		number(func(*member) bool { return true })
-		slices.SortStableFunc(p.members, func(a, b *member) int { return cmp.Or(p.byLoss(a, b), cmp.Compare(numbers[b], numbers[a])) })
+		slices.SortStableFunc(a.members, func(x, y *member) int { return cmp.Or(byLoss(x, y), cmp.Compare(numbers[y], numbers[x])) })
 	}
 }

@@ -57,7 +57,7 @@ var successorTraits = map[string]func(*member){
 	"retries":  func(m *member) { m.status.Keelson = &agent.ExtendedStatus{RetryAt: secondsAgo(-300)} },
 
 	"asleep": func(m *member) {
-		m.suspended, m.status = true, &agent.UnitStatus{Phase: agent.Waiting, Keelson: &agent.ExtendedStatus{Asleep: true, Sleeps: 1}}
+		m.status = &agent.UnitStatus{Phase: agent.Waiting, Keelson: &agent.ExtendedStatus{Asleep: true, Sleeps: 1}}
 	},
 	"waking": func(m *member) {
 		m.status.Phase, m.status.Ready, m.status.StartedAt, m.status.QueuedAt = agent.Bound, false, nil, secondsAgo(2)
@@ -109,13 +109,21 @@ func (c *successorCase) snapshot(perAgent bool) *snapshot {
 	return s
 }
 
+// classifyAndDecide plans a snapshot whose members were not built by memberOf.
+func classifyAndDecide(s *snapshot) *plan {
+	for _, m := range s.members {
+		m.class = classOf(m)
+	}
+	return decide(s)
+}
+
 func (c *successorCase) check(t *testing.T, perAgent bool) {
-	p := decide(c.snapshot(perAgent))
+	p := classifyAndDecide(c.snapshot(perAgent))
 	var created, removed []string
-	for _, creation := range p.create {
+	for _, creation := range p.creations {
 		created = append(created, strings.TrimSuffix(creation.revision.Hash+"+"+string(creation.replaces.UID), "+"))
 	}
-	for _, m := range p.remove {
+	for _, m := range p.removals {
 		removed = append(removed, m.unit.GetName())
 	}
 	require.ElementsMatch(t, strings.Fields(c.create), created, "created")
@@ -219,7 +227,7 @@ func TestPlanPerAgentWithAnUnreadyUnit(t *testing.T) {
 func TestSuccessorsAreCountedOnlyAsReplicas(t *testing.T) {
 	for _, perAgent := range []bool{false, true} {
 		c := successorCase{units: map[string]string{"a+": "prepared"}}
-		s := decide(c.snapshot(perAgent)).status
+		s := classifyAndDecide(c.snapshot(perAgent)).status
 		require.Equal(t, []int32{2, 3, 0, 2}, []int32{s.DesiredReplicas, s.Replicas, s.UpdatedReplicas, s.AvailableReplicas})
 	}
 }

@@ -43,7 +43,7 @@ func setOf(unit kind.Instance) controller.Key {
 // interest determines which agents concern a set with PerAgent.
 type interest struct {
 	needs    agent.Needs // of its template
-	anyAgent bool        // see plan.unmatched
+	anyAgent bool        // see assessment.unmatched
 }
 
 // setChanged reports whether a change of a set needs a plan at once, and schedules one otherwise.

@@ -7,33 +7,24 @@ import (
 )
 
 // isWholeGang reports whether the removal of one unit fails the others. Ended units count until another template is stable.
-func (p *plan) isWholeGang() bool {
-	return slices.ContainsFunc(p.members, func(m *member) bool { return m.wholeGang && (!m.status.Ended() || m.hash == p.stable.Hash) })
+func (r *replicas) isWholeGang() bool {
+	return slices.ContainsFunc(r.members, func(m *member) bool { return m.wholeGang && (!m.status.Ended() || m.hash == r.stable.Hash) })
 }
 
-// planWholeGang is planReplicas with the strategy Recreate of Deployments. A rollout in steps would never end: each removal fails the
-// updated units too, and the set refills with the stable template.
-func (p *plan) planWholeGang() {
-	p.planWithoutSurge()
-	p.dissolveRemnant()
-	if slices.ContainsFunc(p.members, func(m *member) bool { return m.terminating() || (m.removed && m.active()) }) {
-		p.create = nil // the end of that unit would fail them
-	}
-}
-
-// dissolveRemnant stops what is left of a gang that has lost a member without failing, as by a success. The replacement of that member
-// would otherwise start alone.
-func (p *plan) dissolveRemnant() {
-	active := filter(p.members, (*member).active)
-	remnant := filter(active, func(m *member) bool { return m.wholeGang && m.inService() && !m.removed && len(active) < m.gangSize })
-	if len(p.create) == 0 || len(remnant) == 0 {
-		return
-	}
-	p.create = nil
-	if !slices.ContainsFunc(remnant, func(m *member) bool { return m.busy }) {
+// keepGangWhole completes the plan of a whole gang, which is replaced all at once. A rollout in steps would never end: each removal fails
+// the updated units too, and the set refills with the stable template.
+func (r *replicas) keepGangWhole() {
+	// A gang can lose a member without failing, as by a success. The replacement of that member would start alone, so the others go first.
+	active := filter(r.members, (*member).active)
+	remnant := filter(active, func(m *member) bool { return m.wholeGang && m.inService() && !m.removed() && len(active) < m.gangSize })
+	if len(r.creations) > 0 && !slices.ContainsFunc(remnant, func(m *member) bool { return m.busy }) {
 		for _, m := range remnant {
-			p.discard(m)
+			r.remove(m, forStray)
 		}
+	}
+
+	if len(remnant) > 0 || slices.ContainsFunc(r.members, (*member).stops) { // the end of such a unit would fail the new ones
+		r.creations = nil
 	}
 }
 
