@@ -250,7 +250,8 @@ type Progress struct {
 	// AvailableReplicas is the highest number of updated units that have been available or suspended at once.
 	AvailableReplicas int32 `json:"availableReplicas"`
 
-	// UnavailableReplicas is the lowest number of members of an ordered set that have been unavailable at once.
+	// UnavailableReplicas is the lowest number of members of an ordered set that have been unavailable at once. For replicas that sleep,
+	// it is how many of them the agents have no capacity for.
 	UnavailableReplicas int32 `json:"unavailableReplicas,omitempty"`
 
 	// FailedAgent names an agent in SetStatus.Casualties while those take up all of MaxUnavailable. The rollout waits meanwhile, and

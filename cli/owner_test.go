@@ -62,6 +62,11 @@ func TestCommandsFollowAnOwner(t *testing.T) {
 		enter(fmt.Sprintf(aBarn, cpus), "apply -f -").succeeds(t)
 		enter("", wait+" --for=condition=Ready").succeeds(t)
 	}
+	enter("", "rollout undo herd/a").fails(t, 1, "herd/a was not rolled back: its owner Barn a has restored the template")
+
+	// An owner that has stalled no longer writes its set.
+	enter(fmt.Sprintf(aBarn, 0), "apply -f -").succeeds(t)
+	enter("", wait+" --for=condition=Stalled").succeeds(t)
 	undo := enter("", "rollout undo herd/a")
 	undo.succeeds(t)
 	require.Contains(t, undo.stderr.String(), "its owner Barn a may restore the template")

@@ -14,6 +14,8 @@ import (
 const maxObstacles = 8
 
 type privateScheduler = private.Fields[struct {
+	Hold func(kind.Instance) string // Scheduler.findHold
+
 	Obstacle func(kind.Instance) *Verdict // Scheduler.findObstacle
 }]
 

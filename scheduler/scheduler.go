@@ -131,6 +131,7 @@ func New(c client.Client, plugins []Plugin, cfg Config) (*Scheduler, error) {
 		recorder: controller.NewRecorder(c, cfg.Name, ""),
 		permits:  permits{waiting: make(map[unitKey]*waiting)},
 	}
+	private.Of(s).Hold = s.findHold
 	private.Of(s).Obstacle = s.findObstacle
 	s.failed, s.fail = context.WithCancelCause(context.Background())
 	s.reservations.units = make(map[unitKey]*Unit)

@@ -4,6 +4,8 @@ import (
 	"fmt"
 	"math"
 	"slices"
+
+	"github.com/keelson-dev/keelson/apiserver/kind"
 )
 
 // Ranker is implemented by a plugin that orders the waiting units of different namespaces. Among units of one priority, those of the
@@ -71,6 +73,18 @@ func (s *Scheduler) hold(u *Unit) (d Decision, held bool) {
 		return Decision{}, false
 	}
 	return s.holdAt(u, s.usageFor(u, nil))
+}
+
+// findHold returns why a Holder objects to a unit now, or "".
+func (s *Scheduler) findHold(obj kind.Instance) string {
+	u, v := s.unit(obj)
+	if v != nil || !s.mine(u) {
+		return ""
+	}
+	if d, _ := s.hold(u); d.held != nil {
+		return u.key.kind.words.Replace(d.held.Reason)
+	}
+	return ""
 }
 
 // usageFor returns the argument of Holder.Hold, without the nominations of the units that are decided together with u.

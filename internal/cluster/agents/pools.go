@@ -100,9 +100,10 @@ type pool struct {
 	failures avoidance.Tracker
 	devices  deviceGrants
 	states   states
-	cordoned syncmap.Map               // the names of the agents that the scheduler has last read as cordoned
-	dialogs  atomic.Int64              // the number that are open on this member
-	running  atomic.Pointer[lifecycle] // nil unless this member runs the controllers
+	cordoned syncmap.Map                         // the names of the agents that the scheduler has last read as cordoned
+	dialogs  atomic.Int64                        // the number that are open on this member
+	placing  atomic.Pointer[scheduler.Scheduler] // the latest one
+	running  atomic.Pointer[lifecycle]           // nil unless this member runs the controllers
 }
 
 // New checks the configuration. It also returns the application's kinds, with a field selector and subresources added to those of units.

@@ -14,6 +14,7 @@ import (
 	"github.com/keelson-dev/keelson/controller"
 	"github.com/keelson-dev/keelson/internal/agentapi"
 	"github.com/keelson-dev/keelson/internal/cluster/agents/fleet"
+	"github.com/keelson-dev/keelson/internal/private"
 	"github.com/keelson-dev/keelson/internal/unit/matching"
 	"github.com/keelson-dev/keelson/scheduler"
 	"github.com/keelson-dev/keelson/scheduler/plugins"
@@ -42,9 +43,18 @@ func (p *Pools) NewSchedulers(c client.Client, log *zap.Logger, traces trace.Tra
 			return nil, err
 		}
 		pool.records.SetMoveTargets(&moveTargets{pool: pool, scheduler: s, places: places})
+		pool.placing.Store(s)
 		all[pool.resource] = s
 	}
 	return all, nil
+}
+
+// hold implements unitset.Pool.Hold.
+func (p *pool) hold(unit kind.Instance) string {
+	if s := p.placing.Load(); s != nil {
+		return private.Of(s).Hold(unit)
+	}
+	return ""
 }
 
 // AddSchedulers registers the schedulers of NewSchedulers. Each starts once the informers of its pool's controllers have synced, because

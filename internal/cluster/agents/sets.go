@@ -70,7 +70,7 @@ func (d *declared) addSetController(m *controller.Manager, e *expiry) error {
 	if d.view.Sets == nil {
 		return nil
 	}
-	pool := unitset.Pool{CheckMembers: d.pools.checkMembers, Evidence: &d.pools.Evidence}
+	pool := unitset.Pool{CheckMembers: d.pools.checkMembers, Evidence: &d.pools.Evidence, Hold: d.hold}
 	pool.StoresProofs = func() bool { return d.pools.checkLevel(agentapi.ServingLevel) == nil }
 	pool.Connections = d.countConnections
 	prober := liveness.NewProber(d.sessions)

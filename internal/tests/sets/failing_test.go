@@ -3,6 +3,7 @@ package sets_test
 import (
 	"context"
 	"errors"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -12,6 +13,7 @@ import (
 	"github.com/keelson-dev/keelson/agent"
 	"github.com/keelson-dev/keelson/apiserver/client"
 	"github.com/keelson-dev/keelson/internal/agentapi"
+	"github.com/keelson-dev/keelson/internal/rungroup"
 	"github.com/keelson-dev/keelson/internal/tests/testenv"
 	"github.com/keelson-dev/keelson/internal/unit/unitstate"
 )
@@ -75,4 +77,34 @@ func TestBackoffOfARetryIsNoLackOfRoom(t *testing.T) {
 		require.NoError(t, err)
 		require.Contains(t, meta.FindStatusCondition(s.Status.Conditions, "Progressing").Message, "failed on a: broken")
 	})
+}
+
+func TestASetNamesAUnitThatCrashesWhileItLoads(t *testing.T) {
+	for name, policy := range map[string]agent.Policy{"restarted": {Restart: agent.Always}, "replaced": {}} {
+		t.Run(name, func(t *testing.T) {
+			inFarm(t, func(t *testing.T, f *farm) {
+				var broken atomic.Bool
+				f.addHostThatRuns("a", 1, func(ctx context.Context, task *agent.Task[*server]) error {
+					if !broken.Load() {
+						return runServer(ctx, task)
+					}
+					rungroup.Sleep(ctx, 20*time.Second)
+					return errors.New("the weights are corrupt")
+				})
+				f.createWithNeeds(setSpec{}, agent.Needs{Policy: policy})
+				broken.Store(true)
+				require.NoError(t, client.For(f.Client(), servers).Delete(t.Context(), "default", f.servers()[0].Name))
+
+				f.Advance(25 * time.Second)
+				for range 90 {
+					f.Advance(time.Second)
+					require.Contains(t, message(f.set(), "Ready"), "the weights are corrupt")
+				}
+
+				broken.Store(false)
+				f.Advance(5 * time.Minute)
+				require.NotContains(t, message(f.set(), "Ready"), "failed")
+			})
+		})
+	}
 }

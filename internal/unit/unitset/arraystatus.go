@@ -80,16 +80,13 @@ func (a *array) setConditions(reason string) {
 
 // describe returns the array's progress, and what holds it up.
 func (a *array) describe(reason string) string {
-	text := fmt.Sprintf("%d of %d indexes have succeeded", a.next.succeeded.Len(), a.completions)
-	note := func(n int, what string) {
-		if n > 0 {
-			text += fmt.Sprintf(", %d %s", n, what)
-		}
-	}
 	waiting := filter(a.pending, func(m *member) bool { return m.active() && m.status.Agent == "" })
-	note(a.next.failed.Len(), "failed")
-	note(int(count(a.pending, func(m *member) bool { return m.status.Agent != "" && !m.status.Ended() })), "on agents")
-	note(len(waiting), "waiting")
+	text := fmt.Sprintf("%d of %d indexes have succeeded", a.next.succeeded.Len(), a.completions) + describeGroups([]group{
+		{n: int32(a.next.failed.Len()), state: "failed"},
+		{n: count(a.pending, func(m *member) bool { return unitstatus.Holds(m.status) }), state: "on agents"},
+		{n: int32(len(waiting)), state: "waiting"},
+	})
+
 	explained := slices.IndexFunc(waiting, func(m *member) bool { return m.status.Message != "" })
 	deleted := slices.IndexFunc(a.pending, func(m *member) bool { return m.deleted && !isHeld(m.unit) })
 	switch limit := int(a.set.Spec.MaxFailedIndexes); {

@@ -95,23 +95,20 @@ func (r *reconciler) releaseOrphans(ctx context.Context, key controller.Key) err
 
 // editUnits skips the units that have changed since they were read. Their events cause another plan.
 func (r *reconciler) editUnits(ctx context.Context, edits []edit) error {
-	var errs []error
-	for batch := range slices.Chunk(edits, 64) {
-		errs = append(errs, controller.SideBySide(len(batch), func(i int) error {
-			units, e := client.For(r.client, kind.Untyped(r.cfg.Units)), batch[i]
-			_, err := units.Update(ctx, e.applyTo(r.cfg.Units.Copy(e.unit)))
-			if e.restart && apierrors.IsForbidden(err) {
-				declined := r.cfg.Units.Copy(e.unit)
-				annotate(declined, agentapi.ProposedRestartAnnotation, err.Error())
-				_, err = units.Update(ctx, declined)
-			}
-			if err == nil || apierrors.IsConflict(err) || apierrors.IsNotFound(err) {
-				return nil
-			}
-			return fmt.Errorf("update %s: %w", r.cfg.Units.Name, err)
-		}))
-	}
-	return cmp.Or(errs...)
+	units := client.For(r.client, kind.Untyped(r.cfg.Units))
+	return inBatches(edits, func(e edit) error {
+		_, err := units.Update(ctx, e.applyTo(r.cfg.Units.Copy(e.unit)))
+		if e.restart && apierrors.IsForbidden(err) { // the proposal gets the error, for the command that waits for it
+			declined := r.cfg.Units.Copy(e.unit)
+			annotate(declined, agentapi.ProposedRestartAnnotation, err.Error())
+			_, err = units.Update(ctx, declined)
+		}
+
+		if err == nil || apierrors.IsConflict(err) || apierrors.IsNotFound(err) {
+			return nil
+		}
+		return fmt.Errorf("update %s: %w", r.cfg.Units.Name, err)
+	})
 }
 
 func (e edit) applyTo(unit kind.Instance) kind.Instance {

@@ -37,6 +37,7 @@ func assess(s *snapshot) *assessment {
 	a := newAssessment(s)
 	judgment{a}.judgeTemplate()
 	a.classifyWaking() // after the judgment, since a casualty is not waking
+	a.classifyCrowdedOut()
 
 	slices.SortFunc(s.members, s.removalOrder)
 	a.spreadRemovals()

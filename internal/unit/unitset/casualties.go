@@ -60,7 +60,9 @@ func (j judgment) findCasualties() {
 
 	// A record whose unit no longer shows it stays while the agent is away, unless an operator has deleted either, or pauses the set.
 	for _, c := range j.storedCasualties() {
-		found := slices.ContainsFunc(all, func(now agent.Casualty) bool { return now.Agent == c.Agent && cmp.Or(c.Unit, now.Unit) == now.Unit })
+		found := slices.ContainsFunc(all, func(now agent.Casualty) bool {
+			return now.Agent == c.Agent && cmp.Or(c.Unit, now.Unit) == now.Unit
+		})
 		exists := slices.ContainsFunc(j.members, func(m *member) bool { return m.name() == c.Unit && !m.deleted })
 		switch health := j.health[c.Agent]; {
 		case found, health == healthy:

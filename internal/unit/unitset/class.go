@@ -2,6 +2,7 @@ package unitset
 
 import (
 	"cmp"
+	"slices"
 	"time"
 
 	"github.com/keelson-dev/keelson/internal/unit/unitstate"
@@ -19,6 +20,7 @@ const (
 	stranded
 	waking
 	stoppingToSleep
+	crowdedOut
 	suspended
 	ended
 	terminating
@@ -27,25 +29,26 @@ const (
 
 // classes says what each class counts toward.
 var classes = [...]struct {
-	size, ready, budget, works bool
+	active, ready, budget, works bool
 
 	dormant bool // the unit is unavailable on purpose
 	worth   int  // how much it is missed; a set removes the lowest first
 }{
-	available:       {size: true, ready: true, budget: true, works: true, worth: 4},
-	proving:         {size: true, ready: true, worth: 1},
-	asleep:          {size: true, budget: true, works: true, dormant: true, worth: 2},
-	stranded:        {size: true, works: true, dormant: true},
-	waking:          {size: true, worth: 3},
-	stoppingToSleep: {size: true},
-	suspended:       {size: true, dormant: true},
-	unready:         {size: true},
+	available:       {active: true, ready: true, budget: true, works: true, worth: 4},
+	proving:         {active: true, ready: true, worth: 1},
+	asleep:          {active: true, budget: true, works: true, dormant: true, worth: 2},
+	stranded:        {active: true, works: true, dormant: true},
+	waking:          {active: true, worth: 3},
+	stoppingToSleep: {active: true},
+	crowdedOut:      {active: true, dormant: true},
+	suspended:       {active: true, dormant: true},
+	unready:         {active: true},
 	ended:           {},
 	terminating:     {},
 	gone:            {},
 }
 
-func (m *member) active() bool { return classes[m.class].size }
+func (m *member) active() bool { return classes[m.class].active }
 
 func (m *member) ready() bool { return classes[m.class].ready }
 
@@ -73,11 +76,9 @@ func inClass(c class) func(*member) bool {
 }
 
 // classOf returns a class as far as the unit's object shows it. The rest depends on the set: classifyReady finds the available units
-// among those that are proving, and classifyWaking the waking ones.
+// among those that are proving, and classifyWaking and classifyCrowdedOut look at the others.
 func classOf(m *member) class {
-	state := unitstatus.Of(m.status)
-	sleeps := unitstatus.Sleeps(m.status)
-	switch {
+	switch sleeps := unitstatus.Sleeps(m.status); {
 	case m.deleted && unitstatus.Holds(m.status):
 		return terminating
 	case m.deleted:
@@ -92,7 +93,7 @@ func classOf(m *member) class {
 		return asleep
 	case m.suspends:
 		return suspended
-	case state == unitstate.StoppingToSleep && !m.offline():
+	case m.is(unitstate.StoppingToSleep) && !m.offline():
 		return stoppingToSleep
 	}
 	return unready
@@ -132,6 +133,26 @@ func (a *assessment) classifyWaking() {
 		justWoken := m.ready() && unitstatus.ReadyAfterSleep(m.status) && a.within(m.status.AvailableAt, connectTime)
 		m.returning = m.class == waking || m.class == stoppingToSleep || justWoken
 	}
+}
+
+// classifyCrowdedOut finds the replicas that count as sleeping because the machines are full. For a set whose replicas sleep, the size is
+// only a ceiling. But a unit that has lost its agent is missing, and so is a successor while the unit that it is to replace still serves.
+func (a *assessment) classifyCrowdedOut() {
+	if !a.createsAsleep || !slices.ContainsFunc(a.members, (*member).available) || slices.ContainsFunc(a.members, a.needsSuccessor) {
+		return
+	}
+	for _, m := range filter(a.members, inClass(unready)) {
+		stop := m.status.LastStop()
+		optional := (stop == nil || stop.Reason == unitstate.ReasonAsleep) && !m.keptAwake() && !m.offline()
+		if optional && a.fitsNowhere(m) {
+			m.class = crowdedOut
+		}
+	}
+}
+
+// needsSuccessor reports whether a unit is outgoing, and is awake for new work.
+func (a *assessment) needsSuccessor(m *member) bool {
+	return a.outgoing(m) && !m.busy && (m.ready() || m.returning)
 }
 
 // rests reports whether a unit keeps its place although it is unavailable. Units of an untried template do not, or one that suspends all

@@ -52,6 +52,9 @@ type Pool struct {
 	Probe  func(ctx context.Context, units map[string]kind.Instance, changed func(agent string))
 	Silent func(agent string) bool
 
+	// Hold returns why the scheduler holds a waiting unit back whatever the agents offer, as for a quota, or "". It may be nil.
+	Hold func(unit kind.Instance) string
+
 	// CheckMembers returns an error unless every member of the control plane holds back a successor until its predecessor has stopped.
 	CheckMembers func() error
 
@@ -285,18 +288,22 @@ func (r *reconciler) evictUnits(ctx context.Context, p *plan) error {
 
 // writeUnits skips the units that have changed since they were read, and requeues their set.
 func (r *reconciler) writeUnits(members []*member, write func(*member) error) error {
-	var errs []error
-	for batch := range slices.Chunk(members, 64) {
-		errs = append(errs, controller.SideBySide(len(batch), func(i int) error {
-			err := write(batch[i])
-			if apierrors.IsConflict(err) {
-				r.queue.Enqueue(setOf(batch[i].unit))
-				return nil
-			}
-			return client.IgnoreNotFound(err)
-		}))
+	return inBatches(members, func(m *member) error {
+		err := write(m)
+		if apierrors.IsConflict(err) {
+			r.queue.Enqueue(setOf(m.unit))
+			return nil
+		}
+		return client.IgnoreNotFound(err)
+	})
+}
+
+// inBatches calls write for each item, several at a time, and returns one of the errors.
+func inBatches[T any](items []T, write func(T) error) (err error) {
+	for batch := range slices.Chunk(items, 64) {
+		err = cmp.Or(err, controller.SideBySide(len(batch), func(i int) error { return write(batch[i]) }))
 	}
-	return cmp.Or(errs...)
+	return err
 }
 
 func (r *reconciler) writeStatus(ctx context.Context, obj kind.Instance, p *plan) error {

@@ -1,6 +1,7 @@
 // Package unitset is the control plane's side of agent.Set: the validation of a set kind, its controller and its disruption budget.
 //
 // A set owns its units directly. A label names each unit's template, and the set's status holds the templates, each as a revision.
+// agent.SetSpec defines the fields, with their defaults and their rounding. "The budget" below is always minAvailable.
 //
 // # How a set is planned
 //
@@ -12,125 +13,147 @@
 //  3. A policy chooses the actions for one shape of set: replicas.go, peragent.go or ordered.go. It returns its outcome.
 //  4. The report turns that into conditions (report.go), and says what the set waits for (waits.go).
 //
-// An array has no rollouts, and is planned by array.go alone.
+// An array, which is a set with completions, has no rollouts, and is planned by array.go alone.
+//
+// For example, three replicas with maxSurge 1 get a new template. The first plan creates one unit, and the verdict is awaitsProof. That
+// unit is unready, then proving for ten seconds, then available. The next plan removes an old unit forRollout, which is terminating and
+// keeps the surge. Once it is gone, a plan creates the second unit, and so on. TestSituations has further examples.
 //
 // # Templates
 //
 // The current template is the one in the spec. A unit that has it is updated, and any other is old. The stable template is the last one
-// whose rollout has succeeded. A template is trusted if it is the set's first, the stable one, or, outside an ordered set, one that has
-// served before. A rollout is untried until one of its units is available or asleep.
+// whose rollout has succeeded. A template is trusted if it is the set's first or the stable one, or, outside an ordered set, if it had an
+// available unit when it was replaced. A rollout is untried while none of its units works.
 //
-// A rollout is halted while the set is paused, after its deadline, while it yields to a drain, and while its casualties use up
-// maxUnavailable. A halted set replaces no old unit for the rollout, and keeps its size with the stable template. It still scales, and
-// still drains. The deadline passes when no further updated unit has become available for progressDeadlineSeconds. It halts the rollout
-// until the set is paused and resumed, is told to continue, or gets another template. It does not roll back.
+// A template that is not trusted needs a proof: a unit stays ready for minReadySeconds, or else for ten seconds, and its agent confirms
+// that the machine has come to no harm. That applies to the units that are created until one has passed or after one has failed, and to
+// all if the set is ordered or has minReadySeconds.
 //
-// A rollout succeeds, and its template becomes stable, when its units are available or resting, and only old units that are busy or on lost
+// A rollout is halted while the set is paused, after its deadline, while it yields to a drain, and under the verdict awaitsAgents. A halted
+// set removes no old unit for the rollout, and creates whatever unit it lacks with the stable template. It still scales, and still drains.
+// The deadline passes when no further updated unit has become available for progressDeadlineSeconds. That rolls nothing back, and lasts
+// until the set is paused and resumed, is told to continue, or gets another template.
+//
+// A rollout succeeds, and its template becomes stable, when its units cover their places, and only old units that are busy or on lost
 // agents are left. The loss of units or agents starts no rollout, and leaves the condition Updated true.
+//
+// # Agents
+//
+// An agent is silent if it does not respond to the set's probe, and lost once its lease has expired. It has failed if it is lost, has shut
+// down during a proof, or reports that it is unhealthy. It is drained if it is evacuated or leaves. A set does not replace the unit of a
+// lost agent: the unit's own policy moves it, ends it or lets it wait.
 //
 // # Classes of units
 //
-// A unit has exactly one class. The columns say what it counts toward: the size of its set, readyReplicas, availableReplicas, minAvailable,
-// and the evidence that its template works.
+// A unit has the first class that applies. The columns say what it counts toward: the units that the set has, readyReplicas,
+// availableReplicas, the budget, and the evidence that its template works.
 //
-//	class            size ready available budget works  the unit
-//	available         x     x       x       x      x    is ready, and has passed its proof
-//	proving           x     x                           is ready, but in minReadySeconds or its proof, or its agent is silent
-//	asleep            x                     x      x    sleeps, and would wake for a request
-//	stranded          x                            x    sleeps, and cannot wake because its agent or its data is offline
-//	waking            x                                 was woken, and has yet to become ready, to fail, or to find no agent
-//	stoppingToSleep   x                                 is being stopped because it is idle
-//	suspended         x                                 is not ready because it has Needs.Suspended
-//	unready           x                                 is anything else: queued, starting, failing, restarting, or on a lost agent
-//	ended                                               has ended; it is replaced after a back-off
-//	terminating                                         is deleted and may still run, so it takes up maxSurge
-//	gone                                                is deleted, and holds nothing
+//	class            active ready available budget works  the unit
+//	terminating                                           is deleted and may still run, so it takes up maxSurge
+//	gone                                                  is deleted, and holds nothing
+//	ended                                                 has ended, and is replaced after a back-off
+//	available          x      x       x       x      x    is ready, and has passed minReadySeconds and any proof
+//	proving            x      x                           is ready, but has yet to pass those, or its agent is silent
+//	stranded           x                             x    sleeps, and cannot wake because it is offline
+//	asleep             x                      x      x    sleeps, and would wake for a request
+//	suspended          x                                  has Needs.Suspended
+//	waking             x                                  was woken just now, and has yet to fail or to find no agent
+//	stoppingToSleep    x                                  is being stopped because it has no connections
+//	crowdedOut         x                                  is a replica that may sleep, and finds no agent while others are available
+//	unready            x                                  is anything else: queued, starting, failing, restarting, or on a lost agent
 //
-// The units that count toward the size are active. Apart from its class, a unit can be:
+// Whatever its class, a unit can also be:
 //
 //   - busy, if it is claimed or has Needs.Busy. An available unit that is not busy is idle.
 //   - offline, if it waits for a lost agent or for its data. One on a lost agent keeps its place, and the rollout proceeds as if the set
 //     were that much smaller.
-//   - resting, if it is unavailable on purpose, because it sleeps, is suspended or is claimed. It then covers its place as an available unit
-//     does, and takes up no maxUnavailable. Updated units rest only once their template is no longer untried, and old ones only if they are
-//     busy or the rollout is halted.
+//   - a casualty, if it is updated, and its agent has failed since it got the template. Unlike other offline units, it takes up
+//     maxUnavailable, until that agent returns, or an operator deletes the agent or the unit. If the agent is only silent, it is a suspect.
+//   - resting, if it is not available for a good reason: it sleeps, is suspended, is crowded out, or is claimed. An updated unit rests only
+//     if its rollout is not untried, and an old one only if it is busy or the rollout is halted. A unit that rests or is available covers
+//     its place, which then takes up no maxUnavailable.
 //   - returning, if it is waking, is stopping to sleep, has only just become ready after a sleep, or restarts on request during a drain.
-//   - retained, if it is old and the verdict keeps it: see below.
-//   - a casualty, if it is updated, and its agent has failed since it got the template. It takes up maxUnavailable until that agent
-//     returns, or an operator deletes the agent or the unit. A unit whose agent is only silent is a suspect, and takes that up meanwhile.
-//
-// The proof of a template that is not trusted lasts minReadySeconds, or else ten seconds, and needs the agent's confirmation. It applies
-// to the first units of a rollout, and to all if the set is ordered or has minReadySeconds.
+//   - retained, if the verdict says that it stays.
 //
 // # Verdicts
 //
-// Every plan of a rollout judges its template anew, and takes the first verdict that applies.
+// Every plan of a rollout judges its template anew, and takes the first verdict that applies. Only worse is stored, and so is final.
+// Package evidence compares the requests that gateways report. A set that gets none is never worse, and awaits none.
 //
-//	worse             it fails more requests than the stable one. The set plans as for an undo, even while it is paused, but keeps its
-//	                  spec. Units with lasting data are retained.
-//	awaitsAgents      casualties use up maxUnavailable, or there is one in an ordered set. The rollout is halted.
-//	awaitsSignOfLife  casualties and suspects together do. The old units that work are retained.
-//	awaitsRequests    requests have yet to decide. Once an updated unit can take them, the old units that work are retained.
-//	awaitsProof       the rollout is untried. Only maxSurge and maxUnavailable hold it.
-//	asGood            nothing speaks against the template.
+//	worse             It fails more requests than the stable one. The stable template becomes current, so the others' units are old and
+//	                  are replaced, even while the set is paused. The spec stays, and units with lasting data are retained.
+//	awaitsAgents      There are as many casualties as maxUnavailable, and at least one. The rollout is halted.
+//	awaitsSignOfLife  There are as many casualties and suspects together. The old units that work are retained.
+//	awaitsRequests    Requests have yet to decide. Once an updated unit can take them, the old units that work are retained.
+//	awaitsProof       The rollout is untried. Only maxSurge and maxUnavailable hold it.
+//	asGood            Nothing speaks against the template.
 //
-// "rollout continue" overrules worse, awaitsSignOfLife and awaitsRequests, but not awaitsAgents.
+// "rollout continue" overrules worse, awaitsSignOfLife and awaitsRequests, but not awaitsAgents. A drain that retained units hold up gets
+// its turn when the rollout yields to it, which is once that has made no progress for longer than a proof.
 //
 // # Reasons for a removal
 //
 // A policy proposes a removal, within maxSurge and maxUnavailable. Its reason then decides which units are spared. Sparing the budget means
-// that an available unit stays if minAvailable needs it.
+// that an available unit stays if minAvailable needs it. Except with perAgent, that is at most the replicas that the set wants, so it never
+// keeps a set from shrinking.
 //
-//	reason           spares: busy budget returning retained  the unit
-//	forRollout                x     x        x        x      is old
-//	forRollback               x     x        x        x      has a template that is worse
-//	forDrain                  x     x        x        x      is on an agent that is drained or leaves
-//	forCasualty               x     x        x        x      would take a template that may be harmful to another agent
-//	forCapacity               x     x        x        x      does not serve, and holds what a drain, a wake-up or a successor needs
-//	forMismatch               x     x        x        x      is on an agent that its perAgent set no longer matches
-//	forIndex                  x     x        x               is a member beyond the size of an ordered set
-//	forSurplus                x     x                        is a replica too many
-//	forSuccessor              x                              is old, and its perAgent set has an available unit on the same agent
-//	forSpareMax               x                              exceeds spare.max
-//	forStray                  x                              has no place: it is a second unit on an agent, its agent is deleted, its
-//	                                                         gang is incomplete, or it was to succeed a unit and no longer can
-//	forUnstarted                                             is not placed, and its agent is deleted or its array has been scaled down
-//	forEnd                                                   has ended, and is not kept for its log
+//	reason   spares: busy budget returning retained  the unit
+//	forRollout        x     x        x        x      is old
+//	forRollback       x     x        x        x      has a template that is worse
+//	forDrain          x     x        x        x      is on a drained agent
+//	forCasualty       x     x        x        x      would take a template that may be harmful to another agent
+//	forCapacity       x     x        x        x      does not serve, and holds what a drain, a wake-up or a successor needs
+//	forMismatch       x     x        x        x      is on an agent that its perAgent set no longer matches
+//	forIndex          x     x        x               is a member beyond the size of an ordered set
+//	forSurplus        x     x                        is a replica too many
+//	forSuccessor      x                              is old, and its perAgent set has an available unit on the same agent
+//	forSpareMax       x                              exceeds spare.max
+//	forStray          x                              has no place: its agent is deleted or has a unit of the same age already, its gang is
+//	                                                 incomplete, or it was to be prepared beside a unit and no longer can
+//	forUnstarted                                     is not placed, and its agent is deleted or its array has been scaled down
+//	forEnd                                           has ended, and is not kept for its log
 //
-// No reason spares minAvailable in a set that is scaled below it, since that budget is at most the set's size. Among the candidates, a set
-// removes first those without an agent, then the other unavailable ones, sleeping ones, waking ones and available ones. Needs.DeletionCost,
-// the spread, the connections and the age break ties, in that order.
+// Among the candidates, a set removes first those without an agent, then the other unavailable ones, sleeping ones, waking ones and
+// available ones. Needs.DeletionCost, the spread, the connections and the age break ties, in that order.
 //
 // # Policies
 //
-//   - Replicas create successors first, as far as maxSurge allows, and remove an old or drained unit once its successor is available. They
-//     spend maxUnavailable on available units only if there is no surge, or successors find no agent or are rejected by the API. A drain then
-//     observes maxUnavailable only if that is set. A set with spare, one Exclusive replica and a whole gang are replicas with other limits.
-//     Replicas that sleep replace their awake units first, and create the others asleep (sleepers.go).
-//   - A perAgent set does the same on each matching agent, by default one agent at a time and without a surge. It passes over agents that are
-//     offline, and an agent whose unit has been down for a minute takes up no maxUnavailable.
-//   - An ordered set stops one member at a time, from the highest index, and an available one only while all others work.
+// Replicas create successors first, as far as maxSurge allows, and remove an old or drained unit once its successor is available. Old units
+// that are unavailable anyway go at once, as long as replicas less maxUnavailable are left that are old or cover their places. Available
+// ones go ahead of their successors, within maxUnavailable, only if there is no surge, or successors find no agent or are rejected by the
+// API. A drain then ignores maxUnavailable if the spec omits it. A set with spare, one Exclusive replica and a whole gang are replicas with
+// other limits. Replicas that sleep replace their awake units first, with limits that refer to those, or to as many as fit. Then they
+// replace the sleeping ones with units that are created asleep (sleepers.go).
 //
-// Where a unit has to stop before its successor can start, an agent that prepares units prepares the successor first (successor.go).
+// A perAgent set does the same on each matching agent, by default on one at a time and without a surge. It passes over agents that are
+// offline. An agent whose unit has been down for a minute takes up no maxUnavailable, so its unit is replaced beside the others.
+//
+// An ordered set creates its members from the lowest index, each once the one before is available or has run for a while. It stops one at a
+// time, from the highest index, and one that works only while all others work and none is offline.
+//
+// Where a unit has to stop before its successor can start, an agent whose runner has Prepare prepares the successor first (successor.go).
 //
 // # What a set waits for
 //
-// Its conditions name what applies, in this order. Of the waits 6 to 9, which are about the template, they name only the first. The progress
-// deadline keeps running, except where the list says so.
+// The messages of its conditions count its units, and then name what applies of this list. Of the waits 7 to 10, which are about the
+// template, they name only the first. Units that merely start or stop are no wait, and writes that the API rejects have the condition
+// ReplicaFailure. The deadline keeps running, except where the list says otherwise.
 //
-//  1. A matching agent: no agent could run the template, so no old unit is removed for it.
-//  2. The disruption budget: minAvailable allows no further unit to stop.
-//  3. Another member: an ordered set takes one step at a time. The deadline pauses while it waits for an outage to last.
+//  1. A matching agent: no agent could run the template even if it were empty, so no old unit is removed for it.
+//  2. The disruption budget: old units are left, and minAvailable allows none to stop.
+//  3. Another member: an ordered set takes one step at a time. The deadline pauses while it waits to see whether an outage passes.
 //  4. A unit that fails: it is replaced or restarted after a back-off.
-//  5. A unit that is not ready: it wakes, restarts, or is not placed.
-//  6. A drain: a rollout that makes no progress yields to it. The deadline pauses while the stable template works.
-//  7. Requests: the verdict is awaitsRequests. The deadline pauses if only the lack of traffic is to blame.
-//  8. Failed agents: there are casualties or suspects.
-//  9. The proof: a ready unit has to stay ready, or its agent to confirm that.
-//  10. Offline agents: nothing else is left to do. The deadline pauses.
-//  11. Busy units: nothing else is left to do. The deadline pauses.
-//  12. The size of a pool: it has reached spare.max, or delays scaling down.
-//  13. A preparation: a successor is being prepared.
+//  5. A unit that is not ready: it wakes, restarts on request, or has found no agent for five seconds.
+//  6. Capacity: successors find no agent, and maxUnavailable lets no old unit stop for them.
+//  7. A drain: the rollout has yielded. The reason is WaitingForDrain, and the deadline pauses while the stable template works.
+//  8. Requests: the verdict is awaitsRequests. The deadline pauses if only the lack of traffic is to blame.
+//  9. Failed agents: there are casualties or suspects.
+//  10. The proof: a unit is proving.
+//  11. Offline agents: nothing else is left to do, and no unit has been able to try the template or an ordered set needs the agent. The
+//     reason is WaitingForAgents, and the deadline pauses.
+//  12. Busy units: nothing else is left to do. The reason is WaitingForBusyUnits, even after a success, and the deadline pauses.
+//  13. The size of a pool: it has reached spare.max, or delays scaling down.
+//  14. A preparation: a successor is being prepared.
 //
 // # Concurrency
 //

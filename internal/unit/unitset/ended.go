@@ -188,11 +188,18 @@ func (s *Sets) Retention(unit kind.Instance) time.Duration {
 	return 0
 }
 
+// atLastStop returns a unit with as much of its status at its last stop as describeFailure needs.
+func (m *member) atLastStop() *member {
+	stop := m.status.LastStop()
+	then := &agent.UnitStatus{Agent: stop.Agent, Reason: stop.Reason, Message: stop.Message, ExitCode: stop.ExitCode}
+	return &member{unit: m.unit, status: then}
+}
+
 // describeFailure returns where and why a unit has failed or crashed.
 func (m *member) describeFailure() string {
 	s := m.status
-	if stop := s.LastStop(); stop != nil && m.awaitsRetry() { // it has left its agent
-		s = &agent.UnitStatus{Agent: stop.Agent, Reason: stop.Reason, Message: stop.Message, ExitCode: stop.ExitCode}
+	if s.LastStop() != nil && m.awaitsRetry() { // it has left its agent
+		s = m.atLastStop().status
 	}
 	if m.is(unitstate.Succeeded) {
 		return fmt.Sprintf("%s exited on %s in its first minute, without an error and without having been busy", m.unit.GetName(), s.Agent)

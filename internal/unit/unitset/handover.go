@@ -46,7 +46,9 @@ func (r *replicas) handOver() {
 		if h.hasSurplus() { // its successor needs no preparation, since it already serves
 			remove = r.removeOutgoing
 		}
-		if h.allows(m) && remove(m) {
+		if !h.allows(m) {
+			r.lacksCapacity = h.stuck() && h.unplaced && h.outdated(m)
+		} else if remove(m) {
 			h.covered--
 			h.idle--
 			h.underWay = h.underWay || m.departure == stays // it frees capacity

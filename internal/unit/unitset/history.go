@@ -58,6 +58,7 @@ func recordRevision(set *set) status {
 		if s.StableRevision == s.History[at].Number {
 			s.StableRevision = next.Number
 		}
+		restoreVerdict(set, &s, &s.History[at])
 		s.History = slices.Delete(s.History, at, at+1)
 	}
 

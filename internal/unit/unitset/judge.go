@@ -75,7 +75,8 @@ func (j judgment) judgeTemplate() {
 	j.verdict = judge(facts{
 		ruling: j.ruling, requests: j.requests.Answer, unserved: j.requests.Unserved, unheard: j.unheard(), alone: alone,
 		trusted: j.trusts(j.current.Hash), untried: j.untried,
-		casualties: int32(len(j.status.Casualties)), suspects: count(j.members, (*member).suspect), budget: casualtyBudget(j.maxUnavailable()),
+		casualties: int32(len(j.status.Casualties)), suspects: count(j.members, (*member).suspect),
+		budget: casualtyBudget(j.maxUnavailable()),
 	})
 	j.storeVerdict()
 

@@ -112,15 +112,6 @@ func (h *host) machine(needs *agent.Needs) machine {
 
 func (m machine) usable() bool { return m.online && !m.evacuated }
 
-func countMachines(machines []machine, match func(machine) bool) (n int32) {
-	for _, m := range machines {
-		if match(m) {
-			n++
-		}
-	}
-	return n
-}
-
 // Review returns warnings about a write of a set. old may be nil.
 func (s *Sets) Review(ctx context.Context, c client.Client, obj, old kind.Instance) []string {
 	return slices.Concat(s.reviewMatching(ctx, c, obj, old), s.reviewSurge(obj, old), s.reviewPeers(obj, old), s.reviewData(obj, old))

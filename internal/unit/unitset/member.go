@@ -70,7 +70,8 @@ func (s *Sets) memberOf(unit kind.Instance) member {
 
 		busy:     needs.Busy || err != nil, // the scheduler reports the error
 		suspends: needs.Suspended, canceled: needs.Canceled, pinned: needs.Agent != "", spread: len(needs.Spread) > 0,
-		sleepy: needs.SleepAfter > 0, cost: needs.DeletionCost, ganged: needs.Gang != "", wholeGang: needs.WholeGang, gangSize: needs.GangSize,
+		sleepy: needs.SleepAfter > 0, cost: needs.DeletionCost,
+		ganged: needs.Gang != "", wholeGang: needs.WholeGang, gangSize: needs.GangSize,
 	}
 	m.class = classOf(&m)
 	return m
@@ -104,9 +105,9 @@ func (m *member) stays() bool { return m.active() && !m.removed() }
 // stops reports whether a unit that may be running is deleted, or the plan removes it.
 func (m *member) stops() bool { return m.class == terminating || (m.active() && m.removed()) }
 
-func count(members []*member, match func(*member) bool) (n int32) {
-	for _, m := range members {
-		if match(m) {
+func count[T any](all []T, match func(T) bool) (n int32) {
+	for _, item := range all {
+		if match(item) {
 			n++
 		}
 	}

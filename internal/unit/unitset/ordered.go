@@ -198,7 +198,8 @@ func (o *ordering) fill() {
 	slices.Reverse(o.creations)
 
 	if last := len(o.wanted) - 1; last+1 < int(o.status.DesiredReplicas) {
-		o.waitFor("%s is created when %s is available, or has run for %s", memberName(o.set, last+1), memberName(o.set, last), startPatience)
+		const format = "%s is created when %s is available, or has run for %s"
+		o.waitFor(format, memberName(o.set, last+1), memberName(o.set, last), startPatience)
 	}
 }
 

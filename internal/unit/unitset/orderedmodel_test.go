@@ -37,7 +37,7 @@ type modelUnit struct {
 
 func (u *modelUnit) serves() bool { return u != nil && classes[classOf(&u.member)].ready }
 
-func (u *modelUnit) active() bool { return classes[classOf(&u.member)].size }
+func (u *modelUnit) active() bool { return classes[classOf(&u.member)].active }
 
 // TestOrderedModel checks each plan under random faults and edits, and that the set converges once they end.
 func TestOrderedModel(t *testing.T) {

@@ -33,7 +33,8 @@ type outages struct {
 
 func newOutages(set *set, now time.Time, wake func(time.Duration)) *outages {
 	return &outages{
-		stored: set.Status.UnavailableSince, noted: map[string]metav1.Time{}, short: min(shortOutage, deadlineOf(set)/2), now: now, wake: wake,
+		stored: set.Status.UnavailableSince, noted: map[string]metav1.Time{},
+		short: min(shortOutage, deadlineOf(set)/2), now: now, wake: wake,
 	}
 }
 

@@ -49,9 +49,10 @@ func planPerAgent(a *actions) outcome {
 	}
 	p.target, p.tolerated, p.minimum = int32(len(p.places)), int32(unavailable), int32(max(min(1, desired), desired-unavailable))
 
+	online := p.status.DesiredReplicas - p.status.OfflineReplicas
+	p.closedAgents = online - p.target
 	if !p.halted {
-		online := rollout.Share(maxUnavailable, desired-int(p.status.OfflineReplicas))
-		p.rollOver(surge, min(online, unavailable-int(p.toleratedCasualties())))
+		p.rollOver(surge, min(rollout.Share(maxUnavailable, int(online)), unavailable-int(p.toleratedCasualties())))
 	}
 	return p.outcome
 }

@@ -21,9 +21,11 @@ type outcome struct {
 	minimum   int32     // available units for the condition Available
 
 	// Of replicas and ordered sets.
-	heldBack map[*member]bool // old units that could go, but stay only because others are busy
+	lacksCapacity bool             // no successor can start, and maxUnavailable lets no old unit stop for it
+	heldBack      map[*member]bool // old units that could go, but stay only because others are busy
 
 	// Of a perAgent set.
+	closedAgents  int32            // those that match and are online, but take no new units
 	excusedPlaces int32            // how many of target fail as they did before the rollout
 	excused       map[*member]bool // their updated units
 
@@ -80,7 +82,7 @@ func (a *actions) countUnits() {
 	s.ObservedGeneration, s.OfflineReplicas = a.set.Generation, int32(len(active)-len(online))
 	s.DesiredReplicas, s.SurplusSince = a.desired()
 	if a.set.Spec.PerAgent { // an agent counts once, even if it has two units or none
-		s.OfflineReplicas = countMachines(a.machines, func(host machine) bool { return host.matches && !host.online })
+		s.OfflineReplicas = count(a.machines, func(host machine) bool { return host.matches && !host.online })
 		number = a.countOnAgents
 	}
 
@@ -100,7 +102,7 @@ func (a *assessment) desired() (size int32, surplusSince *metav1.Time) {
 	case spec.Spare != nil:
 		return a.sizeBySpare()
 	case spec.PerAgent:
-		return countMachines(a.machines, func(host machine) bool { return host.matches }), nil
+		return count(a.machines, func(host machine) bool { return host.matches }), nil
 	case spec.Replicas != nil:
 		return *spec.Replicas, nil
 	}

@@ -189,29 +189,42 @@ func (r *report) describeUnits() string {
 	if r.sleeping > 0 {
 		text = r.share(r.available+r.sleeping, "updated and available or asleep") + fmt.Sprintf(" (%d asleep)", r.sleeping)
 	}
-	note := func(n int32, what string) {
-		if n > 0 {
-			text += fmt.Sprintf(", %d %s", n, what)
-		}
-	}
 
+	resting := filter(r.scope, func(m *member) bool { return r.updated(m) && r.rests(m) })
 	failing, prepared := count(r.successors, (*member).crashed), count(r.successors, (*member).prepared)
-	note(r.starting-count(r.failed, (*member).crashed), "not available yet")
-	note(int32(len(r.successors))-failing-prepared, "being prepared")
-	note(prepared, "prepared")
-	note(r.retried, "just started after repeated failures")
-	note(r.claimed, "claimed and not available")
-	note(r.resting-r.claimed-r.sleeping, "suspended")
-	note(int32(len(r.failed))+failing, "failed")
-	note(r.old+r.oldHeld, "old")
-	note(r.oldBusy, "old and busy")
-	note(s.OfflineReplicas, "on offline agents")
-	if r.set.Spec.PerAgent {
-		note(s.DesiredReplicas-s.OfflineReplicas-r.target, "on agents that take no new units")
-	}
+	text += describeGroups([]group{
+		{n: r.starting - count(r.failed, (*member).crashed), state: "not available yet"},
+		{n: int32(len(r.successors)) - failing - prepared, state: "being prepared"},
+		{n: prepared, state: "prepared"},
+		{n: r.retried, state: "just started after repeated failures"},
+		{n: count(resting, func(m *member) bool { return !m.dormant() }), state: "claimed and not available"},
+		{n: count(resting, inClass(suspended)), state: "suspended"},
+		{n: count(resting, inClass(crowdedOut)), state: "beyond the capacity"},
+		{n: int32(len(r.failed)) + failing, state: "failed"},
+		{n: r.old + r.oldHeld, state: "old"},
+		{n: r.oldBusy, state: "old and busy"},
+		{n: s.OfflineReplicas, state: "on offline agents"},
+		{n: r.closedAgents, state: "on agents that take no new units"},
+	})
 
 	if s.Progress != nil && r.scaledToZero() {
 		text += "; the template has to prove itself when the set is scaled up"
+	}
+	return text
+}
+
+// group is a number of units in some state.
+type group struct {
+	n     int32
+	state string
+}
+
+// describeGroups lists the groups that have units, each after a comma.
+func describeGroups(groups []group) (text string) {
+	for _, g := range groups {
+		if g.n > 0 {
+			text += fmt.Sprintf(", %d %s", g.n, g.state)
+		}
 	}
 	return text
 }
@@ -241,9 +254,14 @@ func (r *report) describeWorse() string {
 		text += "; the set has gone back to that, but its spec has not"
 	}
 
-	if owner := metav1.GetControllerOf(r.set); owner != nil { // it would restore the template after an undo
-		return text + fmt.Sprintf(`; correct the template through %s %s, or overrule this with "rollout continue"`, owner.Kind, owner.Name)
+	undo := fmt.Sprintf(`correct the template, restore it with "rollout undo --to-revision %d"`, r.stable.Number)
+	return text + "; " + r.unlessOwned(undo) + ", or overrule this with " + overrule
+}
+
+// unlessOwned returns the advice to undo a rollout, or names the controller that would restore the template after that.
+func (r *report) unlessOwned(undo string) string {
+	if owner := metav1.GetControllerOf(r.set); owner != nil {
+		return fmt.Sprintf("correct the template through %s %s", owner.Kind, owner.Name)
 	}
-	const advice = `; correct the template, restore it with "rollout undo --to-revision %d", or overrule this with "rollout continue"`
-	return text + fmt.Sprintf(advice, r.stable.Number)
+	return undo
 }

@@ -135,11 +135,10 @@ func obstacleOf(s *status) string {
 // recordFailure keeps a unit's failure with its revision, unless that has a later one.
 func (p *plan) recordFailure(m *member) {
 	failed, at := m, m.status.EndedAt
-	switch stop := m.status.LastStop(); {
+	switch {
 	case m.failed():
 	case m.stoppedByFailure(): // it may run again by now
-		status := &agent.UnitStatus{Agent: stop.Agent, Reason: stop.Reason, Message: stop.Message, ExitCode: stop.ExitCode}
-		failed, at = &member{unit: m.unit, status: status}, new(stop.At)
+		failed, at = m.atLastStop(), new(m.status.LastStop().At)
 	case !m.crashed():
 		return
 	}

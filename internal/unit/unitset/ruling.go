@@ -1,6 +1,7 @@
 package unitset
 
 import (
+	"cmp"
 	"fmt"
 	"strconv"
 	"strings"
@@ -16,7 +17,7 @@ import (
 	"github.com/keelson-dev/keelson/internal/unit/evidence"
 )
 
-// ruling is what has been decided about a set's current rollout. Its stored form is the reason of the condition TemplateAccepted and two
+// ruling is what has been decided about a set's current rollout. Its stored form is the reason of the condition TemplateAccepted and some
 // annotations, which members and clients of earlier releases keep, unlike a field. Only this file knows that form.
 type ruling struct{ worse, overruled, optedOut bool }
 
@@ -42,8 +43,8 @@ func rulingOf(set *set, s *status) ruling {
 	return r
 }
 
-// storedVerdict returns the reason and the evidence of the condition TemplateAccepted, or nothing. recordRevision removes the condition when
-// a rollout begins, but a released member may not have. Then only the message shows that it is about another revision.
+// storedVerdict returns the reason and the evidence of the condition TemplateAccepted, or nothing. recordRevision removes the condition
+// when a rollout begins, but a released member may not have. Then only the message shows that it is about another revision.
 func storedVerdict(s *status) (reason, evidence string) {
 	if c := meta.FindStatusCondition(s.Conditions, agentapi.TemplateAccepted); c != nil {
 		if evidence, current := strings.CutPrefix(c.Message, revisionPrefix(s)); current {
@@ -93,6 +94,17 @@ func (j judgment) storeVerdict() {
 	}
 }
 
+// restoreVerdict gives the new revision of s the verdict of an earlier one with the same template, if that was undone for being worse.
+// Otherwise a template that returns gets another chance, since the cause may have been repaired.
+func restoreVerdict(set *set, s *status, earlier *revision) {
+	if earlier.Result == resultWorse && set.Annotations[agentapi.UndoneAnnotation] == strconv.FormatInt(earlier.Number, 10) {
+		controller.SetCondition(&s.Conditions, set, metav1.Condition{
+			Type: agentapi.TemplateAccepted, Status: metav1.ConditionFalse, Reason: agentapi.Worse,
+			Message: revisionPrefix(s) + earlier.Message, LastTransitionTime: *cmp.Or(earlier.StartedAt, &metav1.Time{}),
+		})
+	}
+}
+
 // closeRuling ends the ruling of a rollout that succeeds. The history keeps the evidence against a template that was found to be worse.
 func closeRuling(s *status) {
 	_, text := storedVerdict(s)
@@ -104,7 +116,8 @@ func closeRuling(s *status) {
 
 // goalOf returns a set with the template that its units are to get, which is the stable one if its own is worse.
 func goalOf(stored *set) *set {
-	if !meta.IsStatusConditionFalse(stored.Status.Conditions, agentapi.TemplateAccepted) {
+	undone := stored.Annotations[agentapi.UndoneAnnotation] != ""
+	if !undone && !meta.IsStatusConditionFalse(stored.Status.Conditions, agentapi.TemplateAccepted) {
 		return stored
 	}
 	s := recordRevision(stored)

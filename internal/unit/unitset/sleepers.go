@@ -5,7 +5,10 @@ import (
 	"slices"
 	"time"
 
+	"github.com/keelson-dev/keelson/agent"
 	"github.com/keelson-dev/keelson/internal/agentapi"
+	"github.com/keelson-dev/keelson/internal/unit/unitstate"
+	"github.com/keelson-dev/keelson/internal/unit/unitstatus"
 )
 
 // A set of replicas that sleep starts as few units as it can. It replaces them in two stages:
@@ -26,14 +29,9 @@ const wakesLast = "zz"
 // back-off of a set whose writes keep failing would take up to a minute for each unit.
 const quotaPoll = 500 * time.Millisecond
 
-// observeSleep tells a snapshot whether its set creates the units of goal asleep.
-func (r *reconciler) observeSleep(snap *snapshot, goal *set) {
-	if !hasPlainReplicas(snap.set) {
-		return
-	}
-	needs, _ := r.templateNeeds(goal) // the creation of a unit reports the error
-	// A unit may need its peers to become ready.
-	snap.createsAsleep = needs.SleepAfter > 0 && !needs.Suspended && !needs.Busy && !needs.Peers
+// startsAsleep reports whether replicas with some needs can be created asleep. A unit may need its peers to become ready.
+func startsAsleep(needs *agent.Needs) bool {
+	return needs.SleepAfter > 0 && !needs.Suspended && !needs.Busy && !needs.Peers
 }
 
 // witnesses returns the units that show that further ones of a template may be created asleep.
@@ -69,9 +67,9 @@ func (r *replicas) chooseStage() (s stage) {
 	}
 
 	sleepers := filter(slices.Concat(r.leaving, r.kept), (*member).sleeps)
-	serves := func(m *member) bool { return !m.busy && (m.ready() || m.returning) }
-	if s.awake = slices.ContainsFunc(r.leaving, serves) && int32(len(sleepers)) < r.limits.Desired; s.awake {
-		s.vacant = r.setSleepersAside(sleepers)
+	capacity := r.trackCapacity()
+	if s.awake = slices.ContainsFunc(r.leaving, r.needsSuccessor) && int32(len(sleepers)) < r.limits.Desired; s.awake {
+		s.vacant = r.setSleepersAside(sleepers, capacity)
 	} else if slices.ContainsFunc(r.leaving, (*member).sleeps) {
 		r.limitLossOfSleepers()
 	}
@@ -86,16 +84,43 @@ func (r *replicas) chooseStage() (s stage) {
 
 func (r *replicas) replacesStable() bool { return r.stable.Hash != r.current.Hash && !r.halted }
 
-// setSleepersAside reduces the plan to the units that are awake, and returns stage.vacant.
-func (r *replicas) setSleepersAside(sleepers []*member) (vacant int32) {
+// trackCapacity returns how many of the set's units can run at once, as far as its rollout has found out.
+//
+// It is the number of units that had an agent when another, which is known to fit on one, found none. Progress.UnavailableReplicas stores
+// the rest of the size, because the rollout removes that unit: it would take the capacity that is freed for a successor. From then on the
+// number only rises, also across revisions, or a template that fits nowhere would take one unit after another.
+func (r *replicas) trackCapacity() int32 {
+	size, stored := r.status.DesiredReplicas, &r.set.Status
+	if r.status.Progress == nil {
+		return size
+	}
+
+	capacity := count(r.members, func(m *member) bool { return unitstatus.Holds(m.status) })
+	showsLack := func(m *member) bool {
+		return m.active() && (!r.updated(m) || m.is(unitstate.Waking)) && r.fitsNowhere(m)
+	}
+	if stored.Progress != nil && stored.Progress.UnavailableReplicas > 0 && !r.halted {
+		capacity = max(capacity, stored.DesiredReplicas-stored.Progress.UnavailableReplicas)
+	} else if !slices.ContainsFunc(r.members, showsLack) {
+		capacity = size
+	}
+
+	r.status.Progress.UnavailableReplicas = max(0, size-capacity)
+	return capacity
+}
+
+// setSleepersAside reduces the plan to the units that are awake, within the capacity, and returns stage.vacant.
+func (r *replicas) setSleepersAside(sleepers []*member, capacity int32) (vacant int32) {
 	all := r.limits
-	if r.hasWitness(r.current) || r.maySleep(r.fallback()) { // more places than a rollout frees are those of a set that has grown
+	beyond := max(0, all.Desired-int32(len(sleepers))-capacity)
+	if beyond == 0 && (r.hasWitness(r.current) || r.maySleep(r.fallback())) {
+		// More places than a rollout frees are those of a set that has grown.
 		vacant = max(0, all.Desired-int32(len(r.kept)+len(r.leaving))-max(1, all.Unavailable))
 	}
-	if len(sleepers) == 0 && vacant == 0 {
+	if len(sleepers) == 0 && vacant+beyond == 0 {
 		return 0
 	}
-	r.setAside((*member).sleeps, vacant)
+	r.setAside((*member).sleeps, vacant+beyond)
 	r.limits.Unavailable = min(max(1, r.limits.Unavailable), all.Unavailable)
 
 	// At a quota, a sleeper gives its place to the first successor. That is one more awake, so from then on an old unit can stop first.
@@ -131,7 +156,8 @@ func (r *replicas) needsPlace() bool { return r.writesRejected() && r.budget.spa
 
 // maySleep reports whether a template works, and its units have Needs.SleepAfter.
 func (r *replicas) maySleep(rev *revision) bool {
-	return r.hasWitness(rev) && slices.ContainsFunc(r.members, func(m *member) bool { return m.hash == rev.Hash && m.sleepy && !m.claimed() })
+	return r.hasWitness(rev) &&
+		slices.ContainsFunc(r.members, func(m *member) bool { return m.hash == rev.Hash && m.sleepy && !m.claimed() })
 }
 
 // createAsleep decides which of the plan's creations do not start, and postpones those that will not have to.

@@ -27,7 +27,7 @@ type snapshot struct {
 	sharesData   bool // with PerAgent, a successor needs its predecessor's directory, so the two cannot coexist
 	atCountQuota bool // see reconciler.atCountQuota
 
-	createsAsleep bool // see observeSleep
+	createsAsleep bool // see startsAsleep
 
 	// Only during a rollout.
 	health         map[string]health // of the agents that have or had its units
@@ -41,6 +41,7 @@ type snapshot struct {
 	domains []map[string]string // for each rule of Needs.Spread, such as zones by agent; only if the set chooses which units to remove
 
 	connections map[types.UID]int // see reconciler.countConnections
+	holds       map[string]string // see Pool.Hold; by template, if one of its units is in the queue
 
 	taken   map[int]string // why a member's name is not free, by index; only with Ordered
 	retired []*member      // see reconciler.retired
@@ -95,35 +96,48 @@ func (r *reconciler) observe(obj kind.Instance, units []kind.Instance) (*snapsho
 	if stored, ok := r.retired.Load(controller.KeyOf(obj)); ok {
 		snap.retired = filter(stored.([]*member), func(m *member) bool { return controller.OwnedBy(m.unit, obj) })
 	}
-	goal := goalOf(set)
+
+	r.observeHolds(snap)
+	if set.Spec.Completions != nil {
+		return snap, nil
+	}
+
+	// The creation of a unit reports an invalid template. But without its needs, a perAgent set would remove its units from all agents.
+	needs, err := r.templateNeeds(goalOf(set))
+	if set.Spec.PerAgent && err != nil {
+		return nil, err
+	}
+	snap.exclusive = needs.Policy.OnLost == agent.Exclusive
+	snap.createsAsleep = hasPlainReplicas(set) && startsAsleep(&needs)
+
 	// The health of agents is read after this. One that fails in between would otherwise have neither a place nor a casualty.
 	if set.Spec.PerAgent {
-		snap.sharesData = r.GoalNeeds(obj).Data.Keep
-		snap.machines, err = r.machines(goal, snap.members)
+		snap.machines, snap.sharesData = r.machines(&needs, snap.members), needs.Data.Keep
 	}
 	snap.requests = r.observeRequests(set, snap.members, snap.now)
-	r.observeRollout(snap, goal)
-	r.observeSites(snap, goal)
-	r.observeDomains(snap, goal)
-	r.observeSleep(snap, goal)
+	if mayRollOut(set) {
+		snap.matchesNoAgent = err == nil && len(snap.members) > 0 && !r.anySuits(r.agents.List(), &needs)
+		r.observeHealth(snap)
+	}
+
+	if err == nil {
+		r.observeSites(snap, &needs)
+	}
+	r.observeDomains(snap, &needs)
 	if set.Spec.Ordered {
 		r.observeMembers(obj, snap)
 	}
-	return snap, err
+	return snap, nil
 }
 
-// observeRollout adds the state that decides whether the template of goal may replace units.
-func (r *reconciler) observeRollout(snap *snapshot, goal *set) {
-	rolling := mayRollOut(goal)
-	if goal.Spec.Completions != nil || (!rolling && goal.Status.DesiredReplicas != 1) {
-		return
+// observeHolds asks about one unit of each template, since the others request the same.
+func (r *reconciler) observeHolds(snap *snapshot) {
+	snap.holds = map[string]string{}
+	for _, m := range filter(snap.members, inClass(unready)) {
+		if _, asked := snap.holds[m.hash]; !asked && r.pool.Hold != nil && m.is(unitstate.InQueue) {
+			snap.holds[m.hash] = r.pool.Hold(m.unit)
+		}
 	}
-	needs, err := r.templateNeeds(goal) // the creation of a unit reports the error
-	if snap.exclusive = needs.Policy.OnLost == agent.Exclusive; !rolling {
-		return
-	}
-	snap.matchesNoAgent = err == nil && len(snap.members) > 0 && !r.anySuits(r.agents.List(), &needs)
-	r.observeHealth(snap)
 }
 
 // observeHealth adds the health of the agents of a set's units and casualties.
@@ -171,18 +185,14 @@ func (r *reconciler) departureFrom(agentName string) departure {
 	return departureOf(obj, &offer)
 }
 
-func (r *reconciler) machines(set *set, members []*member) (all []machine, err error) {
-	needs, err := r.templateNeeds(set)
-	if err != nil {
-		return nil, err
-	}
+func (r *reconciler) machines(needs *agent.Needs, members []*member) (all []machine) {
 	byAgent := map[string][]*member{}
 	for _, m := range filter(members, (*member).active) {
 		byAgent[m.agent] = append(byAgent[m.agent], m)
 	}
 	for _, obj := range r.agents.List() {
 		h := r.hostOf(obj)
-		m := h.machine(&needs)
+		m := h.machine(needs)
 		if m.outdated { // it gets no new unit, but may keep the one that it has
 			m.matches = slices.ContainsFunc(byAgent[m.name], func(own *member) bool {
 				its, _ := r.cfg.Needs(own.unit) // the scheduler reports the error
@@ -192,5 +202,5 @@ func (r *reconciler) machines(set *set, members []*member) (all []machine, err e
 		m.occupied = m.evacuated && r.occupied(m.name)
 		all = append(all, m)
 	}
-	return all, nil
+	return all
 }

@@ -5,16 +5,17 @@ import (
 	"slices"
 
 	"k8s.io/apimachinery/pkg/labels"
+
+	"github.com/keelson-dev/keelson/agent"
 )
 
 // observeDomains adds the domains of the agents to the snapshot of a set that is spread.
-func (r *reconciler) observeDomains(snap *snapshot, goal *set) {
+func (r *reconciler) observeDomains(snap *snapshot, needs *agent.Needs) {
 	spec := &snap.set.Spec
-	indexed := spec.Ordered || spec.Completions != nil
-	if indexed || spec.PerAgent || !slices.ContainsFunc(snap.members, func(m *member) bool { return m.spread }) {
+	if spec.Ordered || spec.PerAgent || !slices.ContainsFunc(snap.members, func(m *member) bool { return m.spread }) {
 		return
 	}
-	needs, _ := r.templateNeeds(goal) // the creation of a unit reports the error
+
 	agentLabels := map[string]labels.Set{}
 	for _, m := range snap.members {
 		if obj, exists := r.agents.Get("", m.status.Agent); exists && agentLabels[m.status.Agent] == nil {
@@ -22,6 +23,7 @@ func (r *reconciler) observeDomains(snap *snapshot, goal *set) {
 			agentLabels[m.status.Agent] = labels.Merge(offer.Labels, obj.GetLabels())
 		}
 	}
+
 	for _, rule := range needs.Spread {
 		domains := map[string]string{}
 		for name, all := range agentLabels {

@@ -130,11 +130,13 @@ func byPreparation(a, b *member) int {
 	return cmp.Compare(rank(a), rank(b))
 }
 
-// observeSites tells the units of a snapshot whether their agents could prepare a unit of the template of goal.
-func (r *reconciler) observeSites(snap *snapshot, goal *set) {
-	feature := agentapi.PrepareFeature(r.cfg.Units.String())
-	var needs *agent.Needs
-	sites := map[string]machine{}
+// observeSites tells the units of a snapshot whether their agents could prepare a unit with some needs.
+func (r *reconciler) observeSites(snap *snapshot, needs *agent.Needs) {
+	if needs.Suspended || needs.Gang != "" { // the scheduler would not place such a unit, or not by itself
+		return
+	}
+
+	feature, sites := agentapi.PrepareFeature(r.cfg.Units.String()), map[string]machine{}
 	for _, m := range filter(snap.members, (*member).inService) {
 		var known bool
 		if m.site, known = sites[m.status.Agent]; known {
@@ -144,13 +146,7 @@ func (r *reconciler) observeSites(snap *snapshot, goal *set) {
 		if !exists || !agentapi.HasFeature(obj.GetAnnotations(), feature) {
 			continue
 		}
-		if needs == nil {
-			template, err := r.templateNeeds(goal)
-			if err != nil || template.Suspended || template.Gang != "" { // the scheduler would not place such a unit, or not by itself
-				return
-			}
-			needs, snap.mixedVersions = &template, r.pool.CheckMembers() != nil
-		}
+
 		if offer, _ := r.cfg.Offer(obj); matching.Fits(&offer, needs.Resources, nil) { // the scheduler considers the other units
 			h := r.hostOf(obj)
 			m.site = h.machine(needs)
@@ -159,6 +155,7 @@ func (r *reconciler) observeSites(snap *snapshot, goal *set) {
 		}
 		sites[m.status.Agent] = m.site
 	}
+	snap.mixedVersions = len(sites) > 0 && r.pool.CheckMembers() != nil
 }
 
 func restarts(obj kind.Instance) bool {

@@ -7,7 +7,7 @@ type tally struct {
 	// Updated units.
 	available, resting, starting int32
 	retried                      int32     // those of the available ones that are on trial
-	sleeping, claimed            int32     // those of the resting ones that are not suspended
+	sleeping                     int32     // those of the resting ones that sleep
 	failed                       []*member // those that wait to be replaced or restarted
 
 	// Old units.
@@ -42,8 +42,6 @@ func (r *report) countScope() {
 			r.resting++
 			if m.sleeps() {
 				r.sleeping++
-			} else if !m.dormant() {
-				r.claimed++
 			}
 		case m.suspect(): // it is neither done nor starting, until its agent returns or is lost
 		case updated:

@@ -36,6 +36,7 @@ var waits = []wait{
 	},
 	{name: "A unit that fails", describe: (*report).describeFailing},
 	{name: "A unit that is not ready", describe: (*report).describeUnready},
+	{name: "Capacity", describe: (*report).describeCapacity},
 	{
 		name: "A drain", describe: (*report).describeDrain, aboutTemplate: true,
 		holds: func(r *report) bool { return r.yields }, reason: agentapi.WaitingForDrain,
@@ -87,15 +88,23 @@ func (r *report) describeBudget() string {
 	return ""
 }
 
+// describeFailing names the latest failure of an updated unit, as long as the set has yet to recover from it.
 func (r *report) describeFailing() string {
-	failed := slices.Concat(r.failed, filter(r.successors, (*member).crashed))
-	if r.status.Progress != nil { // a halted rollout starts no further unit, but still reports why
-		failed = append(failed, filter(r.ended, func(m *member) bool { return m.failed() && r.updated(m) })...)
+	if failed := slices.Concat(r.failed, filter(r.successors, (*member).crashed)); len(failed) > 0 {
+		return failed[0].describeFailure()
 	}
-	if len(failed) == 0 {
-		return ""
+
+	// A unit that crashes while it loads spends most of its time starting again, or being replaced by one that starts.
+	starting := filter(r.scope, func(m *member) bool { return m.class == unready && r.updated(m) && !m.claimed() })
+	if m := find(starting, (*member).stoppedByFailure); m != nil {
+		return m.atLastStop().describeFailure()
 	}
-	return failed[0].describeFailure()
+	follows := slices.ContainsFunc(starting, func(m *member) bool { return m.earlierFailures() > 0 })
+	m := find(r.ended, func(m *member) bool { return m.failed() && r.updated(m) })
+	if m != nil && (follows || r.status.Progress != nil) { // a halted rollout starts no further unit, but still reports why
+		return m.describeFailure()
+	}
+	return ""
 }
 
 // describeUnready names a unit that finds no agent, is to restart, or whose wake-up postpones its removal.
@@ -107,9 +116,19 @@ func (r *report) describeUnready() string {
 			return m.name() + " stays while it wakes"
 		case m.restarting:
 			return fmt.Sprintf("%s is unavailable until it restarts, or loses its annotation %s", m.name(), agentapi.RestartAnnotation)
-		case r.fitsNowhere(m): // one that only waits for capacity has no message
+		case !r.fitsNowhere(m):
+		case r.holds[m.hash] != "":
+			return m.name() + " is held back: " + abbreviate(r.holds[m.hash])
+		default: // one that only waits for capacity has no message
 			return strings.TrimSuffix(fmt.Sprintf("%s waits for an agent: %s", m.name(), abbreviate(m.status.Message)), ": ")
 		}
+	}
+	return ""
+}
+
+func (r *report) describeCapacity() string {
+	if r.lacksCapacity {
+		return "no old unit may stop for it: add capacity, raise maxUnavailable, or lower replicas"
 	}
 	return ""
 }
@@ -123,7 +142,7 @@ func (r *report) describeDrain() string {
 	}
 	switch m := find(r.members, holdsDrain); {
 	case m != nil:
-		return m.name() + ` has lasting data, so it keeps this template and holds up the drain: run "rollout undo"`
+		return m.name() + " has lasting data, so it keeps this template and holds up the drain: " + r.unlessOwned(`run "rollout undo"`)
 	case r.yields:
 		return "it makes no progress, so a drain goes first, unless you run " + overrule
 	}
@@ -147,12 +166,12 @@ func (r *report) drainAdvanced() bool {
 
 func (r *report) describeRequests() string {
 	switch {
-	case r.verdict != awaitsRequests:
+	case r.verdict != awaitsRequests || r.untried: // until a unit is available, overruling would change nothing
 	case r.late && r.requests.Text != "":
 		return fmt.Sprintf("%s: to proceed without that evidence, run %s", r.requests.Text, overrule)
-	case r.retainsUnits() && !r.untried:
+	case r.retainsUnits():
 		return `the old units stay until requests show that this template is as good: see "explain" before you run ` + overrule
-	case r.requests.Unserved && !r.untried:
+	case r.requests.Unserved:
 		return `the set has traffic, and this template has yet to serve a request: see "explain" before you run ` + overrule
 	}
 	return ""

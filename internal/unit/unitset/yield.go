@@ -26,7 +26,8 @@ func (j judgment) holdsUpDrain() bool {
 
 // drainsToStable reports whether a drain waits for a successor, which would get the stable template if the rollout were halted.
 func (a *assessment) drainsToStable() bool {
-	return a.fallback().Hash != a.current.Hash && slices.ContainsFunc(a.members, func(m *member) bool { return m.departure >= leaves && m.idle() })
+	return a.fallback().Hash != a.current.Hash &&
+		slices.ContainsFunc(a.members, func(m *member) bool { return m.departure >= leaves && m.idle() })
 }
 
 func (a *assessment) yielded() bool {
