@@ -7,7 +7,6 @@ import (
 	"fmt"
 	"maps"
 	"reflect"
-	"slices"
 
 	autoscalingv1 "k8s.io/api/autoscaling/v1"
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
@@ -270,7 +269,7 @@ func deferredChanges(unit kind.Instance, s *agent.UnitStatus, before, now *agent
 	if !unitstatus.Holds(s) || mustLeave(now, s.Agent) {
 		return nil
 	}
-	if !maps.Equal(now.Selector, before.Selector) || !slices.Equal(now.Tolerates, before.Tolerates) {
+	if !unitneeds.Matching.Equal(now, before) {
 		warnings = append(warnings, "the unit stays on "+s.Agent+" until it is evicted")
 	}
 	if s.Phase == agent.Running && s.Policy.Restart != agent.Always {

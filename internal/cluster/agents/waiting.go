@@ -80,8 +80,8 @@ func (r *obstacleReporter) noteBinding(old, unit kind.Instance) {
 
 func (r *obstacleReporter) needsKey(unit kind.Instance) ttlcache.Key {
 	n, _ := r.needs(unit)
-	feature := unitneeds.FeatureSet(&n)
-	return sha256.Sum256(fmt.Appendln(nil, unit.GetNamespace(), n.Resources, n.Selector, n.Tolerates, n.Agent, n.Gang, n.Spread, feature))
+	values := append(unitneeds.Queueing.Values(&n), unit.GetNamespace(), unitneeds.FeatureSet(&n))
+	return sha256.Sum256(fmt.Appendln(nil, values...))
 }
 
 func (r *obstacleReporter) keyIfQueued(unit kind.Instance) []controller.Key {

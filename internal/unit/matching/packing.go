@@ -139,7 +139,7 @@ func (p *Packing) sorted() []*Item {
 	shares := make(map[*Item]float64, len(p.Waiting))
 	for _, item := range p.Waiting {
 		n := &item.Needs
-		shape := []any{n.Resources, n.Selector, n.Tolerates, n.Spread, item.Group, unitneeds.FeatureSet(n)}
+		shape := append(unitneeds.Packing.Values(n), item.Group, unitneeds.FeatureSet(n))
 		item.shape = fmt.Sprintf("%s %#v", item.Kind, shape)
 		for name, amount := range n.Resources {
 			shares[item] = max(shares[item], float64(amount)/float64(max(1, p.Future.free[name])))

@@ -9,15 +9,19 @@ import (
 	"github.com/keelson-dev/keelson/internal/agentapi"
 )
 
-// setFields has the fields of agent.SetSpec that an earlier release ignores. A dot leads into a nested struct.
-var setFields = [...]struct {
+// setField is a field of agent.SetSpec, and the level that every member must have for it. A dot leads into a nested struct.
+type setField struct {
 	goPath, jsonPath string
 	level            agentapi.Level
-}{
-	{"Completions", "completions", agentapi.UnitTermsLevel},
-	{"MinAwake", "minAwake", agentapi.RestartLevel},
-	{"Ordered", "ordered", agentapi.UnitTermsLevel},
-	{"Spare", "spare", agentapi.UnitTermsLevel},
+}
+
+// setFields has the fields that an earlier release ignores. The row of Completions stands for the other fields of arrays too, so that an
+// existing array can always be suspended or canceled.
+var setFields = [...]setField{
+	{goPath: "Completions", jsonPath: "completions", level: agentapi.UnitTermsLevel},
+	{goPath: "MinAwake", jsonPath: "minAwake", level: agentapi.RestartLevel},
+	{goPath: "Ordered", jsonPath: "ordered", level: agentapi.UnitTermsLevel},
+	{goPath: "Spare", jsonPath: "spare", level: agentapi.UnitTermsLevel},
 }
 
 // NewSetFields yields the JSON path and the level of each such field that a set has and its earlier version lacks. old may be nil.

@@ -14,6 +14,8 @@ type need struct {
 
 	Feature // zero if every release has the field
 
+	placement placement // zero if units that differ in the field are placed alike; Scope has the reasons for each choice
+
 	// copy is set if the agent, which does not know Needs, enforces the field. It reports whether it has changed the status. It replaces
 	// the values that the status points to instead of modifying them.
 	copy func(*agent.ExtendedStatus, *agent.Needs, agent.Phase) bool
@@ -22,14 +24,20 @@ type need struct {
 // table has a row for each field. Add a new one at the end: ExtendedStatus.Required stores features in this order.
 var table = [...]need{
 	{field: "Policy", validate: validatePolicy},
-	{field: "Resources", validate: func(n *agent.Needs) error { return ValidateResources("requests", n.Resources) }},
-	{field: "Gang", validate: validateGang}, // with GangSize and WholeGang
+	{
+		field: "Resources", validate: func(n *agent.Needs) error { return ValidateResources("requests", n.Resources) },
+		placement: placement{scope: Fitting, value: func(n *agent.Needs) any { return n.Resources }},
+	},
+	{
+		field: "Gang", validate: validateGang, // with GangSize and WholeGang
+		placement: placement{scope: Queueing, value: func(n *agent.Needs) any { return n.Gang }},
+	},
 	{field: "GangSize"},
 	{field: "Priority"},
 	{field: "Preempts"},
-	{field: "Selector"},
-	{field: "Agent"},
-	{field: "Tolerates"},
+	{field: "Selector", placement: placement{scope: Matching, value: func(n *agent.Needs) any { return n.Selector }}},
+	{field: "Agent", placement: placement{scope: Fitting, value: func(n *agent.Needs) any { return n.Agent }}},
+	{field: "Tolerates", placement: placement{scope: Matching, value: func(n *agent.Needs) any { return n.Tolerates }}},
 	{field: "Secrets"},
 	{field: "Suspended"},
 	{field: "Canceled"},
@@ -79,7 +87,7 @@ var table = [...]need{
 	}},
 	{field: "Spread", validate: validateSpread, Feature: Feature{
 		Name: "spreading", Level: agentapi.UnitTermsLevel, needed: func(n *agent.Needs) bool { return len(n.Spread) > 0 },
-	}},
+	}, placement: placement{scope: Packing, value: func(n *agent.Needs) any { return n.Spread }}},
 	{field: "WholeGang", Feature: Feature{
 		Name: "its whole gang", Level: agentapi.UnitTermsLevel, needed: func(n *agent.Needs) bool { return n.WholeGang },
 	}},

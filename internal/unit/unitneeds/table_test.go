@@ -79,7 +79,7 @@ func needsWith(t *testing.T, path string) *agent.Needs {
 		field = field.FieldByName(name)
 	}
 	samples := []any{
-		true, time.Minute, int32(1), int64(1), "sample", []string{"sample"},
+		true, time.Minute, int32(1), int64(1), "sample", []string{"sample"}, map[string]string{"zone": "a"}, agent.Resources{"cpu": 1},
 		needs.Ports, []agent.Spread{{}}, agent.Data{Keep: true}, agent.Retry{Limit: 1},
 	}
 	at := slices.IndexFunc(samples, func(sample any) bool { return reflect.TypeOf(sample) == field.Type() })

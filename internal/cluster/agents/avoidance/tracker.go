@@ -14,6 +14,7 @@ import (
 	"github.com/keelson-dev/keelson/apiserver/kind"
 	"github.com/keelson-dev/keelson/internal/agentapi"
 	"github.com/keelson-dev/keelson/internal/cluster/agents/fleet"
+	"github.com/keelson-dev/keelson/internal/unit/unitneeds"
 	"github.com/keelson-dev/keelson/internal/unit/unitstate"
 	"github.com/keelson-dev/keelson/internal/unit/unitstatus"
 )
@@ -110,7 +111,7 @@ func (d runs) trackStart(unit kind.Instance, listed bool) {
 	s := d.Status(unit)
 	r := &run{
 		agent: s.Agent, began: time.Now(), available: s.Available(), template: d.templateOf(unit),
-		placement: hashOf(d.Units.String(), needs.Selector, needs.Tolerates, needs.Resources),
+		placement: hashOf(append(unitneeds.Fitting.Values(&needs), d.Units.String())...),
 	}
 	if listed && s.AvailableAt != nil && s.AvailableAt.Time.Before(r.began) {
 		r.began = s.AvailableAt.Time
