@@ -208,6 +208,10 @@ type Agents struct {
 	// off. It also limits the cached reads of gateways, Self.Authenticate and Self.AuthenticateUnit. The cached reads and open streams of
 	// other remote users end after Timeout, or after this time if it is shorter.
 	ServeWithoutQuorum time.Duration
+
+	// UnavailableSetsWarn makes the problem SetUnavailable a warning for the sets of Runs, unless a machine is its cause. Set it if tenants
+	// own the sets, so that their crashes do not make the command status exit with 1. By default, it is a failure. See docs/problems.md.
+	UnavailableSetsWarn bool
 }
 
 // coreConfig returns the configuration of the shared implementation, which validates it.

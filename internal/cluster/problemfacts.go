@@ -78,6 +78,9 @@ func (c *Core) judgedKinds() (kinds problems.Kinds) {
 		for _, units := range pool.Runs {
 			declared := units.Untyped()
 			kinds.Units, known = append(kinds.Units, declared), append(known, declared.Kind.Kind(), declared.Sets)
+			if pool.UnavailableSetsWarn {
+				kinds.TenantSets = append(kinds.TenantSets, declared.Sets)
+			}
 		}
 	}
 	if c.Serves("nodes") {

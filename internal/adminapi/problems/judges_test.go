@@ -31,7 +31,9 @@ func verdict(findings []finding) (text string) {
 		if f.patience == never {
 			continue
 		}
-		if text += f.Cause; f.patience > 0 {
+		if text += f.Cause; f.patience == postponed {
+			text += " remains"
+		} else if f.patience > 0 {
 			text += " after " + f.patience.String()
 		}
 	}
@@ -62,6 +64,26 @@ func TestSets(t *testing.T) {
 		set.Status.DesiredReplicas, set.Status.StableRevision = 1, 1
 		units := func() []*agent.UnitStatus { return []*agent.UnitStatus{&c.unit} }
 		require.Equal(t, c.want, verdict(judgeSet(cluster, set, units, now)), name)
+	}
+}
+
+func TestOnlyAMachineMakesATenantsSetAFailure(t *testing.T) {
+	noPlace := agent.UnitStatus{Phase: agent.Waiting, Reason: unitstatus.ReasonUnschedulable}
+	stranded := agent.UnitStatus{Phase: agent.Waiting, Keelson: &agent.ExtendedStatus{Data: &agent.DataStatus{Reason: agentapi.MachineLost}}}
+	for name, c := range map[string]struct {
+		unit     agent.UnitStatus
+		revision int64
+		want     adminapi.Severity
+	}{
+		"crashed":                    {unit: agent.UnitStatus{Phase: agent.Bound, Reason: unitstate.ReasonError}, want: adminapi.Warning},
+		"lost":                       {unit: agent.UnitStatus{Phase: agent.Running, AgentLost: true}, want: adminapi.Failure},
+		"stranded":                   {unit: stranded, revision: 2, want: adminapi.Failure},
+		"the stable template misses": {unit: noPlace, revision: 1, want: adminapi.Failure},
+		"a new template misses":      {unit: noPlace, revision: 2, want: adminapi.Warning},
+	} {
+		set := &anySet{}
+		set.Status.Revision, set.Status.StableRevision = c.revision, 1
+		require.Equal(t, c.want, blame(found(SetUnavailable, cluster, ""), set, []*agent.UnitStatus{&c.unit}).Severity, name)
 	}
 }
 
@@ -101,7 +123,9 @@ func TestCrashLoops(t *testing.T) {
 	}
 	require.Equal(t, CrashLoop, judge(agent.Always, loopInterval, healthyRun-time.Second))
 	require.Empty(t, judge(agent.Always, loopInterval+time.Second, 0))
-	require.Empty(t, judge(agent.Always, time.Second, healthyRun))
+	require.Equal(t, "CrashLoop remains", judge(agent.Always, time.Second, healthyRun))
+	require.Equal(t, "CrashLoop remains", judge(agent.Always, time.Second, loopInterval))
+	require.Empty(t, judge(agent.Always, time.Second, loopInterval+time.Second))
 	require.Empty(t, judge("", time.Second, 0), "a job's retries are bounded")
 }
 
@@ -112,7 +136,8 @@ func TestAUnitThatKeepsExitingIsInALoop(t *testing.T) {
 		return verdict(judgeUnit(cluster, s, now))
 	}
 	require.Equal(t, "CrashLoop after 45s", judge(agent.Always, shortRun-time.Second))
-	require.Empty(t, judge(agent.Always, shortRun))
+	require.Equal(t, "CrashLoop remains", judge(agent.Always, shortRun))
+	require.Empty(t, judge(agent.Always, loopInterval+time.Second))
 	require.Empty(t, judge(agent.OnFailure, 0))
 }
 
@@ -133,7 +158,8 @@ func TestPods(t *testing.T) {
 		{state: waiting("CrashLoopBackOff"), restarts: 1},
 		{state: waiting("CrashLoopBackOff"), restarts: 2, want: CrashLoop},
 		{state: running(time.Second), restarts: 2, want: CrashLoop},
-		{state: running(healthyRun), restarts: 2},
+		{state: running(healthyRun), restarts: 2, want: "CrashLoop remains"},
+		{state: running(loopInterval + time.Second), restarts: 2},
 	} {
 		status := corev1.ContainerStatus{State: c.state, RestartCount: c.restarts}
 		status.LastTerminationState.Terminated = &corev1.ContainerStateTerminated{ExitCode: 1}

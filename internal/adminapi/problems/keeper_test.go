@@ -172,7 +172,7 @@ func TestARestartDoesNotCureAHungReconcile(t *testing.T) {
 		l.advance(start.Add(resumeTime - time.Second))
 		require.Len(t, l.current(), 1)
 		require.Zero(t, l.current()[0].Ended)
-		require.Equal(t, 1, l.counts[ReconcileHung])
+		require.Equal(t, 1, l.counts[classOf(ReconcileHung)])
 		require.Empty(t, l.recent(start))
 
 		current := 0
@@ -182,7 +182,7 @@ func TestARestartDoesNotCureAHungReconcile(t *testing.T) {
 		}
 		l.advance(start.Add(resumeTime))
 		require.Len(t, l.current(), current)
-		require.Equal(t, current, l.counts[ReconcileHung])
+		require.Equal(t, current, l.counts[classOf(ReconcileHung)])
 		require.Len(t, l.recent(start), 1-current)
 	}
 }

@@ -43,6 +43,16 @@ type entry struct {
 
 func (e *entry) key() key { return key{cause: e.Cause, object: e.Object, subject: e.Subject} }
 
+// class is a series of the metric. All findings with one key must have the same.
+type class struct {
+	cause    string
+	severity adminapi.Severity
+}
+
+func classOf(cause string) class { return class{cause: cause, severity: SeverityOf(cause)} }
+
+func (e *entry) class() class { return class{cause: e.Cause, severity: e.Severity} }
+
 // isSlowToRecur reports whether a new leader needs time to find a problem again, since its own loops must fail first. The problem stays
 // current meanwhile, or a restart would seem to have cured it.
 func (e *entry) isSlowToRecur() bool {
@@ -60,7 +70,7 @@ func (e *entry) continuesAs(f *finding) bool {
 type ledger struct {
 	scopes  map[ref]map[key]*entry // by the object that was judged; the zero ref has the findings of Facts
 	pending map[*entry]bool
-	counts  map[string]int     // of the current problems, by cause
+	counts  map[class]int      // of the current problems
 	sorted  []adminapi.Problem // the current problems; nil after a change
 
 	started   time.Time
@@ -75,14 +85,14 @@ type ledger struct {
 
 func newLedger(h history, now time.Time) *ledger {
 	l := &ledger{
-		scopes: map[ref]map[key]*entry{}, pending: map[*entry]bool{}, counts: map[string]int{},
+		scopes: map[ref]map[key]*entry{}, pending: map[*entry]bool{}, counts: map[class]int{},
 		started: now, renewed: now, ended: h.Ended, inherited: map[key]entry{}, outages: map[string]time.Time{},
 	}
 	for _, e := range h.Current {
 		e.Ended = cmp.Or(e.Ended, now) // an earlier change of leader may have set it
 		l.inherited[e.key()] = e
 		if e.isSlowToRecur() {
-			l.counts[e.Cause]++
+			l.counts[e.class()]++
 		}
 	}
 	return l
@@ -152,7 +162,7 @@ func (l *ledger) advance(now time.Time) {
 func (l *ledger) release(e entry) {
 	delete(l.inherited, e.key())
 	if e.isSlowToRecur() {
-		l.counts[e.Cause]--
+		l.counts[e.class()]--
 		l.sorted = nil
 	}
 }
@@ -160,14 +170,14 @@ func (l *ledger) release(e entry) {
 func (l *ledger) begin(e *entry) {
 	delete(l.pending, e)
 	e.begun, l.sorted = true, nil
-	l.counts[e.Cause]++
+	l.counts[e.class()]++
 }
 
 func (l *ledger) end(e *entry, now time.Time) {
 	delete(l.pending, e)
 	if e.begun {
 		e.Ended, l.sorted = now, nil
-		l.counts[e.Cause]--
+		l.counts[e.class()]--
 		l.note(*e)
 	}
 }

@@ -16,6 +16,9 @@ import (
 	"github.com/keelson-dev/keelson/internal/collection/shortlist"
 )
 
+// maintenanceTime is how long a drained agent may be down. It is enough to reboot its machine.
+const maintenanceTime = 10 * time.Minute
+
 // MachineReady reports whether an agent or a node is ready.
 func MachineReady(obj kind.Instance) bool {
 	node, isNode := obj.(*corev1.Node)
@@ -65,6 +68,10 @@ func notReady(k *kind.Kind, obj kind.Instance, dataOwners []string, now time.Tim
 	case now.Sub(created) < settleTime: // it is joining
 		f.Since, f.patience = created, settleTime
 	}
+	if obj.GetLabels()[agentapi.EvacuateLabel] == "true" { // sets and data that still depend on it have problems of their own
+		f.patience = maintenanceTime
+	}
+
 	if len(dataOwners) > 0 {
 		f.Remedy += dataAtStake + " of " + shortlist.Join(dataOwners, 5)
 	}

@@ -5,6 +5,8 @@ import (
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
+
+	"github.com/keelson-dev/keelson/internal/adminapi"
 )
 
 // collector has a series for each cause.
@@ -26,10 +28,15 @@ func (c *collector) Collect(out chan<- prometheus.Metric) {
 	c.keeper.mu.Lock()
 	counts := maps.Clone(c.keeper.ledger.counts)
 	if _, isOutdated := c.keeper.ledger.outdated(time.Now()); isOutdated && !c.keeper.cfg.OnDemand {
-		counts[ListOutdated] = 1
+		counts[classOf(ListOutdated)] = 1
 	}
 	c.keeper.mu.Unlock()
-	for name, each := range causes {
-		out <- prometheus.MustNewConstMetric(c.desc, prometheus.GaugeValue, float64(counts[name]), name, string(each.severity))
+
+	series := []class{{cause: SetUnavailable, severity: adminapi.Warning}} // see blame
+	for name := range causes {
+		series = append(series, classOf(name))
+	}
+	for _, each := range series {
+		out <- prometheus.MustNewConstMetric(c.desc, prometheus.GaugeValue, float64(counts[each]), each.cause, string(each.severity))
 	}
 }

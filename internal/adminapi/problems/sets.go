@@ -57,6 +57,24 @@ func judgeSet(object adminapi.ProblemObject, set *anySet, units func() []*agent.
 	return append(all, unready.listed(heading, fmt.Sprintf("%s (%s)", describe(object), ready.Reason)))
 }
 
+// blame makes the finding SetUnavailable of a tenant's set a warning, unless a machine is its cause. The two differ in their subject, so
+// that a change of the severity is announced, and in their heading, so that a summary keeps them apart.
+func blame(f finding, set *anySet, units []*agent.UnitStatus) finding {
+	hasFitted := set.Status.Revision == set.Status.StableRevision // a new template may ask for more than any machine has
+	lacksMachine := func(s *agent.UnitStatus) bool {
+		return isLost(s) || unitstatus.Stranded(s) || (hasFitted && s.Reason == unitstatus.ReasonUnschedulable)
+	}
+	if !slices.ContainsFunc(units, lacksMachine) {
+		f.Severity = adminapi.Warning
+		return f.about("tenant")
+	}
+	f.Message += " for lack of a machine"
+	f.Heading += " for lack of a machine"
+	return f
+}
+
+func isLost(s *agent.UnitStatus) bool { return s.AgentLost || s.Reason == unitstate.ReasonLost }
+
 // isUnderWay reports whether the reason of a condition means that its object is only changing.
 func isUnderWay(reason string) bool {
 	return slices.Contains([]string{agentapi.RollingOut, agentapi.Scaling, agentapi.WaitingForBusy, agentapi.Paused}, reason)
@@ -95,8 +113,7 @@ func patienceWith(units []*agent.UnitStatus, now time.Time) time.Duration {
 
 func showsFault(s *agent.UnitStatus, now time.Time) bool {
 	hasNoPlace := s.Reason == unitstatus.ReasonUnschedulable || unitstatus.Stranded(s)
-	isLost := s.AgentLost || s.Reason == unitstate.ReasonLost
 	wakesSlowly := unitstatus.JustWoken(s, now.Add(-settleTime)) && !unitstatus.JustWoken(s, now)
 	fails := wakesSlowly || (unitstatus.Failure(s) != "" && !s.Ended())
-	return !s.Available() && (hasNoPlace || isLost || fails)
+	return !s.Available() && (hasNoPlace || isLost(s) || fails)
 }

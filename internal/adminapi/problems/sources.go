@@ -24,6 +24,9 @@ type Kinds struct {
 	Others   []*kind.Kind // pods, their workloads, and kinds that are judged by their conditions
 	Rest     []*kind.Kind // of which only deletions are judged
 
+	// TenantSets are the kinds of sets for which SetUnavailable is a warning, unless a machine is its cause.
+	TenantSets []*kind.Kind
+
 	Custom func() []*kind.Kind // those of the current CRDs, which are judged like Others; may be nil
 }
 
@@ -126,6 +129,7 @@ func (c roundCache) asSet(obj kind.Instance) *anySet {
 type unitSources struct {
 	units, sets *source // sets may be nil
 	status      func(unit any) *agent.UnitStatus
+	ofTenants   bool // see Kinds.TenantSets
 }
 
 func newSources(kinds Kinds) *sources {
@@ -137,7 +141,7 @@ func newSources(kinds Kinds) *sources {
 		s.drains = s.add(&source{kind: kind.Lease.Kind(), selection: leasesWith(agentapi.EvacuateLabel), judge: s.judgeDrain})
 	}
 	for _, declared := range kinds.Units {
-		s.addUnits(declared)
+		s.addUnits(declared, slices.Contains(kinds.TenantSets, declared.Sets))
 	}
 	if len(s.units) > 0 {
 		s.addRecords()
@@ -211,13 +215,13 @@ func (s *sources) judgeDrain(record kind.Instance, _ time.Time) []finding {
 	return nil
 }
 
-func (s *sources) addUnits(declared agent.Units[kind.Instance]) {
+func (s *sources) addUnits(declared agent.Units[kind.Instance], ofTenants bool) {
 	k := declared.Kind.Kind()
 	status, err := agentapi.LocateStatus[agent.UnitStatus](k.GoType())
 	if err != nil || s.units[k.String()] != nil { // a control plane rejects the first, and several pools can run one kind
 		return
 	}
-	u := &unitSources{status: status, units: s.add(&source{kind: k, volatile: true})}
+	u := &unitSources{status: status, ofTenants: ofTenants, units: s.add(&source{kind: k, volatile: true})}
 	s.units[k.String()] = u
 	u.units.judge = func(unit kind.Instance, now time.Time) []finding { return judgeUnit(refer(k, unit), status(unit), now) }
 	u.units.affected = func(old, unit kind.Instance) (all []ref) {
@@ -269,7 +273,14 @@ func (u *unitSources) judgeSet(obj kind.Instance, now time.Time) []finding {
 		}
 		return all
 	}
-	return judgeSet(refer(u.sets.kind, obj), asSet(obj), units, now)
+	set := asSet(obj)
+	findings := judgeSet(refer(u.sets.kind, obj), set, units, now)
+	for i, f := range findings {
+		if u.ofTenants && f.Cause == SetUnavailable {
+			findings[i] = blame(f, set, units())
+		}
+	}
+	return findings
 }
 
 // asSet relies on the control plane, which accepts only kinds of sets that convert.

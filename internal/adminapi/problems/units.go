@@ -14,10 +14,11 @@ import (
 )
 
 const (
-	// healthyRun is how long a run must last to end a crash loop. A set counts a unit as ready again after the same time.
+	// healthyRun is the age of a run from which no crash loop begins. A set counts a unit as ready again after the same time.
 	healthyRun = time.Minute
 
-	// loopInterval is the longest time between two failures of a crash loop. It exceeds the longest back-off of a restart.
+	// loopInterval is the longest time between two failures of a crash loop. It exceeds the longest back-off of a restart. A loop that
+	// has begun ends only after this time, or the problem would end and begin again with each run of a few minutes.
 	loopInterval = 10 * time.Minute
 
 	// A unit that always restarts is in a loop too if its runs keep exiting without an error before shortRun. A finding that lasts for
@@ -44,19 +45,36 @@ func judgeUnit(object adminapi.ProblemObject, s *agent.UnitStatus, now time.Time
 	if why := whyNotStarting(s); why != "" {
 		return []finding{startFailing(object, why)}
 	}
-	hasRun := func(d time.Duration) bool {
-		return s.Phase == agent.Running && s.StartedAt != nil && now.Sub(s.StartedAt.Time) >= d
-	}
-	if restartsAfterExit(s) && !hasRun(shortRun) {
-		return []finding{crashLoop(object, "it exits without an error, although it is meant to keep running").after(exitPatience)}
-	}
-	if s.Policy.Restart == "" || hasRun(healthyRun) || !unitstatus.FailsRepeatedly(s) {
+	return judgeRestarts(object, s, now)
+}
+
+// judgeRestarts finds a crash loop.
+func judgeRestarts(object adminapi.ProblemObject, s *agent.UnitStatus, now time.Time) []finding {
+	var f finding
+	var longRun time.Duration
+	switch {
+	case restartsAfterExit(s):
+		f, longRun = crashLoop(object, "it exits without an error, although it is meant to keep running").after(exitPatience), shortRun
+	case s.Policy.Restart != "" && unitstatus.FailsRepeatedly(s) && s.LastStop().At.Sub(s.Keelson.EarlierFailure.At.Time) <= loopInterval:
+		f, longRun = crashLoop(object, unitstatus.DescribeStop(s.LastStop())), healthyRun
+	default:
 		return nil
 	}
-	if s.LastStop().At.Sub(s.Keelson.EarlierFailure.At.Time) > loopInterval {
+
+	if s.Phase != agent.Running || s.StartedAt == nil || now.Sub(s.StartedAt.Time) < longRun {
+		return []finding{f}
+	}
+	return recovering(f, s.LastStop().At.Time, now)
+}
+
+// recovering keeps a crash loop that has begun for as long as a further failure would continue it, if that interval counts from since.
+func recovering(loop finding, since, now time.Time) []finding {
+	if now.Sub(since) > loopInterval {
 		return nil
 	}
-	return []finding{crashLoop(object, unitstatus.DescribeStop(s.LastStop()))}
+	loop.Remedy += "; it is running now, and the warning ends after ten minutes without a failure"
+	loop.progress = "recovering" // the next exit gets the whole patience
+	return []finding{loop.after(postponed)}
 }
 
 // restartsAfterExit reports whether a unit's last run has returned by itself, and it is to run again on the same agent.
@@ -87,18 +105,25 @@ func judgePod(object adminapi.ProblemObject, pod *corev1.Pod, now time.Time) []f
 	if pod.DeletionTimestamp != nil || pod.Status.Phase == corev1.PodSucceeded || pod.Status.Phase == corev1.PodFailed {
 		return nil
 	}
+	var recent []finding // another container may have a problem now
 	for _, statuses := range [][]corev1.ContainerStatus{pod.Status.InitContainerStatuses, pod.Status.ContainerStatuses} {
 		for i := range statuses {
 			c := &statuses[i]
 			if w := c.State.Waiting; w != nil && preventsStart(w.Reason) {
 				return []finding{startFailing(object, fmt.Sprintf("container %s: %s: %s", c.Name, w.Reason, w.Message))}
 			}
-			if last := repeatedFailure(c, now); last != nil {
-				return []finding{crashLoop(object, fmt.Sprintf("container %s: %s with exit code %d", c.Name, last.Reason, last.ExitCode))}
+			last := repeatedFailure(c)
+			if last == nil {
+				continue
 			}
+			loop := crashLoop(object, fmt.Sprintf("container %s: %s with exit code %d", c.Name, last.Reason, last.ExitCode))
+			if c.State.Running == nil || now.Sub(c.State.Running.StartedAt.Time) < healthyRun {
+				return []finding{loop}
+			}
+			recent = append(recent, recovering(loop, c.State.Running.StartedAt.Time, now)...)
 		}
 	}
-	return judgeScheduling(object, pod)
+	return append(recent, judgeScheduling(object, pod)...)
 }
 
 // preventsStart reports whether a container waits because of an error, other than that of its last run.
@@ -106,16 +131,15 @@ func preventsStart(reason string) bool {
 	return reason != "" && reason != "ContainerCreating" && reason != "PodInitializing" && reason != "CrashLoopBackOff"
 }
 
-// repeatedFailure returns the last run of a container in a crash loop, or nil.
-func repeatedFailure(c *corev1.ContainerStatus, now time.Time) *corev1.ContainerStateTerminated {
+// repeatedFailure returns the last run of a container that is or was in a crash loop, or nil.
+func repeatedFailure(c *corev1.ContainerStatus) *corev1.ContainerStateTerminated {
 	last := c.LastTerminationState.Terminated
 	if last == nil || c.RestartCount < 2 || last.FinishedAt.Sub(last.StartedAt.Time) > loopInterval {
 		return nil
 	}
-	hasRecovered := c.State.Running != nil && now.Sub(c.State.Running.StartedAt.Time) >= healthyRun
 	hasCompleted := c.State.Terminated != nil && c.State.Terminated.ExitCode == 0
 	exitedCleanly := last.ExitCode == 0 && c.State.Waiting == nil
-	if hasRecovered || hasCompleted || exitedCleanly {
+	if hasCompleted || exitedCleanly {
 		return nil
 	}
 	return last

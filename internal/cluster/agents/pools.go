@@ -52,7 +52,8 @@ type Config struct {
 
 	Enroll func(context.Context, agent.Enrollment) (agent.Decision, error)
 
-	ServeWithoutQuorum time.Duration
+	ServeWithoutQuorum  time.Duration
+	UnavailableSetsWarn bool
 }
 
 // Pools are the agents of a control plane, one pool for each kind. They are safe for concurrent use after Connect.

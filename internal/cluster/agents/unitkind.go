@@ -35,6 +35,8 @@ func (p *pool) addUnits(kinds []*kind.Kind) error {
 		return errors.New("Units: required, unless Runs is set")
 	case p.Offer != nil || len(p.Stages) > 0 || p.ReserveAfter != 0:
 		return errors.New("Runs: required with Offer, Stages or ReserveAfter; Config.Scheduler places Units")
+	case p.UnavailableSetsWarn:
+		return errors.New("Runs: required with UnavailableSetsWarn; only its units have sets")
 	}
 	at, err := p.findUnits(kinds, p.Config.Units)
 	if err != nil {

@@ -1,6 +1,7 @@
 package clustersim_test
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -176,6 +177,8 @@ func (s *service) unfounded(x statusSample) statusSample {
 			return afterFault && s.trigger.name == "cordon-rollout"
 		case strings.HasPrefix(p.Message, "units that gateways avoid"):
 			return s.namesOnlyUnitsThatWereIll(p.Message, x.began)
+		case strings.HasPrefix(p.Message, "units in a crash loop"):
+			return afterFault && s.namesOnlyUnitsThatHaveFailed(p.Message, x.began)
 		}
 		return false
 	})
@@ -188,6 +191,17 @@ func (s *service) namesOnlyUnitsThatWereIll(message string, at time.Time) bool {
 	const reportedFor = 3*time.Minute + 30*time.Second // after the latest failure, by the gateway and then by the control plane
 	named := s.record.find(func(in *instance) bool { return strings.Contains(message, in.unit.Name+" ") && !in.stoppedBy(at) })
 	return len(named) > 0 && !slices.ContainsFunc(named, func(in *instance) bool { return !in.illDuring(at.Add(-reportedFor), at) })
+}
+
+// namesOnlyUnitsThatHaveFailed reports whether each unit in a message has failed so recently that its crash loop may continue.
+func (s *service) namesOnlyUnitsThatHaveFailed(message string, at time.Time) bool {
+	const listedFor = 10*time.Minute + problemBound
+	named := s.record.find(func(in *instance) bool { return strings.Contains(message, in.unit.Name+" ") && !in.stoppedBy(at) })
+	isSteady := func(in *instance) bool {
+		failure := cmp.Or(s.record.latest(in.unit.UID), in.unit).Status.LastFailure()
+		return failure == nil || at.Sub(failure.At.Time) > listedFor
+	}
+	return len(named) > 0 && !slices.ContainsFunc(named, isSteady)
 }
 
 func (s *service) judgeCalm(x statusSample) {

@@ -105,7 +105,11 @@ func TestRemedies(t *testing.T) {
 				require.NotEmpty(s.t, p.Message)
 				require.False(s.t, p.Since.IsZero() || p.Since.After(time.Now()), p.Since)
 				remedy()
-				s.await(5*time.Minute, func(l adminapi.ProblemList) bool { return l.Healthy() && find(l.Current, row.cause) == nil })
+				limit := 5 * time.Minute
+				if row.cause == problems.CrashLoop {
+					limit += 10 * time.Minute
+				}
+				s.await(limit, func(l adminapi.ProblemList) bool { return l.Healthy() && find(l.Current, row.cause) == nil })
 				if p.Severity == adminapi.Notice || row.cause == problems.ControllersUnreachable { // only the member that was asked knew
 					return
 				}
