@@ -17,6 +17,7 @@ import (
 	"strings"
 	"sync"
 	"testing"
+	"time"
 
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
@@ -30,6 +31,7 @@ const deployDir = "../../../examples/apps/deploy"
 
 var (
 	commandBlock = regexp.MustCompile("(?ms)^```sh\n(.*?)^```$")
+	subheading   = regexp.MustCompile(`(?m)^##+ `)
 	unitLogPath  = regexp.MustCompile("`(/var/lib/[^`]*/log\\.N)`")
 )
 
@@ -55,8 +57,8 @@ func TestProductionUnitFiles(t *testing.T) {
 	}
 }
 
-// TestProduction enters the commands of docs/production.md, for machines on which systemd runs the unit files. The upgrade is from the
-// checkout to itself: TestExamplesUpgrade in internal/tests/releases starts from a release.
+// TestProduction enters the commands of docs/production.md, for machines on which systemd runs the unit files. It installs the last
+// release, upgrades that to the checkout, and rolls back at the end, so that the other operations run on the checkout.
 func TestProduction(t *testing.T) {
 	testenv.Long(t)
 	cgroups := needMachines(t)
@@ -64,41 +66,32 @@ func TestProduction(t *testing.T) {
 	testenv.Need(t, "rsyslog", "rsyslogd", "-v")
 	testenv.Need(t, "Python", "/usr/bin/python3", "--version")
 	proxytest.InNamespace(t, func(t *testing.T) {
-		page := readFile(t, "../../../docs/production.md")
-		installation, upgrade, _ := strings.Cut(page, "\n## Upgrade\n")
 		s := newSite(t, cgroups)
-		s.follow(installation)
-		s.requireBackups()
-		s.requireDelegation()
-		users := newVisitors(s)
-		s.requireUnitLog(page, users)
-
-		s.run("./apps kubeconfig create admin --group system:masters --ttl 29d --file expiring.kubeconfig")
-		s.run("export KUBECONFIG=expiring.kubeconfig")
-		stop := users.keepVisiting()
-		for host, service := range services { // which must neither stop nor restart
-			s.run(fmt.Sprintf("ssh %s 'kill -HUP %s'", host, mainPID(service)))
-		}
-		s.follow(upgrade)
-		stop()
-		s.requireUpgraded()
+		users := s.install()
+		s.upgrade(users)
+		s.openDashboard()
+		s.rehearseRestore()
 		s.requireMonitored()
-		s.run("./apps backup verify before-upgrade.backup --passphrase-file backup-passphrase")
+		s.renewCredentials()
+		s.restore(users)
+		s.replaceMember()
+		s.replaceAgent(users)
+		s.rollBack(users)
+		s.requireScraped()
+		require.Empty(t, slices.Collect(maps.Keys(s.unfollowed)), "sections with commands that the test does not enter")
 	})
 }
 
 // site has the machines of the guide, and the reader's shell.
 type site struct {
 	*shell
-	machines map[string]machine
-	syslog   string // the file with all that the server logs has received
-}
+	page       string
+	sections   map[string][]string // the blocks of commands below each heading
+	unfollowed map[string][]string // the sections that follow has not been given yet
 
-// services has the service of the application on each machine.
-var services = map[string]string{
-	"member-1": "apps-server", "member-2": "apps-server", "member-3": "apps-server",
-	"agent-1": "apps-agent", "agent-2": "apps-agent",
-	"gateway-1": "apps-gateway", "gateway-2": "apps-gateway",
+	machines map[string]machine
+	services map[string]string // the service of the application on each machine that is in use
+	syslog   string            // the file with all that the server logs has received
 }
 
 // mainPID returns shell code for the process ID of a service.
@@ -108,21 +101,50 @@ func mainPID(service string) string {
 
 // newSite provides what the guide lists as needed.
 func newSite(t *testing.T, cgroups string) *site {
-	s := &site{shell: startShell(t)}
-	s.machines = bootMachines(s.shell, cgroups, "logs", append(slices.Sorted(maps.Keys(services)), "monitor")...)
+	s := &site{shell: startShell(t), page: readFile(t, "../../../docs/production.md"), services: map[string]string{
+		"member-1": "apps-server", "member-2": "apps-server", "member-3": "apps-server",
+		"agent-1": "apps-agent", "agent-2": "apps-agent",
+		"gateway-1": "apps-gateway", "gateway-2": "apps-gateway",
+	}}
+	s.sections = commandsByHeading(s.page)
+	s.unfollowed = maps.Clone(s.sections)
+
+	hosts := append(slices.Sorted(maps.Keys(s.services)), "monitor", "spare", "member-4", "agent-3")
+	s.machines = bootMachines(s.shell, cgroups, "logs", hosts...)
 	t.Cleanup(s.showJournals)
+	s.nameControlPlane("member-1", "member-2", "member-3")
+
+	// The reader checks out a version, and the test sets $version to its directory. The release is compiled with today's dependencies:
+	// that is what its users get, and those are compiled already.
+	s.run(`mkdir release && git -C "$CHECKOUT" archive "$(tail -n 1 "$CHECKOUT/.ci/released")" | tar -x --no-same-owner -C release &&
+		cp "$CHECKOUT"/go.{mod,sum} release`)
 	s.run(`ln -s "$CHECKOUT/docs" "$CHECKOUT/examples" .
-		go() (umask 022 && command go -C "$CHECKOUT" "$1" "$2" "$PWD/$3" "${@:4}") # go build -o FILE PACKAGE
+		go() (umask 022 && command go -C "$version" "$1" "$2" "$PWD/$3" "${@:4}") # go build -o FILE PACKAGE
 		sleep() { :; } # the visitors notice at once that a gateway is back
 		export no_proxy='*'`)
+
 	s.run("ssh monitor 'id prometheus || useradd --system prometheus; mkdir -p /etc/prometheus'")
 	const prometheus = "prometheus --config.file /etc/prometheus/prometheus.yml --storage.tsdb.path /tmp/data"
 	s.addService("monitor", "prometheus", "prometheus", prometheus)
-	for _, host := range []string{"agent-1", "agent-2"} {
+	for _, host := range []string{"agent-1", "agent-2", "agent-3"} {
 		s.addService(host, "rsyslog", "root", "rsyslogd -n -iNONE -f /etc/rsyslog.d/apps.conf")
 	}
 	s.serveSyslog()
 	return s
+}
+
+// nameControlPlane stands for an update of the DNS name that has the members' addresses.
+func (s *site) nameControlPlane(members ...string) {
+	// The file is mounted on /etc/hosts, so it is rewritten in place.
+	path := filepath.Join(s.dir, "hosts")
+	hosts := regexp.MustCompile(`(?m)^.* control-plane\n`).ReplaceAllString(readFile(s.t, path), "")
+	for _, name := range members {
+		hosts += s.machines[name].address + " control-plane\n"
+	}
+	require.NoError(s.t, os.WriteFile(path, []byte(hosts), 0o644))
+	for _, m := range s.machines {
+		require.NoError(s.t, os.WriteFile(m.path("/etc/hosts"), []byte(hosts), 0o644))
+	}
 }
 
 // addService stands for the installation of a package, whose program it copies from the host.
@@ -171,17 +193,35 @@ func (s *site) showJournals() {
 	}
 }
 
-// follow enters the commands of a part of the guide, and requires each to succeed, also within a loop or a pipeline.
-func (s *site) follow(text string) {
+// commandsByHeading returns the blocks of commands in each section of a page that has any.
+func commandsByHeading(page string) map[string][]string {
+	sections := map[string][]string{}
+	for _, section := range subheading.Split(page, -1) {
+		title, _, _ := strings.Cut(section, "\n")
+		for _, block := range commandBlock.FindAllStringSubmatch(section, -1) {
+			sections[title] = append(sections[title], block[1])
+		}
+	}
+	return sections
+}
+
+// follow enters the commands of sections of the guide, and requires each to succeed, also within a loop or a pipeline. It returns what
+// they have printed.
+func (s *site) follow(headings ...string) (printed string) {
 	const failed = "a command has failed"
 	s.run(`set -E -o pipefail; trap 'echo "` + failed + `: $BASH_COMMAND" >&2' ERR`)
-	blocks := commandBlock.FindAllStringSubmatch(text, -1)
-	require.NotEmpty(s.t, blocks)
-	for _, b := range blocks {
-		output := s.output(b[1])
-		s.t.Logf("%s%s", b[1], output)
-		require.NotContains(s.t, output, failed)
+	for _, title := range headings {
+		require.Contains(s.t, s.sections, title)
+		delete(s.unfollowed, title)
+		for _, block := range s.sections[title] {
+			began := time.Now()
+			output := s.output(block)
+			s.t.Logf("%s, in %s:\n%s%s", title, time.Since(began).Round(time.Second), block, output)
+			require.NotContains(s.t, output, failed)
+			printed += output
+		}
 	}
+	return printed
 }
 
 func (s *site) output(command string) string { return readFile(s.t, s.run(command)) }
@@ -213,7 +253,7 @@ func (s *site) instances(t require.TestingT, expression string) (hosts []string)
 func (s *site) requireMonitored() {
 	rules := readFile(s.t, "../../../docs/alerts.yml") + readFile(s.t, deployDir+"/scrape-alerts.yml")
 	s.await(func(t *assert.CollectT) {
-		require.ElementsMatch(t, slices.Collect(maps.Keys(services)), s.instances(t, "up == 1"))
+		require.ElementsMatch(t, slices.Collect(maps.Keys(s.services)), s.instances(t, "up == 1"))
 		require.Empty(t, s.instances(t, "up == 0"))
 		require.NotEmpty(t, s.instances(t, "keelson_agents"))
 		require.NotEmpty(t, s.instances(t, `keelson_gateway_requests_total{source="unit"}`))
@@ -236,9 +276,29 @@ func (s *site) requireMonitored() {
 	})
 }
 
+// requireScraped checks the targets themselves, since the series of replaced machines outlast a restart of Prometheus.
+func (s *site) requireScraped() {
+	s.await(func(t *assert.CollectT) {
+		var data struct {
+			ActiveTargets []struct {
+				Labels struct{ Instance string }
+				Health string
+			}
+		}
+		s.askPrometheus(t, "targets", &data)
+		var hosts []string
+		for _, target := range data.ActiveTargets {
+			host, _, _ := strings.Cut(target.Labels.Instance, ":")
+			require.Equal(t, "up", target.Health, host)
+			hosts = append(hosts, host)
+		}
+		require.ElementsMatch(t, slices.Collect(maps.Keys(s.services)), hosts)
+	})
+}
+
 // requireUnitLog finds the line that a unit logs for a request, at the path that the page gives and on the syslog server.
-func (s *site) requireUnitLog(page string, users *visitors) {
-	documented := unitLogPath.FindStringSubmatch(page)
+func (s *site) requireUnitLog(users *visitors) {
+	documented := unitLogPath.FindStringSubmatch(s.page)
 	require.NotNil(s.t, documented)
 	pattern := strings.NewReplacer("RESOURCE", "instances.apps.example.com", "FENCE", "*", "log.N", "log.0").Replace(documented[1])
 	const line = `"GET /?marker HTTP/1.1" 200`
@@ -285,9 +345,10 @@ func (s *site) requireDelegation() {
 	s.run(fmt.Sprintf("ssh agent-1 'nsenter --mount --target %s %s'", mainPID("apps-agent"), mkdir))
 }
 
-// requireUpgraded checks that each service runs the installed file as its own user, and has never crashed or been killed.
-func (s *site) requireUpgraded() {
-	for host, service := range services {
+// requireInstalled checks that each service runs the installed file as its own user, and has never crashed or been killed.
+func (s *site) requireInstalled() {
+	for host, service := range s.services {
+		s.run(fmt.Sprintf("ssh %s cmp - /usr/local/bin/apps <apps", host))
 		process := "/proc/" + mainPID(service)
 		require.Equal(s.t, "/usr/local/bin/apps\n", s.output(fmt.Sprintf("ssh %s 'readlink %s/exe'", host, process)), host)
 		require.Equal(s.t, service+"\n", s.output(fmt.Sprintf("ssh %s 'stat -c %%U %s'", host, process)), host)
