@@ -1,11 +1,9 @@
 package gateway
 
 import (
-	"bytes"
 	"context"
 	"crypto/tls"
 	"crypto/x509"
-	"encoding/pem"
 	"errors"
 	"fmt"
 	"os"
@@ -16,6 +14,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 	"go.uber.org/zap"
 
+	"github.com/keelson-dev/keelson/internal/agentapi/gatewayapi"
 	"github.com/keelson-dev/keelson/internal/rungroup"
 )
 
@@ -28,8 +27,9 @@ type certificateFiles struct {
 	domain            domain
 	log               *zap.Logger
 
-	current atomic.Pointer[tls.Certificate]
-	loaded  pemPair // the source of current; owned by run
+	current   atomic.Pointer[tls.Certificate]
+	loaded    pemPair               // the source of current; owned by run
+	rejection atomic.Pointer[error] // why the files differ from current; nil if they do not
 }
 
 // pemPair is the result of reading the files. Comparing contents also detects a changed link, or a copy with an unchanged mtime.
@@ -72,11 +72,13 @@ func (f *certificateFiles) run(ctx context.Context) {
 		pair := f.read()
 		if pair == f.loaded {
 			rejected = pemPair{}
+			f.rejection.Store(nil)
 		} else if pair == previous {
 			if err := f.load(pair); err == nil {
 				f.log.Info("loaded a new TLS certificate", zap.Time("expires", f.current.Load().Leaf.NotAfter))
 			} else if pair != rejected {
 				rejected = pair
+				f.rejection.Store(&err)
 				f.log.Error("cannot load the new TLS certificate, so the previous one stays in use", zap.Error(err))
 			}
 		}
@@ -86,6 +88,19 @@ func (f *certificateFiles) run(ctx context.Context) {
 			f.log.Error("the TLS certificate has expired: replace its files", zap.Time("expired", current.Leaf.NotAfter))
 		}
 	}
+}
+
+// troubles returns what is wrong with the certificate in use, and with its replacement.
+func (f *certificateFiles) troubles(now time.Time) []gatewayapi.CertificateTrouble {
+	leaf := f.current.Load().Leaf
+	all := expiryTroubles(f.certFile, leaf, now)
+	if err := f.rejection.Load(); err != nil {
+		all = append(all, failingCertificate(f.certFile, "cannot be replaced, so the previous one stays in use: "+(*err).Error()))
+	} else if !f.domain.isCoveredBy(leaf) { // only a warning, since a proxy in front may not verify it
+		detail := fmt.Sprintf("covers neither %s nor a subdomain, but %q", f.domain.name, leaf.DNSNames)
+		all = append(all, failingCertificate(f.certFile, detail))
+	}
+	return all
 }
 
 func (f *certificateFiles) read() pemPair {
@@ -104,14 +119,8 @@ func (f *certificateFiles) load(pair pemPair) error {
 	if pair.readError != "" {
 		return errors.New(pair.readError)
 	}
-	if isTruncated([]byte(pair.cert)) {
-		return errors.New("the certificate's file has an incomplete PEM block")
-	}
-	cert, err := tls.X509KeyPair([]byte(pair.cert), []byte(pair.key))
+	cert, err := parseKeyPair([]byte(pair.cert), []byte(pair.key))
 	if err != nil {
-		return err
-	}
-	if cert.Leaf, err = x509.ParseCertificate(cert.Certificate[0]); err != nil { // GODEBUG can make X509KeyPair omit it
 		return err
 	}
 	if current := f.current.Load(); current != nil && isValidNow(current.Leaf) && !isValidNow(cert.Leaf) {
@@ -121,20 +130,9 @@ func (f *certificateFiles) load(pair pemPair) error {
 		f.log.Warn("the TLS certificate covers neither the domain nor a subdomain, so clients will reject it",
 			zap.String("domain", f.domain.name), zap.Strings("names", cert.Leaf.DNSNames))
 	}
-	f.current.Store(&cert)
+	f.current.Store(cert)
 	f.loaded = pair
 	return nil
-}
-
-// isTruncated detects a partial PEM block, which X509KeyPair would silently leave out of the chain.
-func isTruncated(data []byte) bool {
-	for {
-		block, rest := pem.Decode(data)
-		if block == nil {
-			return bytes.HasPrefix(bytes.TrimSpace(rest), []byte("-")) || bytes.Contains(rest, []byte("-----BEGIN"))
-		}
-		data = rest
-	}
 }
 
 func isValidNow(cert *x509.Certificate) bool {

@@ -38,6 +38,7 @@ type Server struct {
 	cfg         ServerConfig
 	domain      domain
 	certificate *certificateFiles // may be nil
+	handshakes  handshakeResults
 	gateway     *Gateway
 	handler     func() http.Handler // calls the functions of Wrap the first time
 	failures    *rungroup.Failures
@@ -155,6 +156,9 @@ func (s *Server) Run(ctx context.Context) error {
 	if s.certificate != nil {
 		tasks.Go(func() { s.certificate.run(background.Context()) })
 	}
+	if s.certificate != nil || s.cfg.TLS != nil {
+		tasks.Go(func() { s.reportCertificates(background.Context()) })
+	}
 
 	select {
 	case <-ctx.Done():
@@ -223,6 +227,7 @@ func (s *Server) tlsConfig(log *zap.Logger) *tls.Config {
 		get := cfg.GetCertificate
 		cfg.GetCertificate = func(hello *tls.ClientHelloInfo) (*tls.Certificate, error) {
 			cert, err := get(hello)
+			s.handshakes.note(hello, s.domain, cert, err)
 			if err != nil {
 				log.Warn("cannot get a TLS certificate", zap.String("host", hello.ServerName), zap.Error(err))
 			}

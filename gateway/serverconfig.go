@@ -39,10 +39,11 @@ type ServerConfig struct {
 	// any host other than Domain and its subdomains get 421, regardless of their port. See also [Subdomain]. Empty allows all hosts.
 	Domain string
 
-	// CertFile and KeyFile are the PEM files of a certificate with its chain, and of its key. Set both or neither. They are reloaded within
-	// a few seconds of a change. If they are then unreadable, incomplete or mismatched, or the certificate is outside its validity period,
-	// the previous certificate stays in use and an error is logged. A warning is logged for a certificate that covers neither Domain nor a
-	// subdomain. The certificate's expiry time is reported to Metrics.
+	// CertFile and KeyFile are the files of a certificate with its chain in any order, and of its key, in PEM or DER. Set both or neither.
+	// They are reloaded within a few seconds of a change. If they are then unreadable, incomplete or mismatched, or the certificate is
+	// outside its validity period, the previous certificate stays in use and an error is logged. A warning is logged for a certificate that
+	// covers neither Domain nor a subdomain. Both are problems of the cluster, and so is a certificate that nears its expiry: see
+	// docs/certificates.md. The expiry time is also reported to Metrics.
 	CertFile, KeyFile string
 
 	// TLS provides the certificates instead of those files, usually through GetCertificate. If the files are set, it holds only additional

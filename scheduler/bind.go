@@ -59,6 +59,7 @@ func (s *Scheduler) bind(ctx context.Context, e *entry, c *Cycle, t *Target) *Ve
 		if edited := c.Unit.key.kind.declared() && v.Plugin == "" && apierrors.IsConflict(v.Err); !edited {
 			s.refuse(ctx, c.Unit, corev1.PodReasonSchedulerError, "binding to "+t.Name+": "+v.failure())
 		}
+		s.queue.noteFailure(e, v)
 		s.queue.resume(e)
 		return v
 	}

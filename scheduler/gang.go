@@ -393,6 +393,7 @@ func (s *Scheduler) gangWaits(ctx context.Context, members []*gangUnit, key coho
 		for _, m := range members {
 			switch {
 			case err != nil || why.Code == Failed:
+				s.queue.noteFailure(m.e, why)
 				s.queue.retry(m.e)
 			case key.gangs:
 				s.queue.parkIn(key, m.e, rejectedBy)

@@ -5,6 +5,7 @@ import (
 	"reflect"
 	"slices"
 	"strings"
+	"time"
 
 	"github.com/keelson-dev/keelson/apiserver/kind"
 	"github.com/keelson-dev/keelson/internal/private"
@@ -14,7 +15,8 @@ import (
 const maxObstacles = 8
 
 type privateScheduler = private.Fields[struct {
-	Obstacle func(kind.Instance) *Verdict // Scheduler.findObstacle
+	Obstacle func(kind.Instance) *Verdict            // Scheduler.findObstacle
+	Failing  func(least time.Duration) []failingUnit // queue.failingUnits
 }]
 
 // findObstacle returns what would keep a waiting unit from being placed even if all other units ended, or nil if it only waits for its
@@ -37,6 +39,9 @@ func (s *Scheduler) findObstacle(obj kind.Instance) *Verdict {
 }
 
 func (s *Scheduler) obstacle(u *Unit) *Verdict {
+	if v := s.queue.repeatedFailure(u.key); v != nil { // the checks below end at Filter
+		return v
+	}
 	if d, _ := s.holdAt(u, Resources{}); d.Failed != nil {
 		return d.Failed
 	} else if d.held != nil {

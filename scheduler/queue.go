@@ -32,6 +32,7 @@ type queue struct {
 	midPass   bool                      // the last unit taken came from woken
 	reports   int                       // how many more units may get a new reason in this pass
 	awaited   map[unitKey]*entry        // those for whom a placed unit leaves, by that one
+	streaks   map[*entry]failureStreak  // the latest of each entry that has had one
 	events    [maxMissed]Event          // the last ones
 	happens   uint64                    // how many there have been
 	wake      chan struct{}             // a token: there may be something ready
@@ -105,6 +106,7 @@ func newQueue(initial, longest time.Duration, requeues func([]string, *Unit, Eve
 		entries: make(map[unitKey]*entry), gangs: make(map[gang]map[*entry]struct{}), cohorts: make(map[cohortKey]*cohort),
 		gangUntil: make(map[gang]time.Time), lanes: make(map[string]*lane), quotas: make(map[string]*reservedQuota),
 		awaited: make(map[unitKey]*entry), wake: make(chan struct{}, 1), initial: initial, longest: longest, requeues: requeues,
+		streaks: make(map[*entry]failureStreak),
 	}
 }
 
@@ -153,6 +155,7 @@ func (q *queue) drop(e *entry) {
 	q.detach(e)
 	q.leaveLane(e)
 	delete(q.entries, e.unit.key)
+	delete(q.streaks, e)
 	q.awaitNobody(e)
 	q.releaseQuotaLocked(e.unit)
 }

@@ -132,6 +132,7 @@ func New(c client.Client, plugins []Plugin, cfg Config) (*Scheduler, error) {
 		permits:  permits{waiting: make(map[unitKey]*waiting)},
 	}
 	private.Of(s).Obstacle = s.findObstacle
+	private.Of(s).Failing = func(least time.Duration) []failingUnit { return s.queue.failingUnits(least) }
 	s.failed, s.fail = context.WithCancelCause(context.Background())
 	s.reservations.units = make(map[unitKey]*Unit)
 	all, err := s.plugins()
@@ -325,6 +326,7 @@ func (s *Scheduler) carryOut(ctx context.Context, e *entry, c *Cycle, d Decision
 		defer a.end(&Verdict{Code: Failed, Plugin: d.Failed.Plugin, Reason: d.Failed.Reason})
 		s.log.Warn("scheduling failed", zap.Stringer("unit", u.key), zap.String("plugin", d.Failed.Plugin), zap.String("reason", d.Failed.Reason))
 		s.refuse(ctx, u, corev1.PodReasonSchedulerError, d.Failed.failure())
+		s.queue.noteFailure(e, d.Failed)
 		s.queue.retry(e)
 	case d.Target == nil && !s.queue.mayPreempt(e):
 		a.end(&Verdict{Reason: d.Sentence(len(c.Snapshot.Targets))})

@@ -172,7 +172,7 @@ func (c *Core) NewTerm() error {
 		t.gateways, err = c.newGatewayMonitor(m)
 	}
 	if err == nil {
-		t.problems, err = c.newKeeper(m)
+		t.problems, err = c.newKeeper(t)
 	}
 	if err != nil {
 		return err

@@ -3,6 +3,7 @@ package cluster
 import (
 	"context"
 	"errors"
+	"maps"
 	"slices"
 	"strings"
 	"sync"
@@ -12,17 +13,18 @@ import (
 
 	"github.com/keelson-dev/keelson/apiserver/client"
 	"github.com/keelson-dev/keelson/apiserver/kind"
-	"github.com/keelson-dev/keelson/controller"
 	"github.com/keelson-dev/keelson/internal/adminapi"
 	"github.com/keelson-dev/keelson/internal/adminapi/problems"
 	"github.com/keelson-dev/keelson/internal/cluster/membership"
+	"github.com/keelson-dev/keelson/internal/private"
 )
 
 // factTimeout bounds each request that gathers facts.
 const factTimeout = time.Second
 
 // newKeeper adds the keeper of the list of problems to a term's manager.
-func (c *Core) newKeeper(m *controller.Manager) (*problems.Keeper, error) {
+func (c *Core) newKeeper(t *Term) (*problems.Keeper, error) {
+	m := t.Manager
 	anyHeld, err := c.enrollments.WatchHeld(m)
 	if err != nil {
 		return nil, err
@@ -33,7 +35,10 @@ func (c *Core) newKeeper(m *controller.Manager) (*problems.Keeper, error) {
 		facts.Troubles, facts.Withheld = m.Troubles(), c.agents.Withheld()
 		facts.Requests = c.requestTroubles(ctx)
 		facts.FailingGateways = c.agents.Evidence.FailingGateways(time.Now())
-		facts.Leader = c.Store.Name()
+		facts.Leader, facts.Scheduling = c.Store.Name(), t.schedulingFailures()
+		if t.gateways != nil {
+			facts.HTTPS = t.gateways.CertificateTroubles()
+		}
 		if anyHeld() {
 			ctx, cancel := context.WithTimeout(ctx, factTimeout)
 			defer cancel()
@@ -45,6 +50,20 @@ func (c *Core) newKeeper(m *controller.Manager) (*problems.Keeper, error) {
 		Kinds: c.judgedKinds(), Facts: gather, Store: c.Store, Target: c.eventTarget, Logger: c.log.Named("problems"), Metrics: c.Metrics,
 		OnDemand: c.Transient != nil,
 	})
+}
+
+// schedulingFailures returns the units, other than pods, that a plugin of any of the term's schedulers keeps failing.
+func (t *Term) schedulingFailures() (all []problems.SchedulingFailure) {
+	for _, s := range append(slices.Collect(maps.Values(t.pools)), t.Scheduler) {
+		if s == nil {
+			continue
+		}
+		for _, f := range private.Of(s).Failing(problems.SchedulingPatience) {
+			unit := problems.ObjectOf(f.Kind, f.Object.GetNamespace(), f.Object.GetName())
+			all = append(all, problems.SchedulingFailure{Unit: unit, Why: f.Why, Since: f.Since})
+		}
+	}
+	return all
 }
 
 // eventTarget returns a problem's object, or a reference to it if it is gone. The cluster and its members have the leader Lease instead,

@@ -27,6 +27,8 @@ const (
 
 	CertificateDue      = "CertificateDue"
 	CertificateExpiring = "CertificateExpiring"
+	CertificateFailing  = "CertificateFailing"
+	CertificateInvalid  = "CertificateInvalid"
 	CARotating          = "CARotating"
 
 	NoBackups        = "NoBackups"
@@ -71,6 +73,8 @@ const (
 	ReconcileFailing = "ReconcileFailing"
 	ReconcileHung    = "ReconcileHung"
 	InformerFailing  = "InformerFailing"
+
+	SchedulingFailing = "SchedulingFailing"
 )
 
 // settleTime is the patience with a state that healthy objects pass through. With the Keeper's intervals, it stays within a minute.
@@ -107,6 +111,8 @@ var causes = map[string]cause{
 
 	CertificateDue:      warning(`replace it, or run "certificate rotate-ca trust" and the steps that follow`),
 	CertificateExpiring: failure(`replace it, or run "certificate rotate-ca trust" and the steps that follow`),
+	CertificateFailing:  warning("remove the cause of the error; the gateway tries again by itself"),
+	CertificateInvalid:  failure(renewHTTPS),
 	CARotating:          notice(`see "certificate rotate-ca status"`),
 
 	NoBackups:        notice("start the server with --backup-dir or --backup-url"),
@@ -156,6 +162,8 @@ var causes = map[string]cause{
 		"a Timeout in the controller's Config limits the wait"),
 	InformerFailing: failure("remove the cause of the error, such as a missing CRD or a server that does not respond; " +
 		"the informer retries"),
+
+	SchedulingFailing: warning("remove the cause of the error, or repair the scheduler plugin; the scheduler retries"),
 }
 
 // Causes returns the names of all causes, sorted.

@@ -9,6 +9,7 @@ import (
 	"github.com/keelson-dev/keelson/agent"
 	"github.com/keelson-dev/keelson/controller"
 	"github.com/keelson-dev/keelson/internal/adminapi"
+	"github.com/keelson-dev/keelson/internal/agentapi/gatewayapi"
 	"github.com/keelson-dev/keelson/internal/unit/evidence"
 )
 
@@ -40,6 +41,8 @@ type Facts struct {
 	Requests    map[adminapi.ProblemObject]SetRequests // by set
 
 	FailingGateways map[string]evidence.Counts // by user
+	HTTPS           []gatewayapi.CertificateTrouble
+	Scheduling      []SchedulingFailure
 }
 
 // Report holds the state that only a member itself knows. Members of different releases exchange it.
@@ -110,6 +113,12 @@ func judgeFacts(f *Facts, now time.Time) []finding {
 	}
 	for user, recent := range f.FailingGateways {
 		all = append(all, judgeOwnFailures(user, recent))
+	}
+	for _, trouble := range f.HTTPS {
+		all = append(all, judgeHTTPS(trouble))
+	}
+	for _, failure := range f.Scheduling {
+		all = append(all, schedulingFailing(failure))
 	}
 	return all
 }

@@ -2,6 +2,7 @@ package problems
 
 import (
 	"fmt"
+	"strings"
 
 	"github.com/keelson-dev/keelson/internal/adminapi"
 	"github.com/keelson-dev/keelson/internal/agentapi/gatewayapi"
@@ -33,4 +34,26 @@ func judgeGateways(gateways []adminapi.Gateway) (all []finding) {
 		all = append(all, f.about(g.User))
 	}
 	return all
+}
+
+const renewHTTPS = "renew the certificate and replace its files, which needs no restart; " +
+	"with ACME, check that the CA can reach the gateway, and its rate limits"
+
+// judgeHTTPS names a gateway that has not joined by its user, which several may share.
+func judgeHTTPS(t gatewayapi.CertificateTrouble) finding {
+	name := strings.TrimPrefix(t.User, gatewayapi.UserPrefix)
+	object := adminapi.ProblemObject{Resource: gatewayapi.Resource, Kind: "Gateway", Name: name}
+	message := fmt.Sprintf("its HTTPS certificate %s on %s %s", t.Name, t.Host, t.Detail)
+
+	var f finding
+	switch t.State {
+	case gatewayapi.CertificateInvalid:
+		f = found(CertificateInvalid, object, message)
+	case gatewayapi.CertificateDue:
+		f = found(CertificateDue, object, message)
+		f.Remedy = renewHTTPS
+	default: // also a state of a later release
+		f = found(CertificateFailing, object, message)
+	}
+	return f.about(t.Host + " " + t.Name)
 }

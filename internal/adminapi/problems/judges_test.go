@@ -168,6 +168,14 @@ func TestPods(t *testing.T) {
 	}
 }
 
+func TestAnErrorOfTheSchedulerIsAProblemOfAnyPod(t *testing.T) {
+	failed := corev1.PodCondition{Type: corev1.PodScheduled, Status: corev1.ConditionFalse, Reason: corev1.PodReasonSchedulerError}
+	pod := &corev1.Pod{Status: corev1.PodStatus{Conditions: []corev1.PodCondition{failed}}}
+	require.Equal(t, "SchedulingFailing after 30s", verdict(judgePod(cluster, pod, now)))
+	pod.Status.Conditions[0].Reason = corev1.PodReasonUnschedulable
+	require.Empty(t, judgePod(cluster, pod, now))
+}
+
 func TestConditions(t *testing.T) {
 	unready := condition{Type: "Ready", Status: "False"}
 	for _, c := range []struct {

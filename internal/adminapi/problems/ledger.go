@@ -56,7 +56,7 @@ func (e *entry) class() class { return class{cause: e.Cause, severity: e.Severit
 // isSlowToRecur reports whether a new leader needs time to find a problem again, since its own loops must fail first. The problem stays
 // current meanwhile, or a restart would seem to have cured it.
 func (e *entry) isSlowToRecur() bool {
-	return e.Cause == ReconcileFailing || e.Cause == ReconcileHung || e.Cause == InformerFailing
+	return e.Cause == ReconcileFailing || e.Cause == ReconcileHung || e.Cause == InformerFailing || e.Cause == SchedulingFailing
 }
 
 // continuesAs reports whether a finding with the same key keeps the entry's beginning.

@@ -61,8 +61,16 @@ func judgeWorkload(object adminapi.ProblemObject, w workload, stopping func() *s
 	return []finding{f.listed("objects that lack pods and make no progress", fmt.Sprintf("%s (%s)", describe(object), why))}
 }
 
-// judgeScheduling reports a pod that a controller wants to keep running. One that runs to completion, as a Job's does, is only queued.
+// judgeScheduling reports an error of the scheduler, and a pod without a node that a controller wants to keep running. One that runs to
+// completion, as a Job's does, is only queued.
 func judgeScheduling(object adminapi.ProblemObject, pod *corev1.Pod) []finding {
+	for _, c := range pod.Status.Conditions {
+		if c.Type == corev1.PodScheduled && c.Status == corev1.ConditionFalse && c.Reason == corev1.PodReasonSchedulerError {
+			// The condition's time may be that of an earlier reason.
+			return []finding{schedulingFailing(SchedulingFailure{Unit: object, Why: c.Message}).after(SchedulingPatience)}
+		}
+	}
+
 	isService := pod.Spec.RestartPolicy == corev1.RestartPolicyAlways && metav1.GetControllerOfNoCopy(pod) != nil
 	if !isService || pod.Status.NominatedNodeName != "" { // a nominated pod waits for the pods that it has preempted
 		return nil

@@ -39,6 +39,8 @@ const (
 type Report struct {
 	Presence Presence         `json:"presence,omitzero"` // only from a gateway that has joined
 	Requests *evidence.Report `json:"requests,omitempty"`
+
+	Certificates []CertificateTrouble `json:"certificates,omitempty"`
 }
 
 // Presence is the state of a gateway's process.

@@ -43,6 +43,8 @@ type Monitor struct {
 	leases  client.Typed[*coordinationv1.Lease]
 	records *controller.Informer[*coordinationv1.Lease]
 
+	certificates certificateTroubles
+
 	mu     sync.Mutex
 	silent map[string]time.Duration // by the name of a running gateway
 }
@@ -64,8 +66,14 @@ func (m *Monitor) Records(ctx context.Context) []*coordinationv1.Lease {
 	return m.records.List()
 }
 
+// CertificateTroubles returns what is wrong with the HTTPS certificates of gateways, whether they have joined or not.
+func (m *Monitor) CertificateTroubles() []gatewayapi.CertificateTrouble {
+	return m.certificates.current(time.Now())
+}
+
 // Receive handles a report. It writes nothing unless a gateway's state changes.
 func (m *Monitor) Receive(ctx context.Context, r Received) error {
+	m.certificates.add(r.User, r.Report.Certificates, time.Now())
 	if r.Joined == "" || r.Report.Presence.Process == "" {
 		return nil
 	}

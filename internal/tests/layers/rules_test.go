@@ -417,6 +417,7 @@ var rules = []rule{
 		"agent", "apiserver/kind", "apiserver/client", "internal/agentapi", "internal/conn/duplex", "internal/rungroup",
 		"internal/unit/unitstate", "internal/collection/syncmap",
 		"internal/agentapi/gatewayapi", "internal/certs/certrotation", "internal/node/nodebootstrap", "internal/unit/evidence",
+		"internal/yamlfile",
 	}, "it runs on any machine, over any client"},
 	{"logging", nil, "an adapter between two loggers"},
 	{"runtime", []string{

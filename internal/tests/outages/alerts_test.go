@@ -37,7 +37,7 @@ var faults = []struct {
 	{"an agent has a full disk", fillAgent, "AgentUnhealthy Problem"},
 	{"a restore while a machine is off", restoreWithoutMachine, "RestoreWaits AgentLost Problem"},
 	{"a gateway is cut off", silenceGateway, "GatewayDown Problem"},
-	{"an HTTPS certificate expires", expireHTTPS, "GatewayCertificateExpiring"},
+	{"an HTTPS certificate expires", expireHTTPS, "GatewayCertificateExpiring Problem"},
 	{"a broken template", breakTemplate, "UnitsFailing SetDegraded SetStalled PoolEmpty Problem"},
 	{"a forgotten drain", drainMachine, "DataDrained SetDown SetDegraded UnitsWaiting Problem"},
 }

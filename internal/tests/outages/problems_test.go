@@ -58,6 +58,8 @@ var remedies = []struct {
 	{cause: problems.GatewayExpiring, quote: "remove what keeps it from renewing", provoke: blockGatewayRenewal},
 	{cause: problems.GatewayExpired, quote: `restart the gateway with a token`, provoke: expireGateway},
 	{cause: problems.GatewayFailing, quote: "restore its permissions", provoke: denyGateway},
+	{cause: problems.CertificateInvalid, quote: "replace its files", provoke: outliveHTTPS},
+	{cause: problems.CertificateFailing, quote: "remove the cause of the error", provoke: botchRenewal},
 	{cause: problems.SetUnavailable, quote: `"logs" for its units`, provoke: breakServingSet},
 	{cause: problems.SetNotReady, quote: `"rollout status"`, provoke: breakServingSet},
 	{cause: problems.RequestsFailing, quote: "repair what they depend on", provoke: failRequests},
@@ -79,6 +81,7 @@ var remedies = []struct {
 	{cause: problems.ReconcileFailing, quote: "a change of the object retries it", provoke: failReconciles},
 	{cause: problems.ReconcileHung, quote: "restore what the controller waits for", provoke: hangReconciles},
 	{cause: problems.InformerFailing, quote: "remove the cause of the error", provoke: failInformer},
+	{cause: problems.SchedulingFailing, quote: "repair the scheduler plugin", provoke: failPlugin},
 }
 
 func TestEachCauseHasARemedyAndADescription(t *testing.T) {
