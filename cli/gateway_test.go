@@ -167,6 +167,25 @@ func TestGatewayInAMemberAndAsACommand(t *testing.T) {
 	f.requireOrderlyStop(server)
 }
 
+func TestGatewayWritesAnAccessLog(t *testing.T) {
+	f := webFarm{t: t}
+	server, admin := f.startCluster(t.TempDir(), "--gateway 127.0.0.1:0 --gateway-access-log")
+	line := "gateway --listen 127.0.0.1:0 --kubeconfig " + admin.kubeconfig
+	byDefault := f.run("%s", line)
+	f.awaitServing(byDefault)
+	require.Empty(t, byDefault.stop().succeeds(t))
+
+	t.Setenv("KEELSON_ACCESS_LOG", "true")
+	turnedOff := f.run("%s --access-log=false", line)
+	f.awaitServing(turnedOff)
+	require.Empty(t, turnedOff.stop().succeeds(t))
+
+	for _, p := range []*process{f.run("%s", line), server} {
+		f.awaitServing(p)
+		require.Contains(t, p.stop().succeeds(t), `"unit":"default/web","agent":"a","source":"unit","code":204,`)
+	}
+}
+
 func TestGatewayReportsMistakes(t *testing.T) {
 	f, dir := webFarm{t: t}, t.TempDir()
 	f.run("gateway --join https://127.0.0.1:1").fails(t, 2, "--join needs --data-dir")
@@ -178,6 +197,8 @@ func TestGatewayReportsMistakes(t *testing.T) {
 	f.run("gateway --stop-timeout -1s").fails(t, 2, "--stop-timeout -1s")
 	f.run("server --gateway 127.0.0.1:0 --gateway-redirect-listen 127.0.0.1:0").fails(t, 2, "needs --gateway-tls-cert-file")
 	f.run("server --gateway-metrics-listen 127.0.0.1:0").fails(t, 2, "needs --gateway")
+	f.run("gateway --access-log=access.log").fails(t, 2, "want true, false")
+	f.run("server --gateway-access-log").fails(t, 2, "needs --gateway")
 	f.run("server --gateway 8080").fails(t, 2, "want host:port")
 	f.run("server --listen 127.0.0.1:0 --gateway 127.0.0.1:0 --gateway-tls-cert-file %[1]s/c --gateway-tls-key-file %[1]s/k", dir).
 		fails(t, 1, dir+"/c")

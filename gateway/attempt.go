@@ -67,6 +67,7 @@ func (g *Gateway) forward(a *attempt) {
 			a.err = a.fault
 		}
 		a.outcome = a.conclude(aborted)
+		a.access.endAttempt(a)
 		if a.err != nil {
 			_, abandon := a.dialContext()
 			abandon()

@@ -67,6 +67,7 @@ func (a *attempt) gotConn(info httptrace.GotConnInfo) {
 	if a.connected != nil {
 		a.connected()
 	}
+	a.access.connect()
 	a.conn, a.kept = info.Conn.(*conn), info.Reused
 	a.offset, a.received = a.conn.written.Load(), a.conn.read.Load()
 	inSet := a.inSet.search != nil

@@ -9,6 +9,7 @@ import (
 
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
 
+	"github.com/keelson-dev/keelson/agent"
 	"github.com/keelson-dev/keelson/internal/agentapi"
 	"github.com/keelson-dev/keelson/internal/conn/duplex"
 	"github.com/keelson-dev/keelson/internal/conn/streamlimit"
@@ -106,10 +107,27 @@ var (
 var (
 	errNotListed   = transient(errNoAPI, errors.New("it has not listed the set's units"))
 	errNoSuccessor = transient(errEmptySet, errors.New("its units have yet to be created, or keep failing: see the set's status"))
-	errSetStarting = transient(errSlowSet, errors.New("its units are starting, failing or waiting for a machine"))
+	errSetGrowing  = transient(errSlowSet, errors.New("its ready units are full or sick, and another is waking"))
 	errSetMoving   = transient(errMoving, errors.New("the set has no other unit that is ready"))
 	errSetDraining = transient(errDraining, errors.New("the set has no successor that is ready"))
 )
+
+// unreadyError describes a unit for which a request waits. Its text is built only if the request fails.
+type unreadyError struct {
+	unit   string
+	status *agent.UnitStatus
+}
+
+func (e *unreadyError) Error() string {
+	s := e.status
+	text := fmt.Sprintf("%s is %s and not ready", e.unit, cmp.Or(s.Phase, agent.Waiting))
+	for _, detail := range []string{s.Reason, s.Message} {
+		if detail != "" {
+			text += ": " + truncate(detail, maxLoggedBytes)
+		}
+	}
+	return text
+}
 
 func temporary(code int, message string) *Error {
 	return &Error{Code: code, Message: message, Header: http.Header{"Retry-After": {"1"}}}
@@ -195,6 +213,14 @@ func explainDenial(err error) error {
 		"or give the group %s an app.Role, and restart the members", err, agentapi.GatewayGroup)
 }
 
+// refuse responds to a request that a Server does not pass on, so that the access log has it too.
+func (g *Gateway) refuse(w http.ResponseWriter, r *http.Request, response *Error) {
+	e := &exchange{response: w, request: r, refusal: response, outcome: outcome{source: fromGateway, code: response.status()}}
+	g.beginAccess(e)
+	defer g.logAccess(e)
+	response.send(w, r, g.cfg.ErrorHandler)
+}
+
 func (g *Gateway) reject(e *exchange, err error) {
 	response, ok := errors.AsType[*Error](err)
 	switch {
@@ -211,6 +237,7 @@ func (g *Gateway) reject(e *exchange, err error) {
 	default:
 		response, err = errBroken, final(errBroken, err)
 	}
+	e.refusal = response
 	switch code := response.status(); {
 	case response == errStarting: // as a 503, each reload during a slow start would count toward an alert
 		e.outcome = outcome{} // an earlier attempt may have set it

@@ -35,7 +35,10 @@ type exchange struct {
 	reply *http.Response // of the unit, once it has begun
 	grpc  *grpcBody      // its body, if it is that of a gRPC call
 
+	access *accessRecord // nil without an access log
+
 	meter   meter
+	refusal *Error  // the response, if no unit has sent it
 	denied  bool    // the route has returned an Error
 	err     error   // why no unit responds, if none does
 	outcome outcome // of the latest attempt, unless the gateway responds itself

@@ -5,6 +5,7 @@ import (
 	"crypto/rand"
 	"errors"
 	"fmt"
+	"io"
 	"net/http"
 	"reflect"
 	"slices"
@@ -46,6 +47,7 @@ type Gateway struct {
 	reclaimedAt       atomic.Pointer[time.Time] // see reclaim
 
 	reporter *reporter
+	access   *accessLog // may be nil
 
 	metrics *metrics    // may be nil
 	waking  syncmap.Map // the UIDs of the units whose wake-up a dial is timing
@@ -182,6 +184,11 @@ type Config struct {
 	// ErrorHandler writes the responses that do not come from a unit: the gateway's own, and each [Error] of the route. [ErrorOf] returns
 	// the status and the message. The response already has its headers, such as Retry-After or Location. Nil sends plain text.
 	ErrorHandler http.Handler
+
+	// AccessLog receives a line of JSON for each request that has ended, with the fields in docs/gateway.md. The unit and the client then
+	// get each request's ID as X-Request-Id. Each line is one call of Write, for which the request waits, and a Gateway makes no
+	// concurrent calls. Nil means no access log.
+	AccessLog io.Writer
 }
 
 func (c *Config) complete() error {
@@ -243,6 +250,9 @@ func New(c client.Client, units *kind.Kind, route Route, cfg Config) (*Gateway, 
 	}
 	g.views = &views{client: c, units: units, sets: cfg.Sets, status: status, log: cfg.Logger, watches: make(chan struct{}, maxWatches)}
 	g.reporter = &reporter{client: c, log: cfg.Logger, views: g.views, source: rand.Text()}
+	if cfg.AccessLog != nil {
+		g.access = &accessLog{to: cfg.AccessLog, log: cfg.Logger}
+	}
 	if g.metrics, err = registerMetrics(cfg.Metrics, units); err != nil {
 		return nil, err
 	}
@@ -257,6 +267,7 @@ func isSetKindOf(sets, units *kind.Kind) bool {
 func (g *Gateway) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	r = r.WithContext(urgent.Mark(r.Context())) // also for what the route reads
 	e := &exchange{response: w, request: r, meter: newMeter(g.metrics)}
+	g.beginAccess(e)
 	defer e.stopReading()
 	defer g.finish(e)
 	if e.err = g.serve(e); e.err != nil {
@@ -305,11 +316,12 @@ func (g *Gateway) serve(e *exchange) error {
 		}
 	}
 	e.unit = e.target.Unit
+	tenant := e.target.tenant()
 	e.meter.assign(&e.target, e.unit != nil)
+	e.access.assign(tenant)
 	if e.search, err = g.beginSearch(&e.target); err != nil { // before the tenant's limit, whose refusal counts for the set
 		return err
 	}
-	tenant := e.target.tenant()
 	if err := g.requests.tenants.take(tenant); err != nil {
 		return err
 	}

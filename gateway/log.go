@@ -16,7 +16,7 @@ const (
 // is omitted, since it often contains credentials.
 func (g *Gateway) logFailure(e *exchange, code int, cause error) (id string) {
 	r := e.request
-	id = truncate(cmp.Or(e.response.Header().Get(requestIDHeader), r.Header.Get(requestIDHeader), rand.Text()), maxLoggedBytes)
+	id = truncate(cmp.Or(givenRequestID(e), rand.Text()), maxLoggedBytes)
 	entry := g.cfg.Logger.Check(zap.WarnLevel, "cannot serve a request")
 	if entry == nil {
 		return id

@@ -74,7 +74,7 @@ func (e *exchange) respond(source string, code int) {
 	e.meter.respond()
 }
 
-// finish counts an exchange, and logs a failure that occurred too late for the gateway to send an error response.
+// finish counts and logs an exchange. It also logs a failure that occurred too late for the gateway to send an error response.
 func (g *Gateway) finish(e *exchange) {
 	switch body := e.grpc; {
 	case e.outcome.broken:
@@ -89,6 +89,7 @@ func (g *Gateway) finish(e *exchange) {
 	if !e.target.Uncounted {
 		g.reporter.count(g.isOwnFailure(e, countedForSet))
 	}
+	g.logAccess(e) // last, since its writer may be slow
 }
 
 // isOwnFailure reports whether a request counts against the gateway. If no unit of a set is to be had, that counts only for the set.

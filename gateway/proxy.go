@@ -81,6 +81,7 @@ func (g *Gateway) rewrite(p *httputil.ProxyRequest) {
 	removeUntrusted(out.Trailer)
 	removeShadowedTrailers(out.Trailer, p.In.Header)
 	forwarding.SetXForwarded(p)
+	a.access.identify(out.Header)
 	out.URL.RawQuery = p.In.URL.RawQuery // the proxy drops the parameters that net/url cannot parse
 	upgrade := a.target.upgradeOf(p.In.Header)
 	if upgrade != "" {
@@ -127,6 +128,7 @@ func (g *Gateway) begin(response *http.Response) error {
 	if a.target.OnResponse != nil {
 		a.target.OnResponse(a.unit, response)
 	}
+	a.access.respond(response.Header)
 	a.reply = response // only now, or a panic in OnResponse would count as a broken response, whose status is sent
 	a.restoreHeader()
 	a.client.prepare(response)

@@ -256,7 +256,8 @@ func (rs *replicas) growing(d *demand, now time.Time) bool {
 // outlook returns why no unit has taken a request, which is transient if the request should wait. full is the error of the limit that has
 // kept it from the ready units, or nil.
 func (rs *replicas) outlook(d *demand, full error, now time.Time) error {
-	var passing, waking, rejection, stopping, returning, lasting error
+	var passing, rejection, stopping, lasting error
+	var waking, returning *replica
 	for _, r := range rs.all {
 		err := r.failure(d, now)
 		if r.stage == ready {
@@ -268,9 +269,9 @@ func (rs *replicas) outlook(d *demand, full error, now time.Time) error {
 		case r.stage == asleep && r.waking(d, now) && isTransient(r.lastFailure): // it is being tried again
 			passing = r.lastFailure
 		case r.waking(d, now):
-			waking = rs.whyStarting(r)
+			waking = r
 		case r.stage == starting, r.stage == failing:
-			returning = rs.whyStarting(r)
+			returning = r
 		case r.stage != ready && r.stage != asleep:
 			lasting = cmp.Or(lasting, unavailability(r.stage, rs.status(r.unit)))
 		case isTransient(err):
@@ -279,14 +280,19 @@ func (rs *replicas) outlook(d *demand, full error, now time.Time) error {
 			rejection = err
 		}
 	}
-	return cmp.Or[error](passing, waking, rejection, stopping, returning, lasting, errEmptySet)
+	return cmp.Or[error](passing, rs.whyStarting(waking), rejection, stopping, rs.whyStarting(returning), lasting, errEmptySet)
 }
 
+// whyStarting returns why a request waits for a replica, or nil for nil.
 func (rs *replicas) whyStarting(r *replica) error {
-	if unitstatus.Moving(rs.status(r.unit)) {
+	if r == nil {
+		return nil
+	}
+	s := rs.status(r.unit)
+	if unitstatus.Moving(s) {
 		return errSetMoving
 	}
-	return errSetStarting
+	return transient(errSlowSet, &unreadyError{unit: r.unit.GetName(), status: s})
 }
 
 // hasOther reports whether a request has an alternative to a slow unit. A unit that has just been slow itself does not count.

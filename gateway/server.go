@@ -262,14 +262,14 @@ func (s *Server) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	if s.domain.name != "" {
 		subdomain, contained := s.domain.locate(r.Host)
 		if !contained {
-			errOtherHost.send(w, r, s.cfg.ErrorHandler)
+			s.gateway.refuse(w, r, errOtherHost)
 			return
 		}
 		r = r.WithContext(context.WithValue(r.Context(), subdomainKey{}, subdomain))
 	}
 	if !rungroup.IsClosed(s.synced) && !s.awaitCaches() {
 		s.gateway.reporter.count(true)
-		errNoAPI.send(w, r, s.cfg.ErrorHandler) // the route would wait for the API
+		s.gateway.refuse(w, r, errNoAPI) // the route would wait for the API
 		return
 	}
 	s.handler().ServeHTTP(w, r)

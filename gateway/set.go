@@ -152,7 +152,7 @@ func (s *search) choose(now time.Time) choice {
 	}
 	prefersSibling := r != nil && !hasCapacity && s.waitsForSiblingLocked(r, now)
 	if prefersSibling && s.startWaitingLocked() == nil {
-		return choice{err: errSetStarting, changed: v.changed}
+		return choice{err: errSetGrowing, changed: v.changed}
 	}
 	var full error
 	if r != nil {

@@ -8,6 +8,7 @@ import (
 	"io"
 	"net"
 	"slices"
+	"strconv"
 	"sync"
 	"time"
 
@@ -46,7 +47,7 @@ It joins the cluster as an agent does, and a restart needs only the same --data-
 	f := cmd.Flags()
 	f.Lookup("namespace").Deprecated, f.Lookup("namespace").Hidden = "it has no effect", true // applications' own commands had it
 	f.StringVar(&p.Gateway.Address, "listen", cmp.Or(p.Gateway.Address, defaultGatewayAddress), "`address` at which to serve clients")
-	defineGatewaySettings(f, "", p.Gateway)
+	defineGatewaySettings(cmd, f, "", p.Gateway)
 	join := &gatewayJoin{Program: p, cmd: cmd}
 	join.defineFlags()
 	p.Daemon(cmd, &p.Gateway.Logger, func() error { return cmp.Or(p.checkGateway("listen", p.Gateway.Address, ""), join.complete()) })
@@ -66,7 +67,7 @@ It joins the cluster as an agent does, and a restart needs only the same --data-
 }
 
 // defineGatewaySettings defines the flags that the gateway and server commands share, and returns their names.
-func defineGatewaySettings(into *pflag.FlagSet, prefix string, cfg *gateway.ServerConfig) (names []string) {
+func defineGatewaySettings(cmd *cobra.Command, into *pflag.FlagSet, prefix string, cfg *gateway.ServerConfig) (names []string) {
 	f := pflag.NewFlagSet("", pflag.ContinueOnError)
 	f.StringVar(&cfg.Domain, "domain", cfg.Domain, "`host` at which clients reach the gateway, which then serves only it and its subdomains")
 	f.StringVar(&cfg.CertFile, prefix+"tls-cert-file", cfg.CertFile, "`file` with the certificate for HTTPS; it is reloaded when it changes")
@@ -77,9 +78,33 @@ func defineGatewaySettings(into *pflag.FlagSet, prefix string, cfg *gateway.Serv
 	f.DurationVar(&cfg.StopDelay, prefix+"stop-delay", cfg.StopDelay,
 		"how long to accept connections after SIGTERM; 0 means 5s if /readyz was ever requested, and -1s none")
 	f.DurationVar(&cfg.StopTimeout, prefix+"stop-timeout", cfg.StopTimeout, "how long requests may then take to finish; 0 means 30s")
+	f.VarPF(accessLogFlag{cmd: cmd, to: &cfg.AccessLog}, prefix+"access-log", "",
+		"write a line of JSON for each request to standard output").NoOptDefVal = "true"
 	f.VisitAll(func(flag *pflag.Flag) { names = append(names, flag.Name) })
 	into.AddFlagSet(f)
 	return names
+}
+
+// accessLogFlag turns the access log on or off. A destination that the application has set takes the place of standard output.
+type accessLogFlag struct {
+	cmd *cobra.Command
+	to  *io.Writer
+}
+
+func (f accessLogFlag) String() string   { return strconv.FormatBool(*f.to != nil) }
+func (f accessLogFlag) Type() string     { return "bool" }
+func (f accessLogFlag) IsBoolFlag() bool { return true }
+
+func (f accessLogFlag) Set(value string) error {
+	switch on, err := strconv.ParseBool(value); {
+	case err != nil:
+		return err
+	case !on:
+		*f.to = nil
+	case *f.to == nil:
+		*f.to = f.cmd.OutOrStdout()
+	}
+	return nil
 }
 
 // checkGateway finds errors in the flags before a join uses up a token, or a member opens its data.
@@ -182,7 +207,7 @@ func (s *server) defineGatewayFlags(f *pflag.FlagSet) {
 		address = cmp.Or(s.Gateway.Address, defaultGatewayAddress)
 	}
 	f.StringVar(&s.gatewayAddress, "gateway", address, "`address` at which this member serves the gateway; empty means none")
-	for _, name := range defineGatewaySettings(f, serverGatewayPrefix, s.Gateway) {
+	for _, name := range defineGatewaySettings(s.cmd, f, serverGatewayPrefix, s.Gateway) {
 		if !taken {
 			cmdline.Needs(f, name, "gateway")
 		}
