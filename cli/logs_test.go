@@ -46,6 +46,7 @@ func TestLogsOfASet(t *testing.T) {
 	logs("pool/p").fails(t, 1, "not found")
 	scale(1)
 	logs("pool/p").fails(t, 0, "none has a log")
+	logs("pool/p -p").fails(t, 0, "none has failed")
 	following, a := logs("-f pool/p"), startAgent()
 	printed(following, "start 1\n")
 	a.stop()
@@ -64,6 +65,15 @@ func TestLogsOfASet(t *testing.T) {
 	require.Regexp(t, `^\[p-1\] 2\S+Z about to\n\[p-1\] 2\S+Z crash\n$`, stamped)
 	printed(logs("-f --timestamps tasks -l "+agent.IndexLabel+"=1"), stamped)
 	require.Regexp(t, `Last failure: 2\S+Z on a, start 1: Error with exit code 3`, admin.do("explain p-1"))
+
+	t.Log("the set keeps its last failure without the unit")
+	admin.do("delete task/p-1")
+	previous := logs("pool/p --previous")
+	require.Equal(t, failed, previous.succeeds(t))
+	require.Regexp(t, `p-1 has been deleted; .* at 2\S+Z`, previous.stderr.String())
+	require.Equal(t, "[p-1] crash\n", logs("pool/p -p --tail 1").succeeds(t))
+	require.Equal(t, stamped, logs("pool/p -p --timestamps").succeeds(t))
+	logs("pool/p -p -l "+agent.IndexLabel+"=0").fails(t, 0, "none has failed")
 
 	for args, want := range map[string]string{
 		"": "too few arguments", "p-0 -p -f": "both set", "task/p-0 -l a=b": "cannot be combined", "-l a=b=c": "--selector", "-l ,": "--selector",

@@ -71,6 +71,7 @@ func (r ranch) app() cli.App {
 		controller.Define(barns, r.keepHerds).Owns(herds).WithReadyCondition(),
 		kind.Must(kind.Define[struct{}, struct{}]("farm.example.com/v1", "Estate")).ClusterScoped(),
 		app.Role("viewer").CanRead(barns),
+		app.Role("debugger").CanReadLogs(tasks).CanAccess(herds, "keelson-failed-log", "get"),
 		app.Role("tenant").CanEdit(apps).CanReadLogs(instances).
 			CanAccess(apps, "", "explain").CanAccess(tracks, "", "explain").CanAccess(instances, "", "explain"),
 	}}}
@@ -129,6 +130,12 @@ func TestAnOwnerStandsForItsSet(t *testing.T) {
 	require.Contains(t, ann.run("rollout status barn/red").succeeds(t), "barn/red is ")
 	ann.until("logs barn/red", "] grazing with 1\n")
 	require.Equal(t, ann.run("logs herd/red-herd").succeeds(t), ann.run("logs barn/red").succeeds(t))
+
+	t.Log("the set's last failure needs a permission of its own, and the command succeeds without it")
+	ann.run("logs barn/red --previous").fails(t, 0, `cannot get resource "herds/keelson-failed-log"`)
+	debugging := admin.newUser("dan", "debugger").run("logs herd/red-herd --previous")
+	debugging.fails(t, 0, "none has failed")
+	require.NotContains(t, debugging.stderr.String(), "cannot")
 
 	t.Log("the previous rollout does not count for a new spec")
 	ann.applyBarn("red", 2, "slow")

@@ -4,16 +4,21 @@ import (
 	"bytes"
 	"cmp"
 	"context"
+	"encoding/json"
 	"errors"
 	"fmt"
 	"io"
 	"slices"
 	"strings"
+	"time"
 
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	kruntime "k8s.io/apimachinery/pkg/runtime"
 
 	"github.com/keelson-dev/keelson/agent"
+	"github.com/keelson-dev/keelson/apiserver/client"
+	"github.com/keelson-dev/keelson/apiserver/kind"
+	"github.com/keelson-dev/keelson/internal/agentapi"
 	"github.com/keelson-dev/keelson/internal/unit/logstream"
 )
 
@@ -45,6 +50,18 @@ func (l *logRequest) printAll(ctx context.Context, r *remote, q query) error {
 			}
 		}
 	}
+	if l.Previous && l.set != nil {
+		switch printed, err := l.printSetFailure(ctx, r, units.Rows); {
+		case apierrors.IsForbidden(err): // roles for the logs of units do not include it, and must stay sufficient
+			if tried == 0 {
+				r.note("cannot look for the failure of a deleted unit: %v", err)
+			}
+		case err != nil:
+			return err
+		case printed:
+			tried++
+		}
+	}
 	switch {
 	case failed > 0:
 		return fmt.Errorf("cannot read %d of %d logs", failed, tried)
@@ -54,6 +71,32 @@ func (l *logRequest) printAll(ctx context.Context, r *remote, q query) error {
 		r.note("%d %s match, and none has a log", len(units.Rows), q.resource.Plural)
 	}
 	return nil
+}
+
+// printSetFailure prints the last failed run of the request's set, unless that is the run of one of these units.
+func (l *logRequest) printSetFailure(ctx context.Context, r *remote, units []row) (printed bool, _ error) {
+	sets := client.For(r.client, kind.Untyped(l.set.resource.Kind))
+	body, err := sets.Stream(ctx, l.set.namespace, l.set.name, agentapi.FailedLogSubresource, l.Query())
+	if err != nil {
+		return false, client.IgnoreNotFound(err)
+	}
+	defer body.Close()
+	var log agentapi.FailedLog
+	if err := json.NewDecoder(body).Decode(&log); err != nil {
+		return false, fmt.Errorf("read the set's last failure: %w", err)
+	}
+	if slices.ContainsFunc(units, func(unit row) bool { return unit.Object.GetUID() == log.UID }) {
+		return false, nil
+	}
+
+	r.note("%s has been deleted; the log of its failed run was saved at %s", log.Unit, log.SavedAt.UTC().Format(time.RFC3339))
+	lines := &linePrefixer{to: r.cmd.OutOrStdout(), name: log.Unit}
+	if l.tailLines >= 0 {
+		err = copyTail(lines, bytes.NewReader(log.Text), l.tailLines)
+	} else {
+		_, err = lines.Write(log.Text)
+	}
+	return true, errors.Join(err, lines.flush())
 }
 
 func unitStatusOf(unit *object) (s agent.UnitStatus) {

@@ -25,6 +25,8 @@ type logRequest struct {
 	logstream.Options
 	tailLines int
 	selector  string
+
+	set *query // is set by target if the request is for all units of a set
 }
 
 func (p *Program) logsCommand() *cobra.Command {
@@ -35,7 +37,8 @@ func (p *Program) logsCommand() *cobra.Command {
 		Short: "Print the output of the named " + kinds[0].Name,
 		Long: "Print the output of the named " + kinds[0].Name + `, or of another KIND that agents run.
 For a set, an object that owns one set, or with --selector and an optional KIND, each line begins with the name of its unit.
---follow then includes new units, and continues until it is interrupted.`,
+--follow then includes new units, and continues until it is interrupted.
+For a set, --previous includes its last failure of the past seven days, even if a rollout has deleted that unit.`,
 		Example: p.example("$0 logs build --tail 20", "$0 logs -f -n team "+singular(kinds[0])+"/build"),
 		Args: func(cmd *cobra.Command, args []string) error {
 			if l.selector != "" && len(args) == 0 {
@@ -101,6 +104,9 @@ func (l *logRequest) target(ctx context.Context, r *remote, kinds []*kind.Kind, 
 	q.resource.Kind, q.namespace, q.labels = k, r.namespaceOf(k), l.selector
 	if units := r.memberKind(k); units != nil {
 		_, err = r.fetch(ctx, q)
+		if l.selector == "" {
+			l.set = new(q)
+		}
 		q.labels = strings.TrimSuffix(agent.SetLabel+"="+q.name+","+l.selector, ",")
 		q.resource.Kind, q.name = units, ""
 	} else if q.name != "" && l.selector != "" {

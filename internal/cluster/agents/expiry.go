@@ -75,7 +75,7 @@ func (r *expiry) archiveEarly(unit kind.Instance) {
 // Run finds the saved logs whose units were deleted while no controller ran, or while they were being saved.
 func (r *expiry) Run(ctx context.Context) error {
 	for {
-		for _, key := range r.savedLogs(ctx) {
+		for _, key := range r.savedLogs(ctx, logSlots[:]...) {
 			if _, exists := r.units.Get(key.Namespace, key.Name); !exists {
 				r.queue.Enqueue(key)
 			}

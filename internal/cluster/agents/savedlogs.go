@@ -34,7 +34,7 @@ type savedLog struct {
 	fence int64
 }
 
-// logSlot is one of the two places in which a unit can have a saved log.
+// logSlot is one of the two places in which a unit can have a saved log, or the setSlot.
 type logSlot string
 
 const (
@@ -52,7 +52,7 @@ func (d *declared) logKey(slot logSlot, key controller.Key) []byte {
 	return []byte(d.logPrefix(slot) + key.Namespace + "/" + key.Name)
 }
 
-// saveLog stores the end of a unit's log, which its agent sends, in one write.
+// saveLog stores the end of a unit's log, which its agent sends, in one write. The unit's set gets a copy of a failed run's.
 func (d *declared) saveLog(ctx context.Context, call kind.Call) (io.ReadCloser, error) {
 	unit, s := call.Object, d.status(call.Object)
 	id, _ := agentapi.Parse(call.User.Username, call.User.Groups)
@@ -83,6 +83,9 @@ func (d *declared) saveLog(ctx context.Context, call kind.Call) (io.ReadCloser, 
 	}
 	if _, err = d.pools.Store.Txn(ctx, txn); errors.Is(err, store.ErrTooLarge) { // one copy may fit
 		_, err = d.pools.Store.Put(ctx, *txn.Then[0].Put)
+	}
+	if err == nil && excerpt.Failed {
+		err = d.saveSetLog(ctx, unit, value)
 	}
 	if err != nil && !errors.Is(err, store.ErrQuota) && !errors.Is(err, store.ErrTooLarge) {
 		err = apierrors.NewServiceUnavailable(err.Error())
@@ -126,15 +129,20 @@ func (d *declared) loadLog(ctx context.Context, slot logSlot, unit kind.Instance
 	if err != nil || !found {
 		return nil, err
 	}
-	r, err := gzip.NewReader(bytes.NewReader(kv.Value))
+	return decompressLog(kv.Value, unit.GetUID())
+}
+
+// decompressLog is the inverse of compressLog. It returns nil for the log of another unit.
+func decompressLog(value []byte, uid types.UID) (*savedLog, error) {
+	r, err := gzip.NewReader(bytes.NewReader(value))
 	if err != nil {
 		return nil, err
 	}
-	fence, own := strings.CutPrefix(r.Name, string(unit.GetUID())+".")
+	fence, own := strings.CutPrefix(r.Name, string(uid)+".")
 	if !own {
 		return nil, nil
 	}
-	log := &savedLog{uid: unit.GetUID()}
+	log := &savedLog{uid: uid}
 	var errs [4]error
 	log.fence, errs[0] = strconv.ParseInt(fence, 10, 64)
 	log.Offset, errs[1] = strconv.ParseInt(r.Comment, 10, 64)
@@ -158,9 +166,9 @@ func (l *savedLog) open(o logstream.Options) (io.ReadCloser, error) {
 	return io.NopCloser(&body), nil
 }
 
-// savedLogs returns the units that have a saved log, as far as this member can tell.
-func (d *declared) savedLogs(ctx context.Context) (keys []controller.Key) {
-	for _, slot := range logSlots {
+// savedLogs returns the objects that have a log in these slots, as far as this member can tell.
+func (d *declared) savedLogs(ctx context.Context, slots ...logSlot) (keys []controller.Key) {
+	for _, slot := range slots {
 		prefix := []byte(d.logPrefix(slot))
 		found, _ := d.pools.Store.Range(ctx, store.RangeRequest{Key: prefix, End: store.PrefixEnd(prefix), KeysOnly: true, Serializable: true})
 		for _, kv := range found.KVs {

@@ -47,8 +47,10 @@ func (d *declared) addSets(kinds []*kind.Kind) error {
 		CheckMembers: d.pools.checkMembers, UntilLate: d.sessions.UntilLate, PrecedesRestore: d.data.PrecedesRestore,
 	})
 	kinds[units] = d.claims.WithClaimNames(kinds[units])
-	handler := kind.Handler{Post: d.claims.Serve, ContentType: "application/json"}
-	return addHandlers(kinds, at, map[string]kind.Handler{agentapi.ClaimSubresource: handler})
+	return addHandlers(kinds, at, map[string]kind.Handler{
+		agentapi.ClaimSubresource:     {Post: d.claims.Serve, ContentType: "application/json"},
+		agentapi.FailedLogSubresource: {Get: d.serveSetLog, ContentType: "application/json"},
+	})
 }
 
 func (p *Pools) hasSets(k *kind.Kind) bool {
@@ -97,7 +99,7 @@ func (d *declared) addSetController(m *controller.Manager, e *expiry) error {
 		units := controller.InformerFor(m, kind.Untyped(u.Units))
 		pool.Occupants = append(pool.Occupants, unitset.Occupants{Units: units, Agent: u.declared.occupiedAgent})
 	}
-	return errors.Join(d.view.Sets.AddController(m, pool), d.addHandovers(m))
+	return errors.Join(d.view.Sets.AddController(m, pool), d.addHandovers(m), d.addSetLogExpiry(m))
 }
 
 // occupiedAgent returns the agent whose resources a unit holds, unless the unit is among the last to leave that agent.
