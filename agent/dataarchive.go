@@ -50,7 +50,9 @@ type archiveStream struct {
 func (d *dataStore) serveArchive(w http.ResponseWriter, r *http.Request) {
 	var request agentapi.ArchiveRequest
 	err := json.Unmarshal([]byte(r.URL.Query().Get(agentapi.ArchiveParameter)), &request)
-	if err != nil || !duplex.Requested(r) || (request.Import == nil) == (len(request.Export) == 0) {
+	recovers := request.ListRestored || request.TakeRestored != ""
+	valid := recovers || (request.Import == nil) != (len(request.Export) == 0)
+	if err != nil || !duplex.Requested(r) || !valid {
 		http.Error(w, "want a stream, and a request for either an export or an import", http.StatusBadRequest)
 		return
 	}
@@ -71,6 +73,10 @@ func (d *dataStore) serveArchive(w http.ResponseWriter, r *http.Request) {
 
 	var result agentapi.ArchiveResult
 	switch {
+	case request.ListRestored:
+		err = d.listRestored(s)
+	case request.TakeRestored != "":
+		result, err = d.takeRestored(ctx, request.TakeRestored)
 	case request.Check:
 		result.Bytes, err = d.checkArchive(ctx, &request)
 	case request.Import == nil:
@@ -86,7 +92,7 @@ func (d *dataStore) serveArchive(w http.ResponseWriter, r *http.Request) {
 		result.Error = fmt.Sprintf("%.*s", maxArchiveText, err)
 	}
 	switch {
-	case request.Check: // it changes nothing, and a drain checks a name that does not exist
+	case request.Check || request.ListRestored: // it changes nothing, and a drain checks a name that does not exist
 	case err != nil:
 		log.Warn("an export or import of lasting data has failed", zap.Error(err))
 	default:

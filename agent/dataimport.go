@@ -30,10 +30,18 @@ func unownedLike(owner agentapi.DataOwner) agentapi.DataDirectory {
 }
 
 func (d *dataStore) checkImport(dir agentapi.DataDirectory, bytes int64) error {
+	if err := d.checkKind(dir); err != nil {
+		return err
+	}
+	return d.fits(bytes)
+}
+
+// checkKind fails unless this agent can take data of an owner's kind.
+func (d *dataStore) checkKind(dir agentapi.DataDirectory) error {
 	if !dir.Valid() || d.agent.supervisorOf(dir.Owner.Resource) == nil {
 		return fmt.Errorf("the agent cannot run %s: choose one that has a Runner for that kind", dir.Owner.Describe())
 	}
-	return errors.Join(dataarchive.Supported(), d.fits(bytes))
+	return dataarchive.Supported()
 }
 
 // importMoved creates the directory on the target of a move.
@@ -65,11 +73,16 @@ func (d *dataStore) importArchive(ctx context.Context, archive io.Reader, dir ag
 	if err != nil {
 		return agentapi.ArchiveResult{}, errors.Join(err, files.RemoveAll(filepath.Join(d.root, staged)), d.remove(dir))
 	}
+	d.reportImport(ctx, dir)
+	return agentapi.ArchiveResult{Imported: dir, Verified: summary.Verified}, nil
+}
+
+// reportImport has a new directory listed.
+func (d *dataStore) reportImport(ctx context.Context, dir agentapi.DataDirectory) {
 	defer d.lockNames()()
 	if _, err := d.call(ctx, agentapi.DataRequest{Found: []agentapi.DataDirectory{dir}}); err != nil {
 		d.reported.Store(nil) // the next heartbeat repeats it, and the client waits for that
 	}
-	return agentapi.ArchiveResult{Imported: dir, Verified: summary.Verified}, nil
 }
 
 func (d *dataStore) stage(ctx context.Context, archive io.Reader, path string, dir agentapi.DataDirectory) (dataarchive.Summary, error) {

@@ -43,7 +43,7 @@ func (d *unitData) transfer(t *agentapi.DataTransfer) error {
 			return d.create()
 		}
 		d.log.Info("taking over lasting data", zap.String("from", from.Name()), zap.String("id", d.directory.Name()))
-		return d.dir.disk.Write(func() error { return d.store.rename(from, d.directory) })
+		return d.dir.disk.Write(func() error { return d.store.rename(from.Name(), d.directory) })
 	}
 	return fs.ErrNotExist
 }
@@ -85,25 +85,25 @@ func (d *dataStore) lockNames() (unlock func()) {
 	return func() { <-d.naming }
 }
 
-// rename changes the owner of a directory. After a crash at any point, identify finds it under one of the two names.
-func (d *dataStore) rename(from, to agentapi.DataDirectory) error {
+// rename changes the owner of the directory at a path below the root. After a crash, identify finds it under one of the two names.
+func (d *dataStore) rename(from string, to agentapi.DataDirectory) error {
 	root, err := os.OpenRoot(d.root)
 	if err != nil {
 		return err
 	}
 	defer func() { _ = root.Close() }()
-	d.identify(from.Name())     // completes an interrupted rename
+	d.identify(from)     // completes an interrupted rename
 	heir, _ := json.Marshal(to) // cannot fail
-	if err := files.ReplacePath(filepath.Join(d.root, from.Name(), dataHeirFile), heir, 0o600); err != nil {
+	if err := files.ReplacePath(filepath.Join(d.root, from, dataHeirFile), heir, 0o600); err != nil {
 		return err
 	}
-	if err := removeDurably(filepath.Join(d.root, from.Name()), dataClaimedFile); err != nil {
+	if err := removeDurably(filepath.Join(d.root, from), dataClaimedFile); err != nil {
 		return err
 	}
 	for _, left := range []string{dataOwnerFile, dataNewFile, ""} { // left by an interrupted creation
 		_ = root.Remove(filepath.Join(to.Name(), left)) // Rename fails if anything remains
 	}
-	if err := files.RenameIn(root, from.Name(), to.Name()); err != nil {
+	if err := files.RenameIn(root, from, to.Name()); err != nil {
 		return err
 	}
 	if err := files.SyncDir(root, "."); err != nil {
@@ -113,15 +113,15 @@ func (d *dataStore) rename(from, to agentapi.DataDirectory) error {
 	return nil
 }
 
-// identify returns the directory with the given name, and completes an interrupted rename. It reports false for a directory that is not the
-// agent's, such as lost+found.
+// identify returns the directory at a path below the root, and completes an interrupted rename. It reports false for a directory that is
+// not the agent's, such as lost+found.
 func (d *dataStore) identify(name string) (agentapi.DataDirectory, bool) {
 	owner, heir := filepath.Join(d.root, name, dataOwnerFile), filepath.Join(d.root, name, dataHeirFile)
 	for _, path := range []string{owner, heir} {
 		var dir agentapi.DataDirectory
 		text, err := os.ReadFile(path)
 		valid := err == nil && json.Unmarshal(text, &dir) == nil && dir.Valid()
-		if !valid || dir.Name() != name {
+		if !valid || dir.Name() != filepath.Base(name) {
 			continue
 		}
 		if path == heir {

@@ -31,7 +31,10 @@ const (
 	StepFrame
 )
 
-// ArchiveRequest has one of Export, Import and Move.
+// RestoredFrame has the DataDirectory of which a restored directory is a copy, in JSON. A Stderr frame then describes an entry that is none.
+const RestoredFrame = StepFrame + 1
+
+// ArchiveRequest has one of Export, Import, Move, ListRestored and TakeRestored.
 type ArchiveRequest struct {
 	// Export has the names that one directory may have: see DataTransfer.From.
 	Export []string `json:"export,omitempty"`
@@ -45,6 +48,11 @@ type ArchiveRequest struct {
 	// Move is served by the member, which sends an export and an import that are Part of it.
 	Move *MoveRequest `json:"move,omitempty"`
 	Part *DataMove    `json:"part,omitempty"`
+
+	// ListRestored asks for a RestoredFrame for each directory that a backup tool has restored on the machine. TakeRestored is the name of
+	// one, which then becomes an unowned directory, as by an import. Both need DataRecoveryFeature.
+	ListRestored bool   `json:"listRestored,omitempty"`
+	TakeRestored string `json:"takeRestored,omitempty"`
 
 	// Check means that the agent only reports whether it could begin. For an import, that includes whether Bytes would fit.
 	Check bool  `json:"check,omitempty"`

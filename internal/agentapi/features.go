@@ -55,6 +55,9 @@ const (
 
 	// DataArchiveFeature means that it serves ArchiveSubresource.
 	DataArchiveFeature = "data-archive"
+
+	// DataRecoveryFeature means that it follows ArchiveRequest.ListRestored and TakeRestored.
+	DataRecoveryFeature = "data-recovery"
 )
 
 // Features returns the features that every agent of this release has.
@@ -67,6 +70,7 @@ func Features() []string {
 		DataSizesFeature,
 		DataTransferFeature,
 		DataArchiveFeature,
+		DataRecoveryFeature,
 	}
 }
 

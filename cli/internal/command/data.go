@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"io"
 	"slices"
+	"strings"
 
 	"github.com/spf13/cobra"
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
@@ -33,8 +34,10 @@ func (p *Program) dataCommands() []*cobra.Command {
 	if len(p.declaredKinds()) == 0 {
 		return nil
 	}
-	const short = "List, move, export, import, adopt, give up and remove the lasting data of units"
-	commands := []*cobra.Command{p.dataList(), p.dataMove(), p.dataExport(), p.dataImport(), p.dataAdopt(), p.dataGiveUp(), p.dataRemove()}
+	const short = "List, move, export, import, recover, adopt, give up and remove the lasting data of units"
+	commands := []*cobra.Command{
+		p.dataList(), p.dataMove(), p.dataExport(), p.dataImport(), p.dataRecover(), p.dataAdopt(), p.dataGiveUp(), p.dataRemove(),
+	}
 	return []*cobra.Command{group("data", short, commands...)}
 }
 
@@ -105,37 +108,58 @@ After a restore, this also starts a unit that waits beside unowned data with its
 
 func (p *Program) dataRemove() *cobra.Command {
 	cmd := &cobra.Command{
-		Use:   "remove ID",
-		Short: "Remove a directory that no unit owns",
-		Long: `Order a machine to remove a directory that no unit owns. One that is offline does that when it returns.
-If the machine's object was deleted, or another machine has its name, the directory is only taken off the list.`,
+		Use:   "remove ID...",
+		Short: "Remove directories that no unit owns",
+		Long: `Order machines to remove directories that no unit owns. One that is offline does that when it returns.
+If a machine's object was deleted, or another machine has its name, the directory is only taken off the list.`,
 		Example: p.example("$0 data remove 3f2a9c1b7d4e5f60718293a4-172"),
-		Args:    arguments(1, 1),
+		Args:    arguments(1, agentapi.MaxReportedData),
 	}
-	return p.quick(withConfirmation(cmd), func(ctx context.Context, r *remote, args []string) error {
-		d, err := r.unusedData(ctx, args[0])
+	return p.quick(withConfirmation(cmd), func(ctx context.Context, r *remote, ids []string) error {
+		dirs, err := r.dataDirectories(ctx)
 		if err != nil {
 			return err
 		}
-		gone, err := r.machineIsGone(ctx, d)
-		if err != nil {
+		ids = slices.Compact(slices.Sorted(slices.Values(ids)))
+		gone, consequences := map[string]bool{}, []string{}
+		for _, id := range ids {
+			d, err := unusedData(dirs, id)
+			if err == nil {
+				gone[id], err = r.machineIsGone(ctx, d)
+			}
+			if err != nil {
+				return err
+			}
+			consequence := fmt.Sprintf("This permanently removes the data of %s from %s.", d.describeOwner(), d.Agent)
+			if gone[id] {
+				consequence = fmt.Sprintf("This takes the data of %s off the list, and no unit gets it again.", d.describeOwner())
+			}
+			consequences = append(consequences, consequence)
+		}
+		if err := r.confirm(ctx, strings.Join(consequences, "\n")); err != nil {
 			return err
 		}
-		consequence := fmt.Sprintf("This permanently removes the data of %s from %s.", d.describeOwner(), d.Agent)
-		if gone {
-			consequence = fmt.Sprintf("This takes the data of %s off the list, and no unit gets it again.", d.describeOwner())
+
+		for _, id := range ids {
+			if r.timer != nil && r.timer.Stop() { // the timeout is for each directory
+				r.timer.Reset(r.timeout)
+			}
+			if err := retryIfStale(func() error { return r.orderRemoval(ctx, id, gone[id]) }); err != nil {
+				return err
+			}
 		}
-		if err := r.confirm(ctx, consequence); err != nil {
-			return err
-		}
-		return retryIfStale(func() error { return r.orderRemoval(ctx, d.ID, gone) })
+		return nil
 	})
 }
 
 // orderRemoval reads the directory again, since its owner or its machine may have returned after the user was asked. keepFiles means that
 // the user was told that the directory is only taken off the list.
 func (r *remote) orderRemoval(ctx context.Context, id string, keepFiles bool) error {
-	d, err := r.unusedData(ctx, id)
+	dirs, err := r.dataDirectories(ctx)
+	if err != nil {
+		return err
+	}
+	d, err := unusedData(dirs, id)
 	if err != nil {
 		return err
 	}
@@ -181,11 +205,7 @@ func (r *remote) machineIsGone(ctx context.Context, d dataDirectory) (bool, erro
 }
 
 // unusedData returns the directory with an ID, unless a unit has it.
-func (r *remote) unusedData(ctx context.Context, id string) (dataDirectory, error) {
-	dirs, err := r.dataDirectories(ctx)
-	if err != nil {
-		return dataDirectory{}, err
-	}
+func unusedData(dirs []dataDirectory, id string) (dataDirectory, error) {
 	at := slices.IndexFunc(dirs, func(d dataDirectory) bool { return d.ID == id })
 	switch {
 	case at < 0:

@@ -1,4 +1,4 @@
-// Package datacopy is the client that exports, imports and moves lasting data, through agentapi.ArchiveSubresource.
+// Package datacopy is the client that exports, imports, moves and recovers lasting data, through agentapi.ArchiveSubresource.
 //
 // An export keeps its unit from starting only for as long as its stream is open, so a client that is killed leaves no unit stopped. It
 // stores only the request for a restart: see restart.Budgeted.

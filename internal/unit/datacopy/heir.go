@@ -16,6 +16,11 @@ import (
 	"github.com/keelson-dev/keelson/internal/agentapi"
 )
 
+// noHeir is the error for a unit that cannot get a directory, as opposed to that of a request.
+type noHeir struct{ problem, advice string }
+
+func (e noHeir) Error() string { return e.problem + e.advice }
+
 // findHeir returns the new owner of a directory that is on an agent. An empty name means that of the earlier owner.
 func (p Pool) findHeir(ctx context.Context, earlier agentapi.DataOwner, agentName, name string) (heir agentapi.DataOwner, _ error) {
 	declared, err := p.declared(earlier.Resource)
@@ -56,7 +61,8 @@ func (p Pool) findHeir(ctx context.Context, earlier agentapi.DataOwner, agentNam
 		}
 		return heir, cmp.Or(err, fmt.Errorf("the set %s has no unit on %s", set.Name, agentName))
 	}
-	return heir, fmt.Errorf("%s does not exist or has ended: create it or its set first, or name another with --to", heir.Describe())
+	const advice = ": create it or its set first, or name another with --to"
+	return heir, noHeir{problem: heir.Describe() + " does not exist or has ended", advice: advice}
 }
 
 // asHeir returns the owner of a unit's data, unless the unit could not use a directory on an agent, or would soon lose it.
@@ -79,7 +85,7 @@ func asHeir(declared agent.Units[kind.Instance], unit kind.Instance, s *agent.Un
 	default:
 		return owner, nil
 	}
-	return agentapi.DataOwner{}, fmt.Errorf("%s %s", owner.Describe(), problem)
+	return agentapi.DataOwner{}, noHeir{problem: owner.Describe() + " " + problem}
 }
 
 func needsOf(declared agent.Units[kind.Instance], unit kind.Instance) (needs agent.Needs) {
