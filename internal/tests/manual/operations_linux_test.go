@@ -48,6 +48,15 @@ func (s *site) upgrade(users *visitors) {
 	s.run("! cmp apps released")
 	s.requireInstalled()
 	s.requireNoFailures()
+	s.requireAccessLog()
+}
+
+// requireAccessLog finds a request in its gateway's journal.
+func (s *site) requireAccessLog() {
+	s.run("curl -fsS --cacert tls.crt --connect-to ::gateway-1: -H 'X-Request-Id: marker' https://hello.default.apps.example.com")
+	s.await(func(t *assert.CollectT) {
+		require.Contains(t, s.output("ssh gateway-1 journalctl -u apps-gateway -o cat --grep marker || true"), `"requestID":"marker"`)
+	})
 }
 
 // requireNoFailures checks that the cluster has never listed a failure, so the reader need not silence the alert for those.
