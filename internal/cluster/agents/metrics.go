@@ -131,9 +131,16 @@ func (r *lifecycle) countLoss(old, now *coordinationv1.Lease) {
 	if r.running.Load() != r || !isLoss(old, now) {
 		return
 	}
-	if _, own := agentapi.NameOfLease(now.Name, r.resource); own {
-		r.pools.metrics.losses.WithLabelValues(r.resource).Inc()
+	name, own := agentapi.NameOfLease(now.Name, r.resource)
+	if obj, exists := r.Agents.Get("", name); !own || (exists && isInMaintenance(obj, now)) {
+		return
 	}
+	r.pools.metrics.losses.WithLabelValues(r.resource).Inc()
+}
+
+// isInMaintenance reports whether an agent was drained and has stopped in order. It is not lost then, although its Lease has expired.
+func isInMaintenance(obj kind.Instance, lease *coordinationv1.Lease) bool {
+	return fleet.Evacuated(obj) && agentapi.StateOf(lease).Stopped
 }
 
 // isLoss reports whether a change of a Lease shows that its agent was lost.
@@ -157,6 +164,8 @@ func (m *metrics) collectAgents(r *lifecycle, out chan<- prometheus.Metric) {
 		case agent.Ready(obj):
 			counts["ready"]++
 		case lease == nil || fleet.Held(lease) || agentapi.StateOf(lease).Left:
+			counts["stopped"]++
+		case isInMaintenance(obj, lease):
 			counts["stopped"]++
 		default:
 			counts["lost"]++

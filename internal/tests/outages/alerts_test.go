@@ -27,6 +27,7 @@ var faults = []struct {
 }{
 	{"a lost machine", loseMachine, "AgentLost DataStranded SetDown GatewayErrors GatewaySlow Problem"},
 	{"routine", runRoutine, ""},
+	{"a drained agent restarts", restartDrainedAgent, ""},
 	{"a machine is off for 55 s", silenceMachine, "AgentLost DataStranded GatewayErrors GatewayUnserved Problem"},
 	{"an agent is killed", killAgent, "AgentCrashed"},
 	{"the leader exits", stopLeader, "MemberUnreachable Problem"},
@@ -137,6 +138,23 @@ func runRoutine(p *platform) {
 	p.site.Start(leader)
 	p.targets[leader.Name] = leader.ControlPlane
 	p.watch(16 * time.Minute)
+}
+
+// restartDrainedAgent is a step of the upgrade in docs/production.md, with the time for a reboot.
+func restartDrainedAgent(p *platform) {
+	s := &scene{t: p.t}
+	a := s.startFleet(platformAgent("a"))
+	p.client, p.targets["x"] = s.client(), s.plane()
+	s.applySet(func(set *setSpec) { set.Template.Spec.Ports = []agent.Port{{Name: "http"}} })
+	p.watch(2 * time.Minute)
+	s.fleet.AddAgent(platformAgent("b"))
+
+	s.label(agentapi.EvacuateLabel, true)
+	p.watch(time.Minute)
+	a.Stop()
+	p.disrupt(5*time.Minute, a.Restart)
+	s.label(agentapi.EvacuateLabel, false)
+	p.watch(time.Minute)
 }
 
 func silenceMachine(p *platform) {

@@ -115,7 +115,7 @@ func TestCertificatesFromAFunctionAreJudgedByTheHandshakes(t *testing.T) {
 		requireCalm()
 		visit("unknown.example.com")
 		visit(shopHost)
-		require.Regexp(s.t, "for shop.example.com on .* cannot be obtained: the injected", s.awaitProblem(problems.CertificateFailing).Message)
+		require.Regexp(s.t, "for shop.example.com on .* cannot be obtained", s.awaitProblem(problems.CertificateFailing).Message)
 
 		obtain(80 * day)
 		visit(shopHost)

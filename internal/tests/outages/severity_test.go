@@ -10,6 +10,7 @@ import (
 
 	"github.com/keelson-dev/keelson/agent"
 	"github.com/keelson-dev/keelson/controller/controllertest/agenttest"
+	"github.com/keelson-dev/keelson/controlplane"
 	"github.com/keelson-dev/keelson/internal/adminapi"
 	"github.com/keelson-dev/keelson/internal/adminapi/problems"
 	"github.com/keelson-dev/keelson/internal/agentapi"
@@ -59,6 +60,8 @@ func TestADrainedAgentHasTenMinutesToRestart(t *testing.T) {
 
 		stop()
 		time.Sleep(9 * time.Minute)
+		require.Regexp(s.t, `keelson_agents{.*state="lost"} 0`, s.metrics())
+		require.Regexp(s.t, `keelson_agent_losses_total{.*} 0`, s.metrics())
 		a.Restart()
 		time.Sleep(2 * time.Minute)
 		require.True(s.t, isHealthy(s.list()), describe(s.list().Current))
@@ -99,4 +102,12 @@ func TestACrashLoopWithLongRunsIsOneProblem(t *testing.T) {
 		repaired.Store(true)
 		s.await(11*time.Minute, isHealthy)
 	})
+}
+
+func TestUnavailableSetsWarnNeedsRuns(t *testing.T) {
+	cfg := platformConfig()
+	cfg.Listen = "127.0.0.1:0"
+	cfg.Agents = []controlplane.Agents{{Kind: machines.Kind(), Units: apps.Kind(), UnavailableSetsWarn: true}}
+	_, err := controlplane.New(cfg)
+	require.ErrorContains(t, err, "Runs: required with UnavailableSetsWarn")
 }
