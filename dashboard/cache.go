@@ -43,7 +43,7 @@ func (v *viewer) objects(ctx context.Context, r *resource, namespace string) (*t
 	if r.Name() == "services" && r.check == nil {
 		t = v.withEndpoints(ctx, t, namespace)
 	}
-	return v.problemsIn(ctx, r, namespace).mark(r, t), nil
+	return v.setProblems.markOwners(v.problemsIn(ctx, r, namespace).mark(r, t)), nil
 }
 
 // table returns the current table at a path from tablePath.

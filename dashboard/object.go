@@ -67,7 +67,9 @@ func (v *viewer) fillObject(ctx context.Context, p *page) (err error) {
 			v.allowed = v.listable(ctx, o.Namespace)
 			row = v.withEndpoints(ctx, row, o.Namespace)
 		}
-		o.Health = own.mark(r, row).rows[0].health
+		v.readSetProblems(ctx, o.Namespace)
+		marked := v.setProblems.markOwners(own.mark(r, row)).rows[0]
+		o.Health, o.Problems = marked.health, append(o.Problems, describeOwn(v.setProblems[marked.uid])...)
 	}
 	if o.Tab == "History" { // which a deleted object has too
 		o.History, err = v.history(ctx, r, path)

@@ -20,6 +20,7 @@ type overview struct {
 	Counts      []kindCount
 	Problems    *problemCard
 	Members     []member
+	Gateways    gatewayCard
 	Nodes       []node
 	NodeCount   int
 	CPU, Memory usage
@@ -35,11 +36,12 @@ type overview struct {
 	Errors    []string
 }
 
-// kindCount counts the objects of a kind by their color.
+// kindCount counts the objects of a kind by their color. Only those with problems count as Bad, so that a tile agrees with the list.
 type kindCount struct {
 	Resource                  *resource
 	Total, Good, Warning, Bad int
 	Troubled                  int // those of Warning and Bad that have problems
+	Changing                  int // those of Warning that are being rolled out or scaled, and have none
 }
 
 func (c kindCount) Unhealthy() int { return c.Warning + c.Bad }
@@ -116,6 +118,7 @@ func (v *viewer) fillOverview(ctx context.Context, p *page) (err error) {
 	}
 	p.Namespace, v.allowed = own, v.listable(ctx, own)
 	p.Navigation = navigation(v.allowed)
+	v.readSetProblems(ctx, own)
 	p.Overview, err = v.overview(ctx, p)
 	return err
 }
@@ -148,6 +151,7 @@ func (v *viewer) overview(ctx context.Context, p *page) (*overview, error) {
 	reporting, cancel := context.WithTimeout(ctx, probeTimeout) // for all reports together, since they come from one member
 	defer cancel()
 	o.Charts = v.charts(reporting, p.Namespace)
+	o.Gateways = v.gateways(reporting)
 	v.addFleet(reporting, p, o, listed)
 	checked := v.allowed.filter(func(r *resource) bool { return r.check != nil && !slices.Contains(kinds, r) })
 	for _, l := range v.listAll(ctx, checked, p.Namespace) {
@@ -201,16 +205,18 @@ func (o *overview) count(l listing) {
 	c := kindCount{Resource: l.resource, Total: len(l.table.rows)}
 	name := l.resource.Name()
 	for _, r := range l.table.rows {
-		switch r.health.Tone {
-		case good:
+		switch tone := r.health.Tone; {
+		case tone == good:
 			c.Good++
-		case warning:
-			c.Warning++
-		case bad:
+		case tone == bad && r.troubled():
 			c.Bad++
+		case tone >= warning:
+			c.Warning++
 		}
 		if r.troubled() {
 			c.Troubled++
+		} else if r.changing {
+			c.Changing++
 		}
 	}
 	if name == "services" && c.Unhealthy() == 0 {

@@ -107,6 +107,24 @@ func (r *rollout) health() health {
 	return health{warning, "Rolling out", fmt.Sprintf("%d of %d updated, and %d with an earlier template.", r.Updated, r.Desired, r.Old)}
 }
 
+// change returns the health of an object whose condition Ready says that it is only changing, and otherwise the zero value. Such an object
+// may lack available units for a moment; the list of problems reports it if that lasts.
+func (s *wireStatus) change() (h health) {
+	states := map[string]string{
+		agentapi.RollingOut: "Rolling out", agentapi.Scaling: "Scaling", agentapi.Progressing: "Progressing",
+		agentapi.WaitingForBusy: "Waiting for busy units", agentapi.Paused: "Paused",
+	}
+	for _, c := range s.Conditions {
+		switch {
+		case c.Type == agentapi.Ready && c.Status == "False" && states[c.Reason] != "":
+			h = health{Tone: warning, State: states[c.Reason], Message: c.Message}
+		case c.Type != agentapi.Available && c.Tone() == bad:
+			return health{}
+		}
+	}
+	return h
+}
+
 // isReadySet reports whether the status is that of a set of units that is Ready although some are not available, as when they
 // sleep or are suspended.
 func (s *wireStatus) isReadySet() bool {

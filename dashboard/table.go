@@ -45,6 +45,7 @@ type row struct {
 	problems        []adminapi.Problem // failures and warnings; nil in the cache
 
 	draining    bool // it is an agent that takes no new units
+	changing    bool // it is not ready only because it is being rolled out or scaled
 	waiting     bool // it is a unit without an agent
 	selects     bool // it is a Service that selects pods
 	serves      bool // it is an EndpointSlice with a ready endpoint
@@ -184,6 +185,11 @@ func (t *table) decodeRow(d *json.Decoder) (*row, int64, error) {
 		r.health = health{Tone: good, State: "Ready"}.worse(assess(func(string) string { return "" }, o.Status.Conditions))
 	default:
 		r.health = assess(func(column string) string { return t.cell(r, column) }, o.Status.Conditions).worse(r.rollout.health())
+		if change := o.Status.change(); change.Tone == warning && r.health.Tone != good {
+			if r.changing = true; r.health.Tone != warning { // which has the more exact state
+				r.health = change
+			}
+		}
 	}
 	if doubts := o.doubts(); doubts.Tone == bad {
 		r.health = doubts
@@ -194,6 +200,9 @@ func (t *table) decodeRow(d *json.Decoder) (*row, int64, error) {
 	r.draining = labels[agentapi.DrainingLabel] == "true" || labels[agentapi.EvacuateLabel] == "true" || t.cell(r, "Draining") == "true"
 	if r.draining && r.health.Tone == good && isAgent(r) {
 		r.health = health{State: "Draining"}
+	}
+	if labels[agentapi.EvacuateLabel] == "true" && labels[agentapi.ReadyLabel] == "false" { // its problem begins after some minutes
+		r.health = health{Tone: warning, State: "Drained, not ready"}
 	}
 	if labels[agentapi.CordonLabel] == "true" && isAgent(r) {
 		if r.draining = true; r.health.Tone == good {

@@ -45,6 +45,7 @@ type viewer struct {
 	administrator bool
 	resources     resources
 	problems      problems
+	setProblems   setProblems
 	allowed       resources // those that the viewer may be able to list in the page's namespace
 }
 

@@ -114,7 +114,7 @@
 //
 // A stage that returns [Fail], or panics, concerns the unit that it was asked about: that one waits, its condition and event name the plugin and the
 // stage, and it is tried again after its back-off. Others are placed meanwhile. What has to be undone is undone. Panics are counted (Config.Metrics).
-// In a control plane, a failure that lasts is also the problem SchedulingFailing, and the status of a unit that agents run names the plugin.
+// In a control plane, a failure that lasts is the problem SchedulingFailing, and the status of an agent's unit names the plugin.
 // The functions of a [Workload] are protected in the same way. A goroutine that a plugin starts is its own affair.
 //
 // # Explanation

@@ -16,6 +16,14 @@ const (
 // ObjectUnhealthy is the cause of a problem that an object's conditions report.
 const ObjectUnhealthy = "ObjectUnhealthy"
 
+// The causes of problems that only sets have.
+const (
+	SetUnavailable  = "SetUnavailable"
+	SetNotReady     = "SetNotReady"
+	RequestsFailing = "RequestsFailing"
+	UnitAvoided     = "UnitAvoided"
+)
+
 // ProblemBegan is the reason of the event that records the beginning of a problem.
 const ProblemBegan = "ProblemBegan"
 

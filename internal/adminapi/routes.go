@@ -17,6 +17,7 @@ const (
 	CapacityPath     = "/keelson/v1/capacity"      // GET with the parameters resource, any number of name, and perhaps total: Capacity
 	ChartsPath       = "/keelson/v1/charts"        // GET, for one namespace with the parameter namespace: Charts
 	DirectoriesPath  = "/keelson/v1/directories"   // GET with the parameter resource of agents, and perhaps name: List of Directory
+	GatewaysPath     = "/keelson/v1/gateways"      // GET: List of Gateway, which is empty without the permission for StatusPath
 	CAPath           = "/keelson/v1/ca"            // GET, or POST a controlplane.CARotation: controlplane.CAStatus
 	RevokePath       = "/keelson/v1/revoke"        // POST a Revocation: a metav1.Status, whose message is a warning
 	KubeconfigPath   = "/keelson/v1/kubeconfig"    // POST a KubeconfigRequest: Credentials

@@ -54,6 +54,8 @@ func (c *Core) adminRoute(path string) adminRoute {
 		return adminRoute{methods: "GET", serve: c.serveCharts, authorizes: true, inProcess: true}
 	case adminapi.DirectoriesPath:
 		return adminRoute{methods: "GET", serve: c.serveDirectories, authorizes: true, inProcess: true}
+	case adminapi.GatewaysPath:
+		return adminRoute{methods: "GET", serve: c.serveGatewayList, authorizes: true, inProcess: true}
 	case gatewayapi.ReportPath:
 		return adminRoute{methods: "GET or POST", serve: c.serveGateway, authorizes: true, inProcess: true}
 	case adminapi.JoinTokensPath:

@@ -3,16 +3,28 @@ package cluster
 import (
 	"cmp"
 	"context"
+	"net/http"
 	"slices"
 	"strings"
 
 	coordinationv1 "k8s.io/api/coordination/v1"
 
+	"github.com/keelson-dev/keelson/apiserver/authn"
+	"github.com/keelson-dev/keelson/apiserver/authz"
 	"github.com/keelson-dev/keelson/apiserver/client"
 	"github.com/keelson-dev/keelson/apiserver/kind"
 	"github.com/keelson-dev/keelson/internal/adminapi"
 	"github.com/keelson-dev/keelson/internal/agentapi/gatewayapi"
 )
+
+// serveGatewayList serves a part of the status that is cheap enough for each refresh of a dashboard.
+func (c *Core) serveGatewayList(_ http.ResponseWriter, r *http.Request, user authn.User) (any, error) {
+	var list adminapi.List[adminapi.Gateway]
+	if c.allows(r.Context(), authz.Attributes{User: user, Verb: "get", Path: adminapi.StatusPath}) {
+		list.Items = c.listGateways(r.Context())
+	}
+	return list, nil
+}
 
 // listGateways returns the gateways that have a record, and those that were seen with a kubeconfig, sorted by name. It needs no quorum.
 func (c *Core) listGateways(ctx context.Context) (all []adminapi.Gateway) {

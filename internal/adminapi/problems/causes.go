@@ -50,10 +50,10 @@ const (
 	GatewayExpired  = "GatewayExpired"
 	GatewayFailing  = "GatewayFailing"
 
-	SetUnavailable  = "SetUnavailable"
-	SetNotReady     = "SetNotReady"
-	RequestsFailing = "RequestsFailing"
-	UnitAvoided     = "UnitAvoided"
+	SetUnavailable  = adminapi.SetUnavailable
+	SetNotReady     = adminapi.SetNotReady
+	RequestsFailing = adminapi.RequestsFailing
+	UnitAvoided     = adminapi.UnitAvoided
 	CrashLoop       = "CrashLoop"
 	StartFailing    = "StartFailing"
 	NeedsWithheld   = "NeedsWithheld"

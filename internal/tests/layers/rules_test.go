@@ -410,6 +410,7 @@ var rules = []rule{
 		"it joins units with dataplanes, so that neither links the other"},
 	{"dashboard", []string{
 		"agent", "internal/agentapi", "apiserver/kind", "apiserver/client", "apiserver/authn", "internal/adminapi",
+		"internal/agentapi/gatewayapi",
 	}, "it reads through any API handler, as the viewer"},
 	{"gateway", []string{
 		"app", "controller", "internal/assembly", "internal/conn/shares", "internal/host/hostnet", "internal/host/memlimit",
