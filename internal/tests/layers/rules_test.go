@@ -410,6 +410,7 @@ var rules = []rule{
 		"it joins units with dataplanes, so that neither links the other"},
 	{"dashboard", []string{
 		"agent", "internal/agentapi", "apiserver/kind", "apiserver/client", "apiserver/authn", "internal/adminapi",
+		"internal/agentapi/gatewayapi",
 	}, "it reads through any API handler, as the viewer"},
 	{"gateway", []string{
 		"app", "controller", "internal/assembly", "internal/conn/shares", "internal/host/hostnet", "internal/host/memlimit",
@@ -417,6 +418,7 @@ var rules = []rule{
 		"agent", "apiserver/kind", "apiserver/client", "internal/agentapi", "internal/conn/duplex", "internal/rungroup",
 		"internal/unit/unitstate", "internal/collection/syncmap",
 		"internal/agentapi/gatewayapi", "internal/certs/certrotation", "internal/node/nodebootstrap", "internal/unit/evidence",
+		"internal/yamlfile",
 	}, "it runs on any machine, over any client"},
 	{"logging", nil, "an adapter between two loggers"},
 	{"runtime", []string{
