@@ -189,6 +189,7 @@ func (d *dataStore) export(ctx context.Context, s *archiveStream, request *agent
 	}
 	_, err = os.Lstat(filepath.Join(content.root, dataNewFile))
 	source := dataarchive.Source{Dir: content.path(), New: err == nil, Skipped: s.noteSkipped}
+	source.Owner = cmp.Or(request.Owner, dir.Owner.Describe())
 	if !h.moves {
 		return dataarchive.Write(ctx, s, source)
 	}

@@ -74,7 +74,8 @@ func (d *dataStore) importArchive(ctx context.Context, archive io.Reader, dir ag
 		return agentapi.ArchiveResult{}, errors.Join(err, files.RemoveAll(filepath.Join(d.root, staged)), d.remove(dir))
 	}
 	d.reportImport(ctx, dir)
-	return agentapi.ArchiveResult{Imported: dir, Verified: summary.Verified}, nil
+	owner := fmt.Sprintf("%.400s", summary.Owner) // the result must fit in a frame
+	return agentapi.ArchiveResult{Imported: dir, Verified: summary.Verified, Owner: owner, Skipped: summary.Skipped}, nil
 }
 
 // reportImport has a new directory listed.

@@ -125,7 +125,11 @@ func TestExportedDataIsAdoptedOnAnotherMachine(t *testing.T) {
 	s.until("logs db", "start 3")
 
 	s.startAgent("b")
-	imported := strings.TrimSpace(s.data("", "import db %s --agent b", file).succeeds(t))
+	forAnother, forItself := s.data("", "import web %s --agent b", file), s.data("", "import db %s --agent b", file)
+	forAnother.succeeds(t)
+	imported := strings.TrimSpace(forItself.succeeds(t))
+	require.Contains(t, forAnother.stderr.String(), `has the data of "tasks default/db", and not of "tasks default/web"`)
+	require.NotContains(t, forItself.stderr.String(), "Warning")
 	require.Regexp(t, imported+" +b +tasks default/db +Unowned", s.do("data list"))
 	require.Contains(t, s.data("", "export %s -", imported).succeeds(t), "hello")
 	s.setCPUs(0)

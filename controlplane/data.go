@@ -46,7 +46,8 @@ type DataProgress struct {
 	// Bytes is how much of the archive has been transferred.
 	Bytes int64
 
-	// Note is empty, or a line for the user: what the call waits for, a socket that was skipped, or that an archive has no digest.
+	// Note is empty, or a line for the user: what the call waits for, what was skipped, or that an archive has no digest or
+	// is from another unit.
 	Note string
 }
 

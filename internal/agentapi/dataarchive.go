@@ -31,13 +31,16 @@ const (
 	StepFrame
 )
 
-// RestoredFrame has the DataDirectory of which a restored directory is a copy, in JSON. A Stderr frame then describes an entry that is none.
+// RestoredFrame has the DataDirectory of which a restored directory is a copy, in JSON. A Stderr frame describes any other entry.
 const RestoredFrame = StepFrame + 1
 
 // ArchiveRequest has one of Export, Import, Move, ListRestored and TakeRestored.
 type ArchiveRequest struct {
 	// Export has the names that one directory may have: see DataTransfer.From.
 	Export []string `json:"export,omitempty"`
+
+	// Owner is the DataOwner.Describe that an export names. The directory may still have the name of an earlier owner.
+	Owner string `json:"owner,omitempty"`
 
 	// AwaitStop means that a running unit is not an error: see AwaitsStopFrame.
 	AwaitStop bool `json:"awaitStop,omitempty"`
@@ -93,6 +96,10 @@ type ArchiveResult struct {
 	// Imported is the new directory. Verified means that the archive had a count and a digest.
 	Imported DataDirectory `json:"imported,omitzero"`
 	Verified bool          `json:"verified,omitempty"`
+
+	// Owner and Skipped are those of the dataarchive.Summary of an import.
+	Owner   string   `json:"owner,omitempty"`
+	Skipped []string `json:"skipped,omitempty"`
 
 	// Moved is set with Error if the data has moved, but its unit has not become available again.
 	Moved Moved `json:"moved,omitzero"`

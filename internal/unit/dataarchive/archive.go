@@ -9,6 +9,9 @@ var ErrTruncated = errors.New("the archive is truncated")
 type Source struct {
 	Dir string
 
+	// Owner describes whose data it is.
+	Owner string
+
 	// New means that no unit has finished initializing the data.
 	New bool
 
@@ -35,6 +38,10 @@ type Summary struct {
 	// Verified means that it is an export with the right count and digest, and not an ordinary tar file.
 	Verified bool
 
-	// New is Source.New.
-	New bool
+	// New is Source.New, and Owner is Source.Owner. That is empty for an ordinary tar file, and for an export of release 8f0d9d3b.
+	New   bool
+	Owner string
+
+	// Skipped names some of the attributes and ACLs in an ordinary tar file that this system does not have.
+	Skipped []string
 }

@@ -6,6 +6,7 @@ import (
 	"archive/tar"
 	"bufio"
 	"bytes"
+	"cmp"
 	"compress/gzip"
 	"context"
 	"errors"
@@ -36,6 +37,7 @@ func Extract(ctx context.Context, from io.Reader, target Target) (Summary, error
 	} else if err != nil {
 		return Summary{}, err
 	}
+	e.Owner = t.origin.Owner
 	return e.Summary, t.finish()
 }
 
@@ -92,22 +94,39 @@ func (e *extraction) next(ctx context.Context) error {
 		e.Verified = true
 		return nil
 	}
-	if h.Typeflag != tar.TypeXGlobalHeader {
-		if err := e.tree.add(ctx, h, content, e.in); err != nil {
-			return entryError(h.Name, err)
-		}
-		e.Entries++
-	} else if err := checkGlobal(h); err != nil {
+	if err := e.apply(ctx, h, content); err != nil {
 		return err
 	}
 	_, err = io.CopyN(io.Discard, e.in, padding(e.in.offset))
 	return err
 }
 
+// apply adds an entry to the tree, or reads a header that describes the archive.
+func (e *extraction) apply(ctx context.Context, h *tar.Header, content io.Reader) error {
+	switch {
+	case h.Typeflag == typeVolume:
+		return nil
+	case h.Typeflag == tar.TypeXGlobalHeader && e.isExport && e.Entries == 1:
+		return cmp.Or(checkGlobal(h), e.tree.origin.readFrom(h))
+	case h.Typeflag == tar.TypeXGlobalHeader:
+		return checkGlobal(h)
+	case !e.isExport:
+		if err := e.translate(h, content); err != nil {
+			return entryError(h.Name, err)
+		}
+	}
+
+	if err := e.tree.add(ctx, h, content, e.in); err != nil {
+		return entryError(h.Name, err)
+	}
+	e.Entries++
+	return nil
+}
+
 // checkGlobal rejects records that would apply to all later entries, since archive/tar ignores them.
 func checkGlobal(h *tar.Header) error {
 	for key := range h.PAXRecords {
-		if key != commentKey {
+		if key != commentKey && key != "GNU.volume.label" {
 			return fmt.Errorf("the archive has the global pax record %.40q: create it without that", key)
 		}
 	}

@@ -68,14 +68,12 @@ func setMetadata(dir int, name string, attributes attributeStore, h *tar.Header)
 		return fmt.Errorf("its owner %d:%d is invalid", h.Uid, h.Gid)
 	}
 	if err := unix.Fchownat(dir, name, h.Uid, h.Gid, unix.AT_SYMLINK_NOFOLLOW); err != nil {
-		const text = "cannot give it the owner %d:%d, as the agent runs as %d:%d: %w; use an agent that runs as root or as that owner"
+		const text = "cannot give it the owner %d:%d, as the agent runs as %d:%d: %w; use an agent that runs as root or as that owner, " +
+			"or create a tar file with the agent's --owner and --group"
 		return fmt.Errorf(text, h.Uid, h.Gid, os.Geteuid(), os.Getegid(), err)
 	}
 	for _, key := range slices.Backward(slices.Sorted(maps.Keys(h.PAXRecords))) { // "user." before an ACL, which sets the mode
 		attribute, ok := strings.CutPrefix(key, attributePrefix)
-		if strings.HasPrefix(key, "SCHILY.acl.") {
-			return errors.New("it has an ACL as text: create the archive with --xattrs instead of --acls")
-		}
 		if !ok || attribute == machineLabel {
 			continue
 		}

@@ -35,6 +35,7 @@ const (
 // again, its metadata is read back, so entries can come in any order, and none is remembered.
 type tree struct {
 	target Target
+	origin origin          // zero unless the stream has one
 	open   []openDirectory // the parent of Target.Dir, Target.Dir, and those below it
 	buffer []byte
 	room   int64 // the bytes that may be written before the next call of Target.Fits
@@ -120,7 +121,7 @@ func (t *tree) add(ctx context.Context, h *tar.Header, content, stream io.Reader
 	if err != nil {
 		return err
 	}
-	return setMetadata(dir, name, nameEntry(dir, name, filepath.Join(t.target.Dir, h.Name)), h)
+	return setMetadata(dir, name, nameEntry(dir, name, filepath.Join(t.target.Dir, h.Name)), t.origin.mapOwner(h))
 }
 
 // reserve fails unless the disk has space for more bytes.
@@ -192,7 +193,7 @@ func (t *tree) leaveAllBut(count int) error {
 	for len(t.open) > count {
 		dir := *t.current()
 		t.open = t.open[:len(t.open)-1]
-		err := setMetadata(t.current().fd, dir.name, openEntry(dir.fd), dir.metadata)
+		err := setMetadata(t.current().fd, dir.name, openEntry(dir.fd), t.origin.mapOwner(dir.metadata))
 		_ = unix.Close(dir.fd)
 		if err != nil {
 			return fmt.Errorf("the directory %.300q: %w", cmp.Or(dir.metadata.Name, dir.name), err)
@@ -264,7 +265,7 @@ func (t *tree) addFile(ctx context.Context, name string, h *tar.Header, content,
 			return err
 		}
 	}
-	return setMetadata(dir, name, openEntry(fd), h)
+	return setMetadata(dir, name, openEntry(fd), t.origin.mapOwner(h))
 }
 
 func (t *tree) fill(ctx context.Context, file *os.File, e extent, content io.Reader, sparse bool) error {

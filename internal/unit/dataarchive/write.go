@@ -171,6 +171,9 @@ func (w *writer) writeDirectory(parent int, name string, h *tar.Header) (*os.Fil
 		}
 		err = w.writeHeader(h, nil)
 	}
+	if err == nil && w.entries == 1 {
+		_, err = w.out.Write(appendOrigin(w.buffer[:0], w.source.Owner))
+	}
 	if err != nil {
 		_ = unix.Close(fd)
 		return nil, err

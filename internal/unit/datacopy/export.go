@@ -107,7 +107,7 @@ func (p Pool) Export(ctx context.Context, to io.Writer, id string, stop bool, re
 	if place.Remove {
 		return fmt.Errorf("%s is being removed", id)
 	}
-	request := agentapi.ArchiveRequest{Export: namesOf(dir, place), AwaitStop: stop}
+	request := agentapi.ArchiveRequest{Export: namesOf(dir, place), Owner: dir.Owner.Describe(), AwaitStop: stop}
 	var stopping sync.WaitGroup
 	defer stopping.Wait()
 	ctx, fail := context.WithCancelCause(ctx)

@@ -46,6 +46,12 @@ func (p Pool) Import(ctx context.Context, from io.Reader, agentName string, unit
 	if !result.Verified {
 		progress.add(0, "this is an ordinary tar file without a count and a digest: it is not truncated, but its content was not verified")
 	}
+	if len(result.Skipped) > 0 {
+		progress.add(0, fmt.Sprintf("skipped extended attributes and ACLs that the machine does not support, such as %q", result.Skipped))
+	}
+	if result.Owner != "" && result.Owner != owner.Describe() {
+		progress.add(0, fmt.Sprintf("Warning: the archive has the data of %q, and not of %q", result.Owner, owner.Describe()))
+	}
 	return result.Imported.Name(), p.awaitListing(ctx, result.Imported, agentName)
 }
 
