@@ -15,6 +15,8 @@ import (
 	"github.com/keelson-dev/keelson/controller"
 	"github.com/keelson-dev/keelson/internal/agentapi"
 	"github.com/keelson-dev/keelson/internal/unit/unitset"
+	"github.com/keelson-dev/keelson/internal/unit/unitstate"
+	"github.com/keelson-dev/keelson/internal/unit/unitstatus"
 )
 
 // Budgeted restarts one run of a unit once its set, if it has one, can spare it. A set accepts no proposal for a busy unit, so the budget
@@ -52,6 +54,9 @@ func (b *Budgeted) Step(ctx context.Context) (pending string, err error) {
 	if b.sets != nil && !b.unit.requested {
 		pending, err = b.sets.AwaitedForRestart(ctx, b.unit.client, b.unit.before)
 	}
+	if pending != "" && err == nil {
+		err = b.requireProspect(ctx, pending)
+	}
 	if errors.Is(err, unitset.ErrSparesNone) {
 		err = errors.New("the maxUnavailable or minAvailable of its set lets no unit stop: change those, or suspend the unit first")
 	}
@@ -59,6 +64,48 @@ func (b *Budgeted) Step(ctx context.Context) (pending string, err error) {
 		return pending, cmp.Or(err, b.Withdraw(ctx))
 	}
 	return b.unit.Step(ctx)
+}
+
+// requireProspect fails if the set waits only for units that need an operator. One that restarts, or whose data moves, is worth the wait.
+func (b *Budgeted) requireProspect(ctx context.Context, pending string) error {
+	u := b.unit
+	key := controller.Key{Namespace: u.before.GetNamespace(), Name: u.before.GetLabels()[agent.SetLabel]}
+	_, units, err := b.sets.Load(ctx, u.client, key)
+	if err != nil {
+		return err
+	}
+
+	var stuck error
+	for _, other := range units {
+		s := u.status(other)
+		switch why := whyStuck(s); {
+		case why != "":
+			const text = "its set needs %s, and %s %s: repair that, or suspend the unit first"
+			stuck = cmp.Or(stuck, fmt.Errorf(text, pending, other.GetName(), why))
+		case !s.Available() && !s.Asleep():
+			return nil
+		}
+	}
+	return stuck
+}
+
+// whyStuck returns why a unit is unlikely to become available by itself, or "".
+func whyStuck(s *agent.UnitStatus) string {
+	switch {
+	case s.AgentLost:
+		return "is on a lost agent"
+	case s.Available():
+		return ""
+	case unitstatus.Stranded(s):
+		return "cannot get its data"
+	case unitstatus.Is(s, unitstate.Suspended):
+		return "is suspended"
+	case unitstatus.FailsRepeatedly(s):
+		return "keeps failing"
+	case unitstatus.Is(s, unitstate.Queued) && s.Reason == unitstatus.ReasonUnschedulable:
+		return "cannot be placed"
+	}
+	return ""
 }
 
 // Withdraw removes the proposal of Step, unless the set has accepted it. It keeps one that another client had made before.
