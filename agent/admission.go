@@ -73,10 +73,13 @@ func (a admission) requireWorkDir(*start) error {
 	return nil
 }
 
-// createWorkDir returns an error if the disk cannot take the unit. A unit that has started here before needs only its directory.
+// createWorkDir returns an error if the disk cannot take the unit. A unit that has started here before needs only its directory. So does
+// one that is pinned to its data here, which the control plane binds to a full disk only after a move has stopped it.
 func (a admission) createWorkDir() error {
 	create := func() error { return files.MkdirAll(a.dir.join(workDir), 0o700) }
-	if a.status(a.unit()).StartedAt != nil && create() == nil {
+	s := a.status(a.unit())
+	hasData := s.Data() != nil && s.Data().Pinned && s.Data().Created
+	if (s.StartedAt != nil || hasData) && create() == nil {
 		return nil
 	}
 	if problem := a.dir.disk.check(); problem != "" {

@@ -50,7 +50,7 @@ func TestDataMovesToAnEphemeralAgentOnlyIfThatIsNamed(t *testing.T) {
 	})
 }
 
-func TestAUnitThatCannotReturnToAFullSourceMovesAgain(t *testing.T) {
+func TestAUnitReturnsToASourceWithoutAFreeByteAndMovesAgain(t *testing.T) {
 	testenv.Long(t)
 	inMoveScene(t, func(s *moveScene) {
 		var full atomic.Bool
@@ -62,8 +62,7 @@ func TestAUnitThatCannotReturnToAFullSourceMovesAgain(t *testing.T) {
 			return func() {}
 		})
 		pass(timeout)
-		s.requireState("j", agent.Waiting, "")
-		require.Contains(s.t, s.job("j").Status.Message, "disk")
+		s.requireState("j", agent.Running, "a")
 		require.NoError(s.t, s.moveTo("j", "b"))
 		s.requireOneCopy()
 	})

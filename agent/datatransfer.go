@@ -8,6 +8,8 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
+	"strconv"
+	"strings"
 
 	"go.uber.org/zap"
 
@@ -43,7 +45,7 @@ func (d *unitData) transfer(t *agentapi.DataTransfer) error {
 			return d.create()
 		}
 		d.log.Info("taking over lasting data", zap.String("from", from.Name()), zap.String("id", d.directory.Name()))
-		return d.dir.disk.Write(func() error { return d.store.rename(from.Name(), d.directory) })
+		return d.store.rename(from.Name(), d.directory)
 	}
 	return fs.ErrNotExist
 }
@@ -92,9 +94,10 @@ func (d *dataStore) rename(from string, to agentapi.DataDirectory) error {
 		return err
 	}
 	defer func() { _ = root.Close() }()
-	d.identify(from)     // completes an interrupted rename
-	heir, _ := json.Marshal(to) // cannot fail
-	if err := files.ReplacePath(filepath.Join(d.root, from, dataHeirFile), heir, 0o600); err != nil {
+	before, _ := d.identify(from) // completes an interrupted rename
+
+	// A new generation of the same owner needs no space, so that a unit returns to a full disk after a canceled move.
+	if err := d.writeOwner(filepath.Join(from, dataHeirFile), to); err != nil && before.Owner != to.Owner {
 		return err
 	}
 	if err := removeDurably(filepath.Join(d.root, from), dataClaimedFile); err != nil {
@@ -113,21 +116,45 @@ func (d *dataStore) rename(from string, to agentapi.DataDirectory) error {
 	return nil
 }
 
+// writeOwner replaces the file at a path below the root.
+func (d *dataStore) writeOwner(path string, dir agentapi.DataDirectory) error {
+	text, _ := json.Marshal(dir) // cannot fail
+	return d.agent.disk.Write(func() error { return files.ReplacePath(filepath.Join(d.root, path), text, 0o600) })
+}
+
+// repairOwner completes a rename on a full disk, because release 8f0d9d3b reports a directory only if its file has the generation too.
+func (d *dataStore) repairOwner(dir agentapi.DataDirectory) {
+	path := filepath.Join(dir.Name(), dataOwnerFile)
+	if stored, ok := readOwner(filepath.Join(d.root, path)); ok && stored != dir && stored.Owner == dir.Owner {
+		_ = d.writeOwner(path, dir) // the next start repeats it
+	}
+}
+
+func readOwner(path string) (dir agentapi.DataDirectory, ok bool) {
+	text, err := os.ReadFile(path)
+	ok = err == nil && json.Unmarshal(text, &dir) == nil && dir.Valid()
+	return dir, ok
+}
+
 // identify returns the directory at a path below the root, and completes an interrupted rename. It reports false for a directory that is
 // not the agent's, such as lost+found.
 func (d *dataStore) identify(name string) (agentapi.DataDirectory, bool) {
 	owner, heir := filepath.Join(d.root, name, dataOwnerFile), filepath.Join(d.root, name, dataHeirFile)
-	for _, path := range []string{owner, heir} {
-		var dir agentapi.DataDirectory
-		text, err := os.ReadFile(path)
-		valid := err == nil && json.Unmarshal(text, &dir) == nil && dir.Valid()
-		if !valid || dir.Name() != filepath.Base(name) {
-			continue
-		}
-		if path == heir {
-			_ = os.Rename(heir, owner) // the next call repeats it
-		}
+	name = filepath.Base(name)
+	dir, ok := readOwner(owner)
+	if ok && dir.Name() == name {
 		return dir, true
+	}
+	if next, ok := readOwner(heir); ok && next.Name() == name {
+		_ = os.Rename(heir, owner) // the next call repeats it
+		return next, true
+	}
+
+	// After a rename on a full disk, only the name has the generation.
+	generation, _ := strconv.ParseInt(strings.TrimPrefix(name, dir.Owner.ID()+"-"), 10, 64) // another name does not match below
+	later := agentapi.DataDirectory{Owner: dir.Owner, Generation: generation}
+	if ok && generation > dir.Generation && later.Name() == name {
+		return later, true
 	}
 	return agentapi.DataDirectory{}, false
 }

@@ -149,6 +149,7 @@ func TestResticBringsBackTheDirectoriesOfALostMachine(t *testing.T) {
 	restoreOne()
 	s.until("data recover b", `run "delete box a" if it is lost`)
 	s.do("delete box a")
+	s.until("status", `if the data is lost, "data recover" brings back a backup`)
 	s.recoverOnB("").fails(t, 1, "not confirmed")
 	require.Regexp(t, `^recovered tasks default/home-7 on b; .*\n$`, s.recoverOnB("--yes").succeeds(t))
 	s.onMachine("b", restore)

@@ -40,6 +40,9 @@ const ReturnAdvice = "if the machine has only started without its disk, stop its
 // MoveAdvice explains how units leave a drained machine with their data.
 const MoveAdvice = `"drain --move-data" or "data move" takes a unit to another machine with its data`
 
+// BackupAdvice explains how a unit gets back data that is lost.
+const BackupAdvice = `"data recover" brings back a backup of the directory, and "data import" an export`
+
 // DataUnavailableCause is in the error of a dial to a unit that waits for its data. Its message is agent.DataStatus.Reason.
 // It is also in the denial of a start that must wait for the reports of agents after a restore.
 const DataUnavailableCause metav1.CauseType = "DataUnavailable"

@@ -54,6 +54,9 @@ func unavailableData(o *dataOwnership) finding {
 		return found(DataDelayed, o.object, message).listed("units that wait, although their data is not lost", entry)
 	}
 	f := found(DataStranded, o.object, message).listed("units that wait for their data", entry)
+	if o.status.Reason != agentapi.MachineDrained {
+		f.Remedy += "; if the data is lost, " + agentapi.BackupAdvice
+	}
 	switch o.status.Reason {
 	case agentapi.MachineReplaced:
 		f.Remedy = agentapi.ReturnAdvice + "; otherwise " + f.Remedy
@@ -97,10 +100,10 @@ func withOtherCopies(f finding, o *dataOwnership, c agentapi.DataCopy) finding {
 	return f
 }
 
-// keepsDataOn reports whether an owner would lose data with an agent's machine.
+// keepsDataOn reports whether an owner would lose data with an agent's machine, and has not given that up or replaced it.
 func keepsDataOn(record *agentapi.DataRecord, agentName string) bool {
 	for _, c := range record.Copies {
-		if c.Agent == agentName && record.IsOnlyCopy(c) {
+		if c.Agent == agentName && record.IsOnlyCopy(c) && c.Generation > record.GivenUp {
 			return true
 		}
 	}

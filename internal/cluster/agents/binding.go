@@ -29,7 +29,8 @@ func (d *declared) bind(ctx context.Context, c client.Client, unit kind.Instance
 	// The scheduler uses the agent's labels, which follow its Lease unless something rejects their update.
 	lease, err := d.pools.Leases().Get(ctx, agentapi.LeaseNamespace, d.view.LeaseName(target), client.Cached())
 	state := d.states.of(lease)
-	unavailable := err != nil || !fleet.Live(lease) || state.Stopped || state.Draining
+	resumes := state.Reason == agentapi.Unhealthy && unitstatus.ResumesAfterMove(d.status(unit))
+	unavailable := err != nil || !fleet.Live(lease) || state.Stopped || (state.Draining && !resumes)
 	if unavailable {
 		return fmt.Errorf("%s %s no longer takes units", d.Kind.Name, target)
 	}

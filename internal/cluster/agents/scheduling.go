@@ -15,6 +15,7 @@ import (
 	"github.com/keelson-dev/keelson/internal/agentapi"
 	"github.com/keelson-dev/keelson/internal/cluster/agents/fleet"
 	"github.com/keelson-dev/keelson/internal/unit/matching"
+	"github.com/keelson-dev/keelson/internal/unit/unitstatus"
 	"github.com/keelson-dev/keelson/scheduler"
 	"github.com/keelson-dev/keelson/scheduler/plugins"
 )
@@ -87,13 +88,15 @@ func (p *Pools) declaredFor(unit kind.Instance) (found *declared) {
 func (p *pool) plugins(places *dataPlaces) []scheduler.Plugin {
 	closed, failures := p.failures.Plugins()
 	return append([]scheduler.Plugin{
-		readyFilter{declared: true}, cordons{p}, plugins.Taints{}, affinity{pool: p}, resourceFit{}, gangs{}, p.newPreemption(),
+		readyFilter{pool: p}, cordons{p}, plugins.Taints{}, affinity{pool: p}, resourceFit{}, gangs{}, p.newPreemption(),
 		closed, failures, spread{places}, siblingScore{p}, dataSpread{}, places,
 	}, slices.Concat(p.featurePlugins(), p.Stages)...)
 }
 
 // readyFilter keeps units off agents that send no heartbeats, or would not run them.
-type readyFilter struct{ declared bool }
+type readyFilter struct {
+	pool *pool // nil in the application's own scheduler
+}
 
 // Name implements scheduler.Plugin.
 func (readyFilter) Name() string { return "AgentReady" }
@@ -103,13 +106,15 @@ func (f readyFilter) Filter(c *scheduler.Cycle, t *scheduler.Target) *scheduler.
 	switch {
 	case !agent.Ready(t.Object):
 		return scheduler.RejectForGood("node(s) were not ready")
+	case f.resumesOn(c.Unit) == t.Name && keepsUnits(t.Object) && matching.Runs(t.Object, c.Unit.Kind()):
+		return nil
 	case fleet.Draining(t.Object) && t.Object.GetAnnotations()[agentapi.ProblemAnnotation] != "":
 		return scheduler.RejectForGood("node(s) had a problem with their disk or container runtime")
 	case fleet.Draining(t.Object):
 		return scheduler.RejectForGood("node(s) were draining")
-	case !f.declared && agentapi.Cordoned(t.Object): // see cordons for the others
+	case f.pool == nil && agentapi.Cordoned(t.Object): // see cordons for the others
 		return scheduler.RejectForGood("node(s) were cordoned")
-	case !f.declared:
+	case f.pool == nil:
 		return nil
 	case t.Node.Spec.Unschedulable: // no toleration overrides this
 		return scheduler.RejectForGood("node(s) were unschedulable")
@@ -119,9 +124,25 @@ func (f readyFilter) Filter(c *scheduler.Cycle, t *scheduler.Target) *scheduler.
 	return nil
 }
 
+// resumesOn returns the agent with the data of a unit for which unitstatus.ResumesAfterMove is true, or "".
+func (f readyFilter) resumesOn(u *scheduler.Unit) string {
+	if f.pool != nil {
+		if s := f.pool.declaredOf(u).status(u.Object); unitstatus.ResumesAfterMove(s) {
+			return s.Data().Agent
+		}
+	}
+	return ""
+}
+
+// keepsUnits reports whether an agent's process is not about to exit. It may be drained or unhealthy.
+func keepsUnits(obj kind.Instance) bool {
+	unhealthy := obj.GetAnnotations()[agentapi.DrainingReasonAnnotation] == string(agentapi.Unhealthy)
+	return unhealthy || obj.GetLabels()[agentapi.DrainingLabel] != "true"
+}
+
 // Group implements scheduler.Grouper.
-func (readyFilter) Group(*scheduler.Unit) (scheduler.Grouping, bool) {
-	return scheduler.Grouping{}, true
+func (f readyFilter) Group(u *scheduler.Unit) (scheduler.Grouping, bool) {
+	return scheduler.Grouping{Unit: f.resumesOn(u)}, true
 }
 
 // Requeue implements scheduler.Requeuer.

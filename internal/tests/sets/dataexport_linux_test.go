@@ -75,3 +75,41 @@ func TestAnExportFailsIfTheSetCanNeverSpareTheUnit(t *testing.T) {
 		f.undisturbed(units...)
 	})
 }
+
+func TestAnExportFailsIfTheSetWaitsForALostMachine(t *testing.T) {
+	inFarm(t, func(t *testing.T, f *farm) {
+		units, agents := f.spreadOut(withData(setSpec{Ordered: true}))
+		agents[units[2].Status.Agent].Crash()
+		f.Advance(5 * time.Minute)
+		ctx, cancel := context.WithTimeout(t.Context(), time.Hour)
+		defer cancel()
+		err := f.exportStopped(ctx, f.Client(), units[0])
+		require.ErrorContains(t, err, "its set needs 2 units other than "+units[0].Name+" to be available, not 1, and "+units[2].Name)
+		f.undisturbed(units[:2]...)
+	})
+}
+
+func TestAMemberReturnsToADrainedMachineAfterAFailedMove(t *testing.T) {
+	inFarm(t, func(t *testing.T, f *farm) {
+		units, _ := f.spreadOut(withData(setSpec{Ordered: true}))
+		source := units[0].Status.Agent
+		f.addHost("d", 1)
+		f.setEvacuated(true, source)
+		f.undisturbed(units...)
+
+		ctx, cancel := context.WithCancel(t.Context())
+		defer cancel()
+		move := controlplane.DataMove{Kind: servers.Kind(), Namespace: units[0].Namespace, Name: units[0].Name}
+		move.Progress = func(p controlplane.DataMoveProgress) {
+			if p.Step == "Copying" {
+				cancel()
+			}
+		}
+		_, err := config().Agents[0].MoveData(ctx, f.Client(), move)
+		require.ErrorIs(t, err, context.Canceled)
+		f.Advance(2 * time.Minute)
+		require.Equal(t, []int32{2, 1, 1}, f.starts(units...))
+		require.True(t, f.reread(units[0]).Status.Available())
+		require.Equal(t, source, f.reread(units[0]).Status.Agent)
+	})
+}

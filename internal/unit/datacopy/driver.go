@@ -59,7 +59,10 @@ func (d *driver) run(ctx context.Context) (Moved, error) {
 		switch record = d.cancel(ctx, err); {
 		case record == nil && d.caller.progress.Step == StepCommitting:
 			return Moved{}, uncertain(err, d.caller.progress.To)
-		case record == nil || record.Move.Step != agentapi.MoveDone: // otherwise the commit has lost its response
+		case record != nil && record.Move.Step == agentapi.MoveDone: // the commit has lost its response
+		case record != nil && record.Move.To != 0 && record.Current() != nil: // the unit was stopped
+			return Moved{}, fmt.Errorf("%w; the move is canceled, and the data stays on %s", err, record.Current().Agent)
+		default:
 			return Moved{}, err
 		}
 	}

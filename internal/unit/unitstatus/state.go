@@ -54,6 +54,13 @@ func Moving(s *agent.UnitStatus) bool {
 	return s.Data() != nil && s.Data().Reason == unitstate.ReasonDataMoving
 }
 
+// ResumesAfterMove reports whether a move of its data has taken a unit off its agent, and it has not been placed since. It would still be
+// running without the move, so a machine that only takes no new units does not keep it from its data.
+func ResumesAfterMove(s *agent.UnitStatus) bool {
+	isPinned := s.Data() != nil && s.Data().Pinned
+	return isPinned && Is(s, unitstate.InQueue) && CauseOf(s) == unitstate.CauseEvicted && s.Reason == unitstate.ReasonDataMoving
+}
+
 // HasPredecessor reports whether a unit may only be prepared, because the unit that it replaces has yet to stop.
 func HasPredecessor(s *agent.UnitStatus) bool { return s.Keelson != nil && s.Keelson.Predecessor != "" }
 

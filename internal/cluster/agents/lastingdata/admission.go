@@ -54,23 +54,30 @@ func (d *Keeper) DeletionWarnings(set kind.Instance, options *metav1.DeleteOptio
 }
 
 // AgentDeletionWarnings names the data on the machine of an agent whose object is being deleted. It omits that of idle replicas.
-func (p *Records) AgentDeletionWarnings(agentName string) []string {
-	var owners []string
+func (p *Records) AgentDeletionWarnings(agentName string) (warnings []string) {
+	var current, unused []string
 	for _, lease := range p.indexedData(p.dataByAgent(), agentName) {
 		r := agentapi.DataRecordOf(lease)
 		kept := func(c agentapi.DataCopy) bool { return c.Agent == agentName && r.IsOnlyCopy(c) }
-		if !r.Idle && slices.ContainsFunc(r.Copies, kept) {
-			owners = append(owners, strings.TrimPrefix(r.Owner.Namespace+"/"+r.Owner.Name, "/"))
+		switch owner := strings.TrimPrefix(r.Owner.Namespace+"/"+r.Owner.Name, "/"); {
+		case r.Idle:
+		case r.Current() != nil && kept(*r.Current()):
+			current = append(current, owner)
+		case slices.ContainsFunc(r.Copies, kept):
+			unused = append(unused, owner)
 		}
 	}
-	if len(owners) == 0 {
-		return nil
+
+	warn := func(text string, owners []string) {
+		if slices.Sort(owners); len(owners) > 0 {
+			warnings = append(warnings, fmt.Sprintf(text, agentName, shortlist.Join(owners, maxNamedIDs)))
+		}
 	}
-	slices.Sort(owners)
-	const text = `%s has the only copy of the lasting data of %s: it stays on that machine's disk, ` +
-		`and its units wait for the machine, or start empty after "data give-up"; ` +
-		`to keep the data, let the machine join again, and run "drain --move-data" before you delete it`
-	return []string{fmt.Sprintf(text, agentName, shortlist.Join(owners, maxNamedIDs))}
+	warn(`%s has the only copy of the lasting data of %s: it stays on that machine's disk, `+
+		`and its units wait for the machine, or start empty after "data give-up"; `+
+		`to keep the data, let the machine join again, and run "drain --move-data" before you delete it`, current)
+	warn(`%s has directories of %s that no unit uses or waits for: they stay on that machine's disk`, unused)
+	return warnings
 }
 
 // orphans reports whether the deletion of a set leaves its units. The options override the set's finalizer.

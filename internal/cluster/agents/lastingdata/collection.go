@@ -50,7 +50,8 @@ func (r *dataController) dropUnreachable(record *dataRecord, hasUnit bool) {
 	record.Drop(func(c agentapi.DataCopy) bool {
 		lease, exists := r.env.Leases.Get(agentapi.LeaseNamespace, r.LeaseName(c.Agent))
 		gone := !exists || (fleet.Live(lease) && !c.On(c.Agent, fleet.MachineOf(lease)))
-		return gone && (c.Remove || c.Stray || (record.Set().Ephemeral && !hasUnit))
+		isLeftByMove := c.MovedTo != 0 && c.Generation <= record.GivenUp
+		return gone && (c.Remove || c.Stray || isLeftByMove || (record.Set().Ephemeral && !hasUnit))
 	})
 }
 

@@ -183,6 +183,9 @@ func (r *dataController) follow(ctx context.Context, unit kind.Instance, needs *
 		if access, err = r.access(ctx, current, needs, unitstatus.Holds(s)); err != nil {
 			return "", false, err
 		}
+		if access.reason == agentapi.MachineDrained && unitstatus.ResumesAfterMove(s) {
+			access = dataAccess{recheck: access.recheck}
+		}
 	}
 	if current != nil && unit.GetAnnotations()[agentapi.GiveUpDataAnnotation] == strconv.FormatInt(current.Generation, 10) {
 		return "", true, r.giveUp(ctx, unit, record, "on request")
@@ -226,6 +229,9 @@ func (r *dataController) follow(ctx context.Context, unit kind.Instance, needs *
 		return "", false, err
 	}
 	events := []unitstatus.Event{r.followRecord(unit, record, pins, access)}
+	if unitstatus.Moving(s) && access.reason != unitstate.ReasonDataMoving && unitstatus.Is(s, unitstate.InQueue) {
+		events = append(events, unitstatus.Obstruct{Why: access.why}) // or the message would have the move for a while
+	}
 	if s.Asleep() && current != nil && !pins {
 		// An idle unit of a pool gets new data elsewhere. A claim would otherwise pin it to an agent on which it cannot start.
 		if idle, err := r.access(ctx, current, needs, false); err != nil {

@@ -295,7 +295,8 @@ func (m *mover) stop(ctx context.Context, unit kind.Instance, record *dataRecord
 	if unit != nil && !m.Status(unit).Ended() && m.Status(unit).Data() != nil {
 		data, why := *m.Status(unit).Data(), record.whyMoving()
 		data.Unavailable, data.Reason = why, unitstate.ReasonDataMoving
-		evict := unitstatus.Evict{Reason: unitstate.ReasonDataMoving, Message: why}
+		message := "the unit was stopped for a move of its data to " + move.Agent // this stays, whatever becomes of the move
+		evict := unitstatus.Evict{Reason: unitstate.ReasonDataMoving, Message: message}
 		write, err := m.SendRequest(m.env.Client, unit, evict, unitstatus.LocateData{Data: data})
 		if err != nil {
 			return err

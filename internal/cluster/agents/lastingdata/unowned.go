@@ -124,7 +124,7 @@ func (d *Keeper) withAdvice(ctx context.Context, unit kind.Instance, record *dat
 		cause, _, _ := strings.Cut(a.why, "; ")
 		a.why = cause + "; " + other.why
 	} else if a.lost {
-		a.why += `; the unit waits for it, or starts empty after "data give-up"`
+		a.why += `; the unit waits for it, or starts empty after "data give-up"; ` + agentapi.BackupAdvice
 		if advice := record.LeftoverAdvice(); advice != "" {
 			a.why += "; " + advice
 		}
