@@ -30,7 +30,8 @@ var parts = app.Parts{
 
 func main() {
 	process.Main() // must come first: this binary also supervises the processes of instances
-	server := controlplane.Config{Parts: parts, DataDir: "apps-server", Agents: []controlplane.Agents{{UnavailableSetsWarn: true}}}
+	server := controlplane.Config{Parts: parts, DataDir: "apps-server"}
+	server.Agents = []controlplane.Agents{{UnavailableSetsWarn: true}} // a tenant's crash is no failure of the cluster
 	commands := cli.New(cli.App{Name: "apps", Config: &server, Agent: &agent.Config{DataDir: "apps-agent"}, Kubeconfig: "kubeconfig"})
 	cli.Main(commands.Root)
 }
