@@ -131,7 +131,7 @@ func (h *handshakeResults) note(hello *tls.ClientHelloInfo, d domain, cert *tls.
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	if err != nil {
-		if inDomain && hello.ServerName != "" && (isOfRequest(err) || !h.hasServed) {
+		if isOwnHost := inDomain && hello.ServerName != ""; isOwnHost && (isOfRequest(err) || !h.hasServed) {
 			h.remember(host, handshakeResult{err: err, at: now})
 		}
 		return

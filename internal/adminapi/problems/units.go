@@ -53,6 +53,8 @@ func judgeRestarts(object adminapi.ProblemObject, s *agent.UnitStatus, now time.
 	var f finding
 	var longRun time.Duration
 	switch {
+	case s.Phase == agent.Running && s.LastStop() != nil && isStartFailure(s.LastStop().Reason): // it has not crashed, and has now started
+		return nil
 	case restartsAfterExit(s):
 		f, longRun = crashLoop(object, "it exits without an error, although it is meant to keep running").after(exitPatience), shortRun
 	case s.Policy.Restart != "" && unitstatus.FailsRepeatedly(s) && s.LastStop().At.Sub(s.Keelson.EarlierFailure.At.Time) <= loopInterval:
@@ -86,19 +88,20 @@ func restartsAfterExit(s *agent.UnitStatus) bool {
 
 // whyNotStarting returns the error that keeps a bound unit, or its latest spec, from starting, or "".
 func whyNotStarting(s *agent.UnitStatus) string {
-	prevents := func(reason string) bool {
-		return reason == unitstate.ReasonPrepareFailed || reason == unitstate.ReasonStartError || reason == unitstate.ReasonNoFreePort
-	}
 	stop := s.LastStop()
 	switch {
-	case prevents(s.Reason):
+	case isStartFailure(s.Reason):
 		return fmt.Sprintf("%s on %s: %s", s.Reason, s.Agent, s.Message)
-	case stop == nil || !prevents(stop.Reason) || stop.Agent != s.Agent:
+	case stop == nil || !isStartFailure(stop.Reason) || stop.Agent != s.Agent:
 		return ""
 	case s.Phase == agent.Bound && !unitstatus.Extended(s).Prepared: // its agent is trying again
 		return fmt.Sprintf("%s on %s: %s", stop.Reason, s.Agent, stop.Message)
 	}
 	return ""
+}
+
+func isStartFailure(reason string) bool {
+	return reason == unitstate.ReasonPrepareFailed || reason == unitstate.ReasonStartError || reason == unitstate.ReasonNoFreePort
 }
 
 func judgePod(object adminapi.ProblemObject, pod *corev1.Pod, now time.Time) []finding {
