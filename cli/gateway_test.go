@@ -251,3 +251,8 @@ func TestAMemberNotifiesSystemdAfterItsGatewayListens(t *testing.T) {
 	require.Equal(t, "READY=1", receive(patience))
 	server.stop().succeeds(t)
 }
+
+func TestAnApplicationKeepsItsOwnAccessLogFlag(t *testing.T) {
+	c := cli.New(webFarm{t: t}.app())
+	require.NotPanics(t, func() { c.Gateway.Flags().String("access-log", "", "file") })
+}

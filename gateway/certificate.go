@@ -7,6 +7,7 @@ import (
 	"errors"
 	"fmt"
 	"os"
+	"slices"
 	"strings"
 	"sync/atomic"
 	"time"
@@ -92,8 +93,9 @@ func (f *certificateFiles) run(ctx context.Context) {
 
 // troubles returns what is wrong with the certificate in use, and with its replacement.
 func (f *certificateFiles) troubles(now time.Time) []gatewayapi.CertificateTrouble {
-	leaf := f.current.Load().Leaf
-	all := expiryTroubles(f.certFile, leaf, now)
+	pair := f.current.Load()
+	leaf := pair.Leaf
+	all := slices.Concat(expiryTroubles(f.certFile, leaf, now), issuerTroubles(f.certFile, pair, now))
 	if err := f.rejection.Load(); err != nil {
 		all = append(all, failingCertificate(f.certFile, "cannot be replaced, so the previous one stays in use: "+(*err).Error()))
 	} else if !f.domain.isCoveredBy(leaf) { // only a warning, since a proxy in front may not verify it

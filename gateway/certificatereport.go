@@ -1,11 +1,13 @@
 package gateway
 
 import (
+	"bytes"
 	"cmp"
 	"context"
 	"crypto/tls"
 	"crypto/x509"
 	"errors"
+	"fmt"
 	"maps"
 	"net/url"
 	"os"
@@ -94,6 +96,22 @@ func expiryTroubles(name string, leaf *x509.Certificate, now time.Time) []gatewa
 	return []gatewayapi.CertificateTrouble{t}
 }
 
+// issuerTroubles reports that the certificate of the leaf's issuer is due or has expired. That is only a warning, and the rest of the
+// chain is not checked, because clients may have another path to a root.
+func issuerTroubles(name string, pair *tls.Certificate, now time.Time) (troubles []gatewayapi.CertificateTrouble) {
+	for _, raw := range pair.Certificate[1:] {
+		issuer, err := x509.ParseCertificate(raw)
+		if err != nil || !bytes.Equal(issuer.RawSubject, pair.Leaf.RawIssuer) {
+			continue
+		}
+		if troubles = expiryTroubles(name, issuer, now); troubles == nil {
+			return nil // the file may have an earlier certificate of the same issuer too
+		}
+		troubles[0] = failingCertificate(name, fmt.Sprintf("has the issuer %q, whose certificate %s", issuer.Subject, troubles[0].Detail))
+	}
+	return troubles
+}
+
 func failingCertificate(name, detail string) gatewayapi.CertificateTrouble {
 	return gatewayapi.CertificateTrouble{Name: name, State: gatewayapi.CertificateFailing, Detail: detail}
 }
@@ -131,7 +149,7 @@ func (h *handshakeResults) note(hello *tls.ClientHelloInfo, d domain, cert *tls.
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	if err != nil {
-		if inDomain && hello.ServerName != "" && (isOfRequest(err) || !h.hasServed) {
+		if isOwnHost := inDomain && hello.ServerName != ""; isOwnHost && (isOfRequest(err) || !h.hasServed) {
 			h.remember(host, handshakeResult{err: err, at: now})
 		}
 		return

@@ -11,6 +11,7 @@ import (
 	"regexp"
 	"slices"
 	"strings"
+	"time"
 
 	"github.com/keelson-dev/keelson/internal/yamlfile"
 )
@@ -35,7 +36,12 @@ func parseKeyPair(certData, keyData []byte) (*tls.Certificate, error) {
 	}
 
 	public := key.Public().(interface{ Equal(crypto.PublicKey) bool }) // as all keys of the standard library are
-	at := slices.IndexFunc(chain, func(c *x509.Certificate) bool { return public.Equal(c.PublicKey) })
+	at := -1
+	for i, c := range chain { // a renewal may keep the key, and have been appended to the certificate that it replaces
+		if public.Equal(c.PublicKey) && (at < 0 || supersedes(c, chain[at])) {
+			at = i
+		}
+	}
 	if at < 0 {
 		return nil, explainMismatch(chain, certData)
 	}
@@ -45,6 +51,11 @@ func parseKeyPair(certData, keyData []byte) (*tls.Certificate, error) {
 		pair.Certificate = append(pair.Certificate, c.Raw)
 	}
 	return pair, nil
+}
+
+// supersedes reports whether a certificate lasts longer than another, and can be used already.
+func supersedes(c, other *x509.Certificate) bool {
+	return c.NotAfter.After(other.NotAfter) && c.NotBefore.Before(time.Now())
 }
 
 // parseChain returns at least one certificate. One that Go cannot parse has only Raw: it may be an issuer that clients accept.

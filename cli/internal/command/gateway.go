@@ -47,7 +47,8 @@ It joins the cluster as an agent does, and a restart needs only the same --data-
 	f := cmd.Flags()
 	f.Lookup("namespace").Deprecated, f.Lookup("namespace").Hidden = "it has no effect", true // applications' own commands had it
 	f.StringVar(&p.Gateway.Address, "listen", cmp.Or(p.Gateway.Address, defaultGatewayAddress), "`address` at which to serve clients")
-	defineGatewaySettings(cmd, f, "", p.Gateway)
+	defineGatewaySettings(f, "", p.Gateway)
+	cmdline.LaterFlags(cmd, func(f *pflag.FlagSet) { defineAccessLog(cmd, f, "", p.Gateway) })
 	join := &gatewayJoin{Program: p, cmd: cmd}
 	join.defineFlags()
 	p.Daemon(cmd, &p.Gateway.Logger, func() error { return cmp.Or(p.checkGateway("listen", p.Gateway.Address, ""), join.complete()) })
@@ -67,7 +68,7 @@ It joins the cluster as an agent does, and a restart needs only the same --data-
 }
 
 // defineGatewaySettings defines the flags that the gateway and server commands share, and returns their names.
-func defineGatewaySettings(cmd *cobra.Command, into *pflag.FlagSet, prefix string, cfg *gateway.ServerConfig) (names []string) {
+func defineGatewaySettings(into *pflag.FlagSet, prefix string, cfg *gateway.ServerConfig) (names []string) {
 	f := pflag.NewFlagSet("", pflag.ContinueOnError)
 	f.StringVar(&cfg.Domain, "domain", cfg.Domain, "`host` at which clients reach the gateway, which then serves only it and its subdomains")
 	f.StringVar(&cfg.CertFile, prefix+"tls-cert-file", cfg.CertFile, "`file` with the certificate for HTTPS; it is reloaded when it changes")
@@ -78,11 +79,17 @@ func defineGatewaySettings(cmd *cobra.Command, into *pflag.FlagSet, prefix strin
 	f.DurationVar(&cfg.StopDelay, prefix+"stop-delay", cfg.StopDelay,
 		"how long to accept connections after SIGTERM; 0 means 5s if /readyz was ever requested, and -1s none")
 	f.DurationVar(&cfg.StopTimeout, prefix+"stop-timeout", cfg.StopTimeout, "how long requests may then take to finish; 0 means 30s")
-	f.VarPF(accessLogFlag{cmd: cmd, to: &cfg.AccessLog}, prefix+"access-log", "",
-		"write a line of JSON for each request to standard output").NoOptDefVal = "true"
 	f.VisitAll(func(flag *pflag.Flag) { names = append(names, flag.Name) })
 	into.AddFlagSet(f)
 	return names
+}
+
+// defineAccessLog is apart from the other settings, since a released application may have its own flag with that name.
+func defineAccessLog(cmd *cobra.Command, f *pflag.FlagSet, prefix string, cfg *gateway.ServerConfig) (name string) {
+	const usage = "write a line of JSON for each request to standard output"
+	flag := f.VarPF(accessLogFlag{cmd: cmd, to: &cfg.AccessLog}, prefix+"access-log", "", usage)
+	flag.NoOptDefVal = "true"
+	return flag.Name
 }
 
 // accessLogFlag turns the access log on or off. A destination that the application has set takes the place of standard output.
@@ -207,7 +214,8 @@ func (s *server) defineGatewayFlags(f *pflag.FlagSet) {
 		address = cmp.Or(s.Gateway.Address, defaultGatewayAddress)
 	}
 	f.StringVar(&s.gatewayAddress, "gateway", address, "`address` at which this member serves the gateway; empty means none")
-	for _, name := range defineGatewaySettings(s.cmd, f, serverGatewayPrefix, s.Gateway) {
+	settings := defineGatewaySettings(f, serverGatewayPrefix, s.Gateway)
+	for _, name := range append(settings, defineAccessLog(s.cmd, f, serverGatewayPrefix, s.Gateway)) {
 		if !taken {
 			cmdline.Needs(f, name, "gateway")
 		}

@@ -69,21 +69,19 @@ func TestSets(t *testing.T) {
 
 func TestOnlyAMachineMakesATenantsSetAFailure(t *testing.T) {
 	noPlace := agent.UnitStatus{Phase: agent.Waiting, Reason: unitstatus.ReasonUnschedulable}
+	displaced := agent.UnitStatus{Phase: agent.Waiting, Reason: unitstatus.ReasonUnschedulable, Starts: 1}
 	stranded := agent.UnitStatus{Phase: agent.Waiting, Keelson: &agent.ExtendedStatus{Data: &agent.DataStatus{Reason: agentapi.MachineLost}}}
 	for name, c := range map[string]struct {
-		unit     agent.UnitStatus
-		revision int64
-		want     adminapi.Severity
+		unit agent.UnitStatus
+		want adminapi.Severity
 	}{
-		"crashed":                    {unit: agent.UnitStatus{Phase: agent.Bound, Reason: unitstate.ReasonError}, want: adminapi.Warning},
-		"lost":                       {unit: agent.UnitStatus{Phase: agent.Running, AgentLost: true}, want: adminapi.Failure},
-		"stranded":                   {unit: stranded, revision: 2, want: adminapi.Failure},
-		"the stable template misses": {unit: noPlace, revision: 1, want: adminapi.Failure},
-		"a new template misses":      {unit: noPlace, revision: 2, want: adminapi.Warning},
+		"crashed":             {unit: agent.UnitStatus{Phase: agent.Bound, Reason: unitstate.ReasonError}, want: adminapi.Warning},
+		"lost":                {unit: agent.UnitStatus{Phase: agent.Running, AgentLost: true}, want: adminapi.Failure},
+		"stranded":            {unit: stranded, want: adminapi.Failure},
+		"it has run before":   {unit: displaced, want: adminapi.Failure},
+		"it has never fitted": {unit: noPlace, want: adminapi.Warning},
 	} {
-		set := &anySet{}
-		set.Status.Revision, set.Status.StableRevision = c.revision, 1
-		require.Equal(t, c.want, blame(found(SetUnavailable, cluster, ""), set, []*agent.UnitStatus{&c.unit}).Severity, name)
+		require.Equal(t, c.want, blame(found(SetUnavailable, cluster, ""), []*agent.UnitStatus{&c.unit}).Severity, name)
 	}
 }
 

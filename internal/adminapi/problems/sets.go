@@ -59,9 +59,9 @@ func judgeSet(object adminapi.ProblemObject, set *anySet, units func() []*agent.
 
 // blame makes the finding SetUnavailable of a tenant's set a warning, unless a machine is its cause. The two differ in their subject, so
 // that a change of the severity is announced, and in their heading, so that a summary keeps them apart.
-func blame(f finding, set *anySet, units []*agent.UnitStatus) finding {
-	hasFitted := set.Status.Revision == set.Status.StableRevision // a new template may ask for more than any machine has
+func blame(f finding, units []*agent.UnitStatus) finding {
 	lacksMachine := func(s *agent.UnitStatus) bool {
+		hasFitted := s.Starts > 0 // otherwise its template may ask for more than any machine has
 		return isLost(s) || unitstatus.Stranded(s) || (hasFitted && s.Reason == unitstatus.ReasonUnschedulable)
 	}
 	if !slices.ContainsFunc(units, lacksMachine) {

@@ -273,11 +273,10 @@ func (u *unitSources) judgeSet(obj kind.Instance, now time.Time) []finding {
 		}
 		return all
 	}
-	set := asSet(obj)
-	findings := judgeSet(refer(u.sets.kind, obj), set, units, now)
+	findings := judgeSet(refer(u.sets.kind, obj), asSet(obj), units, now)
 	for i, f := range findings {
 		if u.ofTenants && f.Cause == SetUnavailable {
-			findings[i] = blame(f, set, units())
+			findings[i] = blame(f, units())
 		}
 	}
 	return findings

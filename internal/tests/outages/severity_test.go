@@ -111,3 +111,21 @@ func TestUnavailableSetsWarnNeedsRuns(t *testing.T) {
 	_, err := controlplane.New(cfg)
 	require.ErrorContains(t, err, "Runs: required with UnavailableSetsWarn")
 }
+
+func TestATemplateThatHasNeverFittedIsNoFailure(t *testing.T) {
+	inScene(t, func(s *scene) {
+		cfg := platformConfig()
+		cfg.Agents[0].UnavailableSetsWarn = true
+		s.fleet = agenttest.New(s.t, cfg)
+		s.fleet.AddAgent(steadyAgent("a"))
+		s.applySet(func(set *setSpec) {
+			restarting(&set.Template.Spec)
+			set.Replicas = new(int32(0))
+			set.Template.Spec.Resources = agent.Resources{"slot": 1000}
+		})
+		time.Sleep(time.Minute)
+		s.applySet(func(set *setSpec) { set.Replicas = new(int32(1)) })
+		time.Sleep(3 * time.Minute)
+		require.Zero(s.t, new(s.list()).Count().Failures, describe(s.list().Current))
+	})
+}

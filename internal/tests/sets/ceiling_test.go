@@ -87,7 +87,10 @@ func TestABusySetRollsOutAboveItsCapacity(t *testing.T) {
 				if c.lateLoad {
 					f.wakeAll()
 				}
-				f.Advance(4 * time.Minute)
+				for range 48 {
+					f.Advance(5 * time.Second)
+					require.True(t, c.lateLoad || meta.IsStatusConditionTrue(f.set().Status.Conditions, "Available"), message(f.set(), "Available"))
+				}
 				f.requireReady()
 				f.requireStates(map[string]int{"2 ready": 4, "2 unready": int(c.replicas) - 4})
 				require.EqualValues(t, 2, f.set().Status.StableRevision)
@@ -98,24 +101,64 @@ func TestABusySetRollsOutAboveItsCapacity(t *testing.T) {
 	}
 }
 
-func TestTemplatesThatFitNowhereCostABusySetOneUnit(t *testing.T) {
+func TestTemplatesThatFindNoAgentCostABusySetAtMostOneUnit(t *testing.T) {
+	for name, c := range map[string]struct {
+		hosts  []int64
+		needs  []int64 // the slots of each template
+		fewest int
+	}{
+		"larger than what can be freed": {hosts: []int64{6}, needs: []int64{4, 5, 6}, fewest: 5},
+		"larger than any machine":       {hosts: []int64{2, 2}, needs: []int64{3, 4}, fewest: 4},
+		"the only unit":                 {hosts: []int64{1}, needs: []int64{2}, fewest: 1},
+	} {
+		t.Run(name, func(t *testing.T) {
+			inFarm(t, func(t *testing.T, f *farm) {
+				for i, slots := range c.hosts {
+					f.addHostThatRuns(fmt.Sprint("h", i), slots, runListening)
+				}
+				f.create(sleepingSpec(12, time.Hour))
+				f.wakeAll()
+				f.Advance(30 * time.Second)
+
+				before, bounds := len(f.running()), f.observe()
+				for _, slots := range c.needs {
+					f.change(func(s *setSpec) { s.Template.Spec.Needs.Resources = agent.Resources{"slots": slots} })
+					f.Advance(2 * time.Minute)
+				}
+				require.Equal(t, c.fewest, bounds().fewestAvailable)
+
+				f.await("ProgressDeadlineExceeded")
+				f.Advance(time.Minute)
+				require.Len(t, f.running(), before)
+			})
+		})
+	}
+}
+
+func TestABusySetKeepsItsOnlyUnitThatFits(t *testing.T) {
 	inFarm(t, func(t *testing.T, f *farm) {
-		f.addHostThatRuns("a", 4, runListening)
-		f.create(sleepingSpec(8, time.Hour))
+		f.addHostThatRuns("a", 1, runListening)
+		f.create(sleepingSpec(4, time.Hour))
 		f.wakeAll()
 		f.Advance(30 * time.Second)
+		only := f.running()
 
-		bounds := f.observe()
-		for _, slots := range []int64{5, 6, 7} {
-			f.change(func(s *setSpec) { s.Template.Spec.Needs.Resources = agent.Resources{"slots": slots} })
-			f.Advance(2 * time.Minute)
-		}
-		require.Equal(t, 3, bounds().fewestAvailable)
-		require.Contains(t, message(f.set(), "Progressing"), "add capacity, raise maxUnavailable, or lower replicas")
+		f.roll("hangs")
+		f.Advance(5 * time.Minute)
+		f.undisturbed(only...)
+		require.Contains(t, message(f.set(), "Progressing"), "add capacity")
+	})
+}
 
-		f.await("ProgressDeadlineExceeded")
-		f.Advance(time.Minute)
-		require.Len(t, f.running(), 4)
+func TestABusySetBelowItsMinAvailableIsNotReady(t *testing.T) {
+	inFarm(t, func(t *testing.T, f *farm) {
+		f.addHostThatRuns("a", 2, runListening)
+		spec := sleepingSpec(8, time.Hour)
+		spec.MinAvailable = amount("6")
+		f.create(spec)
+		f.wakeAll()
+		f.Advance(30 * time.Second)
+		require.False(t, meta.IsStatusConditionTrue(f.set().Status.Conditions, "Ready"))
 	})
 }
 
@@ -161,4 +204,19 @@ func TestARolloutWithoutCapacityNamesRemediesThatWork(t *testing.T) {
 			})
 		})
 	}
+}
+
+func TestAGoodTemplateFollowsOneThatHasFilledTheMachines(t *testing.T) {
+	inFarm(t, func(t *testing.T, f *farm) {
+		f.addHost("a", 8)
+		s := newSet(setSpec{Replicas: new(int32(12))})
+		s.Spec.Template.Spec.Version = "hangs"
+		_, err := client.For(f.Client(), sets).Create(t.Context(), s)
+		require.NoError(t, err)
+		f.Advance(time.Minute)
+
+		f.roll("2")
+		f.Advance(5 * time.Minute)
+		require.Equal(t, 8, f.tally(versionAndState)["2 ready"])
+	})
 }

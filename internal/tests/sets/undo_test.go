@@ -36,3 +36,16 @@ func TestAnUndoneTemplateThatIsRestoredKeepsItsVerdict(t *testing.T) {
 		require.Positive(t, s.failed.Load())
 	})
 }
+
+func TestScalingToZeroDoesNotCompleteAStalledRollout(t *testing.T) {
+	inFarm(t, func(t *testing.T, f *farm) {
+		f.addHost("a", 6)
+		f.create(setSpec{Replicas: new(int32(3))})
+		f.roll("hangs")
+		f.await("ProgressDeadlineExceeded")
+
+		f.resizeTo(0)
+		f.Advance(time.Minute)
+		require.False(t, agent.RolledOut(f.set()))
+	})
+}

@@ -136,11 +136,16 @@ func (a *assessment) classifyWaking() {
 }
 
 // classifyCrowdedOut finds the replicas that count as sleeping because the machines are full. For a set whose replicas sleep, the size is
-// only a ceiling. But a unit that has lost its agent is missing, and so is a successor while the unit that it is to replace still serves.
+// only a ceiling. But a unit that has lost its agent is missing, and so is a successor while the unit that it is to replace still serves, and
+// so are all if the set is below minAvailable.
 func (a *assessment) classifyCrowdedOut() {
 	if !a.createsAsleep || !slices.ContainsFunc(a.members, (*member).available) || slices.ContainsFunc(a.members, a.needsSuccessor) {
 		return
 	}
+	if count(a.members, (*member).inBudget) < minAvailable(a.set.Spec.MinAvailable, *a.set.Spec.Replicas, false) {
+		return
+	}
+
 	for _, m := range filter(a.members, inClass(unready)) {
 		stop := m.status.LastStop()
 		optional := (stop == nil || stop.Reason == unitstate.ReasonAsleep) && !m.keptAwake() && !m.offline()

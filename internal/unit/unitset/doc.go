@@ -30,7 +30,8 @@
 // all if the set is ordered or has minReadySeconds.
 //
 // A rollout is halted while the set is paused, after its deadline, while it yields to a drain, and under the verdict awaitsAgents. A halted
-// set removes no old unit for the rollout, and creates whatever unit it lacks with the stable template. It still scales, and still drains.
+// set removes no old unit for the rollout, and still scales and drains. The units that it creates get the stable template, if the set is
+// paused or awaits agents, or a stable unit is left.
 // The deadline passes when no further updated unit has become available for progressDeadlineSeconds. That rolls nothing back, and lasts
 // until the set is paused and resumed, is told to continue, or gets another template.
 //
@@ -118,12 +119,19 @@
 //
 // # Policies
 //
-// Replicas create successors first, as far as maxSurge allows, and remove an old or drained unit once its successor is available. Old units
-// that are unavailable anyway go at once, as long as replicas less maxUnavailable are left that are old or cover their places. Available
-// ones go ahead of their successors, within maxUnavailable, only if there is no surge, or successors find no agent or are rejected by the
-// API. A drain then ignores maxUnavailable if the spec omits it. A set with spare, one Exclusive replica and a whole gang are replicas with
-// other limits. Replicas that sleep replace their awake units first, with limits that refer to those, or to as many as fit. Then they
-// replace the sleeping ones with units that are created asleep (sleepers.go).
+// Replicas first remove the drained units that are unavailable, and then any surplus. They set aside the units on lost agents, except
+// casualties that halt the rollout, and reduce replicas by as many. The other active units are outgoing if a drain or the rollout is to
+// replace them, even while they are busy, and are otherwise kept. Then:
+//
+//   - The set creates units until it keeps replicas, as long as its active and terminating units are at most replicas plus maxSurge.
+//   - Old units that are unavailable go at once, as long as the old units and the covered places are at least replicas less maxUnavailable.
+//   - An idle outgoing unit goes if the covered places exceed replicas. Without a surge, or if successors find no agent or are rejected by
+//     the API, it goes if they exceed replicas less maxUnavailable. A drain then ignores maxUnavailable if the spec omits it. The reason is
+//     the first of forDrain, forRollback and forRollout that applies.
+//
+// A set with spare, one Exclusive replica and a whole gang are replicas with other limits. Replicas that sleep replace their awake units
+// first, with limits that refer to those, or to as many as fit. Then they replace the sleeping ones with units that are created asleep
+// (sleepers.go).
 //
 // A perAgent set does the same on each matching agent, by default on one at a time and without a surge. It passes over agents that are
 // offline. An agent whose unit has been down for a minute takes up no maxUnavailable, so its unit is replaced beside the others.

@@ -3,6 +3,8 @@ package unitset
 import (
 	"cmp"
 	"slices"
+
+	"github.com/keelson-dev/keelson/internal/unit/unitstate"
 )
 
 // handover decides when the available replicas that a rollout or a drain replaces may stop. Its counts omit the units that are set aside,
@@ -33,7 +35,7 @@ func (r *replicas) handOver() {
 		doubted: r.untried && !r.halted && r.fallback().Hash != r.current.Hash,
 	}
 	h.examineSuccessors()
-	h.removeCrashLoops()
+	h.removeHopeless()
 
 	// These may be restarting with their agent, so each stays until another unit serves in its place.
 	unsure := filter(r.leaving, func(m *member) bool { return m.departure == mayLeave && !m.busy && !r.covers(m) })
@@ -81,16 +83,19 @@ func (h *handover) examineSuccessors() {
 // stuck reports whether no successor can start unless a unit stops.
 func (h *handover) stuck() bool { return (h.unplaced || h.rejected) && !h.underWay }
 
-// removeCrashLoops removes a few old units that keep crashing, if no successor can start: they may hold its capacity or its quota.
-func (h *handover) removeCrashLoops() {
+// removeHopeless removes a few old units that will not serve, if no successor can start: they may hold its capacity or its quota. Those
+// keep crashing, or are not ready with a template that has never become stable.
+func (h *handover) removeHopeless() {
 	if !h.stuck() {
 		return
 	}
 	const minStarts = 3 // apart from wake-ups
-	looping := filter(h.leaving, func(m *member) bool {
-		return m.departure == stays && h.outdated(m) && m.crashed() && m.status.Starts-m.extended().Sleeps >= minStarts
+	hopeless := filter(h.leaving, func(m *member) bool {
+		loops := m.crashed() && m.status.Starts-m.extended().Sleeps >= minStarts
+		hangs := m.class == unready && m.is(unitstate.Started) && m.hash != h.stable.Hash
+		return m.departure == stays && h.outdated(m) && (loops || hangs)
 	})
-	h.underWay = len(takeFirst(max(1, h.limits.Unavailable), looping, h.removeOutgoing)) < len(looping)
+	h.underWay = len(takeFirst(max(1, h.limits.Unavailable), hopeless, h.removeOutgoing)) < len(hopeless)
 }
 
 // hasSurplus reports whether the set keeps its size without one of its available units.

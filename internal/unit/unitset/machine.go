@@ -163,6 +163,14 @@ func (s *Sets) anySuits(agents []kind.Instance, needs *agent.Needs) bool {
 	})
 }
 
+// anyFits reports whether one of some agents would have the capacity for a unit, if it were empty.
+func (s *Sets) anyFits(agents []kind.Instance, needs *agent.Needs) bool {
+	return slices.ContainsFunc(agents, func(obj kind.Instance) bool {
+		offer, _ := s.cfg.Offer(obj) // the scheduler reports the error
+		return matching.Fits(&offer, needs.Resources, nil)
+	})
+}
+
 // GoalNeeds returns the needs of the units that a set would create, which are those of the stable template if its own is worse.
 func (s *Sets) GoalNeeds(obj kind.Instance) (needs agent.Needs) {
 	if set, err := decode(obj); err == nil {

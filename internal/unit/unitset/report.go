@@ -74,7 +74,7 @@ func (r *report) writeProgress() {
 	case r.set.Spec.Paused:
 		reason, progressing = agentapi.Paused, metav1.ConditionUnknown
 	case r.late:
-		reason, progressing = agentapi.DeadlineExceeded, metav1.ConditionFalse
+		reason, progressing, updated = agentapi.DeadlineExceeded, metav1.ConditionFalse, metav1.ConditionFalse
 	}
 
 	prefix := revisionPrefix(&r.status)

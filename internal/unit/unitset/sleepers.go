@@ -106,6 +106,9 @@ func (r *replicas) trackCapacity() int32 {
 	}
 
 	r.status.Progress.UnavailableReplicas = max(0, size-capacity)
+	if r.fitsNoAgent { // no unit is to make way for such a template
+		return size
+	}
 	return capacity
 }
 
@@ -121,7 +124,14 @@ func (r *replicas) setSleepersAside(sleepers []*member, capacity int32) (vacant 
 		return 0
 	}
 	r.setAside((*member).sleeps, vacant+beyond)
-	r.limits.Unavailable = min(max(1, r.limits.Unavailable), all.Unavailable)
+
+	// The share of so few units may round to zero. But the last one stops only if a sleeper could take over from a bad successor.
+	if beyond == 0 || r.limits.Desired > 1 {
+		r.limits.Unavailable = min(max(1, r.limits.Unavailable), all.Unavailable)
+	}
+	if beyond > 0 {
+		r.minimum = min(r.minimum, max(1, r.limits.Desired-r.limits.Unavailable))
+	}
 
 	// At a quota, a sleeper gives its place to the first successor. That is one more awake, so from then on an old unit can stop first.
 	starting := slices.ContainsFunc(r.kept, func(m *member) bool { return !m.busy && !r.covers(m) })

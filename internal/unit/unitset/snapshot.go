@@ -33,6 +33,7 @@ type snapshot struct {
 	health         map[string]health // of the agents that have or had its units
 	requests       evidence.Verdict  // see observeRequests
 	matchesNoAgent bool              // the template suits no agent, online or not
+	fitsNoAgent    bool              // or is larger than each; only with createsAsleep
 
 	agentKind, unitKind string // singular, for the commands in messages
 
@@ -117,6 +118,7 @@ func (r *reconciler) observe(obj kind.Instance, units []kind.Instance) (*snapsho
 	snap.requests = r.observeRequests(set, snap.members, snap.now)
 	if mayRollOut(set) {
 		snap.matchesNoAgent = err == nil && len(snap.members) > 0 && !r.anySuits(r.agents.List(), &needs)
+		snap.fitsNoAgent = snap.createsAsleep && !r.anyFits(r.agents.List(), &needs)
 		r.observeHealth(snap)
 	}
 
