@@ -136,13 +136,9 @@ func (a *assessment) classifyWaking() {
 }
 
 // classifyCrowdedOut finds the replicas that count as sleeping because the machines are full. For a set whose replicas sleep, the size is
-// only a ceiling. But a unit that has lost its agent is missing, and so is a successor while the unit that it is to replace still serves, and
-// so are all if the set is below minAvailable.
+// only a ceiling. But a unit that has lost its agent is missing, and so is a successor while the unit that it is to replace still serves.
 func (a *assessment) classifyCrowdedOut() {
-	if !a.createsAsleep || !slices.ContainsFunc(a.members, (*member).available) || slices.ContainsFunc(a.members, a.needsSuccessor) {
-		return
-	}
-	if count(a.members, (*member).inBudget) < minAvailable(a.set.Spec.MinAvailable, *a.set.Spec.Replicas, false) {
+	if !a.createsAsleep || slices.ContainsFunc(a.members, a.needsSuccessor) || !a.servesEnough() {
 		return
 	}
 
@@ -153,6 +149,12 @@ func (a *assessment) classifyCrowdedOut() {
 			m.class = crowdedOut
 		}
 	}
+}
+
+// servesEnough reports whether a set of replicas has an available unit, and keeps its budget.
+func (a *assessment) servesEnough() bool {
+	return slices.ContainsFunc(a.members, (*member).available) &&
+		count(a.members, (*member).inBudget) >= minAvailable(a.set.Spec.MinAvailable, *a.set.Spec.Replicas, false)
 }
 
 // needsSuccessor reports whether a unit is outgoing, and is awake for new work.

@@ -9,6 +9,7 @@ import (
 	"github.com/keelson-dev/keelson/internal/agentapi"
 	"github.com/keelson-dev/keelson/internal/unit/unitstate"
 	"github.com/keelson-dev/keelson/internal/unit/unitstatus"
+	"github.com/keelson-dev/keelson/internal/workload/rollout"
 )
 
 // A set of replicas that sleep starts as few units as it can. It replaces them in two stages:
@@ -66,8 +67,13 @@ func (r *replicas) chooseStage() (s stage) {
 		r.wake(quotaPoll)
 	}
 
-	sleepers := filter(slices.Concat(r.leaving, r.kept), (*member).sleeps)
 	capacity := r.trackCapacity()
+	if capacity < r.whole.Desired {
+		fitting := rollout.Resolve(capacity, r.maxSurge, r.maxUnavailable)
+		r.minimum = min(r.minimum, max(1, capacity-max(1, fitting.Unavailable)))
+	}
+
+	sleepers := filter(slices.Concat(r.leaving, r.kept), (*member).sleeps)
 	if s.awake = slices.ContainsFunc(r.leaving, r.needsSuccessor) && int32(len(sleepers)) < r.limits.Desired; s.awake {
 		s.vacant = r.setSleepersAside(sleepers, capacity)
 	} else if slices.ContainsFunc(r.leaving, (*member).sleeps) {
@@ -128,9 +134,6 @@ func (r *replicas) setSleepersAside(sleepers []*member, capacity int32) (vacant 
 	// The share of so few units may round to zero. But the last one stops only if a sleeper could take over from a bad successor.
 	if beyond == 0 || r.limits.Desired > 1 {
 		r.limits.Unavailable = min(max(1, r.limits.Unavailable), all.Unavailable)
-	}
-	if beyond > 0 {
-		r.minimum = min(r.minimum, max(1, r.limits.Desired-r.limits.Unavailable))
 	}
 
 	// At a quota, a sleeper gives its place to the first successor. That is one more awake, so from then on an old unit can stop first.

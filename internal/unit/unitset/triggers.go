@@ -49,7 +49,7 @@ type interest struct {
 // setChanged reports whether a change of a set needs a plan at once, and schedules one otherwise.
 func (r *reconciler) setChanged(old, now kind.Instance) bool {
 	key := controller.KeyOf(cmp.Or(now, old))
-	if now != nil && *fieldOf[bool](now, "Spec", "PerAgent") {
+	if now != nil && IsPerAgent(now) {
 		r.interests.Store(key, r.interestOf(now))
 	} else {
 		r.interests.Delete(key)
@@ -58,12 +58,8 @@ func (r *reconciler) setChanged(old, now kind.Instance) bool {
 }
 
 func (r *reconciler) interestOf(obj kind.Instance) *interest {
-	i := &interest{}
-	if set, err := decode(obj); err == nil { // the reconcile reports both errors
-		i.needs, _ = r.templateNeeds(goalOf(set))
-		i.anyAgent = set.Status.DesiredReplicas == 0 && set.Status.Progress != nil && set.Status.StableRevision != 0
-	}
-	return i
+	rollsOut := *fieldOf[*agent.Progress](obj, "Status", "Progress") != nil && *fieldOf[int64](obj, "Status", "StableRevision") != 0
+	return &interest{needs: r.GoalNeeds(obj), anyAgent: rollsOut && countOf(obj, "DesiredReplicas") == 0}
 }
 
 // unitChanged reports whether a change of a unit needs a plan at once, and schedules one otherwise.
