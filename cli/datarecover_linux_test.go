@@ -174,7 +174,9 @@ func TestResticBringsBackTheDirectoriesOfALostMachine(t *testing.T) {
 	require.Len(t, unowned, 2)
 	s.run("data remove %s ../x --yes", unowned[0]).fails(t, 1, "no directory has the ID")
 	require.Equal(t, 2, strings.Count(s.do("data remove %s --yes", strings.Join(unowned, " ")), "ordered b to remove"))
-	require.Eventually(t, func() bool { return !strings.Contains(s.do("status"), "nothing owns") }, patience, 200*time.Millisecond)
+	require.EventuallyWithT(t, func(t *assert.CollectT) {
+		require.NotContains(t, s.run("status").wait().stdout.String(), "data that nothing owns")
+	}, patience, 200*time.Millisecond)
 }
 
 func readFile(t *testing.T, path string) string {

@@ -172,6 +172,7 @@ func (s *helpSite) groups() []exampleGroup {
 			s.await("enrollment approve rack-2", "rack-2")
 			s.do("wait box/rack-2 --for=create --for=condition=Ready --timeout=-1s")
 		}},
+		{"data recover", func() { require.NoError(s.t, os.CopyFS("rack-2/data/restored", os.DirFS("rack-1/data"))) }},
 		{"cordon", nil},
 		{"drain", func() { s.do("delete pool/web task/db-1") }},
 		{"uncordon", nil},

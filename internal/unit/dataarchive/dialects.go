@@ -46,8 +46,9 @@ func (e *extraction) translate(h *tar.Header, content io.Reader) error {
 	for _, key := range slices.Sorted(maps.Keys(h.PAXRecords)) {
 		acl, isACL := strings.CutPrefix(key, aclPrefix)
 		attribute, isAttribute := strings.CutPrefix(key, attributePrefix)
+		isPOSIXACL := isACL && (acl == "access" || acl == "default")
 		switch {
-		case isACL && runtime.GOOS == "linux" && (acl == "access" || acl == "default"):
+		case isPOSIXACL && runtime.GOOS == "linux":
 			if err := translateACL(h, acl); err != nil {
 				return err
 			}
