@@ -19,7 +19,8 @@ import (
 )
 
 // Config describes an agent and the control plane that it joins. Servers, CAHash, DataDir, Kind and Object are required,
-// and Token for the first join.
+// and Token for the first join. Package cli fills it in from the application's parts and flags. Without cli, call app.Parts.FillAgent,
+// which sets Kind and Runners.
 type Config struct {
 	// Servers are the URLs of one or more control planes, such as https://10.0.0.1:6443. The agent discovers the others.
 	Servers []string
@@ -43,8 +44,8 @@ type Config struct {
 	// reported and this one does not are removed, and those that others have written stay.
 	Object kind.Instance
 
-	// Runners run the units that are bound to the agent: one [Runner] for each kind that the control plane lists in Agents.Runs.
-	// The agent gets no units of the kinds that it lacks. Their state and logs are in the subdirectory units of DataDir.
+	// Runners run the units that are bound to the agent: one [Runner] for each kind of units. app.Parts.FillAgent adds those of
+	// the parts. The agent gets no units of the kinds that it lacks. Their state and logs are in the subdirectory units of DataDir.
 	Runners []AnyRunner
 
 	// DrainTimeout is how long the Runners' units may keep running after Run's context is canceled. The agent takes no new ones

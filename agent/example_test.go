@@ -113,23 +113,20 @@ func ExampleTask_Changes() {
 	defer running.Wait()
 	ctx, stop := context.WithCancel(context.Background())
 	defer stop()
-	plane := orExit(controlplane.New(controlplane.Config{
-		Listen: "127.0.0.1:0",
-		Kinds:  []*kind.Kind{letters.Kind(), printers.Kind()},
-		Agents: []controlplane.Agents{{Kind: printers.Kind(), Runs: []agent.AnyUnits{agent.Units[*Letter]{Kind: letters, Needs: needs}}}},
-	}))
+	parts := app.Parts{app.Agents(printers), app.Units(letters).WithNeeds(needs).WithRun(run)}
+	plane := orExit(controlplane.New(controlplane.Config{Parts: parts, Listen: "127.0.0.1:0"}))
 	running.Go(func() { exitOn(plane.Run(ctx)) })
 	printer := printers.New()
 	printer.Name = "lobby"
-	a := orExit(agent.Join(ctx, agent.Config{
+	cfg := agent.Config{
 		Servers: orExit(plane.Servers(ctx)),
 		CAHash:  orExit(plane.CAHash(ctx)),
 		Token:   orExit(plane.AgentToken(ctx, printers.Kind(), time.Hour)),
 		DataDir: dataDir,
-		Kind:    printers.Kind(),
 		Object:  printer,
-		Runners: []agent.AnyRunner{agent.Runner[*Letter]{Kind: letters, Run: run}},
-	}))
+	}
+	exitOn(parts.FillAgent(&cfg, nil))
+	a := orExit(agent.Join(ctx, cfg))
 	running.Go(func() { exitOn(a.Run(ctx)) })
 
 	secrets := client.For(plane.Client(), kind.Secret)
@@ -188,23 +185,20 @@ func ExampleData() {
 	defer running.Wait()
 	ctx, stop := context.WithCancel(context.Background())
 	defer stop()
-	plane := orExit(controlplane.New(controlplane.Config{
-		Listen: "127.0.0.1:0",
-		Kinds:  []*kind.Kind{letters.Kind(), printers.Kind()},
-		Agents: []controlplane.Agents{{Kind: printers.Kind(), Runs: []agent.AnyUnits{agent.Units[*Letter]{Kind: letters, Needs: needs}}}},
-	}))
+	parts := app.Parts{app.Agents(printers), app.Units(letters).WithNeeds(needs).WithRun(run)}
+	plane := orExit(controlplane.New(controlplane.Config{Parts: parts, Listen: "127.0.0.1:0"}))
 	running.Go(func() { exitOn(plane.Run(ctx)) })
 	printer := printers.New()
 	printer.Name = "east"
-	a := orExit(agent.Join(ctx, agent.Config{
+	cfg := agent.Config{
 		Servers: orExit(plane.Servers(ctx)),
 		CAHash:  orExit(plane.CAHash(ctx)),
 		Token:   orExit(plane.AgentToken(ctx, printers.Kind(), time.Hour)),
 		DataDir: dataDir,
-		Kind:    printers.Kind(),
 		Object:  printer,
-		Runners: []agent.AnyRunner{agent.Runner[*Letter]{Kind: letters, Run: run}},
-	}))
+	}
+	exitOn(parts.FillAgent(&cfg, nil))
+	a := orExit(agent.Join(ctx, cfg))
 	running.Go(func() { exitOn(a.Run(ctx)) })
 
 	letter := letters.New()
@@ -249,11 +243,8 @@ func ExampleEnrollment() {
 	ctx, stop := context.WithCancel(context.Background())
 	defer stop()
 
-	plane := orExit(controlplane.New(controlplane.Config{
-		Listen: "127.0.0.1:0",
-		Kinds:  []*kind.Kind{letters.Kind(), printers.Kind()},
-		Agents: []controlplane.Agents{{Kind: printers.Kind(), Runs: []agent.AnyUnits{agent.Units[*Letter]{Kind: letters}}, Enroll: enroll}},
-	}))
+	parts := app.Parts{app.Agents(printers), app.Units(letters).WithRun(printLetter)}
+	plane := orExit(controlplane.New(controlplane.Config{Parts: parts, Listen: "127.0.0.1:0", Agents: []controlplane.Agents{{Enroll: enroll}}}))
 	running.Go(func() { exitOn(plane.Run(ctx)) })
 
 	// The operator. Package cli has the commands "enrollment list" and "enrollment approve" for this.
@@ -273,14 +264,15 @@ func ExampleEnrollment() {
 	// The machine, with a token for it alone. Join waits while it is held.
 	printer := printers.New()
 	printer.Name = "office"
-	a := orExit(agent.Join(ctx, agent.Config{
+	cfg := agent.Config{
 		Servers: orExit(plane.Servers(ctx)),
 		CAHash:  orExit(plane.CAHash(ctx)),
 		Token:   orExit(plane.LimitedAgentToken(ctx, printers.Kind(), time.Hour, agent.TokenLimits{Name: "office", Uses: 1})),
 		DataDir: dataDir,
-		Kind:    printers.Kind(),
 		Object:  printer,
-	}))
+	}
+	exitOn(parts.FillAgent(&cfg, nil))
+	a := orExit(agent.Join(ctx, cfg))
 	defer a.Close()
 	fmt.Println("office has joined")
 
@@ -322,24 +314,21 @@ func ExampleTask_Peers() {
 	defer running.Wait()
 	ctx, stop := context.WithCancel(context.Background())
 	defer stop()
-	plane := orExit(controlplane.New(controlplane.Config{
-		Listen: "127.0.0.1:0",
-		Kinds:  []*kind.Kind{letters.Kind(), printers.Kind()},
-		Agents: []controlplane.Agents{{Kind: printers.Kind(), Runs: []agent.AnyUnits{agent.Units[*Letter]{Kind: letters, Needs: needs}}}},
-	}))
+	parts := app.Parts{app.Agents(printers), app.Units(letters).WithNeeds(needs).WithRun(run)}
+	plane := orExit(controlplane.New(controlplane.Config{Parts: parts, Listen: "127.0.0.1:0"}))
 	running.Go(func() { exitOn(plane.Run(ctx)) })
 	for _, name := range []string{"east", "west"} {
 		printer := printers.New()
 		printer.Name = name
-		a := orExit(agent.Join(ctx, agent.Config{
+		cfg := agent.Config{
 			Servers: orExit(plane.Servers(ctx)),
 			CAHash:  orExit(plane.CAHash(ctx)),
 			Token:   orExit(plane.AgentToken(ctx, printers.Kind(), time.Hour)),
 			DataDir: dataDir + "/" + name,
-			Kind:    printers.Kind(),
 			Object:  printer,
-			Runners: []agent.AnyRunner{agent.Runner[*Letter]{Kind: letters, Run: run}},
-		}))
+		}
+		exitOn(parts.FillAgent(&cfg, nil))
+		a := orExit(agent.Join(ctx, cfg))
 		running.Go(func() { exitOn(a.Run(ctx)) })
 	}
 
@@ -381,25 +370,21 @@ func ExampleTask_Listen() {
 	ctx, stop := context.WithCancel(context.Background())
 	defer stop()
 
-	units := agent.Units[*Letter]{Kind: letters, Needs: letterNeeds}
-	plane := orExit(controlplane.New(controlplane.Config{
-		Listen: "127.0.0.1:0",
-		Kinds:  []*kind.Kind{letters.Kind(), printers.Kind()},
-		Agents: []controlplane.Agents{{Kind: printers.Kind(), Runs: []agent.AnyUnits{units}}},
-	}))
+	parts := app.Parts{app.Agents(printers), app.Units(letters).WithNeeds(letterNeeds).WithRun(serveLetter)}
+	plane := orExit(controlplane.New(controlplane.Config{Parts: parts, Listen: "127.0.0.1:0"}))
 	running.Go(func() { exitOn(plane.Run(ctx)) })
 
 	printer := printers.New()
 	printer.Name = "lobby"
-	a := orExit(agent.Join(ctx, agent.Config{
+	cfg := agent.Config{
 		Servers: orExit(plane.Servers(ctx)),
 		CAHash:  orExit(plane.CAHash(ctx)),
 		Token:   orExit(plane.AgentToken(ctx, printers.Kind(), time.Hour)),
 		DataDir: dataDir,
-		Kind:    printers.Kind(),
 		Object:  printer,
-		Runners: []agent.AnyRunner{agent.Runner[*Letter]{Kind: letters, Run: serveLetter}},
-	}))
+	}
+	exitOn(parts.FillAgent(&cfg, nil))
+	a := orExit(agent.Join(ctx, cfg))
 	defer a.Close()
 	running.Go(func() { exitOn(a.Run(ctx)) })
 

@@ -54,7 +54,7 @@ func RolledOut[Spec any](set *Set[Spec]) bool {
 
 // SetSpec specifies which units a set keeps, and how it replaces them. Percentages refer to SetStatus.DesiredReplicas.
 type SetSpec[Spec any] struct {
-	// Replicas is the number of units, including busy ones, and at most 100,000. Nil means 1, and is required with PerAgent or Spare.
+	// Replicas is the number of units, including busy ones, and at most 100,000. Nil means 1. Leave it nil with PerAgent or Spare.
 	Replicas *int32 `json:"replicas,omitempty"`
 
 	// PerAgent keeps one unit on each agent that the template's Needs match. It cannot be changed.

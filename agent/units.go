@@ -8,8 +8,8 @@ import (
 	"github.com/keelson-dev/keelson/apiserver/kind"
 )
 
-// Units declares a kind whose objects the control plane queues, binds to agents and follows until they end. It belongs in
-// controlplane.Agents.Runs, and agents run it with a [Runner].
+// Units declares a kind whose objects the control plane queues, binds to agents and follows until they end. Agents run it with a [Runner].
+// List app.Units among the application's parts, which builds both, and pass further settings, such as ExpireAfter, to its WithSettings.
 type Units[U kind.Instance] struct {
 	// Kind is the storage version of a kind whose status is a [UnitStatus], or embeds one. It is required.
 	Kind kind.Type[U]
@@ -208,6 +208,7 @@ type Offer struct {
 }
 
 // Offers adapts a function of the agents' own type for controlplane.Agents.Offer. The function must follow the same rules as Units.Needs.
+// With parts, pass it to WithOffer of app.Agents instead.
 func Offers[A kind.Instance](offer func(A) Offer) func(kind.Instance) Offer {
 	return func(obj kind.Instance) Offer { return offer(obj.(A)) }
 }
