@@ -271,7 +271,7 @@ func (f *featureFilter) Filter(c *scheduler.Cycle, t *scheduler.Target) *schedul
 	annotations := t.Object.GetAnnotations()
 	switch {
 	case fleet.Ephemeral(t.Object) && lastingdata.NeedsLastingAgent(f.pool.declaredOf(c.Unit).status(c.Unit.Object)):
-		return scheduler.RejectForGood("node(s) were ephemeral, and keep no data of a member")
+		return scheduler.RejectForGood("node(s) were ephemeral, and keep no data of a set")
 	case !needsDevices(c.Unit, t):
 		return nil
 	case !agentapi.HasFeature(annotations, agentapi.DevicesFeature):

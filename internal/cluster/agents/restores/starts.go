@@ -161,7 +161,7 @@ func (r *review) whyWait(ctx context.Context, u *unit, w agentapi.WaitingStart, 
 	if t, err := r.readTurn(ctx, turnKey(u)); err != nil || time.Since(t.Since) > r.Timeout+u.status.Policy.GracePeriod() {
 		return "", err
 	}
-	return "the control plane was restored, and this member's later run has yet to stop on " + elsewhere, nil
+	return "the control plane was restored, and this unit's later run has yet to stop on " + elsewhere, nil
 }
 
 // awaitsRollout keeps a run from being stopped for a template that its set has left, and which may not understand the run's data.

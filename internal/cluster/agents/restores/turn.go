@@ -82,7 +82,7 @@ func (r *review) takeTurn(ctx context.Context, u *unit) (why string, _ error) {
 		Then:     []store.Op{{Put: &store.PutRequest{Key: key, Value: value}}}, UseReserve: true,
 	})
 	if err == nil && !result.Succeeded {
-		err = errors.New("another member has just taken its turn")
+		err = errors.New("another unit of its set has just taken its turn")
 	}
 	return "", err
 }
