@@ -25,7 +25,7 @@ var (
 )
 
 // guides are the pages whose first section adds to examples/jobs. TestGuides compiles their Go files straight from the page.
-var guides = []string{"ports", "data", "groups"}
+var guides = []string{"ports", "gateway", "data", "groups"}
 
 // splitGuide returns the first section of a page, and the other sections.
 func splitGuide(text string) (steps, rest string) {
