@@ -244,7 +244,8 @@ func ExampleEnrollment() {
 	defer stop()
 
 	parts := app.Parts{app.Agents(printers), app.Units(letters).WithRun(printLetter)}
-	plane := orExit(controlplane.New(controlplane.Config{Parts: parts, Listen: "127.0.0.1:0", Agents: []controlplane.Agents{{Enroll: enroll}}}))
+	settings := []controlplane.Agents{{Enroll: enroll}}
+	plane := orExit(controlplane.New(controlplane.Config{Parts: parts, Agents: settings, Listen: "127.0.0.1:0"}))
 	running.Go(func() { exitOn(plane.Run(ctx)) })
 
 	// The operator. Package cli has the commands "enrollment list" and "enrollment approve" for this.
