@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"maps"
+	"math"
 	"slices"
 	"sync"
 	"testing"
@@ -21,17 +22,26 @@ import (
 	"github.com/keelson-dev/keelson/scheduler/plugins"
 )
 
-// wakeAll wakes each unit that sleeps until the test ends, as a gateway does under more load than the set can serve.
-func (f *farm) wakeAll() {
+func (f *farm) wakeAll() { f.wake(math.MaxInt) }
+
+// wake wakes units until the test ends, as a gateway does whose load needs n of them.
+func (f *farm) wake(n int) {
 	ctx, cancel := context.WithCancel(f.t.Context())
 	var dials sync.WaitGroup
 	dials.Go(func() {
 		for rungroup.Sleep(ctx, time.Second) {
 			page, _ := client.For(f.Client(), servers).List(ctx) // the next round repeats it
+			missing := n
 			for _, s := range page.Items {
-				if !s.Status.Asleep() {
+				if woken := !s.Status.Asleep() && s.Status.LastStop() != nil; woken || s.Status.Available() {
+					missing--
+				}
+			}
+			for _, s := range page.Items {
+				if !s.Status.Asleep() || missing <= 0 {
 					continue
 				}
+				missing--
 				dials.Go(func() {
 					if conn, err := client.For(f.Client(), servers).Dial(ctx, s.Namespace, s.Name, "web"); err == nil {
 						_ = conn.Close()
@@ -219,4 +229,24 @@ func TestAGoodTemplateFollowsOneThatHasFilledTheMachines(t *testing.T) {
 		f.Advance(5 * time.Minute)
 		require.Equal(t, 8, f.tally(versionAndState)["2 ready"])
 	})
+}
+
+func TestATemplateThatExceedsTheQuotaLeavesAUnitServing(t *testing.T) {
+	for clients := 1; clients <= 3; clients++ {
+		t.Run(fmt.Sprint(clients, " clients"), func(t *testing.T) {
+			inFarm(t, func(t *testing.T, f *farm) {
+				f.addHostThatRuns("a", 10, runListening)
+				f.create(sleepingSpec(5, time.Hour))
+				f.wake(clients)
+				f.Advance(30 * time.Second)
+
+				f.change(func(s *setSpec) { s.Template.Spec.Needs.Resources = agent.Resources{"slots": 2} })
+				f.Advance(3 * time.Minute)
+				serving := f.running()
+				require.Len(t, serving, 1)
+				f.Advance(15 * time.Minute)
+				f.undisturbed(serving...)
+			}, withSlotQuota(1))
+		})
+	}
 }

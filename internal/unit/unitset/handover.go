@@ -92,7 +92,7 @@ func (h *handover) removeHopeless() {
 	const minStarts = 3 // apart from wake-ups
 	hopeless := filter(h.leaving, func(m *member) bool {
 		loops := m.crashed() && m.status.Starts-m.extended().Sleeps >= minStarts
-		hangs := m.class == unready && m.is(unitstate.Started) && m.hash != h.stable.Hash
+		hangs := m.class == unready && m.is(unitstate.Started) && m.hash != h.stable.Hash && !h.matchesNoAgent
 		return m.departure == stays && h.outdated(m) && (loops || hangs)
 	})
 	h.underWay = len(takeFirst(max(1, h.limits.Unavailable), hopeless, h.removeOutgoing)) < len(hopeless)
