@@ -20,6 +20,6 @@
 // own tunnels. A stream counts as open once the machine has responded, so a tunnel that it has abandoned never wins over its newest.
 //
 // Both ends notice a silently dropped connection within 35 s, but new streams avoid it after a second, or a few if it was slow before.
-// A tunnel that was opened on demand closes after about a minute without streams, and the request that opens the next pays for a TLS
-// handshake. If a machine has no tunnel, or none responds within a second, the member also dials its address; see [Route].
+// A tunnel that was opened on demand closes after about a minute with a quorum and without streams, and the request that opens the next
+// pays for a TLS handshake. If a machine has no tunnel, or none responds within a second, the member also dials its address; see [Route].
 package tunnel

@@ -104,14 +104,23 @@ func (h *Hub) closeWhenIsolated(ctx context.Context) {
 	}
 }
 
+// closeUnused closes the tunnels of replaced machines, and the idle ones that it could ask for again.
+//
+// It can ask for none without a leader, nor until the agents have found the quorum again. So idle time counts only from the end of an
+// outage. Otherwise all tunnels that it has kept would close at once, and be opened again when the members are busiest.
 func (h *Hub) closeUnused(ctx context.Context) {
+	var outageEnded time.Time // at the latest
 	for rungroup.Sleep(ctx, ownerInterval) {
 		h.forgetInvitations()
-		if !h.members.HasLeader() { // it could not ask for a tunnel again
+		if !h.members.HasLeader() {
+			outageEnded = time.Now().Add(ownerInterval)
 			continue
 		}
+
 		for _, t := range h.tunnels.all() {
-			h.tunnels.closeIfIdle(t)
+			if time.Since(outageEnded) >= idleTimeout {
+				h.tunnels.closeIfIdle(t)
+			}
 			if t.Replaced(ctx) {
 				t.close()
 			}
