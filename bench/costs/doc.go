@@ -12,6 +12,8 @@
 //
 //   - claims: the burst of command claims. The CPU time includes two more seconds, in which the agents follow the claims.
 //   - wake-ups: those of command gateway. The CPU time is that of the burst, and lasts until the units are asleep again.
+//   - spread: a set grows to 5,000 replicas on five agents, without and with Needs.Spread. The figures are for a replica among the first
+//     and the last 500, from its creation until it is ready.
 //   - tunnel: the requests of command gateway to one unit.
 //
 // In the others, the control plane is a process with default settings, and the figures are its own unless they name another part:

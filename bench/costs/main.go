@@ -44,7 +44,7 @@ func run(ctx context.Context, args []string) error {
 	flags := flag.NewFlagSet("costs", flag.ContinueOnError)
 	names := flags.String("rows", "", "what to measure, separated by commas: some of "+rowNames(allRows())+
 		" (default "+defaultRows+", or "+countedRows+" with -jobs, -commands or -objects)")
-	flags.IntVar(&p.units, "units", 1000, "the number of units to claim, and to wake")
+	flags.IntVar(&p.units, "units", 1000, "the number of units to claim and to wake, and a fifth of the replicas to spread")
 	flags.IntVar(&p.ciJobs, "ci-jobs", 250, "the number of jobs for examples/ci")
 	flags.IntVar(&p.requests, "requests", 10000, "the number of requests through a tunnel")
 	flags.IntVar(&p.jobs, "jobs", 1000, "the number of jobs in each series, or 0")

@@ -24,7 +24,7 @@ func TestTinyRun(t *testing.T) {
 	p := plan{rows: allRows(), units: 3, ciJobs: 2, requests: 4, jobs: 4, commands: 2, objects: 4, dir: dir, ci: filepath.Join(dir, "ci")}
 	figures, err := p.round(t.Context(), turns{})
 	require.NoError(t, err)
-	require.Len(t, figures, 47)
+	require.Len(t, figures, 55)
 	values := map[string]float64{}
 	for _, f := range figures {
 		values[f.Name] = f.Value
@@ -32,6 +32,7 @@ func TestTinyRun(t *testing.T) {
 	for _, name := range []string{
 		"claim: writes", "wake-up and sleep: writes", "job of examples/ci: CPU time of the control plane, µs",
 		"request through a tunnel: allocations", "job without output: CPU time, µs",
+		"replica with Spread in the last tenth of a set: allocations",
 	} {
 		require.Positive(t, values[name], name)
 	}

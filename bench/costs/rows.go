@@ -27,6 +27,7 @@ func allRows() []row {
 	return []row{
 		{name: "claims", measure: (*plan).measureClaims, needs: "gateway", without: "nogateway"},
 		{name: "wake-ups", measure: (*plan).measureWakeUps, needs: "gateway", without: "nogateway"},
+		{name: "spread", measure: (*plan).measureSpreading, needs: "gateway", without: "nogateway"},
 		{name: ciRow, measure: (*plan).measureCI, needs: "examples/ci", without: "nojobs"},
 		{name: "tunnel", measure: (*plan).measureTunnel, needs: "gateway", without: "nogateway"},
 		{name: "jobs", measure: (*plan).measureJobs, needs: "examples/ci", without: "nojobs"},
@@ -53,7 +54,7 @@ func (p *plan) chooseRows(names string) error {
 // rejectUnusedFlags returns an error for a flag that none of the chosen rows reads.
 func (p *plan) rejectUnusedFlags(flags *flag.FlagSet) (err error) {
 	readers := map[string][]string{
-		"units": {"claims", "wake-ups"}, "ci-jobs": {ciRow}, "ci": {ciRow}, "requests": {"tunnel"},
+		"units": {"claims", "wake-ups", "spread"}, "ci-jobs": {ciRow}, "ci": {ciRow}, "requests": {"tunnel"},
 		"jobs": {"jobs", "commands"}, "commands": {"commands"}, "objects": {"writes"},
 	}
 	flags.Visit(func(f *flag.Flag) {

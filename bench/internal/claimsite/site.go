@@ -28,8 +28,9 @@ import (
 const MaxUnits = 100_000
 
 const (
-	namespace = "default"
-	setName   = "warm"
+	namespace      = "default"
+	setName        = "warm"
+	replicaSetName = "replicas"
 )
 
 type (
@@ -46,11 +47,13 @@ var (
 	units     = agent.Units[*sandbox]{Kind: sandboxes, Sets: pools.Kind()}
 )
 
-// Config is the size of a Site. All fields are required.
+// Config is the size of a Site. Only Needs is optional.
 type Config struct {
 	Units  int // idle units of the set
 	Agents int
 	Dir    string // in which it creates its own directory
+
+	Needs agent.Needs // of every unit
 }
 
 // Site is a control plane with its agents and one set.
@@ -63,6 +66,8 @@ type Site struct {
 	stops  []func() error
 	rounds int
 	refill bool
+
+	replicas int // of the second set
 }
 
 // Start starts a site whose set is at its maximum, and so does not replace claimed units.
@@ -107,6 +112,28 @@ func (s *Site) Refill(ctx context.Context) error {
 	return s.settle(ctx)
 }
 
+// AddReplicas grows a second set, which the first call creates, and waits until the new replicas are ready.
+func (s *Site) AddReplicas(ctx context.Context, n int) (err error) {
+	sets, exists := client.For(s.caller, pools), s.replicas > 0
+	s.replicas += n
+	resize := func(set *agent.Set[sandboxSpec]) error {
+		set.Spec.Replicas = new(int32(s.replicas))
+		return nil
+	}
+
+	if exists {
+		_, err = sets.Mutate(ctx, namespace, replicaSetName, resize)
+	} else {
+		set := pools.New()
+		set.Namespace, set.Name, set.Spec.Replicas = namespace, replicaSetName, new(int32(n))
+		_, err = sets.Create(ctx, set)
+	}
+	if err != nil {
+		return err
+	}
+	return s.settle(ctx)
+}
+
 // Claim claims n units. After Refill, it lasts until their replacements are ready. The CPU time is that of this process.
 func (s *Site) Claim(ctx context.Context, callers, n int) (measure.Sample, error) {
 	s.rounds++
@@ -137,12 +164,12 @@ func (s *Site) settle(ctx context.Context) error {
 	return err
 }
 
-// awaitIdle waits until the set has all its idle units.
+// awaitIdle waits until the sets have all their idle units.
 func (s *Site) awaitIdle(ctx context.Context) error {
 	for {
 		time.Sleep(5 * time.Millisecond)
 		switch idle := s.idle.Load(); {
-		case idle == int64(s.cfg.Units):
+		case idle == int64(s.cfg.Units+s.replicas):
 			return nil
 		case ctx.Err() != nil:
 			return fmt.Errorf("it has %d idle units: %w", idle, ctx.Err())
@@ -155,10 +182,12 @@ func (s *Site) start(ctx context.Context) (err error) {
 		return err
 	}
 	s.stops = append(s.stops, func() error { return os.RemoveAll(s.dir) })
+	declared := units
+	declared.Needs = func(*sandbox) agent.Needs { return s.cfg.Needs }
 	s.plane, err = controlplane.New(controlplane.Config{
 		DataDir: filepath.Join(s.dir, "plane"), Listen: "127.0.0.1:0",
 		Kinds:  []*kind.Kind{machines.Kind(), sandboxes.Kind(), pools.Kind()},
-		Agents: []controlplane.Agents{{Kind: machines.Kind(), Runs: []agent.AnyUnits{units}}},
+		Agents: []controlplane.Agents{{Kind: machines.Kind(), Runs: []agent.AnyUnits{declared}}},
 	})
 	if err != nil {
 		return err
