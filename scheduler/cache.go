@@ -267,7 +267,8 @@ func (c *cache) setTarget(t *Target) (old, now *Target) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if known, ok := c.targets[t.Name]; ok {
-		t.Units, t.Requested, t.freed = known.Units, known.Requested, known.freed
+		t.takeUnits(known)
+		t.freed = known.freed
 		if known.Node != nil {
 			old = known
 		}
@@ -286,7 +287,9 @@ func (c *cache) removeTarget(name string) {
 	if len(t.Units) == 0 {
 		c.drop(t)
 	} else {
-		c.put(&Target{Name: name, Units: t.Units, Requested: t.Requested})
+		gone := &Target{Name: name}
+		gone.takeUnits(t)
+		c.put(gone)
 	}
 }
 

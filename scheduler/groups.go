@@ -421,7 +421,7 @@ func (g *groups) fitsBeside(c *Cycle, t *Target) bool {
 // strip returns a copy of a target without its units, which is valid until the next call.
 func (g *groups) strip(t *Target) *Target {
 	g.bare = *t
-	g.bare.Units, g.bare.Requested = nil, Resources{}
+	g.bare.clearUnits()
 	return &g.bare
 }
 

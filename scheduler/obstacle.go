@@ -129,6 +129,6 @@ func sameNeeds(a, b *Unit) bool {
 
 func withoutUnits(t *Target) *Target {
 	empty := *t
-	empty.Units, empty.Requested = nil, Resources{}
+	empty.clearUnits()
 	return &empty
 }

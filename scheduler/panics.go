@@ -10,6 +10,7 @@ import (
 	corev1 "k8s.io/api/core/v1"
 
 	"github.com/keelson-dev/keelson/apiserver/kind"
+	"github.com/keelson-dev/keelson/internal/private"
 )
 
 // onPanic is called for each panic of a plugin. It may be nil.
@@ -68,16 +69,21 @@ func (s *Scheduler) report(obj kind.Instance, v *Verdict) {
 	}
 }
 
-// unit converts an object of any of the workload's kinds, or returns a verdict that explains why it cannot.
+// unit converts an object of any of the workload's kinds, or returns a verdict that explains why it cannot. The object is a caller's,
+// and the unit is never bound.
 func (s *Scheduler) unit(obj kind.Instance) (*Unit, *Verdict) {
 	k, err := s.kindOf(obj)
 	if err != nil {
 		return nil, Fail(err)
 	}
-	return s.unitOf(k, obj)
+	u, v := s.unitOf(k, obj)
+	if u != nil {
+		private.Of(u).Tried = true
+	}
+	return u, v
 }
 
-// unitOf is unit for an object whose kind is known.
+// unitOf converts an object whose kind is known.
 func (s *Scheduler) unitOf(k *unitKind, obj kind.Instance) (u *Unit, v *Verdict) {
 	var err error
 	v = s.calls.call(workload, "Pod", func() *Verdict { u, err = k.unit(obj); return nil })

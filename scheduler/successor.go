@@ -59,25 +59,25 @@ func (c *Cycle) preFilterInPlace() *Verdict {
 }
 
 // recount completes Requested after the units of a target have changed from before, and their requests were added and subtracted.
-func (t *Target) recount(before []*Unit) {
+func (t *Target) recount(before *Target) {
 	for _, shared := range overlaps(before) {
 		t.Requested = t.Requested.plus(shared)
 	}
-	for _, shared := range overlaps(t.Units) {
+	for _, shared := range overlaps(t) {
 		t.Requested = t.Requested.minus(shared)
 	}
 }
 
 // overlaps returns, for each successor that is with its predecessor, the amounts that both request.
-func overlaps(units []*Unit) (all []Resources) {
-	if len(units) == 0 || units[0].key.kind == nil || private.Of(&units[0].key.kind.Workload).Unit == nil { // which spares pods the loop
+func overlaps(t *Target) (all []Resources) {
+	if private.Of(t).Census.Successors == 0 {
 		return nil
 	}
-	for _, u := range units {
+	for _, u := range t.Units {
 		if private.Of(u).Predecessor == "" {
 			continue
 		}
-		if old := u.predecessorAmong(units); old != nil {
+		if old := u.predecessorAmong(t.Units); old != nil {
 			excess := Resources{}.merge(u.Requests.minus(old.Requests), func(a, b int64) int64 { return max(a, b) })
 			all = append(all, u.Requests.minus(excess))
 		}

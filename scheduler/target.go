@@ -8,6 +8,8 @@ import (
 
 	"github.com/keelson-dev/keelson/apiserver/kind"
 	"github.com/keelson-dev/keelson/controller"
+	"github.com/keelson-dev/keelson/internal/private"
+	"github.com/keelson-dev/keelson/internal/unit/placement"
 )
 
 // Target is a place for units, with the units that are bound to it or assumed on it. It is immutable: a change makes a
@@ -34,7 +36,8 @@ func (t *Target) With(u *Unit) *Target {
 	c := *t
 	c.Units = append(t.Units[:len(t.Units):len(t.Units)], u)
 	c.Requested = t.Requested.plus(u.Requests)
-	c.recount(t.Units)
+	c.ownCensus().Add(private.Of(u), 1)
+	c.recount(t)
 	return &c
 }
 
@@ -44,7 +47,10 @@ func (t *Target) replace(old, now *Unit) *Target {
 	c.Units = slices.Clone(t.Units)
 	c.Units[slices.Index(c.Units, old)] = now
 	c.Requested = t.Requested.minus(old.Requests).plus(now.Requests)
-	c.recount(t.Units)
+	census := c.ownCensus()
+	census.Add(private.Of(now), 1)
+	census.Add(private.Of(old), -1)
+	c.recount(t)
 	return &c
 }
 
@@ -57,18 +63,37 @@ func (t *Target) Without(key controller.Key) *Target {
 func (t *Target) Keep(stays func(*Unit) bool) *Target {
 	c := *t
 	c.Units = make([]*Unit, 0, len(t.Units))
+	census := c.ownCensus()
 	for _, u := range t.Units {
 		if stays(u) {
 			c.Units = append(c.Units, u)
 			continue
 		}
 		c.Requested = c.Requested.minus(u.Requests)
+		census.Add(private.Of(u), -1)
 	}
 	if len(c.Units) == len(t.Units) {
 		return t
 	}
-	c.recount(t.Units)
+	c.recount(t)
 	return &c
+}
+
+// ownCensus returns the census of a target that is still being built from another, and no longer shares it with that one.
+func (t *Target) ownCensus() *placement.Census {
+	own := private.Of(t)
+	own.Census = own.Census.Clone()
+	return &own.Census
+}
+
+// takeUnits gives a target that is still being built the units of another, with all that is derived from them.
+func (t *Target) takeUnits(from *Target) {
+	t.Units, t.Requested, private.Of(t).Census = from.Units, from.Requested, private.Of(from).Census
+}
+
+// clearUnits removes the units of a target that is still being built.
+func (t *Target) clearUnits() {
+	t.Units, t.Requested, private.Of(t).Census = nil, Resources{}, placement.Census{}
 }
 
 // Snapshot is all targets at one moment, sorted by name. It is immutable.

@@ -94,7 +94,7 @@ func (t *Trial) With(target kind.Instance) (*Trial, error) {
 	}
 	now.seat = seatOf(now.Name, 0)
 	if i, ok := t.find(now.Name); ok {
-		now.Units, now.Requested = t.targets[i].Units, t.targets[i].Requested
+		now.takeUnits(t.targets[i])
 	}
 	return t.replace(now), nil
 }

@@ -51,7 +51,7 @@ type dataPlace struct {
 	agent     string
 	resources map[string]int64
 	priority  int32
-	group     string // see placement.Unit.Group
+	group     string // see placement.Kin.Group
 }
 
 func (p *pool) newDataPlaces() *dataPlaces {

@@ -5,11 +5,13 @@ import (
 	"slices"
 	"strconv"
 
+	corev1 "k8s.io/api/core/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
 	"github.com/keelson-dev/keelson/agent"
 	"github.com/keelson-dev/keelson/internal/agentapi"
 	"github.com/keelson-dev/keelson/internal/private"
+	"github.com/keelson-dev/keelson/internal/unit/placement"
 	"github.com/keelson-dev/keelson/scheduler"
 )
 
@@ -45,26 +47,32 @@ func (s siblingScore) appliesTo(u *scheduler.Unit) bool {
 	return own.Group == "" && own.Gang == "" && view.ReplacedBySet(u.Object) && !view.PerAgent(u.Object)
 }
 
+// kinOf returns the set and the generation for which a unit counts. It leaves Group empty.
+func kinOf(pod *corev1.Pod) placement.Kin {
+	owner := metav1.GetControllerOfNoCopy(pod)
+	if owner == nil || pod.DeletionTimestamp != nil {
+		return placement.Kin{}
+	}
+	return placement.Kin{Set: owner.UID, Generation: generationOf(pod)}
+}
+
 // generationOf returns the same value for the units of a set that will run together after a rollout.
-func generationOf(u *scheduler.Unit) string {
-	if _, member := u.Pod.Labels[agent.IndexLabel]; member {
+func generationOf(pod *corev1.Pod) string {
+	if _, member := pod.Labels[agent.IndexLabel]; member {
 		return ""
 	}
-	return u.Pod.Labels[agentapi.RevisionLabel]
+	return pod.Labels[agentapi.RevisionLabel]
 }
 
 // crowding is 2 for each sibling on a target that stays, and 1 more if it has any that a rollout will replace.
 func crowding(t *scheduler.Target, u *scheduler.Unit) int64 {
-	set, generation := metav1.GetControllerOfNoCopy(u.Pod).UID, generationOf(u)
+	set, generation := metav1.GetControllerOfNoCopy(u.Pod).UID, generationOf(u.Pod)
 	var staying, outgoing int64
-	for _, other := range t.Units {
-		if other.Pod == nil || other.Pod.DeletionTimestamp != nil {
-			continue
-		}
-		switch owner := metav1.GetControllerOfNoCopy(other.Pod); {
-		case owner == nil || owner.UID != set:
-		case generationOf(other) == generation:
-			staying++
+	for kin, units := range private.Of(t).Census.ByKin() {
+		switch {
+		case kin.Set != set:
+		case kin.Generation == generation:
+			staying += units
 		default:
 			outgoing = 1
 		}
@@ -114,6 +122,6 @@ func (s siblingScore) Group(u *scheduler.Unit) (scheduler.Grouping, bool) {
 		return ""
 	}
 	return scheduler.Grouping{
-		ScoreOnly: true, Siblings: true, Unit: generationOf(u), Peers: &scheduler.Peers{Unit: "replica"}, Target: key,
+		ScoreOnly: true, Siblings: true, Unit: generationOf(u.Pod), Peers: &scheduler.Peers{Unit: "replica"}, Target: key,
 	}, true
 }

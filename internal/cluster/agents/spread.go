@@ -57,14 +57,25 @@ func (p spread) Inform(_ *controller.Manager, changed func()) {
 
 // membersOn counts the members of a unit's group that are on a target, or will return to their data there.
 func (p spread) membersOn(t *scheduler.Target, u *scheduler.Unit) (n int64) {
+	own := private.Of(u)
 	for _, place := range p.places.vacant(t, u) {
-		if place.group == private.Of(u).Group {
+		if place.group == own.Group {
 			n++
 		}
 	}
+	for kin, units := range private.Of(t).Census.ByKin() {
+		if kin.Group == own.Group {
+			n += units
+		}
+	}
+	if !own.Tried {
+		return n
+	}
+
+	// A unit that is tried, as when its data is about to move, must not be in its own way.
 	for _, other := range t.Units {
-		if private.Of(other).Group == private.Of(u).Group && other.Object.GetUID() != u.Object.GetUID() { // its data may be about to move
-			n++
+		if private.Of(other).Group == own.Group && other.Object.GetUID() == u.Object.GetUID() {
+			n--
 		}
 	}
 	return n

@@ -46,6 +46,7 @@ func (d *declared) readUnit(unit kind.Instance) (*corev1.Pod, placement.Unit, er
 	if needs.Gang != "" {
 		attached.Gang, attached.GangSize = unit.GetNamespace()+"/"+needs.Gang, needs.GangSize
 	}
+	attached.Kin = kinOf(pod)
 	attached.Group, attached.Spread = d.spreadOf(unit, &needs)
 	if data := s.Data(); data != nil {
 		attached.Data = placement.Data{Keep: true, Target: data.Agent, Resources: needs.Resources}

@@ -36,9 +36,13 @@ type Unit struct {
 	// Fence orders the bindings of units. It is 0 for one that is not bound.
 	Fence int64
 
+	Kin
+
 	// Spread keeps it apart from the units that have the same Group, which is empty if it has no Spread.
-	Group  string
 	Spread []Spread
+
+	// Tried means that a caller only asks where it would go, so it may be on a target already. The scheduler sets it.
+	Tried bool
 
 	Data Data
 }
@@ -87,6 +91,9 @@ type Target struct {
 
 	// Absent has the units that are not bound, and whose data is on the target. The scheduler sets it. It is read-only.
 	Absent Demand
+
+	// Census counts the units that are on the target. The scheduler sets it. It is read-only.
+	Census Census
 }
 
 // Reader is attached to a scheduler.Workload. Its functions replace Workload.Pod and Workload.Node. An error affects only that object.
