@@ -132,12 +132,13 @@ func (g *Gateway) logAccess(e *exchange) {
 		line.FirstByteSeconds = new(seconds(record.respondedAt.Sub(record.began)))
 	}
 
+	isOwnFailure := o.source == fromGateway && (o.failed() || o.limited())
 	switch {
 	case e.refusal == errStarting:
 		line.Source = "starting"
 	case o.source == "":
 		line.Source, line.Error = fromRoute, "the application's code has panicked"
-	case o.source == fromGateway && e.refusal != nil && (o.failed() || o.limited()): // other messages can quote the request's query
+	case isOwnFailure && e.refusal != nil: // other messages can quote the request's query
 		line.Error = e.refusal.text()
 	}
 	g.access.write(&line)
