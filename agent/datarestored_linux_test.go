@@ -74,7 +74,7 @@ func TestARestoredCopyReplacesOnlyItsLostOriginal(t *testing.T) {
 			s.loseMachine(s.a)
 			giveUp(s)
 		}},
-		"original in use": {afterBackup: func(*moveScene) {}, skipped: "the owner has a live copy on a"},
+		"original in use": {afterBackup: func(*moveScene) {}, skipped: "the original is on a, which still counts as online"},
 		"started empty": {skipped: "the owner's latest directory is another one, on b", afterBackup: func(s *moveScene) {
 			s.loseMachine(s.a)
 			giveUp(s)

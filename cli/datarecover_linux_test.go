@@ -62,6 +62,7 @@ func (s *homeSite) keepJournal(ctx context.Context, t *agent.Task[*task]) error 
 		return err
 	}
 	defer journal.Close()
+	fmt.Fprintln(t.Log, "found", strings.Count(string(found), "\n"), "lines")
 	for n := strings.Count(string(found), "\n"); ; n++ {
 		if _, err := fmt.Fprintln(journal, t.Unit.Name, n, t.Unit.Status.Agent); err != nil {
 			return err
@@ -140,7 +141,7 @@ func TestResticBringsBackTheDirectoriesOfALostMachine(t *testing.T) {
 		s.onMachine("b", restore+" --include /$ID", "ID="+filepath.Base(filepath.Dir(filepath.Dir(originals["home-7"]))))
 	}
 	restoreOne()
-	require.Regexp(t, `^skipped tasks default/home-7: the owner has a live copy on a; .*\n$`, s.recoverOnB("--yes").succeeds(t))
+	s.recoverOnB("--yes").fails(t, 1, "nothing was recovered")
 	require.Regexp(t, ` b +tasks default/home-7 +Unowned`, s.do("data list"))
 
 	// The machine is lost. That user returns first, and keeps the later writes when all others follow.
@@ -155,7 +156,7 @@ func TestResticBringsBackTheDirectoriesOfALostMachine(t *testing.T) {
 	s.onMachine("b", restore)
 	report := s.recoverOnB("--yes").succeeds(t)
 	require.Equal(t, homes-1, strings.Count(report, "recovered "), report)
-	require.Contains(t, report, "skipped tasks default/home-7: ")
+	require.Contains(t, report, "skipped a copy of tasks default/home-7: ")
 
 	for name, path := range s.awaitJournals("b", 2) {
 		journal := readFile(t, path)
@@ -177,6 +178,28 @@ func TestResticBringsBackTheDirectoriesOfALostMachine(t *testing.T) {
 	require.EventuallyWithT(t, func(t *assert.CollectT) {
 		require.NotContains(t, s.run("status").wait().stdout.String(), "data that nothing owns")
 	}, patience, 200*time.Millisecond)
+}
+
+func TestARecoveryThatComesTooEarlyNamesItsRemedy(t *testing.T) {
+	t.Parallel()
+	s := newHomeSite(t)
+	a := s.startAgent("a")
+	s.pipe("{apiVersion: farm.example.com/v1, kind: Task, metadata: {name: alice}}", "apply").succeeds(t)
+	s.until("logs alice", "found 0 lines")
+	s.startAgent("b")
+	require.NoError(t, os.CopyFS(filepath.Join(s.scratch, "b", "data", "restored"), os.DirFS(filepath.Join(s.scratch, "a", "data"))))
+
+	early := s.recoverOnB("--yes")
+	early.fails(t, 1, "nothing was recovered")
+	remedy := regexp.MustCompile(`still counts as online; to use it anyway, run "(.*)"`).FindStringSubmatch(early.stdout.String())
+	require.NotNil(t, remedy, "%s", &early.stdout)
+
+	a.stop()
+	s.do("delete box a")
+	s.until("status", "data that nothing owns")
+
+	start(t, s.app, "", append(strings.Fields(remedy[1]), "--yes", "--kubeconfig", s.kubeconfig)...).succeeds(t)
+	s.until("get task alice -o jsonpath={.status.agent}/{.status.starts}", "b/2")
 }
 
 func readFile(t *testing.T, path string) string {

@@ -172,7 +172,15 @@ func (s *helpSite) groups() []exampleGroup {
 			s.await("enrollment approve rack-2", "rack-2")
 			s.do("wait box/rack-2 --for=create --for=condition=Ready --timeout=-1s")
 		}},
-		{"data recover", func() { require.NoError(s.t, os.CopyFS("rack-2/data/restored", os.DirFS("rack-1/data"))) }},
+		{"data recover", func() {
+			lost := s.start("", "agent --name rack-3 --data-dir rack-3 "+s.do("token create agent"))
+			s.await("enrollment approve rack-3", "rack-3")
+			s.do("wait box/rack-3 --for=create --for=condition=Ready --timeout=-1s")
+			s.do("data move db-1 --to rack-3")
+			lost.stop()
+			require.NoError(s.t, os.CopyFS("rack-2/data/restored", os.DirFS("rack-3/data")))
+			s.do("delete box rack-3")
+		}},
 		{"cordon", nil},
 		{"drain", func() { s.do("delete pool/web task/db-1") }},
 		{"uncordon", nil},

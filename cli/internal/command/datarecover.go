@@ -42,10 +42,15 @@ The other copies are listed as Unowned, for "data adopt" or "data remove". Run t
 			return err
 		}
 
-		for _, restored := range plan {
-			if err := r.recoverData(ctx, pool, restored); err != nil {
+		for i := range plan {
+			if err := r.recoverData(ctx, pool, &plan[i]); err != nil {
 				return err
 			}
+		}
+		if !slices.ContainsFunc(plan, func(restored datacopy.Restored) bool { return restored.Skipped == "" }) {
+			const text = `nothing was recovered: adopt the copies that you want; ` +
+				`or, if their machine is lost, run "delete %s NAME", restore the backup again, and repeat this command`
+			return fmt.Errorf(text, k.Singular)
 		}
 		return nil
 	})
@@ -71,8 +76,9 @@ func describeRecovery(plan []datacopy.Restored) string {
 	return text
 }
 
-func (r *remote) recoverData(ctx context.Context, pool datacopy.Pool, restored datacopy.Restored) error {
-	id, err := pool.Recover(ctx, &restored)
+// recoverData also takes a copy that is skipped. If that stayed, no command would list it, and the next restore would mix with its files.
+func (r *remote) recoverData(ctx context.Context, pool datacopy.Pool, restored *datacopy.Restored) error {
+	id, err := pool.Recover(ctx, restored)
 	owner := printable(restored.Describe())
 	switch {
 	case err != nil && id != "":
@@ -81,7 +87,8 @@ func (r *remote) recoverData(ctx context.Context, pool datacopy.Pool, restored d
 	case err != nil:
 		return fmt.Errorf("%s: %w; repeat this command for the rest", owner, err)
 	case restored.Skipped != "":
-		return r.done("skipped %s: %s; the copy is unowned, and its ID is %s", owner, printable(restored.Skipped), id)
+		const text = `skipped a copy of %s: %s; to use it anyway, run "data adopt %s"`
+		return r.done(text, owner, printable(restored.Skipped), id)
 	}
 	return r.done("recovered %s on %s; its new ID is %s", owner, restored.Agent, id)
 }

@@ -139,7 +139,7 @@ func (p Pool) whyNotLost(ctx context.Context, c *agentapi.DataCopy) (string, err
 		const text = `its data is on %[1]s, which is offline: start that machine, or run "delete %[2]s %[1]s" if it is lost`
 		return "", fmt.Errorf(text, c.Agent, p.Agents.Singular)
 	case c.On(c.Agent, lease.Annotations[agentapi.MachineAnnotation]):
-		return "the owner has a live copy on " + c.Agent, nil
+		return "the original is on " + c.Agent + ", which still counts as online", nil // it may have died within the agents' timeout
 	}
 	return "", nil // another machine has taken the name
 }
