@@ -24,6 +24,8 @@ import (
 const stagingPrefix = "importing."
 
 // unownedLike returns a new directory that is listed under the name of an owner, and belongs to no unit or set.
+//
+// The prefix of the UID is permanent: recovery and the list of problems recognize such a directory by it.
 func unownedLike(owner agentapi.DataOwner) agentapi.DataDirectory {
 	owner.UID, owner.Member = types.UID("imported-"+rand.Text()), false
 	return agentapi.DataDirectory{Owner: owner, Generation: 1}

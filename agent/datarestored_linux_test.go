@@ -17,9 +17,11 @@ func (f *farm) dataPool() datacopy.Pool {
 	return datacopy.Pool{Client: f.cp.Client(), Agents: machines.Kind(), Runs: farmConfig().Agents[0].Runs}
 }
 
+func (*farm) restoredOn(h *host) string { return filepath.Join(h.cfg.DataDir, "data", "restored") }
+
 // restoreOnto does the work of a backup tool: it copies a machine's directories to the place from which an agent recovers them.
 func (f *farm) restoreOnto(to, from *host) {
-	require.NoError(f.t, os.CopyFS(filepath.Join(to.cfg.DataDir, "data", "restored"), os.DirFS(filepath.Join(from.cfg.DataDir, "data"))))
+	require.NoError(f.t, os.CopyFS(f.restoredOn(to), os.DirFS(filepath.Join(from.cfg.DataDir, "data"))))
 }
 
 func (f *farm) loseMachine(h *host) {
@@ -175,5 +177,20 @@ func TestOnlyWholeDirectoriesAreRecovered(t *testing.T) {
 		for _, note := range notes {
 			require.Contains(s.t, note, "is not a copy of a directory data/ID")
 		}
+	})
+}
+
+func TestAnUnownedCopyInABackupIsNotTakenForThatOfADeletedUnit(t *testing.T) {
+	inMoveScene(t, func(s *moveScene) {
+		s.restoreOnto(s.b, s.a)
+		require.NoError(s.t, os.Rename(s.restoredOn(s.b), s.restoredOn(s.a)))
+		s.recoverData(s.planRecovery("a")) // a now has the original and an unowned copy
+		require.NoError(s.t, os.Remove(s.restoredOn(s.a)))
+		s.restoreOnto(s.b, s.a)
+		s.loseMachine(s.a)
+
+		const unused = "no unit had used it between its import or recovery and the backup"
+		require.ElementsMatch(s.t, []string{"", unused}, s.recoverData(s.planRecovery("b")))
+		s.expect("j@a new", "j@b 1")
 	})
 }

@@ -197,6 +197,8 @@ func TestARecoveryThatComesTooEarlyNamesItsRemedy(t *testing.T) {
 	a.stop()
 	s.do("delete box a")
 	s.until("status", "data that nothing owns")
+	require.NotContains(t, s.run("status").wait().stdout.String(), "beside a new directory")
+	require.NotContains(t, s.do("explain task/alice"), "has started without it")
 
 	start(t, s.app, "", append(strings.Fields(remedy[1]), "--yes", "--kubeconfig", s.kubeconfig)...).succeeds(t)
 	s.until("get task alice -o jsonpath={.status.agent}/{.status.starts}", "b/2")

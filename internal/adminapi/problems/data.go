@@ -81,7 +81,8 @@ func unownedData(o *dataOwnership, c agentapi.DataCopy) finding {
 		f.patience = removalTime
 	}
 	entry := fmt.Sprintf("%s on %s (%s)", o.record.Owner.Describe(), c.Agent, id)
-	if o.shadowed && o.record.Intact(c) {
+	isImported := strings.HasPrefix(string(o.record.Owner.UID), "imported-") // the unit with its name is no successor of its owner
+	if o.shadowed && !isImported && o.record.Intact(c) {
 		f.Message += ", and the unit that now has the name has started without it"
 		entry += " beside a new directory with that name"
 	}

@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"strings"
 
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
 
@@ -14,6 +15,9 @@ import (
 	"github.com/keelson-dev/keelson/internal/agentapi"
 	"github.com/keelson-dev/keelson/internal/conn/duplex"
 )
+
+// importedPrefix begins the UID that an agent makes up for the owner of a directory that it has imported or recovered.
+const importedPrefix = "imported-"
 
 // Restored is a copy of a directory that a backup tool has put on a machine.
 //
@@ -58,7 +62,9 @@ func (p Pool) PlanRecovery(ctx context.Context, agentName string, note func(stri
 		if owner, ok := laterOwners[original]; ok {
 			r.owner = owner
 		}
-		if r.Skipped, err = p.whyNotReplace(ctx, byOwner[r.owner], original); err != nil {
+		if strings.HasPrefix(string(r.owner.UID), importedPrefix) { // it has only the name of a unit, which may get another copy
+			r.Skipped = "no unit had used it between its import or recovery and the backup"
+		} else if r.Skipped, err = p.whyNotReplace(ctx, byOwner[r.owner], original); err != nil {
 			return nil, fmt.Errorf("%s: %w", r.Describe(), err)
 		}
 		if r.Skipped == "" {
