@@ -21,7 +21,11 @@ import (
 	"github.com/keelson-dev/keelson/internal/tests/testenv"
 )
 
-const homes = 50
+const (
+	homes      = 50
+	backUp     = "restic backup --host $NAME ."
+	restoreAll = "restic restore latest --host a --target $DATA_DIR/data/restored"
+)
 
 // homeSite has tasks that keep appending numbered lines with their name to the file "journal". It runs the commands of docs/data.md.
 type homeSite struct {
@@ -33,8 +37,8 @@ type homeSite struct {
 
 func newHomeSite(t *testing.T) *homeSite {
 	s := &homeSite{app: farm(), scratch: t.TempDir()}
-	s.app.Config.Agents[0].Runs[0] = agent.Units[*task]{Kind: tasks, Needs: func(*task) agent.Needs {
-		return agent.Needs{Data: agent.Data{Keep: true}}
+	s.app.Config.Agents[0].Runs[0] = agent.Units[*task]{Kind: tasks, Needs: func(t *task) agent.Needs {
+		return agent.Needs{Data: agent.Data{Keep: true}, Suspended: t.Labels["suspended"] == "true"}
 	}}
 	server := start(t, s.app, "", "server", "--listen", "127.0.0.1:0", "--data-dir", t.TempDir())
 	s.user = user{t, server.await(t, `kubectl --kubeconfig (\S+) get boxes\n`)}
@@ -76,17 +80,30 @@ func (s *homeSite) keepJournal(ctx context.Context, t *agent.Task[*task]) error 
 	}
 }
 
-// onMachine runs the command of the guide that has a text, with the data directory of an agent.
-func (s *homeSite) onMachine(name, text string, env ...string) {
+// onMachine runs the command of the guide that has a text, with the data directory of an agent, and returns its output.
+func (s *homeSite) onMachine(name, text string, env ...string) string {
 	guide, err := os.ReadFile("../docs/data.md")
 	require.NoError(s.t, err)
 	command := regexp.MustCompile(`(?m)^(cd .* && )?` + regexp.QuoteMeta(text) + `( +#.*)?$`).Find(guide)
 	require.NotNil(s.t, command, "the guide lacks %q", text)
 	cmd := exec.CommandContext(s.t.Context(), "sh", "-ec", string(command))
 	cmd.Env = append(env, "PATH="+os.Getenv("PATH"), "DATA_DIR="+filepath.Join(s.scratch, name), "RESTIC_PASSWORD=secret",
-		"RESTIC_REPOSITORY="+filepath.Join(s.scratch, "repository"), "RESTIC_CACHE_DIR="+filepath.Join(s.scratch, "cache"))
+		"RESTIC_REPOSITORY="+filepath.Join(s.scratch, "repository"), "RESTIC_CACHE_DIR="+filepath.Join(s.scratch, "cache"),
+		"TMPDIR="+s.scratch)
 	output, err := cmd.CombinedOutput()
 	require.NoError(s.t, err, "%s", output)
+	return string(output)
+}
+
+// restoreOne follows the guide to restore one task's directory from the backup of a, and returns the IDs that it has found.
+func (s *homeSite) restoreOne(agentName, unit string) (ids []string) {
+	const find = `restic restore latest --host a --target . --include '/*/owner.json'` + "\n" + `grep -H "\"name\":\"$UNIT\"" */owner.json`
+	found := s.onMachine(agentName, find, "UNIT="+unit)
+	for _, line := range regexp.MustCompile(`(?m)^(\S+)/owner.json:`).FindAllStringSubmatch(found, -1) {
+		s.onMachine(agentName, restoreAll+" --include /$ID", "ID="+line[1])
+		ids = append(ids, line[1])
+	}
+	return ids
 }
 
 // awaitJournals returns the path of each task's journal, once all tasks have written on an agent, and have started that often.
@@ -129,31 +146,27 @@ func TestResticBringsBackTheDirectoriesOfALostMachine(t *testing.T) {
 
 	s.onMachine("a", "restic init")
 	writes := s.writes.Load()
-	s.onMachine("a", "restic backup --host $NAME .", "NAME=a")
+	s.onMachine("a", backUp, "NAME=a")
 	require.Greater(t, s.writes.Load(), writes)
 	s.awaitJournals("a", 1) // none has stopped
 
 	// One user's copy, while the original is in use.
 	s.startAgent("b")
 	s.recoverOnB("--yes").fails(t, 1, "there is nothing in "+filepath.Join(s.scratch, "b", "data", "restored"))
-	const restore = "restic restore latest --host a --target $DATA_DIR/data/restored"
-	restoreOne := func() {
-		s.onMachine("b", restore+" --include /$ID", "ID="+filepath.Base(filepath.Dir(filepath.Dir(originals["home-7"]))))
-	}
-	restoreOne()
+	s.restoreOne("b", "home-7")
 	s.recoverOnB("--yes").fails(t, 1, "nothing was recovered")
 	require.Regexp(t, ` b +tasks default/home-7 +Unowned`, s.do("data list"))
 
 	// The machine is lost. That user returns first, and keeps the later writes when all others follow.
 	a.stop()
 	require.NoError(t, os.RemoveAll(filepath.Join(s.scratch, "a")))
-	restoreOne()
+	s.restoreOne("b", "home-7")
 	s.until("data recover b", `run "delete box a" if it is lost`)
 	s.do("delete box a")
 	s.until("status", `if the data is lost, "data recover" brings back a backup`)
 	s.recoverOnB("").fails(t, 1, "not confirmed")
 	require.Regexp(t, `^recovered tasks default/home-7 on b; .*\n$`, s.recoverOnB("--yes").succeeds(t))
-	s.onMachine("b", restore)
+	s.onMachine("b", restoreAll)
 	report := s.recoverOnB("--yes").succeeds(t)
 	require.Equal(t, homes-1, strings.Count(report, "recovered "), report)
 	require.Contains(t, report, "skipped a copy of tasks default/home-7: ")
@@ -178,6 +191,37 @@ func TestResticBringsBackTheDirectoriesOfALostMachine(t *testing.T) {
 	require.EventuallyWithT(t, func(t *assert.CollectT) {
 		require.NotContains(t, s.run("status").wait().stdout.String(), "data that nothing owns")
 	}, patience, 200*time.Millisecond)
+}
+
+func TestResticRestoresOneDirectoryThatHasAnEarlierName(t *testing.T) {
+	testenv.Long(t)
+	testenv.Need(t, "restic", "restic", "version")
+	t.Parallel()
+	s := newHomeSite(t)
+	const alice = `{apiVersion: farm.example.com/v1, kind: Task, metadata: {name: alice, labels: {suspended: "%t"}}}`
+	first := s.startAgent("first")
+	s.pipe(fmt.Sprintf(alice, false), "apply").succeeds(t)
+	s.until("logs alice", "found 0 lines")
+	s.pipe(fmt.Sprintf(alice, true), "apply").succeeds(t)
+	s.until("get task alice", "Suspended")
+
+	// The task does not start on a, so its directory there is not renamed.
+	a := s.startAgent("a")
+	first.stop()
+	s.do("delete box first")
+	restored := filepath.Join(s.scratch, "a", "data", "restored")
+	require.NoError(t, os.CopyFS(restored, os.DirFS(filepath.Join(s.scratch, "first", "data"))))
+	start(t, s.app, "", "data", "recover", "a", "--yes", "--kubeconfig", s.kubeconfig).succeeds(t)
+	s.onMachine("a", "restic init")
+	s.onMachine("a", backUp, "NAME=a")
+
+	s.startAgent("b")
+	ids := s.restoreOne("b", "alice")
+	require.Len(t, ids, 1)
+	require.NotContains(t, s.do("data list"), ids[0])
+	a.stop()
+	s.do("delete box a")
+	require.Regexp(t, `^recovered tasks default/alice on b; .*\n$`, s.recoverOnB("--yes").succeeds(t))
 }
 
 func TestARecoveryThatComesTooEarlyNamesItsRemedy(t *testing.T) {
