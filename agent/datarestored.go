@@ -98,6 +98,7 @@ func (d *dataStore) takeRestored(ctx context.Context, name string) (agentapi.Arc
 	if err := d.rename(relative, dir); err != nil {
 		return agentapi.ArchiveResult{}, err
 	}
+	_ = os.Remove(filepath.Join(d.root, restoredDir)) // succeeds after the last entry, so that no backup includes it
 	d.reportImport(ctx, dir)
 	return agentapi.ArchiveResult{Imported: dir}, nil
 }

@@ -132,7 +132,7 @@ func TestACopyThatWasRecoveredForASuspendedUnitIsRecoveredAgain(t *testing.T) {
 		s.loseMachine(s.a)
 		require.Equal(s.t, []string{""}, s.recoverData(s.planRecovery("b")))
 
-		require.NoError(s.t, os.Remove(filepath.Join(s.b.cfg.DataDir, "data", "restored")))
+		require.NoDirExists(s.t, s.restoredOn(s.b))
 		s.restoreOnto(c, s.b) // the directory is not renamed until its unit starts
 		s.loseMachine(s.b)
 		require.Equal(s.t, []string{""}, s.recoverData(s.planRecovery("c")))
@@ -185,7 +185,6 @@ func TestAnUnownedCopyInABackupIsNotTakenForThatOfADeletedUnit(t *testing.T) {
 		s.restoreOnto(s.b, s.a)
 		require.NoError(s.t, os.Rename(s.restoredOn(s.b), s.restoredOn(s.a)))
 		s.recoverData(s.planRecovery("a")) // a now has the original and an unowned copy
-		require.NoError(s.t, os.Remove(s.restoredOn(s.a)))
 		s.restoreOnto(s.b, s.a)
 		s.loseMachine(s.a)
 

@@ -23,7 +23,7 @@ import (
 
 const (
 	homes      = 50
-	backUp     = "restic backup --host $NAME ."
+	backUp     = `restic backup --host $NAME --exclude "$PWD/restored" .`
 	restoreAll = "restic restore latest --host a --target $DATA_DIR/data/restored"
 )
 
@@ -212,6 +212,12 @@ func TestResticRestoresOneDirectoryThatHasAnEarlierName(t *testing.T) {
 	restored := filepath.Join(s.scratch, "a", "data", "restored")
 	require.NoError(t, os.CopyFS(restored, os.DirFS(filepath.Join(s.scratch, "first", "data"))))
 	start(t, s.app, "", "data", "recover", "a", "--yes", "--kubeconfig", s.kubeconfig).succeeds(t)
+
+	// The backup omits what waits to be recovered, but not a unit's own directory with that name.
+	own, err := filepath.Glob(filepath.Join(s.scratch, "a", "data", "*", "files"))
+	require.NoError(t, err)
+	require.NoError(t, os.Mkdir(filepath.Join(own[0], "restored"), 0o700))
+	require.NoError(t, os.MkdirAll(filepath.Join(restored, "unfinished"), 0o700))
 	s.onMachine("a", "restic init")
 	s.onMachine("a", backUp, "NAME=a")
 
@@ -219,6 +225,10 @@ func TestResticRestoresOneDirectoryThatHasAnEarlierName(t *testing.T) {
 	ids := s.restoreOne("b", "alice")
 	require.Len(t, ids, 1)
 	require.NotContains(t, s.do("data list"), ids[0])
+	require.DirExists(t, filepath.Join(s.scratch, "b", "data", "restored", ids[0], "files", "restored"))
+	s.onMachine("c", restoreAll)
+	require.NoDirExists(t, filepath.Join(s.scratch, "c", "data", "restored", "restored"))
+
 	a.stop()
 	s.do("delete box a")
 	require.Regexp(t, `^recovered tasks default/alice on b; .*\n$`, s.recoverOnB("--yes").succeeds(t))
