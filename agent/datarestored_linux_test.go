@@ -193,3 +193,18 @@ func TestAnUnownedCopyInABackupIsNotTakenForThatOfADeletedUnit(t *testing.T) {
 		s.expect("j@a new", "j@b 1")
 	})
 }
+
+func TestTheMembersOfAnOrderedSetAreRecovered(t *testing.T) {
+	inFarm(t, func(t *testing.T, f *farm) {
+		a := f.dataHost("a")
+		f.createKeepingSet("db", func(s *agent.SetSpec[jobSpec]) { s.Ordered, s.Replicas = true, new(int32(2)) })
+		pass(timeout)
+		f.expect("db-0@a new", "db-1@a new")
+
+		f.restoreOnto(f.dataHost("b"), a)
+		f.loseMachine(a)
+		require.Equal(t, []string{"", ""}, f.recoverData(f.planRecovery("b")))
+		pass(timeout)
+		require.ElementsMatch(t, []string{"db-0@b 1", "db-1@b 1"}, f.takeHistory())
+	}, withCollectors)
+}
