@@ -35,7 +35,20 @@ func (c *certificateTroubles) add(user string, troubles []gatewayapi.Certificate
 	if c.last == nil {
 		c.last = map[gatewayapi.CertificateTrouble]reportedTrouble{}
 	}
-	for _, t := range troubles[:min(len(troubles), gatewayapi.MaxCertificateTroubles)] {
+	troubles = troubles[:min(len(troubles), gatewayapi.MaxCertificateTroubles)]
+
+	// A certificate is either due or invalid, so one state ends the other. A report may still have both, for two certificates of a host.
+	ends := map[gatewayapi.CertificateState]gatewayapi.CertificateState{
+		gatewayapi.CertificateInvalid: gatewayapi.CertificateDue,
+		gatewayapi.CertificateDue:     gatewayapi.CertificateInvalid,
+	}
+	for _, t := range troubles {
+		if ended, ok := ends[t.State]; ok {
+			delete(c.last, gatewayapi.CertificateTrouble{User: user, Host: cut(t.Host), Name: cut(t.Name), State: ended})
+		}
+	}
+
+	for _, t := range troubles {
 		state := gatewayapi.CertificateState(cut(string(t.State)))
 		key := gatewayapi.CertificateTrouble{User: user, Host: cut(t.Host), Name: cut(t.Name), State: state}
 		if _, known := c.last[key]; known || len(c.last) < maxTroubles {

@@ -30,3 +30,17 @@ func TestCertificateTroublesAreBoundedAndExpire(t *testing.T) {
 	kept.add("first", report[:1], start.Add(time.Second))
 	require.Len(t, kept.current(start.Add(gatewayapi.Timeout+time.Second)), 1, "a known trouble is renewed at the limit too")
 }
+
+func TestACertificateThatHasExpiredIsNoLongerDue(t *testing.T) {
+	due := gatewayapi.CertificateTrouble{User: "edge", Host: "a", Name: "tls.pem", State: gatewayapi.CertificateDue}
+	expired, elsewhere := due, due
+	expired.State, elsewhere.Host = gatewayapi.CertificateInvalid, "b"
+
+	var kept certificateTroubles
+	now := time.Now()
+	kept.add("edge", []gatewayapi.CertificateTrouble{elsewhere}, now)
+	for _, report := range [][]gatewayapi.CertificateTrouble{{due}, {expired}, {due}, {expired, due}} {
+		kept.add("edge", report, now)
+		require.ElementsMatch(t, append(report, elsewhere), kept.current(now))
+	}
+}
