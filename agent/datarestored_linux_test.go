@@ -17,9 +17,11 @@ func (f *farm) dataPool() datacopy.Pool {
 	return datacopy.Pool{Client: f.cp.Client(), Agents: machines.Kind(), Runs: farmConfig().Agents[0].Runs}
 }
 
+func (*farm) restoredOn(h *host) string { return filepath.Join(h.cfg.DataDir, "data", "restored") }
+
 // restoreOnto does the work of a backup tool: it copies a machine's directories to the place from which an agent recovers them.
 func (f *farm) restoreOnto(to, from *host) {
-	require.NoError(f.t, os.CopyFS(filepath.Join(to.cfg.DataDir, "data", "restored"), os.DirFS(filepath.Join(from.cfg.DataDir, "data"))))
+	require.NoError(f.t, os.CopyFS(f.restoredOn(to), os.DirFS(filepath.Join(from.cfg.DataDir, "data"))))
 }
 
 func (f *farm) loseMachine(h *host) {
@@ -74,7 +76,7 @@ func TestARestoredCopyReplacesOnlyItsLostOriginal(t *testing.T) {
 			s.loseMachine(s.a)
 			giveUp(s)
 		}},
-		"original in use": {afterBackup: func(*moveScene) {}, skipped: "the owner has a live copy on a"},
+		"original in use": {afterBackup: func(*moveScene) {}, skipped: "the original is on a, which still counts as online"},
 		"started empty": {skipped: "the owner's latest directory is another one, on b", afterBackup: func(s *moveScene) {
 			s.loseMachine(s.a)
 			giveUp(s)
@@ -130,7 +132,7 @@ func TestACopyThatWasRecoveredForASuspendedUnitIsRecoveredAgain(t *testing.T) {
 		s.loseMachine(s.a)
 		require.Equal(s.t, []string{""}, s.recoverData(s.planRecovery("b")))
 
-		require.NoError(s.t, os.Remove(filepath.Join(s.b.cfg.DataDir, "data", "restored")))
+		require.NoDirExists(s.t, s.restoredOn(s.b))
 		s.restoreOnto(c, s.b) // the directory is not renamed until its unit starts
 		s.loseMachine(s.b)
 		require.Equal(s.t, []string{""}, s.recoverData(s.planRecovery("c")))
@@ -176,4 +178,33 @@ func TestOnlyWholeDirectoriesAreRecovered(t *testing.T) {
 			require.Contains(s.t, note, "is not a copy of a directory data/ID")
 		}
 	})
+}
+
+func TestAnUnownedCopyInABackupIsNotTakenForThatOfADeletedUnit(t *testing.T) {
+	inMoveScene(t, func(s *moveScene) {
+		s.restoreOnto(s.b, s.a)
+		require.NoError(s.t, os.Rename(s.restoredOn(s.b), s.restoredOn(s.a)))
+		s.recoverData(s.planRecovery("a")) // a now has the original and an unowned copy
+		s.restoreOnto(s.b, s.a)
+		s.loseMachine(s.a)
+
+		const unused = "no unit had used it between its import or recovery and the backup"
+		require.ElementsMatch(s.t, []string{"", unused}, s.recoverData(s.planRecovery("b")))
+		s.expect("j@a new", "j@b 1")
+	})
+}
+
+func TestTheMembersOfAnOrderedSetAreRecovered(t *testing.T) {
+	inFarm(t, func(t *testing.T, f *farm) {
+		a := f.dataHost("a")
+		f.createKeepingSet("db", func(s *agent.SetSpec[jobSpec]) { s.Ordered, s.Replicas = true, new(int32(2)) })
+		pass(timeout)
+		f.expect("db-0@a new", "db-1@a new")
+
+		f.restoreOnto(f.dataHost("b"), a)
+		f.loseMachine(a)
+		require.Equal(t, []string{"", ""}, f.recoverData(f.planRecovery("b")))
+		pass(timeout)
+		require.ElementsMatch(t, []string{"db-0@b 1", "db-1@b 1"}, f.takeHistory())
+	}, withCollectors)
 }
