@@ -167,7 +167,9 @@ func (r *unitController) Reconcile(ctx context.Context, key controller.Key) (res
 	}
 	if !unitstatus.Equal(s, &next) {
 		if err == nil && next.Asleep() && !s.Asleep() {
-			r.lifecycle.Recorder.Event(unit, corev1.EventTypeNormal, unitstate.ReasonAsleep, "On %s: %s", s.Agent, next.Message)
+			if unitstatus.Extended(s).Sleeps == 0 { // the status counts the later ones, for each of which the event would cost a write
+				r.lifecycle.Recorder.Event(unit, corev1.EventTypeNormal, unitstate.ReasonAsleep, "On %s: %s", s.Agent, next.Message)
+			}
 		} else if err == nil && next.Agent != s.Agent {
 			r.lifecycle.Recorder.Event(unit, corev1.EventTypeWarning, "Unbound", "From %s: %s", s.Agent, next.Message)
 		}

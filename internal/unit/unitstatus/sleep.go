@@ -14,6 +14,9 @@ import (
 //  1. The agent stops an idle unit, and reports the phase Stopped with the reason Asleep.
 //  2. The unit controller unbinds it, and sets Asleep in the same write, which hides it from the scheduler.
 //  3. A dial sends Wake.
+//
+// With the binding and the start, a cycle takes five writes. Merging the first two steps, or Wake and Bind, would hide a phase or a reason
+// from watchers, and do the work of the leader's controller or scheduler in whichever member has received the request.
 
 // Sleeps reports whether a unit is asleep, or is about to be unbound for that.
 func Sleeps(s *agent.UnitStatus) bool { return Is(s, unitstate.Asleep|unitstate.FallingAsleep) }
