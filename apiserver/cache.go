@@ -91,8 +91,8 @@ func newCache(s *Server, k *kind.Kind) *cache {
 // reset replaces everything by what the store holds at a revision. Watches of the old log end as expired.
 func (c *cache) reset(entries []*entry, revision int64) error {
 	cfg := watch.Config[change]{Start: revision, MaxBytes: cmp.Or(c.server.cfg.HistoryBytes, historyBytes), MaxAge: historyAge}
-	byField := newIndex(c.kind)
-	if byField != nil {
+	sorted := c.newIndex()
+	if sorted != nil {
 		cfg.Index = c.terms
 	}
 	log, err := watch.New(cfg)
@@ -109,13 +109,13 @@ func (c *cache) reset(entries []*entry, revision int64) error {
 			continue
 		}
 		tree.ReplaceOrInsert(e)
-		byField.replace(nil, e)
+		sorted.replace(nil, e)
 		all[e.key] = e
 	}
 	c.mu.Lock()
 	old := c.log
 	c.objects, c.tree, c.snapshot, c.unread, c.revision, c.log = all, tree, nil, unread, revision, log
-	c.index, c.snapshotIndex = byField, nil
+	c.index, c.snapshotIndex = sorted, nil
 	c.bytes.Store(bytes)
 	c.mu.Unlock()
 	if old != nil {

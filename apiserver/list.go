@@ -234,8 +234,8 @@ func (c *call) page(ctx context.Context, sel *selector, at continueToken) (*clie
 	return c.fromStore(ctx, v, sel, at)
 }
 
-// narrow reports whether kube-apiserver finds the objects of a selector by key or by index. With other selectors, a full page has a
-// continue token if any object follows it, also if none of those matches.
+// narrow reports whether the objects of a selector are found by key or by index. With other selectors, a full page has a continue
+// token if any object follows it, also if none of those matches, as in kube-apiserver.
 func (c *call) narrow(sel *selector) bool {
 	events := sel.events(c)
 	return events.Key != "" || len(events.Terms) > 0

@@ -121,6 +121,8 @@ func (s *selector) events(c *call) watch.Selector {
 	}
 	if r := c.indexed(s); r != nil {
 		sel.Terms = []string{r.field + "=" + r.value}
+	} else if value := c.labeled(s); value != "" {
+		sel.Terms = []string{labelTerm(value)}
 	}
 	return sel
 }

@@ -131,6 +131,9 @@ type Config struct {
 type privateConfig = private.Fields[struct {
 	// VerifyUnit serves kind.Handler.Audience. Nil means that there are no units.
 	VerifyUnit unitcall.Verifier
+
+	// IndexedLabel is indexed in each kind that has a kind.Strategy.IndexedField, with the same effect. Empty means none.
+	IndexedLabel string
 }]
 
 // Server serves kinds over a store. Make one with New, then Run it.

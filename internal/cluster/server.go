@@ -10,6 +10,7 @@ import (
 
 	"go.uber.org/zap"
 
+	"github.com/keelson-dev/keelson/agent"
 	"github.com/keelson-dev/keelson/apiserver"
 	"github.com/keelson-dev/keelson/apiserver/admission"
 	"github.com/keelson-dev/keelson/apiserver/authn"
@@ -62,6 +63,7 @@ func (c *Core) NewServer(cfg apiserver.Config) (err error) {
 	}
 	if len(c.cfg.Agents) > 0 {
 		private.Of(&cfg).VerifyUnit = c.agents.VerifyCaller
+		private.Of(&cfg).IndexedLabel = agent.SetLabel // a gateway lists and watches the units of each set by itself
 	}
 	c.eventTTL = cfg.EventTTL
 	if c.Server, err = apiserver.New(c.Store, cfg); err != nil {
