@@ -36,19 +36,26 @@ func (a *additions) refresh(v *view, now time.Time) {
 	}
 }
 
-// wake follows each listing and watch event, and so repeats a dial that has failed.
-func (a *additions) wake(v *view, now time.Time) {
+// wakeAll follows each listing, and is repeated while a watch lasts. It thereby repeats the dials that have failed.
+func (a *additions) wakeAll(v *view, now time.Time) {
+	for _, r := range v.replicas.all {
+		a.wake(v, r, now)
+	}
+}
+
+// wake follows each watch event, for the replica that has changed.
+func (a *additions) wake(v *view, r *replica, now time.Time) {
+	if !r.added {
+		return
+	}
+
 	s, rs := a.latest, &v.replicas
 	inUse := len(rs.ready) > 0 && now.Sub(v.usedAt) < viewLife
 	busy := s != nil && (v.requests > 0 || inUse)
-
-	for _, r := range rs.all {
-		r.added = r.added && busy && rs.status(r.unit).Starts == 0
-		if !r.added || r.stage != asleep {
-			continue
-		}
-		if !r.waking(&s.demand, now) && r.failure(&s.demand, now) == nil {
-			s.wakeLocked(r, now)
-		}
+	if r.added = busy && rs.status(r.unit).Starts == 0; !r.added || r.stage != asleep {
+		return
+	}
+	if !r.waking(&s.demand, now) && r.failure(&s.demand, now) == nil {
+		s.wakeLocked(r, now)
 	}
 }

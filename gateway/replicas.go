@@ -88,10 +88,10 @@ func (rs *replicas) replace(units []kind.Instance, since time.Time) {
 	rs.ready = slices.DeleteFunc(slices.Clone(all), func(r *replica) bool { return r.stage != ready })
 }
 
-// apply applies a watch event.
-func (rs *replicas) apply(event client.Event, now time.Time) {
+// apply applies a watch event, and returns the replica that has changed, or nil.
+func (rs *replicas) apply(event client.Event, now time.Time) *replica {
 	if event.Type == client.Bookmark {
-		return
+		return nil
 	}
 	r := rs.follow(event.Object, now)
 	if event.Type == client.Deleted {
@@ -100,6 +100,7 @@ func (rs *replicas) apply(event client.Event, now time.Time) {
 	rs.all = place(rs.all, r, r.stage != ended)
 	rs.ready = place(rs.ready, r, r.stage == ready)
 	rs.templates.stale = true
+	return r
 }
 
 // follow updates and returns the replica of a unit, and creates one for a new unit.

@@ -158,6 +158,9 @@ func (v *view) expire() {
 		v.dropLocked()
 	default:
 		v.additions.refresh(v, time.Now())
+		if v.watching {
+			v.additions.wakeAll(v, time.Now())
+		}
 		time.AfterFunc(staleAfter, v.expire)
 	}
 }
@@ -244,7 +247,7 @@ func (v *view) list() (revision int64, occupied bool) {
 	v.update(func() {
 		v.replicas.replace(page.Items, v.currentAt)
 		v.currentAt, v.err, v.vacancy = time.Now(), nil, nil
-		v.additions.wake(v, v.currentAt)
+		v.additions.wakeAll(v, v.currentAt)
 		occupied = len(v.replicas.all) > 0
 	})
 	if !occupied {
@@ -278,13 +281,20 @@ func (v *view) watch(revision int64) error {
 		if err != nil {
 			return err
 		}
-		v.update(func() {
-			v.replicas.apply(event, v.currentAt)
-			v.additions.wake(v, v.currentAt)
-			occupied = len(v.replicas.all) > 0
-		})
+		occupied = v.apply(event)
 	}
 	return nil
+}
+
+// apply applies a watch event. It reads no other unit than the event's, since each unit of a set causes events.
+func (v *view) apply(event client.Event) (occupied bool) {
+	v.update(func() {
+		if r := v.replicas.apply(event, v.currentAt); r != nil {
+			v.additions.wake(v, r, v.currentAt)
+		}
+		occupied = len(v.replicas.all) > 0
+	})
+	return occupied
 }
 
 // readVacancy determines whether a set without units does not exist, wants no units, or is about to create some.
