@@ -1,6 +1,7 @@
 package datacopy
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
@@ -17,7 +18,6 @@ import (
 	"github.com/keelson-dev/keelson/apiserver/client"
 	"github.com/keelson-dev/keelson/apiserver/kind"
 	"github.com/keelson-dev/keelson/internal/agentapi"
-	"github.com/keelson-dev/keelson/internal/rungroup"
 	"github.com/keelson-dev/keelson/internal/unit/unitstatus"
 )
 
@@ -47,6 +47,8 @@ type drainer struct {
 
 	// halt is set when a unit has not become available after its move. No further move begins, since the target may harm others too.
 	halt atomic.Pointer[error]
+
+	mayNotWatch bool // see awaitChange
 
 	turn   chan struct{} // has a value while Progress is called, or failed is in use
 	failed map[agentapi.DataOwner]error
@@ -129,7 +131,7 @@ func (d *drainer) run(ctx context.Context) error {
 				d.report(owner, MoveProgress{Step: StepPlacing, From: d.Agent, Note: "waiting for its unit to start"})
 			}
 		}
-		rungroup.Sleep(ctx, pollInterval)
+		d.awaitChange(ctx, work)
 	}
 	return *d.halt.Load()
 }
@@ -139,12 +141,15 @@ type drainWork struct {
 	queues   [][]agentapi.DataOwner // each has the members of one ordered set, or one other owner
 	starting []agentapi.DataOwner   // their units or directories are about to be created
 	failures []error                // of the data that is still there
+
+	revision  int64                  // the survey has seen every change up to it; 0 if it has failed
+	returning []*agentapi.DataRecord // of the owners in starting that have no unit
 }
 
 func (w drainWork) isEmpty() bool { return len(w.queues) == 0 && len(w.starting) == 0 }
 
 func (d *drainer) survey(ctx context.Context) (work drainWork, err error) {
-	if work.starting, err = d.startingUnits(ctx); err != nil { // first, since such a unit gets a record
+	if work.starting, work.revision, err = d.startingUnits(ctx); err != nil { // first, since such a unit gets a record
 		return drainWork{}, err
 	}
 	records, err := d.records(ctx)
@@ -175,24 +180,26 @@ func (d *drainer) survey(ctx context.Context) (work drainWork, err error) {
 			at := queueOf[record.Owner.UID]
 			work.queues[at] = append(work.queues[at], record.Owner)
 		case state == agentapi.DataOwned: // its set creates the member again
-			work.starting = append(work.starting, record.Owner)
+			work.starting, work.returning = append(work.starting, record.Owner), append(work.returning, record)
 		}
 	}
 	return work, nil
 }
 
-// startingUnits returns the owners of the directories that the agent is about to create for pinned units.
-func (d *drainer) startingUnits(ctx context.Context) (owners []agentapi.DataOwner, _ error) {
+// startingUnits returns the owners of the directories that the agent is about to create for pinned units, and the revision of its first
+// list.
+func (d *drainer) startingUnits(ctx context.Context) (owners []agentapi.DataOwner, revision int64, _ error) {
 	for _, units := range d.Runs {
 		k := units.Untyped().Kind
 		statusOf, err := agentapi.LocateStatus[agent.UnitStatus](k.Kind().GoType())
 		if err != nil {
-			return nil, err
+			return nil, 0, err
 		}
 		page, err := client.For(d.Client, k).List(ctx, client.Fields(fields.OneTermEqualSelector(agentapi.UnitField, d.Agent)))
 		if err != nil {
-			return nil, err
+			return nil, 0, err
 		}
+		revision = cmp.Or(revision, page.Revision)
 		for _, unit := range page.Items {
 			s := statusOf(unit)
 			creates := unitstatus.Holds(s) && s.Data() != nil && s.Data().Pinned && !s.Data().Created
@@ -201,7 +208,7 @@ func (d *drainer) startingUnits(ctx context.Context) (owners []agentapi.DataOwne
 			}
 		}
 	}
-	return owners, nil
+	return owners, revision, nil
 }
 
 // records returns the records of the pool's units.
