@@ -83,7 +83,8 @@ func (p *plan) roundWith(ctx context.Context, program string, first bool) (ours,
 	cmd.Args = append(cmd.Args, "-ci", ciBeside(program))
 	cmd.Cancel, cmd.WaitDelay = func() error { return cmd.Process.Signal(os.Interrupt) }, time.Minute // it has processes and files to remove
 	for name, count := range map[string]int{
-		"-units": p.units, "-ci-jobs": p.ciJobs, "-requests": p.requests, "-jobs": p.jobs, "-commands": p.commands, "-objects": p.objects,
+		"-units": p.units, "-ci-jobs": p.ciJobs, "-requests": p.requests, "-sets": p.sets,
+		"-jobs": p.jobs, "-commands": p.commands, "-objects": p.objects,
 	} {
 		cmd.Args = append(cmd.Args, name, strconv.Itoa(count))
 	}

@@ -12,7 +12,9 @@
 //
 //   - claims: the burst of command claims. The CPU time includes two more seconds, in which the agents follow the claims.
 //   - wake-ups: those of command gateway. The CPU time is that of the burst, and lasts until the units are asleep again.
-//   - tunnel: the requests of command gateway to one unit.
+//   - tunnel: the requests of command gateway to one unit, and to a set.
+//   - sets: 100 requests a second, each on a new connection, go to 200 sets in turn, and then to 5,000. Each set has one unit that is
+//     awake. The CPU time includes what the cluster takes at rest.
 //
 // In the others, the control plane is a process with default settings, and the figures are its own unless they name another part:
 //

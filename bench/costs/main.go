@@ -20,11 +20,11 @@ func main() {
 
 // plan is what one round measures.
 type plan struct {
-	rows                                             []row
-	units, ciJobs, requests, jobs, commands, objects int
-	dir, profile                                     string
-	ci                                               string // the binary of examples/ci
-	progress                                         bool   // report it on standard error
+	rows                                                   []row
+	units, ciJobs, requests, sets, jobs, commands, objects int
+	dir, profile                                           string
+	ci                                                     string // the binary of examples/ci
+	progress                                               bool   // report it on standard error
 }
 
 func (p *plan) report(format string, args ...any) {
@@ -46,7 +46,8 @@ func run(ctx context.Context, args []string) error {
 		" (default "+defaultRows+", or "+countedRows+" with -jobs, -commands or -objects)")
 	flags.IntVar(&p.units, "units", 1000, "the number of units to claim, and to wake")
 	flags.IntVar(&p.ciJobs, "ci-jobs", 250, "the number of jobs for examples/ci")
-	flags.IntVar(&p.requests, "requests", 10000, "the number of requests through a tunnel")
+	flags.IntVar(&p.requests, "requests", 10000, "the number of requests through a tunnel, and ten times that of the sparse ones")
+	flags.IntVar(&p.sets, "sets", 5000, "the number of sets that is compared with 200")
 	flags.IntVar(&p.jobs, "jobs", 1000, "the number of jobs in each series, or 0")
 	flags.IntVar(&p.commands, "commands", 300, "the number of jobs that run a command in each series, or 0; -jobs 0 implies 0")
 	flags.IntVar(&p.objects, "objects", 1000, "the number of objects of each kind, or 0")
@@ -62,7 +63,9 @@ func run(ctx context.Context, args []string) error {
 	if flags.NArg() > 0 {
 		return fmt.Errorf("got the argument %q, want only flags", flags.Arg(0))
 	}
-	for name, least := range map[string]int{"units": 1, "ci-jobs": 1, "requests": 1, "rounds": 1, "jobs": 0, "commands": 0, "objects": 0} {
+	for name, least := range map[string]int{
+		"units": 1, "ci-jobs": 1, "requests": 1, "sets": 1, "rounds": 1, "jobs": 0, "commands": 0, "objects": 0,
+	} {
 		if count := flags.Lookup(name).Value.(flag.Getter).Get().(int); count < least {
 			return fmt.Errorf("-%s is %d, want at least %d", name, count, least)
 		}

@@ -21,17 +21,19 @@ func TestMain(m *testing.M) {
 func TestTinyRun(t *testing.T) {
 	dir := t.TempDir()
 	require.NoError(t, revision.Build(t.Context(), revision.WorkingTree, dir, nil, ciPackage))
-	p := plan{rows: allRows(), units: 3, ciJobs: 2, requests: 4, jobs: 4, commands: 2, objects: 4, dir: dir, ci: filepath.Join(dir, "ci")}
+	p := plan{
+		rows: allRows(), units: 3, ciJobs: 2, requests: 4, sets: 2, jobs: 4, commands: 2, objects: 4, dir: dir, ci: filepath.Join(dir, "ci"),
+	}
 	figures, err := p.round(t.Context(), turns{})
 	require.NoError(t, err)
-	require.Len(t, figures, 47)
+	require.Len(t, figures, 53)
 	values := map[string]float64{}
 	for _, f := range figures {
 		values[f.Name] = f.Value
 	}
 	for _, name := range []string{
 		"claim: writes", "wake-up and sleep: writes", "job of examples/ci: CPU time of the control plane, µs",
-		"request through a tunnel: allocations", "job without output: CPU time, µs",
+		"request through a tunnel: allocations", "job without output: CPU time, µs", "sparse request with many sets: allocations",
 	} {
 		require.Positive(t, values[name], name)
 	}
@@ -55,7 +57,7 @@ func TestBadArguments(t *testing.T) {
 	for args, want := range map[string]string{
 		"-rows claims,pods":        `-rows has "pods", want some of claims,wake-ups`,
 		"-rows claims,claims":      `-rows has "claims" twice`,
-		"-rows claims -requests 5": "-requests has no effect on the rows claims: add tunnel to -rows",
+		"-rows claims -requests 5": "-requests has no effect on the rows claims: add tunnel or sets to -rows",
 		"-rows jobs -jobs 0":       "the rows jobs have nothing to measure",
 		"-units 0":                 "-units is 0, want at least 1",
 		"claims":                   `got the argument "claims"`,

@@ -8,4 +8,5 @@ import "context"
 
 func (*plan) measureClaims(context.Context, *subject) error  { return nil }
 func (*plan) measureWakeUps(context.Context, *subject) error { return nil }
+func (*plan) measureSets(context.Context, *subject) error    { return nil }
 func (*plan) measureTunnel(context.Context, *subject) error  { return nil }

@@ -9,7 +9,7 @@ import (
 )
 
 const (
-	defaultRows = "claims,wake-ups,ci,tunnel,writes"
+	defaultRows = "claims,wake-ups,ci,tunnel,sets,writes"
 	countedRows = "jobs,writes,commands"
 
 	ciRow = "ci"
@@ -29,6 +29,7 @@ func allRows() []row {
 		{name: "wake-ups", measure: (*plan).measureWakeUps, needs: "gateway", without: "nogateway"},
 		{name: ciRow, measure: (*plan).measureCI, needs: "examples/ci", without: "nojobs"},
 		{name: "tunnel", measure: (*plan).measureTunnel, needs: "gateway", without: "nogateway"},
+		{name: "sets", measure: (*plan).measureSets, needs: "gateway", without: "nogateway"},
 		{name: "jobs", measure: (*plan).measureJobs, needs: "examples/ci", without: "nojobs"},
 		{name: "writes", measure: (*plan).measureWrites, needs: "go.mod"},
 		{name: "commands", measure: (*plan).measureCommands, needs: "container", without: "nocommands"},
@@ -53,7 +54,7 @@ func (p *plan) chooseRows(names string) error {
 // rejectUnusedFlags returns an error for a flag that none of the chosen rows reads.
 func (p *plan) rejectUnusedFlags(flags *flag.FlagSet) (err error) {
 	readers := map[string][]string{
-		"units": {"claims", "wake-ups"}, "ci-jobs": {ciRow}, "ci": {ciRow}, "requests": {"tunnel"},
+		"units": {"claims", "wake-ups"}, "ci-jobs": {ciRow}, "ci": {ciRow}, "requests": {"tunnel", "sets"}, "sets": {"sets"},
 		"jobs": {"jobs", "commands"}, "commands": {"commands"}, "objects": {"writes"},
 	}
 	flags.Visit(func(f *flag.Flag) {

@@ -25,6 +25,10 @@ const (
 	maxPaced = 500
 
 	requestTurn = 2500
+
+	// A gateway watches all of fewSets. Each series of the row sets has one in sparseShare of the requests.
+	fewSets     = 200
+	sparseShare = 10
 )
 
 func (p *plan) measureClaims(ctx context.Context, s *subject) (err error) {
@@ -84,15 +88,21 @@ func (p *plan) measureTunnel(ctx context.Context, s *subject) (err error) {
 	if err != nil {
 		return err
 	}
-	request := func(ctx context.Context, _, _ int) error { return requests.ToUnit(ctx) }
+	if err := p.measureRequests(ctx, s, "request through a tunnel", requests.ToUnit); err != nil {
+		return err
+	}
+	return p.measureRequests(ctx, s, "request to a set", requests.ToSet)
+}
+
+func (p *plan) measureRequests(ctx context.Context, s *subject, name string, request func(context.Context) error) error {
 	send := func(n int) error {
-		_, err := measure.Each(ctx, gatewaysite.RequestCallers, n, request)
+		_, err := measure.Each(ctx, gatewaysite.RequestCallers, n, func(ctx context.Context, _, _ int) error { return request(ctx) })
 		return err
 	}
 	if err := send(min(p.requests, requestTurn)); err != nil { // to open the connections
 		return err
 	}
-	return s.inProcess("request through a tunnel", nil, p.requests, func() error {
+	return s.inProcess(name, nil, p.requests, func() error {
 		for sent := 0; sent < p.requests; sent += requestTurn {
 			if err := send(min(requestTurn, p.requests-sent)); err != nil {
 				return err
@@ -101,6 +111,36 @@ func (p *plan) measureTunnel(ctx context.Context, s *subject) (err error) {
 		}
 		return nil
 	})
+}
+
+func (p *plan) measureSets(ctx context.Context, s *subject) (err error) {
+	ctx, cancel := context.WithTimeout(ctx, siteTimeout)
+	defer cancel()
+	site, err := gatewaysite.Start(ctx, s.dir)
+	if err != nil {
+		return err
+	}
+	defer func() { err = errors.Join(err, site.Close()) }()
+
+	// The first requests of a series open as many watches as the gateway allows itself.
+	requests := max(1, p.requests/sparseShare)
+	opening := min(requests, 2*fewSets)
+	have := 0
+	for i, sets := range []int{min(fewSets, p.sets), p.sets} {
+		if err := site.GrowSets(ctx, have, sets); err != nil {
+			return err
+		}
+		have = sets
+		s.turns.pass()
+		if err := site.RequestSparsely(ctx, sets, 0, opening); err != nil {
+			return err
+		}
+		name := [...]string{"sparse request with few sets", "sparse request with many sets"}[i]
+		if err := s.inProcess(name, nil, requests, func() error { return site.RequestSparsely(ctx, sets, opening, requests) }); err != nil {
+			return err
+		}
+	}
+	return nil
 }
 
 // inProcess gives work a turn, and notes what each of its n operations has cost this process. If c is not nil, that includes the writes.

@@ -13,6 +13,7 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/keelson-dev/keelson/agent"
@@ -124,8 +125,8 @@ func (s *Site) start(ctx context.Context, parent string) error {
 	s.sets, s.http2Callers.Protocols = client.For(cp.Client(), appSets), new(http.Protocols)
 	s.http2Callers.Protocols.SetUnencryptedHTTP2(true)
 	route := func(r *http.Request) (gateway.Target, error) {
-		if r.Host == setName {
-			return gateway.Target{Namespace: "default", Set: setName, Port: "http", HTTP2: r.ProtoMajor == 2}, nil
+		if r.Host == setName || strings.HasPrefix(r.Host, sparsePrefix) {
+			return gateway.Target{Namespace: "default", Set: r.Host, Port: "http", HTTP2: r.ProtoMajor == 2}, nil
 		}
 		unit, err := s.apps.Get(r.Context(), "default", r.Host, client.Cached())
 		return gateway.Target{Unit: unit, Port: "http"}, err
