@@ -14,7 +14,9 @@
 //   - wake-ups: those of command gateway. The CPU time is that of the burst, and lasts until the units are asleep again.
 //   - spread: a set grows to 5,000 replicas on five agents, without and with Needs.Spread. The figures are for a replica among the first
 //     and the last 500, from its creation until it is ready.
-//   - tunnel: the requests of command gateway to one unit.
+//   - tunnel: the requests of command gateway to one unit, and to a set.
+//   - sets: 100 requests a second, each on a new connection, go to 200 sets in turn, and then to 5,000. Each set has one unit that is
+//     awake. The CPU time includes what the cluster takes at rest.
 //
 // In the others, the control plane is a process with default settings, and the figures are its own unless they name another part:
 //
