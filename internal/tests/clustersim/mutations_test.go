@@ -153,7 +153,7 @@ var mutations = []mutation{
 		name:    "units that are stopping do not count as surge",
 		test:    "TestMachines",
 		failure: surgeExceeded,
-		edits:   []edit{{"internal/unit/unitset/replicas.go", "|| m.terminating()", "|| false && m.terminating()"}},
+		edits:   []edit{{"internal/unit/unitset/replicas.go", "|| m.class == terminating", "|| false"}},
 	},
 	{
 		name:    "an outage counts as a loss of data",

@@ -121,7 +121,7 @@ func validateSpread(n *agent.Needs) error {
 	for i, rule := range n.Spread {
 		switch {
 		case rule.Max < 0:
-			return fmt.Errorf("its spreading allows %d units together, want a positive number, or 0 for no limit", rule.Max)
+			return fmt.Errorf("its spreading allows %d members together, want a positive number, or 0 for no limit", rule.Max)
 		case rule.Label != "" && len(validation.IsQualifiedName(rule.Label)) > 0:
 			return fmt.Errorf("it is spread over %q, want the key of a label such as zone, or none to spread over agents", rule.Label)
 		case slices.ContainsFunc(n.Spread[:i], func(earlier agent.Spread) bool { return earlier.Label == rule.Label }):
