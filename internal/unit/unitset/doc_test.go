@@ -89,7 +89,7 @@ var situationTraits = map[string]func(*snapshot, *member){
 	"broken": func(s *snapshot, m *member) {
 		m.status.Ready, s.set.Status.UnavailableSince = false, map[string]metav1.Time{m.agent: *secondsAgo(300)}
 	},
-	"stranded": func(s *snapshot, m *member) {
+	"stranded": func(_ *snapshot, m *member) {
 		successorTraits["asleep"](m)
 		m.status.AgentLost = true
 	},
