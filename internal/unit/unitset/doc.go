@@ -78,7 +78,7 @@
 //
 // # Verdicts
 //
-// Every plan of a rollout judges its template anew, and takes the first verdict that applies. Only worse is stored, and so is final.
+// Every plan of a rollout judges its template again, and takes the first verdict that applies. Only worse is stored, and so is final.
 // Package evidence compares the requests that gateways report. A set that gets none is never worse, and awaits none.
 //
 //	worse             It fails more requests than the stable one. The stable template becomes current, so the others' units are old and
