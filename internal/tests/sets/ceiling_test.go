@@ -99,7 +99,8 @@ func TestABusySetRollsOutAboveItsCapacity(t *testing.T) {
 				}
 				for range 48 {
 					f.Advance(5 * time.Second)
-					require.True(t, c.lateLoad || meta.IsStatusConditionTrue(f.set().Status.Conditions, "Available"), message(f.set(), "Available"))
+					s := f.set()
+					require.True(t, c.lateLoad || meta.IsStatusConditionTrue(s.Status.Conditions, "Available"), message(s, "Available"))
 				}
 				f.requireReady()
 				f.requireStates(map[string]int{"2 ready": 4, "2 unready": int(c.replicas) - 4})

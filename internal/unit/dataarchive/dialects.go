@@ -81,7 +81,8 @@ func checkDumpDir(listing io.Reader) error {
 		entry, err := entries.ReadSlice(0)
 		switch {
 		case len(entry) > 0 && entry[0] == 'N':
-			return fmt.Errorf("the archive is incremental, and lacks %.300q: create a full one", strings.TrimSuffix(string(entry[1:]), "\x00"))
+			name := strings.TrimSuffix(string(entry[1:]), "\x00")
+			return fmt.Errorf("the archive is incremental, and lacks %.300q: create a full one", name)
 		case errors.Is(err, io.EOF):
 			return nil
 		case err != nil:

@@ -88,12 +88,12 @@ func (a *assessment) fallback() *revision {
 }
 
 // placementPatience is how long a successor may wait for an agent, or be rejected by the API, before its set proceeds without it.
-const placementPatience = 5 * time.Second
+func placementPatience(set *set) time.Duration { return min(5*time.Second, deadlineOf(set)/2) }
 
 // unplaceable reports whether a waiting unit has had its time to find an agent. The back-off of a retry does not count.
 func (a *assessment) unplaceable(m *member) bool {
 	since := cmp.Or(m.status.QueuedAt, m.createdAt())
-	return !unitstatus.AwaitsRetry(m.status) && a.overdue(since, min(placementPatience, deadlineOf(a.set)/2))
+	return !unitstatus.AwaitsRetry(m.status) && a.overdue(since, placementPatience(a.set))
 }
 
 // fitsNowhere is unplaceable for any unit.
@@ -103,7 +103,7 @@ func (a *assessment) fitsNowhere(m *member) bool { return m.is(unitstate.InQueue
 func (a *assessment) writesRejected() bool {
 	c := meta.FindStatusCondition(a.set.Status.Conditions, agentapi.ReplicaFailure)
 	current := c != nil && c.ObservedGeneration == a.set.Generation
-	return current && a.overdue(&c.LastTransitionTime, min(placementPatience, deadlineOf(a.set)/2))
+	return current && a.overdue(&c.LastTransitionTime, placementPatience(a.set))
 }
 
 // within reports whether a wait is still running, and asks for a plan at its end.

@@ -79,10 +79,14 @@ func (o *outages) passed(since metav1.Time, length time.Duration) bool {
 
 // longest returns the noted outages that the status keeps.
 func (o *outages) longest() map[string]metav1.Time {
+	if len(o.noted) <= maxOutages {
+		return o.noted
+	}
+
 	places := slices.SortedFunc(maps.Keys(o.noted), func(a, b string) int {
 		return cmp.Or(o.noted[a].Compare(o.noted[b].Time), cmp.Compare(a, b))
 	})
-	for _, place := range places[min(len(places), maxOutages):] {
+	for _, place := range places[maxOutages:] {
 		delete(o.noted, place)
 	}
 	return o.noted

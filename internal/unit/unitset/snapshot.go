@@ -98,10 +98,10 @@ func (r *reconciler) observe(obj kind.Instance, units []kind.Instance) (*snapsho
 		snap.retired = filter(stored.([]*member), func(m *member) bool { return controller.OwnedBy(m.unit, obj) })
 	}
 
-	r.observeHolds(snap)
 	if set.Spec.Completions != nil {
 		return snap, nil
 	}
+	r.observeHolds(snap)
 
 	// The creation of a unit reports an invalid template. But without its needs, a perAgent set would remove its units from all agents.
 	needs, err := r.templateNeeds(goalOf(set))
@@ -117,8 +117,9 @@ func (r *reconciler) observe(obj kind.Instance, units []kind.Instance) (*snapsho
 	}
 	snap.requests = r.observeRequests(set, snap.members, snap.now)
 	if mayRollOut(set) {
-		snap.matchesNoAgent = err == nil && len(snap.members) > 0 && !r.anySuits(r.agents.List(), &needs)
-		snap.fitsNoAgent = snap.createsAsleep && !r.anyFits(r.agents.List(), &needs)
+		agents := r.agents.List()
+		snap.matchesNoAgent = err == nil && len(snap.members) > 0 && !r.anySuits(agents, &needs)
+		snap.fitsNoAgent = snap.createsAsleep && !r.anyFits(agents, &needs)
 		r.observeHealth(snap)
 	}
 
