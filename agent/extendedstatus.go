@@ -25,7 +25,7 @@ type ExtendedStatus struct {
 	// Usage is the resource usage of the latest finished run, if its runner measures it.
 	Usage *Usage `json:"usage,omitempty"`
 
-	// NoOutput means that the unit has succeeded or fallen asleep with an empty log, which therefore need not be saved.
+	// NoOutput means that the unit has succeeded with an empty log, which is therefore not saved.
 	NoOutput bool `json:"noOutput,omitempty"`
 
 	// Timeout is Needs.Timeout while the unit is bound.

@@ -26,9 +26,6 @@ type link struct {
 	shutdown shutdown
 	oomKills atomic.Int64 // of all units, including those that have gone
 
-	// sleepsWithoutLog means that the control plane has kept ExtendedStatus.NoOutput in its latest response to a sleep that had it.
-	sleepsWithoutLog atomic.Bool
-
 	// Only the heartbeat goroutine sets these.
 	session       atomic.Pointer[session] // nil until a heartbeat is acknowledged
 	restored      atomic.Uint64           // the last agentapi.Acknowledgment.Restored

@@ -30,32 +30,20 @@ func (r reporter) reportOutcome(stopping context.Context, result *outcome) bool 
 			rungroup.Sleep(ctx, minPatience)
 		}
 	})
-
-	// ExtendedStatus.NoOutput substitutes for an empty log, unless a member of an earlier release drops it. After a success, the log can
-	// still be saved then. After a sleep it cannot, since the unit loses its binding, so an earlier sleep must have shown that it works.
-	sleeps := result.Reason == unitstate.ReasonAsleep
-	silent := (sleeps || result.Phase == Succeeded) && r.logs.isEmpty()
-	omitsLog := silent && (!sleeps || r.link.sleepsWithoutLog.Load())
-	if !omitsLog {
-		r.logs.saveEnd(ctx, result)
-	}
-
-	change := result.apply
+	// ExtendedStatus.NoOutput can substitute for the saved log only after a success. After any other outcome the unit may lose its binding,
+	// and then the agent could no longer save the log if the control plane ignores that field.
+	change, silent := result.apply, result.Phase == Succeeded && r.logs.isEmpty()
 	if silent {
 		change = result.applyWithoutOutput
+	} else {
+		r.logs.saveEnd(ctx, result)
 	}
 	written, err := r.writeUnread(ctx, change)
 	if err != nil {
 		written, err = r.write(ctx, always, change)
 	}
-
-	kept := err == nil && r.status(written).hasNoOutput()
-	switch {
-	case !silent:
-	case sleeps && err != nil: // which shows nothing: the unbinding often overtakes the response
-	case sleeps:
-		r.link.sleepsWithoutLog.Store(kept)
-	case !kept: // after an error the outcome may be stored even so, if a response was lost
+	// A member of an earlier release drops NoOutput. After an error the outcome may be stored even so, if a response was lost.
+	if silent && (err != nil || !r.status(written).hasNoOutput()) {
 		r.logs.saveEnd(ctx, result)
 	}
 	return (err == nil && !r.status(written).is(unitstate.OnAgent)) || r.superseded()

@@ -159,9 +159,8 @@ func (d *declared) strategy(k *kind.Kind) kind.Strategy {
 func (d *declared) write(unit, old kind.Instance) unitstatus.Write {
 	return unitstatus.Write{
 		Time: time.Now(), CheckMembers: d.pools.checkMembers, TurnsToStay: d.turnsToStay(unit, old),
-		CheckSleep: func() error { return d.pools.checkLevel(agentapi.SliceLevel) },
-		Needs:      func() (agent.Needs, error) { return d.needs(unit) },
-		Withhold:   d.withholdInWrite(func() (agent.Needs, error) { return d.needs(old) }),
+		Needs:    func() (agent.Needs, error) { return d.needs(unit) },
+		Withhold: d.withholdInWrite(func() (agent.Needs, error) { return d.needs(old) }),
 	}
 }
 

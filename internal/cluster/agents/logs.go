@@ -41,15 +41,12 @@ func (d *declared) serveLog(ctx context.Context, call kind.Call) (io.ReadCloser,
 	if agentResponseStands {
 		return log, err
 	}
-	if unitstatus.Extended(s).NoOutput { // a saved log may be that of an earlier binding
-		return http.NoBody, nil
-	}
 	switch saved, savedErr := d.lastLog(ctx, call.Object); {
 	case savedErr != nil:
 		return nil, savedErr
 	case saved != nil:
 		return saved.open(options)
-	case s.Ended() && s.StartedAt == nil:
+	case s.Ended() && s.StartedAt == nil, unitstatus.Extended(s).NoOutput:
 		return http.NoBody, nil
 	}
 	return nil, err

@@ -11,10 +11,7 @@ import (
 )
 
 func writeWith(needs agent.Needs) Write {
-	upgraded := func() error { return nil }
-	return Write{
-		Time: atSecond(0).Time, Needs: func() (agent.Needs, error) { return needs, nil }, CheckMembers: upgraded, CheckSleep: upgraded,
-	}
+	return Write{Time: atSecond(0).Time, Needs: func() (agent.Needs, error) { return needs, nil }, CheckMembers: func() error { return nil }}
 }
 
 // asReleased returns a status as a binary of release 2ca0ad0b writes it back.

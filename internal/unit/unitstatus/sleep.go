@@ -15,8 +15,9 @@ import (
 //  2. The unit controller unbinds it, and sets Asleep in the same write, which hides it from the scheduler.
 //  3. A dial sends Wake.
 //
-// With the binding and the start, a cycle takes five writes. Merging the first two steps, or Wake and Bind, would hide a phase or a reason
-// from watchers, and do the work of the leader's controller or scheduler in whichever member has received the request.
+// With the binding, the start and the saved log, a cycle takes six writes. Merging the first two steps, or Wake and Bind, would hide a
+// phase or a reason from watchers, and do the work of the controller or the scheduler in whichever member has received the request.
+// ExtendedStatus.NoOutput cannot replace an empty log: a member of release 8f0d9d3b rejects every edit of a sleeping unit that has it.
 
 // Sleeps reports whether a unit is asleep, or is about to be unbound for that.
 func Sleeps(s *agent.UnitStatus) bool { return Is(s, unitstate.Asleep|unitstate.FallingAsleep) }

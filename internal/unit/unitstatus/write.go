@@ -19,7 +19,6 @@ type Write struct {
 	Time         time.Time
 	Needs        func() (agent.Needs, error) // of the unit as it is written
 	CheckMembers func() error                // fails while a member runs release 81e41234
-	CheckSleep   func() error                // fails while a member would drop the ExtendedStatus.NoOutput of a sleeping unit
 	TurnsToStay  bool                        // it claims the unit, whose policy thereby becomes Stay
 
 	// Withhold is called for a unit that has run. It removes from needs what the unit does without on its agent, and returns
@@ -114,13 +113,8 @@ func omitIfEmpty(s *agent.UnitStatus) {
 // noOutput returns ExtendedStatus.NoOutput after a write. A member of an earlier release cannot serve the log of such a unit, so the field
 // is dropped while there is one, and the agent then saves the empty log.
 func noOutput(was, now *agent.UnitStatus, w Write) bool {
-	switch {
-	case was.Ended() && now.Phase == was.Phase:
+	if was.Ended() && now.Phase == was.Phase {
 		return Extended(was).NoOutput
-	case !was.Ended() && Extended(was).NoOutput: // it has fallen asleep, and the log of that binding is its latest until it has another
-		return !Is(now, unitstate.Active)
-	case now.Phase == agent.Stopped:
-		return Extended(now).NoOutput && w.CheckSleep() == nil
 	}
 	return now.Phase == agent.Succeeded && Extended(now).NoOutput && w.CheckMembers() == nil
 }
