@@ -35,7 +35,6 @@ func (f *farm) startSleeper(output *atomic.Value) {
 func (f *farm) wakeAndSleep() (writes int64) {
 	before := f.storeRevision()
 	require.NoError(f.t, f.dialWeb().Close())
-	require.False(f.t, f.job("j").Status.Keelson.NoOutput, "a new binding has its own log")
 	pass(2 * time.Second)
 	require.True(f.t, f.job("j").Status.Asleep())
 
@@ -57,61 +56,64 @@ func (f *farm) wakeAndSleep() (writes int64) {
 	return writes
 }
 
-// unbindingSlowly lets the agent read the response to each of a job's first sleeps before it sees the unbinding.
-func unbindingSlowly(sleeps int32) func(*controlplane.Config) {
-	delay := admission.Plugin{Name: "delay", Validate: func(_ context.Context, r *admission.Request) error {
-		if j, ok := r.Object.(*job); ok && j.Status.Asleep() && j.Status.Keelson.Sleeps <= sleeps {
-			time.Sleep(time.Millisecond)
-		}
-		return nil
-	}}
-	return func(cfg *controlplane.Config) { cfg.Admission = append(cfg.Admission, delay) }
-}
-
 func TestWritesOfAWakeUpAndSleep(t *testing.T) {
 	inFarm(t, func(t *testing.T, f *farm) {
 		var output atomic.Value
 		output.Store("")
 		f.startSleeper(&output)
-		for _, c := range []struct {
-			output string
-			writes int64
-		}{{"", 5}, {"ok\n", 6}, {"", 5}, {"", 5}, {"", 5}} {
-			output.Store(c.output)
-			require.Equal(t, c.writes, f.wakeAndSleep())
-			require.Equal(t, c.output, f.output(nil))
+		for _, text := range []string{"", "ok\n", ""} {
+			output.Store(text)
+			require.EqualValues(t, 6, f.wakeAndSleep())
+			require.Equal(t, text, f.output(nil))
+			require.False(t, f.job("j").Status.Keelson.NoOutput, "after a rollback, the unit could not be edited")
 		}
-
-		require.NoError(t, f.edit(func(s *jobSpec) { s.Needs.Canceled = true }))
-		require.Empty(t, f.output(nil), "the saved log is that of an earlier binding")
-	}, unbindingSlowly(1))
+	})
 }
 
-// A member of an earlier release drops NoOutput, as this plugin does.
-func TestEmptyLogOfASleepIsSavedIfNoOutputIsDropped(t *testing.T) {
-	var drops atomic.Bool
-	drop := admission.Plugin{Name: "drop", Mutate: func(_ context.Context, r *admission.Request) error {
-		if j, ok := r.Object.(*job); ok && j.Status.Keelson != nil && drops.Load() {
-			j.Status.Keelson.NoOutput = false
+func TestLogOfASleepOutlastsABindingThatNeverStarts(t *testing.T) {
+	var blocked atomic.Bool
+	block := admission.Plugin{Name: "block", Validate: func(_ context.Context, r *admission.Request) error {
+		if j, ok := r.Object.(*job); ok && j.Status.Phase == agent.Running && blocked.Load() {
+			return context.DeadlineExceeded
 		}
 		return nil
 	}}
-	drops.Store(true)
 	inFarm(t, func(t *testing.T, f *farm) {
 		var output atomic.Value
 		output.Store("")
 		f.startSleeper(&output)
-		require.Empty(t, f.output(nil))
-		require.EqualValues(t, 6, f.wakeAndSleep())
-		require.Empty(t, f.output(nil))
-
-		drops.Store(false)
 		f.wakeAndSleep()
-		require.EqualValues(t, 5, f.wakeAndSleep(), "after the upgrade")
 
-		drops.Store(true)
-		f.wakeAndSleep()
-		require.EqualValues(t, 6, f.wakeAndSleep(), "after a rollback")
+		blocked.Store(true)
+		ctx, cancel := context.WithTimeout(t.Context(), 2*time.Second)
+		defer cancel()
+		_, err := f.jobs().Dial(ctx, "default", "j", "web")
+		require.Error(t, err)
+		require.NoError(t, f.edit(func(s *jobSpec) { s.Needs.Suspended = true }))
+		require.Empty(t, f.job("j").Status.Agent)
 		require.Empty(t, f.output(nil))
-	}, unbindingSlowly(10), func(cfg *controlplane.Config) { cfg.Admission = append(cfg.Admission, drop) })
+	}, func(cfg *controlplane.Config) { cfg.Admission = append(cfg.Admission, block) })
+}
+
+func TestDialOutlastsASlowReportOfASleep(t *testing.T) {
+	var delayed atomic.Bool
+	delay := admission.Plugin{Name: "delay", Validate: func(_ context.Context, r *admission.Request) error {
+		if j, ok := r.Object.(*job); ok && j.Status.Phase == agent.Stopped && delayed.CompareAndSwap(true, false) {
+			time.Sleep(8 * time.Second)
+		}
+		return nil
+	}}
+	inFarm(t, func(t *testing.T, f *farm) {
+		var output atomic.Value
+		output.Store("")
+		f.startSleeper(&output)
+		delayed.Store(true)
+		require.NoError(t, f.dialWeb().Close())
+		pass(1500 * time.Millisecond)
+		require.False(t, delayed.Load(), "the agent has stopped the unit")
+		require.True(t, f.job("j").Status.Ready)
+
+		require.NoError(t, f.dialWeb().Close())
+		require.EqualValues(t, 3, f.job("j").Status.Starts)
+	}, func(cfg *controlplane.Config) { cfg.Admission = append(cfg.Admission, delay) })
 }

@@ -89,7 +89,9 @@ func (d *declared) whenReady(ctx context.Context, unit kind.Instance, p patience
 			again, p.refused = true, true
 		case apierrors.IsConflict(err): // its agent has most likely stopped it, and is about to report that
 			reportDue = cmp.Or(reportDue, time.Now().Add(maxReportDelay))
-			again = (p.start || p.restart || unitstatus.Extended(s).SleepAfter != nil) && time.Now().Before(reportDue)
+			awaitsRestart, sleeps := p.start || p.restart, unitstatus.Extended(s).SleepAfter != nil
+			again = awaitsRestart && sleeps // the report is the first step of a wake-up, which may take until the deadline
+			again = again || ((awaitsRestart || sleeps) && time.Now().Before(reportDue))
 		}
 		if !again || time.Now().After(deadline) || !rungroup.Sleep(ctx, pause) {
 			return output, err
