@@ -51,6 +51,8 @@ type Hub struct {
 	intake       hostnet.Intake // for dials
 	pulsed       atomic.Int64   // the last notice.Pulse
 
+	outageEnds atomic.Pointer[time.Time] // of the latest outage of the quorum, at the latest so far; nil before the first
+
 	mu          sync.Mutex             // locked before the mutex of tunnels
 	invitations map[string]*invitation // by key
 	standbys    map[string]*standby    // by key
@@ -92,6 +94,9 @@ func (h *Hub) Run(ctx context.Context) error {
 func (h *Hub) closeWhenIsolated(ctx context.Context) {
 	for hadLeader := true; rungroup.Sleep(ctx, leaderInterval); {
 		hasLeader := h.members.HasLeader()
+		if !hasLeader {
+			h.outageEnds.Store(new(time.Now().Add(leaderInterval)))
+		}
 		if !hasLeader && !hadLeader {
 			h.endStandbys()
 			for _, t := range h.tunnels.all() {
@@ -109,16 +114,15 @@ func (h *Hub) closeWhenIsolated(ctx context.Context) {
 // It can ask for none without a leader, nor until the agents have found the quorum again. So idle time counts only from the end of an
 // outage. Otherwise all tunnels that it has kept would close at once, and be opened again when the members are busiest.
 func (h *Hub) closeUnused(ctx context.Context) {
-	var outageEnded time.Time // at the latest
 	for rungroup.Sleep(ctx, ownerInterval) {
 		h.forgetInvitations()
 		if !h.members.HasLeader() {
-			outageEnded = time.Now().Add(ownerInterval)
 			continue
 		}
 
+		outageEnds := h.outageEnds.Load()
 		for _, t := range h.tunnels.all() {
-			if time.Since(outageEnded) >= idleTimeout {
+			if outageEnds == nil || time.Since(*outageEnds) >= idleTimeout {
 				h.tunnels.closeIfIdle(t)
 			}
 			if t.Replaced(ctx) {

@@ -2,9 +2,11 @@ package tunnel
 
 import (
 	"context"
+	"fmt"
 	"net"
 	"net/http"
 	"net/url"
+	"slices"
 	"sync/atomic"
 	"testing"
 	"testing/synctest"
@@ -85,4 +87,27 @@ func TestIdleTunnelsOutlastTheReturnOfTheQuorum(t *testing.T) {
 		time.Sleep(idleTimeout + 2*ownerInterval)
 		require.Empty(t, s.hub.tunnels.all(), "an idle tunnel still closes")
 	})
+}
+
+// An outage of twice leaderInterval ends the Standby of every agent. The first here falls between two checks for idle tunnels.
+func TestIdleTunnelsOutlastAShortOutage(t *testing.T) {
+	for _, begins := range []time.Duration{91 * time.Second, 96 * time.Second} {
+		t.Run(fmt.Sprint(begins), func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				s := newSurvivor(t)
+				s.hasLeader.Store(true)
+				time.Sleep(begins)
+				require.True(t, s.hub.tunnels.works("agent"))
+				kept := s.hub.tunnels.all()
+
+				s.hasLeader.Store(false)
+				time.Sleep(2*leaderInterval + 2*time.Second)
+				s.hasLeader.Store(true)
+				for since := time.Second; since <= idleTimeout; since += time.Second {
+					time.Sleep(time.Second)
+					require.True(t, slices.Equal(kept, s.hub.tunnels.all()), "closed %v after the quorum's return", since)
+				}
+			})
+		})
+	}
 }
