@@ -28,6 +28,6 @@ type Spread struct {
 	Label string
 
 	// Max is the maximum number of members that may share a value. Further members wait, and an agent that lacks the label gets none. 0
-	// means no limit. In both cases, the value with the fewest members is preferred.
+	// means no limit. In both cases, the value with the fewest members is preferred, not counting those that are stopping.
 	Max int
 }

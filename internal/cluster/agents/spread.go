@@ -36,12 +36,28 @@ func (d *declared) spreadOf(unit kind.Instance, needs *agent.Needs) (group strin
 // spread is the scheduler plugin of Needs.Spread.
 type spread struct{ places *dataPlaces }
 
+// headcount is a number of members. Max limits all of them, but the preference counts only those that stay: otherwise a replacement would
+// avoid the place that is about to become free, and nothing moves it there later.
+type headcount struct{ all, staying int64 }
+
+func (h headcount) plus(other headcount, times int64) headcount {
+	return headcount{all: h.all + times*other.all, staying: h.staying + times*other.staying}
+}
+
+// headcountOf returns the headcount of one member.
+func headcountOf(kin placement.Kin) headcount {
+	if kin.Vacates {
+		return headcount{all: 1}
+	}
+	return headcount{all: 1, staying: 1}
+}
+
 // spreadCounts is the number of members for one placement.Spread.
 type spreadCounts struct {
 	placement.Spread
 	plugin  spread
-	byValue map[string]int64 // nil without a label
-	least   int64            // among the targets that fit
+	byValue map[string]headcount // nil without a label
+	least   int64                // that stay, among the targets that fit
 }
 
 // Name implements scheduler.Plugin.
@@ -56,16 +72,16 @@ func (p spread) Inform(_ *controller.Manager, changed func()) {
 }
 
 // membersOn counts the members of a unit's group that are on a target, or will return to their data there.
-func (p spread) membersOn(t *scheduler.Target, u *scheduler.Unit) (n int64) {
+func (p spread) membersOn(t *scheduler.Target, u *scheduler.Unit) (n headcount) {
 	own := private.Of(u)
 	for _, place := range p.places.vacant(t, u) {
 		if place.group == own.Group {
-			n++
+			n = n.plus(headcount{all: 1, staying: 1}, 1)
 		}
 	}
 	for kin, units := range private.Of(t).Census.ByKin() {
 		if kin.Group == own.Group {
-			n += units
+			n = n.plus(headcountOf(kin), units)
 		}
 	}
 	if !own.Tried {
@@ -75,7 +91,7 @@ func (p spread) membersOn(t *scheduler.Target, u *scheduler.Unit) (n int64) {
 	// A unit that is tried, as when its data is about to move, must not be in its own way.
 	for _, other := range t.Units {
 		if private.Of(other).Group == own.Group && other.Object.GetUID() == u.Object.GetUID() {
-			n--
+			n = n.plus(headcountOf(private.Of(other).Kin), -1)
 		}
 	}
 	return n
@@ -90,9 +106,10 @@ func (p spread) PreFilter(c *scheduler.Cycle) *scheduler.Verdict {
 		if rule.Label == "" {
 			continue
 		}
-		counts.byValue = map[string]int64{}
+		counts.byValue = map[string]headcount{}
 		for i, t := range c.Snapshot.Targets {
-			counts.byValue[t.Node.Labels[rule.Label]] += p.membersOn(t, c.Unit) * c.Snapshot.Times(i)
+			value := t.Node.Labels[rule.Label]
+			counts.byValue[value] = counts.byValue[value].plus(p.membersOn(t, c.Unit), c.Snapshot.Times(i))
 		}
 	}
 	if all != nil {
@@ -102,13 +119,13 @@ func (p spread) PreFilter(c *scheduler.Cycle) *scheduler.Verdict {
 }
 
 // beside returns how many members share a target's value. t may differ from the snapshot, as when preemption tries it without victims.
-func (s *spreadCounts) beside(c *scheduler.Cycle, t *scheduler.Target) int64 {
+func (s *spreadCounts) beside(c *scheduler.Cycle, t *scheduler.Target) headcount {
 	if s.Label == "" {
 		return s.plugin.membersOn(t, c.Unit)
 	}
 	n := s.byValue[t.Node.Labels[s.Label]]
 	if counted, ok := c.Snapshot.Target(t.Name); ok && counted != t {
-		n += s.plugin.membersOn(t, c.Unit) - s.plugin.membersOn(counted, c.Unit)
+		n = n.plus(s.plugin.membersOn(t, c.Unit), 1).plus(s.plugin.membersOn(counted, c.Unit), -1)
 	}
 	return n
 }
@@ -121,7 +138,7 @@ func (spread) Filter(c *scheduler.Cycle, t *scheduler.Target) *scheduler.Verdict
 		case s.Max == 0:
 		case s.Label != "" && t.Node.Labels[s.Label] == "":
 			return scheduler.RejectForGood("node(s) had no label %s to spread over", s.Label)
-		case s.beside(c, t) < int64(s.Max):
+		case s.beside(c, t).all < int64(s.Max):
 		case s.Label == "":
 			return scheduler.Reject("node(s) already had %d of the unit's set or gang", s.Max)
 		default:
@@ -137,7 +154,7 @@ func (spread) PreScore(c *scheduler.Cycle, feasible []*scheduler.Target) *schedu
 	for _, s := range all {
 		s.least = math.MaxInt64
 		for _, t := range feasible {
-			s.least = min(s.least, s.beside(c, t))
+			s.least = min(s.least, s.beside(c, t).staying)
 		}
 	}
 	return nil
@@ -150,7 +167,7 @@ func (spread) Score(c *scheduler.Cycle, t *scheduler.Target) int64 {
 		return 0
 	}
 	for i, s := range all {
-		if excess := s.beside(c, t) - s.least; excess > 0 { // it then ranks below every target that is best for this rule
+		if excess := s.beside(c, t).staying - s.least; excess > 0 { // it then ranks below every target that is best for this rule
 			return scheduler.MaxScore * (int64(i)*(1+excess) + 1) / (int64(len(all)) * (1 + excess))
 		}
 	}
@@ -164,7 +181,9 @@ func (p spread) Group(u *scheduler.Unit) (scheduler.Grouping, bool) {
 		return scheduler.Grouping{}, true
 	}
 	return scheduler.Grouping{Unit: fmt.Sprint(own.Group, own.Spread, p.places.view(u)), Target: func(t *scheduler.Target) string {
-		key := strconv.AppendInt(nil, p.membersOn(t, u), 10)
+		members := p.membersOn(t, u)
+		key := strconv.AppendInt(nil, members.all, 10)
+		key = strconv.AppendInt(append(key, '/'), members.staying, 10)
 		for _, rule := range own.Spread {
 			key = strconv.AppendQuote(key, t.Node.Labels[rule.Label])
 		}

@@ -25,6 +25,7 @@ func replicaOf(set types.UID, revision string, number int, leaving bool) *schedu
 	u := &scheduler.Unit{Object: pod, Pod: pod}
 	private.Of(u).Kin = kinOf(pod)
 	private.Of(u).Group = string(set) + "/" + revision
+	private.Of(u).Vacates = leaving
 	return u
 }
 
@@ -39,7 +40,7 @@ func TestSpreadingVisitsNoUnitOfAnAgent(t *testing.T) {
 
 	next := replicaOf("web", "b", replicas+1, false)
 	require.EqualValues(t, 2*replicas+1, crowding(target, next), "one of an earlier revision counts, and none that is leaving")
-	require.EqualValues(t, replicas+1, spread{&dataPlaces{}}.membersOn(target, next), "one that is leaving still has its place")
+	require.Equal(t, headcount{all: replicas + 1, staying: replicas}, spread{&dataPlaces{}}.membersOn(target, next))
 }
 
 func TestATriedUnitIsNotInItsOwnWay(t *testing.T) {
@@ -47,6 +48,6 @@ func TestATriedUnitIsNotInItsOwnWay(t *testing.T) {
 	for number, others := range []int{1, 1, 2} {
 		tried := replicaOf("web", "a", number, false)
 		private.Of(tried).Tried = true
-		require.EqualValues(t, others, spread{&dataPlaces{}}.membersOn(target, tried))
+		require.EqualValues(t, others, spread{&dataPlaces{}}.membersOn(target, tried).all)
 	}
 }

@@ -48,6 +48,7 @@ func (d *declared) readUnit(unit kind.Instance) (*corev1.Pod, placement.Unit, er
 	}
 	attached.Kin = kinOf(pod)
 	attached.Group, attached.Spread = d.spreadOf(unit, &needs)
+	attached.Vacates = attached.Group != "" && pod.DeletionTimestamp != nil && !pinned(s)
 	if data := s.Data(); data != nil {
 		attached.Data = placement.Data{Keep: true, Target: data.Agent, Resources: needs.Resources}
 	}

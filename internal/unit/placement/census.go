@@ -12,6 +12,7 @@ type Kin struct {
 	Set        types.UID // the unit's controller; empty if it has none, or if the unit is leaving
 	Generation string    // the same for the units of Set that will run together after a rollout
 	Group      string    // see Unit.Spread
+	Vacates    bool      // it has a Group and is leaving, and no data will bring it back
 }
 
 // Census counts the units on a target, so that no decision has to visit each. The zero value is that of a target without units.
