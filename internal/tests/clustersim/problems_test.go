@@ -247,6 +247,9 @@ func (s *service) judgeExplanation(x *statusSample, a *app) {
 	if a.has("array") || !s.clientsFail(a, x) { // an array serves only until it completes
 		return
 	}
+	if x.began.After(s.reconnecting.from) && x.began.Before(s.reconnecting.until) { // the cause was an outage that has just ended
+		return
+	}
 	s.count(clientsJudged, 1)
 	causes := x.culprits
 	if len(causes) == 0 {
