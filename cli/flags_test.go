@@ -98,6 +98,8 @@ func TestMistakes(t *testing.T) {
 		"backup":                                  "want a command",
 		"stats":                                   `unknown argument "stats"; did you mean status?`,
 		"member remve a":                          "did you mean remove?",
+		"scale web --replicas 3":                  `unknown argument "scale"`,
+		"member remve a --force":                  "did you mean remove?",
 		"member remove":                           "too few arguments",
 		"server now":                              `unknown argument "now"`,
 		"server -datadir x":                       "-datadir; did you mean --data-dir?",

@@ -124,6 +124,9 @@ func shorthand(cmd *cobra.Command, letter string) *pflag.Flag {
 }
 
 func unknownFlag(cmd *cobra.Command, name string) error {
+	if args := cmd.Flags().Args(); cmd.HasSubCommands() && len(args) > 0 && cmd.ValidateArgs(args) != nil { // the flag of an unknown command
+		return UnknownArgument(cmd, args[0])
+	}
 	advice := fmt.Sprintf("see %s --help", cmd.CommandPath())
 	if similar := similarFlag(cmd.Flags(), name); similar != "" {
 		advice = "did you mean --" + similar + "?"
