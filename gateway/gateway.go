@@ -347,6 +347,8 @@ func (g *Gateway) targetOf(e *exchange, r *http.Request) (Target, error) {
 func (g *Gateway) check(t *Target) error {
 	var problem string
 	switch {
+	case t.Unit == nil && t.Set == "" && t.Namespace != "": // the name may come from the client, as the Subdomain of the domain itself
+		return errNoSet
 	case (t.Unit == nil) == (t.Set == ""):
 		problem = "it needs either a Unit or a Set"
 	case t.Unit == nil && g.kind.Namespaced != (t.Namespace != ""):

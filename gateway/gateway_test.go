@@ -185,6 +185,7 @@ func TestRejections(t *testing.T) {
 			{err: &gateway.Error{Message: "no code"}, want: "500 no code"},
 			{err: errors.New("a secret"), want: "503 the gateway cannot look up the unit"},
 			{target: gateway.Target{Port: "http"}, want: "500 the gateway is misconfigured: see its log"},
+			{target: gateway.Target{Namespace: "default", Port: "http"}, want: "404 the set does not exist"},
 			{target: gateway.Target{Unit: (*app)(nil), Port: "http"}, want: "500 the gateway is misconfigured: see its log"},
 			{target: gateway.Target{Unit: machines.New(), Port: "http"}, want: "500 the gateway is misconfigured: see its log"},
 			{target: gateway.Target{Set: "pool", Port: "http"}, want: "500 the gateway is misconfigured: see its log"},
