@@ -297,9 +297,9 @@ func (rs *replicas) whyStarting(r *replica) error {
 }
 
 // hasOther reports whether a request has an alternative to a slow unit. A unit that has just been slow itself does not count.
-func (rs *replicas) hasOther(slow *replica, d *demand, now time.Time) bool {
+func (rs *replicas) hasOther(slow *replica, d *demand, mayWake bool, now time.Time) bool {
 	return slices.ContainsFunc(rs.all, func(r *replica) bool {
-		return r != slow && (r.stage == ready || r.stage == asleep) && r.failure(d, now) == nil
+		return r != slow && (r.stage == ready || (mayWake && r.stage == asleep)) && r.failure(d, now) == nil
 	})
 }
 

@@ -156,6 +156,33 @@ func TestARequestLeavesASilentMachineWhenASiblingIsBack(t *testing.T) {
 	})
 }
 
+func TestASlowDialAfterAWakeUpWakesNoFurtherUnit(t *testing.T) {
+	inService(t, func(t *testing.T, s *service) {
+		spec := serving(30 * time.Second)
+		spec.StartsIn = 2 * time.Second
+		s.startSet(2, spec)
+		s.Advance(time.Minute)
+		require.Zero(t, s.awake())
+
+		f := s.frontWith(busyClient{s.self.Client()}, s.route, gateway.Config{})
+		require.Contains(t, f.get("pool"), "200 pool-")
+		require.Equal(t, 1, s.awake())
+	})
+}
+
+// busyClient delays each dial, as a member does in a burst of wake-ups.
+type busyClient struct{ client.Client }
+
+func (c busyClient) Do(ctx context.Context, r *client.Request) (*client.Response, error) {
+	if r.Call != nil {
+		select {
+		case <-time.After(3 * time.Second):
+		case <-ctx.Done():
+		}
+	}
+	return c.Client.Do(ctx, r)
+}
+
 // refusingClient fails the dials to one unit, as a member does until the unit's agent has connected.
 type refusingClient struct {
 	client.Client

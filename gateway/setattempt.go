@@ -45,7 +45,9 @@ func (a *setAttempt) hasBetter(now time.Time) bool {
 	case a.mayBeSlow:
 		return v.replicas.hasNewcomer(a.replica, a.arrivals)
 	}
-	return v.replicas.hasOther(a.replica, &a.search.demand, now)
+	// A request that has waited for one wake-up would wait as long for another. In a burst, that would also add to the load that slows both.
+	mayWake := now.Sub(a.began) >= a.began.Sub(a.search.began)
+	return v.replicas.hasOther(a.replica, &a.search.demand, mayWake, now)
 }
 
 func (a *setAttempt) sent() {
