@@ -251,13 +251,13 @@ func (s *search) stopWaiting() {
 
 func (s *search) try(e *exchange, c choice) *attempt {
 	defer s.gateway.requests.units.release(c.unit.GetUID())
-	s.stopWaiting()
 	s.attempts++
 	a := &attempt{exchange: e, unit: c.unit}
 	a.inSet = setAttempt{
 		search: s, replica: c.replica, sample: c.sample,
-		began: time.Now(), arrivals: s.arrivals, mayBeSlow: s.slow,
+		began: time.Now(), arrivals: s.arrivals, mayBeSlow: s.slow, waited: s.waiting,
 	}
+	s.stopWaiting()
 	defer a.inSet.ended(a)
 	s.gateway.forward(a)
 	return a

@@ -156,27 +156,33 @@ func TestARequestLeavesASilentMachineWhenASiblingIsBack(t *testing.T) {
 	})
 }
 
-func TestASlowDialAfterAWakeUpWakesNoFurtherUnit(t *testing.T) {
+func TestOnlyAHangingDialAfterAWakeUpWakesAFurtherUnit(t *testing.T) {
 	inService(t, func(t *testing.T, s *service) {
-		spec := serving(30 * time.Second)
-		spec.StartsIn = 2 * time.Second
-		s.startSet(2, spec)
-		s.Advance(time.Minute)
-		require.Zero(t, s.awake())
-
-		f := s.frontWith(busyClient{s.self.Client()}, s.route, gateway.Config{})
-		require.Contains(t, f.get("pool"), "200 pool-")
-		require.Equal(t, 1, s.awake())
+		s.startSet(2, serving(30*time.Second))
+		for _, c := range []struct {
+			delay time.Duration
+			awake int
+		}{{5 * time.Second, 1}, {time.Hour, 2}} {
+			s.Advance(time.Minute)
+			require.Zero(t, s.awake())
+			f := s.frontWith(&busyClient{Client: s.self.Client(), delay: c.delay}, s.route, gateway.Config{})
+			require.Contains(t, f.get("pool"), "200 pool-")
+			require.Equal(t, c.awake, s.awake(), "with a dial of %v", c.delay)
+		}
 	})
 }
 
-// busyClient delays each dial, as a member does in a burst of wake-ups.
-type busyClient struct{ client.Client }
+// busyClient delays the second dial, which is the first after the one that wakes a unit.
+type busyClient struct {
+	client.Client
+	delay time.Duration
+	dials atomic.Int32
+}
 
-func (c busyClient) Do(ctx context.Context, r *client.Request) (*client.Response, error) {
-	if r.Call != nil {
+func (c *busyClient) Do(ctx context.Context, r *client.Request) (*client.Response, error) {
+	if r.Call != nil && c.dials.Add(1) == 2 {
 		select {
-		case <-time.After(3 * time.Second):
+		case <-time.After(c.delay):
 		case <-ctx.Done():
 		}
 	}

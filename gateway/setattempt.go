@@ -20,6 +20,7 @@ type setAttempt struct {
 	began     time.Time
 	arrivals  int  // see search
 	mayBeSlow bool // the request has given up a dial already, so all may be slow
+	waited    bool // for a unit to become ready
 }
 
 // overtaken blocks during a dial, and reports whether to abandon the dial.
@@ -45,8 +46,8 @@ func (a *setAttempt) hasBetter(now time.Time) bool {
 	case a.mayBeSlow:
 		return v.replicas.hasNewcomer(a.replica, a.arrivals)
 	}
-	// A request that has waited for one wake-up would wait as long for another. In a burst, that would also add to the load that slows both.
-	mayWake := now.Sub(a.began) >= a.began.Sub(a.search.began)
+	// The machine of a unit that has just become ready is hardly silent. In a burst, another wake-up would add to what slows the dial.
+	mayWake := !a.waited || now.Sub(a.search.began) >= a.search.wakeTime
 	return v.replicas.hasOther(a.replica, &a.search.demand, mayWake, now)
 }
 
