@@ -198,25 +198,32 @@ func (s *service) giveUpRemovedData(a *app) {
 // restoreAfterRollout brings back an old template, and units that no longer exist. Sometimes, an agent is silent meanwhile.
 func (s *service) restoreAfterRollout() {
 	s.takeBackup()
+	backedUp := s.record.find(func(in *instance) bool { return in.stopped.Load() == nil })
 	s.quiet.Store(true) // it saves CPU time
 	s.release(1, "")
 	s.settle(progressCheck)
 	s.quiet.Store(false)
+	silent := s.rand.IntN(3) == 0
+	stranded := map[*app]int{} // units that the backup binds to the silent machine, and that nothing may replace
+	if silent {
+		m := s.anyMachine()
+		s.verdict.tellf(nil, "%s is cut off", m.name)
+		s.strike(m.name)
+		s.net.separate(m.host, memberHosts...)
+		for _, in := range backedUp {
+			if in.process.agent == m.name && in.app.has("stay") && !in.app.has("per-agent") {
+				stranded[in.app]++
+			}
+		}
+	}
 	for _, a := range s.apps {
 		switch {
 		case a.has("exclusive"), a.has("sleep"):
 		case a.has("ordered"):
 			s.keep(a, a.budget(), 0)
 		default: // a replacement may need what its predecessor holds
-			s.keep(a, a.budget(), appGrace+3*hookTime)
+			s.keep(a, min(a.budget(), a.size()-stranded[a]), appGrace+3*hookTime)
 		}
-	}
-	silent := s.rand.IntN(3) == 0
-	if silent {
-		m := s.anyMachine()
-		s.verdict.tellf(nil, "%s is cut off", m.name)
-		s.strike(m.name)
-		s.net.separate(m.host, memberHosts...)
 	}
 	s.restoreBackup()
 	reconnected := time.Now().Add(-s.timeout)
