@@ -9,7 +9,7 @@ import (
 	"github.com/keelson-dev/keelson/agent"
 )
 
-// Nothing moves a unit afterwards, so a replacement that avoids the place of a stopping unit leaves the set uneven for good.
+// Nothing moves a unit afterwards, so a replacement that avoids the place of a stopping unit leaves the set uneven.
 func TestASetStaysSpreadWhenDeletedUnitsStopSlowly(t *testing.T) {
 	for name, rules := range map[string][]agent.Spread{
 		"by default": nil, "over zones": {{Label: "zone"}}, "over agents": {{}}, "at Max": {{Max: 2}}, "below Max": {{Label: "zone", Max: 5}},
