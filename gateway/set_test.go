@@ -14,6 +14,7 @@ import (
 	"github.com/keelson-dev/keelson/agent"
 	"github.com/keelson-dev/keelson/apiserver/client"
 	"github.com/keelson-dev/keelson/gateway"
+	"github.com/keelson-dev/keelson/internal/rungroup"
 )
 
 func (s *service) editSet(change func(*agent.SetSpec[appSpec])) {
@@ -181,10 +182,7 @@ type busyClient struct {
 
 func (c *busyClient) Do(ctx context.Context, r *client.Request) (*client.Response, error) {
 	if r.Call != nil && c.dials.Add(1) == 2 {
-		select {
-		case <-time.After(c.delay):
-		case <-ctx.Done():
-		}
+		rungroup.Sleep(ctx, c.delay)
 	}
 	return c.Client.Do(ctx, r)
 }
