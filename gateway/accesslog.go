@@ -8,7 +8,7 @@ import (
 	"maps"
 	"net/http"
 	"strings"
-	"sync"
+	"sync/atomic"
 	"time"
 	"unicode"
 
@@ -17,13 +17,17 @@ import (
 	"github.com/keelson-dev/keelson/internal/conn/forwarding"
 )
 
+// maxAccessLogWait is how long a request waits for the lines of others to be written.
+const maxAccessLogWait = time.Second
+
 // accessLog writes the lines of Config.AccessLog.
 type accessLog struct {
 	to  io.Writer
 	log *zap.Logger
 
-	mu      sync.Mutex // held during a write, since an io.Writer need not be safe for concurrent use
-	failing bool       // the latest write has failed
+	turn    chan struct{} // full during a write, since an io.Writer need not be safe for concurrent use
+	stalled atomic.Bool   // a request has waited in vain for its turn, and none has found the writer idle since
+	failing atomic.Bool   // the latest write has failed
 }
 
 // accessLine is the format of the access log. docs/gateway.md describes its fields.
@@ -148,14 +152,37 @@ func (g *Gateway) logAccess(e *exchange) {
 func (l *accessLog) write(line *accessLine) {
 	data, _ := json.Marshal(line) // it has only strings and finite numbers
 
-	l.mu.Lock()
-	_, err := l.to.Write(append(data, '\n'))
-	isNews := err != nil && !l.failing
-	l.failing = err != nil
-	l.mu.Unlock()
+	if !l.awaitTurn() {
+		return
+	}
+	defer func() { <-l.turn }()
 
-	if isNews {
+	_, err := l.to.Write(append(data, '\n'))
+	if wasFailing := l.failing.Swap(err != nil); err != nil && !wasFailing {
 		l.log.Warn("cannot write the access log", zap.Error(err))
+	}
+}
+
+// awaitTurn reports whether the caller may write. It gives up on a writer that hangs or cannot keep up, which would hold every request.
+func (l *accessLog) awaitTurn() bool {
+	select {
+	case l.turn <- struct{}{}:
+		l.stalled.Store(false)
+		return true
+	default:
+	}
+	if l.stalled.Load() {
+		return false
+	}
+
+	select {
+	case l.turn <- struct{}{}:
+		return true
+	case <-time.After(maxAccessLogWait):
+		if wasStalled := l.stalled.Swap(true); !wasStalled {
+			l.log.Warn("dropping lines of the access log until its writer has caught up")
+		}
+		return false
 	}
 }
 

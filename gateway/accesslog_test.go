@@ -274,6 +274,54 @@ func TestAFailingAccessLogFailsNoRequest(t *testing.T) {
 	})
 }
 
+func TestAHangingAccessLogHoldsOnlyOneRequest(t *testing.T) {
+	inService(t, func(t *testing.T, s *service) {
+		s.start("web", serving(0))
+		reader, writer := io.Pipe()
+		defer reader.Close()
+		lines := json.NewDecoder(reader)
+		core, warnings := observer.New(zap.WarnLevel)
+		f := s.front(gateway.Config{AccessLog: writer, Logger: zap.New(core)})
+
+		for stall := 1; stall <= 2; stall++ {
+			held := f.getMany(1, "web/held")
+			time.Sleep(time.Second)
+
+			// The first request finds out that the writer hangs, and the others do not wait again.
+			began := time.Now()
+			for range 5 {
+				require.Contains(t, f.get("web/dropped"), "200")
+			}
+			require.Less(t, time.Since(began), 2*time.Second)
+			require.Equal(t, stall, warnings.FilterMessageSnippet("dropping lines of the access log").Len())
+
+			var line accessLine
+			require.NoError(t, lines.Decode(&line))
+			require.Equal(t, "/held", line["path"])
+			require.Contains(t, <-held, "200")
+		}
+	})
+}
+
+func TestABriefPauseOfTheAccessLogLosesNoLine(t *testing.T) {
+	inService(t, func(t *testing.T, s *service) {
+		s.start("web", serving(0))
+		reader, writer := io.Pipe()
+		defer reader.Close()
+		f := s.front(gateway.Config{AccessLog: writer})
+
+		const requests = 20
+		responses := f.getMany(requests, "web")
+		time.Sleep(900 * time.Millisecond)
+
+		lines := json.NewDecoder(reader)
+		for range requests {
+			require.NoError(t, lines.Decode(new(accessLine)))
+			require.Contains(t, <-responses, "200")
+		}
+	})
+}
+
 func TestTheLogOfA503NamesItsCause(t *testing.T) {
 	unready, large, crashing := serving(0), serving(0), serving(0)
 	unready.Unready, large.Needs.Resources, crashing.Needs.Policy.Restart = true, agent.Resources{"slot": 2}, agent.Always

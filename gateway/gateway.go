@@ -187,7 +187,7 @@ type Config struct {
 
 	// AccessLog receives a line of JSON for each request that has ended, with the fields in docs/gateway.md. The unit and the client then
 	// get each request's ID as X-Request-Id. Each line is one call of Write, for which the request waits, and a Gateway makes no
-	// concurrent calls. Nil means no access log.
+	// concurrent calls. While a call hangs, other requests go on without their lines. Nil means no access log.
 	AccessLog io.Writer
 }
 
@@ -251,7 +251,7 @@ func New(c client.Client, units *kind.Kind, route Route, cfg Config) (*Gateway, 
 	g.views = &views{client: c, units: units, sets: cfg.Sets, status: status, log: cfg.Logger, watches: make(chan struct{}, maxWatches)}
 	g.reporter = &reporter{client: c, log: cfg.Logger, views: g.views, source: rand.Text()}
 	if cfg.AccessLog != nil {
-		g.access = &accessLog{to: cfg.AccessLog, log: cfg.Logger}
+		g.access = &accessLog{to: cfg.AccessLog, log: cfg.Logger, turn: make(chan struct{}, 1)}
 	}
 	if g.metrics, err = registerMetrics(cfg.Metrics, units); err != nil {
 		return nil, err
