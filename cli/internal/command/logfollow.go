@@ -75,9 +75,7 @@ func (l *logRequest) followAll(ctx context.Context, r *remote, q query) error {
 		options.TailBytes = -1 // all output of later units is new
 		return false
 	})
-	if fail(err); ctx.Err() != nil { // an interrupt is how following ends
-		return nil
-	}
+	fail(err)
 	return context.Cause(following)
 }
 

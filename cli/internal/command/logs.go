@@ -58,22 +58,30 @@ For a set, --previous includes its last failure of the past seven days, even if 
 		f.StringVarP(&l.selector, "selector", "l", "", "label `selector` of the units, such as app=web")
 	})
 	return p.remoteCommand(p.completeObjects(withNamespace(cmd), kinds), func(ctx context.Context, r *remote, args []string) error {
-		q, err := l.target(ctx, r, kinds, args)
-		needsRunner := l.Previous || l.Timestamps || q.name == ""
-		switch k := q.resource.Kind; {
-		case err != nil:
-			return err
-		case l.Previous && l.Follow:
-			return usagef("--previous and --follow are both set, but a run that has failed has no further output")
-		case !p.runsUnitsOf(k) && needsRunner:
-			return usagef("the application itself serves the logs of %s, so --previous, --timestamps and --selector do not apply", k.Plural)
-		case q.name != "":
-			return l.printOne(ctx, r, k, q.name, cmd.OutOrStdout())
-		case l.Follow:
-			return l.followAll(ctx, r, q)
+		err := l.print(ctx, r, kinds, args)
+		if l.Follow && ctx.Err() != nil { // an interrupt is how following ends
+			return nil
 		}
-		return l.printAll(ctx, r, q)
+		return err
 	})
+}
+
+func (l *logRequest) print(ctx context.Context, r *remote, kinds []*kind.Kind, args []string) error {
+	q, err := l.target(ctx, r, kinds, args)
+	needsRunner := l.Previous || l.Timestamps || q.name == ""
+	switch k := q.resource.Kind; {
+	case err != nil:
+		return err
+	case l.Previous && l.Follow:
+		return usagef("--previous and --follow are both set, but a run that has failed has no further output")
+	case !r.runsUnitsOf(k) && needsRunner:
+		return usagef("the application itself serves the logs of %s, so --previous, --timestamps and --selector do not apply", k.Plural)
+	case q.name != "":
+		return l.printOne(ctx, r, k, q.name, r.cmd.OutOrStdout())
+	case l.Follow:
+		return l.followAll(ctx, r, q)
+	}
+	return l.printAll(ctx, r, q)
 }
 
 // target returns the query for the units that the arguments and the selector name.
@@ -134,10 +142,8 @@ func (l *logRequest) printOne(ctx context.Context, r *remote, k *kind.Kind, name
 	if l.tailLines >= 0 {
 		return copyTail(to, log, l.tailLines)
 	}
-	if _, err := io.Copy(to, log); ctx.Err() == nil || !l.Follow { // an interrupt is how following ends
-		return err
-	}
-	return nil
+	_, err = io.Copy(to, log)
+	return err
 }
 
 // copyTail copies the last n lines.
