@@ -45,10 +45,11 @@ func TestLogsOfASet(t *testing.T) {
 
 	logs("pool/p").fails(t, 1, "not found")
 	scale(1)
+	require.Eventually(t, func() bool { return strings.Contains(admin.do("get tasks"), "p-0") }, patience, 5*time.Millisecond)
+	waiting := logs("-f p-0")
 	logs("pool/p").fails(t, 0, "none has a log")
 	logs("pool/p -p").fails(t, 0, "none has failed")
-	require.Eventually(t, func() bool { return strings.Contains(admin.do("get tasks"), "p-0") }, patience, 5*time.Millisecond)
-	require.Empty(t, logs("-f p-0").stop().succeeds(t), "an interrupt ends the wait for a start")
+	require.Empty(t, waiting.stop().succeeds(t), "an interrupt ends the wait for a start")
 	following, a := logs("-f pool/p"), startAgent()
 	printed(following, "start 1\n")
 	a.stop()

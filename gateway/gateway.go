@@ -187,7 +187,7 @@ type Config struct {
 
 	// AccessLog receives a line of JSON for each request that has ended, with the fields in docs/gateway.md. The unit and the client then
 	// get each request's ID as X-Request-Id. Each line is one call of Write, for which the request waits, and a Gateway makes no
-	// concurrent calls. While a call hangs, other requests go on without their lines. Nil means no access log.
+	// concurrent calls. A request that has waited a second for the calls of others loses its line. Nil means no access log.
 	AccessLog io.Writer
 }
 
