@@ -74,12 +74,13 @@ func (a admission) requireWorkDir(*start) error {
 }
 
 // createWorkDir returns an error if the disk cannot take the unit. A unit that has started here before needs only its directory. So does
-// one that is pinned to its data here, which the control plane binds to a full disk only after a move has stopped it.
+// one that returns to its data after a failed move.
 func (a admission) createWorkDir() error {
 	create := func() error { return files.MkdirAll(a.dir.join(workDir), 0o700) }
 	s := a.status(a.unit())
 	hasData := s.Data() != nil && s.Data().Pinned && s.Data().Created
-	if (s.StartedAt != nil || hasData) && create() == nil {
+	returns := hasData && s.LastStop() != nil && s.LastStop().Agent == s.Agent
+	if (s.StartedAt != nil || returns) && create() == nil {
 		return nil
 	}
 	if problem := a.dir.disk.check(); problem != "" {

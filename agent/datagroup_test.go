@@ -1,6 +1,7 @@
 package agent_test
 
 import (
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -65,6 +66,24 @@ func TestAMemberReturnsToItsDataWhateverItsSpreading(t *testing.T) {
 		f.expect("crew-0@a new", "crew-1@b new", "crew-0@b new") // a member that is scaled down keeps no place
 		f.scaleCrew(2)
 		f.expect("crew-1@b 1")
+	}, withGroupSets)
+}
+
+func TestANewMemberWaitsForADiskThatHasJustFilled(t *testing.T) {
+	inFarm(t, func(t *testing.T, f *farm) {
+		var full atomic.Bool
+		f.restartWithDisk(f.dataHost("a"), &full)
+		f.startSpreadCrew()
+		f.scaleCrew(0)
+
+		full.Store(true) // the scheduler does not know that yet
+		f.scaleCrew(1)
+		f.expect("crew-0@a new")
+		f.requireState("crew-0", agent.Waiting, "")
+
+		full.Store(false)
+		pass(time.Minute)
+		f.expect("crew-0@a 1")
 	}, withGroupSets)
 }
 
