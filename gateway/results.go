@@ -79,15 +79,16 @@ func (u *unreported) take(rows []evidence.Row, hash string, now time.Time) []evi
 	return rows
 }
 
-// resultOf returns the result of a request or an attempt. r is the unit that it has reached, or nil. It tells nothing about that unit if
-// it was invalid, if its client left at once, or if a planned stop has cut it short. None of these is a failure.
-func resultOf(o outcome, r *replica, waited time.Duration) (result evidence.Result, tells bool) {
-	switch cut := o.failed() && !o.complete(); {
+// resultOf returns the result of the request or of its latest attempt. That tells nothing about the unit that it has reached if it was
+// invalid, if its client left at once, or if a planned stop has cut it short. None of these is a failure.
+func (s *search) resultOf(o outcome, waited time.Duration) (result evidence.Result, tells bool) {
+	r := s.reached
+	switch cutByUnit := o.failed() && !o.complete() && !s.severed; {
 	case o.limited():
 		return evidence.Failed, false
 	case o.source == "", o.rejected(), o.abandoned() && waited < minPatience: // Target.Starting has no source
 		return evidence.Served, false
-	case r != nil && cut && r.stopsAsPlanned():
+	case r != nil && cutByUnit && r.stopsAsPlanned():
 		return evidence.Served, false
 	case o.abandoned():
 		return evidence.Hung, r != nil
@@ -114,7 +115,7 @@ func (s *search) end(o outcome) (counted bool) {
 	}
 
 	rows := &v.results.unblamed
-	result, tells := resultOf(o, s.reached, time.Since(s.began))
+	result, tells := s.resultOf(o, time.Since(s.began))
 	if tells {
 		rows = &v.replicas.templates.named(s.reached.template.hash).unreported // a report may have pruned it since the attempt
 	}
@@ -127,13 +128,13 @@ func (s *search) end(o outcome) (counted bool) {
 func (v *view) countAttemptLocked(a *attempt, now time.Time) {
 	s, r, search := a.inSet.sample, a.inSet.replica, a.inSet.search
 	delete(v.results.open, s)
-	search.reached = nil
+	search.reached, search.severed = nil, a.conn != nil && a.conn.cut.Load()
 	if a.reachedUnit() || a.outcome.abandoned() { // a dial stalls if the unit's listen queue is full
 		search.reached = r
 	}
 
 	t := r.template
-	result, tells := resultOf(a.outcome, search.reached, now.Sub(a.inSet.began))
+	result, tells := search.resultOf(a.outcome, now.Sub(a.inSet.began))
 	if s.risked && result == evidence.Served {
 		t.risked--
 	}
