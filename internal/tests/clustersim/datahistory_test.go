@@ -336,6 +336,10 @@ func (h *dataHistory) orderGivingUp(u *unit) {
 	h.givenUp[owner] = max(h.givenUp[owner], generation)
 	for _, d := range h.dirs {
 		d.orderPending = d.orderPending || (d.owner == owner && d.generation == generation)
+
+		// A restored control plane has only the backup's generation for the data on a machine that has yet to report.
+		onSilentMachine := d.machine.name == u.Status.Data().Agent && h.agents[d.machine].absent > 0
+		d.waived = d.waived || (d.owner == owner && d.unrecorded && onSilentMachine)
 	}
 }
 
