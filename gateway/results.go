@@ -148,8 +148,12 @@ func (v *view) countAttemptLocked(a *attempt, now time.Time) {
 		return
 	case result == evidence.Served:
 		t.served++
+		t.failedAlone = 0
 	default:
 		t.failed++
+		if !v.replicas.templates.mixed {
+			t.failedAlone++
+		}
 		v.replicas.templates.failing = t
 	}
 

@@ -13,7 +13,8 @@ const (
 	evenSample = 50
 
 	// A template whose units are avoided is still drawn, or the evidence against it would end too soon. Its allowance is to fail
-	// firstRisked of those requests, and one more for every riskEvery that it could have had.
+	// firstRisked of those requests, and one more for every riskEvery that it could have had. Its failures from just before a rollout
+	// count toward firstRisked, since no comparison needs more of them.
 	firstRisked = 8
 	riskEvery   = 25
 
@@ -30,6 +31,7 @@ type template struct {
 	provingSince    time.Time // when its latest unit with a proof was created; zero if it has none
 
 	served, failed int // ever, at this gateway
+	failedAlone    int // in a row, before there was another template
 	drawn          int // the drawn requests that it has got
 	offered        int // the requests that it could have had while it was risky
 	risked         int // of those, the ones that are in flight or have failed, since a hang shows late
@@ -39,7 +41,7 @@ type template struct {
 // allows counts an offer, and reports whether the template's allowance has room for it.
 func (t *template) allows() bool {
 	t.offered++
-	return t.risked < firstRisked+t.offered/riskEvery
+	return t.risked < max(0, firstRisked-t.failedAlone)+t.offered/riskEvery
 }
 
 // templates divides the requests of a set among its templates, so that their results can be compared. It does no I/O.

@@ -313,6 +313,39 @@ func TestATemplateThatHasLongHungGetsFewRequestsBesideItsFix(t *testing.T) {
 	})
 }
 
+func TestATemplateThatHasLongFailedGetsOnlyTrialsBesideItsFix(t *testing.T) {
+	inService(t, func(t *testing.T, s *service) {
+		var hung atomic.Int32
+		s.handler = func(w http.ResponseWriter, r *http.Request) {
+			unit, err := s.apps().Get(r.Context(), "default", w.Header().Get("Unit"), client.Cached())
+			if err == nil && unit.Spec.StopsIn == 0 {
+				hung.Add(1)
+				hangCall(w, r)
+				return
+			}
+			serveCall(w, r)
+		}
+		s.startSet(1, serving(0))
+		f := s.frontWith(s.self.Client(), s.route, gateway.Config{})
+		for range 20 {
+			f.call("pool", time.Second)
+		}
+
+		_, err := client.For(s.Client(), appSets).Mutate(t.Context(), "default", "pool", func(set *agent.Set[appSpec]) error {
+			set.Spec.Template.Spec.StopsIn, set.Spec.MinReadySeconds = time.Millisecond, 500
+			set.Spec.MaxUnavailable = new(intstr.FromInt32(0))
+			return nil
+		})
+		require.NoError(t, err)
+		s.Advance(time.Second)
+		hung.Store(0)
+		for range 50 {
+			f.call("pool", time.Second)
+		}
+		require.LessOrEqual(t, hung.Load(), int32(4), "of 50")
+	})
+}
+
 func TestRequestsThatMeetACrashCount(t *testing.T) {
 	inService(t, func(t *testing.T, s *service) {
 		c, _ := s.startCanary(serving(0), hangCall, func(spec *appSpec) { spec.FailsIn = 4 * time.Second })
