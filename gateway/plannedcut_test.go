@@ -51,8 +51,9 @@ func TestAPlannedStopExcusesOnlyTheRequestsThatItCuts(t *testing.T) {
 	}{
 		"the set is scaled down": {stop: func(s *service, _ *agenttest.Agent) { scaleDown(s) }},
 		"the agent stops":        {stop: func(_ *service, machine *agenttest.Agent) { machine.Stop() }},
-		"the machine dies during the stop": {
+		"the machine dies before it learns of the stop": {
 			stop: func(s *service, machine *agenttest.Agent) {
+				machine.Freeze()
 				scaleDown(s)
 				s.Advance(time.Second)
 				machine.Crash()

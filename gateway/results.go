@@ -128,7 +128,10 @@ func (s *search) end(o outcome) (counted bool) {
 func (v *view) countAttemptLocked(a *attempt, now time.Time) {
 	s, r, search := a.inSet.sample, a.inSet.replica, a.inSet.search
 	delete(v.results.open, s)
-	search.reached, search.severed = nil, a.conn != nil && a.conn.cut.Load()
+	search.reached = nil
+
+	// An agent that shuts down can break its connections too, but has announced that.
+	search.severed = a.conn != nil && a.conn.cut.Load() && !a.endpoint.isDraining()
 	if a.reachedUnit() || a.outcome.abandoned() { // a dial stalls if the unit's listen queue is full
 		search.reached = r
 	}

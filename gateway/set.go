@@ -24,7 +24,7 @@ type search struct {
 	view     *view
 	tenant   string
 	reached  *replica // by the latest attempt; may be nil
-	severed  bool     // the latest attempt has lost its connection between the gateway and the agent
+	severed  bool     // the latest attempt has lost its connection to the agent without notice
 	began    time.Time
 	attempts int
 	slow     bool // the request has abandoned a slow dial

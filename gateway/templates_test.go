@@ -313,7 +313,7 @@ func TestATemplateThatHasLongHungGetsFewRequestsBesideItsFix(t *testing.T) {
 	})
 }
 
-func TestATemplateThatHasLongFailedGetsOnlyTrialsBesideItsFix(t *testing.T) {
+func TestATemplateThatHasLongFailedHasSpentItsFirstAllowance(t *testing.T) {
 	inService(t, func(t *testing.T, s *service) {
 		var hung atomic.Int32
 		s.handler = func(w http.ResponseWriter, r *http.Request) {
@@ -342,6 +342,7 @@ func TestATemplateThatHasLongFailedGetsOnlyTrialsBesideItsFix(t *testing.T) {
 		for range 50 {
 			f.call("pool", time.Second)
 		}
+		require.Positive(t, hung.Load(), "one in 25 is still drawn")
 		require.LessOrEqual(t, hung.Load(), int32(4), "of 50")
 	})
 }
