@@ -339,7 +339,7 @@ func (h *dataHistory) orderGivingUp(u *unit) {
 
 		// A restored control plane has only the backup's generation for the data on a machine that has yet to report.
 		onSilentMachine := d.machine.name == u.Status.Data().Agent && h.agents[d.machine].absent > 0
-		d.waived = d.waived || (d.owner == owner && d.unrecorded && onSilentMachine)
+		d.waived = d.waived || (d.owner == owner && d.forgotten && onSilentMachine)
 	}
 }
 
