@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/keelson-dev/keelson/agent"
@@ -181,13 +182,18 @@ func (s *service) restoreUnchanged() {
 	}
 }
 
-// giveUpRemovedData does what the manual asks of an operator, for the units of an array that have finished since the backup.
+// giveUpRemovedData does what the manual asks of an operator, for the units of an array that have finished or begun since the backup.
 func (s *service) giveUpRemovedData(a *app) {
 	for c := s.client(); s.using.Err() == nil; sleep(s.using, 5*time.Second) {
 		units, _ := a.units(s.using, c) // it is repeated
 		for _, u := range units {
 			finished := s.record.find(func(in *instance) bool { return in.unit.UID == u.UID && in.stoppedWith(nil) })
-			if data := u.Status.Data(); data != nil && data.Reason == unitstate.ReasonDataMissing && len(finished) > 0 {
+			data := u.Status.Data()
+			if data == nil {
+				continue
+			}
+			removed := data.Reason == unitstate.ReasonDataMissing && len(finished) > 0
+			if removed || strings.Contains(data.Unavailable, "data with the unit's name that nothing owns") {
 				s.verdict.tellf(a, "give up the data of %s", u.Name)
 				_ = agent.GiveUpData(s.using, c, kindOf(u), u) // likewise
 			}
