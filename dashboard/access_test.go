@@ -54,13 +54,13 @@ func TestLogin(t *testing.T) {
 
 		ann = logIn(t, f.ui, "admin-token")
 		first := logIn(t, f.ui, "bob-token")
-		time.Sleep(time.Second)
+		advance(time.Second)
 		for range 32 {
 			logIn(t, f.ui, "bob-token")
 		}
 		first.source("?", http.StatusUnauthorized)
 		ann.source("?", http.StatusOK)
-		time.Sleep(12 * time.Hour)
+		advance(12 * time.Hour)
 		ann.source("?", http.StatusUnauthorized)
 	})
 }
@@ -96,10 +96,10 @@ func TestRevokedAndExpiredTokens(t *testing.T) {
 		revoked.source("?", http.StatusOK)
 		_, err := f.Client().Do(t.Context(), &client.Request{Verb: client.Delete, Kind: kind.ServiceAccount.Kind(), Namespace: "default", Name: "revoked"})
 		require.NoError(t, err)
-		time.Sleep(15 * time.Second)
+		advance(15 * time.Second)
 		require.Contains(t, revoked.source("?", http.StatusUnauthorized), "expired or was revoked")
 		expiring.source("?", http.StatusOK)
-		time.Sleep(12 * time.Minute)
+		advance(12 * time.Minute)
 		require.Contains(t, expiring.source("?", http.StatusUnauthorized), "expired or was revoked")
 	})
 }
@@ -108,7 +108,7 @@ func TestPermissions(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		f := start(t, keelson.Config{})
 		f.apply(smallNode + "---\n" + largeDeployment)
-		time.Sleep(5 * time.Second)
+		advance(5 * time.Second)
 		ann, bob := logIn(t, f.ui, "admin-token"), logIn(t, f.ui, "bob-token")
 		name := ann.names("?kind=pods")[0]
 		replicaSet := name[:strings.LastIndex(name, "-")]

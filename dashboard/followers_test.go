@@ -50,7 +50,7 @@ func startTrio(t *testing.T) *trio {
 		require.NoError(t, err)
 		join.Token, err = member.MemberToken(t.Context(), time.Hour)
 		require.NoError(t, err)
-		time.Sleep(20 * time.Second)
+		advance(20 * time.Second)
 	}
 	cfg := agentConfig("a")
 	cfg.Dial = dial
@@ -102,12 +102,12 @@ func TestEveryMemberShowsTheSame(t *testing.T) {
 		cp := c.members[0]
 		for _, name := range []string{"one", "two"} {
 			createTask(t, cp.Client(), "default", name, 3)
-			time.Sleep(5 * time.Second)
+			advance(5 * time.Second)
 		}
 		createTask(t, cp.Client(), "default", "sleeps", 0)
 		createTask(t, cp.Client(), "default", "crashloop", 0)
 		grantTasks(t, cp, "default", "get, list, explain")
-		time.Sleep(3*time.Minute + 500*time.Millisecond)
+		advance(3*time.Minute + 500*time.Millisecond)
 
 		const task = "?kind=tasks.example.com&object=default/"
 		for query, wants := range map[string][]string{
@@ -137,7 +137,7 @@ func TestEveryMemberShowsTheSame(t *testing.T) {
 		require.NotContains(t, tenants, "of 4 free", "bob cannot list workers")
 
 		c.stops[0]()
-		time.Sleep(90*time.Second + 500*time.Millisecond)
+		advance(90*time.Second + 500*time.Millisecond)
 		overview := samePage(t, c.members[1:], "admin-token", "?")
 		require.Contains(t, overview, "MemberUnhealthy Member member-1")
 		require.Contains(t, overview, "gpu requested 75% 3 of 4")

@@ -13,6 +13,7 @@ import (
 	"sync/atomic"
 	"testing"
 	"testing/synctest"
+	"time"
 
 	"github.com/stretchr/testify/require"
 
@@ -90,6 +91,12 @@ func (f *fixture) grant(rules string) {
 ---
 {apiVersion: rbac.authorization.k8s.io/v1, kind: RoleBinding, metadata: {name: bob, namespace: default},
  roleRef: {apiGroup: rbac.authorization.k8s.io, kind: Role, name: bob}, subjects: [{kind: User, name: bob}]}`)
+	synctest.Wait()
+}
+
+// advance moves the bubble's clock, and lets periodic work that is due at that instant finish, such as the search for problems.
+func advance(d time.Duration) {
+	time.Sleep(d)
 	synctest.Wait()
 }
 

@@ -48,14 +48,14 @@ func TestMembersAndLossOfQuorum(t *testing.T) {
 		require.Contains(t, ann.text("?kind=members.keelson.dev&object=second"), "Voter true")
 
 		stop()
-		time.Sleep(30 * time.Second)
+		advance(30 * time.Second)
 		require.Regexp(t, `^Overview 1 failure The API server is unavailable .* NoQuorum .* second Voter \S+ NotReady it does not respond`,
 			ann.text("?"))
 		require.Contains(t, ann.source("?kind=pods", http.StatusServiceUnavailable), "The API server is unavailable")
 		require.NotContains(t, account.send(get("?")).Body.String(), "Log in")
 
 		member("127.0.0.2:6443", dir, controlplane.JoinConfig{})
-		time.Sleep(10 * time.Second)
+		advance(10 * time.Second)
 		require.Contains(t, ann.text("?"), "Overview Healthy")
 		account.source("?", http.StatusOK)
 	})

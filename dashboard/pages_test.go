@@ -36,7 +36,7 @@ func TestStuckDeployment(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		f := start(t, keelson.Config{})
 		f.apply(smallNode + "---\n" + largeDeployment)
-		time.Sleep(5 * time.Second)
+		advance(5 * time.Second)
 		f.intercept.Store(new(func(w http.ResponseWriter, r *http.Request) bool {
 			const node = `{"metadata":{"name":"small"},"usage":{"cpu":"500000000n","memory":"3145728Ki"}}`
 			switch path, ok := strings.CutPrefix(r.URL.Path, "/apis/metrics.k8s.io/v1beta1/"); {
@@ -76,7 +76,7 @@ func TestStuckDeployment(t *testing.T) {
 		f.apply(`{apiVersion: apps/v1, kind: Deployment, metadata: {name: web, namespace: default}, spec: {replicas: 3}}`, client.ManagedBy("scaler"))
 		require.Regexp(t, `Updated by scaler [^A-Z]* spec.replicas 1 3 .*Created by`, ann.text(deployment+"&tab=History"))
 
-		time.Sleep(12 * time.Minute)
+		advance(12 * time.Minute)
 		require.Contains(t, ann.text("?"), "ObjectUnhealthy Deployment web default for ")
 
 		require.Contains(t, ann.text("?kind=namespaces&object=default&tab=History"), "Created")
@@ -105,7 +105,7 @@ func TestEveryKind(t *testing.T) {
 {apiVersion: example.com/v1, kind: Oddity, metadata: {name: a, namespace: default}, status: {conditions: [7, {type: Ready, status: "False", reason: Jammed, message: 5}]}, count: x, spec: 1}
 ---
 {apiVersion: example.com/v1, kind: Oddity, metadata: {name: b, namespace: default}, status: fine, type: {}, involvedObject: 3}`)
-		time.Sleep(5 * time.Second)
+		advance(5 * time.Second)
 		ann := logIn(t, f.ui, "admin-token")
 		require.Contains(t, ann.text("?view=search&q=is:unhealthy"), "Oddity a default Jammed")
 		require.Equal(t, []string{"a", "b"}, ann.names("?kind=oddities.example.com"))
@@ -232,7 +232,7 @@ func TestLargeTable(t *testing.T) {
 		require.Equal(t, []string{"item-1007", "item-107"}, bob.names(table+"&q=rest%3D7+item-1"))
 		require.Equal(t, []string{"item-7"}, bob.names(table+"&q=name:%22item-7%22"))
 
-		time.Sleep(time.Minute)
+		advance(time.Minute)
 		f.delete(kind.ConfigMap.Kind(), "item-107")
 		f.apply(`{apiVersion: v1, kind: ConfigMap, metadata: {name: item-1, namespace: default}, data: {a: b}}
 ---
@@ -241,7 +241,7 @@ func TestLargeTable(t *testing.T) {
 		require.Equal(t, "item-1new", bob.names(table + "&sort=Age")[0])
 		require.Contains(t, bob.text(table+"&q=item-+data:1"), "item-1 1 60s")
 		require.EqualValues(t, 1, lists.Load(), "later pages only watch")
-		time.Sleep(5 * time.Minute)
+		advance(5 * time.Minute)
 		bob.text(table)
 		require.EqualValues(t, 2, lists.Load(), "the table has expired")
 

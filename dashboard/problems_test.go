@@ -135,7 +135,7 @@ func TestApplicationsCheckReplacesConditions(t *testing.T) {
 			return nil
 		})
 		require.NoError(t, err)
-		time.Sleep(time.Minute)
+		advance(time.Minute)
 
 		open := func(checks ...dashboard.HealthCheck) *tab {
 			ui, err := dashboard.NewWithConfig(cp, dashboard.Config{User: administrator, Health: checks})

@@ -24,7 +24,7 @@ func TestSearch(t *testing.T) {
 {apiVersion: v1, kind: ConfigMap, metadata: {name: web-old, namespace: default, labels: {app: old}}}
 ---
 {apiVersion: v1, kind: Secret, metadata: {name: web-key, namespace: default}, stringData: {a: swordfish}}`)
-		time.Sleep(5 * time.Second)
+		advance(5 * time.Second)
 		ann := logIn(t, f.ui, "admin-token")
 		for query, want := range map[string][]string{
 			"name:WEB":      {"web", "web-old"},
@@ -60,7 +60,7 @@ func TestSidebar(t *testing.T) {
 		for i := range 15 {
 			f.apply(crd(fmt.Sprintf("g%d.example.com", i%3), fmt.Sprintf("Thing%d", i)))
 		}
-		time.Sleep(5 * time.Second)
+		advance(5 * time.Second)
 		sidebar := func(b *tab, query string) string {
 			before, _, _ := strings.Cut(b.source(query, http.StatusOK), "</nav>")
 			return before
@@ -85,7 +85,7 @@ func TestServiceAccountSeesItsNamespace(t *testing.T) {
 {apiVersion: rbac.authorization.k8s.io/v1, kind: RoleBinding, metadata: {name: viewer, namespace: default},
  roleRef: {apiGroup: rbac.authorization.k8s.io, kind: ClusterRole, name: view},
  subjects: [{kind: ServiceAccount, name: viewer, namespace: default}]}`)
-		time.Sleep(5 * time.Second)
+		advance(5 * time.Second)
 		require.Contains(t, logIn(t, f.ui, token).text("?"), "Deployments 1 0 healthy")
 	})
 }

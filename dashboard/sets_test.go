@@ -121,7 +121,7 @@ func TestAnOwnerHasTheProblemsOfItsSet(t *testing.T) {
 		browse := func() {
 			for range 100 {
 				g.ServeHTTP(httptest.NewRecorder(), get(""))
-				time.Sleep(time.Second)
+				advance(time.Second)
 			}
 		}
 		ann := logIn(t, dashboard.New(fleet.ControlPlane()), "admin-token")

@@ -78,7 +78,7 @@ func TestHealthOfCustomResources(t *testing.T) {
 
 // setPodStatus stands in for the kubelet of all pods that are bound.
 func (f *fixture) setPodStatus(change func(*corev1.Pod)) {
-	time.Sleep(5 * time.Second)
+	advance(5 * time.Second)
 	pods := client.For(f.Client(), kind.Pod)
 	all, err := pods.List(f.t.Context())
 	require.NoError(f.t, err)
@@ -92,7 +92,7 @@ func (f *fixture) setPodStatus(change func(*corev1.Pod)) {
 		})
 		require.NoError(f.t, err)
 	}
-	time.Sleep(5 * time.Second)
+	advance(5 * time.Second)
 }
 
 func running(p *corev1.Pod) {
@@ -109,7 +109,7 @@ func TestBlockedRolloutAndItsService(t *testing.T) {
 			return "\n---\n{apiVersion: v1, kind: Service, metadata: {name: " + name + ", namespace: default}, spec: {ports: [{port: 80}], " + spec + "}}"
 		}
 		f.apply(smallNode)
-		time.Sleep(5 * time.Second) // until its not-ready taint is gone, so that the pod is bound at the first attempt
+		advance(5 * time.Second) // until its not-ready taint is gone, so that the pod is bound at the first attempt
 		f.apply(strings.Replace(largeDeployment, `"8"`, `"1500m"`, 1) +
 			service("web", "selector: {app: web}") + service("typo", "selector: {app: wbe}") + service("manual", ""))
 		f.setPodStatus(running)
@@ -124,7 +124,7 @@ func TestBlockedRolloutAndItsService(t *testing.T) {
 		require.Regexp(t, `Bound to small \d+s ago`, ann.text(first+"&tab=History"))
 
 		f.apply(strings.Replace(largeDeployment, `"8"`, `"1"`, 1))
-		time.Sleep(5 * time.Second)
+		advance(5 * time.Second)
 		name := ann.names("?kind=pods&q=status:pend")[0]
 		pod := "?kind=pods&object=default/" + name
 		require.Equal(t, "warning Rolling out", ann.badge(deployment))
@@ -136,7 +136,7 @@ func TestBlockedRolloutAndItsService(t *testing.T) {
 		require.Equal(t, 1, strings.Count(ann.text(pod), "No preemption victims"), ann.text(pod))
 
 		f.apply(`{apiVersion: apps/v1, kind: Deployment, metadata: {name: web, namespace: default}, spec: {paused: true}}`)
-		time.Sleep(time.Second)
+		advance(time.Second)
 		require.Contains(t, ann.text("?"), "Rollouts Deployment web default Paused")
 	})
 }
@@ -189,7 +189,7 @@ func TestStuckAndMistypedNamespaces(t *testing.T) {
 ---
 {apiVersion: v1, kind: ConfigMap, metadata: {name: holder, namespace: old, finalizers: [example.com/cleanup]}, data: {a: b, c: d}}`)
 		require.NoError(t, client.For(f.Client(), kind.Namespace).Delete(t.Context(), "", "old"))
-		time.Sleep(10 * time.Second)
+		advance(10 * time.Second)
 		const holder = "ConfigMap holder old Terminating Waiting for the finalizer example.com/cleanup."
 		require.Contains(t, ann.text("?kind=namespaces&object=old"), "Waiting for these objects to be deleted "+holder)
 		require.Contains(t, ann.text("?view=search&q=is:unhealthy"), holder)

@@ -26,22 +26,22 @@ func TestWorkloadsWithoutPodsEndHealthy(t *testing.T) {
 		f.apply(`{apiVersion: batch/v1, kind: Job, metadata: {name: queued, namespace: default},
  spec: {template: {spec: {restartPolicy: Never, containers: [{name: c, image: i}]}}}}`)
 		ann := logIn(t, f.ui, "admin-token")
-		time.Sleep(4 * time.Minute)
+		advance(4 * time.Minute)
 		require.Contains(t, ann.text("?"), "Overview Healthy")
-		time.Sleep(stallTime - 4*time.Minute)
+		advance(stallTime - 4*time.Minute)
 		page := ann.text("?")
 		require.Contains(t, page, "Overview 4 warnings")
 		require.Contains(t, page, "0 of 1 pods are ready")
 		require.Contains(t, page, "it cannot start: Unschedulable")
 
-		time.Sleep(10 * time.Minute)
+		advance(10 * time.Minute)
 		current, ended, err := f.Problems(t.Context())
 		require.NoError(t, err)
 		require.Contains(t, fmt.Sprint(current), "Available=False")
 		require.Empty(t, ended, "the deadline continues the problem")
 		f.delete(kind.Deployment.Kind(), "web")
 		f.delete(kind.StatefulSet.Kind(), "db")
-		time.Sleep(20 * time.Second)
+		advance(20 * time.Second)
 		require.Contains(t, ann.text("?"), "Overview Healthy")
 	})
 }
@@ -50,14 +50,14 @@ func TestALongGracePeriodIsNotStuck(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		f := start(t, keelson.Config{})
 		f.apply("{apiVersion: v1, kind: Namespace, metadata: {name: old}}\n---\n{apiVersion: v1, kind: Node, metadata: {name: a}}")
-		time.Sleep(time.Second)
+		advance(time.Second)
 		f.apply(`{apiVersion: v1, kind: Pod, metadata: {name: slow, namespace: old, finalizers: [example.com/hold]},
  spec: {nodeName: a, terminationGracePeriodSeconds: 1200, containers: [{name: c, image: i}]}}`)
 		require.NoError(t, client.For(f.Client(), kind.Namespace).Delete(t.Context(), "", "old"))
 		ann := logIn(t, f.ui, "admin-token")
-		time.Sleep(19 * time.Minute)
+		advance(19 * time.Minute)
 		require.NotContains(t, ann.text("?"), "DeletionStuck")
-		time.Sleep(2 * time.Minute)
+		advance(2 * time.Minute)
 		require.Contains(t, ann.text("?"), "DeletionStuck Namespace old")
 	})
 }
@@ -69,10 +69,10 @@ func TestAStuckNamespaceEndsHealthy(t *testing.T) {
 		f.apply("{apiVersion: v1, kind: Namespace, metadata: {name: old}}\n---\n" + fmt.Sprintf(held, "example.com/hold"))
 		require.NoError(t, client.For(f.Client(), kind.Namespace).Delete(t.Context(), "", "old"))
 		ann := logIn(t, f.ui, "admin-token")
-		time.Sleep(stallTime)
+		advance(stallTime)
 		require.Regexp(t, `Overview 2 warnings .*ConfigMap .*example.com/hold.* Namespace .*example.com/hold`, ann.text("?"))
 		f.apply(fmt.Sprintf(held, ""))
-		time.Sleep(time.Minute)
+		advance(time.Minute)
 		require.Contains(t, ann.text("?"), "Overview Healthy")
 	})
 }
@@ -87,18 +87,18 @@ func TestTheObjectsOfCRDsAreJudged(t *testing.T) {
 		for range 2 { // a CRD can return
 			for _, description := range []string{"first", "changed"} {
 				f.apply(fmt.Sprintf(crd, description))
-				time.Sleep(10 * time.Second)
+				advance(10 * time.Second)
 			}
 			f.apply(`{apiVersion: example.com/v1, kind: Gear, metadata: {name: g, namespace: default},
  status: {conditions: [{type: Ready, status: "False", reason: Jammed}]}}`)
-			time.Sleep(time.Minute)
+			advance(time.Minute)
 			require.Regexp(t, `Overview 1 warning .*ObjectUnhealthy Gear .*Jammed`, ann.text("?"))
 			for _, k := range f.Kinds().Resources() {
 				if k.Name == "CustomResourceDefinition" {
 					require.NoError(t, client.For(f.Client(), kind.Untyped(k)).Delete(t.Context(), "", "gears.example.com"))
 				}
 			}
-			time.Sleep(20 * time.Second)
+			advance(20 * time.Second)
 			require.Contains(t, ann.text("?"), "Overview Healthy")
 		}
 	})
