@@ -97,6 +97,7 @@ type view struct {
 	err               error     // of the latest listing
 	failedListings    int
 	vacancy           error // the response while it has no unit
+	exists            bool  // the latest that is known of the set is a unit, or the set itself
 }
 
 // enter adds a request to the view of a set. The caller then calls leave.
@@ -181,6 +182,7 @@ func (v *view) update(change func()) {
 		v.occupiedAt = v.currentAt
 	}
 	change()
+	v.exists = v.exists || len(v.replicas.all) > 0
 	close(v.changed)
 	v.changed = make(chan struct{})
 }
@@ -233,7 +235,7 @@ func (v *view) list() (revision int64, occupied bool) {
 	case isDenied(err):
 		v.update(func() {
 			v.replicas.replace(nil, v.currentAt)
-			v.err = final(errMisconfigured, err)
+			v.err, v.exists = final(errMisconfigured, err), false
 		})
 		return 0, false
 	case err != nil:
@@ -252,7 +254,7 @@ func (v *view) list() (revision int64, occupied bool) {
 	})
 	if !occupied {
 		vacancy := v.readVacancy(ctx)
-		v.update(func() { v.vacancy = vacancy })
+		v.update(func() { v.vacancy, v.exists = vacancy, errors.Is(vacancy, errEmptySet) })
 	}
 	return page.Revision, occupied
 }
