@@ -110,7 +110,7 @@ func (s *search) end(o outcome) (counted bool) {
 	defer v.leave()
 	v.mu.Lock()
 	defer v.mu.Unlock()
-	if exists := s.exists || v.exists; !exists || !s.counted {
+	if exists := s.exists || s.attempts > 0 || v.exists; !exists || !s.counted {
 		return false
 	}
 

@@ -128,7 +128,7 @@ func (s *search) choose(now time.Time) choice {
 	g, v := s.gateway, s.view
 	v.mu.Lock()
 	defer v.mu.Unlock()
-	s.exists = s.exists || v.exists
+	s.exists = v.exists
 	if v.refreshLocked(now, refreshAfter) && now.Sub(v.currentAt) > staleAfter {
 		return choice{err: errNotListed, changed: v.changed}
 	}

@@ -97,7 +97,7 @@ type view struct {
 	err               error     // of the latest listing
 	failedListings    int
 	vacancy           error // the response while it has no unit
-	exists            bool  // the latest that is known of the set is a unit, or the set itself
+	exists            bool  // it has a unit, or the latest listing has found the set; one in progress changes nothing
 }
 
 // enter adds a request to the view of a set. The caller then calls leave.
