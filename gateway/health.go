@@ -141,8 +141,9 @@ func (h *health) usualTime() time.Duration {
 	return second
 }
 
-// trialDue reports whether the unit is due for a trial, given the set's total number of requests.
-func (h *health) trialDue(requests int, now time.Time) bool {
+// trialDue reports whether the unit is due for a trial, given the set's total number of requests. If it is certain that the unit is
+// sick, it gets no early trials, which serve to refute a suspicion.
+func (h *health) trialDue(requests int, certain bool, now time.Time) bool {
 	waited, paused := requests-h.waitsSince, now.Sub(h.trialAt)
 	switch {
 	case !h.suspect():
@@ -151,7 +152,7 @@ func (h *health) trialDue(requests int, now time.Time) bool {
 		return false
 	case h.passes > 0:
 		return true
-	case h.badTrials < earlyTrials:
+	case h.badTrials < earlyTrials && !certain:
 		return waited > earlyGap
 	case h.streak >= suspectStreak && paused < trialPause:
 		return false

@@ -167,7 +167,8 @@ func (rs *replicas) pickTrial(d *demand, requests *limit, now time.Time) *replic
 			continue
 		}
 		usable := r.stage == ready && r.failure(d, now) == nil && !now.Before(r.unstableUntil)
-		if usable && r.trialDue(rs.outliers.requests, now) && requests.units.taken(r.unit.GetUID()) < requests.units.limit {
+		certain := rs.templates.mixed && r.template.failedAlone >= firstRisked
+		if usable && r.trialDue(rs.outliers.requests, certain, now) && requests.units.taken(r.unit.GetUID()) < requests.units.limit {
 			return r
 		}
 	}

@@ -313,38 +313,52 @@ func TestATemplateThatHasLongHungGetsFewRequestsBesideItsFix(t *testing.T) {
 	})
 }
 
-func TestATemplateThatHasLongFailedHasSpentItsFirstAllowance(t *testing.T) {
-	inService(t, func(t *testing.T, s *service) {
-		var hung atomic.Int32
-		s.handler = func(w http.ResponseWriter, r *http.Request) {
-			unit, err := s.apps().Get(r.Context(), "default", w.Header().Get("Unit"), client.Cached())
-			if err == nil && unit.Spec.StopsIn == 0 {
-				hung.Add(1)
-				hangCall(w, r)
-				return
-			}
-			serveCall(w, r)
-		}
-		s.startSet(1, serving(0))
-		f := s.frontWith(s.self.Client(), s.route, gateway.Config{})
-		for range 20 {
-			f.call("pool", time.Second)
-		}
+func TestATemplateThatHasLongFailedGetsFewRequestsUntilItRecovers(t *testing.T) {
+	for name, tt := range map[string]struct{ units, served int32 }{
+		"a unit that has never served": {units: 1},
+		"units that have served":       {units: 8, served: 80},
+	} {
+		t.Run(name, func(t *testing.T) {
+			inService(t, func(t *testing.T, s *service) {
+				var hanging atomic.Bool
+				var toOld atomic.Int32
+				s.handler = func(w http.ResponseWriter, r *http.Request) {
+					unit, err := s.apps().Get(r.Context(), "default", w.Header().Get("Unit"), client.Cached())
+					if err == nil && unit.Spec.StopsIn == 0 {
+						toOld.Add(1)
+						if hanging.Load() {
+							hangCall(w, r)
+							return
+						}
+					}
+					serveCall(w, r)
+				}
+				s.startSet(tt.units, serving(0))
+				f := s.frontWith(s.self.Client(), s.route, gateway.Config{})
+				oldShareOf := func(requests int32) int32 {
+					toOld.Store(0)
+					for range requests {
+						f.call("pool", time.Second)
+					}
+					return toOld.Load()
+				}
+				oldShareOf(tt.served)
+				hanging.Store(true)
+				oldShareOf(20 * tt.units)
 
-		_, err := client.For(s.Client(), appSets).Mutate(t.Context(), "default", "pool", func(set *agent.Set[appSpec]) error {
-			set.Spec.Template.Spec.StopsIn, set.Spec.MinReadySeconds = time.Millisecond, 500
-			set.Spec.MaxUnavailable = new(intstr.FromInt32(0))
-			return nil
+				s.editSet(func(spec *agent.SetSpec[appSpec]) {
+					spec.Template.Spec.StopsIn, spec.MinReadySeconds = time.Millisecond, 500
+					spec.MaxSurge, spec.MaxUnavailable = new(intstr.FromInt32(1)), new(intstr.FromInt32(0))
+				})
+				s.Advance(time.Second)
+				require.LessOrEqual(t, oldShareOf(50), 2+tt.units, "while it hangs: one in 25, and a trial of each unit")
+
+				hanging.Store(false)
+				oldShareOf(400)
+				require.Greater(t, oldShareOf(100), int32(20), "after it has recovered")
+			})
 		})
-		require.NoError(t, err)
-		s.Advance(time.Second)
-		hung.Store(0)
-		for range 50 {
-			f.call("pool", time.Second)
-		}
-		require.Positive(t, hung.Load(), "one in 25 is still drawn")
-		require.LessOrEqual(t, hung.Load(), int32(4), "of 50")
-	})
+	}
 }
 
 func TestRequestsThatMeetACrashCount(t *testing.T) {

@@ -2,7 +2,6 @@ package gateway_test
 
 import (
 	"context"
-	"os"
 	"testing"
 	"time"
 
@@ -42,8 +41,7 @@ func TestARequestThatEndsWhileASetWithoutUnitsIsReadAgain(t *testing.T) {
 
 				s.Advance(time.Second)
 				f.Timeout = 300 * time.Millisecond
-				_, err := f.Get("http://pool")
-				require.True(t, os.IsTimeout(err), err)
+				require.Regexp(t, "deadline exceeded|Timeout exceeded", f.get("pool"))
 
 				s.Advance(10 * time.Second)
 				require.Equal(t, tt.wantReported, reports.all.Load())
