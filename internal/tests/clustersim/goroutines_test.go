@@ -119,6 +119,13 @@ func (s *simulation) withRelays(baseline, found goroutines) goroutines {
 			all[name] += added
 		}
 	}
+
+	// The baseline can have only the server's end of a relay, if its client had just crashed. The servers' ends have their own limit.
+	const (
+		clientEnd = "net/http.(*http2ClientConn).readLoop > net/http.(*http2clientConnReadLoop).run"
+		serverEnd = "net/http.(*http2serverConn).readFrames > net/http.(*http2Framer).ReadFrame"
+	)
+	all[clientEnd] = max(all[clientEnd], found[serverEnd])
 	return all
 }
 
