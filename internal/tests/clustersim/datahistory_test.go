@@ -45,15 +45,16 @@ type dataHistory struct {
 	fleet         *fleet
 	stopMeasuring func()
 
-	mu        sync.Mutex
-	dirs      []*directory
-	deleted   map[string]bool  // owners
-	givenUp   map[string]int64 // the latest generation with an order, by owner
-	removed   map[string]bool  // IDs
-	leastSize int              // of the database
-	backupAt  time.Time
-	agents    map[*machine]*agentState
-	unsettled time.Duration // for how much more of its uptime a restored control plane may be waiting for reports
+	mu         sync.Mutex
+	dirs       []*directory
+	deleted    map[string]bool  // owners
+	givenUp    map[string]int64 // the latest generation with an order, by owner
+	removed    map[string]bool  // IDs
+	leastSize  int              // of the database
+	backupAt   time.Time
+	restoredAt time.Time
+	agents     map[*machine]*agentState
+	unsettled  time.Duration // for how much more of its uptime a restored control plane may be waiting for reports
 }
 
 // directory is one directory of lasting data that a unit has used.
@@ -374,7 +375,7 @@ func (h *dataHistory) restored() {
 	}
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	h.unsettled = h.fleet.timeout + reconnectBound
+	h.restoredAt, h.unsettled = time.Now(), h.fleet.timeout+reconnectBound
 	for _, d := range h.dirs {
 		d.revoked, d.lostFor = h.mayBeRemoved(d), max(d.lostFor, d.lostAtBackup)
 		d.continued = d.inUse()

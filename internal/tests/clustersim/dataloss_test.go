@@ -99,7 +99,8 @@ func (h *dataHistory) measure() {
 func (h *dataHistory) hasLostName(p *agentProcess) bool {
 	for _, other := range h.agents {
 		laterNamesake := other.agent == p.agent && other.began.After(p.began)
-		if laterNamesake && other.joined.Load() && !other.exited() {
+		crashedWithName := other.crashed.Load() && other.began.After(h.restoredAt)
+		if laterNamesake && other.joined.Load() && (!other.exited() || crashedWithName) {
 			return true
 		}
 	}
