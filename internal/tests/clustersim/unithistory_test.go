@@ -221,8 +221,8 @@ func (h *unitHistory) checkBindings() {
 	defer h.mu.Unlock()
 	for key, b := range h.bindings {
 		var onAgent, limited int64
+		restored := h.predatesRestore(key)
 		for otherKey, other := range h.bindings {
-			restored := h.bindings[bindingKey{key.era - 1, key.uid, key.fence}] != nil
 			earlierBinding := otherKey.uid == key.uid && other.first < b.first
 			if earlierBinding && otherKey.fence > key.fence && !restored {
 				h.sim.failf("the fence does not rise from %s to %s", describe(other.unit), describe(b.unit))
@@ -241,6 +241,16 @@ func (h *unitHistory) checkBindings() {
 			h.sim.failf("the store is overcommitted by %s: %d CPUs of its agent are bound, and %d of the quota", describe(b.unit), onAgent, limited)
 		}
 	}
+}
+
+// predatesRestore reports whether an earlier era had a binding. A run can outlast several restores before it is adopted.
+func (h *unitHistory) predatesRestore(key bindingKey) bool {
+	for era := range key.era {
+		if h.bindings[bindingKey{era, key.uid, key.fence}] != nil {
+			return true
+		}
+	}
+	return false
 }
 
 // begin records and checks a start.
