@@ -68,6 +68,10 @@ func TestPlan(t *testing.T) {
 		"surge":                    {set: set("0", "1"), nodes: three, pods: []*corev1.Pod{pod("a old"), pod("b old"), pod("c old")}, create: []string{"a"}},
 		"surge, the new one waits": {set: set("0", "1"), nodes: three, pods: []*corev1.Pod{pod("a old"), pod("a new", unready), pod("b old"), pod("c old")}},
 		"surge, it is ready":       {set: set("0", "1"), nodes: three[:2], pods: []*corev1.Pod{pod("a old"), pod("a new"), pod("b old")}, create: []string{"b"}, remove: []string{"a old"}},
+		"the surge was turned off": {
+			set: set("1", "0"), nodes: three, remove: []string{"b old"},
+			pods: []*corev1.Pod{pod("a old"), pod("b old"), pod("b new", unready), pod("c old")},
+		},
 		"tainted": {set: set("1", "0"), nodes: []*corev1.Node{
 			node("a", corev1.Taint{Key: "x", Effect: corev1.TaintEffectNoSchedule}), node("b", corev1.Taint{Key: "x", Effect: corev1.TaintEffectNoExecute}),
 			node("c", corev1.Taint{Key: corev1.TaintNodeNotReady, Effect: corev1.TaintEffectNoExecute}),

@@ -162,6 +162,7 @@ func TestPlanWithSuccessors(t *testing.T) {
 		"the predecessor stops":           {units: units{"a": "deleted", "a+": "prepared"}},
 		"it stops, and the set is paused": {units: units{"a": "deleted", "a+": "prepared"}, change: pause},
 		"the predecessor has ended":       {units: units{"a": "ended", "a+": "released slow"}},
+		"the predecessor sleeps":          {units: units{"a": "asleep", "a+": "released slow"}, remove: "a"},
 		"failing":                         {units: units{"a+": "failing"}, message: "1 failed, 2 old; a+ failed on a: no route"},
 		"failing, and unready":            {units: units{"a": "unready", "a+": "failing"}},
 		"failing past the deadline":       {units: units{"a+": "failing"}, change: exceed, message: "a+ failed on a: no route"},

@@ -39,7 +39,8 @@ func Replace(slots []Slot, surge, unavailable int) []Step {
 
 func removeFirst(slots []Slot, unavailable int) []Step {
 	for _, s := range slots {
-		if s.Wanted && s.Old != Available && s.New != Available {
+		oldServes := s.Old == Available && (s.New == Absent || s.Pinned) // otherwise it is removed below, whatever the limit
+		if s.Wanted && !oldServes && s.New != Available {
 			unavailable--
 		}
 	}
