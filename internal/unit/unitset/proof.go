@@ -48,10 +48,11 @@ func (s *snapshot) expectsConfirmation(m *member) bool {
 	return m.confirms && m.proof > 0 && m.proof <= proofPeriod(s.set)
 }
 
-// protectedInProof reports whether only the default proof keeps a unit from being available, in a set with a disruption budget. Such a unit
-// does not allow an available one to stop. But it already serves, so it stays if the budget needs it.
+// protectedInProof reports whether only a proof, and not minReadySeconds, keeps a unit from being available, in a set with a disruption
+// budget. Such a unit does not allow an available one to stop. But it already serves, so it stays if the budget needs it.
 func (s *snapshot) protectedInProof(m *member) bool {
-	return s.set.Spec.MinAvailable != nil && s.set.Spec.MinReadySeconds == 0 && m.class == proving && !m.casualty() && !m.silent
+	serves := m.class == proving && (s.set.Spec.MinReadySeconds == 0 || s.untilAvailable(m) == 0)
+	return s.set.Spec.MinAvailable != nil && serves && !m.casualty() && !m.silent
 }
 
 // standsInFor reports whether a unit that works allows another to stop in place. A unit of a worse template is ready but fails requests, so
