@@ -19,7 +19,7 @@ check:
 test:
 	for module in $(MODULES); do KEELSON_LONG_TESTS=1 go -C $$module test ./... || exit; done
 
-# Lint, of the code that is new since the first release. Needs golangci-lint 2 and shellcheck.
+# Lint, of the code that is new since the first release. Needs golangci-lint 2.16 and shellcheck.
 lint:
 	.ci/shellcheck
 	go run ./.ci/conditions

@@ -1,7 +1,6 @@
 # shellcheck shell=bash disable=SC2034
-# The Kubernetes release after that of go.mod, and the Go that it needs. CONTRIBUTING.md has the steps for changing them.
+# The Kubernetes release after that of go.mod. CONTRIBUTING.md has the steps for changing it.
 next_kubernetes=v0.38.0
-next_go=go1.27.3
 
 # next_modules prints the k8s.io modules of Keelson's go.mod that are released with Kubernetes, at the next release.
 next_modules() {

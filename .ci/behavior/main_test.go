@@ -20,7 +20,7 @@ func testFile(pkg, body string) string { return "package " + pkg + "\nimport \"t
 
 // released is a module whose tests fail unless they start through .ci/offline.
 var released = files{
-	"go.mod":            "module example.com/m\ngo 1.26\n",
+	"go.mod":            "module example.com/m\ngo 1.27\n",
 	".ci/offline":       "#!/bin/sh\nOFFLINE=1 exec \"$@\"\n",
 	exceptionsFile:      "# none\n",
 	"lib/lib.go":        library("1", "func Old() {}"),

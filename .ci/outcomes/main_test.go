@@ -50,7 +50,7 @@ func TestRun(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			dir := t.TempDir()
-			require.NoError(t, os.WriteFile(filepath.Join(dir, "go.mod"), []byte("module example.com/m\n\ngo 1.26\n"), 0o644))
+			require.NoError(t, os.WriteFile(filepath.Join(dir, "go.mod"), []byte("module example.com/m\n\ngo 1.27\n"), 0o644))
 			require.NoError(t, os.WriteFile(filepath.Join(dir, "m_test.go"), fmt.Appendf(nil, source, tc.statement), 0o644))
 			const earlier = "pass example.com/earlier TestX\n"
 			file := filepath.Join(dir, "outcomes")
@@ -98,7 +98,7 @@ func TestLeaks(t *testing.T) {
 }
 `
 	dir := t.TempDir()
-	require.NoError(t, os.WriteFile(filepath.Join(dir, "go.mod"), []byte("module example.com/m\n\ngo 1.26\n"), 0o644))
+	require.NoError(t, os.WriteFile(filepath.Join(dir, "go.mod"), []byte("module example.com/m\n\ngo 1.27\n"), 0o644))
 	require.NoError(t, os.WriteFile(filepath.Join(dir, "m_test.go"), []byte(leaky), 0o644))
 	var out strings.Builder
 	require.Error(t, run(filepath.Join(dir, "outcomes"), []string{"go", "-C", dir, "test", "./..."}, &out))

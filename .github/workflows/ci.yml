@@ -86,7 +86,7 @@ jobs:
       - uses: actions/setup-go@v6
         with:
           # The latest patch release. The version in go.mod is a minimum, whose standard library has vulnerabilities that are fixed.
-          go-version: "1.26"
+          go-version: "1.27"
           check-latest: true
       - run: go install golang.org/x/vuln/cmd/govulncheck@v1.10.0
       - run: govulncheck ./...

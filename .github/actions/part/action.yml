@@ -12,6 +12,9 @@ runs:
       with:
         go-version-file: go.mod
         cache: false # the parts compile different code, so each has a cache of its own
+    - uses: actions/setup-node@v5
+      with:
+        node-version: 26
     - id: cache
       uses: actions/cache/restore@v4
       with:

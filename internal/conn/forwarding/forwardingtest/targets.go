@@ -2,9 +2,7 @@ package forwardingtest
 
 import (
 	"fmt"
-	"go/version"
 	"net/http"
-	"runtime"
 	"strings"
 )
 
@@ -72,9 +70,9 @@ func Cases(host string) []Case {
 	return cases
 }
 
-// isResetByServer reports whether net/http resets the stream before it calls a handler. Since Go 1.27, it does so for a :path that is
-// neither absolute nor an asterisk.
+// isResetByServer reports whether net/http resets the stream before it calls a handler. It does so for a :path that is neither absolute nor
+// an asterisk.
 func (r Request) isResetByServer() bool {
 	isMalformed := r.Target != "" && r.Target != "*" && !strings.HasPrefix(r.Target, "/")
-	return r.HTTP2 && isMalformed && version.Compare(runtime.Version(), "go1.27") >= 0
+	return r.HTTP2 && isMalformed
 }
