@@ -19,8 +19,13 @@ linters:
     presets:
       - std-error-handling # Close, Fprint and the like
     rules:
+      - linters: [errcheck]
+        source: ^\s*<- # waits for a goroutine; staticcheck rejects an assignment to _
       - linters: [staticcheck]
-        text: "SA1019: corev1.Endpoint" # deprecated, and served all the same
+        text: "SA1019: k8s.io/api/core/v1.Endpoint" # deprecated, and served all the same
+      - linters: [staticcheck]
+        path: ^apiserver/packed/
+        text: "SA1019: .*compress/s2" # the format of stored objects
       - linters: [staticcheck]
         path: ^(agent/(agent|backend|config|machineports|runner|supervisor)|internal/cluster/(systemobjects/reconciler|join|learner|quota|run|agents/(pools|declared|demand|sets|unitkind))|internal/node/nodebootstrap/joiner|proxy/unitproxy/unitproxy|reconcile/config|runtime/command|scheduler/spec)\.go$
         text: ST1005 # these errors start with the name of a configuration field

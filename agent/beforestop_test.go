@@ -63,7 +63,7 @@ func TestBeforeStopCannotPreventTheStop(t *testing.T) {
 	for want, hook := range map[string]func(context.Context, *task) error{
 		"no successor":               func(context.Context, *task) error { return errors.New("no successor") },
 		"Runner.BeforeStop panicked": func(context.Context, *task) error { panic("oops") },
-		"it has not finished within 3s,": func(context.Context, *task) error { //nolint:unparam // the type of the hook
+		"it has not finished within 3s,": func(context.Context, *task) error {
 			time.Sleep(4 * time.Second)
 			return nil
 		},

@@ -31,7 +31,7 @@ func TestHandlersAreChargedToTheirCallers(t *testing.T) {
 				PatchType: types.MergePatchType, PatchData: []byte(data),
 			}
 		}
-		act := func(ctx context.Context, call kind.Call) (_ io.ReadCloser, err error) { //nolint:unparam // as in kind.Handler
+		act := func(ctx context.Context, call kind.Call) (_ io.ReadCloser, err error) {
 			switch call.Query.Get("do") {
 			case "pass":
 				_, err = local.Do(ctx, patch("a", string(call.Body)))

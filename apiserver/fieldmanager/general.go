@@ -25,13 +25,13 @@ type general struct {
 	converter
 	kind        *kind.Kind
 	subresource string
-	updater     merge.Updater
+	updater     *merge.Updater
 	unmanaged   *fieldpath.Set
 }
 
 func newGeneral(c converter, subresource string, filters map[fieldpath.APIVersion]fieldpath.Filter) *general {
 	g := &general{converter: c, kind: c.types.kind, subresource: subresource, unmanaged: fieldpath.NewSet()}
-	g.updater = merge.Updater{Converter: c, IgnoreFilter: filters}
+	g.updater = (&merge.UpdaterBuilder{Converter: c, IgnoreFilter: filters}).BuildUpdater()
 	for _, name := range []string{"apiVersion", "kind", "metadata"} {
 		g.unmanaged.Insert(fieldpath.MakePathOrDie(name))
 	}

@@ -29,7 +29,7 @@ func TestOwnKindsReportIgnoredTagsAndWaitingUnits(t *testing.T) {
 	sets := kind.Must(agent.DefineSet[spec](steps.Kind(), "StepSet"))
 	flows := kind.Must(kind.Define[spec, struct{}]("example.com/v1", "Flow"))
 	hosts := kind.Must(kind.Define[struct{}, struct{}]("example.com/v1", "Host")).ClusterScoped()
-	createStep := func(ctx context.Context, c client.Client, f *flow) (controller.Result, error) { //nolint:unparam // for Define
+	createStep := func(ctx context.Context, c client.Client, f *flow) (controller.Result, error) {
 		_, err := client.For(c, steps).CreateOrUpdate(ctx, f.Namespace, "first", func(s *step) error {
 			s.Spec = f.Spec
 			return controller.Own(f, s, flows.Kind())
