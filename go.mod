@@ -16,7 +16,7 @@ require (
 	github.com/go-logr/logr v1.4.4
 	github.com/godbus/dbus/v5 v5.2.4
 	github.com/google/btree v1.1.3
-	github.com/google/cel-go v0.31.0
+	github.com/google/cel-go v0.29.2
 	github.com/google/gnostic-models v0.7.3
 	github.com/hashicorp/go-hclog v1.6.3
 	github.com/hashicorp/raft v1.7.3

@@ -11,7 +11,7 @@ require (
 	github.com/container-storage-interface/spec v1.14.0
 	github.com/go-jose/go-jose/v4 v4.1.9
 	github.com/go-logr/logr v1.4.4
-	github.com/google/cel-go v0.31.0
+	github.com/google/cel-go v0.29.2
 	github.com/keelson-dev/keelson v0.0.0
 	github.com/keelson-dev/keelson/s3backup v0.0.0
 	github.com/kubernetes-csi/csi-test/v5 v5.7.0
