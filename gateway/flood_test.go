@@ -198,13 +198,24 @@ func http2Requests(count int, padding string, complete bool) string {
 	return sent.String()
 }
 
+func TestRequestsWithWithheldBodiesPayForTheirHeaders(t *testing.T) {
+	inService(t, func(t *testing.T, s *service) {
+		ignoreBody := func(http.Handler, client.Client) http.Handler { return http.NotFoundHandler() }
+		part := gateway.Define(apps, routeToWeb).Wrap(ignoreBody)
+		server := runSmallServer(t, s, part, gateway.ServerConfig{Address: ":8000", MaxConnections: 1000})
+		headers := strings.Repeat("A: "+strings.Repeat("~", 100)+"\r\n", 990)
+		conns := server.flood(400, "web:8000", "", "POST / HTTP/1.1\r\nHost: web\r\nContent-Length: 1\r\n"+headers+"\r\n")
+		time.Sleep(5 * time.Second)
+		require.InDelta(t, 330, countOpen(conns), 15, "64 MiB, at 200 bytes for each field")
+	})
+}
+
 func TestIncompleteHeadersShareALimit(t *testing.T) {
 	padding := strings.Repeat("~", 100<<10)
 	http1 := "POST / HTTP/1.1\r\nHost: web\r\nContent-Length: 1\r\nA: " + padding
 	for name, test := range map[string]struct{ protocol, text string }{
 		"HTTP1":          {text: http1},
 		"HTTP1 with TLS": {text: http1, protocol: "http/1.1"},
-		"withheld body":  {text: strings.TrimSuffix(http1, padding) + strings.Repeat("\r\nA:b", 24<<10) + "\r\n\r\n"},
 		"HTTP2":          {text: http2Requests(1, padding, false)},
 		"HTTP2 with TLS": {text: http2Requests(1, padding, false), protocol: "h2"},
 	} {

@@ -57,8 +57,7 @@ func guardOf(r *http.Request) *guard {
 func (l *listener) serveGuarded(w http.ResponseWriter, r *http.Request) {
 	g := &guard{ResponseWriter: w, conn: r.Context().Value(connKey{}).(net.Conn), http2: r.ProtoMajor == 2}
 	g.grpc.Store(g.http2 && isGRPC(r.Header))
-	fields, size := measureHeaders(r)
-	g.held = shares.Hold(r, size, g.interruptWrite)
+	g.held = shares.Hold(r, headerMemory(r), g.interruptWrite)
 	defer g.held.Release()
 	defer g.finish()
 
@@ -76,24 +75,20 @@ func (l *listener) serveGuarded(w http.ResponseWriter, r *http.Request) {
 	}
 	defer func() { original.MultipartForm = r.MultipartForm }() // net/http removes its files
 
-	if fields > maxHeaderFields {
-		http.Error(g, "the request has too many headers", http.StatusRequestHeaderFieldsTooLarge)
-	} else {
-		l.handler.ServeHTTP(g, r)
-	}
+	l.handler.ServeHTTP(g, r)
 	g.complete(body)
 }
 
-// measureHeaders returns the number of a request's header fields, and an estimate of their memory.
-func measureHeaders(r *http.Request) (fields, size int) {
-	fields, size = len(r.Trailer), len(r.RequestURI)
+// headerMemory returns an estimate of the memory of a request's headers.
+func headerMemory(r *http.Request) int {
+	fields, size := len(r.Trailer), len(r.RequestURI)
 	for name, values := range r.Header {
 		fields, size = fields+len(values), size+len(name)
 		for _, value := range values {
 			size += len(value)
 		}
 	}
-	return fields, size + fields*fieldCost
+	return size + fields*fieldCost
 }
 
 // count exempts the request's writes until the returned function is called. It does nothing on nil.

@@ -210,7 +210,7 @@ func TestHeadersAreLimited(t *testing.T) {
 		require.Equal(t, "200 done", send(server, 1, 127<<10))
 		require.Regexp(t, "^431|larger than peer's advertised limit", send(server, 1, 137<<10))
 		require.Equal(t, "200 done", send(server, 990, 1))
-		require.Equal(t, "431 the request has too many headers", send(server, 1001, 1))
+		require.Regexp(t, "^431", send(server, 1001, 1))
 		require.Equal(t, "200 done", send(serve(part, gateway.ServerConfig{MaxHeaderBytes: 1 << 20}), 1, 900<<10))
 	})
 }

@@ -54,8 +54,9 @@ func newListener(socket net.Listener, limits shares.PublicConfig, stallTimeout t
 	l.socket = shares.NewPublicListener(socket, limits)
 
 	l.server = &http.Server{
-		ReadHeaderTimeout: headerTimeout,
-		MaxHeaderBytes:    limits.HeaderBytes,
+		ReadHeaderTimeout:   headerTimeout,
+		MaxHeaderBytes:      limits.HeaderBytes,
+		MaxHeaderValueCount: maxHeaderFields,
 		HTTP2: &http.HTTP2Config{
 			MaxReadFrameSize:              16 << 10, // a connection keeps a buffer of its largest frame
 			MaxReceiveBufferPerConnection: receiveWindow,

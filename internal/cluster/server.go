@@ -146,7 +146,9 @@ func (c *Core) serveHTTPS(ctx context.Context, configure func(*http.Server) erro
 		TLSConfig:         c.Credentials.ServerTLS(),
 		ReadHeaderTimeout: 10 * time.Second,
 		IdleTimeout:       2 * time.Minute,
-		MaxHeaderBytes:    1 << 18,
+
+		MaxHeaderBytes:      1 << 18,
+		MaxHeaderValueCount: 1 << 18, // only the bytes limit it, since impersonation takes a field for each group
 
 		DisableGeneralOptionsHandler: true, // the API authorizes "OPTIONS *" like everything else
 		ErrorLog:                     zap.NewStdLog(c.log.Named("https")),

@@ -326,6 +326,8 @@ func (s *Server) Run(ctx context.Context) error {
 		ReadHeaderTimeout: 10 * time.Second,
 		IdleTimeout:       2 * time.Minute,
 		ErrorLog:          zap.NewStdLog(s.cfg.Logger),
+
+		MaxHeaderValueCount: http.DefaultMaxHeaderBytes, // the backend decides how many fields are too many
 	}
 	errs := make(chan error, 8)
 	start := func(run func() error) {

@@ -28,7 +28,10 @@ type Server interface {
 // client.Streamer instead.
 func For(ctx context.Context, s Server, user authn.User) *rest.Config {
 	listener := memnet.Listen("keelson")
-	server := &http.Server{Handler: s.HandlerFor(user), ReadHeaderTimeout: time.Minute}
+	server := &http.Server{
+		Handler: s.HandlerFor(user), ReadHeaderTimeout: time.Minute,
+		MaxHeaderValueCount: http.DefaultMaxHeaderBytes, // impersonation takes a field for each group
+	}
 	go func() { _ = server.Serve(listener) }() // it returns when the server is closed
 	context.AfterFunc(ctx, func() { _ = errors.Join(server.Close(), listener.Close()) })
 	// Nothing can listen on port 0, so a client that ignores Dial fails without reaching anything.

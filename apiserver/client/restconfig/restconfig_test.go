@@ -9,6 +9,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"slices"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -98,6 +99,7 @@ func TestThereAndBackInABubble(t *testing.T) {
 		err = list(t, connect(t, restconfig.For(ctx, s, authn.User{Name: "ann"})))
 		require.ErrorContains(t, err, `User "ann" cannot list`)
 		cfg.Impersonate.UserName = "bob"
+		cfg.Impersonate.Groups = slices.Repeat([]string{"team"}, http.DefaultMaxHeaderValueCount+1)
 		require.ErrorContains(t, list(t, connect(t, cfg)), `User "bob" cannot list`)
 
 		cancel()
