@@ -9,11 +9,18 @@ import (
 // Proxy is proxy.ServeHTTP, except that the client of an upgraded connection gets all data that the backend has sent before it closed,
 // and that an upload continues after its response has begun.
 func Proxy(proxy *httputil.ReverseProxy, w http.ResponseWriter, r *http.Request) {
+	var upload *uploadBody
+	if r.ProtoMajor == 1 && r.ContentLength != 0 && r.Body != nil {
+		upload = &uploadBody{from: r.Body}
+		r = r.WithContext(r.Context())
+		r.Body = upload
+	}
+
 	switch {
 	case r.Header.Get("Upgrade") != "":
 		proxyUpgrade(proxy, w, r)
-	case r.ProtoMajor == 1 && r.ContentLength != 0 && r.Body != nil:
-		proxyUpload(proxy, w, r)
+	case upload != nil:
+		proxyUpload(proxy, w, r, upload)
 	default:
 		proxy.ServeHTTP(w, r)
 	}

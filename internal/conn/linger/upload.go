@@ -10,10 +10,7 @@ import (
 
 // proxyUpload forwards an HTTP/1 request that has a body. By default, net/http discards up to 256 KiB of an unread body when the response
 // begins, so a backend that responds early would get the upload with a gap.
-func proxyUpload(proxy *httputil.ReverseProxy, w http.ResponseWriter, r *http.Request) {
-	body := &uploadBody{ReadCloser: r.Body}
-	r = r.WithContext(r.Context())
-	r.Body = body
+func proxyUpload(proxy *httputil.ReverseProxy, w http.ResponseWriter, r *http.Request, body *uploadBody) {
 	uploading := *proxy
 	uploading.ModifyResponse = func(resp *http.Response) error {
 		if proxy.ModifyResponse != nil {
@@ -30,13 +27,23 @@ func proxyUpload(proxy *httputil.ReverseProxy, w http.ResponseWriter, r *http.Re
 	uploading.ServeHTTP(w, r)
 }
 
+// uploadBody leaves closing the body of an HTTP/1 request to the server, which does that after the response. A ReverseProxy does it
+// before, and would wait for a client that has paused its upload.
 type uploadBody struct {
-	io.ReadCloser
-	finished atomic.Bool
+	from             io.Reader
+	finished, closed atomic.Bool
+}
+
+func (b *uploadBody) Close() error {
+	b.closed.Store(true)
+	return nil
 }
 
 func (b *uploadBody) Read(p []byte) (int, error) {
-	n, err := b.ReadCloser.Read(p)
+	if b.closed.Load() {
+		return 0, http.ErrBodyReadAfterClose
+	}
+	n, err := b.from.Read(p)
 	if errors.Is(err, io.EOF) {
 		b.finished.Store(true)
 	}

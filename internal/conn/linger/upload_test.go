@@ -93,6 +93,7 @@ func TestARejectionReachesAClientThatHasPausedItsUpload(t *testing.T) {
 		w.Header().Set("Connection", "close")
 		http.Error(w, "too large", http.StatusRequestEntityTooLarge)
 	})
+	require.NoError(t, conn.SetDeadline(time.Now().Add(time.Minute)))
 	_, err := io.WriteString(conn, uploadHead+"Content-Length: 100\r\n\r\na")
 	require.NoError(t, err)
 	body, closes := receive(t, conn)
