@@ -37,6 +37,9 @@ var intendedFindings = []struct {
 	{"The message has the name of a Go type, which is not Keelson's.", []match{
 		{resource: "apiservices", signature: "message of 400: .*APIService", detail: "Go struct field"},
 	}},
+	{"The cause has the text of encoding/json, and kube-apiserver 1.37 is built with an earlier Go.", []match{
+		{signature: "cause text: ", field: "metadata.annotations", detail: "Go struct field .*, Keelson .*Go struct field"},
+	}},
 	{"An unsafe delete of a readable or missing object is rejected with advice or as not found, not with an internal error.", []match{
 		{method: "DELETE|POST", signature: "status |message of |cause |extra body.details",
 			detail: "Keelson.*the object can be read: delete it without"},
