@@ -96,7 +96,11 @@ func TestSharedInitProcess(t *testing.T) {
 		p.exec(id, "sh", "-c", "echo ready >/proc/1/fd/1")
 		p.awaitReady()
 		if !testenv.RaceDetector() { // its memory is outside Go's heap, so disablethp does not apply
-			require.NotRegexp(t, `AnonHugePages: +[1-9]`, p.exec(id, "cat", "/proc/1/smaps"))
+			// Nor does it to the first anonymous mapping, which holds the variables. The binary's layout decides about that one.
+			_, fromVariables, _ := strings.Cut(p.exec(id, "cat", "/proc/1/smaps"), " 00:00 0")
+			_, others, found := strings.Cut(fromVariables, "VmFlags")
+			require.True(t, found)
+			require.NotRegexp(t, `AnonHugePages: +[1-9]`, others)
 		}
 	}
 	_, _, err := p.r.ExecSync(t.Context(), id, []string{"sh", "-c", "sleep 1000; true"}, 200*time.Millisecond)
