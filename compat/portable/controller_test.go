@@ -42,7 +42,7 @@ func addDatabases(m *controller.Manager, disks *sync.Map) error {
 	if err != nil {
 		return err
 	}
-	deleteDisk := func(_ context.Context, db *database) error { disks.Delete(db.UID); return nil } //nolint:unparam // the signature that Finalize takes
+	deleteDisk := func(_ context.Context, db *database) error { disks.Delete(db.UID); return nil }
 	reconcile := func(ctx context.Context, key controller.Key) (controller.Result, error) {
 		db, ok := cache.Get(key.Namespace, key.Name)
 		if !ok {

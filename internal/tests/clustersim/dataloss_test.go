@@ -100,7 +100,8 @@ func (h *dataHistory) hasLostName(p *agentProcess) bool {
 	for _, other := range h.agents {
 		laterNamesake := other.agent == p.agent && other.began.After(p.began)
 		crashedWithName := other.crashed.Load() && other.began.After(h.restoredAt)
-		if laterNamesake && other.joined.Load() && (!other.exited() || crashedWithName) {
+		keepsName := !other.exited() || crashedWithName
+		if laterNamesake && other.joined.Load() && keepsName {
 			return true
 		}
 	}
