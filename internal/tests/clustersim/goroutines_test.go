@@ -111,19 +111,19 @@ func (s *simulation) withRelays(baseline, found goroutines) goroutines {
 			added = max(0, min(n, s.memberPairs())-baseline[name])
 		}
 	}
-	loops := []string{".maybeServeUnencryptedHTTP2", "(*http2Framer).ReadFrame", "(*http2clientConnReadLoop).run"}
+	loops := []string{".maybeServeUnencryptedHTTP2", "http2.(*Framer).ReadFrame", "http2.(*clientConnReadLoop).run"}
 	all := maps.Clone(baseline)
 	for name := range found {
 		isLoop := slices.ContainsFunc(loops, func(loop string) bool { return strings.HasSuffix(name, loop) })
-		if isRelay(name) || (isLoop && strings.HasPrefix(name, "net/http.")) {
+		if isRelay(name) || (isLoop && strings.HasPrefix(name, "net/http")) {
 			all[name] += added
 		}
 	}
 
 	// The baseline can have only the server's end of a relay, if its client had just crashed. The servers' ends have their own limit.
 	const (
-		clientEnd = "net/http.(*http2ClientConn).readLoop > net/http.(*http2clientConnReadLoop).run"
-		serverEnd = "net/http.(*http2serverConn).readFrames > net/http.(*http2Framer).ReadFrame"
+		clientEnd = "net/http/internal/http2.(*ClientConn).readLoop > net/http/internal/http2.(*clientConnReadLoop).run"
+		serverEnd = "net/http/internal/http2.(*serverConn).readFrames > net/http/internal/http2.(*Framer).ReadFrame"
 	)
 	all[clientEnd] = max(all[clientEnd], found[serverEnd])
 	return all
