@@ -161,9 +161,9 @@ func (h *dataHistory) begin(r *unitRun, t *agent.Task[*unit]) *directory {
 	d := h.dirs[at]
 	f.notef("%s uses %s, new: %t", r.unit.Name, d, t.NewData)
 	found := readStarts(t.DataDir)
-	recreated := d.revoked && found == 0 && r.unit.Status.Starts == 1 && d.first.era != r.era
+	recreated := d.revoked && found == 0 && r.unit.Status.Starts == d.first.unit.Status.Starts && d.first.era != r.era
 	if recreated {
-		// A backup from before the first start has brought back a deleted unit, whose binding gives its new directory the same ID.
+		// A backup from before the directory's first use has brought back a deleted unit, whose binding gives the new one the same ID.
 		f.notef("%s was removed by an order, and is created again", d)
 		d.first, d.starts, d.offered, d.initialized = r, 0, false, false
 	}
