@@ -138,7 +138,7 @@ func (s *service) run(ctx context.Context, t *agent.Task[*app]) error {
 		s.serve(ctx, listener)
 		return nil
 	}
-	server := &http.Server{Protocols: bothProtocols(), MaxHeaderValueCount: 2000, Handler: http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+	server := &http.Server{Protocols: bothProtocols(), Handler: http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		w.Header().Set("Unit", t.Unit.Name)
 		if s.handler != nil {
 			s.handler(w, r)
@@ -146,6 +146,7 @@ func (s *service) run(ctx context.Context, t *agent.Task[*app]) error {
 		}
 		fmt.Fprint(w, t.Unit.Name, " ", t.Unit.UID)
 	})}
+	server.MaxHeaderValueCount = 2000 // more than a gateway passes on
 	server.ConnState = func(_ net.Conn, state http.ConnState) {
 		if state == http.StateNew {
 			s.connections.Add(1)
