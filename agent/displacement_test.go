@@ -9,6 +9,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/keelson-dev/keelson/agent"
+	"github.com/keelson-dev/keelson/controlplane"
 	"github.com/keelson-dev/keelson/internal/tests/testenv"
 )
 
@@ -80,6 +81,25 @@ func TestARevertedDiskIsNotAClone(t *testing.T) {
 		pass(5 * timeout)
 		f.expect("-j@a", "+j@a")
 		f.requireRecovered()
+		require.NoError(t, reverted.stop())
+	}, briefCertificates)
+}
+
+func TestARevertedDiskIsNotACloneAfterTheTimeoutIsShortened(t *testing.T) {
+	testenv.Long(t)
+	inFarm(t, func(t *testing.T, f *farm) {
+		h := f.hostWithStayUnit()
+		snapshot := f.otherMachine(h, ".")
+		pass(2 * briefLifetime)
+		f.crash(h)
+		f.stop()
+		f.adjust = func(cfg *controlplane.Config) { cfg.Agents[0].Timeout = timeout / 10 }
+		f.start()
+
+		reverted := f.boot(snapshot)
+		pass(2 * timeout)
+		f.expect("-j@a", "+j@a")
+		require.True(t, agent.Ready(f.machine("a")))
 		require.NoError(t, reverted.stop())
 	}, briefCertificates)
 }

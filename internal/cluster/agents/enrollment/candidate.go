@@ -169,12 +169,17 @@ func (c *candidate) checkName(ctx context.Context, credentials Credentials) (err
 }
 
 func (c *candidate) nameTaken() error {
+	// The holder's session may be from before the timeout was shortened, or from a backup with a longer one.
+	timeout := c.pool.Timeout
+	if seconds := c.lease.Spec.LeaseDurationSeconds; seconds != nil {
+		timeout = max(timeout, time.Duration(*seconds)*time.Second)
+	}
+
 	if c.returning {
-		return displaced(agentapi.Displacement{Timeout: c.pool.Timeout},
-			"the name %s %s%s", c.id.Name, agentapi.CopyDenial, c.pool.Timeout)
+		return displaced(agentapi.Displacement{Timeout: timeout}, "the name %s %s%s", c.id.Name, agentapi.CopyDenial, timeout)
 	}
 	return denyf("the name %s belongs to a live agent: choose another name, use that agent's DataDir, or stop it and wait %s",
-		c.id.Name, c.pool.Timeout)
+		c.id.Name, timeout)
 }
 
 func (c *candidate) replaces() bool { return c.object != nil && !c.returning }
