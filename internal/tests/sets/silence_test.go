@@ -1,14 +1,18 @@
 package sets_test
 
 import (
+	"context"
 	"slices"
+	"sync/atomic"
 	"testing"
 	"time"
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/keelson-dev/keelson/agent"
 	"github.com/keelson-dev/keelson/controller/controllertest/agenttest"
 	"github.com/keelson-dev/keelson/controlplane"
+	"github.com/keelson-dev/keelson/internal/rungroup"
 	"github.com/keelson-dev/keelson/internal/tests/testenv"
 )
 
@@ -63,6 +67,40 @@ func TestASilentAgentStopsARolloutBeforeItIsLost(t *testing.T) {
 			})
 		})
 	}
+}
+
+func TestASilentAgentDoesNotDelayTheRemovalOfACasualty(t *testing.T) {
+	inFarm(t, func(t *testing.T, f *farm) {
+		d := newDevices(f, 6, 1, false)
+		f.create(setSpec{Replicas: new(int32(3)), MaxSurge: amount("2"), MaxUnavailable: amount("0"), MinReadySeconds: 20})
+
+		// The first two units are available at 21 s, and their successor is still proving when the first of them is lost.
+		var starts atomic.Int32
+		d.program = func(ctx context.Context, task *agent.Task[*server]) error {
+			if !rungroup.Sleep(ctx, time.Second) { // the time in which a set can withdraw a casualty
+				return nil
+			}
+			if task.Unit.Status.Starts > 1 {
+				starts.Add(1)
+			}
+			return runUntilCrash(ctx, task)
+		}
+		f.roll("2")
+		f.Advance(24 * time.Second)
+		var proven []*server
+		for _, unit := range d.running() {
+			if version(unit) == "2" && time.Since(unit.CreationTimestamp.Time) > 20*time.Second {
+				proven = append(proven, unit)
+			}
+		}
+		require.Len(t, proven, 2)
+		d.switchOff(hostOf(proven[0]))
+		f.Advance(5 * time.Second)
+		d.switchOff(hostOf(proven[1]))
+		f.Advance(time.Minute)
+		require.Len(t, f.set().Status.Casualties, 2)
+		require.Zero(t, starts.Load())
+	}, withAgentTimeout(12*time.Second))
 }
 
 func TestANewLeaderFindsASilentAgent(t *testing.T) {

@@ -151,7 +151,12 @@ func (r *reconciler) Reconcile(ctx context.Context, key controller.Key) (control
 		return r.carryOut(ctx, obj, p)
 	}
 	connections := r.countConnections(ctx, p) // before the read, which must be recent
-	r.probeAgents(ctx, p)
+
+	// A probe would give a casualty the time to start on another agent, and a rollout that awaits agents takes no step that needs one.
+	probed := p.verdict != awaitsAgents
+	if probed {
+		r.probeAgents(ctx, p)
+	}
 	unlock, err := r.lock(ctx, key)
 	if err != nil {
 		return controller.Result{}, err
@@ -163,6 +168,9 @@ func (r *reconciler) Reconcile(ctx context.Context, key controller.Key) (control
 	}
 	if p, err = r.plan(ctx, obj, units, connections); err != nil {
 		return controller.Result{}, err
+	}
+	if !probed && p.verdict != awaitsAgents {
+		return controller.Result{RequeueAfter: agentPoll}, nil // the caches were behind, and their events cause an earlier reconcile
 	}
 	return r.carryOut(ctx, obj, p)
 }
