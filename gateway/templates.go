@@ -29,6 +29,7 @@ type template struct {
 	ready, sleeping []*replica
 	units           int       // at any stage
 	provingSince    time.Time // when its latest unit with a proof was created; zero if it has none
+	worse           bool      // its set has reached that verdict, so it is neither drawn nor woken for a comparison
 
 	served, failed int // ever, at this gateway
 	failedAlone    int // in a row, before there was another template
@@ -60,12 +61,13 @@ func (ts *templates) group(rs *replicas) {
 		return
 	}
 	for _, t := range ts.all {
-		t.ready, t.sleeping, t.units, t.provingSince = nil, nil, 0, time.Time{}
+		t.ready, t.sleeping, t.units, t.provingSince, t.worse = nil, nil, 0, time.Time{}, false
 	}
 	for _, r := range rs.all {
 		t := ts.named(r.unit.GetLabels()[agentapi.RevisionLabel])
 		r.template = t
 		t.units++
+		t.worse = t.worse || agentapi.MarkedWorse(r.unit)
 		if r.stage == ready {
 			t.ready = append(t.ready, r)
 		} else if r.stage == asleep && !unitstatus.Stranded(rs.status(r.unit)) {
@@ -104,7 +106,7 @@ func (ts *templates) draw(rs *replicas, usual *replica, d *demand, requests *lim
 	ts.candidates = append(ts.candidates[:0], usual)
 	usualLoad := requests.units.taken(usual.unit.GetUID())
 	for _, t := range ts.all {
-		if t == usual.template {
+		if t == usual.template || t.worse {
 			continue
 		}
 		r, _ := rs.pickAmong(t.ready, d, requests, now)
@@ -156,7 +158,7 @@ func (ts *templates) toWake(rs *replicas, d *demand, now time.Time) *replica {
 			untested = untested && t.failed == 0
 		}
 		needed := (ts.failing != nil && ts.failing != t) || (untested && t.failed < maxUnserved)
-		if len(t.ready) > 0 || !needed {
+		if len(t.ready) > 0 || !needed || t.worse {
 			continue
 		}
 		waking := slices.ContainsFunc(rs.all, func(r *replica) bool { return r.template == t && r.waking(d, now) })

@@ -38,6 +38,9 @@ const (
 	// AwakeAnnotation is on a unit that its set keeps awake. See KeptAwake.
 	AwakeAnnotation = "agent.keelson.dev/kept-awake"
 
+	// WorseAnnotation is on a unit that stays although its template has been found to be worse. Gateways no longer compare that template.
+	WorseAnnotation = "agent.keelson.dev/worse"
+
 	// PlannedAnnotation is on a unit with ports that its set is about to delete. See PlannedDeletion.
 	PlannedAnnotation = "agent.keelson.dev/planned-deletion"
 )
@@ -93,6 +96,9 @@ const (
 
 // SetOfName returns the set in the name of a member or of an array's unit, which is SET-INDEX. It returns "" if there is none.
 func SetOfName(unit string) string { return unit[:max(0, strings.LastIndexByte(unit, '-'))] }
+
+// MarkedWorse reports whether a unit has WorseAnnotation.
+func MarkedWorse(unit metav1.Object) bool { return unit.GetAnnotations()[WorseAnnotation] != "" }
 
 // ProofOf returns the value of a unit's ProofAnnotation, or 0 if that is absent or malformed.
 func ProofOf(unit metav1.Object) time.Duration {

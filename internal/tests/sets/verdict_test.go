@@ -250,6 +250,31 @@ func TestAUnitWithLastingDataIsNotStoppedToGoBack(t *testing.T) {
 	}
 }
 
+func TestTheVerdictEndsTheComparison(t *testing.T) {
+	inFarm(t, func(t *testing.T, f *farm) {
+		s := newSite(f, orderedSpec(3), agent.Needs{Data: agent.Data{Keep: true}})
+		f.roll("500")
+		s.awaitVerdict()
+		s.failed.Store(0)
+		f.Advance(time.Minute)
+		require.Equal(t, map[string]int{"1": 2, "500": 1}, f.tally(version))
+		require.Zero(t, s.failed.Load())
+
+		// A gateway that starts later finds the unit sick, and sends it nothing for a comparison either.
+		s.stop()
+		s.startClients(usualGap)
+		f.Advance(time.Minute)
+		require.LessOrEqual(t, s.failed.Load(), int32(4))
+
+		s.stop()
+		require.NoError(t, f.annotate(agentapi.ContinueAnnotation, "2"))
+		f.await("RolloutComplete")
+		for _, unit := range f.servers() {
+			require.NotContains(t, unit.Annotations, agentapi.WorseAnnotation)
+		}
+	})
+}
+
 func TestAUnitOfAWorseTemplateLetsNoGoodOneStop(t *testing.T) {
 	testenv.Long(t)
 	inFarm(t, func(t *testing.T, f *farm) {

@@ -45,6 +45,7 @@ type edit struct {
 	drop    string // the name of an annotation to remove, or ""
 	awake   bool   // set agentapi.AwakeAnnotation
 	restart bool   // set agentapi.RestartAnnotation
+	worse   bool   // set agentapi.WorseAnnotation
 }
 
 // maxBatch limits the creations of one reconcile, so that a set that was scaled up by mistake can be scaled down again.
@@ -99,6 +100,21 @@ func (a *actions) withdrawMarks() {
 	for _, m := range a.members {
 		if m.stays() && markedPlanned(m.unit) {
 			a.edits = append(a.edits, edit{member: m, drop: agentapi.PlannedAnnotation})
+		}
+	}
+}
+
+// markWorse tells the gateways, which see only units, that the verdict needs no further requests. The mark outlasts a change to another
+// template, and ends when its own gets another chance.
+func (a *actions) markWorse() {
+	latest := latestOf(&a.status).Hash
+	for _, m := range a.members {
+		switch marked := agentapi.MarkedWorse(m.unit); {
+		case m.hash != latest, marked == m.worse, !m.stays():
+		case m.worse:
+			a.edits = append(a.edits, edit{member: m, worse: true})
+		default:
+			a.edits = append(a.edits, edit{member: m, drop: agentapi.WorseAnnotation})
 		}
 	}
 }

@@ -103,6 +103,9 @@ func (r *reconciler) editUnits(ctx context.Context, edits []edit) error {
 			annotate(declined, agentapi.ProposedRestartAnnotation, err.Error())
 			_, err = units.Update(ctx, declined)
 		}
+		if e.worse && isRejected(err) { // the mark only saves some requests
+			return nil
+		}
 
 		if err == nil || apierrors.IsConflict(err) || apierrors.IsNotFound(err) {
 			return nil
@@ -121,6 +124,9 @@ func (e edit) applyTo(unit kind.Instance) kind.Instance {
 	}
 	if e.awake {
 		annotate(unit, agentapi.AwakeAnnotation, "true")
+	}
+	if e.worse {
+		annotate(unit, agentapi.WorseAnnotation, "true")
 	}
 	if e.want != "" {
 		annotate(unit, agentapi.ArrayAnnotation, e.want)

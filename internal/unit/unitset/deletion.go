@@ -34,10 +34,15 @@ func (r *reconciler) markPlanned(ctx context.Context, unit kind.Instance) (kind.
 	marked := r.cfg.Units.Copy(unit)
 	annotate(marked, agentapi.PlannedAnnotation, "true")
 	marked, err := client.For(r.client, kind.Untyped(r.cfg.Units)).Update(ctx, marked)
-	if apierrors.IsForbidden(err) || apierrors.IsInvalid(err) || apierrors.IsBadRequest(err) {
+	if isRejected(err) {
 		return unit, nil // a unit that the application's rules no longer accept must still be replaceable
 	}
 	return marked, err
+}
+
+// isRejected reports whether the application's rules do not accept a write.
+func isRejected(err error) bool {
+	return apierrors.IsForbidden(err) || apierrors.IsInvalid(err) || apierrors.IsBadRequest(err)
 }
 
 func markedPlanned(unit kind.Instance) bool {

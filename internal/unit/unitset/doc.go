@@ -82,7 +82,8 @@
 // Package evidence compares the requests that gateways report. A set that gets none is never worse, and awaits none.
 //
 //	worse             It fails more requests than the stable one. The stable template becomes current, so the others' units are old and
-//	                  are replaced, even while the set is paused. The spec stays, and units with lasting data are retained.
+//	                  are replaced, even while the set is paused. The spec stays, and units with lasting data are retained. Those that
+//	                  stay get an annotation, which ends the gateways' comparison.
 //	awaitsAgents      There are as many casualties as maxUnavailable, and at least one. The rollout is halted.
 //	awaitsSignOfLife  There are as many casualties and suspects together. The old units that work are retained.
 //	awaitsRequests    Requests have yet to decide. Once an updated unit can take them, the old units that work are retained.

@@ -68,6 +68,7 @@ func decide(s *snapshot) *plan {
 	a.planRestarts()
 	a.keepAwake()
 	a.withdrawMarks()
+	a.markWorse()
 	a.requestProofs()
 
 	return newReport(a, result).write()

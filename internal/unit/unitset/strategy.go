@@ -213,7 +213,7 @@ func (s *Sets) validateTemplate(set *set, path *field.Path) field.ErrorList {
 	own := []string{
 		agent.SetLabel, agentapi.RevisionLabel, agentapi.AgentAnnotation, agentapi.FailuresAnnotation, agentapi.ReplacesAnnotation,
 		agentapi.MemberAnnotation, agentapi.ClaimLabel, agentapi.ProofAnnotation, agentapi.PlannedAnnotation,
-		agentapi.AsleepAnnotation, agentapi.AddedAnnotation, agentapi.AwakeAnnotation,
+		agentapi.AsleepAnnotation, agentapi.AddedAnnotation, agentapi.AwakeAnnotation, agentapi.WorseAnnotation,
 	}
 	for _, key := range own {
 		_, isLabel := metadata.Labels[key]
