@@ -112,6 +112,30 @@ func TestRequests(t *testing.T) {
 	}
 }
 
+func TestTheBackendLimitsTheNumberOfHeaderFields(t *testing.T) {
+	const fields = 2 * http.DefaultMaxHeaderValueCount
+	backend := httptest.NewUnstartedServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		_, _ = fmt.Fprint(w, r.Header.Get(fmt.Sprint("X-Field-", fields-1)))
+	}))
+	backend.Config.MaxHeaderValueCount = 2 * fields
+	backend.Start()
+	defer backend.Close()
+
+	c := proxytest.NewCluster()
+	proxytest.Set(c, kind.Service, proxytest.Service("shop", "10.96.0.1", []string{"http:80"}))
+	proxytest.Set(c, kind.EndpointSlice, slice("shop", "1", netip.MustParseAddrPort(backend.Listener.Addr().String())))
+	proxytest.Set(c, kind.Ingress, object("web", 1, classless, [4]string{"shop.example", "Prefix", "/", "shop"}))
+	s, _ := start(t, c, ingress.Config{})
+
+	var header []string
+	for i := range fields {
+		header = append(header, fmt.Sprint("X-Field-", i), "passed")
+	}
+	code, body := get(t, s, "shop.example", "/", header...)
+	require.Equal(t, http.StatusOK, code)
+	require.Equal(t, "passed", body)
+}
+
 // TestRequestsPassUnchanged has an endpoint see what the client sent, and of the client what is true.
 func TestRequestsPassUnchanged(t *testing.T) {
 	c := proxytest.NewCluster()
