@@ -18,7 +18,8 @@ var errReplaced = fmt.Errorf("%w: another agent has joined under its name; "+
 // Otherwise it would keep running units that belong to that machine.
 type displacement struct {
 	mu          sync.Mutex
-	deniedSince time.Time // start of the consecutive denials as a copy
+	deniedSince time.Time     // start of the consecutive denials as a copy
+	timeout     time.Duration // the longest that they have stated
 	cause       error
 }
 
@@ -32,9 +33,12 @@ func (d *displacement) observe(result error) {
 	case !displaced:
 		d.deniedSince, d.cause = time.Time{}, nil
 	case d.deniedSince.IsZero():
-		d.deniedSince = time.Now()
-	case time.Since(d.deniedSince) > 2*denial.Timeout: // until then, the live agent may be this machine before its disk was reverted
-		d.cause = ErrCloned
+		d.deniedSince, d.timeout = time.Now(), denial.Timeout
+	default:
+		d.timeout = max(d.timeout, denial.Timeout)
+		if time.Since(d.deniedSince) > 2*d.timeout { // until then, the live agent may be this machine before its disk was reverted
+			d.cause = ErrCloned
+		}
 	}
 }
 

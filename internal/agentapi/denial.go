@@ -17,7 +17,7 @@ type Displacement struct {
 
 	// Replaced means that the other machine has enrolled under the name. Otherwise it is live, and has renewed a copy of the certificate.
 	Replaced bool          `json:"replaced,omitempty"`
-	Timeout  time.Duration `json:"timeout,omitempty"` // of the agents, unless Replaced
+	Timeout  time.Duration `json:"timeout,omitempty"` // of that machine, unless Replaced
 }
 
 func (d *Displacement) Error() string { return d.Message }

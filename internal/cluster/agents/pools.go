@@ -145,7 +145,9 @@ func (p *Pools) add(cfg Config, kinds []*kind.Kind) error {
 	added.view = &fleet.Pool{Member: &p.Member, Kind: cfg.Kind, Resource: added.resource, Timeout: cfg.Timeout, Offer: added.offer}
 	added.sessions, added.records = liveness.NewSessions(added.view), lastingdata.NewRecords(added.view)
 	added.restores = restores.NewServer(added.records, added.exclusiveWait)
-	p.Enrollment.Pools[added.resource] = &enrollment.Pool{Pool: added.view, Enroll: cfg.Enroll, EvictReserved: added.evictReserved}
+	p.Enrollment.Pools[added.resource] = &enrollment.Pool{
+		Pool: added.view, Enroll: cfg.Enroll, EvictReserved: added.evictReserved, TimeoutOf: added.sessions.TimeoutOf,
+	}
 	for _, other := range p.all {
 		if a, b := "."+added.resource, "."+other.resource; strings.HasSuffix(a, b) || strings.HasSuffix(b, a) {
 			return fmt.Errorf("Kind: the Leases of %s could have the same names as those of %s: list each kind once, with its units in Runs",

@@ -30,7 +30,7 @@ func (e *Enrollments) admit(ctx context.Context, c *candidate, d agent.Decision,
 	}
 	// Any client can repeat another's request, with a token that has other labels.
 	if fleet.Held(c.lease) && fleet.Holder(c.lease) != c.id.Instance {
-		return c.nameTaken()
+		return c.nameTaken(ctx)
 	}
 	if c.returning && c.object == nil && !MatchesReserved(d.Labels, c.id.Conferred()) {
 		c.id = c.id.Confer(labels.Merge(c.id.Conferred(), d.Labels)) // only the certificate can carry them to its registration

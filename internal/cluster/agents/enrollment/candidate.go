@@ -163,18 +163,16 @@ func (c *candidate) checkName(ctx context.Context, credentials Credentials) (err
 		taken, err = credentials.HasValidCertificate(ctx, c.id.User())
 	}
 	if taken {
-		return c.nameTaken()
+		return c.nameTaken(ctx)
 	}
 	return err
 }
 
-func (c *candidate) nameTaken() error {
-	// The holder's session may be from before the timeout was shortened, or from a backup with a longer one.
-	timeout := c.pool.Timeout
-	if seconds := c.lease.Spec.LeaseDurationSeconds; seconds != nil {
-		timeout = max(timeout, time.Duration(*seconds)*time.Second)
+func (c *candidate) nameTaken(ctx context.Context) error {
+	timeout, err := c.pool.TimeoutOf(ctx, c.id.Name)
+	if err != nil {
+		return err
 	}
-
 	if c.returning {
 		return displaced(agentapi.Displacement{Timeout: timeout}, "the name %s %s%s", c.id.Name, agentapi.CopyDenial, timeout)
 	}

@@ -5,6 +5,7 @@ import (
 	"crypto/x509"
 	"slices"
 	"strings"
+	"time"
 
 	"k8s.io/apimachinery/pkg/labels"
 
@@ -33,6 +34,7 @@ type Pool struct {
 	*fleet.Pool
 	Enroll        func(context.Context, agent.Enrollment) (agent.Decision, error) // may be nil
 	EvictReserved func(ctx context.Context, successor agentapi.ID) error          // before a machine takes over a name
+	TimeoutOf     func(ctx context.Context, name string) (time.Duration, error)   // until a silent agent is lost
 }
 
 // HasToken reports whether a user has authenticated with an agent token.

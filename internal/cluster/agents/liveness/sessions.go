@@ -2,6 +2,7 @@ package liveness
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"time"
 
@@ -101,6 +102,26 @@ func (p *Sessions) Open(ctx context.Context, id agentapi.ID) (store.Lease, error
 func (p *Sessions) IsMonitored(ctx context.Context) bool {
 	monitor, err := p.Store.Range(ctx, store.RangeRequest{Key: p.monitorKey(), Serializable: true})
 	return err == nil && len(monitor.KVs) > 0
+}
+
+// TimeoutOf returns how long an agent can be silent before it is lost. That exceeds the pool's timeout while the agent has a session from
+// before the timeout was shortened, which a backup can bring back.
+func (p *Sessions) TimeoutOf(ctx context.Context, name string) (time.Duration, error) {
+	prefix := p.sessionKey(name, "")
+	sessions, err := p.Store.Range(ctx, store.RangeRequest{Key: prefix, End: store.PrefixEnd(prefix)})
+	if err != nil {
+		return 0, err
+	}
+
+	timeout := p.Timeout
+	for _, kv := range sessions.KVs {
+		lease, err := p.Store.TimeToLive(ctx, kv.Lease)
+		if err != nil && !errors.Is(err, store.ErrLeaseNotFound) {
+			return 0, err
+		}
+		timeout = max(timeout, lease.TTL)
+	}
+	return timeout, nil
 }
 
 // UntilLate returns the time until an agent has missed a heartbeat, unless it sends one. One is due every quarter of the timeout.
