@@ -69,38 +69,72 @@ func TestASilentAgentStopsARolloutBeforeItIsLost(t *testing.T) {
 	}
 }
 
-func TestASilentAgentDoesNotDelayTheRemovalOfACasualty(t *testing.T) {
-	inFarm(t, func(t *testing.T, f *farm) {
-		d := newDevices(f, 6, 1, false)
-		f.create(setSpec{Replicas: new(int32(3)), MaxSurge: amount("2"), MaxUnavailable: amount("0"), MinReadySeconds: 20})
+// provenUnits rolls out a good template to a set with minReadySeconds, and returns the units that have just passed their proof.
+func (d *devices) provenUnits(minReady time.Duration) []*server {
+	d.roll("2")
+	d.Advance(minReady + 5*time.Second)
+	return slices.DeleteFunc(d.running(), func(s *server) bool {
+		return version(s) != "2" || time.Since(s.CreationTimestamp.Time) < minReady
+	})
+}
 
-		// The first two units are available at 21 s, and their successor is still proving when the first of them is lost.
-		var starts atomic.Int32
-		d.program = func(ctx context.Context, task *agent.Task[*server]) error {
-			if !rungroup.Sleep(ctx, time.Second) { // the time in which a set can withdraw a casualty
-				return nil
-			}
-			if task.Unit.Status.Starts > 1 {
-				starts.Add(1)
-			}
-			return runUntilCrash(ctx, task)
+func TestASilentAgentDoesNotDelayTheRemovalOfACasualty(t *testing.T) {
+	for name, spec := range map[string]setSpec{
+		"it halts the rollout": {Replicas: new(int32(3)), MaxSurge: amount("2"), MaxUnavailable: amount("0")},
+		"it is tolerated":      {Replicas: new(int32(5)), MaxSurge: amount("0"), MaxUnavailable: amount("2")},
+	} {
+		t.Run(name, func(t *testing.T) {
+			inFarm(t, func(t *testing.T, f *farm) {
+				var moved atomic.Int32
+				d := newDevices(f, 7, 1, false)
+				d.program = func(ctx context.Context, task *agent.Task[*server]) error {
+					if !rungroup.Sleep(ctx, time.Second) { // the time in which a set can withdraw a casualty
+						return nil
+					}
+					if task.Unit.Status.Starts > 1 {
+						moved.Add(1)
+					}
+					return runUntilCrash(ctx, task)
+				}
+				spec.MinReadySeconds = 20
+				f.create(spec)
+
+				proven := d.provenUnits(20 * time.Second)
+				require.Len(t, proven, 2)
+				d.switchOff(hostOf(proven[0]))
+				f.Advance(5 * time.Second)
+				d.switchOff(hostOf(proven[1]))
+				f.Advance(time.Minute)
+				require.Len(t, f.set().Status.Casualties, 2)
+				require.Zero(t, moved.Load())
+			}, withAgentTimeout(12*time.Second))
+		})
+	}
+}
+
+func TestADrainDuringAHaltedRolloutCountsNoSilentAgent(t *testing.T) {
+	testenv.Long(t)
+	inFarm(t, func(t *testing.T, f *farm) {
+		d := newDevices(f, 5, 1, false)
+		f.create(setSpec{
+			Replicas: new(int32(4)), MaxSurge: amount("0"), MaxUnavailable: amount("1"), MinAvailable: amount("3"), MinReadySeconds: 60,
+		})
+		proven := d.provenUnits(time.Minute)
+		require.Len(t, proven, 1)
+		hostWith := func(v string) string {
+			running := d.running()
+			return hostOf(running[slices.IndexFunc(running, func(s *server) bool { return version(s) == v && s.UID != proven[0].UID })])
 		}
-		f.roll("2")
-		f.Advance(24 * time.Second)
-		var proven []*server
-		for _, unit := range d.running() {
-			if version(unit) == "2" && time.Since(unit.CreationTimestamp.Time) > 20*time.Second {
-				proven = append(proven, unit)
-			}
-		}
-		require.Len(t, proven, 2)
+		d.switchOff(hostWith("2"))
+		f.Advance(2 * time.Minute)
+		require.Len(t, f.set().Status.Casualties, 1)
+
 		d.switchOff(hostOf(proven[0]))
-		f.Advance(5 * time.Second)
-		d.switchOff(hostOf(proven[1]))
-		f.Advance(time.Minute)
-		require.Len(t, f.set().Status.Casualties, 2)
-		require.Zero(t, starts.Load())
-	}, withAgentTimeout(12*time.Second))
+		f.Advance(3 * time.Second)
+		f.changeOffer(hostWith("1"), func(o *agent.Offer) { o.Evacuate = true })
+		f.Advance(10 * time.Second)
+		require.Equal(t, 3, f.serving("1"))
+	}, withAgentTimeout(40*time.Second))
 }
 
 func TestANewLeaderFindsASilentAgent(t *testing.T) {

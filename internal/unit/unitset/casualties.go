@@ -164,6 +164,9 @@ func (a *assessment) toleratedCasualties() int32 {
 
 // spreadsHarm reports whether a casualty has to be removed. It stays until the status has its record, since that write can fail.
 func (a *assessment) spreadsHarm(m *member) bool {
-	recorded := func(c agent.Casualty) bool { return c.Unit == m.name() && c.Removed }
-	return m.casualty() && m.active() && (a.halted || !m.available()) && slices.ContainsFunc(a.set.Status.Casualties, recorded)
+	return m.casualty() && m.active() && (a.halted || !m.available()) && recordedAsRemoved(&a.set.Status, m)
+}
+
+func recordedAsRemoved(s *status, m *member) bool {
+	return slices.ContainsFunc(s.Casualties, func(c agent.Casualty) bool { return c.Unit == m.name() && c.Removed })
 }

@@ -151,9 +151,7 @@ func (r *reconciler) Reconcile(ctx context.Context, key controller.Key) (control
 		return r.carryOut(ctx, obj, p)
 	}
 	connections := r.countConnections(ctx, p) // before the read, which must be recent
-
-	// A probe would give a casualty the time to start on another agent, and a rollout that awaits agents takes no step that needs one.
-	probed := p.verdict != awaitsAgents
+	probed := !p.onlyWithdraws()
 	if probed {
 		r.probeAgents(ctx, p)
 	}
@@ -169,7 +167,7 @@ func (r *reconciler) Reconcile(ctx context.Context, key controller.Key) (control
 	if p, err = r.plan(ctx, obj, units, connections); err != nil {
 		return controller.Result{}, err
 	}
-	if !probed && p.verdict != awaitsAgents {
+	if !probed && !p.onlyWithdraws() {
 		return controller.Result{RequeueAfter: agentPoll}, nil // the caches were behind, and their events cause an earlier reconcile
 	}
 	return r.carryOut(ctx, obj, p)

@@ -39,5 +39,14 @@ func (r *reconciler) probeAgents(ctx context.Context, p *plan) {
 	r.pool.Probe(ctx, units, r.enqueueSetsOn)
 }
 
+// onlyWithdraws reports whether a plan records or removes a casualty that is about to start on another agent, and takes no step that relies
+// on other units. Such a plan must not wait for probes: units that start together harm their agents together, so one is likely to be silent.
+func (p *plan) onlyWithdraws() bool {
+	spreads := func(m *member) bool { return m.casualty() && m.active() && !m.available() && recordedAsRemoved(&p.status, m) }
+	reliesOnOthers := func(m *member) bool { return m.active() && !spreads(m) }
+	stopsOthers := slices.ContainsFunc(p.removals, reliesOnOthers) || len(p.evictions)+len(p.edits) > 0
+	return slices.ContainsFunc(p.members, spreads) && !stopsOthers && p.status.StableRevision == p.set.Status.StableRevision
+}
+
 // suspect reports whether the agent of a unit is silent, and has yet to return or to be lost.
 func (m *member) suspect() bool { return m.silent && !m.casualty() }
