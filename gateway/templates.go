@@ -67,7 +67,7 @@ func (ts *templates) group(rs *replicas) {
 		t := ts.named(r.unit.GetLabels()[agentapi.RevisionLabel])
 		r.template = t
 		t.units++
-		t.worse = t.worse || agentapi.MarkedWorse(r.unit)
+		t.worse = t.worse || (r.stage != draining && agentapi.MarkedWorse(r.unit))
 		if r.stage == ready {
 			t.ready = append(t.ready, r)
 		} else if r.stage == asleep && !unitstatus.Stranded(rs.status(r.unit)) {

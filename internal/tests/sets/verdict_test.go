@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"net/http"
 	"net/http/httptest"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"testing"
@@ -253,18 +254,28 @@ func TestAUnitWithLastingDataIsNotStoppedToGoBack(t *testing.T) {
 func TestTheVerdictEndsTheComparison(t *testing.T) {
 	inFarm(t, func(t *testing.T, f *farm) {
 		s := newSite(f, orderedSpec(3), agent.Needs{Data: agent.Data{Keep: true}})
-		f.roll("500")
+		s.broken.Store(true)
+		f.roll("late")
 		s.awaitVerdict()
 		s.failed.Store(0)
 		f.Advance(time.Minute)
-		require.Equal(t, map[string]int{"1": 2, "500": 1}, f.tally(version))
-		require.Zero(t, s.failed.Load())
+		require.Equal(t, map[string]int{"1": 2, "late": 1}, f.tally(version))
+		require.LessOrEqual(t, s.failed.Load(), int32(2), "the trials among 240 requests")
 
-		// A gateway that starts later finds the unit sick, and sends it nothing for a comparison either.
+		// A gateway that starts later needs four failures to find the unit sick.
 		s.stop()
+		s.failed.Store(0)
 		s.startClients(usualGap)
 		f.Advance(time.Minute)
-		require.LessOrEqual(t, s.failed.Load(), int32(4))
+		require.LessOrEqual(t, s.failed.Load(), int32(4+2))
+
+		// After a repair, the trials bring the unit back.
+		s.broken.Store(false)
+		f.Advance(time.Minute)
+		s.broken.Store(true)
+		s.failed.Store(0)
+		f.Advance(time.Minute)
+		require.GreaterOrEqual(t, s.failed.Load(), int32(4))
 
 		s.stop()
 		require.NoError(t, f.annotate(agentapi.ContinueAnnotation, "2"))
@@ -272,6 +283,22 @@ func TestTheVerdictEndsTheComparison(t *testing.T) {
 		for _, unit := range f.servers() {
 			require.NotContains(t, unit.Annotations, agentapi.WorseAnnotation)
 		}
+	})
+}
+
+// A leader of release 8f0d9d3b leaves the marks when it completes a rollout that was told to continue.
+func TestAStableTemplateIsNotMarkedWorse(t *testing.T) {
+	inFarm(t, func(t *testing.T, f *farm) {
+		newDevices(f, 1, 1, false)
+		f.create(setSpec{Replicas: new(int32(1))})
+		f.roll("2") // it finds no agent
+		stable := f.servers()[slices.IndexFunc(f.servers(), func(s *server) bool { return version(s) == "1" })]
+		_, err := client.For(f.Client(), servers).Mutate(t.Context(), stable.Namespace, stable.Name, func(s *server) error {
+			metav1.SetMetaDataAnnotation(&s.ObjectMeta, agentapi.WorseAnnotation, "true")
+			return nil
+		})
+		require.NoError(t, err)
+		agenttest.WaitFor(f.Fleet, servers, stable.Namespace, stable.Name, func(s *server) bool { return !agentapi.MarkedWorse(s) })
 	})
 }
 

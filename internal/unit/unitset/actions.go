@@ -105,12 +105,13 @@ func (a *actions) withdrawMarks() {
 }
 
 // markWorse tells the gateways, which see only units, that the verdict needs no further requests. The mark outlasts a change to another
-// template, and ends when its own gets another chance.
+// template, and ends when its own gets another chance or is stable.
 func (a *actions) markWorse() {
 	latest := latestOf(&a.status).Hash
 	for _, m := range a.members {
-		switch marked := agentapi.MarkedWorse(m.unit); {
-		case m.hash != latest, marked == m.worse, !m.stays():
+		superseded := m.hash != latest && m.hash != a.stable.Hash
+		switch {
+		case superseded, agentapi.MarkedWorse(m.unit) == m.worse, !m.stays():
 		case m.worse:
 			a.edits = append(a.edits, edit{member: m, worse: true})
 		default:
