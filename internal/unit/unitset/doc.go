@@ -22,8 +22,8 @@
 // # Templates
 //
 // The current template is the one in the spec. A unit that has it is updated, and any other is old. The stable template is the last one
-// whose rollout has succeeded. A template is trusted if it is the set's first or the stable one, or, outside an ordered set, if it was stable
-// and had an available unit when it was replaced. A rollout is untried while none of its units works.
+// whose rollout has succeeded. A template is trusted if it is the set's first or the stable one, or, outside an ordered set, if it was
+// stable and had an available unit when it was replaced. A rollout is untried while none of its units works.
 //
 // A template that is not trusted needs a proof: a unit stays ready for minReadySeconds, or else for ten seconds, and its agent confirms
 // that the machine has come to no harm. That applies to the units that are created until one has passed or after one has failed, and to
