@@ -163,12 +163,11 @@ func place(sorted []*replica, r *replica, belongs bool) []*replica {
 // pickTrial returns a suspect that is due for a trial and could take the request, or nil.
 func (rs *replicas) pickTrial(d *demand, requests *limit, now time.Time) *replica {
 	for _, r := range rs.outliers.suspects {
-		drawn := rs.templates.mixed && !r.template.worse
-		if drawn && r.template.served == 0 { // template.allows limits the requests for all of its units together
+		if rs.templates.mixed && r.template.served == 0 && !r.template.worse { // template.allows limits its units' requests together
 			continue
 		}
 		usable := r.stage == ready && r.failure(d, now) == nil && !now.Before(r.unstableUntil)
-		certain := r.template.worse || (drawn && r.template.failedAlone >= firstRisked)
+		certain := rs.templates.mixed && (r.template.worse || r.template.failedAlone >= firstRisked)
 		if usable && r.trialDue(rs.outliers.requests, certain, now) && requests.units.taken(r.unit.GetUID()) < requests.units.limit {
 			return r
 		}
