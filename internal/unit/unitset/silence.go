@@ -42,7 +42,9 @@ func (r *reconciler) probeAgents(ctx context.Context, p *plan) {
 // onlyWithdraws reports whether a plan records or removes a casualty that is about to start on another agent, and takes no step that relies
 // on other units. Such a plan must not wait for probes: units that start together harm their agents together, so one is likely to be silent.
 func (p *plan) onlyWithdraws() bool {
-	spreads := func(m *member) bool { return m.casualty() && m.active() && !m.available() && recordedAsRemoved(&p.status, m) }
+	spreads := func(m *member) bool {
+		return m.casualty() && m.active() && !m.available() && recordedAsRemoved(&p.status, m)
+	}
 	reliesOnOthers := func(m *member) bool { return m.active() && !spreads(m) }
 	stopsOthers := slices.ContainsFunc(p.removals, reliesOnOthers) || len(p.evictions)+len(p.edits) > 0
 	return slices.ContainsFunc(p.members, spreads) && !stopsOthers && p.status.StableRevision == p.set.Status.StableRevision
