@@ -276,8 +276,8 @@ func (w localWatcher) Poll(ctx context.Context) (client.Event, bool, error) {
 	case err != nil || e.Type != "":
 		return e, err == nil, err
 	case w.over():
-		_, err := w.Next(ctx)
-		return e, false, err
+		e, err = w.Next(ctx) // an event, if one was written since the poll
+		return e, err == nil, err
 	}
 	return client.Event{Revision: position}, false, nil
 }
