@@ -64,7 +64,7 @@ func TestEnqueuedKeysSharePolls(t *testing.T) {
 			for n := range 200 {
 				db.insert(strconv.Itoa(n))
 				r.Enqueue(strconv.Itoa(n))
-				time.Sleep(100 * time.Millisecond)
+				synctest.Sleep(100 * time.Millisecond) // a poll that is due then must not come between the next insert and its Enqueue
 			}
 			lines := r.after(time.Minute)
 			require.Len(t, lines, 200)
