@@ -242,13 +242,19 @@ func TestIncompleteHeadersShareALimit(t *testing.T) {
 	}
 }
 
+// countGoroutines completes a garbage collection first: during one, NumGoroutine can include goroutines that have exited.
+func countGoroutines() int {
+	goruntime.GC()
+	return goruntime.NumGoroutine()
+}
+
 func TestRejectionsThatAreNotReadShareALimit(t *testing.T) {
 	inService(t, func(t *testing.T, s *service) {
 		server := runSmallServer(t, s, gateway.Define(apps, routeToWeb), gateway.ServerConfig{Address: ":80", MaxConnections: 5000})
-		before := goruntime.NumGoroutine()
+		before := countGoroutines()
 		server.flood(20, "web:80", "", http2Requests(250, "", true))
 		time.Sleep(5 * time.Second)
-		require.Less(t, goruntime.NumGoroutine()-before, 1300)
+		require.Less(t, countGoroutines()-before, 1300)
 		server.speakHTTP2()
 		require.Equal(t, "404 Not Found", server.get("web"))
 	})

@@ -90,7 +90,8 @@ func TestNothingLeaks(t *testing.T) {
 		idle := func() (goroutines int, heap int64) {
 			time.Sleep(90 * time.Minute) // Events expire after an hour, and the history of their deletion ten minutes later
 			synctest.Wait()
-			return goruntime.NumGoroutine(), liveHeap() - before
+			heap = liveHeap() - before // completes any garbage collection, during which NumGoroutine can include exited goroutines
+			return goruntime.NumGoroutine(), heap
 		}
 		cycle(0) // triggers one-time loading, such as of schemas
 		goroutines, heap := idle()
