@@ -10,6 +10,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/keelson-dev/keelson/agent"
+	"github.com/keelson-dev/keelson/apiserver/admission"
 	"github.com/keelson-dev/keelson/controller/controllertest/agenttest"
 	"github.com/keelson-dev/keelson/controlplane"
 	"github.com/keelson-dev/keelson/internal/rungroup"
@@ -78,10 +79,29 @@ func (d *devices) provenUnits(minReady time.Duration) []*server {
 	})
 }
 
+// withHostWriteDelay delays each write of a host, such as the one that shows its loss.
+func withHostWriteDelay(delay time.Duration) func(*controlplane.Config) {
+	wait := func(_ context.Context, r *admission.Request) error {
+		if r.Kind.Is(hosts.Kind()) {
+			time.Sleep(delay)
+		}
+		return nil
+	}
+	return func(cfg *controlplane.Config) {
+		cfg.Admission = append(cfg.Admission, admission.Plugin{Name: "delay", Validate: wait})
+	}
+}
+
 func TestASilentAgentDoesNotDelayTheRemovalOfACasualty(t *testing.T) {
-	for name, spec := range map[string]setSpec{
-		"it halts the rollout": {Replicas: new(int32(3)), MaxSurge: amount("2"), MaxUnavailable: amount("0")},
-		"it is tolerated":      {Replicas: new(int32(5)), MaxSurge: amount("0"), MaxUnavailable: amount("2")},
+	halts := setSpec{Replicas: new(int32(3)), MaxSurge: amount("2"), MaxUnavailable: amount("0")}
+	tolerates := setSpec{Replicas: new(int32(5)), MaxSurge: amount("0"), MaxUnavailable: amount("2")}
+	for name, c := range map[string]struct {
+		spec  setSpec
+		delay time.Duration
+	}{
+		"it halts the rollout":          {spec: halts},
+		"it is tolerated":               {spec: tolerates},
+		"the unit shows the loss first": {spec: halts, delay: 250 * time.Millisecond},
 	} {
 		t.Run(name, func(t *testing.T) {
 			inFarm(t, func(t *testing.T, f *farm) {
@@ -96,8 +116,8 @@ func TestASilentAgentDoesNotDelayTheRemovalOfACasualty(t *testing.T) {
 					}
 					return runUntilCrash(ctx, task)
 				}
-				spec.MinReadySeconds = 20
-				f.create(spec)
+				c.spec.MinReadySeconds = 20
+				f.create(c.spec)
 
 				proven := d.provenUnits(20 * time.Second)
 				require.Len(t, proven, 2)
@@ -107,7 +127,7 @@ func TestASilentAgentDoesNotDelayTheRemovalOfACasualty(t *testing.T) {
 				f.Advance(time.Minute)
 				require.Len(t, f.set().Status.Casualties, 2)
 				require.Zero(t, moved.Load())
-			}, withAgentTimeout(12*time.Second))
+			}, withAgentTimeout(12*time.Second), withHostWriteDelay(c.delay))
 		})
 	}
 }

@@ -126,7 +126,7 @@ func (s *Sets) AddController(m *controller.Manager, pool Pool) (err error) {
 	for _, o := range pool.Occupants {
 		err = errors.Join(err, r.watchOccupants(o))
 	}
-	return errors.Join(err, r.watchHeldUnits(), r.units.AddIndex(byHost, indexBy(r.hostName)))
+	return errors.Join(err, r.watchHeldUnits(), r.units.AddIndex(byHost, r.hostNames))
 }
 
 // Reconcile implements controller.Reconciler. The caches are enough to count units, and to tell whether there is more to do.
@@ -151,10 +151,7 @@ func (r *reconciler) Reconcile(ctx context.Context, key controller.Key) (control
 		return r.carryOut(ctx, obj, p)
 	}
 	connections := r.countConnections(ctx, p) // before the read, which must be recent
-	probed := !p.onlyWithdraws()
-	if probed {
-		r.probeAgents(ctx, p)
-	}
+	probed := !p.onlyWithdraws() && r.awaitProbes(ctx, obj, p)
 	unlock, err := r.lock(ctx, key)
 	if err != nil {
 		return controller.Result{}, err

@@ -3,22 +3,51 @@ package unitset
 import (
 	"context"
 	"slices"
+	"sync"
+	"time"
 
 	"github.com/keelson-dev/keelson/apiserver/kind"
+	"github.com/keelson-dev/keelson/internal/rungroup"
 )
 
 // A small rollout is over before an agent that it has cut off is lost. So before each step, a set probes the agents that have had the
 // template longest. A unit whose agent is silent is not available, and takes up the budget like the casualty that it may become. But that
 // is not stored and halts nothing: the old units stay while the budget is used up, and the template does not become stable.
 
-// maxProbes limits the agents that one step probes, apart from those that are silent already.
-const maxProbes = 16
+const (
+	// maxProbes limits the agents that one step probes, apart from those that are silent already.
+	maxProbes = 16
+
+	// casualtyPoll is how often a set that waits for probes looks for a casualty to withdraw.
+	casualtyPoll = 100 * time.Millisecond
+)
 
 // mayHarm reports whether the rollout would be to blame if the agent of a unit went silent. An agent that confirms proofs also responds
 // to probes.
 func (a *assessment) mayHarm(m *member) bool {
 	judged := a.status.Progress != nil && a.updated(m) && !a.trusts(m.hash) && !a.ruling.overruled
 	return judged && m.ready() && m.confirms && !a.predatesRollout(m)
+}
+
+// awaitProbes probes the agents for a plan, and reports whether it has waited for the result. It stops waiting once the caches give a plan
+// that only withdraws. A unit can leave a lost agent before that agent's object shows the loss, and is no casualty until then.
+func (r *reconciler) awaitProbes(ctx context.Context, obj kind.Instance, p *plan) bool {
+	var probing sync.WaitGroup
+	defer probing.Wait()
+	probeCtx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	probing.Go(func() {
+		defer cancel()
+		r.probeAgents(probeCtx, p)
+	})
+
+	for rungroup.Sleep(probeCtx, casualtyPoll) {
+		// The plan that follows the wait reports any error.
+		if next, err := r.plan(ctx, obj, r.owned.By(obj), nil); err == nil && next.onlyWithdraws() {
+			return false
+		}
+	}
+	return true
 }
 
 // probeAgents returns when the next snapshot has the result.

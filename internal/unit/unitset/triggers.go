@@ -16,7 +16,7 @@ import (
 
 // Indexes of units by the name of an agent.
 const (
-	byHost     = "unitset/host"     // the units of sets that are bound to it or meant for it, and have not ended
+	byHost     = "unitset/host"     // the units of sets that are bound to it, meant for it or last stopped on it, and have not ended
 	byOccupied = "unitset/occupied" // see Occupants
 )
 
@@ -29,11 +29,19 @@ func indexBy(name func(kind.Instance) string) func(kind.Instance) []string {
 	}
 }
 
-func (r *reconciler) hostName(unit kind.Instance) string {
-	if s := r.unitStatus(unit); r.Controls(unit) && !s.Ended() {
-		return cmp.Or(s.Agent, unit.GetAnnotations()[agentapi.AgentAnnotation])
+// hostNames includes the agent on which a unit last stopped, since its failure can make the unit a casualty after it has left.
+func (r *reconciler) hostNames(unit kind.Instance) (names []string) {
+	s := r.unitStatus(unit)
+	if !r.Controls(unit) || s.Ended() {
+		return nil
 	}
-	return ""
+	if name := cmp.Or(s.Agent, unit.GetAnnotations()[agentapi.AgentAnnotation]); name != "" {
+		names = append(names, name)
+	}
+	if stop := s.LastStop(); stop != nil {
+		names = append(names, stop.Agent)
+	}
+	return names
 }
 
 func setOf(unit kind.Instance) controller.Key {
