@@ -7,7 +7,6 @@ import (
 	"time"
 
 	"github.com/keelson-dev/keelson/apiserver/kind"
-	"github.com/keelson-dev/keelson/internal/rungroup"
 )
 
 // A small rollout is over before an agent that it has cut off is lost. So before each step, a set probes the agents that have had the
@@ -41,13 +40,17 @@ func (r *reconciler) awaitProbes(ctx context.Context, obj kind.Instance, p *plan
 		r.probeAgents(probeCtx, p)
 	})
 
-	for rungroup.Sleep(probeCtx, casualtyPoll) {
+	for {
+		select {
+		case <-probeCtx.Done():
+			return true
+		case <-time.After(casualtyPoll):
+		}
 		// The plan that follows the wait reports any error.
 		if next, err := r.plan(ctx, obj, r.owned.By(obj), nil); err == nil && next.onlyWithdraws() {
 			return false
 		}
 	}
-	return true
 }
 
 // probeAgents returns when the next snapshot has the result.
