@@ -13,7 +13,7 @@ import (
 var simFaults = []string{
 	"isolated", "paused", "deaf", "mute", "flapping", "slow link", "slow member", "lost replies", "transfer", "transfer unheard", "restart", "restart alone",
 	"power cut", "power cut of all", "hung sync", "failed sync", "compaction", "compaction past watchers", "snapshot", "snapshots in a row", "snapshot sent",
-	"member added and removed", "member replaced",
+	"member added and removed", "member replaced", "named transfer",
 }
 
 // around returns the directions to and from one of the first members.
@@ -43,124 +43,141 @@ func (sim *simulation) transfer(ctx context.Context, leader string) {
 	}
 }
 
+// transferToAny names a member without regard to its state.
+func (sim *simulation) transferToAny(ctx context.Context, rnd *rand.Rand) {
+	by, s := sim.any(rnd)
+	to, _ := sim.any(rnd)
+	if s == nil {
+		return
+	}
+	ctx, cancel := context.WithTimeout(ctx, 5*time.Second)
+	defer cancel()
+	sim.fault("named transfer", fmt.Sprintf("to %s by %s: %v", to, by, s.TransferLeadership(ctx, to)))
+}
+
 // breakThings injects one fault after the other until ctx ends, and leaves everything whole. Members that the operator
 // adds or removes are left in peace; what comes to them through the network is not.
 func (sim *simulation) breakThings(ctx context.Context, rnd *rand.Rand) {
 	for ctx.Err() == nil {
 		pause(ctx, time.Duration(300+rnd.IntN(1700))*time.Millisecond)
-		leader := sim.leader(ctx)
-		names := sim.all()
-		victim := names[rnd.IntN(len(names))]
-		if rnd.IntN(2) == 0 && leader != "" {
-			victim = leader // faults of the leader are the interesting ones
-		}
-		disk := sim.disk(victim)
-		if sim.member(victim) == nil || disk == nil || sim.failed() {
-			continue // the operator is at it
-		}
-		in, out := directions(victim, names)
-		all := append(in[:len(in):len(in)], out...)
-		hold := time.Duration(200+rnd.IntN(3300)) * time.Millisecond
-		lose := rnd.IntN(2) == 0
-		choices := simFaults[:16]
-		fault := choices[rnd.IntN(len(choices))]
-		if leader == "" && fault == "transfer unheard" {
-			continue
-		}
-		sim.fault(fault, fmt.Sprintf("%s for %v, leader %q, lose %v", victim, hold, leader, lose))
-		switch fault {
-		case "isolated": // what was sent to it arrives later, or not
+		sim.breakOne(ctx, rnd)
+	}
+}
+
+// breakOne injects a fault, and ends it.
+func (sim *simulation) breakOne(ctx context.Context, rnd *rand.Rand) {
+	leader := sim.leader(ctx)
+	names := sim.all()
+	victim := names[rnd.IntN(len(names))]
+	if rnd.IntN(2) == 0 && leader != "" {
+		victim = leader // faults of the leader are the interesting ones
+	}
+	disk := sim.faultyDisk(victim)
+	if sim.member(victim) == nil || disk == nil || sim.failed() {
+		return // the operator is at it
+	}
+	in, out := directions(victim, names)
+	all := append(in[:len(in):len(in)], out...)
+	hold := time.Duration(200+rnd.IntN(3300)) * time.Millisecond
+	lose := rnd.IntN(2) == 0
+	choices := simFaults[:16]
+	fault := choices[rnd.IntN(len(choices))]
+	if leader == "" && fault == "transfer unheard" {
+		return
+	}
+	sim.fault(fault, fmt.Sprintf("%s for %v, leader %q, lose %v", victim, hold, leader, lose))
+	switch fault {
+	case "isolated": // what was sent to it arrives later, or not
+		sim.net.block(all...)
+		pause(ctx, hold)
+	case "paused":
+		release := disk.Hang()
+		sim.net.block(all...)
+		pause(ctx, hold)
+		lose = false
+		sim.net.freeAll(lose)
+		release()
+	case "deaf":
+		sim.net.block(in...)
+		pause(ctx, hold)
+	case "mute":
+		sim.net.block(out...)
+		pause(ctx, hold)
+	case "flapping":
+		for range 5 {
 			sim.net.block(all...)
-			pause(ctx, hold)
-		case "paused":
-			release := disk.Hang()
-			sim.net.block(all...)
-			pause(ctx, hold)
-			lose = false
+			pause(ctx, hold/10)
 			sim.net.freeAll(lose)
-			release()
-		case "deaf":
-			sim.net.block(in...)
-			pause(ctx, hold)
-		case "mute":
-			sim.net.block(out...)
-			pause(ctx, hold)
-		case "flapping":
-			for range 5 {
-				sim.net.block(all...)
-				pause(ctx, hold/10)
-				sim.net.freeAll(lose)
-				pause(ctx, hold/10)
-			}
-		case "slow link":
-			d := all[rnd.IntN(len(all))]
-			sim.net.slow(time.Duration(5+rnd.IntN(150))*time.Millisecond, d)
-			pause(ctx, hold)
-			sim.net.slow(0, d)
-		case "slow member":
-			sim.net.slow(time.Duration(2+rnd.IntN(40))*time.Millisecond, all...)
-			pause(ctx, hold)
-			sim.net.slow(0, all...)
-		case "lost replies": // together with their connections
-			d := all[rnd.IntN(len(all))]
-			for range 4 {
-				sim.net.block(d)
-				pause(ctx, 150*time.Millisecond)
-				sim.net.free(true, d)
-			}
-		case "transfer":
-			sim.transfer(ctx, leader)
-		case "transfer unheard":
-			in, _ := directions(leader, names)
-			sim.net.block(in...)
-			sim.transfer(ctx, leader)
-			pause(ctx, hold/4)
-		case "restart", "restart alone":
-			if fault == "restart alone" {
-				sim.net.block(all...)
-			}
-			s := sim.take(victim)
-			if s == nil {
-				break // it was just removed
-			}
-			if err := s.Close(); err != nil {
-				sim.problem("close %s: %v", victim, err)
-			}
-			sim.net.freeAll(true)
+			pause(ctx, hold/10)
+		}
+	case "slow link":
+		d := all[rnd.IntN(len(all))]
+		sim.net.slow(time.Duration(5+rnd.IntN(150))*time.Millisecond, d)
+		pause(ctx, hold)
+		sim.net.slow(0, d)
+	case "slow member":
+		sim.net.slow(time.Duration(2+rnd.IntN(40))*time.Millisecond, all...)
+		pause(ctx, hold)
+		sim.net.slow(0, all...)
+	case "lost replies": // together with their connections
+		d := all[rnd.IntN(len(all))]
+		for range 4 {
+			sim.net.block(d)
+			pause(ctx, 150*time.Millisecond)
+			sim.net.free(true, d)
+		}
+	case "transfer":
+		sim.transfer(ctx, leader)
+	case "transfer unheard":
+		in, _ := directions(leader, names)
+		sim.net.block(in...)
+		sim.transfer(ctx, leader)
+		pause(ctx, hold/4)
+	case "restart", "restart alone":
+		if fault == "restart alone" {
+			sim.net.block(all...)
+		}
+		s := sim.take(victim)
+		if s == nil {
+			break // it was just removed
+		}
+		if err := s.Close(); err != nil {
+			sim.problem("close %s: %v", victim, err)
+		}
+		sim.net.freeAll(true)
+		pause(ctx, hold)
+		sim.reopen(ctx, victim)
+	case "power cut":
+		if sim.crash(victim) {
 			pause(ctx, hold)
 			sim.reopen(ctx, victim)
-		case "power cut":
-			if sim.crash(victim) {
-				pause(ctx, hold)
-				sim.reopen(ctx, victim)
-			}
-		case "power cut of all":
-			var dark []string
-			for _, name := range names {
-				if sim.crash(name) {
-					dark = append(dark, name)
-				}
-			}
-			pause(ctx, hold/4)
-			for _, name := range dark {
-				sim.reopen(ctx, name)
-			}
-		case "hung sync":
-			release := disk.Hang()
-			pause(ctx, hold)
-			release()
-		case "failed sync": // is final: whoever runs the member starts it again, here on a disk that is whole again
-			disk.Break()
-			pause(ctx, hold)
-			if s := sim.take(victim); s != nil {
-				if err := s.Close(); err != nil {
-					sim.note("close %s: %v", victim, err)
-				}
-				sim.reopen(ctx, victim)
+		}
+	case "power cut of all":
+		var dark []string
+		for _, name := range names {
+			if sim.crash(name) {
+				dark = append(dark, name)
 			}
 		}
-		sim.net.freeAll(lose)
+		pause(ctx, hold/4)
+		for _, name := range dark {
+			sim.reopen(ctx, name)
+		}
+	case "hung sync":
+		release := disk.Hang()
+		pause(ctx, hold)
+		release()
+	case "failed sync": // is final: whoever runs the member starts it again, here on a disk that is whole again
+		disk.Break()
+		pause(ctx, hold)
+		if s := sim.take(victim); s != nil {
+			if err := s.Close(); err != nil {
+				sim.note("close %s: %v", victim, err)
+			}
+			sim.reopen(ctx, victim)
+		}
 	}
+	sim.net.freeAll(lose)
 }
 
 // operate does what an operator, or a program in its place, does while things are well, and does it whatever else goes on.
@@ -171,7 +188,9 @@ func (sim *simulation) operate(ctx context.Context, rnd *rand.Rand) {
 		if ctx.Err() != nil || sim.failed() {
 			return
 		}
-		switch n := rnd.IntN(12); {
+		switch n := rnd.IntN(14); {
+		case n >= 12:
+			sim.transferToAny(ctx, rnd)
 		case n < 4:
 			sim.compact(ctx, rnd, n == 0)
 		case n < 7:

@@ -156,7 +156,11 @@ func (sim *simulation) judge(ctx context.Context) {
 		}
 	}
 	sim.same(ctx, s)
-	// Porcupine takes an order of operations for each key that explains them all, if there is one.
+	sim.linearize()
+}
+
+// linearize has Porcupine find an order of the operations on each key that explains them all.
+func (sim *simulation) linearize() {
 	last := sim.stamp()
 	for i := range sim.history {
 		sim.history[i].Return = min(sim.history[i].Return, last)

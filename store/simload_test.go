@@ -68,7 +68,8 @@ func (sim *simulation) attempt(ctx context.Context, rnd *rand.Rand, r *simRecord
 	r.ret = sim.stamp()
 	if r.err != nil {
 		r.ret, r.revision, r.check = math.MaxInt64, 0, nil
-		if !simExpected(r.err) && !errors.Is(r.err, store.ErrCompacted) && !errors.Is(r.err, store.ErrLeaseNotFound) {
+		full := sim.files != nil && errors.Is(r.err, store.ErrQuota)
+		if !simExpected(r.err) && !full && !errors.Is(r.err, store.ErrCompacted) && !errors.Is(r.err, store.ErrLeaseNotFound) {
 			sim.problem("client %d at %s: %s: %v", r.client, r.member, r.text, r.err)
 		}
 	}
@@ -157,7 +158,8 @@ func (sim *simulation) registers(ctx context.Context, id int, rnd *rand.Rand) {
 			default: // a write may still happen, any time
 				out = simOutput{unknown: true}
 			}
-			if ok || in.kind != "read" {
+			mayHaveWritten := in.kind != "read" && !errors.Is(r.err, store.ErrQuota)
+			if ok || mayHaveWritten {
 				sim.mu.Lock()
 				sim.history = append(sim.history, porcupine.Operation{ClientId: id, Input: in, Call: r.call, Output: out, Return: r.ret})
 				sim.mu.Unlock()

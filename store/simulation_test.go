@@ -26,6 +26,7 @@ type simulation struct {
 	start  time.Time
 	stamps atomic.Int64 // moments in their real order, since the bubble's clock stands still while things happen
 	ending sync.WaitGroup
+	files  simFiles // nil if the members have memory disks
 
 	mu        sync.Mutex
 	names     []string // of the members, those that are closed too
@@ -45,6 +46,19 @@ type simulation struct {
 	events    map[int64][]store.Event
 	known     int64 // all revisions up to it are in events
 	installed int   // snapshots that a member was sent
+}
+
+// simFiles gives the members of a simulation real files.
+type simFiles interface {
+	configure(cfg store.Config) store.Config
+	disk(name string) faultyDisk
+}
+
+// faultyDisk is a member's disk, as far as faults need it.
+type faultyDisk interface {
+	Hang() (release func())
+	Break()
+	Crash()
 }
 
 var simNames = []string{"a", "b", "c"}
@@ -84,8 +98,10 @@ func (sim *simulation) config(name string) store.Config {
 	if sim.seed > 0 {
 		cfg.Logger = zap.New(simLogger{zapcore.DebugLevel, sim, name})
 	}
-	cfg = disk.Config(cfg)
-	return cfg
+	if sim.files != nil {
+		return sim.files.configure(cfg)
+	}
+	return disk.Config(cfg)
 }
 
 // open opens a member on what its disk has.
@@ -151,7 +167,7 @@ func (sim *simulation) crash(name string) bool {
 		return false
 	}
 	sim.net.cut(name)
-	sim.disk(name).Crash()
+	sim.faultyDisk(name).Crash()
 	sim.ending.Go(func() { _ = s.Close() }) // what is left of it in this process
 	return true
 }
@@ -160,6 +176,18 @@ func (sim *simulation) disk(name string) *store.SimDisk {
 	sim.mu.Lock()
 	defer sim.mu.Unlock()
 	return sim.disks[name]
+}
+
+// faultyDisk returns nil for a member that was removed.
+func (sim *simulation) faultyDisk(name string) faultyDisk {
+	switch disk := sim.disk(name); {
+	case disk == nil:
+		return nil
+	case sim.files != nil:
+		return sim.files.disk(name)
+	default:
+		return disk
+	}
 }
 
 func (sim *simulation) member(name string) *store.Store {
