@@ -1,6 +1,7 @@
 package store
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -16,7 +17,10 @@ import (
 // rollCallTimeout is how long the leader waits for members to show that they can vote.
 const rollCallTimeout = 2 * time.Second
 
-var errNoResponse = errors.New("it does not respond")
+var (
+	errNoResponse = errors.New("it does not respond")
+	errCatchingUp = errors.New("it is catching up")
+)
 
 // checkQuorum is the leader's check before a change: a quorum of the next configuration's voters must show, after this call began,
 // that they run and have caught up. lost, unless it is empty, is a voter that the change cuts off. The caller is inside
@@ -70,7 +74,7 @@ func (m *member) rollCall(members []raft.ServerID, wanted int) (fit int, problem
 	return fit, problems
 }
 
-// awaitFit polls a member until it is fit to vote, and returns why it is not if ctx is done first. Members of all releases respond.
+// awaitFit polls a member until it is fit to vote, and returns why it is not if ctx is done first.
 func (m *member) awaitFit(ctx context.Context, id raft.ServerID, target uint64) error {
 	if id == m.self {
 		return nil
@@ -88,7 +92,7 @@ func (m *member) awaitFit(ctx context.Context, id raft.ServerID, target uint64) 
 			if behind(said.applied, target) <= caughtUp {
 				return nil
 			}
-			problem = errors.New("it is catching up")
+			problem = errCatchingUp
 		}
 		if m.pause(ctx, nil) != nil || m.term() == 0 {
 			return problem
@@ -120,7 +124,7 @@ func (m *member) removeServer(servers []raft.Server, p Peer) error {
 		return err
 	}
 	if s.ID == m.self { // a leader that leaves hands over first; its successor checks again, and removes it
-		return errors.Join(m.transfer(), errNotApplied)
+		return cmp.Or(m.transfer(), errNotApplied)
 	}
 	err := m.reconfigure(func() raft.IndexFuture { return m.raft.RemoveServer(s.ID, 0, memberTimeout) })
 	m.monitor.nudge()

@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"context"
 	"encoding/binary"
-	"errors"
 	"fmt"
 	"maps"
 	"slices"
@@ -18,12 +17,13 @@ import (
 const (
 	causeUnreachable = "unreachable"
 	causeSlowDisk    = "slow_disk"
+	causeStalled     = "stalled"
 )
 
 const (
 	// muchFaster is how many times faster than the leader's a disk must be to justify an election.
 	muchFaster = 4
-	// maxHandoverBackoff bounds the pause between attempts. Raft rejects writes while a transfer is in progress.
+	// maxHandoverBackoff bounds the pause between attempts. Writes wait while a transfer is in progress.
 	maxHandoverBackoff = 30 * time.Second
 	// diskTestKey is the key in the log store that a test of the disk writes. Nothing reads it.
 	diskTestKey = "DiskTest"
@@ -37,6 +37,8 @@ type electorate struct {
 	leader string
 	size   int          // the number of voters
 	voters vitalsByName // those of them with recent vitals
+	// stalled means that the leader has been unable to apply a write for stalledAfter. Leadership then moves to any voter that could.
+	stalled bool
 }
 
 func (m *member) electorate() electorate {
@@ -69,6 +71,8 @@ func (e electorate) fault() (cause, reason string) {
 		return causeUnreachable, strings.Join(e.voters.unreachableFrom(e.leader), ", ") + " cannot connect to it"
 	case disk.slow:
 		return causeSlowDisk, fmt.Sprintf("its disk takes %v for a write", disk.latency.Round(time.Millisecond))
+	case e.stalled:
+		return causeStalled, "it has been unable to apply a write for " + stalledAfter.String()
 	}
 	return "", ""
 }
@@ -106,9 +110,13 @@ func (e electorate) successor(cause string) string {
 	for _, name := range e.ranked() {
 		v, supporters := e.voters[name], e.supporters(name)
 		better := len(supporters) > len(e.supporters(e.leader))
-		if cause == causeSlowDisk { // a quorum that includes a slow disk would commit no faster, and might never elect anyone
+		switch cause {
+		case causeSlowDisk: // a quorum that includes a slow disk would commit no faster, and might never elect anyone
 			better = !slow(name) && !e.unreachable(name)
 			supporters = slices.DeleteFunc(supporters, slow)
+		case causeStalled: // no leader can commit with followers whose disks hang
+			better = !e.impaired(name)
+			supporters = slices.DeleteFunc(supporters, e.impaired)
 		}
 		if better && 2*len(supporters) > e.size && behind(v.applied, leader.applied) <= caughtUp {
 			return name
@@ -131,8 +139,9 @@ func (e electorate) ranked() []string {
 	return names
 }
 
-// leaderWatchdog hands over the leadership of a member that is unreachable or has a slow disk. Raft notices neither, because the
-// leader's heartbeats use connections that it opened, and do not wait for its disk. It belongs to one goroutine.
+// leaderWatchdog hands over the leadership of a member that is unreachable, has a slow disk, or applies no writes for any other reason.
+// Raft notices none of these, because the leader's heartbeats use connections that it opened, and wait for neither its disk nor its
+// entries. It belongs to one goroutine.
 type leaderWatchdog struct {
 	*member
 	slowDisk bool     // as last logged
@@ -142,6 +151,7 @@ type leaderWatchdog struct {
 	backoff  time.Duration
 	applied  uint64   // at the last check
 	noop     proposal // see exerciseDisks
+	stall    stall
 }
 
 func (w *leaderWatchdog) run() {
@@ -156,6 +166,7 @@ func (w *leaderWatchdog) run() {
 		select {
 		case <-ticker.C:
 			w.exerciseDisks()
+			w.watchProgress()
 		case <-turn:
 		case <-w.background.Done():
 			return
@@ -196,6 +207,7 @@ func (w *leaderWatchdog) exerciseDisks() {
 
 func (w *leaderWatchdog) check() {
 	e := w.electorate()
+	e.stalled = w.stall.length >= stalledAfter
 	cause, reason := e.fault()
 	if cause == "" {
 		w.stuck, w.backoff = "", 0
@@ -218,8 +230,8 @@ func (w *leaderWatchdog) check() {
 	}
 	logger.Warnf("member %q hands over leadership to %q because %s", w.self, successor, reason)
 	var err error
-	if own := e.voters[e.leader]; own.disk.slow {
-		err = w.requestTakeover(successor, own.term)
+	if own := e.voters[e.leader]; own.disk.slow || e.stalled { // it cannot wait for its entries to be replicated
+		err = w.requestTakeover(w.background, successor, own.term)
 	} else {
 		err = w.transferTo(raft.ServerID(successor))
 	}
@@ -250,7 +262,8 @@ func (m *member) testDisks(e electorate) electorate {
 			failed <- name
 		})
 	}
-	tested := electorate{leader: e.leader, size: e.size, voters: maps.Clone(e.voters)}
+	tested := e
+	tested.voters = maps.Clone(e.voters)
 	for range followers {
 		if name := <-failed; name != "" {
 			v := tested.voters[name]
@@ -270,49 +283,4 @@ func (m *member) serveDiskTest() (response []byte, ok bool) {
 	began := time.Now()
 	err := m.logs.SetUint64([]byte(diskTestKey), uint64(began.UnixNano()))
 	return binary.BigEndian.AppendUint64(nil, uint64(time.Since(began))), err == nil && m.failure() == nil
-}
-
-// requestTakeover asks a follower to start an election. Raft's own transfer would first wait for this member's disk, more than once.
-// Entries that only this member has are dropped, as after a crash, and their proposers send them again.
-func (m *member) requestTakeover(name string, term uint64) error {
-	ctx, cancel := context.WithTimeout(m.background, callTimeout)
-	defer cancel()
-	response, err := m.peers.To(name).Call(ctx, callTakeOver, binary.BigEndian.AppendUint64(nil, term))
-	if err == nil && !slices.Equal(response, []byte{0}) {
-		return errors.New("it follows another leader, or has stopped")
-	}
-	return err
-}
-
-// serveTakeover responds to callTakeOver. Raft does not check who sends TimeoutNow, and a leader that waits for its disk learns late
-// that it has been replaced.
-func (m *member) serveTakeover(ctx context.Context, from string, content []byte) bool {
-	addr, leader := m.raft.LeaderWithID()
-	if string(leader) != from || len(content) != 8 || binary.BigEndian.Uint64(content) != m.raft.CurrentTerm() {
-		return false
-	}
-	header := raft.RPCHeader{ProtocolVersion: raft.ProtocolVersionMax, ID: []byte(leader), Addr: []byte(addr)}
-	_, err := m.transport.Deliver(ctx, &raft.TimeoutNowRequest{RPCHeader: header})
-	return err == nil
-}
-
-// transfer hands leadership to another voter, for a reason other than a fault. Raft chooses the one with the longest log, unless
-// some are known to be down or impaired: in an idle cluster their logs are as long as any.
-func (m *member) transfer() error {
-	e := m.electorate()
-	if ranked := e.ranked(); len(ranked) > 0 && (len(e.voters) < e.size || slices.ContainsFunc(ranked, e.impaired)) {
-		if m.transferTo(raft.ServerID(ranked[0])) == nil {
-			return nil
-		}
-	}
-	return m.enter(func() error { return m.raft.LeadershipTransfer().Error() })
-}
-
-func (m *member) transferTo(id raft.ServerID) error {
-	for _, s := range m.configuration().Servers {
-		if s.ID == id && s.Suffrage == raft.Voter {
-			return m.enter(func() error { return m.raft.LeadershipTransferToServer(id, s.Address).Error() })
-		}
-	}
-	return fmt.Errorf("%q is no longer a voter", id)
 }

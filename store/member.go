@@ -43,6 +43,7 @@ type member struct {
 	cancel     context.CancelFunc
 	loops      sync.WaitGroup
 	entering   sync.WaitGroup // entries on their way into Raft, see enter
+	intake     intake
 
 	leaderTerm atomic.Uint64 // the term in which this member leads and has applied all from before; 0 if it does not
 	progress   signal        // the state machine has moved
@@ -356,7 +357,7 @@ func (m *member) enter(f func() error) error {
 	m.entering.Add(1)
 	m.mu.Unlock()
 	defer m.entering.Done()
-	return f()
+	return m.intake.pass(f)
 }
 
 func (m *member) apply(entry []byte) error {

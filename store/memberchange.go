@@ -104,8 +104,8 @@ func (m *member) withConfiguration(change func([]raft.Server) error) error {
 		err = change(m.configuration().Servers)
 	}
 	<-m.changeLock
-	if errors.Is(err, raft.ErrNotLeader) || errors.Is(err, raft.ErrEnqueueTimeout) || errors.Is(err, raft.ErrLeadershipTransferInProgress) {
-		return errNotApplied // Raft returns these before it appends anything
+	if errors.Is(err, raft.ErrNotLeader) || errors.Is(err, raft.ErrEnqueueTimeout) || errors.Is(err, errTransferring) {
+		return errNotApplied // these are returned before Raft appends anything
 	}
 	if errors.Is(err, errUnchanged) || errors.Is(err, ErrMember) {
 		// Nothing was committed, so nothing has shown yet that this member still leads and its configuration is the newest.

@@ -86,9 +86,19 @@ func (s *Store) RemoveMember(ctx context.Context, name string) error {
 	return err
 }
 
-// TransferLeadership has another voter lead; an empty name leaves the choice to the one that leads now.
+// TransferLeadership has another voter lead; an empty name leaves the choice to the one that leads now. Writes wait only once that voter
+// has caught up, and for at most two seconds.
+//
+// It fails with ErrMember if there is no such voter, if the voter does not respond within two seconds or does not take over, and
+// after 30 seconds without a leader or with a voter that is still catching up.
 func (s *Store) TransferLeadership(ctx context.Context, name string) error {
-	_, err := s.changeMember(ctx, "transfer leadership", memberTransfer, Peer{Name: name})
+	const op = "transfer leadership"
+	bounded, cancel := context.WithTimeout(ctx, transferPatience)
+	defer cancel()
+	_, err := s.changeMember(bounded, op, memberTransfer, Peer{Name: name})
+	if errors.Is(err, context.DeadlineExceeded) && ctx.Err() == nil {
+		return &Error{Op: op, Key: name, Err: fmt.Errorf("%w: for %v, no member has led or the voter has not caught up", ErrMember, transferPatience)}
+	}
 	return err
 }
 
@@ -253,6 +263,9 @@ func (m *member) changeServers(servers []raft.Server, kind byte, p Peer) error {
 			return errUnchanged
 		case at < 0 || servers[at].Suffrage != raft.Voter:
 			return fmt.Errorf("%w: it is no voter", ErrMember)
+		}
+		if err := m.awaitRunning(id); err != nil {
+			return err
 		}
 		return m.transferTo(id)
 	default:

@@ -86,12 +86,12 @@ func newMetrics() *metrics {
 
 		compactions: counter("compactions_total", "Compactions of history."),
 		leaders:     counter("leader_changes_total", "Times that another member came to lead, as seen here."),
-		handovers:   counters("leader_handovers_total", "Times that this member gave up leading, by cause: unreachable, slow_disk.", "cause"),
+		handovers:   counters("leader_handovers_total", "Times that this member gave up leading, by cause.", "cause"),
 		snapshots:   counters("snapshots_total", "Snapshots of the state machine, by outcome: saved, restored, failed.", "outcome"),
 		calling:     histograms("peer_call_duration_seconds", "Time of the store's own calls to another member, without Raft's messages.", seconds, "member"),
 		callFails:   counters("peer_call_failures_total", "The store's own calls to another member that were not answered.", "member"),
 	}
-	for _, cause := range []string{causeUnreachable, causeSlowDisk} {
+	for _, cause := range []string{causeUnreachable, causeSlowDisk, causeStalled} {
 		m.handovers.WithLabelValues(cause) // a series that starts at 0 shows its first increase
 	}
 	return m

@@ -353,18 +353,13 @@ func (s *Store) status() Status {
 }
 
 // Snapshot writes all of the store, as it is at the moment of the call, with a checksum and unencrypted. Config.Restore reads it.
+// It waits for a quorum. To back up a member that has lost its quorum, call Snapshot on its SerializableView.
 func (s *Store) Snapshot(ctx context.Context, w io.Writer) error {
 	v, err := s.read(ctx, "snapshot")
 	if err != nil {
 		return err
 	}
-	if err := v.encode(contextWriter{ctx, w}); err != nil {
-		if ctx.Err() != nil {
-			return ctx.Err()
-		}
-		return &Error{Op: "snapshot", Err: err}
-	}
-	return nil
+	return View{v}.Snapshot(ctx, w)
 }
 
 type contextWriter struct {

@@ -14,9 +14,6 @@ import (
 	"github.com/keelson-dev/keelson/store"
 )
 
-// timeoutNow is what Raft's message that hands over leadership begins with.
-const timeoutNow = 3
-
 // unheard brings a cluster to where the leader has handed over and hears nothing of it: it goes on believing that it
 // leads for a moment. The answers of one follower, from before, are still under way. It calls f with the old leader's
 // name and the new one's.
@@ -47,20 +44,8 @@ func unheard(t *testing.T, prepare func(ctx context.Context, sim *simulation, le
 		prepare(ctx, sim, old)
 		sim.net.block(direction{third, old})
 		<-time.After(250 * time.Millisecond) // its answers to heartbeats are held by now
-		sim.net.mu.Lock()
-		sim.net.before = func(d direction, p []byte) {
-			if d == (direction{old, next}) && p[0] == timeoutNow {
-				sim.net.block(direction{next, old})
-			}
-		}
-		sim.net.mu.Unlock()
-		var transfer sync.WaitGroup
-		defer transfer.Wait()
-		transfer.Go(func() {
-			opCtx, cancel := context.WithTimeout(ctx, 3*time.Second)
-			defer cancel()
-			_ = sim.member(old).TransferLeadership(opCtx, next)
-		})
+		sim.net.block(direction{next, old})
+		require.NoError(t, sim.member(next).Campaign(ctx))
 		for {
 			status, err := sim.member(next).Status(ctx)
 			require.NoError(t, err)

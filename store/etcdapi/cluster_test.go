@@ -261,3 +261,25 @@ func TestNoLeader(t *testing.T) {
 		require.Equal(t, rpctypes.ErrTimeoutDueToLeaderFail.Error(), r.CancelReason)
 	})
 }
+
+func TestMaintenanceWhileMembersAreDown(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c, ctx := newCluster(t, "a", "b", "c"), t.Context()
+		require.NoError(t, c.stores.Member("a").TransferLeadership(ctx, "a"))
+		_, err := pb.NewKVClient(c.conns["a"]).Put(ctx, &pb.PutRequest{Key: []byte("survives")})
+		require.NoError(t, err)
+		maintenance := pb.NewMaintenanceClient(c.conns["a"])
+
+		c.stops["b"]()
+		_, err = maintenance.MoveLeader(ctx, &pb.MoveLeaderRequest{TargetID: store.MemberID("b")})
+		require.EqualError(t, err, rpctypes.ErrGRPCBadLeaderTransferee.Error())
+
+		c.stops["c"]()
+		<-time.After(5 * time.Second)
+		stream, err := maintenance.Snapshot(ctx, &pb.SnapshotRequest{})
+		require.NoError(t, err)
+		chunk, err := stream.Recv()
+		require.NoError(t, err)
+		require.Contains(t, string(chunk.Blob), "survives")
+	})
+}

@@ -2,6 +2,7 @@ package etcdapi
 
 import (
 	"context"
+	"errors"
 	"encoding/binary"
 	"hash"
 	"hash/crc32"
@@ -169,8 +170,13 @@ func (s *maintenanceServer) MoveLeader(ctx context.Context, r *pb.MoveLeaderRequ
 	case to.id == m.self.id:
 		return &pb.MoveLeaderResponse{Header: s.at(0)}, nil
 	}
-	if err := s.store.TransferLeadership(ctx, to.name); err != nil {
-		return nil, s.memberError(ctx, err)
+	err = s.store.TransferLeadership(ctx, to.name)
+	if errors.Is(err, store.ErrMember) {
+		s.cfg.Logger.Sugar().Warnf("the leader was not moved: %v", err)
+		return nil, rpctypes.ErrGRPCBadLeaderTransferee
+	}
+	if err != nil {
+		return nil, s.failed(ctx, err)
 	}
 	return &pb.MoveLeaderResponse{Header: s.at(0)}, nil
 }

@@ -25,6 +25,8 @@ type Raft struct {
 	once   sync.Once
 	loops  *sync.WaitGroup
 	logger hclog.Logger
+
+	progress progress
 }
 
 var (

@@ -17,6 +17,9 @@ func (t *Raft) AppendEntries(
 	id raft.ServerID, addr raft.ServerAddress, req *raft.AppendEntriesRequest, resp *raft.AppendEntriesResponse,
 ) error {
 	err := t.NetworkTransport.AppendEntries(id, raft.ServerAddress(id), req, resp)
+	if err == nil && resp.Success {
+		t.progress.note(id, req)
+	}
 	if err != nil || len(req.Entries) == 0 {
 		return err
 	}
@@ -51,11 +54,6 @@ func (t *Raft) RequestVote(id raft.ServerID, _ raft.ServerAddress, req *raft.Req
 		return err
 	}
 	return t.NetworkTransport.RequestVote(id, raft.ServerAddress(id), req, resp)
-}
-
-// TimeoutNow implements raft.Transport.
-func (t *Raft) TimeoutNow(id raft.ServerID, _ raft.ServerAddress, req *raft.TimeoutNowRequest, resp *raft.TimeoutNowResponse) error {
-	return t.NetworkTransport.TimeoutNow(id, raft.ServerAddress(id), req, resp)
 }
 
 func (p *Peers) screen(request any) error {
