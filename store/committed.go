@@ -242,7 +242,10 @@ func (m *member) screen(request any) error {
 	case *raft.RequestVoteRequest:
 		return m.screenVote(ballot{candidate: string(r.ID), term: r.Term, lastTerm: r.LastLogTerm, lastIndex: r.LastLogIndex})
 	case *raft.AppendEntriesRequest:
-		return m.screenEntries(r)
+		if err := m.screenEntries(r); err != nil {
+			return err
+		}
+		return m.screenSpace(r.Entries)
 	case *raft.InstallSnapshotRequest:
 		return m.screenSnapshot(r)
 	}

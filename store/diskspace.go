@@ -2,10 +2,14 @@ package store
 
 import (
 	"context"
+	"fmt"
 	"sync/atomic"
 	"time"
 
+	"github.com/hashicorp/raft"
+
 	"github.com/keelson-dev/keelson/store/internal/filesystem"
+	"github.com/keelson-dev/keelson/store/internal/raftlog"
 )
 
 const (
@@ -18,6 +22,8 @@ const (
 	spaceNear = 8
 	// leastRoom is the space that writes with Txn.UseReserve leave for deletes and restarts.
 	leastRoom = 128 << 10
+	// smallEntries is the size up to which a follower takes entries regardless of its free space.
+	smallEntries = 4 << 10
 	// lookPatience is how long Close waits for a look at the disk.
 	lookPatience = 5 * time.Second
 )
@@ -49,26 +55,52 @@ func newDiskSpace(cfg *Config) *diskSpace {
 	return d
 }
 
-// beforeOpen makes room for opening the store on a full disk.
-func (d *diskSpace) beforeOpen() {
-	if d.ballast == "" {
+// beforeOpen makes room for opening the store on a full disk. It also raises the alarm, which the member's first report must have.
+func (d *diskSpace) beforeOpen(s *Store) {
+	if d.free == nil || d.reserve < 0 {
 		return
 	}
-	if free, err := d.free(d.dir); err == nil {
+	free, err := d.free(d.dir)
+	if err != nil {
+		return
+	}
+	if d.ballast != "" {
 		d.ballast.beforeOpen(free)
 	}
+	d.compare(s, free, d.least(0))
 }
 
-// exhausted reports whether the disk and the log's files together have next to no room left after a write of size bytes.
+// exhausted reports whether a disk that is low has next to no room left after a write of size bytes.
 func (d *diskSpace) exhausted(s *Store, size int64) bool {
-	if !d.low.Load() {
+	return d.low.Load() && d.lacks(s.durable().logs, size)
+}
+
+// lacks reports whether the log's files and the disk have no room for size bytes, in addition to leastRoom.
+func (d *diskSpace) lacks(logs raftlog.Disk, size int64) bool {
+	if d.free == nil || d.reserve < 0 {
 		return false
 	}
-	if _, unused := s.durable().logs.Usage(); unused >= leastRoom+size {
+	_, unused := logs.Usage()
+	if unused >= leastRoom+size {
 		return false
 	}
 	free, err := d.free(d.dir) // not the last look's: writes are faster than that
-	return err == nil && free < leastRoom+size
+	inOnePiece := max(unused, free) >= leastRoom/2+size
+	return err == nil && (unused+free < leastRoom+size || !inOnePiece)
+}
+
+// screenSpace rejects a leader's entries that would not fit. A failed write is final, so a follower that has missed more than its disk
+// takes would otherwise stop at every start. It stays behind instead, until space is freed or the leader has a small enough snapshot.
+func (m *member) screenSpace(entries []*raft.Log) error {
+	size := int64(0)
+	for _, entry := range entries {
+		size += int64(len(entry.Data))
+	}
+	// A member of the quorum has to take deletions and the beginning of a term, down to its last block.
+	if size > smallEntries && m.store.space.lacks(m.logs, size) {
+		return fmt.Errorf("%w: %s has no space for %d bytes of entries", ErrDiskFull, m.store.space.dir, size)
+	}
+	return nil
 }
 
 // least returns what must be free for a state of so many bytes. A snapshot takes less than those, and there are two
@@ -100,19 +132,28 @@ func (d *diskSpace) look(s *Store) time.Duration {
 	}
 	d.left.Store(free)
 	least := d.least(s.current.Load().bytes)
-	was := d.low.Load()
-	now := free < least || was && free < least+least/8
-	d.low.Store(now)
-	switch {
-	case now && !was:
-		s.cfg.Logger.Sugar().Errorf("%s: the disk has %d bytes free, and %d are kept in reserve: rejecting writes other than deletions until space is freed", d.dir, free, least)
-	case was && !now:
-		s.cfg.Logger.Sugar().Infof("%s: the disk has %d bytes free again: accepting writes", d.dir, free)
+	if m, ok := s.engine.(*member); d.compare(s, free, least) && ok {
+		m.monitor.nudge() // the others keep proposing puts until they have been told
 	}
 	if free < spaceNear*least && s.cfg.Dir != "" {
 		return spaceHurry
 	}
 	return spaceInterval
+}
+
+// compare raises or clears the alarm, and reports whether it has changed.
+func (d *diskSpace) compare(s *Store, free, least int64) (changed bool) {
+	was := d.low.Load()
+	now := free < least || (was && free < least+least/8)
+	d.low.Store(now)
+	switch logger := s.cfg.Logger.Sugar(); {
+	case now && !was:
+		logger.Errorf("%s: the disk has %d bytes free, and %d are kept in reserve: rejecting writes other than deletions until space is freed",
+			d.dir, free, least)
+	case was && !now:
+		logger.Infof("%s: the disk has %d bytes free again: accepting writes", d.dir, free)
+	}
+	return now != was
 }
 
 // run looks again and again until ctx ends. A look can create the ballast, so run waits for the last one, unless the disk hangs.

@@ -64,8 +64,9 @@
 //
 // Raft's heartbeats show neither a leader's closed port nor its slow disk, so each member also calls the voters every second, and
 // measures the writes to its log. A leader hands over within ten seconds if at least two voters cannot connect to it, or if most of its
-// writes take over 250 ms and a quorum's are four times as fast. It stays if no voter is both better and able to win an election;
-// voters of earlier releases count as neither. An idle cluster writes nothing, so a slow disk shows from its first write on.
+// writes take over 250 ms and a quorum's are four times as fast. It also hands over if it has been unable to apply a write for ten
+// seconds. It stays if no voter is both better and able to win an election. An idle cluster writes nothing, so a slow disk shows from its
+// first write on.
 // If only one follower cannot connect to the leader, there is no election. That follower cannot write or read linearizably, and
 // installs no snapshot until it can connect.
 //
@@ -113,9 +114,9 @@
 //
 // # Files
 //
-// Config.Dir has the log with the member's term and vote (wal/, or raft.db of OpenBoltLog), the newest snapshot and the one before
-// (snapshots/), which log store it belongs to (log-store), 4 MiB that are given back when the disk is full (ballast),
-// and unfinished files (*.tmp), which are removed when it is opened.
+// Config.Dir has the log with the member's term and vote (wal/, or raft.db of OpenBoltLog), the newest snapshot and, unless the disk is
+// low, the one before (snapshots/), which log store it belongs to (log-store), 4 MiB that are given back when the disk is full
+// (ballast), and unfinished files (*.tmp), which are removed when it is opened.
 //
 // What is written to Config.Dir is encrypted with the keys of Config.Keys, if there are any; [Store.Reencrypt] rotates
 // them. Terms, votes, members' names and addresses, sizes and the keys' names stay in the clear, and blocks that replaced

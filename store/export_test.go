@@ -99,3 +99,11 @@ func (s *Store) LeadLikeEarlierRelease(lease int64) {
 	s.leaseAges.mu.Unlock()
 	s.leaseKeeper.renew(lease)
 }
+
+// TrailingEntries returns how many entries Raft is set to keep behind a snapshot, once no snapshot is being taken on request.
+func (s *Store) TrailingEntries() uint64 {
+	d := s.durable()
+	d.replacing <- struct{}{}
+	defer func() { <-d.replacing }()
+	return d.raft.ReloadableConfig().TrailingLogs
+}

@@ -3,54 +3,52 @@ package store
 import (
 	"context"
 	"errors"
+	"slices"
 	"time"
 
 	"github.com/hashicorp/raft"
+
+	"github.com/keelson-dev/keelson/store/internal/snapshots"
 )
 
 const (
 	// leastLogBytes is the size up to which Raft's log may always grow, by default.
 	leastLogBytes = 256 << 20
-	// lowLogBytes is the size limit of the log's files while disk space is low.
-	lowLogBytes = 8 << 20
-	// boundInterval is how often the log's size is checked, and boundAgain is the delay after a failed snapshot.
+	// boundInterval is how often the log's size is checked, and boundAgain is the delay after a snapshot that failed or freed too little.
 	boundInterval = time.Second
 	boundAgain    = 10 * time.Second
+)
+
+// shortage says whose disk is low.
+type shortage int
+
+const (
+	noShortage   shortage = iota
+	peerShortage          // another member's, which may be unable to store the log or the snapshot that this one would send it
+	ownShortage
 )
 
 // logBound replaces Raft's log with a snapshot when the log takes too many bytes: Raft itself counts only entries, and a thousand can take
 // a few megabytes or many gigabytes. While disk space is low, it counts all space that the files take beyond the size of the store's data.
 // The files of other log stores count if they implement [LogSizer].
 type logBound struct {
-	bytes int64 // Config.SnapshotBytes
-	after int64 // the excess after the last snapshot
-	low   bool  // whether disk space was low then
+	bytes    int64 // Config.SnapshotBytes
+	shortage shortage
+	last     shortening // since the shortage last changed
 }
 
-// excess returns how many bytes a snapshot could free, and the limit for that number. state is the size of the store's data, and snapshot
-// that of the newest snapshot.
-func (b *logBound) excess(file, free, snapshot, state int64) (bytes, most int64) {
-	if b.low {
-		return file + max(0, snapshot-state), lowLogBytes
-	}
-	if b.bytes > 0 {
-		return file - free, b.bytes
-	}
-	return file - free, max(leastLogBytes, state)
+// shortening is the outcome of an attempt to shorten the log.
+type shortening struct {
+	at      time.Time
+	failed  bool
+	left    int64  // the excess afterwards
+	applied uint64 // commands, when it began
 }
 
 func (b *logBound) run(ctx context.Context, s *Store) {
 	d := s.durable()
 	if d == nil {
 		return
-	}
-	measure := func() (bytes, most int64) {
-		file, free := d.logs.Usage()
-		snapshot := int64(0)
-		if b.low {
-			snapshot = d.snapshotBytes()
-		}
-		return b.excess(file, free, snapshot, s.current.Load().bytes)
 	}
 	if d.overdue(s.cfg.SnapshotEntries) {
 		err := d.raft.Snapshot().Error()
@@ -59,30 +57,134 @@ func (b *logBound) run(ctx context.Context, s *Store) {
 			s.cfg.Logger.Sugar().Warnf("%s: cannot take a snapshot to shorten the Raft log: %v", s.cfg.Dir, err)
 		}
 	}
-	for delay := boundInterval; ; {
-		timer := time.NewTimer(delay)
+	for {
 		select {
-		case <-timer.C:
+		case <-time.After(boundInterval):
+			b.check(d)
 		case <-ctx.Done():
-			timer.Stop()
 			return
 		}
-		delay = boundInterval
-		if low := s.space.low.Load(); low != b.low {
-			b.low, b.after = low, 0
+	}
+}
+
+// check shortens the log if that is due.
+func (b *logBound) check(d *durable) {
+	s := d.store
+	if now := s.shortage(); now != b.shortage {
+		b.shortage, b.last = now, shortening{}
+	}
+	if b.shortage == ownShortage {
+		d.dropOlderSnapshots()
+	}
+	applied := s.current.Load().applied
+	bytes, most := b.excess(d)
+	if !b.due(bytes, most, applied) {
+		return
+	}
+
+	select {
+	case d.replacing <- struct{}{}:
+		defer func() { <-d.replacing }()
+	default:
+		return // Reencrypt does it
+	}
+	err := b.shorten(d, bytes, most)
+	if errors.Is(err, raft.ErrNothingNewToSnapshot) {
+		return // the member applies nothing until it has had a leader
+	}
+	if err != nil && d.failure() == nil {
+		s.cfg.Logger.Sugar().Warnf("%s: cannot take a snapshot to shorten the Raft log of %d bytes: %v", s.cfg.Dir, bytes, err)
+	}
+	left, _ := b.excess(d)
+	b.last = shortening{at: time.Now(), failed: err != nil, left: left, applied: applied}
+}
+
+func (s *Store) shortage() shortage {
+	switch {
+	case s.space.low.Load():
+		return ownShortage
+	case slices.ContainsFunc(s.allAlarms(), func(a Alarm) bool { return a.Kind == AlarmDisk }):
+		return peerShortage
+	}
+	return noShortage
+}
+
+// excess returns how many bytes a snapshot could free, and the limit for that number.
+func (b *logBound) excess(d *durable) (bytes, most int64) {
+	file, unused := d.logs.Usage()
+	log, state := file-unused, d.store.current.Load().bytes
+	lowLimit := min(d.store.space.least(0), leastReserve) / 8
+	switch {
+	case b.shortage == ownShortage:
+		if d.files != nil && d.files.Shrinks() {
+			log = file
 		}
-		// Do not keep trying if the log cannot shrink.
-		if bytes, most := measure(); bytes > max(most, b.after+most/2) {
-			shrink := b.low && s.space.left.Load() >= ballastNeeded // shrinking writes a file first
-			if err := d.shorten(float64(most)/4/float64(bytes), shrink); err != nil {
-				if d.failure() == nil {
-					s.cfg.Logger.Sugar().Warnf("%s: cannot take a snapshot to shorten the Raft log of %d bytes: %v", s.cfg.Dir, bytes, err)
-				}
-				delay = boundAgain
-				continue
-			}
-			b.after, _ = measure()
+		return log + max(0, d.snapshotBytes()-state), lowLimit
+	case b.shortage == peerShortage && log+d.snapshotBytes() > 2*state+lowLimit:
+		// Only a snapshot that is much smaller than what the peer would get now is a help to it.
+		return log + d.snapshotBytes() - 2*state, lowLimit
+	case b.bytes > 0:
+		return log, b.bytes
+	}
+	return log, max(leastLogBytes, state)
+}
+
+// due does not keep trying if the log cannot shrink. But what was left may have been entries that the member had yet to apply, and
+// during a shortage no further writes come to make the log grow.
+func (b *logBound) due(bytes, most int64, applied uint64) bool {
+	rested := time.Since(b.last.at) >= boundAgain
+	switch {
+	case bytes <= most:
+		return false
+	case b.last.failed:
+		return rested
+	case bytes > b.last.left+most/2:
+		return true
+	}
+	return b.shortage != noShortage && rested && applied != b.last.applied
+}
+
+// shorten replaces the log with a snapshot, except for a quarter of the limit: a member that lacks only the newest entries should not need
+// the whole snapshot. On a low disk it also releases the free space in the log's files.
+func (b *logBound) shorten(d *durable, bytes, most int64) error {
+	first, err := d.logs.FirstIndex()
+	if err != nil {
+		return err
+	}
+	last, err := d.logs.LastIndex()
+	if err != nil {
+		return err
+	}
+	trailing := uint64(float64(last-first+1) * float64(most) / 4 / float64(bytes)) // if the entries are of one size
+	if b.shortage != noShortage {
+		trailing = d.newestWithin(last, most/4)
+	}
+
+	if err := d.replaceLog(max(1, trailing)); err != nil {
+		return err
+	}
+	if b.shortage != ownShortage || d.files == nil {
+		return nil
+	}
+	d.dropOlderSnapshots()
+	return d.files.Shrink()
+}
+
+// newestWithin counts the entries up to last that fit in a number of bytes.
+func (d *durable) newestWithin(last uint64, bytes int64) (count uint64) {
+	const overhead = 64 // of an entry in a file, roughly
+	for entry := new(raft.Log); count < last && d.logs.GetLog(last-count, entry) == nil; count++ {
+		if bytes -= int64(len(entry.Data)) + overhead; bytes < 0 {
+			break
 		}
+	}
+	return count
+}
+
+// dropOlderSnapshots removes the snapshot that is kept in case the newest one is corrupt.
+func (d *durable) dropOlderSnapshots() {
+	if files, ok := d.snapshots.(*snapshots.Files); ok {
+		files.Prune(1)
 	}
 }
 
@@ -107,37 +209,6 @@ func (d *durable) snapshotBytes() int64 {
 		return 0
 	}
 	return list[0].Size
-}
-
-// shorten replaces the log with a snapshot, except for the newest entries, which other members may still lack. With shrink it replaces the
-// whole log, and also releases the free space in the log's files.
-func (d *durable) shorten(part float64, shrink bool) error {
-	select {
-	case d.replacing <- struct{}{}:
-		defer func() { <-d.replacing }()
-	default:
-		return nil // Reencrypt does it
-	}
-	first, err := d.logs.FirstIndex()
-	if err != nil {
-		return err
-	}
-	last, err := d.logs.LastIndex()
-	if err != nil {
-		return err
-	}
-	trailing := uint64(1)
-	if !shrink {
-		trailing = max(1, uint64(float64(last-first+1)*part))
-	}
-	err = d.replaceLog(trailing)
-	if errors.Is(err, raft.ErrNothingNewToSnapshot) {
-		err = nil
-	}
-	if err != nil || !shrink || d.files == nil {
-		return err
-	}
-	return d.files.Shrink()
 }
 
 // replaceLog makes Raft take a snapshot now, and keep at most the given number of older entries. The newest entry always stays.

@@ -47,7 +47,7 @@ type LogSizer interface {
 // LogShrinker is a LogStore that can give back what it keeps for later.
 type LogShrinker interface {
 	// ShrinkLog makes the files as small as it can. It is called when the disk has too little free, after entries were
-	// deleted, at the same time as anything else.
+	// deleted, at the same time as anything else. An error stops the store, unless it is the system's error for a full disk.
 	ShrinkLog() error
 }
 

@@ -296,7 +296,7 @@ func (m *member) hear(from string, content []byte) []byte {
 	said := report{
 		willing: m.store.willing(), supported: m.store.cfg.supported(), applied: m.store.current.Load().applied,
 		hashes: m.machine.checkpoints(), unseen: err == nil && m.store.observers.none(), release: m.monitor.release,
-		unpromotable: m.store.cfg.Promotable != nil && !m.store.cfg.Promotable(), renewsInMemory: true,
+		unpromotable: !m.promotable(), renewsInMemory: true,
 	}
 	if failure := m.failure(); failure != nil {
 		said.failure = failure.Error()
@@ -307,6 +307,12 @@ func (m *member) hear(from string, content []byte) []byte {
 		}
 	}
 	return said.encode()
+}
+
+// promotable reports whether this member, if it is a learner, may get a vote. As a voter, one with a low disk would stop all puts.
+func (m *member) promotable() bool {
+	wanted := m.store.cfg.Promotable
+	return !m.store.space.low.Load() && (wanted == nil || wanted())
 }
 
 // rows returns how the members are, as far as this one knows.

@@ -18,7 +18,7 @@ type report struct {
 	hashes             []checkpoint
 	failure            string // why it has stopped, if it has
 	unseen             bool   // nobody there sees what is committed without asking, see observers
-	unpromotable       bool   // see Config.Promotable
+	unpromotable       bool   // see member.promotable
 	renewsInMemory     bool   // its release expects lease renewals that are not in the log
 	release            string
 }

@@ -7,6 +7,8 @@ import (
 	"math"
 	"slices"
 
+	"github.com/hashicorp/raft"
+
 	"github.com/keelson-dev/keelson/store/internal/mvcc"
 )
 
@@ -17,8 +19,8 @@ const (
 	// AlarmQuota says that the member refused a put, or a lease, for which Config.QuotaBytes had no room, and that no
 	// room was made since.
 	AlarmQuota AlarmKind = 1 << iota
-	// AlarmDisk says that the member's disk has less free than Config.MinFreeBytes. While one member says so all refuse
-	// to put: each keeps all data. It lapses when that member has stopped or was not heard for 15 seconds.
+	// AlarmDisk says that the member's disk has less free than Config.MinFreeBytes. While one voter says so all refuse
+	// to put: each keeps all data. It lapses when that member has stopped or was not heard for 15 seconds. A learner that says so gets no vote.
 	AlarmDisk
 )
 
@@ -97,11 +99,22 @@ func (s *Store) shortOfDisk() (member string, low bool) {
 	}
 	members := s.current.Load().members
 	for i := range members {
-		if members[i].alarms&AlarmDisk != 0 && members[i].name != s.Name() && !s.lapsed(members[i].name) {
+		if members[i].alarms&AlarmDisk == 0 || members[i].name == s.Name() {
+			continue
+		}
+		if s.votes(members[i].name) && !s.lapsed(members[i].name) {
 			return members[i].name, true
 		}
 	}
 	return "", false
+}
+
+// votes reports whether another member is a voter. A learner's disk holds nobody else back.
+func (s *Store) votes(name string) bool {
+	m, ok := s.engine.(*member)
+	return ok && slices.ContainsFunc(m.configuration().Servers, func(server raft.Server) bool {
+		return string(server.ID) == name && server.Suffrage == raft.Voter
+	})
 }
 
 // lapsed reports whether another member's alarms no longer count. It can't take them back itself.

@@ -1,6 +1,7 @@
 package store
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -24,17 +25,25 @@ func (s *Store) Reencrypt(ctx context.Context) error {
 	}
 	select {
 	case d.replacing <- struct{}{}:
-		defer func() { <-d.replacing }()
 	case <-ctx.Done():
 		return ctx.Err()
 	}
-	if err := d.reencrypt(ctx); err != nil {
-		if ctx.Err() != nil {
-			return ctx.Err()
+
+	// A snapshot cannot be canceled, so the work keeps its turn after the caller has left.
+	done := make(chan error, 1)
+	go func() {
+		defer func() { <-d.replacing }()
+		done <- d.reencrypt(ctx)
+	}()
+	select {
+	case err := <-done:
+		if err == nil {
+			return nil
 		}
-		return &Error{Op: "reencrypt", Err: err}
+		return cmp.Or[error](ctx.Err(), &Error{Op: "reencrypt", Err: err})
+	case <-ctx.Done():
+		return ctx.Err()
 	}
-	return nil
 }
 
 // reencryptTries is how often a snapshot that Raft takes by itself may come in between.
@@ -49,14 +58,7 @@ func (d *durable) reencrypt(ctx context.Context) error {
 		if _, err := d.store.propose(ctx, "reencrypt", command{kind: commandOpen, cluster: d.store.current.Load().cluster}); err != nil {
 			return err
 		}
-		done := make(chan error, 1)
-		go func() { done <- d.replaceLog(1) }()
-		var err error
-		select {
-		case err = <-done:
-		case <-ctx.Done():
-			return ctx.Err()
-		}
+		err := d.replaceLog(1)
 		if err == nil {
 			break
 		}
@@ -64,9 +66,7 @@ func (d *durable) reencrypt(ctx context.Context) error {
 			return err
 		}
 	}
-	if files, ok := d.snapshots.(*snapshots.Files); ok {
-		files.Prune(1)
-	}
+	d.dropOlderSnapshots()
 	return d.onlyCurrent()
 }
 

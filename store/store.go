@@ -68,7 +68,7 @@ func Open(ctx context.Context, cfg Config) (*Store, error) {
 	s.leaseKeeper = newLeaseKeeper(&s.leaseAges)
 	s.grown = make(chan struct{}, 1)
 	s.markStopped = sync.OnceFunc(func() { close(s.stopped) })
-	s.space.beforeOpen()
+	s.space.beforeOpen(s)
 	if cfg.Metrics != nil {
 		s.metrics = newMetrics()
 	}

@@ -251,12 +251,27 @@ func (s *Log) Usage() (file, free int64) {
 	return 0, 0
 }
 
-// Shrink releases as much disk space as the log store can.
+// shrinker is package store's LogShrinker.
+type shrinker interface{ ShrinkLog() error }
+
+// Shrinks reports whether the log store can return space to the disk.
+func (s *Log) Shrinks() bool {
+	_, ok := s.Store.(shrinker)
+	return ok
+}
+
+// Shrink releases as much disk space as the log store can. Having too little space for that is no failure of the log.
 func (s *Log) Shrink() error {
-	if shrinker, ok := s.Store.(interface{ ShrinkLog() error }); ok {
-		return s.store(shrinker.ShrinkLog)
+	store, ok := s.Store.(shrinker)
+	if !ok {
+		return nil
 	}
-	return nil
+	return s.store(func() error {
+		if err := store.ShrinkLog(); !filesystem.Full(err) {
+			return err
+		}
+		return nil
+	})
 }
 
 func (s *Log) Close() error {

@@ -188,6 +188,9 @@ func (s *Files) List() (list []*raft.SnapshotMeta, err error) {
 		if unopened(err) {
 			return nil, err
 		}
+		if errors.Is(err, fs.ErrNotExist) { // it has been pruned meanwhile
+			continue
+		}
 		if err != nil {
 			_ = s.spoil(n.String(), err)
 			continue
@@ -333,7 +336,7 @@ func (s *Files) Create(version raft.SnapshotVersion, index, term uint64, configu
 	if err != nil {
 		return nil, err
 	}
-	w, err := s.seal.NewWriter(context.Background(), f, about.encode())
+	w, err := s.seal.NewWriter(context.Background(), &sparingWriter{file: f, dir: s.dir}, about.encode())
 	if err != nil {
 		return nil, errors.Join(err, f.Close(), s.removeTemp(f.Name()))
 	}
@@ -422,7 +425,7 @@ func (s *Files) Prune(keep int) {
 		if good == 0 || !bad && good <= keep {
 			continue
 		}
-		if err := os.Remove(filepath.Join(s.dir, n.String())); err != nil {
+		if err := os.Remove(filepath.Join(s.dir, n.String())); err != nil && !errors.Is(err, fs.ErrNotExist) {
 			s.logger.Sugar().Warnf("an old snapshot could not be removed: %v", err)
 		}
 	}

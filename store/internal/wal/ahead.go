@@ -2,6 +2,7 @@ package wal
 
 import (
 	"errors"
+	"math"
 	"sync/atomic"
 
 	"github.com/keelson-dev/keelson/store/internal/filesystem"
@@ -20,7 +21,7 @@ type ahead struct {
 	allocated  atomic.Bool // the disk has granted the space; until then the log cannot count on it
 }
 
-var errLittleSpace = errors.New("the disk is too full to allocate a segment in advance")
+var errLittleSpace = errors.New("the disk has too little free space")
 
 // mostAtOnce is how much is filled with one sync.
 const mostAtOnce = 256 << 10
@@ -39,7 +40,7 @@ func (l *Log) prepare() {
 	l.start(func() {
 		defer close(a.done)
 		// An allocation holds all free blocks until it fails, and meanwhile the store would reject writes for which there is space.
-		if free, err := filesystem.Free(l.dir); err == nil && free < 2*a.size {
+		if l.freeSpace() < 2*a.size {
 			a.err = errLittleSpace
 			return
 		}
@@ -47,6 +48,15 @@ func (l *Log) prepare() {
 			_ = l.files.remove(newName) // it must not take up room that others need
 		}
 	})
+}
+
+// freeSpace returns the free bytes of the log's disk. A number that is unknown limits nothing.
+func (l *Log) freeSpace() int64 {
+	free, err := filesystem.Free(l.dir)
+	if err != nil {
+		return math.MaxInt64
+	}
+	return free
 }
 
 // failed reports whether the file could not be made.

@@ -30,10 +30,11 @@ func Compact(ctx context.Context, dir string) (before, after int64, err error) {
 	return before, after, err
 }
 
-// ShrinkLog implements package store's LogShrinker. It changes nothing when there are too many entries to hold.
+// ShrinkLog implements package store's LogShrinker. It changes nothing when there are too many entries to hold, and only removes
+// unused files if the disk has no space for a copy of the entries.
 func (l *Log) ShrinkLog() error {
 	err := l.compact(context.Background())
-	if errors.Is(err, errTooMuch) || errors.Is(err, errHeld) {
+	if errors.Is(err, errTooMuch) || errors.Is(err, errHeld) || errors.Is(err, errLittleSpace) {
 		return nil
 	}
 	return err
@@ -78,10 +79,19 @@ func (l *Log) compact(ctx context.Context) error {
 		if err := l.removeFree(); err != nil {
 			return postpone(err)
 		}
+		if int64(size)+leastBytes > l.freeSpace() {
+			left = fmt.Errorf("%s: %w for a copy of %d bytes of entries", l.dir, errLittleSpace, size)
+			return nil
+		}
 		usual := l.segmentBytes
 		l.segmentBytes = leastBytes
 		defer func() { l.segmentBytes = usual }()
-		if _, err := l.roll(padded(size) + padded(0)); err != nil { // and what Close writes
+		_, err = l.roll(padded(size) + padded(0)) // and what Close writes
+		if errors.Is(err, errLittleSpace) {       // another process has taken the space, and the log is as it was
+			left = fmt.Errorf("%s: %w", l.dir, err)
+			return nil
+		}
+		if err != nil {
 			return err
 		}
 		if len(entries) > 0 {

@@ -44,7 +44,13 @@ type step struct {
 // randomStep makes one up, with contents that no other has.
 func randomStep(rnd *rand.Rand, m model, serial uint64) step {
 	if rnd.IntN(40) == 0 {
-		return step{func(l *Log) error { return l.compact(context.Background()) }, func(*model) {}}
+		compact := func(l *Log) error {
+			if err := l.compact(context.Background()); l.failed != nil || !errors.Is(err, errLittleSpace) {
+				return err
+			}
+			return nil // the log must keep working
+		}
+		return step{compact, func(*model) {}}
 	}
 	switch n := rnd.IntN(10); {
 	case n < 6 || n < 8 && m.first == m.next:

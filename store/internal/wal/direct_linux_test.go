@@ -7,6 +7,7 @@ import (
 	"path/filepath"
 	"testing"
 
+	"github.com/hashicorp/raft"
 	"github.com/stretchr/testify/require"
 )
 
@@ -95,4 +96,18 @@ func TestDirectOfAReplacedFile(t *testing.T) {
 	got, err = os.ReadFile(path)
 	require.NoError(t, err)
 	require.Equal(t, make([]byte, 8192), got)
+}
+
+func TestOnlyTheNewestSegmentHasAWriteBuffer(t *testing.T) {
+	l, err := Open(t.TempDir(), leastBytes)
+	require.NoError(t, err)
+	defer func() { require.NoError(t, l.Close()) }()
+	for i := range uint64(10) {
+		require.NoError(t, l.StoreLog(&raft.Log{Index: i + 1, Data: make([]byte, leastBytes/2)}))
+	}
+
+	require.Greater(t, len(l.segments), 5)
+	for _, s := range l.segments[:len(l.segments)-1] {
+		require.Empty(t, s.file.(*osFile).direct.buffer, "segment %d", s.number)
+	}
 }

@@ -74,9 +74,9 @@
 // # Errors
 //
 // The first failed write or sync is final: nothing more is stored until the log is opened again. That holds for a full
-// disk too, which is met when a segment is begun, because segments are allocated as a whole where the system can. What
-// goes wrong with a file that is made ahead is not told: the segment that needs one meets it again. Errors
-// are fault.ErrLocked, fault.ErrCorrupt, fault.ErrVersion and those of the system.
+// disk too, which is met when a segment is begun, because segments are allocated as a whole where the system can. Only
+// ShrinkLog leaves the log working when it finds no space. What goes wrong with a file that is made ahead is not told: the
+// segment that needs one meets it again. Errors are fault.ErrLocked, fault.ErrCorrupt, fault.ErrVersion and those of the system.
 //
 // A file that another process holds open on Windows is no failure. A new segment is made in another file, and an old one stays, with
 // all later ones, until a later write finds it closed.

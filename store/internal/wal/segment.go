@@ -62,8 +62,9 @@ func (l *Log) makeSegment(number, firstFrame uint64, more int) (s *segment, err 
 		l.free = l.free[1:]
 		l.mu.Unlock()
 	default:
-		// Of large frames several are to fit.
-		s.size, made = max(least, min(max(l.nextSize(), int64(more)*growth), l.segmentBytes)), false
+		// Of large frames several are to fit, but most of a low disk is left for the snapshot that frees it.
+		wanted := min(max(l.nextSize(), int64(more)*growth), l.segmentBytes)
+		s.size, made = max(least, min(wanted, max(l.freeSpace()/4, leastBytes))), false
 	}
 	state := finishFrame(content, kindState, firstFrame, s.salt)
 	fill := func(f file) error {
@@ -87,6 +88,10 @@ func (l *Log) makeSegment(number, firstFrame uint64, more int) (s *segment, err 
 		}
 		made = false
 		err = l.publishSpare(number, fill)
+	}
+	if filesystem.Full(err) {
+		_ = l.files.remove(newName) // it holds the blocks that it did get
+		return nil, fmt.Errorf("%w: %w", errLittleSpace, err)
 	}
 	if err != nil {
 		return nil, err
@@ -162,7 +167,13 @@ func (s *segment) seal(nextFrame uint64) error {
 		return err
 	}
 	s.sealed = true
-	return s.file.sync()
+	if err := s.file.sync(); err != nil {
+		return err
+	}
+	if f, ok := s.file.(*osFile); ok { // nothing more is written, so it needs no buffer
+		return f.direct.close()
+	}
+	return nil
 }
 
 // release frees the segments whose entries are all gone. The newest stays.
