@@ -1,10 +1,6 @@
 package store_test
 
 import (
-	"context"
-	"errors"
-	"io"
-	"net"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -221,44 +217,4 @@ func TestRemovedMemberStops(t *testing.T) {
 			})
 		})
 	}
-}
-
-// queryless is a connection to a member of a release without queries, which closes the connection when it gets one.
-type queryless struct {
-	net.Conn
-	greeted bool
-}
-
-func (c *queryless) Write(p []byte) (int, error) {
-	if !c.greeted && p[0] == 'Q' {
-		return 0, errors.Join(io.EOF, c.Close())
-	}
-	c.greeted = true
-	return c.Conn.Write(p)
-}
-
-func TestAdmissionByAnEarlierRelease(t *testing.T) {
-	inFleet(t, func(t *testing.T, f *fleet) {
-		open := func(name string, join bool, peers ...string) {
-			f.open(t, name, func(cfg *store.Config) {
-				listing(join, peers...)(cfg)
-				dial := cfg.Dial
-				cfg.Dial = func(ctx context.Context, addr string) (net.Conn, error) {
-					conn, err := dial(ctx, addr)
-					if err != nil {
-						return nil, err
-					}
-					return &queryless{Conn: conn}, nil
-				}
-			})
-		}
-		open("a", false, "a", "b")
-		open("b", false, "a", "b")
-		f.put(t, "a", "k", "v")
-		open("c", false, "a", "b", "c")
-		f.stops(t, "c", store.ErrConfig, "belongs to another one")
-		open("c", true, "a", "b", "c")
-		require.NoError(t, f.members["a"].AddMember(t.Context(), f.peers[2]))
-		f.hasData(t, "c")
-	})
 }

@@ -61,7 +61,7 @@ func (m *member) Answer(ctx context.Context, from string, kind byte, content []b
 	case callReadIndex:
 		ctx, cancel := context.WithTimeout(ctx, callTimeout)
 		defer cancel()
-		known := uint64(0) // no leader has term 0, and earlier releases send none
+		known := uint64(0) // no leader has term 0
 		if len(content) == 8 {
 			known = binary.BigEndian.Uint64(content)
 		}

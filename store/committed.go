@@ -18,7 +18,7 @@ import (
 	"github.com/keelson-dev/keelson/store/internal/transport"
 )
 
-// memoKey is where a member keeps its memo in the stable store. Earlier releases ignore it.
+// memoKey is where a member keeps its memo in the stable store.
 const memoKey = "KeelsonMemo"
 
 // memo is the state that a member keeps across restarts in addition to Raft's. A later release may append fields.
@@ -52,7 +52,7 @@ type commitRecord struct {
 	saved    memo          // owned by the goroutine that filled saving
 }
 
-// commitStamp returns the Extensions of an entry that this member proposes. Earlier releases store and replicate them unread.
+// commitStamp returns the Extensions of an entry that this member proposes.
 func (m *member) commitStamp() []byte {
 	if m.lone() {
 		return nil

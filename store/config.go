@@ -73,7 +73,7 @@ type Config struct {
 	// Join makes a member with an empty Dir wait until the cluster has added it, with Store.AddMember.
 	Join bool
 	// Promotable keeps a joining member a learner for as long as it returns false, so that a program which then fails to start never
-	// counts for quorum. It must not block, and leaders of earlier releases ignore it. Nil means true.
+	// counts for quorum. It must not block. Nil means true.
 	Promotable func() bool
 	// Listener accepts the connections of other members; the store closes it. Nil means TCP at the address that
 	// Peers has for Name.

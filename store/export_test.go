@@ -84,14 +84,6 @@ func ReadIndex(ctx context.Context, s *Store, asker string, term uint64) error {
 	return err
 }
 
-// HearEarlierRelease makes a leader take a member for one of release e733163, until its next report.
-func (s *Store) HearEarlierRelease(name string) {
-	monitor := s.engine.(*member).monitor
-	h, _ := monitor.last(name)
-	h.renewsInMemory = false
-	monitor.keep(name, h)
-}
-
 // LeadLikeEarlierRelease makes the members take the current term for one of a leader of 3444bd18, and has that leader renew a lease.
 func (s *Store) LeadLikeEarlierRelease(lease int64) {
 	s.leaseAges.mu.Lock()

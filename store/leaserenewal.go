@@ -8,7 +8,7 @@ import (
 )
 
 // leaseRemaining returns the time that a lease has left by the leader's clock, after renewing it if renew is set.
-// It reports false if the leader is unreachable, is of an earlier release, does not know the lease, or has decided that it expired.
+// It reports false if the leader is unreachable, does not know the lease, or has decided that it expired.
 func (s *Store) leaseRemaining(ctx context.Context, id int64, renew bool) (time.Duration, bool) {
 	if ctx.Err() != nil {
 		return 0, false
@@ -44,7 +44,7 @@ func (m *member) askLeader(call byte, ids []byte, canceled <-chan struct{}) (dur
 // confirms the leadership afterwards: any later leader is then elected after the renewal, and gives the lease enough time.
 func (s *Store) renewHere(ctx context.Context, ids ...int64) []time.Duration {
 	ttls, term := make([]time.Duration, len(ids)), s.engine.term()
-	if term == 0 || s.hasEarlierMember() {
+	if term == 0 {
 		return ttls
 	}
 	renewed := make([]bool, len(ids))
@@ -104,20 +104,6 @@ func (s *Store) leaseRemainingHere(id int64) (time.Duration, bool) {
 		return 0, false
 	}
 	return s.leaseKeeper.remaining(rec, time.Now()), true
-}
-
-// hasEarlierMember reports whether the leader has heard from a member that needs every renewal in the log.
-func (s *Store) hasEarlierMember() bool {
-	m, replicated := s.engine.(*member)
-	if !replicated {
-		return false
-	}
-	for _, peer := range m.known() {
-		if h, found := m.monitor.last(peer.Name); found && h.supported != 0 && !h.renewsInMemory {
-			return true
-		}
-	}
-	return false
 }
 
 // serveLease handles another member's leaseRemaining.

@@ -44,12 +44,6 @@ func TestKeepAliveWritesNothing(t *testing.T) {
 			}
 			require.Equal(t, before, applied())
 		}
-		before := applied()
-		synctest.Wait()
-		sim.member("c").HearEarlierRelease("b")
-		_, err = sim.member("c").KeepAlive(ctx, lease.ID)
-		require.NoError(t, err)
-		require.Greater(t, applied(), before, "that member keeps time only from the log")
 
 		<-time.After(11 * time.Second)
 		_, err = a.KeepAlive(ctx, lease.ID)

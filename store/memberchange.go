@@ -17,8 +17,7 @@ var (
 	errNotApplied = fmt.Errorf("%w: the change was not applied", ErrNotLeader)
 )
 
-// The first byte of a response to callMember. Earlier releases send and distinguish only the first three, and retry
-// after any other.
+// The first byte of a response to callMember.
 const (
 	changeDone       byte = 0 // with errUnchanged, followed by another 0 and a commit notice
 	changeFailed     byte = 1
@@ -27,14 +26,12 @@ const (
 )
 
 // Members returns the members of the cluster. Unlike Status it waits for a quorum, and reflects every membership change that was complete
-// when it was called, through any member, unless the leader runs a release without this method. It may also show a concurrent change that
-// is not committed yet.
+// when it was called, through any member. It may also show a concurrent change that is not committed yet.
 func (s *Store) Members(ctx context.Context) ([]MemberStatus, error) {
 	if _, err := s.Revision(ctx); err != nil {
 		return nil, err
 	}
-	// A read waits for commands only, and a change of membership is not one. ErrMember means that the store has no name,
-	// or that the leader runs an earlier release: then the read is the only barrier.
+	// A read waits for commands only, and a change of membership is not one. ErrMember means that the store has no name.
 	if _, err := s.changeMember(ctx, "list members", memberSync, Peer{}); err != nil && !errors.Is(err, ErrMember) {
 		return nil, err
 	}
@@ -42,8 +39,8 @@ func (s *Store) Members(ctx context.Context) ([]MemberStatus, error) {
 }
 
 // AddMemberIfAbsent is like AddMember, but also reports whether this call added the member. Of repeated or concurrent calls, one reports
-// true. A call that was retried with an unknown outcome, because the leader failed or a response was lost, also reports true, and so does
-// every call while the leader runs a release without this method. A call whose context was canceled may still take effect.
+// true. A call that was retried with an unknown outcome, because the leader failed or a response was lost, also reports true.
+// A call whose context was canceled may still take effect.
 func (s *Store) AddMemberIfAbsent(ctx context.Context, p Peer) (added bool, err error) {
 	return s.changeMember(ctx, "add member", memberAdd, p)
 }
@@ -56,7 +53,7 @@ func (s *Store) RemoveMemberIfPresent(ctx context.Context, name string) (removed
 // RemoveAbandonedLearner removes a member only if the leader finds it to be a learner at p.Addr that does not respond, and fails with
 // ErrMember otherwise, so it is safe against a join that resumes at that moment. It succeeds if there is no such member. The store
 // never does this by itself, since a member may be opened long after it was added; MemberStatus.Silence tells how long the leader
-// has waited. A leader of a release without this method removes the member unconditionally.
+// has waited.
 func (s *Store) RemoveAbandonedLearner(ctx context.Context, p Peer) error {
 	const op = "remove learner"
 	if p.Addr == "" {

@@ -296,7 +296,7 @@ func (m *member) hear(from string, content []byte) []byte {
 	said := report{
 		willing: m.store.willing(), supported: m.store.cfg.supported(), applied: m.store.current.Load().applied,
 		hashes: m.machine.checkpoints(), unseen: err == nil && m.store.observers.none(), release: m.monitor.release,
-		unpromotable: !m.promotable(), renewsInMemory: true,
+		unpromotable: !m.promotable(),
 	}
 	if failure := m.failure(); failure != nil {
 		said.failure = failure.Error()

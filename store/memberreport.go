@@ -19,9 +19,12 @@ type report struct {
 	failure            string // why it has stopped, if it has
 	unseen             bool   // nobody there sees what is committed without asking, see observers
 	unpromotable       bool   // see member.promotable
-	renewsInMemory     bool   // its release expects lease renewals that are not in the log
 	release            string
 }
+
+// renewsInMemory is a flag of every report. Without it, a leader of 896201d6 writes each renewal of a lease to the log. It can go once that
+// release is no longer supported.
+const renewsInMemory = 4
 
 // proof is why a member must stop: after a number of commands, those who are right had this hash.
 type proof struct{ applied, hash uint64 }
@@ -36,7 +39,7 @@ func (r *report) encode() []byte {
 		p = binary.AppendUvarint(p, c.applied)
 		p = binary.BigEndian.AppendUint64(p, c.hash)
 	}
-	return encoding.AppendBytes(append(p, bit(r.unseen, 1)|bit(r.unpromotable, 2)|bit(r.renewsInMemory, 4)), []byte(r.release))
+	return encoding.AppendBytes(append(p, bit(r.unseen, 1)|bit(r.unpromotable, 2)|renewsInMemory), []byte(r.release))
 }
 
 func decodeReport(p []byte) (report, error) {
@@ -47,7 +50,7 @@ func decodeReport(p []byte) (report, error) {
 	}
 	if d.Err == nil && len(d.Rest) > 0 {
 		flags := d.Byte()
-		r.unseen, r.unpromotable, r.renewsInMemory = flags&1 != 0, flags&2 != 0, flags&4 != 0
+		r.unseen, r.unpromotable = flags&1 != 0, flags&2 != 0
 	}
 	if d.Err == nil && len(d.Rest) > 0 {
 		r.release = string(d.Bytes())

@@ -52,7 +52,7 @@ type MemberStatus struct {
 	// Silence is how long the member has not responded to the leader. It is 0 if the member responded to the last request, and in the
 	// Status of other members than the leader.
 	Silence time.Duration
-	// Release is the member's release of Keelson: a tag or a commit. Only Probe sets it, and earlier releases do not report one.
+	// Release is the member's release of Keelson: a tag or a commit. Only Probe sets it.
 	Release string
 	// Diverged says that the member's hash differed from the leader's at the same command: one of the two has data
 	// that are wrong, see ErrDiverged.
@@ -62,7 +62,7 @@ type MemberStatus struct {
 	// SlowDisk is how long a write to the member's log takes, if most have taken over 250 ms for three seconds. Otherwise it is 0.
 	SlowDisk time.Duration
 	// UnreachableFrom are the members that hear from this voter but have been unable to connect to it for four seconds, as when a
-	// firewall closes its port. Earlier releases report neither this nor SlowDisk.
+	// firewall closes its port.
 	UnreachableFrom []string
 }
 

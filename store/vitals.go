@@ -62,7 +62,7 @@ func decodeVitals(p []byte) (vitals, error) {
 	return v, d.Err
 }
 
-// vitalsByName has the recent vitals of members, by name. Members that are down, have stopped or run an earlier release are absent.
+// vitalsByName has the recent vitals of members, by name. Members that are down or have stopped are absent.
 type vitalsByName map[string]vitals
 
 // unreachableFrom returns the members from which the given member is blocked, in order.

@@ -18,7 +18,7 @@ const (
 var errHeld = errors.New("this member has no data, and waits for its peers to confirm that it may take part")
 
 // Query returns the result of a peer's Config.Describe. Unlike a call, it works whether or not the peer considers this member part of its
-// cluster. Releases without queries close the connection. ctx applies until the peer's host has accepted the connection.
+// cluster. ctx applies until the peer's host has accepted the connection.
 func (p *Peers) Query(ctx context.Context, to Peer) ([]byte, error) {
 	conn, err := p.dialAnywhere(ctx, to, helloQuery, untilTimeout)
 	if err != nil {
