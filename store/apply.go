@@ -98,7 +98,7 @@ func (v *view) compare(c *Compare, may *visitBudget) bool {
 		}
 		if at := newest.At(v.revision); at != nil {
 			any = true
-			all = c.holds(kvOf(at))
+			all = c.holds(borrowKV(at))
 		}
 		return all
 	})
@@ -108,10 +108,10 @@ func (v *view) compare(c *Compare, may *visitBudget) bool {
 	return all
 }
 
-// current returns the version of a key that holds at the view's revision, nil if it does not exist.
+// current returns the version of a key that holds at the view's revision, nil if it does not exist. Copy the result to keep it.
 func (v *view) current(key []byte) *KV {
 	if at := v.items.Get(mvcc.Text(key)).At(v.revision); at != nil {
-		return kvOf(at)
+		return borrowKV(at)
 	}
 	return nil
 }

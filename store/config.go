@@ -42,9 +42,14 @@ type Config struct {
 	MaxTxnOps int
 	// MaxBatchBytes bounds what shares one Raft entry; a single larger command still makes an entry. Zero means 1 MiB.
 	MaxBatchBytes int
-	// QuotaBytes refuses puts and leases, with ErrQuota, that would make the store hold more than this, counting keys,
-	// values and all versions that are not compacted. Deletes, compaction and revocation are not refused. It goes with
-	// what this member proposes: give all members the same. Zero means no bound.
+	// QuotaBytes limits the size of the store: keys, values, and 160 bytes for each version. A write that would grow the live data (the
+	// newest versions of the keys that exist) beyond it fails with ErrQuota. A store that is already larger opens, and accepts the
+	// other writes. Each member applies its own value to the writes that it receives, so give all members the same.
+	//
+	// Zero means a quarter of the process's memory limit, and at least 64 MiB, for the live data alone. A negative value means no limit.
+	// A positive value counts history too, and the oldest is compacted when a write needs the space. If an explicit Retention or
+	// RetainRevisions keeps that history, and RetainBytes is not set, the write fails instead. Writes that do not grow the live data
+	// may always fill an eighth of the quota with history, even if the sum then exceeds it.
 	QuotaBytes int64
 	// MinFreeBytes is what the disk of Dir must have free: with less, puts and leases are refused with ErrQuota and
 	// ErrDiskFull, at all members, until there is more; see Txn.UseReserve. Zero means 64 MiB or twice what the store holds, whichever is
@@ -57,7 +62,8 @@ type Config struct {
 	// to Retention alone.
 	RetainRevisions int64
 	// RetainBytes bounds the history: beyond so many bytes of replaced and deleted versions the oldest are compacted, however
-	// young they are. A watcher that is further behind has to start over. Zero means no bound.
+	// young they are. A watcher that is further behind has to start over. Zero means a sixteenth of the process's memory limit, and at
+	// least 16 MiB, or no bound if Retention or RetainRevisions is set. A negative value means no bound.
 	RetainBytes int64
 	// Name makes the store a member of a cluster, under this name, which no other member has or had. Empty means a
 	// store without peers, and then what follows here is not used.
@@ -125,8 +131,6 @@ func (c Config) withDefaults() (Config, error) {
 		{"MaxRequestBytes", int64(c.MaxRequestBytes)},
 		{"MaxTxnOps", int64(c.MaxTxnOps)},
 		{"MaxBatchBytes", int64(c.MaxBatchBytes)},
-		{"QuotaBytes", c.QuotaBytes},
-		{"RetainBytes", c.RetainBytes},
 		{"SnapshotBytes", c.SnapshotBytes},
 		{"HoldVersion", int64(c.HoldVersion)},
 	} {

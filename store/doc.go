@@ -15,6 +15,9 @@
 // compacted, by [Store.Compact] or by Config.Retention. The revision never falls: not over a restart, not by a
 // restore, which moves it far forward.
 //
+// All data and history are in memory, and by default both are limited in proportion to the process's memory limit. Beyond
+// Config.RetainBytes the oldest history is compacted, and beyond Config.QuotaBytes writes that add data fail with [ErrQuota].
+//
 // # Consistency
 //
 // Writes are linearizable, and when a write returns it is on disk (Config.Dir set) and visible. Reads are

@@ -36,7 +36,7 @@ var (
 	// ErrTooLarge says that a request is larger than Config.MaxRequestBytes, or that its transaction would visit more
 	// than ten million versions of keys, see Txn.
 	ErrTooLarge = errors.New("request too large")
-	// ErrQuota says that the store holds more than Config.QuotaBytes; deleting and compacting make room.
+	// ErrQuota says that a write does not fit into Config.QuotaBytes. The message says whether to delete keys or to compact history.
 	ErrQuota = errors.New("quota exceeded")
 	// ErrUnknownOutcome says that a write was handed to Raft and its fate is not known.
 	ErrUnknownOutcome = errors.New("outcome of the write is unknown")

@@ -10,6 +10,8 @@ const (
 	// readyEvents is how many events the watch log holds ready. Older ones are made from the versions, which are kept
 	// as long: so they take no memory.
 	readyEvents = 8192
+	// readyBytes limits them in size. The events of the compacted revision keep the values that they replaced, which nothing else counts.
+	readyBytes = 16 << 20
 	// pastRevisions is how many revisions are made ready at a time.
 	pastRevisions = 256
 )
@@ -28,8 +30,7 @@ func logOf(s *Store) *watch.Log[Event] { return s.log.Load().(*watch.Log[Event])
 // newLog returns a watch log for what comes after a revision, which finds what is before in the newest view.
 func newLog(s *Store, revision int64) (*watch.Log[Event], error) {
 	var log *watch.Log[Event]
-	var err error
-	log, err = watch.New(watch.Config[Event]{Start: revision, MaxEvents: readyEvents, Past: func(from, to int64) ([]watch.Transaction[Event], int64, bool) {
+	past := func(from, to int64) ([]watch.Transaction[Event], int64, bool) {
 		v := s.current.Load()
 		if v.log != log || from < v.compacted || to > v.revision {
 			return nil, 0, false
@@ -39,7 +40,8 @@ func newLog(s *Store, revision int64) (*watch.Log[Event], error) {
 			to = changes[len(changes)-1].revision
 		}
 		return transactions(changes), to, true
-	}})
+	}
+	log, err := watch.New(watch.Config[Event]{Start: revision, MaxEvents: readyEvents, MaxBytes: readyBytes, Past: past})
 	return log, err
 }
 

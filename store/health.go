@@ -54,7 +54,12 @@ func (s *Store) Health(ctx context.Context) Health {
 		h.explain(status.Name, m.peers.CheckTLS(), dialErrors)
 	}
 	for _, a := range s.allAlarms() {
-		h.Alarms = append(h.Alarms, fmt.Sprintf("member %q: %v", a.Member, a.Kind))
+		what := a.Kind.String()
+		if a.Kind == AlarmQuota && a.Member == status.Name { // the kind stays last, where the list of problems looks for it
+			v := s.current.Load()
+			what = fmt.Sprintf("the data take %d bytes, their history %d, and %s: %v", v.live, v.bytes-v.live, s.limits.describe(), a.Kind)
+		}
+		h.Alarms = append(h.Alarms, fmt.Sprintf("member %q: %s", a.Member, what))
 	}
 	for _, m := range status.Members {
 		if m.SlowDisk > 0 {

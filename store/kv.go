@@ -15,8 +15,12 @@ type KV struct {
 	Lease int64
 }
 
-// kvOf is a version as callers see it. It shares the memory.
-func kvOf(v *mvcc.Version) *KV { return (*KV)(&v.KV) }
+// kvOf returns a version as callers see it. It shares only the key and the value: a pointer into v would keep all earlier versions in
+// memory, also after a compaction.
+func kvOf(v *mvcc.Version) *KV { return new(KV(v.KV)) }
+
+// borrowKV is kvOf without the copy, for a result that is not kept.
+func borrowKV(v *mvcc.Version) *KV { return (*KV)(&v.KV) }
 
 // RangeRequest asks for keys. Which ones is said by Key and End, here and in every other request that has both:
 //

@@ -42,12 +42,11 @@ func (s *Store) grant(ctx context.Context, id int64, ttl time.Duration, useReser
 	if ttl <= 0 || ttl > MaxLeaseTTL || id < 0 {
 		return Lease{}, &Error{Op: "grant", Err: fmt.Errorf("%w: lease %d with %v, want more than 0 and at most %v", ErrLeaseTTL, id, ttl, MaxLeaseTTL)}
 	}
-	bound := s.cfg.QuotaBytes
 	var err error
 	if useReserve {
-		bound, err = s.quotaWithReserve(), s.spare("grant", &Txn{UseReserve: true})
+		err = s.spare("grant", &Txn{UseReserve: true})
 	} else {
-		err = s.room(ctx, "grant")
+		err = s.room("grant")
 	}
 	if err != nil {
 		return Lease{}, err
@@ -57,12 +56,9 @@ func (s *Store) grant(ctx context.Context, id int64, ttl time.Duration, useReser
 		if chosen {
 			id = 1 + rand.Int64N(1<<62)
 		}
-		r, err := s.propose(ctx, "grant", command{kind: commandGrant, lease: id, ttl: ttl, bound: bound})
+		r, err := s.proposeWithin(ctx, "grant", command{kind: commandGrant, lease: id, ttl: ttl}, grantSize, useReserve)
 		if err != nil {
 			return Lease{}, err
-		}
-		if !useReserve {
-			s.noteQuota(r.err)
 		}
 		if r.err == ErrLeaseExists && chosen {
 			continue

@@ -2,6 +2,7 @@ package store
 
 import (
 	"context"
+	"errors"
 	"sync/atomic"
 	"time"
 )
@@ -10,7 +11,8 @@ import (
 type Pending struct {
 	store  *Store
 	op     string
-	puts   bool // what it was told about the quota counts
+	puts   bool   // what it was told about the quota counts
+	retry  []byte // the encoded command, if the state machine can reject it for the quota
 	began  time.Time
 	put    func(PutResult, error)
 	txn    func(TxnResult, error)
@@ -20,16 +22,16 @@ type Pending struct {
 }
 
 // StartPut is Put for who does not wait: it returns at once, and done is called once with what Put would return, or an
-// error that Put could have. The call comes from the goroutine that applies commands, or from StartPut itself, without
+// error that Put could have. The call comes from a goroutine of the store, or from StartPut itself, without
 // a lock held: done must return soon and wait for nothing, and may call Start methods. It fails to start, and returns nil,
-// if it would have to wait before the put can be proposed; Put does that. Of req nothing is kept.
+// if it would have to wait before the put can be proposed, as near the quota; Put does that. Of req nothing is kept.
 func (s *Store) StartPut(req *PutRequest, done func(PutResult, error)) *Pending {
 	p := &Pending{store: s, op: "put", puts: true, put: done}
 	if err := req.validate(); err != nil {
 		p.tell(&result{}, &Error{Op: p.op, Err: err})
 		return p
 	}
-	if !p.start(&command{kind: commandTxn, put: *req, bound: s.cfg.QuotaBytes}, 32+len(req.Key)+len(req.Value)) {
+	if !p.start(&command{kind: commandTxn, put: *req}, 32+len(req.Key)+len(req.Value)) {
 		return nil
 	}
 	return p
@@ -46,11 +48,7 @@ func (s *Store) StartTxn(txn *Txn, done func(TxnResult, error)) *Pending {
 	if _, low := s.shortOfDisk(); txn.readOnly() || p.puts && (low || txn.UseReserve) {
 		return nil
 	}
-	cmd := command{kind: commandTxn, txn: txn}
-	if p.puts {
-		cmd.bound = s.cfg.QuotaBytes
-	}
-	if !p.start(&cmd, txn.size()) {
+	if !p.start(&command{kind: commandTxn, txn: txn}, txn.size()) {
 		return nil
 	}
 	return p
@@ -59,12 +57,13 @@ func (s *Store) StartTxn(txn *Txn, done func(TxnResult, error)) *Pending {
 // start does what Store.admit and Store.propose do, and reports false if they would wait.
 func (p *Pending) start(cmd *command, size int) bool {
 	s := p.store
-	err := s.admit(context.Background(), p.op, size, false)
+	err := s.admit(p.op, size, p.puts)
 	if err == nil && p.puts {
-		if err = s.spare(p.op, nil); err != nil {
-			s.metrics.rejected(AlarmDisk)
-		} else if s.crowded() {
+		if s.limits.crowded(s.current.Load(), size) {
 			return false
+		}
+		if cmd.bound = s.limits.bound(); cmd.bound > 0 {
+			p.retry = cmd.encode(nil)
 		}
 	}
 	if err == nil {
@@ -86,6 +85,10 @@ func (p *Pending) start(cmd *command, size int) bool {
 
 // settle is called when it is known what has become of the command.
 func (p *Pending) settle(r *result, err error) {
+	if err == nil && errors.Is(r.err, ErrQuota) {
+		go p.proposeAgain() // it waits for the goroutine that calls settle
+		return
+	}
 	if !p.over.CompareAndSwap(false, true) {
 		return
 	}
@@ -95,17 +98,32 @@ func (p *Pending) settle(r *result, err error) {
 		p.answer(nil, &Error{Op: p.op, Err: err})
 		return
 	}
-	if p.puts {
-		s.noteQuota(r.err)
-	}
 	if r.err != nil {
 		p.answer(nil, r.failure(p.op))
 		return
 	}
+	if p.puts {
+		s.Disarm()
+	}
 	p.answer(r, nil)
 }
 
-// tell ends what was not proposed.
+// proposeAgain continues a write whose space other writes have taken meanwhile, since history may have to be compacted for it. It returns
+// at the latest when the store closes.
+func (p *Pending) proposeAgain() {
+	var cmd command
+	var r result
+	err := cmd.decodeInto(p.retry)
+	if err == nil {
+		r, err = p.store.proposeWithin(context.Background(), p.op, cmd, len(p.retry), false)
+	}
+	if err == nil && r.err != nil {
+		err = r.failure(p.op)
+	}
+	p.tell(&r, err)
+}
+
+// tell ends a write that settle does not.
 func (p *Pending) tell(r *result, err error) {
 	if p.over.CompareAndSwap(false, true) {
 		p.answer(r, err)

@@ -65,7 +65,7 @@ func TestStart(t *testing.T) {
 
 			for _, req := range []PutRequest{
 				{}, {Key: []byte("a"), Lease: 77}, {Key: []byte("none"), IgnoreValue: true}, {Key: []byte("a"), IgnoreLease: true, Lease: 1},
-				{Key: []byte("a"), Value: make([]byte, 8<<20)}, {Key: []byte("a"), Value: make([]byte, 1<<20)},
+				{Key: []byte("a"), Value: make([]byte, 8<<20)},
 			} {
 				_, want := s.Put(ctx, req)
 				_, got := put(req)
@@ -78,6 +78,7 @@ func TestStart(t *testing.T) {
 				require.Error(t, want)
 				require.Equal(t, want, got)
 			}
+			require.Nil(t, s.StartPut(&PutRequest{Key: []byte("a"), Value: make([]byte, 1<<20)}, nil), "it is near the quota")
 			require.Nil(t, s.StartTxn(&Txn{Then: []Op{{Range: &RangeRequest{Key: []byte("a")}}}}, nil), "it only reads")
 
 			// Who writes from where it is told goes on and on, and all of it counts.

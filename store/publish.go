@@ -17,6 +17,8 @@ func (s *Store) publish(st *state) {
 	}
 	if v.compacted > before.compacted {
 		log.Compact(v.compacted - 1)
+		s.delivered[0].Store(nil) // they may hold discarded values
+		s.delivered[1].Store(nil)
 	}
 	s.leaseAges.note(notes, v)
 	s.leaseKeeper.note(notes)

@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"math"
 	"slices"
 
 	"github.com/keelson-dev/keelson/store/internal/mvcc"
@@ -14,8 +13,8 @@ import (
 type AlarmKind uint8
 
 const (
-	// AlarmQuota says that the member refused a put, or a lease, for which Config.QuotaBytes had no room, and that no
-	// room was made since.
+	// AlarmQuota says that the data are larger than the member's Config.QuotaBytes, or that it rejected a put or a lease for
+	// that quota and no space was freed since.
 	AlarmQuota AlarmKind = 1 << iota
 	// AlarmDisk says that the member's disk has less free than Config.MinFreeBytes. While one member says so all refuse
 	// to put: each keeps all data. It lapses when that member has stopped or was not heard for 15 seconds.
@@ -51,7 +50,7 @@ type Alarm struct {
 
 // alarms returns what this member is short of.
 func (s *Store) alarms() (kinds AlarmKind) {
-	if full := s.full.Load(); full > 0 && s.current.Load().bytes >= full {
+	if s.outOfQuota(s.current.Load()) {
 		kinds |= AlarmQuota
 	}
 	if s.space.low.Load() {
@@ -86,9 +85,13 @@ func (s *Store) allAlarms() (all []Alarm) {
 	return all
 }
 
-// Disarm forgets this member's AlarmQuota, until it has to refuse something again. AlarmDisk goes away by itself when
-// there is room, and only then.
-func (s *Store) Disarm() { s.full.Store(0) }
+// Disarm clears this member's AlarmQuota until it rejects a write again, unless the data are larger than the quota. AlarmDisk goes
+// away by itself when there is room, and only then.
+func (s *Store) Disarm() {
+	if s.full.Load() != nil { // every put calls it
+		s.full.Store(nil)
+	}
+}
 
 // shortOfDisk returns whose disk is nearly full.
 func (s *Store) shortOfDisk() (member string, low bool) {
@@ -113,81 +116,70 @@ func (s *Store) lapsed(name string) bool {
 // limited says whether something that is put could be refused.
 func (s *Store) limited() bool {
 	_, low := s.shortOfDisk()
-	return low || s.cfg.QuotaBytes > 0
+	return low || s.limits.quota > 0
 }
 
-// room refuses something to put before it becomes part of the log, where that is certain. Else the state machine
-// decides, by the bound that the command carries.
-func (s *Store) room(ctx context.Context, op string) error {
-	if err := s.spare(op, nil); err != nil {
+// room rejects a put or a grant while a disk is nearly full.
+func (s *Store) room(op string) error {
+	err := s.spare(op, nil)
+	if err != nil {
 		s.metrics.rejected(AlarmDisk)
-		return err
 	}
-	if !s.crowded() {
-		return nil
-	}
-	if s.Name() != "" { // this member may not have heard yet that room was made
-		if _, err := s.read(ctx, op); err != nil {
-			return err
-		}
-	}
-	held, quota := s.current.Load().bytes, s.cfg.QuotaBytes
-	if held <= quota {
-		return nil
-	}
-	return s.overQuota(op)
+	return err
 }
+
+// shortage is what the store held when it rejected a write for the quota. One field is set: live if the live data left no space, and
+// bytes if history that must be kept did.
+type shortage struct{ live, bytes int64 }
 
 // overQuota raises AlarmQuota and returns the error for a write that it rejects.
-func (s *Store) overQuota(op string) error {
-	s.noteQuota(ErrQuota)
-	return &Error{Op: op, Err: fmt.Errorf("%w: the store holds %d bytes, and %d are allowed", ErrQuota, s.current.Load().bytes, s.cfg.QuotaBytes)}
+func (s *Store) overQuota(op string, cmd *command, at *shortage, why string) error {
+	s.metrics.rejected(AlarmQuota)
+	err := &Error{Op: op, Key: string(cmd.put.Key), Err: fmt.Errorf("%w: %s", ErrQuota, why)}
+	if s.full.Swap(at) == nil {
+		s.cfg.Logger.Sugar().Warnf("writes are rejected: %v", err.Err)
+	}
+	return err
+}
+
+// outOfQuota reports whether AlarmQuota is raised.
+func (s *Store) outOfQuota(v *view) bool {
+	switch at := s.full.Load(); {
+	case s.limits.quota > 0 && v.live > s.limits.quota:
+		return true
+	case at == nil:
+		return false
+	case at.bytes > 0: // the next write compacts whatever has become old enough
+		return v.bytes >= at.bytes && s.limits.expendable(v, s.aged.Load()) <= v.compacted
+	default:
+		return v.live >= at.live
+	}
 }
 
 // proposeBounded proposes a transaction that has puts while there is a limit. Only the branch that is taken counts. A full disk is a bound of
 // one byte, which the state machines of all releases apply alike. What is certain to be rejected stays out of the log.
 func (s *Store) proposeBounded(ctx context.Context, op string, cmd command) (result, error) {
-	cmd.bound = s.cfg.QuotaBytes
-	if cmd.txn.UseReserve {
-		cmd.bound = s.quotaWithReserve()
-	}
 	full := s.spare(op, cmd.txn)
-	if full != nil {
-		cmd.bound = 1
+	if full == nil {
+		return s.proposeWithin(ctx, op, cmd, cmd.txn.size(), cmd.txn.UseReserve)
 	}
-	var r result
-	if cmd.bound > 0 && s.current.Load().bytes >= cmd.bound || full != nil {
-		v, err := s.read(ctx, op)
-		if err != nil {
-			return r, err
-		}
-		r = (&state{view: *v}).bounded(&cmd)
+
+	cmd.bound = 1
+	v, err := s.read(ctx, op)
+	if err != nil {
+		return result{}, err
 	}
+	r := (&state{view: *v}).bounded(&cmd)
 	if r.err == nil {
-		var err error
 		if r, err = s.propose(ctx, op, cmd); err != nil {
 			return r, err
 		}
 	}
-	switch rejected := errors.Is(r.err, ErrQuota); {
-	case rejected && full != nil:
+	if errors.Is(r.err, ErrQuota) {
 		s.metrics.rejected(AlarmDisk)
 		return r, full
-	case rejected:
-		return r, s.overQuota(op)
-	case full == nil && !cmd.txn.UseReserve && !s.crowded():
-		s.noteQuota(r.err)
 	}
 	return r, nil
-}
-
-func (s *Store) quotaWithReserve() int64 {
-	return s.cfg.QuotaBytes + min(s.cfg.QuotaBytes/8, math.MaxInt64-s.cfg.QuotaBytes)
-}
-
-// crowded reports whether this member's newest view holds more than is allowed.
-func (s *Store) crowded() bool {
-	return s.cfg.QuotaBytes > 0 && s.current.Load().bytes > s.cfg.QuotaBytes
 }
 
 // spare returns why nothing can be put while a disk is nearly full, or nil. txn is nil for other writes than transactions.
@@ -208,15 +200,8 @@ func (s *Store) spare(op string, txn *Txn) error {
 	return &Error{Op: op, Err: fmt.Errorf("%w: %w: %s", ErrQuota, ErrDiskFull, why)}
 }
 
-// noteQuota takes note of what the state machine said to something that was put.
-func (s *Store) noteQuota(err error) {
-	if errors.Is(err, ErrQuota) {
-		s.metrics.rejected(AlarmQuota)
-		s.full.Store(max(1, s.current.Load().bytes))
-	} else if err == nil && s.full.Load() != 0 {
-		s.full.Store(0)
-	}
-}
+// grantSize is the space that a grant needs. Leases are not counted, but there must be space all the same.
+const grantSize = 1
 
 // bounded returns an error if a command would make the state larger than its proposer allows. It is part of the
 // command, so that all members decide alike whatever their own Config says. Only what is put counts: a transaction
@@ -234,7 +219,7 @@ func (st *state) bounded(cmd *command) result {
 		}
 		growth = st.growth(cmd.txn, &path)
 	case cmd.kind == commandGrant:
-		growth = 1 // leases are not counted; there must be room all the same
+		growth = grantSize
 	}
 	if growth == 0 || st.bytes+growth <= cmd.bound {
 		return result{}

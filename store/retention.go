@@ -14,10 +14,9 @@ import (
 type retention struct {
 	age       time.Duration // Config.Retention
 	revisions int64         // Config.RetainRevisions
-	bytes     int64         // Config.RetainBytes
+	bytes     int64         // limits.history
 	samples   []sample
 	old       int64 // the newest revision that is old enough
-	counted   counted
 }
 
 // A second of large writes can be hundreds of megabytes, so history that is twice burstBytes above its bound is compacted at once. burstBytes
@@ -35,23 +34,6 @@ func (s *Store) noteGrowth(before, now *view) {
 		default:
 		}
 	}
-}
-
-// counted is the size of the superseded versions, up to a revision and since a compaction.
-type counted struct{ bytes, revision, compacted int64 }
-
-// add counts the new versions in v, and returns the total.
-func (c *counted) add(v *view) int64 {
-	if c.compacted != v.compacted || c.revision > v.revision {
-		*c = counted{compacted: v.compacted}
-	}
-	for i := len(v.touched) - 1; i >= 0 && v.touched[i].ModRevision > c.revision; i-- {
-		if before := v.touched[i].Prev; before != nil {
-			c.bytes += mvcc.VersionSize(before)
-		}
-	}
-	c.revision = v.revision
-	return c.bytes
 }
 
 type sample struct {
@@ -80,26 +62,27 @@ func (r *retention) next(now time.Time, v *view) int64 {
 	return at
 }
 
-// beyond returns the revision to compact at if the superseded versions exceed the given size, or 0 if they do not. That compaction discards
-// an eighth of them.
-func (v *view) beyond(limit int64) (at int64) {
-	if v.bytes <= limit {
+// beyond returns the revision to compact at if the history exceeds limit bytes, or 0 if it does not or nothing can be discarded. That
+// compaction leaves seven eighths of the limit.
+func (v *view) beyond(limit int64) int64 {
+	history := v.bytes - v.live
+	if history <= limit || v.compacted == v.revision {
 		return 0
 	}
-	bytes := int64(0)
-	for i := len(v.touched) - 1; i >= 0; i-- {
-		before := v.touched[i].Prev
-		if before == nil {
-			continue
+	for _, version := range v.touched {
+		if before := version.Before(); before != nil {
+			history -= mvcc.VersionSize(before)
 		}
-		if bytes += mvcc.VersionSize(before); at == 0 && bytes > limit-limit/8 {
-			at = v.touched[i].ModRevision
+		revision := version.ModRevision
+		if version.Tombstone() { // it stays for watchers until a later revision is compacted
+			history -= mvcc.VersionSize(version)
+			revision++
 		}
-		if bytes > limit {
-			return at
+		if history <= limit-limit/8 {
+			return min(max(revision, v.compacted+1), v.revision)
 		}
 	}
-	return 0
+	return v.revision
 }
 
 // run runs until ctx is done.
@@ -117,22 +100,36 @@ func (r *retention) run(ctx context.Context, s *Store) {
 		case <-ctx.Done():
 			return
 		case now := <-aged:
-			s.compactHistory(ctx, r.next(now, s.current.Load()))
+			revision := r.next(now, s.current.Load())
+			s.aged.Store(r.old)
+			if s.engine.term() != 0 {
+				s.compactHistory(ctx, revision)
+			}
 		case <-full:
-			if v := s.current.Load(); r.counted.add(v) > r.bytes {
-				s.compactHistory(ctx, v.beyond(r.bytes))
-			}
+			s.compactHistory(ctx, r.excess(s, 0))
 		case <-grown:
-			if v := s.current.Load(); r.counted.add(v)-2*burstBytes > r.bytes {
-				s.compactHistory(ctx, v.beyond(r.bytes+burstBytes))
-			}
+			s.compactHistory(ctx, r.excess(s, burstBytes))
 		}
 	}
 }
 
-// compactHistory compacts at revision, unless that is 0 or another member leads.
+// excess returns the revision to compact at if the history is more than twice slack above its bound, or else 0. The leader may have more
+// memory, or no bound, so the other members compact too, but only well after a leader with the same bound would have.
+func (r *retention) excess(s *Store, slack int64) int64 {
+	tolerated := 2 * slack
+	if s.engine.term() == 0 {
+		tolerated += r.bytes/4 + 2*burstBytes
+	}
+	v := s.current.Load()
+	if v.bytes-v.live-tolerated <= r.bytes {
+		return 0
+	}
+	return v.beyond(r.bytes + slack)
+}
+
+// compactHistory compacts at revision, unless that is 0 or the store has stopped.
 func (s *Store) compactHistory(ctx context.Context, revision int64) {
-	if revision == 0 || s.engine.term() == 0 {
+	if revision == 0 || s.engine.local() != nil {
 		return
 	}
 	if err := s.Compact(ctx, revision); err != nil && ctx.Err() == nil && !errors.Is(err, ErrCompacted) {

@@ -1,6 +1,7 @@
 package store
 
 import (
+	"bytes"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -54,27 +55,29 @@ func TestCompactionByBytes(t *testing.T) {
 	require.NotZero(t, st.snapshot().beyond(1), "one version can be more than the limit")
 }
 
-// TestHistoryIsCountedAsItGrows checks that history is not counted again until a compaction discards some of it.
-func TestHistoryIsCountedAsItGrows(t *testing.T) {
+// TestTombstonesAreHistory checks that deleted keys count against the limit, and that the live size survives a snapshot and a restore.
+func TestTombstonesAreHistory(t *testing.T) {
 	st := newState()
-	put := func(times int) {
-		for range times {
-			st.begin()
-			st.put([]byte("a"), make([]byte, 1000-mvcc.VersionOverhead-1), 0)
-			st.commit()
-		}
+	for _, key := range []string{"a", "b", "c", "c"} {
+		st.applyPut(&PutRequest{Key: []byte(key), Value: []byte("value")})
 	}
-	var c counted
-	put(3)
-	require.EqualValues(t, 2000, c.add(st.snapshot()))
-	require.EqualValues(t, 2000, c.add(st.snapshot()), "nothing is counted twice")
-	put(4)
-	require.EqualValues(t, 6000, c.add(st.snapshot()))
-	require.NoError(t, st.compact(st.snapshot().revision-2).err)
-	require.EqualValues(t, 2000, c.add(st.snapshot()))
-	st = newState()
-	put(2)
-	require.EqualValues(t, 1000, c.add(st.snapshot()), "a state that is younger, as from another member")
+	st.applyTxn(&Txn{Then: []Op{{Delete: &DeleteRequest{Key: []byte("a"), End: []byte("c")}}}})
+	const live = 6 + mvcc.VersionOverhead
+	require.EqualValues(t, live, st.live)
+
+	var snapshot bytes.Buffer
+	require.NoError(t, st.snapshot().encode(&snapshot))
+	decoded, err := decodeSnapshot(&snapshot, formatVersion)
+	require.NoError(t, err)
+	require.EqualValues(t, live, decoded.live)
+	require.NoError(t, decoded.renew())
+	require.EqualValues(t, live, decoded.live)
+
+	require.NoError(t, st.compact(st.snapshot().beyond(1)).err)
+	require.Zero(t, st.snapshot().beyond(1), "the newest revision's tombstones must stay")
+	st.applyPut(&PutRequest{Key: []byte("d"), Value: []byte("value")})
+	require.NoError(t, st.compact(st.snapshot().beyond(1)).err)
+	require.EqualValues(t, 2*live, st.bytes)
 }
 
 func TestBurstOfHistoryIsCompactedAtOnce(t *testing.T) {

@@ -374,6 +374,7 @@ func (r *snapshotReader) items(st *state) {
 		st.items.Set(newest)
 		if !newest.Tombstone() {
 			st.keys++
+			st.live += mvcc.VersionSize(newest)
 			if newest.Lease != 0 {
 				st.attached.ReplaceOrInsert(attachment{newest.Lease, newest.Name()})
 			}

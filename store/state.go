@@ -49,6 +49,7 @@ type view struct {
 	applied   uint64       // commands
 	hash      uint64       // over all commands
 	bytes     int64        // keys, values and overhead of all versions
+	live      int64        // the part of bytes that the newest versions of existing keys take; in neither snapshots nor the hash
 	keys      int64        // that exist
 	version   uint64       // of the formats in use
 	members   []attributes // by name; shared, and so never changed
@@ -341,7 +342,12 @@ func (st *state) record(next *mvcc.Version, event Event, prev *mvcc.Version) {
 	size := mvcc.VersionSize(next)
 	st.bytes += size
 	st.sub++
+	if !next.Tombstone() {
+		st.live += size
+	}
 	if prev != nil {
+		st.live -= mvcc.VersionSize(prev)
+		size += int64(len(prev.Value))
 		event.PrevKV = kvOf(prev)
 	}
 	st.buffer = append(st.buffer, watch.Event[Event]{Key: next.Name(), Value: event, Size: int(size)})

@@ -10,6 +10,7 @@ import (
 	"sync"
 	"sync/atomic"
 
+	"github.com/keelson-dev/keelson/internal/host/memlimit"
 	"github.com/keelson-dev/keelson/store/internal/turns"
 )
 
@@ -38,8 +39,10 @@ type Store struct {
 	leaseAges   leaseAges
 	metrics     *metrics
 	space       *diskSpace
-	full        atomic.Int64 // what the store held when it had no room for something; 0 if it has
-	restored    atomic.Int64 // the revision of the snapshot in Config.Restore
+	limits      limits
+	full        atomic.Pointer[shortage] // nil unless a write was rejected for the quota
+	aged        atomic.Int64             // the newest revision that is older than Config.Retention
+	restored    atomic.Int64             // the revision of the snapshot in Config.Restore
 	observers   observers
 	retries     turns.ByKey   // of Update
 	grown       chan struct{} // wakes retention when the state has grown by burstStep
@@ -57,6 +60,7 @@ type Store struct {
 // Open starts a store. When it returns the store serves, with everything that was acknowledged before. ctx bounds the
 // start only.
 func Open(ctx context.Context, cfg Config) (*Store, error) {
+	limits := newLimits(&cfg, memlimit.Bytes())
 	cfg, err := cfg.withDefaults()
 	if err != nil {
 		return nil, &Error{Op: "open", Err: err}
@@ -64,7 +68,7 @@ func Open(ctx context.Context, cfg Config) (*Store, error) {
 	if err := ctx.Err(); err != nil {
 		return nil, err
 	}
-	s := &Store{cfg: cfg, space: newDiskSpace(&cfg), stopped: make(chan struct{})}
+	s := &Store{cfg: cfg, limits: limits, space: newDiskSpace(&cfg), stopped: make(chan struct{})}
 	s.leaseKeeper = newLeaseKeeper(&s.leaseAges)
 	s.grown = make(chan struct{}, 1)
 	s.markStopped = sync.OnceFunc(func() { close(s.stopped) })
@@ -91,7 +95,7 @@ func Open(ctx context.Context, cfg Config) (*Store, error) {
 	var loops sync.WaitGroup
 	loops.Go(func() { s.leaseKeeper.run(background, s) })
 	loops.Go(func() {
-		(&retention{age: cfg.Retention, revisions: cfg.RetainRevisions, bytes: cfg.RetainBytes}).run(background, s)
+		(&retention{age: cfg.Retention, revisions: cfg.RetainRevisions, bytes: limits.history}).run(background, s)
 	})
 	loops.Go(func() { s.space.run(background, s) })
 	loops.Go(func() { (&logBound{bytes: cfg.SnapshotBytes}).run(background, s) })
@@ -173,14 +177,14 @@ func (s *Store) Put(ctx context.Context, req PutRequest) (PutResult, error) {
 	if err := req.validate(); err != nil {
 		return PutResult{}, &Error{Op: op, Err: err}
 	}
-	if err := s.admit(ctx, op, 32+len(req.Key)+len(req.Value), true); err != nil {
+	size := 32 + len(req.Key) + len(req.Value)
+	if err := s.admit(op, size, true); err != nil {
 		return PutResult{}, err
 	}
-	r, err := s.propose(ctx, op, command{kind: commandTxn, put: req, bound: s.cfg.QuotaBytes})
+	r, err := s.proposeWithin(ctx, op, command{kind: commandTxn, put: req}, size, false)
 	if err != nil {
 		return PutResult{}, err
 	}
-	s.noteQuota(r.err)
 	if r.err != nil {
 		return PutResult{}, r.failure(op)
 	}
@@ -207,7 +211,7 @@ func (s *Store) txn(ctx context.Context, op string, txn *Txn) (*TxnResult, error
 		}
 		return v.readTxn(ctx, op, txn)
 	}
-	if err := s.admit(ctx, op, txn.size(), false); err != nil {
+	if err := s.admit(op, txn.size(), false); err != nil {
 		return nil, err
 	}
 	propose := s.propose
@@ -233,13 +237,13 @@ func (r *result) transaction() *TxnResult {
 	return r.txn
 }
 
-// admit refuses what is too large, and what adds something while the store is full.
-func (s *Store) admit(ctx context.Context, op string, size int, puts bool) error {
+// admit refuses what is too large, and what adds something while a disk is nearly full.
+func (s *Store) admit(op string, size int, puts bool) error {
 	if size > s.cfg.MaxRequestBytes {
 		return &Error{Op: op, Err: fmt.Errorf("%w: %d bytes, and %d are allowed", ErrTooLarge, size, s.cfg.MaxRequestBytes)}
 	}
 	if puts {
-		return s.room(ctx, op)
+		return s.room(op)
 	}
 	return nil
 }
@@ -296,7 +300,8 @@ type Status struct {
 	Durable              bool
 	FileBytes, FreeBytes int64
 	LogStore             string
-	// QuotaBytes is Config.QuotaBytes. DiskFree is what the disk that holds the files has free, -1 if it is not known.
+	// QuotaBytes is Config.QuotaBytes or its default, and 0 for no limit. DiskFree is what the disk that holds the files has free, -1 if
+	// it is not known.
 	QuotaBytes, DiskFree int64
 	// Alarms are what the members are short of, by name; none if all is well.
 	Alarms []Alarm
@@ -334,7 +339,7 @@ func (s *Store) status() Status {
 	status := Status{
 		ClusterID: v.cluster, Revision: v.revision, CompactRevision: v.compacted, Keys: v.keys, Bytes: v.bytes,
 		Leases: v.leases.Len(), Applied: v.applied, Hash: v.hash, MemberID: MemberID(s.Name()), RestoredRevision: s.restored.Load(),
-		QuotaBytes: s.cfg.QuotaBytes, DiskFree: s.space.left.Load(), Alarms: s.allAlarms(),
+		QuotaBytes: s.limits.quota, DiskFree: s.space.left.Load(), Alarms: s.allAlarms(),
 	}
 	_, status.EventBytes = logOf(s).Len()
 	status.Events = len(v.touched)

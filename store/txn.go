@@ -17,7 +17,7 @@ type Txn struct {
 	Then, Else []Op
 	// UseReserve is for small writes without which no space can be freed, such as the marks that precede a deletion. They are accepted
 	// while a disk has less free than Config.MinFreeBytes, until this member's is all but exhausted, and up to an eighth beyond
-	// Config.QuotaBytes.
+	// an explicit Config.QuotaBytes. The default quota does not limit them.
 	UseReserve bool
 }
 

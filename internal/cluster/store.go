@@ -119,6 +119,9 @@ func (c *Core) openStore(ctx context.Context) (*store.Store, error) {
 	if err != nil {
 		return nil, err
 	}
+	if cfg.QuotaBytes == 0 { // the API server enforces StorageQuota instead, and knows which writes a full cluster needs
+		cfg.QuotaBytes = -1
+	}
 	if c.cfg.DataDir == "" {
 		return store.Open(ctx, cfg)
 	}

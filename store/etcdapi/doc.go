@@ -23,11 +23,14 @@
 //   - A snapshot is in the format of [store.Store.Snapshot], not a bolt file, padded and followed by its SHA-256 as
 //     etcd's is, so that etcdctl takes it. Config.Restore of package store reads it, etcdutl does not.
 //   - HashKV is over what keys are at the revision. Members agree on it, but with etcd's number they don't.
-//   - History is compacted without being asked, after ten minutes (store.Config.Retention), and the quota counts keys, values and kept
-//     versions instead of a file's size.
+//   - History is compacted without being asked: by default when it is both ten minutes and 10,000 revisions old, or takes more than
+//     a sixteenth of the memory limit. See Retention, RetainRevisions and RetainBytes in [store.Config].
+//   - The quota (store.Config.QuotaBytes) counts keys and values in memory instead of a file's size, and its default is a quarter of
+//     the memory limit. History is compacted before a write fails, and a full store accepts writes that do not grow its data.
 //   - Defragment succeeds and does nothing: there is nothing to do while the store is open.
 //   - Alarms come and go with their reason and can't be raised by hand. NOSPACE is a quota that is exceeded or a disk
-//     that is nearly full, CORRUPT a member whose data differ. Only NOSPACE of the member that is asked can be disarmed.
+//     that is nearly full, CORRUPT a member whose data differ. Only NOSPACE of the member that is asked can be disarmed,
+//     and not while its data are larger than its quota.
 //   - Downgrade is refused in etcd's words: no version can be gone back to.
 //   - Leases of one second are granted; etcd makes them longer than an election. Numbers of leases are not negative.
 //   - RangeStream sends what one Range finds; like etcd it takes neither an order nor bounds on revisions.

@@ -174,18 +174,18 @@ func testLimits(t *testing.T, opener Opener) {
 	}
 	_, err = s.Txn(ctx, store.Txn{Then: ops})
 	require.ErrorIs(t, err, store.ErrTooManyOps)
-	for range 100 {
-		if _, err = s.Put(ctx, store.PutRequest{Key: []byte("a"), Value: make([]byte, 900)}); err != nil {
+	for range 100 { // history gives way
+		put(t, s, "a", string(make([]byte, 900)))
+	}
+	for i := byte(0); i < 100; i++ {
+		if _, err = s.Put(ctx, store.PutRequest{Key: []byte{'a', i}, Value: make([]byte, 900)}); err != nil {
 			break
 		}
 	}
 	require.ErrorIs(t, err, store.ErrQuota)
 	require.NotNil(t, get(t, s, "a"))
-	del(t, s, "a", "")
-	revision, err := s.Revision(ctx)
-	require.NoError(t, err)
-	require.NoError(t, s.Compact(ctx, revision))
-	put(t, s, "a", "there is room again")
+	del(t, s, "a", "b")
+	put(t, s, "a", string(make([]byte, 900)))
 }
 
 func testCompact(t *testing.T, opener Opener) {

@@ -96,7 +96,7 @@ func Verify(ctx context.Context, r io.Reader, o Options) (Info, error) {
 
 func readIntoMemory(ctx context.Context, r io.Reader, o Options, finish func(s *store.Store, cluster string) error) (Info, error) {
 	return read(ctx, r, o, func(snapshot io.Reader) (*store.Store, error) {
-		return store.Open(ctx, store.Config{Restore: snapshot})
+		return store.Open(ctx, store.Config{Restore: snapshot, QuotaBytes: -1})
 	}, finish)
 }
 

@@ -68,7 +68,7 @@ func restore(
 		}
 	}()
 	info, err := read(ctx, r, o, func(snapshot io.Reader) (*store.Store, error) {
-		cfg := store.Config{Dir: filepath.Join(staging, StoreDir), Keys: keys, Restore: snapshot}
+		cfg := store.Config{Dir: filepath.Join(staging, StoreDir), Keys: keys, Restore: snapshot, QuotaBytes: -1} // as in a control plane
 		if keys != nil {
 			return store.Open(ctx, cfg)
 		}

@@ -235,7 +235,7 @@ var rules = []rule{
 	{"internal/node/staticpod", []string{"apiserver/kind", "apiserver/authz", "apiserver/builtin"}, "it validates manifests as the API server does, which the kubelet must not link"},
 	{"internal/kubernetes/schedsim", []string{"controller", "controller/cloud", "scheduler"}, "it connects two packages that must not import each other"},
 	{"watch", nil, "the event log is the floor: the standard library is all it needs"},
-	{"store", []string{"watch", "store/internal/...", "internal/release"}, "people import the store alone"},
+	{"store", []string{"watch", "store/internal/...", "internal/release", "internal/host/memlimit"}, "people import the store alone"},
 	{"cli", []string{
 		"internal/unit/logstream", "internal/kubernetes/unknownfields", "app", "internal/assembly", "gateway",
 		"internal/conn/duplex", "internal/node/nodebootstrap", "internal/rungroup", "cli/internal/...", "agent", "controlplane",
