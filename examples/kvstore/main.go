@@ -7,7 +7,7 @@
 // backed up and recovered.
 //
 // SIGTERM and Ctrl-C stop a member: it finishes what it was asked, hands leadership over and ends with status 0. kill -9
-// loses nothing that was acknowledged.
+// loses nothing that was acknowledged. If its store stops, as after a disk error or its removal, it prints why and exits with status 1.
 package main
 
 import (

@@ -16,7 +16,9 @@ import (
 
 	"github.com/stretchr/testify/require"
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 	"google.golang.org/grpc"
+	"google.golang.org/grpc/credentials/insecure"
 
 	"github.com/keelson-dev/keelson/internal/tests/testport"
 	"github.com/keelson-dev/keelson/store"
@@ -76,6 +78,18 @@ func (p *program) finish(t *testing.T) {
 	t.Helper()
 	p.stop()
 	require.NoError(t, <-p.ended)
+}
+
+// exit waits until the program exits by itself, and returns its error.
+func (p *program) exit(t *testing.T) error {
+	t.Helper()
+	select {
+	case err := <-p.ended:
+		return err
+	case <-time.After(time.Minute):
+		require.Fail(t, "it did not exit")
+		return nil
+	}
 }
 
 // run runs a command to its end.
@@ -206,6 +220,35 @@ func TestMetrics(t *testing.T) {
 	p.finish(t)
 }
 
+// TestStoreStopsBeforeItServes starts a founder whose only peer already belongs to another cluster.
+func TestStoreStopsBeforeItServes(t *testing.T) {
+	a, b := "a="+testport.Reserve(t).String(), "b="+testport.Reserve(t).String()
+	other := start(t, "--name", "b", "--peers", b, "--data-dir", t.TempDir(), "--listen-client", "127.0.0.1:0")
+	other.says(t, "serving at ")
+	founder := start(t, "--name", "a", "--peers", a+","+b, "--data-dir", t.TempDir(), "--listen-client", "127.0.0.1:0")
+	require.ErrorIs(t, founder.exit(t), store.ErrConfig)
+	other.finish(t)
+}
+
+func TestLimitFlags(t *testing.T) {
+	for flags, want := range map[string]error{
+		"--quota-bytes 5000":                                         nil,
+		"--quota-bytes 5000 --retain-revisions 100":                  rpctypes.ErrGRPCNoSpace,
+		"--quota-bytes 5000 --retain-revisions 100 --retain-bytes 1": nil,
+	} {
+		p := start(t, append(strings.Fields(flags), "--listen-client", "127.0.0.1:0")...)
+		addr := p.says(t, "serving at http://")
+		conn, err := grpc.NewClient(addr, grpc.WithTransportCredentials(insecure.NewCredentials()))
+		require.NoError(t, err)
+		for i := 0; i < 10 && err == nil; i++ {
+			_, err = pb.NewKVClient(conn).Put(t.Context(), &pb.PutRequest{Key: []byte("k"), Value: make([]byte, 1000)})
+		}
+		require.ErrorIs(t, err, want, flags)
+		require.NoError(t, conn.Close())
+		p.finish(t)
+	}
+}
+
 func TestCluster(t *testing.T) {
 	dir := t.TempDir()
 	file := func(name string) string { return filepath.Join(dir, name) }
@@ -247,7 +290,7 @@ func TestCluster(t *testing.T) {
 	}
 	command("move-leader", "b")
 	require.Contains(t, command("member", "remove", "c"), "removed c")
-	members["c"].finish(t)
+	require.ErrorIs(t, members["c"].exit(t), store.ErrNotMember)
 	require.NotContains(t, command("member", "list"), addrs["c"])
 
 	command("snapshot", "save", file("backup"))

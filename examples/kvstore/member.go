@@ -17,12 +17,13 @@ import (
 	"github.com/prometheus/client_golang/prometheus/promhttp"
 	"go.uber.org/zap"
 	"go.uber.org/zap/zapcore"
+	"golang.org/x/sync/errgroup"
 
 	"github.com/keelson-dev/keelson/store"
 	"github.com/keelson-dev/keelson/store/etcdapi"
 )
 
-// serve runs a member until ctx ends.
+// serve runs a member until ctx is canceled, or until its store stops, which is an error.
 func serve(ctx context.Context, args []string, out io.Writer) (err error) {
 	o, err := parseMember(args)
 	if err != nil {
@@ -61,16 +62,23 @@ func serve(ctx context.Context, args []string, out io.Writer) (err error) {
 		Metrics: promhttp.HandlerFor(metrics, promhttp.HandlerOpts{}),
 	})
 	metrics.MustRegister(api)
-	serving, stop := context.WithCancel(ctx)
-	defer stop()
-	ended := make(chan error, 1)
-	go func() { ended <- api.Serve(serving, clients, clientTLS) }()
+
+	// A store that has stopped, as after a disk error, does not recover. Exit then, so that a service manager can restart the member.
+	group, serving := errgroup.WithContext(ctx)
+	group.Go(func() error { return api.Serve(serving, clients, clientTLS) })
+	group.Go(func() error {
+		if err := s.Wait(serving); serving.Err() == nil {
+			return fmt.Errorf("the store has stopped: %w", err)
+		}
+		return nil
+	})
+
 	who := "one member"
 	if o.name != "" {
 		who = "member " + o.name
 	}
 	fmt.Fprintf(out, "%s, files in %s%s\n", who, o.dataDir, map[bool]string{true: " (temporary: --data-dir keeps them)"}[temporary])
-	if leader, err := waitForLeader(ctx, s, o, out); err == nil {
+	if leader, err := waitForLeader(serving, s, o, out); err == nil {
 		fmt.Fprintf(out, "serving at %s%s\n", url, leader)
 		if temporary {
 			fmt.Fprintf(out, "\n  etcdctl --endpoints=%[1]s put greeting hello\n  etcdctl --endpoints=%[1]s get greeting\n\nCtrl-C ends it\n", url)
@@ -83,13 +91,11 @@ func serve(ctx context.Context, args []string, out io.Writer) (err error) {
 	}
 	for {
 		select {
-		case err = <-ended:
-			return err
-		case <-ctx.Done():
+		case <-serving.Done():
 			fmt.Fprintln(out, "stopping")
-			return <-ended
+			return group.Wait()
 		case <-rotate:
-			if err := s.Reencrypt(ctx); err != nil {
+			if err := s.Reencrypt(serving); err != nil {
 				fmt.Fprintln(out, "the files are not all encrypted with the first key:", err)
 			} else {
 				fmt.Fprintln(out, "all files are encrypted with the first key")
@@ -119,7 +125,8 @@ func (o *options) clientURL(addr net.Addr) string {
 
 // open opens the store that the options say, with what cfg has beside them.
 func open(ctx context.Context, o options, cfg store.Config) (*store.Store, error) {
-	cfg.Dir, cfg.QuotaBytes, cfg.Retention, cfg.SnapshotEntries = o.dataDir, o.quota, o.retention, o.snapshotEntries
+	cfg.Dir, cfg.QuotaBytes, cfg.SnapshotEntries = o.dataDir, o.quota, o.snapshotEntries
+	cfg.Retention, cfg.RetainRevisions, cfg.RetainBytes = o.retention, o.retainRevisions, o.retainBytes
 	cfg.Name, cfg.Peers, cfg.Join = o.name, o.peers, o.join
 	cfg.OpenLog = o.openLog()
 	if o.keys != "" {
@@ -181,6 +188,7 @@ func waitForLeader(ctx context.Context, s *store.Store, o options, out io.Writer
 	for waited := time.Duration(0); ; waited += often {
 		attempt, cancel := context.WithTimeout(ctx, often)
 		_, err := s.Revision(attempt)
+		timedOut := attempt.Err() != nil
 		cancel()
 		st, statusErr := s.Status(ctx)
 		switch {
@@ -188,7 +196,7 @@ func waitForLeader(ctx context.Context, s *store.Store, o options, out io.Writer
 			return "", nil
 		case err == nil:
 			return fmt.Sprintf("; the members are %s, and %s leads", memberNames(st.Members), st.LeaderName), statusErr
-		case ctx.Err() != nil || attempt.Err() == nil:
+		case ctx.Err() != nil || !timedOut:
 			return "", err
 		}
 		needed, names := len(o.peers)/2+1, o.peers.names()

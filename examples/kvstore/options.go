@@ -23,6 +23,8 @@ type options struct {
 	peerTLS, clientTLS      certFiles
 	quota                   int64
 	retention               time.Duration
+	retainRevisions         int64
+	retainBytes             int64
 	snapshotEntries         uint64
 	logStore, keys          string
 	fastHTTP2               bool
@@ -103,8 +105,13 @@ func parseMember(args []string) (options, error) {
 	f.StringVar(&o.clientTLS.cert, "client-cert", "", "certificate to serve clients with")
 	f.StringVar(&o.clientTLS.key, "client-key", "", "its key")
 	f.StringVar(&o.clientTLS.ca, "client-ca", "", "demand certificates of this authority from clients")
-	f.Int64Var(&o.quota, "quota-bytes", 0, "refuse puts while the store holds more; 0 for no bound")
-	f.DurationVar(&o.retention, "retention", 0, "how long history is kept; 0 for ten minutes, negative for until somebody compacts it")
+	f.Int64Var(&o.quota, "quota-bytes", 0, "reject writes that would grow the data beyond this size (store.Config.QuotaBytes); "+
+		"0 for a quarter of the memory limit, negative for no limit")
+	f.DurationVar(&o.retention, "retention", 0, "keep history for this long, and longer if --retain-revisions covers it; "+
+		"0 for ten minutes, negative for until a client compacts it")
+	f.Int64Var(&o.retainRevisions, "retain-revisions", 0, "keep this many revisions however old they are; 0 for 10,000, negative for none")
+	f.Int64Var(&o.retainBytes, "retain-bytes", 0, "compact history beyond this size however young it is; "+
+		"0 for a sixteenth of the memory limit, or for no limit with --retention or --retain-revisions; negative for no limit")
 	f.Uint64Var(&o.snapshotEntries, "snapshot-entries", 0, "Raft entries between snapshots; 0 for 8192")
 	f.BoolVar(&o.fastHTTP2, "fast-http2", false, "serve clients with Keelson's own HTTP/2: less CPU, but without gRPC's security fixes")
 	f.BoolVar(&o.verbose, "v", false, "log the ordinary course of things too")

@@ -10,6 +10,8 @@ import (
 	"runtime"
 	"strings"
 
+	"golang.org/x/sync/errgroup"
+
 	"github.com/keelson-dev/keelson/store"
 	"github.com/keelson-dev/keelson/store/etcdapi"
 )
@@ -17,7 +19,7 @@ import (
 // etcdVersion is the version of etcd whose API is served.
 const etcdVersion = "3.7.0"
 
-// runEtcd serves a separate store over the etcd API until ctx is canceled.
+// runEtcd serves a separate store over the etcd API until ctx is canceled, or the store stops.
 func runEtcd(ctx context.Context, args []string, out io.Writer) (err error) {
 	cfg, api := store.Config{}, etcdapi.Config{Version: etcdVersion}
 	o := newOptions("etcd", out)
@@ -75,5 +77,14 @@ func runEtcd(ctx context.Context, args []string, out io.Writer) (err error) {
 		return err
 	}
 	api.FastHTTP2 = onLoopback(l)
-	return etcdapi.New(s, api).Serve(ctx, l, nil)
+
+	group, serving := errgroup.WithContext(ctx)
+	group.Go(func() error { return etcdapi.New(s, api).Serve(serving, l, nil) })
+	group.Go(func() error {
+		if err := s.Wait(serving); serving.Err() == nil {
+			return err
+		}
+		return nil
+	})
+	return group.Wait()
 }
