@@ -27,7 +27,7 @@ func gauges() []gauge {
 		{"revision", "Newest revision.", false, func(s *Status) float64 { return float64(s.Revision) }},
 		{"compact_revision", "Oldest revision that can be read.", false, func(s *Status) float64 { return float64(s.CompactRevision) }},
 		{"keys", "Keys that exist.", false, func(s *Status) float64 { return float64(s.Keys) }},
-		{"db_size_bytes", "Keys, values and all versions that are kept, in memory.", false, func(s *Status) float64 { return float64(s.Bytes) }},
+		{"db_size_bytes", "Keys, values and all retained versions, in memory.", false, func(s *Status) float64 { return float64(s.Bytes) }},
 		{"log_size_bytes", "Size of the Raft log on disk.", false, func(s *Status) float64 { return float64(s.FileBytes) }},
 		{"log_free_bytes", "Part of the Raft log's files that is unused.", false, func(s *Status) float64 { return float64(s.FreeBytes) }},
 		{"disk_free_bytes", "Free space on the store's disk; -1 if it is not known.", false, func(s *Status) float64 { return float64(s.DiskFree) }},
