@@ -19,12 +19,12 @@ const (
 	boundAgain    = 10 * time.Second
 )
 
-// shortage says whose disk is low.
-type shortage int
+// diskShortage says whose disk is low.
+type diskShortage int
 
 const (
-	noShortage   shortage = iota
-	peerShortage          // another member's, which may be unable to store the log or the snapshot that this one would send it
+	noShortage   diskShortage = iota
+	peerShortage              // another member's, which may be unable to store the log or the snapshot that this one would send it
 	ownShortage
 )
 
@@ -33,7 +33,7 @@ const (
 // The files of other log stores count if they implement [LogSizer].
 type logBound struct {
 	bytes    int64 // Config.SnapshotBytes
-	shortage shortage
+	shortage diskShortage
 	last     shortening // since the shortage last changed
 }
 
@@ -70,7 +70,7 @@ func (b *logBound) run(ctx context.Context, s *Store) {
 // check shortens the log if that is due.
 func (b *logBound) check(d *durable) {
 	s := d.store
-	if now := s.shortage(); now != b.shortage {
+	if now := s.diskShortage(); now != b.shortage {
 		b.shortage, b.last = now, shortening{}
 	}
 	if b.shortage == ownShortage {
@@ -99,7 +99,7 @@ func (b *logBound) check(d *durable) {
 	b.last = shortening{at: time.Now(), failed: err != nil, left: left, applied: applied}
 }
 
-func (s *Store) shortage() shortage {
+func (s *Store) diskShortage() diskShortage {
 	switch {
 	case s.space.low.Load():
 		return ownShortage

@@ -53,10 +53,8 @@ func (f *smallDisks) recoversWhenEmptied() {
 		require.NoError(f.t, statusOf(f.t, s).Failure, name)
 	}
 
-	a := f.members["a"]
-	res, err := a.Delete(f.t.Context(), store.DeleteRequest{Key: []byte("bulk/"), End: []byte("bulk0")})
+	_, err := f.members["a"].Delete(f.t.Context(), store.DeleteRequest{Key: []byte("bulk/"), End: []byte("bulk0")})
 	require.NoError(f.t, err)
-	require.NoError(f.t, a.Compact(f.t.Context(), res.Revision))
 	time.Sleep(recoveryTime)
 	for name, s := range f.members {
 		require.Empty(f.t, statusOf(f.t, s).Alarms, name)

@@ -36,6 +36,9 @@ func (s *Store) noteGrowth(before, now *view) {
 	}
 }
 
+// lowDiskHistory takes the place of a larger bound on the history while puts are rejected for a low disk.
+const lowDiskHistory = 1 << 20
+
 type sample struct {
 	at       time.Time
 	revision int64
@@ -121,10 +124,14 @@ func (r *retention) excess(s *Store, slack int64) int64 {
 		tolerated += r.bytes/4 + 2*burstBytes
 	}
 	v := s.current.Load()
-	if v.bytes-v.live-tolerated <= r.bytes {
+	limit := r.bytes
+	if _, low := s.shortOfDisk(); low { // snapshots have the history too, so deleting keys would free nothing
+		limit = min(limit, lowDiskHistory)
+	}
+	if v.bytes-v.live-tolerated <= limit {
 		return 0
 	}
-	return v.beyond(r.bytes + slack)
+	return v.beyond(limit + slack)
 }
 
 // compactHistory compacts at revision, unless that is 0 or the store has stopped.
