@@ -114,12 +114,13 @@ func (d *decoder) attributes() *attributes {
 
 // describe has this member's attributes proposed if the state has others. It does not wait: it is called again.
 func (m *member) describe() {
-	if !m.describing.over() {
+	mine := m.store.attributes()
+	// A member that has no space for the log applies none of its proposals, and must still be able to raise its alarm.
+	if !m.describing.over() && m.described.equal(mine) {
 		return
 	}
-	mine := m.store.attributes()
 	if has, found := m.store.current.Load().about(mine.name); !found || !has.equal(mine) {
-		m.describing = m.submit(command{kind: commandDescribe, about: &mine})
+		m.describing, m.described = m.submit(command{kind: commandDescribe, about: &mine}), mine
 	}
 }
 

@@ -94,6 +94,7 @@ func TestLowDiskOfAFollowerThatHasMissedMoreThanFits(t *testing.T) {
 		f.fill(100)
 		require.NoError(t, f.volumes["c"].resize(84<<20))
 		f.start("c")
+		f.until(t, "the others have its alarm", func() bool { return len(statusOf(t, f.members["a"]).Alarms) == 1 })
 		f.recoversWhenEmptied()
 	})
 }

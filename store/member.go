@@ -59,7 +59,8 @@ type member struct {
 	record     commitRecord
 	discovery  discovery
 
-	describing, forgetting, raising proposal // the monitor's
+	describing, forgetting, raising proposal   // the monitor's
+	described                       attributes // what describing proposes
 
 	waiting struct {
 		sync.Mutex
