@@ -108,8 +108,10 @@ func Recover(ctx context.Context, dataDir string, keys store.Keyring) (BackupInf
 // The next call resumes an interrupted migration, also after a restart or on another control plane. The report functions
 // are called repeatedly with the progress, which includes earlier calls. Objects that cannot be read are left in place
 // and named in the error, after all others have been written. A call with nothing to do is cheap enough to make at every
-// start. See [apiserver.Server.Migrate] for the effect on objects and concurrent writers. All control planes must
-// already run the release that stores the new version.
+// start. See [apiserver.Server.Migrate] for the effect on objects and concurrent writers.
+//
+// Migrate first waits until every member has the same storage version, which lasts to the end of a rolling upgrade. So do
+// not make your own readiness depend on it.
 //
 // Migrate also re-encrypts this control plane's files, for all kinds, if they need a key other than the current one
 // ([store.Store.Reencrypt]). Other control planes have their own files and keys, so call it on each.

@@ -110,7 +110,7 @@ func (c *call) validate(ctx context.Context, r *admission.Request) error {
 		return refusal(r, err)
 	}
 	c.asked = r
-	return c.writeWith(r.With)
+	return c.writeWith(ctx, r.With)
 }
 
 func auditNotes(ctx context.Context, r *admission.Request) {

@@ -19,6 +19,7 @@ type beside struct {
 	key    string
 	rev    int64 // the version that the change was made from
 	change func(now kind.Instance) (kind.Instance, error)
+	hold   *hold // nil if the declared version is stored
 
 	obj   kind.Instance // what the object becomes
 	value []byte        // as it is stored
@@ -34,12 +35,29 @@ func (b *beside) make(now kind.Instance) (err error) {
 		b.obj = b.kind.Copy(now)
 	}
 	b.obj.SetResourceVersion("")
-	raw, err := b.kind.Encode(b.obj)
+	raw, err := b.encode()
 	if err != nil {
-		return apierrors.NewInternalError(err)
+		return err
 	}
 	b.value = packed.Pack(raw)
 	return nil
+}
+
+func (b *beside) encode() (raw []byte, err error) {
+	k, obj, ctx := b.kind, b.obj, context.Background()
+	if k.Custom == nil { // every member reads all versions of a CRD, whose conversion may need a webhook
+		if obj, err = k.ToStored(ctx, obj); err != nil {
+			return nil, apierrors.NewInternalError(err)
+		}
+		k = k.Stored()
+	}
+	if b.hold != nil {
+		return b.hold.encode(ctx, obj)
+	}
+	if raw, err = k.Encode(obj); err != nil {
+		return nil, apierrors.NewInternalError(err)
+	}
+	return raw, nil
 }
 
 // guarded asks the call's guard what an attempt writes beside the object.
@@ -55,7 +73,7 @@ func (c *call) guarded(ctx context.Context, old *entry) error {
 }
 
 // writeWith has the attempt's transaction write what plugins have added.
-func (c *call) writeWith(others []admission.Beside) error {
+func (c *call) writeWith(ctx context.Context, others []admission.Beside) error {
 	for _, o := range others {
 		rev, err := client.ParseRevision(o.Object.GetResourceVersion())
 		if err != nil {
@@ -67,6 +85,9 @@ func (c *call) writeWith(others []admission.Beside) error {
 			return apierrors.NewInternalError(fmt.Errorf("an admission plugin writes a %s, which is not served", o.Kind))
 		}
 		b := beside{kind: k, key: now.cache(k).key(o.Object.GetNamespace(), o.Object.GetName()), rev: rev, change: o.Change}
+		if b.hold, err = now.cache(k).hold(ctx); err != nil {
+			return err
+		}
 		if err := b.make(o.Object); err != nil {
 			return err
 		}

@@ -36,9 +36,9 @@ type entry struct {
 	enc client.Forms
 	sum uint32 // of the object as it was published, when mutations are detected
 
-	size   int64 // see cache.charge
-	cost   int64 // of a write of the object, if this server has estimated it when it wrote it; else 0
-	former bool  // it is stored in another version than today's
+	size   int64      // see cache.charge
+	cost   int64      // of a write of the object, if this server has estimated it when it wrote it; else 0
+	former *kind.Kind // the version in which it is stored; nil if that is the declared one
 
 	stored   *entry                  // of which this one is another version, in a call; nil in the cache
 	versions atomic.Pointer[version] // the object in other versions than the stored one
@@ -65,6 +65,8 @@ type cache struct {
 	bytes  atomic.Int64 // what its objects count towards the storage quota
 	copies int64        // how many decoded forms an object can have: one for each version of a CRD
 
+	mayBeHeld bool // see Server.mayBeHeld
+
 	retired atomic.Bool // the kind was removed or replaced: nothing comes any more
 
 	mu       sync.Mutex
@@ -74,13 +76,14 @@ type cache struct {
 	unread   map[string]*entry    // what the store has and could not be read. Views share it: it is replaced, never changed
 	revision int64                // newest change of this kind; the tree is exact from there up to the feed's position
 	log      changeLog
+	counts   versionCounts // of tree
 
 	index         *index // of tree
 	snapshotIndex *index // of snapshot
 }
 
 func newCache(s *Server, k *kind.Kind) *cache {
-	c := &cache{kind: k, prefix: prefixOf(k), server: s, tree: ordered.New(treeDegree, byKey)}
+	c := &cache{kind: k, prefix: prefixOf(k), server: s, tree: ordered.New(treeDegree, byKey), mayBeHeld: s.mayBeHeld(k)}
 	c.fields = fieldmanager.New(func() []*kind.Kind { return s.served.Load().versions(k) })
 	if k.Scale != nil || k.Custom != nil { // Any version of a CRD may have the subresource.
 		c.scale = fieldmanager.NewScale(c.fields, k)
@@ -100,7 +103,7 @@ func (c *cache) reset(entries []*entry, revision int64) error {
 		return err
 	}
 	tree, all := ordered.New(treeDegree, byKey), make(map[string]*entry, len(entries))
-	unread := map[string]*entry{}
+	unread, counts := map[string]*entry{}, c.newVersionCounts()
 	var bytes int64
 	for _, e := range entries {
 		bytes += e.charged()
@@ -110,12 +113,13 @@ func (c *cache) reset(entries []*entry, revision int64) error {
 		}
 		tree.ReplaceOrInsert(e)
 		sorted.replace(nil, e)
+		counts.replace(nil, e)
 		all[e.key] = e
 	}
 	c.mu.Lock()
 	old := c.log
 	c.objects, c.tree, c.snapshot, c.unread, c.revision, c.log = all, tree, nil, unread, revision, log
-	c.index, c.snapshotIndex = sorted, nil
+	c.index, c.snapshotIndex, c.counts = sorted, nil, counts
 	c.bytes.Store(bytes)
 	c.mu.Unlock()
 	if old != nil {
@@ -154,6 +158,7 @@ func (c *cache) apply(revision int64, puts, gone []*entry) error {
 	for _, e := range puts {
 		old, _ := c.tree.ReplaceOrInsert(e)
 		c.index.replace(old, e)
+		c.counts.replace(old, e)
 		added += e.size
 		delete(c.objects, e.key) // whose key would stay the old entry's
 		c.objects[e.key] = e
@@ -163,6 +168,7 @@ func (c *cache) apply(revision int64, puts, gone []*entry) error {
 	for _, e := range gone {
 		if old, ok := c.tree.Delete(e); ok {
 			c.index.replace(old, nil)
+			c.counts.replace(old, nil)
 			delete(c.objects, e.key)
 			events = append(events, c.event(e.key, revision, nil, old))
 			replaced = append(replaced, old)
@@ -291,7 +297,10 @@ func (c *cache) decode(ctx context.Context, kv *store.KV) (*entry, error) {
 	size := c.charge(key, obj, len(raw))
 	obj.SetResourceVersion(client.FormatRevision(kv.ModRevision))
 	e := c.entry(key, obj, kv)
-	e.size, e.former = size, as != c.kind
+	e.size = size
+	if as != c.kind {
+		e.former = as
+	}
 	return e, nil
 }
 

@@ -11,6 +11,23 @@ import (
 	"github.com/keelson-dev/keelson/apiserver/kind"
 )
 
+// fences returns the keys that a write does not change, and that must not have changed since it was prepared.
+func (c *call) fences(ctx context.Context) (fences []*entry, _ error) {
+	lease, err := c.fenced(ctx)
+	if lease != nil {
+		fences = append(fences, lease)
+	}
+	if c.hold != nil {
+		fences = append(fences, c.hold.fence)
+	}
+	for _, b := range c.beside {
+		if b.hold != nil {
+			fences = append(fences, b.hold.fence)
+		}
+	}
+	return fences, err
+}
+
 // fenced is the Lease that a write depends on, nil if there is none. The transaction compares its version, so that a holder who renews at the same
 // moment has to try again, and one who has lost it gets an error then.
 func (c *call) fenced(ctx context.Context) (*entry, error) {

@@ -45,7 +45,7 @@ func (s *Server) checkCaches(context.Context) error {
 	if !s.serving.Load() {
 		return errors.New("the caches are being filled, or the server has stopped")
 	}
-	return nil
+	return s.checkVersions()
 }
 
 // checkSpace fails while the store has an alarm. It is advisory: a full cluster must stay reachable, so that objects can be deleted.

@@ -30,7 +30,7 @@ func (c *call) find(ctx context.Context) (*entry, error) {
 	switch {
 	case e == nil:
 		return c.missing(ctx)
-	case e.former && c.kind.Hub == nil && c.convertsAnew():
+	case e.former != nil && c.kind.Hub == nil && c.convertsAnew():
 		return c.decode(ctx, &store.KV{Key: []byte(e.key), Value: e.raw, ModRevision: e.rev})
 	}
 	return e, nil

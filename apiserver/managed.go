@@ -130,6 +130,11 @@ func (c *call) encodeAs(ctx context.Context, old *entry, obj kind.Instance) (kin
 	if old != nil && old.stored != nil && old.stored.obj != nil { // it is nil if it cannot be converted
 		stored = c.keepUnwritten(old, obj, c.keepUnchangedSpec(ctx, old, stored))
 	}
+	if c.hold != nil {
+		c.encoded = nil
+		raw, err := c.hold.encode(ctx, stored)
+		return stored, raw, err
+	}
 	if raw := c.encoded; raw != nil {
 		c.encoded = nil
 		return stored, raw, nil

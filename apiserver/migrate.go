@@ -46,12 +46,12 @@ type Unmigrated struct {
 // Objects that cannot be read or converted are left unchanged, and are named in the error returned after all the others
 // have been migrated. Any other error means that the migration was interrupted; the next call, on any API server that
 // shares the store, resumes it. Migrate waits out a leader election in the store. If there is nothing to migrate, it
-// reads only the cache.
+// reads only the cache and writes no object.
 //
 // The report functions are called with the progress at the start and after every few hundred objects.
 //
-// Before Migrate is called, every API server that shares the store must know the current storage version. A server that
-// does not is unable to read migrated objects, and may write objects in an older version again.
+// In a control plane, Migrate first waits until every member has the same storage version. Servers that you create with
+// New know nothing of each other: give all that share a store the new version before any of them stores it.
 func (s *Server) Migrate(ctx context.Context, k *kind.Kind, report ...func(Migration)) (Migration, error) {
 	for {
 		m, err := s.migrate(ctx, k, report)
@@ -74,6 +74,9 @@ func (s *Server) migrate(ctx context.Context, k *kind.Kind, report []func(Migrat
 		return m, fmt.Errorf("apiserver: migrate %s %s: %w: it is not served", k.APIVersion(), k.Name, kind.ErrUnknownKind)
 	}
 	c := now.cache(served)
+	if err := c.awaitMembers(ctx); err != nil {
+		return m, err
+	}
 	keys, all := c.outdated()
 	m.Objects, m.Done = all, all-len(keys)
 	tell := func() {
@@ -120,7 +123,7 @@ func (m *Migration) err(k *kind.Kind) error {
 func (c *cache) outdated() (keys []string, all int) {
 	v := c.view()
 	v.ascend(c.prefix, "", func(e *entry) bool {
-		if e.former {
+		if e.former != nil {
 			keys = append(keys, e.key)
 		}
 		return true
@@ -186,7 +189,7 @@ func (c *cache) rewrite(ctx context.Context, key string) (*failure, error) {
 			return nil, errRetired
 		}
 		e := c.get(key)
-		if e == nil || !e.former {
+		if e == nil || e.former == nil {
 			return nil, nil
 		}
 		obj := kind.Shallow(e.obj)

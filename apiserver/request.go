@@ -56,6 +56,7 @@ type call struct {
 	admitted bool               // plugins were asked about what the subresource was sent; the write follows from that
 	said     []string           // what they warned of
 	asked    *admission.Request // what they accepted last; nil: nothing
+	hold     *hold              // of the write in progress; nil if it stores the declared version
 	encoded  []byte             // a new object's stored form, when it was needed earlier
 	claims   []string           // names that the last attempt wanted for the object, which had not had them
 	refused  []string           // claims of the attempt before that, if one of them was taken

@@ -134,6 +134,9 @@ type privateConfig = private.Fields[struct {
 
 	// IndexedLabel is indexed in each kind that has a kind.Strategy.IndexedField, with the same effect. Empty means none.
 	IndexedLabel string
+
+	// PublishesKinds means that the store's ClientURLs have a storageversion.URL, as those of the other members should.
+	PublishesKinds bool
 }]
 
 // Server serves kinds over a store. Make one with New, then Run it.
@@ -210,6 +213,8 @@ func New(st *store.Store, cfg Config) (*Server, error) {
 	}
 	private.Of(s).Quorum = s.quorum.current
 	private.Of(s).RoutesExpired = s.routesExpired
+	private.Of(s).CheckVersions = s.checkVersions
+	private.Of(s).CatchUp = func(ctx context.Context) (int64, error) { return s.feed.current(ctx) }
 	s.warnUnhandled(kinds)
 	if s.feed, err = newFeed(s, kinds); err != nil {
 		return nil, fmt.Errorf("apiserver: Config.Kinds: %w", err)

@@ -53,6 +53,12 @@ type privateServer = private.Fields[struct {
 	// RoutesExpired returns a 503 status while the application's own servers must not authenticate users by this member's state.
 	RoutesExpired func() error
 
+	// CheckVersions returns an error if an object is stored in a version that this binary lacks. It reads only the caches.
+	CheckVersions func() error
+
+	// CatchUp waits until the caches have everything that the cluster has stored.
+	CatchUp func(context.Context) (revision int64, _ error)
+
 	// CachedDials gives the handlers of dials a cached object, even without a quorum. Set it before Run.
 	CachedDials bool
 

@@ -137,7 +137,7 @@ type part struct {
 	key    string
 	old    *entry
 	beside []beside
-	fence  *entry // the Lease that it depends on, or nil
+	fences []*entry // see call.fences
 	txn    store.Txn
 	done   chan struct{} // closed when the outcome is there
 
@@ -235,7 +235,7 @@ func (j *joint) together(ctx context.Context, parts []*part) (int64, error) {
 	known := false
 	found := res.Responses
 	for _, p := range parts {
-		p.err = lost(p.old, p.beside, p.fence, found)
+		p.err = lost(p.old, p.beside, p.fences, found)
 		found = found[len(p.txn.Else):]
 		known = known || !errors.Is(p.err, errClaimed)
 	}
@@ -249,11 +249,7 @@ func (j *joint) together(ctx context.Context, parts []*part) (int64, error) {
 
 // claims reports whether the part depends on more than its object's version.
 func (p *part) claims() bool {
-	compares := len(p.txn.Compares)
-	if p.fence != nil {
-		compares--
-	}
-	return compares > 1
+	return len(p.txn.Compares)-len(p.fences) > 1
 }
 
 // clash finds parts that cannot be written together, and gives each part an error: one that an object is written twice ends the transaction,

@@ -16,6 +16,7 @@ import (
 
 	"github.com/keelson-dev/keelson/apiserver/client"
 	"github.com/keelson-dev/keelson/apiserver/kind"
+	"github.com/keelson-dev/keelson/internal/private"
 	"github.com/keelson-dev/keelson/store"
 )
 
@@ -97,6 +98,7 @@ func (c *cache) revive(ctx context.Context, unread []*entry) []failure {
 			c.grow(e.size - was.charged())
 			c.tree.ReplaceOrInsert(e)
 			c.index.replace(nil, e)
+			c.counts.replace(nil, e)
 			c.objects[e.key] = e
 			c.snapshot, c.snapshotIndex = nil, nil
 		}
@@ -136,7 +138,7 @@ func (c *call) unconverted(was *entry, failed error) *entry {
 		c.kind.Default(obj)
 	}
 	obj.SetResourceVersion(client.FormatRevision(was.rev))
-	e := &entry{key: was.key, rev: was.rev, raw: was.raw, former: true}
+	e := &entry{key: was.key, rev: was.rev, raw: was.raw, former: c.kind}
 	e.remember(c.kind, obj)
 	return e
 }
@@ -174,11 +176,15 @@ func (c *call) whole(ctx context.Context, sel *selector) (view, error) {
 }
 
 // readable returns a view for watches, which skip corrupt objects: otherwise one such object would stop every controller. An object that
-// only waits for its conversion is not skipped, because watchers would not learn of it later.
+// only waits for its conversion is not skipped, because watchers would not learn of it later. Nor does a control plane skip one in a
+// version that it lacks: the object is intact, and the watcher can get it from another member.
 func (c *call) readable(ctx context.Context, sel *selector) (view, error) {
 	v, failed := c.revived(ctx, sel)
 	if n := len(failed); n > 0 && c.cache.awaited(failed[n-1].err) {
 		return v, c.unreadableList(ctx, failed[n-1:])
+	}
+	if len(failed) > 0 && private.Of(&c.server.cfg).PublishesKinds && c.cache.checkVersions() != nil {
+		return v, c.unreadableList(ctx, failed)
 	}
 	return v, nil
 }

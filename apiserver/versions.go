@@ -112,7 +112,7 @@ func (c *call) fromStored(ctx context.Context, entries ...*entry) ([]kind.Instan
 // source is the object that other versions of an entry are converted from. For a custom resource that is stored in a former
 // version it is that one, because the storage version may lack some of its fields.
 func (c *call) source(e *entry) kind.Instance {
-	if !e.former || c.kind.Custom == nil {
+	if e.former == nil || c.kind.Custom == nil {
 		return e.obj
 	}
 	for _, k := range c.cache.kind.Former {

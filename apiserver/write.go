@@ -38,6 +38,10 @@ func (c *call) store(ctx context.Context, old *entry, obj kind.Instance) (kind.I
 	if err != nil {
 		return nil, badRequest("%v", err)
 	}
+	if c.hold, err = c.cache.hold(ctx); err != nil {
+		return nil, err
+	}
+	defer func() { c.hold = nil }()
 	stored, raw, err := c.encode(ctx, old, obj, differs)
 	if err != nil {
 		return nil, err
@@ -87,13 +91,15 @@ func (c *call) store(ctx context.Context, old *entry, obj kind.Instance) (kind.I
 	if err != nil {
 		return nil, err
 	}
-	c.server.sharing.share(stored, raw, false)
 	value := packed.Pack(raw)
 	txn := c.transaction(key, old, stored)
 	txn.Then = append(txn.Then, store.Op{Put: &store.PutRequest{Key: []byte(key), Value: value, Lease: lease}})
 	txn.UseReserve = c.usesReserve(old, obj, growth)
 	w := &written{obj: stored, value: value, kind: c.cache.kind, size: charge, cost: c.cost}
-	c.server.feed.expect(key, w)
+	if c.hold == nil { // otherwise raw is not the encoding of stored, and the feed decodes it as on every other member
+		c.server.sharing.share(stored, raw, false)
+		c.server.feed.expect(key, w)
+	}
 	revision, err := c.commit(ctx, key, old, txn)
 	if err != nil {
 		c.server.feed.forget(key, w)
@@ -185,25 +191,25 @@ func (c *call) commit(ctx context.Context, key string, old *entry, txn store.Txn
 			c.asked.Written(revision)
 		}
 	}()
-	fence, err := c.fenced(ctx)
+	fences, err := c.fences(ctx)
 	if err != nil {
 		return 0, err
 	}
 	if c.cache.retired.Load() { // or an object could be stored in a version that has been migrated since
 		return 0, errRetired
 	}
-	if fence != nil {
+	for _, fence := range fences {
 		txn.Compares = append(txn.Compares, store.Compare{Key: []byte(fence.key), Target: store.CompareMod, Op: store.Equal, Number: fence.rev})
 		txn.Else = append(txn.Else, store.Op{Range: &store.RangeRequest{Key: []byte(fence.key), KeysOnly: true}})
 	}
 	if c.joint != nil {
-		return c.joint.commit(ctx, &part{place: c.place, key: key, old: old, beside: c.beside, fence: fence, txn: txn})
+		return c.joint.commit(ctx, &part{place: c.place, key: key, old: old, beside: c.beside, fences: fences, txn: txn})
 	}
 	res, err := c.server.commit(ctx, txn)
 	if err != nil || res.Succeeded {
 		return res.Revision, err
 	}
-	return 0, lost(old, c.beside, fence, res.Responses)
+	return 0, lost(old, c.beside, fences, res.Responses)
 }
 
 // commit runs a transaction and waits until the caches show its outcome, whichever it is.
@@ -225,7 +231,7 @@ func (s *Server) commit(ctx context.Context, txn store.Txn) (_ store.TxnResult, 
 }
 
 // lost tells why an object was not written, from what the store had in its place and in those of what would be written beside it.
-func lost(old *entry, others []beside, fence *entry, found []store.OpResult) error {
+func lost(old *entry, others []beside, fences []*entry, found []store.OpResult) error {
 	stored := func(i int) int64 {
 		if kvs := found[i].Range.KVs; len(kvs) > 0 {
 			return kvs[0].ModRevision
@@ -243,8 +249,10 @@ func lost(old *entry, others []beside, fence *entry, found []store.OpResult) err
 			return errRaced
 		}
 	}
-	if fence != nil && stored(len(others)+1) != fence.rev { // renewed, or lost
-		return errRaced
+	for i, fence := range fences {
+		if stored(len(others)+1+i) != fence.rev {
+			return errRaced
+		}
 	}
 	return errClaimed
 }

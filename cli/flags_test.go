@@ -15,6 +15,7 @@ import (
 	"github.com/keelson-dev/keelson/cli"
 	"github.com/keelson-dev/keelson/cli/internal/cmdline"
 	"github.com/keelson-dev/keelson/controlplane"
+	"github.com/keelson-dev/keelson/internal/storageversion"
 	"github.com/keelson-dev/keelson/store"
 )
 
@@ -148,22 +149,45 @@ func TestEveryCommandHasAnExample(t *testing.T) {
 	require.Contains(t, run(t, "completion bash").succeeds(t), "__start_farm")
 }
 
-func TestMountedServerNotifiesSystemd(t *testing.T) {
+// listenAsSystemd returns a function that waits for the next notification.
+func listenAsSystemd(t *testing.T) (next func() string) {
 	dir, err := os.MkdirTemp("", "n") // the path of a socket is short
 	require.NoError(t, err)
-	defer os.RemoveAll(dir)
+	t.Cleanup(func() { _ = os.RemoveAll(dir) })
 	systemd, err := net.ListenPacket("unixgram", filepath.Join(dir, "s"))
 	require.NoError(t, err)
-	defer systemd.Close()
+	t.Cleanup(func() { _ = systemd.Close() })
 	require.NoError(t, systemd.SetDeadline(time.Now().Add(patience)))
 	t.Setenv("NOTIFY_SOCKET", systemd.LocalAddr().String())
-	next := func() string {
+	return func() string {
 		message := make([]byte, 64)
 		n, _, err := systemd.ReadFrom(message)
 		require.NoError(t, err)
 		return string(message[:n])
 	}
+}
 
+// The other members are upgraded only after this one is ready, so a migration that waits for them must not delay that.
+func TestWaitingMigrationNotifiesSystemd(t *testing.T) {
+	next := listenAsSystemd(t)
+	root := cli.New(cli.App{Name: "cluster", Started: func(ctx context.Context, _ *controlplane.ControlPlane) error {
+		storageversion.ReportWait(ctx)
+		<-ctx.Done()
+		return ctx.Err()
+	}}).Root
+	root.SetArgs([]string{"server", "--listen", "127.0.0.1:0"})
+	root.SetErr(t.Output())
+	ctx, stop := context.WithCancel(t.Context())
+	stopped := make(chan error, 1)
+	go func() { stopped <- root.ExecuteContext(ctx) }()
+	require.Equal(t, "READY=1", next())
+	stop()
+	require.Equal(t, "STOPPING=1", next())
+	require.NoError(t, <-stopped)
+}
+
+func TestMountedServerNotifiesSystemd(t *testing.T) {
+	next := listenAsSystemd(t)
 	started := make(chan string, 1)
 	commands := cli.New(cli.App{Name: "cluster", Started: func(_ context.Context, cp *controlplane.ControlPlane) error {
 		started <- cp.URL()

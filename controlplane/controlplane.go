@@ -174,6 +174,9 @@ func (c *ControlPlane) ExplainObject(ctx context.Context, obj kind.Instance) (co
 // Migrate rewrites all objects of a kind in the current storage version, so that earlier versions can be dropped; see
 // [apiserver.Server.Migrate]. The next call resumes an interrupted migration. It also re-encrypts this control plane's files
 // if they need a key other than the current one.
+//
+// It first waits until every member has the same storage version, which lasts to the end of a rolling upgrade. So do not make your own
+// readiness depend on it.
 func (c *ControlPlane) Migrate(ctx context.Context, k *kind.Kind, report ...func(apiserver.Migration)) (apiserver.Migration, error) {
 	return coreOf(c).Migrate(ctx, k, func() (apiserver.Migration, error) { return coreOf(c).Server.Migrate(ctx, k, report...) })
 }

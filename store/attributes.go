@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"net/url"
 	"slices"
+	"strings"
 
 	"github.com/keelson-dev/keelson/store/internal/encoding"
 	"github.com/keelson-dev/keelson/store/internal/transport"
@@ -47,7 +48,9 @@ func (c Config) validateClientURLs() error {
 	}
 	for _, text := range c.ClientURLs {
 		parsed, err := url.Parse(text)
-		if err != nil || len(text) > maxClientURL || parsed.Scheme == "" || parsed.Host == "" && parsed.Path == "" {
+		tooLong := len(text) > maxClientURL && !strings.HasPrefix(text, "keelson:") // a control plane lists all of its kinds in one
+		malformed := err != nil || parsed.Scheme == "" || (parsed.Host == "" && parsed.Path == "")
+		if malformed || tooLong {
 			return fmt.Errorf("%w: ClientURLs has %q, want a URL such as https://10.0.0.1:2379", ErrConfig, text)
 		}
 	}

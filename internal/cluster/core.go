@@ -67,6 +67,7 @@ type Core struct {
 	cfg         Config
 	standalone  error
 	manifest    systemobjects.Manifest
+	kindsURL    string                    // publishes the application's kinds to the other members
 	narrowed    bool                      // some built-in kinds are not served
 	builtin     []Controller              // the built-in controllers that run
 	plugins     func() []scheduler.Plugin // the scheduler's default plugins; nil if there is no scheduler
@@ -168,6 +169,9 @@ func (c *Core) Ready(ctx context.Context) error {
 	case <-c.stopped:
 		return c.ended()
 	case <-ctx.Done():
+		if reason := c.Failures.Of(versionsComponent); reason != nil {
+			return fmt.Errorf("%w: %w", ctx.Err(), reason)
+		}
 		return ctx.Err()
 	}
 }

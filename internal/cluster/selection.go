@@ -12,6 +12,7 @@ import (
 	"github.com/keelson-dev/keelson/apiserver/client"
 	"github.com/keelson-dev/keelson/apiserver/kind"
 	"github.com/keelson-dev/keelson/internal/cluster/agents"
+	"github.com/keelson-dev/keelson/internal/storageversion"
 )
 
 const certificateRequests = "certificatesigningrequests.certificates.k8s.io"
@@ -42,6 +43,7 @@ func (c *Core) collectKinds(builtins Builtins) error {
 	if c.Kinds, err = kind.NewSet(append(selected, own...)...); err != nil {
 		return fmt.Errorf("keelson: Kinds: %w", err)
 	}
+	c.kindsURL = storageversion.URL(c.Kinds.All()[len(selected):])
 	return nil
 }
 

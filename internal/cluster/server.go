@@ -65,6 +65,7 @@ func (c *Core) NewServer(cfg apiserver.Config) (err error) {
 		private.Of(&cfg).VerifyUnit = c.agents.VerifyCaller
 		private.Of(&cfg).IndexedLabel = agent.SetLabel // a gateway lists and watches the units of each set by itself
 	}
+	private.Of(&cfg).PublishesKinds = true
 	c.eventTTL = cfg.EventTTL
 	if c.Server, err = apiserver.New(c.Store, cfg); err != nil {
 		return err
@@ -95,7 +96,7 @@ func (c *Core) NewServer(cfg apiserver.Config) (err error) {
 const drainTime = 10 * time.Second
 
 // ServeAPI runs the API server, the components that live as long as it does, and the HTTPS server, which configure adjusts unless it
-// is nil. It waits until the caches are filled.
+// is nil. It waits until the caches are filled, and this binary has every version in which objects are stored.
 func (c *Core) ServeAPI(ctx context.Context, components map[string]func(context.Context) error, configure func(*http.Server) error) error {
 	api := c.newGroup(ctx)
 	if c.audit != nil {
@@ -131,7 +132,10 @@ func (c *Core) ServeAPI(ctx context.Context, components map[string]func(context.
 	if err := c.Server.Ready(ctx); err != nil {
 		return err
 	}
-	return c.startQuota(api)
+	if err := c.startQuota(api); err != nil {
+		return err
+	}
+	return c.awaitReadable(ctx, api)
 }
 
 func (c *Core) maxConnections() int { return cmp.Or(c.cfg.MaxConnections, hostnet.MaxFiles()/2) }

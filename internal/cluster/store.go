@@ -95,6 +95,7 @@ func (c *Core) storeConfig() (store.Config, error) {
 	if isFounder { // see loadMembership
 		cfg.ClientURLs = append(cfg.ClientURLs, membership.FounderURL)
 	}
+	cfg.ClientURLs = append(cfg.ClientURLs, c.kindsURL)
 	if c.cfg.Store == nil {
 		return cfg, nil
 	}

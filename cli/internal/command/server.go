@@ -25,6 +25,7 @@ import (
 	"github.com/keelson-dev/keelson/gateway"
 	"github.com/keelson-dev/keelson/internal/files"
 	"github.com/keelson-dev/keelson/internal/rungroup"
+	"github.com/keelson-dev/keelson/internal/storageversion"
 )
 
 // server is the server command, with the flags that are not fields of the Config.
@@ -166,14 +167,26 @@ func (s *server) accompany(ctx context.Context, plane Plane) error {
 	if err := file.update(ctx); err != nil && s.kubeconfig != "" && !errors.Is(err, syscall.ENOSPC) {
 		return fmt.Errorf("--kubeconfig: %w", err)
 	}
-	if err := s.announce(ctx, plane, file); err != nil {
+
+	// systemd is notified after App.Started, or as soon as a migration in it waits for the other members.
+	var notified sync.Once
+	release := func() {}
+	notifyReady := func() {
+		notified.Do(func() {
+			if s.awaitGateway(ctx) { // otherwise Run reports why
+				release = cmdline.NotifyReady(ctx, log)
+			}
+		})
+	}
+	defer func() {
+		notified.Do(func() {}) // the migration may be in another goroutine
+		release()
+	}()
+	if err := s.announce(storageversion.OnWait(ctx, notifyReady), plane, file); err != nil {
 		return err
 	}
-	if !s.awaitGateway(ctx) {
-		<-ctx.Done() // Run reports why
-		return nil
-	}
-	defer cmdline.NotifyReady(ctx, log)()
+	notifyReady()
+
 	for rungroup.Sleep(ctx, 2*time.Second) {
 		if err := file.update(ctx); err != nil && ctx.Err() == nil {
 			log.Error("cannot update the kubeconfig", zap.String("file", file.path), zap.Error(err))

@@ -42,7 +42,7 @@ func List(ctx context.Context, s *store.Store) ([]Member, error) {
 	if err != nil {
 		return nil, err
 	}
-	all, marked := summarize(probed), newcomers(ctx, s)
+	all, marked := summarize(withUnreadable(s, probed)), newcomers(ctx, s)
 	for i, m := range all {
 		all[i].SafeToStop = m.SafeToStop && checkDiscovery(all, m.Name, marked) == nil
 	}

@@ -93,7 +93,9 @@ var rules = []rule{
 	{"internal/cluster/membership", []string{
 		"store", "apiserver/kind", "apiserver/client", "apiserver/authn/...", "apiserver/wire", "internal/agentapi", "internal/certs/trust",
 		"internal/cluster/clusterpki", "internal/conn/shares", "internal/host/hostnet", "internal/rungroup",
+		"internal/storageversion",
 	}, "a control plane joins before its API server exists"},
+	{"internal/storageversion", []string{"apiserver/kind", "store"}, "members publish their kinds before their API servers exist"},
 	{"internal/rungroup", nil, "it runs components without knowing what they are"},
 	{"internal/telemetry/origin", nil, "it has only values of contexts"},
 	{"internal/host/hostnet", nil, "the machine's addresses do not depend on a cluster"},
@@ -241,7 +243,7 @@ var rules = []rule{
 		"internal/conn/duplex", "internal/node/nodebootstrap", "internal/rungroup", "cli/internal/...", "agent", "controlplane",
 		"dashboard", "store", "apiserver/...", "controller", "scheduler", "internal/agentapi", "internal/adminapi", "internal/yamlfile",
 		"internal/kubernetes/jsonpath", "internal/collection/shortlist", "internal/unit/restart", "internal/adminapi/problems",
-		"internal/unit/datacopy",
+		"internal/unit/datacopy", "internal/storageversion",
 		"internal/agentapi/gatewayapi",
 	}, "a command line for orchestrators without pods"},
 	{"cli/internal/cmdline", []string{
@@ -347,7 +349,7 @@ var rules = []rule{
 	{"apiserver", []string{
 		"internal/conn/duplex", "internal/conn/shares", "apiserver/internal/mismatch", "internal/conn/dialog", "internal/conn/membody",
 		"internal/host/memlimit", "internal/host/heapsize", "internal/conn/wellknown", "internal/telemetry/tracing",
-		"internal/conn/unitcall",
+		"internal/conn/unitcall", "internal/storageversion",
 		"apiserver/internal/jsonvalue", "apiserver/internal/objectmeta", "internal/seeded", "internal/collection/ttlcache",
 		"apiserver/internal/jsonpatch", "apiserver/internal/twins", "apiserver/packed", "apiserver/audit", "watch", "store",
 		"apiserver/kind", "apiserver/client", "apiserver/authn/...", "apiserver/authn", "apiserver/authz", "apiserver/admission",
