@@ -41,7 +41,8 @@
 //
 // An object that was stored in another version than the present one (kind.Kind.Former) is converted when it is read, and stored in the
 // present one with its next write; [Server.Migrate] writes all of a kind. The server of a control plane keeps storing the former version
-// until every member reads the present one. A value that can't be read is logged, and an error for who asks for it: 500 for a get or a write, and a list that it
+// until every member reads the present one. A value that can't be read is logged, and an error for who asks for it:
+// 500 for a get or a write, and a list that it
 // belongs to has the reason StorageReadError, as upstream. Watches and everything else go on without it. client.IgnoreReadError deletes it.
 //
 // # Concurrency and lifetime
