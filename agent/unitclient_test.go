@@ -30,6 +30,7 @@ import (
 	"github.com/keelson-dev/keelson/controller/controllertest/agenttest"
 	"github.com/keelson-dev/keelson/controlplane"
 	"github.com/keelson-dev/keelson/internal/certs/trust"
+	"github.com/keelson-dev/keelson/internal/conn/wellknown"
 	"github.com/keelson-dev/keelson/internal/private"
 )
 
@@ -194,7 +195,7 @@ func TestUnitTokenOpensOnlyItsHandlers(t *testing.T) {
 		s.requireResponse(http.StatusBadRequest, "explain", path+"?explain=true", token)
 		s.requireResponse(http.StatusUnauthorized, "for the audience", path, tokenFile(t, s.latest.Load(), "db"))
 		s.requireResponse(http.StatusForbidden, "cannot impersonate", path, token, "Impersonate-User", "bob")
-		s.requireResponse(http.StatusForbidden, client.FenceHeader, path, token, client.FenceHeader, "any")
+		s.requireResponse(http.StatusForbidden, wellknown.FenceHeader, path, token, wellknown.FenceHeader, "any")
 
 		_, err := client.For(s.Client(), kind.Namespace).Create(t.Context(), &corev1.Namespace{ObjectMeta: metav1.ObjectMeta{Name: "other"}})
 		require.NoError(t, err)

@@ -10,7 +10,7 @@ import (
 	"time"
 
 	"github.com/keelson-dev/keelson/apiserver/client"
-	"github.com/keelson-dev/keelson/apiserver/fieldmanager"
+	"github.com/keelson-dev/keelson/apiserver/internal/fieldmanager"
 	"github.com/keelson-dev/keelson/apiserver/kind"
 	"github.com/keelson-dev/keelson/apiserver/packed"
 	"github.com/keelson-dev/keelson/internal/collection/ordered"

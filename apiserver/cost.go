@@ -13,9 +13,9 @@ import (
 
 	"github.com/keelson-dev/keelson/apiserver/client"
 	"github.com/keelson-dev/keelson/apiserver/internal/budget"
-	"github.com/keelson-dev/keelson/apiserver/internal/footprint"
 	"github.com/keelson-dev/keelson/apiserver/kind"
 	"github.com/keelson-dev/keelson/apiserver/packed"
+	"github.com/keelson-dev/keelson/internal/host/footprint"
 )
 
 // charge waits for the memory that the next step of a request needs. A step that is repeated after a conflict is charged once: paid is the

@@ -26,6 +26,8 @@ import (
 	"github.com/keelson-dev/keelson/apiserver"
 	"github.com/keelson-dev/keelson/apiserver/client"
 	"github.com/keelson-dev/keelson/apiserver/kind"
+	"github.com/keelson-dev/keelson/internal/conn/wellknown"
+	"github.com/keelson-dev/keelson/internal/kubernetes/protoenvelope"
 	"github.com/keelson-dev/keelson/internal/tests/testenv"
 	"github.com/keelson-dev/keelson/store"
 )
@@ -78,7 +80,7 @@ func podMessage(t *testing.T, content string, path ...protowire.Number) string {
 	for i := len(path) - 1; i >= 0; i-- {
 		message = protowire.AppendBytes(protowire.AppendTag(nil, path[i], protowire.BytesType), message)
 	}
-	data, err := kind.Envelope("v1", "Pod", message)
+	data, err := protoenvelope.Wrap("v1", "Pod", message)
 	require.NoError(t, err)
 	return string(data)
 }
@@ -128,9 +130,9 @@ func TestCostlyBodiesAreRejectedCheaply(t *testing.T) {
 			"PATCH", blobsPath + "/a", "json-patch+json", `[{"op":"remove","path":"/spec/deep` + strings.Repeat("/a", 400) + `"}]`, "levels deep",
 		},
 		"a deep merge":  {"PATCH", blobsPath + "/a", "merge-patch+json", `{"x":0.5,"spec":{"deep":` + nestedTo(400) + `}}`, "nested"},
-		"a transaction": {"POST", client.TransactionPath, "json", `{"requests":` + zeros + `}`, memory},
+		"a transaction": {"POST", wellknown.TransactionPath, "json", `{"requests":` + zeros + `}`, memory},
 		"one of its requests": {
-			"POST", client.TransactionPath, "json", `{"requests":[` + strings.Replace(part, "0,", listOf(50_000, "0")+",", 1) + `]}`, memory,
+			"POST", wellknown.TransactionPath, "json", `{"requests":[` + strings.Replace(part, "0,", listOf(50_000, "0")+",", 1) + `]}`, memory,
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
@@ -145,7 +147,7 @@ func TestCostlyBodiesAreRejectedCheaply(t *testing.T) {
 	}
 
 	part = strings.Replace(part, listOf(5000, "0"), listOf(3000, "{}"), 1)
-	w := sendBody(s, "POST", client.TransactionPath, "json", `{"requests":[`+listOf(40, part)+`]}`)
+	w := sendBody(s, "POST", wellknown.TransactionPath, "json", `{"requests":[`+listOf(40, part)+`]}`)
 	require.Equal(t, http.StatusRequestEntityTooLarge, w.Code, "the requests of a transaction add up: %.300s", w.Body)
 }
 

@@ -111,7 +111,7 @@ func (c *call) defaultNew(ctx context.Context, obj kind.Instance) (withStatus ki
 		}
 		withStatus = kind.Shallow(obj)
 		undelete(withStatus)
-		kind.ClearStatus(obj)
+		clearStatus(obj)
 	}
 	c.applyDefaults(obj)
 	c.owners(obj, beforeAdmission)
@@ -134,7 +134,7 @@ func (c *call) mutateNew(ctx context.Context, r *admission.Request, withStatus k
 		return err
 	}
 	if obj != sent && withStatus != nil {
-		kind.ClearStatus(obj)
+		clearStatus(obj)
 	}
 	if err := c.keepNamespace(obj); err != nil || c.req.Verb == client.Create {
 		return refusal(r, err)
@@ -160,7 +160,7 @@ func (c *call) prepareNew(r *admission.Request, obj kind.Instance) (defaulted bo
 		c.applyDefaults(obj)
 	}
 	if c.kind.Status && s.asSent { // A default of the status applies once the object is stored.
-		kind.ClearStatus(obj)
+		clearStatus(obj)
 	}
 	if c.kind.Prepare != nil {
 		c.kind.Prepare(obj, nil)

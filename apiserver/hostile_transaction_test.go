@@ -15,6 +15,7 @@ import (
 	"github.com/keelson-dev/keelson/apiserver/authz"
 	"github.com/keelson-dev/keelson/apiserver/client"
 	"github.com/keelson-dev/keelson/apiserver/kind"
+	"github.com/keelson-dev/keelson/internal/conn/wellknown"
 	"github.com/keelson-dev/keelson/internal/tests/testenv"
 )
 
@@ -36,7 +37,7 @@ func TestHostileTransactions(t *testing.T) {
 		r := httptest.NewRequest(method, path, strings.NewReader(body))
 		r.Header.Set("Content-Type", "application/json")
 		if fence != "" {
-			r.Header.Set(client.FenceHeader, fence)
+			r.Header.Set(wellknown.FenceHeader, fence)
 		}
 		w := httptest.NewRecorder()
 		s.ServeHTTP(w, r)

@@ -21,7 +21,7 @@ import (
 
 	"github.com/keelson-dev/keelson/apiserver"
 	"github.com/keelson-dev/keelson/apiserver/client"
-	"github.com/keelson-dev/keelson/apiserver/kind"
+	"github.com/keelson-dev/keelson/internal/kubernetes/protoenvelope"
 )
 
 // front is a server behind a real socket, and what tests ask it.
@@ -273,7 +273,7 @@ func frames(t *testing.T, resp *http.Response, n int) (out []string) {
 		require.NoError(t, err)
 		var e metav1.WatchEvent
 		require.NoError(t, e.Unmarshal(frame))
-		raw, gvk, err := kind.OpenEnvelope(e.Object.Raw)
+		raw, gvk, err := protoenvelope.Open(e.Object.Raw)
 		require.NoError(t, err)
 		var o metav1.PartialObjectMetadata
 		if gvk.Kind == "Pod" {
@@ -385,7 +385,7 @@ func TestWatchRefusals(t *testing.T) {
 	failure = metav1.WatchEvent{}
 	require.NoError(t, failure.Unmarshal(data[4:]))
 	require.Equal(t, "ERROR", failure.Type)
-	raw, gvk, err := kind.OpenEnvelope(failure.Object.Raw)
+	raw, gvk, err := protoenvelope.Open(failure.Object.Raw)
 	require.NoError(t, err)
 	require.Equal(t, "Status", gvk.Kind)
 	s = metav1.Status{}

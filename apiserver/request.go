@@ -378,7 +378,7 @@ func (c *call) object() (kind.Instance, error) {
 	switch {
 	case c.req.Again == nil:
 		if c.req.Subresource == subStatus {
-			obj = kind.StatusAndMetadata(obj) // nobody asks for the rest
+			obj = statusAndMetadata(obj) // nobody asks for the rest
 			obj.SetManagedFields(nil)
 		}
 		var err error

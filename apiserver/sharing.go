@@ -16,6 +16,7 @@ import (
 	"github.com/keelson-dev/keelson/apiserver/kind"
 	"github.com/keelson-dev/keelson/internal/collection/ttlcache"
 	"github.com/keelson-dev/keelson/internal/host/heapsize"
+	"github.com/keelson-dev/keelson/internal/kubernetes/protoenvelope"
 )
 
 const (
@@ -78,7 +79,7 @@ func (s *sharing) share(obj kind.Instance, raw []byte, decoded bool) {
 		s.shareJSON(u)
 		return
 	}
-	data, ok := kind.Message(raw)
+	data, ok := protoenvelope.Message(raw)
 	if !ok {
 		return // stored as JSON
 	}

@@ -13,7 +13,7 @@ func (c *call) statusOnly(obj, old kind.Instance) kind.Instance {
 		out = c.kind.Copy(old)
 	} else {
 		out = kind.Shallow(old) // The status is replaced and field sets are immutable, so neither is copied.
-		kind.ClearStatus(out)
+		clearStatus(out)
 		out.SetManagedFields(nil)
 		out = c.kind.Copy(out)
 		out.SetManagedFields(slices.Clone(old.GetManagedFields()))

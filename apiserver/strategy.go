@@ -5,8 +5,8 @@ import (
 	rbacv1 "k8s.io/api/rbac/v1"
 	"k8s.io/apimachinery/pkg/util/validation/field"
 
-	"github.com/keelson-dev/keelson/apiserver/internal/footprint"
 	"github.com/keelson-dev/keelson/apiserver/kind"
+	"github.com/keelson-dev/keelson/internal/host/footprint"
 )
 
 // strategy is the private half of kind.Strategy: the rules that kube-apiserver has for single kinds and for custom resources.

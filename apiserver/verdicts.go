@@ -9,6 +9,7 @@ import (
 	metavalidation "k8s.io/apimachinery/pkg/apis/meta/v1/validation"
 
 	"github.com/keelson-dev/keelson/apiserver/kind"
+	"github.com/keelson-dev/keelson/internal/kubernetes/protoenvelope"
 )
 
 // verdicts remembers new objects that nobody had anything to say about, so that the next pod of a template is not looked at again: to
@@ -48,7 +49,7 @@ func (v *verdicts) known(k *kind.Kind, obj kind.Instance, raw []byte) (likeness,
 	if k.Alike == nil || !k.Alike(obj) || !plainName(obj.GetName()) || !ownManager(obj.GetManagedFields()) {
 		return likeness{}, false
 	}
-	message, ok := kind.Message(raw)
+	message, ok := protoenvelope.Message(raw)
 	if !ok {
 		return likeness{}, false
 	}

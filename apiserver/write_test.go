@@ -20,6 +20,7 @@ import (
 	"github.com/keelson-dev/keelson/apiserver/client"
 	"github.com/keelson-dev/keelson/apiserver/kind"
 	"github.com/keelson-dev/keelson/apiserver/packed"
+	"github.com/keelson-dev/keelson/internal/kubernetes/protoenvelope"
 )
 
 func reason(err error) metav1.StatusReason { return apierrors.ReasonForError(err) }
@@ -80,7 +81,7 @@ func TestKeys(t *testing.T) {
 		if strings.HasPrefix(key, "/registry/") {
 			stored, err := packed.Open(nil, kv.Value)
 			require.NoError(t, err)
-			require.True(t, strings.HasPrefix(string(stored), kind.ProtobufPrefix))
+			require.True(t, strings.HasPrefix(string(stored), protoenvelope.Prefix))
 		}
 	}
 }

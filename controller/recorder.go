@@ -21,6 +21,7 @@ import (
 
 	"github.com/keelson-dev/keelson/apiserver/client"
 	"github.com/keelson-dev/keelson/apiserver/kind"
+	"github.com/keelson-dev/keelson/controller/internal/objectname"
 )
 
 const (
@@ -322,5 +323,5 @@ func (r *Recorder) eventOf(o occurrence) *corev1.Event {
 // nameFor never gives a name twice.
 func (r *Recorder) nameFor(o occurrence) string {
 	r.last = max(r.last+1, o.at.UnixNano())
-	return withSuffix(o.about.Name, "."+strconv.FormatInt(r.last, 16))
+	return objectname.WithSuffix(o.about.Name, "."+strconv.FormatInt(r.last, 16))
 }

@@ -17,7 +17,7 @@ import (
 
 	"github.com/keelson-dev/keelson/apiserver/client"
 	"github.com/keelson-dev/keelson/apiserver/kind"
-	"github.com/keelson-dev/keelson/controller"
+	"github.com/keelson-dev/keelson/internal/kubernetes/dra"
 	"github.com/keelson-dev/keelson/kubelet/devices"
 	"github.com/keelson-dev/keelson/kubelet/plugins"
 )
@@ -63,7 +63,7 @@ func (k *Kubelet) prepareDevices(ctx context.Context, pod *corev1.Pod) error {
 	var claims []*resourcev1.ResourceClaim
 	for i := range pod.Spec.ResourceClaims {
 		entry := &pod.Spec.ResourceClaims[i]
-		name, known := controller.ResourceClaimOf(pod, entry)
+		name, known := dra.ResourceClaimOf(pod, entry)
 		if !known {
 			return fmt.Errorf("resourceClaims: the claim for %s has not been created yet", entry.Name)
 		}
@@ -74,10 +74,10 @@ func (k *Kubelet) prepareDevices(ctx context.Context, pod *corev1.Pod) error {
 		if err != nil {
 			return fmt.Errorf("resourceClaims: %w", err)
 		}
-		if err := controller.ResourceClaimIsFor(pod, entry, claim); err != nil {
+		if err := dra.ResourceClaimIsFor(pod, entry, claim); err != nil {
 			return fmt.Errorf("resourceClaims: %w", err)
 		}
-		if claim.Status.Allocation == nil || !controller.ReservedForPod(claim, pod) {
+		if claim.Status.Allocation == nil || !dra.ReservedForPod(claim, pod) {
 			return fmt.Errorf("resourceClaims: resourceclaim %s has no devices that are reserved for the pod", name)
 		}
 		if err := checkRequests(pod, entry.Name, claim); err != nil {
@@ -119,7 +119,7 @@ func (k *Kubelet) addDevices(pod *corev1.Pod, spec *corev1.Container, config *ru
 		if i < 0 {
 			return fmt.Errorf("resources.claims: the pod has no claim %s", use.Name)
 		}
-		name, _ := controller.ResourceClaimOf(pod, &pod.Spec.ResourceClaims[i])
+		name, _ := dra.ResourceClaimOf(pod, &pod.Spec.ResourceClaims[i])
 		if name == "" {
 			continue
 		}

@@ -20,7 +20,7 @@ import (
 
 	"github.com/keelson-dev/keelson/apiserver/client"
 	"github.com/keelson-dev/keelson/apiserver/kind"
-	"github.com/keelson-dev/keelson/controller"
+	"github.com/keelson-dev/keelson/internal/kubernetes/persistent"
 	"github.com/keelson-dev/keelson/internal/rungroup"
 	"github.com/keelson-dev/keelson/kubelet/csi"
 )
@@ -294,7 +294,7 @@ const attachWait = 2 * time.Minute
 func (v *volumes) attachment(ctx context.Context, d *driven) (map[string]string, error) {
 	ctx, cancel := context.WithTimeout(ctx, attachWait)
 	defer cancel()
-	name := controller.AttachmentName(d.volume.Driver, d.volume.Handle, v.name)
+	name := persistent.AttachmentName(d.volume.Driver, d.volume.Handle, v.name)
 	for pause := 50 * time.Millisecond; ; pause = min(2*pause, 2*time.Second) {
 		node, err := client.For(v.client, kind.Node).Get(ctx, "", v.name)
 		var a *storagev1.VolumeAttachment
@@ -305,7 +305,7 @@ func (v *volumes) attachment(ctx context.Context, d *driven) (map[string]string,
 			a, err = nil, nil
 		}
 		if err == nil {
-			if err = unattached(a, node, controller.AttachedName(d.volume.Driver, d.volume.Handle)); err == nil {
+			if err = unattached(a, node, persistent.AttachedName(d.volume.Driver, d.volume.Handle)); err == nil {
 				return a.Status.AttachmentMetadata, nil
 			}
 		}

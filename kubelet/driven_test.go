@@ -23,8 +23,8 @@ import (
 
 	"github.com/keelson-dev/keelson/apiserver/client"
 	"github.com/keelson-dev/keelson/apiserver/kind"
-	"github.com/keelson-dev/keelson/controller"
 	"github.com/keelson-dev/keelson/controller/controllertest"
+	"github.com/keelson-dev/keelson/internal/kubernetes/persistent"
 	"github.com/keelson-dev/keelson/kubelet/csi"
 	"github.com/keelson-dev/keelson/kubelet/csi/csitest"
 	"github.com/keelson-dev/keelson/runtime/runtimetest"
@@ -79,13 +79,13 @@ func (d *driven) attach(id, name string) {
 	attached, err := d.storage.ControllerPublishVolume(d.t.Context(), &spec.ControllerPublishVolumeRequest{VolumeId: id, NodeId: "disk-1",
 		VolumeCapability: &spec.VolumeCapability{AccessMode: &spec.VolumeCapability_AccessMode{Mode: spec.VolumeCapability_AccessMode_SINGLE_NODE_WRITER}}})
 	require.NoError(d.t, err)
-	object := controller.AttachmentName(csitest.Name, id, "n1")
+	object := persistent.AttachmentName(csitest.Name, id, "n1")
 	d.cp.Apply(fmt.Sprintf(`{apiVersion: storage.k8s.io/v1, kind: VolumeAttachment, metadata: {name: %s}, spec: {attacher: %s, nodeName: n1, source: {persistentVolumeName: %s}}}`, object, csitest.Name, name))
 	controllertest.MutateStatus(d.cp, kind.VolumeAttachment, "", object, func(a *storagev1.VolumeAttachment) {
 		a.Status = storagev1.VolumeAttachmentStatus{Attached: true, AttachmentMetadata: attached.PublishContext}
 	})
 	controllertest.MutateStatus(d.cp, kind.Node, "", "n1", func(n *corev1.Node) {
-		n.Status.VolumesAttached = append(n.Status.VolumesAttached, corev1.AttachedVolume{Name: controller.AttachedName(csitest.Name, id)})
+		n.Status.VolumesAttached = append(n.Status.VolumesAttached, corev1.AttachedVolume{Name: persistent.AttachedName(csitest.Name, id)})
 	})
 }
 
@@ -133,7 +133,7 @@ func TestAClaimOfADriver(t *testing.T) {
 		id := d.volume("data", "")
 		d.run(using("web", "data", ", subPath: x"))
 		time.Sleep(10 * time.Second)
-		require.Equal(t, []corev1.UniqueVolumeName{controller.AttachedName(csitest.Name, id)}, d.inUse(), "before it is attached")
+		require.Equal(t, []corev1.UniqueVolumeName{persistent.AttachedName(csitest.Name, id)}, d.inUse(), "before it is attached")
 		require.Empty(t, d.calls())
 		time.Sleep(2 * time.Minute)
 		require.Contains(t, said(d.node), "volume data is not attached to the node: nothing attaches it")

@@ -16,6 +16,7 @@ import (
 	"k8s.io/apimachinery/pkg/types"
 
 	"github.com/keelson-dev/keelson/internal/node/podstate"
+	"github.com/keelson-dev/keelson/internal/node/volumemount"
 	"github.com/keelson-dev/keelson/kubelet/volume"
 )
 
@@ -69,7 +70,7 @@ func (v *volumes) mountMemory(pod *corev1.Pod, vol *corev1.Volume, f *features) 
 	if err != nil {
 		return err
 	}
-	return volume.Mount(v.root, v.dir(pod, vol), kind, options)
+	return volumemount.Mount(v.root, v.dir(pod, vol), kind, options)
 }
 
 // memoryMount returns the file system type and options for an emptyDir in memory. Its size is at most the pod's memory limit or, without
@@ -117,9 +118,9 @@ func (v *volumes) inMemory(pod *corev1.Pod, dir string, f *features) error {
 	if err := volume.MakeDir(v.root, dir, 0o755); err != nil {
 		return err
 	}
-	err := volume.Mount(v.root, dir, "tmpfs", "mode=0755,noswap")
+	err := volumemount.Mount(v.root, dir, "tmpfs", "mode=0755,noswap")
 	if errors.Is(err, syscall.EINVAL) { // Linux before 6.4
-		err = volume.Mount(v.root, dir, "tmpfs", "mode=0755")
+		err = volumemount.Mount(v.root, dir, "tmpfs", "mode=0755")
 	}
 	if errors.Is(err, fs.ErrPermission) || errors.Is(err, errors.ErrUnsupported) {
 		return nil
@@ -166,7 +167,7 @@ func (k *Kubelet) forgetLost(ctx context.Context, sandboxes map[types.UID]string
 // freeAll removes the memory-backed volumes and the cgroups of all pods. Pods that start again find those volumes empty, as after a reboot.
 func (k *Kubelet) freeAll(ctx context.Context) error {
 	dir := filepath.Join(k.config.Root, "pods")
-	errs := []error{k.freeVolumes(ctx), volume.Unmount(dir)}
+	errs := []error{k.freeVolumes(ctx), volumemount.Unmount(dir)}
 	pods, err := os.ReadDir(dir)
 	if !errors.Is(err, fs.ErrNotExist) {
 		errs = append(errs, err)

@@ -14,6 +14,7 @@ import (
 	corev1 "k8s.io/api/core/v1"
 
 	"github.com/keelson-dev/keelson/internal/files"
+	"github.com/keelson-dev/keelson/internal/node/volumemount"
 	"github.com/keelson-dev/keelson/kubelet/volume"
 )
 
@@ -37,7 +38,7 @@ func (v *volumes) localPlace(pod *corev1.Pod, pv *corev1.PersistentVolume, readO
 		return place{}, fmt.Errorf("volumeMode is Block, and %s is not a block device", s.Path)
 	case p.block:
 	case isDevice:
-		p.device = &volume.Device{Path: s.Path, Options: pv.Spec.MountOptions, ReadOnly: readOnly}
+		p.device = &volumemount.Device{Path: s.Path, Options: pv.Spec.MountOptions, ReadOnly: readOnly}
 		if s.FSType != nil {
 			p.device.FSType = *s.FSType
 		}
@@ -82,7 +83,7 @@ func (v *volumes) show(p *place) error {
 	if !v.standard || p.shown == "" {
 		return nil
 	}
-	if shown, err := volume.Mounted(filepath.Join(v.path, filepath.FromSlash(p.shown))); shown || err != nil {
+	if shown, err := volumemount.Mounted(filepath.Join(v.path, filepath.FromSlash(p.shown))); shown || err != nil {
 		return err
 	}
 	source, err := os.OpenRoot(p.host(v))
@@ -90,7 +91,7 @@ func (v *volumes) show(p *place) error {
 		return err
 	}
 	defer func() { _ = source.Close() }()
-	err = volume.Bind(source, ".", v.root, p.shown)
+	err = volumemount.Bind(source, ".", v.root, p.shown)
 	if !errors.Is(err, fs.ErrPermission) && !errors.Is(err, errors.ErrUnsupported) {
 		return err
 	}
@@ -143,7 +144,7 @@ func (k *Kubelet) serveRemoval(w http.ResponseWriter, r *http.Request) {
 		http.Error(w, fmt.Sprintf("a pod that is still here uses volume %s", name), http.StatusConflict)
 		return
 	}
-	err := volume.Unlimit(k.root, localDir(name))
+	err := volumemount.Unlimit(k.root, localDir(name))
 	if err == nil {
 		err = volume.Remove(k.root, localDir(name))
 	}

@@ -13,7 +13,7 @@ import (
 
 	"github.com/keelson-dev/keelson/apiserver/kind"
 	"github.com/keelson-dev/keelson/controller/controllertest"
-	"github.com/keelson-dev/keelson/kubelet/volume"
+	"github.com/keelson-dev/keelson/internal/node/volumemount"
 	"github.com/keelson-dev/keelson/runtime/runtimetest"
 )
 
@@ -39,7 +39,7 @@ func TestLocalVolumesOnDevices(t *testing.T) {
 	partitioned, _ := loopDevice(t, table)
 	synctest.Test(t, func(t *testing.T) {
 		n := registeredNode(t, runtimetest.Config{})
-		t.Cleanup(func() { require.NoError(t, volume.Unmount(n.root)) })
+		t.Cleanup(func() { require.NoError(t, volumemount.Unmount(n.root)) })
 		n.claimed("data", `mountOptions: [noexec], local: {path: `+blank+`, fsType: ext4}, `+onN1)
 		n.claimed("partitioned", `local: {path: `+partitioned+`}, `+onN1)
 		n.claimed("raw", `volumeMode: Block, local: {path: `+partitioned+`}, `+onN1)

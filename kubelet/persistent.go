@@ -16,7 +16,8 @@ import (
 
 	"github.com/keelson-dev/keelson/apiserver/client"
 	"github.com/keelson-dev/keelson/apiserver/kind"
-	"github.com/keelson-dev/keelson/controller"
+	"github.com/keelson-dev/keelson/internal/kubernetes/persistent"
+	"github.com/keelson-dev/keelson/internal/node/volumemount"
 	"github.com/keelson-dev/keelson/kubelet/csi"
 	"github.com/keelson-dev/keelson/kubelet/volume"
 )
@@ -29,10 +30,10 @@ type place struct {
 	readOnly bool
 	driven   *driven // a driver mounts it there
 
-	local  bool           // it has the type local
-	block  bool           // containers get it as a device
-	device *volume.Device // the kubelet mounts this at outside
-	shown  string         // where the standard layout also exposes it, relative to the root
+	local  bool                // it has the type local
+	block  bool                // containers get it as a device
+	device *volumemount.Device // the kubelet mounts this at outside
+	shown  string              // where the standard layout also exposes it, relative to the root
 
 	claim  string // name of the PersistentVolumeClaim
 	object string // name of the PersistentVolume
@@ -58,11 +59,11 @@ func (v *volumes) persistent(ctx context.Context, pod *corev1.Pod, vol *corev1.V
 		}
 		return v.keep(key, v.placeOf(pod, d)), nil
 	}
-	c, err := client.For(v.client, kind.PersistentVolumeClaim).Get(ctx, pod.Namespace, controller.ClaimOf(pod, vol))
+	c, err := client.For(v.client, kind.PersistentVolumeClaim).Get(ctx, pod.Namespace, persistent.ClaimOf(pod, vol))
 	if err != nil {
 		return place{}, err
 	}
-	if err := controller.ClaimIsFor(pod, vol, c); err != nil {
+	if err := persistent.ClaimIsFor(pod, vol, c); err != nil {
 		return place{}, err
 	}
 	if c.Status.Phase != corev1.ClaimBound || c.Spec.VolumeName == "" {
@@ -80,12 +81,12 @@ func (v *volumes) persistent(ctx context.Context, pod *corev1.Pod, vol *corev1.V
 		if err != nil {
 			return place{}, err
 		}
-		if !controller.VolumeReaches(pv, node) {
+		if !persistent.VolumeReaches(pv, node) {
 			return place{}, fmt.Errorf("persistent volume %s can't be used on this node: its node affinity does not match", pv.Name)
 		}
 	}
 	readOnly := vol.PersistentVolumeClaim != nil && vol.PersistentVolumeClaim.ReadOnly
-	if s := pv.Spec.CSI; s != nil && s.Driver != controller.LocalVolumes {
+	if s := pv.Spec.CSI; s != nil && s.Driver != persistent.LocalVolumes {
 		d, err := v.claimed(ctx, c, pv, readOnly)
 		if err != nil {
 			return place{}, fmt.Errorf("persistent volume %s: %w", pv.Name, err)
@@ -125,8 +126,8 @@ func placeOf(pod *corev1.Pod, pv *corev1.PersistentVolume, node string) (place, 
 		return place{outside: s.HostPath.Path, path: s.HostPath}, nil
 	case s.CSI == nil:
 		return place{}, errors.New("its type is not supported: want csi, local or hostPath")
-	case s.CSI.VolumeAttributes[controller.LocalVolumeNode] != node:
-		return place{}, fmt.Errorf("its data are on node %q", s.CSI.VolumeAttributes[controller.LocalVolumeNode])
+	case s.CSI.VolumeAttributes[persistent.LocalVolumeNode] != node:
+		return place{}, fmt.Errorf("its data are on node %q", s.CSI.VolumeAttributes[persistent.LocalVolumeNode])
 	}
 	shown := (&csi.Volume{Name: pv.Name}).Target(pod.UID)
 	return place{below: localDir(s.CSI.VolumeHandle), shown: shown, readOnly: s.CSI.ReadOnly, size: pv.Spec.Capacity.Storage().Value()}, checkHandle(s.CSI.VolumeHandle)
@@ -178,7 +179,7 @@ func (v *volumes) limit(ctx context.Context, pod *corev1.Pod, p *place) (again t
 	}
 	defer end()
 	size := p.size
-	if volume.Limited(v.root, p.below) {
+	if volumemount.Limited(v.root, p.below) {
 		ask, cancel := context.WithTimeout(ctx, apiTimeout)
 		defer cancel()
 		pv, err := client.For(v.client, kind.PersistentVolume).Get(ask, "", p.object)
@@ -188,7 +189,7 @@ func (v *volumes) limit(ctx context.Context, pod *corev1.Pod, p *place) (again t
 		size = pv.Spec.Capacity.Storage().Value()
 	}
 	alone := pod.Status.PodIP == "" && v.users(p.below) == 1
-	if limited, err := volume.Limit(v.root, p.below, size, alone); err != nil || !limited {
+	if limited, err := volumemount.Limit(v.root, p.below, size, alone); err != nil || !limited {
 		return again, err
 	}
 	return time.Now().Add(republishEvery), nil

@@ -17,13 +17,13 @@ import (
 
 	"github.com/keelson-dev/keelson/apiserver/client"
 	"github.com/keelson-dev/keelson/apiserver/kind"
-	"github.com/keelson-dev/keelson/controller"
 	"github.com/keelson-dev/keelson/internal/collection/syncmap"
 	"github.com/keelson-dev/keelson/internal/files"
+	"github.com/keelson-dev/keelson/internal/kubernetes/persistent"
 	"github.com/keelson-dev/keelson/internal/node/podstate"
+	"github.com/keelson-dev/keelson/internal/node/volumemount"
 	"github.com/keelson-dev/keelson/kubelet/csi"
 	"github.com/keelson-dev/keelson/kubelet/plugins"
-	"github.com/keelson-dev/keelson/kubelet/volume"
 )
 
 // The directories below the kubelet's root for the registration of drivers, for their sockets, and for the state of their volumes.
@@ -180,7 +180,7 @@ func (k *Kubelet) unmount(ctx context.Context, pod types.UID) error {
 func (k *Kubelet) volumesInUse() []corev1.UniqueVolumeName {
 	var out []corev1.UniqueVolumeName
 	for _, h := range k.csi.Attached() {
-		out = append(out, controller.AttachedName(h.Driver, h.Handle))
+		out = append(out, persistent.AttachedName(h.Driver, h.Handle))
 	}
 	return out
 }
@@ -219,5 +219,5 @@ func (k *Kubelet) freeVolumes(ctx context.Context) error {
 			k.logger.Warn("a driver keeps its volumes while the node has no pods", zap.String("pod", string(uid)), zap.Error(err))
 		}
 	}
-	return volume.Unmount(filepath.Join(k.config.Root, "plugins"))
+	return volumemount.Unmount(filepath.Join(k.config.Root, "plugins"))
 }

@@ -14,8 +14,8 @@ import (
 	corev1 "k8s.io/api/core/v1"
 	podresources "k8s.io/kubelet/pkg/apis/podresources/v1"
 
-	"github.com/keelson-dev/keelson/controller"
 	"github.com/keelson-dev/keelson/internal/files"
+	"github.com/keelson-dev/keelson/internal/kubernetes/dra"
 	"github.com/keelson-dev/keelson/internal/node/podstate"
 	"github.com/keelson-dev/keelson/kubelet/internal/deviceplugin"
 	"github.com/keelson-dev/keelson/kubelet/internal/unixsocket"
@@ -84,7 +84,7 @@ func (s *podResourcesServer) claimsOf(pod *corev1.Pod, c *corev1.Container) []*p
 	var out []*podresources.DynamicResource
 	for i := range pod.Spec.ResourceClaims {
 		entry := &pod.Spec.ResourceClaims[i]
-		name, _ := controller.ResourceClaimOf(pod, entry)
+		name, _ := dra.ResourceClaimOf(pod, entry)
 		claim := &podresources.DynamicResource{ClaimName: name, ClaimNamespace: pod.Namespace}
 		for _, d := range s.kubelet.devices.Of(pod.UID)[name] {
 			if !slices.ContainsFunc(c.Resources.Claims, func(use corev1.ResourceClaim) bool { return use.Name == entry.Name && d.For(use.Request) }) {

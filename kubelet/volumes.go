@@ -21,6 +21,7 @@ import (
 	"github.com/keelson-dev/keelson/apiserver/client"
 	"github.com/keelson-dev/keelson/internal/files"
 	"github.com/keelson-dev/keelson/internal/node/podstate"
+	"github.com/keelson-dev/keelson/internal/node/volumemount"
 	"github.com/keelson-dev/keelson/kubelet/csi"
 	"github.com/keelson-dev/keelson/kubelet/plugins"
 	"github.com/keelson-dev/keelson/kubelet/volume"
@@ -327,7 +328,7 @@ func (v *volumes) fixed(pod *corev1.Pod, container string, i int, src *source) (
 		return "", err
 	}
 	at := path.Join(subPathsDir(string(pod.UID), container), strconv.Itoa(i))
-	switch err := volume.Bind(root, filepath.ToSlash(name), v.root, at); {
+	switch err := volumemount.Bind(root, filepath.ToSlash(name), v.root, at); {
 	case errors.Is(err, fs.ErrPermission), errors.Is(err, errors.ErrUnsupported):
 		return real, nil
 	case err != nil:
@@ -339,7 +340,7 @@ func (v *volumes) fixed(pod *corev1.Pod, container string, i int, src *source) (
 // loose ends what fixed has mounted for a container, which has mounts of its own once it runs. Whoever removes the agent's directory by hand must not find
 // a volume's data in it.
 func (v *volumes) loose(pod *corev1.Pod, container string) {
-	if err := volume.Unmount(filepath.Join(v.path, filepath.FromSlash(subPathsDir(string(pod.UID), container)))); err != nil {
+	if err := volumemount.Unmount(filepath.Join(v.path, filepath.FromSlash(subPathsDir(string(pod.UID), container)))); err != nil {
 		v.warn(pod, corev1.EventTypeWarning, "FailedUnmount", "%v", err)
 	}
 }
@@ -380,7 +381,7 @@ func (v *volumes) tearDown(uid string) error {
 			continue
 		}
 		dir := path.Join(parent, e.Name())
-		err := volume.Unmount(filepath.Join(v.path, filepath.FromSlash(dir)))
+		err := volumemount.Unmount(filepath.Join(v.path, filepath.FromSlash(dir)))
 		if err == nil {
 			err = volume.Remove(v.root, dir)
 		}
@@ -392,7 +393,7 @@ func (v *volumes) tearDown(uid string) error {
 // forget removes what a pod has below the root.
 func (v *volumes) forget(uid string) error {
 	v.dropState(uid)
-	if err := volume.Unmount(filepath.Join(v.path, "pods", uid)); err != nil {
+	if err := volumemount.Unmount(filepath.Join(v.path, "pods", uid)); err != nil {
 		return err
 	}
 	return volume.Remove(v.root, podDir(uid))

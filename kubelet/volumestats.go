@@ -11,9 +11,9 @@ import (
 	corev1 "k8s.io/api/core/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
-	"github.com/keelson-dev/keelson/controller"
+	"github.com/keelson-dev/keelson/internal/kubernetes/persistent"
+	"github.com/keelson-dev/keelson/internal/node/volumemount"
 	"github.com/keelson-dev/keelson/kubelet/csi"
-	"github.com/keelson-dev/keelson/kubelet/volume"
 )
 
 // volumeStats is the usage of a volume in the kubelet's stats API.
@@ -64,7 +64,7 @@ func (v *volumes) usage(ctx context.Context, pod *corev1.Pod) []volumeStats {
 			continue
 		}
 		if vol.CSI == nil {
-			s.PVC = &claimReference{Name: controller.ClaimOf(pod, vol), Namespace: pod.Namespace}
+			s.PVC = &claimReference{Name: persistent.ClaimOf(pod, vol), Namespace: pod.Namespace}
 		}
 		s.Name = vol.Name
 		out = append(out, s)
@@ -74,7 +74,7 @@ func (v *volumes) usage(ctx context.Context, pod *corev1.Pod) []volumeStats {
 
 // limitedUsage returns the usage of a directory whose size the file system limits.
 func (v *volumes) limitedUsage(dir string) (volumeStats, bool) {
-	if !volume.Limited(v.root, dir) {
+	if !volumemount.Limited(v.root, dir) {
 		return volumeStats{}, false
 	}
 	disk, err := diskOf(filepath.Join(v.path, filepath.FromSlash(dir)))

@@ -25,9 +25,9 @@ import (
 // ErrAlreadyRun is the sentinel for a second call of Run.
 var ErrAlreadyRun = errors.New("proxy: Run was called before")
 
-// ReasonFailedToServe is the reason with which Config.Report is called for a service port that the dataplane can't
+// reasonFailedToServe is the reason with which Config.Report is called for a service port that the dataplane can't
 // serve.
-const ReasonFailedToServe = "FailedToServe"
+const reasonFailedToServe = "FailedToServe"
 
 // Config adjusts a Proxy. The zero Config works: it is a proxy on no node.
 type Config struct {

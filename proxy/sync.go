@@ -190,7 +190,7 @@ func tableOf(rules ordered.Tree[*Rule]) Table {
 func (p *Proxy) reportUnapplied(changed map[types.NamespacedName]struct{}, err error) {
 	for name := range changed {
 		if svc, ok := p.services.Get(name.Namespace, name.Name); ok && p.cfg.Report != nil {
-			p.cfg.Report(svc, ReasonFailedToServe, "the dataplane failed to apply the Service's rules, retrying: "+err.Error())
+			p.cfg.Report(svc, reasonFailedToServe, "the dataplane failed to apply the Service's rules, retrying: "+err.Error())
 		}
 	}
 }
@@ -213,7 +213,7 @@ func (p *Proxy) report(failed []*RuleError) {
 		p.reported[name] = message
 		p.cfg.Logger.Warn("a service port can't be served", zap.Stringer("service port", name), zap.String("why", message))
 		if svc, ok := p.services.Get(name.Namespace, name.Name); ok && p.cfg.Report != nil {
-			p.cfg.Report(svc, ReasonFailedToServe, "service port "+name.String()+" can't be served: "+message)
+			p.cfg.Report(svc, reasonFailedToServe, "service port "+name.String()+" can't be served: "+message)
 		}
 	}
 	for name := range p.reported {

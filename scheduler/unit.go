@@ -12,8 +12,8 @@ import (
 	"k8s.io/apimachinery/pkg/types"
 
 	"github.com/keelson-dev/keelson/apiserver/kind"
-	"github.com/keelson-dev/keelson/apiserver/quota"
 	"github.com/keelson-dev/keelson/controller"
+	"github.com/keelson-dev/keelson/internal/kubernetes/podresources"
 	"github.com/keelson-dev/keelson/internal/private"
 )
 
@@ -69,7 +69,7 @@ func (u *Unit) stopping() bool {
 func (u *Unit) Alike(other *Unit) bool { return u.alike == other.alike && u.alike != 0 }
 
 func newUnit(obj kind.Instance, pod *corev1.Pod) *Unit {
-	u := &Unit{Object: obj, Pod: pod, Requests: RequestsOf(pod), key: unitKey{Key: controller.KeyOf(obj)}}
+	u := &Unit{Object: obj, Pod: pod, Requests: requestsOf(pod), key: unitKey{Key: controller.KeyOf(obj)}}
 	u.readTerms()
 	u.marks = 1
 	u.alike = mix(xxhash.Sum64String(pod.Namespace), xxhash.Sum64String(string(u.owner())))
@@ -202,9 +202,10 @@ func ResourcesOf(list corev1.ResourceList) Resources {
 	return r
 }
 
-// RequestsOf is what a pod needs at its largest; see quota.Requests. While it is resized, that is what it had or what it will have, whichever is more.
-func RequestsOf(pod *corev1.Pod) Resources {
-	r := ResourcesOf(quota.Requests(resized(pod)))
+// requestsOf is what a pod needs at its largest; see podresources.Requests. While it is resized,
+// that is what it had or what it will have, whichever is more.
+func requestsOf(pod *corev1.Pod) Resources {
+	r := ResourcesOf(podresources.Requests(resized(pod)))
 	r.Pods = 1
 	return r
 }

@@ -34,6 +34,7 @@ import (
 	"github.com/keelson-dev/keelson/apiserver/wire"
 	"github.com/keelson-dev/keelson/internal/conn/forwarding/forwardingtest"
 	"github.com/keelson-dev/keelson/internal/conn/memnet"
+	"github.com/keelson-dev/keelson/internal/kubernetes/protoenvelope"
 	"github.com/keelson-dev/keelson/store"
 )
 
@@ -352,7 +353,7 @@ func TestProtobuf(t *testing.T) {
 	message, err := base64.StdEncoding.DecodeString(sent)
 	require.NoError(t, err)
 	k := aggregation.Type().Kind()
-	body, err := kind.Envelope(k.APIVersion(), k.Name, message)
+	body, err := protoenvelope.Wrap(k.APIVersion(), k.Name, message)
 	require.NoError(t, err)
 	got, err := k.Decode(body)
 	require.NoError(t, err)

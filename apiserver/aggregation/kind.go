@@ -19,7 +19,7 @@ const defaultPort = 443
 // Type is the kind of APIServices, with its behaviour.
 func Type() kind.Type[*APIService] {
 	t := kind.Must(kind.Describe[*APIService](kind.Kind{
-		Group: Group, Version: Version, Name: "APIService", Categories: []string{"api-extensions"}, StoreJSON: true,
+		Group: Group, Version: servedVersion, Name: "APIService", Categories: []string{"api-extensions"}, StoreJSON: true,
 	}))
 	return t.With(kind.Strategy{
 		Status: true, StatusMetadata: kind.MetadataGenerateName, Generation: kind.GenerationNever, NeedsVersion: true,
@@ -101,7 +101,7 @@ func validateName(name string, spec Spec, key string) (errs field.ErrorList) {
 }
 
 func validateService(spec Spec, at *field.Path) (errs field.ErrorList) {
-	if spec.Group == Group && spec.Version == Version {
+	if spec.Group == Group && spec.Version == servedVersion {
 		errs = append(errs, field.Forbidden(at.Child("service"), "APIServices are served here: with another server in their place nobody could change them back"))
 	}
 	if spec.Service.Namespace == "" {

@@ -10,8 +10,8 @@ import (
 
 // Group and Version are where APIServices are served: apiregistration.k8s.io/v1.
 const (
-	Group   = "apiregistration.k8s.io"
-	Version = "v1"
+	Group         = "apiregistration.k8s.io"
+	servedVersion = "v1"
 )
 
 // Available is the condition that says whether the server behind an APIService answers.

@@ -12,6 +12,7 @@ import (
 	"github.com/keelson-dev/keelson/apiserver/admission"
 	"github.com/keelson-dev/keelson/apiserver/client"
 	"github.com/keelson-dev/keelson/apiserver/kind"
+	"github.com/keelson-dev/keelson/internal/kubernetes/persistent"
 )
 
 const (
@@ -117,11 +118,11 @@ func ProtectVolumes() admission.Plugin {
 		finalizer := ""
 		switch r.Object.(type) {
 		case *corev1.PersistentVolume:
-			finalizer = kind.VolumeFinalizer
+			finalizer = persistent.VolumeFinalizer
 		case *corev1.PersistentVolumeClaim:
-			finalizer = kind.ClaimFinalizer
+			finalizer = persistent.ClaimFinalizer
 		case *storagev1.VolumeAttributesClass:
-			finalizer = kind.AttributesClassFinalizer
+			finalizer = persistent.AttributesClassFinalizer
 		default:
 			return nil
 		}

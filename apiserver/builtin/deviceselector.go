@@ -8,7 +8,7 @@ import (
 	"k8s.io/apimachinery/pkg/util/validation/field"
 
 	"github.com/keelson-dev/keelson/apiserver/expr"
-	"github.com/keelson-dev/keelson/apiserver/expr/device"
+	"github.com/keelson-dev/keelson/internal/kubernetes/device"
 )
 
 // selectorCheck validates device selectors and compiles their expressions.

@@ -4,7 +4,7 @@ import (
 	"encoding/json"
 	"reflect"
 
-	"github.com/keelson-dev/keelson/apiserver/internal/footprint"
+	"github.com/keelson-dev/keelson/internal/host/footprint"
 )
 
 // checkEmbedded applies the limits of a request's body to JSON within a field, which the estimate for the request did not see as the Go

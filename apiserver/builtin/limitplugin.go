@@ -15,7 +15,7 @@ import (
 	"github.com/keelson-dev/keelson/apiserver/admission"
 	"github.com/keelson-dev/keelson/apiserver/client"
 	"github.com/keelson-dev/keelson/apiserver/kind"
-	"github.com/keelson-dev/keelson/apiserver/quota"
+	"github.com/keelson-dev/keelson/internal/kubernetes/podresources"
 )
 
 const limitRangerAnnotation = "kubernetes.io/limit-ranger"
@@ -121,7 +121,7 @@ func giveDefaults(p *corev1.Pod, l *corev1.LimitRangeItem) (notes []string) {
 
 func podWithin(l *corev1.LimitRangeItem, p *corev1.Pod) error {
 	if l.Type == corev1.LimitTypePod {
-		return withinRange(l, corev1.ResourceRequirements{Requests: podTotal(&p.Spec, quota.Requested), Limits: podTotal(&p.Spec, quota.Limited)})
+		return withinRange(l, corev1.ResourceRequirements{Requests: podTotal(&p.Spec, podresources.Requested), Limits: podTotal(&p.Spec, podresources.Limited)})
 	}
 	if l.Type != corev1.LimitTypeContainer {
 		return nil
@@ -141,7 +141,7 @@ func podWithin(l *corev1.LimitRangeItem, p *corev1.Pod) error {
 // podTotal is what a LimitRange counts for a pod: the resources of its containers, or its own CPU and memory, and no overhead.
 func podTotal(s *corev1.PodSpec, of func(*corev1.ResourceRequirements) corev1.ResourceList) corev1.ResourceList {
 	total := corev1.ResourceList{}
-	maps.Copy(total, quota.Containers(s, of))
+	maps.Copy(total, podresources.Containers(s, of))
 	for name, q := range of(new(deref(s.Resources))) {
 		if name == corev1.ResourceCPU || name == corev1.ResourceMemory {
 			total[name] = q

@@ -7,7 +7,7 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/util/validation/field"
 
-	"github.com/keelson-dev/keelson/apiserver/quota"
+	"github.com/keelson-dev/keelson/internal/kubernetes/podresources"
 )
 
 func preparePod(p, old *corev1.Pod) {
@@ -36,7 +36,7 @@ func preparePod(p, old *corev1.Pod) {
 		}
 	})
 	defaultPodResources(&p.Spec)
-	p.Status = corev1.PodStatus{Phase: corev1.PodPending, QOSClass: quota.QOSClass(&p.Spec)}
+	p.Status = corev1.PodStatus{Phase: corev1.PodPending, QOSClass: podresources.QOSClass(&p.Spec)}
 	if len(p.Spec.SchedulingGates) > 0 {
 		p.Status.Conditions = []corev1.PodCondition{{
 			Type: corev1.PodScheduled, Status: corev1.ConditionFalse, Reason: corev1.PodReasonSchedulingGated, LastTransitionTime: metav1.Now().Rfc3339Copy(),
@@ -227,8 +227,8 @@ func defaultPodResources(s *corev1.PodSpec) {
 	ofPod := func(name corev1.ResourceName) bool {
 		return name == corev1.ResourceCPU || name == corev1.ResourceMemory || hugePages(name)
 	}
-	requests := quota.Containers(s, quota.Requested)
-	limits := quota.Containers(s, quota.Limited)
+	requests := podresources.Containers(s, podresources.Requested)
+	limits := podresources.Containers(s, podresources.Limited)
 	fill(&r.Limits, limits, func(name corev1.ResourceName) bool {
 		_, requested := r.Requests[name]
 		return hugePages(name) && !requested

@@ -6,7 +6,7 @@ import (
 	corev1 "k8s.io/api/core/v1"
 	"k8s.io/apimachinery/pkg/util/validation/field"
 
-	"github.com/keelson-dev/keelson/apiserver/quota"
+	"github.com/keelson-dev/keelson/internal/kubernetes/podresources"
 )
 
 // takeResources is what pods/resize writes: resources of containers and of the pod, and how containers take a change of theirs. Lists
@@ -49,9 +49,9 @@ func validateResize(p, old *corev1.Pod) field.ErrorList {
 	at := field.NewPath("spec")
 	was := old.Status.QOSClass
 	if was == "" {
-		was = quota.QOSClass(&old.Spec)
+		was = podresources.QOSClass(&old.Spec)
 	}
-	if quota.QOSClass(&p.Spec) != was {
+	if podresources.QOSClass(&p.Spec) != was {
 		errs = append(errs, field.Invalid(at, p.Status.QOSClass, "Pod QOS Class may not change as a result of resizing"))
 	}
 	for _, c := range old.Status.ContainerStatuses {

@@ -11,7 +11,7 @@ import (
 	"k8s.io/apimachinery/pkg/util/validation"
 	"k8s.io/apimachinery/pkg/util/validation/field"
 
-	"github.com/keelson-dev/keelson/apiserver/quota"
+	"github.com/keelson-dev/keelson/internal/kubernetes/podresources"
 )
 
 // validatePodSpec checks what a pod and a pod template have in common. meta is the pod's, nil for a template.
@@ -96,12 +96,12 @@ func (s *podScope) podResources(at *field.Path) field.ErrorList {
 		errs = append(errs, field.Forbidden(here.Child("claims"), "claims may not be set for Resources at pod-level"))
 	}
 	errs = append(errs, validateResources(r, podResource, s.claims, here)...)
-	for name, q := range sorted(quota.Containers(s.spec, quota.Requested)) {
+	for name, q := range sorted(podresources.Containers(s.spec, podresources.Requested)) {
 		if all, ok := r.Requests[name]; ok && q.Cmp(all) > 0 {
 			errs = append(errs, field.Invalid(here.Child("requests").Key(string(name)), all.String(), fmt.Sprintf("must be greater than or equal to aggregate container requests of %s", q.String())))
 		}
 	}
-	for name, q := range sorted(quota.Containers(s.spec, quota.Limited)) {
+	for name, q := range sorted(podresources.Containers(s.spec, podresources.Limited)) {
 		if all, ok := r.Limits[name]; ok && hugePages(name) && q.Cmp(all) > 0 {
 			errs = append(errs, field.Invalid(here.Child("limits").Key(string(name)), all.String(), fmt.Sprintf("must be greater than or equal to aggregate container limits of %s", q.String())))
 		}

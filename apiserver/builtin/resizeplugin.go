@@ -13,7 +13,7 @@ import (
 	"github.com/keelson-dev/keelson/apiserver/admission"
 	"github.com/keelson-dev/keelson/apiserver/client"
 	"github.com/keelson-dev/keelson/apiserver/kind"
-	"github.com/keelson-dev/keelson/apiserver/quota"
+	"github.com/keelson-dev/keelson/internal/kubernetes/podresources"
 )
 
 // feasibleResizes rejects a resize that the pod's node could not carry out even if it ran no other pod.
@@ -34,7 +34,7 @@ func feasibleResizes(c client.Client) admission.Plugin {
 		if os, ok := node.Labels[corev1.LabelOSStable]; ok && os != string(corev1.Linux) {
 			return withCause(admission.Forbidden(r, fmt.Sprintf("pod resize is only supported on linux nodes, node %q is %q", node.Name, os)), "UnsupportedPlatform")
 		}
-		requests, allocatable := quota.Requests(&p.Spec), node.Status.Allocatable
+		requests, allocatable := podresources.Requests(&p.Spec), node.Status.Allocatable
 		var short []string
 		if want, have := requests.Cpu(), allocatable.Cpu(); want.Cmp(*have) > 0 {
 			short = append(short, fmt.Sprintf("cpu, requested: %d, allocatable: %d", want.MilliValue(), have.MilliValue()))

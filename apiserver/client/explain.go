@@ -22,9 +22,6 @@ type Step struct {
 	Err     error    // the refusal
 }
 
-// ExplainFull is the value of the parameter explain by which a program asks the server over HTTPS.
-const ExplainFull = "full"
-
 // Explainer is implemented by clients that can tell what a request would do.
 type Explainer interface {
 	Explain(ctx context.Context, req *Request) (*Explanation, error)

@@ -30,9 +30,6 @@ func FenceOf(ctx context.Context) (Fence, bool) {
 	return f, ok && f != Fence{}
 }
 
-// FenceHeader carries a fence over HTTP, in the form that String gives.
-const FenceHeader = "Keelson-Fence"
-
 // String is such as "holder=a&name=keelson&namespace=kube-system&transitions=3".
 func (f Fence) String() string {
 	return url.Values{"namespace": {f.Namespace}, "name": {f.Name}, "holder": {f.Holder}, "transitions": {strconv.Itoa(int(f.Transitions))}}.Encode()

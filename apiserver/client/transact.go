@@ -36,9 +36,6 @@ func Transact(ctx context.Context, c Client, reqs ...*Request) ([]*Response, err
 	return t.Transact(ctx, reqs...)
 }
 
-// TransactionPath is where a Transaction is sent to by POST.
-const TransactionPath = "/transaction"
-
 // Transaction is what Transact sends over the network: the requests that would be sent one by one.
 //
 //	kubectl create --raw /transaction -f - <<< '{"requests": [{"method": "DELETE", "path": "/api/v1/namespaces/default/configmaps/old"}, ...]}'

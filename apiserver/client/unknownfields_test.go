@@ -24,6 +24,7 @@ import (
 	"github.com/keelson-dev/keelson/apiserver/client/https"
 	"github.com/keelson-dev/keelson/apiserver/kind"
 	"github.com/keelson-dev/keelson/controller/controllertest"
+	"github.com/keelson-dev/keelson/internal/kubernetes/protoenvelope"
 )
 
 type (
@@ -284,7 +285,7 @@ func TestMutateKeepsTheFieldsOfALaterKubernetes(t *testing.T) {
 	message, err := somePod().Marshal()
 	require.NoError(t, err)
 	message = protowire.AppendString(protowire.AppendTag(message, 99, protowire.BytesType), "x")
-	envelope, err := kind.Envelope("v1", "Pod", message)
+	envelope, err := protoenvelope.Wrap("v1", "Pod", message)
 	require.NoError(t, err)
 	written := make(chan []byte, 1)
 	log := &requestLog{next: http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {

@@ -7,8 +7,8 @@ import (
 	"k8s.io/apimachinery/pkg/util/validation/field"
 
 	"github.com/keelson-dev/keelson/apiserver/expr"
-	"github.com/keelson-dev/keelson/apiserver/internal/footprint"
 	"github.com/keelson-dev/keelson/apiserver/internal/jsonvalue"
+	"github.com/keelson-dev/keelson/internal/host/footprint"
 )
 
 // applyDefaults fills in missing fields, and replaces null where the schema has a default and is not nullable.

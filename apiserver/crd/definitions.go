@@ -19,7 +19,7 @@ import (
 func Type() kind.Type[*CustomResourceDefinition] {
 	env := sync.OnceValues(expr.NewStrictEnv) // when the first rule is written
 	t := kind.Must(kind.Describe[*CustomResourceDefinition](kind.Kind{
-		Group: Group, Version: Version, Name: "CustomResourceDefinition", ShortNames: []string{"crd", "crds"}, Categories: []string{"api-extensions"},
+		Group: Group, Version: servedVersion, Name: "CustomResourceDefinition", ShortNames: []string{"crd", "crds"}, Categories: []string{"api-extensions"},
 	}))
 	return t.With(kind.Strategy{
 		Status: true, StatusMetadata: kind.MetadataAll,

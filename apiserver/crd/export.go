@@ -27,7 +27,7 @@ func Export(versions ...*kind.Kind) (*CustomResourceDefinition, error) {
 	}
 	stored := all[0]
 	d := &CustomResourceDefinition{
-		TypeMeta:   metav1.TypeMeta{APIVersion: Group + "/" + Version, Kind: "CustomResourceDefinition"},
+		TypeMeta:   metav1.TypeMeta{APIVersion: Group + "/" + servedVersion, Kind: "CustomResourceDefinition"},
 		ObjectMeta: metav1.ObjectMeta{Name: stored.Plural + "." + stored.Group},
 		Spec: Spec{Group: stored.Group, Scope: ClusterScoped, Names: Names{
 			Plural: stored.Plural, Singular: stored.Singular, Kind: stored.Name, ListKind: stored.ListName,

@@ -12,7 +12,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/keelson-dev/keelson/apiserver/crd"
-	"github.com/keelson-dev/keelson/apiserver/kind"
+	"github.com/keelson-dev/keelson/internal/kubernetes/protoenvelope"
 )
 
 // nested is a schema that is deep.
@@ -62,7 +62,7 @@ func TestProtobuf(t *testing.T) {
 		return data
 	}
 	pb := get("application/vnd.kubernetes.protobuf")
-	require.True(t, bytes.HasPrefix(pb, []byte(kind.ProtobufPrefix)))
+	require.True(t, bytes.HasPrefix(pb, []byte(protoenvelope.Prefix)))
 	a, err := k.Decode(pb)
 	require.NoError(t, err)
 	b, err := k.Decode(get("application/json"))

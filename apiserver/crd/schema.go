@@ -7,7 +7,7 @@ import (
 	kjson "sigs.k8s.io/json"
 
 	"github.com/keelson-dev/keelson/apiserver/expr"
-	"github.com/keelson-dev/keelson/apiserver/internal/footprint"
+	"github.com/keelson-dev/keelson/internal/host/footprint"
 )
 
 // The values of x-kubernetes-list-type and x-kubernetes-map-type.

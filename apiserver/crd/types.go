@@ -12,8 +12,8 @@ import (
 
 // Group and Version are where definitions are served: apiextensions.k8s.io/v1.
 const (
-	Group   = "apiextensions.k8s.io"
-	Version = "v1"
+	Group         = "apiextensions.k8s.io"
+	servedVersion = "v1"
 )
 
 // CleanupFinalizer keeps a definition until its objects are gone.

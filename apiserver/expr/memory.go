@@ -9,7 +9,7 @@ import (
 	"github.com/google/cel-go/common/types/ref"
 	"github.com/google/cel-go/common/types/traits"
 
-	"github.com/keelson-dev/keelson/apiserver/internal/footprint"
+	"github.com/keelson-dev/keelson/internal/host/footprint"
 )
 
 const (

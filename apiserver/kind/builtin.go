@@ -111,13 +111,6 @@ var (
 	StorageVersionMigration = v1[*storagemigrationv1.StorageVersionMigration]("storagemigration.k8s.io", Kind{Name: "StorageVersionMigration"})
 )
 
-// The finalizers that keep a claim, a volume and a VolumeAttributesClass as long as they are used.
-const (
-	ClaimFinalizer           = "kubernetes.io/pvc-protection"
-	VolumeFinalizer          = "kubernetes.io/pv-protection"
-	AttributesClassFinalizer = "kubernetes.io/vac-protection"
-)
-
 var (
 	all        = []string{"all"}
 	extensions = []string{"api-extensions"}

@@ -19,11 +19,8 @@ import (
 	"github.com/keelson-dev/keelson/apiserver/internal/jsonvalue"
 	"github.com/keelson-dev/keelson/apiserver/internal/mismatch"
 	"github.com/keelson-dev/keelson/apiserver/packed"
+	"github.com/keelson-dev/keelson/internal/kubernetes/protoenvelope"
 )
-
-// ProtobufPrefix starts the envelope in which built-in kinds are stored and sent (a runtime.Unknown follows).
-// Source: k8s.io/apimachinery, serializer/protobuf.
-const ProtobufPrefix = "k8s\x00"
 
 // ErrWrongKind is the sentinel for data that is an object, but of another kind than asked.
 var ErrWrongKind = errors.New("wrong kind")
@@ -74,7 +71,7 @@ func (k *Kind) EncodeProtobuf(obj Instance) ([]byte, error) {
 	if err != nil {
 		return nil, fmt.Errorf("%s: encode protobuf: %w", k, err)
 	}
-	return Envelope(k.APIVersion(), k.Name, raw)
+	return protoenvelope.Wrap(k.APIVersion(), k.Name, raw)
 }
 
 // sizedMessage is what generated types have besides, to be written into a larger message.
@@ -87,8 +84,8 @@ type sizedMessage interface {
 func (k *Kind) encodeSized(m sizedMessage) ([]byte, error) {
 	version, size := k.APIVersion(), m.Size()
 	about := 2 + protowire.SizeBytes(len(version)) + protowire.SizeBytes(len(k.Name))
-	out := make([]byte, 0, len(ProtobufPrefix)+1+protowire.SizeBytes(about)+1+protowire.SizeBytes(size)+len(envelopeEnd))
-	out = append(out, ProtobufPrefix...)
+	out := make([]byte, 0, len(protoenvelope.Prefix)+1+protowire.SizeBytes(about)+1+protowire.SizeBytes(size)+len(envelopeEnd))
+	out = append(out, protoenvelope.Prefix...)
 	out = protowire.AppendVarint(append(out, 1<<3|2), uint64(about))
 	out = protowire.AppendString(append(out, 1<<3|2), version)
 	out = protowire.AppendString(append(out, 2<<3|2), k.Name)
@@ -103,17 +100,6 @@ func (k *Kind) encodeSized(m sizedMessage) ([]byte, error) {
 
 // envelopeEnd are the fields of runtime.Unknown after the message, which are empty: the encoding and type of its content.
 const envelopeEnd = "\x1a\x00\x22\x00"
-
-// Envelope wraps an encoded protobuf message in the form that built-in kinds are stored and sent in.
-func Envelope(apiVersion, name string, raw []byte) ([]byte, error) {
-	u := runtime.Unknown{TypeMeta: runtime.TypeMeta{APIVersion: apiVersion, Kind: name}, Raw: raw}
-	out := make([]byte, len(ProtobufPrefix)+u.Size())
-	copy(out, ProtobufPrefix)
-	if _, err := u.MarshalTo(out[len(ProtobufPrefix):]); err != nil {
-		return nil, fmt.Errorf("encode protobuf envelope of %s %s: %w", apiVersion, name, err)
-	}
-	return out, nil
-}
 
 // EncodeJSON gives compact JSON with apiVersion and kind.
 func (k *Kind) EncodeJSON(obj Instance) ([]byte, error) {
@@ -158,7 +144,7 @@ func (k *Kind) Decode(data []byte) (Instance, error) {
 	if err != nil {
 		return nil, fmt.Errorf("%s: %w", k, err)
 	}
-	if bytes.HasPrefix(data, []byte(ProtobufPrefix)) {
+	if bytes.HasPrefix(data, []byte(protoenvelope.Prefix)) {
 		return k.DecodeProtobuf(data)
 	}
 	return k.decodeJSON(data, false, fromStore)
@@ -200,8 +186,8 @@ func identify(data []byte) (schema.GroupVersionKind, error) {
 	if err != nil {
 		return schema.GroupVersionKind{}, err
 	}
-	if bytes.HasPrefix(data, []byte(ProtobufPrefix)) {
-		_, gvk, err := OpenEnvelope(data)
+	if bytes.HasPrefix(data, []byte(protoenvelope.Prefix)) {
+		_, gvk, err := protoenvelope.Open(data)
 		return gvk, err
 	}
 	var t runtime.TypeMeta
@@ -216,7 +202,7 @@ func (k *Kind) DecodeProtobuf(data []byte) (Instance, error) {
 	if !ok {
 		return nil, fmt.Errorf("%s: %T has no protobuf form, send JSON", k, obj)
 	}
-	raw, gvk, err := OpenEnvelope(data)
+	raw, gvk, err := protoenvelope.Open(data)
 	if err != nil {
 		return nil, fmt.Errorf("%s: %w", k, err)
 	}
@@ -228,57 +214,6 @@ func (k *Kind) DecodeProtobuf(data []byte) (Instance, error) {
 	}
 	k.Stamp(obj)
 	return obj, nil
-}
-
-// OpenEnvelope splits a protobuf envelope into the message, which is a part of data, and the kind that it says it is.
-func OpenEnvelope(data []byte) ([]byte, schema.GroupVersionKind, error) {
-	rest, ok := bytes.CutPrefix(data, []byte(ProtobufPrefix))
-	if !ok {
-		return nil, schema.GroupVersionKind{}, fmt.Errorf("provided data does not appear to be a protobuf message, expected prefix %v", []byte(ProtobufPrefix))
-	}
-	if raw, about, ok := split(rest); ok {
-		var t runtime.TypeMeta
-		if err := t.Unmarshal(about); err == nil {
-			return raw, schema.FromAPIVersionAndKind(t.APIVersion, t.Kind), nil
-		}
-	}
-	var u runtime.Unknown // an unusual one, or none
-	if err := u.Unmarshal(rest); err != nil {
-		return nil, schema.GroupVersionKind{}, fmt.Errorf("decode protobuf envelope: %w", err)
-	}
-	return u.Raw, schema.FromAPIVersionAndKind(u.APIVersion, u.Kind), nil
-}
-
-// Message is the protobuf message within an object's stored form. It is false for what is stored as JSON.
-func Message(stored []byte) ([]byte, bool) {
-	rest, ok := bytes.CutPrefix(stored, []byte(ProtobufPrefix))
-	if !ok {
-		return nil, false
-	}
-	raw, _, ok := split(rest)
-	return raw, ok
-}
-
-// split finds the message and the type in an envelope as Kubernetes writes it.
-func split(envelope []byte) (raw, about []byte, ok bool) {
-	for number := protowire.Number(1); len(envelope) > 0; number++ {
-		got, wireType, n := protowire.ConsumeTag(envelope)
-		if got != number || wireType != protowire.BytesType || number > 4 {
-			return nil, nil, false
-		}
-		content, size := protowire.ConsumeBytes(envelope[n:])
-		if size < 0 {
-			return nil, nil, false
-		}
-		switch number {
-		case 1:
-			about = content
-		case 2:
-			raw, ok = content, true
-		}
-		envelope = envelope[n+size:]
-	}
-	return raw, about, ok
 }
 
 // DecodeJSON reads JSON. With strict, unknown and duplicate fields are returned as a *StrictError beside the object,

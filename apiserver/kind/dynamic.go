@@ -183,17 +183,6 @@ func Shallow(obj Instance) Instance {
 // assign makes obj what from is. Both are of one type.
 func assign(obj, from Instance) { reflect.ValueOf(obj).Elem().Set(reflect.ValueOf(from).Elem()) }
 
-// ClearStatus empties the object's status, if it has one.
-func ClearStatus(obj Instance) {
-	if u, ok := obj.(*unstructured.Unstructured); ok {
-		delete(u.Object, "status")
-		return
-	}
-	if st := StatusOf(obj); st.IsValid() {
-		st.Set(reflect.Zero(st.Type()))
-	}
-}
-
 // SetStatus gives obj the status of from, which is of the same kind. The status is shared, not copied.
 func SetStatus(obj, from Instance) {
 	if u, ok := obj.(*unstructured.Unstructured); ok {
@@ -318,23 +307,6 @@ func sameBytes(a, b any) bool {
 	_, errA := ma.MarshalToSizedBuffer(both[:size])
 	_, errB := mb.MarshalToSizedBuffer(both[size:])
 	return errA == nil && errB == nil && bytes.Equal(both[:size], both[size:])
-}
-
-// StatusAndMetadata is Shallow without the rest of the object, if that has a Go type.
-func StatusAndMetadata(obj Instance) Instance {
-	out := Shallow(obj)
-	if _, ok := obj.(*unstructured.Unstructured); ok {
-		return out
-	}
-	v := reflect.ValueOf(out).Elem()
-	for i := range v.NumField() {
-		switch f := v.Type().Field(i); {
-		case !f.IsExported(), f.Name == "TypeMeta", f.Name == "ObjectMeta", f.Name == "Status":
-		default:
-			v.Field(i).SetZero()
-		}
-	}
-	return out
 }
 
 func specOf(u *unstructured.Unstructured, withStatus bool) map[string]any {

@@ -14,6 +14,7 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
 	"github.com/keelson-dev/keelson/apiserver/kind"
+	"github.com/keelson-dev/keelson/internal/kubernetes/protoenvelope"
 )
 
 func ExampleNewSet() {
@@ -132,7 +133,7 @@ func TestPlurals(t *testing.T) {
 }
 
 func FuzzDecode(f *testing.F) {
-	f.Add([]byte(kind.ProtobufPrefix))
+	f.Add([]byte(protoenvelope.Prefix))
 	f.Add([]byte(`{"kind":"Pod"}`))
 	k := kind.Pod.Kind()
 	f.Fuzz(func(t *testing.T, data []byte) {
@@ -149,13 +150,13 @@ func TestProtobufIsWrittenInPlace(t *testing.T) {
 	}{kind.Pod.Kind(): pod, kind.Deployment.Kind(): &appsv1.Deployment{}} {
 		raw, err := obj.Marshal()
 		require.NoError(t, err)
-		want, err := kind.Envelope(k.APIVersion(), k.Name, raw)
+		want, err := protoenvelope.Wrap(k.APIVersion(), k.Name, raw)
 		require.NoError(t, err)
 		got, err := k.EncodeProtobuf(obj)
 		require.NoError(t, err)
 		require.Equal(t, want, got)
 		require.Equal(t, len(got), cap(got), "a stored form is kept")
-		message, ok := kind.Message(got)
+		message, ok := protoenvelope.Message(got)
 		require.True(t, ok)
 		require.Equal(t, raw, append([]byte{}, message...))
 	}

@@ -28,8 +28,8 @@ import (
 // DefaultPort is where a node agent listens when its node does not say.
 const DefaultPort = 10250
 
-// DefaultContainerAnnotation names the container of a pod that is meant when a request names none.
-const DefaultContainerAnnotation = "kubectl.kubernetes.io/default-container"
+// defaultContainerAnnotation names the container of a pod that is meant when a request names none.
+const defaultContainerAnnotation = "kubectl.kubernetes.io/default-container"
 
 // Config says how to reach node agents. The zero Config dials addresses in plain HTTP, which is for tests.
 type Config struct {
@@ -282,7 +282,7 @@ func containerOf(pod *corev1.Pod, name string) (string, error) {
 		all = append(all, c.Name)
 	}
 	if name == "" {
-		name = pod.Annotations[DefaultContainerAnnotation]
+		name = pod.Annotations[defaultContainerAnnotation]
 	}
 	switch {
 	case name == "" && len(pod.Spec.Containers) == 1:

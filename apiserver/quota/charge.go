@@ -12,6 +12,7 @@ import (
 	"k8s.io/apimachinery/pkg/api/resource"
 
 	"github.com/keelson-dev/keelson/apiserver/kind"
+	"github.com/keelson-dev/keelson/internal/kubernetes/podresources"
 )
 
 // Total is what objects of a kind in one namespace count for in a quota, for the resources that it has.
@@ -19,7 +20,7 @@ func Total[T kind.Instance](q *corev1.ResourceQuota, k *kind.Kind, objects []T, 
 	sum := corev1.ResourceList{}
 	for _, obj := range objects {
 		if Covers(q, obj) {
-			add(sum, masked(Usage(k, obj, now), q.Spec.Hard))
+			podresources.Add(sum, masked(Usage(k, obj, now), q.Spec.Hard))
 		}
 	}
 	return sum
@@ -61,7 +62,7 @@ func Charge(q *corev1.ResourceQuota, k *kind.Kind, obj, old kind.Instance, now t
 		return nil, nil
 	}
 	out := q.Status.DeepCopy()
-	add(out.Used, more)
+	podresources.Add(out.Used, more)
 	var over []corev1.ResourceName
 	for _, name := range slices.Sorted(maps.Keys(more)) {
 		if used := out.Used[name]; used.Cmp(out.Hard[name]) > 0 {

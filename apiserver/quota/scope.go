@@ -6,6 +6,7 @@ import (
 	corev1 "k8s.io/api/core/v1"
 
 	"github.com/keelson-dev/keelson/apiserver/kind"
+	"github.com/keelson-dev/keelson/internal/kubernetes/podresources"
 )
 
 // Covers reports whether an object is within the scopes of a quota. One without scopes is about everything.
@@ -30,9 +31,9 @@ func within(r corev1.ScopedResourceSelectorRequirement, obj kind.Instance) bool 
 		case corev1.ResourceQuotaScopeNotTerminating:
 			return !hasDeadline(obj)
 		case corev1.ResourceQuotaScopeBestEffort:
-			return QOSClass(&obj.Spec) == corev1.PodQOSBestEffort
+			return podresources.QOSClass(&obj.Spec) == corev1.PodQOSBestEffort
 		case corev1.ResourceQuotaScopeNotBestEffort:
-			return QOSClass(&obj.Spec) != corev1.PodQOSBestEffort
+			return podresources.QOSClass(&obj.Spec) != corev1.PodQOSBestEffort
 		case corev1.ResourceQuotaScopePriorityClass:
 			return named(r, obj.Spec.PriorityClassName)
 		case corev1.ResourceQuotaScopeCrossNamespacePodAffinity:

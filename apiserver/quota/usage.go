@@ -8,6 +8,7 @@ import (
 	"k8s.io/apimachinery/pkg/api/resource"
 
 	"github.com/keelson-dev/keelson/apiserver/kind"
+	"github.com/keelson-dev/keelson/internal/kubernetes/podresources"
 	"github.com/keelson-dev/keelson/internal/unit/unitquota"
 )
 
@@ -24,7 +25,7 @@ func Usage(k *kind.Kind, obj kind.Instance, now time.Time) corev1.ResourceList {
 	switch obj := obj.(type) {
 	case *corev1.Pod:
 		if holds(obj, now) {
-			podUsage(out, Requests(&obj.Spec), Limits(&obj.Spec))
+			podUsage(out, podresources.Requests(&obj.Spec), podresources.Limits(&obj.Spec))
 		}
 	case *unitquota.Unit:
 		podUsage(out, obj.Requests, nil) // for the older names

@@ -18,6 +18,7 @@ import (
 	"github.com/keelson-dev/keelson/apiserver/client"
 	"github.com/keelson-dev/keelson/apiserver/kind"
 	"github.com/keelson-dev/keelson/apiserver/table"
+	"github.com/keelson-dev/keelson/internal/kubernetes/protoenvelope"
 )
 
 const (
@@ -142,7 +143,7 @@ func (h *Handler) writeMeta(w http.ResponseWriter, r *http.Request, code int, f 
 		if err != nil {
 			return fmt.Errorf("encode %s: %w", name, err)
 		}
-		data, err := kind.Envelope(apiVersion, name, raw)
+		data, err := protoenvelope.Wrap(apiVersion, name, raw)
 		if err != nil {
 			return err
 		}

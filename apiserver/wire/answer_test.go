@@ -21,6 +21,7 @@ import (
 	"github.com/keelson-dev/keelson/apiserver/client"
 	"github.com/keelson-dev/keelson/apiserver/kind"
 	"github.com/keelson-dev/keelson/apiserver/wire"
+	"github.com/keelson-dev/keelson/internal/kubernetes/protoenvelope"
 )
 
 const (
@@ -75,7 +76,7 @@ func TestObjectForms(t *testing.T) {
 	require.NotContains(t, w.Body.String(), "n1")
 
 	w = ask(h, "GET", path, "", "Accept: application/vnd.kubernetes.protobuf;as=PartialObjectMetadata;v=v1;g=meta.k8s.io")
-	raw, gvk, err := kind.OpenEnvelope(w.Body.Bytes())
+	raw, gvk, err := protoenvelope.Open(w.Body.Bytes())
 	require.NoError(t, err)
 	require.Equal(t, "PartialObjectMetadata", gvk.Kind)
 	var meta metav1.PartialObjectMetadata
@@ -113,7 +114,7 @@ func TestListForms(t *testing.T) {
 	check(&l)
 
 	w = ask(h, "GET", "/api/v1/pods", "", acceptProtobuf)
-	raw, gvk, err := kind.OpenEnvelope(w.Body.Bytes())
+	raw, gvk, err := protoenvelope.Open(w.Body.Bytes())
 	require.NoError(t, err)
 	require.Equal(t, schema.GroupVersionKind{Version: "v1", Kind: "PodList"}, gvk)
 	l = corev1.PodList{}

@@ -7,7 +7,6 @@ import (
 	"k8s.io/apimachinery/pkg/runtime/schema"
 
 	"github.com/keelson-dev/keelson/apiserver/authn"
-	"github.com/keelson-dev/keelson/apiserver/client"
 	"github.com/keelson-dev/keelson/internal/conn/duplex"
 	"github.com/keelson-dev/keelson/internal/conn/unitcall"
 	"github.com/keelson-dev/keelson/internal/conn/wellknown"
@@ -35,7 +34,7 @@ func (h *Handler) available(w *response, r *http.Request, segments []string) err
 	}
 	p, resource := parseResource(segments)
 	needsQuorum := routeOf(r) != nil && r.URL.Path != wellknown.ProblemsPath
-	if !resource && r.URL.Path != client.TransactionPath && !needsQuorum {
+	if !resource && r.URL.Path != wellknown.TransactionPath && !needsQuorum {
 		return nil
 	}
 	d := h.served.Load().delegate(schema.GroupVersion{Group: p.group, Version: p.version})

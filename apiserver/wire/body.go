@@ -27,6 +27,7 @@ import (
 	"github.com/keelson-dev/keelson/apiserver/internal/budget"
 	"github.com/keelson-dev/keelson/apiserver/internal/mismatch"
 	"github.com/keelson-dev/keelson/apiserver/kind"
+	"github.com/keelson-dev/keelson/internal/kubernetes/protoenvelope"
 )
 
 const maxBody = 3 << 20
@@ -270,7 +271,7 @@ func (g *goTypes) decodeProtobuf(ctx context.Context, k *kind.Kind, data []byte)
 	if !k.Protobuf() {
 		return nil, unsupportedMedia(mediaJSON, mediaYAML)
 	}
-	raw, said, err := kind.OpenEnvelope(data)
+	raw, said, err := protoenvelope.Open(data)
 	if err != nil {
 		return nil, unrecognized(k, data, err)
 	}
@@ -354,7 +355,7 @@ func (g *goTypes) decodeDeleteOptions(w http.ResponseWriter, r *http.Request) (m
 	}
 	switch media {
 	case mediaProtobuf:
-		raw, gvk, err := kind.OpenEnvelope(data)
+		raw, gvk, err := protoenvelope.Open(data)
 		if err != nil {
 			return o, apierrors.NewBadRequest("delete options: " + err.Error())
 		}

@@ -5,6 +5,7 @@ import (
 
 	"github.com/keelson-dev/keelson/apiserver/client"
 	"github.com/keelson-dev/keelson/apiserver/kind"
+	"github.com/keelson-dev/keelson/internal/conn/wellknown"
 )
 
 // explanation answers ?explain=true: what the request would do, as kubectl create --raw '/api/v1/namespaces/default/pods?explain=true' -f pod.json.
@@ -51,7 +52,7 @@ func (c *call) explained() (bool, error) {
 	if err != nil {
 		return true, err
 	}
-	full := c.q.Get("explain") == client.ExplainFull
+	full := c.q.Get("explain") == wellknown.ExplainFull
 	refusal := func(err error) (string, *metav1.Status) {
 		if err == nil || !full {
 			return textOf(err), nil

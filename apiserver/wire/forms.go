@@ -15,6 +15,7 @@ import (
 	"github.com/keelson-dev/keelson/apiserver/packed"
 	"github.com/keelson-dev/keelson/apiserver/table"
 	"github.com/keelson-dev/keelson/internal/collection/ttlcache"
+	"github.com/keelson-dev/keelson/internal/kubernetes/protoenvelope"
 )
 
 // DefaultFormBytes is how much of encoded objects is kept when the configuration does not say.
@@ -210,6 +211,6 @@ func (f *forms) protobuf(e *envelope, k *kind.Kind, obj kind.Instance, of *clien
 	if err != nil {
 		return message{}, err
 	}
-	raw, _, err := kind.OpenEnvelope(data)
+	raw, _, err := protoenvelope.Open(data)
 	return message{rest: raw}, err
 }

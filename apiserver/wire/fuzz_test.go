@@ -15,6 +15,7 @@ import (
 
 	"github.com/keelson-dev/keelson/apiserver/client"
 	"github.com/keelson-dev/keelson/apiserver/kind"
+	"github.com/keelson-dev/keelson/internal/kubernetes/protoenvelope"
 )
 
 // FuzzRequests holds that no request makes the front panic, and that what reaches the client is sound: a known kind, and
@@ -138,7 +139,7 @@ func FuzzAccept(f *testing.F) {
 				require.NoError(t, err)
 			}
 		case "application/vnd.kubernetes.protobuf":
-			require.Contains(t, w.Body.String(), kind.ProtobufPrefix)
+			require.Contains(t, w.Body.String(), protoenvelope.Prefix)
 		}
 	})
 }

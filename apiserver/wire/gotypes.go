@@ -4,8 +4,8 @@ import (
 	"reflect"
 	"unicode/utf8"
 
-	"github.com/keelson-dev/keelson/apiserver/internal/footprint"
 	"github.com/keelson-dev/keelson/internal/collection/syncmap"
+	"github.com/keelson-dev/keelson/internal/host/footprint"
 )
 
 // goTypes are what the checks of bodies want to know of Go types, found out once for each. The zero value knows none.

@@ -31,6 +31,7 @@ import (
 	"github.com/keelson-dev/keelson/apiserver/nodeproxy"
 	"github.com/keelson-dev/keelson/apiserver/openapi"
 	"github.com/keelson-dev/keelson/internal/conn/shares"
+	"github.com/keelson-dev/keelson/internal/conn/wellknown"
 	"github.com/keelson-dev/keelson/internal/stack"
 	"github.com/keelson-dev/keelson/internal/telemetry/tracing"
 )
@@ -377,10 +378,10 @@ func (h *Handler) serve(w *response, r *http.Request) error {
 		}
 		r = r.WithContext(audit.With(r.Context(), w.record))
 	}
-	if v := r.Header.Get(client.FenceHeader); v != "" && r.Method != http.MethodGet { // reads depend on nothing
+	if v := r.Header.Get(wellknown.FenceHeader); v != "" && r.Method != http.MethodGet { // reads depend on nothing
 		f, err := client.ParseFence(v)
 		if err != nil {
-			return apierrors.NewBadRequest(client.FenceHeader + ": " + err.Error())
+			return apierrors.NewBadRequest(wellknown.FenceHeader + ": " + err.Error())
 		}
 		// Whether the write happens tells who holds the Lease. The record is for what is decided about the write.
 		if err := h.allowed(audit.With(r.Context(), nil), authz.Attributes{
@@ -393,7 +394,7 @@ func (h *Handler) serve(w *response, r *http.Request) error {
 	if route := routeOf(r); route != nil {
 		return route(w, r, user)
 	}
-	if r.URL.Path == client.TransactionPath {
+	if r.URL.Path == wellknown.TransactionPath {
 		return h.transaction(w, r, sender, user)
 	}
 	if t, ok := parseResource(segments); ok {

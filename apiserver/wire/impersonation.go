@@ -16,7 +16,7 @@ import (
 
 	"github.com/keelson-dev/keelson/apiserver/authn"
 	"github.com/keelson-dev/keelson/apiserver/authz"
-	"github.com/keelson-dev/keelson/apiserver/client"
+	"github.com/keelson-dev/keelson/internal/conn/wellknown"
 )
 
 // The modes of constrained impersonation (KEP-5284). A sender needs the verb impersonate:MODE for the identity, and the verb
@@ -43,7 +43,7 @@ func (h *Handler) impersonate(w *response, r *http.Request, segments []string, s
 	on, set := h.cfg.FeatureGates["ConstrainedImpersonation"]
 	// A transaction, a fence and an explanation need more permissions than the request's attributes show.
 	mayConstrain := (on || !set) &&
-		r.URL.Path != client.TransactionPath && r.Header.Get(client.FenceHeader) == "" && !r.URL.Query().Has("explain")
+		r.URL.Path != wellknown.TransactionPath && r.Header.Get(wellknown.FenceHeader) == "" && !r.URL.Query().Has("explain")
 	if mayConstrain {
 		modes = append(constrainedModes(sender, user), unconstrained)
 	}

@@ -11,8 +11,8 @@ import (
 
 	"github.com/keelson-dev/keelson/apiserver/authn"
 	"github.com/keelson-dev/keelson/apiserver/authz"
-	"github.com/keelson-dev/keelson/apiserver/client"
 	"github.com/keelson-dev/keelson/apiserver/wire"
+	"github.com/keelson-dev/keelson/internal/conn/wellknown"
 )
 
 // only allows a user some permissions, each written as "verb group/resource/subresource namespace/name", and others everything.
@@ -105,7 +105,7 @@ func TestConstrainedImpersonationHasLimits(t *testing.T) {
 	for _, headers := range [][]string{
 		{jane, "Impersonate-Group: system:masters"},
 		{jane, "Impersonate-Extra-Team: blue"},
-		{jane, client.FenceHeader + ": any"},
+		{jane, wellknown.FenceHeader + ": any"},
 		{"Impersonate-User: system:serviceaccount:ns:robot", "Impersonate-Group: g"},
 		{"Impersonate-User: system:node:n1", "Impersonate-Uid: 1"},
 		{"Impersonate-User: system:node:n2"},
@@ -113,7 +113,7 @@ func TestConstrainedImpersonationHasLimits(t *testing.T) {
 		require.Equal(t, http.StatusForbidden, ask(h, "GET", impersonatedPath, "", headers...).Code, headers)
 	}
 	require.Equal(t, http.StatusForbidden, ask(h, "GET", impersonatedPath+"?explain", "", jane).Code)
-	require.Equal(t, http.StatusForbidden, ask(h, "POST", client.TransactionPath, "{}", jane).Code)
+	require.Equal(t, http.StatusForbidden, ask(h, "POST", wellknown.TransactionPath, "{}", jane).Code)
 }
 
 func TestConstrainedImpersonationCanBeTurnedOff(t *testing.T) {

@@ -16,8 +16,8 @@ import (
 
 	"github.com/keelson-dev/keelson/apiserver/authn"
 	"github.com/keelson-dev/keelson/apiserver/internal/budget"
-	"github.com/keelson-dev/keelson/apiserver/internal/footprint"
 	"github.com/keelson-dev/keelson/internal/conn/shares"
+	"github.com/keelson-dev/keelson/internal/host/footprint"
 	"github.com/keelson-dev/keelson/internal/host/memlimit"
 )
 

@@ -23,6 +23,7 @@ import (
 	"github.com/keelson-dev/keelson/apiserver/client"
 	"github.com/keelson-dev/keelson/apiserver/kind"
 	"github.com/keelson-dev/keelson/apiserver/wire"
+	"github.com/keelson-dev/keelson/internal/kubernetes/protoenvelope"
 	"github.com/keelson-dev/keelson/internal/tests/testenv"
 )
 
@@ -83,7 +84,7 @@ func TestLongListsArePieces(t *testing.T) {
 	names := func(t *testing.T, form string, body []byte) (got []string) {
 		switch form {
 		case "protobuf":
-			raw, gvk, err := kind.OpenEnvelope(body)
+			raw, gvk, err := protoenvelope.Open(body)
 			require.NoError(t, err)
 			require.Equal(t, "PodList", gvk.Kind)
 			var l corev1.PodList
@@ -100,7 +101,7 @@ func TestLongListsArePieces(t *testing.T) {
 			require.NoError(t, err)
 			require.Equal(t, data, raw, "byte for byte what the generated code writes")
 		case "metadata protobuf":
-			raw, gvk, err := kind.OpenEnvelope(body)
+			raw, gvk, err := protoenvelope.Open(body)
 			require.NoError(t, err)
 			require.Equal(t, "PartialObjectMetadataList", gvk.Kind)
 			var l metav1.PartialObjectMetadataList

@@ -10,6 +10,7 @@ import (
 
 	"github.com/keelson-dev/keelson/apiserver/kind"
 	"github.com/keelson-dev/keelson/apiserver/table"
+	"github.com/keelson-dev/keelson/internal/kubernetes/protoenvelope"
 )
 
 // The tags of fields that are the same in all kinds, all of them length-delimited.
@@ -62,13 +63,13 @@ func (m message) appendMetadata(to []byte) []byte {
 type envelope struct{ head, tail []byte }
 
 func newEnvelope(apiVersion, name string) (*envelope, error) {
-	empty, err := kind.Envelope(apiVersion, name, []byte{})
+	empty, err := protoenvelope.Wrap(apiVersion, name, []byte{})
 	if err != nil {
 		return nil, err
 	}
 	// With an empty message the envelope is the head, the message's tag and a length of zero, and the tail.
 	u := runtime.Unknown{TypeMeta: runtime.TypeMeta{APIVersion: apiVersion, Kind: name}}
-	head := len(kind.ProtobufPrefix) + field(u.TypeMeta.Size())
+	head := len(protoenvelope.Prefix) + field(u.TypeMeta.Size())
 	if len(empty) < head+2 || empty[head] != tagRaw || empty[head+1] != 0 {
 		return nil, fmt.Errorf("protobuf envelope of %s %s: it is not written as expected", apiVersion, name)
 	}

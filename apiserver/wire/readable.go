@@ -9,7 +9,7 @@ import (
 	yamlconv "sigs.k8s.io/yaml"
 
 	"github.com/keelson-dev/keelson/apiserver/internal/budget"
-	"github.com/keelson-dev/keelson/apiserver/internal/footprint"
+	"github.com/keelson-dev/keelson/internal/host/footprint"
 )
 
 const (

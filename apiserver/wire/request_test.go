@@ -16,6 +16,7 @@ import (
 
 	"github.com/keelson-dev/keelson/apiserver/client"
 	"github.com/keelson-dev/keelson/apiserver/kind"
+	"github.com/keelson-dev/keelson/internal/kubernetes/protoenvelope"
 )
 
 // describe is a request in one line: what the wire made of it.
@@ -210,7 +211,7 @@ func statusIn(t *testing.T, w *httptest.ResponseRecorder) metav1.Status {
 	var s metav1.Status
 	switch w.Header().Get("Content-Type") {
 	case "application/vnd.kubernetes.protobuf":
-		raw, gvk, err := kind.OpenEnvelope(w.Body.Bytes())
+		raw, gvk, err := protoenvelope.Open(w.Body.Bytes())
 		require.NoError(t, err)
 		require.NoError(t, s.Unmarshal(raw))
 		s.APIVersion, s.Kind = gvk.Version, gvk.Kind
@@ -245,7 +246,7 @@ func TestProtobufBodies(t *testing.T) {
 
 	raw, err := (&metav1.DeleteOptions{GracePeriodSeconds: new(int64(9))}).Marshal()
 	require.NoError(t, err)
-	data, err = kind.Envelope("v1", "DeleteOptions", raw)
+	data, err = protoenvelope.Wrap("v1", "DeleteOptions", raw)
 	require.NoError(t, err)
 	w = ask(handler(t, f), "DELETE", "/api/v1/namespaces/x/pods/p", string(data), "Content-Type: application/vnd.kubernetes.protobuf")
 	require.Equal(t, 200, w.Code, w.Body.String())

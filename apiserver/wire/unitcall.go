@@ -10,9 +10,9 @@ import (
 
 	"github.com/keelson-dev/keelson/apiserver/authn"
 	"github.com/keelson-dev/keelson/apiserver/authz"
-	"github.com/keelson-dev/keelson/apiserver/client"
 	"github.com/keelson-dev/keelson/apiserver/kind"
 	"github.com/keelson-dev/keelson/internal/conn/unitcall"
+	"github.com/keelson-dev/keelson/internal/conn/wellknown"
 	"github.com/keelson-dev/keelson/internal/private"
 )
 
@@ -59,8 +59,8 @@ func (c *unitCall) confine(r *http.Request, segments []string) (*http.Request, e
 	switch own := c.Unit.GetNamespace(); {
 	case r.Header.Get("Impersonate-User") != "":
 		return nil, authz.Forbidden(a, "a unit cannot impersonate a user")
-	case r.Header.Get(client.FenceHeader) != "":
-		return nil, authz.Forbidden(a, "a unit cannot send the header "+client.FenceHeader)
+	case r.Header.Get(wellknown.FenceHeader) != "":
+		return nil, authz.Forbidden(a, "a unit cannot send the header "+wellknown.FenceHeader)
 	case c.kind.Namespaced && own == "":
 		return nil, authz.Forbidden(a, "a cluster-scoped unit may call only cluster-scoped objects")
 	case c.kind.Namespaced && own != a.Namespace:

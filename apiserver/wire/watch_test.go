@@ -20,7 +20,7 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
 	"github.com/keelson-dev/keelson/apiserver/client"
-	"github.com/keelson-dev/keelson/apiserver/kind"
+	"github.com/keelson-dev/keelson/internal/kubernetes/protoenvelope"
 )
 
 func scripted(w client.Watcher) *fake {
@@ -71,7 +71,7 @@ func TestWatchInProtobuf(t *testing.T) {
 		require.NoError(t, err)
 		var ev metav1.WatchEvent
 		require.NoError(t, ev.Unmarshal(frame))
-		raw, gvk, err := kind.OpenEnvelope(ev.Object.Raw)
+		raw, gvk, err := protoenvelope.Open(ev.Object.Raw)
 		require.NoError(t, err)
 		if gvk.Kind == "Pod" {
 			var p corev1.Pod

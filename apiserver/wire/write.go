@@ -15,7 +15,7 @@ import (
 
 	"github.com/keelson-dev/keelson/apiserver/authz"
 	"github.com/keelson-dev/keelson/apiserver/client"
-	"github.com/keelson-dev/keelson/apiserver/fieldmanager"
+	"github.com/keelson-dev/keelson/apiserver/internal/fieldmanager"
 	"github.com/keelson-dev/keelson/apiserver/kind"
 )
 

@@ -11,8 +11,8 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/types"
 
-	"github.com/keelson-dev/keelson/apiserver/quota"
 	"github.com/keelson-dev/keelson/controller"
+	"github.com/keelson-dev/keelson/internal/kubernetes/podresources"
 )
 
 // offer is a node group with a description of its next node.
@@ -225,7 +225,7 @@ func use(pods []*corev1.Pod, allocatable corev1.ResourceList, nodes int) float64
 // shares returns the fractions of a node's CPU and memory that the pods request.
 func shares(pods []*corev1.Pod, allocatable corev1.ResourceList) (cpu, memory float64) {
 	for _, p := range pods {
-		r := quota.Requests(&p.Spec)
+		r := podresources.Requests(&p.Spec)
 		cpu += r.Cpu().AsApproximateFloat64()
 		memory += r.Memory().AsApproximateFloat64()
 	}

@@ -22,6 +22,7 @@ import (
 	"github.com/keelson-dev/keelson/apiserver/kind"
 	"github.com/keelson-dev/keelson/controller"
 	"github.com/keelson-dev/keelson/controller/internal/elapsed"
+	"github.com/keelson-dev/keelson/controller/internal/podset"
 )
 
 const (
@@ -40,7 +41,7 @@ type nodeGroups struct {
 	client    client.Client
 	nodes     *controller.Informer[*corev1.Node]
 	pods      *controller.Informer[*corev1.Pod]
-	placed    controller.Placed
+	placed    podset.Placed
 	daemons   *controller.Informer[*appsv1.DaemonSet]
 	budgets   *controller.Informer[*policyv1.PodDisruptionBudget]
 	volumes   *controller.Informer[*corev1.PersistentVolume]
@@ -72,7 +73,7 @@ func newNodeGroups(m *controller.Manager, p NodeGroups, cfg *Config) error {
 		idle:    map[string]time.Time{}, missing: map[machine]time.Time{}, pauses: map[string]pause{}, seen: map[string]example{}, told: map[types.UID]string{},
 	}
 	var err error
-	if r.placed, err = controller.PlacedIn(r.pods); err != nil {
+	if r.placed, err = podset.PlacedIn(r.pods); err != nil {
 		return err
 	}
 	if err := r.pods.AddIndex(byWaiting, func(p *corev1.Pod) []string {

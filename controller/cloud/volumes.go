@@ -10,7 +10,7 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
 	"github.com/keelson-dev/keelson/apiserver/kind"
-	"github.com/keelson-dev/keelson/controller"
+	"github.com/keelson-dev/keelson/internal/kubernetes/persistent"
 )
 
 // repeatBlocked is how often a ScaleDownBlocked event is repeated. Events expire after an hour.
@@ -75,7 +75,7 @@ func storedOn(pv *corev1.PersistentVolume, n *corev1.Node) bool {
 	if name := localNode(pv); name != "" {
 		return name == n.Name
 	}
-	if len(requirements(pv)) == 0 || !controller.VolumeReaches(pv, n) {
+	if len(requirements(pv)) == 0 || !persistent.VolumeReaches(pv, n) {
 		return false
 	}
 	return tiedToNode(pv) || slices.ContainsFunc(requirements(pv), func(r corev1.NodeSelectorRequirement) bool {
@@ -89,7 +89,7 @@ func stranded(volumes []*corev1.PersistentVolume, nodes []*corev1.Node) *corev1.
 		zonal := !tiedToNode(pv) && !slices.ContainsFunc(requirements(pv), func(r corev1.NodeSelectorRequirement) bool {
 			return !strings.HasSuffix(r.Key, "zone") && !strings.HasSuffix(r.Key, "region")
 		})
-		if !zonal && !slices.ContainsFunc(nodes, func(n *corev1.Node) bool { return controller.VolumeReaches(pv, n) }) {
+		if !zonal && !slices.ContainsFunc(nodes, func(n *corev1.Node) bool { return persistent.VolumeReaches(pv, n) }) {
 			return pv
 		}
 	}
@@ -105,8 +105,8 @@ func tiedToNode(pv *corev1.PersistentVolume) bool {
 
 // localNode returns the node of a volume from controller/localvolume, and "" for other volumes.
 func localNode(pv *corev1.PersistentVolume) string {
-	if csi := pv.Spec.CSI; csi != nil && csi.Driver == controller.LocalVolumes {
-		return csi.VolumeAttributes[controller.LocalVolumeNode]
+	if csi := pv.Spec.CSI; csi != nil && csi.Driver == persistent.LocalVolumes {
+		return csi.VolumeAttributes[persistent.LocalVolumeNode]
 	}
 	return ""
 }

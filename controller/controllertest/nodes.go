@@ -16,6 +16,7 @@ import (
 	"github.com/keelson-dev/keelson/apiserver/kind"
 	"github.com/keelson-dev/keelson/controller"
 	"github.com/keelson-dev/keelson/controller/controllertest/internal/explore"
+	"github.com/keelson-dev/keelson/controller/internal/podset"
 	"github.com/keelson-dev/keelson/internal/node/fakeprocess"
 	"github.com/keelson-dev/keelson/internal/node/podstate"
 )
@@ -31,7 +32,7 @@ type Nodes struct {
 	client client.Client
 	pods   *controller.Informer[*corev1.Pod]
 	nodes  *controller.Informer[*corev1.Node]
-	placed controller.Placed
+	placed podset.Placed
 
 	podsController, nodesController *controller.Controller
 
@@ -69,7 +70,7 @@ func (n *Nodes) add(m *controller.Manager, c client.Client) error {
 		}
 	})
 	var err error
-	if n.placed, err = controller.PlacedIn(n.pods); err != nil {
+	if n.placed, err = podset.PlacedIn(n.pods); err != nil {
 		return err
 	}
 	n.podsController, err = controller.New(m, "node-agent", controller.ReconcilerFunc(n.reconcilePod), controller.Config{Workers: workers}, controller.For(kind.Pod))

@@ -14,6 +14,7 @@ import (
 	"github.com/keelson-dev/keelson/apiserver/kind"
 	"github.com/keelson-dev/keelson/controller"
 	"github.com/keelson-dev/keelson/controller/internal/elapsed"
+	"github.com/keelson-dev/keelson/controller/internal/podset"
 )
 
 // Config adjusts the controller.
@@ -26,8 +27,8 @@ type reconciler struct {
 	client    client.Client
 	sets      *controller.Informer[*appsv1.DaemonSet]
 	nodes     *controller.Informer[*corev1.Node]
-	pods      *controller.PodsOf[*appsv1.DaemonSet]
-	revisions *controller.RevisionsOf[*appsv1.DaemonSet]
+	pods      *podset.PodsOf[*appsv1.DaemonSet]
+	revisions *podset.RevisionsOf[*appsv1.DaemonSet]
 	burst     int
 	backoff   backoff
 }
@@ -42,10 +43,10 @@ func New(m *controller.Manager, cfg Config) error {
 	}
 	r := &reconciler{client: m.Client(), burst: cfg.Burst, sets: controller.InformerFor(m, kind.DaemonSet), nodes: controller.InformerFor(m, kind.Node)}
 	var err error
-	if r.pods, err = controller.NewPodsOf(m, kind.DaemonSet, m.Recorder("daemonset-controller")); err != nil {
+	if r.pods, err = podset.NewPodsOf(m, kind.DaemonSet, m.Recorder("daemonset-controller")); err != nil {
 		return err
 	}
-	if r.revisions, err = controller.NewRevisionsOf(m, kind.DaemonSet); err != nil {
+	if r.revisions, err = podset.NewRevisionsOf(m, kind.DaemonSet); err != nil {
 		return err
 	}
 	_, err = controller.New(m, "daemonset", r, controller.Config{Workers: cfg.Workers},

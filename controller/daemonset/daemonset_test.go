@@ -16,6 +16,7 @@ import (
 	"github.com/keelson-dev/keelson/controller"
 	"github.com/keelson-dev/keelson/controller/controllertest"
 	"github.com/keelson-dev/keelson/controller/daemonset"
+	"github.com/keelson-dev/keelson/controller/internal/podset"
 )
 
 const agents = `
@@ -89,7 +90,7 @@ func TestRolloutAndUndo(t *testing.T) {
 		var newest int64
 		for _, r := range revisions {
 			newest = max(newest, r.Revision)
-			tmpl, err := controller.RevisionTemplate(r)
+			tmpl, err := podset.RevisionTemplate(r)
 			require.NoError(t, err)
 			require.Contains(t, []string{"agent:1", "agent:2"}, tmpl.Spec.Containers[0].Image)
 		}

@@ -19,6 +19,7 @@ import (
 	"github.com/keelson-dev/keelson/apiserver/kind"
 	"github.com/keelson-dev/keelson/controller"
 	"github.com/keelson-dev/keelson/controller/internal/elapsed"
+	"github.com/keelson-dev/keelson/controller/internal/podset"
 )
 
 // Config adjusts the controller.
@@ -66,7 +67,7 @@ func (r *reconciler) adopters(rs *appsv1.ReplicaSet) []controller.Key {
 	}
 	var keys []controller.Key
 	for _, d := range r.deployments.InNamespace(rs.Namespace) {
-		if s, err := controller.WorkloadSelector(d.Spec.Selector); err == nil && s.Matches(labels.Set(rs.Labels)) {
+		if s, err := podset.WorkloadSelector(d.Spec.Selector); err == nil && s.Matches(labels.Set(rs.Labels)) {
 			keys = append(keys, controller.KeyOf(d))
 		}
 	}
@@ -96,7 +97,7 @@ func (r *reconciler) Reconcile(ctx context.Context, key controller.Key) (control
 	if !ok {
 		return controller.Result{}, nil
 	}
-	selector, err := controller.WorkloadSelector(d.Spec.Selector)
+	selector, err := podset.WorkloadSelector(d.Spec.Selector)
 	if err != nil {
 		return controller.Result{}, err
 	}

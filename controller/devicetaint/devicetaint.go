@@ -13,6 +13,7 @@ import (
 	"github.com/keelson-dev/keelson/apiserver/kind"
 	"github.com/keelson-dev/keelson/controller"
 	"github.com/keelson-dev/keelson/controller/internal/elapsed"
+	"github.com/keelson-dev/keelson/internal/kubernetes/dra"
 )
 
 // poolIndex indexes ResourceSlices by their pool, and claims by the pools of their devices.
@@ -78,7 +79,7 @@ func poolsOf(c *resourcev1.ResourceClaim) []string {
 func selects(r *resourcev1.DeviceTaintRule, c *resourcev1.ResourceClaim) bool {
 	if c.Status.Allocation != nil {
 		for _, d := range c.Status.Allocation.Devices.Results {
-			if controller.DeviceTaintRuleSelects(r, d.Driver, d.Pool, d.Device) {
+			if dra.DeviceTaintRuleSelects(r, d.Driver, d.Pool, d.Device) {
 				return true
 			}
 		}
@@ -122,9 +123,9 @@ func (e *evictor) Reconcile(ctx context.Context, key controller.Key) (controller
 	now := elapsed.Now(ctx)
 	var first *cause
 	for i := range pod.Spec.ResourceClaims {
-		name, _ := controller.ResourceClaimOf(pod, &pod.Spec.ResourceClaims[i])
+		name, _ := dra.ResourceClaimOf(pod, &pod.Spec.ResourceClaims[i])
 		claim, ok := e.claims.Get(key.Namespace, name)
-		if !ok || claim.Status.Allocation == nil || !controller.ReservedForPod(claim, pod) {
+		if !ok || claim.Status.Allocation == nil || !dra.ReservedForPod(claim, pod) {
 			continue
 		}
 		if c := eviction(claim.Status.Allocation, e.taints, now); c != nil && (first == nil || c.at.Before(first.at)) {
@@ -156,7 +157,7 @@ func (e *evictor) taints(driver, pool, name string) []resourcev1.DeviceTaint {
 			}
 		}
 	}
-	return controller.DeviceTaints(driver, pool, device, e.rules.List())
+	return dra.DeviceTaints(driver, pool, device, e.rules.List())
 }
 
 // eviction returns when, and for which taint, the pods that use the devices must be evicted. Nil means never.
@@ -188,7 +189,7 @@ func tolerated(tolerations []resourcev1.DeviceToleration, taint *resourcev1.Devi
 	found := false
 	for i := range tolerations {
 		t := &tolerations[i]
-		if !controller.DeviceTolerated(t, taint) {
+		if !dra.DeviceTolerated(t, taint) {
 			continue
 		}
 		if t.TolerationSeconds == nil {

@@ -20,6 +20,7 @@ import (
 	"github.com/keelson-dev/keelson/apiserver/kind"
 	"github.com/keelson-dev/keelson/controller"
 	"github.com/keelson-dev/keelson/controller/internal/elapsed"
+	"github.com/keelson-dev/keelson/controller/internal/podset"
 )
 
 // Config adjusts the controller.
@@ -213,7 +214,7 @@ func (r *reconciler) scale(ctx context.Context, namespace string, ref *metav1.Ow
 	if r.cfg.Server == nil {
 		return 0, errors.New("its kind is none of the built-in workloads")
 	}
-	_, s, err := controller.ScaleOf(ctx, r.client, r.cfg.Server.Kinds(), namespace,
+	_, s, err := podset.ScaleOf(ctx, r.client, r.cfg.Server.Kinds(), namespace,
 		autoscalingv2.CrossVersionObjectReference{APIVersion: ref.APIVersion, Kind: ref.Kind, Name: ref.Name})
 	if err != nil {
 		return 0, err

@@ -17,6 +17,7 @@ import (
 	"github.com/keelson-dev/keelson/apiserver/client"
 	"github.com/keelson-dev/keelson/apiserver/kind"
 	"github.com/keelson-dev/keelson/controller"
+	"github.com/keelson-dev/keelson/controller/internal/podset"
 )
 
 // Config adjusts the controller.
@@ -40,7 +41,7 @@ type reconciler struct {
 	client    client.Client
 	services  *controller.Informer[*corev1.Service]
 	pods      *controller.Informer[*corev1.Pod]
-	placed    controller.Placed
+	placed    podset.Placed
 	nodes     *controller.Informer[*corev1.Node]
 	slices    *controller.Informer[*discoveryv1.EndpointSlice]
 	endpoints *controller.Informer[*corev1.Endpoints]
@@ -79,7 +80,7 @@ func New(m *controller.Manager, cfg Config) error {
 	if err != nil {
 		return err
 	}
-	if r.placed, err = controller.PlacedIn(r.pods); err != nil {
+	if r.placed, err = podset.PlacedIn(r.pods); err != nil {
 		return err
 	}
 	_, err = controller.New(m, "endpointslice", r, controller.Config{Workers: cfg.Workers},

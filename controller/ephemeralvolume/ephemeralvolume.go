@@ -11,6 +11,7 @@ import (
 	"github.com/keelson-dev/keelson/apiserver/client"
 	"github.com/keelson-dev/keelson/apiserver/kind"
 	"github.com/keelson-dev/keelson/controller"
+	"github.com/keelson-dev/keelson/internal/kubernetes/persistent"
 )
 
 type reconciler struct {
@@ -66,9 +67,9 @@ func (r *reconciler) Reconcile(ctx context.Context, key controller.Key) (control
 
 // ensure creates a volume's claim if it does not exist.
 func (r *reconciler) ensure(ctx context.Context, pod *corev1.Pod, v *corev1.Volume) error {
-	name := controller.ClaimOf(pod, v)
+	name := persistent.ClaimOf(pod, v)
 	if has, ok := r.claims.Get(pod.Namespace, name); ok {
-		return controller.ClaimIsFor(pod, v, has)
+		return persistent.ClaimIsFor(pod, v, has)
 	}
 	t := v.Ephemeral.VolumeClaimTemplate.DeepCopy()
 	c := &corev1.PersistentVolumeClaim{
@@ -82,7 +83,7 @@ func (r *reconciler) ensure(ctx context.Context, pod *corev1.Pod, v *corev1.Volu
 		if err != nil {
 			return err
 		}
-		return controller.ClaimIsFor(pod, v, has)
+		return persistent.ClaimIsFor(pod, v, has)
 	}
 	return err
 }

@@ -13,6 +13,7 @@ import (
 	"github.com/keelson-dev/keelson/apiserver/client"
 	"github.com/keelson-dev/keelson/apiserver/kind"
 	"github.com/keelson-dev/keelson/controller"
+	"github.com/keelson-dev/keelson/internal/kubernetes/persistent"
 )
 
 // Config configures the provisioner.
@@ -44,7 +45,7 @@ func New(m *controller.Manager, cfg Config) error {
 	p := &provisioner{
 		cfg: cfg, claims: client.For(m.Client(), kind.PersistentVolumeClaim), volumes: client.For(m.Client(), kind.PersistentVolume),
 		known: controller.InformerFor(m, kind.PersistentVolumeClaim), made: controller.InformerFor(m, kind.PersistentVolume),
-		classes: controller.InformerFor(m, kind.StorageClass), nodes: controller.InformerFor(m, kind.Node), recorder: m.Recorder(controller.LocalVolumes),
+		classes: controller.InformerFor(m, kind.StorageClass), nodes: controller.InformerFor(m, kind.Node), recorder: m.Recorder(persistent.LocalVolumes),
 	}
 	_, err := controller.New(m, "localvolume-provisioner", controller.ReconcilerFunc(p.provision), controller.Config{Workers: 2}, controller.For(kind.PersistentVolumeClaim))
 	if err != nil {
@@ -73,22 +74,22 @@ func (p *provisioner) on(n *corev1.Node) []controller.Key {
 }
 
 func ours(v *corev1.PersistentVolume) bool {
-	return v.Annotations[controller.ProvisionedBy] == controller.LocalVolumes && v.Spec.CSI != nil && v.Spec.CSI.Driver == controller.LocalVolumes
+	return v.Annotations[persistent.ProvisionedBy] == persistent.LocalVolumes && v.Spec.CSI != nil && v.Spec.CSI.Driver == persistent.LocalVolumes
 }
 
 func nodeOf(v *corev1.PersistentVolume) string {
-	return v.Spec.CSI.VolumeAttributes[controller.LocalVolumeNode]
+	return v.Spec.CSI.VolumeAttributes[persistent.LocalVolumeNode]
 }
 
 // provision creates the volume for a pending claim.
 func (p *provisioner) provision(ctx context.Context, key controller.Key) (controller.Result, error) {
 	c, ok := p.known.Get(key.Namespace, key.Name)
 	isPending := ok && c.DeletionTimestamp == nil && c.Spec.VolumeName == ""
-	if !isPending || c.Annotations[controller.StorageProvisioner] != controller.LocalVolumes {
+	if !isPending || c.Annotations[persistent.StorageProvisioner] != persistent.LocalVolumes {
 		return controller.Result{}, nil
 	}
-	class, ok := p.classes.Get("", controller.ClaimClass(c))
-	if !ok || class.Provisioner != controller.LocalVolumes {
+	class, ok := p.classes.Get("", persistent.ClaimClass(c))
+	if !ok || class.Provisioner != persistent.LocalVolumes {
 		return controller.Result{}, nil // the binder reports the problem
 	}
 	fail := func(err error) {
@@ -98,7 +99,7 @@ func (p *provisioner) provision(ctx context.Context, key controller.Key) (contro
 		fail(err)
 		return controller.Result{}, nil
 	}
-	name := c.Annotations[controller.SelectedNode]
+	name := c.Annotations[persistent.SelectedNode]
 	if name == "" {
 		fail(errors.New("no node was chosen: the class needs volumeBindingMode WaitForFirstConsumer"))
 		return controller.Result{}, nil
@@ -107,8 +108,8 @@ func (p *provisioner) provision(ctx context.Context, key controller.Key) (contro
 	if !ok { // the scheduler chooses another one
 		fail(fmt.Errorf("node %q not found", name))
 		_, err := p.claims.Mutate(ctx, c.Namespace, c.Name, func(now *corev1.PersistentVolumeClaim) error {
-			if now.Annotations[controller.SelectedNode] == name {
-				delete(now.Annotations, controller.SelectedNode)
+			if now.Annotations[persistent.SelectedNode] == name {
+				delete(now.Annotations, persistent.SelectedNode)
 			}
 			return nil
 		})
@@ -133,7 +134,7 @@ func (p *provisioner) grow(ctx context.Context, key controller.Key) (controller.
 		return controller.Result{}, nil
 	}
 	v, ok := p.made.Get("", c.Spec.VolumeName)
-	if !ok || !ours(v) || !controller.VolumeIsFor(v, c) {
+	if !ok || !ours(v) || !persistent.VolumeIsFor(v, c) {
 		return controller.Result{}, nil
 	}
 	size := *c.Spec.Resources.Requests.Storage()
@@ -161,13 +162,13 @@ func (p *provisioner) remove(ctx context.Context, key controller.Key) (controlle
 	if !ok || !ours(v) || !slices.Contains(v.Finalizers, finalizer) {
 		return controller.Result{}, nil
 	}
-	return controller.Result{}, controller.EndVolume(ctx, p.volumes, p.claims, v, finalizer, func(ctx context.Context) error {
+	return controller.Result{}, persistent.EndVolume(ctx, p.volumes, p.claims, v, finalizer, func(ctx context.Context) error {
 		node, ok := p.nodes.Get("", nodeOf(v))
 		if !ok { // the node's return triggers a reconcile
 			p.recorder.Event(v, corev1.EventTypeWarning, "VolumeFailedDelete",
 				"node %q, which has the data, does not exist: if it will not return, remove the volume's finalizer %s",
 				nodeOf(v), finalizer)
-			return controller.ErrVolumeStays
+			return persistent.ErrVolumeStays
 		}
 		err := p.cfg.Remove(ctx, node, v.Spec.CSI.VolumeHandle)
 		if err != nil {

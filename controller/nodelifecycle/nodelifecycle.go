@@ -15,6 +15,7 @@ import (
 	"github.com/keelson-dev/keelson/apiserver/client"
 	"github.com/keelson-dev/keelson/apiserver/kind"
 	"github.com/keelson-dev/keelson/controller"
+	"github.com/keelson-dev/keelson/controller/internal/podset"
 )
 
 // Config adjusts the controller.
@@ -66,7 +67,7 @@ type reconciler struct {
 	nodes      *controller.Informer[*corev1.Node]
 	leases     *controller.Informer[*coordinationv1.Lease]
 	pods       *controller.Informer[*corev1.Pod]
-	placed     controller.Placed
+	placed     podset.Placed
 	recorder   *controller.Recorder
 	signs      *lifeSigns
 	disruption *disruption
@@ -87,7 +88,7 @@ func New(m *controller.Manager, cfg Config) error {
 		leases: controller.SelectedInformer(m, kind.Lease, controller.InformerConfig{Namespace: corev1.NamespaceNodeLease}),
 	}
 	var err error
-	if r.placed, err = controller.PlacedIn(r.pods); err != nil {
+	if r.placed, err = podset.PlacedIn(r.pods); err != nil {
 		return err
 	}
 	r.disruption = &disruption{cfg: &r.cfg, turns: map[string]turn{}}

@@ -19,6 +19,7 @@ import (
 	"github.com/keelson-dev/keelson/apiserver/kind"
 	"github.com/keelson-dev/keelson/apiserver/usage/metrics"
 	"github.com/keelson-dev/keelson/controller"
+	"github.com/keelson-dev/keelson/controller/internal/podset"
 )
 
 // Config configures the HPA controller. The defaults match kube-controller-manager.
@@ -118,7 +119,7 @@ func (r *reconciler) Reconcile(ctx context.Context, key controller.Key) (control
 		return controller.Result{}, nil
 	}
 	result := controller.Result{RequeueAfter: r.cfg.Interval}
-	target, scale, err := controller.ScaleOf(ctx, r.client, r.cfg.Kinds(), a.Namespace, a.Spec.ScaleTargetRef)
+	target, scale, err := podset.ScaleOf(ctx, r.client, r.cfg.Kinds(), a.Namespace, a.Spec.ScaleTargetRef)
 	if err != nil {
 		if ctx.Err() != nil {
 			return result, err

@@ -8,8 +8,8 @@ import (
 
 	corev1 "k8s.io/api/core/v1"
 
-	"github.com/keelson-dev/keelson/apiserver/quota"
 	"github.com/keelson-dev/keelson/controller"
+	"github.com/keelson-dev/keelson/internal/kubernetes/podresources"
 )
 
 // tolerance is the fraction by which a metric may deviate from its target before the replica count changes.
@@ -146,7 +146,7 @@ func requestsOf(pods []*corev1.Pod, name corev1.ResourceName, container string) 
 	out := make(map[string]int64, len(pods))
 	for _, p := range pods {
 		if container == "" && p.Spec.Resources != nil && len(p.Spec.Resources.Requests) > 0 {
-			q, ok := quota.Requests(&p.Spec)[name]
+			q, ok := podresources.Requests(&p.Spec)[name]
 			if !ok {
 				return nil, fmt.Errorf("pod %s has no request for %s", p.Name, name)
 			}

@@ -15,6 +15,7 @@ import (
 	"github.com/keelson-dev/keelson/apiserver/client"
 	"github.com/keelson-dev/keelson/apiserver/kind"
 	"github.com/keelson-dev/keelson/controller"
+	"github.com/keelson-dev/keelson/controller/internal/podset"
 )
 
 // Config adjusts the controller.
@@ -30,7 +31,7 @@ const byEnded = "podgc.ended" // index of pods: "yes" for those that have ended
 type reconciler struct {
 	client     client.Client
 	pods       *controller.Informer[*corev1.Pod]
-	placed     controller.Placed
+	placed     podset.Placed
 	nodes      *controller.Informer[*corev1.Node]
 	quarantine time.Duration
 
@@ -55,7 +56,7 @@ func New(m *controller.Manager, cfg Config) error {
 		pods: controller.InformerFor(m, kind.Pod), nodes: controller.InformerFor(m, kind.Node),
 	}
 	var err error
-	if r.placed, err = controller.PlacedIn(r.pods); err != nil {
+	if r.placed, err = podset.PlacedIn(r.pods); err != nil {
 		return err
 	}
 	if err := r.pods.AddIndex(byEnded, func(p *corev1.Pod) []string {

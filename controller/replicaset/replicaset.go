@@ -14,6 +14,7 @@ import (
 	"github.com/keelson-dev/keelson/apiserver/kind"
 	"github.com/keelson-dev/keelson/controller"
 	"github.com/keelson-dev/keelson/controller/internal/elapsed"
+	"github.com/keelson-dev/keelson/controller/internal/podset"
 )
 
 // Config adjusts the controller.
@@ -36,7 +37,7 @@ type reconciler[T kind.Instance] struct {
 	form[T]
 	client   client.Client
 	sets     *controller.Informer[T]
-	pods     *controller.PodsOf[T]
+	pods     *podset.PodsOf[T]
 	siblings controller.Owned[T]
 	burst    int
 }
@@ -59,7 +60,7 @@ func register[T kind.Instance](m *controller.Manager, cfg Config, f form[T]) err
 	}
 	r := &reconciler[T]{form: f, client: m.Client(), burst: cfg.Burst, sets: controller.InformerFor(m, f.kind)}
 	var err error
-	if r.pods, err = controller.NewPodsOf(m, f.kind, m.Recorder(f.source)); err != nil {
+	if r.pods, err = podset.NewPodsOf(m, f.kind, m.Recorder(f.source)); err != nil {
 		return err
 	}
 	if r.siblings, err = controller.OwnedIn(r.sets); err != nil {

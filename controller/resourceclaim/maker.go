@@ -14,6 +14,7 @@ import (
 	"github.com/keelson-dev/keelson/apiserver/client"
 	"github.com/keelson-dev/keelson/apiserver/kind"
 	"github.com/keelson-dev/keelson/controller"
+	"github.com/keelson-dev/keelson/internal/kubernetes/dra"
 )
 
 // maxBase limits the length of a generated name before the hyphen and the random suffix. Claim names are used in places that allow only 63
@@ -63,12 +64,12 @@ func (r *maker) Reconcile(ctx context.Context, key controller.Key) (controller.R
 
 // has reports whether an entry's claim exists, or is not needed.
 func (r *maker) has(pod *corev1.Pod, entry *corev1.PodResourceClaim) bool {
-	name, known := controller.ResourceClaimOf(pod, entry)
+	name, known := dra.ResourceClaimOf(pod, entry)
 	if !known || name == "" {
 		return known
 	}
 	claim, ok := r.claims.Get(pod.Namespace, name)
-	return ok && controller.ResourceClaimIsFor(pod, entry, claim) == nil
+	return ok && dra.ResourceClaimIsFor(pod, entry, claim) == nil
 }
 
 // ensure finds an entry's claim, which the pod's status may not name yet, or creates it.
@@ -106,12 +107,12 @@ func (r *maker) recorded(ctx context.Context, pod *corev1.Pod, entry *corev1.Pod
 	if err != nil {
 		return nil, client.IgnoreNotFound(err)
 	}
-	name, _ := controller.ResourceClaimOf(now, entry)
+	name, _ := dra.ResourceClaimOf(now, entry)
 	if name == "" {
 		return nil, nil
 	}
 	claim, err := client.For(r.client, kind.ResourceClaim).Get(ctx, pod.Namespace, name)
-	if err != nil || controller.ResourceClaimIsFor(pod, entry, claim) != nil {
+	if err != nil || dra.ResourceClaimIsFor(pod, entry, claim) != nil {
 		return nil, client.IgnoreNotFound(err)
 	}
 	return claim, nil
@@ -144,12 +145,12 @@ func (r *maker) reserve(ctx context.Context, pod *corev1.Pod) error {
 	}
 	for _, key := range claimsOf(pod) {
 		claim, ok := r.claims.Get(key.Namespace, key.Name)
-		if !ok || claim.Status.Allocation == nil || controller.ReservedForPod(claim, pod) {
+		if !ok || claim.Status.Allocation == nil || dra.ReservedForPod(claim, pod) {
 			continue
 		}
 		_, err := client.For(r.client, kind.ResourceClaim).MutateStatus(ctx, key.Namespace, key.Name, func(now *resourcev1.ResourceClaim) error {
 			isReservable := now.UID == claim.UID && now.DeletionTimestamp == nil && now.Status.Allocation != nil
-			if isReservable && !controller.ReservedForPod(now, pod) {
+			if isReservable && !dra.ReservedForPod(now, pod) {
 				now.Status.ReservedFor = append(now.Status.ReservedFor, resourcev1.ResourceClaimConsumerReference{Resource: "pods", Name: pod.Name, UID: pod.UID})
 			}
 			return nil

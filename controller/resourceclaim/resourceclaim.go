@@ -9,6 +9,7 @@ import (
 	"github.com/keelson-dev/keelson/apiserver/client"
 	"github.com/keelson-dev/keelson/apiserver/kind"
 	"github.com/keelson-dev/keelson/controller"
+	"github.com/keelson-dev/keelson/internal/kubernetes/dra"
 )
 
 // templateIndex indexes pods by the templates of their claims.
@@ -40,7 +41,7 @@ func New(m *controller.Manager) error {
 		controller.Watches(kind.ResourceClaim, func(c *resourcev1.ResourceClaim) []controller.Key {
 			var keys []controller.Key
 			for _, p := range pods.ByIndex(claimIndex, controller.KeyOf(c).String()) {
-				if !controller.ReservedForPod(c, p) {
+				if !dra.ReservedForPod(c, p) {
 					keys = append(keys, controller.KeyOf(p))
 				}
 			}
@@ -78,7 +79,7 @@ func templatesOf(p *corev1.Pod) []string {
 func claimsOf(p *corev1.Pod) []controller.Key {
 	var out []controller.Key
 	for i := range p.Spec.ResourceClaims {
-		if name, _ := controller.ResourceClaimOf(p, &p.Spec.ResourceClaims[i]); name != "" {
+		if name, _ := dra.ResourceClaimOf(p, &p.Spec.ResourceClaims[i]); name != "" {
 			out = append(out, controller.Key{Namespace: p.Namespace, Name: name})
 		}
 	}

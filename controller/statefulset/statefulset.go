@@ -17,6 +17,7 @@ import (
 	"github.com/keelson-dev/keelson/apiserver/kind"
 	"github.com/keelson-dev/keelson/controller"
 	"github.com/keelson-dev/keelson/controller/internal/elapsed"
+	"github.com/keelson-dev/keelson/controller/internal/podset"
 )
 
 // Config adjusts the controller.
@@ -27,8 +28,8 @@ type Config struct {
 type reconciler struct {
 	client    client.Client
 	sets      *controller.Informer[*appsv1.StatefulSet]
-	pods      *controller.PodsOf[*appsv1.StatefulSet]
-	revisions *controller.RevisionsOf[*appsv1.StatefulSet]
+	pods      *podset.PodsOf[*appsv1.StatefulSet]
+	revisions *podset.RevisionsOf[*appsv1.StatefulSet]
 	claims    *controller.Informer[*corev1.PersistentVolumeClaim]
 	recorder  *controller.Recorder
 }
@@ -43,10 +44,10 @@ func New(m *controller.Manager, cfg Config) error {
 		recorder: m.Recorder("statefulset-controller"),
 	}
 	var err error
-	if r.pods, err = controller.NewPodsOf(m, kind.StatefulSet, r.recorder); err != nil {
+	if r.pods, err = podset.NewPodsOf(m, kind.StatefulSet, r.recorder); err != nil {
 		return err
 	}
-	if r.revisions, err = controller.NewRevisionsOf(m, kind.StatefulSet); err != nil {
+	if r.revisions, err = podset.NewRevisionsOf(m, kind.StatefulSet); err != nil {
 		return err
 	}
 	_, err = controller.New(m, "statefulset", r, controller.Config{Workers: cfg.Workers},
@@ -118,7 +119,7 @@ func (r *reconciler) carryOut(ctx context.Context, set *appsv1.StatefulSet, d *d
 	var made []*corev1.Pod
 	var unclaimed error // of pods whose turn comes when they can have their claims; the others don't wait for them
 	for _, c := range d.create {
-		t, err := controller.RevisionTemplate(revision(c.revision))
+		t, err := podset.RevisionTemplate(revision(c.revision))
 		if err != nil {
 			return err
 		}

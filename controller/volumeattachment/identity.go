@@ -11,6 +11,7 @@ import (
 	storagev1 "k8s.io/api/storage/v1"
 
 	"github.com/keelson-dev/keelson/controller"
+	"github.com/keelson-dev/keelson/internal/kubernetes/persistent"
 )
 
 // A volume is identified by its driver and handle: any number of PersistentVolumes can describe it, and they can be deleted or
@@ -21,7 +22,7 @@ import (
 
 // nameOf returns the name of a CSI PersistentVolume in the status of nodes.
 func nameOf(v *corev1.PersistentVolume) string {
-	return string(controller.AttachedName(v.Spec.CSI.Driver, v.Spec.CSI.VolumeHandle))
+	return string(persistent.AttachedName(v.Spec.CSI.Driver, v.Spec.CSI.VolumeHandle))
 }
 
 // namesOn returns the volumes that a node reports as attached or in use.
@@ -40,7 +41,7 @@ func namesOn(n *corev1.Node) []string {
 // attachmentName returns the name of a volume's attachment to a node.
 func attachmentName(volume, node string) string {
 	driver, handle, _ := strings.Cut(strings.TrimPrefix(volume, "kubernetes.io/csi/"), "^")
-	return controller.AttachmentName(driver, handle, node)
+	return persistent.AttachmentName(driver, handle, node)
 }
 
 // isFor reports whether an attachment's name was derived from a volume's.
@@ -48,7 +49,7 @@ func isFor(a *storagev1.VolumeAttachment, volume string) bool {
 	return a.Name == attachmentName(volume, a.Spec.NodeName)
 }
 
-// generated reports whether a name has the form of controller.AttachmentName.
+// generated reports whether a name has the form of persistent.AttachmentName.
 func generated(name string) bool {
 	digest, ok := strings.CutPrefix(name, "csi-")
 	sum, err := hex.DecodeString(digest)
@@ -57,7 +58,7 @@ func generated(name string) bool {
 
 // source returns the PersistentVolume that an attachment refers to, or nil if that is missing or describes another volume by now.
 func (r *reconciler) source(a *storagev1.VolumeAttachment) *corev1.PersistentVolume {
-	v, ok := r.volumes.Get("", controller.AttachedVolume(a))
+	v, ok := r.volumes.Get("", persistent.AttachedVolume(a))
 	isCSI := ok && v.Spec.CSI != nil
 	if !isCSI || (generated(a.Name) && !isFor(a, nameOf(v))) {
 		return nil
@@ -122,7 +123,7 @@ func (r *reconciler) keysOfClaim(c *corev1.PersistentVolumeClaim) []controller.K
 // attachmentsOf returns the attachments of a key, sorted by name. Of s, it reads the pods and nodes.
 func (r *reconciler) attachmentsOf(key controller.Key, s *state) []*storagev1.VolumeAttachment {
 	if a, ok := r.attachments.Get("", key.Name); ok {
-		if !generated(a.Name) || controller.AttachedVolume(a) == "" || r.identify(a) != "" {
+		if !generated(a.Name) || persistent.AttachedVolume(a) == "" || r.identify(a) != "" {
 			return nil // a stray that a client created is that client's to delete
 		}
 		return []*storagev1.VolumeAttachment{a}
@@ -136,7 +137,7 @@ func (r *reconciler) attachmentsOf(key controller.Key, s *state) []*storagev1.Vo
 		}
 	}
 	for node := range s.nodes {
-		if a, ok := r.attachments.Get("", attachmentName(key.Name, node)); ok && controller.AttachedVolume(a) != "" {
+		if a, ok := r.attachments.Get("", attachmentName(key.Name, node)); ok && persistent.AttachedVolume(a) != "" {
 			found[a.Name] = a
 		}
 	}
@@ -159,14 +160,14 @@ func (r *reconciler) attachmentsOf(key controller.Key, s *state) []*storagev1.Vo
 func (r *reconciler) held(a *storagev1.VolumeAttachment) bool {
 	return slices.ContainsFunc(r.placed.On(a.Spec.NodeName), func(p *corev1.Pod) bool {
 		return uses(p) && slices.ContainsFunc(p.Spec.Volumes, func(vol corev1.Volume) bool {
-			claim := controller.ClaimOf(p, &vol)
+			claim := persistent.ClaimOf(p, &vol)
 			c, ok := r.claims.Get(p.Namespace, claim)
 			if !ok || c.Spec.VolumeName == "" {
 				return a.Status.Attached && wasBound(r.source(a), p.Namespace, claim)
 			}
 			v, ok := r.volumes.Get("", c.Spec.VolumeName)
 			if !ok {
-				return c.Spec.VolumeName == controller.AttachedVolume(a)
+				return c.Spec.VolumeName == persistent.AttachedVolume(a)
 			}
 			return a.Status.Attached && v.Spec.CSI != nil && isFor(a, nameOf(v))
 		})

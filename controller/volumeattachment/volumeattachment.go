@@ -19,6 +19,8 @@ import (
 	"github.com/keelson-dev/keelson/apiserver/client"
 	"github.com/keelson-dev/keelson/apiserver/kind"
 	"github.com/keelson-dev/keelson/controller"
+	"github.com/keelson-dev/keelson/controller/internal/podset"
+	"github.com/keelson-dev/keelson/internal/kubernetes/persistent"
 )
 
 const (
@@ -34,7 +36,7 @@ type reconciler struct {
 	volumes     *controller.Informer[*corev1.PersistentVolume]
 	claims      *controller.Informer[*corev1.PersistentVolumeClaim]
 	pods        *controller.Informer[*corev1.Pod]
-	placed      controller.Placed
+	placed      podset.Placed
 	nodes       *controller.Informer[*corev1.Node]
 	drivers     *controller.Informer[*storagev1.CSIDriver]
 	attachments *controller.Informer[*storagev1.VolumeAttachment]
@@ -61,13 +63,13 @@ func New(m *controller.Manager) error {
 		attachments: controller.InformerFor(m, kind.VolumeAttachment), recorder: m.Recorder("attachdetach-controller"),
 		memory: map[controller.Key]memory{},
 	}
-	placed, err := controller.PlacedIn(r.pods)
+	placed, err := podset.PlacedIn(r.pods)
 	err = errors.Join(err, r.pods.AddIndex(byClaim, func(p *corev1.Pod) []string {
 		if !uses(p) {
 			return nil
 		}
 		return claimsOf(p)
-	}), r.attachments.AddIndex(byVolume, func(a *storagev1.VolumeAttachment) []string { return []string{controller.AttachedVolume(a)} }),
+	}), r.attachments.AddIndex(byVolume, func(a *storagev1.VolumeAttachment) []string { return []string{persistent.AttachedVolume(a)} }),
 		r.attachments.AddIndex(byNode, func(a *storagev1.VolumeAttachment) []string { return []string{a.Spec.NodeName} }),
 		r.nodes.AddIndex(byListed, namesOn), r.volumes.AddIndex(byHandle, func(v *corev1.PersistentVolume) []string {
 			if v.Spec.CSI == nil {
@@ -102,7 +104,7 @@ func uses(p *corev1.Pod) bool { return p.Spec.NodeName != "" && !controller.PodE
 func claimsOf(p *corev1.Pod) []string {
 	var out []string
 	for i := range p.Spec.Volumes {
-		if name := controller.ClaimOf(p, &p.Spec.Volumes[i]); name != "" {
+		if name := persistent.ClaimOf(p, &p.Spec.Volumes[i]); name != "" {
 			out = append(out, p.Namespace+"/"+name)
 		}
 	}
@@ -112,7 +114,7 @@ func claimsOf(p *corev1.Pod) []string {
 func (r *reconciler) volumesOf(p *corev1.Pod) []controller.Key {
 	var keys []controller.Key
 	for i := range p.Spec.Volumes {
-		if name := controller.ClaimOf(p, &p.Spec.Volumes[i]); name != "" {
+		if name := persistent.ClaimOf(p, &p.Spec.Volumes[i]); name != "" {
 			if c, ok := r.claims.Get(p.Namespace, name); ok {
 				keys = append(keys, r.keysOfClaim(c)...)
 			} else { // the pod may hold an attachment
@@ -237,7 +239,7 @@ func exclusive(v *corev1.PersistentVolume) bool {
 // users returns the pods that need a volume to be attached.
 func (r *reconciler) users(v *corev1.PersistentVolume) []*corev1.Pod {
 	ref := v.Spec.ClaimRef
-	if ref == nil || v.Spec.CSI.Driver == controller.LocalVolumes {
+	if ref == nil || v.Spec.CSI.Driver == persistent.LocalVolumes {
 		return nil
 	}
 	if d, ok := r.drivers.Get("", v.Spec.CSI.Driver); ok && d.Spec.AttachRequired != nil && !*d.Spec.AttachRequired {
@@ -249,7 +251,7 @@ func (r *reconciler) users(v *corev1.PersistentVolume) []*corev1.Pod {
 	}
 	return slices.DeleteFunc(r.pods.ByIndex(byClaim, c.Namespace+"/"+c.Name), func(p *corev1.Pod) bool {
 		return slices.ContainsFunc(p.Spec.Volumes, func(vol corev1.Volume) bool {
-			return controller.ClaimOf(p, &vol) == c.Name && controller.ClaimIsFor(p, &vol, c) != nil
+			return persistent.ClaimOf(p, &vol) == c.Name && persistent.ClaimIsFor(p, &vol, c) != nil
 		})
 	})
 }
@@ -281,7 +283,7 @@ func (r *reconciler) tell(s *state, d *decision, old map[types.UID]string) map[t
 
 func (r *reconciler) attach(ctx context.Context, v *corev1.PersistentVolume, node string) error {
 	written, err := client.For(r.client, kind.VolumeAttachment).Create(ctx, &storagev1.VolumeAttachment{
-		ObjectMeta: metav1.ObjectMeta{Name: controller.AttachmentName(v.Spec.CSI.Driver, v.Spec.CSI.VolumeHandle, node)},
+		ObjectMeta: metav1.ObjectMeta{Name: persistent.AttachmentName(v.Spec.CSI.Driver, v.Spec.CSI.VolumeHandle, node)},
 		Spec:       storagev1.VolumeAttachmentSpec{Attacher: v.Spec.CSI.Driver, NodeName: node, Source: storagev1.VolumeAttachmentSource{PersistentVolumeName: &v.Name}},
 	})
 	if apierrors.IsAlreadyExists(err) {
@@ -314,7 +316,7 @@ func (r *reconciler) detach(ctx context.Context, a *storagev1.VolumeAttachment, 
 		return nil // the node's next status triggers a reconcile
 	}
 	if err != nil {
-		return fmt.Errorf("detach volume %s from node %s: %w", controller.AttachedVolume(a), a.Spec.NodeName, err)
+		return fmt.Errorf("detach volume %s from node %s: %w", persistent.AttachedVolume(a), a.Spec.NodeName, err)
 	}
 	return client.IgnoreNotFound(client.For(r.client, kind.VolumeAttachment).Delete(ctx, "", a.Name, client.IfUID(a.UID)))
 }

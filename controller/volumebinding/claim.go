@@ -7,7 +7,7 @@ import (
 	corev1 "k8s.io/api/core/v1"
 	storagev1 "k8s.io/api/storage/v1"
 
-	"github.com/keelson-dev/keelson/controller"
+	"github.com/keelson-dev/keelson/internal/kubernetes/persistent"
 )
 
 // noProvisioner is the provisioner of StorageClasses whose volumes are created manually.
@@ -61,7 +61,7 @@ func warning(reason, format string, args ...any) *event {
 
 // planClaim decides the action for one claim. It is a pure function.
 func planClaim(c *corev1.PersistentVolumeClaim, w *world) claimStep {
-	if _, done := c.Annotations[controller.BindCompleted]; done {
+	if _, done := c.Annotations[persistent.BindCompleted]; done {
 		return planBound(c, w)
 	}
 	if c.DeletionTimestamp != nil {
@@ -70,20 +70,20 @@ func planClaim(c *corev1.PersistentVolumeClaim, w *world) claimStep {
 	if c.Spec.VolumeName != "" {
 		return planChosen(c, w)
 	}
-	waits := w.class != nil && controller.ClassWaits(w.class)
-	find := func() *corev1.PersistentVolume { return controller.VolumeFor(c, w.volumes, nil) }
+	waits := w.class != nil && persistent.ClassWaits(w.class)
+	find := func() *corev1.PersistentVolume { return persistent.VolumeFor(c, w.volumes, nil) }
 	if waits { // the scheduler reserves a volume that the pod's node can reach
-		find = func() *corev1.PersistentVolume { return controller.VolumeReservedFor(c, w.volumes) }
+		find = func() *corev1.PersistentVolume { return persistent.VolumeReservedFor(c, w.volumes) }
 	}
 	if v := find(); v != nil {
 		return claimStep{bind: v}
 	}
 	step := claimStep{phase: corev1.ClaimPending}
 	_, old := c.Annotations[corev1.BetaStorageClassAnnotation]
-	switch name := controller.ClaimClass(c); {
+	switch name := persistent.ClaimClass(c); {
 	case c.Spec.StorageClassName == nil && !old && w.standby != nil:
 		step.class = w.standby.Name
-	case waits && c.Annotations[controller.SelectedNode] == "":
+	case waits && c.Annotations[persistent.SelectedNode] == "":
 		step.event = waiting(w.pods)
 	case name == "":
 		step.event = normal("FailedBinding", "no persistent volumes available for this claim and no storage class is set")
@@ -127,10 +127,10 @@ func planChosen(c *corev1.PersistentVolumeClaim, w *world) claimStep {
 	switch {
 	case v == nil:
 		return claimStep{phase: corev1.ClaimPending} // the volume may be created later
-	case v.Spec.ClaimRef != nil && !controller.VolumeIsFor(v, c):
+	case v.Spec.ClaimRef != nil && !persistent.VolumeIsFor(v, c):
 		return claimStep{phase: corev1.ClaimPending, event: warning("FailedBinding", "volume %q already bound to a different claim.", v.Name)}
 	case v.Spec.ClaimRef == nil:
-		if err := controller.VolumeObjection(v, c); err != nil {
+		if err := persistent.VolumeObjection(v, c); err != nil {
 			return claimStep{phase: corev1.ClaimPending, event: warning("VolumeMismatch", "Cannot bind to requested volume %q: %v", v.Name, err)}
 		}
 	}
@@ -152,7 +152,7 @@ func planBound(c *corev1.PersistentVolumeClaim, w *world) claimStep {
 	switch {
 	case v == nil:
 		return lost(warning("ClaimLost", "Bound claim has lost its PersistentVolume. Data on the volume is lost!"))
-	case v.Spec.ClaimRef != nil && !controller.VolumeIsFor(v, c):
+	case v.Spec.ClaimRef != nil && !persistent.VolumeIsFor(v, c):
 		step := lost(warning("ClaimMisbound", "Two claims are bound to the same volume, this one is bound incorrectly"))
 		step.missing = ""
 		return step

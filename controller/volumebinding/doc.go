@@ -6,7 +6,7 @@
 // # Claims
 //
 // A claim is bound to the volume that is reserved for it, to the volume that it names, or to the smallest available
-// volume of its class that satisfies it (see [controller.VolumeFor]). If there is none, a volume is provisioned
+// volume of its class that satisfies it. If there is none, a volume is provisioned
 // dynamically: the controller sets the volume.kubernetes.io/storage-provisioner annotation on the claim to the
 // provisioner of its StorageClass, and that provisioner creates a PersistentVolume whose claimRef refers to the claim.
 // Any Kubernetes provisioner works; Keelson includes controller/localvolume.

@@ -9,7 +9,7 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"sigs.k8s.io/yaml"
 
-	"github.com/keelson-dev/keelson/controller"
+	"github.com/keelson-dev/keelson/internal/kubernetes/persistent"
 )
 
 func parse[T any](t *testing.T, text string) *T {
@@ -153,7 +153,7 @@ func TestPlanVolume(t *testing.T) {
 func TestNewestDefault(t *testing.T) {
 	class := func(name, is string, second int) *storagev1.StorageClass {
 		return &storagev1.StorageClass{ObjectMeta: metav1.ObjectMeta{
-			Name: name, Annotations: map[string]string{controller.DefaultStorageClass: is}, CreationTimestamp: metav1.Unix(int64(second), 0),
+			Name: name, Annotations: map[string]string{persistent.DefaultStorageClass: is}, CreationTimestamp: metav1.Unix(int64(second), 0),
 		}}
 	}
 	require.Nil(t, newestDefault([]*storagev1.StorageClass{class("a", "false", 1)}))

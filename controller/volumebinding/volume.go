@@ -3,7 +3,7 @@ package volumebinding
 import (
 	corev1 "k8s.io/api/core/v1"
 
-	"github.com/keelson-dev/keelson/controller"
+	"github.com/keelson-dev/keelson/internal/kubernetes/persistent"
 )
 
 // volumeStep is the action for a volume.
@@ -27,11 +27,11 @@ func planVolume(v *corev1.PersistentVolume, claim *corev1.PersistentVolumeClaim)
 	case claim.Spec.VolumeName == v.Name:
 		return volumeStep{phase: corev1.VolumeBound}
 	case claim.Spec.VolumeName != "": // it has another volume
-		if v.Annotations[controller.ProvisionedBy] != "" && v.Spec.PersistentVolumeReclaimPolicy == corev1.PersistentVolumeReclaimDelete {
+		if v.Annotations[persistent.ProvisionedBy] != "" && v.Spec.PersistentVolumeReclaimPolicy == corev1.PersistentVolumeReclaimDelete {
 			return reclaim(v, false)
 		}
 		return volumeStep{phase: corev1.VolumeAvailable, unbind: true}
-	case !controller.SameVolumeMode(v, claim):
+	case !persistent.SameVolumeMode(v, claim):
 		return volumeStep{
 			event:    warning("VolumeMismatch", "Cannot bind PersistentVolume to requested PersistentVolumeClaim %q due to incompatible volumeMode.", claim.Name),
 			mismatch: warning("VolumeMismatch", "Cannot bind PersistentVolume %q to requested PersistentVolumeClaim due to incompatible volumeMode.", v.Name),
@@ -53,7 +53,7 @@ func reclaim(v *corev1.PersistentVolume, orphaned bool) volumeStep {
 	case corev1.PersistentVolumeReclaimRecycle:
 		fail("VolumeFailedRecycle", "No recycler plugin found for the volume!")
 	case corev1.PersistentVolumeReclaimDelete:
-		if v.Annotations[controller.ProvisionedBy] == "" {
+		if v.Annotations[persistent.ProvisionedBy] == "" {
 			fail("VolumeFailedDelete", "error getting deleter volume plugin for volume \""+v.Name+"\": no deletable volume plugin matched")
 		}
 	}

@@ -15,6 +15,7 @@ import (
 	"github.com/keelson-dev/keelson/apiserver/client"
 	"github.com/keelson-dev/keelson/apiserver/kind"
 	"github.com/keelson-dev/keelson/controller"
+	"github.com/keelson-dev/keelson/internal/kubernetes/persistent"
 )
 
 // component is the source of the events.
@@ -35,7 +36,7 @@ func waitsWith(p *corev1.Pod) []string {
 	}
 	var out []string
 	for i := range p.Spec.Volumes {
-		if name := controller.ClaimOf(p, &p.Spec.Volumes[i]); name != "" {
+		if name := persistent.ClaimOf(p, &p.Spec.Volumes[i]); name != "" {
 			out = append(out, p.Namespace+"/"+name)
 		}
 	}
@@ -104,7 +105,7 @@ func (b *binder) interested(v *corev1.PersistentVolume) []controller.Key {
 		return []controller.Key{{Namespace: ref.Namespace, Name: ref.Name}}
 	}
 	keys := b.unbound(func(c *corev1.PersistentVolumeClaim) bool {
-		return v.Status.Phase == corev1.VolumeAvailable && controller.VolumeObjection(v, c) == nil
+		return v.Status.Phase == corev1.VolumeAvailable && persistent.VolumeObjection(v, c) == nil
 	})
 	for _, c := range b.claims.ByIndex(byOther, v.Name) {
 		keys = append(keys, controller.KeyOf(c))
@@ -115,7 +116,7 @@ func (b *binder) interested(v *corev1.PersistentVolume) []controller.Key {
 // ofClass returns the keys of the claims that wait for a class.
 func (b *binder) ofClass(class *storagev1.StorageClass) []controller.Key {
 	return b.unbound(func(c *corev1.PersistentVolumeClaim) bool {
-		return c.Spec.StorageClassName == nil || controller.ClaimClass(c) == class.Name
+		return c.Spec.StorageClassName == nil || persistent.ClaimClass(c) == class.Name
 	})
 }
 
@@ -171,7 +172,7 @@ func (b *binder) world(c *corev1.PersistentVolumeClaim) *world {
 		return w
 	}
 	w.volumes = append(b.volumes.ByIndex(byOther, c.Namespace+"/"+c.Name), b.volumes.ByIndex(byOther, "")...)
-	if class, ok := b.classes.Get("", controller.ClaimClass(c)); ok {
+	if class, ok := b.classes.Get("", persistent.ClaimClass(c)); ok {
 		w.class = class
 	}
 	if c.Spec.StorageClassName == nil {
@@ -187,7 +188,7 @@ func (b *binder) world(c *corev1.PersistentVolumeClaim) *world {
 func newestDefault(classes []*storagev1.StorageClass) *storagev1.StorageClass {
 	var best *storagev1.StorageClass
 	for _, class := range classes {
-		if class.Annotations[controller.DefaultStorageClass] == "true" && (best == nil || cmp.Or(best.CreationTimestamp.Compare(class.CreationTimestamp.Time), cmp.Compare(class.Name, best.Name)) < 0) {
+		if class.Annotations[persistent.DefaultStorageClass] == "true" && (best == nil || cmp.Or(best.CreationTimestamp.Compare(class.CreationTimestamp.Time), cmp.Compare(class.Name, best.Name)) < 0) {
 			best = class
 		}
 	}
@@ -199,7 +200,7 @@ var errReplaced = errors.New("replaced by another of its name")
 
 // annotate sets a claim's class, or the name of its provisioner.
 func (b *binder) annotate(ctx context.Context, c *corev1.PersistentVolumeClaim, step *claimStep) error {
-	if step.class == "" && (step.provision == "" || c.Annotations[controller.StorageProvisioner] == step.provision) {
+	if step.class == "" && (step.provision == "" || c.Annotations[persistent.StorageProvisioner] == step.provision) {
 		return nil
 	}
 	_, err := client.For(b.client, kind.PersistentVolumeClaim).Mutate(ctx, c.Namespace, c.Name, func(now *corev1.PersistentVolumeClaim) error {
@@ -210,8 +211,8 @@ func (b *binder) annotate(ctx context.Context, c *corev1.PersistentVolumeClaim, 
 			now.Spec.StorageClassName = &step.class
 		}
 		if step.provision != "" {
-			metav1.SetMetaDataAnnotation(&now.ObjectMeta, controller.StorageProvisioner, step.provision)
-			metav1.SetMetaDataAnnotation(&now.ObjectMeta, controller.BetaStorageProvisioner, step.provision)
+			metav1.SetMetaDataAnnotation(&now.ObjectMeta, persistent.StorageProvisioner, step.provision)
+			metav1.SetMetaDataAnnotation(&now.ObjectMeta, persistent.BetaStorageProvisioner, step.provision)
 		}
 		return nil
 	})
@@ -238,7 +239,7 @@ func (b *binder) bind(ctx context.Context, v *corev1.PersistentVolume, c *corev1
 			if now.UID != v.UID {
 				return errReplaced
 			}
-			return controller.ReserveVolume(now, c)
+			return persistent.ReserveVolume(now, c)
 		})
 		if err != nil {
 			return fmt.Errorf("bind volume %s: %w", v.Name, err)
@@ -249,19 +250,19 @@ func (b *binder) bind(ctx context.Context, v *corev1.PersistentVolume, c *corev1
 			return fmt.Errorf("bind volume %s: %w", v.Name, err)
 		}
 	}
-	if _, done := c.Annotations[controller.BindCompleted]; !done || c.Spec.VolumeName != v.Name {
+	if _, done := c.Annotations[persistent.BindCompleted]; !done || c.Spec.VolumeName != v.Name {
 		_, err := client.For(b.client, kind.PersistentVolumeClaim).Mutate(ctx, c.Namespace, c.Name, func(now *corev1.PersistentVolumeClaim) error {
 			if now.UID != c.UID {
 				return errReplaced
 			}
 			if now.Spec.VolumeName == "" {
 				now.Spec.VolumeName = v.Name
-				metav1.SetMetaDataAnnotation(&now.ObjectMeta, controller.BoundByController, "yes")
+				metav1.SetMetaDataAnnotation(&now.ObjectMeta, persistent.BoundByController, "yes")
 			}
 			if now.Spec.VolumeName != v.Name {
 				return fmt.Errorf("it names volume %s by now", now.Spec.VolumeName)
 			}
-			metav1.SetMetaDataAnnotation(&now.ObjectMeta, controller.BindCompleted, "yes")
+			metav1.SetMetaDataAnnotation(&now.ObjectMeta, persistent.BindCompleted, "yes")
 			return nil
 		})
 		if err != nil {
@@ -336,8 +337,8 @@ func (b *binder) unbind(ctx context.Context, v *corev1.PersistentVolume) error {
 		if now.UID != v.UID || now.Spec.ClaimRef == nil || now.Spec.ClaimRef.UID != v.Spec.ClaimRef.UID {
 			return nil // the change triggers another reconcile
 		}
-		if _, ours := now.Annotations[controller.BoundByController]; ours {
-			delete(now.Annotations, controller.BoundByController)
+		if _, ours := now.Annotations[persistent.BoundByController]; ours {
+			delete(now.Annotations, persistent.BoundByController)
 			now.Spec.ClaimRef = nil
 		} else {
 			now.Spec.ClaimRef.UID = ""

@@ -14,6 +14,7 @@ import (
 
 	"github.com/keelson-dev/keelson/apiserver/client"
 	"github.com/keelson-dev/keelson/controller"
+	"github.com/keelson-dev/keelson/internal/kubernetes/persistent"
 )
 
 // nodeID is external-attacher's annotation on an attachment with the driver's ID for its node. The ID is still needed after the node has
@@ -114,7 +115,7 @@ func (d *driver) publish(ctx context.Context, a *storagev1.VolumeAttachment) (ma
 	}
 	v := d.volumeOf(a)
 	if v == nil {
-		return nil, fmt.Errorf("persistent volume %q of driver %s was not found", controller.AttachedVolume(a), d.cfg.Name)
+		return nil, fmt.Errorf("persistent volume %q of driver %s was not found", persistent.AttachedVolume(a), d.cfg.Name)
 	}
 	node := a.Annotations[nodeID]
 	if node == "" {
@@ -141,11 +142,11 @@ func (d *driver) publish(ctx context.Context, a *storagev1.VolumeAttachment) (ma
 
 // volumeOf returns the PersistentVolume of an attachment, or nil if it is missing or was replaced by one with another handle.
 func (d *driver) volumeOf(a *storagev1.VolumeAttachment) *corev1.PersistentVolume {
-	v, ok := d.volumes.Get("", controller.AttachedVolume(a))
+	v, ok := d.volumes.Get("", persistent.AttachedVolume(a))
 	if !ok || v.Spec.CSI == nil {
 		return nil
 	}
-	name := controller.AttachmentName(v.Spec.CSI.Driver, v.Spec.CSI.VolumeHandle, a.Spec.NodeName)
+	name := persistent.AttachmentName(v.Spec.CSI.Driver, v.Spec.CSI.VolumeHandle, a.Spec.NodeName)
 	if generated := strings.HasPrefix(a.Name, "csi-") && len(a.Name) == len(name); generated && a.Name != name {
 		return nil
 	}
@@ -216,7 +217,7 @@ func (d *driver) attachedSource(a *storagev1.VolumeAttachment) corev1.CSIPersist
 func (d *driver) unpublish(ctx context.Context, a *storagev1.VolumeAttachment) error {
 	source := d.attachedSource(a)
 	if source.VolumeHandle == "" {
-		return fmt.Errorf("persistent volume %q of driver %s was not found, so its volume handle is unknown", controller.AttachedVolume(a),
+		return fmt.Errorf("persistent volume %q of driver %s was not found, so its volume handle is unknown", persistent.AttachedVolume(a),
 			d.cfg.Name)
 	}
 	secrets, err := d.secret(ctx, source.ControllerPublishSecretRef)

@@ -12,6 +12,7 @@ import (
 	"github.com/keelson-dev/keelson/apiserver/client"
 	"github.com/keelson-dev/keelson/controller"
 	"github.com/keelson-dev/keelson/internal/kubernetes/csivolume"
+	"github.com/keelson-dev/keelson/internal/kubernetes/persistent"
 )
 
 // infeasibleRetry is the delay before a request that the driver has rejected is retried, unless the request changes first.
@@ -105,7 +106,7 @@ func (d *driver) grow(ctx context.Context, key controller.Key) (controller.Resul
 
 // isVolumeOf reports whether v belongs to this driver and is bound to c.
 func (d *driver) isVolumeOf(v *corev1.PersistentVolume, c *corev1.PersistentVolumeClaim) bool {
-	return v.Spec.CSI != nil && v.Spec.CSI.Driver == d.cfg.Name && controller.VolumeIsFor(v, c)
+	return v.Spec.CSI != nil && v.Spec.CSI.Driver == d.cfg.Name && persistent.VolumeIsFor(v, c)
 }
 
 // expand calls the driver. onNode reports that the kubelet has to expand the volume too. If the driver's Controller service does not

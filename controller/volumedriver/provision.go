@@ -15,6 +15,7 @@ import (
 
 	"github.com/keelson-dev/keelson/apiserver/client"
 	"github.com/keelson-dev/keelson/controller"
+	"github.com/keelson-dev/keelson/internal/kubernetes/persistent"
 )
 
 // underWay is the finalizer of a claim whose volume the driver may be creating. However this process exits, the next one learns the
@@ -24,14 +25,14 @@ const underWay = "keelson.dev/provisioning"
 // orderChanged selects the changes that affect a claim's volume. The end of an attempt does not trigger another.
 func orderChanged(old, now *corev1.PersistentVolumeClaim) bool {
 	return old == nil || now == nil || old.UID != now.UID || old.Spec.VolumeName != now.Spec.VolumeName || (old.DeletionTimestamp == nil) != (now.DeletionTimestamp == nil) ||
-		provisionerOf(old) != provisionerOf(now) || old.Annotations[controller.SelectedNode] != now.Annotations[controller.SelectedNode]
+		provisionerOf(old) != provisionerOf(now) || old.Annotations[persistent.SelectedNode] != now.Annotations[persistent.SelectedNode]
 }
 
 func provisionerOf(c *corev1.PersistentVolumeClaim) string {
-	if p := c.Annotations[controller.StorageProvisioner]; p != "" {
+	if p := c.Annotations[persistent.StorageProvisioner]; p != "" {
 		return p
 	}
-	return c.Annotations[controller.BetaStorageProvisioner]
+	return c.Annotations[persistent.BetaStorageProvisioner]
 }
 
 func claimOf(v *corev1.PersistentVolume) []controller.Key {
@@ -45,7 +46,7 @@ func claimOf(v *corev1.PersistentVolume) []controller.Key {
 func (d *driver) claimsFor(host *storagev1.CSINode) []controller.Key {
 	var keys []controller.Key
 	for _, c := range d.claims.List() {
-		selected := c.Annotations[controller.SelectedNode]
+		selected := c.Annotations[persistent.SelectedNode]
 		awaitsProvisioning := c.Spec.VolumeName == "" && provisionerOf(c) == d.cfg.Name
 		if awaitsProvisioning && (selected == "" || selected == host.Name) {
 			keys = append(keys, controller.KeyOf(c))
@@ -74,7 +75,7 @@ func (d *driver) provision(ctx context.Context, key controller.Key) (controller.
 	if err != nil {
 		return controller.Result{}, d.failed(c, err)
 	}
-	if !begun && controller.ClassWaits(o.class) && c.Annotations[controller.SelectedNode] == "" {
+	if !begun && persistent.ClassWaits(o.class) && c.Annotations[persistent.SelectedNode] == "" {
 		return controller.Result{}, nil
 	}
 	if err := o.objection(d.cfg.Name); err != nil {
@@ -104,7 +105,7 @@ func (d *driver) provision(ctx context.Context, key controller.Key) (controller.
 
 // failed records an event for the error, and returns the error.
 func (d *driver) failed(c *corev1.PersistentVolumeClaim, err error) error {
-	d.recorder.Event(c, corev1.EventTypeWarning, "ProvisioningFailed", "failed to provision volume with StorageClass %q: %v", controller.ClaimClass(c), err)
+	d.recorder.Event(c, corev1.EventTypeWarning, "ProvisioningFailed", "failed to provision volume with StorageClass %q: %v", persistent.ClaimClass(c), err)
 	return err
 }
 
@@ -128,7 +129,7 @@ func (d *driver) create(ctx context.Context, o *order, secrets map[string]string
 		if !isFinal(err) {
 			return err
 		}
-		elsewhere := status.Code(err) == codes.ResourceExhausted && c.Annotations[controller.SelectedNode] != ""
+		elsewhere := status.Code(err) == codes.ResourceExhausted && c.Annotations[persistent.SelectedNode] != ""
 		if settled := d.settle(ctx, c, true, elsewhere); settled != nil || elsewhere {
 			return settled
 		}
@@ -173,8 +174,8 @@ func (d *driver) settle(ctx context.Context, c *corev1.PersistentVolumeClaim, be
 			return nil
 		}
 		now.Finalizers = slices.DeleteFunc(now.Finalizers, func(f string) bool { return f == underWay })
-		if elsewhere && now.Annotations[controller.SelectedNode] == c.Annotations[controller.SelectedNode] {
-			delete(now.Annotations, controller.SelectedNode)
+		if elsewhere && now.Annotations[persistent.SelectedNode] == c.Annotations[persistent.SelectedNode] {
+			delete(now.Annotations, persistent.SelectedNode)
 		}
 		return nil
 	})
@@ -183,9 +184,9 @@ func (d *driver) settle(ctx context.Context, c *corev1.PersistentVolumeClaim, be
 
 // orderOf returns the provisioning order for a claim. It returns nil without an error if the selected node no longer exists.
 func (d *driver) orderOf(ctx context.Context, c *corev1.PersistentVolumeClaim) (*order, error) {
-	class, ok := d.classes.Get("", controller.ClaimClass(c))
+	class, ok := d.classes.Get("", persistent.ClaimClass(c))
 	if !ok {
-		return nil, fmt.Errorf("storageclass.storage.k8s.io %q not found", controller.ClaimClass(c))
+		return nil, fmt.Errorf("storageclass.storage.k8s.io %q not found", persistent.ClaimClass(c))
 	}
 	if class.Provisioner != d.cfg.Name {
 		return nil, fmt.Errorf("its provisioner is %s, but the claim requests %s", class.Provisioner, d.cfg.Name)
@@ -205,7 +206,7 @@ func (d *driver) orderOf(ctx context.Context, c *corev1.PersistentVolumeClaim) (
 	}
 	places := d.places(class)
 	var chosen place
-	if name := c.Annotations[controller.SelectedNode]; name != "" {
+	if name := c.Annotations[persistent.SelectedNode]; name != "" {
 		node, ok := d.nodes.Get("", name)
 		if !ok {
 			return nil, nil
@@ -225,7 +226,7 @@ func (d *driver) orderOf(ctx context.Context, c *corev1.PersistentVolumeClaim) (
 func (d *driver) places(class *storagev1.StorageClass) []place {
 	var out []place
 	for _, host := range d.hosts.List() {
-		if node, ok := d.nodes.Get("", host.Name); ok && controller.ClassReaches(class, node) {
+		if node, ok := d.nodes.Get("", host.Name); ok && persistent.ClassReaches(class, node) {
 			if p := placeOf(node, host, d.cfg.Name); p != nil {
 				out = append(out, p)
 			}
@@ -268,12 +269,12 @@ func cloneObjection(c, source *corev1.PersistentVolumeClaim, v *corev1.Persisten
 		return fmt.Errorf("the source PVC %s is %s, and not bound to a volume", source.Name, source.Status.Phase)
 	case v.Spec.CSI == nil || v.Spec.CSI.Driver != driver:
 		return fmt.Errorf("the source PVC %s has a volume that is not of driver %s", source.Name, driver)
-	case !controller.VolumeIsFor(v, source):
+	case !persistent.VolumeIsFor(v, source):
 		return fmt.Errorf("the volume %s of the source PVC %s is another claim's", v.Name, source.Name)
 	case wanted.Cmp(v.Spec.Capacity[corev1.ResourceStorage]) < 0:
 		return fmt.Errorf("the source PVC %s has a volume of %s, but only %s were requested", source.Name, v.Spec.Capacity.Storage(),
 			&wanted)
-	case !controller.SameVolumeMode(v, c):
+	case !persistent.SameVolumeMode(v, c):
 		return fmt.Errorf("the source PVC %s has another volumeMode", source.Name)
 	}
 	return nil
@@ -291,13 +292,13 @@ func (d *driver) remove(ctx context.Context, key controller.Key) (controller.Res
 			return controller.Result{}, err
 		}
 	}
-	if v.Annotations[controller.ProvisionedBy] != d.cfg.Name ||
+	if v.Annotations[persistent.ProvisionedBy] != d.cfg.Name ||
 		(v.DeletionTimestamp != nil && !slices.Contains(v.Finalizers, volumeFinalizer)) {
 		return controller.Result{}, nil
 	}
-	return controller.Result{}, controller.EndVolume(ctx, d.volumeClient, d.claimClient, v, volumeFinalizer, func(ctx context.Context) error {
+	return controller.Result{}, persistent.EndVolume(ctx, d.volumeClient, d.claimClient, v, volumeFinalizer, func(ctx context.Context) error {
 		if attached {
-			return controller.ErrVolumeStays // the attachment's deletion triggers a reconcile
+			return persistent.ErrVolumeStays // the attachment's deletion triggers a reconcile
 		}
 		err := d.deleteVolume(ctx, v)
 		if err != nil && ctx.Err() == nil {

@@ -15,8 +15,8 @@ import (
 	"k8s.io/apimachinery/pkg/api/resource"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
-	"github.com/keelson-dev/keelson/controller"
 	"github.com/keelson-dev/keelson/internal/kubernetes/csivolume"
+	"github.com/keelson-dev/keelson/internal/kubernetes/persistent"
 )
 
 // The StorageClass parameters that are meant for the caller of the driver. Source: external-provisioner.
@@ -162,7 +162,7 @@ func (o *order) volume(driver string, made *csi.Volume) (*corev1.PersistentVolum
 		*to = ref
 	}
 	v := &corev1.PersistentVolume{
-		ObjectMeta: metav1.ObjectMeta{Name: nameOf(c), Finalizers: []string{volumeFinalizer}, Annotations: map[string]string{controller.ProvisionedBy: driver}},
+		ObjectMeta: metav1.ObjectMeta{Name: nameOf(c), Finalizers: []string{volumeFinalizer}, Annotations: map[string]string{persistent.ProvisionedBy: driver}},
 		Spec: corev1.PersistentVolumeSpec{
 			Capacity: corev1.ResourceList{corev1.ResourceStorage: size}, AccessModes: c.Spec.AccessModes, StorageClassName: class.Name, VolumeMode: c.Spec.VolumeMode,
 			MountOptions: class.MountOptions, PersistentVolumeReclaimPolicy: corev1.PersistentVolumeReclaimDelete,

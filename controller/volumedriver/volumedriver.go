@@ -23,6 +23,7 @@ import (
 	"github.com/keelson-dev/keelson/apiserver/kind"
 	"github.com/keelson-dev/keelson/controller"
 	"github.com/keelson-dev/keelson/internal/kubernetes/csivolume"
+	"github.com/keelson-dev/keelson/internal/kubernetes/persistent"
 )
 
 // Config configures the controllers for one CSI driver. Name and exactly one of Controller and Conn are required.
@@ -111,7 +112,7 @@ func New(m *controller.Manager, cfg Config) error {
 		hosts: controller.InformerFor(m, kind.CSINode), drivers: controller.InformerFor(m, kind.CSIDriver), attachments: controller.InformerFor(m, kind.VolumeAttachment),
 		capacities: controller.InformerFor(m, kind.CSIStorageCapacity),
 	}
-	if err := d.attachments.AddIndex(byVolume, func(a *storagev1.VolumeAttachment) []string { return []string{controller.AttachedVolume(a)} }); err != nil {
+	if err := d.attachments.AddIndex(byVolume, func(a *storagev1.VolumeAttachment) []string { return []string{persistent.AttachedVolume(a)} }); err != nil {
 		return err
 	}
 	return d.register(m)
@@ -130,7 +131,7 @@ func (d *driver) register(m *controller.Manager) error {
 		controller.Watches(kind.CSINode, d.claimsFor),
 		controller.Watches(kind.PersistentVolume, claimOf, controller.Where(func(_, now *corev1.PersistentVolume) bool { return now == nil })))
 	add("remover", d.remove, controller.For(kind.PersistentVolume), controller.Watches(kind.VolumeAttachment, func(a *storagev1.VolumeAttachment) []controller.Key {
-		return []controller.Key{{Name: controller.AttachedVolume(a)}}
+		return []controller.Key{{Name: persistent.AttachedVolume(a)}}
 	}, controller.Where(func(_, now *storagev1.VolumeAttachment) bool { return now == nil })))
 	add("attacher", d.attach, controller.For(kind.VolumeAttachment, controller.Where(func(old, now *storagev1.VolumeAttachment) bool {
 		return now != nil && (old == nil || (old.DeletionTimestamp == nil && now.DeletionTimestamp != nil))

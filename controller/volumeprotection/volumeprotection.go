@@ -11,6 +11,7 @@ import (
 	"github.com/keelson-dev/keelson/apiserver/client"
 	"github.com/keelson-dev/keelson/apiserver/kind"
 	"github.com/keelson-dev/keelson/controller"
+	"github.com/keelson-dev/keelson/internal/kubernetes/persistent"
 )
 
 // New registers the controllers with a manager.
@@ -19,7 +20,7 @@ func New(m *controller.Manager) error {
 		return errors.New("volumeprotection: the manager is nil")
 	}
 	claims := &protector[*corev1.PersistentVolumeClaim]{
-		objects: controller.InformerFor(m, kind.PersistentVolumeClaim), client: client.For(m.Client(), kind.PersistentVolumeClaim), finalizer: kind.ClaimFinalizer,
+		objects: controller.InformerFor(m, kind.PersistentVolumeClaim), client: client.For(m.Client(), kind.PersistentVolumeClaim), finalizer: persistent.ClaimFinalizer,
 		used: func(ctx context.Context, c *corev1.PersistentVolumeClaim) (bool, error) {
 			// The newest pods count, and not what an informer has seen: a pod that was just placed may be about to mount the volume.
 			page, err := client.For(m.Client(), kind.Pod).List(ctx, client.InNamespace(c.Namespace))
@@ -27,7 +28,7 @@ func New(m *controller.Manager) error {
 		},
 	}
 	volumes := &protector[*corev1.PersistentVolume]{
-		objects: controller.InformerFor(m, kind.PersistentVolume), client: client.For(m.Client(), kind.PersistentVolume), finalizer: kind.VolumeFinalizer,
+		objects: controller.InformerFor(m, kind.PersistentVolume), client: client.For(m.Client(), kind.PersistentVolume), finalizer: persistent.VolumeFinalizer,
 		used: func(_ context.Context, v *corev1.PersistentVolume) (bool, error) {
 			return v.Status.Phase == corev1.VolumeBound, nil
 		},
@@ -41,7 +42,7 @@ func New(m *controller.Manager) error {
 		return err
 	}
 	classes := &protector[*storagev1.VolumeAttributesClass]{
-		objects: controller.InformerFor(m, kind.VolumeAttributesClass), client: client.For(m.Client(), kind.VolumeAttributesClass), finalizer: kind.AttributesClassFinalizer,
+		objects: controller.InformerFor(m, kind.VolumeAttributesClass), client: client.For(m.Client(), kind.VolumeAttributesClass), finalizer: persistent.AttributesClassFinalizer,
 		used: func(ctx context.Context, c *storagev1.VolumeAttributesClass) (bool, error) {
 			key := controller.KeyOf(c)
 			claims, err := client.For(m.Client(), kind.PersistentVolumeClaim).List(ctx)
@@ -62,7 +63,7 @@ func New(m *controller.Manager) error {
 func holds(p *corev1.Pod, c *corev1.PersistentVolumeClaim) bool {
 	shutDown := p.DeletionTimestamp != nil && p.DeletionGracePeriodSeconds != nil && *p.DeletionGracePeriodSeconds == 0
 	return p.Spec.NodeName != "" && slices.ContainsFunc(p.Spec.Volumes, func(v corev1.Volume) bool {
-		return controller.ClaimOf(p, &v) == c.Name && (v.Ephemeral == nil || !shutDown)
+		return persistent.ClaimOf(p, &v) == c.Name && (v.Ephemeral == nil || !shutDown)
 	})
 }
 
@@ -90,7 +91,7 @@ func named(class *string) []controller.Key {
 func claimsOf(p *corev1.Pod) []controller.Key {
 	var out []controller.Key
 	for i := range p.Spec.Volumes {
-		if name := controller.ClaimOf(p, &p.Spec.Volumes[i]); name != "" {
+		if name := persistent.ClaimOf(p, &p.Spec.Volumes[i]); name != "" {
 			out = append(out, controller.Key{Namespace: p.Namespace, Name: name})
 		}
 	}

@@ -18,8 +18,8 @@ import (
 	"k8s.io/apimachinery/pkg/types"
 
 	"github.com/keelson-dev/keelson/internal/files"
+	"github.com/keelson-dev/keelson/internal/node/volumemount"
 	"github.com/keelson-dev/keelson/kubelet/plugins"
-	"github.com/keelson-dev/keelson/kubelet/volume"
 )
 
 // Config configures a [Manager]. Root, Dir and Drivers are required.
@@ -105,7 +105,7 @@ func New(c Config) (*Manager, error) {
 		for pod, u := range r.Pods {
 			if u.Target != "" {
 				// A broken mount, such as a stale NFS handle, is published again, and still has to be unpublished.
-				mounted, err := volume.Mounted(m.path(u.Target))
+				mounted, err := volumemount.Mounted(m.path(u.Target))
 				u.done = mounted && err == nil
 				r.Pods[pod] = u
 			}

@@ -17,10 +17,10 @@ import (
 	"google.golang.org/grpc/status"
 	"k8s.io/apimachinery/pkg/types"
 
+	"github.com/keelson-dev/keelson/internal/node/volumemount"
 	"github.com/keelson-dev/keelson/kubelet/csi"
 	"github.com/keelson-dev/keelson/kubelet/csi/csitest"
 	"github.com/keelson-dev/keelson/kubelet/plugins"
-	"github.com/keelson-dev/keelson/kubelet/volume"
 )
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
@@ -40,7 +40,7 @@ func newMachine(t *testing.T, c csitest.Config) *machine {
 	root, err := os.OpenRoot(filepath.Join(dir, "agent"))
 	require.NoError(t, err)
 	t.Cleanup(func() {
-		require.NoError(t, volume.Unmount(root.Name())) // left over from a failed test
+		require.NoError(t, volumemount.Unmount(root.Name())) // left over from a failed test
 		require.NoError(t, root.Close())
 	})
 	m := &machine{t: t, root: root, storage: csitest.New(c)}

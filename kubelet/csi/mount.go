@@ -15,6 +15,7 @@ import (
 	"google.golang.org/grpc/status"
 	"k8s.io/apimachinery/pkg/types"
 
+	"github.com/keelson-dev/keelson/internal/node/volumemount"
 	"github.com/keelson-dev/keelson/kubelet/volume"
 )
 
@@ -136,7 +137,7 @@ func (m *Manager) stage(ctx context.Context, d *connection, r *record, v *Volume
 func (m *Manager) discardRejected(at string, err error) bool {
 	switch status.Code(err) {
 	case codes.InvalidArgument, codes.NotFound, codes.FailedPrecondition, codes.PermissionDenied, codes.Unauthenticated, codes.Unimplemented:
-		mounted, err := volume.Mounted(m.path(at))
+		mounted, err := volumemount.Mounted(m.path(at))
 		return err == nil && !mounted && m.removeEmpty(at) == nil
 	}
 	return false
@@ -223,7 +224,7 @@ func (m *Manager) undo(ctx context.Context, r *record, method, at string, call f
 		err = m.ask(ctx, r.Driver, method, func(ctx context.Context) error { return call(ctx, d) })
 	}
 	if status.Code(err) == codes.NotFound {
-		err = volume.Unmount(m.path(at))
+		err = volumemount.Unmount(m.path(at))
 	}
 	if err != nil {
 		return err

@@ -11,9 +11,8 @@
 //
 // # Owners
 //
-// A pod may name a group that its volumes belong to: [WriteFor] writes files for it, [SetGroup] gives it what is there. [Mount] puts a file system in
-// memory at a directory. [Bind] fixes a part of a volume for a container. [Limit] keeps a directory to a size.
-// [MountPoint] makes room for a volume inside another one. [Device] formats, mounts and expands a block device.
+// A pod may name a group that its volumes belong to: [WriteFor] writes files for it, [SetGroup] gives it what is there.
+// [MountPoint] makes room for a volume inside another one.
 //
 // # Safety
 //
@@ -26,5 +25,5 @@
 //
 // # What it does not do
 //
-// It knows no Kubernetes objects. What [Mount] and [Bind] have mounted stays until [Unmount], also when the program ends.
+// It knows no Kubernetes objects.
 package volume

@@ -11,6 +11,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/keelson-dev/keelson/internal/node/volumemount"
 	"github.com/keelson-dev/keelson/internal/tests/testenv"
 	"github.com/keelson-dev/keelson/kubelet/volume"
 )
@@ -85,18 +86,18 @@ func TestMount(t *testing.T) {
 	require.NoError(t, os.MkdirAll(filepath.Join(dir, "pod/v"), 0o700))
 	require.NoError(t, os.MkdirAll(filepath.Join(dir, "pod/disk"), 0o700))
 	require.NoError(t, os.WriteFile(filepath.Join(dir, "pod/v/older"), []byte("secret"), 0o600))
-	require.NoError(t, volume.Mount(root, "pod/v", "tmpfs", "mode=0777,size=65536"))
-	defer func() { require.NoError(t, volume.Unmount(filepath.Join(dir, "pod"))) }()
+	require.NoError(t, volumemount.Mount(root, "pod/v", "tmpfs", "mode=0777,size=65536"))
+	defer func() { require.NoError(t, volumemount.Unmount(filepath.Join(dir, "pod"))) }()
 	file := filepath.Join(dir, "pod/v/file")
 	require.Error(t, os.WriteFile(file, make([]byte, 1<<20), 0o600), "it is larger than the volume")
 	require.NoError(t, os.WriteFile(file, []byte("kept"), 0o600))
-	require.NoError(t, volume.Mount(root, "pod/v", "tmpfs", ""))
+	require.NoError(t, volumemount.Mount(root, "pod/v", "tmpfs", ""))
 	require.FileExists(t, file)
-	require.NoError(t, volume.Unmount(filepath.Join(dir, "pod")))
+	require.NoError(t, volumemount.Unmount(filepath.Join(dir, "pod")))
 	require.NoFileExists(t, file)
 	require.NoFileExists(t, filepath.Join(dir, "pod/v/older"), "nobody would find it below")
 	require.DirExists(t, filepath.Join(dir, "pod/disk"))
-	require.NoError(t, volume.Unmount(filepath.Join(dir, "none")))
+	require.NoError(t, volumemount.Unmount(filepath.Join(dir, "none")))
 }
 
 func TestNamesThatAreNotUTF8(t *testing.T) {

@@ -2,6 +2,7 @@ package plugins
 
 import (
 	"github.com/keelson-dev/keelson/controller"
+	"github.com/keelson-dev/keelson/internal/kubernetes/nodeselector"
 	"github.com/keelson-dev/keelson/scheduler"
 )
 
@@ -32,7 +33,7 @@ func (NodeAffinity) Score(c *scheduler.Cycle, t *scheduler.Target) int64 {
 	var sum int64
 	for i := range a.NodeAffinity.PreferredDuringSchedulingIgnoredDuringExecution {
 		p := &a.NodeAffinity.PreferredDuringSchedulingIgnoredDuringExecution[i]
-		if controller.NodeTermMatches(&p.Preference, t.Node) {
+		if nodeselector.Matches(&p.Preference, t.Node) {
 			sum += int64(p.Weight)
 		}
 	}

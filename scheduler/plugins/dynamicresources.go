@@ -13,16 +13,17 @@ import (
 	"k8s.io/apimachinery/pkg/types"
 
 	"github.com/keelson-dev/keelson/apiserver/client"
-	"github.com/keelson-dev/keelson/apiserver/expr/device"
 	"github.com/keelson-dev/keelson/apiserver/kind"
 	"github.com/keelson-dev/keelson/controller"
+	"github.com/keelson-dev/keelson/internal/kubernetes/device"
+	"github.com/keelson-dev/keelson/internal/kubernetes/dra"
 	"github.com/keelson-dev/keelson/scheduler"
-	"github.com/keelson-dev/keelson/scheduler/devices"
+	"github.com/keelson-dev/keelson/scheduler/internal/devices"
 )
 
 // DynamicResources implements scheduling for Dynamic Resource Allocation (DRA). It allocates devices to a pod's
 // ResourceClaims, and filters out nodes that cannot access the devices already allocated to them. Package
-// scheduler/devices describes how devices are chosen. Pods are never preempted to free devices.
+// scheduler/internal/devices describes how devices are chosen. Pods are never preempted to free devices.
 type DynamicResources struct {
 	podsOnly
 
@@ -119,7 +120,7 @@ func (p *DynamicResources) PreFilter(c *scheduler.Cycle) *scheduler.Verdict {
 	seen := map[types.UID]bool{}
 	for i := range pod.Spec.ResourceClaims {
 		entry := &pod.Spec.ResourceClaims[i]
-		name, known := controller.ResourceClaimOf(pod, entry)
+		name, known := dra.ResourceClaimOf(pod, entry)
 		if !known {
 			return scheduler.RejectForGood("waiting for the resourceclaim of %q to be created from its template", entry.Name)
 		}
@@ -136,13 +137,13 @@ func (p *DynamicResources) PreFilter(c *scheduler.Cycle) *scheduler.Verdict {
 			continue
 		}
 		seen[claim.UID] = true
-		if err := controller.ResourceClaimIsFor(pod, entry, claim); err != nil {
+		if err := dra.ResourceClaimIsFor(pod, entry, claim); err != nil {
 			return scheduler.RejectForGood("%s", err.Error())
 		}
 		switch {
 		case claim.Status.Allocation == nil:
 			s.waiting = append(s.waiting, claim)
-		case len(claim.Status.ReservedFor) >= resourcev1.ResourceClaimReservedForMaxSize && !controller.ReservedForPod(claim, pod):
+		case len(claim.Status.ReservedFor) >= resourcev1.ResourceClaimReservedForMaxSize && !dra.ReservedForPod(claim, pod):
 			return scheduler.RejectForGood("resourceclaim %q has as many users as it can have", name)
 		default:
 			s.allocated = append(s.allocated, claim)

@@ -15,6 +15,7 @@ import (
 	"github.com/keelson-dev/keelson/apiserver/client"
 	"github.com/keelson-dev/keelson/apiserver/kind"
 	"github.com/keelson-dev/keelson/controller"
+	"github.com/keelson-dev/keelson/internal/kubernetes/dra"
 	"github.com/keelson-dev/keelson/scheduler"
 )
 
@@ -77,7 +78,7 @@ func (p *DynamicResources) PreBind(ctx context.Context, c *scheduler.Cycle, t *s
 		}
 	}
 	for _, claim := range s.allocated {
-		if controller.ReservedForPod(claim, c.Unit.Pod) {
+		if dra.ReservedForPod(claim, c.Unit.Pod) {
 			continue
 		}
 		if err := p.write(ctx, c.Unit.Pod, claim, nil); err != nil {
@@ -122,7 +123,7 @@ func (p *DynamicResources) write(ctx context.Context, pod *corev1.Pod, claim *re
 			now.Status.Allocation = devices.DeepCopy()
 			now.Status.Allocation.AllocationTimestamp = new(metav1.Now())
 		}
-		if !controller.ReservedForPod(now, pod) {
+		if !dra.ReservedForPod(now, pod) {
 			now.Status.ReservedFor = append(now.Status.ReservedFor, resourcev1.ResourceClaimConsumerReference{Resource: "pods", Name: pod.Name, UID: pod.UID})
 		}
 		return nil
@@ -170,7 +171,7 @@ func (p *DynamicResources) Unreserve(ctx context.Context, c *scheduler.Cycle, _ 
 // controller/resourceclaim does this when the pod is gone.
 func (p *DynamicResources) takeBack(ctx context.Context, pod *corev1.Pod, claim *resourcev1.ResourceClaim, devices bool) {
 	_, err := client.For(p.client, kind.ResourceClaim).MutateStatus(ctx, claim.Namespace, claim.Name, func(now *resourcev1.ResourceClaim) error {
-		if now.UID != claim.UID || !controller.ReservedForPod(now, pod) {
+		if now.UID != claim.UID || !dra.ReservedForPod(now, pod) {
 			return nil
 		}
 		now.Status.ReservedFor = slices.DeleteFunc(now.Status.ReservedFor, func(r resourcev1.ResourceClaimConsumerReference) bool { return r.UID == pod.UID })
@@ -193,7 +194,7 @@ func (p *DynamicResources) PostFilter(ctx context.Context, c *scheduler.Cycle, _
 	}
 	unused := func(claim *resourcev1.ResourceClaim) bool {
 		n := len(claim.Status.ReservedFor)
-		return n == 0 || (n == 1 && controller.ReservedForPod(claim, c.Unit.Pod))
+		return n == 0 || (n == 1 && dra.ReservedForPod(claim, c.Unit.Pod))
 	}
 	for _, claim := range s.allocated {
 		if !s.distant[claim.UID] || !unused(claim) {

@@ -13,6 +13,7 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
 	"github.com/keelson-dev/keelson/controller"
+	"github.com/keelson-dev/keelson/internal/kubernetes/persistent"
 	"github.com/keelson-dev/keelson/scheduler"
 )
 
@@ -138,7 +139,7 @@ func (*VolumeBinding) Group(u *scheduler.Unit) (scheduler.Grouping, bool) {
 }
 
 func claimsVolumes(pod *corev1.Pod) bool {
-	return slices.ContainsFunc(pod.Spec.Volumes, func(v corev1.Volume) bool { return controller.ClaimOf(pod, &v) != "" })
+	return slices.ContainsFunc(pod.Spec.Volumes, func(v corev1.Volume) bool { return persistent.ClaimOf(pod, &v) != "" })
 }
 
 // Group implements scheduler.Grouper. Grouping is possible only for pods without ResourceClaims, which the plugin

@@ -14,6 +14,7 @@ import (
 	"github.com/keelson-dev/keelson/apiserver/client"
 	"github.com/keelson-dev/keelson/apiserver/kind"
 	"github.com/keelson-dev/keelson/controller"
+	"github.com/keelson-dev/keelson/internal/kubernetes/persistent"
 	"github.com/keelson-dev/keelson/scheduler"
 	"github.com/keelson-dev/keelson/scheduler/internal/volumerules"
 )
@@ -97,13 +98,13 @@ func (p *VolumeBinding) PreFilter(c *scheduler.Cycle) *scheduler.Verdict {
 		if claim == nil {
 			continue
 		}
-		_, bound := claim.Annotations[controller.BindCompleted]
-		class, _ := p.classes.Get("", controller.ClaimClass(claim))
+		_, bound := claim.Annotations[persistent.BindCompleted]
+		class, _ := p.classes.Get("", persistent.ClaimClass(claim))
 		switch {
 		case bound && claim.Spec.VolumeName != "":
 			volume, _ := p.volumes.Get("", claim.Spec.VolumeName)
 			s.bound = append(s.bound, volume)
-		case claim.Spec.VolumeName == "" && class != nil && controller.ClassWaits(class):
+		case claim.Spec.VolumeName == "" && class != nil && persistent.ClassWaits(class):
 			driver, _ := p.drivers.Get("", class.Provisioner)
 			s.waiting = append(s.waiting, waitingClaim{claim, class, driver})
 		default:
@@ -126,7 +127,7 @@ func (p *VolumeBinding) PreFilter(c *scheduler.Cycle) *scheduler.Verdict {
 
 // claimOf returns the claim of a pod's volume, or nil without a verdict if the volume has none.
 func claimOf(claims *controller.Informer[*corev1.PersistentVolumeClaim], pod *corev1.Pod, v *corev1.Volume) (*corev1.PersistentVolumeClaim, *scheduler.Verdict) {
-	name := controller.ClaimOf(pod, v)
+	name := persistent.ClaimOf(pod, v)
 	if name == "" {
 		return nil, nil
 	}
@@ -141,7 +142,7 @@ func claimOf(claims *controller.Informer[*corev1.PersistentVolumeClaim], pod *co
 	case claim.DeletionTimestamp != nil:
 		return nil, scheduler.RejectForGood("persistentvolumeclaim %q is being deleted", name)
 	}
-	if err := controller.ClaimIsFor(pod, v, claim); err != nil {
+	if err := persistent.ClaimIsFor(pod, v, claim); err != nil {
 		return nil, scheduler.RejectForGood("%s", err.Error())
 	}
 	return claim, nil
@@ -163,7 +164,7 @@ func (p *VolumeBinding) Filter(c *scheduler.Cycle, t *scheduler.Target) *schedul
 		if v == nil {
 			return scheduler.RejectForGood("node(s) unavailable due to one or more pvc(s) bound to non-existent pv(s)")
 		}
-		if !controller.VolumeReaches(v, t.Node) {
+		if !persistent.VolumeReaches(v, t.Node) {
 			return scheduler.RejectForGood("node(s) didn't match PersistentVolume's node affinity")
 		}
 	}
@@ -181,17 +182,17 @@ func choose(s *volumeState, node *corev1.Node) (choice, *scheduler.Verdict) {
 	}
 	out, free := make(choice, len(s.waiting)), s.free
 	for i, c := range s.waiting {
-		selected := c.Annotations[controller.SelectedNode]
+		selected := c.Annotations[persistent.SelectedNode]
 		if selected == "" {
-			if v := controller.VolumeFor(c.PersistentVolumeClaim, free, node); v != nil {
+			if v := persistent.VolumeFor(c.PersistentVolumeClaim, free, node); v != nil {
 				out[i] = v
 				free = slices.DeleteFunc(slices.Clone(free), func(o *corev1.PersistentVolume) bool { return o == v })
 				continue
 			}
 		}
 		canProvision := (selected == "" || selected == node.Name) && c.class.Provisioner != "kubernetes.io/no-provisioner" &&
-			controller.ClassReaches(c.class, node)
-		if !canProvision || controller.VolumeReservedFor(c.PersistentVolumeClaim, free) != nil { // which this node cannot reach
+			persistent.ClassReaches(c.class, node)
+		if !canProvision || persistent.VolumeReservedFor(c.PersistentVolumeClaim, free) != nil { // which this node cannot reach
 			return nil, scheduler.RejectForGood("node(s) didn't find available persistent volumes to bind")
 		}
 		if selected == "" && !volumerules.HasCapacity(c.driver, s.left, c.class.Name, c.Spec.Resources.Requests.Storage(), node) {
@@ -266,7 +267,7 @@ func (p *VolumeBinding) PreBind(ctx context.Context, c *scheduler.Cycle, t *sche
 	for i, claim := range s.waiting {
 		settled := func(now *corev1.PersistentVolumeClaim, exists bool) bool {
 			return !exists || now.UID != claim.UID || now.Status.Phase == corev1.ClaimBound ||
-				(chosen[i] == nil && now.Annotations[controller.SelectedNode] != t.Name)
+				(chosen[i] == nil && now.Annotations[persistent.SelectedNode] != t.Name)
 		}
 		soon, cancel := context.WithTimeout(ctx, quietFor)
 		now, err := p.claims.WaitFor(soon, claim.Namespace, claim.Name, settled)
@@ -282,7 +283,7 @@ func (p *VolumeBinding) PreBind(ctx context.Context, c *scheduler.Cycle, t *sche
 		if now == nil || now.UID != claim.UID || now.Status.Phase != corev1.ClaimBound {
 			return scheduler.Fail(fmt.Errorf("binding volumes: provisioning failed for PVC %q", claim.Name))
 		}
-		if v, ok := p.volumes.Get("", now.Spec.VolumeName); ok && !controller.VolumeReaches(v, t.Node) {
+		if v, ok := p.volumes.Get("", now.Spec.VolumeName); ok && !persistent.VolumeReaches(v, t.Node) {
 			return scheduler.Fail(fmt.Errorf("binding volumes: pv %q node affinity doesn't match node %q", v.Name, t.Name))
 		}
 	}
@@ -295,7 +296,7 @@ func (p *VolumeBinding) reserve(ctx context.Context, v *corev1.PersistentVolume,
 		if now.UID != v.UID {
 			return fmt.Errorf("persistent volume %q was replaced by another of its name", v.Name)
 		}
-		return controller.ReserveVolume(now, c)
+		return persistent.ReserveVolume(now, c)
 	})
 	if err != nil {
 		return err
@@ -309,10 +310,10 @@ func (p *VolumeBinding) request(ctx context.Context, c *corev1.PersistentVolumeC
 		if now.UID != c.UID {
 			return fmt.Errorf("claim %q was replaced by another of its name", c.Name)
 		}
-		if other := now.Annotations[controller.SelectedNode]; other != "" && other != node {
+		if other := now.Annotations[persistent.SelectedNode]; other != "" && other != node {
 			return fmt.Errorf("claim %q gets its volume on node %q, for another pod", c.Name, other)
 		}
-		metav1.SetMetaDataAnnotation(&now.ObjectMeta, controller.SelectedNode, node)
+		metav1.SetMetaDataAnnotation(&now.ObjectMeta, persistent.SelectedNode, node)
 		return nil
 	})
 	if err != nil {

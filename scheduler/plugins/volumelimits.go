@@ -6,6 +6,7 @@ import (
 
 	"github.com/keelson-dev/keelson/apiserver/kind"
 	"github.com/keelson-dev/keelson/controller"
+	"github.com/keelson-dev/keelson/internal/kubernetes/persistent"
 	"github.com/keelson-dev/keelson/scheduler"
 	"github.com/keelson-dev/keelson/scheduler/internal/volumerules"
 )
@@ -52,12 +53,12 @@ func (*NodeVolumeLimits) Requeue(_ *scheduler.Unit, e scheduler.Event) bool {
 // volumesOf adds a pod's CSI volumes to a set. Inline volumes are not attached, and do not count.
 func (p *NodeVolumeLimits) volumesOf(pod *corev1.Pod, to map[volumerules.Volume]bool) {
 	for i := range pod.Spec.Volumes {
-		name := controller.ClaimOf(pod, &pod.Spec.Volumes[i])
+		name := persistent.ClaimOf(pod, &pod.Spec.Volumes[i])
 		if name == "" {
 			continue
 		}
 		if claim, ok := p.claims.Get(pod.Namespace, name); ok {
-			if v := p.volumeOf(claim); v.Driver != "" && v.Driver != controller.LocalVolumes {
+			if v := p.volumeOf(claim); v.Driver != "" && v.Driver != persistent.LocalVolumes {
 				to[v] = true
 			}
 		}
@@ -73,7 +74,7 @@ func (p *NodeVolumeLimits) volumeOf(c *corev1.PersistentVolumeClaim) volumerules
 			return volumerules.Volume{Driver: v.Spec.CSI.Driver, ID: v.Spec.CSI.VolumeHandle}
 		}
 	}
-	class, ok := p.classes.Get("", controller.ClaimClass(c))
+	class, ok := p.classes.Get("", persistent.ClaimClass(c))
 	if !ok {
 		return volumerules.Volume{}
 	}
@@ -129,7 +130,7 @@ func (p *NodeVolumeLimits) Filter(c *scheduler.Cycle, t *scheduler.Target) *sche
 func (p *NodeVolumeLimits) attached(node string) map[volumerules.Volume]bool {
 	out := map[volumerules.Volume]bool{}
 	for _, a := range p.attachments.ByIndex(attachmentsByNode, node) {
-		if v, ok := p.volumes.Get("", controller.AttachedVolume(a)); ok && v.Spec.CSI != nil {
+		if v, ok := p.volumes.Get("", persistent.AttachedVolume(a)); ok && v.Spec.CSI != nil {
 			out[volumerules.Volume{Driver: v.Spec.CSI.Driver, ID: v.Spec.CSI.VolumeHandle}] = true
 		}
 	}

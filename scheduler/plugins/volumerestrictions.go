@@ -7,6 +7,7 @@ import (
 
 	"github.com/keelson-dev/keelson/apiserver/kind"
 	"github.com/keelson-dev/keelson/controller"
+	"github.com/keelson-dev/keelson/internal/kubernetes/persistent"
 	"github.com/keelson-dev/keelson/scheduler"
 )
 
@@ -42,7 +43,7 @@ func (x *exclusive) on(namespace string, t *scheduler.Target) int {
 	n := 0
 	for _, u := range t.Units {
 		if u.Pod.Namespace == namespace && slices.ContainsFunc(u.Pod.Spec.Volumes, func(v corev1.Volume) bool {
-			name := controller.ClaimOf(u.Pod, &v)
+			name := persistent.ClaimOf(u.Pod, &v)
 			return name != "" && slices.Contains(x.claims, name)
 		}) {
 			n++
@@ -58,7 +59,7 @@ func (p *VolumeRestrictions) PreFilter(c *scheduler.Cycle) *scheduler.Verdict {
 	}
 	x := exclusive{users: map[string]int{}}
 	for i := range c.Unit.Pod.Spec.Volumes {
-		name := controller.ClaimOf(c.Unit.Pod, &c.Unit.Pod.Spec.Volumes[i])
+		name := persistent.ClaimOf(c.Unit.Pod, &c.Unit.Pod.Spec.Volumes[i])
 		if name == "" {
 			continue
 		}

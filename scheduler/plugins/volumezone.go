@@ -7,6 +7,7 @@ import (
 
 	"github.com/keelson-dev/keelson/apiserver/kind"
 	"github.com/keelson-dev/keelson/controller"
+	"github.com/keelson-dev/keelson/internal/kubernetes/persistent"
 	"github.com/keelson-dev/keelson/scheduler"
 	"github.com/keelson-dev/keelson/scheduler/internal/volumerules"
 )
@@ -44,7 +45,7 @@ func (p *VolumeZone) PreFilter(c *scheduler.Cycle) *scheduler.Verdict {
 	}
 	var zones []volumerules.ZoneLabel
 	for i := range c.Unit.Pod.Spec.Volumes {
-		name := controller.ClaimOf(c.Unit.Pod, &c.Unit.Pod.Spec.Volumes[i])
+		name := persistent.ClaimOf(c.Unit.Pod, &c.Unit.Pod.Spec.Volumes[i])
 		if name == "" {
 			continue
 		}

@@ -9,7 +9,7 @@ import (
 	"github.com/keelson-dev/keelson/apiserver/admission"
 	"github.com/keelson-dev/keelson/apiserver/admission/review"
 	"github.com/keelson-dev/keelson/apiserver/client"
-	"github.com/keelson-dev/keelson/apiserver/fieldmanager"
+	"github.com/keelson-dev/keelson/apiserver/internal/fieldmanager"
 	"github.com/keelson-dev/keelson/apiserver/kind"
 )
 

@@ -17,6 +17,7 @@ import (
 	"github.com/keelson-dev/keelson/apiserver/client"
 	"github.com/keelson-dev/keelson/internal/conn/dialog"
 	"github.com/keelson-dev/keelson/internal/conn/duplex"
+	"github.com/keelson-dev/keelson/internal/conn/wellknown"
 	"github.com/keelson-dev/keelson/internal/private"
 	"github.com/keelson-dev/keelson/internal/telemetry/tracing"
 )
@@ -67,7 +68,7 @@ func (c *Client) upgrade(ctx context.Context, u *url.URL, header http.Header, in
 	c.identify(req.Header)
 	tracing.Inject(ctx, req.Header)
 	if f, ok := client.FenceOf(ctx); ok {
-		req.Header.Set(client.FenceHeader, f.String())
+		req.Header.Set(wellknown.FenceHeader, f.String())
 	}
 	at, _ := c.servers.current()
 	var overtaker atomic.Value

@@ -10,15 +10,15 @@ import (
 	"net/http"
 	"strings"
 
+	"google.golang.org/protobuf/encoding/protowire"
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	utilnet "k8s.io/apimachinery/pkg/util/net"
 
-	"google.golang.org/protobuf/encoding/protowire"
-
 	"github.com/keelson-dev/keelson/apiserver/client"
 	"github.com/keelson-dev/keelson/apiserver/kind"
 	"github.com/keelson-dev/keelson/internal/conn/undecodable"
+	"github.com/keelson-dev/keelson/internal/kubernetes/protoenvelope"
 )
 
 // protobuf reports whether a kind travels as protobuf.
@@ -130,7 +130,7 @@ func (c *Client) decode(ctx context.Context, req *client.Request, resp *http.Res
 // kindOf is the kind that encoded data says it is.
 func kindOf(media string, body []byte) (string, error) {
 	if media == mediaProtobuf {
-		_, gvk, err := kind.OpenEnvelope(body)
+		_, gvk, err := protoenvelope.Open(body)
 		return gvk.Kind, err
 	}
 	var t metav1.TypeMeta
@@ -180,7 +180,7 @@ func listJSON(policy undecodable.Policy, k *kind.Kind, meta *metav1.ListMeta, bo
 
 // listProtobuf reads a list: field 1 is its metadata, field 2 the items.
 func listProtobuf(policy undecodable.Policy, k *kind.Kind, meta *metav1.ListMeta, body []byte) ([]kind.Instance, error) {
-	raw, _, err := kind.OpenEnvelope(body)
+	raw, _, err := protoenvelope.Open(body)
 	if err != nil {
 		return nil, err
 	}
@@ -227,7 +227,7 @@ func listProtobuf(policy undecodable.Policy, k *kind.Kind, meta *metav1.ListMeta
 
 // statusProtobuf reads a Status as an error.
 func statusProtobuf(body []byte) error {
-	raw, gvk, err := kind.OpenEnvelope(body)
+	raw, gvk, err := protoenvelope.Open(body)
 	if err != nil {
 		return err
 	}

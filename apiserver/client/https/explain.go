@@ -9,6 +9,7 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
 	"github.com/keelson-dev/keelson/apiserver/client"
+	"github.com/keelson-dev/keelson/internal/conn/wellknown"
 )
 
 // Explain implements client.Explainer. The user needs the right to explain the resource.
@@ -27,7 +28,7 @@ func (c *Client) Explain(ctx context.Context, req *client.Request) (*client.Expl
 			Why    *metav1.Status  `json:"why"`
 		} `json:"steps"`
 	}
-	if err := c.read(ctx, &ask, "explain", client.ExplainFull, &got); err != nil {
+	if err := c.read(ctx, &ask, "explain", wellknown.ExplainFull, &got); err != nil {
 		return nil, err
 	}
 	if got.Kind != "Explanation" {

@@ -13,6 +13,7 @@ import (
 	"github.com/keelson-dev/keelson/apiserver/client"
 	"github.com/keelson-dev/keelson/internal/conn/dialog"
 	"github.com/keelson-dev/keelson/internal/conn/urgent"
+	"github.com/keelson-dev/keelson/internal/conn/wellknown"
 	"github.com/keelson-dev/keelson/internal/private"
 	"github.com/keelson-dev/keelson/internal/telemetry/tracing"
 )
@@ -108,7 +109,7 @@ func (c *Client) sendTo(ctx context.Context, sender *http.Client, at *stay, m *m
 	c.identify(req.Header)
 	tracing.Inject(ctx, req.Header)
 	if f, ok := client.FenceOf(ctx); ok {
-		req.Header.Set(client.FenceHeader, f.String())
+		req.Header.Set(wellknown.FenceHeader, f.String())
 	}
 	detach := context.AfterFunc(at.ctx, func() {
 		if !m.repeatable() {

@@ -10,6 +10,7 @@ import (
 	"github.com/keelson-dev/keelson/apiserver/client"
 	"github.com/keelson-dev/keelson/apiserver/client/https"
 	"github.com/keelson-dev/keelson/apiserver/kind"
+	"github.com/keelson-dev/keelson/internal/conn/wellknown"
 )
 
 func withUser(user string) (https.Config, error) {
@@ -53,7 +54,7 @@ func TestTheZeroFenceRemovesAFence(t *testing.T) {
 	maps := client.For(connect(t, cfg), kind.ConfigMap)
 	fenced := client.WithFence(t.Context(), client.Fence{Namespace: "kube-system", Name: "lead", Holder: "a"})
 	require.Error(t, maps.Delete(fenced, "default", "x"))
-	require.Contains(t, <-headers, client.FenceHeader)
+	require.Contains(t, <-headers, wellknown.FenceHeader)
 	require.Error(t, maps.Delete(client.WithFence(fenced, client.Fence{}), "default", "x"))
-	require.NotContains(t, <-headers, client.FenceHeader)
+	require.NotContains(t, <-headers, wellknown.FenceHeader)
 }

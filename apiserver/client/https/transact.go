@@ -12,6 +12,7 @@ import (
 	"sigs.k8s.io/yaml"
 
 	"github.com/keelson-dev/keelson/apiserver/client"
+	"github.com/keelson-dev/keelson/internal/conn/wellknown"
 )
 
 // Transact implements client.Transactor, by a client.Transaction.
@@ -33,7 +34,7 @@ func (c *Client) Transact(ctx context.Context, reqs ...*client.Request) ([]*clie
 		return nil, fmt.Errorf("https: encode the transaction: %w", err)
 	}
 	header := http.Header{"Accept": {mediaJSON}, "Content-Type": {mediaJSON}}
-	resp, err := c.send(ctx, &message{method: http.MethodPost, url: c.base.JoinPath(client.TransactionPath), header: header, body: body})
+	resp, err := c.send(ctx, &message{method: http.MethodPost, url: c.base.JoinPath(wellknown.TransactionPath), header: header, body: body})
 	if err != nil {
 		return nil, err
 	}

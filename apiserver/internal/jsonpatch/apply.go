@@ -7,7 +7,7 @@ import (
 
 	jsonpatch "gopkg.in/evanphx/json-patch.v4"
 
-	"github.com/keelson-dev/keelson/apiserver/internal/footprint"
+	"github.com/keelson-dev/keelson/internal/host/footprint"
 )
 
 // The library decodes a document level by level along each path, and keeps a copy of each level. It copies a list to insert or

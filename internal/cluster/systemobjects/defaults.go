@@ -15,8 +15,8 @@ import (
 	"github.com/keelson-dev/keelson/apiserver/builtin"
 	"github.com/keelson-dev/keelson/apiserver/client"
 	"github.com/keelson-dev/keelson/apiserver/kind"
-	"github.com/keelson-dev/keelson/controller"
 	"github.com/keelson-dev/keelson/internal/cluster/clusterpki"
+	"github.com/keelson-dev/keelson/internal/kubernetes/persistent"
 )
 
 func (r *Reconciler) ensureNamespaces(ctx context.Context) error {
@@ -46,8 +46,8 @@ func (r *Reconciler) ensureStorageClass(ctx context.Context) error {
 		return err
 	}
 	return create(ctx, r.client, kind.StorageClass.Kind(), &storagev1.StorageClass{
-		ObjectMeta:           metav1.ObjectMeta{Name: "standard", Annotations: map[string]string{controller.DefaultStorageClass: "true"}},
-		Provisioner:          controller.LocalVolumes,
+		ObjectMeta:           metav1.ObjectMeta{Name: "standard", Annotations: map[string]string{persistent.DefaultStorageClass: "true"}},
+		Provisioner:          persistent.LocalVolumes,
 		VolumeBindingMode:    new(storagev1.VolumeBindingWaitForFirstConsumer),
 		AllowVolumeExpansion: new(true),
 	})

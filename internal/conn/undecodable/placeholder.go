@@ -13,6 +13,7 @@ import (
 	kjson "sigs.k8s.io/json"
 
 	"github.com/keelson-dev/keelson/apiserver/kind"
+	"github.com/keelson-dev/keelson/internal/kubernetes/protoenvelope"
 )
 
 // reasonAnnotation marks a placeholder, and survives its copies. The key is invalid on purpose, so no stored object can have it.
@@ -102,7 +103,7 @@ func (p Policy) Decode(k *kind.Kind, data []byte) (kind.Instance, error) {
 	if cause == nil {
 		return obj, nil
 	}
-	if message, ok := kind.Message(data); ok {
+	if message, ok := protoenvelope.Message(data); ok {
 		return p.FromProtobuf(k, message, cause)
 	}
 	if _, located := k.DecodeJSON(data, false); located != nil && json.Valid(data) { // this error names the fields

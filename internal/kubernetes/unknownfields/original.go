@@ -5,6 +5,7 @@ import (
 	"reflect"
 
 	"github.com/keelson-dev/keelson/apiserver/kind"
+	"github.com/keelson-dev/keelson/internal/kubernetes/protoenvelope"
 )
 
 // Original is an object as it was read by a get. The zero value is empty. It is not safe for concurrent use.
@@ -32,11 +33,11 @@ func (o *Original) Describes(obj kind.Instance) bool {
 }
 
 // Protobuf reports whether the object was read as protobuf, which Merge cannot use.
-func (o *Original) Protobuf() bool { return bytes.HasPrefix(o.data, []byte(kind.ProtobufPrefix)) }
+func (o *Original) Protobuf() bool { return bytes.HasPrefix(o.data, []byte(protoenvelope.Prefix)) }
 
 // LostInProtobuf reports whether the protobuf message that was read has fields that the Go type lacks.
 func (o *Original) LostInProtobuf(k *kind.Kind) (bool, error) {
-	stored, _, err := kind.OpenEnvelope(o.data)
+	stored, _, err := protoenvelope.Open(o.data)
 	if err != nil {
 		return false, err
 	}
@@ -44,7 +45,7 @@ func (o *Original) LostInProtobuf(k *kind.Kind) (bool, error) {
 	if err != nil {
 		return false, err
 	}
-	known, _ := kind.Message(encoded)
+	known, _ := protoenvelope.Message(encoded)
 	return !covers(known, stored), nil
 }
 

@@ -9,6 +9,7 @@ import (
 	corev1 "k8s.io/api/core/v1"
 
 	"github.com/keelson-dev/keelson/apiserver/kind"
+	"github.com/keelson-dev/keelson/internal/kubernetes/protoenvelope"
 )
 
 func wire(number protowire.Number, content ...[]byte) []byte {
@@ -30,7 +31,7 @@ func TestLostInProtobuf(t *testing.T) {
 		"a field between others": {message: wire(1, wire(16, []byte("x")), wire(17)), lost: true},
 		"false in a list item":   {message: wire(2, container, wire(2, wire(1, []byte("b")), isFalse)), lost: true},
 	} {
-		data, err := kind.Envelope("v1", "Pod", tc.message)
+		data, err := protoenvelope.Wrap("v1", "Pod", tc.message)
 		require.NoError(t, err)
 		obj, err := kind.Pod.Kind().Decode(data)
 		require.NoError(t, err)

@@ -12,6 +12,7 @@ import (
 	"github.com/keelson-dev/keelson/apiserver/kind"
 	"github.com/keelson-dev/keelson/controller/controllertest"
 	"github.com/keelson-dev/keelson/controller/volumeprotection"
+	"github.com/keelson-dev/keelson/internal/kubernetes/persistent"
 )
 
 func TestVolumeProtection(t *testing.T) {
@@ -40,7 +41,7 @@ func TestVolumeProtection(t *testing.T) {
 {apiVersion: v1, kind: PersistentVolume, metadata: {name: disk}, spec: {capacity: {storage: 1Gi}, accessModes: [ReadWriteOnce], csi: {driver: d, volumeHandle: h}}}
 `)
 		cp.Idle()
-		require.Equal(t, []string{kind.ClaimFinalizer}, controllertest.Get(cp, kind.PersistentVolumeClaim, "default", "free").Finalizers)
+		require.Equal(t, []string{persistent.ClaimFinalizer}, controllertest.Get(cp, kind.PersistentVolumeClaim, "default", "free").Finalizers)
 		for name, stays := range map[string]bool{"used": true, "web-scratch": true, "waited-for": false, "free": false} {
 			require.NoError(t, claims.Delete(t.Context(), "default", name))
 			require.Equal(t, !stays, claimGone(name), name)
@@ -79,7 +80,7 @@ spec: {accessModes: [ReadWriteOnce], resources: {requests: {storage: 1Gi}}, volu
 			c.Status.CurrentVolumeAttributesClassName = new("silver")
 		})
 		cp.Idle()
-		require.Equal(t, []string{kind.AttributesClassFinalizer}, controllertest.Get(cp, kind.VolumeAttributesClass, "", "free").Finalizers)
+		require.Equal(t, []string{persistent.AttributesClassFinalizer}, controllertest.Get(cp, kind.VolumeAttributesClass, "", "free").Finalizers)
 		for _, name := range []string{"gold", "silver", "lead", "free"} {
 			require.NoError(t, client.For(cp.Client, kind.VolumeAttributesClass).Delete(t.Context(), "", name))
 		}

@@ -14,6 +14,7 @@ import (
 	"github.com/keelson-dev/keelson/controller/volumeattachment"
 	"github.com/keelson-dev/keelson/controller/volumebinding"
 	"github.com/keelson-dev/keelson/controller/volumeprotection"
+	"github.com/keelson-dev/keelson/internal/kubernetes/persistent"
 )
 
 // mountDisk runs the pod web on the node a, with the claim data, and does the attacher's and the kubelet's parts.
@@ -25,11 +26,11 @@ func (s stage) mountDisk() {
 {apiVersion: v1, kind: PersistentVolumeClaim, metadata: {name: data},
   spec: {accessModes: [ReadWriteOnce], resources: {requests: {storage: 1Gi}}}}`)
 	s.addPod("volumes: [{name: v, persistentVolumeClaim: {claimName: data}}]")
-	name := controller.AttachmentName("disks.example.com", "h", "a")
+	name := persistent.AttachmentName("disks.example.com", "h", "a")
 	controllertest.MutateStatus(s.ControlPlane, kind.VolumeAttachment, "", name, func(a *storagev1.VolumeAttachment) {
 		a.Status.Attached = true
 	})
-	s.setInUse(controller.AttachedName("disks.example.com", "h"))
+	s.setInUse(persistent.AttachedName("disks.example.com", "h"))
 	s.sleep(time.Hour)
 }
 
@@ -82,7 +83,7 @@ func volumeWaits() []protectiveWait {
 				s.removePod("web")
 			},
 			isOver: func(s stage) bool {
-				name := controller.AttachmentName("disks.example.com", "h", "b")
+				name := persistent.AttachmentName("disks.example.com", "h", "b")
 				return controllertest.Exists(s.ControlPlane, kind.VolumeAttachment, "", name)
 			},
 		},

@@ -16,9 +16,9 @@ import (
 	"github.com/keelson-dev/keelson/apiserver/client"
 	"github.com/keelson-dev/keelson/apiserver/kind"
 	"github.com/keelson-dev/keelson/internal/conn/memnet"
+	"github.com/keelson-dev/keelson/internal/node/volumemount"
 	"github.com/keelson-dev/keelson/internal/tests/testenv"
 	"github.com/keelson-dev/keelson/kubelet"
-	"github.com/keelson-dev/keelson/kubelet/volume"
 	"github.com/keelson-dev/keelson/runtime/runtimetest"
 )
 
@@ -26,7 +26,7 @@ import (
 func standardBelow(t *testing.T, machine string, c *kubelet.Config) {
 	c.StandardLayout = true
 	c.Root, c.PodLogsDir, c.LogLinks = machine+"/var/lib/kubelet", machine+"/var/log/pods", machine+"/var/log/containers"
-	t.Cleanup(func() { require.NoError(t, volume.Unmount(machine)) })
+	t.Cleanup(func() { require.NoError(t, volumemount.Unmount(machine)) })
 }
 
 func podWithVolumes(name string) string {

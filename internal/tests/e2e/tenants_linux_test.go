@@ -22,7 +22,7 @@ import (
 	"google.golang.org/protobuf/encoding/protowire"
 	authenticationv1 "k8s.io/api/authentication/v1"
 
-	"github.com/keelson-dev/keelson/apiserver/kind"
+	"github.com/keelson-dev/keelson/internal/kubernetes/protoenvelope"
 	"github.com/keelson-dev/keelson/internal/rungroup"
 )
 
@@ -164,7 +164,7 @@ func worstBodies(t *testing.T) []worstBody {
 		return `{"metadata":{"name":"a"},"spec":{"containers":[` + strings.Repeat(item+",", count) + item + `]}}`
 	}
 	emptyContainers := []byte(strings.Repeat("\x12\x00", 1_400_000))
-	encoded, err := kind.Envelope("v1", "Pod", protowire.AppendBytes(protowire.AppendTag(nil, 2, protowire.BytesType), emptyContainers))
+	encoded, err := protoenvelope.Wrap("v1", "Pod", protowire.AppendBytes(protowire.AppendTag(nil, 2, protowire.BytesType), emptyContainers))
 	require.NoError(t, err)
 	var keys strings.Builder
 	for i := range 25_000 {

@@ -23,7 +23,7 @@ var directAccess = map[string][]string{
 	"kernel interfaces, not files on a disk":      {"proxy/ipvs", "internal/host/netsysctl"},
 	"logs: readers skip damaged lines":            {"agent/internal/unitlog:openLogFile", "container:createLog", "container:follow", "cli/internal/command:openAuditLog", "kubelet:rotate", "kubelet:compress", "runtime/internal/crilog", "runtime/process:spawn", "controller/controllertest/assets"},
 	"hints about a log, which load checks":        {"agent/internal/unitlog:mark", "agent/internal/unitlog:BeginRun"},
-	"empty files: locks and mount points":         {"internal/node/nodebootstrap:LockDataDir", "kubelet:hostPath", "kubelet:messageMount", "kubelet/podnetwork:lockDir", "kubelet/volume:Bind", "kubelet/volume:realize", "runtime/process:lockDir", "runtime:lockCommandDir"},
+	"empty files: locks and mount points":         {"internal/node/nodebootstrap:LockDataDir", "kubelet:hostPath", "kubelet:messageMount", "kubelet/podnetwork:lockDir", "internal/node/volumemount:Bind", "kubelet/volume:realize", "runtime/process:lockDir", "runtime:lockCommandDir"},
 	"in a container's own mount namespace":        {"runtime/process:target", "runtime/process:mirrorEntry"},
 	"written again at every start":                {"examples/orchestrator:writeJoinFlags", "cli/internal/command:serveDashboard"},
 	"compared by content and rewritten":           {"kubelet:hostsMount", "kubelet/volume:WriteOwned", "kubelet/volume:file"},

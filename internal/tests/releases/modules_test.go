@@ -30,6 +30,7 @@ import (
 	"github.com/keelson-dev/keelson/apiserver/client"
 	"github.com/keelson-dev/keelson/apiserver/kind"
 	"github.com/keelson-dev/keelson/apiserver/packed"
+	"github.com/keelson-dev/keelson/internal/kubernetes/protoenvelope"
 )
 
 // The tests in this file have the same expectations with each release of the k8s.io modules. .ci/next-kubernetes runs them with the next.
@@ -173,7 +174,7 @@ func TestLaterFieldsAreDropped(t *testing.T) {
 	require.NoError(t, err)
 	field := protowire.AppendString(protowire.AppendTag(nil, 45, protowire.BytesType), "Isolated")
 	message = protowire.AppendBytes(protowire.AppendTag(message, 2, protowire.BytesType), field) // It is merged into the spec.
-	envelope, err := kind.Envelope("v1", "Pod", message)
+	envelope, err := protoenvelope.Wrap("v1", "Pod", message)
 	require.NoError(t, err)
 	send("POST", pods, "application/vnd.kubernetes.protobuf", string(envelope), http.StatusCreated)
 	imported, _, err := kind.Pod.Kind().DecodeStored(t.Context(), envelope)

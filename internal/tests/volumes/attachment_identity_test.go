@@ -12,8 +12,8 @@ import (
 
 	"github.com/keelson-dev/keelson/apiserver/client"
 	"github.com/keelson-dev/keelson/apiserver/kind"
-	"github.com/keelson-dev/keelson/controller"
 	"github.com/keelson-dev/keelson/controller/controllertest"
+	"github.com/keelson-dev/keelson/internal/kubernetes/persistent"
 )
 
 func applyVolume(cp *controllertest.ControlPlane, name, handle, mode string) {
@@ -46,7 +46,7 @@ func share(cp *controllertest.ControlPlane, name, node, mode string) {
 
 // confirm does the attacher's part.
 func confirm(cp *controllertest.ControlPlane, node string) {
-	name := controller.AttachmentName("disks.example.com", "h", node)
+	name := persistent.AttachmentName("disks.example.com", "h", node)
 	controllertest.MutateStatus(cp, kind.VolumeAttachment, "", name, func(a *storagev1.VolumeAttachment) { a.Status.Attached = true })
 	cp.Idle()
 }
@@ -58,7 +58,7 @@ func TestReplacingAPersistentVolumeKeepsItsAttachment(t *testing.T) {
 				cp := startAttachment(t)
 				pod(cp, "web", "a")
 				confirm(cp, "a")
-				inUse(cp, controller.AttachedName("disks.example.com", "h"))
+				inUse(cp, persistent.AttachedName("disks.example.com", "h"))
 				before := controllertest.List(cp, kind.VolumeAttachment, "")[0]
 
 				removeVolume(cp, "disk")
@@ -96,7 +96,7 @@ func TestAPendingAttachmentOfAMissingVolumeIsReplaced(t *testing.T) {
 		endPod(cp)
 		removeVolume(cp, "disk")
 		require.Equal(t, "a", attached(cp))
-		require.Equal(t, "copy", controller.AttachedVolume(controllertest.List(cp, kind.VolumeAttachment, "")[0]))
+		require.Equal(t, "copy", persistent.AttachedVolume(controllertest.List(cp, kind.VolumeAttachment, "")[0]))
 	})
 }
 

@@ -13,10 +13,10 @@ import (
 
 	"github.com/keelson-dev/keelson/apiserver/client"
 	"github.com/keelson-dev/keelson/apiserver/kind"
-	"github.com/keelson-dev/keelson/controller"
 	"github.com/keelson-dev/keelson/controller/controllertest"
 	"github.com/keelson-dev/keelson/controller/volumeattachment"
 	"github.com/keelson-dev/keelson/controller/volumebinding"
+	"github.com/keelson-dev/keelson/internal/kubernetes/persistent"
 )
 
 // startAttachment starts a cluster with nodes a and b, and a claim that is bound to a disk.
@@ -60,7 +60,7 @@ func attached(cp *controllertest.ControlPlane) string {
 		out = append(out, a.Spec.NodeName)
 	}
 	for _, n := range controllertest.List(cp, kind.Node, "") {
-		if slices.ContainsFunc(n.Status.VolumesAttached, func(v corev1.AttachedVolume) bool { return v.Name == controller.AttachedName("disks.example.com", "h") }) {
+		if slices.ContainsFunc(n.Status.VolumesAttached, func(v corev1.AttachedVolume) bool { return v.Name == persistent.AttachedName("disks.example.com", "h") }) {
 			out = append(out, "listed by "+n.Name)
 		}
 	}
@@ -85,7 +85,7 @@ func TestAVolumeMovesWithItsPod(t *testing.T) {
 		require.Empty(t, attached(cp))
 		pod(cp, "web", "a")
 		require.Equal(t, "a", attached(cp))
-		name := controller.AttachmentName("disks.example.com", "h", "a")
+		name := persistent.AttachmentName("disks.example.com", "h", "a")
 		failed := storagev1.VolumeError{Message: "no slot"}
 		controllertest.MutateStatus(cp, kind.VolumeAttachment, "", name, func(a *storagev1.VolumeAttachment) { a.Status.AttachError = &failed })
 		cp.Idle()
@@ -94,7 +94,7 @@ func TestAVolumeMovesWithItsPod(t *testing.T) {
 		})
 		cp.Idle()
 		require.Equal(t, "a, listed by a", attached(cp))
-		volume := controller.AttachedName("disks.example.com", "h")
+		volume := persistent.AttachedName("disks.example.com", "h")
 		inUse(cp, volume)
 
 		pod(cp, "next", "b")
@@ -117,7 +117,7 @@ func TestASilentNodeLosesItsVolume(t *testing.T) {
 		synctest.Test(t, func(t *testing.T) {
 			cp := startAttachment(t)
 			pod(cp, "web", "a")
-			inUse(cp, controller.AttachedName("disks.example.com", "h"))
+			inUse(cp, persistent.AttachedName("disks.example.com", "h"))
 			controllertest.MutateStatus(cp, kind.Node, "", "a", func(n *corev1.Node) { n.Status.Conditions[0].Status = corev1.ConditionUnknown })
 			endPod(cp)
 			<-time.After(5 * time.Minute)
@@ -144,7 +144,7 @@ func TestAnAgentIsFaster(t *testing.T) {
 		controllertest.Delete(cp, kind.Pod, "default", "web", client.GracePeriod(0))
 		synctest.Wait()
 		require.Equal(t, 1, late.Hits())
-		inUse(cp, controller.AttachedName("disks.example.com", "h"))
+		inUse(cp, persistent.AttachedName("disks.example.com", "h"))
 		require.Equal(t, "a", attached(cp))
 		inUse(cp)
 		require.Empty(t, attached(cp))
@@ -163,7 +163,7 @@ func TestDriversThatAttachNothing(t *testing.T) {
 func TestOnlyOwnAttachmentsOfAMissingVolumeAreDeleted(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		cp := startAttachment(t)
-		for node, name := range map[string]string{"a": "by-hand", "b": controller.AttachmentName("disks.example.com", "gone", "b")} {
+		for node, name := range map[string]string{"a": "by-hand", "b": persistent.AttachmentName("disks.example.com", "gone", "b")} {
 			cp.Apply(`{apiVersion: storage.k8s.io/v1, kind: VolumeAttachment, metadata: {name: ` + name + `},
   spec: {attacher: disks.example.com, nodeName: ` + node + `, source: {persistentVolumeName: gone}}}`)
 		}

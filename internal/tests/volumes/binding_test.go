@@ -17,6 +17,7 @@ import (
 	"github.com/keelson-dev/keelson/controller"
 	"github.com/keelson-dev/keelson/controller/controllertest"
 	"github.com/keelson-dev/keelson/controller/volumebinding"
+	"github.com/keelson-dev/keelson/internal/kubernetes/persistent"
 )
 
 const (
@@ -52,8 +53,8 @@ func TestLifeOfABinding(t *testing.T) {
 		cp.Idle()
 		require.Equal(t, map[string]string{"data": "Bound disk", "disk": "Bound"}, phases(cp))
 		c, v := controllertest.Get(cp, kind.PersistentVolumeClaim, "default", "data"), controllertest.Get(cp, kind.PersistentVolume, "", "disk")
-		require.Equal(t, map[string]string{controller.BindCompleted: "yes", controller.BoundByController: "yes"}, c.Annotations)
-		require.Equal(t, map[string]string{controller.BoundByController: "yes"}, v.Annotations)
+		require.Equal(t, map[string]string{persistent.BindCompleted: "yes", persistent.BoundByController: "yes"}, c.Annotations)
+		require.Equal(t, map[string]string{persistent.BoundByController: "yes"}, v.Annotations)
 		require.Equal(t, "2Gi", c.Status.Capacity.Storage().String())
 		require.Equal(t, v.Spec.AccessModes, c.Status.AccessModes)
 		require.Equal(t, c.UID, v.Spec.ClaimRef.UID)

@@ -22,6 +22,7 @@ import (
 	"github.com/keelson-dev/keelson/controller/volumebinding"
 	"github.com/keelson-dev/keelson/controller/volumedriver"
 	"github.com/keelson-dev/keelson/controller/volumeprotection"
+	"github.com/keelson-dev/keelson/internal/kubernetes/persistent"
 	"github.com/keelson-dev/keelson/kubelet/csi/csitest"
 )
 
@@ -93,7 +94,7 @@ func TestLifeOfAVolume(t *testing.T) {
 
 		c := apply(cp, "data", "fast", "")
 		require.Equal(t, corev1.ClaimBound, c.Status.Phase)
-		require.Equal(t, []string{kind.ClaimFinalizer}, c.Finalizers)
+		require.Equal(t, []string{persistent.ClaimFinalizer}, c.Finalizers)
 		v := controllertest.Get(cp, kind.PersistentVolume, "", c.Spec.VolumeName)
 		require.Equal(t, s.Volumes(), []string{v.Spec.CSI.VolumeHandle})
 		require.Equal(t, map[string]string{"speed": "high"}, v.Spec.CSI.VolumeAttributes)

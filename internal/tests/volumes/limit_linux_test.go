@@ -25,6 +25,7 @@ import (
 	"github.com/keelson-dev/keelson/controller/controllertest"
 	"github.com/keelson-dev/keelson/controller/localvolume"
 	"github.com/keelson-dev/keelson/controller/volumebinding"
+	"github.com/keelson-dev/keelson/internal/node/volumemount"
 	"github.com/keelson-dev/keelson/kubelet"
 	"github.com/keelson-dev/keelson/kubelet/volume"
 	"github.com/keelson-dev/keelson/runtime/runtimetest"
@@ -97,9 +98,9 @@ func openAt(t *testing.T, dir string) *os.Root {
 }
 
 func limit(t *testing.T, root *os.Root, dir string, kib int, adopt bool) bool {
-	limited, err := volume.Limit(root, dir, int64(kib)<<10, adopt)
+	limited, err := volumemount.Limit(root, dir, int64(kib)<<10, adopt)
 	require.NoError(t, err)
-	require.Equal(t, limited, volume.Limited(root, dir))
+	require.Equal(t, limited, volumemount.Limited(root, dir))
 	return limited
 }
 
@@ -107,7 +108,7 @@ func TestLimit(t *testing.T) {
 	quotas(t, func(t *testing.T, dir string, full error) {
 		root, at := openAt(t, dir), filepath.Join(dir, "volumes/a")
 		require.NoError(t, os.MkdirAll(at, 0o777))
-		require.False(t, volume.Limited(root, "volumes/a"))
+		require.False(t, volumemount.Limited(root, "volumes/a"))
 		require.True(t, limit(t, root, "volumes/a", 1024, false))
 		size, _ := sizeOf(t, at)
 		require.Equal(t, 1024, size)
@@ -127,14 +128,14 @@ func TestLimit(t *testing.T) {
 		inner := at + "/agent/volumes/b" // a cluster in a volume of another cluster
 		require.NoError(t, os.MkdirAll(inner, 0o777))
 		require.False(t, limit(t, root, "volumes/a/agent/volumes/b", 8192, true))
-		require.NoError(t, volume.Unlimit(root, "volumes/a/agent/volumes/b"))
+		require.NoError(t, volumemount.Unlimit(root, "volumes/a/agent/volumes/b"))
 		require.ErrorIs(t, write(inner+"/large", 3<<20), full)
 
-		require.NoError(t, volume.Unlimit(root, "volumes/a"))
-		require.False(t, volume.Limited(root, "volumes/a"))
+		require.NoError(t, volumemount.Unlimit(root, "volumes/a"))
+		require.False(t, volumemount.Limited(root, "volumes/a"))
 		require.NoError(t, write(inner+"/large", 8<<20))
 		require.NoError(t, volume.Remove(root, "volumes/a"))
-		require.NoError(t, volume.Unlimit(root, "volumes/a"), "again, as after a lost reply")
+		require.NoError(t, volumemount.Unlimit(root, "volumes/a"), "again, as after a lost reply")
 	})
 }
 
@@ -154,7 +155,7 @@ func TestLimitAdopts(t *testing.T) {
 
 		require.NoError(t, write(at+"/fixed", 1))
 		require.NoError(t, exec.Command("chattr", "+i", at+"/fixed").Run())
-		_, err := volume.Limit(root, "v", 4<<20, true)
+		_, err := volumemount.Limit(root, "v", 4<<20, true)
 		require.NoError(t, err)
 		require.NoError(t, os.Rename(at+"/x/y/old", at+"/old"), "all is counted, or nothing")
 		require.NoError(t, os.Rename(at+"/old", at+"/x/y/old"))
@@ -179,7 +180,7 @@ func TestAgentsShareAFileSystem(t *testing.T) {
 			require.NoError(t, os.MkdirAll(filepath.Join(dir, name), 0o777))
 			root := openAt(t, dir)
 			all.Go(func() {
-				if limited, err := volume.Limit(root, name, 1<<20, false); err != nil || !limited {
+				if limited, err := volumemount.Limit(root, name, 1<<20, false); err != nil || !limited {
 					errs <- errors.Join(errors.New(name), err)
 				}
 			})
@@ -308,7 +309,7 @@ func TestNoLimit(t *testing.T) {
 			root := openAt(t, dir)
 			require.NoError(t, os.MkdirAll(dir+"/volumes/a", 0o777))
 			require.False(t, limit(t, root, "volumes/a", 1024, true))
-			require.NoError(t, volume.Unlimit(root, "volumes/a"))
+			require.NoError(t, volumemount.Unlimit(root, "volumes/a"))
 			require.NoError(t, write(dir+"/volumes/a/file", 2<<20))
 		})
 	}

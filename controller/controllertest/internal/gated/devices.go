@@ -17,7 +17,7 @@ import (
 	"k8s.io/apimachinery/pkg/util/validation/field"
 
 	"github.com/keelson-dev/keelson/apiserver/expr"
-	"github.com/keelson-dev/keelson/apiserver/expr/device"
+	"github.com/keelson-dev/keelson/internal/kubernetes/device"
 )
 
 // set validates a list whose items have unique keys. A limit of 0 means none.

@@ -13,6 +13,7 @@ import (
 	"k8s.io/apimachinery/pkg/labels"
 
 	"github.com/keelson-dev/keelson/controller"
+	"github.com/keelson-dev/keelson/internal/kubernetes/nodeselector"
 )
 
 // Cluster is the input of a placement decision.
@@ -105,7 +106,7 @@ func (c Cluster) crowding(pod *corev1.Pod, node *corev1.Node) (n int) {
 // preference adds up the weights of the preferred terms.
 func (c Cluster) preference(pod *corev1.Pod, node *corev1.Node) (sum int) {
 	for _, p := range nodeAffinity(pod).PreferredDuringSchedulingIgnoredDuringExecution {
-		if controller.NodeTermMatches(&p.Preference, node) {
+		if nodeselector.Matches(&p.Preference, node) {
 			sum += int(p.Weight)
 		}
 	}

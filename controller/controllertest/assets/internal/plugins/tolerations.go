@@ -14,7 +14,7 @@ import (
 	"github.com/keelson-dev/keelson/apiserver/admission"
 	"github.com/keelson-dev/keelson/apiserver/client"
 	"github.com/keelson-dev/keelson/apiserver/kind"
-	"github.com/keelson-dev/keelson/apiserver/quota"
+	"github.com/keelson-dev/keelson/internal/kubernetes/podresources"
 )
 
 // DefaultTolerationSeconds is like builtin.DefaultTolerations, with other durations.
@@ -77,7 +77,7 @@ func PodTolerationRestriction(c client.Client) admission.Plugin {
 					return err
 				}
 			}
-			if quota.QOSClass(&pod.Spec) != corev1.PodQOSBestEffort {
+			if podresources.QOSClass(&pod.Spec) != corev1.PodQOSBestEffort {
 				extra = append(extra, corev1.Toleration{Key: corev1.TaintNodeMemoryPressure, Operator: corev1.TolerationOpExists, Effect: corev1.TaintEffectNoSchedule})
 			}
 			if len(extra) > 0 {

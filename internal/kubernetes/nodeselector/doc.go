@@ -1,0 +1,2 @@
+// Package nodeselector matches Nodes against the terms of a node selector, as pods, volumes and devices have them.
+package nodeselector
