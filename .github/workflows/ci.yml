@@ -38,7 +38,7 @@ jobs:
     steps:
       - uses: actions/checkout@v5
         with:
-          fetch-depth: 0 # the API check, lint and TestMixedVersions compare with released commits
+          fetch-depth: 0 # the API check, lint and TestMixedVersions compare with the last release
           persist-credentials: false
       - uses: ./.github/actions/part
         with:
@@ -60,7 +60,7 @@ jobs:
     steps:
       - uses: actions/checkout@v5
         with:
-          fetch-depth: 0 # the API check, lint and TestMixedVersions compare with released commits
+          fetch-depth: 0 # the API check, lint and TestMixedVersions compare with the last release
           persist-credentials: false
       - uses: actions/download-artifact@v5
         with:

@@ -44,7 +44,7 @@ jobs:
     steps:
       - uses: actions/checkout@v5
         with:
-          fetch-depth: 0 # several parts compare with released commits
+          fetch-depth: 0 # several parts compare with the last release
           persist-credentials: false
       - uses: actions/setup-go@v6
         with:

@@ -54,7 +54,7 @@ func (s *Scale) Update(ctx context.Context, live, scale *autoscalingv1.Scale, ma
 // Apply is [Manager.Apply] for a Scale.
 func (s *Scale) Apply(ctx context.Context, live *autoscalingv1.Scale, configuration map[string]any, manager string, force bool) (kind.Instance, error) {
 	out, err := s.scale.Apply(ctx, s.kind, subScale, live, configuration, manager, force)
-	if !s.custom || err != nil && !apierrors.IsConflict(err) {
+	if !s.custom || (err != nil && !apierrors.IsConflict(err)) {
 		return out, err
 	}
 	// kube-apiserver 1.37 cannot apply a change to the Scale of a custom resource.

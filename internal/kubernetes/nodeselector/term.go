@@ -49,7 +49,7 @@ func requirementMatches(r *corev1.NodeSelectorRequirement, value string, present
 		if err != nil {
 			return false
 		}
-		return r.Operator == corev1.NodeSelectorOpGt && have > limit || r.Operator == corev1.NodeSelectorOpLt && have < limit
+		return (r.Operator == corev1.NodeSelectorOpGt && have > limit) || (r.Operator == corev1.NodeSelectorOpLt && have < limit)
 	}
 	return false
 }

@@ -26,7 +26,6 @@ var moduleFiles = regexp.MustCompile(strings.Join([]string{
 var moduleFileUsers = map[string][]string{
 	"chooses where the cache is":            {".ci/run", ".ci/clone-as-nobody"},
 	"removes Keelson itself from the cache": {".ci/getting-started", ".ci/setup-envtest"},
-	"lists Keelson's own packages":          {".ci/behavior/main.go"},
 	"has the patterns":                      {"internal/tests/layers/modulefiles_test.go"},
 }
 
