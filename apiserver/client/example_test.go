@@ -4,6 +4,9 @@ import (
 	"context"
 	"fmt"
 
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	"k8s.io/apimachinery/pkg/labels"
+
 	"github.com/keelson-dev/keelson/apiserver"
 	"github.com/keelson-dev/keelson/apiserver/authn"
 	"github.com/keelson-dev/keelson/apiserver/builtin"
@@ -29,6 +32,51 @@ func ExampleTyped() {
 	// lobby 3 <nil>
 	// lobby 5 <nil>
 	// <nil> <nil>
+}
+
+// Options vary a single request.
+func ExampleOption() {
+	ctx := context.Background()
+	s, stop, err := serve(ctx)
+	if err != nil {
+		fmt.Println(err)
+		return
+	}
+	fleets := client.For(s.Client(authn.System("demo")), fleets)
+	for _, name := range []string{"duel", "lobby"} {
+		f := newFleet(name, 3)
+		f.Labels = map[string]string{"game": "chess"}
+		if _, err := fleets.Create(ctx, f); err != nil {
+			fmt.Println(err)
+			return
+		}
+	}
+
+	// List in pages of one.
+	chess := client.Labels(labels.SelectorFromSet(labels.Set{"game": "chess"}))
+	first, err := fleets.List(ctx, chess, client.Limit(1))
+	if err != nil {
+		fmt.Println(err)
+		return
+	}
+	duel := first.Items[0]
+	rest, err := fleets.List(ctx, chess, client.Continue(first.Continue))
+	fmt.Println(duel.Name, "and", len(rest.Items), "more", err)
+
+	// Rehearse a deletion, then delete the object if it is unchanged.
+	fmt.Println(fleets.Delete(ctx, "default", "duel", client.DryRun()))
+	background := client.Propagation(metav1.DeletePropagationBackground)
+	fmt.Println(fleets.Delete(ctx, "default", "duel", client.IfVersion(duel.ResourceVersion), client.GracePeriod(0), background))
+	fmt.Println(client.IgnoreNotFound(fleets.Delete(ctx, "default", "duel")))
+
+	before, err := fleets.List(ctx, client.AtRevision(first.Revision))
+	fmt.Println(len(before.Items), "before the deletion", err, stop())
+	// Output:
+	// duel and 1 more <nil>
+	// <nil>
+	// <nil>
+	// <nil>
+	// 2 before the deletion <nil> <nil>
 }
 
 // A snapshot and the watcher that continues it see every object once.

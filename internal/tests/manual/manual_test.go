@@ -161,6 +161,9 @@ func TestPrograms(t *testing.T) {
 func TestPackagePaths(t *testing.T) {
 	t.Chdir("../../..") // the repository root
 	for page, text := range sources(t, ".md") {
+		if page == "CHANGELOG.md" { // an upgrade note names a removed package
+			continue
+		}
 		for _, p := range packagePath.FindAllStringSubmatch(text, -1) {
 			require.DirExists(t, p[1], "%s names a package that does not exist", page)
 		}
