@@ -124,8 +124,8 @@ func Load[T any](c *Cycle) (T, bool) {
 	return v, ok
 }
 
-// Decision is the outcome of a cycle's pure part.
-type Decision struct {
+// decision is the outcome of a cycle's pure part.
+type decision struct {
 	Target   *Target             // nil: none fits
 	Scores   map[string]int64    // of the targets that fit, by name; empty when only one does
 	Rejected map[string]*Verdict // of the others, by name
@@ -137,9 +137,9 @@ type Decision struct {
 }
 
 // decide runs PreFilter to Score. It is pure: equal arguments give equal decisions, ties included.
-func (s *profile) decide(c *Cycle) Decision {
+func (s *profile) decide(c *Cycle) decision {
 	c.begin, c.filters, c.reviews = s.preFilters, s.filters, s.reviewers
-	d := Decision{Rejected: make(map[string]*Verdict)}
+	d := decision{Rejected: make(map[string]*Verdict)}
 	if v := c.preFilterInPlace(); v != nil {
 		if v.Code == Failed {
 			d.Failed = v
@@ -197,16 +197,16 @@ func (s *profile) decide(c *Cycle) Decision {
 }
 
 // kept decides for the target where room is kept for the unit, once others have left it.
-func (s *profile) kept(c *Cycle) (d Decision, ok bool) {
+func (s *profile) kept(c *Cycle) (d decision, ok bool) {
 	t, ok := c.Snapshot.Target(cmp.Or(c.Nominated, c.vacated))
 	if !ok || c.Fits(t) != nil {
 		return d, false
 	}
 	left, v := s.filterAll(c, []*Target{t}, make(map[string]*Verdict))
 	if v != nil {
-		return Decision{Failed: v}, true
+		return decision{Failed: v}, true
 	}
-	return Decision{Target: t}, len(left) > 0
+	return decision{Target: t}, len(left) > 0
 }
 
 // filterAll gives the targets that are left by the stages of that name, and notes why the others are not.
@@ -320,7 +320,7 @@ func weightOf(weights map[string]int64, plugin string) int64 {
 func (u *Unit) seat() uint64 { return xxhash.Sum64String(string(u.Object.GetUID()) + u.key.String()) }
 
 // rejecters are the plugins that stood in the way, sorted.
-func (d *Decision) rejecters() []string {
+func (d *decision) rejecters() []string {
 	set := make(map[string]struct{})
 	for o := range d.counted() {
 		set[o.plugin] = struct{}{}
@@ -329,14 +329,14 @@ func (d *Decision) rejecters() []string {
 }
 
 // told is Rejected for a stage: a copy unless it is the decision's own, or the stage a Borrower.
-func (d *Decision) told(stage any) map[string]*Verdict {
+func (d *decision) told(stage any) map[string]*Verdict {
 	if _, borrows := stage.(Borrower); borrows || d.objections == nil {
 		return d.Rejected
 	}
 	return maps.Clone(d.Rejected)
 }
 
-func (d *Decision) counted() map[objection]int {
+func (d *decision) counted() map[objection]int {
 	if d.objections != nil {
 		return d.objections
 	}
@@ -345,7 +345,7 @@ func (d *Decision) counted() map[objection]int {
 
 // Sentence says why nothing fits, in the form that Kubernetes' users know: how many of how many, and each reason with
 // its count.
-func (d *Decision) Sentence(targets int) string {
+func (d *decision) Sentence(targets int) string {
 	if d.held != nil {
 		return d.held.Reason
 	}

@@ -157,7 +157,7 @@ func (s *Scheduler) quotaBlockers(u *Unit) []*Unit {
 
 // capacityBlockers returns the units outside its gang that are nominated to targets where the cycle's unit would otherwise fit.
 // A target that has room for one member of a gang may have had room for more.
-func capacityBlockers(c *Cycle, d *Decision) (units []*Unit) {
+func capacityBlockers(c *Cycle, d *decision) (units []*Unit) {
 	if d.whole != nil {
 		return nil
 	}

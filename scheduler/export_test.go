@@ -40,7 +40,7 @@ func (s *Scheduler) ForgetSoon() { s.profiles[s.cfg.Name].groups.most = 300 }
 // Decide decides a pod on all nodes, and on groups of nodes. Both results are empty if it fits nowhere. Grouped is false if all plugins
 // have to evaluate each node.
 func (s *Scheduler) Decide(p *corev1.Pod) (onAll, onGroups string, grouped bool) {
-	name := func(d Decision) string {
+	name := func(d decision) string {
 		switch {
 		case d.Failed != nil:
 			return "failed: " + d.Failed.Reason
@@ -82,7 +82,7 @@ func (s *Scheduler) Room(p *corev1.Pod) (node string, n *Nomination, why string,
 }
 
 // AskAll runs every plugin on every node.
-func (s *Scheduler) AskAll(p *corev1.Pod) (*Cycle, Decision) {
+func (s *Scheduler) AskAll(p *corev1.Pod) (*Cycle, decision) {
 	u := s.read(p)
 	c := s.cycle(u)
 	return c, s.profile(u).decide(c)

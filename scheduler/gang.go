@@ -86,7 +86,7 @@ type gangUnit struct {
 	e    *entry
 	u    *Unit
 	c    *Cycle   // nil if it was not evaluated
-	d    Decision // where it fits, if it does
+	d    decision // where it fits, if it does
 	room string   // the target on which victims leave for it
 
 	rejectedBy []string // in any domain
@@ -243,7 +243,7 @@ func (s *Scheduler) domains(g gang, key string, on map[string]int) []*domain {
 }
 
 // decideIn is decide for a subset of the targets.
-func (s *Scheduler) decideIn(u *Unit, in *domain) (*Cycle, Decision) {
+func (s *Scheduler) decideIn(u *Unit, in *domain) (*Cycle, decision) {
 	if in == nil {
 		return s.decide(u)
 	}

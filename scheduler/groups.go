@@ -39,7 +39,7 @@ type groups struct {
 // refusal is the decision on a unit that fits nowhere. It is reused for equivalent units until something changes.
 type refusal struct {
 	c  *Cycle
-	d  Decision
+	d  decision
 	at time.Time
 }
 
@@ -56,7 +56,7 @@ func (g *groups) refusedLike(c *Cycle) (refusal, bool) {
 }
 
 // refused records the decision on the unit last passed to ask.
-func (g *groups) refused(c *Cycle, d Decision) {
+func (g *groups) refused(c *Cycle, d decision) {
 	fitsNowhere := d.Target == nil && d.Failed == nil
 	if !g.asked || !fitsNowhere || c.Nominated != "" {
 		return

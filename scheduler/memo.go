@@ -66,23 +66,23 @@ func (g *groups) memo(u *Unit, targets int) *memo {
 
 // recall decides a unit from the cached results. It returns false if the unit fits a target other than its nominated one, or a plugin
 // rejects all targets.
-func (s *profile) recall(c *Cycle, m *memo) (Decision, bool) {
+func (s *profile) recall(c *Cycle, m *memo) (decision, bool) {
 	c.begin, c.filters, c.reviews = s.preFilters, s.filters, s.reviewers
 	whole := c.Snapshot
 	c.Snapshot = &Snapshot{}
 	v := c.PreFilter()
 	c.Snapshot = whole
 	if v != nil {
-		return Decision{}, false
+		return decision{}, false
 	}
 	if d, ok := s.kept(c); ok {
 		return d, true
 	}
 	if !m.update(c) {
-		return Decision{}, false
+		return decision{}, false
 	}
 	c.memo = m
-	return Decision{Rejected: m.rejected, objections: maps.Clone(m.objections)}, true
+	return decision{Rejected: m.rejected, objections: maps.Clone(m.objections)}, true
 }
 
 // update runs the filters on the targets that have changed. It returns false if the unit fits one of them, or a plugin failed.

@@ -63,7 +63,7 @@ func (n *Nomination) addRejecters(names []string) []string {
 }
 
 // findRoom nominates a target for a unit that fits nowhere: one where capacity can be freed, or else one that it reserves.
-func (s *Scheduler) findRoom(ctx context.Context, e *entry, c *Cycle, d *Decision) *Nomination {
+func (s *Scheduler) findRoom(ctx context.Context, e *entry, c *Cycle, d *decision) *Nomination {
 	if d.held != nil && c.victims != nil { // see preemptForHeldGang
 		return &Nomination{}
 	} else if d.held != nil {
@@ -83,7 +83,7 @@ func (s *Scheduler) findRoom(ctx context.Context, e *entry, c *Cycle, d *Decisio
 
 // freeCapacity frees capacity for a unit that fits nowhere: through a PostFilter plugin, or else through the victims that a Preemptor
 // chooses.
-func (s *Scheduler) freeCapacity(ctx context.Context, c *Cycle, d *Decision) *Nomination {
+func (s *Scheduler) freeCapacity(ctx context.Context, c *Cycle, d *decision) *Nomination {
 	var failed *Verdict
 	for _, p := range s.profile(c.Unit).postFilters {
 		var target string
@@ -117,7 +117,7 @@ func (c *Cycle) awaitsDeparture() bool {
 
 // nominate asks the Preemptors how to free capacity for a unit that fits nowhere. The nomination is empty if there is no Preemptor, or no
 // way to evict.
-func (s *Scheduler) nominate(c *Cycle, d *Decision) *Nomination {
+func (s *Scheduler) nominate(c *Cycle, d *decision) *Nomination {
 	if !slices.ContainsFunc(s.kinds, func(k *unitKind) bool { return k.Evict != nil }) || len(c.Snapshot.Targets) == 0 {
 		return &Nomination{}
 	}
@@ -146,7 +146,7 @@ func (s *Scheduler) nominate(c *Cycle, d *Decision) *Nomination {
 }
 
 // whyNot returns the full message that explains why a unit is waiting.
-func whyNot(c *Cycle, d *Decision, n *Nomination) string {
+func whyNot(c *Cycle, d *decision, n *Nomination) string {
 	if d.held != nil && n.Target != "" { // a Holder's reason is no whole sentence
 		return d.held.Reason + ". " + n.String()
 	}

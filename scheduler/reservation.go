@@ -15,7 +15,7 @@ type reservations struct {
 
 // reserveCapacity nominates the target that a unit which has waited long is likely to fit first. It returns nil if the unit may not
 // reserve, or would fit no target even if the units there left.
-func (s *Scheduler) reserveCapacity(e *entry, c *Cycle, d *Decision) *Nomination {
+func (s *Scheduler) reserveCapacity(e *entry, c *Cycle, d *decision) *Nomination {
 	u := c.Unit
 	if d.whole != nil || !s.oldEnough(u) || !s.mayReserve(u) {
 		return nil
@@ -65,7 +65,7 @@ type reservedTarget struct {
 }
 
 // choose returns the target to reserve, or nil if none is suitable.
-func (r *reservedTarget) choose(c *Cycle, d *Decision, vetoes map[string]*Verdict, now time.Time) *Target {
+func (r *reservedTarget) choose(c *Cycle, d *decision, vetoes map[string]*Verdict, now time.Time) *Target {
 	suitable := func(t *Target) bool {
 		v := d.Rejected[t.Name]
 		return v != nil && v.Code == Unschedulable && vetoes[t.Name] == nil && c.Fits(t.Keep(c.Unit.inGangWith)) == nil

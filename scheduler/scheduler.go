@@ -314,7 +314,7 @@ func (s *Scheduler) scheduleAlone(ctx context.Context, e *entry, u *Unit, peers 
 }
 
 // carryOut does what was decided of a unit.
-func (s *Scheduler) carryOut(ctx context.Context, e *entry, c *Cycle, d Decision) {
+func (s *Scheduler) carryOut(ctx context.Context, e *entry, c *Cycle, d decision) {
 	u := c.Unit
 	ctx, a := s.decided(ctx, e, u, d.Target)
 	if d.Target == nil && d.Failed == nil {
@@ -396,7 +396,7 @@ func (s *Scheduler) unassume(u *Unit) {
 }
 
 // decide looks at groups of targets if it can, and at each of them if it has to or when none fits.
-func (s *Scheduler) decide(u *Unit) (*Cycle, Decision) {
+func (s *Scheduler) decide(u *Unit) (*Cycle, decision) {
 	if d, held := s.hold(u); held {
 		return NewCycle(u, &Snapshot{}), d
 	}

@@ -68,9 +68,9 @@ func (s *Scheduler) share(plugins []Plugin) error {
 }
 
 // hold returns the decision on a unit that a Holder objects to.
-func (s *Scheduler) hold(u *Unit) (d Decision, held bool) {
+func (s *Scheduler) hold(u *Unit) (d decision, held bool) {
 	if len(s.profile(u).holders) == 0 {
-		return Decision{}, false
+		return decision{}, false
 	}
 	return s.holdAt(u, s.usageFor(u, nil))
 }
@@ -97,18 +97,18 @@ func (s *Scheduler) usageFor(u *Unit, together map[unitKey]bool) Resources {
 }
 
 // holdAt is hold for a given usage of the namespace.
-func (s *Scheduler) holdAt(u *Unit, used Resources) (d Decision, held bool) {
+func (s *Scheduler) holdAt(u *Unit, used Resources) (d decision, held bool) {
 	for _, p := range s.profile(u).holders {
 		v := s.calls.call(p.name, "Hold", func() *Verdict { return p.stage.Hold(u, used) })
 		switch {
 		case v == nil:
 		case v.Code == Failed:
-			return Decision{Failed: v}, true
+			return decision{Failed: v}, true
 		default:
-			return Decision{held: v, objections: map[objection]int{{v.Plugin, v.Reason}: 1}}, true
+			return decision{held: v, objections: map[objection]int{{v.Plugin, v.Reason}: 1}}, true
 		}
 	}
-	return Decision{}, false
+	return decision{}, false
 }
 
 // usage tracks the requests of each namespace and the capacity of all targets. A nil usage counts nothing.

@@ -33,7 +33,7 @@ func (s *Scheduler) yield(ctx context.Context, e *entry, gathered gang) bool {
 }
 
 // confirm decides a unit again after yield, and reports whether it still fits the target that it had found.
-func (s *Scheduler) confirm(u *Unit, in *domain, target string) (*Cycle, Decision, bool) {
+func (s *Scheduler) confirm(u *Unit, in *domain, target string) (*Cycle, decision, bool) {
 	c := s.cycle(u)
 	nominated := c.Nominated
 	c.Nominated, c.within = target, in // the nominated target is tried first

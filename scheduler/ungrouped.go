@@ -50,7 +50,7 @@ func decides(p Plugin) bool {
 
 // decideMixed asks the Groupers about groups, and the other plugins about each target that those accept. It returns a nil cycle if all
 // plugins must be asked about each target, as for a unit that fits nowhere. No rejection is remembered for other units.
-func (s *Scheduler) decideMixed(p *profile, u *Unit) (*Cycle, Decision) {
+func (s *Scheduler) decideMixed(p *profile, u *Unit) (*Cycle, decision) {
 	targets := len(s.cache.take().Targets)
 	if targets >= largeCluster && !p.mixed.warned {
 		p.mixed.warned = true
@@ -60,18 +60,18 @@ func (s *Scheduler) decideMixed(p *profile, u *Unit) (*Cycle, Decision) {
 		}
 	}
 	if targets < p.mixed.minTargets || pinnedTo(u.Pod) != "" { // a pinned unit is like few others
-		return nil, Decision{}
+		return nil, decision{}
 	}
 	c, whole := p.groups.cycle(u, s.cache, s.calls)
 	if c == nil {
-		return nil, Decision{}
+		return nil, decision{}
 	}
 	m := &mixedCycle{mixed: p.mixed, groups: c, each: &Cycle{Unit: u, Snapshot: whole, calls: c.calls, state: c.state}}
 	m.shape, m.overlay = p.groups.shape, p.groups.overlay
 	m.each.begin, m.each.filters = []named[PreFilter]{{stage: m}}, []named[Filter]{{stage: m}}
 	d := m.decide()
 	if m.askedOthers || (d.Target == nil && d.Failed == nil) {
-		return nil, Decision{}
+		return nil, decision{}
 	}
 	c.Snapshot, c.begin, c.filters, c.reviews = whole, p.preFilters, p.filters, p.reviewers
 	return c, d
@@ -94,23 +94,23 @@ func (m *mixedCycle) Filter(*Cycle, *Target) *Verdict {
 	return nil
 }
 
-func (m *mixedCycle) decide() Decision {
+func (m *mixedCycle) decide() decision {
 	feasible, v := m.feasible()
 	switch {
 	case v != nil && v.Code == Failed:
-		return Decision{Failed: v}
+		return decision{Failed: v}
 	case len(feasible) == 0:
-		return Decision{}
+		return decision{}
 	case len(feasible) == 1:
-		return Decision{Target: feasible[0]}
+		return decision{Target: feasible[0]}
 	}
 	scores, v := m.score(feasible)
 	if v != nil {
-		return Decision{Failed: v}
+		return decision{Failed: v}
 	}
 	best, most := scores.best(feasible)
 	t := chosen(best, m.each.Unit.seat())
-	return Decision{Target: t, Scores: map[string]int64{t.Name: most}}
+	return decision{Target: t, Scores: map[string]int64{t.Name: most}}
 }
 
 // feasible returns the targets that all plugins accept, in the order of the whole snapshot, or a verdict that concerns all targets.
