@@ -11,6 +11,7 @@ import (
 
 	"github.com/keelson-dev/keelson/apiserver/kind"
 	"github.com/keelson-dev/keelson/apiserver/packed"
+	"github.com/keelson-dev/keelson/internal/kubernetes/protoenvelope"
 )
 
 // checkVersions returns an error if an object is stored in a version of its kind that this binary lacks. It reads only the caches.
@@ -58,8 +59,8 @@ func storedKind(value []byte) (schema.GroupVersionKind, error) {
 	if err != nil {
 		return schema.GroupVersionKind{}, err
 	}
-	if bytes.HasPrefix(data, []byte(kind.ProtobufPrefix)) {
-		_, written, err := kind.OpenEnvelope(data)
+	if bytes.HasPrefix(data, []byte(protoenvelope.Prefix)) {
+		_, written, err := protoenvelope.Open(data)
 		return written, err
 	}
 	var written runtime.TypeMeta
