@@ -173,7 +173,7 @@ func (c *Controller) reconcile(ctx context.Context, req workloop.Request[Key, Ca
 	if err := c.checkDecoded(req.Key); err != nil {
 		return workloop.Result{}, err
 	}
-	result, err := c.reconciler.Reconcile(ctx, req.Key)
+	result, err := resolveInProgress(c.reconciler.Reconcile(ctx, req.Key))
 	result.Message = shorten(result.Message)
 	return workloop.Result(result), err
 }

@@ -8,12 +8,14 @@ import (
 	"slices"
 	"strings"
 
+	"go.uber.org/zap"
 	"k8s.io/apimachinery/pkg/util/validation"
 
 	"github.com/keelson-dev/keelson/apiserver/client"
 	"github.com/keelson-dev/keelson/apiserver/kind"
 	"github.com/keelson-dev/keelson/internal/kubernetes/unknownfields"
 	"github.com/keelson-dev/keelson/internal/private"
+	"github.com/keelson-dev/keelson/internal/rungroup"
 )
 
 // Definition is a controller of one kind. Create it with [Define]; its fields are optional.
@@ -26,7 +28,8 @@ type Definition[T kind.Instance] struct {
 
 	// Finalizer, such as example.com/storage, is added to each object before its first reconcile. When the object is deleted,
 	// Cleanup is called until it succeeds, and then the finalizer is removed. Cleanup may set the status, and must be idempotent.
-	// Set both or neither. Owned objects need no cleanup, because the garbage collector deletes them.
+	// To wait for something, it returns [InProgress]. Set both or neither. Owned objects need no cleanup, because the garbage collector
+	// deletes them once the finalizer is gone.
 	Finalizer string
 	Cleanup   func(ctx context.Context, c client.Client, obj T) error
 
@@ -41,7 +44,8 @@ type Definition[T kind.Instance] struct {
 // To reconcile an object when one that it refers to changes, pass the source [Lookup].
 //
 // reconcile gets its own copy of the object, read from the server and so never from a stale cache, and sets its status. A changed
-// status is written, even if reconcile returns an error. That write does not cause another call: use Result.RequeueAfter for one.
+// status is written, even if reconcile returns an error or the manager is stopping, but not once the manager has lost its lease.
+// That write does not cause another call: use Result.RequeueAfter for one.
 // If another client has changed the status meanwhile, nothing is written, and reconcile is called again.
 // Stored fields that T lacks are kept, as by [client.Typed.Mutate].
 // A change to any other part of the copy is an error; write the spec and the metadata through the client.
@@ -70,7 +74,8 @@ func (d Definition[T]) Owns(kinds ...kind.AnyType) Definition[T] {
 // WithReadyCondition returns a copy of the controller that keeps the conditions Ready and Stalled, in the field Status.Conditions of the
 // type []metav1.Condition. After each call of reconcile, Ready is false:
 //
-//   - with the reason ReconcileFailed and the error's text, if it has failed other than by a conflict, or Deleting if Cleanup has failed;
+//   - with the reason ReconcileFailed and the error's text, if it has failed other than by a conflict, or Deleting if Cleanup has failed or
+//     is in progress;
 //   - with the reason Progressing, if it has returned a Result.Message;
 //   - with the reason and message of an owned object that is not ready, such as a set during a rollout, or that is being deleted.
 //
@@ -94,7 +99,7 @@ func (d Definition[T]) Register(m *Manager) error {
 	}
 	r := &objectReconciler{kind: d.kind.Kind(), client: m.Client(), finalizer: d.Finalizer}
 	r.reconcile = func(ctx context.Context, obj kind.Instance) (Result, error) {
-		return d.reconcile(ctx, r.client, obj.(T))
+		return resolveInProgress(d.reconcile(ctx, r.client, obj.(T)))
 	}
 	if d.Cleanup != nil {
 		r.cleanup = func(ctx context.Context, obj kind.Instance) (Result, error) {
@@ -192,6 +197,10 @@ func (r *objectReconciler) call(ctx context.Context, f objectFunc, read kind.Ins
 		return Result{}, err
 	}
 	writeErr := r.writeStatus(ctx, read, obj, keepUnknown)
+	if writeErr != nil && errors.Is(ctx.Err(), context.Canceled) { // the loop does not log an interrupted reconcile
+		r.controller.manager.logger.Warn("a reconcile has ended during a stop, and its status was not written",
+			zap.String("controller", r.controller.name), zap.String("key", display(KeyOf(read))), zap.Error(writeErr))
+	}
 	switch {
 	case writeErr == nil:
 		return result, err
@@ -219,11 +228,8 @@ func (r *objectReconciler) writeFailure(ctx context.Context, read kind.Instance,
 }
 
 func (r *objectReconciler) writeStatus(ctx context.Context, read, obj kind.Instance, keepUnknown client.Option) error {
-	if errors.Is(ctx.Err(), context.DeadlineExceeded) { // the function has used up Config.Timeout, which its status may report
-		var cancel context.CancelFunc
-		ctx, cancel = context.WithTimeout(context.WithoutCancel(ctx), ViewTimeout)
-		defer cancel()
-	}
+	ctx, cancel := rungroup.Finishing(ctx) // the manager may be stopping, or the function may have used up Config.Timeout
+	defer cancel()
 	end := r.writes.begin(KeyOf(read))
 	revision, err := replaceStatus(ctx, client.For(r.client, kind.Untyped(r.kind)), read, obj, keepUnknown)
 	if overtaken := end(revision); overtaken && err == nil {

@@ -10,6 +10,7 @@ import (
 
 	"github.com/keelson-dev/keelson/apiserver/client"
 	"github.com/keelson-dev/keelson/apiserver/kind"
+	"github.com/keelson-dev/keelson/internal/rungroup"
 )
 
 // Finalize manages a finalizer of obj, which it does not modify. Call it before creating the resources that cleanup deletes:
@@ -22,7 +23,7 @@ import (
 // succeeds, and reports true. It also reports true if obj is gone. cleanup must be idempotent, because it runs again after a crash or
 // an error. Finalize reads the stored object, so even with a stale cache cleanup never runs for an object that is gone, and false
 // means that the finalizer is in place. The error is a conflict if obj has changed meanwhile.
-// Finalize needs the verbs get and patch.
+// To wait for something, cleanup returns [InProgress]. Finalize needs the verbs get and patch.
 func Finalize[T kind.Instance](ctx context.Context, c client.Typed[T], obj T, finalizer string, cleanup func(context.Context, T) error) (deleted bool, err error) {
 	return finalize(ctx, c, obj, finalizer, cleanup)
 }
@@ -52,6 +53,9 @@ func finalize[T kind.Instance](ctx context.Context, c client.Typed[T], obj T, fi
 	if err := cleanup(ctx, latest); err != nil {
 		return true, fmt.Errorf("finalizer %s: %w", finalizer, err)
 	}
+
+	ctx, cancel := rungroup.Finishing(ctx)
+	defer cancel()
 	// cleanup may have written the object, for example its status.
 	if latest, err = c.Get(ctx, obj.GetNamespace(), obj.GetName()); err != nil || latest.GetUID() != obj.GetUID() {
 		return true, client.IgnoreNotFound(err)

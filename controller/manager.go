@@ -18,6 +18,7 @@ import (
 	"github.com/keelson-dev/keelson/apiserver/client"
 	"github.com/keelson-dev/keelson/apiserver/kind"
 	"github.com/keelson-dev/keelson/internal/private"
+	"github.com/keelson-dev/keelson/internal/rungroup"
 )
 
 // ManagerConfig adjusts a Manager.
@@ -339,12 +340,15 @@ func (m *Manager) runLeader(work, base context.Context, fail context.CancelCause
 			return
 		}
 		m.leads.Store(true)
-		work = client.WithFence(work, m.election.fence())
+		held, lose := context.WithCancel(base)
+		work = rungroup.WithLease(client.WithFence(work, m.election.fence()), held)
 		var renewing sync.WaitGroup
 		renew, stop := context.WithCancel(base)
 		renewing.Go(func() {
 			defer m.leads.Store(false)
-			if m.election.renew(renew) != nil {
+			err := m.election.renew(renew)
+			lose()
+			if err != nil {
 				fail(ErrLeadershipLost)
 			}
 		})

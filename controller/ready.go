@@ -102,7 +102,7 @@ func (r *readiness) reporting(reconcile objectFunc) objectFunc {
 	}
 }
 
-// reportingFailure returns a function that calls cleanup, and sets the conditions only if that fails.
+// reportingFailure returns a function that calls cleanup, and sets the conditions only if that fails or is in progress.
 func reportingFailure(cleanup objectFunc) objectFunc {
 	return func(ctx context.Context, obj kind.Instance) (Result, error) {
 		result, err := cleanup(ctx, obj)

@@ -9,6 +9,7 @@ import (
 	"github.com/keelson-dev/keelson/apiserver/client"
 	"github.com/keelson-dev/keelson/apiserver/kind"
 	"github.com/keelson-dev/keelson/controller"
+	"github.com/keelson-dev/keelson/internal/rungroup"
 	"github.com/keelson-dev/keelson/internal/unit/unitstatus"
 )
 
@@ -45,6 +46,9 @@ func (r attemptArchiver) Reconcile(ctx context.Context, key controller.Key) (non
 	if err := r.archive(ctx, "ArchiveAttempt", r.declaration.ArchiveAttempt, unit); err != nil {
 		return none, err
 	}
+
+	ctx, cancel := rungroup.Finishing(ctx)
+	defer cancel()
 	uid, number := unit.GetUID(), unitstatus.UnarchivedAttempt(r.status(unit))
 	for err == nil && unit.GetUID() == uid && unitstatus.UnarchivedAttempt(r.status(unit)) == number {
 		if err = r.view.Send(ctx, r.client, unit, unitstatus.ArchiveAttempt{Number: number}); !apierrors.IsConflict(err) {

@@ -119,7 +119,8 @@ func (r *expiry) Reconcile(ctx context.Context, key controller.Key) (controller.
 	if err := r.archiveOnce(ctx, unit); err != nil {
 		return controller.Result{}, err
 	}
-	ctx = origin.WithReason(ctx, "it has expired")
+	ctx, cancel := rungroup.Finishing(origin.WithReason(ctx, "it has expired"))
+	defer cancel()
 	err := client.For(r.client, kind.Untyped(r.Units)).Delete(ctx, key.Namespace, key.Name, client.IfUID(unit.GetUID()))
 	return controller.Result{}, client.IgnoreNotFound(err)
 }
@@ -141,6 +142,8 @@ func (r *expiry) archiveAndKeep(ctx context.Context, unit kind.Instance) error {
 	if err := r.archiveOnce(ctx, unit); err != nil {
 		return err
 	}
+	ctx, cancel := rungroup.Finishing(ctx)
+	defer cancel()
 	_, err := client.For(r.client, kind.Untyped(r.Units)).Mutate(ctx, unit.GetNamespace(), unit.GetName(), func(now kind.Instance) error {
 		if now.GetUID() == unit.GetUID() {
 			unitset.MarkArchived(now)

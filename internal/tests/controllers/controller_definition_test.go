@@ -286,3 +286,29 @@ func TestDefineUnderExplore(t *testing.T) {
 		require.Equal(t, "new", controllertest.Get(cp, counters, "default", "a").Status.Note)
 	})
 }
+
+func TestCleanupWaitsWithoutFailing(t *testing.T) {
+	withCounters(t, func(t *testing.T, cp *controllertest.ControlPlane) {
+		var calls atomic.Int32
+		d := controller.Define(counters, countCalls)
+		d.Finalizer = "example.com/storage"
+		d.Cleanup = func(_ context.Context, _ client.Client, c *counter) error {
+			if calls.Add(1); c.Spec.Note == "" {
+				c.Status.Note = "in use"
+				return controller.InProgress(controller.Result{Message: "its disk is in use", RequeueAfter: 25 * time.Second})
+			}
+			return nil
+		}
+		cp.Apply(oneCounter)
+		stop, logs := runUntilStopped(t, cp.Client, d)
+		time.Sleep(time.Minute)
+		controllertest.Delete(cp, counters, "default", "a")
+		require.Equal(t, "in use", counterAfterAMinute(cp).Status.Note)
+		require.EqualValues(t, 3, calls.Load())
+
+		controllertest.Mutate(cp, counters, "default", "a", func(c *counter) { c.Spec.Note = "free" })
+		controllertest.WaitGone(cp, counters, "default", "a")
+		require.NoError(t, stop())
+		require.Empty(t, logs.All())
+	})
+}

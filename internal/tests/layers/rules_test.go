@@ -356,7 +356,7 @@ var rules = []rule{
 	}, "resources over the store; behaviour of kinds is passed in"},
 	{"controller", []string{
 		"internal/unit/unitquota", "internal/workload/indexes", "internal/workload/rollout", "internal/telemetry/tracing",
-		"internal/seeded", "watch", "apiserver/kind",
+		"internal/seeded", "internal/rungroup", "watch", "apiserver/kind",
 		"apiserver/client", "apiserver/quota", "apiserver/usage/metrics", "controller", "controller/internal/elapsed",
 		"internal/workload/crontab",
 		"internal/kubernetes/servicecidr", "internal/workloop", "controller/internal/runpolicy", "internal/kubernetes/unknownfields",
