@@ -142,7 +142,7 @@ func (r *Runtime) ListContainers(ctx context.Context, filter *runtimeapi.Contain
 		for _, c := range record.Containers {
 			image := c.Config.GetImage()
 			item := &runtimeapi.Container{Id: c.ID, PodSandboxId: record.ID, Metadata: c.Config.GetMetadata(), Image: image, ImageRef: image.GetImage(), ImageId: image.GetImage(),
-				State: c.State, CreatedAt: c.CreatedAt, Labels: c.Config.GetLabels(), Annotations: c.Config.GetAnnotations()}
+				State: c.state(), CreatedAt: c.CreatedAt, Labels: c.Config.GetLabels(), Annotations: c.Config.GetAnnotations()}
 			if kruntime.MatchContainer(filter, item) {
 				list = append(list, proto.CloneOf(item))
 			}
@@ -162,7 +162,8 @@ func (p *podRecord) containerStatuses() []*runtimeapi.ContainerStatus {
 func (p *podRecord) containerStatus(c *containerRecord) *runtimeapi.ContainerStatus {
 	image := c.Config.GetImage()
 	s := &runtimeapi.ContainerStatus{
-		Id: c.ID, Metadata: c.Config.GetMetadata(), State: c.State, CreatedAt: c.CreatedAt, StartedAt: c.StartedAt, FinishedAt: c.FinishedAt,
+		Id: c.ID, Metadata: c.Config.GetMetadata(), State: c.state(),
+		CreatedAt: c.CreatedAt, StartedAt: c.StartedAt, FinishedAt: c.FinishedAt,
 		ExitCode: c.ExitCode, Reason: c.Reason, Message: c.Message, Image: image, ImageRef: image.GetImage(), ImageId: image.GetImage(),
 		Labels: c.Config.GetLabels(), Annotations: c.Config.GetAnnotations(), Mounts: c.Config.GetMounts(),
 	}

@@ -26,13 +26,15 @@ type Task interface {
 	// once. ctx is canceled when the Runtime closes.
 	//
 	// An error, or a negative code, means that there is no exit code. The container then gets 143 after Stop, 137 after Kill, and otherwise
-	// 255 with the error as its message. An error is followed by Kill, in case the task still runs.
+	// 255 with the error as its message. An error is followed by Kill, in case the task still runs. Until a Kill has succeeded, the
+	// container's state is unknown, and it is neither replaced nor removed.
 	Wait(ctx context.Context) (code int, err error)
 
 	// Stop asks the task to exit, as SIGTERM does, and does not wait. Kill follows when the pod's grace period is over.
 	Stop(ctx context.Context) error
 
 	// Kill terminates the task immediately. Stop and Kill may be called repeatedly, and after the task has exited.
+	// Kill then returns nil, [ErrNotFound], os.ErrProcessDone or syscall.ESRCH. Any other error means that the task may still run.
 	Kill(ctx context.Context) error
 }
 
@@ -94,7 +96,7 @@ type Recoverer interface {
 	Recover(ctx context.Context, c *Container) (Task, error)
 }
 
-// ErrNotFound is returned by a Recoverer for a task that no longer exists.
+// ErrNotFound is returned by a Recoverer, or by Task.Kill, for a task that no longer exists.
 var ErrNotFound = errors.New("task not found")
 
 // Go runs a function in a goroutine as a Task. Stop and Kill cancel the function's context. The container runs until the function

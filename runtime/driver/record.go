@@ -54,6 +54,16 @@ type containerRecord struct {
 	Reason     string `json:"reason,omitempty"`
 	Message    string `json:"message,omitempty"`
 	Usage      usage  `json:"usage,omitzero"` // once it has exited
+
+	lost bool // see killLost; it is not saved, since the next process recovers the task
+}
+
+// state returns the state that CRI reports.
+func (c *containerRecord) state() runtimeapi.ContainerState {
+	if c.lost && c.State == running {
+		return runtimeapi.ContainerState_CONTAINER_UNKNOWN
+	}
+	return c.State
 }
 
 func (p *podRecord) container(id string) *containerRecord {

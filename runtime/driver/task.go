@@ -27,9 +27,6 @@ const (
 	codeUnknown    = 255
 )
 
-// killTimeout limits the Kill that follows a failed Wait.
-const killTimeout = 30 * time.Second
-
 // task is a driver's Task with its log.
 type task struct {
 	Task
@@ -37,10 +34,14 @@ type task struct {
 	stdout, stderr  *crilog.Writer
 	stopped, killed atomic.Bool
 	interrupted     atomic.Bool // by the end of its sandbox or of the runtime
+	lost            atomic.Bool // Wait has failed, and so has the Kill after it
 	meter           meter
 
 	alive context.Context // canceled when the exit is recorded, or the runtime has closed
 	end   context.CancelFunc
+
+	dead     context.Context // canceled when a Kill has succeeded
+	markDead context.CancelFunc
 }
 
 // newTask opens a container's log and calls start, which is the driver's Start or Recover.
@@ -61,6 +62,7 @@ func (r *Runtime) newTask(ctx context.Context, record *podRecord, c *containerRe
 	}
 	t.meter.attach(record, t.Task)
 	t.alive, t.end = context.WithCancel(r.life)
+	t.dead, t.markDead = context.WithCancel(context.Background())
 	return t, nil
 }
 
@@ -101,6 +103,7 @@ func (r *Runtime) supervise(p *pod, id string, t *task) {
 	r.note(p, id, startedEvent, func(next *podRecord) {
 		c := next.container(id)
 		c.State, c.Starting, c.StartedAt = running, false, cmp.Or(c.StartedAt, max(time.Now().UnixNano(), c.CreatedAt))
+		c.Message = "" // an earlier process may have lost the task
 	})
 	if t.meter.reporter != nil {
 		r.waits.Go(func() { t.meter.run(t.alive) })
@@ -113,8 +116,8 @@ func (r *Runtime) supervise(p *pod, id string, t *task) {
 			return // the task keeps running, for the next runtime to recover
 		}
 		exitCode, reason, message := t.outcome(code, err)
-		if err != nil {
-			r.killLost(id, t)
+		if err != nil && !r.killLost(p, id, t) {
+			return // its record still shows it as running
 		}
 		used := t.meter.sample(r.life)
 		r.note(p, id, stoppedEvent, func(next *podRecord) {
@@ -148,15 +151,6 @@ func (t *task) outcome(code int, err error) (exitCode int32, reason, message str
 	return codeUnknown, "Error", message
 }
 
-// killLost keeps a task whose Wait has failed from running alongside its replacement.
-func (r *Runtime) killLost(id string, t *task) {
-	ctx, cancel := context.WithTimeout(r.life, killTimeout)
-	defer cancel()
-	if err := t.Kill(ctx); err != nil {
-		r.config.Logger.Warn("a task may still be running: both Wait and Kill failed", zap.String("container", id), zap.Error(err))
-	}
-}
-
 func (r *Runtime) task(id string) *task {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -176,7 +170,7 @@ func (r *Runtime) runningTask(ctx context.Context, id string) (*task, error) {
 
 // stop stops a task and waits until its exit is recorded.
 func (r *Runtime) stop(ctx context.Context, t *task, grace time.Duration) error {
-	if grace > 0 {
+	if grace > 0 && !t.lost.Load() {
 		graceful, cancel := context.WithTimeout(ctx, grace)
 		defer cancel()
 		t.stopped.Store(true)
@@ -190,7 +184,7 @@ func (r *Runtime) stop(ctx context.Context, t *task, grace time.Duration) error 
 	}
 	if t.alive.Err() == nil && ctx.Err() == nil {
 		t.killed.Store(true)
-		if err := t.Kill(ctx); err != nil && t.alive.Err() == nil {
+		if err := t.kill(ctx); err != nil && t.alive.Err() == nil {
 			return status.Errorf(codes.Unavailable, "kill container: %v", err)
 		}
 	}
