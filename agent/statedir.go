@@ -89,10 +89,14 @@ func (d stateDir) warnUnsaved(err error) {
 	}
 }
 
-func (d stateDir) Remove(name string) {
-	if err := files.RemoveAll(d.join(name)); err != nil {
+func (d stateDir) Remove(name string) { d.tryRemove(name) }
+
+func (d stateDir) tryRemove(name string) (removed bool) {
+	err := files.RemoveAll(d.join(name))
+	if err != nil {
 		d.log.Warn("cannot remove a unit's files", zap.Error(err))
 	}
+	return err == nil
 }
 
 // stamped returns a copy of an object with its API version and kind.

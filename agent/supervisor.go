@@ -39,6 +39,8 @@ type supervisor struct {
 	synced   *latch        // the workers have been compared with the control plane's units
 	group    sync.WaitGroup
 
+	leftovers []string // the bindings whose directories could not be removed; only supervise uses it
+
 	unknownFields atomic.Bool // a unit has had a field that the runner's Go type lacks, as during an upgrade
 
 	lastToStop context.Context // like the context of supervise, but for per-agent units
@@ -137,6 +139,7 @@ func (s *supervisor) supervise(ctx context.Context) {
 				continue
 			}
 		case <-minutes.C: // for a change that arrived just before its worker finished
+			s.removeLeftovers()
 		}
 		bound := s.byBinding(s.units.ByIndex(byEnded, "false"))
 		for binding, w := range *s.workers.Load() {
@@ -224,7 +227,7 @@ func (s *supervisor) sync(ctx context.Context, bound map[string]kind.Instance) {
 		w.vanish()
 		if w.finished.isSet() {
 			delete(workers, binding)
-			s.remove(w.dir)
+			s.remove(binding)
 		}
 	}
 	var added []*worker
@@ -269,14 +272,25 @@ func (s *supervisor) find(match func(*worker) bool) *worker {
 
 func (s *supervisor) removeUnlessUsed(binding string) {
 	if (*s.workers.Load())[binding] == nil {
-		s.remove(s.dirOf(binding))
+		s.remove(binding)
 	}
 }
 
-func (s *supervisor) remove(dir stateDir) {
+func (s *supervisor) remove(binding string) {
+	dir := s.dirOf(binding)
 	s.agent.logs.Forget(dir.path)
 	s.agent.cache.forget(dir)
-	dir.Remove("")
+	if !dir.tryRemove("") {
+		s.leftovers = append(s.leftovers, binding)
+	}
+}
+
+func (s *supervisor) removeLeftovers() {
+	leftovers := s.leftovers
+	s.leftovers = nil
+	for _, binding := range leftovers {
+		s.removeUnlessUsed(binding)
+	}
 }
 
 func (s *supervisor) dirOf(binding string) stateDir {

@@ -44,6 +44,9 @@ func (r *run) create(ctx context.Context) error {
 			if err := r.removeSandboxes(ctx, r.handle.ID()); err != nil {
 				return err
 			}
+			if err := r.removeGuard(ctx, r.handle.ID()); err != nil { // the next sandbox replaces its record
+				return err
+			}
 		}
 		attempt++
 		return r.createOnce(ctx, proto.CloneOf(config), attempt-1)

@@ -86,19 +86,23 @@ func (r *run) installGuard(ctx context.Context) error {
 	return guard.Install(ctx, r.state.Firewall.Allowed)
 }
 
-// removeGuard removes the guard of a run whose sandboxes are gone, if it has one. A failure only leaves rules that match nothing.
-func (e *engine) removeGuard(ctx context.Context, runID string) {
+// removeGuard removes the guard of a run whose sandboxes are gone, if it has one. It returns an error if a retry could help.
+func (e *engine) removeGuard(ctx context.Context, runID string) error {
 	var guard sandbox.Guard
 	err := loadJSON(filepath.Join(e.runDir(runID), guardFile), &guard)
 	if errors.Is(err, fs.ErrNotExist) {
-		return
-	}
-	if err == nil {
-		err = guard.Remove(ctx)
+		return nil
 	}
 	if err != nil {
-		e.Logger.Warn("cannot remove a container's firewall rules", zap.String("run", runID), zap.Error(err))
+		e.Logger.Warn("cannot read which firewall rules a container has left", zap.String("run", runID), zap.Error(err))
+		return nil
 	}
+	ctx, cancel := context.WithTimeout(ctx, callTimeout)
+	defer cancel()
+	if err := guard.Remove(ctx); err != nil {
+		return fmt.Errorf("remove its firewall rules: %w", err)
+	}
+	return nil
 }
 
 // renewIsolation gives an adopted container the rules of this release. It fails for a sandbox that has stopped, whose result must not be

@@ -2,6 +2,7 @@ package container
 
 import (
 	"context"
+	"errors"
 	"maps"
 	"os"
 	"path/filepath"
@@ -91,7 +92,7 @@ func (e *engine) removeLeftover(ctx context.Context, runID string, sandboxes []*
 func (e *engine) remove(ctx context.Context, runID string) {
 	err := e.removeSandboxes(ctx, runID)
 	if err == nil && runID != "" {
-		err = files.RemoveAll(e.runDir(runID))
+		err = e.removeFiles(ctx, runID)
 	}
 	if err != nil {
 		e.Logger.Warn("cannot remove a container; retrying later", zap.String("run", runID), zap.Error(err))
@@ -113,8 +114,22 @@ func (e *engine) removeSandboxes(ctx context.Context, runID string) error {
 			return err
 		}
 	}
+	return err
+}
+
+// removeFiles removes the firewall rules and the directory of a run. If the rules stay, so does their record, for the next sweep. The other
+// files go anyway, since they may hold Secrets.
+func (e *engine) removeFiles(ctx context.Context, runID string) error {
+	dir := e.runDir(runID)
+	err := e.removeGuard(ctx, runID)
 	if err == nil {
-		e.removeGuard(ctx, runID)
+		return files.RemoveAll(dir)
+	}
+	entries, _ := os.ReadDir(dir) // the next sweep tries again
+	for _, entry := range entries {
+		if entry.Name() != guardFile {
+			err = errors.Join(err, files.RemoveAll(filepath.Join(dir, entry.Name())))
+		}
 	}
 	return err
 }

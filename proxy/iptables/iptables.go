@@ -60,7 +60,7 @@ type Dataplane struct {
 	families [2]*side       // IPv4, IPv6; IPv6 is nil until it is needed
 	machine  *machine.Setup // nil with Config.Tables
 	flows    proxy.Flows
-	forget   func(stale func(proxy.Flow) bool) error // takes UDP flows out of the kernel
+	stale    machine.StaleFlows
 }
 
 // side is one family.
@@ -93,9 +93,9 @@ func New(cfg Config) (*Dataplane, error) {
 	if cfg.Logger == nil {
 		cfg.Logger = zap.NewNop()
 	}
-	d := &Dataplane{cfg: cfg, apply: make(chan struct{}, 1), forget: func(func(proxy.Flow) bool) error { return nil }}
+	d := &Dataplane{cfg: cfg, apply: make(chan struct{}, 1), stale: machine.StaleFlows{Logger: cfg.Logger}}
 	if cfg.Tables == nil {
-		d.cfg.Tables, d.forget, d.machine = open, conntrack.Forget, machine.NewSetup(cfg.Logger)
+		d.cfg.Tables, d.stale.Forget, d.machine = open, conntrack.Forget, machine.NewSetup(cfg.Logger)
 	}
 	tables, err := d.cfg.Tables(false)
 	if err != nil {
@@ -136,7 +136,7 @@ func (d *Dataplane) Apply(ctx context.Context, t proxy.Table) error {
 		}
 	}
 	d.machine.Prepare(t.Rules)
-	d.endFlows(d.flows.Apply(t))
+	d.stale.Delete(d.flows.Apply(t))
 	return errors.Join(errs...)
 }
 
@@ -198,7 +198,7 @@ func (d *Dataplane) Update(ctx context.Context, c proxy.Changes) error {
 		}
 	}
 	d.machine.Prepare(after.Rules)
-	d.endFlows(d.flows.Update(proxy.Changes{Removed: before.Rules, Added: after.Rules}))
+	d.stale.Delete(d.flows.Update(proxy.Changes{Removed: before.Rules, Added: after.Rules}))
 	return errors.Join(errs...)
 }
 
@@ -246,6 +246,7 @@ func (d *Dataplane) Verify(ctx context.Context) error {
 		return err
 	}
 	defer d.unlock()
+	d.stale.Delete(nil) // retries an earlier failure
 	for _, s := range d.families {
 		if s == nil || s.text == "" {
 			continue
@@ -267,15 +268,6 @@ func (d *Dataplane) Verify(ctx context.Context) error {
 		}
 	}
 	return nil
-}
-
-func (d *Dataplane) endFlows(stale func(proxy.Flow) bool) {
-	if stale == nil {
-		return
-	}
-	if err := d.forget(stale); err != nil {
-		d.cfg.Logger.Warn("UDP clients may go on to reach backends that left", zap.Error(err))
-	}
 }
 
 // Remove takes all rules and chains away. Apply after it begins anew.

@@ -57,7 +57,7 @@ type Dataplane struct {
 	applied *ruleset       // what the kernel has; nil when that is not known
 	machine *machine.Setup // nil with Config.NFT
 	flows   proxy.Flows
-	forget  func(stale func(proxy.Flow) bool) error // takes UDP flows out of the kernel
+	stale   machine.StaleFlows
 }
 
 var (
@@ -82,13 +82,13 @@ func New(cfg Config) (*Dataplane, error) {
 	if cfg.Logger == nil {
 		cfg.Logger = zap.NewNop()
 	}
-	d := &Dataplane{cfg: cfg, nft: cfg.NFT, apply: make(chan struct{}, 1), forget: func(func(proxy.Flow) bool) error { return nil }}
+	d := &Dataplane{cfg: cfg, nft: cfg.NFT, apply: make(chan struct{}, 1), stale: machine.StaleFlows{Logger: cfg.Logger}}
 	if d.nft == nil {
 		var err error
 		if d.nft, err = knftables.New(knftables.InetFamily, cfg.Table); err != nil {
 			return nil, fmt.Errorf("%w: %w", ErrUnsupported, err)
 		}
-		d.forget, d.machine = conntrack.Forget, machine.NewSetup(cfg.Logger)
+		d.stale.Forget, d.machine = conntrack.Forget, machine.NewSetup(cfg.Logger)
 	}
 	return d, nil
 }
@@ -120,7 +120,7 @@ func (d *Dataplane) Apply(ctx context.Context, t proxy.Table) error {
 	}
 	d.applied = now
 	d.machine.Prepare(t.Rules)
-	d.endFlows(d.flows.Apply(t))
+	d.stale.Delete(d.flows.Apply(t))
 	return errors.Join(append(errs, invalid)...)
 }
 
@@ -147,7 +147,7 @@ func (d *Dataplane) Update(ctx context.Context, c proxy.Changes) error {
 		}
 	}
 	d.machine.Prepare(after.Rules)
-	d.endFlows(d.flows.Update(proxy.Changes{Removed: before.Rules, Added: after.Rules}))
+	d.stale.Delete(d.flows.Update(proxy.Changes{Removed: before.Rules, Added: after.Rules}))
 	return errors.Join(append(errs, invalid)...)
 }
 
@@ -158,6 +158,7 @@ func (d *Dataplane) Verify(ctx context.Context) error {
 		return err
 	}
 	defer d.unlock()
+	d.stale.Delete(nil) // retries an earlier failure
 	if d.applied == nil {
 		return nil
 	}
@@ -172,15 +173,6 @@ func (d *Dataplane) Verify(ctx context.Context) error {
 		return fmt.Errorf("nftables: the table %s is not as it was left: %w", d.cfg.Table, err)
 	}
 	return nil
-}
-
-func (d *Dataplane) endFlows(stale func(proxy.Flow) bool) {
-	if stale == nil {
-		return
-	}
-	if err := d.forget(stale); err != nil {
-		d.cfg.Logger.Warn("UDP clients may go on to reach backends that left", zap.Error(err))
-	}
 }
 
 // Remove deletes the table, and all rules with it. Apply after it begins anew.

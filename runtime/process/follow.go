@@ -130,7 +130,7 @@ func (r *Runtime) bury(s *sandbox) {
 		c.ExitCode, c.Reason, c.Message = 137, "Error", "the supervisor of the sandbox ended, and its processes with it"
 		c.recordUsage(c.Cgroup.Usage(), 0)
 	}
-	r.removeCgroups(state)
+	_ = r.removeCgroups(state) // RemovePodSandbox tries again
 	r.cutTether(s)
 	if changed {
 		r.log.Warn("a supervisor ended while containers ran", zap.String("sandbox", s.id), zap.String("pod", sandboxName(s.config.Metadata)))

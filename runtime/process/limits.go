@@ -2,6 +2,9 @@ package process
 
 import (
 	"context"
+	"errors"
+	"fmt"
+	"io/fs"
 
 	"go.uber.org/zap"
 	"google.golang.org/grpc/codes"
@@ -76,11 +79,18 @@ func (c *container) createCgroup() error {
 	return errNotEnforced(c.config, err)
 }
 
-// removeCgroups removes the cgroups that a dead supervisor has left, and kills the processes in them.
-func (r *Runtime) removeCgroups(state *podState) {
+// removeCgroups removes the cgroups that a dead supervisor has left, and kills the processes in them. After an error, the caller must
+// keep the state for another try. A lack of permission would last, so it is only logged.
+func (r *Runtime) removeCgroups(state *podState) (failed error) {
 	for _, c := range state.Containers {
-		if err := c.Cgroup.Remove(); err != nil {
-			r.log.Warn("failed to remove the cgroup of a container", zap.String("container", c.ID), zap.Error(err))
+		err := c.Cgroup.Remove()
+		if err == nil {
+			continue
+		}
+		r.log.Warn("failed to remove the cgroup of a container", zap.String("container", c.ID), zap.Error(err))
+		if !errors.Is(err, fs.ErrPermission) {
+			failed = fmt.Errorf("remove the cgroup of container %s: %w", c.ID, err)
 		}
 	}
+	return failed
 }

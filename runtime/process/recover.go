@@ -144,7 +144,9 @@ func (r *Runtime) discard(dir string) error {
 		killLeftover(c.Init)
 		killLeftover(c.Process)
 	}
-	r.removeCgroups(state)
+	if err := r.removeCgroups(state); err != nil {
+		return err
+	}
 	for {
 		if running, err := supervised(dir); err != nil {
 			return err

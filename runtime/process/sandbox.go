@@ -323,6 +323,9 @@ func (r *Runtime) RemovePodSandbox(ctx context.Context, id string) error {
 		}
 	}
 	state, _ := s.snapshot()
+	if err := r.removeCgroups(state); err != nil {
+		return status.Errorf(codes.Internal, "remove sandbox: %v", err)
+	}
 	if err := files.RemoveAll(s.dir); err != nil {
 		return status.Errorf(codes.Internal, "remove sandbox: %v", err)
 	}
