@@ -77,7 +77,8 @@ type Needs struct {
 	Preempts bool
 
 	// Selector lists labels that the agent must have, Agent is the name that it must have, and Tolerates lists taints that it may have.
-	// They are checked when the unit is placed. Changing Agent to another name also evicts the unit.
+	// A bound unit stays if its agent's labels or taints change, but the API rejects a change of the unit that excludes its agent.
+	// Changing Agent to another name evicts the unit, and is rejected only if the unit also gains a Secret.
 	Selector  map[string]string
 	Agent     string
 	Tolerates []string

@@ -9,6 +9,8 @@ import (
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
 
 	"github.com/keelson-dev/keelson/apiserver/client"
+	"github.com/keelson-dev/keelson/apiserver/kind"
+	"github.com/keelson-dev/keelson/internal/rungroup"
 )
 
 // bind carries a decided unit from Reserve to PostBind. The unit is assumed on the target; whatever goes wrong takes
@@ -16,7 +18,7 @@ import (
 func (s *Scheduler) bind(ctx context.Context, e *entry, c *Cycle, t *Target) *Verdict {
 	v := s.reserve(ctx, c, t)
 	if v == nil {
-		v = s.permit(ctx, c, t)
+		v = s.permit(ctx, e, c, t)
 	}
 	for _, p := range s.profile(c.Unit).preBinds {
 		if v != nil {
@@ -32,9 +34,12 @@ func (s *Scheduler) bind(ctx context.Context, e *entry, c *Cycle, t *Target) *Ve
 	default:
 		v = s.write(ctx, c, t)
 	}
+
+	finishing, cancel := rungroup.Finishing(ctx) // a stop must not keep plugins from completing or undoing their work
+	defer cancel()
 	if v == nil {
 		for _, p := range s.profile(c.Unit).postBinds {
-			s.report(c.Unit.Object, s.calls.call(p.name, "PostBind", func() *Verdict { p.stage.PostBind(ctx, c, t); return nil }))
+			s.report(c.Unit.Object, s.calls.call(p.name, "PostBind", func() *Verdict { p.stage.PostBind(finishing, c, t); return nil }))
 		}
 		if !c.Unit.key.kind.declared() { // its status names the agent, and an event would be one write in five
 			s.recorder.Event(c.Unit.Object, corev1.EventTypeNormal, "Scheduled", "Successfully assigned %s to %s", c.Unit.key, t.Name)
@@ -42,15 +47,20 @@ func (s *Scheduler) bind(ctx context.Context, e *entry, c *Cycle, t *Target) *Ve
 		return nil
 	}
 	for _, p := range slices.Backward(s.profile(c.Unit).reserves) {
-		s.report(c.Unit.Object, s.calls.call(p.name, "Unreserve", func() *Verdict { p.stage.Unreserve(ctx, c, t); return nil }))
+		s.report(c.Unit.Object, s.calls.call(p.name, "Unreserve", func() *Verdict { p.stage.Unreserve(finishing, c, t); return nil }))
 	}
 	// Any objection counts as a failure, since the capacity that the unit gives up is itself a reason to try it again.
-	preempted := v.Plugin == preemption && c.gang == nil
-	if !preempted {
+	blameless := sentBack(v) && c.gang == nil
+	if !blameless {
 		s.queue.fail(e)
 	}
 	s.unassume(c.Unit)
 	if ctx.Err() != nil {
+		return v
+	}
+	if v.Plugin == outdated {
+		s.log.Debug("a decision is outdated", zap.Stringer("unit", c.Unit.key), zap.String("reason", v.Reason))
+		s.queue.resume(e)
 		return v
 	}
 	s.log.Info("binding failed", zap.Stringer("unit", c.Unit.key), zap.String("target", t.Name), zap.String("plugin", v.Plugin), zap.String("reason", v.Reason))
@@ -63,8 +73,8 @@ func (s *Scheduler) bind(ctx context.Context, e *entry, c *Cycle, t *Target) *Ve
 		s.queue.resume(e)
 		return v
 	}
-	s.refuse(ctx, c.Unit, corev1.PodReasonUnschedulable, v.Plugin+" refused "+t.Name+": "+v.Reason)
-	if preempted { // it only lacks capacity now
+	s.refuse(ctx, c.Unit, corev1.PodReasonUnschedulable, whyRefused(v, t.Name))
+	if blameless { // it only lacks capacity now
 		s.queue.resume(e)
 	} else {
 		s.queue.park(e, []string{v.Plugin})
@@ -89,21 +99,41 @@ func (s *Scheduler) write(ctx context.Context, c *Cycle, t *Target) *Verdict {
 			return v
 		}
 	}
+	return s.writeVersion(ctx, c, t, c.Unit.Object, maxRebinds)
+}
+
+// maxRebinds bounds the writes of a permitted unit whose status keeps changing.
+const maxRebinds = 3
+
+// writeVersion binds one version of the cycle's unit with the workload's own function.
+func (s *Scheduler) writeVersion(ctx context.Context, c *Cycle, t *Target, obj kind.Instance, rebinds int) *Verdict {
 	var err error
 	bind := c.Unit.key.kind.Bind
-	if v := s.calls.call(workload, "Bind", func() *Verdict { err = bind(ctx, s.client, c.Unit.Object, t.Name); return nil }); v != nil {
+	if v := s.calls.call(workload, "Bind", func() *Verdict { err = bind(ctx, s.client, obj, t.Name); return nil }); v != nil {
 		return v
 	}
 	if err == nil || apierrors.IsNotFound(err) {
 		return nil // not found: the unit is gone, and its deletion frees the target
 	}
+
 	resp, getErr := s.client.Do(ctx, &client.Request{
 		Verb: client.Get, Kind: c.Unit.Kind(), Namespace: c.Unit.key.Namespace, Name: c.Unit.key.Name,
 	})
-	if getErr == nil && sameUID(resp.Object, c.Unit.Object) {
-		if now, v := s.unitOf(c.Unit.key.kind, resp.Object); v == nil && now.target() == t.Name {
-			return nil
-		}
+	if getErr != nil || !sameUID(resp.Object, obj) {
+		return Fail(err)
+	}
+	now, v := s.unitOf(c.Unit.key.kind, resp.Object)
+	if v != nil {
+		return Fail(err)
+	}
+	if now.target() == t.Name {
+		return nil
+	}
+
+	// The status has reported the wait for a permit. Another attempt would need another permit, and so on.
+	stillPermitted := c.permit != nil && s.mine(now) && !outdates(c.Unit, now)
+	if stillPermitted && apierrors.IsConflict(err) && rebinds > 0 {
+		return s.writeVersion(ctx, c, t, resp.Object, rebinds-1)
 	}
 	return Fail(err)
 }

@@ -463,7 +463,7 @@ func (c *cache) forget(u *Unit) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	known, ok := c.placed[u.key]
-	if !ok || !known.assumed || known.unit.Object.GetUID() != u.Object.GetUID() {
+	if !ok || !known.assumed || known.unit != u { // a later attempt may have assumed it again
 		return
 	}
 	delete(c.placed, u.key)

@@ -30,6 +30,7 @@ func (s *Scheduler) unitChanged(k *unitKind, old, obj kind.Instance) {
 	u, v := s.unitOf(k, obj)
 	if v != nil { // it keeps the resources that it had
 		s.queue.remove(k.key(obj))
+		s.permits.drop(k.key(obj))
 		s.log.Warn("cannot read a unit", zap.Stringer("unit", k.key(obj)), zap.String("reason", v.Reason))
 		s.recorder.Event(obj, corev1.EventTypeWarning, "FailedScheduling", "%s", v.failure())
 		return
@@ -64,10 +65,12 @@ func (s *Scheduler) unitChanged(k *unitKind, old, obj kind.Instance) {
 			s.queue.isolate(u.key)
 		}
 		s.queue.put(u, changed)
+		s.permits.unitChanged(u)
 	default:
 		s.changes.Lock()
 		defer s.changes.Unlock()
 		s.queue.remove(u.key)
+		s.permits.drop(u.key)
 		s.unplace(u.key)
 		s.claim(u, "")
 	}
@@ -150,6 +153,7 @@ func (s *Scheduler) targetChanged(old, obj kind.Instance) {
 		s.queue.happened(Event{Kind: TargetAdded, New: now})
 	case differs(s.cfg.Workload.Targets, known.Object, obj):
 		s.queue.happened(Event{Kind: TargetChanged, Old: known, New: now})
+		s.permits.targetChanged(t.Name)
 	}
 }
 
@@ -157,6 +161,7 @@ func (s *Scheduler) targetGone(name string) {
 	s.changes.Lock()
 	defer s.changes.Unlock()
 	s.cache.removeTarget(name)
+	s.permits.targetChanged(name)
 	s.queue.happened(Event{Kind: targetRemoved})
 	s.displace(name, func(*Unit) bool { return true })
 }

@@ -26,6 +26,7 @@ type Cycle struct {
 	state   map[reflect.Type]any
 	within  *domain      // where the others of its gang are
 	gang    *gangBinding // nil unless it is bound with others
+	permit  *waiting     // nil before Permit
 	memo    *memo        // what is known of targets for such units that fit nowhere; nil: nothing
 	victims *victimIndex // during a preemption; nil otherwise
 	vacated string       // the target that Snapshot shows without the unit's predecessor

@@ -14,7 +14,7 @@ import (
 type Explanation struct {
 	Unit      string // namespace/name
 	Bound     string // where it is bound already; the verdicts then ask whether it would fit once more
-	Chosen    string // where it would go; empty when it fits nowhere, or waits for others of its gang or for another scheduler
+	Chosen    string // where it would go; empty when it fits nowhere, or waits for a permit, its gang or another scheduler
 	Nominated string // where capacity is kept for it, or would be freed by preemption; empty when neither applies
 	Message   string // the sentence of the pod's condition; empty when it would be placed
 	Targets   []TargetVerdict
@@ -50,7 +50,11 @@ func (s *Scheduler) Explain(obj kind.Instance) (*Explanation, error) {
 	if v != nil {
 		return nil, fmt.Errorf("explain %s/%s: %s", obj.GetNamespace(), obj.GetName(), v.failure())
 	}
-	return s.explain(s.cycle(u))
+	e, err := s.explain(s.cycle(u))
+	if err == nil {
+		s.explainPermit(u, e)
+	}
+	return e, err
 }
 
 func (s *Scheduler) explain(c *Cycle) (*Explanation, error) {

@@ -190,7 +190,7 @@ func (s *Scheduler) evict(ctx context.Context, u, victim *Unit, target string) e
 	if victim.stopping() {
 		return nil
 	}
-	if !s.permits.reject(victim.key, Reject("preempted by a unit of higher priority").by(preemption)) {
+	if !s.permits.get(victim.key).reject(Reject("preempted by a unit of higher priority").by(preemption)) {
 		if err := s.callEvict(ctx, victim, s.cfg.Name+" makes room for a unit of higher priority"); err != nil {
 			return err
 		}

@@ -18,6 +18,8 @@ type privateScheduler = private.Fields[struct {
 	Obstacle func(kind.Instance) *Verdict            // Scheduler.findObstacle
 	Hold     func(kind.Instance) string              // Scheduler.findHold
 	Failing  func(least time.Duration) []failingUnit // queue.failingUnits
+
+	Exclusions func(plugins []Plugin, unit, target kind.Instance) []string // Scheduler.findExclusions
 }]
 
 // findObstacle returns what would keep a waiting unit from being placed even if all other units ended, or nil if it only waits for its
@@ -41,6 +43,9 @@ func (s *Scheduler) findObstacle(obj kind.Instance) *Verdict {
 
 func (s *Scheduler) obstacle(u *Unit) *Verdict {
 	if v := s.queue.repeatedFailure(u.key); v != nil { // the checks below end at Filter
+		return v
+	}
+	if v := s.permits.of(u).obstacle(); v != nil {
 		return v
 	}
 	if d, _ := s.holdAt(u, Resources{}); d.Failed != nil {

@@ -112,3 +112,61 @@ func TestEachPermitHasItsTime(t *testing.T) {
 		require.Equal(t, "Short refused n: no permit within 1m0s", scheduled(get(cp, "late")).Message)
 	})
 }
+
+// undoing waits for a permit, and reports the error of the context with which each reservation is undone.
+type undoing struct {
+	permit
+	undone chan error
+}
+
+func (undoing) Reserve(context.Context, *scheduler.Cycle, *scheduler.Target) *scheduler.Verdict {
+	return nil
+}
+
+func (u undoing) Unreserve(ctx context.Context, _ *scheduler.Cycle, _ *scheduler.Target) {
+	u.undone <- ctx.Err()
+}
+
+func newUndoing() undoing {
+	return undoing{
+		permit: permit{"Gate", func(controller.Key) (*scheduler.Verdict, time.Duration) { return waits(time.Hour) }},
+		undone: make(chan error, 10),
+	}
+}
+
+func TestWaitingPodFollowsItsNode(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		cp, gate := controllertest.New(t), newUndoing()
+		s := run(t, cp, cp.Client, scheduler.Config{}, gate)
+		addNode(cp, "first", "1")
+		p := controllertest.Create(cp, kind.Pod, newPod("p", "1"))
+		<-time.After(10 * time.Second)
+		events := controllertest.List(cp, kind.Event, "default")
+		require.Len(t, events, 1)
+		require.Contains(t, events[0].Message, "it waits for plugin Gate to permit it on first")
+
+		controllertest.Mutate(cp, kind.Node, "", "first", func(n *corev1.Node) { n.Labels["rack"] = "1" })
+		controllertest.Mutate(cp, kind.Pod, "default", "p", func(p *corev1.Pod) { p.Annotations = map[string]string{"ticket": "7"} })
+		addNode(cp, "second", "1")
+		require.Empty(t, gate.undone, "these changes do not matter")
+
+		controllertest.Delete(cp, kind.Node, "", "first")
+		<-time.After(10 * time.Second)
+		require.True(t, s.Allow(controller.KeyOf(p), "Gate"))
+		require.Equal(t, "second", controllertest.WaitFor(cp, kind.Pod, "default", "p", bound).Spec.NodeName)
+	})
+}
+
+func TestUnreserveCanWorkDuringAStop(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		cp, gate := controllertest.New(t), newUndoing()
+		s, err := scheduler.New(cp.Client, []scheduler.Plugin{gate}, scheduler.Config{})
+		require.NoError(t, err)
+		addNode(cp, "n", "1")
+		controllertest.Create(cp, kind.Pod, newPod("p", "1"))
+		ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
+		defer cancel()
+		require.NoError(t, s.Run(ctx))
+		require.NoError(t, <-gate.undone)
+	})
+}

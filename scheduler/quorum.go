@@ -12,12 +12,14 @@ type quorum struct {
 	need int
 	all  chan struct{} // closed when every member has reported whether it is ready
 
+	failed chan struct{} // closed when too few members are left to become ready
+
 	mu              sync.Mutex
 	expected, ready int
 }
 
 func newQuorum(g gang, need, expected int) *quorum {
-	return &quorum{gang: g, need: need, expected: expected, all: make(chan struct{})}
+	return &quorum{gang: g, need: need, expected: expected, all: make(chan struct{}), failed: make(chan struct{})}
 }
 
 // say records whether a member is ready to be bound.
@@ -29,6 +31,9 @@ func (q *quorum) say(ready bool) {
 	}
 	if q.expected--; q.expected == 0 {
 		close(q.all)
+	}
+	if !ready && q.ready+q.expected == q.need-1 {
+		close(q.failed)
 	}
 }
 

@@ -133,6 +133,7 @@ func New(c client.Client, plugins []Plugin, cfg Config) (*Scheduler, error) {
 	}
 	private.Of(s).Hold = s.findHold
 	private.Of(s).Obstacle = s.findObstacle
+	private.Of(s).Exclusions = s.findExclusions
 	private.Of(s).Failing = func(least time.Duration) []failingUnit { return s.queue.failingUnits(least) }
 	s.failed, s.fail = context.WithCancelCause(context.Background())
 	s.reservations.units = make(map[unitKey]*Unit)
@@ -316,6 +317,7 @@ func (s *Scheduler) scheduleAlone(ctx context.Context, e *entry, u *Unit, peers 
 // carryOut does what was decided of a unit.
 func (s *Scheduler) carryOut(ctx context.Context, e *entry, c *Cycle, d Decision) {
 	u := c.Unit
+	s.permits.drop(u.key) // the refusal of an earlier attempt
 	ctx, a := s.decided(ctx, e, u, d.Target)
 	if d.Target == nil && d.Failed == nil {
 		s.reserveQuota([]*gangUnit{{e: e, u: u, d: d}}, []*domain{c.within})

@@ -17,6 +17,10 @@ type PreFilter interface{ PreFilter(c *Cycle) *Verdict }
 // Filter says whether the unit fits a target; nil means that it does. The target may be another than the snapshot's of
 // that name, with units that would come, or without some that would leave: a plugin that counted units in PreFilter has to
 // allow for the difference.
+//
+// When a unit that is bound to an agent is edited, PreFilter, Filter and FilterAll of the pool's Stages are also asked about that agent
+// alone, without its units. The API rejects an edit that causes a new verdict of [RejectForGood] or [Fail]. An [Informed] plugin is asked
+// only if the edit reaches the member that runs the scheduler.
 type Filter interface {
 	Filter(c *Cycle, t *Target) *Verdict
 }
@@ -83,9 +87,13 @@ type Reserve interface {
 	Unreserve(ctx context.Context, c *Cycle, t *Target)
 }
 
-// Permit allows (nil), rejects, or waits: with a verdict of Code Wait the unit is bound once every waiting plugin has
-// called Scheduler.Allow, and rejected when a plugin's duration is over. Allow counts from the moment at which Permit is called, so that it may come
-// before Permit has returned.
+// Permit allows (nil), rejects, or waits: with a verdict of Code Wait the unit is bound once every waiting plugin has called
+// [Cycle.Allow], and rejected when a plugin's duration is over. Meanwhile it holds its capacity, and [Scheduler.Explain] shows the plugin,
+// the verdict's Reason and the deadline.
+//
+// A permit counts for one attempt. The attempt also ends if the unit is edited, suspended, deleted or preempted, if its target is deleted
+// or comes to exclude it, if its gang cannot be bound, or if the scheduler stops. Unreserve is then called, and the next attempt calls
+// Permit again.
 type Permit interface {
 	Permit(ctx context.Context, c *Cycle, t *Target) (*Verdict, time.Duration)
 }

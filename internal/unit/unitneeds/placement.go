@@ -13,8 +13,8 @@ import (
 type Scope int
 
 const (
-	// Matching has the needs that are compared with an agent's properties, and only when the unit is placed. A bound unit may change
-	// them, and stays where it is.
+	// Matching has the needs that are compared with an agent's properties. A bound unit may change them as long as that does not
+	// exclude its agent.
 	Matching Scope = iota + 1
 
 	// Fitting has all needs that decide which agents could run the unit if they were empty. A bound unit cannot change the additional
