@@ -17,6 +17,7 @@ type approval struct {
 	mu      sync.Mutex
 	waiting map[string]*scheduler.Cycle // by the unit's name
 	asked   int
+	denial  string // once set, it rejects all units
 }
 
 func (*approval) Name() string { return "Approval" }
@@ -26,6 +27,9 @@ func (a *approval) Permit(_ context.Context, c *scheduler.Cycle, _ *scheduler.Ta
 	defer a.mu.Unlock()
 	a.waiting[c.Unit.Key().Name] = c
 	a.asked++
+	if a.denial != "" {
+		return scheduler.Reject("%s", a.denial), 0
+	}
 	return &scheduler.Verdict{Code: scheduler.Wait, Reason: "ticket 7"}, time.Hour
 }
 
@@ -74,6 +78,9 @@ func TestPermitShowsItsWaitAndReleasesAUnit(t *testing.T) {
 func TestPermitShowsARefusal(t *testing.T) {
 	withApproval(t, func(t *testing.T, f *farm, a *approval, _ *host) {
 		f.submit("j", withPolicy(agent.Policy{}))
+		a.mu.Lock()
+		a.denial = "no budget"
+		a.mu.Unlock()
 		require.True(t, a.cycle("j").Refuse(a.Name(), "no budget"))
 		pass(10 * time.Second)
 		require.Equal(t, "Approval refused a: no budget", f.job("j").Status.Message)

@@ -32,9 +32,9 @@ func runUntilStopped(t *testing.T, c client.Client, d controller.Definition[*cou
 	return func() error { cancel(); return <-done }, logs
 }
 
-// countSlowly takes a minute, whatever happens to its context.
+// countSlowly takes half a minute, whatever happens to its context.
 func countSlowly(_ context.Context, _ client.Client, c *counter) (controller.Result, error) {
-	time.Sleep(time.Minute)
+	time.Sleep(30 * time.Second)
 	c.Status.Count++
 	return controller.Result{}, nil
 }
