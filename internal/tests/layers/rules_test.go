@@ -381,7 +381,7 @@ var rules = []rule{
 		"controller/internal/objectname", "controller/internal/podset", "internal/kubernetes/persistent",
 		"internal/kubernetes/podresources", "internal/kubernetes/dra", "internal/kubernetes/nodeselector",
 		"internal/unit/unitquota", "internal/workload/indexes", "internal/workload/rollout", "internal/telemetry/tracing",
-		"internal/seeded", "watch", "apiserver/kind",
+		"internal/seeded", "internal/rungroup", "watch", "apiserver/kind",
 		"apiserver/client", "apiserver/quota", "apiserver/usage/metrics", "controller", "controller/internal/elapsed",
 		"internal/workload/crontab",
 		"internal/kubernetes/servicecidr", "internal/workloop", "controller/internal/runpolicy", "internal/kubernetes/unknownfields",
