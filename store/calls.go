@@ -31,6 +31,9 @@ const (
 	callIntroduce byte = 20 // an introduction, or nothing: this member's
 )
 
+// proposalDoesNotFit is a response to callPropose: the leader's disk has no space for the entry.
+const proposalDoesNotFit byte = 2
+
 // Answer implements handler.
 func (m *member) Answer(ctx context.Context, from string, kind byte, content []byte) []byte {
 	refused := []byte{1}
@@ -53,6 +56,9 @@ func (m *member) Answer(ctx context.Context, from string, kind byte, content []b
 	case callPropose:
 		if len(content) < 8 || !m.admits(binary.BigEndian.Uint64(content), content[8:]) {
 			return refused
+		}
+		if !m.fits(len(content[8:])) {
+			return []byte{proposalDoesNotFit}
 		}
 		if m.apply(content[8:]) != nil {
 			return refused

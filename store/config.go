@@ -63,7 +63,7 @@ type Config struct {
 	RetainRevisions int64
 	// RetainBytes bounds the history: beyond so many bytes of replaced and deleted versions the oldest are compacted, however
 	// young they are. A watcher that is further behind has to start over. Zero means a sixteenth of the process's memory limit, and at
-	// least 16 MiB, or no bound if Retention or RetainRevisions is set. A negative value means no bound.
+	// least 16 MiB, or 1 MiB while a disk is nearly full. With Retention or RetainRevisions, it means no bound, as a negative value does.
 	RetainBytes int64
 	// Name makes the store a member of a cluster, under this name, which no other member has or had. Empty means a
 	// store without peers, and then what follows here is not used.

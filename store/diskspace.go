@@ -22,7 +22,7 @@ const (
 	spaceNear = 8
 	// leastRoom is the space that writes with Txn.UseReserve leave for deletes and restarts.
 	leastRoom = 128 << 10
-	// smallEntries is the size up to which a follower takes entries regardless of its free space.
+	// smallEntries is the size up to which a member takes entries regardless of its free space.
 	smallEntries = 4 << 10
 	// lookPatience is how long Close waits for a look at the disk.
 	lookPatience = 5 * time.Second
@@ -89,16 +89,24 @@ func (d *diskSpace) lacks(logs raftlog.Disk, size int64) bool {
 	return err == nil && (unused+free < leastRoom+size || !inOnePiece)
 }
 
-// screenSpace rejects a leader's entries that would not fit. A failed write is final, so a follower that has missed more than its disk
-// takes would otherwise stop at every start. It stays behind instead, until space is freed or the leader has a small enough snapshot.
+// errNoSpace is why a member does not append entries that would not fit. A failed write is final, and would repeat at every start.
+var errNoSpace = fmt.Errorf("%w: a member has no space for the write: free space on its disk", ErrDiskFull)
+
+// fits reports whether the log has space for entries of so many bytes. Deletions and the beginning of a term are taken down to the last
+// block.
+func (m *member) fits(size int) bool {
+	return size <= smallEntries || !m.store.space.lacks(m.logs, int64(size-smallEntries))
+}
+
+// screenSpace leaves a follower that has missed more than its disk takes behind, until space is freed or the leader has a small enough
+// snapshot.
 func (m *member) screenSpace(entries []*raft.Log) error {
-	size := int64(0)
+	size := 0
 	for _, entry := range entries {
-		size += int64(len(entry.Data))
+		size += len(entry.Data)
 	}
-	// A member of the quorum has to take deletions and the beginning of a term, down to its last block.
-	if size > smallEntries && m.store.space.lacks(m.logs, size) {
-		return fmt.Errorf("%w: %s has no space for %d bytes of entries", ErrDiskFull, m.store.space.dir, size)
+	if !m.fits(size) {
+		return errNoSpace
 	}
 	return nil
 }

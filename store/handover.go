@@ -39,6 +39,7 @@ type electorate struct {
 	voters vitalsByName // those of them with recent vitals
 	// stalled means that the leader has been unable to apply a write for stalledAfter. Leadership then moves to any voter that could.
 	stalled bool
+	lagging []string // the voters that lack entries of the leader, which therefore would not vote for them
 }
 
 func (m *member) electorate() electorate {
@@ -49,6 +50,9 @@ func (m *member) electorate() electorate {
 			continue
 		}
 		e.size++
+		if m.transport.Matched(s.ID, m.raft.CurrentTerm()) < m.raft.LastIndex() {
+			e.lagging = append(e.lagging, string(s.ID))
+		}
 		h, _ := m.monitor.last(string(s.ID))
 		if v, found := all[string(s.ID)]; found && !h.diverged {
 			e.voters[string(s.ID)] = v
@@ -116,7 +120,9 @@ func (e electorate) successor(cause string) string {
 			supporters = slices.DeleteFunc(supporters, slow)
 		case causeStalled: // no leader can commit with followers whose disks hang
 			better = !e.impaired(name)
-			supporters = slices.DeleteFunc(supporters, e.impaired)
+			supporters = slices.DeleteFunc(supporters, func(voter string) bool {
+				return e.impaired(voter) || (voter == e.leader && slices.Contains(e.lagging, name))
+			})
 		}
 		if better && 2*len(supporters) > e.size && behind(v.applied, leader.applied) <= caughtUp {
 			return name

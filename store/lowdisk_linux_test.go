@@ -98,3 +98,57 @@ func TestLowDiskOfAFollowerThatHasMissedMoreThanFits(t *testing.T) {
 		f.recoversWhenEmptied()
 	})
 }
+
+// fillFollowers has a, which leads, append an entry for which the others have no space. It returns the outcome of that put.
+func (f *smallDisks) fillFollowers() <-chan error {
+	require.NoError(f.t, f.members["a"].TransferLeadership(f.t.Context(), "a"))
+	f.put(f.t, "a", "k", "v")
+	time.Sleep(3 * time.Second)
+	f.volumes["b"].leave(600e3, 0)
+	f.volumes["c"].leave(600e3, 0)
+
+	a, outcome := f.members["a"], make(chan error, 1)
+	go func() { // before the alarms arrive
+		_, err := a.Put(f.t.Context(), store.PutRequest{Key: []byte("large"), Value: make([]byte, 4_150_000)})
+		outcome <- err
+	}()
+	return outcome
+}
+
+func TestLowDisksOfBothFollowers(t *testing.T) {
+	t.Run("the write fails, and deletions work", func(t *testing.T) {
+		withSmallDisks(t, func(t *testing.T, f *smallDisks) {
+			require.ErrorIs(t, <-f.fillFollowers(), store.ErrDiskFull)
+			for name, s := range f.members {
+				_, err := s.Delete(t.Context(), store.DeleteRequest{Key: []byte("k")})
+				require.NoError(t, err, name)
+			}
+		})
+	})
+	t.Run("the leader closes", func(t *testing.T) {
+		withSmallDisks(t, func(t *testing.T, f *smallDisks) {
+			outcome := f.fillFollowers()
+			time.Sleep(time.Second)
+			go func() { _, _ = f.members["b"].Delete(t.Context(), store.DeleteRequest{Key: []byte("k")}) }()
+			time.Sleep(time.Second)
+			f.close(t, "a")
+			require.ErrorIs(t, <-outcome, store.ErrUnknownOutcome)
+		})
+	})
+	t.Run("no election is forced that cannot help", func(t *testing.T) {
+		withSmallDisks(t, func(t *testing.T, f *smallDisks) {
+			f.fillFollowers()
+			time.Sleep(time.Second)
+			f.close(t, "b")
+			term := statusOf(t, f.members["a"]).Term
+			time.Sleep(2 * time.Minute)
+			require.Equal(t, term, statusOf(t, f.members["a"]).Term)
+
+			require.NoError(t, f.volumes["c"].resize(roomyVolume))
+			f.until(t, "a put succeeds", func() bool {
+				_, err := f.members["a"].Put(t.Context(), store.PutRequest{Key: []byte("k")})
+				return err == nil
+			})
+		})
+	})
+}

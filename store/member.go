@@ -391,6 +391,9 @@ func (m *member) close() error {
 	m.changed()
 	m.mu.Unlock()
 	m.nudge()
+	if m.peers != nil { // followers that respond to heartbeats and store nothing would keep a leader waiting for its entries
+		defer time.AfterFunc(callTimeout, m.peers.Close).Stop()
+	}
 	m.entering.Wait()
 	m.cancel()
 	m.stop()

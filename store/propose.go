@@ -158,7 +158,14 @@ func (m *member) propose() {
 		case err == nil || b.runs():
 			continue
 		case errors.Is(err, transport.ErrStranger):
-			m.drop(b, err)
+			m.drop(b, fmt.Errorf("%w: %w", ErrUnknownOutcome, err))
+			continue
+		case errors.Is(err, errNoSpace): // to repeat it would hold up the deletions behind it
+			outcome := ErrQuota
+			if b.repeated {
+				outcome = ErrUnknownOutcome
+			}
+			m.drop(b, fmt.Errorf("%w: %w", outcome, err))
 			continue
 		}
 		m.again(b)
@@ -196,13 +203,13 @@ func (m *member) again(b *batch) {
 	m.waiting.queue = slices.Insert(m.waiting.queue, 0, b)
 }
 
-// drop ends proposals that no leader will take from this member any more.
+// drop ends proposals that the leader will not take.
 func (m *member) drop(b *batch, err error) {
 	m.waiting.Lock()
 	mine := m.remove(b)
 	m.waiting.Unlock()
 	if mine {
-		b.fail(fmt.Errorf("%w: %w", ErrUnknownOutcome, err))
+		b.fail(err)
 	}
 }
 
@@ -228,6 +235,9 @@ func (m *member) carry(b *batch, turn <-chan struct{}) error {
 	case "":
 		return ErrNotLeader
 	case m.self:
+		if !m.fits(len(b.entry)) {
+			return errNoSpace
+		}
 		return m.enter(func() error {
 			future := m.raft.ApplyLog(raft.Log{Data: b.entry, Extensions: m.commitStamp()}, 0)
 			if b.begins(turn) {
@@ -241,6 +251,9 @@ func (m *member) carry(b *batch, turn <-chan struct{}) error {
 	answer, err := m.callLeader(leader, callPropose, content, b.running)
 	if err != nil {
 		return err
+	}
+	if slices.Equal(answer, []byte{proposalDoesNotFit}) {
+		return errNoSpace
 	}
 	if len(answer) == 0 || answer[0] != 0 {
 		return ErrNotLeader

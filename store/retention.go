@@ -36,7 +36,7 @@ func (s *Store) noteGrowth(before, now *view) {
 	}
 }
 
-// lowDiskHistory takes the place of a larger bound on the history while puts are rejected for a low disk.
+// lowDiskHistory takes the place of the default bound on the history while puts are rejected for a low disk.
 const lowDiskHistory = 1 << 20
 
 type sample struct {
@@ -125,7 +125,7 @@ func (r *retention) excess(s *Store, slack int64) int64 {
 	}
 	v := s.current.Load()
 	limit := r.bytes
-	if _, low := s.shortOfDisk(); low { // snapshots have the history too, so deleting keys would free nothing
+	if _, low := s.shortOfDisk(); low && s.cfg.RetainBytes == 0 { // snapshots have the history too, so a deletion would free nothing
 		limit = min(limit, lowDiskHistory)
 	}
 	if v.bytes-v.live-tolerated <= limit {

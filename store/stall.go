@@ -18,7 +18,8 @@ const (
 // so that neither idle time nor a pause of the process counts.
 type stall struct {
 	length           time.Duration
-	offered, applied uint64 // at the last interval
+	ownFault         time.Duration // the latest part of length, in which it has not waited for its followers or its disk
+	offered, applied uint64        // at the last interval
 }
 
 // watchProgress is called once in each pollInterval.
@@ -27,14 +28,17 @@ func (w *leaderWatchdog) watchProgress() {
 	w.stall.offered, w.stall.applied = w.intake.offered.Load(), w.machine.index.Load()
 	switch {
 	case w.raft.State() != raft.Leader, w.stall.applied != before.applied:
-		w.stall.length = 0
+		w.stall.length, w.stall.ownFault = 0, 0
 	case w.stall.offered != before.offered, w.intake.pending.Load() > 0:
 		w.stall.length += pollInterval
+		w.stall.ownFault += pollInterval
 	}
 
 	// Entries that are not committed wait for the followers, and Config.DiskTimeout decides about the member's disk.
-	waitsForOthers := w.raft.CommitIndex() < w.raft.LastIndex() || w.monitor.disk.state().slow
-	if w.stall.length >= hopelessAfter && !waitsForOthers {
+	if w.raft.CommitIndex() < w.raft.LastIndex() || w.monitor.disk.state().slow {
+		w.stall.ownFault = 0
+	}
+	if w.stall.ownFault >= hopelessAfter {
 		w.fail(fmt.Errorf("member %q leads, but has been unable to apply a write for %v: restart it", w.self, w.stall.length))
 	}
 }
