@@ -4,8 +4,6 @@ import (
 	"time"
 
 	corev1 "k8s.io/api/core/v1"
-
-	"github.com/keelson-dev/keelson/controller/internal/elapsed"
 )
 
 // PodEnded reports whether all containers of a pod have ended for good.
@@ -26,13 +24,3 @@ func PodReady(p *corev1.Pod) (since time.Time, ready bool) {
 
 // PodActive reports whether a pod counts for its workload: it has not ended and is not being deleted.
 func PodActive(p *corev1.Pod) bool { return !PodEnded(p) && p.DeletionTimestamp == nil }
-
-// PodAvailableIn is how long until a pod has been ready for minReady; 0 means that it is available, and false that it is
-// not ready. The result is at most minReady, even if the clock of the pod's node is ahead.
-func PodAvailableIn(p *corev1.Pod, minReady time.Duration, now time.Time) (time.Duration, bool) {
-	since, ok := PodReady(p)
-	if !ok {
-		return 0, false
-	}
-	return elapsed.Instant{Time: now}.Left(since, minReady), true
-}

@@ -16,7 +16,7 @@ import (
 	"github.com/keelson-dev/keelson/apiserver/kind"
 	"github.com/keelson-dev/keelson/controller/certificate"
 	"github.com/keelson-dev/keelson/controller/controllertest"
-	"github.com/keelson-dev/keelson/kubelet/identity"
+	"github.com/keelson-dev/keelson/internal/certs/certrotation"
 )
 
 // TestIdentityOutlivesItsCertificates runs a kubelet for longer than its certificates last, with a restart in between.
@@ -34,8 +34,9 @@ func TestIdentityOutlivesItsCertificates(t *testing.T) {
 		cp.Start()
 		agent := cp.Server.Client(authn.User{Name: "system:node:rack-1", Groups: []string{authn.GroupNodes}})
 		require.NoError(t, dir.WriteFile("server.pem", nil, 0o600), "an empty file is as good as none")
-		for _, use := range []identity.Use{identity.Client, identity.Server} {
-			cert, err := identity.Open(dir, use, "rack-1", nil)
+		client, serving := certrotation.Node("rack-1")
+		for i, profile := range []certrotation.Profile{client, serving} {
+			cert, err := certrotation.Open(dir, profile, nil, nil)
 			require.NoError(t, err)
 			require.False(t, cert.Valid())
 			_, err = cert.Certificate()
@@ -44,9 +45,9 @@ func TestIdentityOutlivesItsCertificates(t *testing.T) {
 			first, err := cert.Certificate()
 			require.NoError(t, err)
 
-			cert, err = identity.Open(dir, use, "rack-1", nil)
+			cert, err = certrotation.Open(dir, profile, nil, nil)
 			require.NoError(t, err)
-			again, err := cert.ForServer(nil)
+			again, err := cert.Certificate()
 			require.NoError(t, err)
 			require.Equal(t, first.Certificate, again.Certificate, "it is kept")
 			ctx, cancel := context.WithCancel(t.Context())
@@ -59,20 +60,22 @@ func TestIdentityOutlivesItsCertificates(t *testing.T) {
 			now, err := cert.Certificate()
 			require.NoError(t, err)
 			require.NotEqual(t, first.PrivateKey, now.PrivateKey)
-			if use == identity.Server {
+			if isServing := i == 1; isServing {
 				require.Equal(t, []string{"rack-1"}, now.Leaf.DNSNames)
 			}
 			cancel()
 			require.NoError(t, <-ended)
 		}
-		_, err = identity.Open(dir, identity.Client, "rack-2", nil)
+		client, _ = certrotation.Node("rack-2")
+		_, err = certrotation.Open(dir, client, nil, nil)
 		require.ErrorContains(t, err, "another node has this directory")
 
 		// A certificate for the control plane's own name needs manual approval.
 		other, err := os.OpenRoot(t.TempDir())
 		require.NoError(t, err)
 		defer func() { require.NoError(t, other.Close()) }()
-		api, err := identity.Open(other, identity.Server, "api", nil)
+		_, serving = certrotation.Node("api")
+		api, err := certrotation.Open(other, serving, nil, nil)
 		require.NoError(t, err)
 		short, cancel := context.WithTimeout(t.Context(), time.Minute)
 		defer cancel()

@@ -1,11 +1,9 @@
 package expr
 
 import (
-	"encoding/base64"
 	"fmt"
 	"reflect"
 	"strings"
-	"time"
 
 	"github.com/google/cel-go/cel"
 	"github.com/google/cel-go/common/types"
@@ -229,85 +227,6 @@ func (v *made) Equal(other ref.Val) ref.Val {
 		}
 	}
 	return types.True
-}
-
-// Native is a value as JSON has it: maps from strings, []any, strings, int64, float64, bool and nil. Objects that an expression has made must
-// be named by the place at which they stand.
-//
-// Deprecated: Use the value's ConvertToNative method, which accepts the same values as kube-apiserver.
-func Native(v ref.Val) (any, error) {
-	return native(v, "")
-}
-
-// native converts a value whose objects must be of the type at. Empty allows any type, as for the value of a JSONPatch.
-func native(v ref.Val, at string) (any, error) {
-	switch v := v.(type) {
-	case *made:
-		own := v.of.TypeName()
-		if at != "" && own != at {
-			return nil, fmt.Errorf("type mismatch: unexpected type name %q, expected %q, which matches field name path from root Object type", own, at)
-		}
-		out := make(map[string]any, len(v.fields))
-		for name, f := range v.fields {
-			inner := ""
-			if own != madePatch {
-				inner = own + "." + name
-			}
-			to, err := native(f, inner)
-			if err != nil {
-				return nil, err
-			}
-			out[name] = to
-		}
-		return out, nil
-	case types.Null:
-		return nil, nil
-	case types.Bool:
-		return bool(v), nil
-	case types.Int:
-		return int64(v), nil
-	case types.Uint:
-		return int64(v), nil
-	case types.Double:
-		return float64(v), nil
-	case types.String:
-		return string(v), nil
-	case types.Bytes:
-		return base64.StdEncoding.EncodeToString(v), nil
-	case types.Timestamp:
-		return v.Format(time.RFC3339Nano), nil
-	case types.Duration:
-		return v.Duration.String(), nil
-	case traits.Lister:
-		out := []any{}
-		for it := v.Iterator(); it.HasNext() == types.True; {
-			to, err := native(it.Next(), at)
-			if err != nil {
-				return nil, err
-			}
-			out = append(out, to)
-		}
-		return out, nil
-	case traits.Mapper:
-		out := map[string]any{}
-		for it := v.Iterator(); it.HasNext() == types.True; {
-			k := it.Next()
-			name, ok := k.(types.String)
-			if !ok {
-				return nil, fmt.Errorf("the key %v of a map is a %s, must be a string", k.Value(), k.Type().TypeName())
-			}
-			to, err := native(v.Get(k), at)
-			if err != nil {
-				return nil, err
-			}
-			out[string(name)] = to
-		}
-		return out, nil
-	}
-	if text, ok := v.Value().(fmt.Stringer); ok { // quantities and addresses are written as text
-		return text.String(), nil
-	}
-	return nil, fmt.Errorf("a %s has no form in JSON", v.Type().TypeName())
 }
 
 // escapes is jsonpatch.escapeKey: a key as a part of a patch's path.

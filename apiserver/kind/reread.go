@@ -36,15 +36,6 @@ func (k *Kind) Reread(obj Instance) (Instance, error) {
 	return obj, nil
 }
 
-// DropEmpty sets empty lists to nil in an object whose kind is stored as protobuf.
-//
-// Deprecated: Use [Kind.Reread].
-func (k *Kind) DropEmpty(obj Instance) {
-	if k.protobuf {
-		_, _ = k.Reread(obj)
-	}
-}
-
 // wholeNumbers converts floating-point numbers without a fraction to the integers that they are read back as.
 func wholeNumbers(v any) {
 	switch t := v.(type) {

@@ -13,11 +13,6 @@ import (
 // HostResolvConf is the file that lists this machine's name servers, for Config.ResolvConf.
 const HostResolvConf = "/etc/resolv.conf"
 
-// HostUpstreams returns the name servers in the host's resolv.conf, for use as Config.Upstreams. It omits any that
-// would refer to this DNS server itself, which will listen on addr. The result is empty if the host configures no name
-// servers. The file is read once; Config.ResolvConf follows its changes.
-func HostUpstreams(addr string) []string { return hostUpstreams(HostResolvConf, addr) }
-
 func hostUpstreams(file, addr string) []string {
 	conf, err := dns.ClientConfigFromFile(file)
 	if err != nil {

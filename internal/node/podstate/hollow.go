@@ -26,7 +26,8 @@ type HollowProcess struct {
 	Message string // termination message
 }
 
-// HollowPod carries out the actions of a [Machine] with simulated containers. See kubelet.HollowPod.
+// HollowPod carries out the actions of a [Machine] with simulated containers, so the pod goes through the same statuses as under a
+// kubelet. Probes and hooks succeed immediately, and volumes are always available. It is not safe for concurrent use.
 type HollowPod struct {
 	cfg       HollowConfig
 	machine   Machine
