@@ -14,9 +14,6 @@ import (
 
 // containersAreAdopted upgrades the old agent and rolls it back. Each build starts a container, which the other adopts and sees exit.
 func containersAreAdopted(c *mixedCluster) {
-	if c.oldLacksFeature() {
-		return
-	}
 	machine := c.agents[oldBuild]
 	for _, next := range []build{newBuild, oldBuild} {
 		name := "from-" + string(machine.build)

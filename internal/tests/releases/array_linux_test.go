@@ -8,19 +8,15 @@ import (
 	"github.com/keelson-dev/keelson/internal/tests/releases/testdata/app/api"
 )
 
-// arraysAreNeverIgnored runs an array on the old agent, which needs to know nothing of arrays.
+// arraysAreNeverIgnored runs an array on the old agent.
 func arraysAreNeverIgnored(c *mixedCluster) {
 	set := &api.TaskSet{}
 	set.Namespace, set.Name, set.Spec.Completions = c.namespace, "array", new(int32(3))
 	set.Spec.Template.Spec = c.spec(api.Succeed, agent.Needs{Agent: string(oldBuild)})
-	if c.memberLacksFeature() {
-		c.requireSetRejected(set, "completions")
-		return
-	}
 	create(c, api.TaskSets, set)
 	set = await(c, api.TaskSets, set.Name, func(t require.TestingT, set *api.TaskSet) {
 		require.True(t, meta.IsStatusConditionTrue(set.Status.Conditions, "Complete"), "%+v", set.Status)
 	})
 	require.Equal(c.t, "0-2", set.Status.Array.SucceededIndexes)
-	c.requireSpecSurvivesRewrite(set.Name, "spec.completions")
+	c.requireSpecSurvivesRewrite(set.Name)
 }

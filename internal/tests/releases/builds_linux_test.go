@@ -24,26 +24,31 @@ const (
 	appDir   = "internal/tests/releases/testdata/app"
 )
 
-// buildCheckout returns the path of the new build.
-func buildCheckout(t *testing.T) string {
-	dependOnSources(t)
-	app := filepath.Join(t.TempDir(), string(newBuild))
-	runIn(t, checkout, "go", "build", "-buildvcs=false", "-o", app, "./"+appDir)
-	return app
+// latestRelease returns the commit of the old build.
+func latestRelease(t *testing.T) string {
+	released, err := os.ReadFile(filepath.Join(checkout, ".ci/released"))
+	require.NoError(t, err)
+	commits := strings.Fields(string(released))
+	return commits[len(commits)-1]
 }
 
-// buildRelease returns a directory that has a release as the old build, and newApp as the new one.
-func buildRelease(t *testing.T, release, newApp string) string {
-	bin, old := t.TempDir(), t.TempDir()
-	require.NoError(t, os.Link(newApp, filepath.Join(bin, string(newBuild))))
-	archive := filepath.Join(bin, "old.tar")
+// extractRelease returns a directory with the source of a release. That has today's dependencies: its users get those, and they are
+// compiled already.
+func extractRelease(t *testing.T, release string) string {
+	source, archive := t.TempDir(), filepath.Join(t.TempDir(), "source.tar")
 	runIn(t, checkout, "git", "archive", "--output", archive, release)
-	runIn(t, old, "tar", "-x", "--no-same-owner", "--exclude", appDir, "-f", archive)
-	// The release is compiled with today's dependencies: that is what its users get, and those are compiled already.
-	runIn(t, checkout, "cp", "go.mod", "go.sum", old)
+	runIn(t, source, "tar", "-x", "--no-same-owner", "--exclude", appDir, "-f", archive)
+	runIn(t, checkout, "cp", "go.mod", "go.sum", source)
+	return source
+}
+
+// buildApps returns a directory with both builds.
+func buildApps(t *testing.T, release string) string {
+	dependOnSources(t)
+	bin, old := t.TempDir(), extractRelease(t, release)
+	runIn(t, checkout, "go", "build", "-buildvcs=false", "-o", filepath.Join(bin, string(newBuild)), "./"+appDir)
 	require.NoError(t, os.CopyFS(filepath.Join(old, appDir), os.DirFS(filepath.Join(checkout, appDir))))
-	tags := "before_" + strings.Join(versionsAfter(release), ",before_")
-	runIn(t, old, "go", "build", "-buildvcs=false", "-mod=mod", "-tags", tags, "-o", filepath.Join(bin, string(oldBuild)), "./"+appDir)
+	runIn(t, old, "go", "build", "-buildvcs=false", "-mod=mod", "-o", filepath.Join(bin, string(oldBuild)), "./"+appDir)
 	return bin
 }
 

@@ -14,14 +14,9 @@ import (
 	"github.com/keelson-dev/keelson/internal/tests/releases/testdata/app/api"
 )
 
-const keepsNoData = "keeps no lasting data"
-
 func dataIsNeverIgnored(c *mixedCluster) {
 	needs := agent.Needs{Data: agent.Data{Keep: true}}
-	if c.waitsForMembers(needs) {
-		return
-	}
-	for _, running := range c.runOnEachAgent(needs, keepsNoData) {
+	for _, running := range c.runOnEachAgent(needs) {
 		c.requireTaskSurvivesRewrite(c.awaitData(running.Name, build(running.Status.StartedBy)))
 	}
 }
@@ -29,9 +24,6 @@ func dataIsNeverIgnored(c *mixedCluster) {
 // dataOutlastsARollback runs the old build on the DataDir of the new agent. It must start no unit without its data, and remove none that
 // is still owned.
 func dataOutlastsARollback(c *mixedCluster) {
-	if c.memberLacksFeature() {
-		return
-	}
 	moves := agent.Needs{Agent: string(newBuild), Data: agent.Data{Keep: true}}
 	stays := agent.Needs{Agent: moves.Agent, Data: moves.Data, Policy: agent.Policy{OnLost: agent.Stay}}
 	c.createTask("stays", "", stays)
@@ -52,18 +44,9 @@ func dataOutlastsARollback(c *mixedCluster) {
 	c.awaitTask("plain", agent.Succeeded, oldBuild)
 	c.deleteTask("deleted")
 	for _, name := range kept {
-		if !c.oldLacksFeature() {
-			require.Equal(c.t, before[name].Status.Data(), c.awaitData(name, oldBuild).Status.Data())
-			continue
-		}
-		c.awaitWaiting(name, keepsNoData)
-		s := c.awaitTask(name, agent.Waiting, newBuild).Status
-		require.Equal(c.t, before[name].Status.Starts, s.Starts, "the old build has started %s", name)
+		require.Equal(c.t, before[name].Status.Data(), c.awaitData(name, oldBuild).Status.Data())
 	}
 	machine.stop(c.t)
-	if c.oldLacksFeature() {
-		require.FileExists(c.t, files["deleted"])
-	}
 
 	machine.start(c.t, newBuild)
 	eventually(c.t, func(t *assert.CollectT) { require.NoFileExists(t, files["deleted"]) })
@@ -82,7 +65,7 @@ func (d *daemon) dataFile(task *api.Task, name string) string {
 
 // perAgentDataLasts takes a directory that an old leader and an old agent have created through an upgrade, a rollout and a rollback.
 func perAgentDataLasts(c *mixedCluster) {
-	if c.release == "81e41234" || c.member(oldBuild) != nil { // that release has no data, and the case chooses the builds itself
+	if c.member(oldBuild) != nil { // the case chooses the builds itself
 		return
 	}
 	machine, leader, version := c.agents[oldBuild], c.members[0], 1
@@ -118,34 +101,10 @@ func perAgentDataLasts(c *mixedCluster) {
 	require.FileExists(c.t, file())
 
 	switchTo(oldBuild)
-	kept := file()
-	require.FileExists(c.t, kept)
-	if !c.oldLacksFeature() {
-		roll()
-		require.FileExists(c.t, file())
-		c.restartMember(leader, newBuild)
-		return
-	}
-	roll() // the old build starts the successor empty, but keeps the directory
-	require.NoFileExists(c.t, file())
-	adopt := []string{"data", "adopt", "--yes", filepath.Base(filepath.Dir(filepath.Dir(kept)))}
-	requireRejection := func(advice string) {
-		eventually(c.t, func(t *assert.CollectT) {
-			_, err := c.try(newBuild, c.member(newBuild), "", adopt...)
-			require.ErrorContains(t, err, advice)
-		})
-	}
-	requireRejection("upgrade that agent")
-	machine.stop(c.t)
-	machine.start(c.t, newBuild)
-	requireRejection("upgrade or remove that member")
-
-	switchTo(newBuild)
-	c.run(newBuild, leader, adopt...)
+	require.FileExists(c.t, file())
 	roll()
 	require.FileExists(c.t, file())
-	machine.stop(c.t)
-	machine.start(c.t, oldBuild)
+	c.restartMember(leader, newBuild)
 }
 
 // awaitData returns a task once a build runs it, and its status shows its directory.
@@ -157,40 +116,12 @@ func (c *mixedCluster) awaitData(name string, startedBy build) *api.Task {
 	return c.awaitTask(name, agent.Running, startedBy)
 }
 
-// dataArchivesStopNothingInVain shows that an export or a move fails before it stops a unit, unless the agent and every member support it.
-func dataArchivesStopNothingInVain(c *mixedCluster) {
-	if c.memberLacksFeature() && c.release != "3444bd18" { // an earlier one may reject the unit itself
-		return
-	}
-	for _, b := range []build{newBuild, oldBuild} {
+func dataIsExported(c *mixedCluster) {
+	for b := range c.agents {
 		name, file := string(b), filepath.Join(c.t.TempDir(), "data.tar")
-		supported := !c.memberLacksFeature() && (b == newBuild || !c.oldLacksFeature())
-		if !supported && c.release == "81e41234" { // its agent keeps no data
-			continue
-		}
 		c.createTask(name, "", agent.Needs{Agent: name, Data: agent.Data{Keep: true}})
-		before := c.awaitData(name, b)
-		export := []string{"data", "export", "task/" + name, file, "--stop", "--namespace", c.namespace}
-		if supported {
-			c.run(newBuild, c.members[0], export...)
-			require.FileExists(c.t, file)
-			continue
-		}
-		for _, m := range c.members {
-			eventually(c.t, func(t *assert.CollectT) {
-				_, err := c.try(newBuild, m, "", export...)
-				require.ErrorContains(t, err, "upgrade")
-				_, err = c.try(newBuild, m, "", "data", "import", "task/"+name, "-", "--agent", name, "--namespace", c.namespace)
-				require.ErrorContains(t, err, "upgrade")
-				_, err = c.try(newBuild, m, "", "data", "move", "task/"+name, "--namespace", c.namespace)
-				require.ErrorContains(t, err, "upgrade")
-				_, err = c.try(newBuild, m, "", "drain", name, "--move-data")
-				require.ErrorContains(t, err, "upgrade")
-				require.NotContains(t, err.Error(), "cordoned")
-			})
-		}
-		after := c.awaitData(name, b)
-		require.Equal(c.t, before.Status.Starts, after.Status.Starts)
-		require.Empty(c.t, after.Annotations[agentapi.RestartAnnotation])
+		c.awaitData(name, b)
+		c.run(newBuild, c.members[0], "data", "export", "task/"+name, file, "--stop", "--namespace", c.namespace)
+		require.FileExists(c.t, file)
 	}
 }

@@ -10,15 +10,12 @@ import (
 	"github.com/keelson-dev/keelson/internal/unit/datacopy"
 )
 
-// dataMovesStopNothingInVain shows that a move fails before it stops a unit, unless both agents and every member support it.
-func dataMovesStopNothingInVain(c *mixedCluster) {
-	if c.release == "81e41234" || (c.memberLacksFeature() && c.release != "3444bd18") { // those may reject the unit itself
-		return
-	}
+// dataMoves moves the data of a unit from each agent to the other.
+func dataMoves(c *mixedCluster) {
 	for from, to := range map[build]build{newBuild: oldBuild, oldBuild: newBuild} {
 		name := string(from)
 		c.createTask(name, "", agent.Needs{Agent: name, Data: agent.Data{Keep: true}})
-		before := c.awaitData(name, from)
+		c.awaitData(name, from)
 		eventually(c.t, func(t *assert.CollectT) {
 			_, err := client.For(c.client(), api.Tasks).Mutate(c.t.Context(), c.namespace, name, func(task *api.Task) error {
 				task.Spec = c.spec("", agent.Needs{Data: agent.Data{Keep: true}}) // only its data pins it now
@@ -31,17 +28,9 @@ func dataMovesStopNothingInVain(c *mixedCluster) {
 			pool := datacopy.Pool{Client: m.client, Agents: api.Machines.Kind(), Runs: []agent.AnyUnits{agent.Units[*api.Task]{Kind: api.Tasks}}}
 			eventually(c.t, func(t *assert.CollectT) {
 				_, err := pool.Move(c.t.Context(), move, nil)
-				if c.oldLacksFeature() {
-					require.ErrorContains(t, err, "upgrade")
-				} else {
-					require.NoError(t, err)
-				}
+				require.NoError(t, err)
 			})
 		}
-		if c.oldLacksFeature() {
-			require.Equal(c.t, before.Status.Fence, c.awaitData(name, from).Status.Fence)
-		} else {
-			c.awaitData(name, to)
-		}
+		c.awaitData(name, to)
 	}
 }

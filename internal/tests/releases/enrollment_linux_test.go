@@ -13,7 +13,7 @@ import (
 	"github.com/keelson-dev/keelson/internal/tests/releases/testdata/app/api"
 )
 
-// tokenLimitsAreNeverIgnored has old agents use a limited token. A leader applies its limits, or denies it if it lacks the feature.
+// tokenLimitsAreNeverIgnored has old agents use a limited token. The leader applies its limits.
 func tokenLimitsAreNeverIgnored(c *mixedCluster) {
 	const label = agent.ReservedLabelPrefix + "trust"
 	join := strings.Fields(c.run(newBuild, c.member(newBuild), "token", "create", "agent", "--name", "limited", "--labels", label+"=prod"))
@@ -22,11 +22,8 @@ func tokenLimitsAreNeverIgnored(c *mixedCluster) {
 	eventually(c.t, func(t *assert.CollectT) {
 		log, err := os.ReadFile(other.logFile())
 		require.NoError(t, err)
-		require.Regexp(t, "joining takes an agent token|only for the name limited", string(log))
+		require.Contains(t, string(log), "only for the name limited")
 	})
-	if c.memberLacksFeature() {
-		return
-	}
 	limited := newDaemon(c.t, c.bin, "agent limited", "agent", "--name", "limited", "--ephemeral")
 	limited.start(c.t, oldBuild, join...)
 	eventually(c.t, func(t *assert.CollectT) {

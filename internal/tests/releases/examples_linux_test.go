@@ -19,10 +19,7 @@ import (
 	"github.com/keelson-dev/keelson/internal/tests/testenv"
 )
 
-var (
-	upgradeExamples = flag.Bool("examples", false, "run TestExamplesUpgrade")
-	examplesFrom    = flag.String("examples-from", "", "comma-separated releases for TestExamplesUpgrade, instead of the latest")
-)
+var upgradeExamples = flag.Bool("examples", false, "run TestExamplesUpgrade")
 
 // example is a program in examples that has agents.
 type example struct {
@@ -136,34 +133,23 @@ func TestEachExampleWithAgentsIsUpgraded(t *testing.T) {
 	require.ElementsMatch(t, slices.Compact(withAgents), listed, "want a row in examples for each example that has agents")
 }
 
-// TestExamplesUpgrade follows docs/upgrades.md from the example of a release to that of the checkout. Unlike in TestMixedVersions, the
-// application changes with the library.
+// TestExamplesUpgrade follows docs/upgrades.md from the example of the latest release to that of the checkout. Unlike in
+// TestMixedVersions, the application changes with the library.
 func TestExamplesUpgrade(t *testing.T) {
 	if !*upgradeExamples {
 		t.Skip("needs -examples")
 	}
-	releases := strings.Split(*examplesFrom, ",")
-	if *examplesFrom == "" {
-		released, err := os.ReadFile(filepath.Join(checkout, ".ci/released"))
-		require.NoError(t, err)
-		all := strings.Fields(string(released))
-		releases = all[len(all)-1:]
-	}
 	dependOnSources(t)
-	for _, release := range releases {
-		t.Run(release, func(t *testing.T) {
-			source := extractRelease(t, release)
-			for _, e := range examples {
-				t.Run(e.name, func(t *testing.T) {
-					if _, err := os.Stat(filepath.Join(source, "examples", e.name)); os.IsNotExist(err) {
-						t.Skip("the example is newer than the release")
-					}
-					for _, program := range e.programs {
-						testenv.Need(t, program, program, "--version")
-					}
-					upgradeExample(startExample(t, e, buildExample(t, e.name, source)))
-				})
+	source := extractRelease(t, latestRelease(t))
+	for _, e := range examples {
+		t.Run(e.name, func(t *testing.T) {
+			if _, err := os.Stat(filepath.Join(source, "examples", e.name)); os.IsNotExist(err) {
+				t.Skip("the example is newer than the release")
 			}
+			for _, program := range e.programs {
+				testenv.Need(t, program, program, "--version")
+			}
+			upgradeExample(startExample(t, e, buildExample(t, e.name, source)))
 		})
 	}
 }
@@ -199,15 +185,6 @@ func upgradeExample(c *exampleCluster) {
 	for _, a := range c.machines {
 		a.stop(c.t) // which stops its units
 	}
-}
-
-// extractRelease returns a directory with the source of a release, and with today's dependencies as in buildRelease.
-func extractRelease(t *testing.T, release string) string {
-	source, archive := t.TempDir(), filepath.Join(t.TempDir(), "source.tar")
-	runIn(t, checkout, "git", "archive", "--output", archive, release)
-	runIn(t, source, "tar", "-x", "--no-same-owner", "-f", archive)
-	runIn(t, checkout, "cp", "go.mod", "go.sum", source)
-	return source
 }
 
 // buildExample returns a directory with both builds of an example. Each is a script that adds the PATH which its units need.

@@ -17,9 +17,6 @@ import (
 
 // gatewaysReachSets sends requests from a gateway of each build, through a member of each, to units on an agent of each.
 func gatewaysReachSets(c *mixedCluster) {
-	if c.oldLacksFeature() { // it has no ports, which another case covers
-		return
-	}
 	for b := range c.agents {
 		c.createServers("pool-"+string(b), 2, agent.Needs{Agent: string(b)})
 		c.createServers("sleeps-"+string(b), 1, agent.Needs{Agent: string(b), SleepAfter: time.Second})
@@ -36,7 +33,7 @@ func gatewaysReachSets(c *mixedCluster) {
 		free[b] = slices.DeleteFunc(c.awaitServers(request.Set, agent.UnitStatus.Available), isClaimed)
 	}
 	c.eachRoute(func(caller build, through *member) {
-		for _, b := range c.buildsWithFeature() {
+		for b := range c.agents {
 			c.requireServedBy(caller, through, c.awaitServers("sleeps-"+string(b), agent.UnitStatus.Asleep))
 			c.requireServedBy(caller, through, free[b])
 		}

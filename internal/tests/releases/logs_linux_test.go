@@ -11,7 +11,7 @@ import (
 	"github.com/keelson-dev/keelson/internal/tests/releases/testdata/app/api"
 )
 
-// logOptionsAreNeverIgnored requires the right output or an error. The new agent may have saved its log through an old member.
+// logOptionsAreNeverIgnored reads logs through each member. The new agent may have saved its log through an old member.
 func logOptionsAreNeverIgnored(c *mixedCluster) {
 	for _, host := range []build{oldBuild, newBuild} {
 		name := "fails-" + string(host)
@@ -26,14 +26,8 @@ func logOptionsAreNeverIgnored(c *mixedCluster) {
 			for flag, prefix := range map[string]string{"--previous": "^", "--timestamps": `^2\S+Z `} {
 				eventually(c.t, func(t *assert.CollectT) {
 					out, err := c.try(newBuild, through, "", "logs", name, flag, "--namespace", c.namespace)
-					switch {
-					case server == oldBuild && c.oldLacksFeature():
-						require.ErrorContains(t, err, "unknown parameter")
-					case host == oldBuild && c.oldLacksFeature():
-						require.ErrorContains(t, err, "earlier release")
-					case err == nil || !c.memberLacksFeature():
-						require.Regexp(t, prefix+regexp.QuoteMeta(plain), out, err)
-					}
+					require.NoError(t, err)
+					require.Regexp(t, prefix+regexp.QuoteMeta(plain), out)
 				})
 			}
 		}
@@ -42,10 +36,7 @@ func logOptionsAreNeverIgnored(c *mixedCluster) {
 
 // savedLogsCrossReleases reads the log of a unit that waits for its retry, which only the control plane has.
 func savedLogsCrossReleases(c *mixedCluster) {
-	if c.memberLacksFeature() {
-		return
-	}
-	for _, host := range c.buildsWithFeature() {
+	for host := range c.agents {
 		name := "retries-" + string(host)
 		c.createTask(name, api.Fail, agent.Needs{Agent: string(host), Retry: agent.Retry{Limit: 1, Backoff: time.Hour}})
 		await(c, api.Tasks, name, func(t require.TestingT, task *api.Task) { require.Equal(t, "Retrying", task.Status.Reason) })

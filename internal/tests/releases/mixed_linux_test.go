@@ -1,12 +1,7 @@
 package releases_test
 
 import (
-	"flag"
 	"fmt"
-	"os"
-	"path/filepath"
-	"slices"
-	"strings"
 	"testing"
 
 	"github.com/stretchr/testify/assert"
@@ -22,105 +17,70 @@ import (
 	"github.com/keelson-dev/keelson/internal/unit/unitstatus"
 )
 
-// mixedReleases each form a cluster with the checkout. The oldest is first.
-var mixedReleases = []string{"81e41234", "2ca0ad0b", "3444bd18", "8f0d9d3b"}
-
-var allReleases = flag.Bool("all-releases", false, "in TestMixedVersions, use each of mixedReleases instead of the latest")
-
-// mixedShards is how many clusters share the cases of one release. A cluster mostly waits, so pass this number to -parallel.
+// mixedShards is how many clusters share the cases. A cluster mostly waits, so pass this number to -parallel.
 const mixedShards = 4
-
-// unreleased is the version of the checkout.
-const unreleased = "unreleased"
-
-func versionsAfter(release string) []string {
-	return slices.Concat(mixedReleases[slices.Index(mixedReleases, release)+1:], []string{unreleased})
-}
 
 // mixedCases run while an old member leads, while a new one leads, and when all members are new. There is always an agent named "old" and
 // one named "new".
 //
-// A feature adds a case here. With a release that has the feature, the case shows that it works. With an earlier one, it shows that old
-// members, agents and clients never ignore it: see mixedCluster.oldLacksFeature. The fields of agent.Needs and agent.SetSpec need no change
-// to the application.
+// A feature adds a case here. The fields of agent.Needs and agent.SetSpec need no change to the application.
 var mixedCases = []struct {
-	name  string
-	since string // the first of mixedReleases that has the feature, or unreleased
-	run   func(*mixedCluster)
+	name string
+	run  func(*mixedCluster)
 }{
-	{"units", "81e41234", unitsRunOnEachAgent},
-	{"rollout", "81e41234", setsRollOut},
-	{"old_client", "81e41234", oldClientLosesNothing},
-	{"last_stop", "2ca0ad0b", lastStopSurvivesOldWriters},
-	{"log_options", "3444bd18", logOptionsAreNeverIgnored},
-	{"saved_logs", "2ca0ad0b", savedLogsCrossReleases},
-	{"limited_token", "2ca0ad0b", tokenLimitsAreNeverIgnored},
-	{"timeouts", "2ca0ad0b", timeoutsAreNeverIgnored},
-	{"retries", "2ca0ad0b", retriesAreNeverIgnored},
-	{"devices", "2ca0ad0b", devicesAreNeverIgnored},
-	{"ports", "2ca0ad0b", portsAreNeverIgnored},
-	{"private_ports", "3444bd18", privatePortsAreNeverPublished},
-	{"tokens", "3444bd18", tokensAreNeverIgnored},
-	{"sleep", "2ca0ad0b", sleepIsNeverIgnored},
-	{"gateway", "2ca0ad0b", gatewaysReachSets},
-	{"drain_period", "3444bd18", drainPeriodIsNeverIgnored},
-	{"arrays", "2ca0ad0b", arraysAreNeverIgnored},
-	{"ordered", "2ca0ad0b", orderedSetsAreNeverIgnored},
-	{"claims", "2ca0ad0b", claimsAreNeverIgnored},
-	{"spare", "2ca0ad0b", spareUnitsAreNeverIgnored},
-	{"peers", "2ca0ad0b", peersAreNeverIgnored},
-	{"spread", "2ca0ad0b", spreadingIsNeverIgnored},
-	{"whole_gang", "2ca0ad0b", wholeGangsAreNeverIgnored},
-	{"data", "2ca0ad0b", dataIsNeverIgnored},
-	{"data_rollback", "2ca0ad0b", dataOutlastsARollback},
-	{"per_agent_data", "3444bd18", perAgentDataLasts},
-	{"cordon", "3444bd18", cordonsAreNeverIgnored},
-	{"restart", "3444bd18", restartsAreNeverIgnored},
-	{"set_restart", "8f0d9d3b", setsRestartInPlace},
-	{"clone", "2ca0ad0b", aCloneExits},
-	{"agent_upgrade", "81e41234", agentIsUpgradedAndRolledBack},
-	{"adoption", "2ca0ad0b", containersAreAdopted},
-	{"min_awake", "8f0d9d3b", minAwakeIsNeverIgnored},
-	{"created_asleep", "2ca0ad0b", gatewaysWakeUnitsThatNeverStarted},
-	{"gateway_join", "8f0d9d3b", gatewaysJoinOnlyNewMembers},
-	{"verdict", "8f0d9d3b", rolloutsAreNoLessSafe},
-	{"data_archive", "8f0d9d3b", dataArchivesStopNothingInVain},
-	{"data_move", "8f0d9d3b", dataMovesStopNothingInVain},
-	{"added_replicas", unreleased, addedReplicasRun},
+	{"units", unitsRunOnEachAgent},
+	{"rollout", setsRollOut},
+	{"old_client", oldClientLosesNothing},
+	{"last_stop", lastStopSurvivesOldWriters},
+	{"log_options", logOptionsAreNeverIgnored},
+	{"saved_logs", savedLogsCrossReleases},
+	{"limited_token", tokenLimitsAreNeverIgnored},
+	{"timeouts", timeoutsAreNeverIgnored},
+	{"retries", retriesAreNeverIgnored},
+	{"devices", devicesAreNeverIgnored},
+	{"ports", portsAreNeverIgnored},
+	{"private_ports", privatePortsAreNeverPublished},
+	{"tokens", tokensAreNeverIgnored},
+	{"sleep", sleepIsNeverIgnored},
+	{"gateway", gatewaysReachSets},
+	{"drain_period", drainPeriodIsNeverIgnored},
+	{"arrays", arraysAreNeverIgnored},
+	{"ordered", orderedSetsAreNeverIgnored},
+	{"claims", claimsAreNeverIgnored},
+	{"spare", spareUnitsAreNeverIgnored},
+	{"peers", peersAreNeverIgnored},
+	{"spread", spreadingIsNeverIgnored},
+	{"whole_gang", wholeGangsAreNeverIgnored},
+	{"data", dataIsNeverIgnored},
+	{"data_rollback", dataOutlastsARollback},
+	{"per_agent_data", perAgentDataLasts},
+	{"cordon", cordonsAreNeverIgnored},
+	{"restart", restartsAreNeverIgnored},
+	{"set_restart", setsRestartInPlace},
+	{"clone", aCloneExits},
+	{"agent_upgrade", agentIsUpgradedAndRolledBack},
+	{"adoption", containersAreAdopted},
+	{"min_awake", minAwakeIsNeverIgnored},
+	{"created_asleep", gatewaysWakeUnitsThatNeverStarted},
+	{"gateway_join", gatewaysJoin},
+	{"verdict", rolloutsAreNoLessSafe},
+	{"data_archive", dataIsExported},
+	{"data_move", dataMoves},
+	{"added_replicas", addedReplicasRun},
 }
 
-// TestMixedVersions runs members, agents and clients of a release together with those of the checkout.
+// TestMixedVersions runs members, agents and clients of the latest release together with those of the checkout.
 func TestMixedVersions(t *testing.T) {
 	testenv.Long(t)
-	releases := mixedReleases
-	if !*allReleases {
-		releases = releases[len(releases)-1:]
-	}
-	for _, release := range releases {
-		testenv.Need(t, "a git checkout with commit "+release+" (git fetch --unshallow)",
-			"git", "-C", checkout, "cat-file", "-e", release+"^{commit}")
-	}
-	newApp := buildCheckout(t)
-	for _, release := range releases {
-		bin := buildRelease(t, release, newApp)
-		for shard := range mixedShards {
-			t.Run(fmt.Sprint(release, "/", shard), func(t *testing.T) {
-				t.Parallel()
-				upgradeInStages(startMixedCluster(t, release, bin), shard)
-			})
-		}
-	}
-}
-
-func TestMixedReleasesAreCurrent(t *testing.T) {
-	released, err := os.ReadFile(filepath.Join(checkout, ".ci/released"))
-	require.NoError(t, err)
-	commits := strings.Fields(string(released))
-	require.Equal(t, commits[len(commits)-len(mixedReleases):], mixedReleases, "want the latest releases of .ci/released")
-	for _, each := range mixedCases {
-		if each.since != unreleased {
-			require.Contains(t, commits, each.since, "the case %s", each.name)
-		}
+	release := latestRelease(t)
+	testenv.Need(t, "a git checkout with commit "+release+" (git fetch --unshallow)",
+		"git", "-C", checkout, "cat-file", "-e", release+"^{commit}")
+	bin := buildApps(t, release)
+	for shard := range mixedShards {
+		t.Run(fmt.Sprint(shard), func(t *testing.T) {
+			t.Parallel()
+			upgradeInStages(startMixedCluster(t, bin), shard)
+		})
 	}
 }
 
@@ -133,7 +93,7 @@ func upgradeInStages(c *mixedCluster, shard int) {
 		for i := shard; i < len(mixedCases); i += mixedShards {
 			each := mixedCases[i]
 			c.lead(leader) // for each case, because a loaded machine can cause a failover
-			c.runCase(stage+"/"+each.name, each.since, each.run)
+			c.runCase(stage+"/"+each.name, each.run)
 		}
 		_, now := c.awaitSet("steady", 1, "v1")
 		require.Equal(c.t, steady, now)
@@ -149,7 +109,7 @@ func upgradeInStages(c *mixedCluster, shard int) {
 	// A member can go back until a new feature is used.
 	c.restartMember(first, oldBuild)
 	c.lead(first)
-	c.runCase("member_rollback", c.release, setsRollOut)
+	c.runCase("member_rollback", setsRollOut)
 	c.restartMember(first, newBuild)
 	runCases("new_members", first)
 }
@@ -221,9 +181,6 @@ func oldClientLosesNothing(c *mixedCluster) {
 
 // lastStopSurvivesOldWriters has the old agent restart a task and report that it runs, and an old client rewrite it.
 func lastStopSurvivesOldWriters(c *mixedCluster) {
-	if c.memberLacksFeature() { // which drops the field
-		return
-	}
 	needs := agent.Needs{Agent: string(oldBuild), Policy: agent.Policy{Restart: agent.OnFailure}}
 	c.createTask("task", api.Fail, needs)
 	await(c, api.Tasks, "task", func(t require.TestingT, task *api.Task) { require.NotNil(t, task.Status.LastStop()) })
@@ -251,11 +208,9 @@ func (c *mixedCluster) requireTaskSurvivesRewrite(before *api.Task) {
 		after := await(c, api.Tasks, before.Name, func(require.TestingT, *api.Task) {})
 		want := before.Status
 		want.Note = m.name
-		require.Equal(c.t, unitstatus.CauseOf(&want.UnitStatus), unitstatus.CauseOf(&after.Status.UnitStatus), "through %s", m.name)
-		if c.member(oldBuild) != nil && want.Keelson != nil { // it drops the stored cause, which then follows from the reason
+		if want.Keelson != nil { // only old members write this field
 			want.Keelson = new(*want.Keelson)
-			want.Keelson.Cause = unitstatus.Extended(&after.Status.UnitStatus).Cause
-			want.Keelson.Required = unitstatus.Extended(&after.Status.UnitStatus).Required // it drops this too
+			want.Keelson.Required = unitstatus.Extended(&after.Status.UnitStatus).Required
 		}
 		require.Equal(c.t, before.Spec, after.Spec, "through %s", m.name)
 		require.Equal(c.t, want, after.Status, "through %s", m.name)
@@ -268,23 +223,10 @@ func (c *mixedCluster) requireSetSurvivesRewrite(before *api.TaskSet) {
 	for _, m := range c.members {
 		c.run(oldBuild, m, "rewrite", "taskset", before.Name, "--namespace", c.namespace, "--note", m.name)
 		after := await(c, api.TaskSets, before.Name, func(require.TestingT, *api.TaskSet) {})
-		want, got := before.Status, after.Status
-		if c.member(oldBuild) != nil { // it drops them, as agent.Revision documents
-			want.History, got.History = withoutResults(want.History), withoutResults(got.History)
-		}
 		require.Equal(c.t, before.Spec, after.Spec, "through %s", m.name)
-		require.Equal(c.t, want, got, "through %s", m.name)
+		require.Equal(c.t, before.Status, after.Status, "through %s", m.name)
 		c.requireOnlyNoted(before.ObjectMeta, after.ObjectMeta, m.name)
 	}
-}
-
-func withoutResults[Spec any](history []agent.Revision[Spec]) []agent.Revision[Spec] {
-	history = slices.Clone(history)
-	for i := range history {
-		r := &history[i]
-		r.StartedAt, r.Result, r.Message, r.LastFailure, r.LastFailureAt = nil, "", "", "", nil
-	}
-	return history
 }
 
 func (c *mixedCluster) requireOnlyNoted(want, got metav1.ObjectMeta, note string) {

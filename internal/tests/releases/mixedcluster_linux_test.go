@@ -30,8 +30,6 @@ import (
 type mixedCluster struct {
 	t         *testing.T
 	namespace string // of the objects that the methods name
-	release   string // of the old build
-	since     string // the first version with the feature of the current case
 	bin       string
 	members   []*member
 	agents    map[build]*daemon // each is named after the build that it has between cases
@@ -45,8 +43,8 @@ type member struct {
 func (m *member) kubeconfig() string { return filepath.Join(m.dataDir(), "kubeconfig") }
 
 // startMixedCluster starts two old members and a new one. Each member and agent joins with a token from a member of the other build.
-func startMixedCluster(t *testing.T, release, bin string) *mixedCluster {
-	c := &mixedCluster{t: t, namespace: "default", release: release, bin: bin, agents: map[build]*daemon{}}
+func startMixedCluster(t *testing.T, bin string) *mixedCluster {
+	c := &mixedCluster{t: t, namespace: "default", bin: bin, agents: map[build]*daemon{}}
 	c.addMember(store.FirstMember, oldBuild)
 	c.addMember("second", newBuild, append(c.joinFlags(oldBuild, "member"), "--name", "second")...)
 	c.addMember("third", oldBuild, append(c.joinFlags(newBuild, "member"), "--name", "third")...)
@@ -89,24 +87,6 @@ func (c *mixedCluster) member(b build) *member {
 		return nil
 	}
 	return c.members[i]
-}
-
-// oldLacksFeature reports whether the old build predates the feature of the current case.
-func (c *mixedCluster) oldLacksFeature() bool {
-	return slices.Contains(versionsAfter(c.release), c.since)
-}
-
-// memberLacksFeature reports whether a member runs such a build.
-func (c *mixedCluster) memberLacksFeature() bool {
-	return c.oldLacksFeature() && c.member(oldBuild) != nil
-}
-
-// buildsWithFeature returns the builds that have the feature of the current case.
-func (c *mixedCluster) buildsWithFeature() []build {
-	if c.oldLacksFeature() {
-		return []build{newBuild}
-	}
-	return []build{oldBuild, newBuild}
 }
 
 // client talks to a new member, which drops no field.
@@ -153,10 +133,9 @@ func (c *mixedCluster) lead(m *member) {
 }
 
 // runCase runs a subtest in a namespace of its own, which is gone afterwards.
-func (c *mixedCluster) runCase(name, since string, run func(*mixedCluster)) {
+func (c *mixedCluster) runCase(name string, run func(*mixedCluster)) {
 	passed := c.t.Run(name, func(t *testing.T) {
 		sub := *c
-		sub.since = since
 		sub.t, sub.namespace = t, strings.ToLower(strings.NewReplacer("/", "-", "_", "-").Replace(name))
 		create(&sub, kind.Namespace, &corev1.Namespace{ObjectMeta: metav1.ObjectMeta{Name: sub.namespace}})
 		run(&sub)

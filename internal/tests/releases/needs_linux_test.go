@@ -3,35 +3,14 @@ package releases_test
 import (
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
-	apierrors "k8s.io/apimachinery/pkg/api/errors"
 
 	"github.com/keelson-dev/keelson/agent"
 	"github.com/keelson-dev/keelson/apiserver/client"
 	"github.com/keelson-dev/keelson/internal/tests/releases/testdata/app/api"
 )
 
-// waitsForMembers reports whether a member lacks the feature, and then checks that no task with some needs runs. A new member rejects one,
-// and holds back what the old one has accepted, if it leads.
-func (c *mixedCluster) waitsForMembers(needs agent.Needs) bool {
-	if !c.memberLacksFeature() {
-		return false
-	}
-	c.requireRejected(needs)
-	if c.newMemberLeads() {
-		task := &api.Task{Spec: c.spec("", needs)}
-		task.Namespace, task.Name = c.namespace, "held"
-		eventually(c.t, func(t *assert.CollectT) {
-			_, err := client.For(c.member(oldBuild).client, api.Tasks).Create(c.t.Context(), task)
-			require.True(t, err == nil || apierrors.IsAlreadyExists(err), "%v", err)
-		})
-		c.awaitWaiting("held", earlierMember)
-	}
-	return true
-}
-
-// runOnEachAgent creates a task with some needs for each agent, named after it, and returns those that run. If the old agent lacks the
-// feature, its task must wait with a message that contains lack.
-func (c *mixedCluster) runOnEachAgent(needs agent.Needs, lack string) (running []*api.Task) {
+// runOnEachAgent creates a task with some needs for each agent, named after it, and returns them once they run.
+func (c *mixedCluster) runOnEachAgent(needs agent.Needs) (running []*api.Task) {
 	for b := range c.agents {
 		needs.Agent = string(b)
 		if needs.GangSize > 0 {
@@ -39,10 +18,7 @@ func (c *mixedCluster) runOnEachAgent(needs agent.Needs, lack string) (running [
 		}
 		c.createTask(string(b), "", needs)
 	}
-	if c.oldLacksFeature() {
-		c.awaitWaiting(string(oldBuild), lack)
-	}
-	for _, b := range c.buildsWithFeature() {
+	for b := range c.agents {
 		running = append(running, c.awaitTask(string(b), agent.Running, b))
 	}
 	return running
@@ -50,10 +26,7 @@ func (c *mixedCluster) runOnEachAgent(needs agent.Needs, lack string) (running [
 
 func peersAreNeverIgnored(c *mixedCluster) {
 	needs := agent.Needs{Gang: "gang", GangSize: 1, Peers: true}
-	if c.waitsForMembers(needs) {
-		return
-	}
-	for _, running := range c.runOnEachAgent(needs, "shows a unit no peers") {
+	for _, running := range c.runOnEachAgent(needs) {
 		require.Zero(c.t, agent.Index(running))
 		require.NotEmpty(c.t, running.Status.Keelson.Group)
 		c.requireTaskSurvivesRewrite(running)
@@ -62,22 +35,15 @@ func peersAreNeverIgnored(c *mixedCluster) {
 
 func tokensAreNeverIgnored(c *mixedCluster) {
 	needs := agent.Needs{Tokens: []string{"files"}}
-	if c.waitsForMembers(needs) {
-		return
-	}
-	for _, running := range c.runOnEachAgent(needs, "gives a unit no tokens") { // it starts only once it has them
+	for _, running := range c.runOnEachAgent(needs) { // it starts only once it has them
 		require.Equal(c.t, needs.Tokens, running.Status.Keelson.Tokens)
 		c.requireTaskSurvivesRewrite(running)
 	}
 }
 
-// spreadingIsNeverIgnored also uses the old agent, which needs to know nothing of that.
 func spreadingIsNeverIgnored(c *mixedCluster) {
-	needs := agent.Needs{Gang: "gang", GangSize: 1, Spread: []agent.Spread{{Max: 1}}}
-	if c.waitsForMembers(needs) {
-		return
-	}
-	c.createSet("db", agent.SetSpec[api.TaskSpec]{Ordered: true, Replicas: new(int32(3))}, agent.Needs{Spread: needs.Spread})
+	needs := agent.Needs{Spread: []agent.Spread{{Max: 1}}}
+	c.createSet("db", agent.SetSpec[api.TaskSpec]{Ordered: true, Replicas: new(int32(3))}, needs)
 	var agents []string
 	for _, name := range []string{"db-0", "db-1"} {
 		task := await(c, api.Tasks, name, func(t require.TestingT, task *api.Task) { require.True(t, task.Status.Available()) })
@@ -91,11 +57,8 @@ func spreadingIsNeverIgnored(c *mixedCluster) {
 	})
 }
 
-// wholeGangsAreNeverIgnored has the old agent stop its member for the other one, of which it knows nothing.
+// wholeGangsAreNeverIgnored has the old agent stop its member for the other one.
 func wholeGangsAreNeverIgnored(c *mixedCluster) {
-	if c.waitsForMembers(agent.Needs{Gang: "gang", GangSize: 1, WholeGang: true}) {
-		return
-	}
 	for b := range c.agents {
 		c.createTask(string(b), "", agent.Needs{Gang: "gang", GangSize: 2, WholeGang: true, Agent: string(b)})
 	}

@@ -7,20 +7,14 @@ import (
 	"github.com/keelson-dev/keelson/internal/tests/releases/testdata/app/api"
 )
 
-// orderedSetsAreNeverIgnored runs a member on each agent. The old one needs to know nothing of ordered sets.
+// orderedSetsAreNeverIgnored runs a member on each agent.
 func orderedSetsAreNeverIgnored(c *mixedCluster) {
 	set := &api.TaskSet{}
 	set.Namespace, set.Name, set.Spec.Ordered, set.Spec.Replicas = c.namespace, "db", true, new(int32(2))
 	set.Spec.Template.Spec = c.spec("", agent.Needs{Resources: agent.Resources{"slots": api.Slots}})
-	if c.memberLacksFeature() {
-		c.requireSetRejected(set, "ordered")
-		return
-	}
 	create(c, api.TaskSets, set)
 	_, names := c.awaitSet("db", 1, "v1")
 	require.Equal(c.t, []string{"db-0", "db-1"}, names)
 	c.requireTaskSurvivesRewrite(await(c, api.Tasks, "db-0", func(require.TestingT, *api.Task) {}))
-
-	// The API cannot tell a client that drops the field from an attempt to change it.
-	c.requireSpecSurvivesRewrite("db", "spec.ordered: Invalid value: false: field is immutable")
+	c.requireSpecSurvivesRewrite("db")
 }

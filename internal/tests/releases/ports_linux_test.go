@@ -8,10 +8,7 @@ import (
 
 func portsAreNeverIgnored(c *mixedCluster) {
 	ports := []agent.Port{{Name: "http"}}
-	if c.waitsForMembers(agent.Needs{Ports: ports}) {
-		return
-	}
-	for _, running := range c.runOnEachAgent(agent.Needs{Ports: ports}, "gives a unit no ports") {
+	for _, running := range c.runOnEachAgent(agent.Needs{Ports: ports}) {
 		require.NotEmpty(c.t, running.Status.Address("http"))
 		c.requireTaskSurvivesRewrite(running)
 	}
@@ -19,10 +16,7 @@ func portsAreNeverIgnored(c *mixedCluster) {
 
 func privatePortsAreNeverPublished(c *mixedCluster) {
 	needs := agent.Needs{Ports: []agent.Port{{Name: "http", Private: true}}}
-	if c.waitsForMembers(needs) {
-		return
-	}
-	for _, running := range c.runOnEachAgent(needs, " ports") { // 81e41234 has none at all
+	for _, running := range c.runOnEachAgent(needs) {
 		require.Equal(c.t, needs.Ports, running.Status.Keelson.Ports)
 		c.requireTaskSurvivesRewrite(running)
 	}

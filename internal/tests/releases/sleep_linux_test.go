@@ -13,16 +13,13 @@ import (
 
 func sleepIsNeverIgnored(c *mixedCluster) {
 	needs := agent.Needs{Ports: []agent.Port{{Name: "http"}}, SleepAfter: time.Hour}
-	if c.waitsForMembers(needs) {
-		return
-	}
-	for _, running := range c.runOnEachAgent(needs, "gives a unit no ports") { // without which none can sleep
+	for _, running := range c.runOnEachAgent(needs) {
 		require.Equal(c.t, time.Hour, running.Status.Keelson.SleepAfter.Duration)
 		c.requireTaskSurvivesRewrite(running)
 	}
 
 	needs.SleepAfter = time.Second
-	for _, b := range c.buildsWithFeature() {
+	for b := range c.agents {
 		needs.Agent = string(b)
 		name := "sleeps-" + needs.Agent
 		c.createTask(name, "", needs)
@@ -33,27 +30,17 @@ func sleepIsNeverIgnored(c *mixedCluster) {
 
 func drainPeriodIsNeverIgnored(c *mixedCluster) {
 	needs := agent.Needs{Ports: []agent.Port{{Name: "http"}}, DrainPeriod: time.Minute}
-	if c.waitsForMembers(needs) {
-		return
-	}
-	for _, running := range c.runOnEachAgent(needs, "ran an earlier release") { // release 81e41234 lacks the ports, and 2ca0ad0b the drain
+	for _, running := range c.runOnEachAgent(needs) {
 		require.Equal(c.t, time.Minute, running.Status.Keelson.DrainPeriod.Duration)
 		c.requireTaskSurvivesRewrite(running)
 	}
 }
 
-// minAwakeIsNeverIgnored has the old agent keep a unit awake, if it lets any sleep.
+// minAwakeIsNeverIgnored has the old agent keep a unit awake.
 func minAwakeIsNeverIgnored(c *mixedCluster) {
 	needs := agent.Needs{Agent: string(oldBuild), Ports: []agent.Port{{Name: "http"}}, SleepAfter: time.Second}
-	if c.release == "81e41234" {
-		needs.Agent = string(newBuild)
-	}
 	set := &api.TaskSet{}
 	set.Namespace, set.Name, set.Spec.MinAwake = c.namespace, "warm", 1
-	if c.memberLacksFeature() {
-		c.requireSetRejected(set, "minAwake")
-		return
-	}
 	set.Spec.Template.Spec = c.spec(api.Serve, needs)
 	create(c, api.TaskSets, set)
 	kept := c.awaitServers(set.Name, func(s agent.UnitStatus) bool { return s.Available() && s.Keelson.SleepAfter.Duration > time.Hour })
@@ -62,11 +49,8 @@ func minAwakeIsNeverIgnored(c *mixedCluster) {
 	require.Equal(c.t, kept[0].Status.Fence, c.awaitServers(set.Name, agent.UnitStatus.Available)[0].Status.Fence)
 }
 
-// gatewaysWakeUnitsThatNeverStarted uses the old agent. An old leader starts every unit that it creates.
+// gatewaysWakeUnitsThatNeverStarted uses the old agent.
 func gatewaysWakeUnitsThatNeverStarted(c *mixedCluster) {
-	if c.oldLacksFeature() {
-		return
-	}
 	name := "sleeps-" + string(oldBuild)
 	c.createServers(name, 2, agent.Needs{Agent: string(oldBuild), SleepAfter: time.Second})
 	c.eachRoute(func(caller build, through *member) {
@@ -82,15 +66,9 @@ func gatewaysWakeUnitsThatNeverStarted(c *mixedCluster) {
 	})
 }
 
-// addedReplicasRun uses the old agent, if that lets units sleep. Without a new leader, no gateway knows which units were added.
+// addedReplicasRun uses the old agent.
 func addedReplicasRun(c *mixedCluster) {
-	if c.memberLacksFeature() {
-		return
-	}
 	needs := agent.Needs{Agent: string(oldBuild), SleepAfter: time.Hour}
-	if c.release == "81e41234" {
-		needs.Agent = string(newBuild)
-	}
 	c.createServers("busy", 1, needs)
 	defer c.sendRequests("busy")()
 	c.awaitReport("busy")

@@ -4,7 +4,6 @@ import (
 	"context"
 	"net/http"
 	"net/http/httptest"
-	"slices"
 	"sync"
 	"time"
 
@@ -21,9 +20,6 @@ import (
 
 // rolloutsAreNoLessSafe has all its units on the old agent.
 func rolloutsAreNoLessSafe(c *mixedCluster) {
-	if slices.Contains(versionsAfter(c.release), "3444bd18") { // other cases have used features that keep a member from going back so far
-		return
-	}
 	goodTemplateCompletesBehindAnOldGateway(c)
 	if c.member(oldBuild) == nil { // it leaves a member with the new build
 		verdictOutlastsARollback(c)
@@ -47,7 +43,7 @@ func verdictOutlastsARollback(c *mixedCluster) {
 	c.createServers("bad", 2, agent.Needs{Agent: string(oldBuild)})
 	c.awaitFirstRevision("bad")
 	good := c.awaitServers("bad", agent.UnitStatus.Available)
-	requireHalted := func(stalledBy ...string) {
+	requireHalted := func() {
 		set := await(c, api.TaskSets, "bad", func(t require.TestingT, set *api.TaskSet) {
 			require.Equal(t, set.Generation, set.Status.ObservedGeneration)
 			require.True(t, meta.IsStatusConditionFalse(set.Status.Conditions, "Progressing"), "%+v", set.Status)
@@ -57,7 +53,7 @@ func verdictOutlastsARollback(c *mixedCluster) {
 		require.EqualValues(c.t, 1, set.Status.StableRevision)
 		stalled := meta.FindStatusCondition(set.Status.Conditions, "Stalled")
 		require.NotNil(c.t, stalled, "%+v", set.Status)
-		require.Contains(c.t, stalledBy, stalled.Reason)
+		require.Equal(c.t, "Worse", stalled.Reason)
 		for _, task := range c.awaitServers("bad", agent.UnitStatus.Available) {
 			require.Equal(c.t, api.Serve, task.Spec.Result, task.Name)
 		}
@@ -72,7 +68,7 @@ func verdictOutlastsARollback(c *mixedCluster) {
 	defer stop()
 	c.awaitReport("bad")
 	c.changeServers("bad", func(s *agent.SetSpec[api.TaskSpec]) { s.Template.Spec.Result = api.ServeErrors })
-	requireHalted("Worse")
+	requireHalted()
 	stop()
 
 	// The additional unit shows that the old leader has acted on the set, and which template it chooses.
@@ -80,12 +76,12 @@ func verdictOutlastsARollback(c *mixedCluster) {
 	c.restartMember(m, oldBuild)
 	c.lead(m)
 	c.changeServers("bad", func(s *agent.SetSpec[api.TaskSpec]) { s.Replicas = new(int32(3)) })
-	requireHalted("Worse", "ProgressDeadlineExceeded")
+	requireHalted()
 
 	c.restartMember(m, newBuild)
 	c.lead(m)
 	c.changeServers("bad", func(s *agent.SetSpec[api.TaskSpec]) { s.Replicas = new(int32(4)) })
-	requireHalted("Worse")
+	requireHalted()
 }
 
 // awaitReport waits until a gateway has reported requests for a set.

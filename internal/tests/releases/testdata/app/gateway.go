@@ -1,5 +1,3 @@
-//go:build !before_2ca0ad0b
-
 package main
 
 import (

@@ -1,5 +1,4 @@
-// App is the application that TestMixedVersions builds with several versions of Keelson. It may use only the API of commit 81e41234, except
-// in files with a build constraint: a release is built with the tag before_RELEASE for each later one, and with before_unreleased.
+// App is the application that TestMixedVersions builds with the checkout and with the latest release, so it may use only the API of both.
 package main
 
 import (
