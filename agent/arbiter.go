@@ -131,7 +131,7 @@ func (r arbiter) ask(ctx context.Context, q *inquiry) (response agentapi.RunsRes
 	return response, nil
 }
 
-// withoutHolding substitutes for the response of a control plane that denies the request, as release 2ca0ad0b does.
+// withoutHolding substitutes for the response of a control plane that denies the request, as an authorizer may.
 func (q *inquiry) withoutHolding() agentapi.RunsResponse {
 	response := agentapi.RunsResponse{Runs: map[string]agentapi.RunVerdict{}, Starts: map[string]agentapi.StartVerdict{}}
 	for _, w := range q.held {

@@ -72,7 +72,6 @@ func (a *Agent) addEngine() (err error) {
 	}
 	a.engine.Engine, err = backend.NewEngine(agentapi.EngineConfig{
 		Dir: dir, Logger: a.cfg.Logger, Recorded: a.isRecorded, Swept: a.engine.setSwept,
-		RequireMain: slices.ContainsFunc(a.supervisors, func(s *supervisor) bool { return s.backend != nil && s.needsMain }),
 		SetProblem: func(problem string) {
 			if before, _ := a.engine.problem.Swap(problem).(string); before != problem {
 				rungroup.Notify(a.stateChanged)

@@ -48,9 +48,8 @@ type ClaimRequest struct {
 // keelson-claim, and patch on the units.
 //
 // Claim takes updated units first, then old ones, then sleeping ones, then those that have yet to prove a new template.
-// Last come those on agents that have missed a heartbeat, are draining
-// or have not been upgraded. SetSpec.MinReadySeconds does not apply. Each member of the control plane serves its waiting claims in order
-// of arrival.
+// Last come those on agents that have missed a heartbeat, or take no new units. SetSpec.MinReadySeconds does not apply. Each member of
+// the control plane serves its waiting claims in order of arrival.
 //
 // A claimed unit that fails or is unavailable causes no back-off and fails no rollout, since its spec is no longer the template's.
 func Claim[U kind.Instance](ctx context.Context, c client.Client, units Units[U], req ClaimRequest, change func(U)) (unit U, err error) {

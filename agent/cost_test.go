@@ -145,7 +145,6 @@ func TestAwaitedContainerIsReadyAtOnce(t *testing.T) {
 	}
 }
 
-// A member of an earlier release drops the field, as this plugin does.
 func TestEmptyLogIsSavedIfNoOutputIsDropped(t *testing.T) {
 	var meter requestMeter
 	drop := admission.Plugin{Name: "drop", Mutate: func(_ context.Context, r *admission.Request) error {

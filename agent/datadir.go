@@ -95,7 +95,6 @@ func (d *unitData) open(*start) error {
 	if err != nil {
 		return err
 	}
-	d.store.repairOwner(d.directory)
 	_, err = os.Lstat(filepath.Join(d.root, dataNewFile))
 	d.recorded = true
 	d.isNew.Store(empty || err == nil)

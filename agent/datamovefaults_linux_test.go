@@ -11,9 +11,6 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/keelson-dev/keelson/agent"
-	"github.com/keelson-dev/keelson/apiserver/client"
-	"github.com/keelson-dev/keelson/apiserver/kind"
-	"github.com/keelson-dev/keelson/internal/agentapi"
 	"github.com/keelson-dev/keelson/internal/tests/testenv"
 	"github.com/keelson-dev/keelson/internal/unit/datacopy"
 )
@@ -181,19 +178,6 @@ func TestASuspendedUnitMovesAgainAfterItsSourceHasSurrenderedInVain(t *testing.T
 		require.NoError(s.t, s.moveTo("j", "b"))
 		require.NoError(s.t, s.edit(func(spec *jobSpec) { spec.Needs.Suspended = false }))
 		s.requireOneCopy()
-	})
-}
-
-func TestAnEarlierClientCannotDropAMove(t *testing.T) {
-	inMoveScene(t, func(s *moveScene) {
-		_, err := s.move(s.t.Context(), moveOf("j", "b", datacopy.StepCommitting, func() {
-			leases, record := client.For(s.cp.Client(), kind.Lease), s.dataRecords()[0]
-			lease, err := leases.Get(s.t.Context(), agentapi.LeaseNamespace, record.Owner.Lease())
-			require.NoError(s.t, err)
-			record.Move = nil
-			require.ErrorContains(s.t, errOf(leases.Update(s.t.Context(), record.InLease(lease))), "is being moved")
-		}))
-		require.NoError(s.t, err)
 	})
 }
 

@@ -1,11 +1,6 @@
 package agent_test
 
 import (
-	"encoding/json"
-	"errors"
-	"os"
-	"path/filepath"
-	"sync/atomic"
 	"testing"
 	"time"
 
@@ -51,30 +46,6 @@ func TestAUnitReturnsToAClosedMachineAfterAFailedMove(t *testing.T) {
 			})
 		})
 	}
-}
-
-func TestADirectoryThatWasRenamedOnAFullDiskGetsItsOwnerFileLater(t *testing.T) {
-	inMoveScene(t, func(s *moveScene) {
-		var full atomic.Bool
-		s.restartWithDisk(s.a, &full)
-		full.Store(true)
-		s.failMove(func() {})
-		pass(timeout)
-		s.requireState("j", agent.Running, "a")
-		nameInFile := func() string {
-			var dir agentapi.DataDirectory
-			text, err := os.ReadFile(filepath.Join(s.dataEntries(s.a)[0], "owner.json"))
-			require.NoError(s.t, errors.Join(err, json.Unmarshal(text, &dir)))
-			return dir.Name()
-		}
-		id := filepath.Base(s.dataEntries(s.a)[0])
-		require.NotEqual(s.t, id, nameInFile())
-
-		full.Store(false)
-		require.NoError(s.t, s.exportData(true))
-		s.requireLatestData()
-		require.Equal(s.t, id, nameInFile())
-	})
 }
 
 func TestAUnitThatCannotReturnNoLongerSaysThatItIsBeingMoved(t *testing.T) {

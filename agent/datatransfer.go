@@ -122,14 +122,6 @@ func (d *dataStore) writeOwner(path string, dir agentapi.DataDirectory) error {
 	return d.agent.disk.Write(func() error { return files.ReplacePath(filepath.Join(d.root, path), text, 0o600) })
 }
 
-// repairOwner completes a rename on a full disk, because release 8f0d9d3b reports a directory only if its file has the generation too.
-func (d *dataStore) repairOwner(dir agentapi.DataDirectory) {
-	path := filepath.Join(dir.Name(), dataOwnerFile)
-	if stored, ok := readOwner(filepath.Join(d.root, path)); ok && stored != dir && stored.Owner == dir.Owner {
-		_ = d.writeOwner(path, dir) // the next start repeats it
-	}
-}
-
 func readOwner(path string) (dir agentapi.DataDirectory, ok bool) {
 	text, err := os.ReadFile(path)
 	ok = err == nil && json.Unmarshal(text, &dir) == nil && dir.Valid()

@@ -8,13 +8,11 @@ import (
 	"slices"
 	"strings"
 	"sync"
-	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
 
 	"github.com/stretchr/testify/require"
-	coordinationv1 "k8s.io/api/coordination/v1"
 
 	"github.com/keelson-dev/keelson/agent"
 	"github.com/keelson-dev/keelson/apiserver/admission"
@@ -22,7 +20,6 @@ import (
 	"github.com/keelson-dev/keelson/apiserver/kind"
 	"github.com/keelson-dev/keelson/controller/controllertest/agenttest"
 	"github.com/keelson-dev/keelson/controlplane"
-	"github.com/keelson-dev/keelson/internal/agentapi"
 	"github.com/keelson-dev/keelson/internal/tests/testenv"
 )
 
@@ -311,31 +308,6 @@ func TestInvalidDevicesAreRejected(t *testing.T) {
 		})
 		require.ErrorContains(t, err, `"gpu" both in Resources and in Devices`)
 	})
-}
-
-func TestAnAgentWithoutTheFeatureGetsNoDevices(t *testing.T) {
-	testenv.Long(t)
-	var upgraded atomic.Bool
-	dropFeatures := admission.Plugin{Name: "EarlierRelease", Mutate: func(_ context.Context, r *admission.Request) error {
-		if lease, ok := r.Object.(*coordinationv1.Lease); ok && !upgraded.Load() && len(agentapi.StateOf(lease).Features) > 0 {
-			state := agentapi.StateOf(lease)
-			state.Features = nil
-			agentapi.SetState(lease, state)
-		}
-		return nil
-	}}
-	inGPURack(t, func(t *testing.T, r *gpuRack) {
-		a := r.addMachine("a", "0")
-		r.submit("j", gpuJobSpec(1))
-		r.submit("plain", jobSpec{Seconds: 1})
-		r.requireNoFailedBinding()
-		require.Equal(t, agent.Succeeded, r.job("plain").Status.Phase)
-		require.Contains(t, r.job("j").Status.Message, "machine(s) needed an upgrade to support named devices")
-		upgraded.Store(true)
-		a.Restart()
-		r.Advance(5 * time.Second)
-		r.expect(map[string]string{"a/0": "j"})
-	}, dropFeatures)
 }
 
 func TestAnOverdueUnitKeepsOnlyItsOwnDevice(t *testing.T) {

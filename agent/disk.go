@@ -40,8 +40,6 @@ type disk struct {
 	wake     chan struct{}
 	suspect  atomic.Bool  // a write has failed since the last successful probe
 	found    atomic.Value // a string, the result of the last check
-
-	reasonsRead atomic.Bool // see agentapi.Acknowledgment.Reasons
 }
 
 // openDisk sets up the disk checks and the state that is kept on the disk, before the first heartbeat.
@@ -91,22 +89,6 @@ func (d *disk) Write(write func() error) error {
 	return err
 }
 
-// setReasonsRead records whether the control plane can tell an unhealthy agent from one that leaves.
-func (d *disk) setReasonsRead(read bool) {
-	if d.reasonsRead.Swap(read) != read {
-		rungroup.Notify(d.wake)
-	}
-}
-
-// minFree returns Config.MinFreeBytes. The default applies only once the control plane is known to let an unhealthy agent keep its units,
-// since the sets of an earlier release delete them. Until then, only a full disk counts.
-func (d *disk) minFree() int64 {
-	if d.agent.cfg.MinFreeBytes == 0 && !d.reasonsRead.Load() {
-		return 1
-	}
-	return d.agent.cfg.MinFreeBytes
-}
-
 // problem returns the result of the last check.
 func (d *disk) problem() string {
 	problem, _ := d.found.Load().(string)
@@ -120,7 +102,7 @@ func (d *disk) check() (problem string) {
 	suspect := d.suspect.Swap(false)
 	for _, s := range d.agent.supervisors {
 		d.agent.cache.Evict(func() bool { return d.crowded(0) || (suspect && dircache.NoSpace(writeProbe(s.root))) })
-		problem = cmp.Or(problem, d.measure(s.root).shortage(d.minFree()))
+		problem = cmp.Or(problem, d.measure(s.root).shortage(d.agent.cfg.MinFreeBytes))
 		if problem == "" && suspect {
 			problem = probeDisk(s.root)
 		}

@@ -37,19 +37,6 @@ func agentWithDisk(t *testing.T, root string) *Agent {
 	return a
 }
 
-func TestLowSpaceIsNotReportedToAnEarlierRelease(t *testing.T) {
-	a := agentWithDisk(t, t.TempDir())
-	low, full := space{bytes: 1 << 30, freeBytes: 32 << 20}, space{bytes: 1 << 30}
-	require.Empty(t, low.shortage(a.disk.minFree()))
-	require.Equal(t, "its disk is full", full.shortage(a.disk.minFree()))
-	a.disk.setReasonsRead(true)
-	require.NotEmpty(t, low.shortage(a.disk.minFree()))
-	a.disk.setReasonsRead(false)
-	require.Empty(t, low.shortage(a.disk.minFree()))
-	a.cfg.MinFreeBytes = 48 << 20
-	require.NotEmpty(t, low.shortage(a.disk.minFree()))
-}
-
 func TestDiskIsProbedOnlyAfterAFailedWrite(t *testing.T) {
 	root := filepath.Join(t.TempDir(), "units")
 	a := agentWithDisk(t, root)

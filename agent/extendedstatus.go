@@ -94,7 +94,7 @@ type ExtendedStatus struct {
 	// false for it, or the unit uses Task.Changes. The status is about the greater of this and UnitStatus.StartedGeneration.
 	FollowedGeneration int64 `json:"followedGeneration,omitempty"`
 
-	// Required lists the features without which the unit may not return to the agent on which it last ran, and the ports that it had there.
+	// Required is unused. Members of release 896201d6 write it, so it is accepted until that release is no longer supported.
 	Required string `json:"required,omitempty"`
 }
 

@@ -167,7 +167,7 @@ func (h *heartbeat) send(ctx context.Context) error {
 			h.dialog.Close()
 			rungroup.Notify(h.stateChanged)
 		}
-	case leaseErr == nil && unreachable(err): // rather than a control plane of an earlier release
+	case leaseErr == nil && unreachable(err):
 		return err
 	}
 	return leaseErr
@@ -207,7 +207,6 @@ func (h *heartbeat) renewSession(ctx context.Context) (ack agentapi.Acknowledgme
 	}
 	next.id, next.timeout = ack.Session, time.Duration(ack.TimeoutSeconds)*time.Second
 	h.session.Store(next)
-	h.disk.setReasonsRead(ack.Reasons)
 	h.data.acknowledged(ack)
 	h.noteRestored(ack.Restored)
 	h.noteTokenTerms(ack)

@@ -55,7 +55,7 @@ func (f *farm) requireLastStop(want string) {
 	require.True(f.t, slices.ContainsFunc(f.events(), func(e string) bool { return strings.HasSuffix(e, stop.Message) }), f.events())
 }
 
-// omitExtendedStatus makes agents write as those of earlier releases do.
+// omitExtendedStatus makes agents write as they do through a conversion that drops status.keelson.
 func omitExtendedStatus(cfg *controlplane.Config) {
 	cfg.Admission = []admission.Plugin{{Name: "Omit", Mutate: func(_ context.Context, r *admission.Request) error {
 		if j, ok := r.Object.(*job); ok && strings.HasPrefix(r.User.Name, "system:agent:") {

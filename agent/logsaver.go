@@ -41,9 +41,7 @@ func (s *logSaver) saveCrash(ran kind.Instance) {
 	s.cancel, s.sent = cancel, sent
 	go func() {
 		defer sent.set()
-		if err := s.sendIndexed(ctx, tail, true); !apierrors.IsBadRequest(err) { // an earlier release has no place for it
-			s.warnOf(ctx, err)
-		}
+		s.warnOf(ctx, s.send(ctx, tail, true))
 	}()
 }
 
@@ -57,11 +55,7 @@ func (s *logSaver) saveEnd(ctx context.Context, result *outcome) {
 		await(ctx, s.sent.done)
 	}
 	tail.Failed = result.Phase == Failed
-	err := s.sendIndexed(ctx, tail, false)
-	if apierrors.IsBadRequest(err) {
-		err = s.send(ctx, url.Values{"omitted": {strconv.FormatInt(tail.Offset, 10)}}, tail.Text)
-	}
-	s.warnOf(ctx, err)
+	s.warnOf(ctx, s.send(ctx, tail, false))
 }
 
 // close gives up on a crash that is still being sent.
@@ -92,22 +86,16 @@ func (s *logSaver) read(onlyRun bool) *logstream.Excerpt {
 	return tail
 }
 
-// sendIndexed leaves out the parameter "omitted", so that a member of release 2ca0ad0b rejects the request instead of treating the index as
-// output.
-func (s *logSaver) sendIndexed(ctx context.Context, tail *logstream.Excerpt, restarts bool) error {
+func (s *logSaver) send(ctx context.Context, tail *logstream.Excerpt, restarts bool) error {
 	index := tail.Encode()
 	query := url.Values{"offset": {strconv.FormatInt(tail.Offset, 10)}, "indexBytes": {strconv.Itoa(len(index))}}
 	if restarts {
 		query.Set("restarts", "true")
 	}
-	return s.send(ctx, query, append(index, tail.Text...))
-}
-
-func (s *logSaver) send(ctx context.Context, query url.Values, body []byte) error {
 	query.Set("fence", strconv.FormatInt(s.status(s.unit()).Fence, 10))
 	request := &client.Request{
 		Verb: client.Create, Kind: s.kind, Namespace: s.key.Namespace, Name: s.key.Name,
-		Subresource: agentapi.SavedLogSubresource, Call: &kind.Call{Query: query, Body: body},
+		Subresource: agentapi.SavedLogSubresource, Call: &kind.Call{Query: query, Body: append(index, tail.Text...)},
 	}
 	// An internal error, such as a full store, must not hold back the unit's status.
 	transient := func(err error) bool { return s.link.disconnected(err) && !apierrors.IsInternalError(err) }

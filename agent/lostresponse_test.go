@@ -77,16 +77,16 @@ func TestLostResponseNeitherRepeatsNorLosesAJob(t *testing.T) {
 	for name, c := range map[string]struct {
 		phase         agent.Phase
 		output        string
-		earlierMember bool // such a member drops NoOutput
+		dropsNoOutput bool
 	}{
-		"start":                                 {phase: agent.Running, output: "ok\n"},
-		"outcome":                               {phase: agent.Succeeded, output: "ok\n"},
-		"outcome without output, in an upgrade": {phase: agent.Succeeded, earlierMember: true},
+		"start":   {phase: agent.Running, output: "ok\n"},
+		"outcome": {phase: agent.Succeeded, output: "ok\n"},
+		"outcome without output, which is dropped": {phase: agent.Succeeded, dropsNoOutput: true},
 	} {
 		t.Run(name, func(t *testing.T) {
 			loss := &responseLoss{phase: c.phase}
 			drop := admission.Plugin{Name: "drop", Mutate: func(_ context.Context, r *admission.Request) error {
-				if j, ok := r.Object.(*job); ok && c.earlierMember && j.Status.Keelson != nil {
+				if j, ok := r.Object.(*job); ok && c.dropsNoOutput && j.Status.Keelson != nil {
 					j.Status.Keelson.NoOutput = false
 				}
 				return nil

@@ -281,12 +281,7 @@ func TestPrivatePorts(t *testing.T) {
 		require.NoError(t, err)
 		requireShouts(t, conn, "private")
 
-		// These are the writes of an earlier release.
 		j := jobs.Copy(f.job("j"))
-		j.Status.Keelson.Ports[0].Private = false
-		j, err = client.For(h.Client(), jobs).UpdateStatus(t.Context(), j)
-		require.NoError(t, err)
-		require.Equal(t, spec.Needs.Ports, j.Status.Keelson.Ports)
 		j.Status.Keelson.Addresses["web"] = public
 		_, err = client.For(h.Client(), jobs).UpdateStatus(t.Context(), j)
 		require.ErrorContains(t, err, "status.keelson.addresses")

@@ -42,7 +42,8 @@ func (r reporter) reportOutcome(stopping context.Context, result *outcome) bool 
 	if err != nil {
 		written, err = r.write(ctx, always, change)
 	}
-	// A member of an earlier release drops NoOutput. After an error the outcome may be stored even so, if a response was lost.
+	// A conversion or an admission plugin can drop NoOutput. After an error the outcome may be stored even so, if a response was
+	// lost.
 	if silent && (err != nil || !r.status(written).hasNoOutput()) {
 		r.logs.saveEnd(ctx, result)
 	}

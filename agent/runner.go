@@ -67,8 +67,7 @@ type Runner[U kind.Instance] struct {
 }
 
 type privateRunner = private.Fields[struct {
-	Backend     agentapi.Backend // set by container.Runner
-	RequireMain bool             // set by package app; see agentapi.EngineConfig
+	Backend agentapi.Backend // set by container.Runner
 }]
 
 // AnyRunner is a [Runner] of any kind.
@@ -87,7 +86,7 @@ type runner struct {
 	probes                     func(*attempt, kind.Instance) Probes         // likewise
 	restarts                   func(started, changed kind.Instance) bool    // likewise
 	backend                    agentapi.Backend                             // likewise
-	offlineSecrets, needsMain  bool
+	offlineSecrets             bool
 	maxLogBytes, savedLogBytes int64
 }
 
@@ -108,7 +107,6 @@ func (r Runner[U]) untyped() (any, error) {
 		return nil, fmt.Errorf("Kind: %s: %w", k, err)
 	}
 	out := &runner{unitKind: unitKind{k, status}, offlineSecrets: r.OfflineSecrets, backend: private.Of(&r).Backend}
-	out.needsMain = private.Of(&r).RequireMain
 	out.run = func(ctx context.Context, a *attempt) error { return r.Run(ctx, newTask[U](a, a.unit)) }
 	out.maxLogBytes, out.savedLogBytes = cmp.Or(r.MaxLogBytes, 64<<20), cmp.Or(r.SavedLogBytes, 64<<10)
 	if r.Probes != nil {

@@ -215,8 +215,8 @@ type Revision[Spec any] struct {
 	// needs no proof.
 	Proven bool `json:"proven,omitempty"`
 
-	// StartedAt is when the rollout began. Members of release 3444bd18 and earlier record neither this nor the following fields, and drop
-	// them when they write the set.
+	// StartedAt is when the rollout began. A revision that release 3444bd18 or an earlier one has stored lacks this and the
+	// following fields.
 	StartedAt *metav1.Time `json:"startedAt,omitempty"`
 
 	// Result is InProgress, Paused, Complete, Stalled if the rollout has exceeded its progress deadline, Worse if it was stopped because of

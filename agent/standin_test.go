@@ -133,7 +133,6 @@ func TestARestoreKeepsTheRunsOfAnUnknownSetForOneTimeout(t *testing.T) {
 	}, withGroupSets)
 }
 
-// A member of release 2ca0ad0b denies the subresource, since its authorizer does not know it.
 func TestARestoreStopsRunsAtOnceIfTheMemberDeniesTheirReport(t *testing.T) {
 	testenv.Long(t)
 	deny := authz.Func(func(_ context.Context, a authz.Attributes) (authz.Decision, error) {

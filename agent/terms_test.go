@@ -1,18 +1,16 @@
 package agent_test
 
 import (
+	"cmp"
 	"context"
 	"net"
 	"slices"
-	"strings"
 	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
 
 	"github.com/stretchr/testify/require"
-	coordinationv1 "k8s.io/api/coordination/v1"
-	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/types"
 
@@ -21,7 +19,6 @@ import (
 	"github.com/keelson-dev/keelson/apiserver/client"
 	"github.com/keelson-dev/keelson/apiserver/kind"
 	"github.com/keelson-dev/keelson/controlplane"
-	"github.com/keelson-dev/keelson/internal/agentapi"
 	"github.com/keelson-dev/keelson/internal/tests/testenv"
 	"github.com/keelson-dev/keelson/store"
 )
@@ -184,42 +181,6 @@ func TestAProcessAdoptsAStoppingUnitUnderACurrentSession(t *testing.T) {
 	})
 }
 
-func TestTimeoutsGoOnlyToAgentsThatEnforceThem(t *testing.T) {
-	var upgraded atomic.Bool
-	hideFeatures := admission.Plugin{Name: "Earlier", Mutate: func(_ context.Context, r *admission.Request) error {
-		if lease, ok := r.Object.(*coordinationv1.Lease); ok && !upgraded.Load() && strings.HasPrefix(r.User.Name, "system:agent:") {
-			state := agentapi.StateOf(lease)
-			state.Features = nil
-			agentapi.SetState(lease, state)
-		}
-		return nil
-	}}
-	inFarm(t, func(t *testing.T, f *farm) {
-		h := f.host("a")
-		restart := func(upgrade bool) {
-			require.NoError(t, h.stop())
-			upgraded.Store(upgrade)
-			h = f.boot(h.cfg)
-			pass(10 * time.Second)
-		}
-		f.submit("timed", jobSpec{Needs: agent.Needs{Timeout: time.Hour}})
-		f.submit("j", jobSpec{})
-		pass(10 * time.Second)
-		f.expect("+j@a")
-		require.Contains(t, f.job("timed").Status.Message, "ran an earlier release, which does not enforce timeouts")
-		err := f.edit(func(s *jobSpec) { s.Needs.Timeout = time.Hour })
-		require.True(t, apierrors.IsInvalid(err))
-		require.ErrorContains(t, err, "a runs an earlier release, which does not enforce timeouts")
-
-		restart(true)
-		f.requireState("timed", agent.Running, "a")
-		restart(false)
-		f.requireState("timed", agent.Waiting, "")
-		require.Equal(t, "AgentOutdated", f.job("timed").Status.Reason)
-		f.requireState("j", agent.Running, "a")
-	}, func(cfg *controlplane.Config) { cfg.Admission = []admission.Plugin{hideFeatures} })
-}
-
 func TestWaitTimeoutSurvivesARestartAndKeepsTheObstacle(t *testing.T) {
 	testenv.Long(t)
 	inFarm(t, func(t *testing.T, f *farm) {
@@ -274,74 +235,28 @@ func TestWaitTimeoutCoversPreparingButNoSuspensionOrBackoff(t *testing.T) {
 	})
 }
 
-// A member without Agents reports no level and checks no needs, like one of release 81e41234.
-func TestNewNeedsWaitForTheLastMember(t *testing.T) {
-	testenv.Long(t)
+func TestAMemberThatHasNeverStartedHoldsBackNoNeed(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		f := &farm{fleet: newFleet(t)}
 		peers := []store.Peer{{Name: "x", Addr: "x"}, {Name: "y", Addr: "y"}, {Name: "z", Addr: "z"}}
-		disks := []*store.MemoryDisk{{}, {}, {}}
-		start := func(i int, upgraded bool) (*controlplane.ControlPlane, func() error) {
-			cfg, name := farmConfig(), peers[i].Name
-			if upgraded {
-				withTenants(&cfg)
-			} else {
-				cfg.Agents = nil
-			}
+		for i, peer := range peers[:2] {
+			cfg := farmConfig()
 			cfg.Listener = f.listen(privateAddress(i))
 			cfg.Member = &controlplane.MemberConfig{
-				Name: name, Peers: peers, Listener: f.listen(name), Disk: disks[i],
-				Dial: func(ctx context.Context, addr string) (net.Conn, error) { return f.dialer(name)(ctx, "", addr) },
+				Name: peer.Name, Peers: peers, Listener: f.listen(peer.Name), Disk: &store.MemoryDisk{},
+				Dial: func(ctx context.Context, addr string) (net.Conn, error) { return f.dialer(peer.Name)(ctx, "", addr) },
 			}
 			cp, err := controlplane.New(cfg)
 			require.NoError(t, err)
-			return cp, background(t, cp.Run)
+			background(t, cp.Run)
+			f.cp = cmp.Or(f.cp, cp)
 		}
-		f.cp, _ = start(0, true)
-		start(1, true)
 		require.NoError(t, f.cp.Ready(t.Context()))
 		f.invite()
 		f.host("a")
 		pass(time.Minute)
-		create := func(c client.Client, name string, needs agent.Needs) error {
-			_, err := client.For(c, jobs).Create(t.Context(), newJob(name, jobSpec{Needs: needs}))
-			return err
-		}
-		timed := agent.Needs{Timeout: time.Hour}
-		require.ErrorContains(t, create(f.cp.Client(), "early", timed), "the member z has not reported its release yet")
 
-		earlier, stop := start(2, false)
-		require.NoError(t, earlier.Ready(t.Context()))
-		pass(2 * time.Second)
-		const advice = "the member z runs an earlier release: upgrade or remove that member first"
-		f.submit("j", jobSpec{})
-		for _, needs := range []agent.Needs{timed, {WaitTimeout: time.Hour}, {Retry: agent.Retry{Limit: 1}}} {
-			require.ErrorContains(t, create(f.cp.Client(), "new", needs), advice)
-			require.ErrorContains(t, f.edit(func(s *jobSpec) { s.Needs = needs }), advice)
-			_, err := client.For(f.cp.Client(), crews).Create(t.Context(), newCrew("c", 1, jobSpec{Needs: needs}))
-			require.ErrorContains(t, err, advice)
-		}
-		require.NoError(t, create(earlier.Client(), "held", timed))
-		require.NoError(t, stop())
-		pass(time.Minute)
-		require.ErrorContains(t, create(f.cp.Client(), "new", timed), advice, "it is down")
-		f.requireState("held", agent.Waiting, "")
-		require.Contains(t, f.job("held").Status.Message, advice)
-		_, err := f.jobs().Patch(t.Context(), "default", "held", types.MergePatchType, []byte(`{"spec":{"lingers":1}}`))
-		require.NoError(t, err, "it needs nothing new")
-		pass(time.Second)
-
-		upgraded, stop := start(2, true)
-		require.NoError(t, upgraded.Ready(t.Context()))
-		pass(3 * time.Second)
-		f.requireState("held", agent.Running, "a")
-		require.NoError(t, stop())
-		pass(time.Minute)
-		require.NoError(t, create(f.cp.Client(), "new", timed), "it is down")
-
-		earlier, _ = start(2, false)
-		require.NoError(t, earlier.Ready(t.Context()))
-		pass(2 * time.Second)
-		require.ErrorContains(t, create(f.cp.Client(), "late", timed), advice, "it was rolled back")
+		f.submit("timed", jobSpec{Needs: agent.Needs{Timeout: time.Hour}})
+		f.requireState("timed", agent.Running, "a")
 	})
 }

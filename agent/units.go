@@ -17,8 +17,8 @@ type Units[U kind.Instance] struct {
 	// Needs describes a unit. It is called often and concurrently, must depend only on the unit, and must not change it.
 	// The API rejects a unit whose needs are invalid. Nil means the zero value for all.
 	//
-	// If a new release of the application declares a need that an agent lacks, the units that last started there keep their earlier needs
-	// on that agent, with the event NeedsNotApplied. They get the new ones at their first start after the agent is upgraded.
+	// If a new release of the application declares a need that a running unit cannot follow, such as a private port, the unit keeps its
+	// earlier needs until its next start, with the event NeedsNotApplied.
 	Needs func(U) Needs
 
 	// Sets is a kind from [DefineSet] whose objects keep units of this kind running. It must be in Config.Kinds. Nil means none.

@@ -9,7 +9,6 @@ import (
 	"github.com/keelson-dev/keelson/agent"
 	"github.com/keelson-dev/keelson/apiserver/kind"
 	"github.com/keelson-dev/keelson/internal/assembly"
-	"github.com/keelson-dev/keelson/internal/private"
 )
 
 // UnitsPart is a kind of units, with its sets and its runner. Create it with [Units].
@@ -69,7 +68,6 @@ func (p UnitsPart[U]) WithRunner(runner agent.Runner[U]) UnitsPart[U] {
 		return p.failed(errors.New("it has two runners: call WithRun or WithRunner once"))
 	}
 	runner.Kind = p.units.Kind
-	private.Of(&runner).RequireMain = true
 	p.runner = runner
 	return p.held()
 }

@@ -10,33 +10,6 @@ import (
 	"github.com/keelson-dev/keelson/internal/adminapi"
 )
 
-func TestStatusJudgesAReleasedServerItself(t *testing.T) {
-	t.Parallel()
-	u := userOfMock(t, func(w http.ResponseWriter, r *http.Request) {
-		w.Header().Set("Content-Type", "application/json")
-		switch r.URL.Path {
-		case adminapi.StatusPath:
-			fmt.Fprint(w, `{"member": "a", "storage": {}, "heldRuns": ["task default/db on b (\u001b)"],
-				"members": [{"name": "a", "healthy": true}, {"name": "b", "problem": "it does not respond"}],
-				"problems": ["storage quota: 9 of 10 bytes are used: delete objects, or more"]}`)
-		case "/apis/farm.example.com/v1/boxes":
-			fmt.Fprint(w, `{"apiVersion": "farm.example.com/v1", "kind": "BoxList", "items": [
-				{"apiVersion": "farm.example.com/v1", "kind": "Box", "metadata": {"name": "off"}}]}`)
-		default:
-			http.NotFound(w, r)
-		}
-	})
-	status := u.run("status")
-	status.fails(t, 1, "")
-	for _, want := range []string{
-		"Problem: member b: it does not respond", `"member remove b"`, "Problem: storage quota: 9 of 10 bytes are used\n",
-		"Problem: boxes that are not ready: off", "Warning: no backups are scheduled",
-		`Warning: runs that the restored backup lacks: task default/db on b (\x1b)`,
-	} {
-		require.Contains(t, status.stdout.String(), want)
-	}
-}
-
 func TestStatusShowsTheList(t *testing.T) {
 	t.Parallel()
 	u := userOfMock(t, func(w http.ResponseWriter, r *http.Request) {

@@ -113,7 +113,7 @@ func (b *backend) NewEngine(cfg agentapi.EngineConfig) (agentapi.Engine, error) 
 	if b.PullTimeout < 0 {
 		return nil, fmt.Errorf("container.Host: PullTimeout is %s, want a positive duration, or 0 for the default", b.PullTimeout)
 	}
-	if processes := b.Endpoint == "" && b.Open == nil; processes && cfg.RequireMain && !reexec.Allowed() {
+	if processes := b.Endpoint == "" && b.Open == nil; processes && !reexec.Allowed() {
 		return nil, errors.New("container.Host: units run as processes, which this binary must supervise: " +
 			"call process.Main() of github.com/keelson-dev/keelson/runtime/process first in main, or in TestMain")
 	}

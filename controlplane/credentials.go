@@ -47,7 +47,7 @@ func (c *ControlPlane) AgentToken(ctx context.Context, k *kind.Kind, valid time.
 }
 
 // GatewayToken creates a bootstrap token with which gateways can join for the given time; see gateway.Join. No agent can join with it.
-// Its holder gets the permissions of the group keelson:gateways. It needs Config.Agents, and fails while a member runs an earlier release.
+// Its holder gets the permissions of the group keelson:gateways. It needs Config.Agents.
 func (c *ControlPlane) GatewayToken(ctx context.Context, valid time.Duration) (string, error) {
 	return coreOf(c).GatewayToken(ctx, valid)
 }

@@ -1,7 +1,6 @@
 package controlplane_test
 
 import (
-	"fmt"
 	"slices"
 	"strings"
 	"testing"
@@ -15,8 +14,6 @@ import (
 	"github.com/keelson-dev/keelson/apiserver/client"
 	"github.com/keelson-dev/keelson/apiserver/kind"
 	"github.com/keelson-dev/keelson/controlplane"
-	"github.com/keelson-dev/keelson/internal/agentapi"
-	"github.com/keelson-dev/keelson/store"
 )
 
 // Only hosts that have IP addresses are endpoints.
@@ -38,7 +35,6 @@ func (f *fleet) requireEndpoints(host string, wantSlice, wantEndpoints []string)
 	var inSlice, inEndpoints []string
 	if slice := f.apiSlice(host); slice != nil {
 		require.Equal(f.t, "kubernetes", slice.Labels[discoveryv1.LabelServiceName])
-		require.Empty(f.t, slice.Labels[discoveryv1.LabelManagedBy], "an earlier release would never delete it")
 		require.EqualValues(f.t, 6443, *slice.Ports[0].Port)
 		for _, e := range slice.Endpoints {
 			inSlice = append(inSlice, e.Addresses...)
@@ -119,43 +115,6 @@ func TestAPISliceListsLiveMembers(t *testing.T) {
 		f.requireQuietEndpoints(live[0])
 		require.Equal(t, uid, f.apiSlice(live[0]).UID, "it was never missing")
 	})
-}
-
-// A member that reports an earlier level treats the slice as that release does: as the leader it deletes it, and it never writes it.
-func TestAPISliceDuringUpgradeAndRollback(t *testing.T) {
-	for name, oldHost := range map[string]string{"first member": host1, "other member": host3} {
-		t.Run(name, func(t *testing.T) {
-			synctest.Test(t, func(t *testing.T) {
-				f, all, old := newFleet(t), []string{host1, host2, host3}, true
-				f.adjust = func(host string, cfg *controlplane.Config) {
-					if old && host == oldHost {
-						cfg.Store = func(c *store.Config) { c.ClientURLs = []string{fmt.Sprint("keelson://level/", agentapi.RestartLevel)} }
-					}
-				}
-				restart := func() {
-					require.NoError(t, f.planes[oldHost].stop())
-					require.NoError(t, f.start(oldHost, controlplane.JoinConfig{}).ready())
-					time.Sleep(15 * time.Second)
-				}
-				f.start(host1, controlplane.JoinConfig{})
-				f.grow()
-				f.requireEndpoints(host2, nil, all)
-				f.requireQuietEndpoints(host2)
-
-				old = false
-				restart()
-				f.requireEndpoints(host2, all, all)
-
-				old = true
-				restart()
-				f.requireEndpoints(host2, nil, all)
-				f.requireQuietEndpoints(host2)
-
-				require.NoError(t, f.planes[host2].stop()) // withdrawing must not bring the slice back
-				f.requireEndpoints(host1, nil, []string{host1, host3})
-			})
-		})
-	}
 }
 
 func TestAPISliceIsRepaired(t *testing.T) {

@@ -38,7 +38,7 @@ type CAStatus struct {
 }
 
 // RotateCA takes one step in replacing the cluster CA without downtime, for all members. It fails if the step is not the
-// next one; after an error with an unknown outcome, see CAStatus. All members must run a release that has RotateCA.
+// next one; after an error with an unknown outcome, see CAStatus.
 //
 // The old CA cross-signs the new one, so pods and kubelets that know only the old one keep verifying the API server, until
 // the old certificate expires. If the old CA has a path length of 0 that is impossible: the API server then keeps its old

@@ -29,7 +29,7 @@ type layer struct {
 	Path         string // empty if all values are 0
 }
 
-// charts returns the charts, or none if the member that runs the controllers has an earlier release or does not respond.
+// charts returns the charts, or none if the member that runs the controllers does not respond.
 func (v *viewer) charts(ctx context.Context, namespace string) (all []chart) {
 	var reported adminapi.Charts
 	if v.report(ctx, adminapi.ChartsPath, url.Values{"namespace": {namespace}}, &reported) != nil {

@@ -78,15 +78,3 @@ func TestTenantsSeeOnlyTheirOwnFigures(t *testing.T) {
 		require.JSONEq(t, "{}", w.Body.String())
 	})
 }
-
-func TestNoChartsFromAnEarlierRelease(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		fleet, _ := startFleet(t)
-		mux := http.NewServeMux()
-		mux.Handle("/", fleet.ControlPlane())
-		mux.Handle(adminapi.ChartsPath, http.NotFoundHandler())
-		ann := logIn(t, dashboard.New(mux), "admin-token")
-		require.Empty(t, ann.charts("?"))
-		require.NotContains(t, ann.source("?", http.StatusOK), `role="alert">`)
-	})
-}

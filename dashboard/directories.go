@@ -35,7 +35,7 @@ func (v *viewer) directories(ctx context.Context, p *page, agentName string) *di
 	var list adminapi.List[adminapi.Directory]
 	err := v.report(ctx, adminapi.DirectoriesPath, url.Values{"resource": {p.Resource.Name()}, "name": {agentName}}, &list)
 	switch {
-	case apierrors.IsNotFound(err), apierrors.IsForbidden(err): // the member runs an earlier release
+	case apierrors.IsNotFound(err), apierrors.IsForbidden(err): // an API server that is no control plane
 		return nil
 	case err != nil:
 		return &directories{Error: err.Error()}

@@ -23,7 +23,7 @@ type gatewayRow struct {
 // gateways returns no rows for a viewer without the permission for status.
 func (v *viewer) gateways(ctx context.Context) gatewayCard {
 	var list adminapi.List[adminapi.Gateway]
-	_ = v.report(ctx, adminapi.GatewaysPath, nil, &list) // a member of an earlier release has no such route
+	_ = v.report(ctx, adminapi.GatewaysPath, nil, &list) // the card is then left out
 
 	var rows []gatewayRow
 	for _, g := range list.Items {

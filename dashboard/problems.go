@@ -32,7 +32,7 @@ func (v *viewer) problemsOf(ctx context.Context, query url.Values) (problems, er
 	var list adminapi.ProblemList
 	switch err := v.report(ctx, adminapi.ProblemsPath, query, &list); {
 	case apierrors.IsNotFound(err), apierrors.IsForbidden(err): // the route is open to every user
-		return problems{}, errors.New("the API server has none, as in an earlier release")
+		return problems{}, errors.New("the API server has none")
 	case err != nil:
 		return problems{}, err
 	}

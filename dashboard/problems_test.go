@@ -102,7 +102,7 @@ func TestMoreProblemsThanTheListHas(t *testing.T) {
 func TestNothingIsGreenWithoutTheList(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		fleet, _ := startFleet(t)
-		for code, why := range map[int]string{http.StatusNotFound: "earlier release", http.StatusServiceUnavailable: "out of order"} {
+		for code, why := range map[int]string{http.StatusNotFound: "has none", http.StatusServiceUnavailable: "out of order"} {
 			mux := http.NewServeMux()
 			mux.Handle("/", fleet.ControlPlane())
 			mux.HandleFunc(adminapi.ProblemsPath, func(w http.ResponseWriter, _ *http.Request) { http.Error(w, "out of order", code) })

@@ -64,7 +64,7 @@ func (v *viewer) why(ctx context.Context, p *page, o *objectPage) (w why) {
 	case err != nil:
 		return why{Note: err.Error()}
 	case e.Elsewhere != nil:
-		return why{Note: "The member that runs the controllers does not respond, or has an earlier release. Try the command explain."}
+		return why{Note: "The member that runs the controllers does not respond. Try the command explain."}
 	case e.Placement != nil:
 		w.Placement = v.placement(p, e.Placement)
 	}

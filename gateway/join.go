@@ -117,12 +117,7 @@ func joiner(name string, log *zap.Logger) nodebootstrap.Joiner {
 			Groups: func(crypto.PublicKey, *x509.Certificate) []string { return []string{agentapi.GatewayGroup} },
 		},
 		Check: func(ctx context.Context, c client.Client, _ bool) error {
-			err := awaitName(ctx, c, name, log)
-			if isRejected(err) {
-				return errors.New("the control plane runs an earlier release, which gateways cannot join: " +
-					"upgrade all members, or give the gateway a kubeconfig")
-			}
-			return err
+			return awaitName(ctx, c, name, log)
 		},
 		Admit: func(context.Context, client.Client) error { return nil }, // a gateway has no object
 	}
@@ -178,8 +173,6 @@ func (id *Identity) reportRunning(ctx context.Context) error {
 			return ErrRevoked
 		case err == nil:
 			heardAt = time.Now()
-		case isRejected(err):
-			err = fmt.Errorf("a member runs an earlier release, which does not affect requests: %w", err)
 		}
 		if err == nil || time.Since(heardAt) >= gatewayapi.Timeout/2 { // an election or a restart is not worth logging
 			failures.Report("reporting to the control plane", err)

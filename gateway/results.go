@@ -70,9 +70,6 @@ func (u *unreported) row(against string, began time.Time) *row {
 func (u *unreported) take(rows []evidence.Row, hash string, now time.Time) []evidence.Row {
 	for _, r := range *u {
 		r.Template, r.Age = hash, max(0, now.Sub(r.oldest)) // a request can begin and end while collect waits for the lock
-		if r.Bad() > 0 {
-			r.ByClient = map[int]int64{0: r.Bad()}
-		}
 		rows = append(rows, r.Row)
 	}
 	*u = nil

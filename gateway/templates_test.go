@@ -83,7 +83,6 @@ func (c *canary) Do(ctx context.Context, req *client.Request) (*client.Response,
 	require.NoError(c.s.t, report.Requests.Validate())
 	for _, set := range report.Requests.Sets {
 		for _, row := range set.Rows {
-			require.Equal(c.s.t, row.Bad(), row.ByClient[0], "a member of release 8f0d9d3b would reject the report")
 			if row.Template == c.rollout.Updated && row.Against != "" {
 				c.drawnFailures.Add(row.Bad())
 			}

@@ -112,9 +112,6 @@ func reservedAddresses(ctx context.Context, c client.Client) (map[netip.Addr]boo
 		return nil, err
 	}
 	page, err := client.For(c, kind.IPAddress).List(ctx, client.Labels(others))
-	if apierrors.IsForbidden(err) { // Earlier releases did not need this permission.
-		return nil, nil
-	}
 	if err != nil {
 		return nil, client.IgnoreNotFound(err) // not every server has the kind
 	}

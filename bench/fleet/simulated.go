@@ -216,7 +216,7 @@ func (s *simulated) renewLease() error {
 
 func (s *simulated) writeLease(method, path string, lease *coordinationv1.Lease) error {
 	lease.Spec.RenewTime = new(metav1.NowMicro())
-	agentapi.SetState(lease, agentapi.State{Runs: []string{jobs.Kind().String()}})
+	agentapi.SetState(lease, agentapi.State{Runs: []string{jobs.Kind().String()}, Features: agentapi.Features()})
 	err := s.call(method, path, lease)
 	if err == nil {
 		s.beat.Renewed = lease.Spec.RenewTime.UnixMicro()

@@ -51,9 +51,6 @@ type EngineConfig struct {
 
 	// SetProblem reports why the engine cannot start units. An empty string clears the problem.
 	SetProblem func(string)
-
-	// RequireMain makes it an error to run processes without process.Main. Applications that predate package app get a warning.
-	RequireMain bool
 }
 
 // Run is one call of Runner.Run or Runner.Prepare, as its Backend sees it. It is safe for concurrent use.

@@ -3,7 +3,6 @@ package agentapi
 import (
 	"encoding/json"
 	"errors"
-	"strings"
 	"time"
 )
 
@@ -22,21 +21,10 @@ type Displacement struct {
 
 func (d *Displacement) Error() string { return d.Message }
 
-// Release 2ca0ad0b recognizes a Displacement only by these parts of its message, which must not change.
-const (
-	ReplacedDenial = "another agent has joined under the name"
-	CopyDenial     = "belongs to a live agent with a newer copy of this data directory: stop that one and wait " // and the timeout
-)
-
 // ReadDenial returns the error with a denial's message. displaced is the message of its DisplacedCondition, or "".
 func ReadDenial(message, displaced string) error {
 	d := &Displacement{Message: message}
 	if json.Unmarshal([]byte(displaced), d) == nil {
-		return d
-	}
-	_, rest, _ := strings.Cut(message, CopyDenial) // the member may be of release 2ca0ad0b
-	timeout, err := time.ParseDuration(rest)
-	if d.Replaced, d.Timeout = strings.Contains(message, ReplacedDenial), timeout; d.Replaced || err == nil {
 		return d
 	}
 	return errors.New(message)

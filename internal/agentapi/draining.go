@@ -2,8 +2,7 @@ package agentapi
 
 import metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
-// DrainingReasonAnnotation is on an object that has DrainingLabel, and holds a DrainingReason. Only the control plane sets it. It is
-// absent for an agent of release 81e41234, which reports no reason.
+// DrainingReasonAnnotation is on an object that has DrainingLabel, and holds a DrainingReason. Only the control plane sets it.
 const DrainingReasonAnnotation = "agent.keelson.dev/draining-reason"
 
 // DrainingReason is why an agent takes no new units.

@@ -1,77 +1,45 @@
 package agentapi
 
 import (
+	"cmp"
 	"slices"
 	"strings"
-)
-
-// Level counts the changes of the API that every member must support before anything may depend on them. Release 81e41234 has level 0.
-// Unlike the version of the store's formats, it commits the cluster to nothing, so a member can be rolled back until a feature is used.
-type Level int
-
-// A release that adds such a feature adds a level, and makes it the current one.
-const (
-	UnitTermsLevel Level = 1 // timeouts, retries, devices and predecessors of units
-	ServingLevel   Level = 2 // the additions to units, sets and tunnels since release 2ca0ad0b
-	RestartLevel   Level = 3 // the additions of release 8f0d9d3b, beginning with proposed restarts
-	SliceLevel     Level = 4 // since release 8f0d9d3b, beginning with the EndpointSlice that lists all members
-
-	CurrentLevel = SliceLevel
 )
 
 // FeaturesAnnotation is on an agent's object, and holds State.Features, separated by commas.
 const FeaturesAnnotation = "agent.keelson.dev/features"
 
-// The features of agents. An agent of release 81e41234 has none.
-const (
-	TimeoutFeature = "timeout"
-	DevicesFeature = "devices"
-	DataFeature    = "data"
-	PortsFeature   = "ports"
-	SleepFeature   = "sleep"
-	PeersFeature   = "peers"
-	StayFeature    = "stay"  // it follows a claim that turns Move into Stay
-	ProofFeature   = "proof" // it sets ExtendedStatus.Proven
+// DataFeature means that an agent can have lasting data. The stored object of an agent of release 81e41234 lacks it.
+const DataFeature = "data"
 
-	RestartFeature = "restart" // it follows RestartAnnotation
+// floorFeature is the feature that agents report since release 896201d6, the oldest that the control plane supports.
+const floorFeature = "data-recovery"
 
-	PrivatePortsFeature = "private-ports"
-	TokensFeature       = "tokens"
+// OutdatedProblem is the State.Problem that the control plane gives an agent which is older than that.
+const OutdatedProblem = "it runs a release of Keelson older than 896201d6: upgrade it"
 
-	// MetricsFeature means that it serves MetricsSubresource.
-	MetricsFeature = "metrics"
-
-	// TunnelsFeature means that it keeps tunnels to several members, and knows StaleHeader and QuorumPath.
-	TunnelsFeature = "tunnels"
-
-	// DrainFeature means that it drains a unit before a planned stop, and knows DialSetParameter and ConnectionsPath.
-	DrainFeature = "drain"
-
-	// DataSizesFeature means that it serves DataSizesPath.
-	DataSizesFeature = "data-sizes"
-
-	// DataTransferFeature means that it follows DataResponse.Transfer.
-	DataTransferFeature = "data-transfer"
-
-	// DataArchiveFeature means that it serves ArchiveSubresource.
-	DataArchiveFeature = "data-archive"
-
-	// DataRecoveryFeature means that it follows ArchiveRequest.ListRestored and TakeRestored.
-	DataRecoveryFeature = "data-recovery"
-)
-
-// Features returns the features that every agent of this release has.
+// Features returns the features that every agent of this release reports. Members of release 896201d6 take units away from an agent that
+// omits one, so the unnamed ones must stay until that release is no longer supported.
 func Features() []string {
 	return []string{
-		TimeoutFeature, DevicesFeature, DataFeature, PortsFeature, SleepFeature, PeersFeature, StayFeature, TunnelsFeature,
-		PrivatePortsFeature, ProofFeature, MetricsFeature, RestartFeature,
-		DrainFeature,
-		TokensFeature,
-		DataSizesFeature,
-		DataTransferFeature,
-		DataArchiveFeature,
-		DataRecoveryFeature,
+		"timeout", "devices", DataFeature, "ports", "sleep", "peers", "stay", "tunnels", "private-ports", "proof", "metrics", "restart",
+		"drain", "tokens", "data-sizes", "data-transfer", "data-archive", floorFeature,
 	}
+}
+
+// Outdated reports whether an agent has reported a state, and is older than the control plane supports.
+func (s State) Outdated() bool {
+	reported := len(s.Runs) > 0 || len(s.Features) > 0
+	return reported && !slices.Contains(s.Features, floorFeature)
+}
+
+// WithFloor returns the state by which the control plane treats an agent. An outdated one would ignore needs that it does not know. So it
+// counts as unhealthy: it keeps its units, and gets no new ones.
+func (s State) WithFloor() State {
+	if s.Outdated() {
+		s.Draining, s.Reason, s.Problem = true, cmp.Or(s.Reason, Unhealthy), OutdatedProblem
+	}
+	return s
 }
 
 // PrepareFeature returns the feature of an agent whose runner of a resource has a step that prepares units.
@@ -79,10 +47,5 @@ func PrepareFeature(resource string) string { return "prepare:" + resource }
 
 // HasFeature reports whether the annotations of an agent's object list a feature.
 func HasFeature(annotations map[string]string, feature string) bool {
-	return slices.Contains(FeaturesOf(annotations), feature)
-}
-
-// FeaturesOf returns the features in the annotations of an agent's object.
-func FeaturesOf(annotations map[string]string) []string {
-	return strings.Split(annotations[FeaturesAnnotation], ",")
+	return slices.Contains(strings.Split(annotations[FeaturesAnnotation], ","), feature)
 }

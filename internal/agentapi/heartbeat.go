@@ -26,7 +26,8 @@ type Acknowledgment struct {
 	// BackoffSeconds is the longest pause between connections that fail, and the longest extra wait for a response. It grows with the fleet.
 	BackoffSeconds int64 `json:"backoffSeconds,omitempty"`
 
-	// Reasons means that the member reads State.Reason. Release 81e41234 does not.
+	// Reasons is always true. An agent of release 896201d6 ignores the default of MinFreeBytes without it, so it must be sent until that
+	// release is no longer supported.
 	Reasons bool `json:"reasons,omitempty"`
 
 	// Pulses promises pulses to an agent that is Serving. It is the number of agents that get them, which determines their interval

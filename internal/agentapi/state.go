@@ -16,14 +16,14 @@ type State struct {
 	Stopped  bool     `json:"stopped,omitempty"`  // it sends no further heartbeats
 	Left     bool     `json:"left,omitempty"`     // it has stopped, and its units need not wait for it
 
-	// These explain Draining. Release 81e41234 neither sets nor reads them.
+	// These explain Draining.
 	Reason  DrainingReason `json:"reason,omitempty"`
 	Problem string         `json:"problem,omitempty"` // what is wrong with its machine, whatever Reason is
 
-	// Features lists what the agent can do that release 81e41234 cannot.
+	// Features lists what the agent can do: see Features and PrepareFeature.
 	Features []string `json:"features,omitempty"`
 
-	// Release is the Keelson release of the agent's binary. Release 2ca0ad0b neither sets nor reads it.
+	// Release is the Keelson release of the agent's binary.
 	Release string `json:"release,omitempty"`
 }
 

@@ -52,7 +52,10 @@ func (c *Core) OpenStore(ctx context.Context) (err error) {
 	if err := c.catchUp(ctx); err != nil {
 		return err
 	}
-	return c.awaitQuorum(ctx)
+	if err := c.awaitQuorum(ctx); err != nil {
+		return err
+	}
+	return membership.CheckFloor(ctx, c.Store)
 }
 
 // How much history the store keeps. The API server caches what it needs for paginated lists and watches, so only the API servers of

@@ -58,7 +58,7 @@ If you interrupt that, the moves that are under way are canceled, and those unit
 			r.noteMissingSuccessors(ctx, pool, name, *force)
 			r.notePinnedData(ctx, pool, name)
 		}
-		// Scripts that were written for earlier releases pass --force alone.
+		// In a script, --force is confirmation enough.
 		if *force && !yes && terminalOf(cmd.InOrStdin()) >= 0 {
 			if err := r.confirm(ctx, "This stops all work on "+args[0]+", even if it is busy."); err != nil {
 				return err

@@ -41,11 +41,10 @@ It joins the cluster as an agent does, and a restart needs only the same --data-
 			"",
 			"$0 gateway --data-dir ./gateway --listen :443 --redirect-listen :80 --tls-cert-file cert.pem --tls-key-file key.pem"),
 	}
-	p.commands.WithClient(cmd, func(ctx context.Context, c client.Client, _ string, _ []string) error {
+	p.withClient(cmd, func(ctx context.Context, c client.Client, _ string, _ []string) error {
 		return p.runGateway(ctx, cmd, c)
 	})
 	f := cmd.Flags()
-	f.Lookup("namespace").Deprecated, f.Lookup("namespace").Hidden = "it has no effect", true // applications' own commands had it
 	f.StringVar(&p.Gateway.Address, "listen", cmp.Or(p.Gateway.Address, defaultGatewayAddress), "`address` at which to serve clients")
 	defineGatewaySettings(f, "", p.Gateway)
 	cmdline.LaterFlags(cmd, func(f *pflag.FlagSet) { defineAccessLog(cmd, f, "", p.Gateway) })

@@ -114,7 +114,12 @@ func (c Commands) WithClient(cmd *cobra.Command, run ClientFunc) *cobra.Command 
 		}
 		return cmd
 	}
-	return p.connected(withNamespace(cmd), func(ctx context.Context, r *remote, args []string) error {
+	return p.withClient(withNamespace(cmd), run)
+}
+
+// withClient is Commands.WithClient without the flag --namespace.
+func (p *Program) withClient(cmd *cobra.Command, run ClientFunc) *cobra.Command {
+	return p.connected(cmd, func(ctx context.Context, r *remote, args []string) error {
 		if flagValue(cmd, "server") == "" {
 			var following sync.WaitGroup
 			defer following.Wait()

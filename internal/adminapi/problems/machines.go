@@ -41,8 +41,11 @@ func judgeMachine(k *kind.Kind, obj kind.Instance, dataOwners func() []string, n
 	}
 	if problem := annotations[agentapi.ProblemAnnotation]; problem != "" {
 		why := AgentUnhealthy
-		if strings.HasPrefix(problem, agentapi.WatchProblem) {
+		switch {
+		case strings.HasPrefix(problem, agentapi.WatchProblem):
 			why = AgentNotWatching
+		case problem == agentapi.OutdatedProblem:
+			why = AgentOutdated
 		}
 		unhealthy := found(why, object, "it takes no new units: "+problem)
 		all = append(all, unhealthy.listed(k.Plural+" that take no new units", fmt.Sprintf("%s (%s)", name, problem)))

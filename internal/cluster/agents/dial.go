@@ -28,7 +28,7 @@ func (d *declared) serveDial(ctx context.Context, call kind.Call) (io.ReadCloser
 	if call.Query.Get("fence") != "" || d.reachesStandIn(&call) { // the binding of a fence ends with a sleep
 		return d.dialRunning(ctx, call)
 	}
-	return d.whenReady(ctx, call.Object, d.patienceOf(&call), func(unit kind.Instance) (io.ReadCloser, error) {
+	return d.whenReady(ctx, call.Object, patienceOf(&call), func(unit kind.Instance) (io.ReadCloser, error) {
 		call.Object = unit
 		if err := d.checkDial(&call); err != nil { // its ports may have changed
 			return nil, err

@@ -17,7 +17,6 @@ import (
 	"github.com/keelson-dev/keelson/apiserver/kind"
 	"github.com/keelson-dev/keelson/controller/controllertest"
 	"github.com/keelson-dev/keelson/internal/agentapi"
-	"github.com/keelson-dev/keelson/internal/private"
 	"github.com/keelson-dev/keelson/internal/unit/placement"
 	"github.com/keelson-dev/keelson/internal/unit/unitstatus"
 	"github.com/keelson-dev/keelson/scheduler"
@@ -50,7 +49,7 @@ func onGrantBench(t *testing.T, ids []string, test func(*testing.T, grantBench))
 			Runs: []agent.AnyUnits{agent.Units[*gpuTask]{Kind: gpuTasks, Needs: func(u *gpuTask) agent.Needs { return u.Spec }}},
 		}}, []*kind.Kind{gpuHosts.Kind(), gpuTasks.Kind()}, scheduler.Workload{})
 		require.NoError(t, err)
-		pools.Store, err = store.Open(t.Context(), store.Config{}) // only asked for its members
+		pools.Store, err = store.Open(t.Context(), store.Config{})
 		require.NoError(t, err)
 		t.Cleanup(func() { require.NoError(t, pools.Store.Close()) })
 		pools.Client = controllertest.New(t, controllertest.Kinds(kinds...)).Client
@@ -60,7 +59,7 @@ func onGrantBench(t *testing.T, ids []string, test func(*testing.T, grantBench))
 		require.NoError(t, err)
 		lease := &coordinationv1.Lease{ObjectMeta: metav1.ObjectMeta{Namespace: agentapi.LeaseNamespace, Name: b.view.LeaseName("a")}}
 		lease.Spec.RenewTime = new(metav1.NewMicroTime(time.Now()))
-		agentapi.SetState(lease, agentapi.State{Features: []string{agentapi.DevicesFeature}})
+		agentapi.SetState(lease, agentapi.State{Features: agentapi.Features()})
 		_, err = pools.Leases().Create(t.Context(), lease)
 		require.NoError(t, err)
 		test(t, b)
@@ -160,17 +159,6 @@ func TestASuccessorGetsDevicesOnceItsPredecessorHasGone(t *testing.T) {
 	})
 }
 
-func TestAGrantGoesByTheFeaturesInTheLease(t *testing.T) {
-	onGrantBench(t, []string{"0"}, func(t *testing.T, b grantBench) {
-		_, err := b.pools.Leases().Mutate(t.Context(), agentapi.LeaseNamespace, b.view.LeaseName("a"), func(l *coordinationv1.Lease) error {
-			agentapi.SetState(l, agentapi.State{})
-			return nil
-		})
-		require.NoError(t, err)
-		require.ErrorContains(t, b.grant(b.c, b.create("u")), "Host a does not report support for named devices")
-	})
-}
-
 type gpuAnswerer struct{}
 
 func (gpuAnswerer) Name() string                   { return "GPUs" }
@@ -192,43 +180,6 @@ func TestNoGrantSucceedsAfterTheLastDeviceIsWithdrawn(t *testing.T) {
 			require.NoError(t, b.grant(b.c, u))
 		})
 	}
-}
-
-func TestDevicesWaitForEveryMember(t *testing.T) {
-	onGrantBench(t, []string{"0"}, func(t *testing.T, b grantBench) {
-		_, err := client.For(b.c, gpuHosts).Mutate(t.Context(), "", "a", func(h *gpuHost) error {
-			h.Annotations = map[string]string{agentapi.FeaturesAnnotation: agentapi.DevicesFeature}
-			return nil
-		})
-		require.NoError(t, err)
-		upgraded, bound := make(chan struct{}), make(chan struct{})
-		filter := b.newFeatureFilter()
-		filter.checkLevel = func(agentapi.Level) error {
-			select {
-			case <-upgraded:
-				return nil
-			default:
-				return errors.New("member x is old")
-			}
-		}
-		cfg := b.schedulerConfig()
-		cfg.Workload.Bind = func(context.Context, client.Client, kind.Instance, string) error {
-			close(bound)
-			return nil
-		}
-		s, err := scheduler.New(b.c, []scheduler.Plugin{resourceFit{}, filter}, cfg)
-		require.NoError(t, err)
-		stopped := make(chan error)
-		go func() { stopped <- s.Run(t.Context()) }()
-		t.Cleanup(func() { require.NoError(t, <-stopped) })
-		u := b.create("u")
-		time.Sleep(time.Minute)
-		require.Contains(t, private.Of(s).Obstacle(u).Reason, "member x is old")
-		close(upgraded)
-		began := time.Now()
-		<-bound
-		require.LessOrEqual(t, time.Since(began), memberPollInterval)
-	})
 }
 
 func TestThePodOfAUnitHasItsTruePriorityAndStartTime(t *testing.T) {

@@ -15,7 +15,6 @@ import (
 // guardLease returns why a write of a Lease in agentapi.LeaseNamespace is denied, or "". Any controller that elects a leader may have the
 // permission to write Leases, so those that hold data records, drains and the states of agents need an additional permission.
 func (p *Pools) guardLease(ctx context.Context, r *admission.Request) (denial string, err error) {
-	lease, _ := r.Object.(*coordinationv1.Lease)
 	old, _ := r.Old.(*coordinationv1.Lease)
 	name := r.Name
 	if old != nil {
@@ -30,7 +29,7 @@ func (p *Pools) guardLease(ctx context.Context, r *admission.Request) (denial st
 			if ok, err := permits(ctx, r, everything); !ok {
 				return "it is a record of lasting data, which only a cluster-admin may write", err
 			}
-			return pool.records.GuardRecord(lease, old), nil
+			return "", nil
 		}
 		agentName, ok := agentapi.NameOfLease(name, pool.resource)
 		if !ok {

@@ -24,7 +24,7 @@ const (
 	rejoinTimeout = 5 * time.Second
 )
 
-// openStreams has this member's streams to agents with agentapi.TunnelsFeature, whose tunnels outlast the quorum. It is safe for
+// openStreams has this member's streams to agents, whose tunnels outlast the quorum. It is safe for
 // concurrent use.
 type openStreams struct {
 	all    syncmap.Map               // its keys are the *openStream

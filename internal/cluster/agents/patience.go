@@ -36,15 +36,12 @@ type patience struct {
 }
 
 // patienceOf returns what a dial waits for.
-func (d *declared) patienceOf(call *kind.Call) patience {
-	unit := call.Object
+func patienceOf(call *kind.Call) patience {
 	switch {
 	case call.Query.Has(agentapi.DialSetParameter): // the gateway has other units, and sees when one is ready
 		return patience{unready: true}
 	case call.Query.Get(agentapi.DialRepeatsParameter) == "true": // the gateway may have no permission to watch the unit
 		return patience{unready: true, start: true}
-	case call.Query.Has("uid") && d.view.InSet(unit) && unit.GetLabels()[agent.ClaimLabel] == "": // a gateway of 2ca0ad0b names no set
-		return patience{unready: true}
 	}
 	return patience{unready: true, restart: true, stop: true}
 }

@@ -138,7 +138,7 @@ func (r *responder) acknowledge(ctx context.Context, beat *agentapi.Heartbeat) (
 	return agentapi.Acknowledgment{
 		Session: r.session, TimeoutSeconds: int64(lease.TTL / time.Second), CAs: v.cas, Servers: v.servers, Reasons: true, Pulses: pulsed,
 		BackoffSeconds: min(r.dialogs.Load()/retriesPerSecond, int64(r.Timeout/time.Second/2)),
-		RenewLease:     r.session != beat.Session || !unchanged || !r.sessions.IsMonitored(ctx),
+		RenewLease:     r.session != beat.Session || !unchanged,
 		RemoveData:     r.records.HasRemovals(r.id.Name), Restored: r.pools.RestoredCluster(), TokenKey: v.tokenKey,
 	}, nil
 }

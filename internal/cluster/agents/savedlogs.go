@@ -2,7 +2,6 @@ package agents
 
 import (
 	"bytes"
-	"cmp"
 	"compress/gzip"
 	"context"
 	"errors"
@@ -98,10 +97,10 @@ func (d *declared) hasRetryLeft(unit kind.Instance) bool {
 	return unitstatus.Extended(d.status(unit)).Retries < needs.Retry.Limit
 }
 
-// excerptOf reads an agent's request, whose body is an index and a text. Release 2ca0ad0b sends no index, and names the offset omitted.
+// excerptOf reads an agent's request, whose body is an index and a text.
 func excerptOf(call *kind.Call) (logstream.Excerpt, error) {
-	offset, offsetErr := strconv.ParseUint(cmp.Or(call.Query.Get("offset"), call.Query.Get("omitted")), 10, 62)
-	split, splitErr := strconv.ParseUint(cmp.Or(call.Query.Get("indexBytes"), "0"), 10, 16)
+	offset, offsetErr := strconv.ParseUint(call.Query.Get("offset"), 10, 62)
+	split, splitErr := strconv.ParseUint(call.Query.Get("indexBytes"), 10, 16)
 	size := len(call.Body) - int(split)
 	malformed := offsetErr != nil || splitErr != nil || size < 0
 	if malformed || size > agentapi.MaxSavedLogBytes {

@@ -3,7 +3,6 @@ package agents
 import (
 	"errors"
 	"reflect"
-	"slices"
 
 	"go.opentelemetry.io/otel/trace"
 	"go.uber.org/zap"
@@ -99,8 +98,8 @@ func (p *pool) plugins(places *dataPlaces) []scheduler.Plugin {
 	closed, failures := p.failures.Plugins()
 	return append([]scheduler.Plugin{
 		readyFilter{pool: p}, cordons{p}, plugins.Taints{}, affinity{pool: p}, resourceFit{}, gangs{}, p.newPreemption(),
-		closed, failures, spread{places}, siblingScore{p}, dataSpread{}, places,
-	}, slices.Concat(p.featurePlugins(), p.Stages)...)
+		closed, failures, spread{places}, siblingScore{p}, dataSpread{}, places, ephemeralFilter{p}, retryScore{p}, wakeScore{p},
+	}, p.Stages...)
 }
 
 // readyFilter keeps units off agents that send no heartbeats, or would not run them.
@@ -118,6 +117,8 @@ func (f readyFilter) Filter(c *scheduler.Cycle, t *scheduler.Target) *scheduler.
 		return scheduler.RejectForGood("node(s) were not ready")
 	case f.resumesOn(c.Unit) == t.Name && keepsUnits(t.Object) && matching.Runs(t.Object, c.Unit.Kind()):
 		return nil
+	case t.Object.GetAnnotations()[agentapi.ProblemAnnotation] == agentapi.OutdatedProblem:
+		return scheduler.RejectForGood("node(s) ran an unsupported release, and needed an upgrade")
 	case fleet.Draining(t.Object) && t.Object.GetAnnotations()[agentapi.ProblemAnnotation] != "":
 		return scheduler.RejectForGood("node(s) had a problem with their disk or container runtime")
 	case fleet.Draining(t.Object):
@@ -158,4 +159,12 @@ func (f readyFilter) Group(u *scheduler.Unit) (scheduler.Grouping, bool) {
 // Requeue implements scheduler.Requeuer.
 func (readyFilter) Requeue(_ *scheduler.Unit, e scheduler.Event) bool {
 	return e.Kind == scheduler.TargetAdded || e.Kind == scheduler.TargetChanged
+}
+
+// declaredOf returns the declaration of a unit of the pool's scheduler.
+func (p *pool) declaredOf(u *scheduler.Unit) *declared {
+	if len(p.kinds) == 1 {
+		return p.kinds[0].declared
+	}
+	return p.kindOf(u.Kind().Is).declared
 }

@@ -10,7 +10,7 @@ import (
 // FounderURL is in the store.Config.ClientURLs of a member that would found a cluster if its DataDir were empty. See levelPrefix.
 const FounderURL = "keelson://founder"
 
-// Founders returns the names of such members, unless the cluster has only one member. Those of release 2ca0ad0b do not report it.
+// Founders returns the names of such members, unless the cluster has only one member.
 func Founders(ctx context.Context, s *store.Store) (names []string) {
 	status, err := s.Status(ctx)
 	if err != nil || len(status.Members) < 2 {

@@ -1,72 +1,89 @@
 package membership
 
 import (
-	"cmp"
 	"context"
-	"fmt"
 	"slices"
 	"strconv"
 	"strings"
+	"time"
 
-	"github.com/keelson-dev/keelson/internal/agentapi"
+	"github.com/keelson-dev/keelson/internal/rungroup"
 	"github.com/keelson-dev/keelson/store"
 )
 
+// A level counts the changes of the API that every member must support before anything may depend on them. Unlike the version of the
+// store's formats, it commits the cluster to nothing, so a member can be rolled back.
+const (
+	currentLevel = 4
+	floorLevel   = 4 // of release 896201d6, the oldest that this one runs with
+)
+
+const outdatedProblem = "it runs a release of Keelson older than 896201d6"
+
 // levelPrefix begins the entry of store.Config.ClientURLs that has a member's level. That list is the only data that members of every
-// release replicate about themselves, and replace at each start. So the level of a member is known while it is down, and disappears when
-// the member is rolled back. Package etcdapi does not list the entry.
+// release replicate about themselves, and replace at each start. Package etcdapi does not list the entry.
 const levelPrefix = "keelson://level/"
 
-// agentlessPrefix takes its place at a member without agents, which supports no feature of units whatever its release.
+// agentlessPrefix takes its place at a member without agents. Members of release 896201d6 reject the features of units unless all members
+// have levelPrefix, so the two must differ until that release is no longer supported.
 const agentlessPrefix = "keelson://agentless-level/"
 
+// reportTime is how long a member that responds, in a cluster with a quorum, may take to replace its stored level. It tries every second.
+const reportTime = 15 * time.Second
+
 // LevelURL returns the entry that a member of this release adds to store.Config.ClientURLs if it has agents.
-func LevelURL() string { return levelPrefix + strconv.Itoa(int(agentapi.CurrentLevel)) }
+func LevelURL() string { return levelPrefix + strconv.Itoa(currentLevel) }
 
 // AgentlessLevelURL returns that of a member without agents.
-func AgentlessLevelURL() string { return agentlessPrefix + strconv.Itoa(int(agentapi.CurrentLevel)) }
+func AgentlessLevelURL() string { return agentlessPrefix + strconv.Itoa(currentLevel) }
 
-// CheckLevel returns an error that names a member below a level, or nil. It reads only memory, and lags about a second behind a start.
-func CheckLevel(s *store.Store, want agentapi.Level) error {
-	if s.Name() == "" {
-		return nil
+// CheckFloor returns a Refusal if another member runs a release below the floor. A member that starts calls it before it serves.
+//
+// The store has the level of each member's previous start, so after a cold upgrade all look outdated. A level therefore counts only once
+// its member has been running for reportTime without replacing it.
+func CheckFloor(ctx context.Context, s *store.Store) error {
+	status, err := s.Status(ctx)
+	if err != nil || !slices.ContainsFunc(status.Members, belowFloor) { // which saves the probes
+		return err
 	}
-	status, err := s.Status(context.Background())
-	if err != nil {
-		return fmt.Errorf("the releases of the members are not known: %w", err)
-	}
-	return checkLevel(status.Members, status.Name, want)
-}
 
-// HasMemberBelow reports whether a member has reported a lower level, for a feature that needs no agents. Unlike CheckLevel, it disregards
-// a member that has not reported yet, so it suits only a feature that can be turned off again, and that a join must not interrupt.
-func HasMemberBelow(s *store.Store, want agentapi.Level) bool {
-	status, err := s.Status(context.Background())
-	return err != nil || slices.ContainsFunc(status.Members, func(m store.MemberStatus) bool {
-		return m.Version != 0 && cmp.Or(levelOf(m, levelPrefix), levelOf(m, agentlessPrefix)) < want
-	})
-}
-
-func checkLevel(members []store.MemberStatus, self string, want agentapi.Level) error {
-	for _, m := range members {
-		switch started := m.Version != 0; {
-		case m.Name == self:
-		case !started && !m.Voter: // it serves nothing yet, and a join must not interrupt the use of a feature
-		case !started:
-			return fmt.Errorf("the member %s has not reported its release yet", m.Name)
-		case levelOf(m, levelPrefix) < want:
-			return fmt.Errorf("the member %s runs an earlier release", m.Name)
+	var since map[string]time.Time
+	for {
+		members, err := s.Probe(ctx)
+		if err != nil {
+			return err
+		}
+		hasQuorum := slices.ContainsFunc(members, func(m store.MemberStatus) bool { return m.Leader })
+		suspects := map[string]time.Time{}
+		for _, m := range members {
+			if m.Name == s.Name() || !outdated(m) {
+				continue
+			}
+			began, seen := since[m.Name]
+			if !seen || !hasQuorum { // without a quorum, it cannot report
+				began = time.Now()
+			}
+			if suspects[m.Name] = began; time.Since(began) >= reportTime {
+				return refusef("cannot run with the member %s, because %s: upgrade all members to 896201d6 first, "+
+					"or stop them all before you start this release", m.Name, outdatedProblem)
+			}
+		}
+		if since = suspects; len(suspects) == 0 || !rungroup.Sleep(ctx, 200*time.Millisecond) {
+			return ctx.Err()
 		}
 	}
-	return nil
 }
 
-func levelOf(m store.MemberStatus, prefix string) agentapi.Level {
+// outdated reports whether a member is running, and has a level below the floor. One that is down may already have been upgraded.
+func outdated(m store.MemberStatus) bool { return m.Known && m.Failure == "" && belowFloor(m) }
+
+// belowFloor is false for a member that has no level.
+func belowFloor(m store.MemberStatus) bool {
 	for _, url := range m.ClientURLs {
-		if text, found := strings.CutPrefix(url, prefix); found {
-			level, _ := strconv.Atoi(text) // 0 if it is malformed
-			return agentapi.Level(level)
+		if text, found := strings.CutPrefix(url, levelPrefix); found {
+			level, err := strconv.Atoi(text)
+			return err == nil && level < floorLevel
 		}
 	}
-	return 0
+	return false
 }

@@ -5,30 +5,28 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"github.com/keelson-dev/keelson/internal/agentapi"
 	"github.com/keelson-dev/keelson/store"
 )
 
-func TestCheckLevel(t *testing.T) {
-	const earlier = "the member b runs an earlier release"
+func TestOnlyARunningMemberIsOutdated(t *testing.T) {
+	below := []string{"https://b", levelPrefix + "3"}
 	for name, test := range map[string]struct {
-		other store.MemberStatus
-		want  string
+		member store.MemberStatus
+		want   bool
 	}{
-		"current, and down": {store.MemberStatus{Voter: true, Version: 1, ClientURLs: []string{"https://b", LevelURL()}}, ""},
-		"later":             {store.MemberStatus{Voter: true, Version: 1, ClientURLs: []string{levelPrefix + "12"}}, ""},
-		"earlier":           {store.MemberStatus{Voter: true, Known: true, Version: 1, ClientURLs: []string{"https://b"}}, earlier},
-		"earlier, and down": {store.MemberStatus{Voter: true, Version: 1}, earlier},
-		"earlier, joining":  {store.MemberStatus{Version: 1}, earlier},
-		"only added":        {store.MemberStatus{}, ""},
-		"never started":     {store.MemberStatus{Voter: true}, "the member b has not reported its release yet"},
+		"current":       {member: store.MemberStatus{Known: true, ClientURLs: []string{LevelURL()}}},
+		"later":         {member: store.MemberStatus{Known: true, ClientURLs: []string{levelPrefix + "12"}}},
+		"agentless":     {member: store.MemberStatus{Known: true, ClientURLs: []string{AgentlessLevelURL()}}},
+		"no level":      {member: store.MemberStatus{Known: true}},
+		"below":         {member: store.MemberStatus{Known: true, ClientURLs: below}, want: true},
+		"below, down":   {member: store.MemberStatus{ClientURLs: below}},
+		"below, failed": {member: store.MemberStatus{Known: true, Failure: "its disk has failed", ClientURLs: below}},
 	} {
-		test.other.Name = "b"
-		self := store.MemberStatus{Peer: store.Peer{Name: "a"}, Voter: true} // its own report may be on its way
-		if err := checkLevel([]store.MemberStatus{self, test.other}, "a", agentapi.CurrentLevel); test.want == "" {
-			require.NoError(t, err, name)
-		} else {
-			require.EqualError(t, err, test.want, name)
-		}
+		require.Equal(t, test.want, outdated(test.member), name)
 	}
+}
+
+func TestLevelsAreThoseThatTheLatestReleaseReads(t *testing.T) {
+	require.Equal(t, "keelson://level/4", LevelURL())
+	require.Equal(t, "keelson://agentless-level/4", AgentlessLevelURL())
 }

@@ -16,7 +16,7 @@ const silenceLimit = 4 * time.Second
 // costs no writes, and only that member ever takes a Lease early.
 type Liveness struct{ Store *store.Store }
 
-// Gone reports whether a member has failed, is silent or is no longer a member, or has a slow disk while the leader does not.
+// Gone reports whether a member has failed, is silent, outdated or no longer a member, or has a slow disk while the leader does not.
 func (l Liveness) Gone(identity string) bool {
 	status, err := l.Store.Status(context.Background()) // from memory
 	if err != nil || !status.Leader {
@@ -28,5 +28,6 @@ func (l Liveness) Gone(identity string) bool {
 	}
 	m := status.Members[i]
 	leaderIsFast := slices.ContainsFunc(status.Members, func(m store.MemberStatus) bool { return m.Leader && m.SlowDisk == 0 })
-	return m.Silence >= silenceLimit || m.Failure != "" || (m.SlowDisk > 0 && leaderIsFast)
+	unfit := m.Silence >= silenceLimit || m.Failure != "" || outdated(m)
+	return unfit || (m.SlowDisk > 0 && leaderIsFast)
 }

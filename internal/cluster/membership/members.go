@@ -71,6 +71,8 @@ func summarize(probed []store.MemberStatus) []Member {
 			m.Problem = slowDisk
 		case p.Lag > 0:
 			m.Problem = catchingUp
+		case outdated(p):
+			m.Problem = outdatedProblem + ": upgrade it"
 		}
 		if m.Healthy = m.Problem == ""; m.Name == "" {
 			m.Name = store.FirstMember
@@ -168,8 +170,7 @@ func Check(ctx context.Context, s *store.Store, name string, removed bool) error
 }
 
 // Remove removes a member if the others keep their quorum. The store's leader decides that, together with the change. Check comes first
-// because it fails without a quorum instead of waiting, and because leaders of earlier releases check nothing. Remove waits until
-// agents and nodes know another member.
+// because it fails without a quorum instead of waiting. Remove waits until agents and nodes know another member.
 func Remove(ctx context.Context, s *store.Store, name string) error {
 	err := Check(ctx, s, name, true)
 	for errors.Is(err, errUndiscovered) && rungroup.Sleep(ctx, time.Second) {

@@ -209,8 +209,6 @@ func (r *openerRun) openAny() {
 		switch {
 		case ok && rejected.code == http.StatusConflict: // the tunnel that it has is slow
 		case ok && rejected.code == http.StatusMisdirectedRequest: // the attempt was shared with a lookup
-		case ok && (rejected.code == http.StatusForbidden || rejected.code == http.StatusNotFound): // it may run release 2ca0ad0b
-			r.openSole()
 		default:
 			r.agent.Report(err)
 		}

@@ -94,10 +94,7 @@ func (id *Identity) saveTrust(t *trustedCAs) error {
 // fetchTrust asks a verified control plane for its CAs, and tells it the hash of the serving certificate's CA.
 func (id *Identity) fetchTrust(ctx context.Context, c client.Client, serving string) (*trustedCAs, error) {
 	m, err := client.For(c, kind.ConfigMap).Get(ctx, metav1.NamespacePublic, trust.MapName+serving)
-	switch {
-	case apierrors.IsNotFound(err) || apierrors.IsForbidden(err): // an earlier release, which has one CA
-		return id.trust.Load(), nil
-	case err != nil:
+	if err != nil {
 		return nil, err
 	}
 	t := newTrust(m.Data[trust.AnchorsKey], m.Data[trust.FormerKey])
@@ -132,13 +129,10 @@ func (id *Identity) discoverTrust(ctx context.Context) error {
 // completeTrust verifies the cluster by the CAs that are trusted now, and then trusts those that it names.
 func (id *Identity) completeTrust(ctx context.Context, c client.Client) error {
 	t, err := id.fetchTrust(ctx, c, "")
-	switch {
-	case apierrors.IsUnauthorized(err): // an earlier release
-	case err != nil:
+	if err != nil {
 		return fmt.Errorf("verify the cluster by its CA %s: %w", pki.KeyHash(id.trust.Load().anchors[0]), err)
-	default:
-		id.trust.Store(t)
 	}
+	id.trust.Store(t)
 	return nil
 }
 

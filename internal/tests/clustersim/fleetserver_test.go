@@ -119,9 +119,6 @@ func (f *fleet) quotaPreempts() bool { return f.seed%2 == 1 }
 // configureMember adds the application's controller, and what the trigger needs.
 func (s *service) configureMember(cfg *controlplane.Config) {
 	cfg.Controllers = append(cfg.Controllers, s.loops.addController)
-	if s.trigger.oldAgents {
-		cfg.Admission = append(cfg.Admission, hidePrivatePorts)
-	}
 	if s.trigger.agentWatches {
 		cfg.Authorizers = append(cfg.Authorizers, &s.loops)
 	}

@@ -22,7 +22,6 @@ type trigger struct {
 	health        bool             // the sets have random numbers, all clients give up, and servedCheck applies
 	traffic       bool             // see ofTraffic
 	slow          bool             // its rollouts are mostly long
-	oldAgents     bool             // they lack private ports
 	members       int              // 0 means one or three
 	spares        func(*unit) bool // the units that must keep running; nil means none
 
@@ -123,7 +122,7 @@ var triggers = []trigger{
 	{name: "random-faults", run: (*service).rollOutThroughFaults, shapes: editable, members: 3},
 
 	{
-		name: "new-need", run: (*service).upgradeMembers, shapes: editable, without: "no-ports", members: 3, oldAgents: true,
+		name: "new-need", run: (*service).upgradeMembers, shapes: editable, without: "no-ports", members: 3,
 		spares: notFenced,
 	},
 

@@ -7,7 +7,6 @@ import (
 	"time"
 
 	"github.com/stretchr/testify/require"
-	coordinationv1 "k8s.io/api/coordination/v1"
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
 
 	"github.com/keelson-dev/keelson/agent"
@@ -15,7 +14,6 @@ import (
 	"github.com/keelson-dev/keelson/apiserver/client"
 	"github.com/keelson-dev/keelson/apiserver/kind"
 	"github.com/keelson-dev/keelson/controlplane"
-	"github.com/keelson-dev/keelson/internal/agentapi"
 )
 
 var outage = flag.Duration("outage", 90*time.Second, "virtual time without a quorum")
@@ -133,23 +131,4 @@ func TestServeWithoutQuorum(t *testing.T) {
 			s.requireNoQuorum(s.Z.Client(), "web", "Agents.ServeWithoutQuorum")
 		}, func(a *controlplane.Agents) { a.ServeWithoutQuorum = limit })
 	}
-}
-
-func TestAnAgentOfAnEarlierReleaseNeedsAQuorum(t *testing.T) {
-	inService(t, direct, func(t *testing.T, s *service) {
-		name := agentapi.ID{Resource: machines.Kind().String(), Name: "a"}.Lease()
-		_, err := client.For(s.Z.Client(), kind.Lease).Mutate(t.Context(), agentapi.LeaseNamespace, name, func(l *coordinationv1.Lease) error {
-			state := agentapi.StateOf(l)
-			state.Features = []string{agentapi.PortsFeature}
-			agentapi.SetState(l, state)
-			return nil
-		})
-		require.NoError(t, err)
-		_, err = client.For(s.Z.Client(), machines).Stream(t.Context(), "", "a", agentapi.MetricsSubresource, nil)
-		require.ErrorContains(t, err, "runs an earlier release, which has no metrics")
-		s.connect(s.Z.Client(), "web")
-		s.Freeze("x", "y")
-		time.Sleep(10 * time.Second)
-		s.requireNoQuorum(s.Z.Client(), "web", "runs an earlier release")
-	})
 }

@@ -8,7 +8,6 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/stretchr/testify/require"
 	coordinationv1 "k8s.io/api/coordination/v1"
 
 	"github.com/keelson-dev/keelson/agent"
@@ -186,30 +185,22 @@ func failPreparation(s *scene) func() {
 	return func() { repaired.Store(true) }
 }
 
-// outdateAgent upgrades the control plane to a release whose units need private ports, which its agent lacks.
+// outdateAgent adds an agent that reports the features of the release before 896201d6.
 func outdateAgent(s *scene) func() {
-	var newMembers, newAgent atomic.Bool
+	var upgraded atomic.Bool
 	cfg := platformConfig()
-	cfg.Agents[0].Runs[0] = agent.Units[*app]{Kind: apps, Sets: appSets.Kind(), Needs: func(*app) agent.Needs {
-		return agent.Needs{Policy: agent.Policy{Restart: agent.Always}, Ports: []agent.Port{{Name: "http", Private: newMembers.Load()}}}
-	}}
 	cfg.Admission = []admission.Plugin{{Name: "OldAgents", Mutate: func(_ context.Context, r *admission.Request) error {
-		if lease, ok := r.Object.(*coordinationv1.Lease); ok && lease.Namespace == agentapi.LeaseNamespace && !newAgent.Load() {
+		if lease, ok := r.Object.(*coordinationv1.Lease); ok && lease.Namespace == agentapi.LeaseNamespace && !upgraded.Load() {
 			state := agentapi.StateOf(lease)
-			state.Features = slices.DeleteFunc(state.Features, func(f string) bool { return f == agentapi.PrivatePortsFeature })
+			state.Features = slices.DeleteFunc(state.Features, func(f string) bool { return f == "data-recovery" })
 			agentapi.SetState(lease, state)
 		}
 		return nil
 	}}}
 	s.fleet = agenttest.New(s.t, cfg)
 	a := s.fleet.AddAgent(steadyAgent("a"))
-	s.applyUnit("server", restarting)
-	time.Sleep(time.Minute)
-	newMembers.Store(true)
-	s.fleet.RestartControlPlane()
 	return func() {
-		require.Contains(s.t, describe(s.list().Current), "App default/server: it now needs private ports")
-		newAgent.Store(true)
+		upgraded.Store(true)
 		a.Restart()
 	}
 }

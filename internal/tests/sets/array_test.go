@@ -135,7 +135,7 @@ func TestArrayRunsEachIndexOnce(t *testing.T) {
 		require.Equal(t, []string{"Progressing", "Reconciling"}, trueConditions(b.await("Running")))
 		b.requireLeft(unitsOfIndexes(0, 5)...)
 		_, err := client.For(b.Client(), sets).MutateStatus(t.Context(), "default", "web", func(s *set) error {
-			s.Status.Array = nil // as a client of an earlier release does
+			s.Status.Array = nil
 			return nil
 		})
 		require.NoError(t, err)

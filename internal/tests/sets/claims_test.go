@@ -11,7 +11,6 @@ import (
 	"time"
 
 	"github.com/stretchr/testify/require"
-	coordinationv1 "k8s.io/api/coordination/v1"
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	"k8s.io/apimachinery/pkg/api/meta"
 
@@ -277,26 +276,6 @@ func TestClaimTurnsMoveIntoStay(t *testing.T) {
 		require.Equal(t, map[string]int{"a": 1, "b": 1}, f.tally(hostOf))
 		require.True(t, f.claim("id", nil).Status.AgentLost)
 	})
-}
-
-func TestAnEarlierAgentGetsNoClaimThatItWouldIgnore(t *testing.T) {
-	hideFeatures := admission.Plugin{Name: "Earlier", Mutate: func(_ context.Context, r *admission.Request) error {
-		if lease, ok := r.Object.(*coordinationv1.Lease); ok && strings.HasSuffix(r.User.Name, ":old") {
-			state := agentapi.StateOf(lease)
-			state.Features = nil
-			agentapi.SetState(lease, state)
-		}
-		return nil
-	}}
-	inFarm(t, func(t *testing.T, f *farm) {
-		f.addHost("old", 4)
-		f.addHost("new", 1)
-		f.create(setSpec{Replicas: new(int32(5))})
-		require.Equal(t, "new", f.claim("", claimToStay).Status.Agent)
-		_, err := f.tryClaim("", 0, claimToStay)
-		require.ErrorContains(t, err, "old runs an earlier release")
-		require.Equal(t, "old", f.claim("", nil).Status.Agent)
-	}, func(cfg *controlplane.Config) { cfg.Admission = []admission.Plugin{hideFeatures} })
 }
 
 func TestAClaimedUnitThatFailsSaysNothingAboutItsTemplate(t *testing.T) {

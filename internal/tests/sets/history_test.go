@@ -75,27 +75,3 @@ func TestHistoryHasTheResultOfEachRollout(t *testing.T) {
 		require.Equal(t, map[string]string{"1": "Complete", "hangs": "Stalled", "2": "Complete"}, f.results())
 	})
 }
-
-func TestResultsThatAnEarlierReleaseDropsCauseNoWrite(t *testing.T) {
-	inFarm(t, func(t *testing.T, f *farm) {
-		f.addHost("a", 10)
-		f.create(setSpec{})
-		f.Advance(time.Minute)
-		s := f.storedSet()
-		recorded := s.Status.History[0]
-		s.Status.History[0].StartedAt, s.Status.History[0].Result = nil, ""
-		s, err := client.For(f.Client(), sets).UpdateStatus(t.Context(), s)
-		require.NoError(t, err)
-		require.Equal(t, recorded, s.Status.History[0], "a member keeps what an earlier client omits")
-
-		s = f.storedSet() // an earlier member does not, so the message is used instead
-		s.Status.History[0].StartedAt, s.Status.History[0].Result, s.Status.History[0].Message = nil, "", "dropped"
-		s, err = client.For(f.Client(), sets).UpdateStatus(t.Context(), s)
-		require.NoError(t, err)
-		f.Advance(time.Minute)
-		require.Equal(t, s.ResourceVersion, f.storedSet().ResourceVersion)
-		f.roll("2")
-		require.Nil(t, f.await("RolloutComplete").Status.History[0].StartedAt)
-		require.Equal(t, map[string]string{"1": "Complete", "2": "Complete"}, f.results())
-	})
-}

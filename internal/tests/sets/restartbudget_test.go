@@ -2,22 +2,17 @@ package sets_test
 
 import (
 	"context"
-	"slices"
 	"testing"
 	"time"
 
 	"github.com/stretchr/testify/require"
-	coordinationv1 "k8s.io/api/coordination/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
 	"github.com/keelson-dev/keelson/agent"
-	"github.com/keelson-dev/keelson/apiserver/admission"
 	"github.com/keelson-dev/keelson/apiserver/client"
 	"github.com/keelson-dev/keelson/controller"
 	"github.com/keelson-dev/keelson/controller/controllertest/agenttest"
-	"github.com/keelson-dev/keelson/controlplane"
 	"github.com/keelson-dev/keelson/internal/agentapi"
-	"github.com/keelson-dev/keelson/internal/cluster/agents/fleet"
 	"github.com/keelson-dev/keelson/internal/unit/restart"
 )
 
@@ -217,7 +212,6 @@ func TestRestartOfASetWithSpareUnits(t *testing.T) {
 	})
 }
 
-// A member of an earlier release stores the proposal together with the request.
 func TestProposalBesideARequestRestartsOnce(t *testing.T) {
 	inFarm(t, func(t *testing.T, f *farm) {
 		units, agents := f.spreadOut(withData(setSpec{}))
@@ -229,40 +223,4 @@ func TestProposalBesideARequestRestartsOnce(t *testing.T) {
 		f.Advance(time.Minute)
 		require.Equal(t, []int32{2, 1, 1}, f.starts(units...))
 	})
-}
-
-// withOldAgents hides that the agents follow a request for a restart.
-func withOldAgents(cfg *controlplane.Config) {
-	hide := func(_ context.Context, r *admission.Request) error {
-		if lease, ok := r.Object.(*coordinationv1.Lease); ok && lease.Namespace == agentapi.LeaseNamespace {
-			if state := agentapi.StateOf(lease); slices.Contains(state.Features, agentapi.RestartFeature) {
-				state.Features = slices.DeleteFunc(state.Features, func(name string) bool { return name == agentapi.RestartFeature })
-				agentapi.SetState(lease, state)
-			}
-		}
-		return nil
-	}
-	cfg.Admission = []admission.Plugin{{Name: "Earlier", Mutate: hide}}
-}
-
-func TestRestartOfASetFailsOnAnOldAgent(t *testing.T) {
-	inFarm(t, func(t *testing.T, f *farm) {
-		f.spreadOut(withData(setSpec{}))
-		require.ErrorContains(t, f.restartSet(), "upgrade that agent first")
-	}, withOldAgents)
-}
-
-// A member of release 2ca0ad0b accepts a request that the agent never follows.
-func TestUnitStaysAvailableIfItsAgentCannotRestartIt(t *testing.T) {
-	inFarm(t, func(t *testing.T, f *farm) {
-		units, agents := f.spreadOut(setSpec{})
-		s := units[0]
-		agents[s.Status.Agent].Freeze()
-		defer agents[s.Status.Agent].Thaw()
-		metav1.SetMetaDataAnnotation(&s.ObjectMeta, agentapi.RestartAnnotation, agentapi.RunID(s.Status.Fence, s.Status.Starts))
-		_, err := client.For(f.Client(), servers).Update(context.WithValue(t.Context(), fleet.OwnWrite{}, true), s)
-		require.NoError(t, err)
-		f.Advance(time.Second)
-		require.EqualValues(t, 3, f.set().Status.AvailableReplicas)
-	}, withOldAgents)
 }

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/stretchr/testify/require"
+	"k8s.io/apimachinery/pkg/types"
 
 	"github.com/keelson-dev/keelson/agent"
 	"github.com/keelson-dev/keelson/apiserver/audit"
@@ -151,11 +152,10 @@ func TestInvalidSpares(t *testing.T) {
 		}
 		f.submit(spareSpec("1", 0, 5))
 		require.ErrorContains(t, all.Scale(t.Context(), "default", "web", 3), "cannot be scaled")
-		_, err := all.Mutate(t.Context(), "default", "web", func(s *set) error {
-			s.Spec.Spare = nil
-			return nil
-		})
-		require.ErrorContains(t, err, "a client of an earlier release")
+		patched, err := all.Patch(t.Context(), "default", "web", types.MergePatchType, []byte(`{"spec":{"spare":null,"replicas":1}}`))
+		require.NoError(t, err)
+		require.Nil(t, patched.Spec.Spare)
+		require.Equal(t, 1, f.sizeAfter(time.Second))
 		f.change(func(s *setSpec) { s.Spare, s.Replicas = nil, new(int32(2)) })
 		require.Equal(t, 2, f.sizeAfter(time.Second))
 	})

@@ -96,7 +96,7 @@ func (r *rig) fill(s *set) []*server {
 func TestOnlyLeavingGivesUnitsAway(t *testing.T) {
 	// How many of three units, of which one is not ready, are left without a successor, and after each of two.
 	for reason, want := range map[agentapi.DrainingReason][]int{
-		agentapi.Leaving: {1, 0, 0}, agentapi.Restarting: {3, 3, 3}, agentapi.Unhealthy: {3, 3, 3}, "": {3, 2, 1},
+		agentapi.Leaving: {1, 0, 0}, agentapi.Restarting: {3, 3, 3}, agentapi.Unhealthy: {3, 3, 3},
 	} {
 		inRig(t, func(t *testing.T, r *rig) {
 			all := r.fill(newSet(setSpec{Replicas: new(int32(3)), MaxUnavailable: amount("2")}))

@@ -172,13 +172,6 @@ func TestAVerdictLastsUntilItIsOverruled(t *testing.T) {
 		require.Equal(t, written, f.set().ResourceVersion, "reports cause no write")
 		s.stop()
 
-		_, err := client.For(f.Client(), sets).MutateStatus(t.Context(), "default", "web", func(s *set) error {
-			for i, r := range s.Status.History { // as a client of an earlier release does
-				s.Status.History[i] = agent.Revision[serverSpec]{Number: r.Number, Hash: r.Hash, Template: r.Template}
-			}
-			return nil
-		})
-		require.NoError(t, err)
 		f.RestartControlPlane()
 		for _, paused := range []bool{true, false} {
 			f.change(func(s *setSpec) { s.Paused, s.Replicas = paused, new(int32(3)) })

@@ -9,8 +9,6 @@ import (
 	"net/url"
 	"time"
 
-	apierrors "k8s.io/apimachinery/pkg/api/errors"
-
 	"github.com/keelson-dev/keelson/agent"
 	"github.com/keelson-dev/keelson/apiserver/client"
 	"github.com/keelson-dev/keelson/apiserver/kind"
@@ -64,9 +62,6 @@ func (p Pool) open(ctx context.Context, fail context.CancelCauseFunc, agentName 
 		Call: &kind.Call{Query: url.Values{agentapi.ArchiveParameter: {string(text)}}, Input: input},
 	})
 	switch {
-	case apierrors.IsNotFound(err):
-		return nil, fmt.Errorf("the control plane runs an earlier release, which cannot export, import or move data: "+
-			"upgrade it first: %w", err)
 	case err != nil:
 		return nil, err
 	case response.Body == nil:

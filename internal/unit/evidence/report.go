@@ -36,8 +36,7 @@ type SetReport struct {
 	Avoided   []Avoided `json:"avoided,omitempty"`
 }
 
-// Row has the requests for the units of one template. A row without counts means that the template has open requests, which is all that
-// a gateway of release 8f0d9d3b tells about them.
+// Row has the requests for the units of one template. A row without counts means that the template has open requests.
 type Row struct {
 	// Template is the value of the units' revision label. It is empty for the requests that show nothing about a template.
 	Template string `json:"template"`
@@ -53,9 +52,6 @@ type Row struct {
 	// Streaming and Unanswered are the longest times for which an open request has been getting its response, and waiting for it.
 	Streaming  time.Duration `json:"streaming,omitempty"`
 	Unanswered time.Duration `json:"unanswered,omitempty"`
-
-	// ByClient is only for members of release 8f0d9d3b, which reject a row unless its values add up to the bad requests.
-	ByClient map[int]int64 `json:"byClient,omitempty"`
 }
 
 // Avoided is a unit that does worse than its siblings, and gets only trial requests.

@@ -1,7 +1,6 @@
 package evidence
 
 import (
-	"encoding/json"
 	"fmt"
 	"slices"
 	"strings"
@@ -119,22 +118,6 @@ func TestABurstCountsOnceHoweverManyGatewaysReportIt(t *testing.T) {
 		f.send(drawn(counts(50, 100), counts(0, 100)))
 	}
 	require.Equal(t, NotYetKnown, f.verdict("1").Answer)
-}
-
-func TestReportsOfRelease8f0d9d3b(t *testing.T) {
-	send := func(f *fixture, rows string) {
-		var set SetReport
-		require.NoError(t, json.Unmarshal([]byte(`{"rows":[`+rows+`]}`), &set))
-		require.NoError(t, f.send(set).Validate())
-	}
-	f := newFixture()
-	send(f, `{"template":"new","age":0}`)
-	require.True(t, f.verdict("1").Unserved)
-	require.False(t, f.verdict("1").Blameless)
-	for range 3 {
-		send(f, `{"template":"new","against":"old","age":1,"failed":3,"hung":1,"clients":6,"byClient":{"1":3,"2":1}}`)
-	}
-	require.Equal(t, Worse, f.verdict("1").Answer)
 }
 
 func TestHowLongTrafficIsExpected(t *testing.T) {

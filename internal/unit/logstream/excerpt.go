@@ -16,7 +16,7 @@ type Excerpt struct {
 	Index
 }
 
-// Index describes an excerpt. An agent of release 2ca0ad0b sends none.
+// Index describes an excerpt. Logs that release 2ca0ad0b has saved have none.
 type Index struct {
 	Start     int32 // UnitStatus.Starts during the last run, or 0 if that is not known
 	Failed    bool  // that run has failed

@@ -23,8 +23,7 @@ import (
 const restartedAtAnnotation = "kubectl.kubernetes.io/restartedAt"
 
 // Set restarts the units of a set that are not busy. That is a rollout, unless one would delete lasting data. The units then restart in
-// place: all of them get a proposal, and the set restarts them within its budget, whether or not the caller takes further steps. While a
-// member of an earlier release would ignore proposals, each step restarts at most one unit instead, if the budget seems to allow it.
+// place: all of them get a proposal, and the set restarts them within its budget, whether or not the caller takes further steps.
 type Set struct {
 	client   client.Client
 	declared agent.Units[kind.Instance]
@@ -35,7 +34,7 @@ type Set struct {
 	previous string // the template's restartedAtAnnotation
 	inPlace  bool
 	left     []*Unit
-	deferred bool // the set decides when they restart
+	begun    bool // the first of them has its proposal
 }
 
 // NewSet plans the restart of a set, and changes nothing.
@@ -102,7 +101,7 @@ func (s *Set) Step(ctx context.Context) (pending string, err error) {
 		_, err = client.For(s.client, kind.Untyped(s.declared.Sets)).Patch(ctx, s.key.Namespace, s.key.Name, types.MergePatchType, patch)
 		return "", err
 	}
-	if pending, err = s.stepInPlace(ctx); err == nil && s.deferred {
+	if pending, err = s.stepInPlace(ctx); err == nil && s.begun {
 		s.proposeAll(ctx)
 	}
 	return pending, err
@@ -125,7 +124,7 @@ func (s *Set) stepInPlace(ctx context.Context) (pending string, err error) {
 			}
 		}
 		pending, err = next.Step(ctx)
-		s.deferred = s.deferred || next.deferred
+		s.begun = s.begun || next.handedOver
 		switch {
 		case errors.Is(err, errDeleted):
 			if _, _, err := s.sets.Load(ctx, s.client, s.key); err != nil { // the set may be gone too
@@ -146,7 +145,6 @@ func (s *Set) proposeAll(ctx context.Context) {
 		if u.handedOver {
 			continue
 		}
-		u.deferred = true
 		if pending, err := u.Step(ctx); pending == "" && err == nil {
 			u.handedOver = true
 		}

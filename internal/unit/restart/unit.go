@@ -24,8 +24,7 @@ type Unit struct {
 	before     kind.Instance
 	run        string                   // the agentapi.RunID of the latest request
 	requested  bool                     // false again if the set has not accepted it
-	sparesBusy func(kind.Instance) bool // only in the restart of a set
-	deferred   bool                     // its set decides, so a proposal is enough
+	sparesBusy func(kind.Instance) bool // set if its set decides, so that it gets a proposal instead of a request
 	handedOver bool                     // it has its proposal, or needs none
 	proposed   bool                     // it may have written a proposal that no other client had made
 }
@@ -38,9 +37,6 @@ func NewUnit(c client.Client, k *kind.Kind, unit kind.Instance) (*Unit, error) {
 
 // Idle reports whether the unit had no run to restart, because it was asleep.
 func (u *Unit) Idle() bool { return unitstatus.Sleeps(u.status(u.before)) }
-
-// Agent returns the name of the agent that has the run, or "".
-func (u *Unit) Agent() string { return u.status(u.before).Agent }
 
 // Step returns what the restart waits for, or "" once a later run is ready or has succeeded, or the unit sleeps.
 func (u *Unit) Step(ctx context.Context) (pending string, _ error) {
@@ -56,7 +52,7 @@ func (u *Unit) Step(ctx context.Context) (pending string, _ error) {
 	accepted := u.run != "" && unit.GetAnnotations()[agentapi.RestartAnnotation] == u.run
 	proposal := unit.GetAnnotations()[agentapi.ProposedRestartAnnotation]
 	denied := u.sparesBusy != nil && u.run != "" && proposal != "" && proposal != u.run
-	queued := u.deferred && u.run != "" && proposal == u.run
+	queued := u.sparesBusy != nil && u.run != "" && proposal == u.run
 	underWay := u.requested || queued
 	switch {
 	case unitstatus.Sleeps(s), restarted && (s.Available() || s.Phase == agent.Succeeded):
@@ -85,22 +81,17 @@ func (u *Unit) request(ctx context.Context, unit kind.Instance) (pending string,
 		return "", errors.New("it cannot restart: " + why)
 	}
 	u.run = agentapi.RunID(s.Fence, s.Starts)
-	request := fmt.Sprintf("%q:%q", agentapi.RestartAnnotation, u.run)
-	proposal := fmt.Sprintf("%q:%q", agentapi.ProposedRestartAnnotation, u.run)
-	annotations := request
-	if u.deferred {
-		annotations = proposal
-	} else if u.sparesBusy != nil { // the control plane then drops the request, unless a member is too old to decide
-		annotations += "," + proposal
+	annotation := agentapi.RestartAnnotation
+	if u.sparesBusy != nil {
+		annotation = agentapi.ProposedRestartAnnotation
 	}
-	patch := fmt.Appendf(nil, `{"metadata":{"resourceVersion":%q,"annotations":{%s}}}`, unit.GetResourceVersion(), annotations)
-	stored, err := client.For(u.client, kind.Untyped(u.kind)).Patch(ctx, unit.GetNamespace(), unit.GetName(), types.MergePatchType, patch)
+	patch := fmt.Appendf(nil, `{"metadata":{"resourceVersion":%q,"annotations":{%q:%q}}}`, unit.GetResourceVersion(), annotation, u.run)
+	_, err := client.For(u.client, kind.Untyped(u.kind)).Patch(ctx, unit.GetNamespace(), unit.GetName(), types.MergePatchType, patch)
 	if u.sparesBusy != nil && !apierrors.IsConflict(err) && unit.GetAnnotations()[agentapi.ProposedRestartAnnotation] != u.run {
 		u.proposed = true
 	}
 	if u.requested = err == nil; u.requested {
-		u.deferred = u.sparesBusy != nil && stored.GetAnnotations()[agentapi.RestartAnnotation] != u.run
-		u.handedOver = u.deferred
+		u.handedOver = u.sparesBusy != nil
 	} else if !apierrors.IsConflict(err) {
 		return "", err
 	}

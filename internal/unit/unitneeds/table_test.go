@@ -10,28 +10,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/keelson-dev/keelson/agent"
-	"github.com/keelson-dev/keelson/internal/agentapi"
 )
-
-// released has the fields of agent.Needs that members of a level know. A release adds its level, and a feature never changes this.
-var released = map[agentapi.Level]string{
-	0: "Resources Policy Policy.OnLost Policy.Restart Policy.MaxStarts Policy.GraceSeconds Policy.ReportsReady Priority Preempts " +
-		"Selector Agent Tolerates Gang GangSize Secrets Suspended Canceled Busy DeletionCost",
-	agentapi.UnitTermsLevel: "WholeGang Spread Spread.Label Spread.Max Peers Data Data.Keep Data.GiveUpAfter Ports Ports.Name Ports.UDP " +
-		"SleepAfter Timeout WaitTimeout Retry Retry.Limit Retry.ExitCodes Retry.Backoff",
-	agentapi.ServingLevel: "Ports.Private DrainPeriod Tokens",
-	agentapi.RestartLevel: "",
-}
-
-// levelOf returns the first level that may know a field.
-func levelOf(path string) agentapi.Level {
-	for level, paths := range released {
-		if slices.Contains(strings.Fields(paths), path) {
-			return level
-		}
-	}
-	return agentapi.Level(len(released))
-}
 
 func fieldPaths(typ reflect.Type, prefix string) (paths []string) {
 	if typ.Kind() == reflect.Slice || typ.Kind() == reflect.Pointer {
@@ -48,24 +27,34 @@ func fieldPaths(typ reflect.Type, prefix string) (paths []string) {
 }
 
 func TestEveryFieldHasARow(t *testing.T) {
-	rows := map[string]*need{}
+	rows := map[string]bool{}
 	for i := range table {
 		require.NotContains(t, rows, table[i].field)
-		rows[table[i].field] = &table[i]
+		rows[table[i].field] = true
 	}
 	paths := fieldPaths(reflect.TypeFor[agent.Needs](), "")
 	for _, path := range paths {
-		parent, _, nested := strings.Cut(path, ".")
-		if nested && rows[path] == nil && levelOf(path) == levelOf(parent) { // it came with its struct
-			continue
-		}
-		require.Contains(t, rows, path, "add a row for Needs.%s to table", path)
-		require.Equal(t, levelOf(path), rows[path].Level, "a member below the level of Needs.%s would accept and ignore it", path)
-		require.LessOrEqual(t, rows[path].Level, agentapi.CurrentLevel, "raise agentapi.CurrentLevel, or no unit can use Needs.%s", path)
+		parent, _, _ := strings.Cut(path, ".")
+		require.Contains(t, rows, parent, "add a row for Needs.%s to table", path)
 	}
 	for path := range rows {
 		require.Contains(t, paths, path)
 	}
+}
+
+func TestTheLatestReleaseKnowsEveryField(t *testing.T) {
+	const released = "Resources Policy Policy.OnLost Policy.Restart Policy.MaxStarts Policy.GraceSeconds Policy.ReportsReady Priority " +
+		"Preempts Selector Agent Tolerates Gang GangSize Secrets Suspended Canceled Busy DeletionCost WholeGang Spread Spread.Label " +
+		"Spread.Max Peers Data Data.Keep Data.GiveUpAfter Ports Ports.Name Ports.UDP Ports.Private SleepAfter Timeout WaitTimeout Retry " +
+		"Retry.Limit Retry.ExitCodes Retry.Backoff DrainPeriod Tokens"
+	const advice = "its members and agents would ignore a new field: have the API reject that while one runs, as CONTRIBUTING.md describes"
+	require.ElementsMatch(t, strings.Fields(released), fieldPaths(reflect.TypeFor[agent.Needs](), ""), advice)
+
+	const releasedInSets = "Replicas PerAgent Template MaxSurge MaxUnavailable MinAvailable MinReadySeconds Paused " +
+		"ProgressDeadlineSeconds RevisionHistoryLimit Ordered Completions MaxFailedIndexes Suspended Canceled Spare MinAwake"
+	nested := func(path string) bool { return strings.Contains(path, ".") }
+	inSets := slices.DeleteFunc(fieldPaths(reflect.TypeFor[agent.SetSpec[struct{}]](), ""), nested)
+	require.ElementsMatch(t, strings.Fields(releasedInSets), inSets, advice)
 }
 
 // needsWith returns needs in which only one field is set, apart from the ports that several depend on.
@@ -89,32 +78,18 @@ func needsWith(t *testing.T, path string) *agent.Needs {
 }
 
 func TestRowsAreComplete(t *testing.T) {
-	ofControlPlane := []string{"WaitTimeout", "Retry", "Spread", "WholeGang"} // any agent can run such a unit
-	require.LessOrEqual(t, len(table), 64, "a featureSet has a bit for each row")
-	features := map[string]bool{}
 	for _, row := range &table {
 		t.Run(row.field, func(t *testing.T) {
-			if row.Level == 0 {
+			if row.needed == nil {
 				require.Zero(t, row.Feature)
-				require.Nil(t, row.copy, "agents of release 81e41234 read no copies")
+				require.Nil(t, row.copy, "a running unit that lacks the copy would get no warning")
 				return
 			}
 			needs := needsWith(t, row.field)
 			require.NotEmpty(t, row.Name)
-			require.True(t, row.isNeeded(needs))
-			require.False(t, row.isNeeded(&agent.Needs{}))
-			if row.Agent == "" {
-				require.Nil(t, row.copy, "an earlier agent would ignore the copy")
-				require.Contains(t, ofControlPlane, row.field, "name the agent's feature, or list the field in ofControlPlane")
-				return
-			}
-			require.Contains(t, agentapi.Features(), row.Agent, "no agent would get the unit")
-			require.NotContains(t, features, row.Agent, "ExtendedStatus.Required could not tell two rows apart")
-			features[row.Agent] = true
-			require.NotEmpty(t, row.Lack)
+			require.True(t, row.needed(needs))
+			require.False(t, row.needed(&agent.Needs{}))
 			requireReachesAgent(t, &row, needs)
-			row.drop(needs)
-			require.False(t, row.isNeeded(needs))
 		})
 	}
 }

@@ -22,12 +22,11 @@ func completionsOf(obj kind.Instance) *int32 { return *fieldOf[*int32](obj, "Spe
 
 func isArray(obj kind.Instance) bool { return completionsOf(obj) != nil }
 
-// keepRecord is the Strategy.PrepareStatus of sets. A client of an earlier release omits the record, and all indexes would run again.
+// keepRecord is the Strategy.PrepareStatus of sets. If a client omitted the record of an array, all indexes would run again.
 func (s *Sets) keepRecord(obj, old kind.Instance) {
 	if own := s.cfg.Kind.PrepareStatus; own != nil {
 		own(obj, old)
 	}
-	keepResults(obj, old)
 	written := fieldOf[*agent.ArrayStatus](obj, "Status", "Array")
 	if stored := *fieldOf[*agent.ArrayStatus](old, "Status", "Array"); *written == nil && stored != nil {
 		*written = new(*stored)

@@ -37,10 +37,6 @@ func (r *replicas) handOver() {
 	h.examineSuccessors()
 	h.removeHopeless()
 
-	// These may be restarting with their agent, so each stays until another unit serves in its place.
-	unsure := filter(r.leaving, func(m *member) bool { return m.departure == mayLeave && !m.busy && !r.covers(m) })
-	takeFirst(h.covered+h.held+int32(len(unsure))-r.limits.Desired, unsure, r.removeOutgoing)
-
 	candidates := filter(r.leaving, (*member).idle)
 	slices.SortStableFunc(candidates, func(a, b *member) int { return cmp.Compare(b.departure, a.departure) }) // drains come first
 	for _, m := range candidates {

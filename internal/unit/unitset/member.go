@@ -39,7 +39,8 @@ type member struct {
 	// From its agent, and the controller's memory.
 	departure  departure
 	site       machine // its agent, if that prepares units; otherwise zero
-	confirms   bool    // its agent can confirm a proof, and all members of the control plane would store that
+	confirms   bool    // its agent can confirm a proof, and its status would keep that
+	belowFloor bool    // its agent gets no new unit until it is upgraded
 	silent     bool    // see Pool.Silent; the assessment clears it unless the unit is watched
 	restarting bool    // its agent has been asked to restart it, so it is no longer ready
 	wasBusy    bool    // known only for a unit that has succeeded

@@ -1,15 +1,12 @@
 package unitset
 
 import (
-	"reflect"
 	"slices"
 	"strings"
 
 	"k8s.io/apimachinery/pkg/api/meta"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
-	"github.com/keelson-dev/keelson/agent"
-	"github.com/keelson-dev/keelson/apiserver/kind"
 	"github.com/keelson-dev/keelson/internal/agentapi"
 )
 
@@ -26,8 +23,7 @@ const (
 
 const maxResultBytes = 1024 // of agent.Revision.Message
 
-// recordResults completes the history of a status that is written anyway. So it causes no write of its own, not even if a member of an
-// earlier release keeps dropping its fields.
+// recordResults completes the history of a status that is written anyway. So it causes no write of its own.
 func (p *plan) recordResults() {
 	s := &p.status
 	if p.set.Spec.Completions != nil || !p.statusChanged() {
@@ -46,32 +42,6 @@ func (p *plan) recordResults() {
 	}
 	for _, m := range slices.Concat(p.members, p.successors) {
 		p.recordFailure(m)
-	}
-}
-
-// keepResults restores the results and the casualties that a client of an earlier release omits when it writes a status.
-func keepResults(obj, old kind.Instance) {
-	historyOf := func(set kind.Instance) reflect.Value {
-		return reflect.ValueOf(set).Elem().FieldByName("Status").FieldByName("History")
-	}
-	casualtiesOf := func(set kind.Instance) *[]agent.Casualty {
-		return fieldOf[[]agent.Casualty](set, "Status", "Casualties")
-	}
-	fields := []string{"StartedAt", "Result", "Message", "LastFailure", "LastFailureAt"}
-	hasResult := func(r reflect.Value) bool {
-		return slices.ContainsFunc(fields, func(name string) bool { return !r.FieldByName(name).IsZero() })
-	}
-	written, stored := historyOf(obj), historyOf(old)
-	for i := range min(written.Len(), stored.Len()) {
-		was := stored.Index(i)
-		if r := written.Index(i); hasResult(r) || !hasResult(was) || !r.FieldByName("Number").Equal(was.FieldByName("Number")) {
-			continue
-		}
-		*casualtiesOf(obj) = *casualtiesOf(old)
-		written.Set(reflect.AppendSlice(reflect.Zero(written.Type()), written)) // the client may share the slice
-		for _, name := range fields {
-			written.Index(i).FieldByName(name).Set(was.FieldByName(name))
-		}
 	}
 }
 

@@ -19,6 +19,7 @@ import (
 
 // ruling is what has been decided about a set's current rollout. Its stored form is the reason of the condition TemplateAccepted and some
 // annotations, which members and clients of earlier releases keep, unlike a field. Only this file knows that form.
+// Release 896201d6 reads it, including the text "revision N: ", so it cannot change while that release is supported.
 type ruling struct{ worse, overruled, optedOut bool }
 
 // reasonUnserved is the reason of the condition TemplateAccepted while that is unknown. It tells the next leader that the set has traffic.

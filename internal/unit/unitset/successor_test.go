@@ -149,7 +149,6 @@ func TestPlanWithSuccessors(t *testing.T) {
 		"the successor comes first":       {create: "new+a"},
 		"as many as could be stopped":     {change: twoAtOnce, create: "new+a new+b"},
 		"an agent that does not prepare":  {units: units{"a": "plain"}, remove: "a"},
-		"an old member":                   {change: func(s *snapshot) { s.mixedVersions = true }, remove: "a"},
 		"a busy unit gets none":           {units: units{"a": "busy"}, create: "new+b"},
 		"the budget allows no stop":       {change: needAll},
 		"what has begun comes first":      {units: units{"b+": "slow"}, message: "1 being prepared, 2 old; b+ is being prepared on b: down"},

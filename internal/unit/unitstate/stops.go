@@ -44,7 +44,7 @@ const (
 	ReasonRestored         = "Restored" // also that of a unit which a restore holds back
 	ReasonReassigned       = "Reassigned"
 	ReasonAgentGone        = "AgentGone"
-	ReasonOutdated         = "AgentOutdated" // its agent lacks a feature that it requires
+	ReasonOutdated         = "AgentOutdated" // only in stored statuses: its agent lacked a feature
 	ReasonReplaced         = "AgentReplaced" // another machine has taken over its agent's name
 	ReasonHandoverCanceled = "HandoverCanceled"
 	ReasonDataChanged      = "DataChanged"

@@ -11,7 +11,7 @@ import (
 )
 
 func writeWith(needs agent.Needs) Write {
-	return Write{Time: atSecond(0).Time, Needs: func() (agent.Needs, error) { return needs, nil }, CheckMembers: func() error { return nil }}
+	return Write{Time: atSecond(0).Time, Needs: func() (agent.Needs, error) { return needs, nil }}
 }
 
 // asReleased returns a status as a binary of release 2ca0ad0b writes it back.

@@ -70,10 +70,6 @@ func TestTransitionOfWaitsAndRetries(t *testing.T) {
 			},
 			due: 5 * time.Second,
 		},
-		"agent rolled back": {
-			from: status{Phase: agent.Running, Agent: "a", StartedAt: atSecond(1)}, c: Observe{Outdated: "a is outdated"},
-			want: status{Phase: agent.Stopping, Agent: "a", StartedAt: atSecond(1), Reason: "AgentOutdated", Message: "a is outdated"},
-		},
 	} {
 		t.Run(name, func(t *testing.T) {
 			test.c.Created, test.c.Needs.WaitTimeout, test.c.Needs.Retry.Limit = atSecond(0).Time, time.Minute, 3

@@ -111,8 +111,8 @@ func (f field) parseItem(item string) (bits uint64, err error) {
 	return bitsOf(first, last, step), nil
 }
 
-// endsWithSeven reports whether the parts of an item are 7 or a range up to it, and a step. It wants single digits, since members of
-// earlier releases read no other spelling.
+// endsWithSeven reports whether the parts of an item are 7 or a range up to it, and a step. It wants single digits, since release
+// 896201d6 reads no other spelling.
 func endsWithSeven(span, step string) bool {
 	if span != "7" && span[1:] != "-7" {
 		return false

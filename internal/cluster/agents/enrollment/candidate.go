@@ -92,7 +92,7 @@ func (e *Enrollments) identify(ctx context.Context, req *csr, opts ...client.Opt
 		}
 	case proven.Instance != "" && !c.nameBelongsTo(id): // a machine that was replaced must not take the name back by itself
 		return nil, displaced(agentapi.Displacement{Replaced: true},
-			"%s %s: to replace it, remove the subdirectory pki and use a token", agentapi.ReplacedDenial, id.Name)
+			"another agent has joined under the name %s: to replace it, remove the subdirectory pki and use a token", id.Name)
 	case c.tokenID == "":
 		return nil, denyf("the expired certificate is revoked, or is not that of the agent %s: use a token", id.Name)
 	}
@@ -174,7 +174,8 @@ func (c *candidate) nameTaken(ctx context.Context) error {
 		return err
 	}
 	if c.returning {
-		return displaced(agentapi.Displacement{Timeout: timeout}, "the name %s %s%s", c.id.Name, agentapi.CopyDenial, timeout)
+		return displaced(agentapi.Displacement{Timeout: timeout},
+			"the name %s belongs to a live agent with a newer copy of this data directory: stop that one and wait %s", c.id.Name, timeout)
 	}
 	return denyf("the name %s belongs to a live agent: choose another name, use that agent's DataDir, or stop it and wait %s",
 		c.id.Name, timeout)

@@ -34,7 +34,7 @@ func (r *dataController) collect(ctx context.Context, record *dataRecord, hasUni
 		}
 	}
 	if record.PerAgent != nil && !record.Owner.Member {
-		record.Existed = false // so that a leader of release 2ca0ad0b keeps it
+		record.Existed = false // the absence of its unit is no reason to remove it
 	}
 	record.dropUnreported(hasSet)
 	mayReturn := hasSet && record.PerAgent == nil // the record must then show what the member has given up

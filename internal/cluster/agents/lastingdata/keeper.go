@@ -118,7 +118,7 @@ func (d *Keeper) Bind(ctx context.Context, unit kind.Instance, b *unitstatus.Bin
 	}
 	next := agent.DataStatus{Set: s.Data().Set, Agent: b.Agent, Pinned: d.dataPins(unit, needs)}
 	if len(record.Copies) == 0 && d.PerAgent(unit) {
-		if next.Set, err = d.setOfNewData(ctx, unit, b.Agent, lease); err != nil {
+		if next.Set, err = d.setOfNewData(ctx, unit, b.Agent); err != nil {
 			return nil, err
 		}
 	}

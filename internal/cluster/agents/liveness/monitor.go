@@ -96,8 +96,7 @@ func (r *Monitor) watchSessions(ctx context.Context) error {
 	}
 }
 
-// announce keeps monitorKey alive by a lease, which it returns for the next call. If it fails, agents only write more. The key expires
-// early enough for agents to renew their Leases before a controller of an earlier release misses the renewals.
+// announce keeps monitorKey alive by a lease, which it returns for the next call. If it fails, agents only write more.
 func (r *Monitor) announce(ctx context.Context, lease int64) int64 {
 	s := r.Store
 	if kv, _, err := s.Get(ctx, r.monitorKey()); err != nil {

@@ -165,7 +165,7 @@ func (r *Monitor) publish(ctx context.Context, obj kind.Instance, lease *coordin
 	if _, published := obj.GetLabels()[agentapi.ReadyLabel]; !published && fleet.Held(lease) && !fleet.Live(lease) {
 		return nil // it is registering, and about to be ready
 	}
-	state := agentapi.StateOf(lease)
+	state := agentapi.StateOf(lease).WithFloor()
 	ready := fleet.Live(lease) && !state.Stopped && obj.GetDeletionTimestamp() == nil
 	drains := ""
 	if ready && state.Draining {

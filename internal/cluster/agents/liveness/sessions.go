@@ -41,7 +41,8 @@ func (p *Sessions) sessionKey(agentName, id string) []byte {
 	return []byte(p.sessionPrefix() + agentName + "/" + id)
 }
 
-// monitorKey exists while the controllers run on a member that knows sessions. An earlier release only watches Leases.
+// monitorKey exists while the controllers follow sessions. Without it, a member of release 896201d6 has each agent write its Lease at each
+// heartbeat, so it must be written until that release is no longer supported.
 func (p *Sessions) monitorKey() []byte { return []byte(fleet.KeyPrefix + "monitors/" + p.Resource) }
 
 // findSession returns a session whose key has a prefix, and that belongs to an instance unless the instance is empty. A consistent read
@@ -96,12 +97,6 @@ func (p *Sessions) Open(ctx context.Context, id agentapi.ID) (store.Lease, error
 		err = p.Put(ctx, store.PutRequest{Key: p.sessionKey(id.Name, p.ID(lease.ID)), Value: []byte(id.Instance), Lease: lease.ID})
 	}
 	return lease, err
-}
-
-// IsMonitored reports whether the controllers follow sessions, and so need no renewals of Leases.
-func (p *Sessions) IsMonitored(ctx context.Context) bool {
-	monitor, err := p.Store.Range(ctx, store.RangeRequest{Key: p.monitorKey(), Serializable: true})
-	return err == nil && len(monitor.KVs) > 0
 }
 
 // TimeoutOf returns how long an agent can be silent before it is lost. That exceeds the pool's timeout while the agent has a session from
