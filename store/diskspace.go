@@ -156,8 +156,8 @@ func (d *diskSpace) compare(s *Store, free, least int64) (changed bool) {
 	d.low.Store(now)
 	switch logger := s.cfg.Logger.Sugar(); {
 	case now && !was:
-		logger.Errorf("%s: the disk has %d bytes free, and %d are kept in reserve: rejecting writes other than deletions until space is freed",
-			d.dir, free, least)
+		logger.Errorf("%s: the disk has %d bytes free, and %d are kept in reserve: "+
+			"rejecting writes other than deletions until space is freed", d.dir, free, least)
 	case was && !now:
 		logger.Infof("%s: the disk has %d bytes free again: accepting writes", d.dir, free)
 	}

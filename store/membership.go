@@ -97,7 +97,8 @@ func (s *Store) TransferLeadership(ctx context.Context, name string) error {
 	defer cancel()
 	_, err := s.changeMember(bounded, op, memberTransfer, Peer{Name: name})
 	if errors.Is(err, context.DeadlineExceeded) && ctx.Err() == nil {
-		return &Error{Op: op, Key: name, Err: fmt.Errorf("%w: for %v, no member has led or the voter has not caught up", ErrMember, transferPatience)}
+		err = fmt.Errorf("%w: for %v, no member has led or the voter has not caught up", ErrMember, transferPatience)
+		return &Error{Op: op, Key: name, Err: err}
 	}
 	return err
 }

@@ -19,7 +19,8 @@ const (
 	// that quota and no space was freed since.
 	AlarmQuota AlarmKind = 1 << iota
 	// AlarmDisk says that the member's disk has less free than Config.MinFreeBytes. While one voter says so all refuse
-	// to put: each keeps all data. It lapses when that member has stopped or was not heard for 15 seconds. A learner that says so gets no vote.
+	// to put: each keeps all data. It lapses when that member has stopped or was not heard for 15 seconds.
+	// A learner that says so gets no vote.
 	AlarmDisk
 )
 

@@ -32,7 +32,8 @@ const (
 // operatedEvents are the faults and requests that only an operated schedule has.
 var operatedEvents = []string{
 	"member down", "low disk", "start without a leader", "emptied on a low disk", "canceled request", "request without a deadline",
-	"named transfer", "compaction", "snapshot", "backup restored", "keys rotated", "member added and removed", "member replaced", "write rejected",
+	"named transfer", "compaction", "snapshot", "backup restored", "keys rotated", "member added and removed", "member replaced",
+	"write rejected",
 }
 
 // operated is a simulation in which an operator makes requests during several faults at once, on real files. It proceeds in rounds, and
@@ -109,7 +110,7 @@ func simulateOperated(t *testing.T, seed uint64) *simulation {
 	o.linearize()
 
 	if o.failed() {
-		t.Fatalf("%s\nhistory and faults are in %s\nthe same faults again: go test ./store -run TestSimulationOperated -schedules 1 -seed %d -count 20",
+		t.Fatalf("%s\nhistory and faults are in %s\nagain: go test ./store -run SimulationOperated -schedules 1 -seed %d -count 20",
 			o.problems[0], o.dump(t), seed)
 	}
 	require.Positive(t, o.acknowledged(), "no write was acknowledged")

@@ -25,7 +25,7 @@ func (w *sparingWriter) Write(p []byte) (int, error) {
 	w.written += int64(len(p))
 	free, err := filesystem.Free(w.dir)
 	if err == nil && free-int64(len(p)) < min(spareBytes, w.written) {
-		return 0, fmt.Errorf("%w: %s has %d bytes free, which is too little for a snapshot of over %d", fault.ErrDiskFull, w.dir, free, w.written)
+		return 0, fmt.Errorf("%w: %s has %d bytes free, too few for a snapshot of over %d", fault.ErrDiskFull, w.dir, free, w.written)
 	}
 	return w.file.Write(p)
 }
