@@ -112,7 +112,7 @@ func (c *Cluster) Run(ctx context.Context) (err error) {
 	if err != nil {
 		return err
 	}
-	if err := core.ServeAPI(ctx, components, c.configureHTTP); err != nil {
+	if err := core.ServeAPI(ctx, components); err != nil {
 		return err
 	}
 	if err := core.ReconcileObjects(ctx, c.objectsConfig()); err != nil {

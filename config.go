@@ -101,10 +101,6 @@ type Config struct {
 	// DialWebhook opens the connections to webhooks, of admission and of conversion. Nil means those of package net.
 	DialWebhook func(ctx context.Context, network, address string) (net.Conn, error)
 
-	// FastHTTP2 serves HTTP/2 with Keelson's own implementation instead of net/http's. It takes less CPU, but Go's security fixes
-	// do not apply to it. See docs/security.md.
-	FastHTTP2 bool
-
 	// MaxRequests is how many requests the HTTPS API serves at once; more wait, fairly, or are told to come back (package
 	// apiserver/flow). 0 means 600.
 	MaxRequests int

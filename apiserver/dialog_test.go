@@ -46,7 +46,7 @@ func echoes() kind.Type[*machine] {
 }
 
 func TestDialog(t *testing.T) {
-	eachProtocol(t, "HTTP1 HTTP2 FastHTTP2", shares.Config{Memory: 32 << 20, Connections: 100}, func(t *testing.T, b *budgeted) {
+	eachProtocol(t, "HTTP1 HTTP2", shares.Config{Memory: 32 << 20, Connections: 100}, func(t *testing.T, b *budgeted) {
 		remote, err := https.New(https.Config{Server: "https://api", Token: "system:node:a", Transport: b.client(0).Transport})
 		require.NoError(t, err)
 		signals := make(chan struct{}, 10)

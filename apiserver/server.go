@@ -347,8 +347,7 @@ func (s *Server) Ready(ctx context.Context) error {
 	}
 }
 
-// ServeHTTP serves the API; requests before Run has read the store wait. Small requests take less processor time when
-// the http.Server speaks HTTP/2 by store/etcdapi/transport: see Attach there.
+// ServeHTTP serves the API; requests before Run has read the store wait.
 func (s *Server) ServeHTTP(w http.ResponseWriter, r *http.Request) { s.handler.ServeHTTP(w, r) }
 
 // HandlerFor serves the API as user, without checking credentials. It is for callers in this process, such as package

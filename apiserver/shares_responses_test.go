@@ -22,7 +22,7 @@ import (
 func TestUnreadResponsesWaitForTheirTurn(t *testing.T) {
 	for name, path := range map[string]string{"watch": sharedWatch, "list": sharedMaps, "get": sharedMaps + "/large0"} {
 		t.Run(name, func(t *testing.T) {
-			eachProtocol(t, "HTTP2 FastHTTP2", shares.Config{Memory: 512 << 20, Connections: 100}, func(t *testing.T, b *budgeted) {
+			eachProtocol(t, "HTTP2", shares.Config{Memory: 512 << 20, Connections: 100}, func(t *testing.T, b *budgeted) {
 				b.createLarge(2)
 				_, err := client.For(b.local, kind.ConfigMap).Create(t.Context(), &corev1.ConfigMap{
 					ObjectMeta: metav1.ObjectMeta{Namespace: "default", Name: "small"},
@@ -60,7 +60,7 @@ func TestUnreadResponsesWaitForTheirTurn(t *testing.T) {
 }
 
 func TestSlowResponsesEndWhenMemoryIsShort(t *testing.T) {
-	eachProtocol(t, "HTTP2 FastHTTP2", shares.Config{Memory: 512 << 20, Connections: 100}, func(t *testing.T, b *budgeted) {
+	eachProtocol(t, "HTTP2", shares.Config{Memory: 512 << 20, Connections: 100}, func(t *testing.T, b *budgeted) {
 		b.createLarge(3)
 		c := b.client(16 << 10)
 		_, quiet := b.open(c, "alice", sharedWatch+"&fieldSelector=metadata.name=later")

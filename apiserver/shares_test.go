@@ -38,7 +38,6 @@ import (
 	"github.com/keelson-dev/keelson/internal/conn/memnet"
 	"github.com/keelson-dev/keelson/internal/conn/shares"
 	"github.com/keelson-dev/keelson/internal/rungroup"
-	"github.com/keelson-dev/keelson/store/etcdapi/transport"
 )
 
 const (
@@ -60,7 +59,7 @@ type budgeted struct {
 	checkDelay atomic.Int64 // how long a health check takes
 }
 
-// eachProtocol runs a test in a bubble for each of the protocols HTTP1, HTTP2 and FastHTTP2 that it names.
+// eachProtocol runs a test in a bubble for each of the protocols HTTP1 and HTTP2 that it names.
 func eachProtocol(t *testing.T, protocols string, cfg shares.Config, test func(*testing.T, *budgeted)) {
 	for protocol := range strings.FieldsSeq(protocols) {
 		t.Run(protocol, func(t *testing.T) {
@@ -88,9 +87,6 @@ func startBudgeted(t *testing.T, protocol string, cfg shares.Config) *budgeted {
 	budget := shares.New(cfg)
 	b.registry.MustRegister(budget)
 	front := &httptest.Server{Config: &http.Server{Handler: b.server, ErrorLog: log.New(io.Discard, "", 0)}, EnableHTTP2: b.http2}
-	if protocol == "FastHTTP2" {
-		require.NoError(t, transport.Attach(front.Config))
-	}
 	front.Listener = budget.Serve(front.Config, b.network)
 	front.StartTLS()
 	t.Cleanup(func() {
@@ -186,7 +182,7 @@ func (b *budgeted) createLarge(count int) {
 }
 
 func TestWatchesAreShared(t *testing.T) {
-	eachProtocol(t, "HTTP1 HTTP2 FastHTTP2", shares.Config{Memory: 32 << 20, Connections: 1000}, func(t *testing.T, b *budgeted) {
+	eachProtocol(t, "HTTP1 HTTP2", shares.Config{Memory: 32 << 20, Connections: 1000}, func(t *testing.T, b *budgeted) {
 		c := b.client(0)
 		watches, message := b.fill(c, func(i int) string { return authn.ServiceAccount("tenant", fmt.Sprint("account", i)) })
 		require.Contains(t, message, fmt.Sprintf(`too many watches and streams for the ServiceAccounts of namespace "tenant" (%d open`, len(watches)))
@@ -277,7 +273,7 @@ func TestConnectionsAreShared(t *testing.T) {
 
 // A client that dials for each of many requests is slow in its handshakes.
 func TestBurstOfConnectionsIsServed(t *testing.T) {
-	eachProtocol(t, "HTTP1 HTTP2 FastHTTP2", shares.Config{Memory: 512 << 20, Connections: 16}, func(t *testing.T, b *budgeted) {
+	eachProtocol(t, "HTTP1 HTTP2", shares.Config{Memory: 512 << 20, Connections: 16}, func(t *testing.T, b *budgeted) {
 		for range 2 {
 			var running sync.WaitGroup
 			for range 40 {
@@ -310,7 +306,7 @@ func TestBurstOfConnectionsIsServed(t *testing.T) {
 
 // A busy server can take longer for a probe than a new connection is safe from eviction.
 func TestSlowHealthCheckSurvivesAFlood(t *testing.T) {
-	eachProtocol(t, "HTTP1 HTTP2 FastHTTP2", shares.Config{Memory: 512 << 20, Connections: 16}, func(t *testing.T, b *budgeted) {
+	eachProtocol(t, "HTTP1 HTTP2", shares.Config{Memory: 512 << 20, Connections: 16}, func(t *testing.T, b *budgeted) {
 		b.checkDelay.Store(int64(10 * time.Second))
 		probe := func() (int, error) {
 			resp, err := b.send(b.client(0), "", "/readyz")

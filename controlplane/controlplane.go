@@ -95,7 +95,7 @@ func (c *ControlPlane) Run(ctx context.Context) (err error) {
 	if err := core.NewServer(core.ServerConfig(c.admissionPlugins)); err != nil {
 		return err
 	}
-	if err := core.ServeAPI(ctx, nil, nil); err != nil {
+	if err := core.ServeAPI(ctx, nil); err != nil {
 		return err
 	}
 	if err := core.ReconcileObjects(ctx, core.ObjectsConfig()); err != nil {

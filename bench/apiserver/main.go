@@ -31,7 +31,6 @@ func command(ctx context.Context, args []string) (err error) {
 	quick := flags.Bool("quick", false, "measure less, within a few minutes")
 	tiny := flags.Bool("tiny", false, "measure so little that the figures say nothing, within seconds")
 	only := flags.String("only", "", "measure only these, with commas between: "+strings.Join(subjects(), ", "))
-	fast := flags.Bool("fast-http2", false, "have keelson serve HTTP/2 with its own implementation")
 	rounds := flags.Int("rounds", 0, "rounds of each row; 0 means 5")
 	dir := flags.String("dir", "", "keep the servers' files below this directory while they run; empty means the system's temporary one")
 	write := flags.String("write", "", "write the tables into their section of this file too, or at its end")
@@ -46,7 +45,6 @@ func command(ctx context.Context, args []string) (err error) {
 	case *quick:
 		r.plan = quickPlan()
 	}
-	r.fastHTTP2 = *fast
 	if *rounds > 0 {
 		r.plan.rounds = *rounds
 	}

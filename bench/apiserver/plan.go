@@ -28,7 +28,6 @@ type plan struct {
 	routeCRD       string // in YAML or JSON; empty leaves out the rows about HTTPRoutes
 	installed      []int  // CRDs, for each row about /openapi/v2
 	only           []string
-	fastHTTP2      bool
 	profile        string // directory
 }
 

@@ -73,7 +73,7 @@ func (r *run) all(ctx context.Context) (err error) {
 }
 
 func (r *run) start(ctx context.Context, kind, name string, whole bool) (*contender, error) {
-	return start(ctx, controlplane.Order{Kind: kind, Dir: filepath.Join(r.dir, name, kind), FastHTTP2: r.fastHTTP2}, r.kube, r.credentials, whole)
+	return start(ctx, controlplane.Order{Kind: kind, Dir: filepath.Join(r.dir, name, kind)}, r.kube, r.credentials, whole)
 }
 
 // starting measures starts on empty directories, one after the other.

@@ -136,14 +136,12 @@ func (c *Cluster) certificate(t testing.TB) *tls.Config {
 	return &tls.Config{Certificates: []tls.Certificate{{Certificate: [][]byte{der}, PrivateKey: key}}}
 }
 
-// Each runs a test against one member with TLS, one without, one with FastHTTP2, and three, all at the same time.
+// Each runs a test against one member with TLS, one without, and three, all at the same time.
 func Each(t *testing.T, cfg Config, test func(t *testing.T, c *Cluster)) {
 	t.Helper()
-	for _, form := range []Config{{}, {TLS: true}, {TLS: true, API: etcdapi.Config{FastHTTP2: true}}, {Members: 3}} {
-		fast := form.API.FastHTTP2
+	for _, form := range []Config{{}, {TLS: true}, {Members: 3}} {
 		form.Store, form.API = cfg.Store, cfg.API
-		form.API.FastHTTP2 = fast
-		t.Run(fmt.Sprintf("members=%d/tls=%t/fast=%t", max(1, form.Members), form.TLS, fast), func(t *testing.T) {
+		t.Run(fmt.Sprintf("members=%d/tls=%t", max(1, form.Members), form.TLS), func(t *testing.T) {
 			t.Parallel()
 			test(t, Start(t, form))
 		})

@@ -57,7 +57,7 @@ func serve(ctx context.Context, args []string, out io.Writer) (err error) {
 		return err
 	}
 	api := etcdapi.New(s, etcdapi.Config{
-		Name: o.name, ClientURLs: []string{url}, PeerScheme: o.peerScheme(), FastHTTP2: o.fastHTTP2, Logger: log,
+		Name: o.name, ClientURLs: []string{url}, PeerScheme: o.peerScheme(), Logger: log,
 		Metrics: promhttp.HandlerFor(metrics, promhttp.HandlerOpts{}),
 	})
 	metrics.MustRegister(api)

@@ -25,7 +25,6 @@ type options struct {
 	retention               time.Duration
 	snapshotEntries         uint64
 	logStore, keys          string
-	fastHTTP2               bool
 	verbose                 bool
 }
 
@@ -106,7 +105,6 @@ func parseMember(args []string) (options, error) {
 	f.Int64Var(&o.quota, "quota-bytes", 0, "refuse puts while the store holds more; 0 for no bound")
 	f.DurationVar(&o.retention, "retention", 0, "how long history is kept; 0 for ten minutes, negative for until somebody compacts it")
 	f.Uint64Var(&o.snapshotEntries, "snapshot-entries", 0, "Raft entries between snapshots; 0 for 8192")
-	f.BoolVar(&o.fastHTTP2, "fast-http2", false, "serve clients with Keelson's own HTTP/2: less CPU, but without gRPC's security fixes")
 	f.BoolVar(&o.verbose, "v", false, "log the ordinary course of things too")
 	if err := f.Parse(args); err != nil {
 		if errors.Is(err, flag.ErrHelp) {

@@ -94,9 +94,8 @@ func (c *Core) NewServer(cfg apiserver.Config) (err error) {
 // drainTime is how long requests in flight may take when the control plane stops.
 const drainTime = 10 * time.Second
 
-// ServeAPI runs the API server, the components that live as long as it does, and the HTTPS server, which configure adjusts unless it
-// is nil. It waits until the caches are filled.
-func (c *Core) ServeAPI(ctx context.Context, components map[string]func(context.Context) error, configure func(*http.Server) error) error {
+// ServeAPI runs the API server, the components that live as long as it does, and the HTTPS server. It waits until the caches are filled.
+func (c *Core) ServeAPI(ctx context.Context, components map[string]func(context.Context) error) error {
 	api := c.newGroup(ctx)
 	if c.audit != nil {
 		api.Go("audit log", c.audit.Run)
@@ -118,7 +117,7 @@ func (c *Core) ServeAPI(ctx context.Context, components map[string]func(context.
 		api.Go("migrations of other members", c.followMigrations)
 	}
 	if c.Listener != nil { // in a group of its own, so that it stops first and the API server finishes the requests in flight
-		c.newGroup(ctx).Go("HTTPS", func(ctx context.Context) error { return c.serveHTTPS(ctx, configure) })
+		c.newGroup(ctx).Go("HTTPS", c.serveHTTPS)
 	}
 	if len(c.cfg.Agents) > 0 { // before the HTTPS server stops, which closes the tunnels
 		c.Defer(func() error {
@@ -136,7 +135,7 @@ func (c *Core) ServeAPI(ctx context.Context, components map[string]func(context.
 
 func (c *Core) maxConnections() int { return cmp.Or(c.cfg.MaxConnections, hostnet.MaxFiles()/2) }
 
-func (c *Core) serveHTTPS(ctx context.Context, configure func(*http.Server) error) error {
+func (c *Core) serveHTTPS(ctx context.Context) error {
 	if err := c.Metrics.Register(c.budget); err != nil {
 		return err
 	}
@@ -155,11 +154,6 @@ func (c *Core) serveHTTPS(ctx context.Context, configure func(*http.Server) erro
 	}
 	server.RegisterOnShutdown(c.Server.Drain)
 	c.misdials.watch(server, c.log)
-	if configure != nil {
-		if err := configure(server); err != nil {
-			return err
-		}
-	}
 	listener := c.budget.Serve(server, c.Listener)
 	return rungroup.Serve(ctx, server, tls.NewListener(listener, server.TLSConfig), drainTime)
 }

@@ -28,9 +28,7 @@ import (
 )
 
 // TestTooManyConnections has room for one client, and tells others why they are refused.
-func TestTooManyConnections(t *testing.T) { withEachServer(t, testTooManyConnections) }
-
-func testTooManyConnections(t *testing.T, fast bool) {
+func TestTooManyConnections(t *testing.T) {
 	for name, secure := range map[string]bool{"plain": false, "tls": true} {
 		t.Run(name, func(t *testing.T) {
 			s, err := store.Open(t.Context(), store.Config{})
@@ -43,7 +41,7 @@ func testTooManyConnections(t *testing.T, fast bool) {
 				serverTLS, scheme, creds = config, "https", credentials.NewClientTLSFromCert(pool, "")
 				web.TLSClientConfig = &tls.Config{RootCAs: pool}
 			}
-			api := etcdapi.New(s, etcdapi.Config{FastHTTP2: fast, MaxConnections: 1})
+			api := etcdapi.New(s, etcdapi.Config{MaxConnections: 1})
 			addr := serveAPI(t, api, serverTLS)
 			call := func(conn *grpc.ClientConn) error {
 				_, err := pb.NewKVClient(conn).Range(t.Context(), &pb.RangeRequest{Key: []byte("a")})

@@ -6,8 +6,7 @@
 //
 // Serve has on one port, as etcd does, the gRPC services, through google.golang.org/grpc, and over HTTP
 // /version, the probes and metrics. Who has an HTTP server takes a Server for its handler, see ServeHTTP; who has a gRPC
-// server adds the services to it with Register; and Transport is the faster gRPC server alone. Then Close ends the
-// streams before the gRPC server stops. Config.FastHTTP2 makes Serve use that faster server.
+// server adds the services to it with Register. Then Close ends the streams before the gRPC server stops.
 //
 // All services that etcd's Go client calls are served, at every member of a cluster; its locks and elections are made of
 // them. What follows is where they differ from etcd 3.7, and why. Errors have etcd's codes and texts, by which its clients recognise them.

@@ -3,7 +3,6 @@ package etcdapi_test
 import (
 	"context"
 	"crypto/tls"
-	"fmt"
 	"io"
 	"net"
 	"sync"
@@ -23,17 +22,9 @@ import (
 	"github.com/keelson-dev/keelson/store/etcdapi"
 )
 
-// withEachServer runs a test with gRPC's server and with the package's own.
-func withEachServer(t *testing.T, test func(t *testing.T, fast bool)) {
-	for _, fast := range []bool{false, true} {
-		t.Run(fmt.Sprint("FastHTTP2=", fast), func(t *testing.T) { test(t, fast) })
-	}
-}
-
 // served is a Server in a bubble.
 type served struct {
 	t        *testing.T
-	fast     bool
 	listener *memnet.Listener
 	stop     func()
 }
@@ -65,28 +56,26 @@ func (l keptOpen) Accept() (net.Conn, error) {
 	}
 }
 
-func withEachServed(t *testing.T, test func(t *testing.T, s *served)) {
-	withEachServer(t, func(t *testing.T, fast bool) {
-		synctest.Test(t, func(t *testing.T) {
-			backend, err := store.Open(t.Context(), store.Config{})
-			require.NoError(t, err)
-			s := &served{t: t, fast: fast, listener: memnet.Listen("etcd")}
-			l := keptOpen{Listener: s.listener}
-			l.closed, l.close = context.WithCancel(context.Background())
-			ctx, cancel := context.WithCancel(t.Context())
-			done := make(chan error, 1)
-			go func() { done <- etcdapi.New(backend, etcdapi.Config{FastHTTP2: fast}).Serve(ctx, l, nil) }()
-			s.stop = sync.OnceFunc(func() {
-				cancel()
-				require.NoError(t, <-done)
-			})
-			t.Cleanup(func() {
-				s.stop()
-				require.NoError(t, s.listener.Close())
-				require.NoError(t, backend.Close())
-			})
-			test(t, s)
+func withServed(t *testing.T, test func(t *testing.T, s *served)) {
+	synctest.Test(t, func(t *testing.T) {
+		backend, err := store.Open(t.Context(), store.Config{})
+		require.NoError(t, err)
+		s := &served{t: t, listener: memnet.Listen("etcd")}
+		l := keptOpen{Listener: s.listener}
+		l.closed, l.close = context.WithCancel(context.Background())
+		ctx, cancel := context.WithCancel(t.Context())
+		done := make(chan error, 1)
+		go func() { done <- etcdapi.New(backend, etcdapi.Config{}).Serve(ctx, l, nil) }()
+		s.stop = sync.OnceFunc(func() {
+			cancel()
+			require.NoError(t, <-done)
 		})
+		t.Cleanup(func() {
+			s.stop()
+			require.NoError(t, s.listener.Close())
+			require.NoError(t, backend.Close())
+		})
+		test(t, s)
 	})
 }
 
@@ -126,17 +115,15 @@ func nextFrame[F http2.Frame](t *testing.T, framer *http2.Framer) F {
 }
 
 func TestServeSettings(t *testing.T) {
-	withEachServed(t, func(t *testing.T, s *served) {
+	withServed(t, func(t *testing.T, s *served) {
 		_, settings := s.connect()
-		_, own := settings[http2.SettingInitialWindowSize] // gRPC's server keeps the default, and grows it later
-		require.Equal(t, s.fast, own, "which server responds")
 		require.EqualValues(t, 10_000, settings[http2.SettingMaxConcurrentStreams])
 		require.EqualValues(t, 64<<10, settings[http2.SettingMaxHeaderListSize])
 	})
 }
 
 func TestServeKeepalive(t *testing.T) {
-	withEachServed(t, func(t *testing.T, s *served) {
+	withServed(t, func(t *testing.T, s *served) {
 		framer, _ := s.connect()
 		for range 10 { // with no call open
 			<-time.After(6 * time.Second)
@@ -154,7 +141,7 @@ func TestServeKeepalive(t *testing.T) {
 }
 
 func TestServeClosesConnectionsWithoutAPreface(t *testing.T) {
-	withEachServed(t, func(t *testing.T, s *served) {
+	withServed(t, func(t *testing.T, s *served) {
 		conn := s.send("PRI ")
 		require.NoError(t, conn.SetReadDeadline(time.Now().Add(15*time.Second)))
 		_, err := io.Copy(io.Discard, conn)
@@ -163,7 +150,7 @@ func TestServeClosesConnectionsWithoutAPreface(t *testing.T) {
 }
 
 func TestServeStops(t *testing.T) {
-	withEachServed(t, func(t *testing.T, s *served) {
+	withServed(t, func(t *testing.T, s *served) {
 		conn, err := dial(s.listener)
 		require.NoError(t, err)
 		defer func() { require.NoError(t, conn.Close()) }()
@@ -187,31 +174,21 @@ func TestServeStops(t *testing.T) {
 }
 
 func TestServeRequiresClientCertificates(t *testing.T) {
-	withEachServer(t, func(t *testing.T, fast bool) {
-		s, err := store.Open(t.Context(), store.Config{})
-		require.NoError(t, err)
-		t.Cleanup(func() { require.NoError(t, s.Close()) })
-		serverTLS, pool := certificate(t)
-		serverTLS.ClientAuth = tls.RequireAndVerifyClientCert
-		serverTLS.ClientCAs = pool
-		addr := serve(t, s, etcdapi.Config{FastHTTP2: fast}, serverTLS)
-		put := func(certificates []tls.Certificate) error {
-			creds := credentials.NewTLS(&tls.Config{RootCAs: pool, Certificates: certificates})
-			conn, err := grpc.NewClient(addr, grpc.WithTransportCredentials(creds))
-			require.NoError(t, err)
-			defer func() { require.NoError(t, conn.Close()) }()
-			_, err = pb.NewKVClient(conn).Put(t.Context(), &pb.PutRequest{Key: []byte("k")})
-			return err
-		}
-		require.NoError(t, put(serverTLS.Certificates))
-		require.Error(t, put(nil))
-	})
-}
-
-func TestFastHTTP2RejectsOptions(t *testing.T) {
 	s, err := store.Open(t.Context(), store.Config{})
 	require.NoError(t, err)
-	defer func() { require.NoError(t, s.Close()) }()
-	err = etcdapi.New(s, etcdapi.Config{FastHTTP2: true}).Serve(t.Context(), memnet.Listen("etcd"), nil, grpc.MaxConcurrentStreams(1))
-	require.ErrorContains(t, err, "Config.FastHTTP2")
+	t.Cleanup(func() { require.NoError(t, s.Close()) })
+	serverTLS, pool := certificate(t)
+	serverTLS.ClientAuth = tls.RequireAndVerifyClientCert
+	serverTLS.ClientCAs = pool
+	addr := serve(t, s, etcdapi.Config{}, serverTLS)
+	put := func(certificates []tls.Certificate) error {
+		creds := credentials.NewTLS(&tls.Config{RootCAs: pool, Certificates: certificates})
+		conn, err := grpc.NewClient(addr, grpc.WithTransportCredentials(creds))
+		require.NoError(t, err)
+		defer func() { require.NoError(t, conn.Close()) }()
+		_, err = pb.NewKVClient(conn).Put(t.Context(), &pb.PutRequest{Key: []byte("k")})
+		return err
+	}
+	require.NoError(t, put(serverTLS.Certificates))
+	require.Error(t, put(nil))
 }

@@ -16,8 +16,6 @@ import (
 	"google.golang.org/grpc/credentials"
 	"google.golang.org/grpc/credentials/insecure"
 	"google.golang.org/grpc/keepalive"
-
-	"github.com/keelson-dev/keelson/store/etcdapi/transport"
 )
 
 const (
@@ -27,7 +25,7 @@ const (
 	drainTime = 5 * time.Second
 	// maxHeadBytes bounds the head of an HTTP request.
 	maxHeadBytes = 16 << 10
-	// maxStreams and maxMetadataBytes bound the concurrent calls of a connection and the headers of a call, as in package transport.
+	// maxStreams and maxMetadataBytes bound the concurrent calls of a connection and the headers of a call.
 	maxStreams       = 10_000
 	maxMetadataBytes = 64 << 10
 )
@@ -41,17 +39,14 @@ var ErrServed = errors.New("etcdapi: a Server serves once")
 //
 // tlsConfig has the certificate and, for certificates of clients, ClientAuth and ClientCAs. Nil means no TLS. The calls go
 // through google.golang.org/grpc's server, which gets limits on messages, headers and concurrent calls, a keepalive
-// policy that tolerates etcd's clients, and then opts. With Config.FastHTTP2 there must be no opts.
+// policy that tolerates etcd's clients, and then opts.
 func (s *Server) Serve(ctx context.Context, l net.Listener, tlsConfig *tls.Config, opts ...grpc.ServerOption) error {
+	if s.ended() || s.served.Swap(true) {
+		return errors.Join(ErrServed, l.Close())
+	}
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
-	serve, stop, err := s.calls(ctx, opts)
-	if s.ended() || s.served.Swap(true) {
-		err = ErrServed
-	}
-	if err != nil {
-		return errors.Join(err, l.Close())
-	}
+	calls := s.grpcServer(ctx, opts)
 	web := &http.Server{
 		Handler: s, ReadHeaderTimeout: greetTime, IdleTimeout: time.Minute, MaxHeaderBytes: maxHeadBytes, Protocols: new(http.Protocols),
 	}
@@ -64,11 +59,13 @@ func (s *Server) Serve(ctx context.Context, l net.Listener, tlsConfig *tls.Confi
 		failed = d.accept()
 		cancel()
 	})
-	running.Go(func() { _ = serve(d.grpc) }) // they end when they are stopped
+	running.Go(func() { _ = calls.Serve(d.grpc) }) // they end when they are stopped
 	running.Go(func() { _ = web.Serve(d.web) })
 	<-ctx.Done()
-	err = s.Close()
-	stop()
+	err := s.Close()
+	late := time.AfterFunc(drainTime, calls.Stop)
+	calls.GracefulStop()
+	late.Stop()
 	draining, done := context.WithTimeout(context.WithoutCancel(ctx), drainTime)
 	defer done()
 	if web.Shutdown(draining) != nil {
@@ -79,22 +76,8 @@ func (s *Server) Serve(ctx context.Context, l net.Listener, tlsConfig *tls.Confi
 	return errors.Join(err, failed)
 }
 
-// calls makes the server of the gRPC services: google.golang.org/grpc's, or with Config.FastHTTP2 the package's own.
-func (s *Server) calls(ctx context.Context, opts []grpc.ServerOption) (serve func(net.Listener) error, stop func(), err error) {
-	if s.cfg.FastHTTP2 {
-		if len(opts) > 0 {
-			return nil, nil, errors.New("etcdapi: Config.FastHTTP2 is set, and Serve has gRPC options: use only one of them")
-		}
-		server, err := s.Transport(transport.Config{})
-		if err != nil {
-			return nil, nil, err
-		}
-		return server.Serve, func() {
-			ctx, cancel := context.WithTimeout(context.Background(), drainTime)
-			defer cancel()
-			_ = server.Shutdown(ctx) // the only error is that there was not enough time
-		}, nil
-	}
+// grpcServer returns the server of the gRPC services. Its handshakes are canceled with ctx.
+func (s *Server) grpcServer(ctx context.Context, opts []grpc.ServerOption) *grpc.Server {
 	server := grpc.NewServer(append([]grpc.ServerOption{
 		grpc.MaxRecvMsgSize(s.maxMessage()), grpc.MaxSendMsgSize(math.MaxInt32),
 		grpc.MaxConcurrentStreams(maxStreams), grpc.MaxHeaderListSize(maxMetadataBytes), grpc.ConnectionTimeout(greetTime),
@@ -103,11 +86,7 @@ func (s *Server) calls(ctx context.Context, opts []grpc.ServerOption) (serve fun
 		grpc.Creds(greeted{insecure.NewCredentials(), ctx}),
 	}, opts...)...)
 	s.Register(server)
-	return server.Serve, func() {
-		late := time.AfterFunc(drainTime, server.Stop)
-		defer late.Stop()
-		server.GracefulStop()
-	}, nil
+	return server
 }
 
 // greeted lets gRPC take connections whose TLS handshake is done, and others without TLS.

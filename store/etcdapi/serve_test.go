@@ -72,9 +72,7 @@ func serveAPI(t *testing.T, api *etcdapi.Server, tlsConfig *tls.Config) string {
 }
 
 // TestServe has gRPC and HTTP on one port, with TLS and without.
-func TestServe(t *testing.T) { withEachServer(t, testServe) }
-
-func testServe(t *testing.T, fast bool) {
+func TestServe(t *testing.T) {
 	for name, secure := range map[string]bool{"plain": false, "tls": true} {
 		t.Run(name, func(t *testing.T) {
 			s, err := store.Open(t.Context(), store.Config{})
@@ -88,7 +86,7 @@ func testServe(t *testing.T, fast bool) {
 				client.TLSClientConfig, scheme = &tls.Config{RootCAs: pool}, "https"
 				creds = credentials.NewTLS(&tls.Config{RootCAs: pool})
 			}
-			addr := serve(t, s, etcdapi.Config{FastHTTP2: fast, Metrics: http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
+			addr := serve(t, s, etcdapi.Config{Metrics: http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
 				_, _ = io.WriteString(w, "some metrics")
 			})}, serverTLS)
 			conn, err := grpc.NewClient(addr, grpc.WithTransportCredentials(creds))
@@ -225,16 +223,14 @@ func TestDeep(t *testing.T) {
 }
 
 // TestServeHostile has clients that say nothing, or nonsense, beside one that is served all the same.
-func TestServeHostile(t *testing.T) { withEachServer(t, testServeHostile) }
-
-func testServeHostile(t *testing.T, fast bool) {
+func TestServeHostile(t *testing.T) {
 	s, err := store.Open(t.Context(), store.Config{})
 	require.NoError(t, err)
 	t.Cleanup(func() { require.NoError(t, s.Close()) })
 	serverTLS, pool := certificate(t)
 	for name, cfg := range map[string]*tls.Config{"plain": nil, "tls": serverTLS} {
 		t.Run(name, func(t *testing.T) {
-			addr := serve(t, s, etcdapi.Config{FastHTTP2: fast, MaxRequestBytes: 1000}, cfg)
+			addr := serve(t, s, etcdapi.Config{MaxRequestBytes: 1000}, cfg)
 			var open []net.Conn
 			for _, first := range []string{"", "x", "PRI ", "PRI * HTTP/2.0\r\n\r\nSM\r\n\r\nnonsense", "GET / HTTP/1.1\r\nX: " + strings.Repeat("x", 1<<20), "\x16\x03\x01"} {
 				conn, err := (&net.Dialer{}).DialContext(t.Context(), "tcp", addr)

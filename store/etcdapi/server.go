@@ -47,9 +47,6 @@ type Config struct {
 	// MaxConnections bounds the connections of clients that Serve takes. One more is told so, as HTTP/2 and HTTP/1 have it, and
 	// closed: gRPC clients then turn to another member. Zero means 10,000. The Server is a prometheus.Collector that counts them.
 	MaxConnections int
-	// FastHTTP2 makes Serve use Keelson's own HTTP/2 and gRPC server, package transport, instead of google.golang.org/grpc's.
-	// It takes less CPU, but the security fixes of gRPC and Go do not apply to it, and it takes no grpc.ServerOption.
-	FastHTTP2 bool
 	// Metrics serves /metrics beside the gRPC services, see Server.ServeHTTP. Nil means that there is no such path.
 	Metrics http.Handler
 	// Logger receives errors that a client is told only vaguely. Nil means none.
@@ -67,7 +64,6 @@ type Server struct {
 	store       *store.Store
 	cfg         Config
 	memberID    uint64
-	encoded     *eventCache
 	closed      chan struct{}
 	once        sync.Once
 	served      atomic.Bool
@@ -120,13 +116,12 @@ func New(s *store.Store, cfg Config) *Server {
 		cfg.MaxConnections = maxConnections
 	}
 	return &Server{
-		store: s, cfg: cfg, memberID: store.MemberID(s.Name()), encoded: new(eventCache), closed: make(chan struct{}),
+		store: s, cfg: cfg, memberID: store.MemberID(s.Name()), closed: make(chan struct{}),
 		connections: connections{limit: int64(cfg.MaxConnections)},
 	}
 }
 
-// Register adds the services to a gRPC server that does not serve yet. Serve does it by itself, and Transport makes
-// a server that takes less of the processor.
+// Register adds the services to a gRPC server that does not serve yet. Serve does it by itself.
 func (s *Server) Register(server grpc.ServiceRegistrar) {
 	pb.RegisterKVServer(server, &kvServer{Server: s})
 	pb.RegisterWatchServer(server, &watchServer{Server: s})

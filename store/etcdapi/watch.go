@@ -262,7 +262,6 @@ func (w *watchStream) create(r *pb.WatchCreateRequest, control *turn) error {
 		return cursor.Close()
 	}
 	w.watches[id] = one
-	w.server.encoded.busy.Add(1)
 	if w.progress != nil {
 		w.ask(one)
 	}
@@ -313,7 +312,6 @@ func (w *watchStream) cancel(id int64, control *turn) error {
 // pull delivers one watch's events until it ends.
 func (w *watchStream) pull(one *streamWatch) {
 	defer one.cursor.Close() // never fails
-	defer w.server.encoded.busy.Add(-1)
 	var idle *time.Timer
 	if one.notify {
 		idle = time.AfterFunc(w.server.progressInterval(), one.cursor.Progress)

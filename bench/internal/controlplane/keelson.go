@@ -20,7 +20,7 @@ type Cluster struct {
 }
 
 func openKeelson(ctx context.Context, o Order, controllers []func(*controller.Manager) error) (io.Closer, error) {
-	cluster, err := keelson.New(keelson.Config{DataDir: filepath.Join(o.Dir, "data"), Listen: o.Addr, Without: o.Without, Controllers: controllers, FastHTTP2: o.FastHTTP2})
+	cluster, err := keelson.New(keelson.Config{DataDir: filepath.Join(o.Dir, "data"), Listen: o.Addr, Without: o.Without, Controllers: controllers})
 	if err != nil {
 		return nil, err
 	}

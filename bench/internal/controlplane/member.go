@@ -22,8 +22,6 @@ type Order struct {
 	Addr string // host:port to listen on
 	// Without lists the parts that Keelson leaves out.
 	Without keelson.Part
-	// FastHTTP2 sets the field of the same name in keelson.Config.
-	FastHTTP2 bool
 	// These are for the command's own servers.
 	CA       []byte
 	Identity pki.Pair

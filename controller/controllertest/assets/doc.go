@@ -29,9 +29,6 @@
 // therefore announces itself, and both binaries report errors, on the standard error of the test process. Elsewhere, or
 // if that is a regular file, errors go to the terminal. The last one is also in last-error.txt next to the binaries.
 //
-// On a loopback address, which is envtest's default, both binaries use Keelson's own HTTP/2 server. On any other address,
-// including a wildcard, they use those of net/http and gRPC.
-//
 // # kube-apiserver
 //
 // The server keeps objects in its own memory. When it is stopped, it leaves a snapshot in etcd for its next start, after

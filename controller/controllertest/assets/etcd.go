@@ -74,6 +74,5 @@ func runEtcd(ctx context.Context, args []string, out io.Writer) (err error) {
 	if err != nil {
 		return err
 	}
-	api.FastHTTP2 = onLoopback(l)
 	return etcdapi.New(s, api).Serve(ctx, l, nil)
 }

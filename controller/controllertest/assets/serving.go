@@ -21,7 +21,6 @@ import (
 	"github.com/keelson-dev/keelson/apiserver/authn/pki"
 	"github.com/keelson-dev/keelson/apiserver/wire"
 	"github.com/keelson-dev/keelson/internal/conn/memnet"
-	"github.com/keelson-dev/keelson/store/etcdapi/transport"
 )
 
 // servingFlags configure the listener, TLS and the limits on requests.
@@ -125,12 +124,14 @@ func (f *servingFlags) serve(ctx context.Context, cluster *keelson.Cluster, gate
 	}
 	handler := delayWrites(f.filters.wrap(cluster, gates), f.writeDelay)
 	server := &http.Server{Handler: handler, ReadHeaderTimeout: 10 * time.Second, TLSConfig: config}
+	if f.noHTTP2 {
+		config.NextProtos = []string{"http/1.1"}
+		server.Protocols = new(http.Protocols)
+		server.Protocols.SetHTTP1(true)
+	}
 	l, err := (&net.ListenConfig{}).Listen(ctx, "tcp", net.JoinHostPort(f.address, fmt.Sprint(f.port)))
 	if err != nil {
 		return err
-	}
-	if err := f.configureHTTP2(server, l); err != nil {
-		return errors.Join(err, l.Close())
 	}
 	running, cancel := context.WithCancel(context.WithoutCancel(ctx))
 	defer cancel()
@@ -154,26 +155,6 @@ func (f *servingFlags) serve(ctx context.Context, cluster *keelson.Cluster, gate
 		err = errors.Join(err, stopped)
 	}
 	return err
-}
-
-// configureHTTP2 chooses the HTTP/2 implementation of a server that will serve l. Unless it is changed, that is net/http's.
-func (f *servingFlags) configureHTTP2(server *http.Server, l net.Listener) error {
-	switch {
-	case f.noHTTP2:
-		server.TLSConfig.NextProtos = []string{"http/1.1"}
-		server.Protocols = new(http.Protocols)
-		server.Protocols.SetHTTP1(true)
-	case onLoopback(l):
-		return transport.Attach(server)
-	}
-	return nil
-}
-
-// onLoopback reports whether only this machine can reach l. Only then is Keelson's own HTTP/2 server used: it is faster,
-// but the security fixes of Go and gRPC do not apply to it.
-func onLoopback(l net.Listener) bool {
-	at, ok := l.Addr().(*net.TCPAddr)
-	return ok && at.IP.IsLoopback()
 }
 
 func (f *servingFlags) tlsConfig() (*tls.Config, error) {

@@ -19,7 +19,6 @@ const (
 	deepStackCost  = 16 << 10  // what stack.GrowFor adds for a request with a body
 	connectionCost = 48 << 10  // with TLS
 	relayCost      = 160 << 10 // the buffers and the second connection of a stream that is passed on
-	writerCost     = 256 << 10 // the write buffer of an HTTP/2 connection that net/http does not serve
 	responseCost   = 1 << 20   // a response whose size is not known yet
 
 	streamWindow = 128 << 10 // of a request's body that HTTP/2 buffers before the handler reads it
@@ -91,9 +90,6 @@ func (b *Budget) Serve(server *http.Server, inner net.Listener) net.Listener {
 	l.idle.limit, l.grace = max(idle/connectionCost, 1), handshakeGrace
 	l.large = make(chan struct{}, max(idle/(2<<20), 2))
 	l.evicted = func(owner string) { b.report("idle_connections", owner) }
-	if server.TLSNextProto["h2"] != nil {
-		l.writerCost = writerCost
-	}
 	server.Handler = b.Handler(server.Handler)
 	server.ConnContext = func(ctx context.Context, c net.Conn) context.Context {
 		return context.WithValue(ctx, connKey{}, accepted(c))

@@ -178,9 +178,6 @@ func (c *Claim) charge(kind Kind, evicted *[]eviction) *pool {
 	first := c.conn != nil && c.conn.claims == 0
 	if first {
 		cost += connectionCost
-		if c.http2 && a.Class == Tenant {
-			cost += c.conn.listener.writerCost
-		}
 	}
 	if !memory.take(&c.memory, a, cost, memory.share, evicted) {
 		return memory

@@ -31,12 +31,11 @@ const (
 // replaces the oldest idle one of the user or address that has the most of them, or waits if there is none.
 type Listener struct {
 	net.Listener
-	most       int
-	grace      time.Duration
-	writerCost int64
-	large      chan struct{}      // has a token for each idle connection that reads a large request; nil means no limit
-	evicted    func(owner string) // may be nil
-	public     *PublicListener    // nil unless it is a part of one
+	most    int
+	grace   time.Duration
+	large   chan struct{}      // has a token for each idle connection that reads a large request; nil means no limit
+	evicted func(owner string) // may be nil
+	public  *PublicListener    // nil unless it is a part of one
 
 	probes  chan struct{} // has a token for each health check that holds its connection
 	closing chan struct{} // has a token for each displaced connection that is not closed yet

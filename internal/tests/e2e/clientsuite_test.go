@@ -33,15 +33,7 @@ func TestClientSuiteInProcess(t *testing.T) {
 }
 
 func TestClientSuiteHTTPS(t *testing.T) {
-	clientSuiteOverHTTPS(t, keelson.Config{Listen: "127.0.0.1:0"})
-}
-
-func TestClientSuiteFastHTTP2(t *testing.T) {
-	clientSuiteOverHTTPS(t, keelson.Config{Listen: "127.0.0.1:0", FastHTTP2: true})
-}
-
-func clientSuiteOverHTTPS(t *testing.T, config keelson.Config) {
-	cluster := startWithoutControllers(t, config)
+	cluster := startWithoutControllers(t, keelson.Config{Listen: "127.0.0.1:0"})
 	cfg, err := cluster.Kubeconfig(t.Context())
 	require.NoError(t, err)
 	for name, json := range map[string]bool{"protobuf": false, "JSON": true} {

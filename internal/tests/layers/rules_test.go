@@ -262,8 +262,7 @@ var rules = []rule{
 	{"store/internal/fault", nil, "kinds of errors stand below all that have them"},
 	{"store/internal/wal", []string{"store/internal/fault", "store/internal/filesystem"}, "a log store knows nothing of what is stored, and the store brings it"},
 	{"store/wal", []string{"store", "store/internal/wal"}, "the face of the log store that the store brings, in the store's terms"},
-	{"store/etcdapi", []string{"store", "store/etcdapi/transport"}, "an API over a Store, whatever the Store is used for"},
-	{"store/etcdapi/transport", nil, "a transport knows nothing of what it carries"},
+	{"store/etcdapi", []string{"store"}, "an API over a Store, whatever the Store is used for"},
 	{"internal/workloop", nil, "a queue and its workers know nothing of their keys"},
 	{"reconcile", []string{
 		"internal/workloop", "reconcile/internal/candidacy",
@@ -364,7 +363,7 @@ var rules = []rule{
 	{"controller/volumedriver", []string{"apiserver/kind", "apiserver/client", "controller", "internal/kubernetes/csivolume"}, "it speaks to drivers of volumes, and no other controller links them"},
 	{"controller/controllertest/assets", []string{
 		"internal/kubernetes", "internal/kubernetes/policyquirk", "", "apiserver/...", "controller/...", "store", "store/etcdapi",
-		"store/etcdapi/transport", "internal/conn/memnet", "internal/certs/trust", "internal/kubernetes/featuregates", "internal/release",
+		"internal/conn/memnet", "internal/certs/trust", "internal/kubernetes/featuregates", "internal/release",
 		"internal/rungroup",
 	}, "programs that whole clusters and stores are made of"},
 	{"controller/controllertest/internal/explore", []string{
@@ -428,7 +427,7 @@ var rules = []rule{
 	{"runtime/internal/crilog", []string{"kubelet/logs"}, "it shares the parser of CRI's log format, and nothing else of the kubelet"},
 	{"internal/unit/confinement", nil, "units and single commands both import it"},
 	{"", []string{
-		"agent", "app", "controlplane", "watch", "store", "store/etcdapi", "store/etcdapi/transport", "apiserver/...", "controller/...",
+		"agent", "app", "controlplane", "watch", "store", "store/etcdapi", "apiserver/...", "controller/...",
 		"scheduler/...", "kubelet/...", "proxy/...", "runtime/...", "internal/...",
 	}, "the root assembles everything"},
 	{"examples", []string{
