@@ -5,9 +5,9 @@
 //
 // # Keys
 //
-// The provider's keys are found through its discovery document when the first token of its comes, and again when a token names a key that
-// is not among them, at most every ten seconds, or when they are an hour old. Until then a provider that is away disturbs nobody. Whoever
-// sends a token meanwhile waits for it, for ten seconds at most.
+// The provider's keys are found through its discovery document when its first token arrives. A token with a known key never waits for the
+// provider: keys that are an hour old are read again in the background, and stay in use while the provider is down. Any other token waits
+// for the keys to be read, for ten seconds at most. At least ten seconds pass between two attempts.
 //
 // # Names
 //

@@ -1,154 +1,132 @@
 package oidc
 
 import (
+	"bytes"
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
 	"fmt"
 	"io"
 	"net/http"
+	"slices"
 	"strings"
 	"sync/atomic"
 	"time"
 
+	gooidc "github.com/coreos/go-oidc/v3/oidc"
 	"github.com/go-jose/go-jose/v4"
 )
 
 const (
-	keysAge     = time.Hour        // after which keys are read again
-	keysPause   = 10 * time.Second // between two readings because of a key that is not known
+	keysAge     = time.Hour        // after which the keys are read again
+	keysPause   = 10 * time.Second // from the end of one attempt to read them to the start of the next
 	keysTimeout = 10 * time.Second
 	maxDocument = 1 << 20 // bytes
 )
 
-// keys are a provider's, as last read.
+// keys is go-oidc's key set with two additions. That set reads the keys for every token that fails, so its HTTP client pauses. It never
+// reads them otherwise, so a key that the provider has withdrawn would stay valid.
 type keys struct {
 	issuer    string
 	discovery string // the URL of the discovery document
 	client    *http.Client
-	state     chan keyState // holds the one state; whoever has it may reload the keys, those with an unknown key wait
-	known     atomic.Pointer[keyState]
+	remote    *gooidc.RemoteKeySet
+
+	last       atomic.Pointer[attempt]
+	refreshing atomic.Bool
 }
 
-type keyState struct {
-	set   jose.JSONWebKeySet
-	tried time.Time // the last attempt
-	read  time.Time // the last that succeeded
-	err   error     // of the last attempt
+// attempt is the result of reading the keys.
+type attempt struct {
+	ended time.Time
+	set   []byte // a JWK Set
+	err   error
 }
 
-func newKeys(issuer string, c *http.Client) *keys {
+func newKeys(issuer, discovery string, c *http.Client) *keys {
 	if c == nil {
-		c = &http.Client{Timeout: keysTimeout, CheckRedirect: func(r *http.Request, via []*http.Request) error {
+		c = &http.Client{CheckRedirect: func(r *http.Request, via []*http.Request) error {
 			if r.URL.Scheme != "https" || len(via) > 5 {
 				return errors.New("a redirect away from https, or one of too many")
 			}
 			return nil
 		}}
 	}
-	k := &keys{issuer: issuer, discovery: strings.TrimSuffix(issuer, "/") + "/.well-known/openid-configuration", client: c, state: make(chan keyState, 1)}
-	k.known.Store(&keyState{})
-	k.state <- keyState{}
+	k := &keys{issuer: issuer, discovery: discovery, client: c}
+	k.last.Store(&attempt{})
+	k.remote = gooidc.NewRemoteKeySet(gooidc.ClientContext(context.Background(), &http.Client{Transport: k}), discovery)
 	return k
 }
 
-// verify calls check with the keys of an ID, or with all for a token that names none, until one passes. If none does, it reads the keys
-// again, since a provider may reuse an ID. A known key passes at once, even while another caller waits for the provider.
-func (k *keys) verify(ctx context.Context, id string, check func(key any) error) error {
-	last := k.known.Load()
-	failure := last.try(id, check)
-	if failure == nil && time.Since(last.read) <= keysAge {
-		return nil
-	}
-	var s keyState
-	select {
-	case s = <-k.state:
-	default:
-		if failure == nil {
-			return nil // old, and being read anew
-		}
-		select {
-		case s = <-k.state:
-		case <-ctx.Done():
-			return ctx.Err()
-		}
-	}
-	defer func() {
-		k.known.Store(&s)
-		k.state <- s
-	}()
-	if !s.read.Equal(last.read) {
-		failure = s.try(id, check)
-	}
-	now := time.Now()
-	if stale := now.Sub(s.read) > keysAge; (stale || failure != nil) && now.Sub(s.tried) > keysPause {
-		// What was asked for in vain is not asked for again by the next token: the answer is for all of them.
-		bounded, cancel := context.WithTimeout(context.WithoutCancel(ctx), keysTimeout)
-		set, err := k.fetch(bounded)
-		cancel()
-		if s.tried, s.err = now, err; err == nil {
-			s.set, s.read = *set, now
-			failure = s.try(id, check)
-		}
-	}
-	if failure != nil && s.err != nil {
-		return fmt.Errorf("%w; the provider's keys: %w", failure, s.err)
-	}
-	return failure
-}
-
-// try returns nil if a signing key with the ID passes the check.
-func (s *keyState) try(id string, check func(key any) error) error {
-	var err error
-	for _, key := range s.set.Keys {
-		if id != "" && key.KeyID != id || key.Use != "" && key.Use != "sig" {
-			continue
-		}
-		if err = check(key.Key); err == nil {
-			return nil
-		}
-	}
+// VerifySignature implements gooidc.KeySet.
+func (k *keys) VerifySignature(ctx context.Context, token string) ([]byte, error) {
+	payload, err := k.remote.VerifySignature(ctx, token)
 	if err != nil {
-		return err
+		return nil, err
 	}
-	return fmt.Errorf("failed to verify signature: the provider has no key %q", id)
+
+	last := k.last.Load()
+	age := time.Since(last.ended)
+	due := age > keysAge || (last.err != nil && age > keysPause)
+	if due && k.refreshing.CompareAndSwap(false, true) {
+		go func() { // it ends within keysTimeout
+			defer k.refreshing.Store(false)
+			// Only a token that fails makes the set read its keys, so it gets this one without its signature.
+			_, _ = k.remote.VerifySignature(context.Background(), token[:strings.LastIndexByte(token, '.')+1])
+		}()
+	}
+	return payload, nil
 }
 
-// fetch reads the discovery document and the keys that it names.
-func (k *keys) fetch(ctx context.Context) (*jose.JSONWebKeySet, error) {
-	var about struct {
-		Issuer string `json:"issuer"`
-		Keys   string `json:"jwks_uri"`
+// RoundTrip serves the requests of the key set, which sends one at a time. During the pause it repeats the last result: an error would
+// reject a valid token that has just missed the new keys.
+func (k *keys) RoundTrip(r *http.Request) (*http.Response, error) {
+	last := k.last.Load()
+	if time.Since(last.ended) > keysPause {
+		ctx, cancel := context.WithTimeout(context.Background(), keysTimeout)
+		defer cancel()
+		set, err := k.fetch(ctx)
+		last = &attempt{ended: time.Now(), set: set, err: err}
+		k.last.Store(last)
 	}
+	if last.err != nil {
+		return nil, fmt.Errorf("the provider's keys: %w", last.err)
+	}
+	return &http.Response{StatusCode: http.StatusOK, Body: io.NopCloser(bytes.NewReader(last.set)), Request: r}, nil
+}
+
+// fetch reads the discovery document, and returns the signing keys that it names.
+func (k *keys) fetch(ctx context.Context) ([]byte, error) {
+	var about gooidc.ProviderConfig
 	if err := k.get(ctx, k.discovery, &about); err != nil {
 		return nil, err
 	}
-	if about.Issuer != k.issuer {
-		return nil, fmt.Errorf("the document of %s is that of %q", k.issuer, about.Issuer)
+	if about.IssuerURL != k.issuer {
+		return nil, fmt.Errorf("the document of %s is that of %q", k.issuer, about.IssuerURL)
 	}
-	if !strings.HasPrefix(about.Keys, "https://") {
-		return nil, fmt.Errorf("jwks_uri is %q, want an https URL", about.Keys)
+	if !strings.HasPrefix(about.JWKSURL, "https://") {
+		return nil, fmt.Errorf("jwks_uri is %q, want an https URL", about.JWKSURL)
 	}
-	var document struct {
+
+	var set struct {
 		Keys []json.RawMessage `json:"keys"`
 	}
-	if err := k.get(ctx, about.Keys, &document); err != nil {
+	if err := k.get(ctx, about.JWKSURL, &set); err != nil {
 		return nil, err
 	}
-	var set jose.JSONWebKeySet
+	// RFC 7517, section 5: keys that are not understood are ignored. go-oidc rejects the whole set for some, and does not check their use.
 	var skipped error
-	for _, text := range document.Keys {
+	set.Keys = slices.DeleteFunc(set.Keys, func(text json.RawMessage) bool {
 		var key jose.JSONWebKey
-		if err := key.UnmarshalJSON(text); err != nil { // RFC 7517, section 5: keys that are not understood are ignored
-			skipped = err
-			continue
-		}
-		set.Keys = append(set.Keys, key)
-	}
+		err := key.UnmarshalJSON(text)
+		skipped = cmp.Or(skipped, err)
+		return err != nil || (key.Use != "" && key.Use != "sig")
+	})
 	if len(set.Keys) == 0 && skipped != nil {
-		return nil, fmt.Errorf("%s has no usable key: %w", about.Keys, skipped)
+		return nil, fmt.Errorf("%s has no usable key: %w", about.JWKSURL, skipped)
 	}
-	return &set, nil
+	return json.Marshal(set)
 }
 
 func (k *keys) get(ctx context.Context, url string, into any) error {

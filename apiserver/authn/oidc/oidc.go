@@ -1,6 +1,7 @@
 package oidc
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -11,8 +12,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/go-jose/go-jose/v4"
-	"github.com/go-jose/go-jose/v4/jwt"
+	gooidc "github.com/coreos/go-oidc/v3/oidc"
 
 	"github.com/keelson-dev/keelson/apiserver/authn"
 )
@@ -40,7 +40,7 @@ type Config struct {
 }
 
 // Algorithms that prove who signed. Those with a shared secret are not among them, nor is "none".
-var asymmetric = []jose.SignatureAlgorithm{jose.RS256, jose.RS384, jose.RS512, jose.ES256, jose.ES384, jose.ES512, jose.PS256, jose.PS384, jose.PS512, jose.EdDSA}
+var asymmetric = []string{"RS256", "RS384", "RS512", "ES256", "ES384", "ES512", "PS256", "PS384", "PS512", "EdDSA"}
 
 const (
 	maxToken = 64 << 10 // bytes; what is longer is not looked into
@@ -48,9 +48,8 @@ const (
 )
 
 type provider struct {
-	cfg        Config
-	algorithms []jose.SignatureAlgorithm
-	keys       *keys
+	cfg      Config
+	verifier *gooidc.IDTokenVerifier
 }
 
 // New checks the configuration, and asks the provider for nothing yet. The Authenticator is an authn.Reviewer.
@@ -62,15 +61,10 @@ func New(cfg Config) (authn.Authenticator, error) {
 		return nil, errors.New("oidc: Config.Audiences: want at least one client id, or tokens for anybody would be good here")
 	}
 	p := &provider{cfg: cfg}
-	if len(cfg.Algorithms) == 0 {
-		p.algorithms = []jose.SignatureAlgorithm{jose.RS256}
-	}
 	for _, name := range cfg.Algorithms {
-		a := jose.SignatureAlgorithm(name)
-		if !slices.Contains(asymmetric, a) {
+		if !slices.Contains(asymmetric, name) {
 			return nil, fmt.Errorf("oidc: Config.Algorithms: %q, want some of %v", name, asymmetric)
 		}
-		p.algorithms = append(p.algorithms, a)
 	}
 	if p.cfg.UsernameClaim == "" {
 		p.cfg.UsernameClaim = "sub"
@@ -84,13 +78,14 @@ func New(cfg Config) (authn.Authenticator, error) {
 	if cfg.User == nil {
 		p.cfg.User = p.named
 	}
-	p.keys = newKeys(cfg.Issuer, cfg.Client)
-	if cfg.DiscoveryURL != "" {
-		if !strings.HasPrefix(cfg.DiscoveryURL, "https://") {
-			return nil, fmt.Errorf("oidc: Config.DiscoveryURL: %q, want an https URL", cfg.DiscoveryURL)
-		}
-		p.keys.discovery = cfg.DiscoveryURL
+	discovery := cmp.Or(cfg.DiscoveryURL, strings.TrimSuffix(cfg.Issuer, "/")+"/.well-known/openid-configuration")
+	if cfg.DiscoveryURL != "" && !strings.HasPrefix(discovery, "https://") {
+		return nil, fmt.Errorf("oidc: Config.DiscoveryURL: %q, want an https URL", cfg.DiscoveryURL)
 	}
+	p.verifier = gooidc.NewVerifier(cfg.Issuer, newKeys(cfg.Issuer, discovery, cfg.Client), &gooidc.Config{
+		SupportedSigningAlgs: slices.Clone(cfg.Algorithms),
+		SkipClientIDCheck:    true, // it takes only one, so user checks the audiences
+	})
 	return authn.TokenFunc(p.authenticate), nil
 }
 
@@ -109,36 +104,31 @@ func (p *provider) authenticate(ctx context.Context, token string) (authn.User, 
 }
 
 func (p *provider) user(ctx context.Context, token string) (authn.User, error) {
-	parsed, err := jwt.ParseSigned(token, p.algorithms)
+	verified, err := p.verifier.Verify(ctx, token)
 	if err != nil {
 		return authn.User{}, err
 	}
-	if err := p.keys.verify(ctx, parsed.Headers[0].KeyID, func(key any) error { return parsed.Claims(key) }); err != nil {
-		return authn.User{}, err
+	if time.Until(verified.IssuedAt) > leeway {
+		return authn.User{}, fmt.Errorf("the token is issued in the future, at %v", verified.IssuedAt)
 	}
-	var registered jwt.Claims
+	if !slices.ContainsFunc(p.cfg.Audiences, func(a string) bool { return slices.Contains(verified.Audience, a) }) {
+		return authn.User{}, fmt.Errorf("expected audience in %q got %q", p.cfg.Audiences, verified.Audience)
+	}
+
 	claims := map[string]any{}
-	if err := parsed.UnsafeClaimsWithoutVerification(&registered, &claims); err != nil { // verified above
+	if err := verified.Claims(&claims); err != nil {
 		return authn.User{}, err
-	}
-	now := time.Now()
-	if registered.Expiry == nil || now.After(registered.Expiry.Time()) {
-		return authn.User{}, errors.New("verify token: token is expired")
-	}
-	if err := registered.ValidateWithLeeway(jwt.Expected{Issuer: p.cfg.Issuer, Time: now}, leeway); err != nil {
-		return authn.User{}, err
-	}
-	if !slices.ContainsFunc(p.cfg.Audiences, registered.Audience.Contains) {
-		return authn.User{}, fmt.Errorf("expected audience in %q got %q", p.cfg.Audiences, []string(registered.Audience))
 	}
 	for name, want := range p.cfg.RequiredClaims {
 		if got, ok := claims[name].(string); !ok || got != want {
 			return authn.User{}, fmt.Errorf("required claim %s is not %q", name, want)
 		}
 	}
+
+	id, _ := claims["jti"].(string)
 	u, err := p.cfg.User(ctx, claims)
-	if registered.ID != "" {
-		extra := map[string][]string{authn.ExtraCredential: {"JTI=" + registered.ID}}
+	if id != "" {
+		extra := map[string][]string{authn.ExtraCredential: {"JTI=" + id}}
 		maps.Copy(extra, u.Extra)
 		u.Extra = extra
 	}

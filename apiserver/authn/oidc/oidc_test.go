@@ -77,10 +77,13 @@ func TestTokens(t *testing.T) {
 	})
 	require.NoError(t, err)
 	now := time.Now()
+	soon := now.Add(30 * time.Minute).Unix()
 	good := func(change map[string]any) map[string]any {
 		c := map[string]any{"iss": i.URL, "aud": "here", "exp": now.Add(time.Hour).Unix(), "email": "jane@example.com", "groups": []string{"dev"}, "tenant": "blue"}
 		for k, v := range change {
-			c[k] = v
+			if c[k] = v; v == nil {
+				delete(c, k)
+			}
 		}
 		return c
 	}
@@ -91,12 +94,14 @@ func TestTokens(t *testing.T) {
 		"good":                  {token: sign(t, jose.RS256, key, "one", good(nil))},
 		"no token":              {token: "s3cret", foreign: true},
 		"another issuer":        {token: sign(t, jose.RS256, key, "one", good(map[string]any{"iss": "https://other.example"})), foreign: true},
-		"another key":           {token: sign(t, jose.RS256, other, "one", good(nil)), refused: "error in cryptographic primitive"},
-		"unknown key":           {token: sign(t, jose.RS256, other, "two", good(nil)), refused: `the provider has no key "two"`},
+		"another key":           {token: sign(t, jose.RS256, other, "one", good(nil)), refused: "failed to verify id token signature"},
+		"unknown key":           {token: sign(t, jose.RS256, other, "two", good(nil)), refused: "failed to verify id token signature"},
 		"algorithm not allowed": {token: sign(t, jose.RS512, key, "one", good(nil)), refused: "unexpected signature algorithm"},
 		"a shared secret":       {token: sign(t, jose.HS256, key.N.Bytes(), "one", good(nil)), refused: "unexpected signature algorithm"},
 		"expired":               {token: sign(t, jose.RS256, key, "one", good(map[string]any{"exp": now.Add(-time.Second).Unix()})), refused: "token is expired"},
 		"without an end":        {token: sign(t, jose.RS256, key, "one", good(map[string]any{"exp": nil})), refused: "token is expired"},
+		"not valid yet":         {token: sign(t, jose.RS256, key, "one", good(map[string]any{"nbf": soon})), refused: "before the nbf"},
+		"not issued yet":        {token: sign(t, jose.RS256, key, "one", good(map[string]any{"iat": soon})), refused: "in the future"},
 		"for somebody else":     {token: sign(t, jose.RS256, key, "one", good(map[string]any{"aud": []string{"there"}})), refused: `expected audience in ["here"] got ["there"]`},
 		"of another tenant":     {token: sign(t, jose.RS256, key, "one", good(map[string]any{"tenant": "red"})), refused: "required claim tenant"},
 		"unverified address":    {token: sign(t, jose.RS256, key, "one", good(map[string]any{"email_verified": false})), refused: "email not verified"},
