@@ -1,6 +1,7 @@
 package gateway
 
 import (
+	"cmp"
 	"context"
 	"io"
 	"net/http"
@@ -89,7 +90,7 @@ func (g *Gateway) forward(a *attempt) {
 	r := a.request.WithContext(context.WithValue(ctx, attemptKey{}, a))
 	r.Body = nil // rewrite adds it, so that the proxy neither wraps nor closes it
 	if serveProxy(proxy, a.writer(), r) {
-		aborted, a.err = false, a.cause()
+		aborted, a.err = false, cmp.Or(a.veto, a.err) // the transport reports a veto only as a cancellation
 	}
 }
 

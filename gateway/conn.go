@@ -7,6 +7,8 @@ import (
 	"sync/atomic"
 	"time"
 
+	"golang.org/x/net/http2"
+
 	"github.com/keelson-dev/keelson/internal/conn/duplex"
 )
 
@@ -19,7 +21,6 @@ type conn struct {
 	written atomic.Int64 // bytes
 	read    atomic.Int64 // bytes; only of HTTP/2
 	cut     atomic.Bool  // the connection broke between the gateway and the agent
-	frames  frameScanner
 
 	upgraded   atomic.Bool
 	negotiated atomic.Bool
@@ -37,7 +38,6 @@ func newConn(stream *duplex.Conn, e *endpoint, http2 bool) *conn {
 func (c *conn) Read(p []byte) (int, error) {
 	n, err := c.Conn.Read(p)
 	if c.http2 {
-		c.frames.scan(p[:n])
 		c.read.Add(int64(n))
 	}
 	if errors.Is(err, duplex.ErrBroken) {
@@ -93,4 +93,9 @@ func (c *conn) awaitSettings(ctx context.Context, deadline time.Time) {
 	case <-ctx.Done():
 	case <-time.After(time.Until(deadline)):
 	}
+}
+
+// acknowledgesSettings reports whether p begins with the header of a SETTINGS acknowledgment.
+func acknowledgesSettings(p []byte) bool {
+	return len(p) > 4 && http2.FrameType(p[3]) == http2.FrameSettings && http2.Flags(p[4]).Has(http2.FlagSettingsAck)
 }

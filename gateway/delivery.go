@@ -9,8 +9,6 @@ import (
 	"sync/atomic"
 	"time"
 
-	"golang.org/x/net/http2"
-
 	"github.com/keelson-dev/keelson/internal/conn/duplex"
 )
 
@@ -112,26 +110,13 @@ func (a *attempt) checkResend() error {
 		return nil
 	case !a.http2:
 		return a.conn.failure()
-	case a.conn.frames.protocolError.Load():
-		return http2.StreamError{Code: http2.ErrCodeProtocol}
 	}
-	// The other causes of a retry are REFUSED_STREAM and GOAWAY, which guarantee that nothing was processed: see RFC 9113, section 8.7.
+	// HTTP/2 retries only after REFUSED_STREAM and GOAWAY, which guarantee that nothing was processed: see RFC 9113, section 8.7.
 	a.streamed.Store(false)
 	if a.refusals++; a.refusals >= maxRefusals {
 		return errRefusing
 	}
 	return nil
-}
-
-// cause returns why an attempt has failed, where the transport's error hides that.
-func (a *attempt) cause() error {
-	switch {
-	case a.veto != nil:
-		return a.veto
-	case errors.Is(a.err, errBodySent) && a.conn.frames.protocolError.Load():
-		return http2.StreamError{Code: http2.ErrCodeProtocol}
-	}
-	return a.err
 }
 
 // grantRepeat reports whether a request that has failed after its delivery is sent once more, and if so renews its deadline. If the unit

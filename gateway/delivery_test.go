@@ -9,6 +9,7 @@ import (
 	"net/http"
 	"sync/atomic"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/coder/websocket"
@@ -155,6 +156,37 @@ func TestDeliveriesOfARequestThatAnHTTP2UnitRejects(t *testing.T) {
 			})
 		})
 	}
+}
+
+func TestAProtocolErrorDoesNotFailAnotherRequestOfItsConnection(t *testing.T) {
+	inService(t, func(t *testing.T, s *service) {
+		var arrivals atomic.Int32
+		var held uint32
+		s.serve = serveFrames(func(framer *http2.Framer, stream uint32) bool {
+			switch arrivals.Add(1) {
+			case 2:
+				held = stream
+				return true
+			case 3:
+				_ = framer.WriteRSTStream(stream, http2.ErrCodeProtocol)
+				_ = framer.WriteRSTStream(held, http2.ErrCodeRefusedStream)
+				return true
+			}
+			return false
+		})
+		s.start("web", serving(0))
+		f := s.front(gateway.Config{})
+		require.Equal(t, "200 ", f.get("web?h2"))
+		r, err := http.NewRequestWithContext(t.Context(), http.MethodPost, "http://web?h2", nil)
+		require.NoError(t, err)
+
+		refused := make(chan string, 1)
+		go func() { refused <- summarize(f.Do(r.Clone(t.Context()))) }()
+		synctest.Wait()
+		require.Contains(t, summarize(f.Do(r)), "502")
+		require.Equal(t, "200 ", <-refused)
+		require.EqualValues(t, 4, arrivals.Load())
+	})
 }
 
 func TestEachExchangeIsCountedOnceByItsOutcome(t *testing.T) {
