@@ -4,6 +4,7 @@ import (
 	"encoding/base64"
 	"os"
 	"path/filepath"
+	"strings"
 	"testing"
 
 	"github.com/stretchr/testify/require"
@@ -25,7 +26,9 @@ func TestKeyFileWithAByteOrderMark(t *testing.T) {
 		require.Equal(t, store.Key{ID: stored, Secret: secret}, key)
 	}
 
-	require.NoError(t, os.WriteFile(path, []byte("\xff\xfea\x00"), 0o600))
-	_, err = store.KeyFile(path).Current(t.Context())
-	require.ErrorContains(t, err, "is UTF-16")
+	wide := "\xff\xfe" + strings.Join(strings.Split("wide"+line, ""), "\x00") + "\x00"
+	require.NoError(t, os.WriteFile(path, []byte(wide), 0o600))
+	current, err = store.KeyFile(path).Current(t.Context())
+	require.NoError(t, err)
+	require.Equal(t, store.Key{ID: "wide", Secret: secret}, current, "UTF-16")
 }

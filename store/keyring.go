@@ -2,7 +2,6 @@ package store
 
 import (
 	"bufio"
-	"bytes"
 	"context"
 	"encoding/base64"
 	"errors"
@@ -11,6 +10,8 @@ import (
 	"strings"
 
 	"github.com/keelson-dev/keelson/store/internal/seal"
+
+	"github.com/keelson-dev/keelson/internal/files/textfile"
 )
 
 // KeySize is the length of a Key's secret in bytes: AES-256 takes it.
@@ -136,11 +137,7 @@ func (f KeyFile) read() (keys StaticKeys, err error) {
 	if err != nil {
 		return nil, fmt.Errorf("%w: %w", ErrKey, err)
 	}
-	if bytes.HasPrefix(text, []byte("\xff\xfe")) || bytes.HasPrefix(text, []byte("\xfe\xff")) {
-		return nil, fmt.Errorf("%w: %s is UTF-16: save it as UTF-8", ErrKey, f)
-	}
-	text = bytes.TrimPrefix(text, []byte(byteOrderMark))
-	lines := bufio.NewScanner(bytes.NewReader(text))
+	lines := bufio.NewScanner(strings.NewReader(textfile.Decode(text)))
 	for n := 1; lines.Scan(); n++ {
 		line := strings.TrimSpace(lines.Text())
 		if line == "" || line[0] == '#' {

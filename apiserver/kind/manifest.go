@@ -197,7 +197,6 @@ func (s *Set) similar(gvk schema.GroupVersionKind) string {
 
 // documentError adds the position of a document to an error.
 func documentError(d *yamlfile.Document, err error) error {
-	err = d.Explain(err)
 	if yamlLine.MatchString(err.Error()) {
 		return fmt.Errorf("manifest document %d: %w", d.Number, err)
 	}

@@ -13,8 +13,8 @@ import (
 	"strings"
 	"time"
 
+	"go.yaml.in/yaml/v3"
 	"k8s.io/apimachinery/pkg/api/resource"
-	yaml "sigs.k8s.io/yaml/goyaml.v3"
 )
 
 // scenario describes what happens to a cluster, as read from a file.
@@ -233,7 +233,7 @@ func parse(data []byte) (*scenario, error) {
 	if err := documents.Decode(&root); errors.Is(err, io.EOF) {
 		return nil, at(1, "the scenario is empty: want duration, manifests, nodes and events")
 	} else if err != nil {
-		return nil, cmp.Or(pasted(data), err)
+		return nil, err
 	}
 	for {
 		var next yaml.Node
@@ -242,38 +242,21 @@ func parse(data []byte) (*scenario, error) {
 			break
 		}
 		if err != nil {
-			return nil, cmp.Or(pasted(data), err)
+			return nil, err
 		}
 		if next.Content[0].ShortTag() != "!!null" {
-			return nil, cmp.Or(pasted(data), at(next.Line, "a second document begins here: want one scenario in a file"))
+			return nil, at(next.Line, "a second document begins here: want one scenario in a file")
 		}
 	}
 	top := root.Content[0]
 	if err := known(top, reflect.TypeFor[scenario]()); err != nil {
-		return nil, cmp.Or(pasted(data), err)
+		return nil, err
 	}
 	s := &scenario{}
 	if err := top.Decode(s); err != nil {
 		return nil, err
 	}
 	return s, s.check(top)
-}
-
-// pasted detects characters that come with text from a web page or a chat, and that YAML's errors do not name.
-func pasted(data []byte) error {
-	for i, line := range strings.Split(string(data), "\n") {
-		content := strings.TrimLeft(line, " \t")
-		switch {
-		case strings.TrimSpace(content) == "" || content[0] == '#':
-		case strings.Contains(line[:len(line)-len(content)], "\t"):
-			return at(i+1, "the line is indented with a tab: want spaces")
-		case strings.Contains(line, "\u00a0"):
-			return at(i+1, "the line has a no-break space: want ordinary spaces")
-		case strings.HasPrefix(content, "```"):
-			return at(i+1, "the line is Markdown, not YAML: remove the lines with ```")
-		}
-	}
-	return nil
 }
 
 func (s *scenario) check(top *yaml.Node) error {

@@ -2,6 +2,6 @@
 //
 // Unmarshal decodes a configuration file strictly. Documents splits a manifest. Text only converts the encoding, for line-based formats.
 //
-// A file may be UTF-8, or UTF-16 with a byte order mark, and may use any line endings. Errors give the line, and name what the YAML
-// parser's own messages do not: a tab, a no-break space, a Markdown fence or typographic quotes. The caller adds the name of the file.
+// A file may be UTF-8, or UTF-16 with a byte order mark, and may use any line endings. Errors give the line.
+// The caller adds the name of the file.
 package yamlfile

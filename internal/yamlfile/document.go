@@ -4,7 +4,11 @@ import (
 	"bytes"
 	"encoding/json"
 	"errors"
+	"fmt"
 	"io"
+	"regexp"
+	"strconv"
+	"strings"
 
 	yamlconv "sigs.k8s.io/yaml"
 )
@@ -26,9 +30,19 @@ func (d *Document) JSON() ([]byte, error) {
 		data, err = yamlconv.YAMLToJSON(d.Text) // the strict conversion takes a key that overrides a merged one for a duplicate
 	}
 	if err != nil {
-		return nil, d.SyntaxError(err)
+		return nil, d.inFile(err)
 	}
 	return data, nil
+}
+
+var lineNumber = regexp.MustCompile(`\bline \d+`)
+
+// inFile makes the parser's error about d.Text count lines from the start of the file.
+func (d *Document) inFile(err error) error {
+	return errors.New(lineNumber.ReplaceAllStringFunc(err.Error(), func(at string) string {
+		n, _ := strconv.Atoi(strings.TrimPrefix(at, "line "))
+		return fmt.Sprintf("line %d", d.Line+n-1)
+	}))
 }
 
 // Documents splits a file: at lines that begin with --- or are ..., and between JSON objects that follow each other.

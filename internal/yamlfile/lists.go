@@ -5,7 +5,7 @@ import (
 	"slices"
 	"strings"
 
-	yaml "sigs.k8s.io/yaml/goyaml.v3"
+	"go.yaml.in/yaml/v3"
 )
 
 // UnmarshalWithLists is Unmarshal for a file with top-level lists of which only some items are used. Decode those lists into []Value.

@@ -3,7 +3,7 @@ package yamlfile
 import (
 	"slices"
 
-	yaml "sigs.k8s.io/yaml/goyaml.v3"
+	"go.yaml.in/yaml/v3"
 )
 
 // onlyOverridesMergedKeys reports whether a document is valid, and repeats a key only after a merge (<<) that has it.

@@ -8,7 +8,7 @@ import (
 	"strings"
 	"unicode/utf8"
 
-	yaml "sigs.k8s.io/yaml/goyaml.v3"
+	"go.yaml.in/yaml/v3"
 )
 
 // Unmarshal decodes a file of one document into the pointer out, by the json tags of its fields. An empty file changes nothing.
@@ -42,10 +42,10 @@ func parseSyntax(data []byte) (*yaml.Node, error) {
 		return nil, err
 	}
 	// With the padding, nodes and errors have the line numbers of the file.
-	d := Document{Text: append([]byte(strings.Repeat("\n", docs[0].Line-1)), docs[0].Text...), Line: 1}
+	padded := append([]byte(strings.Repeat("\n", docs[0].Line-1)), docs[0].Text...)
 	var root yaml.Node
-	if err := yaml.Unmarshal(d.Text, &root); err != nil {
-		return nil, d.SyntaxError(err)
+	if err := yaml.Unmarshal(padded, &root); err != nil {
+		return nil, err
 	}
 	if len(docs) > 1 {
 		return nil, fmt.Errorf("line %d begins a second document: want only one", docs[1].Line)
@@ -68,18 +68,20 @@ func check(n *yaml.Node) error {
 }
 
 // checkPasted finds the characters that YAML takes for a part of an unquoted value, although they were meant as its syntax.
+// The parser accepts them, so a token or a rule would silently be another one.
 func checkPasted(n *yaml.Node) error {
+	const noBreakSpaces, typographicQuotes = "\u00a0\u2007\u202f", "“”„‘’‚"
 	if n.Kind == yaml.ScalarNode && n.Style == 0 {
 		first, _ := utf8.DecodeRuneInString(n.Value)
 		last, _ := utf8.DecodeLastRuneInString(n.Value)
 		for _, space := range noBreakSpaces {
 			atEdge := first == space || last == space
 			if atEdge || strings.Contains(n.Value, ":"+string(space)) || strings.HasPrefix(n.Value, "-"+string(space)) {
-				return &causeError{line: n.Line, cause: causeSpace}
+				return fmt.Errorf("line %d has a no-break space, and YAML wants ordinary ones", n.Line)
 			}
 		}
 		if strings.ContainsRune(typographicQuotes, first) && strings.ContainsRune(typographicQuotes, last) {
-			return &causeError{line: n.Line, cause: causeQuotes}
+			return fmt.Errorf(`line %d has typographic quotes, and YAML wants " or '`, n.Line)
 		}
 	}
 	for _, child := range n.Content {

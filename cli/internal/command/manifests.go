@@ -47,7 +47,7 @@ func (m manifest) locate(err error) error {
 	if err == nil {
 		return nil
 	}
-	return fmt.Errorf("%s: document %d (line %d): %w", m.file, m.document.Number, m.document.Line, m.document.Explain(err))
+	return fmt.Errorf("%s: document %d (line %d): %w", m.file, m.document.Number, m.document.Line, err)
 }
 
 // query returns the query for the object.

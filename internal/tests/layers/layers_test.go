@@ -101,7 +101,7 @@ func checkOurs(t *testing.T, imp imported) {
 	if target == "internal/telemetry/origin" && !under(imp.pkg, "examples") {
 		return // the one way to say why a request is made
 	}
-	if target == "internal/yamlfile" && !under(imp.pkg, "examples") {
+	if (target == "internal/yamlfile" || target == "internal/files/textfile") && !under(imp.pkg, "examples") {
 		return // the one way to read hand-written input
 	}
 	if !r.allows(target) {
@@ -119,7 +119,6 @@ func checkTheirs(t *testing.T, imp imported) {
 		return
 	}
 	for m, homes := range leaves {
-		// raft-boltdb begins with raft's name: a plain prefix covers both.
 		if !strings.HasPrefix(imp.path, m) {
 			continue
 		}

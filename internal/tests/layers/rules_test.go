@@ -457,6 +457,7 @@ var leaves = map[string][]string{
 	"github.com/coreos/go-iptables":          {"proxy/iptables", "kubelet/podnetwork"},
 	"github.com/moby/ipvs":                   {"proxy/ipvs"},
 	"github.com/vishvananda/netlink":         {"proxy/ipvs", "proxy/nftables", "proxy/conntrack", "kubelet/podnetwork"},
+	"github.com/coreos/go-oidc":              {"apiserver/authn/oidc"},
 	"github.com/go-jose/go-jose":             {"apiserver/authn", "internal/cluster/agents/unittoken"},
 	"github.com/google/cel-go":               {"apiserver/expr", "apiserver/crd", "apiserver/admission/review", "apiserver/admission/policy", "controller/controllertest/assets/internal/authnconfig"},
 	"k8s.io/kube-openapi":                    {"apiserver/expr", "apiserver/openapi", "apiserver/wire", "apiserver/fieldmanager", "apiserver/crd", "apiserver/admission/policy"},

@@ -7,6 +7,8 @@ import (
 	"os"
 	"slices"
 	"strings"
+
+	"github.com/keelson-dev/keelson/internal/files/textfile"
 )
 
 // AcceptVariable is the environment variable that makes a search write its findings to the file of accepted findings.
@@ -48,7 +50,7 @@ func loadAccepted(path string) (*accepted, error) {
 	}
 	a.exists = err == nil
 	var block []string
-	for i, line := range strings.Split(strings.TrimPrefix(string(data), "\ufeff")+"\n", "\n") {
+	for i, line := range strings.Split(textfile.Decode(data)+"\n", "\n") {
 		line = strings.TrimSpace(line)
 		entry := entryIn(line)
 		check, _, _ := strings.Cut(entry, " ")

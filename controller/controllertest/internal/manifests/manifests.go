@@ -159,7 +159,7 @@ func objectOf(d *yamlfile.Document, unwanted func(*unstructured.Unstructured) bo
 		return nil, strictErr
 	}
 	if misread := obj.GetKind(); strings.ContainsFunc(misread, func(c rune) bool { return c > unicode.MaxASCII }) {
-		return nil, d.Explain(fmt.Errorf("kind %q: want a name in ASCII", misread))
+		return nil, fmt.Errorf("line %d: kind %q: want a name in ASCII", d.Line, misread)
 	}
 	return obj, nil
 }
