@@ -12,7 +12,6 @@ import (
 
 	"github.com/keelson-dev/keelson/apiserver/client"
 	"github.com/keelson-dev/keelson/apiserver/internal/footprint"
-	"github.com/keelson-dev/keelson/apiserver/internal/jsonvalue"
 	"github.com/keelson-dev/keelson/apiserver/kind"
 )
 
@@ -94,7 +93,7 @@ func (c *call) configuration(ctx context.Context) (map[string]any, error) {
 		if out, err = c.yamlConfiguration(ctx); err != nil {
 			return nil, err
 		}
-		if document, err = jsonvalue.Marshal(out); err != nil {
+		if document, err = json.Marshal(out); err != nil {
 			return nil, badRequest("error encoding patch: %v", err)
 		}
 	}

@@ -8,6 +8,7 @@ import (
 	"strconv"
 	"strings"
 	"sync"
+	"uuid"
 
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	"k8s.io/apimachinery/pkg/api/validation"
@@ -16,7 +17,6 @@ import (
 	metavalidation "k8s.io/apimachinery/pkg/apis/meta/v1/validation"
 	"k8s.io/apimachinery/pkg/types"
 	"k8s.io/apimachinery/pkg/util/rand"
-	"k8s.io/apimachinery/pkg/util/uuid"
 	"k8s.io/apimachinery/pkg/util/validation/field"
 
 	"github.com/keelson-dev/keelson/apiserver/admission"
@@ -227,7 +227,7 @@ func (c *call) judged(obj kind.Instance) (likeness, bool) {
 // identify gives a new object what makes it one of its own. given is empty except in tests with a seed.
 func identify(obj kind.Instance, given seeded.Identity, s strategy) {
 	if obj.SetUID(types.UID(given.UID)); given.UID == "" {
-		obj.SetUID(uuid.NewUUID())
+		obj.SetUID(types.UID(uuid.NewV4().String()))
 	}
 	obj.SetCreationTimestamp(now())
 	switch base := obj.GetGenerateName(); {

@@ -10,8 +10,7 @@ import (
 	"reflect"
 	"slices"
 
-	jsonpatch "github.com/evanphx/json-patch/v5"
-	jsonpatch4 "gopkg.in/evanphx/json-patch.v4"
+	jsonpatch "gopkg.in/evanphx/json-patch.v4"
 	autoscalingv1 "k8s.io/api/autoscaling/v1"
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
@@ -255,11 +254,7 @@ func (c *call) patcher(ctx context.Context) (patcher, error) {
 			if err := c.chargeNested(ctx, document); err != nil {
 				return nil, err
 			}
-			merge := jsonpatch.MergePatch
-			if c.rewritesRawJSON() { // kube-apiserver's version is slower, and sorts the keys of each object that the patch goes into
-				merge = jsonpatch4.MergePatch
-			}
-			out, err := merge(document, data)
+			out, err := jsonpatch.MergePatch(document, data)
 			if err != nil {
 				return nil, badRequest("merge patch: %v", err)
 			}
@@ -289,7 +284,7 @@ func (c *call) patcher(ctx context.Context) (patcher, error) {
 }
 
 func (c *call) jsonPatcher(ctx context.Context, data []byte) (patcher, error) {
-	patch, err := jsonpatch4.DecodePatch(data)
+	patch, err := jsonpatch.DecodePatch(data)
 	if err != nil {
 		return nil, unpatched(err)
 	}

@@ -2,6 +2,7 @@ package apiserver
 
 import (
 	"bytes"
+	"encoding/json"
 	"maps"
 	"slices"
 
@@ -51,7 +52,7 @@ func isPlain(v any, inList bool) bool {
 
 // mergePlain applies a JSON merge patch (RFC 7386) that plainJSON returned to an unstructured object, and encodes the result.
 func mergePlain(obj kind.Instance, patch map[string]any) ([]byte, error) {
-	return jsonvalue.Marshal(merged(obj.(*unstructured.Unstructured).Object, patch))
+	return json.Marshal(merged(obj.(*unstructured.Unstructured).Object, patch))
 }
 
 // merged modifies neither argument.

@@ -5,10 +5,10 @@ import (
 	"errors"
 	"net/http"
 	"time"
+	"uuid"
 
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
-	"k8s.io/apimachinery/pkg/util/uuid"
 
 	"github.com/keelson-dev/keelson/apiserver/audit"
 	"github.com/keelson-dev/keelson/apiserver/authn"
@@ -39,7 +39,8 @@ func (s *Server) record(ctx context.Context, user authn.User, req *client.Reques
 	if req.Call != nil && req.Call.Input != nil { // the query has the command of an exec
 		uri += "?" + req.Call.Query.Encode()
 	}
-	r := s.cfg.Audit.Begin(audit.Request{ID: string(uuid.NewUUID()), URI: uri, UserAgent: req.FieldManager, Received: time.Now(), Attributes: a})
+	id := uuid.NewV4().String()
+	r := s.cfg.Audit.Begin(audit.Request{ID: id, URI: uri, UserAgent: req.FieldManager, Received: time.Now(), Attributes: a})
 	if r != nil && req.Object != nil {
 		r.Sent(k.Sent(req.Subresource), k.Sent(req.Subresource).Copy(req.Object)) // the caller may change it when we are done
 	}

@@ -3,16 +3,11 @@ package dashboard
 import (
 	"strings"
 
-	"github.com/pmezard/go-difflib/difflib"
+	"github.com/aymanbagabas/go-udiff/lcs"
 	"sigs.k8s.io/yaml"
 )
 
-const (
-	maxValueBytes = 8 << 10
-
-	// maxComparedLines limits the lines between the first and the last difference that are compared, which takes quadratic time.
-	maxComparedLines = 1000
-)
+const maxValueBytes = 8 << 10
 
 // diffLine is a removed or an added line. If it is neither, it stands for unchanged lines.
 type diffLine struct {
@@ -30,26 +25,15 @@ func diffValues(before, after any) ([]diffLine, error) {
 	if err != nil {
 		return nil, err
 	}
-	for len(a) > 0 && len(b) > 0 && a[0] == b[0] {
-		a, b = a[1:], b[1:]
-	}
-	for len(a) > 0 && len(b) > 0 && a[len(a)-1] == b[len(b)-1] {
-		a, b = a[:len(a)-1], b[:len(b)-1]
-	}
-	edits := []difflib.OpCode{{Tag: 'r', I2: len(a), J2: len(b)}}
-	if max(len(a), len(b)) <= maxComparedLines {
-		edits = difflib.NewMatcher(a, b).GetOpCodes()
-	}
 	var lines []diffLine
-	for _, edit := range edits {
-		if edit.Tag == 'e' {
+	for i, edit := range lcs.DiffLines(a, b) {
+		if i > 0 {
 			lines = append(lines, diffLine{Text: "…"})
-			continue
 		}
-		for _, text := range truncateLines(a[edit.I1:edit.I2]) {
+		for _, text := range truncateLines(a[edit.Start:edit.End]) {
 			lines = append(lines, diffLine{Removed: true, Text: text})
 		}
-		for _, text := range truncateLines(b[edit.J1:edit.J2]) {
+		for _, text := range truncateLines(b[edit.ReplStart:edit.ReplEnd]) {
 			lines = append(lines, diffLine{Added: true, Text: text})
 		}
 	}

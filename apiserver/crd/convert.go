@@ -8,6 +8,7 @@ import (
 	"fmt"
 	"maps"
 	"time"
+	"uuid"
 
 	registration "k8s.io/api/admissionregistration/v1"
 	apivalidation "k8s.io/apimachinery/pkg/api/validation"
@@ -15,7 +16,6 @@ import (
 	"k8s.io/apimachinery/pkg/apis/meta/v1/unstructured"
 	metavalidation "k8s.io/apimachinery/pkg/apis/meta/v1/validation"
 	"k8s.io/apimachinery/pkg/types"
-	"k8s.io/apimachinery/pkg/util/uuid"
 	"k8s.io/apimachinery/pkg/util/validation/field"
 
 	"github.com/keelson-dev/keelson/apiserver/hook"
@@ -129,7 +129,9 @@ func (c converter) call(ctx context.Context, k *kind.Kind, hook *WebhookConversi
 	}
 	review := ConversionReview{
 		TypeMeta: metav1.TypeMeta{APIVersion: Group + "/" + version, Kind: "ConversionReview"},
-		Request:  &ConversionRequest{UID: uuid.NewUUID(), DesiredAPIVersion: k.APIVersion(), Objects: make([]json.RawMessage, len(in))},
+		Request: &ConversionRequest{
+			UID: types.UID(uuid.NewV4().String()), DesiredAPIVersion: k.APIVersion(), Objects: make([]json.RawMessage, len(in)),
+		},
 		Response: &ConversionResponse{}, // Some webhooks fill this one in.
 	}
 	for i, obj := range in {

@@ -16,7 +16,6 @@ import (
 	"k8s.io/apimachinery/pkg/runtime/schema"
 	kjson "sigs.k8s.io/json"
 
-	"github.com/keelson-dev/keelson/apiserver/internal/jsonvalue"
 	"github.com/keelson-dev/keelson/apiserver/internal/mismatch"
 	"github.com/keelson-dev/keelson/apiserver/packed"
 )
@@ -121,7 +120,7 @@ func (k *Kind) EncodeJSON(obj Instance) ([]byte, error) {
 	var b []byte
 	var err error
 	if u, ok := obj.(*unstructured.Unstructured); ok {
-		b, err = jsonvalue.Marshal(u.Object)
+		b, err = json.Marshal(u.Object)
 	} else {
 		b, err = json.Marshal(obj)
 	}

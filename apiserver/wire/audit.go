@@ -5,10 +5,10 @@ import (
 	"net/http"
 	"strings"
 	"time"
+	"uuid"
 
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	utilnet "k8s.io/apimachinery/pkg/util/net"
-	"k8s.io/apimachinery/pkg/util/uuid"
 
 	"github.com/keelson-dev/keelson/apiserver/audit"
 	"github.com/keelson-dev/keelson/apiserver/authn"
@@ -22,7 +22,7 @@ const headerAuditID = "Audit-Id"
 func identified(w http.ResponseWriter, r *http.Request) {
 	id := r.Header.Get(headerAuditID)
 	if id == "" {
-		id = string(uuid.NewUUID())
+		id = uuid.NewV4().String()
 	}
 	header := w.Header()
 	if header.Get(headerAuditID) == "" {

@@ -11,8 +11,8 @@ import (
 	"time"
 	"unicode/utf8"
 
+	yamlnode "go.yaml.in/yaml/v3"
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
-	yamlnode "sigs.k8s.io/yaml/goyaml.v3"
 
 	"github.com/keelson-dev/keelson/apiserver/authn"
 	"github.com/keelson-dev/keelson/apiserver/internal/budget"

@@ -2,11 +2,12 @@ package devices
 
 import (
 	"slices"
+	"uuid"
 
 	corev1 "k8s.io/api/core/v1"
 	resourcev1 "k8s.io/api/resource/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
-	"k8s.io/apimachinery/pkg/util/uuid"
+	"k8s.io/apimachinery/pkg/types"
 )
 
 // results returns the allocation result of each claim.
@@ -40,7 +41,7 @@ func (t *taking) result() resourcev1.DeviceRequestAllocationResult {
 		r.AdminAccess = new(true)
 	}
 	if t.shares != nil {
-		r.ShareID = new(uuid.NewUUID())
+		r.ShareID = new(types.UID(uuid.NewV4().String()))
 		if len(t.shares) > 0 {
 			r.ConsumedCapacity = t.shares
 		}

@@ -6,12 +6,12 @@ import (
 	"errors"
 	"fmt"
 	"net/http"
+	"uuid"
 
 	admissionv1 "k8s.io/api/admission/v1"
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/types"
-	"k8s.io/apimachinery/pkg/util/uuid"
 
 	"github.com/keelson-dev/keelson/apiserver/admission/review"
 	"github.com/keelson-dev/keelson/apiserver/hook"
@@ -49,7 +49,7 @@ type question struct {
 
 // ask puts a request into words, for who sees the resource in version k.
 func (w *webhook) ask(ctx context.Context, v *review.Review, k *kind.Kind) (*question, error) {
-	q := &question{webhook: w, uid: uuid.NewUUID()}
+	q := &question{webhook: w, uid: types.UID(uuid.NewV4().String())}
 	for _, version := range w.versions {
 		if version == "v1" || version == "v1beta1" {
 			q.version = version

@@ -8,10 +8,10 @@ import (
 	"slices"
 	"sync"
 	"time"
+	"uuid"
 
 	"github.com/go-jose/go-jose/v4/jwt"
 	corev1 "k8s.io/api/core/v1"
-	"k8s.io/apimachinery/pkg/util/uuid"
 
 	"github.com/keelson-dev/keelson/apiserver/authn"
 	"github.com/keelson-dev/keelson/apiserver/client"
@@ -122,7 +122,8 @@ func (t *Tokens) Sign(ctx context.Context, g Grant) (string, error) {
 	}
 	now := time.Now()
 	registered := jwt.Claims{
-		Issuer: t.cfg.Issuer, Subject: authn.ServiceAccount(g.Account.Namespace, g.Account.Name), Audience: g.Audiences, ID: string(uuid.NewUUID()),
+		Issuer: t.cfg.Issuer, Subject: authn.ServiceAccount(g.Account.Namespace, g.Account.Name), Audience: g.Audiences,
+		ID:       uuid.NewV4().String(),
 		IssuedAt: jwt.NewNumericDate(now), NotBefore: jwt.NewNumericDate(now), Expiry: jwt.NewNumericDate(now.Add(g.Validity)),
 	}
 	own := claims{bound{Namespace: g.Account.Namespace, Account: ref{g.Account.Name, string(g.Account.UID)}}}

@@ -12,6 +12,7 @@ import (
 	"unicode/utf8"
 
 	"github.com/stretchr/testify/require"
+	yamlnode "go.yaml.in/yaml/v3"
 	"google.golang.org/protobuf/encoding/protowire"
 	registration "k8s.io/api/admissionregistration/v1"
 	appsv1 "k8s.io/api/apps/v1"
@@ -21,7 +22,6 @@ import (
 	"k8s.io/apimachinery/pkg/api/resource"
 	kjson "sigs.k8s.io/json"
 	"sigs.k8s.io/yaml"
-	yamlnode "sigs.k8s.io/yaml/goyaml.v3"
 )
 
 // allocated returns the bytes that f allocates, including garbage.

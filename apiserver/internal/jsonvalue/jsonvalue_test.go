@@ -1,8 +1,6 @@
 package jsonvalue_test
 
 import (
-	"encoding/json"
-	"math"
 	"reflect"
 	"strings"
 	"testing"
@@ -25,8 +23,10 @@ func FuzzCodec(f *testing.F) {
 	}
 	f.Fuzz(func(t *testing.T, data, other []byte) {
 		var want map[string]any
+		sent := string(data)
 		problems, err := kjson.UnmarshalStrict(data, &want)
 		got := jsonvalue.DecodeObject(data)
+		require.Equal(t, sent, string(data), "the input is unchanged")
 		if err != nil || len(problems) > 0 {
 			require.Nil(t, got)
 			return
@@ -34,26 +34,12 @@ func FuzzCodec(f *testing.F) {
 		if len(data) < 400 { // such data cannot be nested too deeply
 			require.Equal(t, want, got)
 		}
-		text, err := json.Marshal(want)
-		require.NoError(t, err)
-		encoded, err := jsonvalue.Marshal(want)
-		require.NoError(t, err)
-		require.Equal(t, string(text), string(encoded))
 		if second := jsonvalue.DecodeObject(other); second != nil && want != nil {
 			require.Equal(t, reflect.DeepEqual(want, second), jsonvalue.Equal(want, second))
 		}
 	})
 }
 
-func TestUnusualValues(t *testing.T) {
-	cycle := map[string]any{}
-	cycle["self"] = cycle
-	for _, v := range []any{cycle, []any{math.NaN()}} {
-		_, err := jsonvalue.Marshal(v)
-		require.Error(t, err)
-	}
-	data, err := jsonvalue.Marshal(map[string]any{"a": []string{"x"}, "b": []any(nil), "c": 1})
-	require.NoError(t, err)
-	require.JSONEq(t, `{"a":["x"],"b":null,"c":1}`, string(data))
+func TestDeepNesting(t *testing.T) {
 	require.Nil(t, jsonvalue.DecodeObject([]byte(`{"a":`+strings.Repeat("[", 1<<20))))
 }

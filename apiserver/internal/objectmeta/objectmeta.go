@@ -1,6 +1,7 @@
 package objectmeta
 
 import (
+	"encoding/json"
 	"time"
 
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
@@ -117,7 +118,7 @@ func ManagedFields(obj metav1.Object) []metav1.ManagedFieldsEntry {
 			out[i].Time = &metav1.Time{Time: at.Local()}
 		}
 		if fields, ok := e["fieldsV1"]; ok {
-			raw, err := jsonvalue.Marshal(fields)
+			raw, err := json.Marshal(fields)
 			if err != nil {
 				return obj.GetManagedFields()
 			}

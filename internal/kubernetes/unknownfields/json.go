@@ -2,7 +2,7 @@ package unknownfields
 
 import (
 	"bytes"
-	"encoding/json"
+	"encoding/json/jsontext"
 )
 
 // The functions of this file split JSON that a decoder has accepted or an encoder has produced. They neither copy nor decode values, so
@@ -14,32 +14,16 @@ func isList(value []byte) bool { return len(value) > 0 && value[0] == '[' }
 
 // split returns the items of a list, or the keys and values of an object in turn.
 func split(value []byte) [][]byte {
+	d := jsontext.NewDecoder(bytes.NewBuffer(value), jsontext.AllowDuplicateNames(true), jsontext.AllowInvalidUTF8(true))
 	parts := make([][]byte, 0, 16)
-	depth, start := 0, 1
-	for i := 0; i < len(value); i++ {
-		ends := false
-		switch value[i] {
-		case '"':
-			for i++; i < len(value) && value[i] != '"'; i++ {
-				if value[i] == '\\' {
-					i++
-				}
-			}
-		case '{', '[':
-			depth++
-		case '}', ']':
-			depth--
-			ends = depth == 0
-		case ',', ':':
-			ends = depth == 1
+	_, _ = d.ReadToken() // the opening bracket
+	for d.PeekKind() != '}' && d.PeekKind() != ']' {
+		part, err := d.ReadValue()
+		if err != nil {
+			break
 		}
-		if !ends {
-			continue
-		}
-		if part := bytes.TrimSpace(value[start:i]); len(part) > 0 {
-			parts = append(parts, part)
-		}
-		start = i + 1
+		end := int(d.InputOffset())
+		parts = append(parts, value[end-len(part):end]) // part itself is valid only until the next read
 	}
 	return parts
 }
@@ -64,12 +48,8 @@ func membersOf(value []byte) []member {
 }
 
 func unquote(key []byte) string {
-	if !bytes.ContainsRune(key, '\\') {
-		return string(bytes.Trim(key, `"`))
-	}
-	var name string
-	_ = json.Unmarshal(key, &name) // it is a valid string
-	return name
+	name, _ := jsontext.AppendUnquote(nil, key) // it replaces invalid UTF-8, as a decoder does
+	return string(name)
 }
 
 func byName(members []member) map[string][]byte {
