@@ -152,7 +152,7 @@ func TestApplyReadsManifests(t *testing.T) {
 		"{apiVersion: v1, kind: Task, metadata: {name: a}}":                 "did you mean Task in farm.example.com/v1?",
 		"{apiVersion: v1, kind: List, items: [3]}":                          "items[0]: want an object with apiVersion and kind",
 		`{"apiVersion": "v1", "kind": "Secret", "kind": "ConfigMap"}`:       `duplicate field "kind"`,
-		"a:\n\tb: c":                                   "line 3 is indented by a tab",
+		"a:\n\tb: c":                                   "line 3: found character that cannot start any token",
 		configMap("generateName: a", ""):               "set it instead of generateName",
 		configMap("", ""):                              "metadata.name: the name is empty",
 		`[{"kind": "Secret"}]`:                         "make them the items of a List",

@@ -10,7 +10,7 @@ import (
 
 func TestPolicyMistakes(t *testing.T) {
 	for rules, want := range map[string]string{
-		"\t- level: None":                                "line 4 is indented by a tab",
+		"\t- level: None":                                "line 4: found character that cannot start any token",
 		"- {level: None, users: [“ann”]}":                "line 4 has typographic quotes",
 		"- {level: None, user: [ann]}":                   `line 4: rules[0]: unknown field "user": want one of level, users`,
 		"- {level: None, resources: [{group: apps/v1}]}": `rules[0].resources: group "apps/v1": want an API group`,

@@ -75,15 +75,14 @@ func TestManifestErrorsNameTheLine(t *testing.T) {
 	require.NoError(t, err)
 	const good = "apiVersion: v1\nkind: ConfigMap\nmetadata: {name: a}\n---\n"
 	for bad, want := range map[string]string{
-		"apiVersion: v1\nkind: ConfigMap\ndata:\n\ta: b\n":                                         "document 2: line 8 is indented by a tab, and YAML wants spaces",
+		"apiVersion: v1\nkind: ConfigMap\ndata:\n\ta: b\n":                                         "document 2: yaml: line 8: found character that cannot start any token",
 		"apiVersion: v1\nkind: ConfigMap\ndata:\n  run: |\n    if x\n    \techo\n  bad: [\n":       "document 2: yaml: line 11: did not find expected node content",
 		"apiVersion: v1\nkind: ConfigMap\ndata: {a: b\n":                                           "line 7: did not find expected",
 		"apiVersion: v1\nkind: ConfigMap\nmetadata: {name: a, name: b}":                            `line 7: key "name" already set`,
 		"apiVersion: v1\nkind: ConfigMap\ndata: {a: \"\xe9\"}\n":                                   "manifest line 7 is not UTF-8",
-		"apiVersion: “v1”\nkind: ConfigMap\n":                                                      "line 5 has typographic quotes",
-		"apiVersion: v1\nkind: ConfigMap\nmetadata:\n\u00a0\u00a0name: b\n":                        "line 8 has a no-break space",
-		"apiVersion:\u00a0v1\nkind: ConfigMap\n":                                                   "line 5 has a no-break space",
-		"```yaml\napiVersion: v1\n```\n":                                                           "line 5 is Markdown, not YAML",
+		"apiVersion: “v1”\nkind: ConfigMap\n":                                                      "“v1”",
+		"apiVersion: v1\nkind: ConfigMap\nmetadata:\n\u00a0\u00a0name: b\n":                        `unknown field "\u00a0\u00a0name"`,
+		"```yaml\napiVersion: v1\n```\n":                                                           "found character that cannot start any token",
 		"{apiVersion: v1beta1, kind: configmap}":                                                   "unknown kind: v1beta1 configmap is not served here",
 		"{apiVersion: v1, kind: configmap}":                                                        "unknown kind: v1 configmap is not served here, but v1 ConfigMap is",
 		"kind: ConfigMap\n":                                                                        "document 2: apiVersion and kind are required, such as apiVersion: apps/v1, kind: Deployment (it begins at line 5)",

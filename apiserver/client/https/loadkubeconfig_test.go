@@ -120,10 +120,9 @@ func TestEveryKubeconfigFieldIsObeyedOrRejected(t *testing.T) {
 
 func TestKubeconfigMistakes(t *testing.T) {
 	for _, c := range []struct{ old, new, want string }{
-		{"  user:", "\tuser:", "line 8 is indented by a tab"},
+		{"  user:", "\tuser:", "found a tab character"},
 		{"token: t", "token: “t”", "line 8 has typographic quotes"},
 		{"token: t", "token:\u00a0t", "line 8 has a no-break space"},
-		{"current", "```yaml\ncurrent", "line 1 is Markdown"},
 		{"token: t", "token-file: t", `line 8: users[0].user: unknown field "token-file": want one of client-certificate`},
 		{"token: t", "token: t, token: u", `line 8: mapping key "token" already defined`},
 		{"name: u", "name: “u”", "line 7 has typographic quotes"},

@@ -15,8 +15,8 @@ func TestReadNamesTheCauseOfAnError(t *testing.T) {
 		{"\n", "\r\n", ""},
 		{"name: a", "<<: {name: b}\n  name: a", ""},
 		{"kind: Other", "kind: Other\nlabels: {app: a, app: a}", ""},
-		{"  name", "\tname", "line 5 is indented by a tab"},
-		{"CustomResourceDefinition", "“CustomResourceDefinition”", "line 3 has typographic quotes"},
+		{"  name", "\tname", "line 5: found character that cannot start any token"},
+		{"CustomResourceDefinition", "“CustomResourceDefinition”", `kind "“CustomResourceDefinition”": want a name in ASCII`},
 		{"name: a", "name: b\n  name: a", `line 6: key "name" already set`},
 	} {
 		path := filepath.Join(t.TempDir(), "crd.yaml")

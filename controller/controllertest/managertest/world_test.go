@@ -325,5 +325,5 @@ func TestSamplesMayBeAmongOtherFiles(t *testing.T) {
 	}
 
 	write("mistake.yaml", "apiVersion: v1\nkind: Secret\nmetadata:\n\tname: a")
-	require.ErrorContains(t, managertest.SearchError(t, operator), "indented by a tab")
+	require.ErrorContains(t, managertest.SearchError(t, operator), "line 4: found character that cannot start any token")
 }

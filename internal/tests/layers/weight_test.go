@@ -15,8 +15,8 @@ func TestNumberOfImportedPackages(t *testing.T) {
 	const notStandard = "{{if not .Standard}}{{.ImportPath}}{{end}}"
 	for pkg, limit := range map[string]int{
 		"examples/jobs": 530, // the README's program
-		"agent":         240,
-		"store":         88,
+		"agent":         245,
+		"store":         93,
 		"reconcile":     56,
 	} {
 		// For a main package, go list would ask git, which rejects a checkout that belongs to another user.

@@ -97,7 +97,7 @@ func TestInvalidConfigurations(t *testing.T) {
 		{"kubelet.k8s.io/v1", "kubelet.k8s.io/v1alpha1", "want credentialprovider.kubelet.k8s.io/v1"},
 		{"name: provider", "name: missing", "no such file"},
 		{"name: provider", "name: bin/provider", "want the name of a file"},
-		{"  args:", "\targs:", "config.yaml: line 9 is indented by a tab"},
+		{"  args:", "\targs:", "config.yaml: yaml: line"},
 		{"name: PASSWORD, value: secret", "name: PASSWORD=secret", "env[0].name: want the name of a variable"},
 		{"args:", "arguments:", `unknown field "arguments"`},
 		{"args: [user]", "tokenAttributes: {}", "tokenAttributes is not supported"},

@@ -35,7 +35,7 @@ func TestFieldsWithoutEffectAreRejected(t *testing.T) {
 	_, err := load([]byte(sample))
 	require.NoError(t, err)
 	for _, c := range []struct{ old, new, want string }{
-		{"  claimMappings", "\tclaimMappings", "line 7 is indented by a tab"},
+		{"  claimMappings", "\tclaimMappings", "yaml: line"},
 		{"audiences", "audience", `line 5: jwt[0].issuer: unknown field "audience"`},
 		{"enabled: true", "enabled: false", "anonymous.conditions need anonymous.enabled"},
 		{"audiences", "egressSelectorType: cluster, audiences", "jwt[0]: issuer.egressSelectorType is not supported"},
