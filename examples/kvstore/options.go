@@ -27,7 +27,6 @@ type options struct {
 	retainBytes             int64
 	snapshotEntries         uint64
 	logStore, keys          string
-	fastHTTP2               bool
 	verbose                 bool
 }
 
@@ -113,7 +112,6 @@ func parseMember(args []string) (options, error) {
 	f.Int64Var(&o.retainBytes, "retain-bytes", 0, "compact history beyond this size however young it is; "+
 		"0 for a sixteenth of the memory limit, or for no limit with --retention or --retain-revisions; negative for no limit")
 	f.Uint64Var(&o.snapshotEntries, "snapshot-entries", 0, "Raft entries between snapshots; 0 for 8192")
-	f.BoolVar(&o.fastHTTP2, "fast-http2", false, "serve clients with Keelson's own HTTP/2: less CPU, but without gRPC's security fixes")
 	f.BoolVar(&o.verbose, "v", false, "log the ordinary course of things too")
 	if err := f.Parse(args); err != nil {
 		if errors.Is(err, flag.ErrHelp) {

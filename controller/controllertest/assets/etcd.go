@@ -76,7 +76,6 @@ func runEtcd(ctx context.Context, args []string, out io.Writer) (err error) {
 	if err != nil {
 		return err
 	}
-	api.FastHTTP2 = onLoopback(l)
 
 	group, serving := errgroup.WithContext(ctx)
 	group.Go(func() error { return etcdapi.New(s, api).Serve(serving, l, nil) })
