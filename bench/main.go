@@ -117,7 +117,7 @@ func versions() string {
 	var all []string
 	for _, m := range info.Deps {
 		switch m.Path {
-		case "go.etcd.io/etcd/server/v3", "google.golang.org/grpc", "github.com/hashicorp/raft", "go.etcd.io/bbolt":
+		case "go.etcd.io/etcd/server/v3", "google.golang.org/grpc", "github.com/hashicorp/raft", "github.com/hashicorp/raft-boltdb/v2", "go.etcd.io/bbolt":
 			all = append(all, m.Path+" "+m.Version)
 		}
 	}

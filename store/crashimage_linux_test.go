@@ -209,7 +209,7 @@ func TestCrashImages(t *testing.T) {
 }
 
 // TestOpenSyncs opens a log that may hold what a process wrote that died before its sync: that must be on disk before
-// it is relied on.
+// it is relied on. raft-boltdb happens to commit a transaction when it opens.
 func TestOpenSyncs(t *testing.T) {
 	testenv.Long(t)
 	for logs, file := range map[string]string{"bolt": "raft.db", "wal": "0000000000000001.wal"} {

@@ -71,8 +71,8 @@ var (
 	_ LogPresence = (*bolt.Log)(nil)
 )
 
-// OpenBoltLog is for Config.OpenLog: it opens or creates a log store in raft-boltdb's format, in the file raft.db of dir.
-// Each write costs two disk syncs instead of the default log's one. Errors are ErrLocked while
+// OpenBoltLog is for Config.OpenLog: it opens or makes raft-boltdb's log store, in the file raft.db of dir. It has been
+// tried for longer than the default one, and each write costs two disk syncs instead of one. Errors are ErrLocked while
 // another holds the file, and ErrCorrupt. After a failed sync restart the machine before the file is used again: what the
 // kernel has of it may not be what the disk has.
 func OpenBoltLog(dir string) (LogStore, error) {

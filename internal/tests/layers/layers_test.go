@@ -119,6 +119,7 @@ func checkTheirs(t *testing.T, imp imported) {
 		return
 	}
 	for m, homes := range leaves {
+		// raft-boltdb begins with raft's name: a plain prefix covers both.
 		if !strings.HasPrefix(imp.path, m) {
 			continue
 		}

@@ -19,7 +19,8 @@ func TestWhatProgramsLink(t *testing.T) {
 	}
 	pods := append(ours("kubelet", "proxy", "runtime", "store/etcdapi", "apiserver/aggregation", "controller/deployment"),
 		"google.golang.org/grpc", "k8s.io/cri-api", "k8s.io/client-go")
-	database := append(ours("store"), "github.com/hashicorp/raft", "go.etcd.io/bbolt")
+	database := append(ours("store"),
+		"github.com/hashicorp/raft", "github.com/hashicorp/raft-boltdb", "go.etcd.io/bbolt", "github.com/boltdb/bolt")
 	server := append(ours("controlplane", "internal/cluster", "scheduler", "dashboard", "apiserver/expr"), "github.com/google/cel-go")
 	for pkg, banned := range map[string][]string{
 		"controlplane":  append(ours("apiserver/admission/webhook", "apiserver/admission/policy"), pods...),

@@ -29,9 +29,17 @@ const (
 // Log is a log store in a bolt file. Bolt reads the file through a memory mapping, so corruption shows as a fault or a panic. Log turns
 // those into errors.
 type Log struct {
-	db   *bbolt.DB
+	bolt backend
 	path string
 	file filesystem.Presence
+}
+
+// backend is raft-boltdb's store.
+type backend interface {
+	raft.LogStore
+	raft.StableStore
+	Stats() bbolt.Stats
+	Close() error
 }
 
 var (
@@ -65,7 +73,7 @@ func Read(dir string) (*Log, error) {
 		return nil, err
 	}
 	err := fault.Guard(func() (err error) {
-		s.db, err = bbolt.Open(s.path, 0o600, &bbolt.Options{Timeout: lockTimeout, ReadOnly: true})
+		s.bolt, err = openBackend(s.path, &bbolt.Options{Timeout: lockTimeout, ReadOnly: true})
 		return err
 	})
 	if errors.Is(err, bbolterrors.ErrTimeout) {
@@ -102,7 +110,7 @@ func openFile(path string) (*Log, error) {
 	s := &Log{path: path}
 	var opened *os.File
 	err := fault.Guard(func() (err error) {
-		s.db, err = bbolt.Open(path, 0o600, &bbolt.Options{
+		s.bolt, err = openBackend(path, &bbolt.Options{
 			Timeout: lockTimeout, NoFreelistSync: true, FreelistType: bbolt.FreelistMapType,
 			OpenFile: func(name string, flag int, perm os.FileMode) (file *os.File, err error) {
 				file, err = files.OpenFile(name, flag, perm)
@@ -119,9 +127,6 @@ func openFile(path string) (*Log, error) {
 		return nil, fmt.Errorf("%w: %s: %w", fault.ErrCorrupt, path, err)
 	case err != nil:
 		return nil, fmt.Errorf("%s: %w", path, err)
-	}
-	if err := s.createBuckets(); err != nil {
-		return nil, errors.Join(err, s.Close())
 	}
 	if s.file, err = filesystem.PresenceOf(opened, path); err != nil {
 		return nil, errors.Join(err, s.Close())
@@ -147,10 +152,63 @@ func (s *Log) run(f func() error) error {
 		return nil
 	case errors.Is(err, raft.ErrLogNotFound):
 		return raft.ErrLogNotFound
-	case errors.Is(err, errNotFound):
+	case errors.Is(err, errKeyNotFound):
 		return errNotFound
 	}
 	return fmt.Errorf("%s: %w", s.path, err)
+}
+
+// FirstIndex implements raft.LogStore.
+func (s *Log) FirstIndex() (n uint64, err error) {
+	err = s.run(func() (err error) { n, err = s.bolt.FirstIndex(); return err })
+	return n, err
+}
+
+// LastIndex implements raft.LogStore.
+func (s *Log) LastIndex() (n uint64, err error) {
+	err = s.run(func() (err error) { n, err = s.bolt.LastIndex(); return err })
+	return n, err
+}
+
+// GetLog implements raft.LogStore.
+func (s *Log) GetLog(index uint64, entry *raft.Log) error {
+	*entry = raft.Log{}
+	return s.run(func() error { return s.bolt.GetLog(index, entry) })
+}
+
+// StoreLog implements raft.LogStore.
+func (s *Log) StoreLog(entry *raft.Log) error { return s.StoreLogs([]*raft.Log{entry}) }
+
+// StoreLogs implements raft.LogStore.
+func (s *Log) StoreLogs(entries []*raft.Log) error {
+	return s.run(func() error { return s.bolt.StoreLogs(entries) })
+}
+
+// DeleteRange implements raft.LogStore.
+func (s *Log) DeleteRange(first, last uint64) error {
+	return s.run(func() error { return s.bolt.DeleteRange(first, last) })
+}
+
+// Set implements raft.StableStore.
+func (s *Log) Set(key, value []byte) error {
+	return s.run(func() error { return s.bolt.Set(key, value) })
+}
+
+// SetUint64 implements raft.StableStore.
+func (s *Log) SetUint64(key []byte, value uint64) error {
+	return s.run(func() error { return s.bolt.SetUint64(key, value) })
+}
+
+// Get implements raft.StableStore.
+func (s *Log) Get(key []byte) (value []byte, err error) {
+	err = s.run(func() (err error) { value, err = s.bolt.Get(key); return err })
+	return value, err
+}
+
+// GetUint64 implements raft.StableStore.
+func (s *Log) GetUint64(key []byte) (n uint64, err error) {
+	err = s.run(func() (err error) { n, err = s.bolt.GetUint64(key); return err })
+	return n, err
 }
 
 // LogName implements package store's LogNamer.
@@ -161,8 +219,8 @@ func (s *Log) LogSizes() (file, free int64) {
 	if info, err := os.Stat(s.path); err == nil {
 		file = info.Size()
 	}
-	return file, int64(s.db.Stats().FreeAlloc)
+	return file, int64(s.bolt.Stats().FreeAlloc)
 }
 
 // Close implements package store's LogStore.
-func (s *Log) Close() error { return s.run(s.db.Close) }
+func (s *Log) Close() error { return s.run(s.bolt.Close) }
