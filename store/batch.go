@@ -18,11 +18,10 @@ type batch struct {
 	first     uint64       // the number of its first command; the others follow
 	abandoned atomic.Int32 // commands for which nobody waits any more
 
-	stride  int        // commands of a part
-	parts   []*part    // in order; all but the last have stride commands
-	noted   int        // commands that have run
-	told    int        // parts of which those who wait know
-	waiting []*Pending // those that are told, rather than wait for a part; in order
+	stride int     // commands of a part
+	parts  []*part // in order; all but the last have stride commands
+	noted  int     // commands that have run
+	told   int     // parts of which those who wait know
 
 	running chan struct{} // closed when it is the next one's turn; it is committed then, and runs
 	passed  bool
@@ -72,10 +71,6 @@ func (b *batch) add(cmd *command, limit int) (at int) {
 	if b.count%b.stride == 0 {
 		b.parts = append(b.parts, &part{done: make(chan struct{})})
 	}
-	if p := cmd.pending; p != nil {
-		p.batch, p.number = b, b.count
-		b.waiting = append(b.waiting, p)
-	}
 	b.count++
 	return b.count - 1
 }
@@ -93,9 +88,6 @@ func (b *batch) fail(err error) {
 	for _, p := range b.parts {
 		p.err = err
 		close(p.done)
-	}
-	for _, p := range b.waiting {
-		p.settle(nil, err)
 	}
 }
 
@@ -123,14 +115,8 @@ func (b *batch) pass() {
 // tell tells those who wait for a part that is complete.
 func (b *batch) tell() {
 	for b.told < len(b.parts) && (b.noted == b.count || b.noted/b.stride > b.told) {
-		p := b.parts[b.told]
+		close(b.parts[b.told].done)
 		b.told++
-		close(p.done)
-		for len(b.waiting) > 0 && b.waiting[0].number < b.told*b.stride {
-			next := b.waiting[0]
-			b.waiting = b.waiting[1:]
-			next.settle(&p.results[next.number%b.stride], nil)
-		}
 	}
 	b.pass()
 }

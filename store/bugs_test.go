@@ -29,10 +29,10 @@ var knownBugs = []mutant.Edit{
 `},
 	{"membermonitor.go", "	if s.Suffrage != raft.Voter {", `	if s.Suffrage != raft.Voter && !bug("a member without a vote counts in the round") && !bug("no promotion") {`},
 	{"readindex.go", "	running bool\n", "	running bool\n	late    *round // the one under way\n"},
-	{"readindex.go", "	if read != nil {\n", `	if bug("a read joins the round under way") && m.rounds.late != nil {
+	{"readindex.go", "	m.rounds.running = true\n", `	if bug("a read joins the round under way") && m.rounds.late != nil {
 		r, m.rounds.next = m.rounds.late, nil
 	}
-	if read != nil {
+	m.rounds.running = true
 `},
 	{"readindex.go", "m.rounds.running = r != nil", "m.rounds.running, m.rounds.late = r != nil, r"},
 	{"member.go", "	for m.raft.State() == raft.Leader && m.failure() == nil {\n", `	if bug("reads before the term's first commit") {

@@ -163,7 +163,7 @@ func TestStoreLargerThanItsQuota(t *testing.T) {
 	}
 }
 
-// TestHistoryGivesWayToTheQuota rewrites keys concurrently, with and without waiting, so that writes take each other's space.
+// TestHistoryGivesWayToTheQuota rewrites keys concurrently so that writes take each other's space.
 func TestHistoryGivesWayToTheQuota(t *testing.T) {
 	const quota = 20_000
 	eachKindOfStore(t, store.Config{QuotaBytes: quota}, func(t *testing.T, s *store.Store) {
@@ -172,10 +172,7 @@ func TestHistoryGivesWayToTheQuota(t *testing.T) {
 			results := make(chan error, writers)
 			var writing sync.WaitGroup
 			for i := range writers {
-				req := store.PutRequest{Key: fmt.Append(nil, i), Value: make([]byte, 1000)}
-				if i%2 == 0 || s.StartPut(&req, func(_ store.PutResult, err error) { results <- err }) == nil {
-					writing.Go(func() { results <- putSized(t, s, i, 1000) })
-				}
+				writing.Go(func() { results <- putSized(t, s, i, 1000) })
 			}
 			writing.Wait()
 			for range writers {

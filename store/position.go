@@ -39,9 +39,3 @@ func (s *Store) Name() string {
 	}
 	return s.cfg.Name
 }
-
-// Prompt reports whether a linearizable read would be served without waiting for anybody else.
-func (s *Store) Prompt() bool {
-	m, ok := s.engine.(*member)
-	return !ok || m.leadsAlone()
-}

@@ -25,31 +25,21 @@ type round struct {
 	done    chan struct{}
 	applied uint64
 	err     error
-	reads   []*PendingView // for which nobody waits
 }
 
 // join returns a round that starts after the call.
 func (m *member) join() *round {
-	r, ok := m.joinWith(nil)
-	if !ok {
-		return &round{done: m.done, err: ErrClosed}
-	}
-	return r
-}
-
-// joinWith is join with a read for which nobody waits, unless it is nil. It reports false if the member is closing.
-func (m *member) joinWith(read *PendingView) (r *round, ok bool) {
 	m.rounds.mu.Lock()
 	if m.rounds.next == nil {
 		m.rounds.next = &round{done: make(chan struct{})}
 	}
 	r, start := m.rounds.next, !m.rounds.running
-	if read != nil {
-		r.reads = append(r.reads, read)
-	}
 	m.rounds.running = true
 	m.rounds.mu.Unlock()
-	return r, !start || m.spawn(m.runRounds)
+	if start && !m.spawn(m.runRounds) {
+		return &round{done: m.done, err: ErrClosed}
+	}
+	return r
 }
 
 func (m *member) runRounds() {
@@ -62,17 +52,10 @@ func (m *member) runRounds() {
 		if r == nil {
 			return
 		}
-		var turn <-chan struct{}
-		if len(r.reads) > 0 {
-			turn = m.turn.next()
-		}
 		began := m.store.metrics.began()
 		r.applied, r.err = m.bound()
 		m.store.metrics.round(began, r.err)
 		close(r.done)
-		if len(r.reads) > 0 {
-			m.loops.Go(func() { m.serve(r, turn) }) // the next round need not wait for them
-		}
 	}
 }
 

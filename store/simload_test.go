@@ -189,11 +189,7 @@ func (sim *simulation) register(ctx context.Context, s *store.Store, in simInput
 	}}
 	switch in.kind {
 	case "read":
-		read := s.Get
-		if rand.N(2) == 0 {
-			read = func(ctx context.Context, key []byte) (store.KV, bool, error) { return startedGet(ctx, s, key) }
-		}
-		kv, _, err := read(ctx, key)
+		kv, _, err := s.Get(ctx, key)
 		return simOutput{value: string(kv.Value)}, err
 	case "swap":
 		same := store.Compare{Key: key, Target: store.CompareValue, Value: []byte(in.expect)}
@@ -214,30 +210,6 @@ func (sim *simulation) register(ctx context.Context, s *store.Store, in simInput
 		out.value = string(kvs[0].Value)
 	}
 	return out, nil
-}
-
-// startedGet is Get by way of StartView, where that has something to wait for.
-func startedGet(ctx context.Context, s *store.Store, key []byte) (store.KV, bool, error) {
-	type answer struct {
-		kv    store.KV
-		found bool
-		err   error
-	}
-	over := make(chan answer, 1)
-	p := s.StartView(func(v store.View, err error) {
-		kv, found := v.Get(key)
-		over <- answer{kv, found, err}
-	})
-	if p == nil {
-		return s.Get(ctx, key)
-	}
-	select {
-	case a := <-over:
-		return a.kv, a.found, a.err
-	case <-ctx.Done():
-		p.Abandon()
-		return store.KV{}, false, ctx.Err()
-	}
 }
 
 // accounts are three keys that change together, so that porcupine sees them as one: a client looks at all of them, and

@@ -2,8 +2,8 @@ package etcdapi
 
 import (
 	"context"
-	"errors"
 	"encoding/binary"
+	"errors"
 	"hash"
 	"hash/crc32"
 	"strconv"
