@@ -56,8 +56,12 @@ func (s *Store) makeRoom(ctx context.Context, op string, cmd *command, l limits)
 			return g, failed.failure(op)
 		}
 		if g.live > 0 && v.live+g.live > l.quota {
+			remedy := "delete keys or raise it"
+			if g.live > l.quota {
+				remedy = "raise it"
+			}
 			return g, s.overQuota(op, cmd, &shortage{live: max(1, v.live)}, fmt.Sprintf(
-				"the data take %d bytes, the write adds %d, and %s: delete keys or raise it", v.live, g.live, l.describe()))
+				"the data take %d bytes, the write adds %d, and %s: %s", v.live, g.live, l.describe(), remedy))
 		}
 		if !l.explicitQuota {
 			return g, nil

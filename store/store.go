@@ -9,6 +9,7 @@ import (
 	"slices"
 	"sync"
 	"sync/atomic"
+	"time"
 
 	"github.com/keelson-dev/keelson/internal/host/memlimit"
 	"github.com/keelson-dev/keelson/store/internal/turns"
@@ -357,14 +358,38 @@ func (s *Store) status() Status {
 	return status
 }
 
+// snapshotPatience is how long Snapshot waits for a leader.
+const snapshotPatience = 10 * time.Second
+
 // Snapshot writes all of the store, as it is at the moment of the call, with a checksum and unencrypted. Config.Restore reads it.
-// It waits for a quorum. To back up a member that has lost its quorum, call Snapshot on its SerializableView.
+//
+// It fails with ErrNoLeader after ten seconds without a leader. A member alone does not know which entries of its log were acknowledged,
+// and after a restart it has applied none of them. [Recover] keeps them all.
 func (s *Store) Snapshot(ctx context.Context, w io.Writer) error {
-	v, err := s.read(ctx, "snapshot")
-	if err != nil {
-		return err
+	const op = "snapshot"
+	var v *view
+	for v == nil {
+		waiting, cancel := context.WithTimeout(ctx, snapshotPatience)
+		var err error
+		v, err = s.read(waiting, op)
+		cancel()
+		timedOut := errors.Is(err, context.DeadlineExceeded) && ctx.Err() == nil
+		switch {
+		case timedOut && !s.HasLeader():
+			const remedy = "wait for a quorum, or stop this member, copy its directory and recover from it"
+			return &Error{Op: op, Err: fmt.Errorf("%w: %s", ErrNoLeader, remedy)}
+		case err != nil && !timedOut:
+			return err
+		}
 	}
-	return View{v}.Snapshot(ctx, w)
+
+	if err := v.encode(contextWriter{ctx, w}); err != nil {
+		if ctx.Err() != nil {
+			return ctx.Err()
+		}
+		return &Error{Op: op, Err: err}
+	}
+	return nil
 }
 
 type contextWriter struct {

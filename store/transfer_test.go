@@ -1,8 +1,8 @@
 package store_test
 
 import (
-	"bytes"
 	"context"
+	"io"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -123,21 +123,12 @@ func TestStalledLeader(t *testing.T) {
 	})
 }
 
-func TestBackupOfASurvivor(t *testing.T) {
+func TestSnapshotWithoutAQuorumFails(t *testing.T) {
 	withFaultyFleet(t, 3, func(t *testing.T, f *faultyFleet) {
 		f.close(t, "b")
 		f.close(t, "c")
-		time.Sleep(5 * time.Second)
-		view, err := f.members["a"].SerializableView()
-		require.NoError(t, err)
-		var backup bytes.Buffer
-		require.NoError(t, view.Snapshot(t.Context(), &backup))
-
-		restored, err := store.Open(t.Context(), store.Config{Restore: &backup})
-		require.NoError(t, err)
-		defer func() { require.NoError(t, restored.Close()) }()
-		kv, _, err := restored.Get(t.Context(), []byte("k"))
-		require.NoError(t, err)
-		require.Equal(t, "v", string(kv.Value))
+		err := f.members["a"].Snapshot(t.Context(), io.Discard)
+		require.ErrorIs(t, err, store.ErrNoLeader)
+		require.ErrorContains(t, err, "recover from it")
 	})
 }

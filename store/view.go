@@ -1,9 +1,7 @@
 package store
 
 import (
-	"cmp"
 	"context"
-	"io"
 
 	"github.com/keelson-dev/keelson/store/internal/mvcc"
 )
@@ -63,18 +61,6 @@ func (v View) Range(req RangeRequest) (RangeResult, error) {
 		return RangeResult{}, err
 	}
 	return v.at.rangeAt(&req), nil
-}
-
-// Snapshot writes the view as Store.Snapshot does.
-func (v View) Snapshot(ctx context.Context, w io.Writer) error {
-	at := v.at
-	if at == nil {
-		at = newState().snapshot()
-	}
-	if err := at.encode(contextWriter{ctx, w}); err != nil {
-		return cmp.Or[error](ctx.Err(), &Error{Op: "snapshot", Err: err})
-	}
-	return nil
 }
 
 // Versions returns the versions of a key that are not compacted, the newest first: all since the last compaction, and the one that held

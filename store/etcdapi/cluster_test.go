@@ -266,7 +266,7 @@ func TestMaintenanceWhileMembersAreDown(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c, ctx := newCluster(t, "a", "b", "c"), t.Context()
 		require.NoError(t, c.stores.Member("a").TransferLeadership(ctx, "a"))
-		_, err := pb.NewKVClient(c.conns["a"]).Put(ctx, &pb.PutRequest{Key: []byte("survives")})
+		_, err := pb.NewKVClient(c.conns["a"]).Put(ctx, &pb.PutRequest{Key: []byte("k")})
 		require.NoError(t, err)
 		maintenance := pb.NewMaintenanceClient(c.conns["a"])
 
@@ -278,8 +278,7 @@ func TestMaintenanceWhileMembersAreDown(t *testing.T) {
 		<-time.After(5 * time.Second)
 		stream, err := maintenance.Snapshot(ctx, &pb.SnapshotRequest{})
 		require.NoError(t, err)
-		chunk, err := stream.Recv()
-		require.NoError(t, err)
-		require.Contains(t, string(chunk.Blob), "survives")
+		_, err = stream.Recv()
+		require.EqualError(t, err, rpctypes.ErrGRPCNoLeader.Error())
 	})
 }

@@ -21,6 +21,7 @@
 //     everything, since they do it correctly.
 //   - A snapshot is in the format of [store.Store.Snapshot], not a bolt file, padded and followed by its SHA-256 as
 //     etcd's is, so that etcdctl takes it. Config.Restore of package store reads it, etcdutl does not.
+//     It needs a quorum.
 //   - HashKV is over what keys are at the revision. Members agree on it, but with etcd's number they don't.
 //   - History is compacted without being asked: by default when it is both ten minutes and 10,000 revisions old, or takes more than
 //     a sixteenth of the memory limit. See Retention, RetainRevisions and RetainBytes in [store.Config].

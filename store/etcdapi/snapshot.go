@@ -2,7 +2,6 @@ package etcdapi
 
 import (
 	"bufio"
-	"context"
 	"crypto/sha256"
 	"io"
 	"slices"
@@ -10,8 +9,6 @@ import (
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 	"google.golang.org/grpc"
-
-	"github.com/keelson-dev/keelson/store"
 )
 
 // snapshotChunk is the size of one message of a snapshot, snapshotBlock what its length is padded to: etcd's client
@@ -24,15 +21,11 @@ const (
 // Snapshot implements pb.MaintenanceServer. What is sent is a snapshot of package store, padded with zeros, and its
 // SHA-256. How much is left is not known before the end, and so RemainingBytes is 0 all the time.
 func (s *maintenanceServer) Snapshot(_ *pb.SnapshotRequest, stream grpc.ServerStreamingServer[pb.SnapshotResponse]) error {
-	view, err := s.newestView(stream.Context())
-	if err != nil {
-		return s.fail(err)
-	}
 	w := &snapshotStream{server: s.Server, stream: stream}
 	out := bufio.NewWriterSize(w, snapshotChunk)
 	sum := sha256.New()
 	counted := io.MultiWriter(out, sum)
-	if err := view.Snapshot(stream.Context(), counted); err != nil {
+	if err := s.store.Snapshot(stream.Context(), counted); err != nil {
 		return s.fail(err)
 	}
 	if left := (w.size + out.Buffered()) % snapshotBlock; left > 0 {
@@ -44,15 +37,6 @@ func (s *maintenanceServer) Snapshot(_ *pb.SnapshotRequest, stream grpc.ServerSt
 		return err
 	}
 	return out.Flush()
-}
-
-// newestView has every acknowledged write if there is a leader. Otherwise it is what this member has, as in etcd, whose recovery from a
-// lost quorum begins with a survivor's snapshot.
-func (s *maintenanceServer) newestView(ctx context.Context) (store.View, error) {
-	if !s.store.HasLeader() {
-		return s.store.SerializableView()
-	}
-	return s.store.View(ctx)
 }
 
 // snapshotStream sends what is written to it, and counts.
