@@ -173,7 +173,7 @@ func (c *cache) awaitMembers(ctx context.Context) error {
 		return nil
 	}
 	for logged := ""; ; {
-		state, err := c.versionState(ctx)
+		state, err := c.versionState(context.WithoutCancel(ctx)) // the error below names the member
 		if err != nil {
 			return err
 		}

@@ -35,8 +35,8 @@ func NewPlan(plugins []Plugin, cfg PlanConfig) (*Plan, error) {
 		if p == nil || podsonly.Is(p) { // New reports the former, and the latter need their other stages only for pods
 			continue
 		}
-		if !hasStage(p) {
-			return nil, fmt.Errorf("scheduler: plugin %s has no stage: check the signatures and receivers of its methods", p.Name())
+		if err := checkStage(p); err != nil {
+			return nil, err
 		}
 		if stage := schedulerOnlyStage(p); stage != "" {
 			return nil, fmt.Errorf("scheduler: plugin %s implements %s, which a Plan does not call: use a Scheduler", p.Name(), stage)

@@ -167,8 +167,8 @@ func New(c client.Client, plugins []Plugin, cfg Config) (*Scheduler, error) {
 		return nil, err
 	}
 	for _, p := range all {
-		if !hasStage(p) {
-			s.log.Warn("a plugin has no stage, and is never asked: look at the signatures of its methods", zap.String("plugin", p.Name()))
+		if err := checkStage(p); err != nil {
+			return nil, err
 		}
 	}
 	return s, nil

@@ -209,6 +209,10 @@ func TestNewNamesWhatIsWrong(t *testing.T) {
 			_, err := scheduler.New(cp.Client, append(plugins.Default(), plugins.Taints{}), scheduler.Config{})
 			return err
 		},
+		"has no stage": func() error {
+			_, err := scheduler.New(cp.Client, append(plugins.Default(), stageless{}), scheduler.Config{})
+			return err
+		},
 		"Weights": func() error {
 			_, err := scheduler.New(cp.Client, plugins.Default(), scheduler.Config{Weights: map[string]int64{"Nope": 1}})
 			return err

@@ -2,6 +2,7 @@ package scheduler
 
 import (
 	"context"
+	"fmt"
 	"time"
 
 	corev1 "k8s.io/api/core/v1"
@@ -275,10 +276,18 @@ func answered(plugins []Plugin) (out []corev1.ResourceName) {
 func hasStage(p Plugin) bool {
 	switch p.(type) {
 	case PreFilter, Filter, FilterAll, PostFilter, Preemptor, ReviewVictims, PreScore, Score, Reserve, Permit, PreBind, Bind, PostBind,
-		Ganger, Informed, Ranker, Holder:
+		Ganger, Informed, Ranker, Holder, Answerer:
 		return true
 	}
 	return false
+}
+
+// checkStage rejects a plugin that would never be asked, and so would let every unit pass.
+func checkStage(p Plugin) error {
+	if !hasStage(p) {
+		return fmt.Errorf("scheduler: plugin %s has no stage: check the signatures and receivers of its methods", p.Name())
+	}
+	return nil
 }
 
 func (s *stages) plugin(name string) Plugin {
