@@ -245,6 +245,9 @@ func (m *member) screen(request any) error {
 		if err := m.screenEntries(r); err != nil {
 			return err
 		}
+		if err := m.staleLog.mend(m, r); err != nil {
+			return err
+		}
 		return m.screenSpace(r.Entries)
 	case *raft.InstallSnapshotRequest:
 		return m.screenSnapshot(r)

@@ -99,3 +99,16 @@ func (s *Store) TrailingEntries() uint64 {
 	defer func() { <-d.replacing }()
 	return d.raft.ReloadableConfig().TrailingLogs
 }
+
+// LogEnd returns the index of the newest entry in Raft's log, whether or not it is committed.
+func (s *Store) LogEnd() uint64 { return s.durable().raft.LastIndex() }
+
+// AppendInVain has a leader append entries without waiting for them.
+func (s *Store) AppendInVain(entries int) {
+	for range entries {
+		s.durable().raft.Apply(encodeCommand(&command{kind: commandForget}), 0)
+	}
+}
+
+// ReplaceLog replaces all but the newest entry with a snapshot.
+func (s *Store) ReplaceLog() error { return s.durable().replaceLog(1) }

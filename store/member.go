@@ -58,6 +58,7 @@ type member struct {
 	monitor    *memberMonitor
 	record     commitRecord
 	discovery  discovery
+	staleLog   staleLog
 
 	describing, forgetting, raising proposal   // the monitor's
 	described                       attributes // what describing proposes

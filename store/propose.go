@@ -119,6 +119,7 @@ func (m *member) moving() {
 // onRestored is called by the state machine. What the snapshot has run of this member's commands has an outcome that
 // nobody can tell any more.
 func (m *member) onRestored(st *state) {
+	m.staleLog.unchecked.Store(true)
 	var lost []*batch
 	m.waiting.Lock()
 	m.waiting.all = slices.DeleteFunc(m.waiting.all, func(b *batch) bool {

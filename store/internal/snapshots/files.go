@@ -81,12 +81,12 @@ func Open(dir string, home uint64, seal *seal.Sealer, logger *zap.Logger) (*File
 	if err := files.MkdirAllUnsynced(s.dir, 0o700); err != nil {
 		return nil, err
 	}
-	temps, err := filepath.Glob(filepath.Join(s.dir, "*"+tempSuffix))
+	temps, err := fs.Glob(os.DirFS(s.dir), "*"+tempSuffix)
 	if err != nil {
 		return nil, err
 	}
-	for _, path := range temps {
-		if err := s.removeTemp(path); err != nil {
+	for _, name := range temps {
+		if err := s.removeTemp(filepath.Join(s.dir, name)); err != nil {
 			return nil, err
 		}
 	}
