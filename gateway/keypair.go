@@ -5,6 +5,7 @@ import (
 	"cmp"
 	"crypto/tls"
 	"crypto/x509"
+	"encoding/asn1"
 	"encoding/pem"
 	"errors"
 	"fmt"
@@ -70,7 +71,7 @@ func parseChain(rest []byte) (chain []*x509.Certificate, _ error) {
 			continue
 		}
 		parsed, err := x509.ParseCertificates(block.Bytes) // files in DER may have been concatenated
-		if err != nil {
+		if err != nil && shapedLikeCertificate(block.Bytes) {
 			parsed = []*x509.Certificate{{Raw: block.Bytes}}
 		}
 		chain = append(chain, parsed...)
@@ -83,6 +84,13 @@ func parseChain(rest []byte) (chain []*x509.Certificate, _ error) {
 		return nil, errors.New("it has no CERTIFICATE block")
 	}
 	return chain, nil
+}
+
+// shapedLikeCertificate tells a certificate from PKCS #7, which Windows labels CERTIFICATE too, and which would fail every handshake.
+func shapedLikeCertificate(der []byte) bool {
+	var outer struct{ First asn1.RawValue }
+	_, err := asn1.Unmarshal(der, &outer)
+	return err == nil && outer.First.Tag == asn1.TagSequence
 }
 
 // orderChain returns the leaf, then each certificate's issuer, and then the others. It consumes chain.

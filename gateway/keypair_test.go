@@ -88,9 +88,9 @@ func TestKeyPairsAreRejectedWithTheirCause(t *testing.T) {
 	legacy := pem.EncodeToMemory(&pem.Block{Type: "RSA PRIVATE KEY", Headers: map[string]string{"DEK-Info": "AES-256-CBC,00"}})
 
 	for _, c := range []struct{ cert, key, want string }{
-		{cert: string(pfx), key: key, want: "x509: "},
+		{cert: string(pfx), key: key, want: "no CERTIFICATE block"},
 		{cert: cert, key: string(pfx), want: "failed to parse private key"},
-		{cert: string(p7b), key: key, want: "x509: "},
+		{cert: string(p7b), key: key, want: "no CERTIFICATE block"},
 		{cert: asPEM("PKCS7", p7b), key: key, want: "no CERTIFICATE block"},
 		{cert: cert, key: asPEM("ENCRYPTED PRIVATE KEY", encrypted), want: "failed to parse private key"},
 		{cert: cert, key: string(legacy), want: "failed to parse private key"},
@@ -106,6 +106,10 @@ func TestKeyPairsAreRejectedWithTheirCause(t *testing.T) {
 		require.ErrorContains(t, err, c.want)
 		require.ErrorContains(t, err, "without a passphrase: convert PKCS #12 and PKCS #7")
 	}
+
+	pair, err := parseKeyPair([]byte(cert+asPEM("CERTIFICATE", p7b)), []byte(key))
+	require.NoError(t, err)
+	require.NotContains(t, pair.Certificate, p7b, "clients cannot parse it")
 }
 
 func FuzzParseKeyPair(f *testing.F) {

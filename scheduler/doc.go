@@ -132,8 +132,9 @@
 //
 // # Concurrency
 //
-// Stages up to Score are called from one goroutine; Reserve and later ones from many. Explain may be called at any
-// time. Objects that stages see are shared and read-only.
+// The scheduler decides in one goroutine, and calls Reserve and later stages from many. Explain, and the checks of edited units and of
+// those that wait for a permit, call the earlier stages at any time, so a plugin must be safe for concurrent use.
+// Objects that stages see are shared and read-only.
 //
 // # What it does not do
 //

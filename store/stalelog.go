@@ -12,7 +12,7 @@ import (
 // without end, and as a later leader it could send them to others.
 type staleLog struct {
 	unchecked atomic.Bool // a snapshot has been restored since the last check
-	// The last entry of that snapshot, if the log did not have it. Only the goroutine that screens messages uses them.
+	// The last entry of that snapshot. Only the goroutine that screens messages uses them.
 	index, term uint64
 }
 
@@ -44,6 +44,7 @@ func (s *staleLog) discardPrefix(m *member) error {
 		return err
 	}
 	snapshot := list[0]
+	s.index, s.term = snapshot.Index, snapshot.Term
 	if last == 0 || first > snapshot.Index {
 		return nil
 	}
@@ -54,6 +55,5 @@ func (s *staleLog) discardPrefix(m *member) error {
 			return nil // a restore leaves a gap there
 		}
 	}
-	s.index, s.term = snapshot.Index, snapshot.Term
 	return m.logs.DeleteRange(first, min(last, snapshot.Index))
 }

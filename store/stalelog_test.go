@@ -44,6 +44,9 @@ func TestSnapshotOverUncommittedEntries(t *testing.T) {
 
 				f.net.freeAll(true)
 				time.Sleep(30 * time.Second)
+				f.close(t, "a") // the entries beyond the snapshot may still be in its log
+				a = f.open(t, "a", func(cfg *store.Config) { cfg.Logger = zap.New(core) })
+				time.Sleep(30 * time.Second)
 				require.Equal(t, 1, logs.FilterMessage("Installed remote snapshot").Len())
 				require.NoError(t, b.TransferLeadership(t.Context(), "a"))
 				f.put(t, "c", "k", "last")

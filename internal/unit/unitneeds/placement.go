@@ -8,8 +8,6 @@ import (
 
 // Scope selects the needs that affect one aspect of a unit's placement, for code that asks whether two units are placed alike.
 // Each scope includes the earlier ones, so a row of the table names only the first that has its field.
-//
-// No scope has the features. They tell agents apart only during an upgrade, so a caller that cares adds FeatureSet.
 type Scope int
 
 const (
