@@ -6,7 +6,8 @@
 // # Keys
 //
 // The provider's keys are found through its discovery document when its first token arrives. A token with a known key never waits for the
-// provider: keys that are an hour old are read again in the background, and stay in use while the provider is down. Any other token waits
+// provider: keys that are an hour old are read again in the background, and stay in use while the provider is down. A token starts that
+// refresh, so after a quiet time the first one passes even if its key has been withdrawn. Any other token waits
 // for the keys to be read, for ten seconds at most. At least ten seconds pass between two attempts.
 //
 // # Names

@@ -9,7 +9,6 @@ import (
 	"fmt"
 	"io"
 	"net/http"
-	"slices"
 	"strings"
 	"sync/atomic"
 	"time"
@@ -116,17 +115,21 @@ func (k *keys) fetch(ctx context.Context) ([]byte, error) {
 		return nil, err
 	}
 	// RFC 7517, section 5: keys that are not understood are ignored. go-oidc rejects the whole set for some, and does not check their use.
+	var usable jose.JSONWebKeySet
 	var skipped error
-	set.Keys = slices.DeleteFunc(set.Keys, func(text json.RawMessage) bool {
+	for _, text := range set.Keys {
 		var key jose.JSONWebKey
-		err := key.UnmarshalJSON(text)
-		skipped = cmp.Or(skipped, err)
-		return err != nil || (key.Use != "" && key.Use != "sig")
-	})
-	if len(set.Keys) == 0 && skipped != nil {
+		if err := key.UnmarshalJSON(text); err != nil {
+			skipped = cmp.Or(skipped, err)
+		} else if key.Use == "" || key.Use == "sig" {
+			key.Algorithm = "" // go-oidc drops a key that is labeled "RSA", as some providers' are
+			usable.Keys = append(usable.Keys, key)
+		}
+	}
+	if len(usable.Keys) == 0 && skipped != nil {
 		return nil, fmt.Errorf("%s has no usable key: %w", about.JWKSURL, skipped)
 	}
-	return json.Marshal(set)
+	return json.Marshal(usable)
 }
 
 func (k *keys) get(ctx context.Context, url string, into any) error {

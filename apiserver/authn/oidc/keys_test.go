@@ -153,3 +153,11 @@ func TestKeyRotation(t *testing.T) {
 		require.False(t, p.accepts(a, "a"))
 	})
 }
+
+func TestAKeyWithANonstandardAlgorithm(t *testing.T) {
+	withProvider(t, func(t *testing.T, p *fakeProvider) {
+		key := p.newKey()
+		p.publish(jose.JSONWebKey{Key: key.Public(), KeyID: "a", Algorithm: "ECDSA"})
+		require.True(t, p.accepts(key, "a"))
+	})
+}

@@ -17,7 +17,7 @@ func TestDecode(t *testing.T) {
 		"\ufeffa\r\n\ufeffb":           "a\nb",
 		"\xff\xfe\xe4\x00\r\x00\n\x00": "ä\n",
 		"\xfe\xff\x00\xe4\x00\n":       "ä\n",
-		"\xff\xfea\x00b":               "a\ufffd",
+		"\xff\xfea\x00\n":              "a",
 		"M\xfcller":                    "M\xfcller",
 	} {
 		require.Equal(t, want, textfile.Decode([]byte(data)), "%q", data)
