@@ -10,7 +10,8 @@ import (
 	"reflect"
 	"slices"
 
-	jsonpatch "gopkg.in/evanphx/json-patch.v4"
+	jsonpatch "github.com/evanphx/json-patch/v5"
+	jsonpatch4 "gopkg.in/evanphx/json-patch.v4"
 	autoscalingv1 "k8s.io/api/autoscaling/v1"
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
@@ -254,7 +255,11 @@ func (c *call) patcher(ctx context.Context) (patcher, error) {
 			if err := c.chargeNested(ctx, document); err != nil {
 				return nil, err
 			}
-			out, err := jsonpatch.MergePatch(document, data)
+			merge := jsonpatch.MergePatch
+			if c.rewritesRawJSON() { // kube-apiserver's version is slower, and sorts the keys of each object that the patch goes into
+				merge = jsonpatch4.MergePatch
+			}
+			out, err := merge(document, data)
 			if err != nil {
 				return nil, badRequest("merge patch: %v", err)
 			}
@@ -284,7 +289,7 @@ func (c *call) patcher(ctx context.Context) (patcher, error) {
 }
 
 func (c *call) jsonPatcher(ctx context.Context, data []byte) (patcher, error) {
-	patch, err := jsonpatch.DecodePatch(data)
+	patch, err := jsonpatch4.DecodePatch(data)
 	if err != nil {
 		return nil, unpatched(err)
 	}

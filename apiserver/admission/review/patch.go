@@ -5,7 +5,8 @@ import (
 	"errors"
 	"fmt"
 
-	jsonpatch "gopkg.in/evanphx/json-patch.v4"
+	jsonpatch "github.com/evanphx/json-patch/v5"
+	jsonpatch4 "gopkg.in/evanphx/json-patch.v4"
 	"k8s.io/apimachinery/pkg/runtime"
 
 	"github.com/keelson-dev/keelson/apiserver/admission/internal/patching"
@@ -17,8 +18,12 @@ var ErrTestFailed = errors.New("a test of the patch failed")
 
 // Patch applies a webhook's JSON patch to an object of a kind, and returns a new object. It drops unknown fields of built-in kinds.
 func Patch(k *kind.Kind, obj kind.Instance, patch jsonpatch.Patch) (kind.Instance, error) {
-	document, err := patching.Apply(k, obj, patch)
-	if errors.Is(err, jsonpatch.ErrTestFailed) {
+	operations := make(jsonpatch4.Patch, len(patch))
+	for i, operation := range patch {
+		operations[i] = jsonpatch4.Operation(operation)
+	}
+	document, err := patching.Apply(k, obj, operations)
+	if errors.Is(err, jsonpatch4.ErrTestFailed) {
 		return nil, fmt.Errorf("%w: %w", ErrTestFailed, err)
 	}
 	if err != nil {
