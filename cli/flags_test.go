@@ -127,7 +127,7 @@ func TestMistakes(t *testing.T) {
 		config("listen: [a, b]\n"):                ":1: listen: want one value",
 		config("listen: a:1\nlisten: b:1\n"):      "listen",
 		config("backup-keep: many\n"):             `:1: invalid argument "many"`,
-		config("hosts:\n\t- a\n"):                 "tab",
+		config("hosts:\n\t- a\n"):                 "line 2",
 		config("token: x\n"):                      "--token needs --join",
 		config("- listen\n"):                      "want lines such as",
 	} {

@@ -152,7 +152,7 @@ func TestGatewayInAMemberAndAsACommand(t *testing.T) {
 	agentsLine := admin.do("token create agent")
 	t.Setenv("KEELSON_DATA_DIR", serverDir)
 	for _, test := range []struct{ flags, token, kubeconfig string }{
-		{flags: "-n default --kubeconfig " + kubeconfig, token: agentsLine},
+		{flags: "--kubeconfig " + kubeconfig, token: agentsLine},
 		{token: "abcdef.0123456789abcdef"}, // the server's kubeconfig is in its data directory
 		{token: agentsLine, kubeconfig: kubeconfig},
 	} {

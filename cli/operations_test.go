@@ -92,6 +92,8 @@ func TestStatusWaitsOutAnElection(t *testing.T) {
 	var looks atomic.Int32
 	u := userOfMock(t, func(w http.ResponseWriter, r *http.Request) {
 		switch {
+		case r.URL.Path == adminapi.ProblemsPath:
+			fmt.Fprint(w, `{}`)
 		case r.URL.Path != adminapi.StatusPath:
 			http.NotFound(w, r)
 		case looks.Add(1) == 1:
