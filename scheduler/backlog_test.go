@@ -237,7 +237,8 @@ func TestCapacityFreedDuringADecisionGoesToTheFirstUnit(t *testing.T) {
 // onGroup is called before a decision takes its snapshot.
 type onGroup func(u *scheduler.Unit)
 
-func (onGroup) Name() string { return "OnGroup" }
+func (onGroup) Name() string                                  { return "OnGroup" }
+func (onGroup) PreFilter(*scheduler.Cycle) *scheduler.Verdict { return nil }
 func (f onGroup) Group(u *scheduler.Unit) (scheduler.Grouping, bool) {
 	f(u)
 	return scheduler.Grouping{}, true
