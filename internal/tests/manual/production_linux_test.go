@@ -115,9 +115,9 @@ func newSite(t *testing.T, cgroups string) *site {
 	s.nameControlPlane("member-1", "member-2", "member-3")
 
 	// The reader checks out a version, and the test sets $version to its directory. The release is compiled with today's dependencies:
-	// that is what its users get, and those are compiled already.
+	// that is what its users get, and those are compiled already. go list adds the modules that only the release needs.
 	s.run(`mkdir release && git -C "$CHECKOUT" archive "$(tail -n 1 "$CHECKOUT/.ci/released")" | tar -x --no-same-owner -C release &&
-		cp "$CHECKOUT"/go.{mod,sum} release`)
+		cp "$CHECKOUT"/go.{mod,sum} release && go -C release list -mod=mod -deps ./examples/apps >/dev/null`)
 	s.run(`ln -s "$CHECKOUT/docs" "$CHECKOUT/examples" .
 		go() (umask 022 && command go -C "$version" "$1" "$2" "$PWD/$3" "${@:4}") # go build -o FILE PACKAGE
 		sleep() { :; } # the visitors notice at once that a gateway is back
