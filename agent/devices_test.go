@@ -15,7 +15,6 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/keelson-dev/keelson/agent"
-	"github.com/keelson-dev/keelson/apiserver/admission"
 	"github.com/keelson-dev/keelson/apiserver/client"
 	"github.com/keelson-dev/keelson/apiserver/kind"
 	"github.com/keelson-dev/keelson/controller/controllertest/agenttest"
@@ -47,11 +46,10 @@ type gpuRack struct {
 	runs  int
 }
 
-func inGPURack(t *testing.T, test func(*testing.T, *gpuRack), plugins ...admission.Plugin) {
+func inGPURack(t *testing.T, test func(*testing.T, *gpuRack)) {
 	synctest.Test(t, func(t *testing.T) {
 		cfg := farmConfig()
 		withNamedGPUs(&cfg)
-		cfg.Admission = plugins
 		test(t, &gpuRack{Fleet: agenttest.New(t, cfg), t: t, users: map[string]string{}})
 	})
 }

@@ -26,9 +26,9 @@ func (f *fleet) restartAs(host string, outdated bool) *plane {
 	return f.start(host, controlplane.JoinConfig{})
 }
 
-// problemsOfMembers returns the problems that a member reports, by name.
-func (f *fleet) problemsOfMembers(host string) map[string]string {
-	members, err := f.planes[host].Members(f.t.Context())
+// problemsOfMembers returns the problems that the first member reports, by name.
+func (f *fleet) problemsOfMembers() map[string]string {
+	members, err := f.planes[first].Members(f.t.Context())
 	require.NoError(f.t, err)
 	all := map[string]string{}
 	for _, m := range members {
@@ -46,7 +46,7 @@ func TestAMemberDoesNotStartBesideAnOutdatedOne(t *testing.T) {
 		require.NoError(t, f.planes["c"].stop())
 		require.NoError(t, f.restartAs("c", true).ready())
 		time.Sleep(5 * time.Second)
-		require.Equal(t, map[string]string{"c": "it runs a release of Keelson older than 896201d6: upgrade it"}, f.problemsOfMembers(first))
+		require.Equal(t, map[string]string{"c": "it runs a release of Keelson older than 896201d6: upgrade it"}, f.problemsOfMembers())
 
 		require.NoError(t, f.planes["b"].stop())
 		const refusal = "cannot run with the member c, because it runs a release of Keelson older than 896201d6: upgrade all members"
@@ -57,7 +57,7 @@ func TestAMemberDoesNotStartBesideAnOutdatedOne(t *testing.T) {
 		require.NoError(t, f.restartAs("b", false).ready())
 		require.NoError(t, f.restartAs("c", false).ready())
 		time.Sleep(5 * time.Second)
-		require.Empty(t, f.problemsOfMembers(first))
+		require.Empty(t, f.problemsOfMembers())
 	})
 }
 
@@ -109,9 +109,9 @@ func TestColdUpgradeOfOutdatedMembers(t *testing.T) {
 		f.restartAs(first, false)
 		require.NoError(t, f.restartAs("b", false).ready())
 		require.NoError(t, f.planes[first].ready())
-		require.Equal(t, map[string]string{"c": "it does not respond"}, f.problemsOfMembers(first))
+		require.Equal(t, map[string]string{"c": "it does not respond"}, f.problemsOfMembers())
 		require.NoError(t, f.restartAs("c", false).ready())
 		time.Sleep(5 * time.Second)
-		require.Empty(t, f.problemsOfMembers(first))
+		require.Empty(t, f.problemsOfMembers())
 	})
 }

@@ -94,10 +94,10 @@ func (l *library) deploy(kinds []*kind.Kind, hosts ...string) {
 	}
 }
 
-func (l *library) createV1(host, name string) {
+func (l *library) createV1(name string) {
 	l.t.Helper()
 	book := &bookV1{Namespace: "default", Name: name, Spec: bookSpecV1{Name: name}}
-	_, err := client.For(l.planes[host].Client(), booksV1).Create(l.t.Context(), book)
+	_, err := client.For(l.planes[first].Client(), booksV1).Create(l.t.Context(), book)
 	require.NoError(l.t, err)
 }
 

@@ -31,7 +31,7 @@ func TestStorageVersionWaitsForEveryMember(t *testing.T) {
 	withLibrary(t, func(t *testing.T, l *library) {
 		ctx := t.Context()
 		l.found(onlyV1)
-		l.createV1(first, "old")
+		l.createV1("old")
 
 		l.deploy(storesV2, "b")
 		migratedOnB := l.migrate("b")
@@ -104,7 +104,7 @@ func TestStorageVersionOfAKindWithoutObjects(t *testing.T) {
 func TestMigrateWaitsForAMemberThatStoresTheOldVersion(t *testing.T) {
 	withLibrary(t, func(t *testing.T, l *library) {
 		l.found(storesV1)
-		l.createV1(first, "a")
+		l.createV1("a")
 		l.deploy(storesV2, first, "b")
 		ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 		defer cancel()
@@ -122,7 +122,7 @@ func TestMigrateWaitsForAMemberThatStoresTheOldVersion(t *testing.T) {
 func TestMigrateMissesNoWriteInFlight(t *testing.T) {
 	withLibrary(t, func(t *testing.T, l *library) {
 		l.found(onlyV1)
-		l.createV1(first, "a")
+		l.createV1("a")
 		converting, resume := make(chan struct{}), make(chan struct{})
 		slowly := func(b *bookV2) (*bookV1, error) {
 			if b.Name == "slow" && b.UID != "" {
@@ -164,7 +164,7 @@ func (q quotaOfBooks) validate(ctx context.Context, r *admission.Request) error 
 func TestStorageVersionOfWritesByAdmission(t *testing.T) {
 	withLibrary(t, func(t *testing.T, l *library) {
 		l.found(onlyV1)
-		l.createV1(first, "count")
+		l.createV1("count")
 		l.configure = func(_ string, cfg *controlplane.Config) {
 			cfg.Self = &controlplane.Self{}
 			cfg.Admission = []admission.Plugin{{Name: "books", Validate: quotaOfBooks{cfg.Self}.validate}}
@@ -179,7 +179,7 @@ func TestRollbackOfAStorageVersion(t *testing.T) {
 	const cannotRead = "books.example.com are stored in the version v2, which this binary cannot read"
 	withLibrary(t, func(t *testing.T, l *library) {
 		l.found(onlyV1)
-		l.createV1(first, "a")
+		l.createV1("a")
 
 		// Before the switch.
 		l.deploy(storesV2, "b", "c")
@@ -236,7 +236,7 @@ func TestStorageVersionOfASingleMemberAndItsBackup(t *testing.T) {
 	withLibrary(t, func(t *testing.T, l *library) {
 		ctx := t.Context()
 		l.found(onlyV1)
-		l.createV1(first, "a")
+		l.createV1("a")
 		l.deploy(storesV2, "b")
 		require.NoError(t, l.createV2("b", "b", 0))
 		var backup bytes.Buffer
@@ -337,7 +337,7 @@ func TestStorageVersionOfUnits(t *testing.T) {
 		require.NoError(t, err)
 		stopped := make(chan error, 1)
 		go func() { stopped <- a.Run(ctx) }()
-		l.createV1(first, "endless")
+		l.createV1("endless")
 
 		var migrations []<-chan error
 		for _, host := range []string{"b", first, "c"} {

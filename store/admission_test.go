@@ -11,8 +11,8 @@ import (
 )
 
 // listing returns an edit of a Config that sets its Peers.
-func listing(join bool, names ...string) func(*store.Config) {
-	return func(cfg *store.Config) { cfg.Peers, cfg.Join = newFleet(names...).peers, join }
+func listing(names ...string) func(*store.Config) {
+	return func(cfg *store.Config) { cfg.Peers = newFleet(names...).peers }
 }
 
 // stops requires that a member stops within 15 seconds with an error, and closes it.
@@ -58,7 +58,7 @@ func TestEmptyMembersDoNotFoundBesideACluster(t *testing.T) {
 	for name, added := range map[string]bool{"unknown to it": false, "added, but without Join": true} {
 		t.Run(name, func(t *testing.T) {
 			inFleet(t, func(t *testing.T, f *fleet) {
-				f.open(t, "a", listing(false, "a"))
+				f.open(t, "a", listing("a"))
 				f.put(t, "a", "k", "v")
 				f.close(t, "a")
 				a := f.open(t, "a", nil)
@@ -87,7 +87,7 @@ func TestEmptyMembersDoNotFoundBesideACluster(t *testing.T) {
 
 func TestMemberStopsWhenItsPeersFoundedWithoutIt(t *testing.T) {
 	inFleet(t, func(t *testing.T, f *fleet) {
-		f.open(t, "a", listing(false, "a"))
+		f.open(t, "a", listing("a"))
 		f.close(t, "a")
 		f.found(t, "b", "c")
 		a, err := store.Open(t.Context(), f.config("a"))
@@ -123,9 +123,9 @@ func TestFoundersWithDifferentLists(t *testing.T) {
 	t.Run("two majorities", func(t *testing.T) {
 		inFleet(t, func(t *testing.T, f *fleet) {
 			f.open(t, "b", nil)
-			f.open(t, "c", listing(false, "b", "c", "d"))
+			f.open(t, "c", listing("b", "c", "d"))
 			f.open(t, "a", nil)
-			f.open(t, "d", listing(false, "b", "c", "d"))
+			f.open(t, "d", listing("b", "c", "d"))
 			time.Sleep(time.Minute)
 			clusters, stopped := map[uint64]bool{}, 0
 			for _, s := range f.members {
@@ -142,7 +142,7 @@ func TestFoundersWithDifferentLists(t *testing.T) {
 	})
 	t.Run("one is wrong", func(t *testing.T) {
 		inFleet(t, func(t *testing.T, f *fleet) {
-			f.open(t, "c", listing(false, "a", "b", "c", "d"))
+			f.open(t, "c", listing("a", "b", "c", "d"))
 			f.found(t, "a", "b")
 			f.stops(t, "c", store.ErrConfig, "the same names in Peers")
 			f.open(t, "c", nil)

@@ -34,7 +34,8 @@ func (c *Client) Transact(ctx context.Context, reqs ...*client.Request) ([]*clie
 		return nil, fmt.Errorf("https: encode the transaction: %w", err)
 	}
 	header := http.Header{"Accept": {mediaJSON}, "Content-Type": {mediaJSON}}
-	resp, err := c.send(ctx, &message{method: http.MethodPost, url: c.base.JoinPath(wellknown.TransactionPath), header: header, body: body})
+	request := &message{method: http.MethodPost, url: c.base.JoinPath(wellknown.TransactionPath), header: header, body: body}
+	resp, err := c.send(ctx, request) //nolint:bodyclose // drain closes it
 	if err != nil {
 		return nil, err
 	}
