@@ -42,7 +42,8 @@ func TestStorageVersionWaitsForEveryMember(t *testing.T) {
 		require.Contains(t, body, `"spec":{"title":"new"}`)
 
 		// An old member writes what a new one has written, and the reverse.
-		_, err := client.For(l.planes["c"].Client(), booksV1).Patch(ctx, "default", "new", types.MergePatchType, []byte(`{"spec":{"name":"c"}}`))
+		patch := []byte(`{"spec":{"name":"c"}}`)
+		_, err := client.For(l.planes["c"].Client(), booksV1).Patch(ctx, "default", "new", types.MergePatchType, patch)
 		require.NoError(t, err)
 		applied := &bookV1{Namespace: "default", Name: "new", Spec: bookSpecV1{Name: "c"}}
 		_, err = client.For(l.planes["c"].Client(), booksV1).Apply(ctx, applied, client.ManagedBy("old"))
@@ -280,7 +281,8 @@ func TestStorageVersionWithASilentMember(t *testing.T) {
 		l.deploy(storesV2, "b")
 
 		m := member("c")
-		s, err := store.Open(t.Context(), store.Config{Name: m.Name, Peers: m.Peers, Listener: m.Listener, Dial: m.Dial, MemoryDisk: m.Disk})
+		bare := store.Config{Name: m.Name, Peers: m.Peers, Listener: m.Listener, Dial: m.Dial, MemoryDisk: m.Disk}
+		s, err := store.Open(t.Context(), bare)
 		require.NoError(t, err)
 		defer s.Close()
 		silent, err := apiserver.New(s, apiserver.Config{Kinds: onlyV1})
@@ -349,7 +351,8 @@ func TestStorageVersionOfUnits(t *testing.T) {
 				page, err := client.For(p.Client(), booksV1).List(ctx)
 				require.NoError(t, err, reader)
 				for _, book := range page.Items {
-					require.Equal(t, book.Name != "endless", book.Status.Phase == agent.Succeeded, "%s on %s: %+v", book.Name, reader, book.Status)
+					succeeded := book.Status.Phase == agent.Succeeded
+					require.Equal(t, book.Name != "endless", succeeded, "%s on %s: %+v", book.Name, reader, book.Status)
 				}
 				require.NoError(t, p.Health(), reader)
 			}

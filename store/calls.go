@@ -5,6 +5,7 @@ import (
 	"encoding/binary"
 	"errors"
 	"slices"
+	"time"
 
 	"github.com/hashicorp/raft"
 
@@ -33,6 +34,16 @@ const (
 
 // proposalDoesNotFit is a response to callPropose: the leader's disk has no space for the entry.
 const proposalDoesNotFit byte = 2
+
+// cancelAfter limits the wait for calls to other members. Unlike a deadline, a cancellation leaves their connections open.
+func cancelAfter(ctx context.Context, limit time.Duration) (context.Context, context.CancelFunc) {
+	ctx, cancel := context.WithCancel(ctx)
+	timer := time.AfterFunc(limit, cancel)
+	return ctx, func() {
+		timer.Stop()
+		cancel()
+	}
+}
 
 // Answer implements handler.
 func (m *member) Answer(ctx context.Context, from string, kind byte, content []byte) []byte {

@@ -49,9 +49,8 @@ func (m *member) checkQuorum(next []raft.Server, lost raft.ServerID) error {
 
 // rollCall counts the members that are fit to vote, up to the wanted number. If there are fewer, it returns the problems of the others.
 func (m *member) rollCall(members []raft.ServerID, wanted int) (fit int, problems []string) {
-	ctx, cancel := context.WithCancel(m.background) // a deadline would close the connections
+	ctx, cancel := cancelAfter(m.background, rollCallTimeout)
 	defer cancel()
-	defer time.AfterFunc(rollCallTimeout, cancel).Stop()
 	target := m.store.current.Load().applied
 	results := make(chan error, len(members))
 	for _, id := range members {

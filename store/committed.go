@@ -245,7 +245,7 @@ func (m *member) screen(request any) error {
 		if err := m.screenEntries(r); err != nil {
 			return err
 		}
-		if err := m.staleLog.mend(m, r); err != nil {
+		if err := m.staleLog.prepare(m, r); err != nil {
 			return err
 		}
 		return m.screenSpace(r.Entries)

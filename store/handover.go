@@ -2,7 +2,6 @@ package store
 
 import (
 	"cmp"
-	"context"
 	"encoding/binary"
 	"fmt"
 	"maps"
@@ -254,9 +253,8 @@ func (w *leaderWatchdog) check() {
 // testDisks returns the electorate in which the followers that fail to write quickly now are suspect. Their vitals may not show
 // that: while the leader waits for its disk, they get nothing to write.
 func (m *member) testDisks(e electorate) electorate {
-	ctx, cancel := context.WithCancel(m.background) // a deadline would close the connections
+	ctx, cancel := cancelAfter(m.background, pollInterval)
 	defer cancel()
-	defer time.AfterFunc(pollInterval, cancel).Stop()
 	followers := e.ranked()
 	failed := make(chan string, len(followers)) // or "" for one that passed
 	for _, name := range followers {

@@ -22,10 +22,8 @@ func (s *Store) Probe(ctx context.Context) ([]MemberStatus, error) {
 	if status.Failure != nil {
 		return nil, &Error{Op: "probe", Err: status.Failure}
 	}
-	// Not a deadline, which would close the connections to slow members.
-	asking, cancel := context.WithCancel(ctx)
+	asking, cancel := cancelAfter(ctx, probeTimeout)
 	defer cancel()
-	defer time.AfterFunc(probeTimeout, cancel).Stop()
 	var probes sync.WaitGroup
 	for i := range status.Members {
 		other := &status.Members[i]

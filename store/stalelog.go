@@ -16,8 +16,8 @@ type staleLog struct {
 	index, term uint64
 }
 
-// mend prepares the log for a leader's request, and the request for the log.
-func (s *staleLog) mend(m *member, r *raft.AppendEntriesRequest) error {
+// prepare readies the log for a leader's request, and the request for the log.
+func (s *staleLog) prepare(m *member, r *raft.AppendEntriesRequest) error {
 	if s.unchecked.Swap(false) {
 		if err := s.discardPrefix(m); err != nil {
 			s.unchecked.Store(true)

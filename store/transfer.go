@@ -50,9 +50,8 @@ func (m *member) transfer() error {
 
 // awaitRunning rejects a voter that is down. It allows for one that is just starting.
 func (m *member) awaitRunning(id raft.ServerID) error {
-	ctx, cancel := context.WithCancel(m.background) // a deadline would close the connections
+	ctx, cancel := cancelAfter(m.background, rollCallTimeout)
 	defer cancel()
-	defer time.AfterFunc(rollCallTimeout, cancel).Stop()
 	switch err := m.awaitFit(ctx, id, m.store.current.Load().applied); {
 	case err == nil:
 		return nil
@@ -87,9 +86,8 @@ func (m *member) transferTo(id raft.ServerID) error {
 	}
 
 	// The member stays until the election is over, since its vote may be needed.
-	ctx, cancel := context.WithCancel(m.background)
+	ctx, cancel := cancelAfter(m.background, transferStep)
 	defer cancel()
-	defer time.AfterFunc(transferStep, cancel).Stop()
 	if err := m.requestTakeover(ctx, string(id), term); err != nil {
 		return fmt.Errorf("%w: %q has not taken over: %w", ErrMember, id, err)
 	}

@@ -28,7 +28,10 @@ func TestChoose(t *testing.T) {
 		t.Run(c.name, func(t *testing.T) {
 			s := State{
 				Declared: "v3", Writable: []string{"v2", "v1", "v2alpha1"}, Stored: strings.Fields(c.stored),
-				Others: []Member{{Name: "a", Versions: []string{"v3", "v2", "v2alpha1", "v1"}}, {Name: "b", Versions: strings.Fields(c.other)}},
+				Others: []Member{
+					{Name: "a", Versions: []string{"v3", "v2", "v2alpha1", "v1"}},
+					{Name: "b", Versions: strings.Fields(c.other)},
+				},
 			}
 			version, member := s.Choose()
 			require.Equal(t, c.want, version)

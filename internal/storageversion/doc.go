@@ -5,7 +5,7 @@
 // its [URL]. A member that publishes nothing is silent: it is assumed to read only the versions in which objects are stored.
 //
 // A kind is held in another version until every member reads the declared one. The first object that is stored in the declared version
-// ends that, whoever joins or is rolled back later. So the objects are the only record, which a backup and every release keep right.
+// ends that, even if an old member joins later. So the objects are the only record, which a backup and every release keep right.
 //
 // The functions are pure. Package apiserver applies their results.
 package storageversion
