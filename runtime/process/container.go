@@ -287,8 +287,8 @@ func (r *Runtime) StopContainer(ctx context.Context, id string, timeout int64) e
 	if c.State != runtimeapi.ContainerState_CONTAINER_RUNNING {
 		return nil
 	}
-	_, err = r.ask(ctx, s, request{Op: opStop, Container: id, Timeout: max(timeout, 0)})
-	if err != nil && (s.isDead() || status.Code(err) == codes.NotFound) {
+	_, err = r.askToStop(ctx, s, request{Op: opStop, Container: id, Timeout: max(timeout, 0)})
+	if status.Code(err) == codes.NotFound {
 		return nil
 	}
 	return err
@@ -302,14 +302,12 @@ func (r *Runtime) RemoveContainer(ctx context.Context, id string) error {
 	} else if err != nil {
 		return err
 	}
-	if !s.isDead() {
-		_, err = r.ask(ctx, s, request{Op: opRemove, Container: id})
-		if status.Code(err) == codes.NotFound {
-			return nil
-		}
-		if err == nil || !s.isDead() {
-			return err
-		}
+	ended, err := r.askToStop(ctx, s, request{Op: opRemove, Container: id})
+	if status.Code(err) == codes.NotFound {
+		return nil
+	}
+	if !ended {
+		return err
 	}
 	select {
 	case <-s.edit:

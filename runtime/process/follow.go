@@ -205,3 +205,22 @@ func (r *Runtime) ask(ctx context.Context, s *sandbox, q request) (*reply, error
 	}
 	return l.call(ctx, q)
 }
+
+// askToStop is ask for a request that the supervisor's exit fulfills too, in which case it reports that the sandbox has ended.
+func (r *Runtime) askToStop(ctx context.Context, s *sandbox, q request) (ended bool, err error) {
+	_, err = r.ask(ctx, s, q)
+	if err == nil || status.Code(err) != codes.Unavailable && !s.isDead() {
+		return false, err
+	}
+
+	// A supervisor closes its connections before it exits, so it looks unreachable until the sandbox is buried.
+	select {
+	case <-s.gone:
+		return true, nil
+	case <-ctx.Done():
+		return false, status.FromContextError(ctx.Err()).Err()
+	case <-r.closing:
+	case <-time.After(connectTimeout):
+	}
+	return false, err
+}

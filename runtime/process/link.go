@@ -119,7 +119,7 @@ func (l *link) call(ctx context.Context, q request) (*reply, error) {
 		if status.Code(err) == codes.ResourceExhausted {
 			return nil, err
 		}
-		return nil, l.lost()
+		return nil, supervisorLost(err)
 	}
 	select {
 	case r := <-answer:
@@ -142,5 +142,9 @@ func (l *link) call(ctx context.Context, q request) (*reply, error) {
 func (l *link) lost() error {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	return status.Errorf(codes.Unavailable, "the sandbox's supervisor went away: %v", l.err)
+	return supervisorLost(l.err)
+}
+
+func supervisorLost(cause error) error {
+	return status.Errorf(codes.Unavailable, "the sandbox's supervisor went away: %v", cause)
 }

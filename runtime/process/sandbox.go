@@ -299,10 +299,8 @@ func (r *Runtime) StopPodSandbox(ctx context.Context, id string) error {
 	if _, ready := s.snapshot(); !ready {
 		return nil
 	}
-	if _, err := r.ask(ctx, s, request{Op: opStopPod}); err != nil && !s.isDead() {
-		return err
-	}
-	return nil
+	_, err = r.askToStop(ctx, s, request{Op: opStopPod})
+	return err
 }
 
 // RemovePodSandbox implements CRI: whatever still runs is stopped as by StopPodSandbox, and the supervisor ends.

@@ -132,3 +132,28 @@ func TestUsageIncludesGrandchildrenThatHaveExited(t *testing.T) {
 		return cpu >= 250*time.Millisecond
 	})
 }
+
+// The next runtime may connect to a supervisor that is still killing its containers, and that exits instead of responding.
+func TestStopWhileTheSupervisorExits(t *testing.T) {
+	stops := map[string]func(p *pod, id string) error{
+		"StopPodSandbox":   func(p *pod, _ string) error { return p.r.StopPodSandbox(p.Context(), p.id) },
+		"RemovePodSandbox": func(p *pod, _ string) error { return p.r.RemovePodSandbox(p.Context(), p.id) },
+		"StopContainer":    func(p *pod, id string) error { return p.r.StopContainer(p.Context(), id, 3600) },
+		"RemoveContainer":  func(p *pod, id string) error { return p.r.RemoveContainer(p.Context(), id) },
+	}
+	for name, stop := range stops {
+		t.Run(name, func(t *testing.T) {
+			for range 20 { // the request must arrive within the supervisor's last milliseconds
+				u := unit{Script: stubborn, Tethered: true}
+				a, p, id := u.startInAgent(t)
+				a.kill()
+				p.r = open(t, u.Config)
+				require.NoError(t, stop(p, id))
+				require.Zero(t, processesOf(id))
+
+				require.NoError(t, p.r.RemovePodSandbox(t.Context(), p.id))
+				require.NoDirExists(t, filepath.Join(u.Config.Root, "pods", p.id))
+			}
+		})
+	}
+}
