@@ -22,6 +22,7 @@ import (
 	"github.com/keelson-dev/keelson/apiserver/client"
 	"github.com/keelson-dev/keelson/apiserver/client/https"
 	"github.com/keelson-dev/keelson/apiserver/kind"
+	"github.com/keelson-dev/keelson/internal/tests/supervisortest"
 	"github.com/keelson-dev/keelson/internal/tests/testenv"
 	"github.com/keelson-dev/keelson/proxy/proxytest"
 )
@@ -65,7 +66,10 @@ func install(t *testing.T) *installation {
 
 func (in *installation) runner(name, publicIP string) (*exec.Cmd, netns) {
 	machine, router := behindNAT(in.t, publicIP)
-	cmd := machine.ci(in.t, append([]string{"runner", "--name", name, "--cpus", "3", "--data-dir", in.t.TempDir()}, in.forRunners...)...)
+	dir := in.t.TempDir()
+	// The runner is killed when the test ends. Its supervisor then still writes to the directory, to record the end of the containers.
+	in.t.Cleanup(func() { supervisortest.RemoveSandboxes(in.t, filepath.Join(dir, "containers", "runtime")) })
+	cmd := machine.ci(in.t, append([]string{"runner", "--name", name, "--cpus", "3", "--data-dir", dir}, in.forRunners...)...)
 	require.NoError(in.t, cmd.Start())
 	return cmd, router
 }
