@@ -39,14 +39,15 @@ func drainPeriodIsNeverIgnored(c *mixedCluster) {
 // minAwakeIsNeverIgnored has the old agent keep a unit awake.
 func minAwakeIsNeverIgnored(c *mixedCluster) {
 	needs := agent.Needs{Agent: string(oldBuild), Ports: []agent.Port{{Name: "http"}}, SleepAfter: time.Second}
-	set := &api.TaskSet{}
-	set.Namespace, set.Name, set.Spec.MinAwake = c.namespace, "warm", 1
-	set.Spec.Template.Spec = c.spec(api.Serve, needs)
-	create(c, api.TaskSets, set)
-	kept := c.awaitServers(set.Name, func(s agent.UnitStatus) bool { return s.Available() && s.Keelson.SleepAfter.Duration > time.Hour })
+	c.createServers("warm", 1, needs)
+
+	// A unit that already runs when its set chooses it may have begun to fall asleep. One that the set wakes has not.
+	c.awaitServers("warm", agent.UnitStatus.Asleep)
+	c.changeServers("warm", func(s *agent.SetSpec[api.TaskSpec]) { s.MinAwake = 1 })
+	kept := c.awaitServers("warm", func(s agent.UnitStatus) bool { return s.Available() && s.Keelson.SleepAfter.Duration > time.Hour })
 	c.createTask("sleeps", api.Serve, needs)
 	await(c, api.Tasks, "sleeps", func(t require.TestingT, task *api.Task) { require.True(t, task.Status.Asleep()) })
-	require.Equal(c.t, kept[0].Status.Fence, c.awaitServers(set.Name, agent.UnitStatus.Available)[0].Status.Fence)
+	require.Equal(c.t, kept[0].Status.Fence, c.awaitServers("warm", agent.UnitStatus.Available)[0].Status.Fence)
 }
 
 // gatewaysWakeUnitsThatNeverStarted uses the old agent.
