@@ -383,7 +383,7 @@ func TestSlowResponsesOnOneConnectionCountAsOneConnection(t *testing.T) {
 
 		server.flood(6, "web:80", "", http2Requests(1, "", true))
 		time.Sleep(5 * time.Second)
-		require.InDelta(t, 101, ended.Load(), 1, "the oldest of eight connections, until at most five are left")
+		require.EqualValues(t, 101, ended.Load(), "the oldest of eight connections, until five are left")
 	})
 }
 

@@ -21,12 +21,13 @@ type Held struct {
 	cost      int64
 
 	// Guarded by the listener's mutex.
-	write charge
-	began time.Time // of the write
+	write       charge
+	began       time.Time // of the write
+	interrupted bool      // all further writes fail
 }
 
-// Hold protects a request's connection from eviction until Release. size is that of its headers in memory. interrupt must make a write of
-// the response fail, without waiting for the client.
+// Hold protects a request's connection from eviction until Release. size is that of its headers in memory. interrupt must make the current
+// write of the response and all later ones fail, without waiting for the client.
 func Hold(r *http.Request, size int, interrupt func()) *Held {
 	c := r.Context().Value(publicKey{}).(*conn)
 	c.hold(servedOwner)
@@ -45,6 +46,10 @@ func Hold(r *http.Request, size int, interrupt func()) *Held {
 func (h *Held) BeginWrite() {
 	l := h.conn.listener.public
 	l.mu.Lock()
+	if h.interrupted { // a charge would displace another response, for a write that cannot succeed
+		l.mu.Unlock()
+		return
+	}
 	h.releaseWrite()
 	h.began = time.Now()
 	l.unread.add(&h.write, "", h.cost)
@@ -91,6 +96,7 @@ func (l *PublicListener) nextWriteVictim() *Held {
 	oldest := l.unread.oldest().holder.(*Held)
 	if time.Since(oldest.began) >= writeGrace || l.unread.used > burstFactor*l.unread.limit {
 		oldest.releaseWrite()
+		oldest.interrupted = true
 		return oldest
 	}
 
