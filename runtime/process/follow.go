@@ -209,7 +209,8 @@ func (r *Runtime) ask(ctx context.Context, s *sandbox, q request) (*reply, error
 // askToStop is ask for a request that the supervisor's exit fulfills too, in which case it reports that the sandbox has ended.
 func (r *Runtime) askToStop(ctx context.Context, s *sandbox, q request) (ended bool, err error) {
 	_, err = r.ask(ctx, s, q)
-	if err == nil || status.Code(err) != codes.Unavailable && !s.isDead() {
+	mayHaveExited := status.Code(err) == codes.Unavailable || s.isDead()
+	if err == nil || !mayHaveExited {
 		return false, err
 	}
 
