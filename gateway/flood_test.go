@@ -204,11 +204,19 @@ func TestRequestsWithWithheldBodiesPayForTheirHeaders(t *testing.T) {
 		part := gateway.Define(apps, routeToWeb).Wrap(ignoreBody)
 		server := runSmallServer(t, s, part, gateway.ServerConfig{Address: ":8000", MaxConnections: 1000})
 		headers := strings.Repeat("A: "+strings.Repeat("~", 100)+"\r\n", 990)
-		conns := server.flood(400, "web:8000", "", "POST / HTTP/1.1\r\nHost: web\r\nContent-Length: 1\r\n"+headers+"\r\n")
-		time.Sleep(5 * time.Second)
-		open := countOpen(conns)
-		require.LessOrEqual(t, open, 64<<20/(990*200), "the pool for headers, at 200 bytes for each field")
-		require.Greater(t, open, 100, "requests that are being parsed cost more, and evict some others")
+		request := "POST / HTTP/1.1\r\nHost: web\r\nContent-Length: 1\r\n" + headers + "\r\n"
+		var conns []net.Conn
+		for range 400 {
+			conns = append(conns, server.flood(1, "web:8000", "", request)...)
+			time.Sleep(10 * time.Millisecond)
+		}
+		const capacity = 64 << 20 / (990 * 200) // of the pool for headers, at 200 bytes for each field
+		require.InDelta(t, capacity, countOpen(conns), 15)
+
+		// A request costs more while it is being parsed. How many of a burst are in that state at once is up to the Go scheduler.
+		conns = append(conns, server.flood(400, "web:8000", "", request)...)
+		time.Sleep(3 * time.Second)
+		require.LessOrEqual(t, countOpen(conns), capacity)
 	})
 }
 
