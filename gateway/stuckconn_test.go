@@ -6,6 +6,7 @@ import (
 	"net/http"
 	"sync/atomic"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/stretchr/testify/require"
@@ -58,6 +59,7 @@ func TestAnHTTP2ConnectionThatItsUnitIgnoresIsReplaced(t *testing.T) {
 		require.Equal(t, "only", f.call("pool?h2", time.Second))
 		require.Equal(t, "only", f.call("pool?h2", time.Second))
 
+		synctest.Wait() // the last frames of a stream can follow its response, and would be a sign of life
 		stuck.Store(true)
 		require.Empty(t, f.call("pool?h2", time.Second))
 		s.Advance(time.Millisecond) // the gateway learns that the client has left
