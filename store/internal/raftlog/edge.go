@@ -39,6 +39,15 @@ func (d *edge) GetLog(index uint64, entry *raft.Log) error {
 	return nil
 }
 
+// DeleteRange implements raft.LogStore. Raft also compacts a log that a snapshot has replaced entirely, and then begins at index 0. Log
+// stores need not expect that: the last index of a raft.InmemStore would underflow.
+func (d *edge) DeleteRange(first, last uint64) error {
+	if first == 0 {
+		return nil
+	}
+	return d.Disk.DeleteRange(first, last)
+}
+
 func (d *edge) Snapshots(logger *zap.Logger) (SnapshotStore, error) {
 	kept, err := d.Disk.Snapshots(logger)
 	d.kept = kept

@@ -49,3 +49,12 @@ func TestSnapshotEdge(t *testing.T) {
 		})
 	}
 }
+
+func TestCompactingAnEmptyLogLeavesItEmpty(t *testing.T) {
+	disk := Cached(newMemoryDisk())
+	require.NoError(t, disk.DeleteRange(0, 40))
+
+	last, err := disk.LastIndex()
+	require.NoError(t, err)
+	require.Zero(t, last)
+}
