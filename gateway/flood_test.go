@@ -54,6 +54,15 @@ func (s *runningServer) flood(count int, address, protocol, text string) (conns 
 	return conns
 }
 
+// trickle is like flood without TLS, but lets time pass after each connection, so that they do not arrive as a burst.
+func (s *runningServer) trickle(count int, address, text string) (conns []net.Conn) {
+	for range count {
+		conns = append(conns, s.flood(1, address, "", text)...)
+		time.Sleep(10 * time.Millisecond)
+	}
+	return conns
+}
+
 // countOpen discards what the server has sent, and counts the connections that it has not closed.
 func countOpen(conns []net.Conn) (open int) {
 	for _, conn := range conns {
@@ -205,11 +214,7 @@ func TestRequestsWithWithheldBodiesPayForTheirHeaders(t *testing.T) {
 		server := runSmallServer(t, s, part, gateway.ServerConfig{Address: ":8000", MaxConnections: 1000})
 		headers := strings.Repeat("A: "+strings.Repeat("~", 100)+"\r\n", 990)
 		request := "POST / HTTP/1.1\r\nHost: web\r\nContent-Length: 1\r\n" + headers + "\r\n"
-		var conns []net.Conn
-		for range 400 {
-			conns = append(conns, server.flood(1, "web:8000", "", request)...)
-			time.Sleep(10 * time.Millisecond)
-		}
+		conns := server.trickle(400, "web:8000", request)
 		const capacity = 64 << 20 / (990 * 200) // of the pool for headers, at 200 bytes for each field
 		require.InDelta(t, capacity, countOpen(conns), 15)
 
@@ -286,11 +291,7 @@ func TestTheBuffersOfEarlierHeadersCountForHTTP2(t *testing.T) {
 		cfg := gateway.ServerConfig{Address: ":80", MaxConnections: 1000}
 		server := runSmallServer(t, s, gateway.Define(apps, routeToWeb).Wrap(greet), cfg)
 		request := http2Requests(1, strings.Repeat("~", 120<<10), true)
-		var conns []net.Conn
-		for range 400 {
-			conns = append(conns, server.flood(1, "web:80", "", request)...)
-			time.Sleep(10 * time.Millisecond)
-		}
+		conns := server.trickle(400, "web:80", request)
 		require.InDelta(t, 265, countOpen(conns), 20)
 	})
 }
