@@ -164,8 +164,9 @@ func (a *attempt) callAsync(ctx context.Context, name string, function func(cont
 		defer func() {
 			if v := recover(); v != nil {
 				err = fmt.Errorf("panic: %v", v)
-				a.binding.log.Error(name+" panicked", zap.Any("panic", v), zap.ByteString("stack", debug.Stack()))
+				a.binding.log.Error(name+" panicked", zap.String("panic", a.output.Masked(fmt.Sprint(v))), zap.ByteString("stack", debug.Stack()))
 			}
+			a.mask(&err)
 			a.calling.Store(false)
 			result <- err
 		}()

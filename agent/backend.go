@@ -122,7 +122,7 @@ func (r backendRun) Outlive() error {
 }
 
 func (r backendRun) SetActivity(message string) {
-	r.activity.Store(&message)
+	r.activity.Store(new(r.Masked(message)))
 	rungroup.Notify(r.changed)
 }
 

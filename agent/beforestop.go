@@ -77,6 +77,7 @@ func (a *attempt) callBeforeStop(ctx context.Context) {
 		return
 	}
 	err := func() (err error) {
+		defer a.mask(&err)
 		defer catch("Runner.BeforeStop", &err)
 		return a.runner.beforeStop(a.contextFor(ctx), a)
 	}()

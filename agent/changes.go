@@ -77,9 +77,9 @@ func (a *attempt) awaitChange(ctx context.Context, seen kind.Instance, inputChan
 	}
 }
 
-// Secret returns a copy of a Secret of the unit's Needs, and masks its values in Log as [Task.Mask] does. The error is NotFound if the
-// Secret does not exist, and Forbidden unless this unit, or another of its namespace on this agent, needs it. After values are replaced,
-// the first ones that the run has read stay masked, as do the latest 1,000 within 1 MiB.
+// Secret returns a copy of a Secret of the unit's Needs, and masks its values of at least 4 bytes as [Task.Mask] does. The error is
+// NotFound if the Secret does not exist, and Forbidden unless this unit, or another of its namespace on this agent, needs it. After values
+// are replaced, the first ones that the run has read stay masked, as do the latest 1,000 within 1 MiB.
 //
 // If the control plane does not respond within two seconds, or ctx is canceled, Secret returns the last result that the agent has for
 // this unit. Without one, it retries until ctx is canceled. Results survive a restart of the agent only with Runner.OfflineSecrets.

@@ -111,7 +111,7 @@ func (p *preparation) replaces(started, unit kind.Instance) (restart bool) {
 	}
 	defer func() {
 		if v := recover(); v != nil {
-			p.log.Error("Runner.Restarts panicked", zap.Any("panic", v))
+			p.log.Error("Runner.Restarts panicked", zap.String("panic", p.env.output.Masked(fmt.Sprint(v))))
 			restart = p.policy.Restart == Always
 		}
 	}()

@@ -70,9 +70,10 @@ func (p *Probes) complete() error {
 	return nil
 }
 
-func (p *Probe) check(ctx context.Context) (err error) {
+func (p *Probe) check(ctx context.Context, a *attempt) (err error) {
 	ctx, cancel := context.WithTimeout(ctx, p.Timeout)
 	defer cancel()
+	defer a.mask(&err)
 	defer catch("Probe.Check", &err)
 	if err := p.Check(ctx); ctx.Err() == nil || errors.Is(err, agentapi.ErrInconclusive) {
 		return err
@@ -90,6 +91,7 @@ func (a *attempt) probesOf(unit kind.Instance) (p Probes, err error) {
 	if a.runner.probes == nil || undecodable.Is(unit) {
 		return p, nil
 	}
+	defer a.mask(&err)
 	defer catch("Runner.Probes", &err)
 	p = a.runner.probes(a, unit)
 	return p, p.complete()
@@ -132,7 +134,7 @@ func (r prober) watch(a *attempt) {
 
 func (prober) awaitStartup(ctx context.Context, a *attempt, p *Probe) bool {
 	for began := time.Now(); ; {
-		err := p.check(ctx)
+		err := p.check(ctx, a)
 		waited := time.Since(began)
 		switch {
 		case err == nil:
@@ -148,7 +150,7 @@ func (prober) awaitStartup(ctx context.Context, a *attempt, p *Probe) bool {
 
 func (prober) checkLiveness(ctx context.Context, a *attempt, p *Probe) {
 	for failures := 0; rungroup.Sleep(ctx, p.Period); {
-		switch err := p.check(ctx); {
+		switch err := p.check(ctx, a); {
 		case err == nil:
 			failures = 0
 		case errors.Is(err, agentapi.ErrInconclusive):
@@ -163,7 +165,7 @@ func (prober) checkLiveness(ctx context.Context, a *attempt, p *Probe) {
 func (r prober) checkReadiness(ctx context.Context, a *attempt, p *Probe) {
 	began, failures, wasReady, warned := time.Now(), 0, a.ready.Load(), false
 	for pause := time.Duration(0); rungroup.Sleep(ctx, pause); {
-		err := p.check(ctx)
+		err := p.check(ctx, a)
 		switch {
 		case ctx.Err() != nil, errors.Is(err, agentapi.ErrInconclusive):
 		case err == nil:

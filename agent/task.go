@@ -100,12 +100,14 @@ func (t *Task[U]) UpdateStatus(ctx context.Context, change func(U)) error {
 // connections get Needs.DrainPeriod first. The start counts against Policy.MaxStarts. A call by Runner.Prepare fails the preparation.
 func (t *Task[U]) Restart(why string) {
 	t.attempt.askedToRestart.Store(true)
+	why = t.attempt.output.Masked(why)
 	t.attempt.requestStop(classified{interrupt(unitstate.ReasonSpecChanged, shorten(why)), ErrSpecChanged})
 }
 
-// Mask makes Log replace a secret with *** from now on, also in later runs while the unit stays bound to this process. It applies to the
-// value and to each of its lines, if they have at least 8 bytes. Output that may be the beginning of one is held back for up to 100 ms,
-// so a secret that is written more slowly is masked only in part. Long parts of a secret may also be masked where they occur alone.
+// Mask replaces a secret with *** from now on, also in later runs while the unit stays bound to this process: in Log, in the errors and
+// panics of the runner's functions and probes, and in the reason of Restart. It applies to the value, and to each of its lines that has at
+// least 8 bytes. Output that may be the beginning of one is held back for up to 100 ms, so a secret that is written more slowly is masked
+// only in part. Long parts of a secret may also be masked where they occur alone.
 //
-// Masking prevents accidents. It covers neither an encoded secret, nor the output of exec, nor the error that Run returns.
+// Masking prevents accidents. It covers neither an encoded secret, nor the output of exec, nor what UpdateStatus writes.
 func (t *Task[U]) Mask(secret string) { t.attempt.output.Mask(secret) }

@@ -108,7 +108,8 @@ func serveExec(out http.ResponseWriter, r *http.Request, w *worker) {
 		http.Error(out, "the unit is not running", http.StatusBadRequest)
 		return
 	}
-	ExecHandler(func(ctx context.Context, e *Exec) error {
+	ExecHandler(func(ctx context.Context, e *Exec) (err error) {
+		defer a.mask(&err)
 		ctx, cancel := context.WithCancel(ctx)
 		defer cancel()
 		defer context.AfterFunc(a.ctx, cancel)()

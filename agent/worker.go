@@ -197,7 +197,7 @@ func (w *worker) execute() outcome {
 		result, unit := w.start(first)
 		if result.Phase == Failed {
 			w.log.Warn("the unit has failed", zap.String("reason", result.Reason), zap.Int32("exitCode", result.ExitCode),
-				zap.String("error", w.output.Masked(result.Message)))
+				zap.String("error", result.Message))
 		}
 		switch {
 		case result.unreported:

@@ -6,11 +6,13 @@ import (
 	"strings"
 )
 
-// dictionary finds the words that are prefixes of a text. Each word is minBytes to pieceBytes long. The zero value is empty.
+// dictionary finds the words that are prefixes of a text. Each word is 1 to pieceBytes long. The zero value is empty.
 type dictionary struct {
 	words []string  // sorted and distinct
 	added []string  // since the last call of index
 	first [256]bool // the bytes with which words begin
+
+	shortest int // the length of the shortest word
 
 	// prefix has, for each word, the index of the longest other word with which it begins, or -1.
 	prefix []int32
@@ -35,6 +37,7 @@ func (d *dictionary) index() {
 	slices.Sort(d.words)
 	d.words = slices.Compact(d.words)
 	d.prefix = make([]int32, len(d.words))
+	d.shortest = len(slices.MinFunc(d.words, func(a, b string) int { return len(a) - len(b) }))
 	for i, word := range d.words {
 		d.first[word[0]] = true
 		d.prefix[i] = int32(d.longestPrefix(word, i-1))
@@ -59,7 +62,7 @@ func (d *dictionary) match(text string) (length int, incomplete bool) {
 // longestPrefix returns the index of the longest word up to last with which text begins, or -1. The word at last must not sort after text.
 // It then lies between any such word and text, and so begins with that word too.
 func (d *dictionary) longestPrefix(text string, last int) int {
-	if last < 0 || !strings.HasPrefix(text, d.words[last][:minBytes]) {
+	if last < 0 || !strings.HasPrefix(text, d.words[last][:d.shortest]) {
 		return -1
 	}
 	word := d.words[last]

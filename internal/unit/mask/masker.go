@@ -3,7 +3,10 @@ package mask
 import "strings"
 
 const (
-	minBytes = 8 // shorter values occur by chance, and masking them there would reveal them
+	// Short texts occur by chance, and masking them there would reveal them. Only Add masks a value of any length, since its caller knows
+	// that it is secret. A source also has values such as "1" and "no", and a value has lines such as "end".
+	minValueBytes = 4
+	minLineBytes  = 8
 
 	// A longer secret is masked as pieces of this length, which bounds a comparison and the output that is held back.
 	pieceBytes = 128
@@ -33,23 +36,21 @@ func (m *Masker) Add(secret string) {
 		m.permanent = map[string]bool{}
 	}
 	m.permanent[secret] = true
-	m.addLines(secret)
+	m.addLines(secret, 1)
 }
 
-func (m *Masker) addLines(secret string) {
+func (m *Masker) addLines(secret string, minBytes int) {
 	for line := range strings.SplitSeq(secret, "\n") {
-		m.addText(strings.TrimSpace(line)) // indentation does not make a brace a secret
+		m.addText(line, minLineBytes)
 	}
-	m.addText(secret)
+	m.addText(secret, minBytes)
 	if strings.Contains(strings.TrimSpace(secret), "\n") {
-		m.addText(strings.ReplaceAll(secret, "\n", "\r\n")) // as a terminal prints it, including its short lines
+		m.addText(strings.ReplaceAll(secret, "\n", "\r\n"), minBytes) // as a terminal prints it, including its short lines
 	}
 }
 
-func (m *Masker) addText(text string) {
-	if trimmed := strings.TrimSpace(text); trimmed == "" || len(trimmed) >= minBytes { // a shell drops the white space
-		text = trimmed
-	}
+func (m *Masker) addText(text string, minBytes int) {
+	text = strings.TrimSpace(text) // a shell drops the white space, and indentation does not make a brace a secret
 	if len(text) < minBytes {
 		return
 	}

@@ -42,7 +42,7 @@ func TestMaskerAgreesWithAModel(t *testing.T) {
 	}
 	masked := 0
 	for range 2000 {
-		secrets := []string{word(8), word(9), word(8 + random.IntN(10))}
+		secrets := []string{word(8), word(3 + random.IntN(7)), word(8 + random.IntN(10))}
 		secrets = append(secrets, secrets[0]+word(3), word(2)+secrets[1]+word(2))
 		var m, flushed Masker
 		for _, secret := range secrets {
@@ -89,6 +89,14 @@ func TestALongSecretIsMaskedAsAWhole(t *testing.T) {
 		}
 		require.Equal(t, "<***> 99", string(append(got, m.Flush()...)), "%d bytes", len(secret))
 	}
+}
+
+func TestShortValues(t *testing.T) {
+	var m Masker
+	m.Add("42\n")
+	m.Add(" ")
+	m.Update("login", "run", []string{"1234\n", "yes"})
+	require.Equal(t, "*** *** yes", m.Replace("42 1234 yes"))
 }
 
 func TestARepeatedSecretIsKeptOnce(t *testing.T) {

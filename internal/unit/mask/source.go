@@ -57,11 +57,11 @@ func (m *Masker) index() {
 	if m.stale {
 		m.secrets, m.stale = dictionary{}, false
 		for secret := range m.permanent {
-			m.addLines(secret)
+			m.addLines(secret, 1)
 		}
 		for _, s := range m.sources {
 			for _, secret := range slices.Concat(s.first, s.recent) {
-				m.addLines(secret)
+				m.addLines(secret, minValueBytes)
 			}
 		}
 	}
