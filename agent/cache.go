@@ -1,18 +1,28 @@
 package agent
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"slices"
+	"time"
+
+	"go.uber.org/zap"
 
 	"github.com/keelson-dev/keelson/agent/internal/dircache"
+	"github.com/keelson-dev/keelson/apiserver/client"
+	"github.com/keelson-dev/keelson/apiserver/kind"
 	"github.com/keelson-dev/keelson/internal/collection/syncmap"
+	"github.com/keelson-dev/keelson/internal/rungroup"
 )
 
 // Cache returns the directory for a key in the machine's cache, which outlasts units and restarts of the agent. Any string is a key. The
-// units of a namespace share their entries, whatever their kind, and other namespaces cannot see them. An entry never changes, so the key
-// must identify the content, as a digest does. Do not write to the directory.
+// units of a namespace share their entries, whatever their kind, and other namespaces cannot see them, not even a later one with the
+// same name. An entry never changes, so the key must identify the content, as a digest does. Do not write to the directory.
+//
+// A unit's first call on a machine asks the control plane for its namespace. Without a response for 30 seconds, the unit gets entries of
+// its own.
 //
 // If the entry is missing, Cache calls fill with an empty directory, which becomes the entry if fill returns nil. Its path stays the same.
 // Its files become read-only, and readable for any user that can reach them. Concurrent callers wait for one fill. If that fails or is
@@ -33,11 +43,43 @@ func (t *Task[U]) Cache(ctx context.Context, key string, fill func(ctx context.C
 		return "", errors.New("agent: Cache: the run has not begun: call it from Runner.Prepare or Runner.Run, not from Runner.Probes")
 	}
 
-	if dir, err = a.lease.Get(ctx, a.binding.key.Namespace, key, fill); err != nil {
+	scope, err := a.cacheScope(ctx)
+	if err == nil {
+		dir, err = a.lease.Get(ctx, scope, key, fill)
+	}
+	if err != nil {
 		return "", fmt.Errorf("agent: Cache: %w", err)
 	}
 	a.leases.save()
 	return dir, nil
+}
+
+// scopePatience outlasts an election or a restart of the control plane, which must not cost each new unit a download.
+const scopePatience = 30 * time.Second
+
+// cacheScope returns whose entries a unit shares. It stays the same for a binding, so that its runs find what it has prepared.
+func (a *attempt) cacheScope(ctx context.Context) (string, error) {
+	b := a.binding
+	if scope := a.leases.knownScope(b.key.Namespace); scope != "" || b.key.Namespace == "" {
+		return scope, nil
+	}
+
+	asking, cancel := context.WithTimeout(ctx, scopePatience)
+	defer cancel()
+	namespace, err := client.For(b.link.client(), kind.Namespace).Get(asking, "", b.key.Namespace)
+	for err != nil && b.link.disconnected(err) && rungroup.Sleep(asking, time.Second) {
+		namespace, err = client.For(b.link.client(), kind.Namespace).Get(asking, "", b.key.Namespace)
+	}
+
+	// A namespace that is younger than the unit has replaced the unit's, while this agent was cut off.
+	switch created := a.unit.GetCreationTimestamp(); {
+	case ctx.Err() != nil:
+		return "", context.Cause(ctx)
+	case err == nil && !created.Before(&namespace.CreationTimestamp):
+		return a.leases.pinScope("namespace/" + string(namespace.UID)), nil
+	}
+	b.log.Warn("cannot identify the unit's namespace, so the unit shares no entries of the cache", zap.Error(err))
+	return a.leases.pinScope("unit/" + string(a.unit.GetUID())), nil
 }
 
 // machineCache is the machine's cache, with the leases of each binding.
@@ -81,6 +123,8 @@ type cacheLeases struct {
 
 	prepared *dircache.Lease // of the last successful Runner.Prepare, or nil
 	running  *dircache.Lease // of the run, or nil; it includes the entries with which the run was prepared
+	scope    string          // see cacheScope; empty until it is known
+	unscoped bool            // the leases were saved by release 896201d6, whose scope was the namespace's name
 	saved    savedLeases
 }
 
@@ -88,11 +132,34 @@ type cacheLeases struct {
 type savedLeases struct {
 	Prepared []string `json:"prepared,omitempty"`
 	Running  []string `json:"running,omitempty"`
+	Scope    string   `json:"scope,omitempty"`
 }
 
 func (l *cacheLeases) load() {
 	l.dir.Load(leasesFile, &l.saved)
+	l.scope, l.unscoped = l.saved.Scope, l.saved.Scope == "" && len(l.saved.Prepared)+len(l.saved.Running) > 0
 	l.prepared, l.running = l.cache.NewLease(l.saved.Prepared...), l.cache.NewLease(l.saved.Running...)
+}
+
+// knownScope returns the binding's scope, or "". A binding that already has entries keeps them.
+func (l *cacheLeases) knownScope(namespace string) string {
+	defer l.lock()()
+	if l.unscoped {
+		l.scope = namespace
+	}
+	return l.scope
+}
+
+// pinScope sets the binding's scope, unless a concurrent call has, and returns it. It is saved with the first entry.
+func (l *cacheLeases) pinScope(scope string) string {
+	defer l.lock()()
+	l.scope = cmp.Or(l.scope, scope)
+	return l.scope
+}
+
+func (l *cacheLeases) lock() (unlock func()) {
+	l.locked <- struct{}{}
+	return func() { <-l.locked }
 }
 
 // setPrepared takes over the entries of a call of Runner.Prepare that has succeeded.
@@ -126,6 +193,7 @@ func (l *cacheLeases) release() {
 	l.change(func() {
 		l.prepared.Release()
 		l.running.Release()
+		l.scope = ""
 	})
 }
 
@@ -140,14 +208,13 @@ func (l *cacheLeases) save() { l.change(func() {}) }
 
 // change calls a function with the lock, and saves the result. A binding that does not use the cache writes nothing.
 func (l *cacheLeases) change(change func()) {
-	l.locked <- struct{}{}
-	defer func() { <-l.locked }()
+	defer l.lock()()
 	change()
 
-	now := savedLeases{Prepared: l.prepared.IDs(), Running: l.running.IDs()}
+	now := savedLeases{Prepared: l.prepared.IDs(), Running: l.running.IDs(), Scope: l.scope}
 	switch {
-	case slices.Equal(now.Prepared, l.saved.Prepared) && slices.Equal(now.Running, l.saved.Running):
-	case len(now.Prepared)+len(now.Running) == 0:
+	case slices.Equal(now.Prepared, l.saved.Prepared) && slices.Equal(now.Running, l.saved.Running) && now.Scope == l.saved.Scope:
+	case len(now.Prepared)+len(now.Running) == 0 && now.Scope == "":
 		l.dir.Remove(leasesFile)
 	default:
 		if err := l.dir.Save(leasesFile, now); err != nil { // the next change tries again

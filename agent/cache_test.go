@@ -95,6 +95,50 @@ func TestCacheIsFilledOnceForANamespace(t *testing.T) {
 	})
 }
 
+func TestANewNamespaceDoesNotGetTheCacheOfADeletedOne(t *testing.T) {
+	inFarm(t, func(t *testing.T, f *farm) {
+		f.host("a", withRunner(agent.Runner[*job]{Run: f.fetch}))
+		namespaces := client.For(f.cp.Client(), kind.Namespace)
+		for range 2 {
+			_, err := namespaces.Create(t.Context(), &corev1.Namespace{Name: "tenant"})
+			require.NoError(t, err)
+			for _, name := range []string{"first", "second"} {
+				_, err = f.jobs().Create(t.Context(), &job{Namespace: "tenant", Name: name})
+				require.NoError(t, err)
+				pass(10 * time.Second)
+			}
+			f.expect("fill tenant/v0")
+			require.NoError(t, namespaces.Delete(t.Context(), "", "tenant"))
+			pass(time.Minute)
+		}
+	})
+}
+
+func TestTheCacheWorksWithoutTheControlPlane(t *testing.T) {
+	inFarm(t, func(t *testing.T, f *farm) {
+		h := f.host("a", withRunner(agent.Runner[*job]{Run: func(ctx context.Context, t *task) error {
+			<-time.After(5 * time.Second)
+			err := f.fetch(ctx, t)
+			f.record(fmt.Sprint(t.Unit.Name, " got ", err))
+			return runUntilStopped(ctx, t)
+		}}))
+		stay := jobSpec{Needs: agent.Needs{Policy: agent.Policy{OnLost: agent.Stay}}}
+		f.submit("early", stay)
+		pass(time.Minute)
+		f.expect("fill default/v0", "early got <nil>")
+
+		f.submit("late", stay)
+		f.setCut(true, "a")
+		pass(time.Minute)
+		f.expect("fill default/v0", "late got <nil>")
+
+		f.crash(h)
+		f.boot(h.cfg)
+		pass(10 * time.Second)
+		require.ElementsMatch(t, []string{"early got <nil>", "late got <nil>"}, f.takeHistory())
+	})
+}
+
 func TestUnusedEntriesGoBeforeTheAgentCloses(t *testing.T) {
 	inFarm(t, func(t *testing.T, f *farm) {
 		var ended atomic.Pointer[task]

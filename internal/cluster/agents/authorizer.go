@@ -62,6 +62,8 @@ func (p *Pools) Authorize(ctx context.Context, a authz.Attributes) (authz.Decisi
 		return decide(a.Name == id.Name, "an agent may access only its own object, %s", id.Name), nil
 	case r.is(kind.Secret.Kind(), "", "get", "list", "watch") && a.Name != "":
 		return pool.authorizeSecret(ctx, a.Namespace, a.Name, id)
+	case r.is(kind.Namespace.Kind(), "", "get"):
+		return pool.authorizeNamespace(ctx, a.Name, id.Name)
 	}
 	if units := pool.kindOf(func(k *kind.Kind) bool { return a.Resource == k.Plural && a.Group == k.Group }); units != nil {
 		return units.authorize(ctx, &r, id.Name)
@@ -118,6 +120,22 @@ func (p *pool) authorizeSecret(ctx context.Context, namespace, name string, id a
 		}
 	}
 	return decide(false, "an agent may get only the Secrets in the Needs of its units"), nil
+}
+
+// authorizeNamespace allows an agent to read the namespaces of its units, whose UIDs separate the entries of its cache.
+func (p *pool) authorizeNamespace(ctx context.Context, namespace, agent string) (authz.Decision, error) {
+	if len(p.Runs) == 0 || namespace == "" {
+		return authz.Decision{}, nil
+	}
+	for _, u := range p.kinds {
+		if !u.Units.Namespaced {
+			continue
+		}
+		if units, err := u.declared.view.Holders(ctx, namespace, agent); len(units) > 0 || err != nil {
+			return authz.Decision{Allowed: err == nil}, err
+		}
+	}
+	return decide(false, "an agent may get only the namespaces of its units"), nil
 }
 
 // Rules implements authz.RuleLister. An agent's permissions depend on objects, so its list is incomplete.
