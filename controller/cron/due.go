@@ -15,7 +15,7 @@ import (
 // there is no such time, or if it is more than deadline ago. A deadline of 0 means none. Earlier times that were missed are skipped.
 //
 // expression has five fields, or is a descriptor such as "@daily" or "@every 90s". zone is a name such as "Europe/Berlin"; empty means
-// UTC. A time that a change of daylight saving time omits is never due, and one that it repeats is due twice.
+// UTC. Daylight saving time applies as for [Spec.Zone].
 //
 // last is the latest time that was due, or at first the time from which the schedule applies. If it lies beyond the next scheduled time,
 // the clock was set back, and the schedule resumes from the present. An error means that an argument is invalid.
@@ -58,7 +58,7 @@ func unknownZone(zone string) error {
 	return fmt.Errorf(`the time zone %q is unknown, want a name such as "Europe/Berlin", or none for UTC`, crontab.Excerpt(zone))
 }
 
-// parse returns a schedule that has a run after now.
+// parse returns a schedule that has a run after now, and runs once in a night in which the clocks change.
 func parse(read func(string) (cron.Schedule, error), expression string, now time.Time) (cron.Schedule, error) {
 	if strings.Contains(expression, "TZ=") {
 		return nil, fmt.Errorf("the schedule %q has a time zone: specify that separately", crontab.Excerpt(expression))
@@ -69,6 +69,9 @@ func parse(read func(string) (cron.Schedule, error), expression string, now time
 	}
 	if schedule.Next(now).IsZero() {
 		return nil, fmt.Errorf("the schedule %q matches no date in the next five years", crontab.Excerpt(expression))
+	}
+	if crontab.Interval(schedule) == 0 && !runsEveryHour(schedule, now) {
+		return adjustedForDST{schedule}, nil
 	}
 	return schedule, nil
 }

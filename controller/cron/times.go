@@ -23,9 +23,6 @@ func pendingRuns(spec Spec, status *Status, created, now time.Time) (runs cronta
 	if err != nil {
 		return runs, next, err
 	}
-	if spec.AdjustForDST && crontab.Interval(schedule) == 0 && !runsEveryHour(schedule, now) {
-		schedule = adjustedForDST{schedule}
-	}
 	since := status.Last.Time
 	if status.SkippedUntil.After(since) {
 		since = status.SkippedUntil.Time

@@ -29,24 +29,22 @@ func TestDaylightSavingTime(t *testing.T) {
 	const spring, autumn = "2026-03-29", "2026-10-25"
 	for _, c := range []struct {
 		cron, day string
-		adjust    bool
 		want      []string
 	}{
-		{"30 2 * * *", spring, false, nil},
-		{"30 2 * * *", spring, true, []string{"03:00 CEST"}},
-		{"0,30 2,3 * * *", spring, true, []string{"03:00 CEST", "03:30 CEST"}},
-		{"30 2 * * *", autumn, false, []string{"02:30 CEST", "02:30 CET"}},
-		{"30 2,3 * * *", autumn, true, []string{"02:30 CEST", "03:30 CET"}},
-		{"@every 10h", autumn, true, []string{"11:00 CET", "21:00 CET"}},
+		{"30 2 * * *", spring, []string{"03:00 CEST"}},
+		{"0,30 2,3 * * *", spring, []string{"03:00 CEST", "03:30 CEST"}},
+		{"30 2 * * *", autumn, []string{"02:30 CEST"}},
+		{"30 2,3 * * *", autumn, []string{"02:30 CEST", "03:30 CET"}},
+		{"@every 10h", autumn, []string{"11:00 CET", "21:00 CET"}},
 	} {
 		var got []string
-		for _, at := range timesOf(t, Spec{Cron: c.cron, Zone: "Europe/Berlin", AdjustForDST: c.adjust}, c.day, 1) {
+		for _, at := range timesOf(t, Spec{Cron: c.cron, Zone: "Europe/Berlin"}, c.day, 1) {
 			got = append(got, at.Format("15:04 MST"))
 		}
 		require.Equal(t, c.want, got, "%+v", c)
 	}
 	for _, day := range []string{spring, autumn} {
-		require.Len(t, timesOf(t, Spec{Cron: "30 * * * *", Zone: "Europe/Berlin", AdjustForDST: true}, day, 1), 24)
+		require.Len(t, timesOf(t, Spec{Cron: "30 * * * *", Zone: "Europe/Berlin"}, day, 1), 24)
 	}
 }
 
@@ -54,7 +52,7 @@ func TestDaylightSavingTime(t *testing.T) {
 func TestADailyRunHappensOnceADay(t *testing.T) {
 	for _, zone := range []string{"America/New_York", "America/Havana", "America/Santiago", "Australia/Lord_Howe", "Antarctica/Troll"} {
 		for _, expression := range []string{"@daily", "45 1 * * *", "0 2 * * *", "30 23 * * *"} {
-			times := timesOf(t, Spec{Cron: expression, Zone: zone, AdjustForDST: true}, "2040-01-05", 350)
+			times := timesOf(t, Spec{Cron: expression, Zone: zone}, "2040-01-05", 350)
 			require.InDelta(t, 350, len(times), 1)
 			for i, at := range times {
 				require.Equal(t, times[0].YearDay()+i, at.YearDay(), "%s in %s: %s", expression, zone, at)

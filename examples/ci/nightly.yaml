@@ -5,7 +5,6 @@ metadata:
 spec:
   cron: "30 3 * * *"
   zone: Europe/Berlin
-  adjustForDST: true
   concurrencyPolicy: Forbid
   successfulRunsHistoryLimit: 7
   failedRunsHistoryLimit: 7
