@@ -55,7 +55,7 @@ func newCrew(name string, replicas int32, spec jobSpec) *crew {
 }
 
 // withSmallQuota runs a test whose function used returns the part of the storage quota that is in use.
-func withSmallQuota(t *testing.T, test func(t *testing.T, f *farm, used func() float64)) {
+func withSmallQuota(t *testing.T, test func(t *testing.T, f *farm, used func() float64), adjust ...func(*controlplane.Config)) {
 	var metrics *prometheus.Registry
 	inFarm(t, func(t *testing.T, f *farm) {
 		test(t, f, func() float64 {
@@ -72,6 +72,9 @@ func withSmallQuota(t *testing.T, test func(t *testing.T, f *farm, used func() f
 		withTenants(cfg)
 		metrics = prometheus.NewRegistry()
 		cfg.StorageQuota, cfg.Metrics = smallQuota, metrics
+		for _, change := range adjust {
+			change(cfg)
+		}
 	})
 }
 

@@ -1,6 +1,7 @@
 package cron
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -14,7 +15,6 @@ import (
 	"github.com/keelson-dev/keelson/apiserver/client"
 	"github.com/keelson-dev/keelson/apiserver/kind"
 	"github.com/keelson-dev/keelson/controller"
-	"github.com/keelson-dev/keelson/controller/internal/elapsed"
 	"github.com/keelson-dev/keelson/controller/internal/runpolicy"
 )
 
@@ -56,26 +56,12 @@ func (r *reconciler) Reconcile(ctx context.Context, key controller.Key) (control
 	if !exists || schedule.GetDeletionTimestamp() != nil {
 		return controller.Result{}, nil
 	}
-	pruneErr := r.prune(ctx, schedule) // first, since that may free a quota
+	pending, pruneErr := r.prune(ctx, schedule) // first, since that may free a quota
 	result, err := r.advance(ctx, schedule)
+	if pending {
+		result.RequeueAfter = min(pruneRetry, cmp.Or(result.RequeueAfter, pruneRetry))
+	}
 	return result, errors.Join(pruneErr, err)
-}
-
-// prune deletes the ended runs beyond the history limits.
-func (r *reconciler) prune(ctx context.Context, schedule kind.Instance) error {
-	spec, _ := r.parts(schedule)
-	runs, now := r.owned.By(schedule), elapsed.Now(ctx)
-	oldestFirst := func(a, b kind.Instance) int {
-		return now.Order(a.GetCreationTimestamp().Time, b.GetCreationTimestamp().Time)
-	}
-	beyond := func(limit *int32, o outcome) []kind.Instance {
-		return runpolicy.Surplus(runs, limit, func(run kind.Instance) bool { return outcomeOf(run) == o }, oldestFirst)
-	}
-	surplus := slices.Concat(beyond(spec.SuccessfulRunsHistoryLimit, succeeded), beyond(spec.FailedRunsHistoryLimit, failed))
-	return controller.SideBySide(len(surplus), func(i int) error {
-		_, err := r.client.Do(ctx, r.deleteRequest(surplus[i]))
-		return client.IgnoreNotFound(err)
-	})
 }
 
 // advance starts or skips the run that is due.
@@ -137,6 +123,7 @@ func (r *reconciler) start(ctx context.Context, schedule kind.Instance, due time
 	if err != nil {
 		return err
 	}
+	markBounded(run)
 	writes := []*client.Request{client.For(r.client, kind.Untyped(r.runKind)).CreateRequest(run)}
 	for _, old := range replaced {
 		if old.GetDeletionTimestamp() == nil && len(writes) <= maxReplaced {

@@ -16,17 +16,16 @@ import (
 
 // Spec specifies when a schedule runs. Embed it by value, with the tag `json:",inline"`, in a struct that specifies what it runs.
 //
-// A change of Cron, Zone, AdjustForDST or Suspend applies to the times after it, so it never starts a run by itself.
+// A change of Cron, Zone or Suspend applies to the times after it, so it never starts a run by itself.
 type Spec struct {
 	// Cron has five fields as in crontab, or is a descriptor such as "@daily" or "@every 90s". A new value may be at most 1,024 bytes long.
 	Cron string `json:"cron"`
 
-	// Zone is a name such as "Europe/Berlin". Empty means UTC.
+	// Zone is a name such as "Europe/Berlin". Empty means UTC. A time that daylight saving time repeats runs once, at its first occurrence,
+	// and one that it skips runs when the clocks change. An interval, or a schedule that runs in every hour, keeps its pace.
 	Zone string `json:"zone,omitempty"`
 
-	// AdjustForDST runs a time that daylight saving time repeats only once, at its first occurrence, and runs a time that it skips when the
-	// clocks change. Without it, they run twice and not at all, as in a CronJob. An interval, or a schedule that runs in every hour, is not
-	// affected.
+	// AdjustForDST has no effect, since every schedule does that. Stored schedules and manifests of release 896201d6 have it.
 	AdjustForDST bool `json:"adjustForDST,omitempty"`
 
 	// ConcurrencyPolicy applies when a run is due before the earlier ones have ended. With Forbid it waits for them, within its deadline.
@@ -37,7 +36,8 @@ type Spec struct {
 	StartingDeadlineSeconds *int32 `json:"startingDeadlineSeconds,omitempty"`
 
 	// SuccessfulRunsHistoryLimit and FailedRunsHistoryLimit are how many ended runs are kept. A canceled run counts as failed. Nil means
-	// all.
+	// 3 and 1. A run stays beyond a limit while it has lasting data or awaits agent.Units.Archive: as a unit, or in the units and sets that
+	// it owns.
 	SuccessfulRunsHistoryLimit *int32 `json:"successfulRunsHistoryLimit,omitempty"`
 	FailedRunsHistoryLimit     *int32 `json:"failedRunsHistoryLimit,omitempty"`
 
@@ -86,8 +86,7 @@ func (parts accessor) prepare(obj, old kind.Instance) {
 	}
 	now, status := parts(obj)
 	was, _ := parts(old)
-	timesChanged := now.Cron != was.Cron || now.Zone != was.Zone || now.AdjustForDST != was.AdjustForDST
-	if timesChanged || now.Suspend != was.Suspend {
+	if now.Cron != was.Cron || now.Zone != was.Zone || now.Suspend != was.Suspend {
 		status.SkippedUntil = metav1.Now().Rfc3339Copy()
 	}
 }
@@ -122,8 +121,8 @@ func (parts accessor) validate(obj, old kind.Instance) (errs field.ErrorList) {
 		}
 	}
 	atLeast(1, "startingDeadlineSeconds", s.StartingDeadlineSeconds, "want at least 1, or none for an hour")
-	atLeast(0, "successfulRunsHistoryLimit", s.SuccessfulRunsHistoryLimit, "want at least 0, or none to keep all")
-	atLeast(0, "failedRunsHistoryLimit", s.FailedRunsHistoryLimit, "want at least 0, or none to keep all")
+	atLeast(0, "successfulRunsHistoryLimit", s.SuccessfulRunsHistoryLimit, "want at least 0, or none for 3")
+	atLeast(0, "failedRunsHistoryLimit", s.FailedRunsHistoryLimit, "want at least 0, or none for 1")
 	return errs
 }
 

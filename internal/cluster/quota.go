@@ -62,10 +62,13 @@ func (c *Core) membersWithoutQuotas() []string {
 	return slices.DeleteFunc(c.otherMembers(), func(name string) bool { return storagequota.OfferOf(c.Store, name).ResourceQuotas })
 }
 
-// quotaFits is for data that is written on behalf of tenants without going through the API server.
-func (c *Core) quotaFits(bytes int64) bool {
+// storageUsage is for data that is written on behalf of tenants without going through the API server.
+func (c *Core) storageUsage() (used, quota int64) {
 	keeper := c.quota.Load()
-	return keeper == nil || keeper.Fits(bytes)
+	if keeper == nil {
+		return 0, 0
+	}
+	return keeper.Used(), keeper.Quota()
 }
 
 // addEventPruner keeps the events within their lifetime and their share of the quota, unless they are to be kept forever.

@@ -73,7 +73,7 @@ func (c *Core) NewServer(cfg apiserver.Config) (err error) {
 	c.limitStaleAccess()
 	c.enrollments = c.newEnrollments()
 	if len(c.cfg.Agents) > 0 {
-		c.agents.Connect(c.Store, c.As("apiserver"), c.Tunnels, c.Credentials, c.quotaFits)
+		c.agents.Connect(c.Store, c.As("apiserver"), c.Tunnels, c.Credentials, c.storageUsage)
 		c.agents.SetQuorum(private.Of(c.Server).Quorum)
 		private.Of(c.Server).CachedDials = true
 		private.Of(c.Server).StretchBookmarks = c.agents.Stretch

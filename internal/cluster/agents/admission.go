@@ -27,6 +27,9 @@ import (
 // grants them on these kinds.
 func (p *Pools) Admission() admission.Plugin {
 	return admission.Plugin{Name: "AgentRestriction", Mutate: p.mutate, Validate: func(ctx context.Context, r *admission.Request) error {
+		if err := p.guardPruning(ctx, r); err != nil {
+			return err
+		}
 		denial, err := p.restrict(ctx, r)
 		if denial == "" && err == nil {
 			denial, err = p.guardDeclared(ctx, r)

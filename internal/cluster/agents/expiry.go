@@ -29,10 +29,11 @@ type expiry struct {
 	*declared
 	client    client.Client
 	units     *controller.Informer[kind.Instance]
+	owned     ownedUnits
 	lifecycle *lifecycle
 	queue     *controller.Controller
 	early     unitMarks // they exceed the bound of their set
-	recorded  unitMarks // their array has recorded their success, so they are archived now
+	recorded  unitMarks // no array needs to record them any more, and they are archived now
 	archived  unitMarks // the cache may not show that yet
 }
 
@@ -52,10 +53,17 @@ func (m *unitMarks) has(unit kind.Instance) bool {
 
 func (d *declared) addExpiry(m *controller.Manager, units *controller.Informer[kind.Instance], l *lifecycle) (_ *expiry, err error) {
 	r := &expiry{declared: d, lifecycle: l, client: m.Client(), units: units}
+	if r.owned, err = d.newOwnedUnits(m, units); err != nil {
+		return nil, err
+	}
 	r.queue, err = controller.New(m, "unitexpiry-"+d.Units.String(), r, controller.Config{Workers: 4, MaxDelay: time.Minute},
 		controller.For(kind.Untyped(d.Units), func(_, now kind.Instance) bool { return now == nil || d.status(now).Ended() }))
+	if err != nil {
+		return nil, err
+	}
 	m.Add(r)
-	return r, err
+	d.expiry.Store(r)
+	return r, nil
 }
 
 // expireEarly implements unitset.Pool.Expire. A repeated call does not shorten the back-off after a failure of Archive.
@@ -69,6 +77,18 @@ func (r *expiry) expireEarly(unit kind.Instance) {
 func (r *expiry) archiveEarly(unit kind.Instance) {
 	if r.recorded.add(unit) {
 		r.queue.Enqueue(controller.KeyOf(unit))
+	}
+}
+
+// awaitsArchive reports whether the application has yet to get a unit, or one of its attempts.
+func (r *expiry) awaitsArchive(unit kind.Instance) bool {
+	return (r.declaration.Archive != nil && !unitset.Archived(unit) && unit.GetDeletionTimestamp() == nil) || r.owesAttempt(unit)
+}
+
+// requestArchive has an ended unit archived before it expires. That removes its array's finalizer, so it waits for the array.
+func (r *expiry) requestArchive(unit kind.Instance) {
+	if r.declaration.Archive != nil && r.status(unit).Ended() && !slices.Contains(unit.GetFinalizers(), agentapi.RecordFinalizer) {
+		r.archiveEarly(unit)
 	}
 }
 

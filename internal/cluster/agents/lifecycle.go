@@ -36,6 +36,9 @@ func (p *Pools) AddControllers(m *controller.Manager) error {
 	for _, pool := range p.all {
 		errs = append(errs, m.Independently(func() error { return pool.addLifecycle(m) }))
 	}
+	if len(p.declared) > 0 {
+		m.Add(logEviction{Pools: p, log: m.Logger()})
+	}
 	return errors.Join(errs...)
 }
 

@@ -69,7 +69,7 @@ type Pools struct {
 
 	workload scheduler.Workload
 	tls      *tls.Config
-	fits     func(bytes int64) bool // reports whether the storage quota has space left
+	storage  Storage
 	tunnels  *tunnel.Hub
 	quorum   func() context.Context // see SetQuorum
 	streams  openStreams
@@ -79,6 +79,15 @@ type Pools struct {
 	credentials Credentials
 	tokens      *unittoken.Authority
 	versions    atomic.Pointer[versions]
+}
+
+// Storage returns the bytes that the cluster's data takes, and its quota, or 0 if it has none.
+type Storage func() (used, quota int64)
+
+// fits reports whether the storage quota has space for more bytes.
+func (p *Pools) fits(bytes int64) bool {
+	used, quota := p.storage()
+	return quota == 0 || used+bytes <= quota
 }
 
 // Credentials are the control plane's certificates.
@@ -191,8 +200,8 @@ func find(kinds []*kind.Kind, k *kind.Kind) (int, error) {
 }
 
 // Connect gives the pools a client with full permissions. Call it before the API server runs.
-func (p *Pools) Connect(s *store.Store, self client.Client, tunnels *tunnel.Hub, credentials Credentials, fits func(bytes int64) bool) {
-	p.Store, p.Client, p.tunnels, p.fits = s, self, tunnels, fits
+func (p *Pools) Connect(s *store.Store, self client.Client, tunnels *tunnel.Hub, credentials Credentials, storage Storage) {
+	p.Store, p.Client, p.tunnels, p.storage = s, self, tunnels, storage
 	p.credentials, p.Enrollment.Credentials, p.tls = credentials, credentials, credentials.KubeletClientTLS()
 }
 

@@ -171,11 +171,8 @@ func (k *Keeper) CheckJoin() error {
 	return checkJoiner(k.own, k.voters[1:], k.existing)
 }
 
-// Fits reports whether the quota has room for the given number of additional bytes.
-func (k *Keeper) Fits(bytes int64) bool {
-	quota := k.quota.Load()
-	return quota == 0 || k.server.StorageUsed()+bytes <= quota
-}
+// Used returns the bytes that count against the quota.
+func (k *Keeper) Used() int64 { return k.server.StorageUsed() }
 
 // Quota returns the cluster's quota in bytes, or 0 if it has none.
 func (k *Keeper) Quota() int64 { return k.quota.Load() }

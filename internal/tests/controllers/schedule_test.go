@@ -164,11 +164,26 @@ func TestScheduleHistory(t *testing.T) {
 		} {
 			p.report(minute, status)
 		}
-		require.Len(t, p.runsAt(8), 8)
+		require.Equal(t, []int64{1, 2, 5, 6, 7, 8}, p.runsAt(8))
 		p.edit(func(s *timetableSpec) {
-			s.SuccessfulRunsHistoryLimit, s.FailedRunsHistoryLimit = new(int32(2)), new(int32(1))
+			s.SuccessfulRunsHistoryLimit, s.FailedRunsHistoryLimit = new(int32(2)), new(int32(0))
 		})
-		require.Equal(t, []int64{1, 5, 6, 7, 8}, p.runsAt(8))
+		require.Equal(t, []int64{1, 6, 7, 8}, p.runsAt(8))
+	})
+}
+
+func TestTheDefaultHistorySparesTheRunsOfTheLatestRelease(t *testing.T) {
+	withSchedule(t, cron.Spec{Cron: "@every 1m"}, func(t *testing.T, p *schedulePlane) {
+		p.startController(p.Client)
+		for _, minute := range p.runsAt(9) {
+			if minute <= 4 {
+				controllertest.Mutate(p.ControlPlane, trips, "default", p.runName(minute), func(run *trip) { run.Annotations = nil })
+			}
+			p.report(minute, tripStatus{Phase: "Succeeded"})
+		}
+		require.Equal(t, []int64{1, 2, 3, 4, 7, 8, 9}, p.runsAt(9))
+		p.edit(func(s *timetableSpec) { s.SuccessfulRunsHistoryLimit = new(int32(3)) })
+		require.Equal(t, []int64{7, 8, 9}, p.runsAt(9))
 	})
 }
 

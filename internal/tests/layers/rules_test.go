@@ -65,7 +65,7 @@ var rules = []rule{
 	{"controller/internal/runpolicy", nil, "pure decisions about runs of any kind"},
 	{"controller/cron", []string{
 		"apiserver/admission", "apiserver/client", "apiserver/kind", "controller", "controller/internal/elapsed",
-		"controller/internal/runpolicy", "internal/workload/crontab",
+		"controller/internal/runpolicy", "internal/workload/crontab", "internal/telemetry/origin",
 	}, "an application that has schedules links no controller of pods"},
 	{"apiserver/internal/protobuf", nil, "an encoding of any Go structs"},
 	{"internal/kubernetes/csivolume", nil, "what drivers and claims are told of a volume, whoever tells it"},
