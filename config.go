@@ -304,7 +304,7 @@ type MemberConfig struct {
 	Join bool
 
 	// TLS has this member's certificate, valid for Name, and the authorities of all members' certificates. Nil means
-	// no TLS between stores, which is for one machine only.
+	// no TLS between stores, which needs loopback addresses, or AllowPlaintext in Config.Store.
 	TLS *tls.Config
 
 	// Listener accepts the other members' stores, and Dial connects to them. Nil means TCP.

@@ -45,7 +45,7 @@ type MemberConfig struct {
 	Join bool
 
 	// TLS holds this member's certificate, valid for Name, and the CAs of all members' certificates. Nil means no TLS between stores, which
-	// is suitable only on a single machine.
+	// needs loopback addresses, or AllowPlaintext in Config.Store.
 	TLS *tls.Config
 
 	// Listener accepts the other members' stores, and Dial connects to them. Nil means TCP.

@@ -89,10 +89,13 @@ type Config struct {
 	// TLS has this member's certificate, which must be valid for Name, and the authorities (RootCAs, ClientCAs) that
 	// issue those of the members. The connections are TLS 1.3 with certificates on both sides. GetCertificate and
 	// GetClientCertificate are asked for each connection, so that a certificate can be replaced while the member runs;
-	// connections that stand go on with the old one. A new authority takes a restart. Nil means no TLS: only for
-	// connections within one process or machine. Open rejects a new member whose Certificates no peer could accept, because of their
+	// connections that stand go on with the old one. A new authority takes a restart. Nil means no TLS, which needs
+	// AllowPlaintext unless all addresses are loopback. Open rejects a new member whose Certificates no peer could accept, because of their
 	// name or key usage. Store.Health reports other mistakes.
 	TLS *tls.Config
+	// AllowPlaintext lets a member without TLS listen and dial beyond the loopback interface. Any client that reaches it can then pose as a
+	// member, and read and change all data. Set it only if the network, or Listener and Dial, authenticate the members.
+	AllowPlaintext bool
 	// ClientURLs are where clients reach what serves this store, such as package etcdapi: all members tell them, in
 	// Status. The store itself does not listen there.
 	ClientURLs []string

@@ -15,7 +15,7 @@ const FirstMember = string(loneID)
 // that Name and with itself in Peers.
 //
 // If ctx is done first, call Found again; the listener, dial and TLS configuration of the first call stay in use. Other errors wrap
-// ErrMember or report why the store has stopped.
+// ErrMember or ErrConfig, or report why the store has stopped.
 func (s *Store) Found(ctx context.Context, addr string, listener net.Listener, dial func(context.Context, string) (net.Conn, error), tls *tls.Config) error {
 	const op = "found a cluster"
 	m, ok := s.engine.(*member)
@@ -24,6 +24,9 @@ func (s *Store) Found(ctx context.Context, addr string, listener net.Listener, d
 		return &Error{Op: op, Err: fmt.Errorf("%w: want a store with a Dir and without a Name", ErrMember)}
 	case addr == "" || listener == nil:
 		return &Error{Op: op, Err: fmt.Errorf("%w: an address and a listener are required", ErrMember)}
+	}
+	if err := (Config{Listener: listener, TLS: tls, AllowPlaintext: s.cfg.AllowPlaintext}).checkPlaintext(); err != nil {
+		return &Error{Op: op, Err: err}
 	}
 	select {
 	case m.replacing <- struct{}{}: // its holder changes Raft's configuration too

@@ -3,7 +3,6 @@ package store_test
 import (
 	"crypto/tls"
 	"crypto/x509"
-	"net"
 	"strings"
 	"testing"
 	"testing/synctest"
@@ -125,21 +124,12 @@ func TestTLSConnectionsOutliveARenewedCertificate(t *testing.T) {
 	})
 }
 
-// publicListener claims an address that other machines could reach.
-type publicListener struct{ net.Listener }
-
-func (publicListener) Addr() net.Addr { return &net.TCPAddr{IP: net.IPv4zero, Port: 2380} }
-
 func TestTLSAlarmsOfAMemberThatServes(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		for alarm, configure := range map[string]func(*store.Config){
-			"plain text":    func(cfg *store.Config) { cfg.Listener = publicListener{cfg.Listener} },
-			"member's Name": func(cfg *store.Config) { cfg.TLS = issueTLS(t, newCA(t), pki.Request{Hosts: []string{"web"}}) },
-		} {
-			health := storetest.NewCluster(t, configure, "a").Member("a").Health(t.Context())
-			require.NoError(t, health.Err())
-			require.Len(t, health.Alarms, 1)
-			require.Contains(t, health.Alarms[0], alarm)
-		}
+		configure := func(cfg *store.Config) { cfg.TLS = issueTLS(t, newCA(t), pki.Request{Hosts: []string{"web"}}) }
+		health := storetest.NewCluster(t, configure, "a").Member("a").Health(t.Context())
+		require.NoError(t, health.Err())
+		require.Len(t, health.Alarms, 1)
+		require.Contains(t, health.Alarms[0], "member's Name")
 	})
 }

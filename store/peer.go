@@ -38,8 +38,7 @@ func (c Config) validateMember() error {
 			return fmt.Errorf("%w: Peers has %q at %q; names and addresses must be there and differ", ErrConfig, p.Name, p.Addr)
 		}
 		names[p.Name], addrs[p.Addr] = true, true
-		usesTCP := (p.Name == c.Name && c.Listener == nil) || (p.Name != c.Name && c.Dial == nil)
-		if usesTCP {
+		if c.usesTCP(p) {
 			if _, _, err := net.SplitHostPort(p.Addr); err != nil {
 				return fmt.Errorf("%w: Peers has %q at %q, want HOST:PORT: %w", ErrConfig, p.Name, p.Addr, err)
 			}
@@ -61,7 +60,47 @@ func (c Config) validateMember() error {
 	case lacksCertificate:
 		return fmt.Errorf("%w: TLS needs Certificates, or GetCertificate and GetClientCertificate: members accept and dial", ErrConfig)
 	}
+	return c.checkPlaintext()
+}
+
+// checkPlaintext rejects a member that would use the network without TLS by accident.
+func (c Config) checkPlaintext() error {
+	if c.TLS != nil || c.AllowPlaintext {
+		return nil
+	}
+	var addrs []string // that the member listens at or dials over TCP
+	if c.Listener != nil {
+		at, isTCP := c.Listener.Addr().(*net.TCPAddr)
+		if !isTCP {
+			return nil
+		}
+		addrs = append(addrs, at.String())
+	}
+	for _, p := range c.Peers {
+		if c.usesTCP(p) {
+			addrs = append(addrs, p.Addr)
+		}
+	}
+	if c.Dial == nil {
+		addrs = append(addrs, c.Hints...)
+	}
+
+	for _, addr := range addrs {
+		host, _, _ := net.SplitHostPort(addr) // an empty host is not loopback
+		if host != "localhost" && !net.ParseIP(host).IsLoopback() {
+			return fmt.Errorf("%w: TLS is nil, but %s is not a loopback address, so any client on that network could pose as a member: "+
+				"set TLS, or store.Config.AllowPlaintext if you trust the network", ErrConfig, addr)
+		}
+	}
 	return nil
+}
+
+// usesTCP reports whether the store itself listens at a peer's address, or dials it.
+func (c Config) usesTCP(p Peer) bool {
+	if p.Name == c.Name {
+		return c.Listener == nil
+	}
+	return c.Dial == nil
 }
 
 // founders returns the initial members of a new cluster, and this member's entry among them. A store without a name is a cluster of one

@@ -45,6 +45,10 @@ func serve(ctx context.Context, args []string, out io.Writer) (err error) {
 		return err
 	}
 	defer clients.Close() // the server closes it too
+	isOpen := o.clientTLS.ca == "" && !clients.Addr().(*net.TCPAddr).IP.IsLoopback()
+	if isOpen && !o.allowAnonymous {
+		return usage("--listen-client %s lets other machines change all data: set --client-ca, or --allow-anonymous", o.listenClient)
+	}
 	url := o.clientURL(clients.Addr())
 	metrics := prometheus.NewRegistry()
 	metrics.MustRegister(collectors.NewGoCollector(), collectors.NewProcessCollector(collectors.ProcessCollectorOpts{}))
@@ -58,7 +62,7 @@ func serve(ctx context.Context, args []string, out io.Writer) (err error) {
 		return err
 	}
 	api := etcdapi.New(s, etcdapi.Config{
-		Name: o.name, ClientURLs: []string{url}, PeerScheme: o.peerScheme(), Logger: log,
+		Name: o.name, ClientURLs: []string{url}, PeerScheme: o.peerScheme(), AllowAnonymous: o.allowAnonymous, Logger: log,
 		Metrics: promhttp.HandlerFor(metrics, promhttp.HandlerOpts{}),
 	})
 	metrics.MustRegister(api)
@@ -127,7 +131,7 @@ func (o *options) clientURL(addr net.Addr) string {
 func open(ctx context.Context, o options, cfg store.Config) (*store.Store, error) {
 	cfg.Dir, cfg.QuotaBytes, cfg.SnapshotEntries = o.dataDir, o.quota, o.snapshotEntries
 	cfg.Retention, cfg.RetainRevisions, cfg.RetainBytes = o.retention, o.retainRevisions, o.retainBytes
-	cfg.Name, cfg.Peers, cfg.Join = o.name, o.peers, o.join
+	cfg.Name, cfg.Peers, cfg.Join, cfg.AllowPlaintext = o.name, o.peers, o.join, o.allowPlaintext
 	cfg.OpenLog = o.openLog()
 	if o.keys != "" {
 		cfg.Keys = store.KeyFile(o.keys)
@@ -145,9 +149,12 @@ func open(ctx context.Context, o options, cfg store.Config) (*store.Store, error
 	if err != nil && cfg.Listener != nil {
 		_ = cfg.Listener.Close() // whoever fails early has not closed it
 	}
+	needsLoopback := o.name != "" && cfg.TLS == nil && !o.allowPlaintext
 	switch {
 	case errors.Is(err, store.ErrLocked):
 		return nil, fmt.Errorf("another process uses %s: stop it, or choose another --data-dir (%w)", o.dataDir, err)
+	case errors.Is(err, store.ErrConfig) && needsLoopback:
+		return nil, fmt.Errorf("%w (members on a network need --cert, --key and --ca, or --allow-plaintext)", err)
 	case errors.Is(err, store.ErrKey):
 		return nil, wrongKeys(o, err)
 	case errors.Is(err, store.ErrCorrupt):

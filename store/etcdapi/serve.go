@@ -5,6 +5,7 @@ import (
 	"crypto/tls"
 	"encoding/binary"
 	"errors"
+	"fmt"
 	"io"
 	"math"
 	"net"
@@ -40,7 +41,16 @@ var ErrServed = errors.New("etcdapi: a Server serves once")
 // tlsConfig has the certificate and, for certificates of clients, ClientAuth and ClientCAs. Nil means no TLS. The calls go
 // through google.golang.org/grpc's server, which gets limits on messages, headers and concurrent calls, a keepalive
 // policy that tolerates etcd's clients, and then opts.
+//
+// If other machines can reach the listener, tlsConfig must verify the clients' certificates, unless Config.AllowAnonymous is set.
 func (s *Server) Serve(ctx context.Context, l net.Listener, tlsConfig *tls.Config, opts ...grpc.ServerOption) error {
+	at, isTCP := l.Addr().(*net.TCPAddr)
+	exposed := isTCP && !at.IP.IsLoopback()
+	if exposed && !verifiesClients(tlsConfig) && !s.cfg.AllowAnonymous {
+		err := fmt.Errorf("etcdapi: any client that reaches %s could read and change all data: "+
+			"require client certificates with tls.RequireAndVerifyClientCert, or set Config.AllowAnonymous", l.Addr())
+		return errors.Join(err, l.Close())
+	}
 	if s.ended() || s.served.Swap(true) {
 		return errors.Join(ErrServed, l.Close())
 	}
@@ -74,6 +84,17 @@ func (s *Server) Serve(ctx context.Context, l net.Listener, tlsConfig *tls.Confi
 	d.close()
 	running.Wait()
 	return errors.Join(err, failed)
+}
+
+// verifiesClients reports whether a configuration, which may be nil, checks each client's certificate or leaves that to a function.
+func verifiesClients(c *tls.Config) bool {
+	switch {
+	case c == nil:
+		return false
+	case c.ClientAuth == tls.RequireAnyClientCert:
+		return c.VerifyPeerCertificate != nil || c.VerifyConnection != nil
+	}
+	return c.ClientAuth == tls.RequireAndVerifyClientCert || c.GetConfigForClient != nil
 }
 
 // grpcServer returns the server of the gRPC services. Its handshakes are canceled with ctx.

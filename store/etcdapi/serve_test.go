@@ -29,6 +29,7 @@ import (
 	"google.golang.org/grpc/metadata"
 	"google.golang.org/grpc/status"
 
+	"github.com/keelson-dev/keelson/internal/conn/memnet"
 	"github.com/keelson-dev/keelson/store"
 	"github.com/keelson-dev/keelson/store/etcdapi"
 )
@@ -260,4 +261,25 @@ func TestServeHostile(t *testing.T) {
 
 func requireLeader(ctx context.Context) context.Context {
 	return metadata.AppendToOutgoingContext(ctx, rpctypes.MetadataRequireLeaderKey, rpctypes.MetadataHasLeader)
+}
+
+// publicListener is in memory, but claims an address that other machines could reach.
+type publicListener struct{ net.Listener }
+
+func (publicListener) Addr() net.Addr { return &net.TCPAddr{IP: net.IPv4zero, Port: 2379} }
+
+func TestServingTheNetworkNeedsClientCertificates(t *testing.T) {
+	s, err := store.Open(t.Context(), store.Config{})
+	require.NoError(t, err)
+	defer s.Close()
+	ended, cancel := context.WithCancel(t.Context())
+	cancel()
+	serve := func(cfg etcdapi.Config, tlsConfig *tls.Config) error {
+		return etcdapi.New(s, cfg).Serve(ended, publicListener{memnet.Listen("etcd")}, tlsConfig)
+	}
+	for _, open := range []*tls.Config{nil, {}, {ClientAuth: tls.VerifyClientCertIfGiven}, {ClientAuth: tls.RequireAnyClientCert}} {
+		require.ErrorContains(t, serve(etcdapi.Config{}, open), "AllowAnonymous")
+		require.NoError(t, serve(etcdapi.Config{AllowAnonymous: true}, open))
+	}
+	require.NoError(t, serve(etcdapi.Config{}, &tls.Config{ClientAuth: tls.RequireAndVerifyClientCert}))
 }

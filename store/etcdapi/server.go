@@ -47,6 +47,9 @@ type Config struct {
 	// MaxConnections bounds the connections of clients that Serve takes. One more is told so, as HTTP/2 and HTTP/1 have it, and
 	// closed: gRPC clients then turn to another member. Zero means 10,000. The Server is a prometheus.Collector that counts them.
 	MaxConnections int
+	// AllowAnonymous lets Serve accept clients without a certificate beyond the loopback interface. They can read and change all data,
+	// unless an interceptor authenticates them.
+	AllowAnonymous bool
 	// Metrics serves /metrics beside the gRPC services, see Server.ServeHTTP. Nil means that there is no such path.
 	Metrics http.Handler
 	// Logger receives errors that a client is told only vaguely. Nil means none.

@@ -63,6 +63,7 @@ func runEtcd(ctx context.Context, args []string, out io.Writer) (err error) {
 	if api.ClientURLs = *advertised; len(api.ClientURLs) == 0 {
 		api.ClientURLs = *urls
 	}
+	api.AllowAnonymous = true // as in etcd, the URL's scheme asks for it
 	if *memory {
 		cfg.Dir = ""
 	}

@@ -58,6 +58,7 @@ func (s *server) start() {
 		cfg.Join = *s.join
 		cfg.Join.Dial = proc.sockets.dial
 	} else {
+		cfg.Store = func(c *store.Config) { c.AllowPlaintext = true } // the simulated network has TCP addresses
 		cfg.Member = &controlplane.MemberConfig{
 			Name: s.name, Disk: s.disk, Listener: proc.sockets.listen(peerPort),
 			Dial: func(ctx context.Context, addr string) (net.Conn, error) { return proc.sockets.dial(ctx, "tcp", addr) },

@@ -147,6 +147,7 @@ func (p *plane) start() {
 		DialNode:    func(ctx context.Context, node *corev1.Node) (net.Conn, error) { return p.dialNode(ctx, proc, node) },
 	}
 	if p.disk != nil {
+		cfg.Store = func(c *store.Config) { c.AllowPlaintext = true } // the simulated network has TCP addresses
 		cfg.Member = &keelson.MemberConfig{
 			Name: p.name, Join: p.joins, Disk: p.disk, Listener: proc.sockets.listen(peerPort),
 			Dial: func(ctx context.Context, addr string) (net.Conn, error) { return proc.sockets.dial(ctx, "tcp", addr) },

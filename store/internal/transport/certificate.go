@@ -86,9 +86,6 @@ func (p *Peers) CheckTLS() error {
 	if c := p.certificates; c != nil {
 		return cmp.Or(c.check(&c.client), c.check(&c.server))
 	}
-	if exposed(p.listen.Addr()) {
-		return fmt.Errorf("peer connections at %s are in plain text, so any client can impersonate a member: set TLS", p.listen.Addr())
-	}
 	return nil
 }
 

@@ -143,9 +143,3 @@ func hostOf(addr net.Addr) string {
 	}
 	return ip.String()
 }
-
-// exposed says that others than processes of this machine may reach a listener.
-func exposed(addr net.Addr) bool {
-	tcp, ok := addr.(*net.TCPAddr)
-	return ok && !tcp.IP.IsLoopback()
-}

@@ -13,7 +13,6 @@ import (
 
 	"github.com/stretchr/testify/require"
 	"go.uber.org/zap"
-	"go.uber.org/zap/zaptest/observer"
 
 	"github.com/keelson-dev/keelson/internal/conn/memnet"
 )
@@ -160,28 +159,3 @@ type fromAddr struct {
 }
 
 func (c fromAddr) RemoteAddr() net.Addr { return c.addr }
-
-// TestPlainTextWarning listens where other machines reach it, without TLS.
-func TestPlainTextWarning(t *testing.T) {
-	for _, c := range []struct {
-		ip    string
-		warns int
-	}{{"192.0.2.1", 1}, {"127.0.0.1", 0}} {
-		synctest.Test(t, func(t *testing.T) {
-			core, logs := observer.New(zap.WarnLevel)
-			lonePeers(t, func(cfg *Config) {
-				cfg.Logger = zap.New(core)
-				cfg.Listener = listenerAt{cfg.Listener, &net.TCPAddr{IP: net.ParseIP(c.ip), Port: 2380}}
-			})
-			require.Len(t, logs.FilterMessageSnippet("plain text").All(), c.warns)
-		})
-	}
-}
-
-// listenerAt is a listener that says to be elsewhere.
-type listenerAt struct {
-	net.Listener
-	addr net.Addr
-}
-
-func (l listenerAt) Addr() net.Addr { return l.addr }
