@@ -217,6 +217,8 @@ func (c *Cluster) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 
 // HandlerFor serves the API as user, without checking credentials and without Config.Listen. It is for callers in this
 // process, such as package restconfig, and for a server with its own login; see docs/embedding.md. A request waits until the cluster is ready.
+//
+// It denies writes and WebSockets that a browser sends from another origin, since the user's login may be a cookie.
 func (c *Cluster) HandlerFor(user authn.User) http.Handler { return coreOf(c).HandlerFor(user) }
 
 // DNSAddr waits until the DNS server listens and returns its address. If the server cannot listen, DNSAddr returns that

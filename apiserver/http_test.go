@@ -20,6 +20,7 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
 	"github.com/keelson-dev/keelson/apiserver"
+	"github.com/keelson-dev/keelson/apiserver/authz"
 	"github.com/keelson-dev/keelson/apiserver/client"
 	"github.com/keelson-dev/keelson/internal/kubernetes/protoenvelope"
 )
@@ -34,7 +35,7 @@ type front struct {
 }
 
 func serveHTTP(t *testing.T) *front {
-	s, c := start(t, func(cfg *apiserver.Config) { cfg.AllowAnonymous = true })
+	s, c := start(t, func(cfg *apiserver.Config) { cfg.AllowAnonymous, cfg.Authorizer = true, authz.AllowAll() })
 	server := httptest.NewServer(s)
 	t.Cleanup(server.Close)
 	return &front{t, s, c, server.URL, server.Client()}
@@ -357,7 +358,7 @@ func TestWatchRefusals(t *testing.T) {
 	f := serveHTTP(t)
 	f.pods("a", "b")
 	// Another server over the same store knows nothing of what was before it.
-	later, err := apiserver.New(f.s.Store(), apiserver.Config{Kinds: testKinds(), AllowAnonymous: true})
+	later, err := apiserver.New(f.s.Store(), apiserver.Config{Kinds: testKinds(), AllowAnonymous: true, Authorizer: authz.AllowAll()})
 	require.NoError(t, err)
 	ctx, cancel := context.WithCancel(context.Background())
 	done := make(chan error, 1)

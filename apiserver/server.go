@@ -60,7 +60,9 @@ type Config struct {
 	// for health, version and the ConfigMap kube-public/cluster-info.
 	AllowAnonymous bool
 
-	Authorizer authz.Authorizer // nil, and no AuthorizerFrom, means that everything is allowed
+	// Authorizer decides who may do what. Nil, and no AuthorizerFrom, allows callers in this process everything, and denies requests that
+	// arrive on a socket, except those of system:masters and for health and version. authz.AllowAll() allows those too.
+	Authorizer authz.Authorizer
 	// AuthorizerFrom makes an authorizer that reads from the server itself, as AdmissionFrom does:
 	// func(c client.Client) authz.Authorizer { return authz.NewRBAC(c) }. It is used when Authorizer is nil.
 	AuthorizerFrom func(client.Client) authz.Authorizer
@@ -249,6 +251,7 @@ func New(st *store.Store, cfg Config) (*Server, error) {
 		return nil, fmt.Errorf("apiserver: %w", err)
 	}
 	private.Of(s.handler).Expiry = s.requestExpiry
+	private.Of(s.handler).IdentifiedByHost = s.hasTrustedUser
 	private.Of(s.handler).VerifyUnit = private.Of(&cfg).VerifyUnit
 	return s, nil
 }
@@ -357,6 +360,8 @@ func (s *Server) ServeHTTP(w http.ResponseWriter, r *http.Request) { s.handler.S
 
 // HandlerFor serves the API as user, without checking credentials. It is for callers in this process, such as package
 // restconfig: anybody who can reach the handler has the user's permissions.
+//
+// It denies writes and WebSockets that a browser sends from another origin, since the user's login may be a cookie.
 func (s *Server) HandlerFor(user authn.User) http.Handler {
 	user = authn.Authenticated(user)
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
@@ -366,6 +371,10 @@ func (s *Server) HandlerFor(user authn.User) http.Handler {
 
 // trustedUser is the context key of the user of a request to HandlerFor.
 type trustedUser struct{ server *Server }
+
+func (s *Server) hasTrustedUser(r *http.Request) bool {
+	return r.Context().Value(trustedUser{s}) != nil
+}
 
 // count is how many objects of a kind the caches have.
 func (s *Server) count(k *kind.Kind) int {

@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"context"
 	"fmt"
-	"net"
 	"net/http"
 	"slices"
 	"time"
@@ -14,6 +13,7 @@ import (
 	"github.com/keelson-dev/keelson/apiserver/authn"
 	"github.com/keelson-dev/keelson/internal/conn/duplex"
 	"github.com/keelson-dev/keelson/internal/conn/wellknown"
+	"github.com/keelson-dev/keelson/internal/host/hostnet"
 	"github.com/keelson-dev/keelson/internal/private"
 )
 
@@ -63,11 +63,7 @@ func (s *Server) requestExpiry(r *http.Request, sender authn.User, resource sche
 
 // inProcess reports whether a request has come through HandlerFor, and not on behalf of a client on a socket.
 func (s *Server) inProcess(r *http.Request) bool {
-	switch r.Context().Value(http.LocalAddrContextKey).(type) {
-	case *net.TCPAddr, *net.UnixAddr:
-		return false
-	}
-	return r.Context().Value(trustedUser{s}) != nil
+	return !hostnet.FromSocket(r) && s.hasTrustedUser(r)
 }
 
 // routesExpired returns a 503 status once the application's own servers must not accept users by this member's last state. They keep the

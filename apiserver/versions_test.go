@@ -17,6 +17,7 @@ import (
 
 	"github.com/keelson-dev/keelson/apiserver"
 	"github.com/keelson-dev/keelson/apiserver/authn"
+	"github.com/keelson-dev/keelson/apiserver/authz"
 	"github.com/keelson-dev/keelson/apiserver/client"
 	"github.com/keelson-dev/keelson/apiserver/kind"
 	"github.com/keelson-dev/keelson/apiserver/packed"
@@ -205,7 +206,7 @@ func TestConversionThatFails(t *testing.T) {
 }
 
 func TestVersionsOnTheWire(t *testing.T) {
-	s, c := start(t, twoVersions, func(cfg *apiserver.Config) { cfg.AllowAnonymous = true })
+	s, c := start(t, twoVersions, func(cfg *apiserver.Config) { cfg.AllowAnonymous, cfg.Authorizer = true, authz.AllowAll() })
 	_, err := client.For(c, fleets).Create(t.Context(), newFleet("a", 4))
 	require.NoError(t, err)
 	web := httptest.NewServer(s)
@@ -241,7 +242,7 @@ type maker = kind.Object[makerSpec, struct{}]
 var makers = kind.Must(kind.Define[makerSpec, struct{}]("make.example.com/v1", "Maker"))
 
 func withMakers(cfg *apiserver.Config) {
-	cfg.AllowAnonymous = true
+	cfg.AllowAnonymous, cfg.Authorizer = true, authz.AllowAll()
 	cfg.Kinds = append(cfg.Kinds, makers.Kind())
 	cfg.Definitions = &apiserver.Definitions{
 		Kind: makers.Kind(),

@@ -152,6 +152,8 @@ func (c *ControlPlane) ServeHTTP(w http.ResponseWriter, r *http.Request) { coreO
 
 // HandlerFor serves the API as user, without checking credentials and without Config.Listen. It is for callers in this
 // process, such as package restconfig, and for a server with its own login; see docs/embedding.md. A request waits until it is ready.
+//
+// It denies writes and WebSockets that a browser sends from another origin, since the user's login may be a cookie.
 func (c *ControlPlane) HandlerFor(user authn.User) http.Handler { return coreOf(c).HandlerFor(user) }
 
 // Explain returns the scheduler's verdict and score of each target for a unit, which need not exist; see

@@ -20,6 +20,7 @@ import (
 	"github.com/keelson-dev/keelson/apiserver"
 	"github.com/keelson-dev/keelson/apiserver/admission"
 	"github.com/keelson-dev/keelson/apiserver/authn"
+	"github.com/keelson-dev/keelson/apiserver/authz"
 	"github.com/keelson-dev/keelson/apiserver/client"
 	"github.com/keelson-dev/keelson/apiserver/crd"
 	"github.com/keelson-dev/keelson/apiserver/kind"
@@ -45,6 +46,7 @@ func start(t testing.TB, cfg crd.Config, more ...*kind.Kind) *plane {
 	s, err := apiserver.New(st, apiserver.Config{
 		Kinds:          append([]*kind.Kind{crd.Type().Kind(), kind.Namespace.Kind(), kind.ConfigMap.Kind()}, more...),
 		Definitions:    &apiserver.Definitions{Kind: crd.Type().Kind(), Kinds: kinds.Of, Same: kinds.Same},
+		Authorizer:     authz.AllowAll(),
 		AllowAnonymous: true, DetectMutation: !benchmark, MutationDetected: func(what string) { changed = what },
 		Admission: []admission.Plugin{{Name: "Protect", Validate: func(_ context.Context, r *admission.Request) error {
 			if r.Verb == client.Delete && r.Name == "protected" {

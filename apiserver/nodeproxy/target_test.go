@@ -12,6 +12,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/keelson-dev/keelson/apiserver/authn"
+	"github.com/keelson-dev/keelson/apiserver/authz"
 	"github.com/keelson-dev/keelson/apiserver/builtin"
 	"github.com/keelson-dev/keelson/apiserver/client"
 	"github.com/keelson-dev/keelson/apiserver/kind"
@@ -37,7 +38,9 @@ func TestTargetsOfTheProxySubresource(t *testing.T) {
 	require.NoError(t, err)
 	kinds, err := kind.NewSet(builtin.Kinds()...)
 	require.NoError(t, err)
-	api, err := wire.New(wire.Config{Kinds: kinds, Nodes: proxy, Client: func(authn.User) client.Client { return c }, AllowAnonymous: true})
+	api, err := wire.New(wire.Config{
+		Kinds: kinds, Nodes: proxy, Client: func(authn.User) client.Client { return c }, AllowAnonymous: true, Authorizer: authz.AllowAll(),
+	})
 	require.NoError(t, err)
 	front := httptest.NewUnstartedServer(api)
 	front.Config.Protocols = new(http.Protocols)

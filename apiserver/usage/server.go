@@ -18,6 +18,7 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
 	"github.com/keelson-dev/keelson/apiserver/authn"
+	"github.com/keelson-dev/keelson/apiserver/authz"
 	"github.com/keelson-dev/keelson/apiserver/client"
 	"github.com/keelson-dev/keelson/apiserver/kind"
 	"github.com/keelson-dev/keelson/apiserver/usage/metrics"
@@ -68,7 +69,10 @@ func (s *Server) Handler() (http.Handler, error) {
 	if err != nil {
 		return nil, err
 	}
-	return wire.New(wire.Config{Kinds: set, Client: func(authn.User) client.Client { return s }, Authenticator: authn.FrontProxy(nil)})
+	return wire.New(wire.Config{
+		Kinds: set, Client: func(authn.User) client.Client { return s }, Authenticator: authn.FrontProxy(nil),
+		Authorizer: authz.AllowAll(), // the API server in front has decided
+	})
 }
 
 // nodeHistory is what a node has said before.

@@ -20,6 +20,9 @@ type privateHandler = private.Fields[struct {
 
 	// VerifyUnit serves kind.Handler.Audience. Nil means that there are no units. Set it before the first request.
 	VerifyUnit unitcall.Verifier
+
+	// IdentifiedByHost reports whether the application has chosen a request's user, whatever credentials it has. Nil means never.
+	IdentifiedByHost func(*http.Request) bool
 }]
 
 // available rejects a request for objects while Config.Unavailable returns an error. It closes the connection, so that a client behind a

@@ -93,7 +93,7 @@ func (h *Handler) delegated(w *response, r *http.Request, user authn.User, p res
 	if !d.AlwaysReadable {
 		r = h.untilExpiry(w, r, p)
 	}
-	return d.Serve(w, r, user)
+	return d.Serve(w, withoutOrigin(r), user)
 }
 
 // delegatedIndex adds the documents of other servers to the index of OpenAPI v3. A server that does not answer is left out.

@@ -42,7 +42,7 @@ type Config struct {
 	Client func(user authn.User) client.Client // carries a user's requests; called once per request
 
 	Authenticator authn.Authenticator // nil: everybody is anonymous
-	Authorizer    authz.Authorizer    // nil: everything that is asked here is allowed
+	Authorizer    authz.Authorizer    // nil: callers in this process may do anything, and over a socket only system:masters
 	Audit         *audit.Log          // records who did what; nil: nobody does
 	Issuer        Issuer              // of service accounts' tokens, which others may want to verify; nil: there are none
 
@@ -105,6 +105,8 @@ type Handler struct {
 	served  atomic.Pointer[served]
 	reviews map[schema.GroupResource]review
 
+	lacksAuthorizer bool // see checkWithoutAuthorizer
+
 	changing  sync.Mutex // held while served is replaced
 	delegates []Delegate // guarded by changing
 }
@@ -123,7 +125,7 @@ func New(cfg Config) (*Handler, error) {
 		h.log = zap.NewNop()
 	}
 	if cfg.Authorizer == nil {
-		h.cfg.Authorizer = authz.AllowAll()
+		h.cfg.Authorizer, h.lacksAuthorizer = authz.AllowAll(), true
 	}
 	version, err := versionOf(cfg.Version)
 	if err != nil {
@@ -341,8 +343,8 @@ func (h *Handler) serve(w *response, r *http.Request) error {
 	case err != nil:
 	case fromUnit != nil:
 		user, w.fromUnit = fromUnit.User, true
-	case w.socket:
-		user, err = h.identifySocket(r)
+	case mayBeForged(r):
+		user, err = h.identifyOtherOrigin(r)
 	default:
 		user, err = h.identify(r, public)
 	}
@@ -362,6 +364,11 @@ func (h *Handler) serve(w *response, r *http.Request) error {
 	}
 	if err != nil {
 		return err
+	}
+	if h.lacksAuthorizer && !public {
+		if err := checkWithoutAuthorizer(r, user); err != nil {
+			return err
+		}
 	}
 	sender := user
 	w.sender = sender

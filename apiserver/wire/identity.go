@@ -2,6 +2,7 @@ package wire
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"net/http"
 	"net/url"
@@ -11,9 +12,11 @@ import (
 	"go.uber.org/zap"
 	authenticationv1 "k8s.io/api/authentication/v1"
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
+	"k8s.io/apimachinery/pkg/runtime/schema"
 
 	"github.com/keelson-dev/keelson/apiserver/authn"
 	"github.com/keelson-dev/keelson/apiserver/kind"
+	"github.com/keelson-dev/keelson/internal/host/hostnet"
 )
 
 // Issuer is what there is to say about who makes the tokens of service accounts.
@@ -139,4 +142,13 @@ func (h *Handler) identify(r *http.Request, public bool) (authn.User, error) {
 		return authn.Anonymous(), nil
 	}
 	return authn.User{}, apierrors.NewUnauthorized("Unauthorized")
+}
+
+// checkWithoutAuthorizer rejects a client on a socket, who would be allowed everything only because Config.Authorizer is nil.
+func checkWithoutAuthorizer(r *http.Request, sender authn.User) error {
+	if !hostnet.FromSocket(r) || sender.In(authn.GroupMasters) {
+		return nil
+	}
+	return apierrors.NewForbidden(schema.GroupResource{}, "", errors.New("the server has no authorizer, so it serves only "+
+		authn.GroupMasters+" over a socket: set Config.Authorizer, to authz.AllowAll() if everyone may do everything"))
 }

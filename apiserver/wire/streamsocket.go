@@ -6,7 +6,6 @@ import (
 	"errors"
 	"io"
 	"net/http"
-	"net/url"
 	"slices"
 	"strings"
 	"sync"
@@ -16,7 +15,6 @@ import (
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	"k8s.io/apimachinery/pkg/runtime/schema"
 
-	"github.com/keelson-dev/keelson/apiserver/authn"
 	"github.com/keelson-dev/keelson/internal/conn/duplex"
 	"github.com/keelson-dev/keelson/internal/conn/linger"
 )
@@ -52,28 +50,6 @@ func withMethod(r *http.Request, method string) *http.Request {
 	changed := *r
 	changed.Method = method
 	return &changed
-}
-
-// identifySocket is identify for a WebSocket. Any page can make a browser open one, with the user's certificate and cookies. So a request
-// from another origin counts only with its bearer token.
-func (h *Handler) identifySocket(r *http.Request) (authn.User, error) {
-	origin, err := url.Parse(r.Header.Get("Origin"))
-	sameOrigin := err == nil && strings.EqualFold(origin.Host, r.Host) && (origin.Scheme == "https" || r.TLS == nil)
-	if r.Header.Get("Origin") == "" || sameOrigin {
-		return h.identify(r, false)
-	}
-	if token, ok := authn.BearerToken(r); ok {
-		bare := *r
-		bare.Header = http.Header{"Authorization": {"Bearer " + token}}
-		if r.TLS != nil {
-			bare.TLS = new(*r.TLS)
-			bare.TLS.PeerCertificates, bare.TLS.VerifiedChains = nil, nil
-		}
-		if user, err := h.identify(&bare, false); err != nil || user.Name != authn.UserAnonymous {
-			return user, err
-		}
-	}
-	return authn.User{}, apierrors.NewUnauthorized("a WebSocket from another origin needs a valid bearer token")
 }
 
 // checkSocket rejects a handshake that would fail only after the command has started.

@@ -21,6 +21,7 @@ import (
 	"github.com/keelson-dev/keelson/apiserver"
 	"github.com/keelson-dev/keelson/apiserver/admission"
 	"github.com/keelson-dev/keelson/apiserver/authn"
+	"github.com/keelson-dev/keelson/apiserver/authz"
 	"github.com/keelson-dev/keelson/apiserver/builtin"
 	"github.com/keelson-dev/keelson/apiserver/client"
 	"github.com/keelson-dev/keelson/apiserver/crd"
@@ -169,6 +170,7 @@ func New(t testing.TB, opts ...Option) *ControlPlane {
 		},
 		Nodes:            &nodeproxy.Config{Dial: cp.dialNode, Logger: cfg.logger},
 		Logger:           cfg.logger,
+		Authorizer:       authz.AllowAll(),
 		MaxObjectBytes:   gated.MaxObjectBytes,
 		DetectMutation:   true,
 		MutationDetected: func(what string) { t.Errorf("controllertest: a cached object was changed in place: %s", what) },

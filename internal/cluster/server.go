@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"context"
 	"crypto/tls"
-	"net"
 	"net/http"
 	"time"
 
@@ -181,18 +180,9 @@ func (c *Core) HandlerFor(user authn.User) http.Handler {
 			r = wire.WithRoute(r, c.serveAdmin)
 		}
 		api := c.Server.HandlerFor(user)
-		if fromNetwork(r) {
+		if hostnet.FromSocket(r) { // clients in this process are not limited to a share
 			api = c.budget.Handler(api)
 		}
 		api.ServeHTTP(w, r)
 	})
-}
-
-// fromNetwork reports whether a request has arrived on a socket. Clients in this process are not limited to a share.
-func fromNetwork(r *http.Request) bool {
-	switch r.Context().Value(http.LocalAddrContextKey).(type) {
-	case *net.TCPAddr, *net.UnixAddr:
-		return true
-	}
-	return false
 }

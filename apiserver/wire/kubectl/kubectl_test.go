@@ -24,6 +24,7 @@ import (
 	"github.com/keelson-dev/keelson/apiserver"
 	"github.com/keelson-dev/keelson/apiserver/authn"
 	"github.com/keelson-dev/keelson/apiserver/authn/pki"
+	"github.com/keelson-dev/keelson/apiserver/authz"
 	"github.com/keelson-dev/keelson/apiserver/builtin"
 	"github.com/keelson-dev/keelson/apiserver/client"
 	"github.com/keelson-dev/keelson/apiserver/client/https"
@@ -123,7 +124,7 @@ func start(t *testing.T) *cluster {
 	agents := &http.Server{Handler: http.HandlerFunc(agent)}
 	fleets := kind.Must(kind.Define[fleetSpec, fleetStatus]("games.example.com/v1", "Fleet"))
 	srv, err := apiserver.New(st, apiserver.Config{
-		Kinds: append(builtin.Kinds(), fleets.Kind()), Authenticator: authn.Certificates(ca.Pool()),
+		Kinds: append(builtin.Kinds(), fleets.Kind()), Authenticator: authn.Certificates(ca.Pool()), Authorizer: authz.AllowAll(),
 		Nodes: &nodeproxy.Config{Dial: func(ctx context.Context, _ *corev1.Node) (net.Conn, error) { return nodes.Dial(ctx) }},
 	})
 	require.NoError(t, err)

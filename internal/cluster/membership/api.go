@@ -17,6 +17,7 @@ import (
 	"k8s.io/apimachinery/pkg/types"
 
 	"github.com/keelson-dev/keelson/apiserver/authn"
+	"github.com/keelson-dev/keelson/apiserver/authz"
 	"github.com/keelson-dev/keelson/apiserver/client"
 	"github.com/keelson-dev/keelson/apiserver/kind"
 	"github.com/keelson-dev/keelson/apiserver/wire"
@@ -65,7 +66,10 @@ func Delegate(s *store.Store, remove func(ctx context.Context, name string) erro
 	if err != nil {
 		return wire.Delegate{}, err
 	}
-	handler, err := wire.New(wire.Config{Kinds: kinds, Client: func(authn.User) client.Client { return a }, AllowAnonymous: true, FormBytes: -1})
+	handler, err := wire.New(wire.Config{
+		Kinds: kinds, Client: func(authn.User) client.Client { return a }, FormBytes: -1,
+		AllowAnonymous: true, Authorizer: authz.AllowAll(), // the API server in front has decided
+	})
 	if err != nil {
 		return wire.Delegate{}, err
 	}

@@ -357,7 +357,7 @@ var rules = []rule{
 		"internal/collection/ttlcache", "apiserver/packed", "apiserver/audit", "apiserver/kind", "apiserver/client", "apiserver/authn",
 		"apiserver/authz", "apiserver/table", "apiserver/openapi", "apiserver/internal/fieldmanager", "apiserver/flow", "apiserver/nodeproxy",
 		"internal/host/footprint", "apiserver/internal/budget", "internal/host/memlimit", "internal/conn/unitcall",
-		"internal/conn/wellknown",
+		"internal/conn/wellknown", "internal/host/hostnet",
 	}, "HTTP over the client contract; it never sees the server"},
 	{"apiserver/builtin", []string{
 		"internal/kubernetes/persistent", "internal/kubernetes/podresources",
@@ -374,7 +374,7 @@ var rules = []rule{
 		"apiserver/internal/jsonpatch", "apiserver/internal/twins", "apiserver/packed", "apiserver/audit", "watch", "store",
 		"apiserver/kind", "apiserver/client", "apiserver/authn/...", "apiserver/authn", "apiserver/authz", "apiserver/admission",
 		"apiserver/internal/fieldmanager", "apiserver/flow", "apiserver/wire", "apiserver/nodeproxy", "internal/host/footprint",
-		"apiserver/internal/budget",
+		"apiserver/internal/budget", "internal/host/hostnet",
 	}, "resources over the store; behaviour of kinds is passed in"},
 	{"controller", []string{
 		"controller/internal/objectname", "controller/internal/podset", "internal/kubernetes/persistent",
@@ -432,7 +432,7 @@ var rules = []rule{
 		"internal/node/podstate", "internal/image/...", "internal/conn/linger", "internal/host/memlimit", "internal/telemetry/profiling",
 		"controller", "apiserver/kind", "apiserver/client", "runtime", "kubelet/...", "internal/host/netsysctl", "internal/host/cgroupinfo",
 		"internal/certs/certrotation", "internal/kubernetes/csivolume", "kubelet/internal/logind", "internal/conn/memnet",
-		"internal/rungroup",
+		"internal/rungroup", "internal/host/hostnet",
 	}, "the node agent runs on any machine, over any client"},
 	{"proxy", []string{
 		"internal/conn/forwarding", "internal/conn/linger", "controller", "apiserver/kind", "apiserver/client", "proxy/...",
