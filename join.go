@@ -200,7 +200,7 @@ func join(ctx context.Context, cfg *JoinConfig) (_ *Node, err error) {
 			kcfg.APIServer = addressOf(cfg.Servers[0])
 		}
 	}
-	kcfg.Authorize = nil // the guard decides
+	kcfg.Authorize = kubelet.AllowAll // the guard decides
 	direct := kubeletauth.Direct{URL: n.identity.Client.Server, Dial: n.identity.Dial}
 	if n.guard, err = kubeletauth.New(n.name, n.client, direct, n.identity.Roots, n.log); err != nil {
 		return nil, err

@@ -177,6 +177,9 @@ func (c *Cluster) listenNode(n *Node, kcfg *kubelet.Config) error {
 		if kcfg.StandardLayout {
 			kcfg.Port = 0 // nothing listens there
 		}
+		if kcfg.Authorize == nil {
+			kcfg.Authorize = kubelet.AllowAll // only this process reaches the listener, even if Port is set
+		}
 		l := memnet.Listen(n.name)
 		n.listener = l
 		c.kubelets.add(n.name, l)
@@ -201,7 +204,7 @@ func (c *Cluster) listenNode(n *Node, kcfg *kubelet.Config) error {
 		return err
 	}
 	kcfg.Port = int32(n.listener.Addr().(*net.TCPAddr).Port)
-	kcfg.Authorize = nil // the guard decides
+	kcfg.Authorize = kubelet.AllowAll // the guard decides
 	reviews := n.client
 	if _, remote := reviews.(*https.Client); !remote {
 		if reviews, err = kubeletauth.InProcess(coreOf(c).Server.HandlerFor(nodeUser(n.name))); err != nil {

@@ -167,8 +167,8 @@ type Config struct {
 	// Dial opens the connections of probes and lifecycle hooks to pods; nil means the network.
 	Dial probe.DialFunc
 
-	// Authorize decides about each request to Handler, except /healthz; nil lets everybody in, which only suits a
-	// handler that nobody else reaches.
+	// Authorize decides about each request to Handler, except /healthz; it is required with Port. Nil allows callers in this
+	// process, and denies requests that arrive on a socket. AllowAll allows those too.
 	Authorize func(*http.Request) error
 
 	// ExtraMetrics is served at /metrics with the kubelet's own metrics. It may be nil.
@@ -193,6 +193,9 @@ func (c *Config) complete() error {
 	}
 	if c.Port < 0 || c.Port > 65535 {
 		return fmt.Errorf("kubelet: Config.Port %d: want 0 to 65535", c.Port)
+	}
+	if c.Port != 0 && c.Authorize == nil {
+		return fmt.Errorf("kubelet: Config.Authorize is required with Config.Port %d: set it, to kubelet.AllowAll to let everyone in", c.Port)
 	}
 	if c.MaxPods < 0 {
 		return fmt.Errorf("kubelet: Config.MaxPods %d: want 0 or more", c.MaxPods)

@@ -1,7 +1,7 @@
 // Package kubelet is the node agent: it turns the pods that a control plane has bound to its node into sandboxes and
 // containers of a runtime, keeps them as their specs say, and writes back what became of them.
 //
-//	agent, err := kubelet.New(c, rt, kubelet.Config{NodeName: "node-1", Root: dir, Address: "127.0.0.1"})
+//	agent, err := kubelet.New(c, rt, kubelet.Config{NodeName: "node-1", Root: dir, Address: "127.0.0.1", Authorize: check})
 //	go http.Serve(listener, agent.Handler()) // logs, exec, stats; the API server calls it
 //	err = agent.Run(ctx)
 //

@@ -17,6 +17,7 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/types"
 
+	"github.com/keelson-dev/keelson/internal/host/hostnet"
 	"github.com/keelson-dev/keelson/internal/node/podstate"
 	"github.com/keelson-dev/keelson/internal/telemetry/profiling"
 	"github.com/keelson-dev/keelson/kubelet/logs"
@@ -29,11 +30,9 @@ func newHandler(k *Kubelet) http.Handler {
 	mux := http.NewServeMux()
 	guarded := func(pattern string, h http.HandlerFunc) {
 		mux.HandleFunc(pattern, func(w http.ResponseWriter, r *http.Request) {
-			if k.config.Authorize != nil {
-				if err := k.config.Authorize(r); err != nil {
-					http.Error(w, err.Error(), http.StatusForbidden)
-					return
-				}
+			if err := k.authorize(r); err != nil {
+				http.Error(w, err.Error(), http.StatusForbidden)
+				return
 			}
 			h(w, r)
 		})
@@ -62,6 +61,19 @@ func newHandler(k *Kubelet) http.Handler {
 	guarded("/portForward/{namespace}/{pod}", k.servePorts)
 	guarded("/portForward/{namespace}/{pod}/{uid}", k.servePorts)
 	return mux
+}
+
+// AllowAll is a Config.Authorize that lets every client run commands in the node's pods and read their logs.
+func AllowAll(*http.Request) error { return nil }
+
+func (k *Kubelet) authorize(r *http.Request) error {
+	switch {
+	case k.config.Authorize != nil:
+		return k.config.Authorize(r)
+	case hostnet.FromSocket(r):
+		return errors.New("the kubelet serves no socket without Config.Authorize: set it, to kubelet.AllowAll to let everyone in")
+	}
+	return nil
 }
 
 // found is a container that a request names.

@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"net"
 	"net/http"
 	"net/http/httptest"
 	"strings"
@@ -150,5 +151,20 @@ func TestHandlerAuthorizes(t *testing.T) {
 		w := httptest.NewRecorder()
 		k.Handler().ServeHTTP(w, httptest.NewRequest(http.MethodGet, path, nil))
 		require.Equal(t, want, w.Code, path)
+	}
+}
+
+func TestAServedHandlerNeedsAuthorize(t *testing.T) {
+	c, rt := controllertest.New(t).Client, runtimetest.New(runtimetest.Config{})
+	_, err := kubelet.New(c, rt, kubelet.Config{NodeName: "n1", Root: t.TempDir(), Port: 10250})
+	require.ErrorContains(t, err, "Config.Authorize")
+
+	k, err := kubelet.New(c, rt, kubelet.Config{NodeName: "n1", Root: t.TempDir()})
+	require.NoError(t, err)
+	socket := context.WithValue(t.Context(), http.LocalAddrContextKey, &net.TCPAddr{})
+	for ctx, want := range map[context.Context]int{socket: http.StatusForbidden, t.Context(): http.StatusOK} {
+		w := httptest.NewRecorder()
+		k.Handler().ServeHTTP(w, httptest.NewRequestWithContext(ctx, http.MethodGet, "/pods", nil))
+		require.Equal(t, want, w.Code)
 	}
 }

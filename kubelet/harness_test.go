@@ -57,7 +57,7 @@ func newNodeOn(t *testing.T, rt *runtimetest.Runtime, face kruntime.Runtime) *no
 func (n *node) start() {
 	k, err := kubelet.New(n.api, n.face, kubelet.Config{
 		NodeName: "n1", Root: n.root, Logger: zaptest.NewLogger(n.t), Address: "10.0.0.1", DeviceDrivers: n.drivers, CSIDrivers: n.csi, AdmitPod: n.admit,
-		Capacity: corev1.ResourceList{"cpu": resource.MustParse("4"), "memory": resource.MustParse("8Gi")},
+		Capacity: corev1.ResourceList{"cpu": resource.MustParse("4"), "memory": resource.MustParse("8Gi")}, Authorize: kubelet.AllowAll,
 	})
 	require.NoError(n.t, err)
 	if n.machine != nil {
