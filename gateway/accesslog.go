@@ -4,31 +4,14 @@ import (
 	"cmp"
 	"crypto/rand"
 	"encoding/json"
-	"io"
 	"maps"
 	"net/http"
 	"strings"
-	"sync/atomic"
 	"time"
 	"unicode"
 
-	"go.uber.org/zap"
-
 	"github.com/keelson-dev/keelson/internal/conn/forwarding"
 )
-
-// maxAccessLogWait is how long a request waits for the lines of others to be written.
-const maxAccessLogWait = time.Second
-
-// accessLog writes the lines of Config.AccessLog.
-type accessLog struct {
-	to  io.Writer
-	log *zap.Logger
-
-	turn    chan struct{} // full during a write, since an io.Writer need not be safe for concurrent use
-	stalled atomic.Bool   // a request has waited in vain for its turn, and none has found the writer idle since
-	failing atomic.Bool   // the latest write has failed
-}
 
 // accessLine is the format of the access log. docs/gateway.md describes its fields.
 type accessLine struct {
@@ -145,45 +128,8 @@ func (g *Gateway) logAccess(e *exchange) {
 	case isOwnFailure && e.refusal != nil: // other messages can quote the request's query
 		line.Error = e.refusal.text()
 	}
-	g.access.write(&line)
-}
-
-// write warns of the first failure in a row. A request does not fail because its line is lost.
-func (l *accessLog) write(line *accessLine) {
-	data, _ := json.Marshal(line) // it has only strings and finite numbers
-
-	if !l.awaitTurn() {
-		return
-	}
-	defer func() { <-l.turn }()
-
-	_, err := l.to.Write(append(data, '\n'))
-	if wasFailing := l.failing.Swap(err != nil); err != nil && !wasFailing {
-		l.log.Warn("cannot write the access log", zap.Error(err))
-	}
-}
-
-// awaitTurn reports whether the caller may write. It gives up on a writer that hangs or cannot keep up, which would hold every request.
-func (l *accessLog) awaitTurn() bool {
-	select {
-	case l.turn <- struct{}{}:
-		l.stalled.Store(false)
-		return true
-	default:
-	}
-	if l.stalled.Load() {
-		return false
-	}
-
-	select {
-	case l.turn <- struct{}{}:
-		return true
-	case <-time.After(maxAccessLogWait):
-		if wasStalled := l.stalled.Swap(true); !wasStalled {
-			l.log.Warn("dropping lines of the access log until its writer has caught up")
-		}
-		return false
-	}
+	data, _ := json.Marshal(&line) // it has only strings and finite numbers
+	g.access.add(append(data, '\n'))
 }
 
 // givenRequestID returns the ID that the application or a load balancer has set, or "".

@@ -8,8 +8,10 @@ import (
 	"fmt"
 	"io"
 	"net/http"
+	"net/http/httptest"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -21,6 +23,7 @@ import (
 
 	"github.com/keelson-dev/keelson/agent"
 	"github.com/keelson-dev/keelson/apiserver/kind"
+	"github.com/keelson-dev/keelson/controlplane"
 	"github.com/keelson-dev/keelson/gateway"
 )
 
@@ -269,37 +272,90 @@ func TestAFailingAccessLogFailsNoRequest(t *testing.T) {
 			log.failWith(err)
 			require.Contains(t, f.get("web"), "200")
 		}
-		synctest.Wait()
-		require.Equal(t, 2, warnings.FilterMessage("cannot write the access log").Len())
+		time.Sleep(10 * time.Second)
+		require.EqualValues(t, 4, droppedLines(warnings))
+		require.Equal(t, full.Error(), warnings.All()[0].ContextMap()["error"])
 	})
 }
 
-func TestAHangingAccessLogHoldsOnlyOneRequest(t *testing.T) {
-	inService(t, func(t *testing.T, s *service) {
-		s.start("web", serving(0))
-		reader, writer := io.Pipe()
-		defer reader.Close()
-		lines := json.NewDecoder(reader)
-		core, warnings := observer.New(zap.WarnLevel)
-		f := s.front(gateway.Config{AccessLog: writer, Logger: zap.New(core)})
+// droppedLines returns the sum of the reported losses.
+func droppedLines(warnings *observer.ObservedLogs) (sum int64) {
+	for _, entry := range warnings.FilterMessage("dropped lines of the access log").All() {
+		sum += entry.ContextMap()["lines"].(int64)
+	}
+	return sum
+}
 
-		for stall := 1; stall <= 2; stall++ {
-			held := f.getMany(1, "web/held")
-			time.Sleep(time.Second)
+// slowWriter takes 20 ms for a line, once it is resumed.
+type slowWriter struct {
+	resumed chan struct{}
+	lines   atomic.Int64
+}
 
-			// The first request finds out that the writer hangs, and the others do not wait again.
-			began := time.Now()
-			for range 5 {
-				require.Contains(t, f.get("web/dropped"), "200")
+func (w *slowWriter) Write(p []byte) (int, error) {
+	<-w.resumed
+	time.Sleep(20 * time.Millisecond)
+	w.lines.Add(1)
+	return len(p), nil
+}
+
+func TestAStalledAccessLogHoldsNoRequestAndCountsItsLosses(t *testing.T) {
+	const requests = 5000 // their lines exceed the queue
+	for _, resumes := range []bool{true, false} {
+		synctest.Test(t, func(t *testing.T) {
+			writer := &slowWriter{resumed: make(chan struct{})}
+			resume := sync.OnceFunc(func() { close(writer.resumed) })
+			defer time.Sleep(time.Hour) // for the last write
+			defer resume()
+			core, warnings := observer.New(zap.WarnLevel)
+			deny := func(*http.Request) (gateway.Target, error) {
+				return gateway.Target{}, &gateway.Error{Code: http.StatusForbidden}
 			}
-			require.Less(t, time.Since(began), 2*time.Second)
-			require.Equal(t, stall, warnings.FilterMessageSnippet("dropping lines of the access log").Len())
+			g, err := gateway.New(new(controlplane.Self).Client(), apps.Kind(), deny, gateway.Config{AccessLog: writer, Logger: zap.New(core)})
+			require.NoError(t, err)
 
-			var line accessLine
-			require.NoError(t, lines.Decode(&line))
-			require.Equal(t, "/held", line["path"])
-			require.Contains(t, <-held, "200")
+			var served atomic.Int64
+			go func() {
+				long := strings.Repeat("x", 250)
+				for range requests {
+					r := httptest.NewRequest(long, "http://"+long+"/"+long, nil)
+					g.ServeHTTP(httptest.NewRecorder(), r)
+					served.Add(1)
+				}
+			}()
+			synctest.Wait()
+			require.EqualValues(t, requests, served.Load())
+			time.Sleep(10 * time.Second)
+			require.Positive(t, droppedLines(warnings), "while the writer hangs")
+
+			if resumes {
+				resume()
+				time.Sleep(10 * time.Minute)
+			}
+			require.NoError(t, g.Close())
+			if resumes {
+				require.EqualValues(t, requests, writer.lines.Load()+droppedLines(warnings))
+			} else {
+				require.EqualValues(t, requests-1, droppedLines(warnings), "all but the line that is being written")
+			}
+		})
+	}
+}
+
+func TestCloseWritesTheQueuedLines(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		writer := &slowWriter{resumed: make(chan struct{})}
+		close(writer.resumed)
+		deny := func(*http.Request) (gateway.Target, error) {
+			return gateway.Target{}, &gateway.Error{Code: http.StatusForbidden}
 		}
+		g, err := gateway.New(new(controlplane.Self).Client(), apps.Kind(), deny, gateway.Config{AccessLog: writer})
+		require.NoError(t, err)
+		for range 10 {
+			g.ServeHTTP(httptest.NewRecorder(), httptest.NewRequest(http.MethodGet, "/", nil))
+		}
+		require.NoError(t, g.Close())
+		require.EqualValues(t, 10, writer.lines.Load())
 	})
 }
 

@@ -47,7 +47,7 @@ type Gateway struct {
 	reclaimedAt       atomic.Pointer[time.Time] // see reclaim
 
 	reporter *reporter
-	access   *accessLog // may be nil
+	access   *accessQueue // may be nil
 
 	metrics *metrics    // may be nil
 	waking  syncmap.Map // the UIDs of the units whose wake-up a dial is timing
@@ -186,8 +186,8 @@ type Config struct {
 	ErrorHandler http.Handler
 
 	// AccessLog receives a line of JSON for each request that has ended, with the fields in docs/gateway.md. The unit and the client then
-	// get each request's ID as X-Request-Id. Each line is one call of Write, for which the request waits, and a Gateway makes no
-	// concurrent calls. A request that has waited a second for the calls of others loses its line. Nil means no access log.
+	// get each request's ID as X-Request-Id. Each line is one call of Write, for which no request waits, and a Gateway makes no
+	// concurrent calls. Lines are dropped if Write fails or is 4 MiB behind, and Logger gets their number. Nil means no access log.
 	AccessLog io.Writer
 }
 
@@ -222,6 +222,8 @@ func (c *Config) complete() error {
 //
 // Unless the user of c is an administrator, put it in the group keelson:gateways. That gives it more of the streams to a machine than
 // one user gets, and no permission but to read the members' addresses.
+//
+// The control plane knows only the gateway of [Define]. For any other, mark the units' ports as Private, or clients can bypass the route.
 func New(c client.Client, units *kind.Kind, route Route, cfg Config) (*Gateway, error) {
 	if c == nil || units == nil || route == nil {
 		return nil, errors.New("gateway: a client, a kind and a route are required")
@@ -251,7 +253,7 @@ func New(c client.Client, units *kind.Kind, route Route, cfg Config) (*Gateway, 
 	g.views = &views{client: c, units: units, sets: cfg.Sets, status: status, log: cfg.Logger, watches: make(chan struct{}, maxWatches)}
 	g.reporter = &reporter{client: c, log: cfg.Logger, views: g.views, source: rand.Text()}
 	if cfg.AccessLog != nil {
-		g.access = &accessLog{to: cfg.AccessLog, log: cfg.Logger, turn: make(chan struct{}, 1)}
+		g.access = &accessQueue{to: cfg.AccessLog, log: cfg.Logger}
 	}
 	if g.metrics, err = registerMetrics(cfg.Metrics, units); err != nil {
 		return nil, err
@@ -275,11 +277,15 @@ func (g *Gateway) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	}
 }
 
-// Close closes the connections and watches that are not in use, which would otherwise expire. Requests are not interrupted.
+// Close closes the connections and watches that are not in use, which would otherwise expire. Requests are not interrupted. It
+// waits up to 5 s for Config.AccessLog to take the lines of the requests that have ended.
 func (g *Gateway) Close() error {
 	g.views.close()
 	g.reporter.close()
 	g.closeIdleConnections()
+	if g.access != nil {
+		g.access.flush()
+	}
 	return nil
 }
 
