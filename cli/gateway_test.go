@@ -1,6 +1,7 @@
 package cli_test
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"io"
@@ -33,7 +34,7 @@ type webFarm struct {
 }
 
 func (f webFarm) app() cli.App {
-	needs := func(*task) agent.Needs { return agent.Needs{Ports: []agent.Port{{Name: "http", Private: true}}} }
+	needs := func(*task) agent.Needs { return agent.Needs{Ports: []agent.Port{{Name: "http"}}} }
 	serve := func(_ context.Context, t *agent.Task[*task]) error {
 		listener, err := t.Listen("http")
 		if err != nil {
@@ -255,4 +256,22 @@ func TestAMemberNotifiesSystemdAfterItsGatewayListens(t *testing.T) {
 func TestAnApplicationKeepsItsOwnAccessLogFlag(t *testing.T) {
 	c := cli.New(webFarm{t: t}.app())
 	require.NotPanics(t, func() { c.Gateway.Flags().String("access-log", "", "file") })
+}
+
+func TestARouteInAMemberHasOnlyTheGatewaysRole(t *testing.T) {
+	f := webFarm{t: t}
+	farm := f.app()
+	route := func(r *http.Request, c client.Client) (gateway.Target, error) {
+		_, err := client.For(c, kind.Secret).List(r.Context(), client.InNamespace(r.URL.Path[1:]))
+		return gateway.Target{}, cmp.Or[error](err, &gateway.Error{Code: http.StatusTeapot})
+	}
+	farm.Config.Parts[2] = gateway.Define(tasks, route).ReadsSubset(kind.Secret, app.Subset{Namespace: "default"})
+	server := start(t, farm, "", "server", "--listen", "127.0.0.1:0", "--gateway", "127.0.0.1:0", "--data-dir", t.TempDir())
+	url := "http://" + server.await(t, `the gateway listens at (\S+)`)
+	f.awaitStatus(url+"/default", http.StatusTeapot)
+	response, err := (&http.Client{Transport: &http.Transport{DisableKeepAlives: true}}).Get(url + "/kube-system")
+	require.NoError(t, err)
+	require.NoError(t, response.Body.Close())
+	require.Equal(t, http.StatusInternalServerError, response.StatusCode)
+	server.stop().succeeds(t)
 }

@@ -22,6 +22,8 @@ var parts = app.Parts{
 	units.WithRunner(container.Runner(host, sandboxes, describe)),
 	gateway.Define(sandboxes, route).ReadsSubset(kind.Secret, app.Subset{Namespace: namespace}).
 		Handle("PUT /pools/{pool}/claims/{id}", claim).Handle("DELETE /sandboxes/{name}", remove),
+	app.Role("sandbox-api").ForGroups("keelson:gateways").
+		CanAccess(pools, "keelson-claim", "create").CanAccess(sandboxes, "", "patch", "delete"),
 }
 
 func main() {

@@ -13,6 +13,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/keelson-dev/keelson/agent"
+	"github.com/keelson-dev/keelson/apiserver/authn"
 	"github.com/keelson-dev/keelson/apiserver/client"
 	"github.com/keelson-dev/keelson/apiserver/kind"
 	"github.com/keelson-dev/keelson/controlplane"
@@ -52,7 +53,8 @@ func TestSandboxesAreServedWithoutAQuorum(t *testing.T) {
 		pool.Spec.Template.Spec = SandboxSpec{Script: "unused", IdleSeconds: 10}
 		_, err := client.For(c, pools).Create(t.Context(), pool)
 		require.NoError(t, err)
-		handler, err := gateway.NewServer(c, parts, gateway.ServerConfig{Domain: "example.com"})
+		asGateway := site.Z.ClientFor(authn.User{Name: "gateway", Groups: []string{"keelson:gateways"}})
+		handler, err := gateway.NewServer(asGateway, parts, gateway.ServerConfig{Domain: "example.com"})
 		require.NoError(t, err)
 		go func() { _ = handler.Run(t.Context()) }() // it has no address that could fail
 		send := func(method, url, token string, code int) string {

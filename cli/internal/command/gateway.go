@@ -15,15 +15,20 @@ import (
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
 
+	"github.com/keelson-dev/keelson/apiserver/authn"
 	"github.com/keelson-dev/keelson/apiserver/client"
 	"github.com/keelson-dev/keelson/cli/internal/cmdline"
 	"github.com/keelson-dev/keelson/controlplane"
 	"github.com/keelson-dev/keelson/gateway"
+	"github.com/keelson-dev/keelson/internal/agentapi"
 )
 
 const (
 	defaultGatewayAddress = "127.0.0.1:8080"
 	serverGatewayPrefix   = "gateway-" // of the server's flags
+
+	// memberGatewayUser is the user of a gateway in a member. It has the permissions of one that has joined, but no record of its own.
+	memberGatewayUser = "system:gateway"
 
 	// gatewayPatience limits a member's wait for its gateway. One that cannot fill its caches must not make systemd stop the member.
 	gatewayPatience = 10 * time.Second
@@ -229,7 +234,8 @@ func (s *server) withGateway(plane Plane) (run func(context.Context) error, _ er
 	}
 	cfg := *s.Gateway
 	cfg.Address, cfg.Logger, cfg.Metrics = s.gatewayAddress, cmp.Or(cfg.Logger, *s.Config.Logger), cmp.Or(cfg.Metrics, plane.Metrics())
-	server, err := gateway.NewServer(plane.Client(), s.Parts, announcingAddresses(cfg, s.notes()))
+	user := authn.User{Name: memberGatewayUser, Groups: []string{agentapi.GatewayGroup}}
+	server, err := gateway.NewServer(plane.ClientFor(user), s.Parts, announcingAddresses(cfg, s.notes()))
 	if err != nil {
 		return nil, err
 	}

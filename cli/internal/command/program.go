@@ -78,6 +78,7 @@ type Plane interface {
 	Ready(context.Context) error
 	URL() string
 	Client() client.Client
+	ClientFor(authn.User) client.Client
 	Metrics() prometheus.Registerer
 	Kubeconfig(context.Context) (https.Kubeconfig, error)
 	Servers(context.Context) ([]string, error)
