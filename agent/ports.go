@@ -32,6 +32,13 @@ type Port struct {
 	// process must then listen, and a container with its own network gets no port mapping. Other processes and containers of the machine
 	// can still connect, unless the unit has container.IsolatedNetwork.
 	Private bool `json:"private,omitempty"`
+
+	// Public publishes a TCP port of a kind that the application's gateway.Define serves. Other TCP ports of that kind are private, so that
+	// no client bypasses the route. Ports of other kinds, and UDP ports, are published without it.
+	//
+	// A unit of that kind with Needs.Peers must mark a TCP port: either those of its peers as Public, or else those of the gateway as
+	// Private, which publishes the others. A unit's status shows only the result, in Private.
+	Public bool `json:"public,omitempty"`
 }
 
 // Address returns the IP address and number of a port of Needs.Ports, such as 10.0.0.7:20417, or "" if it has none. Task.Unit always has

@@ -19,8 +19,8 @@ type RolePart struct {
 // The server applies it as a part of Config.Manifest, so a permission that a release of the application removes is revoked.
 func Role(name string) RolePart { return RolePart{role: assembly.Role{Name: name}}.held() }
 
-// CanRead permits getting, listing and watching all objects of these kinds. For Secrets, prefer [RolePart.CanReadSubset]: the server logs a
-// warning for a role that lets its subjects read them all, since those include the tokens with which machines join.
+// CanRead permits getting, listing and watching all objects of these kinds. For Secrets, a role with subjects needs
+// [RolePart.CanReadSubset] instead, since those of all namespaces include the tokens with which machines join.
 func (p RolePart) CanRead(kinds ...kind.AnyType) RolePart { return p.grant(assembly.Read, kinds) }
 
 // Subset selects some objects of a kind, in the ways that RBAC can enforce. It needs a Namespace, Names or both.

@@ -8,8 +8,6 @@ import (
 	"time"
 
 	"github.com/stretchr/testify/require"
-	"go.uber.org/zap"
-	"go.uber.org/zap/zaptest/observer"
 	rbacv1 "k8s.io/api/rbac/v1"
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
 
@@ -120,14 +118,22 @@ func TestASubsetThatRBACCannotEnforceIsRejected(t *testing.T) {
 	}
 }
 
-func TestARoleThatCanReadJoinTokensGetsAWarning(t *testing.T) {
+func TestARoleReadsJoinTokensOnlyByName(t *testing.T) {
+	role := app.Role("role")
+	for _, part := range []app.RolePart{
+		role.CanRead(kind.Secret).ForGroups("a"),
+		role.CanEdit(kind.Secret).ForUsers("a"),
+		role.CanAccess(kind.Secret, "", "*").ForAgents(hosts),
+		role.CanAccess(kind.Secret, "", "patch").ForUsers("a"),
+		role.CanAccess(kind.Secret, "", "deletecollection").ForUsers("a"),
+		role.CanAccess(kind.Secret, "history", "get").ForUsers("a"),
+	} {
+		_, err := controlplane.New(controlplane.Config{Parts: app.Parts{hostsPart, tasksPart, part}})
+		require.ErrorContains(t, err, "join tokens")
+	}
 	synctest.Test(t, func(t *testing.T) {
-		core, logs := observer.New(zap.WarnLevel)
-		agenttest.New(t, controlplane.Config{Logger: zap.New(core), Parts: app.Parts{
+		agenttest.New(t, controlplane.Config{Parts: app.Parts{
 			hostsPart, tasksPart,
-			app.Role("read").CanRead(kind.Secret).ForGroups("a"),
-			app.Role("edit-all").CanEdit(kind.Secret).ForUsers("a"),
-			app.Role("any").CanAccess(kind.Secret, "", "*").ForAgents(hosts),
 			app.Role("system").CanReadSubset(kind.Secret, app.Subset{Namespace: "kube-system"}).ForUsers("a"),
 			app.Role("named").CanReadSubset(kind.Secret, app.Subset{Names: []string{"key"}}).ForUsers("a"),
 			app.Role("default").CanReadSubset(kind.Secret, app.Subset{Namespace: "default"}).ForUsers("a"),
@@ -135,11 +141,6 @@ func TestARoleThatCanReadJoinTokensGetsAWarning(t *testing.T) {
 			app.Role("tenant").CanEdit(kind.Secret),
 			app.Role("tasks").CanRead(tasks).ForUsers("a"),
 		}})
-		var roles []any
-		for _, entry := range logs.FilterMessageSnippet("can read all Secrets").All() {
-			roles = append(roles, entry.ContextMap()["role"])
-		}
-		require.Equal(t, []any{"read", "edit-all", "any", "system"}, roles)
 	})
 }
 
@@ -147,7 +148,7 @@ func TestNarrowingARoleRevokesTheRest(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		dir, role := t.TempDir(), app.Role("reader").ForUsers("ann")
 		readable := func(part app.RolePart) (namespaces []string) {
-			cp, err := controlplane.New(controlplane.Config{DataDir: dir, Parts: app.Parts{part}, APIs: []string{"secrets"}})
+			cp, err := controlplane.New(controlplane.Config{DataDir: dir, Parts: app.Parts{part}, APIs: []string{"configmaps"}})
 			require.NoError(t, err)
 			ctx, stop := context.WithCancel(t.Context())
 			stopped := make(chan error)
@@ -155,7 +156,7 @@ func TestNarrowingARoleRevokesTheRest(t *testing.T) {
 			require.NoError(t, cp.Ready(ctx))
 			time.Sleep(time.Second)
 			for _, namespace := range []string{"default", "kube-public", "kube-system"} {
-				_, err := client.For(cp.ClientFor(authn.User{Name: "ann"}), kind.Secret).List(ctx, client.InNamespace(namespace))
+				_, err := client.For(cp.ClientFor(authn.User{Name: "ann"}), kind.ConfigMap).List(ctx, client.InNamespace(namespace))
 				if !apierrors.IsForbidden(err) {
 					namespaces = append(namespaces, namespace)
 				}
@@ -164,9 +165,9 @@ func TestNarrowingARoleRevokesTheRest(t *testing.T) {
 			require.NoError(t, <-stopped)
 			return namespaces
 		}
-		require.Len(t, readable(role.CanRead(kind.Secret)), 3)
-		require.Equal(t, []string{"default"}, readable(role.CanReadSubset(kind.Secret, app.Subset{Namespace: "default"})))
-		require.Equal(t, []string{"kube-public"}, readable(role.CanReadSubset(kind.Secret, app.Subset{Namespace: "kube-public"})))
+		require.Len(t, readable(role.CanRead(kind.ConfigMap)), 3)
+		require.Equal(t, []string{"default"}, readable(role.CanReadSubset(kind.ConfigMap, app.Subset{Namespace: "default"})))
+		require.Equal(t, []string{"kube-public"}, readable(role.CanReadSubset(kind.ConfigMap, app.Subset{Namespace: "kube-public"})))
 	})
 }
 

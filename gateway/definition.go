@@ -34,8 +34,9 @@ type handlers struct {
 // provides the gateway command and the --gateway flag of the server command. Without that package, pass the parts to [NewServer].
 //
 // The part defines the ClusterRole "gateway", which permits dialing the units, and reading them, their sets and the kinds of
-// [Definition.Reads]. The group keelson:gateways has that role. If a gateway in its own process needs more, add an app.Role for that group.
-// In a member's process, the client is an administrator's.
+// [Definition.Reads]. The group keelson:gateways has that role. If the gateway needs more, add an app.Role for that group.
+//
+// The units' TCP ports are private, so that no client bypasses the route: see agent.Port.Public.
 func Define(units kind.AnyType, route func(r *http.Request, c client.Client) (Target, error)) Definition {
 	d := Definition{part: assembly.Gateway{Groups: []string{agentapi.GatewayGroup}}, handlers: handlers{route: route}}
 	if units == nil || units.Kind() == nil || route == nil {
@@ -51,13 +52,13 @@ func Define(units kind.AnyType, route func(r *http.Request, c client.Client) (Ta
 // Until the gateway can read these kinds, it is not ready, and responds with 503. If it starts while there is no quorum, a member serves
 // those reads until quorum is restored.
 //
-// For Secrets, use [Definition.ReadsSubset]. All Secrets include the tokens with which machines join, so reading them logs a warning.
+// For Secrets, use [Definition.ReadsSubset]. Reads rejects them, since they include the tokens with which machines join.
 func (d Definition) Reads(kinds ...kind.AnyType) Definition {
 	for _, t := range kinds {
 		if t == nil || t.Kind() == nil {
 			return d.failed(errors.New("a kind of Reads is not defined"))
 		}
-		d.part.Reads = append(slices.Clip(d.part.Reads), assembly.Grant{Kind: t.Kind(), Access: assembly.Read})
+		d.part.Reads = append(slices.Clip(d.part.Reads), assembly.Grant{Kind: t.Kind(), Access: assembly.Cache})
 	}
 	return d.held()
 }
@@ -65,7 +66,7 @@ func (d Definition) Reads(kinds ...kind.AnyType) Definition {
 // ReadsSubset is [Definition.Reads] for some objects of a kind. The gateway's role permits reading only those. Each name takes one watch.
 //
 // The cache serves a get of an object in the subset, and a list in its Namespace if it has no Names. Other reads go to the API server,
-// which denies those outside the subset, unless the gateway runs in a member's process.
+// which denies those outside the subset.
 func (d Definition) ReadsSubset(t kind.AnyType, subset app.Subset) Definition {
 	if t == nil || t.Kind() == nil {
 		return d.failed(errors.New("the kind of ReadsSubset is not defined"))

@@ -95,9 +95,6 @@ func (s *Server) assemble(c client.Client, part *assembly.Gateway) (err error) {
 	for _, read := range part.Reads {
 		s.reads.caches = append(s.reads.caches, newCaches(c, read, s.cfg.Logger)...)
 	}
-	if slices.ContainsFunc(part.Reads, assembly.Grant.ExposesJoinTokens) {
-		s.cfg.Logger.Warn(assembly.SecretsWarning)
-	}
 	if len(s.reads.caches) > 0 {
 		ownClient = &s.reads
 	}

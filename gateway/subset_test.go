@@ -110,16 +110,10 @@ func TestACacheOfASubsetServesNoWiderList(t *testing.T) {
 	})
 }
 
-func TestReadingAllSecretsWorksAndWarns(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		core, logs := observer.New(zap.WarnLevel)
-		part := gateway.Define(apps, routeToSecret).Reads(kind.Secret)
-		parts := keelsonapp.Parts{keelsonapp.Agents(machines), keelsonapp.Units(apps), part}
-		fleet := agenttest.New(t, controlplane.Config{Parts: parts, Logger: zap.New(core)})
-		require.Len(t, logs.FilterMessageSnippet("ReadsSubset").All(), 1)
-		user := fleet.ControlPlane().ClientFor(authn.User{Name: "a", Groups: []string{"keelson:gateways"}})
-		server := runServer(t, user, part, gateway.ServerConfig{Address: ":80", Config: gateway.Config{Logger: zap.New(core)}})
-		require.Len(t, logs.FilterMessageSnippet("ReadsSubset").All(), 2)
-		require.Equal(t, "404 Not Found", server.get("a/kube-system/missing"))
-	})
+func TestReadingAllSecretsIsRejected(t *testing.T) {
+	parts := keelsonapp.Parts{keelsonapp.Agents(machines), keelsonapp.Units(apps), gateway.Define(apps, routeToSecret).Reads(kind.Secret)}
+	_, err := controlplane.New(controlplane.Config{Parts: parts})
+	require.ErrorContains(t, err, "ReadsSubset")
+	_, err = gateway.NewServer(&switchedClient{}, parts, gateway.ServerConfig{})
+	require.ErrorContains(t, err, "join tokens")
 }

@@ -66,7 +66,7 @@ var (
 
 func needs(i *Instance) agent.Needs {
 	return agent.Needs{
-		Ports:      []agent.Port{{Name: "http", Private: true}},
+		Ports:      []agent.Port{{Name: "http"}},
 		SleepAfter: time.Duration(cmp.Or(i.Spec.IdleSeconds, 60)) * time.Second,
 		Policy:     agent.Policy{Restart: agent.Always, GraceSeconds: 30},
 	}

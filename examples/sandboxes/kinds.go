@@ -44,7 +44,7 @@ var (
 func needs(s *Sandbox) agent.Needs {
 	n := agent.Needs{
 		Resources: agent.Resources{"slots": 1},
-		Ports:     []agent.Port{{Name: "http", Private: true}},
+		Ports:     []agent.Port{{Name: "http"}},
 		Data:      agent.Data{Keep: true},
 		Policy:    agent.Policy{Restart: agent.Always, GraceSeconds: 2},
 	}

@@ -53,6 +53,7 @@ var (
 	Dial = Access{Method: "CanDial", Subresource: duplex.DialSubresource, Verbs: []string{"create"}, finds: true}
 
 	ReadSubset  = Access{Method: "CanReadSubset", Verbs: readVerbs, narrow: true}
+	Cache       = Access{Method: "Reads", Verbs: readVerbs}                     // of a gateway
 	CacheSubset = Access{Method: "ReadsSubset", Verbs: readVerbs, narrow: true} // of a gateway
 )
 
@@ -101,6 +102,11 @@ func (r Role) check() error {
 		if err := r.checkSubset(g); err != nil {
 			return fmt.Errorf("%s(%s): %w", g.Method, g.Kind, err)
 		}
+		if r.hasSubjects() && g.exposesJoinTokens() { // a role without subjects applies only where a binding grants it
+			return fmt.Errorf("%s(%s): in all namespaces, that reveals the join tokens in kube-system: name the Secrets or their namespace, "+
+				"with ReadsSubset of gateway.Define or CanReadSubset of app.Role, or grant a role without subjects with a RoleBinding",
+				g.Method, g.Kind)
+		}
 	}
 	for _, role := range r.AggregateTo {
 		if !slices.Contains(defaultRoles, role) {
@@ -134,21 +140,10 @@ func (r Role) checkSubset(g Grant) error {
 
 func (r Role) hasSubjects() bool { return len(r.Users)+len(r.Groups)+len(r.Agents) > 0 }
 
-// SecretsWarning is for the log, if [Role.ExposesJoinTokens] or [Grant.ExposesJoinTokens].
-const SecretsWarning = "a role can read all Secrets of kube-system, including the tokens with which machines join; " +
-	"narrow it to names or to another namespace, with ReadsSubset of gateway.Define or CanReadSubset of app.Role"
-
-// ExposesJoinTokens reports whether the role's subjects can read any Secret of kube-system. A role without subjects applies only where a
-// RoleBinding grants it.
-func (r Role) ExposesJoinTokens() bool {
-	return r.hasSubjects() && slices.ContainsFunc(r.Grants, Grant.ExposesJoinTokens)
-}
-
-// ExposesJoinTokens reports whether the grant permits reading any Secret of kube-system.
-func (g Grant) ExposesJoinTokens() bool {
-	reveals := func(verb string) bool { return verb == "*" || slices.Contains(readVerbs, verb) }
-	coversTokens := g.Names == nil && (g.Namespace == "" || g.Namespace == metav1.NamespaceSystem)
-	return g.Kind.Is(kind.Secret.Kind()) && coversTokens && slices.ContainsFunc(g.Verbs, reveals)
+// exposesJoinTokens reports whether the grant covers every Secret, with a verb whose response can have a stored one.
+func (g Grant) exposesJoinTokens() bool {
+	coversAll := g.Kind.Is(kind.Secret.Kind()) && g.Names == nil && g.Namespace == ""
+	return coversAll && slices.ContainsFunc(g.Verbs, func(verb string) bool { return verb != "create" })
 }
 
 // Server holds the information about a control plane that roles need.

@@ -7,8 +7,6 @@ import (
 	"slices"
 	"strings"
 
-	"go.uber.org/zap"
-
 	"github.com/keelson-dev/keelson/apiserver/kind"
 	"github.com/keelson-dev/keelson/controller"
 	"github.com/keelson-dev/keelson/internal/assembly"
@@ -48,6 +46,9 @@ func (c *Config) setsOf(k *kind.Kind) *kind.Kind {
 
 // completeParts performs the steps that need the served kinds, and reports all remaining errors.
 func (c *Core) completeParts(plan *assembly.Plan) error {
+	if plan.Gateway != nil {
+		c.agents.SetGateway(plan.Gateway.Units)
+	}
 	if err := errors.Join(c.checkCRDs(plan), c.addRoles(plan), c.tryControllers(plan)); err != nil {
 		return fmt.Errorf("keelson: Parts: %w", err)
 	}
@@ -79,9 +80,6 @@ func (c *Core) addRoles(plan *assembly.Plan) error {
 	var documents []string
 	var errs []error
 	for _, role := range plan.Roles {
-		if role.ExposesJoinTokens() {
-			c.log.Warn(assembly.SecretsWarning, zap.String("role", role.Name))
-		}
 		objects, err := role.Objects(server)
 		errs = append(errs, err)
 		for _, obj := range objects {

@@ -202,13 +202,15 @@ func (r *route) rule() (rule proxy.Rule, unusable error) {
 	if r.Port.UDP {
 		rule.Protocol = corev1.ProtocolUDP
 	}
+	published := agent.Port{Name: r.Port.Name, UDP: r.Port.UDP} // as a status shows it
+
 	backends := map[netip.AddrPort]bool{} // whether each is ready; a unit of a lost agent may have the address of another
 	for _, unit := range r.chosen() {
 		s := r.status(unit)
 		ready := r.isReady(unit)
 		address, err := netip.ParseAddrPort(s.Address(r.Port.Name))
 		switch {
-		case err == nil && slices.Contains(s.Keelson.Ports, r.Port) && r.reaches(address.Addr()):
+		case err == nil && slices.Contains(s.Keelson.Ports, published) && r.reaches(address.Addr()):
 			backends[address] = backends[address] || ready
 		case ready:
 			unusable = fmt.Errorf("%s: some units lack this %s port, or have an address that %s cannot lead to",

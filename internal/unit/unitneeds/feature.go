@@ -14,6 +14,8 @@ type Feature struct {
 
 	needed  func(*agent.Needs) bool
 	applied func(*agent.ExtendedStatus) bool // a binding has the feature
+
+	partial func(*agent.Needs, *agent.ExtendedStatus) bool // it has the feature, but not wherever it is needed; may be nil
 }
 
 // Unapplied returns the features of needs that the status of a bound unit does not show.
@@ -23,7 +25,8 @@ func Unapplied(needs *agent.Needs, s *agent.UnitStatus) (all []Feature) {
 		if f.needed == nil || !f.needed(needs) {
 			continue
 		}
-		if s.Keelson == nil || !f.applied(s.Keelson) {
+		lacks := s.Keelson == nil || !f.applied(s.Keelson)
+		if lacks || (f.partial != nil && f.partial(needs, s.Keelson)) {
 			all = append(all, *f)
 		}
 	}

@@ -63,6 +63,7 @@ var table = [...]need{
 		Name:    "private ports",
 		needed:  func(n *agent.Needs) bool { return slices.ContainsFunc(n.Ports, isPrivate) },
 		applied: func(e *agent.ExtendedStatus) bool { return slices.ContainsFunc(e.Ports, isPrivate) },
+		partial: publishesPrivate,
 	}},
 	{field: "SleepAfter", validate: validateSleep, copy: copySleepAfter, Feature: Feature{
 		Name:    "sleep",

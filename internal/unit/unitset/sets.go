@@ -37,6 +37,9 @@ type Config struct {
 	Needs         func(unit kind.Instance) (agent.Needs, error)
 	Offer         func(kind.Instance) (agent.Offer, error)
 	ValidateNeeds func(*agent.Needs) error
+
+	// CheckPorts reports what the API rejects in a new template, although it accepts the units of a stored one. It may be nil.
+	CheckPorts func(unit kind.Instance) error
 }
 
 // Sets are the sets of one kind. They are safe for concurrent use.

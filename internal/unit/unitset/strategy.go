@@ -247,6 +247,8 @@ func (s *Sets) validateNeeds(unit kind.Instance) error {
 		return err
 	case needs.Canceled:
 		return errors.New("its units would be canceled at once: scale the set to 0 instead")
+	case s.cfg.CheckPorts != nil:
+		return cmp.Or(s.cfg.ValidateNeeds(&needs), s.cfg.CheckPorts(unit))
 	default:
 		return s.cfg.ValidateNeeds(&needs)
 	}
