@@ -132,10 +132,12 @@ func TestUnitsKeepServingWhenAGatewayIsAdded(t *testing.T) {
 		}
 
 		t.Log("a stored set of peers can be edited, and its units reach each other")
-		_, err = client.For(fleet.Client(), taskSets).Patch(t.Context(), "default", "peers", types.MergePatchType, []byte(`{"spec":{"replicas":1}}`))
+		scale := []byte(`{"spec":{"replicas":1}}`)
+		_, err = client.For(fleet.Client(), taskSets).Patch(t.Context(), "default", "peers", types.MergePatchType, scale)
 		require.NoError(t, err)
 		fleet.Advance(10 * time.Second)
-		members, err := client.For(fleet.Client(), tasks).List(t.Context(), client.Labels(labels.SelectorFromSet(labels.Set{agent.SetLabel: "peers"})))
+		inSet := client.Labels(labels.SelectorFromSet(labels.Set{agent.SetLabel: "peers"}))
+		members, err := client.For(fleet.Client(), tasks).List(t.Context(), inSet)
 		require.NoError(t, err)
 		require.Len(t, members.Items, 1)
 		require.Equal(t, "raft", published(t, members.Items[0].Status))

@@ -311,7 +311,8 @@ func TestAStalledAccessLogHoldsNoRequestAndCountsItsLosses(t *testing.T) {
 			deny := func(*http.Request) (gateway.Target, error) {
 				return gateway.Target{}, &gateway.Error{Code: http.StatusForbidden}
 			}
-			g, err := gateway.New(new(controlplane.Self).Client(), apps.Kind(), deny, gateway.Config{AccessLog: writer, Logger: zap.New(core)})
+			cfg := gateway.Config{AccessLog: writer, Logger: zap.New(core)}
+			g, err := gateway.New(new(controlplane.Self).Client(), apps.Kind(), deny, cfg)
 			require.NoError(t, err)
 
 			var served atomic.Int64

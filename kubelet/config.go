@@ -195,7 +195,7 @@ func (c *Config) complete() error {
 		return fmt.Errorf("kubelet: Config.Port %d: want 0 to 65535", c.Port)
 	}
 	if c.Port != 0 && c.Authorize == nil {
-		return fmt.Errorf("kubelet: Config.Authorize is required with Config.Port %d: set it, to kubelet.AllowAll to let everyone in", c.Port)
+		return fmt.Errorf("kubelet: Config.Port %d needs Config.Authorize: set it, to kubelet.AllowAll to let everyone in", c.Port)
 	}
 	if c.MaxPods < 0 {
 		return fmt.Errorf("kubelet: Config.MaxPods %d: want 0 or more", c.MaxPods)

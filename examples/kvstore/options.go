@@ -106,7 +106,7 @@ func parseMember(args []string) (options, error) {
 	f.StringVar(&o.clientTLS.key, "client-key", "", "its key")
 	f.StringVar(&o.clientTLS.ca, "client-ca", "", "demand certificates of this authority from clients")
 	f.BoolVar(&o.allowPlaintext, "allow-plaintext", false, "reach other machines' members without --cert; anyone can then pose as one")
-	f.BoolVar(&o.allowAnonymous, "allow-anonymous", false, "serve other machines' clients without --client-ca; anyone can then change all data")
+	f.BoolVar(&o.allowAnonymous, "allow-anonymous", false, "serve other machines without --client-ca; anyone can then change all data")
 	f.Int64Var(&o.quota, "quota-bytes", 0, "reject writes that would grow the data beyond this size (store.Config.QuotaBytes); "+
 		"0 for a quarter of the memory limit, negative for no limit")
 	f.DurationVar(&o.retention, "retention", 0, "keep history for this long, and longer if --retain-revisions covers it; "+

@@ -103,9 +103,9 @@ func (r Role) check() error {
 			return fmt.Errorf("%s(%s): %w", g.Method, g.Kind, err)
 		}
 		if r.hasSubjects() && g.exposesJoinTokens() { // a role without subjects applies only where a binding grants it
-			return fmt.Errorf("%s(%s): in all namespaces, that reveals the join tokens in kube-system: name the Secrets or their namespace, "+
-				"with ReadsSubset of gateway.Define or CanReadSubset of app.Role, or grant a role without subjects with a RoleBinding",
-				g.Method, g.Kind)
+			return fmt.Errorf("%s(%s): in all namespaces, that reveals the join tokens in kube-system: "+
+				"name the Secrets or their namespace, with ReadsSubset of gateway.Define or CanReadSubset of app.Role, "+
+				"or grant a role without subjects with a RoleBinding", g.Method, g.Kind)
 		}
 	}
 	for _, role := range r.AggregateTo {

@@ -6,7 +6,8 @@ import (
 	"github.com/keelson-dev/keelson/internal/unit/unitneeds"
 )
 
-// SetGateway names the kind of units that the application's gateway serves, whose ports are then private by default. Call it before Connect.
+// SetGateway names the kind of units that the application's gateway serves, whose ports are then private by default.
+// Call it before Connect.
 func (p *Pools) SetGateway(units *kind.Kind) {
 	if d := p.declaredAs(units); d != nil {
 		d.behindGateway = true
