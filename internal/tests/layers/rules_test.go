@@ -105,7 +105,7 @@ var rules = []rule{
 	{"internal/cluster/membership", []string{
 		"store", "apiserver/kind", "apiserver/client", "apiserver/authn/...", "apiserver/wire", "internal/agentapi", "internal/certs/trust",
 		"internal/cluster/clusterpki", "internal/conn/shares", "internal/host/hostnet", "internal/rungroup",
-		"internal/storageversion",
+		"internal/storageversion", "apiserver/authz",
 	}, "a control plane joins before its API server exists"},
 	{"internal/storageversion", []string{"apiserver/kind", "store"}, "members publish their kinds before their API servers exist"},
 	{"internal/rungroup", nil, "it runs components without knowing what they are"},
@@ -417,7 +417,9 @@ var rules = []rule{
 		"apiserver/authn", "apiserver/nodeproxy", "apiserver/wire", "internal/rungroup",
 	}, "other servers beside any front; the server is told by who assembles it"},
 	{"apiserver/usage/metrics", []string{"apiserver/kind"}, "kinds that are read through any client"},
-	{"apiserver/usage", []string{"apiserver/kind", "apiserver/client", "apiserver/authn", "apiserver/wire", "apiserver/usage/metrics"}, "an API server of its own, over what node agents say"},
+	{"apiserver/usage", []string{
+		"apiserver/kind", "apiserver/client", "apiserver/authn", "apiserver/authz", "apiserver/wire", "apiserver/usage/metrics",
+	}, "an API server of its own, over what node agents say"},
 	{"scheduler", []string{
 		"internal/kubernetes/podresources", "internal/kubernetes/dra", "internal/kubernetes/persistent",
 		"internal/kubernetes/nodeselector",
