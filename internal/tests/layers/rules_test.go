@@ -105,7 +105,7 @@ var rules = []rule{
 	{"internal/cluster/membership", []string{
 		"store", "apiserver/kind", "apiserver/client", "apiserver/authn/...", "apiserver/wire", "internal/agentapi", "internal/certs/trust",
 		"internal/cluster/clusterpki", "internal/conn/shares", "internal/host/hostnet", "internal/rungroup",
-		"internal/storageversion",
+		"internal/storageversion", "apiserver/authz",
 	}, "a control plane joins before its API server exists"},
 	{"internal/storageversion", []string{"apiserver/kind", "store"}, "members publish their kinds before their API servers exist"},
 	{"internal/rungroup", nil, "it runs components without knowing what they are"},
@@ -357,7 +357,7 @@ var rules = []rule{
 		"internal/collection/ttlcache", "apiserver/packed", "apiserver/audit", "apiserver/kind", "apiserver/client", "apiserver/authn",
 		"apiserver/authz", "apiserver/table", "apiserver/openapi", "apiserver/internal/fieldmanager", "apiserver/flow", "apiserver/nodeproxy",
 		"internal/host/footprint", "apiserver/internal/budget", "internal/host/memlimit", "internal/conn/unitcall",
-		"internal/conn/wellknown",
+		"internal/conn/wellknown", "internal/host/hostnet",
 	}, "HTTP over the client contract; it never sees the server"},
 	{"apiserver/builtin", []string{
 		"internal/kubernetes/persistent", "internal/kubernetes/podresources",
@@ -374,7 +374,7 @@ var rules = []rule{
 		"apiserver/internal/jsonpatch", "apiserver/internal/twins", "apiserver/packed", "apiserver/audit", "watch", "store",
 		"apiserver/kind", "apiserver/client", "apiserver/authn/...", "apiserver/authn", "apiserver/authz", "apiserver/admission",
 		"apiserver/internal/fieldmanager", "apiserver/flow", "apiserver/wire", "apiserver/nodeproxy", "internal/host/footprint",
-		"apiserver/internal/budget",
+		"apiserver/internal/budget", "internal/host/hostnet",
 	}, "resources over the store; behaviour of kinds is passed in"},
 	{"controller", []string{
 		"controller/internal/objectname", "controller/internal/podset", "internal/kubernetes/persistent",
@@ -417,7 +417,9 @@ var rules = []rule{
 		"apiserver/authn", "apiserver/nodeproxy", "apiserver/wire", "internal/rungroup",
 	}, "other servers beside any front; the server is told by who assembles it"},
 	{"apiserver/usage/metrics", []string{"apiserver/kind"}, "kinds that are read through any client"},
-	{"apiserver/usage", []string{"apiserver/kind", "apiserver/client", "apiserver/authn", "apiserver/wire", "apiserver/usage/metrics"}, "an API server of its own, over what node agents say"},
+	{"apiserver/usage", []string{
+		"apiserver/kind", "apiserver/client", "apiserver/authn", "apiserver/authz", "apiserver/wire", "apiserver/usage/metrics",
+	}, "an API server of its own, over what node agents say"},
 	{"scheduler", []string{
 		"internal/kubernetes/podresources", "internal/kubernetes/dra", "internal/kubernetes/persistent",
 		"internal/kubernetes/nodeselector",
@@ -432,7 +434,7 @@ var rules = []rule{
 		"internal/node/podstate", "internal/image/...", "internal/conn/linger", "internal/host/memlimit", "internal/telemetry/profiling",
 		"controller", "apiserver/kind", "apiserver/client", "runtime", "kubelet/...", "internal/host/netsysctl", "internal/host/cgroupinfo",
 		"internal/certs/certrotation", "internal/kubernetes/csivolume", "kubelet/internal/logind", "internal/conn/memnet",
-		"internal/rungroup",
+		"internal/rungroup", "internal/host/hostnet",
 	}, "the node agent runs on any machine, over any client"},
 	{"proxy", []string{
 		"internal/conn/forwarding", "internal/conn/linger", "controller", "apiserver/kind", "apiserver/client", "proxy/...",
