@@ -7,10 +7,17 @@ import (
 	"slices"
 
 	"github.com/keelson-dev/keelson/internal/agentapi"
+	"github.com/keelson-dev/keelson/internal/host/childenv"
 	"github.com/keelson-dev/keelson/internal/unit/proctree"
 )
 
-// RunCommand runs a process, by default in Dir and with its output in Log. Create cmd with exec.Command, without a context.
+// Environ returns the variables that a unit's processes get from the agent by default: PATH, HOME, USER, LANG, TZ and TMPDIR, and on
+// Windows those that describe the system and its directories, such as SystemRoot and TEMP. To add one, set cmd.Env to
+// append(agent.Environ(), "KEY=value"). With os.Environ or cmd.Environ instead, the unit gets all of the agent's, including credentials.
+func Environ() []string { return childenv.Inherited() }
+
+// RunCommand runs a process, by default in Dir and with its output in Log. Create cmd with exec.Command, without a context. A nil
+// cmd.Env means [Environ], not the agent's whole environment.
 //
 // The process and all its descendants belong to the unit. They are stopped with SIGTERM, and SIGKILL after the grace period:
 //
@@ -19,8 +26,9 @@ import (
 //   - All others, such as daemons, are stopped when Runner.Run returns or its context is canceled. The unit has stopped when
 //     they have exited.
 //   - A command whose ctx outlives that of Runner.Run gets no SIGTERM meanwhile, but is killed at the end of the unit's grace period.
-//   - If the agent's process dies, Linux kills the process, and the rest lose their output. The next Agent.Run with the same DataDir
-//     stops them, without a grace period if the unit is Exclusive.
+//   - If the agent's process dies, those of an Exclusive unit are killed at once by keelson-watchdog, which is the agent's binary in a
+//     second process. Of another unit, Linux kills the first process, and the rest lose their output until the next Agent.Run with the
+//     same DataDir stops them.
 //
 // The process gets a session of its own, unless cmd.SysProcAttr asks for a process group, and an environment variable whose name begins
 // with _KEELSON_UNIT_. Where the agent cannot create a cgroup, a daemon that drops both can escape.
@@ -51,7 +59,7 @@ func (t *Task[U]) RunCommand(ctx context.Context, cmd *exec.Cmd) error {
 		}
 		defer release()
 		if cmd.Env == nil {
-			cmd.Env = cmd.Environ()
+			cmd.Env = Environ()
 		}
 		cmd.Env = append(slices.Clip(cmd.Env), agentapi.TokenDirVariable+"="+path)
 	}

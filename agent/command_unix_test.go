@@ -10,6 +10,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"slices"
 	"strings"
 	"syscall"
 	"testing"
@@ -46,6 +47,49 @@ func TestRunCommandKeepsOutputAndLeavesNoChildren(t *testing.T) {
 	require.NoError(t, r.Close())
 }
 
+func TestCommandsDoNotInheritTheAgentsEnvironment(t *testing.T) {
+	t.Setenv("AWS_SECRET_ACCESS_KEY", "secret")
+	t.Setenv("TZ", "UTC")
+	printEnv := func(env []string) *exec.Cmd {
+		cmd := exec.Command("sh", "-c", `echo "$TZ,$AWS_SECRET_ACCESS_KEY,$OWN"`)
+		cmd.Env = env
+		return cmd
+	}
+	var log strings.Builder
+	task := commandTask(t, &log)
+	require.NoError(t, task.RunCommand(t.Context(), printEnv(nil)))
+	require.NoError(t, task.RunCommand(t.Context(), printEnv(append(Environ(), "OWN=1"))))
+	require.NoError(t, task.RunCommand(t.Context(), printEnv(os.Environ())))
+	task.TokenDir = t.TempDir()
+	require.NoError(t, task.RunCommand(t.Context(), printEnv(nil)))
+	require.Equal(t, "UTC,,\nUTC,,1\nUTC,secret,\nUTC,,\n", log.String())
+
+	for _, tty := range []bool{false, true} {
+		var stdout strings.Builder
+		e := &Exec{Stdin: strings.NewReader(""), Stdout: &stdout, Stderr: io.Discard, TTY: tty}
+		e.lifetime, e.processes = t.Context(), newTree(t, time.Hour)
+		require.NoError(t, e.Run(printEnv(nil)))
+		require.Contains(t, stdout.String(), "UTC,,")
+	}
+}
+
+func TestRunCommandNamesWhatIsTooLarge(t *testing.T) {
+	large := "#" + strings.Repeat("x", 8<<20)
+	task := commandTask(t, io.Discard)
+	err := task.RunCommand(t.Context(), exec.Command("sh", "-c", large))
+	require.ErrorIs(t, err, syscall.E2BIG)
+	require.ErrorContains(t, err, "argument 2 of the command")
+
+	cmd := exec.Command("true")
+	cmd.Env = []string{"KEY=" + large}
+	err = task.RunCommand(t.Context(), cmd)
+	require.ErrorContains(t, err, "the environment variable KEY")
+	require.NotContains(t, err.Error(), "xxx")
+
+	cmd = exec.Command("true", slices.Repeat([]string{large[:100_000]}, 80)...)
+	require.ErrorContains(t, task.RunCommand(t.Context(), cmd), "ARG_MAX")
+}
+
 func TestRunCommandTerminatesAndThenKills(t *testing.T) {
 	for trap, want := range map[string]string{"-": "signal: terminated", "''": "signal: killed"} {
 		r, w := io.Pipe()
@@ -67,6 +111,11 @@ func TestRunCommandTerminatesAndThenKills(t *testing.T) {
 // The clock of a bubble, as in agenttest, stands still while a process runs or its output is read.
 func TestRunCommandStopsProcessesInVirtualTime(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
+		tethered := proctree.NewHost(t.TempDir()).NewTree(proctree.Config{Tethered: true})
+		require.NoError(t, tethered.Run(t.Context(), exec.Command("true"), proctree.Options{}))
+		time.Sleep(2 * time.Minute) // a watchdog does not stop the clock
+		require.NoError(t, tethered.Close())
+
 		for _, script := range []string{"sleep 3600 &", "trap '' TERM; sleep 3600 &", "trap '' TERM; setsid sleep 3600 & sleep 0.1"} {
 			task := commandTask(t, io.Discard)
 			task.attempt.processes = newTree(t, 100*time.Millisecond)

@@ -85,7 +85,7 @@ func (e *Exec) NextSize(ctx context.Context) (client.TerminalSize, error) {
 }
 
 // Run connects cmd to the client's streams, and returns when it has exited and its output is sent. Unlike cmd.Run, it waits neither for
-// the client to close stdin, nor for background processes. The Stdin, Stdout and Stderr of cmd must be nil.
+// the client to close stdin, nor for background processes. The Stdin, Stdout and Stderr of cmd must be nil. A nil Env means [Environ].
 //
 // Under Runner.Exec, the processes belong to the unit, like those of [Task.RunCommand]. They get SIGTERM and the grace period when the
 // client disconnects or the unit stops, and those in the background keep running until the unit stops. Under [ExecHandler], the command's

@@ -108,7 +108,9 @@ func (a *attempt) trackProcesses() (stop func()) {
 			b.log.Warn("cannot record the unit's processes; if the agent crashes, its next start will not stop them", zap.Error(err))
 		},
 	}
-	if b.policy.OnLost != Exclusive { // an Exclusive unit's time may have run out while the agent was down
+	if b.policy.OnLost == Exclusive { // it starts elsewhere when its time has run out, also if the agent is down
+		cfg.Tethered = true
+	} else {
 		cfg.GraceAfterCrash = cfg.Grace
 	}
 	a.processes = a.host.NewTree(cfg)

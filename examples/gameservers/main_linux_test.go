@@ -33,7 +33,8 @@ const (
 )
 
 func TestMain(m *testing.M) {
-	if os.Getenv(asProgram) != "" {
+	isGame := len(os.Args) > 1 && os.Args[1] == "game" // a unit does not inherit the variable
+	if isGame || os.Getenv(asProgram) != "" {
 		main()
 	}
 	os.Exit(m.Run())

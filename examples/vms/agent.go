@@ -114,6 +114,7 @@ func run(ctx context.Context, command []string, logFile string) error {
 		return err
 	}
 	cmd := exec.CommandContext(ctx, command[0], command[1:]...)
+	cmd.Env = agent.Environ() // nil would pass on the agent's credentials
 	cmd.Stdout, cmd.Stderr, cmd.SysProcAttr = log, log, dieWithAgent()
 	return errors.Join(cmd.Run(), log.Close())
 }

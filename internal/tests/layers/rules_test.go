@@ -13,6 +13,7 @@ var rules = []rule{
 	{"internal/tests/testport", nil, "the tests of any package reserve ports"},
 	{"internal/tests/teststream", []string{"internal/conn/memnet"}, "the tests of any decoder use it"},
 	{"internal/conn/memnet", nil, "connections know nothing of what they carry"},
+	{"internal/host/childenv", nil, "agents and runtimes both start processes"},
 	{"internal/host/reexec", nil, "the process runtime and its callers both import it"},
 	{"app", []string{"agent", "apiserver/kind", "internal/assembly", "internal/private"}, "a small agent declares its application too"},
 	{"internal/assembly", []string{
@@ -36,6 +37,7 @@ var rules = []rule{
 	}, "it runs on any machine, and asks the API server"},
 	{"apiserver/internal/gonames", []string{"apiserver/internal/laterfields"}, "a way to write values knows no kinds"},
 	{"internal/kubernetes/dra", nil, "rules that controllers, the scheduler and the kubelet share"},
+	{"internal/kubernetes/processpods", nil, "a rule that the scheduler and the kubelet share"},
 	{"internal/kubernetes/nodeselector", nil, "a pure function of a Node"},
 	{"internal/kubernetes/persistent", []string{"apiserver/client", "internal/kubernetes/nodeselector"},
 		"the API server shares these rules with its clients"},
@@ -209,7 +211,10 @@ var rules = []rule{
 		"it never calls who calls it"},
 	{"internal/kubernetes", []string{"internal/cluster/admissionchain", "apiserver/..."},
 		"controllertest imports it, and must not link a whole cluster"},
-	{"internal/unit/proctree", []string{"internal/host/cgroupinfo", "internal/rungroup"}, "it knows processes, and nothing of the API"},
+	{"internal/unit/proctree", []string{
+		"internal/host/cgroupinfo", "internal/host/childenv", "internal/rungroup", "internal/unit/proctree/standby",
+	}, "it knows processes, and nothing of the API"},
+	{"internal/unit/proctree/standby", nil, "it is initialized before package os"},
 	{"internal/unit/evidence", nil, "gateways, the controller of sets and the list of problems share it"},
 	{"internal/unit/dataarchive", nil, "it knows files, and nothing of the API"},
 	{"internal/unit/datacopy", []string{
@@ -226,14 +231,14 @@ var rules = []rule{
 	{"agent/internal/inputs", []string{"apiserver/kind", "apiserver/client", "controller", "internal/agentapi", "internal/rungroup"},
 		"what a unit reads does not depend on how it is run"},
 	{"agent", []string{
-		"internal/unit/logstream", "internal/unit/mask", "internal/unit/dataarchive",
+		"internal/unit/logstream", "internal/unit/mask", "internal/unit/dataarchive", "internal/host/childenv",
 		"internal/release", "internal/conn/streammemory", "internal/conn/tunnel", "agent/internal/...", "internal/unit/proctree",
 		"internal/conn/dialog", "controller", "internal/conn/duplex", "apiserver/kind", "apiserver/client", "internal/agentapi",
 		"internal/certs/certrotation", "internal/certs/trust", "internal/host/hostnet", "internal/node/nodebootstrap", "internal/rungroup",
 	}, "an agent knows the control plane only through HTTPS"},
 	{"container", []string{
 		"container/internal/...", "agent", "apiserver/kind", "apiserver/client", "runtime/...", "kubelet/probe", "kubelet/logs",
-		"internal/unit/confinement", "internal/unit/mask", "internal/host/cgroupinfo",
+		"internal/unit/confinement", "internal/unit/mask", "internal/host/cgroupinfo", "internal/host/childenv",
 		"kubelet/volume", "internal/agentapi", "internal/files", "internal/host/reexec", "internal/rungroup",
 	}, "it runs on an agent's machine, and links neither a server nor the kubelet"},
 	{"controlplane/backuptest", []string{"controlplane"}, "a suite for storages of backups"},
@@ -420,7 +425,7 @@ var rules = []rule{
 	{"apiserver/usage", []string{"apiserver/kind", "apiserver/client", "apiserver/authn", "apiserver/wire", "apiserver/usage/metrics"}, "an API server of its own, over what node agents say"},
 	{"scheduler", []string{
 		"internal/kubernetes/podresources", "internal/kubernetes/dra", "internal/kubernetes/persistent",
-		"internal/kubernetes/nodeselector",
+		"internal/kubernetes/nodeselector", "internal/kubernetes/processpods",
 		"internal/stack", "internal/unit/placement", "internal/telemetry/tracing", "controller", "apiserver/kind", "apiserver/client",
 		"internal/kubernetes/device", "scheduler/...", "internal/rungroup",
 	}, "the scheduler runs on any machine, over any client"},
@@ -428,7 +433,7 @@ var rules = []rule{
 		"controller", "internal/kubernetes/device", "internal/kubernetes/dra", "internal/kubernetes/nodeselector",
 	}, "a choice among objects, by their selectors; it asks nobody"},
 	{"kubelet", []string{
-		"internal/kubernetes/dra", "internal/kubernetes/persistent", "internal/node/volumemount",
+		"internal/kubernetes/dra", "internal/kubernetes/persistent", "internal/kubernetes/processpods", "internal/node/volumemount",
 		"internal/node/podstate", "internal/image/...", "internal/conn/linger", "internal/host/memlimit", "internal/telemetry/profiling",
 		"controller", "apiserver/kind", "apiserver/client", "runtime", "kubelet/...", "internal/host/netsysctl", "internal/host/cgroupinfo",
 		"internal/certs/certrotation", "internal/kubernetes/csivolume", "kubelet/internal/logind", "internal/conn/memnet",
@@ -457,7 +462,7 @@ var rules = []rule{
 	{"logging", nil, "an adapter between two loggers"},
 	{"runtime", []string{
 		"internal/conn/duplex", "runtime/...", "internal/conn/spdyclient", "internal/unit/confinement", "internal/rungroup",
-		"internal/host/cgroupinfo", "internal/host/reexec",
+		"internal/host/cgroupinfo", "internal/host/childenv", "internal/host/reexec",
 	}, "container runtimes know nothing of clusters"},
 	{"runtime/internal/crilog", []string{"kubelet/logs"}, "it shares the parser of CRI's log format, and nothing else of the kubelet"},
 	{"internal/unit/confinement", nil, "units and single commands both import it"},

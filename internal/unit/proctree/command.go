@@ -13,6 +13,7 @@ import (
 	"syscall"
 	"time"
 
+	"github.com/keelson-dev/keelson/internal/host/childenv"
 	"github.com/keelson-dev/keelson/internal/rungroup"
 )
 
@@ -45,7 +46,7 @@ type command struct {
 
 // Run starts cmd in a session of its own, and returns the result of its Wait method. When the command exits, Run stops the rest of its
 // process group. When ctx is canceled, it stops the command's session and descendants. It returns when those have gone, or with
-// [ErrAbandoned].
+// [ErrAbandoned]. A nil cmd.Env means childenv.Inherited.
 func (t *Tree) Run(ctx context.Context, cmd *exec.Cmd, options Options) error {
 	runtime.LockOSThread() // Linux sends the parent-death signal when the starting thread exits
 	defer runtime.UnlockOSThread()
@@ -97,6 +98,9 @@ func (t *Tree) start(ctx context.Context, cmd *exec.Cmd, options Options) (*comm
 	if first {
 		t.prepare()
 	}
+	if err := t.tether(); err != nil {
+		return nil, err
+	}
 	// The application may use both again for a process of its own.
 	env, given := cmd.Env, cmd.SysProcAttr
 	defer func() { cmd.Env, cmd.SysProcAttr = env, given }()
@@ -114,7 +118,7 @@ func (t *Tree) start(ctx context.Context, cmd *exec.Cmd, options Options) (*comm
 	}
 	forks := forkCount()
 	if err := c.job.start(cmd, start); err != nil {
-		return nil, err
+		return nil, childenv.Explain(err, cmd.Args, cmd.Env)
 	}
 	c.process, c.PID = cmd.Process, cmd.Process.Pid
 	if p, ok := inspect(c.PID); ok && t.Owner.Space != "" {
@@ -123,9 +127,9 @@ func (t *Tree) start(ctx context.Context, cmd *exec.Cmd, options Options) (*comm
 		if first {
 			t.Since = p.Start
 		}
-		t.save()
 	}
 	t.commands = append(t.commands, c)
+	t.save()
 	t.empty, t.updated = false, time.Now()
 	return c, nil
 }
@@ -134,7 +138,7 @@ func (t *Tree) start(ctx context.Context, cmd *exec.Cmd, options Options) (*comm
 func (t *Tree) marked(cmd *exec.Cmd) []string {
 	env := slices.Clone(cmd.Env) // Environ would hide an invalid variable from Start
 	if env == nil {
-		env = cmd.Environ()
+		env = childenv.Inherited()
 	}
 	for _, variable := range os.Environ() {
 		if strings.HasPrefix(variable, markPrefix) {
@@ -150,6 +154,7 @@ func (t *Tree) forget(c *command) {
 	t.commands = slices.DeleteFunc(t.commands, func(other *command) bool { return other == c })
 	t.Leaders = slices.DeleteFunc(t.Leaders, func(l leader) bool { return l.identity == c.identity })
 	if !hasJobs {
+		_ = t.tether() // watch tries again
 		return
 	}
 	if t.host.dir == "" && !t.closed { // the tree may never be closed

@@ -21,5 +21,12 @@
 // On Windows, SIGTERM is a CTRL_BREAK_EVENT for the command's process group. That takes a console which the agent shares with the
 // processes; without one they are killed at once.
 //
+// # Tethers
+//
+// The parent-death signal reaches only a command's first process. So while a host has trees with Config.Tethered, it keeps a watchdog:
+// this binary again, which holds a pipe from the agent. When that closes, the watchdog recovers those trees and kills their processes.
+// It takes over while packages are being initialized, so main is not involved. The supervisors of runtime/process have the same kind of
+// tether.
+//
 // All methods are safe for concurrent use.
 package proctree

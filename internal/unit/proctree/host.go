@@ -21,6 +21,8 @@ type Host struct {
 	usable atomic.Bool   // a process was started in a cgroup below it
 	trees  syncmap.Map   // its keys are the trees that may have processes
 
+	watchdog *watchdog
+
 	listing chan struct{} // guards the fields below
 	last    *snapshot
 	shared  []int // the sessions of the owners of recovered trees
@@ -36,7 +38,7 @@ type owner struct {
 // NewHost returns a host that keeps its records in dir, which no other running host may use. With an empty dir, it has neither records
 // nor cgroups, and its trees need not be closed.
 func NewHost(dir string) *Host {
-	h := &Host{dir: dir, cgroup: sync.OnceValue(ownCgroup), listing: make(chan struct{}, 1)}
+	h := &Host{dir: dir, cgroup: sync.OnceValue(ownCgroup), watchdog: newWatchdog(), listing: make(chan struct{}, 1)}
 	h.self = sync.OnceValue(func() owner {
 		p, _ := inspect(os.Getpid())
 		return owner{p.identity, p.session, pidSpace()}
@@ -55,18 +57,23 @@ func (h *Host) Recover(configure func(Unit) Config) (trees []*Tree) {
 			_ = os.Remove(path)
 			continue
 		}
-		h.listing <- struct{}{}
-		h.last, h.shared = nil, append(h.shared, r.Owner.Session)
-		<-h.listing
-		t := h.NewTree(configure(r.Unit))
-		t.record, t.path, t.cfg.Grace = r, path, r.Grace
-		for _, id := range r.Known {
-			t.members[id] = &member{}
-		}
-		t.open()
-		trees = append(trees, t)
+		trees = append(trees, h.adopt(r, path, configure(r.Unit)))
 	}
 	return trees
+}
+
+// adopt returns the tree of another process's record. path is its file, or empty.
+func (h *Host) adopt(r record, path string, cfg Config) *Tree {
+	h.listing <- struct{}{}
+	h.last, h.shared = nil, append(h.shared, r.Owner.Session)
+	<-h.listing
+	t := h.NewTree(cfg)
+	t.record, t.path, t.cfg.Grace = r, path, r.Grace
+	for _, id := range r.Known {
+		t.members[id] = &member{}
+	}
+	t.open()
+	return t
 }
 
 // Kill ends the grace period of all trees, and sends SIGKILL to their processes. It does not wait for them.

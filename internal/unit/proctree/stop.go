@@ -80,6 +80,9 @@ func (t *Tree) Close() error {
 	defer t.lock()()
 	t.reportOOMKills()
 	t.closeEmptyJobs()
+	if t.cfg.Tethered {
+		t.host.watchdog.release(t)
+	}
 	if err == nil {
 		t.Cgroup.remove()
 		_ = os.Remove(t.path) // there may be none, and a stale record finds nothing

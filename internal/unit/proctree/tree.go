@@ -53,6 +53,9 @@ type Config struct {
 	// Grace is the time between SIGTERM and SIGKILL, and GraceAfterCrash the same for a recovered tree. 0 means none.
 	Grace, GraceAfterCrash time.Duration
 
+	// Tethered has the processes killed as soon as this process dies. A command does not start if that cannot be arranged.
+	Tethered bool
+
 	// Survived is called once for each process that outlives SIGKILL. It must not block. It may be nil.
 	Survived func(processes string)
 
@@ -135,6 +138,7 @@ func (t *Tree) watch() {
 		if !t.empty {
 			t.refresh(t.host.snapshot(after, min(t.Since, t.host.self().Start)))
 		}
+		_ = t.tether() // it replaces a watchdog that has died, or the next round does
 		t.reportOOMKills()
 		unlock()
 	}
@@ -252,4 +256,13 @@ func (t *Tree) save() {
 	if t.path != "" {
 		t.update(t.path)
 	}
+	_ = t.tether() // watch tries again
+}
+
+// tether tells the watchdog how to find the processes of a tethered tree. It needs the lock.
+func (t *Tree) tether() error {
+	if !t.cfg.Tethered || t.gone.Err() != nil {
+		return nil
+	}
+	return t.host.watchdog.guard(t)
 }

@@ -32,6 +32,8 @@ func TestMain(m *testing.M) {
 	case "run":
 		tree := mode(os.Args[2]).host(os.Args[1]).NewTree(Config{GraceAfterCrash: graceOf(os.Args[3])})
 		err = tree.Run(context.Background(), shell(os.Args[3]), Options{})
+	case "tether":
+		err = playTethered(mode(os.Args[2]).host(os.Args[1]), os.Args[3], os.Args[4])
 	case "recover":
 		err = closeRecovered(NewHost(os.Args[1]))
 		err = errors.Join(err, os.WriteFile(os.Args[2], nil, 0o600))
