@@ -191,7 +191,9 @@ func join(ctx context.Context, cfg *JoinConfig) (_ *Node, err error) {
 		if err != nil {
 			return nil, fmt.Errorf("Node.Kubelet.Address: %q, want an IP address", kcfg.Address)
 		}
-		n.own, err = process.New(process.Config{Root: filepath.Join(dir, "runtime"), HostAddress: address, Images: cfg.Node.Images, Logger: n.log})
+		n.own, err = process.New(process.Config{
+			Root: filepath.Join(dir, "runtime"), Hidden: cfg.DataDir, HostAddress: address, Images: cfg.Node.Images, Logger: n.log,
+		})
 		if err != nil {
 			return nil, err
 		}

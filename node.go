@@ -137,7 +137,9 @@ func (c *Cluster) newNode(cl client.Client, cfg NodeConfig) (_ *Node, err error)
 				return nil, err
 			}
 		}
-		n.own, err = process.New(process.Config{Root: filepath.Join(dir, "runtime"), Addresses: prefix, Images: cfg.Images, Logger: n.log})
+		n.own, err = process.New(process.Config{
+			Root: filepath.Join(dir, "runtime"), Hidden: base, Addresses: prefix, Images: cfg.Images, Logger: n.log,
+		})
 		if errors.Is(err, errors.ErrUnsupported) {
 			return nil, configError{err}
 		}

@@ -71,7 +71,7 @@ func (a *Agent) addEngine() (err error) {
 		return fmt.Errorf("DataDir: %w", err)
 	}
 	a.engine.Engine, err = backend.NewEngine(agentapi.EngineConfig{
-		Dir: dir, Logger: a.cfg.Logger, Recorded: a.isRecorded, Swept: a.engine.setSwept,
+		DataDir: filepath.Dir(dir), Dir: dir, Logger: a.cfg.Logger, Recorded: a.isRecorded, Swept: a.engine.setSwept,
 		SetProblem: func(problem string) {
 			if before, _ := a.engine.problem.Swap(problem).(string); before != problem {
 				rungroup.Notify(a.stateChanged)

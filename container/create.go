@@ -17,6 +17,7 @@ import (
 	"github.com/keelson-dev/keelson/agent"
 	"github.com/keelson-dev/keelson/container/internal/sandbox"
 	"github.com/keelson-dev/keelson/internal/files"
+	"github.com/keelson-dev/keelson/internal/host/childenv"
 	"github.com/keelson-dev/keelson/internal/unit/confinement"
 	kruntime "github.com/keelson-dev/keelson/runtime"
 )
@@ -183,8 +184,15 @@ func (r *run) containerConfig(ctx context.Context) (*runtimeapi.ContainerConfig,
 	if err := r.addTokens(config, env); err != nil {
 		return nil, err
 	}
+	var variables []string
 	for _, name := range slices.Sorted(maps.Keys(env)) {
+		variables = append(variables, name+"="+env[name])
 		config.Envs = append(config.Envs, &runtimeapi.KeyValue{Key: name, Value: []byte(env[name])})
+	}
+	if r.can.Images { // runc would only print "argument list too long"
+		if err := childenv.CheckSize(slices.Concat(r.Command, r.Args), variables); err != nil {
+			return nil, err
+		}
 	}
 	return config, r.addMounts(ctx, config)
 }
@@ -205,12 +213,8 @@ func (l Limits) resources() *runtimeapi.LinuxContainerResources {
 func (r *run) securityContext() *runtimeapi.LinuxContainerSecurityContext {
 	security := &runtimeapi.LinuxContainerSecurityContext{}
 	security.RunAsUser, security.RunAsGroup, _ = parseUser(r.User) // it is valid
-	uid := security.RunAsUser
-	lacksGroup := !r.can.Images && uid != nil && security.RunAsGroup == nil
-	if lacksGroup && uid.Value != int64(os.Geteuid()) {
-		if _, err := user.LookupId(strconv.FormatInt(uid.Value, 10)); err != nil { // a process would be in the machine's group 0
-			security.RunAsGroup = uid
-		}
+	if uid := security.RunAsUser; uid != nil && security.RunAsGroup == nil && !r.knowsGroup(uid.Value) {
+		security.RunAsGroup = uid // a runtime would use the group 0
 	}
 	if r.can.Images {
 		confinement.Apply(security)
@@ -219,4 +223,13 @@ func (r *run) securityContext() *runtimeapi.LinuxContainerSecurityContext {
 		security.Capabilities = &runtimeapi.Capability{DropCapabilities: []string{"NET_RAW", "NET_ADMIN"}}
 	}
 	return security
+}
+
+// knowsGroup reports whether the runtime is sure to find the group of a user. What an image has is not known.
+func (r *run) knowsGroup(uid int64) bool {
+	if r.can.Images {
+		return false
+	}
+	_, err := user.LookupId(strconv.FormatInt(uid, 10))
+	return err == nil || uid == int64(os.Geteuid())
 }

@@ -43,6 +43,9 @@ func (r *run) addLastingMount(ctx context.Context, config *runtimeapi.ContainerC
 	switch {
 	case path.IsAbs(m.Path):
 	case unitAt == r.workDir && !m.ReadOnly:
+		if r.runsProcesses() { // the rest of the agent's DataDir is hidden
+			config.Mounts = append(config.Mounts, &runtimeapi.Mount{HostPath: source, ContainerPath: source, Readonly: m.Cache != ""})
+		}
 		return r.linkData(source, m.Path)
 	default:
 		if _, err := r.unitDir(m.Path); err != nil {
@@ -66,7 +69,7 @@ func (r *run) lastingSource(ctx context.Context, m Mount, user *runtimeapi.Linux
 	return r.dataSource(m.Dir, user)
 }
 
-// linkData gives a process its data without a mount. The removal of Task.Dir does not follow the link.
+// linkData gives a process its data without a mount namespace. The removal of Task.Dir does not follow the link.
 func (r *run) linkData(source, name string) error {
 	parent, err := r.unitDir(filepath.Dir(filepath.Clean(name)))
 	if err != nil {

@@ -31,6 +31,17 @@ func testData(t *testing.T, s *site) {
 	s.awaitLog("j", "new= xx\n")
 }
 
+func testOwnerOfData(t *testing.T, s *site) {
+	if s.image == "" {
+		testenv.NeedMountNamespace(t)
+	}
+	s.start("")
+	spec := s.script(`touch data/own; cd -P data; for f in ../owner.json ../../../pki; do test ! -e $f || echo sees $f; done; echo done`)
+	spec.Needs.Data.Keep, spec.Container.Dir, spec.Container.Mounts = true, ".", []container.Mount{{Path: "data", Data: true}}
+	s.submit("j", spec)
+	require.Equal(t, "done\n", s.awaitLog("j", "done"))
+}
+
 func testDataOfAnotherUser(t *testing.T, s *site) {
 	if s.image == "" {
 		testenv.NeedMountNamespace(t)

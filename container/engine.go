@@ -130,7 +130,7 @@ func (e *engine) open(ctx context.Context) (err error) {
 		ctx, cancel = context.WithTimeout(ctx, dialTimeout)
 		defer cancel()
 	}
-	if e.rt, err = e.host.open(ctx, dir, e.Logger); err != nil {
+	if e.rt, err = e.host.open(ctx, dir, e.DataDir, e.Logger); err != nil {
 		return err
 	}
 	if reporter, ok := e.rt.(kruntime.CapabilityReporter); ok {

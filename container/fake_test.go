@@ -403,6 +403,43 @@ func TestTheFakeRunsWhatContainerdDoes(t *testing.T) {
 	})
 }
 
+// withoutCNI is a runtime whose network is not configured. It records the groups of its containers.
+type withoutCNI struct {
+	sharedFake
+	groups chan *runtimeapi.Int64Value
+}
+
+func (withoutCNI) Status(context.Context, bool) (*runtimeapi.StatusResponse, error) {
+	conditions := []*runtimeapi.RuntimeCondition{{Type: runtimeapi.RuntimeReady, Status: true}, {Type: runtimeapi.NetworkReady}}
+	return &runtimeapi.StatusResponse{Status: &runtimeapi.RuntimeStatus{Conditions: conditions}}, nil
+}
+
+func (r withoutCNI) CreateContainer(ctx context.Context, sandbox string, c *runtimeapi.ContainerConfig, pod *runtimeapi.PodSandboxConfig,
+) (string, error) {
+	r.groups <- c.Linux.SecurityContext.RunAsGroup
+	return r.sharedFake.CreateContainer(ctx, sandbox, c, pod)
+}
+
+func TestTheMachinesNetworkAndTheGroupZeroNeedAskingFor(t *testing.T) {
+	onFake(t, runtimetest.Config{}, func(t *testing.T, s *site, m *fakeMachine) {
+		rt := withoutCNI{sharedFake: sharedFake{m.rt}, groups: make(chan *runtimeapi.Int64Value, 10)}
+		m.fleet.AddAgent(agentConfig(&container.Host{Open: func(context.Context, string) (kruntime.Runtime, error) { return rt, nil }}))
+		spec := s.script("true")
+		s.submit("default", spec)
+		require.Contains(t, s.await("default", agent.UnitStatus.Ended).Message, "container.HostNetwork")
+
+		for user, group := range map[string]int64{"1234": 1234, "1234:0": 0} {
+			name := strings.ReplaceAll("user"+user, ":", "-")
+			spec.Container.Network, spec.Container.User = container.HostNetwork, user
+			s.submit(name, spec)
+			require.Equal(t, agent.Succeeded, s.await(name, agent.UnitStatus.Ended).Phase)
+			got := <-rt.groups
+			require.NotNil(t, got)
+			require.Equal(t, group, got.Value)
+		}
+	})
+}
+
 func TestInvalidHosts(t *testing.T) {
 	second := container.Runner(&container.Host{}, letters, func(*Letter) container.Spec { return container.Spec{} })
 	both := agentConfig(&container.Host{})

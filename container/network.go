@@ -19,7 +19,7 @@ const machineDNS = "etc/resolv.conf"
 // requiresOwn reports whether the container cannot use the machine's network.
 func (n Network) requiresOwn() bool { return n == OwnNetwork || n == IsolatedNetwork }
 
-// chooseNetwork gives a sandbox a network of its own, if it should and can have one.
+// chooseNetwork gives a sandbox a network of its own, unless it asks for the machine's or the runtime has only that.
 func (r *run) chooseNetwork(ctx context.Context, config *runtimeapi.PodSandboxConfig) error {
 	if !r.can.SandboxNetwork || r.Network == HostNetwork {
 		return nil
@@ -34,6 +34,9 @@ func (r *run) chooseNetwork(ctx context.Context, config *runtimeapi.PodSandboxCo
 		config.Linux.Sysctls = networkSysctls()
 	case r.Network.requiresOwn():
 		return errors.New("the container needs a network of its own, but the runtime has none: configure its CNI plugins")
+	default:
+		return errors.New("the runtime has no network for the container: configure its CNI plugins, " +
+			"or ask for the machine's network with container.HostNetwork")
 	}
 	return nil
 }

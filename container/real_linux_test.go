@@ -89,7 +89,7 @@ func openReal(ctx context.Context, endpoint, dir string) (fullRuntime, error) {
 	if endpoint != "" {
 		return cri.Dial(ctx, endpoint, cri.Config{})
 	}
-	return process.New(process.Config{Root: dir, EnforceLimits: true})
+	return process.New(process.Config{Root: dir})
 }
 
 func TestSuiteOnProcesses(t *testing.T) { runReal(t, "") }
@@ -240,6 +240,8 @@ var realSuite = []struct {
 	{"HandlerCall", testHandlerCall},
 	{"Data", testData},
 	{"DataOfAnotherUser", testDataOfAnotherUser},
+	{"OwnerOfData", testOwnerOfData},
+	{"LargeVariable", testLargeVariable},
 	{"Terminal", testTerminal},
 	{"NetworkProbes", testNetworkProbes},
 	{"Ports", testPorts},
@@ -305,6 +307,16 @@ func testFiles(t *testing.T, s *site) {
 	require.Equal(t, fmt.Sprintf("user %d has ***\nshared\nnow ***, not ***\n", uid), s.awaitLog("j", "now "))
 	status := s.await("j", func(now agent.UnitStatus) bool { return now.Reason == "StartError" })
 	require.Contains(t, status.Message, "link in the unit's directory is a file or a symbolic link")
+}
+
+func testLargeVariable(t *testing.T, s *site) {
+	s.start("")
+	size := 35 * os.Getpagesize()
+	spec := s.script("true")
+	spec.Container.Env = map[string]string{"SCRIPT": strings.Repeat("x", size)}
+	s.submit("j", spec)
+	want := fmt.Sprintf("variable SCRIPT has %d bytes, and the limit is %d", len("SCRIPT=")+size, 32*os.Getpagesize()-1)
+	require.Contains(t, s.await("j", agent.UnitStatus.Ended).Message, want)
 }
 
 func testTerminal(t *testing.T, s *site) {

@@ -125,13 +125,13 @@ func (b *backend) NewEngine(cfg agentapi.EngineConfig) (agentapi.Engine, error) 
 
 func engineOf(ctx context.Context) *engine { return agentapi.RunOf(ctx).Engine().(*engine) }
 
-// open opens the runtime.
-func (h *Host) open(ctx context.Context, dir string, log *zap.Logger) (kruntime.Runtime, error) {
+// open opens the runtime. Processes do not see the agent's dataDir.
+func (h *Host) open(ctx context.Context, dir, dataDir string, log *zap.Logger) (kruntime.Runtime, error) {
 	switch {
 	case h.Open != nil:
 		return h.Open(ctx, dir)
 	case h.Endpoint != "":
 		return cri.Dial(ctx, h.Endpoint, cri.Config{Logger: log})
 	}
-	return process.New(process.Config{Root: dir, EnforceLimits: true, Logger: log})
+	return process.New(process.Config{Root: dir, Hidden: dataDir, Logger: log})
 }

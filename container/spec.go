@@ -33,8 +33,8 @@ type Spec struct {
 	// image's, or "." without an image.
 	Dir string
 
-	// User is a numeric "UID" or "UID:GID". Empty means the image's, or the agent's for a process. With a UID alone that the
-	// image does not know, containerd uses the group 0.
+	// User is a numeric "UID" or "UID:GID". Empty means the image's, or the agent's for a process. A UID alone is also the GID,
+	// except for a process whose user has a group on the machine.
 	User string
 
 	// Secrets and Mounts give the container variables, files and directories. Nil means none.
@@ -123,7 +123,7 @@ type Limits struct {
 	Processes   int64 // including threads
 }
 
-// Network is the network of a container. The zero value means the runtime's if that has one, and otherwise the machine's.
+// Network is the network of a container. The zero value means OwnNetwork in a CRI runtime, and the machine's for a process.
 type Network string
 
 const (

@@ -13,7 +13,8 @@ type CapabilityReporter interface {
 // Capabilities describes the behavior of a runtime that CRI leaves unspecified.
 type Capabilities struct {
 	// EnforcesLimits means that the runtime enforces the limits of a container, or fails to create it. Those are CpuQuota, CpuPeriod,
-	// MemoryLimitInBytes and Unified["pids.max"] of its LinuxContainerResources.
+	// MemoryLimitInBytes and Unified["pids.max"] of its LinuxContainerResources. The process runtime makes an exception for
+	// pods.
 	EnforcesLimits bool
 
 	// Outlives means that containers keep running after Close and after a crash of this process, and that the next Runtime finds them.

@@ -76,7 +76,7 @@ func startAgent(ctx context.Context, o options, cluster *keelson.Cluster, dir st
 func startKubelet(ctx context.Context, o options, cluster *keelson.Cluster, dir string) (_ *workload, err error) {
 	var rt kruntime.Runtime
 	if o.endpoint == "" {
-		rt, err = process.New(process.Config{Root: dir, EnforceLimits: true})
+		rt, err = process.New(process.Config{Root: dir})
 	} else {
 		rt, err = cri.Dial(ctx, o.endpoint, cri.Config{SharedMachine: true})
 	}

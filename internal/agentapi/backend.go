@@ -40,8 +40,9 @@ type Sandbox struct {
 
 // EngineConfig is the configuration that an agent passes to its Engine.
 type EngineConfig struct {
-	Dir    string // for the engine's files; it need not exist
-	Logger *zap.Logger
+	DataDir string // the agent's, as an absolute path
+	Dir     string // for the engine's files; it need not exist
+	Logger  *zap.Logger
 
 	// Recorded reports whether a run is to be adopted. The engine removes all others that it is not running.
 	Recorded func(runID string) bool

@@ -14,6 +14,10 @@ type Config struct {
 	// have it open. A new Runtime on the same Root adopts the pods that the last one left running.
 	Root string
 
+	// Hidden is a directory that is empty for containers with a mount namespace, apart from their own mounts in it. Name the one that
+	// has Root and the application's credentials. That prevents accidents, and is no sandbox. Empty means Root.
+	Hidden string
+
 	// Addresses is where pods get their addresses from, one each: a prefix inside 127.0.0.0/8 with at least four
 	// addresses. The zero value picks a /20 in 127.128.0.0/9 by a hash of Root. It is used on Linux only; elsewhere all
 	// pods share 127.0.0.1.
@@ -37,10 +41,6 @@ type Config struct {
 
 	// NoNamespaces keeps containers out of Linux namespaces even where they can be had.
 	NoNamespaces bool
-
-	// EnforceLimits enforces the CPU, memory and process limits of containers, in cgroups below that of this process. A container
-	// with a limit that cannot be enforced is not created. False means that limits are only recorded.
-	EnforceLimits bool
 
 	// StopGrace is how long containers get between SIGTERM and SIGKILL when their sandbox is stopped while they run, or
 	// their supervisor is told to end by SIGTERM. Zero means two seconds.

@@ -63,15 +63,20 @@ func (r *Runtime) CreateContainer(ctx context.Context, sandboxID string, config 
 	if pod.GetLogDirectory() != "" && proto.Equal(pod.Metadata, s.config.Metadata) {
 		cmd.LogDirectory = pod.LogDirectory
 	}
+	id, err := r.createLimited(ctx, s, state, config, *cmd)
+	if status.Code(err) == codes.FailedPrecondition && !isUnit(s.config) && hasLimits(config) {
+		return r.create(ctx, s, newID(), withUnenforced(config, err), *cmd)
+	}
+	return id, err
+}
+
+// create asks the supervisor to create a container.
+func (r *Runtime) create(ctx context.Context, s *sandbox, id string, config *runtimeapi.ContainerConfig, cmd command) (string, error) {
 	encoded, err := proto.Marshal(config)
 	if err != nil {
 		return "", status.Errorf(codes.InvalidArgument, "container config: %v", err)
 	}
-	id := newID()
-	if cmd.Cgroup, err = r.cgroupFor(ctx, state, id, config); err != nil {
-		return "", err
-	}
-	if _, err := r.ask(ctx, s, request{Op: opCreate, Container: id, Config: encoded, Process: cmd}); err != nil {
+	if _, err := r.ask(ctx, s, request{Op: opCreate, Container: id, Config: encoded, Process: &cmd}); err != nil {
 		return "", err
 	}
 	return id, nil
@@ -225,6 +230,7 @@ func (r *Runtime) mounts(s *sandbox, i isolation, config *runtimeapi.ContainerCo
 	}
 	if i.Mount {
 		out = withHosts(out, filepath.Join(s.dir, hostsFile), config.GetLinux().GetSecurityContext().GetReadonlyRootfs())
+		return withHidden(out, r.config.Hidden, filepath.Join(s.dir, hiddenDir))
 	}
 	return out, nil
 }
@@ -336,16 +342,16 @@ func (r *Runtime) ReopenContainerLog(ctx context.Context, id string) error {
 	return err
 }
 
-// UpdateContainerResources implements CRI: the resources are recorded and shown. Limits that are enforced cannot be changed.
+// UpdateContainerResources implements CRI: the resources are recorded and shown, and a pod's cgroup gets the new limits.
 func (r *Runtime) UpdateContainerResources(ctx context.Context, id string, resources *runtimeapi.ContainerResources) error {
 	s, c, err := r.owner(id)
 	if err != nil {
 		return err
 	}
-	if err := r.checkResize(c, resources.GetLinux()); err != nil {
+	config, err := resize(c, resources.GetLinux(), isUnit(s.config))
+	if err != nil {
 		return err
 	}
-	config := c.config()
 	if resources.GetLinux() != nil {
 		if config.Linux == nil {
 			config.Linux = &runtimeapi.LinuxContainerConfig{}

@@ -47,7 +47,7 @@
 //   - without a pid namespace where /proc can't be mounted (inside many containers);
 //   - none.
 //
-// With a mount namespace a container sees the host's files, and on top its mounts, each at its own path. A path that
+// With a mount namespace a container sees the host's files except Config.Hidden, and on top its mounts, each at its own path. A path that
 // does not exist is made in memory: the deepest directory that does exist is replaced, for that container, by one
 // with the same entries. New files in such a directory stay in the container, and files that appear in the host's
 // directory later are not seen. With it come the pod's hostname, its resolv.conf, readOnlyRootFilesystem, and an
@@ -87,11 +87,14 @@
 //
 // # Limits
 //
-// With Config.EnforceLimits, a container with a CPU, memory or process limit gets a cgroup below the agent's own, with cgroup v2 or v1.
+// A container with a CPU, memory or process limit gets a cgroup below the agent's own, with cgroup v2 or v1.
 // It holds the container from its first instruction on, and the commands that are executed in it, but not the supervisor. The container
-// gets no swap. If the kernel has killed one of its processes for lack of memory and the container fails, the reason is OOMKilled. A
-// limit that cannot be enforced fails CreateContainer with FailedPrecondition, and so does a change of limits. Limits guard against
-// accidents: a container that runs as the agent's user can leave its cgroup.
+// gets no swap. If the kernel has killed one of its processes for lack of memory and the container fails, the reason is OOMKilled.
+// Limits guard against accidents: a container that runs as the agent's user can leave its cgroup.
+//
+// For a unit, a limit that cannot be enforced fails CreateContainer with FailedPrecondition, and so does a change of limits. A pod's
+// container runs without it, and its status has the cause in the annotation runtime.keelson.dev/unenforced-limits. Its limits can be
+// changed while it runs, but a new kind of limit applies only to the next container.
 //
 // Cgroup v1 needs root. Cgroup v2 needs Linux 5.7 and a cgroup that the agent may change. Before the first container with limits, all
 // processes of that cgroup are moved to its child keelson-agent, because it cannot both have processes and limit its children.
@@ -125,8 +128,7 @@
 //
 // # What it does not do
 //
-// It isolates nothing but the view of files: without Config.EnforceLimits, limits are only recorded and nothing is
-// reported as OOMKilled. Requests, seccomp, capabilities and privileged mean nothing. Users
+// It isolates nothing but the view of files. Requests, seccomp, capabilities and privileged mean nothing. Users
 // other than the agent's are possible only for root; otherwise runAsUser is ignored, and containers run as the
 // agent's user. Nor do sysctls, seLinuxOptions, appArmorProfile, procMount, mountPropagation, hostIPC, hostPID and shareProcessNamespace change
 // anything: processes of a pod see each other where it has a pid namespace, and everybody's where it has none. Probing a pod's processes from another pod is not prevented. Checkpoints are refused. On darwin there

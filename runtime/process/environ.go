@@ -9,16 +9,6 @@ import (
 	"strings"
 )
 
-func inheritedEnv() []string {
-	var out []string
-	for _, name := range []string{"PATH", "HOME", "USER", "LANG", "TZ", "TMPDIR"} {
-		if v, ok := os.LookupEnv(name); ok {
-			out = append(out, name+"="+v)
-		}
-	}
-	return out
-}
-
 // baseEnv returns the base environment of a container that runs as c. See Config.Environ.
 func (r *Runtime) baseEnv(c *credential) []string {
 	if r.config.Environ != nil {

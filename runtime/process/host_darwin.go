@@ -8,6 +8,7 @@ import (
 	"syscall"
 
 	"github.com/keelson-dev/keelson/internal/files"
+	"github.com/keelson-dev/keelson/internal/host/childenv"
 )
 
 // defaultPath is searched for the command of a container that sets no PATH.
@@ -51,7 +52,7 @@ func (h *host) start(l *launch) (*launched, error) {
 	}
 	pid, err := syscall.ForkExec(path, l.Args, attr)
 	if err != nil {
-		return nil, &launchError{reason: "execute " + l.Args[0], err: err}
+		return nil, &launchError{reason: "execute " + l.Args[0], err: childenv.Explain(err, l.Args, attr.Env)}
 	}
 	p := &launched{pid: pid, done: make(chan struct{}), id: h.identify(pid)}
 	go func() {

@@ -13,6 +13,8 @@ import (
 	"syscall"
 
 	"golang.org/x/sys/unix"
+
+	"github.com/keelson-dev/keelson/internal/host/childenv"
 )
 
 // defaultPath is searched for the command of a container that sets no PATH.
@@ -275,7 +277,7 @@ func (h *host) startOnThread(l *launch, p *launched) error {
 		err = fmt.Errorf("%w: its file system is mounted with noexec: move the file, or for a volume the node's data directory", err)
 	}
 	if err != nil {
-		return &launchError{reason: "execute " + l.Args[0], err: err}
+		return &launchError{reason: "execute " + l.Args[0], err: childenv.Explain(err, l.Args, attr.Env)}
 	}
 	return nil
 }

@@ -11,6 +11,7 @@ import (
 	"google.golang.org/grpc/status"
 	runtimeapi "k8s.io/cri-api/pkg/apis/runtime/v1"
 
+	"github.com/keelson-dev/keelson/internal/host/cgroupinfo"
 	"github.com/keelson-dev/keelson/runtime/internal/cgroup"
 )
 
@@ -20,11 +21,19 @@ const cgroupPrefix = "keelson-container-"
 
 const reasonOOMKilled = "OOMKilled"
 
+// createLimited creates a container whose limits are enforced, or fails with FailedPrecondition.
+func (r *Runtime) createLimited(
+	ctx context.Context, s *sandbox, state *podState, config *runtimeapi.ContainerConfig, cmd command,
+) (id string, err error) {
+	id = newID()
+	if cmd.Cgroup, err = r.cgroupFor(ctx, state, id, config); err != nil {
+		return "", err
+	}
+	return r.create(ctx, s, id, config, cmd)
+}
+
 // cgroupFor returns the cgroup that enforces the limits of a new container, or nil if it needs none.
 func (r *Runtime) cgroupFor(ctx context.Context, state *podState, id string, config *runtimeapi.ContainerConfig) (*cgroup.Group, error) {
-	if !r.config.EnforceLimits {
-		return nil, nil
-	}
 	limits, err := cgroup.LimitsOf(config.GetLinux().GetResources())
 	switch {
 	case err != nil:
@@ -47,23 +56,44 @@ func errNotEnforced(config *runtimeapi.ContainerConfig, cause error) error {
 	return status.Errorf(codes.FailedPrecondition, "cannot enforce the limits of container %q: %v", config.GetMetadata().GetName(), cause)
 }
 
-// checkResize rejects new limits that would have to be enforced.
-func (r *Runtime) checkResize(c *containerState, resources *runtimeapi.LinuxContainerResources) error {
-	if resources == nil || (!r.config.EnforceLimits && c.Cgroup == nil) {
-		return nil
+func hasLimits(config *runtimeapi.ContainerConfig) bool {
+	limits, _ := cgroup.LimitsOf(config.GetLinux().GetResources()) // invalid ones were rejected
+	return limits != cgroup.Limits{}
+}
+
+// withUnenforced returns a copy of a pod's container whose status says why its limits have no effect.
+func withUnenforced(config *runtimeapi.ContainerConfig, cause error) *runtimeapi.ContainerConfig {
+	config = cloneProto(config)
+	if config.Annotations == nil {
+		config.Annotations = map[string]string{}
 	}
+	config.Annotations[cgroupinfo.UnenforcedAnnotation] = status.Convert(cause).Message()
+	return config
+}
+
+// resize applies new limits to a container of a pod, and returns its config. The limits of a unit cannot be changed.
+func resize(c *containerState, resources *runtimeapi.LinuxContainerResources, unit bool) (*runtimeapi.ContainerConfig, error) {
+	config := c.config()
 	wanted, err := cgroup.LimitsOf(resources)
 	if err != nil {
-		return status.Errorf(codes.InvalidArgument, "container %q: %v", c.ID, err)
+		return nil, status.Errorf(codes.InvalidArgument, "container %q: %v", c.ID, err)
 	}
-	var enforced cgroup.Limits
-	if c.Cgroup != nil {
-		enforced = c.Cgroup.Limits
+	current, _ := cgroup.LimitsOf(config.GetLinux().GetResources()) // invalid ones were rejected
+	switch {
+	case resources == nil, wanted == current, c.State == runtimeapi.ContainerState_CONTAINER_EXITED:
+		return config, nil
+	case unit, c.Cgroup != nil && c.State == runtimeapi.ContainerState_CONTAINER_CREATED: // the start sets the first limits again
+		return nil, status.Errorf(codes.FailedPrecondition, "the enforced limits of container %q cannot be changed: create it again", c.ID)
 	}
-	if wanted != enforced {
-		return status.Errorf(codes.FailedPrecondition, "the enforced limits of container %q cannot be changed: create it again", c.ID)
+
+	all, err := c.Cgroup.Resize(wanted)
+	if err != nil {
+		return nil, status.Errorf(codes.FailedPrecondition, "change the limits of container %q: %v", config.Metadata.Name, err)
 	}
-	return nil
+	if _, known := config.Annotations[cgroupinfo.UnenforcedAnnotation]; !all && !known {
+		return withUnenforced(config, errNotEnforced(config, errors.New("a new kind of limit applies from its next start"))), nil
+	}
+	return config, nil
 }
 
 // createCgroup creates the cgroup of a container that is in the sandbox's state. If it cannot, the container is removed.

@@ -16,6 +16,7 @@ import (
 	"google.golang.org/grpc/status"
 	runtimeapi "k8s.io/cri-api/pkg/apis/runtime/v1"
 
+	"github.com/keelson-dev/keelson/internal/host/cgroupinfo"
 	"github.com/keelson-dev/keelson/internal/tests/testenv"
 	"github.com/keelson-dev/keelson/runtime/process"
 )
@@ -53,7 +54,6 @@ func cgroupFile(t *testing.T, id string, names ...string) string {
 func withLimitsInEachMode(t *testing.T, test func(*testing.T, process.Config)) {
 	testenv.NeedCgroups(t)
 	for name, config := range modes {
-		config.EnforceLimits = true
 		t.Run(name, func(t *testing.T) { test(t, config) })
 	}
 }
@@ -134,7 +134,7 @@ func TestLimitsOfProcesses(t *testing.T) {
 func TestLimitsOfCPU(t *testing.T) {
 	testenv.NeedCgroups(t)
 	limits := &resources{CpuQuota: 2000, CpuPeriod: 50_000}
-	p, id := unit{Script: "while :; do :; done", Limits: limits}.start(t, open(t, process.Config{EnforceLimits: true}))
+	p, id := unit{Script: "while :; do :; done", Limits: limits}.start(t, open(t, process.Config{}))
 	require.Contains(t, []string{"2000 50000", "2000"}, cgroupFile(t, id, "cpu.max", "cpu.cfs_quota_us"))
 	require.Contains(t, []string{"2000 50000", "50000"}, cgroupFile(t, id, "cpu.max", "cpu.cfs_period_us"))
 	eventually(t, "throttling", func() bool {
@@ -153,7 +153,7 @@ func TestLimitsOfCPU(t *testing.T) {
 func TestLimitsWhileNoAgentRuns(t *testing.T) {
 	testenv.NeedCgroups(t)
 	proceed := filepath.Join(t.TempDir(), "proceed")
-	u := unit{Config: process.Config{EnforceLimits: true}, Limits: allLimits()}
+	u := unit{Config: process.Config{}, Limits: allLimits()}
 	u.Script = fmt.Sprintf("echo ready; until test -e %s; do sleep 0.05; done; %s || exit 9", proceed, allocate(64))
 	a, p, id := u.startInAgent(t)
 	a.kill()
@@ -194,7 +194,7 @@ func TestLimitsAfterACrashOfAgentAndSupervisor(t *testing.T) {
 
 func TestLimitsOfAContainerThatNeverRuns(t *testing.T) {
 	testenv.NeedCgroups(t)
-	r := open(t, process.Config{EnforceLimits: true})
+	r := open(t, process.Config{})
 	for name, end := range map[string]func(sandbox, id string) error{
 		"RemoveContainer": func(_, id string) error { return r.RemoveContainer(t.Context(), id) },
 		"StopPodSandbox":  func(sandbox, _ string) error { return r.StopPodSandbox(t.Context(), sandbox) },
@@ -214,13 +214,35 @@ func TestLimitsOfAContainerThatNeverRuns(t *testing.T) {
 	require.Empty(t, cgroupsOf(id))
 }
 
-func TestLimitsNeedTheOption(t *testing.T) {
-	p, id := unit{Script: allocate(64), Limits: allLimits()}.start(t, open(t, process.Config{}))
-	require.Equal(t, "Completed", p.exit(id).Reason)
+func limitedContainer(script string, limits *resources) *runtimeapi.ContainerConfig {
+	config := containerConfig("c", "sh", "-c", script)
+	config.Linux = &runtimeapi.LinuxContainerConfig{Resources: limits}
+	return config
+}
+
+func TestLimitsOfAPod(t *testing.T) {
+	withLimitsInEachMode(t, func(t *testing.T, config process.Config) {
+		r := open(t, config)
+		p := newPod(t, r, "greedy")
+		require.Equal(t, "OOMKilled", p.exit(p.start(limitedContainer("exec "+allocate(64), allLimits()))).Reason)
+
+		p = newPod(t, r, "resized")
+		id := p.start(limitedContainer("exec sleep 1000", &resources{MemoryLimitInBytes: 32 << 20}))
+		resize := func(to *resources) (unenforced string) {
+			require.NoError(t, r.UpdateContainerResources(t.Context(), id, &runtimeapi.ContainerResources{Linux: to}))
+			require.Equal(t, fmt.Sprint(to.MemoryLimitInBytes), cgroupFile(t, id, "memory.max", "memory.limit_in_bytes"))
+			response, err := r.ContainerStatus(t.Context(), id, false)
+			require.NoError(t, err)
+			return response.Status.Annotations[cgroupinfo.UnenforcedAnnotation]
+		}
+		require.Empty(t, resize(&resources{MemoryLimitInBytes: 64 << 20}))
+		require.Empty(t, resize(&resources{MemoryLimitInBytes: 16 << 20}))
+		require.Contains(t, resize(allLimits()), "from its next start")
+	})
 }
 
 func TestLimitsThatAreInvalid(t *testing.T) {
-	r := open(t, process.Config{EnforceLimits: true})
+	r := open(t, process.Config{})
 	for want, limits := range map[string]*resources{
 		"want a positive number": {Unified: map[string]string{"pids.max": "many"}},
 		"want at least 1000 µs":  {CpuQuota: 100},
@@ -241,7 +263,7 @@ func TestLimitsWithoutPermission(t *testing.T) {
 		return
 	}
 	testenv.Need(t, "a cgroup of another user", "sh", "-c", `! test -w "/sys/fs/cgroup$(sed -n s/^0:://p /proc/self/cgroup)"`)
-	r := open(t, process.Config{EnforceLimits: true})
+	r := open(t, process.Config{})
 	_, _, err := unit{Script: "true", Limits: allLimits()}.create(t.Context(), r)
 	require.Equal(t, codes.FailedPrecondition, status.Code(err))
 	require.Regexp(t, "as root|Delegate=yes", err.Error())
@@ -251,4 +273,9 @@ func TestLimitsWithoutPermission(t *testing.T) {
 
 	p, id := unit{Script: "true"}.start(t, r)
 	require.Equal(t, "Completed", p.exit(id).Reason)
+
+	p = newPod(t, r, "pod")
+	exited := p.exit(p.start(limitedContainer(allocate(64), allLimits())))
+	require.Equal(t, "Completed", exited.Reason)
+	require.Regexp(t, "as root|Delegate=yes", exited.Annotations[cgroupinfo.UnenforcedAnnotation])
 }

@@ -90,7 +90,7 @@ func allocate(megabytes int) string {
 }
 
 func TestSuiteOfUsage(t *testing.T) {
-	runtimetest.Suite{Usage: true, Open: func(t *testing.T) kruntime.Runtime { return open(t, process.Config{EnforceLimits: true}) }}.Run(t)
+	runtimetest.Suite{Usage: true, Open: func(t *testing.T) kruntime.Runtime { return open(t, process.Config{}) }}.Run(t)
 }
 
 func TestUsageWithoutCgroup(t *testing.T) {
@@ -115,7 +115,7 @@ func BenchmarkStart(b *testing.B) {
 			if limits != nil {
 				testenv.NeedCgroups(b)
 			}
-			r, err := process.New(process.Config{Root: b.TempDir(), EnforceLimits: true})
+			r, err := process.New(process.Config{Root: b.TempDir()})
 			require.NoError(b, err)
 			defer r.Close(b.Context())
 			u := unit{Script: "sleep 1000", Limits: limits, Logs: b.TempDir(), Tethered: true}

@@ -2,6 +2,7 @@ package process_test
 
 import (
 	"context"
+	"fmt"
 	"io"
 	"os"
 	"os/exec"
@@ -99,6 +100,41 @@ func testMounts(t *testing.T, r *process.Runtime) {
 	table, err := os.ReadFile("/proc/self/mountinfo")
 	require.NoError(t, err)
 	require.NotContains(t, string(table), dir, "mounts don't leak")
+}
+
+func TestMountsHideADirectory(t *testing.T) {
+	parent := t.TempDir()
+	resolved, link := filepath.Join(parent, "data"), filepath.Join(t.TempDir(), "link")
+	require.NoError(t, os.MkdirAll(filepath.Join(resolved, "volumes", "own"), 0o700))
+	require.NoError(t, os.WriteFile(filepath.Join(resolved, "key"), []byte("secret"), 0o600))
+	require.NoError(t, os.WriteFile(filepath.Join(resolved, "file"), []byte("mounted\n"), 0o600))
+	require.NoError(t, os.Symlink(resolved, link))
+	r := open(t, process.Config{Root: filepath.Join(link, "runtime"), Hidden: link})
+	needNamespaces(t, r)
+	own, file, empty := filepath.Join(link, "volumes", "own"), filepath.Join(resolved, "file"), t.TempDir()
+
+	for name, c := range map[string]struct {
+		script, want string
+		mounts       []*runtimeapi.Mount
+	}{
+		"none":  {script: "ls -A $0; touch $0/new 2>/dev/null || echo denied", want: "denied\n"},
+		"other": {script: "ls -A $0", mounts: []*runtimeapi.Mount{mountOf(own, "/keelson-none")}},
+		"inside": {
+			script: "ls -A $0; cat $0/file; touch $0/volumes/own/written", want: "file\nvolumes\nmounted\n",
+			mounts: []*runtimeapi.Mount{mountOf(own, own), mountOf(file, file)},
+		},
+		"named":   {script: "cat $0/key", want: "secret", mounts: []*runtimeapi.Mount{mountOf(resolved, resolved)}},
+		"covered": {script: "ls -A " + parent, mounts: []*runtimeapi.Mount{mountOf(empty, parent)}},
+	} {
+		for _, readonly := range []bool{false, true} {
+			config := containerConfig("c", "sleep", "1000")
+			security := &runtimeapi.LinuxContainerSecurityContext{ReadonlyRootfs: readonly}
+			config.Mounts, config.Linux = c.mounts, &runtimeapi.LinuxContainerConfig{SecurityContext: security}
+			p := newPod(t, r, fmt.Sprint(name, readonly))
+			require.Equal(t, c.want, p.exec(p.start(config), "sh", "-ec", c.script, resolved), name)
+		}
+	}
+	require.FileExists(t, filepath.Join(own, "written"))
 }
 
 // A mount within a volume leaves the volume what it is, also where the volume's path exists on the host.

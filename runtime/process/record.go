@@ -21,6 +21,7 @@ const (
 	socketFile = "s"              // unix socket of the supervisor
 	mountsDir  = "mounts"         // links instead of mounts, below a directory for each container
 	rootDir    = "root"           // where a container's root is put together; the pod's root without namespaces
+	hiddenDir  = "hidden"         // what containers see in place of Config.Hidden
 	stderrFile = "supervisor.log" // standard error of the supervisor: empty unless it crashed
 	resolvFile = "resolv.conf"    // the pod's resolver configuration, where containers can be given one
 	hostsFile  = "hosts"          // the pod's /etc/hosts, likewise

@@ -1,6 +1,7 @@
 package process
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -18,6 +19,7 @@ import (
 	runtimeapi "k8s.io/cri-api/pkg/apis/runtime/v1"
 
 	"github.com/keelson-dev/keelson/internal/files"
+	"github.com/keelson-dev/keelson/internal/host/childenv"
 	"github.com/keelson-dev/keelson/internal/host/reexec"
 	kruntime "github.com/keelson-dev/keelson/runtime"
 	"github.com/keelson-dev/keelson/runtime/internal/addresspool"
@@ -88,6 +90,9 @@ func New(config Config) (*Runtime, error) {
 		return nil, fmt.Errorf("process: Config.Root: %w", err)
 	}
 	config.Root = root
+	if config.Hidden, err = filepath.Abs(cmp.Or(config.Hidden, root)); err != nil {
+		return nil, fmt.Errorf("process: Config.Hidden: %w", err)
+	}
 	if config.StopGrace < 0 {
 		return nil, fmt.Errorf("process: Config.StopGrace is %s: want zero or more", config.StopGrace)
 	} else if config.StopGrace == 0 {
@@ -126,7 +131,7 @@ func New(config Config) (*Runtime, error) {
 		return nil, fmt.Errorf("process: Config.Root: %s is in use by another runtime", root)
 	}
 	r := &Runtime{
-		config: config, log: config.Logger, addresses: pool, lock: lock, levels: isolations(), inherited: inheritedEnv(),
+		config: config, log: config.Logger, addresses: pool, lock: lock, levels: isolations(), inherited: childenv.Inherited(),
 		sandboxes: map[string]*sandbox{}, names: map[string]string{}, local: map[string]*supervisor{},
 		tethers: map[*sandbox]*os.File{}, closing: make(chan struct{}), sharing: newSharing(root, config.Logger),
 	}

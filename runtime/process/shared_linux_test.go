@@ -202,7 +202,7 @@ func TestUnitSeesLaterMounts(t *testing.T) {
 // A child shares the supervisor's memory until execve, and may reach its limit before that.
 func TestLimitsSpareOtherUnits(t *testing.T) {
 	testenv.NeedCgroups(t)
-	r := open(t, process.Config{EnforceLimits: true})
+	r := open(t, process.Config{})
 	p, kept := unit{Script: "exec sleep 1000"}.start(t, r)
 	for limit := int64(4 << 10); limit <= 1<<20; limit *= 2 {
 		_, id, err := unit{Script: allocate(8), Limits: &resources{MemoryLimitInBytes: limit}}.create(t.Context(), r)

@@ -13,6 +13,9 @@ const (
 	// OOMKillsKey is in the Info of a container's verbose status if its runtime counts the kills, as the process runtime does.
 	OOMKillsKey = "oomKills"
 
+	// UnenforcedAnnotation is in the status of a container whose limits the process runtime does not enforce. Its value is the cause.
+	UnenforcedAnnotation = "runtime.keelson.dev/unenforced-limits"
+
 	// OOMReason is the reason of a container's status, and of the events.
 	OOMReason = "OOMKilled"
 

@@ -20,7 +20,7 @@ func RemoveSandboxes(t testing.TB, root string) int {
 		return 0
 	}
 	ctx := context.WithoutCancel(t.Context()) // t.Context is canceled before cleanups run
-	rt, err := process.New(process.Config{Root: root, EnforceLimits: true})
+	rt, err := process.New(process.Config{Root: root})
 	require.NoError(t, err)
 	sandboxes, err := rt.ListPodSandbox(ctx, nil)
 	for _, sandbox := range sandboxes {

@@ -77,6 +77,30 @@ func (l Limits) controllers() []string {
 	return names
 }
 
+// Resize changes the limits that a group was created with, and reports whether l has no others. Zero leaves a limit as it is, as in
+// containerd. A nil Group has no limits.
+func (g *Group) Resize(l Limits) (all bool, err error) {
+	if g == nil {
+		return l == Limits{}, nil
+	}
+	wanted := l
+	if g.Limits.CPUQuota == 0 {
+		l.CPUQuota, l.CPUPeriod = 0, 0
+	}
+	if g.Limits.Memory == 0 {
+		l.Memory = 0
+	}
+	if g.Limits.Processes == 0 {
+		l.Processes = 0
+	}
+
+	// Cgroup v1 rejects a memory limit above the one that includes swap, so that grows first.
+	if dir, v1 := g.dir(memory); v1 && l.Memory > readNumber(dir, "memory.limit_in_bytes", "") {
+		_ = writeNumber(dir, "memory.memsw.limit_in_bytes", l.Memory) // limitMemory repeats it
+	}
+	return l == wanted, errors.Join(g.limitCPU(l), g.limitMemory(l.Memory), g.limitProcesses(l.Processes))
+}
+
 func (g *Group) limitCPU(l Limits) error {
 	if l.CPUQuota == 0 {
 		return nil
