@@ -80,7 +80,8 @@
 // A subPath is mounted by the agent first, so that no program of the pod can put a link in its place meanwhile; that takes the same right. Where the
 // agent's mounts are its own, as in a systemd service with PrivateTmp, the runtime would not see them, and neither happens.
 //
-// A runtime of plain processes (runtime/process) ignores all that, as its documentation says.
+// A runtime of plain processes (runtime/process) ignores all that except the limits of each container, as its documentation says. With
+// it, no new pod starts in a namespace that enforces a Pod Security level.
 //
 // # Images
 //

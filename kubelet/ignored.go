@@ -8,12 +8,9 @@ import (
 	corev1 "k8s.io/api/core/v1"
 )
 
-// processPrefix is the prefix of the container IDs of runtime/process.
-const processPrefix = "keelson-process://"
-
 // warnIgnored records one event that names the fields of a pod that have no effect on this node.
 func (k *Kubelet) warnIgnored(pod *corev1.Pod) {
-	processes := k.prefix() == processPrefix
+	processes := k.runsProcesses()
 	fields := ignoredFields(pod, processes, os.Geteuid())
 	if len(fields) == 0 {
 		return
@@ -56,7 +53,6 @@ func ignoredFields(pod *corev1.Pod, processes bool, uid int) []string {
 		note(spec.HostUsers != nil && !*spec.HostUsers, "spec.hostUsers")
 		note(spec.HostPID, "spec.hostPID")
 		note(spec.ShareProcessNamespace != nil && !*spec.ShareProcessNamespace, "spec.shareProcessNamespace")
-		note(spec.Resources != nil && len(spec.Resources.Limits) > 0, "spec.resources.limits")
 		for i := range spec.Volumes {
 			v := &spec.Volumes[i]
 			note(v.EmptyDir != nil && v.EmptyDir.Medium != "", "spec.volumes["+v.Name+"].emptyDir.medium")
@@ -71,10 +67,6 @@ func ignoredFields(pod *corev1.Pod, processes bool, uid int) []string {
 		note(sc != nil && sc.WindowsOptions != nil, at+"securityContext.windowsOptions")
 		if !processes {
 			continue
-		}
-		for _, name := range []corev1.ResourceName{corev1.ResourceCPU, corev1.ResourceMemory} {
-			_, limited := c.Resources.Limits[name]
-			note(limited, at+"resources.limits."+string(name))
 		}
 		for _, m := range c.VolumeMounts {
 			note(m.MountPropagation != nil && *m.MountPropagation != corev1.MountPropagationNone, at+"volumeMounts["+m.Name+"].mountPropagation")

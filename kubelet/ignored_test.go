@@ -163,7 +163,7 @@ spec:
   containers: [{name: main, resources: {requests: {cpu: 1}, limits: {memory: 1Gi}}}]`), &pod))
 	require.Equal(t, []string{"spec.securityContext.windowsOptions"}, ignoredFields(&pod, false, 1000))
 	asRoot := []string{
-		"spec.securityContext.windowsOptions", "spec.hostUsers", "spec.initContainers[init].securityContext.capabilities", "spec.containers[main].resources.limits.memory",
+		"spec.securityContext.windowsOptions", "spec.hostUsers", "spec.initContainers[init].securityContext.capabilities",
 	}
 	require.Equal(t, asRoot, ignoredFields(&pod, true, 0))
 	require.ElementsMatch(t, append(asRoot, "spec.securityContext.runAsUser"), ignoredFields(&pod, true, 1000))

@@ -292,6 +292,9 @@ func (k *Kubelet) runSandbox(ctx context.Context, pod *corev1.Pod, attempt uint3
 		return f.noNetwork
 	}
 	if attempt == 0 {
+		if err := k.checkPodSecurity(ctx, pod); err != nil {
+			return err
+		}
 		k.warnIgnored(pod)
 	}
 	if err := k.makeLogDir(pod, ""); err != nil {
@@ -325,7 +328,8 @@ func (k *Kubelet) runSandbox(ctx context.Context, pod *corev1.Pod, attempt uint3
 	if err := k.confine(ctx, pod, f, config); err != nil {
 		return err
 	}
-	if _, err = k.runtime.RunPodSandbox(ctx, config, handler); err == nil && config.Linux.CgroupParent == f.cgroupParent() && f.containers && sharesLimits(pod) {
+	limitedApart := config.Linux.CgroupParent == f.cgroupParent() && (f.containers || k.runsProcesses())
+	if _, err = k.runtime.RunPodSandbox(ctx, config, handler); err == nil && limitedApart && sharesLimits(pod) {
 		k.event(pod, corev1.EventTypeWarning, "PodLimitsPerContainer", "The pod's limits hold for each container without its own, and not for all together")
 	}
 	return err

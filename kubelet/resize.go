@@ -25,6 +25,7 @@ func (k *Kubelet) setResources(ctx context.Context, pod *corev1.Pod, spec *corev
 	if err != nil {
 		return &podstate.StepError{Reason: podstate.ReasonResize, Err: err}
 	}
+	k.warnUnenforced(ctx, pod, spec, id)
 	k.event(pod, corev1.EventTypeNormal, "ResizeCompleted", "Resized container %s", spec.Name)
 	return nil
 }
@@ -32,7 +33,7 @@ func (k *Kubelet) setResources(ctx context.Context, pod *corev1.Pod, spec *corev
 // checkMemoryUsage rejects a resize after which the kernel would kill a process of the container or of its pod.
 func (k *Kubelet) checkMemoryUsage(ctx context.Context, pod *corev1.Pod, spec *corev1.Container, id string) error {
 	own, all := containerResources(pod, spec, nil, nil).MemoryLimitInBytes, limitsOf(pod, 0, "").memory
-	if !k.remote || own == 0 {
+	if (!k.remote && !k.runsProcesses()) || own == 0 {
 		return nil
 	}
 	stats, err := k.containerUsage(ctx, pod)

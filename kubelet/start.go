@@ -203,6 +203,7 @@ func (k *Kubelet) start(ctx context.Context, pod *corev1.Pod, a *podstate.Action
 		return &podstate.StepError{Reason: podstate.ReasonCreate, Err: err}
 	}
 	k.event(pod, corev1.EventTypeNormal, "Created", "Created container: %s", spec.Name)
+	k.warnUnenforced(bounded, pod, spec, id)
 	if err := created(id); err != nil {
 		return &podstate.StepError{Reason: podstate.ReasonRun, Err: err}
 	}

@@ -40,6 +40,7 @@ const (
 	anAttachment
 	aSlice
 	aCertificateRequest
+	aNamespace
 )
 
 // placed is a pod on a node with what it uses. A pod's references are immutable but for those that are compared here.
@@ -133,7 +134,7 @@ func (g *graph) place(key object, pod *corev1.Pod) {
 	}
 	p := &placed{uid: pod.UID, node: pod.Spec.NodeName, ephemeral: len(pod.Spec.EphemeralContainers), claims: claimsOf(pod)}
 	if _, mirror := pod.Annotations[corev1.MirrorPodAnnotationKey]; !mirror { // a node makes those itself: they may not open anything to it
-		p.uses = usedBy(pod)
+		p.uses = append(usedBy(pod), thing{aNamespace, object{"", pod.Namespace}})
 	}
 	g.pods[key] = p
 	for _, t := range p.uses {

@@ -102,6 +102,8 @@ func (n *Nodes) resource(ctx context.Context, node string, a *Attributes) (d Dec
 			d = ownNode(node, a)
 		case "pods":
 			d, err = n.pod(ctx, node, a)
+		case "namespaces":
+			return n.namespace(ctx, node, *a)
 		default:
 			return d, false, nil
 		}
@@ -139,6 +141,14 @@ func (n *Nodes) resource(ctx context.Context, node string, a *Attributes) (d Dec
 		return d, false, nil
 	}
 	return d, true, err
+}
+
+// namespace lets a node get the namespaces of its pods, which kube-apiserver does not. A kubelet that runs pods as processes needs their
+// Pod Security level.
+func (n *Nodes) namespace(ctx context.Context, node string, a Attributes) (d Decision, ok bool, err error) {
+	a.Namespace = "" // a request for a namespace is also in it
+	d, err = n.get(ctx, node, aNamespace, &a)
+	return d, d.Allowed || err != nil, err
 }
 
 func because(format string, args ...any) Decision {

@@ -12,6 +12,7 @@ import (
 func Default() []scheduler.Plugin {
 	return []scheduler.Plugin{
 		NodeName{}, Unschedulable{}, Taints{}, NodeAffinity{}, DeclaredFeatures{}, Ports{}, Resources{}, Spread{}, PodAffinity{}, ImageLocality{},
+		&podSecurity{},
 		&VolumeRestrictions{}, &NodeVolumeLimits{}, &VolumeZone{}, &VolumeBinding{}, &DynamicResources{}, &GangScheduling{}, &Coscheduling{}, &Preemption{},
 	}
 }

@@ -269,6 +269,7 @@ func ExampleDefault() {
 	// PodTopologySpread
 	// InterPodAffinity
 	// ImageLocality
+	// PodSecurity
 	// VolumeRestrictions
 	// NodeVolumeLimits
 	// VolumeZone
