@@ -115,7 +115,14 @@ func (c *Cluster) CAStatus(ctx context.Context) (CAStatus, error) {
 }
 
 // Revoke invalidates the certificates of a user, node or agent; see [controlplane.ControlPlane.Revoke].
-func (c *Cluster) Revoke(ctx context.Context, user string) error { return coreOf(c).Revoke(ctx, user) }
+func (c *Cluster) Revoke(ctx context.Context, user string) error {
+	return coreOf(c).Revoke(ctx, user, false)
+}
+
+// ForceRevoke is Revoke for a name of which the cluster may have no record; see [controlplane.ControlPlane.ForceRevoke].
+func (c *Cluster) ForceRevoke(ctx context.Context, user string) error {
+	return coreOf(c).Revoke(ctx, user, true)
+}
 
 // LimitedAgentToken is AgentToken for one name or a number of machines, or with reserved labels for them.
 func (c *Cluster) LimitedAgentToken(ctx context.Context, k *kind.Kind, valid time.Duration, limits agent.TokenLimits) (string, error) {

@@ -29,7 +29,7 @@ import (
 )
 
 // ErrRemoved is returned by [Agent.Run] when the agent's object was deleted, or another agent has taken its name. The agent no longer owns
-// its units. After a deletion, a new Join with the same DataDir registers it again. An ephemeral agent that was only lost registers again
+// its units. A deletion also ends its enrollment, so the next Join needs a token. An ephemeral agent that was only lost registers again
 // automatically.
 var ErrRemoved = errors.New("the agent was removed from the control plane")
 
@@ -159,6 +159,9 @@ func (a *Agent) joiner() nodebootstrap.Joiner {
 		},
 	}
 	serving := own
+	own.Annotations = func(key crypto.PublicKey) map[string]string {
+		return map[string]string{agentapi.MachineAnnotation: agentapi.MachineDigest(a.machine, agentapi.InstanceOf(key))}
+	}
 	serving.Signer, serving.DNSName = agentapi.ServingSigner, agentapi.ServerName
 	return nodebootstrap.Joiner{
 		Name: a.id.Name, TokenSource: `AgentToken or "token create agent"`, Client: own, Serving: serving, DisableCompression: true,

@@ -83,7 +83,7 @@ func TestDeletingTheObjectRemovesTheAgent(t *testing.T) {
 		_, err := client.For(f.cp.Client(), kind.Lease).Get(t.Context(), "kube-system", "agent.a.machines.example.com")
 		require.True(t, apierrors.IsNotFound(err), "%v", err)
 
-		f.rejoin("a", a.dir, "")
+		f.rejoin("a", a.dir, f.token)
 		require.True(t, agent.Ready(f.machine("a")))
 		f.addVM("stray", "No such/machine")
 		pass(2 * time.Second)
@@ -177,7 +177,7 @@ func TestATokenTakesOnlyTheNameOfALostAgent(t *testing.T) {
 		f.setCut(true, old.dir)
 		pass(timeout + time.Second)
 		f.join("b")
-		f.join("a")
+		f.rejoin("a", t.TempDir(), f.tokenFor("a"))
 		f.setCut(false, old.dir)
 		_, err = client.For(old.Client(), vms).Get(t.Context(), "default", "web")
 		require.ErrorContains(t, err, "another agent has joined under the name a")

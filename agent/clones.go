@@ -12,7 +12,6 @@ import (
 
 	"go.uber.org/zap"
 	coordinationv1 "k8s.io/api/coordination/v1"
-	apierrors "k8s.io/apimachinery/pkg/api/errors"
 
 	"github.com/keelson-dev/keelson/apiserver/client"
 	"github.com/keelson-dev/keelson/apiserver/kind"
@@ -87,7 +86,7 @@ func (a *Agent) checkKnownClone(ctx context.Context) error {
 		one, cancel := context.WithTimeout(ctx, writeTimeout)
 		lease, err := client.For(a.Client(), kind.Lease).Get(one, agentapi.LeaseNamespace, a.id.Lease())
 		cancel()
-		switch {
+		switch err = a.explainRejection(ctx, err); {
 		case err == nil && inUse(lease):
 			return ErrCloned
 		case client.IgnoreNotFound(err) == nil:
@@ -95,8 +94,8 @@ func (a *Agent) checkKnownClone(ctx context.Context) error {
 				a.cfg.Logger.Warn("cannot record that the agent is no longer a clone", zap.Error(err))
 			}
 			return nil
-		case apierrors.IsUnauthorized(err) && a.identity.Rejected(ctx):
-			return ErrRevoked
+		case errors.Is(err, ErrRemoved), errors.Is(err, ErrRevoked):
+			return err
 		}
 		if err := a.displacement.err(); err != nil {
 			return err

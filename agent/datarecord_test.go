@@ -143,6 +143,7 @@ func TestDataReturnsWithItsDisk(t *testing.T) {
 
 		require.NoError(t, os.RemoveAll(filepath.Join(a.cfg.DataDir, "pki")))
 		pass(2 * timeout)
+		a.cfg.Token = diskless.cfg.Token
 		f.boot(a.cfg)
 		pass(timeout)
 		f.requireState("db-0", agent.Running, "a")

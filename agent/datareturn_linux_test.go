@@ -67,7 +67,7 @@ func TestMessagesAfterARecoveryAreTrue(t *testing.T) {
 			response, err := s.cp.Client().Do(s.t.Context(), &client.Request{Verb: client.Delete, Kind: machines.Kind(), Name: name})
 			require.NoError(s.t, err)
 			pass(2 * timeout)
-			return response.Warnings[1:] // the first is about its certificates
+			return response.Warnings
 		}
 		require.NoError(s.t, s.edit(func(spec *jobSpec) { spec.Needs.Suspended = true }))
 		require.NoError(s.t, s.moveTo("j", "b")) // a keeps its directory, since the unit does not start

@@ -25,9 +25,10 @@
 //
 // [Join] verifies the control plane's CA against a hash, and trades a token for a client and a serving certificate, which
 // last a year by default and are renewed. The agent is the user system:agent:RESOURCE:NAME in the group system:agents:RESOURCE, where
-// RESOURCE is machines.example.com, for example. A token cannot take the name of a live agent. It can take that of a lost
-// one, whose certificates then stop working. Deleting an agent's object does not revoke its certificates: to shut an agent out,
-// pass its user to ControlPlane.Revoke. Its Run then returns [ErrRevoked].
+// RESOURCE is machines.example.com, for example. A token cannot take the name of a live agent. Only a token for that name
+// lets another machine take that of a lost one, unless the lost one is ephemeral. Its certificates then stop working, as they do when you
+// delete its object, and its Run returns [ErrRemoved]. To shut an agent out and keep its object, pass its user to ControlPlane.Revoke.
+// Its Run then returns [ErrRevoked].
 //
 // To restrict which machines join and with which labels, see [Enrollment], [TokenLimits] and [ReservedLabelPrefix].
 //

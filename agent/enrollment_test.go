@@ -361,7 +361,8 @@ func TestReservedLabelsAreNotInherited(t *testing.T) {
 		d.Advance(2 * timeout)
 
 		zone := map[string]string{agent.ReservedLabelPrefix + "zone": "east"}
-		second := d.EnrollAgent(d.config("a", d.token(agent.TokenLimits{Labels: zone})), func(ctx context.Context, a *agent.Agent) error {
+		token := d.token(agent.TokenLimits{Name: "a", Labels: zone})
+		second := d.EnrollAgent(d.config("a", token), func(ctx context.Context, a *agent.Agent) error {
 			m, err := client.For(a.Client(), machines).Get(ctx, "", "a")
 			if err == nil && m.Labels[trustLabel] != "" {
 				err = errors.New("it has its predecessor's label when Join returns")
@@ -399,7 +400,7 @@ func TestReservedLabelsBelongToTheMachineThatGotThem(t *testing.T) {
 		a.Restart()
 		require.Equal(t, "prod", d.readyLabels("a")[trustLabel])
 
-		b = d.enroll("b", d.token(agent.TokenLimits{Labels: prodTrust}))
+		b = d.enroll("b", d.token(agent.TokenLimits{Name: "b", Labels: prodTrust}))
 		d.label("b", trustLabel, "high")
 		b.Crash()
 		d.Advance(2 * timeout)
@@ -441,9 +442,11 @@ func TestAgentsEventsStayInTheirNamespace(t *testing.T) {
 
 func TestWarningsAboutWhatACertificateStillGives(t *testing.T) {
 	inDepot(t, nil, func(t *testing.T, d *depot) {
-		d.enroll("a", d.token(agent.TokenLimits{Labels: prodTrust}))
+		cfg := d.config("a", d.token(agent.TokenLimits{Labels: prodTrust}))
+		cfg.Ephemeral = true
+		d.EnrollAgent(cfg)
 		const zone = agent.ReservedLabelPrefix + "zone"
-		const advice = ": to prevent that, revoke the certificates of system:agent:machines.example.com:a"
+		const advice = ": to prevent that, delete the agent, which then needs a token"
 		d.label("a", zone, "east")
 		warnings := func(req client.Request) []string {
 			req.Kind, req.Name = machines.Kind(), "a"
@@ -458,7 +461,6 @@ func TestWarningsAboutWhatACertificateStillGives(t *testing.T) {
 		require.Empty(t, unlabel(zone))
 		const regained = "the machine gets the labels " + trustLabel + "=prod back if it registers again"
 		require.Equal(t, []string{regained + advice}, unlabel(trustLabel))
-		deletion := client.Request{Verb: client.Delete, DryRun: true}
-		require.Equal(t, []string{"the machine can register again without a token" + advice}, warnings(deletion))
+		require.Empty(t, warnings(client.Request{Verb: client.Delete}))
 	})
 }

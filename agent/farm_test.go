@@ -57,6 +57,7 @@ type farm struct {
 
 	mu      sync.Mutex
 	history []string
+	names   sync.Map // of the hosts so far
 }
 
 func inFarm(t *testing.T, test func(*testing.T, *farm), adjust ...func(*controlplane.Config)) {
@@ -116,6 +117,9 @@ func (f *farm) host(name string, adjust ...func(*agent.Config)) *host {
 		Servers: []string{"https://" + apiAddress}, CAHash: f.hash, Token: f.token, DataDir: f.t.TempDir(), Dial: f.dialer(name),
 		Kind: machines.Kind(), Object: m,
 		Runners: []agent.AnyRunner{agent.Runner[*job]{Kind: jobs, Run: f.runJob}, agent.Runner[*job]{Kind: daemons, Run: f.runJob}},
+	}
+	if _, replaces := f.names.LoadOrStore(name, true); replaces {
+		cfg.Token = f.tokenFor(name)
 	}
 	for _, change := range adjust {
 		change(&cfg)

@@ -78,7 +78,7 @@ func (h *heartbeat) run(ctx context.Context) error {
 		if failed && err == nil {
 			h.pacer.noteReconnect(h.spread)
 		}
-		switch {
+		switch err = h.explainRejection(ctx, err); {
 		case ctx.Err() != nil:
 			return nil
 		case errors.Is(err, ErrRemoved):
@@ -87,9 +87,9 @@ func (h *heartbeat) run(ctx context.Context) error {
 		case errors.Is(err, ErrCloned):
 			h.markAsClone()
 			return err
-		case apierrors.IsUnauthorized(err) && h.identity.Rejected(ctx):
+		case errors.Is(err, ErrRevoked):
 			h.shutdown.escalate(shutOut)
-			return ErrRevoked
+			return err
 		case !h.registered && (apierrors.IsInvalid(err) || apierrors.IsBadRequest(err)):
 			return fmt.Errorf("register Config.Object: %w", err)
 		case err != nil:

@@ -2,6 +2,7 @@ package agent
 
 import (
 	"context"
+	"fmt"
 	"sync/atomic"
 
 	corev1 "k8s.io/api/core/v1"
@@ -46,6 +47,21 @@ func (l *link) client() client.Client { return l.identity.Client }
 // disconnected is like unreachable, but is also true while the agent waits for a new certificate.
 func (l *link) disconnected(err error) bool {
 	return unreachable(err) || (apierrors.IsUnauthorized(err) && !l.identity.Rejected(context.Background()))
+}
+
+// explainRejection returns ErrRemoved or ErrRevoked if a request has failed because the certificate will never work again, and otherwise
+// the request's error.
+func (l *link) explainRejection(ctx context.Context, err error) error {
+	if !apierrors.IsUnauthorized(err) {
+		return err
+	}
+	switch rejection := l.identity.Rejection(ctx); {
+	case rejection == nil:
+		return err
+	case apierrors.HasStatusCause(rejection, agentapi.DeletedCause):
+		return fmt.Errorf("%w: its object was deleted; to join again, restart it with a token", ErrRemoved)
+	}
+	return ErrRevoked
 }
 
 // confirmLease waits for a renewal of the Lease that begins after the call. In a clone, the renewal fails, which cancels the units'

@@ -21,7 +21,9 @@ import (
 func (f *farm) otherMachine(h *host, copied string) agent.Config {
 	cfg := h.cfg
 	cfg.DataDir, cfg.Dial = f.t.TempDir(), f.dialer("other")
-	if copied != "" {
+	if copied == "" {
+		cfg.Token = f.tokenFor(cfg.Object.GetName())
+	} else {
 		require.NoError(f.t, os.CopyFS(filepath.Join(cfg.DataDir, copied), os.DirFS(filepath.Join(h.cfg.DataDir, copied))))
 	}
 	return cfg

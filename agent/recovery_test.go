@@ -170,7 +170,7 @@ func TestRecoveryOfAFirstJoin(t *testing.T) {
 		h := f.host("a")
 		f.crash(h)
 		time.AfterFunc(3*time.Second, func() { f.setCut(false, "a") })
-		h.cfg.DataDir = t.TempDir() // first no server responds, and then the name is in use
+		h.cfg.DataDir, h.cfg.Token = t.TempDir(), f.tokenFor("a") // first no server responds, and then the name is in use
 		ctx, joined := nodebootstrap.WithRetries(t.Context())
 		f.bootIn(ctx, h.cfg)
 		require.Equal(t, "https://"+apiAddress, <-joined)

@@ -35,7 +35,7 @@ func (h *heartbeat) checkObject(ctx context.Context) (kind.Instance, error) {
 	}
 	if err == nil && h.cfg.Ephemeral != (stored.GetLabels()[agentapi.EphemeralLabel] == "true") {
 		return nil, apierrors.NewBadRequest(fmt.Sprintf("Ephemeral is %t, unlike the label %s of the existing object: change one of them, "+
-			"or delete the object", h.cfg.Ephemeral, agentapi.EphemeralLabel))
+			"or delete the object and join with a token", h.cfg.Ephemeral, agentapi.EphemeralLabel))
 	}
 	return stored, err
 }

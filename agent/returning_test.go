@@ -44,7 +44,7 @@ func TestReturningWithItsToken(t *testing.T) {
 		b.Crash()
 		c.Crash()
 		d.Advance(2 * timeout)
-		d.enroll("c", "").Crash()
+		d.enroll("c", d.token(agent.TokenLimits{Name: "c"})).Crash()
 		d.Advance(11 * time.Minute)
 		a.Heal()
 		b.Restart()

@@ -128,7 +128,8 @@ func TestRevokedAdministratorCannotFinishARequest(t *testing.T) {
 		require.NoError(t, err)
 		held := map[string]*slowRequest{}
 		bodies := map[string]string{
-			adminapi.BackupPath: `{   }`, adminapi.KubeconfigPath: `{"user":"ann"}`, adminapi.RevokePath: `{"user":"ann"}`,
+			adminapi.BackupPath: `{   }`, adminapi.KubeconfigPath: `{"user":"ann"}`,
+			adminapi.RevokePath: `{"user":"ann","force":true}`,
 		}
 		for path, body := range bodies {
 			require.EqualValues(t, http.StatusOK, begin(cert, http.MethodPost, path, len(body), body).status.Load(), path)

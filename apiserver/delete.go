@@ -1,6 +1,7 @@
 package apiserver
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"slices"
@@ -17,6 +18,7 @@ import (
 	"github.com/keelson-dev/keelson/apiserver/client"
 	"github.com/keelson-dev/keelson/apiserver/kind"
 	"github.com/keelson-dev/keelson/internal/private"
+	"github.com/keelson-dev/keelson/store"
 )
 
 // parallelWrites is how many objects of a collection are written at once, so that they share the store's disk syncs.
@@ -76,6 +78,9 @@ func (c *call) deleteInTurn(ctx context.Context, turn *deleteTurn) (*client.Resp
 			c.warnings = r.Warnings
 		}
 		turn.release()
+		if c.ops, err = c.withDeletion(ctx, old.obj); err != nil {
+			return nil, err
+		}
 		marked, gone := c.marked(old.obj, now())
 		// If a delete drops the last finalizer, kube-apiserver replaces a resourceVersion precondition with an empty one, which never holds.
 		if p := c.req.Delete.Preconditions; gone && marked == nil && len(old.obj.GetFinalizers()) > 0 && p != nil && p.ResourceVersion != nil && !c.req.DryRun && c.joint == nil {
@@ -92,6 +97,8 @@ func (c *call) deleteInTurn(ctx context.Context, turn *deleteTurn) (*client.Resp
 			}
 		case marked != nil:
 			resp.Object, err = c.store(ctx, old, marked)
+		case len(c.ops) > 0: // the object's deletion has begun before, perhaps for another reason
+			_, err = c.commit(ctx, old.key, old, c.transaction(old.key, old, cmp.Or(old.stored, old).obj))
 		}
 		if err == nil {
 			if report := private.Of(c.server).OnDelete; report != nil && !c.req.DryRun && old.obj.GetDeletionTimestamp() == nil {
@@ -103,6 +110,14 @@ func (c *call) deleteInTurn(ctx context.Context, turn *deleteTurn) (*client.Resp
 			return nil, err
 		}
 	}
+}
+
+// withDeletion returns the writes of privateServer.WithDeletion.
+func (c *call) withDeletion(ctx context.Context, old kind.Instance) ([]store.Op, error) {
+	if with := private.Of(c.server).WithDeletion; with != nil && !c.req.DryRun {
+		return with(ctx, c.kind, c.req.Name, old)
+	}
+	return nil, nil
 }
 
 // underWay reports whether the object is being deleted and the request cannot change that. Admission does not see such a request.

@@ -27,6 +27,7 @@ import (
 	"github.com/keelson-dev/keelson/internal/conn/undecodable"
 	"github.com/keelson-dev/keelson/internal/private"
 	"github.com/keelson-dev/keelson/internal/telemetry/tracing"
+	"github.com/keelson-dev/keelson/store"
 )
 
 // The subresources that the pipeline itself serves.
@@ -72,6 +73,7 @@ type call struct {
 	before func(old kind.Instance, at metav1.Time) kind.Instance  // what a delete notes on the object; nil: nothing
 	guard  func(ctx context.Context, old *entry) (*beside, error) // decides for each attempt of a delete what else it writes, or refuses; nil: nothing
 	beside []beside                                               // what the attempt's transaction writes beside the object; nil: nothing
+	ops    []store.Op                                             // what it writes outside of the API
 	along
 }
 

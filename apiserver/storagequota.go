@@ -79,6 +79,10 @@ type privateServer = private.Fields[struct {
 	// OnDelete is called concurrently once a request has deleted an object, or begun its deletion. old is of the version k. It may be nil.
 	// Set it before Run.
 	OnDelete func(ctx context.Context, user authn.User, k *kind.Kind, old kind.Instance)
+
+	// WithDeletion returns the writes of other keys that belong into the transaction of a delete request, even if finalizers keep the
+	// object. old is nil if the object cannot be read. It may be nil. Set it before Run.
+	WithDeletion func(ctx context.Context, k *kind.Kind, name string, old kind.Instance) ([]store.Op, error)
 }]
 
 // SetStorageQuota limits StorageUsed from now on; 0, the default, means no limit. A write that would exceed it gets 507, unless it is one

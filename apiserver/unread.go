@@ -275,6 +275,11 @@ func (c *call) deleteUnread(ctx context.Context) (*client.Response, error) {
 		for _, claim := range held {
 			txn.Then = append(txn.Then, store.Op{Delete: &store.DeleteRequest{Key: claimKey(claim)}})
 		}
+		ops, err := c.withDeletion(ctx, nil)
+		if err != nil {
+			return nil, err
+		}
+		txn.Then = append(txn.Then, ops...)
 		if _, err = c.commit(ctx, old.key, old, txn); err == nil {
 			return &client.Response{Deleted: true}, nil
 		}

@@ -154,6 +154,7 @@ func (c *call) transaction(key string, old *entry, obj kind.Instance) store.Txn 
 		txn.Then = append(txn.Then, b.put())
 		txn.Else = append(txn.Else, store.Op{Range: &store.RangeRequest{Key: []byte(b.key), KeysOnly: true}})
 	}
+	txn.Then = append(txn.Then, c.ops...)
 	holds := c.cache.kind.Claims
 	if holds == nil {
 		return txn

@@ -3,7 +3,6 @@ package cli_test
 import (
 	"context"
 	"path/filepath"
-	"strings"
 	"testing"
 	"time"
 
@@ -41,11 +40,11 @@ func TestAnOperatorManagesAGateway(t *testing.T) {
 	require.NoError(t, <-result)
 	s.until("status", "1 stopped: edge")
 
-	for name, warns := range map[string]bool{"edge": false, "egde": true} {
-		revoke := s.run("certificate revoke system:gateway:%s", name)
-		revoke.succeeds(t)
-		require.Equal(t, warns, strings.Contains(revoke.stderr.String(), "no gateway is named"))
-	}
+	s.do("certificate revoke system:gateway:edge")
+	misspelled := s.run("certificate revoke system:gateway:egde").wait()
+	require.NotZero(t, misspelled.code)
+	require.Contains(t, misspelled.stderr.String(), "no gateway is named")
+	s.do("certificate revoke system:gateway:egde --force")
 	s.do("delete leases -n kube-system -l gateway.keelson.dev/state=Stopped")
 	require.EventuallyWithT(t, func(c *assert.CollectT) { // status reads a cache
 		p := s.run("status").wait()

@@ -6,7 +6,7 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-func TestRevokeWarnsOfAnUnknownName(t *testing.T) {
+func TestRevokeRejectsAnUnknownName(t *testing.T) {
 	t.Parallel()
 	server := start(t, farm(), "", "server", "--listen", "127.0.0.1:0", "--data-dir", t.TempDir())
 	admin := user{t, server.await(t, `kubectl --kubeconfig (\S+) get boxes\n`)}
@@ -15,21 +15,20 @@ func TestRevokeWarnsOfAnUnknownName(t *testing.T) {
 	admin.until("get boxes -o name", "/a\n")
 
 	const agents = "system:agent:boxes.farm.example.com:"
-	for _, c := range []struct{ user, warning string }{
+	for _, c := range []struct{ user, problem string }{
 		{"alice", ""},
-		{"alcie", `Warning: there is no record of a kubeconfig for "alcie"`},
-		{"a", "an agent's user is system:agent:RESOURCE:NAME"},
-		{"system:agent:boxes:a", "an agent's user is system:agent:RESOURCE:NAME"},
-		{agents + "b", `Warning: no Box is named "b"`},
+		{"alcie", `no record of a certificate of "alcie"`},
+		{"a", "the agent a is the user " + agents + "a"},
+		{"system:agent:boxes:a", "an agent is system:agent:RESOURCE:NAME"},
+		{agents + "b", `no Box is named "b"`},
 		{agents + "a", ""},
 		{"keelson-admin", ""},
 	} {
 		revoke := admin.run("certificate revoke %s", c.user)
-		require.Equal(t, "revoked the certificates of "+c.user+"\n", revoke.succeeds(t))
-		if c.warning == "" {
-			require.NotContains(t, revoke.stderr.String(), "Warning", c.user)
-		} else {
-			require.Contains(t, revoke.stderr.String(), c.warning)
+		if c.problem != "" {
+			revoke.fails(t, 1, c.problem)
+			revoke = admin.run("certificate revoke %s --force", c.user)
 		}
+		require.Equal(t, "revoked the certificates of "+c.user+"\n", revoke.succeeds(t))
 	}
 }

@@ -27,13 +27,13 @@ func TestRevocationsAndRotationsAreBackedUp(t *testing.T) {
 		run(func(cp *controlplane.ControlPlane) {
 			scheduled := look(1, "the first")[0]
 			for _, user := range []string{"alice", "bob"} {
-				require.NoError(t, cp.Revoke(ctx, user))
+				require.NoError(t, cp.ForceRevoke(ctx, user))
 				stored := look(1, "a revocation")
 				require.Len(t, stored, 2)
 				require.Equal(t, scheduled, stored[0])
 			}
 			storage.full.Store(true)
-			require.NoError(t, cp.Revoke(ctx, "carol"))
+			require.NoError(t, cp.ForceRevoke(ctx, "carol"))
 			require.Len(t, look(0, "the storage is full"), 2)
 			require.ErrorContains(t, cp.Health(), "the bucket is full")
 		})
@@ -42,7 +42,7 @@ func TestRevocationsAndRotationsAreBackedUp(t *testing.T) {
 		var rotated controlplane.CAStatus
 		run(func(cp *controlplane.ControlPlane) {
 			look(0, "nothing has changed")
-			require.NoError(t, cp.Revoke(ctx, "dave"))
+			require.NoError(t, cp.ForceRevoke(ctx, "dave"))
 			_, err := cp.SaveBackup(ctx)
 			require.NoError(t, err)
 			require.Len(t, look(1, "a regular backup is enough"), 1)

@@ -39,7 +39,7 @@ func (c *ControlPlane) CAHash(ctx context.Context) (string, error) { return core
 func (c *ControlPlane) Servers(ctx context.Context) ([]string, error) { return coreOf(c).Servers(ctx) }
 
 // AgentToken creates a bootstrap token with which agents of a kind in Config.Agents can join for the given time; see package
-// agent. Any number can join with one token, under names that no live agent has, so keep its lifetime short. To revoke it,
+// agent. Any number can join with one token, under names that no other machine has, so keep its lifetime short. To revoke it,
 // delete the Secret kube-system/bootstrap-token-ID, where ID is the part before the dot. AgentToken waits until the control
 // plane is ready.
 func (c *ControlPlane) AgentToken(ctx context.Context, k *kind.Kind, valid time.Duration) (string, error) {

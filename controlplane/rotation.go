@@ -59,7 +59,7 @@ func (c *ControlPlane) CAStatus(ctx context.Context) (CAStatus, error) {
 // Revoke invalidates every certificate that a user has now, on all members, and closes the watches and streams that were opened
 // with one. Certificates that the cluster issues to the user afterwards work; those signed elsewhere with its CA do not.
 // Tokens are not affected, except those of an agent's units.
-// An unknown name is not an error, since the cluster does not record every certificate.
+// It fails for a name of which the cluster has no record: see [ControlPlane.ForceRevoke].
 //
 // The user is "keelson-admin" for Kubeconfig, the name given to KubeconfigFor, "system:node:NAME" for a joined node, or
 // "system:agent:RESOURCE:NAME" for an agent, such as system:agent:machines.example.com:a. A revoked node or agent gets its
@@ -67,7 +67,13 @@ func (c *ControlPlane) CAStatus(ctx context.Context) (CAStatus, error) {
 //
 // Over HTTPS, a cluster administrator can POST {"user": NAME} to /keelson/v1/revoke.
 func (c *ControlPlane) Revoke(ctx context.Context, user string) error {
-	return coreOf(c).Revoke(ctx, user)
+	return coreOf(c).Revoke(ctx, user, false)
+}
+
+// ForceRevoke is Revoke for any name. The cluster has no record of a user whose certificate came from a CertificateSigningRequest, was
+// signed elsewhere, or was issued without a quorum. Over HTTPS, add "force": true.
+func (c *ControlPlane) ForceRevoke(ctx context.Context, user string) error {
+	return coreOf(c).Revoke(ctx, user, true)
 }
 
 // RotateAccountKey creates a new key for signing the tokens of units, and keeps accepting the newest keep previous keys. Agents replace

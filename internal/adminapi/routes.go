@@ -19,7 +19,7 @@ const (
 	DirectoriesPath  = "/keelson/v1/directories"   // GET with the parameter resource of agents, and perhaps name: List of Directory
 	GatewaysPath     = "/keelson/v1/gateways"      // GET: List of Gateway, which is empty without the permission for StatusPath
 	CAPath           = "/keelson/v1/ca"            // GET, or POST a controlplane.CARotation: controlplane.CAStatus
-	RevokePath       = "/keelson/v1/revoke"        // POST a Revocation: a metav1.Status, whose message is a warning
+	RevokePath       = "/keelson/v1/revoke"        // POST a Revocation
 	KubeconfigPath   = "/keelson/v1/kubeconfig"    // POST a KubeconfigRequest: Credentials
 	MemberTokensPath = "/keelson/v1/member-tokens" // GET: List of Token; POST a TokenRequest: Token; DELETE, also with /ID
 	JoinTokensPath   = "/keelson/v1/join-tokens"   // POST a JoinTokenRequest: Token
@@ -168,7 +168,8 @@ type Target struct {
 
 // Revocation names the user whose certificates are revoked.
 type Revocation struct {
-	User string `json:"user"`
+	User  string `json:"user"`
+	Force bool   `json:"force,omitempty"` // even if the cluster has no record of the user
 }
 
 // KubeconfigRequest asks for a client certificate.

@@ -35,7 +35,7 @@ const (
 
 // ReturnAdvice explains how a machine gets its name and data back after MachineReplaced.
 const ReturnAdvice = "if the machine has only started without its disk, stop its agent, mount the disk, " +
-	"remove only the subdirectory pki of the data directory, and join with a token under the same name"
+	"remove only the subdirectory pki of the data directory, and join with a token for the same name"
 
 // MoveAdvice explains how units leave a drained machine with their data.
 const MoveAdvice = `"drain --move-data" or "data move" takes a unit to another machine with its data`

@@ -6,7 +6,7 @@
 //
 //	claimed   only acquireTime is set: a token was traded for this name
 //	live      renewTime is set: the agent sends heartbeats
-//	expired   neither is set: the control plane found it silent, and a token may take the name
+//	expired   neither is set: the control plane found it silent, and another enrollment may take the name
 //
 // Heartbeats do not write the Lease. They renew the agent's session, which is a lease of the store. An agent is silent when it has no
 // session and has not written its Lease for the timeout, so agents and control planes without sessions still work.

@@ -11,3 +11,11 @@ const (
 	// ServingCondition has a serving certificate for the same key as its message, which saves the three writes of a second request.
 	ServingCondition = "ServingCertificate"
 )
+
+const (
+	// FormerAnnotation is on an agent's object, and holds the Origin of the latest instances that have lost its name, separated by commas.
+	FormerAnnotation = "agent.keelson.dev/former-instances"
+
+	// DeletedCause is the type of the cause in the 401 status for a certificate whose enrollment a deletion has ended.
+	DeletedCause = "AgentDeleted"
+)

@@ -1,6 +1,7 @@
 package agentapi
 
 import (
+	"crypto/sha256"
 	"fmt"
 	"math/rand/v2"
 	"strings"
@@ -12,11 +13,18 @@ import (
 
 // These are not part of State, because an earlier release keeps the annotations that it does not know, but not the fields.
 const (
-	// MachineAnnotation is on an agent's Lease, and holds the ID of its machine. It proves nothing, and decides only which bindings last.
+	// MachineAnnotation is on an agent's Lease, and holds the ID of its machine. It proves nothing by itself. It decides which bindings
+	// last, and whether a token without a name may have the agent's.
 	MachineAnnotation = "agent.keelson.dev/machine"
 
 	writerAnnotation = "agent.keelson.dev/writer"
 )
+
+// MachineDigest is the value of MachineAnnotation on a request to enroll. Other holders of tokens can read that request, but neither learn
+// the machine's ID from it, nor use the digest for a key of their own.
+func MachineDigest(machine, origin string) string {
+	return fmt.Sprintf("%x", sha256.Sum256([]byte(machine+"/"+origin)))
+}
 
 // Writer distinguishes the processes that write one Lease. Each takes a number above Highest with its first write.
 type Writer struct {

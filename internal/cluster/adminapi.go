@@ -186,13 +186,11 @@ func (c *Core) serveRevoke(w http.ResponseWriter, r *http.Request, user authn.Us
 	if err := decodeStrictly(w, r, &revoke); err != nil {
 		return nil, err
 	}
-	if err := c.Revoke(r.Context(), revoke.User); err != nil {
+	if err := c.Revoke(r.Context(), revoke.User, revoke.Force); err != nil {
 		return nil, err
 	}
 	c.record(r, user, "revoked a user's certificates", "user", revoke.User)
-	status := success()
-	status.Message = c.suspectMisspelling(r.Context(), revoke.User)
-	return status, nil
+	return success(), nil
 }
 
 func (c *Core) serveKubeconfig(w http.ResponseWriter, r *http.Request, user authn.User) (any, error) {
@@ -211,7 +209,6 @@ func (c *Core) serveKubeconfig(w http.ResponseWriter, r *http.Request, user auth
 	if err != nil {
 		return nil, err
 	}
-	c.rememberUser(r.Context(), request.User)
 	c.record(r, user, "created a kubeconfig", "user", request.User)
 	audit.Annotate(r.Context(), "keelson.dev/groups", strings.Join(request.Groups, ","))
 	issued := adminapi.Credentials{CA: string(k.CAData), Certificate: string(k.CertData), Key: string(k.KeyData)}

@@ -11,49 +11,57 @@ import (
 
 	"github.com/keelson-dev/keelson/apiserver/client"
 	"github.com/keelson-dev/keelson/apiserver/kind"
+	"github.com/keelson-dev/keelson/internal/agentapi"
 	"github.com/keelson-dev/keelson/internal/agentapi/gatewayapi"
 	"github.com/keelson-dev/keelson/internal/cluster/clusterpki"
-	"github.com/keelson-dev/keelson/store"
 )
 
-// kubeconfigUsersPrefix is followed by the name of each user for whom an administrator has requested a kubeconfig. Certificates also come
-// from the Go API and from signing requests, so these records can justify a warning, but no error.
-const kubeconfigUsersPrefix = "/keelson/kubeconfig-users/"
-
 // rememberUser does not fail, since an administrator also needs kubeconfigs without a quorum.
-func (c *Core) rememberUser(ctx context.Context, user string) {
+func (c *Core) rememberUser(ctx context.Context, user string, valid time.Duration) {
 	if !c.Store.HasLeader() {
 		return
 	}
 	ctx, cancel := context.WithTimeout(ctx, 2*time.Second)
 	defer cancel()
-	put := store.PutRequest{Key: []byte(kubeconfigUsersPrefix + user)}
-	if _, err := c.Store.Txn(ctx, store.Txn{Then: []store.Op{{Put: &put}}}); err != nil {
+	if err := c.Credentials.NoteUser(ctx, user, valid); err != nil {
 		c.log.Warn("cannot record the user of a kubeconfig", zap.String("user", user), zap.Error(err))
 	}
 }
 
-// suspectMisspelling returns why a user's name may be misspelled, or "".
-func (c *Core) suspectMisspelling(ctx context.Context, user string) string {
-	if user == clusterpki.AdminUser {
-		return ""
-	}
-	if _, recorded, err := c.Store.Get(ctx, []byte(kubeconfigUsersPrefix+user)); recorded || err != nil {
-		return ""
+// requireKnown fails for a user of whom the cluster has no record. Revoking a misspelled name would leave the intended user its access.
+func (c *Core) requireKnown(ctx context.Context, user string) error {
+	if known, err := c.Credentials.Knows(ctx, user); known || err != nil {
+		return err
 	}
 	if name, joined := strings.CutPrefix(user, gatewayapi.UserPrefix); joined {
-		if r, err := c.gatewayRecord(ctx, name); err == nil && r.State == "" {
-			return fmt.Sprintf("no gateway is named %q, so check the spelling", name)
+		if r, err := c.gatewayRecord(ctx, name); err != nil || r.State != "" {
+			return err
 		}
-		return ""
+		return unknownUser(user, fmt.Sprintf("no gateway is named %q, so check the spelling", name))
 	}
-	k, name := c.objectOf(user)
-	if k == nil {
-		return fmt.Sprintf("there is no record of a kubeconfig for %q, so check the spelling; "+
-			"an agent's user is system:agent:RESOURCE:NAME, a gateway's is system:gateway:NAME, and a node's is system:node:NAME", user)
+	if k, name := c.objectOf(user); k != nil {
+		if err := c.findMachine(ctx, k, name); !apierrors.IsNotFound(err) {
+			return err
+		}
+		return unknownUser(user, fmt.Sprintf("no %s is named %q, so check the spelling", k.Name, name))
 	}
-	if _, err := client.For(c.As("apiserver"), kind.Untyped(k)).Get(ctx, "", name); apierrors.IsNotFound(err) {
-		return fmt.Sprintf("no %s is named %q, so check the spelling", k.Name, name)
+
+	for _, a := range c.cfg.Agents {
+		if c.findMachine(ctx, a.Kind, user) == nil {
+			meant := agentapi.ID{Resource: a.Kind.String(), Name: user}
+			return unknownUser(user, fmt.Sprintf("the agent %s is the user %s", user, meant.User()))
+		}
 	}
-	return ""
+	return unknownUser(user,
+		"check the spelling; an agent is system:agent:RESOURCE:NAME, a gateway is system:gateway:NAME, and a node is system:node:NAME")
+}
+
+func (c *Core) findMachine(ctx context.Context, k *kind.Kind, name string) error {
+	_, err := client.For(c.As("apiserver"), kind.Untyped(k)).Get(ctx, "", name)
+	return err
+}
+
+func unknownUser(user, advice string) error {
+	return fmt.Errorf("%w: the cluster has no record of a certificate of %q: %s; to revoke that name anyway, use --force or ForceRevoke",
+		clusterpki.ErrInvalid, user, advice)
 }

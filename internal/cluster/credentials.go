@@ -57,6 +57,7 @@ func (c *Core) KubeconfigValidFor(ctx context.Context, user authn.User, valid ti
 		return https.Kubeconfig{}, fmt.Errorf("keelson: KubeconfigFor: the user %q: a certificate carries a name and groups, but neither UID nor Extra", user.Name)
 	}
 	cr.CatchUp(ctx)
+	c.rememberUser(ctx, user.Name, valid)
 	return c.kubeconfig(cr.Issue(valid, user.Name, user.Groups...))
 }
 

@@ -80,18 +80,15 @@ func (p *Program) revokeCommand(parent string) *cobra.Command {
 		Short: "Revoke every certificate that a user, agent or node has now",
 		Long: `Revoke every certificate that a user, agent or node has now. Later ones work, and tokens are not affected.
 The server's own kubeconfig is for keelson-admin. A node is system:node:NAME, and an agent is system:agent:RESOURCE:NAME.
-A gateway that has joined is system:gateway:NAME.
-A name that the cluster does not know is revoked too, with a warning.`,
+A gateway that has joined is system:gateway:NAME.`,
 		Example: p.example("$0 " + parent + " revoke alice"),
 		Args:    arguments(1, 1),
 	}
+	force := cmd.Flags().Bool("force", false, "revoke a user of whom the cluster has no record, such as one whose certificate you signed")
 	return p.quick(cmd, func(ctx context.Context, r *remote, args []string) error {
-		var status metav1.Status
-		if err := r.call(ctx, http.MethodPost, adminapi.RevokePath, adminapi.Revocation{User: args[0]}, &status); err != nil {
+		revocation := adminapi.Revocation{User: args[0], Force: *force}
+		if err := r.call(ctx, http.MethodPost, adminapi.RevokePath, revocation, new(metav1.Status)); err != nil {
 			return err
-		}
-		if status.Message != "" {
-			r.note("Warning: %s", status.Message)
 		}
 		r.note("restoring an earlier backup undoes this, so take a backup now unless the server has scheduled ones")
 		return r.done("revoked the certificates of %s", args[0])

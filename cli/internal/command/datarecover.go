@@ -49,7 +49,8 @@ The other copies are listed as Unowned, for "data adopt" or "data remove". Run t
 		}
 		if !slices.ContainsFunc(plan, func(restored datacopy.Restored) bool { return restored.Skipped == "" }) {
 			const text = `nothing was recovered: adopt the copies that you want; ` +
-				`or, if their machine is lost, run "delete %s NAME", restore the backup again, and repeat this command`
+				`or, if their machine is lost, run "delete %s NAME", restore the backup again, and repeat this command; ` +
+				`a deleted agent needs a token to join again`
 			return fmt.Errorf(text, k.Singular)
 		}
 		return nil

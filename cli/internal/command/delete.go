@@ -35,7 +35,8 @@ func (p *Program) deleteCommand() *cobra.Command {
 		Use:   "delete (TYPE NAME... | TYPE/NAME... | TYPE -l SELECTOR | TYPE --all | -f FILE)",
 		Short: "Delete objects",
 		Long: `Delete objects, and wait until they are gone. It does not ask for confirmation.
-At a terminal, it waits ten seconds before it destroys the lasting data of units, unless you pass --yes.`,
+At a terminal, it waits ten seconds before it destroys the lasting data of units, unless you pass --yes.
+A deleted agent needs a token to join again.`,
 		Example: p.example("$0 delete "+typ+" web", "$0 delete "+typ+" -l app=web", "$0 delete -f web.yaml --ignore-not-found"),
 	}
 	d := &deleter{cascade: "background"}

@@ -48,7 +48,8 @@ type process struct {
 }
 
 // AddAgent joins and runs an agent, and waits until it is ready or has exited. It replaces Servers, CAHash, Token, DataDir, Listen,
-// Listener and Dial in cfg. Any goroutine may call it, such as that of a fake cloud.
+// Listener and Dial in cfg. Its token is for its name, so it can replace a lost agent. Any goroutine may call it, such as that of a fake
+// cloud.
 //
 // Without a Kind, cfg gets that and its runners from the control plane's Config.Parts. It needs only an Object then.
 //
@@ -97,7 +98,11 @@ func (f *Fleet) newAgent(cfg agent.Config, loops []func(context.Context, *agent.
 	cfg.CAHash, err = f.ControlPlane().CAHash(ctx)
 	f.must("AddAgent", err)
 	if cfg.Token == "" {
-		cfg.Token, err = f.ControlPlane().AgentToken(ctx, cfg.Kind, waitLimit)
+		var limits agent.TokenLimits
+		if !enrolls && cfg.Object != nil {
+			limits.Name = cfg.Object.GetName()
+		}
+		cfg.Token, err = f.ControlPlane().LimitedAgentToken(ctx, cfg.Kind, waitLimit, limits)
 		f.must("AddAgent", err)
 	}
 	cfg.Servers, cfg.DataDir = []string{"https://" + apiAddress}, filepath.Join(f.t.TempDir(), "agent")

@@ -30,6 +30,9 @@ type Profile struct {
 	// enrolls.
 	Groups func(key crypto.PublicKey, own *x509.Certificate) []string
 
+	// Annotations returns those of a request to enroll with a key. It may be nil.
+	Annotations func(key crypto.PublicKey) map[string]string
+
 	// Now returns the signer's time. Nil means time.Now.
 	Now func() time.Time
 }

@@ -39,7 +39,11 @@ func (c *Certificate) Enroll(ctx context.Context, cl client.Client, token string
 		return err
 	}
 	name := fmt.Sprintf("%s-csr-%.8x", c.profile.Holder, sha256.Sum256(fmt.Append(nil, key.pem, c.profile.CommonName, token)))
-	if _, err := c.request(ctx, cl, metav1.ObjectMeta{Name: name}, key, nil); err != nil && !apierrors.IsAlreadyExists(err) {
+	meta := metav1.ObjectMeta{Name: name}
+	if c.profile.Annotations != nil {
+		meta.Annotations = c.profile.Annotations(key.signer.Public())
+	}
+	if _, err := c.request(ctx, cl, meta, key, nil); err != nil && !apierrors.IsAlreadyExists(err) {
 		if apierrors.IsUnauthorized(err) && !resumed {
 			c.dropPendingKey()
 		}

@@ -58,7 +58,8 @@ func (p *pool) restrictReserved(ctx context.Context, r *admission.Request, id ag
 		// While there is no Lease, the certificate of any earlier holder of the name can create one.
 		obj, err := client.For(p.pools.Client, kind.Untyped(p.Kind)).Get(ctx, "", id.Name)
 		if err == nil && enrollment.BelongsToAnother(obj, id) && !enrollment.MatchesReserved(obj.GetLabels(), id.Conferred()) {
-			denial = fmt.Sprintf("the reserved labels of %s belong to another machine: remove them, or delete the object", id.Name)
+			const text = "the reserved labels of %s belong to another machine: remove them, or delete the object and join with a token"
+			denial = fmt.Sprintf(text, id.Name)
 		}
 		return denial, client.IgnoreNotFound(err)
 	}

@@ -51,6 +51,9 @@ func (c *Credentials) authenticate(r *http.Request, trusts string) (authn.User, 
 	if s.isRevoked(leaf) {
 		return authn.User{}, false, fmt.Errorf("%w: the client certificate of %q is revoked", authn.ErrInvalid, user.Name)
 	}
+	if err := c.checkEnrolled(leaf); err != nil {
+		return authn.User{}, false, err
+	}
 	if revoked, ok := s.revoked[user.Name]; ok {
 		user.Extra = maps.Clone(user.Extra)
 		user.Extra[trust.GenerationExtra] = []string{fmt.Sprint(revoked.generation)}

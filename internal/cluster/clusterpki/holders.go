@@ -173,13 +173,14 @@ func (c *Credentials) pruneHolders(ctx context.Context) error {
 	c.holders.mu.Lock()
 	clear(c.holders.known) // so that a record comes back if a wrong clock deleted it
 	c.holders.mu.Unlock()
-	return errors.Join(c.prune(ctx, holdersPrefix, now), c.prune(ctx, gatewaysPrefix, now.Add(-gatewayRetention)))
+	return errors.Join(c.prune(ctx, holdersPrefix, now), c.prune(ctx, usersPrefix, now),
+		c.prune(ctx, gatewaysPrefix, now.Add(-gatewayRetention)))
 }
 
 func (c *Credentials) prune(ctx context.Context, prefix string, before time.Time) error {
 	stored, err := c.cfg.Store.Range(ctx, holdersAt(prefix))
 	for _, kv := range stored.KVs {
-		if h := parseHolder(kv); err == nil && max(h.Until, h.Rejected) < before.Unix() {
+		if h := parseHolder(kv); err == nil && len(kv.Value) > 0 && max(h.Until, h.Rejected) < before.Unix() {
 			_, err = c.cfg.Store.Txn(ctx, store.Txn{
 				Compares: []store.Compare{{Key: kv.Key, Target: store.CompareMod, Number: kv.ModRevision}},
 				Then:     []store.Op{{Delete: &store.DeleteRequest{Key: kv.Key}}},

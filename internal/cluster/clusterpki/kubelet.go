@@ -43,6 +43,9 @@ func (c *Credentials) verifyKubelet(conn tls.ConnectionState) error {
 	if _, err := leaf.Verify(x509.VerifyOptions{Roots: s.pool, Intermediates: trust.PoolOf(conn.PeerCertificates[1:])}); err != nil {
 		return err
 	}
+	if err := c.checkEnrolled(leaf); err != nil {
+		return err
+	}
 	switch name := leaf.Subject.CommonName; {
 	case s.isRevoked(leaf):
 		return fmt.Errorf("the serving certificate of %s is revoked", name)

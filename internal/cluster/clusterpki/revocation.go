@@ -47,12 +47,17 @@ func (s *state) issuing(a *authority, user string) *pki.CA {
 	return a.WithSerialPrefix(s.revoked[user].generation)
 }
 
-// Revoke invalidates every certificate that a user has now.
-func (c *Credentials) Revoke(ctx context.Context, user string) error {
+// CheckRevocable rejects the users that Revoke must not get.
+func CheckRevocable(user string) error {
 	if user == "" || user == trust.APIServerUser || user == localKubeletUser {
 		return fmt.Errorf("%w: the user %q: want one such as %s or system:node:NAME, and not the control plane's own",
 			ErrInvalid, user, AdminUser)
 	}
+	return nil
+}
+
+// Revoke invalidates every certificate that a user has now.
+func (c *Credentials) Revoke(ctx context.Context, user string) error {
 	return c.change(ctx, func(*state) ([]store.Op, error) {
 		var random [4]byte
 		_, _ = rand.Read(random[:]) // never fails
@@ -98,8 +103,9 @@ type request struct {
 // farewellTimeout is how long the client of a canceled request has to read the rest of the response.
 const farewellTimeout = time.Second
 
-// EndRevoked returns a handler that cancels requests when their certificate is revoked or its CA is retired. It exempts none, since the
-// client decides how long a request takes, whatever its method and length. next must authenticate with Authenticator.
+// EndRevoked returns a handler that cancels requests when their certificate is revoked, its CA is retired or its enrollment ends. It
+// exempts none, since the client decides how long a request takes, whatever its method and length. next must authenticate with
+// Authenticator.
 func (c *Credentials) EndRevoked(next http.Handler) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if r.TLS == nil || len(r.TLS.PeerCertificates) == 0 {
@@ -125,10 +131,15 @@ func (c *Credentials) EndRevoked(next http.Handler) http.Handler {
 // cancelRejected ends the requests whose certificate old accepts and s does not. Any other request that s rejects was canceled before, or
 // belongs to another authenticator.
 func (rs *requests) cancelRejected(old, s *state) {
+	rs.cancel(func(sent []*x509.Certificate) bool { return s.rejects(sent) && !old.rejects(sent) })
+}
+
+// cancel ends the requests whose certificates match.
+func (rs *requests) cancel(match func(sent []*x509.Certificate) bool) {
 	var rejected []*request
 	rs.mu.Lock()
 	for req := range rs.open {
-		if s.rejects(req.sent) && !old.rejects(req.sent) {
+		if match(req.sent) {
 			req.ending.Add(1)
 			rejected = append(rejected, req)
 		}

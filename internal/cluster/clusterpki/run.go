@@ -27,6 +27,10 @@ func (c *Credentials) Run(ctx context.Context) error {
 		c.cfg.Failures.Supervise(ctx, "watch of the CAs", c.watch)
 		return nil
 	})
+	g.Go("ended enrollments", func(ctx context.Context) error {
+		c.cfg.Failures.Supervise(ctx, "watch of deleted agents", c.watchEnded)
+		return nil
+	})
 	g.Go("holders", func(ctx context.Context) error {
 		for {
 			select {
@@ -40,7 +44,7 @@ func (c *Credentials) Run(ctx context.Context) error {
 	g.Go("renewal", func(ctx context.Context) error {
 		for rungroup.Sleep(ctx, c.checkInterval()) {
 			c.cfg.Failures.Report("renewal of the CAs", c.renewCAs(ctx))
-			_ = c.pruneHolders(ctx) // the next round tries again
+			_ = errors.Join(c.pruneHolders(ctx), c.pruneEnded(ctx)) // the next round tries again
 		}
 		return nil
 	})

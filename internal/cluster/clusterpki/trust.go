@@ -3,6 +3,7 @@ package clusterpki
 import (
 	"context"
 	"encoding/json"
+	"errors"
 	"net/http"
 	"slices"
 	"strings"
@@ -12,6 +13,7 @@ import (
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
+	"github.com/keelson-dev/keelson/internal/agentapi"
 	"github.com/keelson-dev/keelson/internal/certs/trust"
 )
 
@@ -41,6 +43,12 @@ func (c *Credentials) ServeTrust(w http.ResponseWriter, r *http.Request) bool {
 	s := c.state.Load()
 	if err != nil && s.rejects(r.TLS.PeerCertificates) {
 		WriteJSON(w, apierrors.NewUnauthorized("the client certificate is revoked, or its CA is retired"))
+		return true
+	}
+	if err != nil && errors.Is(c.checkEnrolled(r.TLS.PeerCertificates[0]), errEnded) {
+		deleted := apierrors.NewUnauthorized("the agent was deleted")
+		deleted.ErrStatus.Details = &metav1.StatusDetails{Causes: []metav1.StatusCause{{Type: agentapi.DeletedCause}}}
+		WriteJSON(w, deleted)
 		return true
 	}
 	WriteJSON(w, &corev1.ConfigMap{

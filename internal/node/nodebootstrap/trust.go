@@ -137,21 +137,26 @@ func (id *Identity) completeTrust(ctx context.Context, c client.Client) error {
 }
 
 // Rejected reports whether a control plane reports that the client certificate is revoked or from a retired CA.
-func (id *Identity) Rejected(ctx context.Context) bool {
+func (id *Identity) Rejected(ctx context.Context) bool { return id.Rejection(ctx) != nil }
+
+// Rejection returns the 401 status with which a control plane permanently rejects the client certificate, or nil.
+func (id *Identity) Rejection(ctx context.Context) error {
 	var err error
 	c := id.Client
 	if id.Expired() { // expiry can last long, so it must not cost a connection each time
 		rungroup.Notify(id.pollTrust)
 	} else {
 		if c, err = id.connect(https.Config{Certificate: id.own.Certificate}); err != nil {
-			return false
+			return nil //nolint:nilerr // no control plane has responded
 		}
 		defer func() { _ = c.Close() }()
 	}
 	ctx, cancel := context.WithTimeout(ctx, probeTimeout)
 	defer cancel()
-	_, err = id.fetchTrust(ctx, c, id.servingCA())
-	return apierrors.IsUnauthorized(err)
+	if _, err = id.fetchTrust(ctx, c, id.servingCA()); apierrors.IsUnauthorized(err) {
+		return err
+	}
+	return nil
 }
 
 func (id *Identity) servingCA() string {

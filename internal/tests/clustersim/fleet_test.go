@@ -121,6 +121,7 @@ type fleet struct {
 	backupLacksEphemeral bool
 	mustRejoin           atomic.Bool // such a backup was restored, after which that agent gets ErrRemoved once
 
+	nameTokens   map[string]string                 // by the names that another machine may take
 	removable    sync.Map                          // the names of the agents that have a reason to get ErrRemoved
 	loseResponse atomic.Pointer[map[string]string] // hosts by agent; the next one to record a start stops receiving
 	calm         atomic.Bool                       // units no longer restart by themselves
@@ -185,6 +186,11 @@ func (f *fleet) startFleet() {
 	f.must("get the CA hash", err)
 	f.joinToken, err = plane.AgentToken(f.ctx, workers.Kind(), forever)
 	f.must("create a token", err)
+	f.nameTokens = map[string]string{}
+	for _, name := range agentNames {
+		f.nameTokens[name], err = plane.LimitedAgentToken(f.ctx, workers.Kind(), forever, agent.TokenLimits{Name: name})
+		f.must("create a token", err)
+	}
 	for _, name := range agentNames {
 		f.addMachine(name).start()
 	}

@@ -1,6 +1,7 @@
 package clustersim_test
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -89,6 +90,9 @@ func (m *machine) start() {
 		Servers: f.serverURLs(), CAHash: f.caHash, Token: f.joinToken, DataDir: m.dir, Dial: p.sockets.dial, Logger: f.logger(p.name),
 		Kind: workers.Kind(), Object: object, Ephemeral: m.name == ephemeralAgent, DrainTimeout: pick(f.rand, 0, 3*time.Second),
 	}
+	if _, changesHands := f.removable.Load(m.name); changesHands {
+		cfg.Token = cmp.Or(f.nameTokens[m.name], cfg.Token)
+	}
 	first := f.rand.IntN(len(cfg.Servers))
 	cfg.Servers[0], cfg.Servers[first] = cfg.Servers[first], cfg.Servers[0]
 	for _, k := range unitKinds {
@@ -132,7 +136,7 @@ func (f *fleet) checkExit(p *agentProcess, err error) {
 	case removable && strings.Contains(text, "another agent has joined"):
 		p.replaced.Store(true)
 		f.count(nameTaken, 1)
-	case removable && strings.Contains(text, "belongs to a live agent"):
+	case removable && (strings.Contains(text, "belongs to a live agent") || strings.Contains(text, "belongs to another machine")):
 	case !p.joined.Load() && f.history.faultySince(p.began) && strings.Contains(text, "Servers: none of"): // like a mistyped address
 	case errors.Is(err, agent.ErrRemoved) && removable:
 	case errors.Is(err, agent.ErrRemoved) && p.agent == ephemeralAgent && f.mustRejoin.Swap(false):

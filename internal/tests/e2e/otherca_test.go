@@ -25,7 +25,7 @@ func TestRevokeSparesOtherCAs(t *testing.T) {
 	})
 	cfg, err := cluster.Kubeconfig(t.Context())
 	require.NoError(t, err)
-	require.NoError(t, cluster.Revoke(t.Context(), "ann"))
+	require.NoError(t, cluster.ForceRevoke(t.Context(), "ann"))
 	code, body := getWithToken(t, trusting(t, cfg.CAData, cert), cluster.URL()+"/api/v1/namespaces", "")
 	require.Equal(t, http.StatusOK, code, body)
 }

@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
-	"regexp"
 	"slices"
 	"strings"
 	"syscall"
@@ -137,13 +136,8 @@ func (s *site) replaceMember() {
 func (s *site) replaceAgent(users *visitors) {
 	s.awaitHealth(users)
 	stop := users.keepVisiting()
-	printed := s.follow("Replace a machine")
+	s.follow("Replace a machine")
 	stop()
-
-	// A misspelled user would be revoked too. The warning of delete has the right name.
-	revoked := regexp.MustCompile(`(?m)^revoked the certificates of (\S+)$`).FindStringSubmatch(printed)
-	require.NotNil(s.t, revoked)
-	require.Contains(s.t, printed, "revoke the certificates of "+revoked[1]+"\n")
 
 	delete(s.services, "agent-1")
 	s.services["agent-3"] = "apps-agent"

@@ -273,8 +273,8 @@ func (o *ordering) allWork(next *member) bool {
 		if data := o.wanted[at].status.Data(); data != nil {
 			host = cmp.Or(host, data.Agent)
 		}
-		o.waitFor(`%s stays while the agent of %s is offline: bring it back, run "delete %s %s", or give up that member's data`,
-			next.name(), memberName(o.set, at), o.agentKind, host)
+		o.waitFor(`%s stays while the agent of %s is offline: bring it back, run "delete %s %s"%s, or give up that member's data`,
+			next.name(), memberName(o.set, at), o.agentKind, host, deletionCost)
 		o.awaitsAgent = o.awaitsAgent || !o.updated(next)
 		return false
 	}

@@ -195,6 +195,9 @@ func (r *report) describeFailedAgents() string {
 	return strings.Join(clauses, "; ")
 }
 
+// deletionCost follows the advice to delete an agent.
+const deletionCost = " (a deleted agent needs a token to join again)"
+
 // describeCasualties names the first casualty, and the remedy if the casualties halt the rollout.
 func (r *report) describeCasualties() string {
 	all, c := r.status.Casualties, r.status.Casualties[0]
@@ -215,9 +218,9 @@ func (r *report) describeCasualties() string {
 	case c.Ephemeral:
 		return text + ": to continue without it, " + pauseAndResume
 	case r.exceeded(): // the agent's return does not resume the rollout
-		return text + ": bring that agent back and " + pauseAndResume + ", or run " + deletion + " to continue without it"
+		return text + ": bring that agent back and " + pauseAndResume + ", or run " + deletion + " to continue without it" + deletionCost
 	}
-	return text + ": bring that agent back, or run " + deletion + " to continue without it"
+	return text + ": bring that agent back, or run " + deletion + " to continue without it" + deletionCost
 }
 
 func (r *report) describeProof() string {

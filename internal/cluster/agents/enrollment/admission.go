@@ -97,6 +97,7 @@ func (c *candidate) claim(decided labels.Set) (writes []*client.Request) {
 			obj.SetLabels(fleet.With(labels.Merge(agentapi.Unreserved(obj.GetLabels()), c.id.Conferred()), agentapi.ReadyLabel, "false"))
 		}
 		obj.SetAnnotations(fleet.With(obj.GetAnnotations(), agentapi.InstanceAnnotation, c.id.Origin()))
+		obj.SetAnnotations(fleet.With(obj.GetAnnotations(), agentapi.FormerAnnotation, c.predecessors()))
 		writes = append(writes, client.For(self, kind.Untyped(c.pool.Kind)).UpdateRequest(obj))
 	}
 	if c.token != nil {

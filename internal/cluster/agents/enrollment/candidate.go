@@ -32,6 +32,7 @@ type candidate struct {
 	id        agentapi.ID // with the proven instance if it is returning, and otherwise with the labels of its token
 	returning bool
 	tokenID   string // empty without a usable token
+	named     bool   // the token is for this name only
 
 	lease  *coordinationv1.Lease // of the name, or nil
 	object kind.Instance         // likewise
@@ -81,8 +82,12 @@ func (e *Enrollments) identify(ctx context.Context, req *csr, opts ...client.Opt
 	if c.object, err = client.For(e.Client, kind.Untyped(c.pool.Kind)).Get(ctx, "", id.Name, opts...); client.IgnoreNotFound(err) != nil {
 		return nil, err
 	}
+	var lapsed bool
 	proven := id
-	proven.Instance = e.provenInstance(req, id)
+	proven.Instance, lapsed = e.provenInstance(req, id)
+	if lapsed && c.registered() == "" { // once the record of a deletion may be gone, only the object shows that there was none
+		proven.Instance = ""
+	}
 	switch {
 	case id.Instance != agentapi.InstanceOf(parsed.PublicKey):
 		return nil, denyf("the instance must be the hash of the request's key")
@@ -92,11 +97,20 @@ func (e *Enrollments) identify(ctx context.Context, req *csr, opts ...client.Opt
 		}
 	case proven.Instance != "" && !c.nameBelongsTo(id): // a machine that was replaced must not take the name back by itself
 		return nil, displaced(agentapi.Displacement{Replaced: true},
-			"another agent has joined under the name %s: to replace it, remove the subdirectory pki and use a token", id.Name)
+			"another agent has joined under the name %s: to replace it, remove the subdirectory pki and use a token for it", id.Name)
 	case c.tokenID == "":
-		return nil, denyf("the expired certificate is revoked, or is not that of the agent %s: use a token", id.Name)
+		return nil, denyf("the expired certificate is revoked, too old, or not that of the agent %s: use a token", id.Name)
 	}
 	return c, nil
+}
+
+// registered returns the origin of the instance that has the name and its object, or "". An object that is being deleted does not count.
+func (c *candidate) registered() string {
+	origins := originsOf(c.object, c.lease)
+	if c.object == nil || c.object.GetDeletionTimestamp() != nil || len(origins) == 0 {
+		return ""
+	}
+	return origins[len(origins)-1]
 }
 
 // nameBelongsTo reports whether no other instance has taken the name.
@@ -141,6 +155,7 @@ func (c *candidate) useToken(ctx context.Context) error {
 		c.token = secret.DeepCopy()
 		c.token.Data[agentapi.UsedKey] = after
 	}
+	c.named = limits.Name != ""
 	if !c.returning {
 		c.id = c.id.Confer(limits.Labels)
 	}
@@ -177,8 +192,27 @@ func (c *candidate) nameTaken(ctx context.Context) error {
 		return displaced(agentapi.Displacement{Timeout: timeout},
 			"the name %s belongs to a live agent with a newer copy of this data directory: stop that one and wait %s", c.id.Name, timeout)
 	}
-	return denyf("the name %s belongs to a live agent: choose another name, use that agent's DataDir, or stop it and wait %s",
-		c.id.Name, timeout)
+	return denyf("the name %s belongs to a live agent: choose another name, use that agent's DataDir, or stop it, wait %s and "+
+		"use a token for that name", c.id.Name, timeout)
+}
+
+// checkTakeover denies the name of another machine to a token that is not for that name. That machine may only be switched off, and
+// would lose its units.
+func (c *candidate) checkTakeover() error {
+	holder := c.registered()
+	free := holder == "" || holder == c.id.Origin() || fleet.Ephemeral(c.object)
+	if free || c.named {
+		return nil
+	}
+	if c.lease != nil {
+		machine, used := fleet.LastMachine(c.lease)
+		same := machine != "" && c.request.Annotations[agentapi.MachineAnnotation] == agentapi.MachineDigest(machine, c.id.Origin())
+		if same || !used {
+			return nil
+		}
+	}
+	return denyf(`the name %[1]s belongs to another machine: choose another name, use that agent's DataDir, or replace it with a token `+
+		`for that name, from "token create agent --name %[1]s" or LimitedAgentToken`, c.id.Name)
 }
 
 func (c *candidate) replaces() bool { return c.object != nil && !c.returning }

@@ -105,7 +105,13 @@ func (e *Enrollments) denyDisplaced(ctx context.Context, req *csr, d *agentapi.D
 }
 
 func (e *Enrollments) checkRevocation(ctx context.Context, req *csr, id agentapi.ID) error {
-	if e.provenInstance(req, id) != "" { // by a certificate that is not revoked
+	switch err := e.Credentials.CheckEnrollment(id); {
+	case errors.Is(err, authn.ErrInvalid):
+		return denyf("the agent %s was deleted: join again with a token", id.Name)
+	case err != nil:
+		return err
+	}
+	if proven, _ := e.provenInstance(req, id); proven != "" { // by a certificate that is not revoked
 		return nil
 	}
 	if newer, err := e.TokenIsNewer(ctx, req.Spec.Username, id.User()); err != nil || newer {
@@ -124,7 +130,13 @@ func (e *Enrollments) decide(ctx context.Context, req *csr) error {
 		return err
 	}
 	decision := agent.Decision{Verdict: agent.Admit}
-	if c.pool.Enroll != nil && conditionOf(req, certificatesv1.CertificateApproved) == nil {
+	switch {
+	case conditionOf(req, certificatesv1.CertificateApproved) != nil: // an operator has decided
+	case c.pool.Enroll == nil:
+		if err := c.checkTakeover(); err != nil {
+			return err
+		}
+	default:
 		if decision, err = e.ask(ctx, c); err != nil {
 			e.Log.Warn("Agents.Enroll failed, so the enrollment is held", zap.String("user", c.id.User()), zap.Error(err))
 			decision = agent.Decision{Verdict: agent.Hold, Reason: "the application could not decide: see the control plane's log"}

@@ -58,12 +58,12 @@ func requestsCertificate(r *http.Request) bool {
 
 // provenInstance returns the instance that the requester has proved to be, under the name that it asks for, or "". It checks the
 // certificate again, since it may have been revoked while the request was held.
-func (p *Registry) provenInstance(req *csr, asked agentapi.ID) string {
+func (p *Registry) provenInstance(req *csr, asked agentapi.ID) (instance string, lapsed bool) {
 	der, _ := base64.StdEncoding.DecodeString(strings.Join(req.Spec.Extra[proofExtra], "")) // if that fails, so does parsing
 	leaf, err := x509.ParseCertificate(der)
 	if err != nil || leaf.Subject.CommonName != asked.User() || !p.Credentials.OnlyExpired(leaf) {
-		return ""
+		return "", false
 	}
 	id, _ := agentapi.Parse(leaf.Subject.CommonName, leaf.Subject.Organization)
-	return id.Instance
+	return id.Instance, p.Credentials.Lapsed(leaf)
 }

@@ -14,6 +14,7 @@ import (
 	"github.com/keelson-dev/keelson/apiserver/kind"
 	"github.com/keelson-dev/keelson/internal/agentapi"
 	"github.com/keelson-dev/keelson/internal/cluster/agents/fleet"
+	"github.com/keelson-dev/keelson/store"
 )
 
 // Registry has the pools that machines can join. It does not change once the API server runs.
@@ -26,7 +27,10 @@ type Registry struct {
 // Credentials are the control plane's certificates.
 type Credentials interface {
 	OnlyExpired(leaf *x509.Certificate) bool
+	Lapsed(leaf *x509.Certificate) bool
 	HasValidCertificate(ctx context.Context, user string) (bool, error)
+	EndEnrollment(ctx context.Context, id agentapi.ID) (store.Op, error)
+	CheckEnrollment(id agentapi.ID) error
 }
 
 // Pool is one kind of agents.

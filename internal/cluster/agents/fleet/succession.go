@@ -43,6 +43,16 @@ func NotePredecessor(lease, old *coordinationv1.Lease, revision int64) {
 	lease.Annotations = With(lease.Annotations, predecessorAnnotation, value)
 }
 
+// LastMachine returns the ID of the machine that has last registered under the name of a Lease, which is empty if it is unknown, and
+// whether any has.
+func LastMachine(l *coordinationv1.Lease) (machine string, registered bool) {
+	if MachineOf(l) != "" || len(agentapi.StateOf(l).Features) > 0 {
+		return MachineOf(l), true
+	}
+	_, machine = predecessorOf(l)
+	return machine, machine != ""
+}
+
 // BoundToPredecessor reports whether a binding is not known to belong to the holder of a Lease. That is final once the Lease is live.
 func BoundToPredecessor(l *coordinationv1.Lease, fence int64) bool {
 	revision, machine := predecessorOf(l)

@@ -57,7 +57,8 @@ func (e *dataEpoch) awaitingTimeout(timeout time.Duration) string {
 
 func awaitingAgents(unheard []string) string {
 	return fmt.Sprintf("the control plane was restored, and the unit's latest data may be on an agent that has not reported since, "+
-		"such as %s: start those agents, or delete their objects, after which the unit starts without the data that only they have",
+		"such as %s: start those agents, or delete their objects, after which the unit starts without the data that only they have, "+
+		"and they need a token to join again",
 		strings.Join(unheard[:min(len(unheard), 3)], ", "))
 }
 

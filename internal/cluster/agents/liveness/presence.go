@@ -93,7 +93,7 @@ func (r *Monitor) collect(ctx context.Context, obj kind.Instance, lease *coordin
 		leases := client.For(r.env.Client, kind.Lease)
 		requests = append(requests, leases.DeleteRequest(lease.Namespace, lease.Name, client.IfVersion(lease.ResourceVersion)))
 	}
-	_, err := client.Transact(ctx, r.env.Client, requests...)
+	_, err := client.Transact(context.WithValue(ctx, fleet.OwnWrite{}, true), r.env.Client, requests...) // its enrollment lasts
 	return client.IgnoreNotFound(err)
 }
 

@@ -44,6 +44,7 @@ type Keys interface {
 type Revocations interface {
 	RevokedAt(user string) int64
 	Revoked(authn.User) bool
+	CheckEnrollment(agentapi.ID) error
 }
 
 // KeyVersion returns a short value that changes with the signing key, or "".
@@ -147,9 +148,12 @@ func (a *Authority) checkBinding(ctx context.Context, d *fleet.Declared, unit ki
 	if agentapi.BindingID(unit.GetUID(), s.Fence) != c.Binding || !unitstatus.Is(s, unitstate.OnAgent) {
 		return errUnbound
 	}
-	id := agentapi.ID{Resource: d.Resource, Name: s.Agent}
+	id := agentapi.ID{Resource: d.Resource, Name: s.Agent, Instance: c.Instance}
 	if a.Revocations.RevokedAt(id.User()) > c.RevokedAt {
 		return invalid("the unit's agent was revoked")
+	}
+	if err := a.Revocations.CheckEnrollment(id); err != nil {
+		return err
 	}
 	lease, err := a.Leases().Get(ctx, agentapi.LeaseNamespace, id.Lease(), opts...)
 	if err != nil {
