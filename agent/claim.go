@@ -45,7 +45,7 @@ type ClaimRequest struct {
 //
 // change is called once, with an empty unit. The labels, annotations and fields of the spec that it sets are merged into the claimed
 // unit, so only a pointer field can be set to zero. Nil means no change. The caller needs the verb create on the set's subresource
-// keelson-claim, and patch on the units.
+// keelson-claim, and no permission for the units.
 //
 // Claim takes updated units first, then old ones, then sleeping ones, then those that have yet to prove a new template.
 // Last come those on agents that have missed a heartbeat, or take no new units. SetSpec.MinReadySeconds does not apply. Each member of

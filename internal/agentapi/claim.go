@@ -24,13 +24,27 @@ type ClaimRequest struct {
 
 type claimKey struct{}
 
-// WithClaim marks the write with which the control plane carries out a user's claim. label is the value of ClaimLabel.
-func WithClaim(ctx context.Context, label string) context.Context {
-	return context.WithValue(ctx, claimKey{}, label)
+// ClaimTarget is the patch of a unit that a claim permits.
+type ClaimTarget struct{ User, Group, Resource, Namespace, Name string }
+
+type claim struct {
+	label  string
+	target ClaimTarget
 }
 
-// ClaimOf returns the argument of WithClaim, or "".
+// WithClaim marks the write with which the control plane carries out a user's claim. label is the value of ClaimLabel.
+func WithClaim(ctx context.Context, label string, target ClaimTarget) context.Context {
+	return context.WithValue(ctx, claimKey{}, claim{label: label, target: target})
+}
+
+// ClaimOf returns the label of WithClaim, or "".
 func ClaimOf(ctx context.Context) string {
-	label, _ := ctx.Value(claimKey{}).(string)
-	return label
+	c, _ := ctx.Value(claimKey{}).(claim)
+	return c.label
+}
+
+// IsClaimOf reports whether a context carries out a claim with a target. Admission passes it on to requests for other objects.
+func IsClaimOf(ctx context.Context, target ClaimTarget) bool {
+	c, ok := ctx.Value(claimKey{}).(claim)
+	return ok && c.target == target
 }

@@ -22,10 +22,15 @@ import (
 )
 
 // Authorize implements authz.Authorizer. It allows the requests that agents and their tokens need, and denies everything to an agent whose
-// name was taken over. Admission checks the content of writes. It also allows the call for which a unit's token was verified.
+// name was taken over. Admission checks the content of writes. It also allows the call for which a unit's token was verified,
+// and the patch that carries out a claim.
 func (p *Pools) Authorize(ctx context.Context, a authz.Attributes) (authz.Decision, error) {
 	if a.Subresource != "" && unitcall.Unit(ctx, &a) != nil {
 		return authz.Decision{Allowed: true, Reason: "the unit has a token for the handler's audience"}, nil
+	}
+	target := agentapi.ClaimTarget{User: a.User.Name, Group: a.Group, Resource: a.Resource, Namespace: a.Namespace, Name: a.Name}
+	if a.Verb == "patch" && a.Subresource == "" && agentapi.IsClaimOf(ctx, target) {
+		return authz.Decision{Allowed: true, Reason: "the user may claim from the unit's set"}, nil
 	}
 	r := request{a}
 	if r.is(kind.ConfigMap.Kind(), "", "get") && a.Namespace == metav1.NamespacePublic && a.Name == clusterinfo.Name {

@@ -91,12 +91,15 @@ func TestClaimIsTheCallersOwnWrite(t *testing.T) {
 		f.addHost("a", 5)
 		f.create(setSpec{Replicas: new(int32(3))})
 		as := func(name string) client.Client { return f.ControlPlane().ClientFor(authn.User{Name: name}) }
-		for user, want := range map[string]string{"nobody": "fleets/keelson-claim", "no-patch": "cannot patch", "unwelcome": "not welcome"} {
+		for user, want := range map[string]string{"nobody": "fleets/keelson-claim", "barred": "is barred", "unwelcome": "not welcome"} {
 			_, err := claimWith(t.Context(), as(user), "id", 0, nil)
 			require.ErrorContains(t, err, want)
 		}
 		alice, err := claimWith(t.Context(), as("alice"), "id", 0, nil)
 		require.NoError(t, err)
+		again, err := claimWith(t.Context(), as("alice"), "id", 0, nil)
+		require.NoError(t, err)
+		require.Equal(t, alice.Name, again.Name)
 		bob, err := claimWith(t.Context(), as("bob"), "id", 0, nil)
 		require.NoError(t, err)
 		require.NotEqual(t, alice.Name, bob.Name)
@@ -112,13 +115,16 @@ func TestClaimIsTheCallersOwnWrite(t *testing.T) {
 		f.Advance(time.Second)
 		mu.Lock()
 		defer mu.Unlock()
-		require.Len(t, audited, 1)
+		require.Len(t, audited, 2)
 		require.Contains(t, audited[0], `"verb":"patch"`)
 		require.Contains(t, audited[0], "/servers/"+alice.Name)
 	}, func(cfg *controlplane.Config) {
 		cfg.Authorizers = []authz.Authorizer{authz.Func(func(_ context.Context, a authz.Attributes) (authz.Decision, error) {
-			tenant := a.User.Name == "alice" || a.User.Name == "bob" || a.User.Name == "unwelcome"
-			return authz.Decision{Allowed: tenant || (a.User.Name == "no-patch" && a.Verb == "create")}, nil
+			if a.User.Name == "barred" && a.Verb == "patch" {
+				return authz.Decision{Denied: true, Reason: "the user is barred"}, nil
+			}
+			claims := a.Subresource == "keelson-claim" && a.User.Name != "nobody"
+			return authz.Decision{Allowed: claims || a.User.Name == "bob"}, nil
 		})}
 		cfg.Admission = []admission.Plugin{{Name: "Tenants", Validate: func(_ context.Context, r *admission.Request) error {
 			if r.User.Name == "unwelcome" {
